@@ -54,18 +54,18 @@ func TestOverloadIsRefused(t *testing.T) {
 func TestAnOverloadedPeerIsSparedMoreRequests(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := pair(t, Config{}, Config{PeerServing: leastBound})
+		_, a, b := pair(t, Config{}, Config{PeerServing: minPeerLimit})
 		testServices(b)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 
-		for range leastBound {
+		for range minPeerLimit {
 			go func() { _, _ = a.Request(ctx, "b", hang, nil) }() // they end with ctx
 		}
 
 		synctest.Wait()
 		for asked := range 2 {
-			time.Sleep(boundFor)
+			time.Sleep(peerLimitTTL)
 			for range 10 {
 				_, err := a.Request(ctx, "b", echo, nil)
 				require.ErrorIs(t, err, ErrNotExecuted)

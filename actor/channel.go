@@ -2,21 +2,20 @@ package actor
 
 import "fmt"
 
-// Service says which part of a node a message is for, and by its two highest
-// bits over which [Channel] it travels: declare it as OnBulk | 7, say. Without
-// any it is on Calls. Numbers are part of the protocol.
+// Service identifies the part of a node that a message is for. Its two highest bits select the [Channel] over which the message
+// travels: declare a service as OnBulk | 7, for example. Without those bits it uses Calls. Service numbers are part of the
+// protocol.
 type Service uint16
 
-// Channel is a kind of traffic. Between two nodes each has a connection of its
-// own in either direction, so that what waits on one delays nothing on another.
-// What package actor promises holds for each by itself: order, the fate of
-// requests when a connection is lost, bounds of queues and of work.
+// Channel is a class of traffic. Between two nodes, each channel has its own connection in each direction, so that messages
+// queued on one channel do not delay another. The guarantees of package actor hold for each channel separately: ordering, the
+// outcome of requests when a connection is lost, and the limits on queues and on requests being served.
 type Channel uint8
 
 // The channels.
 const (
-	Calls         Channel = iota // requests that somebody waits for
-	Control                      // who is there, who leads, what became of a block: small, and urgent
+	Calls         Channel = iota // requests whose callers wait for a reply
+	Control                      // membership, leadership and outcomes of transactions: small and urgent
 	Dissemination                // changes, between replicas and between operators
 	Bulk                         // states, snapshots, digests: up to Config.BulkLimit each, at Config.BulkRate
 	channels
@@ -32,10 +31,10 @@ const (
 
 const channelShift = 14
 
-// Channel is what the service's messages travel on.
+// Channel returns the channel on which the service's messages travel.
 func (s Service) Channel() Channel { return Channel(s >> channelShift) }
 
-// String names the number, and the channel unless it is Calls.
+// String returns the service's number, and its channel unless that is Calls.
 func (s Service) String() string {
 	if s.Channel() == Calls {
 		return fmt.Sprint(uint16(s))
@@ -43,7 +42,7 @@ func (s Service) String() string {
 	return fmt.Sprintf("%d (%v)", uint16(s)&(1<<channelShift-1), s.Channel())
 }
 
-// String names the channel.
+// String returns the channel's name.
 func (c Channel) String() string {
 	if c < channels {
 		return [...]string{"calls", "control", "dissemination", "bulk"}[c]

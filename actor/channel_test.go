@@ -154,9 +154,9 @@ func TestBulkTransfersTakeTurns(t *testing.T) {
 	}()
 
 	for {
-		n.arrives.mu.Lock()
-		begun := n.arrives.peers[peer] > 0
-		n.arrives.mu.Unlock()
+		n.bulkReservations.mu.Lock()
+		begun := n.bulkReservations.peers[peer] > 0
+		n.bulkReservations.mu.Unlock()
 
 		if begun {
 			break
@@ -187,9 +187,9 @@ func TestBulkDelaysNoCall(t *testing.T) {
 	}()
 
 	require.Eventually(t, func() bool {
-		n.arrives.mu.Lock()
-		defer n.arrives.mu.Unlock()
-		return n.arrives.peers[peer] > 0
+		n.bulkReservations.mu.Lock()
+		defer n.bulkReservations.mu.Unlock()
+		return n.bulkReservations.peers[peer] > 0
 	}, 20*time.Second, time.Millisecond)
 
 	for range calls {
@@ -292,15 +292,15 @@ func TestBulkAnswerWithoutRoom(t *testing.T) {
 
 	err := (<-second.answer).err
 	require.ErrorIs(t, err, ErrUnknown)
-	require.ErrorContains(t, err, "no room")
+	require.ErrorContains(t, err, "no capacity")
 	require.False(t, n.reserve(&Envelope{Kind: Kind_KIND_REPLY, Id: 3, Sender: "c"}, from, 101))
 	require.ErrorAs(t, (<-third.answer).err, new(*TooLarge))
 
 	n.unreserve("b", from, 100)
 	require.True(t, n.reserve(&Envelope{Kind: Kind_KIND_REPLY, Id: 1, Sender: "c"}, from, 100))
 	n.unreserve("c", from, 100)
-	require.Zero(t, n.arrives.bytes)
-	require.Empty(t, n.arrives.peers)
+	require.Zero(t, n.bulkReservations.bytes)
+	require.Empty(t, n.bulkReservations.peers)
 }
 
 // A peer takes no more than half of the room, however much is free.
@@ -317,7 +317,7 @@ func TestBulkRoomIsShared(t *testing.T) {
 	require.False(t, notify("b", 60))
 	require.True(t, notify("c", 100))
 	require.False(t, notify("d", 60))
-	require.EqualValues(t, 160, n.arrives.bytes)
+	require.EqualValues(t, 160, n.bulkReservations.bytes)
 
 	n.unreserve("c", from, 100)
 
@@ -331,8 +331,8 @@ func TestBulkRoomIsShared(t *testing.T) {
 	require.True(t, notify("another", 20))
 	n.unreserve("another", from, 30)
 	n.unreserve("b", origin{identity: identity{silo: true}}, 60)
-	require.Zero(t, n.arrives.bytes)
-	require.Zero(t, n.arrives.clients)
+	require.Zero(t, n.bulkReservations.bytes)
+	require.Zero(t, n.bulkReservations.clients)
 }
 
 func TestHostileBulkFrames(t *testing.T) {
@@ -358,7 +358,7 @@ func TestHostileBulkFrames(t *testing.T) {
 	}
 
 	many := []byte{}
-	for id := range uint32(bulkAtOnce + 1) {
+	for id := range uint32(maxActiveTransfers + 1) {
 		many = append(many, begin(id, 10)...)
 	}
 
@@ -397,7 +397,7 @@ func TestHostileBulkFrames(t *testing.T) {
 func TestPace(t *testing.T) {
 	t.Parallel()
 
-	p := pace{rate: 1000}
+	p := rateLimiter{rate: 1000}
 	now := time.Now()
 	var waited time.Duration
 	for range 100 { // a tenth of a second each
@@ -413,7 +413,7 @@ func TestPace(t *testing.T) {
 	require.LessOrEqual(t, p.take(100, now), time.Duration(0))
 	require.Greater(t, p.take(100, now), 90*time.Millisecond)
 
-	free := pace{}
+	free := rateLimiter{}
 	require.Zero(t, free.take(1<<30, now))
 }
 

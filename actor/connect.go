@@ -13,12 +13,12 @@ import (
 	"github.com/martinelli-go/martinelli/actor/dial"
 )
 
-// How a link gets its connection. An attempt may take many seconds, because a name server is slow or the peer is busy.
-// Requests do not wait that long: they fail after Config.DialTimeout, so a dead peer is noticed quickly. The attempt goes
-// on, and a retry finds the connection open. Replies wait for the whole attempt. Dropping one would close the peer's
-// connection too, and both ends would have to start again.
+// How a link gets its connection. An attempt may take many seconds, because a name server is slow or the peer is busy. Requests
+// do not wait that long: they fail after Config.DialTimeout, so a dead peer is noticed quickly. The attempt continues, and a
+// retry finds the connection open. Replies wait for the whole attempt. Dropping a reply would close the peer's connection too,
+// and both ends would have to start again.
 
-// Dialer returns the dialer of this node's TCP connections. Other connections of the process may share what it knows.
+// Dialer returns the dialer of this node's TCP connections. Other connections of the process may share its cached state.
 func (n *Node) Dialer() *dial.Dialer { return &n.dialer }
 
 // Resolve waits until the names in addrs have been looked up, or ctx ends. It returns quickly for names that were resolved
@@ -35,15 +35,15 @@ func (n *Node) Resolve(ctx context.Context, addrs ...string) {
 	lookups.Wait()
 }
 
-// The steps of an attempt, as the error of a request that has waited for one describes them.
+// The steps of an attempt, as the error of a request that timed out during that step describes them.
 const (
 	stepLookup    = "the name server has not answered"
 	stepConnect   = "it does not accept connections"
 	stepHandshake = "it accepts connections but does not answer; if this is the second port of a silo, use the one before it"
 )
 
-// attempt opens one connection.
-type attempt struct {
+// dialAttempt opens one connection.
+type dialAttempt struct {
 	node    *Node
 	channel Channel
 	step    atomic.Value // one of the step constants
@@ -54,12 +54,13 @@ type attempt struct {
 	err  error
 }
 
-// connect makes one attempt, on the link's goroutine. Meanwhile it refuses the waiting requests every DialTimeout.
-func (l *link) connect() (*watched, identity, error) {
+// connect makes one connection attempt, on the link's goroutine. While the attempt runs, it fails the queued requests every
+// DialTimeout.
+func (l *link) connect() (*watchedConn, identity, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
-	a := &attempt{node: l.tcp.node, channel: l.channel}
+	a := &dialAttempt{node: l.tcp.node, channel: l.channel}
 	a.step.Store(stepLookup)
 
 	done := make(chan struct{})
@@ -77,7 +78,7 @@ func (l *link) connect() (*watched, identity, error) {
 		case <-overdue.C:
 			l.refuseAllButReplies(fmt.Errorf("no connection to %s within %v: %s: %w", l.addr, timeout, a.step.Load(), os.ErrDeadlineExceeded))
 			continue
-		case <-l.tcp.accepting: // this node has stopped
+		case <-l.tcp.acceptDone: // this node has stopped
 			cancel()
 			<-done
 		case <-done:
@@ -86,12 +87,12 @@ func (l *link) connect() (*watched, identity, error) {
 		if a.err != nil {
 			return nil, identity{}, a.err
 		}
-		return &watched{Conn: a.conn, over: make(chan struct{})}, a.who, nil
+		return &watchedConn{Conn: a.conn, done: make(chan struct{})}, a.who, nil
 	}
 }
 
-// refuseAllButReplies fails the requests that wait, and drops the notifications.
-func (l *link) refuseAllButReplies(why error) {
+// refuseAllButReplies fails the queued requests, and drops the queued notifications.
+func (l *link) refuseAllButReplies(cause error) {
 	var refused []outgoing
 
 	l.mu.Lock()
@@ -101,24 +102,24 @@ func (l *link) refuseAllButReplies(why error) {
 			continue
 		}
 		l.waiting = append(l.waiting, o)
-		l.bytes += o.queued()
+		l.bytes += o.queuedBytes()
 	}
 	l.mu.Unlock()
 
-	l.refuse(refused, why)
+	l.refuse(refused, cause)
 }
 
-// run connects to addr. The silo there may want to be reached at another address: then that is tried, once.
-func (a *attempt) run(ctx context.Context, addr string) {
+// run connects to addr. If the silo there redirects to another address, run follows that redirect once.
+func (a *dialAttempt) run(ctx context.Context, addr string) {
 	a.conn, a.who, a.err = a.open(ctx, addr)
 
-	if elsewhere, ok := errors.AsType[*moved](a.err); ok && elsewhere.to != addr {
-		a.conn, a.who, a.err = a.open(ctx, elsewhere.to)
+	if redirect, ok := errors.AsType[*redirectError](a.err); ok && redirect.addr != addr {
+		a.conn, a.who, a.err = a.open(ctx, redirect.addr)
 	}
 }
 
-// open looks addr up, connects, and makes the handshake.
-func (a *attempt) open(ctx context.Context, addr string) (net.Conn, identity, error) {
+// open looks addr up, connects, and performs the handshake.
+func (a *dialAttempt) open(ctx context.Context, addr string) (net.Conn, identity, error) {
 	n := a.node
 
 	a.step.Store(stepLookup)
@@ -127,7 +128,8 @@ func (a *attempt) open(ctx context.Context, addr string) (net.Conn, identity, er
 		return nil, identity{}, err
 	}
 
-	// This timeout does not grow. The kernel repeats its request less and less often, and would find a repaired route late.
+	// This timeout does not grow. The kernel retransmits its connection request at increasing intervals, so with a longer timeout
+	// a repaired route would be noticed late.
 	timeout := 2 * n.cfg.DialTimeout
 
 	a.step.Store(stepConnect)
@@ -140,20 +142,21 @@ func (a *attempt) open(ctx context.Context, addr string) (net.Conn, identity, er
 	defer stop()
 
 	a.step.Store(stepHandshake)
-	until := time.Now().Add(n.dialer.HandshakeTimeout(addr, timeout))
-	conn, who, err := n.guard.dial(raw, byte(a.channel), destination{addr: addr, older: n.showedOlder(addr)}, until)
+	deadline := time.Now().Add(n.dialer.HandshakeTimeout(addr, timeout))
+	conn, who, err := n.guard.dial(raw, byte(a.channel), destination{addr: addr, legacy: n.usedLegacyHandshake(addr)}, deadline)
 	if err == nil {
 		n.dialer.HandshakeSucceeded(addr)
 		return conn, who, nil
 	}
 
 	_ = raw.Close()
-	if !time.Now().Before(until) {
+	if !time.Now().Before(deadline) {
 		n.dialer.HandshakeTimedOut(addr)
 	}
 
-	// Another silo may have the name's earlier address. A connection to the address that it names would stay open.
-	if _, isMoved := errors.AsType[*moved](err); isMoved {
+	// The cached IP address of the name may now belong to another silo. A connection to that silo's redirect address would stay
+	// open, so follow the redirect only if the lookup is current.
+	if _, isMoved := errors.AsType[*redirectError](err); isMoved {
 		a.step.Store(stepLookup)
 		if !target.IsCurrent(ctx, raw.RemoteAddr()) {
 			return nil, identity{}, fmt.Errorf("%s: the name server has not confirmed the last known address %v", addr, raw.RemoteAddr())

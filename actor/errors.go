@@ -6,14 +6,12 @@ import (
 )
 
 var (
-	// ErrUnknown is the fate of a request that was sent and not answered: the
-	// deadline passed, the caller cancelled, or the peer is gone. The handler
-	// may have run. Retrying is safe only for what is idempotent.
+	// ErrUnknown is the outcome of a request that was sent and not answered: the deadline passed, the caller cancelled, or the
+	// peer is gone. The handler may have run. Retrying is safe only for idempotent requests.
 	ErrUnknown = errors.New("outcome unknown")
 
-	// ErrNotExecuted is the fate of a request whose handler has not run and
-	// will not: refused, unreachable, overloaded, stopped, unknown service.
-	// Retrying is safe.
+	// ErrNotExecuted is the outcome of a request whose handler has not run and will not: refused, unreachable, overloaded,
+	// stopped, unknown service. Retrying is safe.
 	ErrNotExecuted = errors.New("not executed")
 )
 
@@ -23,8 +21,8 @@ type CallError struct {
 	To      string // address of the peer
 	Service Service
 	Fate    error  // ErrUnknown or ErrNotExecuted
-	Reason  string // what happened and, where there is something to do, what
-	Cause   error  // may be nil; a context's error when that ended the wait
+	Reason  string // what happened and, if possible, how to fix it
+	Cause   error  // may be nil; the context's error if the context ended the wait
 }
 
 func (e *CallError) Error() string {
@@ -34,7 +32,7 @@ func (e *CallError) Error() string {
 	return fmt.Sprintf("request to service %v of %s: %v: %s: %v", e.Service, e.To, e.Fate, e.Reason, e.Cause)
 }
 
-// Unwrap gives the fate and the cause to errors.Is and errors.As.
+// Unwrap exposes Fate and Cause to errors.Is and errors.As.
 func (e *CallError) Unwrap() []error {
 	if e.Cause == nil {
 		return []error{e.Fate}
@@ -42,9 +40,8 @@ func (e *CallError) Unwrap() []error {
 	return []error{e.Fate, e.Cause}
 }
 
-// TooLarge refuses a payload over the limit. A request is refused before it is
-// sent and is [ErrNotExecuted]; when Reply is set the handler ran and its
-// answer could not be carried.
+// TooLarge is the error for a payload over the limit. An oversized request is refused before it is sent, and the error matches
+// [ErrNotExecuted]. If Reply is set, the handler ran, but its reply was too large to send.
 type TooLarge struct {
 	Size, Limit int // bytes
 	Reply       bool
@@ -60,7 +57,7 @@ func (e *TooLarge) Error() string {
 		ErrNotExecuted, e.Size, e.Limit)
 }
 
-// Unwrap makes a refused request an ErrNotExecuted.
+// Unwrap makes a refused request match ErrNotExecuted.
 func (e *TooLarge) Unwrap() error {
 	if e.Reply {
 		return nil
@@ -68,8 +65,8 @@ func (e *TooLarge) Unwrap() error {
 	return ErrNotExecuted
 }
 
-// LimitReached says which bound of a node refused something: it has surely not
-// been executed, and may be later. See [Config] for the bounds.
+// LimitReached reports which limit of a node caused a refusal. The request has definitely not been executed, and a later retry
+// may succeed. See [Config] for the limits.
 type LimitReached struct {
 	What  string
 	Limit int
@@ -79,7 +76,7 @@ func (e *LimitReached) Error() string {
 	return fmt.Sprintf("overloaded: %s: the limit is %d: try again later", e.What, e.Limit)
 }
 
-// Unwrap makes it an ErrNotExecuted.
+// Unwrap makes the error match ErrNotExecuted.
 func (e *LimitReached) Unwrap() error { return ErrNotExecuted }
 
 // RemoteFailure is the error of a handler that ran on another node. The layer
@@ -93,8 +90,8 @@ type RemoteFailure struct {
 
 func (e *RemoteFailure) Error() string { return "from " + e.From + ": " + e.Text }
 
-// WireError is implemented by a handler's error whose bytes are to travel.
-// They arrive as the Payload of a [*RemoteFailure].
+// WireError is implemented by a handler's error that has bytes to send to the caller. They arrive as the Payload of a
+// [*RemoteFailure].
 type WireError interface {
 	error
 	WireError() []byte
@@ -112,10 +109,9 @@ func (e *PortInUse) Error() string {
 
 func (e *PortInUse) Unwrap() error { return e.Cause }
 
-// Refuse is returned by a handler that did not do what it was asked for: the
-// caller receives an error that is [ErrNotExecuted] and may try again. Nothing
-// else that a handler returns becomes ErrNotExecuted, so that the fate of a
-// request made within a handler is never taken for the handler's own.
+// Refuse creates the error that a handler returns when it has not executed the request. The caller receives an error that matches
+// [ErrNotExecuted], and may retry. No other error of a handler becomes ErrNotExecuted, so that the outcome of a request made
+// inside a handler is never mistaken for the handler's own outcome.
 func Refuse(reason string) error { return &refusal{reason} }
 
 type refusal struct{ reason string }

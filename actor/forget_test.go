@@ -40,7 +40,7 @@ func TestWhoIsGoneIsForgotten(t *testing.T) {
 		b.peers.Range(note)
 		b.transport.(*tcp).links.Range(note)
 		b.transport.(*tcp).inputs.Range(note)
-		b.transport.(*tcp).ins.Range(note)
+		b.transport.(*tcp).incomingConns.Range(note)
 
 		return all
 	}
@@ -111,7 +111,7 @@ func TestInboxesAreUsedAgain(t *testing.T) {
 		require.True(t, b.put(&Envelope{Kind: Kind_KIND_NOTIFY, Sender: sender, Service: 7}, origin{identity: identity{silo: true}, channel: Calls}))
 		require.Equal(t, sender, <-got)
 
-		s := &b.shard[b.of(inboxKey{sender, 7})]
+		s := &b.shard[b.shardIndex(inboxKey{sender, 7})]
 		require.Eventually(t, func() bool {
 			s.Lock()
 			defer s.Unlock()

@@ -30,22 +30,19 @@ import (
 //	dialler:  statement, proof (32)
 //	acceptor: verdict (1), statement, proof (32)
 //
-// A statement says who speaks and whom it means to reach, see statement.go. A
-// proof is the HMAC-SHA256, under the cluster's secret, of who gives it, the
-// channel, both roles, both nonces, the statements so far, the address dialled
-// among them, and a key of the TLS session. So a relayed proof is worthless. Only
-// two silos check each other's proofs. A client has no secret, so with a client
-// both ends send random bytes in place of a proof. Without a secret the key is
-// empty.
+// A statement holds the sender's identity and its intended destination: see handshake_statement.go. A proof is an HMAC-SHA256 under the
+// cluster's secret. It covers the side that gives the proof, the channel, both roles, both nonces, the statements so far (which
+// include the dialled address), and a key of the TLS session, so a relayed proof is worthless. Proofs are checked only between
+// two silos. A client has no secret, so on a connection with a client both ends send random bytes in place of a proof. If no
+// secret is configured, the HMAC key is empty.
 //
-// Nodes of the first release leave the statements out, and their proofs cover
-// less. The end of a nonce says whether its sender knows the newer form; it is
-// used where both do.
+// Nodes of release 0.1 use the legacy handshake, which has no statements, and whose proofs cover less. The suffix of a nonce
+// shows whether its sender supports statements. They are used if both ends support them.
 const (
-	greeting      = "martinelli\x02" // and the version of what follows
-	nonceSize     = 16
-	newerNonce    = "mrtnl\x03" // ends the nonce of a node that knows the newer form
-	handshakeTime = 5 * time.Second
+	greeting             = "martinelli\x02" // the last byte is the protocol version
+	nonceSize            = 16
+	statementNonceSuffix = "mrtnl\x03" // the suffix of the nonce of a node that supports statements
+	handshakeTimeout     = 5 * time.Second
 )
 
 // Roles.
@@ -54,36 +51,38 @@ const (
 	roleSilo
 )
 
-// Verdicts. Those after verdictGreeting are sent only to nodes that know the newer form.
+// Verdicts. Those after verdictGreeting are sent only to nodes that support statements.
 const (
 	verdictWelcome byte = iota + 1
 	verdictFull
 	verdictSecret
 	verdictCertificate
 	verdictGreeting
-	verdictCluster // another cluster is here, by name
-	verdictStore   // another store is here, by name
-	verdictOldCopy // Identity.Meet refuses the dialler, whose store has run elsewhere since; with a proof
-	verdictAddress // this is the silo at another address, by name
+	verdictCluster // the acceptor belongs to another cluster, whose id follows
+	verdictStore   // the acceptor has another store, whose id follows
+	verdictOldCopy // Identity.Meet refuses the dialler, which runs on an outdated copy of its store; sent with a proof
+	verdictAddress // the acceptor must be dialled at another address, which follows
 )
 
 func newNonce(into []byte) {
-	_, _ = rand.Read(into) // never fails: the program ends instead
-	copy(into[nonceSize-len(newerNonce):], newerNonce)
+	_, _ = rand.Read(into) // never returns an error: it crashes the program instead
+	copy(into[nonceSize-len(statementNonceSuffix):], statementNonceSuffix)
 }
 
-func knowsNewer(nonce []byte) bool { return string(nonce[nonceSize-len(newerNonce):]) == newerNonce }
+func supportsStatements(nonce []byte) bool {
+	return string(nonce[nonceSize-len(statementNonceSuffix):]) == statementNonceSuffix
+}
 
-// logChannel is the channel of connections that are not a node's: [Guard.Dial].
+// logChannel is the channel number of connections that do not belong to a Node, such as those of the Raft logs: see [Guard.Dial].
 const logChannel = 0xff
 
-// Foreign says that the node at the other end of a connection is not of this cluster, or takes this node for a stranger.
-// Nothing was sent. Trying again does not help.
+// Foreign is the error for a failed authentication: the node at the other end of a connection does not belong to this cluster, or
+// does not accept this node. Nothing was sent, and retrying does not help.
 type Foreign struct {
 	Addr   string
 	Reason string
 	Cause  error
-	// Cluster is the id of the other end's cluster, if that is what differs.
+	// Cluster is the id of the other end's cluster, if the clusters differ.
 	Cluster string
 }
 
@@ -96,27 +95,33 @@ func (e *Foreign) Error() string {
 
 func (e *Foreign) Unwrap() error { return e.Cause }
 
-// Guard makes the handshakes of connections, at both ends. Each node has one. Other connections of its process may use it
-// too.
+// Guard performs the handshakes of connections, at both ends. Each node has one. Other connections of its process may use it too.
 type Guard struct {
 	keys   *keys // nil without TLS
 	secret []byte
 	role   byte
 	logger *slog.Logger
 
-	self       Identity               // nil: it says nothing
-	cluster    atomic.Pointer[string] // of a client, once it knows
-	addr       string                 // by which others reach the node; set before it accepts
-	first      func(string) error     // Config.FirstRelease
-	limit      int64                  // incoming connections
-	open       atomic.Int64           // incoming connections that have been let in
-	handshakes handshakeLimiter       // incoming connections that are still in the handshake
+	self         Identity               // Config.Identity; if nil, the node does not identify itself
+	cluster      atomic.Pointer[string] // a client's cluster id, once it is known
+	addr         string                 // the advertised address; set before the node accepts connections
+	firstRelease func(string) error     // Config.FirstRelease
+	limit        int64                  // the maximum number of incoming connections
+	open         atomic.Int64           // incoming connections that have been admitted
+	handshakes   handshakeLimiter       // incoming connections that are still in the handshake
 }
 
 func newGuard(cfg Config) (*Guard, error) {
-	g := &Guard{secret: []byte(cfg.Secret), logger: cfg.Logger, limit: int64(cfg.Connections), self: cfg.Identity, first: cfg.FirstRelease, addr: cfg.Advertise}
+	g := &Guard{
+		secret:       []byte(cfg.Secret),
+		logger:       cfg.Logger,
+		limit:        int64(cfg.Connections),
+		self:         cfg.Identity,
+		firstRelease: cfg.FirstRelease,
+		addr:         cfg.Advertise,
+	}
 	g.handshakes.limit = max(cfg.Connections/4, minHandshakes)
-	g.handshakes.queue = max(cfg.Connections, minHandshakes)
+	g.handshakes.maxWaiting = max(cfg.Connections, minHandshakes)
 
 	if cfg.Silo {
 		g.role = roleSilo
@@ -133,23 +138,23 @@ func newGuard(cfg Config) (*Guard, error) {
 	return g, nil
 }
 
-// identity is who is at the other end of a connection, as far as it was shown.
+// identity describes the other end of a connection, as far as the handshake has established it.
 type identity struct {
 	silo           bool
 	principal      string
-	cluster        string // of a silo, or that a client means; empty: not said
-	store          string // of a silo; empty: not said
-	older          bool   // it has proved that it knows the secret, in the older form
-	knowsIdleClose bool   // it understands frameIdleClose
+	cluster        string // a silo's cluster, or the cluster that a client expects; empty if not stated
+	store          string // a silo's store; empty if not stated
+	legacy         bool   // the other end has proved the secret in the legacy handshake
+	knowsIdleClose bool   // the other end understands frameIdleClose
 }
 
-// Dial makes the handshake with another silo on conn, which was dialled to addr and does not belong to a Node. It returns
-// the connection to use in place of conn. If store is not empty, a silo with another store is refused. Dial closes conn on
-// errors. The error is a [*Foreign] if the other end is no silo of this cluster.
+// Dial performs the handshake with another silo on conn, which was dialled to addr and does not belong to a Node. It returns the
+// connection to use in place of conn. If store is not empty, a silo with another store is refused. Dial closes conn on errors.
+// The error is a [*Foreign] if the other end is not a silo of this cluster.
 func (g *Guard) Dial(conn net.Conn, addr, store string) (net.Conn, error) {
-	out, who, err := g.dial(conn, logChannel, destination{addr: addr, store: store}, time.Now().Add(handshakeTime))
+	out, who, err := g.dial(conn, logChannel, destination{addr: addr, store: store}, time.Now().Add(handshakeTimeout))
 	if err == nil && !who.silo {
-		err = &Foreign{Addr: addr, Reason: "it is no silo"}
+		err = &Foreign{Addr: addr, Reason: "it is not a silo"}
 	}
 
 	if err != nil {
@@ -166,9 +171,9 @@ func (g *Guard) Accept(conn net.Conn) (net.Conn, error) {
 	switch {
 	case err != nil:
 	case channel != logChannel:
-		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it takes this port for another: compare addresses and ports"}
+		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it has connected to the wrong port: compare addresses and ports"}
 	case !who.silo:
-		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it is no silo"}
+		err = &Foreign{Addr: conn.RemoteAddr().String(), Reason: "it is not a silo"}
 	}
 
 	if err != nil {
@@ -182,21 +187,20 @@ func (g *Guard) Accept(conn net.Conn) (net.Conn, error) {
 	return in, nil
 }
 
-// dial is the dialler's end. The returned connection has no deadline. It does
-// not close conn.
-func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Time) (net.Conn, identity, error) {
-	addr := to.addr
+// dial performs the dialler's side of the handshake. The returned connection has no deadline. dial does not close conn.
+func (g *Guard) dial(conn net.Conn, channel byte, dest destination, deadline time.Time) (net.Conn, identity, error) {
+	addr := dest.addr
 	conn = newSocket(conn)
-	_ = conn.SetDeadline(until)
+	_ = conn.SetDeadline(deadline)
 	remote := conn.RemoteAddr().String()
 
 	if g.keys != nil {
 		secure := tls.Client(conn, g.keys.config())
-		ctx, cancel := context.WithDeadline(context.Background(), until)
+		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		defer cancel()
 
 		if err := secure.HandshakeContext(ctx); err != nil {
-			return nil, identity{}, foreignTLS(addr, err)
+			return nil, identity{}, wrapTLSError(addr, err)
 		}
 
 		conn = secure
@@ -205,11 +209,11 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 	var hello [len(greeting) + 2 + nonceSize]byte
 	n := copy(hello[:], greeting)
 	hello[n], hello[n+1] = channel, g.role
-	mine := hello[n+2:]
-	newNonce(mine)
+	ownNonce := hello[n+2:]
+	newNonce(ownNonce)
 
 	if _, err := conn.Write(hello[:]); err != nil {
-		return nil, identity{}, foreignTLS(addr, err)
+		return nil, identity{}, wrapTLSError(addr, err)
 	}
 
 	var answer [2 + nonceSize]byte
@@ -218,18 +222,18 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 	}
 
 	role := answer[1]
-	theirs := answer[2:]
+	peerNonce := answer[2:]
 	who, err := g.identify(conn, addr, role)
 	if err != nil {
 		return nil, identity{}, err
 	}
 
-	said := transcript{channel: channel, dialler: g.role, acceptor: role, diallersNonce: mine, acceptorsNonce: theirs}
-	if knowsNewer(theirs) {
-		who, err = g.introduce(conn, to, remote, who, said)
+	exchange := transcript{channel: channel, dialler: g.role, acceptor: role, diallersNonce: ownNonce, acceptorsNonce: peerNonce}
+	if supportsStatements(peerNonce) {
+		who, err = g.sendStatement(conn, dest, remote, who, exchange)
 		who.knowsIdleClose = true
 	} else {
-		err = g.proveOld(conn, to, who, said)
+		err = g.dialLegacy(conn, dest, who, exchange)
 	}
 
 	if err != nil {
@@ -239,20 +243,20 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 	return conn, who, conn.SetDeadline(time.Time{})
 }
 
-// proveOld ends a dialler's handshake with a node of the first release.
-func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said transcript) error {
-	addr := to.addr
-	both := who.silo && g.role == roleSilo
+// dialLegacy completes the dialler's side of the legacy handshake, with a node of release 0.1.
+func (g *Guard) dialLegacy(conn net.Conn, dest destination, who identity, exchange transcript) error {
+	addr := dest.addr
+	bothSilos := who.silo && g.role == roleSilo
 
-	// The older form proves less, and somebody in between may have asked for it. So Config.FirstRelease is asked before the
-	// proof is given, unless a node from that address has itself proved the secret in that form.
-	if both && !to.older {
-		if err := g.meetFirst(addr); err != nil {
+	// The legacy handshake proves less, and a man in the middle may have forced the downgrade. So Config.FirstRelease is
+	// consulted before the proof is sent, unless a node from that address has itself proved the secret in a legacy handshake.
+	if bothSilos && !dest.legacy {
+		if err := g.checkFirstRelease(addr); err != nil {
 			return err
 		}
 	}
 
-	if _, err := conn.Write(g.proof("dialler", said, both)); err != nil {
+	if _, err := conn.Write(g.proof("dialler", exchange, bothSilos)); err != nil {
 		return err
 	}
 
@@ -260,48 +264,48 @@ func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said trans
 	if err := readVerdict(conn, addr, last[:]); err != nil {
 		return err
 	}
-	if both && !g.proves("acceptor", said, last[1:]) {
-		return noSecret(addr)
+	if bothSilos && !g.verifyProof("acceptor", exchange, last[1:]) {
+		return wrongSecretError(addr)
 	}
 
 	return nil
 }
 
-// meetFirst asks Config.FirstRelease whether to speak with the silo of the first release at addr.
-func (g *Guard) meetFirst(addr string) error {
-	if g.first == nil {
+// checkFirstRelease asks Config.FirstRelease whether to accept the release 0.1 silo at addr.
+func (g *Guard) checkFirstRelease(addr string) error {
+	if g.firstRelease == nil {
 		return nil
 	}
-	if err := g.first(addr); err != nil {
-		return &Foreign{Addr: addr, Reason: "it is not to be spoken with", Cause: err}
+	if err := g.firstRelease(addr); err != nil {
+		return &Foreign{Addr: addr, Reason: "this silo refuses a connection with it", Cause: err}
 	}
 
 	return nil
 }
 
-func noSecret(addr string) error {
+func wrongSecretError(addr string) error {
 	return &Foreign{Addr: addr, Reason: "it does not know this cluster's secret: give all silos the same Secret"}
 }
 
-// accept is the acceptor's end. The connection that it returns counts as open
-// until it is closed. It does not close conn on errors.
+// accept performs the acceptor's side of the handshake. The returned connection counts in Guard.open until it is closed. accept
+// does not close raw on errors.
 func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, err error) {
 	addr := raw.RemoteAddr().String()
-	leave, err := g.handshakes.enter(addr, handshakeTime)
+	leave, err := g.handshakes.enter(addr, handshakeTimeout)
 	if err != nil {
 		return nil, 0, who, err
 	}
 	defer leave()
 
 	conn := newSocket(raw)
-	_ = conn.SetDeadline(time.Now().Add(handshakeTime))
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	if g.keys != nil {
 		secure := tls.Server(conn, g.keys.config())
 		if err := secure.Handshake(); err != nil {
-			if errors.As(err, new(tls.RecordHeaderError)) { // the dialler speaks no TLS, so refuse it without
+			if errors.As(err, new(tls.RecordHeaderError)) { // the dialler does not use TLS, so send the refusal in plaintext
 				_, _ = raw.Write(append([]byte{verdictGreeting}, make([]byte, 1+nonceSize)...))
 			}
-			return nil, 0, who, foreignTLS(addr, err)
+			return nil, 0, who, wrapTLSError(addr, err)
 		}
 
 		conn = secure
@@ -329,9 +333,9 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 
 	channel = hello[n]
 	role := hello[n+1]
-	theirs := hello[n+2:]
+	peerNonce := hello[n+2:]
 	limit := g.limit
-	if role != roleSilo { // clients do not keep silos out
+	if role != roleSilo { // reserve connections for silos, so that clients cannot lock them out
 		limit -= g.limit / 8
 	}
 
@@ -358,37 +362,37 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 		return nil, 0, who, err
 	}
 
-	said := transcript{channel: channel, dialler: role, acceptor: g.role, diallersNonce: theirs, acceptorsNonce: answer[2:]}
-	if knowsNewer(theirs) {
-		who, err = g.receive(conn, raw.LocalAddr().String(), addr, who, said)
+	exchange := transcript{channel: channel, dialler: role, acceptor: g.role, diallersNonce: peerNonce, acceptorsNonce: answer[2:]}
+	if supportsStatements(peerNonce) {
+		who, err = g.receiveStatement(conn, raw.LocalAddr().String(), addr, who, exchange)
 	} else {
-		who, err = g.checkOld(conn, addr, who, said)
+		who, err = g.acceptLegacy(conn, addr, who, exchange)
 	}
 
 	if err != nil {
 		return nil, 0, who, err
 	}
 
-	return &counted{Conn: conn, guard: g}, channel, who, conn.SetDeadline(time.Time{})
+	return &countedConn{Conn: conn, guard: g}, channel, who, conn.SetDeadline(time.Time{})
 }
 
-// checkOld ends an acceptor's handshake with a node of the first release.
-func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcript) (identity, error) {
-	both := who.silo && g.role == roleSilo
+// acceptLegacy completes the acceptor's side of the legacy handshake, with a node of release 0.1.
+func (g *Guard) acceptLegacy(conn net.Conn, addr string, who identity, exchange transcript) (identity, error) {
+	bothSilos := who.silo && g.role == roleSilo
 	var proof [sha256.Size]byte
 	if _, err := io.ReadFull(conn, proof[:]); err != nil {
 		return who, fmt.Errorf("no proof from %s: %w", addr, err)
 	}
 
 	var last [1 + sha256.Size]byte
-	if both && !g.proves("dialler", said, proof[:]) {
+	if bothSilos && !g.verifyProof("dialler", exchange, proof[:]) {
 		last[0] = verdictSecret
 		_, _ = conn.Write(last[:])
-		return who, noSecret(addr)
+		return who, wrongSecretError(addr)
 	}
 
-	if both && said.channel == logChannel { // on other channels it may be an administrator's command
-		if err := g.meetFirst(addr); err != nil {
+	if bothSilos && exchange.channel == logChannel { // on other channels it may be an administrator's command
+		if err := g.checkFirstRelease(addr); err != nil {
 			last[0] = verdictGreeting
 			_, _ = conn.Write(last[:])
 			return who, err
@@ -396,15 +400,15 @@ func (g *Guard) checkOld(conn net.Conn, addr string, who identity, said transcri
 	}
 
 	last[0] = verdictWelcome
-	copy(last[1:], g.proof("acceptor", said, both))
+	copy(last[1:], g.proof("acceptor", exchange, bothSilos))
 	_, err := conn.Write(last[:])
-	who.older = both
+	who.legacy = bothSilos
 
 	return who, err
 }
 
-// identify returns who is at the other end, which claims that role. With TLS, it checks a claim to be a silo against the
-// certificate.
+// identify returns the identity of the other end, which claims the given role. With TLS, it checks a claim to be a silo against
+// the certificate.
 func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error) {
 	who := identity{silo: role == roleSilo}
 	secure, ok := conn.(*tls.Conn)
@@ -422,18 +426,18 @@ func (g *Guard) identify(conn net.Conn, addr string, role byte) (identity, error
 	return who, nil
 }
 
-// transcript is what a proof is about.
+// transcript is the handshake data that a proof covers.
 type transcript struct {
 	channel, dialler, acceptor    byte
 	diallersNonce, acceptorsNonce []byte
-	// Of the newer form:
-	statements []byte // so far
+	// The legacy handshake does not have the following fields.
+	statements []byte // the statements exchanged so far
 	session    []byte // a key that both ends of the TLS session know; nil without TLS
 }
 
-// proof returns the proof that one side (by) gives to another silo. Without forSilo it returns random bytes, from which no
-// secret can be guessed.
-func (g *Guard) proof(by string, t transcript, forSilo bool) []byte {
+// proof returns the proof that the given side ("dialler" or "acceptor") sends to another silo. If forSilo is false, it returns
+// random bytes, from which the secret cannot be guessed.
+func (g *Guard) proof(side string, t transcript, forSilo bool) []byte {
 	if !forSilo {
 		b := make([]byte, sha256.Size)
 		_, _ = rand.Read(b)
@@ -441,7 +445,7 @@ func (g *Guard) proof(by string, t transcript, forSilo bool) []byte {
 	}
 
 	h := hmac.New(sha256.New, g.secret)
-	h.Write([]byte("martinelli " + by))
+	h.Write([]byte("martinelli " + side))
 	h.Write([]byte{0, t.channel, t.dialler, t.acceptor})
 	h.Write(t.diallersNonce)
 	h.Write(t.acceptorsNonce)
@@ -451,17 +455,18 @@ func (g *Guard) proof(by string, t transcript, forSilo bool) []byte {
 	return h.Sum(nil)
 }
 
-func (g *Guard) proves(by string, t transcript, proof []byte) bool {
-	return subtle.ConstantTimeCompare(g.proof(by, t, true), proof) == 1
+func (g *Guard) verifyProof(side string, t transcript, proof []byte) bool {
+	return subtle.ConstantTimeCompare(g.proof(side, t, true), proof) == 1
 }
 
-// readVerdict fills answer and says what its first byte means. A foreign answer may
-// be shorter than answer.
+// readVerdict reads into answer, and converts its first byte, the verdict, to an error. A response in another protocol may be
+// shorter than answer.
 func readVerdict(conn net.Conn, addr string, answer []byte) error {
-	// An answer that ends early is a network error if it begins with a verdict up to verdictGreeting. Any other first byte
-	// is of another protocol.
+	// A truncated answer is a network error if it begins with a verdict up to verdictGreeting. Any other first byte belongs to
+	// another protocol.
 	if n, err := io.ReadFull(conn, answer); err != nil && n == 0 {
-		return foreignTLS(addr, fmt.Errorf("it accepts connections but does not answer; if this is the second port of a silo, use the one before it: %w", err))
+		return wrapTLSError(addr,
+			fmt.Errorf("it accepts connections but does not answer; if this is the second port of a silo, use the one before it: %w", err))
 	} else if err != nil && answer[0] <= verdictGreeting {
 		return fmt.Errorf("%s: %w", addr, err)
 	}
@@ -483,8 +488,8 @@ func readVerdict(conn net.Conn, addr string, answer []byte) error {
 	return &Foreign{Addr: addr, Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit"}
 }
 
-// foreignTLS turns an error of TLS or of a certificate into a *Foreign. An error of the network stays what it is.
-func foreignTLS(addr string, err error) error {
+// wrapTLSError converts a TLS or certificate error to a *Foreign. A network error is only wrapped.
+func wrapTLSError(addr string, err error) error {
 	var verification *tls.CertificateVerificationError
 	var header tls.RecordHeaderError
 	var op *net.OpError
@@ -495,28 +500,28 @@ func foreignTLS(addr string, err error) error {
 		return &Foreign{Addr: addr, Reason: "its certificate is not one of this cluster's", Cause: err}
 	case errors.As(err, &op) && op.Op == "remote error":
 		return &Foreign{Addr: addr, Reason: "it refuses this node's certificate: is it of the same CA, and valid?", Cause: err}
-	case isCertificate(err):
+	case isCertificateError(err):
 		return &Foreign{Addr: addr, Reason: "its certificate is not one of this cluster's", Cause: err}
 	}
 
 	return fmt.Errorf("%s: %w", addr, err)
 }
 
-// isCertificate says that err is about a certificate: what our own
-// verification returns is not wrapped by package tls.
-func isCertificate(err error) bool {
+// isCertificateError reports whether err is a certificate error. It is needed because package tls does not wrap the errors of our
+// own verification.
+func isCertificateError(err error) bool {
 	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError)) ||
 		errors.As(err, new(x509.HostnameError))
 }
 
-// counted is an incoming connection that counts in Guard.open until it is closed.
-type counted struct {
+// countedConn is an incoming connection that counts in Guard.open until it is closed.
+type countedConn struct {
 	net.Conn
 	guard *Guard
 	once  sync.Once
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.once.Do(func() { c.guard.open.Add(-1) })
 	return c.Conn.Close()
 }

@@ -8,34 +8,34 @@ import (
 )
 
 // Guard.accept calls handshakeLimiter.enter for each incoming connection, on that connection's goroutine, before it reads
-// anything. So strangers that connect and stay silent cannot use up the connections of a node.
+// anything. As a result, unauthenticated peers that connect and stay silent cannot use up the connections of a node.
 
 // minHandshakes is the lowest limit of concurrent handshakes, whatever Config.Connections is.
 const minHandshakes = 64
 
 // handshakeLimiter bounds the incoming connections that are in the handshake. One host gets half of the limit at most. A
-// connection beyond the limit waits and is not refused at once: after a restart, thousands of clients may come together from
-// behind one address.
+// connection beyond the limit waits and is not refused at once: after a restart, thousands of clients may connect at the same
+// time from behind one address.
 type handshakeLimiter struct {
-	limit int // the most concurrent handshakes
-	queue int // the most connections that wait; one host gets half of that too
+	limit      int // the maximum number of concurrent handshakes
+	maxWaiting int // the maximum number of waiting connections; one host gets half of that too
 
-	mu      sync.Mutex
-	taken   int            // handshakes under way
-	by      map[string]int // those by host
-	waiting []*waiting     // in the order in which they came
-	waits   map[string]int // how many of waiting each host has
+	mu            sync.Mutex
+	active        int                // handshakes in progress
+	activeByHost  map[string]int     // handshakes in progress, by host
+	waiting       []*handshakeWaiter // in order of arrival
+	waitingByHost map[string]int     // waiting connections, by host
 }
 
-// waiting is a connection that waits to begin its handshake.
-type waiting struct {
-	host  string
-	given chan struct{} // closed when it may begin
+// handshakeWaiter is a connection that waits to begin its handshake.
+type handshakeWaiter struct {
+	host     string
+	admitted chan struct{} // closed when the handshake may begin
 }
 
-// enter counts a handshake until leave is called. It waits for room no longer than patience, and then refuses with a
+// enter counts a handshake as in progress until leave is called. At the limit, it waits for at most maxWait, and then returns a
 // *LimitReached.
-func (p *handshakeLimiter) enter(remote string, patience time.Duration) (leave func(), err error) {
+func (p *handshakeLimiter) enter(remote string, maxWait time.Duration) (leave func(), err error) {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
 		host = remote
@@ -44,32 +44,32 @@ func (p *handshakeLimiter) enter(remote string, patience time.Duration) (leave f
 	full := &LimitReached{What: "connections that have not said who they are, one more from " + host, Limit: p.limit}
 	leave = func() { p.leave(host) }
 	p.mu.Lock()
-	if p.by == nil {
-		p.by = map[string]int{}
-		p.waits = map[string]int{}
+	if p.activeByHost == nil {
+		p.activeByHost = map[string]int{}
+		p.waitingByHost = map[string]int{}
 	}
 
-	if p.room(host) {
+	if p.hasCapacity(host) {
 		p.take(host)
 		p.mu.Unlock()
 		return leave, nil
 	}
 
-	if patience <= 0 || len(p.waiting) >= p.queue || p.waits[host] >= p.queue/2 {
+	if maxWait <= 0 || len(p.waiting) >= p.maxWaiting || p.waitingByHost[host] >= p.maxWaiting/2 {
 		p.mu.Unlock()
 		return nil, full
 	}
 
-	w := &waiting{host, make(chan struct{})}
+	w := &handshakeWaiter{host, make(chan struct{})}
 	p.waiting = append(p.waiting, w)
-	p.waits[host]++
+	p.waitingByHost[host]++
 	p.mu.Unlock()
 
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(maxWait)
 	defer timer.Stop()
 
 	select {
-	case <-w.given:
+	case <-w.admitted:
 		return leave, nil
 	case <-timer.C:
 	}
@@ -78,7 +78,7 @@ func (p *handshakeLimiter) enter(remote string, patience time.Duration) (leave f
 	defer p.mu.Unlock()
 
 	if i := slices.Index(p.waiting, w); i >= 0 {
-		p.unqueue(i)
+		p.dequeue(i)
 		return nil, full
 	}
 
@@ -89,33 +89,35 @@ func (p *handshakeLimiter) leave(host string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.taken--
-	less(p.by, host)
-	if i := slices.IndexFunc(p.waiting, func(w *waiting) bool { return p.room(w.host) }); i >= 0 {
+	p.active--
+	decrement(p.activeByHost, host)
+	if i := slices.IndexFunc(p.waiting, func(w *handshakeWaiter) bool { return p.hasCapacity(w.host) }); i >= 0 {
 		w := p.waiting[i]
-		p.unqueue(i)
+		p.dequeue(i)
 		p.take(w.host)
-		close(w.given)
+		close(w.admitted)
 	}
 }
 
-// The rest is called under mu.
+// The following functions are called with mu held.
 
-func (p *handshakeLimiter) room(host string) bool { return p.taken < p.limit && p.by[host] < p.limit/2 }
-
-func (p *handshakeLimiter) take(host string) {
-	p.taken++
-	p.by[host]++
+func (p *handshakeLimiter) hasCapacity(host string) bool {
+	return p.active < p.limit && p.activeByHost[host] < p.limit/2
 }
 
-func (p *handshakeLimiter) unqueue(i int) {
-	less(p.waits, p.waiting[i].host)
+func (p *handshakeLimiter) take(host string) {
+	p.active++
+	p.activeByHost[host]++
+}
+
+func (p *handshakeLimiter) dequeue(i int) {
+	decrement(p.waitingByHost, p.waiting[i].host)
 	p.waiting = slices.Delete(p.waiting, i, i+1)
 }
 
-func less(of map[string]int, host string) {
-	of[host]--
-	if of[host] == 0 {
-		delete(of, host)
+func decrement(counts map[string]int, host string) {
+	counts[host]--
+	if counts[host] == 0 {
+		delete(counts, host)
 	}
 }

@@ -175,13 +175,13 @@ func TestSilosAreReachedByOtherNames(t *testing.T) {
 
 	a := start(Config{Addr: "127.0.0.1:0"})
 	b := start(Config{Addr: "127.0.0.1:0"})
-	door, err := net.Listen("tcp", "127.0.0.1:0") // a balancer of load
+	proxy, err := net.Listen("tcp", "127.0.0.1:0") // a load balancer
 	require.NoError(t, err)
-	defer door.Close()
+	defer proxy.Close()
 
 	go func() {
 		for {
-			near, err := door.Accept()
+			near, err := proxy.Accept()
 			if err != nil {
 				return
 			}
@@ -203,7 +203,7 @@ func TestSilosAreReachedByOtherNames(t *testing.T) {
 		}
 	}()
 
-	_, err = a.RequestPeer(t.Context(), Peer{Addr: door.Addr().String(), Silo: true}, echo, nil)
+	_, err = a.RequestPeer(t.Context(), Peer{Addr: proxy.Addr().String(), Silo: true}, echo, nil)
 	require.NoError(t, err)
 }
 
@@ -293,7 +293,7 @@ func TestTheFirstReleaseIsServed(t *testing.T) {
 		require.True(t, ok)
 		require.Len(t, proof, 32)
 
-		silo.first = refuseFirst
+		silo.firstRelease = refuseFirst
 		if role == roleClient {
 			require.NoError(t, dial())
 		} else {
@@ -373,14 +373,14 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 		require.NoError(t, errors.Join(s.dial, s.accept))
 	}
 
-	require.Equal(t, minHandshakes/2, silo.handshakes.taken)
+	require.Equal(t, minHandshakes/2, silo.handshakes.active)
 }
 
 // Clients behind one address that come at once are all let in, some a little later.
 func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 	t.Parallel()
 
-	p := &handshakeLimiter{limit: 4, queue: 100}
+	p := &handshakeLimiter{limit: 4, maxWaiting: 100}
 	var begun sync.WaitGroup
 	refused := atomic.Int32{}
 	most := atomic.Int32{}
@@ -406,9 +406,9 @@ func TestManyConnectionsOfOneHostAtOnce(t *testing.T) {
 	begun.Wait()
 	require.Zero(t, refused.Load())
 	require.LessOrEqual(t, most.Load(), int32(2))
-	require.Zero(t, p.taken)
-	require.Empty(t, p.by)
-	require.Empty(t, p.waits)
+	require.Zero(t, p.active)
+	require.Empty(t, p.activeByHost)
+	require.Empty(t, p.waitingByHost)
 
 	// One that says nothing keeps its room; one that waits for that room is refused in the end, and leaves no trace.
 	for range 2 {
@@ -437,7 +437,7 @@ func TestStrangersCannotEndASilo(t *testing.T) {
 		welcome[0], welcome[1] = verdictWelcome, roleSilo
 		newNonce(welcome[2:])
 		_, _ = far.Write(welcome)
-		_, _ = readLong(far)
+		_, _ = readLengthPrefixed(far)
 		_, _ = io.ReadFull(far, make([]byte, sha256.Size))
 		_, _ = far.Write(append([]byte{verdictOldCopy, 0, 5}, "newer"...))
 		_, _ = far.Write(make([]byte, sha256.Size))

@@ -12,81 +12,79 @@ import (
 	"time"
 )
 
-// This is the receiving side of the TCP transport. After the handshake, tcp.serve reads the frames of one connection
-// (link.go has their form), answers pings, and gives each whole envelope to Node.receive. The first envelope names the
-// sender's address, and all later ones must name the same. When the connection ends, tcp.leave fails what depended on it.
+// This is the receiving side of the TCP transport. After the handshake, tcp.serve reads the frames of one connection (link.go
+// describes their format), answers pings, and gives each whole envelope to Node.receive. The first envelope names the sender's
+// address, and all later ones must name the same. When the connection ends, tcp.leave fails the requests that depended on it.
 
 const (
-	// readBytes is what is read at a time: some hundred small requests.
+	// readBytes is the size of the read buffer. It holds a few hundred small requests.
 	readBytes = 32 << 10
-	// firstReadBytes is the same until a read fills the buffer. A silo has
-	// thousands of connections that never carry more than one small request.
+	// firstReadBytes is the buffer's initial size, which is used until a read fills the buffer. A silo has thousands of
+	// connections that never carry more than one small request.
 	firstReadBytes = 1 << 10
-	// bulkReadBytes is the same on the Bulk channel, whose chunks are read to
-	// where they belong.
+	// bulkReadBytes is the buffer's size on the Bulk channel, whose chunks are read directly into their destination.
 	bulkReadBytes = 4 << 10
 )
 
-// incoming reads one connection that another node has opened, on a goroutine of
-// its own that ends with it. It never stops reading: what a frame brings is
-// taken in, or refused, without waiting.
+// incoming reads one connection that another node has opened, on a goroutine that ends with the connection. It never stops
+// reading: the content of each frame is accepted or refused without blocking.
 type incoming struct {
-	tcp    *tcp
-	node   *Node
-	conn   net.Conn
-	in     *bufio.Reader
-	from   origin
-	sender string   // who speaks here; known from the first envelope
-	spare  *arrival // to decode the next into
-	most   int      // bytes of a frame
+	tcp           *tcp
+	node          *Node
+	conn          net.Conn
+	reader        *bufio.Reader
+	from          origin
+	sender        string   // the sender's address, from the first envelope
+	spare         *arrival // the next envelope is decoded into it
+	maxFrameBytes int      // the maximum size of a frame
 
-	filled bool   // a read has filled the buffer of in
+	filled bool   // a read has filled the reader's buffer
 	unread []byte // what was left in that buffer when it was replaced
 
-	open map[uint32]*arriving // on the Bulk channel: transfers by number
-	buf  []byte               // on the Bulk channel: a frame of which nothing is kept
+	open map[uint32]*incomingTransfer // on the Bulk channel: transfers by number
+	buf  []byte                       // on the Bulk channel: scratch space for a frame that is not retained
 
 	deadline time.Time // the read deadline that is set on conn
-	ponged   time.Time // when the last pong was written
+	lastPong time.Time // when the last pong was written
 	ping     uint32    // the number of the last ping
 
-	closedIdle bool // the sender has closed it by frameIdleClose, so nothing was lost
+	closedIdle bool // the sender has closed the connection with frameIdleClose, so nothing was lost
 
-	order uint64 // its position among all accepted connections
-	last  uint64 // the highest id of this node's requests that may be answered here; set when the sender speaks on a later connection
+	order         uint64 // the connection's sequence number among all accepted connections
+	lastRequestID uint64 // the highest id of this node's requests whose replies may arrive here; set when the sender uses a later connection
 }
 
-// arriving is a transfer of which the end has not come yet.
-type arriving struct {
-	*arrival        // nil: it was refused, and what comes of it is dropped
-	data     []byte // all of the payload
-	have     int
-	left     uint64 // bytes to come
+// incomingTransfer is a transfer that has not been received completely.
+type incomingTransfer struct {
+	*arrival         // nil if the transfer was refused; its chunks are then discarded
+	data      []byte // the buffer for the whole payload
+	received  int
+	remaining uint64 // bytes not yet received
 }
 
 // serve reads a connection until it ends.
 func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 	in := &incoming{
-		tcp:   t,
-		node:  t.node,
-		conn:  conn,
-		from:  origin{identity: who, channel: ch, requestQueue: new(requestQueue)},
-		spare: new(arrival),
-		order: order,
-		last:  math.MaxUint64,
+		tcp:           t,
+		node:          t.node,
+		conn:          conn,
+		from:          origin{identity: who, channel: ch, requestQueue: new(requestQueue)},
+		spare:         new(arrival),
+		order:         order,
+		lastRequestID: math.MaxUint64,
 	}
 
 	if ch == Bulk {
-		in.in = bufio.NewReaderSize(in, bulkReadBytes)
-		in.most = chunkBytes + maxHead
-		in.open = map[uint32]*arriving{}
-		in.buf = make([]byte, in.most)
+		in.reader = bufio.NewReaderSize(in, bulkReadBytes)
+		in.maxFrameBytes = chunkBytes + maxHead
+		in.open = map[uint32]*incomingTransfer{}
+		in.buf = make([]byte, in.maxFrameBytes)
 	} else {
-		in.in = bufio.NewReaderSize(in, firstReadBytes)
-		in.most = t.node.cfg.Limit + envelopeOverhead
+		in.reader = bufio.NewReaderSize(in, firstReadBytes)
+		in.maxFrameBytes = t.node.cfg.Limit + envelopeOverhead
 	}
 
-	t.ins.Store(in, nil)
+	t.incomingConns.Store(in, nil)
 	if t.closed.Load() {
 		_ = conn.Close()
 	}
@@ -97,17 +95,17 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 				slog.String("from", in.sender), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))
 		}
 
-		for _, x := range in.open { // before the close, so that a sender that sees it and tries again finds room
+		for _, x := range in.open { // release before closing, so that a sender that retries after the close finds free capacity
 			in.release(x)
 		}
 
 		_ = conn.Close()
 		if in.from.peer != nil {
 			t.leave(in)
-			t.node.letGo(in.sender, in.from.peer)
+			t.node.releasePeer(in.sender, in.from.peer)
 		}
 
-		t.ins.Delete(in)
+		t.incomingConns.Delete(in)
 	}()
 
 	if err := in.read(); !t.closed.Load() {
@@ -116,24 +114,24 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 	}
 }
 
-// read returns when the connection ends or breaks the rules, with the reason.
+// read returns when the connection ends or violates the protocol, with the reason.
 func (in *incoming) read() error {
 	for {
-		// The connection is busy, so it gets the large buffer. Read passes on what the small one still has.
-		if in.filled && in.in.Size() == firstReadBytes {
-			in.unread, _ = in.in.Peek(in.in.Buffered()) // cannot fail
-			in.in = bufio.NewReaderSize(in, readBytes)
+		// The connection is busy, so it gets the large buffer. Read passes on the bytes that remain in the small buffer.
+		if in.filled && in.reader.Size() == firstReadBytes {
+			in.unread, _ = in.reader.Peek(in.reader.Buffered()) // cannot fail
+			in.reader = bufio.NewReaderSize(in, readBytes)
 		}
 
-		head, err := in.in.Peek(frameHead)
+		head, err := in.reader.Peek(frameHead)
 		if err != nil {
 			return err
 		}
 
 		kind, number, size := head[0], binary.BigEndian.Uint32(head[1:]), int64(binary.BigEndian.Uint32(head[5:]))
-		_, _ = in.in.Discard(frameHead)
-		if size > int64(in.most) {
-			return fmt.Errorf("a frame of %d bytes, more than %d", size, in.most)
+		_, _ = in.reader.Discard(frameHead)
+		if size > int64(in.maxFrameBytes) {
+			return fmt.Errorf("a frame of %d bytes, more than %d", size, in.maxFrameBytes)
 		}
 
 		switch {
@@ -144,11 +142,11 @@ func (in *incoming) read() error {
 			in.closedIdle = true
 			return nil
 		case kind == frameWhole && in.from.channel != Bulk:
-			err = in.whole(int(size))
+			err = in.readWhole(int(size))
 		case kind == frameBegin && in.from.channel == Bulk:
-			err = in.begin(number, uint32(size))
+			err = in.readBegin(number, uint32(size))
 		case kind == frameData && in.from.channel == Bulk:
-			err = in.data(number, uint32(size))
+			err = in.readData(number, uint32(size))
 		case kind == frameAbort && in.from.channel == Bulk && size == 0:
 			if x := in.open[number]; x != nil {
 				in.release(x)
@@ -164,8 +162,8 @@ func (in *incoming) read() error {
 	}
 }
 
-// Read fills the buffered reader from the connection. It fails if nothing arrives within silenceLimit. It also sends pongs
-// unasked while data keeps coming, because the sender's pings wait behind that data.
+// Read fills the buffered reader from the connection. It fails if nothing arrives within silenceLimit. It also sends unsolicited
+// pongs while data keeps coming, because the sender's pings are queued behind that data.
 func (in *incoming) Read(b []byte) (int, error) {
 	if len(in.unread) > 0 {
 		n := copy(b, in.unread)
@@ -174,7 +172,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 	}
 
 	now := time.Now()
-	// The deadline is moved only when an eighth of it has passed, and not for each read.
+	// The deadline is extended only when an eighth of silenceLimit has passed, and not for each read.
 	if in.deadline.Sub(now) < silenceLimit-silenceLimit/8 {
 		in.deadline = now.Add(silenceLimit)
 		if err := in.conn.SetReadDeadline(in.deadline); err != nil {
@@ -182,7 +180,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 		}
 	}
 
-	if now.Sub(in.ponged) > pingEvery && !in.ponged.IsZero() {
+	if now.Sub(in.lastPong) > pingInterval && !in.lastPong.IsZero() {
 		if err := in.pong(); err != nil {
 			return 0, err
 		}
@@ -195,23 +193,23 @@ func (in *incoming) Read(b []byte) (int, error) {
 
 // pong answers the last ping.
 func (in *incoming) pong() error {
-	in.ponged = time.Now()
-	_ = in.conn.SetWriteDeadline(in.ponged.Add(silenceLimit))
+	in.lastPong = time.Now()
+	_ = in.conn.SetWriteDeadline(in.lastPong.Add(silenceLimit))
 	_, err := in.conn.Write(appendHead(nil, framePong, in.ping, 0))
 	return err
 }
 
-// whole takes in an envelope that is one frame.
-func (in *incoming) whole(size int) error {
+// readWhole reads and handles an envelope that consists of a single frame.
+func (in *incoming) readWhole(size int) error {
 	env := &in.spare.env
-	small := size <= in.in.Size() // of its memory only the payload is kept, if anything
+	small := size <= in.reader.Size() // decode in the read buffer; at most the payload is retained
 	var b []byte
 	var err error
 	if small {
-		b, err = in.in.Peek(size)
+		b, err = in.reader.Peek(size)
 	} else {
 		b = make([]byte, size)
-		_, err = io.ReadFull(in.in, b)
+		_, err = io.ReadFull(in.reader, b)
 	}
 
 	if err != nil {
@@ -220,23 +218,23 @@ func (in *incoming) whole(size int) error {
 	if err := decodeEnvelope(env, b, in.sender); err != nil {
 		return fmt.Errorf("an envelope: %w", err)
 	}
-	if beside := size - len(env.Payload); beside > envelopeOverhead { // payloads are what is counted
-		return fmt.Errorf("an envelope that has %d bytes beside its payload, more than %d", beside, envelopeOverhead)
+	if overhead := size - len(env.Payload); overhead > envelopeOverhead { // the limits count only payloads
+		return fmt.Errorf("an envelope that has %d bytes beside its payload, more than %d", overhead, envelopeOverhead)
 	}
 
 	if small {
-		_, _ = in.in.Discard(size) // b stays as it is until the next read
+		_, _ = in.reader.Discard(size) // b stays valid until the next read
 	}
 
-	if ok, err := in.speaks(env); !ok {
+	if ok, err := in.checkSender(env); !ok {
 		return err
 	}
 
-	// A handler of Node.HandleNotifyAtOnce runs here, on the bytes of the read buffer. All else needs a copy of a small
+	// A handler of Node.HandleNotifyAtOnce runs here, on the bytes of the read buffer. All other messages need a copy of a small
 	// payload.
 	if env.Kind == Kind_KIND_NOTIFY && in.from.silo && len(env.Payload) <= in.node.cfg.Limit {
-		if h, ok := lookup(&in.node.atOnce, Service(env.Service)); ok {
-			if in.node.hears(env, in.from) {
+		if h, ok := lookup(&in.node.inlineHandlers, Service(env.Service)); ok {
+			if in.node.recordArrival(env, in.from) {
 				in.node.deliver(h, env, in.from)
 			}
 			return nil
@@ -255,11 +253,11 @@ func (in *incoming) whole(size int) error {
 	return nil
 }
 
-// speaks says whether env names the sender of this connection. The first envelope sets that sender. An error ends the
+// checkSender reports whether env names the sender of this connection. The first envelope sets that sender. An error ends the
 // connection.
-func (in *incoming) speaks(env *Envelope) (bool, error) {
+func (in *incoming) checkSender(env *Envelope) (bool, error) {
 	if in.sender == "" && env.Sender != "" && len(env.Sender) <= maxAddr {
-		if !in.introduce(env.Sender) {
+		if !in.setSender(env.Sender) {
 			return false, in.refuseImpostor(env.Sender)
 		}
 	} else if in.isImpostor() {
@@ -267,39 +265,40 @@ func (in *incoming) speaks(env *Envelope) (bool, error) {
 	}
 
 	if env.Sender != in.sender || in.sender == "" {
-		in.node.garbage("an envelope in another's name", env)
+		in.node.countDropped("an envelope with another sender's address", env)
 		return false, nil
 	}
 
 	return true, nil
 }
 
-// introduce makes sender the address of this connection. If a client names a silo's address, in.sender stays empty, and the
+// setSender makes sender the address of this connection. If a client names a silo's address, in.sender stays empty, and the
 // envelope is dropped. It reports false if the address belongs to a client with another principal.
-func (in *incoming) introduce(sender string) bool {
-	p := in.node.hold(sender)
+func (in *incoming) setSender(sender string) bool {
+	p := in.node.acquirePeer(sender)
 	in.sender = sender
 
-	// Only a client must own the address that it names (owner.go). claim makes it the owner, unless another is.
-	free := in.from.silo || p.silo.Load() || p.claim(in.from.principal, false)
-	if !free || !in.from.silo && p.silo.Load() || !in.tcp.enter(in) {
+	// Only a client must own the address that it names (address_owner.go). claim makes the client the owner, unless another principal
+	// owns the address.
+	allowed := in.from.silo || p.silo.Load() || p.claim(in.from.principal, false)
+	if !allowed || !in.from.silo && p.silo.Load() || !in.tcp.enter(in) {
 		in.sender = ""
-		in.node.letGo(sender, p)
-		return free
+		in.node.releasePeer(sender, p)
+		return allowed
 	}
 
-	if in.from.older {
-		p.older.Store(true)
+	if in.from.legacy {
+		p.legacy.Store(true)
 	}
 
 	in.from.peer = p
 	return true
 }
 
-// begin makes room for a transfer, or refuses it.
-func (in *incoming) begin(id, size uint32) error {
+// readBegin reads a begin frame, and either reserves memory for the transfer or refuses it.
+func (in *incoming) readBegin(id, size uint32) error {
 	b := in.buf[:size]
-	if _, err := io.ReadFull(in.in, b); err != nil {
+	if _, err := io.ReadFull(in.reader, b); err != nil {
 		return err
 	}
 
@@ -320,58 +319,58 @@ func (in *incoming) begin(id, size uint32) error {
 	if err := decodeEnvelope(env, b[:head], in.sender); err != nil {
 		return fmt.Errorf("a transfer's envelope: %w", err)
 	}
-	if uint64(len(first)) > payload || in.open[id] != nil || len(in.open) >= bulkAtOnce {
-		return fmt.Errorf("transfer %d breaks the rules: it holds more than it says, or too many take turns", id)
+	if uint64(len(first)) > payload || in.open[id] != nil || len(in.open) >= maxActiveTransfers {
+		return fmt.Errorf("transfer %d violates the protocol: it exceeds its declared size, or too many transfers are open", id)
 	}
 
 	env.Payload = nil
-	x := &arriving{arrival: a, left: payload}
-	speaks, err := in.speaks(env)
+	transfer := &incomingTransfer{arrival: a, remaining: payload}
+	fromSender, err := in.checkSender(env)
 	if err != nil {
 		return err
 	}
 
-	// reserve counts the whole payload against Config.BulkBytes, until release. A refused transfer stays open, because its
-	// sender goes on sending chunks.
-	if speaks && in.node.accepts(env, in.from) && in.node.reserve(env, in.from, payload) {
-		x.data = make([]byte, payload)
+	// reserve counts the whole payload against Config.BulkBytes, until release. A refused transfer stays open, because its sender
+	// continues to send chunks.
+	if fromSender && in.node.accepts(env, in.from) && in.node.reserve(env, in.from, payload) {
+		transfer.data = make([]byte, payload)
 	} else {
-		x.arrival = nil
+		transfer.arrival = nil
 	}
 
-	in.open[id] = x
-	return in.take(id, x, first, nil)
+	in.open[id] = transfer
+	return in.addChunk(id, transfer, first, nil)
 }
 
-// data reads a further chunk of an open transfer.
-func (in *incoming) data(id, size uint32) error {
+// readData reads a further chunk of an open transfer.
+func (in *incoming) readData(id, size uint32) error {
 	x := in.open[id]
-	if x == nil || uint64(size) > x.left || size == 0 {
+	if x == nil || uint64(size) > x.remaining || size == 0 {
 		return fmt.Errorf("data of a transfer that is not open, or more than it said")
 	}
 
 	b := in.buf[:size]
 	if x.arrival != nil {
-		b = x.data[x.have : x.have+int(size)]
+		b = x.data[x.received : x.received+int(size)]
 	}
 
-	if _, err := io.ReadFull(in.in, b); err != nil {
+	if _, err := io.ReadFull(in.reader, b); err != nil {
 		return err
 	}
 
-	return in.take(id, x, nil, b)
+	return in.addChunk(id, x, nil, b)
 }
 
-// take counts a chunk of x, and gives x to the node when it is whole. The chunk is either first, which take copies into
-// x.data, or read, which the caller has put there.
-func (in *incoming) take(id uint32, x *arriving, first, read []byte) error {
+// addChunk accounts for a chunk of x, and passes x to the node when it is complete. The chunk is either in first, which take
+// copies into x.data, or in read, which the caller has already placed there.
+func (in *incoming) addChunk(id uint32, x *incomingTransfer, first, read []byte) error {
 	if x.arrival != nil {
-		copy(x.data[x.have:], first)
-		x.have += len(first) + len(read)
+		copy(x.data[x.received:], first)
+		x.received += len(first) + len(read)
 	}
 
-	x.left -= uint64(len(first) + len(read))
-	if x.left > 0 {
+	x.remaining -= uint64(len(first) + len(read))
+	if x.remaining > 0 {
 		return nil
 	}
 
@@ -385,7 +384,7 @@ func (in *incoming) take(id uint32, x *arriving, first, read []byte) error {
 	return nil
 }
 
-func (in *incoming) release(x *arriving) {
+func (in *incoming) release(x *incomingTransfer) {
 	if x.arrival != nil {
 		in.node.unreserve(x.env.Sender, in.from, uint64(len(x.data)))
 	}

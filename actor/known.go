@@ -1,8 +1,8 @@
 package actor
 
-// Knows says whether a node at addr has spoken on a connection that is still open.
+// Knows reports whether a node at addr has sent an envelope on a connection that is still open.
 func (n *Node) Knows(addr string) bool {
-	p := n.known(addr)
+	p := n.knownPeer(addr)
 	for ch := range channels {
 		if p != nil && p.on[ch].incarnation.Load() != 0 {
 			return true

@@ -11,18 +11,15 @@ import (
 	"time"
 )
 
-// This is the sending side of the TCP transport. Any goroutine queues envelopes
-// by link.send. The link's own goroutine dials, and writes through a streamWriter
-// (stream.go) or a bulkWriter (bulk.go). If the connection is lost, the requests
-// that were begun on it fail, and those still queued go to the next connection.
+// This is the sending side of the TCP transport. Any goroutine queues envelopes with link.send. The link's own goroutine dials,
+// and writes through a streamWriter (stream_writer.go) or a bulkWriter (bulk_writer.go). If the connection is lost, the requests that were
+// begun on it fail, and those still queued go to the next connection.
 //
-// A connection carries frames: kind (1 byte), number (4), length (4), bytes. On
-// channels other than Bulk each envelope is one frame; bulk.go says how those of
-// Bulk are cut. A ping is answered by a pong, the only frame that goes the other
-// way: answers to requests come on a connection that the other node has opened.
-// frameIdleClose is the last frame of a connection that was not used for a while: the
-// other end closes it, and nothing is lost. Nodes of the first release do not
-// know it.
+// A connection carries frames: kind (1 byte), number (4), length (4), and data. On channels other than Bulk, each envelope is one
+// frame; bulk_writer.go describes how envelopes on Bulk are split. A ping is answered by a pong, the only frame that travels in the
+// opposite direction: replies to requests use a connection that the other node has opened. frameIdleClose is the last frame of a
+// connection that has been idle for a while: the other end closes the connection, and nothing is lost. Nodes of release 0.1 do
+// not support it.
 const (
 	frameBegin byte = iota + 1
 	frameData
@@ -34,17 +31,17 @@ const (
 
 	frameHead = 9
 
-	pingEvery    = 2 * time.Second // between pings
-	silenceLimit = 5 * time.Second // without a word from the other end, the connection is lost
+	pingInterval = 2 * time.Second // the interval between pings
+	silenceLimit = 5 * time.Second // a connection is considered lost after this long without data from the other end
 
-	// clientIdleTime is how long a connection to or from a client may go unused before it is closed. Clients are many, and a
-	// silo takes only so many connections. Connections between silos stay: their loss tells at once that a silo has died.
+	// clientIdleTime is how long a connection to or from a client may go unused before it is closed. There can be many clients,
+	// and a silo accepts a limited number of connections. Connections between silos stay open, because their loss shows at once
+	// that a silo has died.
 	clientIdleTime = 30 * time.Second
 
 	// queueOverhead is what an envelope costs in a queue beyond its payload.
 	queueOverhead = 256
-	// envelopeOverhead bounds what an envelope adds to its payload: an error's
-	// text, an address, and what is of fixed size.
+	// envelopeOverhead bounds what an envelope adds to its payload: an error's text, an address, and the fixed-size fields.
 	envelopeOverhead = maxText + maxAddr + 512
 )
 
@@ -53,9 +50,8 @@ func appendHead(b []byte, kind byte, number, length uint32) []byte {
 	return binary.BigEndian.AppendUint32(b, length)
 }
 
-// link is what a node has to one address on one channel. One goroutine dials
-// and writes; it runs while there is something to write or a connection, and
-// the link ends with it.
+// link is a node's send queue and outgoing connection to one address on one channel. One goroutine dials and writes. It runs as
+// long as there is a connection or something to write, and the link ends when it exits.
 type link struct {
 	tcp     *tcp
 	addr    string
@@ -63,29 +59,29 @@ type link struct {
 	wake    chan struct{} // capacity 1: there is something to write
 	pinged  uint32        // the number of the last ping on this connection; only the link's goroutine uses it
 
-	mu      sync.Mutex // taken before the shards of Node.calls, after nothing
+	mu      sync.Mutex // lock order: acquired first, before the shard locks of Node.calls
 	running bool
 	closed  bool
-	gone    bool          // it has ended: another takes its place
-	waiting []outgoing    // in order
-	bytes   int           // of waiting and of what is being written
-	conn    *watched      // nil while there is none
+	retired bool          // the link has ended, and a new link replaces it
+	waiting []outgoing    // the send queue, in order
+	bytes   int           // the size of waiting, plus the envelopes that are being written
+	conn    *watchedConn  // nil while there is none
 	pings   uint32        // pings asked for by flush
 	ponged  uint32        // pings answered
 	changed chan struct{} // closed and replaced at each pong
 }
 
-// writer is what writes to one connection of a link.
+// writer writes queued envelopes to one connection of a link.
 type writer interface {
-	// write writes a part of what waits. More says that there may be some left.
+	// write writes part of the queue. more reports whether envelopes may remain.
 	write() (more bool, err error)
-	// rest gives memory back that quiet connections do not need.
+	// rest releases buffers that an idle connection does not need.
 	rest()
 	// pending is called under link.mu when the connection has ended. It returns how many of link.bytes are lost with it.
 	pending() int
 }
 
-var errLinkOver = errors.New("the link has ended")
+var errLinkRetired = errors.New("the link has ended")
 
 var errQueueFull = errors.New("overloaded: too many answers wait for the connection to this peer")
 
@@ -93,14 +89,15 @@ func newLink(t *tcp, addr string, ch Channel) *link {
 	return &link{tcp: t, addr: addr, channel: ch, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// send queues o. Replies have twice the room, so that requests cannot starve them. If even a reply finds no room, send
-// closes the link's connection, or else the one over which the peer has asked. That tells the peer that replies are missing.
+// send queues o. The queue's limit is twice as high for replies, so that requests cannot starve them. If even a reply does not
+// fit, send closes the link's connection or, if there is none, the connection on which the peer sent its requests. That tells the
+// peer that replies were lost.
 func (l *link) send(o outgoing) error {
-	size := o.queued()
-	room := l.tcp.node.cfg.queueBytes(l.channel)
-	reply := o.env.Kind == Kind_KIND_REPLY
-	if reply {
-		room *= 2
+	size := o.queuedBytes()
+	limit := l.tcp.node.cfg.queueBytes(l.channel)
+	isReply := o.env.Kind == Kind_KIND_REPLY
+	if isReply {
+		limit *= 2
 	}
 
 	l.mu.Lock()
@@ -108,27 +105,27 @@ func (l *link) send(o outgoing) error {
 	case l.closed:
 		l.mu.Unlock()
 		return errStopped
-	case l.gone:
+	case l.retired:
 		l.mu.Unlock()
-		return errLinkOver
-	case l.bytes+size > room && reply:
+		return errLinkRetired
+	case l.bytes+size > limit && isReply:
 		conn := l.conn
 		l.mu.Unlock()
 		if conn != nil {
-			go conn.end() // inside TLS it may take a while
+			go conn.end() // closing a TLS connection may block
 		} else {
-			l.tcp.unanswered(l.addr, l.channel, errQueueFull)
+			l.tcp.closeIncoming(l.addr, l.channel, errQueueFull)
 		}
 
 		return errQueueFull
-	case l.bytes+size > room:
+	case l.bytes+size > limit:
 		l.mu.Unlock()
-		return &LimitReached{What: "bytes that wait for the connection to " + l.addr + " on " + l.channel.String(), Limit: room}
+		return &LimitReached{What: "bytes that wait for the connection to " + l.addr + " on " + l.channel.String(), Limit: limit}
 	}
 
 	l.waiting = append(l.waiting, o)
 	l.bytes = l.bytes + size
-	first := len(l.waiting) == 1 // else it has been woken, and takes this too
+	first := len(l.waiting) == 1 // otherwise the goroutine has already been woken, and will take this envelope too
 
 	if !l.running {
 		l.running = true
@@ -137,23 +134,23 @@ func (l *link) send(o outgoing) error {
 	l.mu.Unlock()
 
 	if first {
-		l.rouse()
+		l.wakeWriter()
 	}
 
 	return nil
 }
 
-// queued is what o counts in a queue.
-func (o outgoing) queued() int { return len(o.env.Payload) + queueOverhead }
+// queuedBytes returns the number of bytes that o counts for in a queue.
+func (o outgoing) queuedBytes() int { return len(o.env.Payload) + queueOverhead }
 
-func (l *link) rouse() {
+func (l *link) wakeWriter() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
 	}
 }
 
-// run is the link's goroutine. It connects and writes, and connects again as long as envelopes wait.
+// run is the link's goroutine. It connects and writes, and connects again as long as envelopes are queued.
 func (l *link) run() {
 	defer l.tcp.node.forget(l.addr)
 
@@ -178,8 +175,8 @@ func (l *link) run() {
 
 		if l.closed || len(l.waiting) == 0 {
 			l.running = false
-			l.gone = true
-			l.tcp.links.CompareAndDelete(inputKey{l.addr, l.channel}, l)
+			l.retired = true
+			l.tcp.links.CompareAndDelete(channelKey{l.addr, l.channel}, l)
 			waiting := l.takeWaiting()
 			l.mu.Unlock()
 
@@ -196,7 +193,7 @@ func (l *link) takeWaiting() []outgoing {
 	l.waiting = nil
 
 	for _, o := range waiting {
-		l.bytes -= o.queued()
+		l.bytes -= o.queuedBytes()
 	}
 
 	return waiting
@@ -204,15 +201,15 @@ func (l *link) takeWaiting() []outgoing {
 
 // refuse fails envelopes that cannot be sent. If replies are among them, it closes the peer's connection to this node, so
 // that the peer stops waiting for them.
-func (l *link) refuse(waiting []outgoing, why error) {
-	answers := false
+func (l *link) refuse(waiting []outgoing, cause error) {
+	hasReplies := false
 	for _, o := range waiting {
-		l.tcp.node.refuse(o, why)
-		answers = answers || o.env.Kind == Kind_KIND_REPLY
+		l.tcp.node.refuse(o, cause)
+		hasReplies = hasReplies || o.env.Kind == Kind_KIND_REPLY
 	}
 
-	if answers {
-		l.tcp.unanswered(l.addr, l.channel, why)
+	if hasReplies {
+		l.tcp.closeIncoming(l.addr, l.channel, cause)
 	}
 }
 
@@ -222,17 +219,17 @@ func (l *link) hasWaiting() bool {
 	return len(l.waiting) > 0
 }
 
-// written frees room in the queue, for envelopes that were written or dropped.
-func (l *link) written(bytes int) {
+// releaseBytes releases the queue capacity of envelopes that were written or dropped.
+func (l *link) releaseBytes(bytes int) {
 	l.mu.Lock()
 	l.bytes -= bytes
 	l.mu.Unlock()
 }
 
 // use writes to one connection until it is lost.
-func (l *link) use(conn *watched, who identity) {
+func (l *link) use(conn *watchedConn, who identity) {
 	n := l.tcp.node
-	defer n.letGo(l.addr, n.hold(l.addr))
+	defer n.releasePeer(l.addr, n.acquirePeer(l.addr))
 
 	n.reached(l.addr, l.channel, who)
 	go l.readPongs(conn)
@@ -249,7 +246,8 @@ func (l *link) use(conn *watched, who identity) {
 	closedIdle := l.write(conn, w, who.knowsIdleClose && !(who.silo && n.cfg.Silo))
 	conn.end()
 
-	// Unless the connection was idle, the calls that have begun on it fail. They are not executed if nothing was written.
+	// Unless the connection was closed as idle, the calls that have begun on it fail. They fail with ErrNotExecuted if nothing
+	// was written.
 	if closedIdle { // no call waits on this link, and later ones use a new link
 		return
 	}
@@ -257,7 +255,7 @@ func (l *link) use(conn *watched, who identity) {
 	l.mu.Lock()
 	l.bytes -= w.pending()
 
-	// No call of a later connection can fail here, because this goroutine has yet to make that connection.
+	// No call of a later connection can fail here, because this goroutine has yet to open that connection.
 	n.failCalls(l.addr, l.channel, wrote.Load())
 	l.mu.Unlock()
 	n.peerGone(l.addr)
@@ -265,17 +263,17 @@ func (l *link) use(conn *watched, who identity) {
 
 // write writes envelopes and pings until the connection or the link ends. With mayCloseIdle, it closes a connection that was
 // not used for a while, and returns true.
-func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle bool) {
-	var due atomic.Bool // a periodic ping is due
-	beat := time.AfterFunc(pingEvery, func() {
-		due.Store(true)
-		l.rouse()
+func (l *link) write(conn *watchedConn, w writer, mayCloseIdle bool) (closedIdle bool) {
+	var pingDue atomic.Bool // a periodic ping is due
+	pingTimer := time.AfterFunc(pingInterval, func() {
+		pingDue.Store(true)
+		l.wakeWriter()
 	})
-	defer beat.Stop()
+	defer pingTimer.Stop()
 
 	l.pinged = 0
-	used := true // something was written since the last beat
-	quiet := time.Duration(0)
+	used := true // something was written since the last periodic ping
+	idleTime := time.Duration(0)
 	for {
 		// The ping that a flush waits for must follow all that was sent before the flush. So l.pings is read before the
 		// writer looks at the queue. A flush that comes later waits for the next round.
@@ -292,27 +290,27 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 		switch {
 		case err != nil:
 			return false
-		case due.Load(): // time for the periodic ping, which repeats the last number
-			due.Store(false)
-			beat.Reset(pingEvery)
-			quiet += pingEvery
+		case pingDue.Load(): // time for the periodic ping, which repeats the last number
+			pingDue.Store(false)
+			pingTimer.Reset(pingInterval)
+			idleTime += pingInterval
 			if used || more {
 				used = false
-				quiet = 0
+				idleTime = 0
 			}
 
 			if !more {
 				w.rest()
 			}
 
-			if mayCloseIdle && quiet >= l.tcp.quiet && l.isIdle() {
+			if mayCloseIdle && idleTime >= l.tcp.idleTimeout && l.isIdle() {
 				l.closeIdle(conn)
 				return true
 			}
 		case more:
 			used = true
 			continue
-		case wanted != l.pinged: // all is written, and a flush waits: ping with its number
+		case wanted != l.pinged: // everything is written, and a flush is waiting: send a ping with its number
 			l.pinged = wanted
 		default:
 			<-l.wake
@@ -325,35 +323,36 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 	}
 }
 
-// isIdle says whether nothing is queued, served or unanswered for this peer and channel. If so, it also retires the link:
-// later sends make a new one.
+// isIdle reports whether nothing is queued, served or unanswered for this peer and channel. If so, it also retires the link:
+// later sends create a new link.
 func (l *link) isIdle() bool {
 	n := l.tcp.node
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.closed || l.bytes > 0 || l.pings != l.pinged || n.peer(l.addr).on[l.channel].serving.Load() > 0 || n.calls.any(l.addr, l.channel) {
+	if l.closed || l.bytes > 0 || l.pings != l.pinged || n.peer(l.addr).on[l.channel].serving.Load() > 0 || n.calls.hasCallTo(l.addr, l.channel) {
 		return false
 	}
 
-	l.gone = true
-	l.tcp.links.CompareAndDelete(inputKey{l.addr, l.channel}, l)
+	l.retired = true
+	l.tcp.links.CompareAndDelete(channelKey{l.addr, l.channel}, l)
 	return true
 }
 
-// closeIdle asks the other end to close the connection, and waits for that. So the other end reads all that was written.
-func (l *link) closeIdle(conn *watched) {
+// closeIdle asks the other end to close the connection, and waits for that. This ensures that the other end reads everything that
+// was written.
+func (l *link) closeIdle(conn *watchedConn) {
 	if _, err := conn.Write(appendHead(nil, frameIdleClose, 0, 0)); err != nil {
 		return
 	}
 
-	late := time.NewTimer(silenceLimit)
-	defer late.Stop()
+	timeout := time.NewTimer(silenceLimit)
+	defer timeout.Stop()
 
 	select {
-	case <-conn.over:
-	case <-l.tcp.accepting: // this node has stopped
-	case <-late.C:
+	case <-conn.done:
+	case <-l.tcp.acceptDone: // this node has stopped
+	case <-timeout.C:
 	}
 }
 
@@ -362,15 +361,15 @@ func (l *link) ping(conn net.Conn) error {
 	return err
 }
 
-// readPongs runs on a goroutine of its own. It ends the connection if no pong arrives within silenceLimit, or if anything
-// else does.
-func (l *link) readPongs(conn *watched) {
+// readPongs runs on a goroutine of its own. It ends the connection if no pong arrives within silenceLimit, or if anything other
+// than a pong arrives.
+func (l *link) readPongs(conn *watchedConn) {
 	var head [frameHead]byte
 	for {
 		_ = conn.SetReadDeadline(time.Now().Add(silenceLimit))
 		if _, err := io.ReadFull(conn, head[:]); err != nil || head[0] != framePong || binary.BigEndian.Uint32(head[5:]) != 0 {
 			conn.end()
-			l.rouse()
+			l.wakeWriter()
 			return
 		}
 
@@ -382,7 +381,7 @@ func (l *link) readPongs(conn *watched) {
 	}
 }
 
-// flush returns when the other end has taken in all that was sent before.
+// flush returns when the other end has received everything that was sent before the call.
 func (l *link) flush(ctx context.Context) {
 	l.mu.Lock()
 	if l.conn == nil && len(l.waiting) == 0 {
@@ -392,11 +391,11 @@ func (l *link) flush(ctx context.Context) {
 	l.pings++
 	l.mu.Unlock()
 
-	l.rouse()
+	l.wakeWriter()
 	for {
 		l.mu.Lock()
 
-		// The other end reads in order, so the pong of the newest ping confirms all before that ping. The numbers may wrap
+		// The other end reads in order, so the pong of the newest ping confirms everything before that ping. The numbers may wrap
 		// around.
 		confirmed := l.bytes == 0 && int32(l.ponged-l.pings) >= 0
 		done := confirmed || !l.running || l.conn == nil && len(l.waiting) == 0
@@ -411,7 +410,7 @@ func (l *link) flush(ctx context.Context) {
 		select {
 		case <-changed:
 		case <-poll.C:
-			l.rouse()
+			l.wakeWriter()
 		case <-ctx.Done():
 			poll.Stop()
 			return
@@ -441,7 +440,7 @@ func (l *link) close() {
 	conn, waiting := l.conn, l.takeWaiting()
 	l.mu.Unlock()
 
-	l.rouse()
+	l.wakeWriter()
 	if conn != nil {
 		conn.end()
 	}

@@ -47,7 +47,7 @@ func ended(t *testing.T, conn net.Conn) {
 
 // left is how many connections others have open to n.
 func left(n *Node) (count int) {
-	n.transport.(*tcp).ins.Range(func(any, any) bool {
+	n.transport.(*tcp).incomingConns.Range(func(any, any) bool {
 		count++
 		return true
 	})
@@ -186,7 +186,7 @@ func TestAnswersToWhatWasNotSentAreGuesses(t *testing.T) {
 		result <- err
 	}()
 
-	require.Eventually(t, func() bool { return b.ids.Load() == 1 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return b.lastRequestID.Load() == 1 }, patience, time.Millisecond)
 	client := stranger(t, b.Addr(), Calls)
 	for range 20 {
 		says(t, client, &Envelope{Kind: Kind_KIND_REPLY, Id: 1, Service: 1, Sender: "client"})
@@ -218,7 +218,7 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 
 	begun := func() (*call, chan error) {
 		result := make(chan error, 1)
-		id := b.ids.Load() + 1
+		id := b.lastRequestID.Load() + 1
 		go func() {
 			_, err := b.Request(t.Context(), addr, 1, nil)
 			result <- err
@@ -338,12 +338,12 @@ func TestPacedTransfersPing(t *testing.T) {
 		defer far.Close()
 
 		node := new(Node)
-		l := newLink(&tcp{node: node, pace: pace{rate: 4 << 10}}, "b", Bulk)
-		conn := &watched{Conn: near, over: make(chan struct{})}
+		l := newLink(&tcp{node: node, bulkLimiter: rateLimiter{rate: 4 << 10}}, "b", Bulk)
+		conn := &watchedConn{Conn: near, done: make(chan struct{})}
 		var wrote atomic.Bool
 		w := newBulkWriter(l, conn, identity{}, &wrote, outgoing{env: node.hello(OnBulk)})
 		o := outgoing{env: &Envelope{Kind: Kind_KIND_NOTIFY, Service: uint32(OnBulk), Payload: make([]byte, 3*chunkBytes)}}
-		l.waiting, l.bytes = append(l.waiting, o), o.queued()
+		l.waiting, l.bytes = append(l.waiting, o), o.queuedBytes()
 		go l.write(conn, w, false)
 
 		got := 0
@@ -388,7 +388,7 @@ func TestFlushWaitsForWhatWasSentBefore(t *testing.T) {
 
 	node := &Node{cfg: Config{}.withDefaults()}
 	l := newLink(&tcp{node: node}, "b", Calls)
-	conn := &watched{Conn: near, over: make(chan struct{})}
+	conn := &watchedConn{Conn: near, done: make(chan struct{})}
 	defer conn.end()
 
 	l.conn = conn
@@ -445,9 +445,9 @@ func TestRefusalsOfAStoppingNodeArrive(t *testing.T) {
 	b.transport = flushed{b.transport, func() {
 		flushes++
 		if flushes <= 3 { // a request comes after each of the first
-			before := b.turnedAway.Load()
+			before := b.refusedWhileStopping.Load()
 			go func() { _, _ = n.Request(t.Context(), b.Addr(), echo, nil) }()
-			for b.turnedAway.Load() == before {
+			for b.refusedWhileStopping.Load() == before {
 				runtime.Gosched()
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	protoactor "github.com/asynkron/protoactor-go/actor"
 )
 
-// Mailbox returns post, which has functions run one at a time and in order by an actor of protoactor-go, until ctx ends. It
-// must end before the node stops. Post never waits, so its caller bounds what it posts.
+// Mailbox returns a function, post, that queues functions for a protoactor-go actor. The actor runs them one at a time and in
+// order, until ctx ends. ctx must end before the node stops. post never blocks, so its caller must bound how much it posts.
 func (n *Node) Mailbox(ctx context.Context) (post func(func())) {
 	root := n.inboxes.root()
 	pid := root.Spawn(protoactor.PropsFromFunc(func(c protoactor.Context) {
@@ -24,7 +24,7 @@ func (n *Node) Mailbox(ctx context.Context) (post func(func())) {
 		}
 	}, protoactor.WithDispatcher(dispatcher{})))
 
-	var mu sync.Mutex // so that nothing comes behind the actor's end
+	var mu sync.Mutex // ensures that nothing is sent after the actor has been stopped
 	context.AfterFunc(ctx, func() {
 		mu.Lock()
 		defer mu.Unlock()

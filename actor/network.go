@@ -9,29 +9,28 @@ import (
 	"time"
 )
 
-// The transport in memory. Start joins a node to the Network in its Config, and the node then sends through memory.send.
-// There are no connections: memory.meet stands in for the handshake. A message goes straight to Node.receive, unless a test
-// has cut, dropped, delayed or paused its direction.
+// The in-memory transport. Start joins a node to the Network in its Config, and the node then sends through memory.send. There
+// are no connections: memory.meet stands in for the handshake. A message goes straight to Node.receive, unless a test has cut,
+// dropped, delayed or paused its direction.
 
-// Network joins nodes of one process in memory, for tests. What is sent is
-// copied through its encoding, so that nodes share no memory. Without delays a
-// message is taken in on the sender's goroutine. The zero value is ready.
+// Network connects nodes within one process, in memory, for tests. Messages are copied by encoding and decoding them, so that
+// nodes share no memory. Unless it is delayed, a message is received on the sender's goroutine. The zero value is ready to use.
 type Network struct {
 	mu          sync.RWMutex
 	nodes       map[string]any // see nodeAt
-	names       int
+	lastName    int
 	cut         map[direction]bool
 	rules       map[direction]rule
 	tamper      func(from, to string, s Service) (drop bool, delay time.Duration)
 	delayQueues map[route]*delayQueue
-	owners      map[string]string        // principals by address: see Certify
+	principals  map[string]string        // principals by address: see Certify
 	paused      map[string]chan struct{} // by address; closed by Resume
 }
 
-// direction is from one address to another.
+// direction is an ordered pair of addresses: a sender and a receiver.
 type direction struct{ from, to string }
 
-// route is one channel of a direction: each has its own order.
+// route is one channel of a direction. Messages are ordered per route.
 type route struct {
 	direction
 	channel Channel
@@ -45,11 +44,11 @@ type rule struct {
 // delayQueue holds the delayed messages of a route, in order.
 type delayQueue struct {
 	mu      sync.Mutex
-	waiting []delayed
+	waiting []delayedMessage
 	running bool
 }
 
-type delayed struct {
+type delayedMessage struct {
 	due  time.Time
 	from any // a *Node: see nodeAt
 	env  []byte
@@ -57,7 +56,7 @@ type delayed struct {
 
 var errUnreachable = errors.New("no node at this address")
 
-// join sets n's address and transport before anybody can find it.
+// join sets n's address and transport before other nodes can find it.
 func (n *Node) join(w *Network) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -68,8 +67,8 @@ func (n *Node) join(w *Network) error {
 	}
 
 	if addr == "" {
-		w.names++
-		addr = fmt.Sprintf("memory-%d", w.names)
+		w.lastName++
+		addr = fmt.Sprintf("memory-%d", w.lastName)
 	}
 
 	if w.nodes == nil {
@@ -81,26 +80,25 @@ func (n *Node) join(w *Network) error {
 	}
 
 	n.addr = addr
-	n.transport = &memory{network: w, node: n}
+	n.transport = &memoryTransport{network: w, node: n}
 	w.nodes[addr] = n
 
 	return nil
 }
 
-// Certify gives whoever is at addr a principal, as a certificate would.
+// Certify gives the node at addr a principal, as a certificate would.
 func (w *Network) Certify(addr, principal string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.owners == nil {
-		w.owners = map[string]string{}
+	if w.principals == nil {
+		w.principals = map[string]string{}
 	}
 
-	w.owners[addr] = principal
+	w.principals[addr] = principal
 }
 
-// Cut loses everything between a and b, in both directions and without a word,
-// as a broken cable does.
+// Cut silently drops all messages between a and b, in both directions, like a broken cable.
 func (w *Network) Cut(a, b string) { w.setCut(a, b, true) }
 
 // Heal undoes Cut.
@@ -117,15 +115,15 @@ func (w *Network) setCut(a, b string, cut bool) {
 	w.cut[direction{a, b}], w.cut[direction{b, a}] = cut, cut
 }
 
-// Reset breaks the connection from one address to another, and the caller notices: its requests in flight are unknown.
-// The next one connects anew.
+// Reset breaks the connection from one address to another, and the caller notices: its requests in flight fail with [ErrUnknown].
+// Its next request reconnects.
 func (w *Network) Reset(from, to string) {
 	if n := nodeAt(w, from); n != nil {
 		n.Fail(to)
 	}
 }
 
-// Drop loses everything from one address to another, or stops doing so.
+// Drop starts or stops dropping all messages from one address to another.
 func (w *Network) Drop(from, to string, drop bool) {
 	w.setRule(from, to, func(r *rule) { r.drop = drop })
 }
@@ -159,8 +157,8 @@ func (w *Network) Resume(addr string) {
 	}
 }
 
-// held returns what the messages of a direction wait for; nil if neither end is paused.
-func (w *Network) held(d direction) <-chan struct{} {
+// pausedUntil returns the channel that messages in direction d must wait on, or nil if neither end is paused.
+func (w *Network) pausedUntil(d direction) <-chan struct{} {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	return cmp.Or(w.paused[d.from], w.paused[d.to])
@@ -179,17 +177,16 @@ func (w *Network) setRule(from, to string, set func(*rule)) {
 	w.rules[direction{from, to}] = r
 }
 
-// Tamper sets a function that is asked about each message, replies and
-// cancellations included; nil removes it. It must not call the network.
+// Tamper sets a function that is called for each message, replies and cancellations included; nil removes it. It must not call
+// the network.
 func (w *Network) Tamper(f func(from, to string, s Service) (drop bool, delay time.Duration)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.tamper = f
 }
 
-// Kill ends the node at addr as SIGKILL does: requests in flight to it are
-// unknown at once at their callers, its own end likewise, and what it serves is
-// cancelled without an answer. Its address is free afterwards.
+// Kill ends the node at addr as SIGKILL does. Requests in flight to it and from it fail at once with [ErrUnknown], and the
+// requests that it is serving are cancelled without a reply. Its address is free afterwards.
 func (w *Network) Kill(addr string) {
 	n := nodeAt(w, addr)
 	if n == nil {
@@ -198,7 +195,7 @@ func (w *Network) Kill(addr string) {
 
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	n.left.Store(true) // nothing leaves it from here
+	n.stopped.Store(true) // from here on, the node sends nothing
 	_ = n.Stop(ended)
 }
 
@@ -217,8 +214,8 @@ func (n *Node) leave(w *Network) {
 	w.mu.Unlock()
 
 	for _, o := range others {
-		if m, ok := o.transport.(*memory); ok {
-			m.met.Delete(n)
+		if m, ok := o.transport.(*memoryTransport); ok {
+			m.identities.Delete(n)
 		}
 
 		p := o.peer(n.addr)
@@ -231,16 +228,16 @@ func (n *Node) leave(w *Network) {
 	}
 }
 
-// memory is a node's end of a Network.
-type memory struct {
-	network *Network
-	node    *Node
-	met     sync.Map // *Node → *identity: those that have shaken hands with this one
+// memoryTransport is a node's end of a Network.
+type memoryTransport struct {
+	network    *Network
+	node       *Node
+	identities sync.Map // *Node → *identity: the nodes that have completed a handshake with this node
 }
 
-// meet has two nodes introduce themselves, as a handshake does.
-func (m *memory) meet(other *Node) (*identity, error) {
-	if who, ok := m.met.Load(other); ok {
+// handshake simulates a handshake: this node and other exchange and check their introductions.
+func (m *memoryTransport) handshake(other *Node) (*identity, error) {
+	if who, ok := m.identities.Load(other); ok {
 		return who.(*identity), nil
 	}
 
@@ -253,11 +250,11 @@ func (m *memory) meet(other *Node) (*identity, error) {
 	}
 
 	if a.self != nil && b.self != nil {
-		if why, err := b.self.Meet(ours); err != nil {
-			return nil, &Foreign{Addr: other.addr, Reason: "it does not speak with this silo", Cause: a.self.Refused(why)}
+		if refusal, err := b.self.Meet(ours); err != nil {
+			return nil, &Foreign{Addr: other.addr, Reason: "it refuses a connection with this silo", Cause: a.self.Refused(refusal)}
 		}
 		if _, err := a.self.Meet(theirs); err != nil {
-			return nil, &Foreign{Addr: other.addr, Reason: "it is not to be spoken with", Cause: err}
+			return nil, &Foreign{Addr: other.addr, Reason: "this silo refuses a connection with it", Cause: err}
 		}
 	}
 
@@ -265,16 +262,16 @@ func (m *memory) meet(other *Node) (*identity, error) {
 
 	// Guard.self is a silo's Config.Identity, and is nil for a client.
 	if theirs.Cluster != "" && (ours.Cluster != "" || a.self == nil) || b.self == nil {
-		m.met.Store(other, who) // not kept while one of the two has yet to join a cluster
-		if other.left.Load() {  // it has left meanwhile, and Node.leave may have missed this entry
-			m.met.Delete(other)
+		m.identities.Store(other, who) // not cached while either node has yet to join a cluster
+		if other.stopped.Load() {      // it has left meanwhile, and Node.leave may have missed this entry
+			m.identities.Delete(other)
 		}
 	}
 
 	return who, nil
 }
 
-func (m *memory) send(o outgoing) error {
+func (m *memoryTransport) send(o outgoing) error {
 	w := m.network
 	l := direction{m.node.addr, o.to}
 	w.mu.RLock()
@@ -286,15 +283,15 @@ func (m *memory) send(o outgoing) error {
 	w.mu.RUnlock()
 
 	switch {
-	case !member || m.node.left.Load():
+	case !member || m.node.stopped.Load():
 		return errors.New("this node has left the network")
-	// Across a cut, the sender learns nothing: not that nobody is there, nor who.
+		// Across a cut, the sender cannot learn whether a node is at the address, or which one.
 	case target == nil && !lost:
 		return errUnreachable
 	case target != nil && target != m.node && !lost:
-		who, err := m.meet(target)
+		who, err := m.handshake(target)
 		if err == nil {
-			err = o.wrong(o.to, who)
+			err = o.checkDestination(o.to, who)
 		}
 
 		if err != nil {
@@ -317,18 +314,18 @@ func (m *memory) send(o outgoing) error {
 	}
 
 	ch := o.channel()
-	w.delayQueue(route{l, ch}).push(w, route{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.held(l) != nil)
+	w.delayQueue(route{l, ch}).push(w, route{l, ch}, delayedMessage{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.pausedUntil(l) != nil)
 	if o.call != nil && nodeAt(w, l.to) != target {
-		// It left between our look and our push, perhaps before this call
-		// could be seen to have begun.
+		// The target left between the lookup and the push, perhaps before this call was marked as begun.
 		m.node.calls.fail(l.to, ch, "the peer is gone", true)
 	}
 
 	return nil
 }
 
-// nodeAt returns the node at an address, or nil. No field or method that Network leads to names a Node. The Configs of silos
-// and clients have a Network, so each package that uses them would compile the generic code of nodes again.
+// nodeAt returns the node at an address, or nil. No field or method that is reachable from Network mentions the type Node. The
+// Configs of silos and clients contain a Network, so otherwise each package that uses them would compile the generic code of Node
+// again.
 func nodeAt(w *Network, addr string) *Node {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -358,8 +355,8 @@ func (w *Network) delayQueue(l route) *delayQueue {
 	return w.delayQueues[l]
 }
 
-// push delivers at once, or behind what waits.
-func (q *delayQueue) push(w *Network, l route, d delayed, wait bool) {
+// push delivers d at once, or queues it if wait is set or earlier messages are still queued.
+func (q *delayQueue) push(w *Network, l route, d delayedMessage, wait bool) {
 	q.mu.Lock()
 	if !wait && !q.running {
 		q.mu.Unlock()
@@ -374,7 +371,7 @@ func (q *delayQueue) push(w *Network, l route, d delayed, wait bool) {
 	q.mu.Unlock()
 }
 
-// run delivers what waits, each when it is due, and ends when nothing does.
+// run delivers each queued message when it is due, and returns when the queue is empty.
 func (q *delayQueue) run(w *Network, l route) {
 	for {
 		q.mu.Lock()
@@ -391,7 +388,7 @@ func (q *delayQueue) run(w *Network, l route) {
 			time.Sleep(wait)
 		}
 
-		for resumed := w.held(l.direction); resumed != nil; resumed = w.held(l.direction) {
+		for resumed := w.pausedUntil(l.direction); resumed != nil; resumed = w.pausedUntil(l.direction) {
 			<-resumed
 		}
 
@@ -399,13 +396,13 @@ func (q *delayQueue) run(w *Network, l route) {
 	}
 }
 
-// deliver hands a message to whoever has the address now. A cut made since it
-// was sent still loses it, and so does its sender's end.
-func (w *Network) deliver(l route, d delayed) {
+// deliver passes a message to the node that has the destination address now. The message is lost if the route was cut, or if its
+// sender stopped, after it was sent.
+func (w *Network) deliver(l route, d delayedMessage) {
 	w.mu.RLock()
 	target, _ := w.nodes[l.to].(*Node)
 	lost := w.cut[l.direction] || w.nodes[l.from] != d.from
-	principal := w.owners[l.from]
+	principal := w.principals[l.from]
 	w.mu.RUnlock()
 
 	if target == nil || lost {
@@ -414,7 +411,7 @@ func (w *Network) deliver(l route, d delayed) {
 
 	a := new(arrival)
 	if err := decodeEnvelope(&a.env, d.env, ""); err != nil {
-		target.garbage("an envelope that does not decode", nil)
+		target.countDropped("an envelope that does not decode", nil)
 		return
 	}
 
@@ -422,17 +419,17 @@ func (w *Network) deliver(l route, d delayed) {
 	target.receive(a, origin{identity: identity{silo: from.cfg.Silo, principal: principal, store: from.store}, channel: l.channel})
 }
 
-func (m *memory) reset(string, Channel) {}
+func (m *memoryTransport) reset(string, Channel) {}
 
 // release has nothing to wait for: close has taken the node off the network.
-func (m *memory) release(context.Context) {}
+func (m *memoryTransport) release(context.Context) {}
 
-// flush waits for what is delayed.
-func (m *memory) flush(ctx context.Context) {
+// flush waits for the delayed messages.
+func (m *memoryTransport) flush(ctx context.Context) {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
 
-	for m.network.delays(m.node.addr) {
+	for m.network.hasDelayed(m.node.addr) {
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
@@ -441,8 +438,8 @@ func (m *memory) flush(ctx context.Context) {
 	}
 }
 
-// delays reports whether anything sent from addr is on its way.
-func (w *Network) delays(addr string) bool {
+// hasDelayed reports whether any message from addr is still queued.
+func (w *Network) hasDelayed(addr string) bool {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 
@@ -461,4 +458,4 @@ func (w *Network) delays(addr string) bool {
 	return false
 }
 
-func (m *memory) close() { m.node.leave(m.network) }
+func (m *memoryTransport) close() { m.node.leave(m.network) }

@@ -14,70 +14,66 @@ import (
 	"github.com/martinelli-go/martinelli/actor/dial"
 )
 
-// A Node, its start and its stop, and what it knows of each other address (peer). request.go has the caller's side, and
-// serve.go the handler's. Both use a transport: TCP (tcp.go) or memory (network.go). The transport reports connections that
-// are made or lost by calling reached, failCalls, callerLost and peerGone here.
+// This file has Node, its start and stop, and its state for each remote address (peer). request.go has the caller's side, and
+// serve.go the handler's side. Both use a transport: TCP (tcp.go) or memory (network.go). The transport reports established and
+// lost connections by calling reached, failCalls, callerLost and peerGone.
 
-// Handler answers requests. It runs on a goroutine of its own. ctx carries the
-// caller's deadline and is cancelled when the caller cancels, is gone, or this
-// node stops without waiting. The payload is the handler's to keep; the answer
-// may alias it. An error arrives at the caller as a [*RemoteFailure] (see
-// [WireError]), one made by [Refuse] as [ErrNotExecuted]; a panic is recovered
-// into an error.
+// Handler answers requests. It runs on its own goroutine. ctx carries the caller's deadline, and is cancelled when the caller
+// cancels or is gone, or when this node stops without waiting. The handler may keep the payload, and its reply may alias it. An
+// error reaches the caller as a [*RemoteFailure] (see [WireError]), or as [ErrNotExecuted] if [Refuse] created it. A panic is
+// recovered and converted to an error.
 type Handler func(ctx context.Context, from Peer, payload []byte) ([]byte, error)
 
-// Node is one end of the network. All methods may be called from any
-// goroutine.
+// Node is an endpoint of the network. All methods may be called from any goroutine.
 type Node struct {
 	cfg       Config
 	addr      string
 	transport transport
 
-	mu       sync.Mutex // guards replacement of the maps behind the four pointers
-	handlers atomic.Pointer[map[Service]Handler]
-	notified atomic.Pointer[map[Service]func(Peer, []byte)]
-	atOnce   atomic.Pointer[map[Service]func(Peer, []byte)] // those of notified that a connection's reader may call
-	onGone   atomic.Pointer[[]func(string)]
+	mu             sync.Mutex // guards replacement of the maps behind the four pointers
+	handlers       atomic.Pointer[map[Service]Handler]
+	notifyHandlers atomic.Pointer[map[Service]func(Peer, []byte)]
+	inlineHandlers atomic.Pointer[map[Service]func(Peer, []byte)] // the subset of notification handlers that a connection's reader may call directly
+	onGone         atomic.Pointer[[]func(string)]
 
-	ids     atomic.Uint64 // the id of this node's last request
-	calls   callTable     // this node's requests that wait for replies
-	idle    sync.Pool     // of *call, to be used again
-	served  servedTable   // the requests of others that are being served
-	inboxes inboxes
-	peers   sync.Map   // address → *peer
-	holding sync.Mutex // guards peer.held, and the removal of peers
+	lastRequestID atomic.Uint64 // the id of this node's last request
+	calls         callTable     // this node's requests that wait for replies
+	callPool      sync.Pool     // a pool of *call, for reuse
+	served        servedTable   // other nodes' requests that are being served
+	inboxes       inboxes
+	peers         sync.Map   // address → *peer
+	peersMu       sync.Mutex // guards peer.refs, and the removal of peers
 
-	guard           *Guard
-	dialer          dial.Dialer
-	store           string // of Config.Identity
-	work            work
-	workerPool      workerPool
-	arrives         arrivals
-	left            atomic.Bool // Stop has come to its end
-	dropped         atomic.Uint64
-	refused         atomic.Uint64
-	turnedAway      atomic.Uint64 // requests that were refused because the node was stopping
-	warned          atomic.Int64  // when warn last logged, in seconds
-	omittedWarnings atomic.Int64  // how many warnings it has left out since then
+	guard                *Guard
+	dialer               dial.Dialer
+	store                string // the store id from Config.Identity
+	work                 work
+	workerPool           workerPool
+	bulkReservations     arrivals
+	stopped              atomic.Bool // Stop has finished draining the node
+	dropped              atomic.Uint64
+	refused              atomic.Uint64
+	refusedWhileStopping atomic.Uint64 // requests that were refused because the node was stopping
+	lastWarning          atomic.Int64  // when warn last logged, in seconds
+	omittedWarnings      atomic.Int64  // how many warnings were suppressed since then
 }
 
 // transport carries envelopes, each on the channel of its service. It calls
 // back Node.receive, failCalls, peerGone and callerLost, outgoing.begin and
 // Node.refuse.
 type transport interface {
-	// send takes o over. An error says that it was not sent and never will be;
-	// otherwise o is on its way, or is refused later. It does not block on the
-	// network. Envelopes that one goroutine sends to one address on one channel
-	// other than Bulk arrive in order while the connection lives.
+	// send takes ownership of o. An error means that o was not sent and never will be. Otherwise o is on its way, or is refused
+	// later. send does not block on the network. Envelopes that one goroutine sends to one address, on one channel other than
+	// Bulk, arrive in order as long as the connection lasts.
 	send(o outgoing) error
 	// reset drops the connection to addr, if any.
 	reset(addr string, ch Channel)
-	// flush returns when everything sent has been taken in by the other ends,
-	// or when ctx ends.
+	// flush returns when everything sent has been received by the other ends, or when ctx ends.
 	flush(ctx context.Context)
-	// close ends all connections. No call back comes after it.
+	// close ends all connections. The transport makes no callbacks afterwards.
 	close()
-	// release returns when the address is free for another node, soon, or when ctx ends. It comes after close.
+	// release waits until the address is free for another node, which takes little time, or until ctx ends. It is called after
+	// close.
 	release(ctx context.Context)
 }
 
@@ -85,45 +81,45 @@ type transport interface {
 // request.
 type outgoing struct {
 	to   string
-	peer *peer // what is known of to, if the sender has looked that up
+	peer *peer // the state of the destination, if the sender has looked it up
 	env  *Envelope
 	call *call
-	silo bool // only where the other end has shown to be a silo
-	// store is whose silo that must be; empty: any
+	silo bool // send only if the other end has proved to be a silo
+	// store is the store id that the destination must have. If it is empty, any store is accepted.
 	store string
 }
 
 func (o outgoing) channel() Channel { return Service(o.env.Service).Channel() }
 
-// origin is how an envelope came: from whom, and on which channel.
+// origin describes where an envelope came from: its sender and its channel.
 type origin struct {
 	identity
 	channel      Channel
-	peer         *peer         // what this node knows of who speaks there, if that was looked up
+	peer         *peer         // the state of the sender, if it has been looked up
 	requestQueue *requestQueue // where requests wait for a worker, if they came over a connection
 }
 
-// peer is what a node knows of one address.
+// peer is a node's state for one remote address.
 type peer struct {
-	held  int                   // connections to and from there; without any it is forgotten
-	silo  atomic.Bool           // the node that was reached there has proved to be a silo
-	older atomic.Bool           // a sender from there has proved that it knows the secret, in the older form of handshakes
-	owner atomic.Pointer[owner] // of a client's address; nil while nobody has said so
-	asked atomic.Uint64         // the requests on Calls that came from there, if it is a client
-	// cluster is that of the silo that was reached there
+	refs           int                   // connections to and from the address; the peer is removed when there are none
+	silo           atomic.Bool           // the node that was dialled at the address has proved to be a silo
+	legacy         atomic.Bool           // a sender from the address has proved the secret in the legacy handshake
+	owner          atomic.Pointer[owner] // the owner of a client's address; nil until a principal claims it
+	clientRequests atomic.Uint64         // the number of requests on Calls from the address, if it is a client
+	// cluster is the cluster id of the silo that was dialled at the address.
 	cluster atomic.Pointer[string]
 	on      [channels]struct {
 		calls, bytes atomic.Int64  // this node's requests that are unanswered
-		serving      atomic.Int64  // its requests that are being served here
-		incarnation  atomic.Uint64 // the last that was heard of; 0: none
-		bound        heardBound
-		link         atomic.Pointer[link] // the last that was used; it may have ended
+		serving      atomic.Int64  // the peer's requests that are being served here
+		incarnation  atomic.Uint64 // the last incarnation seen; 0 if none
+		bound        peerLimit
+		link         atomic.Pointer[link] // the link that was last used; it may have ended
 	}
-	received traffic // if it is a silo
+	received traffic // counted only for silos
 }
 
-// wrong says why o must not be sent to who, which was reached at addr; nil if it may.
-func (o *outgoing) wrong(addr string, who *identity) error {
+// checkDestination returns an error if o must not be sent to who, the node that was reached at addr.
+func (o *outgoing) checkDestination(addr string, who *identity) error {
 	switch {
 	case o.silo && !who.silo:
 		return notASilo(addr)
@@ -135,11 +131,11 @@ func (o *outgoing) wrong(addr string, who *identity) error {
 }
 
 func notASilo(addr string) error {
-	return &Foreign{Addr: addr, Reason: "it has not shown to be a silo: its certificate does not bear the name of those, or it says that it is a client"}
+	return &Foreign{Addr: addr, Reason: "it has not proved to be a silo: its certificate does not bear the name of silos, or it says that it is a client"}
 }
 
-// Start opens a node. Requests that arrive before their service has a handler
-// are refused as not executed. A taken port is a [*PortInUse].
+// Start opens a node. Requests that arrive before their service has a handler are refused as not executed. If the port is in use,
+// the error is a [*PortInUse].
 func Start(cfg Config) (*Node, error) {
 	if len(cfg.Advertise) > maxAddr || !utf8.ValidString(cfg.Advertise) || len(cfg.Addr) > maxAddr || !utf8.ValidString(cfg.Addr) {
 		return nil, fmt.Errorf("actor: an address must be UTF-8 of at most %d bytes: %q, %q", maxAddr, cfg.Advertise, cfg.Addr)
@@ -174,13 +170,13 @@ func Start(cfg Config) (*Node, error) {
 // Addr is the address by which others reach this node.
 func (n *Node) Addr() string { return n.addr }
 
-// Incarnation is the number that tells this start of the node from others at its address.
+// Incarnation returns the number that distinguishes this start of the node from others at its address.
 func (n *Node) Incarnation() uint64 { return n.cfg.Incarnation }
 
 // Limit is the largest payload in bytes, on channels other than Bulk.
 func (n *Node) Limit() int { return n.cfg.Limit }
 
-// Guard begins and checks this node's connections, and others of its process.
+// Guard returns the guard that performs the handshakes of this node's connections, and of other connections of its process.
 func (n *Node) Guard() *Guard { return n.guard }
 
 // Belong binds a client to the cluster of the silo that it has reached at addr. Silos of other clusters are refused from now
@@ -191,38 +187,36 @@ func (n *Node) Belong(addr string) {
 	}
 }
 
-// Dropped counts the messages that this node had to drop: notifications beyond
-// the bound of their queue or without a handler, and garbage.
+// Dropped counts the messages that this node had to drop: notifications that exceed their queue's limit or have no handler, and
+// invalid messages.
 func (n *Node) Dropped() uint64 { return n.dropped.Load() }
 
-// Refused counts the requests of others that this node had no room for, by the
-// bounds of its Config.
+// Refused counts the requests from other nodes that this node has refused at the limits of its Config.
 func (n *Node) Refused() uint64 { return n.refused.Load() }
 
-// Handle sets the handler of requests to s. A service has one; a second panics.
+// Handle sets the handler of requests to s. A service has one handler; setting a second one panics.
 func (n *Node) Handle(s Service, h Handler) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	register(&n.handlers, s, h)
 }
 
-// HandleNotify sets the handler of notifications to s. It is called in order
-// for each sender, on a goroutine for each (sender, service), never on the
-// transport's. The payload is the handler's to keep.
+// HandleNotify sets the handler of notifications to s. It is called in order for each sender, on a goroutine for each (sender,
+// service), never on a goroutine of the transport. The handler may keep the payload.
 func (n *Node) HandleNotify(s Service, h func(from Peer, payload []byte)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	register(&n.notified, s, h)
+	register(&n.notifyHandlers, s, h)
 }
 
-// HandleNotifyAtOnce is [Node.HandleNotify] for a handler that takes microseconds, waits for nothing but locks that are
-// held as briefly, and keeps nothing of the payload. What a silo sends over TCP is handled by the goroutine that reads
-// its connection, so a slow handler delays the whole channel.
+// HandleNotifyAtOnce is [Node.HandleNotify] for a handler that takes microseconds, waits for nothing but locks that are held as
+// briefly, and keeps nothing of the payload. Notifications that a silo sends over TCP are handled by the goroutine that reads its
+// connection, so a slow handler delays the whole channel.
 func (n *Node) HandleNotifyAtOnce(s Service, h func(from Peer, payload []byte)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	register(&n.notified, s, h)
-	register(&n.atOnce, s, h)
+	register(&n.notifyHandlers, s, h)
+	register(&n.inlineHandlers, s, h)
 }
 
 func register[H any](p *atomic.Pointer[map[Service]H], s Service, h H) {
@@ -248,9 +242,8 @@ func lookup[H any](p *atomic.Pointer[map[Service]H], s Service) (H, bool) {
 	return none, false
 }
 
-// OnPeerGone adds a function that is called, on a goroutine of its own, each
-// time a connection to or from addr is lost. It is a hint: the peer may be
-// alive, and a peer that vanishes without a word is noticed only by keepalive.
+// OnPeerGone adds a function that is called, on a goroutine of its own, each time a connection to or from addr is lost. It is a
+// hint: the peer may be alive, and a peer that vanishes silently is noticed only by keepalive.
 func (n *Node) OnPeerGone(f func(addr string)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -264,12 +257,11 @@ func (n *Node) OnPeerGone(f func(addr string)) {
 	n.onGone.Store(&next)
 }
 
-// Fail says that the peer at addr is known to be gone: all requests in flight
-// to it fail at once with [ErrUnknown], its requests being served here are
-// cancelled, and its connection is dropped. A later request dials anew.
+// Fail tells the node that the peer at addr is known to be gone: all requests in flight to it fail at once with [ErrUnknown], its
+// requests being served here are cancelled, and its connection is dropped. A later request dials again.
 func (n *Node) Fail(addr string) {
-	p := n.hold(addr)
-	defer n.letGo(addr, p)
+	p := n.acquirePeer(addr)
+	defer n.releasePeer(addr, p)
 
 	for ch := range channels {
 		n.transport.reset(addr, ch)
@@ -282,8 +274,8 @@ func (n *Node) Fail(addr string) {
 // releases report such a status as ErrUnknown.
 const statusAbandoned Status = 100
 
-// abandon cancels the requests of a peer that are being served, and tells the peer. A new process may have its address already,
-// and there may be no connection to it whose loss would end its wait.
+// abandon cancels the requests of a peer that are being served, and replies with statusAbandoned. A new process may already have
+// the peer's address, and there may be no connection whose loss would end that process's wait.
 func (n *Node) abandon(addr string, p *peer, ch Channel) {
 	var requests []*Envelope
 	n.served.cancelIf(func(k callKey, s *served) bool {
@@ -299,21 +291,21 @@ func (n *Node) abandon(addr string, p *peer, ch Channel) {
 	}
 }
 
-// FailLater returns a function that ends, with [ErrUnknown], the requests to addr that are in flight now and still are
-// then. It spares later ones, which another incarnation may be serving.
+// FailLater returns a function that fails, with [ErrUnknown], the requests to addr that are in flight now and are still in flight
+// when the function is called. It does not affect later requests, which another incarnation may be serving.
 func (n *Node) FailLater(addr string) (fail func()) {
-	last := n.ids.Load()
+	last := n.lastRequestID.Load()
 	return func() {
 		n.calls.end(ErrUnknown, "the peer is gone", func(c *call) bool { return c.env.Id <= last && c.to.Addr == addr && c.begun.Load() })
 	}
 }
 
-// Clients returns how many requests each client has sent on [Calls], by its address. A client is forgotten with its last
-// connection.
+// Clients returns how many requests each client has sent on [Calls], by its address. A client is forgotten when its last
+// connection ends.
 func (n *Node) Clients() map[string]uint64 {
 	clients := map[string]uint64{}
 	n.peers.Range(func(addr, p any) bool {
-		if asked := p.(*peer).asked.Load(); asked > 0 {
+		if asked := p.(*peer).clientRequests.Load(); asked > 0 {
 			clients[addr.(string)] = asked
 		}
 		return true
@@ -322,7 +314,7 @@ func (n *Node) Clients() map[string]uint64 {
 	return clients
 }
 
-// failCalls ends the requests to addr that have begun, because the connection is lost. delivered says whether any of them
+// failCalls ends the requests to addr that have begun, because the connection is lost. delivered reports whether any of them
 // may have been written.
 func (n *Node) failCalls(addr string, ch Channel, delivered bool) {
 	n.calls.fail(addr, ch, "the connection was lost", delivered)
@@ -330,7 +322,7 @@ func (n *Node) failCalls(addr string, ch Channel, delivered bool) {
 
 // peerGone calls the functions of OnPeerGone.
 func (n *Node) peerGone(addr string) {
-	if fs := n.onGone.Load(); fs != nil && !n.left.Load() {
+	if fs := n.onGone.Load(); fs != nil && !n.stopped.Load() {
 		for _, f := range *fs {
 			go f(addr)
 		}
@@ -345,8 +337,8 @@ func (n *Node) callerLost(addr string, ch Channel) {
 	n.peerGone(addr)
 }
 
-// reached is called when the transport has connected to addr. It notes who is there, and forgets the last incarnation: the
-// next one that speaks from addr is the node that was just reached, and must not count as a restart.
+// reached is called when the transport has connected to addr. It records the identity of that node, and clears the last
+// incarnation: the next incarnation that sends from addr is the node that was just reached, and must not count as a restart.
 func (n *Node) reached(addr string, ch Channel, who identity) {
 	p := n.peer(addr)
 	p.silo.Store(who.silo)
@@ -355,7 +347,7 @@ func (n *Node) reached(addr string, ch Channel, who identity) {
 	p.on[ch].incarnation.Store(0)
 }
 
-// hello is the first envelope on a connection of the channel that s is on.
+// hello returns the first envelope for a connection on the channel of s.
 func (n *Node) hello(s Service) *Envelope {
 	return &Envelope{Codec: codec, Kind: Kind_KIND_HELLO, Service: uint32(s), Sender: n.addr, SenderIncarnation: n.cfg.Incarnation}
 }
@@ -368,50 +360,50 @@ func (n *Node) peer(addr string) *peer {
 	return p.(*peer)
 }
 
-// known is peer, but nil for an address of which nothing is known.
-func (n *Node) known(addr string) *peer {
+// knownPeer is like peer, but returns nil for an unknown address.
+func (n *Node) knownPeer(addr string) *peer {
 	p, _ := n.peers.Load(addr)
 	known, _ := p.(*peer)
 	return known
 }
 
-// showedOlder says whether a connection from addr has proved the secret in the older form of the handshake. This node may
-// then dial addr in that form too, to reply.
-func (n *Node) showedOlder(addr string) bool {
-	p := n.known(addr)
-	return p != nil && p.older.Load()
+// usedLegacyHandshake reports whether a connection from addr has proved the secret in the legacy handshake. This node may then
+// use the legacy handshake too when it dials addr to reply.
+func (n *Node) usedLegacyHandshake(addr string) bool {
+	p := n.knownPeer(addr)
+	return p != nil && p.legacy.Load()
 }
 
-// hold returns the peer of addr, and keeps it in n.peers until letGo. Each connection holds its peer.
-func (n *Node) hold(addr string) *peer {
-	n.holding.Lock()
-	defer n.holding.Unlock()
+// acquirePeer returns the peer of addr, and keeps it in n.peers until the matching releasePeer. Each connection holds one such
+// reference.
+func (n *Node) acquirePeer(addr string) *peer {
+	n.peersMu.Lock()
+	defer n.peersMu.Unlock()
 	p := n.peer(addr)
-	p.held++
+	p.refs++
 	return p
 }
 
-// letGo ends a connection's hold of p, and forgets p when it was the last.
-func (n *Node) letGo(addr string, p *peer) {
-	n.holding.Lock()
-	defer n.holding.Unlock()
+// releasePeer releases a connection's reference to p, and removes p if that was the last reference.
+func (n *Node) releasePeer(addr string, p *peer) {
+	n.peersMu.Lock()
+	defer n.peersMu.Unlock()
 
-	p.held--
-	if p.held == 0 {
+	p.refs--
+	if p.refs == 0 {
 		n.peers.CompareAndDelete(addr, p)
 	}
 }
 
-// forget forgets addr, unless there is a connection to or from there.
+// forget removes the peer of addr, unless there is a connection to or from that address.
 func (n *Node) forget(addr string) {
-	n.letGo(addr, n.hold(addr))
+	n.releasePeer(addr, n.acquirePeer(addr))
 }
 
-// Stop drains the node: new requests from others are refused as not executed,
-// those being served are finished and answered while ctx lasts and cancelled
-// then, and the node leaves. Requests that this node still waits for end as
-// [ErrUnknown]. Afterwards the port is free, unless ctx ended first. Stopping
-// twice is harmless. The error is ctx's, when handlers had to be cut short.
+// Stop drains the node and shuts it down. New requests from other nodes are refused as not executed. Requests that are being
+// served may finish and reply until ctx ends, and are then cancelled. Requests that this node is still waiting for fail with
+// [ErrUnknown]. Afterwards the port is free, unless ctx ended first. Stopping twice is harmless. Stop returns ctx's error if
+// handlers had to be cancelled.
 func (n *Node) Stop(ctx context.Context) error {
 	if !n.work.stop() {
 		return nil
@@ -425,7 +417,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		err = ctx.Err()
 	}
 
-	n.left.Store(true)
+	n.stopped.Store(true)
 	n.transport.close()
 	n.served.cancelAll()
 	n.workerPool.stop()
@@ -436,30 +428,29 @@ func (n *Node) Stop(ctx context.Context) error {
 	return err
 }
 
-// flushRepliesTime bounds flushReplies, because some callers may go on calling a node that stops.
-const flushRepliesTime = 2 * time.Second
+// flushRepliesTimeout bounds flushReplies, because some callers may keep calling a node that is stopping.
+const flushRepliesTimeout = 2 * time.Second
 
-// flushReplies returns when the peers have received all replies. It flushes again if more requests were refused meanwhile.
-// Those refusals matter: a refused caller asks another node at once, but a caller without a reply cannot know whether it
-// may.
+// flushReplies returns when the peers have received all replies. It flushes again if more requests were refused meanwhile. Those
+// refusals matter: a refused caller asks another node at once, but a caller without a reply cannot know whether a retry is safe.
 func (n *Node) flushReplies(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, flushRepliesTime)
+	ctx, cancel := context.WithTimeout(ctx, flushRepliesTimeout)
 	defer cancel()
 
-	for before := uint64(math.MaxUint64); before != n.turnedAway.Load() && ctx.Err() == nil; {
-		before = n.turnedAway.Load()
+	for before := uint64(math.MaxUint64); before != n.refusedWhileStopping.Load() && ctx.Err() == nil; {
+		before = n.refusedWhileStopping.Load()
 		n.transport.flush(ctx)
 	}
 }
 
-// warn logs something that other nodes may have caused. It logs once in 10 seconds at most, so that a stranger cannot fill
-// the log.
-func (n *Node) warn(what string, err error) {
+// warn logs a problem that other nodes may have caused. It logs at most once in 10 seconds, so that an unauthenticated peer
+// cannot flood the log.
+func (n *Node) warn(message string, err error) {
 	now := time.Now().Unix()
-	if last := n.warned.Load(); now-last < 10 || !n.warned.CompareAndSwap(last, now) {
+	if last := n.lastWarning.Load(); now-last < 10 || !n.lastWarning.CompareAndSwap(last, now) {
 		n.omittedWarnings.Add(1)
 		return
 	}
 
-	n.cfg.Logger.Warn(what, slog.String("node", n.addr), slog.Any("error", err), slog.Int64("omitted", n.omittedWarnings.Swap(0)))
+	n.cfg.Logger.Warn(message, slog.String("node", n.addr), slog.Any("error", err), slog.Int64("omitted", n.omittedWarnings.Swap(0)))
 }

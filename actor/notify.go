@@ -13,25 +13,24 @@ import (
 	protoactor "github.com/asynkron/protoactor-go/actor"
 )
 
-// The receiving side of notifications. Node.receive calls inboxes.put on the goroutine that reads the connection, so put
-// never waits: what exceeds a bound is dropped and counted. Each sender and service has an inbox, which calls the handler
+// The receiving side of notifications. Node.receive calls inboxes.put on the goroutine that reads the connection, so put never
+// waits: notifications that exceed a limit are dropped and counted. Each sender and service has an inbox, which calls the handler
 // with one notification at a time, in order. The lock of a shard is taken before that of the spares.
 
-// inboxes queue notifications for their handlers: an actor of protoactor-go for
-// each (sender, service) that has sent anything for a while. A client has one
-// only while its messages wait, because clients are many. The mailbox keeps the
-// order; what bounds it is here.
+// inboxes queue notifications for their handlers. There is one protoactor-go actor for each (sender, service) pair that has sent
+// a notification recently. A client has an actor only while its messages are queued, because there can be many clients. The
+// actor's mailbox preserves the order, and this type enforces the limits.
 type inboxes struct {
 	node   *Node
 	start  sync.Once
-	system *protoactor.ActorSystem // made on first use: it costs 3 MB
+	system *protoactor.ActorSystem // created on first use, because it costs 3 MB
 	seed   maphash.Seed
-	bytes  atomic.Int64 // of all payloads that wait
+	bytes  atomic.Int64 // the total size of all queued payloads
 	shard  [16]struct {
 		sync.Mutex
 		boxes map[inboxKey]*inbox
-		swept time.Time // when idle ones were looked for last
-		_     [24]byte  // a cache line each
+		swept time.Time // when idle inboxes were last removed
+		_     [24]byte  // pads each shard to a cache line
 	}
 	spare spares
 }
@@ -43,7 +42,7 @@ type spares struct {
 	boxes []*inbox
 }
 
-// maxSpares bounds what is kept after many senders at a time.
+// maxSpares bounds the idle actors that are kept after a burst of senders.
 const maxSpares = 64
 
 type inboxKey struct {
@@ -51,17 +50,17 @@ type inboxKey struct {
 	service Service
 }
 
-// inbox is the actor that passes what one sender sends to one service on to the handler. It is in its shard from its first
-// message until release, which requires that no message waits.
+// inbox is the actor that passes the notifications from one sender to one service on to the handler. It stays in its shard from
+// its first message until release, which requires that no message is queued.
 type inbox struct {
-	in      *inboxes
-	mu      *sync.Mutex // of its shard
-	key     inboxKey
-	handler func(Peer, []byte)
-	pid     *protoactor.PID
-	waiting int       // in the mailbox, guarded by mu
-	busy    bool      // the same
-	used    time.Time // the same
+	in       *inboxes
+	mu       *sync.Mutex // the lock of its shard
+	key      inboxKey
+	handler  func(Peer, []byte)
+	pid      *protoactor.PID
+	waiting  int       // messages in the mailbox; guarded by mu
+	busy     bool      // the handler is running; guarded by mu
+	lastUsed time.Time // when the last message was queued; guarded by mu
 }
 
 // notification is the message of an inbox.
@@ -73,9 +72,9 @@ type notification struct {
 const (
 	// notifyOverhead is what a queued notification costs beyond its payload.
 	notifyOverhead = 384
-	// keptInbox is how long an inbox without messages is kept, at least. One costs 1 kB. (An actor's own
-	// receive timeout would do, but its timer and the actor race in protoactor-go.)
-	keptInbox = 10 * time.Second
+	// inboxIdleTime is the minimum time for which an empty inbox is kept. An inbox costs 1 kB. (An actor's own receive timeout
+	// would serve the purpose, but in protoactor-go its timer races with the actor.)
+	inboxIdleTime = 10 * time.Second
 )
 
 func (b *inboxes) init(n *Node) {
@@ -85,17 +84,17 @@ func (b *inboxes) init(n *Node) {
 	}
 }
 
-// root is where the actors are started.
+// root returns the context in which the actors are spawned.
 func (b *inboxes) root() *protoactor.RootContext {
 	if b.node.cfg.Network != nil {
 		return systemInMemory().Root
 	}
-	b.start.Do(func() { b.system = newSystem(demoted{b.node.cfg.Logger.Handler()}) })
+	b.start.Do(func() { b.system = newSystem(debugLevelHandler{b.node.cfg.Logger.Handler()}) })
 	return b.system.Root
 }
 
-// systemInMemory serves all nodes in memory. Tests start thousands of them, and a system takes milliseconds to make. It has
-// no goroutine, and each node stops its own actors.
+// systemInMemory serves all in-memory nodes. Tests start thousands of them, and a system takes milliseconds to create. It has no
+// goroutine, and each node stops its own actors.
 var systemInMemory = sync.OnceValue(func() *protoactor.ActorSystem { return newSystem(slog.DiscardHandler) })
 
 func newSystem(log slog.Handler) *protoactor.ActorSystem {
@@ -121,32 +120,32 @@ func (dispatcher) Throughput() int { return 300 }
 // put queues a notification for its handler, or drops it. It reports whether it keeps env.
 func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 	n := b.node
-	h, ok := lookup(&n.notified, Service(env.Service))
+	h, ok := lookup(&n.notifyHandlers, Service(env.Service))
 	size := int64(len(env.Payload) + notifyOverhead)
 
 	if !ok || len(env.Payload) > n.cfg.limit(from.channel) {
-		n.garbage("a notification that nobody handles or over the limit", env)
+		n.countDropped("a notification that nobody handles or over the limit", env)
 		return false
 	}
 
 	if b.bytes.Add(size) > int64(n.cfg.NotifyQueueBytes) {
 		b.bytes.Add(-size)
-		n.garbage("a notification: too many bytes wait", env)
+		n.countDropped("a notification: too many bytes wait", env)
 		return false
 	}
 
 	key := inboxKey{env.Sender, Service(env.Service)}
-	s := &b.shard[b.of(key)]
+	s := &b.shard[b.shardIndex(key)]
 	s.Lock()
 	now := time.Now()
-	if now.Sub(s.swept) > keptInbox {
+	if now.Sub(s.swept) > inboxIdleTime {
 		s.swept = now
-		b.sweep(s.boxes, now.Add(-keptInbox))
+		b.sweep(s.boxes, now.Add(-inboxIdleTime))
 	}
 
 	box := s.boxes[key]
 	switch {
-	case n.left.Load():
+	case n.stopped.Load():
 		b.bytes.Add(-size)
 		s.Unlock()
 		return false
@@ -159,20 +158,20 @@ func (b *inboxes) put(env *Envelope, from origin) (kept bool) {
 	case box.waiting >= n.cfg.NotifyQueue:
 		b.bytes.Add(-size)
 		s.Unlock()
-		n.garbage("a notification: its handler is too slow", env)
+		n.countDropped("a notification: its handler is too slow", env)
 		return false
 	}
 
 	box.waiting = box.waiting + 1
-	box.used = now
+	box.lastUsed = now
 
-	// Under the lock, so that a sender's messages keep their order and none comes behind the actor's end.
+	// Send under the lock, so that a sender's messages keep their order, and none is sent after the actor has been stopped.
 	b.root().Send(box.pid, &notification{env, from})
 	s.Unlock()
 	return true
 }
 
-// open returns an inbox that nobody uses.
+// open returns an unused inbox.
 func (b *inboxes) open() *inbox {
 	b.spare.Lock()
 	defer b.spare.Unlock()
@@ -188,16 +187,16 @@ func (b *inboxes) open() *inbox {
 	return box
 }
 
-// sweep takes out the inboxes of a shard, which is locked, that were not used since.
+// sweep releases the idle inboxes of a shard that were last used before since. The caller holds the shard's lock.
 func (b *inboxes) sweep(boxes map[inboxKey]*inbox, since time.Time) {
 	for _, box := range boxes {
-		if box.waiting == 0 && !box.busy && box.used.Before(since) {
+		if box.waiting == 0 && !box.busy && box.lastUsed.Before(since) {
 			b.release(boxes, box)
 		}
 	}
 }
 
-// release takes an empty inbox out of its shard, which is locked. Another sender may have it at once.
+// release removes an empty inbox from its shard, whose lock the caller holds. Another sender may reuse the inbox immediately.
 func (b *inboxes) release(boxes map[inboxKey]*inbox, box *inbox) {
 	delete(boxes, box.key)
 	b.spare.Lock()
@@ -213,7 +212,7 @@ func (b *inboxes) release(boxes map[inboxKey]*inbox, box *inbox) {
 // Receive implements protoactor.Actor.
 func (x *inbox) Receive(c protoactor.Context) {
 	m, ok := c.Message().(*notification)
-	if !ok { // it starts, or stops
+	if !ok { // a lifecycle message: the actor is starting or stopping
 		return
 	}
 
@@ -221,12 +220,12 @@ func (x *inbox) Receive(c protoactor.Context) {
 	x.begin()
 	defer x.end(m.from.silo)
 
-	if !x.in.node.left.Load() {
+	if !x.in.node.stopped.Load() {
 		x.in.node.deliver(x.handler, m.Envelope, m.from)
 	}
 }
 
-// begin says that a message is being handled.
+// begin records that a message is being handled.
 func (x *inbox) begin() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -234,14 +233,14 @@ func (x *inbox) begin() {
 	x.waiting--
 }
 
-// end notes that the handler has returned. It releases the inbox of a client if no message waits.
-func (x *inbox) end(ofSilo bool) {
+// end records that the handler has returned. It releases a client's inbox if no message is queued.
+func (x *inbox) end(fromSilo bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 
 	x.busy = false
-	if b := x.in; !ofSilo && x.waiting == 0 && !b.node.left.Load() { // after that, close stops it
-		b.release(b.shard[b.of(x.key)].boxes, x)
+	if b := x.in; !fromSilo && x.waiting == 0 && !b.node.stopped.Load() { // once the node has stopped, close stops the actor
+		b.release(b.shard[b.shardIndex(x.key)].boxes, x)
 	}
 }
 
@@ -257,12 +256,11 @@ func (n *Node) deliver(handler func(Peer, []byte), env *Envelope, from origin) {
 	handler(from.sender(env), env.Payload)
 }
 
-func (b *inboxes) of(key inboxKey) uint64 {
+func (b *inboxes) shardIndex(key inboxKey) uint64 {
 	return maphash.Comparable(b.seed, key) % uint64(len(b.shard))
 }
 
-// close ends the actors: what waits is dropped, a handler that is running
-// finishes. Node.left is set.
+// close stops the actors. Queued notifications are dropped, and a running handler finishes. Node.stopped is already set.
 func (b *inboxes) close() {
 	for i := range b.shard {
 		s := &b.shard[i]
@@ -281,28 +279,32 @@ func (b *inboxes) close() {
 	b.spare.boxes = nil
 	b.spare.Unlock()
 
-	b.start.Do(func() {}) // none is started any more
+	b.start.Do(func() {}) // prevents an actor system from being started later
 	if b.system != nil {
 		b.system.Shutdown()
 	}
 }
 
-// demoted is a handler of log/slog in which what protoactor-go has to say is of
-// the level debug: it logs what is normal here, such as that it has started.
-type demoted struct{ slog.Handler }
+// debugLevelHandler is a log/slog handler that lowers protoactor-go's messages to the debug level, because it logs events that
+// are normal here, such as its own start.
+type debugLevelHandler struct{ slog.Handler }
 
-func (d demoted) Enabled(ctx context.Context, _ slog.Level) bool {
+func (d debugLevelHandler) Enabled(ctx context.Context, _ slog.Level) bool {
 	return d.Handler.Enabled(ctx, slog.LevelDebug)
 }
 
-func (d demoted) Handle(ctx context.Context, r slog.Record) error {
+func (d debugLevelHandler) Handle(ctx context.Context, r slog.Record) error {
 	r.Level = min(r.Level, slog.LevelDebug)
 	return d.Handler.Handle(ctx, r)
 }
 
-func (d demoted) WithAttrs(a []slog.Attr) slog.Handler { return demoted{d.Handler.WithAttrs(a)} }
+func (d debugLevelHandler) WithAttrs(a []slog.Attr) slog.Handler {
+	return debugLevelHandler{d.Handler.WithAttrs(a)}
+}
 
-func (d demoted) WithGroup(name string) slog.Handler { return demoted{d.Handler.WithGroup(name)} }
+func (d debugLevelHandler) WithGroup(name string) slog.Handler {
+	return debugLevelHandler{d.Handler.WithGroup(name)}
+}
 
-// validText makes text fit for a protobuf string.
+// validText replaces invalid UTF-8, which a protobuf string must not contain.
 func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }

@@ -12,7 +12,7 @@ import (
 // from lists the channels on which other has a connection to n.
 func from(n *Node, other string) (open []Channel) {
 	n.transport.(*tcp).inputs.Range(func(key, _ any) bool {
-		if k := key.(inputKey); k.addr == other {
+		if k := key.(channelKey); k.addr == other {
 			open = append(open, k.channel)
 		}
 		return true
@@ -30,7 +30,7 @@ func TestQuietConnectionsEnd(t *testing.T) {
 	other := overTCP(t, Config{Silo: true})
 	client := overTCP(t, Config{})
 	for _, n := range []*Node{silo, other, client} {
-		n.transport.(*tcp).quiet = pingEvery
+		n.transport.(*tcp).idleTimeout = pingInterval
 	}
 
 	testServices(silo)
@@ -62,7 +62,7 @@ func TestQuietConnectionsEnd(t *testing.T) {
 		require.Eventually(t, func() bool {
 			open := from(ends[0], ends[1].Addr())
 			return len(open) == 1 && open[0] == Control
-		}, 10*pingEvery, time.Millisecond)
+		}, 10*pingInterval, time.Millisecond)
 	}
 
 	require.Len(t, from(silo, other.Addr()), int(channels))

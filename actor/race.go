@@ -2,5 +2,5 @@
 
 package actor
 
-// raceDetector says that the race detector is on. It must see system calls, to know that a read comes after a write.
+// raceDetector reports whether the race detector is on. It must see system calls, to know that a read comes after a write.
 const raceDetector = true

@@ -11,32 +11,31 @@ import (
 // waits on the caller's goroutine. The reply, a lost connection and the caller's deadline race to end the call: the one that
 // takes it out of the table wins. call.begun then decides between ErrNotExecuted and ErrUnknown.
 
-// codec is the version of the rules that envelopes follow.
+// codec is the version of the protocol that envelopes follow.
 const codec = 1
 
-// call is a request that waits for its end. Whoever takes it out of the table
-// answers it, exactly once, and does not touch it again.
+// call is a request that waits for its result. The goroutine that removes it from the table answers it, exactly once, and does
+// not touch it again.
 type call struct {
 	env     Envelope // the request
 	to      Peer
 	service Service
 	size    int
 	answer  chan answer // capacity 1
-	// begun decides between the transport, which sets it before the request
-	// may leave this process, and a caller that gives up: only a request that
-	// never begins is surely not executed.
+	// begun resolves the race between the transport, which sets it before the request may leave this process, and a caller that
+	// gives up. Only a request that never begins is certain not to be executed.
 	begun atomic.Bool
 	// sent is set by the transport when it no longer reads the call. Only then may the call's memory be reused. A transport
 	// need not set it.
 	sent atomic.Bool
-	// over is set when it is out of the table: nobody waits for it any more.
-	over  atomic.Bool
-	timer *time.Timer // of a request whose context has no deadline; nil until there was one
+	// finished is set when the call has been removed from the table, so that nobody waits for it any more.
+	finished atomic.Bool
+	timer    *time.Timer // for a request whose context has no deadline; nil until first needed
 }
 
-// newCall makes a call. It reuses the memory of an answered one if it can.
+// newCall returns a call. It reuses the memory of an answered call if it can.
 func (n *Node) newCall(to Peer, s Service, size int) *call {
-	c, ok := n.idle.Get().(*call)
+	c, ok := n.callPool.Get().(*call)
 	if !ok {
 		c = &call{answer: make(chan answer, 1)}
 	}
@@ -48,9 +47,9 @@ func (n *Node) newCall(to Peer, s Service, size int) *call {
 	return c
 }
 
-// answered returns the result of c. It keeps c for reuse if the peer has replied and the transport is done with c, because
+// finishCall returns the result of c. It keeps c for reuse if the peer has replied and the transport is done with c, because
 // nothing else refers to c then.
-func (n *Node) answered(c *call, a answer) ([]byte, error) {
+func (n *Node) finishCall(c *call, a answer) ([]byte, error) {
 	if a.replied && c.sent.Load() {
 		if c.timer != nil {
 			c.timer.Stop()
@@ -58,10 +57,10 @@ func (n *Node) answered(c *call, a answer) ([]byte, error) {
 
 		c.begun.Store(false)
 		c.sent.Store(false)
-		c.over.Store(false)
+		c.finished.Store(false)
 		c.env.Payload = nil
 		c.to = Peer{}
-		n.idle.Put(c)
+		n.callPool.Put(c)
 	}
 
 	return a.payload, a.err
@@ -70,29 +69,27 @@ func (n *Node) answered(c *call, a answer) ([]byte, error) {
 type answer struct {
 	payload []byte
 	err     error
-	replied bool // by the other end
+	replied bool // the result came from the peer
 }
 
 func (c *call) error(fate error, reason string, cause error) error {
 	return &CallError{To: c.to.Addr, Service: c.service, Fate: fate, Reason: reason, Cause: cause}
 }
 
-// Request sends payload to service s of the node at the address to and waits
-// for the answer, which is the caller's to keep; payload must not be changed
-// afterwards unless the request ended without an error. The deadline and
-// cancellation of ctx reach the handler; a ctx without a deadline gets
-// Config.Timeout. Errors: [ErrNotExecuted] (as [*TooLarge] for a payload over
-// the limit, wrapping [*LimitReached] for what a bound refused and [*Foreign]
-// for a node that is not of the cluster), [ErrUnknown], [*RemoteFailure], and
-// [*TooLarge] for an answer over the limit.
+// Request sends payload to service s of the node at the address to, and waits for the reply, which the caller may keep. payload
+// must not be changed afterwards, unless the request ended without an error. The deadline and cancellation of ctx reach the
+// handler; a ctx without a deadline gets Config.Timeout.
+//
+// The possible errors are [ErrNotExecuted], [ErrUnknown], [*RemoteFailure], and [*TooLarge] for a reply over the limit. An
+// ErrNotExecuted is a [*TooLarge] for a payload over the limit, wraps a [*LimitReached] if a limit refused the request, and wraps
+// a [*Foreign] if the node does not belong to the cluster.
 func (n *Node) Request(ctx context.Context, to string, s Service, payload []byte) ([]byte, error) {
 	return n.RequestPeer(ctx, Peer{Addr: to}, s, payload)
 }
 
-// RequestPeer is [Node.Request] to one incarnation: another that answers at
-// the address refuses it as not executed. With to.Silo it is refused, as a
-// [*Foreign], where the other end has not shown to be a silo, and with to.Store
-// where it is that of another store.
+// RequestPeer is [Node.Request] to one specific incarnation: any other incarnation at the address refuses the request as not
+// executed. The request is refused with a [*Foreign] if to.Silo is set and the other end has not proved to be a silo, or if
+// to.Store is set and the other end has a different store.
 func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []byte) ([]byte, error) {
 	c := n.newCall(to, s, len(payload))
 	if err := ctx.Err(); err != nil {
@@ -117,19 +114,19 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 		return nil, c.error(ErrNotExecuted, "not sent", &LimitReached{"bytes of the unanswered requests to this peer", n.cfg.queueBytes(ch)})
 	}
 
-	// The peer has just refused requests at a limit, and would refuse this one too: see bound.go.
-	if reached := p.bound.passed(calls); reached != nil {
-		defer n.idle.Put(c) // nobody else has seen it
+	// The peer has just refused requests at a limit, and would refuse this one too: see peer_limit.go.
+	if reached := p.bound.exceeded(calls); reached != nil {
+		defer n.callPool.Put(c) // no other goroutine has seen c
 		return nil, c.error(ErrNotExecuted, "not sent", reached)
 	}
 
 	remaining := n.cfg.Timeout
-	deadline, bounded := ctx.Deadline()
-	if bounded {
+	deadline, hasDeadline := ctx.Deadline()
+	if hasDeadline {
 		remaining = max(time.Until(deadline), 1)
 	}
 
-	id := n.ids.Add(1)
+	id := n.lastRequestID.Add(1)
 	env := &c.env
 	env.Codec = codec
 	env.Kind = Kind_KIND_REQUEST
@@ -141,9 +138,10 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	env.Remaining = int64(remaining)
 	env.Payload = payload
 
-	// Add first, and look at left afterwards. Stop sets left and then fails all calls in the table, so no call is missed.
+	// Add the call first, and check stopped afterwards. Stop sets stopped and then fails all calls in the table, so no call is
+	// missed.
 	n.calls.add(id, c)
-	if n.left.Load() {
+	if n.stopped.Load() {
 		n.calls.take(id)
 		return nil, c.error(ErrNotExecuted, "this node has stopped", nil)
 	}
@@ -155,7 +153,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	}
 
 	var timeout <-chan time.Time
-	if !bounded {
+	if !hasDeadline {
 		if c.timer == nil {
 			c.timer = time.NewTimer(remaining)
 		} else {
@@ -167,15 +165,15 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 
 	select {
 	case a := <-c.answer:
-		return n.answered(c, a)
+		return n.finishCall(c, a)
 	case <-ctx.Done():
 		err = ctx.Err()
 	case <-timeout:
 		err = context.DeadlineExceeded
 	}
 
-	if n.calls.take(id) == nil { // the answer is being given
-		return n.answered(c, <-c.answer)
+	if n.calls.take(id) == nil { // another goroutine has taken the call, and is delivering its result
+		return n.finishCall(c, <-c.answer)
 	}
 
 	// The caller gives up. If it sets begun first, the transport drops the request.
@@ -191,29 +189,26 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	return nil, c.error(ErrUnknown, "gave up waiting for the answer", err)
 }
 
-// Notify sends payload to service s of the node at the address to, at most
-// once, and in order for each (destination, service) while the connection
-// lives, on channels other than Bulk. It does not wait: an error, always
-// [ErrNotExecuted], says that the notification was surely not sent; nil says
-// nothing about its arrival.
-// payload must not be changed afterwards.
+// Notify sends payload to service s of the node at the address to, at most once, and in order for each (destination, service)
+// while the connection lasts, on channels other than Bulk. It does not wait: an error, always [ErrNotExecuted], means that the
+// notification was definitely not sent; nil says nothing about its arrival. payload must not be changed afterwards.
 func (n *Node) Notify(to string, s Service, payload []byte) error {
 	return n.NotifyPeer(Peer{Addr: to}, s, payload)
 }
 
-// NotifyPeer is [Node.Notify] to one particular node: with to.Silo or to.Store the
-// notification is lost where another node is at the address.
+// NotifyPeer is [Node.Notify] to one particular node: with to.Silo or to.Store the notification is lost if another node is at the
+// address.
 func (n *Node) NotifyPeer(peer Peer, s Service, payload []byte) error {
 	return n.notify(peer, s, new(Envelope), payload)
 }
 
-// NotifyCopy is [Node.Notify] with a copy of payload. It costs one allocation in all if payload has at most 40 bytes.
+// NotifyCopy is [Node.Notify] with a copy of payload. It costs one allocation in total if payload has at most 40 bytes.
 func (n *Node) NotifyCopy(to string, s Service, payload []byte) error {
-	both := new(struct {
+	message := new(struct {
 		env  Envelope
 		room [40]byte
 	})
-	return n.notify(Peer{Addr: to}, s, &both.env, append(both.room[:0], payload...))
+	return n.notify(Peer{Addr: to}, s, &message.env, append(message.room[:0], payload...))
 }
 
 func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error {
@@ -221,7 +216,7 @@ func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error
 	if limit := n.cfg.limit(s.Channel()); len(payload) > limit {
 		return &TooLarge{Size: len(payload), Limit: limit}
 	}
-	if n.left.Load() {
+	if n.stopped.Load() {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "this node has stopped"}
 	}
 
@@ -231,7 +226,7 @@ func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error
 	env.Sender = n.addr
 	env.SenderIncarnation = n.cfg.Incarnation
 	env.Payload = payload
-	err := n.transport.send(outgoing{to: to, peer: n.known(to), silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: env})
+	err := n.transport.send(outgoing{to: to, peer: n.knownPeer(to), silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: env})
 	if err != nil {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "not sent", Cause: err}
 	}
@@ -239,8 +234,7 @@ func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error
 	return nil
 }
 
-// refuse ends a request that the transport took over and could not send after
-// all.
+// refuse fails a request that the transport accepted but then could not send.
 func (n *Node) refuse(o outgoing, cause error) {
 	if o.call == nil {
 		return
@@ -255,16 +249,15 @@ func (n *Node) refuse(o outgoing, cause error) {
 // false when its caller has given up meanwhile: o must then be dropped.
 func (o outgoing) begin() bool { return o.call == nil || !o.call.begun.Swap(true) }
 
-// sent is called by the transport, if at all, when it has looked at o for the
-// last time.
+// sent may be called by the transport after its last access to o.
 func (o outgoing) sent() {
 	if o.call != nil {
 		o.call.sent.Store(true)
 	}
 }
 
-// takeAnswered removes and returns the call that the reply env answers. It returns nil if no such call waits, or if the
-// reply's sender cannot have got the request.
+// takeAnswered removes and returns the call that the reply env answers. It returns nil if no such call waits, or if the reply's
+// sender cannot have received the request.
 func (n *Node) takeAnswered(env *Envelope, from origin) *call {
 	return n.calls.takeIf(env.Id, func(c *call) bool {
 		// A reply is forged if its request has not been sent, or if a client answers
@@ -277,7 +270,7 @@ func (n *Node) takeAnswered(env *Envelope, from origin) *call {
 func (n *Node) reply(env *Envelope, from origin) {
 	c := n.takeAnswered(env, from)
 	if c == nil {
-		return // it was given up
+		return // the caller has given up
 	}
 
 	a := answer{replied: true}
@@ -290,7 +283,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 		if env.Limit > 0 {
 			reached := LimitReached{What: env.Text, Limit: int(min(env.Limit, 1<<62))}
 			p := &n.peer(c.to.Addr).on[from.channel]
-			p.bound.hear(reached, p.calls.Load())
+			p.bound.record(reached, p.calls.Load())
 			a.err = c.error(ErrNotExecuted, "refused there", &reached)
 		} else {
 			a.err = c.error(ErrNotExecuted, env.Text, nil)
@@ -298,7 +291,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 	case Status_STATUS_REQUEST_TOO_LARGE, Status_STATUS_REPLY_TOO_LARGE:
 		a.err = &TooLarge{Size: int(env.Size), Limit: int(env.Limit), Reply: env.Status == Status_STATUS_REPLY_TOO_LARGE}
 	case statusAbandoned:
-		a.err = c.error(ErrUnknown, "the peer took this node for gone, and cancelled the request", nil)
+		a.err = c.error(ErrUnknown, "the peer considered this node gone, and cancelled the request", nil)
 	default:
 		a.err = c.error(ErrUnknown, "the answer's status is not known here: do all nodes run the same version?", nil)
 	}
@@ -315,29 +308,27 @@ func (t *callTable) add(id uint64, c *call) {
 	s.Unlock()
 }
 
-// take removes a call and makes the caller the one to answer it; nil when
-// another has it.
+// take removes and returns a call, which the caller must then answer. It returns nil if another goroutine has taken the call.
 func (t *callTable) take(id uint64) *call {
 	return t.takeIf(id, func(*call) bool { return true })
 }
 
-func (t *callTable) takeIf(id uint64, which func(*call) bool) *call {
+func (t *callTable) takeIf(id uint64, match func(*call) bool) *call {
 	s := t.lock(id)
 	defer s.Unlock()
 
 	c := s.get(id, id)
-	if c == nil || !which(c) {
+	if c == nil || !match(c) {
 		return nil
 	}
 
 	s.delete(id, id)
-	c.over.Store(true)
+	c.finished.Store(true)
 	return c
 }
 
-// fail ends the calls to addr that have begun; those that still wait for a
-// connection are the transport's to send or refuse. It costs a pass over all
-// calls of the node.
+// fail ends the calls to addr that have begun. Calls that still wait for a connection are left for the transport to send or
+// refuse. It scans all calls of the node.
 func (t *callTable) fail(addr string, ch Channel, reason string, delivered bool) {
 	fate := ErrUnknown
 	if !delivered {
@@ -346,15 +337,15 @@ func (t *callTable) fail(addr string, ch Channel, reason string, delivered bool)
 	t.end(fate, reason, func(c *call) bool { return c.to.Addr == addr && c.service.Channel() == ch && c.begun.Load() })
 }
 
-// failUpTo ends, as unknown, those to addr that have begun, up to a number.
+// failUpTo fails, with ErrUnknown, the calls to addr that have begun and whose id is at most last.
 func (t *callTable) failUpTo(last uint64, addr string, ch Channel) {
 	t.end(ErrUnknown, "the connection was lost", func(c *call) bool {
 		return c.env.Id <= last && c.to.Addr == addr && c.service.Channel() == ch && c.begun.Load()
 	})
 }
 
-// any says whether somebody waits for an answer from addr. It costs a pass over all calls of the node.
-func (t *callTable) any(addr string, ch Channel) (found bool) {
+// hasCallTo reports whether a call is waiting for a reply from addr. It scans all calls of the node.
+func (t *callTable) hasCallTo(addr string, ch Channel) (found bool) {
 	t.deleteIf(func(_ uint64, c *call) bool {
 		found = found || c.to.Addr == addr && c.service.Channel() == ch
 		return false
@@ -368,14 +359,14 @@ func (t *callTable) failAll(reason string) {
 
 var errGone = errors.New("no answer will come")
 
-func (t *callTable) end(fate error, reason string, which func(*call) bool) {
+func (t *callTable) end(fate error, reason string, match func(*call) bool) {
 	t.deleteIf(func(_ uint64, c *call) bool {
-		if !which(c) {
+		if !match(c) {
 			return false
 		}
 
-		c.over.Store(true)
-		c.answer <- answer{err: c.error(fate, reason, errGone)} // has room: the table was its only owner
+		c.finished.Store(true)
+		c.answer <- answer{err: c.error(fate, reason, errGone)} // never blocks: the table was the call's only owner
 		return true
 	})
 }

@@ -13,25 +13,23 @@ import (
 	"time"
 )
 
-// The certificates of a node. The Guard (handshake.go) gets a tls.Config from keys.config for each connection. TLS checks
-// only that the other end's certificate derives from the CA. Whether it is a silo's is checked afterwards, by keys.isSilo.
+// The certificates of a node. The Guard (handshake.go) gets a tls.Config from keys.config for each connection. TLS checks only
+// that the other end's certificate derives from the CA. Whether the certificate belongs to a silo is checked afterwards, by
+// keys.isSilo.
 
-// TLS names the files with which a node shows who it is and checks others. All
-// nodes of a cluster trust the same CA. The zero value is no TLS; otherwise the
-// three files are needed. They are looked at again with every connection:
-// whoever replaces them (certificate and key one right after the other) changes
-// what later connections use, without a restart. Files that cannot be read then
-// are logged, and those before them stay in use. Connections that are open stay
-// open, also when their certificates expire. A silo raises a health warning before that.
+// TLS names the files with which a node authenticates itself and verifies other nodes. All nodes of a cluster trust the same CA.
+// The zero value disables TLS; otherwise all three files are required. The files are checked for changes on every new connection,
+// so replacing them (the certificate and the key in quick succession) affects later connections without a restart. If the new
+// files cannot be read, the error is logged and the previous certificates stay in use. Open connections stay open, even when
+// their certificates expire. A silo raises a health warning before the expiry.
 type TLS struct {
-	// Cert and Key are this node's certificate, with those between it and the
-	// CA, and its private key, in PEM.
+	// Cert and Key are this node's certificate, with any intermediate certificates, and its private key, in PEM.
 	Cert, Key string
-	// CA holds the certificates, in PEM, that those of all nodes derive from.
+	// CA holds the root certificates, in PEM, from which the certificates of all nodes derive.
 	CA string
-	// SiloName is the DNS name that the certificates of silos bear. No other certificate may bear it: a node that shows it
-	// is a silo, and one with any other certificate of the CA is a client. Addresses are not looked for in certificates, so
-	// that a silo may move. Default "silo.martinelli".
+	// SiloName is the DNS name in the certificates of silos. No other certificate may contain it: a node that presents this name
+	// is a silo, and a node with any other certificate of the CA is a client. Addresses are not checked against certificates, so
+	// that a silo can move. Default "silo.martinelli".
 	SiloName string
 }
 
@@ -39,10 +37,10 @@ type TLS struct {
 // otherwise.
 const DefaultSiloName = "silo.martinelli"
 
-// IsZero says that there is no TLS.
+// IsZero reports whether TLS is disabled.
 func (t TLS) IsZero() bool { return t.Cert == "" && t.Key == "" && t.CA == "" }
 
-// Check reads the files and says what is wrong with them.
+// Check reads the files, and returns an error if they cannot be used.
 func (t TLS) Check() error {
 	if t.IsZero() {
 		return nil
@@ -51,8 +49,8 @@ func (t TLS) Check() error {
 	return err
 }
 
-// BetweenSilos returns what another protocol needs for connections between silos, at
-// either end of them. It refuses everybody who does not show a silo's certificate.
+// BetweenSilos returns a TLS configuration for connections between silos in another protocol. It works at both ends, and refuses
+// any peer that does not present a silo's certificate.
 func (t TLS) BetweenSilos(logger *slog.Logger) (*tls.Config, error) {
 	k, err := newKeys(t, logger)
 	if err != nil {
@@ -84,20 +82,20 @@ type keys struct {
 	siloName string
 	logger   *slog.Logger
 
-	mu   sync.Mutex
-	read [3]stamp // of the files, when they were last tried
-	cert *tls.Certificate
-	pool *x509.CertPool
+	mu           sync.Mutex
+	loadedStamps [3]fileStamp // the files' stamps at the last attempt to load them
+	cert         *tls.Certificate
+	pool         *x509.CertPool
 
-	reloadErr   error               // of the last reload
+	reloadErr   error               // the error of the last reload
 	chain       []*x509.Certificate // cert, and the intermediate certificates that it needs
-	authorities []*x509.Certificate // those of pool that are in use: see Certificates.CA
+	authorities []*x509.Certificate // the CAs in pool that are in use: see Certificates.CA
 }
 
-// stamp tells that a file has changed.
-type stamp struct {
-	size int64
-	at   time.Time
+// fileStamp is a file's size and modification time, which are used to detect changes.
+type fileStamp struct {
+	size    int64
+	modTime time.Time
 }
 
 func newKeys(files TLS, logger *slog.Logger) (*keys, error) {
@@ -112,7 +110,7 @@ func newKeys(files TLS, logger *slog.Logger) (*keys, error) {
 		k.siloName = DefaultSiloName
 	}
 
-	k.read = k.stamps()
+	k.loadedStamps = k.stamps()
 	if err := k.load(); err != nil {
 		return nil, err
 	}
@@ -120,10 +118,10 @@ func newKeys(files TLS, logger *slog.Logger) (*keys, error) {
 	return k, nil
 }
 
-func (k *keys) stamps() (s [3]stamp) {
+func (k *keys) stamps() (s [3]fileStamp) {
 	for i, path := range []string{k.files.Cert, k.files.Key, k.files.CA} {
 		if info, err := os.Stat(path); err == nil {
-			s[i] = stamp{info.Size(), info.ModTime()}
+			s[i] = fileStamp{info.Size(), info.ModTime()}
 		}
 	}
 
@@ -190,20 +188,19 @@ func readAuthorities(path string) ([]*x509.Certificate, error) {
 // reload reads the files again if they have changed. k.mu is held.
 func (k *keys) reload() {
 	now := k.stamps()
-	if now == k.read {
+	if now == k.loadedStamps {
 		return
 	}
 
-	k.read = now
+	k.loadedStamps = now
 	k.reloadErr = k.load()
 	if k.reloadErr != nil {
 		k.logger.Error("the files of TLS have changed and cannot be used: the certificates read before stay in use", slog.Any("error", k.reloadErr))
 	}
 }
 
-// config is for one connection, at either end of it. The verification is ours,
-// because which name a certificate must bear depends on what its owner says
-// that it is.
+// config returns the TLS configuration for one connection, at either end. It uses custom verification, because the name that a
+// certificate must contain depends on the role that its owner claims.
 func (k *keys) config() *tls.Config {
 	k.mu.Lock()
 	k.reload()
@@ -213,7 +210,8 @@ func (k *keys) config() *tls.Config {
 
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*cert}, SessionTicketsDisabled: true,
-		DynamicRecordSizingDisabled: true,                                               // no batch is read before its end
+		// small records would not help: a batch is not read before it is complete
+		DynamicRecordSizingDisabled: true,
 		ClientAuth:                  tls.RequireAnyClientCert, InsecureSkipVerify: true, // VerifyConnection verifies
 		VerifyConnection: func(s tls.ConnectionState) error { return k.verify(s.PeerCertificates, pool) },
 	}
@@ -226,12 +224,12 @@ func (k *keys) verify(chain []*x509.Certificate, pool *x509.CertPool) error {
 	if len(chain) == 0 {
 		return errNoCertificate
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	paths, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: pool, Intermediates: between,
+		Roots: pool, Intermediates: intermediates,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, // a node accepts and dials with one certificate
 	})
 	if err != nil {
@@ -252,7 +250,7 @@ func (k *keys) verify(chain []*x509.Certificate, pool *x509.CertPool) error {
 	return nil
 }
 
-// isSilo says whether a certificate that was verified is a silo's.
+// isSilo reports whether a verified certificate belongs to a silo.
 func (k *keys) isSilo(c *x509.Certificate) bool { return c.VerifyHostname(k.siloName) == nil }
 
 // principalOf names the owner of a certificate: its common name, or else the
@@ -272,7 +270,7 @@ func principalOf(c *x509.Certificate) string {
 	return ""
 }
 
-// Loopback says whether a host:port is a loopback address, which no other machine can reach.
+// Loopback reports whether a host:port is a loopback address, which no other machine can reach.
 func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -326,7 +326,7 @@ func TestForeignPeersAreRefusedByType(t *testing.T) {
 	}
 
 	_, err := n.RequestPeer(t.Context(), Peer{Addr: spawn(t, "127.0.0.1:0").addr, Silo: true}, echo, nil)
-	require.ErrorAs(t, err, new(*Foreign), "it has not shown to be a silo")
+	require.ErrorAs(t, err, new(*Foreign), "it has not proved to be a silo")
 	peer := spawnWith(t, "127.0.0.1:0", childConfig{Silo: true}).addr
 	for ch := range channels {
 		re, err := n.RequestPeer(t.Context(), Peer{Addr: peer, Silo: true}, on(ch, whoami), nil)

@@ -13,34 +13,34 @@ import (
 // the connection. receive checks the envelope, and passes it on by its kind: a request to admit, a reply to the waiting call
 // (request.go), a notification to the inboxes (notify.go).
 //
-// An admitted request counts against the limits of Node.work, and is in the table Node.served, as a served: the request
-// with its handler's context. A worker (worker_pool.go) runs it by Node.do. A cancellation or a lost connection takes it
-// out of that table, and then no reply is sent. accepts and admit refuse a request before its handler has run, so the
-// caller may safely try again.
+// An admitted request counts against the limits of Node.work, and is stored in the table Node.served as a value of type served,
+// which combines the request with its handler's context. A worker (worker_pool.go) runs it with Node.do. A cancellation or a lost
+// connection removes it from that table, and then no reply is sent. accepts and admit refuse a request before its handler has
+// run, so the caller may safely retry.
 
-// Waits is a part of the error of a node that does not know a service, or not yet.
+// Waits is part of the error text that a node returns for a service that has no handler, or none yet.
 const Waits = "it is still starting or waits for its cluster, or its build is older"
 
 const (
-	maxText = 4 << 10 // bytes of an error's text that travel
-	maxAddr = 512     // bytes of a sender's address
+	maxText = 4 << 10 // the maximum bytes of an error's text that are sent
+	maxAddr = 512     // the maximum bytes of a sender's address
 )
 
-// arrival is the memory that one message needs.
+// arrival holds the memory for one incoming message.
 type arrival struct {
 	env    Envelope
-	served served // of a request
+	served served // used only for a request
 }
 
-// receive takes in an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless kept is true,
-// the transport may reuse a. It must never reuse the bytes of the payload.
+// receive handles an envelope from the transport. It never blocks, and trusts nothing in the envelope. Unless kept is true, the
+// transport may reuse a. It must never reuse the bytes of the payload.
 func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	env := &a.env
 	if from.peer == nil {
 		from.peer = n.peer(env.Sender)
 	}
 
-	if !n.hears(env, from) {
+	if !n.recordArrival(env, from) {
 		return false
 	}
 
@@ -53,36 +53,36 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 		return n.inboxes.put(env, from)
 	case Kind_KIND_CANCEL:
 		n.served.cancel(callKey{from.peer, env.SenderIncarnation, env.Id, from.channel})
-	case Kind_KIND_HELLO: // meet has done it
+	case Kind_KIND_HELLO: // detectRestart has already handled it
 	default:
-		n.garbage("an envelope of unknown kind", env)
+		n.countDropped("an envelope of unknown kind", env)
 	}
 
 	return false
 }
 
-// hears notes that env has arrived, and says whether it is to be handled.
-func (n *Node) hears(env *Envelope, from origin) bool {
-	if n.left.Load() || !n.accepts(env, from) {
+// recordArrival validates env and records its arrival. It reports whether env should be handled.
+func (n *Node) recordArrival(env *Envelope, from origin) bool {
+	if n.stopped.Load() || !n.accepts(env, from) {
 		return false
 	}
 
 	if env.Kind != Kind_KIND_REPLY {
-		env.Text = "" // no bound counts these bytes, so they are not kept
+		env.Text = "" // no limit counts these bytes, so they are not kept
 	}
 	if from.silo {
 		from.peer.received.count(env)
 	}
 
-	n.meet(env, from)
+	n.detectRestart(env, from)
 	return true
 }
 
-// accepts says whether env is well formed, is meant for this incarnation, and is not a client's in a silo's name. A request
-// that is malformed or for another incarnation gets a refusal.
+// accepts reports whether env is well formed, is meant for this incarnation, and is not from a client that uses a silo's address.
+// A request that is malformed or for another incarnation gets a refusal.
 func (n *Node) accepts(env *Envelope, from origin) bool {
 	if env.Codec != codec || len(env.Sender) > maxAddr || env.Sender == "" || env.Service > 1<<16-1 || Service(env.Service).Channel() != from.channel {
-		n.garbage("an envelope that breaks the rules", env)
+		n.countDropped("an envelope that breaks the rules", env)
 		if env.Kind == Kind_KIND_REQUEST && env.Sender != "" && len(env.Sender) <= maxAddr {
 			n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED,
 				Text: fmt.Sprintf("codec %d, service %d: this node speaks codec %d and services below 65536, each on its channel",
@@ -93,7 +93,7 @@ func (n *Node) accepts(env *Envelope, from origin) bool {
 	}
 
 	if !from.silo && from.peer.silo.Load() {
-		n.garbage("an envelope of a client in a silo's name", env)
+		n.countDropped("an envelope of a client in a silo's name", env)
 		return false
 	}
 
@@ -108,28 +108,27 @@ func (n *Node) accepts(env *Envelope, from origin) bool {
 	return true
 }
 
-// meet notices that another incarnation speaks from a known address: what was
-// asked of the earlier one will not be answered. Each channel notices for
-// itself, since their connections end at different moments.
-func (n *Node) meet(env *Envelope, from origin) {
+// detectRestart detects that a new incarnation is sending from a known address, which means that requests to the earlier
+// incarnation will not be answered. Each channel detects this separately, because their connections end at different times.
+func (n *Node) detectRestart(env *Envelope, from origin) {
 	p := &from.peer.on[from.channel]
 	before := p.incarnation.Load()
 	if before == env.SenderIncarnation {
 		return
 	}
 
-	// 0 means that no incarnation was known, so nothing has restarted. After a restart, the outgoing connection leads to the
-	// old process. callerLost fails the requests to that process, and cancels those from it.
+	// 0 means that no incarnation was known, so nothing has restarted. After a restart, the outgoing connection leads to the old
+	// process. callerLost fails the requests to that process, and cancels the requests from it.
 	if p.incarnation.CompareAndSwap(before, env.SenderIncarnation) && before != 0 && env.Sender != n.addr {
 		n.transport.reset(env.Sender, from.channel)
 		n.callerLost(env.Sender, from.channel)
 	}
 }
 
-// garbage counts and logs a message that is dropped. env may be nil.
-func (n *Node) garbage(what string, env *Envelope) {
+// countDropped counts and logs a message that is dropped. env may be nil.
+func (n *Node) countDropped(description string, env *Envelope) {
 	n.dropped.Add(1)
-	n.cfg.Logger.Debug("dropped "+what, slog.String("node", n.addr), slog.Uint64("codec", uint64(env.GetCodec())),
+	n.cfg.Logger.Debug("dropped "+description, slog.String("node", n.addr), slog.Uint64("codec", uint64(env.GetCodec())),
 		slog.Int("kind", int(env.GetKind())), slog.Uint64("service", uint64(env.GetService())))
 }
 
@@ -137,7 +136,7 @@ func (n *Node) garbage(what string, env *Envelope) {
 func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	env := &a.env
 	if !from.silo && from.channel == Calls {
-		from.peer.asked.Add(1)
+		from.peer.clientRequests.Add(1)
 	}
 
 	if limit := n.cfg.limit(from.channel); len(env.Payload) > limit {
@@ -155,14 +154,14 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	}
 
 	size := len(env.Payload)
-	if why := n.work.begin(&n.cfg, from.peer, from.channel, size); why != nil {
-		if why.limit > 0 { // overload; without a limit, the node is stopping
+	if rejected := n.work.begin(&n.cfg, from.peer, from.channel, size); rejected != nil {
+		if rejected.limit > 0 { // overload; without a limit, the node is stopping
 			n.refused.Add(1)
 		} else {
-			n.turnedAway.Add(1)
+			n.refusedWhileStopping.Add(1)
 		}
 
-		n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: why.text, Limit: uint64(why.limit)})
+		n.answer(env, &Envelope{Status: Status_STATUS_NOT_EXECUTED, Text: rejected.text, Limit: uint64(rejected.limit)})
 		return false
 	}
 
@@ -175,7 +174,7 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	s.env, s.from, s.handler, s.size, s.deadline = env, from, h, size, time.Now().Add(remaining)
 	if !n.served.add(s) { // a request delivered twice is served once
 		n.work.end(from.peer, from.channel, size)
-		n.garbage("a request that is being served already", env)
+		n.countDropped("a request that is being served already", env)
 		return false
 	}
 
@@ -189,17 +188,17 @@ func (n *Node) do(s *served) {
 	defer s.end()
 
 	n.serve(s)
-	if n.served.remove(s.key()) { // else nobody waits
+	if n.served.remove(s.key()) { // otherwise the request was cancelled, and nobody waits for a reply
 		n.answerPeer(s.from.peer, s.env, s.env)
 	}
 }
 
-// sender is who sent env.
+// sender returns the Peer that sent env.
 func (o origin) sender(env *Envelope) Peer {
 	return Peer{Addr: env.Sender, Incarnation: env.SenderIncarnation, Silo: o.silo, Store: o.store, Principal: o.principal}
 }
 
-// serve runs a handler and makes a reply of the request, in its memory.
+// serve runs the handler, and turns the request's envelope into the reply, in place.
 func (n *Node) serve(s *served) {
 	env := s.env
 	defer func() {
@@ -228,7 +227,7 @@ func (n *Node) serve(s *served) {
 		}
 	}
 
-	if limit := n.cfg.limit(s.from.channel); len(env.Payload) > limit { // the error that says so takes its place
+	if limit := n.cfg.limit(s.from.channel); len(env.Payload) > limit { // replace the oversized reply with an error
 		env.Status = Status_STATUS_REPLY_TOO_LARGE
 		env.Text = ""
 		env.Size = uint64(len(env.Payload))
@@ -237,28 +236,28 @@ func (n *Node) serve(s *served) {
 	}
 }
 
-// answer sends re as the reply to env. Both may be the same envelope. If the reply cannot be sent, the caller learns that
-// from the loss of its connection.
-func (n *Node) answer(env, re *Envelope) { n.answerPeer(nil, env, re) }
+// answer sends reply as the reply to env. Both may be the same envelope. If the reply cannot be sent, the caller learns that from
+// the loss of its connection.
+func (n *Node) answer(env, reply *Envelope) { n.answerPeer(nil, env, reply) }
 
-// answerPeer is answer where p is known to be the sender of env.
-func (n *Node) answerPeer(p *peer, env, re *Envelope) {
+// answerPeer is like answer, for a caller that already has p, the peer that sent env.
+func (n *Node) answerPeer(p *peer, env, reply *Envelope) {
 	to := env.Sender
-	re.Codec = codec
-	re.Kind = Kind_KIND_REPLY
-	re.Id = env.Id
-	re.Service = env.Service
-	re.Remaining = 0
-	re.Sender, re.SenderIncarnation, re.TargetIncarnation = n.addr, n.cfg.Incarnation, env.SenderIncarnation
+	reply.Codec = codec
+	reply.Kind = Kind_KIND_REPLY
+	reply.Id = env.Id
+	reply.Service = env.Service
+	reply.Remaining = 0
+	reply.Sender, reply.SenderIncarnation, reply.TargetIncarnation = n.addr, n.cfg.Incarnation, env.SenderIncarnation
 
-	if err := n.transport.send(outgoing{to: to, peer: p, env: re}); err != nil {
+	if err := n.transport.send(outgoing{to: to, peer: p, env: reply}); err != nil {
 		n.cfg.Logger.Debug("a reply could not be sent", slog.String("node", n.addr), slog.String("to", to), slog.Any("error", err))
 	}
 }
 
-// clip makes text fit to travel.
+// clip converts text to valid UTF-8 of at most maxText bytes.
 func clip(text string) string {
-	// What takes the place of bytes that are not UTF-8 may be longer than they.
+	// The replacement character may be longer than the invalid bytes that it replaces.
 	text = validText(text[:min(len(text), maxText)])
 	if len(text) <= maxText {
 		return text

@@ -7,38 +7,38 @@ import (
 	"time"
 )
 
-// Node.admit (serve.go) makes a served for each request, and keeps it in Node.served until the handler returns. A
-// cancellation, a lost connection or Stop finds it there and ends its context. No reply is sent then. Most handlers never
-// call Done, so served makes a real context only for those that do.
+// Node.admit (serve.go) creates a value of type served for each request, and keeps it in Node.served until the handler returns. A
+// cancellation, a lost connection or Stop finds it there and ends its context. No reply is sent then. Most handlers never call
+// Done, so served creates a real context only for handlers that do.
 
-// served is a request that is being served, and the context of its handler. It
-// costs no timer and no channel unless somebody waits for its end.
+// served is a request that is being served, and the context of its handler. It costs no timer and no channel unless a goroutine
+// waits for it to end.
 type served struct {
 	env      *Envelope
 	from     origin
 	handler  Handler
-	size     int // bytes of the payload, as they were counted
+	size     int // the payload's size, as counted against the limits
 	deadline time.Time
-	next     *served // in the same requestQueue
+	next     *served // the next request in the same requestQueue
 	table    *servedTable
 
 	mu      sync.Mutex
-	err     error                      // once it has ended
-	waiting atomic.Pointer[stdContext] // nil until the first call of Done; then it points to made
-	made    stdContext
+	err     error                      // set once the request has ended
+	waiting atomic.Pointer[stdContext] // nil until the first call of Done; then it points to std
+	std     stdContext
 
-	watcher  func() // see Watcher; nil: none waits
-	watchers uint32 // how many there were; tells a watcher from its successors
-	timed    bool   // it has got a timer for a watcher
+	watcher  func() // see Watcher; nil if there is none
+	watchers uint32 // the number of watchers so far; distinguishes a watcher from its successors
+	hasTimer bool   // a deadline timer has been started for a watcher
 }
 
-// stdContext is a context of package context, which knows how to pass its end on.
+// stdContext is a standard library context, which can propagate its cancellation to child contexts.
 type stdContext struct {
 	context.Context
 	cancel context.CancelFunc
 }
 
-// key names it among all that a node serves.
+// key identifies the request among all requests that a node serves.
 func (s *served) key() callKey {
 	return callKey{s.from.peer, s.env.SenderIncarnation, s.env.Id, s.from.channel}
 }
@@ -57,10 +57,10 @@ func (s *served) Done() <-chan struct{} {
 
 	w := s.waiting.Load()
 	if w == nil {
-		w = &s.made
+		w = &s.std
 
-		// The real context must report the same error as Err has.
-		if s.err == context.Canceled { // before its deadline, which may have passed meanwhile
+		// The real context must report the same error that Err has reported.
+		if s.err == context.Canceled { // it was cancelled before its deadline, which may have passed since
 			w.Context, w.cancel = context.WithCancel(context.Background())
 			w.cancel()
 		} else {
@@ -98,7 +98,7 @@ func (s *served) Value(key any) any {
 	return nil
 }
 
-// end cancels it, unless its deadline has ended it.
+// end cancels the request's context, unless its deadline has already ended it.
 func (s *served) end() {
 	s.mu.Lock()
 	if s.err == nil {
@@ -111,11 +111,11 @@ func (s *served) end() {
 	s.mu.Unlock()
 
 	if watched {
-		s.tellWatcher()
+		s.notifyWatcher()
 	}
 }
 
-// callKey names a request among all that a node serves.
+// callKey identifies a request among all requests that a node serves.
 type callKey struct {
 	peer        *peer
 	incarnation uint64
@@ -123,11 +123,10 @@ type callKey struct {
 	channel     Channel
 }
 
-// servedTable holds the requests that are being served and that somebody waits
-// for.
+// servedTable holds the requests that are being served and whose callers still wait for a reply.
 type servedTable struct {
 	table[callKey, served]
-	watched atomic.Bool // giveTimers is due
+	watchedConn atomic.Bool // a call of startDeadlineTimers is scheduled
 }
 
 // add reports false when the request is being served already.
@@ -170,8 +169,8 @@ func (t *servedTable) cancelFrom(p *peer, ch Channel) {
 	t.cancelIf(func(k callKey, _ *served) bool { return k.peer == p && k.channel == ch })
 }
 
-// cancelOver cancels what came over one connection.
-func (t *servedTable) cancelOver(r *requestQueue) {
+// cancelConnection cancels the requests that arrived over the connection whose queue is r.
+func (t *servedTable) cancelConnection(r *requestQueue) {
 	t.cancelIf(func(_ callKey, s *served) bool { return s.from.requestQueue == r })
 }
 
@@ -179,17 +178,17 @@ func (t *servedTable) cancelAll() {
 	t.cancelIf(func(callKey, *served) bool { return true })
 }
 
-func (t *servedTable) cancelIf(which func(callKey, *served) bool) {
+func (t *servedTable) cancelIf(match func(callKey, *served) bool) {
 	var ended []*served
 	t.deleteIf(func(k callKey, r *served) bool {
-		if !which(k, r) {
+		if !match(k, r) {
 			return false
 		}
 		ended = append(ended, r)
 		return true
 	})
 
-	for _, r := range ended { // outside the locks: it runs others' code
+	for _, r := range ended { // outside the locks, because end runs callbacks
 		r.end()
 	}
 }

@@ -135,7 +135,7 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 func TestConnectionsTakeTurns(t *testing.T) {
 	t.Parallel()
 
-	c := &workerPool{most: 1, standby: true} // somebody is about to take the first
+	c := &workerPool{maxIdle: 1, standby: true} // somebody is about to take the first
 	flood, other := new(requestQueue), new(requestQueue)
 	add := func(r *requestQueue, number int) { c.run(nil, &served{from: origin{requestQueue: r}, size: number}) }
 	for i := range 3 {
@@ -168,7 +168,7 @@ func TestConnectionsTakeTurns(t *testing.T) {
 func TestIdleWorkersEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &workerPool{most: 10}
+		c := &workerPool{maxIdle: 10}
 		rest := func() chan struct{} {
 			called := make(chan struct{}, 1)
 			require.True(t, c.rest(new(Node), called))

@@ -13,23 +13,23 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// An optimisation for Linux. The Guard wraps each TCP connection in a socket before the handshake. While the process is
-// busy, a socket reads and writes by syscall.RawSyscall. The code calls such a system call untold, because Go's scheduler is
-// not told of it. The monitor is the sysmon thread of Go's runtime.
+// An optimisation for Linux. The Guard wraps each TCP connection in a socket before the handshake. While the process is busy, a
+// socket reads and writes with syscall.RawSyscall, which does not notify Go's scheduler (package tuning calls such system calls
+// untold). The monitor is the sysmon thread of Go's runtime.
 
-// socket is a TCP connection that does not tell Go's scheduler of its system calls while the process is busy. They never
-// block: the waiting is still the poller's. A scheduler that is told wakes its monitor thread, which then looks every
-// 20 µs whether it should give the processor to another thread.
+// socket is a TCP connection that makes raw system calls while the process is busy. The calls never block, because the network
+// poller still does the waiting. An ordinary system call wakes the monitor thread, which then checks every 20 µs whether to give
+// the processor to another thread.
 type socket struct {
 	*net.TCPConn
 	raw     syscall.RawConn
-	in, out transfers
+	in, out socketIO
 }
 
-// transfers are the system calls in one direction.
-type transfers struct {
+// socketIO holds the state of a socket's reads or of its writes.
+type socketIO struct {
 	sync.Mutex
-	step  func(fd uintptr) (done bool) // made once, so that a call allocates nothing
+	step  func(fd uintptr) (done bool) // created once, so that a call allocates nothing
 	b     []byte
 	n     int
 	errno syscall.Errno
@@ -90,7 +90,7 @@ func (s *socket) Write(b []byte) (int, error) {
 	return t.n, s.failure("write", err, t.errno)
 }
 
-// failure is the error that package net would return.
+// failure returns the error that package net would return.
 func (s *socket) failure(op string, err error, errno syscall.Errno) error {
 	if e, ok := err.(*net.OpError); ok {
 		err = e.Err
@@ -107,7 +107,7 @@ func (s *socket) failure(op string, err error, errno syscall.Errno) error {
 
 // read and write are the functions for syscall.RawConn. If they return false, the poller waits for the socket and calls them
 // again. They repeat a system call that was interrupted.
-func (t *transfers) read(fd uintptr) (done bool) {
+func (t *socketIO) read(fd uintptr) (done bool) {
 	for {
 		switch n, errno := systemCall(syscall.SYS_READ, syscall.Read, fd, t.b); errno {
 		case syscall.EINTR:
@@ -121,7 +121,7 @@ func (t *transfers) read(fd uintptr) (done bool) {
 	}
 }
 
-func (t *transfers) write(fd uintptr) (done bool) {
+func (t *socketIO) write(fd uintptr) (done bool) {
 	for t.n < len(t.b) && t.errno == 0 {
 		switch n, errno := systemCall(syscall.SYS_WRITE, syscall.Write, fd, t.b[t.n:]); errno {
 		case 0:
@@ -137,11 +137,11 @@ func (t *transfers) write(fd uintptr) (done bool) {
 	return true
 }
 
-// systemCall reads or writes b, which is not empty. It makes the raw system call of that number if it may. Otherwise it
-// calls told, which does the same and tells the scheduler.
-func systemCall(number uintptr, told func(int, []byte) (int, error), fd uintptr, b []byte) (int, syscall.Errno) {
+// systemCall reads or writes b, which is not empty. If it can, it makes the raw system call with the given number. Otherwise it
+// calls ordinary, which does the same but notifies the scheduler.
+func systemCall(number uintptr, ordinary func(int, []byte) (int, error), fd uintptr, b []byte) (int, syscall.Errno) {
 	if raceDetector || len(b) > tuning.Get().UntoldBytes || !busy() {
-		n, err := told(int(fd), b)
+		n, err := ordinary(int(fd), b)
 		errno, _ := err.(syscall.Errno)
 		return n, errno
 	}
@@ -151,26 +151,26 @@ func systemCall(number uintptr, told func(int, []byte) (int, error), fd uintptr,
 }
 
 const (
-	// busyFor is how long the monitor may sleep through calls that it is not told of. Go lets a goroutine run as long.
+	// busyFor is how long the monitor may sleep during raw system calls. It equals the time slice of a goroutine.
 	busyFor = 10 * time.Millisecond
-	// busyCalls within that time make a process busy. A quiet one needs no timer.
+	// busyCalls is how many system calls within busyFor make a process busy. A process with fewer calls needs no timer.
 	busyCalls = 8
 )
 
-// The monitor also preempts goroutines. It sleeps from when the process is idle until a system call or the next timer.
-// So calls go untold only while a timer is due within busyFor.
+// The monitor also preempts goroutines. It sleeps from when the process is idle until a system call or the next timer. So raw
+// system calls are used only while a timer is due within busyFor.
 var monitor struct {
-	until atomic.Int64 // when that timer is due, since loaded
-	began atomic.Int64 // when the counting of calls began
+	until atomic.Int64 // when that timer is due, relative to processStart
+	began atomic.Int64 // when the current count of calls began
 	calls atomic.Int32
 }
 
-var loaded = time.Now()
+var processStart = time.Now()
 
-// busy says whether a system call may go untold. It sets the timer after busyCalls calls within busyFor, or when a call
-// comes just after the last timer.
+// busy reports whether a system call may be raw. It sets the timer after busyCalls calls within busyFor, or when a call comes
+// just after the last timer.
 func busy() bool {
-	now := int64(time.Since(loaded))
+	now := int64(time.Since(processStart))
 	until := monitor.until.Load()
 	if now < until {
 		return true
@@ -181,11 +181,11 @@ func busy() bool {
 		monitor.calls.Store(0)
 	}
 
-	if still := now < until+int64(busyFor/busyCalls); still || monitor.calls.Add(1) == busyCalls {
+	if stillBusy := now < until+int64(busyFor/busyCalls); stillBusy || monitor.calls.Add(1) == busyCalls {
 		// The timer does nothing but wake the monitor.
 		time.AfterFunc(busyFor, func() {})
 		monitor.until.Store(now + int64(busyFor))
 	}
 
-	return false // this one wakes the monitor, which then knows of the timer
+	return false // this ordinary call wakes the monitor, which then sees the timer
 }

@@ -4,5 +4,5 @@ package actor
 
 import "net"
 
-// newSocket leaves connections as package net has made them.
+// newSocket returns conn unchanged.
 func newSocket(conn net.Conn) net.Conn { return conn }

@@ -6,23 +6,23 @@ import "sync"
 // (served.go) are built on it. A slot here is a cell of a shard's array, and has nothing to do with the slots of grains.
 
 const (
-	// shards spreads the tables' locks; a power of two.
+	// shards is the number of shards per table, which spreads lock contention. It is a power of two.
 	shards = 64
-	// shardSlots is how many ids in a row belong to one shard.
+	// shardSlots is how many consecutive ids belong to one shard.
 	shardSlots = 8
 )
 
-// table holds requests by a key that has their id. Ids come one after the other, so most requests find the slot of
-// their id free, in memory that the one before has just used. The others are in a map.
+// table holds requests by a key that contains their id. Ids are consecutive, so most requests find the slot for their id free, in
+// memory that the previous request has just used. The other requests go into a map.
 type table[K comparable, V any] struct {
 	shard [shards]shard[K, V]
 }
 
-// shard is a part of a table. Who calls its methods holds its lock.
+// shard is a part of a table. Callers of its methods must hold its lock.
 type shard[K comparable, V any] struct {
 	sync.Mutex
-	others map[K]*V
-	slots  [shardSlots]struct {
+	overflow map[K]*V
+	slots    [shardSlots]struct {
 		key   K
 		value *V
 	}
@@ -39,10 +39,10 @@ func (s *shard[K, V]) get(id uint64, key K) *V {
 	if slot := &s.slots[id%shardSlots]; slot.value != nil && slot.key == key {
 		return slot.value
 	}
-	return s.others[key]
+	return s.overflow[key]
 }
 
-// put adds what is not there.
+// put adds an entry. key must not be in the shard yet.
 func (s *shard[K, V]) put(id uint64, key K, v *V) {
 	if slot := &s.slots[id%shardSlots]; slot.value == nil {
 		slot.key = key
@@ -50,11 +50,11 @@ func (s *shard[K, V]) put(id uint64, key K, v *V) {
 		return
 	}
 
-	if s.others == nil {
-		s.others = map[K]*V{}
+	if s.overflow == nil {
+		s.overflow = map[K]*V{}
 	}
 
-	s.others[key] = v
+	s.overflow[key] = v
 }
 
 func (s *shard[K, V]) delete(id uint64, key K) {
@@ -65,35 +65,35 @@ func (s *shard[K, V]) delete(id uint64, key K) {
 		return
 	}
 
-	delete(s.others, key)
+	delete(s.overflow, key)
 }
 
-// deleteIf calls which with everything in the table, under the lock of its shard.
-func (t *table[K, V]) deleteIf(which func(K, *V) bool) {
+// deleteIf calls match for each entry, under the lock of its shard, and deletes the entries for which match returns true.
+func (t *table[K, V]) deleteIf(match func(K, *V) bool) {
 	for i := range t.shard {
 		s := &t.shard[i]
 		s.Lock()
 		for j := range s.slots {
-			if slot := s.slots[j]; slot.value != nil && which(slot.key, slot.value) {
+			if slot := s.slots[j]; slot.value != nil && match(slot.key, slot.value) {
 				s.delete(uint64(j), slot.key)
 			}
 		}
-		for key, v := range s.others {
-			if which(key, v) {
-				delete(s.others, key)
+		for key, v := range s.overflow {
+			if match(key, v) {
+				delete(s.overflow, key)
 			}
 		}
 		s.Unlock()
 	}
 }
 
-// shrink drops empty maps. A map keeps the memory of its fullest moment.
+// shrink drops empty maps, because a map keeps the memory of its peak size.
 func (t *table[K, V]) shrink() {
 	for i := range t.shard {
 		s := &t.shard[i]
 		s.Lock()
-		if len(s.others) == 0 {
-			s.others = nil
+		if len(s.overflow) == 0 {
+			s.overflow = nil
 		}
 		s.Unlock()
 	}

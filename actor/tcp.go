@@ -14,33 +14,31 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// The TCP transport. A connection carries envelopes in one direction only. This node writes to those that it has dialled
-// (link.go), and reads those that it has accepted (incoming.go). So a request and its reply use different connections. The
-// loss of either must fail the request: see enter, leave and unanswered.
+// The TCP transport. A connection carries envelopes in one direction only. This node writes to the connections that it has
+// dialled (link.go), and reads those that it has accepted (incoming.go). So a request and its reply use different connections.
+// The loss of either must fail the request: see enter, leave and closeIncoming.
 //
-// A sender may reconnect before this node has seen its old connection end. The end of the old connection must then spare
-// the requests whose replies will come over the new one. So accept numbers the connections (incoming.order), and inputs has
-// the latest of each sender and channel. When a connection is superseded, incoming.last gets the id of this node's newest
-// request. Ids grow, so the end of that connection fails only the requests up to last.
+// A sender may reconnect before this node has seen its old connection end. The end of the old connection must then not fail the
+// requests whose replies will come over the new one. So accept numbers the connections (incoming.order), and tcp.inputs holds the
+// latest connection for each sender and channel. When a connection is superseded, incoming.lastRequestID gets the id of this
+// node's newest request. Ids increase, so the end of that connection fails only the requests up to that id.
 
-// tcp is a node's end of the network between processes: for each address that
-// it sends to, one link for each channel, and a goroutine for each connection
-// that others have opened. All arrive at one port.
+// tcp is a node's transport between processes. It has one link per channel for each address that it sends to, and one goroutine
+// for each connection that another node has opened. All incoming connections use one port.
 type tcp struct {
-	node      *Node
-	listener  net.Listener
-	accepting chan struct{} // closed when nothing is accepted any more
-	links     sync.Map      // inputKey → *link
-	ins       sync.Map      // *incoming → nil
-	inputs    sync.Map      // inputKey → *incoming, the latest from there
-	speaking  sync.Mutex    // guards changes of inputs, and incoming.last
-	pace      pace          // of all bulk transfers
-	quiet     time.Duration // after which connections to and from clients end
-	closed    atomic.Bool
+	node          *Node
+	listener      net.Listener
+	acceptDone    chan struct{} // closed when nothing is accepted any more
+	links         sync.Map      // channelKey → *link
+	incomingConns sync.Map      // the set of open incoming connections: *incoming → nil
+	inputs        sync.Map      // channelKey → *incoming, the latest connection from that sender
+	inputsMu      sync.Mutex    // guards changes of inputs, and incoming.lastRequestID
+	bulkLimiter   rateLimiter   // shared by all bulk transfers
+	idleTimeout   time.Duration // the idle time after which connections to and from clients are closed
+	closed        atomic.Bool
 }
 
-// startTCP opens a node over TCP and sets its address and transport before
-// anybody can find it.
+// startTCP opens a node over TCP and sets its address and transport before other nodes can find it.
 func startTCP(n *Node) error {
 	l, err := listen(n)
 	if err != nil {
@@ -48,9 +46,9 @@ func startTCP(n *Node) error {
 	}
 
 	n.guard.addr = n.addr
-	t := &tcp{node: n, listener: l, accepting: make(chan struct{}), pace: pace{rate: float64(n.cfg.BulkRate)}, quiet: clientIdleTime}
+	t := &tcp{node: n, listener: l, acceptDone: make(chan struct{}), bulkLimiter: rateLimiter{rate: float64(n.cfg.BulkRate)}, idleTimeout: clientIdleTime}
 	n.transport = t
-	n.workerPool.most = maxIdleWorkers
+	n.workerPool.maxIdle = maxIdleWorkers
 	holdFloor(n)
 	go t.accept()
 
@@ -87,34 +85,34 @@ func listen(n *Node) (l net.Listener, err error) {
 	return l, nil
 }
 
-// accept lets connections in until the listener is closed.
+// accept accepts connections until the listener is closed.
 func (t *tcp) accept() {
-	defer close(t.accepting)
+	defer close(t.acceptDone)
 
 	order := uint64(0)
-	for pause := time.Duration(0); ; {
+	for delay := time.Duration(0); ; {
 		conn, err := t.listener.Accept()
 		switch {
 		case err == nil:
-			pause = 0
+			delay = 0
 			order++
 			go t.admit(conn, order)
 		case t.closed.Load() || errors.Is(err, net.ErrClosed):
 			return
-		default: // out of file descriptors, say
-			pause = max(time.Millisecond, backoff.Next(pause, time.Second))
+		default: // for example, out of file descriptors
+			delay = max(time.Millisecond, backoff.Next(delay, time.Second))
 			t.node.warn("connections cannot be accepted", err)
-			time.Sleep(pause)
+			time.Sleep(delay)
 		}
 	}
 }
 
-// admit shakes hands and reads what comes, until the connection ends.
+// admit performs the handshake, and then reads the connection until it ends.
 func (t *tcp) admit(raw net.Conn, order uint64) {
 	conn, ch, who, err := t.node.guard.accept(raw)
 	if err == nil && ch >= byte(channels) {
 		_ = conn.Close()
-		err = &Foreign{Addr: raw.RemoteAddr().String(), Reason: "it takes this port for another: compare addresses and ports"}
+		err = &Foreign{Addr: raw.RemoteAddr().String(), Reason: "it has connected to the wrong port: compare addresses and ports"}
 	}
 
 	if err != nil {
@@ -128,8 +126,8 @@ func (t *tcp) admit(raw net.Conn, order uint64) {
 	t.serve(conn, Channel(ch), who, order)
 }
 
-// send implements transport. It first tries the link that the peer has used last, which saves a lookup. A link that has
-// ended says errLinkOver, and then a new one is made.
+// send implements transport. It first tries the link that the peer has used last, which saves a lookup. A link that has ended
+// returns errLinkRetired, and then a new link is created.
 func (t *tcp) send(o outgoing) error {
 	if t.closed.Load() {
 		return errStopped
@@ -137,8 +135,8 @@ func (t *tcp) send(o outgoing) error {
 
 	if o.to == t.node.addr { // a message to this node itself needs no connection
 		if o.begin() {
-			a := new(arrival) // what o points to may be used again
-			o.env.bare(&a.env)
+			a := new(arrival) // copy, because the caller may reuse o's envelope and payload
+			o.env.copyHeader(&a.env)
 			a.env.Payload = bytes.Clone(o.env.Payload)
 			t.node.receive(a, origin{identity: identity{silo: t.node.cfg.Silo, store: t.node.store}, channel: o.channel()})
 		}
@@ -149,7 +147,7 @@ func (t *tcp) send(o outgoing) error {
 	ch := o.channel()
 	if o.peer != nil {
 		if l := o.peer.on[ch].link.Load(); l != nil {
-			if err := l.send(o); err != errLinkOver {
+			if err := l.send(o); err != errLinkRetired {
 				return err
 			}
 		}
@@ -161,7 +159,7 @@ func (t *tcp) send(o outgoing) error {
 			o.peer.on[ch].link.Store(l)
 		}
 
-		if err := l.send(o); err != errLinkOver {
+		if err := l.send(o); err != errLinkRetired {
 			return err
 		}
 	}
@@ -169,43 +167,43 @@ func (t *tcp) send(o outgoing) error {
 
 var errStopped = errors.New("this node has stopped")
 
-// inputKey is an address and a channel: who speaks, or who is spoken to.
-type inputKey struct {
+// channelKey is a remote address and a channel. It is the key of both incoming connections and links.
+type channelKey struct {
 	addr    string
 	channel Channel
 }
 
 func (t *tcp) link(addr string, ch Channel) *link {
-	key := inputKey{addr, ch}
+	key := channelKey{addr, ch}
 	if l, ok := t.links.Load(key); ok {
 		return l.(*link)
 	}
 
 	l, _ := t.links.LoadOrStore(key, newLink(t, addr, ch))
-	if t.closed.Load() { // close may have looked before
+	if t.closed.Load() { // close may have iterated over the links before this one was added
 		l.(*link).close()
 	}
 
 	return l.(*link)
 }
 
-// enter makes in the current connection from its sender on its channel, unless a later one is that already. A later
-// connection means that the sender has lost the earlier one. So the earlier one notes in its field last which requests may
+// enter registers in as the current connection from its sender on its channel, unless a later connection is already registered. A
+// later connection means that the sender has lost the earlier one, so the earlier one records in lastRequestID which requests may
 // lose their replies with it. enter reports false if a client names the address of a silo.
 func (t *tcp) enter(in *incoming) bool {
-	t.speaking.Lock()
-	defer t.speaking.Unlock()
+	t.inputsMu.Lock()
+	defer t.inputsMu.Unlock()
 
-	key, last := inputKey{in.sender, in.from.channel}, t.node.ids.Load()
+	key, last := channelKey{in.sender, in.from.channel}, t.node.lastRequestID.Load()
 	if known, ok := t.inputs.Load(key); ok {
 		switch other := known.(*incoming); {
 		case other.from.silo && !in.from.silo:
 			return false
-		case other.from.silo == in.from.silo && other.order > in.order: // in is the earlier one, and has spoken late
-			in.last = last
+		case other.from.silo == in.from.silo && other.order > in.order: // in is the earlier connection, but its first envelope arrived later
+			in.lastRequestID = last
 			return true
 		default:
-			other.last = last
+			other.lastRequestID = last
 		}
 	}
 
@@ -214,47 +212,46 @@ func (t *tcp) enter(in *incoming) bool {
 }
 
 // leave is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
-// requests whose replies would have. After an idle close it does neither. The end of an impostor's connection fails no
-// request of this node.
+// requests whose replies would have come over it. After an idle close it does neither. The end of an impostor's connection fails
+// no request of this node.
 func (t *tcp) leave(in *incoming) {
 	n := t.node
 	ch := in.from.channel
-	t.speaking.Lock()
-	latest := t.inputs.CompareAndDelete(inputKey{in.sender, ch}, in)
-	last := in.last
-	t.speaking.Unlock()
+	t.inputsMu.Lock()
+	latest := t.inputs.CompareAndDelete(channelKey{in.sender, ch}, in)
+	last := in.lastRequestID
+	t.inputsMu.Unlock()
 
 	switch {
 	case in.closedIdle:
-	case !in.from.silo && in.from.peer.silo.Load(), // in a silo's name, which was not known to be one
+	case !in.from.silo && in.from.peer.silo.Load(), // a client used an address that has since turned out to be a silo's
 		in.isImpostor():
-		n.served.cancelOver(in.from.requestQueue)
+		n.served.cancelConnection(in.from.requestQueue)
 	case latest: // no later connection has replaced it, so all replies from there are lost
 		n.callerLost(in.sender, ch)
 	default:
-		n.served.cancelOver(in.from.requestQueue)
+		n.served.cancelConnection(in.from.requestQueue)
 		n.calls.failUpTo(last, in.sender, ch)
 	}
 }
 
-// unanswered closes the connection from addr, because replies to addr cannot be sent. The peer then fails its requests, and
+// closeIncoming closes the connection from addr, because replies to addr cannot be sent. The peer then fails its requests, and
 // does not wait for their deadlines.
-func (t *tcp) unanswered(addr string, ch Channel, why error) {
-	if in, ok := t.inputs.Load(inputKey{addr, ch}); ok && !t.closed.Load() {
-		t.node.warn("answers cannot be sent to "+addr+" (is this what it should advertise?)", why)
-		go in.(*incoming).conn.Close() // inside TLS it may take a while
+func (t *tcp) closeIncoming(addr string, ch Channel, cause error) {
+	if in, ok := t.inputs.Load(channelKey{addr, ch}); ok && !t.closed.Load() {
+		t.node.warn("answers cannot be sent to "+addr+" (is this what it should advertise?)", cause)
+		go in.(*incoming).conn.Close() // closing a TLS connection may block
 	}
 }
 
 func (t *tcp) reset(addr string, ch Channel) {
-	if l, ok := t.links.Load(inputKey{addr, ch}); ok {
+	if l, ok := t.links.Load(channelKey{addr, ch}); ok {
 		l.(*link).reset()
 	}
 }
 
-// flush waits, on each link, until the other end has taken in what was sent,
-// two seconds at most: a peer that is gone in silence must not hold up a
-// departure.
+// flush waits, on each link, until the other end has received everything that was sent. It waits two seconds at most, because a
+// peer that has silently disappeared must not delay a shutdown.
 func (t *tcp) flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -277,7 +274,7 @@ func (t *tcp) close() {
 		return true
 	})
 
-	t.ins.Range(func(in, _ any) bool {
+	t.incomingConns.Range(func(in, _ any) bool {
 		_ = in.(*incoming).conn.Close()
 		return true
 	})
@@ -286,31 +283,31 @@ func (t *tcp) close() {
 // release waits until the listener has stopped, so that another node can take the port.
 func (t *tcp) release(ctx context.Context) {
 	select {
-	case <-t.accepting:
+	case <-t.acceptDone:
 	case <-ctx.Done():
 	}
 }
 
-// watched is a connection that tells when it ends, however it does.
-type watched struct {
+// watchedConn is a connection that signals when it has ended, for any reason.
+type watchedConn struct {
 	net.Conn
 	once sync.Once
-	over chan struct{} // closed when it has ended
+	done chan struct{} // closed when it has ended
 }
 
-func (w *watched) ended() bool {
+func (w *watchedConn) ended() bool {
 	select {
-	case <-w.over:
+	case <-w.done:
 		return true
 	default:
 		return false
 	}
 }
 
-// end closes first, so that nothing can be written once its end is told.
-func (w *watched) end() {
+// end closes the connection before it signals the end, so that nothing can be written after the signal.
+func (w *watchedConn) end() {
 	w.once.Do(func() {
 		_ = w.Conn.Close()
-		close(w.over)
+		close(w.done)
 	})
 }

@@ -2,10 +2,10 @@ package actor
 
 import "sync/atomic"
 
-// Traffic is what has arrived from a silo: requests, answers and notifications, and the bytes of their payloads.
+// Traffic counts what has arrived from a silo: requests, replies and notifications, and the bytes of their payloads.
 type Traffic struct{ Messages, Bytes uint64 }
 
-// traffic is written by those who read a peer's connections. It has a cache line of its own, which callers never touch.
+// traffic is written by the goroutines that read a peer's connections. It has a cache line of its own, which callers never touch.
 type traffic struct {
 	_               [48]byte
 	messages, bytes atomic.Uint64
@@ -17,7 +17,7 @@ func (t *traffic) count(env *Envelope) {
 	t.bytes.Add(uint64(len(env.Payload)))
 }
 
-// Received returns what has arrived from the silo at addr. The counts begin anew when all connections with it have ended.
+// Received returns what has arrived from the silo at addr. The counts restart from zero when all connections with it have ended.
 func (n *Node) Received(addr string) Traffic {
 	p, ok := n.peers.Load(addr)
 	if !ok {

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// A cheap way to hear that a served request has ended. Package grains/host uses it for turns. A cancellation calls the
-// watcher's function directly (served.end). Only a deadline needs a timer, and giveTimers adds one to the few requests that
-// are still there after up to watchTime.
+// A cheap way to learn that a served request has ended. Package grains/host uses it for turns. A cancellation calls the watcher's
+// function directly (served.end). Only a deadline needs a timer, and startDeadlineTimers starts one for the few requests that are
+// still running after up to watchTimerDelay.
 
-// watchTime is how long a watched request goes without a timer for its deadline, at most. Nearly all end without one.
-const watchTime = time.Second
+// watchTimerDelay is the longest time for which a watched request has no timer for its deadline. Nearly all requests end before
+// they get one.
+const watchTimerDelay = time.Second
 
-// Watcher tells of the end of a request. That costs less than the channel of its context, which requires a timer.
+// Watcher signals the end of a request. It costs less than the channel of its context, which requires a timer.
 type Watcher served
 
 // Watch returns the watcher of a handler's context. It is nil for other contexts, and for one that has ended or ends soon.
@@ -37,9 +38,9 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	s := (*served)(w)
 	s.mu.Lock()
 
-	// A request has room for one watcher (served.watcher). A second one, and a request that has ended, ends soon or has a
-	// timer already, use package context.
-	if s.err != nil || s.watcher != nil || s.timed || s.endsSoon() {
+	// A request can hold one watcher (served.watcher). A second watcher, and a request that has ended, ends soon or has a timer
+	// already, use package context.
+	if s.err != nil || s.watcher != nil || s.hasTimer || s.endsSoon() {
 		s.mu.Unlock()
 		return context.AfterFunc(s, f)
 	}
@@ -48,9 +49,9 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	number := s.watchers
 	s.mu.Unlock()
 
-	// One timer serves all requests of the node. watched says that it is set.
-	if t := s.table; !t.watched.Load() && !t.watched.Swap(true) {
-		time.AfterFunc(watchTime, t.giveTimers)
+	// One timer serves all requests of the node. watched reports whether it is set.
+	if t := s.table; !t.watchedConn.Load() && !t.watchedConn.Swap(true) {
+		time.AfterFunc(watchTimerDelay, t.startDeadlineTimers)
 	}
 
 	return func() bool {
@@ -66,12 +67,13 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	}
 }
 
-// endsSoon says that giveTimers might come after the deadline.
-func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTime }
+// endsSoon reports whether startDeadlineTimers might run after the deadline.
+func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTimerDelay }
 
-// giveTimers sees to it that the watchers of all requests hear of their deadlines.
-func (t *servedTable) giveTimers() {
-	t.watched.Store(false) // first: a request that is missed below sets it again
+// startDeadlineTimers starts a deadline timer for each watched request that has none, so that its watcher is notified at the
+// deadline.
+func (t *servedTable) startDeadlineTimers() {
+	t.watchedConn.Store(false) // clear this first, so that a request that is missed below sets it again
 	var all []*served
 
 	// This deletes nothing. It only lists the requests.
@@ -82,18 +84,18 @@ func (t *servedTable) giveTimers() {
 
 	for _, s := range all {
 		s.mu.Lock()
-		lacks := s.watcher != nil && !s.timed
-		s.timed = s.timed || lacks
+		needsTimer := s.watcher != nil && !s.hasTimer
+		s.hasTimer = s.hasTimer || needsTimer
 		s.mu.Unlock()
 
-		if lacks {
-			context.AfterFunc(s, s.tellWatcher)
+		if needsTimer {
+			context.AfterFunc(s, s.notifyWatcher)
 		}
 	}
 }
 
-// tellWatcher calls the watcher's function, once.
-func (s *served) tellWatcher() {
+// notifyWatcher calls the watcher's function, once.
+func (s *served) notifyWatcher() {
 	s.mu.Lock()
 	f := s.watcher
 	s.watcher = nil

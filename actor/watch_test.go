@@ -32,7 +32,7 @@ func held(t *testing.T, limit time.Duration) (ctx context.Context, cancel, finis
 	return ctx, cancel, finish
 }
 
-const unheardEnd = 2*watchTime + watchTime/2
+const unheardEnd = 2*watchTimerDelay + watchTimerDelay/2
 
 func TestWatchersHearOfEachEndOfARequest(t *testing.T) {
 	t.Parallel()
@@ -42,7 +42,7 @@ func TestWatchersHearOfEachEndOfARequest(t *testing.T) {
 		want         error
 	}{
 		"cancelled":      {time.Minute, 0, func(cancel, _ func()) { cancel() }, context.Canceled},
-		"cancelled late": {time.Minute, 3 * watchTime, func(cancel, _ func()) { cancel() }, context.Canceled},
+		"cancelled late": {time.Minute, 3 * watchTimerDelay, func(cancel, _ func()) { cancel() }, context.Canceled},
 		"answered":       {time.Minute, 0, func(_, finish func()) { finish() }, context.Canceled},
 		"expired":        {unheardEnd, unheardEnd, func(_, _ func()) {}, context.DeadlineExceeded},
 	} {
@@ -79,7 +79,7 @@ func TestWatchersHearOfEachEndOfARequest(t *testing.T) {
 func TestOnlyRequestsWithTimeLeftHaveWatchers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, _, _ := held(t, watchTime)
+		ctx, _, _ := held(t, watchTimerDelay)
 		require.Nil(t, Watch(ctx))
 		require.Nil(t, Watch(t.Context()))
 	})

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The encoding of an Envelope is protobuf's own. It has a codec from formatc because it is on the way of every message: nothing is
-// allocated to encode, and what is decoded points into what was read.
+// An Envelope uses the standard protobuf encoding. formatc generates a codec for it, because every message passes through it:
+// encoding allocates nothing, and decoded fields point into the input.
 //
 //pb:message Envelope Envelope described cast given=knownText unknown=skipField 1=Codec 2=Kind 3=Id 4=Service 5=Sender,get=c.read
 //pb:fields 6=SenderIncarnation,fixed 7=TargetIncarnation,fixed 8=Remaining 9=Status 10=Payload 11=Text,get=c.read 12=Size 13=Limit
@@ -22,16 +22,17 @@ func decodeEnvelope(env *Envelope, b []byte, known string) error {
 		return nil
 	}
 
-	// Protobuf allows more than nodes write, such as groups. Its library judges that. It would move env to the heap.
+	// Protobuf allows encodings that nodes never write, such as groups, so fall back to the protobuf library. Decode into a
+	// separate value, because passing env would make it escape to the heap.
 	var unusual Envelope
 	err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, &unusual)
 	*env = Envelope{Payload: unusual.Payload}
-	unusual.bare(env)
+	unusual.copyHeader(env)
 
 	return err
 }
 
-// knownText is a text that the decoder expects.
+// knownText is a string that the decoder expects, and can return without allocating.
 type knownText string
 
 func (known knownText) read(f wire.Field) (string, error) {
@@ -53,18 +54,18 @@ func skipField(f wire.Field) error {
 	return nil
 }
 
-// bare sets to, which is empty, to env without its payload.
-func (env *Envelope) bare(to *Envelope) {
-	to.Codec = env.Codec
-	to.Kind = env.Kind
-	to.Id = env.Id
-	to.Service = env.Service
-	to.Sender = env.Sender
-	to.SenderIncarnation = env.SenderIncarnation
-	to.TargetIncarnation = env.TargetIncarnation
-	to.Remaining = env.Remaining
-	to.Status = env.Status
-	to.Text = env.Text
-	to.Size = env.Size
-	to.Limit = env.Limit
+// copyHeader copies env, except for its payload, into dest, which must be empty.
+func (env *Envelope) copyHeader(dest *Envelope) {
+	dest.Codec = env.Codec
+	dest.Kind = env.Kind
+	dest.Id = env.Id
+	dest.Service = env.Service
+	dest.Sender = env.Sender
+	dest.SenderIncarnation = env.SenderIncarnation
+	dest.TargetIncarnation = env.TargetIncarnation
+	dest.Remaining = env.Remaining
+	dest.Status = env.Status
+	dest.Text = env.Text
+	dest.Size = env.Size
+	dest.Limit = env.Limit
 }

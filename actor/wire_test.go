@@ -43,7 +43,7 @@ func TestEnvelopesAreEncodedAsProtobufDoes(t *testing.T) {
 		bare := proto.Clone(env).(*Envelope)
 		bare.Payload = nil
 		got = new(Envelope)
-		env.bare(got)
+		env.copyHeader(got)
 		require.True(t, proto.Equal(bare, got))
 	})
 }

@@ -9,40 +9,39 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// Node.admit (serve.go) gives each admitted request to the node's workerPool, on the goroutine that reads the connection.
-// The request waits in the queue of its connection. Workers take one request from each queue in turn, and run it by Node.do.
-// Nodes in memory keep no workers: each request gets a new goroutine there.
+// Node.admit (serve.go) gives each admitted request to the node's workerPool, on the goroutine that reads the connection. The
+// request waits in the queue of its connection. Workers take one request from each queue in turn, and run it with Node.do.
+// In-memory nodes keep no workers: each request gets a new goroutine there.
 
 const (
-	// maxIdleWorkers bounds the goroutines that a node keeps for requests to come.
-	// One costs a stack of 8 KiB.
+	// maxIdleWorkers bounds the idle goroutines that a node keeps for future requests. Each costs a stack of 8 KiB.
 	maxIdleWorkers = 1024
-	// workerIdleTime is how long one is kept without requests, at least.
+	// workerIdleTime is the minimum time for which an idle worker is kept.
 	workerIdleTime = 5 * time.Second
-	// requestsPerYield is how many requests a worker serves before it lets others run:
-	// those who write the replies above all.
+	// requestsPerYield is how many requests a worker serves before it yields to other goroutines, above all to those that write
+	// the replies.
 	requestsPerYield = 16
 )
 
-// workerPool runs handlers on goroutines that serve one request after the other. So a request finds a stack that has grown
-// and is in the caches.
+// workerPool runs handlers on goroutines that serve one request after the other. A request thus gets a stack that has already
+// grown and is in the CPU caches.
 //
 // Any handler may block, and no request may wait behind it. So while requests wait, one more worker stands by: it is
 // runnable, and Go's scheduler runs it as soon as a processor is free. When that worker takes a request, it first wakes or
 // starts the next standby. There is thus one worker for each blocked handler, one for each processor, and one more.
 //
-// Connections take turns, so that none waits for another's flood.
+// Connections are served round-robin, so that a flood of requests on one connection does not delay the others.
 type workerPool struct {
-	most int // the most idle workers that are kept; 0: each request gets a goroutine that ends with it
+	maxIdle int // the maximum number of idle workers; if 0, each request gets its own goroutine
 
 	mu          sync.Mutex
-	first, last *requestQueue   // those that have requests, in the order of their turns
+	first, last *requestQueue   // the non-empty queues, in round-robin order
 	standby     bool            // a worker is about to take a request
-	idle        []chan struct{} // wake the idle workers, capacity 1 each; the worker that came last is woken first
-	unused      int             // so many workers at the start of idle have not been woken since the last sweep
-	sweeper     *time.Timer     // nil while nobody is idle
+	idle        []chan struct{} // the wake-up channels of the idle workers, capacity 1 each; the most recently idle worker is woken first
+	unused      int             // the number of workers at the start of idle that have not been woken since the last sweep
+	sweeper     *time.Timer     // nil while no worker is idle
 	stopped     bool
-	own         requestQueue // of requests to oneself
+	localQueue  requestQueue // the queue for this node's requests to itself
 }
 
 // requestQueue holds the requests of one connection that wait for a worker. They count as being served, so Config.InFlight
@@ -54,7 +53,7 @@ type requestQueue struct {
 
 // run queues s for a worker, and returns at once.
 func (c *workerPool) run(n *Node, s *served) {
-	if c.most == 0 || !tuning.Get().KeepWorkers {
+	if c.maxIdle == 0 || !tuning.Get().KeepWorkers {
 		go func() {
 			DeepStack()
 			n.do(s)
@@ -64,7 +63,7 @@ func (c *workerPool) run(n *Node, s *served) {
 
 	r := s.from.requestQueue
 	if r == nil {
-		r = &c.own
+		r = &c.localQueue
 	}
 
 	c.mu.Lock()
@@ -79,10 +78,10 @@ func (c *workerPool) run(n *Node, s *served) {
 		r.last = s
 	}
 
-	c.call(n)
+	c.ensureStandby(n)
 }
 
-// push gives r the last turn. c.mu is held.
+// push appends r to the round-robin order. c.mu is held.
 func (c *workerPool) push(r *requestQueue) {
 	if c.first == nil {
 		c.first = r
@@ -93,15 +92,15 @@ func (c *workerPool) push(r *requestQueue) {
 	}
 }
 
-// call wakes or starts a worker, if requests wait and no worker stands by. c.mu is held.
-func (c *workerPool) call(n *Node) {
+// ensureStandby wakes or starts a worker, if requests wait and no worker stands by. c.mu is held.
+func (c *workerPool) ensureStandby(n *Node) {
 	if c.standby || c.first == nil {
 		return
 	}
 
 	c.standby = true
 	if last := len(c.idle) - 1; last >= 0 {
-		c.idle[last] <- struct{}{} // has room
+		c.idle[last] <- struct{}{} // never blocks
 		c.idle = c.idle[:last]
 		c.unused = min(c.unused, last)
 		return
@@ -110,12 +109,12 @@ func (c *workerPool) call(n *Node) {
 	go c.work(n)
 }
 
-// take returns the next request, or nil. isNew says that the calling worker was the standby.
-func (c *workerPool) take(n *Node, isNew bool) *served {
+// take returns the next request, or nil. wasStandby reports whether the calling worker was the standby.
+func (c *workerPool) take(n *Node, wasStandby bool) *served {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if isNew {
+	if wasStandby {
 		c.standby = false
 	}
 
@@ -134,17 +133,17 @@ func (c *workerPool) take(n *Node, isNew bool) *served {
 		c.push(r)
 	}
 
-	c.call(n)
+	c.ensureStandby(n)
 	return s
 }
 
-// work is a worker's goroutine. It serves requests until none waits, and then sleeps until it is woken or ended.
+// work is a worker's goroutine. It serves requests until the queues are empty, and then sleeps until it is woken or ended.
 func (c *workerPool) work(n *Node) {
-	// The collector halves a stack of which less than a quarter is in use. An idle worker would have to grow its stack again
-	// for most handlers, which is a sixth of the work of a small call. This frame keeps enough of the stack in use.
+	// The garbage collector halves a stack of which less than a quarter is in use. An idle worker would have to grow its stack
+	// again for most handlers, which is a sixth of the work of a small call. This frame keeps enough of the stack in use.
 	var frame [2304]byte
 	occupy(frame[:])
-	called := make(chan struct{}, 1)
+	wake := make(chan struct{}, 1)
 	for {
 		s := c.take(n, true)
 		for served := 1; s != nil; served++ {
@@ -155,25 +154,25 @@ func (c *workerPool) work(n *Node) {
 			s = c.take(n, false)
 		}
 
-		if !c.rest(n, called) {
+		if !c.rest(n, wake) {
 			return
 		}
-		if _, ok := <-called; !ok {
+		if _, ok := <-wake; !ok {
 			return
 		}
 	}
 }
 
-// rest adds a worker to the idle ones. It returns false if the worker must end instead.
-func (c *workerPool) rest(n *Node, called chan struct{}) bool {
+// rest parks a worker on the idle list. It returns false if the worker must exit instead.
+func (c *workerPool) rest(n *Node, wake chan struct{}) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.stopped || len(c.idle) >= c.most {
+	if c.stopped || len(c.idle) >= c.maxIdle {
 		return false
 	}
 
-	c.idle = append(c.idle, called)
+	c.idle = append(c.idle, wake)
 	if c.sweeper == nil {
 		c.unused = 1
 		c.sweeper = time.AfterFunc(workerIdleTime, func() {
@@ -185,8 +184,7 @@ func (c *workerPool) rest(n *Node, called chan struct{}) bool {
 	return true
 }
 
-// sweep ends the workers that have been idle since the last sweep. Otherwise a node would keep the stacks of its busiest
-// moment.
+// sweep ends the workers that have been idle since the last sweep. Otherwise a node would keep the stacks from its peak load.
 func (c *workerPool) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -195,8 +193,8 @@ func (c *workerPool) sweep() {
 		return
 	}
 
-	for _, called := range c.idle[:c.unused] {
-		close(called)
+	for _, wake := range c.idle[:c.unused] {
+		close(wake)
 	}
 
 	c.idle = slices.Delete(c.idle, 0, c.unused)
@@ -209,14 +207,14 @@ func (c *workerPool) sweep() {
 	c.sweeper.Reset(workerIdleTime)
 }
 
-// stop ends the idle workers. The others end when no request waits.
+// stop ends the idle workers. The others end when the queues are empty.
 func (c *workerPool) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.stopped = true
-	for _, called := range c.idle {
-		close(called)
+	for _, wake := range c.idle {
+		close(wake)
 	}
 
 	c.idle = nil

@@ -17,12 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The Operator, and its orders about silos. Drain and Remove have three steps, on the caller's goroutine: find the silo by
-// an inspection (inspect.go), send the order over link.ServiceAdmin, and inspect again and again until the order has taken
-// effect. The silos do the work, so an accepted order goes on if the caller leaves.
+// The Operator, and its commands for silos. Drain and Remove have three steps, on the caller's goroutine: find the silo with an
+// inspection (inspect.go), send the command over link.ServiceAdmin, and poll with further inspections until the command has taken
+// effect. The silos do the work, so an accepted command continues if the caller disconnects.
 
-// The reasons why an order is refused, as the Cause of a [*Refused]. Nothing
-// was changed.
+// The reasons why a command is refused, as the Cause of a [*Refused]. Nothing was changed.
 var (
 	ErrNotOperator = errors.New("only an administrator may do that")
 	ErrUnknownSilo = errors.New("there is no such silo")
@@ -33,22 +32,22 @@ var (
 	ErrAlive       = errors.New("it is still running")
 	ErrNoMajority  = errors.New("a majority of the voting silos would be missing")
 	ErrFounded     = errors.New("it already belongs to a cluster")
-	ErrWrongList   = errors.New("it cannot found a cluster with that list")
+	ErrWrongList   = errors.New("it cannot bootstrap a cluster with that list")
 )
 
-// ErrNotHandedOver says that a drained silo has left the cluster, but may have the only copy of some writes to variables.
+// ErrNotHandedOver means that a drained silo has left the cluster, but may have the only copy of some writes to variables.
 var ErrNotHandedOver = errors.New("it has left without handing its variables over")
 
-// causes are by the status that a silo answers with.
-var causes = map[link.AdminStatus]error{
+// causeByStatus maps the status of a silo's reply to the Cause of a *Refused.
+var causeByStatus = map[link.AdminStatus]error{
 	link.AdminDenied: ErrNotOperator, link.AdminLater: ErrNotNow, link.AdminUnknown: ErrUnknownSilo, link.AdminAlone: ErrOnlySilo,
 	link.AdminLiving: ErrAlive, link.AdminMajority: ErrNoMajority, link.AdminMember: ErrFounded, link.AdminList: ErrWrongList,
 }
 
-// Refused says that an order was not carried out, and why. It wraps Cause.
+// Refused is the error for a command that was not carried out. It wraps Cause.
 type Refused struct {
-	Order  string // drain, remove, init, backup or return-rights
-	Silo   string // as the order named it, or its address
+	Order  string // the command: drain, remove, init, backup or return-rights
+	Silo   string // as the command named it, or its address
 	Cause  error
 	Detail string // what is wrong, and what to do
 }
@@ -63,45 +62,45 @@ func (e *Refused) Error() string {
 
 func (e *Refused) Unwrap() error { return e.Cause }
 
-// Unfinished says that an order was accepted, but not carried out when the context ended. It goes on. Give the same
-// order again to wait for its end. It wraps the context's error.
+// Unfinished is the error for a command that was accepted, but had not completed when the context ended. The command continues in
+// the cluster: repeat it to wait for its completion. Unfinished wraps the context's error.
 type Unfinished struct {
 	Order, Silo string
-	Last        Progress // of drain and remove
+	Last        Progress // the last progress of a drain or a removal
 	Waiting     string   // what it was waiting for
 	Cause       error
 }
 
 func (e *Unfinished) Error() string {
-	return fmt.Sprintf("cluster: %s %s is not done yet: %s: %v. It goes on. Give the same order again to wait longer", e.Order, e.Silo, e.Waiting, e.Cause)
+	return fmt.Sprintf("cluster: %s %s is not done yet: %s: %v. It continues. Repeat the command to wait longer", e.Order, e.Silo, e.Waiting, e.Cause)
 }
 
 func (e *Unfinished) Unwrap() error { return e.Cause }
 
-// Progress says how far an order has come.
+// Progress describes how far a command has come.
 type Progress struct {
 	State string `json:"state"`           // of the silo, as in a SiloReport; empty if neither the membership nor a log has it
 	Held  int    `json:"held"`            // slots that it still holds
 	Log   string `json:"log"`             // as in a SiloReport
 	Bytes int64  `json:"bytes,omitempty"` // of a backup, received so far
-	// NoHandover says that a drain has found the silo dead already, and that it may have the only copy of some writes.
+	// NoHandover reports that a drain found the silo already dead, and that the silo may have the only copy of some writes.
 	NoHandover bool `json:"noHandover,omitempty"`
 }
 
-// Operator changes which silos a cluster has. Its methods may be called from any goroutine. Silos accept
-// orders from whoever has the cluster's secret, or a certificate with a name in their Config.Operators. If there is
-// neither TLS nor a secret, they accept them from everybody on their own machine.
+// Operator is an administrator's connection to a cluster, through which it changes the cluster's silos. Its methods may be called
+// from any goroutine. Silos accept commands from anyone who has the cluster's secret, or a certificate with a name in their
+// Config.Operators. If there is neither TLS nor a secret, they accept commands from anyone on their own machine.
 type Operator struct {
 	node  any // see nodeOf
 	seeds []string
 }
 
-// nodeOf hides the type of a node, for the same reason as connectedOf.
+// nodeOf returns the Operator's node, whose type is hidden, for the same reason as stateOf.
 func nodeOf(o *Operator) *actor.Node { return o.node.(*actor.Node) }
 
-// Operate starts an Operator for the cluster that c.Silos names. It uses the same fields of the Config as Inspect.
-// secret is the silos' Config.Secret, or empty. With TLS it counts only together with a silo's certificate. Errors:
-// *ConfigError, and *NoSilo if Silos yields no address. Close ends the Operator.
+// Operate starts an Operator for the cluster that c.Silos names. It uses the same fields of the Config as Inspect. secret is the
+// silos' Config.Secret, or empty. With TLS it is accepted only together with a silo's certificate. Errors: *ConfigError, and
+// *NoSilo if Silos yields no address. Close ends the Operator.
 func Operate(ctx context.Context, c Config, secret string) (*Operator, error) {
 	node, seeds, err := startAdminNode(ctx, c, secret)
 	if err != nil {
@@ -110,7 +109,7 @@ func Operate(ctx context.Context, c Config, secret string) (*Operator, error) {
 	return &Operator{node, seeds}, nil
 }
 
-// Close disconnects. Orders that were accepted go on.
+// Close disconnects. Commands that were accepted continue.
 //
 //go:noinline
 func (o *Operator) Close() error { return stopAdminNode(context.Background(), nodeOf(o)) }
@@ -118,56 +117,56 @@ func (o *Operator) Close() error { return stopAdminNode(context.Background(), no
 // Inspect reports the state of the cluster; see the function Inspect.
 //
 //go:noinline
-func (o *Operator) Inspect(ctx context.Context, what Inspection) (*Report, error) {
-	return inspect(ctx, nodeOf(o), o.seeds, what)
+func (o *Operator) Inspect(ctx context.Context, options Inspection) (*Report, error) {
+	return inspect(ctx, nodeOf(o), o.seeds, options)
 }
 
 const (
-	orderTimeout = 2 * time.Second        // of one request
-	orderEvery   = 200 * time.Millisecond // the pause between two polls or tries
-	// notNowLimit is how long silos may say that they cannot take an order now.
+	commandTimeout = 2 * time.Second        // for one request
+	retryInterval  = 200 * time.Millisecond // the delay between two polls or attempts
+	// notNowLimit is how long a command is retried while silos reply that they cannot take it now.
 	notNowLimit = 10 * time.Second
-	// handOverLimit is longer than a silo that has left tries to hand its variables over.
+	// handOverLimit exceeds the time for which a silo that has left keeps trying to hand its variables over.
 	handOverLimit = 10 * time.Second
 )
 
-// Drain makes a silo, named by its address or its store's id, leave the cluster. The silo gives everything to the
-// others, and its process ends as after SIGTERM (see silo.ErrLeft). Drain returns when the silo is dead in the
-// membership and holds nothing. Meanwhile it calls progress, which may be nil. The store may come back until it is
-// removed. A silo that is already dead counts as drained, even if it has crashed, unless it has recorded a failed handover.
+// Drain makes a silo, named by its address or its store's id, leave the cluster. The silo hands everything over to the other
+// silos, and its process ends as after SIGTERM (see silo.ErrLeft). Drain returns when the silo is dead in the membership and
+// holds nothing. Meanwhile it calls progress, which may be nil. The store may come back until it is removed. A silo that is
+// already dead counts as drained, even if it has crashed, unless it has recorded a failed handover.
 //
-// Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrUnreachable (remove the silo when the others have found it dead),
+// Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrUnreachable (remove the silo when the others have declared it dead),
 // ErrOnlySilo, ErrNotNow while it joins, ErrNotOperator; *Unfinished; ErrNotHandedOver (start the silo, and drain it again).
 func (o *Operator) Drain(ctx context.Context, name string, progress func(Progress)) error {
-	w := siloOrder{Operator: o, order: "drain", name: name, progress: progress}
-	if err := w.find(ctx); err != nil {
+	cmd := siloCommand{Operator: o, command: "drain", name: name, progress: progress}
+	if err := cmd.find(ctx); err != nil {
 		return err
 	}
 
 	notHandedOver := fmt.Errorf("cluster: drain %s: %w. Removing it now may lose writes: start it, and drain it again", name, ErrNotHandedOver)
-	if w.silo.stranded && w.silo.lacksHandover() {
+	if cmd.silo.handoverFailed && cmd.silo.lacksHandover() {
 		return notHandedOver
 	}
 
-	if w.silo.lacksHandover() && progress != nil {
-		progress(Progress{State: w.silo.State, Log: w.silo.Log, NoHandover: true})
+	if cmd.silo.lacksHandover() && progress != nil {
+		progress(Progress{State: cmd.silo.State, Log: cmd.silo.Log, NoHandover: true})
 	}
 
-	if w.silo.State == stateDead {
+	if cmd.silo.State == stateDead {
 		return nil
 	}
-	if w.silo.State == stateAbsent {
-		return w.refused(ErrUnknownSilo, "its store takes part in a log, but the membership does not have it. Start it, or remove it")
+	if cmd.silo.State == stateAbsent {
+		return cmd.refused(ErrUnknownSilo, "its store takes part in a log, but the membership does not have it. Start it, or remove it")
 	}
 
-	request := &link.AdminRequest{Op: link.AdminDrain, Silo: w.silo.ID}
-	if err := w.give(ctx, func() []string { return []string{w.silo.Addr} }, request); err != nil {
+	request := &link.AdminRequest{Op: link.AdminDrain, Silo: cmd.silo.ID}
+	if err := cmd.send(ctx, func() []string { return []string{cmd.silo.Addr} }, request); err != nil {
 		return err
 	}
 
 	lastAlive := time.Now()
 	lacksHandover := false
-	err := w.until(ctx, func(s SiloReport) string {
+	err := cmd.waitUntil(ctx, func(s SiloReport) string {
 		lacksHandover = s.lacksHandover()
 		if s.State != stateDead {
 			lastAlive = time.Now()
@@ -181,7 +180,7 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 		case s.State == stateDead && s.Silent == "" && s.ledgersToHandOver > 0:
 			return fmt.Sprintf("it hands %d ledgers over", s.ledgersToHandOver)
 		// Another incarnation means that the drained process has ended, and that the silo was started again.
-		case s.State == stateDead || s.Incarnation != w.silo.Incarnation:
+		case s.State == stateDead || s.Incarnation != cmd.silo.Incarnation:
 			return ""
 		case s.State == view.Leaving.String() && s.Slots == 0:
 			return "it hands its variables over"
@@ -196,26 +195,25 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 	return err
 }
 
-// Remove removes a store, named by its id or by its silo's address, from the cluster for good: its directory can
-// never come back. It returns when the silo is dead in the membership, and the store is in no log any more. Without
-// force, a silo that is still running is not removed (ErrAlive): drain it first. With force, its lease runs out, and
-// its calls are cut off.
+// Remove removes a store, named by its id or by its silo's address, from the cluster permanently: its directory can never come
+// back. It returns when the silo is dead in the membership, and the store is in no log any more. Without force, a silo that is
+// still running is not removed (ErrAlive): drain it first. With force, its lease expires, and its calls are aborted.
 //
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAmbiguous, ErrAlive, ErrNoMajority, ErrNotNow while no silo
 // leads the membership log or one of several ledgers may need the store, ErrNotOperator; *Unfinished.
 func (o *Operator) Remove(ctx context.Context, name string, force bool, progress func(Progress)) error {
-	w := siloOrder{Operator: o, order: "remove", name: name, progress: progress, exact: true}
-	if err := w.find(ctx); err != nil {
+	cmd := siloCommand{Operator: o, command: "remove", name: name, progress: progress, exact: true}
+	if err := cmd.find(ctx); err != nil {
 		return err
 	}
 
-	request := &link.AdminRequest{Op: link.AdminRemove, Silo: w.silo.ID, Force: force}
-	if err := w.give(ctx, w.others, request); err != nil {
+	request := &link.AdminRequest{Op: link.AdminRemove, Silo: cmd.silo.ID, Force: force}
+	if err := cmd.send(ctx, cmd.otherSilos, request); err != nil {
 		return err
 	}
 
-	again := time.Now()
-	return w.until(ctx, func(s SiloReport) string {
+	lastSent := time.Now()
+	return cmd.waitUntil(ctx, func(s SiloReport) string {
 		switch {
 		case s.State != stateDead && s.State != stateAbsent:
 			return fmt.Sprintf("it is %s, until its lease has run out", s.State)
@@ -224,46 +222,46 @@ func (o *Operator) Remove(ctx context.Context, name string, force bool, progress
 		}
 
 		return ""
-	}, func() error { // repeat the order each second: a new leader of the membership log does not know of it
-		if time.Since(again) < time.Second {
+	}, func() error { // repeat the command every second, because a new leader of the membership log does not know of it
+		if time.Since(lastSent) < time.Second {
 			return nil
 		}
-		again = time.Now()
-		return w.give(ctx, w.others, request)
+		lastSent = time.Now()
+		return cmd.send(ctx, cmd.otherSilos, request)
 	})
 }
 
-// ReturnRights lets the other silos use the rights that a removed store has to bounded counters. The cluster does that by
-// itself only if the store's silo was drained or stopped in order. Any other may still run: make sure that it does not. What it
-// has taken without telling another silo can then be taken again.
+// ReturnRights lets the other silos use a removed store's rights to bounded counters. The cluster does that automatically only if
+// the store's silo was drained or shut down gracefully. Any other silo may still be running: make sure that it is not. Amounts
+// that it has consumed without telling another silo can then be consumed again.
 //
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAlive if the store was not removed, ErrNotNow, ErrNotOperator.
 func (o *Operator) ReturnRights(ctx context.Context, store string) error {
-	w := siloOrder{Operator: o, order: "return-rights", name: store}
-	if _, err := w.look(ctx); err != nil {
+	cmd := siloCommand{Operator: o, command: "return-rights", name: store}
+	if _, err := cmd.inspectSilos(ctx); err != nil {
 		return err
 	}
-	return w.give(ctx, w.others, &link.AdminRequest{Op: link.AdminReturnRights, Silo: view.SiloID(store)})
+	return cmd.send(ctx, cmd.otherSilos, &link.AdminRequest{Op: link.AdminReturnRights, Silo: view.SiloID(store)})
 }
 
-// siloOrder is the state of one Drain, Remove or ReturnRights.
-type siloOrder struct {
+// siloCommand is the state of one Drain, Remove or ReturnRights.
+type siloCommand struct {
 	*Operator
-	order, name string
-	exact       bool // an address that several stores have is ambiguous, even if only one of them lives
-	progress    func(Progress)
+	command, name string
+	exact         bool // an address that several stores have is ambiguous, even if only one of them is alive
+	progress      func(Progress)
 
-	silo  SiloReport // when it was found
-	addrs []string   // of the silos that answered last, the leader of the membership log first
+	silo  SiloReport // the target silo, as it was when it was found
+	addrs []string   // the silos that answered the last inspection, with the leader of the membership log first
 }
 
-func (w *siloOrder) refused(cause error, format string, args ...any) error {
-	return &Refused{w.order, w.name, cause, fmt.Sprintf(format, args...)}
+func (w *siloCommand) refused(cause error, format string, args ...any) error {
+	return &Refused{w.command, w.name, cause, fmt.Sprintf(format, args...)}
 }
 
 // find sets w.silo to the silo whose store id or address is w.name.
-func (w *siloOrder) find(ctx context.Context) error {
-	r, err := w.look(ctx)
+func (w *siloCommand) find(ctx context.Context) error {
+	r, err := w.inspectSilos(ctx)
 	if err != nil {
 		return err
 	}
@@ -280,7 +278,7 @@ func (w *siloOrder) find(ctx context.Context) error {
 		}
 	}
 
-	if len(found) > 1 && !w.exact { // the living one is meant
+	if len(found) > 1 && !w.exact { // prefer the live store
 		found = slices.DeleteFunc(found, func(s SiloReport) bool { return s.State == stateDead || s.State == stateAbsent })
 	}
 
@@ -303,8 +301,8 @@ func (w *siloOrder) find(ctx context.Context) error {
 	return w.refused(ErrAmbiguous, "say which by its store id: %s", strings.Join(names, "; "))
 }
 
-// look asks the silos how they are, and remembers where they are.
-func (w *siloOrder) look(ctx context.Context) (*Report, error) {
+// inspectSilos inspects the cluster, and remembers the addresses of the silos that answered.
+func (w *siloCommand) inspectSilos(ctx context.Context) (*Report, error) {
 	seeds := w.seeds
 	for _, addr := range w.addrs {
 		if !slices.Contains(seeds, addr) {
@@ -329,8 +327,8 @@ func (w *siloOrder) look(ctx context.Context) (*Report, error) {
 	return r, nil
 }
 
-// others are the silos that can be asked about this one.
-func (w *siloOrder) others() []string {
+// otherSilos returns the silos to which a command about the target silo can be sent.
+func (w *siloCommand) otherSilos() []string {
 	others := slices.DeleteFunc(slices.Clone(w.addrs), func(addr string) bool { return addr == w.silo.Addr })
 	if len(others) == 0 {
 		return w.addrs
@@ -338,46 +336,46 @@ func (w *siloOrder) others() []string {
 	return others
 }
 
-// give sends an order to the silos of to, one after the other, until one accepts it or refuses it for good. While they
-// answer AdminLater, it tries again for notNowLimit.
-func (w *siloOrder) give(ctx context.Context, to func() []string, r *link.AdminRequest) error {
-	patient, cancel := context.WithTimeout(ctx, notNowLimit)
+// send sends a command to each silo that targets returns, in turn, until one accepts it or refuses it definitively. While the
+// silos answer AdminLater, it retries for notNowLimit.
+func (w *siloCommand) send(ctx context.Context, targets func() []string, r *link.AdminRequest) error {
+	retryCtx, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
 
-	var later error // the last reason that a silo gave
+	var lastNotNow error // the last reason that a silo gave
 	for {
-		last := w.refused(ErrUnreachable, "no silo can be asked")
-		for _, addr := range to() {
-			reply, err := w.ask(patient, addr, r)
+		lastErr := w.refused(ErrUnreachable, "no silo can be asked")
+		for _, addr := range targets() {
+			reply, err := w.ask(retryCtx, addr, r)
 			switch {
-			case err != nil && patient.Err() != nil && later != nil: // a request that is cut short hides the real reason
-				return later
-			case err != nil && len(to()) == 1:
+			case err != nil && retryCtx.Err() != nil && lastNotNow != nil: // a request that is cut short hides the real reason
+				return lastNotNow
+			case err != nil && len(targets()) == 1:
 				return w.refused(ErrUnreachable, "%v", err)
 			case err != nil:
-				last = w.refused(ErrUnreachable, "%s: %v", addr, err)
+				lastErr = w.refused(ErrUnreachable, "%s: %v", addr, err)
 				continue
 			case reply.Status == link.AdminOK:
 				return nil
 			}
 
-			last = w.refused(causes[reply.Status], "%s", reply.Detail)
+			lastErr = w.refused(causeByStatus[reply.Status], "%s", reply.Detail)
 			if reply.Status != link.AdminLater {
-				return last
+				return lastErr
 			}
 
-			later = last
+			lastNotNow = lastErr
 		}
 
-		if !backoff.Sleep(patient, orderEvery) {
-			return last
+		if !backoff.Sleep(retryCtx, retryInterval) {
+			return lastErr
 		}
 	}
 }
 
-// ask gives one silo an order.
+// ask sends a command to one silo.
 func (o *Operator) ask(ctx context.Context, addr string, r *link.AdminRequest) (*link.AdminReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 
 	b, err := nodeOf(o).Request(ctx, addr, link.ServiceAdmin, r.Append(nil))
@@ -388,24 +386,24 @@ func (o *Operator) ask(ctx context.Context, addr string, r *link.AdminRequest) (
 	return link.DecodeAdminReply(b)
 }
 
-// until inspects the cluster until missing returns "" for the silo, or the silo is no longer listed. missing says what there
-// is still to wait for. again, if set, is called before each further inspection.
-func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, again func() error) error {
-	unfinished := &Unfinished{Order: w.order, Silo: w.name, Waiting: "nobody has said how it is"}
+// waitUntil polls the cluster until pending returns "" for the silo, or the silo is no longer listed. pending describes what the
+// command is still waiting for. resend, if set, is called before each further inspection.
+func (w *siloCommand) waitUntil(ctx context.Context, pending func(SiloReport) string, resend func() error) error {
+	unfinished := &Unfinished{Order: w.command, Silo: w.name, Waiting: "no silo has reported its state"}
 	for {
-		r, err := w.look(ctx)
+		r, err := w.inspectSilos(ctx)
 		if err == nil {
 			i := slices.IndexFunc(r.Silos, func(s SiloReport) bool { return s.ID == w.silo.ID })
-			now := Progress{Log: LogNone}
+			progress := Progress{Log: LogNone}
 			if i >= 0 {
 				s := r.Silos[i]
-				now = Progress{State: s.State, Held: s.Slots, Log: s.Log}
-				unfinished.Waiting = missing(s)
+				progress = Progress{State: s.State, Held: s.Slots, Log: s.Log}
+				unfinished.Waiting = pending(s)
 			}
 
-			unfinished.Last = now
+			unfinished.Last = progress
 			if w.progress != nil {
-				w.progress(now)
+				w.progress(progress)
 			}
 
 			if i < 0 || unfinished.Waiting == "" {
@@ -415,15 +413,15 @@ func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, 
 			unfinished.Waiting = err.Error()
 		}
 
-		if !backoff.Sleep(ctx, orderEvery) {
+		if !backoff.Sleep(ctx, retryInterval) {
 			unfinished.Cause = context.Cause(ctx)
 			return unfinished
 		}
 
-		if again != nil {
-			// A repeated order may find no silo that can take it, or find the store gone already. The next inspection
-			// decides.
-			if err := again(); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) &&
+		if resend != nil {
+			// A repeated command may find no silo that can take it, or find that the store is already gone. The next inspection
+			// decides the outcome.
+			if err := resend(); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) &&
 				!errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrUnknownSilo) {
 				return err
 			}
@@ -431,38 +429,37 @@ func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, 
 	}
 }
 
-// Init founds a cluster of silos that wait for one to join, because their Config.Join is not a list of the founders
-// and they have no Expect. addrs are the addresses of all founders, as they advertise them. Init first asks each
-// silo, and nothing happens unless all of them can found the cluster. It returns the cluster's id when all have
-// founded it.
+// Init bootstraps a cluster from silos that are waiting to join one, because their Config.Join is not a list of the bootstrap
+// silos and they have no Expect. addrs are the advertised addresses of all bootstrap silos. Init first asks each silo, and does
+// nothing unless all of them can bootstrap the cluster. It returns the cluster's id when all of them have done so.
 //
-// Errors: *Refused with ErrUnreachable, ErrFounded if a silo already belongs to a cluster, ErrWrongList if the list
-// lacks a silo's own address or the silo cannot found a cluster with it, ErrNotNow, ErrNotOperator; *Unfinished,
-// after which the same order may be given again. Silos found the cluster only when all of them have received the same
-// list. Until then, a silo that is restarted forgets the list.
+// Errors: *Refused with ErrUnreachable, ErrFounded if a silo already belongs to a cluster, ErrWrongList if the list lacks a
+// silo's own address or the silo cannot bootstrap a cluster with it, ErrNotNow, ErrNotOperator; *Unfinished, after which the
+// command may be repeated. Silos bootstrap the cluster only when all of them have received the same list. Until then, a silo that
+// is restarted forgets the list.
 func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, err error) {
-	patient, cancel := context.WithTimeout(ctx, notNowLimit)
+	retryCtx, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
 
 	for {
 		// First ask whether each silo would accept the list. That changes nothing.
-		_, err = o.each(patient, addrs, link.AdminAsk, addrs)
-		if err == nil || !errors.Is(err, ErrNotNow) || patient.Err() != nil {
+		_, err = o.askEach(retryCtx, addrs, link.AdminAsk, addrs)
+		if err == nil || !errors.Is(err, ErrNotNow) || retryCtx.Err() != nil {
 			break
 		}
-		backoff.Sleep(patient, orderEvery)
+		backoff.Sleep(retryCtx, retryInterval)
 	}
 
 	if err != nil {
 		return "", err
 	}
-	if _, err := o.each(ctx, addrs, link.AdminInit, addrs); err != nil {
+	if _, err := o.askEach(ctx, addrs, link.AdminInit, addrs); err != nil {
 		return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: "some have been told: " + err.Error(), Cause: err}
 	}
 
 	for {
 		// Without a list, AdminAsk only asks whether a silo belongs to a cluster by now.
-		replies, err := o.each(ctx, addrs, link.AdminAsk, nil)
+		replies, err := o.askEach(ctx, addrs, link.AdminAsk, nil)
 		waiting := ""
 		if err != nil {
 			waiting = err.Error()
@@ -470,20 +467,20 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 
 		for addr, r := range replies {
 			if r.Cluster == "" || r.Waiting {
-				waiting = addr + " has not founded it yet"
+				waiting = addr + " has not bootstrapped the cluster yet"
 			}
 		}
 
 		if waiting == "" {
 			return commonCluster(replies)
 		}
-		if !backoff.Sleep(ctx, orderEvery) {
+		if !backoff.Sleep(ctx, retryInterval) {
 			return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: waiting, Cause: context.Cause(ctx)}
 		}
 	}
 }
 
-// commonCluster returns the cluster that all belong to.
+// commonCluster returns the id of the cluster that all replying silos belong to, or an error if they differ.
 func commonCluster(replies map[string]*link.AdminReply) (cluster string, err error) {
 	for addr, r := range replies {
 		if cluster != "" && r.Cluster != cluster {
@@ -502,15 +499,15 @@ func commonCluster(replies map[string]*link.AdminReply) (cluster string, err err
 	return cluster, nil
 }
 
-// each asks all silos of a list at once.
-func (o *Operator) each(ctx context.Context, addrs []string, op link.AdminOp, list []string) (map[string]*link.AdminReply, error) {
+// askEach sends op, with list as its argument, to all silos in addrs concurrently.
+func (o *Operator) askEach(ctx context.Context, addrs []string, op link.AdminOp, list []string) (map[string]*link.AdminReply, error) {
 	var mu sync.Mutex
 	replies := map[string]*link.AdminReply{}
-	var asks errgroup.Group
-	asks.SetLimit(asksAtOnce)
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentRequests)
 
 	for _, addr := range addrs {
-		asks.Go(func() error {
+		group.Go(func() error {
 			r, err := o.ask(ctx, addr, &link.AdminRequest{Op: op, Addrs: list})
 			switch {
 			case err != nil:
@@ -518,7 +515,7 @@ func (o *Operator) each(ctx context.Context, addrs []string, op link.AdminOp, li
 			case r.Status == link.AdminList && r.Addr != "" && r.Addr != addr:
 				return &Refused{"init", addr, ErrWrongList, fmt.Sprintf("the silo there is known to others as %s (its Config.Advertise): name it so", r.Addr)}
 			case r.Status != link.AdminOK:
-				return &Refused{"init", addr, causes[r.Status], r.Detail}
+				return &Refused{"init", addr, causeByStatus[r.Status], r.Detail}
 			}
 
 			mu.Lock()
@@ -529,5 +526,5 @@ func (o *Operator) each(ctx context.Context, addrs []string, op link.AdminOp, li
 		})
 	}
 
-	return replies, asks.Wait()
+	return replies, group.Wait()
 }

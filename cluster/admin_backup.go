@@ -20,16 +20,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Operator.Backup drives a backup from the administrator's process, by requests of link.ServiceBackup. First it captures:
-// all silos stop applying the ledger, advance to the position of the furthest, keep what they have there, and go on. It
-// tries again if a silo did not stay at that position, or the silos have changed. Then it pulls the captured parts in
-// chunks, and writes them with package backup: the ledger from one silo, the variables merged from all, the events, and the
-// stored files.
+// Operator.Backup drives a backup from the administrator's process, with requests to link.ServiceBackup. The first phase is the
+// capture: all silos pause applying the ledger, advance to the position of the furthest silo, take a snapshot there, and resume.
+// The capture is retried if a silo did not stay at that position, or if the set of silos has changed. The second phase pulls the
+// captured parts in chunks, and writes them with package backup: the ledger from one silo, the variables merged from all silos,
+// the events, and the stored files.
 
 // ErrIncomplete is the Cause of a [*Refused] if a backup would lack data that only a silo that is down has.
 var ErrIncomplete = errors.New("a silo that keeps variables is down")
 
-// ErrBackupBase says that the base of an incremental backup is missing, damaged, replaced, or of another cluster.
+// ErrBackupBase means that the base of an incremental backup is missing, damaged, replaced, or from another cluster.
 var ErrBackupBase = backup.ErrBase
 
 // ErrLostFile is the Cause of a [*Refused] if the bytes of some stored files are missing, damaged or unreadable. The backup is
@@ -42,33 +42,33 @@ var errOldBuild = errors.New("its build cannot tell whether a backup is consiste
 // Backup describes a backup: see [Operator.Backup].
 //
 //	Format   int             // the version of its layout
-//	Cluster  string          // the id of the cluster that it was taken of
+//	Cluster  string          // the id of the cluster that it was taken from
 //	Taken    time.Time
-//	Position uint64          // of the ledger: the backup has every atomic block up to it, and none after it
+//	Position uint64          // in the ledger: the backup has every transaction up to it, and none after it
 //	Silos    []string        // the addresses of the silos that took part
-//	Missing  []string        // the silos that were dead; it lacks what they alone had of variables
-//	Files    map[string]File // the Size and SHA256 of each file by name, as a restore makes it
-//	Streams  File            // likewise of the file with events; zero if there is none
+//	Missing  []string        // the silos that were dead; the backup lacks the writes to variables that only they had
+//	Files    map[string]File // the Size and SHA256 of each file by name, as a restore creates it
+//	Streams  File            // the same for the file of events; zero if there is none
 //	Base     Base            // zero unless it is incremental: the base's Dir and SHA256, and Chain, how many bases it needs
-//	Changes  map[string]File // what the directory of an incremental backup itself has of each file
+//	Changes  map[string]File // the part of each file that is in an incremental backup's own directory
 //	Stored   *Stored         // describes the files of package grains/files; nil if the cluster has never had one
 type Backup = backup.Manifest
 
 // BackupOptions are the options of [Operator.Backup].
 type BackupOptions struct {
-	// Partial takes a backup although silos that keep variables are dead. It lacks what they alone have: writes that
-	// reached no other replica, and variables with one replica. If the silos' own NATS servers do not serve, it lacks all that
-	// they keep, and Backup.HasStreams is false. Stored files whose bytes are lost cause no [ErrLostFile].
+	// Partial takes a backup although silos that keep variables are dead. The backup lacks the data that only they have: writes
+	// that reached no other replica, and variables with one replica. If the silos' own NATS servers are unavailable, it lacks
+	// everything that they store, and Backup.HasStreams is false. Stored files whose bytes are lost cause no [ErrLostFile].
 	Partial bool
 	// WithoutFiles leaves out the bytes of all files of package grains/files. A restored cluster lists them, and cannot read them.
 	WithoutFiles bool
-	// Progress, if set, is called now and then with the bytes that have come so far.
+	// Progress, if set, is called periodically with the number of bytes received so far.
 	Progress func(bytes int64)
 	// Base, if set, is the directory of an earlier backup of this cluster, which may be incremental itself. The new backup then
 	// stores only what has changed since. It needs the base whenever it is read, at the same relative path.
 	//
-	// The base is named by that path and by a hash of its contents. If Base is a symbolic link, the backup names its target.
-	// Silos keep nothing about earlier backups, so any number of chains can go on side by side. The costs:
+	// The base is identified by that path and by a hash of its contents. If Base is a symbolic link, the backup names its target.
+	// Silos keep nothing about earlier backups, so any number of chains can exist side by side. The costs:
 	//
 	//   - Disk: each state, variable and event that is new or has changed, and a few bytes for its position. A large value
 	//     with a small change may be stored whole.
@@ -80,15 +80,15 @@ type BackupOptions struct {
 	Base string
 }
 
-// backupTries is how often the silos are asked to come to one position of the ledger.
-const backupTries = 8
+// maxCaptureAttempts is the maximum number of attempts to bring the silos to one position of the ledger.
+const maxCaptureAttempts = 8
 
-// Backup writes a consistent copy of what the cluster holds into a new directory: the state of all grains that is
-// changed in atomic blocks, and all variables, at one position of the ledger. Every block up to it is there whole,
-// and none after it; variables also contain what was written to them outside of blocks until that moment. The
-// membership is not part of it. The events and states in the silos' own NATS servers are, and so are the files of package
-// grains/files. Blocks wait for some milliseconds until all silos are at one position. Their data is
-// then fetched while the cluster goes on. It needs memory for the largest variable.
+// Backup writes a consistent copy of the cluster's data into a new directory: the transactional state of all grains, and all
+// variables, at one position of the ledger. It contains every transaction up to that position completely, and none after it.
+// Variables also contain the writes that were made outside transactions until that moment. The backup includes the events and
+// states in the silos' own NATS servers and the files of package grains/files, but not the membership. Transactions pause for a
+// few milliseconds, until all silos are at one position. The data is then fetched while the cluster keeps running. Backup needs
+// enough memory for the largest variable.
 //
 // Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them on its disk. The backup can be
 // restored with any number of ledgers.
@@ -98,7 +98,7 @@ const backupTries = 8
 // the storage of files has been failing for two minutes. With ErrLostFile it also returns the finished backup, whose
 // Stored.Lost lists what it lacks. All silos must have this build.
 func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (_ *Backup, err error) {
-	b := &backingUp{Operator: o, options: options, id: rand.Uint64()}
+	b := &backupRun{Operator: o, options: options, id: rand.Uint64()}
 	if options.Base != "" {
 		b.base, err = backup.Open(options.Base)
 		if err != nil {
@@ -115,38 +115,38 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 	if err != nil {
 		return nil, err
 	}
-	defer b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // a silo that misses this drops its capture after a while
+	defer b.askAll(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // a silo that misses this drops its capture after a while
 
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		err := b.capture(ctx)
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, ErrNotNow) || try == backupTries || ctx.Err() != nil {
+		if !errors.Is(err, ErrNotNow) || attempt == maxCaptureAttempts || ctx.Err() != nil {
 			return nil, err
 		}
 
-		backoff.Sleep(ctx, orderEvery)
+		backoff.Sleep(ctx, retryInterval)
 	}
-	defer b.keep(ctx)()
+	defer b.keepCapturesAlive(ctx)()
 
-	if err := w.Write(backup.Ledger, func(to io.Writer) error {
-		_, err := io.Copy(to, b.pulled(ctx, b.addrs[0], link.BackupLedger))
+	if err := w.Write(backup.Ledger, func(dest io.Writer) error {
+		_, err := io.Copy(dest, b.openPart(ctx, b.addrs[0], link.BackupLedger))
 		return err
 	}); err != nil {
 		return nil, err
 	}
 
-	if err := w.Write(backup.Variables, func(to io.Writer) error { return b.variables(ctx, to) }); err != nil {
+	if err := w.Write(backup.Variables, func(dest io.Writer) error { return b.writeVariables(ctx, dest) }); err != nil {
 		return nil, err
 	}
-	if err := b.streams(ctx, w); err != nil {
+	if err := b.writeStreams(ctx, w); err != nil {
 		return nil, err
 	}
 
 	m := Backup{Cluster: b.cluster, Taken: b.taken, Position: b.position, Silos: b.addrs, Missing: b.missing}
 	var lost error
-	m.Stored, lost = b.files(ctx, w)
+	m.Stored, lost = b.writeFiles(ctx, w)
 	if lost != nil && !errors.Is(lost, ErrLostFile) {
 		return nil, lost
 	}
@@ -158,32 +158,34 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 	return finished, cmp.Or(err, lost)
 }
 
-// keepEvery is a quarter of the time for which a silo keeps a capture that nobody pulls.
-const keepEvery = 30 * time.Second
+// keepAliveInterval is a quarter of the time for which a silo keeps an unused capture.
+const keepAliveInterval = 30 * time.Second
 
-// keep has all silos keep their captures, also those whose turn has not come, until stop is called.
-func (b *backingUp) keep(ctx context.Context) (stop func()) {
+// keepCapturesAlive makes all silos keep their captures, including silos that have not been pulled from yet, until stop is
+// called.
+func (b *backupRun) keepCapturesAlive(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var keeps sync.WaitGroup
-	keeps.Go(func() {
-		for backoff.Sleep(ctx, keepEvery) {
-			_, _ = b.all(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed}) // pull 0 is refused, and counts as a use
+	var group sync.WaitGroup
+	group.Go(func() {
+		for backoff.Sleep(ctx, keepAliveInterval) {
+			// a pull with sequence number 0 is refused, but counts as a use
+			_, _ = b.askAll(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed})
 		}
 	})
 
 	return func() {
 		cancel()
-		keeps.Wait()
+		group.Wait()
 	}
 }
 
-// backingUp is a backup that is being taken.
-type backingUp struct {
+// backupRun is the state of a backup in progress.
+type backupRun struct {
 	*Operator
-	options BackupOptions
-	id      uint64
-	base    *backup.Chain // nil for a full backup
-	opened  []io.Closer   // files of the base
+	options   BackupOptions
+	id        uint64
+	base      *backup.Chain // nil for a full backup
+	baseFiles []io.Closer   // files of the base
 
 	cluster    string
 	addrs      []string
@@ -191,37 +193,37 @@ type backingUp struct {
 	taken      time.Time
 	position   uint64
 	prepared   bool   // the silos were asked for their events
-	archiver   string // the silo that has prepared them, if any
-	unprepared error  // why no silo could
-	filesAt    string // the silo that sends the bytes of stored files, if there are any
+	archiver   string // the silo that has prepared the events, if any
+	prepareErr error  // the reason why no silo could prepare the events
+	filesSilo  string // the silo that sends the bytes of stored files, if there are any
 
 	mu    sync.Mutex
 	bytes int64
 }
 
-func (b *backingUp) closeBase() {
-	for _, f := range b.opened {
+func (b *backupRun) closeBase() {
+	for _, f := range b.baseFiles {
 		_ = f.Close() // it was only read
 	}
 }
 
-func (b *backingUp) refused(silo string, cause error, format string, args ...any) error {
+func (b *backupRun) refused(silo string, cause error, format string, args ...any) error {
 	return &Refused{"backup", silo, cause, fmt.Sprintf(format, args...)}
 }
 
-// members inspects the cluster, and chooses the silos that take part.
-func (b *backingUp) members(ctx context.Context) (incarnations []string, err error) {
+// findParticipants inspects the cluster, and chooses the silos that take part.
+func (b *backupRun) findParticipants(ctx context.Context) (incarnations []string, err error) {
 	r, err := inspect(ctx, nodeOf(b.Operator), b.seeds, Inspection{})
 	if err != nil {
 		return nil, err
 	}
-	return b.choose(r)
+	return b.chooseParticipants(r)
 }
 
-// choose sets b.addrs to the living silos, which all take part, and b.missing to the dead ones that may have data: voters, and
-// those that have neither handed their variables over nor been removed. It returns the ids and incarnations of both, sorted.
-// After an error both lists stay, so that BackupEnd reaches each silo with a capture.
-func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
+// chooseParticipants sets b.addrs to the live silos, which all take part, and b.missing to the dead ones that may have data:
+// voters, and those that have neither handed their variables over nor been removed. It returns the ids and incarnations of both,
+// sorted. After an error both lists are unchanged, so that BackupEnd reaches each silo with a capture.
+func (b *backupRun) chooseParticipants(r *Report) (incarnations []string, err error) {
 	if b.base != nil && b.base.Cluster != r.Cluster {
 		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup",
 			ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
@@ -261,9 +263,9 @@ func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 	return incarnations, nil
 }
 
-// capture has all silos capture what they have at one position of the ledger.
-func (b *backingUp) capture(ctx context.Context) error {
-	before, err := b.members(ctx)
+// capture makes all silos capture their data at one position of the ledger.
+func (b *backupRun) capture(ctx context.Context) error {
+	before, err := b.findParticipants(ctx)
 	if err != nil {
 		return err
 	}
@@ -271,46 +273,47 @@ func (b *backingUp) capture(ctx context.Context) error {
 		return err
 	}
 
-	err = b.captureHeld(ctx)
+	err = b.pauseAndCapture(ctx)
 
-	// A silo that misses this request goes on by itself.
-	stayed, late := b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupGoOn})
+	// A silo that misses this request resumes by itself.
+	resumed, resumeErr := b.askAll(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupGoOn})
 	if err != nil {
 		return err
 	}
 
-	for i, r := range stayed {
+	for i, r := range resumed {
 		if r != nil && r.Status == link.AdminOK && !r.Stayed {
 			return b.refused(b.addrs[i], errOldBuild, "upgrade it, and back up when all silos have the new build")
 		}
 	}
 
-	if late != nil {
-		return late
+	if resumeErr != nil {
+		return resumeErr
 	}
 
 	b.taken = time.Now().UTC().Truncate(time.Second)
 
-	// A silo that has come meanwhile was not held, and what it had applied may have reached the others. One that has
-	// finished its handover meanwhile may have done so after the capture.
-	after, err := b.members(ctx)
+	// A silo that has joined meanwhile was not paused, and the entries that it has applied may have reached the other silos. A
+	// silo that has finished its handover meanwhile may have done so after the capture.
+	after, err := b.findParticipants(ctx)
 	if err == nil && !slices.Equal(before, after) {
-		err = b.refused("", ErrNotNow, "silos come and go")
+		err = b.refused("", ErrNotNow, "silos joined or left during the capture")
 	}
 
 	return err
 }
 
-// prepareRounds is how often each silo is asked for the events, at least. One that cannot get them may take half a minute to say so.
+// prepareRounds is the minimum number of times that each silo is asked for the events. A silo that cannot get them may take half
+// a minute to report that.
 const prepareRounds = 2
 
-// prepare has one silo get the events of streams ready. It does so once for a backup, however often capture is tried. A
-// partial backup goes on without the events if no silo can get them.
-func (b *backingUp) prepare(ctx context.Context) error {
-	began := time.Now()
+// prepare makes one silo prepare the events of streams. It does so once per backup, however many capture attempts there are. A
+// partial backup continues without the events if no silo can get them.
+func (b *backupRun) prepare(ctx context.Context) error {
+	start := time.Now()
 	for round := 1; !b.prepared; round++ {
 		if round > 1 {
-			backoff.Sleep(ctx, orderEvery) // if ctx has ended, the next request fails
+			backoff.Sleep(ctx, retryInterval) // if ctx has ended, the next request fails
 		}
 
 		err := b.prepareAny(ctx)
@@ -319,24 +322,24 @@ func (b *backingUp) prepare(ctx context.Context) error {
 		}
 
 		// A round may fail at once: a stream that has just got a new replica has no leader for a moment.
-		enough := round >= prepareRounds && time.Since(began) >= notNowLimit
-		b.prepared = err == nil || enough
-		if b.prepared && !b.options.Partial { // their servers may have no majority
-			b.unprepared = err
+		exhausted := round >= prepareRounds && time.Since(start) >= notNowLimit
+		b.prepared = err == nil || exhausted
+		if b.prepared && !b.options.Partial { // the silos' NATS servers may have no majority
+			b.prepareErr = err
 		}
 	}
 
-	return b.unprepared
+	return b.prepareErr
 }
 
-// prepareAny asks one silo after the other, until one has the events ready.
-func (b *backingUp) prepareAny(ctx context.Context) (failed error) {
+// prepareAny asks each silo in turn, until one has the events ready.
+func (b *backupRun) prepareAny(ctx context.Context) (lastErr error) {
 	for i := 0; i < len(b.addrs); {
-		reply, err := b.step(ctx, b.addrs[i], link.BackupRequest{Op: link.BackupPrepare})
+		reply, err := b.askSilo(ctx, b.addrs[i], link.BackupRequest{Op: link.BackupPrepare})
 		switch {
 		case errors.Is(err, ErrNotNow):
 			i = i + 1
-			failed = err
+			lastErr = err
 		case err != nil:
 			return err
 		case !reply.Archives:
@@ -347,31 +350,31 @@ func (b *backingUp) prepareAny(ctx context.Context) (failed error) {
 		}
 	}
 
-	return failed
+	return lastErr
 }
 
-// streams writes the file of events, if there are any.
-func (b *backingUp) streams(ctx context.Context, w *backup.Writer) error {
+// writeStreams writes the file of events, if there are any.
+func (b *backupRun) writeStreams(ctx context.Context, w *backup.Writer) error {
 	if b.archiver == "" {
 		return nil
 	}
 
-	from := bufio.NewReader(b.pulled(ctx, b.archiver, link.BackupStreams))
-	if _, err := from.Peek(1); errors.Is(err, io.EOF) {
+	src := bufio.NewReader(b.openPart(ctx, b.archiver, link.BackupStreams))
+	if _, err := src.Peek(1); errors.Is(err, io.EOF) {
 		return nil
 	} else if err != nil {
 		return err
 	}
 
-	return w.Write(backup.Streams, func(to io.Writer) error {
-		_, err := io.Copy(to, from)
+	return w.Write(backup.Streams, func(dest io.Writer) error {
+		_, err := io.Copy(dest, src)
 		return err
 	})
 }
 
-// captureHeld has all silos hold the ledger, go on to the position of the furthest, and capture what they have there.
-func (b *backingUp) captureHeld(ctx context.Context) error {
-	held, err := b.all(ctx, link.BackupRequest{Op: link.BackupHold})
+// pauseAndCapture makes all silos pause the ledger, advance to the position of the furthest silo, and capture their data there.
+func (b *backupRun) pauseAndCapture(ctx context.Context) error {
+	held, err := b.askAll(ctx, link.BackupRequest{Op: link.BackupHold})
 	if err != nil {
 		return err
 	}
@@ -386,7 +389,7 @@ func (b *backingUp) captureHeld(ctx context.Context) error {
 		return err
 	}
 
-	captured, err := b.all(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders, KnowsFiles: true})
+	captured, err := b.askAll(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders, KnowsFiles: true})
 	if err == nil {
 		b.chooseForFiles(captured)
 	}
@@ -394,8 +397,8 @@ func (b *backingUp) captureHeld(ctx context.Context) error {
 	return err
 }
 
-// leaders lists the silos that hold ledgers 1 and up, if there are several. The leader of ledger 0 must take part too.
-func (b *backingUp) leaders(held []*link.BackupReply) (addrs []string, err error) {
+// leaders lists the silos that lead ledgers 1 and up, if there are several. The leader of ledger 0 must take part too.
+func (b *backupRun) leaders(held []*link.BackupReply) (addrs []string, err error) {
 	if len(held) == 0 || held[0].Ledgers == 0 {
 		return nil, nil
 	}
@@ -411,26 +414,26 @@ func (b *backingUp) leaders(held []*link.BackupReply) (addrs []string, err error
 	return addrs[1:], nil
 }
 
-// all asks all that take part at once.
-func (b *backingUp) all(ctx context.Context, r link.BackupRequest) ([]*link.BackupReply, error) {
+// askAll sends r to all participating silos concurrently.
+func (b *backupRun) askAll(ctx context.Context, r link.BackupRequest) ([]*link.BackupReply, error) {
 	replies := make([]*link.BackupReply, len(b.addrs))
 	errs := make([]error, len(b.addrs))
-	var asks sync.WaitGroup
+	var group sync.WaitGroup
 	for i, addr := range b.addrs {
-		asks.Go(func() { replies[i], errs[i] = b.step(ctx, addr, r) })
+		group.Go(func() { replies[i], errs[i] = b.askSilo(ctx, addr, r) })
 	}
 
-	asks.Wait()
+	group.Wait()
 	return replies, errors.Join(errs...)
 }
 
-// step asks one silo.
-func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest) (*link.BackupReply, error) {
-	asking, cancel := context.WithTimeout(ctx, 2*orderTimeout)
+// askSilo sends r to one silo.
+func (b *backupRun) askSilo(ctx context.Context, addr string, r link.BackupRequest) (*link.BackupReply, error) {
+	requestCtx, cancel := context.WithTimeout(ctx, 2*commandTimeout)
 	defer cancel()
 
 	r.Backup = b.id
-	answer, err := nodeOf(b.Operator).Request(asking, addr, link.ServiceBackup, r.Append(nil))
+	answer, err := nodeOf(b.Operator).Request(requestCtx, addr, link.ServiceBackup, r.Append(nil))
 	if err != nil {
 		advice := "see siloctl status, and try again"
 		switch {
@@ -438,7 +441,7 @@ func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest)
 			advice = "allow the backup more time"
 		case ctx.Err() != nil:
 			advice = "the backup was cancelled"
-		case strings.Contains(err.Error(), "no handler for service"): // the first release has no status for it
+		case strings.Contains(err.Error(), "no handler for service"): // release 0.1 has no status code for this
 			advice = "the silo is starting, or has the first release: back up when all silos are upgraded and active"
 		}
 
@@ -447,34 +450,34 @@ func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest)
 
 	reply, err := link.DecodeBackupReply(answer)
 	if err == nil && reply.Status != link.AdminOK {
-		err = b.refused(addr, causes[reply.Status], "%s", reply.Detail)
+		err = b.refused(addr, causeByStatus[reply.Status], "%s", reply.Detail)
 	}
 
 	return reply, err
 }
 
-// pulled is a part of what a silo has captured.
-func (b *backingUp) pulled(ctx context.Context, addr string, part link.BackupPart) io.Reader {
-	return &pull{b: b, ctx: ctx, addr: addr, request: link.BackupRequest{Op: link.BackupPull, Part: part}}
+// openPart returns a reader for one part of a silo's capture.
+func (b *backupRun) openPart(ctx context.Context, addr string, part link.BackupPart) io.Reader {
+	return &partReader{b: b, ctx: ctx, addr: addr, request: link.BackupRequest{Op: link.BackupPull, Part: part}}
 }
 
-// pull reads a part, chunk by chunk.
-type pull struct {
-	b        *backingUp
-	ctx      context.Context // of the backup, as readers have none
+// partReader reads one part of a capture, chunk by chunk.
+type partReader struct {
+	b        *backupRun
+	ctx      context.Context // the backup's context, stored here because Read takes none
 	addr     string
 	request  link.BackupRequest
-	receiver *backup.Receiver // nil unless the base is asked first
-	rest     []byte
-	end      bool
+	receiver *backup.Receiver // nil unless data that is in the base is read from there
+	unread   []byte
+	atEnd    bool
 }
 
-// pullTries is how often a chunk is asked for.
-const pullTries = 5
+// maxPullAttempts is the maximum number of attempts to fetch a chunk.
+const maxPullAttempts = 5
 
-func (p *pull) Read(into []byte) (int, error) {
-	for len(p.rest) == 0 {
-		if p.end {
+func (p *partReader) Read(buf []byte) (int, error) {
+	for len(p.unread) == 0 {
+		if p.atEnd {
 			return 0, io.EOF
 		}
 		if err := p.next(); err != nil {
@@ -482,35 +485,35 @@ func (p *pull) Read(into []byte) (int, error) {
 		}
 	}
 
-	n := copy(into, p.rest)
-	p.rest = p.rest[n:]
+	n := copy(buf, p.unread)
+	p.unread = p.unread[n:]
 	return n, nil
 }
 
-// partFiles are the files of a base in which the parts are looked for.
+// partFiles maps each part to the file of the base backup that holds it.
 var partFiles = map[link.BackupPart]string{link.BackupLedger: backup.Ledger, link.BackupVariables: backup.Variables, link.BackupStreams: backup.Streams}
 
 // next gets one chunk, which may be empty.
-func (p *pull) next() error {
+func (p *partReader) next() error {
 	if name := partFiles[p.request.Part]; p.request.Seq == 0 && p.b.base != nil && name != "" {
 		f, err := p.b.base.File(name)
 		if err != nil {
 			return err
 		}
-		p.b.opened, p.receiver, p.request.Outlined = append(p.b.opened, f), backup.NewReceiver(name, f), name
+		p.b.baseFiles, p.receiver, p.request.Outlined = append(p.b.baseFiles, f), backup.NewReceiver(name, f), name
 	}
 
 	p.request.Seq++
-	reply, err := p.b.step(p.ctx, p.addr, p.request)
-	for try := 1; errors.Is(err, ErrUnreachable) && try < pullTries && p.ctx.Err() == nil; try++ {
-		reply, err = p.b.step(p.ctx, p.addr, p.request)
+	reply, err := p.b.askSilo(p.ctx, p.addr, p.request)
+	for attempt := 1; errors.Is(err, ErrUnreachable) && attempt < maxPullAttempts && p.ctx.Err() == nil; attempt++ {
+		reply, err = p.b.askSilo(p.ctx, p.addr, p.request)
 	}
 
 	if err != nil {
 		return err
 	}
 
-	p.b.came(len(reply.Data) + len(reply.Outline))
+	p.b.addProgress(len(reply.Data) + len(reply.Outline))
 	if p.receiver != nil {
 		reply.Data, p.request.Wanted, err = p.receiver.Next(reply.Data, reply.Outline)
 		if err != nil {
@@ -518,13 +521,13 @@ func (p *pull) next() error {
 		}
 	}
 
-	p.rest = reply.Data
-	p.end = reply.End
+	p.unread = reply.Data
+	p.atEnd = reply.End
 	return nil
 }
 
-// came counts bytes that have arrived, and reports the progress.
-func (b *backingUp) came(n int) {
+// addProgress counts bytes that have arrived, and reports the progress.
+func (b *backupRun) addProgress(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -534,9 +537,9 @@ func (b *backingUp) came(n int) {
 	}
 }
 
-// variables merges the variables of all silos into one sorted file. All silos send them in the same order. Equal states of a
-// variable are written once. States that differ are all written, and join to one when they are read.
-func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
+// writeVariables merges the variables of all silos into one sorted file. All silos send them in the same order. Equal states of a
+// variable are written once. States that differ are all written, and are merged when they are read.
+func (b *backupRun) writeVariables(ctx context.Context, dest io.Writer) error {
 	type source struct {
 		from *bufio.Reader
 		next *backup.Record
@@ -552,7 +555,7 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 	}
 
 	for _, addr := range b.addrs {
-		s := &source{from: bufio.NewReaderSize(b.pulled(ctx, addr, link.BackupVariables), 64<<10)}
+		s := &source{from: bufio.NewReaderSize(b.openPart(ctx, addr, link.BackupVariables), 64<<10)}
 		if err := advance(s); err != nil {
 			return err
 		}
@@ -577,7 +580,7 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 				state := s.next.State
 				if !slices.ContainsFunc(written, func(other []byte) bool { return bytes.Equal(other, state) }) {
 					written = append(written, state)
-					if _, err := to.Write(backup.AppendRecord(nil, first.ID, state)); err != nil {
+					if _, err := dest.Write(backup.AppendRecord(nil, first.ID, state)); err != nil {
 						return err
 					}
 				}
@@ -589,18 +592,18 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 		}
 	}
 
-	// What blocks did to variables whose replicas are all down is in the ledger still.
-	_, err := io.Copy(to, b.pulled(ctx, b.addrs[0], link.BackupOwed))
+	// The ledger still holds the changes that transactions made to variables whose replicas are all down.
+	_, err := io.Copy(dest, b.openPart(ctx, b.addrs[0], link.BackupOwed))
 	return err
 }
 
-// VerifyBackup reads and checks a whole backup, and describes it. It asks no silo. It reads the bases of an incremental backup
-// too, and fails with [ErrBackupBase] if one is not as it was.
+// VerifyBackup reads and checks a whole backup, and describes it. It contacts no silo. It reads the bases of an incremental
+// backup too, and fails with [ErrBackupBase] if one has changed.
 func VerifyBackup(dir string) (*Backup, error) { return backup.Verify(dir) }
 
-// RestoreBackup makes a new data directory from a backup. The silo that is started with it (silo.Config.DataDir)
-// founds a new cluster alone, with a new id and the data of the backup. Other silos join that one: start them with
-// empty directories and its address in their Config.Join. The new cluster and the one that the backup was taken from
-// refuse each other. Restore a backup for one silo only: a second one does not start (*silo.SecondRestore).
-// The directory gets all data, also from an incremental backup.
+// RestoreBackup creates a new data directory from a backup. The silo that is started with it (silo.Config.DataDir) bootstraps a
+// new cluster alone, with a new id and the data of the backup. Other silos join that silo: start them with empty directories and
+// its address in their Config.Join. The new cluster and the one that the backup was taken from refuse each other. Restore a
+// backup for one silo only: a second one does not start (*silo.SecondRestore). The directory gets all data, also from an
+// incremental backup.
 func RestoreBackup(dir, dataDir string) (*Backup, error) { return backup.Prepare(dir, dataDir) }

@@ -18,20 +18,20 @@ import (
 // errNoFiles is the Cause of a [*Refused] if the ledger has records of files, and no silo offers their bytes.
 var errNoFiles = errors.New("the cluster has stored files, which the silos' release cannot back up")
 
-// chooseForFiles notes the silo that sends the bytes of files, if the cluster has any. One whose build has a store is preferred:
-// only that is sure to have the provider.
-func (b *backingUp) chooseForFiles(captured []*link.BackupReply) {
-	b.filesAt = ""
+// chooseForFiles chooses the silo that sends the bytes of files, if the cluster has any. It prefers a silo whose build declares a
+// file store, because only such a silo is sure to have the provider.
+func (b *backupRun) chooseForFiles(captured []*link.BackupReply) {
+	b.filesSilo = ""
 	for i, r := range captured {
-		if r.Files && (b.filesAt == "" || r.Stores) {
-			b.filesAt = b.addrs[i]
+		if r.Files && (b.filesSilo == "" || r.Stores) {
+			b.filesSilo = b.addrs[i]
 		}
 	}
 }
 
-// files writes the bytes of the files of package grains/files. It returns nil if the cluster has never had one.
-func (b *backingUp) files(ctx context.Context, w *backup.Writer) (*backup.Stored, error) {
-	if b.filesAt == "" { // After a rollback the ledger may still have files.
+// writeFiles writes the bytes of the files of package grains/files. It returns nil if the cluster has never had one.
+func (b *backupRun) writeFiles(ctx context.Context, w *backup.Writer) (*backup.Stored, error) {
+	if b.filesSilo == "" { // After a rollback the ledger may still have files.
 		if has, err := w.HasFiles(); err != nil || !has {
 			return nil, err
 		}
@@ -40,19 +40,19 @@ func (b *backingUp) files(ctx context.Context, w *backup.Writer) (*backup.Stored
 	switch {
 	case b.options.WithoutFiles:
 		return &backup.Stored{LeftOut: true}, nil
-	case b.filesAt == "":
+	case b.filesSilo == "":
 		return nil, b.refused(b.addrs[0], errNoFiles, "upgrade the silos again, or set BackupOptions.WithoutFiles")
 	}
 
-	stored, err := w.WriteFiles(b.options.Partial, func(name string, to io.Writer) error {
-		_, err := io.Copy(to, &pull{b: b, ctx: ctx, addr: b.filesAt, request: link.BackupRequest{Op: link.BackupFile, File: name}})
+	stored, err := w.WriteFiles(b.options.Partial, func(name string, dest io.Writer) error {
+		_, err := io.Copy(dest, &partReader{b: b, ctx: ctx, addr: b.filesSilo, request: link.BackupRequest{Op: link.BackupFile, File: name}})
 		return err
 	})
 	if errors.Is(err, ErrLostFile) {
-		err = b.refused(b.filesAt, err,
+		err = b.refused(b.filesSilo, err,
 			"the backup has everything else, and can be restored. Upload those files again, delete them, or copy their bytes from an earlier backup")
-	} else if refused, is := errors.AsType[*Refused](err); is {
-		if detail, is := strings.CutPrefix(refused.Detail, seam.ErrStorage.Error()+": "); is {
+	} else if refused, ok := errors.AsType[*Refused](err); ok {
+		if detail, ok := strings.CutPrefix(refused.Detail, seam.ErrStorage.Error()+": "); ok {
 			refused.Cause = fmt.Errorf("%w: %w", refused.Cause, seam.ErrStorage)
 			refused.Detail = detail
 		}

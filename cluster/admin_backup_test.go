@@ -33,10 +33,10 @@ func TestAStepOfABackupNamesWhyItFailed(t *testing.T) {
 			<-t.Context().Done()
 			return nil, nil
 		})
-		b := &backingUp{Operator: &Operator{node: nodeOn(t, network, "operator")}}
+		b := &backupRun{Operator: &Operator{node: nodeOn(t, network, "operator")}}
 		fails := func(ctx context.Context, addr, advice string) {
 			t.Helper()
-			_, err := b.step(ctx, addr, link.BackupRequest{Op: link.BackupHold})
+			_, err := b.askSilo(ctx, addr, link.BackupRequest{Op: link.BackupHold})
 			require.ErrorIs(t, err, ErrUnreachable)
 			require.ErrorContains(t, err, advice)
 		}
@@ -64,7 +64,7 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 		says  string
 	}{
 		"earlier build": {link.BackupReply{Status: link.AdminOK}, 1, errOldBuild, "upgrade it"},
-		"went on":       {link.BackupReply{Status: link.AdminLater, Detail: "it is late"}, backupTries, ErrNotNow, "it is late"},
+		"went on":       {link.BackupReply{Status: link.AdminLater, Detail: "it is late"}, maxCaptureAttempts, ErrNotNow, "it is late"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -346,7 +346,7 @@ func TestInit(t *testing.T) {
 		_, err = o.Init(ctx, []string{"a:1", "x:1"})
 		return errors.Is(err, cluster.ErrWrongList)
 	}, 30*time.Second, 10*time.Millisecond, "%v", err)
-	require.ErrorContains(t, err, "founds by itself")
+	require.ErrorContains(t, err, "bootstraps by itself")
 	end()
 
 	var id string

@@ -42,9 +42,9 @@ func TestConnectWaitsForAViewWithSilos(t *testing.T) {
 
 		client, err := actor.Start(actor.Config{Network: network, Addr: "client", Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
-		c := withClient(&connected{node: client, views: &view.Holder{}})
+		c := withClient(&clientState{node: client, views: &view.Holder{}})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		require.ErrorIs(t, c.fetchServing(ctx, "a"), errFounding, what)
+		require.ErrorIs(t, c.fetchServing(ctx, "a"), errBootstrapping, what)
 		require.NoError(t, c.fetchServing(ctx, "a"), what)
 		require.EqualValues(t, 2, c.views.Current().Number)
 
@@ -79,7 +79,7 @@ func TestAnOldViewIsMended(t *testing.T) {
 	start("b").Handle(link.ServiceView, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 		return views(2, view.Dead, view.Active).Append(nil), nil
 	})
-	c := withClient(&connected{node: start("client"), views: &view.Holder{}, life: t.Context(), seeds: seeds{source: discovery.Static{}}})
+	c := withClient(&clientState{node: start("client"), views: &view.Holder{}, lifetime: t.Context(), seeds: seeds{source: discovery.Static{}}})
 	c.views.Set(views(1, view.Active, view.Dead)) // and nobody is at a any more
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -117,7 +117,7 @@ func TestAClientAsksOneSiloForViews(t *testing.T) {
 			return nil, nil
 		})
 	}
-	c := withClient(&connected{node: start("client"), views: &view.Holder{}, life: t.Context(), seeds: seeds{source: discovery.Static{}}})
+	c := withClient(&clientState{node: start("client"), views: &view.Holder{}, lifetime: t.Context(), seeds: seeds{source: discovery.Static{}}})
 	c.views.Set(view.Frozen(7, nil, members...))
 	asked := c.refreshView(link.ViewIfLeased).answered
 	require.Len(t, asked, 1)

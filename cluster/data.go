@@ -18,25 +18,27 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Reading stored values for an administrator. Package cluster/internal/records does the paging and the conversion, and sends
-// its requests through Data.ask. That method picks a silo that can answer, over link.ServiceRecords. Puts, erasures, feeds
-// and the orders about regions use it too.
+// Reading stored values for an administrator. Package cluster/internal/records does the paging and the conversion, and sends its
+// requests through Data.ask. That method picks a silo that can answer, over link.ServiceRecords. Puts, erasures, feeds and the
+// commands for regions use it too.
 
 // Data shows and changes what a cluster stores, as JSON. It needs none of the application's types. Its methods may be called from
 // any goroutine, and require a majority of the silos. They fail with *NoSilo, or *Refused with ErrNotOperator or ErrNotNow.
 type Data struct {
 	Catalog
-	// Elsewhere are the kinds whose grains.State and journals another provider than the ledger keeps. Backups lack those.
+	// Elsewhere lists the kinds whose grains.State and journals are kept by a provider other than the ledger. Backups do not
+	// include that data.
 	Elsewhere []string
 
 	operator *Operator
-	ledgers  int // beside ledger 0
+	ledgers  int // the number of ledgers besides ledger 0
 
 	mu    sync.Mutex
-	silos []string // that were up
+	silos []string // the silos that answered the last inspection
 }
 
-// Data reads the schemas of the cluster. The result works until the Operator is closed, and knows the kinds of that moment.
+// Data reads the schemas of the cluster. The result works until the Operator is closed, and knows the kinds that exist at the
+// time of this call.
 func (o *Operator) Data(ctx context.Context) (*Data, error) {
 	d := &Data{operator: o}
 
@@ -55,7 +57,7 @@ func (o *Operator) Data(ctx context.Context) (*Data, error) {
 	d.ledgers = reply.Ledgers
 
 	for _, k := range d.Kinds() {
-		// Outside has the kinds that a provider keeps. A txn.State is in the ledger all the same.
+		// Outside has the kinds that a provider keeps. A txn.State is in the ledger regardless.
 		if slices.Contains(reply.Outside, k.Name) && slices.ContainsFunc(k.States, func(s StoredState) bool { return s.Is != "txn.State" }) {
 			d.Elsewhere = append(d.Elsewhere, k.Name)
 		}
@@ -68,7 +70,7 @@ func (o *Operator) Data(ctx context.Context) (*Data, error) {
 type KeyQuery struct {
 	Kind   string // as [Catalog.Kind] takes it
 	Prefix string
-	From   string // the least key: the Next of the page before
+	From   string // the first key to return: the Next of the previous page
 	Limit  int    // 100 by default, and 10,000 at most
 }
 
@@ -78,8 +80,9 @@ type KeyPage struct {
 	Next string // the first key of the next page; empty on the last one
 }
 
-// Keys lists the grains, variables or runs of a kind that have stored something. A provider may add grains that have not. A
-// page of variables, or of states at a provider, reads all keys of its kind: to read everything, take a backup and use [OpenBackup].
+// Keys lists the grains, variables or runs of a kind that have stored something. A provider may add grains that have stored
+// nothing. A page of variables, or of states at a provider, reads all keys of its kind: to read everything, take a backup and use
+// [OpenBackup].
 func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
 	if q.Limit <= 0 {
 		q.Limit = 100
@@ -88,17 +91,17 @@ func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
 	return KeyPage{keys, next}, err
 }
 
-// Get yields what is stored under a key: of a grain its states, reminders and durable calls, and then the events of its journals.
-// Each is read by itself, so a block may commit between two. A variable is read at a majority of its replicas. Get activates no
-// grain. An error is the last thing that it yields. That of a deleted variable is a variable.ErrDeleted.
+// Get yields what is stored under a key. For a grain, that is its states, reminders and durable calls, and then the events of its
+// journals. Each is read separately, so a transaction may commit between two reads. A variable is read at a majority of its
+// replicas. Get does not activate a grain. An error ends the sequence. The error for a deleted variable is a variable.ErrDeleted.
 //
-// Of a view, it yields one record with all elements, or with the rows of the key if that is not "". A key that is no string is
-// JSON. The rows of a key of a flow.OrderBy or StoreBy are in order. For any other read, the silo copies the whole view, and drops
-// the copy afterwards. [Catalog.IsView] says how a view is named.
+// For a view, it yields one record with all elements, or with the rows of the key if that is not "". A key that is not a string
+// is JSON. The rows of a key of a flow.OrderBy or StoreBy are in order. For any other read, the silo copies the whole view, and
+// drops the copy afterwards. [Catalog.IsView] says how a view is named.
 //
-// A state that is not migrated yet comes in its old version; after a rollback, in the version that the running build
-// reads. The values of a variable are converted. Of a kind that no silo declares, Get and [Data.Keys] show what the ledger has. Its variables are only in a
-// backup. Events of streams and dead letters are not shown.
+// A state that is not migrated yet is returned in its old version; after a rollback, it is returned in the version that the
+// running build reads. The values of a variable are converted. For a kind that no silo declares, Get and [Data.Keys] show what
+// the ledger has, and its variables are available only in a backup. Events of streams and dead letters are not shown.
 func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
 	return d.reader().Get(ctx, kind, key)
 }
@@ -110,9 +113,9 @@ func (d *Data) EncodeRepair(ctx context.Context, saga, id, signal string, value 
 	return d.reader().EncodeRepair(ctx, saga, id, signal, value)
 }
 
-// Query answers a query of a set, a map or a view, which are named as for [Data.Get]. The query and its page have the JSON form of
-// docs/queries.md, and the limits of that page hold. Fields with json:"-" can be used, and are shown. A value that the silo cannot
-// migrate is left out: Get says why.
+// Query answers a query of a set, a map or a view, which are named as for [Data.Get]. The query and its page have the JSON form
+// of docs/queries.md, and the limits in that document apply. Fields with json:"-" can be used, and are shown. A value that the
+// silo cannot migrate is left out: Get says why.
 func (d *Data) Query(ctx context.Context, kind, key, query string) (json.RawMessage, error) {
 	return d.reader().Query(ctx, kind, key, query)
 }
@@ -122,13 +125,13 @@ var ErrNoProvider = errors.New("no silo hosts the kind with its saved states and
 
 // All is Get for each key of a kind in Elsewhere. It ends with ErrNoProvider where Get would show only what the ledger has.
 //
-// It reads one grain at a time and in its turn, so the records are not of one moment. Like [Data.Keys], it needs a
-// state.Lister, and a silo that hosts the kind. A provider lists its keys in any order, so All has it list the whole kind
-// for each 10,000 keys, and fails if that takes over a minute.
+// It reads one grain at a time within the grain's turn, so the records are not a consistent snapshot. Like [Data.Keys], it needs
+// a state.Lister, and a silo that hosts the kind. A provider lists its keys in any order, so All has it list the whole kind for
+// each 10,000 keys, and fails if that takes over a minute.
 func (d *Data) All(ctx context.Context, kind string) iter.Seq2[Record, error] {
 	reader := d.reader()
-	reader.Ask = func(ctx context.Context, order, about, first string, r records.Request) (records.Reply, error) {
-		reply, err := d.ask(ctx, order, about, first, r)
+	reader.Ask = func(ctx context.Context, command, subject, first string, r records.Request) (records.Reply, error) {
+		reply, err := d.ask(ctx, command, subject, first, r)
 		if err == nil && reply.LedgerOnly {
 			err = ErrNoProvider
 		}
@@ -166,16 +169,18 @@ func (d *Data) reader() records.Reader {
 	return records.Reader{Catalog: d.kinds, Ledgers: d.ledgers, Ask: d.ask}
 }
 
-// recordsTimeout bounds one request. A feed turns to another silo sooner, because changes pile up meanwhile.
+// recordsTimeout bounds one request. A feed switches to another silo sooner, after feedTimeout, because changes accumulate
+// meanwhile.
 const recordsTimeout, feedTimeout = time.Minute, 15 * time.Second
 
-// bytesPerTimeout is how many bytes of a request earn it another recordsTimeout. A put of a large variable takes many writes.
+// A request's timeout grows by recordsTimeout for each bytesPerTimeout of its size, because a put of a large variable takes many
+// writes.
 const bytesPerTimeout = 4 << 20
 
-// ask sends r to the silo at first, unless that is empty, and then to one silo after the other until one answers. A silo
-// that names another (Reply.Elsewhere) has that one asked next. If none can answer, ask begins again, for notNowLimit. It
-// does not repeat a put that may have arrived. order and about are for the text of errors.
-func (d *Data) ask(ctx context.Context, order, about, first string, r records.Request) (reply records.Reply, err error) {
+// ask sends r to the silo at the address first, unless that is empty, and then to each silo in turn until one answers. If a silo
+// redirects to another (Reply.Elsewhere), that silo is asked next. If no silo can answer, ask starts over, for up to notNowLimit.
+// It does not repeat a put that may have arrived. command and subject are used in error messages.
+func (d *Data) ask(ctx context.Context, command, subject, first string, r records.Request) (reply records.Reply, err error) {
 	request, err := json.Marshal(r)
 	if err != nil {
 		return reply, err
@@ -187,8 +192,8 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 	}
 
 	timeout += time.Duration(len(request)/bytesPerTimeout) * recordsTimeout
-	for began, again := time.Now(), false; ; again = true {
-		silos, err := d.silosUp(ctx, again)
+	for start, isRetry := time.Now(), false; ; isRetry = true {
+		silos, err := d.silosUp(ctx, isRetry)
 		if err != nil {
 			return reply, err
 		}
@@ -202,8 +207,8 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 				continue
 			}
 
-			one, cancel := context.WithTimeout(ctx, timeout)
-			reply, err = d.askOne(one, addr, request)
+			requestCtx, cancel := context.WithTimeout(ctx, timeout)
+			reply, err = d.askOne(requestCtx, addr, request)
 			cancel()
 
 			switch {
@@ -213,7 +218,7 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 				return records.Reply{Puts: slices.Repeat([]records.Done{{Unknown: true, Detail: err.Error()}}, len(r.Put.Records))}, nil
 			case err != nil:
 				if r.Feed != nil {
-					d.forgetSilos() // or its next request would wait for this silo again
+					d.forgetSilos() // otherwise the feed's next request would wait for this silo again
 				}
 				reply.Detail = err.Error()
 			case reply.Feed != nil && reply.Feed.Lost: // another replica may remember older changes
@@ -222,9 +227,9 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			case reply.Status == link.AdminOK:
 				return reply, nil
 			case reply.Status == link.AdminDenied:
-				return reply, &Refused{order, about, ErrNotOperator, reply.Detail}
+				return reply, &Refused{command, subject, ErrNotOperator, reply.Detail}
 			case reply.Refusal != "":
-				return reply, fmt.Errorf("cluster: %s %s: %s", order, about, reply.Refusal)
+				return reply, fmt.Errorf("cluster: %s %s: %s", command, subject, reply.Refusal)
 			}
 
 			asked = append(asked, addr)
@@ -232,14 +237,14 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			next = append([]string{reply.Elsewhere}, next...)
 		}
 
-		// No silo has the changes after the feed's position. That is believed after a second round, or after notNowLimit.
-		if lost.Feed != nil && (again || time.Since(began) > notNowLimit) && ctx.Err() == nil {
+		// No silo has the changes after the feed's position. That result is accepted after a second round, or after notNowLimit.
+		if lost.Feed != nil && (isRetry || time.Since(start) > notNowLimit) && ctx.Err() == nil {
 			return lost, nil
 		}
 
-		if time.Since(began) > notNowLimit || !backoff.Sleep(ctx, orderEvery) {
+		if time.Since(start) > notNowLimit || !backoff.Sleep(ctx, retryInterval) {
 			advice := "run siloctl status to see whether a majority of the silos is up, and has this release"
-			return reply, &Refused{order, about, ErrNotNow, strings.Join(append([]string{advice}, reasons...), "; ")}
+			return reply, &Refused{command, subject, ErrNotNow, strings.Join(append([]string{advice}, reasons...), "; ")}
 		}
 	}
 }
@@ -258,13 +263,13 @@ func (d *Data) forgetSilos() {
 	d.silos = nil
 }
 
-// silosUp returns the silos that answered the last inspection. It inspects again if there are none, or if anew is set.
-func (d *Data) silosUp(ctx context.Context, anew bool) ([]string, error) {
+// silosUp returns the silos that answered the last inspection. It inspects again if there are none, or if refresh is set.
+func (d *Data) silosUp(ctx context.Context, refresh bool) ([]string, error) {
 	d.mu.Lock()
 	silos := d.silos
 	d.mu.Unlock() // not held over the requests: simulated time stands still while a goroutine waits for a mutex
 
-	if !anew && len(silos) > 0 {
+	if !refresh && len(silos) > 0 {
 		return silos, nil
 	}
 

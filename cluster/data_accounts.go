@@ -27,16 +27,16 @@ type DeletedAccounts = records.DeletedAccounts
 //	Obstacle  string    // why the last attempt has failed; empty if it only waits for its batch
 type DeletedAccount = records.DeletedAccount
 
-// DeletedAccounts says which accounts await their erasure, and what each waits for.
+// DeletedAccounts lists the accounts that await erasure, and what each waits for.
 func (d *Data) DeletedAccounts(ctx context.Context) (DeletedAccounts, error) {
-	return d.orderAccounts(ctx, "list", records.AccountsOrder{})
+	return d.sendAccountsCommand(ctx, "list", records.AccountsOrder{})
 }
 
-// DeleteAccount is grains.DeleteAccount for an administrator. It has the erasure begin without delay, and returns nil when
-// all silos have finished it. If that attempt fails, or a linked region has not confirmed it within a minute, the error wraps
+// DeleteAccount is grains.DeleteAccount for an administrator. It starts the erasure without delay, and returns nil when all silos
+// have finished it. If that attempt fails, or a linked region has not confirmed it within a minute, the error wraps
 // [ErrNotErased] and says why. The cluster then keeps retrying, as it does if ctx ends.
 func (d *Data) DeleteAccount(ctx context.Context, principal string) error {
-	list, err := d.orderAccounts(ctx, "delete", records.AccountsOrder{Principal: principal, Delete: true})
+	list, err := d.sendAccountsCommand(ctx, "delete", records.AccountsOrder{Principal: principal, Delete: true})
 	for lastListed := time.Now(); err == nil && list.Count+len(list.Unconfirmed) > 0; {
 		switch {
 		case list.Count > 0 && !list.Accounts[0].Urgent:
@@ -48,11 +48,11 @@ func (d *Data) DeleteAccount(ctx context.Context, principal string) error {
 				"Run siloctl status here until it shows no erasure as due", ErrNotErased, list.Unconfirmed[0])
 		}
 
-		if !backoff.Sleep(ctx, orderEvery) {
+		if !backoff.Sleep(ctx, retryInterval) {
 			return fmt.Errorf("cluster: the login has ended, and the erasure continues: %w", context.Cause(ctx))
 		}
 
-		list, err = d.orderAccounts(ctx, "await", records.AccountsOrder{Principal: principal})
+		list, err = d.sendAccountsCommand(ctx, "await", records.AccountsOrder{Principal: principal})
 	}
 
 	return err
@@ -72,8 +72,8 @@ func (d *Data) Revoke(ctx context.Context, principal string) error {
 	return err
 }
 
-func (d *Data) orderAccounts(ctx context.Context, order string, o records.AccountsOrder) (DeletedAccounts, error) {
-	reply, err := d.ask(ctx, order, cmp.Or(fmt.Sprintf("%.100s", o.Principal), "the deleted accounts"), "", records.Request{Accounts: &o})
+func (d *Data) sendAccountsCommand(ctx context.Context, command string, o records.AccountsOrder) (DeletedAccounts, error) {
+	reply, err := d.ask(ctx, command, cmp.Or(fmt.Sprintf("%.100s", o.Principal), "the deleted accounts"), "", records.Request{Accounts: &o})
 	if err != nil || reply.Accounts == nil {
 		return DeletedAccounts{}, cmp.Or(err, errors.New("cluster: a silo has a release that cannot delete accounts. Finish the upgrade"))
 	}

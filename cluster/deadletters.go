@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// The Operator's orders about dead letters. Each finds the silos that are up, and asks one after the other until one
-// answers, in JSON over link.ServiceDeadLetters. Any one silo answers for the whole cluster.
+// The Operator's commands for dead letters. Each finds the silos that are up, and asks each in turn until one answers, in JSON
+// over link.ServiceDeadLetters. Any one silo answers for the whole cluster.
 
-// DeadLetter is an event, a durable call or a tick that silos have given up.
+// DeadLetter is an event, a durable call or a tick that has run out of attempts.
 type DeadLetter struct {
 	ID     string `json:"id"`
 	Source string `json:"source"` // "event", "call" or "tick"
@@ -22,15 +22,15 @@ type DeadLetter struct {
 	Kind   string `json:"kind"`
 	Key    string `json:"key"`
 	Method string `json:"method"`
-	// Stream and Position are those of an event.
+	// Stream and Position are set for an event.
 	Stream   string `json:"stream,omitempty"`
 	Position uint64 `json:"position,omitempty"`
 	// Due is when the event was published, the call was made or the tick was due.
 	Due     time.Time `json:"due,omitzero"`
 	GivenUp time.Time `json:"given_up"`
 	Tries   int       `json:"tries"`
-	Error   string    `json:"error"` // of the last try, shortened
-	// Retrying says that another try was ordered, and has not ended.
+	Error   string    `json:"error"` // the error of the last attempt, shortened
+	// Retrying reports whether another attempt was requested, and has not finished.
 	Retrying bool `json:"retrying"`
 	// Size is the length of the encoded arguments. Args has them if the query names an ID.
 	Size int    `json:"size"`
@@ -46,7 +46,7 @@ type DeadLetterQuery struct {
 	Key  string `json:"key,omitempty"`
 	// Method may have a kind before it, as in the name of a [Trouble]: "Charge" or "billing.Account.Charge".
 	Method string `json:"method,omitempty"`
-	// After is the Next of the page before.
+	// After is the Next of the previous page.
 	After string `json:"after,omitempty"`
 	// Limit bounds the page: 100 by default, and 1,000 at most.
 	Limit int `json:"limit,omitempty"`
@@ -55,7 +55,7 @@ type DeadLetterQuery struct {
 // DeadLetterPage is a part of the letters that a query selects, oldest first.
 type DeadLetterPage struct {
 	Letters []DeadLetter `json:"letters"`
-	Total   int          `json:"total"`          // of all pages
+	Total   int          `json:"total"`          // across all pages
 	Next    string       `json:"next,omitempty"` // empty on the last page
 }
 
@@ -64,7 +64,7 @@ type (
 	letterReply   = link.DeadLetterReply[DeadLetterPage]
 )
 
-// ErrNoDeadLetter says that no dead letter has an ID.
+// ErrNoDeadLetter means that no dead letter has the given ID.
 var ErrNoDeadLetter = link.ErrNoDeadLetter
 
 // DeadLetters lists the dead letters of the cluster. It requires a majority of the silos. Errors: *NoSilo, and *Refused with
@@ -79,31 +79,32 @@ func (o *Operator) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLett
 	return reply.Page, err
 }
 
-// RetryDeadLetters orders one more try of each letter, and returns when the orders are stored. A letter is gone when its method
-// has returned nil. Otherwise it stays, with the new error.
+// RetryDeadLetters requests one more attempt of each letter, and returns when the requests are stored. A letter is removed when
+// its method has returned nil. Otherwise it stays, with the new error.
 //
-// The errors are those of DeadLetters, and [ErrNoDeadLetter] if some ids are unknown. The others were retried then.
+// The errors are those of DeadLetters, and [ErrNoDeadLetter] if some ids are unknown. In that case the known letters are still
+// retried.
 func (o *Operator) RetryDeadLetters(ctx context.Context, ids ...string) error {
-	return o.changeLetters(ctx, "retry", ids, func(some []string) letterRequest { return letterRequest{Retry: some} })
+	return o.changeLetters(ctx, "retry", ids, func(batch []string) letterRequest { return letterRequest{Retry: batch} })
 }
 
-// DropDeadLetters removes letters for good. Its errors are those of RetryDeadLetters.
+// DropDeadLetters removes letters permanently. Its errors are those of RetryDeadLetters.
 func (o *Operator) DropDeadLetters(ctx context.Context, ids ...string) error {
-	return o.changeLetters(ctx, "drop", ids, func(some []string) letterRequest { return letterRequest{Drop: some} })
+	return o.changeLetters(ctx, "drop", ids, func(batch []string) letterRequest { return letterRequest{Drop: batch} })
 }
 
 // lettersPerRequest bounds a request. Each letter is one write to the ledger.
 const lettersPerRequest = 100
 
-func (o *Operator) changeLetters(ctx context.Context, order string, ids []string, request func([]string) letterRequest) error {
+func (o *Operator) changeLetters(ctx context.Context, command string, ids []string, request func([]string) letterRequest) error {
 	silos, err := o.silosUp(ctx)
 	if err != nil {
 		return err
 	}
 
 	var missing []string
-	for some := range slices.Chunk(ids, lettersPerRequest) {
-		reply, err := o.askLetters(ctx, order, silos, request(some))
+	for batch := range slices.Chunk(ids, lettersPerRequest) {
+		reply, err := o.askLetters(ctx, command, silos, request(batch))
 		if err != nil {
 			return err
 		}
@@ -129,8 +130,8 @@ func (o *Operator) silosUp(ctx context.Context) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// askLetters asks one silo after the other, until one has answered. Silos of earlier releases do not.
-func (o *Operator) askLetters(ctx context.Context, order string, silos []string, r letterRequest) (letterReply, error) {
+// askLetters asks each silo in turn, until one answers. Silos of earlier releases do not support the request.
+func (o *Operator) askLetters(ctx context.Context, command string, silos []string, r letterRequest) (letterReply, error) {
 	request, err := json.Marshal(r)
 	if err != nil {
 		return letterReply{}, err
@@ -150,11 +151,11 @@ func (o *Operator) askLetters(ctx context.Context, order string, silos []string,
 		case reply.Status == link.AdminOK:
 			return reply, nil
 		case reply.Status == link.AdminDenied:
-			return letterReply{}, &Refused{order, "dead letters", ErrNotOperator, reply.Detail}
+			return letterReply{}, &Refused{command, "dead letters", ErrNotOperator, reply.Detail}
 		}
 
 		reasons = append(reasons, fmt.Sprintf("%s: %s", addr, reply.Detail))
 	}
 
-	return letterReply{}, &Refused{order, "dead letters", ErrNotNow, strings.Join(reasons, "; ")}
+	return letterReply{}, &Refused{command, "dead letters", ErrNotNow, strings.Join(reasons, "; ")}
 }

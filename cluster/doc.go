@@ -10,7 +10,7 @@
 // A client that silos cannot dial, behind NAT for example, connects to a URL instead: Silos: "wss://shop.example/edge".
 // That silo then routes its calls and coordinates its transactions.
 //
-// # Clients by WebSocket
+// # WebSocket clients
 //
 // Atomic blocks still run on the client. [Client.Audit] and [Inspect] return an error, and [Client.Membership] is
 // empty. If the connection drops silently, its session ends within 10 seconds. The client then tries its URLs in turn,
@@ -20,51 +20,89 @@
 //
 // # Administration
 //
-// [Operate] returns an [Operator], which does what siloctl does: it drains and removes silos, and takes backups.
-// [Operator.Data] shows, corrects and erases stored values, and [Operator.Feed] follows their changes.
+// [Operate] returns an [Operator], which does what siloctl does: it drains and removes silos, and takes backups. [Operator.Data]
+// shows, corrects and erases stored values, and [Operator.Feed] follows their changes.
+//
+// # The folders under cluster
+//
+// For applications:
+//
+//	app        the entire main function of a server
+//	discovery  finds the addresses through which clients and new silos reach a cluster
+//	edge       runs an application on an offline-capable device; also friends, qr, store, worker
+//	grpcapi    serves grains over gRPC, gRPC-Web and Connect
+//	login      sign-in with OpenID Connect; logintest is a provider for tests
+//	machine    protocols as state machines without I/O; sim and omit test them
+//	mesh       variables and views on many equal nodes, without silos; meshtest simulates them
+//	overlay    connects many nodes and broadcasts among them; also deltasync, host, overlaytest
+//	silo       runs a server of a cluster
+//	web        the TypeScript client, @martinelli/client
+//
+// Engines, which Martinelli's other packages share (see docs/stability.md):
+//
+//	backup     the on-disk format of a backup
+//	charset    reads and writes text in UTF-8 or UTF-16, with any line endings
+//	consensus  hosts one Raft log on each silo
+//	device     the state machine of an edge node
+//	disk       the file system on which a silo keeps its files
+//	engine     serves the calls, variables and transactions of code outside any grain
+//	gateway    the silo's side of sessions with WebSocket clients and edge nodes
+//	internal   packages that only code under cluster can import
+//	keymap     finds millions of values by their keys
+//	keysort    sorts millions of values by their keys
+//	link       routes calls to a grain's silo, and requests to a log's leader
+//	live       the dashboard on which a silo shows its cluster
+//	mirror     keeps copies of views over a session
+//	reminder   runs the reminders and durable calls of grains
+//	remote     makes calls, transactions and operations on variables over a session
+//	replica    replicates variables between neighbours, and repairs differences
+//	session    carries requests and notifications both ways over one connection
+//	view       the membership: which silos exist, and which slots each may serve
+//
+// Tools:
+//
+//	siloctl    shows a cluster's state and data, changes its membership, and takes backups
+//	sqlfeed    keeps a copy of a cluster's data in PostgreSQL, for SQL reports
 package cluster
 
 // For maintainers. The package has two halves, which share seeds.go.
 //
-// A Client is put together in client.go, or in websocket.go. Its engines are in other packages. membership.go keeps its
-// copy of the membership fresh, and past.go notices a cluster that has gone back in time.
+// A Client is assembled in client.go, or in websocket.go. Its engines are in other packages. membership.go keeps its copy of the
+// membership fresh, and rollback_detection.go notices a cluster that has been rolled back to an earlier state.
 //
-// An Operator has only a node and the seeds, and begins most orders with an inspection (inspect.go and inspect_*.go;
-// diagnose.go words the problems). admin*.go has the orders about silos and backups, and data*.go those about stored
-// values. The messages are in packages link and cluster/internal/records.
+// An Operator has only a node and the seeds, and begins most commands with an inspection (inspect.go and inspect_*.go;
+// inspect_diagnosis.go describes the problems that it finds). admin*.go has the commands for silos and backups, and data*.go the commands
+// for stored values. The messages are in packages link and cluster/internal/records.
 //
 // # What several files share
 //
-//   - A Client's state is a connected (client.go). Its views holds the newest membership, life ends with Close, and loops
-//     counts its goroutines. A client by WebSocket has remote in place of node. An idle.Clock, or views.Lull, suspends
-//     periodic work while a test lets time pass.
-//   - An inspection (inspect.go) has, by address, the silos' raw answers (reports), when those arrived (heard), and why
-//     others are missing (silent). The parts in inspect_*.go and region.go add to a Report that already has its Silos.
-//   - In a SiloReport, State is the silo's in the membership: joining, active (stateUp), leaving, dead, or absent for a
-//     store that only the logs have. Silent is why it did not answer, and is empty if it did. Log says whether its store
-//     votes in the membership log.
-//   - A silo answers an order with link.AdminOK, with a final refusal, or with link.AdminLater. After the last, most orders
-//     are repeated every 200 ms (orderEvery) for 10 seconds (notNowLimit), and then fail with ErrNotNow.
-//   - Data.ask (data.go) sends a records.Request to one silo after the other, until one answers.
-//   - A client gets its membership from one silo, and searches in parallel for another if that one fails (search.go).
-//   - askAny (seeds.go) tries several addresses. It returns nil if one has succeeded, and else the errors by address.
+//   - A Client's state is a clientState (client.go). Its field views holds the newest membership, lifetime is a context that ends
+//     with Close, and loops counts its goroutines. A WebSocket client has remote in place of node. An idle.Clock, such as
+//     views.Lull, suspends periodic work while a test skips time.
+//   - An inspection (inspect.go) holds, by address, the silos' raw answers (reports), their arrival times (answeredAt), and the
+//     reasons why other silos did not answer (silent). The code in inspect_*.go and region.go adds to a Report that already has
+//     its Silos.
+//   - In a SiloReport, State is the silo's state in the membership: joining, active (stateUp), leaving, dead, or absent for a
+//     store that is only in the logs. Silent is the reason why the silo did not answer, and is empty if it did. Log reports
+//     whether its store votes in the membership log.
+//   - A silo answers a command with link.AdminOK, with a final refusal, or with link.AdminLater. After AdminLater, most commands
+//     are retried every 200 ms (retryInterval) for 10 seconds (notNowLimit), and then fail with ErrNotNow.
+//   - Data.ask (data.go) sends a records.Request to each silo in turn, until one answers.
+//   - A client gets its membership from one silo, and searches in parallel for another if that one fails (membership_search.go).
+//   - askAny (seeds.go) tries several addresses. It returns nil if one has succeeded, and otherwise the errors by address.
 //
 // # Terms
 //
-//   - silo: a server process. It hosts grains (virtual actors) and variables (CRDTs), each named by a kind and a key.
-//   - slot: one of 4,096 parts of the key space of grains. A silo serves its slots only while it has a lease.
-//   - membership log, ledger: the two sorts of Raft log. The first decides which silos there are. A ledger decides atomic
-//     blocks (transactions), and keeps the states of grains. Ledger 0 is on all silos, and there may be further ones.
-//   - provider: where states are kept, if not in a ledger.
-//   - region: a cluster that is linked with others. They share the global variables.
+// docs/glossary.md defines the common terms. This package also uses these:
+//   - membership log: the Raft log that decides which silos exist. The other Raft logs are the ledgers.
 //   - view, in unexported names: a version of the membership, a view.Table.
-//   - store: a silo's data directory, whose id names the silo.
+//   - store: a silo's data directory, whose id identifies the silo.
 //   - seed: the address of a silo, from Config.Silos.
-//   - Operator: the Go type by which an administrator gives orders. An order is one command, such as drain or erase.
+//   - order, in exported names: an administrator's command, such as drain or erase.
 //   - inspection: one round of asking all silos for their reports. A silo that does not answer is silent.
-//   - foreign: an actor.Foreign, the error for a node that is not of this cluster or does not accept this one.
-//   - problem, warning, trouble: what makes a cluster unhealthy; what will, or what a report lacks; background work that fails.
-//   - door: the engine.Door, through which the application's code reaches a client's engines. It is barred while the client
-//     refuses everything with ErrOtherCluster.
-//   - past, mark: the states of the cluster that a client has seen, and the name of one such state.
-//   - capture, pull: what a silo keeps for a backup at one position of the ledger, and the fetching of that in chunks.
+//   - foreign: an actor.Foreign, the error for a node that does not belong to this cluster or does not accept this node.
+//   - problem, warning: in a Report, a problem makes the cluster unhealthy. A warning describes a future problem, something that
+//     the report lacks, or a health warning ([Trouble]), which is failing background work.
+//   - barred: the client's entry point, an engine.Door, refuses everything with ErrOtherCluster.
+//   - mark: identifies one state of the cluster that a client has seen. A device.Past is a set of marks.
+//   - capture, pull: the snapshot that a silo keeps for a backup at one position of the ledger, and fetching it in chunks.

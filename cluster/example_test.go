@@ -85,7 +85,7 @@ func ExampleData_Put() {
 	for record, err := range data.Get(ctx, "Account", "ada") {
 		if err == nil && record.State == "balance" {
 			record.Value = []byte("1250")
-			_, err = data.Put(ctx, record, cluster.PutOptions{}) // cluster.ErrChanged if a block came between
+			_, err = data.Put(ctx, record, cluster.PutOptions{}) // cluster.ErrChanged if a transaction has changed it meanwhile
 		}
 
 		if err != nil {
@@ -154,7 +154,7 @@ func ExampleOperator_Feed() {
 			}
 		}
 
-		if batch.Position != "" { // the copy has whole blocks only
+		if batch.Position != "" { // the copy has only complete transactions
 			fmt.Println(len(copied), "as of", batch.AsOf)
 			time.Sleep(time.Second)
 		}

@@ -2,12 +2,12 @@ package cluster
 
 import "fmt"
 
-// The public types of the dataflow graph in a Report. inspect_flow.go builds them from what the silos say.
+// The public types of the dataflow graph in a Report. inspect_flow.go builds them from the silos' reports.
 
 // Flow is the dataflow graph that runs in a cluster. It lacks the readers in clients, and what runs on silos that are
 // Silent or have an OlderBuild.
 type Flow struct {
-	// Declared is the most operators that the build of a silo has. An operator runs only from its first reader on.
+	// Declared is the largest number of operators in any silo's build. An operator starts only when it gets its first reader.
 	Declared int        `json:"declared"`
 	Nodes    []FlowNode `json:"nodes"` // sorted by layer
 	Edges    []FlowEdge `json:"edges"` // both ends are in Nodes
@@ -19,16 +19,17 @@ type FlowID struct {
 	// Part is which of the Parts of a split node this is, from 1. Both are 0 for a whole output.
 	Part  int `json:"part,omitempty"`
 	Parts int `json:"parts,omitempty"`
-	// Local says that the silo computes the output from its own replicas, for readers that are cut off.
+	// Local reports whether the silo computes the output from its own replicas, for readers that are cut off.
 	Local bool `json:"local,omitempty"`
-	// Copy says that this is the copy of the output that the readers on the silo share.
+	// Copy reports whether this is the copy of the output that the readers on the silo share.
 	Copy bool   `json:"copy,omitempty"`
 	Silo string `json:"silo"` // address; empty if no silo owns the node
-	// Code tells the nodes of one name apart while builds that compute them differently run side by side. It is empty otherwise.
+	// Code distinguishes nodes with the same name while builds that compute them differently run side by side. It is empty
+	// otherwise.
 	Code string `json:"code,omitempty"`
 }
 
-// Label returns the name, and what tells the node from others of that name.
+// Label returns the name, with a suffix that distinguishes the node from others of that name.
 func (id FlowID) Label() string {
 	if id.Code != "" {
 		id.Name += "@" + id.Code
@@ -57,8 +58,8 @@ type FlowNode struct {
 	Layer int `json:"layer"`
 	// Elements is the size of an operator's output. It is nil for sources and copies, and while there is no output.
 	Elements *uint64 `json:"elements,omitempty"`
-	// Failure says why the node has failed, and may quote an element. FailureHidden says that the caller is not told,
-	// because it is not an administrator.
+	// Failure says why the node has failed, and may quote an element. FailureHidden reports that the reason is withheld, because
+	// the caller is not an administrator.
 	Failure       string `json:"failure,omitempty"`
 	FailureHidden bool   `json:"failure_hidden,omitempty"`
 }
@@ -68,7 +69,7 @@ type FlowEdge struct {
 	From  FlowID    `json:"from"`
 	To    FlowID    `json:"to"`
 	State FlowState `json:"state"`
-	// Rate is how many elements a second were added or removed between the two samples. Snapshots do not count. It is nil
+	// Rate is how many elements per second were added or removed between the two samples. Snapshots do not count. It is nil
 	// unless both samples have the edge.
 	Rate *float64 `json:"elements_per_s,omitempty"`
 	// Lag is how many seconds the last change took from its arrival at the receiver's silo until it was applied, and 0 on
@@ -84,9 +85,9 @@ const (
 	FlowRunning  FlowState = "running"
 	FlowStarting FlowState = "starting" // the node has no output yet
 	FlowBehind   FlowState = "behind"   // it has not been known to be up to date for over a second
-	FlowCutOff   FlowState = "cut off"  // a node before it is out of reach; detected only if all sources are Everywhere
-	FlowFailed   FlowState = "failed"   // the node has failed, and is tried again
+	FlowCutOff   FlowState = "cut off"  // an upstream node is unreachable; detected only if all sources are Everywhere
+	FlowFailed   FlowState = "failed"   // the node has failed, and is being retried
 	FlowClosed   FlowState = "closed"   // the edge leads to a node that has failed
-	FlowAbsent   FlowState = "absent"   // the node is asked for, but does not run on its silo
-	FlowUnknown  FlowState = "unknown"  // the node's silo did not tell
+	FlowAbsent   FlowState = "absent"   // the node is requested, but does not run on its silo
+	FlowUnknown  FlowState = "unknown"  // the node's silo did not report it
 )

@@ -21,10 +21,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// An inspection needs no majority and no leader: it asks each silo by link.ServiceReport. collect asks the seeds until one
-// answers, then all members that the answers name, and then again those whose membership is behind. report merges the
-// answers by the newest membership, and judge finds the problems. The files inspect_*.go and region.go add further parts.
-// siloctl status shows the result, and most orders of an Operator begin with an inspection.
+// An inspection needs no majority and no leader: it asks each silo over link.ServiceReport. collect asks the seeds until one
+// answers, then all members that the answers name, and then again those whose membership is behind. report merges the answers
+// according to the newest membership, and diagnose finds the problems. The files inspect_*.go and region.go add further parts.
+// siloctl status shows the result, and most commands of an Operator begin with an inspection.
 
 // Report is the state of a cluster as its silos describe it at about one moment. siloctl prints it as JSON.
 type Report struct {
@@ -37,10 +37,11 @@ type Report struct {
 	// LedgerLeader is the address of the silo that leads the ledger, empty if no silo says that it does.
 	LedgerLeader string `json:"ledger_leader"`
 	Slots        int    `json:"slots"` // how many there are
-	// If Leader or LedgerLeader is empty, these have the address of a silo that the others follow, but that did not answer.
+	// If Leader or LedgerLeader is empty, these fields hold the address of a silo that the others follow, but that did not
+	// answer.
 	UnreachedLeader       string `json:"unreached_leader,omitempty"`
 	UnreachedLedgerLeader string `json:"unreached_ledger_leader,omitempty"`
-	// Ledgers are those that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
+	// Ledgers lists the ledgers that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
 	Ledgers []LedgerReport `json:"ledgers,omitempty"`
 	// Relocations are the kinds of grains whose placement has followed their transactions, sorted by name.
 	Relocations []Relocation `json:"relocations,omitempty"`
@@ -51,33 +52,33 @@ type Report struct {
 	// Problems says what keeps the cluster from being healthy, one sentence each. It is empty if the cluster is
 	// healthy.
 	Problems []string `json:"problems"`
-	// Warnings says what will become a problem if nobody does anything: a disk that fills, or a drained silo whose vote is not
-	// missed. It also says what the report lacks, and has a sentence for each of the Troubles.
+	// Warnings lists what will become a problem unless somebody acts, such as a disk that is filling up, or a drained silo whose
+	// vote is not needed. It also says what the report lacks, and has a sentence for each of the Troubles.
 	Warnings []string `json:"warnings,omitempty"`
-	// Troubles is the background work that fails, the oldest first. Silos of older releases report none.
+	// Troubles lists the health warnings about failing background work, oldest first. Silos of older releases report none.
 	Troubles []Trouble `json:"troubles,omitempty"`
 	// Flow is the dataflow graph, if the Inspection asked for it. Its nodes that have failed or are cut off are Problems.
 	Flow *Flow `json:"flow,omitempty"`
-	// Kinds and Undeclared are sorted by name, and there if the Inspection asked for the Schema. Undeclared data is no problem.
+	// Kinds and Undeclared are sorted by name, and are present if the Inspection asked for the Schema. Undeclared data is not a
+	// problem.
 	Kinds      []KindReport `json:"kinds,omitempty"`
 	Undeclared []Undeclared `json:"undeclared,omitempty"`
 }
 
-// SiloReport is one silo of a Report. What only the silo itself knows is zero if it did not answer.
+// SiloReport is one silo of a Report. Fields that only the silo itself can report are zero if it did not answer.
 type SiloReport struct {
 	ID   view.SiloID `json:"id"`
 	Addr string      `json:"addr"`
 	Zone string      `json:"zone,omitempty"` // silo.Config.Zone
-	// Incarnation names the last start of its process. It is text in JSON, which has no numbers of 64 bits.
+	// Incarnation identifies the last start of its process. It is a string in JSON, which has no 64-bit integers.
 	Incarnation uint64 `json:"incarnation,string"`
 	// State is joining, active, leaving or dead in the newest membership, and absent for a store that it does not
 	// have. Since is the version of the membership in which the silo came to that state.
 	State  string `json:"state"`
 	Since  uint64 `json:"since"`
-	Slots  int    `json:"slots"`  // that it holds
+	Slots  int    `json:"slots"`  // the number of slots that it holds
 	Moving int    `json:"moving"` // how many of Slots are moving to other silos
-	// Log is what its store is in the membership log, as a silo with the newest membership says: voter, non-voter or
-	// none.
+	// Log is its store's role in the membership log, according to a silo with the newest membership: voter, non-voter or none.
 	Log     string            `json:"log"`
 	Labels  map[string]string `json:"labels,omitempty"`
 	Suspect *Suspicion        `json:"suspect,omitempty"`
@@ -86,9 +87,9 @@ type SiloReport struct {
 	Version string `json:"version,omitempty"`
 	View    uint64 `json:"view"`    // version of its newest membership
 	Leads   bool   `json:"leads"`   // it considers itself the leader of the membership log
-	Term    uint64 `json:"term"`    // of the membership log, as it knows
+	Term    uint64 `json:"term"`    // the term of the membership log, as far as it knows
 	Applied uint64 `json:"applied"` // position in the membership log
-	// LeadsLedger says that it considers itself the leader of the ledger, in LedgerTerm.
+	// LeadsLedger reports whether it considers itself the leader of the ledger, in LedgerTerm.
 	LeadsLedger bool   `json:"leads_ledger"`
 	LedgerTerm  uint64 `json:"ledger_term"`
 	// Grains is how many grains are active, by kind, if the Inspection asked
@@ -98,34 +99,34 @@ type SiloReport struct {
 	// names, if the Inspection asked for Grains.
 	Variables map[string]int `json:"variables,omitempty"`
 	Operators map[string]int `json:"operators,omitempty"`
-	// OlderBuild says that the Inspection asked for variables, operators or the Flow, which the silo's build cannot report.
+	// OlderBuild reports that the Inspection asked for variables, operators or the Flow, which the silo's build cannot report.
 	OlderBuild bool `json:"older_build,omitempty"`
 	// Turns are the calls that have run for the longest, up to ten, if the Inspection asked for Grains.
 	Turns []LongTurn `json:"turns,omitempty"`
-	// ClockAhead is by how many seconds its clock is ahead of the middle one of all silos' clocks. ClockAhead and Disk
-	// are nil if the silo did not tell.
+	// ClockAhead is by how many seconds its clock is ahead of the median of all silos' clocks. ClockAhead and Disk are nil if the
+	// silo did not report them.
 	ClockAhead *float64 `json:"clock_ahead_s,omitempty"`
 	Disk       *Disk    `json:"disk,omitempty"`
-	// CallRate is the calls a second that count as its load. It is 0 without silo.Config.BalanceEvery.
+	// CallRate is the number of calls per second that count as its load. It is 0 without silo.Config.BalanceEvery.
 	CallRate uint64 `json:"calls_per_second,omitempty"`
 
-	follows         view.SiloID // the leader of the membership log, as it knows
+	follows         view.SiloID // the leader of the membership log, as far as this silo knows
 	followsInLedger view.SiloID // the same for the ledger
 
 	ineligible        bool // it may not vote, because it has no disk
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
 	restarting        bool // the process that answers is newer than the one in the membership
 	handedOver        bool // it is dead, and has given its variables to other silos
-	stranded          bool // its last handover has failed
-	ledgersToHandOver int  // ledgers in which it votes, and an active silo could take its place
+	handoverFailed    bool // its last handover has failed
+	ledgersToHandOver int  // ledgers in which it votes, and in which an active silo could replace it
 }
 
-// Suspicion describes a silo that the leader of the membership log hears too little from.
+// Suspicion describes a silo that the leader of the membership log suspects of having failed.
 type Suspicion struct {
 	Votes int `json:"votes"` // how many other silos do not reach it
 	// Silent is how long ago it renewed its lease, in seconds.
 	Silent float64 `json:"silent_s"`
-	// Condemned says that the silo gets no new lease, and is removed when its last one has run out.
+	// Condemned reports that the silo gets no new lease, and is removed when its last one has expired.
 	Condemned bool `json:"condemned"`
 }
 
@@ -139,7 +140,7 @@ const (
 // The state of a store that a log has and the membership does not.
 const stateAbsent = "absent"
 
-// Inspection says what Inspect reports in addition to what costs nothing.
+// Inspection selects the optional, more expensive parts of a Report.
 type Inspection struct {
 	Grains bool // count activations, and find the longest turns: each silo looks at each of its grains
 	// Flow, if it is positive, asks for the dataflow graph. It is the time between the two samples that give the rates.
@@ -151,24 +152,24 @@ type Inspection struct {
 // inspectTimeout bounds the wait for one silo, after the lookup of its name.
 const inspectTimeout = 2 * time.Second
 
-// Inspect asks each silo of a cluster for its state, including those that are down. One silo that answers is enough,
-// so it also describes a cluster that has lost its majority. It uses Silos, Listen, TLS, TrustNetwork, MaxMessage,
-// Logger and Network of the Config. Listen is by default the address of this machine that faces the silos, with any
-// free port. Errors: *ConfigError, and *NoSilo if no silo answered.
-func Inspect(ctx context.Context, c Config, what Inspection) (_ *Report, err error) {
+// Inspect asks each silo of a cluster for its state, including those that are down. One silo that answers is enough, so it also
+// describes a cluster that has lost its majority. It uses Silos, Listen, TLS, TrustNetwork, MaxMessage, Logger and Network of the
+// Config. Listen is by default the address of this machine that has a route to the silos, with any free port. Errors:
+// *ConfigError, and *NoSilo if no silo answered.
+func Inspect(ctx context.Context, c Config, options Inspection) (_ *Report, err error) {
 	node, seeds, err := startAdminNode(ctx, c, "")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stopAdminNode(ctx, node)) }()
 
-	return inspect(ctx, node, seeds, what)
+	return inspect(ctx, node, seeds, options)
 }
 
-// startAdminNode starts the node of an Inspect or an Operator, and returns it with the seeds. It asks the source of seeds
-// once, and no silo.
+// startAdminNode starts the node of an Inspect or an Operator, and returns it with the seeds. It queries the source of seeds
+// once, and contacts no silo.
 func startAdminNode(ctx context.Context, c Config, secret string) (*actor.Node, []string, error) {
-	if c.byWebSocket() {
+	if c.usesWebSocket() {
 		return nil, nil, &ConfigError{"Silos", "is a URL, and Inspect and Operate ask each silo. Name the silos' own addresses"}
 	}
 
@@ -191,7 +192,7 @@ func startAdminNode(ctx context.Context, c Config, secret string) (*actor.Node, 
 	}
 
 	c = c.withDefaults()
-	if err := c.trusts(append([]string{c.Listen}, seeds...)); err != nil {
+	if err := c.checkTrusted(append([]string{c.Listen}, seeds...)); err != nil {
 		return nil, nil, err
 	}
 
@@ -209,10 +210,9 @@ func stopAdminNode(ctx context.Context, node *actor.Node) error {
 	return node.Stop(stop)
 }
 
-// Inspect reports the state of the client's cluster; see the function Inspect. A client by WebSocket gets
-// an error.
-func (c *Client) Inspect(ctx context.Context, what Inspection) (*Report, error) {
-	cl := connectedOf(c)
+// Inspect reports the state of the client's cluster; see the function Inspect. A WebSocket client gets an error.
+func (c *Client) Inspect(ctx context.Context, options Inspection) (*Report, error) {
+	cl := stateOf(c)
 	if cl.remote != nil {
 		return nil, errByWebSocket
 	}
@@ -222,7 +222,7 @@ func (c *Client) Inspect(ctx context.Context, what Inspection) (*Report, error) 
 		addrs = append(addrs, s.Addr)
 	}
 
-	return inspect(ctx, cl.node, addrs, what)
+	return inspect(ctx, cl.node, addrs, options)
 }
 
 var errAskedOnce = errors.New("each was asked once")
@@ -231,7 +231,7 @@ var errAskedOnce = errors.New("each was asked once")
 // a loopback address.
 func localAddrFacing(ctx context.Context, addrs []string) string {
 	for _, addr := range addrs {
-		conn, err := new(net.Dialer).DialContext(ctx, "udp", addr) // which sends nothing
+		conn, err := new(net.Dialer).DialContext(ctx, "udp", addr) // dialling UDP sends nothing
 		if err != nil {
 			continue
 		}
@@ -246,38 +246,38 @@ func localAddrFacing(ctx context.Context, addrs []string) string {
 	return "127.0.0.1:0"
 }
 
-// inspection collects what silos say.
+// inspection collects the silos' reports.
 type inspection struct {
 	node         *actor.Node
-	what         Inspection
-	certificates *actor.Certificates // of node; nil without TLS
+	options      Inspection
+	certificates *actor.Certificates // the node's certificates; nil without TLS
 
-	mu      sync.Mutex
-	reports map[string]*link.Report // by address
-	silent  map[string]string       // why each did not answer
-	clocks  map[string]trouble.Clock
-	heard   map[string]time.Time // when each has answered
-	cluster string               // the first one's
+	mu         sync.Mutex
+	reports    map[string]*link.Report // by address
+	silent     map[string]string       // why each did not answer
+	clocks     map[string]trouble.Clock
+	answeredAt map[string]time.Time // when each has answered
+	cluster    string               // the cluster id in the first report
 }
 
-func newInspection(node *actor.Node, what Inspection) *inspection {
+func newInspection(node *actor.Node, options Inspection) *inspection {
 	return &inspection{
-		node:    node,
-		what:    what,
-		reports: map[string]*link.Report{},
-		silent:  map[string]string{},
-		clocks:  map[string]trouble.Clock{},
-		heard:   map[string]time.Time{},
+		node:       node,
+		options:    options,
+		reports:    map[string]*link.Report{},
+		silent:     map[string]string{},
+		clocks:     map[string]trouble.Clock{},
+		answeredAt: map[string]time.Time{},
 	}
 }
 
-func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspection) (*Report, error) {
-	in := newInspection(node, what)
+func inspect(ctx context.Context, node *actor.Node, seeds []string, options Inspection) (*Report, error) {
+	in := newInspection(node, options)
 	in.certificates = node.Certificates()
 	if err := in.collect(ctx, seeds); err != nil {
 		return nil, err
 	}
-	if what.Flow > 0 {
+	if options.Flow > 0 {
 		return in.sampleFlow(ctx)
 	}
 
@@ -294,10 +294,10 @@ func (in *inspection) checkOwnCertificate(out *Report) {
 // collect asks the seeds until one answers, then all silos that any of the answers names.
 func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	if reasons := askAny(ctx, seeds, in.ask); reasons != nil {
-		return &NoSilo{texts(reasons), errors.Join(append(foreigners(reasons), cmp.Or(context.Cause(ctx), errAskedOnce))...)}
+		return &NoSilo{errorTexts(reasons), errors.Join(append(foreignErrors(reasons), cmp.Or(context.Cause(ctx), errAskedOnce))...)}
 	}
 
-	// A silo that is just joining answers before it knows any member, and must not stand for the cluster.
+	// A silo that is just joining answers before it knows any member, and must not represent the cluster.
 	if !in.knowsMembers() {
 		in.askEach(ctx, slices.DeleteFunc(slices.Clone(seeds), func(addr string) bool { return in.reports[addr] != nil }))
 	}
@@ -307,7 +307,7 @@ func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	return nil
 }
 
-// knowsMembers says whether any of the answers names a member.
+// knowsMembers reports whether any of the answers names a member.
 func (in *inspection) knowsMembers() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(in.reports)), func(r *link.Report) bool { return len(r.Members) > 0 })
 }
@@ -319,13 +319,13 @@ func (in *inspection) askAll(ctx context.Context) {
 	}
 }
 
-// askEach asks the silos at some addresses, and notes those that do not answer.
+// askEach asks the silos at addrs, and records those that do not answer.
 func (in *inspection) askEach(ctx context.Context, addrs []string) {
-	var asks errgroup.Group
-	asks.SetLimit(asksAtOnce)
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentRequests)
 
 	for _, addr := range addrs {
-		asks.Go(func() error {
+		group.Go(func() error {
 			if err := in.ask(ctx, addr); err != nil {
 				in.mu.Lock()
 				defer in.mu.Unlock()
@@ -336,16 +336,16 @@ func (in *inspection) askEach(ctx context.Context, addrs []string) {
 		})
 	}
 
-	_ = asks.Wait() // what they say is in silent
+	_ = group.Wait() // the errors are in in.silent
 }
 
-// catchUpTime is how long a silo may take to hear of a change of the membership before it counts as behind.
-const catchUpTime = 2 * time.Second
+// catchUpTimeout is how long a silo may take to learn of a change of the membership before it counts as behind.
+const catchUpTimeout = 2 * time.Second
 
-// catchUp asks again the silos whose membership is older than another's, for catchUpTime at most. They may just not have
-// heard of a change yet.
+// catchUp asks again the silos whose membership is older than another's, for catchUpTimeout at most. They may just not have
+// learned of a change yet.
 func (in *inspection) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 
 	for {
@@ -353,26 +353,26 @@ func (in *inspection) catchUp(ctx context.Context) {
 		if len(behind) == 0 {
 			return
 		}
-		if !backoff.Sleep(ctx, catchUpTime/40) {
+		if !backoff.Sleep(ctx, catchUpTimeout/40) {
 			return
 		}
 
-		var asks errgroup.Group
-		asks.SetLimit(asksAtOnce)
+		var group errgroup.Group
+		group.SetLimit(maxConcurrentRequests)
 
 		for _, addr := range behind {
-			asks.Go(func() error {
-				_ = in.ask(ctx, addr) // it did answer once, and that is what counts
+			group.Go(func() error {
+				_ = in.ask(ctx, addr) // on failure, the silo's earlier report is used
 				return nil
 			})
 		}
 
-		_ = asks.Wait() // nil, as above
-		in.askAll(ctx)  // a newer membership may have new members
+		_ = group.Wait() // always nil
+		in.askAll(ctx)   // a newer membership may have new members
 	}
 }
 
-// behind are the silos that answered with an older membership than another.
+// behind returns the silos that answered with an older membership than another silo.
 func (in *inspection) behind() (all []string) {
 	newest := uint64(0)
 	for _, r := range in.reports {
@@ -394,14 +394,14 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	asked := time.Now()
+	sentAt := time.Now()
 	b, err := in.node.Request(ctx, addr, link.ServiceReport,
-		link.ReportRequest{Grains: in.what.Grains, Flow: in.what.Flow > 0, Schema: in.what.Schema}.Append(nil))
+		link.ReportRequest{Grains: in.options.Grains, Flow: in.options.Flow > 0, Schema: in.options.Schema}.Append(nil))
 	if err != nil {
 		return err
 	}
 
-	answered := time.Now()
+	answeredAt := time.Now()
 	r, err := link.DecodeReport(b)
 	if err != nil {
 		return err
@@ -416,8 +416,8 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 	}
 
 	in.reports[addr] = r
-	in.heard[addr] = answered
-	if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
+	in.answeredAt[addr] = answeredAt
+	if clock, ok := trouble.ReadClock(r.Now, sentAt, answeredAt); ok {
 		in.clocks[addr] = clock
 	}
 
@@ -438,7 +438,7 @@ func (in *inspection) unasked() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// report puts together what was said. The newest membership counts.
+// report combines the silos' reports, using the newest membership.
 func (in *inspection) report() *Report {
 	var newest *link.Report
 	for _, addr := range slices.Sorted(maps.Keys(in.reports)) {
@@ -449,13 +449,13 @@ func (in *inspection) report() *Report {
 
 	out := &Report{Cluster: in.cluster, View: newest.View, Slots: newest.Slots, Problems: []string{}}
 	suspects := in.suspects()
-	off := trouble.CompareClocks(in.clocks)
+	clockOffsets := trouble.CompareClocks(in.clocks)
 	for _, m := range newest.Members {
 		s := SiloReport{
 			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State,
 				stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
 			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
-			handedOver: in.hasHandedOver(m.ID, m.Incarnation), stranded: in.isStranded(m.ID), ineligible: m.Ineligible,
+			handedOver: in.hasHandedOver(m.ID, m.Incarnation), handoverFailed: in.hasHandoverFailed(m.ID), ineligible: m.Ineligible,
 		}
 
 		switch m.Log {
@@ -484,15 +484,15 @@ func (in *inspection) report() *Report {
 			s.follows = r.Leader
 			s.followsInLedger = r.Ledger
 			s.restarting = r.Incarnation > m.Incarnation
-			clock, compared := off[m.Addr]
-			s.setFigures(r, clock, compared, in.heard[m.Addr])
+			clock, hasClock := clockOffsets[m.Addr]
+			s.setMetrics(r, clock, hasClock, in.answeredAt[m.Addr])
 			s.Grains = countsByKind(r.Kinds)
 
 			if r.Flow != nil {
 				s.Variables, s.Operators = countsByKind(r.Flow.Variables), countsByKind(r.Flow.Operators)
 			}
 
-			s.OlderBuild = r.Flow == nil && (in.what.Grains || in.what.Flow > 0)
+			s.OlderBuild = r.Flow == nil && (in.options.Grains || in.options.Flow > 0)
 		} else if r != nil {
 			s.Silent = fmt.Sprintf("%s, %s", replacedSilo, r.Silo)
 		}
@@ -501,19 +501,19 @@ func (in *inspection) report() *Report {
 	}
 
 	slices.SortFunc(out.Silos, func(a, b SiloReport) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
-	out.judge()
+	out.diagnose()
 	out.addRelocations(newest.Relocations)
-	in.ledgers(out, newest.Ledgers)
+	in.addLedgers(out, newest.Ledgers)
 	in.checkVoters(out, newest.Ledgers)
 	in.addSchema(out)
 	in.addRegion(out)
-	in.addTroubles(out)
+	in.addHealthWarnings(out)
 	in.checkOwnCertificate(out)
 
 	return out
 }
 
-// countsByKind returns nil for none.
+// countsByKind sums the counts by kind. It returns nil if there are none.
 func countsByKind(all []link.KindCount) map[string]int {
 	if len(all) == 0 {
 		return nil
@@ -527,7 +527,7 @@ func countsByKind(all []link.KindCount) map[string]int {
 	return counts
 }
 
-// suspects are those of the silo that leads in the latest term.
+// suspects returns the suspicions of the silo that leads in the latest term.
 func (in *inspection) suspects() map[view.SiloID]*Suspicion {
 	var leader *link.Report
 	for _, r := range in.reports {
@@ -551,27 +551,27 @@ func (in *inspection) suspects() map[view.SiloID]*Suspicion {
 // The states of silos that serve and of those that have ended.
 var stateUp, stateDead = view.Active.String(), view.Dead.String()
 
-// expected says that a silo should be running. One that has ended and has no vote need not: the cluster may have been scaled
-// down.
-func (s *SiloReport) expected() bool {
+// shouldRun reports whether a silo should be running. A silo that has ended and has no vote need not run, because the cluster may
+// have been scaled down.
+func (s *SiloReport) shouldRun() bool {
 	return s.Log == LogVoter || s.State != stateDead && s.State != stateAbsent
 }
 
-// downWithoutVote says that a silo is down and has no vote, and that its store is still a member.
+// downWithoutVote reports whether a silo is down and has no vote, while its store is still a member.
 func (s *SiloReport) downWithoutVote() bool {
-	return !s.expected() && s.Log != LogNone && s.Silent != ""
+	return !s.shouldRun() && s.Log != LogNone && s.Silent != ""
 }
 
-// cutOff says that a silo runs, although the others have found it dead. It has not learned that, or it has started again and
-// is not admitted. Calls at that silo fail. One that shuts down gracefully also answers for a moment, but knows that it has
-// left, and has handed its variables over.
-func (s *SiloReport) cutOff() bool {
+// isCutOff reports whether a silo is running although the others have declared it dead. Either it has not learned that yet, or it
+// has restarted and is not admitted. Calls at that silo fail. A silo that shuts down gracefully also answers for a moment, but it
+// knows that it has left, and has handed its variables over.
+func (s *SiloReport) isCutOff() bool {
 	return s.State == stateDead && s.Log != LogNone && s.Silent == "" && (s.View < s.Since || s.lacksHandover())
 }
 
-// judge finds the leader, and what is wrong.
-func (r *Report) judge() {
-	wrong := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }
+// diagnose finds the leaders, and adds the problems and warnings.
+func (r *Report) diagnose() {
+	addProblem := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }
 	up := 0
 	voters := 0
 	leaders := 0
@@ -598,12 +598,12 @@ func (r *Report) judge() {
 			ledgerTerm = s.LedgerTerm
 		}
 
-		switch says := r.wrongWith(&s); {
-		case says == "":
-		case s.downWithoutVote() && !lacksVoter && !s.lacksHandover(): // the others have all votes and data, as after scaling down
-			r.Warnings = append(r.Warnings, says)
+		switch message := r.describeProblem(&s); {
+		case message == "":
+		case s.downWithoutVote() && !lacksVoter && !s.lacksHandover(): // the other silos have all votes and data, as after scaling down
+			r.Warnings = append(r.Warnings, message)
 		default:
-			r.Problems = append(r.Problems, says)
+			r.Problems = append(r.Problems, message)
 		}
 	}
 
@@ -614,14 +614,14 @@ func (r *Report) judge() {
 
 	switch {
 	case r.UnreachedLeader != "":
-		wrong("the other silos follow silo %s as the leader of the membership log, but it does not answer this machine", r.UnreachedLeader)
+		addProblem("the other silos follow silo %s as the leader of the membership log, but it does not answer this machine", r.UnreachedLeader)
 	case leaders == 0:
-		wrong("the membership log has no leader: nothing is decided until it has one")
+		addProblem("the membership log has no leader: nothing is decided until it has one")
 	case leaders > 1:
-		wrong("%d silos claim to lead the membership log: all except %s are cut off, or have not heard yet that they were replaced", leaders, r.Leader)
+		addProblem("%d silos claim to lead the membership log: all except %s are cut off, or have not heard yet that they were replaced", leaders, r.Leader)
 	}
 
-	problems, warnings := r.wrongMachines()
+	problems, warnings := r.checkClocksAndDisks()
 	r.Problems, r.Warnings = append(r.Problems, problems...), append(r.Warnings, warnings...)
 	for _, s := range r.Silos {
 		if s.OlderBuild {
@@ -631,6 +631,6 @@ func (r *Report) judge() {
 	}
 }
 
-// Healthy says that there are no problems: all silos serve and reach each other, and with three silos or more each Raft log
-// survives the loss of one. Background work and links from other regions may fail all the same, see [Report.Degraded].
+// Healthy reports that there are no problems: all silos serve and reach each other, and with three silos or more each Raft log
+// survives the loss of one. Background work and links from other regions may still be failing: see [Report.Degraded].
 func (r *Report) Healthy() bool { return len(r.Problems) == 0 }

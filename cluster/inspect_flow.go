@@ -11,14 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// The dataflow graph of a Report (its types are in flow.go). Each silo reports its own operator instances, which package
-// link calls stations, and the edges into them. addFlow joins those into one graph. The rates come from two inspections,
+// The dataflow graph of a Report (its types are in flow.go). Each silo reports its own operator instances, which package link
+// calls stations, and the edges into them. addFlow joins these reports into one graph. The rates come from two inspections,
 // Inspection.Flow apart. The code of a node is a number that differs between builds that compute the node differently.
 
 // sampleFlow takes the second sample, and reports the graph. If ctx ends before that, the graph has no rates.
 func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
-	second := newInspection(in.node, in.what)
-	if !backoff.Sleep(ctx, in.what.Flow) {
+	second := newInspection(in.node, in.options)
+	if !backoff.Sleep(ctx, in.options.Flow) {
 		r := in.report()
 		addFlow(r, second, in) // compared with an empty sample
 		r.Warnings = append(r.Warnings, "the edges have no rates: the time ran out before the second sample")
@@ -35,29 +35,29 @@ func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 	return r, nil
 }
 
-// addFlow makes one graph of what the silos have said, and says what is wrong with it.
+// addFlow combines the silos' reports into one graph, and adds its problems to r.
 func addFlow(r *Report, before, now *inspection) {
 	r.Flow = &Flow{Nodes: []FlowNode{}, Edges: []FlowEdge{}}
 	nodes := flowNodes{}
 	complete := map[string]bool{}
 	codes := flowCodes{}
 	for _, s := range r.Silos {
-		told := now.reports[s.Addr]
-		if s.Silent != "" || told == nil || told.Flow == nil {
+		siloReport := now.reports[s.Addr]
+		if s.Silent != "" || siloReport == nil || siloReport.Flow == nil {
 			continue
 		}
 
-		r.Flow.Declared = max(r.Flow.Declared, told.Flow.Declared)
-		for _, instance := range told.Flow.Stations {
+		r.Flow.Declared = max(r.Flow.Declared, siloReport.Flow.Declared)
+		for _, instance := range siloReport.Flow.Stations {
 			nodes.add(s.Addr, instance)
 			codes.add(instance.Site.Node, s.Addr, instance.Code)
 		}
 
 		r.Flow.Edges = append(r.Flow.Edges, edgesInto(s.Addr, before, now)...)
-		complete[s.Addr] = told.Flow.Omitted == 0
+		complete[s.Addr] = siloReport.Flow.Omitted == 0
 		if !complete[s.Addr] {
 			r.Warnings = append(r.Warnings,
-				fmt.Sprintf("silo %s left out %d nodes and edges: they do not fit in its Config.MaxMessage", s.Addr, told.Flow.Omitted))
+				fmt.Sprintf("silo %s left out %d nodes and edges: they do not fit in its Config.MaxMessage", s.Addr, siloReport.Flow.Omitted))
 		}
 	}
 
@@ -67,7 +67,7 @@ func addFlow(r *Report, before, now *inspection) {
 
 	r.Flow.arrange(nodes)
 	codes.mark(r.Flow)
-	r.judgeFlow()
+	r.diagnoseFlow()
 }
 
 // flowCodes are the codes of nodes, by name and silo. A silo has one build, so it has one code for a name.
@@ -124,9 +124,9 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 		}
 	}
 
-	seconds := now.heard[silo].Sub(before.heard[silo]).Seconds()
+	seconds := now.answeredAt[silo].Sub(before.answeredAt[silo]).Seconds()
 	for _, l := range now.reports[silo].Flow.Links {
-		// Delay is that of the last change. Behind is for how long the receiver has not been known to be up to date.
+		// Delay is the delay of the last change. Behind is how long the receiver has not been known to be up to date.
 		e := FlowEdge{From: flowID(l.Silo, l.From), To: flowID(silo, l.To), State: FlowRunning, Lag: max(l.Delay, l.Behind).Seconds()}
 
 		// An edge without a target leads to the copy of an output that the silo's readers share.
@@ -134,10 +134,10 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 			e.To = FlowID{Name: l.From.Node, Copy: true, Silo: silo}
 		}
 
-		// An edge has the same ID in both samples, and ID 0 if it is closed. Elements counts all that it has carried.
+		// An edge has the same ID in both samples, and ID 0 if it is closed. Elements counts all elements that it has carried.
 		if n, ok := counted[l.ID]; ok && l.ID != 0 && n <= l.Elements && seconds > 0 {
 			e.Rate = new(float64(l.Elements-n) / seconds)
-			if n == l.Elements && !l.Queued { // the delay is that of a change long ago
+			if n == l.Elements && !l.Queued { // the edge is idle, so Delay refers to a change long ago
 				e.Lag = l.Behind.Seconds()
 			}
 		}
@@ -173,7 +173,8 @@ func (all flowNodes) add(silo string, s link.ReportStation) {
 	all[n.FlowID] = n
 }
 
-// connect adds the ends of e that no silo has listed, and passes its state on. complete are the silos that listed all.
+// connect adds the ends of e that no silo has listed, and propagates e's state to its target. complete holds the silos that
+// listed all their nodes.
 func (all flowNodes) connect(e FlowEdge, complete map[string]bool) {
 	for _, id := range []FlowID{e.From, e.To} {
 		switch {
@@ -205,7 +206,7 @@ func (f *Flow) arrange(nodes flowNodes) {
 	layer = func(id FlowID) int {
 		n := nodes[id]
 		if !seen[id] {
-			seen[id] = true // first, because different builds can form a cycle
+			seen[id] = true // mark it first, because different builds can form a cycle
 			for _, from := range inputs[id] {
 				n.Layer = max(n.Layer, min(layer(from)+1, len(nodes)))
 			}
@@ -226,14 +227,14 @@ func (f *Flow) arrange(nodes flowNodes) {
 	slices.SortFunc(f.Edges, func(a, b FlowEdge) int { return cmp.Or(order(a.To, b.To), order(a.From, b.From)) })
 }
 
-// judgeFlow adds a problem for each node that has failed, and for each silo with nodes that are cut off.
-func (r *Report) judgeFlow() {
+// diagnoseFlow adds a problem for each node that has failed, and for each silo with nodes that are cut off.
+func (r *Report) diagnoseFlow() {
 	cut := map[string]bool{}
 	for _, n := range r.Flow.Nodes {
 		switch {
 		case n.State == FlowFailed:
-			why := cmp.Or(n.Failure, "the reason may quote an element, and is shown only to those in Config.Operators")
-			r.Problems = append(r.Problems, fmt.Sprintf("%s has failed on silo %s: %s", n.Label(), n.Silo, why))
+			reason := cmp.Or(n.Failure, "the reason may quote an element, and is shown only to those in Config.Operators")
+			r.Problems = append(r.Problems, fmt.Sprintf("%s has failed on silo %s: %s", n.Label(), n.Silo, reason))
 		case n.State == FlowCutOff && !cut[n.Silo]:
 			cut[n.Silo] = true
 			r.Problems = append(r.Problems, fmt.Sprintf("%s on silo %s is cut off from its sources. See whether the silos reach each other", n.Label(), n.Silo))

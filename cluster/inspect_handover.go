@@ -5,12 +5,13 @@ import "github.com/martinelli-go/martinelli/cluster/view"
 // A dead silo may have the only copy of some writes, unless it has handed its variables over. Consistency levels and full
 // backups then need it, so the status is unhealthy and a drain fails.
 
-// lacksHandover says that a dead silo is still a member, and has not handed its variables over.
+// lacksHandover reports whether a dead silo is still a member, and has not handed its variables over.
 func (s *SiloReport) lacksHandover() bool {
 	return s.State == stateDead && s.Log != LogNone && !s.handedOver
 }
 
-// describeHandover returns the sentence that an operator needs before removing a dead silo, followed by a space, or nothing.
+// describeHandover returns the sentence that an administrator needs before removing a dead silo, followed by a space, or an empty
+// string.
 func (s *SiloReport) describeHandover() string {
 	switch {
 	case s.lacksHandover():
@@ -22,8 +23,8 @@ func (s *SiloReport) describeHandover() string {
 	return ""
 }
 
-// isStranded says whether any silo knows that a store's last handover has failed.
-func (in *inspection) isStranded(id view.SiloID) bool {
+// hasHandoverFailed reports whether any silo knows that a store's last handover has failed.
+func (in *inspection) hasHandoverFailed(id view.SiloID) bool {
 	for _, r := range in.reports {
 		for _, m := range r.Members {
 			if m.Stranded && m.ID == id {
@@ -35,7 +36,7 @@ func (in *inspection) isStranded(id view.SiloID) bool {
 	return false
 }
 
-// hasHandedOver says whether any silo knows that an incarnation has handed its variables over. The others may lag.
+// hasHandedOver reports whether any silo knows that an incarnation has handed its variables over. Other silos may lag behind.
 func (in *inspection) hasHandedOver(id view.SiloID, incarnation uint64) bool {
 	for _, r := range in.reports {
 		for _, m := range r.Members {

@@ -8,15 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A silo that does not answer an inspection may still lead a log: perhaps only this machine does not reach it. So a report
-// says that a log has no leader only if the answers show that.
+// A silo that does not answer an inspection may still lead a log: perhaps only this machine cannot reach it. So a report says
+// that a log has no leader only if the answers show that.
 
-// mayRun reports whether a silo that does not answer may be running. The membership does not have it as dead.
+// mayRun reports whether a silo that does not answer may be running, because the membership does not list it as dead.
 func (s *SiloReport) mayRun() bool {
 	return s.Silent != "" && s.State != stateDead && s.State != stateAbsent
 }
 
-// unreachedLeader returns the address of a silo that does not answer, and that another one follows as the leader of a log.
+// unreachedLeader returns the address of a silo that does not answer, and that another silo follows as the leader of a log.
 // follows returns a silo's leader and term. The latest term counts.
 func (r *Report) unreachedLeader(follows func(*SiloReport) (view.SiloID, uint64)) string {
 	var leader view.SiloID
@@ -46,7 +46,7 @@ func (r *Report) findUnreachedLeaders() {
 	}
 }
 
-// describeMinority returns the problem of an inspection that no majority of the voters has answered.
+// describeMinority describes the problem that no majority of the voters has answered the inspection.
 func (r *Report) describeMinority(answered, voters int) string {
 	possible := answered
 	for _, s := range r.Silos {
@@ -56,15 +56,15 @@ func (r *Report) describeMinority(answered, voters int) string {
 	}
 
 	// A leader that loses its majority steps down within a second.
-	if led := r.Leader != "" || r.UnreachedLeader != ""; led && 2*possible > voters {
+	if hasLeader := r.Leader != "" || r.UnreachedLeader != ""; hasLeader && 2*possible > voters {
 		return fmt.Sprintf("%d of %d voting silos answer this machine. The membership log still has a leader, so the others may be running", answered, voters)
 	}
 	return fmt.Sprintf("%d of %d voting silos answer. Nothing can be decided without a majority: start the others with their data directories. %s",
 		answered, voters, adviceRecover)
 }
 
-// describeLeaderless returns the problem of one of several ledgers that no answering silo leads. Replicas do not report whom
-// they follow, so any voter that may be running may be the leader.
+// describeLeaderless describes the problem that no answering silo leads the ledger l. Replicas do not report whom they follow, so
+// any voter that may be running may be the leader.
 func (r *Report) describeLeaderless(l LedgerReport) string {
 	var candidates []string
 	for _, s := range r.Silos {
@@ -79,5 +79,5 @@ func (r *Report) describeLeaderless(l LedgerReport) string {
 	return fmt.Sprintf("ledger %d has no leader: transactions that use it fail until a majority of its replicas is up. %s", l.Number, adviceRecover)
 }
 
-// adviceRecover ends the problem of a log that has lost its quorum.
+// adviceRecover ends the problem description for a log that has lost its quorum.
 const adviceRecover = "If a majority is permanently lost, see siloctl recover --help"

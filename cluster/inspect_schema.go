@@ -20,9 +20,9 @@ type KindReport struct {
 	Is string `json:"is,omitempty"`
 	// Schemas is how many different schemas of it have run.
 	Schemas int `json:"schemas"`
-	// Running has the schemas of the living silos that declare it. There is one if they agree.
+	// Running has the schemas of the live silos that declare it. There is one if they agree.
 	Running []RunningSchema `json:"running,omitempty"`
-	// Lacking are the addresses of the living silos that do not declare it.
+	// Lacking are the addresses of the live silos that do not declare it.
 	Lacking []string `json:"lacking,omitempty"`
 }
 
@@ -33,30 +33,30 @@ type RunningSchema struct {
 	Silos []string `json:"silos"`
 }
 
-// Undeclared is what the cluster stores of a kind that no living silo declares. It is kept and backed up, and a build
-// that declares the kind finds it again. States in a silo.Config.States are not counted.
+// Undeclared is what the cluster stores of a kind that no live silo declares. It is kept and backed up, and a build that declares
+// the kind finds it again. States in a silo.Config.States are not counted.
 type Undeclared struct {
 	Kind      string `json:"kind"`
 	Variables int    `json:"variables"`
 	States    int    `json:"states"`    // of grains and sagas, one for each field
-	Reminders int    `json:"reminders"` // and durable calls that wait
+	Reminders int    `json:"reminders"` // including pending durable calls
 }
 
-// addSchema puts together what the silos say of kinds.
+// addSchema combines the silos' reports about kinds.
 func (in *inspection) addSchema(out *Report) {
 	var newest *link.ReportSchema
 	var newestView uint64
 	var counts []link.ReportUndeclared
-	var living []string
+	var live []string
 	for _, s := range out.Silos {
 		if s.State == stateDead || s.State == stateAbsent {
 			continue
 		}
 
-		living = append(living, s.Addr)
-		told := in.reports[s.Addr]
+		live = append(live, s.Addr)
+		siloReport := in.reports[s.Addr]
 		r := &link.ReportSchema{}
-		if s.Silent != "" || told == nil || json.Unmarshal(told.Schema, r) != nil { // an earlier release sends nothing
+		if s.Silent != "" || siloReport == nil || json.Unmarshal(siloReport.Schema, r) != nil { // an earlier release sends nothing
 			continue
 		}
 
@@ -64,9 +64,9 @@ func (in *inspection) addSchema(out *Report) {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("silo %s is still counting its undeclared data: ask again in a moment", s.Addr))
 		}
 
-		if newest == nil || told.View > newestView {
+		if newest == nil || siloReport.View > newestView {
 			newest = r
-			newestView = told.View
+			newestView = siloReport.View
 		}
 
 		counts = append(counts, r.Undeclared...)
@@ -77,7 +77,7 @@ func (in *inspection) addSchema(out *Report) {
 	}
 
 	for _, k := range newest.Kinds {
-		kind := KindReport{Name: k.Name, Is: k.Is, Schemas: k.Schemas, Lacking: slices.Clone(living)}
+		kind := KindReport{Name: k.Name, Is: k.Is, Schemas: k.Schemas, Lacking: slices.Clone(live)}
 		for _, id := range slices.Sorted(maps.Keys(k.Running)) {
 			kind.Running = append(kind.Running, RunningSchema{id, slices.Sorted(slices.Values(k.Running[id]))})
 			kind.Lacking = slices.DeleteFunc(kind.Lacking, func(addr string) bool { return slices.Contains(k.Running[id], addr) })
@@ -89,17 +89,18 @@ func (in *inspection) addSchema(out *Report) {
 	out.Undeclared = mergeUndeclared(counts)
 }
 
-// mergeUndeclared adds up the silos' counts by kind, and counts once what several replicas have. It takes the largest count
-// within each ledger. Each silo may have only some variables, so for those it also sums Firsts, which counts a variable at
-// its first replica only.
+// mergeUndeclared adds up the silos' counts by kind, and counts replicated data only once. It takes the largest count within each
+// ledger. Each silo may have only some variables, so for variables it also sums Firsts, which counts a variable at its first
+// replica only.
 func mergeUndeclared(counts []link.ReportUndeclared) (all []Undeclared) {
 	slices.SortFunc(counts, func(a, b link.ReportUndeclared) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), a.Ledger-b.Ledger) })
 	for len(counts) > 0 {
-		first, most := counts[0], link.ReportUndeclared{}
+		first, largest := counts[0], link.ReportUndeclared{}
 		for ; len(counts) > 0 && counts[0].Kind == first.Kind && counts[0].Ledger == first.Ledger; counts = counts[1:] {
 			c := counts[0]
-			most.States, most.Reminders, most.Variables = max(most.States, c.States), max(most.Reminders, c.Reminders), max(most.Variables, c.Variables)
-			most.Firsts += c.Firsts
+			largest.States, largest.Reminders, largest.Variables = max(largest.States,
+				c.States), max(largest.Reminders, c.Reminders), max(largest.Variables, c.Variables)
+			largest.Firsts += c.Firsts
 		}
 
 		if len(all) == 0 || all[len(all)-1].Kind != first.Kind {
@@ -107,9 +108,9 @@ func mergeUndeclared(counts []link.ReportUndeclared) (all []Undeclared) {
 		}
 
 		u := &all[len(all)-1]
-		u.States = u.States + most.States
-		u.Reminders = u.Reminders + most.Reminders
-		u.Variables = u.Variables + max(most.Variables, most.Firsts)
+		u.States = u.States + largest.States
+		u.Reminders = u.Reminders + largest.Reminders
+		u.Variables = u.Variables + max(largest.Variables, largest.Firsts)
 	}
 
 	return all

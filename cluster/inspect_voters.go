@@ -11,19 +11,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A silo serves before it has caught up with the Raft logs, and each log gives it a vote only afterwards. Until then the
-// cluster survives fewer failures than its size suggests. That is a problem, because an operator who sees a healthy status
-// goes on to stop the next silo.
+// A silo serves before it has caught up with the Raft logs, and each log gives it a vote only afterwards. Until then the cluster
+// survives fewer failures than its size suggests. That is a problem, because an administrator who sees a healthy status goes on
+// to stop the next silo.
 
 // checkVoters adds a problem for each log that has fewer voters than the serving silos allow.
 func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
-	// With uneven zones, the logs that all silos have keep to three voters: see view.Electorate.
-	most := 5
+	// With uneven zones, the logs that are on all silos are limited to three voters: see view.Electorate.
+	maxVoters := 5
 	if slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.Zone != "" }) {
-		most = 3
+		maxVoters = 3
 	}
 	if membership := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters }); membership != nil {
-		out.requireVoters("the membership log", most, nil, func(s SiloReport) bool { return slices.Contains(membership, string(s.ID)) })
+		out.requireVoters("the membership log", maxVoters, nil, func(s SiloReport) bool { return slices.Contains(membership, string(s.ID)) })
 	}
 
 	if ledger := in.voters(out.LedgerLeader, func(r *link.Report) []string { return r.LedgerVoters }); ledger != nil {
@@ -31,7 +31,7 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 		if layout.Count > 0 {
 			name = "ledger 0"
 		}
-		out.requireVoters(name, most, nil, func(s SiloReport) bool { return slices.Contains(ledger, string(s.ID)) })
+		out.requireVoters(name, maxVoters, nil, func(s SiloReport) bool { return slices.Contains(ledger, string(s.ID)) })
 	}
 
 	for _, l := range out.Ledgers {
@@ -50,20 +50,21 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 	}
 }
 
-// voters returns the voters of a log as its leader reports them, or else as another silo does. It is nil if none does.
-func (in *inspection) voters(leader string, of func(*link.Report) []string) []string {
+// voters returns the voters of a log as its leader reports them, or else as another silo does. It returns nil if no silo reports
+// them.
+func (in *inspection) voters(leader string, votersOf func(*link.Report) []string) []string {
 	for _, addr := range append([]string{leader}, slices.Sorted(maps.Keys(in.reports))...) {
-		if r := in.reports[addr]; r != nil && len(of(r)) > 0 {
-			return of(r)
+		if r := in.reports[addr]; r != nil && len(votersOf(r)) > 0 {
+			return votersOf(r)
 		}
 	}
 
 	return nil
 }
 
-// requireVoters adds a problem if too few of the serving silos vote in a log that has at most the given number of voters.
-// copying has the addresses of the silos that are to vote next, if those are known.
-func (r *Report) requireVoters(log string, most int, copying []string, votes func(SiloReport) bool) {
+// requireVoters adds a problem if too few of the serving silos vote in a log that has at most the given number of voters. copying
+// has the addresses of the silos that will become voters next, if they are known.
+func (r *Report) requireVoters(log string, maxVoters int, copying []string, votes func(SiloReport) bool) {
 	voters := 0
 	var others []string
 	for _, s := range r.Silos {
@@ -76,7 +77,7 @@ func (r *Report) requireVoters(log string, most int, copying []string, votes fun
 		}
 	}
 
-	wanted := min(voters+len(others), most)
+	wanted := min(voters+len(others), maxVoters)
 	if wanted%2 == 0 {
 		wanted-- // an even number of voters survives no more failures than one voter fewer
 	}

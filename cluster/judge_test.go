@@ -130,7 +130,7 @@ func TestProblems(t *testing.T) {
 			[]string{"2 silos claim to lead the membership log: all except b are cut off, or have not heard yet that they were replaced"}},
 	} {
 		r := &Report{View: 5, Silos: c.silos}
-		r.judge()
+		r.diagnose()
 		require.Equal(t, c.want, r.Problems, name)
 		require.Equal(t, len(c.want) == 0, r.Healthy(), name)
 	}
@@ -141,7 +141,7 @@ func TestADeadSiloWithoutAVoteIsNamed(t *testing.T) {
 
 	r := &Report{View: 5, Silos: []SiloReport{fine("a"), {ID: "b", Addr: "b", State: stateDead, Log: LogNonVoter, Silent: "refused", handedOver: true}}}
 	r.Silos[0].Leads = true
-	r.judge()
+	r.diagnose()
 	require.True(t, r.Healthy())
 	require.Equal(t, []string{"silo b is dead: refused. Start it, or remove it permanently: siloctl remove b"}, r.Warnings)
 }
@@ -235,14 +235,14 @@ func TestWhoHearsLaterIsNotBehind(t *testing.T) {
 
 func TestAPartialBackupNeedsALivingSilo(t *testing.T) {
 	t.Parallel()
-	b := &backingUp{Operator: &Operator{}, options: BackupOptions{Partial: true}}
+	b := &backupRun{Operator: &Operator{}, options: BackupOptions{Partial: true}}
 	dead := fine("b")
 	dead.State = stateDead
-	_, err := b.choose(&Report{Silos: []SiloReport{fine("a"), dead}})
+	_, err := b.chooseParticipants(&Report{Silos: []SiloReport{fine("a"), dead}})
 	require.NoError(t, err)
 	require.Equal(t, []string{"b"}, b.missing)
 
-	_, err = b.choose(&Report{Silos: []SiloReport{dead}})
+	_, err = b.chooseParticipants(&Report{Silos: []SiloReport{dead}})
 	require.ErrorIs(t, err, ErrNotNow)
 	require.Equal(t, []string{"a"}, b.addrs, "the end of the backup still goes there")
 }

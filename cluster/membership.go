@@ -15,47 +15,47 @@ import (
 )
 
 // How a client that dials silos finds its cluster, and follows its membership (a view). Connect calls find. After that the
-// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership (search.go). If
-// only silos of another cluster answer, or silos that have gone back in time (past.go), the client refuses everything with
-// ErrOtherCluster.
+// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership (membership_search.go). If
+// only silos of another cluster answer, or silos that have been rolled back to an earlier state (rollback_detection.go), the client refuses
+// everything with ErrOtherCluster.
 
-// find asks the seeds for a view in which some silo is up.
-func (c *connected) find(ctx context.Context) error {
+// findCluster asks the seeds for a view in which some silo is up.
+func (c *clientState) findCluster(ctx context.Context) error {
 	var reasons map[string]string
-	for pause := 10 * time.Millisecond; ; pause = backoff.Next(pause, 200*time.Millisecond) {
+	for delay := 10 * time.Millisecond; ; delay = backoff.Next(delay, 200*time.Millisecond) {
 		addrs, err := c.seeds.get(ctx)
-		if wrong := (*ConfigError)(nil); errors.As(err, &wrong) {
-			return wrong
+		if configErr := (*ConfigError)(nil); errors.As(err, &configErr) {
+			return configErr
 		}
 
-		refused := askAny(ctx, addrs, c.fetchServing)
-		if refused == nil {
+		failures := askAny(ctx, addrs, c.fetchServing)
+		if failures == nil {
 			return nil
 		}
 
-		foreign := foreigners(refused)
+		foreign := foreignErrors(failures)
 		if err != nil {
-			refused[c.seeds.source.String()] = err
+			failures[c.seeds.source.String()] = err
 		}
 		if reasons == nil || ctx.Err() == nil { // a round that ctx has cut short hides the real reasons
-			reasons = texts(refused)
+			reasons = errorTexts(failures)
 		}
 
-		if len(addrs) > 0 && len(foreign) == len(addrs) { // they do not change their minds
+		if len(addrs) > 0 && len(foreign) == len(addrs) { // retrying cannot help
 			return &NoSilo{reasons, errors.Join(foreign...)}
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return &NoSilo{reasons, context.Cause(ctx)}
 		}
 	}
 }
 
-// fetchServing fetches the first view, from the silo at addr. One in which nobody is up is not kept: it is that
-// of a silo which starts, and has not read all of its log yet.
-func (c *connected) fetchServing(ctx context.Context, addr string) error {
+// fetchServing fetches the first view from the silo at addr. A view in which no silo is up is discarded: it comes from a silo
+// that is starting, and has not read all of its log yet.
+func (c *clientState) fetchServing(ctx context.Context, addr string) error {
 	err := c.fetch(ctx, addr, nil, func(v *view.Table) error {
 		if len(v.Living()) == 0 {
-			return errFounding
+			return errBootstrapping
 		}
 		return nil
 	})
@@ -67,34 +67,34 @@ func (c *connected) fetchServing(ctx context.Context, addr string) error {
 	return err
 }
 
-var errFounding = errors.New("the cluster is still being founded, or its silos are starting")
+var errBootstrapping = errors.New("the cluster is still being bootstrapped, or its silos are starting")
 
-// fetchNewer fetches a newer view from the silo at addr, if that has one. The flags are link.ViewIfLeased and link.ViewWait.
-func (c *connected) fetchNewer(ctx context.Context, addr string, flags ...byte) error {
+// fetchNewer fetches a newer view from the silo at addr, if that silo has one. The flags are link.ViewIfLeased and link.ViewWait.
+func (c *clientState) fetchNewer(ctx context.Context, addr string, flags ...byte) error {
 	return c.fetch(ctx, addr, flags, func(v *view.Table) error {
-		if had := c.views.Current(); had != nil && !related(had, v) {
+		if current := c.views.Current(); current != nil && !related(current, v) {
 			return errUnrelated
 		}
 		return nil
 	})
 }
 
-// fetch fetches a view that is newer than the one that is known, and keeps it if check has nothing against it.
-func (c *connected) fetch(ctx context.Context, addr string, flags []byte, check func(*view.Table) error) error {
+// fetch fetches a view that is newer than the known one, and keeps it if check accepts it.
+func (c *clientState) fetch(ctx context.Context, addr string, flags []byte, check func(*view.Table) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
 	// The request has the number of the known view, if there is one. The silo answers with nothing unless it has a newer
 	// one.
 	var known []byte
-	if had := c.views.Current(); had != nil {
-		known = protowire.AppendVarint(nil, had.Number)
+	if current := c.views.Current(); current != nil {
+		known = protowire.AppendVarint(nil, current.Number)
 		known = append(known, flags...)
 	}
 
 	b, err := c.node.Request(ctx, addr, link.ServiceView, known)
 	if err != nil || known != nil && len(b) == 0 {
-		return err // or nothing is newer there
+		return err // nil if the silo has no newer view
 	}
 
 	v, err := view.DecodeTable(b)
@@ -111,7 +111,7 @@ func (c *connected) fetch(ctx context.Context, addr string, flags []byte, check 
 
 var errUnrelated = errors.New("it is a silo of another cluster")
 
-// related says whether two views may be of one cluster: addresses are given to others, store ids are not.
+// related reports whether two views may belong to the same cluster. It compares store ids, because addresses can be reused.
 func related(a, b *view.Table) bool {
 	return slices.ContainsFunc(a.Members, func(s view.Member) bool {
 		_, ok := b.Member(s.ID)
@@ -120,16 +120,16 @@ func related(a, b *view.Table) bool {
 }
 
 // watchViews keeps the client's membership fresh, and checks that the silos which answer are still its cluster.
-func (c *connected) watchViews() {
+func (c *clientState) watchViews() {
 	defer c.loops.Done()
 
-	tick := time.NewTicker(viewEvery)
+	tick := time.NewTicker(viewPollInterval)
 	defer tick.Stop()
 
 	for {
-		c.views.Lull.Await(c.life.Done())
+		c.views.Lull.Await(c.lifetime.Done())
 		select {
-		case <-c.life.Done():
+		case <-c.lifetime.Done():
 			return
 		case <-tick.C:
 		}
@@ -137,38 +137,38 @@ func (c *connected) watchViews() {
 		result := c.refreshView(link.ViewIfLeased)
 		switch {
 		case len(result.answered) > 0:
-			c.noteReplaced(c.askPast(result.answered...))
+			c.setBarred(c.checkForRollback(result.answered...))
 		case result.replaced != nil:
-			c.noteReplaced(result.replaced)
+			c.setBarred(result.replaced)
 		}
 	}
 }
 
-// ErrOtherCluster says that a client has done nothing, because no silo of its cluster answers, and Config.Silos leads to another
-// cluster: one that was restored from a backup, for example. Silos that have gone back in time, because they were started from
-// copies of their directories, count as another cluster. Close the client and connect anew. The client does not change over by
-// itself, because the other cluster may lack what it has been told. It is a grains.ErrNotExecuted too.
+// ErrOtherCluster means that a client has done nothing, because no silo of its cluster answers, and Config.Silos leads to another
+// cluster, for example one that was restored from a backup. Silos that were rolled back, because they were started from copies of
+// their directories, count as another cluster. Close the client and connect again. The client does not switch automatically,
+// because the other cluster may lack data that the client has already seen. The error is also a grains.ErrNotExecuted.
 var ErrOtherCluster = wire.ErrOtherCluster
 
-// Err returns an [ErrOtherCluster] while another cluster has taken the place of the client's, and else nil. It suits a health
-// check that has the process restarted.
+// Err returns an [ErrOtherCluster] while another cluster has taken the place of the client's cluster, and nil otherwise. It suits
+// a health check that triggers a restart of the process.
 //
 //go:noinline
 func (c *Client) Err() error {
-	cl := connectedOf(c)
+	cl := stateOf(c)
 	if cl.remote != nil {
 		return cl.remote.Barred()
 	}
-	return cl.door.Barred()
+	return cl.entryPoint.Barred()
 }
 
-// noteReplaced has everything refused with err, or served again if that is nil.
-func (c *connected) noteReplaced(err error) {
-	if (err == nil) == (c.door.Barred() == nil) || c.life.Err() != nil {
+// setBarred makes the client refuse everything with err, or resume serving if err is nil.
+func (c *clientState) setBarred(err error) {
+	if (err == nil) == (c.entryPoint.Barred() == nil) || c.lifetime.Err() != nil {
 		return
 	}
 
-	c.door.Bar(err)
+	c.entryPoint.Bar(err)
 	if err != nil {
 		c.log.Error("this client refuses all calls", "why", err)
 	} else {
@@ -176,8 +176,8 @@ func (c *connected) noteReplaced(err error) {
 	}
 }
 
-// moved is called with each new membership. It fails the requests in flight to silos that have died.
-func (c *connected) moved(t *view.Table) {
+// onMembershipChange is called with each new membership. It fails the requests in flight to silos that have died.
+func (c *clientState) onMembershipChange(t *view.Table) {
 	c.seenMu.Lock()
 	defer c.seenMu.Unlock()
 
@@ -190,5 +190,5 @@ func (c *connected) moved(t *view.Table) {
 	}
 }
 
-// viewEvery is how old a client's view may be before it asks.
-const viewEvery = 500 * time.Millisecond
+// viewPollInterval is how often a client polls for a newer view.
+const viewPollInterval = 500 * time.Millisecond

@@ -12,10 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Operator.Migrations asks all living silos at once, by link.ServiceMigrations. Several silos report the same migration. The
-// entry with the worst phase is kept, with the failures of all.
+// Operator.Migrations asks all live silos concurrently, over link.ServiceMigrations. Several silos report the same migration. The
+// entry with the worst phase is kept, with the failures from all silos.
 
-// Migration says how far the stored values of one kind are converted to a new version, or moved to another provider.
+// Migration describes how far the stored values of one kind are converted to a new version, or moved to another provider.
 //
 //	Kind      string
 //	Part      string             // the name of a state or a signal, "data" for a saga, or "event" for a stream; "" for a move
@@ -23,30 +23,30 @@ import (
 //	Phase     MigrationPhase     // MigrationWaiting or one of the constants beside it
 //	Percent   int                // the share of the slots that are finished
 //	Converted int64              // the records that the backfill has converted or moved, without those that grains have saved
-//	Failed    int                // the records that failed at their last try
-//	Failures  []MigrationFailure // the Key and Error of ten of those at most; only for administrators
+//	Failed    int                // the records that failed at their last attempt
+//	Failures  []MigrationFailure // the Key and Error of at most ten of those; only for administrators
 //	Detail    string             // what the migration waits for, or what to do next
 type Migration = link.Migration
 
 // The phases of a [Migration].
 const (
-	MigrationWaiting = link.MigrationWaiting // for silos with another build or Config, as a rule
+	MigrationWaiting = link.MigrationWaiting // usually for silos with another build or Config
 	MigrationRunning = link.MigrationRunning
-	MigrationFailing = link.MigrationFailing // some values have failed, and are tried again
+	MigrationFailing = link.MigrationFailing // some values have failed, and are being retried
 	MigrationOnUse   = link.MigrationOnUse   // no backfill reaches the values, so it never finishes
 	MigrationDone    = link.MigrationDone
 )
 
-// Migrations is what the silos say of the migrations of their builds, and of the moves in their Config.States.
+// Migrations is what the silos report about the migrations of their builds, and of the moves in their Config.States.
 type Migrations struct {
 	// All is sorted by kind and part.
 	All []Migration `json:"migrations"`
-	// Silent has the silos that are up and did not tell, each with the reason. Earlier releases never do.
+	// Silent lists the silos that are up but did not report, each with the reason. Silos of earlier releases never report.
 	Silent []string `json:"silent,omitempty"`
 }
 
-// mostFailures is how many failures of a migration are shown.
-const mostFailures = 10
+// maxFailures is how many failures of a migration are shown.
+const maxFailures = 10
 
 // phases go from the worst to the best. Where silos differ, the worse one is shown.
 var phases = []link.MigrationPhase{MigrationFailing, MigrationWaiting, MigrationRunning, MigrationOnUse, MigrationDone}
@@ -60,51 +60,51 @@ func (o *Operator) Migrations(ctx context.Context) (Migrations, error) {
 	}
 
 	up := slices.DeleteFunc(r.Silos, func(s SiloReport) bool { return s.State == stateDead || s.State == stateAbsent })
-	told := make([][]Migration, len(up))
+	reported := make([][]Migration, len(up))
 	errs := make([]error, len(up))
-	var asks errgroup.Group
-	asks.SetLimit(asksAtOnce)
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentRequests)
 
 	for i, s := range up {
-		asks.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 			defer cancel()
 
 			var b []byte
 			b, errs[i] = nodeOf(o).Request(ctx, s.Addr, link.ServiceMigrations, nil)
 			if errs[i] == nil {
-				errs[i] = json.Unmarshal(b, &told[i])
+				errs[i] = json.Unmarshal(b, &reported[i])
 			}
 
 			return nil
 		})
 	}
 
-	_ = asks.Wait() // the errors are in errs
-	m := Migrations{All: append([]Migration{}, slices.Concat(told...)...)}
+	_ = group.Wait() // the errors are in errs
+	m := Migrations{All: append([]Migration{}, slices.Concat(reported...)...)}
 	for i, err := range errs {
 		if err != nil {
 			m.Silent = append(m.Silent, fmt.Sprintf("%s: %v", up[i].Addr, err))
 		}
 	}
 
-	name := func(a, b Migration) int {
+	compareNames := func(a, b Migration) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Part, b.Part), cmp.Compare(a.Version, b.Version))
 	}
 	slices.SortFunc(m.All, func(a, b Migration) int {
-		return cmp.Or(name(a, b), cmp.Compare(slices.Index(phases, a.Phase), slices.Index(phases, b.Phase)), cmp.Compare(b.Converted, a.Converted))
+		return cmp.Or(compareNames(a, b), cmp.Compare(slices.Index(phases, a.Phase), slices.Index(phases, b.Phase)), cmp.Compare(b.Converted, a.Converted))
 	})
 
 	for i := len(m.All) - 1; i > 0; i-- { // each silo knows the failures of its own slots
-		if first := &m.All[i-1]; name(*first, m.All[i]) == 0 {
+		if first := &m.All[i-1]; compareNames(*first, m.All[i]) == 0 {
 			for _, f := range m.All[i].Failures {
-				if len(first.Failures) < mostFailures && !slices.Contains(first.Failures, f) {
+				if len(first.Failures) < maxFailures && !slices.Contains(first.Failures, f) {
 					first.Failures = append(first.Failures, f)
 				}
 			}
 		}
 	}
 
-	m.All = slices.CompactFunc(m.All, func(a, b Migration) bool { return name(a, b) == 0 })
+	m.All = slices.CompactFunc(m.All, func(a, b Migration) bool { return compareNames(a, b) == 0 })
 	return m, nil
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Ids of blocks can be guessed: whoever is neither a silo nor a block's coordinator neither ends nor wounds it.
+// Transaction ids can be guessed, so a node that is neither a silo nor the transaction's coordinator must not be able to end or
+// wound it.
 func TestNobodyElseEndsABlock(t *testing.T) {
 	t.Parallel()
 
@@ -61,7 +62,7 @@ func TestNobodyElseEndsABlock(t *testing.T) {
 			return nil
 		}))
 
-		require.Equal(t, 1, attempts, "a block that %s coordinates", begun.at)
+		require.Equal(t, 1, attempts, "a transaction that %s coordinates", begun.at)
 	}
 
 	balance, err := bank.GetAccount(c, "here").Balance(ctx)

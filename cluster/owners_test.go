@@ -99,14 +99,14 @@ func idsBelongToTheirPrincipal(t *testing.T) {
 		require.Equal(t, link.LeaderDenied, reply.Status, "%+v", c)
 	}
 
-	inBlock := link.CallRequest{
+	inTransaction := link.CallRequest{
 		To:          wire.NewID("bank.Account", "alice"),
 		Method:      1,
 		Block:       commit.Holder{Attempt: commit.Attempt{ID: next, N: 1}},
 		Coordinator: "alice:1",
 	}
 
-	b, err := stranger.Request(ctx, "a:1", link.ServiceCalls, inBlock.Append(nil))
+	b, err := stranger.Request(ctx, "a:1", link.ServiceCalls, inTransaction.Append(nil))
 	require.NoError(t, err)
 	reply, err := link.DecodeCallReply(b)
 	require.NoError(t, err)

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
-// What an administrator sees of linked regions, and the orders about them. addRegion is a part of an inspection
-// (inspect.go). The orders go to any silo by Data.ask (data.go).
+// What an administrator sees of linked regions, and the commands for them. addRegion is a part of an inspection (inspect.go). The
+// commands go to any silo through Data.ask (data.go).
 
 // RegionReport describes a cluster that is linked with others: see silo.Region.
 type RegionReport struct {
@@ -28,40 +28,41 @@ type LinkReport struct {
 	State string `json:"state"`
 	// Problem says what is wrong, and what to do. It is empty if the link works, or the region is removed.
 	Problem string `json:"problem,omitempty"`
-	// Lag is how many seconds ago this region was known to have all writes of the other. It is 0 while this one keeps up. It begins
-	// anew when the ledger gets another leader.
+	// Lag is how many seconds ago this region was known to have all writes of the other. It is 0 while this region keeps up. It
+	// restarts when the ledger gets another leader.
 	Lag float64 `json:"lag_s"`
-	// Behind counts the blocks and writes that the other region has and this one lacks, and Ahead the reverse. Both go by its last message.
+	// Behind counts the transactions and writes that the other region has and this one lacks, and Ahead the reverse. Both are
+	// based on the other region's last message.
 	Behind uint64 `json:"behind"`
 	Ahead  uint64 `json:"ahead"`
-	// ErasureDue says that the other region has yet to confirm an erasure: see [Data.Erase]. It never covers the region in which the
-	// erasure was ordered: there the result of that call counts.
+	// ErasureDue reports whether the other region has yet to confirm an erasure: see [Data.Erase]. It never covers the region in
+	// which the erasure was requested: there the result of that call counts.
 	ErasureDue bool `json:"erasure_due,omitempty"`
-	// ErasureUnknown says that no leader of the ledger could tell whether an erasure is due, as during a restart. ErasureDue is then
-	// true too, so that nobody takes an erasure for complete.
+	// ErasureUnknown reports that no leader of the ledger could tell whether an erasure is due, as during a restart. ErasureDue
+	// is then true too, so that nobody mistakes an erasure for complete.
 	ErasureUnknown bool `json:"erasure_unknown,omitempty"`
 }
 
-// hasProblem says whether the link from a region has one. r may be nil.
+// hasProblem reports whether the link from a region has a problem. r may be nil.
 func (r *RegionReport) hasProblem(region string) bool {
 	return r != nil && slices.ContainsFunc(r.Links, func(l LinkReport) bool { return l.Region == region && l.Problem != "" })
 }
 
 // addRegion takes the links from the leader of the ledger, or else from any silo.
 func (in *inspection) addRegion(out *Report) {
-	var told []byte
+	var encoded []byte
 	for _, s := range out.Silos {
-		if r := in.reports[s.Addr]; s.Silent == "" && r != nil && r.Region != nil && (told == nil || s.Addr == out.LedgerLeader) {
-			told = r.Region
+		if r := in.reports[s.Addr]; s.Silent == "" && r != nil && r.Region != nil && (encoded == nil || s.Addr == out.LedgerLeader) {
+			encoded = r.Region
 		}
 	}
 
-	if told == nil {
+	if encoded == nil {
 		return
 	}
 
 	out.Region = new(RegionReport)
-	if err := json.Unmarshal(told, out.Region); err != nil {
+	if err := json.Unmarshal(encoded, out.Region); err != nil {
 		out.Problems = append(out.Problems, fmt.Sprintf("the links from other regions cannot be read: %v. Use the siloctl of the silos' release", err))
 	}
 
@@ -72,32 +73,32 @@ func (in *inspection) addRegion(out *Report) {
 	}
 }
 
-// RemoveRegion ends the links between this region and another, in both directions. This region keeps no log for it, and no erasure
-// waits for it. Its writes that no other region has fetched stay there. Give the order in each region that remains.
+// RemoveRegion ends the links between this region and another, in both directions. This region keeps no log for it, and no
+// erasure waits for it. Its writes that no other region has fetched stay there. Run the command in each region that remains.
 //
 //go:noinline
 func (o *Operator) RemoveRegion(ctx context.Context, name string) error {
-	return o.orderRegion(ctx, records.RemoveRegion, name)
+	return o.sendRegionCommand(ctx, records.RemoveRegion, name)
 }
 
-// RelinkRegion takes [Operator.RemoveRegion] back. The name then belongs to the first cluster that answers at its address, which
-// may be a new one. Both regions catch up.
+// RelinkRegion undoes [Operator.RemoveRegion]. The name then belongs to the first cluster that answers at its address, which may
+// be a new one. Both regions catch up.
 //
 //go:noinline
 func (o *Operator) RelinkRegion(ctx context.Context, name string) error {
-	return o.orderRegion(ctx, records.RelinkRegion, name)
+	return o.sendRegionCommand(ctx, records.RelinkRegion, name)
 }
 
-// DropGlobal deletes a global variable, or all of a global family, in all regions and for good. Its name cannot be used again.
-// Give the order in one region that has had it. It is refused while a silo of that region has a build that declares it. In other
+// DropGlobal deletes a global variable, or all of a global family, in all regions and permanently. Its name cannot be used again.
+// Run the command in one region that has had it. It is refused while a silo of that region has a build that declares it. In other
 // regions, such builds get variable.ErrDeleted.
 //
 //go:noinline
 func (o *Operator) DropGlobal(ctx context.Context, name string) error {
-	return o.orderRegion(ctx, records.DropGlobal, name)
+	return o.sendRegionCommand(ctx, records.DropGlobal, name)
 }
 
-func (o *Operator) orderRegion(ctx context.Context, op records.RegionOp, name string) error {
+func (o *Operator) sendRegionCommand(ctx context.Context, op records.RegionOp, name string) error {
 	reply, err := (&Data{operator: o}).ask(ctx, string(op), name, "", records.Request{Region: &records.RegionOrder{Op: op, Name: name}})
 	if err == nil && !reply.Ordered {
 		err = fmt.Errorf("cluster: %s %s: a silo has a release without regions: finish the upgrade", op, name)

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 )
 
-// Seeds are the addresses that Config.Silos yields. Clients (membership.go) and inspections (inspect.go) try them by askAny,
+// Seeds are the addresses that Config.Silos yields. Clients (membership.go) and inspections (inspect.go) try them with askAny,
 // and fail with NoSilo if none answers.
 
 // NoSilo is the error of [Connect] and [Inspect] when no silo answered. It wraps the context's error, or an
@@ -41,53 +41,53 @@ func (e *NoSilo) Error() string {
 
 func (e *NoSilo) Unwrap() error { return e.Cause }
 
-// maxReasons is how many addresses an error tells of.
+// maxReasons is how many addresses an error lists.
 const maxReasons = 8
 
-// seeds remembers for a moment what a source said. It is for one goroutine at a time.
+// seeds briefly caches the addresses from a discovery source. It is for one goroutine at a time.
 type seeds struct {
-	source  discovery.Source
-	trusted func([]string) error // nil: all are
-	addrs   []string
-	err     error
-	asked   time.Time
+	source       discovery.Source
+	checkTrusted func([]string) error // validates the addresses; if nil, all are trusted
+	addrs        []string
+	err          error
+	refreshedAt  time.Time
 }
 
-// seedsEvery is how often a source is asked while nobody answers.
-const seedsEvery = time.Second
+// seedsRefreshInterval is how often a source is queried while no silo answers.
+const seedsRefreshInterval = time.Second
 
-// get returns the newest addresses that there are, and the error of asking for newer ones.
+// get returns the latest known addresses, and the error of the last attempt to refresh them.
 func (s *seeds) get(ctx context.Context) ([]string, error) {
-	if s.asked.IsZero() || time.Since(s.asked) >= seedsEvery {
+	if s.refreshedAt.IsZero() || time.Since(s.refreshedAt) >= seedsRefreshInterval {
 		addrs, err := s.source.Seeds(ctx)
-		if err == nil && s.trusted != nil {
-			err = s.trusted(addrs)
+		if err == nil && s.checkTrusted != nil {
+			err = s.checkTrusted(addrs)
 		}
 		if err == nil {
 			s.addrs = addrs
 		}
 
 		s.err = err
-		s.asked = time.Now()
+		s.refreshedAt = time.Now()
 	}
 
 	return s.addrs, s.err
 }
 
-// asksAtOnce is how many addresses are asked at the same time. An address that does not even refuse costs a second.
-const asksAtOnce = 8
+// maxConcurrentRequests is how many addresses are asked at the same time. An address that does not respond at all costs a second.
+const maxConcurrentRequests = 8
 
-// widenEvery is how often askAny doubles the number of addresses that it asks at the same time.
-const widenEvery = 100 * time.Millisecond
+// widenInterval is how often askAny doubles the number of addresses that it asks at the same time.
+const widenInterval = 100 * time.Millisecond
 
-// askAny calls ask for the addresses in random order. It begins with asksAtOnce at a time, and asks more while they are
+// askAny calls ask for the addresses in random order. It begins with maxConcurrentRequests at a time, and asks more while they are
 // silent, so that many silent addresses cost little more time than one. It returns nil as soon as one call has succeeded and
 // the others have ended. Otherwise it returns the errors by address, in a map that is not nil.
 func askAny(ctx context.Context, addrs []string, ask func(ctx context.Context, addr string) error) map[string]error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	widen := time.NewTicker(widenEvery)
+	widen := time.NewTicker(widenInterval)
 	defer widen.Stop()
 
 	type answer struct {
@@ -98,7 +98,7 @@ func askAny(ctx context.Context, addrs []string, ask func(ctx context.Context, a
 
 	waiting := shuffled(addrs)
 	running := 0
-	limit := asksAtOnce
+	limit := maxConcurrentRequests
 	found := false
 	reasons := map[string]error{}
 	for {
@@ -141,9 +141,9 @@ func shuffled(addrs []string) []string {
 	return addrs
 }
 
-// foreigners are those of the errors that say that two nodes do not belong together.
-func foreigners(refused map[string]error) (all []error) {
-	for _, err := range refused {
+// foreignErrors returns the *actor.Foreign errors among failures, which mean that two nodes do not belong to the same cluster.
+func foreignErrors(failures map[string]error) (all []error) {
+	for _, err := range failures {
 		if foreign := (*actor.Foreign)(nil); errors.As(err, &foreign) {
 			all = append(all, foreign)
 		}
@@ -152,12 +152,12 @@ func foreigners(refused map[string]error) (all []error) {
 	return all
 }
 
-func texts(errs map[string]error) map[string]string {
+func errorTexts(errs map[string]error) map[string]string {
 	all := map[string]string{}
 	for addr, err := range errs {
 		all[addr] = err.Error()
 		if foreign := (*actor.Foreign)(nil); errors.As(err, &foreign) {
-			all[addr] = strings.TrimPrefix(foreign.Error(), addr+": ") // without the request that it ended
+			all[addr] = strings.TrimPrefix(foreign.Error(), addr+": ") // omit the description of the failed request
 		}
 	}
 

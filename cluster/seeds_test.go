@@ -26,20 +26,20 @@ type world struct {
 	t       *testing.T
 	network *actor.Network
 	file    string
-	client  *connected
+	client  *clientState
 }
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, network: &actor.Network{}, file: filepath.Join(t.TempDir(), "silos")}
-	w.client = withClient(&connected{
+	w.client = withClient(&clientState{
 		node:  w.node("client"),
 		views: &view.Holder{},
 		seeds: seeds{source: discovery.File{Path: w.file}},
 		log:   slog.New(slog.DiscardHandler),
 	})
 
-	w.client.life, w.client.end = context.WithCancel(t.Context())
-	t.Cleanup(w.client.end)
+	w.client.lifetime, w.client.cancel = context.WithCancel(t.Context())
+	t.Cleanup(w.client.cancel)
 	return w
 }
 
@@ -80,7 +80,7 @@ func TestOneSeedIsEnough(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	var none *NoSilo
-	require.ErrorAs(t, w.client.find(bounded(t, 100*time.Millisecond)), &none)
+	require.ErrorAs(t, w.client.findCluster(bounded(t, 100*time.Millisecond)), &none)
 	require.ErrorContains(t, none, "file:"+w.file)
 	require.ErrorContains(t, none, "create it")
 
@@ -96,10 +96,10 @@ func TestOneSeedIsEnough(t *testing.T) {
 		}
 		return view.Frozen(1, nil, view.Member{Run: view.Run{ID: "b", Incarnation: 1}, Addr: "b:1", State: view.Dead}).Append(nil), nil
 	})
-	w.client.seeds.asked = time.Time{}
-	require.ErrorAs(t, w.client.find(short), &none)
+	w.client.seeds.refreshedAt = time.Time{}
+	require.ErrorAs(t, w.client.findCluster(short), &none)
 	require.Contains(t, none.Reasons, "a:1")
-	require.Equal(t, errFounding.Error(), none.Reasons["b:1"])
+	require.Equal(t, errBootstrapping.Error(), none.Reasons["b:1"])
 
 	many := ""
 	for i := range 30 {
@@ -107,7 +107,7 @@ func TestOneSeedIsEnough(t *testing.T) {
 	}
 	found := make(chan error, 1)
 	ctx := bounded(t, 30*time.Second)
-	go func() { found <- w.client.find(ctx) }()
+	go func() { found <- w.client.findCluster(ctx) }()
 	w.silo("c:1", 2, "b", view.Active) // the same silo, somewhere else
 	w.write(many + "c:1\n")
 	require.NoError(t, <-found)
@@ -121,11 +121,11 @@ func TestSilosThatAllMoveAreFound(t *testing.T) {
 	w := newWorld(t)
 	old := w.silo("a:1", 1, "a", view.Active)
 	w.write("a:1\n")
-	require.NoError(t, w.client.find(bounded(t, 10*time.Second)))
+	require.NoError(t, w.client.findCluster(bounded(t, 10*time.Second)))
 	w.client.loops.Add(1)
 	go w.client.watchViews()
 	t.Cleanup(func() {
-		w.client.end()
+		w.client.cancel()
 		w.client.loops.Wait()
 	})
 

@@ -19,25 +19,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The client whose Config.Silos are URLs. It has no node and no membership. Package remote keeps one WebSocket session open,
-// and the silo at the other end routes the client's calls. Package mirror keeps the client's copies of what it follows. Each
-// new session must reach the same cluster, which must not have gone back in time (past.go).
+// The client whose Config.Silos are URLs. It has no node and no membership. Package remote keeps one WebSocket session open, and
+// the silo at the other end routes the client's calls. Package mirror keeps the client's copies of what it follows. Each new
+// session must reach the same cluster, which must not have been rolled back (rollback_detection.go).
 
-// ErrOffline says that a client by WebSocket has sent nothing, because it has no session with a silo. It is a
-// grains.ErrNotExecuted too.
+// ErrOffline means that a WebSocket client has sent nothing, because it has no session with a silo. It is a grains.ErrNotExecuted
+// too.
 var ErrOffline = session.ErrOffline
 
-// SessionRefused is the error of a client by WebSocket that a silo does not admit. It is a grains.ErrDenied too if the
-// login or the origin is refused.
+// SessionRefused is the error of a WebSocket client that a silo does not admit. It is a grains.ErrDenied too if the login or the
+// origin is refused.
 //
 //	Reason uint8  // 1: the login is refused; 2: the silo is full; 3: it starts or stops; 4: no common version of the protocol;
 //	              // 5: the page's origin is not allowed; 6: the handler is set up wrongly
 //	Detail string // what the silo says
 type SessionRefused = session.Refused
 
-var errByWebSocket = fmt.Errorf("a client by WebSocket reaches only one silo. Connect to the silos' own addresses for this: %w", wire.ErrUnsupported)
+var errByWebSocket = fmt.Errorf("a WebSocket client reaches only one silo. Connect to the silos' own addresses for this: %w", wire.ErrUnsupported)
 
-func (c Config) byWebSocket() bool {
+func (c Config) usesWebSocket() bool {
 	silos := strings.TrimSpace(c.Silos)
 	return strings.HasPrefix(silos, "ws://") || strings.HasPrefix(silos, "wss://")
 }
@@ -54,40 +54,40 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 		return nil, err
 	}
 
-	cl := withClient(&connected{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
+	cl := withClient(&clientState{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
 	idleClock := idle.From(ctx)
-	var first string // the cluster; only the link's goroutine uses it
+	var clusterID string // the cluster id of the first session; only the link's goroutine uses it
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
-		// Past gives the question that each new session begins with. Attach gets the silo's welcome, which has the answer.
-		// An error of Attach ends that session.
-		Past: func() string { return string(cl.past.question(first)) },
+		// Past returns the rollback query (rollback_detection.go) that each new session begins with. Attach gets the silo's welcome, which has
+		// the answer. An error of Attach ends that session.
+		Past: func() string { return string(cl.history.encodeQuery(clusterID)) },
 		Attach: func(s *session.Session, w session.Welcome) (func(), error) {
-			if first == "" {
-				first = w.Cluster
+			if clusterID == "" {
+				clusterID = w.Cluster
 			}
 
-			if w.Cluster != first {
+			if w.Cluster != clusterID {
 				return nil, ErrOtherCluster
 			}
 
-			cl.past.take([]byte(w.Past))
-			if err := cl.past.err(); err != nil {
+			cl.history.applyAnswer([]byte(w.Past))
+			if err := cl.history.err(); err != nil {
 				return nil, err
 			}
 
 			if w.Past != "" { // silos of earlier releases do not answer
-				cl.loops.Go(func() { cl.past.follow(s, idleClock) })
+				cl.loops.Go(func() { cl.history.follow(s, idleClock) })
 			}
 
 			return cl.copies.Attach(s), nil
 		},
 	})
 
-	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
+	if configErr, ok := errors.AsType[*remote.ConfigError](err); ok {
 		cl.copies.Close()
-		return nil, &ConfigError{strings.Replace(wrong.Field, "URLs", "Silos", 1), wrong.Reason}
+		return nil, &ConfigError{strings.Replace(configErr.Field, "URLs", "Silos", 1), configErr.Reason}
 	}
 
 	cl.caller = wire.NewCaller(cl.remote.Engine())
@@ -96,31 +96,31 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 		return cl.Client, nil
 	}
 
-	// The silos have refused this client for good, or ctx has ended. why is the reason for which the link is offline.
-	_, why := cl.remote.State()
+	// The silos have refused this client permanently, or ctx has ended. reason explains why the link is offline.
+	_, reason := cl.remote.State()
 	cl.closeRemote()
 	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() {
 		return nil, fmt.Errorf("cluster: %w", refused)
 	}
 
-	if why == nil {
-		why = err
+	if reason == nil {
+		reason = err
 	}
 
-	if _, over := errors.AsType[*wire.OverQuota](why); over {
-		return nil, fmt.Errorf("cluster: %w: %w", why, context.Cause(ctx))
+	if _, overQuota := errors.AsType[*wire.OverQuota](reason); overQuota {
+		return nil, fmt.Errorf("cluster: %w: %w", reason, context.Cause(ctx))
 	}
 
-	return nil, &NoSilo{map[string]string{"WebSocket": strings.TrimSuffix(why.Error(), ": "+ErrOffline.Error())}, context.Cause(ctx)}
+	return nil, &NoSilo{map[string]string{"WebSocket": strings.TrimSuffix(reason.Error(), ": "+ErrOffline.Error())}, context.Cause(ctx)}
 }
 
-func (c *connected) closeRemote() {
+func (c *clientState) closeRemote() {
 	_ = c.remote.Close() // It cannot fail.
 	c.loops.Wait()
 	c.copies.Close()
 }
 
-// dial returns what opens the client's connections.
+// dial returns the function that opens the client's connections.
 func (c Config) dial() (session.DialFunc, error) {
 	switch {
 	case c.TLS.IsZero():
@@ -146,7 +146,7 @@ func (c Config) dial() (session.DialFunc, error) {
 	}, nil
 }
 
-// webTLS reads the files for an HTTPS server, whose certificate must bear the URL's host.
+// webTLS reads the files for an HTTPS server, whose certificate must name the URL's host.
 func webTLS(files TLS) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if files.Cert != "" || files.Key != "" {

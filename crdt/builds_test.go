@@ -370,8 +370,8 @@ func TestReadersDoNotGetWhatTheirBuildCannotDecode(t *testing.T) {
 	require.Error(t, err, "no build writes half a field")
 }
 
-// mends checks that the bytes with a field win over those without it, in either order.
-func mends[L crdt.Lattice[L]](t *testing.T, name string, codec crdt.Codec[L], with func(l L, c chore)) {
+// requireCompleteBytesWin checks that the bytes with a field win over those without it, in either order.
+func requireCompleteBytesWin[L crdt.Lattice[L]](t *testing.T, name string, codec crdt.Codec[L], with func(l L, c chore)) {
 	t.Run(name, func(t *testing.T) {
 		state := func(c chore) L {
 			l := crdt.EmptyState(codec)
@@ -399,13 +399,13 @@ func TestFullerBytesOfTheSameWriteWin(t *testing.T) {
 	t.Parallel()
 
 	m := func() *crdt.Minter { return &crdt.Minter{Actor: 1} }
-	mends(t, "Set", crdt.SetCodec(wide), func(s *crdt.Set[chore], c chore) { s.Add(m(), rent2, c) })
-	mends(t, "Set of an old build", crdt.SetCodec(lacking), func(s *crdt.Set[chore], c chore) { s.Add(m(), rent2, c) })
-	mends(t, "RWSet", crdt.RWSetCodec(wide), func(s *crdt.RWSet[chore], c chore) { s.Add(m(), c) })
-	mends(t, "MVRegister", crdt.MVRegisterCodec(wide), func(r *crdt.MVRegister[chore], c chore) { r.Set(m(), c) })
-	mends(t, "key of an ORMap", choreSetsCodec(wide), func(s choreSets, c chore) { addUnder(s, m(), c, rent2) })
-	mends(t, "value of an ORMap", choreSetsCodec(wide), func(s choreSets, c chore) { addUnder(s, m(), rent2, c) })
-	mends(t, "Register", crdt.RegisterCodec(wide), func(r *crdt.Register[chore], c chore) { r.Set(1, 1, c) })
+	requireCompleteBytesWin(t, "Set", crdt.SetCodec(wide), func(s *crdt.Set[chore], c chore) { s.Add(m(), rent2, c) })
+	requireCompleteBytesWin(t, "Set of an old build", crdt.SetCodec(lacking), func(s *crdt.Set[chore], c chore) { s.Add(m(), rent2, c) })
+	requireCompleteBytesWin(t, "RWSet", crdt.RWSetCodec(wide), func(s *crdt.RWSet[chore], c chore) { s.Add(m(), c) })
+	requireCompleteBytesWin(t, "MVRegister", crdt.MVRegisterCodec(wide), func(r *crdt.MVRegister[chore], c chore) { r.Set(m(), c) })
+	requireCompleteBytesWin(t, "key of an ORMap", choreSetsCodec(wide), func(s choreSets, c chore) { addUnder(s, m(), c, rent2) })
+	requireCompleteBytesWin(t, "value of an ORMap", choreSetsCodec(wide), func(s choreSets, c chore) { addUnder(s, m(), rent2, c) })
+	requireCompleteBytesWin(t, "Register", crdt.RegisterCodec(wide), func(r *crdt.Register[chore], c chore) { r.Set(1, 1, c) })
 
 	nested := build{ // the added field takes its length from 255 to 257
 		Append: func(b []byte, c chore) []byte {
@@ -414,7 +414,7 @@ func TestFullerBytesOfTheSameWriteWin(t *testing.T) {
 		Decode: func(b []byte) (chore, error) { return wide.Decode(b[3:]) },
 	}
 
-	mends(t, "nested field", choreMapCodec(nested), func(r *crdt.RegisterMap[chore, chore], c chore) { r.Set(1, 1, rent2, c) })
+	requireCompleteBytesWin(t, "nested field", choreMapCodec(nested), func(r *crdt.RegisterMap[chore, chore], c chore) { r.Set(1, 1, rent2, c) })
 }
 
 // board has the field visits in one layout only.

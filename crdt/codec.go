@@ -4,21 +4,22 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Codec encodes values of type T in protobuf wire format, and copies them. Generated code holds one for each type
-// that travels or is stored. The zero Codec is not usable.
+// Codec encodes values of type T in protobuf wire format, and copies them. Generated code holds one for each type that is sent or
+// stored. The zero Codec is not usable.
 //
 // Decode reverses Append, and Append is canonical: equal values give equal bytes. Both may be called from several
 // goroutines at once. Use [StringCodec], [IntCodec] and [UintCodec] for strings and integers. The Codec of a lattice
 // is declared beside its type, such as [SetCodec].
 //
-// Another build of a program may give T other fields. So a state keeps the bytes of an element, key or value if Append would
-// not make the same again, and shows what Decode makes of them. It also keeps a well-formed message that Decode refuses
-// with an error that has a method DependsOnBuild(), as those of generated code have. Readers do not get such a value.
+// Another build of a program may give T different fields. So a state preserves the raw bytes of an element, key or value if
+// Append would not reproduce them, and readers see the value that Decode returns for them. A state also preserves a well-formed
+// message that Decode rejects with an error that has a method DependsOnBuild(), as the errors of generated code do. Readers do
+// not see such a value.
 type Codec[T any] struct {
 	// Append appends the encoding of v to b.
 	Append func(b []byte, v T) []byte
-	// Decode reads a value that fills b entirely. It does not change b, and the result does not alias b. Other bytes give an
-	// error that says where they are wrong, and never a panic. Decode allocates at most a small multiple of len(b).
+	// Decode decodes a value from all of b. It does not change b, and the result does not alias b. Invalid input returns an error
+	// that gives the location of the problem, and never causes a panic. Decode allocates at most a small multiple of len(b).
 	Decode func(b []byte) (T, error)
 	// Clone returns a copy that shares nothing mutable with v. If Clone is nil, T is an immutable type.
 	Clone func(v T) T

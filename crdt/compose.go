@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// CodecOf makes a Codec of a lattice from its Append method and its decoder. It is for lattices whose encoding needs
-// no other codec, such as Counter.
+// CodecOf builds a Codec for a lattice from its Append method and its decoder. It is for lattices whose encoding needs no other
+// codec, such as Counter.
 func CodecOf[L interface {
 	Lattice[L]
 	Append(b []byte) []byte
@@ -21,9 +21,10 @@ func CodecOf[L interface {
 	}
 }
 
-// The rest of this file has what Pair, LexPair, GMap and Layout do with each lattice that they hold, which is called a part.
+// The rest of this file has the helpers that Pair, LexPair, GMap and Layout apply to each lattice that they hold, which is called
+// a part.
 
-// isNil says whether l is the nil pointer. The pointer is converted without an allocation.
+// isNil reports whether l is the nil pointer. The pointer is converted without an allocation.
 func isNil[L Lattice[L]](l L) bool {
 	var none L
 	return any(l) == any(none)
@@ -51,15 +52,15 @@ func orNil[L Lattice[L]](part L) (_ L) {
 	return part
 }
 
-// usable returns the part, or an empty one in place of nil.
-func usable[L Lattice[L]](part L) L {
+// orEmpty returns the part, or an empty one if the part is nil.
+func orEmpty[L Lattice[L]](part L) L {
 	if isNil(part) {
 		return part.Clone()
 	}
 	return part
 }
 
-// emptyPart is an empty state that knows its codecs.
+// emptyPart returns an empty state that knows its codecs.
 func emptyPart[L Lattice[L]](codec Codec[L]) L {
 	var none L
 	l, err := codec.Decode(codec.Append(nil, none))
@@ -75,7 +76,7 @@ func mixHash(position int, h uint64) uint64 {
 	return bits.RotateLeft64(h, 17*position) * (0x9e3779b97f4a7c15 + 2*uint64(position))
 }
 
-// appendPart appends a part's encoding, nothing for an empty part.
+// appendPart appends a part's encoding, or nothing if the part is empty.
 func appendPart[L Lattice[L]](b []byte, num protowire.Number, part L, codec Codec[L]) []byte {
 	if part.IsEmpty() {
 		return b
@@ -83,7 +84,7 @@ func appendPart[L Lattice[L]](b []byte, num protowire.Number, part L, codec Code
 	return appendNested(b, num, func(b []byte) []byte { return codec.Append(b, part) })
 }
 
-// decodePart reads a part, which is not empty: else it should have been left out.
+// decodePart reads a part. It rejects an empty part, which the encoder would have omitted.
 func decodePart[L Lattice[L]](r *reader, codec Codec[L]) L {
 	part := decodeValue(r, codec)
 	if r.err == nil && part.IsEmpty() {
@@ -92,8 +93,8 @@ func decodePart[L Lattice[L]](r *reader, codec Codec[L]) L {
 	return part
 }
 
-// digests reads the digests of the parts, which have the fields 2 to n + 1, all there.
-func digests(message string, b []byte, n int) ([][]byte, error) {
+// decodePartDigests reads the digests of n parts from the fields 2 to n+1, all of which must be present.
+func decodePartDigests(message string, b []byte, n int) ([][]byte, error) {
 	r := reader{message: message, b: b}
 	r.version()
 	var out [][]byte
@@ -125,7 +126,7 @@ func partSince[L Lattice[L]](message string, num int, part L, digest []byte) (L,
 	return lacking, nil
 }
 
-// partJSON is a part's own JSON, or its String where it has none.
+// partJSON returns a part's own JSON, or its String if the part has no MarshalJSON.
 func partJSON[L Lattice[L]](part L) ([]byte, error) {
 	if m, ok := any(part).(json.Marshaler); ok {
 		return m.MarshalJSON()

@@ -17,15 +17,15 @@ type Run struct {
 	From, To uint64
 }
 
-// Context is a causal context: the set of dots that a state has seen. It stores them as maximal runs. For each
-// replica, the run that begins at 1 is the entry of the version vector. The other runs are the cloud: dots that
-// arrived ahead of a gap. A gap stays a gap: the context contains no dot that was not added.
+// Context is a causal context: the set of dots that a state has seen. It stores them as maximal runs. For each replica, the run
+// that begins at 1 is the entry of the version vector. The other runs form the dot cloud: dots that arrived ahead of a gap. Gaps
+// are preserved: the context contains no dot that was not added.
 //
-// The zero Context is empty and ready for use. It is not safe for concurrent use while it is changed. Memory is 24
-// bytes for each run. A look-up costs O(log runs), and so does adding dots in order. Adding a dot ahead of a gap also
-// moves the runs behind it.
+// The zero Context is empty and ready for use. It is not safe for concurrent use while it is being changed. Memory is 24 bytes
+// for each run. A look-up costs O(log runs), and so does adding dots in order. Adding a dot ahead of a gap also shifts the runs
+// after it.
 type Context struct {
-	runs []Run // sorted by (Actor, From); of one actor neither overlapping nor adjacent
+	runs []Run // sorted by (Actor, From); runs of one actor neither overlap nor touch
 }
 
 // seek returns the index of the first run that ends at or after d.
@@ -43,7 +43,7 @@ func (c *Context) seek(d Dot) int {
 	return low
 }
 
-// Contains says whether d has been seen.
+// Contains reports whether d has been seen.
 func (c *Context) Contains(d Dot) bool {
 	if c == nil {
 		return false
@@ -52,13 +52,13 @@ func (c *Context) Contains(d Dot) bool {
 	return i < len(c.runs) && c.runs[i].Actor == d.Actor && c.runs[i].From <= d.Counter
 }
 
-// Add adds d and says whether it was new. It ignores the zero Dot.
+// Add adds d and reports whether it was new. It ignores the zero Dot.
 func (c *Context) Add(d Dot) bool {
 	if d.IsZero() {
 		return false
 	}
 
-	// Most dots follow the last one of their actor: then the run that ends before d is at hand.
+	// Most dots directly follow the last dot of their actor. In that case, the run that ends just before d is simply extended.
 	i := c.seek(Dot{Actor: d.Actor, Counter: d.Counter - 1})
 	if i < len(c.runs) && c.runs[i].Actor == d.Actor && c.runs[i].To == d.Counter-1 {
 		if next := i + 1; next == len(c.runs) || c.runs[next].Actor != d.Actor || c.runs[next].From > d.Counter+1 {
@@ -81,7 +81,7 @@ func (c *Context) AddRun(r Run) {
 		return
 	}
 
-	i := c.seek(Dot{Actor: r.Actor, Counter: r.From - 1}) // also a run that ends just before r
+	i := c.seek(Dot{Actor: r.Actor, Counter: r.From - 1}) // also finds a run that ends just before r
 	j := i
 	for ; j < len(c.runs) && c.runs[j].Actor == r.Actor && c.runs[j].From-1 <= r.To; j++ {
 		r.From = min(r.From, c.runs[j].From)
@@ -118,7 +118,7 @@ func (c *Context) Join(o *Context) {
 		return
 	}
 
-	// A small o is added in place, run by run. Each insertion or removal of a run moves those behind it. If that uses up the
+	// A small o is added in place, run by run. Each insertion or removal of a run shifts the runs after it. If that uses up the
 	// budget, the merge below is cheaper.
 	if len(o.runs) <= 8+len(c.runs)/16 {
 		rest := o.runs
@@ -154,7 +154,7 @@ func compareRuns(a, b Run) int {
 	return Dot{a.Actor, a.From}.Compare(Dot{b.Actor, b.From})
 }
 
-// precedes says whether all dots of c come before all dots of o.
+// precedes reports whether all dots of c come before all dots of o.
 func (c *Context) precedes(o *Context) bool {
 	if len(c.runs) == 0 || len(o.runs) == 0 {
 		return true
@@ -163,8 +163,8 @@ func (c *Context) precedes(o *Context) bool {
 	return Dot{last.Actor, last.To}.Compare(Dot{first.Actor, first.From}) < 0
 }
 
-// meets says whether both contain some dot.
-func (c *Context) meets(o *Context) bool {
+// overlaps reports whether c and o have a dot in common.
+func (c *Context) overlaps(o *Context) bool {
 	for _, r := range o.runs {
 		if i := c.seek(Dot{r.Actor, r.From}); i < len(c.runs) && c.runs[i].Actor == r.Actor && c.runs[i].From <= r.To {
 			return true
@@ -204,7 +204,7 @@ func (c *Context) minus(o *Context) Context {
 	return out
 }
 
-// count returns the number of dots, or the highest number there is when they are more.
+// count returns the number of dots, saturating at the largest uint64.
 func (c *Context) count() (n uint64) {
 	for _, r := range c.runs {
 		dots := r.To - r.From + 1
@@ -249,15 +249,15 @@ func (c *Context) Clone() *Context {
 	return &Context{runs: slices.Clone(c.runs)}
 }
 
-// Equal says whether both contain the same dots.
+// Equal reports whether both contain the same dots.
 func (c *Context) Equal(o *Context) bool {
-	return slices.Equal(c.list(), o.list())
+	return slices.Equal(c.runList(), o.runList())
 }
 
-// LessOrEqual says whether o contains every dot of c.
+// LessOrEqual reports whether o contains every dot of c.
 func (c *Context) LessOrEqual(o *Context) bool {
-	have := o.list()
-	for _, r := range c.list() {
+	have := o.runList()
+	for _, r := range c.runList() {
 		i := o.seekIn(have, r)
 		if i == len(have) || have[i].Actor != r.Actor || have[i].From > r.From || have[i].To < r.To {
 			return false
@@ -267,22 +267,22 @@ func (c *Context) LessOrEqual(o *Context) bool {
 	return true
 }
 
-// seekIn is seek for the start of r in runs. It ignores its receiver, which may be nil.
+// seekIn is like seek, but searches runs for the start of r. It ignores its receiver, which may be nil.
 func (c *Context) seekIn(runs []Run, r Run) int {
 	return (&Context{runs: runs}).seek(Dot{r.Actor, r.From})
 }
 
-func (c *Context) list() []Run {
+func (c *Context) runList() []Run {
 	if c == nil {
 		return nil
 	}
 	return c.runs
 }
 
-// Max returns the highest counter of replica a, in the vector or the cloud, or 0 if there is none. Never mint from
-// it: it says which dots were seen, not which were minted.
+// Max returns the highest counter of replica a, in the version vector or the dot cloud, or 0 if there is none. Never mint from
+// it: it shows which dots were seen, not which were minted.
 func (c *Context) Max(a Actor) uint64 {
-	runs := c.list()
+	runs := c.runList()
 	i := sort.Search(len(runs), func(i int) bool { return runs[i].Actor > a })
 	if i == 0 || runs[i-1].Actor != a {
 		return 0
@@ -291,13 +291,13 @@ func (c *Context) Max(a Actor) uint64 {
 	return runs[i-1].To
 }
 
-// IsEmpty says whether the context contains no dot.
+// IsEmpty reports whether the context contains no dot.
 func (c *Context) IsEmpty() bool { return c == nil || len(c.runs) == 0 }
 
-// Runs yields the maximal runs, sorted by replica id and then by counter. Do not change the context meanwhile.
+// Runs yields the maximal runs, sorted by replica id and then by counter. Do not change the context during the iteration.
 func (c *Context) Runs() iter.Seq[Run] {
 	return func(yield func(Run) bool) {
-		for _, r := range c.list() {
+		for _, r := range c.runList() {
 			if !yield(r) {
 				return
 			}
@@ -306,14 +306,14 @@ func (c *Context) Runs() iter.Seq[Run] {
 }
 
 // NumRuns returns the number of maximal runs. Memory and the encoding grow with it.
-func (c *Context) NumRuns() int { return len(c.list()) }
+func (c *Context) NumRuns() int { return len(c.runList()) }
 
 // String prints the runs, as in {1:1-7,9 4:1-2}.
 func (c *Context) String() string {
 	var b strings.Builder
 	b.WriteByte('{')
 	var last Actor
-	for i, r := range c.list() {
+	for i, r := range c.runList() {
 		switch {
 		case i == 0:
 			fmt.Fprintf(&b, "%d:", r.Actor)
@@ -335,10 +335,10 @@ func (c *Context) String() string {
 	return b.String()
 }
 
-// hash is equal for equal contexts.
+// hash returns a hash that is equal for equal contexts.
 func (c *Context) hash() uint64 {
 	var h uint64
-	for _, r := range c.list() {
+	for _, r := range c.runList() {
 		h = h*0x9e3779b97f4a7c15 + Dot{r.Actor, r.From}.hash() ^ Dot{r.Actor, r.To}.hash()>>1
 	}
 	return h

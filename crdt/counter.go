@@ -8,9 +8,8 @@ import (
 	"sort"
 )
 
-// CounterRow is what one replica has added up: increments P and decrements N. Both only grow. The owner of the
-// replica id stores the row durably, like the counter of a Minter. If the row is lost, the owner continues under a
-// new id.
+// CounterRow holds the totals of one replica: increments P and decrements N. Both only grow. The owner of the replica id stores
+// the row durably, like the counter of a Minter. If the row is lost, the owner continues under a new id.
 type CounterRow struct {
 	P, N uint64
 }
@@ -24,8 +23,8 @@ type counterRow struct {
 // number. It is the PN-counter of "A comprehensive study of Convergent and Commutative Replicated Data Types"
 // (Shapiro, Preguiça, Baquero, Zawirski, 2011), section 3.1, with both numbers of a replica in one row.
 //
-// The zero Counter is empty and ready for use, and nil can be read as empty. A Counter is not safe for concurrent
-// use while it is changed. To see what a Join has changed, compare Value before and after.
+// The zero Counter is empty and ready for use, and nil reads as empty. A Counter is not safe for concurrent use while it is being
+// changed. To see what a Join has changed, compare Value before and after.
 type Counter struct {
 	rows []counterRow // sorted by actor, none zero
 	sum  uint64       // of P - N, modulo 2^64
@@ -39,12 +38,12 @@ func (c *Counter) find(a Actor) (int, bool) {
 	return i, i < len(c.rows) && c.rows[i].actor == a
 }
 
-// raise makes the row at least (p, n) and returns what of that was new.
-func (c *Counter) raise(a Actor, p, n uint64) (news CounterRow) {
+// raise increases the row of a to at least (p, n). It returns the numbers that grew, with zero for a number that did not.
+func (c *Counter) raise(a Actor, p, n uint64) (grown CounterRow) {
 	i, ok := c.find(a)
 	if !ok {
 		if p == 0 && n == 0 {
-			return news
+			return grown
 		}
 		c.rows = slices.Insert(c.rows, i, counterRow{actor: a})
 	}
@@ -52,19 +51,19 @@ func (c *Counter) raise(a Actor, p, n uint64) (news CounterRow) {
 	row := &c.rows[i]
 	if p > row.P {
 		c.sum += p - row.P
-		row.P, news.P = p, p
+		row.P, grown.P = p, p
 	}
 
 	if n > row.N {
 		c.sum -= n - row.N
-		row.N, news.N = n, n
+		row.N, grown.N = n, n
 	}
 
-	return news
+	return grown
 }
 
-// Add adds n, which may be negative, to the replica's row. It returns the delta, or nil if no number grew, because n
-// is 0 or the number is at its largest. Replica id 0 panics.
+// Add adds n, which may be negative, to the replica's row. It returns the delta, or nil if no number grew, because n is 0 or the
+// number is at its largest. It panics for replica id 0.
 //
 // Only one live owner may write a replica's row. If two owners add at the same time, a join takes the larger number,
 // and one addition is lost.
@@ -94,10 +93,10 @@ func (c *Counter) Value() int64 {
 	return int64(c.sum)
 }
 
-// All yields each replica and its row, sorted by replica id. Do not change the counter meanwhile.
+// All yields each replica and its row, sorted by replica id. Do not change the counter during the iteration.
 func (c *Counter) All() iter.Seq2[Actor, CounterRow] {
 	return func(yield func(Actor, CounterRow) bool) {
-		for _, r := range c.list() {
+		for _, r := range c.rowList() {
 			if !yield(r.actor, r.CounterRow) {
 				return
 			}
@@ -113,30 +112,30 @@ func (c *Counter) Size() int {
 	return len(c.rows)
 }
 
-// EncodedSize returns the length of the encoding in bytes. It encodes.
+// EncodedSize returns the length of the encoding in bytes. It runs the encoder.
 func (c *Counter) EncodedSize() int { return len(c.Append(nil)) }
 
-// IsEmpty implements Lattice. It says whether nobody has added anything.
+// IsEmpty implements Lattice. It reports whether nobody has added anything.
 func (c *Counter) IsEmpty() bool { return c.Size() == 0 }
 
-func (c *Counter) list() []counterRow {
+func (c *Counter) rowList() []counterRow {
 	if c == nil {
 		return nil
 	}
 	return c.rows
 }
 
-// Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k rows. A new replica
-// also moves the rows behind it.
+// Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k rows. A new replica also shifts the
+// rows after it.
 func (c *Counter) Join(delta *Counter) *Counter {
 	if c == delta {
 		return nil
 	}
 
 	var novelty *Counter
-	for _, r := range delta.list() {
-		news := c.raise(r.actor, r.P, r.N)
-		if news == (CounterRow{}) {
+	for _, r := range delta.rowList() {
+		grown := c.raise(r.actor, r.P, r.N)
+		if grown == (CounterRow{}) {
 			continue
 		}
 
@@ -144,7 +143,7 @@ func (c *Counter) Join(delta *Counter) *Counter {
 			novelty = &Counter{}
 		}
 
-		novelty.raise(r.actor, news.P, news.N)
+		novelty.raise(r.actor, grown.P, grown.N)
 	}
 
 	return novelty
@@ -152,7 +151,7 @@ func (c *Counter) Join(delta *Counter) *Counter {
 
 // LessOrEqual implements Lattice.
 func (c *Counter) LessOrEqual(o *Counter) bool {
-	for _, r := range c.list() {
+	for _, r := range c.rowList() {
 		if have := o.Row(r.actor); r.P > have.P || r.N > have.N {
 			return false
 		}
@@ -162,7 +161,7 @@ func (c *Counter) LessOrEqual(o *Counter) bool {
 }
 
 // Equal implements Lattice.
-func (c *Counter) Equal(o *Counter) bool { return slices.Equal(c.list(), o.list()) }
+func (c *Counter) Equal(o *Counter) bool { return slices.Equal(c.rowList(), o.rowList()) }
 
 // Clone implements Lattice.
 func (c *Counter) Clone() *Counter {
@@ -175,16 +174,16 @@ func (c *Counter) Clone() *Counter {
 // Hash implements Lattice. O(rows).
 func (c *Counter) Hash() uint64 {
 	var h uint64
-	for _, r := range c.list() {
+	for _, r := range c.rowList() {
 		h += Dot{r.actor, r.P}.hash() ^ Dot{r.actor, r.N}.hash()*3
 	}
 	return h
 }
 
-// Parts implements Lattice: each row's P and N by itself.
+// Parts implements Lattice. It returns each row's P and N as a separate part.
 func (c *Counter) Parts() []*Counter {
 	var parts []*Counter
-	for _, r := range c.list() {
+	for _, r := range c.rowList() {
 		if r.P > 0 {
 			p := &Counter{}
 			p.raise(r.actor, r.P, 0)
@@ -207,7 +206,7 @@ func (c *Counter) String() string { return fmt.Sprintf("Counter(%d of %d rows)",
 // Append appends the canonical encoding, message Counter of crdt.proto.
 func (c *Counter) Append(b []byte) []byte {
 	b = appendVersion(b)
-	for _, r := range c.list() {
+	for _, r := range c.rowList() {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendUint(b, 1, uint64(r.actor))
 			b = appendUint(b, 2, r.P)
@@ -218,7 +217,7 @@ func (c *Counter) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeCounter reads a counter that fills b. Other bytes give a *DecodeError.
+// DecodeCounter decodes a counter from all of b. Invalid input returns a *DecodeError.
 func DecodeCounter(b []byte) (*Counter, error) {
 	c := &Counter{}
 	r := reader{message: "Counter", b: b}
@@ -265,20 +264,20 @@ func (c *Counter) Since(digest []byte) (*Counter, error) {
 	return sinceEncoded(c, digest, DecodeCounter, "CounterDigest")
 }
 
-// CounterOp is an operation on a Counter before it has a row. Rows are absolute, so if two deltas were made from the
-// same row, the larger one would swallow the other. An atomic block therefore records a CounterOp, and not a delta.
+// CounterOp is an operation on a Counter that has not been assigned a row yet. Rows are absolute, so if two deltas were made from
+// the same row, the larger one would absorb the other. A transaction therefore records a CounterOp, and not a delta.
 type CounterOp struct {
 	// N is added; it may be negative.
 	N int64
 }
 
-// Effect adds to the replica's own row, which its owner stores. It returns the delta, which is the number that grew,
-// or nil if none did. It needs no other state. A number stops at 2^64-1.
-// A draft that goes further is refused; see [ErrOverflow]. Replica id 0 panics.
+// Effect adds to the replica's own row, which its owner stores. It returns the delta, which is the number that grew, or nil if
+// none did. It needs no other state. A number saturates at 2^64-1. A draft that goes further is refused; see [ErrOverflow]. It
+// panics for replica id 0.
 func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
-	mustOwn(actor)
+	mustBeReplica(actor)
 	if row.overflows(actor, rowOf(op.N)) {
-		return new(Counter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
+		return new(Counter).Add(overflowActor, 1) // marks the draft as overflowed; see draft_overflow.go
 	}
 
 	before := *row
@@ -287,7 +286,7 @@ func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
 		row.P = addSaturated(row.P, uint64(op.N))
 		delta.raise(actor, row.P, 0)
 	} else if op.N < 0 {
-		row.N = addSaturated(row.N, -uint64(op.N)) // also right for the smallest int64
+		row.N = addSaturated(row.N, -uint64(op.N)) // also correct for math.MinInt64
 		delta.raise(actor, 0, row.N)
 	}
 
@@ -310,7 +309,7 @@ func (op CounterOp) Append(b []byte) []byte {
 	return appendUint(appendVersion(b), 2, zigzag(op.N))
 }
 
-// DecodeCounterOp reads an operation that fills b. Other bytes give a *DecodeError.
+// DecodeCounterOp decodes an operation from all of b. Invalid input returns a *DecodeError.
 func DecodeCounterOp(b []byte) (CounterOp, error) {
 	n, err := decodeNumber("CounterOp", b)
 	return CounterOp{N: unzigzag(n)}, err
@@ -323,7 +322,7 @@ func (row CounterRow) Append(b []byte) []byte {
 	return appendUint(b, 3, row.N)
 }
 
-// DecodeCounterRow reads a row that fills b. Other bytes give a *DecodeError.
+// DecodeCounterRow decodes a row from all of b. Invalid input returns a *DecodeError.
 func DecodeCounterRow(b []byte) (CounterRow, error) {
 	r := reader{message: "CounterRow", b: b}
 	r.version()

@@ -84,7 +84,7 @@ func (a *Account) Since(digest []byte) (*Account, error) { return accounts.Since
 func (a *Account) Parts() []*Account                     { return accounts.Parts(a) }
 func (a *Account) String() string                        { return accounts.String(a) }
 
-// By these drafts can change it, and so can atomic blocks where it is a variable.
+// These methods let drafts change it, and also transactions if it is a variable.
 func (a *Account) Observe(draft *Account, now int64) *Account {
 	return accounts.Observe(a, draft, now)
 }

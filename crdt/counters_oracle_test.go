@@ -65,7 +65,7 @@ type counterModel[L crdt.Lattice[L]] struct {
 	new func() L
 	// step performs a random operation as an actor. It returns the delta and what was done, nil when nothing.
 	step func(r *rand.Rand, actor crdt.Actor, state L, l ledger, heard uint64) (L, []did, error)
-	// same says whether the delta of b says a too.
+	// same reports whether the delta of b says a too.
 	same func(a, b did) bool
 	// check compares a state with what was heard; all is everything that was ever done.
 	check func(state L, l ledger, heard, all uint64) error

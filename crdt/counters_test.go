@@ -149,7 +149,7 @@ func TestResetsNameWhatTheyObserved(t *testing.T) {
 	}
 }
 
-// A block's reset is prepared where the state is, and takes effect where only the row is.
+// A transaction's reset is prepared at a replica that has the state, and takes effect at one that has only the row.
 func TestResetOperations(t *testing.T) {
 	t.Parallel()
 
@@ -259,8 +259,8 @@ func TestBoundedCounterRefuses(t *testing.T) {
 	require.Equal(t, &NoRights{2, 0, 1}, err, "and nothing is given")
 }
 
-// A block spends from the row of the group: it holds that row and what it was given, no more. What it does
-// is kept before it is told: from the row as kept and the deltas since, the rights come out the same.
+// A transaction spends from the row of the group, which holds only that row and the transfers to it. Each change is stored before
+// it is announced: the stored row and the later deltas yield the same rights.
 func TestBoundedOperationsNeedTheirRowAlone(t *testing.T) {
 	t.Parallel()
 	c := sampleBounded(t)

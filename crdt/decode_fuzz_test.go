@@ -194,7 +194,7 @@ func TestReadersOfADecodedSetShareOneIndex(t *testing.T) {
 
 	s, err := DecodeSet(made.Append(nil, uintCodec()), uintCodec())
 	require.NoError(t, err)
-	require.Nil(t, s.live.more.beside.Load())
+	require.Nil(t, s.live.ext.readIndex.Load())
 
 	var readers sync.WaitGroup
 	for range 4 {
@@ -202,9 +202,9 @@ func TestReadersOfADecodedSetShareOneIndex(t *testing.T) {
 	}
 
 	readers.Wait()
-	index := s.live.more.beside.Load()
+	index := s.live.ext.readIndex.Load()
 	s.Remove(999)
-	require.Same(t, index, s.live.big())
+	require.Same(t, index, s.live.indexedForm())
 	require.False(t, s.Contains(999))
 }
 

@@ -4,13 +4,13 @@
 //	counters     [Counter] (up and down), [GCounter] (up), [LexCounter], [BoundedCounter] (never below zero),
 //	             [ResetCounter]
 //	registers    [Register] (last writer wins), [MVRegister] (all concurrent values), [IVar] (assigned once),
-//	             [MaxRegister], [MinRegister]; [HLC] stamps what the first needs
+//	             [MaxRegister], [MinRegister]; [HLC] provides timestamps for Register
 //	flags        [EWFlag] (enable wins), [DWFlag] (disable wins), [GFlag]
 //	sets         [Set] (add wins), [RWSet] (remove wins), [GSet] (grows), [TwoPhaseSet]
 //	maps         [ORMap] (add wins, nested to any depth), [GMap] (of lattices), [RegisterMap], [NewMergingMap]
 //	graphs       [Graph] (add wins), [TwoPhaseGraph], [PartialOrder]
 //	sequences    [Text], [List], [MovableList]; with a [Cursor], and a [History] for undo
-//	composition  [Pair], [LexPair], structs by a [Layout]
+//	composition  [Pair], [LexPair], structs with a [Layout]
 //
 // Each is a [Lattice]. Every change returns a delta, a small state of the same type. Joining the delta into another
 // replica has the same effect there. Join returns the novelty: the smallest delta that the receiver did not hold yet,
@@ -19,7 +19,7 @@
 //
 // # Example
 //
-// Two replicas of a set of strings. Each has an identity of its own ([Actor]), and its owner keeps the [Minter]:
+// Two replicas of a set of strings. Each has its own identity ([Actor]), and its owner keeps the [Minter]:
 //
 //	laptop, phone := crdt.NewSet[string](), crdt.NewSet[string]()
 //	onLaptop := &crdt.Minter{Actor: 1}
@@ -27,8 +27,8 @@
 //	delta := laptop.Add(onLaptop, "red", "white") // a mutator changes the state and returns what to send
 //	b := delta.Append(nil, crdt.StringCodec[string]())
 //
-//	received, err := crdt.DecodeSet(b, crdt.StringCodec[string]()) // a *crdt.DecodeError for other bytes
-//	novelty := phone.Join(received)                                // what phone had not: send it on
+//	received, err := crdt.DecodeSet(b, crdt.StringCodec[string]()) // a *crdt.DecodeError for invalid input
+//	novelty := phone.Join(received)                                // what was new to phone: forward it
 //	again := phone.Join(received)                                  // nil
 //
 //	laptop.Remove("red")                         // this delta is lost
@@ -37,11 +37,10 @@
 //
 // A replica stores laptop.Append(nil, codec) and onLaptop.Append(nil), both before it sends a delta.
 //
-// The size of a state depends on what it holds and on the number of replicas, not on how many changes there were: of
-// what was removed, the causal context ([Context]) remembers one [Run], a range of consecutive dots, per replica. If
-// one Minter serves several parts of a composition, their contexts get gaps, which cost 2 bytes per change. [Effect]
-// closes them, and so does [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage that was
-// ever inserted.
+// The size of a state depends on its contents and on the number of replicas, not on the number of changes. For removed elements,
+// the causal context ([Context]) remembers only one [Run], a range of consecutive dots, per replica. If one Minter serves several
+// parts of a composition, their contexts get gaps, which cost 2 bytes per change. [Effect] closes these gaps, and so does
+// [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage that was ever inserted.
 //
 // The values of an [ORMap] share its context, so they are not lattices but dot stores, whose mutators change nothing
 // and return a [Change]. Update passes the value to a function and applies the change that it returns. For nested maps,
@@ -57,7 +56,7 @@
 //	text := crdt.StringCodec[string]()
 //	b := delta.Append(nil, text, crdt.MapStoreCodec(text, crdt.CounterStoreCodec()))
 //
-//	red, _ := stock.Get("red") // nil when it is not there, which may be read
+//	red, _ := stock.Get("red") // nil if the key is missing; nil reads as empty
 //	bottles, _ := red.Get("2019")
 //	bottles.Value() // 6
 //
@@ -66,41 +65,41 @@
 // Everything here is pure: no I/O, no clock, no goroutine. Time, identities and counters are arguments. No type is
 // safe for concurrent use while it is changed. Reading or joining a delta does not change it.
 //
-// An operation type ([SetOp], [CounterOp], [RegisterOp], [RegisterMapOp]) is a change before it has an identity.
-// Prepare reads what the operation needs of the state. Effect makes the delta, later and at another replica, which only
-// needs its own [Minter], [CounterRow] or name. Transactions record operations. All types, and compositions of them,
-// can also be changed by a draft, which is a delta without an identity; see [Operation].
+// An operation type ([SetOp], [CounterOp], [RegisterOp], [RegisterMapOp]) describes a change that has no identity yet. Prepare
+// reads from the state what the operation needs. Effect creates the delta later, at another replica, which only needs its own
+// [Minter], [CounterRow] or replica id. Transactions record operations. All types, and compositions of them, can also be changed
+// by a draft, which is a delta without an identity; see [Operation].
 //
-// A state keeps the bytes of elements that another build has written with other fields: see [Codec] and [Layout].
+// If another build has written elements with different fields, a state preserves their original bytes: see [Codec] and [Layout].
 //
-// Otherwise decoders are strict. They never panic, and use memory within a small multiple of the input's length. What they accept
-// is then trusted: invented dots, rows and timestamps converge like any others. A program that receives states must
-// check itself who may write under which identity, and how far a timestamp may be ahead of the clock. A draft is not
-// a state: Effect refuses changes under any identity but its own ([ForeignChange]), and [Admit] checks the rest against a state.
+// Otherwise decoders are strict. They never panic, and use memory within a small multiple of the input's length. Input that they
+// accept is then trusted: forged dots, rows and timestamps converge like any others. A program that receives states must itself
+// check who may write under which identity, and how far a timestamp may be ahead of the clock. Drafts are checked more closely
+// than states: Effect refuses changes under any identity but the draft's ([ForeignChange]), and [Admit] checks the rest of the
+// draft against a state.
 //
 // The design follows "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018) and "Efficient
 // Synchronization of State-based CRDTs" (Enes, Almeida, Baquero, Leitão, ICDE 2019), the latter for novelty
 // as the join of the irreducible parts that a state lacks.
 //
-// # Reasons
+// # Design rationale
 //
 // [Lattice] has no mutators and no codecs. Each type defines what its changes mean. Codecs depend on the types of
 // elements, so they are kept separate from the type, in a [Codec].
 //
-// The parts of a composition keep a causal context each. One context for the whole would change the encoding, which
+// Each part of a composition keeps its own causal context. One context for the whole composition would change the encoding, which
 // silos of the previous release read, and would lose data in programs that use a [Minter] for each part.
 //
 // The writer of a text or a list chooses the ids of what it inserts (see [Pen]), and they never change. If a replica replaced
 // them, that would break runs, reorder concurrent insertions and invalidate cursors. An editor can also build on an edit that
 // no replica has confirmed yet.
 //
-// # Known wrong turns
+// # Known pitfalls
 //
-// Each mistake was seen in a released system. The tests named here fail if this package makes it. Tests whose names
-// say what a type means are random histories in package crdttest. There, models make each mistake on purpose, and
-// must be caught (TestOracleFindsKnownWrongTurns, TestCausalOracleFindsKnownWrongTurns,
-// TestMapOracleFindsKnownWrongTurns, TestCounterOracleFindsKnownWrongTurns). The documentation of package flow lists
-// the mistakes of dataflow.
+// Each mistake below was seen in a released system. The tests named here fail if this package makes it. Tests with "Means" in
+// their names run random histories in package crdttest. There, faulty models make each mistake on purpose, and must be caught
+// (TestOracleFindsKnownWrongTurns, TestCausalOracleFindsKnownWrongTurns, TestMapOracleFindsKnownWrongTurns,
+// TestCounterOracleFindsKnownWrongTurns). The documentation of package flow lists the pitfalls of dataflow.
 //
 //	mistake                                     test
 //	a version vector is used as a context, so   TestDeltasOutOfOrderLoseNothing, TestContextIsASetOfDots,
@@ -112,18 +111,18 @@
 //	                                              TestRWSetMeansRemoveWins, TestORMapMeansResetRemove
 //	parts that share a minter keep a gap for    TestSizesFollowContentsNotChanges,
 //	each change, or a replica closes gaps of      TestClosingGapsChangesNothing
-//	others, which may be live dots on their way
+//	others, which may be live dots in transit
 //	dots are minted from the context or twice,  TestDotsComeFromTheMinter, TestMapsNoticeReusedDots,
 //	or a row is used after it was lost            TestCounterOracleFindsKnownWrongTurns
 //	a change without effect is not nil, or a    TestWhatIsNewIsToldOnce, the laws' novelty
 //	change with an effect is nil                  TestRemovesOfRWSetWin, TestFlagsDecideConcurrentChanges
-//	a replica that was away needs deltas that   TestOneAnswerStandsInForAllThatWasMissed
-//	others kept for it
+//	a replica that was offline needs deltas     TestOneAnswerStandsInForAllThatWasMissed
+//	that others kept for it
 //	removes are dropped by age, or with a key;  TestWhatWasRemovedStaysRemoved, TestRemovedKeysStayRemoved,
-//	a replica that was away undoes them           TestSetMeansAddWins, TestORMapMeansResetRemove
+//	a replica that was offline undoes them        TestSetMeansAddWins, TestORMapMeansResetRemove
 //	the order of arrival decides between equal  TestEqualStampsAreDecidedByValue,
 //	timestamps, or between equal extremes         TestEqualExtremesAreDecidedByBytes, TestRegisterLaws
-//	a clock ahead of all others wins for ever   TestHLCBoundsDrift
+//	a clock ahead of all others wins forever    TestHLCBoundsDrift
 //	a write loses because its clock is behind   TestPreparedWritesGoForward
 //	resetting, or removing a key, also removes  TestResetsNameWhatTheyObserved,
 //	what was not seen, or removes too little      TestNestedResetsNameTheObservedAmounts,
@@ -140,65 +139,62 @@
 //	a state that failed to decode is joined     TestFailedDecodesLeaveNothing
 //	a remove that must win gets no dot          TestRemovesOfRWSetWin, TestRWSetMeansRemoveWins,
 //	                                              TestDWFlagMeansDisableWins
-//	an atomic block records a counter's delta   TestBlocksRecordCounterOperations
+//	a transaction records a counter's delta     TestBlocksRecordCounterOperations
 //	concurrent typing interleaves, or           TestConcurrentTypingDoesNotInterleave, TestTextMeansFugue,
 //	concurrent moves leave an element twice       TestConcurrentMovesLeaveAnElementOnce
-//	a few bytes make a decoder allocate much    TestDecodersAllocateInProportion
+//	a short input causes a huge allocation      TestDecodersAllocateInProportion
 package crdt
 
 // For maintainers.
 //
-// Package grains/variable wraps these types as variables. Silos, the ledger and devices reach them mostly through it, and do all
-// locking. A change of a variable takes these steps:
+// Package grains/variable wraps these types as variables. Silos, the ledger and devices use the types mostly through that
+// package, and do all locking. A change to a variable takes these steps:
 //
 //  1. The writer runs mutators on a copy of the state, with a placeholder for its identity. The result is a draft (draft.go).
-//  2. A replica checks the draft against its state (admit.go), and Observe adds timestamps.
-//  3. Effect turns the draft into a delta under the id of that replica, or of the ledger (drafteffects.go, draftparts.go).
-//  4. All replicas join the delta. One that has missed deltas sends a digest, and gets the answer of Since.
+//  2. A replica checks the draft against its state (draft_admit.go), and Observe adds timestamps.
+//  3. Effect turns the draft into a delta under the id of that replica, or of the ledger (draft_effect.go, draft_effect_compose.go).
+//  4. All replicas join the delta. A replica that has missed deltas sends a digest, and receives the result of Since.
 //
-// A silo is a server. It takes step 3 for its own writes. The ledger is a replicated log that takes step 3 for atomic blocks
-// (transactions) and for devices, which may write offline and hand their changes in later. Several silos apply that log, and
-// their builds may differ. So Effect must be deterministic, and gets no state but own.
+// A silo is a server. It performs step 3 for its own writes. The ledger is a replicated log that performs step 3 for transactions
+// and for devices, which may write offline and push their changes later. Several silos apply that log, and their builds may
+// differ. So Effect must be deterministic, and receives no state except its argument own (see below).
 //
 // # Terms
 //
-//	actor        a replica id (Actor); also called a name
+//	actor        a replica id (Actor); some exported names call it a name
 //	run          a range of consecutive dots of one actor (Run)
-//	mint         to hand out a new dot (Minter)
-//	live, dead   A dot in a context is live while the state holds a value for it, which the dot "supports". Else it is dead
-//	observed     The dots that a writer's state held, and that its change removes
+//	mint         to allocate a new dot (Minter)
+//	live, dead   A dot in a context is live while the state holds a value for it, which the dot "supports". Otherwise it is dead
+//	observed     the dots that a writer's state held, and that its change removes
 //	row          the numbers that one actor owns in a counter; in an encoding, the dots of one actor
-//	composition  a lattice that is made of others, its parts: Pair, LexPair, GMap, or a struct with a Layout
+//	composition  a lattice that consists of other lattices, its parts: Pair, LexPair, GMap, or a struct with a Layout
 //	part         a member of a composition; also what Lattice.Parts returns. An opaque part is a delta of a field that
-//	             this build lacks (opaque.go)
+//	             this build lacks (compose_opaque.go)
 //	own          the part of a state that an actor stores for itself, because Effect needs it: its rows and its dots
 //	gap          dots that a context lacks between two runs of one actor
 //	stamp        the timestamp and the actor of a last-writer-wins write
-//	stranger     a writer that is not trusted, such as a device or a user's session
-//	opening      the actor of one incarnation of a device. The ledger translates its dots into the ledger's own (names.go)
+//	opening      the actor of one incarnation of a device. The ledger translates its dots into the ledger's own (draft_device.go)
 //	overlay      the actor of changes that never leave a device
 //	friend       a device of another principal, with which a device exchanges changes
-//	principal    the user or service in whose name a client or a device acts
+//	principal    the user or service on whose behalf a client or a device acts
 //	build        one compiled version of an application. Builds may differ in the fields of their types
-//	mark         the element of a Set inside a flag or an RWSet. It says whether its dot adds or removes
-//	bucket       the entries whose keys' hashes begin alike. A large digest has one sum for each (buckets.go)
-//	fine         A fine digest is larger, and gets a smaller answer (finedigest.go)
-//	kept         a decoded value, with its original bytes if this build would encode it otherwise (kept.go)
-//	plain        a value that needs no such bytes
-//	hidden       a value that this build cannot decode. It is stored and passed on, but readers do not get it
-//	variants     keys with different bytes that this build decodes to the same value (keymap.go)
-//	fuller       of two encodings of one dot's value, the one that wins: the longer, since the other has lost fields
-//	page         a web page, that is, a program compiled to WebAssembly. In spans.go: a piece of a list
+//	mark         the element of the Set inside a flag or an RWSet. It records whether its dot adds or removes
+//	bucket       the entries whose key hashes share a prefix. A large digest has one sum per bucket (digest_buckets.go)
+//	fine digest  a digest that is larger, but gets a smaller answer (digest_fine.go)
+//	preserved    a decoded value, with its raw bytes if this build would encode it differently (preserved.go)
+//	plain        a value that needs no raw bytes
+//	hidden       a value that this build cannot decode. It is stored and forwarded, but readers do not see it
+//	variants     keys with different bytes that this build decodes to the same value (preserved_keymap.go)
 //
-// Of sequences (Text, List and MovableList):
+// Terms for sequences (Text, List and MovableList):
 //
-//	id           the dot of one character or list element. Its actor is the writer
-//	place        where an id hangs in the tree that orders the ids. Its anchor is the parent and the side, left or right
-//	chained      An id is chained if it is the right child of the id with the counter before it, as in typing forwards
-//	shown        An id is shown if readers see its element. A position counts shown ids
-//	in the order An id is in the order if it has a place, and its parents lead to the root. Only such an id can be shown
-//	move         an id of a MovableList that holds no value, but the id of an element that has moved there
-//	pen          the source of one writer's ids (Pen)
+//	id         the dot of one character or list element. Its actor is the writer
+//	place      the location of an id in the tree that orders the ids. Its anchor is the parent and the side, left or right
+//	chained    An id is chained if it is the right child of the id with the preceding counter, as when typing forwards
+//	visible    An id is visible if readers see its element. A position counts visible ids
+//	reachable  An id is reachable if it has a place, and its parents lead to the root. Only such an id can be visible
+//	move       an id of a MovableList that holds no value, but the id of an element that has moved there
+//	pen        the source of one writer's ids (Pen)
 //
 // # Ranges of actors
 //
@@ -207,76 +203,86 @@ package crdt
 //	from 2^61       overlays (FirstOverlay)
 //	from 2^62       openings (FirstOpening). OnDevice is true for these two ranges
 //	from 2^63       silos
-//	overflowActor   2^64-3: marks a draft whose amounts have overflowed (overflow.go)
-//	BlockActor      2^64-2: the changes of an atomic block, as the block sees them before it commits (late.go)
+//	overflowActor   2^64-3: marks a draft whose amounts have overflowed (draft_overflow.go)
+//	BlockActor      2^64-2: the changes of a transaction, as the transaction sees them before it commits (draft_transaction.go)
 //	draftActor      2^64-1: a draft's own dots, rows and writes
 //
-// So a >= BlockActor means that a is a placeholder. The writers of sequences are hashes, and keep to no range (pen.go).
+// So a >= BlockActor means that a is a placeholder. The actors of sequence writers are hashes, which may fall into any range
+// (sequence_pen.go).
 //
-// # What a minter asks of Effect
+// # Modes of Effect
 //
-// Effect is the only method that reaches the parts of a type of another package. So it has further uses, which the field rules
-// of its minter selects (draft.go):
+// Effect is the only method that reaches the parts of a type from another package. So it has further uses, which are selected by
+// the rules field of its minter (draft.go):
 //
-//	check        Make no delta. Only report the errors that every replica would give
-//	admit        Compare the draft with a state, and make no delta. admitOnly does that, and then returns true
+//	checkOnly    Create no delta. Only report the errors that every replica would return
+//	admit        Compare the draft with a state, and create no delta. admitOnly does that, and then returns true
 //	walk         Only visit the contexts or the Layout inside the receiver (gapWalk)
-//	dependent    Report through m.depends whether a later state might have given another draft
-//	observed     This is the first part of a LexPair, which may repeat the changes of other actors
-//	block        The draft is of an atomic block, and may name dots of the block's earlier changes
-//	naming       The draft is a device's. m.naming() translates the dots that it has observed, and collects findings.
-//	             With m.withdraws(), the new dots are dead at once, so the delta takes the change back
-//	mintedDots   Close the gaps in the contexts of a composition's parts (gaps.go)
+//	dependent    Report through m.noteDependent whether a later state might have produced a different draft
+//	inLexFirst   This is the first part of a LexPair, which may repeat the changes of other actors
+//	transaction  The draft belongs to a transaction, and may refer to dots of the transaction's earlier changes
+//	naming       The draft comes from a device. m.naming() translates the dots that it has observed, and collects findings.
+//	             With m.withdraws(), the new dots are dead immediately, so the delta undoes the change
+//	mintedDots   Close the gaps in the contexts of a composition's parts (compose_gaps.go)
 //
 // # Shared structures
 //
-// Most types have a method such as list, marks, inner, items or core. It returns what the type wraps, and works on nil. like
-// returns an empty state with the same codecs.
+// Most types have an accessor such as rowList, entryMap, marks, inner, items or core. It returns the structure that the type
+// wraps, and works on a nil receiver. emptyLike returns an empty state with the same codecs.
 //
-//	Context      runs is sorted. push appends a run, within visits the dots inside a run, and minus subtracts
-//	Set          ctx is the context, and live a store: the live dots with their elements, as a flat slice of pairs or,
-//	             if large, indexed. written has the kept bytes by dot. note sets them, and inherit copies them from
-//	             another set. allKept yields the live dots, hidden ones too
-//	kept         v is the value. as is its original bytes, or nil if it is plain. as.hides() says that it is hidden
-//	keyMap       a map by kept keys. plain has the plain keys, and foreign the others or is nil. variants yields the
-//	             entries that decode to one key, and leads is true for the first of them, unless that is hidden
-//	tally        the sorted numbers of a counter. Each has its actor (of), which of the actor's numbers it is (sub),
-//	             and its value (n). raise lifts one to at least a value, and returns the increase
+//	Context      runs is sorted. push appends a run, within visits the dots inside a run, and minus subtracts a context
+//	Set          ctx is the context. live is a liveStore: the live dots with their elements, as a flat slice or, if
+//	             large, indexed. rawByDot has the preserved raw bytes. setRaw sets them, and inheritRaw copies them from
+//	             another set. allPreserved yields the live dots, including hidden ones
+//	preserved    v is the value. raw is its original bytes, or nil if it is plain. raw.hides() reports whether it is hidden
+//	keyMap       a map with preserved keys. plain has the plain keys, and foreign has the others or is nil. variants yields
+//	             the entries that decode to one key. isFirstVariant is true for the first of them, unless it is hidden
+//	tally        the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
+//	             and a value (n). raise increases a number to at least a given value, and returns the increase
 //	phases       a keyMap from each element that was ever added to whether it is removed
-//	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and meeting the first that
-//	             overlaps a run. inside and outside visit the parts of a run that lie in spans, or in none
-//	sequence     three spans: places has anchors, live has elements in chunks, and dead has the deleted ids. They may
-//	             arrive apart. place, fill and kill add to them. filled counts the live ids. A delta is a sequence too
+//	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and firstOverlap the first span
+//	             that overlaps a run. inside and outside visit the parts of a run that lie in spans, or in none
+//	sequence     three spans: places has the anchors, live has the elements in chunks, and dead has the deleted ids. They
+//	             may arrive separately, and place, fill and kill add to them. A delta is a sequence too
 //
-// A positionIndex has the ids of a sequence in reading order, as the leaves of a B-tree. leaf finds an id's leaf, or nil if the
-// id is not in the order. mark shows or hides ids. moved has the live moves of each element, and the id at which it shows.
+// A positionIndex has the ids of a sequence in reading order, as the leaves of a B-tree. Its method leaf returns the leaf of an
+// id, or nil if the id is not reachable. setVisible shows or hides ids. The field moved has the live moves of each element, and
+// the id at which the element is visible.
 //
 // # Decoders
 //
-// Each state has one encoding, in protobuf, with the version as field 1. A decoder makes a reader for each message (wire.go).
-// The reader keeps its first error and then reads nothing, so the decoder checks only at the end, with finished.
+// Each state has exactly one encoding, in protobuf, with the version as field 1. A decoder creates a reader for each message
+// (wire.go). The reader keeps its first error and then stops reading, so the decoder checks for errors only at the end, by
+// calling finished.
 //
-//	r.next(n...)       moves to the next field, r.num. Only the numbers n may repeat. It refuses the field before if that
-//	                   was not read, so a switch needs no default
-//	r.actor(last)      reads field 1 as an actor, which must be above last
-//	r.packed, r.sum    open a field of varints; add without overflow. Ascending counters are stored as differences minus 1
-//	r.inner(&in)       ends the reader of a nested message, and takes over its error
-//	push, ensureRoom   grow a list. They size a long one at once, by counting what follows (r.ahead, varints). The last
-//	                   argument of push is the least size of a valid entry in bytes
-//	meter.Take, Grow   report memory before it is allocated, as do meter's other functions. That only matters while a
-//	                   caller decodes untrusted bytes on trial, to see whether they take too much
+//	r.next(n...)       advances to the next field, r.num. Only the field numbers n may repeat. It rejects the previous
+//	                   field if its value was not read, so a switch needs no default case
+//	r.actor(last)      reads field 1 as an actor, which must be greater than last
+//	r.packed           opens a field of packed varints. Ascending counters are stored as differences minus 1
+//	r.sum              adds two numbers, and fails on overflow
+//	r.inner(&in)       finishes the reader of a nested message, and takes over its error
+//	push,              grow a slice. They size a long slice in one step, by counting the entries that follow
+//	ensureCapacity     (r.countAhead, countVarints). The last argument of push is the minimum size of an entry in bytes
+//	meter.Take, Grow   report memory before it is allocated, as do meter's other functions. This only matters during a
+//	                   trial decode of untrusted bytes, which checks whether they need too much memory
 //
 // # Files
 //
-// Most types have a file of their name. The machinery that they share is here:
+// Files are named after a family of types or a shared mechanism:
 //
-//	dots and contexts     dot.go, context.go, causal.go
-//	encoding              wire.go, codec.go, *wire.go; crdt.proto describes the bytes
-//	drafts                draft*.go, admit*.go, gaps.go, overflow.go; late.go and stamps.go for atomic blocks; names.go for devices
-//	other builds          kept.go, keymap.go, setkept.go for values; opaque.go, fields.go for fields of structs
-//	digests and repair    setdigest.go for types with dots; buckets.go, bloom.go for the others; pieces.go
-//	storage of Set        setstore.go, setindexed.go, setindex.go. RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set
-//	values of ORMap       dotstore.go, dotvalues.go, mapstore.go
-//	other shared states   tally.go for counters; phases.go for grow-only and two-phase types; extreme.go for Max and Min
-//	sequences             sequence.go has the state, in lists of spans.go. positionindex.go and positiontree.go derive the
-//	                      order from it, and sequencehash.go the hash. text.go and listitem.go define the elements
+//	dots and contexts    dot.go, context*.go
+//	encoding             wire.go, codec*.go, *_wire.go; crdt.proto describes the bytes
+//	drafts               draft*.go; draft_transaction.go and draft_timestamps.go for transactions; draft_device.go for devices
+//	other builds         preserved*.go and set_preserved.go for values; compose_opaque.go and compose_fields.go for fields of structs
+//	digests and repair   set_digest.go for types with dots; digest_*.go for the others, and for answers in pieces
+//	sets                 set*.go. Set is stored by set_store.go, set_indexed.go and set_hashtable.go.
+//	                     RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set.
+//	                     set_phases.go has the state of the grow-only and two-phase types
+//	counters             counter*.go; counter_tally.go has a state that several of them share
+//	registers and flags  register.go, register_*.go, flag*.go; register_extreme.go has the state of MaxRegister and MinRegister
+//	maps                 ormap*.go, gmap*.go, registermap*.go, mergingmap*.go
+//	graphs               graph*.go
+//	compositions         compose*.go
+//	sequences            sequence*.go. sequence.go has the state, which is built from the lists of sequence_spans.go.
+//	                     sequence_index.go and sequence_index_btree.go derive the order from it,
+//	                     and sequence_hash.go the hash. sequence_text.go and sequence_list_item.go define the elements

@@ -7,19 +7,19 @@ import (
 	"math/bits"
 )
 
-// Actor is a replica id. It names the replica that mints dots and owns counter rows: the data directory of a silo, one
-// incarnation of a device, or a replicated state machine. 0 is nobody. A replica that has lost the counter of its id must
+// Actor is a replica id. It identifies the replica that mints dots and owns counter rows: the data directory of a silo, one
+// incarnation of a device, or a replicated state machine. 0 means no replica. A replica that has lost the counter of its id must
 // never use that id again, and continues under a new one.
 type Actor uint64
 
-// Dot names one event: the event number Counter of the replica Actor. Counters start at 1, so the zero Dot names no
+// Dot identifies one event: the event number Counter of the replica Actor. Counters start at 1, so the zero Dot identifies no
 // event.
 type Dot struct {
 	Actor   Actor
 	Counter uint64
 }
 
-// IsZero says whether d names no event.
+// IsZero reports whether d identifies no event.
 func (d Dot) IsZero() bool { return d.Actor == 0 || d.Counter == 0 }
 
 // Compare orders dots by replica id, then counter.
@@ -33,8 +33,8 @@ func (d Dot) Compare(o Dot) int {
 // String prints the dot as id.counter, both decimal.
 func (d Dot) String() string { return fmt.Sprintf("%d.%d", d.Actor, d.Counter) }
 
-// hash spreads d over 64 bits, so that sums of hashes tell sets of dots apart. It is part of digests and
-// must not change between releases.
+// hash spreads d over 64 bits, so that sums of hashes distinguish sets of dots. It is part of digests and must not change between
+// releases.
 func (d Dot) hash() uint64 {
 	const k0, k1, k2 = 0xa0761d6478bd642f, 0xe7037ed1a0b428db, 0x8ebc6af09c88c6e3
 	hi, lo := bits.Mul64(uint64(d.Actor)^k0, d.Counter^k1)
@@ -42,20 +42,20 @@ func (d Dot) hash() uint64 {
 	return hi ^ lo
 }
 
-// Minter hands out the dots of one replica. Its owner stores the counter durably, ahead of use. Never restore the
-// counter from a Context: after a crash or a restore, the context may lack dots that others have seen, and a dot that
-// is used twice loses data without a trace.
+// Minter allocates the dots of one replica. Its owner stores the counter durably, ahead of use. Never restore the counter from a
+// Context: after a crash or a restore, the context may lack dots that others have seen, and a dot that is used twice loses data
+// silently.
 type Minter struct {
-	// Actor is the id of the replica whose dots are minted. 0 is nobody, and 2^64-1 is reserved for drafts.
+	// Actor is the id of the replica whose dots are minted. 0 means no replica, and 2^64-1 is reserved for drafts.
 	Actor Actor
 	// Next is the counter of the last dot that was minted, or 0 before the first. The next dot is above it.
 	Next uint64
 
-	rules    draftRules // how Effect treats drafts with this minter
-	draft    bool       // the minter makes a draft, so it may mint under draftActor
-	writer   *Pen       // gives the ids for what a draft inserts into sequences; may be nil
-	inserts  bool       // writer has given at least one id
-	noEffect string     // if set, Mint panics: the type of this name has no Effect; see NewDraftOf
+	rules       draftRules // how Effect treats drafts with this minter
+	draft       bool       // the minter creates a draft, so it may mint under draftActor
+	pen         *Pen       // provides the ids for a draft's insertions into sequences; may be nil
+	hasInserted bool       // pen has provided at least one id
+	noEffect    string     // if set, the name of a type that has no Effect, and Mint panics; see NewDraftOf
 
 	clipped bool // see Clipped
 }
@@ -80,13 +80,13 @@ func (m *Minter) Mint() Dot {
 	return Dot{Actor: m.Actor, Counter: m.Next}
 }
 
-// DotReused is the panic of Set.Add if the set has already seen the minted dot. The minter's counter was lost or
-// shared. To continue would lose the element at every replica.
+// DotReused is the panic value of Set.Add if the set has already seen the minted dot. The minter's counter was lost or shared.
+// Continuing would lose the element at every replica.
 type DotReused struct {
 	Dot Dot
 }
 
-// Error says which dot and what to do.
+// Error names the dot, and says what to do.
 func (e *DotReused) Error() string {
 	return fmt.Sprintf("crdt: dot %v was minted before: the counter of replica id %d was lost or is shared: continue under a new id",
 		e.Dot, e.Dot.Actor)

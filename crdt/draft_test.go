@@ -108,7 +108,7 @@ func TestDraftsOfBoundedCounters(t *testing.T) {
 	require.EqualValues(t, 2, state.Rights(2))
 	require.EqualValues(t, 7, state.Rights(1))
 	require.EqualValues(t, 7, one.Rights(1))
-	require.Empty(t, state.rows.of(draftActor))
+	require.Empty(t, state.rows.ofActor(draftActor))
 }
 
 // A draft that saw an older first part changes nothing, and nothing of it is counted later on.

@@ -66,7 +66,7 @@ func ExampleSet_Since() {
 	// true
 }
 
-// A block's log entry records the operation; the state machine that applies it holds only its own counter.
+// A transaction's log entry records the operation; the state machine that applies it holds only its own counter.
 func ExampleSetOp() {
 	wishes := crdt.NewSet[string]()
 	wishes.Add(&crdt.Minter{Actor: 1}, "merlot")

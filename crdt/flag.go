@@ -8,15 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// GFlag is a boolean that stays on once it is on. See GSet for the paper. The zero GFlag is off, and nil can be read
-// as off. A delta needs no identity, so an atomic block records the delta itself. A GFlag is not safe for concurrent
-// use while it is changed. Every operation costs O(1).
+// GFlag is a boolean that stays on once it is on. See GSet for the paper. The zero GFlag is off, and nil reads as off. A delta
+// needs no identity, so a transaction records the delta itself. A GFlag is not safe for concurrent use while it is being changed.
+// Every operation costs O(1).
 type GFlag struct{ on bool }
 
 // NewGFlag returns a flag that is off.
 func NewGFlag() *GFlag { return &GFlag{} }
 
-// On says whether anyone has turned the flag on.
+// On reports whether anyone has turned the flag on.
 func (f *GFlag) On() bool { return f != nil && f.on }
 
 // Enable turns the flag on, and returns the delta, or nil if it was already on.
@@ -40,7 +40,7 @@ func (f *GFlag) Equal(o *GFlag) bool { return f.On() == o.On() }
 // Clone implements Lattice.
 func (f *GFlag) Clone() *GFlag { return &GFlag{on: f.On()} }
 
-// IsEmpty implements Lattice. It says whether the flag is off.
+// IsEmpty implements Lattice. It reports whether the flag is off.
 func (f *GFlag) IsEmpty() bool { return !f.On() }
 
 // Size returns 1 if the flag is on, and otherwise 0.
@@ -49,7 +49,7 @@ func (f *GFlag) Size() int { return boolInt(f.On()) }
 // Hash implements Lattice.
 func (f *GFlag) Hash() uint64 { return uint64(boolInt(f.On())) }
 
-// Parts implements Lattice: on by itself.
+// Parts implements Lattice. A flag that is on is its own only part.
 func (f *GFlag) Parts() []*GFlag {
 	if !f.On() {
 		return nil
@@ -71,7 +71,7 @@ func (f *GFlag) Append(b []byte) []byte {
 // EncodedSize returns how many bytes Append appends.
 func (f *GFlag) EncodedSize() int { return len(f.Append(nil)) }
 
-// DecodeGFlag reads a flag that fills b. Other bytes give a *DecodeError.
+// DecodeGFlag decodes a flag from all of b. Invalid input returns a *DecodeError.
 func DecodeGFlag(b []byte) (*GFlag, error) {
 	f := &GFlag{}
 	r := reader{message: "GFlag", b: b}
@@ -84,7 +84,7 @@ func DecodeGFlag(b []byte) (*GFlag, error) {
 	return finished(&r, f)
 }
 
-// bool reads a field that is 1, and left out when it is false.
+// bool reads a boolean field, which must be 1, because false is omitted.
 func (r *reader) bool() bool {
 	v := r.uint()
 	if r.err == nil && v != 1 {
@@ -129,8 +129,8 @@ func appendFlag(b []byte, s *Set[bool]) []byte {
 	return b
 }
 
-// decodeFlag reads field 2 as the context, 3 as the enables and, where there are such, 4 as the disables.
-func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
+// decodeFlag reads field 2 as the context, field 3 as the enables and, if hasDisables is set, field 4 as the disables.
+func decodeFlag(b []byte, message string, hasDisables bool) (*Set[bool], error) {
 	s := &Set[bool]{}
 	var on, off []Dot
 	r := reader{message: message, b: b}
@@ -142,7 +142,7 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 			s.ctx = r.context()
 		case r.num == 3:
 			on = r.dots(on)
-		case r.num == 4 && disables:
+		case r.num == 4 && hasDisables:
 			off = r.dots(off)
 		}
 	}
@@ -150,16 +150,16 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 	r.requireSeen(&s.ctx, on)
 	r.requireSeen(&s.ctx, off)
 	if r.err == nil {
-		marks := meter.Grow(b, []pair[bool](nil), len(on)+len(off))
+		marks := meter.Grow(b, []dotElement[bool](nil), len(on)+len(off))
 		for _, d := range on {
-			marks = append(marks, pair[bool]{d, true})
+			marks = append(marks, dotElement[bool]{d, true})
 		}
 
 		for _, d := range off {
-			marks = append(marks, pair[bool]{d, false})
+			marks = append(marks, dotElement[bool]{d, false})
 		}
 
-		order.By(marks, func(a, b pair[bool]) int { return a.dot.Compare(b.dot) })
+		order.By(marks, func(a, b dotElement[bool]) int { return a.dot.Compare(b.dot) })
 		for i, p := range marks {
 			if i > 0 && marks[i-1].dot == p.dot {
 				r.fail("dot %v both enables and disables", p.dot)
@@ -185,22 +185,22 @@ func flagHash(s *Set[bool]) uint64 {
 	return h
 }
 
-// FlagOp is an operation on an EWFlag or a DWFlag before it has a dot. An atomic block records it.
+// FlagOp is an operation on an EWFlag or a DWFlag that has not been assigned a dot yet. A transaction records it.
 type FlagOp struct {
-	// On says whether the operation turns the flag on or off.
+	// On reports whether the operation turns the flag on or off.
 	On bool
 	// Observed are the live dots where the operation was prepared. The operation replaces them. Prepare fills it.
 	Observed []Dot
 }
 
-// effect returns a delta that removes the observed dots. With mint it also adds a dot for op.On. Only the disable of an
-// EWFlag needs none.
+// effect returns a delta that removes the observed dots. If mint is set, it also adds a dot for op.On. Only the disable of an
+// EWFlag needs no dot.
 func (op FlagOp) effect(m *Minter, mint bool) *Set[bool] {
-	of := SetOp[bool]{Observed: op.Observed}
+	setOp := SetOp[bool]{Observed: op.Observed}
 	if mint {
-		of.Add = []bool{op.On}
+		setOp.Add = []bool{op.On}
 	}
-	return of.Effect(m)
+	return setOp.Effect(m)
 }
 
 // Append appends the encoding of op, message FlagOp of crdt.proto.
@@ -212,7 +212,7 @@ func (op FlagOp) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeFlagOp reads an operation that fills b. Other bytes give a *DecodeError.
+// DecodeFlagOp decodes an operation from all of b. Invalid input returns a *DecodeError.
 func DecodeFlagOp(b []byte) (FlagOp, error) {
 	var op FlagOp
 	r := reader{message: "FlagOp", b: b}

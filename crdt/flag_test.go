@@ -39,7 +39,7 @@ func TestFlagsDecideConcurrentChanges(t *testing.T) {
 	require.Equal(t, "GFlag(true)", g.String())
 }
 
-// Blocks record what they saw, not dots of their own: those belong to who applies the entry.
+// Transactions record the dots that they observed. They have no dots of their own: the replica that applies the entry mints them.
 func TestBlocksRecordFlagAndRegisterOperations(t *testing.T) {
 	t.Parallel()
 	m, group := &Minter{Actor: 1}, &Minter{Actor: 100}
@@ -48,7 +48,7 @@ func TestBlocksRecordFlagAndRegisterOperations(t *testing.T) {
 	op, err := DecodeFlagOp(f.Prepare(FlagOp{On: true}).Append(nil))
 	require.NoError(t, err)
 	require.Equal(t, []Dot{{1, 1}}, op.Observed)
-	late := f.Disable(m) // after Prepare: the block did not see it
+	late := f.Disable(m) // after Prepare: the transaction did not see it
 	require.NotNil(t, late)
 	f.Join(op.EffectDW(group))
 	require.False(t, f.On())

@@ -11,9 +11,9 @@ import (
 // is the least state is not in the map. Values that mint dots need a Minter for each key, or one for all keys (then
 // see [CloseGaps]). Unlike the values of an [ORMap], they share no context.
 //
-// Make a GMap with NewGMap. A zero GMap takes the codec of keys and the least value from what is joined into it.
-// Without a codec it panics when it iterates, hashes or makes digests. nil can be read as empty. A GMap is not safe
-// for concurrent use while it is changed.
+// Create a GMap with NewGMap. A zero GMap takes the codec of keys and the least value from what is joined into it. Without a
+// codec it panics when it iterates, hashes or computes digests. nil reads as empty. A GMap is not safe for concurrent use while
+// it is being changed.
 //
 // GMap is the product by keys of "Conflict-free Replicated Data Types" (Shapiro, Preguiça, Baquero, Zawirski, 2011)
 // and of "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018). Its deltas contain the keys that
@@ -24,45 +24,45 @@ type GMap[K comparable, L Lattice[L]] struct {
 	entries keyMap[K, L] // none empty
 }
 
-// NewGMap returns an empty map. Hash, Digest, Since and the order of iteration use keys. least makes the value with
-// which a key begins, for example func() *Counter { return NewCounter() }.
+// NewGMap returns an empty map. Hash, Digest, Since and the order of iteration use the codec keys. least returns the initial
+// value of a key, for example func() *Counter { return NewCounter() }.
 func NewGMap[K comparable, L Lattice[L]](keys Codec[K], least func() L) *GMap[K, L] {
 	return &GMap[K, L]{keys: keys, least: least}
 }
 
-func (m *GMap[K, L]) list() (none keyMap[K, L]) {
+func (m *GMap[K, L]) entryMap() (none keyMap[K, L]) {
 	if m == nil {
 		return none
 	}
 	return m.entries
 }
 
-// like returns an empty map with m's codec and least value.
-func (m *GMap[K, L]) like() *GMap[K, L] {
+// emptyLike returns an empty map with m's codec and least value.
+func (m *GMap[K, L]) emptyLike() *GMap[K, L] {
 	if m == nil {
 		return &GMap[K, L]{}
 	}
 	return NewGMap(m.keys, m.least)
 }
 
-func (m *GMap[K, L]) put(k kept[K], v L) { m.entries.put(k, v) }
+func (m *GMap[K, L]) put(k preserved[K], v L) { m.entries.put(k, v) }
 
 // Get returns the value of k, and whether there is one. Do not change the value.
 func (m *GMap[K, L]) Get(k K) (v L, ok bool) {
-	_, v, ok = m.list().first(k)
+	_, v, ok = m.entryMap().first(k)
 	return v, ok
 }
 
 // Len returns the number of keys.
-func (m *GMap[K, L]) Len() int { return m.list().len() }
+func (m *GMap[K, L]) Len() int { return m.entryMap().len() }
 
 // IsEmpty implements Lattice.
-func (m *GMap[K, L]) IsEmpty() bool { return m.list().size() == 0 }
+func (m *GMap[K, L]) IsEmpty() bool { return m.entryMap().size() == 0 }
 
 // Size returns the sum of the values' sizes. Each value counts as at least 1. O(n).
 func (m *GMap[K, L]) Size() int {
 	n := 0
-	for _, v := range m.list().all {
+	for _, v := range m.entryMap().all {
 		n += max(1, v.Size())
 	}
 	return n
@@ -76,19 +76,19 @@ func (m *GMap[K, L]) All() iter.Seq2[K, L] {
 		}
 
 		for _, e := range m.entries.sorted(m.keys) {
-			if m.entries.leads(e.key) && !yield(e.key.v, e.value) {
+			if m.entries.isFirstVariant(e.key) && !yield(e.key.v, e.value) {
 				return
 			}
 		}
 	}
 }
 
-// Update changes the value of k and returns the delta. mutate gets the value itself, or a least one if there is none.
-// It changes the value by the value's mutators, and must return the delta of what it did. If that delta changes
-// nothing, Update returns nil. A key that does not equal itself, such as NaN, causes a panic.
+// Update changes the value of k and returns the delta. mutate gets the value itself, or an empty value if there is none. It
+// changes the value through the value's mutators, and must return the delta of its changes. If that delta changes nothing, Update
+// returns nil. A key that does not equal itself, such as NaN, causes a panic.
 func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 	mustEqualItself(k)
-	key := plain(k) // never a variant that another build wrote: which of those have arrived is chance
+	key := plain(k) // never a variant that another build wrote, because it is arbitrary which variants have arrived
 	v, ok := m.entries.get(key)
 	if !ok {
 		if m.least == nil {
@@ -103,13 +103,13 @@ func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 	}
 
 	m.put(key, v)
-	delta := m.like()
+	delta := m.emptyLike()
 	delta.put(key, inner)
 
 	return delta
 }
 
-// Join implements Lattice. It costs what the joins of the values cost.
+// Join implements Lattice. It costs as much as joining the values.
 func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 	if delta == nil || m == delta {
 		return nil
@@ -129,8 +129,8 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 			mine = m.least() // it has the value's codecs, which the delta may lack
 		}
 
-		news := joinPart(&mine, theirs)
-		if news.IsEmpty() {
+		grown := joinPart(&mine, theirs)
+		if grown.IsEmpty() {
 			continue
 		}
 
@@ -138,10 +138,10 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 			m.put(k, mine)
 		}
 		if novelty == nil {
-			novelty = m.like()
+			novelty = m.emptyLike()
 		}
 
-		novelty.put(k, news)
+		novelty.put(k, grown)
 	}
 
 	return novelty
@@ -149,8 +149,8 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 
 // LessOrEqual implements Lattice.
 func (m *GMap[K, L]) LessOrEqual(o *GMap[K, L]) bool {
-	for k, v := range m.list().all {
-		if theirs, ok := o.list().get(k); !ok || !v.LessOrEqual(theirs) {
+	for k, v := range m.entryMap().all {
+		if theirs, ok := o.entryMap().get(k); !ok || !v.LessOrEqual(theirs) {
 			return false
 		}
 	}
@@ -160,12 +160,12 @@ func (m *GMap[K, L]) LessOrEqual(o *GMap[K, L]) bool {
 
 // Equal implements Lattice.
 func (m *GMap[K, L]) Equal(o *GMap[K, L]) bool {
-	if m.list().size() != o.list().size() {
+	if m.entryMap().size() != o.entryMap().size() {
 		return false
 	}
 
-	for k, v := range m.list().all {
-		if theirs, ok := o.list().get(k); !ok || !v.Equal(theirs) {
+	for k, v := range m.entryMap().all {
+		if theirs, ok := o.entryMap().get(k); !ok || !v.Equal(theirs) {
 			return false
 		}
 	}
@@ -175,8 +175,8 @@ func (m *GMap[K, L]) Equal(o *GMap[K, L]) bool {
 
 // Clone implements Lattice.
 func (m *GMap[K, L]) Clone() *GMap[K, L] {
-	c := m.like()
-	for k, v := range m.list().all {
+	c := m.emptyLike()
+	for k, v := range m.entryMap().all {
 		c.put(k, v.Clone())
 	}
 	return c
@@ -185,9 +185,9 @@ func (m *GMap[K, L]) Clone() *GMap[K, L] {
 // Parts implements Lattice. It returns each part of each value, under the value's key.
 func (m *GMap[K, L]) Parts() []*GMap[K, L] {
 	var parts []*GMap[K, L]
-	for k, v := range m.list().all {
+	for k, v := range m.entryMap().all {
 		for _, part := range v.Parts() {
-			p := m.like()
+			p := m.emptyLike()
 			p.put(k, part)
 			parts = append(parts, p)
 		}
@@ -196,26 +196,26 @@ func (m *GMap[K, L]) Parts() []*GMap[K, L] {
 	return parts
 }
 
-// states calls f with every entry.
-func (m *GMap[K, L]) states(f func(kept[K], keyState)) {
+// eachKeyState calls f with every entry.
+func (m *GMap[K, L]) eachKeyState(f func(preserved[K], keyState)) {
 	var buf []byte
-	for k, v := range m.list().all {
-		mustHave(m.keys)
+	for k, v := range m.entryMap().all {
+		mustHaveCodec(m.keys)
 		buf = k.append(buf[:0], m.keys)
 		f(k, keyState{entryHash{xxh3.Hash(buf), v.Hash()}, func(fine bool) []byte { return partDigest(v, fine) }})
 	}
 }
 
 func (m *GMap[K, L]) keyStates() keyStates {
-	return func(f func(keyState)) { m.states(func(_ kept[K], s keyState) { f(s) }) }
+	return func(f func(keyState)) { m.eachKeyState(func(_ preserved[K], s keyState) { f(s) }) }
 }
 
 // Hash implements Lattice. It hashes all values.
 func (m *GMap[K, L]) Hash() uint64 { return m.keyStates().hashes().sum() }
 
-// Digest implements Lattice. With up to 256 keys, it has the digest of each value, and with more about half a byte
-// for each key.
-func (m *GMap[K, L]) Digest() []byte { return m.keyStates().digest(m.list().size()) }
+// Digest implements Lattice. With up to 256 keys, it has the digest of each value, and with more keys it has about half a byte
+// per key.
+func (m *GMap[K, L]) Digest() []byte { return m.keyStates().digest(m.entryMap().size()) }
 
 // Since implements Lattice. If the digest lists keys, the answer is as exact as those of the values. If it has
 // buckets, the answer is all entries of the buckets that differ.
@@ -225,10 +225,10 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 		return nil, err
 	}
 
-	byKey := make(map[uint64][]kept[K])
-	m.states(func(k kept[K], s keyState) { byKey[s.key] = append(byKey[s.key], k) })
-	delta := m.like()
-	d.lacking(m.keyStates(), func(s keyState, theirs []byte) {
+	byKey := make(map[uint64][]preserved[K])
+	m.eachKeyState(func(k preserved[K], s keyState) { byKey[s.key] = append(byKey[s.key], k) })
+	delta := m.emptyLike()
+	d.eachMissing(m.keyStates(), func(s keyState, theirs []byte) {
 		for _, k := range byKey[s.key] {
 			v, _ := m.entries.get(k)
 			if theirs == nil || len(byKey[s.key]) > 1 { // unknown, or two keys with one hash
@@ -236,11 +236,11 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 				continue
 			}
 
-			lacks, sinceErr := v.Since(theirs)
+			missing, sinceErr := v.Since(theirs)
 			if sinceErr != nil {
 				err = fmt.Errorf("crdt: the digest's value of key %v: %w", k.v, sinceErr)
-			} else if !lacks.IsEmpty() {
-				delta.put(k, lacks)
+			} else if !missing.IsEmpty() {
+				delta.put(k, missing)
 			}
 		}
 	})
@@ -252,16 +252,16 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 	return delta, nil
 }
 
-// String prints up to 16 entries and the number of entries. Without a codec, it prints them in no order.
+// String prints up to 16 entries and the number of entries. Without a codec, it prints them in unspecified order.
 func (m *GMap[K, L]) String() string {
 	entries := m.All()
-	if m.like().keys.Append == nil {
+	if m.emptyLike().keys.Append == nil {
 		entries = func(yield func(K, L) bool) {
-			m.list().all(func(k kept[K], v L) bool { return yield(k.v, v) })
+			m.entryMap().all(func(k preserved[K], v L) bool { return yield(k.v, v) })
 		}
 	}
 
-	return fmt.Sprintf("GMap(%d)%s", m.Len(), printed(printedPairs(entries)))
+	return fmt.Sprintf("GMap(%d)%s", m.Len(), formatItems(formatPairs(entries)))
 }
 
 // MarshalJSON writes an array of objects with key and value, in the order of All.
@@ -269,16 +269,16 @@ func (m *GMap[K, L]) MarshalJSON() ([]byte, error) { return marshalPairs(m.All()
 
 // Append appends the canonical encoding, message GMap of crdt.proto.
 func (m *GMap[K, L]) Append(b []byte, keys Codec[K], values Codec[L]) []byte {
-	return appendSorted(appendVersion(b), 2, m.list(), keys, values)
+	return appendSorted(appendVersion(b), 2, m.entryMap(), keys, values)
 }
 
-// EncodedSize returns the number of bytes of the encoding. It encodes.
+// EncodedSize returns the number of bytes of the encoding. It runs the encoder.
 func (m *GMap[K, L]) EncodedSize(keys Codec[K], values Codec[L]) int {
 	return len(m.Append(nil, keys, values))
 }
 
-// DecodeGMap reads a map that fills b. least is the function that NewGMap takes. Other bytes give a *DecodeError, and
-// so does an entry whose value is the least state.
+// DecodeGMap decodes a map from all of b. least is the function that NewGMap takes. Invalid input returns a *DecodeError. This
+// includes an entry whose value is the least state.
 func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Codec[L], least func() L) (*GMap[K, L], error) {
 	m := NewGMap(keys, least)
 	r := reader{message: "GMap", b: b}
@@ -301,7 +301,7 @@ func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Code
 			r.fail("a key comes twice")
 		}
 
-		m.entries.count(b, k)
+		m.entries.meterEntry(b, k)
 		m.put(k, v)
 		last = raw
 	}

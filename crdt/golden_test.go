@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write testdata/golden anew")
+var update = flag.Bool("update", false, "rewrite testdata/golden")
 
 // requireGolden compares an encoding with testdata/golden/<name>.hex, which earlier releases wrote: what
 // differs from it they cannot read. With -update it writes the file.
@@ -204,9 +204,9 @@ func TestGoldenParts(t *testing.T) {
 	requireGolden(t, "FlagStore", storeBytes(FlagStoreCodec(), func(s *FlagStore) Change[*FlagStore] { return s.Enable(m) }))
 	requireGolden(t, "ValueStore", storeBytes(ValueStoreCodec(text), func(s *ValueStore[string]) Change[*ValueStore[string]] { return s.Set(m, "v") }))
 	requireGolden(t, "PartialOrderFact", orderFactCodec(text).Append(nil, orderFact[string]{e: "b", after: At("a"), before: At("c")}))
-	requireGolden(t, "PartialOrderFact-gone", orderFactCodec(text).Append(nil, orderFact[string]{e: "b", gone: true}))
+	requireGolden(t, "PartialOrderFact-gone", orderFactCodec(text).Append(nil, orderFact[string]{e: "b", removed: true}))
 	const head = 6 // the tag of opaqueField, and a length
-	requireGolden(t, "OpaquePart", opaques{1: {2, []byte("s"), true, 3, []uint64{4}}}.append(nil, -1)[head:])
+	requireGolden(t, "OpaquePart", opaqueParts{1: {2, []byte("s"), true, 3, []uint64{4}}}.append(nil, -1)[head:])
 
 	set := NewGSet(text)
 	counters := newCounters()

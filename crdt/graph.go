@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// graphItem is a vertex, from, or an edge.
+// graphItem is either an edge or a vertex. A vertex is stored in the field from.
 type graphItem[V comparable] struct {
 	from, to V
 	edge     bool
@@ -23,30 +23,30 @@ type Edge[V comparable] struct {
 	To   V `json:"to"`
 }
 
-// MissingVertex says that a vertex is not in the graph, although the mutator needs it there.
+// MissingVertex means that a vertex is not in the graph, although the mutator needs it there.
 type MissingVertex[V comparable] struct{ Vertex V }
 
-// Error says which vertex and what to do.
+// Error names the vertex, and says what to do.
 func (e *MissingVertex[V]) Error() string {
 	return fmt.Sprintf("crdt: vertex %v is not in the graph: add it first", e.Vertex)
 }
 
-// Graph is an add-wins directed graph. A remove takes out only what it has seen, so a vertex or an edge that another
-// replica adds at the same time stays.
+// Graph is an add-wins directed graph. A removal deletes only what it has seen, so a vertex or an edge that another replica adds
+// at the same time stays.
 //
-// An edge is in the graph only while both its ends are. Removing a vertex also removes the edges that the remover
-// has seen. An edge that was added at the same time is hidden while its end is missing. Adding the vertex again
-// removes such an edge for good, so a vertex comes back without its old edges.
+// An edge is in the graph only while both its ends are. Removing a vertex also removes the edges that the remover has seen. An
+// edge that was added at the same time is hidden while its end is missing. Adding the vertex again removes such an edge
+// permanently, so a vertex comes back without its old edges.
 //
-// Vertices and edges are elements of one [Set] and cost the same. In a graph that was changed, each edge also takes
-// two entries by end. The zero Graph is empty and ready for use, and nil can be read as empty. A Graph is not safe
-// for concurrent use while it is changed.
+// Vertices and edges are elements of one [Set] and cost the same. In a graph that was changed, each edge also takes two index
+// entries, one per endpoint. The zero Graph is empty and ready for use, and nil reads as empty. A Graph is not safe for
+// concurrent use while it is being changed.
 //
 // It follows the sets of "A comprehensive study of Convergent and Commutative Replicated Data Types" (Shapiro,
 // Preguiça, Baquero, Zawirski, 2011), sections 3.3.5 and 3.4.
 type Graph[V comparable] struct {
-	set Set[graphItem[V]]
-	at  map[V]map[graphItem[V]]struct{} // live edges by end, hidden ones too; nil until they are needed
+	set           Set[graphItem[V]]
+	edgesByVertex map[V]map[graphItem[V]]struct{} // live edges by endpoint, including hidden ones; nil until needed
 }
 
 // NewGraph returns an empty graph.
@@ -59,55 +59,56 @@ func (g *Graph[V]) items() *Set[graphItem[V]] {
 	return &g.set
 }
 
-// index builds g.at, at the first change that needs it. From then on, Join keeps it up to date with note and forget.
-func (g *Graph[V]) index() {
-	if g.at != nil {
+// buildIndex builds g.edgesByVertex, at the first change that needs it. From then on, Join keeps it up to date with indexEdge and
+// unindexEdge.
+func (g *Graph[V]) buildIndex() {
+	if g.edgesByVertex != nil {
 		return
 	}
 
-	g.at = make(map[V]map[graphItem[V]]struct{})
+	g.edgesByVertex = make(map[V]map[graphItem[V]]struct{})
 	for _, e := range g.set.AllDots() {
-		g.note(e)
+		g.indexEdge(e)
 	}
 }
 
-func (g *Graph[V]) note(e graphItem[V]) {
-	if !e.edge || g.at == nil {
+func (g *Graph[V]) indexEdge(e graphItem[V]) {
+	if !e.edge || g.edgesByVertex == nil {
 		return
 	}
 
 	for _, v := range []V{e.from, e.to} {
-		if g.at[v] == nil {
-			g.at[v] = make(map[graphItem[V]]struct{})
+		if g.edgesByVertex[v] == nil {
+			g.edgesByVertex[v] = make(map[graphItem[V]]struct{})
 		}
-		g.at[v][e] = struct{}{}
+		g.edgesByVertex[v][e] = struct{}{}
 	}
 }
 
-// forget is called when a dot of e has died. The edge stays in g.at while it has another live dot.
-func (g *Graph[V]) forget(e graphItem[V]) {
-	if !e.edge || g.at == nil || g.set.Contains(e) {
+// unindexEdge is called when a dot of e has been removed. The edge stays in g.edgesByVertex while it has another live dot.
+func (g *Graph[V]) unindexEdge(e graphItem[V]) {
+	if !e.edge || g.edgesByVertex == nil || g.set.Contains(e) {
 		return
 	}
 
 	for _, v := range []V{e.from, e.to} {
-		delete(g.at[v], e)
-		if len(g.at[v]) == 0 {
-			delete(g.at, v)
+		delete(g.edgesByVertex[v], e)
+		if len(g.edgesByVertex[v]) == 0 {
+			delete(g.edgesByVertex, v)
 		}
 	}
 }
 
-// edges appends the live edges at v, hidden ones too, in no order.
-func (g *Graph[V]) edges(to []graphItem[V], v V) []graphItem[V] {
-	g.index()
-	for e := range g.at[v] {
-		to = append(to, e)
+// appendEdges appends the live edges of v to dest, including hidden ones, in unspecified order.
+func (g *Graph[V]) appendEdges(dest []graphItem[V], v V) []graphItem[V] {
+	g.buildIndex()
+	for e := range g.edgesByVertex[v] {
+		dest = append(dest, e)
 	}
-	return to
+	return dest
 }
 
-// perform makes the delta of an operation and joins it.
+// perform creates the delta of an operation and joins it.
 func (g *Graph[V]) perform(m *Minter, op SetOp[graphItem[V]]) *Graph[V] {
 	delta := g.set.Prepare(op).Effect(m)
 	g.set.mustBeFresh(delta)
@@ -119,15 +120,15 @@ func (g *Graph[V]) perform(m *Minter, op SetOp[graphItem[V]]) *Graph[V] {
 // AddVertex adds vertices under fresh dots of m, and returns the delta, or nil without vertices. A vertex that is
 // already in the graph also gets a new dot, so that it survives a concurrent remove.
 //
-// AddVertex panics with *DotReused if m hands out a dot that the graph has seen. It also panics if a vertex does not
-// equal itself, such as NaN.
+// AddVertex panics with *DotReused if m mints a dot that the graph has seen. It also panics if a vertex does not equal itself,
+// such as NaN.
 func (g *Graph[V]) AddVertex(m *Minter, vs ...V) *Graph[V] {
 	var op SetOp[graphItem[V]]
 	for _, v := range vs {
 		mustEqualItself(v)
 		op.Add = append(op.Add, vertex(v))
 		if !g.HasVertex(v) {
-			op.Remove = g.edges(op.Remove, v) // its hidden edges must not come back with it
+			op.Remove = g.appendEdges(op.Remove, v) // its hidden edges must not reappear with it
 		}
 	}
 
@@ -139,14 +140,14 @@ func (g *Graph[V]) AddVertex(m *Minter, vs ...V) *Graph[V] {
 func (g *Graph[V]) RemoveVertex(vs ...V) *Graph[V] {
 	var op SetOp[graphItem[V]]
 	for _, v := range vs {
-		op.Remove = g.edges(append(op.Remove, vertex(v)), v)
+		op.Remove = g.appendEdges(append(op.Remove, vertex(v)), v)
 	}
 	return g.perform(nil, op)
 }
 
-// AddEdge adds an edge under a fresh dot of m, and returns the delta. If one of its ends is not in the graph, it
-// changes nothing and returns a *MissingVertex. Another replica can still remove an end at the same time. AddEdge
-// panics with *DotReused if m hands out a dot that the graph has seen.
+// AddEdge adds an edge under a fresh dot of m, and returns the delta. If one of its ends is not in the graph, it changes nothing
+// and returns a *MissingVertex. Another replica can still remove an end at the same time. AddEdge panics with *DotReused if m
+// mints a dot that the graph has seen.
 func (g *Graph[V]) AddEdge(m *Minter, from, to V) (*Graph[V], error) {
 	for _, v := range []V{from, to} {
 		if !g.HasVertex(v) {
@@ -163,13 +164,13 @@ func (g *Graph[V]) RemoveEdge(from, to V) *Graph[V] {
 	return g.perform(nil, SetOp[graphItem[V]]{Remove: []graphItem[V]{edgeOf(from, to)}})
 }
 
-// HasVertex says whether v is in the graph.
+// HasVertex reports whether v is in the graph.
 func (g *Graph[V]) HasVertex(v V) bool { return g.items().Contains(vertex(v)) }
 
-// HasEdge says whether the edge is in the graph. This needs both its ends to be there too.
-func (g *Graph[V]) HasEdge(from, to V) bool { return g.shows(edgeOf(from, to)) }
+// HasEdge reports whether the edge is in the graph. This needs both its ends to be there too.
+func (g *Graph[V]) HasEdge(from, to V) bool { return g.isVisible(edgeOf(from, to)) }
 
-func (g *Graph[V]) shows(e graphItem[V]) bool {
+func (g *Graph[V]) isVisible(e graphItem[V]) bool {
 	return e.edge && g.items().Contains(e) && g.HasVertex(e.from) && g.HasVertex(e.to)
 }
 
@@ -189,7 +190,7 @@ func (g *Graph[V]) Vertices() iter.Seq[V] {
 func (g *Graph[V]) Edges() iter.Seq[Edge[V]] {
 	return func(yield func(Edge[V]) bool) {
 		for e := range g.items().All() {
-			if g.shows(e) && !yield(Edge[V]{e.from, e.to}) {
+			if g.isVisible(e) && !yield(Edge[V]{e.from, e.to}) {
 				return
 			}
 		}
@@ -204,12 +205,12 @@ func (g *Graph[V]) Neighbours(v V) iter.Seq[Edge[V]] {
 			return
 		}
 
-		type dated struct {
+		type edgeWithDot struct {
 			dot Dot
 			e   graphItem[V]
 		}
 
-		if g.at == nil { // a reader must not build the index
+		if g.edgesByVertex == nil { // a reader must not build the index
 			for e := range g.Edges() {
 				if (e.From == v || e.To == v) && !yield(e) {
 					return
@@ -219,14 +220,14 @@ func (g *Graph[V]) Neighbours(v V) iter.Seq[Edge[V]] {
 			return
 		}
 
-		var found []dated
-		for e := range g.at[v] {
-			if g.shows(e) {
-				found = append(found, dated{g.set.Dots(e)[0], e})
+		var found []edgeWithDot
+		for e := range g.edgesByVertex[v] {
+			if g.isVisible(e) {
+				found = append(found, edgeWithDot{g.set.Dots(e)[0], e})
 			}
 		}
 
-		order.By(found, func(a, b dated) int { return a.dot.Compare(b.dot) })
+		order.By(found, func(a, b edgeWithDot) int { return a.dot.Compare(b.dot) })
 		for _, f := range found {
 			if !yield(Edge[V]{f.e.from, f.e.to}) {
 				return
@@ -238,15 +239,15 @@ func (g *Graph[V]) Neighbours(v V) iter.Seq[Edge[V]] {
 // Context returns the dots that the state has seen, live and dead. Do not change it.
 func (g *Graph[V]) Context() *Context { return g.items().Context() }
 
-// Join implements Lattice. It costs what Set.Join costs.
+// Join implements Lattice. It costs as much as Set.Join.
 func (g *Graph[V]) Join(delta *Graph[V]) *Graph[V] {
 	if delta == nil || g == delta {
 		return nil
 	}
 
 	return graphOf(g.set.JoinTrace(&delta.set,
-		func(e graphItem[V], _ Dot) { g.note(e) },
-		func(e graphItem[V], _ Dot) { g.forget(e) }))
+		func(e graphItem[V], _ Dot) { g.indexEdge(e) },
+		func(e graphItem[V], _ Dot) { g.unindexEdge(e) }))
 }
 
 func graphOf[V comparable](s *Set[graphItem[V]]) *Graph[V] {
@@ -265,7 +266,7 @@ func (g *Graph[V]) Equal(o *Graph[V]) bool { return g.items().Equal(o.items()) }
 // Clone implements Lattice.
 func (g *Graph[V]) Clone() *Graph[V] { return graphOf(g.items().Clone()) }
 
-// IsEmpty implements Lattice. It says whether no dot has been seen.
+// IsEmpty implements Lattice. It reports whether no dot has been seen.
 func (g *Graph[V]) IsEmpty() bool { return g.items().IsEmpty() }
 
 // Size returns the number of live dots of vertices and edges, including hidden edges.
@@ -294,10 +295,10 @@ func (g *Graph[V]) Parts() []*Graph[V] {
 
 // String prints up to 16 vertices, up to 16 edges, and the context.
 func (g *Graph[V]) String() string {
-	return fmt.Sprintf("Graph%v%v%v", printed(g.Vertices()), printed(printedEdges(g.Edges())), g.Context())
+	return fmt.Sprintf("Graph%v%v%v", formatItems(g.Vertices()), formatItems(formatEdges(g.Edges())), g.Context())
 }
 
-func printedEdges[V comparable](edges iter.Seq[Edge[V]]) iter.Seq[string] {
+func formatEdges[V comparable](edges iter.Seq[Edge[V]]) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for e := range edges {
 			if !yield(fmt.Sprintf("%v→%v", e.From, e.To)) {
@@ -356,14 +357,14 @@ func (g *Graph[V]) Append(b []byte, vertices Codec[V]) []byte {
 	return g.items().Append(b, graphItemCodec(vertices))
 }
 
-// EncodedSize returns the number of bytes of the encoding. It encodes.
+// EncodedSize returns the number of bytes of the encoding. It runs the encoder.
 func (g *Graph[V]) EncodedSize(vertices Codec[V]) int { return len(g.Append(nil, vertices)) }
 
-// DecodeGraph reads a graph that fills b. Other bytes give a *DecodeError.
+// DecodeGraph decodes a graph from all of b. Invalid input returns a *DecodeError.
 func DecodeGraph[V comparable](b []byte, vertices Codec[V]) (*Graph[V], error) {
 	s, err := DecodeSet(b, graphItemCodec(vertices))
 	if err != nil {
-		return nil, renamed(err, "Set", "Graph")
+		return nil, renameMessage(err, "Set", "Graph")
 	}
 	return graphOf(s), nil
 }

@@ -9,17 +9,16 @@ import (
 // DefaultMaxDrift is the MaxDrift of an HLC that sets none. It suits clocks that are synchronised by NTP.
 const DefaultMaxDrift = time.Second
 
-// HLC makes timestamps for last-writer-wins types: hybrid-logical nanoseconds since 1970. If the clock moves
-// forward, it returns the clock's time, and otherwise one above its last timestamp. So a write wins over everything
+// HLC is a hybrid logical clock. It generates timestamps for last-writer-wins types, in nanoseconds since 1970. If the wall clock
+// has moved forward, it returns the wall clock's time, and otherwise its last timestamp plus one. So a write wins over everything
 // that its writer has seen.
 //
-// A clock that is far ahead would win over all other writers until they reach its time, and drag every other HLC
-// along. So an HLC refuses a timestamp that is more than MaxDrift ahead of wall, whoever made it, with *ClockDrift.
-// It reads no clock: the caller passes wall, in nanoseconds since 1970.
+// A clock that is far ahead would win over all other writers until they reach its time, and drag every other HLC along. So an HLC
+// refuses a timestamp that is more than MaxDrift ahead of wall, regardless of its origin, with *ClockDrift. It reads no clock:
+// the caller passes wall, in nanoseconds since 1970.
 //
-// After a restart, timestamps must be above all earlier ones. Store the HLC by Append, or restart with Last set to
-// the largest timestamp in the state. The zero HLC is ready for use. It is not safe for concurrent use. Every
-// operation costs O(1).
+// After a restart, timestamps must be above all earlier ones. Store the HLC with Append, or restart with Last set to the largest
+// timestamp in the state. The zero HLC is ready for use. It is not safe for concurrent use. Every operation costs O(1).
 //
 // See "Logical Physical Clocks" (Kulkarni, Demirbas, Madappa, Avva, Leone, OPODIS 2014); the counter is folded into
 // the nanoseconds.
@@ -28,18 +27,18 @@ type HLC struct {
 	// above the difference between honest clocks, and above their resolution. Choose it far below the time for which
 	// a wrong write may win.
 	MaxDrift time.Duration
-	// Last is the largest timestamp that was made or observed. It is 0 at first, so no timestamp is before 1970.
+	// Last is the largest timestamp that was generated or observed. It is 0 at first, so no timestamp is before 1970.
 	Last int64
 }
 
-// ClockDrift says that a timestamp is too far ahead of the clock.
+// ClockDrift means that a timestamp is too far ahead of the clock.
 type ClockDrift struct {
 	// Timestamp is the refused timestamp, and Wall is the clock with which it was compared. Both are in nanoseconds
 	// since 1970.
 	Timestamp, Wall int64
 	// MaxDrift is how far ahead the timestamp was allowed to be.
 	MaxDrift time.Duration
-	// Local says that this HLC would have had to make the timestamp itself, because its own clock went back.
+	// Local reports whether this HLC would have had to generate the timestamp itself, because its own wall clock went backwards.
 	// Otherwise the timestamp came from elsewhere.
 	Local bool
 }
@@ -106,7 +105,7 @@ func (c *HLC) Observe(wall, ts int64) error {
 // Append appends the encoding of Last, message HLC of crdt.proto. MaxDrift is configuration, and is not encoded.
 func (c *HLC) Append(b []byte) []byte { return appendUint(appendVersion(b), 2, zigzag(c.Last)) }
 
-// DecodeHLC reads an HLC that fills b. Its MaxDrift is not set. Other bytes give a *DecodeError.
+// DecodeHLC decodes an HLC from all of b. Its MaxDrift is not set. Invalid input returns a *DecodeError.
 func DecodeHLC(b []byte) (HLC, error) {
 	n, err := decodeNumber("HLC", b)
 	return HLC{Last: unzigzag(n)}, err

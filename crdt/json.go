@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// MarshalJSON writes the value. It is for reading and cannot be decoded.
+// MarshalJSON writes the value. The output is for display only, and cannot be decoded.
 func (c *Counter) MarshalJSON() ([]byte, error) {
 	return strconv.AppendInt(nil, c.Value(), 10), nil
 }
@@ -26,7 +26,7 @@ func (r *Register[V]) MarshalJSON() ([]byte, error) {
 // the keys.
 func (m *RegisterMap[K, V]) MarshalJSON() ([]byte, error) {
 	if !m.IsEmpty() {
-		mustHave(m.keys)
+		mustHaveCodec(m.keys)
 	}
 	return marshalPairs(m.All())
 }

@@ -2,16 +2,16 @@ package crdt
 
 import "fmt"
 
-// equalsItself says whether v is equal to itself, which NaN and what holds one is not.
+// equalsItself reports whether v is equal to itself. That is false for NaN, and for values that contain a NaN.
 func equalsItself[K comparable](v K) bool {
 	w := v
 	return v == w
 }
 
-// mustEqualItself refuses keys that nobody would find again: each join would take one for a new key.
+// mustEqualItself panics for a key that could never be looked up again. Each join would treat such a key as a new one.
 func mustEqualItself[K comparable](k K) {
 	if !equalsItself(k) {
-		panic(fmt.Sprintf("crdt: %v is not equal to itself, so nobody would find it again: take keys and elements that are, no NaN", k))
+		panic(fmt.Sprintf("crdt: %v is not equal to itself, so it could never be found again: do not use NaN in keys or elements", k))
 	}
 }
 

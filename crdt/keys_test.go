@@ -67,7 +67,7 @@ func refusal(name string, nan float64) string {
 	if name == "a struct" {
 		shown = "[1 NaN]"
 	}
-	return "crdt: " + shown + " " + notItself + ", so nobody would find it again: take keys and elements that are, no NaN"
+	return "crdt: " + shown + " " + notItself + ", so it could never be found again: do not use NaN in keys or elements"
 }
 
 func TestDecodedKeysThatAreNotEqualToThemselvesAreRefused(t *testing.T) {

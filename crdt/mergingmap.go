@@ -6,22 +6,22 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file connects the entries of a RegisterMap to the records of record.go. An entry holds the whole record as its value,
+// This file connects the entries of a RegisterMap to the records of mergingmap_record.go. An entry holds the whole record as its value,
 // so readers and JoinTrace need no special case. Only joins and encodings take it apart.
 
-// mergingVersion stands first in the state of a merging map, so that a decoder of plain maps refuses it.
+// mergingVersion is the first field in the encoding of a merging map, so that a decoder of plain maps refuses it.
 const mergingVersion = 2
 
 // NewMergingMap returns an empty map whose values merge by field. The codec must encode them as protobuf messages.
 //
 // Sets and removals of a key are last-writer-wins, as in any RegisterMap. A [RegisterMapUpdate] changes some fields of the record
-// that one Set has created. The key shows the winning Set, in which each field has the last update that names this Set. So an
+// that one Set has created. The key shows the winning Set, in which each field has the last update that refers to this Set. So an
 // update has no effect once another Set or a removal has won. An update that arrives before its Set is kept until then.
 //
 // A record keeps one timestamp for each updated field, and drops the values that updates have replaced. Encode the map with
 // [MergingMapCodec], and do not join it with a plain map. It cannot be changed by drafts.
 func NewMergingMap[K comparable, V any](keys Codec[K], values Codec[V]) *RegisterMap[K, V] {
-	return &RegisterMap[K, V]{keys: keys, values: values, merging: byField[V]{}}
+	return &RegisterMap[K, V]{keys: keys, values: values, merging: fieldMerger[V]{}}
 }
 
 // MergingMapCodec is the Codec of the maps of [NewMergingMap].
@@ -34,20 +34,20 @@ func MergingMapCodec[K comparable, V any](keys Codec[K], values Codec[V]) Codec[
 	}, func(b []byte) (*RegisterMap[K, V], error) { return decodeMergingMap(b, keys, values) })
 }
 
-// Record returns the id of the Set whose record a merging map shows for k, and whether there is one.
+// Record returns the id of the Set whose record is visible for k in a merging map, and whether there is one.
 func (m *RegisterMap[K, V]) Record(k K) (id RecordID, ok bool) {
 	e := m.winner(k)
-	if !e.shows() || e.history == nil {
+	if !e.isVisible() || e.history == nil {
 		return id, false
 	}
-	return RecordID{e.stamp.at, e.history.hash}, true
+	return RecordID{e.stamp.timestamp, e.history.hash}, true
 }
 
 // SummarizeRecords returns a merging map with only the ids and values of m's records. It leaves out removals, the timestamps
 // of fields, and all updates that readers do not see. trim may leave fields out of each value. The result is for reading, and
 // must not be joined with a replica's state.
 func SummarizeRecords(m *RegisterMap[string, string], trim func(value string) string) *RegisterMap[string, string] {
-	summary := m.like()
+	summary := m.emptyLike()
 	for k, e := range m.entries.all {
 		if !e.live || e.history == nil {
 			continue
@@ -61,59 +61,59 @@ func SummarizeRecords(m *RegisterMap[string, string], trim func(value string) st
 	return summary
 }
 
-// merger is what a merging map does with entries that have a history. Only NewMergingMap and DecodeMergingMapOp name its
-// implementation, so a program with plain maps links none of that code.
+// merger has the operations of a merging map on entries that have a history. Only NewMergingMap and DecodeMergingMapOp refer to
+// its implementation, so a program with plain maps links none of that code.
 type merger[V any] interface {
-	// join is joinEntries.
-	join(values Codec[V], held, e mapEntry[V]) (joined, news mapEntry[V], changed bool)
-	// parts returns the entries of record.parts, and split those of record.split.
+	// join does the work of joinEntries.
+	join(values Codec[V], current, e mapEntry[V]) (joined, novelty mapEntry[V], changed bool)
+	// parts returns the entries for the result of record.parts, and split does the same for record.split.
 	parts(values Codec[V], e mapEntry[V]) []mapEntry[V]
 	split(values Codec[V], e mapEntry[V]) []mapEntry[V]
-	// append is record.append.
+	// append encodes an entry with record.append.
 	append(b []byte, values Codec[V], e mapEntry[V]) []byte
 	// encoded returns the merger for the result of RegisterMap.Encoded.
 	encoded() merger[string]
 }
 
-// byField implements merger.
-type byField[V any] struct{}
+// fieldMerger implements merger.
+type fieldMerger[V any] struct{}
 
-func (byField[V]) join(values Codec[V], held, e mapEntry[V]) (joined, news mapEntry[V], changed bool) {
-	both, novelty, changed := recordOf(&held, values).join(recordOf(&e, values))
+func (fieldMerger[V]) join(values Codec[V], current, e mapEntry[V]) (joined, newPart mapEntry[V], changed bool) {
+	merged, novelty, changed := recordOf(&current, values).join(recordOf(&e, values))
 	if !changed {
-		return joined, news, false
+		return joined, newPart, false
 	}
-	return entryOf(both, values), partOf(&e, novelty), true
+	return entryOf(merged, values), partOf(&e, novelty), true
 }
 
-func (byField[V]) parts(values Codec[V], e mapEntry[V]) (all []mapEntry[V]) {
+func (fieldMerger[V]) parts(values Codec[V], e mapEntry[V]) (all []mapEntry[V]) {
 	for _, r := range recordOf(&e, values).parts() {
 		all = append(all, partOf(&e, r))
 	}
 	return all
 }
 
-func (byField[V]) split(values Codec[V], e mapEntry[V]) (all []mapEntry[V]) {
+func (fieldMerger[V]) split(values Codec[V], e mapEntry[V]) (all []mapEntry[V]) {
 	for _, r := range recordOf(&e, values).split() {
 		all = append(all, entryOf(r, values))
 	}
 	return all
 }
 
-func (byField[V]) append(b []byte, values Codec[V], e mapEntry[V]) []byte {
+func (fieldMerger[V]) append(b []byte, values Codec[V], e mapEntry[V]) []byte {
 	return recordOf(&e, values).append(b)
 }
 
-func (byField[V]) encoded() merger[string] { return byField[string]{} }
+func (fieldMerger[V]) encoded() merger[string] { return fieldMerger[string]{} }
 
-// recordOf takes an entry apart. It encodes the value.
+// recordOf converts an entry to a record, which requires encoding the value.
 func recordOf[V any](e *mapEntry[V], values Codec[V]) record {
 	r := record{stamp: e.stamp, live: e.live}
 	if e.history != nil {
 		r.recordHistory = *e.history
 	}
 	if e.live {
-		r.base = withoutFields(e.value.append(nil, values), r.shown())
+		r.base = withoutFields(e.value.append(nil, values), r.effectiveUpdates())
 	}
 
 	return r
@@ -124,17 +124,17 @@ func entryOf[V any](r record, values Codec[V]) mapEntry[V] {
 	e := mapEntry[V]{stamp: r.stamp, live: r.live, history: r.history()}
 	if r.live {
 		var err error
-		whole := r.whole()
-		e.value, err = keep(values, whole)
+		whole := r.assemble()
+		e.value, err = decodePreserved(values, whole)
 		if err != nil {
-			e.value = kept[V]{as: &written{string(whole), true}}
+			e.value = preserved[V]{raw: &rawBytes{string(whole), true}}
 		}
 	}
 
 	return e
 }
 
-// partOf returns the entry of r, which is a part of e's record: it has the Set and all its updates, or no value.
+// partOf returns the entry for r, which is a part of e's record. Either r has the Set and all its updates, or it has no value.
 func partOf[V any](e *mapEntry[V], r record) mapEntry[V] {
 	part := mapEntry[V]{stamp: r.stamp, live: r.live, history: r.history()}
 	if r.live {
@@ -145,33 +145,33 @@ func partOf[V any](e *mapEntry[V], r record) mapEntry[V] {
 
 // joinEntries returns the join of two entries of one key, and the part of e that is new. changed is false if there is none.
 // merging is nil for a plain map.
-func joinEntries[V any](merging merger[V], values Codec[V], held, e *mapEntry[V]) (joined, news mapEntry[V], changed bool) {
-	if merging == nil || held.history == nil && e.history == nil || held.stamp != e.stamp && !held.history.updated() && !e.history.updated() {
-		return *e, *e, compareEntries(values, e, held) > 0
+func joinEntries[V any](merging merger[V], values Codec[V], current, e *mapEntry[V]) (joined, novelty mapEntry[V], changed bool) {
+	if merging == nil || current.history == nil && e.history == nil || current.stamp != e.stamp && !current.history.hasUpdates() && !e.history.hasUpdates() {
+		return *e, *e, compareEntries(values, e, current) > 0
 	}
-	return merging.join(values, *held, *e)
+	return merging.join(values, *current, *e)
 }
 
-// oversized is implemented by lattices whose parts can be divided further if they do not fit into a piece.
-type oversized[L any] interface {
+// splittable is implemented by lattices whose parts can be divided further if they do not fit into a piece.
+type splittable[L any] interface {
 	// split yields states whose join is the receiver, in the order in which they should be joined.
 	split() iter.Seq[L]
 }
 
-// split implements oversized. Each field of a record fits into a message, but the whole record may not. The updates come
-// first, because the Set lacks the fields that they have replaced.
+// split implements splittable. Each field of a record fits into a message, but the whole record may not. The updates come first,
+// because the Set lacks the fields that they have replaced.
 func (m *RegisterMap[K, V]) split() iter.Seq[*RegisterMap[K, V]] {
 	return func(yield func(*RegisterMap[K, V]) bool) {
 		for k, e := range m.entries.all {
-			if m.merging == nil || !e.history.updated() {
-				if !yield(m.only(k, e)) {
+			if m.merging == nil || !e.history.hasUpdates() {
+				if !yield(m.singleton(k, e)) {
 					return
 				}
 				continue
 			}
 
 			for _, part := range m.merging.split(m.values, e) {
-				if !yield(m.only(k, part)) {
+				if !yield(m.singleton(k, part)) {
 					return
 				}
 			}
@@ -181,16 +181,17 @@ func (m *RegisterMap[K, V]) split() iter.Seq[*RegisterMap[K, V]] {
 
 func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (*RegisterMap[K, V], error) {
 	m := NewMergingMap(keys, values)
-	m.entries.expect(likelyEntries(b))
+	m.entries.preallocate(estimateEntries(b))
 	r := reader{message: "MergingMap", b: b}
 	if r.required(1, "the version") && r.uint() != mergingVersion {
 		r.fail("these are not the bytes of a map that merges by field: declare the map alike in all programs")
 	}
 
-	// The record is assembled in new memory, where a trial of package meter does not count. So a trial decodes each part.
-	weigh := func(part []byte) {
+	// The record is assembled in new memory, which a trial decode of package meter does not count. So during a trial, each part
+	// is decoded separately.
+	meterPart := func(part []byte) {
 		if meter.Counts(part) {
-			_, _ = keep(values, part)
+			_, _ = decodePreserved(values, part)
 		}
 	}
 
@@ -199,15 +200,15 @@ func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec
 		in := reader{message: "MergingMap.Entry", b: r.bytes()}
 		k, raw := readKey(&in, last, keys)
 		last = raw
-		one := in.record(weigh)
+		rec := in.record(meterPart)
 		r.inner(&in)
 
 		if r.err != nil {
 			break
 		}
 
-		m.entries.count(b, k)
-		m.put(k, entryOf(one, values))
+		m.entries.meterEntry(b, k)
+		m.put(k, entryOf(rec, values))
 	}
 
 	return finished(&r, m)

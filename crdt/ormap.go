@@ -7,9 +7,8 @@ import (
 	"slices"
 )
 
-// An ORMap is a MapStore, whose field keys is a Set that maps each live dot to its key. That set also holds the map's
-// context. So whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and ORMap.of adds the
-// values.
+// An ORMap is a MapStore, whose field keys is a Set that maps each live dot to its key. That set also holds the map's context. So
+// whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and ORMap.withValues adds the values.
 
 // ORMap is an add-wins map whose values can be changed concurrently. Removing a key resets only what the remover has
 // seen of its value, at any depth. If another replica changes the value at the same time, the key stays, with that
@@ -19,16 +18,16 @@ import (
 // any depth, or your own. They share the causal context of the map. A key is in the map while a dot of its value is
 // live, so emptying a set under a key removes the key.
 //
-// A dot is unseen, then live, then dead, as in a [Set], and Join takes the later of the two for each dot. It costs
-// O(k · log n) for a delta of k dots and runs, times the depth of their values. Memory for each live dot is an entry
-// of a map, one entry by dot and key at each level, and what the dot supports.
+// A dot is unseen, then live, then dead, as in a [Set], and Join takes the later of the two stages for each dot. It costs O(k ·
+// log n) for a delta of k dots and runs, times the depth of their values. Each live dot costs the memory of a map entry, of one
+// index entry from dot to key at each level, and of the value that the dot supports.
 //
-// The zero ORMap is empty and ready for use, and nil can be read as empty. An ORMap is not safe for concurrent use
-// while it is changed. Keys, elements and values are not copied. See "Delta State Replicated Data Types" (Almeida,
-// Shoker, Baquero, 2018), section 7.4.
+// The zero ORMap is empty and ready for use, and nil reads as empty. An ORMap is not safe for concurrent use while it is being
+// changed. Keys, elements and values are not copied. See "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018),
+// section 7.4.
 type ORMap[K comparable, S DotStore[S]] struct {
 	store MapStore[K, S]
-	// encode uses the codecs that decoded the map, or something that was joined into it; else it is nil.
+	// encode uses the codecs that decoded the map, or that decoded a delta which was joined into it. Otherwise it is nil.
 	encode func(*MapStore[K, S]) []byte
 }
 
@@ -49,14 +48,14 @@ func (m *ORMap[K, S]) Get(k K) (S, bool) { return m.Values().Get(k) }
 // Len returns the number of keys.
 func (m *ORMap[K, S]) Len() int { return m.Values().Len() }
 
-// All yields the keys and their values, in the order of each key's oldest live dot. Do not change the values, nor the
-// map meanwhile. It visits all dots.
+// All yields the keys and their values, in the order of each key's oldest live dot. Do not change the values, or the map during
+// the iteration. It visits all dots.
 func (m *ORMap[K, S]) All() iter.Seq2[K, S] { return m.Values().All() }
 
 // Context returns the dots that the state has seen, live and dead. Do not change it.
 func (m *ORMap[K, S]) Context() *Context { return m.keys().Context() }
 
-// keys is the map as the set of its keys, with the same dots.
+// keys returns the map as a set of its keys, with the same dots.
 func (m *ORMap[K, S]) keys() *Set[K] {
 	if m == nil {
 		return nil
@@ -110,8 +109,8 @@ func deltaOf[K comparable, S DotStore[S]](c Change[*MapStore[K, S]]) *ORMap[K, S
 // Join implements Lattice.
 func (m *ORMap[K, S]) Join(delta *ORMap[K, S]) *ORMap[K, S] { return m.JoinTrace(delta, nil) }
 
-// JoinTrace is a Join that first reports each key that is about to get or lose a dot, once for each such dot, before
-// anything changes. touched may be nil. It may read the map, but not change it.
+// JoinTrace is like Join, but first reports each key that is about to get or lose a dot, once for each such dot, before anything
+// changes. touched may be nil. It may read the map, but not change it.
 func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *ORMap[K, S]) {
 	if delta.IsEmpty() || delta == m {
 		return nil
@@ -122,13 +121,13 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		m.encode = delta.encode
 	}
 
-	// First find all changes, then make them. killed is the dots that are live here and dead in the delta. fresh is the dots
-	// that m has not seen, and births the dots to take from the delta. The novelty has all of these.
-	var killed []Dot
+	// First find all changes, then apply them. removed has the dots that are live here and dead in the delta. fresh has the dots
+	// that m has not seen, and added has the dots to copy from the delta. The novelty has all of these.
+	var removed []Dot
 	for _, run := range theirs.ctx.runs {
 		mine.live.within(run, func(d Dot, k K) {
 			if _, live := theirs.live.get(d); !live {
-				killed = append(killed, d)
+				removed = append(removed, d)
 				if touched != nil {
 					touched(k)
 				}
@@ -137,51 +136,51 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 	}
 
 	fresh := theirs.ctx.minus(&mine.ctx)
-	births := delta.fuller(m) // live on both sides, with fuller bytes in the delta: they are dropped and taken again
-	for _, d := range births {
-		killed = append(killed, d)
+	added := delta.moreCompleteDots(m) // live on both sides, with more complete bytes in the delta: these are dropped and copied again
+	for _, d := range added {
+		removed = append(removed, d)
 		if touched != nil {
-			was, _ := mine.live.get(d)
-			now, _ := theirs.live.get(d)
-			touched(was)
-			touched(now)
+			oldKey, _ := mine.live.get(d)
+			newKey, _ := theirs.live.get(d)
+			touched(oldKey)
+			touched(newKey)
 		}
 	}
 
-	if len(killed) == 0 && fresh.IsEmpty() {
+	if len(removed) == 0 && fresh.IsEmpty() {
 		return nil
 	}
 
-	// What is live in the delta was live here, is dead here and stays dead, or is fresh.
+	// A dot that is live in the delta is either already live here, dead here (and stays dead), or fresh.
 	for _, run := range fresh.runs {
 		theirs.live.within(run, func(d Dot, k K) {
-			births = append(births, d)
+			added = append(added, d)
 			if touched != nil {
 				touched(k)
 			}
 		})
 	}
 
-	for _, d := range killed {
+	for _, d := range removed {
 		m.store.Drop(d)
 	}
 
 	novelty = &ORMap[K, S]{encode: m.encode}
-	for _, d := range births {
+	for _, d := range added {
 		m.store.Take(&delta.store, d, d)
 		novelty.store.Take(&delta.store, d, d)
 	}
 
 	mine.ctx.Join(&fresh)
-	ended := contextOf(killed)
-	fresh.Join(&ended)
+	removedDots := contextOf(removed)
+	fresh.Join(&removedDots)
 	novelty.store.keys.ctx = fresh
 
 	return novelty
 }
 
-// fuller returns the dots that are live in both maps, and have fuller bytes in m. See Set.fuller.
-func (m *ORMap[K, S]) fuller(o *ORMap[K, S]) []Dot {
+// moreCompleteDots returns the dots that are live in both maps, and have a more complete encoding in m. See Set.isMoreComplete.
+func (m *ORMap[K, S]) moreCompleteDots(o *ORMap[K, S]) []Dot {
 	if m.Size() == 0 || o.Size() == 0 || m.encode == nil && o.encode == nil {
 		return nil
 	}
@@ -191,10 +190,10 @@ func (m *ORMap[K, S]) fuller(o *ORMap[K, S]) []Dot {
 		encode = o.encode
 	}
 
-	encoded := func(of *ORMap[K, S], dots ...Dot) []byte {
+	encoded := func(src *ORMap[K, S], dots ...Dot) []byte {
 		var part MapStore[K, S]
 		for _, d := range dots {
-			part.Take(&of.store, d, d)
+			part.Take(&src.store, d, d)
 		}
 		return encode(&part)
 	}
@@ -210,10 +209,10 @@ func (m *ORMap[K, S]) fuller(o *ORMap[K, S]) []Dot {
 		return nil
 	}
 
-	return slices.DeleteFunc(both, func(d Dot) bool { return compareFullness(encoded(m, d), encoded(o, d)) <= 0 })
+	return slices.DeleteFunc(both, func(d Dot) bool { return compareCompleteness(encoded(m, d), encoded(o, d)) <= 0 })
 }
 
-// IsEmpty says whether the state has seen no dot at all. A map whose keys were all removed has Len 0, but is not
+// IsEmpty reports whether the state has seen no dot at all. A map whose keys were all removed has Len 0, but is not
 // empty in this sense.
 func (m *ORMap[K, S]) IsEmpty() bool { return m.keys().IsEmpty() }
 
@@ -232,17 +231,17 @@ func (m *ORMap[K, S]) Clone() *ORMap[K, S] {
 	return c
 }
 
-// Equal says whether both have seen the same dots, and the same dots are live. O(n).
+// Equal reports whether both have seen the same dots, and the same dots are live. O(n).
 func (m *ORMap[K, S]) Equal(o *ORMap[K, S]) bool {
-	return m.keys().Equal(o.keys()) && len(m.fuller(o))+len(o.fuller(m)) == 0
+	return m.keys().Equal(o.keys()) && len(m.moreCompleteDots(o))+len(o.moreCompleteDots(m)) == 0
 }
 
 // LessOrEqual implements Lattice. It costs O(runs of m · log, and o's live dots inside them).
 func (m *ORMap[K, S]) LessOrEqual(o *ORMap[K, S]) bool {
-	return m.keys().LessOrEqual(o.keys()) && len(m.fuller(o)) == 0
+	return m.keys().LessOrEqual(o.keys()) && len(m.moreCompleteDots(o)) == 0
 }
 
-// Hash is equal for equal maps. It covers dots, which identify what they support. O(runs of the context).
+// Hash is equal for equal maps. It covers dots, which identify their values. O(runs of the context).
 func (m *ORMap[K, S]) Hash() uint64 { return m.keys().Hash() }
 
 // Digest implements Lattice. It contains the context and the live dots, as Set.Digest does.
@@ -254,22 +253,22 @@ func (m *ORMap[K, S]) Since(digest []byte) (*ORMap[K, S], error) {
 	if dots == nil || err != nil {
 		return nil, err
 	}
-	return m.of(dots), nil
+	return m.withValues(dots), nil
 }
 
 // Parts returns one map for each seen dot. There may be very many: see Set.Parts.
 func (m *ORMap[K, S]) Parts() []*ORMap[K, S] {
 	var parts []*ORMap[K, S]
 	for _, dots := range m.keys().Parts() {
-		parts = append(parts, m.of(dots))
+		parts = append(parts, m.withValues(dots))
 	}
 	return parts
 }
 
-// of returns the part of m that has the context and the live dots of the set dots, with m's values for them.
-func (m *ORMap[K, S]) of(dots *Set[K]) *ORMap[K, S] {
+// withValues returns the part of m that has the context and the live dots of the given set, with m's values for those dots.
+func (m *ORMap[K, S]) withValues(dots *Set[K]) *ORMap[K, S] {
 	out := &ORMap[K, S]{encode: m.encode}
-	for d := range dots.allKept {
+	for d := range dots.allPreserved {
 		out.store.Take(&m.store, d, d)
 	}
 
@@ -296,19 +295,19 @@ func (m *ORMap[K, S]) Append(b []byte, keys Codec[K], values Codec[S]) []byte {
 	return m.store.appendEntries(b, 3, keys, values)
 }
 
-// EncodedSize returns the number of bytes of the encoding. It encodes.
+// EncodedSize returns the number of bytes of the encoding. It runs the encoder.
 func (m *ORMap[K, S]) EncodedSize(keys Codec[K], values Codec[S]) int {
 	return len(m.Append(nil, keys, values))
 }
 
-// DecodeORMap reads a map that fills b. Other bytes give a *DecodeError. So do a live dot outside the context or in
-// two places, and a key without dots.
+// DecodeORMap decodes a map from all of b. Invalid input returns a *DecodeError. This includes a live dot outside the context or
+// in two places, and a key without dots.
 func DecodeORMap[K comparable, S DotStore[S]](b []byte, keys Codec[K], values Codec[S]) (*ORMap[K, S], error) {
 	m := &ORMap[K, S]{encode: func(s *MapStore[K, S]) []byte { return s.appendEntries(nil, 1, keys, values) }}
 	r := reader{message: "ORMap", b: b}
 	r.version()
 	var last []byte
-	var dots []pair[K]
+	var dots []dotElement[K]
 	for r.next(3) {
 		switch r.num {
 		case 2:
@@ -320,7 +319,7 @@ func DecodeORMap[K comparable, S DotStore[S]](b []byte, keys Codec[K], values Co
 		}
 	}
 
-	m.store.index(&r, dots)
+	m.store.setDots(&r, dots)
 	for d := range m.store.Dots() {
 		if r.err == nil && !m.store.keys.ctx.Contains(d) {
 			r.fail("live dot %v is not in the context", d)

@@ -59,8 +59,8 @@ func requireSoundMap[K comparable, S DotStore[S]](t require.TestingT, s *MapStor
 	}
 
 	require.Equal(t, sum, s.keys.live.sum())
-	if s.keys.live.indexed() {
-		require.Zero(t, s.keys.live.big().elements.n)
+	if s.keys.live.isIndexed() {
+		require.Zero(t, s.keys.live.indexedForm().elements.n)
 	}
 }
 
@@ -245,7 +245,7 @@ func TestMapsNoticeReusedDots(t *testing.T) {
 	require.True(t, before.Equal(a))
 }
 
-// A block records the operation; its dots are those of who applies it.
+// A transaction records the operation, and the replica that applies it mints the dots.
 func TestMapOperationsGetTheirDotsLater(t *testing.T) {
 	t.Parallel()
 

@@ -12,18 +12,18 @@ import (
 
 // stamp orders writes of last-writer-wins registers; equal stamps are ordered by the values' bytes.
 type stamp struct {
-	at    int64
-	actor Actor
+	timestamp int64
+	actor     Actor
 }
 
 func (s stamp) compare(o stamp) int {
-	if c := cmp.Compare(s.at, o.at); c != 0 {
+	if c := cmp.Compare(s.timestamp, o.timestamp); c != 0 {
 		return c
 	}
 	return cmp.Compare(s.actor, o.actor)
 }
 
-// nextStamp returns the time for a write that must win over one made at current.
+// nextStamp returns the timestamp for a write that must win over a write with the timestamp current.
 func nextStamp(now, current int64) int64 {
 	if current == math.MaxInt64 {
 		return current
@@ -31,22 +31,22 @@ func nextStamp(now, current int64) int64 {
 	return max(now, current+1)
 }
 
-// Register holds the value that was written last. Writes are ordered by timestamp, then replica id, then the value's
-// encoding, so replicas agree whatever they receive. It is the LWW-register of "A comprehensive study of
-// Convergent and Commutative Replicated Data Types" (Shapiro, Preguiça, Baquero, Zawirski, 2011), section 3.2.1,
-// after "The Maintenance of Duplicate Databases" (Johnson, Thomas, RFC 677, 1975). Timestamps are hybrid-logical
-// nanoseconds since 1970: Prepare makes one that is not before the clock, and after the one that it replaces. A
-// register trusts timestamps. Before you join states of others, check how far their Timestamp is ahead of your clock.
+// Register holds the value that was written last. Writes are ordered by timestamp, then replica id, then the value's encoding, so
+// replicas agree regardless of what they receive. It is the LWW-register of "A comprehensive study of Convergent and Commutative
+// Replicated Data Types" (Shapiro, Preguiça, Baquero, Zawirski, 2011), section 3.2.1, after "The Maintenance of Duplicate
+// Databases" (Johnson, Thomas, RFC 677, 1975). Timestamps are hybrid-logical nanoseconds since 1970: Prepare chooses one that is
+// not before the clock, and after the one that it replaces. A register trusts timestamps. Before you join states of others, check
+// how far their Timestamp is ahead of your clock.
 //
-// A register that compares or hashes values needs the codec that NewRegister was given. A zero Register takes the
-// codec of what is joined into it, and nil can be read as empty. Values are not copied: do not change them after Set,
-// nor after Get. A Register is not safe for concurrent use while it is changed. To see what a Join has changed,
-// compare Get before and after.
+// A register that compares or hashes values needs the codec that NewRegister was given. A zero Register takes the codec of the
+// first state that is joined into it, and nil reads as empty. Values are not copied: do not change them after Set, nor after Get.
+// A Register is not safe for concurrent use while it is being changed. To see what a Join has changed, compare Get before and
+// after.
 type Register[V any] struct {
 	codec Codec[V]
 	set   bool
 	stamp stamp
-	value kept[V]
+	value preserved[V]
 }
 
 // NewRegister returns a register without a value.
@@ -57,7 +57,7 @@ func (r *Register[V]) Get() (v V, ok bool) {
 	if r == nil {
 		return v, false
 	}
-	return r.value.v, r.set && !r.value.as.hides()
+	return r.value.v, r.set && !r.value.raw.hides()
 }
 
 // Timestamp returns the timestamp of the value, or 0 if there is none.
@@ -65,7 +65,7 @@ func (r *Register[V]) Timestamp() int64 {
 	if r == nil {
 		return 0
 	}
-	return r.stamp.at
+	return r.stamp.timestamp
 }
 
 // Actor returns the id of the replica that wrote the value, or 0 if there is none.
@@ -92,7 +92,7 @@ func (r *Register[V]) compare(o *Register[V]) int {
 		return 0
 	}
 
-	return compareValues(either(r.codec, o.codec), r.value, o.value)
+	return compareValues(codecOr(r.codec, o.codec), r.value, o.value)
 }
 
 func boolInt(b bool) int {
@@ -102,15 +102,15 @@ func boolInt(b bool) int {
 	return 0
 }
 
-// either returns c, or o when c is the zero Codec.
-func either[T any](c, o Codec[T]) Codec[T] {
+// codecOr returns c, or o if c is the zero Codec.
+func codecOr[T any](c, o Codec[T]) Codec[T] {
 	if c.Append == nil {
 		return o
 	}
 	return c
 }
 
-func mustHave[V any](codec Codec[V]) {
+func mustHaveCodec[V any](codec Codec[V]) {
 	if codec.Append == nil {
 		panic("crdt: values and elements are compared and hashed by their bytes, and this state has no Codec: make it by its New function")
 	}
@@ -123,7 +123,7 @@ func (r *Register[V]) Join(delta *Register[V]) *Register[V] {
 		return nil
 	}
 
-	r.codec = either(r.codec, delta.codec)
+	r.codec = codecOr(r.codec, delta.codec)
 	if delta.compare(r) <= 0 {
 		return nil
 	}
@@ -147,7 +147,7 @@ func (r *Register[V]) Clone() *Register[V] {
 	return &c
 }
 
-// IsEmpty implements Lattice. It says whether nothing was ever written.
+// IsEmpty implements Lattice. It reports whether nothing was ever written.
 func (r *Register[V]) IsEmpty() bool { return r == nil || !r.set }
 
 // Size returns 1, or 0 when nothing was written.
@@ -158,7 +158,7 @@ func (r *Register[V]) Hash() uint64 {
 	if r.IsEmpty() {
 		return 0
 	}
-	mustHave(r.codec)
+	mustHaveCodec(r.codec)
 	return xxh3.Hash(r.Append(nil, r.codec))
 }
 
@@ -175,7 +175,7 @@ func (r *Register[V]) String() string {
 	if r.IsEmpty() {
 		return "Register()"
 	}
-	return fmt.Sprintf("Register(%v at %d by %d)", r.value.v, r.stamp.at, r.stamp.actor)
+	return fmt.Sprintf("Register(%v at %d by %d)", r.value.v, r.stamp.timestamp, r.stamp.actor)
 }
 
 // Append appends the canonical encoding, message Register of crdt.proto.
@@ -186,18 +186,18 @@ func (r *Register[V]) Append(b []byte, codec Codec[V]) []byte {
 	}
 
 	b = r.stamp.append(b)
-	return r.value.field(b, 4, codec)
+	return r.value.appendField(b, 4, codec)
 }
 
-// EncodedSize returns how many bytes Append appends. It encodes.
+// EncodedSize returns how many bytes Append appends. It runs the encoder.
 func (r *Register[V]) EncodedSize(codec Codec[V]) int { return len(r.Append(nil, codec)) }
 
 func (s stamp) append(b []byte) []byte {
-	b = appendUint(b, 2, zigzag(s.at))
+	b = appendUint(b, 2, zigzag(s.timestamp))
 	return appendUint(b, 3, uint64(s.actor))
 }
 
-// DecodeRegister reads a register that fills b. Other bytes give a *DecodeError.
+// DecodeRegister decodes a register from all of b. Invalid input returns a *DecodeError.
 func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 	out := NewRegister(codec)
 	r := reader{message: "Register", b: b}
@@ -206,11 +206,11 @@ func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 	for r.next() {
 		switch r.num {
 		case 2:
-			out.stamp.at = unzigzag(r.uint())
+			out.stamp.timestamp = unzigzag(r.uint())
 		case 3:
 			out.stamp.actor = Actor(r.uint())
 		case 4:
-			out.set, out.value = true, readKept(&r, codec)
+			out.set, out.value = true, readPreserved(&r, codec)
 		}
 	}
 
@@ -221,7 +221,7 @@ func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 	return finished(&r, out)
 }
 
-// decodeValue reads a length-delimited field by a codec.
+// decodeValue reads a length-delimited field, and decodes it with codec.
 func decodeValue[V any](r *reader, codec Codec[V]) (v V) {
 	raw := r.bytes()
 	if r.err != nil {
@@ -259,7 +259,7 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 	for in.next() {
 		switch in.num {
 		case 2:
-			theirs.at = unzigzag(in.uint())
+			theirs.timestamp = unzigzag(in.uint())
 		case 3:
 			theirs.actor = Actor(in.uint())
 		case 4:
@@ -272,7 +272,7 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 		return nil, err
 	}
 
-	// The other replica lacks nothing if it has a later write, or this very one.
+	// The other replica lacks nothing if it has a later write, or exactly this write.
 	if r.IsEmpty() || set && (r.stamp.compare(theirs) < 0 || r.stamp == theirs && r.Hash() == hash) {
 		return nil, nil
 	}
@@ -280,7 +280,7 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 	return r.Clone(), nil
 }
 
-// RegisterOp is a write before it has a replica id. An atomic block records it.
+// RegisterOp is a write that has not been assigned a replica id yet. A transaction records it.
 type RegisterOp[V any] struct {
 	Value V
 	// Timestamp is in nanoseconds since 1970. Register.Prepare fills it.
@@ -294,7 +294,7 @@ type RegisterOp[V any] struct {
 func (r *Register[V]) Prepare(op RegisterOp[V], now int64) RegisterOp[V] {
 	op.Timestamp = now
 	if !r.IsEmpty() {
-		op.Timestamp = nextStamp(now, r.stamp.at)
+		op.Timestamp = nextStamp(now, r.stamp.timestamp)
 	}
 	if r != nil {
 		op.codec = r.codec
@@ -315,7 +315,7 @@ func AppendRegisterOp[V any](b []byte, op RegisterOp[V], codec Codec[V]) []byte 
 	return appendNested(b, 3, func(b []byte) []byte { return codec.Append(b, op.Value) })
 }
 
-// DecodeRegisterOp reads an operation that fills b. Other bytes give a *DecodeError.
+// DecodeRegisterOp decodes an operation from all of b. Invalid input returns a *DecodeError.
 func DecodeRegisterOp[V any](b []byte, codec Codec[V]) (RegisterOp[V], error) {
 	op := RegisterOp[V]{codec: codec}
 	r := reader{message: "RegisterOp", b: b}

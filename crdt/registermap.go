@@ -10,13 +10,13 @@ import (
 type mapEntry[V any] struct {
 	stamp stamp
 	live  bool // false: a tombstone
-	value kept[V]
+	value preserved[V]
 	// history is nil in a plain map; see mergingmap.go.
 	history *recordHistory
 }
 
-// shows says whether a reader gets the entry's value.
-func (e *mapEntry[V]) shows() bool { return e.live && !e.value.as.hides() }
+// isVisible reports whether readers see the entry's value.
+func (e *mapEntry[V]) isVisible() bool { return e.live && !e.value.raw.hides() }
 
 // RegisterMap is a map of last-writer-wins registers. See Register for the order of writes and for timestamps.
 //
@@ -26,19 +26,19 @@ func (e *mapEntry[V]) shows() bool { return e.live && !e.value.as.hides() }
 //
 // The values of a map from [NewMergingMap] also merge by field.
 //
-// A map that compares or hashes needs the codecs that NewRegisterMap was given. A zero RegisterMap takes the codecs
-// of what is joined into it, and nil can be read as empty. Keys and values are not copied and must not be changed.
-// Writing a key that is not equal to itself, such as NaN, causes a panic. A RegisterMap is not safe for concurrent
-// use while it is changed.
+// A map that compares or hashes needs the codecs that NewRegisterMap was given. A zero RegisterMap takes the codecs of the first
+// state that is joined into it, and nil reads as empty. Keys and values are not copied and must not be changed. Writing a key
+// that is not equal to itself, such as NaN, causes a panic. A RegisterMap is not safe for concurrent use while it is being
+// changed.
 //
 // Its keys are the LWW-element-set of "A comprehensive study of Convergent and Commutative Replicated Data Types"
 // (Shapiro, Preguiça, Baquero, Zawirski, 2011), section 3.3.3.
 type RegisterMap[K comparable, V any] struct {
-	keys    Codec[K]
-	values  Codec[V]
-	entries keyMap[K, mapEntry[V]]
-	live    int       // entries of plain keys that show
-	merging merger[V] // nil in a plain map; see NewMergingMap
+	keys       Codec[K]
+	values     Codec[V]
+	entries    keyMap[K, mapEntry[V]]
+	numVisible int       // the number of visible entries with plain keys
+	merging    merger[V] // nil in a plain map; see NewMergingMap
 }
 
 // NewRegisterMap returns an empty map.
@@ -49,12 +49,12 @@ func NewRegisterMap[K comparable, V any](keys Codec[K], values Codec[V]) *Regist
 // Get returns the value of k and whether there is one.
 func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
 	e := m.winner(k)
-	return e.value.v, e.shows()
+	return e.value.v, e.isVisible()
 }
 
-// winner returns the entry that decides what k shows.
+// winner returns the entry that determines the visible value of k.
 func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
-	all := m.list()
+	all := m.entryMap()
 	e := all.plain[k]
 	if all.foreign != nil { // k may have variants: the latest write among those that are not removed wins
 		for _, other := range all.variants(k) {
@@ -69,9 +69,9 @@ func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 
 // Timestamp returns the timestamp of the last write to k, and whether there was one. Removes and updates are writes too.
 func (m *RegisterMap[K, V]) Timestamp(k K) (ts int64, ok bool) {
-	for _, e := range m.list().variants(k) {
-		if at := e.history.latest(e.stamp.at); !ok || at > ts {
-			ts = at
+	for _, e := range m.entryMap().variants(k) {
+		if latest := e.history.latest(e.stamp.timestamp); !ok || latest > ts {
+			ts = latest
 			ok = true
 		}
 	}
@@ -84,9 +84,9 @@ func (m *RegisterMap[K, V]) Timestamp(k K) (ts int64, ok bool) {
 func (m *RegisterMap[K, V]) MaxTimestamp() int64 {
 	var latest int64
 	first := true
-	for _, e := range m.list().all {
-		if at := e.history.latest(e.stamp.at); first || at > latest {
-			latest = at
+	for _, e := range m.entryMap().all {
+		if timestamp := e.history.latest(e.stamp.timestamp); first || timestamp > latest {
+			latest = timestamp
 			first = false
 		}
 	}
@@ -100,34 +100,34 @@ func (m *RegisterMap[K, V]) Len() int {
 		return 0
 	}
 
-	n := m.live
-	for k := range m.entries.varied {
-		_, shown := m.Get(k)
+	n := m.numVisible
+	for k := range m.entries.keysWithVariants {
+		_, visible := m.Get(k)
 		e := m.entries.plain[k]
-		n += boolInt(shown) - boolInt(e.shows())
+		n += boolInt(visible) - boolInt(e.isVisible())
 	}
 
 	return n
 }
 
 // Size returns the number of entries, tombstones included.
-func (m *RegisterMap[K, V]) Size() int { return m.list().size() }
+func (m *RegisterMap[K, V]) Size() int { return m.entryMap().size() }
 
-// IsEmpty implements Lattice. It says whether no key was ever written.
+// IsEmpty implements Lattice. It reports whether no key was ever written.
 func (m *RegisterMap[K, V]) IsEmpty() bool { return m.Size() == 0 }
 
-// All yields the keys that have a value, with the value, sorted by the bytes of the keys. Without codecs, the map
-// yields them in no order. Do not change the map meanwhile. O(n log n).
+// All yields the keys that have a value, with the value, sorted by the bytes of the keys. Without codecs, the map yields them in
+// unspecified order. Do not change the map during the iteration. O(n log n).
 func (m *RegisterMap[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		show := func(k kept[K]) bool {
+		yieldKey := func(k preserved[K]) bool {
 			v, ok := m.Get(k.v)
-			return !ok || !m.entries.leads(k) || yield(k.v, v)
+			return !ok || !m.entries.isFirstVariant(k) || yield(k.v, v)
 		}
 
-		if m.like().keys.Append == nil {
-			for k := range m.list().all {
-				if !show(k) {
+		if m.emptyLike().keys.Append == nil {
+			for k := range m.entryMap().all {
+				if !yieldKey(k) {
 					return
 				}
 			}
@@ -136,36 +136,36 @@ func (m *RegisterMap[K, V]) All() iter.Seq2[K, V] {
 		}
 
 		for _, e := range m.entries.sorted(m.keys) {
-			if !show(e.key) {
+			if !yieldKey(e.key) {
 				return
 			}
 		}
 	}
 }
 
-func (m *RegisterMap[K, V]) list() (none keyMap[K, mapEntry[V]]) {
+func (m *RegisterMap[K, V]) entryMap() (none keyMap[K, mapEntry[V]]) {
 	if m == nil {
 		return none
 	}
 	return m.entries
 }
 
-// like returns an empty map with m's codecs.
-func (m *RegisterMap[K, V]) like() *RegisterMap[K, V] {
+// emptyLike returns an empty map with m's codecs.
+func (m *RegisterMap[K, V]) emptyLike() *RegisterMap[K, V] {
 	if m == nil {
 		return &RegisterMap[K, V]{}
 	}
 	return &RegisterMap[K, V]{keys: m.keys, values: m.values, merging: m.merging}
 }
 
-// only returns a map with m's codecs and one entry.
-func (m *RegisterMap[K, V]) only(k kept[K], e mapEntry[V]) *RegisterMap[K, V] {
-	one := m.like()
+// singleton returns a map with m's codecs and one entry.
+func (m *RegisterMap[K, V]) singleton(k preserved[K], e mapEntry[V]) *RegisterMap[K, V] {
+	one := m.emptyLike()
 	one.put(k, e)
 	return one
 }
 
-// newEntry returns the entry of a Set. prepared is its timestamp before the ledger has changed that.
+// newEntry returns the entry for a Set. prepared is the Set's timestamp before any adjustment by the ledger.
 func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
 	e := mapEntry[V]{stamp: s, live: true, value: plain(v)}
 	if m.merging != nil {
@@ -174,10 +174,10 @@ func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
 	return e
 }
 
-func (m *RegisterMap[K, V]) put(k kept[K], e mapEntry[V]) {
-	if k.as == nil {
+func (m *RegisterMap[K, V]) put(k preserved[K], e mapEntry[V]) {
+	if k.raw == nil {
 		old := m.entries.plain[k.v]
-		m.live += boolInt(e.shows()) - boolInt(old.shows())
+		m.numVisible += boolInt(e.isVisible()) - boolInt(old.isVisible())
 	}
 	m.entries.put(k, e)
 }
@@ -213,8 +213,8 @@ func (m *RegisterMap[K, V]) Remove(ts int64, actor Actor, k K) *RegisterMap[K, V
 	return delta
 }
 
-// write joins an entry into that of its key, and adds what is new to a delta, which may be nil.
-func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k kept[K], e mapEntry[V]) *RegisterMap[K, V] {
+// write joins e into the entry of k, adds the new part to delta, which may be nil, and returns delta.
+func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k preserved[K], e mapEntry[V]) *RegisterMap[K, V] {
 	mustEqualItself(k.v)
 	joined := e
 	if old, ok := m.entries.get(k); ok {
@@ -226,7 +226,7 @@ func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k kept[K], e mapEntr
 
 	m.put(k, joined)
 	if delta == nil {
-		delta = m.like()
+		delta = m.emptyLike()
 	}
 
 	delta.put(k, e)
@@ -239,16 +239,16 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 		return nil
 	}
 
-	m.keys, m.values = either(m.keys, delta.keys), either(m.values, delta.values)
+	m.keys, m.values = codecOr(m.keys, delta.keys), codecOr(m.values, delta.values)
 	if m.merging == nil {
 		m.merging = delta.merging
 	}
 
 	var novelty *RegisterMap[K, V]
 	if n := len(delta.entries.plain); n >= manyKeys && m.IsEmpty() { // All entries will win.
-		novelty = m.like()
-		m.entries.expect(n)
-		novelty.entries.expect(n)
+		novelty = m.emptyLike()
+		m.entries.preallocate(n)
+		novelty.entries.preallocate(n)
 	}
 
 	for k, e := range delta.entries.all {
@@ -264,12 +264,12 @@ func (m *RegisterMap[K, V]) LessOrEqual(o *RegisterMap[K, V]) bool {
 		return false
 	}
 
-	for k, e := range m.list().all {
+	for k, e := range m.entryMap().all {
 		other, ok := o.entries.get(k)
 		if !ok {
 			return false
 		}
-		if _, _, changes := joinEntries(o.merging, either(m.values, o.values), &other, &e); changes {
+		if _, _, changes := joinEntries(o.merging, codecOr(m.values, o.values), &other, &e); changes {
 			return false
 		}
 	}
@@ -284,44 +284,44 @@ func (m *RegisterMap[K, V]) Equal(o *RegisterMap[K, V]) bool {
 
 // Clone implements Lattice; values are shared.
 func (m *RegisterMap[K, V]) Clone() *RegisterMap[K, V] {
-	c := m.like()
+	c := m.emptyLike()
 	if m.Size() > 0 {
-		c.live, c.entries = m.live, m.entries.clone()
+		c.numVisible, c.entries = m.numVisible, m.entries.clone()
 	}
 	return c
 }
 
-// Parts implements Lattice: each entry by itself. In a merging map, so is each update whose Set the map lacks.
+// Parts implements Lattice. Each entry is a separate part. In a merging map, so is each update whose Set the map lacks.
 func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 	var parts []*RegisterMap[K, V]
 	if m == nil {
 		return nil
 	}
 
-	for _, k := range byBucket(m.entries, m.keys) {
+	for _, k := range keysByBucket(m.entries, m.keys) {
 		e, _ := m.entries.get(k)
-		if m.merging == nil || !e.history.updated() {
-			parts = append(parts, m.only(k, e))
+		if m.merging == nil || !e.history.hasUpdates() {
+			parts = append(parts, m.singleton(k, e))
 			continue
 		}
 
 		for _, part := range m.merging.parts(m.values, e) {
-			parts = append(parts, m.only(k, part))
+			parts = append(parts, m.singleton(k, part))
 		}
 	}
 
 	return parts
 }
 
-// Encoded returns a part of the map, with keys and values as the bytes that their writers made. The part has the keys that
-// this build cannot tell from the given encodings, or all keys if none is given. It includes their tombstones.
-func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], like ...string) *RegisterMap[string, string] {
+// Encoded returns a subset of the map, with keys and values as the bytes that their writers produced. The subset has the keys
+// that this build cannot distinguish from the given encodings, or all keys if no encoding is given. It includes their tombstones.
+func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], matches ...string) *RegisterMap[string, string] {
 	out := NewRegisterMap(StringCodec[string](), StringCodec[string]())
 	if m != nil && m.merging != nil {
 		out.merging = m.merging.encoded()
 	}
 
-	for k, e := range m.list().alike(keys, like) {
+	for k, e := range m.entryMap().matching(keys, matches) {
 		encoded := mapEntry[string]{stamp: e.stamp, live: e.live, history: e.history}
 		if e.live {
 			encoded.value.v = string(e.value.append(nil, values))
@@ -334,7 +334,7 @@ func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], like ...stri
 
 // String prints up to 16 entries and how many there are.
 func (m *RegisterMap[K, V]) String() string {
-	return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), printed(printedPairs(m.All())))
+	return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), formatItems(formatPairs(m.All())))
 }
 
 func (e *mapEntry[V]) append(b []byte, merging merger[V], values Codec[V]) []byte {
@@ -344,7 +344,7 @@ func (e *mapEntry[V]) append(b []byte, merging merger[V], values Codec[V]) []byt
 
 	b = e.stamp.append(b)
 	if e.live {
-		b = e.value.field(b, 4, values)
+		b = e.value.appendField(b, 4, values)
 	}
 
 	return b
@@ -359,7 +359,7 @@ func (m *RegisterMap[K, V]) Append(b []byte, keys Codec[K], values Codec[V]) []b
 		b = appendVersion(b)
 	}
 
-	for _, e := range m.list().sorted(keys) {
+	for _, e := range m.entryMap().sorted(keys) {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			return e.value.append(appendBytes(b, 1, e.bytes), m.merging, values)
 		})
@@ -368,16 +368,17 @@ func (m *RegisterMap[K, V]) Append(b []byte, keys Codec[K], values Codec[V]) []b
 	return b
 }
 
-// EncodedSize returns how many bytes Append appends. It encodes: O(n log n).
+// EncodedSize returns how many bytes Append appends. It runs the encoder: O(n log n).
 func (m *RegisterMap[K, V]) EncodedSize(keys Codec[K], values Codec[V]) int {
 	return len(m.Append(nil, keys, values))
 }
 
-// likelyEntries counts the fields of a large encoded map. The bytes are not checked yet, so the result stays in proportion to them.
-func likelyEntries(b []byte) (n int) {
+// estimateEntries estimates the number of entries in a large encoded map by counting its fields. The bytes are not validated yet,
+// so the result is capped in proportion to their length.
+func estimateEntries(b []byte) (n int) {
 	const entryBytes = 32
-	most := len(b) / entryBytes
-	for ; most >= manyKeys && n < most; n++ {
+	limit := len(b) / entryBytes
+	for ; limit >= manyKeys && n < limit; n++ {
 		_, _, size := protowire.ConsumeField(b)
 		if size < 0 {
 			break
@@ -388,10 +389,10 @@ func likelyEntries(b []byte) (n int) {
 	return n
 }
 
-// DecodeRegisterMap reads a map that fills b. Other bytes give a *DecodeError.
+// DecodeRegisterMap decodes a map from all of b. Invalid input returns a *DecodeError.
 func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (*RegisterMap[K, V], error) {
 	m := NewRegisterMap(keys, values)
-	m.entries.expect(likelyEntries(b))
+	m.entries.preallocate(estimateEntries(b))
 	r := reader{message: "RegisterMap", b: b}
 	r.version()
 
@@ -405,12 +406,12 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 		for in.next() {
 			switch in.num {
 			case 2:
-				e.stamp.at = unzigzag(in.uint())
+				e.stamp.timestamp = unzigzag(in.uint())
 			case 3:
 				e.stamp.actor = Actor(in.uint())
 			case 4:
 				e.live = true
-				e.value = readKept(&in, values)
+				e.value = readPreserved(&in, values)
 			}
 		}
 
@@ -423,7 +424,7 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 			r.fail("a key comes twice")
 		}
 
-		m.entries.count(b, k)
+		m.entries.meterEntry(b, k)
 		m.put(k, e)
 	}
 

@@ -21,13 +21,13 @@ func TestWithout(t *testing.T) {
 	front := append([]int(nil), all...)
 	for i := range n - 1 {
 		next := &front[1]
-		front = without(front, 0)
+		front = deleteAt(front, 0)
 		require.Same(t, next, &front[0], "it was moved")
 		require.Equal(t, i+1, front[0])
 	}
 
 	for at := range 10 {
-		some := without(append([]int(nil), all[:10]...), at)
+		some := deleteAt(append([]int(nil), all[:10]...), at)
 		require.Equal(t, append(append([]int(nil), all[:at]...), all[at+1:10]...), some)
 	}
 }

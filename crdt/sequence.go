@@ -6,58 +6,59 @@ import (
 	"sync/atomic"
 )
 
-// This file has the state that texts and lists share, and its join. Each character or element has an id, and hangs in a tree
-// as the left or right child of another id. Walking the tree gives the order; see positionIndex. A deleted id loses its
-// element but keeps its place, because others may hang on it.
+// This file has the state that texts and lists share, and its join. Each character or element has an id, and is attached to a
+// tree as the left or right child of another id. Traversing the tree gives the order; see positionIndex. A deleted id loses its
+// element but keeps its place in the tree, because other ids may be attached to it.
 //
-// A join has two steps. lacks finds what is new in the delta. apply adds that, and updates the index of positions and the
-// hash tree, if readers have built them. sequenceedit.go makes the deltas.
+// A join has two steps. compareDelta finds the new parts of the delta. apply adds them, and updates the position index and the
+// hash tree, if readers have built them. sequence_edit.go creates the deltas.
 
-// sequence is the state of a Text, a List or a MovableList: the tree of Fugue (Weidner and Kleppmann, "The Art of the
-// Fugue", 2023). It knows two things of each id, which are joined apart from each other and may arrive in any order:
+// sequence is the state of a Text, a List or a MovableList: a Fugue tree (Weidner and Kleppmann, "The Art of the Fugue", 2023).
+// It stores two facts about each id, which are joined independently and may arrive in any order:
 //
 //	its place     unknown < any one anchor < the root
 //	its content   unknown < the elements, in their order < deleted
 //
-// An honest writer gives an id one anchor and one element. These orders make replicas agree if a writer does not. An id with
-// two anchors hangs on the root. So a join can only shorten a path to the root, and hides nothing that any replica has shown.
+// An honest writer gives an id one anchor and one element. These orders make replicas agree if a writer does not. An id with two
+// anchors is attached to the root. So a join can only shorten a path to the root, and hides nothing that any replica has shown.
 type sequence[E element[E]] struct {
-	places spans[anchor]   // maximal runs; the anchor is that of the first id, and the others are chained
-	live   spans[[]E]      // chunks, cut anywhere
-	dead   spans[struct{}] // maximal runs
-	filled int             // how many ids are live
+	places  spans[anchor]   // maximal runs; the anchor is that of the first id, and the others are chained
+	live    spans[[]E]      // chunks, cut anywhere
+	dead    spans[struct{}] // maximal runs
+	numLive int             // how many ids are live
 
 	signature Signature
-	index     atomic.Pointer[positionIndex] // nil until somebody reads positions
-	hashes    atomic.Pointer[hashTree]      // nil until somebody reads the hash
+	index     atomic.Pointer[positionIndex] // nil until positions are first read
+	hashes    atomic.Pointer[hashTree]      // nil until the hash is first read
 }
 
 // element is what an id holds: char in a text, listItem in a list. The methods that take the live chunks ignore their
 // receiver, and are called on a zero E.
 type element[E any] interface {
 	compare(E) int
-	// hashBlock says how many ids share a block of the hashTree. A change of one id hashes its whole block again.
-	hashBlock() uint64
+	// hashBlockSize returns how many ids share a block of the hashTree. A change to one id rehashes its whole block.
+	hashBlockSize() uint64
 	// appendHashed appends the bytes that are hashed. They are never a prefix of another element's.
 	appendHashed(b []byte) []byte
-	// moves returns the element of a MovableList whose new place this is, or zero.
-	moves() Dot
-	// show tells the index that the ids r have got their place or their elements, or are about to lose the elements.
-	show(o *positionIndex, live *spans[[]E], r Run, elements []E, on bool)
-	// showMoved is called after all calls of show for one delta. It chooses where moved elements show.
-	showMoved(o *positionIndex, live *spans[[]E])
-	// read appends what readers see at the shown ids r.
-	read(to []E, live *spans[[]E], r Run) []E
+	// movedElement returns the id of the MovableList element that has moved to this place, or zero.
+	movedElement() Dot
+	// updateVisibility notifies the index that the ids r have received their place or their elements, or are about to lose their
+	// elements.
+	updateVisibility(o *positionIndex, live *spans[[]E], r Run, elements []E, visible bool)
+	// resolveMoves is called after all calls of updateVisibility for one delta. It chooses where moved elements are visible.
+	resolveMoves(o *positionIndex, live *spans[[]E])
+	// read appends the elements that readers see at the visible ids r.
+	read(dest []E, live *spans[[]E], r Run) []E
 }
 
 const (
-	// maxCounter is the greatest counter of an id. JavaScript can count that far.
+	// maxCounter is the greatest counter of an id. It is the largest safe integer in JavaScript.
 	maxCounter = 1<<53 - 1
-	// chunkLength bounds what a change copies, and the memory that one element can keep from being freed.
+	// chunkLength limits how many elements a change copies, and the memory that one element can keep from being freed.
 	chunkLength = 256
 )
 
-// validIDs says whether a sequence can have these ids.
+// validIDs reports whether a sequence can have these ids.
 func (r Run) validIDs() bool {
 	return r.Actor != 0 && r.From != 0 && r.From <= r.To && r.To <= maxCounter
 }
@@ -68,7 +69,7 @@ type anchor struct {
 	left   bool
 }
 
-// chained is the anchor of an id that was typed directly after the id before it.
+// chained returns the anchor of an id that was typed directly after the id before it.
 func chained(d Dot) anchor { return anchor{parent: Dot{d.Actor, d.Counter - 1}} }
 
 // anchorAt returns the anchor of the id d in a run of places.
@@ -93,8 +94,8 @@ func elementAt[E any](live *spans[[]E], d Dot) (e E, ok bool) {
 	return e, false
 }
 
-// place gives the anchor a to the first id of r, and chains the others. None of them may have a place yet. It merges r with
-// the runs before and behind it where the ids are chained, so that runs stay maximal.
+// place gives the anchor a to the first id of r, and chains the others. None of them may have a place yet. It merges r with the
+// runs before and after it where the ids are chained, so that runs stay maximal.
 func (s *sequence[E]) place(r Run, a anchor) {
 	after := Dot{r.Actor, r.To + 1}
 	if next := s.places.at(after); next != nil && next.v == chained(after) {
@@ -112,50 +113,50 @@ func (s *sequence[E]) place(r Run, a anchor) {
 	s.places.insert(r, a)
 }
 
-// unplace takes the places of r away.
+// unplace removes the places of the ids r.
 func (s *sequence[E]) unplace(r Run) {
 	s.places.inside(r, func(part Run, in *span[anchor]) {
-		was := *in
+		old := *in
 		s.places.remove(part.head())
-		if was.From < part.From {
-			s.places.insert(Run{r.Actor, was.From, part.From - 1}, was.v)
+		if old.From < part.From {
+			s.places.insert(Run{r.Actor, old.From, part.From - 1}, old.v)
 		}
-		if rest := (Run{r.Actor, part.To + 1, was.To}); rest.From <= rest.To {
+		if rest := (Run{r.Actor, part.To + 1, old.To}); rest.From <= rest.To {
 			s.places.insert(rest, chained(rest.head()))
 		}
 	})
 }
 
-// fill copies elements to the ids from d on, which are neither live nor dead.
+// fill stores copies of elements under consecutive ids, starting at d. The ids must be neither live nor dead.
 func (s *sequence[E]) fill(d Dot, elements []E) {
 	if chunk := s.live.at(Dot{d.Actor, d.Counter - 1}); chunk != nil && len(chunk.v)+len(elements) <= chunkLength {
 		chunk.v, chunk.To = append(chunk.v, elements...), chunk.To+uint64(len(elements))
-		s.filled += len(elements)
+		s.numLive += len(elements)
 		return
 	}
 
 	for ; len(elements) > 0; d.Counter += chunkLength {
 		n := min(len(elements), chunkLength)
-		s.adopt(d, slices.Clone(elements[:n]))
+		s.adoptChunk(d, slices.Clone(elements[:n]))
 		elements = elements[n:]
 	}
 }
 
-// adopt is fill for one chunk, which it keeps.
-func (s *sequence[E]) adopt(d Dot, chunk []E) {
+// adoptChunk is like fill for a single chunk, but takes ownership of the slice instead of copying it.
+func (s *sequence[E]) adoptChunk(d Dot, chunk []E) {
 	s.live.insert(runOf(d, len(chunk)), chunk)
-	s.filled += len(chunk)
+	s.numLive += len(chunk)
 }
 
-// unfill erases the elements of r.
+// unfill erases the elements of the ids r.
 func (s *sequence[E]) unfill(r Run) {
 	s.live.inside(r, func(part Run, chunk *span[[]E]) {
-		gone := elementsOf(chunk, part)
-		s.filled -= len(gone)
-		clear(gone)
+		erased := elementsOf(chunk, part)
+		s.numLive -= len(erased)
+		clear(erased)
 		head := slices.Clip(chunk.v[:part.From-chunk.From])
 		tail := chunk.v[part.To-chunk.From+1:]
-		if len(head)+len(tail) < len(gone) { // copy a small rest, so that the chunk's memory can be freed
+		if len(head)+len(tail) < len(erased) { // copy a small remainder, so that the chunk's memory can be freed
 			head = slices.Clone(head)
 			tail = slices.Clone(tail)
 		}
@@ -172,7 +173,7 @@ func (s *sequence[E]) unfill(r Run) {
 	})
 }
 
-// kill deletes ids, and merges them with the dead runs beside them. Some may be dead already.
+// kill deletes ids, and merges them with adjacent dead runs. Some may be dead already.
 func (s *sequence[E]) kill(r Run) {
 	s.unfill(r)
 	s.dead.outside(r, func(part Run) {
@@ -180,9 +181,9 @@ func (s *sequence[E]) kill(r Run) {
 		next := s.dead.at(Dot{r.Actor, part.To + 1})
 		switch {
 		case before != nil && next != nil:
-			to := next.To
+			end := next.To
 			s.dead.remove(next.head())
-			s.dead.at(Dot{r.Actor, part.From - 1}).To = to
+			s.dead.at(Dot{r.Actor, part.From - 1}).To = end
 		case before != nil:
 			before.To = part.To
 		case next != nil:
@@ -195,85 +196,85 @@ func (s *sequence[E]) kill(r Run) {
 
 // comparison is the result of comparing a delta with a state.
 type comparison[E element[E]] struct {
-	*sequence[E]      // what the state lacks
-	differs      bool // an id has another anchor or element in the state
-	overrules    bool // for such an id, the state's anchor or element must be replaced
+	*sequence[E]      // the parts of the delta that the state lacks
+	differs      bool // an id has a different anchor or element in the state
+	overwrites   bool // for such an id, the state's anchor or element must be replaced
 }
 
-// conflict notes that the delta has another anchor or element than the state, and returns whether the state's loses.
-func (n *comparison[E]) conflict(loses bool) bool {
-	n.differs = true
-	n.overrules = n.overrules || loses
-	return loses
+// conflict records that the delta and the state have different anchors or elements for an id. It returns stateLoses.
+func (c *comparison[E]) conflict(stateLoses bool) bool {
+	c.differs = true
+	c.overwrites = c.overwrites || stateLoses
+	return stateLoses
 }
 
-// lacks returns what a delta has and s lacks: places, deletions, and elements that are not deleted here. If the two disagree
-// about an id, the orders given at type sequence decide: the id moves to the root, or takes the greater element.
-func (s *sequence[E]) lacks(delta *sequence[E]) comparison[E] {
-	n := comparison[E]{sequence: &sequence[E]{}}
+// compareDelta returns the parts of a delta that s lacks: places, deletions, and elements that are not deleted here. If the two
+// disagree about an id, the orders given at type sequence decide: the id moves to the root, or takes the greater element.
+func (s *sequence[E]) compareDelta(delta *sequence[E]) comparison[E] {
+	result := comparison[E]{sequence: &sequence[E]{}}
 	for theirs := range delta.places.all {
 		s.places.walk(theirs.Run, func(part Run, mine *span[anchor]) {
 			d := part.head() // the ids after it are chained on both sides
 			if a := anchorAt(theirs, d); mine == nil {
-				n.place(part, a)
-			} else if had := anchorAt(mine, d); a != had && n.conflict(had != anchor{}) { // two anchors join to the root
-				n.place(d.run(), anchor{})
+				result.place(part, a)
+			} else if existing := anchorAt(mine, d); a != existing && result.conflict(existing != anchor{}) { // two anchors join to the root
+				result.place(d.run(), anchor{})
 			}
 		})
 	}
 
 	for theirs := range delta.dead.all {
-		s.dead.outside(theirs.Run, n.kill)
+		s.dead.outside(theirs.Run, result.kill)
 	}
 
 	for theirs := range delta.live.all {
 		s.live.walk(theirs.Run, func(part Run, mine *span[[]E]) {
 			if mine == nil {
-				s.dead.outside(part, func(r Run) { n.fill(r.head(), elementsOf(theirs, r)) })
+				s.dead.outside(part, func(r Run) { result.fill(r.head(), elementsOf(theirs, r)) })
 				return
 			}
 
 			offered := elementsOf(theirs, part)
 			for i, e := range elementsOf(mine, part) {
-				if order := offered[i].compare(e); order != 0 && n.conflict(order > 0) {
-					n.fill(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
+				if order := offered[i].compare(e); order != 0 && result.conflict(order > 0) {
+					result.fill(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
 				}
 			}
 		})
 	}
 
-	return n
+	return result
 }
 
-// join returns the novelty, or nil. If log is not nil, it gets what has changed for readers.
+// join returns the novelty, or nil. If log is not nil, it receives the changes that are visible to readers.
 func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
-	n := s.lacks(delta)
-	if n.isEmpty() {
+	novelty := s.compareDelta(delta)
+	if novelty.isEmpty() {
 		return nil
 	}
 
-	s.signature = cmp.Or(delta.signature, s.signature) // only drafts have one: their join keeps it
+	s.signature = cmp.Or(delta.signature, s.signature) // only drafts have a signature, and joining drafts keeps it
 	switch {
-	case n.overrules && log != nil:
+	case novelty.overwrites && log != nil:
 		before := s.clone()
-		s.overrule(n.sequence)
+		s.overwrite(novelty.sequence)
 		*log = before.changes(s)
-	case n.overrules:
-		s.overrule(n.sequence)
+	case novelty.overwrites:
+		s.overwrite(novelty.sequence)
 	case log != nil:
 		o := s.positionIndex()
-		o.trace = func(r Run, at offset, on bool) { log.add(s, r, at, on) }
-		s.apply(n.sequence)
+		o.trace = func(r Run, at offset, visible bool) { log.add(s, r, at, visible) }
+		s.apply(novelty.sequence)
 		o.trace = nil
 	default:
-		s.apply(n.sequence)
+		s.apply(novelty.sequence)
 	}
 
-	return n.sequence
+	return novelty.sequence
 }
 
-// overrule is apply for a novelty that replaces anchors or elements. The next reader builds the index and the hashes anew.
-func (s *sequence[E]) overrule(novelty *sequence[E]) {
+// overwrite is like apply, for a novelty that replaces anchors or elements. The next reader rebuilds the index and the hashes.
+func (s *sequence[E]) overwrite(novelty *sequence[E]) {
 	s.index.Store(nil)
 	s.hashes.Store(nil)
 
@@ -296,14 +297,14 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 	}
 
 	if h := s.hashes.Load(); h != nil {
-		s.outdate(h, novelty)
+		s.markStale(h, novelty)
 	}
 
 	var kind E
 	o := s.index.Load()
 	for d := range novelty.dead.all {
 		if o != nil {
-			s.show(o, d.Run, false)
+			s.updateVisibility(o, d.Run, false)
 		}
 		s.kill(d.Run)
 	}
@@ -311,7 +312,7 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 	for chunk := range novelty.live.all {
 		s.fill(chunk.head(), chunk.v)
 		if o != nil {
-			kind.show(o, &s.live, chunk.Run, chunk.v, true)
+			kind.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
 		}
 	}
 
@@ -324,31 +325,33 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 	}
 }
 
-func (s *sequence[E]) show(o *positionIndex, r Run, on bool) {
+func (s *sequence[E]) updateVisibility(o *positionIndex, r Run, visible bool) {
 	var kind E
-	s.live.inside(r, func(part Run, chunk *span[[]E]) { kind.show(o, &s.live, part, elementsOf(chunk, part), on) })
+	s.live.inside(r, func(part Run, chunk *span[[]E]) {
+		kind.updateVisibility(o, &s.live, part, elementsOf(chunk, part), visible)
+	})
 }
 
-// attach gives the index some places of s that it lacks, and shows the live ids that enter the order.
+// attach adds places of s that the index lacks to the index, and shows the live ids that become reachable.
 func (s *sequence[E]) attach(o *positionIndex, places *spans[anchor]) {
 	for p := range places.all {
-		o.attach(*p, func(r Run) { s.show(o, r, true) })
+		o.attach(*p, func(r Run) { s.updateVisibility(o, r, true) })
 	}
 	var kind E
-	kind.showMoved(o, &s.live)
+	kind.resolveMoves(o, &s.live)
 }
 
-// positionIndex returns the index of positions, and builds it at the first call. Several readers may call it at once. Each
-// may build one, and the first that is stored wins.
+// positionIndex returns the index of positions, and builds it at the first call. Several readers may call it at once. Each may
+// build an index, and the first that is stored wins.
 func (s *sequence[E]) positionIndex() *positionIndex {
 	if s.index.Load() == nil {
 		var kind E
 		o := s.newPositionIndex()
 		for chunk := range s.live.all {
-			kind.show(o, &s.live, chunk.Run, chunk.v, true)
+			kind.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
 		}
 
-		kind.showMoved(o, &s.live)
+		kind.resolveMoves(o, &s.live)
 		o.buildTree()
 		s.index.CompareAndSwap(nil, o)
 	}
@@ -365,18 +368,18 @@ func (s *sequence[E]) orNil() *sequence[E] {
 	return s
 }
 
-func (s *sequence[E]) size() int { return max(s.filled, s.places.n) }
+func (s *sequence[E]) size() int { return max(s.numLive, s.places.n) }
 
-func (s *sequence[E]) lessOrEqual(o *sequence[E]) bool { return o.lacks(s).isEmpty() }
+func (s *sequence[E]) lessOrEqual(o *sequence[E]) bool { return o.compareDelta(s).isEmpty() }
 
 func (s *sequence[E]) equal(o *sequence[E]) bool {
-	return s.filled == o.filled && s.lessOrEqual(o) && o.lessOrEqual(s)
+	return s.numLive == o.numLive && s.lessOrEqual(o) && o.lessOrEqual(s)
 }
 
 func (s *sequence[E]) clone() *sequence[E] {
 	out := &sequence[E]{
 		places: s.places.clone(), live: s.live.clone(), dead: s.dead.clone(),
-		filled: s.filled, signature: s.signature,
+		numLive: s.numLive, signature: s.signature,
 	}
 
 	for chunk := range out.live.all {
@@ -386,9 +389,9 @@ func (s *sequence[E]) clone() *sequence[E] {
 	return out
 }
 
-// copyElements fills the ids of r with the elements that another sequence has there.
-func (s *sequence[E]) copyElements(from *sequence[E], r Run) {
-	from.live.inside(r, func(part Run, chunk *span[[]E]) { s.fill(part.head(), elementsOf(chunk, part)) })
+// copyElements fills the ids of r with the elements that another sequence has for them.
+func (s *sequence[E]) copyElements(src *sequence[E], r Run) {
+	src.live.inside(r, func(part Run, chunk *span[[]E]) { s.fill(part.head(), elementsOf(chunk, part)) })
 }
 
 // contents yields the live ids in ascending order, with their elements.

@@ -7,18 +7,17 @@ import (
 	"slices"
 )
 
-// Set is an add-wins set. A remove takes out only what it has seen, so an element that another replica adds at the
-// same time stays.
+// Set is an add-wins set. A removal deletes only what it has seen, so an element that another replica adds at the same time
+// stays.
 //
-// Each add gives its element a new dot, and a remove ends the dots that it has seen. An element is in the set while
-// one of its dots is live. A state consists of a causal context (all dots that it has seen) and the elements of the
-// live dots. A dot is unseen, then live, then dead, and a join takes the later of the two for each dot. No dot may
-// be minted twice, because a dot must support the same element everywhere.
+// Each add gives its element a new dot, and a remove marks as dead the dots that it has seen. An element is in the set while one
+// of its dots is live. A state consists of a causal context (all dots that it has seen) and the elements of the live dots. A dot
+// is unseen, then live, then dead, and a join takes the later of the two stages for each dot. No dot may be minted twice, because
+// a dot must support the same element everywhere.
 //
-// The zero Set is empty and ready for use, and nil can be read as empty. A Set is not safe for concurrent use while
-// it is changed. Memory is 16 to 32 bytes for each element, besides the element itself, and shrinks when elements
-// are removed. Finding an element costs O(1). A delta or a decoded set makes the index for that when it is first
-// needed.
+// The zero Set is empty and ready for use, and nil reads as empty. A Set is not safe for concurrent use while it is being
+// changed. Memory is 16 to 32 bytes for each element, besides the element itself, and shrinks when elements are removed. Finding
+// an element costs O(1). A delta or a decoded set builds the index for this when it is first needed.
 //
 // An element that is not equal to itself, such as NaN, is a new element each time that it is added. It can only be
 // found by its dot, and only Clear removes it.
@@ -29,10 +28,11 @@ import (
 // those of "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018), section 7.
 type Set[E comparable] struct {
 	ctx  Context
-	live store[E]
-	// written has the live dots whose elements are kept as another build wrote them.
-	written map[Dot]*written
-	// encode is the Append of the codec that decoded the set, or something that was joined into it; else nil.
+	live liveStore[E]
+	// rawByDot has the preserved bytes of the elements that another build has encoded differently, by their live dots.
+	rawByDot map[Dot]*rawBytes
+	// encode is the Append function of the codec that decoded the set, or that decoded a delta which was joined into it.
+	// Otherwise it is nil.
 	encode func([]byte, E) []byte
 }
 
@@ -47,7 +47,7 @@ func (s *Set[E]) Len() int {
 
 	var zero E
 
-	// The store has hidden elements as the zero E. That does not count, unless the set really contains it.
+	// The store holds hidden elements as the zero E. That value does not count, unless the set really contains it.
 	return s.live.len() - boolInt(s.mayHide(zero) && s.live.contains(zero) && !s.Contains(zero))
 }
 
@@ -60,24 +60,24 @@ func (s *Set[E]) Size() int {
 	return s.live.size()
 }
 
-// IsEmpty says whether the state has seen no dot at all. A set whose elements were all removed has Len 0, but is not
+// IsEmpty reports whether the state has seen no dot at all. A set whose elements were all removed has Len 0, but is not
 // empty in this sense.
 func (s *Set[E]) IsEmpty() bool { return s == nil || s.ctx.IsEmpty() }
 
-// Contains says whether e is in the set.
+// Contains reports whether e is in the set.
 func (s *Set[E]) Contains(e E) bool {
 	return s != nil && s.live.contains(e) && (!s.mayHide(e) || len(s.Dots(e)) > 0)
 }
 
-// All yields each element once, in the order of its oldest live dot by replica id, then counter. Do not change the
-// set meanwhile.
+// All yields each element once, in the order of its oldest live dot by replica id, then counter. Do not change the set during the
+// iteration.
 func (s *Set[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
 		if s == nil {
 			return
 		}
 
-		if len(s.written) > 0 { // some dots may be hidden, which AllDots skips
+		if len(s.rawByDot) > 0 { // some dots may be hidden, which AllDots skips
 			seen := make(map[E]struct{})
 			for _, e := range s.AllDots() {
 				if _, ok := seen[e]; !ok && !yield(e) {
@@ -105,18 +105,18 @@ func (s *Set[E]) All() iter.Seq[E] {
 		}
 
 		for i, p := range s.live.flat() {
-			if s.live.first(i) && !yield(p.e) {
+			if s.live.isFirstDot(i) && !yield(p.e) {
 				return
 			}
 		}
 	}
 }
 
-// AllDots yields each live dot and its element, by replica id, then counter. Do not change the set meanwhile.
+// AllDots yields each live dot and its element, by replica id, then counter. Do not change the set during the iteration.
 func (s *Set[E]) AllDots() iter.Seq2[Dot, E] {
 	return func(yield func(Dot, E) bool) {
-		for d, k := range s.allKept {
-			if !k.as.hides() && !yield(d, k.v) {
+		for d, k := range s.allPreserved {
+			if !k.raw.hides() && !yield(d, k.v) {
 				return
 			}
 		}
@@ -144,7 +144,7 @@ func (s *Set[E]) Context() *Context {
 // replace, dead. An element that is already in the set also gets a new dot, which replaces its old ones, so that it
 // survives a concurrent remove. An element that is given twice is added once. Without elements, the delta is nil.
 //
-// Add panics with *DotReused if m hands out a dot that the set has seen.
+// Add panics with *DotReused if m mints a dot that the set has seen.
 func (s *Set[E]) Add(m *Minter, es ...E) *Set[E] {
 	if len(es) == 1 {
 		return s.addOne(m, es[0])
@@ -152,28 +152,28 @@ func (s *Set[E]) Add(m *Minter, es ...E) *Set[E] {
 	return s.perform(SetOp[E]{Add: es}, m)
 }
 
-// addDelta is the delta of one add in one allocation.
+// addDelta holds the delta of a single add and its one run, so that both take one allocation.
 type addDelta[E comparable] struct {
 	set Set[E]
 	run [1]Run
 }
 
-// A set of at least manyElements allocates the deltas of its adds in batches, because an allocation is a good part of what
-// an add costs. Holding on to one delta keeps its whole batch in memory.
+// A set of at least minSizeForBatching allocates the deltas of its adds in batches, because an allocation is a large part of the
+// cost of an add. Holding on to one delta keeps its whole batch in memory.
 const (
-	deltasAtOnce = 4
-	manyElements = 1 << 10
+	deltaBatchSize     = 4
+	minSizeForBatching = 1 << 10
 )
 
-// newAddDelta returns an empty one.
+// newAddDelta returns an empty addDelta.
 func (s *Set[E]) newAddDelta() *addDelta[E] {
-	if s.live.size() < manyElements {
+	if s.live.size() < minSizeForBatching {
 		return &addDelta[E]{}
 	}
 
-	x := s.live.big()
+	x := s.live.indexedForm()
 	if len(x.deltas) == 0 {
-		x.deltas = make([]addDelta[E], deltasAtOnce)
+		x.deltas = make([]addDelta[E], deltaBatchSize)
 	}
 
 	d := &x.deltas[0]
@@ -193,10 +193,10 @@ func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
 	box.run[0] = Run{d.Actor, d.Counter, d.Counter}
 	delta := &box.set
 	delta.ctx.runs = box.run[:]
-	delta.live.one[0] = pair[E]{d, e}
+	delta.live.single[0] = dotElement[E]{d, e}
 
-	if s.live.indexed() && len(s.written) == 0 {
-		if old, ok := s.live.big().replace(d, e); ok { // e had at most one dot; old is zero if none
+	if s.live.isIndexed() && len(s.rawByDot) == 0 {
+		if old, ok := s.live.indexedForm().replace(d, e); ok { // e had at most one dot; old is zero if none
 			delta.ctx.Add(old)
 			return delta
 		}
@@ -226,12 +226,12 @@ func (s *Set[E]) Clear() *Set[E] {
 	}
 
 	delta := &Set[E]{}
-	for d := range s.allKept {
+	for d := range s.allPreserved {
 		delta.ctx.push(Run{d.Actor, d.Counter, d.Counter})
 	}
 
 	s.live.reset()
-	s.written = nil
+	s.rawByDot = nil
 	return delta
 }
 
@@ -240,10 +240,10 @@ func (s *Set[E]) Clone() *Set[E] {
 	if s == nil {
 		return &Set[E]{}
 	}
-	return &Set[E]{ctx: *s.ctx.Clone(), live: s.live.clone(), written: maps.Clone(s.written), encode: s.encode}
+	return &Set[E]{ctx: *s.ctx.Clone(), live: s.live.clone(), rawByDot: maps.Clone(s.rawByDot), encode: s.encode}
 }
 
-// Equal says whether both have seen the same dots and hold the same of them live. O(n).
+// Equal reports whether both sets have seen the same dots, and the same dots are live in both. O(n).
 func (s *Set[E]) Equal(o *Set[E]) bool {
 	if s.IsEmpty() || o.IsEmpty() {
 		return s.IsEmpty() && o.IsEmpty()
@@ -252,9 +252,9 @@ func (s *Set[E]) Equal(o *Set[E]) bool {
 		return false
 	}
 
-	for d, k := range s.allKept {
-		// The same dot must have the same element and the same kept bytes. Two NaNs count as the same.
-		if other, ok := o.live.get(d); !ok || other != k.v && (equalsItself(other) || equalsItself(k.v)) || !k.as.equal(o.written[d]) {
+	for d, k := range s.allPreserved {
+		// The same dot must have the same element and the same preserved bytes. Two NaNs count as the same.
+		if other, ok := o.live.get(d); !ok || other != k.v && (equalsItself(other) || equalsItself(k.v)) || !k.raw.equal(o.rawByDot[d]) {
 			return false
 		}
 	}
@@ -262,7 +262,7 @@ func (s *Set[E]) Equal(o *Set[E]) bool {
 	return true
 }
 
-// LessOrEqual says whether o has seen everything that s has seen. This is so if o has seen every dot of s, and no dot
+// LessOrEqual reports whether o has seen everything that s has seen. This is the case if o has seen every dot of s, and no dot
 // that is dead in s is live in o. It costs O(runs of s · log, and o's live dots inside them).
 func (s *Set[E]) LessOrEqual(o *Set[E]) bool {
 	if s.IsEmpty() {
@@ -277,7 +277,7 @@ func (s *Set[E]) LessOrEqual(o *Set[E]) bool {
 		o.live.within(run, func(d Dot, other E) {
 			if ok {
 				e, live := s.live.get(d)
-				ok = live && !s.fuller(o, d, e, other)
+				ok = live && !s.isMoreComplete(o, d, e, other)
 			}
 		})
 
@@ -298,9 +298,8 @@ func (s *Set[E]) Hash() uint64 {
 	return s.ctx.hash() + s.live.sum()
 }
 
-// Parts returns one set for each seen dot: live with its element, or dead. It is for your own deltas and for tests.
-// There are as many parts as there ever were adds. A state that a stranger made can claim more dots than fit in
-// memory.
+// Parts returns one set for each seen dot: live with its element, or dead. It is for your own deltas and for tests. There are as
+// many parts as there ever were adds. A state from an untrusted writer can claim more dots than fit in memory.
 func (s *Set[E]) Parts() []*Set[E] {
 	var parts []*Set[E]
 	for r := range s.Context().Runs() {
@@ -313,7 +312,7 @@ func (s *Set[E]) Parts() []*Set[E] {
 				p.live.insert(d, e)
 			}
 
-			parts = append(parts, p.inherit(s))
+			parts = append(parts, p.inheritRaw(s))
 			if c == r.To {
 				break
 			}
@@ -325,12 +324,12 @@ func (s *Set[E]) Parts() []*Set[E] {
 
 // String prints up to 16 elements, how many there are, and the context.
 func (s *Set[E]) String() string {
-	return fmt.Sprintf("Set(%d)%s%v", s.Len(), printed(s.All()), s.Context())
+	return fmt.Sprintf("Set(%d)%s%v", s.Len(), formatItems(s.All()), s.Context())
 }
 
-// unique returns es without repetitions, in order; es itself when there are none.
+// unique returns es without duplicates, in the original order. It returns es itself if there are no duplicates.
 func unique[E comparable](es []E) []E {
-	if len(es) <= flatMax {
+	if len(es) <= maxFlatDots {
 		for i := range es {
 			if slices.Contains(es[:i], es[i]) {
 				return uniqueByMap(es)

@@ -60,21 +60,21 @@ func requireSound[E comparable](t require.TestingT, s *Set[E]) {
 	}
 
 	require.Len(t, all, len(byElement), "All yields each element once")
-	if !s.live.indexed() {
+	if !s.live.isIndexed() {
 		return
 	}
 
 	require.Empty(t, s.live.flat())
-	big := s.live.big()
+	big := s.live.indexedForm()
 	require.Equal(t, len(byElement), big.elements.n)
 
 	requireSoundIndex(t, &big.elements, big)
 	for e, dots := range byElement {
 		at := big.slotOf(e)
 		require.Equal(t, dots[0], big.dot(at.location()), "its location is that of the first dot")
-		require.Equal(t, len(dots) > 1, at.location().several())
+		require.Equal(t, len(dots) > 1, at.location().hasSeveralDots())
 
-		if at.location().several() {
+		if at.location().hasSeveralDots() {
 			require.Equal(t, dots, big.multi[e])
 		} else {
 			require.NotContains(t, big.multi, e)
@@ -88,14 +88,14 @@ func requireSound[E comparable](t require.TestingT, s *Set[E]) {
 }
 
 // requireSoundRows checks the index by dot and returns the number of blocks.
-func requireSoundRows[E comparable](t require.TestingT, x *indexed[E]) (blocks int) {
+func requireSoundRows[E comparable](t require.TestingT, x *indexedStore[E]) (blocks int) {
 	for _, r := range x.rows {
 		require.NotEmpty(t, r.blocks)
 		for _, b := range r.blocks {
-			require.NotEmpty(t, b.es)
-			require.Equal(t, b.live.count(), len(b.es))
+			require.NotEmpty(t, b.elements)
+			require.Equal(t, b.live.count(), len(b.elements))
 			require.Equal(t, r.actor, b.actor)
-			require.Same(t, b, x.blocks[b.number])
+			require.Same(t, b, x.blocks[b.id])
 			blocks++
 		}
 	}

@@ -11,13 +11,13 @@ import (
 
 // This file has the protobuf primitives with which all types of this package encode and decode by hand. A decoder makes a
 // reader for each message, calls next for each field, and ends with finished. The reader keeps its first error, and reads
-// nothing after it, so decoders need not check each step. Lists grow through ensureRoom and push, which report their memory
+// nothing after it, so decoders need not check each step. Lists grow through ensureCapacity and push, which report their memory
 // to package meter.
 
-// encodingVersion stands first in every encoded state and digest.
+// encodingVersion is the first field of every encoded state and digest.
 const encodingVersion = 1
 
-// DecodeError says why bytes are not the canonical encoding of a message of this package.
+// DecodeError describes why bytes are not the canonical encoding of a message of this package.
 type DecodeError struct {
 	// Message is the name of the message in crdt.proto.
 	Message string
@@ -40,18 +40,19 @@ func (e *DecodeError) Error() string {
 // Unwrap returns Err.
 func (e *DecodeError) Unwrap() error { return e.Err }
 
-// reader reads one message strictly: ascending field numbers, minimal varints, no unknown fields. So each
-// state has one encoding, and bytes that pass are that one.
+// reader reads one message strictly: ascending field numbers, minimal varints, no unknown fields. So each state has exactly one
+// encoding, and the reader accepts only that encoding.
 //
-// The ledger stores the text of an error in a receipt. So for the same bytes it must be the same in all releases, with its offset.
+// The ledger stores the text of an error in a receipt. So for the same bytes, the text and its offset must be the same in all
+// releases. Do not reword the error messages of decoders.
 type reader struct {
-	message string
-	b       []byte
-	off     int
-	value   int // where the value of the field at hand begins
-	num     protowire.Number
-	typ     protowire.Type
-	err     error
+	message    string
+	b          []byte
+	off        int
+	valueStart int // the offset at which the value of the current field begins
+	num        protowire.Number
+	typ        protowire.Type
+	err        error
 }
 
 func (r *reader) fail(reason string, args ...any) {
@@ -66,10 +67,10 @@ func (r *reader) failWith(err error, reason string) {
 	}
 }
 
-// next reads the next field's tag. A field comes once unless it is named in repeated. It refuses the field before as unknown
-// if the decoder has not read its value.
+// next reads the next field's tag. A field may occur only once, unless it is listed in repeated. If the decoder has not read the
+// value of the previous field, next rejects that field as unknown.
 func (r *reader) next(repeated ...protowire.Number) bool {
-	if r.num != 0 && r.off == r.value {
+	if r.num != 0 && r.off == r.valueStart {
 		r.unknown()
 	}
 
@@ -100,12 +101,12 @@ func (r *reader) next(repeated ...protowire.Number) bool {
 
 	r.num = num
 	r.typ = typ
-	r.value = r.off
+	r.valueStart = r.off
 
 	return true
 }
 
-// optional is next where only one field can follow, once. For repeated it may come many times.
+// optional is like next, where only the field num may follow, at most once. With repeated, the field may occur many times.
 func (r *reader) optional(num protowire.Number) bool { return r.next() && r.is(num) }
 func (r *reader) repeated(num protowire.Number) bool { return r.next(num) && r.is(num) }
 
@@ -116,7 +117,7 @@ func (r *reader) is(num protowire.Number) bool {
 	return r.err == nil
 }
 
-// required is next where one field must follow.
+// required is like next, where the field num must follow.
 func (r *reader) required(num protowire.Number, what string) bool {
 	if !r.next() || r.num != num {
 		r.fail("%s is missing", what)
@@ -164,7 +165,7 @@ func (r *reader) uint() uint64 {
 	return v
 }
 
-// bytes reads a length-delimited field; what it returns aliases the input.
+// bytes reads a length-delimited field. The result aliases the input.
 func (r *reader) bytes() []byte {
 	if r.err == nil && r.typ != protowire.BytesType {
 		r.fail("field %d has wire type %d, want bytes", r.num, r.typ)
@@ -205,8 +206,8 @@ func (r *reader) fixed64() uint64 {
 	return v
 }
 
-// ahead adds up what count says of each field that follows the one just read and has its number.
-func (r *reader) ahead(count func(content []byte) int) (n int) {
+// countAhead sums the results of count over the following fields that have the same number as the field just read.
+func (r *reader) countAhead(count func(content []byte) int) (n int) {
 	for in := *r; in.next(r.num) && in.num == r.num; {
 		if content := in.bytes(); in.err == nil {
 			n += max(0, count(content))
@@ -216,44 +217,44 @@ func (r *reader) ahead(count func(content []byte) int) (n int) {
 	return n
 }
 
-// shortList is the length up to which a list that is decoded grows as usual. A longer one gets all its room at once, because
-// growing by a quarter would allocate five times its size.
-const shortList = 8
+// shortListLength is the length up to which a decoded slice grows incrementally. A longer slice gets its full capacity at once,
+// because growing by a quarter at a time would allocate five times its size.
+const shortListLength = 8
 
-// ensureRoom returns the list with room for one more element. rest counts the elements that will follow that one, and is
-// called only for a long list.
-func ensureRoom[T any](r *reader, list []T, rest func() int) []T {
+// ensureCapacity returns the slice with capacity for one more element. countRest counts the elements that will follow that
+// element, and is called only for a long slice.
+func ensureCapacity[T any](r *reader, list []T, countRest func() int) []T {
 	switch {
 	case len(list) < cap(list):
 		return list
-	case len(list) < shortList:
+	case len(list) < shortListLength:
 		return meter.Grow(r.b, list, 1)
 	}
 
-	return meter.Grow(r.b, list, 1+rest())
+	return meter.Grow(r.b, list, 1+countRest())
 }
 
-// push appends the element of the field just read. To size a long list, it counts the following fields of that number that
-// have at least least bytes.
-func push[T any](r *reader, list []T, one T, least int) []T {
-	return append(ensureRoom(r, list, func() int {
-		return r.ahead(func(content []byte) int { return min(1, len(content)+1-least) })
-	}), one)
+// push appends the element of the field just read. To size a long slice, it counts the following fields with the same number that
+// have at least minBytes bytes.
+func push[T any](r *reader, list []T, item T, minBytes int) []T {
+	return append(ensureCapacity(r, list, func() int {
+		return r.countAhead(func(content []byte) int { return min(1, len(content)+1-minBytes) })
+	}), item)
 }
 
 // valueBytes is what package meter counts for a value of a map, or a part of a pair or a struct, besides its lists.
 const valueBytes = 192
 
-// varints counts the varints in b. The last byte of each is less than 0x80.
-func varints(b []byte) (n int) {
+// countVarints counts the varints in b. The last byte of each is less than 0x80.
+func countVarints(b []byte) (n int) {
 	for _, c := range b {
 		n += int(^c >> 7)
 	}
 	return n
 }
 
-// rowHead is how many varints a row has before its packed numbers: two tags, the actor and a length.
-const rowHead = 4
+// rowHeaderVarints is how many varints a row has before its packed numbers: two tags, the actor and a length.
+const rowHeaderVarints = 4
 
 func (r *reader) unknown() { r.fail("unknown field %d", r.num) }
 
@@ -268,7 +269,7 @@ func (r *reader) version() {
 	}
 }
 
-// finish returns the first error, or one when bytes are left over.
+// finish returns the reader's first error. It also fails if bytes are left over.
 func (r *reader) finish() error {
 	if r.err == nil && r.off != len(r.b) {
 		r.fail("bytes left over")
@@ -276,7 +277,7 @@ func (r *reader) finish() error {
 	return r.err
 }
 
-// finished returns what was read, nothing of it when reading failed.
+// finished finishes the reader and returns v, or the zero value and the error if reading failed.
 func finished[T any](r *reader, v T) (T, error) {
 	if err := r.finish(); err != nil {
 		var none T
@@ -312,16 +313,16 @@ func appendBytes(b []byte, num protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(b, v)
 }
 
-// appendNested appends what f appends as a length-delimited field. The length is put in afterwards, which
-// moves the bytes by its own size, at most nine.
+// appendNested appends the output of f as a length-delimited field. The length is inserted afterwards, which shifts the output by
+// the size of the length's varint, at most nine bytes.
 func appendNested(b []byte, num protowire.Number, f func([]byte) []byte) []byte {
 	b = protowire.AppendTag(b, num, protowire.BytesType)
 	start := len(b)
 	b = f(b)
 	n := len(b) - start
 	size := protowire.SizeVarint(uint64(n))
-	var room [10]byte
-	b = append(b, room[:size]...)
+	var padding [10]byte
+	b = append(b, padding[:size]...)
 	copy(b[start+size:], b[start:start+n])
 	protowire.AppendVarint(b[:start], uint64(n))
 

@@ -118,8 +118,8 @@ func TestOnlyCanonicalBytesDecode(t *testing.T) {
 	}
 }
 
-// A digest whose blocks are scattered has hashes, and they are compared over what both have seen: who only
-// lags behind gets the new dots and nothing else.
+// A digest whose blocks are scattered has hashes, and they are compared over what both have seen: a replica that only lags behind
+// gets the new dots and nothing else.
 func TestScatteredDigestsAnswerLagExactly(t *testing.T) {
 	t.Parallel()
 

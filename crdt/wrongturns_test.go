@@ -218,8 +218,8 @@ func TestDigestsSeeRemoves(t *testing.T) {
 	}
 }
 
-// A block records the operation: its row is only known where it is applied. Had it recorded the delta, the
-// increments made in between would be lost by the maximum, or the block's.
+// A transaction records the operation, because its row is known only where it is applied. If it recorded the delta, the join's
+// maximum would lose either the increments made in between or the transaction's own.
 func TestBlocksRecordCounterOperations(t *testing.T) {
 	t.Parallel()
 

@@ -13,23 +13,23 @@ var ErrNotActive = wire.ErrNotActive
 //
 //	players, err := GetRoom(grains.IfActive(c), "lobby").Players(ctx)
 //
-// Otherwise it is an ordinary call, also in a transaction, which can go on after ErrNotActive. It waits for an activation that is
-// under way, and resets the grain's idle time. The calls that the method makes activate their grains as usual, and so do references
-// that are passed or returned. A grain that has moved to another silo is not active there until it is called.
+// Otherwise it is an ordinary call, even in a transaction, which can continue after ErrNotActive. It waits for an activation that
+// is under way, and resets the grain's idle time. The calls that the method makes activate their grains as usual, and so do
+// references that are passed or returned. A grain that has moved to another silo is not active there until it is called.
 //
 // A one-way call to an inactive grain is dropped. An iterator whose grain is deactivated ends with [ErrStreamLost].
 //
-// The call fails with [ErrNoSuchMethod] if the method is durable or ordered, the grain is a worker, or its silo runs release 0.5 or an
-// earlier one. So do the functions for reminders.
+// The call fails with [ErrNoSuchMethod] if the method is durable or ordered, the grain is a worker, or its silo runs release 0.5
+// or an earlier one. The functions for reminders fail with the same error.
 func IfActive(c Caller) Caller { return wire.IfActive(c) }
 
 // SetAlwaysActive keeps a grain active until [ClearAlwaysActive]. Silos do not deactivate it when it is idle or memory is short. They
 // activate it again by themselves after a move, a crash, a restart of the cluster or a restore, and a second after [Deactivate].
 // If OnActivate fails, they retry with exponential backoff of up to five minutes, and raise a health warning.
 //
-// The setting is stored as a reminder with the name "AlwaysActive". So a grain can pass itself, also in OnActivate, and inside a
-// transaction the change is a part of the transaction. Setting it again changes nothing, and an erasure removes it. Incoming
-// interceptors see each activation by a silo as a call of the method "AlwaysActive".
+// The setting is stored as a reminder with the name "AlwaysActive". So a grain can pass itself as g, even in OnActivate, and
+// inside a transaction the change is a part of the transaction. Setting it again changes nothing, and an erasure removes it.
+// Incoming interceptors see each activation by a silo as a call of the method "AlwaysActive".
 //
 // It fails with [ErrNoSuchMethod] while a silo runs release 0.5 or an earlier one. For a worker the error is an *[Invalid].
 // Sessions and devices get [ErrDenied], and other clients need permission for the method "AlwaysActive".

@@ -11,10 +11,10 @@ import (
 //
 //	err := GetTill(grains.Delayed(c, "renewal", due), "ada").Charge(ctx, 500)
 //
-// The called grain stores the call under the name, in place of any delayed call that it has under that name, of whichever method.
-// Inside a transaction, that is a part of the transaction. From its time on it is an ordinary durable call, with the caller's request
-// values, its own [CallKey], and retries. A time in the past means now. The method may store its next call under the same name, and is
-// then not retried if it fails.
+// The called grain stores the call under the name, replacing any delayed call that it has under that name, for any method. Inside
+// a transaction, storing the call is part of the transaction. Once it is due, it is an ordinary durable call, with the caller's
+// request values, its own [CallKey], and retries. A time in the past means now. The method may store its next call under the same
+// name, and is then not retried if it fails.
 //
 // [Reminders] lists the call until it has succeeded, and erasing the grain drops it. Like setting a reminder, storing or cancelling
 // the call activates the grain.
@@ -25,8 +25,9 @@ import (
 func Delayed(c Caller, name string, due time.Time) Caller { return wire.Delayed(c, name, due) }
 
 // CancelDelayed cancels the call that a grain stores under a name: see [Delayed]. It is not an error if there is none. Once the
-// cancellation has committed, no attempt of the call begins. One that already has its turn goes on, even if it has not reached the
-// method yet, but its later transactions do not find the call in [Reminders]. A dead letter stays. A client needs permission for "ClearReminder".
+// cancellation has committed, no attempt of the call begins. An attempt that already has its turn continues, even if it has not
+// reached the method yet, but its later transactions do not find the call in [Reminders]. A dead letter is not removed. A client
+// needs permission for "ClearReminder".
 func CancelDelayed(ctx context.Context, g wire.Referrer, name string) error {
 	return wire.CancelDelayed(ctx, g, name)
 }

@@ -28,12 +28,12 @@
 //
 // A call runs at most once. Mutable arguments and results are copied, even in local calls.
 //
-// With location transparency, a local call behaves like a remote one. That is the line "location transparent" in the
-// lock file of the interface's package, which grainc gives to new packages. Times then arrive in UTC, values of
-// context.WithValue are hidden from the grain, and the encoded arguments and result may each be as large as the
-// caller's MaxMessage. Without the setting, a local call keeps time zones and context values, has no size limit, and
-// returns the method's original error. In either case a [State] keeps the zone of a time only until it is loaded again,
-// and context.Cause crosses no process.
+// With location transparency, a local call behaves like a remote one. The setting is the line "location transparent" in the lock
+// file of the interface's package, which grainc gives to new packages. Times then arrive in UTC, values of context.WithValue are
+// hidden from the grain, and the encoded arguments and result may each be as large as the caller's MaxMessage. Without the
+// setting, a local call keeps time zones and context values, has no size limit, and returns the method's original error. In
+// either case a [State] keeps the zone of a time only until it is loaded again, and context.Cause is not propagated between
+// processes.
 //
 // With the setting, a trace reaches a local grain only through both interceptors of package grains/telemetry. A protobuf
 // message with invalid UTF-8 is still refused only when it is encoded.
@@ -42,12 +42,12 @@
 // it is an exported error of the interface's package: a variable Err…, or a struct. Any other error arrives as a
 // *[RemoteError]. With location transparency, more of an error arrives:
 //
-//   - errors.Is matches each sentinel error in the chain, such as sql.ErrNoRows, by its type and text. So two sentinels
-//     with the same type and text match each other. This covers the innermost 128 errors, with texts of up to 1 KiB
-//     each and 16 KiB in all. An Is method does not travel. The errors under Errors never match by their text.
-//   - errors.As finds the exported error structs of all packages that declare a grain interface or a saga, up to 16
-//     types of other packages per error. It also finds a *crdt.NoRights and an *[Invalid]. Other types, such as
-//     *fs.PathError, are lost. Translate them in the method, or in an incoming interceptor.
+//   - errors.Is matches each sentinel error in the chain, such as sql.ErrNoRows, by its type and text. So two sentinels with the
+//     same type and text match each other. This covers the innermost 128 errors, with texts of up to 1 KiB each and 16 KiB in
+//     all. A custom Is method is not propagated. The errors that are listed under Errors never match by their text.
+//   - errors.As finds the exported error structs of all packages that declare a grain interface or a saga, up to 16 types of
+//     other packages per error. It also finds a *crdt.NoRights and an *[Invalid]. Other types, such as *fs.PathError, are lost.
+//     Translate them in the method, or in an incoming interceptor.
 //   - Sessions, and errors inside an argument, a result or a state, get no more than without the setting.
 //
 // A result that is returned together with an error is dropped, and so is an element that an iterator yields with one.
@@ -57,24 +57,23 @@
 // call waits at most 30 seconds for its turn. A running method is never interrupted, but if the call came from another
 // process, the method's context ends. That context may report context.Canceled where the caller's deadline has passed.
 //
-// A call on the same silo returns when its method does, even after the deadline. Other calls can add to that delay. A
-// method gives up its turn between the attempts of its transaction, and a reentrant method also while it waits for a
-// call that it has made. Some methods lend it during their commit: see "Busy grains" in package txn. Another call may take the
-// turn meanwhile, and the method cannot return until that turn has ended. If its context has ended, the method then gets the
-// next turn, ahead of queued calls. Only a method with //grain:pipelined returns without waiting for the turn. The methods of a
-// saga's run return when their context ends, on any silo. For a call inside a transaction that outlasts its own context, see
-// package txn.
+// A call on the same silo returns when its method does, even after the deadline. Other calls can add to that delay. A method
+// gives up its turn between the attempts of its transaction, and a reentrant method also while it waits for a call that it has
+// made. Some methods release the turn during their commit: see "Busy grains" in package txn. Another call may take the turn
+// meanwhile, and the method cannot return until that turn has ended. If its context has ended, the method then gets the next
+// turn, ahead of queued calls. Only a method with //grain:pipelined returns without waiting for the turn. The methods of a saga's
+// run return when their context ends, on any silo. For a call inside a transaction that outlasts its own context, see package
+// txn.
 //
-// A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call
-// is unknown, the call is retried until its context ends. It is not retried inside a transaction. A transaction that an
-// idempotent method begins commits once if Go code makes the call from outside any grain. Such a call is not retried if its
-// node has not reached the ledger yet, which gives out the ids of calls. If a grain makes the call, or a TypeScript client
-// without an idempotency key, each execution of the method may commit a transaction, so the method's transactions must be
-// idempotent too.
+// A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call is unknown,
+// the call is retried until its context ends. It is not retried inside a transaction. A transaction that an idempotent method
+// begins commits once if Go code makes the call from outside any grain. Such a call is not retried if its node has not reached
+// the ledger yet, which assigns the ids of calls. If a grain makes the call, or a TypeScript client without an idempotency key,
+// each execution of the method may commit a transaction, so the method's transactions must be idempotent too.
 //
-// They must also be idempotent if the method has location transparency and continues after a writing transaction, that is,
-// if grainc sees another transaction, or a call of a function that takes a context and returns an error. A retry then runs the
-// whole method again, so that its later steps are not lost. That begins once all silos are upgraded.
+// They must also be idempotent if the method has location transparency and continues after a writing transaction, that is, if
+// grainc sees another transaction, or a call of a function that takes a context and returns an error. A retry then runs the whole
+// method again, so that its later steps are not lost. This behavior takes effect once all silos are upgraded.
 //
 // At most 256 calls can wait for each other in a chain. The next one fails with [ErrTooLarge]: use a loop, or a one-way
 // or durable call. Local calls have this limit only with location transparency.
@@ -82,11 +81,11 @@
 // # References
 //
 // References may be arguments, results, a grain's states and journals, and parts of them. Calls through a received or loaded
-// reference are made as the receiver. Variables, the events of streams and the data of sagas cannot hold references. There, keep
-// the text of its GrainID, and pass that to the generated function Parse… of its kind.
+// reference are made as the receiver. Variables, the events of streams and the data of sagas cannot hold references. In those,
+// store the text of the reference's GrainID, and pass it to the generated function Parse… of its kind.
 //
-// A reference keeps its kind when it is passed as a grain interface that its own embeds, even one of another package. So
-// if Business embeds Account, calls through that Account reach the business:
+// A reference keeps its kind when it is passed as a grain interface that its own interface embeds, even one from another package.
+// So if Business embeds Account, calls through that Account reach the business:
 //
 //   - A type assertion back to Business works if the receiving node was given that kind, or if the package of the
 //     receiving method declares Business or passes references to it. Otherwise use ParseBusiness.
@@ -114,40 +113,40 @@
 //
 // # Ordered calls
 //
-// A method with //grain:ordered is a one-way method whose calls keep their order. Its caller waits until the grain's silo
-// has queued the call, which takes one round trip from another node, but does not wait for the method. The grain runs
-// the calls of all its ordered methods from one queue, each to its end, also if a method waits in [Receive] or retries a
-// transaction. Each has 30 seconds. A method's error or panic is counted like that of a one-way call, and the next call runs.
+// A method with //grain:ordered is a one-way method whose calls keep their order. Its caller waits until the grain's silo has
+// queued the call, which takes one round trip from another node, but does not wait for the method. The grain runs the calls of
+// all its ordered methods from one queue, each to completion, even if a method waits in [Receive] or retries a transaction. Each
+// has 30 seconds. A method's error or panic is counted like that of a one-way call, and the next call runs.
 //
-// A sender is any code that makes one call after its previous call has returned, on whichever node. A call that has
-// returned nil runs at most once, and never after a later call of its sender. One that fails with [ErrUnknown], because a
-// connection was lost or its context has ended, may have been queued or not. It can still arrive after later calls if they
-// take another route, as after a lost connection or a move. Making it again may run it twice.
+// A sender is any code that makes one call after its previous call has returned, on whichever node. A call that has returned nil
+// runs at most once, and never after a later call of its sender. One that fails with [ErrUnknown], because a connection was lost
+// or its context has ended, may or may not have been queued. It can still arrive after later calls if they take another route, as
+// after a lost connection or a move. Making it again may run it twice.
 //
 // A later ordinary call waits for the queued calls, and so sees their effects. These do not wait: calls inside a
 // transaction, timers, background work, and calls that the grain itself waits for. So an ordered method must not wait for
 // an ordinary call from elsewhere.
 //
-// The queue takes silo.Config.Queue calls. All queues of a silo together take Config.Calls and Config.CallBytes, and none
-// grows beyond the room that is left for the others. When it is full, callers wait, and get [ErrOverloaded] shortly before
-// their deadline. They get it at once if Config.Queue others are waiting, if the silo has no room for a grain's first call,
-// or if the grain waits for this very call, as when it sends to itself. Two grains that wait for room in each other's
-// queues get the error at the deadline, and the silo logs a warning. A grain keeps its turn while it waits, even in a
-// reentrant method.
+// The queue holds up to silo.Config.Queue calls. All queues of a silo together are limited by Config.Calls and Config.CallBytes,
+// and no queue grows beyond the capacity that is left for the others. When the queue is full, callers wait, and get
+// [ErrOverloaded] shortly before their deadline. They get it at once if Config.Queue other callers are waiting, if the silo has
+// no capacity for a grain's first call, or if the grain waits for this very call, as when it sends to itself. Two grains that
+// wait for space in each other's queues get the error at the deadline, and the silo logs a warning. A grain keeps its turn while
+// it waits, even in a reentrant method.
 //
 // The queue is in memory, and outlives a deactivation. Before a planned move or a graceful shutdown, the silo runs the
 // calls that are already queued, for up to 30 seconds, and hands the rest to the grain's next silo. Queued calls are lost:
 //
 //   - if the silo crashes, is cut off until its grains move, or runs out of time for its shutdown;
-//   - if there is no next silo, or if that silo fails, cannot be reached or has no room for them;
+//   - if there is no next silo, or if that silo fails, cannot be reached or has no capacity for them;
 //   - if the grain's activation keeps failing for 30 seconds, or the grain is erased.
 //
 // Later calls still run, so a receiver may see a gap. A silo that survives counts lost calls as undelivered, and logs
 // them unless they were erased. Use a durable call for what must not be lost.
 //
-// During an upgrade, a silo whose build lacks the directive answers when the method has returned, which keeps the order.
-// Calls of sessions and HTTP clients are plain one-way calls there. Until the last silo of release 0.5 is replaced, all
-// silos answer that late, and the caller gets the method's error. They queue only the calls that the grain itself waits
+// During an upgrade, a silo whose build lacks the directive answers when the method has returned, which keeps the order. Calls of
+// sessions and HTTP clients are plain one-way calls there. Until the last silo of release 0.5 is replaced, all silos answer only
+// after the method has returned, and the caller gets the method's error. They queue only the calls that the grain itself waits
 // for, which are lost if the grain moves to such a silo.
 //
 // # Iterators
@@ -224,26 +223,25 @@
 // answered. The same applies to the 30-second timeout of a call without a deadline. An iterator whose context ends when
 // its method may have begun is an [ErrStreamLost].
 //
-// If a method returns the error of a call that it has made, that is the method's own error. In it, errors.As finds
-// the *CallError of that other call, whose PassedOn is true. It matches what the original error matched, except
-// ErrNotExecuted and the errors marked above, because the method has run. It no longer matches txn.ErrAborted if the call
-// has changed anything: see package txn. An error whose own methods panic, such as a nil pointer returned as an error, is
-// an [ErrPanic] of the method.
+// If a method returns the error of a call that it has made, that is the method's own error. In it, errors.As finds the *CallError
+// of that other call, whose PassedOn is true. That *CallError matches what the original error matched, except ErrNotExecuted and
+// the errors marked above, because the method has run. It no longer matches txn.ErrAborted if the call has changed anything: see
+// package txn. An error whose own methods panic, such as a nil pointer returned as an error, is an [ErrPanic] of the method.
 //
 // # Turns
 //
 // A silo runs turns only while it can reach a majority of the silos (a quorum). If it was paused or cut off for some
 // seconds, its turns have no further effect: see [ErrFenced].
 //
-// The context of a turn ends with the turn. One that outlives it, through context.WithoutCancel, keeps its request values,
-// origin and [CallKey], and is otherwise that of a caller without a turn. It can make calls of all sorts, even to its own
-// grain, and begin transactions. Using the grain's states or journals with it fails with [ErrTurnOver]. If a transaction,
-// a durable call or a save is under way when the method returns, it completes before the next turn begins.
+// The context of a turn ends with the turn. A context that outlives the turn, through context.WithoutCancel, keeps its request
+// values, origin and [CallKey], and otherwise behaves like the context of a caller without a turn. It can make calls of all
+// sorts, even to its own grain, and begin transactions. Using the grain's states or journals with it fails with [ErrTurnOver]. If
+// a transaction, a durable call or a save is under way when the method returns, it completes before the next turn begins.
 //
 // Until the method has returned, its goroutines are part of its turn. So a call that they begin before then can fail with
-// [ErrCycle], and they cannot begin a second transaction while one is open, except in [Parallel]. If such a goroutine
-// reaches a wait at which other turns run, such as [Receive] or the retry of a transaction, those run beside the method.
-// So start it when the method no longer uses the grain's fields.
+// [ErrCycle], and they cannot begin a second transaction while one is open, except in [Parallel]. If such a goroutine reaches a
+// wait at which other turns run, such as [Receive] or the retry of a transaction, those turns run concurrently with the method.
+// So start such a goroutine only when the method no longer uses the grain's fields.
 //
 // Outside of transactions, a method keeps its turn while it makes a durable call or uses its grain's reminders. The exception
 // is that a transaction has locked the grain's states, and calls the grain again or takes another second. Other turns
@@ -310,9 +308,9 @@
 // The silo validates a call before it stores it, even in a transaction:
 //
 //   - The call, with its values and its key, must fit silo.Config.MaxMessage. Otherwise the error is [ErrTooLarge].
-//   - A grain stores up to 1,024 calls with 1 MiB of arguments, and together they must fit MaxMessage. Otherwise the
-//     error is [ErrOverloaded]. Calls that have succeeded or were abandoned do not count. While the grain's calls are
-//     running, a new one first waits for room, unless none has finished for five seconds.
+//   - A grain stores up to 1,024 calls with 1 MiB of arguments, and together they must fit MaxMessage. Otherwise the error is
+//     [ErrOverloaded]. Calls that have succeeded or were abandoned do not count. While the grain's calls are running, a new one
+//     first waits for capacity, unless none has finished for five seconds.
 //   - The silo's build must be able to decode the arguments. Otherwise the error names the field.
 //
 // # Background work
@@ -462,15 +460,16 @@
 // Package txn describes //grain:place ledger.
 package grains
 
-// For maintainers. This package is mostly the documented face of package grains/wire, which generated code and the
-// engines share. Many types are aliases, so their comments list the fields. Package grains/host runs the grains.
+// For maintainers. This package is mostly the documented public API of package grains/wire, which generated code and the engines
+// share. Many types are aliases, for which go doc shows neither fields nor methods, so their comments list and link them. Package
+// grains/host runs the grains.
 //
 // Terms:
 //
 //   - A node is a silo, a client or a device.
 //   - A kind is a named type of grain, variable, operator or process that a silo hosts.
-//   - A hook is a function of the application that the silo calls: one that authorizes, such as Config.Authorize, or a
-//     method of the lifecycle, such as OnActivate.
+//   - A hook is a function of the application that the silo calls: one that authorizes, such as Config.Authorize, or a method of
+//     the lifecycle, such as OnActivate.
 //   - A session is the connection of a device or a client through Silo.Edges or Silo.API.
-//   - A tick is one call of a timer or a reminder. A try is one delivery of a tick, a durable call or an event.
+//   - A tick is one call of a timer or a reminder. An attempt is one delivery of a tick, a durable call or an event.
 //   - A turn is fenced when its silo has lost the right to run it. It then has no more effects.

@@ -10,24 +10,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// CallInfo describes a call to an [Interceptor]. Its fields:
+// CallInfo describes a call to an [Interceptor]. Its fields are:
+//   - [wire.CallInfo.Grain] is the [ID] of the grain that is called.
+//   - [wire.CallInfo.Method] is the name of the method.
+//   - [wire.CallInfo.Traits] holds the directives of the method.
+//   - [wire.CallInfo.Interface] is the name of the Go interface, if //grain:kind gives its grains another name.
+//   - [wire.CallInfo.Incoming] is true if the call is about to run here, inside its turn, and false if it is about to be made.
+//   - [wire.CallInfo.Caller] is the [ID] of the grain whose turn makes the call, or zero. For an incoming call, it is what the
+//     caller claims.
+//   - [wire.CallInfo.InBlock] is true if the call is made in a transaction.
 //
-//	Grain    ID     // the grain that is called
-//	Method   string // the method's name
-//	Traits   Traits // what the directives of the method say
-//	Incoming bool   // the call is about to run here, inside its turn; else it is about to be made
-//	Caller   ID     // the grain whose turn makes the call, or zero; for an incoming call, as the caller states it
-//	InBlock  bool   // the call is made in an atomic block
-//
-// Interface is the name of the Go interface, if //grain:kind gives its grains another.
-//
-// Traits has the fields ReadOnly, Reentrant, OneWay, Idempotent and Stream, all bool, and prints as "readonly,
-// reentrant".
+// [wire.Traits] has the boolean fields ReadOnly, Reentrant, OneWay, Idempotent, Reminder, Durable and Stream, and prints as
+// "readonly, reentrant".
 type CallInfo = wire.CallInfo
 
-// Interceptor is application code that runs around calls, for example for tracing, metrics, logging or checks. It
-// calls next, which continues the call, and returns the error of next or another one. Package grains/telemetry is
-// written with nothing else.
+// Interceptor is application code that runs around calls, for example for tracing, metrics, logging or checks. It calls next,
+// which continues the call, and returns the error of next or a different error. Package grains/telemetry is built from
+// interceptors alone.
 //
 //	func slow(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
 //		began := time.Now()
@@ -55,19 +54,19 @@ type CallInfo = wire.CallInfo
 // often the call is sent, and next returns the error that the caller would get. Each time it calls next, a new call
 // is made. Calling next again is safe after an [ErrNotExecuted], and for a method that is ReadOnly or Idempotent.
 //
-// A call of a grain on the same silo runs both, the outgoing ones around the incoming ones.
+// A call of a grain on the same silo runs both kinds, with the outgoing interceptors around the incoming ones.
 //
-// An interceptor may run several times for what is one call to the application. When an atomic block is tried again,
-// its function runs again, with all its calls. When the fate of a call is unknown, and its method is ReadOnly or
-// Idempotent, the call is sent again: incoming interceptors may see it twice, one after the other or even on two
-// silos. When an interceptor returns inside an atomic block, it is still open whether the block will commit.
+// An interceptor may run several times for what the application sees as one call. When a transaction is retried, its atomic block
+// runs again, with all its calls. When the outcome of a call is unknown, and its method is ReadOnly or Idempotent, the call is
+// sent again: incoming interceptors may see it twice, one after the other or even on two silos. When an interceptor returns
+// inside a transaction, it is not yet known whether the transaction will commit.
 type Interceptor = wire.Interceptor
 
 // ErrNoResult is the error of [Result] before next has returned nil, for an iterator, and outside of interceptors.
 var ErrNoResult = wire.ErrNoResult
 
-// Result returns a copy of the result of the call that an [Interceptor] runs around. R is the type of the method's result. Give it
-// the interceptor's own context, after next has returned nil:
+// Result returns a copy of the result of the call that an [Interceptor] runs around. R is the type of the method's result. Pass
+// it the interceptor's own context, after next has returned nil:
 //
 //	func audit(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
 //		err := next(ctx)
@@ -81,7 +80,7 @@ var ErrNoResult = wire.ErrNoResult
 //		return nil
 //	}
 //
-// A method without a result has struct{}. References in the result cannot be called.
+// For a method without a result, R is struct{}. References in the result cannot be called.
 func Result[R any](ctx context.Context) (result R, err error) {
 	intercepted := wire.InterceptionOf(ctx)
 	if intercepted == nil {
@@ -89,7 +88,7 @@ func Result[R any](ctx context.Context) (result R, err error) {
 	}
 
 	decoded, err := intercepted.Result()
-	if err != nil || decoded == nil { // nil is a reference or an error
+	if err != nil || decoded == nil { // nil stands for a reference to a grain
 		return result, err
 	}
 
@@ -118,14 +117,14 @@ func Only[G interface{ GrainID() ID }](i Interceptor) Interceptor {
 	}
 }
 
-// kindOf is the name that grainc gives the kind of a grain interface.
+// kindOf returns the name that grainc gives the kind of a grain interface.
 func kindOf(t reflect.Type) string {
 	prefix, main := t.PkgPath(), "main."+t.Name()
 	if t.String() != main {
 		return t.String()
 	}
 
-	if prefix == "main" { // of this program; a test names it by its path
+	if prefix == "main" { // package main of this program; in a test binary, PkgPath is already its import path
 		if info, ok := debug.ReadBuildInfo(); ok {
 			prefix = info.Path
 		}

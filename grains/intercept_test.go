@@ -49,7 +49,7 @@ func (j *journal) noting(name string) grains.Interceptor {
 			by = " by " + c.Caller.Key()
 		}
 		if c.InBlock {
-			by += " in a block"
+			by += " in a transaction"
 		}
 
 		j.note("%s %s %s.%s%s", name, side, c.Grain.Key(), c.Method, by)
@@ -86,8 +86,8 @@ func TestInterceptorsAreAroundEveryCall(t *testing.T) {
 	_, err = bank.GetAccount(c, "alice").Transfer(t.Context(), "bob", 5, "tea")
 	require.NoError(t, err)
 	all := j.take()
-	require.Contains(t, all, "1 out bob.Deposit by alice in a block")
-	require.Contains(t, all, "1 in bob.Deposit by alice in a block")
+	require.Contains(t, all, "1 out bob.Deposit by alice in a transaction")
+	require.Contains(t, all, "1 in bob.Deposit by alice in a transaction")
 	require.Equal(t, "1 out alice.Transfer", all[0], "a call from outside is made by no grain")
 	require.Equal(t, "1 in alice.Transfer", all[1])
 }

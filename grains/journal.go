@@ -14,7 +14,7 @@ type journal[S, E any] = wire.Log[S, E]
 // must not change anything that the earlier state refers to.
 type Folded[S, E any] interface{ Fold(event E) S }
 
-// Journal is a field of a grain that keeps what has happened: events, and the state that follows from them. Nothing that
+// Journal is a field of a grain that uses event sourcing: it stores events, and the state that is derived from them. Nothing that
 // was appended is ever changed, but the journal can be deleted as a whole.
 //
 //	type account struct {
@@ -28,14 +28,14 @@ type Folded[S, E any] interface{ Fold(event E) S }
 //		return a.entries.Append(ctx, Entry{Cents: cents})
 //	}
 //
-// The silo loads the state before the grain's first turn, from a snapshot and the events after it. It is kept where
-// [State] is, by the same rules. E and S must be types that grainc can encode. Embed [Unknown] in structs of both: they
-// are kept for long. If Fold or S changes, each grain folds its events again when it is next activated.
-// It then saves a new snapshot. A long journal saves one every 64 segments, so a call that times out loses little of
-// that work.
+// The silo loads the state before the grain's first turn, from a snapshot and the events after it. The journal is stored where
+// [State] is, by the same rules. E and S must be types that grainc can encode. Embed [Unknown] in the structs of both types,
+// because they are stored for a long time. If Fold or S changes, each grain folds its events again when it is next activated. It
+// then saves a new snapshot. A long journal saves one every 64 segments, so a call that times out loses little of that work.
 //
-// Fold gets each event as it is stored, and after each 64 events or 64 KiB the state as a snapshot stores it: times are in
-// UTC, and empty slices and maps are nil. So the state is the same before and after a deactivation.
+// Fold receives each event in the form in which it is stored. After every 64 events or 64 KiB, it also receives the state in the
+// form in which a snapshot stores it. In those forms, times are in UTC, and empty slices and maps are nil. So the state is the
+// same before and after a deactivation.
 //
 // A state larger than silo.Config.MaxMessage gets no snapshot. Append still works, but activations become slower, and
 // the silo shows a health warning.
@@ -50,18 +50,18 @@ func (j *Journal[S, E]) State() S { return j.journal.State() }
 // Len returns how many events there are.
 func (j *Journal[S, E]) Len() uint64 { return j.journal.Len() }
 
-// Append saves events, all or none, and folds them into the state. Together they may have Config.MaxMessage less 64
-// KiB. Its errors are those of [State.Save]. An activation loads a snapshot and at most 64 events. A state that
-// exceeds MaxMessage gets no snapshot. Append still succeeds, but each activation then folds all events since the last
-// snapshot, and the silo shows a health warning.
+// Append saves events atomically, and folds them into the state. Their total size may be up to Config.MaxMessage minus 64 KiB.
+// Its errors are those of [State.Save]. An activation loads a snapshot and at most 64 events. A state that exceeds MaxMessage
+// gets no snapshot. Append still succeeds, but each activation then folds all events since the last snapshot, and the silo shows
+// a health warning.
 //
-// After an error the state is as it was. If the error leaves it open whether the events were saved, a later Append
-// removes them.
+// After an error the state is unchanged. If the error leaves it unknown whether the events were saved, a later Append removes
+// them.
 func (j *Journal[S, E]) Append(ctx context.Context, events ...E) error {
 	return j.journal.AppendEvents(ctx, events)
 }
 
-// Events returns the events in order, from number from on. The first is number 0. It reads the older ones from the storage,
+// Events returns the events in order, starting at number from. The first event is number 0. It reads older events from storage,
 // and ends with an error if that fails.
 func (j *Journal[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error] {
 	return j.journal.Events(ctx, from)

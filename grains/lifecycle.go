@@ -6,7 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// DeactivationReason says why an activation ends. It is a string, and prints as one. Later releases may add reasons.
+// DeactivationReason describes why an activation ends. It is a string type without methods, and its values are the constants such
+// as [DeactivatedIdle]. Later releases may add reasons.
 type DeactivationReason = wire.DeactivationReason
 
 // The reasons for a deactivation. If several apply, the hooks get the first that the silo has acted on.
@@ -27,15 +28,16 @@ const (
 	DeactivatedStateChanged = wire.DeactivatedStateChanged
 )
 
-// DeactivationReasonOf returns why the activation ends. Give it the context of OnDeactivate or HandOver. For any other context it
-// returns "", also in the grains that these hooks call.
+// DeactivationReasonOf returns why the activation ends. Pass it the context of OnDeactivate or HandOver. For any other context it
+// returns "", even in the grains that these hooks call.
 func DeactivationReasonOf(ctx context.Context) DeactivationReason {
 	reason, _ := ctx.Value(wire.DeactivationKey{}).(DeactivationReason)
 	return reason
 }
 
 // SiloOf returns the name of the silo that runs a grain. That is the address which Silo.Addr returns, and which siloctl shows and
-// accepts. Give it the context of a method, a timer, a lifecycle hook or an incoming interceptor. Outside of grains it returns "".
+// accepts. Pass it the context of a method, a timer, a lifecycle hook or an incoming interceptor. Outside of grains it returns
+// "".
 //
 // Use it for logs and diagnostics. The grain's next activation may run on another silo.
 func SiloOf(ctx context.Context) string {

@@ -36,8 +36,8 @@ const maxParallel = 1000
 // Inside a transaction the turn is always kept, and the calls commit or abort together. Outside of one, each function may
 // begin its own transaction. Such a transaction does not hold the grain's turn, and cannot use the grain's own states.
 //
-// The calls of one transaction run one at a time at each grain, also those that come back to the grain that waits in Parallel.
-// So two functions whose calls need the same grains in opposite orders can wait for each other until the deadline.
+// The calls of one transaction run one at a time at each grain, including calls that come back to the grain that waits in
+// Parallel. So two functions whose calls need the same grains in opposite orders can wait for each other until the deadline.
 //
 // At most 1,000 functions run at a time, and the others start in order as those return. So a long list does not overload the
 // silos, but a function must not wait for a later one.
@@ -56,10 +56,10 @@ func Parallel(ctx context.Context, calls ...func(context.Context) error) error {
 	outcomes := make([]parallelOutcome, len(calls))
 	runAll := func() { runConcurrently(ctx, calls, outcomes) }
 
-	var fenced error
+	var fencedErr error
 	host, inTurn := ctx.Value(wire.WaiterKey{}).(parallelHost)
 	if inTurn {
-		fenced = host.AwaitParallel(ctx, runAll)
+		fencedErr = host.AwaitParallel(ctx, runAll)
 	} else {
 		runAll()
 	}
@@ -75,8 +75,8 @@ func Parallel(ctx context.Context, calls ...func(context.Context) error) error {
 		}
 	}
 
-	if fenced != nil {
-		return fenced
+	if fencedErr != nil {
+		return fencedErr
 	}
 
 	return errors.Join(failures...)
@@ -84,7 +84,7 @@ func Parallel(ctx context.Context, calls ...func(context.Context) error) error {
 
 // parallelHost is the activation in whose turn Parallel is called.
 type parallelHost interface {
-	// AwaitParallel calls wait, which runs the functions, and returns with the turn. The error says that the turn is fenced.
+	// AwaitParallel calls wait, which runs the functions, and returns with the turn. An error means that the turn is fenced.
 	AwaitParallel(ctx context.Context, wait func()) error
 	// Panicked logs a panic.
 	Panicked(method string, value any, stack []byte) error
@@ -94,19 +94,19 @@ type parallelHost interface {
 func runConcurrently(ctx context.Context, calls []func(context.Context) error, outcomes []parallelOutcome) {
 	running := make(chan struct{}, min(len(calls), maxParallel)) // holds one element per running function
 
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, call := range calls {
 		running <- struct{}{}
-		all.Go(func() {
+		wg.Go(func() {
 			defer func() { <-running }()
 			outcomes[i].run(ctx, call)
 		})
 	}
 
-	all.Wait()
+	wg.Wait()
 }
 
-// parallelOutcome is how one function of Parallel has ended.
+// parallelOutcome records how one function of Parallel has ended.
 type parallelOutcome struct {
 	returned bool
 	err      error
@@ -128,7 +128,7 @@ func (o *parallelOutcome) run(ctx context.Context, call func(context.Context) er
 	o.returned = true
 }
 
-// raise ends the calling goroutine in the way in which the function has ended. The host is nil outside of grains.
+// raise repeats the function's panic or runtime.Goexit on the calling goroutine. host is nil outside of grains.
 func (o *parallelOutcome) raise(host parallelHost) {
 	if o.panicValue == nil {
 		runtime.Goexit()

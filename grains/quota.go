@@ -2,12 +2,13 @@ package grains
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// OverQuota is the error of a request of a device, or of a client by WebSocket, whose principal has used up a quota at the
-// silo. The request did not run, and the error matches [ErrOverloaded]. Its fields are
+// OverQuota is the error of a request from a device or a WebSocket client whose principal has used up a quota at the silo. The
+// request did not run. Its fields and methods are:
+//   - [wire.OverQuota.Quota] names the field of silo.Quota that was exceeded, such as "Calls".
+//   - [wire.OverQuota.Wait] is how long to wait before the next attempt.
+//   - [wire.OverQuota.Error] returns the message.
+//   - [wire.OverQuota.Unwrap] returns [ErrOverloaded], so the error matches it.
 //
-//	Quota string        // the field of silo.Quota, such as "Calls"
-//	Wait  time.Duration // how long to wait before the next try
-//
-// Devices and clients wait and try again by themselves. They return the error when their context would end first, or the
-// wait is longer than 30 seconds.
+// Devices and clients wait and retry automatically. They return the error if their context would end first, or if the wait is
+// longer than 30 seconds.
 type OverQuota = wire.OverQuota

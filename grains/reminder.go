@@ -8,40 +8,45 @@ import (
 )
 
 type (
-	// Tick is what silos call the method of a reminder with. Its fields:
-	//
-	//	Due    time.Time // when the tick was due
-	//	Missed int64     // how many ticks before it were not delivered: no silo could, the method still ran, or they were skipped
-	//	Try    int64     // how many calls for this tick have failed; see Schedule
+	// Tick is the argument with which silos call the method of a reminder. Its fields are:
+	//   - [wire.Tick.Due] is the time at which the tick was due.
+	//   - [wire.Tick.Missed] counts the earlier ticks that were not delivered, because no silo could deliver them, the method was
+	//     still running, or they were skipped.
+	//   - [wire.Tick.Try] counts the attempts for this tick that have failed: see [Schedule].
 	Tick = wire.Tick
-	// Schedule says when the method of a reminder is called: see [Cron], [Each], [At] and [In]. Its method
+	// Schedule specifies when the method of a reminder is called. Create one with [Cron], [Each], [At] or [In].
 	//
-	//	Retry(tries int, pause time.Duration) Schedule
+	// Its method [wire.Schedule.Retry] returns the same schedule with retries: a method that fails is called again, up to the
+	// given number of attempts per tick. The given delay applies between the first two attempts, and doubles from then on
+	// (exponential backoff). After the last attempt, the tick becomes a dead letter.
 	//
-	// returns the same schedule for a method that is called again when it fails: up to that many times for each tick. The
-	// pause is between the first two calls, and doubles from then on. After the last the tick becomes a dead letter.
-	//
-	// Those functions set its fields Cron, Period, At or In, and Retry sets Tries and Pause.
+	// Its fields are:
+	//   - [wire.Schedule.Cron] is the cron expression, set by [Cron].
+	//   - [wire.Schedule.Period] is the interval between ticks, set by [Each].
+	//   - [wire.Schedule.At] is the time of a single tick, set by [At].
+	//   - [wire.Schedule.In] is the delay before a single tick, set by [In].
+	//   - [wire.Schedule.Tries] is the maximum number of attempts per tick, set by Retry.
+	//   - [wire.Schedule.Pause] is the initial backoff, set by Retry.
 	Schedule = wire.Schedule
-	// Reminder is one of [Reminders]. Its fields for you are
+	// Reminder is one entry in the result of [Reminders]. Its fields for applications are:
+	//   - [wire.Reminder.Name] is the name of the method. For a delayed call, it also includes the name of the call:
+	//     "Charge/renewal".
+	//   - [wire.Reminder.Schedule] is the [Schedule]. For a delayed call, its At is the time at which the call is due.
+	//   - [wire.Reminder.Set] is the time at which the reminder was set.
 	//
-	//	Name     string    // of the method; for a delayed call also its own: "Charge/renewal"
-	//	Schedule Schedule  // At says when a delayed call is due
-	//	Set      time.Time // when it was set
+	// Its methods are:
+	//   - [wire.Reminder.SplitName] returns the names of the method and of the call. The second is "" unless the reminder is a
+	//     delayed call.
+	//   - [wire.Reminder.IsDelayed] reports whether it is a delayed call: see [Delayed].
+	//   - [wire.Reminder.IsAlwaysActive] reports whether it keeps its grain active: see [SetAlwaysActive].
 	//
-	// and its methods
-	//
-	//	SplitName() (method, call string) // call is "" unless it is a delayed call
-	//	IsDelayed() bool                  // see Delayed
-	//	IsAlwaysActive() bool             // see SetAlwaysActive
-	//
-	// Method, ID, Post, Args, Values and To are for the silos.
+	// The fields Method, ID, Post, Args, Values and To are only for silos.
 	Reminder = wire.Reminder
 )
 
-// Cron is a schedule by the five fields minute, hour, day of the month, month and day of the week: "30 6 * * 1-5" is
-// half past six from Monday to Friday. A sixth field, in front, is for seconds. Times are UTC unless the schedule names
-// a zone.
+// Cron returns a schedule from a cron expression with the five fields minute, hour, day of the month, month and day of the week:
+// "30 6 * * 1-5" is half past six from Monday to Friday. A sixth field, in front, is for seconds. Times are UTC unless the
+// schedule names a zone.
 //
 //	1,15  9-17  *  ?         a list, a range, and two spellings of all values
 //	*/15, 9-17/2, 5/15       steps through the field, through a range, from a value on. They start again with
@@ -55,9 +60,9 @@ type (
 //	CRON_TZ=Europe/Rome 30 2 * * *
 //	                         in that zone
 //
-// Changes of the clock follow Vixie cron. If the clock skips a fixed time of the day ("30 2 * * *", "@daily"), the
-// schedule ticks at the change, once for all skipped times. If the clock repeats such a time, it ticks the first time.
-// A schedule with * or an open step in the minute or the hour ("30 * * * *", "0 */2 * * *") has no tick for a skipped
+// Clock changes, such as daylight saving time, are handled as in Vixie cron. If the clock skips a fixed time of the day ("30 2 *
+// * *", "@daily"), the schedule ticks at the change, once for all skipped times. If the clock repeats such a time, it ticks the
+// first time. A schedule with * or an open step in the minute or the hour ("30 * * * *", "0 */2 * * *") has no tick for a skipped
 // time, and two for a repeated one.
 //
 // A silo looks for a zone in the folder that ZONEINFO names, then in the machine's database, then in its own copy. Keep
@@ -74,31 +79,33 @@ type (
 //	CRON_TZ=Local, or an empty zone             the zone's name
 //	@reboot                                     a silo.Service
 //
-// The fourth has a step from * in one field for days while the other is restricted. Crons disagree on what that means.
+// The fourth example has a step from * in one field for days while the other is restricted. Implementations of cron disagree on
+// what that means.
 func Cron(fields string) Schedule { return Schedule{Cron: fields} }
 
-// Each is a schedule with a period, which begins when it is set. It is a second or more.
+// Each returns a schedule that ticks once per period, counted from when the reminder is set. The period must be at least one
+// second.
 func Each(period time.Duration) Schedule { return Schedule{Period: period} }
 
-// At is a schedule for one tick, at a time. The reminder is gone when that was delivered.
+// At returns a schedule with a single tick at time t. The reminder is removed when that tick has been delivered.
 func At(t time.Time) Schedule { return Schedule{At: t} }
 
-// In is [At] after a while.
+// In is like [At], but the tick is due after the delay d.
 func In(d time.Duration) Schedule { return Schedule{In: d} }
 
-// CallKey returns an idempotency key in a method with //grain:durable, for payment services and the like. The key is the
-// same in each try of the call, and differs from that of all other calls. Plain calls that the method makes see the same
-// key, so add a suffix for each of several payments. It is "" elsewhere.
+// CallKey returns an idempotency key in a method with //grain:durable, for payment services and the like. The key is the same in
+// each attempt of the call, and differs from that of all other calls. Plain calls that the method makes see the same key, so add
+// a suffix for each of several payments. It is "" elsewhere.
 func CallKey(ctx context.Context) string { return wire.CallKeyOf(ctx) }
 
-// ClearReminder ends one of [Reminders]: a durable call that can never succeed, for example. Once it has returned nil, no
-// try of it begins.
+// ClearReminder removes one of the entries that [Reminders] returns, for example a durable call that can never succeed. Once it
+// has returned nil, no further attempt begins.
 func ClearReminder(ctx context.Context, g wire.Referrer, r Reminder) error {
 	return wire.EndReminder(ctx, g, r)
 }
 
-// Reminders returns the reminders of a grain, and the calls of durable methods that have not succeeded yet: those that the
-// grain has made, those that clients have made of it, and all [Delayed] calls of it.
+// Reminders returns the reminders of a grain, and the calls of durable methods that have not succeeded yet: those that the grain
+// has made, those that clients have made to it, and all [Delayed] calls to it.
 func Reminders(ctx context.Context, g wire.Referrer) ([]Reminder, error) {
 	return wire.RemindersOf(ctx, g)
 }

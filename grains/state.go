@@ -23,14 +23,14 @@ type keeper[T any] = wire.Keeper[T]
 //	}
 //
 // The silo loads it before the grain's first turn, and before OnActivate. If that fails, so does the call, with an
-// [ErrNotExecuted]. T must be a type that grainc can encode. Embed [Unknown] in structs that are kept for long.
+// [ErrNotExecuted]. T must be a type that grainc can encode. Embed [Unknown] in structs that are stored for a long time.
 //
-// The silo's Config.States (package grains/state) says where it is kept, and when a save is durable. By default that
-// is the replicated log, and Save returns when a majority of the silos has it on disk.
+// The silo's Config.States (package grains/state) determines where it is kept, and when a save is durable. By default that is the
+// replicated log, and Save returns when a majority of the silos has it on disk.
 //
-// With //grain:expire 30m at the field, silos clear it so long after its last save.
+// With //grain:expire 30m on the field, silos clear the state 30 minutes after its last save.
 //
-// Use a [txn.State] for what several grains change together, all or nothing.
+// Use a [txn.State] for data that several grains change together atomically.
 type State[T any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	keeper[T]
@@ -45,8 +45,9 @@ type State[T any] struct {
 //		return &profile{tags: grains.NewState(map[string]bool{})}
 //	}
 //
-// A map that is not nil in initial is never nil after a load, even if it was saved empty. That covers the maps that fields,
-// arrays and pointers lead to. Nothing else of initial is merged into a stored value, so a field that you add later is zero there.
+// A map that is not nil in initial is never nil after a load, even if it was saved empty. That covers the maps that are reachable
+// through fields, arrays and pointers. Nothing else of initial is merged into a stored value, so a field that you add later is
+// zero there.
 //
 // The initial value is not stored. Indexes, siloctl and SQL do not show it, and a build with another initial value changes it for
 // all grains that have saved nothing. If it depends on the key, check IsSaved in OnActivate instead.
@@ -54,7 +55,7 @@ func NewState[T any](initial T) State[T] {
 	return State[T]{keeper: wire.NewKeeper(initial), Value: initial}
 }
 
-// Save stores Value. Call it in a turn of the grain, outside of atomic blocks. Errors:
+// Save stores Value. Call it in a turn of the grain, outside of transactions. Errors:
 //
 //	ErrFenced            the grain has moved: return
 //	ErrTurnOver          ctx is that of a method that has returned
@@ -62,15 +63,15 @@ func NewState[T any](initial T) State[T] {
 //	state.ErrChanged     somebody else has changed what is stored. The activation ends, and the next one loads it
 //	ErrTooLarge          Value has more bytes than Config.MaxMessage
 //
-// After any other error the value may be stored or not. Value stays as it is: save it again, or return the error, and
+// After any other error the value may or may not have been stored. Value stays as it is: save it again, or return the error, and
 // the next Save stores it.
 func (s *State[T]) Save(ctx context.Context) error { return wire.SaveField(ctx, s) }
 
 // Clear removes what is stored, and resets Value to the initial value. Its errors are those of Save.
 func (s *State[T]) Clear(ctx context.Context) error { return wire.ClearField(ctx, s) }
 
-// Load replaces Value by what is stored: changes that were not saved are gone.
+// Load replaces Value with the stored value, and discards unsaved changes.
 func (s *State[T]) Load(ctx context.Context) error { return wire.LoadField(ctx, s) }
 
-// IsSaved says whether anything is stored.
+// IsSaved reports whether anything is stored.
 func (s *State[T]) IsSaved() bool { return wire.IsSaved(s) }

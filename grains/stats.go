@@ -7,41 +7,42 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 type Stats struct {
 	// Activations is how many grains of each kind are in memory.
 	Activations map[string]int
-	// Calls is how many calls run or wait, and Waiting how many of them wait for their turn. ArgumentBytes is the
-	// size of the arguments of those that came from other nodes.
+	// Calls is how many calls are running or waiting, and Waiting is how many of them are waiting for their turn. ArgumentBytes
+	// is the total size of the arguments of those calls that came from other nodes.
 	Calls, Waiting, ArgumentBytes int64
-	// Refused counts calls that were not executed, Collected grains that left memory though they did not move.
+	// Refused counts calls that were not executed. Collected counts grains that were removed from memory without moving to
+	// another silo.
 	Refused   RefusedCalls
 	Collected CollectedGrains
-	// OneWay is what became of the one-way calls that were made on the silo, and of those that it has accepted from
-	// other nodes.
+	// OneWay counts the outcomes of the one-way calls that were made on the silo, and of those that it has accepted from other
+	// nodes.
 	OneWay OneWayCounts
-	// Observers is what became of the calls that the silo has made to observers.
+	// Observers counts the outcomes of the calls that the silo has made to observers.
 	Observers ObserverCounts
-	// Variables is how many variables the silo keeps. VariablesSynced says whether they are the same as on all silos
+	// Variables is how many variables the silo keeps. VariablesSynced reports whether they are the same as on all silos
 	// that are up and keep them too, and whether all writes that the silo has made are durable there.
 	Variables       int
 	VariablesSynced bool
 	// ActiveVariables is how many variables of each kind are in memory. The others are idle, and on disk.
 	ActiveVariables map[string]int
-	// ActiveOperators is how many dataflow operators of each kind run on the silo. As with a variable, the kind is the
-	// declared name. Each part of a split operator counts. So do a local operator, and the one that unites parts for
-	// readers. Sources do not count.
+	// ActiveOperators is how many dataflow operators of each kind run on the silo. As with a variable, the kind is the declared
+	// name. Each part of a split operator counts. So do a local operator, and the operator that merges the parts for readers.
+	// Sources do not count.
 	ActiveOperators map[string]int
-	// Dropped counts messages from other nodes that were lost because there was no room for them or no receiver. What
-	// replicas and operators miss by that is repaired, and other messages are requested again.
+	// Dropped counts messages from other nodes that were lost for lack of capacity or of a receiver. Replicas and operators
+	// repair what they miss as a result, and other messages are requested again.
 	Dropped uint64
 }
 
-// OneWayCounts says what became of the one-way calls of a silo (Stats) or a client (OneWay) since it started. Its
-// fields:
-//
-//	Pending     int    // are on their way, or wait for their turns here
-//	Delivered   uint64 // have run here, or were accepted by the silo that has the grain
-//	Failed      uint64 // have run here, and the method returned an error or panicked
-//	Undelivered uint64 // did not run: their deadline passed, no silo could run them, or OnActivate failed
-//	Unknown     uint64 // may have run
-//	Refused     uint64 // were not sent, because too many were on their way; their callers got ErrOverloaded
+// OneWayCounts counts the outcomes of the one-way calls of a silo (Stats) or a client (OneWay) since it started. Its fields are:
+//   - [wire.OneWayCounts.Pending] counts calls that are in flight, or are waiting for their turns here.
+//   - [wire.OneWayCounts.Delivered] counts calls that have run here, or were accepted by the silo that has the grain.
+//   - [wire.OneWayCounts.Failed] counts calls that have run here, and whose method returned an error or panicked.
+//   - [wire.OneWayCounts.Undelivered] counts calls that did not run, because their deadline passed, no silo could run them, or
+//     OnActivate failed.
+//   - [wire.OneWayCounts.Unknown] counts calls that may have run.
+//   - [wire.OneWayCounts.Refused] counts calls that were not sent, because too many were in flight. Their callers got
+//     [ErrOverloaded].
 type OneWayCounts = wire.OneWayCounts
 
 // RefusedCalls counts calls that were not executed, by reason. Their error is [ErrOverloaded], except for Expired.
@@ -55,7 +56,7 @@ type RefusedCalls struct {
 
 // CollectedGrains counts, by reason, the grains that left a silo's memory without moving to another silo.
 type CollectedGrains struct {
-	Idle      uint64 // nobody called for long enough
+	Idle      uint64 // the grain was not called for its idle time
 	Memory    uint64 // memory was needed
-	Requested uint64 // the grain asked for it
+	Requested uint64 // the grain called Deactivate
 }

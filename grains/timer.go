@@ -9,14 +9,16 @@ import (
 )
 
 type (
-	// Timer is what [Every], [EveryAfter] and [After] return. Its method Stop ends it: a tick that runs goes on, and no other begins.
+	// Timer is the timer that [Every], [EveryAfter] and [After] return. Its only method, [wire.Timer.Stop], ends it: a running
+	// tick continues, and no further tick begins.
 	Timer = wire.Timer
-	// Invalid is the error of a value that cannot be used: a period that is not positive, for example. Its fields:
+	// Invalid is the error for a value that cannot be used, such as a period that is not positive. Its fields are:
+	//   - [wire.Invalid.What] names what the value was given for.
+	//   - [wire.Invalid.Value] is the value as it was given.
+	//   - [wire.Invalid.Reason] explains what is wrong with it.
+	//   - [wire.Invalid.Example] is a value that would be accepted.
 	//
-	//	What    string // what the value was given for
-	//	Value   string // as it was given
-	//	Reason  string // what is wrong with it
-	//	Example string // a value that is accepted
+	// [wire.Invalid.Error] returns the message.
 	Invalid = wire.Invalid
 )
 
@@ -32,20 +34,20 @@ const (
 	ReadOnly
 )
 
-// Every calls tick again and again: first after the period, then always a period after the last tick has ended. Start
-// timers in OnActivate:
+// Every calls tick repeatedly: first after the period, then always a period after the last tick has ended. Start timers in
+// OnActivate:
 //
 //	func (c *cache) OnActivate(ctx context.Context) error {
 //		_, err := grains.Every(c, time.Minute, c.refresh)
 //		return err
 //	}
 //
-// A tick is a turn of the grain: it waits until no other call runs, and no other call runs beside it. If it returns an
-// error or panics, the silo logs that, and the timer goes on. Its context ends when the grain has moved.
+// A tick is a turn of the grain: it waits until no other call runs, and no other call runs concurrently with it. If it returns an
+// error or panics, the silo logs that, and the timer continues. Its context ends when the grain has moved.
 //
-// The timer ends with the activation. It does not keep the grain in memory: ticks are no calls ([KeepAlive] does). When
-// the silo finds the grain idle, no further tick begins, and the grain leaves after those that run. Use a reminder for
-// what must happen although the grain is not in memory.
+// The timer ends with the activation. It does not keep the grain in memory, because ticks do not count as calls. Use [KeepAlive]
+// for that. When the silo finds the grain idle, no further tick begins, and the grain is deactivated after the running ticks have
+// finished. Use a reminder for work that must happen even if the grain is not in memory.
 //
 // A period that is not positive is an *[Invalid].
 func Every(g Implementation, period time.Duration, tick func(context.Context) error, options ...TimerOption) (*Timer, error) {
@@ -60,18 +62,18 @@ func EveryAfter(g Implementation, delay, period time.Duration, tick func(context
 	if period <= 0 {
 		return nil, &Invalid{What: "the period of a timer", Value: period.String(), Reason: "it must be positive", Example: "time.Minute"}
 	}
-	return begin(g, fmt.Sprintf("Every(%v)", period), delay, period, tick, options)
+	return startTimer(g, fmt.Sprintf("Every(%v)", period), delay, period, tick, options)
 }
 
-// After calls f once, after a while, in a turn like a tick of [Every]. A delay that is negative is an *[Invalid].
+// After calls f once, after the delay, in a turn like a tick of [Every]. A delay that is negative is an *[Invalid].
 func After(g Implementation, delay time.Duration, f func(context.Context) error, options ...TimerOption) (*Timer, error) {
-	return begin(g, fmt.Sprintf("After(%v)", delay), delay, 0, f, options)
+	return startTimer(g, fmt.Sprintf("After(%v)", delay), delay, 0, f, options)
 }
 
-// begin starts a timer at the grain's activation. If every is 0, the timer ticks once.
-func begin(g Implementation, name string, after, every time.Duration, f func(context.Context) error, options []TimerOption) (*Timer, error) {
-	if after < 0 {
-		return nil, &Invalid{What: "the delay of a timer", Value: after.String(), Reason: "it must not be negative", Example: "time.Minute"}
+// startTimer starts a timer on the grain's activation. If period is 0, the timer ticks once.
+func startTimer(g Implementation, name string, delay, period time.Duration, f func(context.Context) error, options []TimerOption) (*Timer, error) {
+	if delay < 0 {
+		return nil, &Invalid{What: "the delay of a timer", Value: delay.String(), Reason: "it must not be negative", Example: "time.Minute"}
 	}
 
 	var traits wire.Traits
@@ -79,5 +81,5 @@ func begin(g Implementation, name string, after, every time.Duration, f func(con
 		traits.Reentrant = traits.Reentrant || o&Reentrant != 0
 		traits.ReadOnly = traits.ReadOnly || o&ReadOnly != 0
 	}
-	return wire.BeginTimer(g, wire.Ticking{Name: name, After: after, Every: every, Traits: traits, Do: f})
+	return wire.BeginTimer(g, wire.Ticking{Name: name, After: delay, Every: period, Traits: traits, Do: f})
 }

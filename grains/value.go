@@ -41,10 +41,10 @@ func (k Value[T]) Of(ctx context.Context) T {
 	return T(text)
 }
 
-// ValuesError says that the values of a call are too many or too large
-// together. Its fields:
+// ValuesError reports that the values of a call are too many, or too large together. Its fields are:
+//   - [wire.ValuesError.Name] is the name of the value that exceeded the limit.
+//   - [wire.ValuesError.Count] is the number of values, including that one.
+//   - [wire.ValuesError.Bytes] is the total size of these values and their names.
 //
-//	Name  string // the value that exceeded the limit
-//	Count int    // number of values, including that one
-//	Bytes int    // size of these values and their names
+// [wire.ValuesError.Error] returns the message.
 type ValuesError = wire.ValuesError

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// A block over two accounts and a variable: all of it happens, or nothing.
+// A transaction over two accounts and a variable: all of it happens, or nothing.
 func ExampleAtomic() {
 	ctx := context.Background()
 	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Logger: slog.New(slog.DiscardHandler)})
@@ -46,8 +46,7 @@ func ExampleAtomic() {
 	// 30 70
 }
 
-// What to do with a call of which nobody can say whether it ran: ask for the outcome, or make it again in
-// a way that is executed at most once.
+// If it is unknown whether a call has run, ask for its outcome, or retry it so that it is executed at most once.
 func ExampleIDOf() {
 	ask := func(ctx context.Context, s *silo.Silo, err error) (txn.Result, error) {
 		id, ok := txn.IDOf(err)

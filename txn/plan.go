@@ -8,62 +8,64 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// MaxPlan is how many calls a [Plan] may name.
+// MaxPlan is the maximum number of calls in a [Plan].
 const MaxPlan = wire.MaxPlan
 
-// Plan names the grains that a block will call, itself or through other grains: once for each call, in any order.
+// Plan lists the grains that a transaction will call, directly or through other grains. List a grain once for each call, in any
+// order.
 type Plan []interface{ GrainID() grains.ID }
 
-// Planned is [Atomic] for a block that knows its calls beforehand. Planned blocks take their turns at all grains in one order,
-// and each passes a grain on to the next when its calls there have returned. So blocks that share several busy grains do not
-// undo each other. A plan costs one more request to each silo that it names.
+// Planned is [Atomic] for a transaction that knows its calls in advance. Planned transactions access all grains in the same
+// order, and each one passes a grain on to the next transaction when its calls to that grain have returned. So transactions that
+// share several busy grains do not abort each other. A plan costs one more request to each silo that it involves.
 //
-// The block gives up its grain's turn while it waits to begin, and while it is committed. Other calls may run there
-// meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns.
-// Planned returns only with the turn, so a slow call at its grain can delay it beyond the end of ctx.
+// The transaction releases its grain's turn while it waits to begin, and while it commits. Other calls may run on that grain
+// meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns. Planned returns
+// only after it has reacquired the turn, so a slow call to its grain can delay it beyond the end of ctx.
 //
-// If the grain has no other fields than States, it is passed on too, at the first call after f has changed it. If f uses one
-// of them after that, it runs again. Name the grain itself in the plan to keep it until f returns.
+// If the calling grain has only State fields, it is passed on too, at the first call after f has changed it. If f uses one of
+// these states after that, f runs again. List the grain itself in the plan to keep it until f returns.
 //
-// A wrong plan changes no result, but can be much slower than none. A plan is ignored outside of a grain's method, and inside another
-// block. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.
+// A wrong plan does not change any result, but can be much slower than no plan. A plan is ignored outside of a grain's method,
+// and inside another transaction. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.
 //
-// Whether a plan pays:
+// To decide whether a plan is worthwhile:
 //
-//   - Where nothing is busy, it costs about a fifth of the throughput.
-//   - All frequent blocks of a busy grain need one, also those that only read. So read several busy grains in a planned
-//     block of some grain, and not in a [ReadAtomic]. One block without a plan that runs all the time takes the whole
-//     gain away.
-//   - The plan must be right, and its blocks must seldom fail after their first change, because the blocks behind a
-//     failed one run again. Otherwise Atomic is as fast or faster: up to ten times on one silo in memory.
-//   - Others wait for a slow block for a second at most. Then they go ahead, and the slow block may have to run again.
-//   - With several ledgers it gains next to nothing, because blocks keep their locks there.
+//   - Without contention, a plan costs about a fifth of the throughput.
+//   - All frequent transactions on a busy grain need a plan, including read-only ones. So read several busy grains in a planned
+//     transaction of some grain, and not in a [ReadAtomic]. A single unplanned transaction that runs continuously cancels the
+//     whole gain.
+//   - The plan must be correct, and its transactions must rarely fail after their first change, because the transactions queued
+//     behind a failed one run again. Otherwise Atomic is as fast or faster: up to ten times on one silo in memory.
+//   - Other transactions wait for a slow one for at most a second. Then they proceed, and the slow transaction may have to run
+//     again.
+//   - With several ledgers a plan gains almost nothing, because transactions then keep their locks.
 func Planned(ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) error) error {
-	return plan.run(ctx, c, closure(f))
+	return plan.run(ctx, c, newClosure(f))
 }
 
 // PlannedValue is Planned for a function that returns a value.
 func PlannedValue[T any](ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) (T, error)) (T, error) {
 	var value T
-	if err := plan.run(ctx, c, valueClosure(&value, f)); err != nil {
-		var none T
-		return none, err
+	if err := plan.run(ctx, c, newValueClosure(&value, f)); err != nil {
+		var zero T
+		return zero, err
 	}
 
 	return value, nil
 }
 
-func (p Plan) run(ctx context.Context, c grains.Caller, block wire.Closure) error {
+func (p Plan) run(ctx context.Context, c grains.Caller, closure wire.Closure) error {
 	if len(p) > MaxPlan {
-		return fmt.Errorf("a plan names %d calls, and the limit is %d. Split the block, or use Atomic: %w", len(p), MaxPlan, grains.ErrTooLarge)
+		return fmt.Errorf("a plan names %d calls, and the limit is %d. Split the transaction, or use Atomic: %w", len(p), MaxPlan, grains.ErrTooLarge)
 	}
 
-	block.Plan = make([]wire.ID, 0, len(p))
+	closure.Plan = make([]wire.ID, 0, len(p))
 	for _, ref := range p {
 		if ref != nil {
-			block.Plan = append(block.Plan, ref.GrainID())
+			closure.Plan = append(closure.Plan, ref.GrainID())
 		}
 	}
 
-	return runTransaction(ctx, c, block)
+	return runTransaction(ctx, c, closure)
 }

@@ -9,7 +9,7 @@ import (
 
 // This file lets a grain serve many calls with one transaction (group commit). A transaction keeps its grain's turn, so the calls
 // that arrive meanwhile wait for that turn. Each of them uses its turn only to join the batch, and then waits for the turn again.
-// The first to come back commits for all. No timer is involved, so a lone call is not delayed.
+// The first call that gets the turn again commits for all of them. No timer is involved, so a lone call is not delayed.
 
 // batchedCall is a call that waits for a transaction.
 type batchedCall struct {
@@ -24,28 +24,28 @@ type batchedCall struct {
 // transaction is between two attempts, so calls must be idempotent.
 type commitBatch func(ctx context.Context, calls []*batchedCall) ([]sagaReply, error)
 
-// callBatcher has the calls that are not answered yet, in order of arrival. Only turns of its grain use it.
+// callBatcher holds the calls that are not answered yet, in order of arrival. Only turns of its grain use it.
 type callBatcher struct {
 	waiting []*batchedCall
 }
 
-// serve answers a call together with others, at most limit per transaction. If a transaction fails, only the call that has begun it
-// gets the error, because the cause may be that call's deadline.
-func (b *callBatcher) serve(ctx context.Context, op sagaOp, q sagaRequest, limit int, commit commitBatch) (sagaReply, error) {
-	own := &batchedCall{op: op, request: q}
-	b.waiting = append(b.waiting, own)
+// serve answers a call together with others, at most limit calls per transaction. If a transaction fails, only the call that has
+// begun it gets the error, because the cause may be that call's deadline.
+func (b *callBatcher) serve(ctx context.Context, op sagaOp, request sagaRequest, limit int, commit commitBatch) (sagaReply, error) {
+	ownCall := &batchedCall{op: op, request: request}
+	b.waiting = append(b.waiting, ownCall)
 
-	// This moves the turn behind the calls that are waiting for it.
+	// Yield the turn, so that the calls that are waiting for it run first.
 	ctx.Value(wire.WaiterKey{}).(wire.Waiter).Await(ctx, func(<-chan struct{}) {})
 
-	for !own.answered {
+	for !ownCall.answered {
 		if err := b.commitOldest(ctx, limit, commit); err != nil {
-			b.waiting = slices.DeleteFunc(b.waiting, func(call *batchedCall) bool { return call == own })
+			b.waiting = slices.DeleteFunc(b.waiting, func(call *batchedCall) bool { return call == ownCall })
 			return sagaReply{}, err
 		}
 	}
 
-	return own.reply, nil
+	return ownCall.reply, nil
 }
 
 // commitOldest answers the calls that have waited longest.

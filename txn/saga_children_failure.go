@@ -11,77 +11,78 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles the failures of a step of Children, and has its compensation: cancel the children, and wait for them. Whatever
-// has failed the step must not stop its compensation, or the earlier steps would never be compensated. So the compensation never
-// calls the function next, drops a result that the function ended cannot take, and gives up on a child saga that is gone.
+// This file handles the failures of a Children step, and implements its compensation: cancel the children, and wait for them. The
+// cause of the step's failure must not also stop its compensation, or the earlier steps would never be compensated. So the
+// compensation never calls the next callback, drops a result that the ended callback cannot accept, and gives up on a child saga
+// that no longer exists.
 
 const (
-	// errOtherChildSaga says that a new build has changed the saga of a step that has children.
+	// errOtherChildSaga means that a new build has changed the saga of a step that has children.
 	errOtherChildSaga = sagaError("restore it")
 
-	// maxBatchHalvings makes childBatchBytes as small as childOverhead, so that a transaction takes one child.
+	// maxBatchHalvings makes maxChildBatchBytes as small as childOverhead, so that a transaction takes one child.
 	maxBatchHalvings = 7
 
-	// droppedResults precedes the numbers of the children in the Why of a run.
-	droppedResults = ". Results are missing from the data, of children "
-	// maxWhyWithDropped bounds that Why, in bytes.
+	// droppedResultsPrefix precedes the numbers of the children whose results were dropped, in sagaRecord.Why.
+	droppedResultsPrefix = ". Results are missing from the data, of children "
+	// maxWhyWithDropped limits the length of a Why that lists dropped results, in bytes.
 	maxWhyWithDropped = 1500
 )
 
-// isChildSagaMissing reports whether an error says that the silos or the step no longer have the saga of the children.
+// isChildSagaMissing reports whether an error means that the silos or the step no longer have the saga of the children.
 func isChildSagaMissing(err error) bool {
 	return errors.Is(err, wire.ErrNoSuchKind) || errors.Is(err, errOtherChildSaga)
 }
 
-// withTimeoutAfter returns a copy of the step for its compensation, whose timeout doubles with each failed try. The run may have
-// failed because the function ended takes longer than the step's Timeout.
-func (s sagaStep) withTimeoutAfter(tries int) *sagaStep {
-	s.timeout = backoff.Doubled(s.timeout, tries, max(s.timeout, time.Hour))
+// withDoubledTimeout returns a copy of the step for its compensation, whose timeout doubles with each failed attempt. The run may
+// have failed because the ended callback takes longer than the step's Timeout.
+func (s sagaStep) withDoubledTimeout(attempts int) *sagaStep {
+	s.timeout = backoff.Doubled(s.timeout, attempts, max(s.timeout, time.Hour))
 	return &s
 }
 
-// childrenFailed is failed for a step of Children. It first tries the ways around the error.
-func (d *sagaDriver) childrenFailed(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error, counts bool) error {
+// handleChildrenFailure is recordFailure for a Children step. It first tries to work around the error.
+func (d *sagaDriver) handleChildrenFailure(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error, countsTowardsLimit bool) error {
 	compensating := d.seen.Phase == Compensating
-	tooLarge := errors.Is(cause, wire.ErrTooLarge) // as with a Config.MaxMessage below the default
+	tooLarge := errors.Is(cause, wire.ErrTooLarge) // for example, if Config.MaxMessage is below the default
 
 	switch {
 	case tooLarge && d.batchHalvings < maxBatchHalvings:
 		d.batchHalvings++
 		return nil
-	case tooLarge && compensating && d.dropsAt != d.seen.Change:
-		d.dropsAt = d.seen.Change
+	case tooLarge && compensating && d.dropResultAtChange != d.seen.Change:
+		d.dropResultAtChange = d.seen.Change
 		return nil
 	case compensating && isChildSagaMissing(cause):
-		return d.childSagaMissing(ctx, plan, s, cause)
+		return d.handleMissingChildSaga(ctx, plan, s, cause)
 	}
 
-	return d.failed(ctx, plan, s, cause, counts)
+	return d.recordFailure(ctx, plan, s, cause, countsTowardsLimit)
 }
 
-// childSagaMissing notes a failed try of the compensation. After parentCheck the cause is no mere deployment or outage, and the run
-// goes on without its children.
-func (d *sagaDriver) childSagaMissing(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error) error {
+// handleMissingChildSaga records a failed attempt of the compensation. After parentCheckInterval, the cause is assumed to be
+// permanent rather than a deployment or an outage, and the run continues without its children.
+func (d *sagaDriver) handleMissingChildSaga(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error) error {
 	since := d.seen.Children.Missing
 	switch {
 	case since.IsZero():
-		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
+		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			r.Children.Missing = now
 			return nil
 		})
-	case time.Since(since) < parentCheck:
-		return d.failed(ctx, plan, s, cause, false)
+	case time.Since(since) < parentCheckInterval:
+		return d.recordFailure(ctx, plan, s, cause, false)
 	}
 
-	return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
+	return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 		for _, number := range r.Children.Running {
-			r.noteDroppedResult(number, cause)
+			r.recordDroppedResult(number, cause)
 		}
 		return r.endChildren(plan, s, now)
 	})
 }
 
-// cancelChildren cancels all children that are running. One that has passed its pivot goes on.
+// cancelChildren cancels all children that are running. A child that has passed its pivot continues.
 func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	children := d.runningChildren()
 	_, errs, ok := callOutsideTurn(ctx, children, opCancel, sagaRequest{})
@@ -90,14 +91,14 @@ func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *saga
 	}
 	for _, err := range errs {
 		if err != nil && !errors.Is(err, ErrTooLate) && !errors.Is(err, ErrNoRun) {
-			return d.childrenFailed(ctx, plan, s, fmt.Errorf("cancelling a child: %w", err), false)
+			return d.handleChildrenFailure(ctx, plan, s, fmt.Errorf("cancelling a child: %w", err), false)
 		}
 	}
 
-	return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
+	return d.updateRecord(ctx, nil, func(r *sagaRecord, _ time.Time) error {
 		for i, number := range d.seen.Children.Running {
-			if errors.Is(errs[i], ErrNoRun) { // It is lost, and will never report.
-				r.childEnded(d.GrainID().Key(), children[i].id, number)
+			if errors.Is(errs[i], ErrNoRun) { // The child is lost, and will never report.
+				r.markChildEnded(d.GrainID().Key(), children[i].id, number)
 			}
 		}
 
@@ -107,11 +108,12 @@ func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *saga
 	})
 }
 
-// applyResultOrDrop gives a result to the function ended of a run that compensates. If that fails, the data stay as they are. It
-// returns an error if this build cannot decode the data: another build has written them, and can take the result.
+// applyResultOrDrop passes a result to the ended callback of a compensating run. If the callback fails, the result is dropped and
+// the data stays unchanged. It returns an error if this build cannot decode the data, because another build has written the data
+// and can apply the result.
 func (d *sagaDriver) applyResultOrDrop(s *sagaStep, program *sagaProgram, r *sagaRecord, result childResult) error {
-	if d.dropsAt == r.Change {
-		r.noteDroppedResult(result.number, wire.ErrTooLarge)
+	if d.dropResultAtChange == r.Change {
+		r.recordDroppedResult(result.number, wire.ErrTooLarge)
 		return nil
 	}
 
@@ -122,7 +124,7 @@ func (d *sagaDriver) applyResultOrDrop(s *sagaStep, program *sagaProgram, r *sag
 	case errors.Is(err, wire.ErrDecode) || errors.Is(err, wire.ErrIncompatible):
 		return err
 	case err != nil:
-		r.noteDroppedResult(result.number, err)
+		r.recordDroppedResult(result.number, err)
 	default:
 		r.Data = changed
 	}
@@ -130,11 +132,11 @@ func (d *sagaDriver) applyResultOrDrop(s *sagaStep, program *sagaProgram, r *sag
 	return nil
 }
 
-// noteDroppedResult adds the number of a child to the cause that Status shows. Only the first gets its error.
-func (r *sagaRecord) noteDroppedResult(number uint64, cause error) {
+// recordDroppedResult adds the number of a child to the cause that Status shows. Only the first child is listed with its error.
+func (r *sagaRecord) recordDroppedResult(number uint64, cause error) {
 	switch {
-	case !strings.Contains(r.Why, droppedResults):
-		r.Why += fmt.Sprintf("%s%d (%s)", droppedResults, number, briefly(cause))
+	case !strings.Contains(r.Why, droppedResultsPrefix):
+		r.Why += fmt.Sprintf("%s%d (%s)", droppedResultsPrefix, number, truncatedError(cause))
 	case len(r.Why) < maxWhyWithDropped:
 		r.Why += fmt.Sprintf(", %d", number)
 	case !strings.HasSuffix(r.Why, " and more"):

@@ -11,59 +11,62 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is how a child that has finished reports to its parent. The parent serves the reports that wait for it together
+// This file implements how a finished child reports to its parent. The parent serves the pending reports as a batch
 // (saga_batch.go), in one of two ways.
 //
-// Usually one transaction collects these children and starts the next ones, while the children wait for the reply. That is an
-// optimization: its errors are ignored, and count as no try. Otherwise the parent only notes that the children have finished, and
-// wakes its driver, which collects them. That way serves failures, compensations, new versions, and silos of release 0.5.
+// Usually one transaction collects these children and starts the next ones, while the children wait for the reply. This fast path
+// is an optimization: its errors are ignored, and do not count as failed attempts. Otherwise the parent only records that the
+// children have finished, and wakes its driver, which collects them. This slow path handles failures, compensations, new
+// versions, and silos of release 0.5.
 
-// collectTimeout bounds the transaction that collects children during their report. It leaves time to note them instead.
+// collectTimeout bounds the transaction that collects children during their report. It leaves time to fall back to only recording
+// the reports.
 const collectTimeout = peerTimeout / 2
 
-// errNotCollected says that the reports must be left to the driver.
+// errNotCollected means that the reports must be left to the driver.
 const errNotCollected = sagaError("the children cannot be collected during their report")
 
-// tellParent tells the parent of a finished run. If the parent no longer waits, the run is kept like any other.
-func (d *sagaDriver) tellParent(ctx context.Context) error {
+// reportToParent notifies the parent that the run has finished. If the parent no longer waits, the run is kept like any other.
+func (d *sagaDriver) reportToParent(ctx context.Context) error {
 	parent := d.seen.Parent
-	to := []runRef{{d.sagaGrain, parent.Saga, parent.Run}}
+	targets := []runRef{{d.sagaGrain, parent.Saga, parent.Run}}
 	// The parent's functions may be too slow for a call. So a report that is repeated does not ask to be collected.
 	report := sagaRequest{Name: d.GrainID().Key(), Parent: parent, Collect: !d.isRetry}
 
-	d.reporting = true
-	replies, errs, ok := callOutsideTurn(ctx, to, opChildEnded, report)
-	d.reporting = false
+	d.isReporting = true
+	replies, errs, ok := callOutsideTurn(ctx, targets, opChildEnded, report)
+	d.isReporting = false
 	if !ok {
 		return errLeaving
 	}
 
-	isDropped := errors.Is(errs[0], wire.ErrNoSuchKind) && time.Since(d.seen.Ended) > parentCheck // It is no mere deployment.
-	if errs[0] != nil && !isDropped {
-		return fmt.Errorf("telling the parent that the run has finished: %w", errs[0])
+	// That is too long for a deployment in progress.
+	isParentSagaRemoved := errors.Is(errs[0], wire.ErrNoSuchKind) && time.Since(d.seen.Ended) > parentCheckInterval
+	if errs[0] != nil && !isParentSagaRemoved {
+		return fmt.Errorf("notifying the parent that the run has finished: %w", errs[0])
 	}
 	if replies[0].Collected { // serveCollect has stored the record, and has set the next reminder.
 		d.idle = true
 		return nil
 	}
 
-	return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
-		r.Again = now.Add(parentCheck)
+	return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
+		r.Again = now.Add(parentCheckInterval)
 		if !replies[0].Waits {
-			r.leaveParent()
+			r.detachFromParent()
 		}
 		return nil
 	})
 }
 
-// leaveParent lets a finished child be deleted when its Keep is over.
-func (r *sagaRecord) leaveParent() {
+// detachFromParent lets a finished child be deleted when its Keep is over.
+func (r *sagaRecord) detachFromParent() {
 	r.Change++
 	r.Parent = sagaParent{}
 	r.Again = time.Time{}
 }
 
-// serveReports is the parent's side of tellParent.
+// serveReports is the parent's side of reportToParent.
 func (g *sagaGrain) serveReports(ctx context.Context, reports []*batchedCall) ([]sagaReply, error) {
 	if !slices.ContainsFunc(reports, func(report *batchedCall) bool { return !report.request.Collect }) {
 		if replies, err := g.collectReported(ctx, reports); err == nil {
@@ -78,8 +81,8 @@ func (g *sagaGrain) serveReports(ctx context.Context, reports []*batchedCall) ([
 			return nil, err
 		}
 
-		replies, waits := r.noteReports(g.GrainID().Key(), reports)
-		if !waits {
+		replies, isAwaited := r.recordReports(g.GrainID().Key(), reports)
+		if !isAwaited {
 			return replies, nil
 		}
 
@@ -87,18 +90,19 @@ func (g *sagaGrain) serveReports(ctx context.Context, reports []*batchedCall) ([
 	})
 }
 
-// noteReports notes that children have finished, and returns the reply for each. waits reports whether the run waits for any of them.
-func (r *sagaRecord) noteReports(id string, reports []*batchedCall) (replies []sagaReply, waits bool) {
+// recordReports records that children have finished, and returns the reply for each. isAwaited reports whether the run waits for
+// any of them.
+func (r *sagaRecord) recordReports(id string, reports []*batchedCall) (replies []sagaReply, isAwaited bool) {
 	replies = make([]sagaReply, len(reports))
 	for i, report := range reports {
-		replies[i].Waits = r.childEnded(id, report.request.Name, report.request.Parent.Number)
-		waits = waits || replies[i].Waits
+		replies[i].Waits = r.markChildEnded(id, report.request.Name, report.request.Parent.Number)
+		isAwaited = isAwaited || replies[i].Waits
 	}
 
-	return replies, waits
+	return replies, isAwaited
 }
 
-// collectReported notes the reports and does the next part of the step, in one transaction.
+// collectReported records the reports and executes the next part of the step, in one transaction.
 func (g *sagaGrain) collectReported(ctx context.Context, reports []*batchedCall) ([]sagaReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
@@ -109,11 +113,11 @@ func (g *sagaGrain) collectReported(ctx context.Context, reports []*batchedCall)
 			return nil, err
 		}
 
-		replies, waits := r.noteReports(g.GrainID().Key(), reports)
-		if !waits {
+		replies, isAwaited := r.recordReports(g.GrainID().Key(), reports)
+		if !isAwaited {
 			return replies, nil
 		}
-		if err := g.tendWithoutDriver(ctx, &r); err != nil {
+		if err := g.advanceChildrenWithoutDriver(ctx, &r); err != nil {
 			return nil, err
 		}
 
@@ -121,7 +125,7 @@ func (g *sagaGrain) collectReported(ctx context.Context, reports []*batchedCall)
 			replies[i].Collected = replies[i].Waits && !slices.Contains(r.Children.Running, report.request.Parent.Number)
 		}
 
-		// A run that goes on waiting keeps the reminder that it has, if any.
+		// A run that keeps waiting retains its existing reminder, if any.
 		if r.Children.Waiting {
 			return replies, g.store(ctx, r)
 		}
@@ -130,10 +134,11 @@ func (g *sagaGrain) collectReported(ctx context.Context, reports []*batchedCall)
 	})
 }
 
-// tendWithoutDriver changes r as the driver's next transaction would, provided that this would call tendChildren.
-func (g *sagaGrain) tendWithoutDriver(ctx context.Context, r *sagaRecord) error {
+// advanceChildrenWithoutDriver changes r as the driver's next transaction would, provided that the driver would call
+// advanceChildren.
+func (g *sagaGrain) advanceChildrenWithoutDriver(ctx context.Context, r *sagaRecord) error {
 	now := time.Now()
-	if r.Phase != Running || r.Tries > 0 || r.Children.Check || r.overdue(now) {
+	if r.Phase != Running || r.Tries > 0 || r.Children.Check || r.isOverdue(now) {
 		return errNotCollected
 	}
 
@@ -141,16 +146,16 @@ func (g *sagaGrain) tendWithoutDriver(ctx context.Context, r *sagaRecord) error 
 	if err != nil || plan.version != r.Version {
 		return errNotCollected
 	}
-	s := plan.step(r.Step)
-	if s.child != r.Children.Saga || r.applyOptions(g.program, s) {
+	s := plan.stepByLabel(r.Step)
+	if s.childSaga != r.Children.Saga || r.applyOptions(g.program, s) {
 		return errNotCollected
 	}
 
 	d := sagaDriver{sagaGrain: g, seen: *r}
-	try, cancel := context.WithTimeout(d.tryContext(ctx, s), s.timeout)
+	attemptCtx, cancel := context.WithTimeout(d.attemptContext(ctx, s), s.timeout)
 	defer cancel()
 
-	if err := d.tendChildren(try, s, r); err != nil {
+	if err := d.advanceChildren(attemptCtx, s, r); err != nil {
 		return err
 	}
 	if time.Since(now) >= s.timeout {
@@ -163,15 +168,15 @@ func (g *sagaGrain) tendWithoutDriver(ctx context.Context, r *sagaRecord) error 
 // serveCollect is the child's side of collectChildren. The reply has no phase if the run is lost.
 func (g *sagaGrain) serveCollect(ctx context.Context) (sagaReply, error) {
 	r, err := g.run.Read(ctx)
-	if err != nil || r.Phase == 0 || r.unfinished() {
+	if err != nil || r.Phase == 0 || r.isUnfinished() {
 		return sagaReply{Run: sagaRecord{Phase: r.Phase}}, err
 	}
 
-	r.leaveParent()
+	r.detachFromParent()
 	if err := g.storeAndWake(ctx, r, r.Due); err != nil {
 		return sagaReply{}, err
 	}
-	g.leaveMemory() // The parent's block does not come back.
+	g.deactivateIfUnused() // The parent's transaction does not call this grain again.
 
 	return g.reply(r, true)
 }

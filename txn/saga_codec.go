@@ -11,29 +11,28 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file has the messages of a run's grain, and the hand-written parts of their encoding. The functions put… and decode…
-// are generated from the pb tags into format_gen.go. The numbers of fields are stored, or travel between builds. Never use
-// one again.
+// This file contains the messages of a run's grain, and the hand-written parts of their encoding. The functions put… and decode…
+// are generated from the pb tags into format_gen.go. Field numbers are stored, or sent between builds, so never reuse one.
 
 func sagaRecordCodec() wire.Codec[sagaRecord] {
 	return wire.Codec[sagaRecord]{Append: appendStoredRun, Decode: decodeStoredRun, Clone: cloneSagaRecord}
 }
 
-// unreadableForOlder is the field Tries with a value that its decoder refuses.
-const unreadableForOlder = "\x78\x80\x80\x80\x80\x10"
+// incompatibleRecordPrefix encodes the field Tries with an out-of-range value, which the decoder rejects.
+const incompatibleRecordPrefix = "\x78\x80\x80\x80\x80\x10"
 
-// appendStoredRun encodes a record for the ledger. A silo of release 0.4 would drop the rounds, the pause, the parent and the children
-// of a run when it stores a signal, for example. The run would then repeat idempotency keys, be compensated, or wait for ever. So such a
-// record begins with bytes that make that release leave it untouched.
+// appendStoredRun encodes a record for the ledger. A silo of release 0.4 would drop the rounds, the paused flag, the parent and
+// the children of a run when it stores a signal, for example. The run would then repeat idempotency keys, be compensated, or wait
+// forever. So such a record begins with bytes that make that release leave it untouched.
 func appendStoredRun(b []byte, r sagaRecord) []byte {
-	if r.Parent.Saga != "" || r.unfinished() && (r.Paused || len(r.Rounds) > 0 || r.Children.Saga != "") {
-		b = append(b, unreadableForOlder...)
+	if r.Parent.Saga != "" || r.isUnfinished() && (r.Paused || len(r.Rounds) > 0 || r.Children.Saga != "") {
+		b = append(b, incompatibleRecordPrefix...)
 	}
 	return putSagaRecord(b, &r)
 }
 
 func decodeStoredRun(b []byte) (sagaRecord, error) {
-	return decodeSagaRecord(bytes.TrimPrefix(b, []byte(unreadableForOlder)))
+	return decodeSagaRecord(bytes.TrimPrefix(b, []byte(incompatibleRecordPrefix)))
 }
 
 func appendSagaRecord(b []byte, v sagaRecord) []byte { return putSagaRecord(b, &v) }
@@ -48,34 +47,34 @@ func appendSignals(b []byte, n protowire.Number, signals map[string][]byte) []by
 
 func (r *sagaRecord) readSignal(f wire.Field) error {
 	signal, err := wire.DecodeMessage(f, decodeSagaRequest)
-	r.signal(signal.Name, signal.Data)
+	r.setSignal(signal.Name, signal.Data)
 	return err
 }
 
-// signal stores the encoded value of a signal in the record.
-func (r *sagaRecord) signal(name string, value []byte) {
+// setSignal stores the encoded value of a signal in the record.
+func (r *sagaRecord) setSignal(name string, value []byte) {
 	if r.Signals == nil {
 		r.Signals = map[string][]byte{}
 	}
 	r.Signals[name] = value
 }
 
-// sagaRequest is the arguments of all methods of a run's grain.
+// sagaRequest holds the arguments of all methods of a run's grain.
 //
 //pb:options decode=decodeSagaRequest
 //pb:message LimitRequest limiter.Request 1=Lead,zigzag 2=Lease,zigzag
 //pb:message Permit limiter.Permit 1=Start 2=Expires
 type sagaRequest struct {
-	Name  string    `pb:"1"`      // of the signal; for List, the Next of the page before
-	Data  []byte    `pb:"2,copy"` // of the run, or the signal
+	Name  string    `pb:"1"`      // the signal's name; for List, the Next of the previous page
+	Data  []byte    `pb:"2,copy"` // the run's data, or the signal's value
 	Which Selection `pb:"3"`
-	Size  int       `pb:"4,max=math.MaxUint32"` // of a page
-	Round uint64    `pb:"5"`                    // of the signal
+	Size  int       `pb:"4,max=math.MaxUint32"` // the page size, for List
+	Round uint64    `pb:"5"`                    // the round that the signal is for
 
 	// Collect is set by a child that can be collected while it waits for the reply to its report.
 	Collect bool `pb:"15"`
 
-	// Only silos send these. Name is then the key of the grain that calls.
+	// Only silos send these fields. Name is then the key of the calling grain.
 	Parent sagaParent      `pb:"6,omitempty"`
 	Limit  limiter.Request `pb:"7,omitempty"`
 	Permit limiter.Permit  `pb:"8,omitempty"`
@@ -96,7 +95,7 @@ type sagaReply struct {
 	// Collected tells a child that its parent has taken its result.
 	Collected bool `pb:"15"`
 
-	// Only silos get these.
+	// Only silos receive these fields.
 	Waits  bool           `pb:"5"` // the run was waiting for the caller, or uses its permit
 	Permit limiter.Permit `pb:"6,omitempty"`
 	Runs   []string       `pb:"7"`

@@ -16,7 +16,8 @@ import (
 
 // storedRun is a record with all fields, as ledgers have it. Later builds must read it.
 const storedRun = "080212016e180320042805320663616c6c2062380142067374657020614a067374657020614a0663616c6c20625001580162010c6a060a017812010d6a030a01797208" +
-	"0a060a0176120177780f8001108a01016592010208249a01020826a201020828aa0102082ab20102082cba0102082ec00130c80103d2010663616c6c2062da010177e201011cea010169f2010170"
+	"0a060a0176120177780f8001108a01016592010208249a01020826a201020828aa0102082ab2" +
+	"0102082cba0102082ec00130c80103d2010663616c6c2062da010177e201011cea010169f2010170"
 
 func TestAStoredRunKeepsItsEncoding(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
@@ -49,10 +50,10 @@ func TestStepsKeepTheirNames(t *testing.T) {
 	require.NoError(t, err)
 
 	for i, label := range []string{"step weigh", "call file", "step stamp"} {
-		require.Equal(t, label, p.present.steps[i].label)
+		require.Equal(t, label, p.current.steps[i].label)
 	}
 
-	require.EqualValues(t, uint64(0xada8489feb2692d0), p.present.hash)
+	require.EqualValues(t, uint64(0xada8489feb2692d0), p.current.hash)
 	require.Equal(t, "k", grains.CallKey(withCallKey(t.Context(), nil, "k")))
 }
 

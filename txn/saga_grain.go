@@ -13,42 +13,42 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file is the grain behind each run. Its kind is built by hand, where grainc generates those of other grains. The
-// methods of Run (saga_run.go) arrive in serve. Start, Signal, Cancel and the other changes make no step: each changes the
-// record in one atomic block, and sets the reminder. The reminder then calls advance (saga_drive.go), which makes the steps.
-// Only turns of the grain use its mutable fields, so they have no lock.
+// This file implements the grain behind each run. Its kind is built by hand, whereas grainc generates the kinds of other grains.
+// The calls of Run's methods (saga_run.go) arrive in serve. Start, Signal, Cancel and the other changes do not execute steps:
+// each changes the record in one transaction, and sets the reminder. The reminder then calls advance (saga_drive.go), which
+// executes the steps. Only turns of the grain use its mutable fields, so they need no lock.
 
 // sagaGrain is the grain of one run. Its key is the run's id. The grain with the empty key has no run, and serves List.
 //
-// A run that has something to do, now or later, has a reminder. Each block that changes the time of that work sets the
-// reminder anew.
+// A run that has something to do, now or later, has a reminder. Each transaction that changes the time of that work sets the
+// reminder again.
 type sagaGrain struct {
 	wire.Grain
 	program *sagaProgram
 	run     State[sagaRecord]
-	limiter State[limiter.State] // only of a grain that has no run: see saga_limiter.go
+	limiter State[limiter.State] // used only by a grain that has no run: see saga_limiter.go
 
-	driverToken chan struct{} // capacity one. A turn takes the token out while it drives the run
-	end         *sagaEnd      // nil until a Wait needs it
-	calling     *runningCall  // the call that is under way, or nil
-	started     *sagaRecord   // what Start has just written, or nil: see begin
-	startedAt   time.Time     // when Start wrote it
-	batcher     callBatcher
+	driverToken   chan struct{}   // capacity one. A turn takes the token out while it drives the run
+	completion    *sagaCompletion // nil until a Wait needs it
+	activeCall    *runningCall    // the Call that is in progress, or nil
+	startedRecord *sagaRecord     // the record that Start has just written, or nil: see loadRecord
+	startedAt     time.Time       // when Start wrote it
+	batcher       callBatcher
 
-	permit   permitUse     // of a run
-	limiting limiterMemory // of a limiter
+	permit        permitUse     // used if the grain is a run
+	limiterMemory limiterMemory // used if the grain is a limiter
 
-	reporting     bool // the run is a child, and waits for its parent's reply
-	batchHalvings int  // how often a batch of children was too large: see childrenFailed
+	isReporting   bool // the run is a child, and waits for its parent's reply
+	batchHalvings int  // how often a batch of children was too large: see handleChildrenFailure
 }
 
-// sagaEnd is how advance tells the turns that serve Wait that the run has finished.
-type sagaEnd struct {
-	found chan struct{}
-	run   sagaRecord // read after found is closed
+// sagaCompletion lets advance notify the turns that serve Wait that the run has finished.
+type sagaCompletion struct {
+	done chan struct{}
+	run  sagaRecord // may be read once done is closed
 }
 
-// sagaOp is the number of a method of sagaGrain. The numbers travel between nodes, so they must stay.
+// sagaOp is the number of a method of sagaGrain. The numbers are sent between nodes, so they must not change.
 type sagaOp uint32
 
 const (
@@ -64,7 +64,7 @@ const (
 	opAbandon
 	opDelete
 	opRepair
-	// Only silos call the following ones.
+	// Only silos call the following methods.
 	opStartChild
 	opChildEnded
 	opCollect
@@ -83,19 +83,19 @@ func (op sagaOp) name() string {
 	}[op-opAdvance]
 }
 
-// silosMethod is a method by which runs and limiters call each other.
-type silosMethod struct {
+// siloOnlyMethod is a method by which runs and limiters call each other.
+type siloOnlyMethod struct {
 	*wire.Method[sagaRequest, sagaReply]
 }
 
 // OnlyForSilos makes wire.GrainKind.Closed refuse the calls of clients.
-func (silosMethod) OnlyForSilos() {}
+func (siloOnlyMethod) OnlyForSilos() {}
 
-// sagaState is the number of the state that holds the record.
-const sagaState = 1
+// recordStateNumber is the number of the state that holds the record.
+const recordStateNumber = 1
 
-// startMethod is the method Start of a saga's kind, with the saga's program attached. Whoever has only the kind gets at the
-// saga through it: Run for the codecs, the HTTP API, and silos for lists and health.
+// startMethod is the Start method of a saga's kind, with the saga's program attached. Code that has only the kind reaches the
+// saga through it: Run does so for the codecs, as do the HTTP API, and silos for lists and health checks.
 type startMethod struct {
 	*wire.Method[sagaRequest, sagaReply]
 	program *sagaProgram
@@ -104,7 +104,8 @@ type startMethod struct {
 // Causes returns the errors that keep their identity as the cause of a Failure.
 func (m startMethod) Causes() *wire.ErrorTable { return m.program.errors }
 
-// Codec returns the wire.Codec of a signal, or with "" that of the data. It is nil for a signal that the saga does not know.
+// Codec returns the wire.Codec of a signal, or of the run's data if signal is "". It returns nil for a signal that the saga does
+// not know.
 func (m startMethod) Codec(signal string) any {
 	if signal == "" {
 		return m.program.codec
@@ -115,8 +116,8 @@ func (m startMethod) Codec(signal string) any {
 // Steps returns the names of the steps of a version, or nil if this build lacks that version.
 func (m startMethod) Steps(version uint32) (names []string) {
 	plan := m.program.earlier[version]
-	if version == m.program.present.version {
-		plan = m.program.present
+	if version == m.program.current.version {
+		plan = m.program.current
 	}
 
 	for i := 0; plan != nil && i < len(plan.steps); i++ {
@@ -126,45 +127,45 @@ func (m startMethod) Steps(version uint32) (names []string) {
 	return names
 }
 
-// grain returns the kind of the grains of the saga's runs.
-func (p *sagaProgram) grain() grains.Kind {
-	methods := []wire.Handler{opAdvance.reminder(), startMethod{opStart.method(), p}}
+// grainKind returns the kind of the grains of the saga's runs.
+func (p *sagaProgram) grainKind() grains.Kind {
+	methods := []wire.Handler{opAdvance.reminderMethod(), startMethod{opStart.method(), p}}
 	for op := opStatus; op <= opRepair; op++ {
 		methods = append(methods, op.method())
 	}
 
 	for op := opStartChild; op <= opSwapPage; op++ {
-		methods = append(methods, silosMethod{op.method()})
+		methods = append(methods, siloOnlyMethod{op.method()})
 	}
 
-	methods = append(methods, opAdmit.reminder(), silosMethod{opUsesPermit.method()})
+	methods = append(methods, opAdmit.reminderMethod(), siloOnlyMethod{opUsesPermit.method()})
 
 	// Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
-	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
+	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(base *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
 		g.driverToken <- struct{}{}
-		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
+		wire.Bind(base, recordStateNumber, "run", &g.run, sagaRecordCodec())
 
-		if !inPage && strings.HasPrefix(at.GrainID().Key(), limiterPrefix) {
-			wire.Bind(at, limiterState, "limiter", &g.limiter, limiterCodec())
+		if !inBrowser && strings.HasPrefix(base.GrainID().Key(), limiterPrefix) {
+			wire.Bind(base, limiterStateNumber, "limiter", &g.limiter, limiterCodec())
 		}
 
 		return g
 	}, methods...)
 }
 
-// reminder describes Advance or Admit, which the reminder of a run or of a limiter calls.
-func (op sagaOp) reminder() *wire.Method[wire.Tick, struct{}] {
+// reminderMethod returns the descriptor of Advance or Admit, which the reminder of a run or of a limiter calls.
+func (op sagaOp) reminderMethod() *wire.Method[wire.Tick, struct{}] {
 	return &wire.Method[wire.Tick, struct{}]{
 		Number: uint32(op), Name: op.name(), Traits: wire.Traits{Reminder: true}, Result: wire.EmptyCodec,
-		Limits: wire.Limits{Timeout: wire.NoTimeout}, // each step has its own
-		Args: wire.Codec[wire.Tick]{ // the record says what is due
+		Limits: wire.Limits{Timeout: wire.NoTimeout}, // each step has its own timeout
+		Args: wire.Codec[wire.Tick]{ // the arguments are empty, because the record determines what is due
 			Append: func(b []byte, _ wire.Tick) []byte { return b },
 			Decode: func([]byte) (wire.Tick, error) { return wire.Tick{}, nil },
 		},
 		Do: func(ctx context.Context, impl any, tick wire.Tick) (struct{}, error) {
 			switch {
-			case inPage: // A page hosts no run, so it need not contain the driver.
+			case inBrowser: // A browser hosts no runs, so its program need not contain the driver.
 				return struct{}{}, wire.ErrUnsupported
 			case op == opAdmit:
 				return struct{}{}, impl.(*sagaGrain).admit(ctx)
@@ -175,12 +176,12 @@ func (op sagaOp) reminder() *wire.Method[wire.Tick, struct{}] {
 	}
 }
 
-// method describes any method but those of reminders, for both the caller and the grain.
+// method returns the descriptor of a method that is not a reminder, for both the caller and the grain.
 func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
-	// The methods from Status to List only read. Each other one may be repeated.
-	reads := op >= opStatus && op <= opList
+	// The methods from Status to List are read-only. All others are idempotent.
+	isReadOnly := op >= opStatus && op <= opList
 	return &wire.Method[sagaRequest, sagaReply]{
-		Number: uint32(op), Traits: wire.Traits{ReadOnly: reads, Idempotent: !reads},
+		Number: uint32(op), Traits: wire.Traits{ReadOnly: isReadOnly, Idempotent: !isReadOnly},
 		Name:   op.name(),
 		Args:   wire.Codec[sagaRequest]{Append: appendSagaRequest, Decode: decodeSagaRequest},
 		Result: wire.Codec[sagaReply]{Append: appendSagaReply, Decode: decodeSagaReply},
@@ -188,52 +189,52 @@ func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 			wire.Sentinel(1, ErrNoRun), wire.Sentinel(2, ErrTooLate), wire.Sentinel(3, ErrRunLimit), wire.Sentinel(4, ErrNoSignal),
 			wire.Sentinel(5, ErrUnfinished), wire.Sentinel(6, ErrNotPaused), wire.Sentinel(7, ErrRound),
 		}},
-		Do: func(ctx context.Context, impl any, q sagaRequest) (sagaReply, error) {
-			if inPage {
+		Do: func(ctx context.Context, impl any, request sagaRequest) (sagaReply, error) {
+			if inBrowser {
 				return sagaReply{}, wire.ErrUnsupported
 			}
-			return impl.(*sagaGrain).serve(ctx, op, q)
+			return impl.(*sagaGrain).serve(ctx, op, request)
 		},
 	}
 }
 
-// serve runs any method but those of reminders. A change is one atomic block, or a part of the caller's block.
-func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
+// serve runs any method that is not a reminder. A change is one transaction, or part of the caller's transaction.
+func (g *sagaGrain) serve(ctx context.Context, op sagaOp, request sagaRequest) (sagaReply, error) {
 	switch op {
 	case opList:
 		if g.GrainID().Key() != "" { // Config.Authorize recognises a list by its empty key
 			return sagaReply{}, fmt.Errorf("only the grain with the empty key lists runs. Use List of the saga: %w", wire.ErrDenied)
 		}
-		return g.list(ctx, q)
+		return g.list(ctx, request)
 	case opWait, opStatus, opData:
 		return g.serveRead(ctx, op)
 	case opChildEnded:
-		return g.batcher.serve(ctx, op, q, childBatch, g.serveReports)
+		return g.batcher.serve(ctx, op, request, maxChildBatch, g.serveReports)
 	case opCollect:
 		return g.serveCollect(ctx)
 	case opAcquire, opRelease:
-		return g.batcher.serve(ctx, op, q, maxLimiterBatch, g.commitRequests)
+		return g.batcher.serve(ctx, op, request, maxLimiterBatch, g.commitRequests)
 	case opWake:
-		return g.serveWake(ctx, q)
+		return g.serveWake(ctx, request)
 	case opUsesPermit:
-		return sagaReply{Waits: g.permit.limiter == q.Name}, nil
+		return sagaReply{Waits: g.permit.limiterKey == request.Name}, nil
 	case opSwapPage:
-		return g.serveSwapPage(ctx, q)
+		return g.serveSwapPage(ctx, request)
 	case opStartChild:
 		op = opStart
 	default:
-		q.Parent = sagaParent{} // No client may name one.
+		request.Parent = sagaParent{} // A client must not name a parent.
 	}
 
-	// Start guesses that the id is new, which saves loading the state. If the guess is wrong, the ledger refuses the
-	// attempt. So only the first attempt may guess. A caller's block never does, because each of its attempts comes here
-	// anew.
-	guess := op == opStart && wire.BlockOf(ctx) == nil
+	// Start assumes that the id is new, which saves loading the state. If the assumption is wrong, the ledger refuses the
+	// attempt, so only the first attempt may make it. A caller's transaction never makes it, because each of its attempts calls
+	// serve again.
+	expectAbsent := op == opStart && wire.BlockOf(ctx) == nil
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
-		g.started = nil
-		if guess {
+		g.startedRecord = nil
+		if expectAbsent {
 			ctx = wire.ExpectAbsent(ctx)
-			guess = false
+			expectAbsent = false
 		}
 
 		r, err := g.run.Read(ctx)
@@ -242,9 +243,9 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 		}
 
 		now := time.Now()
-		changed, err := g.apply(ctx, op, q, &r, now)
+		changed, err := g.applyRequest(ctx, op, request, &r, now)
 		if err != nil {
-			return sagaReply{}, g.about(err)
+			return sagaReply{}, g.wrapError(err)
 		}
 		if !changed {
 			return sagaReply{}, nil
@@ -253,25 +254,26 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 			return sagaReply{}, err
 		}
 
-		if at, ok := r.next(); ok && op == opStart && g.calling == nil { // no Call has to be cancelled and nobody waits, so wake only when a step is due
-			if r.Begun && sortOf(r.Step) == blockStep {
-				g.started = &r
+		// no Call has to be cancelled and nobody waits, so wake only when a step is due
+		if at, ok := r.nextActionTime(); ok && op == opStart && g.activeCall == nil {
+			if r.Begun && stepTypeOf(r.Step) == atomicStep {
+				g.startedRecord = &r
 				g.startedAt = now
 			}
-			return sagaReply{}, g.remind(ctx, later(at, now))
+			return sagaReply{}, g.scheduleAdvance(ctx, laterTime(at, now))
 		}
 
-		return sagaReply{}, g.remind(ctx, now)
+		return sagaReply{}, g.scheduleAdvance(ctx, now)
 	})
 }
 
-// about adds the run's id and the saga's name to an error.
-func (g *sagaGrain) about(err error) error {
+// wrapError adds the run's id and the saga's name to an error.
+func (g *sagaGrain) wrapError(err error) error {
 	return fmt.Errorf("run %.256q of saga %s: %w", g.GrainID().Key(), g.program.name, err)
 }
 
-// store writes the record in the block of ctx. The zero record deletes the state. While older releases make deleting
-// unsupported, it is stored as it is.
+// store writes the record in the transaction of ctx. The zero record deletes the state. As long as older releases make deletion
+// unsupported, the zero record is stored instead.
 func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
 	if r.Phase == 0 {
 		if err := g.run.Delete(ctx); !errors.Is(err, wire.ErrUnsupported) {
@@ -279,67 +281,68 @@ func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
 		}
 	}
 
-	return g.run.Update(ctx, func(kept *sagaRecord) error {
-		*kept = r
+	return g.run.Update(ctx, func(stored *sagaRecord) error {
+		*stored = r
 		return nil
 	})
 }
 
-// remind has advance called at a time, and again until it returns nil.
-func (g *sagaGrain) remind(ctx context.Context, at time.Time) error {
+// scheduleAdvance sets the reminder that calls advance at the given time, and retries it until it returns nil.
+func (g *sagaGrain) scheduleAdvance(ctx context.Context, at time.Time) error {
 	return setReminder(ctx, g, opAdvance, at)
 }
 
 func setReminder(ctx context.Context, g *sagaGrain, op sagaOp, at time.Time) error {
-	return wire.SetReminder(ctx, g, op.reminder(), grains.At(at).Retry(math.MaxInt32, time.Second))
+	return wire.SetReminder(ctx, g, op.reminderMethod(), grains.At(at).Retry(math.MaxInt32, time.Second))
 }
 
-// storeAndWake is store and remind.
+// storeAndWake stores the record, and schedules advance for the given time.
 func (g *sagaGrain) storeAndWake(ctx context.Context, r sagaRecord, at time.Time) error {
 	if err := g.store(ctx, r); err != nil {
 		return err
 	}
-	return g.remind(ctx, at)
+	return g.scheduleAdvance(ctx, at)
 }
 
-// leaveMemory deactivates the grain after this turn, unless a Wait, a Call or a report to the parent is under way. Later calls
-// would have to wait for that, also the one that cancels the Call or collects the child. The host also keeps the grain if a call
-// waits for the turn. That is usually a Wait, which calls leaveMemory itself.
-func (g *sagaGrain) leaveMemory() {
-	if g.end == nil && g.calling == nil && !g.reporting {
+// deactivateIfUnused deactivates the grain after this turn, unless a Wait, a Call or a report to the parent is in progress. In
+// that case, later calls would have to wait for it to end, including the call that cancels the Call or collects the child. The
+// host also keeps the grain active if a call is waiting for the turn. That call is usually a Wait, which calls deactivateIfUnused
+// itself.
+func (g *sagaGrain) deactivateIfUnused() {
+	if g.completion == nil && g.activeCall == nil && !g.isReporting {
 		grains.Deactivate(g)
 	}
 }
 
-// apply changes r as a caller asks. It returns false if there is nothing to change, as for a repeated call. The cases after
-// the last opAbandon are those of Cancel.
-func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
+// applyRequest changes r as the caller requests. It returns false if there is nothing to change, as for a repeated call. The
+// cases after the last opAbandon handle Cancel.
+func (g *sagaGrain) applyRequest(ctx context.Context, op sagaOp, request sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
 	switch {
-	case op == opStart && q.Name != "": // permissions would judge the data as the value of that signal: see Carried
+	case op == opStart && request.Name != "": // permission checks would treat the data as the value of that signal: see Carried
 		return false, fmt.Errorf("a start names no signal. Use Start of the saga: %w", wire.ErrDenied)
 	case op == opStart && r.Phase != 0:
 		return false, nil
 	case op == opStart:
-		return true, g.start(ctx, r, q, now)
-	case op == opDelete && r.unfinished():
+		return true, g.start(ctx, r, request, now)
+	case op == opDelete && r.isUnfinished():
 		return false, fmt.Errorf("%w: it is %v. Wait for it, or abandon it", ErrUnfinished, r.Phase)
 	case op == opDelete && r.isUncollected():
 		return false, fmt.Errorf("%w: its parent has yet to take its result. Try again, or abandon the parent and then resume this run", ErrUnfinished)
-	case op == opDelete: // also without a run: an empty record may be left of one
+	case op == opDelete: // even if there is no run, because a deleted run may have left an empty record
 		*r = sagaRecord{}
-		return true, g.run.Delete(ctx) // unlike store, it tells the caller if that cannot be done
+		return true, g.run.Delete(ctx) // unlike store, this returns an error to the caller if deletion is unsupported
 	case r.Phase == 0:
 		return false, ErrNoRun
 	case op == opSignal:
-		return g.receive(r, q)
+		return g.receiveSignal(r, request)
 	case op == opRepair:
-		return true, g.repair(r, q)
+		return true, g.repair(r, request)
 	case op == opResume:
 		r.resume(now)
-		return r.unfinished() || r.isUncollected(), nil
+		return r.isUnfinished() || r.isUncollected(), nil
 	case op == opCancel && (r.Phase == Compensating || r.Phase == Compensated), op == opAbandon && r.Phase == Abandoned:
 		return false, nil
-	case !r.unfinished():
+	case !r.isUnfinished():
 		return false, fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
 	case op == opAbandon:
 		if r.Phase == Running {
@@ -356,7 +359,7 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 }
 
 // start checks the id and the data, and makes r the record of a new run at its first step.
-func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, q sagaRequest, now time.Time) error {
+func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, request sagaRequest, now time.Time) error {
 	p, id := g.program, g.GrainID().Key()
 	if err := checkRunID(id); err != nil {
 		return err
@@ -365,128 +368,128 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, q sagaRequest, now
 		return fmt.Errorf("%w: in a saga with limits, ids that begin with %q are reserved: choose another", ErrRunLimit, limiterPrefix)
 	}
 
-	data, err := p.checkData(q.Data)
+	data, err := p.checkData(request.Data)
 	if err != nil {
 		return err
 	}
 
 	*r = sagaRecord{
-		Phase: Running, Nonce: nonceOf(ctx, q.Parent), Version: p.present.version, Plan: p.present.hash,
-		Data: data, Values: wire.ValuesOf(ctx).ForStorage(), Started: now, Keep: p.keep, Parent: q.Parent,
+		Phase: Running, Nonce: nonceOf(ctx, request.Parent), Version: p.current.version, Plan: p.current.hash,
+		Data: data, Values: wire.ValuesOf(ctx).ForStorage(), Started: now, Keep: p.keep, Parent: request.Parent,
 	}
 
 	// The values of a context have a size limit, and each step adds its key to them. Find out now whether that fits.
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
-		return fmt.Errorf("%w: no room for the key of a step: %w", ErrRunLimit, context.Cause(longest))
+		return fmt.Errorf("%w: the context values leave no space for the key of a step: %w", ErrRunLimit, context.Cause(longest))
 	}
 
 	if p.timeout > 0 {
 		r.Deadline = now.Add(p.timeout)
 	}
 
-	return r.goToNextStep(p.present, now)
+	return r.goToNextStep(p.current, now)
 }
 
-// checkData returns what a run stores for a caller's data.
+// checkData validates a caller's data, and returns the encoding that the run stores.
 func (p *sagaProgram) checkData(data []byte) ([]byte, error) {
 	if len(data) > maxSagaData {
-		return nil, tooMuchData(len(data))
+		return nil, dataSizeError(len(data))
 	}
 
-	// Decoding checks the data. newer keeps the caller's bytes unless they are of an older version of the type.
+	// Decoding validates the data. chooseEncoding keeps the caller's bytes unless they encode an older version of the type.
 	recoded, err := p.recode(data)
 	if err != nil {
 		return nil, err
 	}
 
-	data = newer(data, recoded)
-	if len(data) > maxSagaData { // a migration may add to it
-		return nil, tooMuchData(len(data))
+	data = chooseEncoding(data, recoded)
+	if len(data) > maxSagaData { // a migration may have enlarged the data
+		return nil, dataSizeError(len(data))
 	}
 
 	return data, nil
 }
 
 // repair replaces the data of a paused run, or the value of one of its signals.
-func (g *sagaGrain) repair(r *sagaRecord, q sagaRequest) (err error) {
+func (g *sagaGrain) repair(r *sagaRecord, request sagaRequest) (err error) {
 	switch {
 	case !r.Paused:
 		return fmt.Errorf("%w: it is %v. Only a step with PauseOnFailure pauses its run", ErrNotPaused, r.Phase)
-	case q.Name != "":
-		if round := r.roundOf(q.Name).Number; q.Round != 0 && q.Round != round {
-			return fmt.Errorf("%w: the repair is for round %d, and the signal %s is in round %d", ErrRound, q.Round, q.Name, round)
+	case request.Name != "":
+		if round := r.roundOf(request.Name).Number; request.Round != 0 && request.Round != round {
+			return fmt.Errorf("%w: the repair is for round %d, and the signal %s is in round %d", ErrRound, request.Round, request.Name, round)
 		}
 
-		if signal, known := g.program.signals[q.Name]; known {
-			q.Data = completed(q.Data, signal.recode)
+		if signal, known := g.program.signals[request.Name]; known {
+			request.Data = recodeRepairValue(request.Data, signal.recode)
 		}
 
-		delete(r.Signals, q.Name)
-		return g.storeSignal(r, q)
+		delete(r.Signals, request.Name)
+		return g.storeSignal(r, request)
 	}
 
-	r.Data, err = g.program.checkData(completed(q.Data, g.program.recode))
+	r.Data, err = g.program.checkData(recodeRepairValue(request.Data, g.program.recode))
 	return err
 }
 
-// receive takes a signal. Only the first value of each signal counts, in each round.
-func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err error) {
+// receiveSignal handles an incoming signal. Only the first value of each signal counts, in each round.
+func (g *sagaGrain) receiveSignal(r *sagaRecord, request sagaRequest) (changed bool, err error) {
 	var step *sagaStep
 	inLoop := false
-	if r.unfinished() {
+	if r.isUnfinished() {
 		plan, err := g.program.planOf(r)
 		if err == nil {
-			step = plan.named(q.Name)
+			step = plan.stepByName(request.Name)
 		}
-		inLoop = step != nil && step.inLoop || err != nil && r.roundOf(q.Name).Number > 1
+		inLoop = step != nil && step.inLoop || err != nil && r.roundOf(request.Name).Number > 1
 	}
 
-	if repeated, err := r.checkRound(q.Name, q.Round, inLoop); repeated || err != nil {
+	if repeated, err := r.checkRound(request.Name, request.Round, inLoop); repeated || err != nil {
 		return false, err
 	}
-	if _, sent := r.Signals[q.Name]; sent {
+	if _, sent := r.Signals[request.Name]; sent {
 		return false, nil
 	}
-	if step != nil && step.sort == awaitStep && step.hasElse && r.passed(step) {
-		return false, fmt.Errorf("%w: it has gone on without the signal %s", ErrTooLate, q.Name)
+	if step != nil && step.typ == awaitStep && step.hasElse && r.hasPassed(step) {
+		return false, fmt.Errorf("%w: it has gone on without the signal %s", ErrTooLate, request.Name)
 	}
 
-	return true, g.storeSignal(r, q)
+	return true, g.storeSignal(r, request)
 }
 
 // storeSignal checks a signal, and stores it in r.
-func (g *sagaGrain) storeSignal(r *sagaRecord, q sagaRequest) error {
-	signal, known := g.program.signals[q.Name]
-	size := len(q.Data)
+func (g *sagaGrain) storeSignal(r *sagaRecord, request sagaRequest) error {
+	signal, known := g.program.signals[request.Name]
+	size := len(request.Data)
 	for _, value := range r.Signals {
 		size += len(value)
 	}
 
 	switch {
 	case !known:
-		return g.program.noSignal(q.Name)
+		return g.program.noSignalError(request.Name)
 	case r.Phase != Running:
 		return fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
 	case size > maxSagaData:
-		return tooMuchData(size)
+		return dataSizeError(size)
 	}
 
-	recoded, err := signal.recode(q.Data)
+	recoded, err := signal.recode(request.Data)
 	if err != nil {
-		return &wire.DecodeFailure{Err: wire.At("signal "+q.Name, err)}
+		return &wire.DecodeFailure{Err: wire.At("signal "+request.Name, err)}
 	}
 
-	value := newer(q.Data, recoded)
-	size += len(value) - len(q.Data)
-	if size > maxSagaData { // a migration may add to it
-		return tooMuchData(size)
+	value := chooseEncoding(request.Data, recoded)
+	size += len(value) - len(request.Data)
+	if size > maxSagaData { // a migration may have enlarged the value
+		return dataSizeError(size)
 	}
 
-	r.signal(q.Name, value)
+	r.setSignal(request.Name, value)
 	return nil
 }
 
-// serveRead runs Wait, Status or Data. A caller's block may come back, so the grain stays for that.
+// serveRead runs Wait, Status or Data. A caller's transaction may call the grain again, so the grain then stays active.
 func (g *sagaGrain) serveRead(ctx context.Context, op sagaOp) (reply sagaReply, err error) {
 	if op == opWait {
 		reply, err = g.wait(ctx)
@@ -494,8 +497,8 @@ func (g *sagaGrain) serveRead(ctx context.Context, op sagaOp) (reply sagaReply, 
 		reply, err = g.read(ctx, op == opData)
 	}
 
-	if err == nil && !reply.Run.unfinished() && wire.BlockOf(ctx) == nil {
-		g.leaveMemory()
+	if err == nil && !reply.Run.isUnfinished() && wire.BlockOf(ctx) == nil {
+		g.deactivateIfUnused()
 	}
 
 	return reply, err
@@ -512,46 +515,46 @@ func (g *sagaGrain) read(ctx context.Context, withData bool) (sagaReply, error) 
 // reply returns the summary of a run. With withData it adds the data, and the encoded cause of a failure.
 func (g *sagaGrain) reply(r sagaRecord, withData bool) (sagaReply, error) {
 	if r.Phase == 0 {
-		return sagaReply{}, g.about(ErrNoRun)
+		return sagaReply{}, g.wrapError(ErrNoRun)
 	}
 
-	told := g.program.summary(g.GrainID().Key(), r)
+	summary := g.program.summary(g.GrainID().Key(), r)
 	if withData {
-		told.Data = r.Data
-		told.Cause = r.Cause
+		summary.Data = r.Data
+		summary.Cause = r.Cause
 	}
 
-	return sagaReply{Run: told}, nil
+	return sagaReply{Run: summary}, nil
 }
 
-// longestPoll is how long one call waits for the end of a run. A call without a deadline has 30 seconds.
-const longestPoll = 20 * time.Second
+// maxPollDuration is how long one call waits for the end of a run. A call without a deadline has 30 seconds.
+const maxPollDuration = 20 * time.Second
 
-// wait is a long poll. It returns the run with its data once it has finished, or else its summary after longestPoll. Other
-// turns run meanwhile. Although the method is read-only, it may set g.end: a turn that has opened a block no longer runs
-// beside others.
+// wait is a long poll. It returns the run with its data once it has finished, or else its summary after maxPollDuration. Other
+// turns run meanwhile. Although the method is read-only, it may set g.completion: a turn that has begun a transaction no longer
+// runs concurrently with other turns.
 func (g *sagaGrain) wait(ctx context.Context) (sagaReply, error) {
 	r, err := AtomicValue(ctx, g, g.run.Read)
 	if err != nil {
 		return sagaReply{}, err
 	}
-	if !r.unfinished() {
+	if !r.isUnfinished() {
 		return g.reply(r, true)
 	}
 
-	if g.end == nil {
-		g.end = &sagaEnd{found: make(chan struct{})}
+	if g.completion == nil {
+		g.completion = &sagaCompletion{done: make(chan struct{})}
 	}
 
-	end := g.end // the turn was not given up since the record was read
-	poll, cancel := context.WithTimeout(ctx, longestPoll)
+	completion := g.completion // the turn was not released since the record was read
+	pollCtx, cancel := context.WithTimeout(ctx, maxPollDuration)
 	defer cancel()
 
-	grains.Receive(poll, end.found)
+	grains.Receive(pollCtx, completion.done)
 	select {
-	case <-end.found:
-		if end.run.Nonce == r.Nonce { // it is the run that was read above, and not another with its id
-			return g.reply(end.run, true)
+	case <-completion.done:
+		if completion.run.Nonce == r.Nonce { // it is the run that was read above, and not a later run with the same id
+			return g.reply(completion.run, true)
 		}
 		return g.read(ctx, true)
 	default:

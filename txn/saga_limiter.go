@@ -16,43 +16,45 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file is the limiter of one step and key: a grain of the saga's own kind that has no run, and keeps a limiter.State. Each
-// page of its queue is such a grain too. Package limiter has the rules, and saga_limits.go the side of the runs.
+// This file implements the limiter of one step and key. A limiter is a grain of the saga's own kind that has no run, and stores a
+// limiter.State. Each page of its queue is such a grain too. Package limiter contains the admission rules, and saga_limits.go
+// contains the code with which runs use a limiter.
 //
-// Requests that wait for the limiter's turn are committed together. Each transaction also admits the runs for which there is room.
-// So a queue moves during a burst of starts, however long the limiter's reminder has to wait.
+// Requests that wait for the limiter's turn are committed together. Each transaction also admits the runs for which there is
+// capacity. So the queue makes progress during a burst of starts, however long the limiter's reminder has to wait.
 
-// limiterState is the number of the state that holds a limiter.State.
-const limiterState = 2
+// limiterStateNumber is the number of the state that holds a limiter.State.
+const limiterStateNumber = 2
 
 const (
-	// maxLimiterBatch bounds the requests of one transaction, and so the ids that it stores to 128 KiB.
+	// maxLimiterBatch bounds the requests of one transaction, and thereby limits the ids that it stores to 128 KiB.
 	maxLimiterBatch = 512
-	// unconfirmedWarning is how long a queue waits for permits that their runs do not confirm, before that is a health warning.
-	unconfirmedWarning = 5 * time.Minute
+	// unconfirmedWarningDelay is how long a queue waits for permits that their runs do not confirm, before a health warning is
+	// raised.
+	unconfirmedWarningDelay = 5 * time.Minute
 )
 
-// errUnknownHolder says that a lease lacks the id of its run.
+// errUnknownHolder means that a lease lacks the id of its run.
 const errUnknownHolder = sagaError("release 0.5 has stored the permit without the id of its run")
 
-// limiterMemory is what the activation of a limiter knows beside its state.
+// limiterMemory is the in-memory state of a limiter's activation, which is not stored.
 type limiterMemory struct {
 	// reminder is the time for which this activation has set the reminder. It is zero if that is unknown.
 	reminder time.Time
-	// Checks have found unconfirmed permits from the first of these times to the last, without a long gap.
+	// These times delimit the period during which checks have kept finding unconfirmed permits, without a long gap.
 	firstUnconfirmed, lastUnconfirmed time.Time
 }
 
-// limits returns those of a limiter's step in this build. A step that is gone has none.
+// limits returns the limits that this build declares for the limiter's step. A step that was removed has none.
 func (g *sagaGrain) limits() limiter.Limits {
 	name, _, _ := strings.Cut(strings.TrimPrefix(g.GrainID().Key(), limiterPrefix), "/")
-	plans := []*sagaPlan{g.program.present}
+	plans := []*sagaPlan{g.program.current}
 	for _, version := range slices.Backward(slices.Sorted(maps.Keys(g.program.earlier))) {
 		plans = append(plans, g.program.earlier[version])
 	}
 
 	for _, plan := range plans {
-		if s := plan.named(name); s != nil && s.limited {
+		if s := plan.stepByName(name); s != nil && s.hasLimit {
 			return s.limits()
 		}
 	}
@@ -60,23 +62,23 @@ func (g *sagaGrain) limits() limiter.Limits {
 	return limiter.Limits{}
 }
 
-// commitRequests serves calls of Acquire and Release in one transaction. A Release from wakeRuns names runs that no longer wait. The
-// start time of its permit is when they were admitted.
+// commitRequests serves calls of Acquire and Release in one transaction. A Release from wakeRuns names runs that no longer wait.
+// The start time of the permit in that request is the time at which they were admitted.
 func (g *sagaGrain) commitRequests(ctx context.Context, calls []*batchedCall) ([]sagaReply, error) {
 	replies := make([]sagaReply, len(calls))
 
 	err := g.changeLimiter(ctx, func(s *limiter.State, limits limiter.Limits, now time.Time) {
 		for i, call := range calls {
-			q := call.request
+			request := call.request
 			switch {
 			case call.answered: // Its run may be using the permit already, which a second Acquire would replace.
 				replies[i] = call.reply
 			case call.op == opAcquire:
-				replies[i].Permit = s.Acquire(limits, q.Name, q.Limit, now)
+				replies[i].Permit = s.Acquire(limits, request.Name, request.Limit, now)
 			default:
-				s.Release(q.Name, q.Permit)
-				for _, run := range q.Runs {
-					s.Decline(run, q.Permit.Start)
+				s.Release(request.Name, request.Permit)
+				for _, run := range request.Runs {
+					s.Decline(run, request.Permit.Start)
 				}
 			}
 		}
@@ -85,7 +87,7 @@ func (g *sagaGrain) commitRequests(ctx context.Context, calls []*batchedCall) ([
 	return replies, err
 }
 
-// changeLimiter runs a transaction that changes the state of a limiter and admits runs. It then has those woken.
+// changeLimiter runs a transaction that changes the state of a limiter and admits runs. It then wakes the admitted runs.
 func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.State, limiter.Limits, time.Time)) error {
 	limits := g.limits()
 	var admitted []string
@@ -116,11 +118,11 @@ func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.Stat
 		return err
 	})
 	if err != nil {
-		g.limiting.reminder = time.Time{}
+		g.limiterMemory.reminder = time.Time{}
 		return err
 	}
 
-	g.limiting.reminder = reminder
+	g.limiterMemory.reminder = reminder
 	if len(admitted) > 0 {
 		go g.wakeRuns(admitted, admittedAt)
 	}
@@ -128,7 +130,7 @@ func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.Stat
 	return nil
 }
 
-// spill stores the full pages at the end of the queue, all at once.
+// spill stores the full pages at the end of the queue, concurrently.
 func (g *sagaGrain) spill(ctx context.Context, s *limiter.State) error {
 	errs := make([]error, len(s.Tail)/limiter.PageSize)
 
@@ -146,7 +148,7 @@ func (g *sagaGrain) spill(ctx context.Context, s *limiter.State) error {
 // harm, and is cheaper than a new one for each transaction.
 func (g *sagaGrain) storeAndSchedule(ctx context.Context, s limiter.State, limits limiter.Limits) (reminder time.Time, _ error) {
 	now := time.Now()
-	reminder = g.limiting.reminder
+	reminder = g.limiterMemory.reminder
 
 	due, isNeeded := s.Due(limits, now)
 	if !isNeeded {
@@ -164,63 +166,64 @@ func (g *sagaGrain) storeAndSchedule(ctx context.Context, s limiter.State, limit
 }
 
 func (g *sagaGrain) storeLimiter(ctx context.Context, s limiter.State) error {
-	return g.limiter.Update(ctx, func(kept *limiter.State) error {
-		*kept = s
+	return g.limiter.Update(ctx, func(stored *limiter.State) error {
+		*stored = s
 		return nil
 	})
 }
 
-// swapPage stores a page of the queue, or deletes it if runs is empty. It returns what the page had.
+// swapPage stores a page of the queue, or deletes it if runs is empty. It returns the page's previous contents.
 func (g *sagaGrain) swapPage(ctx context.Context, page uint64, runs []string) ([]string, error) {
-	at := runRef{g, g.program.name, fmt.Sprintf("%s/%d", g.GrainID().Key(), page)}
-	reply, err := at.call(ctx, opSwapPage, sagaRequest{Runs: runs})
+	pageRef := runRef{g, g.program.name, fmt.Sprintf("%s/%d", g.GrainID().Key(), page)}
+	reply, err := pageRef.call(ctx, opSwapPage, sagaRequest{Runs: runs})
 	return reply.Runs, err
 }
 
-func (g *sagaGrain) serveSwapPage(ctx context.Context, q sagaRequest) (sagaReply, error) {
+func (g *sagaGrain) serveSwapPage(ctx context.Context, request sagaRequest) (sagaReply, error) {
 	grains.Deactivate(g)
 	page, err := g.limiter.Read(ctx)
 	switch {
 	case err != nil:
 		return sagaReply{}, err
-	case len(q.Runs) == 0:
+	case len(request.Runs) == 0:
 		return sagaReply{Runs: page.Head}, g.limiter.Delete(ctx)
 	}
 
-	return sagaReply{Runs: page.Head}, g.storeLimiter(ctx, limiter.State{Head: q.Runs})
+	return sagaReply{Runs: page.Head}, g.storeLimiter(ctx, limiter.State{Head: request.Runs})
 }
 
-// wakeRuns wakes the runs that have got a reservation, and withdraws that of each run that no longer waits. It runs outside of
-// any turn, because a run may be waiting for the reply to its own request. It ends within twice peerTimeout.
+// wakeRuns wakes the runs that have received a reservation, and withdraws the reservation of each run that no longer waits. It
+// runs outside of any turn, because a run may be waiting for the reply to its own request. It ends within twice peerTimeout.
 //
 // It ignores errors: the reservation then expires, and the run joins the queue again.
 func (g *sagaGrain) wakeRuns(ids []string, admittedAt time.Time) {
 	self := runRef{g, g.program.name, g.GrainID().Key()}
-	isGone := make([]bool, len(ids))
+	isNotWaiting := make([]bool, len(ids))
 
 	var calls sync.WaitGroup
 	for i, id := range ids {
 		calls.Go(func() {
-			reply, err := runRef{g, self.saga, id}.callPatiently(context.Background(), opWake, sagaRequest{Name: self.id})
-			isGone[i] = err == nil && !reply.Waits
+			reply, err := runRef{g, self.saga, id}.callWithRetry(context.Background(), opWake, sagaRequest{Name: self.id})
+			isNotWaiting[i] = err == nil && !reply.Waits
 		})
 	}
 	calls.Wait()
 
-	var gone []string
+	var notWaiting []string
 	for i, id := range ids {
-		if isGone[i] {
-			gone = append(gone, id)
+		if isNotWaiting[i] {
+			notWaiting = append(notWaiting, id)
 		}
 	}
-	if len(gone) > 0 {
-		_, _ = self.callPatiently(context.Background(), opRelease, sagaRequest{Runs: gone, Permit: limiter.Permit{Start: admittedAt}})
+	if len(notWaiting) > 0 {
+		_, _ = self.callWithRetry(context.Background(), opRelease, sagaRequest{Runs: notWaiting, Permit: limiter.Permit{Start: admittedAt}})
 	}
 }
 
-// admit is the method of a limiter's reminder. It admits the runs for which time has made room, and checks old leases.
+// admit is the method of a limiter's reminder. It admits the runs for which capacity has become available over time, and checks
+// old leases.
 func (g *sagaGrain) admit(ctx context.Context) error {
-	g.limiting.reminder = time.Time{} // The silo clears the one that has fired.
+	g.limiterMemory.reminder = time.Time{} // The silo clears the reminder that has fired.
 
 	var leases []limiter.Lease
 	err := g.changeLimiter(ctx, func(s *limiter.State, limits limiter.Limits, now time.Time) {
@@ -233,14 +236,14 @@ func (g *sagaGrain) admit(ctx context.Context) error {
 	return g.checkLeases(ctx, leases)
 }
 
-// checkLeases asks the runs of some leases, and revokes those whose attempts have ended. A run that does not answer keeps its
-// lease. So does one on a silo of release 0.5, which lacks the method.
+// checkLeases asks the runs that hold the given leases whether they still use them, and revokes the leases whose attempts have
+// ended. A run that does not answer keeps its lease. So does a run on a silo of release 0.5, which lacks the method.
 func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) error {
 	var asked []limiter.Lease
 	var runs []runRef
 	for _, lease := range leases {
 		if lease.ID == "" {
-			g.noteUnconfirmed(lease, errUnknownHolder)
+			g.recordUnconfirmed(lease, errUnknownHolder)
 			continue
 		}
 		asked = append(asked, lease)
@@ -256,7 +259,7 @@ func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) err
 	for i, lease := range asked {
 		switch {
 		case errs[i] != nil:
-			g.noteUnconfirmed(lease, errs[i])
+			g.recordUnconfirmed(lease, errs[i])
 		case !replies[i].Waits:
 			ended = append(ended, lease)
 		}
@@ -265,7 +268,7 @@ func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) err
 		return nil
 	}
 
-	// If the run's last activation was cut off, the context of its attempt may only just have ended.
+	// If the run's last activation was interrupted, the context of its attempt may only just have ended.
 	return g.changeLimiter(ctx, func(s *limiter.State, _ limiter.Limits, now time.Time) {
 		for _, lease := range ended {
 			s.Revoke(lease, now.Add(callGrace))
@@ -273,20 +276,20 @@ func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) err
 	})
 }
 
-// noteUnconfirmed notes that the run of a lease could not be asked. If that goes on, ExamineLimits reports it.
-func (g *sagaGrain) noteUnconfirmed(lease limiter.Lease, cause error) {
-	const longestGap = 3 * limiter.CheckInterval
-	m := &g.limiting
+// recordUnconfirmed records that the run holding a lease could not be queried. If that persists, ExamineLimits reports it.
+func (g *sagaGrain) recordUnconfirmed(lease limiter.Lease, cause error) {
+	const maxGap = 3 * limiter.CheckInterval
+	memory := &g.limiterMemory
 
 	now := time.Now()
-	if now.Sub(m.lastUnconfirmed) > longestGap {
-		m.firstUnconfirmed = now
+	if now.Sub(memory.lastUnconfirmed) > maxGap {
+		memory.firstUnconfirmed = now
 	}
-	m.lastUnconfirmed = now
+	memory.lastUnconfirmed = now
 
-	if now.Sub(m.firstUnconfirmed) >= unconfirmedWarning {
+	if now.Sub(memory.firstUnconfirmed) >= unconfirmedWarningDelay {
 		expiry := lease.Expires.UTC().Format(time.RFC3339)
-		g.program.unconfirmed.NoteLasting(fmt.Errorf("%s has a permit that expires at %s: %w", g.GrainID().Key(), expiry, cause), longestGap)
+		g.program.unconfirmed.NoteLasting(fmt.Errorf("%s has a permit that expires at %s: %w", g.GrainID().Key(), expiry, cause), maxGap)
 	}
 }
 

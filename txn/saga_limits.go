@@ -16,50 +16,56 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file is a run's side of the limits of a Call. Each step and key has a limiter, which saga_limiter.go implements.
+// This file contains the code with which a run obeys the limits of a Call. Each step and key has a limiter, which saga_limiter.go
+// implements.
 //
-// A run calls the limiter in its own turn, and stores in the same turn that it is queued. So the call that wakes it can come in
-// between only if that transaction has to be retried: see permitUse. The limiter calls runs outside of its turn.
+// A run calls the limiter in its own turn, and records in the same turn that it is queued. So the call that wakes it can arrive
+// between the two only if that transaction has to be retried: see permitUse. The limiter calls runs outside of its turn.
 
-// limiterPrefix begins the keys of limiters, and no id of a run of a saga with limits. The step's name and a hash of the key follow.
+// limiterPrefix is the prefix of the keys of limiters. It is followed by the step's name and a hash of the LimitBy key. In a saga
+// with limits, no run id may begin with it.
 const limiterPrefix = "martinelli.limit/"
 
 const (
-	// leastTolerance is how long after its start time a permit can be used. docs/workflows.md has the guarantee that follows.
-	leastTolerance = 200 * time.Millisecond
-	// leaseTolerance takes its place without a rate limit, where only the lease has to cover it.
+	// minTolerance is the minimum time after its start time during which a permit can be used. docs/workflows.md states the
+	// resulting guarantee.
+	minTolerance = 200 * time.Millisecond
+	// leaseTolerance replaces minTolerance for a step without a rate limit, where the tolerance only has to be covered by the
+	// lease.
 	leaseTolerance = 5 * time.Second
-	// longestLead bounds limiter.Request.Lead.
-	longestLead = 30 * time.Second
-	// queuedReminder is how far ahead a queued run keeps its reminder. It goes on then if the silos were rolled back to release
-	// 0.4, which has no limiters. Without a new reminder, the silo would also activate the run again, only to clear the old one.
-	queuedReminder = 24 * time.Hour
+	// maxLead bounds limiter.Request.Lead.
+	maxLead = 30 * time.Second
+	// queuedReminderDelay is how far ahead a queued run sets its reminder. The reminder lets the run continue if the silos were
+	// rolled back to release 0.4, which has no limiters. Without a new reminder, the silo would also activate the run again, only
+	// to clear the old reminder.
+	queuedReminderDelay = 24 * time.Hour
 )
 
-// errMissedPermit says that an attempt was not made, because the start time of its permit had passed.
+// errMissedPermit means that an attempt was not made, because the start time of its permit had passed.
 const errMissedPermit = sagaError("the start time of the permit has passed")
 
 // heldPermit is the permit for one attempt. It is zero for a Call without limits.
 type heldPermit struct {
 	start time.Time
-	// release comes before the result is stored. After a crash in between, the run repeats the attempt, and releases it then.
-	// But a grain that leaves its silo stores the result first, because it has little time, and the limiter may be leaving too.
+	// release is called before the result is stored. After a crash in between, the run repeats the attempt, and releases the
+	// permit then. But a grain that is leaving its silo stores the result first, because it has little time, and the limiter may
+	// be leaving too.
 	release func()
 }
 
-// permitUse is what the driver is doing at a limiter, from before it asks for a permit until the attempt has ended. It is not
-// stored, because no attempt outlives the activation.
+// permitUse tracks the driver's use of a limiter, from before it asks for a permit until the attempt has ended. It is not stored,
+// because no attempt outlives the activation.
 type permitUse struct {
-	limiter string // its key; "" if the driver uses none
-	joining bool   // the limiter has queued the run, and the record does not say so yet
-	woken   bool   // the limiter has woken the run meanwhile
+	limiterKey string // "" if the driver is not using a limiter
+	joining    bool   // the limiter has queued the run, but the record does not show that yet
+	woken      bool   // the limiter has woken the run meanwhile
 }
 
-// hasLimits says whether any version of the saga has a limit.
+// hasLimits reports whether any version of the saga has a limit.
 func (p *sagaProgram) hasLimits() bool {
-	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.present) {
+	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.current) {
 		for i := range plan.steps {
-			if plan.steps[i].limited {
+			if plan.steps[i].hasLimit {
 				return true
 			}
 		}
@@ -81,32 +87,32 @@ func (s *sagaStep) tolerance() time.Duration {
 	if s.rate == 0 {
 		return leaseTolerance
 	}
-	return max(leastTolerance, s.limits().Interval/10)
+	return max(minTolerance, s.limits().Interval/10)
 }
 
-// limitedCall is call with a permit. Without one, the run sleeps until the limiter wakes it. A Call begins only with its first
-// permit, so a run that is cancelled in the queue has nothing to compensate.
-func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+// attemptLimitedCall is attemptCall for a step that needs a permit. If no permit is available, the run sleeps until the limiter
+// wakes it. A Call begins only with its first permit, so a run that is cancelled in the queue has nothing to compensate.
+func (d *sagaDriver) attemptLimitedCall(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	key, err := s.limitKey(d.seen.Data)
 	if err != nil {
-		return d.failed(ctx, plan, s, fmt.Errorf("the LimitBy of %s: %w", s.name, err), false)
+		return d.recordFailure(ctx, plan, s, fmt.Errorf("the LimitBy of %s: %w", s.name, err), false)
 	}
 
 	hash := sha256.Sum256([]byte(key))
 	id := d.GrainID().Key()
-	at := runRef{d.sagaGrain, d.program.name, fmt.Sprintf("%s%s/%x", limiterPrefix, s.name, hash[:16])}
+	limiterRef := runRef{d.sagaGrain, d.program.name, fmt.Sprintf("%s%s/%x", limiterPrefix, s.name, hash[:16])}
 	lease := s.tolerance() + min(s.timeout, math.MaxInt64/2) + 2*callGrace
 
-	d.permit = permitUse{limiter: at.id}
+	d.permit = permitUse{limiterKey: limiterRef.id}
 	defer func() { d.permit = permitUse{} }()
 
-	reply, err := at.call(ctx, opAcquire, sagaRequest{Name: id, Limit: limiter.Request{Lead: d.lead, Lease: lease}})
-	if errors.Is(err, wire.ErrOverloaded) { // Cancel and Status may run during the pause, so the record is read again.
+	reply, err := limiterRef.call(ctx, opAcquire, sagaRequest{Name: id, Limit: limiter.Request{Lead: d.lead, Lease: lease}})
+	if errors.Is(err, wire.ErrOverloaded) { // Cancel and Status may run during the delay, so the record is read again.
 		d.refusals++
-		if _, ok := grains.Receive(ctx, time.After(refusalPause(d.refusals))); !ok {
+		if _, ok := grains.Receive(ctx, time.After(refusalDelay(d.refusals))); !ok {
 			return errLeaving
 		}
-		return d.change(ctx, nil, nil)
+		return d.updateRecord(ctx, nil, nil)
 	}
 
 	if err != nil {
@@ -116,9 +122,9 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	permit := reply.Permit
 	if permit.Start.IsZero() {
 		d.permit.joining = true
-		return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
+		return d.updateRecord(ctx, nil, func(r *sagaRecord, _ time.Time) error {
 			if !d.permit.woken {
-				r.Queued = at.id
+				r.Queued = limiterRef.id
 			}
 			return nil
 		})
@@ -126,15 +132,15 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 
 	release := sync.OnceFunc(func() {
 		if !permit.Expires.IsZero() {
-			d.release(ctx, at, sagaRequest{Name: id, Permit: permit})
+			d.releasePermit(ctx, limiterRef, sagaRequest{Name: id, Permit: permit})
 		}
 	})
 	defer release()
 
 	if !d.seen.Begun {
 		var begun sagaRecord
-		err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
-			r.begin(s, now)
+		err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
+			r.beginStep(s, now)
 			begun = *r
 			return nil
 		})
@@ -143,28 +149,28 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 		}
 	}
 
-	err = d.call(ctx, plan, s, heldPermit{permit.Start, release})
+	err = d.attemptCall(ctx, plan, s, heldPermit{permit.Start, release})
 	if err != errMissedPermit {
 		d.lead = 0
 		return err
 	}
 
 	// The limiter or the ledger is slow, or the clocks differ. So the next start time must be further ahead.
-	d.lead = min(2*(d.lead+max(time.Since(permit.Start), 0)), longestLead)
-	return d.change(ctx, nil, nil)
+	d.lead = min(2*(d.lead+max(time.Since(permit.Start), 0)), maxLead)
+	return d.updateRecord(ctx, nil, nil)
 }
 
-// release ends a lease. Under a burst, the limiter may refuse that for long. If it fails in the end, the limiter
-// finds out by checkLeases.
-func (d *sagaDriver) release(ctx context.Context, at runRef, q sagaRequest) {
+// releasePermit ends a lease. During a burst, the limiter may refuse the request for a long time. If the release ultimately
+// fails, the limiter finds out through checkLeases.
+func (d *sagaDriver) releasePermit(ctx context.Context, limiterRef runRef, request sagaRequest) {
 	if d.isLeaving {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, callGrace)
 		defer cancel()
 	}
 
-	for ctx.Err() == nil && time.Now().Before(q.Permit.Expires) {
-		if _, err := at.callPatiently(ctx, opRelease, q); !errors.Is(err, wire.ErrOverloaded) {
+	for ctx.Err() == nil && time.Now().Before(request.Permit.Expires) {
+		if _, err := limiterRef.callWithRetry(ctx, opRelease, request); !errors.Is(err, wire.ErrOverloaded) {
 			return
 		}
 	}
@@ -172,16 +178,16 @@ func (d *sagaDriver) release(ctx context.Context, at runRef, q sagaRequest) {
 
 // serveWake ends the wait of a run in the queue of a limiter. It stores the record in any case, so that a transaction in doubt
 // cannot mark the run as queued afterwards.
-func (g *sagaGrain) serveWake(ctx context.Context, q sagaRequest) (sagaReply, error) {
+func (g *sagaGrain) serveWake(ctx context.Context, request sagaRequest) (sagaReply, error) {
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
 		r, err := g.run.Read(ctx)
 		switch {
-		case err != nil || !r.unfinished():
+		case err != nil || !r.isUnfinished():
 			return sagaReply{}, err
-		case r.Queued != q.Name && g.permit.joining && g.permit.limiter == q.Name:
+		case r.Queued != request.Name && g.permit.joining && g.permit.limiterKey == request.Name:
 			g.permit.woken = true
 			return sagaReply{Waits: true}, g.store(ctx, r)
-		case r.Queued != q.Name:
+		case r.Queued != request.Name:
 			return sagaReply{}, g.store(ctx, r)
 		}
 
@@ -195,9 +201,9 @@ func (g *sagaGrain) serveWake(ctx context.Context, q sagaRequest) (sagaReply, er
 func (p *sagaProgram) needsPermit(r *sagaRecord) bool {
 	plan, err := p.planOf(r)
 	if err != nil {
-		return true // Another build may go on with it.
+		return true // Another build may be able to continue the run.
 	}
 
-	s := plan.step(r.Step)
-	return s != nil && s.limited
+	s := plan.stepByLabel(r.Step)
+	return s != nil && s.hasLimit
 }

@@ -10,50 +10,50 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file lists the runs of a saga. List calls the saga's grain with the empty key. That grain queries a view, which its
-// silo answers from the ledger's lists (AnswerRuns in saga_stored.go). A page has summaries: records without data, from
-// which the caller makes each Status. The cursor Next is the last row of a page, encoded.
+// This file lists the runs of a saga. List calls the saga's grain with the empty key. That grain queries a view, which its silo
+// answers from the ledger's lists (AnswerRuns in saga_list_ledger.go). A page contains summaries: records without data, from which the
+// caller builds each Status. The cursor Next is the last row of a page, encoded.
 
-// Selection says which runs [SagaOf.List] returns.
+// Selection specifies which runs [SagaOf.List] returns.
 type Selection uint8
 
 // The selections.
 const (
 	// Unfinished runs are listed oldest first.
 	Unfinished Selection = iota + 1
-	// Stuck runs are the unfinished ones whose Status says so, oldest first.
+	// Stuck runs are the unfinished runs whose Status.Stuck is true, oldest first.
 	Stuck
-	// Finished runs are listed by their end, latest first.
+	// Finished runs are listed by their end time, latest first.
 	Finished
 )
 
 // maxRunPage is the largest size of a page.
 const maxRunPage = 1000
 
-// RunPage is a part of a list of runs.
+// RunPage is one page of a list of runs.
 type RunPage struct {
 	Runs []Status
 	// Total is the length of the whole list.
 	Total int
-	// Next continues after the last run. It is "" on the last page.
+	// Next is the cursor that continues the list after the last run of this page. It is "" on the last page.
 	Next string
 }
 
-// List returns up to size runs, from 1 to 1,000. after is "" for the first page, and else the Next of the page before. The list
-// follows the runs some milliseconds later, and is no part of an atomic block.
+// List returns up to size runs, where size is from 1 to 1,000. after is "" for the first page, and otherwise the Next of the
+// previous page. The list lags behind the runs by a few milliseconds, and is not part of a transaction.
 //
-// With several ledgers, a page asks the leader of each. The answer names each different set of compensations that
-// unfinished runs have, and must fit Config.MaxMessage. The default has room for a few thousand sets. Each step with
-// both If and a compensation can double their number.
-func (s SagaOf[T]) List(ctx context.Context, c grains.Caller, which Selection, after string, size int) (RunPage, error) {
-	q := sagaRequest{Which: which, Name: after, Size: size}
-	if err := q.checkPage(); err != nil {
+// With several ledgers, each page queries the leader of every ledger. The response names each distinct set of compensations that
+// unfinished runs have, and must fit into Config.MaxMessage. The default is enough for a few thousand sets. Each step with both
+// If and a compensation can double their number.
+func (s SagaOf[T]) List(ctx context.Context, c grains.Caller, selection Selection, after string, size int) (RunPage, error) {
+	request := sagaRequest{Which: selection, Name: after, Size: size}
+	if err := request.checkPage(); err != nil {
 		return RunPage{}, err
 	}
 
-	a, err := runRef{caller: c, saga: s.name}.call(ctx, opList, q)
-	page := RunPage{Total: a.Total, Next: a.Next}
-	for _, r := range a.Page {
+	reply, err := runRef{caller: c, saga: s.name}.call(ctx, opList, request)
+	page := RunPage{Total: reply.Total, Next: reply.Next}
+	for _, r := range reply.Page {
 		page.Runs = append(page.Runs, r.status())
 	}
 
@@ -68,13 +68,13 @@ func (q sagaRequest) checkPage() error {
 	return nil
 }
 
-// summary returns the record as callers get it: with the run's id, with Problem if this build cannot go on with the run, and
-// without what a Status does not need.
+// summary returns the record as callers get it: with the run's id, with Problem if this build cannot continue the run, and
+// without the fields that a Status does not need.
 func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
-	if r.unfinished() {
+	if r.isUnfinished() {
 		if plan, err := p.planOf(&r); err != nil {
 			r.Problem = err.Error()
-		} else if s := plan.step(r.Step); s != nil {
+		} else if s := plan.stepByLabel(r.Step); s != nil {
 			r.Round = s.roundIn(&r)
 		}
 
@@ -84,12 +84,12 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 
 	r.ID = id
 	r.Rounds = nil
-	return r.brief()
+	return r.trimmed()
 }
 
-// brief returns the record without the fields that no summary needs. Of signals it keeps only the names. Done stays only if
-// an earlier release has dropped the names of the run's pivots, because planOf then judges by Done whether the run can move.
-func (r sagaRecord) brief() sagaRecord {
+// trimmed returns the record without the fields that no summary needs. It keeps only the names of signals. Done stays only if an
+// earlier release has dropped the names of the run's pivots, because planOf then uses Done to decide whether the run can move.
+func (r sagaRecord) trimmed() sagaRecord {
 	names := r.Signals
 	r.Nonce = ""
 	r.Data = nil
@@ -102,20 +102,20 @@ func (r sagaRecord) brief() sagaRecord {
 	r.RunningChildren += len(r.Children.Running)
 	r.Parent, r.Children = sagaParent{}, sagaChildren{Waiting: r.Children.Waiting}
 
-	if !r.lostPivots() {
+	if !r.hasLostPivotNames() {
 		r.Done = nil
 	}
 
 	for name := range names {
-		r.signal(name, nil)
+		r.setSignal(name, nil)
 	}
 
 	return r
 }
 
-// order is the sort key of a run in its list: unfinished runs come oldest first, and finished ones latest first.
-func (r *sagaRecord) order() int64 {
-	if r.unfinished() {
+// sortKey is the sort key of a run in its list: unfinished runs come oldest first, and finished ones latest first.
+func (r *sagaRecord) sortKey() int64 {
+	if r.isUnfinished() {
 		return r.Started.UnixMicro()
 	}
 	return -r.Ended.UnixMicro()
@@ -125,24 +125,24 @@ func (r *sagaRecord) order() int64 {
 //
 //pb:options decode=decodeSagaRow
 type sagaRow struct {
-	In      Selection `pb:"1"` // 0: the run is forgotten
+	In      Selection `pb:"1"` // the narrowest selection that contains the run; 0 if the run was deleted
 	Order   int64     `pb:"2,zigzag"`
 	ID      string    `pb:"3"`
-	Summary string    `pb:"4"` // encoded
+	Summary string    `pb:"4"` // an encoded sagaRecord
 }
 
-// row returns the row of a run, with the narrowest selection that has the run in this build.
+// row returns the row of a run, with the narrowest selection that contains the run in this build.
 func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 	if r.Phase == 0 {
 		return sagaRow{ID: id}
 	}
 
 	r = p.summary("", r)
-	row := sagaRow{In: Unfinished, Order: r.order(), ID: id, Summary: string(appendSagaRecord(nil, r))}
+	row := sagaRow{In: Unfinished, Order: r.sortKey(), ID: id, Summary: string(appendSagaRecord(nil, r))}
 	switch {
-	case !r.unfinished():
+	case !r.isUnfinished():
 		row.In = Finished
-	case r.stuck():
+	case r.isStuck():
 		row.In = Stuck
 	}
 
@@ -155,52 +155,52 @@ func sagaRowCodecs() (wire.Codec[sagaRow], wire.Codec[flow.Entry[Selection, saga
 	return rows, flow.EntryCodec(wire.UintCodec[Selection](), rows)
 }
 
-// view is the name under which silos answer for the lists of runs: see AnswerRuns.
-func (p *sagaProgram) view() string { return SagaPrefix + p.name + ".runs" }
+// viewName returns the name of the view through which silos serve the lists of runs: see AnswerRuns.
+func (p *sagaProgram) viewName() string { return SagaPrefix + p.name + ".runs" }
 
 // list serves List. The grain queries the view for the caller, so that the caller's node need not know the saga.
-func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err error) {
-	if err := q.checkPage(); err != nil {
-		return a, err
+func (g *sagaGrain) list(ctx context.Context, request sagaRequest) (reply sagaReply, err error) {
+	if err := request.checkPage(); err != nil {
+		return reply, err
 	}
 
 	rows, entries := sagaRowCodecs()
-	from := flow.Entry[Selection, sagaRow]{Key: q.Which}
-	if q.Name != "" {
-		b, err := base64.RawURLEncoding.DecodeString(q.Name)
+	from := flow.Entry[Selection, sagaRow]{Key: request.Which}
+	if request.Name != "" {
+		b, err := base64.RawURLEncoding.DecodeString(request.Name)
 		if err == nil {
 			from.Value, err = rows.Decode(b)
 		}
 
-		if err != nil || from.Value.In != q.Which {
-			return a, fmt.Errorf("%w: %.40q is not the Next of a page of this list: start again with the first page", ErrRunLimit, q.Name)
+		if err != nil || from.Value.In != request.Which {
+			return reply, fmt.Errorf("%w: %.40q is not the Next of a page of this list: start again with the first page", ErrRunLimit, request.Name)
 		}
 	}
 
 	// Follow fills in the query's Entries, Total and More.
-	query := &wire.Query{From: entries.Append(nil, from), After: q.Name != "", Size: q.Size}
-	if _, err := wire.Of(g).Follow(wire.WithQuery(ctx, query), g.program.view()); err != nil {
-		return a, err
+	query := &wire.Query{From: entries.Append(nil, from), After: request.Name != "", Size: request.Size}
+	if _, err := wire.Of(g).Follow(wire.WithQuery(ctx, query), g.program.viewName()); err != nil {
+		return reply, err
 	}
 
-	a.Total = query.Total
+	reply.Total = query.Total
 	for _, b := range query.Entries {
 		e, err := entries.Decode(b)
 		if err != nil {
-			return a, err
+			return reply, err
 		}
 
 		r, err := decodeSagaRecord([]byte(e.Value.Summary))
 		if err != nil {
-			return a, err
+			return reply, err
 		}
 
 		r.ID = e.Value.ID
-		a.Page = append(a.Page, r)
+		reply.Page = append(reply.Page, r)
 		if query.More {
-			a.Next = base64.RawURLEncoding.EncodeToString(rows.Append(nil, e.Value))
+			reply.Next = base64.RawURLEncoding.EncodeToString(rows.Append(nil, e.Value))
 		}
 	}
 
-	return a, nil
+	return reply, nil
 }

@@ -9,22 +9,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the rules of loops. Going back makes the run forget the steps of the loop, with their signals and compensations,
-// and raises the round of each. The round is a part of a step's idempotency key, and of the address of its signal.
+// This file contains the rules of loops. When a run loops back, it discards its progress in the steps of the loop, including
+// their signals and compensations, and increments the round of each step. The round is part of a step's idempotency key, and of
+// the address of its signal.
 //
-// A new version may put a loop's BackTo on a step that a run has already passed in its present round. The run must then still ask
-// it, or it would fall out of the loop. A run that has left the loop must not ask again. sagaRecord.OpenLoops tells the two apart.
+// A new version may put a loop's BackTo on a step that a run has already passed in its current round. The run must then still
+// evaluate that BackTo, or it would fall out of the loop. A run that has left the loop must not evaluate it again.
+// sagaRecord.OpenLoops distinguishes the two cases.
 
-// sagaRound is the round of a step to which the run has gone back. Other steps are in round 1.
+// sagaRound is the round of a step to which the run has looped back. Other steps are in round 1.
 type sagaRound struct {
-	Step      string `pb:"1"` // the name
+	Step      string `pb:"1"` // the step's name
 	Number    uint64 `pb:"2"`
-	Signalled uint64 `pb:"3"` // the last earlier round in which the step's signal came
+	Signalled uint64 `pb:"3"` // the last earlier round in which the step's signal arrived
 }
 
-// sagaLoop is a loop that the run has entered, and whose BackTo it has yet to ask.
+// sagaLoop is a loop that the run has entered, and whose BackTo it has yet to evaluate.
 type sagaLoop struct {
-	Steps     []string `pb:"1"`           // their names, in order. The last one has the BackTo
+	Steps     []string `pb:"1"`           // the names of the loop's steps, in order. The last step has the BackTo
 	InnerEnds []string `pb:"2,omitempty"` // the other steps that have a BackTo
 }
 
@@ -44,15 +46,15 @@ func (l sagaLoop) endsWith(s *sagaStep) bool {
 	return len(l.Steps) > 0 && l.Steps[len(l.Steps)-1] == s.name
 }
 
-// endIn returns the step that ends the loop in another version, or nil if the loop is gone. It chooses the first loop that has
+// findEndIn returns the step that ends the loop in another version, or nil if the loop is gone. It chooses the first loop that has
 // the most steps of l. An inner loop of l counts only if it reaches back to the start of l.
-func (l sagaLoop) endIn(to *sagaPlan) (best *sagaStep) {
-	remaining := slices.DeleteFunc(slices.Clone(l.Steps), func(name string) bool { return to.named(name) == nil })
+func (l sagaLoop) findEndIn(target *sagaPlan) (best *sagaStep) {
+	remaining := slices.DeleteFunc(slices.Clone(l.Steps), func(name string) bool { return target.stepByName(name) == nil })
 
-	most := 0
-	for _, end := range to.steps {
+	maxShared := 0
+	for _, end := range target.steps {
 		shared := slices.DeleteFunc(loopOf(end).Steps, func(name string) bool { return !slices.Contains(remaining, name) })
-		if len(shared) <= most {
+		if len(shared) <= maxShared {
 			continue
 		}
 		if slices.Contains(l.InnerEnds, end.name) && !slices.Contains(shared, remaining[0]) {
@@ -60,7 +62,7 @@ func (l sagaLoop) endIn(to *sagaPlan) (best *sagaStep) {
 		}
 
 		best = end
-		most = len(shared)
+		maxShared = len(shared)
 	}
 
 	return best
@@ -87,9 +89,9 @@ func signalRound(ctx context.Context, name string) int {
 	return 1
 }
 
-// keyOf returns the idempotency key of the step with that name. It has no number in round 1, so a loop can be added to a step that
-// is under way.
-func (r *sagaRecord) keyOf(name string) string {
+// idempotencyKeyOf returns the idempotency key of the step with that name. The key has no round number in round 1, so a loop can
+// be added to a step that is in progress.
+func (r *sagaRecord) idempotencyKeyOf(name string) string {
 	key := r.Nonce + "." + name
 	if round := r.roundOf(name).Number; round > 1 {
 		key += "." + strconv.FormatUint(round, 10)
@@ -97,8 +99,8 @@ func (r *sagaRecord) keyOf(name string) string {
 	return key
 }
 
-// pass leaves a step that was made, skipped or given up, and goes back if its loop says so.
-func (r *sagaRecord) pass(s *sagaStep) error {
+// passStep leaves a step that was executed, skipped or given up, and loops back if the step's BackTo returns true.
+func (r *sagaRecord) passStep(s *sagaStep) error {
 	r.Done = append(r.Done, s.label)
 	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })
 
@@ -109,23 +111,23 @@ func (r *sagaRecord) pass(s *sagaStep) error {
 	return nil
 }
 
-// isOpen reports whether the run is inside the loop that ends with a step.
-func (r *sagaRecord) isOpen(end *sagaStep) bool {
+// isLoopOpen reports whether the run is inside the loop that ends with a step.
+func (r *sagaRecord) isLoopOpen(end *sagaStep) bool {
 	return slices.ContainsFunc(r.OpenLoops, func(l sagaLoop) bool { return l.endsWith(end) })
 }
 
 func (r *sagaRecord) openLoop(end *sagaStep) {
-	if !r.isOpen(end) {
+	if !r.isLoopOpen(end) {
 		r.OpenLoops = append(r.OpenLoops, loopOf(end))
 	}
 }
 
-// enterLoops notes the loops around the run's step. A step that a new version adds to a loop which the run has left does not
-// reopen that loop.
+// enterLoops records the loops that contain the run's step. A step that a new version adds to a loop which the run has left does
+// not reopen that loop.
 func (r *sagaRecord) enterLoops(p *sagaPlan) {
-	present := p.step(r.Step)
+	current := p.stepByLabel(r.Step)
 	for _, end := range p.steps {
-		if slices.Contains(end.loop, present) && !r.passed(end) {
+		if slices.Contains(end.loop, current) && !r.hasPassed(end) {
 			r.openLoop(end)
 		}
 	}
@@ -133,20 +135,20 @@ func (r *sagaRecord) enterLoops(p *sagaPlan) {
 	r.KnowsLoops = true
 }
 
-// owesDecision reports whether s ends a loop whose BackTo the run has yet to ask, although it has passed s.
-func (r *sagaRecord) owesDecision(s *sagaStep) bool {
-	return s.loop != nil && r.passed(s) && r.isOpen(s)
+// hasPendingLoopDecision reports whether s ends a loop whose BackTo the run has yet to evaluate, although it has passed s.
+func (r *sagaRecord) hasPendingLoopDecision(s *sagaStep) bool {
+	return s.loop != nil && r.hasPassed(s) && r.isLoopOpen(s)
 }
 
-// decideLoop asks the BackTo of s, and begins the next round if that says so.
+// decideLoop evaluates the BackTo of s, and begins the next round if it returns true.
 func (r *sagaRecord) decideLoop(s *sagaStep) error {
-	again, err := s.again(r.Data)
+	repeat, err := s.shouldRepeat(r.Data)
 	if err != nil {
 		return fmt.Errorf("the BackTo of %s: %w", s.name, err)
 	}
 
 	r.OpenLoops = slices.DeleteFunc(r.OpenLoops, func(l sagaLoop) bool { return l.endsWith(s) })
-	if !again {
+	if !repeat {
 		return nil
 	}
 
@@ -157,46 +159,46 @@ func (r *sagaRecord) decideLoop(s *sagaStep) error {
 	return nil
 }
 
-// moveLoops replaces each of OpenLoops by its counterpart in the present version. The run must still have its old Version.
+// moveLoops replaces each of OpenLoops by its counterpart in the current version. The run must still have its old Version.
 func (r *sagaRecord) moveLoops(p *sagaProgram) {
-	if own := p.earlier[r.Version]; !r.KnowsLoops && own != nil && own.hash == r.Plan {
-		r.enterLoops(own)
+	if ownPlan := p.earlier[r.Version]; !r.KnowsLoops && ownPlan != nil && ownPlan.hash == r.Plan {
+		r.enterLoops(ownPlan)
 	}
 
 	old := r.OpenLoops
 	r.OpenLoops = nil
 	for _, l := range old {
-		if end := l.endIn(p.present); end != nil {
+		if end := l.findEndIn(p.current); end != nil {
 			r.openLoop(end)
 		}
 	}
 
 	if !r.KnowsLoops {
-		r.inferOpenLoop(p.present)
+		r.inferOpenLoop(p.current)
 	}
 }
 
 // inferOpenLoop is for runs that release 0.5 has stored, without OpenLoops. Such a run counts as inside a loop of the new version
-// if the last step that it has passed ends that loop, and its present step is in the same round and does not follow the loop.
-func (r *sagaRecord) inferOpenLoop(to *sagaPlan) {
-	present := nameOf(r.Step)
+// if the last step that it has passed ends that loop, and its current step is in the same round and does not follow the loop.
+func (r *sagaRecord) inferOpenLoop(target *sagaPlan) {
+	current := stepNameOf(r.Step)
 
-	for _, s := range slices.Backward(to.steps) {
-		if s.name == present {
+	for _, s := range slices.Backward(target.steps) {
+		if s.name == current {
 			return
 		}
-		if !r.passed(s) {
+		if !r.hasPassed(s) {
 			continue
 		}
 
-		if s.loop != nil && r.roundOf(s.name).Number == r.roundOf(present).Number {
+		if s.loop != nil && r.roundOf(s.name).Number == r.roundOf(current).Number {
 			r.openLoop(s)
 		}
 		return
 	}
 }
 
-// beginRound forgets what the step with that name has done.
+// beginRound discards the progress of the step with that name, and increments its round.
 func (r *sagaRecord) beginRound(name string) {
 	round := r.roundOf(name)
 	if _, sent := r.Signals[name]; sent {
@@ -204,28 +206,28 @@ func (r *sagaRecord) beginRound(name string) {
 	}
 
 	round.Number++
-	isOwn := func(label string) bool { return nameOf(label) == name }
-	r.Done, r.Undo = slices.DeleteFunc(r.Done, isOwn), slices.DeleteFunc(r.Undo, isOwn)
+	isThisStep := func(label string) bool { return stepNameOf(label) == name }
+	r.Done, r.Undo = slices.DeleteFunc(r.Done, isThisStep), slices.DeleteFunc(r.Undo, isThisStep)
 	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == name })
 	r.Rounds = append(slices.DeleteFunc(r.Rounds, func(round sagaRound) bool { return round.Step == name }), round)
 	delete(r.Signals, name)
 }
 
-// checkRound says whether a signal repeats one of an earlier round, or why the run does not take it. inLoop says that its Await is
-// inside a loop.
-func (r *sagaRecord) checkRound(name string, sentFor uint64, inLoop bool) (repeated bool, err error) {
+// checkRound reports whether a signal is a duplicate from an earlier round, or returns an error if the run does not accept it.
+// inLoop reports whether the signal's Await is inside a loop.
+func (r *sagaRecord) checkRound(name string, signalledRound uint64, inLoop bool) (repeated bool, err error) {
 	switch round := r.roundOf(name); {
-	case sentFor == 0 && inLoop:
+	case signalledRound == 0 && inLoop:
 		return false, fmt.Errorf("%w: the signal %s is awaited in a loop, which is in round %d. Name the round that it is for, in Go with InRound",
 			ErrRound, name, round.Number)
-	case sentFor == 0 || sentFor == round.Number:
+	case signalledRound == 0 || signalledRound == round.Number:
 		return false, nil
-	case sentFor > round.Number:
-		return false, fmt.Errorf("%w: the signal %s is for round %d, and the run is only in round %d", ErrRound, name, sentFor, round.Number)
-	case sentFor == round.Signalled:
+	case signalledRound > round.Number:
+		return false, fmt.Errorf("%w: the signal %s is for round %d, and the run is only in round %d", ErrRound, name, signalledRound, round.Number)
+	case signalledRound == round.Signalled:
 		return true, nil
 	default:
-		return false, fmt.Errorf("%w: the signal %s is for round %d, and the run is in round %d", ErrTooLate, name, sentFor, round.Number)
+		return false, fmt.Errorf("%w: the signal %s is for round %d, and the run is in round %d", ErrTooLate, name, signalledRound, round.Number)
 	}
 }
 
@@ -244,13 +246,13 @@ func (p *sagaPlan) closeLoop() error {
 	last.loop = slices.Clone(p.steps[first:])
 	for _, s := range last.loop {
 		s.inLoop = true
-		if s.pivot {
+		if s.isPivot {
 			return fmt.Errorf("its loop contains the pivot %s. Put the pivot before or after the loop", s.name)
 		}
 	}
 
 	if !slices.ContainsFunc(last.loop, func(s *sagaStep) bool { return !s.optional }) {
-		return fmt.Errorf("each step of its loop has an If, so the run could go back to %s for ever without doing anything. Remove one", last.backTo)
+		return fmt.Errorf("each step of its loop has an If, so the run could go back to %s forever without doing anything. Remove one", last.backTo)
 	}
 
 	return nil

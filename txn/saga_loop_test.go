@@ -13,7 +13,7 @@ import (
 )
 
 // loopProgram compiles steps such as "a b>a c", in which b goes back to a. Each step appends its name to the run's data, and a
-// loop goes on until its first step was made three times.
+// loop continues until its first step was executed three times.
 func loopProgram(t *testing.T, version uint32, text string) *sagaProgram {
 	t.Helper()
 
@@ -38,9 +38,9 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		before, after string
-		// want has the steps that are made, with a bar at the move.
+		// want lists the steps that are executed, with a bar at the move.
 		want string
-		// needsOldSteps says that a run which release 0.5 has stored does not tell, unless Finishes is declared.
+		// needsOldSteps reports that the loops of a run stored by release 0.5 cannot be inferred, unless Finishes is declared.
 		needsOldSteps bool
 	}{
 		"the last step is dropped in round 1": {before: "a b>a z", after: "a>a z", want: "a|aaz"},
@@ -73,18 +73,18 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 			codec := wire.StringCodec[string]()
 			now := time.Unix(2e9, 0)
 			p := loopProgram(t, 1, c.before)
-			r := sagaRecord{Phase: Running, Version: 1, Plan: p.present.hash, Data: codec.Append(nil, "")}
-			require.NoError(t, r.goToNextStep(p.present, now))
+			r := sagaRecord{Phase: Running, Version: 1, Plan: p.current.hash, Data: codec.Append(nil, "")}
+			require.NoError(t, r.goToNextStep(p.current, now))
 
 			made := ""
-			for r.unfinished() && len(made) < 100 {
+			for r.isUnfinished() && len(made) < 100 {
 				if strings.HasPrefix(c.want, made+"|") {
 					if stored != "this release" {
 						r.OpenLoops = nil
 						r.KnowsLoops = false
 					}
 
-					old := p.present
+					old := p.current
 					p = loopProgram(t, 2, c.after)
 					if stored == "release 0.5, with Finishes" {
 						p.earlier = map[uint32]*sagaPlan{1: old}
@@ -94,8 +94,8 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 					continue
 				}
 
-				made += nameOf(r.Step)
-				require.NoError(t, r.succeed(p.present, p.present.step(r.Step), codec.Append(nil, made), now))
+				made += stepNameOf(r.Step)
+				require.NoError(t, r.succeed(p.current, p.current.stepByLabel(r.Step), codec.Append(nil, made), now))
 			}
 
 			require.Equal(t, c.want, made, "%s; stored by %s", name, stored)

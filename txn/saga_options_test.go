@@ -54,17 +54,17 @@ func TestARunIsNoLargerAfterManyRounds(t *testing.T) {
 	require.NoError(t, err)
 	r := sagaRecord{Phase: Running, Nonce: "n"}
 	now := time.Unix(2e9, 0)
-	require.NoError(t, r.goToNextStep(p.present, now))
+	require.NoError(t, r.goToNextStep(p.current, now))
 
 	sizeAt := func(round uint64) int {
 		for r.roundOf("b").Number < round {
-			s := p.present.step(r.Step)
+			s := p.current.stepByLabel(r.Step)
 			if !r.Begun {
-				r.begin(s, now)
+				r.beginStep(s, now)
 			}
 
-			r.signal("c", []byte("signal"))
-			require.NoError(t, r.succeed(p.present, s, nil, now))
+			r.setSignal("c", []byte("signal"))
+			require.NoError(t, r.succeed(p.current, s, nil, now))
 		}
 
 		without := cloneSagaRecord(r)
@@ -78,8 +78,8 @@ func TestARunIsNoLargerAfterManyRounds(t *testing.T) {
 		return len(appendStoredRun(nil, without))
 	}
 	require.Equal(t, sizeAt(10), sizeAt(10_000))
-	require.Equal(t, "n.b.10000", r.keyOf("b"))
-	require.Equal(t, "n.a", r.keyOf("a"))
+	require.Equal(t, "n.b.10000", r.idempotencyKeyOf("b"))
+	require.Equal(t, "n.a", r.idempotencyKeyOf("a"))
 }
 
 // decodeSagaRecord checks Tries as release 0.4 does.

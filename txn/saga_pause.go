@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// This file has the transitions of a run whose step neither succeeds nor fails the run: it goes on later, by its Else, or after
-// a repair. Like the other methods of the record, these read no clock.
+// This file contains the transitions for a step that neither succeeds nor fails the run: the run continues later, through the
+// step's Else, or after a repair. Like the other methods of the record, these do not read the clock.
 
-// postpone records that the step, or its compensation, has returned Later and left data.
+// postpone records that the step, or its compensation, has returned Later with the given data.
 func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {
 	if r.Phase == Running {
-		r.noteEffect(s)
+		r.recordEffect(s)
 	}
 
 	r.Change++
@@ -19,13 +19,14 @@ func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {
 	r.Tries = 0
 	r.Spent = 0
 	r.Error = ""
-	r.Again = later(until, now.Add(time.Millisecond)) // The turn must end, or a step that always returns Later would keep it.
+	r.Again = laterTime(until, now.Add(time.Millisecond)) // The turn must end, or a step that always returns Later would keep it.
 }
 
-// catch handles the failure of a step that has an Else or pauses. A run pauses also if it cannot go on by the Else.
-func (r *sagaRecord) catch(p *sagaPlan, s *sagaStep, cause error, now time.Time) {
-	wasPivot := r.Firm && !r.Past // when it began, whatever this build says
-	if s.otherwise != nil && !wasPivot && p.version == r.Version {
+// catchFailure handles the failure of a step that has Else or PauseOnFailure. The run also pauses if it cannot continue through
+// the Else.
+func (r *sagaRecord) catchFailure(p *sagaPlan, s *sagaStep, cause error, now time.Time) {
+	wasPivot := r.Firm && !r.Past // the step was a pivot when it began, regardless of what this build declares
+	if s.fallback != nil && !wasPivot && p.version == r.Version {
 		next := cloneSagaRecord(*r)
 		err := next.fallBack(p, s, cause, now)
 		if err == nil {
@@ -33,20 +34,21 @@ func (r *sagaRecord) catch(p *sagaPlan, s *sagaStep, cause error, now time.Time)
 			return
 		}
 
-		cause = fmt.Errorf("going on by the Else of %s: %w", s.name, err)
+		cause = fmt.Errorf("applying the Else of %s: %w", s.name, err)
 	}
 
 	r.Change++
 	r.Tries++
-	r.Paused, r.Error, r.Again = true, briefly(cause), time.Time{}
+	r.Paused, r.Error, r.Again = true, truncatedError(cause), time.Time{}
 }
 
+// fallBack calls the step's Else function, and continues with the next step.
 func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Time) (err error) {
-	r.Data, err = s.otherwise(r.Data, cause)
+	r.Data, err = s.fallback(r.Data, cause)
 	if err != nil {
 		return err
 	}
-	if err := r.pass(s); err != nil {
+	if err := r.passStep(s); err != nil {
 		return err
 	}
 
@@ -56,16 +58,16 @@ func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Ti
 // timeOut handles a run that is overdue. s is its step, or nil if p lacks it.
 func (r *sagaRecord) timeOut(p *sagaPlan, s *sagaStep, now time.Time) {
 	switch {
-	case !r.isPastDeadline(now) && s != nil && s.catches():
-		r.catch(p, s, ErrTimeout, now)
-	case r.Past: // Only the Else of another build has given the wait an end.
+	case !r.isPastDeadline(now) && s != nil && s.catchesFailure():
+		r.catchFailure(p, s, ErrTimeout, now)
+	case r.Past: // The wait has a deadline only because the step had an Else in another build.
 		r.Until = time.Time{}
 	default:
 		r.fail(timedOut, ErrTimeout.Error(), now)
 	}
 }
 
-// resume ends all waits but those for a time or a signal. The run then finds out anew what it has to wait for.
+// resume ends all waits except those for a time or a signal. The run then determines again what it has to wait for.
 func (r *sagaRecord) resume(now time.Time) {
 	r.Again = time.Time{}
 	r.Queued = ""
@@ -82,7 +84,7 @@ func (r *sagaRecord) resume(now time.Time) {
 	r.Spent = 0
 	r.Error = ""
 
-	if w := r.wait(nameOf(r.Step)); w != nil && r.awaits() { // The Timeout begins again: see applyOptions.
+	if w := r.findWait(stepNameOf(r.Step)); w != nil && r.awaitsSignal() { // The Timeout begins again: see applyOptions.
 		w.Began = now
 		r.Until = time.Time{}
 	}

@@ -11,44 +11,45 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the calls by which runs and limiters reach each other outside of transactions. Thousands of runs may call one
-// parent or one limiter at once, so a refusal for lack of room is normal. It is repeated after a random pause: the backoff of
-// reminders has no jitter, so all refused runs would come back together, and ever more rarely.
+// This file contains the calls that runs and limiters make to each other outside of transactions. Thousands of runs may call one
+// parent or one limiter at once, so a refusal due to overload is normal. A refused call is retried here after a random delay. The
+// backoff of reminders has no jitter, so with it all refused runs would retry at the same time, at ever longer intervals.
 
 const (
-	// peerTimeout bounds such a call, with its repetitions.
+	// peerTimeout bounds such a call, including its retries.
 	peerTimeout = 10 * time.Second
-	// The pause after a refusal is below a bound that doubles between these.
-	firstRefusalPause, longestRefusalPause = 20 * time.Millisecond, 2 * time.Second
+	// The delay after a refusal is random. Its upper bound doubles with each refusal, from the first of these values to the
+	// second.
+	initialRefusalDelay, maxRefusalDelay = 20 * time.Millisecond, 2 * time.Second
 )
 
-// refusalPause returns the pause after some refusals in a row.
-func refusalPause(refusals int) time.Duration {
-	return 1 + rand.N(backoff.Doubled(firstRefusalPause, refusals, longestRefusalPause))
+// refusalDelay returns the delay after the given number of consecutive refusals.
+func refusalDelay(refusals int) time.Duration {
+	return 1 + rand.N(backoff.Doubled(initialRefusalDelay, refusals, maxRefusalDelay))
 }
 
-// callPatiently is call, and repeats it while the grain is overloaded.
-func (r runRef) callPatiently(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
+// callWithRetry calls the grain, and retries while the grain is overloaded.
+func (r runRef) callWithRetry(ctx context.Context, op sagaOp, request sagaRequest) (sagaReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 
 	for refusals := 0; ; refusals++ {
-		reply, err := r.call(ctx, op, q)
-		if !errors.Is(err, wire.ErrOverloaded) || !backoff.Sleep(ctx, refusalPause(refusals)) {
+		reply, err := r.call(ctx, op, request)
+		if !errors.Is(err, wire.ErrOverloaded) || !backoff.Sleep(ctx, refusalDelay(refusals)) {
 			return reply, err
 		}
 	}
 }
 
-// callOutsideTurn calls some runs at once, and lets other turns of the caller's grain run meanwhile. ok is false if that grain
-// leaves its silo.
-func callOutsideTurn(ctx context.Context, runs []runRef, op sagaOp, q sagaRequest) (_ []sagaReply, _ []error, ok bool) {
+// callOutsideTurn calls the given runs concurrently, and lets other turns of the caller's grain run meanwhile. ok is false if
+// that grain is leaving its silo.
+func callOutsideTurn(ctx context.Context, runs []runRef, op sagaOp, request sagaRequest) (_ []sagaReply, _ []error, ok bool) {
 	replies := make([]sagaReply, len(runs))
 	errs := make([]error, len(runs))
 	_, ok, _ = awaitCall(ctx, func() callResult {
 		var calls sync.WaitGroup
 		for i, run := range runs {
-			calls.Go(func() { replies[i], errs[i] = run.callPatiently(context.Background(), op, q) })
+			calls.Go(func() { replies[i], errs[i] = run.callWithRetry(context.Background(), op, request) })
 		}
 
 		calls.Wait()

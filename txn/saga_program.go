@@ -17,60 +17,62 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file compiles the declaration of a saga (saga.go) into a sagaProgram. Generated code calls SagaKinds when a node gets
-// its kinds. Compiling checks the declaration, names the steps, and wraps each function of the application so that it takes
-// and returns encoded data. The grains of all runs share the program, and never change it. At run time, planOf decides by
-// which version's steps this build goes on with a run, or why it cannot.
+// This file compiles the declaration of a saga (saga.go) into a sagaProgram. Generated code calls SagaKinds when a node gets its
+// kinds. Compiling checks the declaration, names the steps, and wraps each function of the application so that it takes and
+// returns encoded data. The grains of all runs share the program, and never change it. At run time, planOf decides which
+// version's steps this build uses to continue a run, or why it cannot continue the run.
 
-// SagaPrefix stands before a saga's name in the kind of its runs' grains.
+// SagaPrefix precedes a saga's name in the kind of its runs' grains.
 const SagaPrefix = "saga:"
 
 // maxSagaData bounds the encoded data of a run, and all its signals together. Each step writes them.
 const maxSagaData = 256 << 10
 
-// compensationHeadroom is by how much compensations may exceed maxSagaData. A run that has failed because its data are full must
-// still be able to note a refund.
+// compensationHeadroom is by how much compensations may exceed maxSagaData. A run that has failed because its data has reached
+// the limit must still be able to record a refund.
 const compensationHeadroom = 64 << 10
 
 // sagaProgram is a compiled saga, as one build knows it. It handles the data of runs as bytes.
 type sagaProgram struct {
 	name          string
 	keep, timeout time.Duration
-	present       *sagaPlan                                    // the steps of the declared Version
+	current       *sagaPlan                                    // the steps of the declared Version
 	earlier       map[uint32]*sagaPlan                         // from Finishes, by version
 	moves         map[uint32]func(data []byte) ([]byte, error) // from Moves, by version: converts the data
-	signals       map[string]SignalCodec                       // those that some version awaits
-	// all of the saga's package, as its schema lists them. A run may keep one that no version awaits any more
+	signals       map[string]SignalCodec                       // the signals that some version awaits
+	// allSignals holds all signals of the saga's package, as its schema lists them. A run may still store a signal that no
+	// version awaits any more.
 	allSignals   []SignalCodec
-	codec        any                               // a wire.Codec of the data
-	recode       func(data []byte) ([]byte, error) // returns data as this build encodes them
-	errors       *wire.ErrorTable                  // of the saga's package
+	codec        any                               // the wire.Codec of the data
+	recode       func(data []byte) ([]byte, error) // returns the data as this build encodes it
+	errors       *wire.ErrorTable                  // the errors of the saga's package
 	data         dataCodec
-	dependencies map[any]any // by a nil pointer to their type; see WithDependencies
+	dependencies map[any]any // keyed by a nil pointer to their type; see WithDependencies
 
-	unconfirmed lastingFailure // a queue on this silo waits for a permit whose run cannot be asked
+	unconfirmed persistentFailure // a queue on this silo waits for a permit whose run cannot be reached
 }
 
-// lastingFailure is a *wire.Failing. As a field, that type would be compiled again in each package that has a saga.
-type lastingFailure interface {
+// persistentFailure holds a *wire.Failing. It is an interface because a field of the concrete type would cause that type to be
+// compiled again in each package that has a saga.
+type persistentFailure interface {
 	NoteLasting(err error, d time.Duration)
-	Report(to *wire.Findings, t wire.Trouble)
+	Report(findings *wire.Findings, t wire.Trouble)
 }
 
-// sagaPlan is the steps of one version.
+// sagaPlan holds the steps of one version.
 type sagaPlan struct {
 	version uint32
-	hash    uint64 // of the labels. A run stores it, to notice steps that have changed without a new Version
+	hash    uint64 // the hash of the labels. A run stores it, to detect steps that have changed without a new Version
 	steps   []*sagaStep
 }
 
-// longestTurn bounds how long a run's grain may answer no call, because Steps and their compensations keep its turn. Wait
-// allows for that.
-func (p *sagaProgram) longestTurn() (longest time.Duration) {
-	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.present) {
+// maxTurnDuration returns an upper bound on how long a run's grain may be unable to answer calls, because Steps and their
+// compensations hold its turn. Wait allows for that time.
+func (p *sagaProgram) maxTurnDuration() (longest time.Duration) {
+	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.current) {
 		var sum time.Duration
 		for _, s := range plan.steps {
-			if s.sort == blockStep || s.sort == childrenStep {
+			if s.typ == atomicStep || s.typ == childrenStep {
 				sum += 2 * min(s.timeout, 24*time.Hour) // so the sum does not overflow
 			}
 		}
@@ -83,29 +85,29 @@ func (p *sagaProgram) longestTurn() (longest time.Duration) {
 
 // sagaStep is a compiled step.
 type sagaStep struct {
-	stepRules
-	label    string // sort and name: how records refer to it
+	stepConfig
+	label    string // the step's type and name, by which records refer to it
 	do, undo sagaAction
-	// evaluate calls the step's If and At with the run's data. made is false if the step is left out. at is zero without At.
-	evaluate func(data []byte) (made bool, at time.Time, err error)
-	optional bool // it has an If
+	// evaluate calls the step's If and At with the run's data. shouldRun is false if the step is skipped. at is zero without At.
+	evaluate func(data []byte) (shouldRun bool, at time.Time, err error)
+	optional bool // the step has an If
 
-	otherwise func(data []byte, cause error) ([]byte, error) // nil without Else
-	limitKey  func(data []byte) (string, error)
-	children  *childrenDeclaration
+	fallback func(data []byte, cause error) ([]byte, error) // nil without Else
+	limitKey func(data []byte) (string, error)
+	children *childrenDeclaration
 
-	inLoop bool
-	loop   []*sagaStep // the steps of the loop that this step ends, or nil
-	again  func(data []byte) (bool, error)
+	inLoop       bool
+	loop         []*sagaStep // the steps of the loop that this step ends, or nil
+	shouldRepeat func(data []byte) (bool, error)
 }
 
-// catches says that a failure of the step does not fail the run.
-func (s *sagaStep) catches() bool { return s.hasElse || s.pauses }
+// catchesFailure reports whether the step handles its own failure instead of failing the run.
+func (s *sagaStep) catchesFailure() bool { return s.hasElse || s.pausesOnFailure }
 
-// compensates says that the step has something to do when the run fails.
-func (s *sagaStep) compensates() bool { return s.undo != nil || s.sort == childrenStep }
+// hasCompensation reports whether the step has something to do when the run fails.
+func (s *sagaStep) hasCompensation() bool { return s.undo != nil || s.typ == childrenStep }
 
-// roundIn returns the step's round in a run, or 0 if it is inside no loop.
+// roundIn returns the step's round in a run, or 0 if it is not inside a loop.
 func (s *sagaStep) roundIn(r *sagaRecord) uint64 {
 	if !s.inLoop {
 		return 0
@@ -113,7 +115,7 @@ func (s *sagaStep) roundIn(r *sagaRecord) uint64 {
 	return r.roundOf(s.name).Number
 }
 
-// sagaAction is an Action on encoded data. It returns the data as the Action has left them, also with a Later.
+// sagaAction is an Action on encoded data. It returns the data as the Action has left it, even if the Action returned Later.
 type sagaAction func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error)
 
 // SignalCodec is a signal with its encoding, for generated code.
@@ -134,7 +136,7 @@ func (s SignalOf[V]) Codec(codec wire.Codec[V]) SignalCodec {
 	}}
 }
 
-// SagaKinds returns the kind of the grains of a saga, for generated code. Nodes refuse to start with the kinds of a wrong
+// SagaKinds returns the kind of the grains of a saga, for generated code. Nodes refuse to start with the kinds of an invalid
 // declaration.
 func SagaKinds[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, signals ...SignalCodec) []grains.Kind {
 	return sagaKinds(s.sagaDeclaration, dataCodecOf(codec), errs, signals)
@@ -164,14 +166,14 @@ func dataCodecOf[T any](codec wire.Codec[T]) dataCodec {
 	return dataCodec{typed: codec, decode: decode, encode: func(data any) []byte { return codec.Append(nil, *data.(*T)) }}
 }
 
-// sagaKinds compiles a saga. For a wrong declaration it returns a kind that only carries the error, which keeps a node from
+// sagaKinds compiles a saga. For an invalid declaration it returns a kind that only carries the error, which keeps a node from
 // starting.
 func sagaKinds(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signals []SignalCodec) []grains.Kind {
 	p, err := compileSaga(s, codec, errs, signals)
 	if err != nil {
 		return []grains.Kind{wire.NewVariable(SagaPrefix+s.name, wire.VariableKind{Problem: err})}
 	}
-	return []grains.Kind{p.grain()}
+	return []grains.Kind{p.grainKind()}
 }
 
 func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signals []SignalCodec) (p *sagaProgram, err error) {
@@ -192,13 +194,13 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	}
 
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
-	if inPage {
-		p.compileForPage(s)
+	if inBrowser {
+		p.compileForBrowser(s)
 		return p, nil
 	}
 
 	p.unconfirmed = new(wire.Failing)
-	p.present, err = compilePlan(p, s.version, s.steps, codec, signals)
+	p.current, err = compilePlan(p, s.version, s.steps, codec, signals)
 	if err != nil {
 		return nil, err
 	}
@@ -230,18 +232,18 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	return p, nil
 }
 
-// compileForPage is for programs in a browser, whose steps have no functions. It gives p only what a caller needs: the
+// compileForBrowser is for programs in a browser, whose steps have no functions. It gives p only what a caller needs: the
 // codecs of signals, and the timeouts of steps. The silos check the declaration.
-func (p *sagaProgram) compileForPage(s sagaDeclaration) {
+func (p *sagaProgram) compileForBrowser(s sagaDeclaration) {
 	plan := func(version uint32, steps []stepDeclaration) *sagaPlan {
 		plan := &sagaPlan{version: version}
 		for _, d := range steps {
-			plan.steps = append(plan.steps, &sagaStep{stepRules: d.stepRules})
+			plan.steps = append(plan.steps, &sagaStep{stepConfig: d.stepConfig})
 		}
 		return plan
 	}
 
-	p.present = plan(s.version, s.steps)
+	p.current = plan(s.version, s.steps)
 	for _, e := range s.earlier {
 		p.earlier[e.version] = plan(e.version, e.steps)
 	}
@@ -265,7 +267,7 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 		}
 
 		plan.steps = append(plan.steps, s)
-		if err == nil && s.again != nil {
+		if err == nil && s.shouldRepeat != nil {
 			err = plan.closeLoop()
 		}
 
@@ -285,8 +287,8 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 
 // compileStep checks and compiles one step. For an Await it also adds the signal to p.signals.
 func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaStep, error) {
-	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec.forCompensation(), d.undo)}
-	if d.do == nil && d.receive == nil && d.children == nil {
+	s := &sagaStep{stepConfig: d.stepConfig, do: bindAction(codec, d.do), undo: bindAction(codec.forCompensation(), d.undo)}
+	if d.do == nil && d.bindReceiver == nil && d.children == nil {
 		return nil, errors.New("its function is nil")
 	}
 
@@ -299,9 +301,9 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 		return nil, errors.New(`a function literal has no name: add .Named("name") to the step`)
 	case !isSagaName(s.name):
 		return nil, fmt.Errorf("its name is %q: give it one of up to 64 letters, digits, hyphens and underscores", s.name)
-	case s.tries < 0 || s.pause <= 0:
-		return nil, fmt.Errorf("Retry(%d, %v) requires 0 or more tries and a positive pause, such as Retry(5, time.Second)", s.tries, s.pause)
-	case s.timeout < 0 || s.timeout == 0 && s.sort != awaitStep:
+	case s.maxAttempts < 0 || s.retryDelay <= 0:
+		return nil, fmt.Errorf("Retry(%d, %v) requires 0 or more attempts and a positive delay, such as Retry(5, time.Second)", s.maxAttempts, s.retryDelay)
+	case s.timeout < 0 || s.timeout == 0 && s.typ != awaitStep:
 		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
 	}
 
@@ -309,31 +311,31 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 		return nil, err
 	}
 
-	s.label = string(s.sort) + " " + s.name
+	s.label = string(s.typ) + " " + s.name
 	s.bindOptions(d, codec)
 
-	s.evaluate = func(data []byte) (made bool, at time.Time, err error) {
-		if d.when == nil && d.at == nil {
+	s.evaluate = func(data []byte) (shouldRun bool, at time.Time, err error) {
+		if d.condition == nil && d.startTime == nil {
 			return true, at, nil
 		}
 
 		_, err = withData(codec, data, func(v any) error {
-			made = d.when == nil || d.when(v)
-			if made && d.at != nil {
-				at = d.at(v)
+			shouldRun = d.condition == nil || d.condition(v)
+			if shouldRun && d.startTime != nil {
+				at = d.startTime(v)
 			}
 			return nil
 		})
 
-		return made, at, err
+		return shouldRun, at, err
 	}
 
-	if s.sort != awaitStep {
+	if s.typ != awaitStep {
 		return s, nil
 	}
 
 	for _, signal := range signals {
-		if receive, ok := d.receive(signal.codec); ok && signal.name == s.name {
+		if receive, ok := d.bindReceiver(signal.codec); ok && signal.name == s.name {
 			p.signals[s.name] = signal
 			s.do = bindAction(codec, receive)
 			return s, nil
@@ -347,56 +349,56 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 // compiled again for each type of data.
 func checkOptions(d stepDeclaration) error {
 	switch {
-	case d.hasElse && d.otherwise == nil:
+	case d.hasElse && d.fallback == nil:
 		return errors.New("the function of its Else is nil")
-	case d.backTo != "" && d.again == nil:
+	case d.backTo != "" && d.shouldRepeat == nil:
 		return errors.New("the function of its BackTo is nil")
-	case d.hasElse && d.pauses:
+	case d.hasElse && d.pausesOnFailure:
 		return errors.New("it has both Else and PauseOnFailure: remove one")
-	case d.hasElse && d.pivot:
+	case d.hasElse && d.isPivot:
 		return errors.New("a pivot cannot have an Else, because nobody would know whether the run can still be compensated: use PauseOnFailure")
-	case d.sort == childrenStep && (d.hasElse || d.pauses || d.pivot):
+	case d.typ == childrenStep && (d.hasElse || d.pausesOnFailure || d.isPivot):
 		return errors.New("Children takes no Else, PauseOnFailure or Pivot: note failures in the data, and handle them in the next step")
-	case d.sort == childrenStep && !isSagaName(d.child):
+	case d.typ == childrenStep && !isSagaName(d.childSaga):
 		return errors.New("the saga of its children has no valid name: if its variable is assigned later, use txn.Ref")
-	case d.sort == childrenStep && (d.atOnce < 1 || d.atOnce > maxAtOnce):
-		return fmt.Errorf("it has %d children at once: allow 1 to %d", d.atOnce, maxAtOnce)
-	case d.limited && d.sort != callStep:
+	case d.typ == childrenStep && (d.maxChildren < 1 || d.maxChildren > maxConcurrency):
+		return fmt.Errorf("it has %d children at once: allow 1 to %d", d.maxChildren, maxConcurrency)
+	case d.hasLimit && d.typ != callStep:
 		return errors.New("only a Call can have a RateLimit, a ConcurrencyLimit or LimitBy: for Children, put it on the Call of the child saga")
-	case d.hasRate && (d.rate < 1 || d.period <= 0 || d.period > longestPeriod):
+	case d.hasRate && (d.rate < 1 || d.period <= 0 || d.period > maxRatePeriod):
 		return fmt.Errorf("RateLimit(%d, %v) requires a positive number and a period of up to a year, such as RateLimit(5, time.Second)", d.rate, d.period)
-	case d.hasConcurrency && (d.concurrency < 1 || d.concurrency > maxAtOnce):
-		return fmt.Errorf("ConcurrencyLimit(%d) is not between 1 and %d", d.concurrency, maxAtOnce)
-	case d.limited && !d.hasRate && !d.hasConcurrency:
+	case d.hasConcurrency && (d.concurrency < 1 || d.concurrency > maxConcurrency):
+		return fmt.Errorf("ConcurrencyLimit(%d) is not between 1 and %d", d.concurrency, maxConcurrency)
+	case d.hasLimit && !d.hasRate && !d.hasConcurrency:
 		return errors.New("LimitBy requires a RateLimit or a ConcurrencyLimit")
 	}
 
 	return nil
 }
 
-// longestPeriod bounds the period of a rate limit, so that no sum of intervals overflows.
-const longestPeriod = 366 * 24 * time.Hour
+// maxRatePeriod bounds the period of a rate limit, so that no sum of intervals overflows.
+const maxRatePeriod = 366 * 24 * time.Hour
 
-// bindOptions gives the step the functions of those options, for encoded data.
+// bindOptions gives the step the functions of the options in saga_options.go, wrapped so that they take encoded data.
 func (s *sagaStep) bindOptions(d stepDeclaration, codec dataCodec) {
-	s.optional = d.when != nil
+	s.optional = d.condition != nil
 	s.children = d.children
-	if d.otherwise != nil {
-		s.otherwise = func(data []byte, cause error) ([]byte, error) {
+	if d.fallback != nil {
+		s.fallback = func(data []byte, cause error) ([]byte, error) {
 			return withData(codec, data, func(v any) error {
-				d.otherwise(v, cause)
+				d.fallback(v, cause)
 				return nil
 			})
 		}
 	}
 
-	if d.again != nil {
-		s.again = func(data []byte) (again bool, err error) {
+	if d.shouldRepeat != nil {
+		s.shouldRepeat = func(data []byte) (repeat bool, err error) {
 			_, err = withData(codec, data, func(v any) error {
-				again = d.again(v)
+				repeat = d.shouldRepeat(v)
 				return nil
 			})
-			return again, err
+			return repeat, err
 		}
 	}
 
@@ -436,8 +438,8 @@ func bindAction(codec dataCodec, f dataAction) sagaAction {
 	}
 }
 
-// withData decodes data, calls f with them, and encodes what f has made of them. f is code of the application, so a panic
-// becomes a *stepPanic.
+// withData decodes data, calls f with the decoded value, and encodes the value as f has left it. f is application code, so a
+// panic becomes a *stepPanic.
 func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -457,18 +459,18 @@ func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, 
 
 	changed = codec.encode(v)
 	if len(changed) > max(maxSagaData+codec.headroom, len(data)) { // Only compensations leave data above maxSagaData.
-		return nil, dataOutgrown{tooMuchData(len(changed))}
+		return nil, dataTooLargeError{dataSizeError(len(changed))}
 	}
 
 	return changed, nil
 }
 
-// dataOutgrown says that a function has succeeded, and left too much data. Another try would too.
-type dataOutgrown struct{ error }
+// dataTooLargeError means that a function has succeeded, but has left too much data. Another attempt would do the same.
+type dataTooLargeError struct{ error }
 
-func (e dataOutgrown) Unwrap() error { return e.error }
+func (e dataTooLargeError) Unwrap() error { return e.error }
 
-func tooMuchData(size int) error {
+func dataSizeError(size int) error {
 	return fmt.Errorf("%w: %d bytes of data, of %d at most: keep large things in a grain, and their key in the run", ErrRunLimit, size, maxSagaData)
 }
 
@@ -480,9 +482,8 @@ type stepPanic struct {
 
 func (p *stepPanic) Error() string { return "panic: " + p.value }
 
-// functionName is the name with which a function or method was declared, "" for a literal. The runtime adds "-fm" to the
-// name of a method value, and "[...]" to that of a generic function. It calls a literal "func1", or "1" inside another
-// literal.
+// functionName returns the name with which a function or method was declared, or "" for a literal. The runtime adds "-fm" to the
+// name of a method value, and "[...]" to that of a generic function. It calls a literal "func1", or "1" inside another literal.
 func functionName(f any) string {
 	full := runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
 	full = strings.TrimSuffix(strings.TrimSuffix(full, "-fm"), "[...]")
@@ -498,14 +499,14 @@ func isSagaName(name string) bool {
 	return name != "" && len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
 	return a
 }
 
-func (p *sagaPlan) step(label string) *sagaStep {
+func (p *sagaPlan) stepByLabel(label string) *sagaStep {
 	for _, s := range p.steps {
 		if s.label == label {
 			return s
@@ -515,7 +516,7 @@ func (p *sagaPlan) step(label string) *sagaStep {
 	return nil
 }
 
-func (p *sagaPlan) named(name string) *sagaStep {
+func (p *sagaPlan) stepByName(name string) *sagaStep {
 	for _, s := range p.steps {
 		if s.name == name {
 			return s
@@ -525,86 +526,86 @@ func (p *sagaPlan) named(name string) *sagaStep {
 	return nil
 }
 
-// lacks names what an unfinished run needs and the plan does not have: the Call that the run has begun, or a compensation
-// that it may need. It returns "" if nothing is missing.
-func (p *sagaPlan) lacks(r *sagaRecord) string {
-	if r.isUnderWay() && p.step(r.Step) == nil {
+// findMissing describes something that an unfinished run needs and the plan does not have: the Call that the run has begun, or a
+// compensation that it may need. It returns "" if nothing is missing.
+func (p *sagaPlan) findMissing(r *sagaRecord) string {
+	if r.hasStepInFlight() && p.stepByLabel(r.Step) == nil {
 		return "the " + r.Step
 	}
 
 	for _, label := range r.Undo {
-		if s := p.step(label); s == nil || !s.compensates() {
-			return "the compensation of " + nameOf(label)
+		if s := p.stepByLabel(label); s == nil || !s.hasCompensation() {
+			return "the compensation of " + stepNameOf(label)
 		}
 	}
 
 	return ""
 }
 
-// lacksForMove is lacks for a run that is to move to this plan. The plan must also have the pivots that the run has made. If
-// one were renamed, the run would make it again.
-func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
-	if lacked := p.lacks(r); lacked != "" {
-		return lacked
+// findMissingForMove is findMissing for a run that is about to move to this plan. The plan must also have the pivots that the run
+// has executed. If a pivot were renamed, the run would execute it again.
+func (p *sagaPlan) findMissingForMove(r *sagaRecord) string {
+	if missing := p.findMissing(r); missing != "" {
+		return missing
 	}
 
-	gone := func(name string) bool { return p.named(name) == nil }
-	if i := slices.IndexFunc(r.Pivots, gone); i >= 0 {
-		return fmt.Sprintf("the pivot %s, which the run has made (if you have renamed it, add .Named(%[1]q))", r.Pivots[i])
+	isRemoved := func(name string) bool { return p.stepByName(name) == nil }
+	if i := slices.IndexFunc(r.Pivots, isRemoved); i >= 0 {
+		return fmt.Sprintf("the pivot %s, which the run has executed (if you have renamed it, add .Named(%[1]q))", r.Pivots[i])
 	}
-	if !r.lostPivots() {
+	if !r.hasLostPivotNames() {
 		return ""
 	}
 
-	// Any step that is gone may be the pivot.
+	// Any step that was removed may be the pivot.
 	for _, label := range slices.Backward(r.Done) {
-		if gone(nameOf(label)) {
-			return fmt.Sprintf("the step %s, which may be the pivot that the run has made (if you have renamed it, add .Named(%[1]q))", nameOf(label))
+		if isRemoved(stepNameOf(label)) {
+			return fmt.Sprintf("the step %s, which may be the pivot that the run has executed (if you have renamed it, add .Named(%[1]q))", stepNameOf(label))
 		}
 	}
 
 	return ""
 }
 
-// planOf returns the plan by which this build goes on with an unfinished run: the present plan if the run can move to it,
-// and else the plan of the run's own version. An error says why this build cannot go on. The run is then stuck.
+// planOf returns the plan with which this build continues an unfinished run: the current plan if the run can move to it, and
+// otherwise the plan of the run's own version. An error explains why this build cannot continue the run, which is then stuck.
 func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
-	if p.moves[r.Version] != nil && p.present.lacksForMove(r) == "" {
-		return p.present, nil
+	if p.moves[r.Version] != nil && p.current.findMissingForMove(r) == "" {
+		return p.current, nil
 	}
 
-	own := p.earlier[r.Version]
-	if r.Version == p.present.version {
-		own = p.present
+	ownPlan := p.earlier[r.Version]
+	if r.Version == p.current.version {
+		ownPlan = p.current
 	}
 
 	switch {
-	case own == nil && r.Version > p.present.version:
+	case ownPlan == nil && r.Version > p.current.version:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: it waits for a silo with the newer build",
-			r.Version, p.present.version)
-	case own == nil && p.moves[r.Version] != nil:
+			r.Version, p.current.version)
+	case ownPlan == nil && p.moves[r.Version] != nil:
 		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too",
-			r.Version, p.present.version, p.present.lacksForMove(r))
-	case own == nil:
+			r.Version, p.current.version, p.current.findMissingForMove(r))
+	case ownPlan == nil:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)",
-			r.Version, p.present.version)
-	case own.hash != r.Plan:
+			r.Version, p.current.version)
+	case ownPlan.hash != r.Plan:
 		return nil, fmt.Errorf("version %d has other steps in this silo's build than when the run began: restore them, and give the new steps a new Version",
 			r.Version)
-	case own.lacks(r) != "":
-		return nil, fmt.Errorf("version %d lacks %s in this silo's build: restore it", r.Version, own.lacks(r))
+	case ownPlan.findMissing(r) != "":
+		return nil, fmt.Errorf("version %d lacks %s in this silo's build: restore it", r.Version, ownPlan.findMissing(r))
 	}
 
-	return own, nil
+	return ownPlan, nil
 }
 
-// sortOf and nameOf split the label of a step.
-func sortOf(label string) stepSort {
-	sort, _, _ := strings.Cut(label, " ")
-	return stepSort(sort)
+// stepTypeOf and stepNameOf split the label of a step.
+func stepTypeOf(label string) stepType {
+	typ, _, _ := strings.Cut(label, " ")
+	return stepType(typ)
 }
 
-func nameOf(label string) string {
+func stepNameOf(label string) string {
 	_, name, _ := strings.Cut(label, " ")
 	return name
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// 811117a stored no name of a pivot. The pivots of a later version do not say which step it was.
+// Release 0.3 did not store the name of a pivot. The pivots of a later version do not say which step it was.
 func TestARunWithoutTheNameOfItsPivotNeedsAllItsSteps(t *testing.T) {
 	step := func(name string, pivot bool) *sagaStep {
 		s := &sagaStep{label: "step " + name}
-		s.name, s.pivot = name, pivot
+		s.name, s.isPivot = name, pivot
 		return s
 	}
 
 	r := &sagaRecord{Phase: Running, Past: true, Done: []string{"step check", "step pay"}}
 	renamed := &sagaPlan{steps: []*sagaStep{step("check", true), step("charge", false)}}
-	require.Contains(t, renamed.lacksForMove(r), `.Named("pay")`)
+	require.Contains(t, renamed.findMissingForMove(r), `.Named("pay")`)
 
 	kept := &sagaPlan{steps: []*sagaStep{step("check", false), step("pay", true), step("ship", false)}}
-	require.Empty(t, kept.lacksForMove(r))
+	require.Empty(t, kept.findMissingForMove(r))
 }

@@ -10,26 +10,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the state machine of a run. The grain (saga_grain.go) and its driver (saga_drive.go) call these methods on a
-// copy of the record inside an atomic block, and then store the copy. A run goes through each step by goToNextStep, begin
-// (when the sleep before the step is over) and succeed. A failed try leads to retry, or to fail, after which compensate
-// works through Undo backwards. finish ends the run in either direction. next tells the driver when to wake.
+// This file is the state machine of a run. The grain (saga_grain.go) and its driver (saga_drive.go) call these methods on a copy
+// of the record inside a transaction, and then store the copy. A run goes through each step by goToNextStep, beginStep (when the
+// sleep before the step is over) and succeed. A failed attempt leads to scheduleRetry, or to fail, after which
+// goToNextCompensation works through Undo backwards. finish ends the run in either direction. nextActionTime tells the driver
+// when to wake.
 
-// sagaRecord is the transactional state of a run. Its methods are the rules of sagas: they do no I/O and read no clock. The
-// zero record is no run.
+// sagaRecord is the transactional state of a run. Its methods are the rules of sagas: they do no I/O and read no clock. The zero
+// record means that there is no run.
 //
 //pb:options copy decode=decodeSagaRecord
 type sagaRecord struct {
 	Phase   Phase  `pb:"1"`
-	Nonce   string `pb:"2"` // tells the run from others with its id, and begins its idempotency keys
-	Change  uint64 `pb:"3"` // grows with each change of the position and each failed try: see isAt
+	Nonce   string `pb:"2"` // distinguishes the run from others with the same id, and prefixes its idempotency keys
+	Change  uint64 `pb:"3"` // grows with each change of the position and each failed attempt: see isAt
 	Version uint32 `pb:"4"`
 	Plan    uint64 `pb:"5"` // the hash of that version's steps
 
-	Step  string   `pb:"6"`           // the label of what is made or compensated next
+	Step  string   `pb:"6"`           // the label of the step that is executed or compensated next
 	Begun bool     `pb:"7"`           // the sleep before that step is over
-	Done  []string `pb:"8,omitempty"` // steps that were made or left out
-	Undo  []string `pb:"9,omitempty"` // steps to compensate, the last one first
+	Done  []string `pb:"8,omitempty"` // the labels of the steps that were executed or skipped
+	Undo  []string `pb:"9,omitempty"` // the labels of the steps to compensate; the last is compensated first
 	Firm  bool     `pb:"10"`          // a pivot may have taken effect, so Cancel is refused
 	Past  bool     `pb:"11"`          // a pivot has succeeded, so the run cannot fail
 
@@ -37,16 +38,16 @@ type sagaRecord struct {
 	Signals map[string][]byte `pb:"13,put=appendSignals,read=.readSignal,type=[]SagaRequest"`
 	Values  *wire.Values      `pb:"14,put=.Append,get=wire.DecodeValues,type=wire.Values"` // the context values of the call of Start
 
-	Tries int    `pb:"15,max=math.MaxUint32"` // that failed at this position
-	Spent int    `pb:"16,max=math.MaxUint32"` // those of them that count towards the step's limit
-	Error string `pb:"17"`                    // of the last failed try
+	Tries int    `pb:"15,max=math.MaxUint32"` // the number of failed attempts at this position
+	Spent int    `pb:"16,max=math.MaxUint32"` // how many of those attempts count towards the step's limit
+	Error string `pb:"17"`                    // the error of the last failed attempt
 
 	Started  time.Time     `pb:"18"`
 	Ended    time.Time     `pb:"19"`
-	Due      time.Time     `pb:"20"` // the end of the sleep before the step; of a finished run, when it is forgotten
-	Again    time.Time     `pb:"21"` // the end of the pause after a failed try
+	Due      time.Time     `pb:"20"` // the end of the sleep before the step; for a finished run, when it is deleted
+	Again    time.Time     `pb:"21"` // the end of the delay after a failed attempt
 	Until    time.Time     `pb:"22"` // the end of the wait for a signal
-	Deadline time.Time     `pb:"23"` // of the run
+	Deadline time.Time     `pb:"23"` // the end of the saga's Timeout
 	Keep     time.Duration `pb:"24,zigzag"`
 
 	Reason failureReason `pb:"25"`
@@ -54,27 +55,28 @@ type sagaRecord struct {
 	Why    string        `pb:"27"` // the text of the cause, shortened
 	Cause  []byte        `pb:"28"` // the step's error, encoded
 
-	// Waits has the steps that the run has come to and not made: the present one, and those that a move has put off.
-	// A step that neither sleeps nor awaits has an entry only after such a move. Runs of 811117a have none.
+	// Waits holds the steps that the run has reached but not executed: the current step, and the steps that a move has deferred.
+	// A step that neither sleeps nor awaits has an entry only after such a move. Runs stored by release 0.3 have no entries.
 	Waits []sagaWait `pb:"31"`
-	// Pivots names the pivots that were made. A silo of 811117a drops Waits and Pivots when it stores the run.
+	// Pivots names the pivots that were executed. A silo of release 0.3 drops Waits and Pivots when it stores the run.
 	Pivots []string `pb:"32,omitempty"`
 
-	// Release 0.4 drops these when it stores the run: see appendStoredRun.
+	// Release 0.4 drops these fields when it stores the run: see appendStoredRun.
 	Rounds   []sagaRound  `pb:"33"`
 	Paused   bool         `pb:"34"` // the step has failed, and the run waits for Resume
 	Queued   string       `pb:"35"` // the key of the limiter in whose queue the run waits
 	Parent   sagaParent   `pb:"36,omitempty"`
 	Children sagaChildren `pb:"37,omitempty"`
 
-	// OpenLoops has the loops that the run is inside, and KnowsLoops says that it is complete. Release 0.5 drops both: see moveLoops.
+	// OpenLoops holds the loops that the run is inside, and KnowsLoops reports whether that list is complete. Release 0.5 drops
+	// both: see moveLoops.
 	OpenLoops  []sagaLoop `pb:"50"`
 	KnowsLoops bool       `pb:"51"`
 
-	// Only replies have these.
+	// Only replies have these fields.
 	ID              string `pb:"29"`
-	Problem         string `pb:"30"` // why the build cannot go on
-	Round           uint64 `pb:"38"` // of the step, if that is inside a loop
+	Problem         string `pb:"30"` // why the build cannot continue the run
+	Round           uint64 `pb:"38"` // the round of the step, if it is inside a loop
 	RunningChildren int    `pb:"39,max=math.MaxUint32"`
 }
 
@@ -89,32 +91,34 @@ const (
 )
 
 const (
-	longestSagaPause = 5 * time.Minute
-	// stuckAfter is how many tries in a row fail before a run counts as stuck.
-	stuckAfter = 5
+	maxRetryDelay = 5 * time.Minute
+	// stuckAfterAttempts is the number of consecutive failed attempts after which a run counts as stuck.
+	stuckAfterAttempts = 5
 	// maxErrorInStatus bounds the text of an error in a Status, in bytes.
 	maxErrorInStatus = 400
 )
 
-func (r *sagaRecord) unfinished() bool { return r.Phase == Running || r.Phase == Compensating }
+func (r *sagaRecord) isUnfinished() bool { return r.Phase == Running || r.Phase == Compensating }
 
-// isUncollected says that the run is a finished child whose parent may still need its result.
-func (r *sagaRecord) isUncollected() bool { return r.Parent.Saga != "" && !r.unfinished() }
+// isUncollected reports whether the run is a finished child whose parent may still need its result.
+func (r *sagaRecord) isUncollected() bool { return r.Parent.Saga != "" && !r.isUnfinished() }
 
-// reachedPivot says that the run cannot be cancelled. An earlier release may have stored Past without Firm.
+// reachedPivot reports whether the run has reached a pivot, so that it cannot be cancelled. An earlier release may have stored
+// Past without Firm.
 func (r *sagaRecord) reachedPivot() bool { return r.Firm || r.Past }
 
-// lostPivots says that the run has made a pivot, and that an earlier release has stored the run without its name.
-func (r *sagaRecord) lostPivots() bool { return r.Past && len(r.Pivots) == 0 }
+// hasLostPivotNames reports whether the run has executed a pivot, and an earlier release has stored the run without the pivot's
+// name.
+func (r *sagaRecord) hasLostPivotNames() bool { return r.Past && len(r.Pivots) == 0 }
 
-// isAt says whether r is the same run as seen, and still at the same position and try. A signal or a Resume does not change
-// that.
+// isAt reports whether r is the same run as seen, and still at the same position and attempt. A signal or a Resume does not
+// change that.
 func (r *sagaRecord) isAt(seen *sagaRecord) bool {
 	return r.Nonce == seen.Nonce && r.Change == seen.Change
 }
 
-// leavePosition clears all that belongs to the present step: its label, its tries and its times.
-func (r *sagaRecord) leavePosition() {
+// clearPosition clears everything that belongs to the current step: its label, its attempts and its times.
+func (r *sagaRecord) clearPosition() {
 	r.Change++
 	r.Step = ""
 	r.Begun = false
@@ -129,17 +133,17 @@ func (r *sagaRecord) leavePosition() {
 	r.Children.Waiting = false
 }
 
-// passed says whether the run has made or left out a step with the name of s. It compares names and not labels, because a
-// later version may have turned a Step into a Call, for example.
-func (r *sagaRecord) passed(s *sagaStep) bool {
-	return slices.ContainsFunc(r.Done, func(label string) bool { return nameOf(label) == s.name })
+// hasPassed reports whether the run has executed or skipped a step with the name of s. It compares names and not labels, because
+// a later version may have turned a Step into a Call, for example.
+func (r *sagaRecord) hasPassed(s *sagaStep) bool {
+	return slices.ContainsFunc(r.Done, func(label string) bool { return stepNameOf(label) == s.name })
 }
 
-// firstPending returns the first step of p that the run has not passed, or whose BackTo it has yet to ask. It returns nil if there
-// is none.
+// firstPending returns the first step of p that the run has not passed, or whose BackTo it has yet to evaluate. It returns nil if
+// there is none.
 func (r *sagaRecord) firstPending(p *sagaPlan) *sagaStep {
 	for _, s := range p.steps {
-		if !r.passed(s) || r.owesDecision(s) {
+		if !r.hasPassed(s) || r.hasPendingLoopDecision(s) {
 			return s
 		}
 	}
@@ -147,53 +151,53 @@ func (r *sagaRecord) firstPending(p *sagaPlan) *sagaStep {
 	return nil
 }
 
-// isUnderWay says that the run has begun a step which it cannot leave for another version's steps.
-func (r *sagaRecord) isUnderWay() bool {
-	isPivot := r.Firm && !r.Past // A Step is that after a Later.
-	return r.Phase == Running && r.Begun && (sortOf(r.Step).actsAtOnce() || isPivot)
+// hasStepInFlight reports whether the run has begun a step which it cannot leave for another version's steps.
+func (r *sagaRecord) hasStepInFlight() bool {
+	isPivot := r.Firm && !r.Past // A Step is in this state after it has returned Later.
+	return r.Phase == Running && r.Begun && (stepTypeOf(r.Step).mayActBeforeSuccess() || isPivot)
 }
 
-// goToNextStep goes to the first step of p that the run has not passed, and that its If does not leave out. It begins that
-// step unless the run must first sleep, or get a permit. If no step remains, the run is completed.
+// goToNextStep goes to the first step of p that the run has not passed, and that its If does not skip. It begins that step unless
+// the run must first sleep, or get a permit. If no step remains, the run is completed.
 func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
-	r.leavePosition()
+	r.clearPosition()
 	for s := r.firstPending(p); s != nil; s = r.firstPending(p) {
-		if r.owesDecision(s) {
+		if r.hasPendingLoopDecision(s) {
 			if err := r.decideLoop(s); err != nil {
 				return err
 			}
 			continue
 		}
 
-		made, at, err := s.evaluate(r.Data)
+		shouldRun, at, err := s.evaluate(r.Data)
 		if err != nil {
 			return fmt.Errorf("the If or At of %s: %w", s.name, err)
 		}
 
-		if !made {
-			if err := r.pass(s); err != nil {
+		if !shouldRun {
+			if err := r.passStep(s); err != nil {
 				return err
 			}
 			continue
 		}
 
-		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it has one, a move has put the step off,
-		// and what the run has waited there still counts.
-		switch w := r.wait(s.name); {
-		case w == nil && (s.after > 0 || at.After(now) || s.sort == awaitStep):
+		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it already has an entry, a move has deferred the
+		// step, and the time that the run has waited there still counts.
+		switch w := r.findWait(s.name); {
+		case w == nil && (s.after > 0 || at.After(now) || s.typ == awaitStep):
 			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
-		case w != nil && w.Reached.IsZero(): // an entry of noteWait, whose At also stands for the end of the After
-			w.At = later(w.At, at)
+		case w != nil && w.Reached.IsZero(): // an entry of recordWait, whose At also stands for the end of the After
+			w.At = laterTime(w.At, at)
 		case w != nil:
 			w.At = at
 		}
 
 		r.Step = s.label
-		r.Due = r.wait(s.name).end(s)
+		r.Due = r.findWait(s.name).sleepEnd(s)
 		r.enterLoops(p)
 
-		if !r.Due.After(now) && !s.limited {
-			r.begin(s, now)
+		if !r.Due.After(now) && !s.hasLimit {
+			r.beginStep(s, now)
 		}
 
 		return nil
@@ -203,9 +207,9 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 	return nil
 }
 
-// begin ends the sleep before a step. A Call may take effect from now on, so its compensation is recorded before its first
-// try. A run whose deadline has passed begins nothing, least of all a pivot: it stays before the step, where it times out.
-func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
+// beginStep ends the sleep before a step. A Call may take effect from now on, so its compensation is recorded before its first
+// attempt. A run whose deadline has passed begins nothing, least of all a pivot: it stays before the step, where it times out.
+func (r *sagaRecord) beginStep(s *sagaStep, now time.Time) {
 	if r.isPastDeadline(now) {
 		return
 	}
@@ -213,68 +217,69 @@ func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
 	r.Change++
 	r.Begun = true
 	r.Due = time.Time{}
-	if s.sort == awaitStep {
-		r.noteWait(s, now) // a run of 811117a may have slept before it
+	if s.typ == awaitStep {
+		r.recordWait(s, now) // a run stored by release 0.3 may have slept before this step
 	}
-	if w := r.wait(s.name); w != nil && w.Began.IsZero() {
+	if w := r.findWait(s.name); w != nil && w.Began.IsZero() {
 		w.Began = now
 	}
 	r.Until = r.signalDeadline(s)
-	if s.sort.actsAtOnce() {
-		r.noteEffect(s)
+	if s.typ.mayActBeforeSuccess() {
+		r.recordEffect(s)
 	}
-	r.Children = sagaChildren{Saga: s.child}
+	r.Children = sagaChildren{Saga: s.childSaga}
 }
 
-// noteEffect records that a step has taken effect, or may have: its compensation joins Undo, and a pivot ends cancelling and
-// the run's deadline. For a Call and for Children that happens when they begin, for other steps when they commit.
-func (r *sagaRecord) noteEffect(s *sagaStep) {
-	if s.compensates() && !r.Past && !slices.Contains(r.Undo, s.label) {
+// recordEffect records that a step has taken effect, or may have: its compensation is added to Undo, and a pivot disables Cancel
+// and the run's deadline. For a Call and for Children that happens when they begin, for other steps when they commit.
+func (r *sagaRecord) recordEffect(s *sagaStep) {
+	if s.hasCompensation() && !r.Past && !slices.Contains(r.Undo, s.label) {
 		r.Undo = append(r.Undo, s.label)
 	}
 
-	if s.pivot {
+	if s.isPivot {
 		r.Firm = true
 		r.Deadline = time.Time{}
 	}
 }
 
-// succeed records that the step, or its compensation, has returned nil and left data. The run goes on to the next one.
+// succeed records that the step, or its compensation, has returned nil with the given data. The run continues with the next step
+// or compensation.
 func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Time) error {
 	r.Data = data
 	if r.Phase == Compensating {
 		r.Undo = r.Undo[:len(r.Undo)-1]
-		r.compensate(now)
+		r.goToNextCompensation(now)
 		return nil
 	}
 
-	if !s.sort.actsAtOnce() {
-		r.noteEffect(s)
+	if !s.typ.mayActBeforeSuccess() {
+		r.recordEffect(s)
 	}
 
-	// Firm without Past says that this step was a pivot when it began.
-	if s.pivot || r.Firm && !r.Past {
+	// Firm without Past means that this step was a pivot when it began.
+	if s.isPivot || r.Firm && !r.Past {
 		r.Pivots = append(r.Pivots, s.name)
 	}
 
-	if r.Firm { // it was a pivot when it began, whatever this build says
+	if r.Firm { // the step was a pivot when it began, regardless of what this build declares
 		r.Past = true
 		r.Undo = nil
 	}
 
-	if err := r.pass(s); err != nil {
+	if err := r.passStep(s); err != nil {
 		return err
 	}
 
 	return r.goToNextStep(p, now)
 }
 
-// retry notes a failed try, and the pause before the next.
-func (r *sagaRecord) retry(err error, first time.Duration, now time.Time) {
-	pause := backoff.Doubled(first, max(r.Tries, 0), max(first, longestSagaPause))
+// scheduleRetry records a failed attempt, and the end of the delay before the next attempt.
+func (r *sagaRecord) scheduleRetry(err error, initialDelay time.Duration, now time.Time) {
+	delay := backoff.Doubled(initialDelay, max(r.Tries, 0), max(initialDelay, maxRetryDelay))
 	r.Change++
 	r.Tries++
-	r.Error, r.Again = briefly(err), now.Add(pause)
+	r.Error, r.Again = truncatedError(err), now.Add(delay)
 }
 
 // fail records why the run does not complete, and begins to compensate.
@@ -283,12 +288,12 @@ func (r *sagaRecord) fail(reason failureReason, why string, now time.Time) {
 	r.Reason = reason
 	r.Failed = r.Step
 	r.Why = why
-	r.compensate(now)
+	r.goToNextCompensation(now)
 }
 
-// compensate goes to the last step that is still to be compensated.
-func (r *sagaRecord) compensate(now time.Time) {
-	r.leavePosition()
+// goToNextCompensation goes to the last step that is still to be compensated.
+func (r *sagaRecord) goToNextCompensation(now time.Time) {
+	r.clearPosition()
 	if len(r.Undo) == 0 {
 		r.finish(Compensated, now)
 		return
@@ -298,9 +303,9 @@ func (r *sagaRecord) compensate(now time.Time) {
 	r.Begun = true
 }
 
-// finish ends the run in phase p, drops what only an unfinished run needs, and sets when the run is forgotten.
+// finish ends the run in phase p, drops what only an unfinished run needs, and sets when the run is deleted.
 func (r *sagaRecord) finish(p Phase, now time.Time) {
-	r.leavePosition()
+	r.clearPosition()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
 	r.Done = nil
 	r.Values = nil
@@ -310,25 +315,25 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.OpenLoops = nil
 	r.KnowsLoops = false
 
-	if p != Abandoned { // the Undo of an abandoned run says what is left to do by hand
+	if p != Abandoned { // the Undo of an abandoned run lists the steps that must be compensated manually
 		r.Undo = nil
 	}
 
 	for name := range r.Signals {
-		r.Signals[name] = nil // the name answers a Send that is repeated
+		r.Signals[name] = nil // the name is kept, so that a repeated Send is recognized
 	}
 }
 
-// move gives the run the present version, and its converted data. planOf has checked that this version has all that the run
-// needs. The run stays at its step if it is compensating, has begun a Call or Children, or that step is also the next one in the new
-// version.
+// move gives the run the current version, and its converted data. planOf has checked that this version has all that the run
+// needs. The run stays at its step if it is compensating, has begun a Call or Children, or that step is also the next one in the
+// new version.
 func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 	r.moveLoops(p)
 
-	to := p.present
+	target := p.current
 	r.Change++
-	r.Version = to.version
-	r.Plan = to.hash
+	r.Version = target.version
+	r.Plan = target.hash
 	r.Data = data
 	r.Tries = 0
 	r.Error = ""
@@ -341,28 +346,28 @@ func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 		return nil
 	}
 
-	next := r.firstPending(to)
-	if r.isUnderWay() || next != nil && next.label == r.Step {
-		r.enterLoops(to)
+	next := r.firstPending(target)
+	if r.hasStepInFlight() || next != nil && next.label == r.Step {
+		r.enterLoops(target)
 		return nil
 	}
 
-	r.noteWait(to.step(r.Step), now) // when the run comes back to the step, it does not wait again
-	return r.goToNextStep(to, now)
+	r.recordWait(target.stepByLabel(r.Step), now) // when the run comes back to the step, it does not wait again
+	return r.goToNextStep(target, now)
 }
 
-// awaits says whether the run waits for a signal.
-func (r *sagaRecord) awaits() bool {
-	_, sent := r.Signals[nameOf(r.Step)]
-	return r.Phase == Running && r.Begun && sortOf(r.Step) == awaitStep && !sent
+// awaitsSignal reports whether the run waits for a signal.
+func (r *sagaRecord) awaitsSignal() bool {
+	_, sent := r.Signals[stepNameOf(r.Step)]
+	return r.Phase == Running && r.Begun && stepTypeOf(r.Step) == awaitStep && !sent
 }
 
-// limit is when the run times out if nothing else happens; zero for never.
-func (r *sagaRecord) limit() time.Time {
+// timeoutAt returns when the run times out if nothing else happens, or the zero time if it never does.
+func (r *sagaRecord) timeoutAt() time.Time {
 	switch {
 	case r.Phase != Running:
 		return time.Time{}
-	case r.awaits() && !r.Paused && !r.Until.IsZero() && (r.Past || r.Deadline.IsZero() || r.Until.Before(r.Deadline)):
+	case r.awaitsSignal() && !r.Paused && !r.Until.IsZero() && (r.Past || r.Deadline.IsZero() || r.Until.Before(r.Deadline)):
 		return r.Until
 	case r.Past:
 		return time.Time{}
@@ -371,50 +376,50 @@ func (r *sagaRecord) limit() time.Time {
 	return r.Deadline
 }
 
-// isPastDeadline reports whether the saga's own Timeout has ended the run's time.
+// isPastDeadline reports whether the saga's own Timeout has expired.
 func (r *sagaRecord) isPastDeadline(now time.Time) bool {
 	return r.Phase == Running && !r.Past && !r.Deadline.IsZero() && !r.Deadline.After(now)
 }
 
-// overdue says whether the run has timed out.
-func (r *sagaRecord) overdue(now time.Time) bool {
-	limit := r.limit()
+// isOverdue reports whether the run has timed out.
+func (r *sagaRecord) isOverdue(now time.Time) bool {
+	limit := r.timeoutAt()
 	return !limit.IsZero() && !limit.After(now)
 }
 
-// next returns when the driver has something to do: the end of a sleep or pause, or a timeout. The zero time means at once.
-// ok is false if there is no run, or if it waits without a limit for something that will wake it.
-func (r *sagaRecord) next() (at time.Time, ok bool) {
+// nextActionTime returns when the driver has something to do: the end of a sleep or retry delay, or a timeout. The zero time
+// means immediately. ok is false if there is no run, or if it waits without a limit for something that will wake it.
+func (r *sagaRecord) nextActionTime() (at time.Time, ok bool) {
 	if r.isUncollected() {
 		return r.Again, true
 	}
 
-	at = later(r.Due, r.Again)
-	ok = r.Phase != 0 && !r.awaits() && !r.Paused && r.Queued == "" && !r.Children.Waiting
-	if limit := r.limit(); !limit.IsZero() && (!ok || limit.Before(at)) {
+	at = laterTime(r.Due, r.Again)
+	ok = r.Phase != 0 && !r.awaitsSignal() && !r.Paused && r.Queued == "" && !r.Children.Waiting
+	if limit := r.timeoutAt(); !limit.IsZero() && (!ok || limit.Before(at)) {
 		return limit, true
 	}
 
 	return at, ok
 }
 
-// reminder returns the time for which an idle run sets its reminder. ok is false if it needs none.
-func (r *sagaRecord) reminder(now time.Time) (at time.Time, ok bool) {
-	at, ok = r.next()
-	if latest := now.Add(queuedReminder); r.Queued != "" && (!ok || latest.Before(at)) {
+// reminderTime returns the time for which an idle run sets its reminder. ok is false if it needs none.
+func (r *sagaRecord) reminderTime(now time.Time) (at time.Time, ok bool) {
+	at, ok = r.nextActionTime()
+	if latest := now.Add(queuedReminderDelay); r.Queued != "" && (!ok || latest.Before(at)) {
 		return latest, true
 	}
-	return later(at, now), ok
+	return laterTime(at, now), ok
 }
 
-// due says whether there is something to do now.
-func (r *sagaRecord) due(now time.Time) bool {
-	at, ok := r.next()
+// isDue reports whether there is something to do now.
+func (r *sagaRecord) isDue(now time.Time) bool {
+	at, ok := r.nextActionTime()
 	return ok && !at.After(now)
 }
 
-// briefly returns the text of err, cut to about maxErrorInStatus bytes.
-func briefly(err error) string {
+// truncatedError returns the text of err, truncated to about maxErrorInStatus bytes.
+func truncatedError(err error) string {
 	text := err.Error()
 	if len(text) <= maxErrorInStatus {
 		return text

@@ -25,7 +25,7 @@ func TestAQueuedRunIsRemindedWithinADay(t *testing.T) {
 		"asleep, not queued": {sagaRecord{Due: now.Add(7 * day)}, 7 * day},
 	} {
 		c.run.Phase = Running
-		at, ok := c.run.reminder(now)
+		at, ok := c.run.reminderTime(now)
 		require.True(t, ok, name)
 		require.Equal(t, c.want, at.Sub(now), name)
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file lets permissions look into the calls of a run's grain: package rules and the hook Config.Authorize can ask which
-// data or which signal a call brings.
+// This file lets permission checks inspect the calls of a run's grain: package rules and the hook Config.Authorize can ask which
+// data or which signal a call carries.
 
 // Declaration returns the kind of the saga's runs, and the types of their ids and data, for package rules.
 func (s SagaOf[T]) Declaration() (kind, id string, data T) { return SagaPrefix + s.name, id, data }
@@ -21,15 +21,15 @@ func (q sagaRequest) Carried(k wire.Kind) (encoded []byte, codec any) {
 	return q.Data, p.codec
 }
 
-// IsAsked is for the hook Config.Authorize, when that is asked about a call of a run's method Signal. It says whether the
-// call sends this signal. Give it the hook's context.
+// IsAsked is for the hook Config.Authorize, when the hook authorizes a call of a run's Signal method. It reports whether the call
+// sends this signal. Give it the hook's context.
 func (s SignalOf[V]) IsAsked(ctx context.Context) bool {
-	a := wire.AskedOf(ctx)
-	if a == nil {
+	asked := wire.AskedOf(ctx)
+	if asked == nil {
 		return false
 	}
 
-	args, _ := a.Arguments() // nil after an error
-	q, ok := args.(sagaRequest)
-	return ok && q.Name == s.name
+	args, _ := asked.Arguments() // nil after an error
+	request, ok := args.(sagaRequest)
+	return ok && request.Name == s.name
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the caller's side of a saga, on any node. Each method of Run is a call of the run's grain (saga_grain.go).
-// Data and signals travel encoded. Their codecs come from the saga's kind at the caller's node, so Start, Wait, Data and
+// This file is the caller's side of a saga, on any node. Each method of Run is a call of the run's grain (saga_grain.go). Data
+// and signals are sent in encoded form. Their codecs come from the saga's kind at the caller's node, so Start, Wait, Data and
 // Send need that kind in Config.Grains.
 
 // sagaError is an error that can be a constant. Unlike errors.New, it runs no code when a program starts: see saga.go.
@@ -37,8 +37,8 @@ var (
 	ErrNotPaused error = sagaError("the run is not paused")
 	// ErrRound: a signal for a loop names no round, or one that the run has not reached. See [SignalOf.InRound].
 	ErrRound error = sagaError("the signal does not name the run's round")
-	// ErrWaitInBlock: Wait was called inside an atomic block, whose locks would keep the run from going on.
-	ErrWaitInBlock error = sagaError("a run cannot be awaited inside an atomic block. Wait after the block")
+	// ErrWaitInBlock: Wait was called inside a transaction, whose locks would keep the run from continuing.
+	ErrWaitInBlock error = sagaError("a run cannot be awaited inside a transaction. Wait after the transaction")
 	// ErrCancelled is the cause of a [Failure] after Cancel.
 	ErrCancelled error = sagaError("the run was cancelled")
 	// ErrAbandoned is the cause of a [Failure] after Abandon.
@@ -47,18 +47,18 @@ var (
 	ErrTimeout error = sagaError("the run has timed out")
 )
 
-// Phase is how far a run is.
+// Phase is the stage of its life cycle that a run is in.
 type Phase uint8
 
 // The phases. The last three are those of finished runs.
 const (
-	// Running: steps are made.
+	// Running: steps are being executed.
 	Running Phase = iota + 1
-	// Compensating: the run has failed or was cancelled, and compensations are made.
+	// Compensating: the run has failed or was cancelled, and compensations are being executed.
 	Compensating
-	// Completed: all steps were made.
+	// Completed: all steps were executed.
 	Completed
-	// Compensated: all compensations were made.
+	// Compensated: all compensations were executed.
 	Compensated
 	// Abandoned: the run was ended without its remaining compensations.
 	Abandoned
@@ -79,37 +79,39 @@ type Status struct {
 	ID      string `json:"id"`
 	Version uint32 `json:"version"`
 	Phase   Phase  `json:"phase"`
-	// Step is made or compensated next; "" if the run has finished. Awaits says that it waits for its signal.
+	// Step is the step that is executed or compensated next, or "" if the run has finished. Awaits reports whether that step
+	// waits for its signal.
 	Step   string `json:"step,omitempty"`
 	Awaits bool   `json:"awaits,omitempty"`
 	// Round counts the rounds of that step from 1, if it is inside a loop.
 	Round int `json:"round,omitempty"`
-	// Paused says that the step has failed, and that the run waits for [Run.Resume]. Queued says that it waits for its turn at
-	// a limit. Children counts its children that are running.
+	// Paused reports that the step has failed, and that the run waits for [Run.Resume]. Queued reports that the run waits in the
+	// queue of a limit. Children counts its children that are running.
 	Paused   bool `json:"paused,omitempty"`
 	Queued   bool `json:"queued,omitempty"`
 	Children int  `json:"children,omitempty"`
-	// Tries counts how often the step has failed.
+	// Tries counts the failed attempts of the step.
 	Tries int `json:"tries,omitempty"`
-	// Stuck says that five tries or more have failed, that the run is paused, or that the silo's build cannot go on with the run.
+	// Stuck reports that five or more attempts have failed, that the run is paused, or that the silo's build cannot continue the
+	// run.
 	Stuck bool `json:"stuck"`
-	// ReachedPivot says that a run in the phase Running can no longer be cancelled.
+	// ReachedPivot reports that a run in the phase Running can no longer be cancelled.
 	ReachedPivot bool `json:"reached_pivot,omitempty"`
-	// Problem is the error of the last try, or what the build lacks.
+	// Problem is the error of the last attempt, or what the build lacks.
 	Problem string `json:"problem,omitempty"`
 	// Cause is why the run does not complete, with the name of the step.
 	Cause string `json:"cause,omitempty"`
-	// Uncompensated names the steps of an abandoned run whose compensations were not made.
+	// Uncompensated names the steps of an abandoned run whose compensations were not executed.
 	Uncompensated []string `json:"uncompensated,omitempty"`
 
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`
-	// Wakes is when the sleep, the pause or the wait of an unfinished run ends; zero if there is no such time.
+	// Wakes is when the sleep, the retry delay or the wait of an unfinished run ends; zero if there is no such time.
 	Wakes time.Time `json:"wakes,omitzero"`
 }
 
-// WaitsFor says what an unfinished run waits for: "repair", "retry", "signal", "children", "limit" or "time". It is "" if the
-// run is at work or has finished.
+// WaitsFor returns what an unfinished run waits for: "repair", "retry", "signal", "children", "limit" or "time". It is "" if the
+// run is executing or has finished.
 func (s Status) WaitsFor() string {
 	switch {
 	case s.Paused:
@@ -132,39 +134,41 @@ func (s Status) WaitsFor() string {
 // status turns a summary, as the run's grain has sent it, into a Status.
 func (r *sagaRecord) status() Status {
 	s := Status{
-		ID: r.ID, Version: r.Version, Phase: r.Phase, Step: nameOf(r.Step), Awaits: r.awaits(), Tries: r.Tries,
-		Stuck: r.stuck(), ReachedPivot: r.Phase == Running && r.reachedPivot(), Problem: r.Problem, Started: r.Started, Ended: r.Ended,
+		ID: r.ID, Version: r.Version, Phase: r.Phase, Step: stepNameOf(r.Step), Awaits: r.awaitsSignal(), Tries: r.Tries,
+		Stuck: r.isStuck(), ReachedPivot: r.Phase == Running && r.reachedPivot(), Problem: r.Problem, Started: r.Started, Ended: r.Ended,
 		Round: int(r.Round), Paused: r.Paused, Queued: r.Queued != "", Children: r.RunningChildren,
 	}
 	if s.Problem == "" {
 		s.Problem = r.Error
 	}
 	if r.Reason != 0 {
-		s.Cause = nameOf(r.Failed) + ": " + r.Why
+		s.Cause = stepNameOf(r.Failed) + ": " + r.Why
 	}
-	if at, ok := r.next(); ok && r.unfinished() {
+	if at, ok := r.nextActionTime(); ok && r.isUnfinished() {
 		s.Wakes = at
 	}
 
 	if r.Phase == Abandoned {
 		for _, label := range r.Undo {
-			s.Uncompensated = append(s.Uncompensated, nameOf(label))
+			s.Uncompensated = append(s.Uncompensated, stepNameOf(label))
 		}
 	}
 
 	return s
 }
 
-func (r *sagaRecord) stuck() bool { return r.Tries >= stuckAfter || r.Paused || r.Problem != "" }
+func (r *sagaRecord) isStuck() bool {
+	return r.Tries >= stuckAfterAttempts || r.Paused || r.Problem != ""
+}
 
 // Failure is the error of a run that has finished without completing. errors.Is and errors.As find its cause. They do not find
-// the errors of calls and contexts in it, such as grains.ErrUnknown: the fate of the run is known.
+// the errors of calls and contexts in it, such as grains.ErrUnknown: the outcome of the run is known.
 type Failure struct {
 	// Saga and Run are the saga's name and the run's id. Step is where the run was when it failed.
 	Saga, Run, Step string
-	// Cause is the step's last error, [ErrCancelled], [ErrTimeout] or [ErrAbandoned]. The exported errors of the saga's
-	// package keep their identity, and so does [ErrRunLimit]. It is a context.DeadlineExceeded if the last try of a Step or Call
-	// outlasted its Timeout.
+	// Cause is the step's last error, [ErrCancelled], [ErrTimeout] or [ErrAbandoned]. The exported errors of the saga's package
+	// keep their identity, and so does [ErrRunLimit]. It is a context.DeadlineExceeded if the last attempt of a Step or Call
+	// exceeded its Timeout.
 	Cause error
 }
 
@@ -172,10 +176,10 @@ func (f *Failure) Error() string {
 	return fmt.Sprintf("run %q of saga %s failed at %s: %v", f.Run, f.Saga, f.Step, f.Cause)
 }
 
-// Is looks in the cause.
-func (f *Failure) Is(target error) bool { return !unreached(target) && errors.Is(f.Cause, target) }
+// Is reports whether the cause matches target, unless target is an error of a call or a context.
+func (f *Failure) Is(target error) bool { return !isUnanswered(target) && errors.Is(f.Cause, target) }
 
-// As looks in the cause.
+// As finds target in the cause, unless target is for an *InDoubt or a *grains.CallError.
 func (f *Failure) As(target any) bool {
 	switch target.(type) {
 	case **InDoubt, **grains.CallError:
@@ -184,8 +188,8 @@ func (f *Failure) As(target any) bool {
 	return errors.As(f.Cause, target)
 }
 
-// unreached says whether an error is that of a call or block that did not get its answer.
-func unreached(err error) bool {
+// isUnanswered reports whether an error comes from a call or transaction that did not get an answer.
+func isUnanswered(err error) bool {
 	for _, e := range []error{wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrAborted, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, e) {
 			return true
@@ -195,9 +199,9 @@ func unreached(err error) bool {
 	return false
 }
 
-// Run is a reference to one run of a saga. Its methods are calls of the run's grain, and may be called from any goroutine.
-// Repeating any but Delete does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start and
-// Delete return [ErrNoRun] if there is no such run.
+// Run is a reference to one run of a saga. Its methods are calls of the run's grain, and may be called from any goroutine. All
+// except Delete are safe to repeat. Inside a transaction they are part of the transaction, except Wait. All but Start and Delete
+// return [ErrNoRun] if there is no such run.
 //
 // The methods return when their context ends, even if a slow [Step] keeps the run busy. The error then matches
 // grains.ErrNotExecuted if the call has had no effect and never will, and grains.ErrUnknown if it may have one.
@@ -220,17 +224,17 @@ func (s SagaOf[T]) At(c grains.Caller, id string) Run[T] { return Run[T]{runRef{
 
 func (r Run[T]) ref() runRef { return r.run }
 
-func (r runRef) call(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
+func (r runRef) call(ctx context.Context, op sagaOp, request sagaRequest) (sagaReply, error) {
 	if op != opList {
 		if err := checkRunID(r.id); err != nil {
 			return sagaReply{}, err
 		}
 	}
 
-	return wire.Call(ctx, wire.NewRef(r.caller, SagaPrefix+r.saga, r.id), op.method(), q)
+	return wire.Call(ctx, wire.NewRef(r.caller, SagaPrefix+r.saga, r.id), op.method(), request)
 }
 
-// send makes a call whose reply says nothing.
+// send makes a call and ignores its reply, which is empty.
 //
 //go:noinline
 func (r runRef) send(ctx context.Context, op sagaOp, signal string, data []byte) error {
@@ -254,7 +258,7 @@ func (r runRef) program() (*sagaProgram, error) {
 	return nil, fmt.Errorf("saga %s: %w: add the Shared() of its package to this node's Config.Grains", r.saga, wire.ErrNoSuchKind)
 }
 
-// programOf returns nil unless the kind is that of a saga.
+// programOf returns the program of a saga's kind, or nil for any other kind.
 func programOf(k grains.Kind) *sagaProgram {
 	if k.Grain() == nil {
 		return nil
@@ -271,7 +275,7 @@ func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
 
 	codec, ok := codecAs[T](p.codec, p.recode)
 	if !ok {
-		err = otherDataType(r.run.saga)
+		err = dataTypeMismatchError(r.run.saga)
 	}
 
 	return p, codec, err
@@ -289,8 +293,8 @@ func codecAs[T any](codec any, recode func([]byte) ([]byte, error)) (wire.Codec[
 	return typed, ok
 }
 
-// Start stores a new run, which the silos then finish. If a run has that id already, Start returns nil and ignores data.
-// Inside an atomic block the run starts if the block commits. Its steps get the values of ctx ([grains.Value]).
+// Start stores a new run, which the silos then finish. If a run has that id already, Start returns nil and ignores data. Inside a
+// transaction the run starts if the transaction commits. Its steps get the values of ctx ([grains.Value]).
 //
 // Each new run has new idempotency keys, even if a step starts it again after a restore. To repeat the keys, use [Children], or put
 // the starting step's grains.CallKey into data and derive the keys from that.
@@ -302,12 +306,13 @@ func (r Run[T]) Start(ctx context.Context, data T) error {
 	return err
 }
 
-// waitPatience is how long Wait goes on while no silo answers.
-const waitPatience = time.Minute
+// maxWaitWithoutReply is how long Wait keeps retrying while no silo answers.
+const maxWaitWithoutReply = time.Minute
 
 // Wait waits until the run has finished, and returns its data. If it did not complete, the error is a *[Failure], and all
-// compensations have been made unless the run was abandoned. Any other error says nothing about the run: ctx has ended, or no
-// silo has answered for a minute. A run does not answer during a [Step], so twice the Timeout of each adds to that.
+// compensations have been executed unless the run was abandoned. Any other error says nothing about the run: ctx has ended, or no
+// silo has answered for a minute. A run does not answer during a [Step], so twice the Timeout of each Step is added to that
+// minute.
 //
 // A grain that waits keeps its turn unless its method is reentrant. Steps that call this grain then wait too.
 func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
@@ -316,7 +321,7 @@ func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
 		return data, err
 	}
 
-	run, err := r.run.finished(ctx, waitPatience+p.longestTurn())
+	run, err := r.run.waitUntilFinished(ctx, maxWaitWithoutReply+p.maxTurnDuration())
 	if err != nil {
 		return data, err
 	}
@@ -329,9 +334,9 @@ func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
 	return data, r.run.failure(p, &run)
 }
 
-// failure says why a finished run did not complete.
+// failure returns the error that explains why a finished run did not complete.
 func (r runRef) failure(p *sagaProgram, run *sagaRecord) error {
-	f := &Failure{Saga: r.saga, Run: r.id, Step: nameOf(run.Failed)}
+	f := &Failure{Saga: r.saga, Run: r.id, Step: stepNameOf(run.Failed)}
 	switch {
 	case run.Phase == Abandoned:
 		f.Cause = ErrAbandoned
@@ -360,24 +365,24 @@ func (p *sagaProgram) causes() *wire.ErrorTable {
 	return &table
 }
 
-// finished repeats the grain's long poll until the run has finished. It also repeats calls that got no answer, until there
-// has been none for the time patience.
-func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecord, error) {
+// waitUntilFinished repeats the grain's long poll until the run has finished. It also repeats calls that got no answer, until no
+// answer has arrived for maxSilence.
+func (r runRef) waitUntilFinished(ctx context.Context, maxSilence time.Duration) (sagaRecord, error) {
 	if wire.BlockOf(ctx) != nil {
 		return sagaRecord{}, ErrWaitInBlock
 	}
 
-	for answered := time.Now(); ; {
-		a, err := r.call(ctx, opWait, sagaRequest{})
+	for lastReply := time.Now(); ; {
+		reply, err := r.call(ctx, opWait, sagaRequest{})
 		switch {
-		case err == nil && !a.Run.unfinished():
-			return a.Run, nil
+		case err == nil && !reply.Run.isUnfinished():
+			return reply.Run, nil
 		case err == nil:
-			answered = time.Now()
+			lastReply = time.Now()
 		case ctx.Err() != nil:
 			return sagaRecord{}, fmt.Errorf("the wait for run %q of saga %s has ended, and the run may go on. Wait again, or ask for its Status: %w",
 				r.id, r.saga, ctx.Err())
-		case !unreached(err) || time.Since(answered) > patience:
+		case !isUnanswered(err) || time.Since(lastReply) > maxSilence:
 			return sagaRecord{}, err
 		}
 
@@ -385,28 +390,28 @@ func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecor
 	}
 }
 
-// Data returns the run's data as its last step has left them.
+// Data returns the run's data as its last step has left it.
 func (r Run[T]) Data(ctx context.Context) (data T, err error) {
 	_, codec, err := r.codec()
 	if err != nil {
 		return data, err
 	}
 
-	a, err := r.run.call(ctx, opData, sagaRequest{})
+	reply, err := r.run.call(ctx, opData, sagaRequest{})
 	if err != nil {
 		return data, err
 	}
 
-	return codec.Decode(a.Run.Data)
+	return codec.Decode(reply.Run.Data)
 }
 
-// Status says where the run is.
+// Status returns the run's current status.
 func (r Run[T]) Status(ctx context.Context) (Status, error) {
-	a, err := r.run.call(ctx, opStatus, sagaRequest{})
-	return a.Run.status(), err
+	reply, err := r.run.call(ctx, opStatus, sagaRequest{})
+	return reply.Run.status(), err
 }
 
-// Cancel fails the run with [ErrCancelled], and ends the context of a [Call] that is under way. If it returns nil, the run will
+// Cancel fails the run with [ErrCancelled], and ends the context of a [Call] that is in progress. If it returns nil, the run will
 // be compensated or has been. Error: [ErrTooLate].
 func (r Run[T]) Cancel(ctx context.Context) error { return r.run.send(ctx, opCancel, "", nil) }
 
@@ -420,28 +425,28 @@ func (r Run[T]) Repair(ctx context.Context, data T) error {
 	return err
 }
 
-// Resume has a paused run try its step again. It also ends the pause after a failed try or a [Later], and gives a run that waits
-// the present version and its options. It does not end a sleep that those options still call for.
+// Resume makes a paused run retry its step. It also ends the delay after a failed attempt or a [Later], and applies the current
+// version and its options to a waiting run. It does not end a sleep that those options still call for.
 func (r Run[T]) Resume(ctx context.Context) error { return r.run.send(ctx, opResume, "", nil) }
 
 // Abandon finishes the run at once, without further steps or compensations. It is for a compensation that can never succeed:
-// [Status.Uncompensated] then names what is left to you. Error: [ErrTooLate].
+// [Status.Uncompensated] then names the steps that you must compensate yourself. Error: [ErrTooLate].
 func (r Run[T]) Abandon(ctx context.Context) error { return r.run.send(ctx, opAbandon, "", nil) }
 
-// Delete forgets a finished run before its [SagaOf.Keep] is over. It returns nil if there is no run. The id can then start
-// a new run, whose steps have other idempotency keys. So delete a run only when nobody may repeat its Start.
-// Errors: [ErrUnfinished], and those of [State.Delete]. A silo of an older release answers grains.ErrNoSuchMethod.
+// Delete deletes a finished run before its [SagaOf.Keep] is over. It returns nil if there is no run. The id can then start a new
+// run, whose steps have other idempotency keys. So delete a run only when nobody may repeat its Start. Errors: [ErrUnfinished],
+// and those of [State.Delete]. A silo of an older release answers grains.ErrNoSuchMethod.
 func (r Run[T]) Delete(ctx context.Context) error { return r.run.send(ctx, opDelete, "", nil) }
 
-// Send stores the signal in a run. Only the first value counts: sending again returns nil. Inside an atomic block the signal
-// is sent if the block commits. Errors: [ErrNoRun], [ErrNoSignal], [ErrTooLate], [ErrRound] and [ErrRunLimit].
-func (s SignalOf[V]) Send(ctx context.Context, to AnyRun, value V) error {
-	return s.deliver(ctx, to.ref(), opSignal, value)
+// Send stores the signal in a run. Only the first value counts: sending again returns nil. Inside a transaction the signal is
+// sent if the transaction commits. Errors: [ErrNoRun], [ErrNoSignal], [ErrTooLate], [ErrRound] and [ErrRunLimit].
+func (s SignalOf[V]) Send(ctx context.Context, run AnyRun, value V) error {
+	return s.deliver(ctx, run.ref(), opSignal, value)
 }
 
 // Repair replaces the value of the signal in a paused run, or gives it one. It is otherwise like [Run.Repair].
-func (s SignalOf[V]) Repair(ctx context.Context, in AnyRun, value V) error {
-	return s.deliver(ctx, in.ref(), opRepair, value)
+func (s SignalOf[V]) Repair(ctx context.Context, run AnyRun, value V) error {
+	return s.deliver(ctx, run.ref(), opRepair, value)
 }
 
 func (s SignalOf[V]) deliver(ctx context.Context, r runRef, op sagaOp, value V) error {
@@ -452,13 +457,13 @@ func (s SignalOf[V]) deliver(ctx context.Context, r runRef, op sagaOp, value V) 
 
 	codec, ok := codecAs[V](p.signals[s.name].codec, nil)
 	if !ok {
-		return p.noSignal(s.name)
+		return p.noSignalError(s.name)
 	}
 
 	_, err = r.call(ctx, op, sagaRequest{Name: s.name, Data: codec.Append(nil, value), Round: uint64(s.round)})
 	return err
 }
 
-func (p *sagaProgram) noSignal(name string) error {
+func (p *sagaProgram) noSignalError(name string) error {
 	return fmt.Errorf("signal %.64q to saga %s: %w: add a txn.Await, or finish the upgrade", name, p.name, ErrNoSignal)
 }

@@ -5,29 +5,30 @@ import (
 	"time"
 )
 
-// This file computes when a run's sleeps and timeouts end. The record keeps when each wait began (Waits) beside when it ends
-// (Due, Until, Deadline). So a build with another After or Timeout can compute the ends anew, and the run keeps what it has
-// waited. The driver in saga_drive.go calls applyOptions whenever a run wakes. Like the other methods of the record, these
-// read no clock.
+// This file computes when a run's sleeps and timeouts end. The record stores when each wait began (Waits) as well as when it ends
+// (Due, Until, Deadline). So a build with another After or Timeout can recompute the end times, and the time that the run has
+// already waited still counts. The driver in saga_drive.go calls applyOptions whenever a run wakes. Like the other methods of the
+// record, these do not read the clock.
 
-// sagaWait says since when a run has waited at one step. The options of the present build say how much of the wait remains.
+// sagaWait records since when a run has waited at one step. The options of the current build determine how much of the wait
+// remains.
 type sagaWait struct {
-	Step    string    `pb:"1"` // the name
-	Reached time.Time `pb:"2"` // After counts from here
+	Step    string    `pb:"1"` // the step's name
+	Reached time.Time `pb:"2"` // when the run reached the step. After counts from here
 	At      time.Time `pb:"3"` // what the step's At has returned
 	Began   time.Time `pb:"4"` // the end of the sleep, once that is over. The Timeout of an Await counts from here
 }
 
-// wait returns the entry of Waits for the step of that name, or nil.
-func (r *sagaRecord) wait(name string) *sagaWait {
+// findWait returns the entry of Waits for the step of that name, or nil.
+func (r *sagaRecord) findWait(name string) *sagaWait {
 	if i := slices.IndexFunc(r.Waits, func(w sagaWait) bool { return w.Step == name }); i >= 0 {
 		return &r.Waits[i]
 	}
 	return nil
 }
 
-// end returns when the sleep before a step ends. It is zero if there is no sleep, or if the sleep is over.
-func (w *sagaWait) end(s *sagaStep) time.Time {
+// sleepEnd returns when the sleep before a step ends. It is zero if there is no sleep, or if the sleep is over.
+func (w *sagaWait) sleepEnd(s *sagaStep) time.Time {
 	switch {
 	case w == nil || !w.Began.IsZero():
 		return time.Time{}
@@ -35,26 +36,26 @@ func (w *sagaWait) end(s *sagaStep) time.Time {
 		return w.At
 	}
 
-	return later(w.Reached.Add(s.after), w.At)
+	return laterTime(w.Reached.Add(s.after), w.At)
 }
 
-// signalDeadline returns when the wait for a step's signal ends; zero for never.
+// signalDeadline returns when the wait for a step's signal ends, or the zero time if it has no end.
 func (r *sagaRecord) signalDeadline(s *sagaStep) time.Time {
-	if w := r.wait(s.name); w != nil && s.sort == awaitStep && s.timeout > 0 && (!r.Past || s.catches()) {
+	if w := r.findWait(s.name); w != nil && s.typ == awaitStep && s.timeout > 0 && (!r.Past || s.catchesFailure()) {
 		return w.Began.Add(s.timeout)
 	}
 	return time.Time{}
 }
 
-// noteWait adds an entry for the run's step to Waits, unless there is one. A run of 811117a has none, nor has a step without
-// a sleep or a signal. The entry is derived from Due and Until. Its Reached stays zero, which says that At is the end of the
-// whole sleep. s is that step, or nil if this build lacks it.
-func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
-	if r.wait(nameOf(r.Step)) != nil {
+// recordWait adds an entry for the run's step to Waits, unless there is one. A run stored by release 0.3 has no entry, nor has a
+// step without a sleep or a signal. The entry is derived from Due and Until. Its Reached stays zero, which means that At is the
+// end of the whole sleep. s is the run's step, or nil if this build lacks it.
+func (r *sagaRecord) recordWait(s *sagaStep, now time.Time) {
+	if r.findWait(stepNameOf(r.Step)) != nil {
 		return
 	}
 
-	w := sagaWait{Step: nameOf(r.Step), At: r.Due}
+	w := sagaWait{Step: stepNameOf(r.Step), At: r.Due}
 	if r.Begun {
 		w.Began = now
 	}
@@ -65,22 +66,22 @@ func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 	r.Waits = append(r.Waits, w)
 }
 
-// applyOptions sets Keep, Due, Deadline and Until to what the options of this build call for, and says whether any has
+// applyOptions sets Keep, Due, Deadline and Until to what the options of this build call for, and reports whether any has
 // changed. s is the run's step, or nil if the run has none in this build.
 func (r *sagaRecord) applyOptions(p *sagaProgram, s *sagaStep) (changed bool) {
-	set := func(t *time.Time, to time.Time) {
-		if !t.Equal(to) {
-			*t = to
+	set := func(t *time.Time, value time.Time) {
+		if !t.Equal(value) {
+			*t = value
 			changed = true
 		}
 	}
 
-	if r.Keep < p.keep { // never less: during a rollout, an older build would forget the ids of a newer one
+	if r.Keep < p.keep { // never shortened: during a rolling upgrade, an older build would otherwise delete runs whose ids a newer build must keep
 		r.Keep = p.keep
 		changed = true
 	}
 
-	if !r.unfinished() {
+	if !r.isUnfinished() {
 		set(&r.Due, r.Ended.Add(r.Keep))
 	}
 
@@ -89,21 +90,21 @@ func (r *sagaRecord) applyOptions(p *sagaProgram, s *sagaStep) (changed bool) {
 	}
 
 	switch {
-	case r.Version != p.present.version: // it keeps its Deadline: the saga's Timeout was chosen for the present steps
+	case r.Version != p.current.version: // the run keeps its Deadline, because the saga's Timeout was chosen for the current steps
 	case p.timeout == 0 || r.reachedPivot():
 		set(&r.Deadline, time.Time{})
 	default:
 		set(&r.Deadline, r.Started.Add(p.timeout))
 	}
 
-	if s == nil || r.wait(s.name) == nil {
+	if s == nil || r.findWait(s.name) == nil {
 		return changed
 	}
 
 	if r.Begun {
 		set(&r.Until, r.signalDeadline(s))
 	} else {
-		set(&r.Due, r.wait(s.name).end(s))
+		set(&r.Due, r.findWait(s.name).sleepEnd(s))
 	}
 
 	return changed

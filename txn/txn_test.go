@@ -43,7 +43,7 @@ func TestIDOf(t *testing.T) {
 	}
 }
 
-// coordinator runs a block once.
+// coordinator runs an atomic block once.
 type coordinator struct {
 	wire.Engine
 	closure wire.Closure
@@ -58,8 +58,8 @@ func (c *coordinator) Atomic(ctx context.Context, b wire.Closure) error {
 	return c.err
 }
 
-// The value is that of the function where the block has committed, and none where it has not; it is kept
-// for a retry when the method that began the block returns that type.
+// The function's value is returned if the transaction has committed, and the zero value otherwise. The value is kept for a retry
+// if the method that began the transaction returns that type.
 func TestValuesOfBlocks(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -95,7 +95,7 @@ func TestValuesOfBlocks(t *testing.T) {
 	require.False(t, kept)
 }
 
-// A committed block whose retry restored another try's value returns that.
+// If a retry restores the value of an earlier committed attempt, the transaction returns that value.
 func TestRestoredValues(t *testing.T) {
 	t.Parallel()
 	n, err := txn.AtomicValue(t.Context(), wire.NewCaller(restoring{}), func(context.Context) (int64, error) { return 7, nil })
@@ -112,7 +112,7 @@ func (restoring) Atomic(ctx context.Context, b wire.Closure) error {
 	return b.Restore(wire.IntCodec[int64](), wire.PutInt(nil, int64(9)))
 }
 
-// State of a struct that no silo made says so.
+// A State in a struct that no silo has created returns an error that explains this.
 func TestStateThatIsNotBound(t *testing.T) {
 	t.Parallel()
 	var s txn.State[int64]

@@ -2,9 +2,9 @@ package backoff
 
 import "sync"
 
-// Tasks counts the goroutines that their owner waits for when it stops. Use it instead of a sync.WaitGroup if a goroutine
-// may be started during the stop: a WaitGroup may panic if it grows from zero during a Wait. The zero value is ready, and
-// any goroutine may call the methods.
+// Tasks counts the goroutines that their owner waits for when it stops. Use it instead of a sync.WaitGroup if a goroutine may be
+// started during shutdown: a WaitGroup may panic if it grows from zero during a Wait. The zero value is ready to use, and any
+// goroutine may call the methods.
 type Tasks struct {
 	mu      sync.Mutex
 	closed  bool

@@ -1,5 +1,5 @@
-// Package certtest, which is internal, makes certificates for tests: an authority of its own, for names that mean
-// nothing elsewhere.
+// Package certtest, which is internal, creates certificates for tests, with its own certificate authority and with names that
+// mean nothing elsewhere.
 // It is an engine, and not for applications: see docs/stability.md.
 package certtest
 
@@ -20,7 +20,7 @@ import (
 type Authority struct {
 	// File is the authority's own certificate, in PEM.
 	File string
-	// Validity is that of the certificates that it issues from now on.
+	// Validity is the validity period of the certificates that the authority issues from now on.
 	Validity Validity
 
 	dir  string
@@ -31,7 +31,7 @@ type Authority struct {
 // Validity is the period in which a certificate is valid. The zero value is from an hour before its issue to a day after.
 type Validity struct{ From, To time.Time }
 
-// New makes an authority that keeps its files in dir.
+// New creates an authority that keeps its files in dir.
 func New(dir string) (*Authority, error) { return NewValid(dir, Validity{}) }
 
 // NewValid is New for an authority that is valid in the given period, as are the certificates that it issues.
@@ -46,15 +46,15 @@ func NewValid(dir string, validity Validity) (*Authority, error) {
 	return a, err
 }
 
-// Issue writes a certificate of that common name, which bears the DNS names,
-// and its key, as name.pem and name.key. What was there is replaced.
+// Issue writes a certificate with the given common name and DNS names to name.pem, and its key to name.key. Existing files are
+// replaced.
 func (a *Authority) Issue(name string, dns ...string) (cert, key string, err error) {
 	_, _, err = a.sign(&x509.Certificate{Subject: pkix.Name{CommonName: name}, DNSNames: dns}, name, a.cert, a.key)
 	return filepath.Join(a.dir, name+".pem"), filepath.Join(a.dir, name+".key"), err
 }
 
 func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.Certificate,
-	by *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey, error) {
+	signer *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
@@ -62,7 +62,7 @@ func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.C
 
 	if parent == nil {
 		parent = template
-		by = key
+		signer = key
 	}
 
 	template.SerialNumber, err = rand.Int(rand.Reader, big.NewInt(1<<62))
@@ -75,7 +75,7 @@ func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.C
 		template.NotBefore, template.NotAfter = a.Validity.From, a.Validity.To
 	}
 
-	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, by)
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -11,8 +11,8 @@ import (
 type Target struct {
 	addrs []string
 
-	// These are nil unless the addresses are of an earlier answer.
-	lookup  *lookup // has not confirmed them
+	// These fields are nil unless the addresses come from a cached answer.
+	lookup  *lookup // the lookup that has yet to confirm the addresses
 	confirm func(*net.TCPConn)
 }
 
@@ -32,8 +32,8 @@ func (t *Target) Connect(ctx context.Context, timeout time.Duration) (net.Conn, 
 	return conn, err
 }
 
-// IsCurrent reports whether the name still leads to remote, the other end of a connection that Connect has returned. If the
-// addresses are of an earlier answer, it waits for the name server until ctx ends.
+// IsCurrent reports whether the name still resolves to remote, the other end of a connection that Connect has returned. If the
+// addresses come from a cached answer, it waits for the name server until ctx ends.
 func (t *Target) IsCurrent(ctx context.Context, remote net.Addr) bool {
 	if t.lookup == nil {
 		return true
@@ -41,7 +41,7 @@ func (t *Target) IsCurrent(ctx context.Context, remote net.Addr) bool {
 
 	select {
 	case <-t.lookup.done:
-		return t.lookup.leadsTo(remote)
+		return t.lookup.contains(remote)
 	case <-ctx.Done():
 		return false
 	}

@@ -4,10 +4,10 @@
 //
 // An attempt has three steps, each with its own deadline:
 //
-//  1. [Dialer.Lookup] resolves the host. A lookup outlives the attempt that started it, so a later attempt can use its
-//     answer. While the name server is slow or down, the last answer is reused (names.go).
+//  1. [Dialer.Lookup] resolves the host. A lookup outlives the attempt that started it, so a later attempt can use its answer.
+//     While the name server is slow or down, the last answer is reused (names.go).
 //  2. [Target.Connect] connects to one of the addresses (connect.go).
-//  3. The caller makes its handshake within [Dialer.HandshakeTimeout], which doubles after each timeout. So a busy peer gets
+//  3. The caller performs its handshake within [Dialer.HandshakeTimeout], which doubles after each timeout. So a busy peer gets
 //     more time, and fewer new connections.
 package dial
 
@@ -30,8 +30,8 @@ type Dialer struct {
 	Resolver Resolver
 
 	mu       sync.Mutex
-	names    map[string]*name // by host
-	timeouts map[string]int   // handshake timeouts since the last success, by host:port
+	names    map[string]*hostEntry // by host
+	timeouts map[string]int        // handshake timeouts since the last success, by host:port
 }
 
 const (

@@ -13,35 +13,35 @@ import (
 // last answer is only a fallback for a name server that is slow or fails.
 
 const (
-	// answerWait is how long an attempt waits for the name server if it has an earlier answer.
+	// answerWait is how long an attempt waits for the name server if it has a cached answer.
 	answerWait = 100 * time.Millisecond
 	// lookupTimeout bounds a lookup. Resolvers usually wait five seconds for each name server that is down.
 	lookupTimeout = 30 * time.Second
 )
 
-// name is what is known of a host name. Dialer.mu guards it.
-type name struct {
+// hostEntry is the cache entry for a host name. Dialer.mu guards it.
+type hostEntry struct {
 	addrs   []netip.Addr // the last answer; nil if there is none, or if the name does not exist
 	slow    bool         // the last lookup took longer than answerWait
 	pending *lookup
 }
 
-// lookup is one question to the resolver, which all concurrent attempts share.
+// lookup is one query to the resolver, which all concurrent attempts share.
 type lookup struct {
-	began time.Time
+	start time.Time
 	done  chan struct{} // closed when addrs and err are set
 	addrs []netip.Addr
 	err   error
 }
 
-// answered reports whether a finished lookup has found the addresses, or that the name does not exist.
+// answered reports whether a finished lookup has found the addresses, or has found that the name does not exist.
 func (l *lookup) answered() bool {
 	dns, ok := errors.AsType[*net.DNSError](l.err)
 	return l.err == nil || ok && dns.IsNotFound
 }
 
-// leadsTo reports whether a finished lookup has found the address of a connection's other end.
-func (l *lookup) leadsTo(remote net.Addr) bool {
+// contains reports whether a finished lookup has found the address of a connection's other end.
+func (l *lookup) contains(remote net.Addr) bool {
 	tcp, isTCP := remote.(*net.TCPAddr)
 
 	return slices.ContainsFunc(l.addrs, func(addr netip.Addr) bool {
@@ -50,7 +50,7 @@ func (l *lookup) leadsTo(remote net.Addr) bool {
 	})
 }
 
-// Lookup resolves a host:port. It waits for the name server until ctx ends, or only briefly if it has an earlier answer.
+// Lookup resolves a host:port. It waits for the name server until ctx ends, or only briefly if it has a cached answer.
 func (d *Dialer) Lookup(ctx context.Context, addr string) (*Target, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -61,46 +61,46 @@ func (d *Dialer) Lookup(ctx context.Context, addr string) (*Target, error) {
 		return &Target{addrs: []string{addr}}, nil
 	}
 
-	l, known, slow := d.startLookup(host)
+	l, cached, slow := d.startLookup(host)
 
 	var fallback <-chan time.Time
 	switch {
-	case known != nil && slow:
-		return d.reuse(host, port, known, l), nil
-	case known != nil:
-		fallback = time.After(answerWait - time.Since(l.began))
+	case cached != nil && slow:
+		return d.reuse(host, port, cached, l), nil
+	case cached != nil:
+		fallback = time.After(answerWait - time.Since(l.start))
 	}
 
 	select {
 	case <-ctx.Done():
 		return nil, dialError(&net.DNSError{Name: host, Err: "the name server has not answered yet", UnwrapErr: ctx.Err(), IsTimeout: true})
 	case <-fallback:
-		return d.reuse(host, port, known, l), nil
+		return d.reuse(host, port, cached, l), nil
 	case <-l.done:
 	}
 
 	switch {
 	case l.err == nil:
 		return &Target{addrs: withPort(l.addrs, port)}, nil
-	case known != nil && !l.answered():
-		return d.reuse(host, port, known, l), nil
+	case cached != nil && !l.answered():
+		return d.reuse(host, port, cached, l), nil
 	}
 	return nil, dialError(l.err)
 }
 
-// startLookup returns the pending lookup of host, which it starts if there is none, and the outcome of earlier ones.
-func (d *Dialer) startLookup(host string) (_ *lookup, known []netip.Addr, slow bool) {
+// startLookup returns the pending lookup of host, which it starts if there is none, and the outcome of earlier lookups.
+func (d *Dialer) startLookup(host string) (_ *lookup, cached []netip.Addr, slow bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	n := d.names[host]
 	if n == nil {
-		n = &name{}
+		n = &hostEntry{}
 		d.names = put(d.names, host, n)
 	}
 
 	if n.pending == nil {
-		n.pending = &lookup{began: time.Now(), done: make(chan struct{})}
+		n.pending = &lookup{start: time.Now(), done: make(chan struct{})}
 		go d.resolve(host, n, n.pending)
 	}
 
@@ -108,7 +108,7 @@ func (d *Dialer) startLookup(host string) (_ *lookup, known []netip.Addr, slow b
 }
 
 // resolve runs a lookup, and records its answer. It ends within lookupTimeout.
-func (d *Dialer) resolve(host string, n *name, l *lookup) {
+func (d *Dialer) resolve(host string, n *hostEntry, l *lookup) {
 	defer close(l.done)
 
 	resolver := d.Resolver
@@ -128,25 +128,25 @@ func (d *Dialer) resolve(host string, n *name, l *lookup) {
 	defer d.mu.Unlock()
 
 	n.pending = nil
-	n.slow = time.Since(l.began) > answerWait
+	n.slow = time.Since(l.start) > answerWait
 	if l.answered() {
 		n.addrs = l.addrs
 	}
 }
 
-// reuse returns a target with the addresses of an earlier answer, which the lookup l has not confirmed.
-func (d *Dialer) reuse(host, port string, known []netip.Addr, l *lookup) *Target {
-	return &Target{addrs: withPort(known, port), lookup: l, confirm: func(conn *net.TCPConn) { d.confirm(conn, host, l) }}
+// reuse returns a target with the addresses of a cached answer, which the lookup l has not confirmed.
+func (d *Dialer) reuse(host, port string, cached []netip.Addr, l *lookup) *Target {
+	return &Target{addrs: withPort(cached, port), lookup: l, confirm: func(conn *net.TCPConn) { d.confirm(conn, host, l) }}
 }
 
-// confirmEvery is the pause between the lookups for a connection to a reused address, while the name server fails.
-const confirmEvery = 5 * time.Second
+// confirmInterval is the delay between the lookups for a connection to a reused address, while the name server fails.
+const confirmInterval = 5 * time.Second
 
 // confirm closes a connection to a reused address if the name turns out to have moved. Another node may have that address
 // now, and connections between silos stay open. It returns when the name server has answered, or conn is closed.
 func (d *Dialer) confirm(conn *net.TCPConn, host string, l *lookup) {
 	for <-l.done; !l.answered(); <-l.done {
-		time.Sleep(confirmEvery)
+		time.Sleep(confirmInterval)
 		if !isOpen(conn) {
 			return
 		}
@@ -154,7 +154,7 @@ func (d *Dialer) confirm(conn *net.TCPConn, host string, l *lookup) {
 		l, _, _ = d.startLookup(host)
 	}
 
-	if !l.leadsTo(conn.RemoteAddr()) {
+	if !l.contains(conn.RemoteAddr()) {
 		_ = conn.Close() // its user gets an error, and dials again
 	}
 }

@@ -1,10 +1,9 @@
-// Package porttest, which is internal, reserves TCP ports for tests that listen on a port, close it, and need it again,
-// or that need several in a row, as a silo does.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package porttest, which is internal, reserves TCP ports for tests that listen on a port, close it, and need it again, or that
+// need several consecutive ports, as a silo does. It is an engine, and not for applications: see docs/stability.md.
 //
-// A port that the system picked is free for everybody again as soon as it is closed: the next listener on port 0 or
-// the next connection may get it. Reserved ports lie below those that Linux, macOS and Windows pick by default, and
-// processes that use this package leave one another's alone.
+// A port that the system picked is free for everybody again as soon as it is closed: the next listener on port 0 or the next
+// connection may get it. Reserved ports lie below those that Linux, macOS and Windows pick by default, and processes that use
+// this package do not take one another's ports.
 package porttest
 
 import (
@@ -18,17 +17,17 @@ import (
 
 const (
 	lowest, highest = 10000, 20000
-	// MaxPorts is how many ports can be reserved in a row.
+	// MaxPorts is how many consecutive ports can be reserved.
 	MaxPorts = blockSize - 1
-	// blockSize is how many ports are reserved together. The first one is never given away: who listens on it has
-	// the block. The system closes it when the process dies.
+	// blockSize is how many ports are reserved together. The first port of a block is never handed out: the process that listens
+	// on it owns the block. The system closes that listener when the process dies.
 	blockSize = 10
 )
 
-// held are the listeners that have blocks: one that nobody refers to would be closed.
+// held keeps the listeners that own blocks reachable, because the garbage collector would close an unreferenced listener.
 var held sync.Map
 
-// Reserve returns the first of n free ports in a row on 127.0.0.1. They stay reserved until release is called.
+// Reserve returns the first of n consecutive free ports on 127.0.0.1. They stay reserved until release is called.
 func Reserve(n int) (first int, release func(), err error) {
 	if n < 1 || n > MaxPorts {
 		return 0, nil, errors.New("porttest: reserve " + strconv.Itoa(n) + " ports: between 1 and " + strconv.Itoa(MaxPorts) + " are possible")
@@ -36,15 +35,15 @@ func Reserve(n int) (first int, release func(), err error) {
 
 	const blocks = (highest - lowest) / blockSize
 	for start, i := rand.IntN(blocks), 0; i < blocks; i++ {
-		at := lowest + (start+i)%blocks*blockSize
-		guard, err := net.Listen("tcp", local(at))
+		blockStart := lowest + (start+i)%blocks*blockSize
+		guard, err := net.Listen("tcp", loopbackAddr(blockStart))
 		if err != nil {
 			continue
 		}
 
-		if free(at+1, n) {
+		if areFree(blockStart+1, n) {
 			held.Store(guard, nil)
-			return at + 1, func() {
+			return blockStart + 1, func() {
 				held.Delete(guard)
 				_ = guard.Close()
 			}, nil
@@ -56,10 +55,10 @@ func Reserve(n int) (first int, release func(), err error) {
 	return 0, nil, errors.New("porttest: no " + strconv.Itoa(n) + " free ports in a row on 127.0.0.1")
 }
 
-// free says whether nobody outside this package listens on the n ports.
-func free(first, n int) bool {
+// areFree reports whether nobody outside this package listens on the n ports.
+func areFree(first, n int) bool {
 	for port := first; port < first+n; port++ {
-		l, err := net.Listen("tcp", local(port))
+		l, err := net.Listen("tcp", loopbackAddr(port))
 		if err != nil {
 			return false
 		}
@@ -69,10 +68,10 @@ func free(first, n int) bool {
 	return true
 }
 
-func local(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+func loopbackAddr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// Addr returns an address on 127.0.0.1 whose port is the test's own until it ends, and so is the next port, for the log
-// of a silo that starts there.
+// Addr returns an address on 127.0.0.1 whose port is reserved until the test ends. The next port is reserved too, for the Raft
+// logs of a silo that starts at the address.
 func Addr(t testing.TB) string {
 	t.Helper()
 
@@ -82,5 +81,5 @@ func Addr(t testing.TB) string {
 	}
 	t.Cleanup(release)
 
-	return local(first)
+	return loopbackAddr(first)
 }

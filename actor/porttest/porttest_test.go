@@ -18,7 +18,7 @@ func TestReservedPortsAreGivenOnce(t *testing.T) {
 		for port := first; port < first+3; port++ {
 			require.False(t, given[port], port)
 			given[port] = true
-			l, err := net.Listen("tcp", local(port))
+			l, err := net.Listen("tcp", loopbackAddr(port))
 			require.NoError(t, err)
 			defer l.Close()
 		}
@@ -32,12 +32,12 @@ func TestPortsInUseAreNotReserved(t *testing.T) {
 	require.NoError(t, err)
 	defer release()
 
-	l, err := net.Listen("tcp", local(first+1))
+	l, err := net.Listen("tcp", loopbackAddr(first+1))
 	require.NoError(t, err)
 	defer l.Close()
 
-	require.True(t, free(first, 1))
-	require.False(t, free(first, 2))
+	require.True(t, areFree(first, 1))
+	require.False(t, areFree(first, 2))
 }
 
 func TestTooManyPorts(t *testing.T) {

@@ -52,7 +52,7 @@ func (s *settings) administer(ctx context.Context, command func(context.Context,
 
 var errUnhealthy = errors.New("the server has problems or health warnings")
 
-// status is the command status. It fails unless everything works.
+// status implements the status command. It fails unless everything works.
 func (s *settings) status(ctx context.Context, asJSON bool, out io.Writer) error {
 	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
 		report, err := admin.Inspect(ctx, cluster.Inspection{})
@@ -107,10 +107,10 @@ func printStatus(out io.Writer, r *cluster.Report, deleted cluster.DeletedAccoun
 		row("health", "healthy")
 	}
 
-	for _, one := range r.Silos {
-		row("silo", "%s is %s", one.Addr, one.State)
-		if one.Disk != nil {
-			row("", "its disk is %.0f %% full", 100*one.Disk.Full())
+	for _, member := range r.Silos {
+		row("silo", "%s is %s", member.Addr, member.State)
+		if member.Disk != nil {
+			row("", "its disk is %.0f %% full", 100*member.Disk.Full())
 		}
 	}
 
@@ -133,7 +133,7 @@ func printStatus(out io.Writer, r *cluster.Report, deleted cluster.DeletedAccoun
 	return w.Flush()
 }
 
-// printable replaces the characters by which stored text could control a terminal.
+// printable replaces the characters with which stored text could control a terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !strconv.IsPrint(r) {
@@ -146,8 +146,8 @@ func printable(text string) string {
 var errNoAccounts = errors.New("app: nothing was erased. Config.Silo.Accounts is empty, so the program does not know what an account consists of. " +
 	"Name its kinds and stores there")
 
-// erase is the command erase. who is a principal, or an e-mail address unless it is confirmed.
-func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io.Writer) error {
+// erase implements the erase command. account is a principal. Without confirmed, it may also be an e-mail address.
+func (s *settings) erase(ctx context.Context, account string, confirmed bool, out io.Writer) error {
 	hasLogin := s.login.Issuer != ""
 	canErase := len(s.Silo.Accounts.Kinds) > 0
 	if !canErase && (confirmed || !hasLogin) {
@@ -159,8 +159,8 @@ func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io
 		switch {
 		case err != nil:
 			return err
-		case hasLogin && (!confirmed || !logins.IsPrincipal(who)):
-			if _, err := showLogins(ctx, data, who, out); err != nil {
+		case hasLogin && (!confirmed || !logins.IsPrincipal(account)):
+			if _, err := showLogins(ctx, data, account, out); err != nil {
 				return err
 			}
 			if !canErase {
@@ -173,7 +173,7 @@ func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io
 		}
 
 		fmt.Fprintln(out, "Erasing the account…")
-		if err := data.DeleteAccount(ctx, who); err != nil {
+		if err := data.DeleteAccount(ctx, account); err != nil {
 			return err
 		}
 
@@ -182,27 +182,27 @@ func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io
 	})
 }
 
-// revoke is the command revoke. For an e-mail address it only shows the principals.
-func (s *settings) revoke(ctx context.Context, who string, out io.Writer) error {
+// revoke implements the revoke command. For an e-mail address it only shows the principals.
+func (s *settings) revoke(ctx context.Context, account string, out io.Writer) error {
 	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
 		data, err := admin.Data(ctx)
 		if err != nil {
 			return err
 		}
 
-		if s.login.Issuer != "" && !logins.IsPrincipal(who) {
-			if _, err := showLogins(ctx, data, who, out); err != nil {
+		if s.login.Issuer != "" && !logins.IsPrincipal(account) {
+			if _, err := showLogins(ctx, data, account, out); err != nil {
 				return err
 			}
 			return errors.New("nothing was revoked. Run revoke PRINCIPAL")
 		}
 
-		if err := data.Revoke(ctx, who); err != nil {
+		if err := data.Revoke(ctx, account); err != nil {
 			return err
 		}
 
 		if s.login.Issuer != "" {
-			found, err := showLogins(ctx, data, who, out)
+			found, err := showLogins(ctx, data, account, out)
 			if err != nil {
 				return fmt.Errorf("the principal was revoked, but its login cannot be read: %w", err)
 			}
@@ -215,9 +215,9 @@ func (s *settings) revoke(ctx context.Context, who string, out io.Writer) error 
 	})
 }
 
-// showLogins prints the login of a principal, or all logins with an e-mail address. The latter reads every login.
-// It reports whether there is any.
-func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writer) (found bool, _ error) {
+// showLogins prints the login of a principal, or all logins with an e-mail address. The latter reads every login. It reports
+// whether it found any login.
+func showLogins(ctx context.Context, data *cluster.Data, account string, out io.Writer) (found bool, _ error) {
 	show := func(principal string) error {
 		for record, err := range data.Get(ctx, logins.UserKind, principal) {
 			var user struct{ Last struct{ Name, Email string } }
@@ -229,7 +229,7 @@ func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writ
 				return err
 			}
 
-			if principal == who || strings.EqualFold(user.Last.Email, who) {
+			if principal == account || strings.EqualFold(user.Last.Email, account) {
 				found = true
 				fmt.Fprintln(out, printable(fmt.Sprintf("%s is %s <%s>", principal, user.Last.Name, user.Last.Email)))
 			}
@@ -239,8 +239,8 @@ func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writ
 	}
 
 	query := cluster.KeyQuery{Kind: logins.UserKind, Limit: 1000}
-	if logins.IsPrincipal(who) {
-		query.Prefix = who
+	if logins.IsPrincipal(account) {
+		query.Prefix = account
 	}
 
 	for more := true; more; {
@@ -260,7 +260,7 @@ func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writ
 	}
 
 	if !found {
-		fmt.Fprintf(out, "No login has the principal or e-mail address %q.\n", who)
+		fmt.Fprintf(out, "No login has the principal or e-mail address %q.\n", account)
 	}
 
 	return found, nil

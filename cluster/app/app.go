@@ -22,33 +22,36 @@ import (
 
 // Config is what an application consists of. Only its grains are required, in Packages or in Silo.Grains.
 type Config struct {
-	// Silo has the grains and the rules. A page, an API and a login require rules. A variable of the environment that is set
-	// replaces its field.
+	// Silo has the grains and the rules. A page, an API and a login require rules. An environment variable that is set overrides
+	// the corresponding field.
 	Silo silo.Config
 	// Serve names what the API serves, as silo.APIConfig.Serve does. Default: only what Packages serve.
 	Serve []string
 	// Page is what vite build has written, with index.html at its root. It requires OIDC_ISSUER, and must not change while the
 	// server runs. Default: there is no page.
 	//
-	// Browsers keep the files in assets/ for good, and ask for all others each time. A file with a twin NAME.br is sent
-	// compressed. Names that begin with a dot are not served, except .well-known. The page's own routes get index.html.
+	// Browsers cache the files in assets/ permanently, and revalidate all others on each use. A file that has a precompressed
+	// copy NAME.br is sent compressed. Names that begin with a dot are not served, except .well-known. The page's own routes get
+	// index.html.
 	Page fs.FS
-	// Routes adds handlers of your own, when the silo serves. No rule guards them or the calls that they make. Who checks the
-	// login of a request, and returns the principal as rules see it. Without a login it refuses everybody. Default: none.
+	// Routes adds handlers of your own, once the silo is serving. No rule guards them or the calls that they make. The function
+	// who checks the login of a request, and returns the principal as rules see it. Without a login it refuses everybody.
+	// Default: none.
 	Routes func(s *silo.Silo, mux *http.ServeMux, who func(*http.Request) (principal string, err error))
 	// Packages names each Go package of the application once. They add to Silo.Grains, Silo.Rules and Serve.
 	Packages []Package
 	// Public names the served stores of files that callers without a login may read, if a rule allows rules.Anybody. Default: none.
 	Public []string
-	// AddressTime is how long the signed address of a file lasts. Default 10 minutes.
+	// AddressTime is how long the signed URL of a file stays valid. Default 10 minutes.
 	AddressTime time.Duration
 }
 
-// Main runs the command that os.Args names, and ends the process. The exit code is 0 after success or an orderly stop, 2 for an
-// unknown command, 3 if the stored data forbids this build (*silo.WrongBuild), and else 1.
+// Main runs the command that os.Args names, and ends the process. The exit code is 0 after success or a graceful shutdown, 2 for
+// an unknown command, 3 if the stored data forbids this build (*silo.WrongBuild), and 1 otherwise.
 func Main(c Config) {
 	if c.Silo.Join == "" && os.Getenv("JOIN") == "" {
-		// A silo that is alone cannot leave its cluster. Without proof that this process has ended, the next waits for its lease.
+		// A single silo cannot leave its cluster. Without proof that this process has ended, the next process would wait for its
+		// lease to expire.
 		osfile.KeepHolds()
 	}
 
@@ -75,7 +78,7 @@ func exitCode(err error) int {
 	return 1
 }
 
-// run is Main without the process: it carries out the command that args names. help and verify need no settings.
+// run is Main without exiting the process: it carries out the command that args names. help and verify need no settings.
 func run(ctx context.Context, c Config, args []string, getenv func(string) string, out io.Writer) error {
 	var command func(*settings) error
 	withoutYes := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == "--yes" })
@@ -130,7 +133,7 @@ Environment variables:`, filepath.Base(os.Args[0]))
 // startWait is how long a request waits for the silo to start. With the proxy's own wait, it bridges a restart.
 const startWait = 20 * time.Second
 
-// serve is the command without a name. It runs the silo and its site until a signal comes or ctx ends.
+// serve is the default command. It runs the silo and its site until a signal arrives or ctx ends.
 func (s *settings) serve(ctx context.Context) error {
 	site, err := s.newSite()
 	if err != nil {
@@ -138,7 +141,7 @@ func (s *settings) serve(ctx context.Context) error {
 	}
 
 	if s.keepsSecret() {
-		if err := s.makeSecret(); err != nil {
+		if err := s.readOrCreateSecret(); err != nil {
 			return settingError("DATA", "%w", err)
 		}
 	}
@@ -152,10 +155,10 @@ func (s *settings) serve(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 
-	var unmounted error // why the site's handlers could not be added; that stops the silo
+	var mountErr error // why the site's handlers could not be added; that stops the silo
 	err = silo.Serve(ctx, c, silo.HTTP{Monitor: s.monitor, Addr: s.http, StartWait: startWait, Routes: func(running *silo.Silo, mux *http.ServeMux) {
-		unmounted = site.mount(running, mux)
-		if unmounted != nil {
+		mountErr = site.mount(running, mux)
+		if mountErr != nil {
 			stop()
 			return
 		}
@@ -163,5 +166,5 @@ func (s *settings) serve(ctx context.Context) error {
 		log.Info("the application serves", "http", s.http, "monitor", s.monitor, "data", c.DataDir, "backups", cmp.Or(s.backups, "none: BACKUPS is not set"))
 	}})
 
-	return errors.Join(unmounted, attributeToSetting(err))
+	return errors.Join(mountErr, attributeToSetting(err))
 }

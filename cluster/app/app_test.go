@@ -311,7 +311,7 @@ func TestServiceWithOnlyRoutes(t *testing.T) {
 	require.Regexp(t, "^200", m.monitor("/live/"))
 	require.NotRegexp(t, "^200", m.monitor("/live/values.json"))
 
-	_, err := bearerOf("")(&http.Request{Header: http.Header{"Authorization": {"Bearer "}}}) // HTTP/1.1 would trim the space.
+	_, err := bearerAuth("")(&http.Request{Header: http.Header{"Authorization": {"Bearer "}}}) // HTTP/1.1 would trim the space.
 	require.Error(t, err)
 }
 
@@ -340,7 +340,7 @@ func TestReadinessIsServedBesideAnyRoutes(t *testing.T) {
 	require.Regexp(t, "^404", m.ask("/.martinelli/metrics", "", ""))
 
 	w := httptest.NewRecorder()
-	statusOf(new(silo.Monitor)).ServeHTTP(w, httptest.NewRequest("GET", "/readyz", nil))
+	statusOnly(new(silo.Monitor)).ServeHTTP(w, httptest.NewRequest("GET", "/readyz", nil))
 	require.Equal(t, http.StatusServiceUnavailable, w.Code)
 	require.Empty(t, w.Body.String())
 }

@@ -46,24 +46,24 @@ func withSchedule(c silo.Config, schedule *backups.Schedule) silo.Config {
 	return c
 }
 
-// backUp is the command backup.
+// backUp implements the backup command.
 func (s *settings) backUp(ctx context.Context, out io.Writer) error {
 	if s.backups == "" {
 		return settingError("BACKUPS", "it is not set, and says where the backup goes")
 	}
 
 	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
-		path, err := s.directory().TakeManual(ctx, admin) // After a signal, it removes what it has written.
+		path, err := s.directory().TakeManual(ctx, admin) // After a signal, TakeManual removes what it has written.
 		if path == "" {
 			return err
 		}
 
-		_, unprinted := fmt.Fprintln(out, path)
-		return errors.Join(err, unprinted)
+		_, printErr := fmt.Fprintln(out, path)
+		return errors.Join(err, printErr)
 	})
 }
 
-// verify is the command verify.
+// verify implements the verify command.
 func verify(dir string, out io.Writer) error {
 	b, err := cluster.VerifyBackup(dir)
 	if err != nil {
@@ -74,11 +74,11 @@ func verify(dir string, out io.Writer) error {
 	return err
 }
 
-// restore is the command restore.
+// restore implements the restore command.
 func (s *settings) restore(dir string, out io.Writer) error {
 	data := s.Silo.DataDir
 	b, err := cluster.RestoreBackup(dir, data)
-	if errors.Is(err, backup.ErrNotEmpty) { // Its own advice is for siloctl.
+	if errors.Is(err, backup.ErrNotEmpty) { // The advice in that error is meant for siloctl.
 		return fmt.Errorf("%s is not empty, and a restore overwrites nothing. Stop the server, move that directory away, and restore again", data)
 	}
 
@@ -90,7 +90,7 @@ func (s *settings) restore(dir string, out io.Writer) error {
 		return err
 	}
 
-	_, err = fmt.Fprintf(out, "%s has %s. Start the server: it founds a new cluster, which other silos join with empty directories\n", data, describe(b))
+	_, err = fmt.Fprintf(out, "%s has %s. Start the server: it bootstraps a new cluster, which other silos join with empty directories\n", data, describe(b))
 	return err
 }
 

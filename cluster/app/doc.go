@@ -16,7 +16,7 @@
 //
 // It serves these paths at the address in the setting HTTP:
 //
-//	/api/    silo.Silo.API, if Config.Serve or Config.Packages names something
+//	/api/    silo.Silo.API, if Config.Serve or Config.Packages names at least one kind
 //	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin transactions
 //	/login/  the page's requests to package login, with OIDC_ISSUER
 //	/        Config.Page
@@ -36,12 +36,12 @@ package app
 
 // For maintainers.
 //
-// Main picks the command (app.go), and merges the environment into the Config (settings.go). To serve, it checks and builds
-// the HTTP handlers (site.go), makes a secret if the silo has no other protection (secret.go), adds the schedule of backups as
-// a service of the silo (backup.go, internal/backups), and calls silo.Serve.
+// Main picks the command (app.go), and merges the environment into the Config (settings.go). To serve, it checks and builds the
+// HTTP handlers (site.go), generates a secret if the silo has no other protection (secret.go), adds the schedule of backups as a
+// service of the silo (backup.go, internal/backups), and calls silo.Serve.
 //
 // # Terms
 //
-//   - A variable, in this package, is a variable of the environment.
+//   - A variable, in this package, is an environment variable.
 //   - The page is the application's web front end, as static files (internal/page).
-//   - The site is all that the server answers at the address HTTP.
+//   - The site is everything that the server serves at the address in the setting HTTP.

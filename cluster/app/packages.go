@@ -21,20 +21,20 @@ type Package struct {
 
 // withPackages returns the Config with its Packages added to its other fields.
 func (c Config) withPackages() Config {
-	var ruled []string
+	var kindsWithRules []string
 	for _, p := range c.Packages {
 		c.Silo.Grains, c.Silo.Rules = slices.Concat(c.Silo.Grains, p.Grains), slices.Concat(c.Silo.Rules, p.Rules)
-		ruled = append(ruled, rules.Kinds(p.Rules)...)
+		kindsWithRules = append(kindsWithRules, rules.Kinds(p.Rules)...)
 	}
 
-	if len(ruled) == 0 {
+	if len(kindsWithRules) == 0 {
 		return c
 	}
 
 	c.Serve = slices.Clone(c.Serve)
 	servable := transcode.Of(c.Silo.Grains)
 	for _, k := range c.Silo.Grains {
-		if slices.Contains(ruled, k.Name()) && (k.Files() != nil || servable.Kind(k.Name()) != nil) {
+		if slices.Contains(kindsWithRules, k.Name()) && (k.Files() != nil || servable.Kind(k.Name()) != nil) {
 			c.Serve = append(c.Serve, k.Name())
 		}
 	}

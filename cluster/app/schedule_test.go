@@ -148,7 +148,7 @@ func (m *mock) findings() (f wire.Findings) {
 	return f
 }
 
-func (m *mock) has(names string, troubles ...string) {
+func (m *mock) has(names string, warnings ...string) {
 	m.Helper()
 	require.Equal(m, names, namesIn(m.T, m.dir))
 	var found []string
@@ -156,10 +156,10 @@ func (m *mock) has(names string, troubles ...string) {
 		found = append(found, t.What)
 	}
 
-	require.Equal(m, troubles, found)
+	require.Equal(m, warnings, found)
 }
 
-const failed, full, overdue = "the last backup has failed", "the disk has no room for a backup", "a backup is overdue"
+const failed, full, overdue = "the last backup has failed", "the disk has no space for a backup", "a backup is overdue"
 
 func TestScheduleSurvivesRestarts(t *testing.T) {
 	onMock(t, func(m *mock) {
@@ -186,7 +186,7 @@ func TestScheduleSurvivesRestarts(t *testing.T) {
 
 func TestFailedBackupLeavesNothingAndDeletesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
-		trouble string
+		warning string
 		during  func(m *mock, ctx context.Context, dir string, o cluster.BackupOptions) error
 	}{
 		"a silo is down": {failed, func(*mock, context.Context, string, cluster.BackupOptions) error { return cluster.ErrIncomplete }},
@@ -211,9 +211,9 @@ func TestFailedBackupLeavesNothingAndDeletesNothing(t *testing.T) {
 					m.during = func(ctx context.Context, dir string, o cluster.BackupOptions) error { return c.during(m, ctx, dir, o) }
 				})
 				pass(time.Hour)
-				m.has("0000 0100", c.trouble)
+				m.has("0000 0100", c.warning)
 				pass(31 * time.Minute)
-				m.has("0000 0100", c.trouble, overdue)
+				m.has("0000 0100", c.warning, overdue)
 				require.Equal(t, (91 * time.Minute).Seconds(), m.findings().Figures[0].Value)
 
 				m.change(func() { m.during = nil })

@@ -19,13 +19,13 @@ import (
 // before a command runs. Each error names the variable that is wrong and gives an example, both from the table envVars,
 // which is also the text of help.
 
-// randomText is the example of a secret. It is not written as $(command), because a file of variables runs no commands.
+// randomText is the example of a secret. It is not written as $(command), because an environment file runs no commands.
 const randomText = "(paste what openssl rand -hex 24 prints)"
 
-// providerSecret is the example of a secret that the identity provider has made.
+// providerSecret is the example of a secret that the identity provider has issued.
 const providerSecret = "(paste it from the provider)"
 
-// envVars are the variables of the environment that Main reads. field names the field of silo.Config that a variable sets.
+// envVars are the environment variables that Main reads. field names the field of silo.Config that a variable sets.
 var envVars = []struct{ name, example, field, about string }{
 	{"HTTP", "127.0.0.1:8080", "", "the address of the page and the API; this is the default"},
 	{"MONITOR", "127.0.0.1:9090", "", "the address of the health probes, the metrics and the live page; this is the default"},
@@ -79,7 +79,7 @@ func settingError(name, format string, args ...any) error {
 
 // attributeToSetting names the variable that has caused an error of silo.Serve, if one has.
 func attributeToSetting(err error) error {
-	if field, is := errors.AsType[*silo.ConfigError](err); is {
+	if field, ok := errors.AsType[*silo.ConfigError](err); ok {
 		for _, v := range envVars {
 			if v.field == field.Field {
 				return settingError(v.name, "%w", err)
@@ -114,7 +114,7 @@ func loginSettingError(err error) error {
 	return settingError(name, "%w", err)
 }
 
-// settings are a Config with what the environment says.
+// settings is a Config merged with the environment variables.
 type settings struct {
 	Config
 	http, monitor string
@@ -127,7 +127,7 @@ type settings struct {
 	pageElsewhere bool
 }
 
-// environment reads variables, and collects what is wrong with them. An empty one counts as unset.
+// environment reads environment variables, and collects their errors. An empty variable counts as unset.
 type environment struct {
 	get  func(string) string
 	errs []error
@@ -139,18 +139,18 @@ func (e *environment) check(ok bool, name, format string, args ...any) {
 	}
 }
 
-func (e *environment) address(name, otherwise string) string {
-	addr := cmp.Or(e.get(name), otherwise)
+func (e *environment) address(name, fallback string) string {
+	addr := cmp.Or(e.get(name), fallback)
 	_, port, _ := net.SplitHostPort(addr)
 	_, err := strconv.ParseUint(port, 10, 16)
 	e.check(err == nil, name, "%q is not a host:port", addr)
 	return addr
 }
 
-func (e *environment) count(name string, otherwise int) int {
+func (e *environment) count(name string, fallback int) int {
 	text := e.get(name)
 	if text == "" {
-		return otherwise
+		return fallback
 	}
 
 	n, err := strconv.Atoi(text)
@@ -158,8 +158,8 @@ func (e *environment) count(name string, otherwise int) int {
 	return n
 }
 
-func (e *environment) period(name, otherwise string) time.Duration {
-	text := cmp.Or(e.get(name), otherwise)
+func (e *environment) period(name, fallback string) time.Duration {
+	text := cmp.Or(e.get(name), fallback)
 	d, err := time.ParseDuration(text)
 	e.check(err == nil && d >= time.Second, name, "%q is not a time of a second or more, with the unit h, m or s", text)
 	return d
@@ -172,16 +172,15 @@ func (e *environment) flag(name string) bool {
 	return on
 }
 
-// secret reads a secret. It refuses the example from help, and a command that no shell has run, because anybody could guess
-// those.
+// secret reads a secret. It refuses the example from help, and an unexpanded shell command, because anybody could guess them.
 func (e *environment) secret(name string) string {
 	text := e.get(name)
 	e.check(!strings.Contains(text, "openssl") && !strings.HasPrefix(text, "$("),
-		name, "it is a command or the example, and no secret. Run the command yourself")
+		name, "it is a command or the example, not a secret. Run the command yourself")
 	return text
 }
 
-// readSettings reports all variables that are wrong at once. It changes nothing on disk.
+// readSettings merges the environment into c, and reports all invalid variables at once. It changes nothing on disk.
 func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	e := &environment{get: getenv}
 	c = c.withPackages()
@@ -222,7 +221,7 @@ func (e *environment) login() login.Config {
 	return c
 }
 
-// silo puts the variables that are set into a silo's Config, and defaults where that has nothing.
+// silo copies the variables that are set into a silo's Config, and fills in defaults for fields that are still empty.
 func (e *environment) silo(c silo.Config) silo.Config {
 	c.DataDir = cmp.Or(e.get("DATA"), c.DataDir, "data")
 	c.Listen = e.address("LISTEN", cmp.Or(c.Listen, "127.0.0.1:7000"))
@@ -289,9 +288,9 @@ func (e *environment) region(given *silo.Region) *silo.Region {
 
 	if list := e.get("REGIONS"); list != "" {
 		r.Addresses = map[string]string{}
-		for one := range strings.SplitSeq(list, ",") {
-			name, url, found := strings.Cut(strings.TrimSpace(one), "=")
-			e.check(found && r.Addresses[name] == "", "REGIONS", "%q is not name=address, or has the name of another", one)
+		for entry := range strings.SplitSeq(list, ",") {
+			name, url, found := strings.Cut(strings.TrimSpace(entry), "=")
+			e.check(found && r.Addresses[name] == "", "REGIONS", "%q is not name=address, or has the name of another", entry)
 			url = strings.TrimSuffix(url, "/")
 			e.check(strings.Contains(url, "://") && !strings.HasSuffix(url, regionPath), "REGIONS",
 				"the address of %q must begin with https://, and end before %s", name, regionPath)
@@ -302,7 +301,7 @@ func (e *environment) region(given *silo.Region) *silo.Region {
 	return &r
 }
 
-// within says whether path is dir, or lies below it.
+// within reports whether path is dir, or lies below it.
 func within(path, dir string) bool {
 	path, _ = filepath.Abs(path) // Without a working directory nothing can be opened either.
 	dir, _ = filepath.Abs(dir)

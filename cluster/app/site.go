@@ -13,14 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// This file builds what the server answers at the address HTTP: the page, the API, the login, and the endpoints for devices
-// and regions. settings.serve calls newSite before the silo starts, so unsafe settings fail early. It calls mount once the
-// silo serves.
+// This file builds the handlers that the server serves at the address in the setting HTTP: the page, the API, the login, and the
+// endpoints for devices and regions. settings.serve calls newSite before the silo starts, so unsafe settings fail early. It calls
+// mount once the silo serves.
 
 const (
-	// tokenPrincipal is the principal of all callers that show API_TOKEN.
+	// tokenPrincipal is the principal of all callers that present API_TOKEN.
 	tokenPrincipal = "token:api"
-	shortestToken  = 16
+	minTokenLength = 16
 	// ownPaths is the prefix of the server's own paths. No application or page is likely to use it.
 	ownPaths = "/.martinelli"
 	// regionPath is where linked regions fetch global writes.
@@ -30,10 +30,10 @@ const (
 // whoFunc authenticates a request, and returns its principal.
 type whoFunc = func(*http.Request) (string, error)
 
-// site is what a server answers at the address HTTP.
+// site is everything that a server serves at the address in the setting HTTP.
 type site struct {
 	*settings
-	page http.Handler // nil without one
+	page http.Handler // nil if there is no page
 }
 
 // newSite returns the site, or an error if the settings would leave its callers without a login or without rules.
@@ -56,8 +56,8 @@ func (s *settings) newSite() (*site, error) {
 		return nil, settingError("API_TOKEN", "it would do nothing, because callers sign in at OIDC_ISSUER. Unset one of the two")
 	case hasAPI && !hasLogin && s.token == "":
 		return nil, settingError("API_TOKEN", "it is not set, and the callers of the API must show who they are. Set it, or OIDC_ISSUER and OIDC_AUDIENCE")
-	case s.token != "" && len(s.token) < shortestToken:
-		return nil, settingError("API_TOKEN", "it could be guessed. Use %d characters or more", shortestToken)
+	case s.token != "" && len(s.token) < minTokenLength:
+		return nil, settingError("API_TOKEN", "it could be guessed. Use %d characters or more", minTokenLength)
 	case !hasPage:
 		return &site{settings: s}, nil
 	case s.pageElsewhere:
@@ -74,7 +74,7 @@ func (s *settings) newSite() (*site, error) {
 	return &site{s, files}, nil
 }
 
-// grains returns the kinds that the silo must host for the login, beside the application's.
+// grains returns the kinds that the silo must host for the login, besides the application's kinds.
 func (s *site) grains() []grains.Kind {
 	if s.login.Issuer == "" {
 		return nil
@@ -84,12 +84,12 @@ func (s *site) grains() []grains.Kind {
 
 // mount adds all handlers.
 func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
-	mux.Handle("GET "+ownPaths+"/readyz", http.StripPrefix(ownPaths, statusOf(running.Handler())))
+	mux.Handle("GET "+ownPaths+"/readyz", http.StripPrefix(ownPaths, statusOnly(running.Handler())))
 	if s.Silo.Region != nil {
 		mux.Handle("POST "+regionPath, running.RegionHandler())
 	}
 
-	who := bearerOf(s.token)
+	who := bearerAuth(s.token)
 	prefix := ""
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)
@@ -122,9 +122,8 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	return nil
 }
 
-// statusOf drops the bodies of a handler's answers. The bodies of the silo's probes name silos, and are not for the
-// internet.
-func statusOf(h http.Handler) http.Handler {
+// statusOnly drops the bodies of a handler's responses. The bodies of the silo's probes name silos, and are not for the internet.
+func statusOnly(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(withoutBody{w}, r) })
 }
 
@@ -132,12 +131,12 @@ type withoutBody struct{ http.ResponseWriter }
 
 func (withoutBody) Write(b []byte) (int, error) { return len(b), nil }
 
-// bearerOf admits the requests that show a token, and none if that is empty.
-func bearerOf(token string) whoFunc {
-	want := sha256.Sum256([]byte("Bearer " + token)) // Hashes have one length, so timing does not reveal the token's length.
+// bearerAuth returns a function that admits the requests that present token. If token is empty, it admits none.
+func bearerAuth(token string) whoFunc {
+	want := sha256.Sum256([]byte("Bearer " + token)) // Hashes have a fixed length, so timing does not reveal the token's length.
 	return func(r *http.Request) (string, error) {
-		shown := sha256.Sum256([]byte(r.Header.Get("Authorization")))
-		if token == "" || subtle.ConstantTimeCompare(shown[:], want[:]) != 1 {
+		got := sha256.Sum256([]byte(r.Header.Get("Authorization")))
+		if token == "" || subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
 			return "", errors.New(`send the server's API_TOKEN, as "Authorization: Bearer …"`)
 		}
 		return tokenPrincipal, nil

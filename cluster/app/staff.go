@@ -13,20 +13,20 @@ import (
 // This file serves the dashboard to staff who sign in. It has a host name of its own, so that it shares no origin with the
 // application's pages, their service worker, or the files that users upload.
 
-// staffSite says where staff reach the dashboard. The zero value means that they do not.
+// staffSite says where staff reach the dashboard. The zero value means that they have no access.
 type staffSite struct {
 	host string
-	// audience and clientSecret are those of the dashboard's own client at the provider, if it has one.
+	// audience and clientSecret belong to the dashboard's own client at the provider, if it has one.
 	audience, clientSecret string
 }
 
 var hostName = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*$`)
 
 // list reads a variable whose entries are separated by commas.
-func (e *environment) list(name string, otherwise []string) (entries []string) {
+func (e *environment) list(name string, fallback []string) (entries []string) {
 	text := e.get(name)
 	if text == "" {
-		return otherwise
+		return fallback
 	}
 
 	for entry := range strings.SplitSeq(text, ",") {
@@ -48,7 +48,8 @@ func (e *environment) staff(given *silo.Staff) *silo.Staff {
 	return &staff
 }
 
-// staffSite allows a Staff in the program's Config without a host, so that the program also runs where staff do not sign in.
+// staffSite reads the settings of the staff's site. It allows a Staff in the program's Config without a host, so that the program
+// also runs where staff do not sign in.
 func (e *environment) staffSite(staff *silo.Staff) staffSite {
 	site := staffSite{
 		host: strings.ToLower(e.get("LIVE_STAFF_HOST")), audience: e.get("LIVE_STAFF_AUDIENCE"), clientSecret: e.get("LIVE_STAFF_CLIENT_SECRET"),
@@ -68,7 +69,8 @@ func (e *environment) staffSite(staff *silo.Staff) staffSite {
 	return site
 }
 
-// mountStaff gives all paths of the staff's host to the dashboard. It uses the application's login, unless staff have their own client.
+// mountStaff routes all paths of the staff's host to the dashboard. It uses the application's login, unless staff have their own
+// client.
 func (s *site) mountStaff(running *silo.Silo, mux *http.ServeMux, l *login.Login) (err error) {
 	if s.staff.host == "" {
 		return nil

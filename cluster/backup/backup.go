@@ -22,10 +22,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The manifest, the Writer, and the records of variables. A backup is whole only once its manifest exists: Finish renames it
+// The manifest, the Writer, and the records of variables. A backup is complete only once its manifest exists: Finish renames it
 // into place after all files are synced, and Discard removes it first. chain.go reads backups.
 
-// Format is the newest form of backups that this build writes and reads.
+// Format is the newest backup format that this build writes and reads.
 const Format = 3
 
 // A backup without stored files has one of these formats, which earlier releases read too.
@@ -39,27 +39,29 @@ const (
 	manifestFile = "backup.json"
 )
 
-// Manifest says what a backup is.
+// Manifest describes a backup.
 type Manifest struct {
 	Format  int       `json:"format"`
-	Cluster string    `json:"cluster"` // that it was taken of
+	Cluster string    `json:"cluster"` // the id of the cluster that the backup was taken from
 	Taken   time.Time `json:"taken"`
-	// Position is that of the ledger: the backup has every atomic block up to it, and none after it.
+	// Position is a position in the ledger: the backup has every transaction up to it, and none after it.
 	Position uint64   `json:"position"`
-	Silos    []string `json:"silos"`             // that took part, by address
-	Missing  []string `json:"missing,omitempty"` // that were dead: what they alone had of variables is not in it
-	// Files are by name. Those of an incremental backup are described as a restore makes them, and so is Streams.
+	Silos    []string `json:"silos"`             // the addresses of the silos that took part
+	Missing  []string `json:"missing,omitempty"` // silos that were dead: the backup lacks the writes to variables that only they had
+	// Files describes the files by name. For an incremental backup, Files and Streams describe the files as a restore creates
+	// them.
 	Files map[string]File `json:"files"`
 	// Streams is the file with events, or zero. It is not among Files, so that earlier releases can restore the rest.
 	Streams File `json:"streams,omitzero"`
-	// Base is zero, unless the backup is incremental. Changes is then what its own directory has of each file, by name.
+	// Base is zero, unless the backup is incremental. Changes then describes the delta of each file in the backup's own
+	// directory, by name.
 	Base    Base            `json:"base,omitzero"`
 	Changes map[string]File `json:"changes,omitempty"`
 	// Stored describes the files of package grains/files. It is nil if the cluster has never had one.
 	Stored *Stored `json:"stored,omitempty"`
 }
 
-// Incremental says whether the backup has only what has changed since its Base.
+// Incremental reports whether the backup has only what has changed since its Base.
 func (m *Manifest) Incremental() bool { return m.Base != Base{} }
 
 func (m *Manifest) names() []string {
@@ -76,7 +78,7 @@ func (m *Manifest) file(name string) File {
 	return m.Files[name]
 }
 
-// HasStreams says whether the backup holds what the silos' own log of events keeps.
+// HasStreams reports whether the backup holds the contents of the silos' own event log.
 func (m *Manifest) HasStreams() bool { return m.Streams != File{} }
 
 // File is the size and the hash of a file.
@@ -85,13 +87,13 @@ type File struct {
 	SHA256 string `json:"sha256"`
 }
 
-// Damaged says that a directory holds no whole backup.
+// Damaged is the error for a directory that does not hold a complete, intact backup.
 type Damaged struct {
 	Dir, File, Reason string
 }
 
 func (e *Damaged) Error() string {
-	return fmt.Sprintf("%s is no whole backup: %s: %s: take another one", e.Dir, e.File, e.Reason)
+	return fmt.Sprintf("%s is not a complete backup: %s: %s: take another one", e.Dir, e.File, e.Reason)
 }
 
 // Writer writes a backup.
@@ -101,20 +103,20 @@ type Writer struct {
 	files, changes map[string]File
 }
 
-// Create makes the directory of a new backup, which must be empty if it is there.
+// Create creates the directory of a new backup. If the directory exists, it must be empty.
 func Create(dir string) (*Writer, error) { return CreateOn(dir, nil) }
 
-// CreateOn is Create for a backup that stores only what differs from a base, unless that is nil.
+// CreateOn is Create for a backup that stores only what differs from a base, unless base is nil.
 func CreateOn(dir string, base *Chain) (*Writer, error) {
-	if err := vacant(dir); err != nil {
+	if err := makeEmptyDir(dir); err != nil {
 		return nil, err
 	}
 	return &Writer{dir, base, map[string]File{}, map[string]File{}}, nil
 }
 
-// vacant makes a directory, or makes sure that nothing is in it.
-func vacant(dir string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil { // it holds everything that the cluster does
+// makeEmptyDir creates a directory, or checks that the existing directory is empty.
+func makeEmptyDir(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil { // private, because it holds all of the cluster's data
 		return err
 	}
 	return CheckVacant(dir)
@@ -122,22 +124,22 @@ func vacant(dir string) error {
 
 // CheckVacant returns an [ErrNotEmpty] if a directory exists and has contents.
 func CheckVacant(dir string) error {
-	there, err := os.ReadDir(dir)
+	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 
-	if err == nil && slices.ContainsFunc(there, isContent) {
+	if err == nil && slices.ContainsFunc(entries, isContent) {
 		err = fmt.Errorf("%s %w: name a new directory", dir, ErrNotEmpty)
 	}
 
 	return err
 }
 
-// ErrNotEmpty says that a backup or a restore was given a directory with contents. Its text follows the directory's path.
+// ErrNotEmpty means that a backup or a restore was given a directory with contents. Its text follows the directory's path.
 var ErrNotEmpty = errors.New("is not empty")
 
-// isContent is false for the directories that file systems put into the root of a new volume: ext4, NetApp and ZFS.
+// isContent reports false for the directories that file systems put into the root of a new volume: ext4, NetApp and ZFS.
 func isContent(e os.DirEntry) bool {
 	return !e.IsDir() || !slices.Contains([]string{"lost+found", ".snapshot", ".zfs"}, e.Name())
 }
@@ -150,13 +152,13 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 		return err
 	}
 
-	sum := &summed{hash: sha256.New()}
+	sum := &hashingWriter{hash: sha256.New()}
 
 	// The new file goes to a differ (changes.go), which writes its changes against the base's file. The manifest gets two
 	// hashes: that of the changes, and that of the whole new file.
-	w.changes[name], err = w.store(name+changesSuffix, func(to io.Writer) error {
+	w.changes[name], err = w.store(name+changesSuffix, func(dest io.Writer) error {
 		return w.base.read(name, func(base io.Reader) error {
-			d := &differ{cutter: cutter{name: name}, base: newCursor(name, base), to: to}
+			d := &differ{splitter: splitter{name: name}, base: newCursor(name, base), dest: dest}
 			if err := fill(io.MultiWriter(d, sum)); err != nil {
 				return err
 			}
@@ -171,9 +173,9 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 }
 
 func (w *Writer) store(name string, fill func(io.Writer) error) (File, error) {
-	sum := &summed{hash: sha256.New()}
-	err := w.create(name, func(to io.Writer) error {
-		b := bufio.NewWriterSize(io.MultiWriter(to, sum), 1<<20)
+	sum := &hashingWriter{hash: sha256.New()}
+	err := w.create(name, func(dest io.Writer) error {
+		b := bufio.NewWriterSize(io.MultiWriter(dest, sum), 1<<20)
 		if err := fill(b); err != nil {
 			return err
 		}
@@ -232,7 +234,7 @@ func (w *Writer) describe(m Manifest) (Manifest, error) {
 	return m, nil
 }
 
-// Finish writes the manifest, with which the backup is whole.
+// Finish writes the manifest, which completes the backup.
 func (w *Writer) Finish(m Manifest) error {
 	m, err := w.describe(m)
 	if err != nil {
@@ -244,8 +246,8 @@ func (w *Writer) Finish(m Manifest) error {
 		return err
 	}
 
-	if _, err := w.store(manifestFile+".new", func(to io.Writer) error {
-		_, err := to.Write(append(b, '\n'))
+	if _, err := w.store(manifestFile+".new", func(dest io.Writer) error {
+		_, err := dest.Write(append(b, '\n'))
 		return err
 	}); err != nil {
 		return err
@@ -260,21 +262,21 @@ func (w *Writer) Finish(m Manifest) error {
 
 func syncDir(dir string) error { return osfile.SyncDir(dir) }
 
-// summed counts and hashes what is written to it.
-type summed struct {
+// hashingWriter counts and hashes what is written to it.
+type hashingWriter struct {
 	hash hash.Hash
 	size int64
 }
 
-func (s *summed) Write(b []byte) (int, error) {
+func (s *hashingWriter) Write(b []byte) (int, error) {
 	s.size += int64(len(b))
 	return s.hash.Write(b)
 }
 
-func (s *summed) file() File { return File{s.size, hex.EncodeToString(s.hash.Sum(nil))} }
+func (s *hashingWriter) file() File { return File{s.size, hex.EncodeToString(s.hash.Sum(nil))} }
 
-// Read reads the manifest of a backup. It does not look at the files, see Verify. An error that matches fs.ErrNotExist
-// says that there is no backup, or that it was not finished.
+// Read reads the manifest of a backup. It does not look at the files, see Verify. An error that matches fs.ErrNotExist means that
+// there is no backup, or that it was not finished.
 func Read(dir string) (*Manifest, error) {
 	b, err := os.ReadFile(filepath.Join(dir, manifestFile))
 	if err != nil {
@@ -295,7 +297,7 @@ func Read(dir string) (*Manifest, error) {
 	return m, nil
 }
 
-// Verify reads a backup whole and returns its manifest. Errors are those of Open.
+// Verify reads and checks a whole backup, and returns its manifest. It returns the same errors as Open.
 func Verify(dir string) (*Manifest, error) {
 	c, err := Open(dir)
 	if err != nil {
@@ -304,28 +306,28 @@ func Verify(dir string) (*Manifest, error) {
 	return c.Manifest, nil
 }
 
-// restoreDir is where a data directory has the backup that its silo is to found a cluster with.
+// restoreDir is the folder of a data directory that holds the backup from which its silo will bootstrap a cluster.
 const restoreDir = "restore"
 
 // Pending returns the directory in which a data directory has a backup that was not restored yet.
 func Pending(dataDir string) string { return filepath.Join(dataDir, restoreDir) }
 
-// Prepare makes a new data directory, whose silo founds a new cluster from a backup when it is started. It gets a full
-// backup, also from an incremental one. Errors are those of Verify.
+// Prepare creates a new data directory, whose silo bootstraps a new cluster from a backup when it is started. The directory gets
+// a full backup, also from an incremental one. Errors are those of Verify.
 func Prepare(dir, dataDir string) (*Manifest, error) {
-	if err := vacant(dataDir); err != nil {
+	if err := makeEmptyDir(dataDir); err != nil {
 		return nil, err
 	}
 
-	to := Pending(dataDir)
-	if err := os.Mkdir(to, 0o700); err != nil {
+	pendingDir := Pending(dataDir)
+	if err := os.Mkdir(pendingDir, 0o700); err != nil {
 		return nil, err
 	}
 
-	w := &Writer{dir: to, files: map[string]File{}}
+	w := &Writer{dir: pendingDir, files: map[string]File{}}
 	c, err := resolve(dir)
 	if err == nil {
-		err = c.each(w.Write)
+		err = c.copyEach(w.Write)
 	}
 	if err == nil {
 		err = w.copyFiles(c)
@@ -335,7 +337,7 @@ func Prepare(dir, dataDir string) (*Manifest, error) {
 	}
 
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(to))
+		return nil, errors.Join(err, os.RemoveAll(pendingDir))
 	}
 
 	return c.Manifest, syncDir(dataDir)
@@ -358,7 +360,7 @@ func CreatePending(dataDir string) (*Writer, error) {
 func Discard(dataDir string) error {
 	dir := Pending(dataDir)
 
-	// The manifest goes first: without it there is nothing to restore.
+	// Remove the manifest first: without it there is nothing to restore.
 	if err := os.Remove(filepath.Join(dir, manifestFile)); err != nil {
 		return err
 	}
@@ -366,7 +368,7 @@ func Discard(dataDir string) error {
 	return errors.Join(syncDir(dir), os.RemoveAll(dir))
 }
 
-// AppendRecord appends what a variable holds, or a part of it: the kind, the key and the state, each after its length.
+// AppendRecord appends a variable's state, or a part of it: the kind, the key and the state, each with a length prefix.
 func AppendRecord(b []byte, id wire.ID, state []byte) []byte {
 	b = append(appendName(b, id), binary.AppendUvarint(nil, uint64(len(state)))...)
 	return append(b, state...)
@@ -377,18 +379,19 @@ func appendName(b []byte, id wire.ID) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(id.Key()))), id.Key()...)
 }
 
-// Record is what AppendRecord has written: a variable, and its state or a part of that.
+// Record is what AppendRecord has written: a variable, and its state or a part of its state.
 type Record struct {
 	ID    wire.ID
 	State []byte
 }
 
-// Before says whether the record's variable comes before another's in the order in which silos store them.
+// Before reports whether the record's variable comes before another's in the order in which silos store them.
 func (r *Record) Before(o *Record) bool {
 	return bytes.Compare(appendName(nil, r.ID), appendName(nil, o.ID)) < 0
 }
 
-// ReadRecord reads one; io.EOF after the last. Memory grows with what is there, not with what a length claims.
+// ReadRecord reads one record. It returns io.EOF after the last. Memory use grows with the bytes actually read, not with the
+// length that a record claims.
 func ReadRecord(r *bufio.Reader) (*Record, error) {
 	var parts [3][]byte
 	for i := range parts {

@@ -194,7 +194,7 @@ func TestKeysSortAsTheirTexts(t *testing.T) {
 	var keys [][]byte
 	for _, text := range []string{"", "\x00", "\x00\xff", "\x01", "\x02", "a", "a\x00", "ab"} {
 		for _, n := range []uint64{0, 1, 255, 256, 1 << 63} {
-			keys = append(keys, keyNumber(keyText(nil, []byte(text)), n))
+			keys = append(keys, appendKeyNumber(appendKeyText(nil, []byte(text)), n))
 		}
 	}
 
@@ -205,13 +205,13 @@ func TestTheStepsKeepTheirForm(t *testing.T) {
 	t.Parallel()
 
 	read := func(changes string) ([]byte, error) {
-		return io.ReadAll(&patched{changes: bufio.NewReader(strings.NewReader(changes)), base: strings.NewReader("abcdef")})
+		return io.ReadAll(&patchReader{changes: bufio.NewReader(strings.NewReader(changes)), base: strings.NewReader("abcdef")})
 	}
 	require.Equal(t, "abXYZde", string(must(read("\x08\x0eXYZ\x05\x08"))))
 
 	for _, wrong := range []string{"\x1c", "\x1d", "\x0eX", "\x07"} {
 		_, err := read(wrong)
-		require.ErrorIs(t, err, errMisfit)
+		require.ErrorIs(t, err, errBaseMismatch)
 	}
 
 	m := Manifest{Cluster: "c", Files: map[string]File{Ledger: {1, "l"}, Variables: {2, "v"}}, Streams: File{3, "s"}}
@@ -247,11 +247,11 @@ func TestABrokenChainIsRefused(t *testing.T) {
 	}
 
 	for says, harm := range map[string]func(*testing.T, path) error{
-		"mon holds no backup":                       func(_ *testing.T, at path) error { return os.RemoveAll(at("mon")) },
-		"tue is no whole backup: streams.changes":   func(_ *testing.T, at path) error { return os.Remove(at("tue/streams.changes")) },
-		"mon is no whole backup: ledger":            spoil("mon/ledger"),
-		"tue is no whole backup: variables.changes": spoil("tue/variables.changes"),
-		"wed is no whole backup: ledger.changes":    spoil("wed/ledger.changes"),
+		"mon holds no backup":                             func(_ *testing.T, at path) error { return os.RemoveAll(at("mon")) },
+		"tue is not a complete backup: streams.changes":   func(_ *testing.T, at path) error { return os.Remove(at("tue/streams.changes")) },
+		"mon is not a complete backup: ledger":            spoil("mon/ledger"),
+		"tue is not a complete backup: variables.changes": spoil("tue/variables.changes"),
+		"wed is not a complete backup: ledger.changes":    spoil("wed/ledger.changes"),
 		"mon holds another backup": func(t *testing.T, at path) error {
 			err := os.RemoveAll(at("mon"))
 			write(t, at("mon"), "", few("c"))

@@ -16,14 +16,14 @@ import (
 // full backup would have it, by applying the changes of each backup (changes.go) to the file of its base, as a stream.
 // Chain.read also compares the result with the size and the hash in the manifest.
 
-// ErrBase says that the base of an incremental backup is missing, damaged, replaced, or of another cluster.
+// ErrBase means that the base of an incremental backup is missing, damaged, replaced, or from another cluster.
 var ErrBase = errors.New("the base cannot be used")
 
 // Base names the earlier backup that an incremental one builds on.
 type Base struct {
-	// Dir leads there from the incremental backup, with slashes. It is absolute only if no relative path does.
+	// Dir is the path from the incremental backup to the base, with slashes. It is absolute only if there is no relative path.
 	Dir string `json:"dir"`
-	// SHA256 names its cluster and its contents.
+	// SHA256 identifies the base's cluster and contents.
 	SHA256 string `json:"sha256"`
 	// Chain is how many earlier backups are needed: 1 if the base is a full one.
 	Chain int `json:"chain"`
@@ -34,18 +34,18 @@ func (m *Manifest) identity() string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendln(nil, m.Cluster, m.Files[Ledger].SHA256, m.Files[Variables].SHA256, m.Streams.SHA256)))
 }
 
-// Chain is a backup with all that it is based on. It keeps no file open.
+// Chain is a backup with all its bases. It keeps no file open.
 type Chain struct {
 	*Manifest
 	dir  string
 	base *Chain // nil if the backup is a full one
 }
 
-// Open reads a backup and its bases whole. Errors: ErrBase, *Damaged, and those of Read.
+// Open reads and checks a backup and all its bases. Errors: ErrBase, *Damaged, and those of Read.
 func Open(dir string) (*Chain, error) {
 	c, err := resolve(dir)
 	if err == nil {
-		err = c.each(func(_ string, fill func(io.Writer) error) error { return fill(io.Discard) })
+		err = c.copyEach(func(_ string, fill func(io.Writer) error) error { return fill(io.Discard) })
 	}
 	if err == nil {
 		err = c.checkFiles()
@@ -58,7 +58,8 @@ func Open(dir string) (*Chain, error) {
 	return c, nil
 }
 
-// resolve finds the bases of a backup. If there are any, it checks each directory by itself, to name the one that is damaged.
+// resolve finds the bases of a backup. If there are any, it checks each directory separately, so that an error names the one that
+// is damaged.
 func resolve(dir string) (*Chain, error) {
 	m, err := Read(dir)
 	if err != nil {
@@ -95,7 +96,7 @@ func (c *Chain) findBase() error {
 		return fmt.Errorf("%s holds no backup: put the base there, and move backups only together", dir)
 	case err != nil:
 		return err
-	case m.identity() != c.Base.SHA256 || m.Base.Chain >= c.Base.Chain: // so no chain is a circle
+	case m.identity() != c.Base.SHA256 || m.Base.Chain >= c.Base.Chain: // this rules out cycles
 		return fmt.Errorf("%s holds another backup by now: put the base there again", dir)
 	}
 
@@ -103,38 +104,39 @@ func (c *Chain) findBase() error {
 	return c.base.checkStored()
 }
 
-// baseOf describes the backup as the base of one in a directory.
+// baseOf describes c as the base of the backup in dir.
 func (c *Chain) baseOf(dir string) (Base, error) {
-	from, err := realPath(dir)
+	ownPath, err := realPath(dir)
 	if err != nil {
 		return Base{}, err
 	}
 
-	to, err := realPath(c.dir)
-	if relative, err := filepath.Rel(from, to); err == nil {
-		to = relative
+	basePath, err := realPath(c.dir)
+	if relative, err := filepath.Rel(ownPath, basePath); err == nil {
+		basePath = relative
 	}
 
-	return Base{filepath.ToSlash(to), c.identity(), c.Base.Chain + 1}, err
+	return Base{filepath.ToSlash(basePath), c.identity(), c.Base.Chain + 1}, err
 }
 
-// realPath is absolute and has no links, because a link such as "latest" leads elsewhere tomorrow.
+// realPath returns the absolute path of dir without symbolic links, because a link such as "latest" may point elsewhere tomorrow.
 func realPath(dir string) (string, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil || filepath.IsAbs(dir) {
 		return dir, err
 	}
 
-	here, err := os.Getwd()
+	workDir, err := os.Getwd()
 	if err == nil {
-		here, err = filepath.EvalSymlinks(here)
+		workDir, err = filepath.EvalSymlinks(workDir)
 	}
 
-	return filepath.Join(here, dir), err
+	return filepath.Join(workDir, dir), err
 }
 
-// stored opens what the backup's own directory has of a file.
-func (c *Chain) stored(name string) (*os.File, File, error) {
+// openStored opens a file as it is stored in the backup's own directory: the whole file, or its changes if the backup is
+// incremental.
+func (c *Chain) openStored(name string) (*os.File, File, error) {
 	want := c.file(name)
 	if c.Incremental() {
 		name, want = name+changesSuffix, c.Changes[name]
@@ -150,7 +152,7 @@ func (c *Chain) stored(name string) (*os.File, File, error) {
 
 func (c *Chain) checkStored() error {
 	for _, name := range c.names() {
-		f, want, err := c.stored(name)
+		f, want, err := c.openStored(name)
 		if err != nil {
 			return err
 		}
@@ -162,15 +164,15 @@ func (c *Chain) checkStored() error {
 	return nil
 }
 
-// check lets use read a file. It then reads the rest, compares all with what was written, and closes the file.
-func (c *Chain) check(name string, from io.ReadCloser, want File, use func(io.Reader) error) error {
-	defer from.Close()
+// check passes a file to use. It then reads the rest, compares the file's size and hash with want, and closes the file.
+func (c *Chain) check(name string, src io.ReadCloser, want File, use func(io.Reader) error) error {
+	defer src.Close()
 
-	sum := &summed{hash: sha256.New()}
-	if err := use(io.TeeReader(from, sum)); err != nil {
+	sum := &hashingWriter{hash: sha256.New()}
+	if err := use(io.TeeReader(src, sum)); err != nil {
 		return err
 	}
-	if _, err := io.Copy(sum, from); err != nil {
+	if _, err := io.Copy(sum, src); err != nil {
 		return err
 	}
 
@@ -185,25 +187,25 @@ func (c *Chain) check(name string, from io.ReadCloser, want File, use func(io.Re
 	return nil
 }
 
-// read is check for a file as [Chain.File] returns it.
+// read is like check, for a file as [Chain.File] returns it.
 func (c *Chain) read(name string, use func(io.Reader) error) error {
-	from, err := c.File(name)
+	src, err := c.File(name)
 	switch {
 	case err != nil:
 		return err
 	case c.file(name) == File{}: // the backup lacks the file, so there is no hash to compare
-		return use(from)
+		return use(src)
 	}
 
-	return c.check(name, from, c.file(name), use)
+	return c.check(name, src, c.file(name), use)
 }
 
-// each copies the files of a backup by write, and compares them with the manifest.
-func (c *Chain) each(write func(name string, fill func(io.Writer) error) error) error {
+// copyEach copies the files of a backup with write, and compares them with the manifest.
+func (c *Chain) copyEach(write func(name string, fill func(io.Writer) error) error) error {
 	for _, name := range c.names() {
-		err := c.read(name, func(from io.Reader) error {
-			return write(name, func(to io.Writer) error {
-				_, err := io.Copy(to, from)
+		err := c.read(name, func(src io.Reader) error {
+			return write(name, func(dest io.Writer) error {
+				_, err := io.Copy(dest, src)
 				return err
 			})
 		})
@@ -215,21 +217,21 @@ func (c *Chain) each(write func(name string, fill func(io.Writer) error) error) 
 	return nil
 }
 
-// File opens a file, such as [Ledger], as a full backup would have it. One that the backup lacks is empty. It takes an open
+// File opens a file, such as [Ledger], as a full backup would have it. A file that the backup lacks is empty. It needs an open
 // file and a buffer for each backup of the chain.
 func (c *Chain) File(name string) (io.ReadCloser, error) {
 	if c.file(name) == (File{}) {
 		return io.NopCloser(strings.NewReader("")), nil
 	}
 
-	f, _, err := c.stored(name)
+	f, _, err := c.openStored(name)
 	if err != nil {
 		return nil, err
 	}
 
 	own := bufio.NewReaderSize(f, 32<<10)
 	if c.base == nil {
-		return opened{own, f.Close}, nil
+		return readCloser{own, f.Close}, nil
 	}
 
 	base, err := c.base.File(name)
@@ -237,12 +239,12 @@ func (c *Chain) File(name string) (io.ReadCloser, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 
-	return opened{&patched{changes: own, base: base}, func() error { return errors.Join(f.Close(), base.Close()) }}, nil
+	return readCloser{&patchReader{changes: own, base: base}, func() error { return errors.Join(f.Close(), base.Close()) }}, nil
 }
 
-type opened struct {
+type readCloser struct {
 	io.Reader
 	close func() error
 }
 
-func (o opened) Close() error { return o.close() }
+func (o readCloser) Close() error { return o.close() }

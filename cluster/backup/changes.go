@@ -9,41 +9,41 @@ import (
 	"io"
 )
 
-// How an incremental backup stores a file. Writer.Write passes the new file through a differ, which looks each piece up in
-// the base (pieces.go). Chain.File reads the file back through patched. Both go through the base once, forward only.
+// How an incremental backup stores a file. Writer.Write passes the new file through a differ, which looks each piece up in the
+// base (pieces.go). Chain.File reads the file back through a patchReader. Both go through the base once, forward only.
 
-// A file of changes makes a file from that of the base. It is a list of steps. Each is a varint: four times a number of bytes,
-// plus what to do with them.
+// A changes file is a delta that reconstructs a file from the base's file. It is a list of steps. Each step is a varint: four
+// times a byte count, plus the operation.
 const (
-	stepCopy = iota // the next bytes of the base
-	stepSkip        // leave the next bytes of the base out
-	stepAdd         // the bytes that follow the step
+	stepCopy = iota // copy the next bytes of the base
+	stepSkip        // skip the next bytes of the base
+	stepAdd         // insert the bytes that follow the step
 )
 
-// changesSuffix follows the name of a file in that of its changes.
+// changesSuffix is appended to a file's name to form the name of its changes file.
 const changesSuffix = ".changes"
 
 // differ is an io.Writer that takes the new file, and writes its changes against the base.
 type differ struct {
-	cutter
+	splitter
 	base *cursor
-	to   io.Writer
+	dest io.Writer
 	err  error
 
-	uncut  bytes.Buffer
-	used   int64 // bytes of the base that are copied or skipped
-	copied int64 // the last of those, whose step is not written yet
+	pending bytes.Buffer
+	used    int64 // bytes of the base that have been copied or skipped
+	copied  int64 // the trailing copied bytes whose step has not been written yet
 }
 
 func (d *differ) Write(b []byte) (int, error) {
-	d.uncut.Write(b)
-	rest := d.cutAll(d.uncut.Bytes(), false, d.add)
-	d.uncut.Next(d.uncut.Len() - len(rest))
+	d.pending.Write(b)
+	rest := d.cutAll(d.pending.Bytes(), false, d.add)
+	d.pending.Next(d.pending.Len() - len(rest))
 	return len(b), cmp.Or(d.err, d.base.err)
 }
 
 func (d *differ) finish() error {
-	d.cutAll(d.uncut.Bytes(), true, d.add)
+	d.cutAll(d.pending.Bytes(), true, d.add)
 	d.endCopy()
 	return cmp.Or(d.err, d.base.err)
 }
@@ -52,43 +52,43 @@ func (d *differ) finish() error {
 // up yet. Consecutive copies become one step.
 func (d *differ) add(piece []byte) {
 	size := int64(len(piece))
-	if old := d.base.find(d.key, len(piece)); d.base.at < d.used || !bytes.Equal(old, piece) {
+	if old := d.base.find(d.key, len(piece)); d.base.offset < d.used || !bytes.Equal(old, piece) {
 		d.endCopy()
-		d.step(stepAdd, size, piece)
+		d.writeStep(stepAdd, size, piece)
 		return
 	}
 
-	if d.base.at > d.used {
+	if d.base.offset > d.used {
 		d.endCopy()
-		d.step(stepSkip, d.base.at-d.used, nil)
+		d.writeStep(stepSkip, d.base.offset-d.used, nil)
 	}
 
-	d.used = d.base.at + size
+	d.used = d.base.offset + size
 	d.copied = d.copied + size
 }
 
-// endCopy writes the step for the copies that have collected, if any.
+// endCopy writes the step for the copies that have accumulated, if any.
 func (d *differ) endCopy() {
-	d.step(stepCopy, d.copied, nil)
+	d.writeStep(stepCopy, d.copied, nil)
 	d.copied = 0
 }
 
-func (d *differ) step(what uint64, size int64, added []byte) {
+func (d *differ) writeStep(op uint64, size int64, added []byte) {
 	if d.err == nil && size > 0 {
-		_, d.err = d.to.Write(append(binary.AppendUvarint(nil, uint64(size)<<2|what), added...))
+		_, d.err = d.dest.Write(append(binary.AppendUvarint(nil, uint64(size)<<2|op), added...))
 	}
 }
 
-var errMisfit = errors.New("the changes in the backup do not fit its base: check it with siloctl verify")
+var errBaseMismatch = errors.New("the changes in the backup do not fit its base: check it with siloctl verify")
 
-// patched reads the file that changes make of a base.
-type patched struct {
+// patchReader reads the file that results from applying changes to a base.
+type patchReader struct {
 	changes *bufio.Reader
 	base    io.Reader
-	step    io.LimitedReader // what is left of the present one
+	step    io.LimitedReader // the remaining bytes of the current step
 }
 
-func (p *patched) Read(into []byte) (int, error) {
+func (p *patchReader) Read(buf []byte) (int, error) {
 	for p.step.N == 0 {
 		step, err := binary.ReadUvarint(p.changes)
 		if err != nil {
@@ -105,13 +105,13 @@ func (p *patched) Read(into []byte) (int, error) {
 				return 0, err
 			}
 		default:
-			return 0, errMisfit
+			return 0, errBaseMismatch
 		}
 	}
 
-	n, err := p.step.Read(into)
+	n, err := p.step.Read(buf)
 	if errors.Is(err, io.EOF) {
-		err = errMisfit
+		err = errBaseMismatch
 	}
 
 	return n, err

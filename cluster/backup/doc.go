@@ -1,30 +1,31 @@
-// Package backup, which is internal, is the form of a cluster's backup on disk: a directory with the ledger's state,
-// the states of all variables, and a manifest, which is written last and has the size and hash of each file.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package backup, which is internal, is the on-disk format of a cluster's backup: a directory with the ledger's state, the states
+// of all variables, and a manifest, which is written last and has the size and hash of each file. It is an engine, and not for
+// applications: see docs/stability.md.
 //
 //	backup.json  the Manifest
-//	ledger       what grains keep in atomic blocks, as a snapshot of the ledger
+//	ledger       the transactional state of grains, as a snapshot of the ledger
 //	variables    records of variables, see AppendRecord
-//	streams      what the silos' own log of events keeps, in its own form, if there is one
+//	streams      the contents of the silos' own event log, in its own format, if there is one
 //	files/       the bytes of the files of package grains/files, if the cluster has any
 //
-// An incremental backup has ledger.changes and so on instead, which make those files from the ones of its base.
+// An incremental backup has ledger.changes and so on instead: deltas that reconstruct those files from the files of its base.
 //
 // cluster.Operator.Backup fetches the data from the silos, and writes it with a [Writer]. [Open] and [Verify] read and check a
 // backup. [Prepare] copies one into a new data directory, whose silo restores it when it starts.
 //
-// An incremental backup saves twice. On the network, a silo's [Sender] and the administrator's [Receiver] leave out what the
-// base has (outline.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
+// An incremental backup saves space in two places. On the network, a silo's [Sender] and the administrator's [Receiver] leave out
+// what the base has (outline.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
 // unchanged by the keys of pieces (pieces.go).
 //
 // # What several files share
 //
-//   - A cutter (pieces.go) cuts a file into pieces. Its cutAll passes on the pieces of some bytes, with cutter.key set for
-//     each, and returns the bytes that it cannot cut yet. No piece is longer than window.
-//   - A cursor (pieces.go) reads the base, forward only. Its find goes to the first piece whose key is not less than the given
-//     one, and returns bytes from there. Those may be of another key, so callers compare them. cursor.at is their offset.
-//   - A [Chain] is a manifest with its directory and its base. For an incremental backup, Manifest.Files describes the files
-//     as a restore makes them, and Manifest.Changes what is on disk.
+//   - A splitter (pieces.go) splits a file into pieces. Its method cutAll passes on each piece of some bytes, with splitter.key
+//     set to the piece's key, and returns the bytes that it cannot split yet. No piece is longer than window.
+//   - A cursor (pieces.go) reads the base, forward only. Its method find advances to the first piece whose key is not less than
+//     the given key, and returns bytes from there. Those bytes may belong to another key, so callers compare them. cursor.offset
+//     is their offset in the file.
+//   - A [Chain] is a manifest with its directory and its base. For an incremental backup, Manifest.Files describes the files as a
+//     restore creates them, and Manifest.Changes describes what is on disk.
 //
 // # Terms
 //
@@ -34,7 +35,7 @@
 //   - piece: one record of a file, or a part of a long record, with a key by which the pieces are sorted.
 //   - section: consecutive pieces, about 2 KiB of them.
 //   - outline: the keys, sizes and hashes of the next sections.
-//   - changes: the steps (copy, skip, add) that make a file from that of the base.
+//   - changes: the steps (copy, skip, add) that reconstruct a file from the base's file.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package backup

@@ -21,33 +21,33 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The stored files of package grains/files in a backup. There is no list of them: eachRecord finds their records
-// (seam.Record) among the states in the backup's own ledger file. Each upload gets a new name, so bytes of the same name in
-// a base are the same bytes. WriteFiles fetches the bytes that no base has, Open checks all, and Prepare copies all into a
-// data directory. Names become paths, and a record may be forged or damaged, so seam.CheckName checks each name first.
+// The stored files of package grains/files in a backup. There is no list of them: eachRecord finds their records (seam.Record)
+// among the states in the backup's own ledger file. Each upload gets a new name, so bytes of the same name in a base are the same
+// bytes. WriteFiles fetches the bytes that no base has, Open checks all files, and Prepare copies all files into a data
+// directory. Names become paths, and a record may be forged or damaged, so seam.CheckName checks each name first.
 
-// The ledger of a backup has the record of each stored file, with the name, the size and the hash of its bytes. Those are in
+// The ledger of a backup has the record of each stored file, with the name, the size and the hash of its bytes. The bytes are in
 // filesDir under that name, in the first backup of the chain that has the record.
 const filesDir = "files"
 
-// filesAtOnce is how many files are copied or checked at a time.
-const filesAtOnce = 8
+// maxConcurrentFiles is how many files are copied or checked at a time.
+const maxConcurrentFiles = 8
 
-// namedKeys is how many keys of lost files an error names.
-const namedKeys = 10
+// maxNamedKeys is how many keys of lost files an error names.
+const maxNamedKeys = 10
 
-// ErrLostFile says that the cluster has a file whose bytes are missing or damaged.
+// ErrLostFile means that the cluster has a file whose bytes are missing or damaged.
 var ErrLostFile = errors.New("the bytes of a file are missing or damaged")
 
 // Stored describes the files of package grains/files in a backup.
 type Stored struct {
-	// Count and Bytes are of all that a restore brings back. New is how many of those bytes are in no base.
+	// Count and Bytes cover all files that a restore brings back. New is how many of those bytes are in no base.
 	Count int64 `json:"count"`
 	Bytes int64 `json:"bytes"`
 	New   int64 `json:"new"`
-	// Lost are the sorted names of the bytes that were missing, damaged or unreadable when the backup was taken.
+	// Lost lists the sorted names of the files whose bytes were missing, damaged or unreadable when the backup was taken.
 	Lost []string `json:"lost,omitempty"`
-	// LeftOut says that the backup has the records of the files, and none of their bytes.
+	// LeftOut reports that the backup has the records of the files, but none of their bytes.
 	LeftOut bool `json:"leftOut,omitempty"`
 }
 
@@ -63,16 +63,16 @@ func (c *Chain) eachRecord(f func(wire.ID, seam.Record) error) error {
 	}
 	defer ledger.Close()
 
-	all, failed := errgroup.WithContext(context.Background())
-	all.SetLimit(filesAtOnce)
+	group, groupCtx := errgroup.WithContext(context.Background())
+	group.SetLimit(maxConcurrentFiles)
 
 	err = commit.SnapshotStates(ledger, func(w commit.Write) bool {
 		if seam.IsRecord(w.Key.Grain, w.Key.State) && len(w.Value) > 0 {
 			r, err := seam.DecodeRecord(w.Value)
-			all.Go(func() error {
+			group.Go(func() error {
 				_, isLost := slices.BinarySearch(c.Stored.Lost, r.Name)
 				err = cmp.Or(err, seam.CheckName(r.Name))
-				if err != nil || isLost || failed.Err() != nil {
+				if err != nil || isLost || groupCtx.Err() != nil {
 					return err
 				}
 
@@ -80,14 +80,14 @@ func (c *Chain) eachRecord(f func(wire.ID, seam.Record) error) error {
 			})
 		}
 
-		return failed.Err() == nil
+		return groupCtx.Err() == nil
 	})
 
-	return cmp.Or(all.Wait(), err)
+	return cmp.Or(group.Wait(), err)
 }
 
-// holder returns the backup of a chain that has the bytes of a name, nil if none has. The chain may be nil.
-func (c *Chain) holder(name string) *Chain {
+// findHolder returns the backup in the chain that has the bytes of the named file, or nil if none has. The chain may be nil.
+func (c *Chain) findHolder(name string) *Chain {
 	for ; c != nil; c = c.base {
 		if _, err := os.Lstat(c.pathOf(name)); !errors.Is(err, fs.ErrNotExist) {
 			break
@@ -99,10 +99,10 @@ func (c *Chain) holder(name string) *Chain {
 
 func (c *Chain) pathOf(name string) string { return filepath.Join(c.dir, filesDir, name) }
 
-// copyChecked passes what fill writes on to to. It returns ErrLostFile if those bytes do not have the hash of the record.
-func copyChecked(r seam.Record, to io.Writer, fill func(io.Writer) error) error {
+// copyChecked passes the bytes that fill writes on to dest. It returns ErrLostFile if they do not match the record's hash.
+func copyChecked(r seam.Record, dest io.Writer, fill func(io.Writer) error) error {
 	hash := xxh3.New()
-	if err := fill(io.MultiWriter(hash, to)); err != nil {
+	if err := fill(io.MultiWriter(hash, dest)); err != nil {
 		return err
 	}
 	if fmt.Sprintf("%x", hash.Sum128().Bytes()) != r.Sum {
@@ -113,8 +113,8 @@ func copyChecked(r seam.Record, to io.Writer, fill func(io.Writer) error) error 
 }
 
 // readFile copies the bytes of a record from the chain, and checks them.
-func (c *Chain) readFile(r seam.Record, to io.Writer) error {
-	holder := c.holder(r.Name)
+func (c *Chain) readFile(r seam.Record, dest io.Writer) error {
+	holder := c.findHolder(r.Name)
 	name := filesDir + "/" + r.Name
 	if holder == nil {
 		return &Damaged{c.dir, name, "it is missing here and in all bases"}
@@ -126,8 +126,8 @@ func (c *Chain) readFile(r seam.Record, to io.Writer) error {
 	}
 	defer f.Close()
 
-	err = copyChecked(r, to, func(to io.Writer) error {
-		_, err := io.Copy(to, f)
+	err = copyChecked(r, dest, func(dest io.Writer) error {
+		_, err := io.Copy(dest, f)
 		return err
 	})
 	if err != ErrLostFile {
@@ -146,13 +146,13 @@ func (c *Chain) checkFiles() error {
 	return c.eachRecord(func(_ wire.ID, r seam.Record) error { return c.readFile(r, io.Discard) })
 }
 
-// fillFiles makes the directory of files, and calls f with each record of a chain.
-func (w *Writer) fillFiles(of *Chain, f func(wire.ID, seam.Record) error) error {
+// fillFiles creates the directory of files, and calls f with each record of a chain.
+func (w *Writer) fillFiles(chain *Chain, f func(wire.ID, seam.Record) error) error {
 	dir := filepath.Join(w.dir, filesDir)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	if err := of.eachRecord(f); err != nil {
+	if err := chain.eachRecord(f); err != nil {
 		return err
 	}
 
@@ -160,13 +160,13 @@ func (w *Writer) fillFiles(of *Chain, f func(wire.ID, seam.Record) error) error 
 }
 
 // copyFiles copies all files of a chain.
-func (w *Writer) copyFiles(from *Chain) error {
-	if from.Stored == nil {
+func (w *Writer) copyFiles(chain *Chain) error {
+	if chain.Stored == nil {
 		return nil
 	}
 
-	return w.fillFiles(from, func(_ wire.ID, r seam.Record) error {
-		return w.create(filepath.Join(filesDir, r.Name), func(to io.Writer) error { return from.readFile(r, to) })
+	return w.fillFiles(chain, func(_ wire.ID, r seam.Record) error {
+		return w.create(filepath.Join(filesDir, r.Name), func(dest io.Writer) error { return chain.readFile(r, dest) })
 	})
 }
 
@@ -176,7 +176,7 @@ func (w *Writer) written() (*Chain, error) {
 	return &Chain{Manifest: &m, dir: w.dir, base: w.base}, err
 }
 
-// HasFiles says whether the backup's ledger has the record of a file. It comes after the ledger is written.
+// HasFiles reports whether the backup's ledger has the record of a file. Call it after the ledger is written.
 func (w *Writer) HasFiles() (bool, error) {
 	c, err := w.written()
 	if err != nil {
@@ -192,25 +192,25 @@ func (w *Writer) HasFiles() (bool, error) {
 	return false, err
 }
 
-// WriteFiles stores the bytes of each file that the backup's ledger has and no base has. It comes after the ledger is written.
-// Fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. WriteFiles goes on after that, and
+// WriteFiles stores the bytes of each file that the backup's ledger has and no base has. Call it after the ledger is written.
+// fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. WriteFiles continues after that, and
 // lists the name in Stored.Lost. Unless the backup is partial, it then returns an ErrLostFile that names the first keys. The
 // backup can still be finished after that error.
-func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) error) (*Stored, error) {
+func (w *Writer) WriteFiles(partial bool, fetch func(name string, dest io.Writer) error) (*Stored, error) {
 	c, err := w.written()
 	if err != nil {
 		return nil, err
 	}
 
 	var mu sync.Mutex
-	var all Stored
+	var summary Stored
 	var lostKeys []string
 	err = w.fillFiles(c, func(id wire.ID, r seam.Record) (err error) {
 		name := filepath.Join(filesDir, r.Name)
-		isNew := w.base.holder(r.Name) == nil
+		isNew := w.base.findHolder(r.Name) == nil
 		if isNew {
-			err = w.create(name, func(to io.Writer) error {
-				return copyChecked(r, to, func(to io.Writer) error { return fetch(r.Name, to) })
+			err = w.create(name, func(dest io.Writer) error {
+				return copyChecked(r, dest, func(dest io.Writer) error { return fetch(r.Name, dest) })
 			})
 		}
 
@@ -219,36 +219,37 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) 
 
 		switch {
 		case errors.Is(err, ErrLostFile):
-			all.Lost = append(all.Lost, r.Name)
-			if len(lostKeys) < namedKeys {
+			summary.Lost = append(summary.Lost, r.Name)
+			if len(lostKeys) < maxNamedKeys {
 				lostKeys = append(lostKeys, fmt.Sprintf("key %.100q of %s", id.Key(), id.Kind()))
 			}
 			return os.Remove(filepath.Join(w.dir, name))
 		case isNew:
-			all.New += int64(r.Size)
+			summary.New += int64(r.Size)
 		}
 
-		all.Count, all.Bytes = all.Count+1, all.Bytes+int64(r.Size)
+		summary.Count, summary.Bytes = summary.Count+1, summary.Bytes+int64(r.Size)
 		return err
 	})
 
-	slices.Sort(all.Lost)
-	if err != nil || partial || len(all.Lost) == 0 {
-		return &all, err
+	slices.Sort(summary.Lost)
+	if err != nil || partial || len(summary.Lost) == 0 {
+		return &summary, err
 	}
 
 	slices.Sort(lostKeys)
-	if more := len(all.Lost) - len(lostKeys); more > 0 {
+	if more := len(summary.Lost) - len(lostKeys); more > 0 {
 		lostKeys = append(lostKeys, fmt.Sprintf("and %d more", more))
 	}
 
-	return &all, fmt.Errorf("%w: %s", ErrLostFile, strings.Join(lostKeys, ", "))
+	return &summary, fmt.Errorf("%w: %s", ErrLostFile, strings.Join(lostKeys, ", "))
 }
 
-// HoldsFile says whether the directory of a backup has the bytes of a name, or may have them because it cannot be read.
-func HoldsFile(dir, name string) bool { return (&Chain{dir: dir}).holder(name) != nil }
+// HoldsFile reports whether the directory of a backup has the bytes of the named file, or may have them because it cannot be
+// read.
+func HoldsFile(dir, name string) bool { return (&Chain{dir: dir}).findHolder(name) != nil }
 
-// EachFile calls f with the record and the path of each file of a backup that Prepare has made, from several goroutines.
+// EachFile calls f with the record and the path of each file of a backup that Prepare has created, from several goroutines.
 func EachFile(dir string, f func(r seam.Record, path string) error) error {
 	c, err := resolve(dir)
 	if err != nil {

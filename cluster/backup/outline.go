@@ -14,9 +14,9 @@ import (
 // an outline of the next bytes of a file, and then those bytes that the administrator's Receiver has not found in the base.
 // Each pull of cluster.Operator.Backup is one such round.
 //
-// An outline lists sections: pieces (pieces.go) that follow each other. For each it has the key of the first piece, the size
-// and the SHA-256. The size is a varint, and the others stand after their lengths. The Receiver answers with a byte for each
-// section, which is 1 if it wants that section.
+// An outline lists sections: runs of consecutive pieces (pieces.go). For each it has the key of the first piece, the size and the
+// SHA-256. The size is a varint, and the other two have length prefixes. The Receiver answers with a byte for each section, which
+// is 1 if it wants that section.
 
 // sectionSize is the size at which a section ends. Smaller sections make the outline longer. Larger ones send more bytes for
 // each change.
@@ -26,16 +26,16 @@ var errOutline = errors.New("the silo and this program disagree on what was sent
 
 // Sender is the silo's side of one file of an incremental backup.
 type Sender struct {
-	cutter
-	uncut    []byte
+	splitter
+	pending  []byte
 	sections [][]byte // of the last outline
 }
 
-// NewSender returns that of a file, such as [Ledger].
-func NewSender(name string) *Sender { return &Sender{cutter: cutter{name: name}} }
+// NewSender returns the Sender for a file, such as [Ledger].
+func NewSender(name string) *Sender { return &Sender{splitter: splitter{name: name}} }
 
-// Next returns the wanted sections of the last outline, and the next outline. more are the next bytes of the file, and end says
-// that none follow. All is sent when the outline is empty then.
+// Next returns the wanted sections of the last outline, and the next outline. more holds the next bytes of the file, and end
+// reports that none follow. Everything has been sent when end is set and the returned outline is empty.
 func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
 	for i, section := range s.sections {
 		if i < len(wanted) && wanted[i] == 1 {
@@ -43,17 +43,17 @@ func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
 		}
 	}
 
-	s.sections, s.uncut = nil, append(s.uncut, more...)
+	s.sections, s.pending = nil, append(s.pending, more...)
 	size := 0
 	endSection := func() {
-		sum := sha256.Sum256(s.uncut[:size])
+		sum := sha256.Sum256(s.pending[:size])
 		outline = protowire.AppendBytes(binary.AppendUvarint(outline, uint64(size)), sum[:])
-		s.sections = append(s.sections, s.uncut[:size])
-		s.uncut = s.uncut[size:]
+		s.sections = append(s.sections, s.pending[:size])
+		s.pending = s.pending[size:]
 		size = 0
 	}
 
-	s.cutAll(s.uncut, end, func(piece []byte) {
+	s.cutAll(s.pending, end, func(piece []byte) {
 		if size == 0 {
 			outline = protowire.AppendBytes(outline, s.key)
 		}
@@ -80,21 +80,21 @@ type Receiver struct {
 type section struct {
 	size  int
 	sum   []byte
-	found []byte // in the base; nil if it is wanted
+	found []byte // the section's bytes from the base; nil if they must be sent
 }
 
-func (s section) is(b []byte) bool {
+func (s section) matches(b []byte) bool {
 	sum := sha256.Sum256(b)
 	return bytes.Equal(sum[:], s.sum)
 }
 
-// NewReceiver returns that of a file, such as [Ledger]. base is that file of an earlier backup.
+// NewReceiver returns the Receiver for a file, such as [Ledger]. base reads the same file of an earlier backup.
 func NewReceiver(name string, base io.Reader) *Receiver {
 	return &Receiver{base: newCursor(name, base)}
 }
 
-// Next takes what [Sender.Next] has returned. It returns the next bytes of the file, and what to ask for. Data that follows no
-// outline is the file itself, as silos of earlier releases send it.
+// Next takes what [Sender.Next] has returned. It returns the next bytes of the file, and which sections to ask for. Data that was
+// not preceded by an outline is the file itself, as silos of earlier releases send it.
 func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 	if len(r.sections) == 0 {
 		file = data
@@ -102,7 +102,7 @@ func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 
 	for _, s := range r.sections {
 		if s.found == nil {
-			if len(data) < s.size || !s.is(data[:s.size]) {
+			if len(data) < s.size || !s.matches(data[:s.size]) {
 				return nil, nil, errOutline
 			}
 			s.found, data = data[:s.size], data[s.size:]
@@ -112,18 +112,18 @@ func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
 	}
 
 	r.sections = nil
-	for h := (head{rest: outline}); len(h.rest) > 0; {
+	for h := (headerReader{rest: outline}); len(h.rest) > 0; {
 		key := h.text()
 		size := h.number()
 		sum := h.text()
 
-		if h.broken || size > sectionSize+window {
+		if h.malformed || size > sectionSize+window {
 			return nil, nil, errOutline
 		}
 
 		s := section{size: int(size), sum: sum}
 		want := byte(1)
-		if old := r.base.find(key, s.size); s.is(old) {
+		if old := r.base.find(key, s.size); s.matches(old) {
 			s.found = bytes.Clone(old)
 			want = 0
 		}

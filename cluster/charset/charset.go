@@ -1,13 +1,13 @@
-// Package charset, which is internal, reads texts as people's programs save them: in UTF-8 or UTF-16, with or without a
-// byte-order mark, and with the line ends of Windows, Unix or the old Mac. It can write a text back as it was.
+// Package charset, which is internal, decodes text files as users' programs save them: in UTF-8 or UTF-16, with or without a
+// byte-order mark, and with the line endings of Windows, Unix or classic Mac OS. It can encode a text back to its original form.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 //	text, enc, err := charset.Decode(saved)
 //	for line := range charset.Lines(text) { … }
 //	saved = enc.Encode(text)
 //
-// Every program that runs a silo or a client links this package, so it needs the standard library alone, and leaves
-// code pages such as Windows-1252 to its callers: bytes that are not UTF-8 stay in the text as they are.
+// Every program that runs a silo or a client links this package, so it depends only on the standard library, and leaves code
+// pages such as Windows-1252 to its callers: bytes that are not UTF-8 stay in the text as they are.
 package charset
 
 import (
@@ -21,9 +21,9 @@ import (
 
 // An Encoding is how a text was saved. The zero value is UTF-8 without a byte-order mark.
 type Encoding struct {
-	// UTF16 is the order of bytes in UTF-16, and nil for UTF-8.
+	// UTF16 is the byte order of UTF-16, and nil for UTF-8.
 	UTF16 binary.AppendByteOrder
-	// Mark says that the text began with a byte-order mark.
+	// Mark reports whether the text began with a byte-order mark.
 	Mark bool
 }
 
@@ -33,12 +33,12 @@ var (
 	ErrPair = errors.New("a character in UTF-16 lacks its other half")
 )
 
-const mark = "\ufeff"
+const byteOrderMark = "\ufeff"
 
 // Decode returns a saved text without its byte-order mark, and the encoding that writes it back byte for byte. It
 // fails for damaged UTF-16, and returns the text before the damage.
 func Decode(saved string) (text string, enc Encoding, err error) {
-	if text, ok := strings.CutPrefix(saved, mark); ok {
+	if text, ok := strings.CutPrefix(saved, byteOrderMark); ok {
 		return text, Encoding{Mark: true}, nil
 	}
 
@@ -48,7 +48,7 @@ func Decode(saved string) (text string, enc Encoding, err error) {
 	case strings.HasPrefix(saved, "\xfe\xff"):
 		enc = Encoding{binary.BigEndian, true}
 	default:
-		enc = unmarked(saved)
+		enc = detectUTF16(saved)
 	}
 
 	switch {
@@ -62,9 +62,10 @@ func Decode(saved string) (text string, enc Encoding, err error) {
 	return text, enc, err
 }
 
-// unmarked tells UTF-16 without a mark by its zero bytes. Separators, digits and line ends have one each, always in
-// the same half. An eighth of such characters is enough, which also a text in Chinese has.
-func unmarked(saved string) Encoding {
+// detectUTF16 detects UTF-16 without a byte-order mark by its zero bytes. Separators, digits and line endings have one zero byte
+// each, always in the same half of the code unit. It is enough that an eighth of the characters are of that kind, which holds
+// even for a text in Chinese.
+func detectUTF16(saved string) Encoding {
 	saved = saved[:min(len(saved), 1<<16)]
 	var zeros [2]int
 	for i := range len(saved) / 2 * 2 {
@@ -73,11 +74,11 @@ func unmarked(saved string) Encoding {
 		}
 	}
 
-	enough := max((len(saved)+15)/16, 1)
+	threshold := max((len(saved)+15)/16, 1)
 	switch {
-	case zeros[1] >= enough && zeros[0] <= zeros[1]/8:
+	case zeros[1] >= threshold && zeros[0] <= zeros[1]/8:
 		return Encoding{UTF16: binary.LittleEndian}
-	case zeros[0] >= enough && zeros[1] <= zeros[0]/8:
+	case zeros[0] >= threshold && zeros[1] <= zeros[0]/8:
 		return Encoding{UTF16: binary.BigEndian}
 	}
 
@@ -118,10 +119,10 @@ func decode16(saved string, little bool) (string, error) {
 	return b.String(), nil
 }
 
-// Encode returns the text as e saves it.
+// Encode returns the text in the encoding e.
 func (e Encoding) Encode(text string) string {
 	if e.Mark {
-		text = mark + text
+		text = byteOrderMark + text
 	}
 
 	if e.UTF16 == nil {
@@ -136,7 +137,7 @@ func (e Encoding) Encode(text string) string {
 	return string(saved)
 }
 
-// Lines yields the lines of a text, each with what ends it: \n, \r\n, \r or, for the last, nothing.
+// Lines yields the lines of a text, each with its line ending: \n, \r\n, \r or, for the last line, nothing.
 func Lines(text string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for text != "" {
@@ -157,7 +158,7 @@ func Lines(text string) iter.Seq[string] {
 	}
 }
 
-// Newlines returns the text with \n in the place of each \r that no \n follows. Lines keep their numbers.
+// Newlines returns the text with \n in place of each \r that no \n follows. Lines keep their numbers.
 func Newlines(text string) string {
 	lone := func(i int) bool { return text[i] == '\r' && (i+1 == len(text) || text[i+1] != '\n') }
 	first := 0

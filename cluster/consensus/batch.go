@@ -6,18 +6,17 @@ import (
 	"fmt"
 )
 
-// An entry of the raft log is a batch: one byte of format version, then each
-// entry as its length (uvarint) and its bytes. A batch of none is legal; it is
-// what confirms leadership.
+// An entry of the raft log is a batch: one byte of format version, then each entry as its length (uvarint) and its bytes. An
+// empty batch is valid, and is used to confirm leadership.
 const batchVersion = 1
 
-// usualBatch is how many entries are split without an allocation.
-const usualBatch = 128
+// typicalBatchLen is the number of entries that a batch can be split into without a heap allocation.
+const typicalBatchLen = 128
 
-var errTornBatch = errors.New("batch ends inside an entry")
+var errTruncatedBatch = errors.New("batch ends inside an entry")
 
-// batchSize bounds the encoded size of an entry inside a batch.
-func batchSize(entry []byte) int { return binary.MaxVarintLen32 + len(entry) }
+// encodedEntrySize bounds the encoded size of an entry inside a batch.
+func encodedEntrySize(entry []byte) int { return binary.MaxVarintLen32 + len(entry) }
 
 func appendEntry(batch, entry []byte) []byte {
 	batch = binary.AppendUvarint(batch, uint64(len(entry)))
@@ -29,7 +28,7 @@ func appendEntry(batch, entry []byte) []byte {
 // as a whole or not at all.
 func splitBatch(batch []byte) ([][]byte, error) { return appendSplit(nil, batch) }
 
-// appendSplit is splitBatch into memory that the caller has.
+// appendSplit is like splitBatch, but appends the result to entries.
 func appendSplit(entries [][]byte, batch []byte) ([][]byte, error) {
 	if len(batch) == 0 {
 		return nil, errors.New("batch without a version")
@@ -41,7 +40,7 @@ func appendSplit(entries [][]byte, batch []byte) ([][]byte, error) {
 	for rest := batch[1:]; len(rest) > 0; {
 		size, n := binary.Uvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
-			return nil, errTornBatch
+			return nil, errTruncatedBatch
 		}
 
 		rest = rest[n:]

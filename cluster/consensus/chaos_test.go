@@ -71,7 +71,7 @@ func (c *chaos) observe(g *Group) {
 	c.watchers.Go(func() {
 		for {
 			_, changed := g.Leadership()
-			if term := g.confirmed.Load(); term > 0 {
+			if term := g.confirmedTerm.Load(); term > 0 {
 				if was, known := c.reigns.LoadOrStore(term, g.cfg.Self.ID); known && was != g.cfg.Self.ID {
 					said := fmt.Sprintf("%s and %s both led in term %d", was, g.cfg.Self.ID, term)
 					c.twice.Store(&said)
@@ -89,7 +89,7 @@ func (c *chaos) observe(g *Group) {
 
 // members lists the replicas that were not removed. Called under mu.
 func (c *chaos) members() (out []int) {
-	for i := range c.founders {
+	for i := range c.servers {
 		if !c.gone[i] {
 			out = append(out, i)
 		}
@@ -107,7 +107,7 @@ func (c *chaos) running() []*Group {
 func (c *chaos) stop(i int) {
 	c.mu.RLock()
 	g := c.groups[i]
-	addr := c.founders[i].Addr
+	addr := c.servers[i].Addr
 	c.mu.RUnlock()
 
 	c.net.Kill(addr)
@@ -144,7 +144,7 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 	case k < 2 && len(members) < 5 || len(members) < 3:
 		c.mu.Lock()
 		i := c.spare()
-		self := c.founders[i]
+		self := c.servers[i]
 		id := c.ids[i]
 		c.mu.Unlock()
 
@@ -161,7 +161,7 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 			return g.Promote(ctx, self.ID, m.Version)
 		})
 	case k < 4 && len(members) > 3:
-		id := c.founders[victim].ID
+		id := c.servers[victim].ID
 		alive := r.IntN(2) == 0
 		if !alive {
 			c.stop(victim)
@@ -189,8 +189,8 @@ func (c *chaos) reform(t *testing.T, r *rand.Rand) {
 	default:
 		c.stop(victim)
 		c.mu.Lock()
-		c.founders[victim].Addr += "'"
-		app := c.ids[victim].Application(c.founders[victim].Addr)
+		c.servers[victim].Addr += "'"
+		app := c.ids[victim].Application(c.servers[victim].Addr)
 		c.up(victim)
 		c.mu.Unlock()
 
@@ -276,8 +276,8 @@ func (c *chaos) restore(t *testing.T, victim int, progress func(uint64)) {
 	c.mu.Unlock()
 
 	c.decree(t, func(_ context.Context, g *Group) error { // others have heard that it runs again
-		if m, _ := g.Members(); g.cfg.Self.ID != c.founders[victim].ID {
-			if its, ok := m.Find(c.founders[victim].ID); !ok || its.LastContact.IsZero() {
+		if m, _ := g.Members(); g.cfg.Self.ID != c.servers[victim].ID {
+			if its, ok := m.Find(c.servers[victim].ID); !ok || its.LastContact.IsZero() {
 				return errors.New("not yet")
 			}
 		}
@@ -326,7 +326,7 @@ func (c *chaos) disturb(t *testing.T, r *rand.Rand, rounds int) {
 				}
 			}
 		}
-		addr := c.founders[victim].Addr
+		addr := c.servers[victim].Addr
 		c.mu.RUnlock()
 
 		switch r.IntN(5) {
@@ -420,7 +420,7 @@ func runChaos(t *testing.T, seed uint64) {
 		require.Fail(t, *twice, "seed %d", seed)
 	}
 
-	t.Logf("seed %d: %d stores joined, %d were removed", seed, len(c.founders)-c.n, len(c.gone))
+	t.Logf("seed %d: %d stores joined, %d were removed", seed, len(c.servers)-c.n, len(c.gone))
 }
 
 func checkHistory(t *testing.T, seed uint64, history []op, log []string) {

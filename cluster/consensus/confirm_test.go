@@ -16,7 +16,7 @@ func TestTheLateEndOfAnEarlierReignDoesNotStopALeader(t *testing.T) {
 		l := c.leader()
 		c.propose(l, "a")
 		g := c.groups[l]
-		g.confirmTerm(g.raft.CurrentTerm() - 1)
+		g.recordConfirmedTerm(g.raft.CurrentTerm() - 1)
 		require.True(t, g.IsLeader())
 
 		c.propose(l, "b")
@@ -43,7 +43,7 @@ func TestAReplicaThatIsElectedAgainDuringItsReplayTakesEntries(t *testing.T) {
 				eventually(t, func() bool {
 					for i, g := range c.groups {
 						if i != next && g.raft.State() == raft.Leader {
-							_ = g.HandTo(c.founders[next]) // or the next poll does
+							_ = g.HandTo(c.servers[next]) // or the next poll does
 						}
 					}
 

@@ -78,7 +78,8 @@ func requireFailed(t *testing.T, fatal <-chan error) {
 	}
 }
 
-// A full disk ends the replica that has it, by a word, and no other; with room, it goes on where it was.
+// A full disk stops only the replica that uses it, with an error. Once there is free space, that replica resumes where it
+// stopped.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, leads := range []bool{false, true} {
@@ -142,7 +143,7 @@ func TestNoRoomForTheNextFile(t *testing.T) {
 		full.Store(true)
 		var kept int
 		for {
-			if _, err := c.groups[0].Propose(within(t, patienceOfTests), make([]byte, segmentOnOther/5)); err != nil {
+			if _, err := c.groups[0].Propose(within(t, patienceOfTests), make([]byte, memorySegmentSize/5)); err != nil {
 				break
 			}
 			kept++
@@ -165,7 +166,7 @@ func TestFailureBeforeRaftRunsIsTold(t *testing.T) {
 	l := &raftLog{dir: "data"}
 	require.Error(t, l.fail(syscall.ENOSPC))
 	told := make(chan error, 1)
-	l.run(func(err error) { told <- err })
+	l.setFailureHandler(func(err error) { told <- err })
 	requireFailed(t, told)
 }
 
@@ -205,7 +206,7 @@ func TestSnapshotThatCannotBeReadNowStays(t *testing.T) {
 
 	var busy atomic.Bool
 	on := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if name := path.Base(op.Path); busy.Load() && op.Kind == errorfs.OpOpen && (name == aboutFile || name == stateFile) {
+		if name := path.Base(op.Path); busy.Load() && op.Kind == errorfs.OpOpen && (name == snapshotMetaFile || name == stateFile) {
 			return syscall.EMFILE
 		}
 		return nil
@@ -257,7 +258,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			require.NoError(t, c.groups[0].Snapshot())
 		}
 
-		require.NotZero(t, c.groups[0].storage.keep())
+		require.NotZero(t, c.groups[0].storage.compactionLimit())
 		c.kill(0)
 		dir := path.Join("data", snapshotDir)
 		names, err := disks[0].List(dir)
@@ -265,13 +266,13 @@ func TestDamagedSnapshot(t *testing.T) {
 		require.Len(t, names, snapshotsKept)
 
 		slices.SortFunc(names, func(a, b string) int {
-			_, x, _ := snapshotAt(a)
-			_, y, _ := snapshotAt(b)
+			_, x, _ := parseSnapshotName(a)
+			_, y, _ := parseSnapshotName(b)
 			return int(y) - int(x)
 		})
 
-		require.NoError(t, disks[0].MkdirAll(path.Join(dir, names[0]+unfinished), 0o755))
-		for i, file := range []string{stateFile, aboutFile} {
+		require.NoError(t, disks[0].MkdirAll(path.Join(dir, names[0]+tmpSuffix), 0o755))
+		for i, file := range []string{stateFile, snapshotMetaFile} {
 			flip(t, disks[0], path.Join(dir, names[0], file), 30)
 			c.start(0)
 			c.leader()
@@ -406,7 +407,7 @@ func TestCrashBetweenTwoFilesOfTheLog(t *testing.T) {
 	require.NoError(t, err)
 
 	for i := range uint64(5) {
-		require.NoError(t, s.log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: make([]byte, segmentOnOther/5)}))
+		require.NoError(t, s.log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: make([]byte, memorySegmentSize/5)}))
 	}
 
 	require.NoError(t, s.Close())
@@ -490,11 +491,11 @@ func TestALogIsNotTakenForNewIfTheDiskDoesNotTell(t *testing.T) {
 			}
 			return nil
 		}))}
-		require.NoError(t, checkLogIsThere(cfg))
+		require.NoError(t, checkLogExists(cfg))
 		require.NoError(t, cfg.FS.MkdirAll(path.Join("data", snapshotDir, "one"), 0o700))
-		require.ErrorAs(t, checkLogIsThere(cfg), new(*Damaged))
+		require.ErrorAs(t, checkLogExists(cfg), new(*Damaged))
 
 		fails = true
-		require.ErrorIs(t, checkLogIsThere(cfg), syscall.EMFILE)
+		require.ErrorIs(t, checkLogExists(cfg), syscall.EMFILE)
 	}
 }

@@ -65,7 +65,7 @@ func newDisks(t testing.TB, n int, network *Network) *disks {
 		t.Cleanup(func() { _ = store.Close() })
 	}
 
-	d.cluster = clusterOf(d.founders)
+	d.cluster = clusterIDOf(d.founders)
 	for i := range n {
 		st, err := readState(disk.OS, d.dirs[i])
 		require.NoError(t, err)
@@ -269,10 +269,10 @@ func TestFoundedOnDisk(t *testing.T) {
 				store := s.stores[addrs[i]]
 				s.mu.Unlock()
 
-				founders, cluster, err := Found(within(t, patienceOfTests), store, addrs[i], addrs, s.ask)
+				members, cluster, err := Found(within(t, patienceOfTests), store, addrs[i], addrs, s.ask)
 				if err == nil {
 					groups[i], err = Open(t.Context(), Config{
-						Self: Server{ID: store.ID(), Addr: addrs[i]}, Founders: founders, ClusterID: cluster, Dir: dirs[i],
+						Self: Server{ID: store.ID(), Addr: addrs[i]}, Founders: members, ClusterID: cluster, Dir: dirs[i],
 						Listener: listeners[i], FSM: fsms[i], Logger: slog.New(slog.DiscardHandler),
 					})
 				}
@@ -312,7 +312,7 @@ func TestFoundedOnDisk(t *testing.T) {
 	}
 }
 
-// Whoever does not begin with this cluster's greeting never reaches raft.
+// A connection that does not begin with this cluster's hello message never reaches raft.
 func TestForeignConnectionsAreRefused(t *testing.T) {
 	t.Parallel()
 
@@ -320,7 +320,7 @@ func TestForeignConnectionsAreRefused(t *testing.T) {
 	d.leader()
 
 	for name, hello := range map[string]string{
-		"other cluster": greeting + "\x05other\x01x12345678",
+		"other cluster": helloMagic + "\x05other\x01x12345678",
 		"other speech":  "GET / HTTP/1.1\r\nHost: silo\r\n\r\n",
 		"nothing":       "",
 	} {
@@ -334,7 +334,7 @@ func TestForeignConnectionsAreRefused(t *testing.T) {
 			require.NoError(t, c.SetReadDeadline(time.Now().Add(patienceOfTests)))
 			answer, err := io.ReadAll(c)
 			if err == nil { // a reset is as good
-				require.NotContains(t, string(answer), string(welcome))
+				require.NotContains(t, string(answer), string(helloAccepted))
 			}
 
 			eventually(t, func() bool { return strings.Contains(d.logs.String(), "raft connection refused") })
@@ -349,11 +349,11 @@ func TestGroupsOfTwoClustersDoNotMix(t *testing.T) {
 	t.Parallel()
 
 	var network Network
-	founders := []Server{{ID: "a", Addr: "a"}, {ID: "b", Addr: "b"}}
+	members := []Server{{ID: "a", Addr: "a"}, {ID: "b", Addr: "b"}}
 	var groups []*Group
 	for i, cluster := range []string{"one", "two"} {
 		g, err := Open(t.Context(), Config{
-			Self: founders[i], Founders: founders, ClusterID: cluster, Network: &network,
+			Self: members[i], Founders: members, ClusterID: cluster, Network: &network,
 			FSM: &journal{}, Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(t, err)
@@ -361,7 +361,7 @@ func TestGroupsOfTwoClustersDoNotMix(t *testing.T) {
 		groups = append(groups, g)
 	}
 
-	_, err := groups[0].net.stream.Dial("b", time.Second)
+	_, err := groups[0].transport.stream.Dial("b", time.Second)
 	require.ErrorIs(t, err, errForeign)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()

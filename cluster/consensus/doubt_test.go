@@ -51,12 +51,12 @@ func TestInDoubtMayBeApplied(t *testing.T) {
 		c = newTrio(t, 3, func(cfg *Config) {
 			net := cfg.Network
 			self := cfg.Self
-			founders := cfg.Founders
+			initialMembers := cfg.Founders
 			cfg.wrapLog = func(log raft.LogStore) raft.LogStore {
 				return &wrappedLog{log, func(logs []*raft.Log) error {
 					l := leader.Load()
-					if l >= 0 && founders[l] != self && holds(logs, "ghost") {
-						cut.Do(func() { net.Isolate(founders[l].Addr) })
+					if l >= 0 && initialMembers[l] != self && holds(logs, "ghost") {
+						cut.Do(func() { net.Isolate(initialMembers[l].Addr) })
 					}
 					return nil
 				}}
@@ -73,7 +73,7 @@ func TestInDoubtMayBeApplied(t *testing.T) {
 		next := c.leader(old)
 		require.Equal(t, []string{"a", "ghost"}, c.fsms[next].all(), "it was committed after all")
 		leader.Store(-1)
-		c.net.Heal(c.founders[old].Addr)
+		c.net.Heal(c.servers[old].Addr)
 		require.NoError(t, c.groups[old].WaitApplied(within(t, patienceOfTests), 2))
 	})
 }

@@ -8,27 +8,25 @@ import (
 )
 
 var (
-	// ErrNotLeader matches *NotLeader: this replica does not lead, and what was
-	// asked of it has not been done and will not be.
+	// ErrNotLeader matches *NotLeader: this replica is not the leader, and the operation has not been performed and will not be.
 	ErrNotLeader = errors.New("not the leader")
 
-	// ErrInDoubt matches *InDoubt: the entry may have been applied or may be
-	// applied later. Ask the state machine, under an id that the entry carries.
+	// ErrInDoubt matches *InDoubt: the entry may have been applied or may be applied later. To find out, query the state machine
+	// with an id that the entry carries.
 	ErrInDoubt = errors.New("outcome unknown")
 
 	// ErrNotSubmitted matches *NotSubmitted: the entry was withdrawn before it
 	// reached the log.
 	ErrNotSubmitted = errors.New("not submitted")
 
-	// ErrClosed is returned for what had not reached the log when the group was
-	// closed, and for every call after that.
+	// ErrClosed is returned for entries that had not reached the log when the group was closed, and for every call after that.
 	ErrClosed = errors.New("consensus group is closed")
 )
 
-// NotLeader tells who leads instead, as far as this replica knows.
+// NotLeader reports that this replica is not the leader, and identifies the leader if this replica knows it.
 type NotLeader struct {
-	// Leader is the zero Server while no leader is known: an election is
-	// running, or this replica is cut off. Ask again after a pause.
+	// Leader is the zero Server while no leader is known: an election is running, or this replica is cut off. Retry after a
+	// delay.
 	Leader Server
 }
 
@@ -42,8 +40,7 @@ func (e *NotLeader) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) hold.
 func (e *NotLeader) Is(target error) bool { return target == ErrNotLeader }
 
-// InDoubt says that an entry was handed to the log and that this replica did
-// not see what became of it.
+// InDoubt reports that an entry was submitted to the log, and that this replica does not know its outcome.
 type InDoubt struct{ Cause error }
 
 func (e *InDoubt) Error() string {
@@ -55,8 +52,8 @@ func (e *InDoubt) Is(target error) bool { return target == ErrInDoubt }
 
 func (e *InDoubt) Unwrap() error { return e.Cause }
 
-// NotSubmitted says why an entry was withdrawn before it reached the log. Its
-// cause is the caller's context or a queue that did not take it in time.
+// NotSubmitted reports why an entry was withdrawn before it reached the log. The cause is the caller's context, or a queue that
+// did not accept the entry in time.
 type NotSubmitted struct{ Cause error }
 
 func (e *NotSubmitted) Error() string {
@@ -75,8 +72,8 @@ func (e *TooLarge) Error() string {
 	return fmt.Sprintf("entry of %d bytes is over the limit of %d: split it, or raise Config.MaxEntry on every silo", e.Size, e.Limit)
 }
 
-// Corrupt says that the committed log holds what this version cannot read. The
-// replica applies nothing after it: to guess would let replicas diverge.
+// Corrupt reports that the committed log holds an entry that this version cannot read. The replica applies nothing after that
+// entry, because guessing would let replicas diverge.
 type Corrupt struct{ Cause error }
 
 func (e *Corrupt) Error() string {
@@ -85,10 +82,8 @@ func (e *Corrupt) Error() string {
 
 func (e *Corrupt) Unwrap() error { return e.Cause }
 
-// classify turns what raft said about one submitted entry into this package's
-// terms. Only answers that raft gives to entries which it never appended are
-// definite; everything else, unknown errors of the log's storage included, is
-// in doubt.
+// classify translates raft's result for one submitted entry into this package's errors. Only the errors that raft returns for
+// entries that it never appended are definite. Everything else, including unknown errors of the log's storage, is in doubt.
 func classify(err error, leader Server) error {
 	switch {
 	case err == nil:

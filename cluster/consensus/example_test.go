@@ -33,13 +33,13 @@ func Example() {
 	}
 	defer func() { _ = store.Close() }()
 
-	// A list of one founds a cluster of one; longer lists need somebody to ask.
-	founders, cluster, err := consensus.Found(ctx, store, "silo-1", []string{"silo-1"}, nil)
+	// A list with one address bootstraps a single-member cluster. Longer lists need a function that asks the other stores.
+	members, cluster, err := consensus.Found(ctx, store, "silo-1", []string{"silo-1"}, nil)
 	if err != nil {
 		panic(err)
 	}
 	g, err := consensus.Open(ctx, consensus.Config{
-		Self: founders[0], Founders: founders, ClusterID: cluster,
+		Self: members[0], Founders: members, ClusterID: cluster,
 		Network: &consensus.Network{}, FSM: &sum{}, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

@@ -24,39 +24,35 @@ import (
 // FSM is the state machine that a group replicates. Its methods are called
 // from one goroutine, except for the function that Snapshot returns.
 type FSM interface {
-	// Apply applies one committed entry and returns the answer for its
-	// proposer. It must be deterministic: no clock, no randomness, nothing from
-	// outside. Position counts entries from 1 and is the same on every replica;
-	// after a restart entries that were applied before are applied again, from
-	// the newest snapshot on. The entry must not be modified; it may be kept.
+	// Apply applies one committed entry and returns the result for its proposer. It must be deterministic: it must not use a
+	// clock, randomness or any outside state. position counts entries from 1 and is the same on every replica. After a restart,
+	// the entries after the newest snapshot are applied again. The entry must not be modified, but may be retained.
 	Apply(position uint64, entry []byte) (result []byte)
 
-	// Snapshot captures the state as it is now and returns at once, because
-	// nothing is applied meanwhile.
+	// Snapshot captures the current state. It must return quickly, because nothing is applied while it runs.
 	Snapshot() (Capture, error)
 
 	// Restore replaces the whole state by one that Snapshot wrote.
 	Restore(r io.Reader) error
 }
 
-// Halter is an FSM that may be unable to apply an entry, for example because that takes a newer build. The replica then
-// fails (see Config.Fatal). Its position does not advance, so no caller mistakes the outdated state for a current one.
+// Halter is an FSM that may be unable to apply an entry, for example because that requires a newer build. The replica then fails
+// (see Config.Fatal). Its position does not advance, so no caller mistakes the outdated state for a current one.
 type Halter interface {
 	// Halted returns why the FSM has stopped applying entries, or nil. It is called after each batch and each restore.
 	Halted() error
 }
 
-// Capture is a state as it was. Its methods run concurrently with later calls of
-// Apply.
+// Capture is a point-in-time view of an FSM's state. Its methods run concurrently with later calls of Apply.
 type Capture interface {
-	// Write writes the state. It is called once, or never.
+	// Write writes the state. It is called at most once.
 	Write(w io.Writer) error
 	// Release is called once for each capture, written or not, and is the last
 	// call.
 	Release()
 }
 
-// Bytes is a capture that was encoded at once.
+// Bytes is a Capture whose state is already encoded.
 type Bytes []byte
 
 // Write implements Capture.
@@ -68,11 +64,11 @@ func (b Bytes) Write(w io.Writer) error {
 // Release implements Capture.
 func (Bytes) Release() {}
 
-// outcome is what the state machine said to a batch.
-type outcome struct {
-	first   uint64 // position of the first entry; that of the last applied for an empty batch
+// batchOutcome is the result of applying a batch to the state machine.
+type batchOutcome struct {
+	first   uint64 // position of the first entry; for an empty batch, of the last entry applied
 	term    uint64 // raft's term of the batch
-	index   uint64 // and its index
+	index   uint64 // raft's index of the batch
 	results [][]byte
 	err     error // the replica's failure; the batch was not applied here, or only in part
 }
@@ -84,37 +80,35 @@ type logPoint struct {
 	term     uint64 // of the last batch
 }
 
-// machine puts an FSM under raft: it unpacks batches, counts positions and
-// wakes those who wait for one.
+// machine adapts an FSM to raft: it unpacks batches, counts positions, and wakes the goroutines that wait for a position.
 type machine struct {
-	fsm   FSM
-	due   *snapshotSchedule // counts the log since the last snapshot, and says when the next is due
-	ahead *aheadLog         // nil in memory
+	fsm      FSM
+	schedule *snapshotSchedule // measures the log since the last snapshot, and decides when the next is due
+	asyncLog *asyncLog         // nil for an in-memory replica
 
-	checkpointer Checkpointer  // fsm, if it is one and has a disk
-	shared       *[]sharedFile // the files of the last checkpoint, taken or restored; nil if there was none since the last restore
+	checkpointer Checkpointer  // fsm, if it is a Checkpointer and the replica is on disk
+	sharedFiles  *[]sharedFile // the files of the last checkpoint, taken or restored; nil if there was none since the last restore
 	restores     atomic.Uint64
 
-	// roster and snapshots are what configurations are told to and read from; nil
-	// in tests of this type alone.
+	// Committed configurations are reported to roster, and those of snapshots are read from snapshots. Both are nil in unit tests
+	// of this type.
 	roster    *roster
 	snapshots *rosterSnapshots
 
-	mu      sync.Mutex
-	at      logPoint    // how far the log is applied
-	failed  error       // the first reason not to go on
-	tell    func(error) // is called once with failed, on a new goroutine
-	waiters map[*waiter]struct{}
+	mu        sync.Mutex
+	applied   logPoint    // how far the log is applied
+	failErr   error       // the replica's first failure
+	onFailure func(error) // called once with failErr, on a new goroutine
+	waiters   map[*waiter]struct{}
 
-	// caughtUp is closed when the state covers what this replica's log held
-	// when the group was opened.
-	caughtUp chan struct{}
-	started  bool     // startFrom has been called
-	target   logPoint // index and term of the log's end at opening
-	waiting  bool     // for this store to be a member, see Waiting
+	// caughtUp is closed when the state covers everything that this replica's log held when the group was opened.
+	caughtUp     chan struct{}
+	started      bool     // startFrom has been called
+	target       logPoint // index and term of the log's end at opening
+	awaitingJoin bool     // this store is not a member yet: see Waiting
 }
 
-// waiter is somebody who waits for a position. done is closed under machine.mu.
+// waiter is a goroutine that waits for a position. done is closed under machine.mu.
 type waiter struct {
 	position uint64
 	done     chan struct{}
@@ -122,40 +116,40 @@ type waiter struct {
 
 func newMachine(fsm FSM) *machine {
 	due := newSnapshotSchedule(tuning.Get().SnapshotAfter)
-	return &machine{fsm: fsm, due: due, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
+	return &machine{fsm: fsm, schedule: due, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
 }
 
-// follow makes the machine tell roster of configurations. Called before raft runs.
-func (m *machine) follow(r *roster, snapshots *rosterSnapshots) {
-	m.roster, m.snapshots, m.waiting = r, snapshots, !r.admitted()
+// attachRoster makes the machine report configurations to the roster. It is called before raft runs.
+func (m *machine) attachRoster(r *roster, snapshots *rosterSnapshots) {
+	m.roster, m.snapshots, m.awaitingJoin = r, snapshots, !r.hasJoined()
 }
 
 // Apply implements raft.FSM. Raft sends it commands only, and those are batches.
 func (m *machine) Apply(log *raft.Log) any {
 	m.mu.Lock()
-	at := m.at
-	failed := m.failed
+	applied := m.applied
+	failure := m.failErr
 	m.mu.Unlock()
 
-	if failed != nil {
-		return outcome{err: failed}
+	if failure != nil {
+		return batchOutcome{err: failure}
 	}
 
-	// A leader may see its batch committed before its own copy is durable (ahead.go).
-	if err := m.ahead.await(log.Index); err != nil {
+	// A leader may see its batch committed before its own copy is durable (log_async.go).
+	if err := m.asyncLog.awaitDurable(log.Index); err != nil {
 		m.fail(err)
-		return outcome{err: err}
+		return batchOutcome{err: err}
 	}
 
-	var room [usualBatch][]byte
-	entries, err := appendSplit(room[:0], log.Data)
+	var scratch [typicalBatchLen][]byte
+	entries, err := appendSplit(scratch[:0], log.Data)
 	if err != nil {
-		failed = &Corrupt{Cause: fmt.Errorf("log index %d: %w", log.Index, err)}
-		m.fail(failed)
-		return outcome{err: failed}
+		failure = &Corrupt{Cause: fmt.Errorf("log index %d: %w", log.Index, err)}
+		m.fail(failure)
+		return batchOutcome{err: failure}
 	}
 
-	out := outcome{first: at.position, term: log.Term, index: log.Index}
+	out := batchOutcome{first: applied.position, term: log.Term, index: log.Index}
 	if len(entries) > 0 {
 		out.first++
 		out.results = make([][]byte, len(entries))
@@ -166,16 +160,16 @@ func (m *machine) Apply(log *raft.Log) any {
 	}
 
 	if err := m.failIfHalted(); err != nil {
-		return outcome{err: err}
+		return batchOutcome{err: err}
 	}
 
-	m.advance(logPoint{position: at.position + uint64(len(entries)), index: log.Index, term: log.Term})
-	if m.shared == nil && m.checkpoints() { // no checkpoint yet: force one, or a restart would replay all that the FSM's files already hold
-		m.shared = new([]sharedFile)
-		m.due.force()
+	m.advance(logPoint{position: applied.position + uint64(len(entries)), index: log.Index, term: log.Term})
+	if m.sharedFiles == nil && m.usesCheckpoints() { // no checkpoint yet: force one, or a restart would replay all that the FSM's files already hold
+		m.sharedFiles = new([]sharedFile)
+		m.schedule.force()
 	}
 
-	m.due.add(len(log.Data))
+	m.schedule.add(len(log.Data))
 	return out
 }
 
@@ -191,15 +185,17 @@ func (m *machine) failIfHalted() (err error) {
 	return err
 }
 
-func (m *machine) checkpoints() bool { return m.checkpointer != nil && m.checkpointer.Checkpoints() }
+func (m *machine) usesCheckpoints() bool {
+	return m.checkpointer != nil && m.checkpointer.Checkpoints()
+}
 
-func (m *machine) advance(to logPoint) {
+func (m *machine) advance(point logPoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.at = to
+	m.applied = point
 	for w := range m.waiters {
-		if w.position <= to.position {
+		if w.position <= point.position {
 			close(w.done)
 			delete(m.waiters, w)
 		}
@@ -208,8 +204,8 @@ func (m *machine) advance(to logPoint) {
 	m.checkCaughtUp()
 }
 
-// startFrom tells where this replica's log ended when it was opened. Where it
-// ended with a snapshot, raft has restored that already.
+// startFrom records where this replica's log ended when it was opened. If the log ended with a snapshot (restored is set), raft
+// has already restored it.
 func (m *machine) startFrom(target logPoint, restored bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -225,36 +221,35 @@ func (m *machine) startFrom(target logPoint, restored bool) {
 // StoreConfiguration implements raft.ConfigurationStore. Raft calls it for
 // configurations that are committed, between the batches, in the log's order.
 func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
-	m.configured(index, conf)
+	m.commitConfiguration(index, conf)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.at.index = index
+	m.applied.index = index
 	m.checkCaughtUp()
 }
 
-// configured passes a committed configuration to the roster.
-func (m *machine) configured(index uint64, conf raft.Configuration) {
+// commitConfiguration passes a committed configuration to the roster.
+func (m *machine) commitConfiguration(index uint64, conf raft.Configuration) {
 	if m.roster == nil {
 		return
 	}
 
-	if err := m.roster.commit(index, conf); err != nil {
+	if err := m.roster.onCommitted(index, conf); err != nil {
 		m.fail(fmt.Errorf("remembering the membership of version %d: %w", index, err))
 	}
 
-	if m.roster.admitted() {
+	if m.roster.hasJoined() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.waiting = false
+		m.awaitingJoin = false
 	}
 }
 
-// checkCaughtUp closes caughtUp when the end of the log as it was at opening
-// has been applied, or replaced: an entry of a later term was appended by a
-// leader that held everything committed before. A store that joins has caught
-// up once it has applied its own addition as well. Called under mu.
+// checkCaughtUp closes caughtUp once the last entry that the log held at opening has been applied, or superseded by an entry of a
+// later term, whose leader had everything that was committed before. A joining store must also have applied its own addition. The
+// caller holds mu.
 func (m *machine) checkCaughtUp() {
-	if !m.started || m.waiting || m.at.index < m.target.index && m.at.term <= m.target.term {
+	if !m.started || m.awaitingJoin || m.applied.index < m.target.index && m.applied.term <= m.target.term {
 		return
 	}
 
@@ -265,29 +260,29 @@ func (m *machine) checkCaughtUp() {
 	}
 }
 
-// watch sets the function that is told when the replica cannot go on. It is also told of a failure that came before.
-func (m *machine) watch(tell func(error)) {
+// setFailureHandler sets the function that is called when the replica fails. It is also called if the replica has already failed.
+func (m *machine) setFailureHandler(handler func(error)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.tell = tell
-	if m.failed != nil {
-		go tell(m.failed)
+	m.onFailure = handler
+	if m.failErr != nil {
+		go handler(m.failErr)
 	}
 }
 
-// fail stops the replica at its first failure: it notes err, reports it, and releases all waiters.
+// fail stops the replica at its first failure: it records err, reports it, and releases all waiters.
 func (m *machine) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.failed != nil {
+	if m.failErr != nil {
 		return
 	}
 
-	m.failed = err
-	if m.tell != nil {
-		go m.tell(err)
+	m.failErr = err
+	if m.onFailure != nil {
+		go m.onFailure(err)
 	}
 
 	for w := range m.waiters {
@@ -296,28 +291,28 @@ func (m *machine) fail(err error) {
 	}
 }
 
-func (m *machine) applied() uint64 {
+func (m *machine) appliedPosition() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.at.position
+	return m.applied.position
 }
 
 func (m *machine) failure() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.failed
+	return m.failErr
 }
 
-// wait returns when position has been applied, when the log turned out to be
-// unreadable, or when ctx or closed ends.
+// wait blocks until position has been applied, the replica has failed (for example on an unreadable log), ctx ends, or closed is
+// closed.
 func (m *machine) wait(ctx context.Context, position uint64, closed <-chan struct{}) error {
 	w := &waiter{position: position, done: make(chan struct{})}
 	m.mu.Lock()
 	switch {
-	case m.failed != nil:
+	case m.failErr != nil:
 		defer m.mu.Unlock()
-		return m.failed
-	case m.at.position >= position:
+		return m.failErr
+	case m.applied.position >= position:
 		m.mu.Unlock()
 		return nil
 	}
@@ -334,7 +329,7 @@ func (m *machine) wait(ctx context.Context, position uint64, closed <-chan struc
 	case <-w.done:
 		return m.failure()
 	case <-ctx.Done():
-		return fmt.Errorf("waiting for position %d, applied %d: %w", position, m.applied(), ctx.Err())
+		return fmt.Errorf("waiting for position %d, applied %d: %w", position, m.appliedPosition(), ctx.Err())
 	case <-closed:
 		return ErrClosed
 	}
@@ -346,32 +341,32 @@ const snapshotMagic = "mraft\x01"
 // Snapshot implements raft.FSM.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
-	at := m.at
-	failed := m.failed
+	applied := m.applied
+	failure := m.failErr
 	m.mu.Unlock()
 
-	if failed != nil {
-		return nil, failed // the log must stay for a version that can read it
+	if failure != nil {
+		return nil, failure // the log must stay for a version that can read it
 	}
 
 	// The newest snapshot already covers all that is applied.
-	if m.snapshots != nil && at.index <= m.snapshots.base.get().index {
+	if m.snapshots != nil && applied.index <= m.snapshots.base.get().index {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
 
-	c := &capture{at: at, due: m.due, covers: m.due.now()}
+	c := &capture{point: applied, schedule: m.schedule, coveredCost: m.schedule.currentCost()}
 	var err error
-	if m.checkpoints() {
-		m.shared = cmp.Or(m.shared, new([]sharedFile))
-		c.files, err = m.checkpointer.Checkpoint()
-		c.state = c.files
-		c.shared = m.shared
+	if m.usesCheckpoints() {
+		m.sharedFiles = cmp.Or(m.sharedFiles, new([]sharedFile))
+		c.checkpoint, err = m.checkpointer.Checkpoint()
+		c.state = c.checkpoint
+		c.sharedFiles = m.sharedFiles
 	} else {
 		c.state, err = m.fsm.Snapshot()
 	}
 
 	if err != nil {
-		return nil, fmt.Errorf("capturing state at position %d: %w", at.position, err)
+		return nil, fmt.Errorf("capturing state at position %d: %w", applied.position, err)
 	}
 
 	return c, nil
@@ -381,14 +376,14 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 func (m *machine) Restore(rc io.ReadCloser) error {
 	defer func() { _ = rc.Close() }()
 
-	whole := &counted{r: rc}
-	r := bufio.NewReaderSize(whole, 1<<16)
-	on, dir, files, err := filesOf(rc, whole, r)
+	counter := &byteCounter{r: rc}
+	r := bufio.NewReaderSize(counter, 1<<16)
+	fsys, dir, files, err := locateFiles(rc, counter, r)
 	if err != nil {
 		return fmt.Errorf("reading a snapshot's files: %w", err)
 	}
 
-	at, err := readMark(r)
+	point, err := readSnapshotHeader(r)
 	if err != nil {
 		return fmt.Errorf("reading a snapshot's head: %w", err)
 	}
@@ -397,111 +392,112 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	if len(files) == 0 {
 		err = m.fsm.Restore(r)
 	} else if fsm, ok := m.fsm.(Checkpointer); ok {
-		shared, err = &files, fsm.RestoreCheckpoint(r, on, dir)
+		shared, err = &files, fsm.RestoreCheckpoint(r, fsys, dir)
 	} else {
 		err = errors.New("it has files, which this state machine does not take")
 	}
 
 	if err != nil {
-		return fmt.Errorf("restoring the state of position %d: %w", at.position, err)
+		return fmt.Errorf("restoring the state of position %d: %w", point.position, err)
 	}
 
-	m.shared = shared
+	m.sharedFiles = shared
 	m.restores.Add(1)
 
 	// Raft does not call StoreConfiguration for the configuration that comes with a snapshot.
 	if m.snapshots != nil {
 		index, conf, err := m.snapshots.newest()
 		if err != nil {
-			return fmt.Errorf("reading the members of position %d: %w", at.position, err)
+			return fmt.Errorf("reading the members of position %d: %w", point.position, err)
 		}
-		m.configured(index, conf)
+		m.commitConfiguration(index, conf)
 	}
 
 	if m.failIfHalted() != nil {
 		return nil // the snapshot is intact, so raft must not try an older one
 	}
 
-	m.advance(at)
-	m.due.taken(whole.n, m.due.now())
+	m.advance(point)
+	m.schedule.recordSnapshot(counter.n, m.schedule.currentCost())
 	return nil
 }
 
-// filesOf says where the files of a snapshot are. It leaves r, which reads from source, at the snapshot's state.
-func filesOf(snapshot io.ReadCloser, source *counted, r *bufio.Reader) (on disk.FS, dir string, _ []sharedFile, _ error) {
+// locateFiles returns the location and the list of a snapshot's files. It leaves r, which reads from source, at the start of the
+// snapshot's state.
+func locateFiles(snapshot io.ReadCloser, source *byteCounter, r *bufio.Reader) (fsys disk.FS, dir string, _ []sharedFile, _ error) {
 	if wrapper, ok := snapshot.(raft.ReadCloserWrapper); ok {
 		snapshot = wrapper.WrappedReadCloser()
 	}
 
-	if stored, ok := snapshot.(*snapshotReader); ok && len(stored.about.Files) > 0 {
+	if stored, ok := snapshot.(*snapshotReader); ok && len(stored.meta.Files) > 0 {
 		source.r = stored.state
-		return stored.of.on, stored.dir(), stored.about.Files, nil
+		return stored.store.fsys, stored.dir(), stored.meta.Files, nil
 	}
 
-	on = disk.NewMemory() // a replica in memory keeps a snapshot as it was sent
-	files, err := (&diskSnapshots{on: on}).receiveFiles(r, filesDir)
-	return on, filesDir, files, err
+	fsys = disk.NewMemory() // an in-memory replica keeps a snapshot in its transfer format
+	files, err := (&diskSnapshots{fsys: fsys}).receiveFiles(r, filesDir)
+	return fsys, filesDir, files, err
 }
 
-// readMark reads the head of a snapshot: the point of the log that it covers.
-func readMark(r *bufio.Reader) (at logPoint, err error) {
+// readSnapshotHeader reads the header of a snapshot, which is the point in the log up to which the snapshot reaches.
+func readSnapshotHeader(r *bufio.Reader) (point logPoint, err error) {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(r, magic); err != nil {
-		return at, err
+		return point, err
 	}
 	if string(magic) != snapshotMagic {
-		return at, errors.New("not a snapshot of this package, or one of another version")
+		return point, errors.New("not a snapshot of this package, or one of another version")
 	}
 
-	for _, field := range []*uint64{&at.position, &at.index, &at.term} {
+	for _, field := range []*uint64{&point.position, &point.index, &point.term} {
 		*field, err = binary.ReadUvarint(r)
 		if err != nil {
-			return at, err
+			return point, err
 		}
 	}
 
-	return at, nil
+	return point, nil
 }
 
-// capture is a snapshot on its way to storage.
+// capture is a snapshot that is waiting to be written to storage.
 type capture struct {
-	at     logPoint
-	state  Capture
-	due    *snapshotSchedule
-	covers int64 // the cost of the log that the snapshot replaces: see snapshotSchedule.now
+	point       logPoint
+	state       Capture
+	schedule    *snapshotSchedule
+	coveredCost int64 // the cost of the log that the snapshot replaces: see snapshotSchedule.currentCost
 
-	files  Checkpoint    // state, if it is one
-	shared *[]sharedFile // see machine
+	checkpoint  Checkpoint    // state, if it is a Checkpoint
+	sharedFiles *[]sharedFile // see machine.sharedFiles
 }
 
 // Persist implements raft.FSMSnapshot.
 func (c *capture) Persist(sink raft.SnapshotSink) error {
-	head := []byte(snapshotMagic)
-	head = binary.AppendUvarint(head, c.at.position)
-	head = binary.AppendUvarint(head, c.at.index)
-	head = binary.AppendUvarint(head, c.at.term)
-	whole := &counted{w: sink}
-	w := bufio.NewWriterSize(whole, 1<<16)
-	_, err := w.Write(head)
+	header := []byte(snapshotMagic)
+	header = binary.AppendUvarint(header, c.point.position)
+	header = binary.AppendUvarint(header, c.point.index)
+	header = binary.AppendUvarint(header, c.point.term)
+	counter := &byteCounter{w: sink}
+	w := bufio.NewWriterSize(counter, 1<<16)
+	_, err := w.Write(header)
 	if err == nil {
 		err = c.state.Write(w)
 	}
 	if err == nil {
 		err = w.Flush()
 	}
-	if err == nil && c.files != nil {
+	if err == nil && c.checkpoint != nil {
 		// Only a replica on a disk takes checkpoints, so the sink is a diskSink.
-		err = sink.(*rosterSink).SnapshotSink.(*diskSink).share(c.files, c.shared)
+		err = sink.(*rosterSink).SnapshotSink.(*diskSink).addCheckpoint(c.checkpoint, c.sharedFiles)
 	}
 
 	if err != nil {
-		return errors.Join(fmt.Errorf("writing the snapshot of position %d: %w", c.at.position, err), sink.Cancel())
+		return errors.Join(fmt.Errorf("writing the snapshot of position %d: %w", c.point.position, err), sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return err
 	}
 
-	c.due.taken(whole.n, c.covers)
+	c.schedule.recordSnapshot(counter.n, c.coveredCost)
 	return nil
 }
 

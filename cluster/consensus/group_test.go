@@ -98,17 +98,17 @@ func (j *journal) requireDense(t testing.TB) {
 	}
 }
 
-// trio is a group of replicas in memory whose members die and come back. Those
-// after the founders joined, see join. Tests run it on the clock of synctest: on
-// the real one a busy machine would replace leaders in the midst of them.
+// trio is a group of in-memory replicas whose members crash and come back. The replicas after the first n have joined later: see
+// join. Tests run it on synctest's clock, because on the real clock a busy machine would cause leader changes in the middle of a
+// test.
 type trio struct {
-	t        testing.TB
-	net      Network
-	n        int      // how many of founders are
-	founders []Server // and those who joined
-	stores   []*MemoryStore
-	ids      []*Store
-	tweak    func(*Config)
+	t       testing.TB
+	net     Network
+	n       int      // the number of initial members
+	servers []Server // the initial members, followed by the stores that joined
+	stores  []*MemoryStore
+	ids     []*Store
+	tweak   func(*Config)
 
 	groups []*Group // nil while dead
 	fsms   []*journal
@@ -117,13 +117,13 @@ type trio struct {
 func newTrio(t testing.TB, n int, tweak func(*Config)) *trio {
 	c := &trio{t: t, tweak: tweak, n: n, groups: make([]*Group, n), fsms: make([]*journal, n)}
 	for i := range n {
-		c.founders = append(c.founders, Server{ID: fmt.Sprintf("store-%d", i), Addr: fmt.Sprintf("silo-%d", i)})
+		c.servers = append(c.servers, Server{ID: fmt.Sprintf("store-%d", i), Addr: fmt.Sprintf("silo-%d", i)})
 		c.stores = append(c.stores, NewMemoryStore())
 	}
 
-	for _, f := range c.founders {
+	for _, f := range c.servers {
 		id := memoryIdentity(f.ID)
-		id.state.Founding = Founding{ClusterID: "test", Founders: c.founders}
+		id.state.Founding = Founding{ClusterID: "test", Founders: c.servers}
 		c.ids = append(c.ids, id)
 	}
 
@@ -152,12 +152,12 @@ func (c *trio) start(i int) {
 func (c *trio) open(i int) error {
 	c.fsms[i] = &journal{}
 	cfg := Config{
-		Self: c.founders[i], ClusterID: "test", Store: c.stores[i], Identity: c.ids[i],
+		Self: c.servers[i], ClusterID: "test", Store: c.stores[i], Identity: c.ids[i],
 		Network: &c.net, FSM: c.fsms[i], Logger: slog.New(slog.DiscardHandler),
 	}
 
 	if i < c.n {
-		cfg.Founders = foundersOf(c.ids[i])
+		cfg.Founders = initialMembersOf(c.ids[i])
 	}
 	if c.tweak != nil {
 		c.tweak(&cfg)
@@ -171,7 +171,7 @@ func (c *trio) open(i int) error {
 	return err
 }
 
-func foundersOf(s *Store) []Server {
+func initialMembersOf(s *Store) []Server {
 	f, _ := s.Founded()
 	return f.Founders
 }
@@ -181,7 +181,7 @@ func (c *trio) kill(i int) {
 		return
 	}
 
-	c.net.Kill(c.founders[i].Addr)
+	c.net.Kill(c.servers[i].Addr)
 	_ = c.groups[i].Close()
 	c.groups[i] = nil
 }
@@ -284,7 +284,7 @@ func TestFollowerNamesTheLeader(t *testing.T) {
 		f := (l + 1) % 3
 		eventually(t, func() bool {
 			s, ok := c.groups[f].Leader()
-			return ok && s == c.founders[l]
+			return ok && s == c.servers[l]
 		})
 
 		_, err := c.groups[f].Propose(t.Context(), []byte("x"))
@@ -293,7 +293,7 @@ func TestFollowerNamesTheLeader(t *testing.T) {
 
 		var notLeader *NotLeader
 		require.ErrorAs(t, err, &notLeader)
-		require.Equal(t, c.founders[l], notLeader.Leader)
+		require.Equal(t, c.servers[l], notLeader.Leader)
 
 		_, err = c.groups[f].ReadIndex(t.Context())
 		require.ErrorIs(t, err, ErrNotLeader)
@@ -360,7 +360,7 @@ func TestMinorityCommitsNothing(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		old := c.leader()
 		c.propose(old, "shared")
-		c.net.Isolate(c.founders[old].Addr)
+		c.net.Isolate(c.servers[old].Addr)
 
 		_, err := c.groups[old].Propose(within(t, patienceOfTests), []byte("lost"))
 		require.True(t, isInDoubt(err) || isNotLeader(err), "%v", err)
@@ -371,7 +371,7 @@ func TestMinorityCommitsNothing(t *testing.T) {
 		_, err = c.groups[old].Propose(within(t, patienceOfTests), []byte("lost too"))
 		require.ErrorIs(t, err, ErrNotLeader)
 
-		c.net.Heal(c.founders[old].Addr)
+		c.net.Heal(c.servers[old].Addr)
 		for i := range c.groups {
 			require.NoError(t, c.groups[i].WaitApplied(within(t, patienceOfTests), 2))
 			require.Equal(t, []string{"shared", "won"}, c.fsms[i].all())
@@ -392,7 +392,7 @@ func TestCutOffLeaderCannotRead(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 1, at)
 
-		c.net.Isolate(c.founders[old].Addr)
+		c.net.Isolate(c.servers[old].Addr)
 		_, err = c.groups[old].ReadIndex(within(t, patienceOfTests))
 		require.ErrorIs(t, err, ErrNotLeader, "a question leaves nothing in doubt")
 	})
@@ -511,7 +511,7 @@ func TestStepDownHandsLeadershipOver(t *testing.T) {
 		c.propose(l, "a")
 		state, err := c.groups[(l+1)%3].AwaitLeader(within(t, patienceOfTests))
 		require.NoError(t, err)
-		require.Equal(t, c.founders[l], state.Leader)
+		require.Equal(t, c.servers[l], state.Leader)
 
 		_, changed := c.groups[l].Leadership()
 		require.NoError(t, c.groups[l].StepDown())
@@ -520,7 +520,7 @@ func TestStepDownHandsLeadershipOver(t *testing.T) {
 		c.propose(next, "b")
 		now, _ := c.groups[next].Leadership()
 		require.True(t, now.Self)
-		require.Equal(t, c.founders[next], now.Leader)
+		require.Equal(t, c.servers[next], now.Leader)
 	})
 }
 

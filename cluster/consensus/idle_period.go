@@ -6,10 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// An idle period is simulated time that a test lets pass while periodic work is suspended (Config.Lull). Only groups on a
-// Network have them. Raft's own timers go on: a leader would step down for want of answers, and a follower would start an
-// election. So for each idle period this file blocks the leader's main loop, and gives the other replicas a timeout that
-// outlasts the period.
+// An idle period is simulated time that a test lets pass while periodic work is suspended (Config.Lull). Only groups on a Network
+// have them. Raft's own timers keep running: a leader would step down for lack of responses, and a follower would start an
+// election. So for each idle period this file blocks the leader's main loop, and gives the other replicas a timeout that outlasts
+// the period.
 
 // followIdlePeriods keeps raft quiet during each idle period, until the group closes.
 func (g *Group) followIdlePeriods() {
@@ -21,7 +21,7 @@ func (g *Group) followIdlePeriods() {
 		}
 
 		if g.raft.State() == raft.Leader {
-			g.holdLoop()
+			g.blockMainLoop()
 		} else {
 			g.postponeElection()
 		}
@@ -32,33 +32,33 @@ func (g *Group) followIdlePeriods() {
 	}
 }
 
-// holdLoop blocks raft's main loop. It gives raft an empty request, and reads raft's refusal only when the idle period is
+// blockMainLoop blocks raft's main loop. It gives raft an empty request, and reads raft's rejection only when the idle period is
 // over. By then the followers have answered a heartbeat.
-func (g *Group) holdLoop() {
-	refusal := make(chan raft.RPCResponse) // unbuffered: raft waits for the reader
-	g.net.hand(raft.RPC{RespChan: refusal})
+func (g *Group) blockMainLoop() {
+	rejection := make(chan raft.RPCResponse) // unbuffered: raft waits for the reader
+	g.transport.deliver(raft.RPC{RespChan: rejection})
 	g.cfg.Lull.Await(g.closed)
 
 	select {
-	case <-refusal:
-	case <-g.halted:
+	case <-rejection:
+	case <-g.raftStopped:
 	}
 }
 
 // postponeElection lets this replica wait for its leader until the idle period is over.
 func (g *Group) postponeElection() {
 	usual := g.raft.ReloadableConfig()
-	patient := usual
-	patient.HeartbeatTimeout = 2 * idle.Longest
-	patient.ElectionTimeout = 2 * idle.Longest
-	_ = g.raft.ReloadConfig(patient) // both are valid
+	longer := usual
+	longer.HeartbeatTimeout = 2 * idle.Longest
+	longer.ElectionTimeout = 2 * idle.Longest
+	_ = g.raft.ReloadConfig(longer) // both are valid
 	g.cfg.Lull.Await(g.closed)
 	_ = g.raft.ReloadConfig(usual)
 }
 
-// stir ends an idle period, because raft's main loop is needed. After a Routine entry the next period may begin a moment
-// later. After any other it waits for the periodic work that follows a write.
-func (g *Group) stir() {
+// endIdlePeriod ends an idle period, because raft's main loop is needed. With Config.Routine, the next period may begin a moment
+// later. Otherwise the next period waits for the periodic work that follows a write.
+func (g *Group) endIdlePeriod() {
 	if g.cfg.Routine {
 		g.cfg.Lull.Stir(idle.Moment)
 	} else {
@@ -66,9 +66,9 @@ func (g *Group) stir() {
 	}
 }
 
-// FirstIndex implements raft.LogStore. During an idle period it holds the goroutine with which a leader measures its log every ten
-// seconds. Else raft calls it only at its start and after a snapshot.
+// FirstIndex implements raft.LogStore. During an idle period it blocks the goroutine with which a leader measures its log every
+// ten seconds. Apart from that, raft calls it only at startup and after a snapshot.
 func (l watchedLog) FirstIndex() (uint64, error) {
-	l.of.idleClock.AwaitBeat(l.of.quit)
+	l.transport.idleClock.AwaitBeat(l.transport.quit)
 	return l.LogStore.FirstIndex()
 }

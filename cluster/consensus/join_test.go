@@ -66,7 +66,7 @@ func (s *joining) step(pick func(int) int) error {
 	switch k := pick(16); {
 	case k < 5: // asks
 		app := (&Store{id: id, state: j.state}).Application("a")
-		standing, add := judge(app, cluster, s.members(cluster))
+		standing, add := decideAdmission(app, cluster, s.members(cluster))
 		if add {
 			s.clusters[cluster][id] = standing == Voter
 		}
@@ -81,7 +81,7 @@ func (s *joining) step(pick func(int) int) error {
 		a := j.heard[n]
 		j.heard = slices.Delete(j.heard, n, n+1)
 
-		next, err := s.rules.accept(j.state, "seed", a)
+		next, err := s.rules.nextJoinStep(j.state, "seed", a)
 		switch {
 		case err != nil:
 		case next == joinPromise:
@@ -188,24 +188,24 @@ func TestForeignStoresAreRefused(t *testing.T) {
 		require.ErrorAs(t, join(copied), &foreign)
 		require.ErrorContains(t, foreign, "older copy")
 
-		forgetful := memoryIdentity(c.founders[0].ID) // a voter
+		forgetful := memoryIdentity(c.servers[0].ID) // a voter
 		forgetful.state.Joining = "test"
 		require.ErrorAs(t, join(forgetful), &foreign)
 		require.ErrorContains(t, foreign, "older copy")
-		require.Equal(t, c.founders[0], membersOn(g).List[1].Server, "it was not moved either")
+		require.Equal(t, c.servers[0], membersOn(g).List[1].Server, "it was not moved either")
 		require.Len(t, membersOn(g).List, 2, "nobody was added")
 
-		// A store that joins founds nothing, and those who found are told so.
+		// A joining store does not bootstrap, and tells the stores that try to bootstrap with it.
 		_, _, err := Found(t.Context(), other, "a:1", []string{"a:1"}, nil)
 		require.ErrorAs(t, err, &foreign)
 		list := []string{"a:1", "b:1"}
-		next, reasons, err := decide("a:1", list, map[string]Answer{
+		next, reasons, err := nextBootstrapStep("a:1", list, map[string]Answer{
 			"a:1": {StoreID: "x", Addrs: list}, "b:1": {StoreID: "y", Addrs: list, Joining: "other"},
 		})
 		require.NoError(t, err)
 		require.Equal(t, stepWait, next.kind)
 		require.Contains(t, reasons["b:1"], "joins")
-		_, _, err = decide("a:1", list, map[string]Answer{
+		_, _, err = nextBootstrapStep("a:1", list, map[string]Answer{
 			"a:1": {StoreID: "x", Addrs: list}, "b:1": {StoreID: "y", Joining: "other", Founding: Founding{ClusterID: "other"}},
 		})
 		require.ErrorAs(t, err, &foreign)
@@ -319,7 +319,7 @@ func TestJoinSurvivesACrashAtEveryStep(t *testing.T) {
 
 					if crash < 4 {
 						require.ErrorIs(t, err, context.Canceled)
-						require.Equal(t, map[bool]string{false: "", true: "test"}[crash > 1], store.now().Joining)
+						require.Equal(t, map[bool]string{false: "", true: "test"}[crash > 1], store.currentState().Joining)
 						return death
 					}
 
@@ -354,7 +354,7 @@ func TestJoinSurvivesACrashAtEveryStep(t *testing.T) {
 
 					if crash == 5 {
 						waitClosed(t, died)
-						require.Empty(t, store.now().ClusterID)
+						require.Empty(t, store.currentState().ClusterID)
 						return death
 					}
 
@@ -369,10 +369,10 @@ func TestJoinSurvivesACrashAtEveryStep(t *testing.T) {
 					eventually(t, func() bool { return membersOn(g).Self == Nonvoter })
 					require.Equal(t, storeState{
 						Format: storeFormat, StoreID: store.ID(), Joining: "test", Founding: Founding{ClusterID: "test"},
-						JoinedAt: store.now().JoinedAt, Begun: true,
-					}, store.now())
+						JoinedAt: store.currentState().JoinedAt, Begun: true,
+					}, store.currentState())
 
-					require.NotZero(t, store.now().JoinedAt)
+					require.NotZero(t, store.currentState().JoinedAt)
 					eventually(t, func() bool {
 						l := c.groups[0]
 						err := l.Promote(within(t, patienceOfTests), store.ID(), membersOn(l).Version)
@@ -392,8 +392,8 @@ func TestJoinSurvivesACrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// On real disks and sockets: a founder's cluster of three, a fourth that joins by
-// a snapshot, moves to another port and gets a vote; then all are stopped.
+// On real disks and sockets: three stores bootstrap a cluster. A fourth joins by a snapshot, moves to another port and becomes a
+// voter. Then all are stopped.
 func TestJoinOnDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -464,7 +464,7 @@ func TestJoinOnDisk(t *testing.T) {
 			d.close(i)
 		}
 
-		// Two of the founders and the one who joined are three of four.
+		// Two initial members and the store that joined are three of four.
 		up(moved)
 		defer down()
 
@@ -510,6 +510,6 @@ func TestHostileApplications(t *testing.T) {
 		require.Error(t, err, junk)
 	}
 
-	_, err := DecodeApplication(make([]byte, storeLimit+1))
+	_, err := DecodeApplication(make([]byte, maxStoreFileSize+1))
 	require.Error(t, err)
 }

@@ -8,33 +8,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file tracks who leads. Raft's state alone is not enough: a new leader may not yet have applied what its predecessors
-// committed. So the goroutine watch starts confirm after each election that this replica wins, and confirm commits an empty
-// batch. Only then is the leader confirmed, and proposable lets entries through. refresh publishes each change to the
-// callers of Leadership.
+// This file tracks the current leader. Raft's state alone is not enough, because a new leader may not yet have applied what its
+// predecessors committed. So after each election that this replica wins, the goroutine watchLeadership starts confirmLeadership,
+// which commits an empty batch. Only then is the leader confirmed, and checkProposable lets entries through. publishLeadership
+// publishes each change to the callers of Leadership.
 
-// Leader returns who leads as far as this replica knows.
+// Leader returns the leader, as far as this replica knows.
 func (g *Group) Leader() (Server, bool) {
 	s := g.knownLeader()
 	return s, s != (Server{})
 }
 
-// IsLeader says that this replica leads and that everything committed before
-// its term has been applied here. It may have been replaced already without
-// having heard of it: decide nothing by it that a ReadIndex or an entry does
-// not confirm.
-func (g *Group) IsLeader() bool { return g.proposable() == nil }
+// IsLeader reports whether this replica is the leader and has applied everything that was committed before its term. The replica
+// may already have been replaced without knowing it, so do not base a decision on the result unless a ReadIndex or a committed
+// entry confirms it.
+func (g *Group) IsLeader() bool { return g.checkProposable() == nil }
 
-// Leadership returns the state of now and a channel that is closed when it has
-// been replaced. On a closed group there is no leader.
+// Leadership returns the current state, and a channel that is closed when the state changes. A closed group has no leader.
 func (g *Group) Leadership() (Leadership, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.state, g.changed
 }
 
-// AwaitLeader returns when a leader is known, this replica only once it is
-// confirmed.
+// AwaitLeader waits until a leader is known. If this replica is the leader, it waits until its leadership is confirmed.
 func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 	for {
 		state, changed := g.Leadership()
@@ -42,7 +39,7 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 			return state, nil
 		}
 		if g.roster.standing() == Removed {
-			return state, g.removed()
+			return state, g.removedError()
 		}
 
 		select {
@@ -55,8 +52,8 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 	}
 }
 
-// knownLeader names the leader by the address that it gives itself, so that one
-// that moved is named by its address of now.
+// knownLeader returns the leader with the address that the leader itself advertises, so a leader that has moved is returned with
+// its current address.
 func (g *Group) knownLeader() Server {
 	addr, id := g.raft.LeaderWithID()
 	switch {
@@ -69,25 +66,24 @@ func (g *Group) knownLeader() Server {
 	return Server{ID: string(id), Addr: addressOf(id, addr)}
 }
 
-func (g *Group) removed() error {
+func (g *Group) removedError() error {
 	return &StoreRemoved{StoreID: g.cfg.Self.ID, ClusterID: g.cfg.ClusterID}
 }
 
-// proposable is nil on a leader whose first batch of this term is applied:
-// before that its state may lack what its predecessor committed. The term is
-// compared, not a flag: a replica that lost leadership and won it again before
-// anybody looked must confirm anew.
-func (g *Group) proposable() error {
+// checkProposable returns nil on a leader that has applied its first batch of the current term. Before that, its state may lack
+// entries that its predecessor committed. It compares terms instead of using a flag, because a replica that lost leadership and
+// regained it unnoticed must be confirmed again.
+func (g *Group) checkProposable() error {
 	switch {
 	case g.storage.disk != nil && g.storage.disk.failure() != nil:
 		return &NotLeader{} // the other replicas will elect a leader
 	case g.machine.failure() != nil:
 		return g.machine.failure()
 	case g.roster.standing() == Removed:
-		return g.removed()
+		return g.removedError()
 	case g.raft.State() != raft.Leader:
 		return &NotLeader{Leader: g.leaderOtherThanSelf()}
-	case g.confirmed.Load() != g.raft.CurrentTerm():
+	case g.confirmedTerm.Load() != g.raft.CurrentTerm():
 		return errUnconfirmed
 	}
 
@@ -103,57 +99,56 @@ func (g *Group) leaderOtherThanSelf() Server {
 	return Server{}
 }
 
-func observed(o *raft.Observation) bool {
+func isLeaderObservation(o *raft.Observation) bool {
 	_, ok := o.Data.(raft.LeaderObservation)
 	return ok
 }
 
-// watch follows raft until the group closes. leading says that this replica has won or lost the lead, and seen that it knows
-// another leader. After each event, watch publishes the state and has the queue look again at its waiting entries. It must
-// not block: raft waits for it at every change of leadership.
-func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
+// watchLeadership follows raft's events until the group closes. leaderCh signals that this replica has won or lost leadership,
+// and observations signals that it has learned of another leader. After each event, watchLeadership publishes the state and makes
+// the queue re-examine its waiting entries. It must not block, because raft waits for it at every change of leadership.
+func (g *Group) watchLeadership(leaderCh <-chan bool, observations <-chan raft.Observation) {
 	defer g.tasks.Done()
 
-	was, members := g.roster.members()
+	previous, membersChanged := g.roster.members()
 	for {
 		select {
-		case <-members:
-			var now Members
-			now, members = g.roster.members()
-			for _, m := range was.List {
-				if _, stays := now.Find(m.ID); !stays { // forget the former member, and wake the calls that wait for it
-					g.net.answered(raft.ServerID(m.ID), contact{})
+		case <-membersChanged:
+			var current Members
+			current, membersChanged = g.roster.members()
+			for _, m := range previous.List {
+				if _, stillMember := current.Find(m.ID); !stillMember { // forget the former member, and wake the calls that wait for it
+					g.transport.recordContact(raft.ServerID(m.ID), contact{})
 				}
 			}
 
-			was = now
-		case lead := <-leading:
-			if lead {
+			previous = current
+		case isLeader := <-leaderCh:
+			if isLeader {
 				g.tasks.Add(1)
-				go g.confirm()
+				go g.confirmLeadership()
 			}
-		case <-seen:
+		case <-observations:
 		case <-g.closed:
-			// Raft must not wait for us while it shuts down; it gives up its
-			// channel when it does.
+			// Raft does not wait for this goroutine while it shuts down: it stops sending on leaderCh.
 			return
 		}
 
-		g.refresh()
-		g.queue.poke()
+		g.publishLeadership()
+		g.queue.wakeUp()
 	}
 }
 
-// confirm begins a leader's term with an empty batch. When it has been applied, so has
+// confirmLeadership begins a leader's term with an empty batch. When it has been applied, so has
 // everything that was committed before.
-func (g *Group) confirm() {
+func (g *Group) confirmLeadership() {
 	defer g.tasks.Done()
 
 	for g.raft.State() == raft.Leader && !g.isClosed() {
 		future := g.apply([]byte{batchVersion}, enqueueTimeout) // a batch without entries
 		if future.Error() == nil {
-			if out, ok := future.Response().(outcome); ok {
-				g.confirmTerm(out.term)
+			if out, ok := future.Response().(batchOutcome); ok {
+				g.recordConfirmedTerm(out.term)
 			}
 			break
 		}
@@ -166,35 +161,35 @@ func (g *Group) confirm() {
 		}
 	}
 
-	g.refresh()
-	g.queue.poke()
+	g.publishLeadership()
+	g.queue.wakeUp()
 }
 
-// confirmTerm notes that the first batch of a term is applied. It keeps the greater term: a replica that replays a long log
-// may apply the first batches of two terms together, and hear of the older one last.
-func (g *Group) confirmTerm(term uint64) {
+// recordConfirmedTerm records that the first batch of a term is applied. It keeps the greater term, because a replica that
+// replays a long log may apply the first batches of two terms together, and be notified of the older one last.
+func (g *Group) recordConfirmedTerm(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.confirmed.Store(max(term, g.confirmed.Load()))
+	g.confirmedTerm.Store(max(term, g.confirmedTerm.Load()))
 }
 
-// refresh publishes who leads. It looks under the lock: otherwise an earlier look could replace a later one, and a leader
-// would never learn that it leads.
-func (g *Group) refresh() {
+// publishLeadership publishes the current leader. It reads the state under the lock. Otherwise an older reading could overwrite a
+// newer one, and a leader would never learn that it is the leader.
+func (g *Group) publishLeadership() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	now := Leadership{Leader: g.knownLeader(), Self: g.IsLeader(), Term: g.raft.CurrentTerm()}
+	current := Leadership{Leader: g.knownLeader(), Self: g.IsLeader(), Term: g.raft.CurrentTerm()}
 	if g.isClosed() {
-		now.Leader = Server{}
-		now.Self = false
+		current.Leader = Server{}
+		current.Self = false
 	}
 
-	if now == g.state {
+	if current == g.state {
 		return
 	}
 
-	g.state = now
+	g.state = current
 	close(g.changed)
 	g.changed = make(chan struct{})
 }

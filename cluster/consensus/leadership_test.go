@@ -17,10 +17,10 @@ func TestAnOldLookDoesNotHideTheLeader(t *testing.T) {
 		g := c.groups[0]
 		for range 20 {
 			g.mu.Lock()
-			term := g.confirmed.Swap(0)
-			go g.refresh()
+			term := g.confirmedTerm.Swap(0)
+			go g.publishLeadership()
 			runtime.Gosched()
-			g.confirmed.Store(term)
+			g.confirmedTerm.Store(term)
 			g.mu.Unlock()
 
 			synctest.Wait()

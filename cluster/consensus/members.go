@@ -14,27 +14,27 @@ import (
 )
 
 // The roster tracks the members of the group as one replica knows them, and whether this store is one. It has three sources.
-// rosterLog and rosterSnapshots wrap raft's storage, and report configurations as they are stored. machine (fsm.go) reports
-// them when they are committed. A peer's answer to the greeting (transport.go) may report this store's removal. The roster
-// saves in the Store that the log has begun, and that the store has joined or was removed. change.go changes the members.
+// rosterLog and rosterSnapshots wrap raft's storage, and report configurations as they are stored. machine (fsm.go) reports them
+// when they are committed. A peer's response to the hello message (transport.go) may report this store's removal. The roster
+// saves in the Store that the log has begun, and that the store has joined or was removed. members_change.go changes the members.
 
-// Standing is what a store is in its group.
+// Standing is a store's membership status in its group.
 type Standing uint8
 
 const (
-	// Waiting: not a member yet, or not known to be one. The replica holds
-	// nothing, serves nothing and gives no vote that counts, until a leader adds it.
+	// Waiting means that the store is not a member yet, or is not known to be one. Until a leader adds it, the replica holds
+	// nothing, serves nothing and casts no vote that counts.
 	Waiting Standing = iota
-	// Nonvoter: applies the log, has no vote and is not counted for commits.
+	// Nonvoter means that the store applies the log, but does not vote and does not count towards commits.
 	Nonvoter
-	// Voter: votes, may lead, and is counted for commits.
+	// Voter means that the store votes, may become the leader, and counts towards commits.
 	Voter
-	// Removed: was a member and is none any more, for good. The data stays as it
-	// is; to come back, the silo starts with an empty directory, as a new store.
+	// Removed means that the store has been permanently removed. Its data is left untouched. To come back, the silo must start
+	// with an empty directory, as a new store.
 	Removed
 )
 
-// String names the standing.
+// String returns the name of the standing.
 func (s Standing) String() string {
 	switch s {
 	case Waiting:
@@ -50,11 +50,10 @@ func (s Standing) String() string {
 	return fmt.Sprintf("Standing(%d)", uint8(s))
 }
 
-// ErrRemoved matches *StoreRemoved: this store is no member of its cluster any
-// more, and what was asked of it has not been done.
+// ErrRemoved matches *StoreRemoved: this store is no longer a member of its cluster, and the operation has not been performed.
 var ErrRemoved = errors.New("store was removed from its cluster")
 
-// StoreRemoved says that this store was removed from its cluster.
+// StoreRemoved reports that this store was removed from its cluster.
 type StoreRemoved struct{ StoreID, ClusterID string }
 
 func (e *StoreRemoved) Error() string {
@@ -67,25 +66,24 @@ func (e *StoreRemoved) Is(target error) bool { return target == ErrRemoved }
 
 // Members is the group's membership as one replica has applied it.
 type Members struct {
-	// Version numbers configurations, the same on every replica; a later one has
-	// a greater number. It is not a position. Zero while none is known.
+	// Version identifies the configuration, and is the same on every replica. A later configuration has a greater version. It is
+	// not a position, and is zero while no configuration is known.
 	Version uint64
-	List    []Member // by id
-	Self    Standing // of this replica
+	List    []Member // sorted by id
+	Self    Standing // the standing of this replica
 }
 
 // Member is one store of the group.
 type Member struct {
 	Server
 	Voter bool
-	// LastContact is when this replica last had an answer from the member: on
-	// the leader, of every member; elsewhere of the leader alone. Zero when it
-	// had none, and of this replica itself.
+	// LastContact is when this replica last heard from the member. The leader knows it for every member, and other replicas only
+	// for the leader. It is zero if there was no contact, and for this replica itself.
 	LastContact time.Time
-	// Behind is, on the leader, by how many entries of the raft log the member's
-	// log was shorter when it last answered.
+	// Behind is the number of Raft log entries by which the member's log was shorter than the leader's at its last response. It
+	// is set only on the leader.
 	Behind uint64
-	// CaughtUp says, on the leader, that Promote would not refuse the member.
+	// CaughtUp reports whether Promote would accept the member. It is set only on the leader.
 	CaughtUp bool
 }
 
@@ -112,27 +110,26 @@ func (m Members) Voters() int {
 	return n
 }
 
-// Members returns the membership of now, as far as this replica has applied the
-// log, and a channel that is closed when it has been replaced. LastContact,
-// Behind and CaughtUp change without that.
+// Members returns the current membership, as far as this replica has applied the log, and a channel that is closed when the
+// membership changes. Changes of LastContact, Behind and CaughtUp do not close the channel.
 func (g *Group) Members() (Members, <-chan struct{}) {
 	m, changed := g.roster.members()
-	lead := g.raft.State() == raft.Leader
+	isLeader := g.raft.State() == raft.Leader
 	_, leader := g.raft.LeaderWithID()
-	end := g.raft.LastIndex()
+	lastIndex := g.raft.LastIndex()
 	for i := range m.List {
 		member := &m.List[i]
 		switch {
 		case member.ID == g.cfg.Self.ID:
-		case lead:
-			c := g.net.contact(raft.ServerID(member.ID))
+		case isLeader:
+			c := g.transport.contact(raft.ServerID(member.ID))
 			member.LastContact = c.at
-			if c.end < end {
-				member.Behind = end - c.end
+			if c.lastIndex < lastIndex {
+				member.Behind = lastIndex - c.lastIndex
 			}
 
-			// The member must have stored the entry that added it: by that entry it remembers that its log has begun.
-			member.CaughtUp = time.Since(c.at) < 4*g.cfg.Heartbeat && member.Behind <= promotable && c.end >= m.Version
+			// The member must have stored the entry that added it, because that entry makes it record that its log has begun.
+			member.CaughtUp = time.Since(c.at) < 4*g.cfg.Heartbeat && member.Behind <= maxPromotionLag && c.lastIndex >= m.Version
 		case member.ID == string(leader):
 			member.LastContact = g.raft.LastContact()
 		}
@@ -141,17 +138,18 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 	return m, changed
 }
 
-// checkMembership finds out whether this store was removed while it was away or cut off, because nobody would contact it
-// then. While no leader is known, it connects to the other members now and then. Their answer to the greeting tells it.
+// checkMembership finds out whether this store was removed while it was offline or partitioned, because no member would contact
+// it in that case. While no leader is known, it periodically connects to the other members. Their response to the hello message
+// reveals a removal.
 //
-// With a Guard, it also connects to all voters at the start. They so learn of this incarnation, and any of them can later
+// With a Guard, it also connects to all voters at startup. This way they learn of this incarnation, and any of them can later
 // recognise an old copy of this store.
 func (g *Group) checkMembership() {
 	defer g.tasks.Done()
 
 	if g.cfg.Guard != nil {
 		members, _ := g.roster.members()
-		g.greet(slices.DeleteFunc(members.List, func(m Member) bool { return !m.Voter }))
+		g.pingMembers(slices.DeleteFunc(members.List, func(m Member) bool { return !m.Voter }))
 	}
 
 	tick := time.NewTicker(5 * g.cfg.Heartbeat)
@@ -171,22 +169,22 @@ func (g *Group) checkMembership() {
 		}
 
 		members, _ := g.roster.members()
-		if members.Self == Removed || !g.roster.admitted() {
+		if members.Self == Removed || !g.roster.hasJoined() {
 			continue
 		}
 
-		g.greet(members.List)
+		g.pingMembers(members.List)
 	}
 }
 
-// greet begins a connection to each member, and ends it.
-func (g *Group) greet(members []Member) {
+// pingMembers opens a connection to each member, which performs the handshake, and closes it.
+func (g *Group) pingMembers(members []Member) {
 	for _, m := range members {
 		if m.ID == g.cfg.Self.ID || g.isClosed() {
 			continue
 		}
 
-		if c, err := g.net.stream.Dial(raft.ServerAddress(m.Addr), g.cfg.Heartbeat); err == nil {
+		if c, err := g.transport.stream.Dial(raft.ServerAddress(m.Addr), g.cfg.Heartbeat); err == nil {
 			_ = c.Close()
 		}
 	}
@@ -194,27 +192,27 @@ func (g *Group) greet(members []Member) {
 
 // roster is what a replica knows of the group's members, itself included.
 type roster struct {
-	self  string
-	store *Store // nil: nothing outlives the group
-	off   switches
-	// returns is Config.Returns. Then joinedAt is the configuration of the last Store.Recall, if that is later.
-	returns bool
+	self     string
+	store    *Store // nil if the membership is not persisted
+	disabled switches
+	// canRejoin is Config.Returns. If it is set, joinedAt is the configuration of the last Store.Recall, if that is later.
+	canRejoin bool
 
 	mu        sync.Mutex
-	committed Members // what has been applied
-	opened    Members // the log's last configuration at opening, perhaps uncommitted; shown until it is applied or cut off
-	named     uint64  // the newest configuration in the log, committed or not, that names us
-	joinedAt  uint64  // the committed configuration that first named this store; 0 for a founder
-	joined    bool    // this store is a founder, or a committed configuration has named it
+	committed Members // the last configuration that was applied
+	atOpen    Members // the log's last configuration at opening, perhaps uncommitted; reported until it is applied or truncated
+	listedAt  uint64  // the newest configuration in the log, committed or not, that lists this store
+	joinedAt  uint64  // the committed configuration that first listed this store; 0 for an initial member
+	joined    bool    // this store is an initial member, or a committed configuration has listed it
 	removed   bool
 	changed   chan struct{}
 }
 
 func newRoster(cfg Config) *roster {
-	r := &roster{self: cfg.Self.ID, store: cfg.Identity, off: cfg.off, returns: cfg.Returns, changed: make(chan struct{})}
+	r := &roster{self: cfg.Self.ID, store: cfg.Identity, disabled: cfg.disabled, canRejoin: cfg.Returns, changed: make(chan struct{})}
 	r.joined = len(cfg.Founders) > 0
-	if !r.joined || r.returns {
-		st := r.store.now()
+	if !r.joined || r.canRejoin {
+		st := r.store.currentState()
 		r.joined = st.ClusterID != ""
 		r.joinedAt = st.JoinedAt
 	}
@@ -222,16 +220,16 @@ func newRoster(cfg Config) *roster {
 	return r
 }
 
-// open takes over the newest configuration of a log that is not empty.
-func (r *roster) open(index uint64, conf raft.Configuration, named uint64) error {
+// open initializes the roster with the newest configuration of a log that is not empty.
+func (r *roster) open(index uint64, conf raft.Configuration, listedAt uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.named = named
-	r.opened = Members{Version: index, List: membersOf(conf)}
-	r.opened.Self = standingIn(r.opened, r.self)
+	r.listedAt = listedAt
+	r.atOpen = Members{Version: index, List: membersOf(conf)}
+	r.atOpen.Self = standingIn(r.atOpen, r.self)
 
-	return r.begun()
+	return r.markBegun()
 }
 
 func standingIn(m Members, id string) Standing {
@@ -249,17 +247,17 @@ func standingIn(m Members, id string) Standing {
 func (r *roster) members() (Members, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	m := r.shown()
+	m := r.current()
 	m.List = slices.Clone(m.List)
 	return m, r.changed
 }
 
-// shown returns the members to report: the committed ones, or those found at opening if these are newer. The caller holds
+// current returns the members to report: the committed ones, or those found at opening if these are newer. The caller holds
 // mu.
-func (r *roster) shown() Members {
+func (r *roster) current() Members {
 	m := r.committed
-	if r.opened.Version > m.Version {
-		m = r.opened
+	if r.atOpen.Version > m.Version {
+		m = r.atOpen
 	}
 	if r.removed {
 		m.Self = Removed
@@ -271,69 +269,69 @@ func (r *roster) shown() Members {
 func (r *roster) standing() Standing {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.shown().Self
+	return r.current().Self
 }
 
-// admitted says that this store has been a member.
-func (r *roster) admitted() bool {
+// hasJoined reports whether this store has ever been a member.
+func (r *roster) hasJoined() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.joined
 }
 
-// member returns the version of the newest configuration in this replica's log that names this store. The greeting carries
-// it.
-func (r *roster) member() uint64 {
+// listedVersion returns the version of the newest configuration in this replica's log that lists this store. The hello message
+// carries it.
+func (r *roster) listedVersion() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.returns {
-		return max(r.named, r.joinedAt)
+	if r.canRejoin {
+		return max(r.listedAt, r.joinedAt)
 	}
 
-	return r.named
+	return r.listedAt
 }
 
-// logged notes a configuration that was appended to the log. The append is acknowledged only after logged returns. So if the
-// leader knows that a store has the entry that adds it, the store has durably noted that its log has begun.
-func (r *roster) logged(index uint64, conf raft.Configuration) error {
+// onAppended records a configuration that was appended to the log. The append is acknowledged only after onAppended returns. So
+// if the leader knows that a store has the entry that adds it, the store has durably recorded that its log has begun.
+func (r *roster) onAppended(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if !names(conf, r.self) {
+	if !hasServer(conf, r.self) {
 		return nil
 	}
 
-	r.named = max(r.named, index)
-	return r.begun()
+	r.listedAt = max(r.listedAt, index)
+	return r.markBegun()
 }
 
-// begun notes durably that this store's log holds something.
-func (r *roster) begun() error {
-	if r.store == nil || r.store.now().Begun {
+// markBegun durably records that this store's log is not empty.
+func (r *roster) markBegun() error {
+	if r.store == nil || r.store.currentState().Begun {
 		return nil
 	}
-	return r.store.change(func(st *storeState) { st.Begun = true })
+	return r.store.update(func(st *storeState) { st.Begun = true })
 }
 
-// cut notes that the entries from index on were deleted.
-func (r *roster) cut(index uint64) {
+// onTruncated records that the entries from index on were deleted.
+func (r *roster) onTruncated(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.named >= index {
-		r.named = r.committed.Version // raft has one uncommitted configuration at most, so the one before is committed
+	if r.listedAt >= index {
+		r.listedAt = r.committed.Version // raft has one uncommitted configuration at most, so the one before is committed
 	}
 
-	if r.opened.Version >= index {
-		r.opened = Members{}
+	if r.atOpen.Version >= index {
+		r.atOpen = Members{}
 		r.notify()
 	}
 }
 
-// commit takes over a committed configuration. The first that names this store completes its joining. A later one without
-// this store is its removal, unless the store may return and the log already has an entry that adds it again.
-func (r *roster) commit(index uint64, conf raft.Configuration) error {
+// onCommitted adopts a committed configuration. The first one that lists this store completes its join. A later one without this
+// store is its removal, unless the store may rejoin and the log already has an entry that adds it again.
+func (r *roster) onCommitted(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -349,22 +347,22 @@ func (r *roster) commit(index uint64, conf raft.Configuration) error {
 		r.joined = true
 		r.joinedAt = max(r.joinedAt, index)
 		err = r.save(func(st *storeState) { st.ClusterID, st.JoinedAt, st.Begun = st.Joining, r.joinedAt, true })
-	// A replay also passes the configurations from before this store joined. Those lack it too, and are no removal.
-	case next.Self == Waiting && r.joined && index > r.joinedAt && (!r.returns || index > r.named):
-		err = r.remove()
+		// A replay also includes the configurations from before this store joined. They do not list it either, but are not a removal.
+	case next.Self == Waiting && r.joined && index > r.joinedAt && (!r.canRejoin || index > r.listedAt):
+		err = r.markRemoved()
 	}
 
 	r.committed = next
-	if r.opened.Version <= index {
-		r.opened = Members{}
+	if r.atOpen.Version <= index {
+		r.atOpen = Members{}
 	}
 
 	r.notify()
 	return err
 }
 
-// told notes that another member has applied our removal.
-func (r *roster) told() error {
+// onRemovalReported records that another member has applied this store's removal.
+func (r *roster) onRemovalReported() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -373,16 +371,16 @@ func (r *roster) told() error {
 	}
 	defer r.notify()
 
-	return r.remove()
+	return r.markRemoved()
 }
 
-// remove is called under mu.
-func (r *roster) remove() error {
+// markRemoved durably records this store's removal. The caller holds mu.
+func (r *roster) markRemoved() error {
 	r.removed = true
 	return r.save(func(st *storeState) { st.Removed = true })
 }
 
-// notify is called under mu.
+// notify wakes the goroutines that wait for a membership change. The caller holds mu.
 func (r *roster) notify() {
 	close(r.changed)
 	r.changed = make(chan struct{})
@@ -392,21 +390,20 @@ func (r *roster) save(f func(*storeState)) error {
 	if r.store == nil {
 		return nil
 	}
-	return r.store.change(f)
+	return r.store.update(f)
 }
 
-// dismissed says whether a connecting store has been removed. version is the newest configuration that names the store in
-// its own log. Either log may be behind the other, so only a later committed configuration without the store proves a
-// removal.
-func (r *roster) dismissed(id string, version uint64) bool {
+// wasRemoved reports whether a connecting store has been removed. version is the newest configuration that lists the store in its
+// own log. Either log may be behind the other, so only a later committed configuration without the store proves a removal.
+func (r *roster) wasRemoved(id string, version uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, member := r.committed.Find(id)
-	return !member && (version < r.committed.Version || r.off.dismissals.On())
+	return !member && (version < r.committed.Version || r.disabled.removals.On())
 }
 
-// switches turn single rules off, for the tests that show that each is needed.
-type switches struct{ dismissals, versions, promotions, votes faults.Switch }
+// switches disable individual safety rules, for the tests that show that each rule is needed.
+type switches struct{ removals, versions, promotions, votes faults.Switch }
 
 func membersOf(conf raft.Configuration) []Member {
 	out := make([]Member, 0, len(conf.Servers))
@@ -418,17 +415,17 @@ func membersOf(conf raft.Configuration) []Member {
 	return out
 }
 
-func names(conf raft.Configuration, id string) bool {
+func hasServer(conf raft.Configuration, id string) bool {
 	return slices.ContainsFunc(conf.Servers, func(s raft.Server) bool { return string(s.ID) == id })
 }
 
-// rosterLog tells the roster of the configurations that pass through a log, and lets the log go on behind the newest
+// rosterLog reports the configurations that are appended to a log to the roster, and preserves the entries that follow the newest
 // snapshot.
 type rosterLog struct {
 	raft.LogStore
-	roster *roster
-	base   *snapshotBase
-	keep   func() uint64 // the last index that compaction may delete, see diskSnapshots.keep; nil: no limit
+	roster          *roster
+	base            *snapshotBase
+	compactionLimit func() uint64 // the last index that compaction may delete, see diskSnapshots.compactionLimit; nil: no limit
 }
 
 // StoreLog implements raft.LogStore.
@@ -442,7 +439,7 @@ func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
 
 	for _, log := range logs {
 		if log.Type == raft.LogConfiguration {
-			if err := l.roster.logged(log.Index, raft.DecodeConfiguration(log.Data)); err != nil {
+			if err := l.roster.onAppended(log.Index, raft.DecodeConfiguration(log.Data)); err != nil {
 				return err
 			}
 		}
@@ -451,20 +448,20 @@ func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. Raft calls it for three reasons: to drop the whole log after it has installed a
-// snapshot, to compact the log's front after it has taken one, and to cut off an end that differs from the leader's. The
-// first two are narrowed here.
+// DeleteRange implements raft.LogStore. Raft calls it for three reasons: to drop the whole log after it has installed a snapshot,
+// to compact the log's front after it has taken one, and to truncate a suffix that differs from the leader's. In the first two
+// cases, this method narrows the range.
 func (l *rosterLog) DeleteRange(first, last uint64) error {
-	end, err := l.LastIndex()
+	lastIndex, err := l.LastIndex()
 	if err != nil {
 		return err
 	}
 
 	switch base := l.base.get().index; {
-	case last >= end && first <= base && base < end: // a snapshot was installed: what follows it stays, see snapshotBase
+	case last >= lastIndex && first <= base && base < lastIndex: // a snapshot was installed: keep the entries after it, see snapshotBase
 		last = base
-	case last < end && l.keep != nil: // a snapshot was taken: keep enough log to start from either of the two newest
-		last = min(last, l.keep())
+	case last < lastIndex && l.compactionLimit != nil: // a snapshot was taken: keep enough log to start from either of the two newest
+		last = min(last, l.compactionLimit())
 	}
 
 	if first > last {
@@ -474,17 +471,17 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 		return err
 	}
 
-	if last >= end { // the log's end was deleted; a deletion at its front takes only committed entries
-		l.roster.cut(first)
+	if last >= lastIndex { // the log's end was deleted; a deletion at its front removes only committed entries
+		l.roster.onTruncated(first)
 	}
 
 	return nil
 }
 
-// GetLog implements raft.LogStore. A leader that finds no entry sends the snapshot instead. For the base, which the log may
-// lack, raft gets a made-up entry with the right term (base.go).
+// GetLog implements raft.LogStore. A leader that finds no entry sends the snapshot instead. For the base, which the log may lack,
+// raft gets a placeholder entry with the right term (snapshots_base.go).
 func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
-	// Without the first entry, a new replica begins with the snapshot. Its build may be unable to apply entries of long ago.
+	// Hide the first entry, so that a new replica begins with the snapshot. Its build may be unable to apply very old entries.
 	if index == 1 && l.base.get().index > 1 {
 		if end, err := l.LastIndex(); err == nil && end > 1 {
 			return raft.ErrLogNotFound
@@ -492,7 +489,7 @@ func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 	}
 
 	err := l.LogStore.GetLog(index, entry)
-	if errors.Is(err, raft.ErrLogNotFound) && l.base.standIn(index, entry) {
+	if errors.Is(err, raft.ErrLogNotFound) && l.base.fillPlaceholder(index, entry) {
 		return nil
 	}
 
@@ -502,23 +499,22 @@ func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 // IsMonotonic implements raft.MonotonicLogStore: raft then deletes what an installed snapshot replaces. See snapshotBase.
 func (l *rosterLog) IsMonotonic() bool { return true }
 
-// rosterSnapshots tells the roster of the configurations that come with
-// snapshots.
+// rosterSnapshots reports the configurations that come with snapshots to the roster.
 type rosterSnapshots struct {
 	raft.SnapshotStore
-	roster *roster
-	base   *snapshotBase
-	end    func() (uint64, error) // of the log
+	roster    *roster
+	base      *snapshotBase
+	lastIndex func() (uint64, error) // returns the last index of the log
 }
 
 // Create implements raft.SnapshotStore.
 func (s *rosterSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
 	conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
-	end, err := s.end()
+	lastIndex, err := s.lastIndex()
 	if err != nil {
 		return nil, err
 	}
-	if s.base.supersedes(index, end) {
+	if s.base.supersedes(index, lastIndex) {
 		return nil, errSuperseded
 	}
 
@@ -544,15 +540,15 @@ type rosterSink struct {
 	raft.SnapshotSink
 	roster *roster
 	conf   raft.Configuration
-	index  uint64 // of conf
+	index  uint64 // the index of conf
 	base   *snapshotBase
-	last   entryID // that the snapshot holds
+	last   entryID // the last entry that the snapshot covers
 }
 
 // Close implements raft.SnapshotSink.
 func (s *rosterSink) Close() error {
-	if err := s.base.move(s.last, s.SnapshotSink); err != nil {
+	if err := s.base.advance(s.last, s.SnapshotSink); err != nil {
 		return err
 	}
-	return s.roster.logged(s.index, s.conf)
+	return s.roster.onAppended(s.index, s.conf)
 }

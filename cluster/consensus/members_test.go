@@ -19,10 +19,10 @@ import (
 
 // spare adds a store that is no member of anything yet, and returns its number.
 func (c *trio) spare() int {
-	i := len(c.founders)
-	c.founders = append(c.founders, Server{ID: fmt.Sprintf("store-%d", i), Addr: fmt.Sprintf("silo-%d", i)})
+	i := len(c.servers)
+	c.servers = append(c.servers, Server{ID: fmt.Sprintf("store-%d", i), Addr: fmt.Sprintf("silo-%d", i)})
 	c.stores = append(c.stores, NewMemoryStore())
-	c.ids = append(c.ids, memoryIdentity(c.founders[i].ID))
+	c.ids = append(c.ids, memoryIdentity(c.servers[i].ID))
 	c.groups, c.fsms = append(c.groups, nil), append(c.fsms, nil)
 
 	return i
@@ -68,7 +68,7 @@ func applyTo(ctx context.Context, a Application, groups []*Group) (Admission, er
 // join makes a spare store a member and starts it.
 func (c *trio) join(i int) {
 	c.t.Helper()
-	cluster, err := Join(within(c.t, patienceOfTests), c.ids[i], c.founders[i].Addr, []string{"any"}, c.apply)
+	cluster, err := Join(within(c.t, patienceOfTests), c.ids[i], c.servers[i].Addr, []string{"any"}, c.apply)
 	require.NoError(c.t, err)
 	require.Equal(c.t, "test", cluster)
 	c.start(i)
@@ -86,12 +86,12 @@ func (c *trio) change(f func(ctx context.Context, g *Group, version uint64) erro
 
 func (c *trio) promote(i int) {
 	c.t.Helper()
-	c.change(func(ctx context.Context, g *Group, at uint64) error { return g.Promote(ctx, c.founders[i].ID, at) })
+	c.change(func(ctx context.Context, g *Group, at uint64) error { return g.Promote(ctx, c.servers[i].ID, at) })
 }
 
 func (c *trio) remove(i int) {
 	c.t.Helper()
-	c.change(func(ctx context.Context, g *Group, at uint64) error { return g.Remove(ctx, c.founders[i].ID, at) })
+	c.change(func(ctx context.Context, g *Group, at uint64) error { return g.Remove(ctx, c.servers[i].ID, at) })
 }
 
 func (c *trio) standing(i int) Standing {
@@ -142,7 +142,7 @@ func TestTwoStoresJoinAtOnceUnderLoad(t *testing.T) {
 		var joins sync.WaitGroup
 		for _, i := range []int{d, e} {
 			joins.Go(func() {
-				_, err := Join(within(t, patienceOfTests), c.ids[i], c.founders[i].Addr, []string{"nobody", "any"},
+				_, err := Join(within(t, patienceOfTests), c.ids[i], c.servers[i].Addr, []string{"nobody", "any"},
 					func(ctx context.Context, seed string, a Application) (Admission, error) {
 						if seed == "nobody" {
 							return Admission{}, errors.New("connection refused")
@@ -179,7 +179,7 @@ func TestTwoStoresJoinAtOnceUnderLoad(t *testing.T) {
 			eventually(t, func() bool { return membersOn(g).Voters() == 5 })
 		}
 
-		// They count: two of the founders may die, and entries still get through.
+		// They count: two of the initial members may die, and entries still get through.
 		c.kill((l + 1) % 3)
 		c.kill((l + 2) % 3)
 		c.propose(c.leader(), "with those who joined")
@@ -221,7 +221,7 @@ func TestJoiningStoreIsGivenASnapshot(t *testing.T) {
 		waitClosed(t, c.groups[e].Ready())
 		require.Len(t, membersOn(c.groups[e]).List, 5)
 
-		_, ok := membersOn(c.groups[e]).Find(c.founders[d].ID)
+		_, ok := membersOn(c.groups[e]).Find(c.servers[d].ID)
 		require.True(t, ok)
 
 		// A restart tells the members before a leader is there.
@@ -250,7 +250,7 @@ func TestDeadVoterIsReplacedAndTheGroupGoesOn(t *testing.T) {
 		c.remove(dead)
 		require.EqualValues(t, 3, membersOn(c.groups[c.leader()]).Voters())
 
-		c.kill(other) // two of the three of now are left, of the founders one
+		c.kill(other) // two of the three current members are left, and one initial member
 		c.propose(c.leader(), "b")
 		next := c.leader()
 		require.Equal(t, []string{"a", "b"}, c.fsms[next].all())
@@ -266,7 +266,7 @@ func TestLeaderThatRemovesItselfStepsDown(t *testing.T) {
 		c.propose(old, "a")
 		g := c.groups[old]
 		_, changed := g.Members()
-		require.NoError(t, g.Remove(within(t, patienceOfTests), c.founders[old].ID, membersOn(g).Version))
+		require.NoError(t, g.Remove(within(t, patienceOfTests), c.servers[old].ID, membersOn(g).Version))
 		waitClosed(t, changed)
 		require.Equal(t, Removed, c.standing(old))
 		eventually(t, func() bool { return !g.IsLeader() })
@@ -284,7 +284,7 @@ func TestLeaderThatRemovesItselfStepsDown(t *testing.T) {
 		err = c.open(old)
 		var removed *StoreRemoved
 		require.ErrorAs(t, err, &removed)
-		require.Equal(t, StoreRemoved{StoreID: c.founders[old].ID, ClusterID: "test"}, *removed)
+		require.Equal(t, StoreRemoved{StoreID: c.servers[old].ID, ClusterID: "test"}, *removed)
 		_, err = Join(t.Context(), c.ids[old], "x", []string{"any"}, c.apply)
 		require.ErrorIs(t, err, ErrRemoved)
 	})
@@ -312,7 +312,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 				}
 
 				if was.cut {
-					c.net.Isolate(c.founders[d].Addr)
+					c.net.Isolate(c.servers[d].Addr)
 				} else {
 					c.kill(d)
 				}
@@ -320,7 +320,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 				c.remove(d)
 				reign, _ := c.groups[c.leader()].Leadership()
 				if was.cut {
-					c.net.Heal(c.founders[d].Addr)
+					c.net.Heal(c.servers[d].Addr)
 				} else {
 					c.start(d)
 				}
@@ -330,7 +330,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 				now, _ := c.groups[c.leader()].Leadership()
 				require.Equal(t, reign.Term, now.Term, "it disturbed the others")
 
-				_, err := c.groups[d].net.stream.Dial(raft.ServerAddress(c.founders[0].Addr), time.Second)
+				_, err := c.groups[d].transport.stream.Dial(raft.ServerAddress(c.servers[0].Addr), time.Second)
 				require.ErrorIs(t, err, ErrRemoved, "it is silent now")
 				c.kill(d)
 				require.ErrorIs(t, c.open(d), ErrRemoved)
@@ -345,7 +345,7 @@ func TestMemberThatLagsDismissesNobody(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
 
-	for name, off := range map[string]switches{"guarded": {}, "unguarded": {dismissals: true}} {
+	for name, off := range map[string]switches{"guarded": {}, "unguarded": {removals: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -354,23 +354,23 @@ func TestMemberThatLagsDismissesNobody(t *testing.T) {
 				lags := (l + 1) % 3
 				lag := c.groups[lags].roster
 				lag.mu.Lock()
-				lag.off = off
+				lag.disabled = off
 				lag.mu.Unlock()
 
 				for i := range 3 {
 					if i != lags {
-						c.net.Cut(c.founders[i].Addr, c.founders[lags].Addr)
+						c.net.Cut(c.servers[i].Addr, c.servers[lags].Addr)
 					}
 				}
 
 				d := c.spare()
 				c.join(d)
 				waitClosed(t, c.groups[d].Ready())
-				_, knows := membersOn(c.groups[lags]).Find(c.founders[d].ID)
+				_, knows := membersOn(c.groups[lags]).Find(c.servers[d].ID)
 				require.False(t, knows)
 
-				conn, err := c.groups[d].net.stream.Dial(raft.ServerAddress(c.founders[lags].Addr), patienceOfTests)
-				if off.dismissals {
+				conn, err := c.groups[d].transport.stream.Dial(raft.ServerAddress(c.servers[lags].Addr), patienceOfTests)
+				if off.removals {
 					require.ErrorIs(t, err, ErrRemoved, "the switch is there to go wrong")
 					require.Equal(t, Removed, c.standing(d))
 					return
@@ -392,20 +392,20 @@ func TestMemberMoves(t *testing.T) {
 		f := (l + 1) % 3
 		c.kill(f)
 		c.propose(l, "a")
-		c.founders[f].Addr = "elsewhere"
+		c.servers[f].Addr = "elsewhere"
 		c.start(f)
 		admission, err := c.apply(within(t, patienceOfTests), "", c.ids[f].Application("elsewhere"))
 		require.NoError(t, err)
 		require.Equal(t, Admission{ClusterID: "test", Standing: Voter}, admission)
 
-		m, _ := membersOn(c.groups[l]).Find(c.founders[f].ID)
-		require.Equal(t, c.founders[f], m.Server)
+		m, _ := membersOn(c.groups[l]).Find(c.servers[f].ID)
+		require.Equal(t, c.servers[f], m.Server)
 		require.True(t, m.Voter)
 		require.NoError(t, c.groups[f].WaitApplied(within(t, patienceOfTests), 1))
 
 		for _, g := range c.groups {
 			eventually(t, func() bool {
-				m, _ := membersOn(g).Find(c.founders[f].ID)
+				m, _ := membersOn(g).Find(c.servers[f].ID)
 				return m.Addr == "elsewhere"
 			})
 		}
@@ -416,7 +416,7 @@ func TestMemberMoves(t *testing.T) {
 		require.NoError(t, c.groups[f].WaitApplied(within(t, patienceOfTests), 2))
 		eventually(t, func() bool {
 			s, ok := c.groups[3-l-f].Leader()
-			return ok && (s == c.founders[f] || s == c.founders[3-l-f])
+			return ok && (s == c.servers[f] || s == c.servers[3-l-f])
 		})
 	})
 }
@@ -438,7 +438,7 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 
 		eventually(t, func() bool {
 			for _, m := range membersOn(c.groups[c.leader()]).List {
-				if m.ID != c.founders[c.leader()].ID && (time.Since(m.LastContact) > time.Second || !m.CaughtUp) {
+				if m.ID != c.servers[c.leader()].ID && (time.Since(m.LastContact) > time.Second || !m.CaughtUp) {
 					return false
 				}
 			}
@@ -447,7 +447,7 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 		})
 
 		eventually(t, func() bool {
-			m, _ := membersOn(c.groups[d]).Find(c.founders[c.leader()].ID)
+			m, _ := membersOn(c.groups[d]).Find(c.servers[c.leader()].ID)
 			return time.Since(m.LastContact) < time.Second
 		})
 
@@ -456,8 +456,8 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 	})
 }
 
-// The log of a store that has a vote is lost, and with it what it acknowledged.
-// If it began anew, it would elect a leader that has not got it either.
+// A voter's log is lost, and with it the entries that it acknowledged. If the voter started from scratch, it would elect a leader
+// that lacks those entries too.
 func TestStoreWhoseLogIsLostDoesNotVote(t *testing.T) {
 	t.Parallel()
 	faults.Need(t)
@@ -466,7 +466,7 @@ func TestStoreWhoseLogIsLostDoesNotVote(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := newTrio(t, 3, func(cfg *Config) { cfg.off = off })
+				c := newTrio(t, 3, func(cfg *Config) { cfg.disabled = off })
 				l := c.leader()
 				away, loses := (l+1)%3, (l+2)%3
 				c.kill(away)
@@ -498,14 +498,14 @@ func TestVoteIsForAStore(t *testing.T) {
 			t.Parallel()
 
 			var network Network
-			founders := []Server{{ID: "g", Addr: "g"}, {ID: "p", Addr: "p"}, {ID: "q", Addr: "q"}}
+			initialMembers := []Server{{ID: "g", Addr: "g"}, {ID: "p", Addr: "p"}, {ID: "q", Addr: "q"}}
 			g, err := Open(t.Context(), Config{
-				Self: founders[0], Founders: founders, ClusterID: "test", Network: &network,
+				Self: initialMembers[0], Founders: initialMembers, ClusterID: "test", Network: &network,
 				FSM: &journal{}, Logger: slog.New(slog.DiscardHandler),
 			})
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = g.Close() })
-			cfg := Config{Self: Server{ID: "p", Addr: "shared"}, Founders: founders, ClusterID: "test", Network: &network}.withDefaults()
+			cfg := Config{Self: Server{ID: "p", Addr: "shared"}, Founders: initialMembers, ClusterID: "test", Network: &network}.withDefaults()
 			trans, err := newTransport(cfg, newRoster(cfg), slog.New(slog.DiscardHandler), bridgeLogger(slog.New(slog.DiscardHandler)))
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = trans.Close() })

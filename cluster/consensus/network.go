@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// Network connects groups of one process in memory, for tests, and breaks the
-// connections on request. The zero value is ready. Addresses are any strings.
+// Network is an in-memory network for tests. It connects the groups of one process, and can inject partitions. The zero value is
+// ready for use. Any string is a valid address.
 //
-// What is cut is unreachable at once, and what was open is closed, as by a reset. An address without a group refuses
-// connections, as a closed port does.
+// A partitioned address is unreachable at once, and its open connections are closed, as by a TCP reset. An address without a
+// group refuses connections, as a closed port does.
 type Network struct {
-	mu     sync.Mutex
-	nodes  map[endpoint]*memoryListener
-	cuts   map[[2]string]bool
-	blocks map[[2]string]bool // by the dialling address and the dialled one
-	links  map[*link]struct{}
-	paused map[string]bool
-	delay  func(from, to string) time.Duration // see Delay
+	mu      sync.Mutex
+	nodes   map[endpoint]*memoryListener
+	cuts    map[[2]string]bool
+	blocked map[[2]string]bool // by the dialling address and the dialled one
+	links   map[*link]struct{}
+	paused  map[string]bool
+	delay   func(from, to string) time.Duration // see Delay
 }
 
 // endpoint is a group at an address.
@@ -32,36 +32,36 @@ type endpoint struct {
 
 var errUnreachable = errors.New("unreachable")
 
-// Cut severs every connection between two addresses, until Heal.
+// Cut partitions two addresses from each other and closes the connections between them, until Heal or Mend is called.
 func (n *Network) Cut(a, b string) {
 	n.mu.Lock()
 	if n.cuts == nil {
 		n.cuts = map[[2]string]bool{}
 	}
-	n.cuts[pair(a, b)] = true
+	n.cuts[unorderedPair(a, b)] = true
 	n.mu.Unlock()
 
-	n.sever(func(l *link) bool { return pair(l.from, l.to) == pair(a, b) })
+	n.closeLinks(func(l *link) bool { return unorderedPair(l.from, l.to) == unorderedPair(a, b) })
 }
 
-// Mend undoes one Cut.
+// Mend repairs the partition that one Cut created.
 func (n *Network) Mend(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.cuts, pair(a, b))
+	delete(n.cuts, unorderedPair(a, b))
 }
 
-// Block refuses the connections that one address opens to another, or stops doing so. Those that the other opens still work
-// in both directions, as behind a firewall.
+// Block sets whether the connections that from opens to to are refused. Connections that are opened the other way round still
+// work in both directions, as behind a firewall.
 func (n *Network) Block(from, to string, blocked bool) {
 	n.mu.Lock()
-	if n.blocks == nil {
-		n.blocks = map[[2]string]bool{}
+	if n.blocked == nil {
+		n.blocked = map[[2]string]bool{}
 	}
-	n.blocks[[2]string{from, to}] = blocked
+	n.blocked[[2]string{from, to}] = blocked
 	n.mu.Unlock()
 
-	n.sever(func(l *link) bool { return blocked && l.from == from && l.to == to })
+	n.closeLinks(func(l *link) bool { return blocked && l.from == from && l.to == to })
 }
 
 // Isolate cuts an address from every other one that is connected now.
@@ -83,7 +83,7 @@ func (n *Network) Heal(addr string) {
 	}
 }
 
-// Pause makes an address unreachable until Resume, apart from all cuts.
+// Pause makes an address unreachable until Resume, independently of any Cut.
 func (n *Network) Pause(addr string) {
 	n.mu.Lock()
 	if n.paused == nil {
@@ -92,7 +92,7 @@ func (n *Network) Pause(addr string) {
 	n.paused[addr] = true
 	n.mu.Unlock()
 
-	n.sever(func(l *link) bool { return l.from == addr || l.to == addr })
+	n.closeLinks(func(l *link) bool { return l.from == addr || l.to == addr })
 }
 
 // Resume undoes Pause.
@@ -102,16 +102,15 @@ func (n *Network) Resume(addr string) {
 	delete(n.paused, addr)
 }
 
-// Kill makes an address vanish with its connections, as the death of its
-// process does. The group there must still be closed; a new one may listen
-// there then.
+// Kill removes an address and closes its connections, as a crash of its process would. The group at that address must still be
+// closed, and a new group may then listen there.
 func (n *Network) Kill(addr string) {
 	n.mu.Lock()
 	var dead []*memoryListener
-	for at, l := range n.nodes {
-		if at.addr == addr {
+	for key, l := range n.nodes {
+		if key.addr == addr {
 			dead = append(dead, l)
-			delete(n.nodes, at)
+			delete(n.nodes, key)
 		}
 	}
 	n.mu.Unlock()
@@ -120,7 +119,7 @@ func (n *Network) Kill(addr string) {
 		l.stop()
 	}
 
-	n.sever(func(l *link) bool { return l.from == addr || l.to == addr })
+	n.closeLinks(func(l *link) bool { return l.from == addr || l.to == addr })
 }
 
 func (n *Network) others(addr string) []string {
@@ -128,31 +127,31 @@ func (n *Network) others(addr string) []string {
 	defer n.mu.Unlock()
 
 	var out []string
-	for at := range n.nodes {
-		if at.addr != addr {
-			out = append(out, at.addr)
+	for key := range n.nodes {
+		if key.addr != addr {
+			out = append(out, key.addr)
 		}
 	}
 
 	return out
 }
 
-func (n *Network) sever(which func(*link) bool) {
+func (n *Network) closeLinks(matches func(*link) bool) {
 	n.mu.Lock()
-	var hit []*link
+	var matched []*link
 	for l := range n.links {
-		if which(l) {
-			hit = append(hit, l)
+		if matches(l) {
+			matched = append(matched, l)
 		}
 	}
 	n.mu.Unlock()
 
-	for _, l := range hit {
+	for _, l := range matched {
 		_ = l.Close()
 	}
 }
 
-func pair(a, b string) [2]string {
+func unorderedPair(a, b string) [2]string {
 	if a > b {
 		a, b = b, a
 	}
@@ -167,21 +166,21 @@ func (n *Network) listen(addr string, group byte) (net.Listener, error) {
 		n.nodes = map[endpoint]*memoryListener{}
 	}
 
-	at := endpoint{addr, group}
-	if n.nodes[at] != nil {
+	key := endpoint{addr, group}
+	if n.nodes[key] != nil {
 		return nil, fmt.Errorf("consensus: %s is in use on this network", addr)
 	}
 
-	l := &memoryListener{net: n, at: at, conns: make(chan net.Conn), closed: make(chan struct{})}
-	n.nodes[at] = l
+	l := &memoryListener{net: n, at: key, conns: make(chan net.Conn), closed: make(chan struct{})}
+	n.nodes[key] = l
 	return l, nil
 }
 
 func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.nodes[endpoint{to, group}]
-	reachable := n.nodes[endpoint{from, group}] != nil && !n.cuts[pair(from, to)] && !n.paused[from] && !n.paused[to]
-	if !reachable || n.blocks[[2]string{from, to}] {
+	reachable := n.nodes[endpoint{from, group}] != nil && !n.cuts[unorderedPair(from, to)] && !n.paused[from] && !n.paused[to]
+	if !reachable || n.blocked[[2]string{from, to}] {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
 	}
@@ -229,7 +228,7 @@ func (l *link) Close() error {
 type memoryListener struct {
 	net    *Network
 	at     endpoint
-	conns  chan net.Conn // unbuffered: a dial meets an accept
+	conns  chan net.Conn // unbuffered: a dial waits for an accept
 	closed chan struct{}
 	once   sync.Once
 }

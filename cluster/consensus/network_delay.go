@@ -10,18 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// A Network can have distances, for tests of clusters over several regions.
+// A Network can simulate latency, for tests of clusters that span several regions.
 
-// Delay has each write between two addresses take as long as the function says. Writes keep their order, as over TCP, so a late
-// one holds up those that follow. Connecting takes a round trip. Call Delay before the first group opens.
-func (n *Network) Delay(of func(from, to string) time.Duration) {
+// Delay makes each write between two addresses take the time that latency returns. Writes keep their order, as over TCP, so a
+// slow write delays those that follow. Connecting takes a round trip. Call Delay before the first group opens.
+func (n *Network) Delay(latency func(from, to string) time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.delay = of
+	n.delay = latency
 }
 
-// shakeHands waits as long as TCP takes to connect.
-func (n *Network) shakeHands(ctx context.Context, from, to string, timeout time.Duration) error {
+// simulateConnect waits as long as TCP takes to connect.
+func (n *Network) simulateConnect(ctx context.Context, from, to string, timeout time.Duration) error {
 	n.mu.Lock()
 	delay := n.delay
 	n.mu.Unlock()
@@ -30,8 +30,8 @@ func (n *Network) shakeHands(ctx context.Context, from, to string, timeout time.
 		return nil
 	}
 
-	trip := delay(from, to) + delay(to, from)
-	if !backoff.Sleep(ctx, min(trip, timeout)) || trip > timeout {
+	roundTrip := delay(from, to) + delay(to, from)
+	if !backoff.Sleep(ctx, min(roundTrip, timeout)) || roundTrip > timeout {
 		return os.ErrDeadlineExceeded
 	}
 
@@ -47,26 +47,27 @@ func (n *Network) pipe(from, to string) (near, far net.Conn) {
 
 	near, fromNear := net.Pipe()
 	far, fromFar := net.Pipe()
-	go carry(fromNear, fromFar, func() time.Duration { return delay(from, to) })
-	go carry(fromFar, fromNear, func() time.Duration { return delay(to, from) })
+	go copyDelayed(fromNear, fromFar, func() time.Duration { return delay(from, to) })
+	go copyDelayed(fromFar, fromNear, func() time.Duration { return delay(to, from) })
 
 	return near, far
 }
 
-// carry copies one direction of a connection, late. It ends when its source is closed, and all that was written is due.
-func carry(from, to net.Conn, delay func() time.Duration) {
+// copyDelayed copies one direction of a connection, with a delay. It returns when src is closed and all pending data has been
+// delivered.
+func copyDelayed(src, dest net.Conn, delay func() time.Duration) {
 	type packet struct {
 		due  time.Time
 		data []byte
 	}
 
-	packets := make(chan packet, 64) // with the buffer below 2 MiB, as TCP's window: then the writer waits
+	packets := make(chan packet, 64) // with the buffer below, this holds 2 MiB, like a TCP window; then the writer blocks
 	go func() {
 		defer close(packets)
 
 		buffer := make([]byte, 32<<10)
 		for {
-			size, err := from.Read(buffer)
+			size, err := src.Read(buffer)
 			if err != nil {
 				return
 			}
@@ -76,8 +77,8 @@ func carry(from, to net.Conn, delay func() time.Duration) {
 
 	for p := range packets {
 		time.Sleep(time.Until(p.due))
-		_, _ = to.Write(p.data) // if the receiver is gone, the other direction ends and closes from
+		_, _ = dest.Write(p.data) // if the receiver is gone, the other direction ends and closes src
 	}
 
-	_ = to.Close()
+	_ = dest.Close()
 }

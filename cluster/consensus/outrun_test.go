@@ -28,7 +28,7 @@ const follower = 1
 func lead(t *testing.T, onDisk bool, f func(p *puppet)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		idle := func(c *Config) { c.Heartbeat, c.uncalled = time.Hour, true } // none of them stands for election
+		idle := func(c *Config) { c.Heartbeat, c.skipFirstElection = time.Hour, true } // none of them starts an election
 		var (
 			c     *trio
 			disks []*fullDisk
@@ -42,7 +42,7 @@ func lead(t *testing.T, onDisk bool, f func(p *puppet)) {
 
 		c.kill(0)
 		log := slog.New(slog.DiscardHandler)
-		cfg := Config{Self: c.founders[0], Founders: c.founders, ClusterID: "test", Network: &c.net, Heartbeat: time.Hour}.withDefaults()
+		cfg := Config{Self: c.servers[0], Founders: c.servers, ClusterID: "test", Network: &c.net, Heartbeat: time.Hour}.withDefaults()
 		trans, err := newTransport(cfg, newRoster(cfg), log, bridgeLogger(log))
 		require.NoError(t, err)
 		defer trans.Close()
@@ -52,7 +52,7 @@ func lead(t *testing.T, onDisk bool, f func(p *puppet)) {
 }
 
 func (p *puppet) header() raft.RPCHeader {
-	self := p.c.founders[0]
+	self := p.c.servers[0]
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax,
 		ID:              []byte(self.ID),
@@ -61,11 +61,11 @@ func (p *puppet) header() raft.RPCHeader {
 }
 
 func (p *puppet) to() (raft.ServerID, raft.ServerAddress) {
-	f := p.c.founders[follower]
+	f := p.c.servers[follower]
 	return raft.ServerID(f.ID), raft.ServerAddress(f.Addr)
 }
 
-// append sends the entries after one, up to another, and says whether the follower has acknowledged them.
+// append sends the entries after one, up to another, and reports whether the follower has acknowledged them.
 func (p *puppet) append(after, term, last, committed uint64) bool {
 	p.t.Helper()
 	args := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: p.term, PrevLogEntry: after, PrevLogTerm: term, LeaderCommitIndex: committed}
@@ -83,7 +83,7 @@ func (p *puppet) entry(i uint64) []byte { return fmt.Appendf(nil, "%d of term %d
 
 // members is the first configuration.
 func (p *puppet) members() (conf raft.Configuration) {
-	for _, f := range p.c.founders {
+	for _, f := range p.c.servers {
 		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(f.ID), Address: raft.ServerAddress(f.Addr)})
 	}
 	return conf
@@ -101,10 +101,10 @@ func (p *puppet) save(index uint64, to raft.SnapshotStore) {
 	require.NoError(p.t, err)
 	sink, err := to.Create(raft.SnapshotVersionMax, index, p.term, p.members(), 1, nil)
 	require.NoError(p.t, err)
-	require.NoError(p.t, (&capture{at: logPoint{index - 1, index, p.term}, state: captured, due: newSnapshotSchedule(0)}).Persist(sink))
+	require.NoError(p.t, (&capture{point: logPoint{index - 1, index, p.term}, state: captured, schedule: newSnapshotSchedule(0)}).Persist(sink))
 }
 
-// install sends a snapshot of the first entries, and says whether the follower has installed it.
+// install sends a snapshot of the first entries, and reports whether the follower has installed it.
 func (p *puppet) install(index uint64) bool {
 	p.t.Helper()
 	own := &memorySnapshots{}
@@ -233,8 +233,8 @@ func TestOwnSnapshotIsOutrun(t *testing.T) {
 	b := &snapshotBase{}
 	own := create(120)
 	installed := create(150)
-	require.NoError(t, b.move(entryID{150, 2}, installed))
-	require.ErrorIs(t, b.move(entryID{120, 2}, own), errSuperseded)
+	require.NoError(t, b.advance(entryID{150, 2}, installed))
+	require.ErrorIs(t, b.advance(entryID{120, 2}, own), errSuperseded)
 
 	all, err := s.List()
 	require.NoError(t, err)

@@ -10,53 +10,52 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// Port is one listener that several groups share. A connection begins with one byte, before anything else,
-// that names its group.
+// Port is one listener that several groups share. A connection begins with one byte, before anything else, that identifies its
+// group.
 type Port struct {
 	listener net.Listener
-	life     context.Context
-	end      context.CancelFunc
+	ctx      context.Context
+	cancel   context.CancelFunc
 	once     sync.Once
 	tasks    sync.WaitGroup
-	nameless handshakeLimiter // bounds the connections that have not named their group yet
+	unrouted handshakeLimiter // bounds the connections that have not identified their group yet
 
-	mu     sync.Mutex
-	groups map[byte]*groupListener
-	open   int
-	failed error
+	mu       sync.Mutex
+	groups   map[byte]*groupListener
+	open     int
+	closeErr error
 }
 
-// NewPort takes over a listener; the last of its groups closes it.
+// NewPort takes ownership of a listener, which is closed when the port's last group closes.
 func NewPort(l net.Listener) *Port {
 	p := &Port{listener: l, groups: map[byte]*groupListener{}}
-	p.life, p.end = context.WithCancel(context.Background())
+	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.tasks.Add(1)
 	go p.serve()
 	return p
 }
 
-// Group is the listener of one group, for its Config.Listener with the same Config.Group. A group may be
-// taken once.
+// Group returns the listener of group n, for use as Config.Listener with n as Config.Group. Call it at most once for each group.
 func (p *Port) Group(n byte) net.Listener {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	l := &groupListener{port: p, n: n, conns: make(chan net.Conn), closed: make(chan struct{})}
+	l := &groupListener{port: p, group: n, conns: make(chan net.Conn), closed: make(chan struct{})}
 	p.groups[n] = l
 	p.open++
 
 	return l
 }
 
-// Close ends the listener for all groups.
+// Close closes the listener for all groups.
 func (p *Port) Close() error {
 	p.once.Do(func() {
-		p.end()
-		p.failed = p.listener.Close()
+		p.cancel()
+		p.closeErr = p.listener.Close()
 	})
 
 	p.tasks.Wait()
-	return p.failed
+	return p.closeErr
 }
 
 func (p *Port) serve() {
@@ -68,36 +67,36 @@ func (p *Port) serve() {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if !backoff.Sleep(p.life, 20*time.Millisecond) { // out of descriptors, mostly
+			if !backoff.Sleep(p.ctx, 20*time.Millisecond) { // usually out of file descriptors
 				return
 			}
 
 			continue
 		}
 
-		if !p.nameless.enter(c) {
+		if !p.unrouted.tryAcquire(c) {
 			_ = c.Close()
 			continue
 		}
 
 		p.tasks.Add(1)
-		go p.sort(c)
+		go p.route(c)
 	}
 }
 
-// sort hands a connection to the group that it names.
-func (p *Port) sort(c net.Conn) {
+// route reads the first byte of a connection, and passes the connection to the group that the byte identifies.
+func (p *Port) route(c net.Conn) {
 	defer p.tasks.Done()
 
-	n := make([]byte, 1)
+	group := make([]byte, 1)
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
-	keep := context.AfterFunc(p.life, func() { _ = c.Close() }) // Close does not wait for one that says nothing
-	_, err := c.Read(n)
-	keep()
-	p.nameless.leave(c)
+	stop := context.AfterFunc(p.ctx, func() { _ = c.Close() }) // so that Close does not wait for a silent client
+	_, err := c.Read(group)
+	stop()
+	p.unrouted.release(c)
 
 	p.mu.Lock()
-	l := p.groups[n[0]]
+	l := p.groups[group[0]]
 	p.mu.Unlock()
 
 	if err != nil || l == nil || c.SetDeadline(time.Time{}) != nil {
@@ -109,16 +108,16 @@ func (p *Port) sort(c net.Conn) {
 	case l.conns <- c:
 	case <-l.closed:
 		_ = c.Close()
-	case <-p.life.Done():
+	case <-p.ctx.Done():
 		_ = c.Close()
 	}
 }
 
-// groupListener is the share of one group.
+// groupListener is one group's listener on a Port.
 type groupListener struct {
 	port   *Port
-	n      byte
-	conns  chan net.Conn // unbuffered: who accepts takes them one by one
+	group  byte
+	conns  chan net.Conn // unbuffered: Accept takes them one at a time
 	closed chan struct{}
 	once   sync.Once
 }
@@ -128,7 +127,7 @@ func (l *groupListener) Accept() (net.Conn, error) {
 	case c := <-l.conns:
 		return c, nil
 	case <-l.closed:
-	case <-l.port.life.Done():
+	case <-l.port.ctx.Done():
 	}
 
 	return nil, net.ErrClosed
@@ -140,7 +139,7 @@ func (l *groupListener) Close() (err error) {
 	l.once.Do(func() {
 		close(l.closed)
 		l.port.mu.Lock()
-		delete(l.port.groups, l.n)
+		delete(l.port.groups, l.group)
 		l.port.open--
 		last := l.port.open == 0
 		l.port.mu.Unlock()

@@ -20,21 +20,20 @@ import (
 // after its batch.
 
 const (
-	// batchLimit ends a batch; one entry alone may be larger.
-	batchLimit = 1 << 20
-	// enqueueTimeout bounds how long raft may take to accept a batch. Few are in flight,
-	// so it expires only on a raft that does not run.
+	// maxBatchBytes limits the size of a batch. A single entry may be larger.
+	maxBatchBytes = 1 << 20
+	// enqueueTimeout bounds how long raft may take to accept a batch. Few batches are in flight, so it expires only if raft is
+	// not running.
 	enqueueTimeout = 2 * time.Second
 )
 
-// Pending is an entry on its way. Its outcome arrives once; any number of
-// goroutines may wait for it.
+// Pending is a proposed entry. Its outcome arrives once; any number of goroutines may wait for it.
 type Pending struct {
 	entry    []byte
 	read     bool // a ReadIndex: it adds no entry to the batch, and is never in doubt
 	queue    *queue
 	sent     bool    // guarded by queue.mu
-	bundle   *Bundle // if set, the bundle is waited for, and done is nil
+	bundle   *Bundle // if set, the proposer waits for the bundle, and done is nil
 	queued   bool    // counted in bundle.queued
 	resolved atomic.Bool
 	done     chan struct{}
@@ -46,9 +45,8 @@ type Pending struct {
 // Done is closed when the outcome is known.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
-// Wait returns the state machine's answer to the entry. When ctx ends first,
-// an entry that has not reached the log is withdrawn (ErrNotSubmitted) and one
-// that has is left to its fate (ErrInDoubt); Wait may then be called again.
+// Wait returns the state machine's result for the entry. If ctx ends first, an entry that has not reached the log is withdrawn
+// (ErrNotSubmitted). An entry that has reached it may still be applied (ErrInDoubt), and Wait may then be called again.
 func (p *Pending) Wait(ctx context.Context) ([]byte, error) {
 	select {
 	case <-p.done:
@@ -61,14 +59,14 @@ func (p *Pending) Wait(ctx context.Context) ([]byte, error) {
 	}
 
 	select {
-	case <-p.done: // both ended at once: the outcome is worth more
+	case <-p.done: // if both are ready, prefer the outcome
 		return p.result, p.err
 	default:
 		return nil, &InDoubt{Cause: ctx.Err()}
 	}
 }
 
-// Position is where the entry was applied, once Done is closed without error.
+// Position returns the position at which the entry was applied. It is valid once Done is closed without an error.
 func (p *Pending) Position() uint64 {
 	<-p.done
 	return p.position
@@ -81,7 +79,7 @@ func (p *Pending) resolve(result []byte, position uint64, err error) {
 	p.resolved.Store(true)
 
 	if p.bundle != nil {
-		p.bundle.resolved(p)
+		p.bundle.onResolved(p)
 		return
 	}
 
@@ -90,26 +88,25 @@ func (p *Pending) resolve(result []byte, position uint64, err error) {
 
 // batch is a packed batch in flight.
 type batch struct {
-	data    []byte
-	members []*Pending
+	data      []byte
+	proposals []*Pending
 }
 
-// queue packs entries that wait into batches and hands them to raft.
+// queue packs waiting entries into batches and submits them to raft.
 //
-// One goroutine (run) submits, so batches enter raft's log in the order of the
-// queue. There is no timer: whatever waits when the previous batch returns goes
-// together, which is nothing more than itself when the group is idle. With
-// distant followers, a batch waits only if distantBatches are in flight.
+// One goroutine (run) submits, so batches enter raft's log in queue order. There is no timer: all entries that are waiting when
+// the previous batch returns form the next batch, so in an idle group an entry is submitted alone. With distant followers, a
+// batch waits only if maxDistantBatches are in flight.
 type queue struct {
 	apply  func(data []byte, timeout time.Duration) raft.ApplyFuture
-	ready  func() error // nil: submit; errUnconfirmed: wait for a wake; else fail what waits
+	ready  func() error // returns nil to submit, errUnconfirmed to wait for a wake, or the error to fail waiting entries with
 	leader func() Server
 
-	amend   func(entries [][]byte, first int) bool // Config.Amend
-	entries [][]byte                               // memory for its argument; only run uses it
+	amend       func(entries [][]byte, first int) bool // Config.Amend
+	amendBuffer [][]byte                               // reused for the argument of amend; only run uses it
 
-	commits *commits     // nil without Config.Prompt
-	distant *atomic.Bool // the transport's; nil: never
+	commits *commitFeed  // nil without Config.Prompt
+	distant *atomic.Bool // points to transport.distant; nil if followers are never distant
 
 	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
 	stopped chan struct{}
@@ -119,13 +116,13 @@ type queue struct {
 	waiting  []*Pending
 	inFlight []*batch
 	closed   bool
-	held     bool           // a hand-over keeps entries waiting (handover.go)
-	idle     sync.WaitGroup // run
+	paused   bool           // a leadership transfer is holding entries back (leadership_transfer.go)
+	runner   sync.WaitGroup // waits for run
 
-	batches, packed uint64 // for Stats
+	batches, packedEntries uint64 // for Stats
 }
 
-// errUnconfirmed says that leadership is held but not confirmed yet.
+// errUnconfirmed means that this replica is the leader, but is not confirmed yet.
 var errUnconfirmed = errors.New("leader's first entry is not applied yet")
 
 func (q *queue) add(p *Pending) error {
@@ -137,23 +134,24 @@ func (q *queue) add(p *Pending) error {
 	}
 
 	q.waiting = append(q.waiting, p)
-	q.offer()
+	q.wakeIfSendable()
 	return nil
 }
 
-// offer wakes run if what waits may leave. Otherwise the end of a batch in flight does. Called under mu.
-func (q *queue) offer() {
-	if len(q.waiting) > 0 && q.hasRoom() {
-		q.poke()
+// wakeIfSendable wakes run if the waiting entries can be submitted now. Otherwise the completion of a batch in flight wakes it.
+// The caller holds mu.
+func (q *queue) wakeIfSendable() {
+	if len(q.waiting) > 0 && q.hasCapacity() {
+		q.wakeUp()
 	}
 }
 
-// hasRoom says that another batch may be in flight. Called under mu.
-func (q *queue) hasRoom() bool {
-	return len(q.inFlight) == 0 || len(q.inFlight) < distantBatches && q.distant != nil && q.distant.Load()
+// hasCapacity reports whether another batch may be in flight. The caller holds mu.
+func (q *queue) hasCapacity() bool {
+	return len(q.inFlight) == 0 || len(q.inFlight) < maxDistantBatches && q.distant != nil && q.distant.Load()
 }
 
-func (q *queue) poke() {
+func (q *queue) wakeUp() {
 	select {
 	case q.wake <- struct{}{}:
 	default:
@@ -169,7 +167,7 @@ func (q *queue) withdraw(p *Pending, cause error) bool {
 		return false
 	}
 
-	if i := slices.Index(q.waiting, p); i >= 0 { // else it is of a bundle, and not queued yet
+	if i := slices.Index(q.waiting, p); i >= 0 { // otherwise it belongs to a bundle, and is not queued yet
 		q.waiting = slices.Delete(q.waiting, i, i+1)
 	}
 
@@ -179,13 +177,13 @@ func (q *queue) withdraw(p *Pending, cause error) bool {
 
 // run submits until the queue is closed.
 func (q *queue) run() {
-	defer q.idle.Done()
+	defer q.runner.Done()
 
 	for {
 		select {
 		case <-q.wake:
 			q.yield()
-			for q.step() {
+			for q.submitBatch() {
 			}
 		case <-q.stopped:
 			return
@@ -193,8 +191,8 @@ func (q *queue) run() {
 	}
 }
 
-// step submits one batch, and reports whether another may follow at once.
-func (q *queue) step() bool {
+// submitBatch submits one batch, and reports whether another may follow at once.
+func (q *queue) submitBatch() bool {
 	err := q.ready()
 	q.mu.Lock()
 	switch {
@@ -205,8 +203,9 @@ func (q *queue) step() bool {
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
-	// The leader is not confirmed yet, it is handing over, or enough batches are in flight. The end of each wakes run.
-	case err != nil, q.held, !q.hasRoom():
+		// The leader is not confirmed yet, is transferring leadership, or has too many batches in flight. run is woken when each of
+		// these conditions ends.
+	case err != nil, q.paused, !q.hasCapacity():
 		q.mu.Unlock()
 		return false
 	}
@@ -223,22 +222,22 @@ func (q *queue) step() bool {
 	}
 
 	future := q.apply(b.data, enqueueTimeout)
-	go q.finish(b, future) // ends with raft at the latest, see endWith
+	go q.awaitBatch(b, future) // ends when raft shuts down, at the latest: see withShutdown
 	return true
 }
 
 // pack takes as many entries off the queue as one batch holds. Called under mu.
 func (q *queue) pack() *batch {
 	n, size := 0, 1
-	for n < len(q.waiting) && (n == 0 || size+batchSize(q.waiting[n].entry) <= batchLimit) {
-		size += batchSize(q.waiting[n].entry)
+	for n < len(q.waiting) && (n == 0 || size+encodedEntrySize(q.waiting[n].entry) <= maxBatchBytes) {
+		size += encodedEntrySize(q.waiting[n].entry)
 		n++
 	}
 
-	b := &batch{data: make([]byte, 1, size), members: q.waiting[:n:n]}
+	b := &batch{data: make([]byte, 1, size), proposals: q.waiting[:n:n]}
 	b.data[0] = batchVersion
 
-	for _, p := range b.members {
+	for _, p := range b.proposals {
 		p.sent = true
 		if !p.read {
 			b.data = appendEntry(b.data, p.entry)
@@ -254,16 +253,16 @@ func (q *queue) pack() *batch {
 	q.inFlight = append(q.inFlight, b)
 	q.busy.Store(n > 1)
 	q.batches++
-	q.packed += uint64(n)
+	q.packedEntries += uint64(n)
 
 	return b
 }
 
 // amendBatch passes the entries of b to Config.Amend, after those of the batches that are in flight ahead of it.
 func (q *queue) amendBatch(b *batch, ahead []*batch) {
-	entries := q.entries[:0]
+	entries := q.amendBuffer[:0]
 	for _, earlier := range ahead {
-		entries, _ = appendSplit(entries, earlier.data) // pack has made the batch, so it is valid
+		entries, _ = appendSplit(entries, earlier.data) // pack created the batch, so it is valid
 	}
 
 	first := len(entries)
@@ -276,16 +275,16 @@ func (q *queue) amendBatch(b *batch, ahead []*batch) {
 	}
 
 	clear(entries)
-	q.entries = entries
+	q.amendBuffer = entries
 }
 
-// finish settles a batch by raft's answer. That is the outcome which machine.Apply has returned (fsm.go): the results of the
-// entries, and the position of the first.
-func (q *queue) finish(b *batch, future raft.ApplyFuture) {
+// awaitBatch waits for raft's response, and resolves the batch with it. The response is the batchOutcome that machine.Apply
+// returned (fsm.go): the results of the entries, and the position of the first.
+func (q *queue) awaitBatch(b *batch, future raft.ApplyFuture) {
 	err := classify(future.Error(), q.leader())
-	var out outcome
+	var out batchOutcome
 	if err == nil {
-		out, _ = future.Response().(outcome)
+		out, _ = future.Response().(batchOutcome)
 		if out.err != nil {
 			err = &InDoubt{Cause: out.err}
 		} else if out.term == 0 {
@@ -293,37 +292,38 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 		}
 	}
 
-	q.settle(b, out, err)
+	q.resolveBatch(b, out, err)
 	q.yield()
-	q.poke()
+	q.wakeUp()
 }
 
-// yield lets runnable goroutines add their entries to the next batch, which costs every replica a sync however small it is.
-// A lone proposer does not wait for that.
+// yield lets runnable goroutines add their entries to the next batch, because even a small batch costs every replica a sync. A
+// lone proposer does not wait for that.
 func (q *queue) yield() {
 	if q.busy.Load() {
 		runtime.Gosched()
 	}
 }
 
-// settle takes a batch out of flight, and gives each of its entries the outcome. Only the first call for a batch counts.
-func (q *queue) settle(b *batch, out outcome, err error) {
+// resolveBatch removes a batch from inFlight, and gives each of its entries its outcome. Only the first call for a batch has an
+// effect.
+func (q *queue) resolveBatch(b *batch, out batchOutcome, err error) {
 	q.mu.Lock()
-	at := slices.Index(q.inFlight, b)
-	if at < 0 { // it is settled already
+	i := slices.Index(q.inFlight, b)
+	if i < 0 { // already resolved
 		q.mu.Unlock()
 		return
 	}
-	q.inFlight = slices.Delete(q.inFlight, at, at+1)
+	q.inFlight = slices.Delete(q.inFlight, i, i+1)
 
-	// No further batch will carry this commit to the followers, so tell them now (prompt.go).
+	// No further batch will carry this commit to the followers, so tell them now (transport_commits.go).
 	if err == nil && len(q.waiting) == 0 && q.commits != nil && !q.commits.isBatchComing() && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}
 	q.mu.Unlock()
 
 	next := 0
-	for _, p := range b.members {
+	for _, p := range b.proposals {
 		switch {
 		case err != nil && p.read:
 			p.resolve(nil, 0, q.readError(err))
@@ -360,7 +360,7 @@ func (q *queue) readError(err error) error {
 	return &NotSubmitted{Cause: doubt.Cause}
 }
 
-// failWaiting resolves everything that has not been sent. Called under mu.
+// failWaiting fails every entry that has not been sent. The caller holds mu.
 func (q *queue) failWaiting(err error) {
 	for _, p := range q.waiting {
 		p.resolve(nil, 0, err)
@@ -368,7 +368,7 @@ func (q *queue) failWaiting(err error) {
 	q.waiting = nil
 }
 
-// stop refuses what waits and what comes; a batch in flight goes on.
+// stop rejects the waiting entries and all later ones. Batches in flight continue.
 func (q *queue) stop() {
 	q.mu.Lock()
 	if q.closed {
@@ -380,16 +380,16 @@ func (q *queue) stop() {
 	q.mu.Unlock()
 
 	close(q.stopped)
-	q.idle.Wait()
+	q.runner.Wait()
 }
 
-// abandon settles what is still in flight, when raft has ended or answers no more.
+// abandon resolves the batches in flight as in doubt, when raft has shut down or no longer responds.
 func (q *queue) abandon(cause error) {
 	q.mu.Lock()
 	batches := slices.Clone(q.inFlight)
 	q.mu.Unlock()
 
 	for _, b := range batches {
-		q.settle(b, outcome{}, &InDoubt{Cause: cause})
+		q.resolveBatch(b, batchOutcome{}, &InDoubt{Cause: cause})
 	}
 }

@@ -17,45 +17,47 @@ import (
 // Purge removes old entries from the disk, when a silo erases data. It seals the log's current file, and takes new snapshots
 // until the old ones are gone. Then it deletes the log up to the sealed file, and checks that no older file is left.
 
-// sealing is Purge's request to end the log's last file before it is full, because raft-wal removes only whole files.
-// checkedWriter (writer.go) carries it out after the next append.
-type sealing struct {
+// sealRequest is Purge's request to seal the log's last file before it is full, because raft-wal removes only whole files.
+// checkedWriter (log_segment_writer.go) carries it out after the next append.
+type sealRequest struct {
 	wanted atomic.Bool   // the next append is the last of its file
-	last   atomic.Uint64 // the index that has ended a file in this way; 0 while that is wanted
+	last   atomic.Uint64 // the last index of the file that was sealed on request; 0 while the request is pending
 }
 
-// sealIfWanted follows an append. Raft-wal then finds the file full, and begins the next.
+// sealIfWanted is called after each append, and seals the file if Purge has requested that. Raft-wal then finds the file full,
+// and starts the next.
 func (w *checkedWriter) sealIfWanted() error {
-	if !w.sealing.wanted.Load() {
+	if !w.sealRequest.wanted.Load() {
 		return nil
 	}
 
 	_, err := w.ForceSeal()
-	w.sealing.wanted.Store(false)
+	w.sealRequest.wanted.Store(false)
 	if err == nil {
-		w.sealing.last.Store(w.LastIndex())
+		w.sealRequest.last.Store(w.LastIndex())
 	}
 
 	return err
 }
 
-// A purge needs two rounds, unless a transfer keeps a snapshot.
-const purgeRounds, purgePause = 30, time.Second
+// A purge needs two rounds, unless a transfer pins a snapshot.
+const purgeRounds, purgeRetryDelay = 30, time.Second
 
-// Purge removes all files of the log and all snapshots that this replica has now. It takes two snapshots first, so it can still
-// start if one is damaged. Advance must have an entry appended, and wait until this replica has applied it. Call one at a time.
+// Purge removes all log files and all snapshots that this replica has now. It takes two snapshots first, so the replica can still
+// start if one is damaged. advance must get an entry appended, and wait until this replica has applied it. Calls of Purge must
+// not overlap.
 func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) (err error) {
 	log := g.storage.disk
 	if log == nil {
 		return g.purgeMemory(ctx, advance)
 	}
 
-	sealing := &log.files.sealing
+	seal := &log.files.sealRequest
 	snapshots := g.machine.snapshots.SnapshotStore.(*diskSnapshots)
 
 	// Have the last file sealed. Every entry so far is then in a file that can be deleted whole.
-	sealing.last.Store(0)
-	for sealing.wanted.Store(true); sealing.last.Load() == 0; {
+	seal.last.Store(0)
+	for seal.wanted.Store(true); seal.last.Load() == 0; {
 		if err := advance(ctx); err != nil {
 			return err
 		}
@@ -64,7 +66,7 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 	// Each round takes a snapshot, and the two newest are kept. The new entry is needed because raft takes no snapshot of an
 	// unchanged state.
 	for round := range purgeRounds {
-		if round >= snapshotsKept && !backoff.Sleep(ctx, purgePause) {
+		if round >= snapshotsKept && !backoff.Sleep(ctx, purgeRetryDelay) {
 			return context.Cause(ctx)
 		}
 		if err := advance(ctx); err != nil {
@@ -76,7 +78,7 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 			continue
 		}
 
-		err = log.purge(snapshots, sealing.last.Load())
+		err = log.purge(snapshots, seal.last.Load())
 		if err == nil {
 			break
 		}
@@ -103,25 +105,26 @@ func (g *Group) purgeMemory(ctx context.Context, advance func(context.Context) e
 	return g.storage.log.DeleteRange(first, upTo)
 }
 
-// purge drops the log up to an index that ends a file. It fails unless the directories then have nothing from up to there.
+// purge deletes the log up to upTo, which is the last index of a file. It fails if a snapshot or a log file from up to that index
+// remains afterwards.
 func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
-	// keep is the last index that neither a kept snapshot nor a transfer needs in the log.
-	if snapshots.keep() <= upTo {
+	// compactionLimit returns the last index that neither a retained snapshot nor a transfer needs in the log.
+	if snapshots.compactionLimit() <= upTo {
 		return errors.New("another replica is fetching a snapshot")
 	}
 	if err := l.DeleteRange(1, upTo); err != nil {
 		return err
 	}
 
-	on := snapshots.on
-	taken, err := on.List(snapshots.dir)
-	for _, name := range taken {
-		if _, index, _ := snapshotAt(name); index > 0 && index <= upTo || name == fetchedDir {
+	fsys := snapshots.fsys
+	snapshotNames, err := fsys.List(snapshots.dir)
+	for _, name := range snapshotNames {
+		if _, index, _ := parseSnapshotName(name); index > 0 && index <= upTo || name == fetchedDir {
 			return fmt.Errorf("snapshot %s is still in use", name)
 		}
 	}
 
-	files, unlisted := on.List(l.dir)
+	files, listErr := fsys.List(l.dir)
 	for _, name := range files {
 		first, _, _ := strings.Cut(name, "-") // a file is named after its first index
 		if index, _ := strconv.ParseUint(first, 10, 64); strings.HasSuffix(name, segmentSuffix) && index <= upTo {
@@ -129,7 +132,7 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 		}
 	}
 
-	return cmp.Or(err, unlisted, disk.SyncDir(on, snapshots.dir), disk.SyncDir(on, l.dir))
+	return cmp.Or(err, listErr, disk.SyncDir(fsys, snapshots.dir), disk.SyncDir(fsys, l.dir))
 }
 
 // Restores counts the snapshots that have replaced this replica's state since it was opened.

@@ -25,7 +25,7 @@ type fakeRaft struct {
 type fakeFuture struct {
 	done chan struct{}
 	err  error
-	out  outcome
+	out  batchOutcome
 }
 
 func (f *fakeFuture) Error() error {
@@ -57,7 +57,7 @@ func (f *fakeRaft) answer(i int, err error) {
 	f.mu.Unlock()
 
 	future.err = err
-	future.out = outcome{first: 1, term: 1, results: entries}
+	future.out = batchOutcome{first: 1, term: 1, results: entries}
 	close(future.done)
 }
 
@@ -95,7 +95,7 @@ func newTestQueue(t *testing.T) *testQueue {
 		stopped: make(chan struct{}),
 	}
 
-	q.idle.Add(1)
+	q.runner.Add(1)
 	go q.run()
 	t.Cleanup(q.stop)
 
@@ -106,7 +106,7 @@ func (q *testQueue) set(err error) {
 	q.mu.Lock()
 	q.hold = err
 	q.mu.Unlock()
-	q.poke()
+	q.wakeUp()
 }
 
 func (q *testQueue) put(t *testing.T, entry string) *Pending {
@@ -154,12 +154,12 @@ func TestBatchesAreBounded(t *testing.T) {
 
 	q := newTestQueue(t)
 	q.set(errUnconfirmed)
-	big := string(make([]byte, batchLimit/3))
+	big := string(make([]byte, maxBatchBytes/3))
 	for range 7 {
 		q.put(t, big)
 	}
 
-	q.put(t, string(make([]byte, 2*batchLimit))) // alone, but not stuck
+	q.put(t, string(make([]byte, 2*maxBatchBytes))) // alone, but not stuck
 	q.set(nil)
 
 	for i := range 5 {
@@ -180,7 +180,7 @@ func TestNothingIsSubmittedBeforeLeadershipIsConfirmed(t *testing.T) {
 	q.set(errUnconfirmed)
 	p := q.put(t, "x")
 	for range 100 {
-		require.False(t, q.step())
+		require.False(t, q.submitBatch())
 	}
 	require.Empty(t, q.raft.sizes())
 
@@ -307,18 +307,18 @@ func TestUnreadableLogStopsTheReplica(t *testing.T) {
 	m := newMachine(j)
 	good := appendEntry([]byte{batchVersion}, []byte("a"))
 	m.Apply(&raft.Log{Index: 2, Term: 1, Data: good})
-	out := m.Apply(&raft.Log{Index: 3, Term: 1, Data: []byte{9}}).(outcome)
+	out := m.Apply(&raft.Log{Index: 3, Term: 1, Data: []byte{9}}).(batchOutcome)
 	var corrupt *Corrupt
 	require.ErrorAs(t, out.err, &corrupt)
 
-	out = m.Apply(&raft.Log{Index: 4, Term: 1, Data: good}).(outcome)
+	out = m.Apply(&raft.Log{Index: 4, Term: 1, Data: good}).(batchOutcome)
 	require.ErrorAs(t, out.err, &corrupt)
 	require.Equal(t, []string{"a"}, j.all())
 
 	_, err := m.Snapshot()
 	require.ErrorAs(t, err, &corrupt)
 	require.ErrorAs(t, m.wait(t.Context(), 2, nil), &corrupt)
-	require.EqualValues(t, 1, m.applied())
+	require.EqualValues(t, 1, m.appliedPosition())
 }
 
 var errDisk = errors.New("the disk failed")

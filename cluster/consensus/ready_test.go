@@ -47,7 +47,7 @@ func TestNobodyServesBeforeTheLogIsApplied(t *testing.T) {
 		g := c.groups[0]
 		eventually(t, func() bool {
 			s, ok := g.Leader()
-			return ok && s == c.founders[0]
+			return ok && s == c.servers[0]
 		})
 
 		require.False(t, g.IsLeader())
@@ -113,7 +113,7 @@ func TestSnapshotIsWrittenBesideApplies(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, again.Restore(data))
 	require.Equal(t, []string{"a"}, j.all())
-	require.Equal(t, logPoint{position: 1, index: 7, term: 2}, again.at)
+	require.Equal(t, logPoint{position: 1, index: 7, term: 2}, again.applied)
 
 	for _, junk := range []string{"", "mraft", "mraft\x01", "mraft\x01\xff", "something else"} {
 		require.Error(t, again.Restore(io.NopCloser(&shortReader{junk})), "%q", junk)

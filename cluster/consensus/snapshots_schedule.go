@@ -10,25 +10,25 @@ import (
 )
 
 // snapshotSchedule decides when the next snapshot is due: when the log since the last snapshot takes as long to read as that
-// snapshot. So the directory and the time of a restart stay in proportion to the state, whatever the size of entries. And a
-// large state is not written again and again for few changes.
+// snapshot. This keeps the size of the directory and the duration of a restart proportional to the state, whatever the size of
+// entries. It also avoids rewriting a large state repeatedly for a few changes.
 //
 // machine.Apply calls add for each batch, which wakes Group.takeSnapshots. Raft's own threshold is turned off.
 type snapshotSchedule struct {
-	least int64 // Config.SnapshotAfter
+	minCost int64 // Config.SnapshotAfter
 
-	mu     sync.Mutex
-	logged int64   // cost of the log since the newest snapshot
-	last   int64   // size of the newest snapshot, in bytes
-	late   float64 // random share, below a half, that is added to the threshold, so that replicas do not all write at once
-	wake   chan struct{}
+	mu       sync.Mutex
+	logCost  int64   // cost of the log since the newest snapshot
+	lastSize int64   // size of the newest snapshot, in bytes
+	jitter   float64 // random fraction, below a half, that is added to the threshold, so that replicas do not all write at once
+	wake     chan struct{}
 }
 
-// batchCost is what a batch costs at a restart beside its bytes: the time in which a kilobyte is read.
+// batchCost is the fixed cost of replaying a batch at a restart, in addition to its bytes: the time it takes to read a kilobyte.
 const batchCost = 1 << 10
 
-func newSnapshotSchedule(least int64) *snapshotSchedule {
-	return &snapshotSchedule{least: least, late: rand.Float64() / 2, wake: make(chan struct{}, 1)} // one pending wake is enough
+func newSnapshotSchedule(minCost int64) *snapshotSchedule {
+	return &snapshotSchedule{minCost: minCost, jitter: rand.Float64() / 2, wake: make(chan struct{}, 1)} // one pending wake is enough
 }
 
 // add counts a batch that was applied.
@@ -36,8 +36,8 @@ func (d *snapshotSchedule) add(size int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.logged += int64(size) + batchCost
-	if d.reached() {
+	d.logCost += int64(size) + batchCost
+	if d.isDueLocked() {
 		select {
 		case d.wake <- struct{}{}:
 		default:
@@ -49,49 +49,50 @@ func (d *snapshotSchedule) add(size int) {
 func (d *snapshotSchedule) force() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.logged += 2 * max(d.least, d.last)
+	d.logCost += 2 * max(d.minCost, d.lastSize)
 }
 
-// reached says whether a snapshot is due. d.mu is held.
-func (d *snapshotSchedule) reached() bool {
-	return float64(d.logged) >= float64(max(d.least, d.last))*(1+d.late)
+// isDueLocked reports whether a snapshot is due. d.mu is held.
+func (d *snapshotSchedule) isDueLocked() bool {
+	return float64(d.logCost) >= float64(max(d.minCost, d.lastSize))*(1+d.jitter)
 }
 
-// still says whether a snapshot is due now. A wake may be left over from before the last snapshot.
-func (d *snapshotSchedule) still() bool {
+// isDue reports whether a snapshot is due now. A wake may be left over from before the last snapshot.
+func (d *snapshotSchedule) isDue() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.reached()
+	return d.isDueLocked()
 }
 
-// now returns the cost of the log that a snapshot captured now would cover. The caller later passes it to taken.
-func (d *snapshotSchedule) now() int64 {
+// currentCost returns the cost of the log that a snapshot captured now would cover. The caller later passes it to recordSnapshot.
+func (d *snapshotSchedule) currentCost() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.logged
+	return d.logCost
 }
 
-// taken notes a new snapshot of size bytes. covers is what now returned at its capture, or at its restore.
-func (d *snapshotSchedule) taken(size, covers int64) {
+// recordSnapshot records a new snapshot of size bytes. coveredCost is what currentCost returned when the snapshot was captured or
+// restored.
+func (d *snapshotSchedule) recordSnapshot(size, coveredCost int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.logged, d.last, d.late = max(0, d.logged-covers), size, rand.Float64()/2
+	d.logCost, d.lastSize, d.jitter = max(0, d.logCost-coveredCost), size, rand.Float64()/2
 }
 
-// counted counts what passes through a reader or a writer.
-type counted struct {
+// byteCounter counts the bytes that pass through a reader or a writer.
+type byteCounter struct {
 	r io.Reader
 	w io.Writer
 	n int64
 }
 
-func (c *counted) Read(b []byte) (int, error) {
+func (c *byteCounter) Read(b []byte) (int, error) {
 	n, err := c.r.Read(b)
 	c.n += int64(n)
 	return n, err
 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *byteCounter) Write(b []byte) (int, error) {
 	n, err := c.w.Write(b)
 	c.n += int64(n)
 	return n, err
@@ -103,12 +104,12 @@ func (g *Group) takeSnapshots() {
 
 	for {
 		select {
-		case <-g.machine.due.wake:
+		case <-g.machine.schedule.wake:
 		case <-g.closed:
 			return
 		}
 
-		if !g.machine.due.still() {
+		if !g.machine.schedule.isDue() {
 			continue
 		}
 
@@ -116,7 +117,7 @@ func (g *Group) takeSnapshots() {
 		if err := g.Snapshot(); err != nil { // raft has logged it
 			faults.Probe("raft/snapshot-failed")
 			select {
-			case <-time.After(snapshotAgain):
+			case <-time.After(snapshotRetryDelay):
 			case <-g.closed:
 				return
 			}
@@ -124,6 +125,6 @@ func (g *Group) takeSnapshots() {
 	}
 }
 
-// snapshotAgain is when a snapshot that failed is tried again, at the earliest: raft refuses one while the members
-// change.
-const snapshotAgain = time.Second
+// snapshotRetryDelay is the minimum delay before a failed snapshot is retried. Raft refuses to take a snapshot during a
+// membership change.
+const snapshotRetryDelay = time.Second

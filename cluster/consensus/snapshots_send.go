@@ -11,45 +11,46 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file streams a snapshot to another replica, and takes it in there (rosterSink.ReadFrom). A snapshot with files may
-// take long to send, and newer ones may be taken meanwhile. So diskSnapshots keeps the snapshot while a reader is open
-// (hold, condemn), and keeps the log after it for some time longer (needed). checkpoint.go has the format of the stream.
+// This file streams a snapshot to another replica, and receives it there (rosterSink.ReadFrom). A snapshot with files may take
+// long to send, and newer ones may be taken meanwhile. So diskSnapshots keeps the snapshot while a reader is open (pin,
+// beginRemoval), and keeps the log after it for some time longer (limitForTransfers). snapshots_checkpoint.go has the format of the stream.
 
-// snapshotReader reads a snapshot as it is sent to another replica. A restore takes its state and its files instead.
+// snapshotReader reads a snapshot in the format in which it is sent to another replica. A local restore uses its state and its
+// files directly instead.
 type snapshotReader struct {
-	of     *diskSnapshots
-	about  *aboutSnapshot
+	store  *diskSnapshots
+	meta   *snapshotMeta
 	state  disk.File
 	opened time.Time
 
-	sent   *io.PipeReader // nil until the first Read of a snapshot with files
-	ended  chan struct{}  // closed when nothing writes to sent any more
-	whole  bool           // it was read to its end
-	closed bool
+	pipe       *io.PipeReader // nil until the first Read of a snapshot with files
+	writerDone chan struct{}  // closed when the goroutine that writes to the pipe has ended
+	complete   bool           // the snapshot was read to its end
+	closed     bool
 }
 
-func (r *snapshotReader) dir() string { return r.of.path(r.about.ID, filesDir) }
+func (r *snapshotReader) dir() string { return r.store.path(r.meta.ID, filesDir) }
 
-// Read returns the state alone for a snapshot without files. Otherwise a goroutine writes the list, the files and the state
-// into a pipe. Each Read notes in diskSnapshots.reading that the transfer is alive. A reader that stood still for too long
-// has been dropped from there by needed, and fails.
+// Read returns the state alone for a snapshot without files. Otherwise a goroutine writes the list, the files and the state into
+// a pipe. Each Read records in diskSnapshots.readers that the transfer is alive. A reader that stalls for too long is removed
+// from that map by limitForTransfers, and fails.
 func (r *snapshotReader) Read(b []byte) (int, error) {
-	if len(r.about.Files) == 0 {
+	if len(r.meta.Files) == 0 {
 		return r.state.Read(b)
 	}
 
-	if r.sent == nil {
+	if r.pipe == nil {
 		var w *io.PipeWriter
-		r.sent, w = io.Pipe()
-		r.ended = make(chan struct{})
+		r.pipe, w = io.Pipe()
+		r.writerDone = make(chan struct{})
 		go func() {
-			defer close(r.ended)
+			defer close(r.writerDone)
 
 			err := r.send(w)
-			// Unless the reader was closed, the disk failed or the snapshot was given up, a file is damaged. The FSM
-			// reads the same files, so the replica must stop.
-			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) && r.renew() {
-				r.of.damaged(&Damaged{Dir: r.of.dir, Cause: err})
+			// Unless the reader was closed, the disk failed or the snapshot is no longer pinned, a file is damaged. The FSM reads
+			// the same files, so the replica must stop.
+			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !isDiskFailure(err) && r.renew() {
+				r.store.onDamage(&Damaged{Dir: r.store.dir, Cause: err})
 			}
 
 			w.CloseWithError(err)
@@ -60,34 +61,34 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 		return 0, errSuperseded
 	}
 
-	n, err := r.sent.Read(b)
-	r.whole = err == io.EOF
+	n, err := r.pipe.Read(b)
+	r.complete = err == io.EOF
 	return n, err
 }
 
-// renew says whether the snapshot is still kept for the reader, and keeps it for longer.
+// renew reports whether the snapshot is still pinned for the reader, and if so extends the pin.
 func (r *snapshotReader) renew() bool {
-	r.of.mu.Lock()
-	defer r.of.mu.Unlock()
+	r.store.mu.Lock()
+	defer r.store.mu.Unlock()
 
-	_, held := r.of.reading[r]
-	if held {
-		r.of.reading[r] = time.Now()
+	_, pinned := r.store.readers[r]
+	if pinned {
+		r.store.readers[r] = time.Now()
 	}
 
-	return held
+	return pinned
 }
 
 func (r *snapshotReader) send(w io.Writer) error {
-	if _, err := w.Write(filesHead(r.about.Files)); err != nil {
+	if _, err := w.Write(encodeFilesHeader(r.meta.Files)); err != nil {
 		return err
 	}
 
-	for _, f := range r.about.Files {
+	for _, f := range r.meta.Files {
 		if f.Omitted {
 			continue
 		}
-		if err := f.send(w, r.of.on, r.dir()); err != nil {
+		if err := f.send(w, r.store.fsys, r.dir()); err != nil {
 			return err
 		}
 	}
@@ -97,10 +98,10 @@ func (r *snapshotReader) send(w io.Writer) error {
 }
 
 const (
-	// catchUp is the least time that a replica has to fetch the entries after a snapshot with files.
-	catchUp = 10 * time.Second
-	// stuck is how long a transfer may stand still before nothing is kept for it. Raft would wait for hours.
-	stuck = time.Minute
+	// minCatchUpTime is the minimum time that a replica has to fetch the entries after a snapshot with files.
+	minCatchUpTime = 10 * time.Second
+	// stallTimeout is how long a transfer may stall before nothing is retained for it any more. Raft would wait for hours.
+	stallTimeout = time.Minute
 )
 
 // Close may be called more than once, which raft does.
@@ -110,87 +111,87 @@ func (r *snapshotReader) Close() error {
 	}
 
 	r.closed = true
-	if r.sent != nil {
-		_ = r.sent.Close()
-		<-r.ended
+	if r.pipe != nil {
+		_ = r.pipe.Close()
+		<-r.writerDone
 	}
 
-	r.of.mu.Lock()
+	r.store.mu.Lock()
 
 	// After a complete transfer, keep the log for twice as long as the transfer took.
-	if last, held := r.of.reading[r]; held && r.whole {
+	if lastRead, pinned := r.store.readers[r]; pinned && r.complete {
 		faults.Probe("raft/checkpoint-sent")
-		r.of.sent[r.about.Index] = time.Now().Add(max(catchUp, 2*last.Sub(r.opened)))
+		r.store.retainUntil[r.meta.Index] = time.Now().Add(max(minCatchUpTime, 2*lastRead.Sub(r.opened)))
 	}
-	delete(r.of.reading, r)
-	r.of.mu.Unlock()
+	delete(r.store.readers, r)
+	r.store.mu.Unlock()
 
 	return r.state.Close()
 }
 
-// needed lowers the index up to which the log may be deleted. The log must stay from the oldest snapshot with files that is
+// limitForTransfers lowers the index up to which the log may be deleted. The log must stay from the oldest snapshot with files that is
 // being sent, or was just sent. Otherwise the receiver would need the next snapshot too, and might never catch up.
-func (s *diskSnapshots) needed(index uint64) uint64 {
+func (s *diskSnapshots) limitForTransfers(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	maps.DeleteFunc(s.sent, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
-	maps.DeleteFunc(s.reading, func(_ *snapshotReader, last time.Time) bool { return time.Since(last) > stuck })
+	maps.DeleteFunc(s.retainUntil, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
+	maps.DeleteFunc(s.readers, func(_ *snapshotReader, lastRead time.Time) bool { return time.Since(lastRead) > stallTimeout })
 
-	for at := range s.sent {
-		index = min(index, at-1) // raft compares logs by the snapshot's last entry
+	for sentIndex := range s.retainUntil {
+		index = min(index, sentIndex-1) // raft compares logs by the snapshot's last entry
 	}
 
-	for r := range s.reading {
-		index = min(index, r.about.Index-1)
+	for r := range s.readers {
+		index = min(index, r.meta.Index-1)
 	}
 
 	return index
 }
 
-// condemn says whether a snapshot may be removed, and then keeps it from being opened.
-func (s *diskSnapshots) condemn(id string) bool {
+// beginRemoval reports whether a snapshot may be removed, and if so prevents it from being opened.
+func (s *diskSnapshots) beginRemoval(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for r := range s.reading {
-		if r.about.ID == id {
+	for r := range s.readers {
+		if r.meta.ID == id {
 			return false
 		}
 	}
 
-	s.condemned = id
+	s.removing = id
 	return true
 }
 
-// hold keeps the files of a snapshot until its reader is closed. It fails if reap is removing them (condemned), or has done
-// so (the Stat).
-func (s *diskSnapshots) hold(r *snapshotReader) error {
+// pin keeps the files of a snapshot until its reader is closed. It fails if reap is removing them (s.removing), or has already
+// removed them (the Stat fails).
+func (s *diskSnapshots) pin(r *snapshotReader) error {
 	s.mu.Lock()
-	gone := s.condemned == r.about.ID
-	s.reading[r] = r.opened
+	beingRemoved := s.removing == r.meta.ID
+	s.readers[r] = r.opened
 	s.mu.Unlock()
 
-	if gone {
+	if beingRemoved {
 		return errSuperseded
 	}
 
-	_, err := s.on.Stat(r.dir())
+	_, err := s.fsys.Stat(r.dir())
 	return err
 }
 
-// ReadFrom takes a snapshot that another replica sends. Raft copies it by io.Copy.
-func (s *rosterSink) ReadFrom(from io.Reader) (_ int64, err error) {
-	whole := &counted{r: from}
-	r := bufio.NewReaderSize(whole, 1<<16)
+// ReadFrom receives a snapshot that another replica sends. Raft calls it through io.Copy.
+func (s *rosterSink) ReadFrom(src io.Reader) (_ int64, err error) {
+	counter := &byteCounter{r: src}
+	r := bufio.NewReaderSize(counter, 1<<16)
 	if sink, ok := s.SnapshotSink.(*diskSink); ok {
-		sink.of.fetching.Store(sink.about.Index)
-		sink.about.Files, err = sink.of.receiveFiles(r, sink.filesDir())
+		sink.store.receivingIndex.Store(sink.meta.Index)
+		sink.meta.Files, err = sink.store.receiveFiles(r, sink.filesDir())
 	}
 
 	if err == nil {
 		_, err = r.WriteTo(s.SnapshotSink)
 	}
 
-	return whole.n, err
+	return counter.n, err
 }

@@ -90,7 +90,7 @@ func (s *StoppedStore) IsReplica(part string) (bool, error) {
 // StoppedLog is the log and the snapshots of a stopped replica. Raft does not store how much of a log is committed, so every
 // stored entry counts.
 type StoppedLog struct {
-	Term, Index uint64    // of Raft's last entry. Of two replicas, the one with the greater pair is more up to date
+	Term, Index uint64    // of Raft's last entry; of two replicas, the one with the greater pair is more up to date
 	Position    uint64    // of the last entry
 	Time        time.Time // when the last entry was appended, by its leader's clock; zero if that is unknown
 	Members     []string  // the stores of the newest configuration
@@ -101,9 +101,9 @@ type StoppedLog struct {
 	starts    []replayStart // the newest first
 }
 
-// replayStart is a state from which the log leads to its end.
+// replayStart is a state from which the log can be replayed to its end.
 type replayStart struct {
-	snapshot *aboutSnapshot // nil for the empty state
+	snapshot *snapshotMeta // nil for the empty state
 	index    uint64
 	position uint64
 }
@@ -111,25 +111,25 @@ type replayStart struct {
 // ReadStoppedLog opens the replica that had dir as its Config.Dir. It fails with *Damaged or *DiskFailed. Opening a log repairs
 // what a crash has left, so it works on a copy of the log in memory.
 func ReadStoppedLog(dir string) (*StoppedLog, error) {
-	if err := checkLogIsThere(Config{FS: disk.OS, Dir: dir}); err != nil {
+	if err := checkLogExists(Config{FS: disk.OS, Dir: dir}); err != nil {
 		return nil, err
 	}
 
 	memory, err := copyToMemory(filepath.Join(dir, "raft"))
 	if err != nil {
-		return nil, diskError(dir, err)
+		return nil, classifyDiskError(dir, err)
 	}
 
-	log, err := openLog(memory, memoryDir, segmentOnOther, hclog.NewNullLogger())
+	log, err := openLog(memory, memoryDir, memorySegmentSize, hclog.NewNullLogger())
 	if err != nil {
-		return nil, diskError(dir, err)
+		return nil, classifyDiskError(dir, err)
 	}
 
 	l := &StoppedLog{dir: dir, log: log, snapshots: &diskSnapshots{
-		on: disk.OS, dir: filepath.Join(dir, snapshotDir), log: slog.New(slog.DiscardHandler), marks: log.files.synced, judged: map[string]error{},
+		fsys: disk.OS, dir: filepath.Join(dir, snapshotDir), log: slog.New(slog.DiscardHandler), marks: log.files.synced, checkResults: map[string]error{},
 	}}
-	if err := l.survey(); err != nil {
-		return nil, errors.Join(diskError(dir, err), l.Close())
+	if err := l.inspect(); err != nil {
+		return nil, errors.Join(classifyDiskError(dir, err), l.Close())
 	}
 
 	return l, nil
@@ -138,7 +138,7 @@ func ReadStoppedLog(dir string) (*StoppedLog, error) {
 // memoryDir is where copyToMemory puts the files.
 const memoryDir = "raft"
 
-// copyToMemory returns a file system in memory with a copy of the files of a directory.
+// copyToMemory returns an in-memory file system with a copy of the files of a directory.
 func copyToMemory(dir string) (disk.FS, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -151,13 +151,13 @@ func copyToMemory(dir string) (disk.FS, error) {
 	}
 
 	for _, file := range files {
-		to, err := memory.Create(memory.PathJoin(memoryDir, file.Name()), disk.Category)
+		dest, err := memory.Create(memory.PathJoin(memoryDir, file.Name()), disk.Category)
 		if err != nil {
 			return nil, err
 		}
 
-		_, err = copyFile(to, disk.OS, filepath.Join(dir, file.Name()))
-		if err := errors.Join(err, to.Close()); err != nil {
+		_, err = copyFile(dest, disk.OS, filepath.Join(dir, file.Name()))
+		if err := errors.Join(err, dest.Close()); err != nil {
 			return nil, err
 		}
 	}
@@ -168,8 +168,8 @@ func copyToMemory(dir string) (disk.FS, error) {
 // Close frees the copy of the log.
 func (l *StoppedLog) Close() error { return l.log.Close() }
 
-// survey checks the replica, and finds its end and the states that a replay can start from.
-func (l *StoppedLog) survey() error {
+// inspect verifies the replica, and finds the end of its log and the states that a replay can start from.
+func (l *StoppedLog) inspect() error {
 	first, err := l.log.FirstIndex()
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ func (l *StoppedLog) survey() error {
 
 	if newest.snapshot != nil {
 		l.Term = newest.snapshot.Term
-		l.noteMembers(newest.snapshot.Configuration)
+		l.setMembers(newest.snapshot.Configuration)
 
 		// A snapshot that came from the leader may have replaced the log. Neither what precedes it nor what follows counts then.
 		var entry raft.Log
@@ -224,19 +224,19 @@ func (l *StoppedLog) findStarts(first uint64) error {
 	}
 
 	for i, meta := range all {
-		about, err := l.snapshots.about(meta.ID)
+		stored, err := l.snapshots.loadMeta(meta.ID)
 		if err != nil {
 			return err
 		}
 
 		// check has verified the newest one.
-		if i > 0 && (first > about.Index+1 || l.snapshots.whole(about) != nil) {
+		if i > 0 && (first > stored.Index+1 || l.snapshots.verify(stored) != nil) {
 			continue
 		}
 
-		start := replayStart{snapshot: about, index: about.Index}
-		err = l.readSnapshot(about, func(at logPoint, _ io.Reader) error {
-			start.position = at.position
+		start := replayStart{snapshot: stored, index: stored.Index}
+		err = l.readSnapshot(stored, func(point logPoint, _ io.Reader) error {
+			start.position = point.position
 			return nil
 		})
 		if err != nil {
@@ -252,7 +252,7 @@ func (l *StoppedLog) findStarts(first uint64) error {
 	return nil
 }
 
-// scan moves the end over the entries that follow it, up to the index last.
+// scan advances the recorded end of the log over the entries that follow it, up to the index last.
 func (l *StoppedLog) scan(last uint64) error {
 	for l.Index < last {
 		entry, batch, err := l.read(l.Index + 1)
@@ -268,14 +268,14 @@ func (l *StoppedLog) scan(last uint64) error {
 		l.Time = entry.AppendedAt
 		l.Position += uint64(len(batch))
 		if entry.Type == raft.LogConfiguration {
-			l.noteMembers(raft.DecodeConfiguration(entry.Data))
+			l.setMembers(raft.DecodeConfiguration(entry.Data))
 		}
 	}
 
 	return nil
 }
 
-func (l *StoppedLog) noteMembers(c raft.Configuration) {
+func (l *StoppedLog) setMembers(c raft.Configuration) {
 	l.Members = nil
 	for _, server := range c.Servers {
 		l.Members = append(l.Members, string(server.ID))
@@ -295,21 +295,21 @@ func (l *StoppedLog) read(index uint64) (entry raft.Log, batch [][]byte, err err
 	return entry, batch, nil
 }
 
-// readSnapshot calls use with the head of a snapshot, and the bytes of the state machine.
-func (l *StoppedLog) readSnapshot(about *aboutSnapshot, use func(logPoint, io.Reader) error) error {
-	f, err := os.Open(l.snapshots.path(about.ID, stateFile))
+// readSnapshot calls use with the header of a snapshot, and the bytes of the state machine.
+func (l *StoppedLog) readSnapshot(meta *snapshotMeta, use func(logPoint, io.Reader) error) error {
+	f, err := os.Open(l.snapshots.path(meta.ID, stateFile))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 
 	r := bufio.NewReaderSize(f, 1<<16)
-	at, err := readMark(r)
+	point, err := readSnapshotHeader(r)
 	if err != nil {
 		return err
 	}
 
-	return use(at, r)
+	return use(point, r)
 }
 
 // Earliest returns the position of the oldest state that Replay can start from.
@@ -349,7 +349,7 @@ func (l *StoppedLog) replayFrom(ctx context.Context, start replayStart, r Replay
 
 		_, batch, err := l.read(index)
 		if err != nil {
-			return diskError(l.dir, err)
+			return classifyDiskError(l.dir, err)
 		}
 
 		for _, entry := range batch {
@@ -363,15 +363,15 @@ func (l *StoppedLog) replayFrom(ctx context.Context, start replayStart, r Replay
 	return nil
 }
 
-func (l *StoppedLog) restore(about *aboutSnapshot, r Replayer) error {
-	if about == nil {
+func (l *StoppedLog) restore(meta *snapshotMeta, r Replayer) error {
+	if meta == nil {
 		return r.Restore(nil, "")
 	}
 
 	var files string
-	if len(about.Files) > 0 {
-		files = l.snapshots.path(about.ID, filesDir)
+	if len(meta.Files) > 0 {
+		files = l.snapshots.path(meta.ID, filesDir)
 	}
 
-	return l.readSnapshot(about, func(_ logPoint, state io.Reader) error { return r.Restore(state, files) })
+	return l.readSnapshot(meta, func(_ logPoint, state io.Reader) error { return r.Restore(state, files) })
 }

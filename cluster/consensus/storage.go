@@ -13,11 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Open prepares a replica's storage here, before raft runs. openStorage opens the log and the snapshots, on a disk or in
-// memory, checks them, and writes the first entry of a founder. watch then finds the newest configuration for the roster,
-// and wraps log and snapshots so that the roster sees later ones (members.go).
+// Open prepares a replica's storage here, before raft runs. openStorage opens the log and the snapshots, on a disk or in memory,
+// checks them, and writes the first entry of an initial member. attachRoster then finds the newest configuration for the roster,
+// and wraps the log and the snapshots so that the roster sees later ones (members.go).
 
-// Damaged says that a data directory cannot be used as it is.
+// Damaged reports that a data directory cannot be used as it is.
 type Damaged struct {
 	Dir   string
 	Cause error
@@ -37,24 +37,24 @@ type MemoryStore struct {
 	snapshots *memorySnapshots
 }
 
-// NewMemoryStore returns an empty one.
+// NewMemoryStore returns an empty MemoryStore.
 func NewMemoryStore() *MemoryStore {
 	return &MemoryStore{log: raft.NewInmemStore(), snapshots: &memorySnapshots{}}
 }
 
-// storage is what raft writes to.
+// storage holds the log, the stable store and the snapshots that raft writes to.
 type storage struct {
-	log       raft.LogStore
-	stable    raft.StableStore
-	snapshots raft.SnapshotStore
-	disk      *raftLog      // nil in memory
-	ahead     *aheadLog     // nil in memory
-	keep      func() uint64 // see rosterLog; nil in memory
-	closers   []io.Closer   // none in memory
+	log             raft.LogStore
+	stable          raft.StableStore
+	snapshots       raft.SnapshotStore
+	disk            *raftLog      // nil in memory
+	asyncLog        *asyncLog     // nil in memory
+	compactionLimit func() uint64 // see rosterLog; nil in memory
+	closers         []io.Closer   // none in memory
 }
 
 func (s *storage) Close() error {
-	_ = s.ahead.settle() // waits for a write in the background, which reports its own failure
+	_ = s.asyncLog.flush() // waits for a write in the background, which reports its own failure
 	var err error
 	for _, c := range s.closers {
 		err = errors.Join(err, c.Close())
@@ -63,7 +63,7 @@ func (s *storage) Close() error {
 	return err
 }
 
-// openStorage opens a replica's storage and, where a founder's is empty, founds it.
+// openStorage opens a replica's storage, and bootstraps it if it is empty and belongs to an initial member.
 func openStorage(cfg Config, logger hclog.Logger) (*storage, error) {
 	cfg = cfg.withDefaults()
 	s := &storage{}
@@ -81,25 +81,25 @@ func openStorage(cfg Config, logger hclog.Logger) (*storage, error) {
 		s.log = cfg.wrapLog(s.log)
 	}
 
-	if err := s.begin(cfg); err != nil {
+	if err := s.initEmptyLog(cfg); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 
 	return s, nil
 }
 
-// open opens the log and the snapshots in a directory, and makes sure that they are what was written.
+// open opens the log and the snapshots in a directory, and verifies them.
 func (s *storage) open(cfg Config, logger hclog.Logger) error {
-	if err := checkFounded(cfg); err != nil {
+	if err := checkIdentity(cfg); err != nil {
 		return err
 	}
-	if err := checkLogIsThere(cfg); err != nil {
+	if err := checkLogExists(cfg); err != nil {
 		return err
 	}
 
 	log, err := openLog(cfg.FS, cfg.FS.PathJoin(cfg.Dir, "raft"), cfg.Segment, logger)
 	if err != nil {
-		return fmt.Errorf("consensus: opening the log: %w", diskError(cfg.Dir, err))
+		return fmt.Errorf("consensus: opening the log: %w", classifyDiskError(cfg.Dir, err))
 	}
 
 	snapshots, err := openSnapshots(cfg.FS, cfg.Dir, cfg.Logger)
@@ -112,32 +112,33 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 		}
 
 		if err == nil {
-			snapshots.thorough = cfg.CheckTables
+			snapshots.checkTables = cfg.CheckTables
 			// check refuses a gap between the snapshots and the log.
 			err = snapshots.check(first, last)
-			snapshots.thorough = false
+			snapshots.checkTables = false
 		}
 
 		if err == nil {
-			// follow drops a log that ends before the newest snapshot.
-			err = log.follow(snapshots)
+			// dropIfBehind drops a log that ends before the newest snapshot.
+			err = log.dropIfBehind(snapshots)
 		}
 	}
 
 	if err != nil {
-		return errors.Join(fmt.Errorf("consensus: opening the snapshots: %w", diskError(cfg.Dir, err)), log.Close())
+		return errors.Join(fmt.Errorf("consensus: opening the snapshots: %w", classifyDiskError(cfg.Dir, err)), log.Close())
 	}
 
-	s.log, s.stable, s.snapshots, s.disk, s.keep = log, log, snapshots, log, snapshots.keep
-	log.form = cfg.Form
+	s.log, s.stable, s.snapshots, s.disk, s.compactionLimit = log, log, snapshots, log, snapshots.compactionLimit
+	log.entryFormat = cfg.Form
 	log.identity = cfg.Identity
 	s.closers = []io.Closer{log}
 
 	return nil
 }
 
-// checkLogIsThere refuses snapshots without their log, which is made before them. What followed them would be forgotten.
-func checkLogIsThere(cfg Config) error {
+// checkLogExists refuses a directory that has snapshots but no log, which is always created first. The entries after the
+// snapshots would be lost.
+func checkLogExists(cfg Config) error {
 	var names []string
 	_, err := cfg.FS.Stat(cfg.FS.PathJoin(cfg.Dir, "raft", metaFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -146,7 +147,7 @@ func checkLogIsThere(cfg Config) error {
 
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("consensus: looking for the log and its snapshots: %w", diskError(cfg.Dir, err))
+		return fmt.Errorf("consensus: looking for the log and its snapshots: %w", classifyDiskError(cfg.Dir, err))
 	case len(names) > 0:
 		return &Damaged{Dir: cfg.Dir, Cause: fmt.Errorf("%s is missing, and snapshot %s is there", metaFile, names[0])}
 	}
@@ -154,13 +155,14 @@ func checkLogIsThere(cfg Config) error {
 	return nil
 }
 
-// begin handles an empty log. It refuses one that the store remembers to have begun, and founds that of a founder.
-func (s *storage) begin(cfg Config) error {
+// initEmptyLog handles an empty log. It fails if the store remembers that the log had entries, and bootstraps the log of an
+// initial member.
+func (s *storage) initEmptyLog(cfg Config) error {
 	end, _, err := s.end()
 	if err != nil || end.index > 0 {
 		return err
 	}
-	if cfg.Identity != nil && cfg.Identity.now().Begun && !cfg.off.votes.On() {
+	if cfg.Identity != nil && cfg.Identity.currentState().Begun && !cfg.disabled.votes.On() {
 		return &Damaged{Dir: cfg.Dir, Cause: errors.New("the log of this store is lost: what it acknowledged and whom it voted for is not known")}
 	}
 	if len(cfg.Founders) == 0 {
@@ -170,13 +172,14 @@ func (s *storage) begin(cfg Config) error {
 		return s.seed(cfg.Founders, cfg.Seed)
 	}
 
-	return s.found(cfg.Founders)
+	return s.bootstrap(cfg.Founders)
 }
 
-// watch tells roster of what is there, and of what passes through from now on.
-func (s *storage) watch(r *roster) (*rosterSnapshots, error) {
-	snapshots := &rosterSnapshots{SnapshotStore: s.snapshots, roster: r, base: &snapshotBase{}, end: s.log.LastIndex}
-	index, conf, named, err := s.configuration(snapshots, r.self)
+// attachRoster reports the newest stored configuration to the roster, and wraps the log and the snapshots so that they report
+// later ones.
+func (s *storage) attachRoster(r *roster) (*rosterSnapshots, error) {
+	snapshots := &rosterSnapshots{SnapshotStore: s.snapshots, roster: r, base: &snapshotBase{}, lastIndex: s.log.LastIndex}
+	index, conf, listedAt, err := s.configuration(snapshots, r.self)
 	if err != nil {
 		return nil, err
 	}
@@ -187,27 +190,27 @@ func (s *storage) watch(r *roster) (*rosterSnapshots, error) {
 	}
 
 	if len(all) > 0 {
-		snapshots.base.at.Store(&entryID{all[0].Index, all[0].Term})
-		if err := s.replaced(all[0]); err != nil {
+		snapshots.base.entry.Store(&entryID{all[0].Index, all[0].Term})
+		if err := s.dropReplaced(all[0]); err != nil {
 			return nil, fmt.Errorf("consensus: dropping what a snapshot replaced: %w", err)
 		}
 	}
 
-	s.log = &rosterLog{s.log, r, snapshots.base, s.keep}
+	s.log = &rosterLog{s.log, r, snapshots.base, s.compactionLimit}
 	s.snapshots = snapshots
 	if index == 0 {
 		return snapshots, nil
 	}
 
-	return snapshots, r.open(index, conf, named)
+	return snapshots, r.open(index, conf, listedAt)
 }
 
-// replaced drops the log up to the newest snapshot, if the log has an entry of another term there. That is left over from a
-// crash just after the snapshot was installed.
-func (s *storage) replaced(by *raft.SnapshotMeta) error {
+// dropReplaced drops the log up to the newest snapshot, if the log has an entry of another term there. Such an entry is left over
+// from a crash just after the snapshot was installed.
+func (s *storage) dropReplaced(snapshot *raft.SnapshotMeta) error {
 	var last raft.Log
-	err := s.log.GetLog(by.Index, &last)
-	if errors.Is(err, raft.ErrLogNotFound) || err == nil && last.Term == by.Term {
+	err := s.log.GetLog(snapshot.Index, &last)
+	if errors.Is(err, raft.ErrLogNotFound) || err == nil && last.Term == snapshot.Term {
 		return nil
 	}
 	if err != nil {
@@ -219,12 +222,12 @@ func (s *storage) replaced(by *raft.SnapshotMeta) error {
 		return err
 	}
 
-	return s.log.DeleteRange(first, by.Index)
+	return s.log.DeleteRange(first, snapshot.Index)
 }
 
-// configuration returns the newest configuration in the log or the snapshot, committed or not, with its index. named is the
-// index of the newest configuration that names the store id, or index if none does.
-func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index uint64, conf raft.Configuration, named uint64, err error) {
+// configuration returns the newest configuration in the log or the snapshot, committed or not, with its index. listedAt is the
+// index of the newest configuration that lists the store id, or index if none does.
+func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index uint64, conf raft.Configuration, listedAt uint64, err error) {
 	base, conf, err := snapshots.newest()
 	if err != nil {
 		return 0, conf, 0, fmt.Errorf("consensus: listing snapshots: %w", err)
@@ -241,11 +244,11 @@ func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index ui
 	}
 
 	index = base
-	if names(conf, id) {
-		named = base
+	if hasServer(conf, id) {
+		listedAt = base
 	}
 
-	// Go backwards. The first configuration found is the newest, and the search ends at the first that names the store.
+	// Go backwards. The first configuration found is the newest, and the search ends at the first that lists the store.
 	for i := last; i >= max(first, base+1); i-- {
 		var entry raft.Log
 		if err := s.log.GetLog(i, &entry); err != nil {
@@ -261,45 +264,43 @@ func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index ui
 			conf = c
 		}
 
-		if names(c, id) {
-			named = i
+		if hasServer(c, id) {
+			listedAt = i
 			break
 		}
 	}
 
-	if named == 0 {
-		named = index
+	if listedAt == 0 {
+		listedAt = index
 	}
 
-	return index, conf, named, nil
+	return index, conf, listedAt, nil
 }
 
-// found writes the founders as the log's first entry, the same bytes on every
-// founder. Raft's own bootstrap refuses a store on which it was interrupted
-// between the term and the entry; here the entry alone decides, so a second
-// start completes the first.
-func (s *storage) found(founders []Server) error {
+// bootstrap writes the initial members as the log's first entry, with the same bytes on each of them. Raft's own bootstrap
+// refuses a store on which it was interrupted between writing the term and the entry. Here only the entry matters, so a restart
+// completes an interrupted bootstrap.
+func (s *storage) bootstrap(initialMembers []Server) error {
 	// The first entry is of term 1, and no vote may be asked for in a term that
 	// has entries already.
 	if err := s.stable.SetUint64([]byte("CurrentTerm"), 1); err != nil {
-		return fmt.Errorf("consensus: founding the log: %w", err)
+		return fmt.Errorf("consensus: bootstrapping the log: %w", err)
 	}
 
 	members := raft.Configuration{}
-	for _, f := range sorted(founders) {
-		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(f.ID), Address: raft.ServerAddress(f.Addr)})
+	for _, member := range sortedByID(initialMembers) {
+		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(member.ID), Address: raft.ServerAddress(member.Addr)})
 	}
 
 	first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}
 	if err := s.log.StoreLog(first); err != nil {
-		return fmt.Errorf("consensus: founding the log: %w", err)
+		return fmt.Errorf("consensus: bootstrapping the log: %w", err)
 	}
 
 	return nil
 }
 
-// end says where the log ends, snapshots counted, and whether it ends with a
-// snapshot.
+// end returns where the log ends, including snapshots, and whether it ends with a snapshot.
 func (s *storage) end() (end logPoint, snapshot bool, err error) {
 	last, err := s.log.LastIndex()
 	if err != nil {
@@ -379,7 +380,7 @@ func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 type memorySink struct {
 	store    *memorySnapshots
 	snapshot memorySnapshot
-	ended    bool
+	finished bool
 }
 
 func (s *memorySink) ID() string { return s.snapshot.meta.ID }
@@ -390,11 +391,11 @@ func (s *memorySink) Write(p []byte) (int, error) {
 }
 
 func (s *memorySink) Close() error {
-	if s.ended {
+	if s.finished {
 		return nil
 	}
 
-	s.ended = true
+	s.finished = true
 	s.snapshot.meta.Size = int64(len(s.snapshot.data))
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
@@ -407,6 +408,6 @@ func (s *memorySink) Close() error {
 }
 
 func (s *memorySink) Cancel() error {
-	s.ended = true
+	s.finished = true
 	return nil
 }

@@ -16,32 +16,29 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 )
 
-// A Store keeps the identity of a data directory in store.json. A silo opens it before any group, and that locks the
-// directory. Founding, joining and the roster update it by Store.change, which replaces the file before readers see the new
-// state.
+// A Store keeps the identity of a data directory in store.json. A silo opens it before any group, and that locks the directory.
+// Bootstrapping, joining and the roster update it through Store.update, which replaces the file before readers see the new state.
 
-// Founding is what the stores of a cluster agreed on, once.
+// Founding is the bootstrap record: the cluster's id and its initial members, on which the stores agreed once.
 type Founding struct {
 	ClusterID string   `json:"cluster,omitempty"`
-	Founders  []Server `json:"founders,omitempty"` // by id
+	Founders  []Server `json:"founders,omitempty"` // sorted by id
 }
 
-// Store is the identity of a data directory: the id that was minted with it,
-// and the cluster that it belongs to, by founding it or by joining it; never to
-// two, and never to another after it was removed. It holds no other data. A lost or emptied
-// directory is a new store with a new id: whatever bears the old one (its votes,
-// its dots) has died with it.
+// Store is the identity of a data directory: the id that was generated for it, and the cluster that it bootstrapped or joined. It
+// never belongs to two clusters, nor to another one after it was removed. It holds no other data. A lost or emptied directory is
+// a new store with a new id, and everything that carries the old id (its votes, its dots) is gone with the old store.
 type Store struct {
-	on     disk.FS // nil: the machine's
+	fsys   disk.FS // nil: the operating system's
 	dir    string  // empty: in memory
 	unlock func() error
 	id     string
 
-	changing sync.Mutex // held while a change waits for the disk, which readers do not
+	updateMu sync.Mutex // held while an update waits for the disk; readers do not take it
 
 	mu    sync.Mutex
 	state storeState
-	addrs []string // the list that Found was given; nil before
+	addrs []string // the list that was passed to Found; nil before that
 	parts map[string]*Store
 
 	incarnations *incarnations
@@ -51,25 +48,25 @@ type Store struct {
 type storeState struct {
 	Format  int      `json:"format"`
 	StoreID string   `json:"store"`
-	Promise []Server `json:"promise,omitempty"` // will found with these stores only
-	Joining string   `json:"joining,omitempty"` // will be a member of this cluster only
+	Promise []Server `json:"promise,omitempty"` // the store will bootstrap only with these stores
+	Joining string   `json:"joining,omitempty"` // the store will join only this cluster
 	Founding
-	// JoinedAt is the configuration (Members.Version) that first named a store
-	// that joined. Such a store has Joining, ClusterID and no founders.
+	// JoinedAt is the configuration (Members.Version) that first listed a store that joined. Such a store has Joining and
+	// ClusterID, but no Founders.
 	JoinedAt uint64 `json:"joined,omitempty"`
-	// Begun says that the store's log holds something. A log that is empty
-	// afterwards was lost, and the votes and acknowledgements of the store with it.
+	// Begun is set once the store's log has entries. If the log is empty afterwards, it was lost, and with it the store's votes
+	// and acknowledgements.
 	Begun   bool `json:"begun,omitempty"`
-	Removed bool `json:"removed,omitempty"` // from its cluster, for good
-	// Settings are those of Settle, and Parts those of KeptPart.
+	Removed bool `json:"removed,omitempty"` // permanently removed from its cluster
+	// Settings is set by Settle, and Parts by KeptPart.
 	Settings string   `json:"settings,omitempty"`
 	Parts    []string `json:"parts,omitempty"`
-	// Zoned is that of SetZoned. The file then has formOfZones as its Format, and the real one in Form.
+	// Zoned is set by SetZoned. The file then has at least zonesFormat as its Format, and the real format in Form.
 	Zoned bool `json:"zoned,omitempty"`
 	Form  int  `json:"form,omitempty"`
 }
 
-// cluster is the one that the store belongs to or has promised to join.
+// cluster returns the id of the cluster that the store belongs to or has promised to join.
 func (s storeState) cluster() string {
 	if s.ClusterID != "" {
 		return s.ClusterID
@@ -79,15 +76,16 @@ func (s storeState) cluster() string {
 
 // check refuses combinations of fields that no store ever writes.
 func (s storeState) check() error {
-	founder, joins := len(s.Founders) > 0, s.Joining != ""
+	isInitialMember, isJoiner := len(s.Founders) > 0, s.Joining != ""
 	switch {
 	case s.Format < storeFormat || s.StoreID == "":
 		return fmt.Errorf("%s has no format, or is incomplete", storeFile)
-	case joins && (founder || s.Promise != nil):
-		return fmt.Errorf("%s founds a cluster and joins one", storeFile)
-	// Founders need a cluster. A cluster needs founders, or a promise to join it. Only a member can be removed.
-	case founder && s.ClusterID == "",
-		!founder && s.ClusterID != "" && s.ClusterID != s.Joining,
+	case isJoiner && (isInitialMember || s.Promise != nil):
+		return fmt.Errorf("%s bootstraps a cluster and joins one", storeFile)
+		// Initial members require a cluster. A cluster requires initial members, or a promise to join it. Only a member can be
+		// removed.
+	case isInitialMember && s.ClusterID == "",
+		!isInitialMember && s.ClusterID != "" && s.ClusterID != s.Joining,
 		s.Removed && s.ClusterID == "":
 		return fmt.Errorf("%s names a cluster and not how the store came to it, or the reverse", storeFile)
 	}
@@ -97,41 +95,40 @@ func (s storeState) check() error {
 
 const (
 	storeFile   = "store.json"
-	storeFormat = 1 // of a new store; later the newest form of entries that its log has held, see form.go
-	// storeLimit bounds what is read of a store file or an answer.
-	storeLimit = 1 << 20
+	storeFormat = 1 // the format of a new store; it later becomes the newest entry format that its log has held, see store_format.go
+	// maxStoreFileSize limits the size of a store's files, and of bootstrap and join messages.
+	maxStoreFileSize = 1 << 20
 )
 
-// InUse says that another process has the data directory open.
+// InUse reports that another process has the data directory open.
 type InUse struct{ Dir string }
 
 func (e *InUse) Error() string {
 	return fmt.Sprintf("data directory %s is in use by another process: stop it, or give this silo a directory of its own", e.Dir)
 }
 
-// OpenStore opens the store of a data directory and locks it against other
-// processes; it creates both where there is none. An empty dir is a store in
-// memory. It fails with *InUse, with *Damaged where the directory has data but
-// no readable identity, with *DiskFailed, or with what the file system says.
+// OpenStore opens the store of a data directory and locks it against other processes. It creates the directory and the store if
+// they do not exist. If dir is "", the store is in memory. It fails with *InUse, with *Damaged if the directory has data but no
+// readable identity, with *DiskFailed, or with the file system's error.
 func OpenStore(dir string) (*Store, error) { return OpenStoreOn(disk.OS, dir) }
 
-// OpenStoreOn does the same on another file system.
-func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
+// OpenStoreOn is like OpenStore, on the given file system.
+func OpenStoreOn(fsys disk.FS, dir string) (_ *Store, err error) {
 	defer func() { err = DiskError(dir, err) }()
 
-	s := &Store{on: on, dir: dir, unlock: func() error { return nil }}
+	s := &Store{fsys: fsys, dir: dir, unlock: func() error { return nil }}
 	if dir == "" {
-		s.id = mintID()
+		s.id = newStoreID()
 		s.state = storeState{Format: storeFormat, StoreID: s.id}
-		s.incarnations = newIncarnations(on, "", s.id)
+		s.incarnations = newIncarnations(fsys, "", s.id)
 		return s, nil
 	}
 
-	if err := makeDir(on, dir); err != nil {
+	if err := makeDir(fsys, dir); err != nil {
 		return nil, err
 	}
 
-	unlock, err := lock(on, dir)
+	unlock, err := lock(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -141,12 +138,12 @@ func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 		return unlock()
 	}
 
-	if err := s.load(storeState{Format: storeFormat, StoreID: mintID()}); err != nil {
+	if err := s.load(storeState{Format: storeFormat, StoreID: newStoreID()}); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
 
 	s.id = s.state.StoreID
-	s.incarnations, err = loadIncarnations(on, dir, s.id)
+	s.incarnations, err = loadIncarnations(fsys, dir, s.id)
 	if err != nil {
 		return nil, errors.Join(err, unlock())
 	}
@@ -154,21 +151,21 @@ func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 	return s, nil
 }
 
-func makeDir(on disk.FS, dir string) error {
-	if err := disk.MakeDir(on, dir); err != nil {
+func makeDir(fsys disk.FS, dir string) error {
+	if err := disk.MakeDir(fsys, dir); err != nil {
 		return fmt.Errorf("consensus: data directory: %w", err)
 	}
 	return nil
 }
 
 // lock locks a data directory until the process ends or unlock is called.
-func lock(on disk.FS, dir string) (unlock func() error, err error) {
-	lock := on.Lock
-	if disk.IsOS(on) {
+func lock(fsys disk.FS, dir string) (unlock func() error, err error) {
+	lock := fsys.Lock
+	if disk.IsOS(fsys) {
 		lock = osfile.Lock
 	}
 
-	l, err := lock(on.PathJoin(dir, "lock"))
+	l, err := lock(fsys.PathJoin(dir, "lock"))
 	if errors.Is(err, osfile.ErrLocked) || errors.Is(err, syscall.EAGAIN) {
 		return nil, &InUse{Dir: dir}
 	}
@@ -181,24 +178,24 @@ func lock(on disk.FS, dir string) (unlock func() error, err error) {
 
 // files is the file system that the store is on.
 func (s *Store) files() disk.FS {
-	if s.on == nil {
+	if s.fsys == nil {
 		return disk.OS
 	}
-	return s.on
+	return s.fsys
 }
 
-// empty refuses a directory that has data and does not say whose.
-func (s *Store) empty() error {
+// checkEmpty refuses a directory that has data but no identity.
+func (s *Store) checkEmpty() error {
 	if _, err := s.files().Stat(s.files().PathJoin(s.dir, incarnationsFile)); err == nil {
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("it has been used, and %s, which says by whom, is missing", storeFile)}
 	}
 
 	for _, name := range []string{"raft", "snapshots"} {
-		left, err := s.files().List(s.files().PathJoin(s.dir, name))
+		leftovers, err := s.files().List(s.files().PathJoin(s.dir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("consensus: data directory: %w", err)
 		}
-		if len(left) > 0 {
+		if len(leftovers) > 0 {
 			return &Damaged{Dir: s.dir, Cause: fmt.Errorf("%s holds data, and %s, which says whose, is missing", name, storeFile)}
 		}
 	}
@@ -206,9 +203,9 @@ func (s *Store) empty() error {
 	return nil
 }
 
-func readState(on disk.FS, dir string) (storeState, error) {
+func readState(fsys disk.FS, dir string) (storeState, error) {
 	var state storeState
-	data, err := disk.Read(on, on.PathJoin(dir, storeFile), storeLimit)
+	data, err := disk.Read(fsys, fsys.PathJoin(dir, storeFile), maxStoreFileSize)
 	if err != nil {
 		return state, fmt.Errorf("consensus: %w", err)
 	}
@@ -227,8 +224,8 @@ func readState(on disk.FS, dir string) (storeState, error) {
 		state.Form = 0
 	}
 
-	if state.Format > newestForm {
-		return state, &NewerBuild{Dir: dir, Form: state.Format, Knows: newestForm}
+	if state.Format > newestFormat {
+		return state, &NewerBuild{Dir: dir, Form: state.Format, Knows: newestFormat}
 	}
 	if err := state.check(); err != nil {
 		return state, &Damaged{Dir: dir, Cause: err}
@@ -237,14 +234,13 @@ func readState(on disk.FS, dir string) (storeState, error) {
 	return state, nil
 }
 
-// save makes state durable before anybody can see it. Called under changing, or
-// before the store is shared.
+// save makes state durable before any reader can see it. The caller holds updateMu, or has not shared the store yet.
 func (s *Store) save(state storeState) error {
 	if s.dir != "" {
 		file := state
 		// A build without zones reads only Format, and refuses one that it does not know. readState undoes this.
 		if file.Zoned {
-			file.Format, file.Form = max(formOfZones, file.Format), file.Format
+			file.Format, file.Form = max(zonesFormat, file.Format), file.Format
 		}
 
 		data, err := json.MarshalIndent(file, "", "\t")
@@ -263,7 +259,7 @@ func (s *Store) save(state storeState) error {
 	return nil
 }
 
-func mintID() string {
+func newStoreID() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails: the program ends instead
 	return hex.EncodeToString(b[:])
@@ -272,8 +268,8 @@ func mintID() string {
 // ID is the store's id: 32 hexadecimal digits.
 func (s *Store) ID() string { return s.id }
 
-// Founded returns the cluster that the store belongs to, if there is one yet.
-// A store that joined has no founders.
+// Founded returns the bootstrap record of the store's cluster, and whether the store belongs to a cluster yet. The record of a
+// store that joined has no Founders.
 func (s *Store) Founded() (Founding, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -281,26 +277,26 @@ func (s *Store) Founded() (Founding, bool) {
 }
 
 // Cluster is the id of the cluster that the store belongs to or has promised to join, or "".
-func (s *Store) Cluster() string { return s.now().cluster() }
+func (s *Store) Cluster() string { return s.currentState().cluster() }
 
-// Begun says that the store's log has held something.
-func (s *Store) Begun() bool { return s.now().Begun }
+// Begun reports whether the store's log has ever held an entry.
+func (s *Store) Begun() bool { return s.currentState().Begun }
 
-// Removed says that the store was a member and is none any more: its id is
-// spent, and Open and Join refuse it with *StoreRemoved.
-func (s *Store) Removed() bool { return s.now().Removed }
+// Removed reports whether the store was removed from its cluster. Its id cannot be used again, and Open and Join refuse it with
+// *StoreRemoved.
+func (s *Store) Removed() bool { return s.currentState().Removed }
 
-func (s *Store) now() storeState {
+func (s *Store) currentState() storeState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
-// change makes a change of the state durable.
-func (s *Store) change(f func(*storeState)) error {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	next := s.now()
+// update applies f to the state, and makes the result durable.
+func (s *Store) update(f func(*storeState)) error {
+	s.updateMu.Lock()
+	defer s.updateMu.Unlock()
+	next := s.currentState()
 	f(&next)
 	return s.save(next)
 }
@@ -308,13 +304,12 @@ func (s *Store) change(f func(*storeState)) error {
 // Close unlocks the directory.
 func (s *Store) Close() error { return s.unlock() }
 
-// checkFounded refuses to host, in a directory that has an identity, a replica
-// of another.
-func checkFounded(cfg Config) error {
+// checkIdentity refuses to host a replica in a directory that belongs to another store or another cluster.
+func checkIdentity(cfg Config) error {
 	state, err := readState(cfg.FS, cfg.Dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil // whoever opens a group without a Store keeps the identity elsewhere
+		return nil // a caller that opens a group without a Store keeps the identity elsewhere
 	case err != nil:
 		return err
 	case state.StoreID != cfg.Self.ID:
@@ -326,7 +321,7 @@ func checkFounded(cfg Config) error {
 	return nil
 }
 
-func sorted(servers []Server) []Server {
+func sortedByID(servers []Server) []Server {
 	out := slices.Clone(servers)
 	slices.SortFunc(out, compareIDs)
 	return out

@@ -22,68 +22,69 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// Two layers connect the replicas. stream makes and accepts the connections. Each passes Config.Guard and then the greeting,
-// which refuses other clusters and removed stores. transport wraps raft's NetworkTransport on top of that, and records the
-// peers' answers to heartbeats. Raft calls it from many goroutines. Its other methods are in dial.go, heartbeats.go,
-// pace.go, idle.go, distant.go, refused.go, resume.go and unused.go.
+// Two layers connect the replicas. stream opens and accepts the connections. Each connection passes through Config.Guard and then
+// the hello exchange, which rejects other clusters and removed stores. transport wraps raft's NetworkTransport on top of that,
+// and records the peers' heartbeat responses. Raft calls it from many goroutines. Its other methods are in transport_dial.go,
+// transport_receive.go, transport_pipeline.go, transport_idle.go, transport_distant.go, election_refused_port.go,
+// snapshots_resume.go and transport_idle_conns.go.
 
-// transport is raft's own, over connections of one cluster.
+// transport wraps raft's network transport, over connections that are restricted to one cluster.
 type transport struct {
-	*raft.NetworkTransport                        // dials; see unused.go
+	*raft.NetworkTransport                        // dials; see transport_idle_conns.go
 	serving                *raft.NetworkTransport // accepts
-	unused                 *time.Timer            // closes the dialled connections that are idle
+	idleTimer              *time.Timer            // closes the dialled connections that are idle
 
-	raft     atomic.Pointer[raft.Raft] // nil until it runs
-	requests chan raft.RPC             // one: a heartbeat waits there while raft is busy
+	raft     atomic.Pointer[raft.Raft] // nil until raft runs
+	requests chan raft.RPC             // capacity 1: holds a heartbeat while raft is busy
 
-	snapshots atomic.Pointer[diskSnapshots]       // nil in memory
-	refuses   atomic.Pointer[func(raft.RPC) bool] // nil without a snapshot: see guardSnapshot
+	snapshots    atomic.Pointer[diskSnapshots]       // nil in memory
+	shouldReject atomic.Pointer[func(raft.RPC) bool] // nil without a snapshot: see guardSnapshot
 
-	refusal atomic.Pointer[refusal] // the last time that a leader's port was refused: see refused.go
+	portRefusal atomic.Pointer[portRefusal] // the last time that a leader refused a connection: see election_refused_port.go
 
-	ahead     *aheadLog     // nil in memory
-	pipelines atomic.Int64  // that are open
-	beat      time.Duration // Config.Beat
-	repeat    time.Duration // how often an idle leader repeats what is committed: see pipeline.repeats
-	idleClock *idle.Clock
-	commits   commits       // the last commit to announce: see prompt.go
-	end       logEnd        // wakes idle pipelines: see idle.go
-	failures  atomic.Uint64 // of heartbeats
-	mayBeFar  bool          // Config.Distant
-	distant   atomic.Bool   // some follower is distant: see distant.go
+	asyncLog          *asyncLog     // nil in memory
+	pipelines         atomic.Int64  // the number of open pipelines
+	beat              time.Duration // Config.Beat
+	repeatInterval    time.Duration // how often an idle leader repeats the commit index: see pipeline.isRedundant
+	idleClock         *idle.Clock
+	commits           commitFeed    // the last commit to announce: see transport_commits.go
+	logEnd            logEnd        // wakes idle pipelines: see transport_idle.go
+	heartbeatFailures atomic.Uint64 // the number of failed heartbeats
+	allowDistant      bool          // Config.Distant
+	distant           atomic.Bool   // some follower is distant: see transport_distant.go
 
-	proddedBeat atomic.Int64 // the last beat at which awaitBeat has prodded raft, in Unix nanoseconds
+	lastInterruptBeat atomic.Int64 // the last heartbeat time at which awaitBeat called interruptWait, in Unix nanoseconds
 
-	name   []byte // of this replica: see EncodePeer
+	name   []byte // the encoded name of this replica: see EncodePeer
 	stream *stream
-	quit   chan struct{} // closed by release
+	quit   chan struct{} // closed by disconnect
 	once   sync.Once
 
-	mu       sync.Mutex
-	resumed  map[raft.ServerID]chan struct{} // closed at the peer's next answer to a heartbeat
-	contacts map[raft.ServerID]contact
+	mu             sync.Mutex
+	contactWaiters map[raft.ServerID]chan struct{} // closed at the peer's next heartbeat response
+	contacts       map[raft.ServerID]contact
 }
 
-// contact is what a peer said to a heartbeat.
+// contact is a peer's last response to a heartbeat.
 type contact struct {
-	at   time.Time
-	end  uint64        // of its log
-	took time.Duration // from a heartbeat to its answer: see noteDistance
+	at        time.Time
+	lastIndex uint64        // the last index of the peer's log
+	rtt       time.Duration // the heartbeat's round-trip time: see updateDistant
 }
 
-// patience bounds how long a call that carries entries waits for a peer that
+// peerWaitTimeout bounds how long a call that carries entries waits for a peer that
 // does not answer.
-const patience = 30 * time.Second
+const peerWaitTimeout = 30 * time.Second
 
-func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Logger) (*transport, error) {
+func newTransport(cfg Config, roster *roster, log *slog.Logger, raftLogger hclog.Logger) (*transport, error) {
 	s := &stream{
 		self: cfg.Self, cluster: cfg.ClusterID, roster: roster, log: log, guard: cfg.Guard, locate: cfg.Locate,
-		accepted: make(chan net.Conn),
-		ended:    make(chan struct{}, 1),
-		closed:   make(chan struct{}),
+		accepted:   make(chan net.Conn),
+		connClosed: make(chan struct{}, 1),
+		closed:     make(chan struct{}),
 	}
 
-	s.life, s.end = context.WithCancel(context.Background())
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if cfg.Network != nil {
 		l, err := cfg.Network.listen(cfg.Self.Addr, cfg.Group)
 		if err != nil {
@@ -92,7 +93,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 
 		s.listener = l
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
-			if err := cfg.Network.shakeHands(s.life, cfg.Self.Addr, addr, timeout); err != nil {
+			if err := cfg.Network.simulateConnect(s.ctx, cfg.Self.Addr, addr, timeout); err != nil {
 				return nil, err
 			}
 			return cfg.Network.dial(cfg.Self.Addr, addr, cfg.Group)
@@ -119,46 +120,45 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 
 	s.tasks.Add(1)
 	go s.listen()
-	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
-	t.name = []byte(peerAt(raft.ServerID(cfg.Self.ID), raft.ServerAddress(cfg.Self.Addr)))
+	t := &transport{stream: s, quit: make(chan struct{}), contactWaiters: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
+	t.name = []byte(peerName(raft.ServerID(cfg.Self.ID), raft.ServerAddress(cfg.Self.Addr)))
 	t.beat = cfg.Beat
-	t.repeat = 5 * cfg.Heartbeat / 2
+	t.repeatInterval = 5 * cfg.Heartbeat / 2
 	t.idleClock = cfg.Lull
-	pool := 1 // each connection has large buffers
-	t.mayBeFar = cfg.Distant
-	if t.mayBeFar {
-		pool = distantHeartbeats
+	poolSize := 1 // each connection has large buffers
+	t.allowDistant = cfg.Distant
+	if t.allowDistant {
+		poolSize = maxDistantHeartbeats
 	}
 
-	over := func(s raft.StreamLayer) *raft.NetworkTransport {
+	newNetworkTransport := func(s raft.StreamLayer) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: s, MaxPool: pool, MaxRPCsInFlight: distantRequests, Timeout: 4 * cfg.Heartbeat, Logger: bridge,
+			Stream: s, MaxPool: poolSize, MaxRPCsInFlight: maxDistantRequests, Timeout: 4 * cfg.Heartbeat, Logger: raftLogger,
 		})
 	}
 
-	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
-	t.unused = time.AfterFunc(tuning.Get().UnusedTime, func() {
-		if !t.idleClock.During() { // else a leader would dial anew after each idle period
+	t.NetworkTransport, t.serving = newNetworkTransport(dialOnlyStream{s, make(chan struct{})}), newNetworkTransport(s)
+	t.idleTimer = time.AfterFunc(tuning.Get().UnusedTime, func() {
+		if !t.idleClock.During() { // otherwise a leader would redial after each idle period
 			t.CloseStreams()
 		}
 	})
 
 	t.requests = make(chan raft.RPC, 1)
-	t.serving.SetHeartbeatHandler(t.hear)
+	t.serving.SetHeartbeatHandler(t.handleHeartbeat)
 	s.tasks.Go(t.receive)
 
 	return t, nil
 }
 
-// EncodePeer implements raft.Transport. What it returns is how this replica
-// names itself to others, and what they note when they vote for it. An address
-// alone would be too little: a store that takes over the address of another
-// would be taken for the one that has a vote already.
+// EncodePeer implements raft.Transport. The result is the name by which this replica identifies itself to others, and which they
+// record when they vote for it. An address alone would not be enough: a store that takes over the address of another would be
+// mistaken for the store that already has their vote.
 func (t *transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
-	if self := t.stream.self; string(id) == self.ID && string(addr) == self.Addr { // in each request and response
+	if self := t.stream.self; string(id) == self.ID && string(addr) == self.Addr { // the common case, in each request and response
 		return t.name
 	}
-	return []byte(peerAt(id, addr))
+	return []byte(peerName(id, addr))
 }
 
 const peerSeparator = " at "
@@ -168,16 +168,15 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 	return strings.TrimPrefix(string(peer), string(id)+peerSeparator)
 }
 
-// AppendEntries implements raft.Transport. Raft doubles its pause after each
-// failed call that carries entries, up to ten seconds, and does not end it when
-// the peer is back: a replica that was away for half a minute would lag for
-// seconds more. So such a call does not fail at once; it waits for the next
-// heartbeat that the peer answers, and is tried again.
+// AppendEntries implements raft.Transport. Raft doubles its backoff after each failed call that carries entries, up to ten
+// seconds, and does not cut it short when the peer is back. A replica that was offline for half a minute would then lag for
+// several more seconds. So such a call does not fail at once: it waits until the peer next answers a heartbeat, and is then
+// retried.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	t.idleClock.AwaitBeat(t.quit)
-	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
-	if heartbeat {
-		// Heartbeats wait for the next beat (idle.go), and overlap while followers are distant (distant.go).
+	isHeartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
+	if isHeartbeat {
+		// Heartbeats wait for the next beat (transport_idle.go), and overlap while followers are distant (transport_distant.go).
 		t.awaitBeat(id)
 		if t.distant.Load() {
 			return t.overlapHeartbeats(id, target, *args, resp)
@@ -185,22 +184,22 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return t.heartbeat(id, target, args, resp)
 	}
 
-	// Raft sends this way until it opens a pipeline. Cut the request to size (pace.go), and lower its commit index to what
-	// is durable here (ahead.go).
-	shorten(args)
-	t.ahead.limit(args)
-	back := t.awaited(id) // before the call, so that no answer is missed
-	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
+	// Raft sends this way until it opens a pipeline. Trim the request to size (transport_pipeline.go), and lower its commit index to what is
+	// durable here (log_async.go).
+	trimRequest(args)
+	t.asyncLog.capCommitIndex(args)
+	peerBack := t.nextContact(id) // before the call, so that no answer is missed
+	err := t.NetworkTransport.AppendEntries(id, peerName(id, target), args, resp)
 	if err == nil {
 		return nil
 	}
 
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(peerWaitTimeout)
 	defer timer.Stop()
 
 	select {
-	case <-back:
-		return t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
+	case <-peerBack:
+		return t.NetworkTransport.AppendEntries(id, peerName(id, target), args, resp)
 	case <-timer.C:
 	case <-t.quit:
 	}
@@ -208,31 +207,31 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// heartbeat sends one at once.
+// heartbeat sends a heartbeat at once.
 func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	t.used()
+	t.resetIdleTimer()
 	sent := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
+	err := t.NetworkTransport.AppendEntries(id, peerName(id, target), args, resp)
 	if err == nil {
-		t.answered(id, contact{at: time.Now(), end: resp.LastLog, took: time.Since(sent)})
+		t.recordContact(id, contact{at: time.Now(), lastIndex: resp.LastLog, rtt: time.Since(sent)})
 	} else {
-		// The follower may be restarting. Wake the idle pipelines, so that they tell it again what is committed (idle.go).
-		t.failures.Add(1)
-		t.end.wake()
+		// The follower may be restarting. Wake the idle pipelines, so that they tell it again what is committed (transport_idle.go).
+		t.heartbeatFailures.Add(1)
+		t.logEnd.wake()
 	}
 
 	return err
 }
 
-// awaited returns a channel that is closed when the peer next answers a heartbeat, or stops being a member.
-func (t *transport) awaited(id raft.ServerID) <-chan struct{} {
+// nextContact returns a channel that is closed when the peer next answers a heartbeat, or stops being a member.
+func (t *transport) nextContact(id raft.ServerID) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	ch := t.resumed[id]
+	ch := t.contactWaiters[id]
 	if ch == nil {
 		ch = make(chan struct{})
-		t.resumed[id] = ch
+		t.contactWaiters[id] = ch
 	}
 
 	return ch
@@ -244,39 +243,39 @@ func (t *transport) contact(id raft.ServerID) contact {
 	return t.contacts[id]
 }
 
-// answered notes a peer's answer to a heartbeat, and wakes the calls that wait for the peer. The zero contact forgets a
-// former member.
-func (t *transport) answered(id raft.ServerID, c contact) {
+// recordContact records a peer's heartbeat response, and wakes the calls that wait for the peer. Passing the zero contact forgets
+// a former member.
+func (t *transport) recordContact(id raft.ServerID, c contact) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	before := t.contacts[id]
+	previous := t.contacts[id]
 	if c == (contact{}) {
 		delete(t.contacts, id)
 	} else {
 		t.contacts[id] = c
 	}
 
-	t.noteDistance(id, before)
-	if ch := t.resumed[id]; ch != nil {
+	t.updateDistant(id, previous)
+	if ch := t.contactWaiters[id]; ch != nil {
 		close(ch)
-		delete(t.resumed, id)
+		delete(t.contactWaiters, id)
 	}
 }
 
-// release ends calls that wait for a peer, and every connection.
-func (t *transport) release() {
+// disconnect ends the calls that wait for a peer, and closes every connection.
+func (t *transport) disconnect() {
 	t.once.Do(func() {
 		close(t.quit)
 		_ = t.stream.Close()
-		t.stream.drop()
+		t.stream.closeConns()
 	})
 }
 
 // Close implements raft.WithClose.
 func (t *transport) Close() error {
-	t.release()
-	t.unused.Stop()
+	t.disconnect()
+	t.idleTimer.Stop()
 	err := errors.Join(t.serving.Close(), t.NetworkTransport.Close())
 	t.serving.CloseStreams()
 	t.CloseStreams()
@@ -286,48 +285,48 @@ func (t *transport) Close() error {
 }
 
 const (
-	// A connection begins with the greeting: these bytes, the cluster's id and
-	// the store's id, each after its length in one byte, and in eight bytes the
-	// newest configuration in the store's log that names it. The accepting side answers one byte.
-	greeting     = "martinelli-raft\x02"
+	// A connection begins with the hello message: helloMagic; the cluster's id and the store's id, each preceded by its length in
+	// one byte; and, in eight bytes, the version of the newest configuration in the store's log that lists the store. The
+	// accepting side responds with one byte.
+	helloMagic   = "martinelli-raft\x02"
 	maxClusterID = 255
 	maxStoreID   = 255
 
-	welcome   byte = 1
-	foreign   byte = 2
-	dismissed byte = 3
+	helloAccepted       byte = 1
+	helloForeignCluster byte = 2
+	helloRemoved        byte = 3
 
-	// handshakesAtOnce bounds the connections that have not finished their handshake.
-	handshakesAtOnce = 256
+	// maxHandshakes bounds the connections that have not finished their handshake.
+	maxHandshakes    = 256
 	handshakeTimeout = 2 * time.Second
 )
 
 var errForeign = errors.New("peer belongs to another cluster, or this silo does: compare the cluster ids and the data directories")
 
-// stream is the connections under raft's transport. Those that do not begin
-// with this cluster's greeting never reach raft.
+// stream is the connection layer under raft's transport. Connections that do not begin with this cluster's hello message never
+// reach raft.
 type stream struct {
 	self     Server
 	cluster  string
 	roster   *roster
 	log      *slog.Logger
-	guard    Guard // nil without
+	guard    Guard // nil without Config.Guard
 	locate   func(store string) string
 	listener net.Listener
 	dial     func(addr string, timeout time.Duration) (net.Conn, error)
 	dialer   *dial.Dialer // nil in memory
 
-	life context.Context // of dials: raft cannot shut down while one lasts
-	end  context.CancelFunc
+	ctx    context.Context // cancels dials, because raft cannot shut down while one is in progress
+	cancel context.CancelFunc
 
-	accepted   chan net.Conn // unbuffered: raft takes them one by one
-	ended      chan struct{} // one: an accepted connection has ended, see watchLeaderPort
-	handshakes handshakeLimiter
-	refusals   logThrottle
-	closed     chan struct{}
-	once       sync.Once
-	tasks      sync.WaitGroup // listen, the handshakes and transport.receive
-	conns      sync.Map       // *tracked → nil
+	accepted        chan net.Conn // unbuffered: raft takes them one by one
+	connClosed      chan struct{} // capacity 1: signals that an accepted connection has ended, see watchLeaderPort
+	handshakes      handshakeLimiter
+	refusalThrottle logThrottle
+	closed          chan struct{}
+	once            sync.Once
+	tasks           sync.WaitGroup // listen, the handshakes and transport.receive
+	conns           sync.Map       // *tracked → nil
 }
 
 // Addr implements net.Listener with the address that others know, which is how
@@ -354,37 +353,37 @@ func (s *stream) Close() error {
 	var err error
 	s.once.Do(func() {
 		close(s.closed)
-		s.end()
+		s.cancel()
 		err = s.listener.Close()
 	})
 
 	return err
 }
 
-// drop closes every connection.
-func (s *stream) drop() {
+// closeConns closes every connection.
+func (s *stream) closeConns() {
 	s.conns.Range(func(c, _ any) bool {
 		s.conns.Delete(c)
-		_ = c.(*tracked).raw.Close() // A handshake may be replacing its Conn.
+		_ = c.(*trackedConn).raw.Close() // A handshake may be replacing its Conn.
 		return true
 	})
 }
 
-// tracked is a connection that drop finds.
-type tracked struct {
-	net.Conn // raw, or what the guard has made of it
+// trackedConn is a connection that is registered in stream.conns, so that closeConns can close it.
+type trackedConn struct {
+	net.Conn // raw, or the guard's wrapper around it
 	// raw is the connection as it was dialled or accepted. The guard gets it without a wrapper, because it can use cheaper
 	// system calls only on a *net.TCPConn.
-	raw net.Conn
-	of  *stream
+	raw    net.Conn
+	stream *stream
 }
 
-func (s *stream) track(c net.Conn) *tracked {
-	t := &tracked{Conn: c, raw: c, of: s}
+func (s *stream) track(c net.Conn) *trackedConn {
+	t := &trackedConn{Conn: c, raw: c, stream: s}
 	s.conns.Store(t, nil)
 
 	select {
-	case <-s.closed: // drop may have passed already
+	case <-s.closed: // closeConns may already have run
 		_ = t.Close()
 	default:
 	}
@@ -392,22 +391,22 @@ func (s *stream) track(c net.Conn) *tracked {
 	return t
 }
 
-func (t *tracked) Close() error {
-	defer t.of.conns.Delete(t) // Closing TLS may block until drop closes the raw connection.
+func (t *trackedConn) Close() error {
+	defer t.stream.conns.Delete(t) // Closing TLS may block until closeConns closes the raw connection.
 
 	return t.Conn.Close()
 }
 
-// admitted is an accepted connection that has passed the greeting. Raft closes it when the peer has.
-type admitted struct{ *tracked }
+// acceptedConn is an incoming connection whose hello message was accepted. Raft closes it when the peer has closed its end.
+type acceptedConn struct{ *trackedConn }
 
-func (a admitted) Close() error {
+func (a acceptedConn) Close() error {
 	select {
-	case a.of.ended <- struct{}{}:
+	case a.stream.connClosed <- struct{}{}:
 	default:
 	}
 
-	return a.tracked.Close()
+	return a.trackedConn.Close()
 }
 
 func (s *stream) listen() {
@@ -419,7 +418,7 @@ func (s *stream) listen() {
 			select {
 			case <-s.closed:
 				return
-			case <-time.After(20 * time.Millisecond): // out of descriptors, mostly
+			case <-time.After(20 * time.Millisecond): // usually out of file descriptors
 			}
 
 			if errors.Is(err, net.ErrClosed) {
@@ -429,7 +428,7 @@ func (s *stream) listen() {
 			continue
 		}
 
-		if !s.handshakes.enter(c) {
+		if !s.handshakes.tryAcquire(c) {
 			_ = c.Close()
 			continue
 		}
@@ -440,29 +439,30 @@ func (s *stream) listen() {
 }
 
 // receive does the accepting side's handshake and hands the connection to raft.
-func (s *stream) receive(c *tracked) {
+func (s *stream) receive(c *trackedConn) {
 	defer s.tasks.Done()
 
 	var err error
 	if s.guard != nil {
-		var over net.Conn
-		over, err = s.guard.Accept(c.raw)
+		var guarded net.Conn
+		guarded, err = s.guard.Accept(c.raw)
 		if err == nil {
-			c.Conn = over
+			c.Conn = guarded
 		}
 	}
 
 	if err == nil {
-		err = s.admit(c)
+		err = s.answerHello(c)
 	}
 
-	s.handshakes.leave(c.raw)
+	s.handshakes.release(c.raw)
 	if err != nil {
 		level := slog.LevelWarn
 		remote := c.RemoteAddr().String()
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 			level = slog.LevelDebug // the other end went away first
-		} else if !s.refusals.due(strings.ReplaceAll(err.Error(), remote, "")) { // each connection has another port
+			// ignore the address, because each connection has a different port
+		} else if !s.refusalThrottle.shouldLog(strings.ReplaceAll(err.Error(), remote, "")) {
 			level = slog.LevelDebug
 		}
 
@@ -472,50 +472,50 @@ func (s *stream) receive(c *tracked) {
 	}
 
 	select {
-	case s.accepted <- admitted{c}:
+	case s.accepted <- acceptedConn{c}:
 	case <-s.closed:
 		_ = c.Close()
 	}
 }
 
-// admit reads the greeting of an accepted connection, and answers it.
-func (s *stream) admit(c net.Conn) error {
+// answerHello reads the hello message of an accepted connection, and responds to it.
+func (s *stream) answerHello(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
 	}
 
-	head := make([]byte, len(greeting)+1)
+	head := make([]byte, len(helloMagic)+1)
 	if _, err := io.ReadFull(c, head); err != nil {
-		return fmt.Errorf("no greeting: %w", err)
+		return fmt.Errorf("no hello message: %w", err)
 	}
-	if string(head[:len(greeting)]) != greeting {
+	if string(head[:len(helloMagic)]) != helloMagic {
 		return errors.New("not a raft connection of this version")
 	}
 
-	cluster := make([]byte, int(head[len(greeting)])+1)
+	cluster := make([]byte, int(head[len(helloMagic)])+1)
 	if _, err := io.ReadFull(c, cluster); err != nil {
 		return fmt.Errorf("no cluster id: %w", err)
 	}
 
 	cluster, size := cluster[:len(cluster)-1], cluster[len(cluster)-1]
-	tail := make([]byte, int(size)+8) // to its end, or the answer may be lost
+	tail := make([]byte, int(size)+8) // read the whole message, or the response may be lost
 	if _, err := io.ReadFull(c, tail); err != nil {
 		return fmt.Errorf("no store id: %w", err)
 	}
 
 	store, version := string(tail[:size]), binary.BigEndian.Uint64(tail[size:])
 	if string(cluster) != s.cluster {
-		_, _ = c.Write([]byte{foreign})
+		_, _ = c.Write([]byte{helloForeignCluster})
 		return fmt.Errorf("it names cluster %q, this is %q", cluster, s.cluster)
 	}
 
 	// The store was removed if a configuration later than version is committed here, and lacks it.
-	if s.roster.dismissed(store, version) {
-		_, _ = c.Write([]byte{dismissed})
+	if s.roster.wasRemoved(store, version) {
+		_, _ = c.Write([]byte{helloRemoved})
 		return fmt.Errorf("store %s was removed from this cluster", store)
 	}
 
-	if _, err := c.Write([]byte{welcome}); err != nil {
+	if _, err := c.Write([]byte{helloAccepted}); err != nil {
 		return err
 	}
 
@@ -530,27 +530,28 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 	default:
 	}
 
-	if s.roster.standing() == Removed { // a removed store calls nobody
+	if s.roster.standing() == Removed { // a removed store opens no connections
 		return nil, ErrRemoved
 	}
 
-	c, err := s.find(string(addr), timeout)
+	c, err := s.dialPeer(string(addr), timeout)
 	if err != nil {
 		return nil, err
 	}
 
-	return &pacedConn{Conn: c, timeout: timeout}, nil
+	return &deadlineConn{Conn: c, timeout: timeout}, nil
 }
 
-// greet sends the greeting on a dialled connection. If the peer answers that this store was removed, it tells the roster.
-func (s *stream) greet(c net.Conn, timeout time.Duration) error {
+// sendHello sends the hello message on a dialled connection. If the peer answers that this store was removed, it tells the
+// roster.
+func (s *stream) sendHello(c net.Conn, timeout time.Duration) error {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
 
-	hello := append([]byte(greeting), byte(len(s.cluster)))
+	hello := append([]byte(helloMagic), byte(len(s.cluster)))
 	hello = append(append(hello, s.cluster...), byte(len(s.self.ID)))
-	hello = binary.BigEndian.AppendUint64(append(hello, s.self.ID...), s.roster.member())
+	hello = binary.BigEndian.AppendUint64(append(hello, s.self.ID...), s.roster.listedVersion())
 	if _, err := c.Write(hello); err != nil {
 		return err
 	}
@@ -561,9 +562,9 @@ func (s *stream) greet(c net.Conn, timeout time.Duration) error {
 	}
 
 	switch answer[0] {
-	case welcome:
-	case dismissed:
-		return errors.Join(ErrRemoved, s.roster.told())
+	case helloAccepted:
+	case helloRemoved:
+		return errors.Join(ErrRemoved, s.roster.onRemovalReported())
 	default:
 		return errForeign
 	}

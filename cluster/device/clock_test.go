@@ -59,7 +59,7 @@ func TestAClockThatDriftsIsCheckedAndASlowAnswerDoesNoHarm(t *testing.T) {
 	}
 
 	check := func(delay time.Duration) {
-		w.now += 2 * askTime
+		w.now += 2 * timeSyncInterval
 		w.tickAll()
 		w.hear(d.session)
 		w.now += int64(delay)

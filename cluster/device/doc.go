@@ -1,219 +1,242 @@
-// Package device, which is internal, is the state machine of an edge node: what it holds, the changes that it has made,
-// and how both travel to silos and peers. It has no I/O, clock or goroutine. Package edge drives it over a store and
-// sessions, and a seeded simulator drives it in tests.
+// Package device, which is internal, is the state machine of an edge node. It tracks the variables that a device holds and the
+// changes that it has made, and exchanges both with silos and peers. It has no I/O, clock or goroutine. Package edge drives it
+// with a store and with sessions, and a seeded simulator drives it in tests.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// The host calls a [Machine] and its [Friends] from any goroutine, but under one lock of its own. The package has no locks. After
-// each call the host takes the [Effects]: records to write, and messages to send.
+// The host, which is the code that drives the state machine, may call a [Machine] and its [Friends] from any goroutine, but must
+// guard both with a single lock of its own. The package has no locks. After each call the host takes the [Effects]: records to
+// write, and messages to send.
 //
 // # Terms
 //
-// The [glossary] defines the common terms. This package also uses these:
-//   - The principal is the user who is logged in. The ledger applies the changes of devices. A session is one
-//     connection to a silo.
-//   - A variable has a kind and a key. Its lattice is its type, and Join merges its deltas.
-//   - A change is one operation on one variable. To hand it in is to send it to the ledger.
-//   - A dot is an actor and a counter. It names one addition or write within a variable. A [crdt.Run] is consecutive dots.
-//   - The store is the device's database. records.go lists its records.
-//   - The base of a variable is its state as the silos have it. Its log is the changes that the base lacks, in causal order. The
-//     device shows the base joined with the effects of the log.
-//   - A novelty is the part of a delta that was new to a state.
-//   - An opening ([commit.Opening]) is a random name for the changes of a device, new each time the store is opened. A sequence is
-//     the changes of one opening to one variable. They are numbered.
-//   - A receipt is what the ledger keeps of a sequence: how many changes it has counted, which of them it has refused, and which of
-//     its own dots their dots have become.
-//   - A draft is a change that waits for the store. An entry is a change with all that the device knows of it. Its position orders
-//     it in the store, and its turn orders it among the entries of all logs. A position of the ledger is an index of its log.
-//   - A change is exposed when the ledger may have applied it without this device's knowledge: it was sent, it was loaded, or it
-//     came from a peer.
-//   - A delta of the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
-//     delta joins the base, and those changes leave the log.
-//   - The cut ([Cut]) is the position of the ledger up to which all bases have all groups.
-//   - A mark ([Mark]) names a state of the cluster that the device has seen.
-//   - A hand-back is a change that waits to be given again to a cluster that has lost it.
-//   - The host is the code that drives a Machine. A step is one call by the host, with the Take after it. A tick is [TickTime].
-//   - The ledger has counted a change when it has applied it, or has recorded its refusal.
-//   - An operation observes the dots that it removes or replaces. A dot has the name of its opening until the ledger gives it one
-//     of its own (names.go).
-//   - A first copy is a base that arrives while the device has none. A variable is barred while the silos refuse it.
-//   - A range is the variables whose keys have a prefix that the device holds. A kind is grouped if any group has changed it.
-//   - A variable that the silo has postponed is paused until the next try, and parked while its changes stay out of the queue.
-//   - A void change has no effect. It keeps the numbers of its sequence consecutive.
-//   - A sequence is forked if a clone of the running device has used the same numbers for other changes.
-//   - An era is a period in which the ledger has not gone back in time, as it does when it is restored from a backup.
-//   - A store starts over when it gives up all its bases and logs, because it has met another cluster or principal, or a cluster
-//     that has gone back in time (startover.go). A leftover ([Leftover]) is a state that it sets aside then.
+// The [glossary] defines the common terms. This package also uses the following ones.
+//
+// Variables and changes:
+//   - The store is the device's database. store_records.go lists its records. A session is one connection to a silo.
+//   - A step is one call by the host, together with the Take that follows it. A tick is [TickTime].
+//   - A variable has a kind and a key. Its lattice is its type, and Join merges its deltas. A novelty is the part of a delta that
+//     was new to a state.
+//   - A change is one operation on one variable. A device pushes changes to a silo ([commit.HandIn]), and the ledger applies
+//     them.
+//   - The base of a variable is its state as the silos have it. Its log contains the changes that the base lacks, in causal
+//     order. The device shows the base joined with the effects of the log. A first copy is a base that arrives while the device
+//     has none.
+//   - A draft is a change that has not been stored yet. An entry is a change together with the device's bookkeeping for it. An
+//     entry's position orders it in the store. Its turn is an in-memory sequence number that orders it among the entries of all
+//     logs, and has nothing to do with the turn of a grain. A ledger position is an index into the ledger's log.
+//   - A range is the set of variables whose keys have a prefix that the device holds.
+//
+// Identifying changes:
+//   - An opening ([commit.Opening]) is a random name under which a device makes changes. A new one begins each time the store is
+//     opened. A sequence is the numbered changes that one opening has made to one variable. A sequence is forked if a clone of
+//     the running device has used the same numbers for other changes.
+//   - A dot consists of an actor and a counter, and identifies one addition or write within a variable. A [crdt.Run] is a range
+//     of consecutive dots. An operation observes the dots that it removes or replaces. A dot is named after its opening until the
+//     ledger assigns it a dot of its own (change_dot_names.go).
+//   - The ledger has counted a change when it has applied the change or has recorded its refusal.
+//   - A receipt is the ledger's record of a sequence: how many changes it has counted, which of them it has refused, and which
+//     ledger dots it has assigned to their dots.
+//   - A void change is a placeholder without an effect. It keeps the numbers of its sequence consecutive.
+//
+// Synchronising with a silo:
+//   - A change is exposed if the ledger may have applied it without this device's knowledge, because it was sent, was loaded from
+//     the store, or came from a peer.
+//   - A delta from the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
+//     delta is joined into the base, and those changes are removed from the log.
+//   - The cut ([Cut]) is the ledger position up to which all bases contain all groups. A kind is grouped if any group has changed
+//     a variable of that kind.
+//   - A variable is barred while the silos refuse access to it. A variable that the silo has postponed is paused until the next
+//     attempt, and is parked while its changes are kept out of the push queue.
+//
+// After a restore:
+//   - An epoch (Era in exported names) is a period in which the ledger has not gone back in time, as it does when it is restored
+//     from a backup. A mark ([Mark]) identifies a state of the cluster that the device has seen.
+//   - A store starts over when it discards all its bases and logs, because it has met another cluster or principal, or a cluster
+//     that has gone back in time (restore_start_over.go). A leftover ([Leftover]) is a state that the store sets aside at that point.
+//   - A resubmission is a change that waits to be pushed again, to a cluster that has lost it ([Machine.HandBack]).
 //
 // # The records that most files use
 //
-// variable.go declares variable and entry, and records.go declares meta. These are the fields that most conditions turn on.
+// variable.go declares the types variable and entry, and store_records.go declares meta. Most conditions depend on the following
+// fields.
 //
-// A variable, v, gets its base like this:
+// A variable, v, gets its base in these stages:
 //
-//  1. asked: the device is to hold it. reason says whether by Hold, or only because it was read.
-//  2. stale: a fetch is needed. fetch is the number of the one under way. With neither, a connected silo sends every delta of v: it
-//     follows v (session.follows).
-//  3. staged and early have the silo's deltas, and answered has the receipts, that the base lacks. early is the older part of
-//     the deltas (bases.settlePart). arrived says that a fetch has ended, and that v has not settled since.
-//  4. complete: the base is whole, so v can be read. receipts are those of the base, and confirmed is when a silo last allowed v.
+//  1. asked: the device is to hold the variable. reason records whether that is because of Hold, or only because it was read.
+//  2. stale: a fetch is needed. fetch is the number of the fetch in flight. If neither is set, a connected silo sends every delta
+//     of v, and is said to follow v (session.follows).
+//  3. staged and early contain the silo's deltas that the base lacks, and answered contains the receipts that it lacks. early is
+//     the older part of the deltas (bases.settlePart). arrived means that a fetch has ended, and that v has not settled since.
+//  4. complete: the whole base has arrived, so v can be read. receipts are the receipts of the base, and confirmed is when a silo
+//     last allowed the device to read v.
 //
-// waits is why the silo has postponed v, and denied is why it has refused v. lattice is nil if this build lacks the kind. shown
-// caches what the application sees, and rebuild drops that cache. ofFriends counts the changes of friends that v shows.
-// v.inDoubt(true) says that the log has an exposed change without an answer. With false it looks only at changes of peers.
+// waitReason is why the silo has postponed v, and denied is why it has refused v. lattice is nil if this build lacks the kind.
+// shown caches what the application sees, and invalidate drops that cache. friendChanges counts the changes from friends that v
+// shows. v.inDoubt(true) reports whether the log has an exposed change without an answer. With false it considers only changes
+// from peers.
 //
-// An entry, e, embeds a [commit.Change]. Number counts from 1 in its sequence. Its own dots are After+1 to Last, so it has none if
-// the two are equal. Sum is a hash of its operation and of Previous, which is the Sum of the change before it. The flags are:
+// An entry, e, embeds a [commit.Change]. Number counts from 1 within its sequence. The change creates the dots After+1 to Last,
+// so it creates none if the two are equal. Sum is a hash of its operation and of Previous, which is the Sum of the preceding
+// change. The flags are:
 //
-//	own      this store has made it, and no peer
+//	own      this store made the change, not a peer
 //	done     the ledger has answered; Refusal is 0 if it has applied the change
 //	applied  done without a refusal, and that answer is stored
-//	hidden   it is not shown, because it or its group is known to be refused
-//	left     it has left its log
+//	hidden   the change is not shown, because it or its group is known to be refused
+//	removed  the entry has been removed from its log
 //
-// In a receipt, Count is the last number that the ledger has counted, and Dots is the last dot of those changes. Became passes on
-// the ledger's names of the applied dots of a run. Its error says that some have no name, which most callers expect.
-// [commit.Actor] is the actor of the ledger's dots.
+// In a receipt, Count is the last number that the ledger has counted, and Dots is the last dot of the counted changes. Became
+// yields the ledger dots that were assigned to the applied dots of a run. It returns an error if some dots have no ledger dot,
+// which most callers expect. [commit.Actor] is the actor of the ledger's dots.
 //
-// In meta, cut is the cut of the bases and grouped is the grouped kinds. reach is the position of the last group that friends have
-// brought beyond the cut. contact is the time of the last contact with a silo. ahead says that the cluster has lost something
-// that this store has seen.
+// In meta, cut is the cut of the bases, and grouped is the set of grouped kinds. reach is the position of the last group beyond
+// the cut that was received from friends. contact is the time of the last contact with a silo. ahead means that the cluster has
+// lost something that this store has seen.
 //
-// # A change
+// # The life of a change
 //
-//  1. [Machine.Make] numbers it. When the host has stored it, it joins its log and shows.
-//  2. The device hands it in. The silo checks rules, hooks and quotas, and makes the hand-in one entry of the ledger.
-//  3. The ledger applies it under its own identity, unless the receipt counts it already. So a device, a copy of its store and its
-//     peers may all hand in the same change. No silo joins a state of a device.
-//  4. The answer has the receipt and the deltas, and the variable settles.
+//  1. [Machine.Make] numbers the change. When the host has stored it, it is appended to its log and becomes visible.
+//  2. The device pushes it. The silo checks rules, hooks and quotas, and turns the push into one ledger entry.
+//  3. The ledger applies the change under the ledger's own identity, unless the receipt already counts it. So a device, a copy of
+//     its store and its peers may all push the same change. Silos never merge a device's state.
+//  4. The answer contains the receipt and the deltas, and the variable settles.
 //
-// An operation may have observed an earlier change under the name of that change's opening. [crdt.Naming] translates such names by the
-// receipts.
+// An operation may have observed the dots of an earlier change under the name of that change's opening. [crdt.Naming] uses the
+// receipts to translate such dots.
 //
-// A silo keeps no copy of what devices hold. A device sends a digest of each base, and a replica answers with what the base lacks. The
-// replica then passes every novelty on, or tells a device that lags to compare again.
+// A silo keeps no copy of what devices hold. A device sends a digest of each base, and a replica answers with what the base
+// lacks. The replica then forwards every novelty, or tells a device that has fallen behind to compare again.
 //
 // # Parts
 //
-// Each part of a Machine has fields that only its own methods change. A part calls only parts that are listed before it, except that
-// bases has peerInput read an inbox. The first five are in env, which all others embed.
+// Each part of a Machine has fields that only its own methods change. A part calls only the parts that are listed before it,
+// except that bases calls peerInput to read an inbox. The first five parts are in env, which all the others embed.
 //
-//	outbox         outbox.go        the effects of this step
-//	metaRecord     records.go       the record of the device as a whole; each of its fields belongs to one part
-//	clock          clock.go         the corrected time, and the ticks; for timestamps of writes see dates.go
-//	variableTable  table.go         the variables, and their records
-//	session        session.go       whether there is a silo, and whether it answers
-//	openings       opening.go       the current opening, and the ends of its sequences
-//	groupOrder     group_order.go   the groups in the logs
-//	queue          queue.go         the order of hand-ins, and the parked variables
-//	changeLogs     logs.go          drafts, positions, turns, and the counts of what waits
-//	refusals       refused.go       refused changes
-//	acknowledged   acknowledged.go  changes that are kept after their answer
-//	ageing         age.go           new names for changes that the ledger has forgotten
-//	fetcher        fetch.go         fetches that wait or are under way
-//	ranges         prefix.go        the prefixes that are held
-//	cuts           cut.go           the silo's cut, and whether the bases can follow it
-//	display        display.go       what each variable shows
-//	leftoverList   leftover.go      what the store had when it started over
-//	history        past.go          cluster, principal and marks
-//	peerSet        peers.go         the peers, and what they are sent
-//	bases          bases.go         staging and settling
-//	holds          hold.go          which variables are held; outdated.go asks again after a refusal
-//	peerInput      peers_input.go   what peers have sent
-//	handBack       handback.go      hand-backs
-//	handIns        handin.go        the hand-in that is under way, and the pace
+//	outbox         the effects of the current step (outbox.go)
+//	metaRecord     the device-wide record; each of its fields belongs to one part (store_records.go)
+//	clock          the corrected time and the ticks (clock.go); timestamps of writes (change_timestamps.go)
+//	variableTable  the variables and their records (variable_table.go)
+//	session        whether a silo is connected, and whether it answers (silo_session.go)
+//	openings       the current opening, and the last change of each sequence (change_opening.go)
+//	groupOrder     the groups in the logs (group_order.go)
+//	queue          the order of pushes, and the parked variables (push_queue.go)
+//	changeLogs     drafts, positions, turns, and the totals of pending changes (change_log.go)
+//	refusals       refused changes (change_refused.go)
+//	acknowledged   changes that are kept after their answer (restore_acknowledged.go)
+//	ageing         renames changes whose opening the ledger has forgotten (push_renewal.go)
+//	fetcher        queued and in-flight fetches (fetch.go)
+//	ranges         the held prefixes (hold_prefix.go)
+//	cuts           the silo's cut, and whether the bases can follow it (base_cut.go)
+//	display        what each variable shows (variable_display.go)
+//	leftoverList   what the store contained when it started over (restore_leftover.go)
+//	history        cluster, principal and marks (restore_history.go)
+//	peerSet        the peers, and what is sent to them (peers.go)
+//	bases          staging and settling (base_settle.go)
+//	holds          which variables are held (hold.go); retries after a refusal (hold_retry.go)
+//	peerInput      what peers have sent (peers_input.go)
+//	resubmitter    resubmission after a restore (restore_resubmit.go)
+//	pusher         the push in flight (push.go); batching of pushes (push_limiter.go)
 //
-// The parts pass each other records of the types variable, entry and peer, and several parts change those. Machine itself makes
-// changes (change.go, group.go), and passes each input to the parts that it concerns (machine.go, silo.go).
+// The parts pass each other records of the types variable, entry and peer, and several parts modify those records. Machine itself
+// creates changes (change.go, group.go), and dispatches each input to the parts that it concerns (machine.go, silo.go).
 //
 // # Why it is safe
 //
-//   - A change is shown and sent only when it is stored.
-//   - A change leaves the log in the same write that adds it to the base. So it shows once.
-//   - What a silo sends of a variable with exposed changes may contain them. It is staged until their receipts have come, or until
-//     an answer shows that the ledger lacks them (bases.settlePart).
-//   - What a fetch has staged is stored, so after a restart the device fetches only the rest (pieces.go).
-//   - An answer is stored when it comes, so the device does not hand that change in again after a restart.
-//   - A change gets another name only if the ledger has not applied it under the first, and never will (age.go).
-//   - A change that waits holds up only later changes of its own variable, unless a group follows it (queue.go, group_order.go).
-//   - The changes of a group are stored, shown, sent and taken back together (group.go). The ledger counts nothing of a group that
-//     arrives in part. All changes of a device have one order, in which a group is a barrier. That gives causal order without a
-//     vector of dependencies.
-//   - The bases have all of an applied group, or none of it (cut.go).
-//   - A change that is refused stays until the application dismisses it, or makes it again.
-//   - Nothing is exchanged with a cluster that lacks what the device has seen (past.go), until the device has started over.
+//   - A change is shown and sent only after it has been stored.
+//   - A change is removed from the log in the same write that adds it to the base, so it is shown exactly once.
+//   - If a variable has exposed changes, the silo's deltas of it may contain them. The deltas are staged until the receipts of
+//     those changes have arrived, or until an answer shows that the ledger lacks the changes (bases.settlePart).
+//   - The deltas that a fetch has staged are stored, so after a restart the device fetches only the rest (fetch_pieces.go).
+//   - An answer is stored as soon as it arrives, so the device does not push that change again after a restart.
+//   - A change is renamed only if the ledger has not applied it under its first name, and never will (push_renewal.go).
+//   - A pending change blocks only later changes of its own variable, unless a group follows it (push_queue.go, group_order.go).
+//   - The changes of a group are stored, shown, sent and rolled back together (group.go). The ledger counts nothing of a group
+//     that arrives incomplete. All changes of a device have a single order, in which a group is a barrier. That gives causal
+//     order without a vector of dependencies.
+//   - The bases contain either all of an applied group or none of it (base_cut.go).
+//   - A refused change is kept until the application dismisses it or makes it again.
+//   - The device exchanges nothing with a cluster that lacks a state which the device has seen (restore_history.go), until it has started
+//     over.
 //
 // The type faults switches such checks off, so that tests can prove that the simulator notices. Outside those tests,
 // config.faults.x.On() is false, and judge.Passes(check, ok) is just ok.
 //
-// # Reasons
+// # Design decisions
 //
-//   - A device numbers its changes for each variable. So a variable that the silos do not take yet holds up no other.
-//   - No change passes a group. The group must follow all that its author saw, and a rule may allow a later change only
-//     because of the group. The price: behind a group, one variable that waits holds up all.
-//   - A device moves all its copies from one position of the ledger to the next, because it must show a group whole. To
-//     note for each variable which others its groups have changed would hold up less, but would grow with the data.
-//   - Only the application makes a refused change again, because a refusal must stay true.
-//   - Only its author gives up a change of an unknown variable. A device cannot tell whether a peer's build is older or
-//     newer than its own. The silo refuses such a change if no silo has the variable, and either all silos once had it, or the
-//     author has dropped it. The ledger counts that refusal like any other, so copies and peers learn of it.
+//   - A device numbers its changes per variable. So a variable that the silos do not accept yet blocks no other variable.
+//   - No change overtakes a group. The group must follow everything that its author saw, and a rule may allow a later change only
+//     because of the group. The price is that, behind a group, one postponed variable blocks all others.
+//   - A device advances all its copies together from one ledger position to the next, because it must show a group atomically.
+//     Recording for each variable which other variables its groups have changed would block less, but would grow with the data.
+//   - Only the application retries a refused change, because a refusal must stay true.
+//   - Only the author of a change withdraws it when its variable is unknown, because a device cannot tell whether a peer's build
+//     is older or newer than its own. The silo refuses such a change if no silo has the variable, and either all silos once had
+//     it, or the author has dropped it. The ledger counts that refusal like any other, so copies of the store and peers learn of
+//     it.
 //
 // # Peers
 //
-// Peers are devices of the same principal. They exchange bases with their receipts, and then logs: a log alone could remove an element
-// whose addition arrives later. While a silo answers, a device keeps its changes from its peers, and lets theirs wait for the hand-in
-// that is under way. Otherwise there could always be an exposed change, and the base would never move.
+// Peers are devices of the same principal. They first exchange bases with their receipts, and then logs, because a log alone
+// could remove an element whose addition arrives later. While a silo answers, a device withholds its changes from its peers, and
+// makes their changes wait for the push in flight. Otherwise there could always be an exposed change, and the base would never
+// advance.
 //
-// Changes travel along trees, one for each opening (trees.go). Bases go over every link, because a change must not arrive
-// before the base that its maker saw.
+// Changes are broadcast along trees, one per opening (peers_trees.go). Bases are sent over every link, because a change must not arrive
+// before the base that its author saw.
 //
-// A base may contain a change whose receipt neither peer has. If one of them still has that change in its log, a counter
-// shows it twice until the next hand-in. What silos store stays right.
+// A base may contain a change whose receipt neither peer has. If one of them still has that change in its log, a counter shows
+// the change twice until the next push. The state that silos store remains correct.
 //
 // # Friends
 //
 // Friends are devices of other principals, and are not trusted: see [Friends]. Package friend has their messages and checks.
 //
 //   - A grant is a silo's signed permission to read or write a scope, which is a variable or a prefix.
-//   - A statement is a state of a variable with its receipts, signed by a silo. A base is accounted while its statement counts all
-//     changes that it contains.
-//   - A unit is one change or one group, which its author signs as a whole. Its needs are the waiting changes that it depends on.
-//   - An alias stands for an opening among friends, and a tag stands for a variable.
-//   - The layer of a variable is the changes of friends that its statement does not count yet.
-//   - A sweep drops the units that no longer wait, and rebuilds the layers.
-//   - The bulletin is the silos' signed list of revocations. An inventory tells a friend what the device has already.
-//   - A series is the statements that a friend sends together. A tie names another variable that a group has changed together with
-//     the variable of a statement.
-//   - A unit overreaches if it has observed dots that its needs do not cover, and that the ledger has applied. Its author could
-//     otherwise remove in advance what others add later (friends_needs.go).
-//   - To give up a friend's unit is to stop showing and carrying it. Its author still has it, and may hand it in.
-//   - A lineage ([grant.Lineage]) is a position of the ledger, its head, with the eras that have led to it.
+//   - A statement is a snapshot of a variable with its receipts, signed by a silo. A base is accounted as long as its statement
+//     counts all changes that the base contains.
+//   - A unit is one change or one group, which its author signs as a whole. Its needs ([friend.Need]) are its dependencies: the
+//     pending changes that it builds on.
+//   - Among friends, an alias stands for an opening, and a tag stands for a variable.
+//   - The layer of a variable consists of the changes from friends that its statement does not count yet.
+//   - A sweep drops the units that are no longer pending, and rebuilds the layers.
+//   - The bulletin is the silos' signed revocation list. An inventory tells a friend what the device already has.
+//   - A series is a set of statements that a friend sends together. A tie ([commit.Tie]) names another variable that a group has
+//     changed together with the variable of a statement.
+//   - A unit overreaches if it has observed dots that its needs do not cover, and that the ledger has applied. Without this
+//     check, its author could remove in advance what others add later (friends_needs.go).
+//   - A device carries a friend's unit when it stores and relays it. It abandons the unit when it stops showing and carrying it.
+//     The author still has the unit, and may push it.
+//   - A lineage ([grant.Lineage]) is a ledger position, called its head, together with the epochs that led to it.
 //
 // One dot can have three names. A change in a log shows its dots under its opening, and a change in a layer shows them under its
-// alias. In a base they have the ledger's name. An operation observes each dot under the name that it was shown with. So an
-// opening in an operation is always of the author's own principal, and an alias comes from a layer. v.observed(op, false) lists
-// the dots that op has observed under openings and aliases.
+// alias. In a base they have the ledger's name. An operation observes each dot under the name with which the dot was shown. So an
+// opening in an operation always belongs to the author's own principal, and an alias comes from a layer. v.observed(op, false)
+// lists the dots that op has observed under openings and aliases.
 //
-// A unit, u, is a friend's (ofFriend) or is "of the logs": made of entries, by this device or a peer. Its order grows as the device
-// shows units. Of a friend's unit, owner is the hash of its principal, counted says that a silo has reported it as counted, and
-// gone that the next sweep drops it. A member is one change of a unit. It embeds the commit.Change, and its sequence is a tag and
-// an alias. unitIndex.bySequence has the members that wait, by sequence and in the order of their numbers.
+// A unit, u, either comes from a friend (fromFriend) or is local, which means that it consists of log entries made by this device
+// or a peer. Its field order increases as the device shows units. For a friend's unit, owner is the hash of its principal,
+// counted means that a silo has reported it as counted, and abandoned means that the next sweep drops it. A member is one change
+// of a unit. It embeds the commit.Change, and its sequence is identified by a tag and an alias. unitIndex.bySequence contains the
+// pending members, by sequence and in the order of their numbers.
 //
-// A sharedVariable, c, has the statement and the layer of one variable. c.receipt(alias) looks into that statement. c.next is a
-// later statement that waits for the cut. c.outdated says that a new statement is to be asked for, and c.asking that it has been.
+// A sharedVariable, c, contains the statement and the layer of one variable. c.receipt(alias) looks up a receipt in that
+// statement. c.next is a later statement that waits for the cut. c.outdated means that a new statement must be requested, and
+// c.asking means that the request is in flight.
 //
-// The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and friendLink.
+// The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and
+// friendLink.
 //
-//	dueWork     friends.go            what the next step has to do
-//	identity    friends_identity.go   key, certificate, grants and revocations
-//	linkSet     friends_link.go       the connections
-//	sharedSet   friends_shared.go     the shared variables
-//	unitIndex   friends_unit.go       the units that wait, and their indexes
-//	statements  friends_statement.go  which statements are outdated
-//	removals    friends_removal.go    removals that may have missed a friend's addition
-//	carrier     friends_carrier.go    the room that the units of friends take
-//	exchange    friends_exchange.go   messages to friends, and the time that each friend has spent
-//	backlogs    friends_peers.go      messages of peers that wait for a statement
-//	requests    friends_silo.go       requests to the silo
+//	dueWork     what the next step has to do (friends.go)
+//	identity    key, certificate, grants and revocations (friends_identity.go)
+//	linkSet     the connections (friends_link.go)
+//	sharedSet   the shared variables (friends_shared.go)
+//	unitIndex   the pending units and their indexes (friends_unit.go)
+//	statements  which statements are outdated (friends_statement.go)
+//	removals    removals that may have missed a friend's addition (friends_removal.go)
+//	carrier     keeps the units of friends, and limits their size (friends_carrier.go)
+//	exchange    messages to friends, and the rate limit of each friend (friends_exchange.go)
+//	backlogs    messages from peers that wait for a statement (friends_peers.go)
+//	requests    requests to the silo (friends_silo.go)
 //
 // # In a browser
 //

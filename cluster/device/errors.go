@@ -7,49 +7,50 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// ErrNotHeld says that the device has no copy of a variable or a view that it may show.
+// ErrNotHeld means that the device has no copy of a variable or a view that it may show.
 var ErrNotHeld = errors.New("this device has no copy of it")
 
-// ErrDropped says that no silo declares a variable any more. Its text is the reason of refusals, so it must not change.
+// ErrDropped means that no silo declares a variable any more. Its text is used as the reason of refusals, so it must not change.
 var ErrDropped = errors.New("the silos no longer declare this variable: upgrade the application")
 
-// ErrTooMany says that the changes that wait take all the room that they may.
+// ErrTooMany means that the pending changes have reached their size limit.
 var ErrTooMany = errors.New("too many changes wait for the silos")
 
-// ErrUndismissed says that the refused changes take all the room that they may.
+// ErrUndismissed means that the refused changes have reached their size limit.
 var ErrUndismissed = errors.New("too many refused changes wait for the application")
 
-// ErrDismissed says that a refused change is not kept any more.
+// ErrDismissed means that a refused change is no longer kept.
 var ErrDismissed = errors.New("the refused change was dismissed, or has been made again")
 
-// ErrPartOfGroup says that a refused change cannot be made again, because the rest of its group is not among the refusals.
-var ErrPartOfGroup = errors.New("the device no longer has all changes of the group. Look at the variables, make the group anew, and dismiss the refusal")
+// ErrPartOfGroup means that a refused change cannot be made again, because the rest of its group is not among the refusals.
+var ErrPartOfGroup = errors.New("the device no longer has all changes of the group. Look at the variables, make the group again, and dismiss the refusal")
 
-// ErrOtherCluster says that a refused change cannot be made again, because it would remove the wrong elements.
+// ErrOtherCluster means that a refused change cannot be made again, because it would remove the wrong elements.
 var ErrOtherCluster = errors.New("the change removes or replaces what another cluster has named. Look at the variable, " +
-	"make the change anew, and dismiss the refusal")
+	"make the change again, and dismiss the refusal")
 
-// ErrLost says that a cluster has lost a change which cannot be handed back. Its text is the reason of refusals, so it must not change.
+// ErrLost means that a cluster has lost a change that cannot be resubmitted. Its text is used as the reason of refusals, so it
+// must not change.
 var ErrLost = errors.New("the silos have gone back to a time before it, and it could do harm as it is. Look at the variable, and make it again")
 
-// NeedsSilo says that a change cannot wait on the device.
+// NeedsSilo is the error for a change that cannot be kept pending on the device, because it requires a silo.
 type NeedsSilo struct {
 	Reason string
-	// Stale says that it has observed changes of a device. It must be made again when they have arrived.
+	// Stale means that the change has observed changes of a device. It must be made again after those have reached the silos.
 	Stale bool
 }
 
 func (e *NeedsSilo) Error() string { return "the change requires the silos, because " + e.Reason }
 
-// Mismatch says that a silo belongs to another cluster, or knows the device as another principal, than the silos that
-// the store has met before. Nothing is exchanged with it.
+// Mismatch is the error for a silo that belongs to another cluster, or knows the device as another principal, than the silos that
+// the store has connected to before. Nothing is exchanged with such a silo.
 type Mismatch struct {
 	// What is "cluster" or "principal".
 	What string
-	// Stored is the one that the store belongs to, and Found the one that the silo has named.
+	// Stored is the cluster or principal that the store belongs to, and Found is the one that the silo has named.
 	Stored, Found string
-	// Earlier says that the silo has an earlier state of the store's cluster. That was restored from a backup, or was started from
-	// an old copy of its directories and has the same id.
+	// Earlier means that the silo has an earlier state of the store's cluster. The cluster was restored from a backup, or was
+	// started from an old copy of its directories and has the same id.
 	Earlier bool
 }
 
@@ -61,7 +62,8 @@ func (e *Mismatch) Error() string {
 		e.What, e.Stored, e.Found)
 }
 
-// Lasting says that only HandBack or StartOver is likely to end the mismatch, so the device tries to connect less often.
+// Lasting reports whether only HandBack or StartOver is likely to resolve the mismatch. If so, the device tries to connect less
+// often.
 func (e *Mismatch) Lasting() bool { return e.Earlier }
 
 // errNoKind is a wire.ErrNoSuchKind that is not the silos' fault.
@@ -72,4 +74,4 @@ func (errNoKind) Error() string {
 }
 func (errNoKind) Unwrap() error { return wire.ErrNoSuchKind }
 
-func because(reason string, is error) error { return fmt.Errorf("%s: %w", reason, is) }
+func wrapReason(reason string, sentinel error) error { return fmt.Errorf("%s: %w", reason, sentinel) }

@@ -10,17 +10,17 @@ type fetcher struct {
 	last uint64 // the number of the last Fetch or Follow, to a silo or a peer
 
 	// These are reset with each session.
-	wanted        []*variable            // wait to be fetched
-	running       map[uint64][]*variable // by the number of their fetch
-	awaitingRight []*variable            // wait for the right that a hand-in may bring; see create.go
-	answeredAt    uint64                 // the value of last when such a right may last have come
+	wanted               []*variable            // waiting to be fetched
+	running              map[uint64][]*variable // by the number of their fetch
+	awaitingPermission   []*variable            // waiting for a permission that a push may grant; see hold_create.go
+	lastBeforePermission uint64                 // the value of last when such a permission may last have been granted
 }
 
 func (fs *fetcher) reset() {
 	clear(fs.running)
 	fs.wanted = nil
-	fs.awaitingRight = nil
-	fs.answeredAt = 0
+	fs.awaitingPermission = nil
+	fs.lastBeforePermission = 0
 }
 
 func (fs *fetcher) nextNumber() uint64 {
@@ -28,10 +28,10 @@ func (fs *fetcher) nextNumber() uint64 {
 	return fs.last
 }
 
-// Refresh has a variable that is held compared with a replica.
+// Refresh schedules a comparison of a held variable with a replica.
 func (m *Machine) Refresh(id wire.ID) { m.fetcher.refresh(id) }
 
-// refresh is [Machine.Refresh].
+// refresh implements [Machine.Refresh].
 func (fs *fetcher) refresh(id wire.ID) {
 	if v := fs.vars.byID[id]; v != nil && v.asked {
 		v.stale = true
@@ -39,7 +39,7 @@ func (fs *fetcher) refresh(id wire.ID) {
 	}
 }
 
-// enqueue has a variable fetched, if it is stale and need not wait.
+// enqueue schedules a fetch of v, if v is stale and does not have to wait.
 func (fs *fetcher) enqueue(v *variable) {
 	if fs.silo.online() && v.stale && !v.queued && !v.paused && v.fetch == 0 {
 		v.queued, fs.wanted = true, append(fs.wanted, v)
@@ -56,7 +56,7 @@ func (fs *fetcher) preferLast() {
 // send sends the fetches that are due.
 func (fs *fetcher) send() {
 	for len(fs.wanted) > 0 && len(fs.running) < MaxFetches {
-		// After makes the replica catch up first: with the last answered hand-in (meta.pos), and with the cut of the bases.
+		// After makes the replica catch up first: with the last answered push (meta.pos), and with the cut of the bases.
 		f := &Fetch{Number: fs.nextNumber(), After: max(fs.meta.pos, fs.meta.cut)}
 		for size := 0; len(fs.wanted) > 0 && len(f.Wants) < MaxWants && size < batchBytes; fs.wanted = fs.wanted[1:] {
 			v := fs.wanted[0]
@@ -69,7 +69,7 @@ func (fs *fetcher) send() {
 			v.earlyComplete = false
 			v.fetch = f.Number
 			v.created = v.onlyLocal()
-			v.awaitsRight = false
+			v.awaitsPermission = false
 			f.Wants, fs.running[f.Number] = append(f.Wants, fs.siloWant(v)), append(fs.running[f.Number], v)
 			size += len(f.Wants[len(f.Wants)-1].Digest)
 		}
@@ -82,12 +82,12 @@ func (fs *fetcher) send() {
 
 // finish returns the variables of a fetch that has ended.
 func (fs *fetcher) finish(number uint64) []*variable {
-	all := fs.running[number]
+	vars := fs.running[number]
 	delete(fs.running, number)
-	return all
+	return vars
 }
 
-// want returns the Want that asks for what state lacks. state may be nil.
+// want returns a Want that asks for the data which is missing from state. state may be nil.
 func (v *variable) want(state wire.Copyable) Want {
 	if state == nil || state.Hash() == 0 {
 		return Want{Variable: v.id}

@@ -9,54 +9,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-func putStoredBatch(b []byte, v *storedBatch) []byte {
-	b = commit.AppendChanges(b, 1, v.changes)
-	b = wire.AppendBytes(b, 2, v.dots)
-	b = wire.AppendInt(b, 3, int64(v.at))
-	b = wire.AppendBytes(b, 4, v.ahead)
-	b = wire.AppendBytes(b, 5, v.ranks)
-	return b
-}
-
-func takeStoredBatch(b []byte, v *storedBatch) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			v.changes, err = addChange(v.changes, f)
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.dots = []byte(raw)
-		case 3:
-			raw, bad := f.Int()
-			if bad != nil {
-				return bad
-			}
-			v.at = int64(raw)
-		case 4:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.ahead = []byte(raw)
-		case 5:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.ranks = []byte(raw)
-		}
-	}
-	return err
-}
-
 func putCut(b []byte, v *Cut) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Position))
 	b = wire.AppendString(b, 2, string(v.Grouped))
@@ -102,6 +54,51 @@ func takeCut(b []byte, v *Cut) (err error) {
 				return bad
 			}
 			v.Reach = uint64(raw)
+		}
+	}
+	return err
+}
+
+func putPrefix(b []byte, v *prefix) []byte {
+	b = wire.AppendString(b, 1, string(v.id.Kind()))
+	b = wire.AppendString(b, 2, string(v.id.Key()))
+	b = wire.AppendInt(b, 3, int64(v.confirmed))
+	b = wire.AppendBool(b, 4, v.created)
+	return b
+}
+
+func takePrefix(b []byte, v *prefix) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.id = wire.NewID(string(raw), v.id.Key())
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.id = wire.NewID(v.id.Kind(), string(raw))
+		case 3:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.confirmed = int64(raw)
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.created = bool(raw)
 		}
 	}
 	return err
@@ -813,6 +810,54 @@ func takeItem(b []byte, v *item) (err error) {
 	return err
 }
 
+func putStoredBatch(b []byte, v *storedBatch) []byte {
+	b = commit.AppendChanges(b, 1, v.changes)
+	b = wire.AppendBytes(b, 2, v.dots)
+	b = wire.AppendInt(b, 3, int64(v.at))
+	b = wire.AppendBytes(b, 4, v.ahead)
+	b = wire.AppendBytes(b, 5, v.ranks)
+	return b
+}
+
+func takeStoredBatch(b []byte, v *storedBatch) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			v.changes, err = addChange(v.changes, f)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.dots = []byte(raw)
+		case 3:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.at = int64(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.ahead = []byte(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.ranks = []byte(raw)
+		}
+	}
+	return err
+}
+
 func putMark(b []byte, v *Mark) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Era))
 	b = wire.AppendUint(b, 2, uint64(v.Position))
@@ -899,51 +944,6 @@ func takePast(b []byte, v *Past) (err error) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
 			v.Can = Abilities(raw)
-		}
-	}
-	return err
-}
-
-func putPrefix(b []byte, v *prefix) []byte {
-	b = wire.AppendString(b, 1, string(v.id.Kind()))
-	b = wire.AppendString(b, 2, string(v.id.Key()))
-	b = wire.AppendInt(b, 3, int64(v.confirmed))
-	b = wire.AppendBool(b, 4, v.created)
-	return b
-}
-
-func takePrefix(b []byte, v *prefix) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.id = wire.NewID(string(raw), v.id.Key())
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.id = wire.NewID(v.id.Kind(), string(raw))
-		case 3:
-			raw, bad := f.Int()
-			if bad != nil {
-				return bad
-			}
-			v.confirmed = int64(raw)
-		case 4:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.created = bool(raw)
 		}
 	}
 	return err

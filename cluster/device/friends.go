@@ -15,14 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Package edge/friends drives Friends, under the same lock as the Machine. This file wires its parts together, loads its
-// records, and passes each message of a friend to them (Receive). The Machine calls step from each Take, through
+// Package edge/friends drives Friends, under the same lock as the Machine. This file wires the parts of Friends together, loads
+// its records, and dispatches each message from a friend to the parts (Receive). The Machine calls step from each Take, through
 // friendHooks. doc.go defines statement, unit, layer and sweep, and lists the parts.
 
-// FriendsConfig is what Friends needs. The machine's Config.Random makes the device's key, so nobody must be able to guess it.
+// FriendsConfig configures Friends. The device's key is generated with the machine's Config.Random, so that function must be
+// unpredictable.
 type FriendsConfig struct {
 	Scheme grant.Scheme
-	// MaxBytes bounds the changes of friends that the device keeps. One principal gets a quarter.
+	// MaxBytes limits the size of the changes from friends that the device keeps. Each principal may use a quarter of it.
 	MaxBytes int
 
 	faults friend.Faults
@@ -30,13 +31,13 @@ type FriendsConfig struct {
 
 // Friends exchanges the shared variables of a Machine with devices of other principals, and trusts none of them.
 //
-//   - A friend's change is in no log. It is shown in a layer over its variable, under an alias. So it keeps no base from moving,
-//     and cannot be taken for a change of this device.
-//   - The base of a shared variable moves by statements, which a silo has signed. A statement has the receipts of all changes
-//     that its state contains. So each change shows once, whichever way it and the state have come.
-//   - The device keeps a friend's change only while it has all that the change needs.
+//   - A friend's change is not in any log. It is shown in a layer on top of its variable, under an alias. So it keeps no base
+//     from advancing, and cannot be mistaken for a change of this device.
+//   - The base of a shared variable advances through statements, which a silo has signed. A statement contains the receipts of
+//     all changes in its state. So each change is shown once, regardless of how the change and the state arrived.
+//   - The device keeps a friend's change only while it has all dependencies of that change.
 //
-// Call Start after that of the machine. After each other method of either, call the machine's Take, and then this one's.
+// Call Start after the machine's Start. After any other method of either type, call the machine's Take, and then [Friends.Take].
 type Friends struct {
 	m *Machine
 
@@ -57,9 +58,9 @@ type Friends struct {
 // FriendEffects are what the host of Friends has to do.
 type FriendEffects struct {
 	Sends []FriendSend
-	// Asks go to the silo of the present session. The host gives each to Answered, also if it fails.
+	// Asks are requests for the silo of the current session. The host passes each to Answered, even if it fails.
 	Asks []*Ask
-	// Ended are links whose certificate has ended. The host closes them.
+	// Ended lists the links whose certificate is no longer valid. The host closes them.
 	Ended []PeerID
 }
 
@@ -69,15 +70,15 @@ type FriendSend struct {
 	Message friend.Message
 }
 
-// The keys of the records of Friends go on with one of these after friendsPrefix. The messages are those of package friend.
+// In the record keys of Friends, one of these follows friendsPrefix. The values are messages of package friend.
 const (
-	identityKey    = "fi" // Identity
-	carriedPrefix  = 'p'  // and a position: Carried
-	removalPrefix  = 'r'  // and a position: a storedBatch of this package
-	statementsFrom = "fs" // and a name: Stated
+	identityKey     = "fi" // Identity
+	carriedPrefix   = 'p'  // followed by a position: Carried
+	removalPrefix   = 'r'  // followed by a position: a storedBatch of this package
+	statementPrefix = "fs" // followed by a name: Stated
 )
 
-// NewFriends gives friends to a machine that has loaded nothing.
+// NewFriends adds support for friends to a machine that has not loaded any records yet.
 func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	f := &Friends{m: m}
 	f.identity = identity{
@@ -106,7 +107,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 
 	f.removals = removals{
 		env: &m.env, openings: &m.openings, logs: &m.logs, dueWork: &f.dueWork, shared: &f.shared,
-		logRest: m.logRest, restOfSet: restOfSet,
+		logFollowUp: m.logFollowUp, setFollowUp: setFollowUp,
 	}
 
 	f.carrier = carrier{
@@ -119,7 +120,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	f.exchange = exchange{
 		env: &m.env, ranges: &m.ranges, cuts: &m.cuts, display: &m.display, bases: &m.bases, holds: &m.holds, dueWork: &f.dueWork,
 		identity: &f.identity, links: &f.links, shared: &f.shared, units: &f.units, statements: &f.statements,
-		carrier: &f.carrier, spentUntil: map[string]int64{},
+		carrier: &f.carrier, busyUntil: map[string]int64{},
 	}
 
 	f.backlogs = backlogs{
@@ -129,12 +130,12 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	}
 
 	f.requests = requests{
-		env: &m.env, handIns: &m.handIns, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared, units: &f.units,
+		env: &m.env, pusher: &m.pusher, dueWork: &f.dueWork, identity: &f.identity, shared: &f.shared, units: &f.units,
 		statements: &f.statements, carrier: &f.carrier, exchange: &f.exchange,
 	}
 
 	m.friends = &friendHooks{
-		life: f, peers: &f.backlogs, bases: &f.statements, shared: &f.shared, logs: &f.carrier, handIns: &f.requests, removals: &f.removals,
+		lifecycle: f, peers: &f.backlogs, bases: &f.statements, shared: &f.shared, logs: &f.carrier, pusher: &f.requests, removals: &f.removals,
 	}
 
 	return f
@@ -148,14 +149,14 @@ func (f *Friends) load(key string, value []byte) error {
 		return f.units.load(binary.BigEndian.Uint64([]byte(key[2:])), value)
 	case len(key) == 10 && key[1] == removalPrefix:
 		return f.removals.load(binary.BigEndian.Uint64([]byte(key[2:])), value)
-	case len(key) > 2 && key[:2] == statementsFrom:
+	case len(key) > 2 && key[:2] == statementPrefix:
 		return f.shared.loadStatement(value)
 	}
 
 	return nil
 }
 
-// Start puts together what was loaded.
+// Start completes the loading, and builds the in-memory state from the loaded records.
 func (f *Friends) Start() {
 	f.identity.identify()
 	if len(f.identity.stored.Seed) == 0 || f.identity.stored.Owner != f.m.meta.owner() { // an earlier release may have started over
@@ -164,7 +165,8 @@ func (f *Friends) Start() {
 
 	f.identity.decode()
 	for _, c := range f.shared.sorted() {
-		// A statement says which changes the base contains. That is true only if the loaded base has its whole state.
+		// A statement tells which changes the base contains. That holds only if the loaded base includes the statement's whole
+		// state.
 		if v := f.m.vars.byID[c.id]; v == nil || !v.complete || len(c.stated.State) > 0 && !v.baseState().Covers(c.stated.State) {
 			f.shared.dropStatement(c)
 		}
@@ -173,7 +175,7 @@ func (f *Friends) Start() {
 	f.carrier.start()
 }
 
-// startedOver keeps only which scopes are to be shared. The changes of friends are still with their authors.
+// startedOver discards everything except the list of scopes to share. The authors of the friends' changes still have them.
 func (f *Friends) startedOver() {
 	f.identity.newKey()
 	for _, c := range f.shared.sorted() {
@@ -181,7 +183,7 @@ func (f *Friends) startedOver() {
 		f.shared.dropRemovals(c)
 	}
 
-	f.units.giveUp(func(*unit) bool { return true })
+	f.units.abandon(func(*unit) bool { return true })
 	f.Forget()
 }
 
@@ -191,7 +193,7 @@ func (f *Friends) Forget() {
 	f.exchange.identityChanged()
 }
 
-// Share has the device exchange what it holds of a scope, from when a silo has granted that.
+// Share makes the device exchange the variables that it holds within a scope, as soon as a silo has granted the scope.
 func (f *Friends) Share(s grant.Scope) error {
 	if f.identity.shareOf(s) >= 0 {
 		return nil
@@ -205,7 +207,7 @@ func (f *Friends) Share(s grant.Scope) error {
 	return err
 }
 
-// Unshare ends Share. The changes of friends that the device has are still shown and handed in.
+// Unshare undoes Share. The changes of friends that the device has are still shown and pushed.
 func (f *Friends) Unshare(s grant.Scope) {
 	if i := f.identity.shareOf(s); i >= 0 {
 		f.identity.removeShare(i)
@@ -213,10 +215,11 @@ func (f *Friends) Unshare(s grant.Scope) {
 	}
 }
 
-// ErrNoFriends says that the silo serves no friends.
+// ErrNoFriends means that the silo does not support friends.
 var ErrNoFriends = fmt.Errorf("the silo serves no friends. Set silo.Config.Friends, on silos of this release: %w", wire.ErrUnsupported)
 
-// Shares says whether the device could exchange a scope if it lost its silo now. With an error, waiting does not help.
+// Shares reports whether the device could exchange a scope if it lost its silo now. If it returns an error, waiting does not
+// help.
 func (f *Friends) Shares(s grant.Scope) (bool, error) {
 	if f.identity.shareOf(s) < 0 {
 		if err := f.identity.refusals[s]; err != nil {
@@ -236,9 +239,9 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 			return false, errors.New(c.noStatement)
 		}
 
-		// A variable is ready if the silo will give no statement of it, if its statement accounts for its base, or if it is
-		// empty and no statement can be had yet.
-		ready = c.noStatement != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsRight) && isEmpty(v)
+		// A variable is ready if the silo will not issue a statement for it, if its statement accounts for its base, or if it is
+		// empty and no statement is available yet.
+		ready = c.noStatement != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsPermission) && isEmpty(v)
 	}
 
 	if !ready && f.statements.closed != nil {
@@ -248,7 +251,7 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 	return ready, nil
 }
 
-// Why says why something that is shared is not exchanged, or not handed in; "" if nothing is known to be wrong.
+// Why returns the reason why something that is shared is not exchanged or not pushed, or "" if no problem is known.
 func (f *Friends) Why() string {
 	if f.identity.damaged != nil {
 		return fmt.Sprintf("the device meets no friends until it has reached a silo, because its grants or revocations are damaged: %v", f.identity.damaged)
@@ -268,52 +271,52 @@ func (f *Friends) Why() string {
 		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.noStatement)
 	}
 
-	return cmp.Or(f.requests.why, f.backlogs.whyIgnored(), f.exchange.whyHeldBack())
+	return cmp.Or(f.requests.lastFailure, f.backlogs.whyIgnored(), f.exchange.whyHeldBack())
 }
 
-// Take returns what is to be done since it was called last.
+// Take returns the effects that have accumulated since the last call.
 func (f *Friends) Take() FriendEffects {
 	sends, ended := f.exchange.take()
 	return FriendEffects{Sends: sends, Asks: f.requests.take(), Ended: ended}
 }
 
-// Receive takes a message. After an error the connection is to be ended.
+// Receive handles a message from a friend. After an error the host must close the connection.
 func (f *Friends) Receive(from PeerID, message friend.Message) error {
 	l := f.links.find(from)
 	if l == nil {
 		return nil
 	}
 
-	l.spent += f.exchange.costOf(&message)
+	l.cost += f.exchange.costOf(&message)
 
 	// Flow control: after a message with More, its sender waits for Next.
-	l.waiting = l.waiting && !message.Next
+	l.awaitsNext = l.awaitsNext && !message.Next
 	if message.More {
 		f.exchange.send(l, friend.Message{Next: true})
 	}
 	if message.Hello != nil {
-		f.exchange.takeHello(l, message.Hello)
+		f.exchange.handleHello(l, message.Hello)
 	}
 	if message.Inventory != nil {
-		f.exchange.takeInventory(l, message.Inventory.Haves)
+		f.exchange.handleInventory(l, message.Inventory.Haves)
 	}
 
-	if f.identity.proof() == nil {
+	if f.identity.validCredentials() == nil {
 		return nil
 	}
 
 	for _, stated := range message.Stated {
-		// It may wait for its series, and must not keep a message in memory that a friend has padded.
+		// Copy the statement. It may wait for its series, and must not keep a message in memory that a friend has padded.
 		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
 		s, err := f.identity.judge.Statement(stated)
 		if err != nil {
-			return l.blame("statement", err)
+			return l.invalidError("statement", err)
 		}
 
 		f.exchange.collect(l, &pendingStatement{Stated: stated, statement: s})
 	}
 
-	// An offer has all statements before any unit. So the series goes on only if More is set and no unit has come yet.
+	// An offer sends all statements before any unit. So the series continues only if More is set and no unit has arrived yet.
 	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
 		l.inSeries = message.More && len(message.Units) == 0
 		if !l.inSeries {
@@ -323,35 +326,35 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 
 	f.carrier.sweepIfDue()
 	for _, signed := range message.Units {
-		if err := f.exchange.takeUnit(l, signed); err != nil {
-			return l.blame("change", err)
+		if err := f.exchange.handleUnit(l, signed); err != nil {
+			return l.invalidError("change", err)
 		}
 	}
 
 	return nil
 }
 
-// endSeries takes the statements of a series that need not wait. The friend is charged time for those that are left
-// (friends_pace.go), because each of its messages makes the device check them again.
+// endSeries applies those statements of a series that do not have to wait. The remaining ones count against the friend's rate
+// limit (friends_rate_limit.go), because each further message from the friend makes the device check them again.
 func (f *Friends) endSeries(l *friendLink) {
-	f.exchange.takeSeries(l)
+	f.exchange.applySeries(l)
 	if len(l.series) == 0 {
 		return
 	}
 
-	l.spent += time.Duration(l.checked) * reviewCostEach
+	l.cost += time.Duration(l.checked) * reviewCostEach
 	for _, next := range l.series {
-		l.spent += time.Duration(len(next.State)) * byteCost
+		l.cost += time.Duration(len(next.State)) * byteCost
 	}
 
-	if l.peer { // its bases may have the rest
+	if l.peer { // the peer's bases may contain the rest of the groups
 		f.backlogs.readAll()
 		f.m.peerInput.retryArrivals()
 	}
 }
 
-// step is the part of Machine.Take that concerns friends. It notices a new session or tick, sweeps, and sends the requests
-// and offers that are due.
+// step is the part of Machine.Take that concerns friends. It detects a new session or tick, sweeps, and sends the requests and
+// offers that are due.
 func (f *Friends) step() {
 	if !f.carrier.started {
 		return
@@ -367,14 +370,15 @@ func (f *Friends) step() {
 		f.exchange.tick()
 		f.requests.tick()
 
-		if len(f.units.byEntry) > f.m.logs.pending { // some have left their logs
+		if len(f.units.byEntry) > f.m.logs.pending { // some entries have been removed from their logs
 			f.dueWork.sweepLater()
 		}
 	}
 
-	// Friends have brought units of this principal. The device may have learnt since that such a group was refused.
+	// The device has received units of its own principal from friends. It may have learnt since then that such a group was
+	// refused.
 	if f.carrier.bytes[f.identity.owner] > 0 {
-		f.units.giveUp(f.carrier.refusedHere)
+		f.units.abandon(f.carrier.refusedHere)
 	}
 
 	f.carrier.sweepIfDue()
@@ -393,15 +397,15 @@ func (f *Friends) idle() bool {
 
 // dueWork is what the next step of Friends has to do. Any part may add to it.
 type dueWork struct {
-	ticks    int    // of the machine, at the last step
-	progress uint64 // counts the events after which a change or a message may fit that did not before
+	ticks    int    // the machine's tick count at the last step
+	progress uint64 // counts the events that may make a previously unusable change or message usable
 	sweep    bool   // carrier.sweep is due
-	handIn   bool   // there may be changes of friends to hand in
+	push     bool   // there may be changes from friends to push
 }
 
 func (a *dueWork) tick(ticks int) { a.ticks = ticks }
 func (a *dueWork) progressed()    { a.progress++ }
 func (a *dueWork) sweepLater()    { a.sweep = true }
 func (a *dueWork) swept()         { a.sweep = false }
-func (a *dueWork) handInLater()   { a.handIn = true }
-func (a *dueWork) handedInAll()   { a.handIn = false }
+func (a *dueWork) pushLater()     { a.push = true }
+func (a *dueWork) pushedAll()     { a.push = false }

@@ -182,7 +182,7 @@ func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
 
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], most)
-	require.EqualValues(t, maxAmounts/4+crdt.MaxAmount, s.read(s.bob).sum, "others still have room")
+	require.EqualValues(t, maxAmounts/4+crdt.MaxAmount, s.read(s.bob).sum, "others still have capacity")
 }
 
 func TestAFloodIsReadSlowly(t *testing.T) {
@@ -208,7 +208,7 @@ func TestAFloodIsReadSlowly(t *testing.T) {
 	s.now += int64(burst + time.Second)
 	s.part(s.mallory, s.bob)
 	require.Zero(t, send(s.mallory))
-	require.Len(t, s.bob.f.exchange.spentUntil, 1)
+	require.Len(t, s.bob.f.exchange.busyUntil, 1)
 }
 
 func TestADeviceWithDamagedRevocationsMeetsNobody(t *testing.T) {

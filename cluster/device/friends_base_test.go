@@ -45,7 +45,7 @@ func TestAnIncrementShowsOnceWhileNoStatementComes(t *testing.T) {
 	s.tellBob(one)
 	s.notarise("mallory", friend.Request{Units: one.Units})
 
-	for range giveUpTicks + 2 {
+	for range abandonTicks + 2 {
 		s.wait(s.bob, 1)
 		require.EqualValues(t, 1, s.read(s.bob).sum)
 	}

@@ -8,14 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// exchange.takeUnit asks wants about each unit that a friend sends, and calls accept once it has passed all checks. The
-// Machine calls logged for each entry that joins a log, so that own changes and those of friends have one order. Any part
-// may ask for a sweep through dueWork, and Friends.step then runs it.
+// exchange.handleUnit calls wants for each unit that a friend sends, and calls accept once the unit has passed all checks. The
+// Machine calls logged for each entry that is appended to a log, so that local changes and changes from friends have a single
+// order. Any part may request a sweep through dueWork, and Friends.step then runs it.
 
-// carrier keeps the changes of friends until a statement counts them: it accepts them, shows them, and bounds the room that
-// they take. It also signs the changes of the logs for friends.
+// carrier keeps the changes from friends until a statement counts them. It accepts them, shows them, and limits their total size.
+// It also signs the changes in the logs for friends.
 //
-// No unit is removed singly. After anything that may have ended one, a sweep checks all units, and rebuilds the layers.
+// Units are never removed individually. After any event that may have made a unit obsolete, a sweep checks all units and rebuilds
+// the layers.
 type carrier struct {
 	*env
 	openings   *openings
@@ -37,14 +38,15 @@ type carrier struct {
 	maxBytes int
 	started  bool
 
-	// Each sweep counts these anew.
+	// Each sweep recomputes these.
 	bytes   map[commit.Owner]int    // the cost of the units of each author
 	total   int                     // their sum
 	amounts map[commit.Owner]uint64 // see maxAmounts
 }
 
-// changeCost is what a friend's change counts beside its bytes. The first change of a sequence counts unstatedCost more if
-// its variable has no statement, because such a variable takes one of the MaxHeld that a device may hold.
+// changeCost is the overhead that is charged for a friend's change in addition to its bytes. The first change of a sequence is
+// also charged unstatedCost if its variable has no statement, because such a variable is one of the MaxHeld that a device may
+// hold.
 const changeCost, unstatedCost = 256, 4 << 10
 
 // start puts the loaded units and the entries of the logs into one order.
@@ -58,50 +60,50 @@ func (ca *carrier) start() {
 	ca.sweep()
 }
 
-// logged makes a unit of an entry that has joined a log.
+// logged adds an entry that was appended to a log to a local unit.
 func (ca *carrier) logged(v *variable, e *entry) {
 	if !ca.started {
 		return
 	}
 
-	one := ca.units.addEntry(e)
-	ca.statements.translate(v, e) // a statement may have come while it was being stored
-	if v.ofFriends == 0 {
+	mem := ca.units.addEntry(e)
+	ca.statements.translate(v, e) // a statement may have arrived while the entry was being stored
+	if v.friendChanges == 0 {
 		return
 	}
 
 	c := ca.shared.get(v.id)
 
-	// A peer's change may have come through a friend before, and so be in the layer too. That requires a carried unit of
-	// this principal.
-	c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(one)
+	// A peer's change may have arrived through a friend before, and so may be in the layer too. That is possible only if the
+	// device carries a unit of its own principal.
+	c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(mem)
 	if !e.own && ca.bytes[ca.identity.owner] > 0 {
-		v.rebuild() // the layer may have shown it
+		v.invalidate() // the layer may have shown it
 	}
 }
 
-// carries says that a friend's unit waits which came before a turn.
-func (ca *carrier) carries(mark uint64) bool {
-	return ca.vars.ofFriends > 0 && slices.ContainsFunc(ca.units.all, func(u *unit) bool { return u.ofFriend() && u.turn <= mark })
+// carries reports whether the device carries a friend's unit that arrived at or before the given turn.
+func (ca *carrier) carries(turn uint64) bool {
+	return ca.vars.friendChanges > 0 && slices.ContainsFunc(ca.units.all, func(u *unit) bool { return u.fromFriend() && u.turn <= turn })
 }
 
-// sign sets u.Signed for a unit of the logs. It leaves it as it is if friends must not get the unit: a grant to write is
-// missing, a change is refused or hidden, hand-backs wait, the unit is too large or no whole group, or it fails ownedBy.
+// sign sets u.Signed for a local unit. It leaves the field unchanged if friends must not get the unit: a write grant is missing,
+// a change is refused or hidden, resubmissions are pending, the unit is too large or is an incomplete group, or it fails ownedBy.
 func (ca *carrier) sign(u *unit, now int64) {
 	body := friend.Unit{Certificate: ca.identity.stored.Certificate}
-	var used []int
-	for _, one := range u.members {
-		at := ca.identity.judge.Allows(ca.identity.grants, one.Variable, true, now)
-		if at < 0 || one.Refusal != 0 || one.entry.hidden || len(ca.vars.byID[one.Variable].handBacks) > 0 || !ca.units.ownedBy(one, ca.identity.owner) {
+	var usedGrants []int
+	for _, mem := range u.members {
+		index := ca.identity.judge.Allows(ca.identity.grants, mem.Variable, true, now)
+		if index < 0 || mem.Refusal != 0 || mem.entry.hidden || len(ca.vars.byID[mem.Variable].resubmissions) > 0 || !ca.units.ownedBy(mem, ca.identity.owner) {
 			return
 		}
 
-		if !slices.Contains(used, at) {
-			used = append(used, at)
-			body.Grants = append(body.Grants, ca.identity.signed[at])
+		if !slices.Contains(usedGrants, index) {
+			usedGrants = append(usedGrants, index)
+			body.Grants = append(body.Grants, ca.identity.signed[index])
 		}
 
-		body.Changes, body.Bases = append(body.Changes, *one.Change), append(body.Bases, ca.shared.byID[one.Variable].lineage().Head())
+		body.Changes, body.Bases = append(body.Changes, *mem.Change), append(body.Bases, ca.shared.byID[mem.Variable].lineage().Head())
 	}
 
 	body.Needs, body.Past = ca.units.needs(u), (&Past{Marks: ca.meta.marks}).Append(nil)
@@ -111,31 +113,31 @@ func (ca *carrier) sign(u *unit, now int64) {
 		return
 	}
 
-	u.Signed, u.beyond, u.beyondKnown = ca.identity.credentials.Seal(grant.OfUnit, b), ca.shared.excesses(u, body.Needs), true
-	for _, one := range u.members {
-		one.entry.exposed = true
-		if !one.entry.left {
-			ca.clock.noteAhead(ca.vars.byID[one.Variable], one.entry, 0)
+	u.Signed, u.excess, u.excessKnown = ca.identity.credentials.Seal(grant.OfUnit, b), ca.shared.excesses(u, body.Needs), true
+	for _, mem := range u.members {
+		mem.entry.exposed = true
+		if !mem.entry.removed {
+			ca.clock.noteAhead(ca.vars.byID[mem.Variable], mem.entry, 0)
 		}
 	}
 }
 
-// signAnew drops the signature of a unit of the logs that overreaches by now, because friends drop such a unit. It is signed
-// and sent again, and so are the units that follow it.
-func (ca *carrier) signAnew(u *unit) {
-	if len(u.beyond) == 0 || !ca.shared.overreaches(u) {
+// dropStaleSignature drops the signature of a local unit that has come to overreach, because friends drop such a unit. The unit
+// is then signed and sent again, and so are the units that follow it.
+func (ca *carrier) dropStaleSignature(u *unit) {
+	if len(u.excess) == 0 || !ca.shared.overreaches(u) {
 		return
 	}
-	u.Signed, u.beyond = nil, nil
+	u.Signed, u.excess = nil, nil
 	ca.links.resendUnits()
 }
 
 // cost returns how much of FriendsConfig.MaxBytes a friend's unit takes.
 func (ca *carrier) cost(u *unit) int {
 	cost := len(u.Signed)
-	for _, one := range u.members {
+	for _, mem := range u.members {
 		cost += changeCost
-		if one.Number == 1 && ca.shared.byID[one.Variable].lineage() == nil {
+		if mem.Number == 1 && ca.shared.byID[mem.Variable].lineage() == nil {
 			cost += unstatedCost
 		}
 	}
@@ -143,34 +145,35 @@ func (ca *carrier) cost(u *unit) int {
 	return cost
 }
 
-// wants says whether the device can show a friend's unit now, and has room for it. It checks no signature. For each change:
+// wants reports whether the device can show a friend's unit now, and has capacity for it. It verifies no signatures. Each change
+// must meet these conditions:
 //   - shown: the variable is a new key of a range, or it can be read and its base is accounted.
-//   - based: the device's statement is of the same history as the author's (u.Bases), and is no older.
+//   - based: the device's statement belongs to the same history as the author's (u.Bases), and is no older.
 //   - The device has a grant for the variable, and the silo has not declined this change before.
 //
-// The unit must also be the next of its sequences, and have its needs.
+// The unit must also be the next in each of its sequences, and its needs must be met.
 func (ca *carrier) wants(u *unit, now int64) bool {
-	for i, one := range u.members {
-		v := ca.vars.byID[one.Variable]
-		shown := ca.shared.isNew(one.Variable) || ca.display.unreadable(v) == nil && ca.shared.accounted(v)
-		based := ca.identity.judge.Passes(friend.UnitNeeds, ca.shared.byID[one.Variable].lineage().Has(u.Bases[i]))
-		if !shown || !based || !ca.identity.granted(one.Variable, now) || ca.units.declined[one.sequence].number == one.Number {
+	for i, mem := range u.members {
+		v := ca.vars.byID[mem.Variable]
+		shown := ca.shared.isNew(mem.Variable) || ca.display.unreadable(v) == nil && ca.shared.accounted(v)
+		based := ca.identity.judge.Passes(friend.UnitNeeds, ca.shared.byID[mem.Variable].lineage().Has(u.Bases[i]))
+		if !shown || !based || !ca.identity.granted(mem.Variable, now) || ca.units.declined[mem.sequence].number == mem.Number {
 			return false
 		}
 	}
 
 	cost := ca.cost(u)
-	return ca.total+cost <= ca.maxBytes && ca.bytes[u.owner]+cost <= ca.maxBytes/4 && ca.units.continues(u) && ca.units.met(u)
+	return ca.total+cost <= ca.maxBytes && ca.bytes[u.owner]+cost <= ca.maxBytes/4 && ca.units.continuesSequences(u) && ca.units.needsMet(u)
 }
 
 // accept shows and stores a friend's unit that has passed all checks.
 func (ca *carrier) accept(u *unit) {
-	for _, one := range u.members {
-		if ca.shared.isNew(one.Variable) {
-			ca.holds.presume(one.Variable)
+	for _, mem := range u.members {
+		if ca.shared.isNew(mem.Variable) {
+			ca.holds.presume(mem.Variable)
 		}
 
-		if ca.display.unreadable(ca.vars.byID[one.Variable]) != nil { // the device holds as many as it may
+		if ca.display.unreadable(ca.vars.byID[mem.Variable]) != nil { // the device already holds the maximum number of variables
 			return
 		}
 	}
@@ -179,33 +182,34 @@ func (ca *carrier) accept(u *unit) {
 	ca.units.add(u)
 	ca.units.store(u)
 
-	ca.addToLayers(u, func(v *variable, one member) {
-		// A kept removal may end this addition, and only sharedSet.layer applies those. Otherwise the cache and the watchers
-		// get the change as a delta.
+	ca.addToLayers(u, func(v *variable, mem member) {
+		// A stored removal may remove this addition, and only sharedSet.layer applies such removals. If there are none, the cache
+		// and the watchers get the change as a delta.
 		if len(ca.shared.byID[v.id].removals) > 0 {
-			v.rebuild()
+			v.invalidate()
 		} else if v.shown != nil || v.trail != nil {
 			ca.display.cached(v)
-			v.trail.add(v.join(ca.shared.effect(v, one)))
+			v.trail.add(v.join(ca.shared.effect(v, mem)))
 		}
 
-		ca.vars.setOfFriends(v, v.ofFriends+1)
+		ca.vars.setFriendChanges(v, v.friendChanges+1)
 		ca.out.changed(v)
 	})
 
 	ca.dueWork.progressed()
-	ca.dueWork.handInLater()
+	ca.dueWork.pushLater()
 }
 
-// addToLayers adds the changes of a friend's unit that no statement counts to their layers. It calls before with each.
-func (ca *carrier) addToLayers(u *unit, before func(*variable, member)) {
-	for _, one := range u.members {
-		c := ca.shared.get(one.Variable)
+// addToLayers adds to their layers those changes of a friend's unit that no statement counts. It calls beforeAdd for each of
+// them.
+func (ca *carrier) addToLayers(u *unit, beforeAdd func(*variable, member)) {
+	for _, mem := range u.members {
+		c := ca.shared.get(mem.Variable)
 		c.carried = true
-		if !ca.shared.inBase(one) {
-			before(ca.vars.byID[c.id], one)
-			c.layer = append(c.layer, one)
-			ca.units.index(one)
+		if !ca.shared.inBase(mem) {
+			beforeAdd(ca.vars.byID[c.id], mem)
+			c.layer = append(c.layer, mem)
+			ca.units.index(mem)
 		}
 	}
 
@@ -216,29 +220,29 @@ func (ca *carrier) addToLayers(u *unit, before func(*variable, member)) {
 	}
 }
 
-// stays says whether a friend's unit survives a sweep. The device must hold all its variables, and some change of it must be
-// in no statement yet. It must still continue its sequences, have its needs, and not overreach.
-func (ca *carrier) stays(u *unit) bool {
-	waits := false
-	for _, one := range u.members {
-		if v := ca.vars.byID[one.Variable]; v == nil || !v.complete {
+// survivesSweep reports whether a friend's unit is kept. The device must hold all its variables, and at least one of its changes
+// must not be in a statement yet. The unit must still continue its sequences, have its needs met, and not overreach.
+func (ca *carrier) survivesSweep(u *unit) bool {
+	pending := false
+	for _, mem := range u.members {
+		if v := ca.vars.byID[mem.Variable]; v == nil || !v.complete {
 			return false
 		}
-		waits = waits || !ca.shared.inBase(one)
+		pending = pending || !ca.shared.inBase(mem)
 	}
 
-	return waits && !u.gone && ca.units.continues(u) && (u.counted || ca.units.met(u)) && !ca.shared.overreaches(u)
+	return pending && !u.abandoned && ca.units.continuesSequences(u) && (u.counted || ca.units.needsMet(u)) && !ca.shared.overreaches(u)
 }
 
-// sweepIfDue sweeps if anything has asked for that.
+// sweepIfDue sweeps if any part has requested it.
 func (ca *carrier) sweepIfDue() {
 	if ca.dueWork.sweep {
 		ca.sweep()
 	}
 }
 
-// sweep removes the units that no longer wait, and rebuilds the indexes, the layers and the byte counts from the rest. It
-// indexes the units of the logs first, because those of friends may need them.
+// sweep removes the units that are no longer pending, and rebuilds the indexes, the layers and the byte counts from the rest. It
+// indexes the local units first, because the units of friends may depend on them.
 func (ca *carrier) sweep() {
 	ca.units.clearIndexes()
 	clear(ca.bytes)
@@ -251,13 +255,13 @@ func (ca *carrier) sweep() {
 		c.carried = false
 	}
 
-	ca.units.remove(func(u *unit) bool { return !u.ofFriend() && !ca.reindex(u) })
-	before := len(ca.units.all)
+	ca.units.remove(func(u *unit) bool { return !u.fromFriend() && !ca.reindex(u) })
+	countBefore := len(ca.units.all)
 
 	ca.units.remove(func(u *unit) bool {
 		switch {
-		case !u.ofFriend():
-		case ca.stays(u):
+		case !u.fromFriend():
+		case ca.survivesSweep(u):
 			ca.addToLayers(u, func(*variable, member) {})
 		default:
 			ca.discard(u)
@@ -272,54 +276,54 @@ func (ca *carrier) sweep() {
 	}
 
 	ca.dueWork.swept()
-	ca.dueWork.handInLater()
-	if len(ca.units.all) == before { // no friend's unit was removed, so the signed needs are still right
+	ca.dueWork.pushLater()
+	if len(ca.units.all) == countBefore { // no friend's unit was removed, so the signed needs are still correct
 		return
 	}
 
 	ca.units.unsign()
 	ca.dueWork.progressed()
-	if len(ca.peers.all) > 0 { // changes may have been kept from them
+	if len(ca.peers.all) > 0 { // changes may have been withheld from the peers
 		for _, v := range ca.vars.matching(func(v *variable) bool { return len(v.log) > 0 }) {
 			ca.peers.shareLog(v)
 		}
 	}
 }
 
-// discard deletes a friend's unit that does not stay.
+// discard deletes a friend's unit that does not survive a sweep.
 func (ca *carrier) discard(u *unit) {
 	ca.out.store(u.key(), nil)
-	for _, one := range u.members {
-		if ca.shared.inBase(one) {
+	for _, mem := range u.members {
+		if ca.shared.inBase(mem) {
 			continue
 		}
 
-		// A change in the log, or a draft, may have observed this one. Its author may hand it in meanwhile, so only a new
-		// statement tells whether the ledger has names for its dots.
-		if c := ca.shared.byID[one.Variable]; c != nil && (c.logNeedsFriend || len(ca.logs.drafts) > 0) {
-			ca.statements.doubt(c.id)
+		// A change in the log, or a draft, may have observed this change. Its author may push it in the meantime, so only a new
+		// statement can tell whether the ledger has assigned names to its dots.
+		if c := ca.shared.byID[mem.Variable]; c != nil && (c.logNeedsFriend || len(ca.logs.drafts) > 0) {
+			ca.statements.requireFreshStatement(c.id)
 		}
 
-		ca.links.askAgain() // its author may sign it anew, without the need that was given up
+		ca.links.askAgain() // its author may sign it again, without the need that was abandoned
 	}
 }
 
-// reindex indexes the changes of a unit that are still in their logs, and says whether there are any.
-func (ca *carrier) reindex(u *unit) (waits bool) {
+// reindex indexes the changes of a unit that are still in their logs, and reports whether there are any.
+func (ca *carrier) reindex(u *unit) (pending bool) {
 	for i := range u.members {
-		if one := &u.members[i]; !one.entry.left {
-			one.sequence = ca.shared.sequenceOf(ca.identity.owner, one.Change)
-			waits = true
-			ca.units.index(*one)
+		if mem := &u.members[i]; !mem.entry.removed {
+			mem.sequence = ca.shared.sequenceOf(ca.identity.owner, mem.Change)
+			pending = true
+			ca.units.index(*mem)
 		}
 	}
 
-	ca.signAnew(u)
-	ca.keepWhole(u, waits)
-	return waits
+	ca.dropStaleSignature(u)
+	ca.persistPartialGroup(u, pending)
+	return pending
 }
 
-// updateLayer brings a variable in line with its layer, which a sweep may have made thinner.
+// updateLayer brings a variable in line with its layer, from which a sweep may have removed changes.
 func (ca *carrier) updateLayer(c *sharedVariable) {
 	v := ca.vars.byID[c.id]
 	if v == nil {
@@ -327,9 +331,9 @@ func (ca *carrier) updateLayer(c *sharedVariable) {
 		return
 	}
 
-	if n := len(c.layer); n != v.ofFriends {
-		ca.vars.setOfFriends(v, n)
-		v.rebuild()
+	if n := len(c.layer); n != v.friendChanges {
+		ca.vars.setFriendChanges(v, n)
+		v.invalidate()
 		ca.out.changed(v)
 	}
 
@@ -337,7 +341,7 @@ func (ca *carrier) updateLayer(c *sharedVariable) {
 		ca.removals.reviewLater(c.id)
 	}
 
-	c.logNeedsFriend = v.ofFriends > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return ca.units.observesFriend(ca.units.memberOf(e)) })
+	c.logNeedsFriend = v.friendChanges > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return ca.units.observesFriend(ca.units.memberOf(e)) })
 	if !ca.shared.follows(v) {
 		ca.shared.forget(c)
 		ca.bases.settle(v)

@@ -127,7 +127,7 @@ func (p *party) withFates(of ids, spared map[crdt.Dot]bool) wire.Object {
 			continue
 		}
 
-		op := must(l.(renaming).Renamed(e.op, func(r crdt.Run, each func(crdt.Run)) {
+		op := must(l.(renamer).Renamed(e.op, func(r crdt.Run, each func(crdt.Run)) {
 			each(crdt.Run{Actor: idealActor(-1), From: 1, To: 1}) // some types cannot decode an operation that has observed nothing
 			for n := r.From; n <= r.To; n++ {
 				if !spared[crdt.Dot{Actor: r.Actor, Counter: n}] {

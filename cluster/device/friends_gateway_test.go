@@ -52,7 +52,7 @@ func (p *party) hear(g *guest) {
 			}
 		}
 
-		if handed := p.handIn(g.principal, *h); p.fails() {
+		if handed := p.push(g.principal, *h); p.fails() {
 			v.send(Message{Failed: "in doubt"})
 		} else {
 			v.send(Message{Handed: &handed})
@@ -62,7 +62,7 @@ func (p *party) hear(g *guest) {
 
 func (p *party) fails() bool { return !p.steady && p.r.IntN(16) == 0 }
 
-func (p *party) handIn(principal string, h commit.HandIn) commit.Handed {
+func (p *party) push(principal string, h commit.HandIn) commit.Handed {
 	h.Owner = commit.OwnerOf(principal)
 	h.Now = p.now
 	result := p.ledger.Apply(p.ledger.Pos()+1, commit.EncodeEntry(h))
@@ -158,8 +158,8 @@ func (s *partySilo) Vet(_ *friend.Opened) error { return nil }
 
 func (s *partySilo) Receipts(t commit.Tag) []commit.Owned { return s.ledger.Receipts(t) }
 
-func (s *partySilo) Tap(all []wire.ID, room int) (uint64, func() commit.Tapped) {
-	return s.ledger.Tap(all, room)
+func (s *partySilo) Tap(all []wire.ID, maxBytes int) (uint64, func() commit.Tapped) {
+	return s.ledger.Tap(all, maxBytes)
 }
 
 func (s *partySilo) Advance(_ wire.ID, state, past []byte, deltas [][]byte) ([]byte, []byte, error) {
@@ -171,7 +171,7 @@ func (s *partySilo) Advance(_ wire.ID, state, past []byte, deltas [][]byte) ([]b
 }
 
 func (s *partySilo) Lineage(position uint64) grant.Lineage {
-	return grant.Lineage{{Era: s.era + 1, Position: position}}
+	return grant.Lineage{{Era: s.epoch + 1, Position: position}}
 }
 
 func (s *partySilo) Renamed(_ wire.ID, op []byte, by crdt.Renaming) ([]byte, error) {
@@ -185,7 +185,7 @@ func (s *partySilo) Rights(scope grant.Scope) (bool, error) {
 	return s.mayWrite(s.principal, scope.Variable), nil
 }
 
-// overtake lets a hand-in come while the notary reads.
+// overtake lets a push arrive while the notary reads.
 func (s *partySilo) overtake() {
 	if g := pick(s.r, s.guests); g.visit != nil && len(g.visit.up) > 0 {
 		s.hear(g)
@@ -218,7 +218,7 @@ func (s *partySilo) Apply(author string, changes []commit.Change) (map[commit.Se
 		}
 	}
 
-	for _, a := range s.handIn(author, h).Sequences {
+	for _, a := range s.push(author, h).Sequences {
 		if a.Stop != 0 {
 			stopped[a.Sequence] = errPartyDenied
 		}

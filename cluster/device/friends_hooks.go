@@ -5,96 +5,97 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// friendHooks is all that the parts of a Machine know of Friends. Only NewFriends sets it, so a page that never calls that links none
-// of Friends.
+// friendHooks is the only access that the parts of a Machine have to Friends. Only NewFriends sets it, so a web page that never
+// calls NewFriends links none of the code of Friends.
 type friendHooks struct {
-	life     friendLife
-	peers    friendPeers
-	bases    friendBases
-	shared   friendShared
-	logs     friendLogs
-	handIns  friendHandIns
-	removals friendRemovals
+	lifecycle friendLifecycle
+	peers     friendPeers
+	bases     friendBases
+	shared    friendShared
+	logs      friendLogs
+	pusher    friendPusher
+	removals  friendRemovals
 }
 
-// friendLife follows the life of the machine.
-type friendLife interface {
+// friendLifecycle receives the lifecycle events of the machine.
+type friendLifecycle interface {
 	load(key string, value []byte) error
-	// step is a part of each Take, and idle is a part of Idle.
+	// step is called from each Take, and idle from Idle.
 	step()
 	idle() bool
 	startedOver()
 }
 
-// friendPeers keeps the bases of peers from a shared variable until their statements have come.
+// friendPeers holds back the bases that peers send for a shared variable until their statements have arrived.
 type friendPeers interface {
 	// fromPeer calls peerInput.receive, now or later.
 	fromPeer(*peer, Message) error
-	// awaitsStatement says that a peer's base waits for its statement.
+	// awaitsStatement reports whether a peer's base waits for its statement.
 	awaitsStatement(*peer, arrival) bool
-	// moveWith is called before the bases move to the peer's cut. It says false if a base would still lack its statement.
-	// Otherwise it takes the statements that fit that cut.
+	// moveWith is called before the bases advance to the peer's cut. It returns false if a base would still lack its statement.
+	// Otherwise it applies the statements that fit that cut.
 	moveWith(*peer) bool
 }
 
 // friendBases keeps the statements in step with the bases.
 type friendBases interface {
-	// heard comes before the machine takes a message of the silo.
+	// heard is called before the machine handles a message from the silo.
 	heard(Message)
 	// baseMoved is called after a delta has added something to a base.
 	baseMoved(v *variable, delta []byte)
 	baseDropped(*variable)
-	// holdsBase says that what the silo has sent of a variable waits for a statement.
+	// holdsBase reports whether the silo's deltas of a variable are waiting for a statement.
 	holdsBase(*variable) bool
-	// lags says that such a variable keeps the bases from moving to the silo's cut. moved is called when the bases have
-	// moved.
+	// lags reports whether such a variable keeps the bases from advancing to the silo's cut. moved is called when the bases have
+	// advanced.
 	lags(*variable) bool
 	moved()
 }
 
 // friendShared answers questions about shared variables.
 type friendShared interface {
-	// layer joins the changes of friends into what a variable shows.
+	// layer joins the changes from friends into the state that a variable shows.
 	layer(*variable)
 	// otherName calls each with the other names of dots that a change in a log has observed, if they have any.
 	otherName(v *variable, run crdt.Run, each func(crdt.Run))
-	// fate says what the statement of its variable knows of a change of this principal.
-	fate(*commit.Change) (counted, refused bool)
-	// forSilo returns an operation of a log as it is handed in.
+	// outcome reports whether a change of this principal is counted or refused according to the statement of its variable.
+	outcome(*commit.Change) (counted, refused bool)
+	// forSilo returns an operation from a log in the form in which it is pushed.
 	forSilo(v *variable, op []byte) []byte
-	// logNeedsFriend says that a log must not go to peers, which would hand it in without the friend's change that it has observed.
+	// logNeedsFriend reports whether a log must be withheld from peers, which would push it without the friend's change that it
+	// has observed.
 	logNeedsFriend(*variable) bool
-	// owesRemoval says that a change of this store may miss, or has missed, a friend's addition that it removes.
+	// owesRemoval reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
 	owesRemoval(*variable) bool
 }
 
-// friendLogs keeps the changes of friends in one order with those of the logs.
+// friendLogs keeps the changes from friends and the changes in the logs in a single order.
 type friendLogs interface {
-	// logged is called when an entry has joined a log.
+	// logged is called when an entry has been appended to a log.
 	logged(*variable, *entry)
-	// carries says that a friend's change waits which came before a mark.
-	carries(mark uint64) bool
+	// carries reports whether the device carries a friend's change that arrived at or before the given turn.
+	carries(turn uint64) bool
 }
 
-// friendHandIns hands in the changes of friends.
-type friendHandIns interface {
-	// holdsUp says that an entry must not be handed in before a friend's change.
-	holdsUp(*entry) bool
-	// whyWaiting says why the silo has not taken the changes of friends; "" if nothing is known to be wrong.
+// friendPusher pushes the changes from friends.
+type friendPusher interface {
+	// isBlocked reports whether an entry must not be pushed before a friend's change.
+	isBlocked(*entry) bool
+	// whyWaiting returns the reason why the silo has not accepted the changes from friends, or "" if no problem is known.
 	whyWaiting() string
 }
 
 // friendRemovals keeps the removals that may have missed an addition of a friend.
 type friendRemovals interface {
-	// unlogged is called when an entry has left its log.
+	// unlogged is called when an entry has been removed from its log.
 	unlogged(*variable, *entry)
 }
 
-// loadOfFriends passes a record to Friends. Without Friends it deletes the record, because nothing else would delete it when
+// loadFriendsRecord passes a record to Friends. Without Friends it deletes the record, because nothing else would delete it when
 // its variable is revoked.
-func (m *Machine) loadOfFriends(key string, value []byte) error {
+func (m *Machine) loadFriendsRecord(key string, value []byte) error {
 	if m.friends != nil {
-		return m.friends.life.load(key, value)
+		return m.friends.lifecycle.load(key, value)
 	}
 	m.out.store(key, nil)
 	return nil
@@ -103,11 +104,11 @@ func (m *Machine) loadOfFriends(key string, value []byte) error {
 // The following methods may be called on nil hooks.
 
 func (h *friendHooks) logNeedsFriend(v *variable) bool {
-	return v.ofFriends > 0 && h.shared.logNeedsFriend(v)
+	return v.friendChanges > 0 && h.shared.logNeedsFriend(v)
 }
 
-func (h *friendHooks) holdsUp(e *entry) bool { return h != nil && h.handIns.holdsUp(e) }
+func (h *friendHooks) isBlocked(e *entry) bool { return h != nil && h.pusher.isBlocked(e) }
 
 func (h *friendHooks) holdsBase(v *variable) bool { return h != nil && h.bases.holdsBase(v) }
 
-func (h *friendHooks) carries(mark uint64) bool { return h != nil && h.logs.carries(mark) }
+func (h *friendHooks) carries(turn uint64) bool { return h != nil && h.logs.carries(turn) }

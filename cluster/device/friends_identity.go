@@ -14,12 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// requests gets the signed parts from the silo, and exchange learns newer bulletins from friends. Both change
-// identity.stored, and then call exchange.identityChanged, which stores it and has decode derive the other fields. The other
+// The part requests gets the signed items from the silo, and exchange learns newer bulletins from friends. Both modify
+// identity.stored, and then call exchange.identityChanged, which stores it and calls decode to derive the other fields. The other
 // parts of Friends ask identity what the device may share, and under which names.
 
-// identity is who the device is among friends, and what it may exchange with them. It has the device's key, and what a silo has signed
-// for the device: a certificate, a grant for each shared scope, and the bulletin, which lists revocations.
+// identity is who the device is among friends, and what it may exchange with them. It contains the device's key, and what a silo
+// has signed for the device: a certificate, a grant for each shared scope, and the bulletin, which lists revocations.
 type identity struct {
 	*env
 	dueWork *dueWork
@@ -29,11 +29,11 @@ type identity struct {
 	stored friend.Identity
 
 	// decode derives these from stored.
-	judge       friend.Judge       // checks what friends send
+	judge       friend.Judge       // verifies what friends send
 	credentials *grant.Credentials // nil without a certificate
 	certificate grant.Certificate
 	grants      []grant.Grant
-	signed      [][]byte // the grants as they were signed
+	signed      [][]byte // the grants in their signed encoding
 	damaged     error    // why stored cannot be read
 
 	refusals map[grant.Scope]error     // why a silo has refused to grant a scope
@@ -54,7 +54,7 @@ func (me *identity) load(value []byte) (err error) {
 
 func (me *identity) store() { me.out.store(identityKey, me.stored.Append(nil)) }
 
-// identify notes whose device this is.
+// identify derives owner from the store's principal.
 func (me *identity) identify() {
 	if owner := friend.OwnerOf(me.scheme, me.meta.principal); owner != me.owner {
 		me.owner = owner
@@ -63,7 +63,7 @@ func (me *identity) identify() {
 	}
 }
 
-// newKey gives the device a new key. It keeps only which scopes are to be shared.
+// newKey generates a new key for the device. Of the old identity it keeps only the list of scopes to share.
 func (me *identity) newKey() {
 	var seed []byte
 	for len(seed) < grant.KeySize {
@@ -80,7 +80,8 @@ func (me *identity) dropSigned() {
 	}
 }
 
-// decode reads what is stored. If a part is damaged, the device has no credentials: it could not tell who is revoked.
+// decode derives the other fields from stored. If any part is damaged, the device has no credentials, because it could not tell
+// who is revoked.
 func (me *identity) decode() {
 	id := &me.stored
 	if me.judge.Scheme == nil || !bytes.Equal(me.judge.Authority, id.Authority) {
@@ -133,23 +134,24 @@ func (me *identity) decodeSigned() (err error) {
 	return nil
 }
 
-// Credentials returns what the device proves itself with; nil if it has no certificate, or must not meet anybody.
-func (f *Friends) Credentials() *grant.Credentials { return f.identity.proof() }
+// Credentials returns the credentials with which the device authenticates. It returns nil if the device has no certificate, or
+// must not connect to anybody.
+func (f *Friends) Credentials() *grant.Credentials { return f.identity.validCredentials() }
 
-// proof is [Friends.Credentials].
-func (me *identity) proof() *grant.Credentials {
+// validCredentials implements [Friends.Credentials].
+func (me *identity) validCredentials() *grant.Credentials {
 	if me.meta.ahead { // friends may have started over, and must not get what the cluster has lost
 		return nil
 	}
 	return me.credentials
 }
 
-// shareOf returns the index of a scope in stored.Shares; -1 if it is not shared.
+// shareOf returns the index of a scope in stored.Shares, or -1 if the scope is not shared.
 func (me *identity) shareOf(s grant.Scope) int {
-	return slices.IndexFunc(me.stored.Shares, func(one friend.Share) bool { return one.Scope == s })
+	return slices.IndexFunc(me.stored.Shares, func(share friend.Share) bool { return share.Scope == s })
 }
 
-// addShare stores that a scope is to be shared.
+// addShare records that a scope is to be shared.
 func (me *identity) addShare(s grant.Scope) error {
 	if len(me.stored.Shares) == friend.MaxScopes {
 		return fmt.Errorf("%w: a device may share %d variables and prefixes. Share a prefix in place of its keys", wire.ErrTooLarge, friend.MaxScopes)
@@ -164,48 +166,48 @@ func (me *identity) addShare(s grant.Scope) error {
 
 // The next six methods change only what is in memory. The caller then calls exchange.identityChanged, which stores it.
 
-func (me *identity) removeShare(at int) {
-	me.stored.Shares = slices.Delete(me.stored.Shares, at, at+1)
+func (me *identity) removeShare(index int) {
+	me.stored.Shares = slices.Delete(me.stored.Shares, index, index+1)
 	me.dueWork.sweepLater()
 }
 
 // refuseShare removes a share that the silo will never grant.
-func (me *identity) refuseShare(at int, reason string) {
-	me.refusals[me.stored.Shares[at].Scope] = fmt.Errorf("%s: %w", reason, wire.ErrDenied)
-	me.removeShare(at)
+func (me *identity) refuseShare(index int, reason string) {
+	me.refusals[me.stored.Shares[index].Scope] = fmt.Errorf("%s: %w", reason, wire.ErrDenied)
+	me.removeShare(index)
 }
 
-func (me *identity) setGrant(at int, result friend.Result) {
-	me.stored.Shares[at].Grant = result.Signed
-	me.stored.Shares[at].Veil = result.Veil
+func (me *identity) setGrant(index int, result friend.Result) {
+	me.stored.Shares[index].Grant = result.Signed
+	me.stored.Shares[index].Veil = result.Veil
 }
 
 func (me *identity) setCertificate(signed []byte) { me.stored.Certificate = signed }
 
-// setAuthority takes the cluster's key and the bulletin from an answer of the silo.
+// setAuthority copies the cluster's key and the bulletin from an answer of the silo.
 func (me *identity) setAuthority(a *friend.Answer, bulletin grant.Bulletin) {
-	if !bytes.Equal(me.stored.Authority, a.Authority) || !me.judge.Bulletin.Follows(bulletin) { // a friend may have brought a later one
+	if !bytes.Equal(me.stored.Authority, a.Authority) || !me.judge.Bulletin.Follows(bulletin) { // a friend may have supplied a later bulletin
 		me.stored.Bulletin = a.Bulletin
 	}
 	me.stored.Owner = me.meta.owner()
 	me.stored.Authority = a.Authority
 }
 
-// learn takes a friend's bulletin, and says whether it is genuine and later than the device's.
-func (me *identity) learn(signed []byte) bool {
-	if me.proof() == nil || !me.judge.Learn(signed) {
+// learnBulletin adopts a friend's bulletin if it is genuine and later than the device's, and reports whether it did so.
+func (me *identity) learnBulletin(signed []byte) bool {
+	if me.validCredentials() == nil || !me.judge.Learn(signed) {
 		return false
 	}
 	me.stored.Bulletin = slices.Clone(signed)
 	return true
 }
 
-// granted says whether the device shares a variable, and still may.
+// granted reports whether the device shares a variable and still has a valid grant for it.
 func (me *identity) granted(id wire.ID, now int64) bool {
 	return me.judge.Allows(me.grants, id, false, now) >= 0
 }
 
-// alias returns the name under which friends know an opening of an owner.
+// alias returns the name under which friends know one of owner's openings.
 func (me *identity) alias(owner commit.Owner, opening crdt.Actor) crdt.Actor {
 	if owner != me.owner {
 		return friend.Alias(me.scheme, owner, opening)
@@ -226,26 +228,26 @@ func (me *identity) trimAliases() {
 	}
 }
 
-// grantsFor returns the device's grants for a hello. Each hides the name of its scope behind a hash (friend.Veil), which the
-// other side recognises only if it shares that scope or one within it. So if the other side has shown a grant for a wider
-// range, the grant goes with its name.
-func (me *identity) grantsFor(theirs []grant.Grant) (all [][]byte) {
+// grantsFor returns the device's grants for a hello. Each grant hides the name of its scope behind a hash (friend.Veil), which
+// the other side recognises only if it shares that scope or a scope within it. So if the other side has shown a grant for a wider
+// range, the device's grant is sent with the name in plain text.
+func (me *identity) grantsFor(theirs []grant.Grant) (grants [][]byte) {
 	now := me.clock.now()
 	ranges := slices.DeleteFunc(slices.Clone(theirs), func(g grant.Grant) bool { return !g.Scope.Prefix })
 	for _, s := range me.stored.Shares {
-		switch at := me.judge.Allows(ranges, s.Scope.Variable, false, now); {
+		switch index := me.judge.Allows(ranges, s.Scope.Variable, false, now); {
 		case len(s.Grant) == 0: // no silo has granted it yet
-		case me.judge.Passes(friend.HelloNames, at >= 0 && ranges[at].Scope != s.Scope):
-			all = append(all, s.Grant)
+		case me.judge.Passes(friend.HelloNames, index >= 0 && ranges[index].Scope != s.Scope):
+			grants = append(grants, s.Grant)
 		default:
-			all = append(all, s.Veil.Grant)
+			grants = append(grants, s.Veil.Grant)
 		}
 	}
 
-	return all
+	return grants
 }
 
-// locator returns the locator of the narrowest shared scope that covers id; nil if there is none. See friend.Veil.
+// locator returns the locator of the narrowest shared scope that covers id, or nil if there is none. See friend.Veil.
 func (me *identity) locator(id wire.ID) (longest []byte) {
 	for _, s := range me.stored.Shares {
 		if s.Scope.Covers(id) && len(s.Veil.Locator) > len(longest) {
@@ -256,14 +258,14 @@ func (me *identity) locator(id wire.ID) (longest []byte) {
 	return longest
 }
 
-// rangeTest returns a function that says whether the n-th locator of u, counted from 1, overlaps with a range that the
-// device shares. The function caches its answers, because each takes a hash for each range.
+// rangeTest returns a function that reports whether the n-th locator of u, counted from 1, overlaps with a range that the device
+// shares. The function caches its answers, because each answer costs one hash per range.
 func (me *identity) rangeTest(u *unit) func(locator uint64) bool {
-	known := map[uint64]bool{0: false}
+	cache := map[uint64]bool{0: false}
 	return func(n uint64) bool {
-		if _, is := known[n]; !is && n <= uint64(len(u.Locators)) {
-			known[n] = slices.ContainsFunc(me.stored.Shares, func(s friend.Share) bool { return s.Overlaps(me.scheme, u.Locators[n-1]) })
+		if _, ok := cache[n]; !ok && n <= uint64(len(u.Locators)) {
+			cache[n] = slices.ContainsFunc(me.stored.Shares, func(s friend.Share) bool { return s.Overlaps(me.scheme, u.Locators[n-1]) })
 		}
-		return known[n]
+		return cache[n]
 	}
 }

@@ -6,21 +6,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The changes of friends are shown in a layer over the base and the log of their variable. display.cached calls layer to add
-// them.
+// The changes from friends are shown in a layer on top of the base and the log of their variable. display.cached calls layer to
+// add them.
 //
-// One dot can have three names. On the devices of its author it has the name of its opening. Among friends it has the
-// opening's alias. Once the change is applied, it has a name of the ledger. A removal must hit the dot under whichever name
-// it is shown, so the dots that an operation has observed are given all their names here.
+// One dot can have three names. On its author's devices it is named after its opening. Among friends it is named after the
+// opening's alias. Once the change has been applied, it has a name that the ledger assigned. A removal must match the dot under
+// whichever name it is shown, so this file expands the dots that an operation has observed to all their names.
 
-// layer joins the changes of friends into what a variable shows.
+// layer joins the changes from friends into the state that a variable shows.
 func (ss *sharedSet) layer(v *variable) {
-	for _, one := range ss.get(v.id).layer {
-		v.join(ss.effect(v, one))
+	for _, mem := range ss.get(v.id).layer {
+		v.join(ss.effect(v, mem))
 	}
 
-	for _, r := range ss.get(v.id).removals { // a friend may have brought the addition back
-		v.join(v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
+	for _, r := range ss.get(v.id).removals { // a friend may have sent the addition again
+		v.join(v.removalDelta(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
 			if isAlias(run) {
 				each(run)
 			}
@@ -28,13 +28,13 @@ func (ss *sharedSet) layer(v *variable) {
 	}
 }
 
-// otherName calls each with the other names of dots that a change in a log has observed, if they have any. For an opening
-// those are the ledger's names and the alias. For an alias of this principal it is the opening. identity.aliases maps both
-// ways, and gives 0 for any other actor.
+// otherName calls each with the other names of dots that a change in a log has observed, if they have any. For an opening those
+// are the ledger's names and the alias. For an alias of this principal it is the opening. identity.aliases maps both ways, and
+// returns 0 for any other actor.
 func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() {
 		run.Actor = ss.identity.alias(ss.identity.owner, run.Actor)
-		stated := ss.byID[v.id].receipt(run.Actor) // the variable has receipts only for what has been in its log
+		stated := ss.byID[v.id].receipt(run.Actor) // the variable itself has receipts only for changes that have been in its log
 		_ = stated.Became(run, commit.Actor, each)
 	} else {
 		run.Actor = ss.identity.aliases[run.Actor]
@@ -45,30 +45,30 @@ func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	}
 }
 
-// shownOtherwise says that the base or the log has a change of the layer too.
-func (ss *sharedSet) shownOtherwise(v *variable, one member) bool {
-	u := one.unit
-	return ss.inBase(one) || u.owner == ss.identity.owner && ss.openings.has(v, *one.Change)
+// shownElsewhere reports whether the base or the log also contains a change of the layer.
+func (ss *sharedSet) shownElsewhere(v *variable, mem member) bool {
+	u := mem.unit
+	return ss.inBase(mem) || u.owner == ss.identity.owner && ss.openings.has(v, *mem.Change)
 }
 
-// effect returns the delta that shows the next change of a layer. One that this build cannot apply shows nothing.
-func (ss *sharedSet) effect(v *variable, one member) []byte {
-	if ss.shownOtherwise(v, one) {
+// effect returns the delta that shows the next change of a layer. A change that this build cannot apply shows nothing.
+func (ss *sharedSet) effect(v *variable, mem member) []byte {
+	if ss.shownElsewhere(v, mem) {
 		return nil
 	}
 
-	alias := one.sequence.alias
+	alias := mem.sequence.alias
 	naming := &crdt.Naming{
-		After: one.After, Writer: commit.Actor,
+		After: mem.After, Writer: commit.Actor,
 		Became: func(run crdt.Run, each func(crdt.Run)) error {
-			ss.namesOf(v, one, run, each)
+			ss.namesOf(v, mem, run, each)
 			return nil
 		},
 	}
 
-	delta, own, err := v.lattice.EffectAs(alias, v.rows[alias], one.Op, naming)
-	// The last condition: the operation must make exactly as many dots as the change claims.
-	if found := naming.Found; err != nil || found.Online != "" || found.Last-found.First != one.Last-one.After {
+	delta, own, err := v.lattice.EffectAs(alias, v.rows[alias], mem.Op, naming)
+	// The last condition requires the operation to create exactly as many dots as the change claims.
+	if found := naming.Found; err != nil || found.Online != "" || found.Last-found.First != mem.Last-mem.After {
 		return nil
 	}
 
@@ -76,25 +76,25 @@ func (ss *sharedSet) effect(v *variable, one member) []byte {
 	return delta
 }
 
-// namesOf calls each with all names that the device has for dots which a friend's change has observed: the ledger's names,
-// the alias, and the opening if the alias is of this principal. It leaves out dots that the author cannot have seen
-// (couldSee), so that no friend removes an addition in advance. Only for the author's own openings do the ledger's names go
-// beyond that, as they will in the ledger.
-func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(crdt.Run)) {
-	if run.Actor.IsOpening() { // the ledger knows those of the author's principal
-		run.Actor = ss.identity.alias(one.unit.owner, run.Actor)
-	} else if seen := one.couldSee(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
+// namesOf calls each with all names that the device has for dots which a friend's change has observed: the ledger's names, the
+// alias, and the opening if the alias belongs to this principal. It omits dots that the author cannot have seen (couldSee), so
+// that no friend can remove an addition in advance. The exception is the ledger's names for dots of the author's own openings,
+// which are not limited in the ledger either.
+func (ss *sharedSet) namesOf(v *variable, mem member, run crdt.Run, each func(crdt.Run)) {
+	if run.Actor.IsOpening() { // the ledger knows the openings of the author's principal
+		run.Actor = ss.identity.alias(mem.unit.owner, run.Actor)
+	} else if seen := mem.couldSee(run.Actor); !ss.identity.judge.Passes(friend.UnitReach, run.To <= seen) {
 		run.To = seen
 	}
 
 	stated := ss.byID[v.id].receipt(run.Actor)
-	_ = stated.Became(run, commit.Actor, each) // the rest still waits
+	_ = stated.Became(run, commit.Actor, each) // the other dots are still pending
 	name := ss.identity.aliases[run.Actor]
-	if r := find(v.receipts, name); r != nil {
+	if r := findReceipt(v.receipts, name); r != nil {
 		_ = r.Became(run, commit.Actor, each)
 	}
 
-	run.To = min(run.To, one.couldSee(run.Actor))
+	run.To = min(run.To, mem.couldSee(run.Actor))
 	if run.From > run.To {
 		return
 	}
@@ -105,11 +105,11 @@ func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(cr
 	}
 }
 
-// couldSee returns the last dot of an alias that a friend's change can have observed: in its own sequence the dot before its
-// first, and otherwise the last that its needs cover.
-func (one member) couldSee(alias crdt.Actor) uint64 {
-	if alias == one.sequence.alias {
-		return one.After
+// couldSee returns the last dot of an alias that a friend's change can have observed. In the change's own sequence, that is the
+// dot before its first dot. In other sequences, it is the last dot that its needs cover.
+func (mem member) couldSee(alias crdt.Actor) uint64 {
+	if alias == mem.sequence.alias {
+		return mem.After
 	}
-	return friend.Seen(one.unit.Needs, one.sequence.variable, alias)
+	return friend.Seen(mem.unit.Needs, mem.sequence.variable, alias)
 }

@@ -12,35 +12,35 @@ import (
 
 // friendLink is one connection to a friend, or to a peer that may have friends too.
 type friendLink struct {
-	id     PeerID
-	peer   bool              // the connection has proved that it is of this principal
-	who    grant.Certificate // what it has proved otherwise; a hello may renew it
-	hello  *friend.Hello
-	grants []grant.Grant // of that hello
-	shown  [][]byte      // the grants of the device's last hello
-	spent  time.Duration // see [Friends.Pause]
+	id          PeerID
+	peer        bool              // the other side has proved that it belongs to this principal
+	certificate grant.Certificate // what a friend has proved; a hello may renew it
+	hello       *friend.Hello
+	grants      []grant.Grant // the grants in that hello
+	sentGrants  [][]byte      // the grants in the device's last hello
+	cost        time.Duration // not yet charged to the rate limit; see [Friends.Pause]
 
-	// What the other side has, or was sent. These are nil until its inventory comes.
+	// What the other side has, or has been sent. These are nil until its inventory arrives.
 	statements map[wire.ID]friend.Version
 	numbers    map[sequenceID]uint64
 
-	owed        []wire.ID // variables whose statements it may lack
-	offeredUpTo uint64    // the unit.order up to which units were offered
-	waiting     bool      // the device waits for the other side's Next
-	sentMore    bool      // the device's last message has promised another
+	statementsToOffer []wire.ID // variables whose statements it may lack
+	offeredUpTo       uint64    // the unit.order up to which units were offered
+	awaitsNext        bool      // the device waits for the other side's Next
+	sentMore          bool      // the device's last message has promised another
 
 	// See friends_series.go.
-	series   map[wire.ID]*pendingStatement // its statements that are not taken yet
-	inSeries bool                          // more of them are to come
+	series   map[wire.ID]*pendingStatement // the other side's statements that have not been applied yet
+	inSeries bool                          // more statements of the series are to come
 	checked  int                           // how many ties and variables the last check of the series went through
 
-	missed bool   // it has sent what the device could not use then, so it is to get another inventory
-	told   uint64 // exchange.news at the device's last inventory
-	due    int    // the tick at which a change that it has sent is no longer dated in the future; 0 for none
+	needsInventory   bool   // the device could not use something that it received, so it must send another inventory
+	inventoryVersion uint64 // exchange.stateVersion at the device's last inventory
+	inventoryTick    int    // the tick at which a received change no longer has a future timestamp; 0 if there is none
 }
 
-// has notes that the other side has a unit, so that it is not sent there.
-func (l *friendLink) has(u *unit) {
+// noteUnit records that the other side has a unit, so that the unit is not sent to it.
+func (l *friendLink) noteUnit(u *unit) {
 	if l.numbers == nil {
 		return
 	}
@@ -49,17 +49,17 @@ func (l *friendLink) has(u *unit) {
 		clear(l.numbers)
 	}
 
-	for _, one := range u.members {
-		l.numbers[one.sequence] = max(l.numbers[one.sequence], one.Number)
+	for _, mem := range u.members {
+		l.numbers[mem.sequence] = max(l.numbers[mem.sequence], mem.Number)
 	}
 }
 
-func (l *friendLink) blame(what string, err error) error {
-	return fmt.Errorf("a device of %q has sent a false %s: %w", l.who.Principal, what, err)
+func (l *friendLink) invalidError(kind string, err error) error {
+	return fmt.Errorf("a device of %q has sent an invalid %s: %w", l.certificate.Principal, kind, err)
 }
 
-// linkSet has the connections of Friends. Other parts tell it what all of them have to send or to ask for again. For their messages,
-// see exchange.
+// linkSet contains the connections of Friends. Other parts tell it what must be sent again, or requested again, on all
+// connections. For the messages, see exchange.
 type linkSet struct {
 	*env
 
@@ -70,7 +70,7 @@ type linkSet struct {
 func (f *Friends) Connected() (principals []string) {
 	for _, l := range f.links.all {
 		if !l.peer {
-			principals = append(principals, l.who.Principal)
+			principals = append(principals, l.certificate.Principal)
 		}
 	}
 
@@ -82,7 +82,7 @@ func (ls *linkSet) add(l *friendLink) {
 	ls.out.wake()
 }
 
-// find returns nil if the connection has ended.
+// find returns the link with the given id, or nil if that connection has ended.
 func (ls *linkSet) find(id PeerID) *friendLink {
 	if i := slices.IndexFunc(ls.all, func(l *friendLink) bool { return l.id == id }); i >= 0 {
 		return ls.all[i]
@@ -93,36 +93,36 @@ func (ls *linkSet) find(id PeerID) *friendLink {
 // Part ends a connection.
 func (f *Friends) Part(id PeerID) { f.links.remove(id) }
 
-// remove is [Friends.Part].
+// remove implements [Friends.Part].
 func (ls *linkSet) remove(id PeerID) {
 	ls.all = slices.DeleteFunc(ls.all, func(l *friendLink) bool { return l.id == id })
 	ls.out.wake()
 }
 
-// askAgain has each friend get another inventory, because the device has dropped something that a friend may have sent.
+// askAgain schedules another inventory for each friend, because the device has dropped something that a friend may have sent.
 func (ls *linkSet) askAgain() {
 	for _, l := range ls.all {
-		l.missed = true
+		l.needsInventory = true
 	}
 }
 
-// offerStatement has a new statement of a variable offered to all.
+// offerStatement schedules a variable's new statement to be offered on all links.
 func (ls *linkSet) offerStatement(id wire.ID) {
 	for _, l := range ls.all {
-		if l.numbers != nil && !slices.Contains(l.owed, id) {
-			l.owed = append(l.owed, id)
+		if l.numbers != nil && !slices.Contains(l.statementsToOffer, id) {
+			l.statementsToOffer = append(l.statementsToOffer, id)
 		}
 	}
 }
 
-// offerUnits has each friend offered all units that it lacks, also those that were passed over.
+// offerUnits makes the next offers include all units that each friend lacks, even those that were skipped before.
 func (ls *linkSet) offerUnits() {
 	for _, l := range ls.all {
 		l.offeredUpTo = 0
 	}
 }
 
-// resendUnits has each friend offered all units, also those that it was sent.
+// resendUnits makes the next offers include all units, even those that were sent before.
 func (ls *linkSet) resendUnits() {
 	for _, l := range ls.all {
 		clear(l.numbers)

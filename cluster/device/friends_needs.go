@@ -11,102 +11,103 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A unit names its needs: for each sequence, the last change that the unit depends on. A friend.Need has the tag and the
-// alias of the sequence, and the Number and the last dot (Dots) of that change. A device shows a friend's unit only while it
-// has those changes, and a silo applies the unit only after them.
+// A unit lists its dependencies, which are called needs: for each sequence, the last change that the unit depends on. A
+// friend.Need contains the tag and the alias of the sequence, and the Number and the last dot (Dots) of that change. A device
+// shows a friend's unit only while it has those changes, and a silo applies the unit only after them.
 //
-// carrier.sign calls needs and locate for a unit of the logs. The unit depends on the waiting changes whose dots it has
-// observed, and on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier
-// changes that wait. For a friend's unit, the device calls met and overreaches when the unit arrives, and in each sweep.
+// carrier.sign calls needs and locate for a local unit. The unit depends on the pending changes whose dots it has observed, and
+// on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier pending changes.
+// For a friend's unit, the device calls needsMet and overreaches when the unit arrives, and in each sweep.
 //
-// The needs also bound what a unit may remove. Dots are consecutive, so a dishonest author could name dots that another
-// device has yet to make, and remove that addition in advance. An honest unit has a need for each dot that it has observed
-// under an alias, unless its device had given that change up. Dots beyond the needs are the unit's excess. Excess does no
-// harm while the ledger has not applied those dots: the ledger has no names for them, and devices do not show their removal.
-// Once the ledger has applied them, the unit overreaches. Devices drop it and silos put it off, until its author signs it
+// The needs also limit what a unit may remove. Dots are consecutive, so a dishonest author could name dots that another device
+// has yet to create, and remove that addition in advance. An honest unit has a need for each dot that it has observed under an
+// alias, unless its device had abandoned that change. Dots beyond the needs are the unit's excess. Excess is harmless as long as
+// the ledger has not applied those dots, because the ledger has no names for them, and devices do not show their removal. Once
+// the ledger has applied them, the unit overreaches. Devices then drop the unit and silos postpone it, until its author signs it
 // again with the missing need.
 
-// causes returns the waiting changes of other sequences whose dots a change of a log has observed.
-func (us *unitIndex) causes(one member) (all []member) {
-	v := us.vars.byID[one.Variable]
+// dependencies returns the pending changes of other sequences that a change in a log depends on.
+func (us *unitIndex) dependencies(mem member) (deps []member) {
+	v := us.vars.byID[mem.Variable]
 	if v == nil {
 		return nil
 	}
 
-	for _, run := range v.observed(one.Op, false) {
-		s := sequenceID{one.sequence.variable, run.Actor}
+	for _, run := range v.observed(mem.Op, false) {
+		s := sequenceID{mem.sequence.variable, run.Actor}
 
-		// The dots are of a change in a log. bySequence has that change under its alias.
+		// The dots belong to a change in a log. bySequence lists that change under its alias.
 		if run.Actor.IsOpening() {
 			s.alias = us.identity.alias(us.identity.owner, run.Actor)
 		}
 
-		// Dots up to changes[0].After belong to changes that no longer wait. Of the others, the one with the run's last dot
-		// is enough: a sequence takes effect in order.
-		if changes := us.bySequence[s]; s != one.sequence && len(changes) > 0 && run.To > changes[0].After {
-			to := min(run.To, changes[len(changes)-1].Last)
-			all = append(all, us.find(s, func(c member) bool { return c.Last >= to }))
+		// Dots up to changes[0].After belong to changes that are no longer pending. Among the other changes, the one with the
+		// run's last dot is enough, because a sequence takes effect in order.
+		if changes := us.bySequence[s]; s != mem.sequence && len(changes) > 0 && run.To > changes[0].After {
+			lastDot := min(run.To, changes[len(changes)-1].Last)
+			deps = append(deps, us.find(s, func(c member) bool { return c.Last >= lastDot }))
 		}
 	}
 
-	for _, in := range us.earlierInsertions(one) {
-		if in.by.sequence != one.sequence {
-			all = append(all, in.by)
+	for _, in := range us.earlierInsertions(mem) {
+		if in.member.sequence != mem.sequence {
+			deps = append(deps, in.member)
 		}
 	}
 
-	return all
+	return deps
 }
 
-// observesFriend says whether a change of a log depends on one in the layer. Unlike causes it does not translate openings,
-// because what was seen in the layer is observed under an alias.
-func (us *unitIndex) observesFriend(one member) bool {
-	if slices.ContainsFunc(us.earlierInsertions(one), func(in insertion) bool { return in.by.unit.ofFriend() }) {
+// observesFriend reports whether a change in a log depends on a change in the layer. Unlike dependencies, it does not translate
+// openings, because dots that were shown in the layer are observed under an alias.
+func (us *unitIndex) observesFriend(mem member) bool {
+	if slices.ContainsFunc(us.earlierInsertions(mem), func(in insertion) bool { return in.member.unit.fromFriend() }) {
 		return true
 	}
 
-	return slices.ContainsFunc(us.vars.byID[one.Variable].observed(one.Op, false), func(run crdt.Run) bool {
-		return slices.ContainsFunc(us.bySequence[sequenceID{one.sequence.variable, run.Actor}], func(c member) bool {
-			return c.unit.ofFriend() && c.After < run.To && c.Last >= run.From
+	return slices.ContainsFunc(us.vars.byID[mem.Variable].observed(mem.Op, false), func(run crdt.Run) bool {
+		return slices.ContainsFunc(us.bySequence[sequenceID{mem.sequence.variable, run.Actor}], func(c member) bool {
+			return c.unit.fromFriend() && c.After < run.To && c.Last >= run.From
 		})
 	})
 }
 
-// needs returns the needs of a unit of the logs: what it has observed, and for a group all that the device had shown.
+// needs returns the needs of a local unit: the changes that it has observed, and, for a group, all changes that the device had
+// shown.
 func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
-	var all []member
-	for _, one := range u.members {
-		all = append(all, us.causes(one)...)
+	var deps []member
+	for _, mem := range u.members {
+		deps = append(deps, us.dependencies(mem)...)
 	}
 
 	if u.members[0].Grouped() {
 		for _, changes := range us.bySequence {
 			if n := sort.Search(len(changes), func(i int) bool { return changes[i].unit.order >= u.order }); n > 0 {
-				all = append(all, changes[n-1])
+				deps = append(deps, changes[n-1])
 			}
 		}
 	}
 
-	sort.Slice(all, func(i, j int) bool {
-		a, b := all[i], all[j]
+	sort.Slice(deps, func(i, j int) bool {
+		a, b := deps[i], deps[j]
 		return cmp.Or(bytes.Compare(a.sequence.variable[:], b.sequence.variable[:]),
 			cmp.Compare(a.sequence.alias, b.sequence.alias), cmp.Compare(b.Number, a.Number)) < 0
 	})
 
-	// all is sorted by sequence, and then by falling number. So the first of each sequence is its need.
-	for i, one := range all {
-		if one.unit != u && (i == 0 || one.sequence != all[i-1].sequence) {
-			needs = append(needs, friend.Need{Variable: one.sequence.variable, Alias: one.sequence.alias, Number: one.Number, Dots: one.Last})
+	// deps is sorted by sequence, and then by descending number. So the first element of each sequence is its need.
+	for i, mem := range deps {
+		if mem.unit != u && (i == 0 || mem.sequence != deps[i-1].sequence) {
+			needs = append(needs, friend.Need{Variable: mem.sequence.variable, Alias: mem.sequence.alias, Number: mem.Number, Dots: mem.Last})
 		}
 	}
 
 	return us.shared.withCounted(u, needs)
 }
 
-// locate adds to a group, for each need, the locator of the shared scope that has the need's variable. A need names its
-// variable only by a tag. A locator is a hash of a scope that only devices with an overlapping grant recognise
-// (friend.Veil). With it, a friend can tell that the variable is in one of its ranges, even if it has not heard of the key.
-// A single change needs no locator, because all its needs are in its own variable.
+// locate adds to a group, for each need, the locator of the shared scope that contains the need's variable. A need names its
+// variable only by a tag. A locator is a hash of a scope that only devices with an overlapping grant recognise (friend.Veil).
+// With it, a friend can tell that the variable is in one of its ranges, even if it does not know the key. A single change needs
+// no locator, because all its needs are in its own variable.
 func (us *unitIndex) locate(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
@@ -114,42 +115,42 @@ func (us *unitIndex) locate(body *friend.Unit) {
 
 	for i, n := range body.Needs {
 		changes := us.bySequence[sequenceID{n.Variable, n.Alias}]
-		if len(changes) == 0 { // withCounted has added it, so its variable is one of the group's own, which the friend knows
+		if len(changes) == 0 { // withCounted added this need, so its variable is one of the group's own, which the friend knows
 			continue
 		}
 
 		locator := us.identity.locator(changes[0].Variable)
-		at := slices.IndexFunc(body.Locators, func(l []byte) bool { return bytes.Equal(l, locator) })
-		if at < 0 && locator != nil {
-			at, body.Locators = len(body.Locators), append(body.Locators, locator)
+		index := slices.IndexFunc(body.Locators, func(l []byte) bool { return bytes.Equal(l, locator) })
+		if index < 0 && locator != nil {
+			index, body.Locators = len(body.Locators), append(body.Locators, locator)
 		}
 
-		body.Needs[i].Locator = uint64(at + 1) // 0 if the device shares no scope with that variable
+		body.Needs[i].Locator = uint64(index + 1) // 0 if the device shares no scope with that variable
 	}
 }
 
-// met says whether the device has all changes that a friend's unit needs: in a statement, a base, a log or a layer.
+// needsMet reports whether the device has all changes that a friend's unit needs, in a statement, a base, a log or a layer.
 //
-// It skips a need in another variable if the device has no sharedVariable of that, and the need's locator overlaps none of
-// the shared ranges. The device shows no changes of friends there, and the silo still checks the need. u.unknown remembers
-// such variables, so that a sweep does not drop a unit that is shown when the device begins to share one of them.
-func (us *unitIndex) met(u *unit) bool {
+// It skips a need in another variable if the device has no sharedVariable for that variable, and the need's locator overlaps none
+// of the shared ranges. The device shows no changes from friends there, and the silo still checks the need. u.unknown remembers
+// such variables, so that a sweep does not drop a visible unit when the device begins to share one of them.
+func (us *unitIndex) needsMet(u *unit) bool {
 	inRange := us.identity.rangeTest(u)
 	return us.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
 		c := us.shared.byTag[n.Variable]
-		if i := slices.IndexFunc(u.members, func(one member) bool { return one.sequence.variable == n.Variable }); i >= 0 {
+		if i := slices.IndexFunc(u.members, func(mem member) bool { return mem.sequence.variable == n.Variable }); i >= 0 {
 			c = us.shared.byID[u.members[i].Variable]
 		} else if u.unknown[n.Variable] || c == nil && !inRange(n.Locator) {
 			u.unknown[n.Variable] = true
 			return false
 		}
 
-		number, _ := us.reach(c, sequenceID{n.Variable, n.Alias})
+		number, _ := us.lastKnown(c, sequenceID{n.Variable, n.Alias})
 		return number < n.Number
 	}))
 }
 
-// withCounted adds needs for the changes that u has observed under their aliases, and that no longer wait because a
+// withCounted adds needs for the changes that u has observed under their aliases, and that are no longer pending because a
 // statement counts them. Without those needs the unit would overreach.
 func (ss *sharedSet) withCounted(u *unit, needs []friend.Need) []friend.Need {
 	for _, e := range ss.excesses(u, needs) {
@@ -173,29 +174,29 @@ type excess struct {
 	seen     uint64
 }
 
-// excesses returns the excess of u, if it has those needs. Dots under an opening are no excess: they are of the author's own
-// principal, and the ledger translates them itself.
-func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (all []excess) {
-	for _, one := range u.members {
-		for _, run := range (&variable{lattice: ss.vars.lattice(one.Variable)}).observed(one.Op, false) {
-			if seen := friend.Seen(needs, one.sequence.variable, run.Actor); !run.Actor.IsOpening() && run.To > seen {
-				all = append(all, excess{run, one.sequence.variable, seen})
+// excesses returns the excess that u has with the given needs. Dots under an opening are not excess: they belong to the author's
+// own principal, and the ledger translates them itself.
+func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (result []excess) {
+	for _, mem := range u.members {
+		for _, run := range (&variable{lattice: ss.vars.lattice(mem.Variable)}).observed(mem.Op, false) {
+			if seen := friend.Seen(needs, mem.sequence.variable, run.Actor); !run.Actor.IsOpening() && run.To > seen {
+				result = append(result, excess{run, mem.sequence.variable, seen})
 			}
 		}
 	}
 
-	return all
+	return result
 }
 
-// overreaches says that the device's statements show some of the excess of a signed unit as applied. The silo makes the same
-// check with the ledger's receipts, so it would not take the unit. u.beyond caches the excess.
+// overreaches reports whether the device's statements show that some of the excess of a signed unit has been applied. The silo
+// makes the same check with the ledger's receipts, so it would not accept the unit. u.excess caches the excess.
 func (ss *sharedSet) overreaches(u *unit) bool {
-	if !u.beyondKnown {
-		u.beyond = ss.excesses(u, u.Needs)
-		u.beyondKnown = true
+	if !u.excessKnown {
+		u.excess = ss.excesses(u, u.Needs)
+		u.excessKnown = true
 	}
 
-	return !ss.identity.judge.Passes(friend.UnitReach, !slices.ContainsFunc(u.beyond, func(e excess) bool {
+	return !ss.identity.judge.Passes(friend.UnitReach, !slices.ContainsFunc(u.excess, func(e excess) bool {
 		return friend.Overreaches(e.Run, e.seen, ss.byTag[e.variable].receipt(e.Actor))
 	}))
 }

@@ -167,7 +167,7 @@ func (p *party) knowsItsBase(g *guest, v *variable) {
 	}
 
 	cause := p.lapsed || p.shaken && (p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory) // its grant has ended
-	p.require(cause && v.ofFriends == 0 && !g.f.shared.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
+	p.require(cause && v.friendChanges == 0 && !g.f.shared.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
 }
 
 // awaitsPeersReceipt says that a variable which friends do not get has a change both in its base and in its log, because a peer has
@@ -245,8 +245,8 @@ func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
 		}
 	}
 
-	for i := range v.ofFriends {
-		if one := g.f.shared.byID[id].layer[i]; !g.f.shared.shownOtherwise(v, one) {
+	for i := range v.friendChanges {
+		if one := g.f.shared.byID[id].layer[i]; !g.f.shared.shownElsewhere(v, one) {
 			id, _ := untrace(one.Op)
 			state.ids |= id
 		}
@@ -286,7 +286,7 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	}
 
 	p.knowsItsBase(g, v)
-	for i := range v.ofFriends {
+	for i := range v.friendChanges {
 		change, _ := untrace(g.f.shared.byID[id].layer[i].Op)
 		if change != 0 { // its unit does not name a change that its author has given up, and that waits here
 			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base

@@ -9,15 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 )
 
-// With Friends, Machine.Receive passes each message of a peer to fromPeer, and not straight to peerInput. Friends.step has
-// the backlogs read again after each tick and after progress. If a statement does not come within statementTicks, the device
-// ignores that variable from that peer.
+// If Friends is in use, Machine.Receive passes each message from a peer to fromPeer instead of directly to peerInput.
+// Friends.step retries the backlogs after each tick and after progress. If a statement does not arrive within statementTicks, the
+// device ignores what that peer sends for that variable.
 
 // backlogs holds back the messages of a peer while they wait for a statement.
 //
-// A peer's base does not say which changes of friends it contains. So the base of a shared variable must not take it alone.
-// A peer that shares the variable sends the statement too. Its other messages wait for that statement, as they would on a
-// slow link.
+// A peer's base does not tell which changes from friends it contains. So it must not be joined into the base of a shared variable
+// without a statement. A peer that shares the variable sends the statement too. Its other messages wait for that statement, as
+// they would on a slow link.
 type backlogs struct {
 	*env
 	peers     *peerSet
@@ -30,20 +30,20 @@ type backlogs struct {
 	exchange  *exchange
 
 	byPeer map[*peer]*backlog
-	readAt uint64 // dueWork.progress when they were last read
+	readAt uint64 // dueWork.progress when the backlogs were last read
 }
 
-// backlog is the messages of a peer that wait, in order.
+// backlog contains the waiting messages of one peer, in order.
 type backlog struct {
 	messages []Message
-	since    int    // the tick from which the first has waited
-	ignored  *Share // the last base whose statement has not come in time
+	since    int    // the tick since which the first message has waited
+	ignored  *Share // the last base whose statement did not arrive in time
 	err      error  // ends the connection at the peer's next message
 }
 
-var errSigned = errors.New("a copy of the peer lacked a silo's signature, which has come now: it is to connect again")
+var errStatementArrived = errors.New("a copy from the peer lacked a silo's signature, which has now arrived: the peer must reconnect")
 
-// fromPeer appends a message to the peer's backlog, and reads it unless others wait before it.
+// fromPeer appends a message to the peer's backlog, and processes it unless other messages are waiting before it.
 func (bs *backlogs) fromPeer(p *peer, message Message) error {
 	b := bs.byPeer[p]
 	if b == nil {
@@ -51,10 +51,10 @@ func (bs *backlogs) fromPeer(p *peer, message Message) error {
 		bs.byPeer[p] = b
 	}
 
-	// The ignored base could be taken now, but what the peer has sent of that variable since is lost. A new connection
-	// brings it again.
-	if b.ignored != nil && bs.takesBase(b.ignored) {
-		return errSigned
+	// The ignored base could be accepted now, but what the peer has sent for that variable since then is lost. After a reconnect
+	// the peer sends it again.
+	if b.ignored != nil && bs.acceptsBase(b.ignored) {
+		return errStatementArrived
 	}
 
 	b.messages = append(b.messages, message)
@@ -84,15 +84,15 @@ func (bs *backlogs) readAll() {
 	}
 }
 
-// read gives the machine the messages of a peer, up to the first that has to wait.
+// read passes the messages of a peer to the machine, up to the first one that has to wait.
 func (bs *backlogs) read(p *peer, b *backlog) {
 	for len(b.messages) > 0 && b.err == nil {
 		message := b.messages[0]
-		if s := message.Share; s != nil && !p.ignored[s.Variable] && !bs.takesBase(s) && bs.statementOf(p, s) == nil {
+		if s := message.Share; s != nil && !p.ignored[s.Variable] && !bs.acceptsBase(s) && bs.statementOf(p, s) == nil {
 			if bs.clock.ticks-b.since <= statementTicks {
 				return
 			}
-			p.ignored[s.Variable], b.ignored = true, s // its later changes rest on that base
+			p.ignored[s.Variable], b.ignored = true, s // the peer's later changes depend on that base
 			bs.out.wake()
 		} else if b.ignored == nil { // after one timeout, no later message of this peer waits again
 			b.since = bs.clock.ticks
@@ -103,8 +103,8 @@ func (bs *backlogs) read(p *peer, b *backlog) {
 	}
 }
 
-// statementOf returns the statement in the peer's series whose state has all deltas of s; nil if there is none. That
-// statement may itself be waiting for a variable that is not shared, and that comes in the same batch.
+// statementOf returns the statement in the peer's series whose state contains all deltas of s, or nil if there is none. That
+// statement may itself be waiting for a variable that is not shared, and that arrives in the same batch.
 func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	l := bs.links.find(p.id)
 	if l == nil || l.series[s.Variable] == nil {
@@ -120,22 +120,22 @@ func (bs *backlogs) statementOf(p *peer, s *Share) *pendingStatement {
 	return next
 }
 
-// awaitsStatement says that a peer's base waits for its statement.
+// awaitsStatement reports whether a peer's base waits for its statement.
 func (bs *backlogs) awaitsStatement(p *peer, a arrival) bool {
-	return a.based(p) && !bs.takesBase(a.share)
+	return a.carriesBase(p) && !bs.acceptsBase(a.share)
 }
 
-// moveWith is called before the bases move to a peer's cut. It says false if a base would still lack its statement, or if
-// the peer has not sent all that the device holds. Otherwise it takes the statements that fit that cut.
+// moveWith is called before the bases advance to a peer's cut. It returns false if a base would still lack its statement, or if
+// the peer has not sent everything that the device holds. Otherwise it applies the statements that fit that cut.
 func (bs *backlogs) moveWith(p *peer) bool {
-	var all []*pendingStatement
+	var applicable []*pendingStatement
 	l := bs.links.find(p.id)
 	if l != nil {
-		all = bs.exchange.takeableStatements(l, max(bs.meta.cut, p.arrivals.cut.Position))
+		applicable = bs.exchange.applicableStatements(l, max(bs.meta.cut, p.arrivals.cut.Position))
 	}
 
 	for _, a := range p.arrivals.waiting {
-		if bs.awaitsStatement(p, a) && !slices.Contains(all, bs.statementOf(p, a.share)) {
+		if bs.awaitsStatement(p, a) && !slices.Contains(applicable, bs.statementOf(p, a.share)) {
 			return false
 		}
 	}
@@ -144,17 +144,17 @@ func (bs *backlogs) moveWith(p *peer) bool {
 		return false
 	}
 
-	bs.exchange.takeAll(l, all)
+	bs.exchange.applyStatements(l, applicable)
 	bs.carrier.sweepIfDue()
 	return true
 }
 
-// takesBase says that the device may take the base in s without a statement. Either the variable has nothing to do with
-// friends, or s adds nothing to a base that is accounted.
-func (bs *backlogs) takesBase(s *Share) bool {
+// acceptsBase reports whether the device may accept the base in s without a statement. That is the case if the variable has
+// nothing to do with friends, or if s adds nothing to an accounted base.
+func (bs *backlogs) acceptsBase(s *Share) bool {
 	v := bs.vars.byID[s.Variable]
 	// A Share with neither deltas nor Confirmed has no base, only changes or receipts.
-	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.signedOnly(v)) {
+	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.requiresStatement(v)) {
 		return true
 	}
 	if weighShare(v.lattice, s) != nil { // the machine ignores it
@@ -164,18 +164,19 @@ func (bs *backlogs) takesBase(s *Share) bool {
 	return bs.shared.accounted(v) && !slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.baseState().Covers(d) })
 }
 
-// signedOnly says that a variable, which may be nil, shows the changes of friends, or is ready to.
-func (bs *backlogs) signedOnly(v *variable) bool {
+// requiresStatement reports whether v shows changes from friends, or is ready to, so that its base may advance only through
+// statements. v may be nil.
+func (bs *backlogs) requiresStatement(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	return v.ofFriends > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.accounted(v) || !v.complete)
+	return v.friendChanges > 0 || bs.identity.granted(v.id, bs.clock.now()) && (bs.shared.accounted(v) || !v.complete)
 }
 
-// whyIgnored says which variable a peer sends in vain; "" if there is none.
+// whyIgnored returns a message that names a variable whose data from a peer is being ignored, or "" if there is none.
 func (bs *backlogs) whyIgnored() string {
 	for _, p := range bs.peers.all {
-		if b := bs.byPeer[p]; b != nil && b.ignored != nil && !bs.takesBase(b.ignored) {
+		if b := bs.byPeer[p]; b != nil && b.ignored != nil && !bs.acceptsBase(b.ignored) {
 			return fmt.Sprintf("another device of this user has a newer copy of %.300v, without a silo's signature. Call Share there too", b.ignored.Variable)
 		}
 	}

@@ -105,7 +105,7 @@ func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
 		refused.Changes = append(refused.Changes, c)
 	}
 
-	s.handIn("alice", refused)
+	s.push("alice", refused)
 	s.connect(s.alice)
 	s.do(s.alice, forAll[0], adding(2))
 	s.disconnect(s.alice)

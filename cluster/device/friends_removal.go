@@ -9,16 +9,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// bases.absorb calls unlogged for each entry that leaves a log. An own change that has observed dots under an alias is kept
-// as a removal. After a sweep, Friends.step calls review, which checks each removal against the base, and logs a new change
-// if the base has an addition that the removal has missed.
+// bases.absorb calls unlogged for each entry that is removed from a log. A change of this store that has observed dots under an
+// alias is kept as a removal. After a sweep, Friends.step calls review, which checks each removal against the base, and logs a
+// new change if the base has an addition that the removal has missed.
 
 // removals completes the removals of this store that have missed an addition of a friend.
 //
-// The ledger removes only dots that it has, or a friend could remove additions in advance. So a removal misses an addition
-// if the device has given that addition up, and its author hands it in later. The device keeps such a removal, and goes on
-// following its variable. When a statement has the addition, the device hands in a second change that removes it. That
-// change is called the rest: see friends_rest.go.
+// The ledger removes only dots that it already has, because otherwise a friend could remove additions in advance. So a removal
+// misses an addition if the device has abandoned that addition, and its author pushes it later. The device keeps such a removal,
+// and continues to follow its variable. When a statement contains the addition, the device pushes a follow-up change that removes
+// it: see friends_removal_followup.go.
 type removals struct {
 	*env
 	openings *openings
@@ -27,9 +27,10 @@ type removals struct {
 	shared   *sharedSet
 
 	due []wire.ID // the variables whose removals the next step reviews
-	// logRest is the method of Machine, and restOfSet the function of that name. The simulator wraps the latter, as it wraps all encodings.
-	logRest   func(v *variable, op []byte)
-	restOfSet func(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool)
+	// logFollowUp is the Machine method of that name, and setFollowUp is the function of that name. The simulator wraps the
+	// latter, as it wraps all encodings.
+	logFollowUp func(v *variable, op []byte)
+	setFollowUp func(base wire.Object, removed []byte, onlyRemoves bool) (op []byte, more bool)
 }
 
 // removal is an applied change of this store that removes or replaces dots of friends.
@@ -37,8 +38,8 @@ type removal struct {
 	commit.Change
 	position uint64
 	stored   bool
-	rest     []byte // the last operation that was made for it since the start
-	denied   bool   // the silos have refused that, and the application is told
+	followUp []byte // the last follow-up operation that was created for it since the start
+	denied   bool   // the silos have refused the follow-up, and the application is notified
 }
 
 func (r *removal) key() string { return string(friendsPrefix) + numberedKey(removalPrefix, r.position) }
@@ -58,15 +59,15 @@ func (rs *removals) load(position uint64, value []byte) error {
 	return nil
 }
 
-// isAlias says whether r names dots by an alias.
+// isAlias reports whether r names dots by an alias.
 func isAlias(r crdt.Run) bool { return r.Actor.OnDevice() && !r.Actor.IsOpening() }
 
-// mayMiss says whether an entry is a change of this store that has observed dots of friends.
+// mayMiss reports whether an entry is a change of this store that has observed dots of friends.
 func (v *variable) mayMiss(e *entry) bool {
 	return e.own && e.Refusal == 0 && slices.ContainsFunc(v.observed(e.Op, false), isAlias)
 }
 
-// owesRemoval says that a change of this store may miss, or has missed, a friend's addition that it removes.
+// owesRemoval reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
 func (ss *sharedSet) owesRemoval(v *variable) bool {
 	c := ss.byID[v.id]
 	return c != nil && v.asked && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
@@ -90,7 +91,7 @@ func (ss *sharedSet) dropRemovals(c *sharedVariable) {
 	c.removals = nil
 }
 
-// unlogged keeps an entry that has left its log, if it may have missed an addition.
+// unlogged keeps an entry that was removed from its log, if it may have missed an addition.
 func (rs *removals) unlogged(v *variable, e *entry) {
 	c := rs.shared.byID[v.id]
 	if c == nil {
@@ -98,7 +99,7 @@ func (rs *removals) unlogged(v *variable, e *entry) {
 	}
 
 	for _, r := range c.removals {
-		if e.Refusal != 0 && r.rest != nil && bytes.Equal(e.Op, r.rest) {
+		if e.Refusal != 0 && r.followUp != nil && bytes.Equal(e.Op, r.followUp) {
 			r.denied = true
 			rs.dueWork.sweepLater()
 		}
@@ -110,14 +111,15 @@ func (rs *removals) unlogged(v *variable, e *entry) {
 	}
 }
 
-// reviewLater has the removals of a variable looked at in the next step.
+// reviewLater schedules the removals of a variable for review in the next step.
 func (rs *removals) reviewLater(id wire.ID) {
 	if !slices.Contains(rs.due, id) {
 		rs.due = append(rs.due, id)
 	}
 }
 
-// review follows a sweep. It finishes the removals whose additions have come, and stores those that still wait for some.
+// review runs after a sweep. It finishes the removals whose additions have arrived, and stores those that are still waiting for
+// additions.
 func (rs *removals) review() {
 	due := rs.due
 	turns := rs.logs.turns
@@ -131,85 +133,85 @@ func (rs *removals) review() {
 		}
 
 		c.removals = slices.DeleteFunc(c.removals, func(r *removal) bool {
-			// A removal is also dropped when its opening is as old as the time for which the ledger remembers a device.
-			over := r.denied || rs.finish(c, v, r) || rs.clock.now()-r.Opening.Born > int64(commit.DeviceTime)
-			rs.shared.keepRemoval(r, !over)
-			return over
+			// A removal is also dropped when its opening is older than the time for which the ledger remembers a device.
+			finished := r.denied || rs.finish(c, v, r) || rs.clock.now()-r.Opening.Born > int64(commit.DeviceTime)
+			rs.shared.keepRemoval(r, !finished)
+			return finished
 		})
 	}
 
-	if rs.logs.turns != turns { // a full disk may lose the rests and store later changes. A new opening avoids a gap
+	if rs.logs.turns != turns { // a full disk may lose the follow-ups but store later changes; a new opening avoids a gap
 		rs.openings.reopen(false)
 	}
 }
 
-// finish logs the rest of r if the base has a dot that r has missed. It says whether r can be dropped: all additions that r
-// has observed have come, and none is left to remove.
+// finish logs a follow-up for r if the base contains a dot that r has missed. It reports whether r can be dropped, which is the
+// case when all additions that r has observed have arrived, and none is left to remove.
 //
-// It first adds to r.Op the ledger's names that the statement has for its aliases. The rest is then the delta that ends the
-// dots with those names. If the base covers that delta, r has missed nothing so far.
+// It first extends r.Op with the ledger names that the statement has for its aliases. The follow-up is then the delta that
+// removes the dots with those names. If the base covers that delta, r has missed nothing so far.
 func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
-	if r.rest != nil && v.logs(r.rest) { // the last rest still waits for its answer
+	if r.followUp != nil && v.logHasOp(r.followUp) { // the last follow-up is still waiting for its answer
 		return false
 	}
 
-	if op := c.translated(v, v.baseState, r.Op); !bytes.Equal(op, r.Op) { // statements have those names only for a while
+	if op := c.translated(v, v.baseState, r.Op); !bytes.Equal(op, r.Op) { // statements contain those names only for a limited time
 		rs.shared.keepRemoval(r, false)
 		r.Op = op
 	}
 
-	allCame := !slices.ContainsFunc(v.observed(r.Op, false), func(run crdt.Run) bool {
+	allArrived := !slices.ContainsFunc(v.observed(r.Op, false), func(run crdt.Run) bool {
 		return isAlias(run) && run.To > c.receipt(run.Actor).Dots
 	})
 
-	rest := v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
+	followUp := v.removalDelta(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
 		if run.Actor == commit.Actor {
 			each(run)
 		}
 	})
-	if len(rest) == 0 || v.baseState().Covers(rest) {
-		return allCame
+	if len(followUp) == 0 || v.baseState().Covers(followUp) {
+		return allArrived
 	}
 
-	if v.byValue(r.Op) { // a set needs an operation with its elements. For other types the delta is an operation
+	if v.byValue(r.Op) { // a set needs an operation that names its elements; for other types the delta is an operation
 		var more bool
-		rest, more = rs.restOfSet(v.baseState(), rest, r.Last == r.After)
-		if rest == nil {
-			return allCame && !more
+		followUp, more = rs.setFollowUp(v.baseState(), followUp, r.Last == r.After)
+		if followUp == nil {
+			return allArrived && !more
 		}
 	}
 
 	switch {
-	case bytes.Equal(rest, r.rest), v.logs(rest): // it was made already
-		r.rest = rest
-	case len(rs.logs.drafts) > 0 || rs.logs.handingBack > 0: // those come first in their sequences
+	case bytes.Equal(followUp, r.followUp), v.logHasOp(followUp): // this follow-up has already been created
+		r.followUp = followUp
+	case len(rs.logs.drafts) > 0 || rs.logs.resubmitting > 0: // drafts and resubmissions come first in their sequences
 		rs.reviewLater(v.id)
 	default:
-		r.rest = rest
-		rs.logRest(v, rest)
+		r.followUp = followUp
+		rs.logFollowUp(v, followUp)
 	}
 
 	return false
 }
 
-// logs says that the log has an operation.
-func (v *variable) logs(op []byte) bool {
+// logHasOp reports whether the log contains an entry with the given operation.
+func (v *variable) logHasOp(op []byte) bool {
 	return slices.ContainsFunc(v.log, func(e *entry) bool { return bytes.Equal(e.Op, op) })
 }
 
-// logRest makes the rest of a removal a change of this store, without waiting for the disk.
-func (m *Machine) logRest(v *variable, op []byte) {
+// logFollowUp adds the follow-up of a removal to the log as a change of this store, without waiting for the disk.
+func (m *Machine) logFollowUp(v *variable, op []byte) {
 	m.openings.reopenIfOld()
 	after := m.openings.dots(v.id)
 	naming := &crdt.Naming{After: after}
 	_, _, err := v.lattice.EffectAs(m.openings.current.Name, nil, op, naming)
 	found := naming.Found
-	if err != nil || found.Rows || found.Stamps { // a type whose Join returns more than is new would count that twice
+	if err != nil || found.Rows || found.Stamps { // a type whose Join returns more than the novelty would count that part twice
 		return
 	}
 
-	e := &entry{Change: commit.Change{Variable: v.id, After: after, Last: after + found.Last - found.First, Op: op}, own: true, timely: true}
+	e := &entry{Change: commit.Change{Variable: v.id, After: after, Last: after + found.Last - found.First, Op: op}, own: true, timestampOK: true}
 	m.addDraft(e)
 	m.out.write(e.record())
-	m.Stored(1) // it need not be durable: after a crash, the device makes it again
+	m.Stored(1) // it need not be durable: after a crash, the device creates it again
 }

@@ -11,24 +11,24 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A series is the statements that a friend sends together, in one message or several. The friend may leave any out, so the
-// device could get a part of a group. To prevent that, each statement lists the ties of its variable, under the silo's
+// A series is a set of statements that a friend sends together, in one message or several. The friend may omit any of them, so
+// the device could receive only part of a group. To prevent that, each statement lists the ties of its variable, under the silo's
 // signature. A tie (commit.Tie) names another variable, and the position of the last group that has changed both.
 //
-// Friends.Receive collects a series, and calls takeSeries when it has ended. The device takes, in one step, as many
-// statements as it can without leaving the copy of a tied variable behind. The others wait on their link, and exchange.tick
-// checks them again. They hold up nothing that a silo or another friend sends.
+// Friends.Receive collects a series, and calls applySeries when it has ended. In one step, the device applies as many statements
+// as it can without leaving its copy of a tied variable behind. The others wait on their link, and exchange.tick checks them
+// again. They block nothing that a silo or another friend sends.
 //
-// There are two filters. usable judges each statement alone. tieCheck then holds back each statement with a tie that would
-// not hold, and with it all statements that have counted on it. Whenever a statement is dropped, l.missed makes the device
-// send another inventory later, and the friend offers the statement again.
+// There are two filters. usable checks each statement separately. tieCheck then holds back each statement that has an unsatisfied
+// tie, together with all statements that depend on it. Whenever a statement is dropped, l.needsInventory makes the device send
+// another inventory later, and the friend offers the statement again.
 
 // collect keeps a friend's statement until its series has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
 	id := next.statement.Variable
 	wanted := x.vars.asked(id) || x.shared.isNew(id) && len(next.State) > 0
 	if !wanted || !x.identity.granted(id, x.clock.now()) || l.series[id] == nil && len(l.series) == MaxHeld {
-		l.missed = true
+		l.needsInventory = true
 		return
 	}
 
@@ -39,69 +39,73 @@ func (x *exchange) collect(l *friendLink, next *pendingStatement) {
 	l.series[id] = next
 }
 
-// takeSeries takes the statements of a friend that need not wait.
-func (x *exchange) takeSeries(l *friendLink) { x.takeAll(l, x.takeableStatements(l, x.meta.cut)) }
+// applySeries applies those statements of a friend's series that do not have to wait.
+func (x *exchange) applySeries(l *friendLink) {
+	x.applyStatements(l, x.applicableStatements(l, x.meta.cut))
+}
 
-func (x *exchange) takeAll(l *friendLink, all []*pendingStatement) {
-	for _, next := range all {
+func (x *exchange) applyStatements(l *friendLink, applicable []*pendingStatement) {
+	for _, next := range applicable {
 		s := next.statement
 		if x.shared.movesBase(next) {
 			x.bases.noteGrouped(Kinds(s.Grouped))
 			x.cuts.noteReach(s.Ties.Last())
 		}
 
-		x.statements.take(x.vars.byID[s.Variable], l.id, next.Stated, s)
-		l.pass(s)
+		x.statements.apply(x.vars.byID[s.Variable], l.id, next.Stated, s)
+		l.finishStatement(s)
 	}
 }
 
-// pass takes a statement out of the series, and notes that the other side has it.
-func (l *friendLink) pass(s *friend.Statement) {
+// finishStatement removes a statement from the series, and records that the other side has it.
+func (l *friendLink) finishStatement(s *friend.Statement) {
 	delete(l.series, s.Variable)
 	if l.statements != nil {
 		l.statements[s.Variable] = s.Version()
 	}
 }
 
-// movesBase says that a statement would change what the device can read.
+// movesBase reports whether a statement would change what the device can read.
 func (ss *sharedSet) movesBase(next *pendingStatement) bool {
 	v := ss.vars.byID[next.statement.Variable]
-	return ss.display.unreadable(v) != nil || next.isNews(v.baseState())
+	return ss.display.unreadable(v) != nil || next.addsTo(v.baseState())
 }
 
-// usable returns the statements of a series that the device could take, were it not for their ties. It drops from the series
-// those that the device cannot use. While the silo serves the device, news of grouped kinds is not usable: the silo will
-// send it, together with the variables that the friend lacks.
-func (x *exchange) usable(l *friendLink) (all []*pendingStatement) {
+// usable returns the statements of a series that the device could apply if it ignored their ties. It drops from the series those
+// that the device cannot use. While the silo serves the device, new data of grouped kinds is not usable, because the silo will
+// send it together with the variables that the friend lacks.
+func (x *exchange) usable(l *friendLink) (candidates []*pendingStatement) {
 	for id, next := range l.series {
 		grouped := x.meta.grouped.Has(id) || next.statement.Ties.Last() > 0
 		next.heldBack = false
 		if !x.shared.supersedes(next.statement) {
-			l.pass(next.statement)
+			l.finishStatement(next.statement)
 		} else if !grouped || !x.silo.serves() || !x.shared.movesBase(next) {
-			all = append(all, next)
+			candidates = append(candidates, next)
 		}
 	}
 
-	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].statement.Variable, all[j].statement.Variable) < 0 })
-	for _, next := range all { // before any is judged, because one may take the place of another
+	sort.Slice(candidates, func(i, j int) bool {
+		return compareIDs(candidates[i].statement.Variable, candidates[j].statement.Variable) < 0
+	})
+	for _, next := range candidates { // do this before any statement is checked, because one variable may displace another
 		if id := next.statement.Variable; x.shared.isNew(id) && len(next.State) > 0 { // anybody can get statements of keys that were never written
 			x.holds.presume(id)
 		}
 	}
 
-	return slices.DeleteFunc(all, func(next *pendingStatement) bool {
-		if x.mayTake(next) {
+	return slices.DeleteFunc(candidates, func(next *pendingStatement) bool {
+		if x.mayApply(next) {
 			return false
 		}
 
 		delete(l.series, next.statement.Variable)
-		l.missed = true
+		l.needsInventory = true
 		return true
 	})
 }
 
-// supersedes says that a statement is later than the device's, in the same history.
+// supersedes reports whether a statement is later than the device's, and belongs to the same history.
 func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 	c := ss.byID[s.Variable]
 	newer := c.lineage() == nil || s.Version().After(c.statement.Version())
@@ -109,43 +113,43 @@ func (ss *sharedSet) supersedes(s *friend.Statement) bool {
 	return ss.identity.judge.Passes(friend.StatementOrder, newer && sameHistory)
 }
 
-// mayTake says that the device holds and shares the variable of a statement, and that the statement is recent enough for a
-// first copy. If the base is not accounted, the statement must also contain all of it.
-func (x *exchange) mayTake(next *pendingStatement) bool {
+// mayApply reports whether the device holds and shares the variable of a statement, and the statement is recent enough for a
+// first copy. If the base is not accounted, the statement must also contain the whole base.
+func (x *exchange) mayApply(next *pendingStatement) bool {
 	v := x.vars.byID[next.statement.Variable]
 	if v == nil || !v.asked || v.barred || !x.identity.granted(v.id, x.clock.now()) {
 		return false
 	}
 
 	tooEarly := !x.cuts.includes(v) && x.meta.grouped.Has(v.id) && next.statement.Head().Position < x.cuts.lastGroup() // for a first copy
-	return !tooEarly && (x.shared.accounted(v) || v.within(next.State))
+	return !tooEarly && (x.shared.accounted(v) || v.baseCoveredBy(next.State))
 }
 
-// takeableStatements returns the statements of a series that can be taken together without showing a part of a group. It
-// assumes that all bases are at cut or beyond. It marks the other usable ones as heldBack.
-func (x *exchange) takeableStatements(l *friendLink, cut uint64) []*pendingStatement {
-	if l.inSeries || len(l.series) == 0 || x.identity.proof() == nil {
+// applicableStatements returns the statements of a series that can be applied together without showing part of a group. It
+// assumes that all bases are at cut or beyond. It marks the other usable statements as heldBack.
+func (x *exchange) applicableStatements(l *friendLink, cut uint64) []*pendingStatement {
+	if l.inSeries || len(l.series) == 0 || x.identity.validCredentials() == nil {
 		return nil
 	}
 
-	all := x.usable(l)
+	candidates := x.usable(l)
 	t := tieCheck{
 		env: x.env, ranges: x.ranges, cuts: x.cuts, shared: x.shared,
 		cut: cut, series: map[wire.ID]*pendingStatement{}, dependents: map[*pendingStatement][]*pendingStatement{},
 	}
 
-	for _, next := range all {
+	for _, next := range candidates {
 		t.series[next.statement.Variable] = next
 	}
 
-	for _, next := range all {
+	for _, next := range candidates {
 		if !x.identity.judge.Passes(friend.StatementTies, t.fits(next)) {
 			t.holdBack(next)
 		}
 	}
 
 	l.checked = len(t.byTag) + t.ties
-	return slices.DeleteFunc(all, func(next *pendingStatement) bool { return next.heldBack })
+	return slices.DeleteFunc(candidates, func(next *pendingStatement) bool { return next.heldBack })
 }
 
 // tieCheck compares the ties of some statements with the device's copies.
@@ -157,12 +161,12 @@ type tieCheck struct {
 
 	cut        uint64
 	series     map[wire.ID]*pendingStatement
-	dependents map[*pendingStatement][]*pendingStatement // the statements that fit only together with one
+	dependents map[*pendingStatement][]*pendingStatement // the statements that can be applied only together with the key
 	byTag      map[commit.Tag]*variable                  // nil until a tie needs it
-	ties       int                                       // how many were looked at
+	ties       int                                       // how many ties have been checked
 }
 
-// holdBack has a statement wait, with all that depend on it.
+// holdBack makes a statement wait, together with all statements that depend on it.
 func (t *tieCheck) holdBack(next *pendingStatement) {
 	if next.heldBack {
 		return
@@ -174,30 +178,32 @@ func (t *tieCheck) holdBack(next *pendingStatement) {
 	}
 }
 
-// position returns the position of the ledger up to which a base has all groups.
+// position returns the ledger position up to which a base contains all groups.
 func (t *tieCheck) position(id wire.ID) uint64 {
 	return max(t.cut, t.shared.byID[id].lineage().Head().Position)
 }
 
-// fits says that a statement shows no part of a group. Only groups after the position of the device's own copy matter. The
-// list of ties is bounded, and Forgotten is the last group that it leaves out. If that group matters, the statement cannot
-// be checked, and does not fit.
+// fits reports whether a statement can be applied without showing part of a group. Only groups after the position of the device's
+// own copy matter. The list of ties is bounded, and Forgotten is the last group that it omits. If that group matters, the
+// statement cannot be checked, and does not fit.
 func (t *tieCheck) fits(next *pendingStatement) bool {
-	ties, has := &next.statement.Ties, t.position(next.statement.Variable)
-	if ties.Last() <= has || !t.shared.movesBase(next) {
+	ties, position := &next.statement.Ties, t.position(next.statement.Variable)
+	if ties.Last() <= position || !t.shared.movesBase(next) {
 		return true
 	}
 
 	t.ties += len(ties.All)
-	return ties.Forgotten <= has && !slices.ContainsFunc(ties.All, func(tie commit.Tie) bool { return tie.Position > has && !t.holds(next, tie) })
+	return ties.Forgotten <= position && !slices.ContainsFunc(ties.All, func(tie commit.Tie) bool {
+		return tie.Position > position && !t.isSatisfied(next, tie)
+	})
 }
 
-// holds says that the variable of a tie will not lack the tie's group if next is taken. That is so if the device has no copy
-// of it, if the copy has the group, or if the series brings the group. A copy that a silo is still sending may be older than
-// the group, so it counts as a copy.
-func (t *tieCheck) holds(next *pendingStatement, tie commit.Tie) bool {
+// isSatisfied reports whether the variable of a tie will contain the tie's group if next is applied. That is the case if the
+// device has no copy of the variable, if the copy contains the group, or if the series supplies the group. A copy that a silo is
+// still sending may be older than the group, so it counts as a copy.
+func (t *tieCheck) isSatisfied(next *pendingStatement, tie commit.Tie) bool {
 	v := t.variable(tie.Variable)
-	if v == nil || !v.asked && !v.barred { // it may be a new key of a range: a tag does not tell
+	if v == nil || !v.asked && !v.barred { // it may be a new key of a range, which a tag does not reveal
 		return !slices.ContainsFunc(t.ranges.all, func(p *prefix) bool {
 			return (p.confirmed != 0 || t.silo.online()) && commit.FamilyOf(p.id.Kind()) == tie.Family
 		})
@@ -227,7 +233,7 @@ func (t *tieCheck) variable(tag commit.Tag) *variable {
 	return t.byTag[tag]
 }
 
-// whyHeldBack says which statement waits for its ties; "" if none does.
+// whyHeldBack returns a message that names a statement which is waiting for its ties, or "" if there is none.
 func (x *exchange) whyHeldBack() string {
 	for _, l := range x.links.all {
 		var first *wire.ID
@@ -239,7 +245,7 @@ func (x *exchange) whyHeldBack() string {
 
 		if first != nil {
 			return fmt.Sprintf("a device of %q has a newer copy of %.300v, and has not sent all that groups may have changed with it. "+
-				"Go online, or share all variables of those groups", l.who.Principal, *first)
+				"Go online, or share all variables of those groups", l.certificate.Principal, *first)
 		}
 	}
 

@@ -11,11 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The other parts of Friends keep their state of a variable in its sharedVariable, which is called c throughout. This file
-// finds those records, stores their statements, and answers from a statement's receipts which changes the base contains. It
-// also gives an operation the ledger's names for the dots of friends that it has observed (translated).
+// The other parts of Friends keep their per-variable state in a sharedVariable, which is called c throughout. This file looks up
+// those records, stores their statements, and uses a statement's receipts to tell which changes the base contains. It also
+// extends an operation with the ledger's names for the dots of friends that it has observed (translated).
 
-// sharedSet has what the device knows of each shared variable beside its base: the statement, and the layer of friends' changes.
+// sharedSet contains what the device knows about each shared variable besides its base: the statement, and the layer of changes
+// from friends.
 type sharedSet struct {
 	*env
 	openings *openings
@@ -29,31 +30,31 @@ type sharedSet struct {
 	byTag map[commit.Tag]*sharedVariable
 }
 
-// sharedVariable is what Friends knows of one variable. The parts of Friends share these records. Each paragraph of fields names the
-// part that explains it.
+// sharedVariable is what Friends knows about one variable. The parts of Friends share these records. Each group of fields names
+// the part that explains it.
 type sharedVariable struct {
 	id  wire.ID
-	tag commit.Tag // stands for the id where friends must not learn that
+	tag commit.Tag // stands for the id where friends must not learn the id
 
 	// See statements.
-	stated      friend.Stated     // the statement as it was signed, with its state
-	statement   *friend.Statement // nil if it has none
-	unaccounted bool              // the base may contain changes that the statement does not count
-	next        *pendingStatement // a later statement, which waits for the silo's cut
-	outdated    bool              // the silo has sent something since a statement was last asked for
-	asking      bool              // that request has no answer yet
-	since       int               // the tick from which it has waited for a statement
-	retry       int               // the tick before which none is asked for again
-	timedOut    bool              // it has waited for too long, so its base moves without a statement
-	doubts      int               // how many statements must come before the device knows if the silos have a change that it has given up
-	noStatement string            // why the silo gives no statement
+	stated           friend.Stated     // the statement in its signed encoding, with its state
+	statement        *friend.Statement // nil if the variable has none
+	unaccounted      bool              // the base may contain changes that the statement does not count
+	next             *pendingStatement // a later statement, which waits for the silo's cut
+	outdated         bool              // the silo has sent something since a statement was last requested
+	asking           bool              // that request has no answer yet
+	since            int               // the tick since which the variable has waited for a statement
+	retry            int               // the tick before which no statement is requested again
+	timedOut         bool              // the wait took too long, so the base advances without a statement
+	statementsNeeded int               // how many statements must arrive before the device knows whether the silos have an abandoned change
+	noStatement      string            // why the silo issues no statement
 
 	// See carrier.
-	layer          []member // the changes of friends that the statement does not count, in order
-	carried        bool     // a friend's unit has a change of it, perhaps a counted one
-	logNeedsFriend bool     // a change in its log has observed one of the layer
+	layer          []member // the changes from friends that the statement does not count, in order
+	carried        bool     // a friend's unit contains a change of this variable, perhaps a counted one
+	logNeedsFriend bool     // a change in the log has observed a change in the layer
 
-	removals []*removal // that may have missed an addition; see removals
+	removals []*removal // removals that may have missed an addition; see the type removals
 }
 
 // get returns a shared variable, and adds it to the set if it is new.
@@ -75,26 +76,26 @@ func (ss *sharedSet) tagOf(id wire.ID) commit.Tag {
 }
 
 func (ss *sharedSet) sorted() []*sharedVariable {
-	all := make([]*sharedVariable, 0, len(ss.byID))
+	result := make([]*sharedVariable, 0, len(ss.byID))
 	for _, c := range ss.byID {
-		all = append(all, c)
+		result = append(result, c)
 	}
 
-	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
-	return all
+	sort.Slice(result, func(i, j int) bool { return compareIDs(result[i].id, result[j].id) < 0 })
+	return result
 }
 
-// sequenceOf returns the sequence of a change of an owner.
+// sequenceOf returns the id of the sequence of c, a change made by owner.
 func (ss *sharedSet) sequenceOf(owner commit.Owner, c *commit.Change) sequenceID {
 	return sequenceID{ss.tagOf(c.Variable), ss.identity.alias(owner, c.Opening.Name)}
 }
 
-// receipt returns the receipt of an alias in the statement; an empty one if there is none. c may be nil.
+// receipt returns the statement's receipt for an alias, or an empty receipt if there is none. c may be nil.
 func (c *sharedVariable) receipt(alias crdt.Actor) commit.Receipt {
 	if c != nil && c.statement != nil {
-		all := c.statement.Receipts
-		if i := sort.Search(len(all), func(i int) bool { return all[i].Alias >= alias }); i < len(all) && all[i].Alias == alias {
-			return all[i].Receipt
+		receipts := c.statement.Receipts
+		if i := sort.Search(len(receipts), func(i int) bool { return receipts[i].Alias >= alias }); i < len(receipts) && receipts[i].Alias == alias {
+			return receipts[i].Receipt
 		}
 	}
 
@@ -109,42 +110,42 @@ func (c *sharedVariable) lineage() grant.Lineage {
 	return c.statement.Lineage
 }
 
-// follows says whether the device keeps a statement of a variable, which may be nil. It does while the variable is held and
-// shared. After Unshare it goes on while something needs the statement's receipts: a friend's unit, an own change that may
-// have observed one, or an unfinished removal.
+// follows reports whether the device keeps a statement for v, which may be nil. It does so while the variable is held and shared.
+// After Unshare it continues as long as something needs the statement's receipts: a friend's unit, a local change that may have
+// observed such a unit, or an unfinished removal.
 func (ss *sharedSet) follows(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	if c := ss.byID[v.id]; c != nil && (c.carried || (c.doubts > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
+	if c := ss.byID[v.id]; c != nil && (c.carried || (c.statementsNeeded > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
 		return true
 	}
 	if ss.byID[v.id] != nil && slices.ContainsFunc(ss.logs.drafts, func(e *entry) bool { return e.Variable == v.id }) {
-		return true // a change that waits for the store may need the names in the statement
+		return true // a draft may need the names in the statement
 	}
 
 	return slices.ContainsFunc(ss.identity.stored.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) }) || ss.owesRemoval(v)
 }
 
-// accounted says that the device knows which changes the base of a variable contains.
+// accounted reports whether the device knows which changes the base of v contains.
 func (ss *sharedSet) accounted(v *variable) bool {
 	c := ss.byID[v.id]
 	return c.lineage() != nil && !c.unaccounted || isEmpty(v)
 }
 
-// isNew says that the device has not heard of a variable, and holds a prefix of it.
+// isNew reports whether a variable is unknown to the device, but lies under a prefix that the device holds.
 func (ss *sharedSet) isNew(id wire.ID) bool {
 	v := ss.vars.byID[id]
 	return (v == nil || !v.asked && !v.barred) && ss.ranges.covering(id) != nil && ss.vars.lattice(id) != nil
 }
 
-// inBase says that the statement counts a change.
-func (ss *sharedSet) inBase(one member) bool {
-	return one.Number <= ss.byID[one.Variable].receipt(one.sequence.alias).Count
+// inBase reports whether the statement counts a change.
+func (ss *sharedSet) inBase(mem member) bool {
+	return mem.Number <= ss.byID[mem.Variable].receipt(mem.sequence.alias).Count
 }
 
-// fate says what the statement of its variable knows of a change of this principal.
-func (ss *sharedSet) fate(c *commit.Change) (counted, refused bool) {
+// outcome reports whether a change of this principal is counted or refused according to the statement of its variable.
+func (ss *sharedSet) outcome(c *commit.Change) (counted, refused bool) {
 	sharedVariable := ss.byID[c.Variable]
 	if sharedVariable == nil {
 		return false, false
@@ -157,7 +158,7 @@ func (ss *sharedSet) fate(c *commit.Change) (counted, refused bool) {
 
 func (ss *sharedSet) logNeedsFriend(v *variable) bool { return ss.get(v.id).logNeedsFriend }
 
-func statementKey(id wire.ID) string { return statementsFrom + headerKey(id)[1:] }
+func statementKey(id wire.ID) string { return statementPrefix + headerKey(id)[1:] }
 
 func (ss *sharedSet) loadStatement(value []byte) error {
 	stated, err := friend.DecodeStated(value)
@@ -175,7 +176,8 @@ func (ss *sharedSet) loadStatement(value []byte) error {
 	return err
 }
 
-// storeStatement stores the statement. If the base is unaccounted it deletes it, so that the device does not rely on it after a restart.
+// storeStatement stores the statement. If the base is unaccounted, it deletes the statement instead, so that the device does not
+// rely on it after a restart.
 func (ss *sharedSet) storeStatement(c *sharedVariable) {
 	if !c.unaccounted {
 		ss.out.store(statementKey(c.id), c.stated.Append(nil))
@@ -184,11 +186,11 @@ func (ss *sharedSet) storeStatement(c *sharedVariable) {
 	}
 }
 
-// dropStatement drops the statement of c, and gives up the changes in its layer. Without the statement, the device cannot
-// tell which of them the base contains.
+// dropStatement drops the statement of c, and abandons the changes in its layer. Without the statement, the device cannot tell
+// which of them the base contains.
 func (ss *sharedSet) dropStatement(c *sharedVariable) {
-	for _, one := range c.layer {
-		one.unit.gone = true
+	for _, mem := range c.layer {
+		mem.unit.abandoned = true
 	}
 
 	if c.statement != nil {
@@ -200,7 +202,7 @@ func (ss *sharedSet) dropStatement(c *sharedVariable) {
 	ss.dueWork.sweepLater()
 }
 
-// forget drops all that Friends knows of a variable.
+// forget drops everything that Friends knows about a variable.
 func (ss *sharedSet) forget(c *sharedVariable) {
 	ss.dropStatement(c)
 	ss.dropRemovals(c)
@@ -208,28 +210,28 @@ func (ss *sharedSet) forget(c *sharedVariable) {
 	delete(ss.byTag, c.tag)
 }
 
-// within says whether a state has all of the base.
-func (v *variable) within(state []byte) bool { return v.covers(state, v.baseState().State()) }
+// baseCoveredBy reports whether state contains the whole base of v.
+func (v *variable) baseCoveredBy(state []byte) bool { return v.covers(state, v.baseState().State()) }
 
-// covers says whether a state has all of a delta.
+// covers reports whether state contains the whole delta.
 func (v *variable) covers(state, delta []byte) bool {
 	whole := v.empty()
 	_, err := whole.Join(state)
 	return err == nil && whole.Covers(delta)
 }
 
-// onlyStated says that the statement has names for dots of this principal which the receipts of the variable lack.
+// onlyStated reports whether the statement has ledger names for dots of this principal that the variable's own receipts lack.
 func (ss *sharedSet) onlyStated(v *variable, run crdt.Run) bool {
 	if !run.Actor.IsOpening() {
 		return false
 	}
 
 	stated := ss.byID[v.id].receipt(ss.identity.alias(ss.identity.owner, run.Actor))
-	own := find(v.receipts, run.Actor)
+	own := findReceipt(v.receipts, run.Actor)
 	return run.From <= stated.Dots && (own == nil || own.Dots < stated.Dots)
 }
 
-// observed returns the dots that an operation has observed; only those of devices, unless all is set.
+// observed returns the dots that an operation has observed. Unless all is set, it returns only the dots of devices.
 func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 	_, _ = v.renamed(op, func(r crdt.Run, _ func(crdt.Run)) { // the ledger refuses what cannot be decoded
 		if all || r.Actor.OnDevice() {
@@ -240,9 +242,9 @@ func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 	return runs
 }
 
-// forSilo returns an operation of a log as it is handed in. It adds the ledger's names from the statement that waits for the
-// cut, because the cut may be waiting for this very change. The entry in the log must not get those names yet: friends take
-// no change that has observed more than the signed state.
+// forSilo returns an operation from a log in the form in which it is pushed. It adds the ledger's names from the statement that
+// waits for the cut, because the cut may be waiting for this very change. The entry in the log must not get those names yet,
+// because friends accept no change that has observed more than the signed state.
 func (ss *sharedSet) forSilo(v *variable, op []byte) []byte {
 	c := ss.byID[v.id]
 	if c == nil || c.next == nil {
@@ -254,27 +256,27 @@ func (ss *sharedSet) forSilo(v *variable, op []byte) []byte {
 // translated returns op so that it observes each dot of a friend under the ledger's name too, as far as the statement knows
 // that name. c may be nil.
 //
-// A friend may have signed two changes under one number, and the ledger may have taken the one that the device has not
-// shown. The ledger's dots then belong to other elements, and silos would refuse an operation that removes those. So if op
-// names its elements, only the dots that the base has for these elements are added.
+// A friend may have signed two changes under one number, and the ledger may have accepted the one that the device has not shown.
+// The ledger's dots then belong to other elements, and silos would refuse an operation that removes those. So if op names its
+// elements, only the dots that the base has for these elements are added.
 func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op []byte) []byte {
 	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
 	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {
 		return op
 	}
 
-	// right is the dots of the ledger that may be added: all, unless op names its elements.
-	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
+	// allowed contains the ledger dots that may be added: all of them, unless op names its elements.
+	allowed := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
 	if v.byValue(op) {
-		again, _ := base().Prepare(0, op) // byValue has just prepared it
-		right = v.observed(again, true)
+		prepared, _ := base().Prepare(0, op) // cannot fail: byValue has just prepared op
+		allowed = v.observed(prepared, true)
 	}
 
 	renamed, err := v.renamed(op, func(run crdt.Run, each func(crdt.Run)) {
 		r := c.receipt(run.Actor)
 		_ = r.Became(run, commit.Actor, func(became crdt.Run) {
-			for _, within := range right {
-				if from, to := max(became.From, within.From), min(became.To, within.To); within.Actor == became.Actor && from <= to {
+			for _, allowedRun := range allowed {
+				if from, to := max(became.From, allowedRun.From), min(became.To, allowedRun.To); allowedRun.Actor == became.Actor && from <= to {
 					each(crdt.Run{Actor: became.Actor, From: from, To: to})
 				}
 			}

@@ -11,14 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Friends.step calls send, which makes up to one request of each requestKind. The host gets them from Friends.Take, sends
-// them to the silo, and passes each answer to Friends.Answered. This file also handles the first kind: the certificate, the
-// grants and the bulletin, which it asks for in each session and renews before they expire.
+// Friends.step calls send, which creates at most one request of each requestKind. The host gets the requests from Friends.Take,
+// sends them to the silo, and passes each answer to Friends.Answered. This file also handles the first kind of request, for the
+// certificate, the grants and the bulletin. They are requested in each session, and renewed before they expire.
 
-// requests asks the silo for what Friends needs of it: grants and statements. It also hands in the changes of friends (friends_handin.go).
+// requests asks the silo for grants and statements on behalf of Friends. It also pushes the changes from friends
+// (friends_push.go).
 type requests struct {
 	*env
-	handIns    *handIns
+	pusher     *pusher
 	dueWork    *dueWork
 	identity   *identity
 	shared     *sharedSet
@@ -31,32 +32,33 @@ type requests struct {
 	requestState
 }
 
-// requestState is the fields of requests that are reset with each session.
+// requestState contains the fields of requests that are reset with each session.
 type requestState struct {
-	asks   [requestKinds]*Ask // under way
-	pauses [requestKinds]int  // for each kind, the tick before which no further request is sent
-	why    string             // why the last one has failed
+	asks        [requestKinds]*Ask // the requests in flight
+	nextTick    [requestKinds]int  // for each kind, the tick before which no further request is sent
+	lastFailure string             // why the last request failed
 
-	renewAt int64         // when the certificate and all grants are asked for again
-	scopes  []grant.Scope // whose grants are to be asked for
-	revoked bool          // there is a new bulletin
-	quiet   int           // the tick before which a new bulletin is not fetched
+	renewAt          int64         // when the certificate and all grants are requested again
+	scopes           []grant.Scope // the scopes whose grants must be requested
+	revoked          bool          // there is a new bulletin
+	nextBulletinTick int           // the tick before which a new bulletin is not fetched
 
-	putOff  map[commit.Owner]int // the tick before which the units of an author are not tried again
-	blocked map[*entry]int       // the tick since which an entry is held up
+	authorRetryTick map[commit.Owner]int // the tick before which the units of an author are not retried
+	blocked         map[*entry]int       // the tick since which an entry has been blocked
 }
 
 const (
-	// statementTicks is how long a base waits for a statement. One that shows changes of friends waits for giveUpTicks.
+	// statementTicks is how long a base waits for a statement. A variable that shows changes from friends waits for abandonTicks
+	// instead.
 	statementTicks = int(5 * time.Second / TickTime)
-	// giveUpTicks is for how long silos may put off a friend's change before the device gives it up. The device's own changes
-	// that need it wait for as long.
-	giveUpTicks = int(time.Minute / TickTime)
-	// renewTime is how often grants are renewed at least.
-	renewTime = int64(time.Hour)
+	// abandonTicks is how long silos may postpone a friend's change before the device abandons it. The device's own changes that
+	// depend on it wait just as long.
+	abandonTicks = int(time.Minute / TickTime)
+	// renewInterval is the longest time between two renewals of the grants.
+	renewInterval = int64(time.Hour)
 )
 
-// requestKind is a kind of request. One of each is under way at a time, so none holds up another.
+// requestKind is a kind of request. One request of each kind may be in flight at a time, so no kind blocks another.
 type requestKind uint8
 
 const (
@@ -72,22 +74,22 @@ type Ask struct {
 
 	kind      requestKind
 	tick      int
-	fetches   uint64 // fetcher.last when it was made
+	fetches   uint64 // fetcher.last when the request was created
 	variables []*sharedVariable
-	states    [][]byte // what the device expects of each
-	units     []*unit  // that it hands in, or that its statements must count
+	states    [][]byte // the state that the device expects for each variable
+	units     []*unit  // the units that it pushes, or that its statements must count
 }
 
-// changeSession follows the beginning or the end of a session.
+// changeSession is called after a session has begun or ended.
 func (rq *requests) changeSession() {
-	rq.requestState = requestState{putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
-	rq.dueWork.handInLater()
+	rq.requestState = requestState{authorRetryTick: map[commit.Owner]int{}, blocked: map[*entry]int{}}
+	rq.dueWork.pushLater()
 	rq.units.forgetDeclines()
 	rq.statements.changeSession()
 }
 
 func (rq *requests) idle() bool {
-	return len(rq.scopes) == 0 && !rq.revoked && rq.why == "" && rq.asks == [requestKinds]*Ask{}
+	return len(rq.scopes) == 0 && !rq.revoked && rq.lastFailure == "" && rq.asks == [requestKinds]*Ask{}
 }
 
 func (rq *requests) take() []*Ask {
@@ -96,7 +98,7 @@ func (rq *requests) take() []*Ask {
 	return unsent
 }
 
-// Revoked says that the silo has a new bulletin.
+// Revoked tells Friends that the silo has a new bulletin.
 func (f *Friends) Revoked() { f.requests.wantBulletin() }
 
 func (rq *requests) wantBulletin() { rq.revoked = true }
@@ -106,7 +108,7 @@ func (rq *requests) wantGrant(s grant.Scope) { rq.scopes = append(rq.scopes, s) 
 func (rq *requests) tick() {
 	if rq.statements.session != 0 {
 		rq.statements.tick(rq.asks[forStatements])
-		rq.dueWork.handInLater()
+		rq.dueWork.pushLater()
 		rq.parkBlocked()
 	}
 }
@@ -117,24 +119,24 @@ func (rq *requests) send() {
 		return
 	}
 
-	for e, next := range [requestKinds]func() *Ask{rq.askGrants, rq.statements.ask, rq.askToApply} {
-		if rq.asks[e] != nil || rq.dueWork.ticks < rq.pauses[e] {
+	for kind, next := range [requestKinds]func() *Ask{rq.askGrants, rq.statements.ask, rq.nextPush} {
+		if rq.asks[kind] != nil || rq.dueWork.ticks < rq.nextTick[kind] {
 			continue
 		}
 
 		if a := next(); a != nil {
-			a.kind, a.tick, rq.asks[e], rq.unsent = requestKind(e), rq.dueWork.ticks, a, append(rq.unsent, a)
+			a.kind, a.tick, rq.asks[kind], rq.unsent = requestKind(kind), rq.dueWork.ticks, a, append(rq.unsent, a)
 		}
 	}
 }
 
-// Answered takes the answer to a request, or why there is none.
+// Answered handles the answer to a request, or the error with which the request failed.
 func (f *Friends) Answered(a *Ask, answer friend.Answer, err error) {
-	f.requests.answered(a, answer, err)
+	f.requests.handleAnswer(a, answer, err)
 }
 
-// answered is [Friends.Answered].
-func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
+// handleAnswer implements [Friends.Answered].
+func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 	r := &a.Request
 
 	// Ignore the answer to a request of an earlier session.
@@ -144,15 +146,16 @@ func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 
 	parts := len(r.Scopes) + len(r.Wants) + len(r.Units)
 	if err == nil && len(answer.Results) != parts {
-		err = errors.New("the silo has answered something else than it was asked")
+		err = errors.New("the silo's answer does not match the request")
 	}
 
-	rq.asks[a.kind], rq.why = nil, ""
+	rq.asks[a.kind], rq.lastFailure = nil, ""
 	rq.out.wake()
 
-	// A failed request gets zero results. Their outcome is Again, so each part is asked for again after the pause.
+	// A failed request gets zero results. Their outcome is Again, so each part is requested again after the delay.
 	if err != nil {
-		rq.why, rq.pauses[a.kind], answer = wire.WithoutFate(err.Error()), rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
+		rq.lastFailure, rq.nextTick[a.kind], answer = wire.WithoutFate(err.Error()),
+			rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
 	}
 
 	if errors.Is(err, wire.ErrUnsupported) || errors.Is(err, wire.ErrDenied) {
@@ -164,24 +167,25 @@ func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 
 	switch a.kind {
 	case forGrants:
-		rq.takeGrants(r, &answer)
+		rq.handleGrants(r, &answer)
 	case forStatements:
-		rq.statements.answered(a, answer.Results)
+		rq.statements.handleAnswer(a, answer.Results)
 	default:
-		rq.takeVerdicts(a, answer.Results)
+		rq.handlePushAnswer(a, answer.Results)
 	}
 }
 
-// close lets the device work with a silo that serves no friends. It keeps its grants: the next silo may be another.
-func (rq *requests) close(why error) {
-	rq.why = ""
-	rq.statements.close(why)
+// close lets the device work with a silo that does not support friends. The device keeps its grants, because the next silo may
+// support them.
+func (rq *requests) close(cause error) {
+	rq.lastFailure = ""
+	rq.statements.close(cause)
 	for _, u := range rq.units.all {
-		u.counted = false // no statement will remove it, so it must be given up after giveUpTicks
+		u.counted = false // no statement will remove it, so it must be abandoned after abandonTicks
 	}
 }
 
-// askGrants returns the next request for grants, a certificate or a bulletin; nil if none is due.
+// askGrants returns the next request for grants, a certificate or a bulletin, or nil if none is due.
 func (rq *requests) askGrants() *Ask {
 	if rq.statements.closed != nil {
 		rq.scopes, rq.revoked = nil, false
@@ -200,7 +204,7 @@ func (rq *requests) askGrants() *Ask {
 	if renews || len(rq.scopes) > 0 {
 		n := min(len(rq.scopes), friend.MaxScopes)
 		r.Key, r.Scopes, rq.scopes = grant.NewSigner(rq.identity.scheme, rq.identity.stored.Seed).Public, rq.scopes[:n:n], rq.scopes[n:]
-	} else if !rq.revoked || rq.dueWork.ticks < rq.quiet {
+	} else if !rq.revoked || rq.dueWork.ticks < rq.nextBulletinTick {
 		return nil
 	}
 
@@ -208,51 +212,52 @@ func (rq *requests) askGrants() *Ask {
 	return &Ask{Request: r}
 }
 
-// takeGrants takes the answer to askGrants. An answer without an authority is that of a failed request, and has everything
-// asked for again. The next renewal is due after a quarter of the certificate's life, or after renewTime if that is sooner.
-func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
+// handleGrants handles the answer to a request from askGrants. An answer without an authority stands for a failed request, and
+// causes everything to be requested again. The next renewal is due after a quarter of the certificate's lifetime, or after
+// renewInterval if that is sooner.
+func (rq *requests) handleGrants(r *friend.Request, a *friend.Answer) {
 	now := rq.clock.now()
 	bulletin, err := grant.DecodeBulletin(grant.Body(a.Bulletin))
 	if err != nil || len(a.Authority) == 0 {
-		rq.renewAt, rq.pauses[forGrants] = 0, rq.dueWork.ticks+retryTicks
+		rq.renewAt, rq.nextTick[forGrants] = 0, rq.dueWork.ticks+retryTicks
 		return
 	}
 
 	rq.identity.setAuthority(a, bulletin)
 
-	// All devices fetch each bulletin. So the longer it is, the less often they do.
-	rq.quiet = rq.dueWork.ticks + len(bulletin.Revocations)
-	if own, err := grant.DecodeCertificate(grant.Body(a.Certificate)); err == nil && len(r.Key) > 0 {
+	// All devices fetch each bulletin. So the longer the bulletin is, the less often they fetch it.
+	rq.nextBulletinTick = rq.dueWork.ticks + len(bulletin.Revocations)
+	if cert, err := grant.DecodeCertificate(grant.Body(a.Certificate)); err == nil && len(r.Key) > 0 {
 		rq.identity.setCertificate(a.Certificate)
 		if now >= rq.renewAt {
-			rq.renewAt = now + max(min(renewTime, (own.Until-now)/4), int64(time.Second))
+			rq.renewAt = now + max(min(renewInterval, (cert.Until-now)/4), int64(time.Second))
 		}
 	}
 
-	var later []grant.Scope
+	var postponed []grant.Scope
 	for i, scope := range r.Scopes {
-		switch at, result := rq.identity.shareOf(scope), a.Results[i]; {
-		case at < 0: // it was unshared meanwhile
+		switch index, result := rq.identity.shareOf(scope), a.Results[i]; {
+		case index < 0: // it was unshared meanwhile
 		case result.Outcome == friend.Done:
-			rq.identity.setGrant(at, result)
+			rq.identity.setGrant(index, result)
 		case result.Outcome == friend.Never:
-			rq.identity.refuseShare(at, result.Reason)
+			rq.identity.refuseShare(index, result.Reason)
 		case result.Outcome == friend.Later:
-			later, rq.why, rq.pauses[forGrants] = append(later, scope), result.Reason, rq.dueWork.ticks+retryTicks
+			postponed, rq.lastFailure, rq.nextTick[forGrants] = append(postponed, scope), result.Reason, rq.dueWork.ticks+retryTicks
 		default:
 			rq.scopes = append(rq.scopes, scope)
 		}
 	}
 
-	rq.scopes = append(rq.scopes, later...) // last, so that a hook which hangs holds up no other
+	rq.scopes = append(rq.scopes, postponed...) // put them last, so that a hook which hangs blocks no other scope
 	rq.exchange.identityChanged()
 	rq.reviewGrants(now)
 }
 
-// reviewGrants asks for the statements that are missing, and again for the grants that the bulletin has ended.
+// reviewGrants requests the statements that are missing, and requests again the grants that the bulletin has revoked.
 func (rq *requests) reviewGrants(now int64) {
 	if rq.identity.judge.Revoked(rq.identity.certificate) {
-		rq.renewAt, rq.pauses[forGrants] = 0, rq.dueWork.ticks+1
+		rq.renewAt, rq.nextTick[forGrants] = 0, rq.dueWork.ticks+1
 	}
 
 	for _, v := range rq.vars.sorted() {
@@ -261,12 +266,12 @@ func (rq *requests) reviewGrants(now int64) {
 		}
 
 		if c := rq.shared.get(v.id); c.statement == nil && !c.asking {
-			rq.statements.outdate(v.id)
+			rq.statements.markOutdated(v.id)
 		}
 
 		for i, g := range rq.identity.grants {
 			if g.Scope.Covers(v.id) && rq.identity.judge.Allows(rq.identity.grants[i:i+1], v.id, false, now) < 0 && !slices.Contains(rq.scopes, g.Scope) {
-				rq.scopes, rq.pauses[forGrants] = append(rq.scopes, g.Scope), max(rq.pauses[forGrants], rq.dueWork.ticks+1)
+				rq.scopes, rq.nextTick[forGrants] = append(rq.scopes, g.Scope), max(rq.nextTick[forGrants], rq.dueWork.ticks+1)
 			}
 		}
 	}

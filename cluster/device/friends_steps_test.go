@@ -185,7 +185,7 @@ func (p *party) picnic() {
 	p.connect(p.bob)
 	p.rest()
 	p.require(p.bob.Count() == 0, "%d changes wait at bob, who is online", p.bob.Count())
-	p.require(his&^p.applied == 0 || hindered, "bob has not handed %b in", his&^p.applied)
+	p.require(his&^p.applied == 0 || hindered, "bob has not pushed %b", his&^p.applied)
 }
 
 // finish lets all arrive, and checks that everybody has the same, with each change once.

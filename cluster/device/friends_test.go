@@ -62,13 +62,13 @@ func (s scene) tellBob(m friend.Message) { s.deliver(s.meet(s.mallory, s.bob), m
 
 func TestAFriendTakesAQuarterOfTheRoom(t *testing.T) {
 	t.Parallel()
-	const room = 64 << 10
-	s := newScene("set", partyPlan{maxBytes: room, prefix: true})
+	const maxBytes = 64 << 10
+	s := newScene("set", partyPlan{maxBytes: maxBytes, prefix: true})
 	for i := range 100 {
 		s.tellBob(friend.Message{Units: s.signed(s.newOpening(), wire.NewID("v", fmt.Sprint("all/new", i)), adding(i))})
 	}
-	require.InDelta(t, room/4/unstatedCost, s.bob.Count(), 1)
-	require.Len(t, s.bob.Held("v"), s.bob.Count()+2, "what found no room has made no variable")
+	require.InDelta(t, maxBytes/4/unstatedCost, s.bob.Count(), 1)
+	require.Len(t, s.bob.Held("v"), s.bob.Count()+2, "a change that exceeded the capacity must not create a variable")
 
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
@@ -151,7 +151,7 @@ func TestAFriendsChangeThatNeverArrivesHoldsUpLittle(t *testing.T) {
 		require.Equal(t, "[3]", s.atSilo(forAll[0]))
 		s.sync(s.bob)
 		s.crash(s.bob)
-		wait(giveUpTicks / 3)
+		wait(abandonTicks / 3)
 	}
 
 	require.Equal(t, "[1 3]", s.atSilo(forAll[0]))
@@ -166,10 +166,10 @@ func TestAStatementOfAnotherHistoryIsIgnored(t *testing.T) {
 	s.do(s.alice, forAll[0], adding(1))
 
 	for _, c := range []struct {
-		era   uint64
+		epoch uint64
 		shows string
 	}{{1, "[]"}, {0, "[1]"}} {
-		s.era = c.era
+		s.epoch = c.epoch
 		r := s.notarise("mallory", friend.Request{Wants: []friend.Want{{Variable: forAll[0]}}}).Results[0]
 		s.tellBob(friend.Message{Stated: []friend.Stated{{Statement: r.Signed, State: r.State}}})
 		require.Equal(t, c.shows, s.read(s.bob).elements)

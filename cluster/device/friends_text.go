@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file finds the needs of edits of texts and lists, for friends_needs.go and friends_admit.go. The id of a character
-// names its writer, and does not say which change has inserted it. So unitIndex notes which waiting change has inserted
-// which characters. An edit that builds on those characters needs that change, as if it had observed its dots.
+// This file finds the needs of edits to texts and lists, for friends_needs.go and friends_admit.go. The id of a character names
+// its writer, but not the change that inserted it. So unitIndex records which pending change has inserted which characters. An
+// edit that builds on those characters needs that change, as if it had observed its dots.
 
 // textWriter is the name under which a device inserts characters into one variable.
 type textWriter struct {
@@ -22,73 +22,77 @@ type textWriter struct {
 // insertion is a range of character ids, and the change that has inserted them.
 type insertion struct {
 	crdt.Run
-	by member
+	member member
 }
 
 // footprints returns what a change does to texts and lists: the ids that it inserts (Made), and those that it follows,
 // deletes or moves (Needs). The unit caches them for all its members.
-func (us *unitIndex) footprints(one member) []crdt.Footprint {
-	u := one.unit
+func (us *unitIndex) footprints(mem member) []crdt.Footprint {
+	u := mem.unit
 	for _, next := range u.members[len(u.footprints):] {
 		u.footprints = append(u.footprints, us.vars.footprints(next.Change))
 	}
 
-	if i := slices.IndexFunc(u.members, func(o member) bool { return o.Change == one.Change }); i >= 0 {
+	if i := slices.IndexFunc(u.members, func(o member) bool { return o.Change == mem.Change }); i >= 0 {
 		return u.footprints[i]
 	}
 
 	return nil
 }
 
-// ownedBy says that a change uses only writers' names that belong to the devices of owner. A friend's change with another
-// name is forged, and an own change with one would give away a secret.
-func (us *unitIndex) ownedBy(one member, owner commit.Owner) bool {
-	return (&crdt.Findings{Sequences: us.footprints(one)}).OwnedBy(owner, false)
+// ownedBy reports whether a change uses only writer names that belong to the devices of owner. A friend's change with any other
+// name is forged, and a local change with such a name would reveal a secret.
+func (us *unitIndex) ownedBy(mem member, owner commit.Owner) bool {
+	return (&crdt.Findings{Sequences: us.footprints(mem)}).OwnedBy(owner, false)
 }
 
-func (us *unitIndex) noteInsertions(one member) {
-	for _, s := range us.footprints(one) {
+func (us *unitIndex) noteInsertions(mem member) {
+	for _, s := range us.footprints(mem) {
 		for run := range s.Made.Runs() {
-			w := textWriter{one.sequence.variable, run.Actor}
-			all := us.insertions[w]
-			us.insertions[w] = slices.Insert(all, sort.Search(len(all), func(i int) bool { return all[i].To > run.To }), insertion{run, one})
+			w := textWriter{mem.sequence.variable, run.Actor}
+			insertions := us.insertions[w]
+			us.insertions[w] = slices.Insert(insertions, sort.Search(len(insertions), func(i int) bool {
+				return insertions[i].To > run.To
+			}), insertion{run, mem})
 		}
 	}
 }
 
-// earlierInsertions returns the waiting insertions that a change builds on, of earlier units.
-func (us *unitIndex) earlierInsertions(one member) []insertion {
-	return slices.DeleteFunc(us.builtOn(one), func(in insertion) bool {
-		return one.unit.order != 0 && in.by.unit.order >= one.unit.order // 0: it is not in the index yet
+// earlierInsertions returns the pending insertions of earlier units that a change builds on.
+func (us *unitIndex) earlierInsertions(mem member) []insertion {
+	return slices.DeleteFunc(us.builtOn(mem), func(in insertion) bool {
+		return mem.unit.order != 0 && in.member.unit.order >= mem.unit.order // order 0 means that the unit is not in the index yet
 	})
 }
 
-// awaitsReturned says whether a change of a log must wait for a friend's insertion on which it builds, and which the device
-// had given up and has got again. The friend's unit is now the later of the two, and may claim to need the own change. To
-// avoid a deadlock, the own change waits only while some friend's unit can be handed in, and for giveUpTicks at most.
-func (us *unitIndex) awaitsReturned(one member) bool {
-	own := one.unit
-	waits := func(u *unit) bool { return u.ofFriend() && !u.counted }
-	returned := func(in insertion) bool { return waits(in.by.unit) && in.by.unit.order > own.order }
-	if us.vars.ofFriends == 0 || !slices.ContainsFunc(us.builtOn(one), returned) {
+// awaitsReacquired reports whether a change in a log must wait for a friend's insertion that it builds on, and that the device
+// had abandoned and has received again. The friend's unit is now the later of the two, and may claim to need the local change. To
+// avoid a deadlock, the local change waits only while some friend's unit can be pushed, and for at most abandonTicks.
+func (us *unitIndex) awaitsReacquired(mem member) bool {
+	local := mem.unit
+	isPending := func(u *unit) bool { return u.fromFriend() && !u.counted }
+	isReacquired := func(in insertion) bool { return isPending(in.member.unit) && in.member.unit.order > local.order }
+	if us.vars.friendChanges == 0 || !slices.ContainsFunc(us.builtOn(mem), isReacquired) {
 		return false
 	}
 
-	own.waitsUntil = cmp.Or(own.waitsUntil, us.dueWork.ticks+giveUpTicks)
-	return us.dueWork.ticks < own.waitsUntil && slices.ContainsFunc(us.all, func(u *unit) bool { return waits(u) && !us.overtakes(u, nil) })
+	local.waitsUntil = cmp.Or(local.waitsUntil, us.dueWork.ticks+abandonTicks)
+	return us.dueWork.ticks < local.waitsUntil && slices.ContainsFunc(us.all, func(u *unit) bool { return isPending(u) && !us.overtakes(u, nil) })
 }
 
-// builtOn returns the waiting insertions that a change builds on, of all units.
-func (us *unitIndex) builtOn(one member) (found []insertion) {
-	if len(us.insertions) == 0 || one.unit == nil {
+// builtOn returns the pending insertions of all units that a change builds on.
+func (us *unitIndex) builtOn(mem member) (found []insertion) {
+	if len(us.insertions) == 0 || mem.unit == nil {
 		return nil
 	}
 
-	for _, s := range us.footprints(one) {
+	for _, s := range us.footprints(mem) {
 		for run := range s.Needs.Runs() {
-			all := us.insertions[textWriter{one.sequence.variable, run.Actor}]
-			for i := sort.Search(len(all), func(i int) bool { return all[i].To >= run.From }); i < len(all) && all[i].From <= run.To; i++ {
-				found = append(found, all[i])
+			insertions := us.insertions[textWriter{mem.sequence.variable, run.Actor}]
+			for i := sort.Search(len(insertions), func(i int) bool {
+				return insertions[i].To >= run.From
+			}); i < len(insertions) && insertions[i].From <= run.To; i++ {
+				found = append(found, insertions[i])
 			}
 		}
 	}
@@ -96,21 +100,21 @@ func (us *unitIndex) builtOn(one member) (found []insertion) {
 	return found
 }
 
-// insertedBefore returns what a friend's change may build on beside the base: the waiting insertions of earlier units, and
-// those of the earlier changes of its own group.
-func (us *unitIndex) insertedBefore(one member) *crdt.Context {
+// insertedBefore returns the ids that a friend's change may build on besides those in the base: the pending insertions of earlier
+// units, and the insertions of the earlier changes in its own group.
+func (us *unitIndex) insertedBefore(mem member) *crdt.Context {
 	var earlier crdt.Context
-	for _, in := range us.earlierInsertions(one) {
+	for _, in := range us.earlierInsertions(mem) {
 		earlier.AddRun(in.Run)
 	}
 
-	for i, o := range one.unit.members {
-		if o.Change == one.Change || len(us.footprints(one)) == 0 {
+	for i, o := range mem.unit.members {
+		if o.Change == mem.Change || len(us.footprints(mem)) == 0 {
 			break
 		}
 
-		for _, s := range one.unit.footprints[i] {
-			if o.Variable == one.Variable {
+		for _, s := range mem.unit.footprints[i] {
+			if o.Variable == mem.Variable {
 				earlier.Join(&s.Made)
 			}
 		}

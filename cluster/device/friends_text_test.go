@@ -69,7 +69,7 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 		}
 
 		s.part(s.alice, s.bob)
-		s.bob.f.units.giveUp(func(*unit) bool { return true })
+		s.bob.f.units.abandon(func(*unit) bool { return true })
 		s.act(s.bob)
 		require.Equal(t, 1, s.bob.Count())
 
@@ -81,7 +81,7 @@ func TestAnEditWaitsForAFriendsChangeThatHasComeBack(t *testing.T) {
 		s.jammed = "alice"
 		s.connect(s.bob)
 
-		for range giveUpTicks / 2 {
+		for range abandonTicks / 2 {
 			s.drain()
 			s.tick(s.bob)
 		}

@@ -190,7 +190,7 @@ func (p *party) open(g *guest) {
 	})
 
 	g.f = NewFriends(g.Machine, FriendsConfig{Scheme: modelScheme{}, MaxBytes: p.plan.maxBytes, faults: p.plan.devices})
-	g.f.removals.restOfSet = restOfTracedSet
+	g.f.removals.setFollowUp = restOfTracedSet
 
 	for _, key := range slices.Sorted(maps.Keys(g.disk)) {
 		ok(g.Load(key, g.disk[key]))
@@ -251,7 +251,7 @@ func (p *party) act(g *guest) {
 func (p *party) deliverToPeer(c *cable, m Message) {
 	err := c.to.Receive(c.id, m)
 	p.act(c.to)
-	if errors.Is(err, errSigned) {
+	if errors.Is(err, errStatementArrived) {
 		p.part(c.from, c.to)
 		p.meet(c.from, c.to)
 	} else {
@@ -371,7 +371,7 @@ func (p *party) part(a, b *guest) {
 	})
 }
 
-// happen has one thing happen that is due, and says whether there was any.
+// happen has one thing happen that is due, and reports whether there was any.
 func (p *party) happen() bool {
 	due := p.due[:0]
 	for _, g := range p.guests {
@@ -438,7 +438,7 @@ func (p *party) rest() {
 			idle = 0
 		}
 
-		p.require(ticks < 4*giveUpTicks, "it does not come to rest")
+		p.require(ticks < 4*abandonTicks, "it does not come to rest")
 		for _, g := range p.guests {
 			p.tick(g)
 		}

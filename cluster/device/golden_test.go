@@ -41,7 +41,7 @@ func TestGoldenBytes(t *testing.T) {
 	m := New(Config{MaxAcknowledged: 1 << 20, Now: func() int64 { return 77 }})
 	last := func() []byte { return m.out.effects.Records[len(m.out.effects.Records)-1].Value }
 	decodetest.Golden(t, "StoredBatch", func(ahead bool) []byte {
-		m.kept.keep(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
+		m.acked.keep(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
 		return last()
 	}, decodeBatch)
 
@@ -71,9 +71,9 @@ func TestGoldenBytes(t *testing.T) {
 		return e.encode(owner)
 	}, func(b []byte) (string, []*entry, error) {
 		to := New(Config{})
-		err := to.loadChange(numberedKey(handBackPrefix, 1), b)
+		err := to.loadChange(numberedKey(resubmissionPrefix, 1), b)
 		for _, v := range to.vars.byID {
-			return to.handBack.loadedOwner, v.handBacks, err
+			return to.resubmitter.loadedOwner, v.resubmissions, err
 		}
 
 		return "", nil, err

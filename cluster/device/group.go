@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A group is changes of several variables that take effect together or not at all. The host calls NewGroup, then Add and
-// ReadIn, and then MakeGroup, which turns the changes into drafts.
+// A group is a set of changes to several variables that take effect atomically. The host calls NewGroup, then Add and ReadIn, and
+// then MakeGroup, which turns the changes into drafts.
 //
-// From then on they are ordinary changes of their sequences, with consecutive positions and turns. They enter their logs in
-// one step. They leave one by one, as their bases move. If the group was applied, the application cannot see that. If it was
-// refused, the first change that leaves hides the others (groupOrder.hide).
+// From then on they are ordinary changes of their sequences, with consecutive positions and turns. They are appended to their
+// logs in one step, but are removed one by one as their bases advance. If the group was applied, the application cannot observe
+// that. If it was refused, removing the first change hides the others (groupOrder.hide).
 
 // MaxGroup bounds the changes of a group.
 const MaxGroup = 256
@@ -21,51 +21,51 @@ const MaxGroup = 256
 // Group collects the changes of a group until MakeGroup. Other changes may be made meanwhile, so its dots have a temporary
 // actor until then.
 type Group struct {
-	name    crdt.Actor // the temporary actor, and the id of the group
-	device  uint64     // of the machine, when the group began
-	entries []*entry
-	bytes   int
-	of      map[wire.ID]*groupPreview
+	name     crdt.Actor // the temporary actor, and the id of the group
+	device   uint64     // the machine's device id when the group began
+	entries  []*entry
+	bytes    int
+	previews map[wire.ID]*groupPreview
 }
 
 // groupPreview is a variable as it would be with the changes of a group.
 type groupPreview struct {
 	entries []*entry
 	state   wire.Copyable // nil until the group uses the variable again
-	based   bool          // the variable could be read when state was made
-	joined  int           // how many entries state has
-	own     []byte        // what the group's actor keeps for itself; see variable.rows
+	hasBase bool          // the variable was readable when state was created
+	joined  int           // how many entries have been joined into state
+	own     []byte        // the private state of the group's actor; see variable.rows
 }
 
-// NewGroup returns an empty group. One that is not given to MakeGroup leaves no trace.
+// NewGroup returns an empty group. A group that is not passed to MakeGroup leaves no trace.
 func (m *Machine) NewGroup() *Group {
-	return &Group{name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), device: m.meta.device, of: map[wire.ID]*groupPreview{}}
+	return &Group{name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), device: m.meta.device, previews: map[wire.ID]*groupPreview{}}
 }
 
-// view returns what the device shows of a variable, with the changes of the group.
+// view returns the state that the device shows for a variable, with the changes of the group applied.
 func (g *Group) view(d *display, v *variable) wire.Copyable {
-	t := g.of[v.id]
-	if t == nil {
+	preview := g.previews[v.id]
+	if preview == nil {
 		return d.view(v)
 	}
 
-	// Make the preview from what is shown: at the first use, and again if the base has arrived since.
-	if t.state == nil || v.complete && !t.based {
-		*t = groupPreview{entries: t.entries, state: d.view(v).Clone(), based: v.complete}
+	// Create the preview from the shown state on first use, and again if the base has arrived since.
+	if preview.state == nil || v.complete && !preview.hasBase {
+		*preview = groupPreview{entries: preview.entries, state: d.view(v).Clone(), hasBase: v.complete}
 	}
 
-	for ; t.joined < len(t.entries); t.joined++ {
+	for ; preview.joined < len(preview.entries); preview.joined++ {
 		var delta []byte
-		delta, t.own = d.effect(v, t.entries[t.joined], t.own, false)
+		delta, preview.own = d.effect(v, preview.entries[preview.joined], preview.own, false)
 		if len(delta) > 0 {
-			_, _ = t.state.Join(delta) // the variable's own type has just encoded it
+			_, _ = preview.state.Join(delta) // cannot fail: the variable's own type has just encoded the delta
 		}
 	}
 
-	return t.state
+	return preview.state
 }
 
-// ReadIn is Read with the changes of a group.
+// ReadIn is like Read, but includes the changes of a group.
 func (m *Machine) ReadIn(g *Group, id wire.ID) (wire.Object, error) {
 	v := m.vars.byID[id]
 	if err := m.display.unreadable(v); err != nil {
@@ -76,7 +76,7 @@ func (m *Machine) ReadIn(g *Group, id wire.ID) (wire.Object, error) {
 
 // Add prepares a change in a group. The errors are those of Make.
 func (m *Machine) Add(g *Group, id wire.ID, op []byte) error {
-	if err := m.refused.checkRoom(); err != nil {
+	if err := m.refused.checkCapacity(); err != nil {
 		return err
 	}
 
@@ -89,14 +89,14 @@ func (m *Machine) Add(g *Group, id wire.ID, op []byte) error {
 	return err
 }
 
-// add adds an operation to a group, and returns its entry; nil if it changes nothing.
+// add adds an operation to a group, and returns its entry. It returns nil if the operation changes nothing.
 func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
-	t := g.of[v.id]
+	preview := g.previews[v.id]
 	after := uint64(0)
-	if t == nil {
-		t = &groupPreview{}
+	if preview == nil {
+		preview = &groupPreview{}
 	} else {
-		after = t.entries[len(t.entries)-1].Last
+		after = preview.entries[len(preview.entries)-1].Last
 	}
 
 	e, err := m.prepare(v, g.view(&m.display, v), op, g.name, after)
@@ -105,17 +105,17 @@ func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
 	}
 
 	e.Group = commit.Group{ID: uint64(g.name), Index: uint32(len(g.entries))}
-	if err := m.fitsGroup(len(g.entries)+1, g.bytes+e.Size()); err != nil {
+	if err := m.checkGroupSize(len(g.entries)+1, g.bytes+e.Size()); err != nil {
 		return nil, err
 	}
 
-	g.entries, t.entries = append(g.entries, e), append(t.entries, e)
-	g.of[v.id], g.bytes = t, g.bytes+e.Size()
+	g.entries, preview.entries = append(g.entries, e), append(preview.entries, e)
+	g.previews[v.id], g.bytes = preview, g.bytes+e.Size()
 	return e, nil
 }
 
-// fitsGroup says why a group does not fit one hand-in.
-func (m *Machine) fitsGroup(changes, bytes int) error {
+// checkGroupSize returns an error if a group does not fit into one push.
+func (m *Machine) checkGroupSize(changes, bytes int) error {
 	if limit := min(batchBytes, m.meta.maxMessage); changes > MaxGroup || bytes > limit {
 		return fmt.Errorf("%w: a group may have %d changes and %d bytes. Make several", wire.ErrTooLarge, MaxGroup, limit)
 	}
@@ -128,7 +128,7 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	switch {
 	case len(g.entries) == 0:
 		return nil, nil
-	case g.device != m.meta.device: // what it has observed may mean something else now
+	case g.device != m.meta.device: // the dots that the group has observed may mean something else now
 		return nil, fmt.Errorf("the device has started over while the group was made. Make it again: %w", wire.ErrNotExecuted)
 	}
 
@@ -138,12 +138,12 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 		// Move the dots from the temporary actor to the current opening, after those that the opening has used in this
 		// variable.
 		v := &variable{lattice: m.vars.lattice(e.Variable)}
-		moves := names{}
+		moves := dotMap{}
 		dots := m.openings.dots(e.Variable)
 		moves.add(g.name, m.openings.current.Name, commit.Fold{Last: e.After, To: dots})
 
 		if e.After > 0 {
-			e.Op, err = v.renamed(e.Op, moves.of)
+			e.Op, err = v.renamed(e.Op, moves.resolve)
 			if err != nil {
 				return nil, err
 			}
@@ -153,10 +153,10 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 		bytes += e.Size()
 	}
 
-	if err := m.fitsGroup(len(g.entries), bytes); err != nil {
+	if err := m.checkGroupSize(len(g.entries), bytes); err != nil {
 		return nil, err
 	}
-	if err := m.logs.roomFor(bytes); err != nil {
+	if err := m.logs.checkCapacity(bytes); err != nil {
 		return nil, err
 	}
 
@@ -168,26 +168,26 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	return append(records, groupRecord(uint64(g.name))), nil
 }
 
-// groupRecord returns the record that is stored while a group has changes in the logs. Builds from before groups would hand
-// those changes in one by one. They read this record as a Meta of a later format, and so refuse to open the store.
+// groupRecord returns the record that is stored while a group has changes in the logs. Builds from before groups would push those
+// changes one by one. They read this record as a Meta of a later format, and so refuse to open the store.
 func groupRecord(id uint64) Record {
 	return Record{numberedKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
 }
 
-// remakeGroup is Remake of all refused changes of a group. It builds a new group of their operations. Its records store the
-// new drafts, delete the refusals, and map the old dots to the new ones (refused.go).
-func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
-	all := m.refused.ofGroup(of)
+// remakeGroup implements Remake for all refused changes of a group. It builds a new group from their operations. Its records
+// store the new drafts, delete the refusals, and map the old dots to the new ones (change_refused.go).
+func (m *Machine) remakeGroup(group commit.Group) ([]Record, error) {
+	refused := m.refused.ofGroup(group)
 	g := m.NewGroup()
-	moves := map[wire.ID]names{}
-	for _, r := range all {
+	moves := map[wire.ID]dotMap{}
+	for _, r := range refused {
 		switch {
 		case r == nil:
 			return nil, ErrPartOfGroup
 		case r.remaking:
 			return nil, ErrDismissed
 		case moves[r.Variable] == nil:
-			moves[r.Variable] = names{}
+			moves[r.Variable] = dotMap{}
 		}
 
 		if err := m.addAgain(g, r, moves[r.Variable]); err != nil {
@@ -198,12 +198,12 @@ func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 	records, err := m.MakeGroup(g)
 	if len(records) == 0 {
 		if err == nil {
-			m.refused.dismissGroup(of)
+			m.refused.dismissGroup(group)
 		}
 		return nil, err
 	}
 
-	for _, r := range all { // some may change nothing now
+	for _, r := range refused { // some of them may no longer change anything
 		records = append(records, r.deletions()...)
 	}
 
@@ -214,8 +214,8 @@ func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 	return records, nil
 }
 
-// addAgain adds a refused change to a group. moves has the dots of the group's earlier changes of that variable.
-func (m *Machine) addAgain(g *Group, r *refusal, moves names) error {
+// addAgain adds a refused change to a group. moves maps the dots of the group's earlier changes to that variable.
+func (m *Machine) addAgain(g *Group, r *refusal, moves dotMap) error {
 	v, err := m.vars.declared(r.Variable)
 	if err != nil {
 		return err

@@ -5,24 +5,24 @@ import (
 	"slices"
 )
 
-// groupOrder knows the groups that are in logs, and which changes follow them. changeLogs tells it of the entries that come
-// and go. queue, handIns and peerSet ask it what may be sent.
+// groupOrder tracks the groups that are in logs, and the changes that follow them. changeLogs notifies it when entries are added
+// and removed. queue, pusher and peerSet ask it what may be sent.
 //
-// A group takes effect after all that its author had seen. The silos have the bases already, so that concerns only the logs,
-// but the logs of all variables. A group is therefore a barrier: no change passes it in either direction, on the way to a
-// silo or to a peer. Later changes wait too, because a hook may allow them only because of the group.
+// A group takes effect after everything that its author had seen. The silos already have the bases, so this concerns only the
+// logs, but it concerns the logs of all variables. A group is therefore a barrier: on the way to a silo or a peer, no change is
+// reordered across it in either direction. Later changes wait too, because a hook may allow them only because of the group.
 type groupOrder struct {
 	*env
 
 	byID     map[uint64][]*entry // the entries of each group that are in logs
-	ordered  []*entry            // all entries from the first group on that has no answer
-	lastTurn uint64              // of the last entry of a group
+	ordered  []*entry            // all entries from the first unanswered group onwards
+	lastTurn uint64              // the turn of the last entry that belongs to a group
 }
 
 // noBarrier is later than all turns.
 const noBarrier = math.MaxUint64
 
-// add is called for each entry that joins a log, in a group or not.
+// add is called for each entry that is appended to a log, whether or not it belongs to a group.
 func (gs *groupOrder) add(e *entry) {
 	if e.Grouped() {
 		gs.byID[e.Group.ID] = append(gs.byID[e.Group.ID], e)
@@ -34,7 +34,8 @@ func (gs *groupOrder) add(e *entry) {
 	}
 }
 
-// remove is called when an entry of a group has left its log. If that entry was refused, the rest of the group is hidden.
+// remove is called when an entry of a group has been removed from its log. If that entry was refused, the rest of the group is
+// hidden.
 func (gs *groupOrder) remove(e *entry) {
 	id := e.Group.ID
 	gs.byID[id] = slices.DeleteFunc(gs.byID[id], func(other *entry) bool { return other == e })
@@ -52,7 +53,7 @@ func (gs *groupOrder) hide(id uint64) {
 		if v := gs.vars.byID[e.Variable]; !e.hidden && !gs.config.faults.showsRest.On() {
 			e.hidden = true
 			gs.out.write(e.record())
-			v.rebuild()
+			v.invalidate()
 			gs.out.changed(v)
 		}
 	}
@@ -63,7 +64,7 @@ func (gs *groupOrder) reset() {
 	gs.ordered = nil
 }
 
-// barrier returns the turn of the first group that has no answer, or noBarrier. It drops the entries before that from
+// barrier returns the turn of the first group that has no answer, or noBarrier. It drops the entries before that group from
 // ordered.
 func (gs *groupOrder) barrier() uint64 {
 	for len(gs.ordered) > 0 && (gs.ordered[0].done || !gs.ordered[0].Grouped()) {
@@ -77,12 +78,12 @@ func (gs *groupOrder) barrier() uint64 {
 	return gs.ordered[0].turn
 }
 
-// holdsUp says whether a change of a variable may have to wait for another variable, because of a group.
-func (gs *groupOrder) holdsUp(v *variable) bool {
+// isBlocked reports whether a change of a variable may have to wait for another variable, because of a group.
+func (gs *groupOrder) isBlocked(v *variable) bool {
 	return len(gs.vars.waiting) > 0 && len(v.log) > 0 && v.log[len(v.log)-1].turn >= gs.barrier()
 }
 
-// sizeWith returns how many changes and bytes go into a hand-in with an entry.
+// sizeWith returns the number of changes and bytes that an entry adds to a push, including the rest of its group.
 func (gs *groupOrder) sizeWith(e *entry) (changes, bytes int) {
 	if !e.Grouped() {
 		return 1, e.Size()
@@ -96,15 +97,16 @@ func (gs *groupOrder) sizeWith(e *entry) (changes, bytes int) {
 	return changes, bytes
 }
 
-// isPartialGroup says that the logs have only a part of a group that is shown. Its other changes have left their logs.
+// isPartialGroup reports whether the logs contain only part of a visible group, because its other changes have been removed from
+// their logs.
 func isPartialGroup(group []*entry) bool {
 	return len(group) < int(group[0].Group.Size) && !group[0].hidden
 }
 
-// mayTakeFirstCopy says whether a peer's base may become the first copy of v. It may not if a silo has sent a part of v,
-// because that part may have later groups. Nor may it while the logs have only a part of a group: the changes that have left
-// may be of v, and the peer's base may lack them.
-func (gs *groupOrder) mayTakeFirstCopy(v *variable) bool {
+// mayAcceptFirstCopy reports whether a peer's base may become the first copy of v. It may not if a silo has sent part of v,
+// because that part may contain later groups. Nor may it while the logs contain only part of a group: the removed changes may
+// belong to v, and the peer's base may lack them.
+func (gs *groupOrder) mayAcceptFirstCopy(v *variable) bool {
 	for _, rest := range gs.byID {
 		if isPartialGroup(rest) {
 			return false

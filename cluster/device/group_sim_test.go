@@ -204,10 +204,10 @@ func (w *world) groupStep() {
 	}
 }
 
-// holdBack takes the changes out of a hand-in that have to wait, as a gateway does, and returns their answers.
+// holdBack removes from a push the changes that have to wait, as a gateway does, and returns their answers.
 func (w *world) holdBack(s *simSession, h *commit.HandIn) (later []commit.Answered) {
 	all, inOrder := h.Changes, h.HasGroup()
-	w.require(!inOrder || all[0].Grouped() && !s.old, "%s hands in a group that the silo cannot take", s.device.name)
+	w.require(!inOrder || all[0].Grouped() && !s.old, "%s pushes a group that the silo cannot accept", s.device.name)
 	h.Changes = nil
 	for unit := range commit.Units(all) {
 		waits := slices.ContainsFunc(unit, func(c commit.Change) bool { return c.Variable == w.stuck })
@@ -239,7 +239,7 @@ func (w *world) list(s *simSession, f Follow) {
 	}
 
 	for _, key := range simKeys {
-		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !vacant(w.stateAt(s.replica, id)) {
+		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !isVacant(w.stateAt(s.replica, id)) {
 			l.Keys = append(l.Keys, key)
 		}
 	}
@@ -251,7 +251,7 @@ func (w *world) list(s *simSession, f Follow) {
 
 // checkGroups holds the ledger and each device against what groups promise.
 func (w *world) checkGroups() {
-	sure := !w.aged && w.lostEra == 0 // all refusals are the silos' own
+	sure := !w.aged && w.lostEpoch == 0 // all refusals are the silos' own
 	for _, g := range w.groups {
 		applied := g.members & w.applied
 		w.require(applied == 0 || applied == g.members, "the ledger has applied %b, a part of the group %b", applied, g.members)
@@ -277,7 +277,7 @@ func (w *world) checkGroups() {
 	}
 
 	_, err := w.devices[0].Read(w.key("new"))
-	w.require(err == nil || w.lostEra != 0, "A cannot read what it has created: %v", err)
+	w.require(err == nil || w.lostEpoch != 0, "A cannot read what it has created: %v", err)
 }
 
 // finishGroups lets all arrive, and checks that everybody has the same.
@@ -311,9 +311,9 @@ func (w *world) finishGroups() {
 			refused |= leftoverIDs(d) | w.everApplied&w.released // beyond the limit, only a copy keeps a change
 		}
 
-		w.require(own&^w.denied == 0 || w.aged || w.lostEra != 0 || w.copies || w.peers, "%s has refusals without a reason: %b", d.name, own&^w.denied)
+		w.require(own&^w.denied == 0 || w.aged || w.lostEpoch != 0 || w.copies || w.peers, "%s has refusals without a reason: %b", d.name, own&^w.denied)
 		for _, g := range w.groups {
-			w.require(own&g.members == 0 || own&g.members == g.members || w.aged || w.lostEra != 0, "%s reports a part of the group %b", d.name, g.members)
+			w.require(own&g.members == 0 || own&g.members == g.members || w.aged || w.lostEpoch != 0, "%s reports a part of the group %b", d.name, g.members)
 		}
 
 		w.restart(d)
@@ -362,7 +362,7 @@ func TestHistoriesWithGroups(t *testing.T) {
 	t.Parallel()
 
 	subjects := slices.Concat(plain(), drafted())
-	var groups, applied, handedBack int
+	var groups, applied, resubmitted int
 	for seed := *firstSeed; seed < *firstSeed+(*histories+5)/6; seed++ {
 		w, err := run(seed, subjects, mutation{groups: true, restores: seed%3 == 0, keepsLittle: seed%15 == 0})
 		require.NoError(t, err)
@@ -372,11 +372,11 @@ func TestHistoriesWithGroups(t *testing.T) {
 			applied = applied + int(min(g.members&w.applied, 1))
 		}
 
-		handedBack += w.handedBack
+		resubmitted += w.resubmitted
 	}
 
 	require.GreaterOrEqual(t, 2*applied, groups)
-	t.Logf("%d of %d groups were applied; %d changes again after a restore", applied, groups, handedBack)
+	t.Logf("%d of %d groups were applied; %d changes again after a restore", applied, groups, resubmitted)
 }
 
 func TestMutationsOfGroupsAreCaught(t *testing.T) {

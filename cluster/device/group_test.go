@@ -172,7 +172,7 @@ func TestLimitsOfPrefixes(t *testing.T) {
 	for i := range MaxHeld {
 		l.Keys = append(l.Keys, fmt.Sprint("0/", i))
 	}
-	d.ranges.listed(l, true, d.holds.borrow)
+	d.ranges.handleListed(l, true, d.holds.borrow)
 	_, _, err := d.Keys(l.Prefix, false)
 	require.ErrorIs(t, err, wire.ErrTooLarge, "a part of the keys is not shown as all")
 }

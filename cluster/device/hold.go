@@ -6,12 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// holds decides which variables the device holds: it keeps a base of each, and follows its changes. The application holds a variable
-// by Hold, by reading it, or by holding a prefix of its key.
+// holds decides which variables the device holds, which means that it keeps a base of each and follows its changes. The
+// application holds a variable by calling Hold, by reading it, or by holding a prefix of its key.
 type holds struct {
 	*env
 	logs      *changeLogs
-	kept      *acknowledged
+	acked     *acknowledged
 	fetcher   *fetcher
 	ranges    *ranges
 	cuts      *cuts
@@ -20,30 +20,30 @@ type holds struct {
 	peers     *peerSet
 	bases     *bases
 
-	uses uint64 // counts the uses of variables, as a clock for variable.used
-	asks uint64 // counts the variables that were asked for; see exchange.news
+	uses     uint64 // counts the uses of variables, as a clock for variable.used
+	requests uint64 // counts the requests to hold a variable; see exchange.stateVersion
 }
 
 // MaxHeld bounds the variables that a device holds.
 const MaxHeld = 1 << 14
 
-// Hold has the device hold a variable until Release, or until a silo refuses it.
-func (m *Machine) Hold(id wire.ID) error { return m.holds.ask(id, byHold) }
+// Hold makes the device hold a variable until Release, or until a silo refuses it.
+func (m *Machine) Hold(id wire.ID) error { return m.holds.request(id, byHold) }
 
-// Borrow is Hold for a variable that is only read. The device releases it when it needs the room; see Use.
+// Borrow is like Hold for a variable that is only read. The device evicts such a variable when it needs the capacity; see Use.
 func (m *Machine) Borrow(id wire.ID) error { return m.holds.borrow(id) }
 
-// borrow is [Machine.Borrow].
-func (h *holds) borrow(id wire.ID) error { return h.ask(id, byRead) }
+// borrow implements [Machine.Borrow].
+func (h *holds) borrow(id wire.ID) error { return h.request(id, byRead) }
 
-// ask has the device hold a variable, and asks the silo and the peers for it.
-func (h *holds) ask(id wire.ID, why reason) error {
+// request makes the device hold a variable, and asks the silo and the peers for it.
+func (h *holds) request(id wire.ID, holdReason reason) error {
 	v, err := h.vars.declared(id)
 	if err != nil {
 		return err
 	}
 
-	if why == byHold {
+	if holdReason == byHold {
 		v.heldAt = h.fetcher.last
 	}
 	if v.asked {
@@ -51,30 +51,30 @@ func (h *holds) ask(id wire.ID, why reason) error {
 	}
 
 	switch {
-	case v.asked && why == byHold && v.reason != byHold:
+	case v.asked && holdReason == byHold && v.reason != byHold:
 		v.reason = byHold
 		h.vars.storeHeader(v)
 		return nil
 	case v.asked:
 		return nil
-	case !h.findRoom():
+	case !h.ensureCapacity():
 		h.vars.forgetIfUnused(v)
 		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
 	case v.reason != byHold: // byHold stays, even after the silos have refused the variable
-		v.reason = why
+		v.reason = holdReason
 	}
 
 	h.uses++
-	h.asks++
+	h.requests++
 	v.asked = true
 	v.used = h.uses
 	v.denied = ""
-	v.broken = nil
+	v.decodeErr = nil
 	v.newKey = h.ranges.includes(id)
 	h.vars.storeHeader(v)
 	h.fetcher.refresh(id)
 
-	if why == byRead { // a reader waits, so fetch it before the copies that are only compared
+	if holdReason == byRead { // a reader is waiting, so fetch it before the copies that are only compared
 		h.fetcher.preferLast()
 	}
 
@@ -83,10 +83,10 @@ func (h *holds) ask(id wire.ID, why reason) error {
 	return nil
 }
 
-// findRoom says whether the device can hold one more variable. It releases others if it has to.
-func (h *holds) findRoom() bool { return !h.holdsTheMost() || h.shedForRoom() }
+// ensureCapacity reports whether the device can hold one more variable. It evicts other variables if necessary.
+func (h *holds) ensureCapacity() bool { return !h.atCapacity() || h.evictForCapacity() }
 
-func (h *holds) holdsTheMost() bool {
+func (h *holds) atCapacity() bool {
 	if len(h.vars.byID) < MaxHeld {
 		return false
 	}
@@ -101,11 +101,11 @@ func (h *holds) holdsTheMost() bool {
 	return held >= MaxHeld
 }
 
-// Release deletes the base of a variable. Its changes still wait to be handed in. A pinned variable stays, as if it were
-// only read: see holds.pinned.
+// Release deletes the base of a variable. Its pending changes are still pushed. A pinned variable is kept, as if it had only been
+// read: see holds.pinned.
 func (m *Machine) Release(id wire.ID) { m.holds.release(id) }
 
-// release is [Machine.Release].
+// release implements [Machine.Release].
 func (h *holds) release(id wire.ID) {
 	if v := h.vars.byID[id]; v != nil && h.pinned(v) {
 		v.reason = byRead
@@ -117,10 +117,10 @@ func (h *holds) release(id wire.ID) {
 	}
 }
 
-// drop ends the hold of a variable. denied is why a silo has refused it; "" if the device has released it.
+// drop stops holding a variable. denied is the reason why a silo has refused it, or "" if the device has released it.
 func (h *holds) drop(v *variable, denied string) {
 	if v.complete && denied != "" {
-		h.kept.forget(v.id) // they are a part of the copy that is revoked
+		h.acked.forget(v.id) // the acknowledged changes are part of the revoked copy
 	}
 	if denied != "" && denied != ErrDropped.Error() {
 		h.leftovers.discard(func(l *Leftover) bool { return l.Variable == v.id })
@@ -146,20 +146,20 @@ func (h *holds) drop(v *variable, denied string) {
 	h.bases.settle(v)
 }
 
-// pinned says whether v must not be released. Either a removal of a friend's addition is unfinished (friends_removal.go), or
+// pinned reports whether v must not be released. Either a removal of a friend's addition is unfinished (friends_removal.go), or
 // v is under a held prefix, where a released key would wrongly read as empty.
 func (h *holds) pinned(v *variable) bool {
 	if h.friends != nil && h.friends.shared.owesRemoval(v) {
 		return true
 	}
-	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !vacant(v.baseState()))
+	return v.asked && h.ranges.covering(v.id) != nil && (!v.complete || len(v.log)+v.friendChanges > 0 || !isVacant(v.baseState()))
 }
 
-// holdAgain holds a key of a range again, because the silo has news of it. The device has just released that key, when it
-// was empty. While the silo is at a later cut, the news may be a part of a group, and the bases must not move without it.
+// holdAgain holds a key of a range again, because the silo has an update for it. The device has just released that key, when it
+// was empty. While the silo is at a later cut, the update may be part of a group, and the bases must not advance without it.
 func (h *holds) holdAgain(id wire.ID) {
 	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.barred) && h.ranges.covering(id) != nil {
-		_ = h.borrow(id) // without room, the silo names it again
+		_ = h.borrow(id) // if the device is at capacity, the silo lists the key again
 	}
 }
 
@@ -176,9 +176,9 @@ func (h *holds) logChange(v *variable, e *entry) {
 	h.out.changed(v)
 }
 
-// holdIfInRange holds a variable that has got a change, if the device holds a prefix of it.
+// holdIfInRange holds a variable that has received a change, if the device holds a prefix of it.
 func (h *holds) holdIfInRange(v *variable) {
 	if !v.asked && !v.barred && h.ranges.covering(v.id) != nil && !h.presume(v.id) {
-		_ = h.borrow(v.id) // without room, the silo names it again
+		_ = h.borrow(v.id) // if the device is at capacity, the silo lists the key again
 	}
 }

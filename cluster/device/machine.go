@@ -11,30 +11,31 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file wires the parts of a Machine together, and has the calls that drive it: Start, Receive, Tick and Take. Calls
-// only change memory and add to the outbox. Take, which ends each step, first lets the parts send whatever has become due.
-// doc.go lists the parts.
+// This file wires the parts of a Machine together, and contains the methods that drive it: Start, Receive, Tick and Take. These
+// methods only change memory and append to the outbox. Take, which ends each step, first lets the parts send whatever has become
+// due. doc.go lists the parts.
 
-// Config is what a Machine needs. Only Steady and InUse may be nil.
+// Config configures a Machine. Only Steady and InUse may be nil.
 type Config struct {
 	Kinds map[string]wire.Kind
 	// Now is the device's clock, in nanoseconds since 1970. It may be wrong, and may jump.
 	Now func() int64
-	// Steady is a clock that never jumps, in nanoseconds since any time. It may stand still while the device sleeps.
+	// Steady is a monotonic clock, in nanoseconds since an arbitrary time. It never jumps, but may stand still while the device
+	// sleeps.
 	Steady func() int64
 	Random func() uint64
-	// InUse says that a variable which was only read must not be released now. It must not call the machine.
+	// InUse reports whether a variable which was only read must not be released now. It must not call the machine.
 	InUse func(wire.ID) bool
-	// Keep is for how long a base is shown that no silo has confirmed.
+	// Keep is how long a base is still shown after a silo last confirmed it.
 	Keep time.Duration
-	// MaxPending bounds the bytes of the changes that wait.
+	// MaxPending limits the bytes of the pending changes.
 	MaxPending int
 	// MaxAcknowledged bounds the bytes of the changes that are kept after their answer, for HandBack.
 	MaxAcknowledged int
-	// Peers says that the device may have peers.
+	// Peers means that the device may have peers.
 	Peers bool
-	// Trees lets changes travel along trees among peers. The host must then call Tick also while there is no session. Without
-	// it the device passes every change on to all peers, as older builds do.
+	// Trees enables broadcast trees for changes among peers. The host must then call Tick even while there is no session. Without
+	// Trees the device forwards every change to all peers, as older builds do.
 	Trees bool
 
 	faults faults
@@ -42,35 +43,36 @@ type Config struct {
 
 // faults switch safety checks off, for the tests that prove that the simulator notices.
 type faults struct {
-	noStaging    mutations.Switch // a base is taken without its counts
-	sameOpening  mutations.Switch // an opening is kept over a restart
+	noStaging    mutations.Switch // a base is accepted without its receipts
+	sameOpening  mutations.Switch // an opening is kept across a restart
 	noPeerBases  mutations.Switch // peers exchange logs without bases
-	untranslated mutations.Switch // pending changes do not observe what earlier ones have become
-	overtaking   mutations.Switch // an urgent change leaves those behind that are held back
+	untranslated mutations.Switch // pending changes do not observe the ledger's names for the dots of earlier changes
+	overtaking   mutations.Switch // an urgent change overtakes those that are held back
 
-	lateDeltas     mutations.Switch // a base takes what has come during a hand-in, although later changes have no answer
-	forgetsAnswers mutations.Switch // answers are not stored while their changes stay in the log
-	uncounted      mutations.Switch // the counts of a tombstone are ignored
-	noMarks        mutations.Switch // marks are not kept
-	sameDots       mutations.Switch // dots are taken to mean the same after the cluster has gone back
-	earlyDates     mutations.Switch // a write that only a peer's clock has confirmed is handed in before its date
-	fixedOffset    mutations.Switch // jumps of the clock are ignored
-	hastyEdits     mutations.Switch // an edit is handed in with the change of another opening that it builds on
+	lateDeltas      mutations.Switch // a base absorbs deltas that arrived during a push, although later changes have no answer
+	forgetsAnswers  mutations.Switch // answers are not stored while their changes stay in the log
+	uncounted       mutations.Switch // the counts of a tombstone are ignored
+	noMarks         mutations.Switch // marks are not kept
+	sameDots        mutations.Switch // dots are assumed to mean the same after the cluster has gone back in time
+	earlyTimestamps mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
+	fixedOffset     mutations.Switch // jumps of the clock are ignored
+	hastyEdits      mutations.Switch // an edit is pushed together with the change of another opening that it builds on
 
-	showsRest   mutations.Switch // a refusal takes back only its own change of a group
-	hastyGroups mutations.Switch // a group is handed in before changes that wait
+	showsRest   mutations.Switch // a refusal rolls back only one change of a group
+	hastyGroups mutations.Switch // a group is pushed before earlier pending changes
 	loneGroups  mutations.Switch // a peer gets a group without the changes before it
-	earlyDenial mutations.Switch // a new variable is given up before its first change is answered
-	noCuts      mutations.Switch // bases take an applied group one by one
-	lateKeys    mutations.Switch // a group is shown before its new keys have come
-	narrowPeers mutations.Switch // a group is taken from a peer that lacks some of its variables
-	oldCopies   mutations.Switch // a first copy is taken from a peer that lacks a group
+	earlyDenial mutations.Switch // a new variable is dropped before its first change is answered
+	noCuts      mutations.Switch // bases absorb an applied group one by one
+	lateKeys    mutations.Switch // a group is shown before its new keys have arrived
+	narrowPeers mutations.Switch // a group is accepted from a peer that lacks some of its variables
+	oldCopies   mutations.Switch // a first copy is accepted from a peer that lacks a group
 }
 
-// TickTime is how often a Machine is to be told of the passing of time.
+// TickTime is the interval at which the host must call Tick.
 const TickTime = 250 * time.Millisecond
 
-// IdleTickTime is enough for a Machine that is Idle. It then needs ticks only to tell a quiet session from a device that sleeps.
+// IdleTickTime is a sufficient tick interval for a Machine that is Idle. It then needs ticks only to distinguish a quiet session
+// from a sleeping device.
 const IdleTickTime = 30 * time.Second
 
 // PeerID names one connection to a peer. Silo stands for the connection to a silo.
@@ -79,31 +81,31 @@ type PeerID uint64
 // Silo is the PeerID of the silo.
 const Silo PeerID = 0
 
-// Machine is a device, from the moment at which its store is opened. It is not safe for concurrent use. Give it the stored records by
-// Load, then call Start. After each other method, Take returns what is to be done.
+// Machine is the state of a device from the moment at which its store is opened. It is not safe for concurrent use. Pass the
+// stored records to Load, and then call Start. After any other method, Take returns what the host has to do.
 type Machine struct {
 	env
 
 	// A part uses only the parts that are listed before it. The one exception is bases.readInbox.
-	openings  openings
-	groups    groupOrder
-	queue     queue
-	logs      changeLogs
-	refused   refusals
-	kept      acknowledged
-	ageing    ageing
-	fetcher   fetcher
-	ranges    ranges
-	cuts      cuts
-	display   display
-	leftovers leftoverList
-	history   history
-	peers     peerSet
-	bases     bases
-	holds     holds
-	peerInput peerInput
-	handBack  handBack
-	handIns   handIns
+	openings    openings
+	groups      groupOrder
+	queue       queue
+	logs        changeLogs
+	refused     refusals
+	acked       acknowledged
+	ageing      ageing
+	fetcher     fetcher
+	ranges      ranges
+	cuts        cuts
+	display     display
+	leftovers   leftoverList
+	history     history
+	peers       peerSet
+	bases       bases
+	holds       holds
+	peerInput   peerInput
+	resubmitter resubmitter
+	pusher      pusher
 }
 
 // env is what all parts of a Machine use. It has no pointer to the Machine, or to the parts that embed it.
@@ -125,12 +127,12 @@ func New(c Config) *Machine {
 	m.clock = clock{config: &m.config, out: &m.out, meta: &m.meta}
 	m.vars = variableTable{config: &m.config, out: &m.out, byID: map[wire.ID]*variable{}, waiting: map[wire.ID]string{}}
 	m.silo = session{out: &m.out, clock: &m.clock, vars: &m.vars}
-	m.openings = openings{env: &m.env, made: map[commit.Sequence]*sequenceEnd{}, forked: map[commit.Sequence]bool{}}
+	m.openings = openings{env: &m.env, sequences: map[commit.Sequence]*sequenceEnd{}, forked: map[commit.Sequence]bool{}}
 	m.groups = groupOrder{env: &m.env, byID: map[uint64][]*entry{}}
 	m.queue = queue{env: &m.env, groups: &m.groups}
 	m.logs = changeLogs{env: &m.env, groups: &m.groups, queue: &m.queue}
-	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, remade: map[wire.ID]names{}}
-	m.kept = acknowledged{env: &m.env, logs: &m.logs}
+	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, remade: map[wire.ID]dotMap{}}
+	m.acked = acknowledged{env: &m.env, logs: &m.logs}
 	m.ageing = ageing{env: &m.env, openings: &m.openings, logs: &m.logs, horizons: map[uint64]int64{}}
 	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
 	m.ranges = ranges{env: &m.env, fetcher: &m.fetcher}
@@ -144,12 +146,12 @@ func New(c Config) *Machine {
 	}
 
 	m.bases = bases{
-		env: &m.env, openings: &m.openings, logs: &m.logs, refused: &m.refused, kept: &m.kept, fetcher: &m.fetcher,
+		env: &m.env, openings: &m.openings, logs: &m.logs, refused: &m.refused, acked: &m.acked, fetcher: &m.fetcher,
 		cuts: &m.cuts, display: &m.display, leftovers: &m.leftovers, peers: &m.peers,
 	}
 
 	m.holds = holds{
-		env: &m.env, logs: &m.logs, kept: &m.kept, fetcher: &m.fetcher, ranges: &m.ranges, cuts: &m.cuts, display: &m.display,
+		env: &m.env, logs: &m.logs, acked: &m.acked, fetcher: &m.fetcher, ranges: &m.ranges, cuts: &m.cuts, display: &m.display,
 		leftovers: &m.leftovers, peers: &m.peers, bases: &m.bases,
 	}
 
@@ -158,15 +160,15 @@ func New(c Config) *Machine {
 		cuts: &m.cuts, history: &m.history, peers: &m.peers, bases: &m.bases, holds: &m.holds,
 	}
 
-	m.handBack = handBack{
+	m.resubmitter = resubmitter{
 		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
-		kept: &m.kept, leftovers: &m.leftovers, history: &m.history, peers: &m.peers, bases: &m.bases,
+		acked: &m.acked, leftovers: &m.leftovers, history: &m.history, peers: &m.peers, bases: &m.bases,
 	}
 
-	m.handIns = handIns{
+	m.pusher = pusher{
 		env: &m.env, openings: &m.openings, groups: &m.groups, queue: &m.queue, logs: &m.logs, refused: &m.refused,
 		ageing: &m.ageing, fetcher: &m.fetcher, history: &m.history, bases: &m.bases, peerInput: &m.peerInput,
-		handBack: &m.handBack,
+		resubmitter: &m.resubmitter,
 	}
 
 	if PeersLinked {
@@ -176,42 +178,42 @@ func New(c Config) *Machine {
 	return m
 }
 
-// Start ends the loading, and begins a new opening.
+// Start completes the loading, and begins a new opening.
 func (m *Machine) Start() {
 	m.clock.start()
 	m.holds.start()
 	m.openings.noteLoaded(m.queue.entries)
-	m.handBack.abandonForeign()
+	m.resubmitter.abandonForeign()
 
 	if m.meta.cluster != "" {
-		m.leftovers.discardOthers(m.meta.principal) // an earlier release may have connected as another
+		m.leftovers.discardOthers(m.meta.principal) // an earlier release may have connected as another principal
 	}
 
 	if !m.meta.whole {
-		m.kept.trim(0)
-		m.ranges.doubtAll()
+		m.acked.trim(0)
+		m.ranges.resetAll()
 	}
 
-	m.kept.trim(m.config.MaxAcknowledged)
+	m.acked.trim(m.config.MaxAcknowledged)
 	m.openings.reopen(m.meta.device == 0)
 
 	for _, v := range m.vars.sorted() {
-		if !v.resumes { // an earlier release has written the header since, perhaps for another cluster
+		if !v.resumes { // an earlier release has rewritten the header since the pieces were stored, perhaps for another cluster
 			m.vars.dropPieces(v)
 		}
 		v.audit.differs = v.audit.differs && !v.pieces.none()
-		m.bases.settle(v) // one that is not held may have answered changes
+		m.bases.settle(v) // a variable that is not held may have answered changes
 	}
 }
 
-// Take returns what is to be done since it was called last.
+// Take returns the effects that have accumulated since the last call.
 func (m *Machine) Take() Effects {
 	m.bases.followCut()
 	if m.friends != nil {
-		m.friends.life.step()
+		m.friends.lifecycle.step()
 	}
 
-	m.handIns.send()
+	m.pusher.send()
 	m.fetcher.send()
 	if m.silo.online() {
 		m.clock.askIfDue()
@@ -222,32 +224,32 @@ func (m *Machine) Take() Effects {
 	return m.out.take()
 }
 
-// Idle says that nothing waits for a tick. Until that changes, the host may call Tick once in IdleTickTime.
+// Idle reports whether nothing is waiting for a tick. Until that changes, the host may call Tick only once per IdleTickTime.
 func (m *Machine) Idle() bool {
-	if len(m.peers.all)+len(m.queue.entries)+m.logs.pending+len(m.logs.drafts) > 0 || m.cuts.behind() || m.friends != nil && !m.friends.life.idle() {
+	if len(m.peers.all)+len(m.queue.entries)+m.logs.pending+len(m.logs.drafts) > 0 || m.cuts.behind() || m.friends != nil && !m.friends.lifecycle.idle() {
 		return false
 	}
-	return !m.silo.online() || m.handIns.idle()
+	return !m.silo.online() || m.pusher.idle()
 }
 
 // Tick tells the machine that TickTime has passed.
 func (m *Machine) Tick() {
 	m.clock.tick()
-	m.peers.tendTrees()
+	m.peers.maintainTrees()
 	m.peerInput.retryArrivals()
 
 	if !m.silo.online() {
 		return
 	}
 
-	m.silo.stayAwake()
-	m.handIns.tick()
+	m.silo.noteAlive()
+	m.pusher.tick()
 	if m.clock.ticks%retryTicks == 0 || m.Idle() {
-		m.ranges.followWithRoom(m.holds.findRoom)
+		m.ranges.retryOverCapacity(m.holds.ensureCapacity)
 	}
 }
 
-// Receive takes a message of the silo or of a peer. After an error the connection is to be ended.
+// Receive handles a message from the silo or from a peer. After an error the host must close the connection.
 func (m *Machine) Receive(from PeerID, message Message) error {
 	if from == Silo && m.silo.online() {
 		m.fromSilo(message)
@@ -271,7 +273,8 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 	return m.peerInput.receive(p, message)
 }
 
-// Why says why the silo does not take a change, or why news of the silo or of a peer is not shown; "" if nothing is wrong.
+// Why returns the reason why the silo does not accept a change, or why updates from the silo or a peer are not shown. It returns
+// "" if nothing is wrong.
 func (m *Machine) Why() string {
 	if !m.silo.online() && m.peerInput.anyAhead() {
 		return whyAhead

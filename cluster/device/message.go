@@ -8,122 +8,123 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// These are the messages between a device and a silo, and between two peers. The pb tags generate their codecs
-// (format_gen.go). The lists about variables share one encoded form, item. The generated code calls the appendList methods
-// to write such lists, and inMessage, inFetch and inFetched to read them. limits.go bounds what a device may send.
+// These are the messages between a device and a silo, and between two peers. The pb tags generate their codecs (format_gen.go).
+// All lists of variables share one element type, item. The generated code calls the appendList methods to write such lists, and
+// inMessage, inFetch and inFetched to read them. message_limits.go bounds what a device may send.
 
-// Message is what a device, a silo or a peer says. Messages of one sender arrive in order while a session lives, but for
-// a silo's answers to a Fetch, which are in order among themselves. Fields that a build does not know are ignored.
+// Message is what a device, a silo or a peer sends. Within a session, the messages of one sender arrive in order, except for a
+// silo's answers to a Fetch, which are ordered only among themselves. Fields that a build does not know are ignored.
 //
 //pb:options append=*Append order=1-18,21,20 given=*decoder before=.makeRoom unknown=skip
 type Message struct {
-	// Past has marks. From a silo or a peer, they name the states of the cluster that its data comes from. A device sends
-	// its own marks to have the silo check them.
+	// Past contains marks. From a silo or a peer, they identify the states of the cluster that the message's data comes from. A
+	// device sends its own marks to have the silo check them.
 	Past *Past `pb:"21,once"`
 
-	// To a silo. One HandIn is under way at a time, and at most MaxFetches fetches.
+	// To a silo. HandIn is a push. At most one push and MaxFetches fetches are in flight at a time.
 	HandIn  *commit.HandIn `pb:"1,once,enc=.Append,dec=decodeHandIn,type=commit.HandIn"`
-	Fetch   *Fetch         `pb:"2,once,pass=new(item)"`                          // to a peer too
-	Release []wire.ID      `pb:"3,write=.appendList,read=c.inMessage,type=Item"` // likewise
+	Fetch   *Fetch         `pb:"2,once,pass=new(item)"`                          // also sent to peers
+	Release []wire.ID      `pb:"3,write=.appendList,read=c.inMessage,type=Item"` // also sent to peers
 	AskTime bool           `pb:"17"`
-	// AskTombstone asks for the tombstone of HandIn.Device; see age.go.
+	// AskTombstone asks for the tombstone of HandIn.Device; see push_renewal.go.
 	AskTombstone bool `pb:"19"`
 
-	// From a silo.
-	// a delta without bytes is one that the device may not see
+	// From a silo. Handed is the answer to a push. A delta without bytes is one that the device may not see.
 	Handed    *commit.Handed    `pb:"4,known=c.ofSilo,once,enc=appendHanded,dec=commit.DecodeHanded,type=commit.Handed"`
 	Tombstone *commit.Tombstone `pb:"20,known=c.ofSilo,once,enc=appendTombstone,dec=commit.DecodeTombstone,type=commit.Tombstone"` // as of Handed or later
-	// why the HandIn has no answer
+	// Failed is the reason why the push has no answer.
 	Failed    string         `pb:"5,known=c.ofSilo"`
 	Deltas    []commit.Delta `pb:"6,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
 	Fetched   *Fetched       `pb:"7,known=c.ofSilo,once,pass=new(item)"`
-	Stale     []wire.ID      `pb:"8,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"` // changes of these may have been missed
+	Stale     []wire.ID      `pb:"8,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"` // changes of these variables may have been missed
 	Revoked   []Problem      `pb:"9,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
-	Confirmed bool           `pb:"10"`        // all that is held may still be read
+	Confirmed bool           `pb:"10"`        // all held variables may still be read
 	Now       int64          `pb:"18,zigzag"` // answers AskTime, in nanoseconds since 1970
 
-	// Between peers. Greeted ends the fetches and counts with which a peer begins.
+	// Between peers. Greeted marks the end of the fetches and counts with which a peer begins a connection.
 	Counts  []Count `pb:"11,write=.appendList,read=c.inMessage,type=Item"`
 	Greeted bool    `pb:"12"`
 	Share   *Share  `pb:"13,once"`
 
-	// Between peers whose builds know trees. Such a peer says its Opening with Greeted, and sends Counts later, too.
+	// Between peers whose builds support trees. Such a peer sends its Opening with Greeted, and continues to send Counts
+	// afterwards.
 	Opening crdt.Actor   `pb:"14"`
 	Prunes  []crdt.Actor `pb:"15,write=.appendList,read=c.inMessage,type=Item"` // openings whose changes the sender gets from another peer
-	Graft   bool         `pb:"16"`                                              // takes back all Prunes
+	Graft   bool         `pb:"16"`                                              // cancels all Prunes
 
-	Can   Abilities `pb:"22"`      // of a peer, with Greeted
-	Group *Grouped  `pb:"23,once"` // to a peer that CanGroup
+	Can   Abilities `pb:"22"`      // a peer's abilities, sent with Greeted
+	Group *Grouped  `pb:"23,once"` // sent only to a peer with CanGroup
 
 	// To a silo or a peer, and back.
 	Follows []Follow `pb:"24,write=.appendList,read=c.inMessage,type=Item"`
 	Listed  *Listed  `pb:"25,once"`
 
-	// From a silo or a peer that knows of groups. InBatch says that a peer's message counts only with its next Cut.
+	// From a silo or a peer that supports groups. InBatch means that a peer's message takes effect only with its next Cut.
 	Cut     *Cut `pb:"26,once"`
 	InBatch bool `pb:"27"`
 }
 
-// Abilities is what the build of a silo or a peer knows. The bits travel.
+// Abilities is the set of features that the build of a silo or a peer supports. The bit values are part of the protocol.
 type Abilities uint32
 
 const (
-	// CanGroup: it takes changes that are in a group.
+	// CanGroup means that the build accepts changes that belong to a group.
 	CanGroup Abilities = 1 << iota
-	// CanFollow: it answers a Follow.
+	// CanFollow means that the build answers a Follow.
 	CanFollow
-	// canWait: it does not hand in a peer's change before its Date. Release 2c29b50 waits too, but does not say so.
+	// canWait means that the build does not push a peer's change before its Date. Release 0.4 waits too, but does not announce
+	// it.
 	canWait
 
-	// Can is those of this build.
+	// Can is the set of abilities of this build.
 	Can = CanGroup | CanFollow | canWait
 )
 
-// Grouped is the changes of one group. It lacks those whose receipts the sender has.
+// Grouped contains the changes of one group, except those whose receipts the sender has.
 //
 //pb:options before=.makeRoom
 type Grouped struct {
 	Changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
-	Refused bool            `pb:"2"` // one of the changes that are left out was refused
+	Refused bool            `pb:"2"` // one of the omitted changes was refused
 	Dates   []Date          `pb:"3"`
 }
 
-// Date is the time before which no peer may hand in one of the changes of a message.
+// Date is the time before which no peer may push one of the changes in a message.
 type Date struct {
-	Index uint64 `pb:"1"` // of the change
+	Index uint64 `pb:"1"` // the index of the change in the message
 	At    int64  `pb:"2,zigzag"`
 }
 
-// Follow asks for the keys with a prefix, and for new ones from then on. The Number 0 ends that.
+// Follow subscribes to the keys with a prefix: first the existing keys, and then new ones as they appear. Number 0 unsubscribes.
 type Follow struct {
 	Prefix wire.ID
 	Number uint64
 }
 
-// Listed names keys of a Follow that the receiver may read, and has not asked for.
+// Listed answers a Follow with keys that the receiver may read and has not asked for.
 type Listed struct {
 	Prefix wire.ID  `pb:"1,enc=appendName,get=decodeName,type=Item"`
 	Number uint64   `pb:"2"`
 	Keys   []string `pb:"3,limit=MaxListed"`
-	// Ends says that a silo has listed all keys that hold something, unless there is a Reason. A Reason may be temporary,
-	// unless Denied or TooMany is set.
+	// Ends means that a silo has listed all non-empty keys, unless Reason is set. The failure in Reason may be temporary, unless
+	// Denied or TooMany is set.
 	Ends    bool   `pb:"4"`
 	Reason  string `pb:"5"`
 	Denied  bool   `pb:"6"`
 	TooMany bool   `pb:"7"`
-	// Again says that the silo may have missed keys, and asks for another Follow.
+	// Again means that the silo may have missed keys, and asks for another Follow.
 	Again bool `pb:"8"`
 }
 
 // MaxFetches is how many fetches of one device a silo serves at a time.
 const MaxFetches = 4
 
-// Fetch asks for what the sender lacks of some variables, and for their changes from then on.
+// Fetch asks for the data of some variables that the sender lacks, and subscribes to their future changes.
 //
 //pb:options given=*item before=.makeRoom
 type Fetch struct {
 	Number uint64 `pb:"1"`
-	After  uint64 `pb:"2"` // the position of the ledger that the states must show
+	After  uint64 `pb:"2"` // the ledger position that the states must include
 	Wants  []Want `pb:"3,write=.appendList,read=c.inFetch,type=Item"`
 }
 
@@ -136,7 +137,7 @@ type Want struct {
 	Summarise bool
 }
 
-// Fetched says that all deltas of a Fetch were sent.
+// Fetched reports that all deltas of a Fetch were sent.
 //
 //pb:options given=*item
 type Fetched struct {
@@ -145,27 +146,28 @@ type Fetched struct {
 	Summaries []Summary `pb:"3,write=.appendList,read=c.inFetched,type=Item"`
 }
 
-// Problem is why a variable was not sent.
+// Problem describes why a variable was not sent.
 type Problem struct {
 	Variable wire.ID
 	Denied   bool // otherwise the problem may be temporary
 	Reason   string
 }
 
-// Count says that a peer has the changes of a sequence up to a number.
+// Count announces that a peer has the changes of a sequence up to a number.
 type Count struct {
 	commit.Sequence
 	Number uint64
 }
 
-// Share is news of one variable for a peer.
+// Share is an update of one variable for a peer.
 //
 //pb:options decode=decodeShare before=.makeRoom
 type Share struct {
 	Variable wire.ID  `pb:"1,enc=appendName,get=decodeName,type=Item"`
-	Deltas   [][]byte `pb:"2,omitempty"` // of the base
-	More     bool     `pb:"3"`           // the next Share of the variable belongs to this one
-	// Answers is the Fetch that this completes; 0 for later news. Confirmed is when a silo confirmed the base last.
+	Deltas   [][]byte `pb:"2,omitempty"` // deltas of the base
+	More     bool     `pb:"3"`           // the next Share of the variable continues this one
+	// Answers is the number of the Fetch that this Share completes, or 0 for a later update. Confirmed is when a silo last
+	// confirmed the base.
 	Answers   uint64          `pb:"4"`
 	Confirmed int64           `pb:"5,zigzag"`
 	Receipts  []Receipt       `pb:"6"`
@@ -177,17 +179,16 @@ type Share struct {
 type Receipt struct {
 	Opening        crdt.Actor `pb:"1"`
 	commit.Receipt `pb:"2,omitempty,enc=.Append,dec=commit.DecodeReceipt,type=commit.Receipt"`
-	// Untold is the number of the last change whose refusal this receipt may lack. An answer of the ledger lists refusals
-	// only from the first change that was handed in.
+	// Untold is the number of the last change whose refusal this receipt may lack. An answer from the ledger lists refusals only
+	// from the first pushed change onwards.
 	Untold uint64 `pb:"3"`
 }
 
-// DecodeMessage is the inverse of [Message.Append]. What it returns shares b's memory. It trusts the lists that only a silo
-// sends.
+// DecodeMessage is the inverse of [Message.Append]. The result shares b's memory. It trusts the lists that only a silo sends.
 func DecodeMessage(b []byte) (Message, error) { return decodeMessage(b, true) }
 
-// DecodeOfDevice is DecodeMessage for what a device sends to a silo or a peer. It skips what only a silo sends, and takes
-// memory in proportion to b.
+// DecodeOfDevice is like DecodeMessage, for a message that a device sends to a silo or a peer. It skips the fields that only a
+// silo sends, and its memory use is proportional to the size of b.
 func DecodeOfDevice(b []byte) (Message, error) { return decodeMessage(b, false) }
 
 func decodeMessage(b []byte, ofSilo bool) (m Message, _ error) {
@@ -197,41 +198,42 @@ func decodeMessage(b []byte, ofSilo bool) (m Message, _ error) {
 	return m, nil
 }
 
-// decoder is what is kept while a Message is read.
+// decoder is the state that is kept while a Message is decoded.
 type decoder struct {
-	item   // the last one
+	item   // the last item that was decoded
 	ofSilo bool
 }
 
 func skip(wire.Field) error { return nil }
 
-func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
+func addChange(changes []commit.Change, f wire.Field) ([]commit.Change, error) {
 	b, err := f.Bytes()
 	if err != nil {
-		return all, err
+		return changes, err
 	}
-	return commit.DecodeChange(all, b)
+	return commit.DecodeChange(changes, b)
 }
 
-// decodeMark ignores more marks than a device keeps.
-func decodeMark(all []Mark, f wire.Field) ([]Mark, error) {
+// decodeMark appends the mark in f to marks. It ignores marks beyond the number that a device keeps.
+func decodeMark(marks []Mark, f wire.Field) ([]Mark, error) {
 	b, err := f.Bytes()
-	if err != nil || len(all) == MaxMarks+maxStoreMarks {
-		return all, err
+	if err != nil || len(marks) == MaxMarks+maxStoreMarks {
+		return marks, err
 	}
 
 	var m Mark
 	err = takeMark(b, &m)
-	return append(all, m), err
+	return append(marks, m), err
 }
 
-// item is a variable with what a list says of it. The kind is left out if it is that of the item before it.
+// item is one element of a list: a variable, with the data that the list has for it. The kind is omitted if it equals the kind of
+// the previous item.
 type item struct {
 	id       wire.ID    `pb:"1=Kind 2=Key"`
 	number   uint64     `pb:"3"` // a hash, a count, or 1 for a denial
 	bytes    []byte     `pb:"4"` // a digest, a delta or a reason
 	opening  crdt.Actor `pb:"5"`
-	checksum uint64     `pb:"6"` // of a Want, 1 asks for one
+	checksum uint64     `pb:"6"` // in a Want, 1 asks for a checksum
 }
 
 func named(id wire.ID) item { return item{id: id} }
@@ -242,10 +244,10 @@ func (p Problem) item() item {
 
 func (i item) problem() Problem { return Problem{i.id, i.number != 0, string(i.bytes)} }
 
-func appendItems[T any](b []byte, n protowire.Number, all []T, of func(T) item) []byte {
+func appendItems[T any](b []byte, n protowire.Number, list []T, toItem func(T) item) []byte {
 	kind := ""
-	for _, one := range all {
-		b = wire.AppendElement(b, n, of(one), func(b []byte, i item) []byte {
+	for _, element := range list {
+		b = wire.AppendElement(b, n, toItem(element), func(b []byte, i item) []byte {
 			if i.id.Kind() == kind {
 				i.id = wire.NewID("", i.id.Key())
 			} else {
@@ -259,7 +261,7 @@ func appendItems[T any](b []byte, n protowire.Number, all []T, of func(T) item) 
 	return b
 }
 
-// decode makes i the item that follows it.
+// decode replaces i with the next item of the list, which is encoded in f.
 func (i *item) decode(f wire.Field) error {
 	b, err := f.Bytes()
 	if err != nil {
@@ -296,7 +298,7 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 	case 15:
 		b = appendItems(b, n, m.Prunes, func(root crdt.Actor) item { return item{opening: root} })
 	case 24:
-		for _, f := range m.Follows { // they are few, and another appendItems makes a page larger
+		for _, f := range m.Follows { // they are few, and another instantiation of appendItems would enlarge the WebAssembly binary
 			b = protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), putItem(nil, &item{id: f.Prefix, number: f.Number}))
 		}
 	}

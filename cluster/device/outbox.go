@@ -16,12 +16,12 @@ type Send struct {
 
 // Effects are what the host of a Machine has to do.
 type Effects struct {
-	// Records are to be written together, after all earlier ones. They need not be durable, and may be tried again.
+	// Records must be written together, after all earlier records. They need not be durable, and the write may be retried.
 	Records []Record
 	Sends   []Send
-	// Changed are the variables that show something else now, or are held or not held anew.
+	// Changed lists the variables whose shown state has changed, or that have become held or are no longer held.
 	Changed []wire.ID
-	// Moved says that something has happened that a caller may be waiting for.
+	// Moved means that something has happened that a caller may be waiting for.
 	Moved bool
 }
 
@@ -39,11 +39,11 @@ func (o *outbox) write(r Record) { o.effects.Records = append(o.effects.Records,
 // store writes a record. A nil value deletes it.
 func (o *outbox) store(key string, value []byte) { o.write(Record{key, value}) }
 
-func (o *outbox) send(to PeerID, message Message) {
-	o.effects.Sends = append(o.effects.Sends, Send{to, message})
+func (o *outbox) send(dest PeerID, message Message) {
+	o.effects.Sends = append(o.effects.Sends, Send{dest, message})
 }
 
-// changed tells the host that a variable shows something else.
+// changed tells the host that the shown state of a variable has changed.
 func (o *outbox) changed(v *variable) {
 	o.effects.Changed = append(o.effects.Changed, v.id)
 	o.wake()
@@ -52,10 +52,11 @@ func (o *outbox) changed(v *variable) {
 // wake tells the host that something has happened that a caller may be waiting for.
 func (o *outbox) wake() { o.effects.Moved = true }
 
-// batch marks the messages to a peer as one batch, from the first that has a part of a base. It says whether there is such a message.
-func (o *outbox) batch(to PeerID) (begun bool) {
+// batch marks the messages to a peer as one batch, starting with the first that contains part of a base. It reports whether there
+// is such a message.
+func (o *outbox) batch(dest PeerID) (begun bool) {
 	for i := range o.effects.Sends {
-		if s := &o.effects.Sends[i]; s.To == to {
+		if s := &o.effects.Sends[i]; s.To == dest {
 			begun = begun || s.Message.Share != nil && len(s.Message.Share.Changes) == 0
 			s.Message.InBatch = begun
 		}

@@ -9,13 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A connection begins with meet: the device asks for the bases that it holds, says which changes it has (Counts), and ends
-// with a greeting. Once the peer has greeted too, serve sends each base that the peer has asked for, and offer sends the
-// changes that it lacks. Later, bases calls shareBase when a base moves, and other parts call shareLog when a log grows.
-// Changes go to peers only while the silo is not about to answer for them.
+// A connection begins with meet: the device asks for the bases that it holds, announces which changes it has (Counts), and ends
+// with a greeting. Once the peer has greeted too, serve sends each base that the peer has asked for, and offer sends the changes
+// that it lacks. Later, bases calls shareBase when a base advances, and other parts call shareLog when a log grows. Changes are
+// sent to peers only while no answer from the silo is expected for them.
 
-// peerSet has the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the changes of the
-// logs. For what peers send, see peerInput.
+// peerSet contains the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the
+// changes of the logs. For what peers send, see peerInput.
 type peerSet struct {
 	*env
 	openings *openings
@@ -27,76 +27,76 @@ type peerSet struct {
 	history  *history
 
 	all   []*peer
-	trees *tree.Forest[crdt.Actor, PeerID] // see trees.go
+	trees *tree.Forest[crdt.Actor, PeerID] // see peers_trees.go
 }
 
 // peer is one connection to another device of the same principal. peerSet and peerInput share it.
 type peer struct {
 	id PeerID
 
-	// What it has said of itself.
+	// What the peer has announced about itself.
 	greeted     bool
 	can         Abilities
-	vouchedTime int64                      // how much of clock.unsure the peer's clock has counted too; see dates.go
-	wants       map[wire.ID]*want          // the variables that it holds
+	vouchedTime int64                      // how much of clock.uncertainty the peer's clock confirms; see change_timestamps.go
+	wants       map[wire.ID]*peerWant      // the variables that it holds
 	prefixes    []wire.ID                  // the prefixes that it holds
-	released    map[wire.ID]bool           // variables that this device holds and the peer has released. They are not listed to it while they are empty
-	has         map[commit.Sequence]uint64 // changes that it needs no more
+	released    map[wire.ID]bool           // variables that this device holds and the peer has released; they are not listed to it while they are empty
+	has         map[commit.Sequence]uint64 // the last change of each sequence that it does not need
 
-	// What it was sent.
-	asked          map[wire.ID]*asked // what it was asked for
-	offeredUpTo    map[wire.ID]uint64 // the turn up to which a log was offered to it
-	allOfferedUpTo uint64             // the turn up to which all logs were offered to it, because of groups
-	stoppedAt      uint64             // the group at which offers have stopped, because a part of it has left the logs
-	marked         uint64             // history.marked when it was last sent the marks
+	// What the device has sent to the peer.
+	asked          map[wire.ID]*peerRequest // the variables that were requested from it
+	offeredUpTo    map[wire.ID]uint64       // the turn up to which a log was offered to it
+	allOfferedUpTo uint64                   // the turn up to which all logs were offered to it, because of groups
+	stoppedAt      uint64                   // the group at which offers have stopped, because part of it was removed from the logs
+	marksVersion   uint64                   // history.marksVersion when the marks were last sent to it
 	treeState
 
-	// What it has sent.
-	partial  *Share // whose rest is to come
-	arrivals arrivals
-	noRoom   bool             // one of its changes has found no room
-	ignored  map[wire.ID]bool // variables that are ignored, because it has sent something of them that the device could not take
+	// What the peer has sent.
+	partial      *Share // a Share whose remaining pieces are yet to arrive
+	arrivals     arrivals
+	overCapacity bool             // one of its changes was dropped for lack of capacity
+	ignored      map[wire.ID]bool // variables that are ignored, because the device could not accept something that the peer sent for them
 }
 
-// want is a variable that a peer has asked for.
-type want struct {
+// peerWant is a variable that a peer has asked for.
+type peerWant struct {
 	number uint64
-	digest []byte // until it is served
-	served bool   // its base has all that this device's has
+	digest []byte // kept until the base is served
+	served bool   // the peer's base contains all of this device's base
 }
 
-// asked is a variable that a peer was asked for.
-type asked struct {
+// peerRequest is a variable that was requested from a peer.
+type peerRequest struct {
 	number   uint64
 	served   bool
-	rejected bool // its copy was of another cut. It is asked again when the device has one
+	rejected bool // the peer's copy belonged to another cut; the request is repeated once the device has a copy
 }
 
-// Meet begins a connection to a peer, whose id is new and not Silo.
+// Meet begins a connection to a peer. id must be new and must not be Silo.
 func (m *Machine) Meet(id PeerID) { m.peers.meet(id) }
 
-// meet is [Machine.Meet].
+// meet implements [Machine.Meet].
 func (ps *peerSet) meet(id PeerID) {
 	p := &peer{
-		id: id, marked: ps.history.marked - 1, // differs from the count, so the first data carries the marks
-		wants: map[wire.ID]*want{}, released: map[wire.ID]bool{}, has: map[commit.Sequence]uint64{},
-		asked: map[wire.ID]*asked{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
+		id: id, marksVersion: ps.history.marksVersion - 1, // differs from the current version, so the first data carries the marks
+		wants: map[wire.ID]*peerWant{}, released: map[wire.ID]bool{}, has: map[commit.Sequence]uint64{},
+		asked: map[wire.ID]*peerRequest{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
 		treeState: treeState{pruned: map[crdt.Actor]bool{}, checkedUpTo: map[wire.ID]uint64{}},
 	}
 
 	ps.all = append(ps.all, p)
 	ps.out.wake()
-	all := ps.vars.sorted()
-	ps.ask(p, slices.Clone(all))
+	vars := ps.vars.sorted()
+	ps.ask(p, slices.Clone(vars))
 
 	var counts []Count
-	for _, v := range all {
-		at := map[crdt.Actor]int{}
+	for _, v := range vars {
+		countIndex := map[crdt.Actor]int{}
 		for _, e := range v.log {
-			if _, listed := at[e.Opening.Name]; !listed {
-				at[e.Opening.Name], counts = len(counts), append(counts, Count{Sequence: e.Sequence()})
+			if _, listed := countIndex[e.Opening.Name]; !listed {
+				countIndex[e.Opening.Name], counts = len(counts), append(counts, Count{Sequence: e.Sequence()})
 			}
-			counts[at[e.Opening.Name]].Number = e.Number
+			counts[countIndex[e.Opening.Name]].Number = e.Number
 		}
 	}
 
@@ -117,7 +117,7 @@ func (ps *peerSet) meet(id PeerID) {
 // Part ends a connection to a peer.
 func (m *Machine) Part(id PeerID) { m.peers.part(id) }
 
-// part is [Machine.Part].
+// part implements [Machine.Part].
 func (ps *peerSet) part(id PeerID) {
 	if !PeersLinked {
 		return
@@ -125,7 +125,7 @@ func (ps *peerSet) part(id PeerID) {
 
 	ps.all = slices.DeleteFunc(ps.all, func(p *peer) bool {
 		if p.id == id {
-			p.opening = 0 // what it has sent may still be in an inbox
+			p.opening = 0 // the peer's shares may still be in an inbox
 		}
 		return p.id == id
 	})
@@ -138,7 +138,7 @@ func (ps *peerSet) part(id PeerID) {
 // Peers returns how many peers are connected.
 func (m *Machine) Peers() int { return len(m.peers.all) }
 
-// find returns nil if the connection has ended.
+// find returns the peer with the given id, or nil if that connection has ended.
 func (ps *peerSet) find(id PeerID) *peer {
 	if i := slices.IndexFunc(ps.all, func(p *peer) bool { return p.id == id }); i >= 0 {
 		return ps.all[i]
@@ -146,28 +146,28 @@ func (ps *peerSet) find(id PeerID) *peer {
 	return nil
 }
 
-// send sends a message. One that has data also gets the marks, unless the peer has them.
+// send sends a message. If the message contains data, send attaches the marks, unless the peer already has them.
 func (ps *peerSet) send(p *peer, message Message) {
-	if hasData := message.Share != nil || message.Group != nil || message.Cut != nil; hasData && p.marked != ps.history.marked {
-		p.marked, message.Past = ps.history.marked, &Past{Marks: slices.Clone(ps.meta.marks)}
+	if hasData := message.Share != nil || message.Group != nil || message.Cut != nil; hasData && p.marksVersion != ps.history.marksVersion {
+		p.marksVersion, message.Past = ps.history.marksVersion, &Past{Marks: slices.Clone(ps.meta.marks)}
 	}
 	ps.out.send(p.id, message)
 }
 
-// forgetClocks forgets what the clocks of the peers have confirmed, because a silo has set that of the device.
+// forgetClocks forgets what the peers' clocks have confirmed, because a silo has set the device's clock.
 func (ps *peerSet) forgetClocks() {
 	for _, p := range ps.all {
 		p.vouchedTime = 0
 	}
 }
 
-// ask asks a peer for those of some variables that the device is to hold.
-func (ps *peerSet) ask(p *peer, all []*variable) {
-	all = slices.DeleteFunc(all, func(v *variable) bool { return !v.asked || v.barred })
-	for part := range slices.Chunk(all, MaxWants) {
+// ask asks a peer for those variables in vars that the device is to hold.
+func (ps *peerSet) ask(p *peer, vars []*variable) {
+	vars = slices.DeleteFunc(vars, func(v *variable) bool { return !v.asked || v.barred })
+	for part := range slices.Chunk(vars, MaxWants) {
 		f := &Fetch{Number: ps.fetcher.nextNumber()}
 		for _, v := range part {
-			f.Wants, p.asked[v.id] = append(f.Wants, v.want(v.base)), &asked{number: f.Number}
+			f.Wants, p.asked[v.id] = append(f.Wants, v.want(v.base)), &peerRequest{number: f.Number}
 		}
 		ps.send(p, Message{Fetch: f})
 	}
@@ -202,7 +202,7 @@ func (ps *peerSet) serve(p *peer, v *variable) {
 
 	pieces, err := v.baseState().Pieces(w.digest, batchBytes)
 	if err != nil {
-		delete(p.wants, v.id) // its build has another type of that name
+		delete(p.wants, v.id) // the peer's build has a different type under that name
 		return
 	}
 
@@ -222,18 +222,18 @@ func (ps *peerSet) serveAll(v *variable) {
 	}
 }
 
-// baseDropped has the next base of a variable served anew, because it may be older than the last.
+// baseDropped makes the device serve the next base of a variable from scratch, because it may be older than the previous base.
 func (ps *peerSet) baseDropped(id wire.ID) {
 	for _, p := range ps.all {
 		if w := p.wants[id]; w != nil && w.served {
-			*w = want{number: w.number}
+			*w = peerWant{number: w.number}
 		}
 	}
 }
 
-// shareBase passes the novelty and the new receipts of a base on to the peers, except to from, which has sent them. A peer
-// that does not hold the variable gets only the receipts, which tell it what it need not hand in.
-func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
+// shareBase forwards the novelty and the new receipts of a base to all peers except from, which sent them. A peer that does not
+// hold the variable gets only the receipts, which tell it which changes it need not push.
+func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, newReceipts []Receipt, removed []*entry) {
 	if !PeersLinked {
 		return
 	}
@@ -243,35 +243,35 @@ func (ps *peerSet) shareBase(v *variable, from *peer, novelty []byte, news []Rec
 			ps.ask(p, []*variable{v})
 		}
 
-		ps.tellKey(p, v)
+		ps.announceKey(p, v)
 		switch w := p.wants[v.id]; {
 		case w != nil && !w.served:
 			ps.serve(p, v)
 		case w != nil && len(novelty) > batchBytes && p != from:
-			ps.shareLarge(p, v, novelty, news)
-		case w != nil && len(novelty)+len(news) > 0 && p != from:
-			ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{novelty}, Confirmed: v.confirmed, Receipts: news}})
-		case w == nil && len(taken) > 0 && len(news) > 0 && p.greeted && p != from:
-			ps.send(p, Message{Share: &Share{Variable: v.id, Receipts: news}})
+			ps.shareLarge(p, v, novelty, newReceipts)
+		case w != nil && len(novelty)+len(newReceipts) > 0 && p != from:
+			ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{novelty}, Confirmed: v.confirmed, Receipts: newReceipts}})
+		case w == nil && len(removed) > 0 && len(newReceipts) > 0 && p.greeted && p != from:
+			ps.send(p, Message{Share: &Share{Variable: v.id, Receipts: newReceipts}})
 		}
 	}
 }
 
 // shareLarge sends a novelty in several messages.
-func (ps *peerSet) shareLarge(p *peer, v *variable, novelty []byte, news []Receipt) {
+func (ps *peerSet) shareLarge(p *peer, v *variable, novelty []byte, newReceipts []Receipt) {
 	state := v.lattice.New()
-	_, _ = state.Join(novelty)                 // the base has just returned it
-	pieces, _ := state.Pieces(nil, batchBytes) // only a digest can be wrong
+	_, _ = state.Join(novelty)                 // cannot fail: the base has just returned the novelty
+	pieces, _ := state.Pieces(nil, batchBytes) // Pieces fails only for an invalid digest
 	for piece := range pieces {
 		ps.send(p, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
 	}
 
-	ps.send(p, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: news}})
+	ps.send(p, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: newReceipts}})
 }
 
-// siloWillAnswer says whether the silo is about to answer for the changes of a variable. Peers then exchange none of them.
+// siloWillAnswer reports whether the silo is about to answer for the changes of a variable. Peers then exchange none of them.
 func (ps *peerSet) siloWillAnswer(v *variable) bool {
-	return ps.silo.online() && ps.silo.stalled == "" && v.waits == "" && !ps.groups.holdsUp(v)
+	return ps.silo.online() && ps.silo.stalled == "" && v.waitReason == "" && !ps.groups.isBlocked(v)
 }
 
 // shareLog is offer for all peers.
@@ -285,24 +285,24 @@ func (ps *peerSet) shareLog(v *variable) {
 	}
 }
 
-// offer sends a peer the changes of a variable that it lacks, after all groups that wait (offerGroups). It sends none while
-// the silo is about to answer for them, while hand-backs come before them, or while they depend on a friend's change, which
-// the peer may lack.
+// offer sends a peer the changes of a variable that it lacks, after all pending groups (offerGroups). It sends nothing while the
+// silo is about to answer for the changes, while resubmissions precede them, or while they depend on a friend's change, which the
+// peer may lack.
 func (ps *peerSet) offer(p *peer, v *variable) {
-	if !p.greeted || ps.siloWillAnswer(v) || len(v.log) == 0 || len(v.handBacks) > 0 || ps.friends.logNeedsFriend(v) || !ps.offerGroups(p) {
+	if !p.greeted || ps.siloWillAnswer(v) || len(v.log) == 0 || len(v.resubmissions) > 0 || ps.friends.logNeedsFriend(v) || !ps.offerGroups(p) {
 		return
 	}
-	ps.sendChanges(p, ps.offered(p, v))
+	ps.sendChanges(p, ps.entriesToOffer(p, v))
 }
 
-// offerAgain has all logs offered from their beginnings, because their entries have got other turns.
+// offerAgain restarts the offers of all logs from their beginnings, because their entries have new turns.
 func (ps *peerSet) offerAgain() {
 	for _, p := range ps.all {
 		clear(p.offeredUpTo)
 	}
 }
 
-// expose returns e as it is sent to p. It notes that p has the change, and may hand it in.
+// expose returns e in the form in which it is sent to p. It records that p has the change, and may push it.
 func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
 	ps.clock.noteAhead(ps.vars.byID[e.Variable], e, p.vouchedTime)
 	p.has[e.Sequence()] = max(p.has[e.Sequence()], e.Number)
@@ -314,7 +314,7 @@ func (ps *peerSet) expose(p *peer, e *entry) commit.Change {
 	return c
 }
 
-// sendChanges sends those of some entries of one variable that a peer lacks.
+// sendChanges sends a peer those of the given entries that it lacks. All entries belong to one variable.
 func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 	var changes []commit.Change
 	var sent []*entry
@@ -334,52 +334,52 @@ func (ps *peerSet) sendChanges(p *peer, entries []*entry) {
 	}
 }
 
-// offerGroups sends a peer the groups that it lacks, each after all changes before it. It says whether later changes may follow.
+// offerGroups sends a peer the groups that it lacks, each after all changes before it. It reports whether later changes may follow.
 func (ps *peerSet) offerGroups(p *peer) bool {
 	if len(ps.groups.byID) == 0 || p.allOfferedUpTo >= ps.groups.lastTurn {
 		return true
 	}
-	if p.can&CanGroup == 0 || ps.logs.handingBack > 0 || ps.friends.carries(ps.groups.lastTurn) { // the peer may lack the changes of friends
+	if p.can&CanGroup == 0 || ps.logs.resubmitting > 0 || ps.friends.carries(ps.groups.lastTurn) { // the peer may lack the changes from friends
 		return false
 	}
 
-	for all := ps.logs.since(p.allOfferedUpTo); len(all) > 0 && all[0].turn <= ps.groups.lastTurn; {
+	for entries := ps.logs.since(p.allOfferedUpTo); len(entries) > 0 && entries[0].turn <= ps.groups.lastTurn; {
 		n := 1
-		for n < len(all) && all[n].travelsWith(all[n-1]) {
+		for n < len(entries) && entries[n].batchesWith(entries[n-1]) {
 			n++
 		}
 
-		switch together := all[:n]; {
-		case !together[0].Grouped() && !ps.config.faults.loneGroups.On():
-			ps.sendChanges(p, together)
-		case together[0].Grouped() && slices.ContainsFunc(together, p.lacks):
-			if isPartialGroup(together) { // the peer gets it with the bases
-				p.stoppedAt = together[0].Group.ID
+		switch batch := entries[:n]; {
+		case !batch[0].Grouped() && !ps.config.faults.loneGroups.On():
+			ps.sendChanges(p, batch)
+		case batch[0].Grouped() && slices.ContainsFunc(batch, p.lacks):
+			if isPartialGroup(batch) { // the peer gets the group with the bases
+				p.stoppedAt = batch[0].Group.ID
 				return false
 			}
 
-			g := &Grouped{Refused: together[0].hidden}
-			for _, e := range together {
+			g := &Grouped{Refused: batch[0].hidden}
+			for _, e := range batch {
 				g.Changes = append(g.Changes, ps.expose(p, e))
 			}
 
-			g.Dates = datesOf(together)
+			g.Dates = datesOf(batch)
 			ps.send(p, Message{Group: g})
 		}
 
-		all = all[n:]
+		entries = entries[n:]
 	}
 
 	p.allOfferedUpTo = ps.groups.lastTurn
 	return true
 }
 
-// travelsWith says whether an entry can be in one message with the one before it.
-func (e *entry) travelsWith(before *entry) bool {
-	return e.Group.Follows(before.Group) || !e.Grouped() && !before.Grouped() && e.Variable == before.Variable
+// batchesWith reports whether e can be sent in the same message as the previous entry.
+func (e *entry) batchesWith(previous *entry) bool {
+	return e.Group.Follows(previous.Group) || !e.Grouped() && !previous.Grouped() && e.Variable == previous.Variable
 }
 
-// resumeOffers goes on with the offers that have stopped at a partial group, once all of that group has left the logs.
+// resumeOffers resumes the offers that have stopped at a partial group, once that whole group has been removed from the logs.
 func (ps *peerSet) resumeOffers() {
 	for _, p := range ps.all {
 		if PeersLinked && p.stoppedAt != 0 && ps.groups.byID[p.stoppedAt] == nil {
@@ -398,9 +398,9 @@ func (ps *peerSet) sendFollow(f Follow) {
 	}
 }
 
-// takeFollow notes which keys a peer wants to hear of, and names those that the device has.
-func (ps *peerSet) takeFollow(p *peer, f Follow) {
-	others := p.prefixes[:0] // smaller in a browser than slices.DeleteFunc
+// handleFollow records a peer's subscription to a prefix, and announces the keys under it that the device has.
+func (ps *peerSet) handleFollow(p *peer, f Follow) {
+	others := p.prefixes[:0] // smaller in WebAssembly than slices.DeleteFunc
 	for _, id := range p.prefixes {
 		if id != f.Prefix {
 			others = append(others, id)
@@ -414,32 +414,32 @@ func (ps *peerSet) takeFollow(p *peer, f Follow) {
 
 	p.prefixes = append(p.prefixes, f.Prefix)
 	for _, v := range ps.vars.matching(func(v *variable) bool { return Under(v.id, f.Prefix) }) {
-		ps.tellKey(p, v)
+		ps.announceKey(p, v)
 	}
 }
 
-func (ps *peerSet) tellKeys() {
+func (ps *peerSet) announceKeys() {
 	if !PeersLinked {
 		return
 	}
 
 	for _, p := range ps.all {
 		for _, v := range ps.vars.sorted() {
-			ps.tellKey(p, v)
+			ps.announceKey(p, v)
 		}
 	}
 }
 
-// mustNameKey says whether p must be told of v, a key of a range, so that it does not take the key for a new one. A variable
-// that reads as empty may still have the removals of a group.
-func (ps *peerSet) mustNameKey(p *peer, v *variable) bool {
-	return !vacant(v.baseState()) || !isEmpty(v) && ps.meta.grouped.Has(v.id) && !p.released[v.id]
+// mustAnnounceKey reports whether p must be told about v, a key of a range, so that p does not mistake it for a new key. A
+// variable that reads as empty may still contain the removals of a group.
+func (ps *peerSet) mustAnnounceKey(p *peer, v *variable) bool {
+	return !isVacant(v.baseState()) || !isEmpty(v) && ps.meta.grouped.Has(v.id) && !p.released[v.id]
 }
 
-// tellKey names a variable to a peer that holds one of its prefixes, and has not asked for it.
-func (ps *peerSet) tellKey(p *peer, v *variable) {
+// announceKey announces a variable to a peer that holds one of its prefixes, and has not asked for it.
+func (ps *peerSet) announceKey(p *peer, v *variable) {
 	for _, prefix := range p.prefixes {
-		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.display.unreadable(v) == nil && ps.mustNameKey(p, v) {
+		if Under(v.id, prefix) && p.wants[v.id] == nil && ps.display.unreadable(v) == nil && ps.mustAnnounceKey(p, v) {
 			ps.send(p, Message{Listed: &Listed{Prefix: prefix, Keys: []string{v.id.Key()}}})
 			return
 		}

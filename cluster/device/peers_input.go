@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// peerInput takes what peers send. A base, a change or a group passes three stages:
+// peerInput handles what peers send. A base, a change or a group passes through three stages:
 //
-//  1. It is put together and checked.
-//  2. It waits among the peer's arrivals while it could show a part of a group (peers_cut.go).
+//  1. It is reassembled and validated.
+//  2. It waits among the peer's arrivals while it could show part of a group (peers_cut.go).
 //  3. A base or a single change waits in the inbox of its variable while the silo is about to answer for that variable.
 //
 // peerInput maintains peer.arrivals and variable.inbox.
@@ -31,25 +31,25 @@ type peerInput struct {
 	holds    *holds
 }
 
-// peerShare is a Share that has arrived whole.
+// peerShare is a Share that has been received completely.
 type peerShare struct {
 	*Share
-	from  *peer
-	based bool // with its deltas, the base has all that the peer's had
+	from    *peer
+	hasBase bool // after joining its deltas, the base contains all of the peer's base
 }
 
 // maxPeerWants bounds the variables that a peer may ask for.
 const maxPeerWants = 1 << 16
 
-var errElsewhere = errors.New("a peer has sent a change that belongs elsewhere")
+var errMisplacedChange = errors.New("a peer has sent a change that belongs elsewhere")
 
-var errTorn = errors.New("a peer has begun to send another variable in the middle of one")
+var errInterleavedShare = errors.New("a peer has begun to send another variable in the middle of one")
 
-var errRoom = errors.New("changes of the peer found no room here, and do now: it is to connect again")
+var errCapacityFreed = errors.New("changes from the peer were dropped for lack of capacity, and would fit now: the peer must reconnect")
 
-// receive takes a message of a peer. After an error the connection is to be ended.
+// receive handles a message from a peer. After an error the host must close the connection.
 func (pi *peerInput) receive(p *peer, message Message) error {
-	pi.history.takeMarks(p.id, message.Past)
+	pi.history.recordMarks(p.id, message.Past)
 	for _, id := range message.Release {
 		delete(p.wants, id)
 		if p.asked[id] != nil {
@@ -62,11 +62,11 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 		p.has[c.Sequence] = max(p.has[c.Sequence], c.Number)
 	}
 
-	pi.peers.takeTrees(p, message)
+	pi.peers.handleTreeFields(p, message)
 	if f := message.Fetch; f != nil {
 		for _, w := range f.Wants {
 			delete(p.released, w.Variable)
-			p.wants[w.Variable] = &want{number: f.Number, digest: w.Digest}
+			p.wants[w.Variable] = &peerWant{number: f.Number, digest: w.Digest}
 			if v := pi.vars.byID[w.Variable]; v != nil {
 				pi.peers.serve(p, v)
 			}
@@ -78,57 +78,58 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	}
 
 	for _, f := range message.Follows {
-		pi.peers.takeFollow(p, f)
+		pi.peers.handleFollow(p, f)
 	}
 
 	if message.Listed != nil {
-		pi.ranges.listed(message.Listed, false, pi.holds.borrow)
+		pi.ranges.handleListed(message.Listed, false, pi.holds.borrow)
 	}
 
 	if message.Greeted {
 		now := pi.clock.now()
 
-		// The device is sure only of the time now-unsure. The peer's clock vouches for as much of the rest as it has counted
-		// too, provided that the peer waits for the dates of writes (dates.go).
+		// The device is certain only of the time now-uncertainty. The peer's clock confirms as much of the remainder as it has
+		// counted too, provided that the peer waits for the timestamps of writes (change_timestamps.go).
 		p.greeted = true
 		p.can = message.Can
 		p.vouchedTime = 0
 		if p.can&canWait != 0 {
-			p.vouchedTime = max(0, min(message.Now, now)-(now-pi.clock.unsure))
+			p.vouchedTime = max(0, min(message.Now, now)-(now-pi.clock.uncertainty))
 		}
 
-		all := pi.vars.sorted()
-		for _, v := range all { // first, because a group follows all bases
+		vars := pi.vars.sorted()
+		for _, v := range vars { // first, because a group follows all bases
 			pi.peers.serve(p, v)
 		}
 
-		for _, v := range all {
+		for _, v := range vars {
 			pi.peers.offer(p, v)
 		}
 	}
 
 	if message.Cut != nil {
-		pi.takeCut(p, message.Cut)
+		pi.handleCut(p, message.Cut)
 	}
 
 	switch {
 	case message.Share == nil && message.Group == nil:
 		return nil
-	// Changes of this peer were dropped for lack of room, and there is room now. Only a new connection has them sent again.
-	case p.noRoom && pi.logs.bytes < pi.config.MaxPending/8:
-		return errRoom
+		// Changes from this peer were dropped for lack of capacity, and there is capacity now. The peer sends them again only on a
+		// new connection.
+	case p.overCapacity && pi.logs.bytes < pi.config.MaxPending/8:
+		return errCapacityFreed
 	case message.Share != nil:
-		return pi.takeShare(p, message.Share, message.InBatch)
+		return pi.handleShare(p, message.Share, message.InBatch)
 	}
 
-	return pi.hearGroup(p, message.Group, message.InBatch)
+	return pi.handleGroup(p, message.Group, message.InBatch)
 }
 
-// takeShare puts the pieces of a Share together, checks the whole, and appends it to the peer's arrivals.
-func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
+// handleShare reassembles the pieces of a Share, validates the result, and appends it to the peer's arrivals.
+func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
-			return errTorn
+			return errInterleavedShare
 		}
 		s.Deltas = append(first.Deltas, s.Deltas...)
 		p.partial = nil
@@ -147,7 +148,7 @@ func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 	for _, c := range s.Changes {
 		bytes += c.Size()
 		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" || c.Group != (commit.Group{}) {
-			return errElsewhere
+			return errMisplacedChange
 		}
 		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
 	}
@@ -162,7 +163,7 @@ func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 	}
 
 	if p.ignored[s.Variable] || weighShare(pi.vars.lattice(s.Variable), s) != nil {
-		p.ignored[s.Variable] = true // what follows may depend on it; the silo brings all
+		p.ignored[s.Variable] = true // what follows may depend on this share; the silo will send everything
 		return nil
 	}
 
@@ -194,12 +195,12 @@ func weighShare(l wire.Lattice, s *Share) error {
 	return nil
 }
 
-// hearGroup checks a peer's group, and appends it to the peer's arrivals.
-func (pi *peerInput) hearGroup(p *peer, g *Grouped, inBatch bool) error {
-	bytes, ignored := 0, len(p.ignored) > 0 || pi.logs.handingBack > 0 // it may depend on what the device lacks
+// handleGroup checks a peer's group, and appends it to the peer's arrivals.
+func (pi *peerInput) handleGroup(p *peer, g *Grouped, inBatch bool) error {
+	bytes, ignored := 0, len(p.ignored) > 0 || pi.logs.resubmitting > 0 // the group may depend on changes that the device lacks
 	for i, c := range g.Changes {
 		if !c.Grouped() || i > 0 && !c.Group.Follows(g.Changes[i-1].Group) || c.Refusal != 0 || c.Reason != "" || nameBytes(c.Variable) > maxName {
-			return errElsewhere
+			return errMisplacedChange
 		}
 
 		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
@@ -217,8 +218,8 @@ func (pi *peerInput) hearGroup(p *peer, g *Grouped, inBatch bool) error {
 	return pi.arrive(p, arrival{group: g, bytes: bytes}, inBatch)
 }
 
-// takeGroup adds the changes of a peer's group to their logs, all or none.
-func (pi *peerInput) takeGroup(p *peer, g *Grouped, bytes int) {
+// applyGroup adds the changes of a peer's group to their logs, either all of them or none.
+func (pi *peerInput) applyGroup(p *peer, g *Grouped, bytes int) {
 	touched := pi.vars.matching(func(v *variable) bool { return len(v.inbox) > 0 })
 	for _, v := range touched {
 		pi.readInbox(v)
@@ -240,13 +241,13 @@ func (pi *peerInput) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variab
 		if !pi.openings.has(v, c) {
 			lacking = append(lacking, i)
 		} else if !refused {
-			_, refused = pi.openings.fate(v, &c)
+			_, refused = pi.openings.outcome(v, &c)
 		}
 
 		pi.vars.forgetIfUnused(v)
 	}
 
-	if lacking == nil || !pi.hasRoom(p, bytes) {
+	if lacking == nil || !pi.hasCapacity(p, bytes) {
 		return nil
 	}
 
@@ -272,7 +273,7 @@ func (pi *peerInput) exchangeWithPeers(v *variable) {
 	pi.peers.shareLog(v)
 }
 
-// readInbox takes what peers have sent of a variable.
+// readInbox applies what peers have sent for a variable.
 func (pi *peerInput) readInbox(v *variable) {
 	if !PeersLinked {
 		return
@@ -282,7 +283,7 @@ func (pi *peerInput) readInbox(v *variable) {
 	v.inbox = nil
 
 	for _, s := range inbox {
-		if s.based || !v.asked {
+		if s.hasBase || !v.asked {
 			pi.absorbShared(v, s)
 		}
 
@@ -293,66 +294,67 @@ func (pi *peerInput) readInbox(v *variable) {
 	}
 
 	if len(inbox) > 0 && (v.arrived || len(v.early)+len(v.staged)+len(v.answered) > 0) {
-		pi.bases.settle(v) // a peer's receipt may have answered the change that these were waiting for
+		pi.bases.settle(v) // a peer's receipt may have answered the change that the staged data was waiting for
 	}
 }
 
-// absorbShared takes the base and the receipts of a share.
+// absorbShared applies the base and the receipts of a share.
 func (pi *peerInput) absorbShared(v *variable, s peerShare) {
-	if s.based && s.Confirmed > v.confirmed {
+	if s.hasBase && s.Confirmed > v.confirmed {
 		pi.vars.confirm(v, s.Confirmed)
 		pi.out.changed(v)
 	}
 
 	if !v.asked { // no base has these changes, so they can wait for a silo's answer
-		s.Receipts = slices.DeleteFunc(slices.Clone(s.Receipts), func(r Receipt) bool { return slices.ContainsFunc(v.log, r.leavesOpen) })
+		s.Receipts = slices.DeleteFunc(slices.Clone(s.Receipts), func(r Receipt) bool { return slices.ContainsFunc(v.log, r.mayLackRefusal) })
 	}
 
-	pi.bases.absorb(v, s.from, s.Deltas, s.Receipts, s.based, func(e *entry) bool {
-		r := find(s.Receipts, e.Opening.Name)
+	pi.bases.absorb(v, s.from, s.Deltas, s.Receipts, s.hasBase, func(e *entry) bool {
+		r := findReceipt(s.Receipts, e.Opening.Name)
 		if r == nil || e.Number > r.Count {
 			return false
 		}
 
-		// The base may contain e, so e must leave the log. But nobody knows whether it was refused, and the application is
-		// told so.
-		if r.leavesOpen(e) {
+		// The base may contain e, so e must be removed from the log. But nobody knows whether it was refused, and the application
+		// is told so.
+		if r.mayLackRefusal(e) {
 			e.Refusal = commit.CauseForgotten
 		}
 
-		pi.openings.conclude(e, &r.Receipt)
+		pi.openings.applyReceipt(e, &r.Receipt)
 		return true
 	})
 
-	if v.awaitsRight && !v.onlyLocal() { // the peer has handed its first change in
+	if v.awaitsPermission && !v.onlyLocal() { // the peer has pushed the variable's first change
 		pi.fetcher.enqueue(v)
 	}
 }
 
-// leavesOpen says whether a peer's receipt counts a change of this store, but may not know that it was refused.
-func (r Receipt) leavesOpen(e *entry) bool {
+// mayLackRefusal reports whether a peer's receipt counts a change of this store, but may not know that it was refused.
+func (r Receipt) mayLackRefusal(e *entry) bool {
 	return e.own && !e.done && e.Opening.Name == r.Opening && e.Number <= r.Untold
 }
 
-// adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
+// adopt adds a peer's change to the log, unless the device already has it. A change that exceeds the capacity stays with the
+// peer.
 func (pi *peerInput) adopt(v *variable, p *peer, c commit.Change, notBefore int64) {
 	duplicate := pi.openings.has(v, c)
 	pi.peers.arrived(p, c.Opening.Name, duplicate)
-	if !duplicate && pi.hasRoom(p, c.Size()) {
+	if !duplicate && pi.hasCapacity(p, c.Size()) {
 		pi.logShared(v, p, c, notBefore)
 	}
 }
 
-// hasRoom says whether changes of a peer fit into half of Config.MaxPending. After one change has not fitted, no later one
-// is taken from this connection, because it may depend on the first.
-func (pi *peerInput) hasRoom(p *peer, bytes int) bool {
-	p.noRoom = p.noRoom || pi.logs.bytes+bytes > pi.config.MaxPending/2
-	return !p.noRoom
+// hasCapacity reports whether changes from a peer fit into half of Config.MaxPending. After one change has not fitted, no later
+// change is accepted from this connection, because it may depend on the first.
+func (pi *peerInput) hasCapacity(p *peer, bytes int) bool {
+	p.overCapacity = p.overCapacity || pi.logs.bytes+bytes > pi.config.MaxPending/2
+	return !p.overCapacity
 }
 
-// logShared stores and shows a change of a peer.
+// logShared stores and shows a change from a peer.
 func (pi *peerInput) logShared(v *variable, p *peer, c commit.Change, notBefore int64) {
-	e := &entry{Change: c, position: pi.logs.nextPosition(), exposed: true, due: pi.clock.ticks + holdBackTicks, notBefore: notBefore}
+	e := &entry{Change: c, position: pi.logs.nextPosition(), exposed: true, holdBackUntil: pi.clock.ticks + holdBackTicks, notBefore: notBefore}
 	pi.logs.addBytes(e.Size())
 	pi.out.write(e.record())
 	pi.holds.logChange(v, e)

@@ -2,6 +2,6 @@
 
 package device
 
-// PeersLinked says whether the program has the code for peers. The build tag martinelli_worker leaves it out, for a smaller
+// PeersLinked reports whether the program has the code for peers. The build tag martinelli_worker leaves it out, for a smaller
 // download: the worker of a web page has no WebRTC.
 const PeersLinked = true

@@ -158,7 +158,7 @@ func TestAGroupWaitsWholeForTheEditOfAnotherOpening(t *testing.T) {
 	w.restart(d)
 	group(action{id: 3}, action{id: 4})          // elsewhere
 	group(action{id: 5}, action{id: 6, how: 12}) // only the second follows the first group
-	w.mutated.groups = true                      // so the messages have room
+	w.mutated.groups = true                      // so the messages have enough capacity
 	w.connect(d)
 	w.until(func() bool { return w.applied != 1 })
 	require.Equal(t, ids(0b11111), w.applied)

@@ -8,16 +8,16 @@ import (
 // This file begins and ends sessions with a silo, and passes each field of the silo's messages to the part that it concerns.
 
 const (
-	// MaxChanges bounds the changes of one hand-in, and MaxWants the variables of one fetch.
+	// MaxChanges bounds the changes of one push, and MaxWants the variables of one fetch.
 	MaxChanges, MaxWants = 512, 256
-	// batchBytes is the size at which a message takes no more changes or digests.
+	// batchBytes is the size at which no more changes or digests are added to a message.
 	batchBytes = 256 << 10
-	// stallTicks is how long a hand-in may take before peers get its changes. retryTicks is how often something is tried
-	// again that the silo could not do.
+	// stallTicks is how long a push may take before its changes are sent to peers. retryTicks is the interval at which requests
+	// that the silo could not serve are retried.
 	stallTicks, retryTicks = 4, 4
 )
 
-// Welcome is what a silo says when a session begins.
+// Welcome is what a silo sends when a session begins.
 type Welcome struct {
 	Cluster, Principal string
 	Now                int64
@@ -27,12 +27,12 @@ type Welcome struct {
 
 // Connect begins a session with a silo. The error is a *Mismatch, unless the welcome is malformed.
 func (m *Machine) Connect(w Welcome) error {
-	past, err := DecodePast([]byte(w.Past)) // without it, the silo counts as one of an earlier release
+	past, err := DecodePast([]byte(w.Past)) // a silo that sends no Past is treated as an earlier release
 	if err != nil {
 		return err
 	}
 
-	era, err := m.history.admit(w, past)
+	epoch, err := m.history.admit(w, past)
 	if err != nil {
 		return err
 	}
@@ -44,12 +44,12 @@ func (m *Machine) Connect(w Welcome) error {
 	now := m.clock.read()
 	m.setClock(w.Now, w.Now-now)
 	m.meta.store()
-	m.silo.begin(era, past.Can, w.Now)
+	m.silo.begin(epoch, past.Can, w.Now)
 	m.clock.beginSession(now)
 	m.resetSession()
 	m.queue.retryParked()
 	m.queue.requeue()
-	m.ageing.prepareOld()
+	m.ageing.beginSession()
 
 	for _, v := range m.vars.sorted() {
 		for _, e := range v.log {
@@ -57,7 +57,7 @@ func (m *Machine) Connect(w Welcome) error {
 		}
 
 		if v.denied == ErrDropped.Error() {
-			_ = m.holds.borrow(v.id) // the silos may declare it again. Without room, the next read asks
+			_ = m.holds.borrow(v.id) // the silos may declare it again; if the device is at capacity, the next read requests it
 		}
 
 		m.fetcher.refresh(v.id)
@@ -76,56 +76,56 @@ func (m *Machine) Disconnect() {
 		return
 	}
 
-	m.silo.stayAwake()
+	m.silo.noteAlive()
 	m.confirm()
-	m.clock.endSession(m.silo.awake)
+	m.clock.endSession(m.silo.aliveAt)
 	m.silo.end()
 	m.resetSession()
 
 	for _, v := range m.vars.sorted() {
 		v.endSession()
-		m.vars.setWaits(v, "")
+		m.vars.setWaitReason(v, "")
 		m.peerInput.exchangeWithPeers(v)
 	}
 
 	m.peerInput.retryArrivals()
 }
 
-// resetSession has the parts forget what holds for one session only.
+// resetSession makes the parts forget their per-session state.
 func (m *Machine) resetSession() {
 	m.fetcher.reset()
 	m.cuts.reset()
 	m.ageing.reset()
-	m.handIns.reset()
+	m.pusher.reset()
 }
 
-// fromSilo takes a message of the silo.
+// fromSilo handles a message from the silo.
 func (m *Machine) fromSilo(message Message) {
 	if m.friends != nil {
 		m.friends.bases.heard(message)
 	}
 
 	if message.Now != 0 {
-		if offset, valid := m.clock.answered(message.Now); valid {
+		if offset, valid := m.clock.handleTimeAnswer(message.Now); valid {
 			m.setClock(message.Now, offset)
 		}
 	}
 
 	m.silo.heard()
-	m.history.takeMarks(Silo, message.Past)
+	m.history.recordMarks(Silo, message.Past)
 	if cut := message.Cut; cut != nil {
 		m.cuts.noteSilo(cut.Position)
 		m.bases.noteGrouped(cut.Grouped)
 	}
 
-	// Deltas of a fetch that is under way are stored below, if they are still staged then; see pieces.go.
+	// Deltas of a fetch that is in flight are stored below, if they are still staged then; see fetch_pieces.go.
 	var pieces []commit.Delta
 	for _, d := range message.Deltas {
 		m.holds.holdAgain(d.Variable)
 		if v := m.vars.byID[d.Variable]; v != nil && v.asked {
-			// In a cluster with groups, deltas without a Cut belong to a fetch. If v has none under way, they are of a fetch
-			// from before v was released, and perhaps of a later cut. So fetch v again before they settle.
-			if message.Cut == nil && v.fetch == 0 && m.cuts.ofSilo != 0 {
+			// In a cluster with groups, deltas without a Cut belong to a fetch. If v has no fetch in flight, they belong to a
+			// fetch from before v was released, and perhaps to a later cut. So fetch v again before they settle.
+			if message.Cut == nil && v.fetch == 0 && m.cuts.siloCut != 0 {
 				m.fetcher.refresh(v.id)
 			}
 
@@ -139,13 +139,13 @@ func (m *Machine) fromSilo(message Message) {
 	}
 
 	if message.Handed != nil {
-		m.handIns.handed(message.Handed, message.Tombstone)
+		m.pusher.handleAnswer(message.Handed, message.Tombstone)
 	}
 	if message.Failed != "" {
-		m.handIns.fail(message.Failed)
+		m.pusher.fail(message.Failed)
 	}
 	if message.Fetched != nil {
-		m.fetched(message.Fetched)
+		m.handleFetched(message.Fetched)
 	}
 
 	for _, d := range pieces { // most fetches are one message, and are in their bases by now
@@ -169,19 +169,19 @@ func (m *Machine) fromSilo(message Message) {
 		m.confirm()
 	}
 	if message.Listed != nil {
-		m.ranges.listed(message.Listed, true, m.holds.borrow)
+		m.ranges.handleListed(message.Listed, true, m.holds.borrow)
 	}
 
-	m.bases.followCut() // before more is asked for
+	m.bases.followCut() // before anything more is requested
 
-	// The right to read a variable that was created here may have come (create.go).
+	// Permission to read a variable that was created here may have been granted (hold_create.go).
 	if message.Confirmed || message.Handed != nil && message.Handed.Pos != 0 {
-		m.ranges.askForNew()
+		m.ranges.retryCreated()
 	}
 }
 
-// fetched takes the end of a fetch.
-func (m *Machine) fetched(f *Fetched) {
+// handleFetched handles the end of a fetch.
+func (m *Machine) handleFetched(f *Fetched) {
 	problems := map[wire.ID]Problem{}
 	for _, p := range f.Problems {
 		problems[p.Variable] = p
@@ -189,7 +189,7 @@ func (m *Machine) fetched(f *Fetched) {
 
 	for _, s := range f.Summaries {
 		if v := m.vars.byID[s.Variable]; v != nil && v.fetch == f.Number {
-			v.audit.theirs = s
+			v.audit.summary = s
 		}
 	}
 
@@ -204,19 +204,19 @@ func (m *Machine) fetched(f *Fetched) {
 		m.out.wake()
 
 		switch p, failed := problems[v.id]; {
-		case p.Denied && p.Reason != wire.ErrDeleted.Error() && m.expectsRight(v, f.Number) && !m.config.faults.earlyDenial.On():
-			m.fetcher.awaitRight(v, f.Number)
+		case p.Denied && p.Reason != wire.ErrDeleted.Error() && m.expectsPermission(v, f.Number) && !m.config.faults.earlyDenial.On():
+			m.fetcher.awaitPermission(v, f.Number)
 		case p.Denied:
 			m.holds.refuse(v, p.Reason, f.Number)
 		case failed:
 			v.stale = true
-			m.handIns.postpone(v, p.Reason)
+			m.pusher.postpone(v, p.Reason)
 		default:
 			v.arrived = true
 			v.audit.differs = false
 			v.created = false
 			v.denied = ""
-			m.vars.setWaits(v, "")
+			m.vars.setWaitReason(v, "")
 			m.vars.confirm(v, m.clock.now())
 
 			if hidden {
@@ -233,22 +233,22 @@ func (m *Machine) fetched(f *Fetched) {
 	}
 }
 
-// confirm notes that the silo lets the device read all that it follows.
+// confirm records that the silo lets the device read all variables that it follows.
 func (m *Machine) confirm() {
 	for _, v := range m.vars.sorted() {
 		if m.silo.follows(v) {
-			m.vars.confirm(v, m.silo.awake)
+			m.vars.confirm(v, m.silo.aliveAt)
 		}
 	}
 }
 
-// Current says whether the base of a variable has been compared with a replica in this session, and follows it.
+// Current reports whether the base of a variable has been compared with a replica in this session, and follows it.
 func (m *Machine) Current(id wire.ID) bool {
 	v := m.vars.byID[id]
-	return v != nil && (m.silo.follows(v) && !v.arrived || v.awaitsRight)
+	return v != nil && (m.silo.follows(v) && !v.arrived || v.awaitsPermission)
 }
 
-// Postponed says whether the silo could not serve a variable when it was asked last.
+// Postponed reports whether the silo could not serve a variable when it was last asked.
 func (m *Machine) Postponed(id wire.ID) bool {
 	return m.vars.byID[id] != nil && m.cuts.whyMissing(m.vars.byID[id]) != ""
 }

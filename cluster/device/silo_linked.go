@@ -2,5 +2,5 @@
 
 package device
 
-// siloLinked is false in a page. That is never a silo, so it leaves out the codecs that only a silo needs.
+// siloLinked is false in a build for a web page. A page is never a silo, so it omits the codecs that only a silo needs.
 const siloLinked = true

@@ -117,7 +117,7 @@ func (w *world) change(d *simDevice) {
 	}
 }
 
-// canTell says whether the oracle can tell what a change of a state observes. It cannot if that shows a change twice, or if a change
+// canTell reports whether the oracle can tell what a change of a state observes. It cannot if that shows a change twice, or if a change
 // that will be refused hides one of the two.
 func (w *world) canTell(v *variable, state *tracedState) bool {
 	logged := loggedIDs(v)
@@ -161,8 +161,8 @@ func (w *world) changeAtSilo(at int) {
 func (w *world) wrong(state *tracedState, exact bool) string {
 	got := w.subject.read(state.inner)
 
-	// An addition that is handed back may replace fewer additions of its element than it did, so a removal may leave one.
-	lenient := w.lostEra != 0 && strings.HasSuffix(w.id.Kind(), "set") && w.id.Kind() != "of-set" && w.id.Kind() != "gset"
+	// An addition that is resubmitted may replace fewer additions of its element than it did, so a removal may leave one.
+	lenient := w.lostEpoch != 0 && strings.HasSuffix(w.id.Kind(), "set") && w.id.Kind() != "of-set" && w.id.Kind() != "gset"
 	if want := w.subject.read(w.ideal(state.ids)).elements; got.elements != want && !lenient {
 		return fmt.Sprintf("shows %s, not %s", got.elements, want)
 	}
@@ -238,19 +238,19 @@ func (w *world) check() {
 			continue
 		}
 
-		// It may show twice what somebody has handed in whose receipt it has not heard of.
+		// It may show a change twice if somebody else has pushed it and its receipt has not arrived.
 		w.require((d.heard || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
 		w.doubled++
 	}
 }
 
-// showsRefused says whether a state is right, except that it has elements of refused changes which changes in its base have
+// showsRefused reports whether a state is right, except that it has elements of refused changes which changes in its base have
 // removed. The ledger has no dots for those elements, so only a receipt takes them away. See "Limits" in docs/edge.md.
 func (w *world) showsRefused(v *variable, state *tracedState) bool {
 	refused := map[crdt.Actor]bool{}
 	for _, e := range v.log {
 		id, _ := untrace(e.Op)
-		if r := find(v.receipts, e.Opening.Name); w.refusedEver&id != 0 && (r == nil || r.Count < e.Number) {
+		if r := findReceipt(v.receipts, e.Opening.Name); w.refusedEver&id != 0 && (r == nil || r.Count < e.Number) {
 			refused[idealActor(bits.TrailingZeros32(uint32(id)))] = true
 		}
 	}
@@ -266,7 +266,7 @@ func (w *world) showsRefused(v *variable, state *tracedState) bool {
 			continue
 		}
 
-		op := must(lattice.(renaming).Renamed(e.op, func(observed crdt.Run, each func(crdt.Run)) {
+		op := must(lattice.(renamer).Renamed(e.op, func(observed crdt.Run, each func(crdt.Run)) {
 			if !refused[observed.Actor] {
 				each(observed)
 			}
@@ -313,13 +313,13 @@ func (w *world) finish() {
 	var refused ids
 	for _, d := range w.devices {
 		w.require(d.Count() == 0 && d.logs.bytes == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.logs.bytes)
-		w.require(abs(d.Now()-w.now) < 2*sameJump, "the clock of %s stays off", d.name)
+		w.require(abs(d.Now()-w.now) < 2*jumpTolerance, "the clock of %s stays off", d.name)
 
 		for _, r := range d.Refused() {
 			id, _ := untrace(r.Op)
 			refused |= id
-			if r.Reason == ErrLost.Error() || w.lostEra != 0 && r.Refusal == commit.CauseTooOld {
-				w.require(w.lostEra != 0 && (w.applied&id == 0 || w.copies || w.peers), "%s has a wrong refusal: %+v", d.name, r)
+			if r.Reason == ErrLost.Error() || w.lostEpoch != 0 && r.Refusal == commit.CauseTooOld {
+				w.require(w.lostEpoch != 0 && (w.applied&id == 0 || w.copies || w.peers), "%s has a wrong refusal: %+v", d.name, r)
 				continue
 			}
 
@@ -439,7 +439,7 @@ func TestHistories(t *testing.T) {
 		}
 	}
 
-	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next hand-in", *histories, len(subjects), changes, doubled)
+	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next push", *histories, len(subjects), changes, doubled)
 }
 
 // The removal gets the ledger's name of the addition, which has its answer and is not in the base yet.
@@ -515,7 +515,7 @@ func TestMutationsAreCaught(t *testing.T) {
 		"a change that was never sent gets none":     {mutation{noTombstones: true}, "never had"},
 		"the clock is measured once in a session":    {mutation{faults: faults{fixedOffset: true}}, "stays off"},
 		"a silo that went back is not noticed":       {mutation{faults: faults{noMarks: true}, restores: true}, ", not "},
-		"a change is handed back with its old dots":  {mutation{faults: faults{sameDots: true}, restores: true}, "a replica shows"},
+		"a change is resubmitted with its old dots":  {mutation{faults: faults{sameDots: true}, restores: true}, "a replica shows"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

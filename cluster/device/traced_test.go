@@ -128,13 +128,13 @@ func (s *tracedState) Clone() wire.Copyable         { return &tracedState{s.ids,
 
 func (t traced) Renamed(op []byte, by crdt.Renaming) ([]byte, error) {
 	id, op := untrace(op)
-	op, err := t.inner.(renaming).Renamed(op, by)
+	op, err := t.inner.(renamer).Renamed(op, by)
 	return trace(id, op), err
 }
 
 func restOfTracedSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool) {
 	_, ended = untrace(ended)
-	op, more = restOfSet(base.(*tracedState).inner, ended, onlyRemoves)
+	op, more = setFollowUp(base.(*tracedState).inner, ended, onlyRemoves)
 	if op != nil {
 		op = trace(0, op)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A peer has handed in the second change. Its receipt counts the first too, and does not say whether that was refused.
+// A peer has pushed the second change. Its receipt counts the first too, and does not report whether that was refused.
 func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 	hear := func(t *testing.T, blind bool) (*world, *simDevice) {
 		w, add := calmWorld(t)
@@ -28,7 +28,7 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 		w.denied = 1 << first
 		v := d.vars.byID[w.id]
 		part := Receipt{v.log[1].Opening.Name, commit.Receipt{Count: 2, Sum: v.log[1].Sum}, 1}
-		d.peerInput.absorbShared(v, peerShare{Share: &Share{Variable: w.id, Receipts: []Receipt{part}}, based: !blind})
+		d.peerInput.absorbShared(v, peerShare{Share: &Share{Variable: w.id, Receipts: []Receipt{part}}, hasBase: !blind})
 
 		return w, d
 	}
@@ -56,7 +56,7 @@ func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
 func TestMergedReceiptsKnowWhatTheyLack(t *testing.T) {
 	var all []Receipt
 	answer := func(first, last uint64, refusals ...commit.Refusal) uint64 {
-		merge(&all, Receipt{Receipt: commit.Receipt{Count: last, Refusals: refusals}, Untold: first - 1})
+		mergeReceipt(&all, Receipt{Receipt: commit.Receipt{Count: last, Refusals: refusals}, Untold: first - 1})
 		return all[0].Untold
 	}
 	require.Zero(t, answer(1, 2))
@@ -76,7 +76,7 @@ func TestMergedReceiptsKnowWhatTheyLack(t *testing.T) {
 func TestAReceiptWithAGapKeepsTheRefusalsInIt(t *testing.T) {
 	denied := func(n uint64) commit.Refusal { return commit.Refusal{First: n, Last: n, Cause: commit.CauseDenied} }
 	all := []Receipt{{Receipt: commit.Receipt{Count: 6, Refusals: []commit.Refusal{denied(1), denied(5)}}}}
-	merge(&all, Receipt{Receipt: commit.Receipt{Count: 9, Refusals: []commit.Refusal{denied(1), denied(8)}}, Untold: 6})
+	mergeReceipt(&all, Receipt{Receipt: commit.Receipt{Count: 9, Refusals: []commit.Refusal{denied(1), denied(8)}}, Untold: 6})
 	require.Equal(t, []commit.Refusal{denied(1), denied(5), denied(8)}, all[0].Refusals)
 	require.Zero(t, all[0].Untold)
 }
@@ -84,7 +84,7 @@ func TestAReceiptWithAGapKeepsTheRefusalsInIt(t *testing.T) {
 func TestAnUntoldChangeDoesNotShowTheRestOfItsGroup(t *testing.T) {
 	v := &variable{receipts: []Receipt{{Opening: 7, Receipt: commit.Receipt{Count: 3}, Untold: 2}}}
 	for number, want := range map[uint64]bool{2: true, 3: false} {
-		counted, refused := New(Config{}).openings.fate(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
+		counted, refused := New(Config{}).openings.outcome(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
 		require.True(t, counted)
 		require.Equal(t, want, refused)
 	}

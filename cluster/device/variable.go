@@ -10,104 +10,105 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// variable is what a device has of one variable: its base, its log, and what it shows. The parts of a Machine share these records.
-// Each paragraph of fields names the part that explains it.
+// variable is a device's state for one variable: its base, its log, and what it shows. The parts of a Machine share these
+// records. Each group of fields names the part that explains it.
 type variable struct {
 	id      wire.ID
-	lattice wire.NamingLattice // nil if this build lacks the kind: its changes are only handed in
+	lattice wire.NamingLattice // nil if this build lacks the kind; its changes are then only pushed
 
-	// Whether the device holds it. See holds.
+	// Whether the device holds the variable. See holds.
 	asked   bool   // the device is to hold it
-	reason  reason // why it is to
+	reason  reason // why the device holds it
 	used    uint64 // holds.uses at the last use of this variable
-	created bool   // it began empty here, and was onlyLocal at its last fetch; see create.go
-	newKey  bool   // it was asked for after its range was listed, so it was empty at the cut of the bases then
+	created bool   // it was created empty here, and was onlyLocal at its last fetch; see hold_create.go
+	newKey  bool   // it was requested after its range was listed, so it was empty at the bases' cut at that time
 	denied  string // why a silo has refused it
-	barred  bool   // it was refused, and no silo has allowed it since: peers are not asked
+	barred  bool   // it was refused, and no silo has allowed it since, so peers are not asked for it
 
-	// Whether a refusal is older than a request of the application. See outdated.go.
+	// Whether a refusal is older than a request of the application. See hold_retry.go.
 	heldAt    uint64 // fetcher.last at the last Hold
-	refusedBy uint64 // the number of the fetch that was refused last; 0 if the silo has revoked it unasked
+	refusedBy uint64 // the number of the last refused fetch; 0 if the silo revoked it without a fetch
 
 	// The base. See bases.
-	base      wire.Copyable // nil: empty
-	complete  bool          // the base has arrived
-	confirmed int64         // when a silo said last that it may be read
-	broken    error         // why what was sent of it cannot be read
-	receipts  []Receipt     // as of the base; the one that changed last is the last
-	stored    storedBase
-	kept      bool     // this build lacks the kind, and the store has a base; see undeclared.go
-	unread    [][]byte // the deltas of that base
+	base          wire.Copyable // nil means empty
+	complete      bool          // the base has arrived
+	confirmed     int64         // when a silo last allowed the device to read it
+	decodeErr     error         // why the received data cannot be decoded
+	receipts      []Receipt     // the receipts of the base, with the most recently changed one last
+	stored        storedBase
+	hasUnreadBase bool     // this build lacks the kind, and the store has a base; see variable_undeclared.go
+	unread        [][]byte // the deltas of that base
 
-	// What the silo has sent, and is not in the base yet. See bases.
+	// What the silo has sent that is not in the base yet. See bases.
 	staged        [][]byte
-	early         [][]byte   // staged too: the deltas that came before the last hand-in was sent, and those of answers
-	earlyComplete bool       // the base with the early deltas lacks no change that has an answer
-	pieces        storedBase // the records of the staged deltas that a fetch has brought
-	resumes       bool       // the header that was loaded counts on those records
-	answered      []Receipt  // of the answers that the base lacks
+	early         [][]byte   // also staged: the deltas that arrived before the last push was sent, and those in answers
+	earlyComplete bool       // the base joined with early contains every answered change
+	pieces        storedBase // the records of the staged deltas from a fetch
+	resumes       bool       // the loaded header relies on those records
+	answered      []Receipt  // the receipts from answers that the base lacks
 	arrived       bool       // a fetch has ended
 
 	// The changes that the base lacks. See changeLogs.
-	log       []*entry
-	flushed   uint64 // the turn up to which the ledger had applied the log when the store was loaded
-	ofFriends int    // how many changes of friends it shows
+	log           []*entry
+	flushed       uint64 // the turn up to which the ledger had applied the log when the store was loaded
+	friendChanges int    // how many changes from friends it shows
 
 	// What the application sees. See display.
 	//
-	// shown is the base with the log and the overlay; nil until it is needed. It keeps the dead dots that changes have left under
-	// the names of their openings. rows is what each opening keeps for itself in shown, such as its row of a counter.
+	// shown is the base joined with the log and the overlay, and is nil until it is needed. It keeps the removed dots that
+	// changes have left behind under the names of their openings. rows contains each opening's private state in shown, such as
+	// its row of a counter.
 	shown   wire.Copyable
 	rows    map[crdt.Actor][]byte
 	overlay *overlay
-	trail   *trail // nil until somebody watches
+	trail   *trail // nil until there is a watcher
 
 	// See fetcher.
-	stale       bool   // a fetch is needed
-	queued      bool   // it waits to be fetched
-	fetch       uint64 // the number of the fetch that is under way
-	awaitsRight bool   // its fetch was refused, and is repeated after the next hand-in; see create.go
-	audit       audit
+	stale            bool   // a fetch is needed
+	queued           bool   // it waits to be fetched
+	fetch            uint64 // the number of the fetch in flight
+	awaitsPermission bool   // its fetch was refused, and is repeated after the next push; see hold_create.go
+	audit            audit
 
-	// See handIns and queue.
-	waits  string // why the silo does not serve it now
-	paused bool   // it is not tried again yet
-	parked bool   // its changes are handed in from its log, and not from the queue
+	// See pusher and queue.
+	waitReason string // why the silo does not serve it now
+	paused     bool   // it waits for its next attempt
+	parked     bool   // its changes are pushed from its log instead of from the queue
 
-	// See handBack.
-	handBacks []*entry                        // the changes that wait to be handed back
-	inquiries map[crdt.Actor]*commit.Answered // what the ledger has said of their sequences
+	// See resubmitter.
+	resubmissions []*entry                        // the changes that wait to be resubmitted
+	inquiries     map[crdt.Actor]*commit.Answered // the ledger's answers about their sequences
 
-	inbox []peerShare // what peers have sent during a hand-in; see peerInput
+	inbox []peerShare // what peers have sent during a push; see peerInput
 }
 
 // entry is a change in a log, or on its way into one.
 type entry struct {
 	commit.Change
-	position uint64        // in the store: the number in the key of its record
-	turn     uint64        // grows along a log. Positions need not: a peer's change may overtake one that waits for the disk
-	rank     uint64        // its first position, if HandBack has given it another
-	own      bool          // this store has made it
-	found    crdt.Findings // what computing its effect has last found out about the operation
-	due      int           // of a peer's change: the tick until which it may be held back from other peers; see trees.go
+	position      uint64        // in the store: the number in the key of its record
+	turn          uint64        // a sequence number that increases along a log; positions need not, because a peer's change may overtake a draft
+	rank          uint64        // its original position, if HandBack has assigned another
+	own           bool          // this store made it
+	findings      crdt.Findings // what the last computation of its effect found out about the operation
+	holdBackUntil int           // for a peer's change: the tick until which it may be held back from other peers; see peers_trees.go
 
-	became     uint64   // of a hand-back: the dot that the ledger gave to its first; 0 if that is not known
-	answeredAt int64    // of a hand-back: when it was acknowledged; 0 if it was not
-	remakes    *refusal // of a draft: the refused change that it replaces
+	became     uint64   // for a resubmission: the ledger dot of its first dot; 0 if unknown
+	answeredAt int64    // for a resubmission: when it was acknowledged; 0 if it was not
+	remakes    *refusal // for a draft: the refused change that it replaces
 
-	notBefore int64 // its timestamp, if only a peer's clock has confirmed that; see dates.go
+	notBefore int64 // its timestamp, if only a peer's clock has confirmed it; see change_timestamps.go
 
-	ahead    bool // it was dated in the future when it was handed in
-	timely   bool // it is known not to be dated in the future
-	inquires bool // it is in no log, and only asks for a receipt
-	exposed  bool // the ledger may have applied it without this device's knowledge
-	hidden   bool // it is not shown: its group was refused, or a statement lists it as refused
-	done     bool // the ledger has answered; Refusal says if it had no effect
-	applied  bool // the store has that answer, and it is no refusal
-	left     bool // it is in no log any more
+	ahead       bool // its timestamp was in the future when it was pushed
+	timestampOK bool // its timestamp is known not to be in the future
+	isInquiry   bool // it is not in a log, and only asks for a receipt
+	exposed     bool // the ledger may have applied it without this device's knowledge
+	hidden      bool // it is not shown: its group was refused, or a statement lists it as refused
+	done        bool // the ledger has answered; Refusal is set if the change had no effect
+	applied     bool // that answer is stored, and is not a refusal
+	removed     bool // it has been removed from its log
 }
 
-// order returns a number that grows with the changes of a store, and that HandBack keeps.
+// order returns a number that increases with each change of a store, and that HandBack preserves.
 func (e *entry) order() uint64 { return cmp.Or(e.rank, e.position) }
 
 // after returns the index of the first entry of the log that is later than a turn.
@@ -123,10 +124,11 @@ func (v *variable) unanswered() []*entry {
 	return nil
 }
 
-// inDoubt says whether the log has an exposed change without an answer. The changes of this store count only if own is set.
-func (v *variable) inDoubt(own bool) bool {
+// inDoubt reports whether the log has an exposed change without an answer. The changes of this store are considered only if
+// includeOwn is set.
+func (v *variable) inDoubt(includeOwn bool) bool {
 	for _, e := range slices.Backward(v.log) {
-		if e.exposed && !e.done && (own || !e.own) {
+		if e.exposed && !e.done && (includeOwn || !e.own) {
 			return true
 		}
 	}
@@ -134,10 +136,10 @@ func (v *variable) inDoubt(own bool) bool {
 	return false
 }
 
-// onlyRelayed says that the device merely relays the changes of v, and that the silo has postponed them. Peers have made
-// them all, and this build does not declare the variable.
+// onlyRelayed reports whether the device merely relays the changes of v, and the silo has postponed them. Peers have made them
+// all, and this build does not declare the variable.
 func (v *variable) onlyRelayed() bool {
-	return v.lattice == nil && v.waits != "" && !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own })
+	return v.lattice == nil && v.waitReason != "" && !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own })
 }
 
 func (v *variable) empty() wire.Copyable { return v.lattice.New().(wire.Copyable) }
@@ -164,35 +166,34 @@ func (v *variable) sum(deltas [][]byte) ([]byte, error) {
 	return v.lattice.Sum(deltas)
 }
 
-// endSession forgets what was under way with the silo.
+// endSession forgets the requests that were in flight to the silo.
 func (v *variable) endSession() {
-	v.stale = v.stale || v.fetch != 0 // a part of it may be staged
+	v.stale = v.stale || v.fetch != 0 // part of the fetch may be staged
 	v.fetch = 0
 	v.queued = false
 	v.paused = false
-	v.awaitsRight = false
+	v.awaitsPermission = false
 }
 
-// find returns the receipt of an opening; nil if there is none.
-func find(receipts []Receipt, opening crdt.Actor) *Receipt {
+// findReceipt returns the receipt of an opening, or nil if there is none.
+func findReceipt(receipts []Receipt, opening crdt.Actor) *Receipt {
 	if i := slices.IndexFunc(receipts, func(r Receipt) bool { return r.Opening == opening }); i >= 0 {
 		return &receipts[i]
 	}
 	return nil
 }
 
-// maxReceipts bounds the receipts that a base keeps. It needs them because peers may still send changes that the base
-// contains.
+// maxReceipts bounds the receipts that a base keeps. They are needed because peers may still send changes that the base contains.
 const maxReceipts = 64
 
-// merge merges r into the receipt of the same opening, and moves that to the end of receipts. It says whether r counts more
+// mergeReceipt merges r into the receipt of the same opening, and moves that to the end of receipts. It reports whether r counts more
 // changes than were known.
 //
 // A receipt may lack the refusals up to its Untold. If the known receipt counts that far, it fills the gap. Otherwise the
 // merged receipt keeps r's Untold.
-func merge(receipts *[]Receipt, r Receipt) bool {
+func mergeReceipt(receipts *[]Receipt, r Receipt) bool {
 	sum := Receipt{Opening: r.Opening}
-	if old := find(*receipts, r.Opening); old != nil {
+	if old := findReceipt(*receipts, r.Opening); old != nil {
 		sum = *old
 	}
 
@@ -204,13 +205,13 @@ func merge(receipts *[]Receipt, r Receipt) bool {
 		sum.Untold = r.Untold
 	}
 
-	// Merge takes the other receipt to be whole from its first refusal on.
+	// Merge assumes that the other receipt is complete from its first refusal onwards.
 	known := min(r.Untold, sum.Count)
 	r.Refusals = slices.DeleteFunc(slices.Clone(r.Refusals), func(f commit.Refusal) bool { return f.Last <= known })
 	before := sum.Refusals
 	sum.Merge(r.Receipt)
 
-	if len(before) > 0 && sum.Refusals[0].First > before[0].First { // Merge has dropped the oldest
+	if len(before) > 0 && sum.Refusals[0].First > before[0].First { // Merge has dropped the oldest refusals
 		sum.Untold = max(sum.Untold, sum.Refusals[0].First-1)
 	}
 

@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The silo postpones all changes of one family, and answers one hand-in in each tick. Trying them all takes longer than the
-// pause between two tries.
+// The silo postpones all changes of one family, and answers one push per tick. Trying them all takes longer than the delay
+// between two attempts.
 func TestChangesThatWaitHoldUpNoOthers(t *testing.T) {
 	t.Parallel()
 

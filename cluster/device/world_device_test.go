@@ -81,7 +81,7 @@ func (w *world) act(d *simDevice) {
 		if h := s.Message.HandIn; h != nil {
 			for _, c := range h.Changes {
 				id, _ := untrace(c.Op)
-				w.require(d.settled&id == 0 || w.peers, "%s hands %b in again, whose answer it has had", d.name, id)
+				w.require(d.settled&id == 0 || w.peers, "%s pushes %b again, whose answer it has had", d.name, id)
 			}
 		}
 
@@ -163,10 +163,10 @@ func (w *world) connect(d *simDevice) {
 
 	s := &simSession{device: d, replica: pick(w.r, w.replicas[:]), mark: w.mark, old: w.oldSilo}
 	if err := w.greet(d, pick(w.r, []int{400, 1 << 20})+map[bool]int{true: 600}[w.mutated.groups]); err != nil {
-		w.require(w.lostEra != 0, "%s: %v", d.name, err)
+		w.require(w.lostEpoch != 0, "%s: %v", d.name, err)
 		w.act(d)
 		if w.r.IntN(3) > 0 {
-			w.handBack(d)
+			w.resubmit(d)
 		}
 
 		return
@@ -181,7 +181,7 @@ func (w *world) connect(d *simDevice) {
 	w.act(d)
 }
 
-// disconnect ends a session. A hand-in that has reached the silo may still reach the ledger.
+// disconnect ends a session. A push that has reached the silo may still reach the ledger.
 func (w *world) disconnect(d *simDevice) {
 	if s := d.session; s != nil {
 		s.ended = true

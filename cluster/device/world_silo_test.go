@@ -24,18 +24,18 @@ type replica struct {
 }
 
 type simSession struct {
-	device  *simDevice
-	replica *replica
-	mark    func() *Past // nil at a silo of an earlier release
-	ended   bool
-	up      [][]byte
-	down    [2][][]byte // changes, and answers to fetches
-	held    map[wire.ID]bool
-	follows Follow
-	old     bool // the silo knows no groups
-	handing *commit.HandIn
-	probing bool
-	fetches []*Fetch
+	device   *simDevice
+	replica  *replica
+	mark     func() *Past // nil at a silo of an earlier release
+	ended    bool
+	up       [][]byte
+	down     [2][][]byte // changes, and answers to fetches
+	held     map[wire.ID]bool
+	follows  Follow
+	old      bool // the silo knows no groups
+	inFlight *commit.HandIn
+	probing  bool
+	fetches  []*Fetch
 
 	fed, told int        // how many steps its silo has applied, and had when it caught up last
 	step      commit.Fed // the last of them
@@ -53,7 +53,7 @@ func (w *world) ledgerConfig(leads bool) commit.Config {
 			delta, own, err := w.lattice.EffectAs(commit.Actor, own, op, n)
 			if id, _ := untrace(op); leads && err == nil && !looks {
 				w.require(w.applied&id == 0, "the ledger applies change %d twice", bits.TrailingZeros32(uint32(id)))
-				w.handedBack += bits.OnesCount32(uint32(w.everApplied & id))
+				w.resubmitted += bits.OnesCount32(uint32(w.everApplied & id))
 				w.applied, w.everApplied = w.applied|id, w.everApplied|id
 			}
 
@@ -116,8 +116,8 @@ func (w *world) hear(s *simSession) {
 	}
 
 	if m.HandIn != nil {
-		w.require(s.handing == nil, "two hand-ins at a time")
-		s.handing = m.HandIn
+		w.require(s.inFlight == nil, "two pushes at a time")
+		s.inFlight = m.HandIn
 		s.probing = m.AskTombstone
 	}
 
@@ -167,10 +167,10 @@ func (w *world) serve(s *simSession) {
 	s.send(1, Message{Fetched: done})
 }
 
-// handIn has the ledger apply a hand-in, or fail to. Either way the answer may be that it has failed.
-func (w *world) handIn(s *simSession) {
-	h := *s.handing
-	s.handing = nil
+// push makes the ledger apply a push, or fail to. Either way the answer may report a failure.
+func (w *world) push(s *simSession) {
+	h := *s.inFlight
+	s.inFlight = nil
 	fate := w.r.IntN(12)
 	if w.reliable {
 		fate = 2
@@ -211,7 +211,7 @@ func (w *world) handIn(s *simSession) {
 	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
 	w.noteRefusals(sent, handed.Sequences)
 	forked := slices.ContainsFunc(handed.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
-	w.require(!forked || !w.mutated.groups || w.aged || w.lostEra != 0, "%s hands in a group with a gap", s.device.name)
+	w.require(!forked || !w.mutated.groups || w.aged || w.lostEpoch != 0, "%s pushes a group with a gap", s.device.name)
 	handed.Sequences = append(handed.Sequences, later...)
 
 	for i, d := range handed.Deltas {
@@ -298,11 +298,11 @@ func (w *world) age() {
 	}
 
 	for _, s := range w.sessions {
-		if s.handing == nil {
+		if s.inFlight == nil {
 			continue
 		}
 
-		for _, c := range s.handing.Changes {
+		for _, c := range s.inFlight.Changes {
 			id, _ := untrace(c.Op)
 			w.overdue |= id
 		}

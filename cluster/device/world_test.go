@@ -41,16 +41,16 @@ type world struct {
 
 	peers, copies, blind bool // whether this history has them
 	aged                 bool // the ledger has forgotten all devices
-	reliable             bool // no hand-in fails
+	reliable             bool // no push fails
 
-	cluster      string
-	era, lostEra uint64
-	replicaIDs   uint64 // the first that is in use
-	handedBack   int    // changes that the ledger has applied again after a restore
-	everApplied  ids
-	overdue      ids // their hand-in was under way for so long that the ledger has forgotten the device
-	tooOld       ids // the ledger has refused them with CauseTooOld
-	refusedEver  ids // the ledger has refused them with any cause
+	cluster          string
+	epoch, lostEpoch uint64
+	replicaIDs       uint64 // the first that is in use
+	resubmitted      int    // changes that the ledger has applied again after a restore
+	everApplied      ids
+	overdue          ids // their push was in flight for so long that the ledger has forgotten the device
+	tooOld           ids // the ledger has refused them with CauseTooOld
+	refusedEver      ids // the ledger has refused them with any cause
 
 	devices  []*simDevice
 	ledger   *commit.Ledger
@@ -65,7 +65,7 @@ type world struct {
 }
 
 func newWorld(seed uint64, s *subject, m mutation) *world {
-	w := &world{r: rand.New(rand.NewPCG(seed, 15)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano(), mutated: m, subject: s, cluster: "c", era: 1}
+	w := &world{r: rand.New(rand.NewPCG(seed, 15)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano(), mutated: m, subject: s, cluster: "c", epoch: 1}
 	w.id, w.lattice = wire.NewID(s.kind.Name(), ""), traced{s.lattice()}
 	w.peers, w.copies, w.blind = w.r.IntN(3) > 0, w.r.IntN(2) > 0, w.r.IntN(4) == 0 && !m.groups
 	w.ledger, w.follower = commit.NewLedger(w.ledgerConfig(true)), commit.NewLedger(w.ledgerConfig(false))
@@ -152,13 +152,13 @@ func (w *world) due() (all []func()) {
 		}
 	}
 
-	w.sessions = slices.DeleteFunc(w.sessions, func(s *simSession) bool { return s.ended && s.handing == nil })
+	w.sessions = slices.DeleteFunc(w.sessions, func(s *simSession) bool { return s.ended && s.inFlight == nil })
 	for _, s := range w.sessions {
 		if len(s.up) > 0 {
 			all = append(all, func() { w.hear(s) })
 		}
-		if s.handing != nil {
-			all = append(all, func() { w.handIn(s) })
+		if s.inFlight != nil {
+			all = append(all, func() { w.push(s) })
 		}
 		if len(s.fetches) > 0 && s.replica.pos >= max(s.fetches[0].After, s.step.Pos) {
 			all = append(all, func() { w.serve(s) })
@@ -173,10 +173,10 @@ func (w *world) due() (all []func()) {
 				all = append(all, func() {
 					m := must(DecodeMessage(shift(&s.down[lane])))
 					w.say("%s hears the silo: %d deltas, handed %v, fetched %v", s.device.name, len(m.Deltas), m.Handed != nil, m.Fetched != nil)
-					handing := s.device.handIns.handing
+					inFlight := s.device.pusher.inFlight
 					ok(s.device.Receive(Silo, m))
 
-					for _, e := range handing {
+					for _, e := range inFlight {
 						if id, _ := untrace(e.Op); e.done {
 							s.device.answered |= id
 						}

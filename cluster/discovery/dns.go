@@ -19,16 +19,16 @@ type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
-// resolveEvery is how old the answer of a name server may be where nothing else is said.
-const resolveEvery = 5 * time.Second
+// defaultResolveInterval is how often Watch repeats a DNS lookup by default.
+const defaultResolveInterval = 5 * time.Second
 
 // DNS yields every IPv4 and IPv6 address of a name, all with the same port.
 type DNS struct {
 	Name string
 	Port uint16
-	// Every is how often [DNS.Watch] asks again. Default 5 seconds.
+	// Every is how often [DNS.Watch] repeats the lookup. Default 5 seconds.
 	Every time.Duration
-	// Resolver is asked. Default net.DefaultResolver.
+	// Resolver performs the lookups. Default net.DefaultResolver.
 	Resolver Resolver
 }
 
@@ -36,7 +36,7 @@ type DNS struct {
 func (d DNS) Seeds(ctx context.Context) ([]string, error) {
 	ips, err := resolver(d.Resolver).LookupNetIP(ctx, "ip", d.Name)
 	if err != nil {
-		return nil, unresolved(d, d.Name, err)
+		return nil, lookupError(d, d.Name, err)
 	}
 
 	var seeds []string
@@ -45,29 +45,29 @@ func (d DNS) Seeds(ctx context.Context) ([]string, error) {
 	}
 
 	if len(seeds) == 0 {
-		return nil, noRecords(d, d.Name, "A or AAAA")
+		return nil, noRecordsError(d, d.Name, "A or AAAA")
 	}
 
-	return tidy(seeds), nil
+	return sortUnique(seeds), nil
 }
 
 // Watch repeats the lookup every d.Every.
 func (d DNS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
-	return poll(ctx, cmp.Or(max(d.Every, 0), resolveEvery), d)
+	return poll(ctx, cmp.Or(max(d.Every, 0), defaultResolveInterval), d)
 }
 
 func (d DNS) String() string {
 	return "dns:" + net.JoinHostPort(d.Name, strconv.Itoa(int(d.Port)))
 }
 
-// SRV yields the host and port of every SRV record of a name. It does not resolve the hosts: whoever connects does.
-// It ignores priorities and weights, because all silos are equally good seeds.
+// SRV yields the host and port of every SRV record of a name. It does not resolve the hosts: the caller does that when it
+// connects. It ignores priorities and weights, because all silos are equally good seeds.
 type SRV struct {
-	// Name is that of the records: _service._protocol.name.
+	// Name is the name of the records: _service._protocol.name.
 	Name string
-	// Every is how often [SRV.Watch] asks again. Default 5 seconds.
+	// Every is how often [SRV.Watch] repeats the lookup. Default 5 seconds.
 	Every time.Duration
-	// Resolver is asked. Default net.DefaultResolver.
+	// Resolver performs the lookups. Default net.DefaultResolver.
 	Resolver Resolver
 }
 
@@ -75,8 +75,8 @@ type SRV struct {
 // say that there is no such service.
 func (s SRV) Seeds(ctx context.Context) ([]string, error) {
 	_, records, err := resolver(s.Resolver).LookupSRV(ctx, "", "", s.Name)
-	if err != nil && len(records) == 0 { // with records, err is about others that were malformed
-		return nil, unresolved(s, s.Name, err)
+	if err != nil && len(records) == 0 { // if there are records, err only reports other records that were malformed
+		return nil, lookupError(s, s.Name, err)
 	}
 
 	var seeds []string
@@ -92,15 +92,15 @@ func (s SRV) Seeds(ctx context.Context) ([]string, error) {
 	}
 
 	if len(seeds) == 0 {
-		return nil, noRecords(s, s.Name, "SRV")
+		return nil, noRecordsError(s, s.Name, "SRV")
 	}
 
-	return tidy(seeds), nil
+	return sortUnique(seeds), nil
 }
 
 // Watch repeats the lookup every s.Every.
 func (s SRV) Watch(ctx context.Context) iter.Seq2[[]string, error] {
-	return poll(ctx, cmp.Or(max(s.Every, 0), resolveEvery), s)
+	return poll(ctx, cmp.Or(max(s.Every, 0), defaultResolveInterval), s)
 }
 
 func (s SRV) String() string { return "dns+srv:" + s.Name }
@@ -112,16 +112,16 @@ func resolver(r Resolver) Resolver {
 	return r
 }
 
-func noRecords(source fmt.Stringer, name, kind string) error {
+func noRecordsError(source fmt.Stringer, name, kind string) error {
 	return &SourceError{
 		source.String(),
 		ErrNone,
-		fmt.Sprintf("%s has no %s record that is of use: add one for each silo, or wait until they are ready", name, kind),
+		fmt.Sprintf("%s has no usable %s record: add one for each silo, or wait until they are ready", name, kind),
 	}
 }
 
-// unresolved tells a name without records from a name server that does not answer.
-func unresolved(source fmt.Stringer, name string, err error) error {
+// lookupError wraps a failed lookup. It distinguishes a name without records from a name server that does not answer.
+func lookupError(source fmt.Stringer, name string, err error) error {
 	var d *net.DNSError
 	if errors.As(err, &d) && d.IsNotFound {
 		return &SourceError{

@@ -35,14 +35,14 @@ func TestFile(t *testing.T) {
 
 	for text, says := range map[string]string{
 		"# nobody\n":                         "names no silo",
-		"a:1\n\nb\n":                         `line 3: "b" is no host:port`,
-		"a:1,b\n":                            `line 1: "b" is no host:port`,
-		"a:1\r\rb\r":                         `line 3: "b" is no host:port`,
+		"a:1\n\nb\n":                         `line 3: "b" is not host:port`,
+		"a:1,b\n":                            `line 1: "b" is not host:port`,
+		"a:1\r\rb\r":                         `line 3: "b" is not host:port`,
 		"\xff\xfea\x00:\x001\x00\n\x00b":     "line 2: the text ends in the middle of a character",
 		"\xff\xfea\x00:\x001\x00\n\x00b:2\n": "save the file as UTF-8",
 		"\x00\xff\xfe:1":                     "line 1",
-		strings.Repeat("x", maxFile/2):       "line 1",
-		strings.Repeat("x", maxFile+1):       "more than 1048576 bytes",
+		strings.Repeat("x", maxFileBytes/2):  "line 1",
+		strings.Repeat("x", maxFileBytes+1):  "more than 1048576 bytes",
 		strings.Repeat("a:1\n", maxSeeds+1):  "more than 4096 addresses",
 	} {
 		write(t, f.Path, text)
@@ -54,7 +54,7 @@ func TestFile(t *testing.T) {
 		require.Less(t, len(err.Error()), 1000)
 	}
 	_, err = File{Path: t.TempDir()}.Seeds(t.Context())
-	require.ErrorContains(t, err, "no regular file")
+	require.ErrorContains(t, err, "not a regular file")
 }
 
 // Whatever a file holds, it yields addresses or an error that names it.
@@ -186,7 +186,7 @@ func TestFileAnnouncementsThatCannotBe(t *testing.T) {
 
 	unlock, err := tryLock(f.Path + ".lock")
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*lockPause)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*lockRetryDelay)
 	defer cancel()
 
 	_, err = f.Announce(ctx, "a:1")
@@ -222,7 +222,7 @@ func TestFileIsSavedByPeopleMeanwhile(t *testing.T) {
 			write(t, f.Path, "a:1\n")
 		}
 		saved = true
-		return with(text, "b:1")
+		return addAddress(text, "b:1")
 	}))
 
 	seeds, err := f.Seeds(t.Context())

@@ -8,7 +8,7 @@ import (
 	"os"
 )
 
-// tryLock creates a file that must not be there, until unlock removes it.
+// tryLock takes the lock by creating a file that must not exist yet. unlock removes the file.
 func tryLock(path string) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL, 0o666)
 	if errors.Is(err, fs.ErrExist) {
@@ -21,5 +21,7 @@ func tryLock(path string) (unlock func(), err error) {
 	return func() { _ = errors.Join(f.Close(), os.Remove(path)) }, nil
 }
 
-// stuckLock says what to do about a lock that does not come free.
-func stuckLock(path string) string { return "remove " + path + " if the process that made it is gone" }
+// stuckLockAdvice returns advice for a lock that is never released.
+func stuckLockAdvice(path string) string {
+	return "remove " + path + " if the process that made it is gone"
+}

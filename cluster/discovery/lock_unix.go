@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// tryLock locks a file until unlock is called or the process ends. The file stays: to remove it would let a
-// third lock another one of that name.
+// tryLock locks a file until unlock is called or the process ends. The file is never removed, because a third process could then
+// lock a different file of the same name.
 func tryLock(path string) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o666)
 	if err != nil {
@@ -26,5 +26,5 @@ func tryLock(path string) (unlock func(), err error) {
 	return func() { _ = f.Close() }, nil // nothing was written to it
 }
 
-// stuckLock says what to do about a lock that does not come free.
-func stuckLock(path string) string { return "find the process that holds " + path + " open" }
+// stuckLockAdvice returns advice for a lock that is never released.
+func stuckLockAdvice(path string) string { return "find the process that holds " + path + " open" }

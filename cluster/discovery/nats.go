@@ -17,20 +17,19 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// Discovery over NATS has two sides. An announcer publishes a silo's address on the subject "here", and answers the
-// questions on "who". A listener asks on "who", and keeps each address that it hears until its TTL ends. Seeds uses a
-// listener once, and Watch keeps one. Only their caller's goroutine touches a listener: messages reach it through a channel.
+// Discovery over NATS has two sides. An announcer publishes a silo's address on the subject "here", and answers the queries on
+// "who". A listener publishes a query on "who", and keeps each address that it receives until its TTL expires. Seeds uses a
+// listener once, and Watch keeps one open. Only the caller's goroutine touches a listener: messages reach it through a channel.
 
-// NATS yields the silos that announce themselves on a subject of a NATS server, under the name of their cluster. The
-// server stores nothing, so it needs neither JetStream nor a bucket. A client publishes a question, and every
-// running silo answers. Each silo also repeats its announcement every third of TTL. Listeners forget a silo that has
-// been silent for its TTL.
+// NATS yields the silos that announce themselves on a subject of a NATS server, under the name of their cluster. The server
+// stores nothing, so it needs neither JetStream nor a bucket. A client publishes a query, and every running silo answers. Each
+// silo also repeats its announcement three times per TTL. Listeners forget a silo that has been silent for its TTL.
 //
-// The subjects are martinelli.silos.NAME.who, for questions, and martinelli.silos.NAME.here, for announcements.
-// Whoever can publish on them can send clients and silos to any address: restrict that by the server's permissions.
+// The subjects are martinelli.silos.NAME.who, for queries, and martinelli.silos.NAME.here, for announcements. Whoever can publish
+// on them can send clients and silos to any address: so restrict that with the server's permissions.
 //
-// Clients ask instead of reading a bucket, because a bucket would have to be replicated, and would remember dead silos. The
-// price is a wait of up to a second for the first answer, and of 150 ms after the last.
+// Clients send a query instead of reading a bucket, because a bucket would have to be replicated, and would remember dead silos.
+// The price is a wait of up to a second for the first answer, and of 150 ms after the last.
 type NATS struct {
 	// Servers are the URLs of one or more servers of one NATS cluster: nats://user:password@host:port, or tls:// in
 	// place of nats:// for an encrypted connection.
@@ -44,13 +43,13 @@ type NATS struct {
 }
 
 const (
-	shortestTTL = time.Second
-	longestTTL  = 10 * time.Minute
-	defaultTTL  = 15 * time.Second
+	minTTL     = time.Second
+	maxTTL     = 10 * time.Minute
+	defaultTTL = 15 * time.Second
 
-	// firstAnswer is how long a question waits for somebody, nextAnswer for somebody else after that.
-	firstAnswer = time.Second
-	nextAnswer  = 150 * time.Millisecond
+	// A query waits firstAnswerTimeout for the first answer, and nextAnswerTimeout for each further one.
+	firstAnswerTimeout = time.Second
+	nextAnswerTimeout  = 150 * time.Millisecond
 	// connectTimeout bounds the wait for one server.
 	connectTimeout = 2 * time.Second
 	// maxAnnouncement bounds a message, in bytes.
@@ -58,24 +57,24 @@ const (
 )
 
 func parseNATS(scheme, text string) (Source, error) {
-	refuse := func(reason string) (Source, error) {
+	formError := func(reason string) (Source, error) {
 		return nil, &FormError{redact(text), reason + "; the form is nats://host:port/name, with a comma between several hosts"}
 	}
 	rest, ok := strings.CutPrefix(text, scheme+"://")
 	if !ok {
-		return refuse("it does not begin with " + scheme + "://")
+		return formError("it does not begin with " + scheme + "://")
 	}
 
-	at := strings.LastIndexByte(rest, '@') + 1 // passwords may hold slashes
-	slash := strings.IndexByte(rest[at:], '/')
-	if slash < 0 || !isToken(rest[at+slash+1:]) {
-		return refuse("the name of the cluster, letters, digits, hyphens and underscores, is missing after the host")
+	hostStart := strings.LastIndexByte(rest, '@') + 1 // passwords may contain slashes
+	slash := strings.IndexByte(rest[hostStart:], '/')
+	if slash < 0 || !isToken(rest[hostStart+slash+1:]) {
+		return formError("the name of the cluster, letters, digits, hyphens and underscores, is missing after the host")
 	}
 
-	n := NATS{Name: rest[at+slash+1:]}
-	for server := range strings.SplitSeq(rest[:at+slash], ",") {
+	n := NATS{Name: rest[hostStart+slash+1:]}
+	for server := range strings.SplitSeq(rest[:hostStart+slash], ",") {
 		if _, _, err := splitAddress(server[strings.LastIndexByte(server, '@')+1:]); err != nil {
-			return refuse(err.Error())
+			return formError(err.Error())
 		}
 		n.Servers = append(n.Servers, scheme+"://"+server)
 	}
@@ -83,10 +82,10 @@ func parseNATS(scheme, text string) (Source, error) {
 	return n, nil
 }
 
-// isToken says whether s can be a part of a subject.
+// isToken reports whether s can be a part of a subject.
 func isToken(s string) bool { return isName(s) && !strings.Contains(s, ".") }
 
-// redact takes what is before the last @ out of a URL: it may be a password.
+// redact removes the user information, which may contain a password, from a URL: everything before the last @.
 func redact(url string) string {
 	scheme, rest, ok := strings.Cut(url, "://")
 	if i := strings.LastIndexByte(rest, '@'); ok && i >= 0 {
@@ -107,54 +106,54 @@ func (n NATS) String() string {
 	return scheme + "://" + strings.Join(hosts, ",") + "/" + n.Name
 }
 
-func (n NATS) subject(what string) string { return "martinelli.silos." + n.Name + "." + what }
+func (n NATS) subject(suffix string) string { return "martinelli.silos." + n.Name + "." + suffix }
 
-// announcement is the message by which a silo says that it is there; with a TTL of 0, that it is no more.
+// announcement is the message with which a silo announces its address. A TTL of 0 withdraws the address.
 type announcement struct {
 	Addr string `json:"addr"`
 	TTL  int64  `json:"ttl_ms"`
 }
 
-// decodeAnnouncement reads a message from anybody. What it returns is well formed.
+// decodeAnnouncement decodes and validates an untrusted message.
 func decodeAnnouncement(b []byte) (a announcement, err error) {
 	if len(b) > maxAnnouncement {
-		return a, fmt.Errorf("a message of %d bytes is no announcement", len(b))
+		return a, fmt.Errorf("a message of %d bytes is not an announcement", len(b))
 	}
 
 	a.TTL = -1
 	if err := json.Unmarshal(b, &a); err != nil {
 		return a, err
 	}
-	if a.TTL < 0 { // a silo is not withdrawn by what somebody left out or misspelt
-		return a, errors.New("a message without a TTL is no announcement")
+	if a.TTL < 0 { // a missing or misspelt field must not withdraw a silo
+		return a, errors.New("a message without a TTL is not an announcement")
 	}
 
 	_, _, err = splitAddress(a.Addr)
 	return a, err
 }
 
-// ttl is for how long the announcement holds, within reason; 0 not at all.
+// ttl returns the TTL, clamped to between 1 s and 10 min. Zero withdraws the silo.
 func (a announcement) ttl() time.Duration {
 	if a.TTL == 0 {
 		return 0
 	}
-	return min(max(time.Duration(min(a.TTL, longestTTL.Milliseconds()))*time.Millisecond, shortestTTL), longestTTL)
+	return min(max(time.Duration(min(a.TTL, maxTTL.Milliseconds()))*time.Millisecond, minTTL), maxTTL)
 }
 
-// connect opens a connection, whose reconnects last as long as life, and which ctx bounds.
-func (n NATS) connect(ctx, life context.Context, more ...nats.Option) (*nats.Conn, error) {
+// connect opens a connection. ctx bounds the initial attempt, and the connection keeps reconnecting until lifetime ends.
+func (n NATS) connect(ctx, lifetime context.Context, extraOptions ...nats.Option) (*nats.Conn, error) {
 	if len(n.Servers) == 0 || !isToken(n.Name) {
 		return nil, &SourceError{n.String(), errors.New("it has no Servers, or no Name of letters, digits, hyphens and underscores"), "give it both"}
 	}
 
-	d := &dialer{life: life}
+	d := &dialer{lifetime: lifetime}
 	defer context.AfterFunc(ctx, d.abort)()
 
 	options := append([]nats.Option{
 		nats.Name("martinelli"), nats.SetCustomDialer(d), nats.Timeout(connectTimeout), nats.MaxReconnects(-1), nats.ReconnectWait(time.Second),
 		nats.IgnoreAuthErrorAbort(), // keep trying: the server may accept the credentials again later
-		nats.ReconnectBufSize(-1),   // buffer nothing: questions and announcements are repeated after a reconnect
-	}, more...)
+		nats.ReconnectBufSize(-1),   // buffer nothing: queries and announcements are repeated after a reconnect
+	}, extraOptions...)
 
 	nc, err := nats.Connect(strings.Join(n.Servers, ","), append(options, n.Options...)...)
 	if err == nil {
@@ -165,20 +164,20 @@ func (n NATS) connect(ctx, life context.Context, more ...nats.Option) (*nats.Con
 		err = fmt.Errorf("%w (%w)", err, cause)
 	}
 
-	return nil, &SourceError{n.String(), err, "check the addresses of the NATS servers, that one runs, and what it asks for to let a client in"}
+	return nil, &SourceError{n.String(), err, "check the addresses of the NATS servers, that one is running, and which credentials it requires"}
 }
 
-// dialer lets a context end a connection that is being opened.
+// dialer lets a context abort a connection that is being opened.
 type dialer struct {
-	life context.Context
-	mu   sync.Mutex
-	over bool
-	conn net.Conn
+	lifetime context.Context
+	mu       sync.Mutex
+	aborted  bool
+	conn     net.Conn
 }
 
 func (d *dialer) Dial(network, addr string) (net.Conn, error) {
-	to := net.Dialer{Timeout: connectTimeout}
-	conn, err := to.DialContext(d.life, network, addr)
+	netDialer := net.Dialer{Timeout: connectTimeout}
+	conn, err := netDialer.DialContext(d.lifetime, network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +185,7 @@ func (d *dialer) Dial(network, addr string) (net.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.over {
+	if d.aborted {
 		return nil, errors.Join(context.Canceled, conn.Close())
 	}
 
@@ -194,52 +193,52 @@ func (d *dialer) Dial(network, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-// abort ends what is being opened.
+// abort closes the connection that is being opened, and makes later dials fail.
 func (d *dialer) abort() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.over = true
+	d.aborted = true
 	if d.conn != nil {
-		_ = d.conn.Close() // who waits for it gets the error
+		_ = d.conn.Close() // the goroutine that waits for the connection gets the error
 	}
 }
 
-// listener hears what silos say of themselves.
+// listener receives the announcements of silos.
 type listener struct {
-	source NATS
-	nc     *nats.Conn
-	inbox  string
-	heard  chan *nats.Msg // 1,024: what is dropped beyond that is said again
-	known  map[string]known
-	before error // of an earlier server of the list, which refused this client
+	source     NATS
+	nc         *nats.Conn
+	inbox      string
+	messages   chan *nats.Msg // capacity 1,024; announcements that are dropped beyond that are repeated later
+	known      map[string]knownSilo
+	initialErr error // the error from an earlier server in the list, which refused this client
 }
 
-// refused returns the error that the server has reported since the connection was made, such as a denied subject, or nil.
-func (l *listener) refused() error {
-	if err := l.nc.LastError(); err != l.before { // the same one, not one like it
+// serverError returns the error that the server has reported since the connection was made, such as a denied subject, or nil.
+func (l *listener) serverError() error {
+	if err := l.nc.LastError(); err != l.initialErr { // compares the error values, so an equal-looking new error still counts
 		return err
 	}
 	return nil
 }
 
-type known struct {
-	ttl   time.Duration
-	until time.Time
+type knownSilo struct {
+	ttl       time.Duration
+	expiresAt time.Time
 }
 
-// listen connects, and asks who is there.
-func (n NATS) listen(ctx context.Context, more ...nats.Option) (*listener, error) {
-	nc, err := n.connect(ctx, ctx, more...)
+// listen connects, subscribes, and publishes a query.
+func (n NATS) listen(ctx context.Context, extraOptions ...nats.Option) (*listener, error) {
+	nc, err := n.connect(ctx, ctx, extraOptions...)
 	if err != nil {
 		return nil, err
 	}
 
-	l := &listener{source: n, nc: nc, inbox: nc.NewInbox(), heard: make(chan *nats.Msg, 1024), known: map[string]known{}, before: nc.LastError()}
+	l := &listener{source: n, nc: nc, inbox: nc.NewInbox(), messages: make(chan *nats.Msg, 1024), known: map[string]knownSilo{}, initialErr: nc.LastError()}
 	for _, subject := range []string{n.subject("here"), l.inbox} {
-		if _, err := nc.ChanSubscribe(subject, l.heard); err != nil {
+		if _, err := nc.ChanSubscribe(subject, l.messages); err != nil {
 			nc.Close()
-			return nil, l.source.failed(err)
+			return nil, l.source.wrapError(err)
 		}
 	}
 
@@ -251,31 +250,31 @@ func (n NATS) listen(ctx context.Context, more ...nats.Option) (*listener, error
 	return l, nil
 }
 
-func (n NATS) failed(err error) error {
+func (n NATS) wrapError(err error) error {
 	return &SourceError{n.String(), err, "check that the NATS server runs, and lets this client use " + n.subject(">") + " and inboxes"}
 }
 
 func (l *listener) ask() error {
 	if err := l.nc.PublishRequest(l.source.subject("who"), l.inbox, nil); err != nil {
-		return l.source.failed(err)
+		return l.source.wrapError(err)
 	}
 	return nil
 }
 
-// collectAnswers waits for the answers to a question, until it has been quiet for a moment.
+// collectAnswers collects the answers to a query, until none has arrived for a moment.
 func (l *listener) collectAnswers(ctx context.Context) {
-	quiet := time.NewTimer(firstAnswer)
+	quiet := time.NewTimer(firstAnswerTimeout)
 	defer quiet.Stop()
 
 	for {
 		select {
-		case m := <-l.heard:
-			if nobody := l.hear(m); nobody && len(l.known) == 0 {
+		case m := <-l.messages:
+			if noResponders := l.handleMessage(m); noResponders && len(l.known) == 0 {
 				return
 			}
 
 			if len(l.known) > 0 {
-				quiet.Reset(nextAnswer)
+				quiet.Reset(nextAnswerTimeout)
 			}
 		case <-quiet.C:
 			return
@@ -285,9 +284,9 @@ func (l *listener) collectAnswers(ctx context.Context) {
 	}
 }
 
-// hear notes an announcement or a withdrawal, which anybody may have sent. It returns true if the message is the server's
-// answer that nobody subscribes to questions.
-func (l *listener) hear(m *nats.Msg) (nobody bool) {
+// handleMessage records an announcement or a withdrawal, which anybody may have sent. It returns true if the message is the
+// server's "no responders" reply, which means that nobody subscribes to queries.
+func (l *listener) handleMessage(m *nats.Msg) (noResponders bool) {
 	if m.Header.Get("Status") == "503" && len(m.Data) == 0 {
 		return m.Subject == l.inbox
 	}
@@ -298,35 +297,35 @@ func (l *listener) hear(m *nats.Msg) (nobody bool) {
 	}
 
 	ttl := a.ttl()
-	_, had := l.known[a.Addr]
+	_, isKnown := l.known[a.Addr]
 	switch {
 	case ttl == 0:
 		delete(l.known, a.Addr)
-	case had || len(l.known) < maxSeeds:
-		l.known[a.Addr] = known{ttl, time.Now().Add(ttl)}
+	case isKnown || len(l.known) < maxSeeds:
+		l.known[a.Addr] = knownSilo{ttl, time.Now().Add(ttl)}
 	}
 
 	return false
 }
 
-// forget drops the addresses whose TTL has ended. It first reads the messages that wait. Those came in time: the caller of
-// Watch may just have been busy.
-func (l *listener) forget() {
-	for range len(l.heard) {
-		l.hear(<-l.heard)
+// dropExpired drops the addresses whose TTL has expired. It first handles the queued messages, which arrived in time even if the
+// caller of Watch was too busy to read them.
+func (l *listener) dropExpired() {
+	for range len(l.messages) {
+		l.handleMessage(<-l.messages)
 	}
 
 	for addr, k := range l.known {
-		if time.Now().After(k.until) {
+		if time.Now().After(k.expiresAt) {
 			delete(l.known, addr)
 		}
 	}
 }
 
-// renew starts the TTL of each known address anew, after a time without a connection.
+// renew restarts the TTL of each known address, after a period without a connection.
 func (l *listener) renew() {
 	for addr, k := range l.known {
-		l.known[addr] = known{k.ttl, time.Now().Add(k.ttl)}
+		l.known[addr] = knownSilo{k.ttl, time.Now().Add(k.ttl)}
 	}
 }
 
@@ -340,7 +339,7 @@ func (l *listener) seeds() ([]string, error) {
 		return nil, &SourceError{l.source.String(), ErrNone, "no silo announces itself under that name: check the name, or start one"}
 	}
 
-	return tidy(seeds), nil
+	return sortUnique(seeds), nil
 }
 
 // Seeds opens a connection, asks which silos are running, and waits until no more answers come. This usually takes a
@@ -358,33 +357,33 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 	case err == nil:
 		return seeds, nil
 	case ctx.Err() != nil:
-		return nil, l.source.failed(context.Cause(ctx))
+		return nil, l.source.wrapError(context.Cause(ctx))
 	case !l.nc.IsConnected():
-		return nil, l.source.failed(errors.New("the connection was lost"))
-	case l.refused() != nil: // the server reports a denied subject later, and only in this way
-		return nil, l.source.failed(l.refused())
+		return nil, l.source.wrapError(errors.New("the connection was lost"))
+	case l.serverError() != nil: // the server reports a denied subject later, and only in this way
+		return nil, l.source.wrapError(l.serverError())
 	}
 
 	return nil, err
 }
 
-// Watch keeps a connection open while it runs. If the connection breaks, Watch forgets no silo until it is back.
+// Watch keeps a connection open while it runs. If the connection breaks, Watch forgets no silo until it is restored.
 func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
 		filter := changeFilter{yield: yield}
 		changed := make(chan struct{}, 1) // the connection broke or came back; one signal is enough, because follow reads the present state
-		nudge := func() {
+		notify := func() {
 			select {
 			case changed <- struct{}{}:
 			default:
 			}
 		}
 
-		heard := map[string]known{} // outlasts a connection that closes for good
+		knownSilos := map[string]knownSilo{} // outlives a connection that closes permanently
 		for {
-			l, err := n.listen(ctx, nats.DisconnectErrHandler(func(*nats.Conn, error) { nudge() }), nats.ReconnectHandler(func(*nats.Conn) { nudge() }))
+			l, err := n.listen(ctx, nats.DisconnectErrHandler(func(*nats.Conn, error) { notify() }), nats.ReconnectHandler(func(*nats.Conn) { notify() }))
 			if err == nil {
-				l.known = heard
+				l.known = knownSilos
 				l.renew()
 				l.collectAnswers(ctx)
 
@@ -392,10 +391,10 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 					return
 				}
 
-				err = l.source.failed(errBroken)
+				err = l.source.wrapError(errBroken)
 			}
 
-			if ctx.Err() != nil || !filter.tell(nil, err) || !backoff.Sleep(ctx, time.Second) {
+			if ctx.Err() != nil || !filter.report(nil, err) || !backoff.Sleep(ctx, time.Second) {
 				return
 			}
 		}
@@ -404,39 +403,39 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 
 var errBroken = errors.New("the connection is broken")
 
-// follow tells what changes until ctx ends, nobody wants to know, or the connection closes for good. The client of NATS gives
-// up after any error of the server that it does not know.
-func (l *listener) follow(ctx context.Context, n *changeFilter, changed <-chan struct{}) (closed bool) {
+// follow reports changes until ctx ends, the caller stops iterating, or the connection closes permanently. The NATS client closes
+// the connection after any server error that it does not recognise.
+func (l *listener) follow(ctx context.Context, filter *changeFilter, changed <-chan struct{}) (closed bool) {
 	defer l.nc.Close()
 
-	tick := time.NewTicker(shortestTTL / 2)
+	tick := time.NewTicker(minTTL / 2)
 	defer tick.Stop()
 
 	for connected := true; !l.nc.IsClosed(); {
 		seeds, err := l.seeds()
 		if !connected {
 			seeds = nil
-			err = l.source.failed(errBroken)
+			err = l.source.wrapError(errBroken)
 		}
 
-		if ctx.Err() != nil || !n.tell(seeds, err) {
+		if ctx.Err() != nil || !filter.report(seeds, err) {
 			return false
 		}
 
 		select {
 		case <-ctx.Done():
 			return false
-		case m := <-l.heard:
-			l.hear(m)
+		case m := <-l.messages:
+			l.handleMessage(m)
 		case <-tick.C:
-			if connected && len(changed) == 0 && l.nc.IsConnected() { // a connection that broke is looked at first
-				l.forget()
+			if connected && len(changed) == 0 && l.nc.IsConnected() { // handle a broken connection first
+				l.dropExpired()
 			}
 		case <-changed:
 			connected = l.nc.IsConnected()
 			if connected {
 				l.renew()
-				_ = l.ask() // a silo that misses the question announces itself within its TTL
+				_ = l.ask() // a silo that misses the query announces itself within its TTL
 			}
 		}
 	}
@@ -444,8 +443,8 @@ func (l *listener) follow(ctx context.Context, n *changeFilter, changed <-chan s
 	return true
 }
 
-// flush waits until the server has read what was sent, for as long as a connection may take at most: package nats
-// refuses contexts without a deadline.
+// flush waits until the server has read what was sent, for at most connectTimeout. Package nats rejects contexts without a
+// deadline.
 func flush(ctx context.Context, nc *nats.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -458,43 +457,43 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 		return nil, &FormError{addr, err.Error()}
 	}
 
-	ttl := min(max(cmp.Or(n.TTL, defaultTTL), shortestTTL), longestTTL)
-	here, err := json.Marshal(announcement{addr, ttl.Milliseconds()})
+	ttl := min(max(cmp.Or(n.TTL, defaultTTL), minTTL), maxTTL)
+	payload, err := json.Marshal(announcement{addr, ttl.Milliseconds()})
 	if err != nil {
 		return nil, &FormError{addr, err.Error()}
 	}
 
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	a := &announcer{source: n, life: life, here: here}
+	lifetime, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	a := &announcer{source: n, lifetime: lifetime, payload: payload}
 	if err := a.connect(ctx); err != nil {
-		end()
+		cancel()
 		return nil, err
 	}
 
-	var repeats sync.WaitGroup
-	repeats.Go(func() {
-		for backoff.Sleep(life, ttl/3) {
+	var repeater sync.WaitGroup
+	repeater.Go(func() {
+		for backoff.Sleep(lifetime, ttl/3) {
 			if a.nc.IsClosed() {
-				_ = a.connect(life) // the next turn tries again
+				_ = a.connect(lifetime) // the next iteration tries again
 			}
-			a.say(a.nc)
+			a.publish(a.nc)
 		}
 	})
 
 	var once sync.Once
 	return func(ctx context.Context) error {
 		once.Do(func() {
-			end()
-			repeats.Wait()
+			cancel()
+			repeater.Wait()
 			defer a.nc.Close()
 
-			gone, _ := json.Marshal(announcement{Addr: addr}) // an address encodes
-			err = errors.Join(a.questions.Unsubscribe(), a.nc.Publish(n.subject("here"), gone))
+			withdrawal, _ := json.Marshal(announcement{Addr: addr}) // encoding an address cannot fail
+			err = errors.Join(a.queries.Unsubscribe(), a.nc.Publish(n.subject("here"), withdrawal))
 			if err == nil {
 				err = flush(ctx, a.nc)
 			}
 			if err != nil {
-				err = n.failed(err)
+				err = n.wrapError(err)
 			}
 		})
 
@@ -502,46 +501,46 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 	}, nil
 }
 
-// announcer says that a silo is there.
+// announcer announces the address of one silo.
 type announcer struct {
-	source    NATS
-	life      context.Context
-	here      []byte
-	nc        *nats.Conn
-	questions *nats.Subscription
+	source   NATS
+	lifetime context.Context
+	payload  []byte
+	nc       *nats.Conn
+	queries  *nats.Subscription
 }
 
-func (a *announcer) say(nc *nats.Conn) {
-	_ = nc.Publish(a.source.subject("here"), a.here) // what is not heard is said again
+func (a *announcer) publish(nc *nats.Conn) {
+	_ = nc.Publish(a.source.subject("here"), a.payload) // a lost announcement is repeated later
 }
 
-// connect gives the announcer a new connection, within ctx.
+// connect gives the announcer a new connection. ctx bounds the attempt.
 func (a *announcer) connect(ctx context.Context) error {
-	nc, err := a.source.connect(ctx, a.life, nats.ReconnectHandler(a.say))
+	nc, err := a.source.connect(ctx, a.lifetime, nats.ReconnectHandler(a.publish))
 	if err != nil {
 		return err
 	}
 
-	l := &listener{source: a.source, nc: nc, before: nc.LastError()}
-	questions, err := nc.Subscribe(a.source.subject("who"), func(m *nats.Msg) {
+	l := &listener{source: a.source, nc: nc, initialErr: nc.LastError()}
+	queries, err := nc.Subscribe(a.source.subject("who"), func(m *nats.Msg) {
 		if m.Reply != "" {
-			_ = nc.Publish(m.Reply, a.here) // who asked asks again
+			_ = nc.Publish(m.Reply, a.payload) // the client repeats its query
 		}
 	})
 	if err == nil {
-		a.say(nc)
+		a.publish(nc)
 		err = flush(ctx, nc)
 		if err == nil {
-			err = l.refused() // the server refuses a subject after it was asked for
+			err = l.serverError() // the server reports a denied subject asynchronously
 		}
 	}
 
 	if err != nil {
 		nc.Close()
-		return l.source.failed(err)
+		return l.source.wrapError(err)
 	}
 
 	a.nc = nc
-	a.questions = questions
+	a.queries = queries
 	return nil
 }

@@ -57,7 +57,7 @@ func TestNATS(t *testing.T) {
 	parsed, err := Parse(s.ClientURL() + "/wine")
 	require.NoError(t, err)
 
-	for took := firstAnswer; took >= firstAnswer; { // a machine that is busy may take that long, but not each time
+	for took := firstAnswerTimeout; took >= firstAnswerTimeout; { // a machine that is busy may take that long, but not each time
 		began := time.Now()
 		_, err = parsed.Seeds(ctx)
 		require.ErrorIs(t, err, ErrNone)
@@ -297,14 +297,14 @@ func TestNATSHearsRubbish(t *testing.T) {
 		found = slices.Contains(seeds, "a:1")
 	}
 
-	l := &listener{source: n, known: map[string]known{}}
+	l := &listener{source: n, known: map[string]knownSilo{}}
 	for i := range 2 * maxSeeds {
-		l.hear(&nats.Msg{Data: fmt.Appendf(nil, `{"addr":"evil-%d:1","ttl_ms":9223372036854775807}`, i)})
+		l.handleMessage(&nats.Msg{Data: fmt.Appendf(nil, `{"addr":"evil-%d:1","ttl_ms":9223372036854775807}`, i)})
 	}
 
 	require.Len(t, l.known, maxSeeds)
 	for _, k := range l.known {
-		require.LessOrEqual(t, k.ttl, longestTTL)
+		require.LessOrEqual(t, k.ttl, maxTTL)
 	}
 }
 
@@ -312,9 +312,9 @@ func TestNATSHearsRubbish(t *testing.T) {
 func TestOnlyAZeroWithdraws(t *testing.T) {
 	t.Parallel()
 
-	l := &listener{known: map[string]known{}}
+	l := &listener{known: map[string]knownSilo{}}
 	hear := func(data string) int {
-		l.hear(&nats.Msg{Data: []byte(data)})
+		l.handleMessage(&nats.Msg{Data: []byte(data)})
 		return len(l.known)
 	}
 	require.Equal(t, 1, hear(`{"addr":"a:1","ttl_ms":1000}`))
@@ -330,10 +330,10 @@ func TestOnlyAZeroWithdraws(t *testing.T) {
 func TestNobodyIsForgottenUnheard(t *testing.T) {
 	t.Parallel()
 
-	past := known{shortestTTL, time.Now().Add(-time.Hour)}
-	l := &listener{heard: make(chan *nats.Msg, 1), known: map[string]known{"a:1": past, "b:2": past}}
-	l.heard <- &nats.Msg{Data: []byte(`{"addr":"a:1","ttl_ms":1000000}`)}
-	l.forget()
+	past := knownSilo{minTTL, time.Now().Add(-time.Hour)}
+	l := &listener{messages: make(chan *nats.Msg, 1), known: map[string]knownSilo{"a:1": past, "b:2": past}}
+	l.messages <- &nats.Msg{Data: []byte(`{"addr":"a:1","ttl_ms":1000000}`)}
+	l.dropExpired()
 	seeds, err := l.seeds()
 	require.NoError(t, err)
 	require.Equal(t, []string{"a:1"}, seeds)

@@ -18,7 +18,7 @@ func Parse(text string) (Source, error) {
 	}
 
 	list, err := parseStatic(text)
-	if err == nil { // first, because a host may be named as a scheme is
+	if err == nil { // try a list first, because a host may have the same name as a scheme
 		return list, nil
 	}
 
@@ -76,24 +76,24 @@ func parseStatic(text string) (list Static, err error) {
 	return list, nil
 }
 
-// maxAddress is how long an address may be: a name of 253 bytes, a colon and a port fit.
+// maxAddress is the maximum length of an address. It fits a name of 253 bytes, a colon and a port.
 const maxAddress = 260
 
-// splitAddress splits host:port, where the host is a name or an IP address and the port a number. What
-// comes from a file, a name server or a message is judged by it before anything is done with it.
+// splitAddress splits host:port, where the host is a name or an IP address and the port is a number. It validates every address
+// from a file, a name server or a message before that address is used.
 func splitAddress(addr string) (host string, port uint16, err error) {
 	if len(addr) > maxAddress {
-		return "", 0, fmt.Errorf("an address of %d bytes is longer than any", len(addr))
+		return "", 0, fmt.Errorf("an address of %d bytes is too long", len(addr))
 	}
 
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {
-		return "", 0, fmt.Errorf("%q is no host:port", addr)
+		return "", 0, fmt.Errorf("%q is not host:port", addr)
 	}
 
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || n == 0 {
-		return "", 0, fmt.Errorf("the port of %q is no number from 1 to 65535", addr)
+		return "", 0, fmt.Errorf("the port of %q is not a number from 1 to 65535", addr)
 	}
 	if _, err := netip.ParseAddr(host); err != nil && !isName(host) {
 		return "", 0, fmt.Errorf("the host of %q is neither a name nor an IP address", addr)
@@ -102,15 +102,15 @@ func splitAddress(addr string) (host string, port uint16, err error) {
 	return host, uint16(n), nil
 }
 
-// isName says whether s may be the name of a host: letters, digits, dots, hyphens and underscores.
+// isName reports whether s may be the name of a host: letters, digits, dots, hyphens and underscores.
 func isName(s string) bool {
-	other := func(r rune) bool {
+	isInvalid := func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune(".-_", r))
 	}
-	return s != "" && !strings.ContainsFunc(s, other)
+	return s != "" && !strings.ContainsFunc(s, isInvalid)
 }
 
-// isServiceName says whether s has the form _service._protocol.name.
+// isServiceName reports whether s has the form _service._protocol.name.
 func isServiceName(s string) bool {
 	labels := strings.SplitN(s, ".", 3)
 	return isName(s) && len(s) <= 253 && len(labels) == 3 && labels[2] != "" &&

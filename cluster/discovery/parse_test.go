@@ -58,15 +58,15 @@ func TestWhatIsNoSource(t *testing.T) {
 	for text, says := range map[string]string{
 		"":                               "name at least one",
 		",":                              "no address",
-		"a":                              "no host:port",
+		"a":                              "not host:port",
 		"a:0":                            "1 to 65535",
 		"a:65536":                        "1 to 65535",
 		"a:-1":                           "1 to 65535",
 		"a:+1":                           "1 to 65535",
 		":7000":                          "host",
 		"a b:7000":                       "host",
-		"a:1;b:2":                        "no host:port",
-		"a:1,dns:b:2":                    "no host:port",
+		"a:1;b:2":                        "not host:port",
+		"a:1,dns:b:2":                    "not host:port",
 		"http://10.0.0.1":                "nats://host:port/name",
 		"a\x00:1":                        "host",
 		"dns:silos":                      "dns:name:port",
@@ -81,7 +81,7 @@ func TestWhatIsNoSource(t *testing.T) {
 		"nats://h:1/a.b":                 "name of the cluster",
 		"nats://h:1/>":                   "name of the cluster",
 		"nats:///b":                      "host:port",
-		strings.Repeat("x", 1<<20) + ":": "longer than any",
+		strings.Repeat("x", 1<<20) + ":": "is too long",
 	} {
 		_, err := Parse(text)
 		var form *FormError
@@ -142,7 +142,7 @@ func FuzzAnnouncement(f *testing.F) {
 		if _, _, err := splitAddress(a.Addr); err != nil {
 			t.Fatal(err)
 		}
-		if d := a.ttl(); d != 0 && (d < shortestTTL || d > longestTTL) {
+		if d := a.ttl(); d != 0 && (d < minTTL || d > maxTTL) {
 			t.Fatalf("%v", d)
 		}
 	})

@@ -29,10 +29,9 @@ type Watcher interface {
 
 // Announcer announces the addresses of silos.
 type Announcer interface {
-	// Announce publishes addr as the address of a silo, and keeps it published until withdraw is called. ctx bounds
-	// the call of Announce only. Withdraw returns the same result however often it is called. A process that dies
-	// withdraws nothing; each source says what happens to its address. Errors: *[SourceError], and *[FormError] if
-	// addr is not an address.
+	// Announce publishes addr as the address of a silo, and keeps it published until withdraw is called. ctx bounds the call of
+	// Announce only. Withdraw returns the same result however often it is called. A process that dies withdraws nothing; each
+	// source documents what happens to its address. Errors: *[SourceError], and *[FormError] if addr is not an address.
 	Announce(ctx context.Context, addr string) (withdraw func(context.Context) error, err error)
 }
 
@@ -44,14 +43,14 @@ type Source interface {
 	fmt.Stringer
 }
 
-// ErrNone says that a source answered, but knows of no silo yet.
+// ErrNone means that a source answered, but knows of no silo yet.
 var ErrNone = errors.New("it names no silo")
 
-// SourceError says that a source could not be asked, or that its answer was of no use. Trying again later may help.
+// SourceError means that a source could not be queried, or that its answer was unusable. Trying again later may help.
 type SourceError struct {
-	Source string // as in its String
+	Source string // the result of the source's String method
 	Cause  error
-	Next   string // what to do
+	Next   string // advice on what to do
 }
 
 func (e *SourceError) Error() string {
@@ -61,52 +60,51 @@ func (e *SourceError) Error() string {
 // Unwrap returns the cause.
 func (e *SourceError) Unwrap() error { return e.Cause }
 
-// FormError says why a text is not a source or not an address, and what the right form is. Trying again does not
-// help.
+// FormError explains why a text is not a source or not an address, and what the right form is. Trying again does not help.
 type FormError struct{ Text, Reason string }
 
 func (e *FormError) Error() string { return fmt.Sprintf("%.100q: %s", e.Text, e.Reason) }
 
-// maxSeeds bounds what is taken from a source.
+// maxSeeds limits the number of addresses that are read from a source.
 const maxSeeds = 4096
 
-// tidy sorts addresses and leaves each once.
-func tidy(addrs []string) []string {
+// sortUnique sorts addresses and removes duplicates.
+func sortUnique(addrs []string) []string {
 	slices.Sort(addrs)
 	return slices.Compact(addrs)
 }
 
 // changeFilter passes seeds and errors on to the caller of Watch, and leaves out repetitions.
 type changeFilter struct {
-	yield func([]string, error) bool
-	told  bool
-	seeds []string
-	wrong string
+	yield    func([]string, error) bool
+	reported bool
+	seeds    []string
+	errText  string
 }
 
-// tell passes seeds or err on if it is new; false when the listener has left.
-func (n *changeFilter) tell(seeds []string, err error) bool {
-	wrong := ""
+// report passes on seeds or err if it differs from the last result. It returns false when the caller has stopped iterating.
+func (f *changeFilter) report(seeds []string, err error) bool {
+	errText := ""
 	if err != nil {
 		seeds = nil
-		wrong = err.Error()
+		errText = err.Error()
 	}
 
-	if n.told && n.wrong == wrong && slices.Equal(n.seeds, seeds) {
+	if f.reported && f.errText == errText && slices.Equal(f.seeds, seeds) {
 		return true
 	}
 
-	n.told, n.seeds, n.wrong = true, slices.Clone(seeds), wrong
-	return n.yield(seeds, err)
+	f.reported, f.seeds, f.errText = true, slices.Clone(seeds), errText
+	return f.yield(seeds, err)
 }
 
-// poll follows a source that has to be asked again and again.
-func poll(ctx context.Context, every time.Duration, s Seeder) iter.Seq2[[]string, error] {
+// poll watches a source by querying it at the given interval.
+func poll(ctx context.Context, interval time.Duration, s Seeder) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
-		n := changeFilter{yield: yield}
+		filter := changeFilter{yield: yield}
 		for {
 			seeds, err := s.Seeds(ctx)
-			if ctx.Err() != nil || !n.tell(seeds, err) || !backoff.Sleep(ctx, every) {
+			if ctx.Err() != nil || !filter.report(seeds, err) || !backoff.Sleep(ctx, interval) {
 				return
 			}
 		}

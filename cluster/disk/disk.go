@@ -11,83 +11,84 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// FS is a file system. Names are those of package filepath.
+// FS is a file system. It uses the path syntax of package filepath.
 type FS = vfs.FS
 
 // File is an open file or directory of an FS.
 type File = vfs.File
 
-// Category is what writes are counted as; there is one for all.
+// Category is the write category, for pebble's statistics, that all writes use.
 const Category = vfs.WriteCategoryUnspecified
 
-// OS is the machine's own file system. What is made on it is for this process's account alone.
+// OS is the operating system's file system. Files and directories that are created on it are accessible only to this process's
+// account.
 var OS FS = private{vfs.Default}
 
-// OnOS says whether a file is one of the machine's, whose room can be reserved.
+// OnOS reports whether f is a file of the operating system, for which disk space can be preallocated.
 func OnOS(f File) bool { return f.Fd() != vfs.InvalidFd }
 
-// MakeDir makes a directory with its parents, and returns when a power cut does not take them back.
-func MakeDir(on FS, dir string) error {
-	if _, err := on.Stat(dir); err == nil || !errors.Is(err, fs.ErrNotExist) {
+// MakeDir creates a directory and its parents, and returns when they are durable.
+func MakeDir(fsys FS, dir string) error {
+	if _, err := fsys.Stat(dir); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
-	parent := on.PathDir(dir)
+	parent := fsys.PathDir(dir)
 	if parent != dir {
-		if err := MakeDir(on, parent); err != nil {
+		if err := MakeDir(fsys, parent); err != nil {
 			return err
 		}
 	}
 
-	if err := on.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 
-	return SyncDir(on, parent)
+	return SyncDir(fsys, parent)
 }
 
-// SyncDir returns when the names in a directory are durable.
-func SyncDir(on FS, dir string) error {
-	d, err := on.OpenDir(dir)
+// SyncDir syncs a directory, which makes its entries durable.
+func SyncDir(fsys FS, dir string) error {
+	d, err := fsys.OpenDir(dir)
 	if err != nil {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// temporary ends the name of a file that is to replace another.
-const temporary = ".new"
+// tempSuffix ends the name of a temporary file that will replace another file.
+const tempSuffix = ".new"
 
-// Replace replaces a small file, and returns when that is durable. After a crash it holds the old bytes or the new
-// ones, whole. Two must not replace the same file at once.
-func Replace(on FS, path string, data []byte) error {
-	name := path + temporary
-	f, err := on.Create(name, Category)
+// Replace atomically replaces a small file, and returns when the new contents are durable. After a crash the file contains either
+// the old or the new bytes, completely. Two calls must not replace the same file concurrently.
+func Replace(fsys FS, path string, data []byte) error {
+	tempPath := path + tempSuffix
+	f, err := fsys.Create(tempPath, Category)
 	if err != nil {
 		return err
 	}
 
-	_, err = f.Write(append([]byte(nil), data...)) // an FS may change what it is given
+	_, err = f.Write(append([]byte(nil), data...)) // an FS may modify the buffer that it is given
 	if err == nil {
 		err = f.Sync()
 	}
 
 	err = errors.Join(err, f.Close())
 	if err == nil {
-		err = on.Rename(name, path)
+		err = fsys.Rename(tempPath, path)
 	}
 
 	if err != nil {
-		_ = on.Remove(name) // on a full disk it would take what room there is
+		_ = fsys.Remove(tempPath) // on a full disk the file would use up the remaining space
 		return err
 	}
 
-	return SyncDir(on, on.PathDir(path))
+	return SyncDir(fsys, fsys.PathDir(path))
 }
 
-// Read returns a small file. One of more than limit bytes is an error.
-func Read(on FS, path string, limit int64) ([]byte, error) {
-	f, err := on.Open(path)
+// Read returns the contents of a small file. It fails if the file has more than limit bytes.
+func Read(fsys FS, path string, limit int64) ([]byte, error) {
+	f, err := fsys.Open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -101,26 +102,26 @@ func Read(on FS, path string, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// sumMark begins the last line of a file that WithSum made. JSON decoders have read the value before it.
-const sumMark = "sum "
+// sumPrefix begins the last line of the output of WithSum. JSON decoders have read the value before they reach it.
+const sumPrefix = "sum "
 
-// WithSum appends a checksum, in a line of its own, to what ends with a line.
+// WithSum appends a checksum, on a line of its own, to data that ends with a newline.
 func WithSum(data []byte) []byte {
-	return fmt.Appendf(data, "%s%016x\n", sumMark, xxh3.Hash(data))
+	return fmt.Appendf(data, "%s%016x\n", sumPrefix, xxh3.Hash(data))
 }
 
-// ErrSum says that a file does not hold what was written.
+// ErrSum means that a file does not contain what was written to it.
 var ErrSum = errors.New("it is not what was written: its checksum is wrong")
 
-// WithoutSum returns what WithSum was given. Data without a checksum is returned as it is if it ends with end, as
-// what the first release wrote does.
+// WithoutSum verifies and removes the checksum that WithSum appended. Data without a checksum is returned unchanged if it ends
+// with end, as the files of the first release do.
 func WithoutSum(data []byte, end string) ([]byte, error) {
-	const length = len(sumMark) + 16 + 1
+	const length = len(sumPrefix) + 16 + 1
 	if bytes.HasSuffix(data, []byte(end)) {
 		return data, nil
 	}
-	if at := len(data) - length; at >= 0 && bytes.Equal(WithSum(data[:at:at]), data) {
-		return data[:at], nil
+	if sumStart := len(data) - length; sumStart >= 0 && bytes.Equal(WithSum(data[:sumStart:sumStart]), data) {
+		return data[:sumStart], nil
 	}
 
 	return nil, ErrSum

@@ -19,7 +19,7 @@ func TestReplaceSurvivesAPowerCut(t *testing.T) {
 		require.NoError(t, err, "what was replaced is durable")
 		require.Equal(t, "old", string(b))
 
-		f, err := after.Create("a/b/c"+temporary, Category) // a crash in the middle of the next time
+		f, err := after.Create("a/b/c"+tempSuffix, Category) // a crash in the middle of the next time
 		require.NoError(t, err)
 		_, err = f.Write([]byte("ne"))
 		require.NoError(t, err)
@@ -85,7 +85,7 @@ func TestMarks(t *testing.T) {
 	require.ElementsMatch(t, []string{strings.Repeat("b", 255), "c"}, m.All())
 	require.Equal(t, Mark{30, 3}, m.Of("c"))
 
-	b, err := Read(on, "marks", marksLimit)
+	b, err := Read(on, "marks", maxMarksBytes)
 	require.NoError(t, err)
 	b[len(b)/2] ^= 1
 	require.NoError(t, Replace(on, "marks", b))

@@ -10,23 +10,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ErrNoPower is what everything on a [Memory] fails with after its power was cut.
+// ErrNoPower is the error with which operations on a [Memory] fail after its power was cut.
 var ErrNoPower = errors.New("the disk has no power")
 
-// Memory is a file system in memory whose power can be cut, for tests. Silos that share one lose it at the same
-// moment.
+// Memory is a file system in memory whose power can be cut, for tests. Silos that share a Memory lose power at the same moment.
 type Memory struct {
 	*vfs.MemFS
-	mu  sync.RWMutex // held for writing by Cut, for reading by whatever changes something
+	mu  sync.RWMutex // Cut holds the write lock, and each operation that needs power holds the read lock
 	off bool
 }
 
-// NewMemory returns an empty one.
+// NewMemory returns an empty Memory.
 func NewMemory() *Memory { return &Memory{MemFS: vfs.NewCrashableMem()} }
 
-// Cut cuts the power, and returns the file system as it is after a restart. That has all that was synced. Of the other
-// blocks of 4 KiB and names of files it has about unsynced percent, chosen by the seed. On m everything fails from then on,
-// so that nothing more is acknowledged.
+// Cut cuts the power, and returns the file system as it is after a restart. The result contains everything that was synced. Of
+// the other 4 KiB blocks and directory entries it contains about unsynced percent, chosen by seed. From then on operations on m
+// fail, so that nothing more is acknowledged.
 func (m *Memory) Cut(unsynced int, seed uint64) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -34,8 +33,8 @@ func (m *Memory) Cut(unsynced int, seed uint64) *Memory {
 	return &Memory{MemFS: m.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: rand.New(rand.NewPCG(seed, 0))})}
 }
 
-// powered does what changes something, unless the power is off.
-func (m *Memory) powered(do func() error) error {
+// ifPowered runs an operation, or returns ErrNoPower if the power is off.
+func (m *Memory) ifPowered(do func() error) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 
@@ -48,7 +47,7 @@ func (m *Memory) powered(do func() error) error {
 
 func (m *Memory) open(open func() (File, error)) (File, error) {
 	var f File
-	err := m.powered(func() (err error) {
+	err := m.ifPowered(func() (err error) {
 		f, err = open()
 		return err
 	})
@@ -89,46 +88,46 @@ func (m *Memory) OpenDir(name string) (File, error) {
 
 // Link implements FS.
 func (m *Memory) Link(old, name string) error {
-	return m.powered(func() error { return m.MemFS.Link(old, name) })
+	return m.ifPowered(func() error { return m.MemFS.Link(old, name) })
 }
 
 // Rename implements FS.
 func (m *Memory) Rename(old, name string) error {
-	return m.powered(func() error { return m.MemFS.Rename(old, name) })
+	return m.ifPowered(func() error { return m.MemFS.Rename(old, name) })
 }
 
 // Remove implements FS.
 func (m *Memory) Remove(name string) error {
-	return m.powered(func() error { return m.MemFS.Remove(name) })
+	return m.ifPowered(func() error { return m.MemFS.Remove(name) })
 }
 
 // RemoveAll implements FS.
 func (m *Memory) RemoveAll(name string) error {
-	return m.powered(func() error { return m.MemFS.RemoveAll(name) })
+	return m.ifPowered(func() error { return m.MemFS.RemoveAll(name) })
 }
 
 // MkdirAll implements FS.
 func (m *Memory) MkdirAll(name string, perm os.FileMode) error {
-	return m.powered(func() error { return m.MemFS.MkdirAll(name, perm) })
+	return m.ifPowered(func() error { return m.MemFS.MkdirAll(name, perm) })
 }
 
 // Lock implements FS.
 func (m *Memory) Lock(name string) (unlock io.Closer, err error) {
-	err = m.powered(func() error {
+	err = m.ifPowered(func() error {
 		unlock, err = m.MemFS.Lock(name)
 		return err
 	})
 	return unlock, err
 }
 
-// memoryFile is a file that is not written without power. It can be read and closed.
+// memoryFile is a file that cannot be written without power. It can still be read and closed.
 type memoryFile struct {
 	File
-	on *Memory
+	fs *Memory
 }
 
 func (f *memoryFile) Write(b []byte) (n int, err error) {
-	err = f.on.powered(func() error {
+	err = f.fs.ifPowered(func() error {
 		n, err = f.File.Write(b)
 		return err
 	})
@@ -136,18 +135,18 @@ func (f *memoryFile) Write(b []byte) (n int, err error) {
 }
 
 func (f *memoryFile) WriteAt(b []byte, offset int64) (n int, err error) {
-	err = f.on.powered(func() error {
+	err = f.fs.ifPowered(func() error {
 		n, err = f.File.WriteAt(b, offset)
 		return err
 	})
 	return n, err
 }
 
-func (f *memoryFile) Sync() error     { return f.on.powered(f.File.Sync) }
-func (f *memoryFile) SyncData() error { return f.on.powered(f.File.SyncData) }
+func (f *memoryFile) Sync() error     { return f.fs.ifPowered(f.File.Sync) }
+func (f *memoryFile) SyncData() error { return f.fs.ifPowered(f.File.SyncData) }
 
 func (f *memoryFile) SyncTo(n int64) (full bool, err error) {
-	err = f.on.powered(func() error {
+	err = f.fs.ifPowered(func() error {
 		full, err = f.File.SyncTo(n)
 		return err
 	})

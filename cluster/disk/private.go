@@ -11,22 +11,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// What a silo stores must be closed to the other accounts of the machine. private, which is OS, creates files and
-// directories that only their owner can use. A silo also calls Protect when it opens its data directory, for files that are
-// already there.
+// What a silo stores must be inaccessible to the other accounts on the machine. The type private, which implements OS, creates
+// files and directories that only their owner can use. A silo also calls Protect when it opens its data directory, for files that
+// already exist.
 
-// others are the permission bits of the group and of all other accounts.
-const others fs.FileMode = 0o077
+// groupAndOthers are the permission bits of the group and of all other accounts.
+const groupAndOthers fs.FileMode = 0o077
 
-// private is the machine's file system, on which all that is made is the owner's alone. Where that cannot be had, as on
-// disks that know no owners, [Protect] says so.
+// private is the operating system's file system, on which everything that is created is accessible only to its owner. Where that
+// is impossible, as on file systems without ownership, [Protect] reports it.
 type private struct{ vfs.FS }
 
-// Unwrap is for package vfs.
+// Unwrap implements vfs.FS.
 func (p private) Unwrap() vfs.FS { return p.FS }
 
-// mine makes a file that was just created readable only by its owner.
-func mine(f File, err error, name string) (File, error) {
+// restrictToOwner makes a file that was just created readable only by its owner.
+func restrictToOwner(f File, err error, name string) (File, error) {
 	if err == nil {
 		_ = os.Chmod(name, 0o600)
 	}
@@ -35,7 +35,7 @@ func mine(f File, err error, name string) (File, error) {
 
 func (p private) Create(name string, c vfs.DiskWriteCategory) (File, error) {
 	f, err := p.FS.Create(name, c)
-	return mine(f, err, name)
+	return restrictToOwner(f, err, name)
 }
 
 func (p private) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (File, error) {
@@ -43,11 +43,11 @@ func (p private) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.Op
 		return p.FS.OpenReadWrite(name, c, o...)
 	}
 	f, err := p.FS.OpenReadWrite(name, c, o...)
-	return mine(f, err, name)
+	return restrictToOwner(f, err, name)
 }
 
 func (p private) MkdirAll(name string, mode os.FileMode) error {
-	return p.FS.MkdirAll(name, mode&^others)
+	return p.FS.MkdirAll(name, mode&^groupAndOthers)
 }
 
 func (p private) Lock(name string) (io.Closer, error) {
@@ -58,9 +58,10 @@ func (p private) Lock(name string) (io.Closer, error) {
 	return lock, err
 }
 
-// Protect closes a directory of the machine, and all below it, to other accounts: earlier releases let them read.
-// It does not look into the folders of dir that are named, which may be large. Their own mode protects their contents.
-func Protect(dir string, unvisited ...string) error {
+// Protect removes other accounts' access to a directory of the operating system, and to everything below it. Earlier releases let
+// those accounts read. Protect does not descend into the subdirectories of dir that are named in skipDirs, which may be large.
+// Their own mode protects their contents.
+func Protect(dir string, skipDirs ...string) error {
 	root, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return err
@@ -76,11 +77,11 @@ func Protect(dir string, unvisited ...string) error {
 			return nil
 		}
 
-		if err == nil && info.Mode().Perm()&others != 0 {
-			err = os.Chmod(path, info.Mode().Perm()&^others)
+		if err == nil && info.Mode().Perm()&groupAndOthers != 0 {
+			err = os.Chmod(path, info.Mode().Perm()&^groupAndOthers)
 		}
 
-		if err == nil && entry.IsDir() && filepath.Dir(path) == root && slices.Contains(unvisited, entry.Name()) {
+		if err == nil && entry.IsDir() && filepath.Dir(path) == root && slices.Contains(skipDirs, entry.Name()) {
 			return fs.SkipDir
 		}
 

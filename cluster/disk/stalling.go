@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Stalling is a file system whose operations can be made to wait, as on a network volume that has lost its server. For tests.
+// Stalling is a file system for tests whose operations can be made to hang, as on a network volume that has lost its server.
 type Stalling struct {
 	removals
 
@@ -20,39 +20,40 @@ type Stalling struct {
 // Ops is a class of operations of a [Stalling].
 type Ops int
 
-// For [Stalling.Stall], each class includes Syncs, and Everything includes all. No removal is stalled.
+// For [Stalling.Stall], each class includes Syncs, and Everything includes all classes. Removals are never stalled.
 const (
-	Syncs  Ops = iota // what is written goes into a cache, and no further
+	Syncs  Ops = iota // written data goes into a cache, but does not reach the disk
 	Writes            // the cache is full too
 	Everything
 	Names // creating, linking, renaming and removing files and directories
 )
 
 type stall struct {
-	below string // ends with a separator
-	ops   Ops
-	over  chan struct{}
+	pathPrefix string // ends with a separator
+	ops        Ops
+	resumed    chan struct{}
 }
 
-// NewStalling returns a file system that does what another does.
-func NewStalling(on FS) *Stalling {
+// NewStalling returns a Stalling that wraps fsys.
+func NewStalling(fsys FS) *Stalling {
 	s := &Stalling{}
-	s.removals = removals{observed{on, s}, s.intercept}
+	s.removals = removals{observed{fsys, s}, s.intercept}
 	return s
 }
 
-// Stall makes operations on a file, or on a directory and all below it, wait until resume is called. They take effect then.
+// Stall makes operations on a file, or on a directory and everything below it, wait until resume is called. They take effect at
+// that point.
 func (s *Stalling) Stall(path string, ops Ops) (resume func()) {
-	one := &stall{asDir(path), ops, make(chan struct{})}
+	added := &stall{asDir(path), ops, make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stalls = append(slices.Clip(s.stalls), one)
-	return sync.OnceFunc(func() { close(one.over) })
+	s.stalls = append(slices.Clip(s.stalls), added)
+	return sync.OnceFunc(func() { close(added.resumed) })
 }
 
-// Intercept sets a function that is called before each operation, on the goroutine that makes it. Op is Syncs, Writes or
-// Names, and Everything for the other operations, which change nothing. The function may sleep. If it returns an error, the
-// operation fails with it, and has no effect. Nil removes the function.
+// Intercept sets a function that is called before each operation, on the goroutine that performs it. op is Syncs, Writes or
+// Names, or Everything for the other operations, which change nothing. The function may sleep. If it returns an error, the
+// operation fails with that error, and has no effect. Passing nil removes the function.
 func (s *Stalling) Intercept(f func(op Ops, path string) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,8 +72,8 @@ func (s *Stalling) intercept(op Ops, path string) error {
 	return hook(op, path)
 }
 
-// removals intercepts the operations that observed passes through. It is a type of its own, so that a Stalling has these
-// methods as a value too.
+// removals intercepts the removals, which observed passes through unobserved. It is a separate type so that these methods are in
+// the method set of a Stalling value too.
 type removals struct {
 	observed
 	before func(op Ops, path string) error
@@ -94,7 +95,7 @@ func (r removals) RemoveAll(name string) error {
 	return r.FS.RemoveAll(name)
 }
 
-// Synced is how many syncs have begun.
+// Synced returns the number of syncs that have begun.
 func (s *Stalling) Synced() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,10 +115,10 @@ func (s *Stalling) begin(op action, name string) (int, error) {
 	}
 	s.mu.Unlock()
 
-	for _, one := range stalls {
-		waits := op == opSync || op.class == one.ops || one.ops == Everything
-		if waits && strings.HasPrefix(asDir(name), one.below) {
-			<-one.over
+	for _, st := range stalls {
+		matches := op == opSync || op.class == st.ops || st.ops == Everything
+		if matches && strings.HasPrefix(asDir(name), st.pathPrefix) {
+			<-st.resumed
 		}
 	}
 

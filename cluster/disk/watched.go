@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// Watched is a file system that knows which of its operations have not returned. It has no clock: its owner says how much
-// time has passed, and leaves out the time for which the process stood still. Its methods may be called from any goroutine.
+// Watched is a file system that tracks which of its operations have not returned yet. It has no clock: its owner reports how much
+// time has passed, excluding any time during which the process was suspended. Its methods may be called from any goroutine.
 type Watched struct {
 	observed
 
 	mu      sync.Mutex
-	now     time.Duration // the sum of what has passed
-	running []operation   // the zero value is a free element
+	now     time.Duration // the total time reported to Pass
+	running []operation   // the zero value marks an unused element
 }
 
 type operation struct {
 	op, name string
-	began    time.Duration // by now; notSeen until time passes next
+	start    time.Duration // a value of Watched.now; notSeen until the next call to Pass
 }
 
 const notSeen = -1
 
-// Watch returns a file system that does what another does.
-func Watch(on FS) *Watched {
+// Watch returns a Watched that wraps fsys.
+func Watch(fsys FS) *Watched {
 	w := &Watched{}
-	w.observed = observed{on, w}
+	w.observed = observed{fsys, w}
 	return w
 }
 
-// IsOS says whether a file system is the machine's own, watched or not.
-func IsOS(on FS) bool {
-	if w, ok := on.(*Watched); ok {
-		on = w.FS
+// IsOS reports whether a file system is the operating system's, whether watched or not.
+func IsOS(fsys FS) bool {
+	if w, ok := fsys.(*Watched); ok {
+		fsys = w.FS
 	}
-	return on == OS
+	return fsys == OS
 }
 
 // begin and end implement observer (observed.go). begin returns the operation's index in running, which end frees.
@@ -44,23 +44,23 @@ func (w *Watched) begin(op action, name string) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	at := slices.IndexFunc(w.running, func(o operation) bool { return o.op == "" })
-	if at < 0 {
-		at, w.running = len(w.running), append(w.running, operation{})
+	index := slices.IndexFunc(w.running, func(o operation) bool { return o.op == "" })
+	if index < 0 {
+		index, w.running = len(w.running), append(w.running, operation{})
 	}
 
-	w.running[at] = operation{op.name, name, notSeen}
-	return at, nil
+	w.running[index] = operation{op.name, name, notSeen}
+	return index, nil
 }
 
-func (w *Watched) end(at int) {
+func (w *Watched) end(index int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.running[at] = operation{}
+	w.running[index] = operation{}
 }
 
-// Pass says that some time has passed, and returns the operation that has waited the longest. An operation waits from the first
-// Pass after its beginning. The result is zero if none has waited.
+// Pass advances the time by d, and returns the operation that has waited longest. An operation's wait is measured from the first
+// call to Pass after it began. The result is zero if no operation has waited.
 func (w *Watched) Pass(d time.Duration) (longest Stalled) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -68,18 +68,18 @@ func (w *Watched) Pass(d time.Duration) (longest Stalled) {
 	w.now += d
 	for i, o := range w.running {
 		switch {
-		case o.op == "": // a free element
-		case o.began == notSeen:
-			w.running[i].began = w.now
-		case w.now-o.began > longest.For:
-			longest = Stalled{Op: o.op, Path: o.name, For: w.now - o.began}
+		case o.op == "": // an unused element
+		case o.start == notSeen:
+			w.running[i].start = w.now
+		case w.now-o.start > longest.For:
+			longest = Stalled{Op: o.op, Path: o.name, For: w.now - o.start}
 		}
 	}
 
 	return longest
 }
 
-// Stalled says that a disk has not answered.
+// Stalled is the error for a disk operation that has not returned.
 type Stalled struct {
 	Op   string // sync, write, read, open, close, rename or list
 	Path string

@@ -68,8 +68,8 @@ func TestLargeFilesAreSyncedInPieces(t *testing.T) {
 	plain, err := memory.Create("large", Category)
 	require.NoError(t, err)
 	below := &loads{File: plain}
-	f := &observedFile{File: below, by: Watch(memory), name: "large"}
-	half := bytes.Repeat([]byte("0123456"), piece/5)
+	f := &observedFile{File: below, observer: Watch(memory), name: "large"}
+	half := bytes.Repeat([]byte("0123456"), maxChunk/5)
 	n, err := f.Write(bytes.Clone(half)) // an FS may change what it is given
 	require.NoError(t, err)
 	require.Len(t, half, n)
@@ -77,7 +77,7 @@ func TestLargeFilesAreSyncedInPieces(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, half, n)
 	require.NoError(t, f.SyncData())
-	require.Equal(t, piece, below.most)
+	require.Equal(t, maxChunk, below.most)
 
 	read := make([]byte, 2*len(half))
 	n, err = f.ReadAt(read, 0)

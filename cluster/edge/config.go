@@ -14,24 +14,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Config says where a node keeps its data, and with whom it synchronises.
+// Config specifies where a node keeps its data, and what it synchronises with.
 type Config struct {
-	// Grains are the variables and views that the node uses: what the Shared functions of your packages return. Add the Kind
-	// of each process that is to run on the device too.
+	// Grains are the variables and views that the node uses: pass the results of your packages' Shared functions. Add the Kind of
+	// each process that should run on the device too.
 	Grains []grains.Kind
-	// Dir is the directory of the node's store; in a browser, the name of an IndexedDB database. Use one for each user.
-	// Without Dir and Store, nothing outlives the node.
+	// Dir is the directory of the node's store; in a browser, the name of an IndexedDB database. Use one for each user. Without
+	// Dir and Store, the data is in memory only, and is lost when the node closes.
 	Dir string
-	// Store takes the place of Dir. The node closes it.
+	// Store is an alternative to Dir. The node closes it.
 	Store store.Store
 
-	// Sync is where silos serve Silo.Edges: wss:// URLs separated by commas, which are tried in turn. In a browser it may be a
-	// path, such as "/edge". Without it the node stays offline.
+	// Sync is the address at which silos serve Silo.Edges: wss:// URLs separated by commas, which are tried in turn. In a browser
+	// it may be a path, such as "/edge". Without it the node stays offline.
 	Sync string
-	// Token returns what says who this node is. The silo's application gets it as a bearer token. It is called for each
-	// session, and whenever the silo checks the login. Cookies and certificates need none.
+	// Token returns the credential that identifies this node. The silo's application gets it as a bearer token. It is called for
+	// each session, and whenever the silo checks the login. It is not needed for logins by cookie or client certificate.
 	Token func(ctx context.Context) (string, error)
-	// Dial opens connections to silos. Natively, session.DialWith takes an HTTP client with your CA or certificate.
+	// Dial opens connections to silos. Outside a browser, session.DialWith takes an HTTP client with your CA or certificate.
 	Dial session.DialFunc
 	// TrustNetwork allows ws:// to other machines. Everybody on the network can then read and change everything.
 	TrustNetwork bool
@@ -41,26 +41,26 @@ type Config struct {
 	Listen string
 	Peers  []string
 	// WebRTC connects a browser to the other browsers of its principal. ICEServers are needed if they are behind different
-	// routers. Neither works natively.
+	// routers. Neither works outside a browser.
 	WebRTC     bool
 	ICEServers []ICEServer
-	// Friends lets the node meet devices of other principals too, and exchange what Node.Share names. Give it what friends.Enable
-	// returns. Opening a store without it deletes the grants, and the changes of friends that wait there.
+	// Friends lets the node meet devices of other principals too, and exchange the variables passed to Node.Share. Set it to the
+	// result of friends.Enable. Opening a store without it deletes the grants, and the pending changes of friends.
 	Friends *Friends
 
-	// Keep is for how long the node shows what no silo has confirmed. It bounds how long a device that stays offline shows
-	// something that it may not read any more. Default 30 days.
+	// Keep is how long the node shows a copy after a silo last confirmed it. It limits how long a device that stays offline can
+	// show data that it is no longer allowed to read. Default 30 days.
 	Keep time.Duration
-	// MaxPending bounds the bytes of the changes that wait. Each takes about 130 beside its elements. Writes also
-	// fail while refused changes take twice as much. Default 64 MiB.
+	// MaxPending limits the total size of the pending changes, in bytes. Each change takes about 130 bytes in addition to its
+	// elements. Writes also fail while refused changes take twice this limit. Default 64 MiB.
 	MaxPending int
-	// MaxAcknowledged bounds the bytes of the changes that the node keeps after the silos have applied them, for HandBack. Each
-	// takes up to about 130 beside its elements. The oldest go first. Default 1 MiB, which is 6,000 small changes or
-	// more; a negative value keeps none.
+	// MaxAcknowledged limits the total size, in bytes, of the changes that the node keeps after the silos have applied them, so
+	// that HandBack can resubmit them. Each change takes up to about 130 bytes in addition to its elements. The oldest are
+	// dropped first. Default 1 MiB, which is 6,000 small changes or more; a negative value keeps none.
 	MaxAcknowledged int
 	// Outgoing interceptors run around every call of a grain. The first is the outermost.
 	Outgoing []grains.Interceptor
-	// Logger is told of processes that fail, of peers that cannot connect, and of storage that fails. Default: nothing is logged.
+	// Logger receives reports of failed processes, failed connections to peers, and storage failures. Default: nothing is logged.
 	Logger Logger
 	// Now is the device's clock, for tests. Default time.Now.
 	Now func() time.Time
@@ -98,7 +98,7 @@ func (c Config) hasPeers() bool {
 	return c.Listen != "" || len(c.Peers) > 0 || c.WebRTC || c.Friends != nil
 }
 
-// kinds checks the Config, and returns its kinds by name.
+// kinds validates the Config, and returns its kinds by name.
 func (c Config) kinds() (map[string]wire.Kind, error) {
 	if c.Dir != "" && c.Store != nil {
 		return nil, &ConfigError{"Store", "is set, and so is Dir. Remove one"}
@@ -106,7 +106,7 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 
 	kinds := map[string]wire.Kind{record.Name: record.Kind()}
 	for _, k := range c.Grains {
-		if other, twice := kinds[k.Name()]; twice {
+		if other, duplicate := kinds[k.Name()]; duplicate {
 			return nil, &ConfigError{"Grains", other.Clash(k)}
 		}
 		if v := k.Variable(); v != nil && v.Problem != nil {

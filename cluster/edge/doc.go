@@ -8,7 +8,7 @@
 // A [Node] is a variable.Place but not a grains.Caller, so code that calls a grain or begins a transaction on it does
 // not compile. [Node.Online] returns a caller, or ErrOffline.
 //
-// # What is promised
+// # Guarantees
 //
 // A write returns when it is on the device's disk, and later reads on the device include it. The silos apply it once,
 // no matter how often it is sent, or by which peer or copy of the database. If they refuse it, the node rolls it back
@@ -103,29 +103,31 @@
 // copies of these variables are delayed in the cases below, and Status.Waits reports the cause. The device's own
 // changes are always visible immediately.
 //
-//   - The device cannot fetch something that it has a copy of, or a new key of a range. The delay begins with the next
-//     group, and also applies to Flush of changes to these variables.
-//   - A change of the device is pending, and others have changed its variable. The same delay applies, because the
-//     silos' state may contain that change.
+//   - The device cannot fetch a variable of which it has a copy, or a new key of a range. The delay begins with the next group,
+//     and also applies to Flush of changes to these variables.
+//   - A change of the device is pending, and others have changed its variable. The same delay applies, because the silos' state
+//     may contain that change.
 //   - New keys appear in a range faster than the device fetches them. The delay lasts until there is a pause.
 //   - The silos have no quorum, so a silo cannot tell whether a replica has only part of a group.
-//   - The device is offline, and a peer has later groups. They come only if the peer holds all of these variables that the
-//     device holds. Otherwise the peer's changes wait too.
-//   - The device is offline, and a peer lacks groups that the device has. No first copy comes from that peer.
-//   - The device is offline, and a friend has later groups. They come only with the rest of those groups: see package friends.
+//   - The device is offline, and a peer has later groups. Those groups are accepted only if the peer holds all of these variables
+//     that the device holds. Otherwise the peer's changes wait too.
+//   - The device is offline, and a peer lacks groups that the device has. The device takes no first copy of a variable from that
+//     peer.
+//   - The device is offline, and a friend has later groups. A variable is accepted only together with the other variables of
+//     those groups: see package friends.
 //
 // A silo that starts, or catches up from a snapshot, does not know which groups the snapshot contains. So its devices
 // compare all their copies again, and the snapshot counts as a group in this list.
 //
 // A group does not guarantee the following:
 //
-//   - Replicas get a group variable by variable, as they get the writes of a transaction. So reads at the silos, and
-//     views that a silo computes, can show a part for a moment. A device that follows such a view and goes offline in
-//     that moment keeps that copy. Validated reads in a transaction see all or none.
-//   - A change that the device has no answer for still shows, even if an applied group has removed its element.
-//   - A group does not wait for a write that was made at a silo outside of a transaction. That write may be on one
-//     replica only, and may never arrive. Nor can a peer pass on the earlier changes of a variable that it does not
-//     hold, once the silos have them.
+//   - Replicas get a group variable by variable, as they get the writes of a transaction. So reads at the silos, and views that a
+//     silo computes, can show part of a group for a moment. A device that follows such a view and goes offline in that moment
+//     keeps that copy. Validated reads in a transaction see all or none.
+//   - A change that the silos have not answered yet remains visible, even if an applied group has removed its element.
+//   - A group does not wait for a write that was made at a silo outside of a transaction. That write may be on one replica only,
+//     and may never arrive. Nor can a peer pass on the earlier changes of a variable that it does not hold, once the silos have
+//     them.
 //   - Two reads are not atomic, even on the device that creates the group. The group may arrive between them.
 //
 // # Clocks
@@ -134,9 +136,9 @@
 // connection, when it jumps, and every five minutes while it is online. Writes of two devices within a few milliseconds
 // may win in either order. A silo clamps a timestamp to at most one second ahead of its own clock.
 //
-// Offline, a node cannot tell a clock that is moved forward from sleep, nor notice most changes of the clock while it is
-// closed. A step forward by more than Config.Keep hides its copies until the next contact. A step back shows them for longer,
-// and the node's writes may lose.
+// Offline, a node cannot tell a clock that is moved forward from sleep, nor notice most changes of the clock while it is closed.
+// Moving the clock forward by more than Config.Keep hides its copies until it next connects. Moving it back shows them for
+// longer, and the node's writes may lose.
 //
 // The clocks of a device and its peer may both be ahead. The peer then waits until the timestamp of the device's write
 // to a register or a map has been reached before it pushes that write. The peer's later changes to that variable wait
@@ -188,60 +190,68 @@
 // writes, but each for longer: an interval of half a second gave a higher p99 latency. A long queue is pushed in
 // batches. The device stores the acknowledgement of each batch, and Pending shrinks accordingly.
 //
-// Among three or more peers, each device soon gets each change once, along a tree. If a link breaks unnoticed, a change
-// takes up to 750 ms longer at each hop, and more in a hidden tab.
+// Among three or more peers, changes soon travel along a spanning tree, so that each device receives each change once. If a link
+// breaks unnoticed, a change takes up to 750 ms longer at each hop, and more in a hidden tab.
 package edge
 
 // For maintainers.
 //
-// The decisions are made by a device.Machine, "the machine", which has no I/O and no locks. This package gives it a store,
-// connections and a clock. Each input goes to the machine under Node.mu, usually through Node.step. Node.applyEffects then passes the
-// machine's records to the writer and its messages to the lines, and wakes the callers that wait. Neither waits for disk or network.
+// All decisions are made by a device.Machine, "the machine", which has no I/O and no locks. This package gives it a store,
+// connections and a clock. Each input goes to the machine under Node.mu, usually through Node.step. Node.applyEffects then passes
+// the machine's records to the writer and its messages to the connections, and wakes the waiting callers. Neither method waits
+// for the disk or the network.
 //
-//	node.go               Open, Close, step and await
-//	engine.go             reads and writes by handles; block.go, group.go and local_views.go have their special cases
-//	hold.go, range.go     which variables the node holds, and fetching one that is missing
-//	writer.go, loop.go    the goroutine that writes the store, and how a page spaces its hand-ins
-//	lines.go, ticks.go    sessions with the silo and with peers, and the machine's ticks
-//	share.go, meet.go     friends, and connecting devices without a silo
-//	embedded.go           what the worker of a web page needs beyond the public API
+//   - node.go: Open, Close, step and await.
+//   - engine.go: reads and writes through handles. transaction.go, group.go and local_views.go handle transactions, groups and local
+//     views.
+//   - hold.go, range.go: which variables the node holds, and fetching a missing one.
+//   - writer.go: the goroutine that writes the store.
+//   - push_batching.go: how a node in a browser batches its pushes.
+//   - connections.go, ticks.go: sessions with the silo and with peers, and the machine's ticks.
+//   - share.go, meeting.go: friends, and connecting devices without a silo.
+//   - embedded.go: what the worker of a web page needs beyond the public API.
 //
 // # Terms
 //
 //   - A peer is another device of the same principal, which is the user. A friend is a device of another principal. A ticket
 //     proves the principal to peers. A grant is a silo's signed permission to exchange a variable or a range with friends.
-//   - A change is one write of one variable. To hand it in is to send it to the ledger, the silos' Raft log that applies it.
-//   - A group is the changes of one [Node.Group]. Only a dataflow.Group is something else: the rows of one key of a view.
+//   - A change is one write of one variable. To push it is to send it to the ledger, the silos' Raft log that applies it.
+//   - A group consists of the changes of one [Node.Group]. A dataflow.Group is unrelated: it is the rows of one key of a view.
 //   - The store is the device's database. A record is a key and a value in it. A record with a nil value deletes its key.
-//   - A line is one session with a silo, a peer or a friend, with its queue of outgoing messages. The node is online while
-//     Node.lines has device.Silo.
-//   - The link is the remote.Link that connects to the silos again and again. A contact is a session with a silo.
-//   - A copy is what the device has of a variable or a view that the silos have too.
-//   - A page is the program in a browser. Some interfaces exist only so that a page does not link code that it never calls.
+//   - A connection is one session with a silo, a peer or a friend, with its queue of outgoing messages. The node is online while
+//     Node.connections has an entry for device.Silo.
+//   - The link is the remote.Link that connects to the silos, and reconnects when a session ends.
+//   - A copy is the device's local state of a variable or a view that the silos have too.
+//   - A page is a web page that runs the node as WebAssembly. Some interfaces exist only so that a page does not link code that
+//     it never calls.
 //   - circle.Driver is the interface through which the node reaches package friends.
 //   - An embedded.Receipt is a record of package worker that is stored in the same write as a change. It has nothing to do with
 //     the ledger's receipts above.
-//   - The node is settled while it has a silo, and no change waits that it can show.
+//   - The node is settled while it is online and has no pending change that its build can show.
 //   - A wire.Tail is a watcher's position in the recent deltas of a variable. Machine.Pull moves it to the present. Pull either
 //     leaves the missed deltas in Tail.Novelties, or returns the whole state if it does not know the position.
-//   - An error's fate says whether the operation has taken effect: wire.ErrNotExecuted says no, and wire.ErrUnknown perhaps.
+//   - The fate of an error is whether the operation has taken effect: wire.ErrNotExecuted means that it has not, and
+//     wire.ErrUnknown that it may have.
 //
 // # A change in the machine
 //
-//  1. Make, MakeGroup or Remake numbers the change, and returns its records. It is now a draft, which is neither shown nor sent.
-//  2. The caller passes the records to writer.commit before it releases Node.mu. So changes are stored in the order of their numbers.
-//  3. The writer calls Stored, and the change shows and is handed in. Or it calls NotStored, which drops all drafts.
-//  4. The silos answer. If they refuse the change, the machine takes it back and lists it in Refused.
+//  1. Make, MakeGroup or Remake numbers the change, and returns its records. The change is now a draft, which is neither shown
+//     nor sent.
+//  2. The caller passes the records to writer.commit before it releases Node.mu. So changes are stored in the order of their
+//     numbers.
+//  3. The writer calls Stored, and the change becomes visible and is pushed. Or it calls NotStored, which drops all drafts.
+//  4. The silos answer. If they refuse the change, the machine rolls it back and lists it in Refused.
 //
-// GiveWay(true) delays hand-ins until GiveWay(false). Hurry has all changes so far handed in at once, in spite of that.
+// GiveWay(true) delays pushes until GiveWay(false). Hurry pushes all changes made so far immediately, even during such a delay.
 //
 // # A variable in the machine
 //
-// Hold asks for a copy until Release. Borrow asks for a copy that was only read, and Shed releases such copies to make room.
-// Refresh has a copy compared with a replica again. These methods tell how far a variable has come:
+// Hold requests a copy, which stays until Release. Borrow requests a copy for a variable that is used without being held, and
+// Shed evicts such copies to free space. Refresh makes the machine compare a copy with a replica again. These methods report the
+// state of a variable:
 //
-//	Asked      the node is to hold it; that ends when it is released, or the silos refuse it
-//	Read       fails with ErrNotHeld until a whole copy has arrived
-//	Postponed  the silo could not serve it at the last try, and will be asked again
-//	Lacking    it is postponed because the silo's build does not declare it
-//	Current    the copy has been compared with a replica in this session, and gets each new delta
+//	Asked      the variable has been requested, and has been neither released nor refused by the silos
+//	Read       fails with ErrNotHeld until a complete copy has arrived
+//	Postponed  the silo could not serve the variable at the last attempt, and the request will be retried
+//	Lacking    the variable is postponed because the silo's build does not declare it
+//	Current    the copy has been compared with a replica in this session, and receives each new delta

@@ -14,28 +14,30 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Handles of variables and views call a wire.Engine, on the application's goroutines. This file is the node's. A plain read
-// or write goes to the device.Machine under Node.mu, and a write then waits until the writer has stored it. One inside
-// Node.Group goes to the group. One that needs replicas, or is in an atomic block, goes to the silo, after the variable's
-// pending changes.
+// Handles of variables and views call a wire.Engine, on the application's goroutines. This file implements that interface for the
+// node. A plain read or write goes to the device.Machine under Node.mu, and a write then waits until the writer has stored it. An
+// operation inside Node.Group goes to the group. An operation that needs replicas, or is part of a transaction, goes to the silo
+// once the variable's pending changes have been flushed.
 //
-// The types engine, local and lockedNode are all the Node itself. They only keep these methods out of its public API.
+// The types engine, local and lockedNode are all conversions of Node. They exist only to keep their methods out of its public
+// API.
 
-// engine is the node as handles see it. What belongs to an atomic block goes to the silo.
+// engine is the node as handles see it. It forwards the operations of a transaction to the silo.
 type engine Node
 
-// named adds the name of a variable to err, unless err is nil.
-func named(id wire.ID, err error) error {
+// wrapErr adds the name of a variable to err, unless err is nil.
+func wrapErr(id wire.ID, err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("variable %.300v: %w", id, err)
 }
 
-// silo returns the engine of the session, if there is one or one can be had.
-func (e *engine) silo(ctx context.Context) (wire.Engine, error) {
+// siloEngine returns the engine that forwards operations to the silo. Outside a transaction it first checks that the node is
+// online or can connect now.
+func (e *engine) siloEngine(ctx context.Context) (wire.Engine, error) {
 	if wire.BlockOf(ctx) == nil || e.link == nil {
-		if err := (*Node)(e).contact(ctx); err != nil {
+		if err := (*Node)(e).ensureOnline(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -43,37 +45,37 @@ func (e *engine) silo(ctx context.Context) (wire.Engine, error) {
 	return e.link.Engine(), nil
 }
 
-// needsReplicas says whether a read or a write asks for what only replicas can give.
-func needsReplicas(how wire.Consistency) bool {
-	return how.Level != wire.One || how.Session != nil || how.Validated
+// needsReplicas reports whether a read or a write asks for a consistency that only replicas can provide.
+func needsReplicas(consistency wire.Consistency) bool {
+	return consistency.Level != wire.One || consistency.Session != nil || consistency.Validated
 }
 
 // Read implements wire.Engine.
 func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	n := (*Node)(e)
-	how := wire.ConsistencyOf(ctx)
+	consistency := wire.ConsistencyOf(ctx)
 	switch {
-	case how.Tail != nil && how.Tail.Now:
-		return named(id, n.whenHeld(ctx, id, func() error {
-			state, err := n.machine.Pull(id, how.Tail)
+	case consistency.Tail != nil && consistency.Tail.Now:
+		return wrapErr(id, n.whenHeld(ctx, id, func() error {
+			state, err := n.machine.Pull(id, consistency.Tail)
 			if state != nil {
 				use(state)
 			}
 			return err
 		}))
-	case how.Tail != nil: // the read is one step of a watch
-		return named(id, n.tail(ctx, id, how.Tail, n.whenHeld, use))
+	case consistency.Tail != nil: // the read is one step of a watch
+		return wrapErr(id, n.tail(ctx, id, consistency.Tail, n.whenHeld, use))
 	case n.groupOf(ctx) != nil:
-		return named(id, n.groupOf(ctx).read(ctx, id, use))
-	case needsReplicas(how) || wire.BlockOf(ctx) != nil:
+		return wrapErr(id, n.groupOf(ctx).read(ctx, id, use))
+	case needsReplicas(consistency) || wire.BlockOf(ctx) != nil:
 		silo, err := e.siloAfterFlush(ctx, id)
 		if err != nil {
-			return named(id, err)
+			return wrapErr(id, err)
 		}
 		return silo.Read(ctx, id, use)
 	}
 
-	return named(id, n.whenHeld(ctx, id, func() error {
+	return wrapErr(id, n.whenHeld(ctx, id, func() error {
 		state, err := n.machine.Read(id)
 		if err == nil {
 			use(state)
@@ -82,26 +84,27 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 	}))
 }
 
-// readForCopy is Read for the shared copies. Those also wait for changes while they have no reader, and must not fetch a variable
-// that the application has just released.
+// readForCopy is Read for Node.queryCopies. Those copies wait for changes even while they have no reader, so they must not fetch
+// a variable that the application has just released.
 func (n *Node) readForCopy(ctx context.Context, id wire.ID, use func(wire.Object)) error {
-	if at := wire.ConsistencyOf(ctx).Tail; at != nil && !at.Now {
-		return named(id, n.tail(ctx, id, at, n.ifHeld, use))
+	if position := wire.ConsistencyOf(ctx).Tail; position != nil && !position.Now {
+		return wrapErr(id, n.tail(ctx, id, position, n.ifHeld, use))
 	}
 	return (*engine)(n).Read(ctx, id, use)
 }
 
-// Copies is for copies.Of. A read in a group must show the changes of that group, which no copy has.
+// Copies is called by copies.Of. It returns nil inside a group, because a read there must show the changes of that group, which
+// no copy has.
 func (e *engine) Copies(ctx context.Context) *copies.Set {
 	if (*Node)(e).groupOf(ctx) != nil {
 		return nil
 	}
-	return e.shared
+	return e.queryCopies
 }
 
-// siloAfterFlush waits until the silos have the pending changes of a variable, and returns the engine of the session.
+// siloAfterFlush waits until the silos have the pending changes of a variable, and returns the engine that forwards to the silo.
 func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, error) {
-	silo, err := e.silo(ctx)
+	silo, err := e.siloEngine(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -112,22 +115,23 @@ func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, e
 	return silo, nil
 }
 
-// tail is one step of a watch. It waits until the variable has changed since the position at, and moves at. It either calls
-// use with the whole state, or leaves the deltas in at.Novelties. Held is whenHeld or ifHeld.
-func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, held func(context.Context, wire.ID, func() error) error, use func(wire.Object)) error {
+// tail is one step of a watch. It waits until the variable has changed since position, and advances position. It either calls use
+// with the whole state, or leaves the deltas in position.Novelties. access is whenHeld or ifHeld.
+func (n *Node) tail(ctx context.Context, id wire.ID, position *wire.Tail,
+	access func(context.Context, wire.ID, func() error) error, use func(wire.Object)) error {
 	defer n.keepWhileAwaited(id)()
 
 	for {
 		var changed chan struct{}
-		err := held(ctx, id, func() error {
-			state, err := n.machine.Pull(id, at)
+		err := access(ctx, id, func() error {
+			state, err := n.machine.Pull(id, position)
 			if state != nil {
 				use(state)
-			} else if err == nil && len(at.Novelties) == 0 {
-				changed = n.watching[id]
+			} else if err == nil && len(position.Novelties) == 0 {
+				changed = n.variableEvents[id]
 				if changed == nil {
 					changed = make(chan struct{})
-					n.watching[id] = changed
+					n.variableEvents[id] = changed
 				}
 			}
 
@@ -138,7 +142,7 @@ func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, held func(co
 		}
 
 		switch {
-		case errors.Is(err, wire.ErrNotExecuted): // a watch would take it for a replica that is away, and try again
+		case errors.Is(err, wire.ErrNotExecuted): // a watch would mistake this for an unreachable replica, and retry
 			return finalError{err}
 		case err != nil || changed == nil:
 			return err
@@ -155,7 +159,7 @@ func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, held func(co
 }
 
 // finalError wraps an error so that it is not a wire.ErrNotExecuted, whatever its cause is. A watch then ends, and does not
-// try again.
+// retry.
 type finalError struct{ cause error }
 
 func (e finalError) Error() string { return e.cause.Error() }
@@ -164,18 +168,18 @@ func (e finalError) Is(target error) bool {
 }
 func (e finalError) As(target any) bool { return errors.As(e.cause, target) }
 
-// Mutate implements wire.Engine. It waits for the disk whatever becomes of ctx, so that only a store that fails leaves
-// the outcome unknown.
+// Mutate implements wire.Engine. It waits for the disk even if ctx ends, so that only a failure of the store leaves the outcome
+// unknown.
 func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := (*Node)(e)
 	g := n.groupOf(ctx)
 
-	// A global variable is one that all linked regions share. Devices only read those.
+	// A global variable is one that all linked regions share. Devices can only read such variables.
 	if k := e.kinds[id.Kind()].Variable(); k != nil && k.Global {
 		if g != nil {
-			return g.fail(named(id, wire.ErrGlobalOnDevice))
+			return g.fail(wrapErr(id, wire.ErrGlobalOnDevice))
 		}
-		return named(id, wire.ErrGlobalOnDevice)
+		return wrapErr(id, wire.ErrGlobalOnDevice)
 	}
 
 	if wire.BlockOf(ctx) == nil {
@@ -186,7 +190,7 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		return g.mutate(ctx, id, op)
 	}
 	if err := ctx.Err(); err != nil {
-		return named(id, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted))
+		return wrapErr(id, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted))
 	}
 	if writesAtSilo(ctx) {
 		return e.mutateAtSilo(ctx, id, op, nil)
@@ -205,25 +209,25 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		return err
 	})
 
-	if needs, ok := errors.AsType[*device.NeedsSilo](err); ok {
-		return e.mutateAtSilo(ctx, id, op, needs)
+	if needsSilo, ok := errors.AsType[*device.NeedsSilo](err); ok {
+		return e.mutateAtSilo(ctx, id, op, needsSilo)
 	}
 
 	if stored != nil {
 		err = <-stored
 	}
 
-	return named(id, asFull(err))
+	return wrapErr(id, asErrFull(err))
 }
 
-// writesAtSilo says whether a write must bypass the machine. Once.Silo is set in the repetition of a write that a replica
-// may have made already. The repetition must go to that replica.
+// writesAtSilo reports whether a write must bypass the machine. Once.Silo is set when retrying a write that a replica may have
+// applied already. The retry must go to that replica.
 func writesAtSilo(ctx context.Context) bool {
-	how := wire.ConsistencyOf(ctx)
-	return needsReplicas(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != ""
+	consistency := wire.ConsistencyOf(ctx)
+	return needsReplicas(consistency) || wire.BlockOf(ctx) != nil || consistency.Once != nil && consistency.Once.Silo != ""
 }
 
-// Writer is for wire.WriterOf.
+// Writer is called by wire.WriterOf.
 func (e *engine) Writer(ctx context.Context) wire.Writer {
 	if writesAtSilo(ctx) {
 		return wire.Writer{}
@@ -235,67 +239,67 @@ func (e *engine) Writer(ctx context.Context) wire.Writer {
 	return e.machine.Writer()
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange is called by wire.MaxChangeOf.
 func (e *engine) MaxChange() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.machine.MaxChange()
 }
 
-// asFull makes an ErrFull of the errors of Config.MaxPending.
-func asFull(err error) error {
+// asErrFull turns the errors for exceeding Config.MaxPending into an ErrFull, and returns other errors unchanged.
+func asErrFull(err error) error {
 	switch {
 	case errors.Is(err, device.ErrTooMany):
-		return tooMany{err, "go online, or raise it"}
+		return maxPendingError{err, "go online, or raise it"}
 	case errors.Is(err, device.ErrUndismissed):
-		return tooMany{err, "call Redo or Dismiss"}
+		return maxPendingError{err, "call Redo or Dismiss"}
 	}
 
 	return err
 }
 
-// tooMany is an ErrFull that freeing space does not mend.
-type tooMany struct {
+// maxPendingError is an ErrFull that is caused by Config.MaxPending, so freeing disk space does not fix it.
+type maxPendingError struct {
 	error
-	cure string
+	remedy string
 }
 
-func (e tooMany) Error() string        { return e.error.Error() + ": " + e.cure }
-func (e tooMany) Is(target error) bool { return target == ErrFull }
+func (e maxPendingError) Error() string        { return e.error.Error() + ": " + e.remedy }
+func (e maxPendingError) Is(target error) bool { return target == ErrFull }
 
-// mutateAtSilo has a replica make a change, as a client does. needs is set if the machine has refused to make the change on
-// the device, and is nil if the context has asked for the silo.
-func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs *device.NeedsSilo) error {
+// mutateAtSilo sends a write to a replica, as a client does. needsSilo is set if the machine has refused to make the change on
+// the device, and is nil if the context requires the silo.
+func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needsSilo *device.NeedsSilo) error {
 	silo, err := e.siloAfterFlush(ctx, id)
 	switch {
-	case err != nil && needs != nil:
-		return named(id, fmt.Errorf("%v: %w", needs, err))
+	case err != nil && needsSilo != nil:
+		return wrapErr(id, fmt.Errorf("%v: %w", needsSilo, err))
 	case err != nil:
-		return named(id, err)
-	case needs != nil && needs.Stale: // op names changes of this device, which the silos know under other names
-		return named(id, wire.ErrStale)
+		return wrapErr(id, err)
+	case needsSilo != nil && needsSilo.Stale: // op refers to changes of this device that the silos know under other names
+		return wrapErr(id, wire.ErrStale)
 	}
 
-	if err := beforeSilo(ctx); err != nil {
-		return named(id, err)
+	if err := notifyBeforeSilo(ctx); err != nil {
+		return wrapErr(id, err)
 	}
 
 	err = silo.Mutate(ctx, id, op)
 	if wire.BlockOf(ctx) != nil {
-		noteWritten(ctx, id)
+		recordWritten(ctx, id)
 		return err
 	}
 
 	if errors.As(err, new(*crdt.NoRights)) && wire.ConsistencyOf(ctx).Once == nil {
-		// The ledger owns the rights that devices have added to a bounded counter. So try again in a block, which can use them.
-		inLedger := txn.Atomic(ctx, wire.NewCaller(silo), func(ctx context.Context) error { return silo.Mutate(ctx, id, op) })
-		if inLedger == nil || errors.Is(inLedger, wire.ErrUnknown) {
-			err = inLedger
+		// The ledger owns the rights that devices have added to a bounded counter. So retry in a transaction, which can use them.
+		txnErr := txn.Atomic(ctx, wire.NewCaller(silo), func(ctx context.Context) error { return silo.Mutate(ctx, id, op) })
+		if txnErr == nil || errors.Is(txnErr, wire.ErrUnknown) {
+			err = txnErr
 		}
 	}
 
 	if err == nil {
-		(*Node)(e).catchUp(ctx, id)
+		(*Node)(e).refreshCopies(ctx, id)
 	}
 
 	return err
@@ -303,7 +307,7 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 
 // Keys implements wire.Engine. Only silos know the keys of a family.
 func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
-	silo, err := e.silo(ctx)
+	silo, err := e.siloEngine(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("keys of %s: %w", family, err)
 	}
@@ -312,19 +316,19 @@ func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
 
 // Follow implements wire.Engine.
 func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	if err := e.beforeView(node); err != nil {
+	if err := e.prepareViewRead(node); err != nil {
 		return nil, err
 	}
 	return e.derived.Load().Follow(ctx, node)
 }
 
-// beforeView begins each read of a view.
-func (e *engine) beforeView(node string) error {
-	if e.life.Err() != nil {
+// prepareViewRead is called before each read of a view. It fails if the node is closed.
+func (e *engine) prepareViewRead(node string) error {
+	if e.lifetime.Err() != nil {
 		return fmt.Errorf("view %s: %w", node, ErrClosed)
 	}
 
-	if time.Duration(e.offset.Load()).Abs() > time.Minute { // the clock may have been set right, and nothing ticks offline
+	if time.Duration(e.clockOffset.Load()).Abs() > time.Minute { // the device's clock may have been corrected, and the machine gets no ticks offline
 		(*Node)(e).step(func(m *device.Machine) { m.Now() })
 	}
 
@@ -337,11 +341,11 @@ func (e *engine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// The rest is reached through a Session alone, so there is a link.
+// The following methods are reached only through a Session, so e.link is not nil.
 
 // Call implements wire.Engine.
-func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
-	return e.link.Engine().Call(ctx, to, c)
+func (e *engine) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {
+	return e.link.Engine().Call(ctx, target, c)
 }
 
 // Outcome implements wire.Engine.
@@ -355,16 +359,16 @@ func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err
 }
 
 // Tell implements wire.ObserverHost.
-func (e *engine) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
-	return e.link.Engine().(wire.ObserverHost).Tell(ctx, to, t)
+func (e *engine) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Told) error {
+	return e.link.Engine().(wire.ObserverHost).Tell(ctx, observer, t)
 }
 
 // local is the node as its own views and processes see it. It implements derive.Node:
 //
-//   - Held lists the keys of a family that the node can show. Pull returns what a variable has got since a position.
+//   - Held lists the keys of a family that the node can show. Pull returns the changes of a variable since a position.
 //   - Still holds Node.mu while a view pulls all its sources, so that the view shows all of a group or none.
-//   - Ages grows when time alone may have hidden a copy. A view then pulls all its sources again.
-//   - Overlay applies the write of a process in memory only. It is never stored or handed in, and DropOverlay takes it back.
+//   - Ages increases when a copy may have expired without any other event. A view then pulls all its sources again.
+//   - Overlay applies the write of a process in memory only. The write is never stored or pushed, and DropOverlay undoes it.
 type local Node
 
 func (l *local) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
@@ -386,10 +390,10 @@ func (l *local) Held(kind string) (keys []string) {
 	return keys
 }
 
-func (l *local) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+func (l *local) Pull(id wire.ID, position *wire.Tail) (state []byte, held bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return (*lockedNode)(l).Pull(id, at)
+	return (*lockedNode)(l).Pull(id, position)
 }
 
 func (l *local) Still(use func(derive.Puller)) {
@@ -407,8 +411,8 @@ func (l *local) Ages() uint64 {
 // lockedNode is a node whose lock is held.
 type lockedNode Node
 
-func (l *lockedNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
-	object, err := l.machine.Pull(id, at)
+func (l *lockedNode) Pull(id wire.ID, position *wire.Tail) (state []byte, held bool) {
+	object, err := l.machine.Pull(id, position)
 	if object != nil {
 		state = object.State()
 	}
@@ -417,7 +421,7 @@ func (l *lockedNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 
 func (l *local) Overlay(id wire.ID, op []byte) (err error) {
 	(*Node)(l).step(func(m *device.Machine) { err = m.Overlay(id, op) })
-	return named(id, err)
+	return wrapErr(id, err)
 }
 
 func (l *local) DropOverlay(id wire.ID) {

@@ -15,28 +15,29 @@ import (
 )
 
 // A node holds a variable because of Hold or Create, or because the application has used it. Reads and writes go through
-// whenHeld: it tries the machine, and if the copy is missing it connects, waits for the silo or a peer to send it (obtain),
-// and tries once more. The machine decides what to fetch and to release. Ranges are in range.go, and package mirror keeps
-// the copies of views.
+// whenHeld, which first tries the machine. If the copy is missing, whenHeld connects, waits in fetch for the silo or a peer to
+// send the copy, and tries once more. The machine decides what to fetch and to release. Ranges are in range.go, and package
+// mirror keeps the copies of views.
 
 // Holdable is the handle of a variable, a [Range], a dataflow.View or a dataflow.Group.
 type Holdable interface{ ID() grains.ID }
 
-// Hold has the node keep variables and views up to date, and in its store, until Release. It returns when the node has a copy
-// of each, and asks no silo for those that it has, however old they are; see CatchUp. A node may hold 16,384 variables. It
-// makes room by releasing those that were only read.
+// Hold makes the node keep variables and views up to date, and in its store, until Release. It returns when the node has a copy
+// of each. It does not wait for a silo to refresh existing copies, however old they are; see CatchUp. A node may hold 16,384
+// variables. At that limit it evicts variables that were only read.
 //
-// The copies of the variables survive a crash from then on, unless [Status.Storage] says otherwise. That may cost one sync of
-// the store, so pass many variables to one call. If ctx ends during that sync, Hold returns its error, and the node holds them.
+// The copies of the variables survive a crash from then on, unless [Status.Storage] reports a failure. That may cost one sync of
+// the store, so pass many variables to one call. If ctx ends during that sync, Hold returns ctx's error, but the node still holds
+// the variables.
 //
-// The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
-// grains.ErrDenied if the silo's rules or hooks refuse it now: an earlier refusal does not count. It is ErrDropped if the silos no
-// longer declare a variable. A view of [Node.Local] cannot be held: hold its variables.
-func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
-	if err := n.hold(ctx, all); err != nil || !n.writer.needsSync() {
+// The error is an ErrNotHeld if a copy is missing and the node is offline; the copy is fetched when the node next connects. It is
+// a grains.ErrDenied if the silo's rules or hooks refuse access now: an earlier refusal does not count. It is ErrDropped if the
+// silos no longer declare a variable. A view of [Node.Local] cannot be held: hold its variables.
+func (n *Node) Hold(ctx context.Context, handles ...Holdable) error {
+	if err := n.hold(ctx, handles); err != nil || !n.writer.needsSync() {
 		return err
 	}
-	if err := n.writer.sync(ctx); n.writer.failed() == nil { // Otherwise the status reports the failure.
+	if err := n.writer.sync(ctx); n.writer.lastError() == nil { // Otherwise the status reports the failure.
 		return err
 	}
 
@@ -44,43 +45,44 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 }
 
 // hold is Hold without the wait for the store.
-func (n *Node) hold(ctx context.Context, all []Holdable) error {
-	// Ask for all variables and ranges first, so that they are fetched together, or at the next contact. Then wait for each in turn.
-	var first error
+func (n *Node) hold(ctx context.Context, handles []Holdable) error {
+	// Request all variables and ranges first, so that they are fetched together, or when the node next connects. Then wait for
+	// each in turn.
+	var firstErr error
 	var lastFetch uint64
 	n.step(func(m *device.Machine) {
 		lastFetch = m.LastFetch()
-		for _, h := range all {
-			r, ranges := h.(keyRange)
-			if ranges && !n.closed {
-				r.ask(m)
+		for _, h := range handles {
+			r, isRange := h.(keyRange)
+			if isRange && !n.closed {
+				r.request(m)
 			}
 
-			if ranges || n.closed || n.isView(h.ID()) {
+			if isRange || n.closed || n.isView(h.ID()) {
 				continue
 			}
 
-			if _, err := m.Read(h.ID()); !gone(err) { // those are asked for below, if the node is online
-				_ = m.Hold(h.ID()) // its error comes again below
+			if _, err := m.Read(h.ID()); !isDroppedOrDeleted(err) { // dropped and deleted variables are requested below, if the node is online
+				_ = m.Hold(h.ID()) // the loop below gets the same error
 			}
 		}
 	})
 
-	for _, h := range all {
+	for _, h := range handles {
 		var err error
-		r, ranges := h.(keyRange)
+		r, isRange := h.(keyRange)
 		switch id := h.ID(); {
-		case ranges:
+		case isRange:
 			err = r.hold(ctx, n, false, lastFetch)
 		case isLocal(h):
 			err = errHoldsLocal(h)
 		case n.isView(id):
 			_, err = (*engine)(n).Follow(ctx, id.Kind())
-		case !errors.Is(first, ErrOffline): // after that, do not wait for a silo again for each variable
-			err = named(id, n.whenHeldAfter(ctx, id, lastFetch, func() error {
+		case !errors.Is(firstErr, ErrOffline): // after an ErrOffline, do not wait for a silo again for each variable
+			err = wrapErr(id, n.whenHeldAfter(ctx, id, lastFetch, func() error {
 				_, err := n.machine.Read(id)
 				if err == nil {
-					err = n.machine.Hold(id) // whenHeldAfter has only borrowed a variable that was gone
+					err = n.machine.Hold(id) // whenHeldAfter only borrows a variable that was dropped or deleted
 					n.applyEffects()
 				}
 
@@ -88,24 +90,24 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 			}))
 		}
 
-		if first == nil {
-			first = err
+		if firstErr == nil {
+			firstErr = err
 		}
 	}
 
-	return first
+	return firstErr
 }
 
-// Create is Hold for variables whose keys are new, and for a [Range] that has no keys yet. They begin empty, so they can be read
-// at once, also offline. Unlike Hold, Create does not wait for the store: they survive a crash from their first change on.
-// Choose a key that nobody else can have, such as a random one. If it does exist, nothing is overwritten: the node shows the
-// rest at its next contact.
+// Create is Hold for variables whose keys are new, and for a [Range] that has no keys yet. They start out empty, so they can be
+// read at once, also offline. Unlike Hold, Create does not wait for the store: they survive a crash from their first change on.
+// Choose a key that nobody else can have, such as a random one. If the variable does exist, nothing is overwritten: the node
+// shows the existing contents when it next connects.
 //
-// The right to read a new variable may come with its first change, or with that change's group. Until the silos have answered that
-// change, their refusal to send the variable does not count.
-func (n *Node) Create(ctx context.Context, all ...Holdable) error {
-	for _, h := range all {
-		if r, ranges := h.(keyRange); ranges {
+// Permission to read a new variable may come with its first change, or with that change's group. Until the silos have answered
+// that change, their refusal to send the variable is ignored.
+func (n *Node) Create(ctx context.Context, handles ...Holdable) error {
+	for _, h := range handles {
+		if r, isRange := h.(keyRange); isRange {
 			if err := r.hold(ctx, n, true, 0); err != nil {
 				return err
 			}
@@ -113,43 +115,47 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 		}
 
 		n.step(func(m *device.Machine) {
-			if _, err := m.Read(h.ID()); !n.closed && !withheld(err) {
-				_ = m.Create(h.ID()) // its error comes again below
+			if _, err := m.Read(h.ID()); !n.closed && !isWithheld(err) {
+				_ = m.Create(h.ID()) // n.hold below gets the same error
 			}
 		})
 	}
 
-	return n.hold(ctx, all) // The first change makes them durable.
+	return n.hold(ctx, handles) // The first change makes them durable.
 }
 
-// missing says that err may go away if the variable is fetched.
-func missing(err error) bool { return errors.Is(err, ErrNotHeld) || withheld(err) }
+// needsFetch reports whether err may go away if the variable is fetched.
+func needsFetch(err error) bool { return errors.Is(err, ErrNotHeld) || isWithheld(err) }
 
-// withheld says that a silo has refused to send a variable. An online node asks again at the next use.
-func withheld(err error) bool { return errors.Is(err, wire.ErrDenied) || gone(err) }
+// isWithheld reports whether err means that a silo has refused to send a variable. An online node requests it again at the next
+// use.
+func isWithheld(err error) bool { return errors.Is(err, wire.ErrDenied) || isDroppedOrDeleted(err) }
 
-// gone says that the silos no longer have a variable.
-func gone(err error) bool { return errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted) }
+// isDroppedOrDeleted reports whether err means that the silos no longer have a variable.
+func isDroppedOrDeleted(err error) bool {
+	return errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted)
+}
 
 // CatchUp waits until each variable that the node holds shows what its silo's replica had when the node connected, or newer.
-// Changes arrive by themselves, so only a program that reads once after Open requires it. It does not wait for views that a
-// silo computes. While the silo reaches no replica of a variable, it waits until ctx ends.
+// Changes arrive automatically, so only a program that reads once after Open requires it. It does not wait for views that a silo
+// computes. While the silo cannot reach any replica of a variable, CatchUp waits until ctx ends.
 //
-// The error is an ErrOffline if the node has no silo and cannot connect now, or loses it meanwhile. The copies stay readable.
-// It is a grains.ErrNoSuchKind if the silo's build lacks a variable, as in a rolling upgrade. All others have caught up then.
+// The error is an ErrOffline if the node is offline and cannot connect now, or loses its session meanwhile. The copies stay
+// readable. The error is a grains.ErrNoSuchKind if the silo's build lacks a variable, as in a rolling upgrade. All other
+// variables have caught up then.
 func (n *Node) CatchUp(ctx context.Context) error {
-	if err := n.contact(ctx); err != nil {
+	if err := n.ensureOnline(ctx); err != nil {
 		return err
 	}
 
-	// First wait until the silo has listed the keys of all held ranges. listed has their variables, also those without a
-	// copy yet. lacking is a range whose family the silo's build does not declare.
+	// First wait until the silo has listed the keys of all held ranges. listed contains their variables, including those that
+	// have no copy yet. undeclared is a range whose family the silo's build does not declare.
 	var listing bool
 	var listed []wire.ID
-	var lacking wire.ID
+	var undeclared wire.ID
 	err := n.await(ctx, func(m *device.Machine) bool {
-		listing, listed, lacking = m.Listing()
-		return !listing || n.lines[device.Silo] == nil
+		listing, listed, undeclared = m.Listing()
+		return !listing || n.connections[device.Silo] == nil
 	})
 
 	if listing {
@@ -157,27 +163,27 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	}
 
 	for _, id := range append(listed, n.Held()...) {
-		current, lacks := false, false
+		isCurrent, isUndeclared := false, false
 		err := n.await(ctx, func(m *device.Machine) bool {
-			current, lacks = !m.Asked(id) || m.Current(id), m.Lacking(id)
-			return current || lacks || n.lines[device.Silo] == nil
+			isCurrent, isUndeclared = !m.Asked(id) || m.Current(id), m.Lacking(id)
+			return isCurrent || isUndeclared || n.connections[device.Silo] == nil
 		})
 
 		switch {
 		case err != nil:
-			return named(id, err)
-		case !current && !lacks:
-			return named(id, ErrOffline)
-		case !current && id.Kind() != record.Name: // that is the hidden family of processes, not the application's
-			lacking = id
+			return wrapErr(id, err)
+		case !isCurrent && !isUndeclared:
+			return wrapErr(id, ErrOffline)
+		case !isCurrent && id.Kind() != record.Name: // record.Name is the internal family of processes, not one of the application's
+			undeclared = id
 		}
 	}
 
-	if lacking.IsZero() {
+	if undeclared.IsZero() {
 		return nil
 	}
 
-	return named(lacking, fmt.Errorf("the silo's build does not declare it: %w", wire.ErrNoSuchKind))
+	return wrapErr(undeclared, fmt.Errorf("the silo's build does not declare it: %w", wire.ErrNoSuchKind))
 }
 
 func (n *Node) isView(id wire.ID) bool {
@@ -186,39 +192,41 @@ func (n *Node) isView(id wire.ID) bool {
 	return group != nil || k.Variable() == nil && k.Node() != nil
 }
 
-// Release deletes the node's copies of variables and views, and ends their watches. Changes that wait are still handed in.
-// A variable in a [Range] that is held stays until the range is released. A variable also stays, as if it were only read, if the
-// node has removed a friend's addition that the silos lack. The node must see that addition arrive, to remove it there too.
-func (n *Node) Release(all ...Holdable) {
-	for _, h := range all {
-		r, ranges := h.(keyRange)
+// Release deletes the node's copies of variables and views, and ends their watches. Pending changes are still pushed. A variable
+// in a [Range] that is held stays until the range is released. A variable also stays, as if it were only read, if the node has
+// removed a friend's addition that the silos lack. The node must see that addition arrive, so that it can remove it at the silos
+// too.
+func (n *Node) Release(handles ...Holdable) {
+	for _, h := range handles {
+		r, isRange := h.(keyRange)
 		switch id := h.ID(); {
-		case ranges:
+		case isRange:
 			r.release(n)
 		case isLocal(h): // a local view has no copy. The next case would release the silos' view of the same name
 		case n.isView(id):
-			n.copies.Release(id.Kind())
+			n.viewCopies.Release(id.Kind())
 		default:
 			n.step(func(m *device.Machine) { m.Release(id) })
 		}
 	}
 }
 
-// Undeclared is what the store has of a variable that the node's build does not declare. Its fields are Variable; Bytes, the
-// size of the stored copy; and Changes, which counts those that wait for the silos. It is a Holdable, so Release deletes the copy.
+// Undeclared describes the stored data of a variable that the node's build does not declare. Its fields are Variable; Bytes, the
+// size of the stored copy; and Changes, the number of pending changes. It is a Holdable, so Release deletes the copy.
 type Undeclared = device.Undeclared
 
-// Undeclared returns what an earlier build has left in the store, and what peers pass on, of variables that are not among
-// Config.Grains. The copies are kept as they are, for a build that declares them again. The changes are handed in.
+// Undeclared returns the variables that are not among Config.Grains, but for which an earlier build has left data in the store or
+// peers have forwarded changes. The copies are kept as they are, for a build that declares the variables again. The changes are
+// pushed.
 //
-// Flush does not wait for the changes that peers have passed on, if the silos cannot take them yet.
+// Flush does not wait for the changes that peers have forwarded, if the silos cannot accept them yet.
 func (n *Node) Undeclared() []Undeclared {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.machine.Undeclared()
 }
 
-// Held returns the variables that the node can show, sorted. These include what its processes have read.
+// Held returns the variables that the node can show, sorted. These include the variables that its processes have read.
 func (n *Node) Held() []grains.ID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -226,10 +234,10 @@ func (n *Node) Held() []grains.ID {
 }
 
 const (
-	// peerTime is how long a variable is expected from a peer while there is no silo.
-	peerTime = time.Second
-	// postponedTime is how long one is waited for that the silo cannot serve.
-	postponedTime = 5 * time.Second
+	// peerTimeout is how long to wait for a peer to send a variable while no silo is connected.
+	peerTimeout = time.Second
+	// postponedTimeout is how long to wait for a variable that the silo cannot serve at the moment.
+	postponedTimeout = 5 * time.Second
 )
 
 // ifHeld is whenHeld without fetching.
@@ -241,9 +249,9 @@ func (n *Node) ifHeld(_ context.Context, id wire.ID, use func() error) error {
 		return ErrClosed
 	}
 
-	// Use marks the variable as recently used, and says whether that must be stored. Unlisted says that the key is in a
-	// held range, and that no silo can be asked about it now. If the node knows all keys of that range, and this is none
-	// of them, Presume gives the variable an empty copy. So a new key of a range works offline.
+	// Use marks the variable as recently used, and reports whether that must be stored. Unlisted reports whether the key is in a
+	// held range, and no silo can be asked about it now. If the node knows all keys of that range, and this key is not among
+	// them, Presume gives the variable an empty copy. So a new key of a range works offline.
 	if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
 		n.applyEffects()
 	}
@@ -259,23 +267,23 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 // whenHeldAfter is whenHeld for a request that may have begun earlier, when the machine's LastFetch was lastFetch.
 func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, use func() error) error {
 	err := n.ifHeld(ctx, id, use)
-	if !missing(err) {
+	if !needsFetch(err) {
 		return err
 	}
 
 	n.mu.Lock()
 	lastFetch = min(lastFetch, n.machine.LastFetch())
-	final := withheld(err) && !n.machine.Asked(id) // The machine asks again after a refusal that may be outdated.
+	isFinal := isWithheld(err) && !n.machine.Asked(id) // The machine asks again after a refusal that may be outdated.
 	n.mu.Unlock()
 
-	offline := n.contact(ctx)
-	if offline != nil && final {
+	connectErr := n.ensureOnline(ctx)
+	if connectErr != nil && isFinal {
 		return err
 	}
 	defer n.keepWhileAwaited(id)()
 
-	if err := n.obtain(ctx, id, lastFetch, offline); err != nil {
-		if _, unfetched := err.(*notHeld); unfetched {
+	if err := n.fetch(ctx, id, lastFetch, connectErr); err != nil {
+		if _, isNotHeld := err.(*notHeldError); isNotHeld {
 			return fmt.Errorf("%w. If the variable is new, call Create first", err)
 		}
 		return err
@@ -284,15 +292,15 @@ func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, 
 	return n.ifHeld(ctx, id, use)
 }
 
-// keepWhileAwaited keeps a variable from being released to make room, until done is called.
+// keepWhileAwaited keeps a variable from being evicted, until done is called.
 func (n *Node) keepWhileAwaited(id wire.ID) (done func()) {
-	add := func(callers int) {
+	add := func(delta int) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 
-		n.awaited[id] += callers
-		if n.awaited[id] == 0 {
-			delete(n.awaited, id)
+		n.waiterCounts[id] += delta
+		if n.waiterCounts[id] == 0 {
+			delete(n.waiterCounts, id)
 		}
 	}
 
@@ -300,88 +308,91 @@ func (n *Node) keepWhileAwaited(id wire.ID) (done func()) {
 	return func() { add(-1) }
 }
 
-// inUse says whether a caller, a view or a process needs a variable. The caller holds mu.
+// inUse reports whether a caller, a view or a process needs a variable. The caller holds mu.
 func (n *Node) inUse(id wire.ID) bool {
 	d := n.derived.Load()
-	return n.awaited[id] > 0 || d != nil && d.Needs(id)
+	return n.waiterCounts[id] > 0 || d != nil && d.Needs(id)
 }
 
-// obtain asks for a variable, and waits while somebody may send it: without a limit while the silo is serving it, for
-// postponedTime if the silo has postponed it, and for peerTime if there are peers. offline is why the caller has reached no
-// silo, or nil. A refusal counts only if it answers a fetch after lastFetch.
-func (n *Node) obtain(ctx context.Context, id wire.ID, lastFetch uint64, offline error) (err error) {
+// fetch requests a variable, and waits as long as a silo or a peer may still send it: without a limit while the silo is serving
+// it, for postponedTimeout if the silo has postponed it, and for peerTimeout if there are peers. connectErr is the reason why the
+// caller could not reach a silo, or nil. A refusal counts only if it answers a fetch that was sent after lastFetch.
+func (n *Node) fetch(ctx context.Context, id wire.ID, lastFetch uint64, connectErr error) (err error) {
 	n.step(func(m *device.Machine) { err = m.Borrow(id) })
 	if err != nil {
 		return err
 	}
 
-	// wait returns when the read has a result other than ErrNotHeld, the variable is released, hope fails, or limit has
-	// passed. A limit of 0 is none. So after one wait has brought the copy, the others return at once.
-	wait := func(limit time.Duration, hope func(*device.Machine) bool) {
-		bounded := ctx
-		if limit > 0 {
+	// wait returns when the read has a result other than ErrNotHeld, the variable is released, mayArrive returns false, or
+	// timeout has passed. A timeout of 0 means no limit. So once one call of wait has seen the copy arrive, the later calls
+	// return immediately.
+	wait := func(timeout time.Duration, mayArrive func(*device.Machine) bool) {
+		waitCtx := ctx
+		if timeout > 0 {
 			var cancel context.CancelFunc
-			bounded, cancel = context.WithTimeout(ctx, limit)
+			waitCtx, cancel = context.WithTimeout(ctx, timeout)
 			defer cancel()
 		}
 
-		_ = n.await(bounded, func(m *device.Machine) bool { // err says what is missing
+		_ = n.await(waitCtx, func(m *device.Machine) bool { // the outcome is in err
 			if m.FetchAgain(id, lastFetch) {
 				n.applyEffects()
 			}
 			_, err = m.Read(id)
-			return !errors.Is(err, ErrNotHeld) || !m.Asked(id) || !hope(m)
+			return !errors.Is(err, ErrNotHeld) || !m.Asked(id) || !mayArrive(m)
 		})
 	}
 
-	online := func(*device.Machine) bool { return n.lines[device.Silo] != nil }
+	online := func(*device.Machine) bool { return n.connections[device.Silo] != nil }
 	wait(0, func(m *device.Machine) bool { return online(m) && !m.Postponed(id) })
-	wait(postponedTime, online)
-	wait(peerTime, func(m *device.Machine) bool { return m.Peers() > 0 })
+	wait(postponedTimeout, online)
+	wait(peerTimeout, func(m *device.Machine) bool { return m.Peers() > 0 })
 
 	if !errors.Is(err, ErrNotHeld) {
 		return err
 	}
 
 	switch {
-	case n.life.Err() != nil:
+	case n.lifetime.Err() != nil:
 		return ErrClosed
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", ctx.Err(), err)
-	case offline == nil:
-		offline = n.Status().Offline
+	case connectErr == nil:
+		connectErr = n.Status().Offline
 	}
 
-	if offline != nil {
-		return &notHeld{err, offline}
+	if connectErr != nil {
+		return &notHeldError{err, connectErr}
 	}
 
 	return err
 }
 
-// notHeld is an ErrNotHeld, and why no silo sends it.
-type notHeld struct{ missing, offline error }
+// notHeldError combines an ErrNotHeld with the reason why no silo can send the copy.
+type notHeldError struct{ missing, offline error }
 
-// Error leaves out the end of offline's text, which says that a request was not executed.
-func (e *notHeld) Error() string {
+// Error leaves out the suffix of the offline error's text, which says that a request was not executed.
+func (e *notHeldError) Error() string {
 	return fmt.Sprintf("%v, and cannot fetch one: %s", e.missing, wire.WithoutFate(e.offline.Error()))
 }
-func (e *notHeld) Unwrap() []error { return []error{e.missing, e.offline} }
+func (e *notHeldError) Unwrap() []error { return []error{e.missing, e.offline} }
 
-// catchUp makes the node show what it has just written at a silo, by Atomic or mutateAtSilo. It has its copies of those
-// variables compared with a replica, and waits for contactTime at most. Unlike CatchUp it reports no error: the write has
-// succeeded.
-func (n *Node) catchUp(ctx context.Context, all ...wire.ID) {
+// refreshCopies makes the node show what it has just written at a silo, through Atomic or mutateAtSilo. It has the machine
+// compare the copies of those variables with a replica, and waits for at most connectTimeout. Unlike CatchUp, it returns no
+// error, because the write has succeeded.
+func (n *Node) refreshCopies(ctx context.Context, ids ...wire.ID) {
 	n.step(func(m *device.Machine) {
-		for _, id := range all {
+		for _, id := range ids {
 			m.Refresh(id)
 		}
 	})
 
-	ctx, cancel := context.WithTimeout(ctx, contactTime)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
-	for _, id := range all {
-		_ = n.await(ctx, func(m *device.Machine) bool { return !m.Asked(id) || m.Current(id) || n.lines[device.Silo] == nil })
+	for _, id := range ids {
+		_ = n.await(ctx, func(m *device.Machine) bool {
+			return !m.Asked(id) || m.Current(id) || n.connections[device.Silo] == nil
+		})
 	}
 }

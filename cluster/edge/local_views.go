@@ -10,15 +10,15 @@ import (
 )
 
 // Local returns the node as a place that computes every view itself, over the variables that the node holds, with their pending
-// changes. Such a view is live, works offline, and shows a write as soon as that has returned.
+// changes. Such a view is live, works offline, and shows a write as soon as the write has returned.
 //
 //	balances, err := dataflow.In(n.Local(), Balances, trip).All(ctx)
 //
-// A variable that the node does not hold counts as empty, and is not fetched. So hold all that the rows are computed from. Once
-// nothing is pending, these rows equal those of the silos. The variables that were only read count too, while the node keeps them.
-// One that is released, refused or older than Config.Keep leaves the view.
+// A variable that the node does not hold counts as empty, and is not fetched. So hold all variables that the rows are computed
+// from. Once nothing is pending, these rows equal those of the silos. The variables that were only read count too, while the node
+// keeps them. A variable that is released, refused or older than Config.Keep leaves the view.
 //
-// No rule is asked about the view, because the node may read all that goes into it. A view over an index of grains fails with
+// No rule is checked for the view, because the node may read all of its inputs. A view over an index of grains fails with
 // txn.ErrUnsupported. Variables are read and written at this place as at the node.
 //
 // Page of dataflow.In works only on sorted views. To read one key's sum or count from a SumBy or CountBy view, call Page of
@@ -27,22 +27,22 @@ import (
 // If you read a view at the node itself instead of at this place, a silo computes the view, so it omits pending changes. There
 // is one exception. The node computes the view itself if it holds every source of the view, and no source belongs to a family.
 //
-// The first read of a view computes it, and the node keeps its operators in memory until Close. From then on a change costs what it
-// costs the operators, however many variables are held.
+// The first read of a view computes it, and the node keeps its operators in memory until Close. From then on the cost of a change
+// is only the work of the operators, no matter how many variables are held.
 func (n *Node) Local() variable.Place { return wire.NewPlace((*engine)(n).LocalEngine()) }
 
-// LocalEngine is for package front.
+// LocalEngine returns the engine of Node.Local, for package front.
 func (e *engine) LocalEngine() wire.Engine { return localEngine{e} }
 
 // localEngine is the engine of Node.Local.
 type localEngine struct{ *engine }
 
-// ComputesLocally is for package dataflow.
+// ComputesLocally is a marker method that package dataflow checks for.
 func (localEngine) ComputesLocally() {}
 
 // Follow implements wire.Engine.
 func (e localEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	if err := e.beforeView(node); err != nil {
+	if err := e.prepareViewRead(node); err != nil {
 		return nil, err
 	}
 	return e.derived.Load().FollowLocal(ctx, node)
@@ -62,7 +62,7 @@ func (e *engine) AwaitPartial(ctx context.Context, view string, want bool) error
 	return (*Node)(e).await(ctx, func(m *device.Machine) bool { return m.Missing(kinds) == want })
 }
 
-// isLocal says whether a handle is a view of Node.Local.
+// isLocal reports whether a handle is a view of Node.Local.
 func isLocal(h Holdable) bool {
 	view, ok := h.(interface{ Local() bool })
 	return ok && view.Local()

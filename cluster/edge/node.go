@@ -22,9 +22,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A Node wraps a device.Machine, which has no I/O and no locks. Callers, connections, the ticker and the writer all reach
-// the machine under mu, usually through step. applyEffects then queues the machine's records and messages, and wakes whoever
-// waits in await. Open loads the store into the machine, and starts the writer, the peers, the link to the silos and the
+// A Node wraps a device.Machine, which has no I/O and no locks. Callers, connections, the ticker and the writer all reach the
+// machine under mu, usually through step. applyEffects then queues the machine's records and messages, and wakes the goroutines
+// that wait in await. Open loads the store into the machine, and starts the writer, the peers, the link to the silos and the
 // views.
 
 type place = wire.AtPlace
@@ -32,51 +32,51 @@ type place = wire.AtPlace
 // Node is an application's state on one device. It is a variable.Place. Its methods may be called from any goroutine.
 type Node struct {
 	place
-	config Config
-	kinds  map[string]wire.Kind
-	writer *writer
-	copies *mirror.Copies // of the views that silos compute
-	shared *copies.Set    // of the variables that queries read
-	peers  *peer.Peers
-	link   *remote.Link // nil without Config.Sync
-	// principal is the only one that silos may name; "" for any.
+	config      Config
+	kinds       map[string]wire.Kind
+	writer      *writer
+	viewCopies  *mirror.Copies // the copies of the views that silos compute
+	queryCopies *copies.Set    // the copies of the variables that queries read
+	peers       *peer.Peers
+	link        *remote.Link // nil without Config.Sync
+	// principal is the only principal that the node accepts in a silo's welcome message; "" accepts any.
 	principal string
 	// derived runs the views and processes of the device. It is nil while the node opens.
-	derived atomic.Pointer[derive.Host]
-	offset  atomic.Int64 // nanoseconds by which the machine corrects the device's clock; read without mu
+	derived     atomic.Pointer[derive.Host]
+	clockOffset atomic.Int64 // nanoseconds by which the machine corrects the device's clock; read without mu
 
-	life    context.Context
-	end     context.CancelFunc
-	running sync.WaitGroup
-	closing sync.Once
-	err     error
+	lifetime   context.Context
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup
+	closeOnce  sync.Once
+	closeErr   error
 
-	// mu is taken before the locks of the writer and of lines.
-	mu       sync.Mutex
-	machine  *device.Machine
-	friends  circle.Driver // nil without Config.Friends; never changes
-	closed   bool
-	lines    map[device.PeerID]*line
-	lastPeer device.PeerID             // the id of the peer that has connected last
-	settled  bool                      // there is a silo, and no change waits that this build can show
-	ticker   *time.Ticker              // the last that was started
-	idle     bool                      // ticker has the slow period of an idle machine
-	moved    chan struct{}             // closed when something has happened; nil while nobody waits
-	watching map[wire.ID]chan struct{} // likewise, for the change of one variable
-	awaited  map[wire.ID]int           // how many callers wait for each variable
+	// mu is taken before the locks of the writer and of the connections.
+	mu             sync.Mutex
+	machine        *device.Machine
+	friends        circle.Driver // nil without Config.Friends; never changes
+	closed         bool
+	connections    map[device.PeerID]*connection
+	lastPeer       device.PeerID             // the id of the peer that connected most recently
+	settled        bool                      // the node is online, and has no pending change that this build can show
+	ticker         *time.Ticker              // the most recently started ticker
+	idle           bool                      // ticker has the slow period of an idle machine
+	event          chan struct{}             // closed at the next event that waiters may care about; nil while nobody waits
+	variableEvents map[wire.ID]chan struct{} // like event, but closed when one variable changes
+	waiterCounts   map[wire.ID]int           // how many callers wait for each variable
 }
 
-// The keys of the store that are not the machine's begin with these.
+// The key prefix of the copies of views, and the key of the ticket. The machine does not use these keys of the store.
 const viewsPrefix, ticketKey = "w", "t"
 
-// Open loads the store and returns a node, without waiting for a silo. The node connects in the background, and again
-// whenever it has lost its session. ctx bounds the loading, and not the node's life, which Close ends. All that the node holds
-// is in memory.
+// Open loads the store and returns a node, without waiting for a silo. The node connects in the background, and reconnects
+// whenever it has lost its session. ctx applies only to loading; the node runs until Close. Everything that the node holds is
+// kept in memory.
 //
 // Errors: *ConfigError, ErrInUse, ErrFull, *Damaged and *NewerStore.
 func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	c = c.withDefaults()
-	n := &Node{config: c, lines: map[device.PeerID]*line{}, watching: map[wire.ID]chan struct{}{}, awaited: map[wire.ID]int{}}
+	n := &Node{config: c, connections: map[device.PeerID]*connection{}, variableEvents: map[wire.ID]chan struct{}{}, waiterCounts: map[wire.ID]int{}}
 	n.kinds, err = c.kinds()
 	if err != nil {
 		return nil, err
@@ -94,21 +94,21 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 
 	n.place = wire.NewPlace((*engine)(n))
-	n.life, n.end = context.WithCancel(context.Background())
-	n.shared = copies.New(n.readForCopy, 0)
+	n.lifetime, n.cancel = context.WithCancel(context.Background())
+	n.queryCopies = copies.New(n.readForCopy, 0)
 	n.writer = newWriter(n, s)
 
-	opened := time.Now()
+	openedAt := time.Now()
 	n.machine = device.New(device.Config{
 		Kinds: n.kinds, Keep: c.Keep, MaxPending: c.MaxPending, MaxAcknowledged: c.MaxAcknowledged,
 		Peers: c.hasPeers(), Trees: c.hasPeers(),
-		Now: func() int64 { return c.Now().UnixNano() }, Steady: func() int64 { return int64(time.Since(opened)) },
+		Now: func() int64 { return c.Now().UnixNano() }, Steady: func() int64 { return int64(time.Since(openedAt)) },
 		Random: random, InUse: n.inUse,
 	})
 
 	n.openFriends()
-	n.copies = mirror.New(mirror.Config{
-		Kinds: n.kinds, Now: n.now, Keep: c.Keep, NotHeld: ErrNotHeld, Contact: n.contact,
+	n.viewCopies = mirror.New(mirror.Config{
+		Kinds: n.kinds, Now: n.now, Keep: c.Keep, NotHeld: ErrNotHeld, Contact: n.ensureOnline,
 		Save: func(key string, value []byte) { n.writer.add(device.Record{Key: key, Value: value}) },
 		Changed: func(view string) {
 			if d := n.derived.Load(); d != nil {
@@ -119,8 +119,8 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 
 	ticket, err := n.load(ctx, s)
 	if err != nil {
-		n.copies.Close()
-		n.end()
+		n.viewCopies.Close()
+		n.cancel()
 		return nil, errors.Join(err, s.Close())
 	}
 
@@ -145,8 +145,8 @@ func random() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// now is the device's clock, corrected by that of the silos.
-func (n *Node) now() time.Time { return n.config.Now().Add(time.Duration(n.offset.Load())) }
+// now returns the device's clock, corrected by that of the silos.
+func (n *Node) now() time.Time { return n.config.Now().Add(time.Duration(n.clockOffset.Load())) }
 
 func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err error) {
 	err = s.Load(ctx, func(key string, value []byte) error {
@@ -155,7 +155,7 @@ func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err erro
 			ticket = value
 			return nil
 		case strings.HasPrefix(key, viewsPrefix):
-			return n.copies.Load(key, value)
+			return n.viewCopies.Load(key, value)
 		}
 
 		return n.machine.Load(key, value)
@@ -171,7 +171,7 @@ func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err erro
 	return ticket, nil
 }
 
-// startPeers sets n.peers, which is idle in a node that wants none.
+// startPeers sets n.peers, which is idle in a node that is configured without peers.
 func (n *Node) startPeers(ticket []byte) (err error) {
 	c := n.config
 	if !device.PeersLinked {
@@ -182,20 +182,20 @@ func (n *Node) startPeers(ticket []byte) (err error) {
 		return err
 	}
 
-	peers := peer.Config{
+	peerConfig := peer.Config{
 		Listen: c.Listen, Addrs: c.Peers, WebRTC: c.WebRTC, ICEServers: c.ICEServers, Ticket: ticket, Now: n.now, Serve: n.servePeer,
 		Save:   func(ticket []byte) { n.writer.add(device.Record{Key: ticketKey, Value: ticket}) },
 		Failed: func(err error) { c.Logger.Warn("edge: no connection to a peer", "error", err) },
 	}
 
 	if n.friends != nil {
-		peers.Credentials = n.friends.Credentials
-		peers.ServeFriend = n.friends.ServeFriend
+		peerConfig.Credentials = n.friends.Credentials
+		peerConfig.ServeFriend = n.friends.ServeFriend
 	}
 
-	n.peers, err = peer.Start(peers)
-	if wrong, ok := errors.AsType[*peer.ConfigError](err); ok {
-		return &ConfigError{strings.Replace(wrong.Option, "Addrs", "Peers", 1), wrong.Problem}
+	n.peers, err = peer.Start(peerConfig)
+	if configErr, ok := errors.AsType[*peer.ConfigError](err); ok {
+		return &ConfigError{strings.Replace(configErr.Option, "Addrs", "Peers", 1), configErr.Problem}
 	} else if err != nil {
 		return fmt.Errorf("edge: Config.Listen: %w", err)
 	}
@@ -203,7 +203,7 @@ func (n *Node) startPeers(ticket []byte) (err error) {
 	return nil
 }
 
-// start begins what connects and computes.
+// start starts the peers, the link to the silos, and the views and processes.
 func (n *Node) start(ticket []byte) (err error) {
 	if err := n.startPeers(ticket); err != nil {
 		return err
@@ -212,26 +212,26 @@ func (n *Node) start(ticket []byte) (err error) {
 	c := n.config
 	if c.Sync != "" {
 		// The link may call Changed before Keep has returned, and linkChanged needs n.link.
-		made := make(chan struct{})
+		linkReady := make(chan struct{})
 		n.link, err = remote.Keep(remote.Config{
 			URLs: c.Sync, Token: c.Token, Dial: c.Dial, TrustNetwork: c.TrustNetwork, Kinds: n.kinds, Outgoing: c.Outgoing,
-			Patience: contactTime, Past: n.past, Attach: n.attach, Changed: func() {
-				<-made
+			Patience: connectTimeout, Past: n.history, Attach: n.attach, Changed: func() {
+				<-linkReady
 				n.linkChanged()
 			},
 		})
 
-		close(made)
+		close(linkReady)
 	}
 
-	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
-		return &ConfigError{strings.Replace(wrong.Field, "URLs", "Sync", 1), wrong.Reason}
+	if configErr, ok := errors.AsType[*remote.ConfigError](err); ok {
+		return &ConfigError{strings.Replace(configErr.Field, "URLs", "Sync", 1), configErr.Reason}
 	} else if err != nil {
 		return err
 	}
 
 	d, err := derive.New(derive.Config{
-		Node: (*local)(n), Kinds: n.kinds, Follow: n.copies.Follow, NotHeld: ErrNotHeld,
+		Node: (*local)(n), Kinds: n.kinds, Follow: n.viewCopies.Follow, NotHeld: ErrNotHeld,
 		Failed: func(process, key string, err error) {
 			c.Logger.Error("edge: a process has failed, and is tried again", "process", process, "key", key, "error", err)
 		},
@@ -242,10 +242,10 @@ func (n *Node) start(ticket []byte) (err error) {
 
 	n.derived.Store(d)
 	if c.hasPeers() {
-		n.step(func(*device.Machine) { n.startTicks(n.life) })
+		n.step(func(*device.Machine) { n.startTicks(n.lifetime) })
 	}
 
-	// Tell d what has happened while it was being made.
+	// Notify d of the changes that happened while it was being created.
 	d.SettledChanged()
 	for _, id := range n.Held() {
 		d.VariableChanged(id)
@@ -262,17 +262,17 @@ func (n *Node) step(f func(*device.Machine)) {
 	n.applyEffects()
 }
 
-// applyEffects takes the machine's effects. It queues the records for the writer and the messages on the lines, and tells
+// applyEffects takes the machine's effects. It queues the records for the writer and the messages on the connections, and tells
 // watchers, views and waiting callers what has changed. It does not wait for disk or network. The caller holds mu.
 func (n *Node) applyEffects() {
 	effects := n.machine.Take()
-	n.offset.Store(int64(n.machine.Offset()))
+	n.clockOffset.Store(int64(n.machine.Offset()))
 	n.writer.add(effects.Records...)
 	n.adjustTicker()
 
 	for _, s := range effects.Sends {
-		if l := n.lines[s.To]; l != nil {
-			l.put(s.Message.Append(nil))
+		if conn := n.connections[s.To]; conn != nil {
+			conn.enqueue(s.Message.Append(nil))
 		}
 	}
 
@@ -282,9 +282,9 @@ func (n *Node) applyEffects() {
 
 	d := n.derived.Load()
 
-	// Tell the processes of this before the changed variables, so that they know when a change of this device is why they run.
-	// Showing says that a change waits for the silos, and shows on this device.
-	if settled := n.lines[device.Silo] != nil && !n.machine.Showing(); settled != n.settled {
+	// Report a change of settled before the changed variables, so that processes can tell when they run because of a change that
+	// this device has made. Showing reports whether a pending change is visible on this device.
+	if settled := n.connections[device.Silo] != nil && !n.machine.Showing(); settled != n.settled {
 		n.settled = settled
 		if d != nil {
 			d.SettledChanged()
@@ -292,9 +292,9 @@ func (n *Node) applyEffects() {
 	}
 
 	for _, id := range effects.Changed {
-		if changed := n.watching[id]; changed != nil {
+		if changed := n.variableEvents[id]; changed != nil {
 			close(changed)
-			delete(n.watching, id)
+			delete(n.variableEvents, id)
 		}
 
 		if d != nil {
@@ -307,11 +307,11 @@ func (n *Node) applyEffects() {
 	}
 }
 
-// wakeLocked wakes all who wait. The caller holds mu.
+// wakeLocked wakes all goroutines that wait for nextEvent. The caller holds mu.
 func (n *Node) wakeLocked() {
-	if n.moved != nil {
-		close(n.moved)
-		n.moved = nil
+	if n.event != nil {
+		close(n.event)
+		n.event = nil
 	}
 }
 
@@ -321,29 +321,29 @@ func (n *Node) wake() {
 	n.wakeLocked()
 }
 
-// await calls done under mu whenever something has happened, until it is true or ctx ends.
+// await calls done under mu after each event, until done returns true or ctx ends.
 func (n *Node) await(ctx context.Context, done func(*device.Machine) bool) error {
 	for {
 		n.mu.Lock()
-		is := done(n.machine)
-		moved := n.nextEvent()
+		isDone := done(n.machine)
+		event := n.nextEvent()
 		n.mu.Unlock()
 
-		if is {
+		if isDone {
 			return nil
 		}
-		if err := n.wait(ctx, moved); err != nil {
+		if err := n.wait(ctx, event); err != nil {
 			return err
 		}
 	}
 }
 
-// nextEvent returns what is closed when something happens. The caller holds mu.
+// nextEvent returns a channel that is closed at the next event. The caller holds mu.
 func (n *Node) nextEvent() <-chan struct{} {
-	if n.moved == nil {
-		n.moved = make(chan struct{})
+	if n.event == nil {
+		n.event = make(chan struct{})
 	}
-	return n.moved
+	return n.event
 }
 
 func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
@@ -352,7 +352,7 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-n.life.Done():
+	case <-n.lifetime.Done():
 		return ErrClosed
 	}
 }
@@ -360,30 +360,30 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 // Addr returns the address at which peers may connect, or "" without Config.Listen.
 func (n *Node) Addr() string { return n.peers.Addr() }
 
-// Close ends the node and lets go of its store. It does not wait for the silos: changes stay in the store, and are handed in
-// after the next Open. Call Flush before to wait for them.
+// Close shuts the node down and closes its store. It does not wait for the silos: pending changes stay in the store, and are
+// pushed after the next Open. To wait for them, call Flush first.
 func (n *Node) Close() error {
-	n.closing.Do(func() {
+	n.closeOnce.Do(func() {
 		n.mu.Lock()
 		n.closed = true
 		n.mu.Unlock()
 
-		n.shared.Close(ErrClosed)
-		n.end()
+		n.queryCopies.Close(ErrClosed)
+		n.cancel()
 		if d := n.derived.Load(); d != nil {
 			d.Close()
 		}
 		if n.link != nil {
-			n.err = n.link.Close()
+			n.closeErr = n.link.Close()
 		}
 		if n.peers != nil {
-			n.err = errors.Join(n.err, n.peers.Close())
+			n.closeErr = errors.Join(n.closeErr, n.peers.Close())
 		}
 
-		n.copies.Close()
-		n.running.Wait()
-		n.err = errors.Join(n.err, n.writer.close())
+		n.viewCopies.Close()
+		n.goroutines.Wait()
+		n.closeErr = errors.Join(n.closeErr, n.writer.close())
 	})
 
-	return n.err
+	return n.closeErr
 }

@@ -13,41 +13,41 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// This file has the node's methods for friends. Node.friends (package friends) does the work, and is called under Node.mu.
-// It knows a variable or a range as a grant.Scope. It stores which scopes are shared, asks a silo for their grants, and
+// This file contains the node's methods for friends. Node.friends (package friends) does the work, and is called under Node.mu.
+// It identifies a variable or a range by a grant.Scope. It stores which scopes are shared, requests their grants from a silo, and
 // exchanges their changes.
 
-// Friends is what friends.Enable returns. It has no exported fields: friends.Config has the settings.
+// Friends is the result of friends.Enable. It has no exported fields: friends.Config has the settings.
 type Friends = circle.Option
 
-// maxQueuedForFriend bounds the bytes that wait for a friend, who may ask again and again and never read.
+// maxQueuedForFriend limits the bytes that are queued for a friend, who could send requests endlessly and never read the answers.
 const maxQueuedForFriend = 16 << 20
 
 var errNoFriends error = &ConfigError{"Friends", "is not set. Give it what friends.Enable returns"}
 
-// openFriends gives the node its friends, if it is to have any.
+// openFriends sets n.friends if Config.Friends is set.
 func (n *Node) openFriends() {
 	n.friends = circle.Open(n.config.Friends, circle.Node{
 		Machine: n.machine, Step: n.step, Warn: n.config.Logger.Warn,
 		Line: func(s *session.Session) func([]byte) {
-			return (&line{session: s, service: session.ServiceFriends, most: maxQueuedForFriend}).put
+			return (&connection{session: s, service: session.ServiceFriends, maxBytes: maxQueuedForFriend}).enqueue
 		},
 	})
 }
 
 // Share is Hold for variables and ranges that the node also exchanges with friends: with each connected device of another
-// principal that shares them too. The node shows the changes of friends at once, and hands them in with its own. That lasts until
-// Unshare, also over a restart. A node may share 256 variables and ranges.
+// principal that shares them too. The node shows the changes of friends at once, and pushes them with its own. Sharing lasts
+// until Unshare, even across restarts. A node may share 256 variables and ranges.
 //
-// Share returns when the node has a copy and a grant for each, on its disk. The first time that requires a silo, and so it does
-// when the grant has expired. Without one the error is an ErrOffline, and the node asks at the next contact. The error is a
-// grains.ErrDenied if the silos refuse, and a *ConfigError without Config.Friends.
-func (n *Node) Share(ctx context.Context, all ...Holdable) (err error) {
+// Share returns when the node has a copy and a grant for each, on its disk. This requires a silo the first time, and again when
+// the grant has expired. Without a silo the error is an ErrOffline, and the node requests the grant when it next connects. The
+// error is a grains.ErrDenied if the silos refuse, and a *ConfigError without Config.Friends.
+func (n *Node) Share(ctx context.Context, handles ...Holdable) (err error) {
 	if n.friends == nil {
 		return errNoFriends
 	}
 
-	for _, h := range all {
+	for _, h := range handles {
 		if id := h.ID(); n.kinds[id.Kind()].Variable() == nil {
 			return fmt.Errorf("%.300v is no variable of Config.Grains. To share a view, share its sources", id)
 		}
@@ -58,13 +58,13 @@ func (n *Node) Share(ctx context.Context, all ...Holdable) (err error) {
 		}
 	}
 
-	if err := n.Hold(ctx, all...); err != nil {
+	if err := n.Hold(ctx, handles...); err != nil {
 		return err
 	}
 
-	for _, h := range all {
+	for _, h := range handles {
 		if err := n.awaitGrant(ctx, scopeOf(h)); err != nil {
-			return named(h.ID(), fmt.Errorf("it is not shared: %w", err))
+			return wrapErr(h.ID(), fmt.Errorf("it is not shared: %w", err))
 		}
 	}
 
@@ -79,27 +79,27 @@ func (n *Node) awaitGrant(ctx context.Context, s grant.Scope) error {
 		var refusal error
 		err := n.await(ctx, func(*device.Machine) bool {
 			ready, refusal = n.friends.Shares(s)
-			return ready || refusal != nil || n.lines[device.Silo] == nil
+			return ready || refusal != nil || n.connections[device.Silo] == nil
 		})
 
 		err = errors.Join(refusal, err)
 		if ready || err != nil {
 			return err
 		}
-		if err := errors.Join(ctx.Err(), n.contact(ctx)); err != nil {
+		if err := errors.Join(ctx.Err(), n.ensureOnline(ctx)); err != nil {
 			return err
 		}
 	}
 }
 
-// Unshare stops exchanging variables and ranges with friends. The node still holds them, and hands in the changes of friends that
-// it has. It takes no right from anybody: only silos do.
-func (n *Node) Unshare(all ...Holdable) {
+// Unshare stops exchanging variables and ranges with friends. The node still holds them, and pushes the changes of friends that
+// it has. Unshare does not revoke anybody's permissions: only silos can do that.
+func (n *Node) Unshare(handles ...Holdable) {
 	if n.friends == nil {
 		return
 	}
 
-	for _, h := range all {
+	for _, h := range handles {
 		n.step(func(*device.Machine) { n.friends.Unshare(scopeOf(h)) })
 	}
 }
@@ -117,32 +117,32 @@ func (n *Node) Friends() []string {
 }
 
 func scopeOf(h Holdable) grant.Scope {
-	_, ranges := h.(keyRange)
-	return grant.Scope{Variable: h.ID(), Prefix: ranges}
+	_, isRange := h.(keyRange)
+	return grant.Scope{Variable: h.ID(), Prefix: isRange}
 }
 
-// Pipe connects the node in memory to a friend's, until part is called or either is closed. It is for tests and simulations. Each
-// proves who it is as over a network, so both need Config.Friends, and must have been online.
-func (n *Node) Pipe(other *Node) (part func(), err error) {
+// Pipe connects the node in memory to a friend's node, until disconnect is called or either node is closed. It is for tests and
+// simulations. Each node authenticates as it would over a network, so both need Config.Friends, and must have been online.
+func (n *Node) Pipe(other *Node) (disconnect func(), err error) {
 	if n.friends == nil || other.friends == nil {
 		return nil, errNoFriends
 	}
 
-	isOther, err := n.friends.Admit(other.friends, n.now())
+	otherCert, err := n.friends.Admit(other.friends, n.now())
 	if err != nil {
 		return nil, err
 	}
 
-	isThis, err := other.friends.Admit(n.friends, other.now())
+	ownCert, err := other.friends.Admit(n.friends, other.now())
 	if err != nil {
 		return nil, err
 	}
 
-	here, there := session.Pipe()
-	ctx, cancel := context.WithCancel(n.life)
+	ownEnd, otherEnd := session.Pipe()
+	ctx, cancel := context.WithCancel(n.lifetime)
 	var serving sync.WaitGroup
-	serving.Go(func() { n.friends.ServeFriend(ctx, here, isOther) })
-	serving.Go(func() { other.friends.ServeFriend(other.life, there, isThis) })
+	serving.Go(func() { n.friends.ServeFriend(ctx, ownEnd, otherCert) })
+	serving.Go(func() { other.friends.ServeFriend(other.lifetime, otherEnd, ownCert) })
 
 	return func() {
 		cancel()

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// The tests with silos are in integration/internal/edges.
+// The tests with silos are in integration/suites/devices.
 func TestFriendsNeedASiloOnce(t *testing.T) {
 	t.Parallel()
 

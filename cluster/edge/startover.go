@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// StartOver makes the store that of a new device: for another user, or for another cluster. It moves the changes that wait to
-// Refused, from where Redo makes them again. It moves its copies, and all else that the silos may lack, to Leftovers, unless a
-// silo has named another principal. What was held is fetched again.
+// StartOver resets the store to that of a new device, for use with another user or another cluster. It moves the pending changes
+// to Refused, where Redo can retry them. It moves the copies, and everything else that the silos may lack, to Leftovers, unless a
+// silo has reported another principal. The variables that were held are fetched again.
 func (n *Node) StartOver(ctx context.Context) error {
 	return n.startOver(ctx, func(m *device.Machine) error {
 		m.StartOver()
@@ -20,63 +20,65 @@ func (n *Node) StartOver(ctx context.Context) error {
 	})
 }
 
-// HandBack is StartOver for a cluster that has gone back in time; see Mismatch. The node then hands in the changes of this store
-// that the cluster lacks: those that wait, and those that were acknowledged, within Config.MaxAcknowledged. Each counts once,
-// also if a copy of the store hands it back too. Flush waits for them. One that cannot be handed back comes to Refused, as an
-// ErrLost.
+// HandBack resubmits changes to a cluster that has reverted to an earlier state; see Mismatch. It resets the store as StartOver
+// does. The node then pushes the changes of this store that the cluster lacks: the pending changes, and the acknowledged changes
+// that it has kept within Config.MaxAcknowledged. Each change is applied once, even if a copy of the store resubmits it too.
+// Flush waits for these changes. A change that cannot be resubmitted is listed in Refused, as an ErrLost.
 //
-// HandBack does nothing if the node can connect as it is. The error is an ErrOffline if it reaches no silo, and a *Mismatch if
-// the silo names another principal.
+// HandBack does nothing if the node can connect without it. The error is an ErrOffline if no silo can be reached, and a *Mismatch
+// if the silo reports another principal.
 //
-// What the node has changed in atomic blocks or by calls is not handed back. The kept changes include elements that were
-// removed since, and a full disk takes their room. A change comes to Refused in four cases. Look at the variable, and then call
-// Redo or make the change anew.
+// Changes that the node has made in transactions or by calling grains are not resubmitted. The kept changes include elements that
+// have since been removed, and they are dropped when the disk is full. A change is listed in Refused in the following four cases.
+// Inspect the variable, and then call Redo or make the change again.
 //
 //   - The silos lack an earlier change of the same variable and incarnation, and the node no longer has it.
-//   - The change removes or replaces what others have added, and the silos may have lost that.
-//   - It writes a register or a map, and may have been dated in the future, so that it would now win over later writes. The
-//     node compares its clock with that of the silo or the peer that it gives the write to. A node with peers also refuses each
-//     write whose date has not come at the hand-back. The clock of a peer with an earlier release does not count.
-//   - Another change of its group cannot be handed back. If the node has only a part of that group, Redo fails with
+//   - The change removes or replaces what others have added, and the silos may have lost those additions.
+//   - The change writes a register or a map, and its timestamp may have been in the future, so that it would now win over later
+//     writes. The node compares its clock with that of the silo or the peer to which it sends the write. A node with peers also
+//     refuses each write whose timestamp is still in the future when HandBack runs. The clock of a peer that runs an earlier
+//     release is ignored.
+//   - Another change of its group cannot be resubmitted. If the node has only a part of that group, Redo fails with
 //     ErrPartOfGroup.
 func (n *Node) HandBack(ctx context.Context) error {
-	err := n.contact(ctx)
+	err := n.ensureOnline(ctx)
 	if !errors.As(err, new(*Mismatch)) {
 		return err
 	}
 
 	err = n.startOver(ctx, (*device.Machine).HandBack)
 	if err == nil {
-		_ = n.contact(ctx) // Status says why if it fails
+		_ = n.ensureOnline(ctx) // Status reports the reason if this fails
 	}
 
 	return err
 }
 
-// startOver has reset make the store that of a new device, and returns when that is on the disk. It waits until no change is
-// on its way to the store. In the same step it closes all sessions, so that no message for the old state reaches the new
-// one. It then drops what the machine does not keep: the ticket for peers, and the copies of views.
-func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error) (refused error) {
+// startOver calls reset, which turns the store into that of a new device, and returns when the result is on disk. It first waits
+// until no change is being written to the store. In the same step as reset it closes all sessions, so that no message for the old
+// state reaches the new one. It then drops the data that is kept outside the machine: the ticket for peers, and the copies of
+// views.
+func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error) (resetErr error) {
 	err := n.await(ctx, func(m *device.Machine) bool {
 		if m.Drafts() > 0 {
 			return false
 		}
 
-		for id, l := range n.lines {
-			l.session.Close(nil)
+		for id, conn := range n.connections {
+			conn.session.Close(nil)
 			n.drop(id)
 		}
 
-		refused = reset(m)
+		resetErr = reset(m)
 		n.applyEffects()
 		return true
 	})
-	if err != nil || refused != nil {
-		return errors.Join(err, refused)
+	if err != nil || resetErr != nil {
+		return errors.Join(err, resetErr)
 	}
 
 	n.peers.Forget()
-	n.copies.Clear()
+	n.viewCopies.Clear()
 	if n.link != nil {
 		n.link.Retry()
 	}
@@ -97,34 +99,35 @@ type Leftover struct {
 }
 
 // Leftovers returns what StartOver and HandBack have set aside, oldest first. It hides a copy that no silo has confirmed for
-// Config.Keep. The node deletes a leftover when it finds that the silos have all of it, when they name another principal or deny
-// its variable, at the first contact after Config.Keep, and on Discard. Reading one that is hidden or deleted is an ErrNotHeld.
+// Config.Keep. The node deletes a leftover when it finds that the silos have all of it, when they report another principal or
+// deny its variable, at the first connection after Config.Keep, and on Discard. Reading a hidden or deleted leftover fails with
+// ErrNotHeld.
 //
-// A leftover has the changes of peers too, and the node's own acknowledged ones. If Config.Keep has passed for a copy already,
-// only the changes are set aside.
-func (n *Node) Leftovers() (all []*Leftover) {
+// A leftover also includes the changes of peers, and the node's own acknowledged changes. If Config.Keep has passed for a copy
+// already, only the changes are set aside.
+func (n *Node) Leftovers() (leftovers []*Leftover) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	for _, l := range n.machine.Leftovers() {
-		shown := fixedEngine{wire.Of(place{}), n, l.Variable, func(m *device.Machine) (wire.Object, error) {
+		readOnly := fixedEngine{wire.Of(place{}), n, l.Variable, func(m *device.Machine) (wire.Object, error) {
 			if !m.Shows(l) {
 				return nil, ErrNotHeld
 			}
 			return m.Show(l), nil
 		}}
 
-		all = append(all, &Leftover{wire.NewPlace(shown), l.Variable, time.Unix(0, l.Since), l})
+		leftovers = append(leftovers, &Leftover{wire.NewPlace(readOnly), l.Variable, time.Unix(0, l.Since), l})
 	}
 
-	return all
+	return leftovers
 }
 
 // Discard deletes leftovers.
-func (n *Node) Discard(all ...*Leftover) {
-	gone := map[*device.Leftover]bool{}
-	for _, l := range all {
-		gone[l.kept] = true
+func (n *Node) Discard(leftovers ...*Leftover) {
+	discarded := map[*device.Leftover]bool{}
+	for _, l := range leftovers {
+		discarded[l.kept] = true
 	}
-	n.step(func(m *device.Machine) { m.Discard(func(l *device.Leftover) bool { return gone[l] }) })
+	n.step(func(m *device.Machine) { m.Discard(func(l *device.Leftover) bool { return discarded[l] }) })
 }

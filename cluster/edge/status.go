@@ -11,36 +11,37 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Status is what a page shows of its node.
+// Status is the state of a node, for display in a user interface.
 type Status struct {
 	// Offline is why the node has no session with a silo; nil if it has one. It is an ErrOffline, and may be a
 	// *SessionRefused or a *Mismatch.
 	Offline error
-	// Peers is how many other devices are connected, those of friends too.
+	// Peers is how many other devices are connected, including those of friends.
 	Peers int
-	// Pending is how many changes wait for the silos, and Refused how many are in Node.Refused.
+	// Pending is how many changes have yet to be answered by the silos, and Refused how many are in Node.Refused.
 	Pending, Refused int
-	// Waits says why a silo that is connected does not take a change, or does not send a variable; "" if nothing is wrong.
-	// It names one variable. Node.Pending has the reason for each change. Offline, it says why a peer's news is not shown.
+	// Waits explains why a connected silo does not accept a change, or does not send a variable; it is "" if nothing is wrong. It
+	// names one variable. Node.Pending has the reason for each change. While the node is offline, Waits explains why a peer's
+	// updates are not shown.
 	Waits string
 	// Undeclared is how many variables are in Node.Undeclared.
 	Undeclared int
-	// Leftovers is how many are in Node.Leftovers.
+	// Leftovers is how many entries are in Node.Leftovers.
 	Leftovers int
 	// Storage is why copies cannot be stored now, an ErrFull for example. They are kept in memory meanwhile.
 	Storage error
 }
 
-// Online says whether the node has a session with a silo.
+// Online reports whether the node has a session with a silo.
 func (s Status) Online() bool { return s.Offline == nil }
 
-// Status returns the node's status now.
+// Status returns the node's current status.
 func (n *Node) Status() Status {
-	s := Status{Offline: errNoSync, Storage: n.writer.failed()}
+	s := Status{Offline: errNoSync, Storage: n.writer.lastError()}
 	if n.link != nil {
 		_, s.Offline = n.link.State()
 		if s.Offline != nil && !errors.Is(s.Offline, ErrOffline) {
-			s.Offline = &refusedLink{s.Offline}
+			s.Offline = &linkError{s.Offline}
 		}
 	}
 
@@ -61,12 +62,12 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// Watch yields the status, and again whenever it has changed, until ctx ends or the node is closed.
+// Watch yields the status, and yields it again whenever it changes, until ctx ends or the node is closed.
 func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
 	return func(yield func(Status) bool) {
 		for last := ""; ; {
 			n.mu.Lock()
-			moved := n.nextEvent()
+			event := n.nextEvent()
 			n.mu.Unlock()
 
 			s := n.Status()
@@ -77,18 +78,19 @@ func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
 				}
 			}
 
-			if n.wait(ctx, moved) != nil {
+			if n.wait(ctx, event) != nil {
 				return
 			}
 		}
 	}
 }
 
-// Pending is the changes of one variable that wait for the silos. Its fields are Variable; Own and Others, which count the
-// changes of this device and of peers and friends; and Waits, which says why a silo that is connected does not take them.
+// Pending describes the changes of one variable that the silos have yet to answer. Its fields are Variable; Own, the number of
+// changes of this device; Others, the number of changes of peers and friends; and Waits, which explains why a connected silo does
+// not accept them.
 type Pending = device.Pending
 
-// Pending returns what waits for the silos, by variable. It is lost if the store is.
+// Pending returns the changes that the silos have yet to answer, by variable. They are lost if the store is lost.
 func (n *Node) Pending() []Pending {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -96,28 +98,28 @@ func (n *Node) Pending() []Pending {
 }
 
 // Flush waits until the silos have applied or refused all changes that were made before it. It waits while the node is offline,
-// until ctx ends. Its error then says what they wait for. It does not wait for changes of peers to a variable that this build
-// and some silos lack.
+// until ctx ends. Its error then explains what the changes are waiting for. It does not wait for changes of peers to a variable
+// that this build and some silos lack.
 //
-// The changes are on the disks of a majority then. Replicas show them a moment later, as after an atomic block. Reads at the
-// node's own silo wait for that.
+// When Flush returns, the changes are on the disks of a majority of the silos. Replicas show them a moment later, as after a
+// transaction. Reads at the node's own silo wait for that.
 func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{}, false) }
 
-// flush is Flush for one variable, or for all if that is zero. With whileOnline it gives up when the session ends.
+// flush is Flush for one variable, or for all variables if id is zero. If whileOnline is set, it gives up when the session ends.
 func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
-	// mark stands for the changes so far, so later changes do not prolong the wait.
+	// mark identifies the changes made so far, so later changes do not prolong the wait.
 	var mark uint64
 	n.step(func(m *device.Machine) { mark = m.Hurry() })
-	waits := false
+	isPending := false
 	err := n.await(ctx, func(m *device.Machine) bool {
-		waits = m.Waits(id, mark)
-		return !waits || whileOnline && n.lines[device.Silo] == nil
+		isPending = m.Waits(id, mark)
+		return !isPending || whileOnline && n.connections[device.Silo] == nil
 	})
 
 	switch offline := n.Status().Offline; {
-	case !waits:
+	case !isPending:
 		return nil
-	case err == nil: // whileOnline has ended the wait
+	case err == nil: // the session has ended, and whileOnline is set
 		return ErrOffline
 	case offline != nil && !errors.Is(err, ErrClosed):
 		return fmt.Errorf("changes wait for the silos: %w: %w", err, offline)
@@ -129,8 +131,8 @@ func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
 		}
 	}
 
-	if why := n.Status().Waits; why != "" { // a group may keep them behind another variable
-		return fmt.Errorf("changes wait for the silos (%s): %w", why, err)
+	if reason := n.Status().Waits; reason != "" { // a group may make them wait for another variable
+		return fmt.Errorf("changes wait for the silos (%s): %w", reason, err)
 	}
 
 	return fmt.Errorf("changes wait for the silos: %w", err)
@@ -138,9 +140,9 @@ func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
 
 type caller = wire.AtCaller
 
-// Session is a node that was online a moment ago. It is a grains.Caller: grains can be called on it, and atomic blocks begun.
-// These fail with ErrOffline while the node has no silo, and work again when it has one. Outside of blocks, its variables are
-// those of its node.
+// Session is a node that was online a moment ago. It is a grains.Caller, so it can call grains and begin transactions. These
+// operations fail with ErrOffline while the node is offline, and work again once it has reconnected. Outside transactions, its
+// variables are those of its node.
 type Session struct{ caller }
 
 // Online returns a Session if the node is connected to a silo, or can connect now. Otherwise the error is an ErrOffline, and
@@ -148,11 +150,11 @@ type Session struct{ caller }
 //
 // Calls do not wait for the node's changes; see Flush.
 //
-// What grains write shows on the node a moment later. A call that finds the node offline waits three seconds for a silo. An
-// atomic block waits for the pending changes of each variable that its function uses. When it returns, the node shows what that
-// function has written.
+// Writes made by grains become visible on the node a moment later. A call that finds the node offline waits three seconds for a
+// silo. A transaction waits for the pending changes of each variable that its atomic block uses. When it returns, the node shows
+// what the atomic block has written.
 func (n *Node) Online(ctx context.Context) (*Session, error) {
-	if err := n.contact(ctx); err != nil {
+	if err := n.ensureOnline(ctx); err != nil {
 		return nil, err
 	}
 	return &Session{wire.NewCaller((*engine)(n))}, nil

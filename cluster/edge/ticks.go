@@ -7,14 +7,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 )
 
-// startTicks tells the machine of the time until ctx ends: while a session lasts, and always if the node may have peers. A
-// node that is idle wakes the device seldom. The caller holds mu.
+// startTicks calls the machine's Tick periodically until ctx ends. It runs for the duration of a session, or all the time if the
+// node may have peers. An idle node ticks slowly, so that it rarely wakes the device. The caller holds mu.
 func (n *Node) startTicks(ctx context.Context) {
 	t := time.NewTicker(device.TickTime)
 	n.ticker = t
 	n.idle = false
 
-	n.running.Go(func() {
+	n.goroutines.Go(func() {
 		defer t.Stop()
 
 		for {

@@ -28,7 +28,7 @@ func TestAnIdleNodeTicksSeldom(t *testing.T) {
 
 		n.step(func(m *device.Machine) {
 			err = m.Connect(device.Welcome{Cluster: "c", Now: time.Now().UnixNano(), MaxMessage: 1 << 20})
-			n.startTicks(n.life)
+			n.startTicks(n.lifetime)
 		})
 
 		require.NoError(t, err)

@@ -15,52 +15,53 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The node gives the writer two sorts of work. commit takes the records of a change: a caller waits until they are durable,
-// and the writer then tells the machine (Stored or NotStored). add takes all other records: nobody waits for them, and they
-// go with the next write, or after batchDelay. Node.mu is taken before writer.mu, and the goroutine holds neither while it
-// writes.
+// The node gives the writer two kinds of work. commit queues the records of a change: a caller waits until they are durable, and
+// the writer then reports the result to the machine (Stored or NotStored). add queues all other records: nobody waits for them,
+// and they are written with the next batch, or after batchDelay. Node.mu is taken before writer.mu, and the writer's goroutine
+// holds neither while it writes.
 //
-// A change exists only in this store, but copies can be fetched again. So a full store must not fail a change because of
-// copies. If a batch fails with store.ErrFull, nothing of it is written, and write goes on like this:
+// A change exists only in this store, but copies can be fetched again. So a full store must not reject a change because of the
+// space that copies take. If a batch fails with store.ErrFull, none of it is written, and write continues as follows:
 //
-//  1. It deletes released copies, and puts the other records back. They are tried again after retryTime, or for a sync.
+//  1. It deletes released copies, and requeues the other records. They are retried after retryDelay, or for a sync.
 //  2. It writes the changes alone.
-//  3. If that fails, makeRoom writes the deletions that wait, and the changes are tried again.
-//  4. While that fails, Machine.Shed gives up more, and step 3 is repeated.
+//  3. If that fails, freeSpace writes the queued deletions, and the changes are retried.
+//  4. While that fails, Machine.Shed evicts more data, and step 3 is repeated.
 
 const (
-	// batchDelay is how long the records of add may wait, so that more of them share a write.
+	// batchDelay is how long the records passed to add may wait, so that more of them share a write.
 	batchDelay = 100 * time.Millisecond
-	// retryTime is after how long they are tried again when the store has refused them.
-	retryTime = 5 * time.Second
+	// retryDelay is how long to wait before retrying such records after the store has rejected them.
+	retryDelay = 5 * time.Second
 )
 
-// writer is the one goroutine that writes the store. Changes that wait at the same time share a write.
+// writer is the only goroutine that writes the store. Changes that are queued at the same time share a write.
 //
-// All other records are copies of what silos have. If there is no room for them, they wait in memory, and changes are
-// written without them. If there is no room for changes either, the writer frees room in this order: it deletes the changes
-// that the silos have answered (makeRoom), then copies that were only read, and then the changes that are kept for HandBack.
-// Released copies are deleted in any case.
+// All other records are copies of data that the silos have. If there is no space for them, they stay queued in memory, and
+// changes are written without them. If there is no space for changes either, the writer frees space in this order: it deletes the
+// changes that the silos have answered (freeSpace), then copies that were only read, and then the changes that are kept for
+// HandBack. Released copies are deleted in any case.
 type writer struct {
-	node  *Node
-	store store.Store
-	wake  chan struct{} // one: that there is something is enough
-	ended chan struct{}
-	loop  writeLoop
+	node    *Node
+	store   store.Store
+	wake    chan struct{} // capacity 1: one pending signal is enough
+	stopped chan struct{}
+	loop    writeLoop
 
 	mu       sync.Mutex
 	records  []store.Record
 	changes  []change
 	syncs    []chan error
-	timer    *time.Timer // runs while records wait
-	failure  error       // of the last try to write them
-	writing  bool        // records have been taken, and are not written yet
-	due      bool        // the timer has fired, so records are tried even after a failure
+	timer    *time.Timer // runs while records are queued
+	failure  error       // the error of the last attempt to write records
+	writing  bool        // records have been dequeued, but are not written yet
+	due      bool        // the timer has fired, so records are written even after a failure
 	closed   bool
 	unsynced bool // records were written, and no durable write has followed
 }
 
-// change is records that must be durable before done is told. Done has capacity 1.
+// change holds the records of one change. done has capacity 1, and receives the result once the records are durable or have
+// failed.
 type change struct {
 	records []store.Record
 	done    chan error
@@ -68,10 +69,11 @@ type change struct {
 
 func newWriter(n *Node, s store.Store) *writer {
 	return &writer{
-		node: n, store: s, wake: make(chan struct{}, 1), ended: make(chan struct{}), loop: writeLoop{enabled: runtime.GOOS == "js"},
+		node: n, store: s, wake: make(chan struct{}, 1), stopped: make(chan struct{}), loop: writeLoop{enabled: runtime.GOOS == "js"},
 	}
 }
 
+// kick wakes the writer's goroutine, without blocking.
 func (w *writer) kick() {
 	select {
 	case w.wake <- struct{}{}:
@@ -79,7 +81,7 @@ func (w *writer) kick() {
 	}
 }
 
-// add has records written together, after all that were added before.
+// add queues records to be written in one batch, after all records that were added before.
 func (w *writer) add(records ...device.Record) {
 	if len(records) == 0 {
 		return
@@ -96,7 +98,7 @@ func (w *writer) add(records ...device.Record) {
 	w.writeAfter(batchDelay)
 }
 
-// writeAfter sets the timer, unless it is set. The caller holds mu.
+// writeAfter sets the timer, unless it is already running. The caller holds mu.
 func (w *writer) writeAfter(d time.Duration) {
 	if w.timer != nil || w.closed {
 		return
@@ -111,10 +113,10 @@ func (w *writer) writeAfter(d time.Duration) {
 	})
 }
 
-// commit has a change written durably. The result is nil, a store.ErrFull if nothing was written, or a wire.ErrUnknown: the
-// change is not shown, but the next Open may find it. The caller holds the node's lock.
+// commit queues a change to be written durably. The result is nil, a store.ErrFull if nothing was written, or a wire.ErrUnknown:
+// the change is not shown, but the next Open may find it. The caller holds the node's lock.
 func (w *writer) commit(records ...device.Record) <-chan error {
-	c := change{converted[store.Record](records), make(chan error, 1)}
+	c := change{convertRecords[store.Record](records), make(chan error, 1)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -125,7 +127,7 @@ func (w *writer) commit(records ...device.Record) <-chan error {
 
 // sync waits until all records so far are durable.
 func (w *writer) sync(ctx context.Context) error {
-	done := make(chan error, 1) // one: nobody waits to send it
+	done := make(chan error, 1) // capacity 1, so that the writer never blocks on it
 	w.mu.Lock()
 	w.syncs = append(w.syncs, done)
 	w.mu.Unlock()
@@ -136,26 +138,27 @@ func (w *writer) sync(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-w.ended:
+	case <-w.stopped:
 		return ErrClosed
 	}
 }
 
-// needsSync reports whether a crash would lose records that the store could take.
+// needsSync reports whether a crash would lose records that the store could accept.
 func (w *writer) needsSync() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failure == nil && (w.unsynced || len(w.records) > 0)
 }
 
-// failed returns why copies are not stored now.
-func (w *writer) failed() error {
+// lastError returns the reason why copies cannot be stored at the moment, or nil.
+func (w *writer) lastError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failure
 }
 
-// close writes what is left. Copies that find no room are no error: they are fetched again.
+// close writes the remaining records and closes the store. It is not an error if copies do not fit, because they can be fetched
+// again.
 func (w *writer) close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -165,23 +168,24 @@ func (w *writer) close() error {
 	w.mu.Unlock()
 
 	w.kick()
-	<-w.ended
+	<-w.stopped
 	return w.store.Close()
 }
 
 func (w *writer) run() {
-	defer close(w.ended)
+	defer close(w.stopped)
 
-	for last := false; !last; {
+	for isLast := false; !isLast; {
 		<-w.wake
 		w.mu.Lock()
 		changes := w.changes
 		syncs := w.syncs
 		var records []store.Record
 
-		// After a failure, records wait for the timer, or each change would be delayed by a write that fails again.
-		last = w.closed
-		if last || w.due || w.failure == nil || len(syncs) > 0 {
+		// After a failure, records wait for the timer, because otherwise each change would be delayed by a write that fails
+		// again.
+		isLast = w.closed
+		if isLast || w.due || w.failure == nil || len(syncs) > 0 {
 			records = w.records
 			w.records = nil
 		}
@@ -193,7 +197,7 @@ func (w *writer) run() {
 		w.unsynced = w.unsynced || w.writing
 		w.mu.Unlock()
 
-		err := w.write(records, changes, last || len(syncs) > 0)
+		err := w.write(records, changes, isLast || len(syncs) > 0)
 		if err == nil && len(syncs)+len(changes) > 0 {
 			w.mu.Lock()
 			w.unsynced = false
@@ -208,38 +212,38 @@ func (w *writer) run() {
 	}
 }
 
-// write writes records and changes in one batch. If the store is full, it tries the changes alone, and frees room for them.
-// It then tells the machine and the callers what became of the changes. It returns the error of the first try.
+// write writes records and changes in one batch. If the store is full, it tries the changes alone, and frees space for them. It
+// then reports the result for the changes to the machine and the callers. It returns the error of the first attempt.
 func (w *writer) write(records []store.Record, changes []change, durable bool) error {
 	if len(records)+len(changes) == 0 && !durable {
 		return nil
 	}
 
-	records = latest(records)
+	records = lastPerKey(records)
 	batch := slices.Grow(slices.Clip(records), len(changes))
 	for _, c := range changes {
 		batch = append(batch, c.records...)
 	}
 
 	err := w.store.Write(context.Background(), batch, durable || len(changes) > 0)
-	ofChanges := err
+	changesErr := err
 	if len(records) > 0 {
-		left := records
+		remaining := records
 		if errors.Is(err, store.ErrFull) {
-			left = w.deleteReleased(records)
+			remaining = w.deleteReleased(records)
 		}
 
-		w.wrote(left, err)
-		if errors.Is(err, store.ErrFull) && len(left) > 0 {
+		w.finishWrite(remaining, err)
+		if errors.Is(err, store.ErrFull) && len(remaining) > 0 {
 			w.node.step(func(m *device.Machine) {
-				if w.node.lines[device.Silo] != nil { // they can be read again
+				if w.node.connections[device.Silo] != nil { // online, the evicted copies can be fetched again
 					m.Shed()
 				}
 			})
 		}
 
 		if errors.Is(err, store.ErrFull) && len(changes) > 0 {
-			ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
+			changesErr = w.store.Write(context.Background(), batch[len(records):], true)
 		}
 	}
 
@@ -247,25 +251,25 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		return err
 	}
 
-	if errors.Is(ofChanges, store.ErrFull) && w.makeRoom() {
-		ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
+	if errors.Is(changesErr, store.ErrFull) && w.freeSpace() {
+		changesErr = w.store.Write(context.Background(), batch[len(records):], true)
 	}
 
-	for errors.Is(ofChanges, store.ErrFull) && w.shed() {
-		w.makeRoom()
-		ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
+	for errors.Is(changesErr, store.ErrFull) && w.evict() {
+		w.freeSpace()
+		changesErr = w.store.Write(context.Background(), batch[len(records):], true)
 	}
 
 	w.node.step(func(m *device.Machine) {
 		w.node.wakeLocked()
-		if ofChanges == nil {
+		if changesErr == nil {
 			m.Stored(len(changes))
-			w.loop.stored(m)
+			w.loop.onStored(m)
 			return
 		}
 
-		m.NotStored() // this drops the changes that were queued meanwhile too: their numbers follow these. So they fail as well
-		w.loop.failed(m)
+		m.NotStored() // also drops the changes queued meanwhile, whose numbers follow these, so they must fail too
+		w.loop.onFailed(m)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 
@@ -273,28 +277,28 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		w.changes = nil
 	})
 
-	if ofChanges != nil && !errors.Is(ofChanges, store.ErrFull) {
-		ofChanges = fmt.Errorf("the database has failed, and may have kept the change: %w: %w", ofChanges, wire.ErrUnknown)
+	if changesErr != nil && !errors.Is(changesErr, store.ErrFull) {
+		changesErr = fmt.Errorf("the database has failed, and may have kept the change: %w: %w", changesErr, wire.ErrUnknown)
 	}
 
 	for _, c := range changes {
-		c.done <- ofChanges
+		c.done <- changesErr
 	}
 
 	return err
 }
 
-// shed releases some copies that were only read, or else some changes that are kept for HandBack. It says whether there were
-// any. Their deletions then wait in w.records.
-func (w *writer) shed() (some bool) {
-	w.node.step(func(m *device.Machine) { some = m.Shed() })
-	return some
+// evict releases some copies that were only read, or else some changes that are kept for HandBack. It reports whether there were
+// any. Their deletions are then queued in w.records.
+func (w *writer) evict() (evicted bool) {
+	w.node.step(func(m *device.Machine) { evicted = m.Shed() })
+	return evicted
 }
 
-// makeRoom writes the records that wait or, if they do not fit, the deletions among them. It says whether it has written any.
-func (w *writer) makeRoom() bool {
+// freeSpace writes the queued records or, if they do not fit, the deletions among them. It reports whether it has written any.
+func (w *writer) freeSpace() bool {
 	w.mu.Lock()
-	records := latest(w.records)
+	records := lastPerKey(w.records)
 	w.records = nil
 	w.writing = len(records) > 0
 	w.mu.Unlock()
@@ -305,34 +309,34 @@ func (w *writer) makeRoom() bool {
 
 	err := w.store.Write(context.Background(), records, false)
 	if !errors.Is(err, store.ErrFull) {
-		w.wrote(records, err)
+		w.finishWrite(records, err)
 		return err == nil
 	}
 
-	waited := len(records)
+	queuedCount := len(records)
 	records = w.deleteReleased(records)
-	freed := len(records) < waited
+	freed := len(records) < queuedCount
 
-	// batch has the deletions, and the small records that must go with them. rest has the copies, which go on waiting. A
-	// stored copy must contain each change that is deleted, so batch marks the copies that now lag as incomplete.
-	// StoreHeaders queues the records that undo those marks, to be written with rest.
-	batch, rest, incomplete := device.MakeRoom(converted[device.Record](records))
-	written := batch != nil && w.store.Write(context.Background(), converted[store.Record](batch), false) == nil
+	// batch contains the deletions, and the small records that must be written with them. rest contains the copies, which stay
+	// queued. A stored copy must contain each change that is deleted, so batch marks the copies that now lag behind as
+	// incomplete. StoreHeaders queues the records that undo those marks, to be written with rest.
+	batch, rest, incomplete := device.MakeRoom(convertRecords[device.Record](records))
+	written := batch != nil && w.store.Write(context.Background(), convertRecords[store.Record](batch), false) == nil
 	if written {
-		records = converted[store.Record](rest)
+		records = convertRecords[store.Record](rest)
 	}
 
-	w.wrote(records, err)
+	w.finishWrite(records, err)
 	w.node.step(func(m *device.Machine) { m.StoreHeaders(incomplete) })
 	return written || freed
 }
 
-// deleteReleased deletes the copies that records release, which may have been revoked, and returns the other records. The
-// batch has only deletions, so it requires no room.
+// deleteReleased deletes the copies that records release, which may have been revoked, and returns the other records. The batch
+// has only deletions, so it requires no free space.
 func (w *writer) deleteReleased(records []store.Record) []store.Record {
 	released := map[copyName]bool{}
 	for _, r := range records {
-		if name, head := copyOf(r.Key); head && r.Value == nil {
+		if name, isHeader := copyOf(r.Key); isHeader && r.Value == nil {
 			released[name] = true
 		}
 	}
@@ -353,56 +357,56 @@ func (w *writer) deleteReleased(records []store.Record) []store.Record {
 	return rest
 }
 
-// copyName names the copy of a variable or of a view. The zero value names none.
+// copyName identifies the copy of a variable or of a view. The zero value identifies no copy.
 type copyName struct {
 	variable wire.ID
 	view     string
 }
 
-// copyOf returns the copy that a key belongs to. head says that the key is the copy's main record, whose deletion releases
-// the copy.
-func copyOf(key string) (_ copyName, head bool) {
-	if id, delta, ok := device.VariableOf(key); ok {
-		return copyName{variable: id}, !delta
+// copyOf returns the copy that a key belongs to. isHeader reports whether the key is the copy's main record, whose deletion
+// releases the copy.
+func copyOf(key string) (_ copyName, isHeader bool) {
+	if id, isDelta, ok := device.VariableOf(key); ok {
+		return copyName{variable: id}, !isDelta
 	}
-	view, head := mirror.ViewOf(key)
-	return copyName{view: view}, head && view != ""
+	view, isHeader := mirror.ViewOf(key)
+	return copyName{view: view}, isHeader && view != ""
 }
 
-func converted[To, From device.Record | store.Record](records []From) []To {
-	all := make([]To, len(records))
+func convertRecords[To, From device.Record | store.Record](records []From) []To {
+	result := make([]To, len(records))
 	for i, r := range records {
-		all[i] = To(r)
+		result[i] = To(r)
 	}
-	return all
+	return result
 }
 
-// wrote notes whether records were written, and puts back those that were not.
-func (w *writer) wrote(records []store.Record, err error) {
-	if len(records) == 0 { // none is left to fail
+// finishWrite records the result of writing records, and requeues them if the write has failed.
+func (w *writer) finishWrite(records []store.Record, err error) {
+	if len(records) == 0 { // no records are left that could have failed
 		err = nil
 	}
 
 	w.mu.Lock()
 	w.writing = false
-	news := (w.failure == nil) != (err == nil)
+	statusChanged := (w.failure == nil) != (err == nil)
 	w.failure = err
 	if err != nil {
 		w.records = append(slices.Clip(records), w.records...)
-		w.writeAfter(retryTime)
+		w.writeAfter(retryDelay)
 	}
 	w.mu.Unlock()
 
-	if news && err != nil {
+	if statusChanged && err != nil {
 		w.node.config.Logger.Warn("edge: copies cannot be stored, and are kept in memory", "error", err)
 	}
-	if news {
+	if statusChanged {
 		w.node.wake()
 	}
 }
 
-// latest returns the last record of each key.
-func latest(records []store.Record) []store.Record {
+// lastPerKey returns the last record of each key.
+func lastPerKey(records []store.Record) []store.Record {
 	last := make(map[string]int, len(records))
 	for i, r := range records {
 		last[r.Key] = i

@@ -6,44 +6,44 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Helpers of Engine.Read for reads inside an atomic block. A checked read must still hold when the block commits. A
-// read-only block reads from copies at its coordinator: see link.Copies.
+// This file has the helpers of Engine.Read for reads inside a transaction. A checked read must still be valid when the
+// transaction commits. A read-only transaction reads from copies at its coordinator: see link.Copies.
 
-// errNoBlock is a wire.ErrNoBlock, whose own text speaks of txn.State.
-type errNoBlock struct{}
+// errNoTransaction matches wire.ErrNoBlock, but has its own message, because the message of that error refers to txn.State.
+type errNoTransaction struct{}
 
-func (errNoBlock) Error() string {
+func (errNoTransaction) Error() string {
 	return "txn.Validate was used outside an atomic block. Use it inside txn.Atomic"
 }
-func (errNoBlock) Is(target error) bool { return target == wire.ErrNoBlock }
+func (errNoTransaction) Is(target error) bool { return target == wire.ErrNoBlock }
 
-// checks says whether a read of a variable is a part of the conflict check. in is nil outside of blocks.
-func checks(ctx context.Context, in *link.Branch) (bool, error) {
+// isChecked reports whether a read of a variable takes part in the conflict check. branch is nil outside transactions.
+func isChecked(ctx context.Context, branch *link.Branch) (bool, error) {
 	switch {
-	case in != nil && in.IsClosed():
+	case branch != nil && branch.IsClosed():
 		return false, link.ErrFinished
-	case !wire.ConsistencyOf(ctx).Validated && (in == nil || !in.Validates()):
+	case !wire.ConsistencyOf(ctx).Validated && (branch == nil || !branch.Validates()):
 		return false, nil
-	case in == nil:
-		return false, errNoBlock{}
-	case in.Mode&link.ModeChecks == 0:
-		return false, host.ErrNoChecks
+	case branch == nil:
+		return false, errNoTransaction{}
+	case branch.Mode&link.ModeChecks == 0:
+		return false, txnhost.ErrNoChecks
 	}
 
 	return true, nil
 }
 
-// readCopy reads the block's own copy of a variable, which it makes if there is none.
-func (e *Engine) readCopy(ctx context.Context, in *link.Branch, variable wire.ID, use func(wire.Object)) error {
-	if in.ReadCopy(variable, use) {
+// readCopy reads the transaction's own copy of a variable, and creates the copy if there is none.
+func (e *Engine) readCopy(ctx context.Context, branch *link.Branch, variable wire.ID, use func(wire.Object)) error {
+	if branch.ReadCopy(variable, use) {
 		return nil
 	}
 
 	var encoded []byte
-	at, err := e.Variables.ReadAt(wire.WithQuestion(ctx, nil), variable, in.After, func(o wire.Object) { encoded = o.State() })
+	position, err := e.Variables.ReadAt(wire.WithQuestion(ctx, nil), variable, branch.After, func(o wire.Object) { encoded = o.State() })
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (e *Engine) readCopy(ctx context.Context, in *link.Branch, variable wire.ID
 		}
 	}
 
-	in.Copies.Keep(variable, state, at)
-	in.ReadCopy(variable, use)
+	branch.Copies.Keep(variable, state, position)
+	branch.ReadCopy(variable, use)
 	return nil
 }

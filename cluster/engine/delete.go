@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Deleting variables. Only a silo has a Deleter. Without one, the functions of package wire get nil, and return the error
-// for a place that cannot delete.
+// This file handles the deletion of variables. Only a silo has a Deleter. Without one, the Engine passes nil to the functions of
+// package wire, which then return the error for a place that cannot delete.
 
 // DeleteVariable implements wire.VariableDeleter.
 func (e *Engine) DeleteVariable(ctx context.Context, variable wire.ID) error {

@@ -1,17 +1,17 @@
-// Package engine, which is internal, serves the code of a silo or a client that runs outside any grain: its calls, its
-// variables, what it follows and the atomic blocks that it begins. Silos and clients have one [Engine] each, behind a
-// [Door] that closes when they stop.
+// Package engine, which is internal, serves the code of a silo or a client that runs outside any grain: its calls, its reads and
+// writes of variables, the views that it follows and the transactions that it begins. Each silo and client has one [Engine],
+// behind an entry point, the [Door], that is closed when the silo or client stops.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Packages cluster and cluster/silo fill in the Engine's parts. Generated code and the packages for applications call the Door
-// as a wire.Engine. The Door passes each call on to the Engine, and the Engine to the part that does the work. The Engine
-// itself gives calls their ids, and makes the reads and changes of variables inside an atomic block a part of that block.
+// Packages cluster and cluster/silo fill in the Engine's components. Generated code and the packages for applications call the
+// Door as a wire.Engine. The Door forwards each call to the Engine, and the Engine forwards it to the component that does the
+// work. The Engine itself gives calls their ids, and makes the reads and changes of variables inside an atomic block part of that
+// transaction.
 //
 // # Terms
 //
-//   - door: the [Door], which refuses calls before the node serves and after it has stopped.
-//   - branch: the attempt of an atomic block that a context is inside of, a link.Branch.
-//   - check: a read of a variable that must still hold when the block commits.
-//   - copy: the state of a variable that a read-only block keeps at its coordinator, see link.Copies.
-//   - root: the id of a call from outside any grain, by which its outcome can be asked for.
+//   - A branch (link.Branch) is the attempt of a transaction that a context belongs to.
+//   - A check is a read of a variable that is validated when the transaction commits.
+//   - A copy is the state of a variable that a read-only transaction keeps at its coordinator; see link.Copies.
+//   - A root is the id of a call from outside any grain, by which the call's outcome can be queried.
 package engine

@@ -14,96 +14,97 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The Engine, and the Door in front of it. Both run on the goroutine of the application's code. Outside an atomic block, the
-// Engine passes a read or a change of a variable straight on. Inside one, a change becomes an operation of the block's
-// link.Branch, and a read sees the block's earlier changes. checks.go has the reads that are validated, latest.go those
-// that must include all earlier commits, and keys.go the keys of a family.
+// This file defines the Engine, and its entry point, the Door. Both run on the goroutine of the application's code. Outside a
+// transaction, the Engine forwards a read or a change of a variable directly. Inside a transaction, a change becomes an operation
+// of the transaction's link.Branch, and a read sees the transaction's earlier changes. checks.go handles validated reads,
+// latest.go the reads that must include all earlier commits, and keys.go the keys of a family.
 
-// Variables is what a node does for variables: a silo's host of replicas, or a client's.
+// Variables is the component of a silo or a client that serves variables. On a silo, it is the host of the replicas.
 type Variables interface {
 	Mutate(ctx context.Context, variable wire.ID, op []byte) error
-	// Prepare adds to an operation what a replica observes that has applied the ledger up to after, and returns up to
-	// where it had.
+	// Prepare completes an operation with the state that it observes at a replica which has applied the ledger up to the position
+	// after. It also returns the position that the replica had actually applied.
 	Prepare(ctx context.Context, variable wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error)
-	// Committed says that a block has changed a variable, and at which position of the ledger.
+	// Committed records that a transaction has changed a variable, at position pos of the ledger.
 	Committed(variable wire.ID, pos uint64)
 	Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error
-	// ReadAt is Read at a replica that has applied the ledger up to after, and returns up to where it had.
+	// ReadAt is Read at a replica that has applied the ledger up to the position after. It returns the position that the replica
+	// had actually applied.
 	ReadAt(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
 	Keys(ctx context.Context, family string) ([]string, error)
 }
 
-// Flows is what a node does for views.
+// Flows is the component of a silo or a client that serves views.
 type Flows interface {
 	Follow(ctx context.Context, node string) (wire.Followed, error)
 }
 
-// Engine serves the places of a silo or client that are not grains. Each of its parts must be set before
-// the first call.
+// Engine serves the code of a silo or a client that runs outside any grain. Each of its components must be set before the first
+// call.
 type Engine struct {
-	// Route makes a call: here, or at the silo that owns the grain. Root is its id; retry says that it
-	// was made before.
+	// Route executes a call, either locally or at the silo that owns the grain. root is the id of the call, and retry reports
+	// whether the call has been sent before.
 	Route     func(ctx context.Context, to wire.ID, c wire.Invocation, root wire.BlockID, retry bool) error
 	Variables Variables
 	Flows     Flows
-	Blocks    *host.Coordinator
+	Blocks    *txnhost.Coordinator
 	Kinds     map[string]wire.Kind
 	Observers wire.ObserverHost
-	// Outgoing are around the calls that are made by this engine.
+	// Outgoing interceptors run around every call that this engine makes.
 	Outgoing []wire.Interceptor
-	// Log keeps the events of streams, nil on clients.
+	// Log stores the events of streams. It is nil on clients.
 	Log wire.EventLog
-	// Deleter deletes variables, nil on clients.
+	// Deleter deletes variables. It is nil on clients.
 	Deleter wire.VariableDeleter
-	// Revoker ends sessions, nil on clients.
+	// Revoker ends sessions. It is nil on clients.
 	Revoker wire.Revoker
-	// Accounts deletes accounts, nil on clients.
+	// Accounts deletes accounts. It is nil on clients.
 	Accounts wire.AccountDeleter
-	// Files serves the stores of files, nil on clients and without stores.
+	// Files serves the file stores. It is nil on clients, and if there are no file stores.
 	Files seam.Host
-	// MaxMessage is that of the node's Config.
+	// MaxMessage is the MaxMessage of the silo's or client's Config.
 	MaxMessage int
-	// Untrusted says that the engine serves a session, which may list variables that it may not read. See Keys.
+	// Untrusted reports whether the engine serves a session, which may list variables that it is not allowed to read. See Keys.
 	Untrusted bool
 
 	retries calling.Retries
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange is called by wire.MaxChangeOf.
 func (e *Engine) MaxChange() int { return e.MaxMessage }
 
 // Events returns the log of streams' events; see wire.EventsOf.
 func (e *Engine) Events() wire.EventLog { return e.Log }
 
-// Call implements wire.Engine: a call from outside any grain gets an id, by which its outcome can be asked
-// for if it begins a block.
-func (e *Engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+// Call implements wire.Engine. A call from outside any grain gets an id, by which its outcome can be queried if it begins a
+// transaction.
+func (e *Engine) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {
 	if len(e.Outgoing) > 0 {
-		return wire.InterceptOutgoing(ctx, e.Outgoing, e, wire.TurnOf(ctx), to, c,
-			func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
-				return e.(*Engine).call(ctx, to, c)
+		return wire.InterceptOutgoing(ctx, e.Outgoing, e, wire.TurnOf(ctx), target, c,
+			func(ctx context.Context, e wire.Engine, target wire.ID, c wire.Invocation) error {
+				return e.(*Engine).call(ctx, target, c)
 			})
 	}
 
-	return e.call(ctx, to, c)
+	return e.call(ctx, target, c)
 }
 
-func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error {
-	_, described := wire.Describe(c)
-	if described.OneWay { // It has no id, and cannot be retried.
-		return e.Route(ctx, to, c, wire.BlockID{}, false)
+func (e *Engine) call(ctx context.Context, target wire.ID, c wire.Invocation) error {
+	_, info := wire.Describe(c)
+	if info.OneWay { // A one-way call has no id, and cannot be retried.
+		return e.Route(ctx, target, c, wire.BlockID{}, false)
 	}
 
-	root, err := e.retries.Resolve(ctx, e, to, c)
+	root, err := e.retries.Resolve(ctx, e, target, c)
 	if err != nil {
 		return err
 	}
-	traits := *described
+	traits := *info
 	if !calling.HasID(ctx, traits) {
-		return e.Route(ctx, to, c, wire.BlockID{}, false)
+		return e.Route(ctx, target, c, wire.BlockID{}, false)
 	}
 
 	retry := !root.IsZero()
@@ -113,79 +114,79 @@ func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 		earlier = calling.None
 	}
 
-	err = e.Route(calling.WithID(ctx, traits, root), to, c, root, retry)
+	err = e.Route(calling.WithID(ctx, traits, root), target, c, root, retry)
 	if part, ok := err.(*grainhost.PartError); ok {
 		e.retries.PartFailed(part.Err)
 		earlier.Settle(e.Blocks, root, part.Err)
 		return part.Err
 	}
 
-	err = earlier.Judge(err, to, c, root)
-	return e.retries.Settle(ctx, e, e.Blocks, earlier, to, c, root, err)
+	err = earlier.Judge(err, target, c, root)
+	return e.retries.Settle(ctx, e, e.Blocks, earlier, target, c, root, err)
 }
 
-// Mutate implements wire.Engine: inside a block the operation is the block's.
+// Mutate implements wire.Engine. Inside a transaction, the operation becomes part of that transaction.
 func (e *Engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
-	in := link.BranchOf(wire.BlockOf(ctx))
-	if in == nil {
+	branch := link.BranchOf(wire.BlockOf(ctx))
+	if branch == nil {
 		wire.RecordChange(ctx)
 		return e.Variables.Mutate(ctx, variable, op)
 	}
 
-	if err := in.Begin(); err != nil {
+	if err := branch.Begin(); err != nil {
 		return fmt.Errorf("variable %v: %w", variable, err)
 	}
-	o, err := e.Prepare(ctx, variable, op)
+	operation, err := e.Prepare(ctx, variable, op)
 	if err == nil {
-		err = in.Operate(o)
+		err = branch.Operate(operation)
 	}
-	return in.End(err)
+	return branch.End(err)
 }
 
-// Prepare makes an operation that ctx's block does.
+// Prepare turns op into an operation of the transaction that ctx belongs to.
 func (e *Engine) Prepare(ctx context.Context, variable wire.ID, op []byte) (commit.Operation, error) {
-	in := link.BranchOf(wire.BlockOf(ctx))
-	if in.Mode&link.ModeReadOnly != 0 {
+	branch := link.BranchOf(wire.BlockOf(ctx))
+	if branch.Mode&link.ModeReadOnly != 0 {
 		return commit.Operation{}, fmt.Errorf("variable %v: %w", variable, link.ErrReadsOnly)
 	}
 
-	prepared, at, err := e.Variables.Prepare(ctx, variable, op, in.After)
+	prepared, position, err := e.Variables.Prepare(ctx, variable, op, branch.After)
 	if err != nil {
 		return commit.Operation{}, err
 	}
 
-	return in.Changed(commit.Operation{Variable: variable, Op: prepared, At: at}), nil
+	return branch.Changed(commit.Operation{Variable: variable, Op: prepared, At: position}), nil
 }
 
-// Read implements wire.Engine: a block sees its own changes.
+// Read implements wire.Engine. A transaction sees its own changes.
 func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
-	in := link.BranchOf(wire.BlockOf(ctx))
-	checked, err := checks(ctx, in)
-	if checked && !wire.ConsistencyOf(ctx).Validated { // the replica must know it too
+	branch := link.BranchOf(wire.BlockOf(ctx))
+	checked, err := isChecked(ctx, branch)
+	if checked && !wire.ConsistencyOf(ctx).Validated { // the replica must also know that the read is validated
 		ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("variable %v: %w", variable, err)
-	case in == nil || !e.Blocks.Late():
+	case branch == nil || !e.Blocks.Late():
 		return e.Variables.Read(ctx, variable, use)
-	case in.Copies != nil && wire.ConsistencyOf(ctx).Tail == nil:
-		return e.readCopy(ctx, in, variable, use)
+	case branch.Copies != nil && wire.ConsistencyOf(ctx).Tail == nil:
+		return e.readCopy(ctx, branch, variable, use)
 	}
 
-	var at uint64
+	var position uint64
 	if !checked && e.needsLatest(ctx, variable) { // A checked read that misses a commit fails its check.
-		at, err = e.readLatest(ctx, in, variable, use)
+		position, err = e.readLatest(ctx, branch, variable, use)
 	} else {
-		at, err = e.readChanged(ctx, e.Variables.ReadAt, in, variable, in.After, use)
+		position, err = e.readWithChanges(ctx, e.Variables.ReadAt, branch, variable, branch.After, use)
 	}
 	if err != nil {
 		return err
 	}
 
-	in.Read(variable, at)
+	branch.Read(variable, position)
 	if checked {
-		in.Check(commit.Check{Variable: variable, At: at})
+		branch.Check(commit.Check{Variable: variable, At: position})
 	}
 	return nil
 }
@@ -193,30 +194,32 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 // readFunc reads a replica, as Variables.ReadAt does.
 type readFunc func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
 
-// readChanged reads a variable with the changes of a block. after and at are those of read.
-func (e *Engine) readChanged(ctx context.Context, read readFunc, in *link.Branch,
-	variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
-	if err := in.Fetch(ctx, variable); err != nil {
+// readWithChanges reads a variable as the transaction has changed it. after and position are ledger positions, as in
+// Variables.ReadAt.
+func (e *Engine) readWithChanges(ctx context.Context, read readFunc, branch *link.Branch,
+	variable wire.ID, after uint64, use func(wire.Object)) (position uint64, err error) {
+	if err := branch.Fetch(ctx, variable); err != nil {
 		return 0, err
 	}
 
-	return e.readWith(ctx, read, variable, in.Changes(variable), after, use)
+	return e.readAndApply(ctx, read, variable, branch.Changes(variable), after, use)
 }
 
-// readWith reads a variable, and applies changes to what it has read.
-func (e *Engine) readWith(ctx context.Context, read readFunc, variable wire.ID, changes [][]byte, after uint64, use func(wire.Object)) (at uint64, err error) {
-	if len(changes) > 0 { // read the whole state: a replica's answer to a question would lack the block's changes
+// readAndApply reads a variable, and applies changes to the state that it has read.
+func (e *Engine) readAndApply(ctx context.Context, read readFunc, variable wire.ID,
+	changes [][]byte, after uint64, use func(wire.Object)) (position uint64, err error) {
+	if len(changes) > 0 { // read the whole state: a replica's answer to a question (see wire.WithQuestion) would lack the changes
 		ctx = wire.WithQuestion(ctx, nil)
 	}
 
-	var wrong error
+	var applyErr error
 
-	// A position above 0 tells the replica that the one which it reports matters.
-	at, err = read(ctx, variable, max(after, 1), func(o wire.Object) {
+	// Passing a position above 0 tells the replica that the caller needs the position that it reports.
+	position, err = read(ctx, variable, max(after, 1), func(o wire.Object) {
 		if len(changes) > 0 {
 			if l, ok := e.Kinds[variable.Kind()].Variable().Lattice.(wire.LateLattice); ok {
-				o, wrong = l.With(o, changes)
-				if wrong != nil {
+				o, applyErr = l.With(o, changes)
+				if applyErr != nil {
 					return
 				}
 			}
@@ -224,11 +227,11 @@ func (e *Engine) readWith(ctx context.Context, read readFunc, variable wire.ID, 
 
 		use(o)
 	})
-	if err == nil && wrong != nil {
-		err = fmt.Errorf("variable %s, as the block has changed it: %w", variable, wrong)
+	if err == nil && applyErr != nil {
+		err = fmt.Errorf("variable %s, as the block has changed it: %w", variable, applyErr)
 	}
 
-	return at, err
+	return position, err
 }
 
 // Follow implements wire.Engine.
@@ -254,33 +257,35 @@ func (e *Engine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// Door is the engine as the application's code outside of grains sees it. After Close it refuses everything at once, while
-// work that still runs on the node goes on using the Engine directly. Open puts another Engine behind it.
+// Door is the entry point through which application code outside grains reaches the Engine. After Close it immediately refuses
+// everything, while work that is still running on the silo or client continues to use the Engine directly. Open replaces the
+// Engine behind it.
 type Door struct {
-	// Node is what is closed, for the error: "silo 10.0.0.1:7000".
+	// Node names the silo or client in error messages, such as "silo 10.0.0.1:7000".
 	Node string
-	// Logins has those of a silo. Package login finds it here, so that a silo needs no exported method for that.
+	// Logins holds the logins of a silo. Package login finds it here, so that a silo needs no exported method for that.
 	Logins logins.Registry
 	engine atomic.Pointer[Engine]
 	closed atomic.Bool
-	// copies outlast the engines, so that a live query goes on when a silo starts another incarnation.
+	// copies outlast the engines, so that a live query continues when a silo starts another incarnation.
 	copies     *copies.Set
-	makeCopies sync.Once
+	copiesOnce sync.Once
 	// Barrier makes the Door refuse everything but calls while it is barred. On a client, the router refuses the calls.
 	wire.Barrier
 }
 
-// Open lets calls through to e from now on, unless the door was closed.
+// Open forwards calls to e from now on, unless the Door was closed.
 func (d *Door) Open(e *Engine) { d.engine.Store(e) }
 
-// Close refuses all that comes from now on, for good.
+// Close makes the Door refuse all further requests, permanently.
 func (d *Door) Close() {
 	d.closed.Store(true)
-	_, why := d.enter()
-	d.sharedCopies().Close(why)
+	_, closedErr := d.enter()
+	d.sharedCopies().Close(closedErr)
 }
 
-// Copies is for copies.Of. It returns nil while the door refuses reads, and for background work, whose cause a shared copy may lack.
+// Copies is called by copies.Of. It returns nil while the Door refuses reads, and for background work, because a shared copy may
+// not yet include the change that caused the work.
 func (d *Door) Copies(ctx context.Context) *copies.Set {
 	if _, err := d.enter(); err != nil || wire.CauseOf(ctx) != nil {
 		return nil
@@ -289,7 +294,7 @@ func (d *Door) Copies(ctx context.Context) *copies.Set {
 }
 
 func (d *Door) sharedCopies() *copies.Set {
-	d.makeCopies.Do(func() {
+	d.copiesOnce.Do(func() {
 		d.copies = copies.New(func(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 			ctx, cancel := calling.Bounded(ctx) // All readers of the copy wait for this request.
 			defer cancel()
@@ -300,6 +305,7 @@ func (d *Door) sharedCopies() *copies.Set {
 	return d.copies
 }
 
+// enter returns the current Engine, or the reason why the Door refuses requests.
 func (d *Door) enter() (*Engine, error) {
 	if d.closed.Load() {
 		return nil, fmt.Errorf("%s has been stopped: %w", d.Node, wire.ErrNotExecuted)
@@ -317,15 +323,15 @@ func (d *Door) enter() (*Engine, error) {
 }
 
 // Call implements wire.Engine.
-func (d *Door) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+func (d *Door) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {
 	e := d.engine.Load()
 	if d.closed.Load() || e == nil {
-		return &wire.CallError{To: to, Method: c.Method().Info().Name, Cause: wire.ErrNotExecuted, Detail: d.Node + " has been stopped"}
+		return &wire.CallError{To: target, Method: c.Method().Info().Name, Cause: wire.ErrNotExecuted, Detail: d.Node + " has been stopped"}
 	}
-	return e.Call(ctx, to, c)
+	return e.Call(ctx, target, c)
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange is called by wire.MaxChangeOf.
 func (d *Door) MaxChange() int {
 	if e := d.engine.Load(); e != nil {
 		return e.MaxMessage
@@ -387,11 +393,11 @@ func (d *Door) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, erro
 	return e.Outcome(ctx, id)
 }
 
-// Events is that of the engine behind the door.
+// Events returns the event log of the current Engine.
 func (d *Door) Events() wire.EventLog {
 	e, err := d.enter()
 	if err != nil {
-		return nil // the call that follows says why
+		return nil // the caller's next request reports the error
 	}
 	return e.Events()
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // invocation is of a method without traits.
@@ -38,7 +38,7 @@ func TestARepetitionThatWasNotMade(t *testing.T) {
 		wire.ErrNotExecuted: true, wire.ErrNoLease: true, wire.ErrOverloaded: true, wire.ErrUnknown: false,
 		wire.ErrAborted: false, wire.ErrReplyLost: false,
 	} {
-		e := &Engine{Blocks: host.New(host.Config{}), Route: func(context.Context, wire.ID, wire.Invocation, wire.BlockID, bool) error {
+		e := &Engine{Blocks: txnhost.New(txnhost.Config{}), Route: func(context.Context, wire.ID, wire.Invocation, wire.BlockID, bool) error {
 			return &wire.CallError{To: to, Method: "Pay", Cause: cause, Detail: "the silo is gone"}
 		}}
 		first := &wire.CallError{To: to, Cause: wire.ErrUnknown, Call: id}
@@ -68,17 +68,17 @@ func (idempotent) Traits() wire.Traits { return wire.Traits{Idempotent: true} }
 func TestAnIdempotentCallWithoutAnIDIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		blocks := host.New(host.Config{Leader: &link.Leader{
+		coordinator := txnhost.New(txnhost.Config{Leader: &link.Leader{
 			Peers: link.Peers{Views: &view.Holder{}}, Self: "silo", Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true },
 			Local: func(context.Context, *link.LeaderRequest) *link.LeaderReply {
 				return &link.LeaderReply{Status: link.LeaderElsewhere}
 			},
 		}})
-		defer blocks.Stop()
+		defer coordinator.Stop()
 
 		to := wire.NewID("bank.Account", "ann")
 		var repeats []bool
-		e := &Engine{Blocks: blocks, Route: func(ctx context.Context, _ wire.ID, c wire.Invocation, _ wire.BlockID, _ bool) error {
+		e := &Engine{Blocks: coordinator, Route: func(ctx context.Context, _ wire.ID, c wire.Invocation, _ wire.BlockID, _ bool) error {
 			repeats = append(repeats, link.Repeats(ctx, c))
 			require.True(t, link.Repeats(context.WithValue(ctx, wire.TurnKey{}, to), c), "a call that the method makes")
 			return nil

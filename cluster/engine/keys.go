@@ -14,43 +14,44 @@ import (
 // parallelKeyReads is how many of a transaction's changed variables Keys reads at a time.
 const parallelKeyReads = 16
 
-// Keys implements wire.Engine. In a transaction, it lists a changed variable if that holds something after the changes.
+// Keys implements wire.Engine. In a transaction, it lists a changed variable if the variable is not empty after the transaction's
+// changes.
 //
-// An untrusted caller gets all changed variables, and none is read. Otherwise it could test a guess of a value by a write that
-// empties the variable, and could cause many reads with one request.
+// For an untrusted caller, Keys lists all changed variables without reading them. Otherwise the caller could test a guessed value
+// with a write that empties the variable, and could cause many reads with one request.
 func (e *Engine) Keys(ctx context.Context, family string) ([]string, error) {
 	keys, err := e.Variables.Keys(ctx, family)
-	in := link.BranchOf(wire.BlockOf(ctx))
-	if err != nil || in == nil || in.IsOver() {
+	branch := link.BranchOf(wire.BlockOf(ctx))
+	if err != nil || branch == nil || branch.IsOver() {
 		return keys, err
 	}
 
-	if err := in.FetchFamily(ctx, family); err != nil {
+	if err := branch.FetchFamily(ctx, family); err != nil {
 		return nil, err
 	}
 
 	if e.Untrusted {
-		keys = append(keys, in.ChangedKeys(family)...)
+		keys = append(keys, branch.ChangedKeys(family)...)
 		slices.Sort(keys)
 
 		return slices.Compact(keys), nil
 	}
 
-	changes := in.FamilyChanges(family)
-	filled, err := e.filledKeys(ctx, family, changes, in.After)
+	changes := branch.FamilyChanges(family)
+	nonEmpty, err := e.nonEmptyKeys(ctx, family, changes, branch.After)
 	if err != nil {
 		return nil, err
 	}
 
 	keys = slices.DeleteFunc(keys, func(key string) bool { return len(changes[key]) > 0 })
-	keys = append(keys, filled...)
+	keys = append(keys, nonEmpty...)
 	slices.Sort(keys)
 
 	return keys, nil
 }
 
-// filledKeys returns those keys of changes whose variables hold something afterwards. Its reads are not validated.
-func (e *Engine) filledKeys(ctx context.Context, family string, changes map[string][][]byte, after uint64) ([]string, error) {
+// nonEmptyKeys returns the keys in changes whose variables are not empty after those changes. Its reads are not validated.
+func (e *Engine) nonEmptyKeys(ctx context.Context, family string, changes map[string][][]byte, after uint64) ([]string, error) {
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{} })
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelKeyReads)
@@ -59,7 +60,7 @@ func (e *Engine) filledKeys(ctx context.Context, family string, changes map[stri
 	empty := make([]bool, len(keys))
 	for i, key := range keys {
 		reads.Go(func() error {
-			_, err := e.readWith(ctx, e.Variables.ReadAt, wire.NewID(family, key), changes[key], after, func(o wire.Object) { empty[i] = o.Empty() })
+			_, err := e.readAndApply(ctx, e.Variables.ReadAt, wire.NewID(family, key), changes[key], after, func(o wire.Object) { empty[i] = o.Empty() })
 			return err
 		})
 	}
@@ -67,12 +68,12 @@ func (e *Engine) filledKeys(ctx context.Context, family string, changes map[stri
 		return nil, err
 	}
 
-	var filled []string
+	var nonEmpty []string
 	for i, key := range keys {
 		if !empty[i] {
-			filled = append(filled, key)
+			nonEmpty = append(nonEmpty, key)
 		}
 	}
 
-	return filled, nil
+	return nonEmpty, nil
 }

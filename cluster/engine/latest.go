@@ -8,16 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Some writes begin with a read that decides what they write, as the update of a record does. In a transaction, such a read
-// must include all earlier commits, or the write would lose to one of them. The read's question tells which it is, so clients
-// by WebSocket and devices need not say it.
+// Some writes begin with a read that decides what they write, as the update of a record does. In a transaction, such a read must
+// include all earlier commits, or the write would lose to one of those commits. The read's question (see wire.QuestionOf)
+// identifies such a read, so WebSocket clients and devices need not mark it.
 
 // latestLattice is a wire.Lattice that has such writes.
 type latestLattice interface {
 	NeedsLatest(question []byte) bool
 }
 
-// latestReader is a Variables that can search for a replica which has reached a position. Those of silos and clients can.
+// latestReader is a Variables that can search for a replica which has reached a position. The implementations of silos and
+// clients can.
 type latestReader interface {
 	ReadAtLeast(ctx context.Context, variable wire.ID, position uint64, use func(wire.Object)) (at uint64, err error)
 }
@@ -34,20 +35,20 @@ func (e *Engine) needsLatest(ctx context.Context, variable wire.ID) bool {
 	return ok && lattice.NeedsLatest(question.Encode())
 }
 
-// readLatest is readChanged at a replica that has every commit from before the attempt. It dooms the attempt if it finds no
-// such replica in time.
-func (e *Engine) readLatest(ctx context.Context, in *link.Branch, variable wire.ID, use func(wire.Object)) (uint64, error) {
+// readLatest is readWithChanges at a replica that has every commit from before the attempt. It marks the attempt as aborted if it
+// finds no such replica in time.
+func (e *Engine) readLatest(ctx context.Context, branch *link.Branch, variable wire.ID, use func(wire.Object)) (uint64, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
 	abort := func(cause error) error {
 		err := fmt.Errorf("variable %v: waiting for earlier commits: %s: %w", variable, wire.WithoutFate(cause.Error()), wire.ErrAborted)
-		in.Doom(err)
+		branch.Doom(err)
 		return err
 	}
 
 	// Ledger 0 has the changes of all variables.
-	latest, err := in.Latest(func() (uint64, error) { return e.Blocks.Position(ctx, 0) })
+	latest, err := branch.Latest(func() (uint64, error) { return e.Blocks.Position(ctx, 0) })
 	if err != nil {
 		return 0, abort(err)
 	}
@@ -57,10 +58,10 @@ func (e *Engine) readLatest(ctx context.Context, in *link.Branch, variable wire.
 		read = reader.ReadAtLeast
 	}
 
-	at, err := e.readChanged(ctx, read, in, variable, max(latest, in.After), use)
+	position, err := e.readWithChanges(ctx, read, branch, variable, max(latest, branch.After), use)
 	if err != nil && ctx.Err() != nil {
 		return 0, abort(err)
 	}
 
-	return at, err
+	return position, err
 }

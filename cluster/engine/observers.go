@@ -12,8 +12,8 @@ func (e *Engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err
 }
 
 // Tell implements wire.ObserverHost.
-func (e *Engine) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
-	return e.Observers.Tell(ctx, to, t)
+func (e *Engine) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Told) error {
+	return e.Observers.Tell(ctx, observer, t)
 }
 
 // Observe implements wire.ObserverHost.
@@ -26,10 +26,10 @@ func (d *Door) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err e
 }
 
 // Tell implements wire.ObserverHost.
-func (d *Door) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
+func (d *Door) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Told) error {
 	e, err := d.enter()
 	if err != nil {
 		return err
 	}
-	return e.Observers.Tell(ctx, to, t)
+	return e.Observers.Tell(ctx, observer, t)
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file adds the requests of sessions and the changes of devices to the silo's activity. Package api does that for visitors.
+// This file adds the requests of sessions and the changes of devices to the silo's activity log. Package api does the same for
+// visitors.
 
-// noteRequest notes a call, a write or a read. A read that waits for a change is none.
-func (g *Guest) noteRequest(service session.Service, r *protocol.Request, reply protocol.Reply, began time.Time) {
+// recordRequest records a call, a write or a read. It skips reads that wait for a change.
+func (g *Guest) recordRequest(service session.Service, r *protocol.Request, reply protocol.Reply, start time.Time) {
 	op := "call"
 	switch {
 	case service == session.ServiceCalls:
@@ -26,68 +27,68 @@ func (g *Guest) noteRequest(service session.Service, r *protocol.Request, reply 
 		return
 	}
 
-	took := time.Since(began)
-	g.activity.Count(took, reply.Error != nil || reply.Status == protocol.MethodError)
+	elapsed := time.Since(start)
+	g.activity.Count(elapsed, reply.Error != nil || reply.Status == protocol.MethodError)
 	if !g.activity.Keeps() {
 		return
 	}
 
-	one := activity.Request{
-		At: began, Via: "session", Op: op, Kind: r.To.Kind(), Key: r.To.Key(), Method: r.Method.Name, Principal: g.Principal,
-		Seconds: took.Seconds(), Result: activity.OK,
+	entry := activity.Request{
+		At: start, Via: "session", Op: op, Kind: r.To.Kind(), Key: r.To.Key(), Method: r.Method.Name, Principal: g.Principal,
+		Seconds: elapsed.Seconds(), Result: activity.OK,
 	}
 
 	if err := errorOf(reply); err != nil {
 		if hasRun(reply) {
 			err = front.Ran{Err: err}
 		}
-		one.Result, one.Error = front.Explain(err).Name, err.Error()
+		entry.Result, entry.Error = front.Explain(err).Name, err.Error()
 	}
 
-	g.activity.Add(one)
+	g.activity.Add(entry)
 }
 
-// noteChanges notes what the ledger has made of some changes, or that it has failed.
-func (d *holder) noteChanges(changes []commit.Change, handed commit.Handed, failure error) {
+// recordChanges records the ledger's result for each of the changes, or the failure to append them.
+func (d *holder) recordChanges(changes []commit.Change, result commit.Handed, failure error) {
 	if !d.guest.activity.Keeps() {
 		return
 	}
 
 	answers := map[commit.Sequence]*commit.Answered{}
-	for i := range handed.Sequences {
-		answers[handed.Sequences[i].Sequence] = &handed.Sequences[i]
+	for i := range result.Sequences {
+		answers[result.Sequences[i].Sequence] = &result.Sequences[i]
 	}
 
 	for i := range changes {
 		c := &changes[i]
-		one := activity.Request{
-			At: d.began, Via: "device", Op: "write", Kind: c.Variable.Kind(), Key: c.Variable.Key(), Principal: d.guest.Principal,
-			Seconds: time.Since(d.began).Seconds(),
+		entry := activity.Request{
+			At: d.pushStart, Via: "device", Op: "write", Kind: c.Variable.Kind(), Key: c.Variable.Key(), Principal: d.guest.Principal,
+			Seconds: time.Since(d.pushStart).Seconds(),
 		}
 
-		one.Result, one.Error = resultOfChange(c, answers[c.Sequence()])
+		entry.Result, entry.Error = resultOfChange(c, answers[c.Sequence()])
 		if failure != nil {
-			one.Result = "Unknown"
-			one.Error = failure.Error()
+			entry.Result = "Unknown"
+			entry.Error = failure.Error()
 		}
 
-		d.guest.activity.Add(one)
+		d.guest.activity.Add(entry)
 	}
 }
 
-func resultOfChange(c *commit.Change, a *commit.Answered) (result, reason string) {
-	if a == nil {
+func resultOfChange(c *commit.Change, answer *commit.Answered) (result, reason string) {
+	if answer == nil {
 		return "Postponed", ""
 	}
 
-	at := slices.IndexFunc(a.Receipt.Refusals, func(r commit.Refusal) bool { return r.First <= c.Number && c.Number <= r.Last })
+	i := slices.IndexFunc(answer.Receipt.Refusals, func(r commit.Refusal) bool { return r.First <= c.Number && c.Number <= r.Last })
 	switch {
-	case at >= 0 && a.Receipt.Refusals[at].Cause == commit.CauseDenied:
-		return activity.Denied, a.Receipt.Refusals[at].Reason
-	case at >= 0:
-		return "Rejected", a.Receipt.Refusals[at].Reason
-	case c.Number > a.Receipt.Count:
-		return "Postponed", a.Reason
+	case i >= 0 && answer.Receipt.Refusals[i].Cause == commit.CauseDenied:
+		return activity.Denied, answer.Receipt.Refusals[i].Reason
+	case i >= 0:
+		return "Rejected", answer.Receipt.Refusals[i].Reason
+	case c.Number > answer.Receipt.Count:
+		return "Postponed", answer.Reason
 	}
 
 	return activity.OK, ""

@@ -12,101 +12,102 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// A Handler has two limits on connections, for sessions and for the WebSockets of Silo.API alike. pendingConns bounds those
-// whose login is not checked yet. sessionLimiter bounds the admitted ones. When either is full, it closes a connection to
-// make room, so that one address or one principal cannot lock the others out.
+// A Handler has two limits on connections, for sessions and for the WebSockets of Silo.API alike. pendingConns bounds those whose
+// login is not checked yet. sessionLimiter bounds the admitted connections. When either is full, it evicts a connection, so that
+// one address or one principal cannot lock the others out.
 
-// pendingConns has the connections that have no session yet. When it is full, a new connection evicts the one that has
-// waited longest: an honest node says hello within a round trip. A host that has half of the capacity evicts its own oldest
-// instead.
+// pendingConns holds the connections that have no session yet. When it is full, a new connection evicts the one that has waited
+// longest, because an honest node sends its hello within a round trip. A remote host that occupies half of the capacity evicts
+// its own oldest connection instead.
 type pendingConns struct {
 	capacity int
 
-	mu   sync.Mutex
-	all  list.List             // of *pendingConn, the oldest first
-	from map[string]*list.List // the same, by remote host
+	mu     sync.Mutex
+	all    list.List             // of *pendingConn, the oldest first
+	byHost map[string]*list.List // the same connections, by remote host
 }
 
 type pendingConn struct {
-	host       string
-	end        context.CancelFunc
-	all, among *list.Element // its elements in pendingConns.all and pendingConns.from; nil when it has left
+	host          string
+	evict         context.CancelFunc
+	inAll, inHost *list.Element // its elements in pendingConns.all and pendingConns.byHost; nil after removal
 }
 
-// enter adds a connection, until leave. End is called if the connection is evicted.
-func (l *pendingConns) enter(addr string, end context.CancelFunc) *pendingConn {
+// enter adds a connection until leave is called. It calls evict if the connection is evicted.
+func (l *pendingConns) enter(addr string, evict context.CancelFunc) *pendingConn {
 	host, _, _ := net.SplitHostPort(addr) // all addresses without a host count as one host
-	v := &pendingConn{host: host, end: end}
+	conn := &pendingConn{host: host, evict: evict}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if l.all.Len() >= l.capacity {
 		oldest := l.all.Front().Value.(*pendingConn)
-		if own := l.from[host]; own != nil && own.Len() >= l.capacity/2 {
+		if own := l.byHost[host]; own != nil && own.Len() >= l.capacity/2 {
 			oldest = own.Front().Value.(*pendingConn)
 		}
 
-		oldest.end()
+		oldest.evict()
 		l.remove(oldest)
 	}
 
-	if l.from == nil {
-		l.from = map[string]*list.List{}
+	if l.byHost == nil {
+		l.byHost = map[string]*list.List{}
 	}
-	if l.from[host] == nil {
-		l.from[host] = list.New()
+	if l.byHost[host] == nil {
+		l.byHost[host] = list.New()
 	}
 
-	v.all, v.among = l.all.PushBack(v), l.from[host].PushBack(v)
-	return v
+	conn.inAll, conn.inHost = l.all.PushBack(conn), l.byHost[host].PushBack(conn)
+	return conn
 }
 
-// greeted moves a connection that has said hello to the back, so that it is evicted last. V may be nil.
-func (l *pendingConns) greeted(v *pendingConn) {
+// markGreeted moves a connection that has sent its hello to the back, so that it is evicted last. The connection may be nil.
+func (l *pendingConns) markGreeted(conn *pendingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if v != nil && v.all != nil {
-		l.all.MoveToBack(v.all)
-		l.from[v.host].MoveToBack(v.among)
+	if conn != nil && conn.inAll != nil {
+		l.all.MoveToBack(conn.inAll)
+		l.byHost[conn.host].MoveToBack(conn.inHost)
 	}
 }
 
-func (l *pendingConns) leave(v *pendingConn) {
+func (l *pendingConns) leave(conn *pendingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if v.all != nil {
-		l.remove(v)
+	if conn.inAll != nil {
+		l.remove(conn)
 	}
 }
 
-func (l *pendingConns) remove(v *pendingConn) {
-	l.all.Remove(v.all)
-	l.from[v.host].Remove(v.among)
-	if l.from[v.host].Len() == 0 {
-		delete(l.from, v.host)
+func (l *pendingConns) remove(conn *pendingConn) {
+	l.all.Remove(conn.inAll)
+	l.byHost[conn.host].Remove(conn.inHost)
+	if l.byHost[conn.host].Len() == 0 {
+		delete(l.byHost, conn.host)
 	}
 
-	v.all = nil
-	v.among = nil
+	conn.inAll = nil
+	conn.inHost = nil
 }
 
-// sessionShare is how many sessions a principal keeps when the handler is full, or an eighth of all if that is less.
+// sessionShare is the number of sessions that a principal keeps when the handler is full. An eighth of the limit applies if that
+// is less.
 const sessionShare = 64
 
 // sessionLimiter counts the sessions of a handler.
 type sessionLimiter struct {
 	limit int
 
-	mu    sync.Mutex
-	taken int
-	of    map[string][]*Guest // by principal, the guests that may be evicted, the oldest first
+	mu        sync.Mutex
+	count     int
+	evictable map[string][]*Guest // by principal, the guests that may be evicted, the oldest first
 }
 
-// take counts a guest's session until it ends, or returns why there is no room. At the limit it closes the newest session of
-// the principal that has the most, if that principal is above sessionShare and has at least two more than the guest's. A
-// principal with its own Quota.Sessions is never evicted. A nil limiter admits everybody.
-func (s *sessionLimiter) take(g *Guest) *session.Refused {
+// admit counts a guest's session until it ends, or returns a refusal if the handler is full. At the limit it closes the newest
+// session of the principal with the most sessions, if that principal is above sessionShare and has at least two more than the
+// guest's principal. A principal with its own Quota.Sessions is never evicted. A nil limiter admits every guest.
+func (s *sessionLimiter) admit(g *Guest) *session.Refused {
 	if s == nil {
 		return nil
 	}
@@ -114,15 +115,15 @@ func (s *sessionLimiter) take(g *Guest) *session.Refused {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.taken >= s.limit {
+	if s.count >= s.limit {
 		full := &session.Refused{Reason: session.Full, Detail: fmt.Sprintf("the silo allows %d sessions", s.limit)}
 		var newest *Guest
 
 		// Only a principal with more sessions than this may lose one.
-		most := max(min(sessionShare, s.limit/8), len(s.of[g.Principal])+1)
-		for _, guests := range s.of {
-			if len(guests) > most {
-				most = len(guests)
+		threshold := max(min(sessionShare, s.limit/8), len(s.evictable[g.Principal])+1)
+		for _, guests := range s.evictable {
+			if len(guests) > threshold {
+				threshold = len(guests)
 				newest = guests[len(guests)-1]
 			}
 		}
@@ -131,33 +132,33 @@ func (s *sessionLimiter) take(g *Guest) *session.Refused {
 			return full
 		}
 
-		s.unlist(newest)
+		s.removeEvictable(newest)
 		_ = newest.sessionQuota.refusal(newest.sessionQuota.account.Refuse(quota.Sessions, 0)) // for the metric and the log
 		go newest.Session.Close(full)
 	}
 
-	s.taken++
+	s.count++
 	if g.sessionQuota != nil && !g.sessionQuota.account.Limited(quota.Sessions) {
-		if s.of == nil {
-			s.of = map[string][]*Guest{}
+		if s.evictable == nil {
+			s.evictable = map[string][]*Guest{}
 		}
-		s.of[g.Principal] = append(s.of[g.Principal], g)
+		s.evictable[g.Principal] = append(s.evictable[g.Principal], g)
 	}
 
 	context.AfterFunc(g.Session.Context(), func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.taken--
-		s.unlist(g)
+		s.count--
+		s.removeEvictable(g)
 	})
 
 	return nil
 }
 
-func (s *sessionLimiter) unlist(g *Guest) {
-	if rest := slices.DeleteFunc(s.of[g.Principal], func(o *Guest) bool { return o == g }); len(rest) > 0 {
-		s.of[g.Principal] = rest
+func (s *sessionLimiter) removeEvictable(g *Guest) {
+	if rest := slices.DeleteFunc(s.evictable[g.Principal], func(o *Guest) bool { return o == g }); len(rest) > 0 {
+		s.evictable[g.Principal] = rest
 	} else {
-		delete(s.of, g.Principal)
+		delete(s.evictable, g.Principal)
 	}
 }

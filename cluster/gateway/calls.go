@@ -11,50 +11,51 @@ import (
 )
 
 // call routes a guest's call to the silo that has the grain, marked as relayed for the guest's principal. That silo asks
-// Authorize, because it knows the method. guardedCall has made this silo's own checks before.
+// Authorize, because it knows the method. guardedCall has already run this silo's own checks.
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
-	// In is the block's attempt, and nil outside of blocks. Written lets the hooks of the grain's silo see the guest's own
-	// writes.
-	how := link.Calling{
+	// In is the transaction's attempt, or nil outside of transactions. Written lets the hooks of the grain's silo see the guest's
+	// own writes.
+	options := link.Calling{
 		In:  link.BranchOf(wire.BlockOf(ctx)),
 		For: &link.Relay{Principal: c.guest.Principal, Claims: c.guest.claims.Load(), Written: c.guest.written.all(), Serve: c.silo.ServeCall},
 	}
 
-	how.For.ServeRequest = c.silo.ServeRequest
+	options.For.ServeRequest = c.silo.ServeRequest
 	if v := c.guest.visitor; v != nil {
-		how.For.Serve = v.serve
-		how.For.ServeRequest = v.serveRequest
+		options.For.Serve = v.serve
+		options.For.ServeRequest = v.serveRequest
 	}
 
 	refuse := func(cause error, detail string) protocol.Reply {
 		return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: cause, Detail: detail}}
 	}
-	if how.In != nil && r.Method.OneWay {
+	if options.In != nil && r.Method.OneWay {
 		return refuse(wire.ErrOneWayInBlock, "")
 	}
 
-	// A call outside of blocks may have an id, so that a repetition commits once. The id must be the principal's own.
-	if how.In == nil && r.ID.Client != 0 {
+	// A call outside of transactions may have an id, so that it commits only once if it is retried. The id must belong to the
+	// principal.
+	if options.In == nil && r.ID.Client != 0 {
 		if err := c.silo.MayUse(ctx, c.guest.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
 			return refuse(wire.ErrDenied, reasonOf(err))
 		} else if err != nil {
 			return refuse(wire.ErrNotExecuted, err.Error())
 		}
 
-		how.Root = r.ID
-		how.Retry = r.Retry
-		how.Answered = r.Answered
+		options.Root = r.ID
+		options.Retry = r.Retry
+		options.Answered = r.Answered
 	}
 
 	if r.Op == protocol.ValidatedCall {
-		ctx = requiring(ctx, wire.Consistency{Validated: true})
+		ctx = withConsistency(ctx, wire.Consistency{Validated: true})
 	}
 
 	m := r.Method
-	inv := &relayed{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
-	err := c.silo.Router.Call(wire.WithValues(calling.WithID(ctx, m.Traits, how.Root), r.Values), c.silo.Self, r.To, inv, how)
+	inv := &relayedCall{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
+	err := c.silo.Router.Call(wire.WithValues(calling.WithID(ctx, m.Traits, options.Root), r.Values), c.silo.Self, r.To, inv, options)
 
-	// The method's own error goes on encoded: only the client may know its type.
+	// The method's own error is forwarded in encoded form, because its type may be known only to the client.
 	if err != nil && err == inv.failure {
 		return protocol.Reply{Status: protocol.MethodError, Body: inv.result}
 	}
@@ -62,26 +63,26 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	return protocol.Reply{Error: err, Body: inv.result}
 }
 
-// relayed is a call whose arguments, result and error stay encoded. This silo may not know its interface.
-type relayed struct {
+// relayedCall is a call whose arguments, result and error stay encoded. This silo may not know its interface.
+type relayedCall struct {
 	method       wire.Method[struct{}, struct{}]
 	args, result []byte
 	failure      error // what result decodes to, if that is an error
 }
 
-func (r *relayed) Method() wire.Handler       { return &r.method }
-func (r *relayed) Traits() wire.Traits        { return r.method.Traits }
-func (r *relayed) AppendArgs(b []byte) []byte { return append(b, r.args...) }
+func (r *relayedCall) Method() wire.Handler       { return &r.method }
+func (r *relayedCall) Traits() wire.Traits        { return r.method.Traits }
+func (r *relayedCall) AppendArgs(b []byte) []byte { return append(b, r.args...) }
 
 // Run is never called: this silo serves a relayed call from its encoded arguments too.
-func (r *relayed) Run(context.Context, any) error { return wire.ErrUnsupported }
+func (r *relayedCall) Run(context.Context, any) error { return wire.ErrUnsupported }
 
-func (r *relayed) DecodeResult(b []byte) error {
+func (r *relayedCall) DecodeResult(b []byte) error {
 	r.result = b
 	return nil
 }
 
-func (r *relayed) DecodeError(b []byte) error {
+func (r *relayedCall) DecodeError(b []byte) error {
 	r.result, r.failure = b, wire.DecodeError(b, nil)
 	return r.failure
 }

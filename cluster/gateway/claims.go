@@ -13,17 +13,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The function who returns only a principal. It passes the login's claims on the side, in a logins.Note in the request's
-// context. This file collects the claims, renews them when the login is checked again, and finds those of an absent author.
+// The login function returns only a principal. It passes the login's claims separately, in a logins.Note in the request's
+// context. This file collects the claims, renews them when the login is checked again, and looks up the claims of an author who
+// is not connected.
 
-// errPrefix says that a page and an administrator would know a principal by another name than rules do.
+// errPrefix means that web pages and administrators would know a principal by a different name than the rules do.
 var errPrefix = errors.New(`the principals of package login begin with "user:" already. Set Prefix to that, or leave it empty`)
 
-// askWho calls the function who. It returns the principal without Config.Prefix. The claims are nil unless who has noted
-// claims for that same principal.
-func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err error) {
+// callLoginFunc calls the login function. It returns the principal without Config.Prefix. The claims are nil unless the login
+// function has recorded claims for that same principal.
+func (h *Handler) callLoginFunc(r *http.Request) (principal string, _ *wire.Claims, err error) {
 	ctx, note := logins.Expect(r.Context())
-	principal, err = h.who(r.WithContext(ctx))
+	principal, err = h.loginFunc(r.WithContext(ctx))
 	if note.Claims != nil {
 		if host := h.host(); host != nil {
 			host.Logins.NoteClaims()
@@ -34,11 +35,11 @@ func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err
 		return principal, nil, err
 	}
 
-	// Package login stores and shows its principals with their prefix. The caller adds Config.Prefix, so take it off here.
+	// Package login stores and shows its principals with their prefix. The caller adds Config.Prefix, so strip it here.
 	if note.Whole {
-		var fits bool
-		principal, fits = strings.CutPrefix(principal, h.config.Prefix)
-		if !fits {
+		var hasPrefix bool
+		principal, hasPrefix = strings.CutPrefix(principal, h.config.Prefix)
+		if !hasPrefix {
 			return "", nil, errPrefix
 		}
 	}
@@ -46,7 +47,7 @@ func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err
 	return principal, note.Claims, nil
 }
 
-// claimsKey returns a text that only equal claims have.
+// claimsKey returns a string that is equal for two sets of claims only if they are equal.
 func claimsKey(c *wire.Claims) string {
 	if c == nil {
 		return ""
@@ -62,21 +63,21 @@ func claimsKey(c *wire.Claims) string {
 
 var errClaimsChanged = &session.Refused{Reason: session.Unavailable, Detail: "the claims of the login have changed"}
 
-// renew gives the guest the claims that a later check of its login has found. It returns an error if the client has to
-// connect again instead. That is so if the guest has lost a role, because all that it has open must be authorized anew. It
-// is also so if the claims differ and other requests share the guest.
-func (g *Guest) renew(now *wire.Claims, shared bool) error {
-	before := g.claims.Load()
-	if claimsKey(before) == claimsKey(now) {
+// renewClaims gives the guest the claims that a later check of its login has found. It returns an error if the client has to
+// reconnect instead. That is the case if the guest has lost a role, because everything that it has open must be authorized again.
+// It is also the case if the claims differ and other requests share the guest.
+func (g *Guest) renewClaims(current *wire.Claims, shared bool) error {
+	previous := g.claims.Load()
+	if claimsKey(previous) == claimsKey(current) {
 		return nil
 	}
 
-	kept := now.Copy().Roles
-	if shared || slices.ContainsFunc(before.Copy().Roles, func(role string) bool { return !slices.Contains(kept, role) }) {
+	currentRoles := current.Copy().Roles
+	if shared || slices.ContainsFunc(previous.Copy().Roles, func(role string) bool { return !slices.Contains(currentRoles, role) }) {
 		return errClaimsChanged
 	}
 
-	g.claims.Store(now)
+	g.claims.Store(current)
 	return nil
 }
 
@@ -87,12 +88,12 @@ func (c *client) mayDecide(ctx context.Context, d commit.Decision) error {
 
 var errNoClaims = errors.New("logins have claims, and none are stored for the author")
 
-// claimsOfAuthor returns the claims by which a change is judged that a friend hands in. They are nil where no login has any.
-// After an error the change waits: without claims, a rule could allow what it refuses to the author.
+// claimsOfAuthor returns the claims with which to authorize a change that a friend pushes. They are nil if no login has claims.
+// After an error the change waits: without claims, a rule could allow something that it would refuse to the author.
 func (o *friendRequest) claimsOfAuthor(author string) (claims *wire.Claims, err error) {
-	// The author has no session here. So use the claims that the login service has stored last for that principal.
+	// The author has no session here. So use the claims that the login service last stored for that principal.
 	if sources := o.config.Logins.Sources(); len(sources) > 0 {
-		ctx, cancel := context.WithTimeout(o.ctx, hookTime)
+		ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 		defer cancel()
 		claims, err = sources[0].LastClaims(ctx, author)
 	}

@@ -15,33 +15,33 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Friends are devices of different principals that exchange variables without a silo. They ask a silo for grants (signed
-// rights), for statements (signed states), and to hand in each other's changes. friend.Notary has that protocol. For each
-// request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the ledger.
-// The methods for hand-ins are in friends_handin.go.
+// Friends are devices of different principals that exchange variables without a silo. They ask a silo for grants (signed rights),
+// for statements (signed states), and to push each other's changes. friend.Notary implements that protocol. For each request,
+// serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the ledger. The methods for
+// pushes are in friends_push.go.
 //
 // A request has Scopes, Wants and Units. A scope is a variable or a prefix for which the device wants a grant. A want is a
 // variable of which it wants a statement. A unit is a friend's signed change or group. A friend.Refusal is final. After any other
 // error the device asks again.
 
-// Friends lets devices of different principals exchange variables, and hand in each other's changes. The zero value works.
+// Friends lets devices of different principals exchange variables, and push each other's changes. The zero value works.
 type Friends struct {
-	// GrantTime is for how long after its last contact with a silo a device can meet friends. It is also the longest time for
-	// which one that has lost a right can still use it among devices that are offline. Default 7 days, and 30 at most.
+	// GrantTime is how long after its last contact with a silo a device can still connect to friends. It is also the longest time
+	// for which a device that has lost a permission can still use it among offline devices. Default 7 days, and 30 at most.
 	GrantTime time.Duration
-	// Grant is asked when a device wants to share something that it may read. An error refuses that. Unless write is true,
-	// friends take no changes of that principal. Like other hooks, it has five seconds, and reads variables at grains.HookOf.
+	// Grant is asked when a device wants to share something that it may read. An error refuses the request. Unless write is true,
+	// friends accept no changes from that principal. Like other hooks, it has five seconds, and reads variables at grains.HookOf.
 	//
-	// Without it, a variable is granted as rules and hooks say, and a prefix is refused. A grant for a prefix covers all its keys,
-	// also those that rules would hide from the principal: devices cannot ask rules.
+	// Without Grant, a variable is granted if the rules and hooks allow it, and a prefix is refused. A grant for a prefix covers
+	// all its keys, including those that rules would hide from the principal: devices cannot ask rules.
 	//
-	// If Grant has read a variable and then refuses, or allows only reading, the silo asks it once more, and shows it all that was
-	// committed.
+	// If Grant has read a variable and then refuses, or allows only reading, the silo asks it once more, with reads that show
+	// everything that was committed.
 	Grant func(ctx context.Context, s Sharing) (write bool, err error)
 }
 
@@ -49,7 +49,7 @@ type Friends struct {
 type Sharing struct {
 	Principal string
 	Variable  wire.ID
-	// Prefix says that all keys are meant which begin with that of Variable.
+	// Prefix means that the request covers all keys that begin with the key of Variable.
 	Prefix bool
 }
 
@@ -61,16 +61,17 @@ type FriendsConfig struct {
 	Logger  *slog.Logger
 	Tally   *friend.Tally
 	Logins  *logins.Registry
-	// Office catches up, and returns the cluster's key and its bulletin.
+	// Office catches up with the ledger, and returns the cluster's signing key and its bulletin of revoked grants.
 	Office func(context.Context) (grant.Signer, grant.Bulletin, error)
-	// CatchUp waits until Ledger is as the leader's is now, and Applied until it has a position.
+	// CatchUp waits until Ledger has reached the leader's current position. Applied waits until Ledger has applied the given
+	// position.
 	CatchUp func(context.Context) error
 	Applied func(ctx context.Context, position uint64) error
 	Lineage func(position uint64) grant.Lineage
 }
 
-// friendsTime bounds one request. It is more than the hooks and entries take that a request begins.
-const friendsTime = 25 * time.Second
+// friendsTimeout is the timeout of one request. It is longer than the hooks and ledger entries that a request starts can take.
+const friendsTimeout = 25 * time.Second
 
 // serveFriends is the handler of session.ServiceFriends.
 func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
@@ -90,12 +91,12 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	}
 	defer release()
 
-	d.guest.sessionQuota.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
+	d.guest.sessionQuota.chargeAndWait(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Units))*signatureWork)
 	if len(r.Wants)+len(r.Units) == 0 {
-		d.awaitsBulletin.Store(true) // before the bulletin is read, so that the device hears of the next
+		d.awaitsBulletin.Store(true) // before the bulletin is read, so that the device is notified of the next one
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, friendsTime)
+	ctx, cancel := context.WithTimeout(ctx, friendsTimeout)
 	defer cancel()
 
 	config := d.holds.config.Friends
@@ -119,7 +120,7 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	config.Tally.Count(r, answer, n.Forged)
-	if !errors.Is(ctx.Err(), context.Canceled) { // that is a device which has left
+	if !errors.Is(ctx.Err(), context.Canceled) { // cancellation means that the device has disconnected
 		config.Tally.Served(err)
 	}
 
@@ -127,8 +128,8 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 		answer.Results[i].Reason = d.guest.errors.Text(result.Reason)
 	}
 
-	if grouped, _ := d.holds.cutNow(); grouped != "" && len(r.Wants) > 0 {
-		d.sendCut() // the device takes no statement that is ahead of its cut
+	if grouped, _ := d.holds.advanceCut(); grouped != "" && len(r.Wants) > 0 {
+		d.sendCut() // the device accepts no statement that is ahead of its cut
 	}
 
 	return answer.Append(nil), err
@@ -142,7 +143,7 @@ func (h *Holds) announceBulletin() {
 
 	for d := range h.holders {
 		if s := d.guest.Session; d.awaitsBulletin.Swap(false) {
-			go func() { _ = s.Notify(s.Context(), session.ServiceFriends, session.Control, []byte{1}) }() // It ends with the session.
+			go func() { _ = s.Notify(s.Context(), session.ServiceFriends, session.Control, []byte{1}) }() // The goroutine ends with the session.
 		}
 	}
 }
@@ -151,9 +152,9 @@ func (h *Holds) announceBulletin() {
 // methods.
 type friendRequest struct {
 	*holder
-	config *FriendsConfig
-	ctx    context.Context
-	judged []byte // the last encoded device.Past that Vet has accepted
+	config       *FriendsConfig
+	ctx          context.Context
+	acceptedPast []byte // the last encoded device.Past that Vet has accepted
 }
 
 func (o *friendRequest) Now() int64     { return time.Now().UnixNano() }
@@ -163,25 +164,25 @@ func (o *friendRequest) Lineage(position uint64) grant.Lineage { return o.config
 
 // Grouped returns the grouped kinds.
 func (o *friendRequest) Grouped() string {
-	kinds, _ := o.holds.cutNow()
+	kinds, _ := o.holds.advanceCut()
 	return string(kinds)
 }
 
 // Receipts returns the ledger's receipts for a tag, and charges the work.
 func (o *friendRequest) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
-	o.guest.sessionQuota.compared(len(all))
+	o.guest.sessionQuota.chargeValidation(len(all))
 	return all
 }
 
-// Tap collects the deltas that the ledger makes of some variables, until the returned function is called. Joined with a
+// Tap collects the deltas that the ledger produces for the given variables, until the returned function is called. Joined with a
 // state that was read in between, they give exactly the state that the receipts describe.
-func (o *friendRequest) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapped) {
-	after, end := o.config.Ledger.Tap(ids, room)
+func (o *friendRequest) Tap(ids []wire.ID, maxBytes int) (uint64, func() commit.Tapped) {
+	after, end := o.config.Ledger.Tap(ids, maxBytes)
 	return after, func() commit.Tapped {
 		tapped := end()
 		for _, trace := range tapped.Variables {
-			o.guest.sessionQuota.compared(len(trace.Receipts) + len(trace.Ties.All))
+			o.guest.sessionQuota.chargeValidation(len(trace.Receipts) + len(trace.Ties.All))
 		}
 		return tapped
 	}
@@ -189,15 +190,16 @@ func (o *friendRequest) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapp
 
 // asFinal turns a final refusal into a friend.Refusal, so that the device does not ask again. Other errors stay as they are.
 func asFinal(err error) error {
-	if refuses(err) {
+	if isRefusal(err) {
 		return friend.Refusal{Why: errors.New(reasonOf(err))}
 	}
 	return err
 }
 
-// shareable refuses invalid ids, unknown kinds, and the built-in variables in which processes record what they have written.
-func (o *friendRequest) shareable(id wire.ID) error {
-	if id.Kind() == record.Name || variables.CheckID(id) != nil {
+// checkShareable returns an error for invalid ids, unknown kinds, and the built-in variables in which processes record what they
+// have written.
+func (o *friendRequest) checkShareable(id wire.ID) error {
+	if id.Kind() == record.Name || variablehost.CheckID(id) != nil {
 		return fmt.Errorf("no device shares %.100v: %w", id, wire.ErrDenied)
 	}
 	if o.holds.config.Kinds[id.Kind()].Variable() == nil {
@@ -208,7 +210,7 @@ func (o *friendRequest) shareable(id wire.ID) error {
 }
 
 func (o *friendRequest) Rights(s grant.Scope) (bool, error) {
-	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
+	ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 	defer cancel()
 
 	write, err := o.rights(ctx, s)
@@ -216,13 +218,13 @@ func (o *friendRequest) Rights(s grant.Scope) (bool, error) {
 		o.config.Tally.Undecided(s)
 	}
 
-	return write, asFinal(undecided(ctx, err))
+	return write, asFinal(undecidedIfTimedOut(ctx, err))
 }
 
-// rights says whether the device may share a scope, and whether it may also write it. It asks AuthorizeRead, then
+// rights reports whether the device may share a scope, and whether it may also write it. It asks AuthorizeRead, then
 // Friends.Grant if that is set, and then, for a single variable, Authorize.
 func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, err error) {
-	if err := o.shareable(s.Variable); err != nil {
+	if err := o.checkShareable(s.Variable); err != nil {
 		return false, err
 	}
 	if err := o.guest.MayRead(ctx, wire.Reading{Variable: s.Variable, Keys: s.Prefix}); err != nil {
@@ -230,7 +232,7 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 	}
 
 	if hook := o.config.Grant; hook != nil {
-		write, err = hook(o.guest.asking(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix})
+		write, err = hook(o.guest.hookContext(ctx, s.Variable), Sharing{o.guest.Principal, s.Variable, s.Prefix})
 		if err != nil || !write || s.Prefix {
 			return write, wire.Denied(s.Variable, err)
 		}
@@ -238,20 +240,20 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 		return false, fmt.Errorf("the silos grant no prefix. Set Friends.Grant: %w", wire.ErrDenied)
 	}
 
-	switch f := o.ask(ctx, s.Variable, nil); {
-	case f.verdict == nil || f.perChange: // a hook that looks at changes judges each when it is handed in
+	switch result := o.authorizeChange(ctx, s.Variable, nil); {
+	case result.verdict == nil || result.perChange: // a hook that looks at changes authorizes each change when it is pushed
 		return true, nil
-	case refuses(f.verdict):
+	case isRefusal(result.verdict):
 		return false, nil
 	default:
-		return false, f.verdict
+		return false, result.verdict
 	}
 }
 
-// State returns a variable that the device may read, as of a position of the ledger or later. Past is the encoded marks of
-// that state: first the ledger's, then those of the silos that it came from.
+// State returns a variable that the device may read, as of a position of the ledger or later. The result past holds the encoded
+// marks of that state: first the ledger's mark, then the marks of the silos that the state came from.
 func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
-	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
+	ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 	defer cancel()
 
 	h := o.holds
@@ -259,7 +261,7 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 	allowed := o.allowed(id)
 	h.mu.Unlock()
 
-	err = o.shareable(id)
+	err = o.checkShareable(id)
 	if err == nil && !allowed {
 		err = o.mayRead(ctx, id)
 	}
@@ -271,11 +273,11 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		// Reading begins an interest in the variable. End it, unless a device holds the variable.
+		// Reading registers an interest in the variable. End it, unless a device holds the variable.
 		h.dropUnheld(id)
 	}()
 
-	state, err = o.whole(ctx, variables.Comparison{Variable: id, After: position})
+	state, err = o.readState(ctx, variablehost.Comparison{Variable: id, After: position})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -289,7 +291,7 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 	return state, marks.Append(nil), err
 }
 
-// Advance joins deltas that the ledger has just made into a result of State, and renews the ledger's mark.
+// Advance joins deltas that the ledger has just produced into a result of State, and renews the ledger's mark.
 func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
 	marks, err := device.DecodePast(past)
 	if err != nil {
@@ -297,23 +299,23 @@ func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte)
 	}
 
 	marks.Marks[0] = o.holds.config.Mark(0)
-	state, err = o.joined(id, append([][]byte{state}, deltas...))
+	state, err = o.joinPieces(id, append([][]byte{state}, deltas...))
 	return state, marks.Append(nil), err
 }
 
-// whole reads a variable at the replica whose changes the device gets.
-func (o *friendRequest) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
+// readState reads the full state of a variable at the replica whose changes the device receives.
+func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison) ([]byte, error) {
 	h := o.holds
 	pieces, err := h.interests.Lacks(ctx, c)
 
-	// A large variable needs a token of the principal and one of the silo. Then ask again.
-	c.Large = errors.Is(err, variables.ErrLarge)
+	// A large variable needs a token from the principal's semaphore and one from the silo's. Acquire both and ask again.
+	c.Large = errors.Is(err, variablehost.ErrLarge)
 	if c.Large {
-		defer o.guest.sessionQuota.large(ctx)()
+		defer o.guest.sessionQuota.acquireLargeToken(ctx)()
 
 		select {
-		case h.large <- struct{}{}:
-			defer func() { <-h.large }()
+		case h.largeTokens <- struct{}{}:
+			defer func() { <-h.largeTokens }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -330,16 +332,16 @@ func (o *friendRequest) whole(ctx context.Context, c variables.Comparison) ([]by
 		size += len(piece)
 	}
 
-	o.guest.sessionQuota.worked(ctx, size)
-	if size > 2*friend.MaxState { // pieces take more than their sum
+	o.guest.sessionQuota.chargeAndWait(ctx, size)
+	if size > 2*friend.MaxState { // the pieces are larger in total than the joined state
 		return nil, friend.TooLarge(size)
 	}
 
-	return o.joined(c.Variable, pieces)
+	return o.joinPieces(c.Variable, pieces)
 }
 
-// joined returns the state that some pieces make; nil if it is empty.
-func (o *friendRequest) joined(id wire.ID, pieces [][]byte) ([]byte, error) {
+// joinPieces joins pieces into one state. It returns nil if that state is empty.
+func (o *friendRequest) joinPieces(id wire.ID, pieces [][]byte) ([]byte, error) {
 	state := o.holds.config.Kinds[id.Kind()].Variable().Lattice.New()
 	for _, piece := range pieces {
 		if len(piece) == 0 {

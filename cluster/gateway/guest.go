@@ -19,29 +19,29 @@ import (
 
 // Guest is a node that has a session with this silo. Its fields do not change.
 type Guest struct {
-	// Principal is who the application has found the node to be.
+	// Principal is the identity that the application has determined for the node.
 	Principal string
 	Session   *session.Session
-	// Every is the interval at which authorization is asked again.
+	// Every is the interval at which authorization is checked again.
 	Every time.Duration
-	// Authorize and AuthorizeRead are those of the silo's Config; nil allows everything. Use MayWrite and MayRead.
+	// Authorize and AuthorizeRead come from the silo's Config; nil allows everything. Use MayWrite and MayRead.
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
 
 	claims atomic.Pointer[wire.Claims] // nil if its login has none
 
-	noBlocks  bool          // as in Config
-	blockTime time.Duration // as in Config
-	refused   atomic.Bool   // the session has ended because the application has refused its login
+	noTransactions bool          // Config.NoBlocks
+	txnTimeout     time.Duration // Config.BlockTime
+	loginRefused   atomic.Bool   // the session has ended because the application has refused its login
 
 	errors       *conceal.Filter
 	activity     *activity.Log
 	visitor      *Visitor         // nil unless the guest is a visitor
 	sessionQuota *sessionQuota    // nil: it has no quota
-	written      recentVariables  // those that the guest has changed lately
+	written      recentVariables  // the variables that the guest changed recently
 	rechecked    *recentVariables // Host.rechecked; it may be nil
-	marked       bool             // it is a device that keeps marks
-	era          uint64           // the ledger's era that its welcome has named
+	keepsMarks   bool             // the guest is a device that keeps marks
+	restoreEpoch uint64           // the ledger's restore epoch that was sent in the welcome
 }
 
 // MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
@@ -54,7 +54,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 	}
 
 	a := wire.Access{Principal: g.Principal, Variable: variable}
-	return wire.Denied(a, g.Authorize(g.asking(ctx, variable), a))
+	return wire.Denied(a, g.Authorize(g.hookContext(ctx, variable), a))
 }
 
 // MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
@@ -73,18 +73,19 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 		about = wire.NewID(r.View, "")
 	}
 
-	return wire.Denied(r, g.AuthorizeRead(g.asking(ctx, about), r))
+	return wire.Denied(r, g.AuthorizeRead(g.hookContext(ctx, about), r))
 }
 
-// keptReason is reasonOf for the receipt of a change. The ledger keeps that for long, so it leaves the principal out.
-func keptReason(err error) string {
-	if d, is := errors.AsType[*wire.Denial](err); is {
+// receiptReason is reasonOf for the receipt of a change. The ledger keeps receipts for a long time, so the text omits the
+// principal.
+func receiptReason(err error) string {
+	if d, ok := errors.AsType[*wire.Denial](err); ok {
 		err = d.Why
 	}
 	return reasonOf(err)
 }
 
-// Part is something that a silo does for its guests. If it has a method Close() or Close() error, that is called when
+// Part is a service that a silo provides to its guests. If it has a method Close() or Close() error, the method is called when
 // the silo's incarnation ends, after the last detach.
 type Part interface {
 	// Attach registers the part's handlers. The session has not started yet. Detach may be nil. It is called once, when

@@ -14,20 +14,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/crdt"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file keeps the variables of devices up to date. A device fetches a variable with a digest of its copy. The silo asks
-// the hook, has a replica say what the copy lacks, and sends that (serve). From then on the replica sends the silo each
-// novelty, the new part of a delta. The silo adds it to the backlog of each device that holds the variable (queue), and one
-// goroutine for each device sends the backlog (flush). A device that lags is told that the variable is stale, and fetches it
+// This file keeps the variables of devices up to date. A device fetches a variable by sending a digest of its copy. The silo asks
+// the hook, asks a replica what the copy lacks, and sends the result (serveFetch). From then on the replica sends the silo each
+// novelty, the new part of a delta. The silo adds the novelty to the backlog of each device that holds the variable (enqueue),
+// and one goroutine per device sends the backlog (flush). A device that lags is told that the variable is stale, and fetches it
 // again.
 //
-// No change is lost between the two: a hold gets novelties from before the replica compares (allow, then Interests.Lacks). The
-// device may get a change twice, which does no harm. Answers to fetches have the class session.Bulk, so a flush, of the class
-// Changes, may overtake them.
+// No change is lost between the fetch and the novelties, because a hold starts to receive novelties before the replica compares
+// (applyVerdict, then Interests.Lacks). The device may get a change twice, which does no harm. Answers to fetches have the class
+// session.Bulk, so a flush, which has the class Changes, may overtake them.
 //
 // "The lock" is Holds.mu, here and in the other holds*.go files.
 
@@ -43,100 +43,101 @@ const (
 // HoldsConfig is what serving edge nodes requires of a silo.
 type HoldsConfig struct {
 	Kinds      map[string]wire.Kind
-	Variables  *variables.Host
+	Variables  *variablehost.Host
 	MaxMessage int
-	// MayHandIn says why the ledger cannot take changes of a kind now.
+	// MayHandIn returns an error if the ledger cannot accept pushed changes of a kind now.
 	MayHandIn func(kind string) error
-	// MayGroup says why the ledger cannot take groups of changes now. It may be nil.
+	// MayGroup returns an error if the ledger cannot accept groups of changes now. It may be nil.
 	MayGroup func() error
-	// MayApply says why one change has to wait. It may be nil.
+	// MayApply returns an error if one change has to wait. It may be nil.
 	MayApply func(variable wire.ID, op []byte) error
-	// Presence says which silos have a variable that is not among Kinds, and Counted whether the ledger has counted a change of
-	// a sequence. Without them, the changes of such a variable wait.
+	// Presence reports which silos have a variable that is not among Kinds. Counted reports whether the ledger has counted a
+	// change of a sequence. Without them, the changes of such a variable wait.
 	Presence func(kind string) Presence
 	Counted  func(commit.Owner, commit.Sequence) bool
-	// Became is that of the silo's commit.Ledger. It may be nil.
+	// Became is the method Became of the silo's commit.Ledger, which translates a device's dots to the ledger's names. It may be
+	// nil.
 	Became func(commit.Owner, wire.ID, crdt.Run, func(crdt.Run)) error
 	// Propose appends an entry to the ledger, and returns its result.
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
-	// Tombstone returns that of a device, as of a position of the ledger or later.
+	// Tombstone returns the tombstone of a device, as of a position of the ledger or later.
 	Tombstone func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error)
-	// Mark returns the mark of the position of a hand-in, or of the silo's replica of the ledger if pos is 0. Judge says how the
-	// cluster stands to the marks of a cluster. Without both, devices know a cluster only by its id.
+	// Mark returns the mark of the position of a push, or of the silo's replica of the ledger if pos is 0. Judge compares the
+	// cluster's state with the marks that a device has seen. Without both functions, devices know a cluster only by its id.
 	Mark  func(pos uint64) device.Mark
 	Judge func(ctx context.Context, past *device.Past) (device.Verdict, error)
 	Cuts  CutsConfig
-	// Friends is nil if the silo serves none.
+	// Friends is nil if the silo does not serve friends.
 	Friends *FriendsConfig
-	// Committed is told at which position of the ledger a variable was changed, before the device is.
+	// Committed is called with the ledger position at which a variable was changed, before the device is told.
 	Committed func(variable wire.ID, pos uint64)
 }
 
-// Holds is the Part that sends devices the variables that they hold, and hands their changes in. It keeps no state of a
-// variable, and nothing of a device that is away.
+// Holds is the Part that sends devices the variables that they hold, and pushes their changes to the ledger. It keeps no state of
+// a variable, and no state of a disconnected device.
 type Holds struct {
 	config        HoldsConfig
-	interests     *variables.Interests
-	large         chan struct{} // a token for each large variable that is being sent
+	interests     *variablehost.Interests
+	largeTokens   chan struct{} // a token for each large variable that is being sent
 	presenceCache presenceCache
 	cuts          cuts
 
-	mu           sync.Mutex      // guards the holders too; taken before the lock of interests
-	of           holdsByVariable // the allowed holds of all devices
+	mu           sync.Mutex      // also guards the holders; taken before the lock of interests
+	byVariable   holdsByVariable // the allowed holds of all devices
 	holders      map[*holder]struct{}
-	heldPrefixes variables.Prefixes[map[*heldPrefix]struct{}]
+	heldPrefixes variablehost.Prefixes[map[*heldPrefix]struct{}]
 }
 
 // holder is the silo's state for one connected device. Holds.mu guards its fields, unless they say otherwise.
 type holder struct {
-	holds *Holds
-	guest *Guest
-	timer *time.Timer // asks for authorization again
-	large sync.Mutex  // held while the device is sent a large variable, so that it gets one at a time
+	holds   *Holds
+	guest   *Guest
+	timer   *time.Timer // repeats the authorization periodically
+	largeMu sync.Mutex  // held while the device is sent a large variable, so that it gets one at a time
 
-	held      keymap.Map[wire.ID, *hold]
-	over      error // why the last variable that was asked for is not held; nil if it is
-	detached  bool
-	fetches   int                          // under way
-	handing   bool                         // a hand-in is under way
-	notAsked  wire.ID                      // the first variable that the last hand-in had no time for; only the hand-in under way uses it
-	slow      map[wire.ID]*backgroundCheck // the variables for which Authorize has run out of time; only the hand-in uses it
-	postponed postponed                    // only the hand-in uses it
-	backlog   device.Message               // what the next flush sends
-	bytes     int                          // of the deltas in backlog
-	flushing  bool                         // a goroutine runs flush
-	flushed   []device.Mark                // the marks of silos' variables that were sent last; only flush uses it
-	records   map[wire.ID][]wire.ID        // the variables that the records of processes name
+	held         keymap.Map[wire.ID, *hold]
+	quotaErr     error // the reason why the last requested variable is not held; nil if it is held
+	detached     bool
+	fetches      int                          // the number of fetches in progress
+	pushing      bool                         // a push is in progress
+	notAsked     wire.ID                      // the first variable that the last push had no time for; only the current push uses it
+	slowChecks   map[wire.ID]*backgroundCheck // the variables for which Authorize has timed out; only the current push uses it
+	postponed    postponed                    // only the current push uses it
+	backlog      device.Message               // what the next flush sends
+	backlogBytes int                          // of the deltas in backlog
+	flushing     bool                         // a goroutine runs flush
+	flushedMarks []device.Mark                // the marks of silos' variables that were sent last; only flush uses it
+	records      map[wire.ID][]wire.ID        // the variables that the records of processes name
 
 	// See holds_cut.go.
-	grouped    device.Kinds             // the grouped kinds that the device was told last
-	unnamed    map[*heldPrefix]*newKeys // the keys to name before the next cut
-	awaitFlush []chan struct{}          // closed when the next flush has been sent
+	grouped      device.Kinds             // the grouped kinds that were last sent to the device
+	pendingKeys  map[*heldPrefix]*newKeys // the keys to announce before the next cut
+	flushWaiters []chan struct{}          // closed when the next flush has been sent
 
-	follows map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
-	listing bool                    // a goroutine runs listRounds
+	prefixes map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
+	listing  bool                    // a goroutine runs listRounds
 
-	began    time.Time         // when the hand-in under way began; only it uses this
-	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
-	admitted uint              // counts the calls of admit; only the hand-in uses it
+	pushStart  time.Time         // when the current push began; only that push uses it
+	leftOut    map[wire.ID]error // why the current push accepts no more changes of a variable; only that push uses it
+	admitCount uint              // counts the calls of admit; only the current push uses it
 
-	awaitsBulletin   atomic.Bool      // the device has friends, and is to hear of the next revocation
-	stoppedSequences stoppedSequences // nil, unless the holder only stands for the author of what a friend hands in
+	awaitsBulletin   atomic.Bool      // the device has friends, and must be notified of the next revocation
+	stoppedSequences stoppedSequences // nil, unless the holder only represents the author of changes that a friend pushes
 }
 
-// NewHolds returns the part. Close ends it.
+// NewHolds returns the Holds part. Close stops it.
 func NewHolds(c HoldsConfig) *Holds {
-	h := &Holds{config: c, large: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
+	h := &Holds{config: c, largeTokens: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
 
 	// The second function is called when novelties of a variable may have been missed.
-	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
-	h.interests.OnPrefixes(h.named, h.missed)
+	h.interests = c.Variables.Interests(h.onNovelty, func(id wire.ID) { h.onNovelty(id, nil) })
+	h.interests.OnPrefixes(h.onKeyChanged, h.onKeysMissed)
 	h.followLedger()
 
 	return h
 }
 
-// Close ends the part.
+// Close stops the part.
 func (h *Holds) Close() {
 	h.cuts.stop()
 	h.interests.Close()
@@ -165,11 +166,11 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 			d.timer.Stop()
 		}
 
-		for _, one := range slices.Collect(d.held.Values()) {
-			d.release(one.id)
+		for _, hld := range slices.Collect(d.held.Values()) {
+			d.release(hld.id)
 		}
 
-		for prefix := range d.follows {
+		for prefix := range d.prefixes {
 			d.unfollow(prefix)
 		}
 
@@ -179,12 +180,12 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 
 var errOverLimit = errors.New("the device asks for more at a time than the protocol allows")
 
-// handleMessage takes a message of the device, on the session's reader. Fetches and hand-ins get goroutines of their own. An
-// error ends the session.
+// handleMessage handles a message from the device, on the session's reader goroutine. Fetches and pushes get goroutines of their
+// own. An error ends the session.
 func (d *holder) handleMessage(b []byte) error {
 	m, err := device.DecodeOfDevice(b)
 	if err == nil {
-		err = d.judgeAgain(m.Past) // the next message waits for it
+		err = d.checkPeerMarks(m.Past) // the next message waits for it
 	}
 
 	if err != nil {
@@ -199,7 +200,7 @@ func (d *holder) handleMessage(b []byte) error {
 	}
 
 	for _, id := range m.Release {
-		d.relist(id) // a change, or the key's name, may have passed the release
+		d.relist(id) // a change, or the key's name, may have crossed the release in transit
 		d.release(id)
 	}
 
@@ -221,17 +222,17 @@ func (d *holder) handleMessage(b []byte) error {
 		}
 
 		for i := range f.Wants {
-			f.Wants[i].Variable = d.want(f.Wants[i].Variable, f.Number)
+			f.Wants[i].Variable = d.requestHold(f.Wants[i].Variable, f.Number)
 		}
 
-		go d.guarded(func() {
+		go d.runRecovering(func() {
 			defer release()
-			d.serve(f)
+			d.serveFetch(f)
 		})
 	}
 
-	if d.timer == nil && (m.Fetch != nil || len(d.follows) > 0) {
-		d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
+	if d.timer == nil && (m.Fetch != nil || len(d.prefixes) > 0) {
+		d.timer = time.AfterFunc(d.guest.Every, d.reauthorize)
 	}
 
 	if m.AskTime {
@@ -239,8 +240,8 @@ func (d *holder) handleMessage(b []byte) error {
 		d.flushSoon()
 	}
 
-	if h := m.HandIn; h != nil {
-		if d.handing {
+	if push := m.HandIn; push != nil {
+		if d.pushing {
 			return errOverLimit
 		}
 
@@ -249,53 +250,53 @@ func (d *holder) handleMessage(b []byte) error {
 			return err
 		}
 
-		d.handing = true
-		go d.guarded(func() {
+		d.pushing = true
+		go d.runRecovering(func() {
 			defer release()
-			d.handIn(h, m.AskTombstone)
+			d.servePush(push, m.AskTombstone)
 		})
 	}
 
 	return nil
 }
 
-// want makes or renews the hold of a variable that a fetch asks for, unless the device holds too many. It returns an equal
-// id that shares its strings with those that the silo keeps already, to save memory. The caller holds the lock.
-func (d *holder) want(id wire.ID, fetch uint64) wire.ID {
-	one := d.held.Get(id)
-	if one == nil {
-		if d.held.Len() >= maxHeld || variables.CheckID(id) != nil {
+// requestHold creates or renews the hold of a variable that a fetch asks for, unless the device holds too many. It returns an
+// equal id that shares its strings with those that the silo already keeps, to save memory. The caller holds the lock.
+func (d *holder) requestHold(id wire.ID, fetch uint64) wire.ID {
+	hld := d.held.Get(id)
+	if hld == nil {
+		if d.held.Len() >= maxHeld || variablehost.CheckID(id) != nil {
 			return id
 		}
 
-		d.over = d.guest.sessionQuota.take(quota.Held)
-		if d.over != nil {
+		d.quotaErr = d.guest.sessionQuota.acquire(quota.Held)
+		if d.quotaErr != nil {
 			return id
 		}
 
-		if other := d.holds.of.first.Get(id); other != nil {
+		if other := d.holds.byVariable.first.Get(id); other != nil {
 			id = other.id
 		} else if k := d.holds.config.Kinds[id.Kind()]; k.Name() == id.Kind() {
 			id = wire.NewID(k.Name(), id.Key())
 		}
 
-		one = &hold{id: id, holder: d}
-		d.held.Put(one)
+		hld = &hold{id: id, holder: d}
+		d.held.Put(hld)
 	}
 
-	one.fetch = fetch
-	one.stale = false
-	return one.id
+	hld.fetch = fetch
+	hld.stale = false
+	return hld.id
 }
 
-// allowed says whether the device holds a variable, and the hook has allowed that. The caller holds the lock.
+// allowed reports whether the device holds a variable, and the hook has allowed that. The caller holds the lock.
 func (d *holder) allowed(id wire.ID) bool {
-	one := d.held.Get(id)
-	return one != nil && one.allowed
+	hld := d.held.Get(id)
+	return hld != nil && hld.allowed
 }
 
-// guarded ends the session, and not the silo, if a hook or a type of the application panics.
-func (d *holder) guarded(f func()) {
+// runRecovering runs f. If a hook or a type of the application panics, it closes the session instead of crashing the silo.
+func (d *holder) runRecovering(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.guest.Session.Close(errors.New(d.guest.errors.Text(fmt.Sprint("the silo has panicked while it served this device: ", p))))
@@ -309,10 +310,10 @@ func (d *holder) guarded(f func()) {
 func (d *holder) release(id wire.ID) {
 	h := d.holds
 	if d.allowed(id) {
-		h.of.remove(d.held.Get(id))
+		h.byVariable.remove(d.held.Get(id))
 	}
 	if d.held.Get(id) != nil {
-		d.guest.sessionQuota.give(quota.Held)
+		d.guest.sessionQuota.release(quota.Held)
 	}
 
 	d.held.Delete(id)
@@ -322,33 +323,33 @@ func (d *holder) release(id wire.ID) {
 
 // dropUnheld ends the silo's interest in a variable if no device holds it. The caller holds the lock.
 func (h *Holds) dropUnheld(id wire.ID) {
-	if h.of.first.Get(id) == nil {
+	if h.byVariable.first.Get(id) == nil {
 		h.interests.Drop(id)
 	}
 }
 
-// encodings has the buffers in which messages are encoded. A session keeps a copy of the exact size.
-var encodings = sync.Pool{New: func() any { return new([]byte) }}
+// encodeBuffers pools the buffers in which messages are encoded. A session keeps a copy of the exact size.
+var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func (d *holder) send(class session.Class, m *device.Message) {
 	s := d.guest.Session
-	if err := d.mark(class, m); err != nil {
+	if err := d.addMarks(class, m); err != nil {
 		s.Close(errors.New(d.guest.errors.Text(err.Error())))
 		return
 	}
 
 	d.conceal(m)
-	b := encodings.Get().(*[]byte)
+	b := encodeBuffers.Get().(*[]byte)
 	*b = m.Append((*b)[:0])
 	_ = s.Notify(s.Context(), session.ServiceSync, class, *b) // it fails only when the session has ended
 
 	if cap(*b) <= maxBacklog {
-		encodings.Put(b)
+		encodeBuffers.Put(b)
 	}
 }
 
-// serve answers a fetch. Small deltas share a message.
-func (d *holder) serve(f *device.Fetch) {
+// serveFetch answers a fetch. Small deltas share a message.
+func (d *holder) serveFetch(f *device.Fetch) {
 	answer := &device.Message{}
 	bytes := 0
 	done := &device.Fetched{Number: f.Number}
@@ -358,20 +359,20 @@ func (d *holder) serve(f *device.Fetch) {
 		ids[i], verdicts[i] = w.Variable, errNotAsked
 	}
 
-	asked := make([]time.Time, len(ids))
-	d.askEach(ids, func(i int, err error) {
+	askedAt := make([]time.Time, len(ids))
+	d.authorizeEach(ids, func(i int, err error) {
 		verdicts[i] = err
-		asked[i] = time.Now()
+		askedAt[i] = time.Now()
 	})
 
 	var sent []wire.ID
 	for i, w := range f.Wants {
-		if verdicts[i] == nil && time.Since(asked[i]) > hookTime { // slow hooks or large variables have come in between
+		if verdicts[i] == nil && time.Since(askedAt[i]) > hookTimeout { // slow hooks or large variables have delayed this variable since it was authorized
 			verdicts[i] = d.mayHold(d.guest.Session.Context(), w.Variable)
 		}
 
-		var summary variables.Summary
-		err := d.serveOne(f, w, verdicts[i], &summary, func(piece []byte) {
+		var summary variablehost.Summary
+		err := d.serveVariable(f, w, verdicts[i], &summary, func(piece []byte) {
 			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: piece})
 			bytes += len(piece)
 			if bytes >= session.MaxFrame {
@@ -381,7 +382,7 @@ func (d *holder) serve(f *device.Fetch) {
 			}
 		})
 		if err != nil {
-			done.Problems = append(done.Problems, device.Problem{Variable: w.Variable, Denied: refuses(err), Reason: reasonOf(err)})
+			done.Problems = append(done.Problems, device.Problem{Variable: w.Variable, Denied: isRefusal(err), Reason: reasonOf(err)})
 		} else {
 			sent = append(sent, w.Variable)
 			if summary.Checksum != 0 {
@@ -403,17 +404,17 @@ func (d *holder) serve(f *device.Fetch) {
 	d.send(session.Bulk, answer)
 }
 
-// serveOne calls send with the pieces that the device lacks of one variable. Verdict is what the hook has said of the
+// serveVariable calls send with the pieces of one variable that the device lacks. The verdict is the hook's result for the
 // variable.
-func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary *variables.Summary, send func(piece []byte)) error {
+func (d *holder) serveVariable(f *device.Fetch, w device.Want, verdict error, summary *variablehost.Summary, send func(piece []byte)) error {
 	ctx := d.guest.Session.Context()
 	h := d.holds
 	id := w.Variable
-	err := d.allow(id, f.Number, verdict)
+	err := d.applyVerdict(id, f.Number, verdict)
 
-	// A recheck has come since the hook was asked, so ask again.
-	for err == errDoubted {
-		err = d.allow(id, f.Number, d.mayHold(ctx, id))
+	// A recheck has happened since the hook was asked, so ask again.
+	for err == errRechecked {
+		err = d.applyVerdict(id, f.Number, d.mayHold(ctx, id))
 	}
 
 	if err != nil {
@@ -426,23 +427,24 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		h.dropUnheld(id)
 	}()
 
-	// The ledger's deltas up to fed may have passed before this hold began. So the replica must have applied them.
-	_, fed := h.cutNow()
-	c := variables.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fed)}
+	// The ledger's deltas up to fedPos may have been sent before this hold began, so the replica must have applied them.
+	_, fedPos := h.advanceCut()
+	c := variablehost.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fedPos)}
 	if w.Summarise {
 		c.Summary = summary
 	}
 
 	pieces, err := h.interests.Lacks(ctx, c)
-	// A large variable waits for its turn at the device, at the principal and at the silo. Then the replica is asked again.
-	if errors.Is(err, variables.ErrLarge) {
-		d.large.Lock()
-		defer d.large.Unlock()
-		defer d.guest.sessionQuota.large(ctx)()
+	// A large variable waits for the device's lock, a token of the principal and a token of the silo. Then the replica is asked
+	// again.
+	if errors.Is(err, variablehost.ErrLarge) {
+		d.largeMu.Lock()
+		defer d.largeMu.Unlock()
+		defer d.guest.sessionQuota.acquireLargeToken(ctx)()
 
 		select {
-		case h.large <- struct{}{}:
-			defer func() { <-h.large }()
+		case h.largeTokens <- struct{}{}:
+			defer func() { <-h.largeTokens }()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -450,7 +452,7 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		c.Large = true
 		pieces, err = h.interests.Lacks(ctx, c)
 		defer d.demandProgress()()
-	} else if err == nil { // Small ones count as memory. The tokens of Holds.large bound the large ones.
+	} else if err == nil { // Small variables count as memory. The tokens of Holds.largeTokens limit the large ones.
 		size := 0
 		for _, piece := range pieces {
 			size += len(piece)
@@ -464,13 +466,13 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 	}
 
 	if errors.Is(err, wire.ErrDeleted) {
-		return d.allow(id, f.Number, errDeleted)
+		return d.applyVerdict(id, f.Number, errDeleted)
 	}
 
 	for _, piece := range pieces {
 		err = d.maySee(ctx, id, piece)
 		if err != nil {
-			return d.allow(id, f.Number, err)
+			return d.applyVerdict(id, f.Number, err)
 		}
 		send(piece)
 	}
@@ -478,72 +480,72 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 	return err
 }
 
-// allow records what authorization has said of a hold, and returns why the variable is not sent. An error as the verdict
-// ends the hold. It returns errDoubted once after a recheck: the verdict may be older than that.
-func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
+// applyVerdict records the authorization verdict on a hold, and returns an error if the variable must not be sent. A non-nil
+// verdict ends the hold. After a recheck, it returns errRechecked once, because the verdict may be older than the recheck.
+func (d *holder) applyVerdict(id wire.ID, fetch uint64, verdict error) error {
 	h := d.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	switch one := d.held.Get(id); {
-	case one == nil && d.over != nil:
-		return d.over
-	// There was no room for the hold, or the device has released the variable or fetched it again since.
-	case one == nil || one.fetch != fetch:
+	switch hld := d.held.Get(id); {
+	case hld == nil && d.quotaErr != nil:
+		return d.quotaErr
+		// The device was at its limit of holds, or it has released the variable or fetched it again since.
+	case hld == nil || hld.fetch != fetch:
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
 	case verdict != nil:
 		d.release(id)
-	case one.doubted:
-		one.doubted = false
-		return errDoubted
-	case !one.allowed:
-		one.allowed = true
-		h.of.add(one)
+	case hld.needsRecheck:
+		hld.needsRecheck = false
+		return errRechecked
+	case !hld.allowed:
+		hld.allowed = true
+		h.byVariable.add(hld)
 	}
 
 	return verdict
 }
 
-// queue adds a novelty to the backlog of each device that holds the variable. With a nil novelty, or a full backlog, the
+// enqueue adds a novelty to the backlog of each device that holds the variable. With a nil novelty, or a full backlog, the
 // device is told to fetch the variable instead. The caller holds the lock.
-func (h *Holds) queue(id wire.ID, novelty []byte) {
-	for one := h.of.first.Get(id); one != nil; one = one.next {
-		d := one.holder
+func (h *Holds) enqueue(id wire.ID, novelty []byte) {
+	for hld := h.byVariable.first.Get(id); hld != nil; hld = hld.next {
+		d := hld.holder
 		switch {
-		case one.stale:
+		case hld.stale:
 			continue
-		case novelty == nil || d.bytes > maxBacklog:
-			one.stale = true
+		case novelty == nil || d.backlogBytes > maxBacklog:
+			hld.stale = true
 			d.backlog.Stale = append(d.backlog.Stale, id)
 		default:
 			d.backlog.Deltas = append(d.backlog.Deltas, commit.Delta{Variable: id, Bytes: novelty})
-			d.bytes += len(novelty) + len(id.Key()) + 64
+			d.backlogBytes += len(novelty) + len(id.Key()) + 64
 		}
 
 		d.flushSoon()
 	}
 }
 
-// flushSoon has the backlog sent. The caller holds the lock.
+// flushSoon starts a flush of the backlog, unless one is running. The caller holds the lock.
 func (d *holder) flushSoon() {
 	if !d.flushing {
 		d.flushing = true
-		go d.guarded(d.flush)
+		go d.runRecovering(d.flush)
 	}
 }
 
-// flush sends the backlog until it is empty. Each message has the cut of the moment at which its deltas were taken.
+// flush sends the backlog until it is empty. Each message carries the cut of the moment at which its deltas were taken.
 func (d *holder) flush() {
 	for {
 		d.holds.mu.Lock()
 		m := d.backlog
-		unnamed := d.unnamed
-		waiting := d.awaitFlush
+		pendingKeys := d.pendingKeys
+		waiters := d.flushWaiters
 		d.backlog = device.Message{}
-		d.bytes = 0
-		d.unnamed = nil
-		d.awaitFlush = nil
-		d.flushing = len(m.Deltas)+len(m.Stale)+len(m.Revoked)+len(unnamed)+len(waiting) > 0 || m.Confirmed || m.Now != 0
+		d.backlogBytes = 0
+		d.pendingKeys = nil
+		d.flushWaiters = nil
+		d.flushing = len(m.Deltas)+len(m.Stale)+len(m.Revoked)+len(pendingKeys)+len(waiters) > 0 || m.Confirmed || m.Now != 0
 		if !d.flushing {
 			d.holds.mu.Unlock()
 			return
@@ -552,15 +554,15 @@ func (d *holder) flush() {
 		m.Cut = d.nextCut()
 		d.holds.mu.Unlock()
 
-		// The device must hear of the new keys of its ranges before it gets the cut that covers them.
-		for f, keys := range unnamed {
-			f.nameNew(keys)
+		// The device must be told the new keys of its ranges before it gets the cut that covers them.
+		for f, keys := range pendingKeys {
+			f.announceNewKeys(keys)
 		}
 
-		m.Deltas = slices.DeleteFunc(m.Deltas, func(one commit.Delta) bool {
-			large := len(one.Bytes) > d.holds.config.MaxMessage // a fetch brings it in pieces
-			if large || d.maySee(d.guest.Session.Context(), one.Variable, one.Bytes) != nil {
-				m.Stale = append(m.Stale, one.Variable)
+		m.Deltas = slices.DeleteFunc(m.Deltas, func(delta commit.Delta) bool {
+			large := len(delta.Bytes) > d.holds.config.MaxMessage // a fetch transfers it in pieces
+			if large || d.maySee(d.guest.Session.Context(), delta.Variable, delta.Bytes) != nil {
+				m.Stale = append(m.Stale, delta.Variable)
 				return true
 			}
 
@@ -568,7 +570,7 @@ func (d *holder) flush() {
 		})
 
 		d.send(session.Changes, &m)
-		for _, sent := range waiting {
+		for _, sent := range waiters {
 			close(sent)
 		}
 	}

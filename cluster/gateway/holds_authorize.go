@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key that is named under a
-// prefix, and again at each Guest.Every (askAgain). Hooks are called without Holds.mu. A refusal makes the device delete its
-// copy. A hook that is undecided only makes the device fetch again.
+// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key that is announced under a
+// prefix, and again at intervals of Guest.Every (reauthorize). Hooks are called without Holds.mu. A refusal makes the device
+// delete its copy. A hook that is undecided only makes the device fetch again.
 //
-// A record is the built-in variable in which a dataflow process notes what it has written. It names other variables, so it
-// needs their rights.
+// A record is the built-in variable in which a dataflow process records what it has written. It names other variables, so reading
+// it requires permission to read them.
 
-// refuses says whether an error of authorization is final. A hook that could not decide says so by wire.ErrNotExecuted, or by
-// the error of a context: nothing on a device is given up because of that.
-func refuses(err error) bool {
+// isRefusal reports whether an authorization error is final. A hook that could not decide returns wire.ErrNotExecuted or a
+// context error, and a device discards nothing because of such an error.
+func isRefusal(err error) bool {
 	return errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted) &&
 		!errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }
@@ -33,19 +33,19 @@ func refuses(err error) bool {
 func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wire.ErrDenied.Error()) }
 
 const (
-	// hookTime is how long one call of Authorize or AuthorizeRead may take. The device then asks again.
-	hookTime = 5 * time.Second
-	// hookPause is how long a variable waits for the hook of the one before it.
-	hookPause = 100 * time.Millisecond
+	// hookTimeout is how long one call of Authorize or AuthorizeRead may take. The device then asks again.
+	hookTimeout = 5 * time.Second
+	// hookDelay is how long a variable waits for the hook of the previous variable.
+	hookDelay = 100 * time.Millisecond
 )
 
-// askEach asks whether the device may hold each variable, and returns when all hooks have returned. It asks in order, but
-// goes on to the next variable after hookPause: a slow hook must not hold up the revocation of other variables. So verdict
-// may be called from several goroutines. It is not called for a hook that panics.
-func (d *holder) askEach(ids []wire.ID, verdict func(i int, err error)) {
+// authorizeEach asks whether the device may hold each variable, and returns when all hooks have returned. It asks in order, but
+// moves on to the next variable after hookDelay: a slow hook must not delay the revocation of other variables. So verdict may be
+// called from several goroutines. It is not called for a hook that panics.
+func (d *holder) authorizeEach(ids []wire.ID, verdict func(i int, err error)) {
 	ctx := d.guest.Session.Context()
-	var asks sync.WaitGroup
-	defer asks.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 
 	for i, id := range ids {
 		if d.guest.AuthorizeRead == nil {
@@ -54,14 +54,14 @@ func (d *holder) askEach(ids []wire.ID, verdict func(i int, err error)) {
 		}
 
 		done := make(chan struct{})
-		asks.Go(func() {
+		wg.Go(func() {
 			defer close(done)
-			d.guarded(func() { verdict(i, d.mayHold(ctx, id)) })
+			d.runRecovering(func() { verdict(i, d.mayHold(ctx, id)) })
 		})
 
 		select {
 		case <-done:
-		case <-time.After(hookPause):
+		case <-time.After(hookDelay):
 		}
 
 		if ctx.Err() != nil {
@@ -70,20 +70,21 @@ func (d *holder) askEach(ids []wire.ID, verdict func(i int, err error)) {
 	}
 }
 
-// mayRead asks the hook, for hookTime at most.
+// mayRead asks the hook, with a timeout of hookTimeout.
 func (d *holder) mayRead(ctx context.Context, id wire.ID) error {
 	if d.guest.AuthorizeRead == nil {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, hookTime)
+	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 
-	return undecided(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
+	return undecidedIfTimedOut(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
 }
 
-// undecided keeps the error of a hook whose time is over from being a refusal. A database may report that in its own words.
-func undecided(ctx context.Context, err error) error {
+// undecidedIfTimedOut keeps the error of a hook that has timed out from counting as a refusal. A database may report a timeout
+// with an error of its own.
+func undecidedIfTimedOut(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() == nil {
 		return err
 	}
@@ -91,7 +92,7 @@ func undecided(ctx context.Context, err error) error {
 }
 
 // mayHold asks whether the device may hold a variable. The record of what a process has written for a key may be held by
-// those who may read that key, and all variables that the record names.
+// principals that may read that key, and all variables that the record names.
 func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	kinds := d.holds.config.Kinds
 	if kinds[id.Kind()].Variable() == nil {
@@ -104,8 +105,8 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 		return d.mayRead(ctx, id)
 	}
 
-	// A record's key has the name of the process, and the key for which the process runs. Process.Of is the family of that
-	// key.
+	// A record's key consists of the name of the process, and the key for which the process runs. Process.Of is the family of
+	// that key.
 	name, key, _ := record.Split(id.Key())
 	process := kinds[name].Process()
 	if process == nil {
@@ -129,8 +130,8 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	return nil
 }
 
-// maySee asks whether the device may see a delta of a variable that it may hold. Only a record needs that, because its delta
-// may name further variables.
+// maySee asks whether the device may see a delta of a variable that it may hold. Only a record needs this check, because its
+// delta may name further variables.
 func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	if id.Kind() != record.Name || d.guest.AuthorizeRead == nil {
 		return nil
@@ -156,20 +157,20 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	return err
 }
 
-// askAgain authorizes all that the device holds once more, on the goroutine of holder.timer. The device deletes what is
-// refused now.
-func (d *holder) askAgain() {
+// reauthorize authorizes everything that the device holds again, on the goroutine of holder.timer. The device deletes the
+// variables that are now refused.
+func (d *holder) reauthorize() {
 	h := d.holds
 	h.mu.Lock()
 	var ids []wire.ID
-	for one := range d.held.Values() {
-		if one.allowed {
-			ids = append(ids, one.id)
+	for hld := range d.held.Values() {
+		if hld.allowed {
+			ids = append(ids, hld.id)
 		}
 	}
 	h.mu.Unlock()
 
-	d.askEach(ids, func(i int, err error) {
+	d.authorizeEach(ids, func(i int, err error) {
 		if err != nil {
 			d.suspend(ids[i], err)
 		}
@@ -179,8 +180,8 @@ func (d *holder) askAgain() {
 	defer h.mu.Unlock()
 
 	if !d.detached {
-		// The right to a prefix is checked when it is listed. Confirmed tells the device that it may keep all that was not
-		// revoked.
+		// The permission for a prefix is checked when it is listed. Confirmed tells the device that it may keep everything that
+		// was not revoked.
 		d.relistAll()
 		d.backlog.Confirmed = true
 		d.flushSoon()
@@ -189,13 +190,13 @@ func (d *holder) askAgain() {
 }
 
 // suspend stops sending a variable. If authorization could not decide, the device keeps what it has and asks again.
-func (d *holder) suspend(id wire.ID, why error) {
+func (d *holder) suspend(id wire.ID, cause error) {
 	d.holds.mu.Lock()
 	defer d.holds.mu.Unlock()
 
 	d.release(id)
-	if refuses(why) {
-		d.backlog.Revoked = append(d.backlog.Revoked, device.Problem{Variable: id, Denied: true, Reason: reasonOf(why)})
+	if isRefusal(cause) {
+		d.backlog.Revoked = append(d.backlog.Revoked, device.Problem{Variable: id, Denied: true, Reason: reasonOf(cause)})
 	} else {
 		d.backlog.Stale = append(d.backlog.Stale, id)
 	}

@@ -15,38 +15,39 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its
-// own time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's
-// first group on, the silo feeds devices the ledger's deltas itself, entry by entry. Each flush ends with a cut
-// (device.Cut): the position up to which the device was sent all groups whole.
+// This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its own
+// time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's first group
+// on, the silo feeds devices the ledger's deltas itself, entry by entry. Each flush ends with a cut (device.Cut): the position up
+// to which the device was sent all groups completely.
 //
-// A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore
-// waits until the ledger has caught up (check). The rest of any group in the novelty is queued by then.
+// A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore waits
+// until the ledger has caught up (releaseDeferred). The rest of any group in the novelty is queued by then.
 
 const (
-	// cutTime is how long catching up may take. Devices ask again after that.
-	cutTime = 2 * time.Second
-	// maxUnchecked bounds the bytes of the novelties that wait for the ledger. Beyond it, their variables become stale.
-	maxUnchecked = 8 << 20
-	// maxFed bounds cuts.fed.
+	// catchUpTimeout is how long catching up may take. Devices ask again after that.
+	catchUpTimeout = 2 * time.Second
+	// maxDeferredBytes bounds the bytes of the novelties that wait for the ledger. Beyond it, their variables become stale.
+	maxDeferredBytes = 8 << 20
+	// maxFed limits the size of cuts.fed.
 	maxFed = 1 << 14
 )
 
 // CutsConfig is what sending whole groups requires of a silo.
 type CutsConfig struct {
-	// Feed is that of the silo's commit.Ledger, for the record that has the grouped kinds.
+	// Feed is the method Feed of the silo's commit.Ledger, bound to the record that lists the grouped kinds.
 	Feed func(tell func(commit.Fed)) (cancel func())
-	// Announce adds a kind to that record. It returns when all living silos have applied that.
+	// Announce adds a kind to that record. It returns when all live silos have applied the addition.
 	Announce func(ctx context.Context, kind string) error
-	// CatchUp waits until the ledger is as the leader's is now, and Applied until it has a position.
+	// CatchUp waits until the ledger has reached the leader's current position. Applied waits until it has applied the given
+	// position.
 	CatchUp func(context.Context) error
 	Applied func(ctx context.Context, position uint64) error
 }
 
-// cuts says how much of the ledger is queued for the devices. A commit.Fed is what one entry has done: its deltas, the
-// position of the last group so far (Group), and the grouped kinds (Record). Gap says that entries before it were not told.
+// cuts tracks how much of the ledger is queued for the devices. A commit.Fed describes the effects of one entry: its deltas, the
+// position of the last group so far (Group), and the grouped kinds (Record). Gap means that entries before it were not reported.
 type cuts struct {
-	life      context.Context
+	ctx       context.Context
 	stop      func()
 	announced sync.Map // the kinds for which Announce has succeeded
 
@@ -54,20 +55,20 @@ type cuts struct {
 	entries   []commit.Fed // applied by the ledger, and not queued yet
 
 	// Holds.mu guards the rest.
-	at  device.Cut      // what the next flush tells its device
-	pos uint64          // of the last entry that is queued. A new hold needs a replica that has come so far
-	fed map[uint64]bool // fingerprints of the last deltas, which replicas will send again
+	current device.Cut      // the cut that the next flush sends to its device
+	pos     uint64          // position of the last queued entry; a new hold needs a replica that has reached it
+	fed     map[uint64]bool // fingerprints of the last deltas, which replicas will send again
 
-	unchecked      []commit.Delta // novelties that wait for the ledger
-	uncheckedBytes int
-	checking       bool
+	deferred      []commit.Delta // novelties that wait for the ledger
+	deferredBytes int
+	releasing     bool
 }
 
-// followLedger begins the feed. cuts.stop ends it.
+// followLedger subscribes to the ledger's feed. cuts.stop unsubscribes.
 func (h *Holds) followLedger() {
-	life, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 	unfollow := h.config.Cuts.Feed(h.ledgerApplied)
-	h.cuts.life = life
+	h.cuts.ctx = ctx
 	h.cuts.stop = func() {
 		unfollow()
 		cancel()
@@ -76,166 +77,167 @@ func (h *Holds) followLedger() {
 
 // ledgerApplied is called by the ledger for an entry that it has applied. It must not wait for Holds.mu, so a goroutine does
 // the rest.
-func (h *Holds) ledgerApplied(s commit.Fed) {
+func (h *Holds) ledgerApplied(entry commit.Fed) {
 	c := &h.cuts
 	c.entriesMu.Lock()
 	defer c.entriesMu.Unlock()
 
-	c.entries = append(c.entries, s)
+	c.entries = append(c.entries, entry)
 	if len(c.entries) == 1 {
-		go h.cutNow()
+		go h.advanceCut()
 	}
 }
 
-// cutNow queues all that the ledger has applied. It returns the grouped kinds, and the position that replicas must have.
-func (h *Holds) cutNow() (grouped device.Kinds, pos uint64) {
+// advanceCut queues everything that the ledger has applied. It returns the grouped kinds, and the position that replicas must
+// have reached.
+func (h *Holds) advanceCut() (grouped device.Kinds, pos uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.feed()
-	return h.cuts.at.Grouped, h.cuts.pos
+	h.advanceCutLocked()
+	return h.cuts.current.Grouped, h.cuts.pos
 }
 
-// feed is cutNow for a caller that holds the lock.
-func (h *Holds) feed() {
+// advanceCutLocked is advanceCut for a caller that holds the lock.
+func (h *Holds) advanceCutLocked() {
 	c := &h.cuts
 	c.entriesMu.Lock()
 	entries := c.entries
 	c.entries = nil
 	c.entriesMu.Unlock()
 
-	for _, s := range entries {
-		c.at = (device.Cut{Position: s.Group, Grouped: device.Kinds(s.Record)})
-		c.pos = s.Pos
-		if s.Gap {
-			h.missedEntries()
+	for _, entry := range entries {
+		c.current = (device.Cut{Position: entry.Group, Grouped: device.Kinds(entry.Record)})
+		c.pos = entry.Pos
+		if entry.Gap {
+			h.handleFeedGap()
 		}
 
-		for _, d := range s.Deltas {
-			h.feedOne(d)
+		for _, d := range entry.Deltas {
+			h.feedDelta(d)
 		}
 	}
 }
 
-// feedOne queues a delta of the ledger for the devices that hold its variable. Devices that hold only its prefix get the
+// feedDelta queues a delta of the ledger for the devices that hold its variable. Devices that hold only its prefix get the
 // key's name. The caller holds the lock.
-func (h *Holds) feedOne(delta commit.Delta) {
+func (h *Holds) feedDelta(delta commit.Delta) {
 	c := &h.cuts
 	id := delta.Variable
-	if len(delta.Bytes) == 0 { // it is deleted, which its replica tells
+	if len(delta.Bytes) == 0 { // the variable is deleted, which its replica reports
 		return
 	}
 
-	if h.of.first.Get(id) != nil {
+	if h.byVariable.first.Get(id) != nil {
 		if c.fed == nil || len(c.fed) >= maxFed {
 			c.fed = map[uint64]bool{}
 		}
 		c.fed[fingerprint(id, delta.Bytes)] = true
-		h.queue(id, delta.Bytes)
+		h.enqueue(id, delta.Bytes)
 	}
 
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
 			if !f.holder.allowed(id) {
-				f.nameAtFlush(id.Key())
+				f.announceAtFlush(id.Key())
 			}
 		}
 	}
 }
 
-var fingerprints = maphash.MakeSeed()
+var fingerprintSeed = maphash.MakeSeed()
 
 func fingerprint(id wire.ID, delta []byte) uint64 {
-	return maphash.Comparable(fingerprints, id) ^ maphash.Bytes(fingerprints, delta)
+	return maphash.Comparable(fingerprintSeed, id) ^ maphash.Bytes(fingerprintSeed, delta)
 }
 
-// wasFed says whether the same delta was queued from the ledger already, so that a replica's copy of it can be dropped.
+// wasFed reports whether the same delta was queued from the ledger already, so that a replica's copy of it can be dropped.
 func (c *cuts) wasFed(id wire.ID, novelty []byte) bool {
 	return len(c.fed) > 0 && c.fed[fingerprint(id, novelty)]
 }
 
-// missedEntries has all devices ask again for all that they hold, after a gap in the ledger's feed. The caller holds the
+// handleFeedGap makes all devices fetch everything that they hold again, after a gap in the ledger's feed. The caller holds the
 // lock.
-func (h *Holds) missedEntries() {
-	for one := range h.of.first.Values() {
-		h.queue(one.id, nil)
+func (h *Holds) handleFeedGap() {
+	for hld := range h.byVariable.first.Values() {
+		h.enqueue(hld.id, nil)
 	}
 
 	for d := range h.holders {
-		for _, f := range d.follows {
+		for _, f := range d.prefixes {
 			f.newKeys().missed = true
 		}
 	}
 }
 
-// changed takes a novelty from a replica. If the novelty is nil, all devices that hold the variable are told to fetch it.
-func (h *Holds) changed(id wire.ID, novelty []byte) {
+// onNovelty handles a novelty from a replica. If the novelty is nil, all devices that hold the variable are told to fetch it.
+func (h *Holds) onNovelty(id wire.ID, novelty []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	h.feed()
+	h.advanceCutLocked()
 
-	// A novelty is dropped if the ledger has fed the same delta. It is queued at once unless its kind is grouped. Then it
-	// waits for check.
+	// A novelty is dropped if the ledger has fed the same delta. It is queued at once unless its kind is grouped, in which case
+	// it waits for releaseDeferred.
 	switch c := &h.cuts; {
 	case c.wasFed(id, novelty):
-	case novelty == nil || !c.at.Grouped.Has(id):
-		h.queue(id, novelty)
-	case c.uncheckedBytes > maxUnchecked:
-		h.queue(id, nil)
+	case novelty == nil || !c.current.Grouped.Has(id):
+		h.enqueue(id, novelty)
+	case c.deferredBytes > maxDeferredBytes:
+		h.enqueue(id, nil)
 	default:
-		c.unchecked = append(c.unchecked, commit.Delta{Variable: id, Bytes: novelty})
-		c.uncheckedBytes += len(novelty) + 64
-		if !c.checking {
-			c.checking = true
-			go h.check()
+		c.deferred = append(c.deferred, commit.Delta{Variable: id, Bytes: novelty})
+		c.deferredBytes += len(novelty) + 64
+		if !c.releasing {
+			c.releasing = true
+			go h.releaseDeferred()
 		}
 	}
 }
 
-// check queues the unchecked novelties after the ledger has caught up with them.
-func (h *Holds) check() {
+// releaseDeferred queues the deferred novelties after the ledger has caught up with them.
+func (h *Holds) releaseDeferred() {
 	c := &h.cuts
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	for len(c.unchecked) > 0 {
-		batch := c.unchecked
-		c.unchecked = nil
-		c.uncheckedBytes = 0
+	for len(c.deferred) > 0 {
+		batch := c.deferred
+		c.deferred = nil
+		c.deferredBytes = 0
 		h.mu.Unlock()
 
-		err := h.catchUp(c.life)
+		err := h.catchUp(c.ctx)
 		h.mu.Lock()
 		for _, d := range batch {
 			switch {
 			case c.wasFed(d.Variable, d.Bytes):
 			case err != nil:
-				h.queue(d.Variable, nil)
+				h.enqueue(d.Variable, nil)
 			default:
-				h.queue(d.Variable, d.Bytes)
+				h.enqueue(d.Variable, d.Bytes)
 			}
 		}
 	}
 
-	c.checking = false
+	c.releasing = false
 }
 
-// catchUp queues all that any replica can have applied by now.
+// catchUp waits for the ledger, and queues everything that any replica can have applied by now.
 func (h *Holds) catchUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, cutTime)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 
 	if err := h.config.Cuts.CatchUp(ctx); err != nil {
 		return fmt.Errorf("groups change it, so sending it requires a majority of the silos: %s", wire.WithoutFate(err.Error()))
 	}
 
-	h.cutNow()
+	h.advanceCut()
 	return nil
 }
 
-// announce has all silos note the kinds of a group as grouped, before the group goes to the ledger.
+// announce makes all silos record the kinds of a group as grouped, before the group goes to the ledger.
 func (h *Holds) announce(ctx context.Context, group []commit.Change) error {
-	ctx, cancel := context.WithTimeout(ctx, handInTime)
+	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
 
 	for _, c := range group {
@@ -253,12 +255,13 @@ func (h *Holds) announce(ctx context.Context, group []commit.Change) error {
 	return nil
 }
 
-// sendCut returns when the device was sent all that is queued, with a cut. No later message of a fetch or a hand-in overtakes that.
+// sendCut returns when everything that is queued has been sent to the device, with a cut. No later message of a fetch or a push
+// overtakes that flush.
 func (d *holder) sendCut() {
 	sent := make(chan struct{})
 	d.holds.mu.Lock()
-	d.holds.feed()
-	d.awaitFlush = append(d.awaitFlush, sent)
+	d.holds.advanceCutLocked()
+	d.flushWaiters = append(d.flushWaiters, sent)
 	d.flushSoon()
 	d.holds.mu.Unlock()
 
@@ -268,11 +271,11 @@ func (d *holder) sendCut() {
 	}
 }
 
-// completeGroups is called after replicas have answered about some variables or prefixes. An answer may have had a part of a
-// group. So it waits for the ledger, and sends the device the rest with a cut. It returns the ids for which that has failed,
-// and why.
+// completeGroups is called after replicas have answered requests about the given variables or prefixes. An answer may have
+// contained a part of a group, so completeGroups waits for the ledger, and sends the device the rest with a cut. It returns the
+// ids for which this failed, and the error.
 func (d *holder) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
-	grouped, _ := d.holds.cutNow()
+	grouped, _ := d.holds.advanceCut()
 	ids = slices.DeleteFunc(ids, func(id wire.ID) bool { return !grouped.Has(id) })
 	if len(ids) == 0 {
 		return nil, nil
@@ -285,17 +288,17 @@ func (d *holder) completeGroups(ids ...wire.ID) ([]wire.ID, error) {
 	return nil, nil
 }
 
-// completeAnswer is completeGroups for the deltas in the answer to a hand-in.
-func (d *holder) completeAnswer(handed *commit.Handed) error {
-	grouped, _ := d.holds.cutNow()
-	if !slices.ContainsFunc(handed.Deltas, func(one commit.Delta) bool { return grouped.Has(one.Variable) }) {
+// completeAnswer is completeGroups for the deltas in the answer to a push.
+func (d *holder) completeAnswer(result *commit.Handed) error {
+	grouped, _ := d.holds.advanceCut()
+	if !slices.ContainsFunc(result.Deltas, func(delta commit.Delta) bool { return grouped.Has(delta.Variable) }) {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), handInTime)
+	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), pushTimeout)
 	defer cancel()
 
-	if err := d.holds.config.Cuts.Applied(ctx, handed.Pos); err != nil {
+	if err := d.holds.config.Cuts.Applied(ctx, result.Pos); err != nil {
 		return fmt.Errorf("the silo's replica of the ledger lags: %w", err)
 	}
 
@@ -306,7 +309,7 @@ func (d *holder) completeAnswer(handed *commit.Handed) error {
 // nextCut returns the cut that ends the backlog; nil in a cluster without groups. It leaves out the grouped kinds if the
 // device knows them. The caller holds the lock.
 func (d *holder) nextCut() *device.Cut {
-	cut := d.holds.cuts.at
+	cut := d.holds.cuts.current
 
 	// No grouped kinds means no groups. In a cut that is sent, no kinds means "the same as before".
 	switch cut.Grouped {
@@ -321,27 +324,28 @@ func (d *holder) nextCut() *device.Cut {
 	return &cut
 }
 
-// newKeys are those under one prefix that the ledger has changed since the last flush, and that the device does not get yet.
+// newKeys holds the keys under one prefix that the ledger has changed since the last flush, and that the device does not receive
+// yet.
 type newKeys struct {
 	keys   map[string]struct{}
-	missed bool // there may be more
+	missed bool // more keys may have changed
 }
 
-// newKeys returns the prefix's entry in holder.unnamed, and schedules a flush. The caller holds the lock.
+// newKeys returns the prefix's entry in holder.pendingKeys, and schedules a flush. The caller holds the lock.
 func (f *heldPrefix) newKeys() *newKeys {
 	d := f.holder
-	if d.unnamed == nil {
-		d.unnamed = map[*heldPrefix]*newKeys{}
+	if d.pendingKeys == nil {
+		d.pendingKeys = map[*heldPrefix]*newKeys{}
 	}
-	if d.unnamed[f] == nil {
-		d.unnamed[f] = &newKeys{keys: map[string]struct{}{}}
+	if d.pendingKeys[f] == nil {
+		d.pendingKeys[f] = &newKeys{keys: map[string]struct{}{}}
 	}
 
 	d.flushSoon()
-	return d.unnamed[f]
+	return d.pendingKeys[f]
 }
 
-func (f *heldPrefix) nameAtFlush(key string) {
+func (f *heldPrefix) announceAtFlush(key string) {
 	if n := f.newKeys(); len(n.keys) < device.MaxChanges {
 		n.keys[key] = struct{}{}
 	} else {
@@ -349,10 +353,11 @@ func (f *heldPrefix) nameAtFlush(key string) {
 	}
 }
 
-// nameNew names keys before their cut is sent. If it cannot, the device has to list the prefix again before it moves to that cut.
-func (f *heldPrefix) nameNew(n *newKeys) {
+// announceNewKeys announces keys to the device before their cut is sent. If that fails, the device has to list the prefix again
+// before it advances to that cut.
+func (f *heldPrefix) announceNewKeys(n *newKeys) {
 	d := f.holder
-	if n.missed || f.name(d.guest.Session.Context(), slices.Sorted(maps.Keys(n.keys))) != nil {
+	if n.missed || f.announceKeys(d.guest.Session.Context(), slices.Sorted(maps.Keys(n.keys))) != nil {
 		d.send(session.Changes, &device.Message{Listed: &device.Listed{Prefix: f.Prefix, Number: f.Number, Again: true}})
 	}
 }

@@ -5,16 +5,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// hold is a variable that a device has asked for. A silo has one for each key of each device, so it is small.
+// hold is a variable that a device has asked for. A silo has one for each key of each device, so the struct is kept small.
 type hold struct {
-	id      wire.ID
-	holder  *holder
-	fetch   uint64 // the number of the last fetch that has asked for it
-	allowed bool   // the hook has allowed it, and it is in Holds.of
-	stale   bool   // the device is told that it has missed something
-	doubted bool   // there was a recheck since the hook was last asked
+	id           wire.ID
+	holder       *holder
+	fetch        uint64 // the number of the last fetch that has asked for it
+	allowed      bool   // the hook has allowed it, and it is in Holds.byVariable
+	stale        bool   // the device has been told that it missed a change
+	needsRecheck bool   // there was a recheck since the hook was last asked
 
-	previous, next *hold // of the same variable
+	previous, next *hold // the other holds of the same variable
 }
 
 // Key implements keymap.Keyed.

@@ -15,68 +15,68 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A device may hold a range: all keys of a family that begin with a prefix. The silo sends only the names of keys, and the
-// device fetches each like any variable (holds.go). The silo first lists all keys of the prefix. After that it names each
-// key that changes, if the device may read it and does not hold it yet. Whenever names may have been missed, it lists the
-// prefix anew. One goroutine for each device does this work (listRounds). "The lock" is Holds.mu.
+// A device may hold a range: all keys of a family that begin with a prefix. The silo sends only the names of keys, and the device
+// fetches each like any variable (holds.go). The silo first lists all keys of the prefix. After that it announces each key that
+// changes, if the device may read it and does not hold it yet. Whenever names may have been missed, it lists the prefix again.
+// One goroutine per device does this work (listRounds). "The lock" is Holds.mu.
 
 const (
-	// maxNamed is how many changed keys wait for one prefix of one device. After that the prefix is listed anew.
-	maxNamed = 256
-	// listPause is the least time between two rounds for one device. A key that it may not read costs a hook in each round in which
-	// it has changed.
-	listPause = 20 * time.Millisecond
-	// A list that has failed is tried again after leastRetry, and less often up to mostRetry.
-	leastRetry, mostRetry = time.Second, 16 * time.Second
+	// maxChangedKeys is how many changed keys may wait for one prefix of one device. Beyond that, the prefix is listed again.
+	maxChangedKeys = 256
+	// listInterval is the minimum time between two rounds for one device. A key that the device may not read costs a hook call in
+	// each round in which the key has changed.
+	listInterval = 20 * time.Millisecond
+	// A failed listing is retried with exponential backoff, from minRetryDelay to maxRetryDelay.
+	minRetryDelay, maxRetryDelay = time.Second, 16 * time.Second
 )
 
-// heldPrefix is a prefix that a device holds. The silo names the keys that the device may read and has not asked for. It
-// keeps no list of them. Follow is the device's request: the Prefix, and a Number that each answer repeats. Holds.mu guards
-// the fields that change.
+// heldPrefix is a prefix that a device holds. The silo announces the keys that the device may read and has not asked for. It
+// keeps no list of them. Follow is the device's request: the Prefix, and a Number that each answer repeats. Holds.mu guards the
+// fields that change.
 type heldPrefix struct {
 	device.Follow
 	holder *holder
 
-	allowed bool                // it is in Holds.heldPrefixes, and counts as a reader
-	stale   bool                // it is to be listed
-	named   map[string]struct{} // changed keys that the device has not been told yet
-	retry   *time.Timer
-	pause   time.Duration
+	allowed     bool                // it is in Holds.heldPrefixes, and counts as a reader
+	stale       bool                // it must be listed again
+	changedKeys map[string]struct{} // changed keys that have not been announced to the device yet
+	retry       *time.Timer
+	retryDelay  time.Duration
 }
 
-// follow begins to hold a prefix, or ends that if asked.Number is 0. The caller holds the lock.
-func (d *holder) follow(asked device.Follow) error {
-	d.unfollow(asked.Prefix)
-	if asked.Number == 0 {
+// follow starts holding a prefix, or stops holding it if request.Number is 0. The caller holds the lock.
+func (d *holder) follow(request device.Follow) error {
+	d.unfollow(request.Prefix)
+	if request.Number == 0 {
 		return nil
 	}
-	if len(d.follows) >= device.MaxPrefixes || len(asked.Prefix.Key()) > device.MaxPrefix {
+	if len(d.prefixes) >= device.MaxPrefixes || len(request.Prefix.Key()) > device.MaxPrefix {
 		return errOverLimit
 	}
 
-	if d.follows == nil {
-		d.follows = map[wire.ID]*heldPrefix{}
+	if d.prefixes == nil {
+		d.prefixes = map[wire.ID]*heldPrefix{}
 	}
 
-	d.follows[asked.Prefix] = &heldPrefix{Follow: asked, holder: d}
-	d.follows[asked.Prefix].relist()
+	d.prefixes[request.Prefix] = &heldPrefix{Follow: request, holder: d}
+	d.prefixes[request.Prefix].relist()
 	return nil
 }
 
 // unfollow ends the hold of a prefix. The caller holds the lock.
 func (d *holder) unfollow(prefix wire.ID) {
-	if f := d.follows[prefix]; f != nil {
+	if f := d.prefixes[prefix]; f != nil {
 		f.suspend()
 		if f.retry != nil {
 			f.retry.Stop()
 		}
-		delete(d.follows, prefix)
+		delete(d.prefixes, prefix)
 	}
 }
 
-func (f *heldPrefix) ended() bool { return f.holder.follows[f.Prefix] != f }
+func (f *heldPrefix) ended() bool { return f.holder.prefixes[f.Prefix] != f }
 
-// resume adds f to Holds.heldPrefixes, so that it hears of changed keys. That counts against Quota.Readers.
+// resume adds f to Holds.heldPrefixes, so that it is notified of changed keys. That counts against Quota.Readers.
 func (f *heldPrefix) resume() error {
 	h := f.holder.holds
 	h.mu.Lock()
@@ -89,7 +89,7 @@ func (f *heldPrefix) resume() error {
 		return nil
 	}
 
-	if err := f.holder.guest.sessionQuota.take(quota.Readers); err != nil {
+	if err := f.holder.guest.sessionQuota.acquire(quota.Readers); err != nil {
 		return err
 	}
 
@@ -105,11 +105,11 @@ func (f *heldPrefix) resume() error {
 func (f *heldPrefix) suspend() {
 	h := f.holder.holds
 	if f.allowed {
-		f.holder.guest.sessionQuota.give(quota.Readers)
+		f.holder.guest.sessionQuota.release(quota.Readers)
 	}
 
 	f.allowed = false
-	f.named = nil
+	f.changedKeys = nil
 	delete(h.heldPrefixes.Get(f.Prefix), f)
 
 	if len(h.heldPrefixes.Get(f.Prefix)) == 0 {
@@ -118,30 +118,30 @@ func (f *heldPrefix) suspend() {
 	}
 }
 
-// named is called when a replica reports that a variable under a held prefix has changed.
-func (h *Holds) named(id wire.ID) {
+// onKeyChanged is called when a replica reports that a variable under a held prefix has changed.
+func (h *Holds) onKeyChanged(id wire.ID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
 			switch {
-			case f.stale || f.holder.allowed(id): // The coming list has the key, or the device gets its deltas already.
-			case len(f.named) >= maxNamed:
+			case f.stale || f.holder.allowed(id): // The upcoming list will contain the key, or the device already receives its deltas.
+			case len(f.changedKeys) >= maxChangedKeys:
 				f.relist()
 			default:
-				if f.named == nil {
-					f.named = map[string]struct{}{}
+				if f.changedKeys == nil {
+					f.changedKeys = map[string]struct{}{}
 				}
-				f.named[id.Key()] = struct{}{}
+				f.changedKeys[id.Key()] = struct{}{}
 				f.holder.listSoon()
 			}
 		}
 	}
 }
 
-// missed is called when reports of replicas may have been lost. It has all prefixes listed anew.
-func (h *Holds) missed() {
+// onKeysMissed is called when reports of replicas may have been lost. It schedules all prefixes to be listed again.
+func (h *Holds) onKeysMissed() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for d := range h.holders {
@@ -149,23 +149,23 @@ func (h *Holds) missed() {
 	}
 }
 
-// The callers of the next four hold the lock.
+// The caller of each of the next four methods holds the lock.
 
 func (f *heldPrefix) relist() {
 	f.stale = true
-	f.named = nil
+	f.changedKeys = nil
 	f.holder.listSoon()
 }
 
 func (d *holder) relistAll() {
-	for _, f := range d.follows {
+	for _, f := range d.prefixes {
 		f.relist()
 	}
 }
 
-// relist has the prefixes of a variable listed anew.
+// relist schedules the prefixes that cover a variable to be listed again.
 func (d *holder) relist(id wire.ID) {
-	for prefix, f := range d.follows {
+	for prefix, f := range d.prefixes {
 		if device.Under(id, prefix) {
 			f.relist()
 		}
@@ -175,16 +175,16 @@ func (d *holder) relist(id wire.ID) {
 func (d *holder) listSoon() {
 	if !d.listing {
 		d.listing = true
-		go d.guarded(d.listRounds)
+		go d.runRecovering(d.listRounds)
 	}
 }
 
-// listRounds serves the prefixes of a device until none has news.
+// listRounds serves the prefixes of a device until none has anything new to send.
 func (d *holder) listRounds() {
 	ctx := d.guest.Session.Context()
 	for ctx.Err() == nil {
 		d.holds.mu.Lock()
-		due := slices.DeleteFunc(slices.Collect(maps.Values(d.follows)), func(f *heldPrefix) bool { return !f.stale && len(f.named) == 0 })
+		due := slices.DeleteFunc(slices.Collect(maps.Values(d.prefixes)), func(f *heldPrefix) bool { return !f.stale && len(f.changedKeys) == 0 })
 		d.listing = len(due) > 0
 		d.holds.mu.Unlock()
 
@@ -196,64 +196,64 @@ func (d *holder) listRounds() {
 			f.serve(ctx)
 		}
 
-		backoff.Sleep(ctx, listPause)
+		backoff.Sleep(ctx, listInterval)
 	}
 }
 
-// serve does one round for a prefix. It names all keys if the prefix is stale, and otherwise those that have changed.
+// serve does one round for a prefix. It announces all keys if the prefix is stale, and otherwise the keys that have changed.
 func (f *heldPrefix) serve(ctx context.Context) {
 	d := f.holder
 	h := f.holder.holds
 	h.mu.Lock()
-	whole, keys := f.stale, slices.Sorted(maps.Keys(f.named))
+	fullList, keys := f.stale, slices.Sorted(maps.Keys(f.changedKeys))
 	f.stale = false
-	f.named = nil
+	f.changedKeys = nil
 	h.mu.Unlock()
 
 	var err error
-	if whole {
+	if fullList {
 		keys, err = f.list(ctx)
 	}
 
-	unlisted := err != nil
-	if !unlisted {
-		err = f.name(ctx, keys)
+	listFailed := err != nil
+	if !listFailed {
+		err = f.announceKeys(ctx, keys)
 	}
 
-	// Only a whole list has an end, which tells the device that it knows all keys, or why not. A failed round of either sort
-	// leads to a new list, unless the prefix is denied.
+	// Only a full list ends with a final message, which tells the device that it knows all keys, or why it does not. A failed
+	// round of either sort leads to a new list, unless the prefix is denied.
 	end := &device.Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
 	if err != nil {
-		end.Reason, end.Denied = reasonOf(err), refuses(err)
-		end.TooMany = unlisted && !end.Denied && errors.Is(err, wire.ErrTooLarge)
+		end.Reason, end.Denied = reasonOf(err), isRefusal(err)
+		end.TooMany = listFailed && !end.Denied && errors.Is(err, wire.ErrTooLarge)
 	}
 
-	if whole {
+	if fullList {
 		d.send(session.Changes, &device.Message{Listed: end})
 	}
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if unlisted || f.ended() { // the list may have begun an interest after the end
+	if listFailed || f.ended() { // the listing may have registered an interest after the hold ended
 		f.suspend()
 	}
 
-	if err == nil && whole {
-		f.pause = 0
+	if err == nil && fullList {
+		f.retryDelay = 0
 	} else if err != nil && !end.Denied && !f.ended() {
 		f.retryLater()
 	}
 }
 
-// retryLater has the prefix listed anew after a pause. The caller holds the lock.
+// retryLater schedules the prefix to be listed again after a backoff delay. The caller holds the lock.
 func (f *heldPrefix) retryLater() {
 	if f.retry != nil {
 		return
 	}
 
-	f.pause = max(leastRetry, backoff.Next(f.pause, mostRetry))
-	f.retry = time.AfterFunc(f.pause, func() {
+	f.retryDelay = max(minRetryDelay, backoff.Next(f.retryDelay, maxRetryDelay))
+	f.retry = time.AfterFunc(f.retryDelay, func() {
 		f.holder.holds.mu.Lock()
 		defer f.holder.holds.mu.Unlock()
 		f.retry = nil
@@ -261,8 +261,8 @@ func (f *heldPrefix) retryLater() {
 	})
 }
 
-// list returns the keys of the prefix, if the device may hold it. The right to read each key is not enough: an application may rely
-// on keys that cannot be guessed.
+// list returns the keys of the prefix, if the device may hold it. Permission to read each key is not enough: an application may
+// rely on keys that cannot be guessed.
 func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	d, kind := f.holder, f.Prefix.Kind()
 	k := d.holds.config.Kinds[kind].Variable()
@@ -270,23 +270,23 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	case k == nil:
 		return nil, d.holds.unknownKind(kind)
 	case !k.Family || kind == record.Name:
-		return nil, wire.Denied(f.Prefix, errors.New("it is no family of the application"))
+		return nil, wire.Denied(f.Prefix, errors.New("it is not a family of the application"))
 	}
 
-	asking, cancel := context.WithTimeout(ctx, hookTime)
+	hookCtx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 
-	if err := undecided(asking, d.guest.MayRead(asking, wire.Reading{Variable: f.Prefix, Keys: true})); err != nil {
+	if err := undecidedIfTimedOut(hookCtx, d.guest.MayRead(hookCtx, wire.Reading{Variable: f.Prefix, Keys: true})); err != nil {
 		return nil, err
 	}
 	if err := f.resume(); err != nil {
 		return nil, err
 	}
 
-	// The ledger's deltas up to fed may have passed before resume. So only silos that have applied them may answer. For a
+	// The ledger's deltas up to fedPos may have been sent before resume. So only silos that have applied them may answer. For a
 	// type that keeps its removals, the list has the emptied keys too.
-	_, fed := d.holds.cutNow()
-	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fed, device.KeepsRemovals(k.Lattice.New()))
+	_, fedPos := d.holds.advanceCut()
+	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fedPos, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {
 		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key
 	}
@@ -296,13 +296,13 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 		found = maxHeld
 	}
 
-	d.guest.sessionQuota.worked(ctx, ticketWork+found*chunkWork)
+	d.guest.sessionQuota.chargeAndWait(ctx, ticketWork+found*chunkWork)
 	return keys, err
 }
 
-// name sends the device each of the keys that it may read and does not hold yet. It returns an error if a hook has not
-// decided.
-func (f *heldPrefix) name(ctx context.Context, keys []string) (unsure error) {
+// announceKeys sends the device each of the keys that it may read and does not hold yet. It returns an error if a hook could not
+// decide.
+func (f *heldPrefix) announceKeys(ctx context.Context, keys []string) (undecidedErr error) {
 	d := f.holder
 	for part := range slices.Chunk(keys, device.MaxListed) {
 		var ids []wire.ID
@@ -315,15 +315,15 @@ func (f *heldPrefix) name(ctx context.Context, keys []string) (unsure error) {
 		d.holds.mu.Unlock()
 
 		verdicts := slices.Repeat([]error{errNotAsked}, len(ids))
-		d.askEach(ids, func(i int, err error) { verdicts[i] = err })
-		d.guest.sessionQuota.worked(ctx, len(ids)*chunkWork)
+		d.authorizeEach(ids, func(i int, err error) { verdicts[i] = err })
+		d.guest.sessionQuota.chargeAndWait(ctx, len(ids)*chunkWork)
 
 		listed := &device.Listed{Prefix: f.Prefix, Number: f.Number}
 		for i, err := range verdicts {
 			if err == nil {
 				listed.Keys = append(listed.Keys, ids[i].Key())
-			} else if !refuses(err) {
-				unsure = errUndecidedKey
+			} else if !isRefusal(err) {
+				undecidedErr = errUndecidedKey
 			}
 		}
 
@@ -332,14 +332,14 @@ func (f *heldPrefix) name(ctx context.Context, keys []string) (unsure error) {
 		}
 	}
 
-	return unsure
+	return undecidedErr
 }
 
-// errUndecidedKey stands for the hook's error, which would name the key.
+// errUndecidedKey replaces the hook's error, which would reveal the key.
 var errUndecidedKey = errors.New("authorization has not decided about one of its keys")
 
-// worked counts work that no request has paid for, and waits for the principal's next turn.
-func (s *sessionQuota) worked(ctx context.Context, work int) {
+// chargeAndWait charges work that no request has paid for, and waits for the principal's next turn.
+func (s *sessionQuota) chargeAndWait(ctx context.Context, work int) {
 	if s != nil && work > 0 {
 		s.await(ctx, s.account.Work(int64(work), time.Now()))
 	}

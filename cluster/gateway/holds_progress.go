@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// The silo sends only maxLarge large variables at a time. So a device that is sent one must take leastProgress bytes in each
-// progressTime, which is about 17 kbit/s.
+// The silo sends only maxLarge large variables at a time. So a device that is sent one must read minProgressBytes bytes per
+// progressInterval, which is about 17 kbit/s.
 const (
-	progressTime  = time.Minute
-	leastProgress = 128 << 10
+	progressInterval = time.Minute
+	minProgressBytes = 128 << 10
 )
 
 var errSlow = errors.New("the device takes a large variable too slowly, and others wait for their turn")
 
-// demandProgress ends the session if it sends too little, until stop is called.
+// demandProgress closes the session if the device reads too slowly, until stop is called.
 func (d *holder) demandProgress() (stop func()) {
 	s := d.guest.Session
 	stopped := make(chan struct{})
 	before, _ := s.Bytes()
 	go func() {
-		t := time.NewTicker(progressTime)
+		t := time.NewTicker(progressInterval)
 		defer t.Stop()
 
 		for {
@@ -31,7 +31,7 @@ func (d *holder) demandProgress() (stop func()) {
 			}
 
 			sent, _ := s.Bytes()
-			if sent-before < leastProgress {
+			if sent-before < minProgressBytes {
 				s.Close(errSlow)
 				return
 			}

@@ -13,7 +13,7 @@ import (
 
 func TestLargeTransferMustMakeProgress(t *testing.T) {
 	t.Parallel()
-	for perMinute, want := range map[int]error{leastProgress / 2: errSlow, 2 * leastProgress: nil} {
+	for perMinute, want := range map[int]error{minProgressBytes / 2: errSlow, 2 * minProgressBytes: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			ours, theirs := session.Pipe()
 			s := session.New(ours, session.Config{})
@@ -25,11 +25,11 @@ func TestLargeTransferMustMakeProgress(t *testing.T) {
 
 			for range 3 * 4 {
 				_ = s.Notify(t.Context(), session.ServiceSync, session.Bulk, make([]byte, perMinute/4))
-				time.Sleep(progressTime / 4)
+				time.Sleep(progressInterval / 4)
 			}
 
 			stop()
-			time.Sleep(2 * progressTime)
+			time.Sleep(2 * progressInterval)
 			require.Equal(t, want, context.Cause(s.Context()))
 
 			s.Close(nil)

@@ -34,7 +34,7 @@ func TestEagerDeviceIsRejected(t *testing.T) {
 	}{
 		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}, errOverLimit},
 		"too many wants":   {&holder{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}, wire.ErrDecode},
-		"a second hand-in": {&holder{handing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errOverLimit},
+		"a second push":    {&holder{pushing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errOverLimit},
 		"too many changes": {&holder{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}, wire.ErrDecode},
 	} {
 		c.holder.holds = &Holds{}
@@ -46,7 +46,9 @@ func TestHoldsOfADeviceAreBounded(t *testing.T) {
 	t.Parallel()
 
 	d := &holder{holds: &Holds{}, guest: &Guest{}}
-	hold := func(i int) error { return d.allow(d.want(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil) }
+	hold := func(i int) error {
+		return d.applyVerdict(d.requestHold(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil)
+	}
 	for i := range maxHeld {
 		require.NoError(t, hold(i))
 	}

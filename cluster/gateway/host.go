@@ -17,9 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The Host is where all Handlers and Receptions of a silo meet. serve takes a connection whose login is checked, counts it
-// against the quotas, sends the welcome, lets each Part register its handlers, and starts the session. A silo that stops
-// calls Drain and then Close. revoke.go has the methods that end sessions and rights.
+// All Handlers and Receptions of a silo share one Host. serve takes a connection whose login is checked, counts it against the
+// quotas, sends the welcome, lets each Part register its handlers, and starts the session. A silo that shuts down calls Drain and
+// then Close. revoke.go has the methods that revoke sessions and permissions.
 
 // Host holds the sessions of one incarnation of a silo. Set its fields before the first use. Its methods may be called from
 // any goroutine.
@@ -27,15 +27,15 @@ type Host struct {
 	// Cluster is the cluster's id, and MaxMessage the silo's Config.MaxMessage.
 	Cluster    string
 	MaxMessage int
-	// Authorize and AuthorizeRead are those of the silo's Config.
+	// Authorize and AuthorizeRead come from the silo's Config.
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
 	Parts         []Part
-	// Quotas bounds what each principal takes. Default: nothing does.
+	// Quotas limits the resources that each principal uses. Default: no limits.
 	Quotas *Quotas
-	// Keys has the idempotency keys of visitors. The host closes it. A host with visitors requires it, and Quotas.
+	// Keys stores the idempotency keys of visitors. The host closes it. A host with visitors requires it, and Quotas.
 	Keys *idempotency.Store
-	// Errors hides what no session may see of an error. Default: nothing is hidden.
+	// Errors hides the parts of errors that no session may see. Default: nothing is hidden.
 	Errors *conceal.Filter
 	// Logins is told that a login has claims. It may be nil.
 	Logins *logins.Registry
@@ -43,10 +43,10 @@ type Host struct {
 	Logger *slog.Logger
 	// Activity counts the requests of sessions, and may keep the latest. It may be nil.
 	Activity *activity.Log
-	// KeepWorkers serves the calls of visitors on goroutines that stay until Close.
+	// KeepWorkers serves the calls of visitors on goroutines that are reused until Close.
 	KeepWorkers bool
 
-	light atomic.Int64 // calls whose weight no quota counts: see lightCalls
+	lightCallCount atomic.Int64 // the number of calls whose weight no quota counts: see maxLightCalls
 
 	mu        sync.Mutex
 	closed    bool
@@ -54,18 +54,18 @@ type Host struct {
 	revoked   revocations
 	rechecked recentVariables // the variables and views of recent rechecks
 	attached  sync.WaitGroup
-	closing   sync.Once
+	closeOnce sync.Once
 
-	spareCalls spareCalls
+	callPool callPool
 }
 
 var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting, stopping, or waiting for older silos to be upgraded"}
 
-// defaultEvery is how long a decision about a guest holds.
+// defaultEvery is the default of Config.Every: how long an authorization decision about a guest stays valid.
 const defaultEvery = 5 * time.Minute
 
-// Serve welcomes a node that has said hello on c, and starts its session. It closes c if it fails. Every is
-// Guest.Every; zero means five minutes.
+// Serve welcomes a node that has sent its hello on c, and starts its session. It closes c if it fails. The parameter every
+// becomes Guest.Every; zero means five minutes.
 func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, every time.Duration) (*Guest, error) {
 	return h.serve(ctx, c, checkedLogin{principal: principal, config: Config{Every: every}, revocations: h.revocationCount()})
 }
@@ -80,18 +80,18 @@ type checkedLogin struct {
 	sessionLimiter *sessionLimiter
 }
 
-func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Guest, err error) {
-	principal := a.principal
-	every := a.config.Every
+func (h *Host) serve(ctx context.Context, c session.Conn, checked checkedLogin) (_ *Guest, err error) {
+	principal := checked.principal
+	every := checked.config.Every
 	if every <= 0 {
 		every = defaultEvery
 	}
 
-	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked, Shown: h.Errors.Error}
-	sessionQuota, over := h.Quotas.open(ctx, principal)
-	if over != nil {
-		session.RefuseOverQuota(ctx, c, over)
-		return nil, over
+	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.logPanic, Shown: h.Errors.Error}
+	sessionQuota, overQuota := h.Quotas.open(ctx, principal)
+	if overQuota != nil {
+		session.RefuseOverQuota(ctx, c, overQuota)
+		return nil, overQuota
 	} else if sessionQuota != nil {
 		limits.Meter = sessionQuota
 		limits.Budget = sessionQuota
@@ -107,13 +107,13 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 	}()
 
 	g := &Guest{Principal: principal, Session: s, sessionQuota: sessionQuota, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
-	g.noBlocks = a.config.NoBlocks
-	g.blockTime = a.config.BlockTime
+	g.noTransactions = checked.config.NoBlocks
+	g.txnTimeout = checked.config.BlockTime
 	g.errors = h.Errors
 	g.activity = h.Activity
-	g.claims.Store(a.claims)
+	g.claims.Store(checked.claims)
 
-	if full := a.sessionLimiter.take(g); full != nil { // After its quota, so that what is refused or paced evicts nobody.
+	if full := checked.sessionLimiter.admit(g); full != nil { // After the quota, so that a session that is refused or paced evicts no other session.
 		session.Refuse(ctx, c, full)
 		return nil, full
 	}
@@ -121,18 +121,18 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, MaxMessage: h.MaxMessage}
 	for _, p := range h.Parts {
 		if holds, ok := p.(*Holds); ok {
-			welcome.Past, err = holds.welcome(ctx, g, a.seen)
+			welcome.Past, err = holds.welcome(ctx, g, checked.seen)
 		}
 	}
 
 	welcome.Now = time.Now().UnixNano()
 	if err != nil {
-		why := &session.Refused{Reason: session.Unavailable, Detail: h.Errors.Text(err.Error())}
-		session.Refuse(ctx, c, why)
-		return nil, why
+		refused := &session.Refused{Reason: session.Unavailable, Detail: h.Errors.Text(err.Error())}
+		session.Refuse(ctx, c, refused)
+		return nil, refused
 	}
 
-	if !h.add(g, a.revocations) { // Before the welcome, so that a silo that stops tells every welcomed node why.
+	if !h.add(g, checked.revocations) { // Before the welcome, so that a silo that shuts down tells every welcomed node the reason.
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}
@@ -162,17 +162,17 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 	return g, nil
 }
 
-// add lists a guest. It returns false if the host is closed, or the principal was revoked while its login was checked.
+// add registers a guest. It returns false if the host is closed, or the principal was revoked while its login was checked.
 func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.closed || h.revoked.since(g.Principal, revocations) { // The node tries again.
+	if h.closed || h.revoked.revokedSince(g.Principal, revocations) { // The node tries again.
 		return false
 	}
 
 	g.rechecked = &h.rechecked
-	if h.revoked.since(g.Principal, 0) { // Its hooks must see why it was revoked.
+	if h.revoked.revokedSince(g.Principal, 0) { // Its hooks must see the change that caused the revocation.
 		g.written.addAll(allVariables)
 	}
 	if h.guests == nil {
@@ -204,7 +204,7 @@ func (h *Host) logger() *slog.Logger {
 	return h.Logger
 }
 
-func (h *Host) panicked(service session.Service, value any, stack []byte) {
+func (h *Host) logPanic(service session.Service, value any, stack []byte) {
 	h.logger().Error("a handler of a session panicked", "service", service, "panic", value, "stack", string(stack))
 }
 
@@ -215,25 +215,26 @@ func (h *Host) Sessions() int {
 	return len(h.guests)
 }
 
-// drainTime is how long guests may take to finish what they have begun.
-const drainTime = 2 * time.Second
+// drainTimeout is how long guests may take to finish what they have begun.
+const drainTimeout = 2 * time.Second
 
-// Drain admits no more guests, and ends each session as soon as its calls and blocks have their answers. So a silo that
-// stops leaves no fate unknown. It waits for at most two seconds, or until ctx ends. Call Close afterwards.
+// Drain admits no more guests, and ends each session as soon as its calls and transactions have their answers. So a silo that
+// shuts down gracefully leaves no request with an unknown outcome. It waits for at most two seconds, or until ctx ends. Call
+// Close afterwards.
 func (h *Host) Drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTime)
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	h.mu.Lock()
 	h.closed = true
 
 	for g := range h.guests {
-		asked.Go(func() {
+		wg.Go(func() {
 			if g.visitor != nil {
 				g.visitor.drain(ctx)
 			} else {
-				_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // It ends whatever it says.
+				_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // The session is closed whatever the node answers.
 			}
 
 			g.Session.Close(errUnavailable)
@@ -241,11 +242,11 @@ func (h *Host) Drain(ctx context.Context) {
 	}
 	h.mu.Unlock()
 
-	asked.Wait()
+	wg.Wait()
 }
 
 // Close ends all sessions, waits until the parts have detached them, and closes the parts.
-func (h *Host) Close() { h.closing.Do(h.close) }
+func (h *Host) Close() { h.closeOnce.Do(h.close) }
 
 func (h *Host) close() {
 	h.mu.Lock()
@@ -256,7 +257,7 @@ func (h *Host) close() {
 	h.mu.Unlock()
 
 	h.attached.Wait()
-	h.spareCalls.close()
+	h.callPool.close()
 	if h.Keys != nil {
 		h.Keys.Close()
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What needs silos is tested in integration/sessions.
+// What needs silos is tested in integration/suites/sessions.
 
 func handlerWithoutSilo() *Handler {
 	return NewHandler(func(*http.Request) (string, error) { return "", nil }, func() *Host { return nil }, slog.New(slog.DiscardHandler))
@@ -29,7 +29,7 @@ func TestPlainPageIsNotOfASecureOrigin(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "https://shop.example/edge", nil)
 	for origin, allowed := range map[string]bool{"https://shop.example": true, "http://shop.example": false, "https://shop.example:8443": false} {
 		r.Header.Set("Origin", origin)
-		require.Equal(t, allowed, handlerWithoutSilo().allows(r), origin)
+		require.Equal(t, allowed, handlerWithoutSilo().allowsOrigin(r), origin)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	enter("d", "192.0.2.2:3")
 	require.Equal(t, "b", ended, "an address has half of the room")
 
-	l.greeted(a)
+	l.markGreeted(a)
 	enter("f", "192.0.2.4:1")
 	require.Equal(t, "bc", ended)
 
@@ -54,7 +54,7 @@ func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	enter("g", "192.0.2.5:1")
 	require.Equal(t, "bc", ended)
 	require.Equal(t, 4, l.all.Len())
-	require.Len(t, l.from, 4)
+	require.Len(t, l.byHost, 4)
 }
 
 func TestRequestsCountAsWhatTheyAre(t *testing.T) {
@@ -76,7 +76,7 @@ func TestLargeVariablesOfOnePrincipalLeaveTokens(t *testing.T) {
 		for _, principal := range append(slices.Repeat([]string{"bob"}, maxLarge), "ada") {
 			s, _ := q.open(t.Context(), principal)
 			go func() {
-				s.large(t.Context())
+				s.acquireLargeToken(t.Context())
 				got.Add(1)
 			}()
 		}
@@ -89,12 +89,12 @@ func TestLargeVariablesOfOnePrincipalLeaveTokens(t *testing.T) {
 func TestOperationsOfAnAttemptAreBounded(t *testing.T) {
 	t.Parallel()
 
-	c := &client{attempts: map[uint64]*attempt{1: {ctx: t.Context(), bytes: maxOperations - 1000}}}
+	c := &client{attempts: map[uint64]*attempt{1: {ctx: t.Context(), bytes: maxOperationBytes - 1000}}}
 	r := &protocol.Request{Op: protocol.Mutate, Block: 1, Body: make([]byte, 500)}
-	_, exit, err := c.enter(t.Context(), r)
+	_, exit, err := c.enterAttempt(t.Context(), r)
 	require.NoError(t, err)
 	exit()
-	_, _, err = c.enter(t.Context(), r)
+	_, _, err = c.enterAttempt(t.Context(), r)
 	require.ErrorIs(t, err, wire.ErrTooLarge)
 }
 

@@ -12,65 +12,66 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Grains cannot reach a client that has no listening port. So for each observer of such a client, the silo registers a
-// proxy: an observer of its own that forwards each call over the session. The client passes the proxy's reference to grains.
-// Proxies outlive their session by absenceTime, and the client's next session takes them over by showing their key. Package
-// remote has the client's side.
+// Grains cannot reach a client that has no listening port. So for each observer of such a client, the silo registers a proxy: an
+// observer of its own that forwards each call over the session. The client passes the proxy's reference to grains. Proxies
+// outlive their session by resumeTimeout, and the client's next session takes them over by presenting their key. Package remote
+// has the client's side.
 
 const (
 	// maxObservers bounds the observers of one guest.
 	maxObservers = 1024
-	// absenceTime is how long observers outlive their session. Other clients may be silent for as long.
-	absenceTime = 10 * time.Second
-	// maxKey bounds the key of a guest's observers, in bytes.
-	maxKey = 64
+	// resumeTimeout is how long observers outlive their session. Clients with a listening port may be unresponsive for the same
+	// time.
+	resumeTimeout = 10 * time.Second
+	// maxResumeKey bounds the key of a guest's observers, in bytes.
+	maxResumeKey = 64
 )
 
 // observerProxies has the proxies of all clients of a silo. The zero value is ready.
 type observerProxies struct {
-	mu     sync.Mutex
-	byKey  map[resumeKey]*proxySet
-	of     map[*Guest]*proxySet
-	closed bool
+	mu      sync.Mutex
+	byKey   map[resumeKey]*proxySet
+	byGuest map[*Guest]*proxySet
+	closed  bool
 }
 
-// resumeKey is what a later session must show to get the proxies of an earlier one. The client chooses the key.
+// resumeKey is what a later session must present to get the proxies of an earlier one. The client chooses the key.
 type resumeKey struct{ principal, key string }
 
 // proxySet is the proxies of one client. observerProxies.mu guards it.
 type proxySet struct {
 	resumeKey
-	stops  map[uint64]func() // ends each proxy, by the client's number of its observer
-	guest  *Guest
-	next   chan struct{} // closed when another guest takes the set over
-	expiry *time.Timer   // runs while the guest's session is over
+	stops     map[uint64]func() // stops each proxy, by the number that the client gave its observer
+	guest     *Guest
+	takenOver chan struct{} // closed when another guest takes the set over
+	expiry    *time.Timer   // runs after the guest's session has ended
 }
 
-// observer is the handler of ServiceObservers.
-func (c *client) observer(_ context.Context, r *protocol.Request) (reply protocol.Reply) {
-	d := &c.observerProxies
-	who := resumeKey{c.guest.Principal, r.Key}
-	d.mu.Lock()
-	defer d.mu.Unlock()
+// serveObservers is the handler of ServiceObservers.
+func (c *client) serveObservers(_ context.Context, r *protocol.Request) (reply protocol.Reply) {
+	proxies := &c.observerProxies
+	key := resumeKey{c.guest.Principal, r.Key}
+	proxies.mu.Lock()
+	defer proxies.mu.Unlock()
 
-	if d.closed || c.guest.Session.Context().Err() != nil { // It may have been detached already.
+	if proxies.closed || c.guest.Session.Context().Err() != nil { // It may have been detached already.
 		return protocol.Reply{Error: session.ErrOffline}
 	}
 
-	switch g := d.of[c.guest]; r.Op {
+	switch set := proxies.byGuest[c.guest]; r.Op {
 	case protocol.Observe:
-		reply.Observer, reply.Error = d.observe(c.silo.Observers, c.guest, who, r.Observer)
+		reply.Observer, reply.Error = proxies.observe(c.silo.Observers, c.guest, key, r.Observer)
 	case protocol.Forget:
-		if g != nil && g.stops[r.Observer] != nil {
-			g.stops[r.Observer]()
-			delete(g.stops, r.Observer)
+		if set != nil && set.stops[r.Observer] != nil {
+			set.stops[r.Observer]()
+			delete(set.stops, r.Observer)
 		}
 	case protocol.Resume:
-		// The proxies have ended, or this session has made others. A session has one set.
-		if earlier := d.byKey[who]; earlier == nil || g != nil && g != earlier {
+		// Either the proxies have ended, or this session has already created others. A session has only one set.
+		if earlier := proxies.byKey[key]; earlier == nil || set != nil && set != earlier {
 			reply.Status = protocol.Gone
 		} else {
-			d.give(earlier, c.guest)
+			proxies.transfer(earlier, c.guest)
 		}
 	default:
 		return unsupported(r)
@@ -79,61 +80,61 @@ func (c *client) observer(_ context.Context, r *protocol.Request) (reply protoco
 	return reply
 }
 
-// observe makes a proxy. The caller holds mu.
-func (d *observerProxies) observe(host wire.ObserverHost, guest *Guest, who resumeKey, number uint64) (ref wire.ObserverRef, err error) {
-	g := d.of[guest]
-	if g == nil {
-		if len(who.key) > maxKey || d.byKey[who] != nil {
+// observe creates a proxy. The caller holds mu.
+func (p *observerProxies) observe(host wire.ObserverHost, guest *Guest, key resumeKey, number uint64) (ref wire.ObserverRef, err error) {
+	set := p.byGuest[guest]
+	if set == nil {
+		if len(key.key) > maxResumeKey || p.byKey[key] != nil {
 			return ref, fmt.Errorf("the key of the observers is too long, or taken: %w", wire.ErrNotExecuted)
 		}
 
-		if d.byKey == nil {
-			d.byKey = map[resumeKey]*proxySet{}
-			d.of = map[*Guest]*proxySet{}
+		if p.byKey == nil {
+			p.byKey = map[resumeKey]*proxySet{}
+			p.byGuest = map[*Guest]*proxySet{}
 		}
 
-		g = &proxySet{resumeKey: who, stops: map[uint64]func(){}, guest: guest, next: make(chan struct{})}
-		d.byKey[who], d.of[guest] = g, g
+		set = &proxySet{resumeKey: key, stops: map[uint64]func(){}, guest: guest, takenOver: make(chan struct{})}
+		p.byKey[key], p.byGuest[guest] = set, set
 	}
 
 	switch {
-	case g.stops[number] != nil:
+	case set.stops[number] != nil:
 		return ref, fmt.Errorf("there is an observer %d already: %w", number, wire.ErrNotExecuted)
-	case len(g.stops) >= maxObservers:
+	case len(set.stops) >= maxObservers:
 		return ref, fmt.Errorf("the client has %d observers. Stop some: %w", maxObservers, wire.ErrOverloaded)
 	}
 
-	if err := guest.sessionQuota.take(quota.Readers); err != nil {
+	if err := guest.sessionQuota.acquire(quota.Readers); err != nil {
 		return ref, err
 	}
 
 	ref, stop, err := host.Observe(func(ctx context.Context, t wire.Told) error {
-		d.forward(ctx, g, &protocol.Request{Observer: number, Body: t.Append(nil)})
+		p.forward(ctx, set, &protocol.Request{Observer: number, Body: t.Append(nil)})
 		return nil
 	})
 
 	sessionQuota := guest.sessionQuota
 	if err != nil {
-		sessionQuota.give(quota.Readers)
+		sessionQuota.release(quota.Readers)
 		return ref, err
 	}
 
-	g.stops[number] = sync.OnceFunc(func() {
+	set.stops[number] = sync.OnceFunc(func() {
 		stop()
-		sessionQuota.give(quota.Readers)
+		sessionQuota.release(quota.Readers)
 	})
 
 	return ref, nil
 }
 
-// forward sends a call to the guest that has the set. If its session has ended, forward waits for the next, and further
+// forward sends a call to the guest that owns the set. If its session has ended, forward waits for the next session, and further
 // calls queue behind it.
-func (d *observerProxies) forward(ctx context.Context, g *proxySet, r *protocol.Request) {
+func (p *observerProxies) forward(ctx context.Context, set *proxySet, r *protocol.Request) {
 	for {
-		d.mu.Lock()
-		guest := g.guest
-		next := g.next
-		d.mu.Unlock()
+		p.mu.Lock()
+		guest := set.guest
+		next := set.takenOver
+		p.mu.Unlock()
 
 		if guest.Session.Notify(ctx, session.ServiceObservers, session.Changes, r.Append(nil)) == nil {
 			return
@@ -147,79 +148,79 @@ func (d *observerProxies) forward(ctx context.Context, g *proxySet, r *protocol.
 	}
 }
 
-// give moves a set to a guest, and closes the earlier session. The caller holds mu.
-func (d *observerProxies) give(g *proxySet, guest *Guest) {
-	if g.guest == guest {
+// transfer moves a set to a guest, and closes the earlier session. The caller holds mu.
+func (p *observerProxies) transfer(set *proxySet, guest *Guest) {
+	if set.guest == guest {
 		return
 	}
 
-	if g.expiry != nil {
-		g.expiry.Stop()
+	if set.expiry != nil {
+		set.expiry.Stop()
 	}
 
-	g.guest.Session.Close(nil) // This silo may not have noticed yet that its link is cut.
-	delete(d.of, g.guest)
-	close(g.next)
-	g.guest = guest
-	g.next = make(chan struct{})
-	g.expiry = nil
-	d.of[guest] = g
+	set.guest.Session.Close(nil) // This silo may not have noticed yet that the connection is broken.
+	delete(p.byGuest, set.guest)
+	close(set.takenOver)
+	set.guest = guest
+	set.takenOver = make(chan struct{})
+	set.expiry = nil
+	p.byGuest[guest] = set
 }
 
-// leave notes that a guest's session has ended. Its proxies end after absenceTime, unless another session takes them.
-func (d *observerProxies) leave(guest *Guest) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+// leave records that a guest's session has ended. Its proxies end after resumeTimeout, unless another session takes them over.
+func (p *observerProxies) leave(guest *Guest) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
-	g := d.of[guest]
-	if g == nil {
+	set := p.byGuest[guest]
+	if set == nil {
 		return
 	}
 
-	delete(d.of, guest)
-	g.expiry = time.AfterFunc(absenceTime, func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		if g.guest == guest {
-			d.end(g)
+	delete(p.byGuest, guest)
+	set.expiry = time.AfterFunc(resumeTimeout, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if set.guest == guest {
+			p.end(set)
 		}
 	})
 }
 
 // end ends the proxies of a set. The caller holds mu.
-func (d *observerProxies) end(g *proxySet) {
-	if g.expiry != nil {
-		g.expiry.Stop()
+func (p *observerProxies) end(set *proxySet) {
+	if set.expiry != nil {
+		set.expiry.Stop()
 	}
 
-	for _, stop := range g.stops {
+	for _, stop := range set.stops {
 		stop()
 	}
 
-	if d.byKey[g.resumeKey] == g {
-		delete(d.byKey, g.resumeKey)
+	if p.byKey[set.resumeKey] == set {
+		delete(p.byKey, set.resumeKey)
 	}
 }
 
-// revoke ends the proxies of the principals whose sessions have ended.
-func (d *observerProxies) revoke(is func(principal string) bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+// revoke ends the proxies of the principals for which isRevoked returns true.
+func (p *observerProxies) revoke(isRevoked func(principal string) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
-	for who, g := range d.byKey {
-		if is(who.principal) {
-			delete(d.of, g.guest)
-			d.end(g)
+	for key, set := range p.byKey {
+		if isRevoked(key.principal) {
+			delete(p.byGuest, set.guest)
+			p.end(set)
 		}
 	}
 }
 
-func (d *observerProxies) close() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (p *observerProxies) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
-	d.closed = true
-	for _, g := range d.byKey {
-		d.end(g)
+	p.closed = true
+	for _, g := range p.byKey {
+		p.end(g)
 	}
 }

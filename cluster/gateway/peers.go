@@ -17,32 +17,33 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Tickets are derived from the cluster's key, the principal, its epoch and the day, so every silo issues the same ones and
-// stores none. A new epoch ends all tickets of a principal. The silo remembers which sessions have asked for a ticket, to
-// tell them when it has ended (renew). peers_signal.go passes the signals on.
+// Tickets are derived from the cluster's key, the principal, its epoch and the day, so every silo issues the same tickets and
+// stores none. A new epoch revokes all tickets of a principal. The silo remembers which sessions have asked for a ticket, to tell
+// them when it is revoked (renew). peers_signal.go forwards the signals.
 
-// Peers is the [Part] by which the devices of one principal find and trust each other. It gives tickets, and passes on
-// signals. A guest without a principal gets neither: all such guests would be peers.
+// Peers is the [Part] by which the devices of one principal find and trust each other. It issues tickets and forwards signals. A
+// guest without a principal gets neither: all such guests would be peers.
 type Peers struct {
 	// Cluster is the cluster's id.
 	Cluster string
 	// Key returns the cluster's secret key, which is the same on all silos.
 	Key func(context.Context) ([]byte, error)
-	// Epoch returns what changes whenever the tickets of a principal end; nothing if they never have. It may be nil.
+	// Epoch returns a value that changes whenever the tickets of a principal are revoked, and is empty if they never were. It may
+	// be nil.
 	Epoch func(ctx context.Context, principal string) ([]byte, error)
-	// Refused ends the tickets of a principal, because a login that has one was refused. It runs on a goroutine of its
+	// Refused revokes the tickets of a principal, because a login that has a ticket was refused. It runs on a goroutine of its
 	// own, and returns when ctx ends. It may be nil.
 	Refused func(ctx context.Context, principal string)
-	// Relay passes a message to [Peers.Relayed] of all other silos, at most once and in order. It must not wait.
+	// Relay passes a message to [Peers.Relayed] of all other silos, at most once and in order. It must not block.
 	Relay func([]byte)
 
 	mu             sync.Mutex
 	signalSessions map[string][]*signalSession // by principal
 	// ticketHolders are the guests that have asked for a ticket, by principal, and whether each can be told to ask again.
 	ticketHolders map[string]map[*Guest]bool
-	life          context.Context // of the calls of Refused; nil before the first
-	end           context.CancelFunc
-	ending        backoff.Tasks
+	ctx           context.Context // the context of the calls of Refused; nil before the first call
+	cancel        context.CancelFunc
+	refusedTasks  backoff.Tasks
 }
 
 var errAnonymous = fmt.Errorf("a session without a principal has no peers. Log in: %w", wire.ErrDenied)
@@ -54,8 +55,8 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 			return nil, errAnonymous
 		}
 
-		// A request that is not empty says that the device understands the notification of renew.
-		p.addTicketHolder(g, len(listens) > 0) // Before the epoch is read, so that the guest hears of the next.
+		// A non-empty request means that the device understands the notification that renew sends.
+		p.addTicketHolder(g, len(listens) > 0) // Before the epoch is read, so that the guest is notified of the next epoch.
 		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster's key for peers: %w", err)
@@ -69,14 +70,14 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 	}
 
 	s := &signalSession{guest: g}
-	g.Session.HandleNotify(session.ServiceSignal, func(b []byte) error { return p.signalled(s, b) })
+	g.Session.HandleNotify(session.ServiceSignal, func(b []byte) error { return p.handleSignal(s, b) })
 	return func() {
 		p.leave(s)
 		p.dropTicketHolder(g)
 	}
 }
 
-// keyOf returns what the present tickets of a principal are derived from.
+// keyOf returns the key from which the current tickets of a principal are derived.
 func (p *Peers) keyOf(ctx context.Context, principal string) ([]byte, error) {
 	key, err := p.Key(ctx)
 	if err != nil || p.Epoch == nil {
@@ -105,61 +106,61 @@ func (p *Peers) addTicketHolder(g *Guest, listens bool) {
 	p.ticketHolders[g.Principal][g] = listens
 }
 
-// dropTicketHolder notes that a session has ended. If its login was refused, its ticket ends too.
+// dropTicketHolder records that a session has ended. If its login was refused, its ticket is revoked too.
 func (p *Peers) dropTicketHolder(g *Guest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	all := p.ticketHolders[g.Principal]
-	_, hasTicket := all[g]
-	delete(all, g)
+	holders := p.ticketHolders[g.Principal]
+	_, hasTicket := holders[g]
+	delete(holders, g)
 
-	if len(all) == 0 {
+	if len(holders) == 0 {
 		delete(p.ticketHolders, g.Principal)
 	}
 
-	if !hasTicket || !g.refused.Load() || p.Refused == nil {
+	if !hasTicket || !g.loginRefused.Load() || p.Refused == nil {
 		return
 	}
 
-	if p.life == nil {
-		p.life, p.end = context.WithCancel(context.Background())
+	if p.ctx == nil {
+		p.ctx, p.cancel = context.WithCancel(context.Background())
 	}
 
-	life := p.life
-	p.ending.TryGo(func() { p.Refused(life, g.Principal) })
+	ctx := p.ctx
+	p.refusedTasks.TryGo(func() { p.Refused(ctx, g.Principal) })
 }
 
 var errNewTicket = errors.New("the ticket for peers has ended, and the next session brings another")
 
-// renew has the devices of a principal ask for a new ticket. A device of an earlier release asks only in a new session, so
-// its session is closed.
+// renew makes the devices of a principal ask for a new ticket. A device of an earlier release asks only in a new session, so its
+// session is closed.
 func (p *Peers) renew(principal string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	for g, listens := range p.ticketHolders[principal] {
 		if s := g.Session; listens {
-			go func() { _ = s.Notify(s.Context(), session.ServiceTicket, session.Control, []byte{1}) }() // It ends with the session.
+			go func() { _ = s.Notify(s.Context(), session.ServiceTicket, session.Control, []byte{1}) }() // The goroutine ends with the session.
 		} else {
 			s.Close(errNewTicket)
 		}
 	}
 }
 
-// Close ends the calls of Refused, and waits for them.
+// Close cancels the calls of Refused, and waits for them.
 func (p *Peers) Close() {
-	p.ending.Close()
+	p.refusedTasks.Close()
 	p.mu.Lock()
-	if p.end != nil {
-		p.end()
+	if p.cancel != nil {
+		p.cancel()
 	}
 	p.mu.Unlock()
 
-	p.ending.Wait()
+	p.refusedTasks.Wait()
 }
 
-// issueTicket derives a ticket, so that silos keep nothing for it.
+// issueTicket derives a ticket, so that silos do not have to store it.
 func issueTicket(key []byte, cluster, principal string, today peering.Day) *peering.Ticket {
 	derive := func(purpose string, day peering.Day) [32]byte {
 		mac := hmac.New(sha256.New, key)

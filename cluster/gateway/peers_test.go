@@ -133,7 +133,7 @@ func TestPeerSignalsAreBounded(t *testing.T) {
 			a.say(b.id, "fast")
 		}
 		require.Len(t, b.heard, signalBurst)
-		time.Sleep(3 * signalsEvery) // of the bubble's clock
+		time.Sleep(3 * signalInterval) // of the bubble's clock
 		for range 10 {
 			a.say(b.id, "later")
 		}
@@ -153,6 +153,6 @@ func TestPeerSignalsAreBounded(t *testing.T) {
 		for range 2 * signalBurst {
 			one.deliver("carol", peering.Signal{To: a.id}, nil)
 		}
-		require.Len(t, stuck.waiting, signalBurst)
+		require.Len(t, stuck.queue, signalBurst)
 	})
 }

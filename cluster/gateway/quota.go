@@ -12,36 +12,37 @@ import (
 )
 
 // This file has the limits that applications set, and their defaults. Package quota does the counting, in one account for
-// each principal. quota_session.go charges a session's work to that account, and quota_handin.go the changes of a device.
+// each principal. quota_session.go charges a session's work to that account, and quota_push.go the changes of a device.
 
-// Quota bounds what the sessions of one principal take of one silo. The zero value works.
+// Quota limits the resources that the sessions of one principal use on one silo. The zero value works.
 //
-// A positive field is a strict limit, and a negative one turns the limit off. With zero, the principal has the share that
-// the field names. Beyond that it borrows, from a spare that all principals have in common. A request that is too much gets
-// a *grains.OverQuota. Changes of a device wait on the device.
+// A positive field is a strict limit, and a negative one turns the limit off. With zero, the principal has the share that the
+// field's comment states. Beyond its share it borrows from a spare pool that all principals have in common. A request that
+// exceeds a quota gets a *grains.OverQuota. Changes of a device wait on the device.
 type Quota struct {
-	// Sessions bounds its sessions. Share: 64. It borrows until the handler is full; then it gives way to others.
+	// Sessions bounds its sessions. Share: 64. The principal borrows until the handler is full, and then loses sessions to other
+	// principals.
 	//
 	// In a full handler, the principal with the most sessions loses its newest.
 	Sessions int
-	// Calls bounds its requests that wait or run, and apart from these its atomic blocks. Bytes bounds their size. Share: a
-	// 16th of Config.Calls, and of Config.CallBytes. Spare: half of these, divided by the number of silos.
+	// Calls bounds its requests that wait or run, and separately its transactions. Bytes bounds their size. Share: a 16th of
+	// Config.Calls, and of Config.CallBytes. Spare: half of those two settings, divided by the number of silos.
 	//
 	// By default the shares are 1,024 and 8 MiB, and the spares 8,192 and 64 MiB before that division.
 	Calls, Bytes int
-	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. The silo's copy of each
-	// variable that it watches or queries by Silo.API counts once. Share: 64 MiB. Spare: 512 MiB.
+	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. The silo's copy of each variable that
+	// it watches or queries through Silo.API counts once. Share: 64 MiB. Spare: 512 MiB.
 	//
 	// An answer that does not fit becomes grains.ErrUnknown, and a device connects again.
 	Memory int
-	// Rate bounds its requests and hand-ins in a second. Default: no limit.
+	// Rate bounds its requests and pushes per second. Default: no limit.
 	//
-	// While others make requests too, the principal is paced, as far as the silo's processors do not keep up. It can still
-	// begin 100 requests a second for each processor, or Rate if that is more. Each 16 KiB that it moves count as a request.
-	// A negative Rate turns that off too.
+	// While other principals make requests too, the principal is paced (throttled) to the extent that the silo's CPUs do not keep
+	// up. It can still begin 100 requests per second per CPU, or Rate if that is more. Each 16 KiB that it transfers counts as a
+	// request. A negative Rate turns pacing off too.
 	//
-	// Paced requests wait, and are not refused; martinelli_quota_paced_seconds_total sums the waits. The principal also gets twice
-	// as many as the others have on average. Only the sessions of other principals start pacing.
+	// Paced requests wait, and are not refused; martinelli_quota_paced_seconds_total sums the waits. The principal also gets
+	// twice as many requests as the other principals make on average. Only the sessions of other principals start pacing.
 	Rate int
 	// Readers bounds its observers, its watches of variables, and the views that it follows. Share: 1,024. Spare: 65,536.
 	//
@@ -49,34 +50,34 @@ type Quota struct {
 	Readers int
 	// Held bounds the variables that its devices hold. Share: 65,536. Spare: 2,097,152.
 	Held int
-	// Entries bounds how often in a minute it gets a number for its ids, or asks for an outcome. Each is an entry of the
-	// ledger. Share: 12,000. Spare: none.
+	// Entries bounds how often per minute it gets a number for its ids, or asks for an outcome. Each is an entry of the ledger.
+	// Share: 12,000. Spare: none.
 	//
-	// One session gets 10 numbers a second.
+	// One session gets 10 numbers per second.
 	Entries int
-	// Devices bounds its devices that the ledger remembers, and Stored the bytes that the ledger keeps for them. Both count in
-	// the whole cluster. Shares: 1,024 and 32 MiB. It borrows until the ledger keeps 256 MiB for it, or 1 GiB for all.
+	// Devices bounds its devices that the ledger remembers, and Stored the bytes that the ledger keeps for them. Both are counted
+	// across the whole cluster. Shares: 1,024 and 32 MiB. It borrows until the ledger keeps 256 MiB for it, or 1 GiB for all.
 	//
 	// Beyond Devices, the changes of a new device wait. The ledger forgets a device 400 days after its last change. Beyond Stored,
 	// changes that need a new receipt wait, unless they let the ledger forget as many bytes of older ones. Apart from the
 	// receipts, each idempotency key counts against Stored with 128 bytes and its answer.
 	Devices, Stored int
-	// Written bounds the bytes of its changes of variables and of its events in a day. Share: 256 MiB. It borrows until the silo's disk is
-	// nearly full.
+	// Written bounds the bytes of its changes of variables and of its events per day. Share: 256 MiB. It borrows until the silo's
+	// disk is nearly full.
 	//
-	// Nearly full means that less than a tenth of the disk, and less than 8 GiB, is free. Each silo counts by itself, and begins
-	// anew when it starts.
+	// Nearly full means that less than a tenth of the disk, and less than 8 GiB, is free. Each silo counts separately, and begins
+	// from zero when it starts.
 	Written int64
 }
 
-// or returns the limits of q, and those of d where q has none.
-func (q Quota) or(d Quota) quota.Amounts {
+// withDefaults returns the limits of q, with those of defaults in place of zero fields.
+func (q Quota) withDefaults(defaults Quota) quota.Amounts {
 	or := func(a, b int) int64 { return int64(cmp.Or(a, b)) }
 	return quota.Amounts{
-		quota.Sessions: or(q.Sessions, d.Sessions), quota.Calls: or(q.Calls, d.Calls), quota.Blocks: or(q.Calls, d.Calls),
-		quota.Bytes: or(q.Bytes, d.Bytes), quota.Memory: or(q.Memory, d.Memory), quota.Rate: or(q.Rate, d.Rate),
-		quota.Readers: or(q.Readers, d.Readers), quota.Held: or(q.Held, d.Held), quota.Entries: or(q.Entries, d.Entries),
-		quota.Devices: or(q.Devices, d.Devices), quota.Stored: or(q.Stored, d.Stored), quota.Written: cmp.Or(q.Written, d.Written),
+		quota.Sessions: or(q.Sessions, defaults.Sessions), quota.Calls: or(q.Calls, defaults.Calls), quota.Blocks: or(q.Calls, defaults.Calls),
+		quota.Bytes: or(q.Bytes, defaults.Bytes), quota.Memory: or(q.Memory, defaults.Memory), quota.Rate: or(q.Rate, defaults.Rate),
+		quota.Readers: or(q.Readers, defaults.Readers), quota.Held: or(q.Held, defaults.Held), quota.Entries: or(q.Entries, defaults.Entries),
+		quota.Devices: or(q.Devices, defaults.Devices), quota.Stored: or(q.Stored, defaults.Stored), quota.Written: cmp.Or(q.Written, defaults.Written),
 	}
 }
 
@@ -86,13 +87,13 @@ type QuotasConfig struct {
 	Each             Quota
 	Of               func(principal string) Quota
 	Calls, CallBytes int
-	// Silos returns how many silos are alive, and DiskFull whether the disk is nearly full. Neither may wait.
+	// Silos returns how many silos are alive, and DiskFull whether the disk is nearly full. Neither may block.
 	Silos    func() int
 	DiskFull func() bool
 	// Ledger is the silo's replica of ledger 0.
 	Ledger *commit.Ledger
 	Logger *slog.Logger
-	// Simulated says that time may be simulated. The silo then never counts as busy.
+	// Simulated means that time may be simulated. The silo then never counts as busy.
 	Simulated bool
 }
 
@@ -103,7 +104,7 @@ type Quotas struct {
 	paced  atomic.Int64 // nanoseconds
 }
 
-// NewQuotas returns accounts in which nothing is taken.
+// NewQuotas returns accounts with no usage.
 func NewQuotas(c QuotasConfig) *Quotas {
 	q := &Quotas{config: c}
 	calls := int64(max(c.Calls/16, 16))
@@ -115,23 +116,23 @@ func NewQuotas(c QuotasConfig) *Quotas {
 
 	processors := int64(runtime.GOMAXPROCS(0))
 
-	// While it is paced, a principal still gets Pace requests a second, and runs Places of them at a time.
+	// While it is paced, a principal still gets Pace requests per second, and runs up to Places requests at a time.
 	q.book.Spare = q.spare
 	q.book.Pace = 100 * processors
 	q.book.Places = 4 * processors
 
 	if !c.Simulated {
-		q.book.Busy = new(scheduler).busy
+		q.book.Busy = new(cpuMonitor).busy
 	}
 
 	return q
 }
 
-// spare returns how much of a resource all principals together may borrow beyond their shares. For Written it only says
+// spare returns how much of a resource all principals together may borrow beyond their shares. For Written it only indicates
 // whether they may borrow at all.
 func (q *Quotas) spare(r quota.Resource) int64 {
 	switch c := &q.config; r {
-	case quota.Calls, quota.Blocks: // What is borrowed at all silos may go to the grains of one.
+	case quota.Calls, quota.Blocks: // The calls that are borrowed at all silos may go to the grains of one silo.
 		return int64(c.Calls / 2 / max(c.Silos(), 1))
 	case quota.Bytes:
 		return int64(c.CallBytes / 2 / max(c.Silos(), 1))
@@ -152,17 +153,17 @@ func (q *Quotas) spare(r quota.Resource) int64 {
 	return 0
 }
 
-// QuotaStats are the figures of [Quotas].
+// QuotaStats are the statistics of [Quotas].
 type QuotaStats struct {
-	// Principals is how many have an account.
+	// Principals is the number of principals that have an account.
 	Principals int
 	// Refused counts refusals by the field of Quota.
 	Refused map[string]uint64
-	// Paced is the sum of the times that requests and sessions have waited, because others competed.
+	// Paced is the total time that requests and sessions have waited because other principals competed with them.
 	Paced time.Duration
 }
 
-// Stats returns the figures. Those of nil are zero.
+// Stats returns the statistics. They are zero if q is nil.
 func (q *Quotas) Stats() QuotaStats {
 	if q == nil {
 		q = new(Quotas)

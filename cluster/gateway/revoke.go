@@ -12,21 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The application takes rights away by Silo.Revoke and Silo.Recheck. Each silo then gets an order, and calls a method of
-// this file. EndSessions closes a principal's sessions. Recheck stops sending one variable or view until the hook has
-// allowed it again. Both must also catch a login or a hook whose check began before the order: see revocations, and
-// errDoubted.
+// The application revokes permissions with Silo.Revoke and Silo.Recheck. Each silo then receives a command, and calls a method in
+// this file. EndSessions closes a principal's sessions. Recheck stops sending one variable or view until the hook has allowed it
+// again. Both must also catch a login or a hook whose check began before the command: see revocations and errRechecked.
 
 var errRevoked = errors.New("the application has revoked the sessions of this principal")
 
-// revocations numbers the calls of EndSessions. A login notes count before it is checked, and is not admitted if its
-// principal's entry is higher afterwards. Host.mu guards it.
+// revocations numbers the calls of EndSessions. A login reads count before it is checked, and is not admitted if its principal's
+// entry is higher afterwards. Host.mu guards it.
 type revocations struct {
 	count uint64
 	last  map[uint64]uint64 // by the hash of a principal, the count at its last revocation; only recent ones
 }
 
-// revocationCount is what a login notes before it is checked. The host may be nil.
+// revocationCount returns the count that a login reads before it is checked. The host may be nil.
 func (h *Host) revocationCount() uint64 {
 	if h == nil {
 		return 0
@@ -38,37 +37,37 @@ func (h *Host) revocationCount() uint64 {
 	return h.revoked.count
 }
 
-// since says whether a principal was revoked after a count.
-func (r *revocations) since(principal string, count uint64) bool {
-	return max(r.last[HashOf(principal)], r.last[everybody]) > count
+// revokedSince reports whether a principal was revoked after a count.
+func (r *revocations) revokedSince(principal string, count uint64) bool {
+	return max(r.last[HashOf(principal)], r.last[allPrincipals]) > count
 }
 
-// HashOf returns what stands for a name in the revocations that linked regions store. Two names with one hash are revoked
-// together, which only costs one of them a new session.
-func HashOf(name string) uint64 { return max(xxh3.HashString(name), everybody+1) }
+// HashOf returns the hash that represents a name in the revocations that linked regions store. Two names with the same hash are
+// revoked together, which only costs one of them a new session.
+func HashOf(name string) uint64 { return max(xxh3.HashString(name), allPrincipals+1) }
 
-// everybody stands for all principals among their hashes.
-const everybody = 0
+// allPrincipals is the hash value that represents all principals.
+const allPrincipals = 0
 
-// EndSessions ends the sessions of a principal, also those that are about to begin, and the observers that it could resume.
+// EndSessions ends the sessions of a principal, including those that are about to begin, and the observers that it could resume.
 func (h *Host) EndSessions(principal string) { h.EndHashed(map[uint64]bool{HashOf(principal): true}) }
 
 // EndAllSessions is EndSessions for all principals.
-func (h *Host) EndAllSessions() { h.EndHashed(map[uint64]bool{everybody: true}) }
+func (h *Host) EndAllSessions() { h.EndHashed(map[uint64]bool{allPrincipals: true}) }
 
-// EndHashed is EndSessions for the principals with some hashes. It keeps the map.
+// EndHashed is EndSessions for the principals with the given hashes. It retains the map.
 func (h *Host) EndHashed(hashes map[uint64]bool) {
-	is := func(principal string) bool { return hashes[everybody] || hashes[HashOf(principal)] }
-	h.endSessions(hashes, is)
+	isRevoked := func(principal string) bool { return hashes[allPrincipals] || hashes[HashOf(principal)] }
+	h.endSessions(hashes, isRevoked)
 
 	for _, p := range h.Parts {
 		if c, ok := p.(*Clients); ok {
-			c.observerProxies.revoke(is)
+			c.observerProxies.revoke(isRevoked)
 		}
 	}
 }
 
-func (h *Host) endSessions(hashes map[uint64]bool, is func(principal string) bool) {
+func (h *Host) endSessions(hashes map[uint64]bool, isRevoked func(principal string) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -83,7 +82,7 @@ func (h *Host) endSessions(hashes map[uint64]bool, is func(principal string) boo
 		r.last[hash] = count
 	}
 
-	time.AfterFunc(2*greetingTime, func() { // A login that takes so long gets no welcome.
+	time.AfterFunc(2*helloTimeout, func() { // A login that takes this long gets no welcome.
 		h.mu.Lock()
 		defer h.mu.Unlock()
 
@@ -95,13 +94,13 @@ func (h *Host) endSessions(hashes map[uint64]bool, is func(principal string) boo
 	})
 
 	for g := range h.guests {
-		if is(g.Principal) {
+		if isRevoked(g.Principal) {
 			g.Session.Close(errRevoked)
 		}
 	}
 }
 
-// RenewTickets has the devices of a principal get another ticket, and all that have friends the new revocations.
+// RenewTickets makes the devices of a principal get a new ticket, and makes all devices with friends fetch the new revocations.
 func (h *Host) RenewTickets(principal string) {
 	for _, p := range h.Parts {
 		switch part := p.(type) {
@@ -116,8 +115,8 @@ func (h *Host) RenewTickets(principal string) {
 // Recheck calls the method Recheck of each part that has one: for a variable and the views that are computed from it, or for
 // a view. The part sends no later change to a guest before the hook was asked again.
 func (h *Host) Recheck(id wire.ID) {
-	// For a while, hooks about these read all replicas (written.go), and so see the change that has ended the right. The
-	// name of a group stands for its whole view too.
+	// For a while, hooks for these variables and views read all replicas (fresh_reads.go), and so see the change that revoked the
+	// permission. The name of a group stands for its whole view too.
 	view, _ := wire.SplitGroup(id.Kind())
 	h.rechecked.addAll(wire.WrittenOf(id) | wire.WrittenOf(wire.NewID(view, "")))
 
@@ -130,7 +129,7 @@ func (h *Host) Recheck(id wire.ID) {
 		part.Recheck(id)
 		if views, ok := p.(*Views); ok {
 			for name, k := range views.kinds {
-				if n := k.Node(); n != nil && name != id.Kind() && derives(n.Bound.Spec(), id.Kind()) {
+				if n := k.Node(); n != nil && name != id.Kind() && derivesFrom(n.Bound.Spec(), id.Kind()) {
 					h.rechecked.add(wire.NewID(name, ""))
 					part.Recheck(wire.NewID(name, ""))
 				}
@@ -139,10 +138,10 @@ func (h *Host) Recheck(id wire.ID) {
 	}
 }
 
-// HashedID has the HashOf of the kind and of the key of a variable or a view.
+// HashedID holds the HashOf of the kind and of the key of a variable or a view.
 type HashedID struct{ Kind, Key uint64 }
 
-// RecheckHashed is Recheck for some variables and views among kinds. The map has the wire.WrittenOf of each.
+// RecheckHashed is Recheck for the variables and views among kinds that ids lists. The map holds the wire.WrittenOf of each.
 func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.Written) {
 	named := map[uint64]string{}
 	for name := range kinds {
@@ -172,15 +171,15 @@ func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.W
 	}
 }
 
-// eachHeld calls each with the variables that devices hold or have asked for. In place of the record of a process, it passes
-// the variable for which that runs.
+// eachHeld calls each with the variables that devices hold or have asked for. In place of the record of a process, it passes the
+// variable for which the process runs.
 func (h *Holds) eachHeld(each func(wire.ID)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	for d := range h.holders {
-		for one := range d.held.Values() {
-			id := one.id
+		for hld := range d.held.Values() {
+			id := hld.id
 			if name, key, _ := record.Split(id.Key()); id.Kind() == record.Name && h.config.Kinds[name].Process() != nil {
 				id = wire.NewID(h.config.Kinds[name].Process().Of, key)
 			}
@@ -189,16 +188,16 @@ func (h *Holds) eachHeld(each func(wire.ID)) {
 	}
 }
 
-// derives says whether an operator is computed from a variable or a family.
-func derives(s *flow.Spec, variable string) bool {
-	return s != nil && (s.Source == variable || slices.ContainsFunc(s.Inputs, func(in *flow.Spec) bool { return derives(in, variable) }))
+// derivesFrom reports whether an operator is computed from a variable or a family.
+func derivesFrom(s *flow.Spec, variable string) bool {
+	return s != nil && (s.Source == variable || slices.ContainsFunc(s.Inputs, func(in *flow.Spec) bool { return derivesFrom(in, variable) }))
 }
 
-// errDoubted says that the verdict on a hold may be older than a recheck.
-var errDoubted = errors.New("the variable is to be authorized again")
+// errRechecked means that the verdict on a hold may be older than a recheck.
+var errRechecked = errors.New("the variable is to be authorized again")
 
 // Recheck stops sending a variable, and the records of the processes that run for it. The devices fetch them again, and each
-// fetch asks the hook. So a slow hook prolongs nobody's right.
+// fetch asks the hook. So a slow hook cannot prolong a permission.
 func (h *Holds) Recheck(variable wire.ID) {
 	ids := []wire.ID{variable}
 	for name, k := range h.config.Kinds {
@@ -216,16 +215,16 @@ func (h *Holds) Recheck(variable wire.ID) {
 
 	for _, id := range ids {
 		for d := range h.holders {
-			one := d.held.Get(id)
-			if one == nil {
+			hld := d.held.Get(id)
+			if hld == nil {
 				continue
 			}
 
-			// A hold that is not allowed yet has a fetch under way. Doubted makes that fetch ask the hook again.
-			one.doubted = true
-			if one.allowed {
-				h.of.remove(one)
-				one.allowed = false
+			// A hold that is not allowed yet has a fetch in progress. Setting needsRecheck makes that fetch ask the hook again.
+			hld.needsRecheck = true
+			if hld.allowed {
+				h.byVariable.remove(hld)
+				hld.allowed = false
 				d.backlog.Stale = append(d.backlog.Stale, id)
 				d.flushSoon()
 			}

@@ -18,18 +18,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A client or a device keeps a copy of a view by the requests of package exchange: it opens the view, compares its copy or
+// A client or a device keeps a copy of a view through the requests of package exchange: it opens the view, compares its copy or
 // fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
-// goroutine, and counts the users of the silo's shared copies (views_shared.go). views_subscription.go sends the changes. A
-// group here is the rows of one key of a view.
+// goroutine, and counts the users of the silo's shared copies (views_shared.go). views_subscription.go sends the changes. A group
+// here is the rows of one key of a view.
 //
-// Open makes a subscription, whose number the guest chooses, and raises with each Open. Compare, Piece and Since bring the
-// guest's copy to a version of the shared copy, and Listen asks for all changes after that. The answer Behind says that the
-// guest cannot go on from where it is: it fetches a snapshot, or opens the view again. Page is a query, and needs no
-// subscription.
+// Open creates a subscription. The guest chooses its number, and increases the number with each Open. Compare, Piece and Since
+// bring the guest's copy to a version of the shared copy, and Listen asks for all changes after that version. The answer Behind
+// means that the guest cannot continue from its position: it fetches a snapshot, or opens the view again. Page is a query, and
+// needs no subscription.
 
-// viewLinger is for how long a silo keeps the encoded copy of a view after its last guest. So a guest that comes and goes cannot
-// make the silo encode the view all the time.
+// viewLinger is how long a silo keeps the encoded copy of a view after its last guest has left. So a guest that comes and goes
+// cannot make the silo encode the view all the time.
 const viewLinger = 5 * time.Second
 
 // maxFollowed bounds the views and groups that one guest follows.
@@ -45,24 +45,24 @@ type Views struct {
 	builds map[string]wire.Build
 	seed   exchange.Seed
 
-	life context.Context
-	end  context.CancelFunc
-	work sync.WaitGroup
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 
 	mu       sync.Mutex
 	shared   map[viewKey]*sharedView
 	rechecks atomic.Uint64 // calls of Recheck
 }
 
-// viewKey names a view of one build, or a group of one.
+// viewKey identifies a view of one build, or a group of such a view.
 type viewKey struct {
 	name    string
 	foreign bool       // the silo's build lacks it: other silos compute it
 	build   wire.Build // if it is foreign
 }
 
-// in returns the context in which the silo's engine follows the view.
-func (k viewKey) in(ctx context.Context) context.Context {
+// followContext returns the context in which the silo's engine follows the view.
+func (k viewKey) followContext(ctx context.Context) context.Context {
 	if k.foreign {
 		return wire.WithBuild(ctx, k.build)
 	}
@@ -82,19 +82,19 @@ func NewViews(engine wire.Engine, kinds map[string]wire.Kind) *Views {
 		}
 	}
 
-	p.life, p.end = context.WithCancel(context.Background())
+	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
 
 // Close drops all copies.
 func (p *Views) Close() {
 	p.mu.Lock()
-	p.end()
+	p.cancel()
 	p.mu.Unlock()
-	p.work.Wait()
+	p.wg.Wait()
 }
 
-// Copies returns of how many views there is an encoded copy.
+// Copies returns the number of views that have an encoded copy.
 func (p *Views) Copies() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,13 +106,13 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.life.Err() != nil {
+	if p.ctx.Err() != nil {
 		return nil, fmt.Errorf("the silo stops: %w", wire.ErrNotExecuted)
 	}
 
 	v := p.shared[key]
 	if v == nil {
-		life, drop := context.WithCancel(p.life)
+		runCtx, drop := context.WithCancel(p.ctx)
 		kind := p.kinds[key.name].Node()
 		if key.foreign {
 			kind = follow.OpaqueKind(key.name)
@@ -121,8 +121,8 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 		v = newSharedView(key, kind, p.seed, drop)
 		p.shared[key] = v
 
-		p.work.Go(func() {
-			err := p.run(life, v)
+		p.wg.Go(func() {
+			err := p.run(runCtx, v)
 			p.mu.Lock()
 			p.remove(v)
 			p.mu.Unlock()
@@ -146,16 +146,16 @@ func (p *Views) run(ctx context.Context, v *sharedView) error {
 		return v.run(ctx, p.engine)
 	}
 
-	whole, err := p.acquire(ctx, viewKey{view, v.foreign, v.build})
+	parent, err := p.acquire(ctx, viewKey{view, v.foreign, v.build})
 	if err != nil {
 		return err
 	}
 
-	return v.runGroup(ctx, whole, string(group))
+	return v.runGroup(ctx, parent, string(group))
 }
 
 // Recheck ends the subscriptions to a view, or to a group. The guests open it again, and that asks the hook. So a slow hook
-// prolongs nobody's right.
+// cannot prolong a permission.
 func (p *Views) Recheck(id wire.ID) {
 	p.rechecks.Add(1)
 	p.mu.Lock()
@@ -169,8 +169,8 @@ func (p *Views) Recheck(id wire.ID) {
 	}
 }
 
-// rechecked returns a channel that the next Recheck of the copy closes.
-func (p *Views) rechecked(v *sharedView) <-chan struct{} {
+// recheckChan returns a channel that the next Recheck of the copy closes.
+func (p *Views) recheckChan(v *sharedView) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return v.recheck
@@ -205,23 +205,23 @@ func (p *Views) remove(v *sharedView) {
 	}
 }
 
-// viewGuest is what one guest follows.
+// viewGuest holds the view subscriptions of one guest.
 type viewGuest struct {
 	*Guest
 	part *Views
-	life context.Context
+	ctx  context.Context
 
 	mu            sync.Mutex
-	subscriptions map[string]*viewSubscription // the last of each view
+	subscriptions map[string]*viewSubscription // the latest subscription to each view
 }
 
 // Attach implements Part.
 func (p *Views) Attach(g *Guest) (detach func()) {
-	life, end := context.WithCancel(g.Session.Context())
-	guest := &viewGuest{Guest: g, part: p, life: life, subscriptions: map[string]*viewSubscription{}}
+	guestCtx, cancel := context.WithCancel(g.Session.Context())
+	guest := &viewGuest{Guest: g, part: p, ctx: guestCtx, subscriptions: map[string]*viewSubscription{}}
 	g.Session.Handle(session.ServiceViews, func(ctx context.Context, b []byte) ([]byte, error) {
 		m, err := exchange.Decode(b)
-		// The answer may have many elements. So wait for the largest reservation that the session gives.
+		// The answer may have many elements. So wait for the largest reservation that the session allows.
 		if err == nil && m.Type.Carries() {
 			err = session.Reserve(ctx, math.MaxInt)
 		}
@@ -233,10 +233,10 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 			return nil, err
 		}
 
-		return guest.shown(m), nil
+		return guest.encodeConcealed(m), nil
 	})
 
-	return end
+	return cancel
 }
 
 func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
@@ -251,7 +251,7 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 	s := g.subscriptions[m.View]
 	g.mu.Unlock()
 
-	if s == nil || s.id != m.Subscription || s.life.Err() != nil {
+	if s == nil || s.id != m.Subscription || s.ctx.Err() != nil {
 		return &exchange.Message{Behind: true}, nil
 	}
 
@@ -277,7 +277,7 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 // mayFollow asks whether the guest may read a view, or the group of an encoded key. The error is a wire.ErrDenied, or a
 // wire.ErrNotExecuted if the hook could not decide.
 func (g *viewGuest) mayFollow(ctx context.Context, view string, group []byte) error {
-	err := undecided(ctx, g.MayRead(wire.Asking(ctx, &wire.Asked{Group: group}), wire.Reading{View: view}))
+	err := undecidedIfTimedOut(ctx, g.MayRead(wire.Asking(ctx, &wire.Asked{Group: group}), wire.Reading{View: view}))
 	if errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("the silo could not find out who may read the view. Try again later (%s): %w", err.Error(), wire.ErrNotExecuted)
 	}
@@ -299,8 +299,8 @@ func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, er
 		return viewKey{}, err
 	}
 
-	// The guest says by which code it expects the view to be computed. If this silo's code differs, silos of that build
-	// serve it.
+	// The guest states which code it expects to compute the view. If this silo's code differs, silos of the guest's build serve
+	// the view.
 	theirs := wire.Build{Fingerprint: m.Fingerprint, Code: m.Code}
 	if ours, known := g.part.builds[view]; known && ours.Serves(theirs) {
 		return viewKey{name: m.View}, nil
@@ -309,8 +309,8 @@ func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, er
 	return viewKey{m.View, true, theirs}, nil
 }
 
-// unserved returns the error for a guest whose view cannot be followed.
-func (p *Views) unserved(name string, err error) error {
+// followError returns the error for a guest whose view cannot be followed.
+func (p *Views) followError(name string, err error) error {
 	view, _ := wire.SplitGroup(name)
 	if _, known := p.builds[view]; !known && errors.As(err, new(*wire.BuildError)) {
 		return fmt.Errorf("%w: if the view is new, add the Shared() of its package to the silos' Config.Grains", wire.ErrNoSuchKind)
@@ -335,19 +335,19 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 		return &exchange.Message{Behind: true}, nil
 	}
 
-	answer, err := s.view.opened(ctx)
+	answer, err := s.view.awaitOpen(ctx)
 	if err != nil {
 		g.leave(s)
-	} else if s.life.Err() != nil {
+	} else if s.ctx.Err() != nil {
 		answer = &exchange.Message{Behind: true}
 	}
 
-	// No silo has the guest's build of the view. A guest without Builds is of a release that ignores this error.
-	if gone, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
-		return &exchange.Message{Failure: gone.Operator()}, nil // after an error, an older release would go on showing its copy
+	// No silo has the guest's build of the view. A guest without Builds runs a release that ignores this error.
+	if buildErr, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
+		return &exchange.Message{Failure: buildErr.Operator()}, nil // after an error, an older release would go on showing its copy
 	}
 
-	return answer, g.part.unserved(m.View, err)
+	return answer, g.part.followError(m.View, err)
 }
 
 // subscribe replaces the guest's subscription to a view. It returns nil if a later request has overtaken this one.
@@ -358,33 +358,33 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 	if old := g.subscriptions[view.name]; old != nil && old.id >= id {
 		return nil, nil
 	} else if old != nil {
-		old.end()
+		old.cancel()
 	} else if len(g.subscriptions) >= maxFollowed {
 		return nil, fmt.Errorf("a session follows %d views and groups at most. Release some: %w", maxFollowed, wire.ErrTooLarge)
 	}
 
-	if err := g.sessionQuota.take(quota.Readers); err != nil {
+	if err := g.sessionQuota.acquire(quota.Readers); err != nil {
 		return nil, err
 	}
 
 	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
-	s.life, s.end = context.WithCancel(g.life)
-	context.AfterFunc(s.life, func() { g.sessionQuota.give(quota.Readers) })
-	s.view, err = g.part.acquire(s.life, view)
+	s.ctx, s.cancel = context.WithCancel(g.ctx)
+	context.AfterFunc(s.ctx, func() { g.sessionQuota.release(quota.Readers) })
+	s.view, err = g.part.acquire(s.ctx, view)
 	if err != nil {
-		s.end()
+		s.cancel()
 		return nil, err
 	}
 
 	g.subscriptions[view.name] = s
-	go s.guard()
-	go s.endAt(g.part.rechecked(s.view))
+	go s.reauthorize()
+	go s.endAtRecheck(g.part.recheckChan(s.view))
 
 	return s, nil
 }
 
 func (g *viewGuest) leave(s *viewSubscription) {
-	s.end()
+	s.cancel()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -400,10 +400,10 @@ func (g *viewGuest) page(ctx context.Context, m *exchange.Message) (*exchange.Me
 	}
 
 	q := &wire.Query{From: m.Batch, After: m.More, Size: int(min(m.Want, dataflow.MaxPage))}
-	_, err = g.part.engine.Follow(wire.WithQuery(key.in(ctx), q), m.View)
+	_, err = g.part.engine.Follow(wire.WithQuery(key.followContext(ctx), q), m.View)
 	if failure, ok := errors.AsType[*wire.OperatorError](err); ok {
 		return &exchange.Message{Failure: failure}, nil
 	}
 
-	return &exchange.Message{Entries: q.Entries, Want: uint64(q.Total), More: q.More}, g.part.unserved(m.View, err)
+	return &exchange.Message{Entries: q.Entries, Want: uint64(q.Total), More: q.More}, g.part.followError(m.View, err)
 }

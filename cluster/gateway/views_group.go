@@ -12,11 +12,11 @@ import (
 // The sharedView of the whole view feeds it. So a change of the view is encoded once, and costs work only for the groups
 // that it touches. The whole view's lock is taken before that of a group.
 //
-// An element is an encoded row, which has its key (wire.KeyOfEntry). The weight +1 adds it, and -1 removes it. A sharedView is
-// ready when it has its first elements. Its channel news is closed at each change, and over when it has ended. Its failure is
-// the panic of an operator, which all groups must hear of.
+// An element is an encoded row, which contains its key (wire.KeyOfEntry). The weight +1 adds it, and -1 removes it. A sharedView
+// is ready when it has its first elements. Its channel changed is closed at each change, and its channel done when the view has
+// ended. Its failure is the panic of an operator, which must be passed to all groups.
 
-// viewGroups is what a whole view knows of its groups, by their encoded keys.
+// viewGroups is a whole view's index of its groups, by their encoded keys.
 type viewGroups struct {
 	members  map[string]map[string]struct{} // the encoded elements of every group
 	followed map[string]*sharedView         // the copies of the groups that guests follow
@@ -40,20 +40,21 @@ func (g *viewGroups) put(elem string, weight int64) (key string) {
 	return key
 }
 
-// runGroup has v follow one group of a view. It returns why it has stopped.
+// runGroup makes v follow one group of a view. It returns the reason why it stopped.
 func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string) error {
 	defer whole.release(key, v)
 
 	for {
-		// Once the group is registered, news is nil. The loop then waits only for the end, and the next feed returns why.
-		news, err := whole.feed(key, v)
+		// Once the group is registered, changed is nil. The loop then waits only for the end, and the next feed returns the
+		// reason.
+		changed, err := whole.feed(key, v)
 		if err != nil {
 			return err
 		}
 
 		select {
-		case <-news:
-		case <-whole.over:
+		case <-changed:
+		case <-whole.done:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -62,20 +63,20 @@ func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string
 
 // feed gives a group's copy its elements, and registers it for later changes. If the whole view v is not ready, feed only
 // passes on its failure, and returns a channel that is closed when it is time to try again.
-func (v *sharedView) feed(key string, group *sharedView) (again <-chan struct{}, err error) {
+func (v *sharedView) feed(key string, group *sharedView) (retry <-chan struct{}, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
-	if v.ended != nil {
-		return nil, v.ended
+	if v.endErr != nil {
+		return nil, v.endErr
 	}
 
 	if !v.ready {
 		group.mu.Lock()
 		defer group.mu.Unlock()
 		group.failure = v.failure
-		group.announce()
-		return v.news, nil
+		group.notifyChanged()
+		return v.changed, nil
 	}
 
 	if v.groups == nil {
@@ -106,8 +107,8 @@ func (v *sharedView) release(key string, group *sharedView) {
 	}
 }
 
-// applyToGroups passes a change on to the followed groups that it touches, or to all if toAll is set. The other groups do
-// not learn that anything has happened. The caller holds mu.
+// applyToGroups forwards a change to the followed groups that it touches, or to all if toAll is set. The other groups do not
+// learn that anything has happened. The caller holds mu.
 func (v *sharedView) applyToGroups(items []flow.Weighted[string], reset, toAll bool) {
 	touched := map[string][]flow.Weighted[string]{}
 	if toAll {

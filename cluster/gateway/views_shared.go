@@ -15,30 +15,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// For each view that guests follow, the silo keeps one copy with encoded elements. One goroutine (run) applies the changes
-// of the silo's own copy to it. Each change gets a version, and goes into a bounded log. Guests read it under its lock in
-// three ways: the changes since a version (since), the difference to their own copy (compare), or a snapshot in pieces
-// (piece). An element's name is its hash, and a cell is a part of the table by which two sets are compared: see package
-// exchange.
+// For each view that guests follow, the silo keeps one copy with encoded elements. One goroutine (run) applies the changes of the
+// silo's own copy to it. Each change gets a version, and goes into a bounded log. Guests read it under its lock in three ways:
+// the changes since a version (since), the difference from their own copy (compare), or a snapshot in pieces (piece). An
+// element's name is its hash, and a cell is a part of the table by which two sets are compared: see package exchange.
 //
-// A batch is encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the frontier
-// (which updates of its source the view contains), and Whole, a hash of all elements. Guests check each step against Whole. So
-// put must keep elements, Whole and table in step. The answer Behind tells a guest that it cannot go on in this way.
+// A batch is a list of encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the
+// frontier (which updates of its source the view contains), and Whole, a hash of all elements. Guests check each step against
+// Whole. So put must keep elements, Whole and table consistent. The answer Behind tells a guest that it cannot continue in this
+// way.
 
 const (
-	// viewCombine is the least time between two changes of a copy. What happens meanwhile is one change.
-	viewCombine = 200 * time.Millisecond
-	// viewLook is how often a quiet copy takes its frontier, and how often a view whose operator has panicked is tried.
-	viewLook = time.Second
+	// viewBatchInterval is the minimum time between two changes of a copy. Updates within that time are combined into one change.
+	viewBatchInterval = 200 * time.Millisecond
+	// viewPollInterval is how often an idle copy updates its frontier, and how often a view whose operator has panicked is
+	// retried.
+	viewPollInterval = time.Second
 
-	// viewBatch bounds a change or a difference in one message, in bytes. After a larger change guests fetch a snapshot.
-	viewBatch = 768 << 10
-	// viewPiece is the size of the pieces of a snapshot, in bytes.
-	viewPiece = 256 << 10
-	// The log of a copy holds so many bytes and changes at most.
-	viewLogBytes, viewLogChanges = 4 << 20, 4096
-	// A copy keeps so many snapshots at most, each for so long after its last use.
-	viewSnapshots, viewSnapshotTime = 3, time.Minute
+	// maxViewBatchBytes bounds a change or a difference in one message, in bytes. After a larger change guests fetch a snapshot.
+	maxViewBatchBytes = 768 << 10
+	// viewPieceBytes is the size of the pieces of a snapshot, in bytes.
+	viewPieceBytes = 256 << 10
+	// The maximum size of a copy's log, in bytes and in changes.
+	maxViewLogBytes, maxViewLogChanges = 4 << 20, 4096
+	// The maximum number of snapshots that a copy keeps, and how long it keeps each after its last use.
+	maxViewSnapshots, viewSnapshotTTL = 3, time.Minute
 )
 
 // sharedView is the encoded copy of a view that all guests of a silo share.
@@ -51,18 +52,18 @@ type sharedView struct {
 	// Views.mu guards these.
 	users   int
 	linger  *time.Timer
-	recheck chan struct{} // closed, and made anew, when guests are to be authorized again
+	recheck chan struct{} // closed and replaced when guests must be authorized again
 
-	over chan struct{} // closed when ended is set
+	done chan struct{} // closed when endErr is set
 
 	mu         sync.RWMutex
-	news       chan struct{} // closed, and made anew, when something has changed
+	changed    chan struct{} // closed and replaced when something has changed
 	ready      bool          // it has the view's elements
 	failure    *wire.OperatorError
-	ended      error
+	endErr     error
 	state      exchange.State
 	elements   map[uint64]string   // by name
-	collisions map[string]struct{} // elements whose hash another has; comparisons may miss them, and end in a snapshot
+	collisions map[string]struct{} // elements whose hash collides with that of another element; comparisons may miss them, and then fall back to a snapshot
 	bytes      int
 	table      exchange.Table // the first cells for comparisons; it grows when a guest needs more
 	log        []viewChange   // the last one leads to state.Version
@@ -72,7 +73,7 @@ type sharedView struct {
 	groups    *viewGroups     // nil until a guest follows one
 }
 
-// viewChange leads from one version to the next. Reset says that the view's operator has started again.
+// viewChange leads from one version to the next. The field reset means that the view's operator has restarted.
 type viewChange struct {
 	batch []byte
 	reset bool
@@ -80,14 +81,14 @@ type viewChange struct {
 }
 
 type viewSnapshot struct {
-	state  exchange.State
-	pieces [][]byte
-	used   time.Time
+	state    exchange.State
+	pieces   [][]byte
+	lastUsed time.Time
 }
 
 func newSharedView(key viewKey, kind *wire.NodeKind, seed exchange.Seed, drop context.CancelFunc) *sharedView {
 	return &sharedView{
-		viewKey: key, kind: kind, seed: seed, drop: drop, news: make(chan struct{}), recheck: make(chan struct{}), over: make(chan struct{}),
+		viewKey: key, kind: kind, seed: seed, drop: drop, changed: make(chan struct{}), recheck: make(chan struct{}), done: make(chan struct{}),
 		elements: map[uint64]string{}, collisions: map[string]struct{}{},
 	}
 }
@@ -108,14 +109,14 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 	}
 	v.mu.Unlock()
 
-	look := time.NewTicker(viewLook)
-	defer look.Stop()
+	ticker := time.NewTicker(viewPollInterval)
+	defer ticker.Stop()
 
 	for {
-		if err := v.take(source.Drain(w)); err != nil {
+		if err := v.applyChanges(source.Drain(w)); err != nil {
 			return err
 		}
-		if !backoff.Sleep(ctx, viewCombine) {
+		if !backoff.Sleep(ctx, viewBatchInterval) {
 			return ctx.Err()
 		}
 
@@ -123,15 +124,15 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-w.Woken():
-		case <-look.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-// source returns the silo's own copy. It waits while the operator has panicked.
+// source returns the silo's own copy. It waits as long as the operator fails with a panic.
 func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tapped, error) {
 	for {
-		followed, err := engine.Follow(v.in(ctx), v.name)
+		followed, err := engine.Follow(v.followContext(ctx), v.name)
 		failure, panicked := errors.AsType[*wire.OperatorError](err)
 		if tapped, ok := followed.(follow.Tapped); ok && err == nil {
 			return tapped, nil
@@ -143,30 +144,30 @@ func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tap
 
 		v.mu.Lock()
 		v.failure = failure
-		v.announce()
+		v.notifyChanged()
 		v.mu.Unlock()
 
-		if !backoff.Sleep(ctx, viewLook) {
+		if !backoff.Sleep(ctx, viewPollInterval) {
 			return nil, ctx.Err()
 		}
 	}
 }
 
-func (v *sharedView) announce() {
-	close(v.news)
-	v.news = make(chan struct{})
+func (v *sharedView) notifyChanged() {
+	close(v.changed)
+	v.changed = make(chan struct{})
 }
 
-func (v *sharedView) end(why error) {
+func (v *sharedView) end(cause error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.ended = why
-	close(v.over)
-	v.announce()
+	v.endErr = cause
+	close(v.done)
+	v.notifyChanged()
 }
 
-// take combines changes of the silo's own copy into one, and applies it.
-func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) error {
+// applyChanges combines changes of the silo's own copy into one, and applies it.
+func (v *sharedView) applyChanges(changes []follow.Change, frontier wire.Frontier, err error) error {
 	failure, panicked := errors.AsType[*wire.OperatorError](err)
 	if err != nil && !panicked {
 		return err
@@ -184,36 +185,36 @@ func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) 
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
-	failed := failure != v.failure
-	v.apply(items, batch, reset, at, failure)
+	failureChanged := failure != v.failure
+	v.apply(items, batch, reset, frontier, failure)
 	if v.groups != nil {
-		v.applyToGroups(items, reset, failed)
+		v.applyToGroups(items, reset, failureChanged)
 	}
 
 	return nil
 }
 
 // apply makes one change, which batch encodes. The caller holds mu.
-func (v *sharedView) apply(items []flow.Weighted[string], batch []byte, reset bool, at wire.Frontier, failure *wire.OperatorError) {
-	v.snapshots = slices.DeleteFunc(v.snapshots, func(s *viewSnapshot) bool { return time.Since(s.used) > viewSnapshotTime })
+func (v *sharedView) apply(items []flow.Weighted[string], batch []byte, reset bool, frontier wire.Frontier, failure *wire.OperatorError) {
+	v.snapshots = slices.DeleteFunc(v.snapshots, func(s *viewSnapshot) bool { return time.Since(s.lastUsed) > viewSnapshotTTL })
 	for _, it := range items {
 		v.put(it.Elem, it.Weight)
 	}
 
-	if v.ready && len(batch) == 0 && at == v.state.Frontier && failure == v.failure {
+	if v.ready && len(batch) == 0 && frontier == v.state.Frontier && failure == v.failure {
 		return
 	}
 
 	v.ready = true
-	v.state.Frontier = at
+	v.state.Frontier = frontier
 	v.failure = failure
 
 	if len(batch) > 0 {
 		v.state.Version++
-		v.remember(viewChange{batch, reset, v.state})
+		v.appendLog(viewChange{batch, reset, v.state})
 	}
 
-	v.announce()
+	v.notifyChanged()
 }
 
 // put adds an element that the copy lacks, or removes one that it has.
@@ -235,9 +236,9 @@ func (v *sharedView) put(elem string, weight int64) {
 	v.table.Flip(name)
 }
 
-// remember adds a change to the log, and drops the oldest beyond its bounds. A change that fits no message empties the log.
-func (v *sharedView) remember(c viewChange) {
-	if len(c.batch) > viewBatch {
+// appendLog adds a change to the log, and drops the oldest beyond its bounds. A change that fits no message empties the log.
+func (v *sharedView) appendLog(c viewChange) {
+	if len(c.batch) > maxViewBatchBytes {
 		v.log = nil
 		v.logBytes = 0
 		return
@@ -245,63 +246,64 @@ func (v *sharedView) remember(c viewChange) {
 
 	v.log = append(v.log, c)
 	v.logBytes = v.logBytes + len(c.batch)
-	for v.logBytes > viewLogBytes || len(v.log) > viewLogChanges {
+	for v.logBytes > maxViewLogBytes || len(v.log) > maxViewLogChanges {
 		v.logBytes -= len(v.log[0].batch)
 		v.log[0] = viewChange{}
 		v.log = v.log[1:]
 	}
 }
 
-// logged returns the changes after a version, and false if the log does not have them all.
-func (v *sharedView) logged(version uint64) ([]viewChange, bool) {
+// changesAfter returns the changes after a version, and false if the log does not have them all.
+func (v *sharedView) changesAfter(version uint64) ([]viewChange, bool) {
 	if version > v.state.Version || v.state.Version-version > uint64(len(v.log)) {
 		return nil, false
 	}
 	return v.log[len(v.log)-int(v.state.Version-version):], true
 }
 
-// mostCells is how many cells are worth sending: a third of the bytes of a snapshot, or so.
-func (v *sharedView) mostCells() uint64 {
+// maxCells returns how many cells are worth sending: about a third of the size of a snapshot.
+func (v *sharedView) maxCells() uint64 {
 	return uint64(min(max(v.bytes/32, exchange.FirstCells), exchange.MaxCells))
 }
 
-// opened waits until there is a copy, or a failure, and returns the answer to exchange.Open.
-func (v *sharedView) opened(ctx context.Context) (*exchange.Message, error) {
+// awaitOpen waits until there is a copy, or a failure, and returns the answer to exchange.Open.
+func (v *sharedView) awaitOpen(ctx context.Context) (*exchange.Message, error) {
 	for {
 		v.mu.RLock()
-		answer := &exchange.Message{Seed: v.seed, State: v.state, Want: v.mostCells(), Failure: v.failure}
+		answer := &exchange.Message{Seed: v.seed, State: v.state, Want: v.maxCells(), Failure: v.failure}
 		ready := v.ready
-		ended := v.ended
-		news := v.news
+		endErr := v.endErr
+		changed := v.changed
 		v.mu.RUnlock()
 
-		if ended != nil {
-			return nil, fmt.Errorf("the silo cannot follow the view: %w", ended)
+		if endErr != nil {
+			return nil, fmt.Errorf("the silo cannot follow the view: %w", endErr)
 		}
 		if ready || answer.Failure != nil {
 			return answer, nil
 		}
 
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// since returns the changes after a version as one, as far as they fit into a message. news is closed when there may be more.
-func (v *sharedView) since(version uint64) (m *exchange.Message, news <-chan struct{}) {
+// since returns the changes after a version, combined into one, as far as they fit into a message. The channel changed is closed
+// when there may be more.
+func (v *sharedView) since(version uint64) (m *exchange.Message, changed <-chan struct{}) {
 	v.mu.RLock()
-	changes, ok := v.logged(version)
+	changes, ok := v.changesAfter(version)
 	m = &exchange.Message{State: v.state, Failure: v.failure}
-	ok = ok && v.ready && v.ended == nil
-	news = v.news
+	ok = ok && v.ready && v.endErr == nil
+	changed = v.changed
 	var batches [][]byte
 	size := 0
 	for i, c := range changes {
 		size += len(c.batch)
-		if size > viewBatch {
+		if size > maxViewBatchBytes {
 			m.State = changes[i-1].after
 			break
 		}
@@ -314,10 +316,10 @@ func (v *sharedView) since(version uint64) (m *exchange.Message, news <-chan str
 	var err error
 	m.Batch, err = follow.Sum(batches)
 	if err != nil || !ok {
-		return &exchange.Message{Behind: true}, news
+		return &exchange.Message{Behind: true}, changed
 	}
 
-	return m, news
+	return m, changed
 }
 
 // compare answers exchange.Compare for a guest whose table begins with these cells.
@@ -332,7 +334,7 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 
 	names, ok := cells.Differing(v.table)
 	if !ok {
-		if uint64(len(cells)) >= v.mostCells() {
+		if uint64(len(cells)) >= v.maxCells() {
 			return &exchange.Message{Behind: true}
 		}
 		return &exchange.Message{Want: uint64(min(2*len(cells), exchange.MaxCells))}
@@ -340,11 +342,11 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 
 	// Only one side has each of the names. The guest gets the elements that are here, and drops the others.
 	answer := &exchange.Message{State: v.state, Failure: v.failure}
-	var born []flow.Weighted[string]
+	var added []flow.Weighted[string]
 	size := 0
 	for _, name := range names {
 		if elem, ours := v.elements[name]; ours {
-			born = append(born, flow.Weighted[string]{Elem: elem, Weight: 1})
+			added = append(added, flow.Weighted[string]{Elem: elem, Weight: 1})
 			size = size + len(elem) + exchange.ItemOverhead
 		} else {
 			answer.Drop = append(answer.Drop, name)
@@ -352,15 +354,15 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 		}
 	}
 
-	if size > viewBatch {
+	if size > maxViewBatchBytes {
 		return &exchange.Message{Behind: true}
 	}
 
-	answer.Batch = flow.AppendBatch(nil, born, follow.Opaque)
+	answer.Batch = flow.AppendBatch(nil, added, follow.Opaque)
 	return answer
 }
 
-// extendTable makes the table at least n cells long. It visits all elements, three times at most in the life of a copy.
+// extendTable makes the table at least n cells long. It visits all elements, at most three times in the life of a copy.
 func (v *sharedView) extendTable(n int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -380,7 +382,7 @@ func (v *sharedView) extendTable(n int) {
 	}
 }
 
-// piece answers exchange.Piece. Part 0 chooses a snapshot; the later ones name its version.
+// piece answers exchange.Piece. Part 0 chooses a snapshot; requests for later parts name its version.
 func (v *sharedView) piece(version, part uint64) *exchange.Message {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -391,7 +393,7 @@ func (v *sharedView) piece(version, part uint64) *exchange.Message {
 
 	for _, s := range v.snapshots {
 		if n := uint64(len(s.pieces)); s.state.Version == version && part < n {
-			s.used = time.Now()
+			s.lastUsed = time.Now()
 			return &exchange.Message{State: s.state, Batch: s.pieces[part], More: part+1 < n, Failure: v.failure}
 		}
 	}
@@ -399,23 +401,23 @@ func (v *sharedView) piece(version, part uint64) *exchange.Message {
 	return &exchange.Message{Behind: true}
 }
 
-// snapshot returns a snapshot from which a guest can catch up by the log. It makes a new one only when the last is far
-// behind, so guests cannot make the silo encode more than in proportion to the view's own changes. The caller holds mu.
+// snapshot returns a snapshot from which a guest can catch up through the log. It creates a new snapshot only when the last one
+// is far behind, so guests cannot make the silo encode more than in proportion to the view's own changes. The caller holds mu.
 func (v *sharedView) snapshot() *viewSnapshot {
 	if n := len(v.snapshots); n > 0 {
-		changes, ok := v.logged(v.snapshots[n-1].state.Version)
+		changes, ok := v.changesAfter(v.snapshots[n-1].state.Version)
 		size := 0
 		for _, c := range changes {
 			size += len(c.batch)
 		}
 
-		if ok && size <= min(v.bytes, viewLogBytes)/2 {
+		if ok && size <= min(v.bytes, maxViewLogBytes)/2 {
 			return v.snapshots[n-1]
 		}
 	}
 
-	s := &viewSnapshot{state: v.state, used: time.Now(), pieces: exchange.Pieces(v.all, viewPiece)}
-	if len(v.snapshots) == viewSnapshots {
+	s := &viewSnapshot{state: v.state, lastUsed: time.Now(), pieces: exchange.Pieces(v.all, viewPieceBytes)}
+	if len(v.snapshots) == maxViewSnapshots {
 		v.snapshots = slices.Delete(v.snapshots, 0, 1)
 	}
 

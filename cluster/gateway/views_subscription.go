@@ -13,38 +13,38 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// viewGuest.subscribe (views.go) makes a subscription when a guest opens a view. It has up to three goroutines. send passes
-// on the changes of the shared copy, once the guest listens. guard asks the hook again at intervals. endAt ends the
+// viewGuest.subscribe (views.go) creates a subscription when a guest opens a view. It has up to three goroutines. send forwards
+// the changes of the shared copy, once the guest listens. reauthorize asks the hook again at intervals. endAtRecheck ends the
 // subscription at a recheck.
 //
 // A message with Behind makes the guest open the view again, and one with Denied makes it delete its copy. A message without a
-// change confirms the copy: a device may show a copy only for a limited time after that. So send makes one each time that the
-// hook has agreed again.
+// change confirms the copy: a device may show a copy only for a limited time after that. So send sends such a message each time
+// the hook has agreed again.
 
 const (
-	// viewAskAgain is the longest time until the hook is asked again after it could not decide.
-	viewAskAgain = 10 * time.Second
-	// viewAskEvery stands for a Guest.Every that is not set.
-	viewAskEvery = 5 * time.Minute
+	// viewAuthRetryDelay is the longest time until the hook is asked again after it could not decide.
+	viewAuthRetryDelay = 10 * time.Second
+	// defaultViewAuthInterval is used if Guest.Every is not set.
+	defaultViewAuthInterval = 5 * time.Minute
 )
 
-// viewSubscription is one guest's following of one view. Its goroutines end with life.
+// viewSubscription is one guest's subscription to one view. Its goroutines end with ctx.
 type viewSubscription struct {
 	guest   *viewGuest
 	view    *sharedView
 	id      uint64
-	life    context.Context
-	end     context.CancelFunc
-	allowed chan struct{} // one: the hook has said yes again, and the guest has not been told
+	ctx     context.Context
+	cancel  context.CancelFunc
+	allowed chan struct{} // capacity one: the hook has allowed the view again, and the guest has not been told
 
 	mu        sync.Mutex
 	cells     exchange.Table // what the guest has sent of its table
-	compared  bool           // the comparison is over; a subscription has one
+	compared  bool           // the comparison is finished; a subscription has only one
 	listening bool
 }
 
-// compare takes more cells of the guest's table (see package exchange), and tries to find the difference. Each request must
-// at least double the table, so all tries together cost twice the last.
+// compare takes more cells of the guest's table (see package exchange), and tries to find the difference. Each request must at
+// least double the table, so all attempts together cost twice as much as the last.
 func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,28 +68,28 @@ func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, err
 	return answer, nil
 }
 
-// guard asks again and again whether the guest may read the view. It does so also while the guest takes no messages.
-func (s *viewSubscription) guard() {
+// reauthorize periodically checks whether the guest may still read the view. It does so even while the guest reads no messages.
+func (s *viewSubscription) reauthorize() {
 	every := s.guest.Every
 	if every <= 0 {
-		every = viewAskEvery
+		every = defaultViewAuthInterval
 	}
 
 	view, group := wire.SplitGroup(s.view.name)
-	for pause := every; backoff.Sleep(s.life, pause); {
-		ctx, cancel := context.WithTimeout(s.life, every)
+	for delay := every; backoff.Sleep(s.ctx, delay); {
+		ctx, cancel := context.WithTimeout(s.ctx, every)
 		err := s.guest.mayFollow(ctx, view, group)
 		cancel()
 
 		switch {
 		case errors.Is(err, wire.ErrDenied):
 			s.guest.leave(s)
-			_ = s.notify(s.guest.life, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
+			_ = s.notify(s.guest.ctx, &exchange.Message{Denied: err.Error()}) // Without a session there is nobody to tell.
 			return
 		case err != nil:
-			pause = min(every, viewAskAgain)
+			delay = min(every, viewAuthRetryDelay)
 		default:
-			pause = every
+			delay = every
 			select {
 			case s.allowed <- struct{}{}:
 			default:
@@ -98,23 +98,24 @@ func (s *viewSubscription) guard() {
 	}
 }
 
-// endAt has the guest open the view again after a recheck. It does not wait for guard, which may wait for the hook.
-func (s *viewSubscription) endAt(recheck <-chan struct{}) {
+// endAtRecheck makes the guest open the view again after a recheck. It does not wait for reauthorize, which may wait for the
+// hook.
+func (s *viewSubscription) endAtRecheck(recheck <-chan struct{}) {
 	select {
-	case <-s.life.Done():
+	case <-s.ctx.Done():
 	case <-recheck:
 		s.guest.leave(s)
-		_ = s.notify(s.guest.life, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
+		_ = s.notify(s.guest.ctx, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
 	}
 }
 
 func (s *viewSubscription) notify(ctx context.Context, m *exchange.Message) error {
 	m.View = s.view.name
 	m.Subscription = s.id
-	return s.guest.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.guest.shown(m))
+	return s.guest.Session.Notify(ctx, session.ServiceViewChanges, session.Changes, s.guest.encodeConcealed(m))
 }
 
-// listen begins to send what follows a version.
+// listen starts sending the changes after a version.
 func (s *viewSubscription) listen(version uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,27 +128,27 @@ func (s *viewSubscription) listen(version uint64) {
 	}
 }
 
-// send makes each message only when the one before is queued. So a slow guest gets fewer and larger changes, and one that is too
-// slow for the log is told to compare again.
+// send builds each message only after the previous one is queued. So a slow guest gets fewer and larger changes, and a guest that
+// is too slow for the log is told to compare again.
 func (s *viewSubscription) send(version uint64) {
-	var told *exchange.Message
-	for confirm := false; s.life.Err() == nil; {
-		m, news := s.view.since(version)
-		if confirm || told == nil || m.Behind || m.State != told.State || m.Failure != told.Failure {
-			if s.notify(s.life, m) != nil || m.Behind {
+	var lastSent *exchange.Message
+	for confirm := false; s.ctx.Err() == nil; {
+		m, changed := s.view.since(version)
+		if confirm || lastSent == nil || m.Behind || m.State != lastSent.State || m.Failure != lastSent.Failure {
+			if s.notify(s.ctx, m) != nil || m.Behind {
 				return
 			}
 
 			m.Batch = nil
-			told = m
+			lastSent = m
 			version = m.Version
 			confirm = false
 			continue
 		}
 
 		select {
-		case <-s.life.Done():
-		case <-news:
+		case <-s.ctx.Done():
+		case <-changed:
 		case <-s.allowed:
 			confirm = true
 		}

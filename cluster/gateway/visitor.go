@@ -15,20 +15,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
-	grains "github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Package api serves each request of Silo.API through the methods of a Visitor, on the request's goroutine. A method builds
-// the protocol.Request that a client would send, and ask passes it through the quotas to the same handler that serves
-// sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_once.go serves requests
-// with idempotency keys, visitor_views.go views, and visitor_copies.go the shared copies of variables.
+// Package api serves each request of Silo.API through the methods of a Visitor, on the request's goroutine. A method builds the
+// protocol.Request that a client would send, and serveWithQuota passes it through the quotas to the same handler that serves
+// sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_idempotency.go serves requests with
+// idempotency keys, visitor_views.go views, and visitor_copies.go the shared copies of variables.
 //
-// Visitor.ids makes the ids. It gets its number from the ledger (Register) when the first call needs one. Settle gives an id up
-// when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may forget.
+// Visitor.ids generates the ids. It gets its number from the ledger (Register) when the first call needs one. Settle releases an
+// id when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may forget.
 
-// Visitor is a guest for which a handler in this process speaks. It is a wire.Engine that passes the checks and quotas of a
-// session, without its frames. The error of a method that has run is a front.Ran.
+// Visitor is a guest on whose behalf a handler in this process acts. It is a wire.Engine that goes through the checks and quotas
+// of a session, without its frames. The error of a method that has run is a front.Ran.
 type Visitor struct {
 	client
 	host  *Host
@@ -36,30 +36,31 @@ type Visitor struct {
 	ids   *calling.Series
 	localServers
 
-	// Speaker is for the handler that speaks for the visitor, to keep what all its requests share.
+	// Speaker is storage for the handler that acts on behalf of the visitor. The handler keeps state there that all the visitor's
+	// requests share.
 	Speaker atomic.Value
 
-	leaving  atomic.Bool  // the silo stops
-	refused  atomic.Bool  // the last MayBegin has returned an error
-	changing atomic.Int64 // requests whose fate would be unknown if it stopped now
+	draining     atomic.Bool  // the silo is shutting down
+	lastRefused  atomic.Bool  // the last MayBegin has returned an error
+	activeWrites atomic.Int64 // requests whose outcome would be unknown if the silo stopped now
 }
 
-func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error) {
-	sessionQuota, over := h.Quotas.open(ctx, a.principal)
-	if over != nil {
-		return nil, over
+func (h *Host) newVisitor(ctx context.Context, checked checkedLogin) (*Visitor, error) {
+	sessionQuota, overQuota := h.Quotas.open(ctx, checked.principal)
+	if overQuota != nil {
+		return nil, overQuota
 	}
 
 	unused, _ := session.Pipe()
-	s := session.New(unused, session.Config{Budget: sessionQuota}) // Never started: it only has the lifetime, and counts memory.
+	s := session.New(unused, session.Config{Budget: sessionQuota}) // Never started: it only provides the lifetime, and counts memory.
 	context.AfterFunc(s.Context(), sessionQuota.close)
 	v := &Visitor{host: h, ids: calling.NewSeries()}
 	v.guest = &Guest{
-		Principal: a.principal, Session: s, Every: a.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead,
+		Principal: checked.principal, Session: s, Every: checked.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead,
 		sessionQuota: sessionQuota, visitor: v,
 	}
 
-	v.guest.claims.Store(a.claims)
+	v.guest.claims.Store(checked.claims)
 	for _, p := range h.Parts {
 		switch p := p.(type) {
 		case *Clients:
@@ -70,14 +71,14 @@ func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error)
 	}
 
 	v.localServers = newLocalServers(v)
-	why := a.sessionLimiter.take(v.guest)
-	if why == nil && !h.add(v.guest, a.revocations) {
-		why = errUnavailable
+	refused := checked.sessionLimiter.admit(v.guest)
+	if refused == nil && !h.add(v.guest, checked.revocations) {
+		refused = errUnavailable
 	}
 
-	if why != nil {
-		s.Close(why)
-		return nil, why
+	if refused != nil {
+		s.Close(refused)
+		return nil, refused
 	}
 
 	context.AfterFunc(s.Context(), func() { h.remove(v.guest, nil) })
@@ -93,24 +94,24 @@ func (v *Visitor) Identity() calling.Identity {
 	return calling.Identity{Cluster: v.host.Cluster, Principal: v.guest.Principal}
 }
 
-// Leased says whether the silo has a lease, which calls require.
+// Leased reports whether the silo has a lease, which calls require.
 func (v *Visitor) Leased() bool { return v.silo.Router.Leased() }
 
 // Close ends the visitor. It may wait a second for the ledger.
 func (v *Visitor) Close() {
 	v.guest.Session.Close(nil)
-	if number := v.ids.End(v.Identity()); number != 0 && !v.leaving.Load() {
+	if number := v.ids.End(v.Identity()); number != 0 && !v.draining.Load() {
 		ctx, cancel := context.WithTimeout(v.host.Keys.Context(), time.Second)
 		defer cancel()
-		_ = v.silo.Blocks.EndFor(ctx, number) // If the ledger does not hear this, it forgets the number later.
+		_ = v.silo.Blocks.EndFor(ctx, number) // If this does not reach the ledger, the ledger forgets the number later.
 	}
 }
 
 // drain refuses further changes, and waits for those that have begun.
 func (v *Visitor) drain(ctx context.Context) {
-	v.leaving.Store(true)
-	for busy := v.changing.Load() > 0; busy && ctx.Err() == nil; {
-		busy = v.changing.Load() > 0 // Read before the pause, so that the last answers have time to leave.
+	v.draining.Store(true)
+	for busy := v.activeWrites.Load() > 0; busy && ctx.Err() == nil; {
+		busy = v.activeWrites.Load() > 0 // Read before the sleep, so that the last answers have time to be sent.
 		backoff.Sleep(ctx, 20*time.Millisecond)
 	}
 }
@@ -118,14 +119,14 @@ func (v *Visitor) drain(ctx context.Context) {
 // Hold counts memory against the principal's quota, until release.
 func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.guest.Session.Hold(bytes) }
 
-// Weigh returns a function that counts the memory that a request decodes to, until release. The argument of reserve is the
-// total so far. Body is the size of the request, which is counted already.
+// Weigh returns a function that counts the memory that a request decodes to, until release. The argument of reserve is the total
+// so far. The parameter body is the size of the request, which is counted already.
 func (v *Visitor) Weigh(body int) (reserve func(total int) error, release func()) {
 	w := &weight{guest: v.guest, body: body}
 	return w.reserve, w.release
 }
 
-// Pace counts a message that the handler moves. It waits if others need the silo.
+// Pace counts a message that the handler transfers. It waits if other principals need the silo.
 func (v *Visitor) Pace(ctx context.Context, bytes int) {
 	s := v.guest.sessionQuota
 	s.await(ctx, s.account.Work(int64(bytes+chunkWork), time.Now()))
@@ -133,25 +134,25 @@ func (v *Visitor) Pace(ctx context.Context, bytes int) {
 
 type handlerFunc = func(context.Context, *protocol.Request) protocol.Reply
 
-// ask serves a request within the limits and quotas of a session.
-func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.Request, handle handlerFunc) (reply protocol.Reply) {
+// serveWithQuota serves a request within the limits and quotas of a session.
+func (v *Visitor) serveWithQuota(ctx context.Context, service session.Service, r *protocol.Request, handle handlerFunc) (reply protocol.Reply) {
 	defer v.recoverPanic(service, &reply.Error)
 
-	changes := r.Op == protocol.Mutate || service == session.ServiceCalls && !r.Method.ReadOnly && !r.Method.Stream
-	if changes {
-		v.changing.Add(1)
-		defer v.changing.Add(-1)
+	mutates := r.Op == protocol.Mutate || service == session.ServiceCalls && !r.Method.ReadOnly && !r.Method.Stream
+	if mutates {
+		v.activeWrites.Add(1)
+		defer v.activeWrites.Add(-1)
 	}
 
-	err := grains.CheckKey(r.To, v.silo.MaxKey)
+	err := grainhost.CheckKey(r.To, v.silo.MaxKey)
 
 	// A visitor that has ended may still close its iterators, so that the grain need not keep them.
 	closesIterator := r.Method.Stream && r.Method.OneWay
-	switch most := v.silo.MaxMessage; {
-	case v.Context().Err() != nil && !closesIterator, changes && v.leaving.Load():
+	switch limit := v.silo.MaxMessage; {
+	case v.Context().Err() != nil && !closesIterator, mutates && v.draining.Load():
 		err = errUnavailable
-	case len(r.Body) > most+protocol.Slack:
-		err = fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), most, wire.ErrTooLarge, wire.ErrNotExecuted)
+	case len(r.Body) > limit+protocol.Slack:
+		err = fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), limit, wire.ErrTooLarge, wire.ErrNotExecuted)
 	case err == nil:
 		kind := quota.Calls
 
@@ -173,7 +174,7 @@ func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.
 // recoverPanic is deferred. It turns the panic of a hook into the error of one request.
 func (v *Visitor) recoverPanic(service session.Service, err *error) {
 	if value := recover(); value != nil {
-		v.host.panicked(service, value, debug.Stack())
+		v.host.logPanic(service, value, debug.Stack())
 		*err = errors.New("the silo panicked while it served the request. Its log has the stack")
 	}
 }
@@ -185,17 +186,17 @@ func (v *Visitor) Register(ctx context.Context) (wire.BlockID, error) {
 		return wire.BlockID{}, err
 	}
 
-	reply := v.ledger(ctx, &protocol.Request{Op: protocol.Register})
+	reply := v.serveLedger(ctx, &protocol.Request{Op: protocol.Register})
 	return wire.BlockID{Client: reply.Number, Seq: reply.Trail}, reply.Error
 }
 
 // Call implements wire.Engine.
-func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
-	r := &protocol.Request{To: to, Method: inv.Method().Info(), Body: inv.AppendArgs(nil)}
+func (v *Visitor) Call(ctx context.Context, dest wire.ID, inv wire.Invocation) error {
+	r := &protocol.Request{To: dest, Method: inv.Method().Info(), Body: inv.AppendArgs(nil)}
 	r.Method.Traits = inv.Traits()
-	reply := v.ask(ctx, session.ServiceCalls, r, v.callWithID)
+	reply := v.serveWithQuota(ctx, session.ServiceCalls, r, v.callWithID)
 	for r.Method.Stream && waitIfRateLimited(ctx, reply.Error) { // A refused pull would end the iterator.
-		reply = v.ask(ctx, session.ServiceCalls, r, v.callWithID)
+		reply = v.serveWithQuota(ctx, session.ServiceCalls, r, v.callWithID)
 	}
 
 	err := reply.Error
@@ -213,10 +214,10 @@ func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) err
 	return err
 }
 
-// waitIfRateLimited waits, and returns true, if err only says that requests come too fast.
+// waitIfRateLimited waits, and returns true, if err only means that the rate limit was exceeded.
 func waitIfRateLimited(ctx context.Context, err error) bool {
-	over, ok := errors.AsType[*wire.OverQuota](err)
-	return ok && over.Quota == quota.Rate.String() && backoff.Sleep(ctx, over.Wait)
+	overQuota, ok := errors.AsType[*wire.OverQuota](err)
+	return ok && overQuota.Quota == quota.Rate.String() && backoff.Sleep(ctx, overQuota.Wait)
 }
 
 // errorOf returns the error of a call, or that of its method.
@@ -227,23 +228,23 @@ func errorOf(reply protocol.Reply) error {
 	return reply.Error
 }
 
-// hasRun says whether the method of a call that has failed is known to have run.
+// hasRun reports whether the method of a call that has failed is known to have run.
 func hasRun(reply protocol.Reply) bool {
 	err := errorOf(reply)
 	answerLost := errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrReplyLost)
 	return (reply.Status == protocol.MethodError || answerLost) && !errors.Is(err, wire.ErrNotExecuted)
 }
 
-// callWithID gives a call that may write an id, by which its outcome can be asked for, and makes it.
+// callWithID performs a call. If the call may write, it first gives the call an id by which its outcome can be queried.
 func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.Reply {
 	hasID := calling.HasID(ctx, r.Method.Traits) && !r.Method.ReadOnly
 	if once := front.OnceOf(ctx); once.Key != "" {
 		once.Refusal = v.mayCallNow(ctx, r)
-		return v.once(front.WithOnce(ctx, once), r, hasID, v.tryCall)
+		return v.serveOnce(front.WithOnce(ctx, once), r, hasID, v.attemptCall)
 	}
 
 	if hasID && !v.ids.HasNumber() { // Getting a number writes to the ledger, so ask the rules first.
-		if err := v.mayCall(ctx, r, true); err != nil { // early: about the sender alone
+		if err := v.mayCall(ctx, r, true); err != nil { // an early check, of the sender only
 			return protocol.Reply{Error: err}
 		}
 	}
@@ -258,8 +259,8 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 	return reply
 }
 
-// mayCallNow asks the rules about a call, with its arguments, before its idempotency key is claimed. A refusal stops only a
-// new key, and no repetition.
+// mayCallNow asks the rules about a call, with its arguments, before its idempotency key is claimed. A refusal stops only a new
+// key, not a retry.
 func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
 	w := &weight{guest: v.guest, body: len(r.Body)}
 	defer w.release()
@@ -278,17 +279,17 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 
-	handle := v.variable
+	handle := v.serveVariable
 	if front.OnceOf(ctx).Key != "" {
 		handle = v.mutateOnce
 	}
 
 	r := &protocol.Request{Op: protocol.Mutate, To: id, Body: op}
-	err := v.ask(ctx, session.ServiceVariables, r, handle).Error
+	err := v.serveWithQuota(ctx, session.ServiceVariables, r, handle).Error
 
-	// A bounded counter has too little, and the visitor may read it. So the problem may say how much it has: Shown keeps
-	// package api from hiding that.
-	if v.mayCount(ctx, r, err) {
+	// A bounded counter has too little, and the visitor may read it. So the error may reveal how much the counter has: Shown
+	// keeps package api from hiding that.
+	if v.maySeeCounter(ctx, r, err) {
 		p := front.Explain(err)
 		p.Shown = true
 		p.Detail = wire.DecodeError(v.host.Errors.OfReadable(wire.AppendError(nil, err, nil)), nil).Error()
@@ -298,7 +299,7 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return err
 }
 
-// Read implements wire.Engine. Of the object that use gets, only State may be called, unless ctx has a wire.Question.
+// Read implements wire.Engine. Only State may be called on the object that is passed to use, unless ctx has a wire.Question.
 func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
@@ -309,15 +310,15 @@ func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) e
 		r.Tail = true
 		r.Trail = tail.Trail
 		r.Number = tail.Number
-		ctx = requiring(ctx, wire.Consistency{}) // Rules read under it.
+		ctx = withConsistency(ctx, wire.Consistency{}) // Rules read with this context.
 	}
 
 	question := wire.QuestionOf(ctx)
 	if question != nil {
-		r.Body, ctx = question.Encode(), wire.WithQuestion(ctx, nil) // The rules must not ask it of the variables that they read.
+		r.Body, ctx = question.Encode(), wire.WithQuestion(ctx, nil) // The rules must not apply the question to the variables that they read.
 	}
 
-	reply := v.ask(ctx, session.ServiceVariables, r, v.variable)
+	reply := v.serveWithQuota(ctx, session.ServiceVariables, r, v.serveVariable)
 	switch {
 	case reply.Error != nil:
 		return reply.Error
@@ -349,7 +350,7 @@ func (s encodedState) State() []byte { return s.state }
 
 // Keys implements wire.Engine.
 func (v *Visitor) Keys(ctx context.Context, family string) ([]string, error) {
-	reply := v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, "")}, v.variable)
+	reply := v.serveWithQuota(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, "")}, v.serveVariable)
 	size := 0
 	for _, key := range reply.Texts {
 		size += len(key)
@@ -360,11 +361,11 @@ func (v *Visitor) Keys(ctx context.Context, family string) ([]string, error) {
 }
 
 // Atomic implements wire.Engine.
-func (v *Visitor) Atomic(context.Context, wire.Closure) error { return errNoBlocks }
+func (v *Visitor) Atomic(context.Context, wire.Closure) error { return errNoTransactions }
 
 // Outcome implements wire.Engine.
 func (v *Visitor) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
-	reply := v.ask(ctx, session.ServiceLedger, &protocol.Request{Op: protocol.Outcome, ID: id}, v.ledger)
+	reply := v.serveWithQuota(ctx, session.ServiceLedger, &protocol.Request{Op: protocol.Outcome, ID: id}, v.serveLedger)
 	return wire.Outcome(reply.Number), reply.Error
 }
 
@@ -374,21 +375,21 @@ func (v *Visitor) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// Observe is that of a wire.ObserverHost.
+// Observe implements the method Observe of wire.ObserverHost.
 func (v *Visitor) Observe(hear wire.Hear) (wire.ObserverRef, func(), error) {
 	sessionQuota := v.guest.sessionQuota
-	if err := sessionQuota.take(quota.Readers); err != nil {
+	if err := sessionQuota.acquire(quota.Readers); err != nil {
 		return wire.ObserverRef{}, nil, err
 	}
 
 	ref, stop, err := v.silo.Observers.Observe(hear)
 	if err != nil {
-		sessionQuota.give(quota.Readers)
+		sessionQuota.release(quota.Readers)
 		return ref, nil, err
 	}
 
 	return ref, sync.OnceFunc(func() {
 		stop()
-		sessionQuota.give(quota.Readers)
+		sessionQuota.release(quota.Readers)
 	}), nil
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All visitors of a silo read variables through one set of copies, which follows the replicas with the silo's own rights. This file
-// implements front.Guard, by which package front checks the rights and quotas of each visitor.
+// All visitors of a silo read variables through one set of copies, which follows the replicas with the silo's own permissions.
+// This file implements front.Guard, by which package front checks the permissions and quotas of each visitor.
 
 // SharedCopies implements front.Guard.
 func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies, v.guest.Principal }
@@ -23,18 +23,19 @@ func (v *Visitor) BeginRead(ctx context.Context, id wire.ID, read func(context.C
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 
-	return v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Read, To: id}, func(ctx context.Context, _ *protocol.Request) protocol.Reply {
-		if err := v.guest.MayRead(ctx, wire.Reading{Variable: id}); err != nil {
+	return v.serveWithQuota(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Read, To: id},
+		func(ctx context.Context, _ *protocol.Request) protocol.Reply {
+			if err := v.guest.MayRead(ctx, wire.Reading{Variable: id}); err != nil {
+				return protocol.Reply{Error: err}
+			}
+
+			fetched, err := read(withConsistency(ctx, wire.Consistency{})) // As in Read, the consistency in the handler's context is ignored.
+			if fetched > chunkWork {
+				v.guest.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
+			}
+
 			return protocol.Reply{Error: err}
-		}
-
-		fetched, err := read(requiring(ctx, wire.Consistency{})) // As in Read, what the handler's context requires does not count.
-		if fetched > chunkWork {
-			v.guest.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
-		}
-
-		return protocol.Reply{Error: err}
-	}).Error
+		}).Error
 }
 
 // MayRead implements front.Guard.
@@ -58,8 +59,8 @@ func (v *Visitor) WasRechecked(id wire.ID) bool { return v.guest.wasRechecked(id
 
 // BeginWatch implements front.Guard.
 func (v *Visitor) BeginWatch() (end func(), err error) {
-	if err := v.guest.sessionQuota.take(quota.Readers); err != nil {
+	if err := v.guest.sessionQuota.acquire(quota.Readers); err != nil {
 		return nil, err
 	}
-	return func() { v.guest.sessionQuota.give(quota.Readers) }, nil
+	return func() { v.guest.sessionQuota.release(quota.Readers) }, nil
 }

@@ -8,15 +8,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// BeginFile counts a request about a file against the quotas, and then is MayUseFile.
+// BeginFile counts a request about a file against the quotas, and then calls MayUseFile.
 func (v *Visitor) BeginFile(ctx context.Context, file wire.ID, writes bool) error {
 	r := &protocol.Request{To: file, Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: !writes}}}
-	return v.ask(ctx, session.ServiceCalls, r, func(ctx context.Context, _ *protocol.Request) protocol.Reply {
+	return v.serveWithQuota(ctx, session.ServiceCalls, r, func(ctx context.Context, _ *protocol.Request) protocol.Reply {
 		return protocol.Reply{Error: v.MayUseFile(ctx, file, writes)}
 	}).Error
 }
 
-// MayUseFile says why the rules and hooks do not let the visitor read or write a file. They see it as a variable.
+// MayUseFile returns an error if the rules and hooks do not let the visitor read or write a file. They see the file as a
+// variable.
 func (v *Visitor) MayUseFile(ctx context.Context, file wire.ID, writes bool) (err error) {
 	defer v.recoverPanic(session.ServiceCalls, &err)
 	if writes {

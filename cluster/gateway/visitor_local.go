@@ -12,8 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves a visitor's calls of grains on this silo. Such a call returns when its context ends, as a request to another silo
-// does, even if the method goes on. So the method runs on another goroutine. The client of a session keeps its deadline itself.
+// This file serves a visitor's calls of grains on this silo. Such a call returns when its context ends, as a request to another
+// silo does, even if the method keeps running. So the method runs on another goroutine. The client of a session enforces its own
+// deadline.
 
 // localServers has the functions for the link.Relay of a visitor's calls.
 type localServers struct {
@@ -23,10 +24,10 @@ type localServers struct {
 
 func newLocalServers(v *Visitor) (servers localServers) {
 	servers.serve = func(ctx context.Context, request []byte) ([]byte, error) {
-		c := v.host.spareCalls.take(v.host.KeepWorkers)
+		c := v.host.callPool.take(v.host.KeepWorkers)
 		c.encoded = request
 
-		return v.serveInTime(ctx, c)
+		return v.serveUntilDeadline(ctx, c)
 	}
 
 	if v.Clients == nil || v.silo.ServeRequest == nil {
@@ -34,17 +35,17 @@ func newLocalServers(v *Visitor) (servers localServers) {
 	}
 
 	servers.serveRequest = func(ctx context.Context, request link.CallRequest) ([]byte, error) {
-		c := v.host.spareCalls.take(v.host.KeepWorkers)
+		c := v.host.callPool.take(v.host.KeepWorkers)
 		c.request = request
 
-		return v.serveInTime(ctx, c)
+		return v.serveUntilDeadline(ctx, c)
 	}
 
 	return servers
 }
 
-// serveInTime serves a call, and waits until that is done or ctx ends.
-func (v *Visitor) serveInTime(ctx context.Context, c *localCall) ([]byte, error) {
+// serveUntilDeadline serves a call, and waits until that is done or ctx ends.
+func (v *Visitor) serveUntilDeadline(ctx context.Context, c *localCall) ([]byte, error) {
 	c.visitor = v
 	c.ctx = ctx
 	c.start()
@@ -54,19 +55,19 @@ func (v *Visitor) serveInTime(ctx context.Context, c *localCall) ([]byte, error)
 		return nil, ctx.Err()
 	}
 
-	defer v.host.spareCalls.put(c)
-	if c.panicked != nil { // The router would repeat some calls after an error.
+	defer v.host.callPool.put(c)
+	if c.panicked != nil { // The router would retry some calls after an error.
 		panic(c.panicked)
 	}
 
 	return c.reply, c.err
 }
 
-// localCall is a call that runs on another goroutine. Later calls use it again, unless its caller has given up.
+// localCall is a call that runs on another goroutine. Later calls reuse it, unless its caller has given up.
 type localCall struct {
-	done  chan struct{} // capacity one: the goroutine goes on even if the caller has given up
+	done  chan struct{} // capacity one: the goroutine continues even if the caller has given up
 	timer *time.Timer
-	wake  chan struct{} // of its worker, with capacity one; nil if each call gets a new goroutine
+	wake  chan struct{} // wakes its worker, with capacity one; nil if each call gets a new goroutine
 
 	visitor *Visitor
 	ctx     context.Context
@@ -78,7 +79,8 @@ type localCall struct {
 	returned      bool // false after a panic, or if the method has ended its goroutine
 }
 
-// newLocalCall returns an unused call. A worker saves each call the growth of a new stack, which is a tenth of a small HTTP request.
+// newLocalCall returns an unused call. A worker saves each call the growth of a new stack, which costs a tenth of a small HTTP
+// request.
 func newLocalCall(withWorker bool) *localCall {
 	c := &localCall{done: make(chan struct{}, 1), timer: time.NewTimer(time.Hour)}
 	c.timer.Stop()
@@ -130,7 +132,7 @@ func (c *localCall) serve() {
 
 // wait returns false if ctx ends before the call is done.
 func (c *localCall) wait(ctx context.Context) bool {
-	// The limit's Done would allocate a context and a timer, so it is asked only when the time is over.
+	// The limit's Done would allocate a context and a timer, so it is called only after the time has run out.
 	if limit, ok := wire.BeforeValues(ctx).(*link.TimeLimit); ok {
 		c.timer.Reset(time.Until(limit.At))
 		defer c.timer.Stop()
@@ -151,18 +153,18 @@ func (c *localCall) wait(ctx context.Context) bool {
 	}
 }
 
-const maxSpareCalls = 64
+const maxPooledCalls = 64
 
-// spareCalls has unused localCalls. It is not a sync.Pool, because channels and timers must not pass from one bubble of
+// callPool is a pool of unused localCalls. It is not a sync.Pool, because channels and timers must not pass from one bubble of
 // testing/synctest to another. The zero value is ready.
-type spareCalls struct {
+type callPool struct {
 	mu     sync.Mutex
 	all    []*localCall
 	closed bool
 }
 
-// take returns an unused call. withWorker is for one that it has to make.
-func (s *spareCalls) take(withWorker bool) *localCall {
+// take returns an unused call. The parameter withWorker applies only if take has to create one.
+func (s *callPool) take(withWorker bool) *localCall {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -177,12 +179,12 @@ func (s *spareCalls) take(withWorker bool) *localCall {
 	return c
 }
 
-// put takes a call back that is done.
-func (s *spareCalls) put(c *localCall) {
+// put returns a finished call to the pool.
+func (s *callPool) put(c *localCall) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !c.returned || s.closed || len(s.all) == maxSpareCalls {
+	if !c.returned || s.closed || len(s.all) == maxPooledCalls {
 		c.discard()
 		return
 	}
@@ -192,7 +194,7 @@ func (s *spareCalls) put(c *localCall) {
 }
 
 // close ends the idle workers. The others end after their calls.
-func (s *spareCalls) close() {
+func (s *callPool) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -42,7 +42,7 @@ func TestWorkersOfLocalCalls(t *testing.T) {
 
 		echo("first")
 		echo("second")
-		require.Len(t, v.host.spareCalls.all, 1)
+		require.Len(t, v.host.callPool.all, 1)
 
 		hurried, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -57,11 +57,11 @@ func TestWorkersOfLocalCalls(t *testing.T) {
 		echo("after a panic")
 
 		var calls sync.WaitGroup
-		for range 2 * maxSpareCalls {
+		for range 2 * maxPooledCalls {
 			calls.Go(func() { echo("slow") })
 		}
 		calls.Wait()
-		require.Len(t, v.host.spareCalls.all, maxSpareCalls)
+		require.Len(t, v.host.callPool.all, maxPooledCalls)
 
 		calls.Go(func() { echo("slow") })
 		synctest.Wait()

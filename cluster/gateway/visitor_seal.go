@@ -10,12 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The cursor of a page is a row of the view, which may have fields that JSON leaves out. Package front has the visitor
-// encrypt those, with a secret of the cluster.
+// The cursor of a page is a row of the view, which may have fields that JSON leaves out. Package front asks the visitor to
+// encrypt such rows, with a secret of the cluster.
 
-// Seal implements front.Sealer. The nonce is a keyed hash of the row, so a page that has not changed stays the same text.
+// Seal implements front.Sealer. The nonce is a keyed hash of the row, so a page that has not changed keeps the same cursor.
 func (v *Visitor) Seal(view string, row []byte) ([]byte, error) {
-	aead, nonceKey, err := v.sealing()
+	aead, nonceKey, err := v.sealingKeys()
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func (v *Visitor) Seal(view string, row []byte) ([]byte, error) {
 
 // Unseal implements front.Sealer.
 func (v *Visitor) Unseal(view string, sealed []byte) (row []byte, ok bool, err error) {
-	aead, _, err := v.sealing()
+	aead, _, err := v.sealingKeys()
 	if err != nil || len(sealed) < aead.NonceSize() {
 		return nil, false, err
 	}
@@ -38,7 +38,7 @@ func (v *Visitor) Unseal(view string, sealed []byte) (row []byte, ok bool, err e
 	return row, err == nil, nil
 }
 
-func (v *Visitor) sealing() (_ cipher.AEAD, nonceKey []byte, _ error) {
+func (v *Visitor) sealingKeys() (_ cipher.AEAD, nonceKey []byte, _ error) {
 	secret, err := v.host.Keys.Secret(v.Context())
 	if err != nil {
 		return nil, nil, fmt.Errorf("the silo has no key for pages yet: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)

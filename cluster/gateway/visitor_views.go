@@ -17,16 +17,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A visitor reads views in two ways. A page is a query to the silo's engine (Follow). A watch reads the log of the shared
-// copy (views_shared.go) on the request's goroutine (FollowView). It asks the hook again at each Guest.Every, and after a
+// A visitor reads views in two ways. A page is a query to the silo's engine (Follow). A watch reads the log of the shared copy
+// (views_shared.go) on the request's goroutine (FollowView). It asks the hook again at intervals of Guest.Every, and after a
 // recheck. A group here is the rows of one key of a view.
 
-// askView runs do as a request, if the visitor may read a view or a group.
-func (v *Visitor) askView(ctx context.Context, name string, do func(context.Context) error) error {
+// serveViewRequest runs the function do as a request, if the visitor may read a view or a group.
+func (v *Visitor) serveViewRequest(ctx context.Context, name string, do func(context.Context) error) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 
-	return v.ask(ctx, session.ServiceViews, new(protocol.Request), func(ctx context.Context, _ *protocol.Request) protocol.Reply {
+	return v.serveWithQuota(ctx, session.ServiceViews, new(protocol.Request), func(ctx context.Context, _ *protocol.Request) protocol.Reply {
 		err := v.mayFollow(ctx, name)
 		if err == nil {
 			err = do(ctx)
@@ -51,7 +51,7 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 	}
 
 	plain := wire.WithQuery(ctx, nil) // The reads of rules must not see the query.
-	return nil, v.askView(plain, wire.GroupName(view, wire.KeyOfEntry(q.From)), func(ctx context.Context) error {
+	return nil, v.serveViewRequest(plain, wire.GroupName(view, wire.KeyOfEntry(q.From)), func(ctx context.Context) error {
 		_, err := v.views.engine.Follow(wire.WithQuery(ctx, q), view)
 		return err
 	})
@@ -59,23 +59,23 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 
 // FollowView is the Follow of front.Data. It reads the copy that all guests share, and keeps only a position in its changes.
 func (v *Visitor) FollowView(ctx context.Context, name string, changed func(front.Change) bool) error {
-	if err := v.guest.sessionQuota.take(quota.Readers); err != nil {
+	if err := v.guest.sessionQuota.acquire(quota.Readers); err != nil {
 		return err
 	}
-	defer v.guest.sessionQuota.give(quota.Readers)
+	defer v.guest.sessionQuota.release(quota.Readers)
 
 	ctx, release := context.WithCancel(ctx)
 	defer release()
 
 	var r viewReader
 
-	// A recheck between the hook's answer and the loop would close no channel that the loop knows. This count shows it
-	// (doubted).
+	// A recheck between the hook's answer and the start of the loop would close no channel that the loop knows. This count
+	// detects it (missedRecheck).
 	rechecks := v.views.rechecks.Load()
-	err := v.askView(ctx, name, func(asking context.Context) (err error) {
+	err := v.serveViewRequest(ctx, name, func(requestCtx context.Context) (err error) {
 		r.view, err = v.views.acquire(ctx, viewKey{name: name})
 		if err == nil {
-			_, err = r.view.opened(asking)
+			_, err = r.view.awaitOpen(requestCtx)
 		}
 		return err
 	})
@@ -83,14 +83,14 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 		return err
 	}
 
-	recheck := v.views.rechecked(r.view)
+	recheck := v.views.recheckChan(r.view)
 	due := time.Now().Add(v.guest.Every)
-	for doubted := v.views.rechecks.Load() != rechecks; ctx.Err() == nil; doubted = false {
-		change, news, err := r.next()
+	for missedRecheck := v.views.rechecks.Load() != rechecks; ctx.Err() == nil; missedRecheck = false {
+		change, wake, err := r.next()
 
-		// After the change is taken, so that none from after a recheck passes.
-		if now := v.views.rechecked(r.view); doubted || now != recheck || !time.Now().Before(due) {
-			recheck = now
+		// Checked after the change is taken, so that no change from after a recheck gets through.
+		if current := v.views.recheckChan(r.view); missedRecheck || current != recheck || !time.Now().Before(due) {
+			recheck = current
 			due = time.Now().Add(v.guest.Every)
 			err = errors.Join(err, v.mayFollow(ctx, name))
 		}
@@ -100,7 +100,7 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 		}
 
 		// There is a change.
-		if news == nil {
+		if wake == nil {
 			if !changed(change) {
 				return nil
 			}
@@ -108,7 +108,7 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 		}
 
 		select {
-		case <-news:
+		case <-wake:
 		case <-recheck:
 		case <-time.After(time.Until(due)):
 		case <-ctx.Done():
@@ -121,25 +121,25 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 // viewReader is a position in the changes of a shared copy.
 type viewReader struct {
 	view    *sharedView
-	begun   bool
+	started bool
 	version uint64
 }
 
 // next returns the next change: the whole view at first, and whenever the log no longer reaches back. Without a change it
 // returns a channel that is closed when there may be one.
-func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
-	if !r.begun {
-		c, err = r.whole()
+func (r *viewReader) next() (c front.Change, wake <-chan struct{}, err error) {
+	if !r.started {
+		c, err = r.readAll()
 		return c, nil, err
 	}
 
-	m, news := r.view.since(r.version)
+	m, wake := r.view.since(r.version)
 	switch {
 	case m.Behind || m.Failure != nil:
-		c, err = r.whole()
+		c, err = r.readAll()
 		return c, nil, err
 	case m.Version == r.version:
-		return c, news, nil
+		return c, wake, nil
 	}
 
 	r.version = m.Version
@@ -155,19 +155,19 @@ func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
 	return c, nil, err
 }
 
-func (r *viewReader) whole() (front.Change, error) {
+func (r *viewReader) readAll() (front.Change, error) {
 	v := r.view
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 
 	switch {
-	case v.ended != nil:
-		return front.Change{}, fmt.Errorf("the silo has stopped following the view: %v: %w", v.ended, wire.ErrNotExecuted)
+	case v.endErr != nil:
+		return front.Change{}, fmt.Errorf("the silo has stopped following the view: %v: %w", v.endErr, wire.ErrNotExecuted)
 	case v.failure != nil:
 		return front.Change{}, front.Refuse(front.Internal, "%v", v.failure)
 	}
 
-	r.begun = true
+	r.started = true
 	r.version = v.state.Version
 	return front.Change{Born: slices.Collect(v.all), Whole: true}, nil
 }

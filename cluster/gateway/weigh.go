@@ -9,20 +9,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A few bytes on the wire can decode to much memory, for instance a long list of empty structs. So the silo weighs the
-// arguments of a call, or an operation, before anybody uses them: package meter computes their decoded size. This file
+// A few bytes on the wire can decode to a large amount of memory, for instance a long list of empty structs. So the silo weighs
+// the arguments of a call, or an operation, before anything uses them: package meter computes their decoded size. This file
 // counts that size as the principal's Memory while the request runs.
 
 // weight is the memory that one request decodes to. It counts against the Budget of the session until release.
 type weight struct {
-	guest *Guest
-	body  int // the bytes of the request, which count already
-	bytes int
-	held  []func()
-	light bool // it counts in Host.light
+	guest    *Guest
+	body     int // the bytes of the request, which count already
+	bytes    int
+	releases []func()
+	light    bool // it is counted in Host.lightCallCount
 }
 
-var errHeavy = fmt.Errorf("the request takes more memory than the principal may have. Send fewer elements at a time, or raise Quota.Memory: %w: %w",
+var errRequestTooLarge = fmt.Errorf("the request takes more memory than the principal may have. Send fewer elements at a time, or raise Quota.Memory: %w: %w",
 	wire.ErrTooLarge, wire.ErrNotExecuted)
 
 func (w *weight) scale(maxMessage int) meter.Scale {
@@ -31,7 +31,7 @@ func (w *weight) scale(maxMessage int) meter.Scale {
 	return s
 }
 
-// reserve makes sure that at least total bytes are counted. It takes an eighth more, so that it seldom has to take again. A
+// reserve makes sure that at least total bytes are counted. It reserves an eighth more, so that it rarely has to reserve again. A
 // total that can never fit the quota is ErrTooLarge, so that the client does not try again.
 func (w *weight) reserve(total int) error {
 	if total <= w.bytes {
@@ -41,34 +41,35 @@ func (w *weight) reserve(total int) error {
 	want := total + total/8
 	if s := w.guest.sessionQuota; s != nil {
 		if limit := s.account.Limit(quota.Memory); limit > 0 {
-			// The request's bytes count already. Leave meter.Free, the size up to which weighing reserves nothing, besides.
+			// The request's bytes are already counted. Also leave space for meter.Free, the size up to which weighing reserves
+			// nothing.
 			want = int(min(int64(want), limit-int64(w.body+meter.Free)))
 			if want < total {
-				return errHeavy
+				return errRequestTooLarge
 			}
 		}
 	}
 
 	release, err := w.guest.Session.Hold(want - w.bytes)
 	if err == nil {
-		w.bytes, w.held = want, append(w.held, release)
+		w.bytes, w.releases = want, append(w.releases, release)
 	}
 
 	return err
 }
 
-// Weighing even a small struct by decoding it takes a tenth of a visitor's call. So up to lightCalls calls of visitors at a
-// time count against no quota, if they have at most lightBody bytes and decode to about lightWeight at most. Their types
-// mostly prove that without decoding.
-const lightCalls, lightBody, lightWeight = 64, 1 << 10, 256 << 10
+// Weighing even a small struct by decoding it takes a tenth of the time of a visitor's call. So up to maxLightCalls concurrent
+// calls of visitors count against no quota, if they have at most maxLightBody bytes and decode to at most about maxLightWeight.
+// Their types usually prove that without decoding.
+const maxLightCalls, maxLightBody, maxLightWeight = 64, 1 << 10, 256 << 10
 
 func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) error {
-	if v := w.guest.visitor; v != nil && len(r.Body) <= lightBody {
-		w.light = v.host.light.Add(1) <= lightCalls && wire.WeighCall(k, r.Method.Number, r.Body, meter.Scale{Spare: lightWeight}) == nil
+	if v := w.guest.visitor; v != nil && len(r.Body) <= maxLightBody {
+		w.light = v.host.lightCallCount.Add(1) <= maxLightCalls && wire.WeighCall(k, r.Method.Number, r.Body, meter.Scale{Spare: maxLightWeight}) == nil
 		if w.light {
 			return nil
 		}
-		v.host.light.Add(-1)
+		v.host.lightCallCount.Add(-1)
 	}
 
 	return wire.WeighCall(k, r.Method.Number, r.Body, w.scale(maxMessage))
@@ -76,15 +77,15 @@ func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) err
 
 func (w *weight) release() {
 	if w.light {
-		w.guest.visitor.host.light.Add(-1)
+		w.guest.visitor.host.lightCallCount.Add(-1)
 	}
 
-	for _, release := range w.held {
+	for _, release := range w.releases {
 		release()
 	}
 }
 
-// weighOperation weighs an operation on a variable of a kind. Others refuse a kind that is no variable.
+// weighOperation weighs an operation on a variable of kind k. If k is not a variable, other checks refuse the operation.
 func weighOperation(k wire.Kind, op []byte, s meter.Scale) error {
 	if v := k.Variable(); v != nil {
 		return wire.WeighOperation(v.Lattice, op, s)

@@ -37,7 +37,7 @@ func TestOnlySoManyLightCallsPassTheBudget(t *testing.T) {
 	const light, heavy = 32, 512
 	weigh(heavy, wire.ErrOverloaded).release()
 	var last *weight
-	for range lightCalls {
+	for range maxLightCalls {
 		last = weigh(light, nil)
 	}
 

@@ -17,15 +17,15 @@ import (
 )
 
 // The handler of Silo.API ("the API") writes its HTTP response into an answer, on the goroutine that method.serve starts. A
-// result is kept for Connect. The elements of an iterator come as server-sent events, and go to the gRPC stream one by one.
-// A problem, the API's error in JSON, becomes a gRPC status with details.
+// result is kept for Connect. The elements of an iterator arrive as server-sent events, and go to the gRPC stream one by one. A
+// problem, the API's error in JSON, becomes a gRPC status with details.
 
-// answer is the http.ResponseWriter for the API. It keeps a result or a problem, and passes events on as they come.
+// answer is the http.ResponseWriter for the API. It keeps a result or a problem, and forwards events as they arrive.
 type answer struct {
 	outer  http.ResponseWriter
 	header http.Header
 	yield  func(element []byte) error // nil unless the method is an iterator
-	// passesStatus says that the gRPC status of the method's error is sent, if it has one.
+	// passesStatus means that the gRPC status of the method's error is sent, if the error has one.
 	passesStatus bool
 
 	status int
@@ -45,12 +45,12 @@ func (a *answer) Flush() {}
 func (a *answer) WriteHeader(status int) {
 	if a.status == 0 {
 		a.status = status
-		a.passHeaders()
+		a.forwardHeaders()
 	}
 }
 
-// passHeaders moves the headers that the API has set so far to the real response, except those that describe the body.
-func (a *answer) passHeaders() {
+// forwardHeaders moves the headers that the API has set so far to the real response, except those that describe the body.
+func (a *answer) forwardHeaders() {
 	header := a.outer.Header()
 	for name, values := range a.header {
 		if !strings.HasPrefix(name, "Content-") {
@@ -69,20 +69,20 @@ func (a *answer) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
 	a.body = append(a.body, b...)
 
-	// For an iterator, pass on each event that is whole. An empty line ends one.
+	// For an iterator, forward each complete event. An empty line ends an event.
 	for a.yield != nil && a.status == http.StatusOK && a.err == nil {
-		event, rest, whole := bytes.Cut(a.body, []byte("\n\n"))
-		if !whole {
+		event, rest, complete := bytes.Cut(a.body, []byte("\n\n"))
+		if !complete {
 			break
 		}
-		a.body, a.err = rest, a.event(event)
+		a.body, a.err = rest, a.handleEvent(event)
 	}
 
 	return len(b), a.err
 }
 
-// event takes one server-sent event. The API writes its name first, and its data on the last line.
-func (a *answer) event(event []byte) error {
+// handleEvent handles one server-sent event. The API writes its name first, and its data on the last line.
+func (a *answer) handleEvent(event []byte) error {
 	switch _, data, hasData := bytes.Cut(event, []byte("data: ")); {
 	case bytes.HasPrefix(event, []byte("event: problem\n")):
 		return a.errorOf(data)
@@ -102,13 +102,13 @@ func (a *answer) event(event []byte) error {
 // result returns the body or the error of the call. Call it after the API has returned.
 func (a *answer) result(ctx context.Context) ([]byte, error) {
 	failed := a.status >= http.StatusMultipleChoices
-	cut := a.yield != nil && !a.ended
+	truncated := a.yield != nil && !a.ended
 	switch {
-	case (failed || cut) && ctx.Err() != nil:
+	case (failed || truncated) && ctx.Err() != nil:
 		return nil, ctx.Err()
 	case failed:
 		return nil, a.errorOf(a.body)
-	case cut:
+	case truncated:
 		return nil, cmp.Or(a.err, errors.New("the iterator was lost before its end"))
 	}
 
@@ -119,8 +119,8 @@ func (a *answer) result(ctx context.Context) ([]byte, error) {
 func (a *answer) errorOf(body []byte) error {
 	var p struct{ GRPCStatus []byte }
 	if a.passesStatus && json.Unmarshal(body, &p) == nil {
-		if own := statusError(p.GRPCStatus); own != nil {
-			return own
+		if statusErr := statusError(p.GRPCStatus); statusErr != nil {
+			return statusErr
 		}
 	}
 
@@ -138,7 +138,7 @@ type problem struct {
 
 func errorOf(status int, body []byte) error {
 	p := problem{Status: status}
-	if err := json.Unmarshal(body, &p); err != nil { // Middleware around the API has answered.
+	if err := json.Unmarshal(body, &p); err != nil { // Middleware around the API has answered instead.
 		p.Detail = http.StatusText(status)
 	}
 	return p.asError()
@@ -161,10 +161,10 @@ var codes = map[int]connect.Code{
 func (p problem) asError() error {
 	code := cmp.Or(codes[p.Status], connect.CodeUnknown)
 	isRefusal := code == connect.CodePermissionDenied || code == connect.CodeInvalidArgument || code == connect.CodeUnimplemented
-	if isRefusal && p.Fate == front.Run { // The method has passed on what another call has got.
+	if isRefusal && p.Fate == front.Run { // The method returned an error that it received from another call.
 		code = connect.CodeFailedPrecondition
 	}
-	if p.Status == http.StatusServiceUnavailable && p.Retry { // Clients and proxies repeat a call after this code.
+	if p.Status == http.StatusServiceUnavailable && p.Retry { // Clients and proxies retry a call after this code.
 		code = connect.CodeUnavailable
 	}
 
@@ -172,7 +172,7 @@ func (p problem) asError() error {
 	maps.DeleteFunc(metadata, func(_, value string) bool { return value == "" })
 	failure := connect.NewError(code, errors.New(p.Detail))
 	add := func(detail *connect.ErrorDetail, err error) {
-		if err == nil { // Otherwise the code and the text are still true.
+		if err == nil { // Without the detail, the code and the text are still correct.
 			failure.AddDetail(detail)
 		}
 	}

@@ -17,11 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Connect would unpack and decode a request outside of the principal's quota. So codec and passThrough leave the bytes as
-// they came. convert then turns them into the JSON that Silo.API takes, when the API reads its body: it unpacks gzip, turns
+// Connect would decompress and decode a request outside of the principal's quota. So codec and passThrough leave the bytes as
+// they arrived. When the API reads its body, convert turns them into the JSON that Silo.API accepts: it decompresses gzip, turns
 // protobuf's JSON into protobuf, and protobuf into the API's JSON. Each step counts its memory first.
 
-// request is a message as it came: protobuf, or protobuf's JSON.
+// request is a message as it arrived: protobuf, or protobuf's JSON.
 type request struct {
 	bytes  []byte
 	isJSON bool
@@ -40,8 +40,8 @@ func (c codec) Name() string { return c.name }
 
 func (c codec) isJSON() bool { return c.name != "proto" }
 
-func (c codec) Unmarshal(b []byte, to any) error {
-	*to.(*request) = request{bytes.Clone(b), c.isJSON()}
+func (c codec) Unmarshal(b []byte, dest any) error {
+	*dest.(*request) = request{bytes.Clone(b), c.isJSON()}
 	return nil
 }
 
@@ -75,19 +75,20 @@ func (*passThrough) Close() error { return nil }
 const (
 	// smallMessage is the size up to which receiving a message is not counted against the quota.
 	smallMessage = 1 << 10
-	// objectBytes and valueBytes are about what protobuf's library takes for each object and each value of a JSON text.
+	// objectBytes and valueBytes estimate the memory that the protobuf library allocates for each object and each value of a JSON
+	// text.
 	objectBytes, valueBytes = 768, 256
-	// maxDepth bounds the nesting of messages in JSON. The API allows 100 levels, and a map takes three messages for one.
+	// maxDepth bounds the nesting of messages in JSON. The API allows 100 levels, and a map needs three messages per level.
 	maxDepth = 400
 )
 
-// conversion turns one message into JSON. Total is the memory that its steps have counted so far.
+// conversion turns one message into JSON. The field total is the memory that its steps have counted so far.
 type conversion struct {
 	*exchange
 	total int
 }
 
-func (c *conversion) take(bytes int) error {
+func (c *conversion) reserve(bytes int) error {
 	c.total += bytes
 	if c.total <= meter.Free {
 		return nil
@@ -97,10 +98,10 @@ func (c *conversion) take(bytes int) error {
 
 // convert returns the body for the API.
 func (x *exchange) convert(in *request) (_ []byte, err error) {
-	// The total begins with what metered (exchange.go) has counted while Connect received the message.
-	c := &conversion{x, copies * len(in.bytes)}
+	// The total begins with the memory that meteredBody (exchange.go) has counted while Connect received the message.
+	c := &conversion{x, messageCopies * len(in.bytes)}
 	message := in.bytes
-	if bytes.HasPrefix(message, []byte("\x1f\x8b")) { // Neither protobuf nor JSON begins so.
+	if bytes.HasPrefix(message, []byte("\x1f\x8b")) { // The gzip magic number. Neither protobuf nor JSON begins with these bytes.
 		message, err = c.inflate(message)
 	}
 	if err == nil && in.isJSON {
@@ -114,30 +115,31 @@ func (x *exchange) convert(in *request) (_ []byte, err error) {
 		return nil, err
 	}
 
-	// The size of the JSON is not known in advance. So count some room, try, and take eight times as much if it does not fit.
-	most := min(x.MaxMessage, x.inner.MaxBody)
-	for room := min(most, 4*len(message)+smallMessage); ; room = min(most, 8*room) { // Two bytes may stand for a large struct.
-		if err := c.take(2 * room); err != nil {
+	// The size of the JSON is not known in advance. So reserve a buffer, try to convert, and reserve eight times as much if the
+	// result does not fit.
+	maxBytes := min(x.MaxMessage, x.inner.MaxBody)
+	for capacity := min(maxBytes, 4*len(message)+smallMessage); ; capacity = min(maxBytes, 8*capacity) { // Two bytes may stand for a large struct.
+		if err := c.reserve(2 * capacity); err != nil {
 			return nil, err
 		}
 
-		json, err := x.Args.ToJSONUpTo(nil, message, room)
+		json, err := x.Args.ToJSONUpTo(nil, message, capacity)
 		if !errors.Is(err, wire.ErrTooLarge) {
 			return json, err
-		} else if room == most {
-			return nil, tooLarge(most)
+		} else if capacity == maxBytes {
+			return nil, tooLarge(maxBytes)
 		}
 	}
 }
 
-func tooLarge(most int) error {
+func tooLarge(maxBytes int) error {
 	return front.Refuse(front.TooLarge,
-		"a request has at most %d bytes, also unpacked and as JSON. Send less at a time, or raise Config.MaxMessage and APIConfig.MaxBody", most)
+		"a request has at most %d bytes, also unpacked and as JSON. Send less at a time, or raise Config.MaxMessage and APIConfig.MaxBody", maxBytes)
 }
 
-// inflate unpacks a message twice: first to learn its size, and no further than the limit.
-func (c *conversion) inflate(packed []byte) ([]byte, error) {
-	z, err := gzip.NewReader(bytes.NewReader(packed))
+// inflate decompresses a message twice. The first pass only measures its size, and stops at the limit.
+func (c *conversion) inflate(compressed []byte) ([]byte, error) {
+	z, err := gzip.NewReader(bytes.NewReader(compressed))
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +150,7 @@ func (c *conversion) inflate(packed []byte) ([]byte, error) {
 	}
 
 	if err == nil {
-		err = cmp.Or(c.take(int(size)), z.Reset(bytes.NewReader(packed)))
+		err = cmp.Or(c.reserve(int(size)), z.Reset(bytes.NewReader(compressed)))
 	}
 
 	if err != nil {
@@ -168,7 +170,7 @@ func (c *conversion) fromJSON(json []byte) ([]byte, error) {
 	if weight > meter.PerByte*len(json)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time, or protobuf in place of JSON")
 	}
-	if err := c.take(weight); err != nil {
+	if err := c.reserve(weight); err != nil {
 		return nil, err
 	}
 

@@ -18,7 +18,7 @@ import (
 
 const detailsPath = "google/rpc/error_details.proto"
 
-// detailsFile declares the standard details that the API's errors have, so that this module does not require their Go package.
+// detailsFile declares the standard details that the API's errors carry, so that this module does not require their Go package.
 var detailsFile = sync.OnceValues(func() (protoreflect.FileDescriptor, error) {
 	return compile(detailsPath, `
 		syntax = "proto3";

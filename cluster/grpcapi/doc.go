@@ -6,8 +6,8 @@
 // # Serving
 //
 // gRPC requires HTTP/2, which silo.Serve supports with and without TLS. In a server of your own without TLS, call
-// SetUnencryptedHTTP2 of its Protocols. [New] fails if a file describes another version of an interface than the
-// generated code. Two packages with the same name need a handler each.
+// SetUnencryptedHTTP2 of its Protocols. [New] fails if a file describes a different version of an interface than the generated
+// code. Two packages with the same name need a handler each.
 //
 // Server reflection requires no login, and lists all methods in the files. The health check grpc.health.v1.Health/Check
 // requires no login either. It returns SERVING while the silo is serving.
@@ -28,18 +28,18 @@
 // header metadata. If the region has not received the token's writes in time, the error Behind has the code UNAVAILABLE.
 // If the writes are lost, the error SessionLost has the code ABORTED.
 //
-// An error of the API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata
-// contains fate, which says whether the call ran. Where they apply, it also contains id, field, data (in JSON) and
-// reason (the message of the rule that denied the call). A google.rpc.RetryInfo means that the call is safe to retry.
+// An error of the API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata contains
+// fate, which tells whether the call ran. Where they apply, it also contains id, field, data (in JSON) and reason (the message of
+// the rule that denied the call). A google.rpc.RetryInfo means that the call is safe to retry.
 //
 // # Your own services
 //
 // [NewWithServices] serves a service of your own .proto file under its own names, so existing clients work unchanged. Package
-// grains/grpcgrain says how it becomes the interface of a grain. These calls differ from the above in a few ways:
+// grains/grpcgrain explains how it becomes the interface of a grain. These calls differ from the above in a few ways:
 //
 //   - The key may be in a field of the request, or in a metadata entry of your choice: see [Service]. If it is in a field, the
 //     rules are asked after the message has been received. The login and the Memory quota still come first.
-//   - If the method's error has a gRPC status, the client gets its code, message and details, without an ErrorInfo of ours. Other
+//   - If the method's error has a gRPC status, the client gets its code, message and details, without the API's ErrorInfo. Other
 //     errors are as above. That includes a status from OnActivate, because the method has not run.
 //   - Unknown fields in protobuf reach the grain. A message passes inside the silo as base64, so it may have three quarters of
 //     APIConfig.MaxBody. Messages are nested at most 400 deep.
@@ -65,12 +65,12 @@ package grpcapi
 //	grpcapi.go   compiles the .proto files, and registers a handler for each method
 //	service.go   does the same for the application's own services; message.go converts their messages
 //	key.go       finds the grain's key
-//	method.go    the handler of a method; it makes the inner request for the API
-//	exchange.go  one call, for which the API and Connect run side by side
+//	method.go    the handler of a method; it builds the inner request for the API
+//	exchange.go  one call, for which the API and Connect run concurrently
 //	codec.go     the request, from protobuf to the API's JSON
 //	answer.go    the API's result, events or problem, for Connect
 //
-// A problem is an error of the API in JSON. Its fate says whether the method has run. A front.Inner in the context tells the API
-// that a request comes from this package, and lets the two share limits and the deadline. Before it reads its body, the API
+// A problem is an error of the API in JSON. Its fate states whether the method has run. A front.Inner in the context tells the
+// API that a request comes from this package, and lets the two share limits and the deadline. Before it reads its body, the API
 // sets Inner.MaxBody and Inner.Reserve. Reserve gets the total of bytes so far, and counts it as the principal's Memory. This
-// package sets Inner.Deadline, and Inner.Refusal for an error that the API is to return once it has checked the login.
+// package sets Inner.Deadline, and Inner.Refusal for an error that the API must return once it has checked the login.

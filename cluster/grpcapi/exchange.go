@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
-// Two handlers serve one call: that of Silo.API ("the API"), and that of Connect. serve starts the API on a goroutine, with
-// the exchange as its body. If the API refuses the caller, the message is never received. Otherwise the API reads its body,
-// which closes wanted. Connect then receives the message on the request's goroutine, and call hands it over and waits for
-// the API.
+// Two handlers serve one call: that of Silo.API ("the API"), and that of Connect. serve starts the API on a goroutine, with the
+// exchange as its body. If the API refuses the caller, the message is never received. Otherwise the API reads its body, which
+// closes bodyRequested. Connect then receives the message on the request's goroutine, and call passes it to the API and waits for
+// the result.
 
 // exchange is one call. The API runs first, on a goroutine of its own. Connect receives the message only when the API reads its
 // body, and so after the login and the rules.
@@ -26,13 +26,13 @@ type exchange struct {
 	answer answer
 	cancel context.CancelFunc
 
-	wanted  chan struct{} // closed when the API reads
-	message chan *request // one
-	done    chan struct{} // closed when the API has returned
-	panic   any           // of the API
+	bodyRequested chan struct{} // closed when the API first reads its body
+	message       chan *request // capacity one
+	done          chan struct{} // closed when the API has returned
+	panic         any           // the value with which the API panicked, if it did
 
 	json *bytes.Reader // the converted message; only the API's goroutine uses it
-	err  error         // why there is none; only the API's goroutine uses it
+	err  error         // why the conversion failed; only the API's goroutine uses it
 }
 
 type exchangeKey struct{}
@@ -42,7 +42,7 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Request) {
 	x := &exchange{
 		method: m, answer: answer{outer: w, header: http.Header{}}, inner: front.Inner{MaxBody: m.MaxMessage, Reserve: func(int) error { return nil }},
-		wanted: make(chan struct{}), message: make(chan *request, 1), done: make(chan struct{}),
+		bodyRequested: make(chan struct{}), message: make(chan *request, 1), done: make(chan struct{}),
 	}
 
 	x.answer.passesStatus = m.own != nil
@@ -62,7 +62,7 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 		// This wakes the API if Connect has refused the request, and so has given it no message.
 		close(x.message)
 
-		// The API's panic goes on here, where the HTTP server handles it.
+		// The API's panic is raised again here, where the HTTP server handles it.
 		<-x.done
 		if x.panic != nil {
 			panic(x.panic)
@@ -70,24 +70,24 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 	}()
 
 	select {
-	case <-x.wanted:
+	case <-x.bodyRequested:
 	case <-x.done:
 		if _, err := x.result(ctx); err != nil {
-			_ = connect.NewErrorWriter().Write(w, r, err) // Nobody is left to tell.
+			_ = connect.NewErrorWriter().Write(w, r, err) // A write error cannot be reported to the client.
 			return
 		}
 	}
 
 	outer := r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
-	outer.Body = &metered{ReadCloser: r.Body, reserve: x.inner.Reserve}
+	outer.Body = &meteredBody{ReadCloser: r.Body, reserve: x.inner.Reserve}
 	handler.ServeHTTP(w, outer)
 }
 
-// Read is called by the API for its body. The first call lets Connect receive the message, and waits for that.
+// Read is called by the API for its body. The first call lets Connect receive the message, and waits for the message.
 func (x *exchange) Read(b []byte) (int, error) {
 	if x.json == nil && x.err == nil {
-		x.answer.passHeaders() // Connect may refuse the message, and a page needs those of CORS to hear that.
-		close(x.wanted)
+		x.answer.forwardHeaders() // Connect may refuse the message, and a web page needs the CORS headers to see that refusal.
+		close(x.bodyRequested)
 		var json []byte
 		if in := <-x.message; in == nil {
 			x.err = errors.New("the message has not arrived")
@@ -120,7 +120,7 @@ func (x *exchange) call(ctx context.Context, in *request, yield func([]byte) err
 	x.message <- in
 	<-x.done
 
-	if end := x.inner.Deadline; !end.IsZero() && !time.Now().Before(end) { // The API may have noticed first.
+	if deadline := x.inner.Deadline; !deadline.IsZero() && !time.Now().Before(deadline) { // The API may have noticed first.
 		<-ctx.Done()
 	}
 
@@ -134,21 +134,21 @@ func (x *exchange) result(ctx context.Context) ([]byte, error) {
 	return x.answer.result(ctx)
 }
 
-// metered counts a message while Connect receives it.
-type metered struct {
+// meteredBody counts the memory of a message while Connect receives it.
+type meteredBody struct {
 	io.ReadCloser
 	reserve func(total int) error
 	bytes   int
 }
 
-// copies is how often a message is in memory: Connect's buffer doubles, and the codec keeps a copy.
-const copies = 3
+// messageCopies is how many times a message is in memory: Connect's buffer doubles, and the codec keeps a copy.
+const messageCopies = 3
 
-func (m *metered) Read(b []byte) (int, error) {
+func (m *meteredBody) Read(b []byte) (int, error) {
 	n, err := m.ReadCloser.Read(b)
 	m.bytes += n
 	if m.bytes > smallMessage {
-		if refusal := m.reserve(copies * m.bytes); refusal != nil {
+		if refusal := m.reserve(messageCopies * m.bytes); refusal != nil {
 			p := front.Explain(refusal)
 			return 0, errorOf(p.Status, p.Append(nil))
 		}

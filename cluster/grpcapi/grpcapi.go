@@ -21,25 +21,25 @@ import (
 )
 
 // New compiles the texts of the .proto files at run time, so no generated protobuf code is needed. The comments that grainc
-// writes into a file say which kind a service is, and which number a method has. Each method gets a handler (method.go).
+// writes into a file state which kind a service is, and which number a method has. Each method gets a handler (method.go).
 
-// Config says what a handler serves. Grains are required, and so are Protos unless the handler has a [Service].
+// Config determines what a handler serves. Grains is required, and so is Protos unless the handler has a [Service].
 type Config struct {
-	// Grains are those of the silo's Config.
+	// Grains are the same kinds as in the silo's Config.
 	Grains []grains.Kind
 	// Protos are the texts of the files that grainc -proto has written, one for each package.
 	Protos []string
-	// Reflection lets tools such as grpcurl ask for these files. Anybody may ask, also about methods that are not served.
+	// Reflection lets tools such as grpcurl ask for these files. Anybody may ask, even about methods that are not served.
 	Reflection bool
 	// MaxMessage bounds a request, and its form in JSON, in bytes. Default 4 MiB. APIConfig.MaxBody applies too.
 	MaxMessage int
 }
 
-// New returns a handler for the paths /package.Service/Method. api is what Silo.API has returned, without http.StripPrefix.
+// New returns a handler for the paths /package.Service/Method. api is the handler that Silo.API returned, without http.StripPrefix.
 // gRPC requires a server with HTTP/2.
 func New(api http.Handler, c Config) (http.Handler, error) { return NewWithServices(api, c) }
 
-// NewWithServices is [New], and also serves services of your own .proto files. It fails if a method of a grain has other
+// NewWithServices is [New], and also serves services of your own .proto files. It fails if a method of a grain has different
 // messages than the rpc of the same name. An rpc that the grain lacks, or that takes a stream, returns UNIMPLEMENTED.
 func NewWithServices(api http.Handler, c Config, services ...Service) (http.Handler, error) {
 	if api == nil || len(c.Protos)+len(services) == 0 || c.MaxMessage < 0 {
@@ -84,7 +84,7 @@ type server struct {
 	services []string
 }
 
-// What grainc writes into a file, above a service, and above a method.
+// These patterns match what grainc writes at the top of a file, above a service, and above a method.
 var (
 	packageLine    = regexp.MustCompile(`(?m)^package (\w+);`)
 	serviceComment = regexp.MustCompile(`(?s)is the kind "([^"]+)".*fingerprint (0x[0-9a-f]+)`)
@@ -137,7 +137,7 @@ func (s *server) addFile(text string) error {
 	return nil
 }
 
-// register adds a file, and those that it imports.
+// register adds a file, and the files that it imports.
 func (s *server) register(file protoreflect.FileDescriptor) error {
 	for n := range file.Imports().Len() {
 		if err := s.registerOnce(file.Imports().Get(n).FileDescriptor); err != nil {
@@ -148,7 +148,7 @@ func (s *server) register(file protoreflect.FileDescriptor) error {
 	return s.files.RegisterFile(file)
 }
 
-// registerOnce is register for a file that may be there already, or that the program does not link.
+// registerOnce is register for a file that may already be registered, or that the program does not link.
 func (s *server) registerOnce(file protoreflect.FileDescriptor) error {
 	if _, err := s.files.FindFileByPath(file.Path()); err == nil || file.IsPlaceholder() {
 		return nil
@@ -157,20 +157,20 @@ func (s *server) registerOnce(file protoreflect.FileDescriptor) error {
 }
 
 func (s *server) addService(service protoreflect.ServiceDescriptor) error {
-	about := serviceComment.FindStringSubmatch(commentOf(service))
-	if about == nil {
+	match := serviceComment.FindStringSubmatch(commentOf(service))
+	if match == nil {
 		return errForeignFile
 	}
 
-	at := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == about[1] && k.Grain() != nil })
-	if at < 0 || service.Methods().Len() == 0 {
+	index := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == match[1] && k.Grain() != nil })
+	if index < 0 || service.Methods().Len() == 0 {
 		return nil
 	}
 
-	kind := s.table.Kind(about[1])
-	built := s.Grains[at].Grain().Of
-	if fingerprint, _ := strconv.ParseUint(about[2], 0, 64); kind == nil || built == nil || built.Fingerprint != fingerprint {
-		return fmt.Errorf("the file and the generated code describe different versions of %s. Run go generate", about[1])
+	kind := s.table.Kind(match[1])
+	generated := s.Grains[index].Grain().Of
+	if fingerprint, _ := strconv.ParseUint(match[2], 0, 64); kind == nil || generated == nil || generated.Fingerprint != fingerprint {
+		return fmt.Errorf("the file and the generated code describe different versions of %s. Run go generate", match[1])
 	}
 
 	s.services = append(s.services, string(service.FullName()))
@@ -178,17 +178,17 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 	for n := range service.Methods().Len() {
 		rpc := service.Methods().Get(n)
 		number := methodComment.FindStringSubmatch(commentOf(rpc))
-		at := slices.IndexFunc(kind.Methods, func(m *transcode.Method) bool { return number != nil && fmt.Sprint(m.Number) == number[1] })
-		if at < 0 {
+		index := slices.IndexFunc(kind.Methods, func(m *transcode.Method) bool { return number != nil && fmt.Sprint(m.Number) == number[1] })
+		if index < 0 {
 			return errForeignFile
 		}
 
-		path, handler := s.method(kind.Name, kind.Methods[at], rpc).handler()
+		path, handler := s.newMethod(kind.Name, kind.Methods[index], rpc).handler()
 		s.mux.Handle(path, handler)
-		handlers[kind.Methods[at]] = handler
+		handlers[kind.Methods[index]] = handler
 	}
 
-	// A client that was made from an older file knows a renamed method by its earlier name.
+	// A client that was generated from an older file knows a renamed method by its earlier name.
 	s.mux.HandleFunc(fmt.Sprintf("/%s/{method}", service.FullName()), func(w http.ResponseWriter, r *http.Request) {
 		if handler := handlers[kind.Method(r.PathValue("method"))]; handler != nil {
 			handler.ServeHTTP(w, r)

@@ -44,11 +44,11 @@ type keyField struct {
 	path []protoreflect.FieldDescriptor
 }
 
-var unfitForKeys = []protoreflect.Kind{
+var invalidKeyKinds = []protoreflect.Kind{
 	protoreflect.BoolKind, protoreflect.EnumKind, protoreflect.FloatKind, protoreflect.DoubleKind, protoreflect.MessageKind, protoreflect.GroupKind,
 }
 
-// findKeyField returns the first of some fields that a request declares, or zero if it has none of them.
+// findKeyField returns the first of the named fields that a request declares, or the zero value if it has none of them.
 func findKeyField(request protoreflect.MessageDescriptor, names []string) (keyField, error) {
 	for _, name := range names {
 		path := fieldPath(request, name)
@@ -57,7 +57,7 @@ func findKeyField(request protoreflect.MessageDescriptor, names []string) (keyFi
 		}
 
 		isRepeated := func(f protoreflect.FieldDescriptor) bool { return f.Cardinality() == protoreflect.Repeated }
-		if slices.ContainsFunc(path, isRepeated) || slices.Contains(unfitForKeys, path[len(path)-1].Kind()) {
+		if slices.ContainsFunc(path, isRepeated) || slices.Contains(invalidKeyKinds, path[len(path)-1].Kind()) {
 			return keyField{}, fmt.Errorf("the field %q cannot hold a key. Name a single string, integer or bytes", name)
 		}
 		return keyField{name, path}, nil

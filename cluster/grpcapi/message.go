@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file converts between the messages of the application's own services and the encoding of grains, which has such a
+// This file converts between the messages of the application's own services and the encoding of grains, which wraps such a
 // message as field 1.
 
-// ownMethod is what a method of a [Service] has beyond one of grainc's files.
+// ownMethod holds the additional data of a method of a [Service], which methods from grainc's files do not need.
 type ownMethod struct {
 	request     protoreflect.MessageType
 	keyField    keyField // zero if the key is in the metadata
@@ -22,14 +22,14 @@ type ownMethod struct {
 
 // arguments returns the encoded arguments for a request, and sets the grain's key if a field has it.
 //
-// It encodes the message again, as the grain's own codec would. Clients write the entries of a map in any order, so a retry
-// would otherwise seem to be another request under the same idempotency key.
+// It encodes the message again, as the grain's own codec would. Clients write the entries of a map in any order, so a retry would
+// otherwise look like a different request under the same idempotency key.
 func (c *conversion) arguments(encoded []byte) ([]byte, error) {
-	weight := 2*len(encoded) + weigh(encoded, c.own.request.Descriptor(), maxDepth)
+	weight := 2*len(encoded) + estimateMemory(encoded, c.own.request.Descriptor(), maxDepth)
 	if weight > meter.PerByte*len(encoded)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time")
 	}
-	if err := c.take(weight); err != nil {
+	if err := c.reserve(weight); err != nil {
 		return nil, err
 	}
 
@@ -56,8 +56,8 @@ func (c *conversion) arguments(encoded []byte) ([]byte, error) {
 // A decoded message takes about messageBytes, and fieldBytes for each field that it declares or element that it has.
 const messageBytes, fieldBytes = 48, 16
 
-// weigh estimates the memory of a decoded message, without its strings. It leaves invalid bytes to the decoder.
-func weigh(encoded []byte, message protoreflect.MessageDescriptor, depth int) int {
+// estimateMemory estimates the memory of a decoded message, without its strings. It leaves invalid bytes to the decoder.
+func estimateMemory(encoded []byte, message protoreflect.MessageDescriptor, depth int) int {
 	weight := messageBytes + fieldBytes*message.Fields().Len()
 
 	for len(encoded) > 0 && depth > 0 {
@@ -74,11 +74,11 @@ func weigh(encoded []byte, message protoreflect.MessageDescriptor, depth int) in
 		encoded = encoded[size:]
 
 		switch field := message.Fields().ByNumber(number); {
-		case field == nil: // It stays encoded.
+		case field == nil: // An unknown field stays encoded.
 		case field.Message() != nil:
-			weight += weigh(content, field.Message(), depth-1)
+			weight += estimateMemory(content, field.Message(), depth-1)
 		case field.IsList() && field.Kind() != protoreflect.StringKind && field.Kind() != protoreflect.BytesKind:
-			weight += 8 * len(content) // A number of one byte may take eight.
+			weight += 8 * len(content) // A number that is encoded in one byte may take eight in memory.
 		default:
 			weight += fieldBytes
 		}
@@ -86,5 +86,5 @@ func weigh(encoded []byte, message protoreflect.MessageDescriptor, depth int) in
 	return weight
 }
 
-// unwrapped returns the message in an encoded result. A nil message is empty, as in any gRPC server.
-func unwrapped(result []byte) ([]byte, error) { return wire.TakeBytes[[]byte](result) }
+// unwrapResult returns the message in an encoded result. A nil message is empty, as in any gRPC server.
+func unwrapResult(result []byte) ([]byte, error) { return wire.TakeBytes[[]byte](result) }

@@ -26,12 +26,12 @@ type method struct {
 	kind string
 	*transcode.Method
 	rpc protoreflect.MethodDescriptor
-	// lossy says that the .proto file has a field that would not pass through JSON.
+	// lossy means that the .proto file has a field that would be lost in JSON.
 	lossy bool
-	own   *ownMethod // nil unless the method is of a Service
+	own   *ownMethod // nil unless the method belongs to a Service
 }
 
-func (s *server) method(kind string, m *transcode.Method, rpc protoreflect.MethodDescriptor) *method {
+func (s *server) newMethod(kind string, m *transcode.Method, rpc protoreflect.MethodDescriptor) *method {
 	seen := map[*transcode.Type]bool{}
 	return &method{server: s, kind: kind, Method: m, rpc: rpc, lossy: hidesFields(m.Args, seen) || hidesFields(m.Result, seen)}
 }
@@ -49,8 +49,9 @@ func hidesFields(t *transcode.Type, seen map[*transcode.Type]bool) bool {
 	return slices.ContainsFunc(t.Fields, inField) || slices.ContainsFunc(t.Of, inPart)
 }
 
-func (s *server) limit() connect.HandlerOption {
-	// Connect would unpack all of a message to tell its size, and outside of the quota. So a request stays packed: see inflate.
+func (s *server) limitOptions() connect.HandlerOption {
+	// Connect would decompress a whole message to find its size, and would do so outside of the quota. So a request stays
+	// compressed: see inflate.
 	return connect.WithHandlerOptions(connect.WithReadMaxBytes(s.MaxMessage), connect.WithCompression("gzip",
 		func() connect.Decompressor { return new(passThrough) }, func() connect.Compressor { return gzip.NewWriter(io.Discard) }))
 }
@@ -61,7 +62,7 @@ func pathOf(rpc protoreflect.MethodDescriptor) string {
 
 func (m *method) handler() (path string, _ http.Handler) {
 	path = pathOf(m.rpc)
-	options := []connect.HandlerOption{m.limit(), connect.WithCompressMinBytes(1 << 10)}
+	options := []connect.HandlerOption{m.limitOptions(), connect.WithCompressMinBytes(1 << 10)}
 	for _, name := range []string{"proto", "json", "json; charset=utf-8"} {
 		options = append(options, connect.WithCodec(codec{name, m.rpc}))
 	}
@@ -76,11 +77,11 @@ func (m *method) handler() (path string, _ http.Handler) {
 		case r.Method == http.MethodOptions: // The API knows which origins may call.
 			m.api.ServeHTTP(w, r)
 		case r.Method != http.MethodPost:
-			handler.ServeHTTP(w, r) // It refuses.
+			handler.ServeHTTP(w, r) // Connect refuses the request.
 		case m.lossy:
 			const detail = `gRPC cannot carry a field with json:"-", and the types of this method have one. Remove the tag, or call it by the HTTP API`
 			refusal := problem{Status: http.StatusNotImplemented, Name: "Unsupported", Fate: front.NotRun, Detail: detail}
-			_ = connect.NewErrorWriter().Write(w, r, refusal.asError()) // Nobody is left to tell.
+			_ = connect.NewErrorWriter().Write(w, r, refusal.asError()) // A write error cannot be reported to the client.
 		default:
 			m.serve(handler, w, r)
 		}
@@ -114,7 +115,7 @@ func (m *method) stream(ctx context.Context, in *request, out *connect.ServerStr
 func (m *method) response(json []byte) (*response, error) {
 	encoded, err := m.Result.FromJSON(nil, json, transcode.Options{MaxSize: math.MaxInt, MaxDepth: math.MaxInt})
 	if err == nil && m.own != nil {
-		encoded, err = unwrapped(encoded)
+		encoded, err = unwrapResult(encoded)
 	}
 
 	if err != nil {
@@ -124,7 +125,8 @@ func (m *method) response(json []byte) (*response, error) {
 	return &response{encoded}, nil
 }
 
-// request returns what the API is asked. A login may depend on any part of the caller's request.
+// request builds the HTTP request for the API. It is a clone of the caller's request, because a login may depend on any part of
+// that.
 func (m *method) request(ctx context.Context, outer *http.Request, inner *front.Inner) *http.Request {
 	var key string
 	var err error
@@ -141,7 +143,7 @@ func (m *method) request(ctx context.Context, outer *http.Request, inner *front.
 		inner.Refusal = front.Refuse(front.BadRequest, "%v", err)
 	}
 
-	// The length -1 makes the API ask the rules before it reads the body. The deleted headers describe the caller's
+	// A ContentLength of -1 makes the API ask the rules before it reads the body. The deleted headers describe the caller's
 	// protocol, and not the JSON.
 	r := outer.Clone(inner.In(ctx))
 	r.URL = &url.URL{Path: "/grains/" + m.kind + "/-/" + m.Name, RawQuery: "key=" + url.QueryEscape(key)}

@@ -22,7 +22,7 @@ import (
 // links. Each rpc is matched with the grain's method of the same name, and gets the same handler as a method of grainc's files.
 // The difference is in the messages: the request is the method's only argument, and the response is its result (message.go).
 
-// Service serves a service of your own .proto file by a kind of grains. The grain's interface embeds the service's generated
+// Service serves a service of your own .proto file with a kind of grain. The grain's interface embeds the service's generated
 // server interface, or has //grain:grpc: see package grains/grpcgrain.
 type Service struct {
 	// Name is the full name of the service, such as "pay.v1.Wallet".
@@ -37,7 +37,7 @@ type Service struct {
 	// suffix -bin, the entry may hold any bytes.
 	KeyMetadata string
 
-	_ struct{} // Write the names of the fields, because more may be added.
+	_ struct{} // Forces keyed fields in literals, because more fields may be added.
 }
 
 func (s *server) addOwnService(service Service) error {
@@ -50,14 +50,14 @@ func (s *server) addOwnService(service Service) error {
 		return errors.New("the service is listed twice")
 	}
 
-	at := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == service.Kind && k.Grain() != nil })
+	index := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == service.Kind && k.Grain() != nil })
 	kind := s.table.Kind(service.Kind)
-	if at < 0 || kind == nil {
+	if index < 0 || kind == nil {
 		return fmt.Errorf("there is no kind %q in Config.Grains. Copy it from a line \"kind\" of grain_gen.lock, and add the Grains() of its package",
 			service.Kind)
 	}
 
-	methods, err := s.addOwnMethods(service, descriptor, kind, s.Grains[at].Grain())
+	methods, err := s.addOwnMethods(service, descriptor, kind, s.Grains[index].Grain())
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *server) addOwnService(service Service) error {
 		return fmt.Errorf("%s has none of its methods", service.Kind)
 	}
 
-	// A misspelled field would silently leave the key to the metadata.
+	// A misspelled field would silently make the key come from the metadata.
 	for _, name := range service.KeyFields {
 		if !slices.ContainsFunc(methods, func(m *method) bool { return m.own.keyField.name == name }) {
 			return fmt.Errorf("no method takes its key from the field %q. Check the name in the .proto file", name)
@@ -85,9 +85,9 @@ func (s *server) addOwnMethods(service Service, descriptor protoreflect.ServiceD
 
 		switch {
 		case rpc.IsStreamingClient():
-			s.refuse(rpc, "takes a stream from the client, but a grain has only unary and server-streaming methods")
+			s.addUnimplemented(rpc, "takes a stream from the client, but a grain has only unary and server-streaming methods")
 		case target == nil:
-			s.refuse(rpc, "is not a method of "+kind.Name)
+			s.addUnimplemented(rpc, "is not a method of "+kind.Name)
 		default:
 			own, err := newOwnMethod(service, rpc, target, grain.Method(target.Number))
 			if err != nil {
@@ -102,12 +102,12 @@ func (s *server) addOwnMethods(service Service, descriptor protoreflect.ServiceD
 	return served, nil
 }
 
-// refuse makes an rpc answer UNIMPLEMENTED, with its name and the reason.
-func (s *server) refuse(rpc protoreflect.MethodDescriptor, reason string) {
+// addUnimplemented makes an rpc answer UNIMPLEMENTED, with its name and the reason.
+func (s *server) addUnimplemented(rpc protoreflect.MethodDescriptor, reason string) {
 	refusal := problem{Status: http.StatusNotImplemented, Name: "Unsupported", Fate: front.NotRun, Detail: fmt.Sprint(rpc.FullName(), " ", reason)}
 
 	s.mux.HandleFunc(pathOf(rpc), func(w http.ResponseWriter, r *http.Request) {
-		_ = connect.NewErrorWriter().Write(w, r, refusal.asError()) // Nobody is left to tell.
+		_ = connect.NewErrorWriter().Write(w, r, refusal.asError()) // A write error cannot be reported to the client.
 	})
 }
 
@@ -140,7 +140,8 @@ func newOwnMethod(service Service, rpc protoreflect.MethodDescriptor, target *tr
 	return &ownMethod{request: request, keyField: key, keyMetadata: cmp.Or(service.KeyMetadata, defaultKeyMetadata)}, err
 }
 
-// messageOf returns the type of message that a codec of a wire.Method or a wire.StreamMethod decodes, or nil if that is another type.
+// messageOf returns the type of message that a codec of a wire.Method or a wire.StreamMethod decodes, or nil if the codec decodes
+// a type that is not a protobuf message.
 func messageOf(handler wire.Handler, codec string) protoreflect.MessageType {
 	decode := reflect.ValueOf(handler).Elem().FieldByName(codec).FieldByName("Decode")
 

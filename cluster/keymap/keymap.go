@@ -1,9 +1,8 @@
-// Package keymap, which is internal, finds millions of values by the keys that they hold.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package keymap, which is internal, is a hash map for millions of values that contain their own keys. It is an engine, and not
+// for applications: see docs/stability.md.
 //
-// A Go map with string keys reads a thousand strings whenever a part of it grows. In a large heap each is a cache miss,
-// and the caller holds its lock for half a millisecond. A Map stores the hashes of the keys, and grows without reading
-// any key.
+// A Go map with string keys reads a thousand strings whenever a part of it grows. In a large heap each read is a cache miss, and
+// the caller holds its lock for half a millisecond. A Map stores the hashes of the keys, and grows without reading any key.
 package keymap
 
 import (
@@ -17,16 +16,16 @@ type Keyed[K comparable] interface{ Key() K }
 
 // Map holds at most one value for each key. The zero value is empty. It requires the same locking as a Go map.
 type Map[K comparable, V Keyed[K]] struct {
-	byHash   map[uint64]V
-	collided map[K]V // values whose hash another key had when they were put
-	most     int     // values that byHash has held at once
-	ignored  uint64  // bits of the hash; tests set them to cause collisions
+	byHash      map[uint64]V
+	collided    map[K]V // values whose hash was taken by another key when they were put
+	peakLen     int     // the most values that byHash has held at once
+	ignoredBits uint64  // hash bits to ignore; tests set them to cause collisions
 }
 
 // seed keeps users from choosing keys that collide.
 var seed = maphash.MakeSeed()
 
-func (m *Map[K, V]) hash(key K) uint64 { return maphash.Comparable(seed, key) &^ m.ignored }
+func (m *Map[K, V]) hash(key K) uint64 { return maphash.Comparable(seed, key) &^ m.ignoredBits }
 
 // Get returns the value of a key, or the zero value.
 func (m *Map[K, V]) Get(key K) V {
@@ -51,7 +50,7 @@ func (m *Map[K, V]) Put(v V) {
 	}
 
 	m.byHash[hash] = v
-	m.most = max(m.most, len(m.byHash))
+	m.peakLen = max(m.peakLen, len(m.byHash))
 	delete(m.collided, key)
 }
 
@@ -63,11 +62,11 @@ func (m *Map[K, V]) Delete(key K) {
 	}
 
 	delete(m.collided, key)
-	if n := len(m.byHash); m.most > 1024 && n < m.most/8 { // a Go map never shrinks
+	if n := len(m.byHash); m.peakLen > 1024 && n < m.peakLen/8 { // a Go map never shrinks
 		smaller := make(map[uint64]V, n)
 		maps.Copy(smaller, m.byHash)
 		m.byHash = smaller
-		m.most = n
+		m.peakLen = n
 	}
 }
 

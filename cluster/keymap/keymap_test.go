@@ -25,7 +25,7 @@ func TestItBehavesLikeAGoMap(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			m := Map[string, value]{ignored: ignored}
+			m := Map[string, value]{ignoredBits: ignored}
 			want := map[string]value{}
 			r := rand.New(rand.NewPCG(1, 2))
 			for step := range 1000 {

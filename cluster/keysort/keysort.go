@@ -1,7 +1,6 @@
-// Package keysort, which is internal, sorts millions of things by their keys. A sort that compares strings spends its
-// time waiting for memory. This one takes linear time if the keys differ within eight bytes after their common
-// beginning.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package keysort, which is internal, sorts millions of items by their keys. A sort that compares strings spends its time waiting
+// for memory. This one takes linear time if the keys differ within eight bytes after their common prefix. It is an engine, and
+// not for applications: see docs/stability.md.
 package keysort
 
 import (
@@ -12,28 +11,28 @@ import (
 	"strings"
 )
 
-// Order yields the indices from 0 to n-1 in the order of their keys. Compare must agree with that order, and decides
-// between equal keys.
+// Order yields the indices from 0 to n-1 in the order of their keys. Compare must agree with that order, and breaks ties between
+// equal keys.
 //
-// It sorts the first eight bytes in which the keys differ, which lie beside each other in memory, and calls compare only
-// where those are equal.
+// It sorts the first eight bytes in which the keys differ, which it keeps contiguous in memory, and calls compare only where
+// those are equal.
 func Order(n int, key func(i int) string, compare func(i, j int) int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		if n == 0 {
 			return
 		}
 
-		same := key(0)
-		for i := 1; i < n && same != ""; i++ {
-			for k := key(i); !strings.HasPrefix(k, same); {
-				same = same[:len(same)-1]
+		prefix := key(0)
+		for i := 1; i < n && prefix != ""; i++ {
+			for k := key(i); !strings.HasPrefix(k, prefix); {
+				prefix = prefix[:len(prefix)-1]
 			}
 		}
 
 		ranks := make([]ranked, n)
 		for i := range ranks {
 			var first [8]byte
-			copy(first[:], key(i)[len(same):])
+			copy(first[:], key(i)[len(prefix):])
 			ranks[i] = ranked{binary.BigEndian.Uint64(first[:]), i}
 		}
 
@@ -52,11 +51,11 @@ type ranked struct {
 	index int
 }
 
-// sortRanked is a radix sort in place, from the byte at shift downwards (McIlroy, Bostic, McIlroy, Engineering Radix Sort,
-// 1993). Its cost for each key does not grow with their number.
+// sortRanked is a radix sort in place, from the byte at shift downwards (McIlroy, Bostic, McIlroy, Engineering Radix Sort, 1993).
+// Its cost per key does not grow with their number.
 func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
-	const few = 128 // comparing is faster
-	if len(all) <= few || shift < 0 {
+	const maxComparisonSort = 128 // up to this length, a comparison sort is faster
+	if len(all) <= maxComparisonSort || shift < 0 {
 		slices.SortFunc(all, func(a, b ranked) int {
 			if a.rank != b.rank {
 				return cmp.Compare(a.rank, b.rank)
@@ -80,9 +79,9 @@ func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
 	begin := 0
 	for b := range end {
 		for next[b] < end[b] {
-			to := byte(all[next[b]].rank >> shift)
-			all[next[b]], all[next[to]] = all[next[to]], all[next[b]]
-			next[to]++
+			bucket := byte(all[next[b]].rank >> shift)
+			all[next[b]], all[next[bucket]] = all[next[bucket]], all[next[b]]
+			next[bucket]++
 		}
 
 		if end[b]-begin > 1 {

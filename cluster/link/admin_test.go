@@ -51,7 +51,7 @@ func TestAdminIsDecodedStrictly(t *testing.T) {
 		"another operation":  (&AdminRequest{Op: AdminReturnRights + 1}).Append(nil),
 		"a long id":          (&AdminRequest{Op: AdminDrain, Silo: view.SiloID(long)}).Append(nil),
 		"a long address":     (&AdminRequest{Op: AdminInit, Addrs: []string{long}}).Append(nil),
-		"too many addresses": (&AdminRequest{Op: AdminInit, Addrs: make([]string, maxFounders+1)}).Append(nil),
+		"too many addresses": (&AdminRequest{Op: AdminInit, Addrs: make([]string, maxBootstrapSilos+1)}).Append(nil),
 		"twice the same":     slices.Concat(adminRequest.Append(nil), adminRequest.Append(nil)),
 		"an unknown field":   appendUint(adminRequest.Append(nil), 6, 1),
 		"a byte too few":     adminRequest.Append(nil)[:4],

@@ -12,119 +12,124 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// How the Router sends a try of background work (a reminder, a durable call or an event) to another silo. A try may run for
-// hours, so no short deadline would reveal a lost reply. routedCall.follow asks the silo now and then whether it still
-// serves the try. tries keeps such calls from filling the connection.
+// This file is how the Router sends an attempt of background work (a reminder, a durable call or an event) to another silo. An
+// attempt may run for hours, so a short deadline cannot be used to detect a lost reply. routedCall.requestAndPoll periodically
+// asks the silo whether it is still serving the attempt. backgroundLimiter keeps such calls from filling the connection.
 
-// ServiceTries answers the 8 bytes of a CallRequest.Try with one byte while the silo serves that request, and else with none.
+// ServiceTries is polled with the 8 bytes of a CallRequest.Try. It answers with one byte while the silo is serving that request,
+// and otherwise with an empty reply.
 const ServiceTries = actor.OnControl | 52
 
 const (
-	// askEvery is how often a silo is asked whether it still serves a try. Its request or its reply may have been lost.
-	askEvery = 15 * time.Second
-	// mostUnanswered is after how many unanswered questions in a row a try counts as lost. Two answers that the silo does
-	// not serve the try have the same effect. One is not enough, because the try's reply may be on its way.
-	mostUnanswered = 240
-	// tryBytes bounds the requests of the tries under way to one silo. It is half of actor.Config.PeerQueueBytes.
-	tryBytes = 32 << 20
-	// peerCalls is the default of actor.Config.PeerServing.
-	peerCalls = 8192
+	// pollInterval is how often a silo is asked whether it is still serving an attempt. The request or its reply may have been
+	// lost.
+	pollInterval = 15 * time.Second
+	// maxUnansweredPolls is the number of consecutive unanswered polls after which an attempt counts as lost. Two answers that
+	// the silo is not serving the attempt have the same effect. One is not enough, because the attempt's reply may be in transit.
+	maxUnansweredPolls = 240
+	// maxBackgroundBytes limits the total size of the background requests in flight to one silo. It is half of
+	// actor.Config.PeerQueueBytes.
+	maxBackgroundBytes = 32 << 20
+	// defaultPeerCalls is the default of actor.Config.PeerServing.
+	defaultPeerCalls = 8192
 )
 
 var (
-	errTryLost   = errors.New("the request or its reply was lost")
-	errManyTries = errors.New("background work has its share of the connection, and goes on when earlier calls return")
+	errAttemptLost     = errors.New("the request or its reply was lost")
+	errBackgroundLimit = errors.New("background work has its share of the connection, and goes on when earlier calls return")
 )
 
-// tries counts the background work that is under way to each silo. A try may keep its room in the connection for hours, and
-// plain calls need the rest.
-type tries struct {
+// backgroundLimiter counts the background work in flight to each silo. An attempt may use its share of the connection's capacity
+// for hours, and ordinary calls need the rest.
+type backgroundLimiter struct {
 	mu   sync.Mutex
-	used map[tryOf]amount
+	used map[backgroundKey]backgroundUsage
 }
 
-// tryOf names the tries of one method at a silo; with the address alone, those of all methods.
-type tryOf struct {
+// backgroundKey identifies the attempts of one method at a silo. With only the address set, it stands for the attempts of all
+// methods.
+type backgroundKey struct {
 	addr, kind string
 	method     uint32
 }
 
-type amount struct{ calls, bytes int }
+type backgroundUsage struct{ calls, bytes int }
 
-// enter counts a try of size bytes, or returns false if there is no room. room is how many tries one silo may have. A method
-// that already has as many calls or bytes as are still free gets no more, so that other methods find room.
-func (t *tries) enter(of tryOf, size, room int) bool {
+// acquire counts an attempt of size bytes, or returns false if a limit is reached. maxCalls is how many attempts one silo may
+// have. A method that already uses as many calls or bytes as are still free gets no more, so that capacity is left for other
+// methods.
+func (t *backgroundLimiter) acquire(key backgroundKey, size, maxCalls int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	has, all := t.used[of], t.used[tryOf{addr: of.addr}]
-	if has.calls >= room-all.calls || has.bytes >= tryBytes-all.bytes {
+	byMethod, bySilo := t.used[key], t.used[backgroundKey{addr: key.addr}]
+	if byMethod.calls >= maxCalls-bySilo.calls || byMethod.bytes >= maxBackgroundBytes-bySilo.bytes {
 		return false
 	}
 
-	t.add(of, 1, size)
+	t.add(key, 1, size)
 	return true
 }
 
-func (t *tries) leave(of tryOf, size int) {
+func (t *backgroundLimiter) release(key backgroundKey, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.add(of, -1, -size)
+	t.add(key, -1, -size)
 }
 
-// add counts for a method and for its silo. t.mu is held.
-func (t *tries) add(of tryOf, calls, bytes int) {
+// add updates the counts for a method and for its silo. t.mu must be held.
+func (t *backgroundLimiter) add(methodKey backgroundKey, calls, bytes int) {
 	if t.used == nil {
-		t.used = map[tryOf]amount{}
+		t.used = map[backgroundKey]backgroundUsage{}
 	}
 
-	for _, key := range [...]tryOf{of, {addr: of.addr}} {
-		if was := t.used[key]; was.calls+calls == 0 {
+	for _, key := range [...]backgroundKey{methodKey, {addr: methodKey.addr}} {
+		if usage := t.used[key]; usage.calls+calls == 0 {
 			delete(t.used, key)
 		} else {
-			t.used[key] = amount{was.calls + calls, was.bytes + bytes}
+			t.used[key] = backgroundUsage{usage.calls + calls, usage.bytes + bytes}
 		}
 	}
 }
 
-// follow sends a try of background work, and waits for as long as the silo serves it.
-func (j *routedCall) follow(ctx context.Context, addr string) ([]byte, error) {
-	of := tryOf{addr, j.to.Kind(), j.inv.Method().Info().Number}
-	if !j.tries.enter(of, len(j.payload), max(cmp.Or(j.PeerCalls, peerCalls)/2, 1)) {
-		return nil, errManyTries
+// requestAndPoll sends an attempt of background work, and waits for as long as the silo is serving it.
+func (rc *routedCall) requestAndPoll(ctx context.Context, addr string) ([]byte, error) {
+	key := backgroundKey{addr, rc.to.Kind(), rc.inv.Method().Info().Number}
+	if !rc.background.acquire(key, len(rc.payload), max(cmp.Or(rc.PeerCalls, defaultPeerCalls)/2, 1)) {
+		return nil, errBackgroundLimit
 	}
-	defer j.tries.leave(of, len(j.payload))
+	defer rc.background.release(key, len(rc.payload))
 
-	ctx, lose := context.WithCancelCause(ctx)
-	defer lose(nil)
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
 
 	peer := actor.Peer{Addr: addr, Silo: true}
 
-	// The questions begin after askEvery, so a short try costs none. They end with ctx.
-	defer time.AfterFunc(askEvery, func() {
+	// Polling begins after pollInterval, so a short attempt causes none. It ends with ctx.
+	defer time.AfterFunc(pollInterval, func() {
 		for unanswered := 0; ctx.Err() == nil; {
-			asking, cancel := context.WithTimeout(ctx, askEvery)
-			switch b, err := j.Peers.Node.RequestPeer(asking, peer, ServiceTries, binary.BigEndian.AppendUint64(nil, j.c.try)); {
+			pollCtx, cancel := context.WithTimeout(ctx, pollInterval)
+			switch b, err := rc.Peers.Node.RequestPeer(pollCtx, peer, ServiceTries, binary.BigEndian.AppendUint64(nil, rc.call.backgroundID)); {
 			case err != nil:
 				unanswered++
 			case len(b) == 0:
-				unanswered += mostUnanswered / 2
+				unanswered += maxUnansweredPolls / 2
 			default:
 				unanswered = 0
 			}
 
-			if unanswered >= mostUnanswered {
-				lose(errTryLost)
+			if unanswered >= maxUnansweredPolls {
+				abort(errAttemptLost)
 			}
 
-			<-asking.Done()
+			<-pollCtx.Done()
 			cancel()
 		}
 	}).Stop()
 
-	b, err := j.Peers.Node.RequestPeer(ctx, peer, j.Peers.Service, j.payload)
-	if err != nil && context.Cause(ctx) == errTryLost {
-		err = fmt.Errorf("%w: %w", errTryLost, actor.ErrUnknown)
+	b, err := rc.Peers.Node.RequestPeer(ctx, peer, rc.Peers.Service, rc.payload)
+	if err != nil && context.Cause(ctx) == errAttemptLost {
+		err = fmt.Errorf("%w: %w", errAttemptLost, actor.ErrUnknown)
 	}
 
 	return b, err

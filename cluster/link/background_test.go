@@ -9,10 +9,10 @@ import (
 func TestTriesLeaveRoomInTheConnection(t *testing.T) {
 	for name, test := range map[string]struct{ size, room int }{"bytes": {1 << 20, 1000}, "calls": {1, 32}} {
 		t.Run(name, func(t *testing.T) {
-			var all tries
-			var taken []tryOf
+			var all backgroundLimiter
+			var taken []backgroundKey
 			fill := func(addr string, method uint32) (n int) {
-				for of := (tryOf{addr, "kind", method}); n < 100 && all.enter(of, test.size, test.room); n++ {
+				for of := (backgroundKey{addr, "kind", method}); n < 100 && all.acquire(of, test.size, test.room); n++ {
 					taken = append(taken, of)
 				}
 				return n
@@ -24,7 +24,7 @@ func TestTriesLeaveRoomInTheConnection(t *testing.T) {
 
 			require.Equal(t, 16, fill("b", 0))
 			for _, of := range taken {
-				all.leave(of, test.size)
+				all.release(of, test.size)
 			}
 
 			require.Empty(t, all.used)

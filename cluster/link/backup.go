@@ -6,30 +6,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The messages of ServiceBackup. cluster.Operator.Backup sends the requests, and package cluster/silo/internal/backups
-// answers them. A comment such as "of BackupPull" names the operation that uses a field.
+// The messages of ServiceBackup. cluster.Operator.Backup sends the requests, and package cluster/silo/internal/backups answers
+// them. A comment such as "for BackupPull" names the operation that uses a field.
 
-// BackupRequest is what a backup asks of a silo, through ServiceBackup. All silos first hold the ledger where they are;
-// then all go on to the position of the one that was the furthest, and capture what they have; then the ledger goes on.
+// BackupRequest is a backup's request to a silo, through ServiceBackup. All silos first pause applying the ledger at their
+// current position. Then they all advance to the furthest of those positions, and capture their data. Then they resume applying
+// the ledger.
 //
 //pb:options append=*Append decode=*DecodeBackupRequest order=1-4,6
 type BackupRequest struct {
 	Op     BackupOp `pb:"1,clamp=255"`
 	Backup uint64   `pb:"2"` // the id of the backup
-	// Position is where the silo is to capture what it has, of BackupCapture.
+	// Position, for BackupCapture, is the ledger position at which the silo must capture its data.
 	Position uint64 `pb:"3"`
-	// Part is what is pulled, of BackupPull, and Seq numbers the pulls of it from 1; the last can be made again.
+	// Part, for BackupPull, is the part to pull. Seq numbers the pulls of that part from 1. The last pull can be repeated.
 	Part BackupPart `pb:"4,clamp=255"`
 	Seq  uint64     `pb:"5"`
-	// Leaders, of BackupCapture, are the addresses of the silos that hold ledgers 1 and up.
+	// Leaders, for BackupCapture, are the addresses of the silos that hold ledgers 1 and up.
 	Leaders []string `pb:"6,roomy"`
-	// Outlined, of all pulls of a part, asks for outlines and only the Wanted sections of the last one: see backup.Sender.
-	// It is the name of the part's file. Builds that know no outlines send everything.
+	// Outlined, for all pulls of a part, asks for outlines and only the Wanted sections of the last outline: see backup.Sender.
+	// It is the name of the part's file. Builds that do not support outlines send everything.
 	Outlined string `pb:"7"`
 	Wanted   []byte `pb:"8"`
-	// KnowsFiles, of BackupCapture, says that the caller will ask for the bytes of stored files.
+	// KnowsFiles, for BackupCapture, reports whether the caller will ask for the contents of stored files.
 	KnowsFiles bool `pb:"9"`
-	// File, of BackupFile, is the name of such bytes.
+	// File, for BackupFile, is the name under which a file's contents are stored.
 	File string `pb:"10"`
 }
 
@@ -38,13 +39,13 @@ type BackupOp uint8
 
 // The operations.
 const (
-	BackupHold    BackupOp = iota + 1 // apply no more of the ledger, for a moment
-	BackupCapture                     // go on to a position, capture everything there, and stay
-	BackupGoOn                        // apply the ledger again, and say whether it has stayed until now
+	BackupHold    BackupOp = iota + 1 // briefly pause applying the ledger
+	BackupCapture                     // advance to a position, capture everything there, and stay paused
+	BackupGoOn                        // resume applying the ledger, and report whether it has stayed paused until now
 	BackupPull                        // the next bytes of a part
 	BackupEnd                         // release all that was captured
-	BackupPrepare                     // before the hold, at one silo: get the events of streams ready. Asked again until End
-	BackupFile                        // as BackupPull, for the bytes of a stored file. Missing bytes come as none
+	BackupPrepare                     // before BackupHold, at one silo: prepare the events of streams. Repeated until the reply has End
+	BackupFile                        // like BackupPull, for the contents of a stored file. Missing contents are returned as empty
 )
 
 // BackupPart is a part of what a silo has captured.
@@ -54,11 +55,12 @@ type BackupPart uint8
 const (
 	BackupLedger    BackupPart = iota + 1 // a snapshot of the ledger
 	BackupVariables                       // records of package backup, in the order in which they are stored
-	BackupOwed                            // records of what blocks did to variables, and some silo may lack
-	BackupStreams                         // what the silos' own log of events keeps, from the silo that has prepared it
+	BackupOwed                            // records of the changes that transactions made to variables, and that some silo may lack
+	BackupStreams                         // the contents of the silos' own event log, from the silo that has prepared it
 )
 
-// BackupLedgerPart is a snapshot of one of several ledgers. Silos pull them from each other: BackupLedger is then all in one.
+// BackupLedgerPart returns the part for a snapshot of one of several ledgers. Silos pull these parts from each other, and
+// BackupLedger then combines all of them.
 func BackupLedgerPart(number int) BackupPart { return BackupPart(32 + number) }
 
 // BackupReply answers a BackupRequest.
@@ -67,18 +69,19 @@ func BackupLedgerPart(number int) BackupPart { return BackupPart(32 + number) }
 type BackupReply struct {
 	Status   AdminStatus `pb:"1,clamp=255"`
 	Detail   string      `pb:"2"`
-	Position uint64      `pb:"3"`        // of the ledger, of BackupHold
-	Data     []byte      `pb:"4,always"` // of BackupPull
+	Position uint64      `pb:"3"`        // for BackupHold: the position of the ledger
+	Data     []byte      `pb:"4,always"` // for BackupPull
 	End      bool        `pb:"5"`        // Data is the last of its part
-	Stayed   bool        `pb:"6"`        // of BackupGoOn: nothing beyond the position was applied since the capture; builds that cannot tell say false
-	// Of BackupHold: the Count of the cluster's view.Ledgers and, if there are several, those that the silo leads and holds.
+	Stayed   bool        `pb:"6"`        // for BackupGoOn: nothing beyond the position was applied since the capture; builds that cannot tell report false
+	// For BackupHold: the Count of the cluster's view.Ledgers and, if there are several, the ledgers that the silo leads and
+	// holds.
 	Ledgers int   `pb:"7,get=countOf"`
 	Leads   []int `pb:"8,put=appendLeads,get=leadOf"` // each travels as its number plus 1
-	// Archives, of BackupPrepare, says that the silo has a log of events which is part of backups.
+	// Archives, for BackupPrepare, reports whether the silo has a log of events which is part of backups.
 	Archives bool `pb:"9"`
-	// Outline, of a BackupPull that is Outlined, describes the bytes that come next.
+	// Outline, for a BackupPull that is Outlined, describes the bytes that come next.
 	Outline []byte `pb:"10"`
-	// Of BackupCapture: the cluster has stored files, and the silo's build has a store.
+	// For BackupCapture: whether the cluster has stored files, and whether the silo's build has a file store.
 	Files  bool `pb:"11"`
 	Stores bool `pb:"12"`
 }

@@ -13,85 +13,85 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The coordinator of a block must learn all that an attempt has done, on whichever silos, because it submits that to the
-// ledger. A Branch carries it there, as one commit.Record for each grain:
+// The coordinator of a transaction must learn everything that an attempt has done on any silo, because it submits those effects
+// to the ledger. A Branch carries them to the coordinator, as one commit.Record per grain:
 //
-//  1. The coordinator makes a RootBranch, which writes straight into the commit.Block.
+//  1. The coordinator creates a RootBranch, which writes directly into the commit.Block.
 //  2. The Router calls Join before it sends a call. So the grain is known, and can be told the outcome, even without a reply.
-//  3. The silo that serves the call makes a NewBranch, which collects the records of that call and of the calls that it makes.
+//  3. The silo that serves the call creates a NewBranch, which collects the records of that call and of the calls that it makes.
 //  4. The reply has those records, and the Router gives them to Merge.
 //
-// A record has all that the attempt has done at its grain so far, and a later one has a higher Revision. So records may
+// A record has everything that the attempt has done at its grain so far, and a later record has a higher Revision. So records may
 // arrive late, twice and out of order. Participant.Activation names the grain's activation, and is 0 in the record that Join
-// makes. A root branch can outlive its attempt, and must then leave the block alone: see current.
+// creates. A root branch can outlive its attempt, and must then not touch the commit.Block: see isCurrent.
 
-// Branch is one attempt of an atomic block, as a node sees it that runs a part of the attempt. Contexts inside the block
+// Branch is one attempt of a transaction, as seen by a node that runs a part of the attempt. Contexts inside the transaction
 // carry it. It is safe for concurrent use.
 type Branch struct {
 	Holder      commit.Holder
 	Coordinator string // address
-	// After is the position of the ledger that replicas of variables have applied before they serve the attempt. It is
-	// set before the branch is used.
+	// After is the ledger position that replicas of variables must have applied before they serve the attempt. It is set before
+	// the branch is used.
 	After uint64
-	// Mode and Copies are set then too. Copies is nil but at the coordinator.
+	// Mode and Copies are also set before use. Copies is nil except at the coordinator.
 	Mode   Mode
 	Copies *Copies
-	// PassOwn is called before each call that the block's function makes, and may release the lock of the block's own grain
-	// early. It is nil except in the first attempt of a block with a plan.
+	// PassOwn is called before each call that the atomic block makes, and may release the lock of the transaction's own grain
+	// early. It is nil except in the first attempt of a transaction with a plan.
 	PassOwn func(in *Branch, to wire.ID)
-	// Lane is the attempt's turn in the serial execution of colliding blocks. Waits calls Leave when the attempt begins to
-	// wait for more than a processor. It is nil except at the coordinator.
+	// Lane is the attempt's turn in the serial execution of conflicting transactions. Waits calls Leave when the attempt begins
+	// to wait for anything other than a CPU. It is nil except at the coordinator.
 	Lane interface{ Leave() }
 
 	changes changes
-	inside  wire.BlockContext
+	txCtx   wire.BlockContext
 	pending Pending
 
-	mu      *sync.Mutex    // of the block, at its coordinator: its attempts share it
-	block   *commit.Block  // at the coordinator alone
-	records commit.Records // elsewhere
-	own     sync.Mutex     // mu, elsewhere
-	doom    error          // the first error given to Doom
+	mu      *sync.Mutex    // at the coordinator, the transaction's mutex, which all its attempts share
+	tx      *commit.Block  // only at the coordinator
+	records commit.Records // only on other nodes
+	ownMu   sync.Mutex     // what mu points to on other nodes
+	doomErr error          // the first error given to Doom
 	lost    bool           // see Lost
 }
 
-// NewBranch returns the branch of a block that was begun elsewhere.
+// NewBranch returns a branch of a transaction that began on another node.
 func NewBranch(h commit.Holder, coordinator string) *Branch {
-	both := new(struct {
+	alloc := new(struct {
 		Branch
-		room [1]commit.Record // most calls have one
+		room [1]commit.Record // inline storage for the records, because most calls have only one
 	})
 
-	b := &both.Branch
-	b.Holder, b.Coordinator, b.mu, b.records.All = h, coordinator, &b.own, both.room[:0]
+	b := &alloc.Branch
+	b.Holder, b.Coordinator, b.mu, b.records.All = h, coordinator, &b.ownMu, alloc.room[:0]
 	return b
 }
 
-// RootBranch returns the branch of b's present attempt, at b's coordinator. From here on, use b only through With or under
-// mu. All attempts of b share mu, because the branch of an earlier attempt may still be in use.
+// RootBranch returns the branch of b's current attempt, at b's coordinator. From here on, use b only through With or under mu.
+// All attempts of b share mu, because the branch of an earlier attempt may still be in use.
 func RootBranch(b *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
 	return new(Branch).InitRoot(b, coordinator, mu)
 }
 
-// InitRoot is [RootBranch] in the memory of an unused branch. It returns b.
-func (b *Branch) InitRoot(block *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
-	b.Holder = block.Holder()
+// InitRoot is like [RootBranch], but reuses the memory of an unused branch. It returns b.
+func (b *Branch) InitRoot(tx *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
+	b.Holder = tx.Holder()
 	b.Coordinator = coordinator
 	b.mu = mu
-	b.block = block
+	b.tx = tx
 	return b
 }
 
-// Enter is wire.WithBlock without an allocation. Call it once at most.
+// Enter is like wire.WithBlock, but does not allocate. Call it at most once.
 func (b *Branch) Enter(ctx context.Context) context.Context {
-	b.inside = wire.BlockContext{Context: ctx, Block: b}
-	return &b.inside
+	b.txCtx = wire.BlockContext{Context: ctx, Block: b}
+	return &b.txCtx
 }
 
 // IsDetached reports whether ctx is in the attempt, but does not end with it. Every transaction has a deadline, so a context without
 // one comes from context.WithoutCancel. The branch may be nil.
 func (b *Branch) IsDetached(ctx context.Context) bool {
-	if b == nil || b.inside.Context == nil {
+	if b == nil || b.txCtx.Context == nil {
 		return false
 	}
 
@@ -101,10 +101,10 @@ func (b *Branch) IsDetached(ctx context.Context) bool {
 }
 
 // Attach returns a context for one call, which ends with the attempt. A wounded attempt keeps its locks until its function has
-// returned, so a call that the function waits for must not outlast the wound.
+// returned, so a call that the function waits for must end when the attempt is wounded.
 func (b *Branch) Attach(ctx context.Context) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(b.inside.Context, cancel)
+	stop := context.AfterFunc(b.txCtx.Context, cancel)
 
 	return ctx, func() {
 		stop()
@@ -114,9 +114,9 @@ func (b *Branch) Attach(ctx context.Context) (_ context.Context, release func())
 
 // DoomIfAbandoned is called when a call has ended. If the application has cancelled the call, or its own deadline has passed, an
 // answer from another silo might not have arrived. So that the result depends neither on that race nor on the location of the
-// grain, the call then counts as unanswered: the attempt is doomed, and the error is that of the call. The branch may be nil.
+// grain, the call then counts as unanswered: the attempt is doomed, and the result is the call's error. The branch may be nil.
 func (b *Branch) DoomIfAbandoned(ctx context.Context, to wire.ID, method string) error {
-	if b == nil || b.inside.Context == nil || !hasEnded(ctx) || hasEnded(b.inside.Context) || b.IsClosed() {
+	if b == nil || b.txCtx.Context == nil || !hasEnded(ctx) || hasEnded(b.txCtx.Context) || b.IsClosed() {
 		return nil
 	}
 
@@ -126,33 +126,33 @@ func (b *Branch) DoomIfAbandoned(ctx context.Context, to wire.ID, method string)
 	return err
 }
 
-// hasEnded also looks at the clock, because the timer of ctx may fire after that of the called method.
+// hasEnded also looks at the clock, because the timer of ctx may fire after the timer of the called method.
 func hasEnded(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && time.Until(deadline) <= 0
 }
 
-// BranchOf returns a context's block as a Branch, or nil if there is none.
+// BranchOf returns a context's transaction as a Branch, or nil if there is none.
 func BranchOf(b wire.Block) *Branch {
 	br, _ := b.(*Branch)
 	return br
 }
 
-// Waits says that the attempt is about to wait for another node, or for a commit. The branch may be nil.
+// Waits signals that the attempt is about to wait for another node, or for a commit. The branch may be nil.
 func (b *Branch) Waits() {
 	if b != nil && b.Lane != nil {
 		b.Lane.Leave()
 	}
 }
 
-// BlockID names the block.
+// BlockID returns the id of the transaction.
 func (b *Branch) BlockID() wire.BlockID { return wire.BlockID(b.Holder.Attempt.ID) }
 
-// With calls do with the block itself, at its coordinator, and while nothing else uses it.
-func (b *Branch) With(do func(*commit.Block)) {
+// With calls f with the commit.Block, while holding its mutex. It is only for the coordinator.
+func (b *Branch) With(f func(*commit.Block)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	do(b.block)
+	f(b.tx)
 }
 
 // Pending counts the work that is running in a transaction.
@@ -168,7 +168,7 @@ var (
 // Finished returns the error of a call that Begin has refused.
 func Finished(to wire.ID, inv wire.Invocation) error { return calling.Finished(to, inv) }
 
-// Cancellations finds the attempts that were doomed only by a call that their function has cancelled, or given a timeout.
+// Cancellations finds the attempts that were doomed only by a call that their function has cancelled, or has given a timeout.
 type Cancellations = calling.Cancellations
 
 // Begin counts a call or an operation as running in the attempt. The error is ErrFinished after Close. Otherwise the caller must
@@ -180,8 +180,8 @@ func (b *Branch) Begin() error {
 	return nil
 }
 
-// End ends what Begin has counted, and returns its error. That is ErrFinished in place of nil if the branch was closed meanwhile.
-// The branch may be nil.
+// End ends the work that Begin has counted, and returns err. If err is nil and the branch was closed in the meantime, it returns
+// ErrFinished. The branch may be nil.
 func (b *Branch) End(err error) error {
 	if b != nil && !b.pending.End() && err == nil {
 		return ErrFinished
@@ -197,7 +197,7 @@ func (b *Branch) Run(ctx context.Context, f func(context.Context) error) error {
 	return b.pending.Run(ctx, f)
 }
 
-// Close refuses further work, when the atomic block or the call for which the branch was made has returned. It reports whether
+// Close refuses further work, when the atomic block or the call for which the branch was created has returned. It reports whether
 // running work could still change something. The attempt must not commit then.
 func (b *Branch) Close() (unfinished bool) {
 	return b.pending.Close() && b.Mode&ModeReadOnly == 0
@@ -206,26 +206,26 @@ func (b *Branch) Close() (unfinished bool) {
 // IsClosed reports whether Close was called.
 func (b *Branch) IsClosed() bool { return b.pending.IsClosed() }
 
-// Join notes that a grain is about to be called.
+// Join records that a grain is about to be called.
 func (b *Branch) Join(p commit.Participant) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if b.current() {
-		b.block.Join(p)
+	if b.isCurrent() {
+		b.tx.Join(p)
 		return
 	}
 
-	if b.block == nil && b.records.Of(p.Grain) == nil {
+	if b.tx == nil && b.records.Of(p.Grain) == nil {
 		b.records.Add(commit.Record{Participant: p})
 	}
 }
 
-// Merge adds the records of a call that has returned. A record replaces an earlier revision of the same grain's record. It
-// dooms the attempt if it contradicts that one.
+// Merge adds the records of a call that has returned. A record replaces an earlier revision of the same grain's record. A record
+// that contradicts the earlier revision dooms the attempt.
 func (b *Branch) Merge(records ...commit.Record) {
 	for _, r := range records {
-		// The attempt can read its changes of variables from now on (changes.go).
+		// The attempt can read its changes of variables from now on (branch_changes.go).
 		b.Learn(r.Ops, 0)
 	}
 
@@ -233,125 +233,126 @@ func (b *Branch) Merge(records ...commit.Record) {
 	defer b.mu.Unlock()
 
 	for _, r := range records {
-		if b.current() {
-			_ = b.block.Merge(r) // a contradiction dooms the attempt, which its submission finds
+		if b.isCurrent() {
+			_ = b.tx.Merge(r) // a contradiction dooms the attempt, which is noticed when it is submitted
 			continue
 		}
 
-		if b.block != nil {
-			continue // of an attempt that is over
+		if b.tx != nil {
+			continue // the attempt is over
 		}
 
-		had := b.records.Of(r.Participant.Grain)
-		if had == nil {
+		existing := b.records.Of(r.Participant.Grain)
+		if existing == nil {
 			b.records.Add(r)
 			continue
 		}
 
-		known := had.Participant.Activation
-		if known != 0 && r.Participant.Activation == 0 && r.Revision == 0 {
-			continue // The record is that of Join: its call was refused, or not answered.
+		activation := existing.Participant.Activation
+		if activation != 0 && r.Participant.Activation == 0 && r.Revision == 0 {
+			continue // The record comes from Join: its call was refused, or not answered.
 		}
 
-		if known != 0 && known != r.Participant.Activation {
+		if activation != 0 && activation != r.Participant.Activation {
 			// What the attempt did at the earlier activation is lost.
-			b.doomed(fmt.Errorf("%v was activated anew in the block's course: %w", r.Participant.Grain, wire.ErrAborted))
+			b.doomLocked(fmt.Errorf("%v was activated again during the transaction: %w", r.Participant.Grain, wire.ErrAborted))
 			continue
 		}
 
-		// A late record is dropped. Any other must begin with the reads of the one that it replaces (Follows).
-		if known != 0 && r.Revision < had.Revision {
+		// A late record is dropped. Any other record must begin with the reads of the record that it replaces (Follows).
+		if activation != 0 && r.Revision < existing.Revision {
 			continue
 		}
 
-		if known != 0 && !r.Follows(had) {
-			b.doomed(fmt.Errorf("%v has seen another version of what it had read: %w", r.Participant.Grain, wire.ErrAborted))
+		if activation != 0 && !r.Follows(existing) {
+			b.doomLocked(fmt.Errorf("%v has seen another version of what it had read: %w", r.Participant.Grain, wire.ErrAborted))
 		}
 
-		*had = r
+		*existing = r
 	}
 }
 
-// Passed notes that the attempt has released the lock of a grain early, after the grain has reported its record.
+// Passed records that the attempt has released the lock of a grain early, after the grain has reported its record.
 func (b *Branch) Passed(grain wire.ID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if b.current() {
-		b.block.Passed(grain)
+	if b.isCurrent() {
+		b.tx.Passed(grain)
 	}
 
 	b.records.Pass(grain)
 }
 
-// Operate notes an operation on a variable that the block's function makes itself, outside any grain's turn. In a turn, the
+// Operate records an operation on a variable that the atomic block makes itself, outside any grain's turn. In a turn, the
 // operation belongs in the grain's record. Away from the coordinator, Operate fails with wire.ErrOutsideBlock.
 func (b *Branch) Operate(o commit.Operation) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	switch {
-	case b.block == nil:
-		return fmt.Errorf("variable %s, changed in a block that was not begun at this place: %w", o.Variable, wire.ErrOutsideBlock)
-	case !b.current():
-		return fmt.Errorf("variable %s: the block's attempt is over: %w", o.Variable, wire.ErrAborted)
+	case b.tx == nil:
+		return fmt.Errorf("variable %s, changed in a transaction that was not begun at this place: %w", o.Variable, wire.ErrOutsideBlock)
+	case !b.isCurrent():
+		return fmt.Errorf("variable %s: the transaction's attempt is over: %w", o.Variable, wire.ErrAborted)
 	}
 
-	b.block.Operate(o)
+	b.tx.Operate(o)
 	return nil
 }
 
-// Doom makes the attempt fail, whatever its function returns: a part of it failed in a way that leaves
-// its effects unknown.
+// Doom makes the attempt abort, whatever its function returns. It is called when a part of the attempt has failed in a way that
+// leaves its effects unknown.
 func (b *Branch) Doom(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.doomed(err)
+	b.doomLocked(err)
 }
 
-func (b *Branch) doomed(err error) {
-	if b.current() {
-		_ = b.block.Doom(err)
+func (b *Branch) doomLocked(err error) {
+	if b.isCurrent() {
+		_ = b.tx.Doom(err)
 	}
-	if b.doom == nil {
-		b.doom = err
+	if b.doomErr == nil {
+		b.doomErr = err
 	}
 
 	b.lost = b.lost || errors.Is(err, wire.ErrUnknown)
 }
 
-// Lost says that the reply to a call of the attempt did not arrive. Nobody here knows which grains that call has locked.
+// Lost reports whether the reply to a call of the attempt did not arrive. This node then does not know which grains that call has
+// locked.
 func (b *Branch) Lost() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.lost
 }
 
-// Err says why the attempt cannot commit, as far as this node knows.
+// Err returns the reason why the attempt cannot commit, as far as this node knows, or nil.
 func (b *Branch) Err() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if b.current() {
-		return b.block.Err()
+	if b.isCurrent() {
+		return b.tx.Err()
 	}
 
-	return b.doom
+	return b.doomErr
 }
 
 // IsOver reports whether the attempt has stopped running. Only its coordinator knows, so it is false elsewhere.
 func (b *Branch) IsOver() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.block != nil && !b.current()
+	return b.tx != nil && !b.isCurrent()
 }
 
-// current says whether the block is still at this branch's attempt.
-func (b *Branch) current() bool {
-	return b.block != nil && b.block.Attempt() == b.Holder.Attempt && b.block.Phase() == commit.Running
+// isCurrent reports whether this is a root branch whose attempt is the one that the transaction is still running.
+func (b *Branch) isCurrent() bool {
+	return b.tx != nil && b.tx.Attempt() == b.Holder.Attempt && b.tx.Phase() == commit.Running
 }
 
-// Records are what is passed on to the caller, in the order in which grains joined.
+// Records returns the records to send back to the caller, in the order in which the grains joined.
 func (b *Branch) Records() []commit.Record {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 // ServiceDeadLetters answers an administrator's DeadLetterRequest with a DeadLetterReply, both as JSON.
 const ServiceDeadLetters = actor.OnBulk | 53
 
-// ErrNoDeadLetter says that no dead letter has an ID.
+// ErrNoDeadLetter means that no dead letter has the given ID.
 var ErrNoDeadLetter = errors.New("no such dead letter")
 
 // DeadLetterRequest has one of its fields set. Query is cluster.DeadLetterQuery.

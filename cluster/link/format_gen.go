@@ -65,8 +65,8 @@ func takeAdminRequest(b []byte, v *AdminRequest) (err error) {
 			}
 			v.Passed = bool(raw)
 		case 5:
-			if len(v.Addrs) >= maxFounders {
-				return f.Errorf("more than %d addrs", maxFounders)
+			if len(v.Addrs) >= maxBootstrapSilos {
+				return f.Errorf("more than %d addrs", maxBootstrapSilos)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -450,6 +450,521 @@ func takeChangesReply(b []byte, v *changesReply) (err error) {
 	return err
 }
 
+// Append appends the encoding to b.
+func (v *CallRequest) Append(b []byte) []byte { return putCallRequest(b, v) }
+
+func putCallRequest(b []byte, v *CallRequest) []byte {
+	b = slices.Grow(b, v.room())
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putID(b, &v.To), len(b))
+	b = wire.AppendUint(b, 2, uint64(v.Method))
+	b = protowire.AppendBytes(append(b, 0x1a), v.Args)
+	b = wire.AppendUint(b, 4, uint64(v.Root.Client))
+	b = wire.AppendUint(b, 5, uint64(v.Root.Seq))
+	b = wire.AppendBool(b, 6, v.Retry)
+	for i := range v.Chain {
+		b = append(b, 0x3a, 0)
+		b = wire.Sealed(putLink(b, &v.Chain[i]), len(b))
+	}
+	if v.inTransaction() {
+		b = append(b, 0x42, 0)
+		b = wire.Sealed(putAttempt(b, &v.Block.Attempt), len(b))
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 9, uint64(v.Block.Timestamp.Time))
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 10, uint64(v.Block.Timestamp.Client))
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 11, uint64(v.Block.Timestamp.Seq))
+	}
+	if v.inTransaction() {
+		b = wire.AppendString(b, 12, string(v.Coordinator))
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 18, uint64(v.After))
+	}
+	if v.inTransaction() {
+		for i := range v.Changes {
+			b = append(b, 0x9a, 0x01, 0)
+			b = wire.Sealed(putOperation(b, &v.Changes[i]), len(b))
+		}
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 20, uint64(v.Changed))
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 25, uint64(v.Mode))
+	}
+	if len(v.By.Kind) > 0 {
+		b = append(b, 0x6a, 0)
+		b = wire.Sealed(putGrant(b, &v.By), len(b))
+	}
+	b = wire.AppendBool(b, 14, v.Forwarded)
+	b = v.Values.Append(b, 15)
+	if v.Of.Fingerprint != 0 {
+		b = append(b, 0x82, 0x01, 0)
+		b = wire.Sealed(wire.AppendInterface(b, v.Of), len(b))
+	}
+	b = wire.AppendBool(b, 17, v.OneWay)
+	b = wire.AppendUint(b, 21, uint64(v.Origin))
+	b = wire.AppendString(b, 22, string(v.Principal))
+	b = wire.AppendUint(b, 23, uint64(v.Answered))
+	if v.Within != (commit.Attempt{}) {
+		b = append(b, 0xc2, 0x01, 0)
+		b = wire.Sealed(putAttempt(b, &v.Within), len(b))
+	}
+	if v.Background != nil {
+		b = append(b, 0xd2, 0x01, 0)
+		b = wire.Sealed(putBackground(b, v.Background), len(b))
+	}
+	if v.Background != nil {
+		b = wire.AppendUint(b, 27, uint64(v.Try))
+	}
+	for i := range v.Series {
+		b = protowire.AppendBytes(append(b, 0xe2, 0x01), v.Series[i])
+	}
+	if v.Claims != nil {
+		b = append(b, 0xea, 0x01, 0)
+		b = wire.Sealed(putClaims(b, v.Claims), len(b))
+	}
+	b = wire.AppendBool(b, 32, v.Caused)
+	b = wire.AppendUint(b, 33, uint64(v.CausePosition))
+	if v.inTransaction() {
+		b = wire.AppendString(b, 35, string(v.ChangesAt))
+	}
+	if v.inTransaction() {
+		b = wire.AppendUint(b, 36, uint64(v.ChangesTicket))
+	}
+	b = wire.AppendBool(b, 44, v.Ordered)
+	return b
+}
+
+func takeCallRequest(b []byte, v *CallRequest) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x wire.ID
+			err = takeID(raw, &x, *new(likely))
+			v.To = x
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Method = uint32(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Args = []byte(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Root.Client = uint64(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Root.Seq = uint64(raw)
+		case 6:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Retry = bool(raw)
+		case 7:
+			if len(v.Chain) >= maxChain {
+				return f.Errorf("more than %d chain", maxChain)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Link
+			err = takeLink(raw, &x)
+			v.Chain = append(v.Chain, x)
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Attempt
+			err = takeAttempt(raw, &x)
+			v.Block.Attempt = x
+		case 9:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Block.Timestamp.Time = int64(raw)
+		case 10:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Block.Timestamp.Client = uint64(raw)
+		case 11:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Block.Timestamp.Seq = uint64(raw)
+		case 12:
+			var x string
+			x, err = nameOf(f)
+			v.Coordinator = x
+		case 18:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.After = uint64(raw)
+		case 19:
+			if len(v.Changes) >= passedBytes {
+				return f.Errorf("more than %d changes", passedBytes)
+			}
+			if v.Changes, err = wire.Roomy(v.Changes, b, f); err != nil {
+				return err
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Operation
+			err = takeOperation(raw, &x)
+			v.Changes = append(v.Changes, x)
+		case 20:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Changed = uint64(raw)
+		case 25:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Mode = Mode(raw)
+		case 13:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x view.Grant
+			err = takeGrant(raw, &x)
+			v.By = x
+		case 14:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Forwarded = bool(raw)
+		case 15:
+			if v.Values != nil {
+				return f.Errorf("it comes twice")
+			}
+			var x *wire.Values
+			x, err = wire.DecodeValues(f)
+			v.Values = x
+		case 16:
+			var x wire.Interface
+			x, err = wire.DecodeInterface(f)
+			v.Of = x
+		case 17:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.OneWay = bool(raw)
+		case 21:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Origin = Origin(raw)
+		case 22:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Principal = string(raw)
+		case 23:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Answered = uint64(raw)
+		case 24:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Attempt
+			err = takeAttempt(raw, &x)
+			v.Within = x
+		case 26:
+			if v.Background != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x wire.Background
+			err = takeBackground(raw, &x)
+			v.Background = new(x)
+		case 27:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Try = uint64(raw)
+		case 28:
+			if len(v.Series) >= 256 {
+				return f.Errorf("more than %d series", 256)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Series = append(v.Series, []byte(raw))
+		case 29:
+			if v.Claims != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x wire.Claims
+			err = takeClaims(raw, &x)
+			v.Claims = new(x)
+		case 32:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Caused = bool(raw)
+		case 33:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.CausePosition = uint64(raw)
+		case 35:
+			var x string
+			x, err = nameOf(f)
+			v.ChangesAt = x
+		case 36:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.ChangesTicket = uint64(raw)
+		case 44:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Ordered = bool(raw)
+		}
+	}
+	return err
+}
+
+func putLink(b []byte, v *Link) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putID(b, &v.Grain), len(b))
+	b = wire.AppendUint(b, 2, uint64(v.Call))
+	b = wire.AppendBool(b, 3, v.InBlock)
+	return b
+}
+
+func takeLink(b []byte, v *Link) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x wire.ID
+			err = takeID(raw, &x, *new(likely))
+			v.Grain = x
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Call = commit.CallID(raw)
+		case 3:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.InBlock = bool(raw)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *CallReply) Append(b []byte) []byte { return putCallReply(b, v) }
+
+// DecodeCallReply decodes the message CallReply. Bytes alias b, unless their field is copied.
+func DecodeCallReply(b []byte) (none CallReply, _ error) {
+	var v CallReply
+	if err := takeCallReply(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putCallReply(b []byte, v *CallReply) []byte {
+	b = slices.Grow(b, v.room())
+	b = wire.AppendUint(b, 1, uint64(v.Status))
+	b = wire.AppendBytes(b, 2, v.Result)
+	b = wire.AppendBytes(b, 3, v.Error)
+	b = wire.AppendString(b, 4, string(v.Detail))
+	b = wire.AppendUint(b, 5, uint64(v.Number))
+	b = wire.AppendString(b, 8, string(v.Holder))
+	for i := range v.Record {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putRecord(b, &v.Record[i]), len(b))
+	}
+	b = wire.AppendBytes(b, 7, v.Doomed)
+	b = wire.AppendBool(b, 9, v.Anywhere)
+	b = wire.AppendBool(b, 11, v.Refused)
+	for i := range v.Checks {
+		b = append(b, 0x52, 0)
+		b = wire.Sealed(putCheck(b, &v.Checks[i]), len(b))
+	}
+	b = wire.AppendUint(b, 12, uint64(v.Passed))
+	b = wire.AppendUint(b, 13, uint64(v.Effects))
+	return b
+}
+
+func takeCallReply(b []byte, v *CallReply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Status = Status(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Result = []byte(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Error = []byte(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Detail = string(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Number = uint64(raw)
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Holder = string(raw)
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Record
+			err = takeRecord(raw, &x)
+			v.Record = append(v.Record, x)
+		case 7:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Doomed = []byte(raw)
+		case 9:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Anywhere = raw != 0
+		case 11:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Refused = bool(raw)
+		case 10:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Check
+			err = takeCheck(raw, &x)
+			v.Checks = append(v.Checks, x)
+		case 12:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Passed = uint32(raw)
+		case 13:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Effects = wire.Effects(raw)
+		}
+	}
+	return err
+}
+
 func putObserverCalls(b []byte, v *observerCalls) []byte {
 	b = protowire.AppendVarint(append(b, 0x08), uint64(v.number))
 	for i := range v.calls {
@@ -534,63 +1049,6 @@ func takeRevocation(b []byte, v *Revocation) (err error) {
 				return bad
 			}
 			v.About = wire.NewID(v.About.Kind(), string(raw))
-		}
-	}
-	return err
-}
-
-func putReportTurn(b []byte, v *ReportTurn) []byte {
-	b = wire.AppendString(b, 1, string(v.Kind))
-	b = wire.AppendString(b, 2, string(v.Key))
-	b = wire.AppendBool(b, 3, v.KeyHidden)
-	b = wire.AppendString(b, 4, string(v.Method))
-	if v.For > 0 {
-		b = wire.AppendUint(b, 5, uint64(v.For))
-	}
-	return b
-}
-
-func takeReportTurn(b []byte, v *ReportTurn) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Kind = string(raw)
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Key = string(raw)
-		case 3:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.KeyHidden = bool(raw)
-		case 4:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Method = string(raw)
-		case 5:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			if uint64(raw) > uint64(math.MaxInt64) {
-				return f.Errorf("%d, of %d at most", raw, uint64(math.MaxInt64))
-			}
-			v.For = time.Duration(raw)
 		}
 	}
 	return err
@@ -1171,692 +1629,6 @@ func takeChange(b []byte, v *Change) (err error) {
 }
 
 // Append appends the encoding to b.
-func (v *CallRequest) Append(b []byte) []byte { return putCallRequest(b, v) }
-
-func putCallRequest(b []byte, v *CallRequest) []byte {
-	b = slices.Grow(b, v.room())
-	b = append(b, 0x0a, 0)
-	b = wire.Sealed(putID(b, &v.To), len(b))
-	b = wire.AppendUint(b, 2, uint64(v.Method))
-	b = protowire.AppendBytes(append(b, 0x1a), v.Args)
-	b = wire.AppendUint(b, 4, uint64(v.Root.Client))
-	b = wire.AppendUint(b, 5, uint64(v.Root.Seq))
-	b = wire.AppendBool(b, 6, v.Retry)
-	for i := range v.Chain {
-		b = append(b, 0x3a, 0)
-		b = wire.Sealed(putLink(b, &v.Chain[i]), len(b))
-	}
-	if v.inBlock() {
-		b = append(b, 0x42, 0)
-		b = wire.Sealed(putAttempt(b, &v.Block.Attempt), len(b))
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 9, uint64(v.Block.Timestamp.Time))
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 10, uint64(v.Block.Timestamp.Client))
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 11, uint64(v.Block.Timestamp.Seq))
-	}
-	if v.inBlock() {
-		b = wire.AppendString(b, 12, string(v.Coordinator))
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 18, uint64(v.After))
-	}
-	if v.inBlock() {
-		for i := range v.Changes {
-			b = append(b, 0x9a, 0x01, 0)
-			b = wire.Sealed(putOperation(b, &v.Changes[i]), len(b))
-		}
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 20, uint64(v.Changed))
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 25, uint64(v.Mode))
-	}
-	if len(v.By.Kind) > 0 {
-		b = append(b, 0x6a, 0)
-		b = wire.Sealed(putGrant(b, &v.By), len(b))
-	}
-	b = wire.AppendBool(b, 14, v.Forwarded)
-	b = v.Values.Append(b, 15)
-	if v.Of.Fingerprint != 0 {
-		b = append(b, 0x82, 0x01, 0)
-		b = wire.Sealed(wire.AppendInterface(b, v.Of), len(b))
-	}
-	b = wire.AppendBool(b, 17, v.OneWay)
-	b = wire.AppendUint(b, 21, uint64(v.Origin))
-	b = wire.AppendString(b, 22, string(v.Principal))
-	b = wire.AppendUint(b, 23, uint64(v.Answered))
-	if v.Within != (commit.Attempt{}) {
-		b = append(b, 0xc2, 0x01, 0)
-		b = wire.Sealed(putAttempt(b, &v.Within), len(b))
-	}
-	if v.Background != nil {
-		b = append(b, 0xd2, 0x01, 0)
-		b = wire.Sealed(putBackground(b, v.Background), len(b))
-	}
-	if v.Background != nil {
-		b = wire.AppendUint(b, 27, uint64(v.Try))
-	}
-	for i := range v.Series {
-		b = protowire.AppendBytes(append(b, 0xe2, 0x01), v.Series[i])
-	}
-	if v.Claims != nil {
-		b = append(b, 0xea, 0x01, 0)
-		b = wire.Sealed(putClaims(b, v.Claims), len(b))
-	}
-	b = wire.AppendBool(b, 32, v.Caused)
-	b = wire.AppendUint(b, 33, uint64(v.CausePosition))
-	if v.inBlock() {
-		b = wire.AppendString(b, 35, string(v.ChangesAt))
-	}
-	if v.inBlock() {
-		b = wire.AppendUint(b, 36, uint64(v.ChangesTicket))
-	}
-	b = wire.AppendBool(b, 44, v.Ordered)
-	return b
-}
-
-func takeCallRequest(b []byte, v *CallRequest) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
-			v.To = x
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			if uint64(uint32(raw)) != uint64(raw) {
-				return f.Errorf("%d does not fit into its type", raw)
-			}
-			v.Method = uint32(raw)
-		case 3:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Args = []byte(raw)
-		case 4:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Root.Client = uint64(raw)
-		case 5:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Root.Seq = uint64(raw)
-		case 6:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.Retry = bool(raw)
-		case 7:
-			if len(v.Chain) >= maxChain {
-				return f.Errorf("more than %d chain", maxChain)
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x Link
-			err = takeLink(raw, &x)
-			v.Chain = append(v.Chain, x)
-		case 8:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Attempt
-			err = takeAttempt(raw, &x)
-			v.Block.Attempt = x
-		case 9:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Block.Timestamp.Time = int64(raw)
-		case 10:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Block.Timestamp.Client = uint64(raw)
-		case 11:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Block.Timestamp.Seq = uint64(raw)
-		case 12:
-			var x string
-			x, err = nameOf(f)
-			v.Coordinator = x
-		case 18:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.After = uint64(raw)
-		case 19:
-			if len(v.Changes) >= passedBytes {
-				return f.Errorf("more than %d changes", passedBytes)
-			}
-			if v.Changes, err = wire.Roomy(v.Changes, b, f); err != nil {
-				return err
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Operation
-			err = takeOperation(raw, &x)
-			v.Changes = append(v.Changes, x)
-		case 20:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Changed = uint64(raw)
-		case 25:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Mode = Mode(raw)
-		case 13:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x view.Grant
-			err = takeGrant(raw, &x)
-			v.By = x
-		case 14:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.Forwarded = bool(raw)
-		case 15:
-			if v.Values != nil {
-				return f.Errorf("it comes twice")
-			}
-			var x *wire.Values
-			x, err = wire.DecodeValues(f)
-			v.Values = x
-		case 16:
-			var x wire.Interface
-			x, err = wire.DecodeInterface(f)
-			v.Of = x
-		case 17:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.OneWay = bool(raw)
-		case 21:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Origin = Origin(raw)
-		case 22:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Principal = string(raw)
-		case 23:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Answered = uint64(raw)
-		case 24:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Attempt
-			err = takeAttempt(raw, &x)
-			v.Within = x
-		case 26:
-			if v.Background != nil {
-				return f.Errorf("it comes twice")
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x wire.Background
-			err = takeBackground(raw, &x)
-			v.Background = new(x)
-		case 27:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Try = uint64(raw)
-		case 28:
-			if len(v.Series) >= 256 {
-				return f.Errorf("more than %d series", 256)
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Series = append(v.Series, []byte(raw))
-		case 29:
-			if v.Claims != nil {
-				return f.Errorf("it comes twice")
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x wire.Claims
-			err = takeClaims(raw, &x)
-			v.Claims = new(x)
-		case 32:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.Caused = bool(raw)
-		case 33:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.CausePosition = uint64(raw)
-		case 35:
-			var x string
-			x, err = nameOf(f)
-			v.ChangesAt = x
-		case 36:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.ChangesTicket = uint64(raw)
-		case 44:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.Ordered = bool(raw)
-		}
-	}
-	return err
-}
-
-func putLink(b []byte, v *Link) []byte {
-	b = append(b, 0x0a, 0)
-	b = wire.Sealed(putID(b, &v.Grain), len(b))
-	b = wire.AppendUint(b, 2, uint64(v.Call))
-	b = wire.AppendBool(b, 3, v.InBlock)
-	return b
-}
-
-func takeLink(b []byte, v *Link) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x wire.ID
-			err = takeID(raw, &x, *new(likely))
-			v.Grain = x
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Call = commit.CallID(raw)
-		case 3:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.InBlock = bool(raw)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v *CallReply) Append(b []byte) []byte { return putCallReply(b, v) }
-
-// DecodeCallReply decodes the message CallReply. Bytes alias b, unless their field is copied.
-func DecodeCallReply(b []byte) (none CallReply, _ error) {
-	var v CallReply
-	if err := takeCallReply(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putCallReply(b []byte, v *CallReply) []byte {
-	b = slices.Grow(b, v.room())
-	b = wire.AppendUint(b, 1, uint64(v.Status))
-	b = wire.AppendBytes(b, 2, v.Result)
-	b = wire.AppendBytes(b, 3, v.Error)
-	b = wire.AppendString(b, 4, string(v.Detail))
-	b = wire.AppendUint(b, 5, uint64(v.Number))
-	b = wire.AppendString(b, 8, string(v.Holder))
-	for i := range v.Record {
-		b = append(b, 0x32, 0)
-		b = wire.Sealed(putRecord(b, &v.Record[i]), len(b))
-	}
-	b = wire.AppendBytes(b, 7, v.Doomed)
-	b = wire.AppendBool(b, 9, v.Anywhere)
-	b = wire.AppendBool(b, 11, v.Refused)
-	for i := range v.Checks {
-		b = append(b, 0x52, 0)
-		b = wire.Sealed(putCheck(b, &v.Checks[i]), len(b))
-	}
-	b = wire.AppendUint(b, 12, uint64(v.Passed))
-	b = wire.AppendUint(b, 13, uint64(v.Effects))
-	return b
-}
-
-func takeCallReply(b []byte, v *CallReply) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Status = Status(raw)
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Result = []byte(raw)
-		case 3:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Error = []byte(raw)
-		case 4:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Detail = string(raw)
-		case 5:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Number = uint64(raw)
-		case 8:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Holder = string(raw)
-		case 6:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Record
-			err = takeRecord(raw, &x)
-			v.Record = append(v.Record, x)
-		case 7:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Doomed = []byte(raw)
-		case 9:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Anywhere = raw != 0
-		case 11:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.Refused = bool(raw)
-		case 10:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Check
-			err = takeCheck(raw, &x)
-			v.Checks = append(v.Checks, x)
-		case 12:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			if uint64(uint32(raw)) != uint64(raw) {
-				return f.Errorf("%d does not fit into its type", raw)
-			}
-			v.Passed = uint32(raw)
-		case 13:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Effects = wire.Effects(raw)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v Notice) Append(b []byte) []byte { return putNotice(b, &v) }
-
-// DecodeNotice decodes the message Notice. Bytes alias b, unless their field is copied.
-func DecodeNotice(b []byte) (none Notice, _ error) {
-	var v Notice
-	if err := takeNotice(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putNotice(b []byte, v *Notice) []byte {
-	b = slices.Grow(b, 32)
-	b = wire.AppendUint(b, 1, uint64(v.Kind))
-	b = append(b, 0x12, 0)
-	b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
-	for i := range v.Stale {
-		b = append(b, 0x1a, 0)
-		b = wire.Sealed(putRead(b, &v.Stale[i]), len(b))
-	}
-	return b
-}
-
-func takeNotice(b []byte, v *Notice) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Kind = NoticeKind(raw)
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Attempt
-			err = takeAttempt(raw, &x)
-			v.Attempt = x
-		case 3:
-			if v.Stale, err = wire.Roomy(v.Stale, b, f); err != nil {
-				return err
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Read
-			err = takeRead(raw, &x, *new(likely))
-			v.Stale = append(v.Stale, x)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v PlanRequest) Append(b []byte) []byte { return putPlanRequest(b, &v) }
-
-// DecodePlanRequest decodes the message PlanRequest. Bytes alias b, unless their field is copied.
-func DecodePlanRequest(b []byte) (none PlanRequest, _ error) {
-	var v PlanRequest
-	if err := takePlanRequest(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putPlanRequest(b []byte, v *PlanRequest) []byte {
-	b = append(b, 0x0a, 0)
-	b = wire.Sealed(putAttempt(b, &v.By.Attempt), len(b))
-	b = wire.AppendUint(b, 2, uint64(v.By.Timestamp.Time))
-	b = wire.AppendUint(b, 3, uint64(v.By.Timestamp.Client))
-	b = wire.AppendUint(b, 4, uint64(v.By.Timestamp.Seq))
-	for i := range v.Steps {
-		b = append(b, 0x2a, 0)
-		b = wire.Sealed(putStep(b, &v.Steps[i]), len(b))
-	}
-	return b
-}
-
-func takePlanRequest(b []byte, v *PlanRequest) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x commit.Attempt
-			err = takeAttempt(raw, &x)
-			v.By.Attempt = x
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.By.Timestamp.Time = int64(raw)
-		case 3:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.By.Timestamp.Client = uint64(raw)
-		case 4:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.By.Timestamp.Seq = uint64(raw)
-		case 5:
-			v.Steps, err = addStep(v.Steps, f)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v PlanReply) Append(b []byte) []byte { return putPlanReply(b, &v) }
-
-// DecodePlanReply decodes the message PlanReply. Bytes alias b, unless their field is copied.
-func DecodePlanReply(b []byte) (none PlanReply, _ error) {
-	var v PlanReply
-	if err := takePlanReply(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putPlanReply(b []byte, v *PlanReply) []byte {
-	b = wire.AppendBool(b, 1, v.Late)
-	b = wire.AppendUint(b, 2, uint64(v.After))
-	return b
-}
-
-func takePlanReply(b []byte, v *PlanReply) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.Late = bool(raw)
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.After = int64(raw)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
 func (v *ReadRequest) Append(b []byte) []byte { return putReadRequest(b, v) }
 
 // DecodeReadRequest decodes the message ReadRequest. Bytes alias b, unless their field is copied.
@@ -2113,6 +1885,177 @@ func takeStored(b []byte, v *Stored) (err error) {
 				return bad
 			}
 			v.Value = append([]byte{}, raw...)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v Notice) Append(b []byte) []byte { return putNotice(b, &v) }
+
+// DecodeNotice decodes the message Notice. Bytes alias b, unless their field is copied.
+func DecodeNotice(b []byte) (none Notice, _ error) {
+	var v Notice
+	if err := takeNotice(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putNotice(b []byte, v *Notice) []byte {
+	b = slices.Grow(b, 32)
+	b = wire.AppendUint(b, 1, uint64(v.Kind))
+	b = append(b, 0x12, 0)
+	b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
+	for i := range v.Stale {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putRead(b, &v.Stale[i]), len(b))
+	}
+	return b
+}
+
+func takeNotice(b []byte, v *Notice) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Kind = NoticeKind(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Attempt
+			err = takeAttempt(raw, &x)
+			v.Attempt = x
+		case 3:
+			if v.Stale, err = wire.Roomy(v.Stale, b, f); err != nil {
+				return err
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Read
+			err = takeRead(raw, &x, *new(likely))
+			v.Stale = append(v.Stale, x)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v PlanRequest) Append(b []byte) []byte { return putPlanRequest(b, &v) }
+
+// DecodePlanRequest decodes the message PlanRequest. Bytes alias b, unless their field is copied.
+func DecodePlanRequest(b []byte) (none PlanRequest, _ error) {
+	var v PlanRequest
+	if err := takePlanRequest(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putPlanRequest(b []byte, v *PlanRequest) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putAttempt(b, &v.By.Attempt), len(b))
+	b = wire.AppendUint(b, 2, uint64(v.By.Timestamp.Time))
+	b = wire.AppendUint(b, 3, uint64(v.By.Timestamp.Client))
+	b = wire.AppendUint(b, 4, uint64(v.By.Timestamp.Seq))
+	for i := range v.Steps {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putStep(b, &v.Steps[i]), len(b))
+	}
+	return b
+}
+
+func takePlanRequest(b []byte, v *PlanRequest) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Attempt
+			err = takeAttempt(raw, &x)
+			v.By.Attempt = x
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.By.Timestamp.Time = int64(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.By.Timestamp.Client = uint64(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.By.Timestamp.Seq = uint64(raw)
+		case 5:
+			v.Steps, err = addStep(v.Steps, f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v PlanReply) Append(b []byte) []byte { return putPlanReply(b, &v) }
+
+// DecodePlanReply decodes the message PlanReply. Bytes alias b, unless their field is copied.
+func DecodePlanReply(b []byte) (none PlanReply, _ error) {
+	var v PlanReply
+	if err := takePlanReply(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putPlanReply(b []byte, v *PlanReply) []byte {
+	b = wire.AppendBool(b, 1, v.Late)
+	b = wire.AppendUint(b, 2, uint64(v.After))
+	return b
+}
+
+func takePlanReply(b []byte, v *PlanReply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Late = bool(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.After = int64(raw)
 		}
 	}
 	return err
@@ -2722,6 +2665,63 @@ func takeKindCount(b []byte, v *KindCount) (err error) {
 	return err
 }
 
+func putReportTurn(b []byte, v *ReportTurn) []byte {
+	b = wire.AppendString(b, 1, string(v.Kind))
+	b = wire.AppendString(b, 2, string(v.Key))
+	b = wire.AppendBool(b, 3, v.KeyHidden)
+	b = wire.AppendString(b, 4, string(v.Method))
+	if v.For > 0 {
+		b = wire.AppendUint(b, 5, uint64(v.For))
+	}
+	return b
+}
+
+func takeReportTurn(b []byte, v *ReportTurn) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Kind = string(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Key = string(raw)
+		case 3:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.KeyHidden = bool(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Method = string(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(raw) > uint64(math.MaxInt64) {
+				return f.Errorf("%d, of %d at most", raw, uint64(math.MaxInt64))
+			}
+			v.For = time.Duration(raw)
+		}
+	}
+	return err
+}
+
 // append appends the encoding to b.
 func (v *ReportFlow) append(b []byte) []byte { return putReportFlow(b, v) }
 
@@ -3150,6 +3150,49 @@ func takeReportReplica(b []byte, v *ReportReplica) (err error) {
 				return bad
 			}
 			v.Current = bool(raw)
+		}
+	}
+	return err
+}
+
+func putClaims(b []byte, v *wire.Claims) []byte {
+	b = wire.AppendString(b, 1, string(v.Name))
+	b = wire.AppendString(b, 2, string(v.Email))
+	for i := range v.Roles {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Roles[i]))
+	}
+	return b
+}
+
+func takeClaims(b []byte, v *wire.Claims) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Name = string(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Email = string(raw)
+		case 3:
+			if len(v.Roles) >= wire.MaxRoles {
+				return f.Errorf("more than %d roles", wire.MaxRoles)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Roles = append(v.Roles, string(raw))
 		}
 	}
 	return err
@@ -3722,49 +3765,6 @@ func takeGrant(b []byte, v *view.Grant) (err error) {
 	}
 	if err == nil {
 		err = checkGrant(v)
-	}
-	return err
-}
-
-func putClaims(b []byte, v *wire.Claims) []byte {
-	b = wire.AppendString(b, 1, string(v.Name))
-	b = wire.AppendString(b, 2, string(v.Email))
-	for i := range v.Roles {
-		b = protowire.AppendString(append(b, 0x1a), string(v.Roles[i]))
-	}
-	return b
-}
-
-func takeClaims(b []byte, v *wire.Claims) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Name = string(raw)
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Email = string(raw)
-		case 3:
-			if len(v.Roles) >= wire.MaxRoles {
-				return f.Errorf("more than %d roles", wire.MaxRoles)
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Roles = append(v.Roles, string(raw))
-		}
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 // AppendGrant appends the grant's encoding to b.
 func AppendGrant(b []byte, g view.Grant) []byte { return putGrant(b, &g) }
 
-// A grant that names no kind, or no slot that there is, is refused.
+// A grant without a kind, or with a slot that does not exist, is refused.
 //
 //pb:message Grant view.Grant decode=DecodeGrant check=checkGrant 1=Kind,get=nameOf 2=Slot,max=view.Slots-1 3=Token
 

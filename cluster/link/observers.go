@@ -21,37 +21,37 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// An observer is an object on a silo or a client that grains call through a reference, without waiting. Observers is both
-// ends of that. Observe registers an observer of this node, and Serve receives the calls for it. Tell queues a call (a
-// wire.Told) to an observer of any node. A reference has the node's address, its incarnation (Run), and a random number,
-// because whoever knows the reference can call the observer.
+// An observer is an object on a silo or a client that grains call through a reference, without waiting. Observers implements both
+// ends of such calls. Observe registers an observer of this node, and Serve receives the calls for it. Tell queues a call (a
+// wire.Told) to an observer of any node. A reference has the node's address, its incarnation (Run), and a random number, because
+// whoever knows the reference can call the observer.
 //
-// For each remote observer with queued calls, one goroutine (send) sends them in batches. It repeats a batch only if that
-// surely has not arrived. Nothing tells a caller that an observer has gone, except the error of a later Tell:
+// For each remote observer with queued calls, one goroutine (send) sends them in batches. It resends a batch only if it certainly
+// has not arrived. Nothing tells a caller that an observer has gone, except the error of a later Tell:
 //
-//  1. send gives the observer up (lost) if its node says that it is gone, or after failures for observerGoneAfter.
+//  1. send gives up on the observer (giveUp) if its node reports that it is gone, or after failures for observerGoneAfter.
 //  2. The queue stays, empty and dormant, to remember that.
-//  3. The next Tell returns wire.ErrObserverGone, and forgets the queue. But if the observer was only silent, once, and more
-//     than observerGoneFor ago, that Tell tries to send again.
+//  3. The next Tell returns wire.ErrObserverGone, and forgets the queue. But if the observer was only silent, once, and more than
+//     observerGoneFor ago, that Tell tries to send again.
 
-// Observers has the observers of one incarnation of a node, and the calls that the node makes to those of other nodes. No
-// caller waits: each observer has a queue on its own node, and one on each node that calls it. What does not fit is dropped
+// Observers has the observers of one incarnation of a node, and the calls that the node makes to the observers of other nodes. No
+// caller waits: each observer has a queue on its own node, and one on each node that calls it. Calls that do not fit are dropped
 // and counted. Its methods may be called from any goroutine.
 type Observers struct {
 	Node *actor.Node
-	// Limit is the most that the arguments of one call may measure.
+	// Limit is the maximum size of one call's arguments, in bytes.
 	Limit  int
 	Logger *slog.Logger
-	// Known says whether a node of the cluster is at an address. Anybody can write a reference, so no other address is
+	// Known reports whether a node of the cluster is at an address. Anybody can write a reference, so no other address is
 	// dialled. Nil allows all.
 	Known func(ctx context.Context, addr string) bool
 
 	mu      sync.Mutex
-	own     map[uint64]*calling.Observer
-	queues  map[wire.ObserverRef]*observerQueue // to observers of other nodes, while there is something to send or their end to report
+	local   map[uint64]*calling.Observer
+	queues  map[wire.ObserverRef]*observerQueue // for observers on other nodes, while there are calls to send or an observer's end to report
 	dormant list.List                           // of wire.ObserverRef: the queues without a sender, the oldest first
 	life    context.Context
-	end     context.CancelFunc
+	cancel  context.CancelFunc
 	closed  bool
 	sending sync.WaitGroup
 	counts  wire.ObserverCounts
@@ -63,15 +63,16 @@ type Observers struct {
 }
 
 const (
-	// observerBatch is after how many bytes a message to an observer's node is full.
-	observerBatch = 64 << 10
-	// observerGoneAfter is for how long a node may not answer before its observers count as gone.
+	// observerBatchBytes is the size in bytes at which a message to an observer's node is full.
+	observerBatchBytes = 64 << 10
+	// observerGoneAfter is how long a node may fail to answer before its observers count as gone.
 	observerGoneAfter = 10 * time.Second
-	// observerTimeout bounds one try.
+	// observerTimeout bounds one attempt.
 	observerTimeout = 3 * time.Second
-	// unknownAddrPause is the pause before the silos are asked again about an address that none of them knows.
-	unknownAddrPause = 500 * time.Millisecond
-	// observerGoneFor is how long a single silence counts as the end of an observer: its client may be back later.
+	// unknownAddrDelay is the delay before the silos are asked again about an address that none of them knows.
+	unknownAddrDelay = 500 * time.Millisecond
+	// observerGoneFor is how long a single silence counts as the end of an observer. It is limited because the observer's client
+	// may be back later.
 	observerGoneFor = time.Minute
 	// maxDormant is how many observers are remembered as gone or silent, for the next call.
 	maxDormant = 16 << 10
@@ -81,22 +82,22 @@ const (
 // is kept only to remember that the observer has not answered.
 type observerQueue struct {
 	calling.Backlog
-	busy         bool          // a goroutine sends from it
-	since        time.Time     // since when sending has failed; that goroutine writes it without the lock
-	gone         time.Time     // when it was given up last; zero while it answers
-	sure         bool          // its node says that it is gone, or it was given up twice
-	dormantEntry *list.Element // in Observers.dormant; nil unless the queue is dormant
+	busy            bool          // a goroutine sends from it
+	failingSince    time.Time     // when sending began to fail; that goroutine writes it without the lock
+	gaveUpAt        time.Time     // when the observer was last given up on; zero while it answers
+	isConfirmedGone bool          // its node has reported it as gone, or it was given up on twice
+	dormantEntry    *list.Element // in Observers.dormant; nil unless the queue is dormant
 }
 
-// begin makes the maps on first use, and fails after Close. mu is held.
-func (o *Observers) begin() error {
+// ensureStarted creates the maps on first use, and fails after Close. mu is held.
+func (o *Observers) ensureStarted() error {
 	if o.closed {
 		return calling.ErrStopped
 	}
 
 	if o.life == nil {
-		o.life, o.end = context.WithCancel(context.Background())
-		o.own = map[uint64]*calling.Observer{}
+		o.life, o.cancel = context.WithCancel(context.Background())
+		o.local = map[uint64]*calling.Observer{}
 		o.queues = map[wire.ObserverRef]*observerQueue{}
 		o.held = map[wire.ObserverRef]*heldCalls{}
 		o.heldFor = map[commit.Attempt][]wire.ObserverRef{}
@@ -110,25 +111,25 @@ func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if err := o.begin(); err != nil {
+	if err := o.ensureStarted(); err != nil {
 		return ref, nil, err
 	}
 
 	var number uint64
-	for number == 0 || o.own[number] != nil {
+	for number == 0 || o.local[number] != nil {
 		var b [8]byte
 		_, _ = rand.Read(b[:]) // it never fails
 		number = binary.BigEndian.Uint64(b[:])
 	}
 
-	one := calling.NewObserver(o.life, hear, o.Logger)
-	o.own[number] = one
+	observer := calling.NewObserver(o.life, hear, o.Logger)
+	o.local[number] = observer
 
 	return wire.ObserverRef{Node: o.Node.Addr(), Run: o.Node.Incarnation(), Number: number}, func() {
-		one.End()
+		observer.End()
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		delete(o.own, number)
+		delete(o.local, number)
 	}, nil
 }
 
@@ -139,21 +140,21 @@ func (o *Observers) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) 
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if err := o.begin(); err != nil {
+	if err := o.ensureStarted(); err != nil {
 		return err
 	}
 
 	if o.isGone(to) {
 		// The observer is asked again next time, because a client that was cut off may be back.
-		if l := o.queues[to]; l != nil {
-			o.dormant.Remove(l.dormantEntry)
+		if queue := o.queues[to]; queue != nil {
+			o.dormant.Remove(queue.dormantEntry)
 			delete(o.queues, to)
 		}
 		return wire.ErrObserverGone
 	}
 
-	if in := BranchOf(wire.BlockOf(ctx)); in != nil || o.held[to] != nil {
-		return o.hold(to, t, in)
+	if branch := BranchOf(wire.BlockOf(ctx)); branch != nil || o.held[to] != nil {
+		return o.hold(to, t, branch)
 	}
 
 	return o.enqueue(to, t)
@@ -167,21 +168,21 @@ func (o *Observers) isOwn(ref wire.ObserverRef) bool {
 // isGone reports whether an observer is known to have ended. mu is held.
 func (o *Observers) isGone(ref wire.ObserverRef) bool {
 	if o.isOwn(ref) {
-		return o.own[ref.Number] == nil
+		return o.local[ref.Number] == nil
 	}
 
-	l := o.queues[ref]
-	if l == nil || l.dormantEntry == nil {
+	queue := o.queues[ref]
+	if queue == nil || queue.dormantEntry == nil {
 		return false
 	}
 
-	return l.sure || !l.gone.IsZero() && time.Since(l.gone) < observerGoneFor
+	return queue.isConfirmedGone || !queue.gaveUpAt.IsZero() && time.Since(queue.gaveUpAt) < observerGoneFor
 }
 
 // enqueue starts to send a call to an observer that is not known to be gone. mu is held.
 func (o *Observers) enqueue(to wire.ObserverRef, t wire.Told) error {
 	if o.isOwn(to) {
-		if !o.own[to.Number].Tell(t) {
+		if !o.local[to.Number].Tell(t) {
 			o.counts.Dropped++
 			return wire.ErrOverloaded
 		}
@@ -189,34 +190,34 @@ func (o *Observers) enqueue(to wire.ObserverRef, t wire.Told) error {
 		return nil
 	}
 
-	l := o.queues[to]
-	if l == nil {
-		l = &observerQueue{}
-		o.queues[to] = l
+	queue := o.queues[to]
+	if queue == nil {
+		queue = &observerQueue{}
+		o.queues[to] = queue
 	}
-	if l.dormantEntry != nil {
-		o.dormant.Remove(l.dormantEntry)
-		l.dormantEntry = nil
+	if queue.dormantEntry != nil {
+		o.dormant.Remove(queue.dormantEntry)
+		queue.dormantEntry = nil
 	}
 
-	if !l.Put(t) {
+	if !queue.Put(t) {
 		o.counts.Dropped++
 		return wire.ErrOverloaded
 	}
-	if !l.busy {
-		l.busy = true
-		o.sending.Go(func() { o.send(to, l) })
+	if !queue.busy {
+		queue.busy = true
+		o.sending.Go(func() { o.send(to, queue) })
 	}
 	return nil
 }
 
-// send works off what waits for an observer of another node.
-func (o *Observers) send(to wire.ObserverRef, l *observerQueue) {
+// send drains the queue for an observer of another node.
+func (o *Observers) send(to wire.ObserverRef, queue *observerQueue) {
 	for {
 		o.mu.Lock()
-		batch := l.Take(observerBatch)
+		batch := queue.Take(observerBatchBytes)
 		if len(batch) == 0 {
-			o.endSender(to, l)
+			o.endSender(to, queue)
 		}
 		o.mu.Unlock()
 
@@ -225,41 +226,41 @@ func (o *Observers) send(to wire.ObserverRef, l *observerQueue) {
 		}
 
 		payload := putObserverCalls(nil, &observerCalls{to.Number, batch})
-		for pause := firstPause; ; pause = backoff.Next(pause, lastPause) {
+		for delay := minRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
 			dropped, gone, err := o.request(to, payload)
 			if err == nil && !gone {
-				l.since = time.Time{}
-				l.gone = time.Time{}
+				queue.failingSince = time.Time{}
+				queue.gaveUpAt = time.Time{}
 				o.count(len(batch)-dropped, dropped)
 				break
 			}
 
-			if l.since.IsZero() {
-				l.since = time.Now()
+			if queue.failingSince.IsZero() {
+				queue.failingSince = time.Now()
 			}
 
-			if o.life.Err() != nil || gone || time.Since(l.since) > observerGoneAfter {
-				o.lost(to, l, len(batch), gone)
+			if o.life.Err() != nil || gone || time.Since(queue.failingSince) > observerGoneAfter {
+				o.giveUp(to, queue, len(batch), gone)
 				return
 			}
 
-			if Fate(err) != wire.ErrNotExecuted { // it may have arrived, and does not come twice
+			if Fate(err) != wire.ErrNotExecuted { // the batch may have arrived, and must not be delivered twice
 				o.count(0, len(batch))
 				break
 			}
 
 			if err == errUnknownAddr { // a client may be on its way to another silo
-				pause = unknownAddrPause
+				delay = unknownAddrDelay
 			}
 
-			backoff.Sleep(o.life, pause)
+			backoff.Sleep(o.life, delay)
 		}
 	}
 }
 
 var errUnknownAddr = fmt.Errorf("no silo knows a node at the address of the observer: %w", actor.ErrNotExecuted)
 
-// request sends a batch once. The observer is gone if its node says so, or if the node's handler fails.
+// request sends a batch once. The observer is gone if its node reports that, or if the node's handler fails.
 func (o *Observers) request(to wire.ObserverRef, payload []byte) (dropped int, gone bool, err error) {
 	ctx, cancel := context.WithTimeout(o.life, observerTimeout)
 	defer cancel()
@@ -284,34 +285,34 @@ func (o *Observers) count(delivered, dropped int) {
 	o.counts.Dropped += uint64(dropped)
 }
 
-// lost gives an observer up, and drops its queue. with is the number of calls in the batch that has failed. sure says that
-// its node has reported it as gone.
-func (o *Observers) lost(to wire.ObserverRef, l *observerQueue, with int, sure bool) {
+// giveUp gives up on an observer, and drops its queued calls. batchLen is the number of calls in the batch that has failed.
+// confirmed reports whether the observer's node has reported it as gone.
+func (o *Observers) giveUp(to wire.ObserverRef, queue *observerQueue, batchLen int, confirmed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	o.counts.Gone++
-	o.counts.Dropped += uint64(with + l.Len())
-	l.Backlog, l.gone, l.sure = calling.Backlog{}, time.Now(), sure || !l.gone.IsZero()
-	o.endSender(to, l)
+	o.counts.Dropped += uint64(batchLen + queue.Len())
+	queue.Backlog, queue.gaveUpAt, queue.isConfirmedGone = calling.Backlog{}, time.Now(), confirmed || !queue.gaveUpAt.IsZero()
+	o.endSender(to, queue)
 }
 
-// endSender notes that the goroutine of a queue ends. If the observer has not answered, the queue stays dormant for the next
+// endSender records that the goroutine of a queue ends. If the observer has not answered, the queue stays dormant for the next
 // call. mu is held.
-func (o *Observers) endSender(to wire.ObserverRef, l *observerQueue) {
-	l.busy = false
-	if l.since.IsZero() {
+func (o *Observers) endSender(to wire.ObserverRef, queue *observerQueue) {
+	queue.busy = false
+	if queue.failingSince.IsZero() {
 		delete(o.queues, to)
 		return
 	}
 
-	l.dormantEntry = o.dormant.PushBack(to)
+	queue.dormantEntry = o.dormant.PushBack(to)
 	if o.dormant.Len() > maxDormant {
 		delete(o.queues, o.dormant.Remove(o.dormant.Front()).(wire.ObserverRef))
 	}
 }
 
-// Serve takes calls of an observer of this node. It is the handler of ServiceObservers; only silos are to be let in.
+// Serve receives calls for an observer of this node. It is the handler of ServiceObservers. Only silos may be allowed to call it.
 func (o *Observers) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	var m observerCalls
 	if err := takeObserverCalls(payload, &m); err != nil {
@@ -321,7 +322,7 @@ func (o *Observers) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	dropped, gone := o.take(m.number, m.calls)
+	dropped, gone := o.enqueueLocal(m.number, m.calls)
 	if gone {
 		return nil, nil
 	}
@@ -329,15 +330,15 @@ func (o *Observers) Serve(_ context.Context, payload []byte) ([]byte, error) {
 	return protowire.AppendVarint(nil, uint64(dropped)), nil
 }
 
-// take puts calls into the queue of an observer of this node; mu is held.
-func (o *Observers) take(number uint64, all []wire.Told) (dropped int, gone bool) {
-	one := o.own[number]
-	if one == nil || o.closed {
+// enqueueLocal puts calls into the queue of an observer of this node; mu is held.
+func (o *Observers) enqueueLocal(number uint64, calls []wire.Told) (dropped int, gone bool) {
+	observer := o.local[number]
+	if observer == nil || o.closed {
 		return 0, true
 	}
 
-	for _, t := range all {
-		if !one.Tell(t) {
+	for _, t := range calls {
+		if !observer.Tell(t) {
 			dropped++
 		}
 	}
@@ -345,17 +346,17 @@ func (o *Observers) take(number uint64, all []wire.Told) (dropped int, gone bool
 	return dropped, false
 }
 
-// Counts says what became of the calls that this node has made to observers.
+// Counts returns the outcomes of the calls that this node has made to observers.
 func (o *Observers) Counts() wire.ObserverCounts {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.counts
 }
 
-// observerCloseTime is how long Close waits at the most for what is on its way.
-const observerCloseTime = 2 * time.Second
+// observerCloseTimeout is the longest that Close waits for calls that are still being sent.
+const observerCloseTimeout = 2 * time.Second
 
-// Close ends all observers of this node. What is on its way to others has a moment to get there.
+// Close ends all observers of this node. Calls to other nodes that are still being sent get a short time to arrive.
 func (o *Observers) Close(ctx context.Context) error {
 	o.mu.Lock()
 	idle := o.life == nil
@@ -366,11 +367,11 @@ func (o *Observers) Close(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, observerCloseTime)
+	ctx, cancel := context.WithTimeout(ctx, observerCloseTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, o.end)()
+	defer context.AfterFunc(ctx, o.cancel)()
 
 	o.sending.Wait()
-	o.end()
+	o.cancel()
 	return nil
 }

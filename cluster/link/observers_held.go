@@ -8,11 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A call of an observer cannot be undone. So one that is made inside a transaction is held on the silo that makes it, until the
-// coordinator's notice says how the attempt has ended. After a commit the call is sent, and after an abort it is discarded. If the
-// outcome is unknown, the call is dropped, counted and logged.
+// A call of an observer cannot be undone. So a call that is made inside a transaction is held on the silo that makes it, until
+// the coordinator's notice reports how the attempt has ended. After a commit the call is sent, and after an abort it is
+// discarded. If the outcome is unknown, the call is dropped, counted and logged.
 //
-// Later calls of the same observer wait behind a held one, also outside of transactions. That keeps the order in which the silo
+// Later calls of the same observer wait behind a held call, even outside of transactions. That keeps the order in which the silo
 // has made them, although notices may overtake each other.
 
 // maxHeldCalls and maxHeldBytes bound what is held for one observer. They equal the bounds of its queue.
@@ -31,8 +31,9 @@ type heldCall struct {
 
 var errTransactionOver = fmt.Errorf("the transaction of this context has ended: %w", wire.ErrNotExecuted)
 
-// hold keeps a call until its attempt and those of all earlier calls have ended. in is nil outside of transactions. mu is held.
-func (o *Observers) hold(to wire.ObserverRef, t wire.Told, in *Branch) error {
+// hold keeps a call until its attempt and those of all earlier calls have ended. branch is nil outside of transactions. mu is
+// held.
+func (o *Observers) hold(to wire.ObserverRef, t wire.Told, branch *Branch) error {
 	queue := o.held[to]
 	if queue == nil {
 		queue = new(heldCalls)
@@ -43,15 +44,15 @@ func (o *Observers) hold(to wire.ObserverRef, t wire.Told, in *Branch) error {
 	}
 
 	call := heldCall{Told: t}
-	if in != nil {
+	if branch != nil {
 		// If the attempt ends after this check, Settle must not skip the lock.
 		o.holding.Store(true)
-		if in.IsOver() {
+		if branch.IsOver() {
 			o.counts.Dropped++
 			return errTransactionOver
 		}
 
-		call.awaits = in.Holder.Attempt
+		call.awaits = branch.Holder.Attempt
 		o.heldFor[call.awaits] = append(o.heldFor[call.awaits], to)
 	}
 
@@ -62,7 +63,7 @@ func (o *Observers) hold(to wire.ObserverRef, t wire.Told, in *Branch) error {
 	return nil
 }
 
-// Settle takes a notice about an attempt. If that has ended, it sends or discards the calls that were held for it.
+// Settle handles a notice about an attempt. If the attempt has ended, Settle sends or discards the calls that were held for it.
 func (o *Observers) Settle(n Notice) {
 	hasEnded := n.Kind == NoticeCommitted || n.Kind == NoticeAborted || n.Kind == NoticeLost
 	if !hasEnded || !o.holding.Load() {
@@ -109,7 +110,7 @@ func (o *Observers) settle(to wire.ObserverRef, n Notice) {
 			o.counts.Dropped++
 			continue
 		}
-		_ = o.enqueue(to, next) // it counts a call that does not fit
+		_ = o.enqueue(to, next) // enqueue counts a call that does not fit as dropped
 	}
 
 	if len(queue.calls) == 0 {

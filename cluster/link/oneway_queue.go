@@ -14,24 +14,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A goroutine costs several times as much as a short turn. So one-way calls that would take turns at a grain anyway stand in
-// one queue for that grain. The host of grains puts them there by Outbox.Queue. One goroutine, a worker, takes all that
-// wait as one batch, and makes them one after the other (batch.go). When the queue is empty, it takes another.
+// A goroutine costs several times as much as a short turn. So one-way calls that would run one at a time at a grain anyway wait
+// in one queue for that grain. The grain host adds them with Outbox.Queue. One goroutine, a worker, takes all waiting calls as
+// one batch, and runs them in order (oneway_batch.go). When the queue is empty, the worker takes another queue.
 //
 // No queue waits for the calls of another: while a queue lacks a worker, a spare worker has been started.
 //
-// A queue closes when its running call is about to wait, or when the others have stood for tuning.TrayTime. Each call then
-// gets a goroutine, and waits at the grain like any other: within the grain's bounds, and until its own deadline.
+// A queue closes when its running call is about to wait, or when its other calls have been queued for tuning.TrayTime. Each call
+// then gets a goroutine, and waits at the grain like any other call: within the grain's bounds, and until its own deadline.
 
 // queueShard has a part of an outbox's queues, chosen by the hash of the grain. No other lock is taken under mu.
 type queueShard struct {
-	mu          sync.Mutex
-	all         map[uint64]*oneWayQueue // by the hash of the grain
-	first, last *oneWayQueue            // the list of queues that lack a worker
-	spare       bool                    // a worker was started, and has not taken a queue yet
-	sweeping    bool                    // a sweep is due
-	sweeps      uint32                  // how many sweeps there were
-	_           [96]byte                // a cache line of its own
+	mu             sync.Mutex
+	queues         map[uint64]*oneWayQueue // by the hash of the grain
+	first, last    *oneWayQueue            // the list of queues that lack a worker
+	hasSpare       bool                    // a worker was started, and has not taken a queue yet
+	sweepScheduled bool                    // a sweep is scheduled
+	sweeps         uint32                  // how many sweeps have run
+	_              [96]byte                // padding, so that each shard has its own cache line
 }
 
 // oneWayQueue has the calls to one grain that have not begun. The lock of its shard guards it.
@@ -42,19 +42,19 @@ type oneWayQueue struct {
 	calls  *queueBuffers // nil when the worker has left
 	next   *oneWayQueue  // in the shard's list of queues that lack a worker
 	taken  bool          // by a worker
-	closed bool          // it takes no more calls
+	closed bool          // it accepts no more calls
 }
 
 // queueBuffers has the calls of a queue. Later queues use the same memory.
 type queueBuffers struct {
 	waiting []queuedCall // senders append to it
-	// defaultDeadline is for the calls in waiting that have no deadline. It counts from the first of them, which saves the others
-	// a reading of the clock.
+	// defaultDeadline is for the calls in waiting that have no deadline. It counts from the first of them, which saves a clock
+	// read for each of the others.
 	defaultDeadline time.Time
 
-	_ [80]byte // senders write the fields above, and the worker those below
+	_ [80]byte // padding: senders write the fields above, and the worker those below
 
-	// The worker claims the calls of batch without the lock, by raising claimed. Closing the queue claims all that are left.
+	// The worker claims the calls of batch without the lock, by incrementing claimed. Closing the queue claims all that are left.
 	batch   []queuedCall
 	claimed atomic.Int64
 }
@@ -66,13 +66,13 @@ const maxKeptCalls = 1024
 
 // queuedCall is a one-way call in a oneWayQueue.
 type queuedCall struct {
-	by          view.Grant
+	grant       view.Grant
 	inv         wire.Invocation
 	values      *wire.Values
 	deadline    time.Time
 	size        int
 	since       uint32 // queueShard.sweeps when it was queued
-	hasDeadline bool   // of its own
+	hasDeadline bool   // the call has its own deadline, not the default
 }
 
 var queueSeed = maphash.MakeSeed()
@@ -81,20 +81,20 @@ func (o *Outbox) shardOf(hash uint64) *queueShard {
 	return &o.shards[hash%uint64(len(o.shards))]
 }
 
-// Queue is Send for a call that shares its grain's turn with no other. Deliver makes it.
+// Queue is like Send, for a call that needs its grain's turn exclusively. Deliver runs the call.
 func (o *Outbox) Queue(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
-	size, err := o.weigh(ctx, to, inv)
+	size, err := o.checkAndMeasure(ctx, to, inv)
 	if err != nil {
 		return err
 	}
 
-	// Whoever makes the call gives this room back.
+	// The goroutine that runs the call releases this reservation.
 	calls, bytes := o.bounds()
 	if err := o.Reserve(size, calls, bytes); err != nil {
 		return notAdmitted(to, inv, err)
 	}
 
-	call := queuedCall{by: by, inv: inv, values: wire.ValuesOf(ctx), size: size}
+	call := queuedCall{grant: by, inv: inv, values: wire.ValuesOf(ctx), size: size}
 	call.deadline, call.hasDeadline = ctx.Deadline()
 	o.put(to, &call)
 
@@ -108,19 +108,19 @@ func (o *Outbox) put(to wire.ID, call *queuedCall) {
 	s.mu.Lock()
 	defer s.unlock()
 
-	in := s.all[hash]
-	if in != nil && in.to != to { // another grain has the same hash
-		s.close(in)
-		in = nil
+	queue := s.queues[hash]
+	if queue != nil && queue.to != to { // another grain has the same hash
+		s.close(queue)
+		queue = nil
 	}
-	if in == nil {
-		in = &oneWayQueue{outbox: o, to: to, hash: hash, calls: queueBufferPool.Get().(*queueBuffers)}
-		s.open(in)
+	if queue == nil {
+		queue = &oneWayQueue{outbox: o, to: to, hash: hash, calls: queueBufferPool.Get().(*queueBuffers)}
+		s.open(queue)
 	} else {
 		s.sweepLater()
 	}
 
-	b := in.calls
+	b := queue.calls
 	if !call.hasDeadline {
 		if b.defaultDeadline.IsZero() {
 			b.defaultDeadline = time.Now().Add(DefaultTimeout)
@@ -134,8 +134,8 @@ func (o *Outbox) put(to wire.ID, call *queuedCall) {
 
 // unlock unlocks mu, and starts a spare worker if one is needed.
 func (s *queueShard) unlock() {
-	start := s.first != nil && !s.spare
-	s.spare = s.spare || start
+	start := s.first != nil && !s.hasSpare
+	s.hasSpare = s.hasSpare || start
 	s.mu.Unlock()
 
 	if start {
@@ -144,42 +144,42 @@ func (s *queueShard) unlock() {
 }
 
 // open adds a queue; mu is held.
-func (s *queueShard) open(in *oneWayQueue) {
-	if s.all == nil {
-		s.all = map[uint64]*oneWayQueue{}
+func (s *queueShard) open(queue *oneWayQueue) {
+	if s.queues == nil {
+		s.queues = map[uint64]*oneWayQueue{}
 	}
 
 	if s.first == nil {
-		s.first = in
+		s.first = queue
 	} else {
-		s.last.next = in
+		s.last.next = queue
 	}
 
-	s.all[in.hash] = in
-	s.last = in
+	s.queues[queue.hash] = queue
+	s.last = queue
 }
 
 // close removes a queue, and gives each call that is left in it a goroutine; mu is held.
-func (s *queueShard) close(in *oneWayQueue) {
-	if in.closed {
+func (s *queueShard) close(queue *oneWayQueue) {
+	if queue.closed {
 		return
 	}
-	in.closed = true
-	delete(s.all, in.hash)
+	queue.closed = true
+	delete(s.queues, queue.hash)
 
-	b := in.calls
+	b := queue.calls
 	claimed := min(b.claimed.Swap(math.MaxInt32), int64(len(b.batch)))
 	for _, left := range [...][]queuedCall{b.batch[claimed:], b.waiting} {
 		for _, call := range left {
-			go in.outbox.deliverAlone(in.to, call)
+			go queue.outbox.deliverAlone(queue.to, call)
 		}
 		clear(left)
 	}
 }
 
 // oldest returns the first call that has not been claimed, or nil; mu is held. Only its field since may be read.
-func (in *oneWayQueue) oldest() *queuedCall {
-	b := in.calls
+func (q *oneWayQueue) oldest() *queuedCall {
+	b := q.calls
 	if claimed := b.claimed.Load(); claimed < int64(len(b.batch)) {
 		return &b.batch[claimed]
 	}
@@ -190,28 +190,28 @@ func (in *oneWayQueue) oldest() *queuedCall {
 	return nil
 }
 
-func (in *oneWayQueue) close() {
-	s := in.outbox.shardOf(in.hash)
+func (q *oneWayQueue) close() {
+	s := q.outbox.shardOf(q.hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.close(in)
+	s.close(q)
 }
 
-// refill makes the calls that wait the next batch. If there are none, it closes the queue, and returns false. Only the worker calls
-// it, when it is done with its batch.
-func (in *oneWayQueue) refill() bool {
-	s := in.outbox.shardOf(in.hash)
+// refill turns the waiting calls into the next batch. If there are none, it closes the queue, and returns false. Only the worker
+// calls it, when it is done with its batch.
+func (q *oneWayQueue) refill() bool {
+	s := q.outbox.shardOf(q.hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	b := in.calls
-	if !in.closed && len(b.waiting) > 0 {
+	b := q.calls
+	if !q.closed && len(b.waiting) > 0 {
 		b.swap()
 		return true
 	}
 
-	s.close(in)
-	in.calls = nil
+	s.close(q)
+	q.calls = nil
 
 	b.waiting = b.waiting[:0]
 	b.swap()
@@ -222,69 +222,69 @@ func (in *oneWayQueue) refill() bool {
 	return false
 }
 
-// swap replaces the batch, whose calls are over, by the calls that wait.
+// swap replaces the batch, whose calls are over, by the waiting calls.
 func (b *queueBuffers) swap() {
 	b.batch, b.waiting = b.waiting, b.batch[:0]
 	b.defaultDeadline = time.Time{}
 	b.claimed.Store(0)
 }
 
-// runWorker makes calls until its queue is empty and no other queue lacks a worker.
+// runWorker runs calls until its queue is empty and no other queue lacks a worker.
 func (s *queueShard) runWorker() {
 	actor.DeepStack()
 
 	batch := new(Batch)
 	defer batch.abandon()
 
-	for in := s.take(true); in != nil; in = s.take(false) {
-		batch.deliverAll(in)
+	for queue := s.take(true); queue != nil; queue = s.take(false) {
+		batch.deliverAll(queue)
 	}
 }
 
-// take returns a queue that lacks a worker, or nil. isSpare says that the caller has been the spare worker so far.
+// take returns a queue that lacks a worker, or nil. isSpare reports whether the caller has been the spare worker so far.
 func (s *queueShard) take(isSpare bool) *oneWayQueue {
 	s.mu.Lock()
 	defer s.unlock()
 
 	if isSpare {
-		s.spare = false
+		s.hasSpare = false
 	}
 
-	in := s.first
-	if in == nil {
+	queue := s.first
+	if queue == nil {
 		return nil
 	}
 
-	s.first = in.next
-	in.next = nil
-	in.taken = true
-	if !in.closed {
-		in.calls.swap()
+	s.first = queue.next
+	queue.next = nil
+	queue.taken = true
+	if !queue.closed {
+		queue.calls.swap()
 	}
 
-	return in
+	return queue
 }
 
-// sweepLater is called while a call stands behind another; mu is held.
+// sweepLater schedules a sweep. It is called when a call is queued behind another. mu is held.
 func (s *queueShard) sweepLater() {
-	if !s.sweeping {
-		s.sweeping = true
+	if !s.sweepScheduled {
+		s.sweepScheduled = true
 		time.AfterFunc(tuning.Get().TrayTime/2, s.sweep)
 	}
 }
 
-// sweep closes the queues in which a call has stood since before the last sweep. A queue that no worker has taken yet stays:
-// it lacks only a processor.
+// sweep closes the queues in which a call has waited since before the last sweep. A queue that no worker has taken yet stays
+// open, because it is only waiting for a CPU.
 func (s *queueShard) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.sweeping = false
-	for _, in := range s.all {
-		switch oldest := in.oldest(); {
+	s.sweepScheduled = false
+	for _, queue := range s.queues {
+		switch oldest := queue.oldest(); {
 		case oldest == nil:
-		case in.taken && oldest.since != s.sweeps:
-			s.close(in)
+		case queue.taken && oldest.since != s.sweeps:
+			s.close(queue)
 		default:
 			s.sweepLater()
 		}

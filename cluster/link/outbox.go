@@ -12,23 +12,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A one-way call returns to its caller at once, and the Outbox makes it later. Clients and the host of grains use Send,
-// which starts a goroutine for the call. The host also uses Queue (oneway_queue.go), whose calls share one.
+// A one-way call returns to its caller at once, and the Outbox runs it later. Clients and the grain host use Send, which starts a
+// goroutine for the call. The host also uses Queue (oneway_queue.go), whose calls share a goroutine.
 //
-// The embedded calling.Outbox counts the calls on their way. Its Begin takes room for a call, or refuses it, and makes the
-// call's context. Its End gives the room back and counts the outcome. It must follow exactly once, also if the method ends
-// the goroutine by runtime.Goexit. An error of the call itself is only counted and logged.
+// The embedded calling.Outbox counts the calls in flight. Its Begin reserves capacity for a call, or refuses the call, and
+// creates the call's context. Its End releases the capacity and counts the outcome. End must be called exactly once, even if the
+// method ends the goroutine with runtime.Goexit. An error of the call itself is only counted and logged.
 
-// Outbox makes the one-way calls of a node in the background: those that are made on it, and those that it has
-// taken in for its grains and answered before they ran. Its methods may be called from any goroutine. Each
-// call that waits has a goroutine; the bounds are what keeps them few.
+// Outbox runs the one-way calls of a node in the background: the calls that are made on the node, and the calls that it has
+// accepted for its grains and acknowledged before they ran. Its methods may be called from any goroutine. Each call that waits
+// has a goroutine, and the limits keep the number of goroutines small.
 type Outbox struct {
-	// Calls and Bytes bound what is on its way, in number and in encoded arguments. Default 10,000 and 64 MiB.
+	// Calls and Bytes limit the number of calls in flight and the size of their encoded arguments. The defaults are 10,000 and 64
+	// MiB.
 	Calls, Bytes int
-	// Limit is the most that the arguments of one call may measure.
+	// Limit is the maximum size of one call's arguments, in bytes.
 	Limit  int
 	Logger *slog.Logger
-	// Deliver makes the calls of Queue. It may make several at once: see [Batch].
+	// Deliver runs the calls of Queue. One invocation may run several calls: see [Batch].
 	Deliver func(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error
 
 	shards [4]queueShard
@@ -37,23 +38,23 @@ type Outbox struct {
 
 var errTooLarge = fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
 
-// Send calls make in the background, for a one-way call that is made under ctx. make gets a context with the values and the
-// deadline of ctx, or with DefaultTimeout if there is none. Cancelling ctx does not end it. An error says that the call is
-// not on its way and never will be; it is wire.ErrNotExecuted.
-func (o *Outbox) Send(ctx context.Context, to wire.ID, inv wire.Invocation, make func(context.Context) error) error {
-	size, err := o.weigh(ctx, to, inv)
+// Send calls run in the background, for a one-way call that is made under ctx. run gets a context with the values and the
+// deadline of ctx, or with DefaultTimeout if there is none. Cancelling ctx does not end it. An error means that the call was not
+// started and never will be. It matches wire.ErrNotExecuted.
+func (o *Outbox) Send(ctx context.Context, to wire.ID, inv wire.Invocation, run func(context.Context) error) error {
+	size, err := o.checkAndMeasure(ctx, to, inv)
 	if err != nil {
 		return err
 	}
-	if err := o.Go(ctx, to, inv.Method().Info().Name, size, make); err != nil {
+	if err := o.Go(ctx, to, inv.Method().Info().Name, size, run); err != nil {
 		return notAdmitted(to, inv, err)
 	}
 
 	return nil
 }
 
-// weigh returns the size of a call's arguments, or why the call cannot be made.
-func (o *Outbox) weigh(ctx context.Context, to wire.ID, inv wire.Invocation) (int, error) {
+// checkAndMeasure returns the size of a call's arguments, or an error if the call cannot be made.
+func (o *Outbox) checkAndMeasure(ctx context.Context, to wire.ID, inv wire.Invocation) (int, error) {
 	name, _ := wire.Describe(inv)
 	if wire.BlockOf(ctx) != nil {
 		return 0, &wire.CallError{To: to, Method: name, Cause: wire.ErrOneWayInBlock}
@@ -62,12 +63,12 @@ func (o *Outbox) weigh(ctx context.Context, to wire.ID, inv wire.Invocation) (in
 		return 0, wire.Ended(ctx, to, name)
 	}
 
-	args := scratch.Get().(*[]byte)
+	args := scratchPool.Get().(*[]byte)
 	*args = inv.AppendArgs((*args)[:0])
 	size := len(*args)
 
 	if cap(*args) <= maxScratch {
-		scratch.Put(args)
+		scratchPool.Put(args)
 	}
 
 	if o.Limit > 0 && size > o.Limit {
@@ -77,48 +78,48 @@ func (o *Outbox) weigh(ctx context.Context, to wire.ID, inv wire.Invocation) (in
 	return size, nil
 }
 
-func notAdmitted(to wire.ID, inv wire.Invocation, why error) error {
+func notAdmitted(to wire.ID, inv wire.Invocation, reason error) error {
 	name, _ := wire.Describe(inv)
-	if why == calling.ErrStopped {
-		return &wire.CallError{To: to, Method: name, Cause: why}
+	if reason == calling.ErrStopped {
+		return &wire.CallError{To: to, Method: name, Cause: reason}
 	}
-	return &wire.CallError{To: to, Method: name, Cause: wire.ErrOverloaded, Detail: why.Error()}
+	return &wire.CallError{To: to, Method: name, Cause: wire.ErrOverloaded, Detail: reason.Error()}
 }
 
 func (o *Outbox) bounds() (calls, bytes int) {
 	return cmp.Or(max(o.Calls, 0), calling.MaxCalls), cmp.Or(max(o.Bytes, 0), calling.MaxBytes)
 }
 
-// Go is Send for a call whose method and size are known already. An error says that there is no room.
-func (o *Outbox) Go(ctx context.Context, to wire.ID, method string, size int, make func(context.Context) error) error {
+// Go is like Send, for a call whose method and size are already known. An error means that the outbox has no capacity left.
+func (o *Outbox) Go(ctx context.Context, to wire.ID, method string, size int, run func(context.Context) error) error {
 	calls, bytes := o.bounds()
-	own, cancel, err := o.Begin(ctx, size, calls, bytes)
+	callCtx, cancel, err := o.Begin(ctx, size, calls, bytes)
 	if err != nil {
 		return err
 	}
 
-	valued := wire.WithValues(own, wire.ValuesOf(ctx))
+	valuesCtx := wire.WithValues(callCtx, wire.ValuesOf(ctx))
 	go func() {
-		err := ErrTold // stays if the method ends the goroutine
+		err := ErrTold // kept if the method ends the goroutine with runtime.Goexit
 		defer func() { o.End(to, size, err) }()
 		defer cancel()
 
-		err = make(valued)
+		err = run(valuesCtx)
 		if err != nil && err != ErrTold {
-			err = o.failed(to, method, err)
+			err = o.logFailure(to, method, err)
 		}
 	}()
 
 	return nil
 }
 
-// failed logs the error of a call, and returns it as it is counted.
-func (o *Outbox) failed(to wire.ID, method string, err error) error {
+// logFailure logs the error of a call, and returns it in the form in which it is counted.
+func (o *Outbox) logFailure(to wire.ID, method string, err error) error {
 	if stale, ok := errors.AsType[*Stale](err); ok {
 		err = &stale.CallError
 	}
 	if o.Logger != nil {
-		o.Logger.Debug("a one-way call", "grain", to.String(), "method", method, "ran", calling.Failed(err, to), "error", err)
+		o.Logger.Debug("one-way call failed", "grain", to.String(), "method", method, "ran", calling.Failed(err, to), "error", err)
 	}
 
 	return err

@@ -7,11 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A block with a plan names in advance the grains that it will call, one step for each. Before an attempt runs, it takes a
-// place in the line of each such grain: a queue in the order of the blocks' timestamps. So planned blocks pass all grains in
-// one order, and do not abort each other. These are the messages for that.
+// A transaction with a plan declares in advance the grains that it will call, with one step for each. Before an attempt runs, it
+// reserves a place in the queue of each such grain, which is ordered by the transactions' timestamps. So planned transactions
+// visit all grains in the same order, and do not abort each other. This file has the messages for those reservations.
 
-// PlanRequest asks a silo for places in the lines of its grains, through ServicePlans. See commit.Lines.
+// PlanRequest asks a silo for places in the queues of its grains, through ServicePlans. See commit.Lines.
 //
 //pb:options append=Append decode=DecodePlanRequest
 type PlanRequest struct {
@@ -24,9 +24,9 @@ func addStep(steps []commit.Step, f wire.Field) ([]commit.Step, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case len(steps) > wire.MaxPlan: // one more is the grain that begins the block
+	case len(steps) > wire.MaxPlan: // the one extra step is for the grain that begins the transaction
 		return nil, f.Errorf("a plan has more than %d grains", wire.MaxPlan)
-	case slices.ContainsFunc(steps, func(had commit.Step) bool { return had.Grain == s.Grain }):
+	case slices.ContainsFunc(steps, func(existing commit.Step) bool { return existing.Grain == s.Grain }):
 		return nil, f.Errorf("a plan has %v twice", s.Grain)
 	}
 
@@ -37,7 +37,7 @@ func addStep(steps []commit.Step, f wire.Field) ([]commit.Step, error) {
 //
 //pb:options append=Append decode=DecodePlanReply
 type PlanReply struct {
-	// Late says that the attempt has no places. It may ask again with a time after After.
+	// Late reports whether the attempt was refused its places. It may ask again with a time after After.
 	Late  bool  `pb:"1"`
 	After int64 `pb:"2"`
 }

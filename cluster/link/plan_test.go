@@ -47,7 +47,7 @@ func TestBadPlansAreRefused(t *testing.T) {
 	for text, b := range map[string][]byte{
 		"a plan has more than":       planOf(wire.MaxPlan + 2).Append(nil),
 		"twice":                      twice.Append(nil),
-		"is no count":                PlanRequest{Steps: []commit.Step{{Grain: target, Calls: -1}}}.Append(nil),
+		"is not a valid count":       PlanRequest{Steps: []commit.Step{{Grain: target, Calls: -1}}}.Append(nil),
 		"does not fit into its type": appendBytes(nil, 1, appendUint(nil, 3, 1<<32)),
 	} {
 		_, err := DecodePlanRequest(b)

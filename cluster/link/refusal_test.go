@@ -108,7 +108,7 @@ func TestPatience(t *testing.T) {
 		require.ErrorContains(t, err, "no lease here")
 
 		ever := says(always(StatusNoLease))
-		ever.everPatient = true
+		ever.retryForever = true
 		err = refused(ever, 300*time.Millisecond)
 		require.NotErrorIs(t, err, wire.ErrNoLease, "nothing notices that a call has no end")
 

@@ -8,44 +8,45 @@ import (
 )
 
 // The messages of ServiceReport. cluster.Inspect asks each silo, and merges the reports into a cluster.Report. "The log" is
-// the membership log here, and a view is a version of the membership. figures.go and report_*.go have further parts of a
+// the membership log here, and a view is a version of the membership. report_figures.go and report_*.go have further parts of a
 // Report.
 
-// ReportRequest asks a silo how it is.
+// ReportRequest asks a silo for its status.
 //
 //pb:options append=Append decode=DecodeReportRequest
 type ReportRequest struct {
-	Grains bool `pb:"1"` // count activations too: the silo looks at each
+	Grains bool `pb:"1"` // also count activations, for which the silo visits each of them
 	Flow   bool `pb:"2"` // describe the dataflow graph too
 
 	Schema bool `pb:"9"` // list the kinds, and count undeclared data
-	// Live asks for the figures of the live page in place of all else. Only silos may. Older builds answer as if it were not set.
+	// Live asks for the figures of the live page instead of everything else. Only silos may ask for them. Older builds answer as
+	// if it were not set.
 	Live bool        `pb:"3"`
 	Keys bool        `pb:"4"`                  // with Live: name grains by their keys
-	Of   view.SiloID `pb:"5,max=maxAdminText"` // with Live: pass the request on to that silo
+	Of   view.SiloID `pb:"5,max=maxAdminText"` // with Live: forward the request to that silo
 	// Clock asks for ReportFigures.Now alone. Older builds answer as if it were not set.
 	Clock bool `pb:"10"`
 }
 
-// Report is how a silo is, and how it sees the cluster. It changes nothing and promises nothing.
+// Report describes the status of a silo, and how it sees the cluster. It is purely informational, and carries no guarantees.
 //
 //pb:options append=*Append decode=*DecodeReport order=1-12,30,13-14,20-31
 type Report struct {
 	Silo    view.SiloID    `pb:"1"`
 	Cluster string         `pb:"2"`             // id
 	Version string         `pb:"3"`             // of the module that the silo was built from
-	View    uint64         `pb:"4"`             // number of its newest view
-	Slots   int            `pb:"5,get=countOf"` // that there are
+	View    uint64         `pb:"4"`             // the number of its newest membership version
+	Slots   int            `pb:"5,get=countOf"` // the total number of slots
 	Members []ReportMember `pb:"10"`
 
-	// Of the log: who leads it as far as the silo knows, whether that is itself, in which term, and the
-	// position up to which the silo has applied it.
+	// The membership log: its leader as far as the silo knows, whether the leader is the silo itself, the term, and the position
+	// up to which the silo has applied the log.
 	Leader  view.SiloID `pb:"6"`
 	Leads   bool        `pb:"7"`
 	Term    uint64      `pb:"8"`
 	Applied uint64      `pb:"9"`
-	// Ledger is who leads the log of atomic blocks, as far as the silo knows: another Raft group, of the same stores,
-	// whose leader may be another. LeadsLedger says whether it is the silo itself, LedgerTerm in which term.
+	// Ledger is the leader of the ledger, as far as the silo knows. The ledger is a separate Raft group of the same stores, and
+	// may have a different leader. LeadsLedger reports whether the leader is the silo itself, and LedgerTerm is the term.
 	Ledger      view.SiloID `pb:"13"`
 	LeadsLedger bool        `pb:"14"`
 	LedgerTerm  uint64      `pb:"15"`
@@ -55,9 +56,9 @@ type Report struct {
 
 	Incarnation uint64 `pb:"36"` // of the process that answers; older builds send none
 
-	Relocations []ReportRelocation `pb:"37"` // of its newest view; older builds send none
+	Relocations []ReportRelocation `pb:"37"` // in its newest membership version; older builds send none
 
-	Kinds []KindCount `pb:"11"` // where they were asked for
+	Kinds []KindCount `pb:"11"` // only if they were requested
 
 	// Suspects are the members from which the leader of the log hears too little. Only that leader reports any.
 	Suspects []ReportSuspect `pb:"12"`
@@ -67,24 +68,24 @@ type Report struct {
 
 	// Flow answers a request for grains or for the graph. Older builds send none.
 	Flow *ReportFlow `pb:"20"`
-	// Live answers a request for it: see live.Figures. Older builds send none.
+	// Live answers ReportRequest.Live: see live.Figures. Older builds send none.
 	Live []byte `pb:"21,if=v.Live!=nil,always"`
-	// Schema answers a request for it: a ReportSchema in JSON. Older builds send none.
+	// Schema answers ReportRequest.Schema: a ReportSchema in JSON. Older builds send none.
 	Schema []byte `pb:"29,if=v.Schema!=nil,always"`
-	// Troubles are those of background work, in JSON. It is nil if there are none, and older builds send none.
+	// Troubles are the silo's health warnings, in JSON. It is nil if there are none, and older builds send none.
 	Troubles []byte `pb:"31,if=v.Troubles!=nil,always"`
 	// Region describes the links from other regions, in JSON. It is nil if there are none.
 	Region []byte `pb:"33,if=v.Region!=nil,always"`
 }
 
-// ReportMember is a member of the silo's newest view, or a store of the log that is in no view, without a State.
+// ReportMember is a member of the silo's newest view, or a store of the log that is in no view. The latter has no State.
 type ReportMember struct {
 	ID          view.SiloID `pb:"1"`
 	Addr        string      `pb:"2"`
 	Incarnation uint64      `pb:"3"`
 	State       string      `pb:"4"`
-	Slots       int         `pb:"5,get=countOf"` // that it holds
-	Moving      int         `pb:"6,get=countOf"` // of Slots, to others
+	Slots       int         `pb:"5,get=countOf"` // the number of slots that it holds
+	Moving      int         `pb:"6,get=countOf"` // how many of Slots are moving to other silos
 	Since       uint64      `pb:"7"`
 	Labels      []view.Pair `pb:"9"`
 	Log         LogStanding `pb:"8,max=Voter"`
@@ -94,7 +95,7 @@ type ReportMember struct {
 	Ineligible  bool        `pb:"13"` // it may not vote, because it has no disk and other silos have one
 }
 
-// ReportRelocation is a view.Relocation. The silo words the reason, because the asker's build may not know it.
+// ReportRelocation is a view.Relocation. The silo formats the reason as text, because the caller's build may not know it.
 type ReportRelocation struct {
 	Kind       string `pb:"1"`
 	WithLedger bool   `pb:"2"`
@@ -102,22 +103,22 @@ type ReportRelocation struct {
 	Since      uint64 `pb:"4"`
 }
 
-// LogStanding is what a silo's store is in the log, as far as the silo that tells has applied it.
+// LogStanding is the role of a silo's store in the log, as far as the reporting silo has applied the log.
 type LogStanding uint8
 
-// The standings.
+// The roles.
 const (
 	NotInLog LogStanding = iota
 	NonVoter
 	Voter
 )
 
-// ReportSuspect is what the leader of the log thinks of a member that it hears too little of.
+// ReportSuspect is the log leader's assessment of a member from which it hears too little.
 type ReportSuspect struct {
 	ID        view.SiloID   `pb:"1"`
-	Votes     int           `pb:"2,get=countOf"` // of others that do not reach it
+	Votes     int           `pb:"2,get=countOf"` // the number of other silos that cannot reach it
 	Silent    time.Duration `pb:"3,positive"`    // since its last renewal
-	Condemned bool          `pb:"4"`             // it is granted no lease any more
+	Condemned bool          `pb:"4"`             // it is no longer granted a lease
 }
 
 // KindCount is how many grains, variables or operators of a kind are active.
@@ -129,7 +130,7 @@ type KindCount struct {
 func countOf(f wire.Field) (int, error) {
 	v, err := f.Uint()
 	if err == nil && v > 1<<31-1 {
-		return 0, f.Errorf("%d is no count", v)
+		return 0, f.Errorf("%d is not a valid count", v)
 	}
 	return int(v), err
 }

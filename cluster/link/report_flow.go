@@ -5,11 +5,11 @@ import "time"
 // The dataflow part of a Report (report.go). A station is an instance of an operator or a source on one silo, a site is its
 // name, and a link is an edge into it. Package cluster joins the reports of all silos into one graph.
 
-// ReportFlow is what a silo says of its variables and its dataflow.
+// ReportFlow is what a silo reports about its variables and its dataflow.
 //
 //pb:options append=*append 1=Variables 2=Operators
 type ReportFlow struct {
-	// Variables are those in memory and Operators those that run, if the request was for grains.
+	// Variables counts the variables in memory, and Operators the running operators, if ReportRequest.Grains was set.
 	Variables, Operators []KindCount
 
 	// The other fields answer a request for the graph.
@@ -34,12 +34,12 @@ type ReportSite struct {
 type ReportStation struct {
 	Site     ReportSite `pb:"1"`
 	Kind     string     `pb:"2"`
-	Code     uint64     `pb:"8"` // differs where builds compute the node differently; 0: the silo does not say
+	Code     uint64     `pb:"8"` // differs if builds compute the node differently; 0 if the silo does not report it
 	Ready    bool       `pb:"3"` // it has an output
 	Counted  bool       `pb:"4"` // Elements is known
 	Elements uint64     `pb:"5"`
 	Failed   bool       `pb:"6"`
-	Failure  string     `pb:"7"` // why; "" unless the caller is an administrator
+	Failure  string     `pb:"7"` // why it failed; "" unless the caller is an administrator
 }
 
 // ReportLink is an input of a station on the silo, or of the silo's copy of an output.
@@ -51,8 +51,8 @@ type ReportLink struct {
 	Silo     string        `pb:"4"`          // the address of From
 	Elements uint64        `pb:"5"`          // so far
 	Delay    time.Duration `pb:"6,positive"` // of the last change
-	Queued   bool          `pb:"7"`          // messages wait
-	Behind   time.Duration `pb:"8,positive"` // since it had the whole output; 0 while heartbeats come in time
+	Queued   bool          `pb:"7"`          // messages are waiting
+	Behind   time.Duration `pb:"8,positive"` // since it last had the complete output; 0 while heartbeats arrive in time
 	Cut      bool          `pb:"9"`
 }
 

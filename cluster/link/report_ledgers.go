@@ -2,10 +2,10 @@ package link
 
 import "github.com/martinelli-go/martinelli/cluster/view"
 
-// ReportLedgers is what a silo says of several ledgers. It is zero in a cluster with one.
+// ReportLedgers is a silo's report about the ledgers of a cluster with several. It is zero in a cluster with one ledger.
 type ReportLedgers struct {
 	Ledgers view.Ledgers `pb:"1=Count,max=view.MaxLedgers 2=Replicas,get=countOf"`
-	// Replicas are those that the silo has.
+	// Replicas are the ledger replicas on the silo.
 	Replicas []ReportLedger `pb:"3"`
 }
 
@@ -23,6 +23,6 @@ type ReportLedger struct {
 type ReportReplica struct {
 	ID    view.SiloID `pb:"1"`
 	Voter bool        `pb:"2"`
-	// Current says that it answers the leader and is up to date. Only the leader knows that.
+	// Current reports whether the member answers the leader and is up to date. Only the leader knows that.
 	Current bool `pb:"3"`
 }

@@ -2,7 +2,7 @@ package link
 
 import "github.com/martinelli-go/martinelli/actor"
 
-// The services by which silos of different builds keep their data right. Earlier releases do not have them.
+// The services by which silos of different builds keep their data consistent. Earlier releases do not have them.
 const (
 	ServiceSchemas    = actor.OnControl | 44 // a silo's copy of the cluster's schemas, for one that starts
 	ServiceUndeclared = actor.OnBulk | 45    // pieces of variables that the sender does not declare
@@ -11,9 +11,9 @@ const (
 // ReportSchema is what a silo knows of the kinds of its cluster. It travels as JSON.
 type ReportSchema struct {
 	Kinds []ReportKind `json:"kinds"`
-	// Undeclared is what this silo stores of kinds that no living member declares.
+	// Undeclared is what this silo stores of kinds that no live member declares.
 	Undeclared []ReportUndeclared `json:"undeclared"`
-	// Counting says that Undeclared is old or missing, because the count takes longer than the answer could wait.
+	// Counting reports whether Undeclared is old or missing, because the count takes longer than the answer could wait.
 	Counting bool `json:"counting"`
 }
 
@@ -22,7 +22,7 @@ type ReportKind struct {
 	Name    string `json:"name"`
 	Is      string `json:"is"`      // "" if no build has had a schema of it
 	Schemas int    `json:"schemas"` // how many different ones have run
-	// Running has the addresses of the living members that declare it, by the IDs of their schemas; "" stands for none.
+	// Running has the addresses of the live members that declare it, by the IDs of their schemas; "" stands for none.
 	Running map[string][]string `json:"running"`
 }
 
@@ -33,6 +33,7 @@ type ReportUndeclared struct {
 	States    int    `json:"states"`
 	Reminders int    `json:"reminders"`
 	Variables int    `json:"variables"`
-	// Firsts is of how many of Variables this silo is the first living replica. Their sum counts each variable once.
+	// Firsts is the number of Variables for which this silo is the first live replica. Its sum over all silos counts each
+	// variable once.
 	Firsts int `json:"firsts"`
 }

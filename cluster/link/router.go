@@ -20,108 +20,110 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Router.Call makes one call of a grain, on the caller's goroutine, for a client or for a silo's host of grains. It encodes
-// the request, and then loops: it finds the grain's silo in the membership (a view), tries there, and reads the tryResult. A
-// refusal that names another silo is followed at once. After other refusals it waits for a newer membership, or pauses.
-// Inside an atomic block, each reply is merged into the Branch.
+// Router.Call makes one call to a grain, on the caller's goroutine, for a client or for a silo's grain host. It encodes the
+// request, and then loops: it finds the grain's silo in the membership (a view), sends the call there, and reads the
+// attemptResult. A refusal that names another silo is followed immediately. After other refusals it waits for a newer membership,
+// or backs off. Inside a transaction, each reply is merged into the Branch.
 //
-// A call that may have run is repeated only if Repeats allows that: its method is idempotent or read-only, and it is in no
-// block. An idempotent call keeps its Root, so that its block commits once. routedCall.earlier remembers such a try. If the
-// last try then is not executed, judge reports wire.ErrUnknown, so that the caller does not take the whole call for undone.
+// A call that may have run is retried only if Repeats allows that: its method is idempotent or read-only, and it is not in a
+// transaction. An idempotent call keeps its Root, so that its transaction commits only once. routedCall.earlier remembers such an
+// attempt. If the last attempt is then not executed, callError reports wire.ErrUnknown, so that the caller does not conclude that
+// the call never ran.
 //
-// Background work (background.go) may carry a series: the arguments of further calls of the same method, of which the silo
-// makes as many as it likes. The reply's Passed says how many succeeded before the last one.
+// Background work (background.go) may carry a series: the arguments of further calls of the same method, of which the silo runs
+// as many as it chooses. The reply's Passed reports how many succeeded before the last one.
 
-// Router sends calls to the silo that owns the grain, and again where one did not execute.
+// Router sends calls to the silo that owns the grain, and retries calls that were not executed.
 type Router struct {
-	Peers Peers // of ServiceCalls
-	// Refresh asks for a view with at least that number; it returns when there is one, or soon.
+	Peers Peers // for ServiceCalls
+	// Refresh asks for a view with at least that number. It returns when there is such a view, or after a short time.
 	Refresh func(ctx context.Context, number uint64)
-	// Leased says whether this silo has a lease; nil for a client, which needs none.
+	// Leased reports whether this silo has a lease; nil for a client, which needs none.
 	Leased func() bool
-	// Barred says why no silo will take a call, with an error that is a wire.ErrNotExecuted. It may be nil.
+	// Barred returns an error that matches wire.ErrNotExecuted if no silo will accept a call. It may be nil.
 	Barred func() error
-	// Patience is how long a call is repeated while it meets only silos without a lease, or while this silo has no lease and
-	// reaches nobody. Longer rides out more of an election; shorter lets callers turn to another silo sooner. Default 3 s.
+	// Patience is how long a call is retried while it reaches only silos without a lease, or while this silo has no lease and
+	// reaches nobody. A longer time rides out more of an election, and a shorter time lets callers turn to another silo sooner.
+	// The default is 3 s.
 	Patience time.Duration
-	// Slot is the slot of a grain as far as this silo knows. It is nil for a client, which goes by the hash: the silo
-	// there forwards the calls of a grain whose slot was chosen.
+	// Slot is the slot of a grain as far as this silo knows. It is nil for a client, which routes by the hash. The receiving silo
+	// then forwards the calls of a grain whose slot was chosen.
 	Slot func(wire.ID) int
-	// PeerCalls is how many requests of this silo another serves at a time. Background work gets half. Default 8,192.
+	// PeerCalls is how many requests of this silo another silo serves at a time. Background work gets half. Default 8,192.
 	PeerCalls int
 
-	workers workers // the kinds that each silo serves
-	tries   tries   // of background work, that are under way
-	offers  offers  // of the changes that calls under way did not take along
+	workers    workers           // the kinds that any silo may serve
+	background backgroundLimiter // counts the background work in flight
+	offers     offers            // the changes that calls in flight did not carry along
 
-	retryUnknown faults.Switch // a fault for tests: what may have run is made again
-	everPatient  bool          // another: calls are made again until their contexts end
+	retryUnknown faults.Switch // a fault for tests: calls that may have run are retried
+	retryForever bool          // for tests: calls are retried until their contexts end
 }
 
-// Calling is what a call takes along of the turn or block that it is made in.
+// Calling is the information that a call carries from the turn or transaction in which it is made.
 type Calling struct {
 	Root  wire.BlockID
 	Retry bool
-	// Answered and Within are those of the [CallRequest].
+	// Answered and Within are as in [CallRequest].
 	Answered uint64
 	Within   commit.Attempt
 	Chain    []Link
-	In       *Branch // nil outside any block
+	In       *Branch // nil outside any transaction
 	By       view.Grant
-	// Here makes the call at this silo, which holds the grain as far as the router knows. Done is false
-	// where it was not executed; refused is then a *view.Refusal or says why in another way.
-	// Root and retry are those of the try.
+	// Here runs the call on this silo, which holds the grain as far as the router knows. done is false if the call was not
+	// executed. refused is then a *view.Refusal, or another error that gives the reason. root and retry belong to the current
+	// attempt.
 	Here func(root wire.BlockID, retry bool) (done bool, refused, err error)
-	// May is called before each try, and its error ends the call. It may be nil.
+	// May is called before each attempt, and its error ends the call. It may be nil.
 	May func() error
 	// Effects is told what the call has done outside of In. It may be nil.
 	Effects wire.EffectRecorder
-	// Unsure says that the call was made before, and may have run.
+	// Unsure reports whether the call was made before, and may have run.
 	Unsure bool
 	// For is the client that a silo makes the call for; nil for a call of its own. Here is not used then.
 	For *Relay
 
-	try     uint64        // CallRequest.Try; 0 unless the call is background work
-	series  *wire.Series  // that travels with the try
-	changes passedChanges // of In
+	backgroundID uint64          // CallRequest.Try; 0 unless the call is background work
+	series       *wire.Series    // sent along with the attempt
+	changes      outgoingChanges // the changes of In
 }
 
-// Relay says how a silo makes a call for a client that cannot route it. The call travels as one that was sent on, so
-// the silo that runs it asks whether the client may.
+// Relay describes how a silo makes a call for a client that cannot route the call itself. The call travels as a forwarded call,
+// so the silo that runs it checks the client's authorization.
 type Relay struct {
 	Principal string
 	Claims    *wire.Claims
-	// Written is what the client's session has changed lately.
+	// Written is what the client's session has changed recently.
 	Written wire.Written
-	// IsClient says that the caller is a client that dials silos, and not a session.
+	// IsClient reports whether the caller is a client that dials silos, and not a session.
 	IsClient bool
 	// Serve is this silo's handler of calls from silos.
 	Serve func(ctx context.Context, request []byte) ([]byte, error)
-	// ServeRequest replaces Serve outside of blocks, and saves encoding the call. It may be nil.
+	// ServeRequest replaces Serve outside of transactions, and saves encoding the call. It may be nil.
 	ServeRequest func(ctx context.Context, request CallRequest) ([]byte, error)
 }
 
-// Stale is the error of a call that was refused because the grain that called has a successor. It was not
-// executed, and the caller's turn is over.
+// Stale is the error of a call that was refused because the calling activation has been replaced. The call was not executed, and
+// the caller's turn is over.
 type Stale struct{ CallError wire.CallError }
 
 func (e *Stale) Error() string { return e.CallError.Error() }
 
-// Unwrap gives the *wire.CallError, whose cause is wire.ErrFenced.
+// Unwrap returns the *wire.CallError, whose cause is wire.ErrFenced.
 func (e *Stale) Unwrap() error { return &e.CallError }
 
 // DefaultTimeout bounds a call whose context has no deadline.
 const DefaultTimeout = calling.DefaultTimeout
 
-// Bounded returns ctx, with the default limit where it has no deadline.
+// Bounded returns ctx, with DefaultTimeout if it has no deadline.
 func Bounded(ctx context.Context) (context.Context, context.CancelFunc) { return calling.Bounded(ctx) }
 
 // Call makes the call at the silo that owns the grain. self is this silo, at which c.Here makes the call; "" for a client.
 //
-// A call that surely did not execute is made again until ctx ends, at the silos that refusals and newer memberships name. If
-// it meets no lease for Patience, it fails with wire.ErrNoLease. A call that may have run is made again only where that does
-// no harm, and outside of blocks: see Repeats. An error of c.May is returned as it is. *Stale says that the calling
-// activation must end. For a *wire.BackgroundCall, the default limit bounds only the search for a silo that takes it.
+// A call that certainly was not executed is retried until ctx ends, at the silos that refusals and newer memberships name. If it
+// finds no silo with a lease for Patience, it fails with wire.ErrNoLease. A call that may have run is retried only if that is
+// harmless, and outside transactions: see Repeats. An error of c.May is returned unchanged. *Stale means that the calling
+// activation must end. For a *wire.BackgroundCall, the default timeout limits only the search for a silo that accepts it.
 func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wire.Invocation, c Calling) error {
 	if c.In.IsDetached(ctx) {
 		var release func()
@@ -129,44 +131,44 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		defer release()
 	}
 
-	searching, cancel := Bounded(ctx)
+	searchCtx, cancel := Bounded(ctx)
 	defer cancel()
 
 	if b, ok := inv.(*wire.BackgroundCall); ok {
-		var end context.CancelFunc
-		ctx, end = context.WithTimeout(ctx, b.Longest()+wire.Grace)
-		defer end()
-		// The try gets a random number other than 0, by which the silo can be asked about it.
-		c.May, c.try, c.series = b.May, rand.Uint64()|1, b.Series
+		var cancelCall context.CancelFunc
+		ctx, cancelCall = context.WithTimeout(ctx, b.Longest()+wire.Grace)
+		defer cancelCall()
+		// The attempt gets a random number other than 0, by which the silo can be asked about it.
+		c.May, c.backgroundID, c.series = b.May, rand.Uint64()|1, b.Series
 	} else {
-		ctx = searching
+		ctx = searchCtx
 	}
 
-	j := &routedCall{Router: r, ctx: ctx, to: to, inv: inv, c: c}
+	rc := &routedCall{Router: r, ctx: ctx, to: to, inv: inv, call: c}
 	if c.Unsure {
-		j.again()
+		rc.prepareRetry()
 	}
 	if c.In != nil {
-		j.c.changes = c.In.passed()
+		rc.call.changes = c.In.changesToSend()
 	}
 
-	if j.c.changes.partial {
-		j.c.changes.addr = r.Peers.Node.Addr()
-		j.c.changes.ticket = r.offers.add(c.In)
-		defer r.offers.remove(j.c.changes.ticket)
+	if rc.call.changes.partial {
+		rc.call.changes.addr = r.Peers.Node.Addr()
+		rc.call.changes.ticket = r.offers.add(c.In)
+		defer r.offers.remove(rc.call.changes.ticket)
 	}
 
-	if !j.maySkipEncoding() {
-		j.payload = encode(ctx, to, inv, &j.c)
+	if !rc.maySkipEncoding() {
+		rc.payload = encode(ctx, to, inv, &rc.call)
 	}
 
 	var refused error
-	var newest uint64          // of the views that refusals named
-	var redirect string        // where the newest of them says that the grain is
-	var noLeaseSince time.Time // since when every try has failed for lack of a lease
-	pause := firstPause
+	var newestView uint64      // the newest view that any refusal has named
+	var redirect string        // the grain's address according to that view
+	var noLeaseSince time.Time // since when every attempt has failed for lack of a lease
+	delay := minRetryDelay
 	for {
-		var answer tryResult
+		var result attemptResult
 		if c.May != nil {
 			if err := c.May(); err != nil {
 				return err
@@ -175,7 +177,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 
 		if r.Barred != nil {
 			if err := r.Barred(); err != nil {
-				return j.fail(err, "")
+				return rc.fail(err, "")
 			}
 		}
 
@@ -183,81 +185,82 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		owner, ok := r.owner(v, to)
 		switch {
 		case redirect != "":
-			answer = j.attempt(ctx, redirect)
-		case !ok && unheardOf(v, to.Kind()):
-			return j.fail(wire.ErrNoSuchKind, fmt.Sprintf("as of version %d of the membership, %s", v.Number, missing(v, to.Kind())))
+			result = rc.attempt(ctx, redirect)
+		case !ok && isUnknownKind(v, to.Kind()):
+			return rc.fail(wire.ErrNoSuchKind, fmt.Sprintf("as of version %d of the membership, %s", v.Number, explainMissingKind(v, to.Kind())))
 		case !ok:
-			answer.why = fmt.Errorf("no silo that is active can serve it%s", labelled(v, to.Kind()))
+			result.err = fmt.Errorf("no silo that is active can serve it%s", labelAdvice(v, to.Kind()))
 		case owner.ID == self && c.For == nil:
-			answer = j.here(ctx)
+			result = rc.callLocally(ctx)
 		default:
-			answer = j.attempt(ctx, owner.Addr)
+			result = rc.attempt(ctx, owner.Addr)
 		}
 
-		if answer.done {
-			return answer.why
+		if result.done {
+			return result.err
 		}
 
-		if answer.unsure && j.earlier == calling.None {
-			j.again()
-			j.payload = encode(ctx, to, inv, &j.c)
+		if result.mayHaveRun && rc.earlier == calling.None {
+			rc.prepareRetry()
+			rc.payload = encode(ctx, to, inv, &rc.call)
 		}
 
-		if j.c.series != nil { // its events may be deleted while the call waits
-			j.c.series = nil
-			j.payload = encode(ctx, to, inv, &j.c)
+		if rc.call.series != nil { // its events may be deleted while the call waits
+			rc.call.series = nil
+			rc.payload = encode(ctx, to, inv, &rc.call)
 		}
 
-		refused = answer.why
+		refused = result.err
 		redirect = ""
-		if answer.holder != "" && answer.view > newest {
-			// Only a redirect from a newer membership is followed, so two silos that disagree cannot send the call to and fro.
-			newest = answer.view
+		if result.holder != "" && result.view > newestView {
+			// Only a redirect from a newer membership is followed, so two silos that disagree cannot send the call back and
+			// forth.
+			newestView = result.view
 
 			// A redirect to this silo itself is not followed. The wait below is for the membership that says so.
-			if at, _ := v.At(answer.holder); self == "" || at.ID != self {
-				redirect = answer.holder
+			if member, _ := v.At(result.holder); self == "" || member.ID != self {
+				redirect = result.holder
 				continue
 			}
 		}
 
-		if !answer.noLease {
+		if !result.noLease {
 			noLeaseSince = time.Time{}
 		} else if noLeaseSince.IsZero() {
 			noLeaseSince = time.Now()
 		} else if time.Since(noLeaseSince) > r.patience() {
-			return j.fail(wire.ErrNoLease, refused.Error())
+			return rc.fail(wire.ErrNoLease, refused.Error())
 		}
 
-		if !r.wait(searching, pause, answer.view, owner.Run) {
-			return j.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searching), refused))
+		if !r.wait(searchCtx, delay, result.view, owner.Run) {
+			return rc.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searchCtx), refused))
 		}
 		if c.In != nil && c.In.Err() != nil { // the grain may wait for a lock of this attempt, and ctx may never be cancelled
-			return j.fail(wire.ErrAborted, "the atomic block's attempt is over")
+			return rc.fail(wire.ErrAborted, "the atomic block's attempt is over")
 		}
 
-		pause = backoff.Next(pause, lastPause)
-		if r.gone(owner.Run) {
-			pause = firstPause // what the next holder refuses has another cause
+		delay = backoff.Next(delay, maxRetryDelay)
+		if r.hasLeft(owner.Run) {
+			delay = minRetryDelay // a refusal by the next holder has a different cause
 		}
 	}
 }
 
-// scratch is memory for arguments until they are in a request.
-var scratch = sync.Pool{New: func() any { return new([]byte) }}
+// scratchPool has buffers for encoded arguments, until they are copied into a request.
+var scratchPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// maxScratch is the largest that is kept.
+// maxScratch is the capacity of the largest buffer that is returned to the pool.
 const maxScratch = 64 << 10
 
 // encode returns the encoded request of a call.
 func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []byte {
-	args := scratch.Get().(*[]byte)
+	args := scratchPool.Get().(*[]byte)
 	*args = inv.AppendArgs((*args)[:0])
 	req := requestOf(ctx, to, inv, c, *args)
 	b := req.Append(nil)
 
 	if cap(*args) <= maxScratch {
-		scratch.Put(args)
+		scratchPool.Put(args)
 	}
 
 	return b
@@ -281,9 +284,9 @@ func requestOf(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling,
 	}
 
 	if c.In != nil {
-		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.passedMode(ctx)
+		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.modeToSend(ctx)
 		req.Changes = c.changes.ops
-		req.Changed = c.changes.last
+		req.Changed = c.changes.lastOrder
 		req.ChangesAt = c.changes.addr
 		req.ChangesTicket = c.changes.ticket
 	}
@@ -309,7 +312,7 @@ func requestOf(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling,
 
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		req.Background = &b.Background
-		req.Try = c.try
+		req.Try = c.backgroundID
 	}
 
 	if c.series != nil {
@@ -322,29 +325,29 @@ func requestOf(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling,
 	return req
 }
 
-// unheardOf says that some silo is active, and that no member, living or dead, hosts the kind.
-func unheardOf(v *view.Table, kind string) bool {
-	some := false
+// isUnknownKind reports whether some silo is active, and no member, live or dead, hosts the kind.
+func isUnknownKind(v *view.Table, kind string) bool {
+	anyActive := false
 	for i := range v.Members {
 		if v.Members[i].Hosts(kind) {
 			return false
 		}
-		some = some || v.Members[i].State == view.Active
+		anyActive = anyActive || v.Members[i].State == view.Active
 	}
 
-	return some
+	return anyActive
 }
 
-// missing says why no silo hosts a kind, and what to do.
-func missing(v *view.Table, kind string) string {
-	if why := labelled(v, kind); why != "" {
-		return "no silo has its label" + why
+// explainMissingKind explains why no silo hosts a kind, and what to do.
+func explainMissingKind(v *view.Table, kind string) string {
+	if advice := labelAdvice(v, kind); advice != "" {
+		return "no silo has its label" + advice
 	}
 	return "no silo was given it: add the Grains() of its package to Config.Grains"
 }
 
-// labelled says which label a silo needs to host a kind, where that is known; else "".
-func labelled(v *view.Table, kind string) string {
+// labelAdvice describes which label a silo needs to host a kind. It returns "" if no such label is known.
+func labelAdvice(v *view.Table, kind string) string {
 	label := v.LabelOf(kind)
 	if label == "" {
 		return ""
@@ -359,13 +362,13 @@ func labelled(v *view.Table, kind string) string {
 }
 
 const (
-	firstPause = 5 * time.Millisecond
-	lastPause  = 200 * time.Millisecond
+	minRetryDelay = 5 * time.Millisecond
+	maxRetryDelay = 200 * time.Millisecond
 )
 
 func (r *Router) patience() time.Duration {
 	switch {
-	case r.everPatient:
+	case r.retryForever:
 		return time.Duration(math.MaxInt64)
 	case r.Patience <= 0:
 		return 3 * time.Second
@@ -374,119 +377,123 @@ func (r *Router) patience() time.Duration {
 	return r.Patience
 }
 
-// wait waits for a view of at least that number, or for the pause; false when ctx ends. There is no pause once
-// the holder that was tried is no member any more: the next try goes elsewhere.
-func (r *Router) wait(ctx context.Context, pause time.Duration, number uint64, holder view.Run) bool {
-	began := time.Now()
+// wait waits for a view with at least that number, or for the delay. It returns false if ctx ends. There is no delay once the
+// holder that was tried is no longer a member, because the next attempt goes to another silo.
+func (r *Router) wait(ctx context.Context, delay time.Duration, number uint64, holder view.Run) bool {
+	start := time.Now()
 	if number > 0 {
-		bounded, cancel := context.WithTimeout(ctx, 4*pause)
+		bounded, cancel := context.WithTimeout(ctx, 4*delay)
 		r.Refresh(bounded, number)
 		cancel()
 	}
 
-	if r.gone(holder) {
+	if r.hasLeft(holder) {
 		return ctx.Err() == nil
 	}
 
-	return backoff.Sleep(ctx, pause-time.Since(began))
+	return backoff.Sleep(ctx, delay-time.Since(start))
 }
 
-// gone says that a holder is no member any more.
-func (r *Router) gone(holder view.Run) bool {
+// hasLeft reports whether a holder is no longer a member.
+func (r *Router) hasLeft(holder view.Run) bool {
 	_, member := r.Peers.Views.Current().Has(holder)
 	return !member && !holder.IsZero()
 }
 
-// Unproven says that err is not a method's own: it may have run, and nobody knows.
+// Unproven reports whether err means that the outcome of the call to the given grain is unknown, as opposed to an error that the
+// method has returned.
 func Unproven(err error, to wire.ID) bool {
 	e, ok := err.(*wire.CallError)
 	return ok && e.To == to && e.Cause == wire.ErrUnknown
 }
 
-// routedCall is the state of one Router.Call, over all its tries.
+// routedCall is the state of one Router.Call, over all its attempts.
 type routedCall struct {
 	*Router
-	ctx     context.Context // the call's, to ask whether it has ended
+	ctx     context.Context // the call's context, to check whether it has ended
 	to      wire.ID
 	inv     wire.Invocation
-	c       Calling
+	call    Calling
 	payload []byte
-	earlier calling.Earlier // whether an earlier try may have run
+	earlier calling.Earlier // whether an earlier attempt may have run
 }
 
-// tryResult is what became of one try. If done is true, the call ends with the error why. Otherwise the call is made again,
-// at another silo or later, and why is the reason.
-type tryResult struct {
-	done    bool
-	why     error  // nil where it is done, and went well
-	view    uint64 // the view to wait for, or that knows the holder
-	holder  string // the address of the grain's silo, if the refusing silo knows it
-	noLease bool   // there is no lease
-	unsure  bool   // it may have been executed, and is made again all the same
+// attemptResult is the result of one attempt. If done is true, the call ends with err. Otherwise the call is retried, at another
+// silo or later, and err is the reason.
+type attemptResult struct {
+	done       bool
+	err        error  // nil if the call is done and has succeeded
+	view       uint64 // the view to wait for, or the view that names the holder
+	holder     string // the address of the grain's silo, if the refusing silo knows it
+	noLease    bool   // the attempt failed for lack of a lease
+	mayHaveRun bool   // the call may have been executed, and is retried anyway
 }
 
-// Repeats says whether a call that may have run is made again: outside of blocks, where the method says that
-// it does no harm.
+// Repeats reports whether a call that may have run is retried. That is so outside transactions, if the method declares that a
+// retry is harmless.
 func Repeats(ctx context.Context, inv wire.Invocation) bool {
 	return calling.Repeats(ctx, inv.Traits())
 }
 
-// again prepares a try of a call that may have run.
-func (j *routedCall) again() {
-	j.earlier, j.c.Root, j.c.Retry = calling.Again(j.inv.Traits(), j.c.Root)
+// prepareRetry prepares the retry of a call that may have run.
+func (rc *routedCall) prepareRetry() {
+	rc.earlier, rc.call.Root, rc.call.Retry = calling.Again(rc.inv.Traits(), rc.call.Root)
 }
 
-// unsure handles a try that may have run. It asks for another try if the call may be repeated. Otherwise it returns err,
-// which ends the call.
-func (j *routedCall) unsure(ctx context.Context, err tryResult) tryResult {
-	if err.done && ctx.Err() == nil && Repeats(ctx, j.inv) {
-		return tryResult{why: err.why, view: j.Peers.Views.Current().Number + 1, unsure: true}
+// retryIfRepeatable handles an attempt that may have run. It asks for another attempt if the call may be retried. Otherwise it
+// returns result, which ends the call.
+func (rc *routedCall) retryIfRepeatable(ctx context.Context, result attemptResult) attemptResult {
+	if result.done && ctx.Err() == nil && Repeats(ctx, rc.inv) {
+		return attemptResult{err: result.err, view: rc.Peers.Views.Current().Number + 1, mayHaveRun: true}
 	}
-	return err
+	return result
 }
 
-func (j *routedCall) fail(cause error, detail string) error {
-	e := &wire.CallError{To: j.to, Method: j.inv.Method().Info().Name, Cause: cause, Detail: detail}
+func (rc *routedCall) fail(cause error, detail string) error {
+	e := &wire.CallError{To: rc.to, Method: rc.inv.Method().Info().Name, Cause: cause, Detail: detail}
 	if cause == wire.ErrUnknown {
-		e.Call = j.c.Root
+		e.Call = rc.call.Root
 	}
 	if cause == wire.ErrUnknown || cause == wire.ErrNotExecuted {
-		e.Ended = j.ctx.Err()
+		e.Ended = rc.ctx.Err()
 	}
 
-	return j.judge(e)
+	return rc.callError(e)
 }
 
-// lost ends a call that may have run. It dooms the call's block, because the records of what the call did have not arrived.
-func (j *routedCall) lost(cause error, detail string) tryResult {
-	err := j.fail(cause, detail)
-	if j.c.In != nil {
-		j.c.In.Doom(calling.AbortCause(err, j.inv.Method().Info().Of))
-	} else if j.c.Effects != nil && cause != wire.ErrNotExecuted && !j.inv.Traits().ReadOnly {
-		j.c.Effects.RecordEffects(wire.Changed)
+// lostResult ends a call that may have run. It dooms the call's transaction, because the records of what the call did have not
+// arrived.
+func (rc *routedCall) lostResult(cause error, detail string) attemptResult {
+	err := rc.fail(cause, detail)
+	if rc.call.In != nil {
+		rc.call.In.Doom(calling.AbortCause(err, rc.inv.Method().Info().Of))
+	} else if rc.call.Effects != nil && cause != wire.ErrNotExecuted && !rc.inv.Traits().ReadOnly {
+		rc.call.Effects.RecordEffects(wire.Changed)
 	}
 
-	return tryResult{done: true, why: err}
+	return attemptResult{done: true, err: err}
 }
 
-func (j *routedCall) failed(cause error, detail string) tryResult {
-	return tryResult{done: true, why: j.fail(cause, detail)}
+func (rc *routedCall) failedResult(cause error, detail string) attemptResult {
+	return attemptResult{done: true, err: rc.fail(cause, detail)}
 }
 
-// judge turns the error of a try into that of the call.
-func (j *routedCall) judge(err error) error { return j.earlier.Judge(err, j.to, j.inv, j.c.Root) }
+// callError turns the error of an attempt into the error of the whole call.
+func (rc *routedCall) callError(err error) error {
+	return rc.earlier.Judge(err, rc.to, rc.inv, rc.call.Root)
+}
 
-// here makes the call at this silo.
-func (j *routedCall) here(ctx context.Context) tryResult {
-	done, refused, err := j.c.Here(j.c.Root, j.c.Retry)
-	if done && Unproven(err, j.to) {
-		return j.unsure(ctx, tryResult{done: true, why: err})
+// callLocally runs the call on this silo.
+func (rc *routedCall) callLocally(ctx context.Context) attemptResult {
+	done, refused, err := rc.call.Here(rc.call.Root, rc.call.Retry)
+	if done && Unproven(err, rc.to) {
+		return rc.retryIfRepeatable(ctx, attemptResult{done: true, err: err})
 	}
 	if done {
-		return tryResult{done: true, why: j.judge(err)}
+		return attemptResult{done: true, err: rc.callError(err)}
 	}
 
-	r := tryResult{why: refused}
+	r := attemptResult{err: refused}
 	if v := (*view.Refusal)(nil); errors.As(refused, &v) {
 		r.noLease = v.Reason == view.NoLease
 		if v.Reason == view.Elsewhere {
@@ -499,158 +506,158 @@ func (j *routedCall) here(ctx context.Context) tryResult {
 }
 
 // attempt sends the call once.
-func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
-	if err := CheckChain(len(j.c.Chain)); err != nil {
-		return j.failed(err, "")
+func (rc *routedCall) attempt(ctx context.Context, addr string) attemptResult {
+	if err := CheckChain(len(rc.call.Chain)); err != nil {
+		return rc.failedResult(err, "")
 	}
 
-	if j.c.In != nil {
-		j.c.In.Join(commit.Participant{Node: addr, Grain: j.to})
+	if rc.call.In != nil {
+		rc.call.In.Join(commit.Participant{Node: addr, Grain: rc.to})
 	}
 
-	b, err := j.request(ctx, addr)
+	b, err := rc.request(ctx, addr)
 	if err != nil {
-		var large *actor.TooLarge
-		switch fate := Fate(err); {
-		case err == errManyTries:
-			return j.failed(wire.ErrOverloaded, "silo "+addr+": "+err.Error())
-		case errors.As(err, &large) && !large.Reply: // it was not sent
+		var tooLarge *actor.TooLarge
+		switch cause := Fate(err); {
+		case err == errBackgroundLimit:
+			return rc.failedResult(wire.ErrOverloaded, "silo "+addr+": "+err.Error())
+		case errors.As(err, &tooLarge) && !tooLarge.Reply: // it was not sent
 			const advice = "the call has %d bytes, and the limit is %d. Send less at a time, or raise Config.MaxMessage on all silos and clients"
-			return j.failed(errTooLarge, fmt.Sprintf(advice, large.Size, large.Limit-Overhead))
-		case fate == wire.ErrNotExecuted && errors.As(err, new(*actor.LimitReached)): // there is too much already
-			return j.failed(wire.ErrOverloaded, err.Error())
+			return rc.failedResult(errTooLarge, fmt.Sprintf(advice, tooLarge.Size, tooLarge.Limit-Overhead))
+		case cause == wire.ErrNotExecuted && errors.As(err, new(*actor.LimitReached)): // too many requests are already in flight
+			return rc.failedResult(wire.ErrOverloaded, err.Error())
 		// The silo may be gone, so wait for the next membership. If this silo has no lease, it may be the one that is cut
 		// off.
-		case (fate == wire.ErrNotExecuted || j.retryUnknown.On()) && ctx.Err() == nil:
-			alone := j.Leased != nil && !j.Leased()
-			return tryResult{why: err, view: j.Peers.Views.Current().Number + 1, noLease: alone}
-		case fate == nil: // the silo's handler has failed
-			return j.lost(wire.ErrUnknown, err.Error())
-		case fate == wire.ErrUnknown:
-			return j.unsure(ctx, j.lost(fate, "silo "+addr+": "+err.Error()))
+		case (cause == wire.ErrNotExecuted || rc.retryUnknown.On()) && ctx.Err() == nil:
+			noLease := rc.Leased != nil && !rc.Leased()
+			return attemptResult{err: err, view: rc.Peers.Views.Current().Number + 1, noLease: noLease}
+		case cause == nil: // the silo's handler has failed
+			return rc.lostResult(wire.ErrUnknown, err.Error())
+		case cause == wire.ErrUnknown:
+			return rc.retryIfRepeatable(ctx, rc.lostResult(cause, "silo "+addr+": "+err.Error()))
 		default:
 			// The reply was too large, or the call was not executed and ctx has ended.
-			return j.lost(fate, "silo "+addr+": "+err.Error())
+			return rc.lostResult(cause, "silo "+addr+": "+err.Error())
 		}
 	}
 
 	reply, err := DecodeCallReply(b)
 	if err != nil {
-		return j.lost(wire.ErrUnknown, "the reply of "+addr+": "+err.Error())
+		return rc.lostResult(wire.ErrUnknown, "the reply of "+addr+": "+err.Error())
 	}
 
-	if j.c.In != nil {
-		j.c.In.Merge(reply.Record...)
-		j.c.In.Check(reply.Checks...)
+	if rc.call.In != nil {
+		rc.call.In.Merge(reply.Record...)
+		rc.call.In.Check(reply.Checks...)
 		if reply.Refused {
-			j.c.In.Refuse()
+			rc.call.In.Refuse()
 		}
 		if len(reply.Doomed) > 0 {
-			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
+			rc.call.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}
 
-		if method := j.inv.Method().Info(); method.Of != nil && method.Of.Transparent {
-			if err := j.c.In.DoomIfAbandoned(ctx, j.to, method.Name); err != nil {
-				return tryResult{done: true, why: err}
+		if method := rc.inv.Method().Info(); method.Of != nil && method.Of.Transparent {
+			if err := rc.call.In.DoomIfAbandoned(ctx, rc.to, method.Name); err != nil {
+				return attemptResult{done: true, err: err}
 			}
 		}
 	}
 
-	if reply.Effects != 0 && j.c.Effects != nil {
-		j.c.Effects.RecordEffects(reply.Effects)
+	if reply.Effects != 0 && rc.call.Effects != nil {
+		rc.call.Effects.RecordEffects(reply.Effects)
 	}
-	if s := j.c.series; s != nil {
+	if s := rc.call.series; s != nil {
 		s.Passed.Store(int32(min(reply.Passed, uint32(len(s.Args)))))
 	}
 
-	return j.answered(ctx, addr, &reply)
+	return rc.handleReply(ctx, addr, &reply)
 }
 
 // maySkipEncoding reports whether the call is encoded only if it has to leave this silo.
-func (j *routedCall) maySkipEncoding() bool {
-	return j.c.For != nil && j.c.For.ServeRequest != nil && j.c.In == nil
+func (rc *routedCall) maySkipEncoding() bool {
+	return rc.call.For != nil && rc.call.For.ServeRequest != nil && rc.call.In == nil
 }
 
-func (j *routedCall) request(ctx context.Context, addr string) ([]byte, error) {
-	isRelayedHere := j.c.For != nil && addr == j.Peers.Node.Addr()
-	if isRelayedHere && j.maySkipEncoding() {
-		return j.c.For.ServeRequest(ctx, requestOf(ctx, j.to, j.inv, &j.c, j.inv.AppendArgs(nil)))
+func (rc *routedCall) request(ctx context.Context, addr string) ([]byte, error) {
+	isRelayedHere := rc.call.For != nil && addr == rc.Peers.Node.Addr()
+	if isRelayedHere && rc.maySkipEncoding() {
+		return rc.call.For.ServeRequest(ctx, requestOf(ctx, rc.to, rc.inv, &rc.call, rc.inv.AppendArgs(nil)))
 	}
 
-	if j.payload == nil {
-		j.payload = encode(ctx, j.to, j.inv, &j.c)
+	if rc.payload == nil {
+		rc.payload = encode(ctx, rc.to, rc.inv, &rc.call)
 	}
 	if isRelayedHere {
-		return j.c.For.Serve(ctx, j.payload)
+		return rc.call.For.Serve(ctx, rc.payload)
 	}
-	if j.c.try != 0 {
-		follower := *j // only this copy escapes to the heap, so j stays on the stack for other calls
-		return follower.follow(ctx, addr)
+	if rc.call.backgroundID != 0 {
+		heapCopy := *rc // only this copy escapes to the heap, so rc stays on the stack for other calls
+		return heapCopy.requestAndPoll(ctx, addr)
 	}
-	return j.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, j.Peers.Service, j.payload)
+	return rc.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, rc.Peers.Service, rc.payload)
 }
 
-// called returns the detail of a reply, after the address of this node.
-func (j *routedCall) called(reply *CallReply) string {
-	return "called from " + j.Peers.Node.Addr() + ": " + reply.Detail
+// detailWithCaller returns the detail of a reply, prefixed with the address of this node.
+func (rc *routedCall) detailWithCaller(reply *CallReply) string {
+	return "called from " + rc.Peers.Node.Addr() + ": " + reply.Detail
 }
 
-// answered reads a reply.
-func (j *routedCall) answered(ctx context.Context, addr string, reply *CallReply) tryResult {
-	// Anywhere shows that the kind is a stateless worker, and StatusNotOwner that it is not (workers.go).
+// handleReply converts a reply into the result of the attempt.
+func (rc *routedCall) handleReply(ctx context.Context, addr string, reply *CallReply) attemptResult {
+	// Anywhere shows that the kind is a stateless worker, and StatusNotOwner that it is not (router_workers.go).
 	if reply.Anywhere || reply.Status == StatusNotOwner {
-		j.workers.learn(j.to.Kind(), reply.Anywhere)
+		rc.workers.learn(rc.to.Kind(), reply.Anywhere)
 	}
 
 	switch reply.Status {
 	case StatusOK:
-		if j.inv.Traits().OneWay {
-			return tryResult{done: true}
+		if rc.inv.Traits().OneWay {
+			return attemptResult{done: true}
 		}
-		if err := j.inv.DecodeResult(reply.Result); err != nil {
-			return j.failed(wire.ErrUnknown, "it ran, and its result cannot be decoded here: "+err.Error())
+		if err := rc.inv.DecodeResult(reply.Result); err != nil {
+			return rc.failedResult(wire.ErrUnknown, "it ran, and its result cannot be decoded here: "+err.Error())
 		}
 
-		return tryResult{done: true}
+		return attemptResult{done: true}
 	case StatusError:
-		return tryResult{done: true, why: j.judge(j.inv.DecodeError(reply.Error))}
+		return attemptResult{done: true, err: rc.callError(rc.inv.DecodeError(reply.Error))}
 	case StatusNotOwner:
-		return tryResult{
-			why:    fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number),
+		return attemptResult{
+			err:    fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number),
 			view:   reply.Number,
 			holder: reply.Holder,
 		}
 	case StatusMoving:
-		return tryResult{why: errors.New(reply.Detail), view: reply.Number + 1}
+		return attemptResult{err: errors.New(reply.Detail), view: reply.Number + 1}
 	case StatusNoLease:
-		return tryResult{why: errors.New(reply.Detail), noLease: true}
+		return attemptResult{err: errors.New(reply.Detail), noLease: true}
 	case StatusRefused:
-		if j.Leased == nil { // a client is told no views, and this may be the next incarnation of a silo whose grains have moved
-			return tryResult{why: errors.New(reply.Detail), view: j.Peers.Views.Current().Number + 1}
+		if rc.Leased == nil { // new views are not pushed to a client, and this may be the next incarnation of a silo whose grains have moved
+			return attemptResult{err: errors.New(reply.Detail), view: rc.Peers.Views.Current().Number + 1}
 		}
-		return tryResult{why: errors.New(reply.Detail)}
+		return attemptResult{err: errors.New(reply.Detail)}
 	case StatusStale:
-		stale := &Stale{wire.CallError{To: j.to, Method: j.inv.Method().Info().Name, Cause: wire.ErrFenced, Detail: "silo " + addr + ": " + reply.Detail}}
-		return tryResult{done: true, why: stale}
+		stale := &Stale{wire.CallError{To: rc.to, Method: rc.inv.Method().Info().Name, Cause: wire.ErrFenced, Detail: "silo " + addr + ": " + reply.Detail}}
+		return attemptResult{done: true, err: stale}
 	case StatusNoKind:
-		return j.failed(wire.ErrNoSuchKind, reply.Detail)
+		return rc.failedResult(wire.ErrNoSuchKind, reply.Detail)
 	case StatusNoMethod:
-		return j.failed(wire.ErrNoSuchMethod, j.called(reply))
+		return rc.failedResult(wire.ErrNoSuchMethod, rc.detailWithCaller(reply))
 	case StatusCycle:
-		return j.failed(wire.ErrCycle, reply.Detail)
+		return rc.failedResult(wire.ErrCycle, reply.Detail)
 	case StatusOverloaded:
-		return j.failed(wire.ErrOverloaded, "silo "+addr+": "+reply.Detail)
+		return rc.failedResult(wire.ErrOverloaded, "silo "+addr+": "+reply.Detail)
 	case StatusIncompatible:
-		return j.failed(wire.ErrIncompatible, j.called(reply))
+		return rc.failedResult(wire.ErrIncompatible, rc.detailWithCaller(reply))
 	case StatusReplyLost:
-		return j.failed(wire.ErrReplyLost, reply.Detail)
+		return rc.failedResult(wire.ErrReplyLost, reply.Detail)
 	case StatusDenied:
-		return j.failed(wire.ErrDenied, strings.TrimSuffix(reply.Detail, ": "+wire.ErrDenied.Error()))
+		return rc.failedResult(wire.ErrDenied, strings.TrimSuffix(reply.Detail, ": "+wire.ErrDenied.Error()))
 	case StatusResultLost:
-		return j.failed(wire.ErrTooLarge, reply.Detail)
+		return rc.failedResult(wire.ErrTooLarge, reply.Detail)
 	case StatusUnknown:
-		return j.unsure(ctx, j.lost(wire.ErrUnknown, reply.Detail))
+		return rc.retryIfRepeatable(ctx, rc.lostResult(wire.ErrUnknown, reply.Detail))
 	}
 
-	return j.lost(wire.ErrUnknown, reply.Detail)
+	return rc.lostResult(wire.ErrUnknown, reply.Detail)
 }

@@ -165,8 +165,8 @@ func TestARepeatedCallThatIsRefusedAtLastIsUnknown(t *testing.T) {
 	})
 }
 
-// A lost answer takes along what the call did in its block: the block cannot commit, and says so across
-// silos as what it is.
+// If a reply is lost, so is the record of what the call did in its transaction. The transaction cannot commit, and the error
+// keeps its meaning across silos.
 func TestALostAnswerDoomsItsBlock(t *testing.T) {
 	t.Parallel()
 
@@ -178,7 +178,7 @@ func TestALostAnswerDoomsItsBlock(t *testing.T) {
 	require.ErrorIs(t, in.Err(), wire.ErrUnknown)
 }
 
-// A grain that was activated anew dooms the block where that is noticed first.
+// A grain that was activated again dooms the transaction on the node that notices it first.
 func TestBranchOfAReplacedActivation(t *testing.T) {
 	t.Parallel()
 

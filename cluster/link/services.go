@@ -15,40 +15,39 @@ import (
 // The numbers of most services, and Peers, which addresses silos by their ids. Silos register the handlers with their
 // actor.Node, and clients register a few. Other files declare further services beside their messages.
 
-// The services of a silo, each on its channel; numbers are part of the protocol. What many wait for, and
-// what decides who is there, is small and on Control; what is large and waited for by machines alone is
-// on Bulk.
+// The services of a silo, each on its channel. The numbers are part of the protocol. Small messages that many others wait for, or
+// that decide the membership, use the Control channel. Large messages that only background work waits for use Bulk.
 const (
-	ServiceFounding  = actor.OnControl | 1        // what a store says of itself
+	ServiceFounding  = actor.OnControl | 1        // a store's description of itself, for bootstrapping
 	ServiceView      = actor.OnControl | 2        // the newest view; see ViewIfLeased
-	ServiceProbe     = actor.OnControl | 3        // of failure detectors
+	ServiceProbe     = actor.OnControl | 3        // probes of the failure detectors
 	ServicePropose   = actor.OnCalls | 4          // entries for the log, at its leader
 	ServiceCalls     = actor.OnCalls | 5          // calls of grains
-	ServiceBlocks    = actor.OnControl | 6        // notices about attempts of atomic blocks
-	ServiceStatus    = actor.OnControl | 7        // what became of an attempt
+	ServiceBlocks    = actor.OnControl | 6        // notices about attempts of transactions
+	ServiceStatus    = actor.OnControl | 7        // the outcome of an attempt
 	ServiceVariables = actor.OnCalls | 8          // operations and reads of variables
 	ServiceReplicas  = actor.OnDissemination | 9  // deltas between replicas, and their acknowledgements
 	ServiceRepairs   = actor.OnBulk | 10          // comparisons of replicas, and states
 	ServiceDataflow  = actor.OnDissemination | 11 // changes, from operators to operators and readers
 	ServiceSnapshots = actor.OnBulk | 12          // subscriptions to operators, and the pages of their states
-	ServiceReport    = actor.OnControl | 13       // how a silo is, for people
+	ServiceReport    = actor.OnControl | 13       // a silo's status, for administrators
 	ServiceHandover  = actor.OnBulk | 14          // the memory of grains that move
-	ServiceAsk       = actor.OnControl | 15       // what a silo asks of the leader of the log
-	ServiceVote      = actor.OnControl | 16       // who is dead, for that leader
+	ServiceAsk       = actor.OnControl | 15       // a silo's requests to the leader of the log
+	ServiceVote      = actor.OnControl | 16       // votes on which silos are dead, for that leader
 	ServiceAdmit     = actor.OnControl | 17       // a store that wants to become a member of the log
-	ServiceAdmin     = actor.OnControl | 18       // the orders of administrators
-	ServiceRun       = actor.OnControl | 19       // how far a silo's incarnation has come
+	ServiceAdmin     = actor.OnControl | 18       // the commands of administrators
+	ServiceRun       = actor.OnControl | 19       // the progress of a silo's incarnation
 	ServiceBackup    = actor.OnBulk | 20          // the steps of a backup, and what it pulls
-	ServiceObservers = actor.OnCalls | 21         // calls of observers, to where they are
+	ServiceObservers = actor.OnCalls | 21         // calls of observers, to the node that hosts them
 	ServiceLoad      = actor.OnCalls | 22         // how many activations a silo has
-	ServiceSignals   = actor.OnCalls | 23         // what edge nodes tell each other to connect by WebRTC
-	ServiceRecall    = actor.OnControl | 26       // that a silo is to open its replica of one of several ledgers
-	ServicePlans     = actor.OnCalls | 28         // places in the lines of grains, for a block with a plan
+	ServiceSignals   = actor.OnCalls | 23         // signalling between edge nodes, to connect by WebRTC
+	ServiceRecall    = actor.OnControl | 26       // tells a silo to open its replica of one of several ledgers
+	ServicePlans     = actor.OnCalls | 28         // places in the queues of grains, for a transaction with a plan
 	ServiceChanges   = actor.OnCalls | 35         // the changes of variables that were too large to go with a call
 	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
-	ServiceUptime    = actor.OnControl | 38       // for how long some silo of the cluster has always been up
+	ServiceUptime    = actor.OnControl | 38       // for how long at least one silo of the cluster has been up without a gap
 	ServiceSeen      = actor.OnControl | 39       // on which states of the ledger and of other stores a silo's variables depend
-	ServiceRest      = actor.OnControl | 41       // that slots are to rest, because they are about to move by load
+	ServiceRest      = actor.OnControl | 41       // tells a silo to quiesce slots, because they are about to move by load
 	ServicePrincipal = actor.OnControl | 42       // the principal that a silo knows the asking client as
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
@@ -56,8 +55,8 @@ const (
 // ServiceControlEcho is ServiceEcho on the channel Control. It must never get a handler.
 const ServiceControlEcho = actor.OnControl | 63
 
-// ViewIfLeased may follow the number of the client's membership in a request of ServiceView. It says that only a silo with a
-// lease may answer, because a silo that is cut off may not know of a newer membership. Silos of the first release ignore it.
+// ViewIfLeased may follow the number of the client's membership in a request of ServiceView. It means that only a silo with a
+// lease may answer, because a silo that is cut off may not know of a newer membership. Silos of release 0.1 ignore it.
 const ViewIfLeased byte = 1
 
 // ViewWait may follow ViewIfLeased. It asks a silo that has no newer membership to wait up to ViewWaitTime for one. Silos of
@@ -75,7 +74,7 @@ type Peers struct {
 	Service actor.Service
 }
 
-// With returns the same for another service.
+// With returns a copy of p for another service.
 func (p Peers) With(s actor.Service) Peers {
 	p.Service = s
 	return p
@@ -113,12 +112,13 @@ func (p Peers) silo(to view.SiloID) (view.Member, error) {
 	return s, nil
 }
 
-// Overhead is what a message may measure beyond Config.MaxMessage, which bounds the arguments or the change that it carries.
+// Overhead is how many bytes a message may have beyond Config.MaxMessage, which limits the arguments or the change that it
+// carries.
 const Overhead = 64 << 10
 
-// Fate turns an error of a request into the cause that callers of grains look for: wire.ErrNotExecuted,
-// wire.ErrTooLarge or, for all that may have run, wire.ErrUnknown. It is nil for an error that the
-// other side answered with.
+// Fate classifies the error of a request. It returns the cause that callers of grains look for: wire.ErrNotExecuted,
+// wire.ErrTooLarge or, for any request that may have run, wire.ErrUnknown. It is nil for an error that the other side answered
+// with.
 func Fate(err error) error {
 	var large *actor.TooLarge
 	var remote *actor.RemoteFailure
@@ -139,15 +139,15 @@ func Told(b []byte, err error) ([]byte, error) {
 	if err == nil {
 		return b, nil
 	}
-	if fate := Fate(err); fate != nil {
-		return nil, fmt.Errorf("%w: %w", fate, err)
+	if cause := Fate(err); cause != nil {
+		return nil, fmt.Errorf("%w: %w", cause, err)
 	}
 
 	return nil, err
 }
 
-// AskStatus asks the coordinator at addr how far an attempt is. An error does not say that nobody is there: the
-// connection may be lost.
+// AskStatus asks the coordinator at addr for the status of an attempt. An error does not prove that the coordinator is gone,
+// because the connection may have been lost.
 func AskStatus(ctx context.Context, node *actor.Node, addr string, a commit.Attempt) (Notice, error) {
 	b, err := Told(node.Request(ctx, addr, ServiceStatus, Notice{Kind: NoticeRunning, Attempt: a}.Append(nil)))
 	if err != nil {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TimeLimit is a context like that of [context.WithDeadlineCause], but starts its timer only when somebody calls Done.
-// Queued one-way calls (batch.go), the tries of background work and HTTP calls run a grain's method under it. Most
-// such methods never wait, and a timer would cost more than they do. Its maker must call Cancel.
+// TimeLimit is a context like that of [context.WithDeadlineCause], but starts its timer only when somebody calls Done. Queued
+// one-way calls (oneway_batch.go), the attempts of background work and HTTP calls run a grain's method under it. Most such methods never
+// wait, and a timer would cost more than they do. Its creator must call Cancel.
 //
 // If nobody has called Done or Err between Cancel and the deadline, Err may report the deadline and not the cancellation.
 type TimeLimit struct {
@@ -16,8 +16,8 @@ type TimeLimit struct {
 	At     time.Time
 	Cause  error // may be nil
 
-	over  atomic.Bool
-	timed atomic.Pointer[timedContext]
+	cancelled atomic.Bool
+	timed     atomic.Pointer[timedContext]
 }
 
 type timedContext struct {
@@ -31,9 +31,9 @@ func (l *TimeLimit) withTimer() context.Context {
 		t := &timedContext{}
 		t.Context, t.cancel = context.WithDeadlineCause(l.Parent, l.At, l.Cause)
 
-		// The loser of a race cancels its own context. Cancel sets over and then reads timed, and this does the reverse, so
+		// The loser of a race cancels its own context. Cancel sets cancelled and then reads timed, and this does the reverse, so
 		// one of the two cancels the winner's.
-		if !l.timed.CompareAndSwap(nil, t) || l.over.Load() {
+		if !l.timed.CompareAndSwap(nil, t) || l.cancelled.Load() {
 			t.cancel()
 		}
 	}
@@ -43,7 +43,7 @@ func (l *TimeLimit) withTimer() context.Context {
 
 // Cancel ends the context.
 func (l *TimeLimit) Cancel() {
-	l.over.Store(true)
+	l.cancelled.Store(true)
 	if t := l.timed.Load(); t != nil {
 		t.cancel()
 	}
@@ -62,7 +62,7 @@ func (l *TimeLimit) Done() <-chan struct{} { return l.withTimer().Done() }
 
 // Err implements context.Context.
 func (l *TimeLimit) Err() error {
-	if l.timed.Load() == nil && !l.over.Load() && l.Parent.Err() == nil && time.Until(l.At) > 0 {
+	if l.timed.Load() == nil && !l.cancelled.Load() && l.Parent.Err() == nil && time.Until(l.At) > 0 {
 		return nil
 	}
 	return l.withTimer().Err()

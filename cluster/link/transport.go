@@ -8,11 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Transport carries messages for hosts that know no package actor: requests to one service,
-// notifications to the same or another. Its errors are package wire's.
+// Transport carries messages for hosts that do not import package actor. It sends requests to one service, and notifications to
+// the same service or another. It returns the errors of package wire.
 type Transport struct {
-	Peers    Peers         // of the requests' service
-	Notified actor.Service // 0: the same
+	Peers    Peers         // for the service that receives requests
+	Notified actor.Service // the service that receives notifications; 0 means the same service
 }
 
 func (t Transport) notified() actor.Service {

@@ -2,12 +2,12 @@
 // and serve the silo's Handler.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Each silo describes itself with [Figures]. A [Watcher] on the silo that serves the page asks all members for theirs,
-// once a second while somebody looks. It makes a [Snapshot] of them: rates, links, and the problems in plain sentences.
+// Each silo describes itself with [Figures]. A [Watcher] on the silo that serves the page asks all members for their figures,
+// once per second while a page is open. It builds a [Snapshot] from them: rates, links, and the problems in plain sentences.
 // [Handler] serves the page, which draws snapshots. [Guard] decides who may see it.
 //
-// The page finds one-way links by probes, and by counts of what arrives. Silos probe only while a page is open, with a
-// request that every build answers.
+// The page finds one-way links by probes, and by counts of the messages that arrive. Silos probe only while a page is open, with
+// a request that every build answers.
 //
 // For each request of the page, [Watcher.Look] runs a round (watcher.go), builds a snapshot from the answers (snapshot.go), and
 // adds the problems (problems.go). values.go serves what is stored under a key. The other views get their data from

@@ -7,28 +7,28 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
-// Figures are what a silo says of itself. Counters count from the start of its incarnation, and times are in seconds. Silos
-// send them to each other as JSON, so the names are part of the protocol: add fields, and rename none.
+// Figures are the metrics that a silo reports about itself. Counters count from the start of its incarnation, and times are in
+// seconds. Silos send them to each other as JSON, so the names are part of the protocol: fields may be added but never renamed.
 type Figures struct {
 	Run   uint64  `json:"run,string"` // its incarnation
 	Clock float64 `json:"clock"`      // monotonic; only differences within one incarnation have a meaning
 
 	Leased      bool `json:"leased"`
-	Leads       bool `json:"leads,omitempty"` // the membership log
+	Leads       bool `json:"leads,omitempty"` // it leads the membership log
 	LeadsLedger bool `json:"leads_ledger,omitempty"`
 	KnowsLeader bool `json:"knows_leader"` // it knows the leader of the membership log
 	KnowsLedger bool `json:"knows_ledger"` // it knows the leader of the ledger
 
 	Grains    int     `json:"grains"`
-	Waiting   int     `json:"waiting"` // calls, for their turn
+	Waiting   int     `json:"waiting"` // calls that wait for their turn
 	Variables int     `json:"variables"`
 	DiskFull  float64 `json:"disk_full,omitempty"` // from 0 to 1
-	// BackupAge is that of the newest scheduled backup. Only the silo that takes them has it.
+	// BackupAge is the age of the newest scheduled backup. Only the silo that takes the backups reports it.
 	BackupAge *float64 `json:"backup_age,omitempty"`
 
 	Calls     uint64 `json:"calls"`
-	Refused   uint64 `json:"refused"`   // calls, because of overload
-	Committed uint64 `json:"committed"` // atomic blocks, like the next three
+	Refused   uint64 `json:"refused"`   // calls that were refused because of overload
+	Committed uint64 `json:"committed"` // transactions, like the next three
 	Aborted   uint64 `json:"aborted"`
 	Unknown   uint64 `json:"unknown"` // in doubt
 	Retries   uint64 `json:"retries"`
@@ -36,10 +36,10 @@ type Figures struct {
 	Longest *Turn           `json:"longest,omitempty"`
 	Hot     []HotGrain      `json:"hot,omitempty"`
 	Peers   map[string]Peer `json:"peers,omitempty"`   // by id
-	Outputs []Output        `json:"outputs,omitempty"` // those in trouble first
+	Outputs []Output        `json:"outputs,omitempty"` // unhealthy outputs first
 
 	Troubles []trouble.Trouble `json:"troubles,omitempty"`
-	Region   *trouble.Region   `json:"region,omitempty"` // only the leader of the ledger knows how the links stand
+	Region   *trouble.Region   `json:"region,omitempty"` // only the leader of the ledger knows the state of the links
 
 	Relocations []Relocation `json:"relocations,omitempty"` // by kind
 }
@@ -58,7 +58,7 @@ type Grain struct {
 	KeyHidden bool   `json:"key_hidden,omitempty"`
 }
 
-// Turn is a call that runs.
+// Turn is a running call.
 type Turn struct {
 	Grain
 	Method  string  `json:"method"`
@@ -72,9 +72,9 @@ type HotGrain struct {
 	Silo  string  `json:"silo,omitempty"` // in a Snapshot
 }
 
-// Peer is what a silo knows of another. While a page is open, silos probe each other once a second.
+// Peer is what a silo knows of another. While a page is open, silos probe each other once per second.
 type Peer struct {
-	// Messages and Bytes have arrived from the peer. They begin anew when all connections with it have ended.
+	// Messages and Bytes have arrived from the peer. The counts are reset when all connections with it have ended.
 	Messages uint64 `json:"messages,omitempty"`
 	Bytes    uint64 `json:"bytes,omitempty"`
 
@@ -82,9 +82,9 @@ type Peer struct {
 	Unanswered float64 `json:"unanswered,omitempty"` // since the first probe that followed the last answer
 	Quiet      int     `json:"quiet,omitempty"`      // rounds of probes in a row in which nothing has arrived from the peer
 
-	Pending        int     `json:"pending,omitempty"`        // changes of variables that the peer has not acknowledged
+	Pending        int     `json:"pending,omitempty"`        // changes to variables that the peer has not acknowledged
 	Unacknowledged float64 `json:"unacknowledged,omitempty"` // for how long it has acknowledged none of them
-	Differing      int     `json:"differing,omitempty"`      // variables that differ from the peer's, or may
+	Differing      int     `json:"differing,omitempty"`      // variables that differ from the peer's, or may differ
 }
 
 // Output is a source or an operator of a dataflow graph, as one silo sees it: the silo runs it, follows it, or both.
@@ -93,10 +93,10 @@ type Output struct {
 	Operator string  `json:"operator,omitempty"` // its kind; empty unless it runs on this silo
 	Elements uint64  `json:"elements,omitempty"` // that its followers on this silo have received
 	Lag      float64 `json:"lag,omitempty"`      // since those followers were last known to be up to date
-	Delay    float64 `json:"delay,omitempty"`    // of changes that wait for them
-	Cut      bool    `json:"cut,omitempty"`      // the followers do not reach it
+	Delay    float64 `json:"delay,omitempty"`    // the age of the changes that are queued for those followers
+	Cut      bool    `json:"cut,omitempty"`      // the followers cannot reach it
 	Failed   bool    `json:"failed,omitempty"`
-	Failure  string  `json:"failure,omitempty"` // why; it may quote an element, so it is hidden like keys
+	Failure  string  `json:"failure,omitempty"` // why it failed; it may quote an element, so it is hidden like keys
 }
 
 // Encode returns the figures in at most limit bytes, if leaving out outputs and peers can achieve that.

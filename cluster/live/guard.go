@@ -9,22 +9,22 @@ import (
 	"strings"
 )
 
-// Guard says who may see the page. The zero value lets nobody in.
+// Guard decides who may see the page. The zero value admits nobody.
 type Guard struct {
-	// Loopback lets in browsers on this machine.
+	// Loopback admits browsers on this machine.
 	Loopback bool
-	// Operator, if set, lets in the administrators whose certificates it accepts. The chain has not been verified.
+	// Operator, if set, admits the administrators whose certificates it accepts. The chain has not been verified.
 	Operator func(chain []*x509.Certificate) error
-	// Everybody lets in all requests but those of other sites. It is for a caller that has authenticated them.
+	// Everybody admits all requests except cross-site requests. It is for a caller that has authenticated them.
 	Everybody bool
 }
 
-// check says why a request is refused.
+// check returns an error if a request is refused.
 func (g Guard) check(r *http.Request) error {
-	// A page of any site can make a browser show its certificate, or reach a loopback address. So a request from another site
-	// passes only if it is a navigation, as by a link.
-	link := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
-	if site := r.Header.Get("Sec-Fetch-Site"); (site == "cross-site" || site == "same-site") && !link {
+	// A page of any site can make a browser present its certificate, or reach a loopback address. So a request from another site
+	// passes only if it is a navigation, such as a click on a link.
+	isNavigation := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	if site := r.Header.Get("Sec-Fetch-Site"); (site == "cross-site" || site == "same-site") && !isNavigation {
 		return errors.New("a page of another site has made this request")
 	}
 	if g.Everybody {
@@ -33,7 +33,7 @@ func (g Guard) check(r *http.Request) error {
 
 	refusal := errors.New("the page is open to nobody")
 	if g.Loopback {
-		refusal = local(r)
+		refusal = checkLocal(r)
 		if refusal == nil {
 			return nil
 		}
@@ -51,12 +51,12 @@ func (g Guard) check(r *http.Request) error {
 	return errNoCertificate
 }
 
-var errNoCertificate = errors.New("no operator's certificate was shown: use HTTPS with one, at a server that asks for it (tls.Config.ClientAuth)")
+var errNoCertificate = errors.New("no administrator's certificate was shown: use HTTPS with one, at a server that asks for it (tls.Config.ClientAuth)")
 
-// local returns nil if a request comes from this machine, through no proxy, and names a loopback host. Otherwise it says why
-// not.
-func local(r *http.Request) error {
-	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
+// checkLocal returns nil if a request comes from this machine, through no proxy, and names a loopback host. Otherwise it returns
+// the reason.
+func checkLocal(r *http.Request) error {
+	if remote, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !remote.Addr().IsLoopback() {
 		return errors.New("the request comes from another machine: use a tunnel (ssh -L, kubectl port-forward), or an administrator's certificate")
 	}
 

@@ -10,8 +10,8 @@ import (
 //go:embed page
 var page embed.FS
 
-// policy keeps the page from loading or sending anything elsewhere, and from running any script but its own.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data: blob:; base-uri 'none'; " +
+// contentSecurityPolicy keeps the page from loading or sending anything elsewhere, and from running any script but its own.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data: blob:; base-uri 'none'; " +
 	"form-action 'none'; frame-ancestors 'none'"
 
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
@@ -20,32 +20,33 @@ var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", "
 // parts by relative addresses, so it also works behind http.StripPrefix.
 func Handler(g Guard, look func() *Snapshot) http.Handler { return HandlerWith(g, look, nil) }
 
-// HandlerWith is [Handler] that also serves stored values at /live/values.json, unless those are nil.
+// HandlerWith is like [Handler], and also serves stored values at /live/values.json, unless values is nil.
 func HandlerWith(g Guard, look func() *Snapshot, values Values) http.Handler {
 	return Dashboard(g, look, values, http.NotFoundHandler())
 }
 
-// Dashboard is [HandlerWith] for a page with all its views. They get their data from api, which gets the paths below /live/api.
+// Dashboard is like [HandlerWith], for a page with all its views. The views get their data from api, which serves the paths below
+// /live/api.
 func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) http.Handler {
-	paths := http.NewServeMux()
+	mux := http.NewServeMux()
 	api = http.NewCrossOriginProtection().Handler(http.StripPrefix("/live/api", api))
-	paths.Handle("GET /live/api/", api)
-	paths.Handle("POST /live/api/", api)
-	paths.HandleFunc("GET /live/values.html", func(w http.ResponseWriter, _ *http.Request) { // the address in earlier releases
+	mux.Handle("GET /live/api/", api)
+	mux.Handle("POST /live/api/", api)
+	mux.HandleFunc("GET /live/values.html", func(w http.ResponseWriter, _ *http.Request) { // the address in earlier releases
 		w.Header().Set("Location", "./#/data")
 		w.WriteHeader(http.StatusFound)
 	})
 
-	paths.HandleFunc("GET /live/values.json", func(w http.ResponseWriter, r *http.Request) { serveValues(w, r, values) })
-	paths.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /live/values.json", func(w http.ResponseWriter, r *http.Request) { serveValues(w, r, values) })
+	mux.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "live/")
 		w.WriteHeader(http.StatusFound)
 	})
 
-	paths.HandleFunc("GET /live/{$}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, "index.html") })
-	paths.HandleFunc("GET /live/{file}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, r.PathValue("file")) })
+	mux.HandleFunc("GET /live/{$}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, "index.html") })
+	mux.HandleFunc("GET /live/{file}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, r.PathValue("file")) })
 
-	paths.HandleFunc("GET /live/state.json", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /live/state.json", func(w http.ResponseWriter, _ *http.Request) {
 		b, err := json.Marshal(look())
 		if err != nil {
 			http.Error(w, "the figures of a silo are out of range: "+err.Error(), http.StatusInternalServerError)
@@ -63,13 +64,13 @@ func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) 
 			return
 		}
 
-		paths.ServeHTTP(w, r)
+		mux.ServeHTTP(w, r)
 	})
 }
 
 func setHeaders(w http.ResponseWriter) {
 	for name, value := range map[string]string{
-		"Content-Security-Policy": policy, "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
+		"Content-Security-Policy": contentSecurityPolicy, "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
 		"Cross-Origin-Resource-Policy": "same-origin", "Referrer-Policy": "no-referrer",
 	} {
 		w.Header().Set(name, value)

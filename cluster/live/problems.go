@@ -14,14 +14,14 @@ import (
 // and flows are filled in. Each check adds sentences with advice, and names only a few silos or flows, so that one fault in
 // a large cluster stays readable.
 
-// Severity says how soon somebody must act.
+// Severity indicates how soon somebody must act.
 type Severity string
 
 // The severities.
 const (
 	Critical Severity = "critical" // calls fail, or will with one more fault
 	Warning  Severity = "warning"  // something is late or near a limit
-	Note     Severity = "note"     // the page lacks something
+	Note     Severity = "note"     // the page lacks some information
 )
 
 // Problem is one thing that is wrong.
@@ -36,19 +36,19 @@ type Problem struct {
 }
 
 const (
-	mostNamed        = 3 // how many items of a list are named; the others are counted
-	troublesNamed    = 10
-	stuckAfter       = 10.0 // seconds of one turn
-	divergedLong     = 5.0  // seconds
-	diskFull         = 0.95
-	contendedRetries = 5 // retries a second; fewer are no contention
+	maxNamed          = 3 // how many items of a list are named; the others are only counted
+	maxWarningsShown  = 10
+	stuckAfter        = 10.0 // seconds that one turn may run
+	divergedWarnAfter = 5.0  // seconds
+	diskFull          = 0.95
+	contendedRetries  = 5 // retries per second; fewer do not count as contention
 )
 
 // snapshotWithoutCluster is the snapshot of a silo that belongs to no cluster now.
-func snapshotWithoutCluster(at time.Time, why error) *Snapshot {
+func snapshotWithoutCluster(at time.Time, cause error) *Snapshot {
 	s := emptySnapshot(at)
 	s.Settled = true
-	s.addProblem(Critical, nil, "Open the page of another silo.", "This silo cannot show the cluster: %v.", why)
+	s.addProblem(Critical, nil, "Open the page of another silo.", "This silo cannot show the cluster: %v.", cause)
 	return s
 }
 
@@ -64,12 +64,12 @@ func (s *Snapshot) findProblems() {
 
 	s.checkMembers()
 	s.checkLinks()
-	s.checkFlows(s.checkTroubles())
+	s.checkFlows(s.checkWarnings())
 	s.checkVariables()
 	s.checkLoad()
 
 	if old := s.addrsWhere(func(x *Silo) bool { return x.Condition == OlderBuild }); len(old) > 0 {
-		s.addProblem(Note, old, "The totals exclude those silos.", "%s an older build, which sends no figures.", subject(old, "runs", "run"))
+		s.addProblem(Note, old, "The totals exclude those silos.", "%s an older build, which sends no figures.", formatSubject(old, "runs", "run"))
 	}
 
 	order := []Severity{Critical, Warning, Note}
@@ -79,9 +79,9 @@ func (s *Snapshot) findProblems() {
 }
 
 // addrsWhere returns the addresses of the silos for which a condition holds.
-func (s *Snapshot) addrsWhere(which func(*Silo) bool) (addrs []string) {
+func (s *Snapshot) addrsWhere(match func(*Silo) bool) (addrs []string) {
 	for i := range s.Silos {
-		if which(&s.Silos[i]) {
+		if match(&s.Silos[i]) {
 			addrs = append(addrs, s.Silos[i].Addr)
 		}
 	}
@@ -89,13 +89,13 @@ func (s *Snapshot) addrsWhere(which func(*Silo) bool) (addrs []string) {
 	return addrs
 }
 
-// addrsWithFigures is addrsWhere among the silos that have current figures.
-func (s *Snapshot) addrsWithFigures(which func(*Silo) bool) []string {
-	return s.addrsWhere(func(x *Silo) bool { return x.figures != nil && which(x) })
+// addrsWithFigures is like addrsWhere, but considers only the silos that have current figures.
+func (s *Snapshot) addrsWithFigures(match func(*Silo) bool) []string {
+	return s.addrsWhere(func(x *Silo) bool { return x.figures != nil && match(x) })
 }
 
-// checkMajority reports a missing majority, or a log without a leader. stopped says that no silo can renew its lease, so
-// that missing leases need no problem of their own.
+// checkMajority reports a missing majority, or a log without a leader. stopped is true if no silo can renew its lease, so that
+// missing leases need no separate problem.
 func (s *Snapshot) checkMajority() (stopped bool) {
 	all := s.addrsWithFigures(func(*Silo) bool { return true })
 	if len(all) == 0 {
@@ -107,19 +107,19 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 		return x.Voter && (x.Condition == Silent || x.Condition == Down || x.Condition == Absent)
 	})
 	leased := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.Leased })) > 0
-	led := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
-	const logs = "An election takes a few seconds. If this persists, check that the silos can reach each other's Raft port, " +
+	hasLeader := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
+	const advice = "An election takes a few seconds. If this persists, check that the silos can reach each other's Raft port, " +
 		"which is their listening port plus one."
 	switch {
-	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !led):
+	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !hasLeader):
 		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
 			"No majority: this silo reaches %d of %d voting silos. Calls and transactions are refused on this side.", voters-len(missing), voters)
 		return true
-	case !led:
-		s.addProblem(Critical, nil, logs, "The membership log has no leader, so no silo can renew its lease.")
+	case !hasLeader:
+		s.addProblem(Critical, nil, advice, "The membership log has no leader, so no silo can renew its lease.")
 		return true
 	case len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLedger })) == 0:
-		s.addProblem(Critical, nil, logs, "The ledger has no leader, so no transaction commits and no state is saved.")
+		s.addProblem(Critical, nil, advice, "The ledger has no leader, so no transaction commits and no state is saved.")
 	}
 
 	return false
@@ -128,25 +128,25 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 func (s *Snapshot) checkLeases() {
 	if cut := s.addrsWhere(func(x *Silo) bool { return x.Condition == NoLease }); len(cut) > 0 {
 		s.addProblem(Critical, cut, "Without a lease a silo serves no grains. Check both of its ports, and whether its process stalls.",
-			"%s cut off from the majority.", subject(cut, "is", "are"))
+			"%s cut off from the majority.", formatSubject(cut, "is", "are"))
 	}
 }
 
 func (s *Snapshot) checkMembers() {
 	const down = "A silo counts as down when it crashes, stops or is unreachable. Restart it, or remove it permanently with siloctl remove."
 	if voters := s.addrsWhere(func(x *Silo) bool { return x.Condition == Down && x.Voter }); len(voters) > 0 {
-		s.addProblem(Critical, voters, "The cluster is missing a voter. "+down, "%s down.", subject(voters, "is", "are"))
+		s.addProblem(Critical, voters, "The cluster is missing a voter. "+down, "%s down.", formatSubject(voters, "is", "are"))
 	}
 	if others := s.addrsWhere(func(x *Silo) bool { return x.Condition == Down && !x.Voter }); len(others) > 0 {
-		s.addProblem(Warning, others, down, "%s down.", subject(others, "is", "are"))
+		s.addProblem(Warning, others, down, "%s down.", formatSubject(others, "is", "are"))
 	}
 	if absent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Absent }); len(absent) > 0 {
 		s.addProblem(Warning, absent, "That is normal while a silo starts. If it persists, check its log and the leader's log.",
-			"%s not joined yet.", subject(absent, "has", "have"))
+			"%s not joined yet.", formatSubject(absent, "has", "have"))
 	}
 	if removed := s.addrsWhere(func(x *Silo) bool { return x.Condition == Removed }); len(removed) > 0 {
 		s.addProblem(Critical, removed, "A removed silo rejoins automatically. If it does not, check its link to the silo that leads the membership log.",
-			"%s running, but removed from the cluster.", subject(removed, "is", "are"))
+			"%s running, but removed from the cluster.", formatSubject(removed, "is", "are"))
 	}
 
 	silent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Silent })
@@ -159,38 +159,38 @@ func (s *Snapshot) checkMembers() {
 		advice += fmt.Sprintf(" Last error from %s: %.200v.", first.Addr, first.watched.failure)
 	}
 
-	s.addProblem(Critical, silent, advice, "%s not answer.", subject(silent, "does", "do"))
+	s.addProblem(Critical, silent, advice, "%s not answer.", formatSubject(silent, "does", "do"))
 }
 
-// checkLinks blames the silo with the most faulty links first, so that one cause gives one sentence.
+// checkLinks blames the silo with the most faulty links first, so that one cause yields one problem.
 func (s *Snapshot) checkLinks() {
-	left := slices.DeleteFunc(slices.Clone(s.Links), func(l Link) bool { return l.Fault == "" })
-	for said := 0; len(left) > 0; said++ {
-		if said == mostNamed {
-			s.addProblem(Critical, nil, "The graph shows them in red.", "%s faulty too.", count(len(left), "more link is", "more links are"))
+	remaining := slices.DeleteFunc(slices.Clone(s.Links), func(l Link) bool { return l.Fault == "" })
+	for reported := 0; len(remaining) > 0; reported++ {
+		if reported == maxNamed {
+			s.addProblem(Critical, nil, "The graph shows them in red.", "%s faulty too.", formatCount(len(remaining), "more link is", "more links are"))
 			return
 		}
 
 		faults := make([]int, len(s.Silos))
-		for _, l := range left {
+		for _, l := range remaining {
 			faults[l.From]++
 			faults[l.To]++
 		}
 
 		worst := slices.Index(faults, slices.Max(faults))
 
-		// The other ends of the worst silo's faulty links: cut both ways, not reached by it, and not heard by it.
-		var broken, mute, deaf []string
-		left = slices.DeleteFunc(left, func(l Link) bool {
+		// The other ends of the worst silo's faulty links, by the direction that fails.
+		var broken, cannotSendTo, cannotReceiveFrom []string
+		remaining = slices.DeleteFunc(remaining, func(l Link) bool {
 			switch {
 			case l.From != worst && l.To != worst:
 				return false
 			case l.Fault == Broken:
 				broken = append(broken, s.Silos[l.From+l.To-worst].Addr)
 			case l.From == worst:
-				mute = append(mute, s.Silos[l.To].Addr)
+				cannotSendTo = append(cannotSendTo, s.Silos[l.To].Addr)
 			default:
-				deaf = append(deaf, s.Silos[l.From].Addr)
+				cannotReceiveFrom = append(cannotReceiveFrom, s.Silos[l.From].Addr)
 			}
 
 			return true
@@ -199,21 +199,21 @@ func (s *Snapshot) checkLinks() {
 		const advice = "Calls between them fail. Check firewalls and routes: each silo must be able to connect to each other one."
 		const oneWay = "One-way link: messages from %s do not reach %s. The other direction works."
 		self := s.Silos[worst].Addr
-		if len(mute) > 0 {
-			s.addProblem(Critical, append([]string{self}, mute...), advice, oneWay, self, list(mute))
+		if len(cannotSendTo) > 0 {
+			s.addProblem(Critical, append([]string{self}, cannotSendTo...), advice, oneWay, self, formatList(cannotSendTo))
 		}
-		if len(deaf) > 0 {
-			s.addProblem(Critical, append([]string{self}, deaf...), advice, oneWay, list(deaf), self)
+		if len(cannotReceiveFrom) > 0 {
+			s.addProblem(Critical, append([]string{self}, cannotReceiveFrom...), advice, oneWay, formatList(cannotReceiveFrom), self)
 		}
 		if len(broken) > 0 {
-			s.addProblem(Critical, append([]string{self}, broken...), advice, "Broken link: %s gets no answers from %s.", self, list(broken))
+			s.addProblem(Critical, append([]string{self}, broken...), advice, "Broken link: %s gets no answers from %s.", self, formatList(broken))
 		}
 	}
 }
 
-// checkTroubles reports the background work that fails. It returns the troubles of failed flows instead, by name, so that
-// checkFlows reports each such flow once.
-func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
+// checkWarnings reports the health warnings of background work. It does not report the warnings of failed flows, but returns them
+// by name, so that checkFlows reports each such flow once.
+func (s *Snapshot) checkWarnings() (flowWarnings map[string]trouble.Trouble) {
 	var all []trouble.Trouble
 	for _, x := range s.Silos {
 		if x.figures != nil {
@@ -221,14 +221,14 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 		}
 	}
 
-	ofFlows = map[string]trouble.Trouble{}
-	said := 0
+	flowWarnings = map[string]trouble.Trouble{}
+	reported := 0
 	for _, t := range trouble.Merge(all) {
-		_, taken := ofFlows[t.Name]
+		_, taken := flowWarnings[t.Name]
 		failed := t.Area == "view" && slices.ContainsFunc(s.Flows, func(f Flow) bool { return f.Name == t.Name && f.State == Failed })
 		switch {
 		case failed && !taken:
-			ofFlows[t.Name] = t
+			flowWarnings[t.Name] = t
 		case t.Area == trouble.AreaNetwork: // the page's own probes have usually found the fault already
 			named := func(p Problem) bool { return slices.Contains(p.Silos, t.Unreached()) }
 			if !slices.ContainsFunc(s.Problems, named) {
@@ -237,23 +237,23 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 		case t.Area == "provider" && (t.Name == "states" || t.Name == "streams"): // all of the storage, not one kind
 			s.addProblem(Critical, t.Silos, t.Advice(), "Health warning for %s.", t.Headline())
 		default:
-			said++
-			if said <= troublesNamed {
+			reported++
+			if reported <= maxWarningsShown {
 				text := fmt.Sprintf("Health warning for %s.", t.Headline())
 				s.Problems = append(s.Problems, Problem{Severity: Warning, Text: text, Advice: t.Advice(), Silos: t.Silos, Area: t.Area, Name: t.Name})
 			}
 		}
 	}
 
-	if said > troublesNamed {
+	if reported > maxWarningsShown {
 		s.addProblem(Warning, nil, "The command siloctl status lists them.", "%s not shown.",
-			count(said-troublesNamed, "more health warning is", "more health warnings are"))
+			formatCount(reported-maxWarningsShown, "more health warning is", "more health warnings are"))
 	}
 
-	return ofFlows
+	return flowWarnings
 }
 
-func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
+func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 	var late, where []string
 	lag := 0.0
 	failed := 0
@@ -261,12 +261,12 @@ func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
 		switch f.State {
 		case Failed:
 			failed++
-			if failed <= mostNamed {
+			if failed <= maxNamed {
 				advice := cmp.Or(f.Failure, "The silo's log has the reason.")
-				if t, known := troubles[f.Name]; known {
+				if t, known := flowWarnings[f.Name]; known {
 					advice = fmt.Sprintf("It has been failing for %v. %s. %s", t.Age().Round(time.Second), t.Next, advice)
 				}
-				s.addProblem(Critical, f.Where, advice, "The flow %s has failed on %s.", f.Name, list(f.Where))
+				s.addProblem(Critical, f.Where, advice, "The flow %s has failed on %s.", f.Name, formatList(f.Where))
 			}
 		case CutOff, Lagging:
 			late = append(late, f.Name)
@@ -275,8 +275,8 @@ func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
 		}
 	}
 
-	if failed > mostNamed {
-		s.addProblem(Critical, nil, "The table of flows lists them.", "%s failed too.", count(failed-mostNamed, "more flow has", "more flows have"))
+	if failed > maxNamed {
+		s.addProblem(Critical, nil, "The table of flows lists them.", "%s failed too.", formatCount(failed-maxNamed, "more flow has", "more flows have"))
 	}
 
 	if len(late) == 0 {
@@ -289,11 +289,11 @@ func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
 		format = "The flows %s lag by up to %.0f s on %s."
 	}
 
-	s.addProblem(Warning, where, "Views there are stale. If no link is faulty, an operator is too slow.", format, list(late), lag, list(where))
+	s.addProblem(Warning, where, "Views there are stale. If no link is faulty, an operator is too slow.", format, formatList(late), lag, formatList(where))
 }
 
 func (s *Snapshot) checkVariables() {
-	long := slices.DeleteFunc(slices.Clone(s.Diverged), func(d Divergence) bool { return d.Seconds < divergedLong })
+	long := slices.DeleteFunc(slices.Clone(s.Diverged), func(d Divergence) bool { return d.Seconds < divergedWarnAfter })
 	if len(long) == 0 {
 		return
 	}
@@ -301,7 +301,7 @@ func (s *Snapshot) checkVariables() {
 	d := long[0]
 	more := ""
 	if len(long) > 1 {
-		more = fmt.Sprintf(" %s too.", count(len(long)-1, "more replica lags", "more replicas lag"))
+		more = fmt.Sprintf(" %s too.", formatCount(len(long)-1, "more replica lags", "more replicas lag"))
 	}
 
 	s.addProblem(Warning, []string{d.From, d.To}, "Reads there may be stale. Replicas converge once they reach each other.",
@@ -311,34 +311,34 @@ func (s *Snapshot) checkVariables() {
 func (s *Snapshot) checkLoad() {
 	if full := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Refused > 0 }); len(full) > 0 {
 		s.addProblem(Critical, full, "Look at the hot grains: one grain runs one call at a time.",
-			"%s overloaded: %s calls per second are refused.", subject(full, "is", "are"), number(s.Total.Refused))
+			"%s overloaded: %s calls per second are refused.", formatSubject(full, "is", "are"), formatNumber(s.Total.Refused))
 	}
 
 	if stuck := s.addrsWithFigures(func(x *Silo) bool { return x.figures.Longest != nil && x.figures.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
 		var t Turn
-		at := ""
+		addr := ""
 		for _, x := range s.Silos {
 			if x.figures != nil && x.figures.Longest != nil && x.figures.Longest.Seconds > t.Seconds {
 				t = *x.figures.Longest
-				at = x.Addr
+				addr = x.Addr
 			}
 		}
 
 		s.addProblem(Warning, stuck, "Other calls to that grain are waiting. The command siloctl grains lists the longest calls.",
-			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, at)
+			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, addr)
 	}
 
-	if unsure := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(unsure) > 0 {
-		s.addProblem(Warning, unsure, "They may have committed. Their callers must look up the outcome.",
-			"%s transactions per second have an unknown outcome.", number(s.Total.Unknown))
+	if inDoubt := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(inDoubt) > 0 {
+		s.addProblem(Warning, inDoubt, "They may have committed. Their callers must look up the outcome.",
+			"%s transactions per second have an unknown outcome.", formatNumber(s.Total.Unknown))
 	}
 	if t := s.Total; t.Retries >= contendedRetries && t.Retries > t.Committed {
 		s.addProblem(Warning, nil, "Look at the hot grains: transactions that use the same grains conflict with each other.",
-			"Transactions contend: there are %s retries and %s commits per second.", number(t.Retries), number(t.Committed))
+			"Transactions contend: there are %s retries and %s commits per second.", formatNumber(t.Retries), formatNumber(t.Committed))
 	}
 	if full := s.addrsWithFigures(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {
 		s.addProblem(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.",
-			"%s less than 5 %% of the disk left.", subject(full, "has", "have"))
+			"%s less than 5 %% of the disk left.", formatSubject(full, "has", "have"))
 	}
 }
 
@@ -349,34 +349,34 @@ func (g Grain) String() string {
 	return g.Kind + "/" + g.Key
 }
 
-// subject returns "Silo a is" or "Silos a and b are".
-func subject(silos []string, one, many string) string {
+// formatSubject returns "Silo a is" or "Silos a and b are".
+func formatSubject(silos []string, singular, plural string) string {
 	if len(silos) == 1 {
-		return "Silo " + silos[0] + " " + one
+		return "Silo " + silos[0] + " " + singular
 	}
-	return "Silos " + list(silos) + " " + many
+	return "Silos " + formatList(silos) + " " + plural
 }
 
-// list returns "a", "a and b" or "a, b, c and 7 more".
-func list(names []string) string {
+// formatList returns "a", "a and b" or "a, b, c and 7 more".
+func formatList(names []string) string {
 	switch n := len(names); {
 	case n <= 1:
 		return strings.Join(names, "")
-	case n <= mostNamed+1:
+	case n <= maxNamed+1:
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	}
 
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:mostNamed], ", "), len(names)-mostNamed)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
 }
 
-func count(n int, one, many string) string {
+func formatCount(n int, singular, plural string) string {
 	if n == 1 {
-		return "1 " + one
+		return "1 " + singular
 	}
-	return fmt.Sprint(n, " ", many)
+	return fmt.Sprint(n, " ", plural)
 }
 
-func number(x float64) string {
+func formatNumber(x float64) string {
 	if x < 10 {
 		return fmt.Sprintf("%.1f", x)
 	}

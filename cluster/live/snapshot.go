@@ -10,14 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
-// This file has the Snapshot, which the page gets as state.json. At the end of each round, Watcher.Look calls snapshotOf
-// under the watcher's lock. That derives the condition and the rates of each silo from its samples, pairs what two silos say
-// of each other into links, and merges the outputs of all silos into flows. problems.go then adds the problems.
+// This file has the Snapshot, which the page gets as state.json. At the end of each round, Watcher.Look calls snapshotOf under
+// the watcher's lock. snapshotOf derives the condition and the rates of each silo from its samples, pairs what two silos report
+// about each other into links, and merges the outputs of all silos into flows. problems.go then adds the problems.
 
-// Snapshot is what the page shows at one moment. Rates are those of the last five seconds.
+// Snapshot is what the page shows at one moment. Rates cover the last five seconds.
 type Snapshot struct {
 	At time.Time `json:"at"`
-	// Settled is false in the first seconds of watching, when a problem may not have shown yet.
+	// Settled is false in the first seconds of watching, when a problem may not have appeared yet.
 	Settled  bool         `json:"settled"`
 	Problems []Problem    `json:"problems"` // the worst first
 	Total    Load         `json:"total"`    // of the silos that answer
@@ -28,13 +28,13 @@ type Snapshot struct {
 	Diverged []Divergence `json:"diverged"` // the longest first
 	// Region has the links from other regions, as cluster.RegionReport does. It is nil without any.
 	Region *trouble.Region `json:"region,omitempty"`
-	// BackupAge is that of the newest scheduled backup, in seconds. It is nil if no silo that answers has taken one.
+	// BackupAge is the age of the newest scheduled backup, in seconds. It is nil if no silo that answers has taken one.
 	BackupAge *float64 `json:"backup_age_s,omitempty"`
-	// Relocations are those that the leader of the membership log knows, or another silo if that does not answer.
+	// Relocations are those that the leader of the membership log knows, or another silo if the leader does not answer.
 	Relocations []Relocation `json:"relocations,omitempty"`
 }
 
-// Load is what silos do.
+// Load is the workload of one silo, or the sum over several.
 type Load struct {
 	Grains    int     `json:"grains"`
 	Waiting   int     `json:"waiting"`
@@ -54,7 +54,7 @@ func (l *Load) add(o Load) {
 	}
 }
 
-// Condition is how a silo is, in a word or two.
+// Condition is the status of a silo, in a word or two.
 type Condition string
 
 // The conditions.
@@ -62,10 +62,10 @@ const (
 	Serving    Condition = "serving"
 	Joining    Condition = "joining"
 	Leaving    Condition = "leaving"
-	Asked      Condition = "being asked" // it has not had its time to answer yet
+	Asked      Condition = "being asked" // it has been asked, and the timeout has not passed yet
 	OlderBuild Condition = "older build" // it answers, without figures
 	NoLease    Condition = "no lease"
-	Removed    Condition = "removed" // it answers, and is no member
+	Removed    Condition = "removed" // it answers, but is not a member
 	Silent     Condition = "no answer"
 	Down       Condition = "down"
 	Absent     Condition = "not joined"
@@ -79,12 +79,12 @@ type Silo struct {
 	LeadsLedger bool      `json:"leads_ledger,omitempty"`
 	Load        *Load     `json:"load,omitempty"` // nil without figures
 
-	watched *watched
+	watched *watchedSilo
 	figures *Figures // nil unless the silo answers with figures now
 }
 
-// answers says that the silo was reached.
-func (s *Silo) answers() bool { return s.figures != nil || s.Condition == OlderBuild }
+// hasAnswered reports whether the silo was reached.
+func (s *Silo) hasAnswered() bool { return s.figures != nil || s.Condition == OlderBuild }
 
 // LinkFault is what is wrong with a link.
 type LinkFault string
@@ -95,7 +95,7 @@ const (
 	OneWay LinkFault = "one-way" // what From sends does not arrive; what To sends does
 )
 
-// Link is what passes between two silos, apart from the Raft logs.
+// Link describes the traffic between two silos, excluding that of the Raft logs.
 type Link struct {
 	From      int       `json:"from"` // index in Snapshot.Silos
 	To        int       `json:"to"`
@@ -111,7 +111,7 @@ type Traffic struct {
 	Bytes    float64 `json:"bytes_per_s"`
 }
 
-// FlowState is how an output is.
+// FlowState is the health of an output.
 type FlowState string
 
 // The states of flows.
@@ -134,7 +134,7 @@ type Flow struct {
 	Failure  string    `json:"failure,omitempty"`
 }
 
-// Divergence is what one silo has of variables that another may lack.
+// Divergence describes the changes to variables that one silo has and another may lack.
 type Divergence struct {
 	From      string  `json:"from"`
 	To        string  `json:"to"`
@@ -144,51 +144,51 @@ type Divergence struct {
 }
 
 const (
-	hotShown      = 10
-	divergedAfter = 1.0 // seconds; changes that are younger are on their way
-	laggingAfter  = 3.0 // seconds
-	deafAfter     = 3   // rounds of probes in which nothing has arrived
-	settledAfter  = 4   // samples
+	maxHotGrains     = 10
+	divergedAfter    = 1.0 // seconds; younger changes are considered in transit
+	laggingAfter     = 3.0 // seconds
+	quietRoundsLimit = 3   // rounds of probes in which nothing has arrived
+	settledAfter     = 4   // samples
 )
 
 func emptySnapshot(at time.Time) *Snapshot {
 	return &Snapshot{At: at, Problems: []Problem{}, Silos: []Silo{}, Links: []Link{}, Flows: []Flow{}, Hot: []HotGrain{}, Diverged: []Divergence{}}
 }
 
-func snapshotOf(all []*watched, now time.Time) *Snapshot {
-	slices.SortFunc(all, func(a, b *watched) int {
+func snapshotOf(all []*watchedSilo, now time.Time) *Snapshot {
+	slices.SortFunc(all, func(a, b *watchedSilo) int {
 		return cmp.Or(cmp.Compare(len(a.Addr), len(b.Addr)), cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) // silo-9 before silo-10
 	})
 
 	s := emptySnapshot(now)
 	for _, w := range all {
-		one := siloOf(w, now)
-		s.Silos = append(s.Silos, one)
+		silo := siloOf(w, now)
+		s.Silos = append(s.Silos, silo)
 		s.Settled = s.Settled || len(w.samples) >= settledAfter
 
-		if one.figures == nil {
+		if silo.figures == nil {
 			continue
 		}
 
-		if r := one.figures.Region; r != nil && (s.Region == nil || one.LeadsLedger) {
+		if r := silo.figures.Region; r != nil && (s.Region == nil || silo.LeadsLedger) {
 			s.Region = r
 		}
-		if age := one.figures.BackupAge; age != nil && (s.BackupAge == nil || *age < *s.BackupAge) {
+		if age := silo.figures.BackupAge; age != nil && (s.BackupAge == nil || *age < *s.BackupAge) {
 			s.BackupAge = age
 		}
-		if s.Relocations == nil || one.Leads {
-			s.Relocations = one.figures.Relocations
+		if s.Relocations == nil || silo.Leads {
+			s.Relocations = silo.figures.Relocations
 		}
 
-		s.Total.add(*one.Load)
-		for _, h := range one.figures.Hot {
-			h.Silo = one.Addr
+		s.Total.add(*silo.Load)
+		for _, h := range silo.figures.Hot {
+			h.Silo = silo.Addr
 			s.Hot = append(s.Hot, h)
 		}
 	}
 
 	slices.SortStableFunc(s.Hot, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
-	s.Hot = s.Hot[:min(len(s.Hot), hotShown)]
+	s.Hot = s.Hot[:min(len(s.Hot), maxHotGrains)]
 	s.addLinks()
 	s.addFlows()
 	s.addDivergence(now)
@@ -198,18 +198,18 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 }
 
 // siloOf derives the condition of a member from its state in the membership and from its answers.
-func siloOf(w *watched, now time.Time) Silo {
+func siloOf(w *watchedSilo, now time.Time) Silo {
 	s, f := Silo{Member: w.Member, watched: w}, w.newest()
 	switch {
 	case w.State == StateAbsent:
 		s.Condition = Absent
-	case w.State == stateDead && (f == nil || f.Leased || !w.waiting.IsZero()):
+	case w.State == stateDead && (f == nil || f.Leased || !w.waitingSince.IsZero()):
 		s.Condition = Down
-	case w.silent(now) && w.State == stateJoining: // it answers once it has opened its logs
+	case w.isSilent(now) && w.State == stateJoining: // it answers once it has opened its logs
 		s.Condition = Joining
-	case w.silent(now):
+	case w.isSilent(now):
 		s.Condition = Silent
-	case w.answered.IsZero():
+	case w.answeredAt.IsZero():
 		s.Condition = Asked
 	case f == nil:
 		s.Condition = OlderBuild
@@ -246,7 +246,7 @@ func conditionOf(state string, f *Figures) Condition {
 	return Serving
 }
 
-// peer returns what a silo says of another.
+// peer returns what a silo reports about another silo.
 func (s *Silo) peer(o *Silo) (p Peer, known bool) {
 	if s.figures != nil {
 		p, known = s.figures.Peers[o.ID]
@@ -254,8 +254,8 @@ func (s *Silo) peer(o *Silo) (p Peer, known bool) {
 	return p, known
 }
 
-// arriving returns the traffic from another silo.
-func (s *Silo) arriving(from *Silo) Traffic {
+// trafficFrom returns the traffic from another silo.
+func (s *Silo) trafficFrom(from *Silo) Traffic {
 	if s.figures == nil {
 		return Traffic{}
 	}
@@ -273,22 +273,22 @@ func (s *Snapshot) addLinks() {
 	for i := range s.Silos {
 		for j := i + 1; j < len(s.Silos); j++ {
 			a, b := &s.Silos[i], &s.Silos[j]
-			ab, told := a.peer(b)
-			ba, toldBack := b.peer(a)
-			if !a.answers() || !b.answers() || !told && !toldBack {
+			ab, aKnowsB := a.peer(b)
+			ba, bKnowsA := b.peer(a)
+			if !a.hasAnswered() || !b.hasAnswered() || !aKnowsB && !bKnowsA {
 				continue
 			}
 
-			l := Link{From: i, To: j, Forth: b.arriving(a), Back: a.arriving(b), RoundTrip: max(ab.RoundTrip, ba.RoundTrip)}
+			l := Link{From: i, To: j, Forth: b.trafficFrom(a), Back: a.trafficFrom(b), RoundTrip: max(ab.RoundTrip, ba.RoundTrip)}
 
-			// A silo that has just died is Silent a moment later. Until then its last figures blame nobody.
-			fresh := a.watched.waiting.IsZero() && b.watched.waiting.IsZero()
-			switch both := told && toldBack; {
+			// A silo that has just died is Silent a moment later. Until then its last figures must not mark a link as faulty.
+			fresh := a.watched.waitingSince.IsZero() && b.watched.waitingSince.IsZero()
+			switch both := aKnowsB && bKnowsA; {
 			case max(ab.Unanswered, ba.Unanswered) < Patience.Seconds():
 			case !fresh && min(ab.Unanswered, ba.Unanswered) == 0:
-			case both && ba.Quiet >= deafAfter && ab.Quiet <= 1:
+			case both && ba.Quiet >= quietRoundsLimit && ab.Quiet <= 1:
 				l.Fault = OneWay
-			case both && ab.Quiet >= deafAfter && ba.Quiet <= 1:
+			case both && ab.Quiet >= quietRoundsLimit && ba.Quiet <= 1:
 				l.Fault, l.From, l.To, l.Forth, l.Back = OneWay, j, i, l.Back, l.Forth
 			default:
 				l.Fault = Broken
@@ -301,7 +301,7 @@ func (s *Snapshot) addLinks() {
 
 var flowStates = []FlowState{Running, Lagging, CutOff, Failed} // from good to bad
 
-func worse(a, b FlowState) int {
+func compareSeverity(a, b FlowState) int {
 	return cmp.Compare(slices.Index(flowStates, a), slices.Index(flowStates, b))
 }
 
@@ -318,9 +318,11 @@ func (o Output) state() FlowState {
 	return Running
 }
 
-// SortOutputs puts those in trouble first.
+// SortOutputs sorts outputs so that the unhealthy ones come first.
 func SortOutputs(all []Output) {
-	slices.SortFunc(all, func(a, b Output) int { return cmp.Or(worse(b.state(), a.state()), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(all, func(a, b Output) int {
+		return cmp.Or(compareSeverity(b.state(), a.state()), cmp.Compare(a.Name, b.Name))
+	})
 }
 
 func (s *Snapshot) addFlows() {
@@ -345,24 +347,26 @@ func (s *Snapshot) addFlows() {
 
 			f := flows[o.Name]
 			f.Elements += silo.watched.rate(func(sample *Figures) uint64 { return received[sample][o.Name] })
-			f.take(silo.Addr, o)
+			f.merge(silo.Addr, o)
 		}
 	}
 
-	for _, f := range slices.SortedFunc(maps.Values(flows), func(a, b *Flow) int { return cmp.Or(worse(b.State, a.State), cmp.Compare(a.Name, b.Name)) }) {
+	for _, f := range slices.SortedFunc(maps.Values(flows), func(a, b *Flow) int {
+		return cmp.Or(compareSeverity(b.State, a.State), cmp.Compare(a.Name, b.Name))
+	}) {
 		s.Flows = append(s.Flows, *f)
 	}
 }
 
-// take merges what one silo says of the output into the flow. The worst state wins.
-func (f *Flow) take(silo string, o Output) {
+// merge merges what one silo reports about the output into the flow. The worst state wins.
+func (f *Flow) merge(silo string, o Output) {
 	f.Lag, f.Failure = max(f.Lag, o.Lag, o.Delay), cmp.Or(f.Failure, o.Failure)
 	if o.Operator != "" {
 		f.Operator, f.RunsOn = o.Operator, append(f.RunsOn, silo)
 	}
 
 	switch state := o.state(); {
-	case worse(state, f.State) > 0:
+	case compareSeverity(state, f.State) > 0:
 		f.State = state
 		f.Where = []string{silo}
 	case state == f.State && state != Running:
@@ -377,7 +381,7 @@ func (s *Snapshot) addDivergence(now time.Time) {
 		for _, to := range s.Silos {
 			p, _ := from.peer(&to)
 			d := Divergence{From: from.Addr, To: to.Addr, Pending: p.Pending, Differing: p.Differing, Seconds: p.Unacknowledged}
-			if since, differs := from.watched.differs[to.ID]; differs && p.Differing > 0 {
+			if since, differs := from.watched.differsSince[to.ID]; differs && p.Differing > 0 {
 				d.Seconds = max(d.Seconds, now.Sub(since).Seconds())
 			}
 			if d.Seconds >= divergedAfter {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// staffMark makes the page sign in before it requests any data. ui/staff.tsx looks for it.
-const staffMark = `<meta name="martinelli-staff" />`
+// staffMetaTag makes the page sign in before it requests any data. ui/staff.tsx looks for it.
+const staffMetaTag = `<meta name="martinelli-staff" />`
 
-// providers lets the page reach the identity provider, whose endpoints may be on several hosts.
-const providers = "https: http://localhost:* http://127.0.0.1:*"
+// providerSources lets the page reach the identity provider, whose endpoints may be on several hosts.
+const providerSources = "https: http://localhost:* http://127.0.0.1:*"
 
 // StaffFiles returns what a browser needs before it can sign in, by the patterns of an http.ServeMux. These files contain no data.
 func StaffFiles() map[string]http.Handler {
@@ -27,11 +27,11 @@ func StaffFiles() map[string]http.Handler {
 
 func serveStaffIndex(w http.ResponseWriter, _ *http.Request) {
 	setHeaders(w)
-	w.Header().Set("Content-Security-Policy", strings.Replace(policy, "connect-src", "connect-src "+providers, 1))
+	w.Header().Set("Content-Security-Policy", strings.Replace(contentSecurityPolicy, "connect-src", "connect-src "+providerSources, 1))
 	w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 
 	index, _ := page.ReadFile("page/index.html") // It is embedded.
-	index = bytes.Replace(index, []byte("</head>"), []byte(staffMark+"</head>"), 1)
+	index = bytes.Replace(index, []byte("</head>"), []byte(staffMetaTag+"</head>"), 1)
 	_, _ = w.Write(index) // It fails only if the browser has gone.
 }

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// Values gives the page what the cluster stores.
+// Values gives the page access to the values that the cluster stores.
 type Values interface {
 	Kinds(ctx context.Context) ([]Kind, error)
 	Keys(ctx context.Context, kind, prefix, from string) (KeyPage, error)
-	// Records leaves out the first skip of them.
+	// Records omits the first skip records.
 	Records(ctx context.Context, kind, key string, skip int) (RecordPage, error)
 }
 
@@ -26,16 +26,16 @@ type Kind struct {
 // KeyPage has some keys of a kind. They are escaped as in the query of a URL, because they need not be UTF-8.
 type KeyPage struct {
 	Keys []string `json:"keys"`
-	Next string   `json:"next,omitempty"` // the first of the next page
+	Next string   `json:"next,omitempty"` // the first key of the next page
 }
 
-// RecordPage has some of what is stored under a key.
+// RecordPage is a page of the records that are stored under a key.
 type RecordPage struct {
 	Records []json.RawMessage `json:"records"`
 	More    bool              `json:"more,omitempty"`
 }
 
-// BadQuery is the error of [Values] for a kind or a key that cannot be.
+// BadQuery is the error of [Values] for an invalid kind or key.
 type BadQuery struct{ Cause error }
 
 func (b BadQuery) Error() string { return b.Cause.Error() }

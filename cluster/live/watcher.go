@@ -15,7 +15,7 @@ import (
 
 // Cluster is how a Watcher reaches the silos. Its methods are called from many goroutines.
 type Cluster interface {
-	// Members returns the members as this silo knows them, or says why it belongs to no cluster now.
+	// Members returns the members as this silo knows them, or an error that explains why it belongs to no cluster now.
 	Members() ([]Member, error)
 	// Ask asks a member for its figures: directly if via is empty, else through the member with that id. A silo of an
 	// older build answers without figures.
@@ -46,14 +46,14 @@ const (
 )
 
 const (
-	// Patience is how long a silo may take to answer before the page says that it does not.
+	// Patience is how long a silo may take to answer before the page reports it as not answering.
 	Patience = 2 * time.Second
-	// Unwatched is the pause after which what was known is dropped: nobody has looked.
+	// Unwatched is the idle time after which the watcher drops what it knows, because nobody has looked at the page.
 	Unwatched = 10 * time.Second
 
-	roundEvery = 800 * time.Millisecond // at most, however many people look
-	roundWait  = 500 * time.Millisecond // later answers count for the next snapshot
-	rateWindow = 5.0                    // seconds
+	minRoundInterval = 800 * time.Millisecond // however many pages are open
+	roundWait        = 500 * time.Millisecond // later answers count for the next snapshot
+	rateWindow       = 5.0                    // seconds
 )
 
 // Watcher gathers the figures of all silos. It does nothing while nobody calls Look.
@@ -61,26 +61,26 @@ type Watcher struct {
 	life    context.Context
 	cluster Cluster
 
-	looking sync.Mutex // held for a round; taken before mu
+	roundMu sync.Mutex // held for a round; taken before mu
 	last    *Snapshot
 	rounds  int
 
 	mu    sync.Mutex
-	silos map[string]*watched
+	silos map[string]*watchedSilo
 }
 
-// watched is what is known of a member.
-type watched struct {
+// watchedSilo is what is known of a member.
+type watchedSilo struct {
 	Member
-	samples  []*Figures           // of one incarnation, the oldest first; none from an older build
-	answered time.Time            // when it last answered, directly or through another silo
-	waiting  time.Time            // when it was first asked after that answer; zero if it was not
-	failure  error                // of the last direct question that has ended
-	direct   bool                 // the last direct question has been answered
-	differs  map[string]time.Time // since when variables differ from those of each peer
+	samples          []*Figures           // of one incarnation, the oldest first; none from an older build
+	answeredAt       time.Time            // when it last answered, directly or through another silo
+	waitingSince     time.Time            // when it was first asked after that answer; zero if it has not been asked since
+	failure          error                // the error of the last direct request that has ended
+	answeredDirectly bool                 // the last direct request has been answered
+	differsSince     map[string]time.Time // since when its variables have differed from each peer's
 }
 
-// NewWatcher returns a watcher whose questions end with life.
+// NewWatcher returns a watcher whose requests end with the context life.
 func NewWatcher(life context.Context, c Cluster) *Watcher {
 	return &Watcher{life: life, cluster: c}
 }
@@ -88,33 +88,33 @@ func NewWatcher(life context.Context, c Cluster) *Watcher {
 // Look returns the state of the cluster. It takes half a second at most, even if silos do not answer. Callers share the
 // result, and must not change it.
 func (w *Watcher) Look() *Snapshot {
-	w.looking.Lock()
-	defer w.looking.Unlock()
+	w.roundMu.Lock()
+	defer w.roundMu.Unlock()
 
-	began := time.Now()
-	if w.last != nil && began.Sub(w.last.At) < roundEvery {
+	start := time.Now()
+	if w.last != nil && start.Sub(w.last.At) < minRoundInterval {
 		return w.last
 	}
 
 	members, err := w.cluster.Members()
-	if err != nil || w.last == nil || began.Sub(w.last.At) > Unwatched {
+	if err != nil || w.last == nil || start.Sub(w.last.At) > Unwatched {
 		w.mu.Lock()
 		w.silos = nil
 		w.mu.Unlock()
 	}
 
 	if err != nil {
-		w.last = snapshotWithoutCluster(began, err)
+		w.last = snapshotWithoutCluster(start, err)
 		return w.last
 	}
 
-	answers, questions := w.askAll(members, began)
-	late := time.After(roundWait)
-	for ; questions > 0; questions-- {
+	answers, pending := w.askAll(members, start)
+	timeout := time.After(roundWait)
+	for ; pending > 0; pending-- {
 		select {
 		case <-answers:
-		case <-late:
-			questions = 0
+		case <-timeout:
+			pending = 0
 		}
 	}
 
@@ -122,48 +122,48 @@ func (w *Watcher) Look() *Snapshot {
 	defer w.mu.Unlock()
 
 	w.last = snapshotOf(slices.Collect(maps.Values(w.silos)), time.Now())
-	w.last.At = began
+	w.last.At = start
 	return w.last
 }
 
-// askAll begins a round. A silo that did not answer in the last one is also asked through another, because only the
-// link to it may be broken.
-func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}, questions int) {
+// askAll begins a round. A silo that did not answer in the last round is also asked through another silo, because only the link
+// to it may be broken.
+func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}, requests int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	before := w.silos
-	w.silos = make(map[string]*watched, len(members))
+	previous := w.silos
+	w.silos = make(map[string]*watchedSilo, len(members))
 	w.rounds = w.rounds + 1
 
-	var helpers []*watched
+	var intermediaries []*watchedSilo
 	for _, m := range members {
-		s := before[m.ID]
+		s := previous[m.ID]
 		if s == nil {
-			s = &watched{direct: true}
+			s = &watchedSilo{answeredDirectly: true}
 		}
 
 		s.Member, w.silos[m.ID] = m, s
-		if s.direct && len(s.samples) > 0 && !m.Self {
-			helpers = append(helpers, s)
+		if s.answeredDirectly && len(s.samples) > 0 && !m.Self {
+			intermediaries = append(intermediaries, s)
 		}
 	}
 
-	done := make(chan struct{}, 2*len(members)) // room for all questions: nobody waits for late ones
+	done := make(chan struct{}, 2*len(members)) // buffered for all requests, because nobody waits for late ones
 	for _, m := range members {
 		s := w.silos[m.ID]
-		ways := []string{""}
-		if !s.direct && len(helpers) > 0 {
-			ways = append(ways, w.helperFor(m.ID, helpers))
+		routes := []string{""}
+		if !s.answeredDirectly && len(intermediaries) > 0 {
+			routes = append(routes, w.chooseIntermediary(m.ID, intermediaries))
 		}
 
-		s.direct = false
-		if s.waiting.IsZero() {
-			s.waiting = now
+		s.answeredDirectly = false
+		if s.waitingSince.IsZero() {
+			s.waitingSince = now
 		}
 
-		for _, via := range ways {
-			questions++
+		for _, via := range routes {
+			requests++
 			go func() {
 				w.ask(s, m.ID, via)
 				done <- struct{}{}
@@ -171,23 +171,23 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 		}
 	}
 
-	return done, questions
+	return done, requests
 }
 
-// helperFor chooses the silo through which the member id is asked. It prefers one whose probes of that member are answered.
-// Otherwise the helpers take turns, round by round.
-func (w *Watcher) helperFor(id string, helpers []*watched) string {
-	for i := range helpers {
-		h := helpers[(w.rounds+i)%len(helpers)]
+// chooseIntermediary chooses the silo through which the member id is asked. It prefers a silo whose probes of that member are
+// answered. Otherwise it rotates through the candidates, round by round.
+func (w *Watcher) chooseIntermediary(id string, candidates []*watchedSilo) string {
+	for i := range candidates {
+		h := candidates[(w.rounds+i)%len(candidates)]
 		if p := h.newest().Peers[id]; p.RoundTrip > 0 && p.Unanswered == 0 {
 			return h.ID
 		}
 	}
 
-	return helpers[w.rounds%len(helpers)].ID
+	return candidates[w.rounds%len(candidates)].ID
 }
 
-func (w *Watcher) ask(s *watched, id, via string) {
+func (w *Watcher) ask(s *watchedSilo, id, via string) {
 	ctx, cancel := context.WithTimeout(w.life, Patience)
 	defer cancel()
 
@@ -201,29 +201,29 @@ func (w *Watcher) ask(s *watched, id, via string) {
 
 	if via == "" {
 		s.failure = err
-		s.direct = s.direct || err == nil
+		s.answeredDirectly = s.answeredDirectly || err == nil
 	}
 
 	if err == nil {
-		s.take(f, time.Now())
+		s.recordAnswer(f, time.Now())
 	}
 }
 
 var errNoAnswer = errors.New("no answer within " + Patience.String())
 
-// take notes an answer, and drops samples that are older than rateWindow. f is nil if the silo has an older build.
-func (s *watched) take(f *Figures, now time.Time) {
-	s.answered = now
-	s.waiting = time.Time{}
+// recordAnswer records an answer, and drops samples that are older than rateWindow. f is nil if the silo has an older build.
+func (s *watchedSilo) recordAnswer(f *Figures, now time.Time) {
+	s.answeredAt = now
+	s.waitingSince = time.Time{}
 	last := s.newest()
 	switch {
 	case f == nil:
 		s.samples = nil
-		s.differs = nil
+		s.differsSince = nil
 		return
 	case last == nil || f.Run > last.Run:
 		s.samples = nil
-		s.differs = nil
+		s.differsSince = nil
 	case f.Run < last.Run || f.Clock <= last.Clock: // another answer has overtaken it
 		return
 	}
@@ -235,30 +235,30 @@ func (s *watched) take(f *Figures, now time.Time) {
 
 	differs := map[string]time.Time{}
 	for id, p := range f.Peers {
-		if since, before := s.differs[id]; p.Differing > 0 && before {
+		if since, before := s.differsSince[id]; p.Differing > 0 && before {
 			differs[id] = since
 		} else if p.Differing > 0 {
 			differs[id] = now
 		}
 	}
 
-	s.differs = differs
+	s.differsSince = differs
 }
 
-func (s *watched) newest() *Figures {
+func (s *watchedSilo) newest() *Figures {
 	if len(s.samples) == 0 {
 		return nil
 	}
 	return s.samples[len(s.samples)-1]
 }
 
-// silent says that the silo has let the watcher wait for too long.
-func (s *watched) silent(now time.Time) bool {
-	return !s.waiting.IsZero() && now.Sub(s.waiting) >= Patience
+// isSilent reports whether the silo has kept the watcher waiting for too long.
+func (s *watchedSilo) isSilent(now time.Time) bool {
+	return !s.waitingSince.IsZero() && now.Sub(s.waitingSince) >= Patience
 }
 
-// rate returns by how much a counter has grown in a second. A counter that falls has begun anew.
-func (s *watched) rate(counter func(*Figures) uint64) float64 {
+// rate returns the growth of a counter per second. A counter that decreases has been reset.
+func (s *watchedSilo) rate(counter func(*Figures) uint64) float64 {
 	if len(s.samples) < 2 {
 		return 0
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// object is a JSON object. A struct would also take members whose names differ in case, which users may be able to set.
+// object is a JSON object. A struct would also accept members whose names differ in case, which users may be able to set.
 type object map[string]json.RawMessage
 
-// text returns a member, or "" if it is no text.
+// text returns a member, or "" if it is not a string.
 func (o object) text(name string) (text string) {
 	_ = json.Unmarshal(o[name], &text)
 	return text
@@ -27,27 +27,27 @@ func (o object) seconds(name string) int64 {
 	return int64(seconds)
 }
 
-// object returns a member, or nil if it is no object.
+// object returns a member, or nil if it is not an object.
 func (o object) object(name string) (inner object) {
 	_ = json.Unmarshal(o[name], &inner)
 	return inner
 }
 
-// isTrue says whether a member is true. Cognito may send the string "true", and Entra "1".
+// isTrue reports whether a member is true. Cognito may send the string "true", and Entra "1".
 func (o object) isTrue(name string) bool {
 	return slices.Contains([]string{`true`, `"true"`, `"1"`}, string(o[name]))
 }
 
-// at returns the value at a path with dots, or nil. Names may contain dots too: some providers name claims by URLs, and a
+// lookup returns the value at a path with dots, or nil. Names may contain dots too: some providers name claims by URLs, and a
 // client id is often a domain.
-func (o object) at(path string) json.RawMessage {
+func (o object) lookup(path string) json.RawMessage {
 	if member, ok := o[path]; ok {
 		return member
 	}
 
 	for i, c := range path {
 		if c == '.' && o[path[:i]] != nil {
-			if member := o.object(path[:i]).at(path[i+1:]); member != nil {
+			if member := o.object(path[:i]).lookup(path[i+1:]); member != nil {
 				return member
 			}
 		}
@@ -57,18 +57,18 @@ func (o object) at(path string) json.RawMessage {
 }
 
 // claimsOf returns what rules and grains learn of a verified token.
-func claimsOf(all object, rolesClaim string) (*grains.Claims, error) {
-	c := grains.Claims{Name: cmp.Or(all.text("name"), all.text("preferred_username"), all.text("cognito:username"))}
+func claimsOf(tokenClaims object, rolesClaim string) (*grains.Claims, error) {
+	c := grains.Claims{Name: cmp.Or(tokenClaims.text("name"), tokenClaims.text("preferred_username"), tokenClaims.text("cognito:username"))}
 
-	// Entra has no email_verified. Its xms_edov says that the owner of the address's domain is verified.
-	if all.isTrue("email_verified") || all["email_verified"] == nil && all.isTrue("xms_edov") {
-		c.Email = all.text("email")
+	// Entra has no email_verified. Its xms_edov means that the owner of the address's domain is verified.
+	if tokenClaims.isTrue("email_verified") || tokenClaims["email_verified"] == nil && tokenClaims.isTrue("xms_edov") {
+		c.Email = tokenClaims.text("email")
 	}
 
 	var ok bool
-	c.Roles, ok = rolesIn(all.at(rolesClaim))
+	c.Roles, ok = rolesIn(tokenClaims.lookup(rolesClaim))
 	if !ok {
-		return nil, fmt.Errorf("the claim %q of the token is no list of texts. Change it at the provider, or set another RolesClaim", rolesClaim)
+		return nil, fmt.Errorf("the claim %q of the token is not a list of strings. Change it at the provider, or set another RolesClaim", rolesClaim)
 	}
 
 	return logins.Checked(c)
@@ -81,9 +81,9 @@ func rolesIn(value json.RawMessage) ([]string, bool) {
 		return list, true
 	}
 
-	var one string
-	if json.Unmarshal(value, &one) == nil {
-		return []string{one}, true
+	var single string
+	if json.Unmarshal(value, &single) == nil {
+		return []string{single}, true
 	}
 
 	// Zitadel maps each role to the organizations that have assigned it: {"admin": {"ORGANIZATION": "DOMAIN"}}.

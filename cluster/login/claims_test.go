@@ -149,7 +149,7 @@ func TestASessionGetsNewClaimsAtItsCheck(t *testing.T) {
 		require.Contains(s, ws.next(), claimsOfAda)
 
 		renew(plain)
-		require.Regexp(s, `"bye".*Unavailable.*claims of the login have changed`, ws.next(), "all that it had open is judged anew")
+		require.Regexp(s, `"bye".*Unavailable.*claims of the login have changed`, ws.next(), "everything that it had open is authorized again")
 	})
 }
 
@@ -225,7 +225,7 @@ func TestAFriendHandsInUnderTheAuthorsClaimsForSevenDays(t *testing.T) {
 			must(p.carrier.Online(s.Context()))
 		}
 
-		pass(claimsTime - time.Hour)
+		pass(maxClaimsAge - time.Hour)
 		require.EqualValues(s, 11, p.carry(10))
 		pass(2 * time.Hour)
 		require.EqualValues(s, 11, p.carry(100))
@@ -242,7 +242,7 @@ func TestTheLastVerifiedClaimsOfTheAuthorCount(t *testing.T) {
 		old := s.token(ada)
 		p := newPicnic(s, ada, logintest.User{Name: "Bob", Roles: []string{"admin"}})
 		s.principal(0, s.token(logintest.User{Name: "Ada"})) // on another device
-		time.Sleep(askEvery)
+		time.Sleep(cacheTTL)
 		s.principal(0, old)
 		require.Zero(s, p.carry(1))
 	})

@@ -6,8 +6,8 @@
 // grains.Claims. Package logintest has a provider for tests and development, and docs/security.md lists the settings
 // for common providers.
 //
-// If a token has no name, as Google's renewed tokens often do, the claims have the name of the person's last token that
-// had one. The e-mail address and the roles always come from the present token.
+// If a token has no name, as Google's renewed tokens often do, the claims have the name of the person's last token that had one.
+// The e-mail address and the roles always come from the current token.
 //
 // # Principals
 //
@@ -15,9 +15,9 @@
 // stores it under a hash of the issuer and subject. Changing the issuer, or even the spelling of its address, therefore
 // gives everybody a new principal.
 //
-// A silo caches a principal for a minute, and then asks a grain again. If that fails, it keeps using the cached value.
-// So a silo without a quorum still admits users who have used it within the last day. The ledger is written at the
-// first login, when a newer token has different claims, and otherwise once per hour.
+// A silo caches a principal for a minute, and then asks a grain again. If that fails, it keeps using the cached value. So a silo
+// without a quorum still admits users who have used that silo within the last day. The ledger is written at the first login, when
+// a newer token has different claims, and otherwise once per hour.
 //
 // # Linked regions
 //
@@ -36,26 +36,30 @@
 //
 // # Erasure
 //
-// The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL"
-// erases them, and the record that leads to the principal, and ends its sessions. The person's open browser tabs are then
-// redirected to the provider, after they have erased their offline data and revoked their refresh token. A browser that
-// was closed erases its data at its next start, if that is within 30 days. If the provider no longer renews its token, the data stays
-// until the same person signs in there again.
+// The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL" erases
+// those claims and the record that maps the person to the principal, and ends the principal's sessions. The person's open browser
+// tabs are then redirected to the provider, after they have erased their offline data and revoked their refresh token. A browser
+// that was closed erases its data at its next start, if that is within 30 days. If the provider no longer renews its token, the
+// data stays until the same person signs in there again.
 //
 // For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
 // by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time
 // permanently. A region that could not tell the others of an erasure sends them its time later. That does not hold for
 // erasures from before the cluster was linked.
 //
-// If the command reports that a login is erased only in this region, finish the erasure in all regions before the person signs
-// in again. Otherwise the person may get two principals, or one that the repeated command then erases. A new login in the
-// erasing region also gets a random principal, and so perhaps a second one, if release 0.5 has made such an erasure. The same
-// holds for 30 days after an erasure from before the link, and for good if the command reports such an erasure in that time.
+// If the command reports that a login is erased only in this region, finish the erasure in all regions before the person signs in
+// again. The other regions do not know of the erasure yet, and still have the old principal. A new sign-in could therefore leave
+// the person with two principals. Or it could create a principal that the repeated command then erases too.
 //
-// If the erasing region has not yet received a principal from the region that made it, only the latter knows the person. It
-// then sends the time, and the erasure stays due until all regions have that.
+// A new sign-in in the erasing region also gets a random principal, and so perhaps a second one, in these cases:
+//   - Release 0.5 made the erasure that was only local.
+//   - The erasure came before the regions were linked, and less than 30 days ago. If the command reports such an erasure within
+//     those 30 days, this applies permanently.
 //
-// Pages ask the provider for auth_time. If a token lacks that claim, iat is used instead, so a token refresh is
+// If the erasing region has not yet received a principal from the region that created it, only the creating region knows the
+// person. That region then sends the time of the erasure, and the erasure stays pending until all regions have the time.
+//
+// The application's pages ask the provider for auth_time. If a token lacks that claim, iat is used instead, so a token refresh is
 // mistaken for a new login. With such a provider, first close the account there.
 //
 // # Client secrets

@@ -67,7 +67,7 @@ func simulate(t *testing.T, c graintest.Config, test func(s *site)) {
 	synctest.Test(t, func(t *testing.T) {
 		c.Grains, c.Streams = slices.Concat(desks.Grains(), Grains()), stream.NewMemory()
 		s := &site{T: t, Cluster: graintest.StartWith(t, c), provider: must(logintest.New(logintest.Config{Issuer: issuer}))}
-		t.Cleanup(func() { time.Sleep(fetchTime) }) // A fetch may hang.
+		t.Cleanup(func() { time.Sleep(fetchTimeout) }) // A fetch may hang.
 
 		for i := range max(c.Silos, 1) {
 			l := must(New(s.Silo(i), Config{Issuer: issuer, Audience: audience, Client: &http.Client{Transport: s}}))

@@ -23,7 +23,7 @@ import (
 //
 // The status of /login/user is 401 for a bad token, and 503 if the silo cannot tell. After an erasure a renewed token would not
 // help, so WWW-Authenticate then has the error insufficient_user_authentication of RFC 9470. Pages of any origin may ask, because
-// no cookie counts here.
+// cookies are ignored here.
 func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -63,7 +63,7 @@ func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (l *Login) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	c := l.config
-	answer(w, http.StatusOK, map[string]any{
+	writeJSON(w, http.StatusOK, map[string]any{
 		"issuer": c.Issuer, "client": l.provider.clients[0], "scope": cmp.Or(c.Scope, defaultScope), "isDefaultScope": c.Scope == "",
 		"authParams": c.AuthParams, "hasSecret": c.ClientSecret != "", "revokesAll": l.revokesAll, "now": time.Now().UnixMilli(),
 	})
@@ -72,12 +72,12 @@ func (l *Login) serveConfig(w http.ResponseWriter, _ *http.Request) {
 func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
 	who, err := l.Identify(r)
 	if err != nil {
-		answerError(w, err)
+		writeError(w, err)
 		return
 	}
 
 	claims := who.Claims
-	answer(w, http.StatusOK, map[string]any{
+	writeJSON(w, http.StatusOK, map[string]any{
 		"principal": who.Principal,
 		"name":      claims.Name,
 		"email":     claims.Email,
@@ -85,27 +85,27 @@ func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// serveErasure lets a page find out why its user has a new principal. After an erasure it deletes the copies of the old one. After
-// a restore, or in another region, it must keep them.
+// serveErasure lets a page find out why its user has a new principal. After an erasure the page deletes its copies of the old
+// principal's data. After a restore, or in another region, the page must keep them.
 func (l *Login) serveErasure(w http.ResponseWriter, r *http.Request) {
 	key, _, err := l.verify(r)
 	if err != nil {
-		answerError(w, err)
+		writeError(w, err)
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), askTime)
+	ctx, cancel := context.WithTimeout(r.Context(), lookupTimeout)
 	defer cancel()
 	at, err := accounts.LastErasure(ctx, l.principals.silo, l.principals.directory(), key)
 	if err != nil {
-		answerError(w, errNoPrincipal)
+		writeError(w, errNoPrincipal)
 		return
 	}
 
-	answer(w, http.StatusOK, map[string]int64{"at": at})
+	writeJSON(w, http.StatusOK, map[string]int64{"at": at})
 }
 
-func answerError(w http.ResponseWriter, err error) {
+func writeError(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, grains.ErrNotExecuted):
 		w.Header().Set("Retry-After", "1")
@@ -120,8 +120,8 @@ func answerError(w http.ResponseWriter, err error) {
 	}
 }
 
-func answer(w http.ResponseWriter, status int, value any) {
+func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(value) // Nobody is left to tell.
+	_ = json.NewEncoder(w).Encode(value) // An error means that the client has gone.
 }

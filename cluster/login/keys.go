@@ -15,7 +15,7 @@ import (
 // maxKeySet bounds the provider's list of keys, in bytes.
 const maxKeySet = 1 << 20
 
-// algorithms are those with public keys. With any other, whoever can check a token can make one.
+// algorithms are the asymmetric signature algorithms. With any other algorithm, whoever can verify a token can also forge one.
 var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
@@ -27,30 +27,31 @@ func algorithmNames() (names []string) {
 	return names
 }
 
-// published is what a silo has fetched from the provider.
-type published struct {
+// providerMetadata is what a silo has fetched from the provider.
+type providerMetadata struct {
 	Keys       string `json:"jwks_uri"`
 	Token      string `json:"token_endpoint"`
 	Revocation string `json:"revocation_endpoint"`
-	// verifiers has one for each key id. That of the empty id tries all keys. None checks the audience: see provider.check.
+	// verifiers has a verifier for each key id. The verifier for the empty id tries all keys. None of them checks the audience:
+	// see provider.check.
 	verifiers map[string]*oidc.IDTokenVerifier
 }
 
 // fetchKeys asks the provider where its keys are, and fetches them.
-func fetchKeys(ctx context.Context, c Config) (*published, error) {
+func fetchKeys(ctx context.Context, c Config) (*providerMetadata, error) {
 	discovered, err := oidc.NewProvider(oidc.ClientContext(ctx, c.Client), c.Issuer)
 	if err != nil {
 		return nil, err
 	}
 
-	about := &published{verifiers: map[string]*oidc.IDTokenVerifier{}}
-	if err := discovered.Claims(about); err != nil || !isProtected(about.Keys) {
-		return nil, fmt.Errorf("the provider has its keys at %q, which is no address with https", about.Keys)
+	metadata := &providerMetadata{verifiers: map[string]*oidc.IDTokenVerifier{}}
+	if err := discovered.Claims(metadata); err != nil || !isSecureURL(metadata.Keys) {
+		return nil, fmt.Errorf("the provider has its keys at %q, which is not an https address", metadata.Keys)
 	}
 
-	keys, err := download(ctx, c.Client, about.Keys)
+	keys, err := download(ctx, c.Client, metadata.Keys)
 	if err != nil {
-		return nil, fmt.Errorf("fetching %s: %w", about.Keys, err)
+		return nil, fmt.Errorf("fetching %s: %w", metadata.Keys, err)
 	}
 
 	byID := map[string][]crypto.PublicKey{}
@@ -67,15 +68,15 @@ func fetchKeys(ctx context.Context, c Config) (*published, error) {
 	}
 
 	if len(byID) == 0 {
-		return nil, fmt.Errorf("%s has no public key for signatures. Have the provider sign with RS256 or ES256", about.Keys)
+		return nil, fmt.Errorf("%s has no public key for signatures. Have the provider sign with RS256 or ES256", metadata.Keys)
 	}
 
 	checks := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames()}
 	for id, public := range byID {
-		about.verifiers[id] = oidc.NewVerifier(c.Issuer, &oidc.StaticKeySet{PublicKeys: public}, checks)
+		metadata.verifiers[id] = oidc.NewVerifier(c.Issuer, &oidc.StaticKeySet{PublicKeys: public}, checks)
 	}
 
-	return about, nil
+	return metadata, nil
 }
 
 // download returns the members of a key set.

@@ -31,8 +31,8 @@ type Config struct {
 	// ClientSecret is the secret of the pages' client, if the provider requires one. It never reaches a browser: pages then send
 	// their token requests through the [Login]. Share that client with no other application. Default: the client is public.
 	ClientSecret string
-	// RolesClaim names the claim that has the roles: a list of strings, one string, or an object in Zitadel's format. Dots lead
-	// into objects, as in "realm_access.roles". Users must not be able to set that claim.
+	// RolesClaim names the claim that has the roles: a list of strings, one string, or an object in Zitadel's format. Dots select
+	// nested fields, as in "realm_access.roles". Users must not be able to set that claim.
 	//
 	// The default is "roles". No other claim counts unless you name it, because others may control it: in Zitadel, each
 	// organization to which you grant your project assigns the granted roles itself.
@@ -73,7 +73,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// clients returns the ids in Audience. The first is that of pages.
+// clients returns the ids in Audience. The first is the client id of pages.
 func (c Config) clients() (ids []string) {
 	for id := range strings.SplitSeq(c.Audience, ",") {
 		ids = append(ids, strings.TrimSpace(id))
@@ -82,8 +82,8 @@ func (c Config) clients() (ids []string) {
 }
 
 func (c Config) check() error {
-	if !isProtected(c.Issuer) {
-		return fmt.Errorf("login: the issuer %q is no address with https. Copy it from your provider, as in https://login.shop.example", c.Issuer)
+	if !isSecureURL(c.Issuer) {
+		return fmt.Errorf("login: the issuer %q is not an https address. Copy it from your provider, as in https://login.shop.example", c.Issuer)
 	}
 	if slices.Contains(c.clients(), "") {
 		return errors.New("login: the audience is empty, or has an empty entry. Set it to your client id at the provider, or to several with commas")
@@ -100,8 +100,8 @@ func (c Config) check() error {
 	return nil
 }
 
-// isProtected says whether nobody on the network can answer in place of an address.
-func isProtected(address string) bool {
+// isSecureURL reports whether an address is safe from impersonation on the network: it uses HTTPS, or is on this machine.
+func isSecureURL(address string) bool {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" {
 		return false
@@ -135,7 +135,7 @@ type Login struct {
 }
 
 // New returns the Login of a silo that hosts [Grains]. It lasts as long as the silo, so call New once for each provider. The
-// provider need not be up. The error says what is wrong with the arguments.
+// provider need not be up. The error describes what is wrong with the arguments.
 func New(s *silo.Silo, c Config) (*Login, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 // Who returns the principal of the bearer token of a request. Give it to Silo.API and Silo.Edges, which also get the claims from
 // it. Their Prefix must be empty or "user:".
 //
-// If the error wraps grains.ErrNotExecuted, the token may be good: the provider or the cluster has not answered. Any other error
+// If the error wraps grains.ErrNotExecuted, the token may be valid: the provider or the cluster has not answered. Any other error
 // refuses the token.
 func (l *Login) Who(r *http.Request) (principal string, err error) {
 	who, err := l.Identify(r)
@@ -192,7 +192,7 @@ func (l *Login) Identify(r *http.Request) (silo.Identity, error) {
 		return silo.Identity{}, err
 	}
 
-	found, err := l.principals.of(r.Context(), key, token)
+	found, err := l.principals.lookup(r.Context(), key, token)
 	if err != nil {
 		return silo.Identity{}, err
 	}
@@ -206,7 +206,7 @@ func (l *Login) Identify(r *http.Request) (silo.Identity, error) {
 	return silo.Identity{Principal: found.principal, Claims: *claims, SignedIn: time.Unix(token.SignedIn, 0)}, nil
 }
 
-// verify checks the bearer token of a request. It returns the key of the person's accounts.Subject, and what the token says.
+// verify checks the bearer token of a request. It returns the key of the person's accounts.Subject, and the token's contents.
 func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ error) {
 	scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	switch {
@@ -224,33 +224,34 @@ func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ 
 		return "", verified, errors.New("the token has no subject. Send the ID token of a user")
 	}
 
-	var all object
-	if err := token.Claims(&all); err != nil {
+	var tokenClaims object
+	if err := token.Claims(&tokenClaims); err != nil {
 		return "", verified, fmt.Errorf("the claims of the token cannot be read: %w", err)
 	}
-	if party := all.text("azp"); all["azp"] != nil && !slices.Contains(l.provider.clients, party) {
+	if party := tokenClaims.text("azp"); tokenClaims["azp"] != nil && !slices.Contains(l.provider.clients, party) {
 		return "", verified, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q, or add that client to the audience",
 			party, l.provider.clients[0])
 	}
-	if all.object("events")[logoutEvent] != nil {
+	if tokenClaims.object("events")[logoutEvent] != nil {
 		return "", verified, errLogoutToken
 	}
 
-	claims, err := claimsOf(all, l.config.RolesClaim)
+	claims, err := claimsOf(tokenClaims, l.config.RolesClaim)
 	if err != nil {
 		return "", verified, err
 	}
 
 	verified = accounts.Token{Name: claims.Name, Email: claims.Email, Roles: claims.Roles, Issued: max(token.IssuedAt.Unix(), 0)}
-	verified.SignedIn = cmp.Or(all.seconds("auth_time"), verified.Issued)
+	verified.SignedIn = cmp.Or(tokenClaims.seconds("auth_time"), verified.Issued)
 	return keyOf(l.config.Issuer, token.Subject), verified, nil
 }
 
 // source is the logins.Source of a Login. Applications do not see its methods.
 type source struct{ *Login }
 
-// claimsTime is for how long the last verified claims count for a change that a friend hands in.
-const claimsTime = 7 * 24 * time.Hour
+// maxClaimsAge is how long the last verified claims stay valid for a change that a friend's device pushes on the principal's
+// behalf.
+const maxClaimsAge = 7 * 24 * time.Hour
 
 func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claims, error) {
 	if !accounts.IsPrincipal(principal) {
@@ -261,7 +262,7 @@ func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claim
 	if err != nil {
 		return nil, err
 	}
-	if time.Since(r.Verified) > claimsTime {
+	if time.Since(r.Verified) > maxClaimsAge {
 		return nil, errors.New("the principal has not logged in for seven days")
 	}
 
@@ -269,10 +270,10 @@ func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claim
 }
 
 func (s source) Forget(principal string) {
-	s.ForgetWhere(func(one string) bool { return one == principal })
+	s.ForgetWhere(func(cached string) bool { return cached == principal })
 }
 
-func (s source) ForgetWhere(is func(principal string) bool) { s.principals.forget(is) }
+func (s source) ForgetWhere(match func(principal string) bool) { s.principals.forget(match) }
 
 // Examine also does the periodic work, so that no goroutine outlives the silo.
 func (s source) Examine(f *wire.Findings) {

@@ -16,19 +16,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Each request of Silo.API needs the principal of its token, and a grain call each time would be slow and need a majority.
-// So the silo caches principals. It asks the grain (accounts.Principal) for a newer token, and after askEvery. If the grain
-// does not answer, the cached principal stays in use. An erasure reaches the cache through forget.
+// Each request of Silo.API needs the principal of its token, and a grain call each time would be slow and need a majority. So the
+// silo caches principals. It asks the grain (accounts.Principal) again for a newer token, and after cacheTTL. If the grain does
+// not answer, the cached principal stays in use. An erasure reaches the cache through forget.
 
 const (
-	// askEvery is for how long a silo uses a principal without asking its grain.
-	askEvery = time.Minute
-	// askTime bounds that question, and askAgainTime one that the silo can do without.
-	askTime, askAgainTime = 8 * time.Second, time.Second
-	// rememberTime is for how long a principal is kept in case the grain does not answer.
-	rememberTime = 24 * time.Hour
-	// maxRemembered bounds them. Each takes about 250 bytes, and its name.
-	maxRemembered = 100_000
+	// cacheTTL is how long a silo uses a cached principal without asking its grain.
+	cacheTTL = time.Minute
+	// lookupTimeout limits a lookup at the grain. refreshLookupTimeout applies if the silo has a cached principal to fall back
+	// on.
+	lookupTimeout, refreshLookupTimeout = 8 * time.Second, time.Second
+	// maxStaleAge is how long a principal stays cached in case the grain does not answer.
+	maxStaleAge = 24 * time.Hour
+	// maxCached limits the number of cached principals. Each takes about 250 bytes plus its name.
+	maxCached = 100_000
 )
 
 var errNoPrincipal = fmt.Errorf("the silo cannot look up the principal: %w", grains.ErrNotExecuted)
@@ -38,16 +39,16 @@ func keyOf(issuer, subject string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(wire.AppendText(wire.AppendText(nil, issuer), subject)))
 }
 
-// principals finds the principals of persons, and remembers them.
+// principals finds the principals of persons, and caches them.
 type principals struct {
 	silo      grains.Caller
 	directory func() *logins.Directory // returns nil unless the application has global variables
 	failing   wire.Failing
 
-	mu        sync.Mutex
-	known     map[string]remembered // by keyOf
-	forgotten uint64                // counts the calls of forget
-	swept     time.Time
+	mu          sync.Mutex
+	cache       map[string]cacheEntry // by keyOf
+	forgetCount uint64                // counts the calls of forget
+	sweptAt     time.Time
 }
 
 // person is who a token stands for.
@@ -56,77 +57,78 @@ type person struct {
 	name      string // the last known name, for tokens that have none
 }
 
-type remembered struct {
+type cacheEntry struct {
 	person
-	issued int64     // of the newest token that the grain was asked about
-	asked  time.Time // last, with or without an answer
+	issued  int64     // of the newest token that the grain was asked about
+	askedAt time.Time // when the grain was last asked, whether or not it answered
 }
 
 func newPrincipals(silo grains.Caller) *principals {
-	return &principals{silo: silo, known: map[string]remembered{}}
+	return &principals{silo: silo, cache: map[string]cacheEntry{}}
 }
 
-// of returns the principal of a person, and the last known name. The grain hears of each newer token, because that may have other claims.
-func (p *principals) of(ctx context.Context, key string, t accounts.Token) (person, error) {
+// lookup returns the principal of a person, and the last known name. The grain is told of each newer token, because the token may
+// have other claims.
+func (p *principals) lookup(ctx context.Context, key string, t accounts.Token) (person, error) {
 	p.mu.Lock()
-	had, known := p.known[key]
-	forgotten := p.forgotten
+	cached, known := p.cache[key]
+	forgetCount := p.forgetCount
 	p.mu.Unlock()
 
 	directory := p.directory()
-	if known && directory.IsErased(had.principal) { // The erasure has arrived before its revocation.
-		p.forget(func(principal string) bool { return principal == had.principal })
-		return p.of(ctx, key, t)
+	if known && directory.IsErased(cached.principal) { // The erasure has arrived before its revocation.
+		p.forget(func(principal string) bool { return principal == cached.principal })
+		return p.lookup(ctx, key, t)
 	}
 
-	if known && t.Issued <= had.issued && time.Since(had.asked) < askEvery {
-		return had.person, nil
+	if known && t.Issued <= cached.issued && time.Since(cached.askedAt) < cacheTTL {
+		return cached.person, nil
 	}
 
-	within := askTime
+	timeout := lookupTimeout
 	if known {
-		within = askAgainTime
+		timeout = refreshLookupTimeout
 	}
 
-	asking, cancel := context.WithTimeout(ctx, within)
+	lookupCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	found, err := p.ask(asking, directory, key, t)
+	found, err := p.askGrain(lookupCtx, directory, key, t)
 	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
 		return person{}, errNoPrincipal
 	}
 
 	if errors.Is(err, accounts.ErrErased) {
 		if known { // This silo has missed the erasure.
-			p.forget(func(principal string) bool { return principal == had.principal })
+			p.forget(func(principal string) bool { return principal == cached.principal })
 		}
 		return person{}, accounts.ErrErased
 	}
 
-	p.failing.NoteFor(err, 2*askEvery)
+	p.failing.NoteFor(err, 2*cacheTTL)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if err != nil {
-		had, known = p.known[key]
+		cached, known = p.cache[key]
 		if !known {
 			return person{}, errNoPrincipal
 		}
-		found = person{had.principal, cmp.Or(t.Name, had.name)}
+		found = person{cached.principal, cmp.Or(t.Name, cached.name)}
 	}
 
-	if t.Issued < had.issued && found.principal == had.principal { // An older token may have a former name.
-		found.name = cmp.Or(had.name, found.name)
+	if t.Issued < cached.issued && found.principal == cached.principal { // An older token may have a former name.
+		found.name = cmp.Or(cached.name, found.name)
 	}
-	if p.forgotten == forgotten { // Otherwise the answer may be older than an erasure.
-		p.remember(key, remembered{found, max(t.Issued, had.issued), time.Now()})
+	if p.forgetCount == forgetCount { // Otherwise the answer may be older than an erasure.
+		p.store(key, cacheEntry{found, max(t.Issued, cached.issued), time.Now()})
 	}
 
 	return found, nil
 }
 
-func (p *principals) ask(ctx context.Context, directory *logins.Directory, key string, t accounts.Token) (person, error) {
+func (p *principals) askGrain(ctx context.Context, directory *logins.Directory, key string, t accounts.Token) (person, error) {
 	var principal string
 	var err error
 	if directory.InUse() {
@@ -149,33 +151,33 @@ func (p *principals) ask(ctx context.Context, directory *logins.Directory, key s
 	return person{principal, record.Last.Name}, err
 }
 
-// remember makes room by dropping any other. The caller holds mu.
-func (p *principals) remember(key string, r remembered) {
-	if _, known := p.known[key]; !known && len(p.known) >= maxRemembered {
-		for other := range p.known {
-			delete(p.known, other)
+// store caches an entry. If the cache is full, it evicts an arbitrary other entry. The caller holds mu.
+func (p *principals) store(key string, r cacheEntry) {
+	if _, known := p.cache[key]; !known && len(p.cache) >= maxCached {
+		for other := range p.cache {
+			delete(p.cache, other)
 			break
 		}
 	}
 
-	p.known[key] = r
+	p.cache[key] = r
 }
 
-// forget drops some principals, which may have been erased.
-func (p *principals) forget(is func(principal string) bool) {
+// forget drops the matching principals from the cache, because they may have been erased.
+func (p *principals) forget(match func(principal string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.forgotten++
-	maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return is(r.principal) })
+	p.forgetCount++
+	maps.DeleteFunc(p.cache, func(_ string, r cacheEntry) bool { return match(r.principal) })
 }
 
-// sweepIfDue drops those that have not been used for long. It looks once an hour.
+// sweepIfDue drops the principals that have not been used for maxStaleAge. It checks once per hour.
 func (p *principals) sweepIfDue() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if now := time.Now(); now.Sub(p.swept) >= time.Hour {
-		p.swept = now
-		maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return now.Sub(r.asked) > rememberTime })
+	if now := time.Now(); now.Sub(p.sweptAt) >= time.Hour {
+		p.sweptAt = now
+		maps.DeleteFunc(p.cache, func(_ string, r cacheEntry) bool { return now.Sub(r.askedAt) > maxStaleAge })
 	}
 }

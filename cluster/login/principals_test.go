@@ -83,10 +83,10 @@ func TestLoginsRarelyCallAGrainOrWrite(t *testing.T) {
 		s.Advance(time.Hour)
 		s.principal(0, s.token(ada))
 		require.Greater(s, s.record(principal).Verified, first.Verified)
-		s.Advance(rememberTime + 2*time.Hour)
+		s.Advance(maxStaleAge + 2*time.Hour)
 		s.logins[0].principals.mu.Lock()
 		defer s.logins[0].principals.mu.Unlock()
-		require.Empty(s, s.logins[0].principals.known)
+		require.Empty(s, s.logins[0].principals.cache)
 	})
 }
 
@@ -112,7 +112,7 @@ func TestATokenWithoutANameKeepsOnlyTheName(t *testing.T) {
 		s.principal(1, s.token(logintest.User{Name: "Countess", Subject: "Ada"}))
 		renewed := s.token(nameless)
 		require.Equal(s, principal+" Countess  []", callerAt(0, renewed), "after a change of name at another silo")
-		time.Sleep(askEvery)
+		time.Sleep(cacheTTL)
 		s.principal(0, first)
 		require.Equal(s, principal+" Countess  []", callerAt(0, renewed), "after an older token")
 
@@ -164,7 +164,7 @@ func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
 		require.Zero(s, s.record(erased))
 
 		_, err := source{s.logins[0]}.LastClaims(s.Context(), erased)
-		require.Error(s, err, "a friend hands in nothing for it")
+		require.Error(s, err, "a friend pushes nothing for it")
 
 		token = s.token(ada)
 		again := s.principal(0, token)
@@ -177,7 +177,7 @@ func TestAnErasedPersonReturnsAsANewPrincipal(t *testing.T) {
 			require.Equal(s, []string{again, kept}, []string{s.principal(i, token), s.principal(i, others)})
 		}
 
-		time.Sleep(askEvery)
+		time.Sleep(cacheTTL)
 		require.Equal(s, again, s.principal(0, token))
 	})
 }
@@ -210,9 +210,9 @@ func TestASiloThatHasMissedAnErasureForgetsThePrincipal(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
 		token := s.token(ada)
 		require.NoError(s, accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada")).Forget(s.Context(), s.principal(0, token)))
-		time.Sleep(askEvery)
+		time.Sleep(cacheTTL)
 		require.Equal(s, http.StatusUnauthorized, s.status(token))
-		require.Empty(s, s.logins[0].principals.known, "it would count while the grain does not answer")
+		require.Empty(s, s.logins[0].principals.cache, "it would count while the grain does not answer")
 	})
 }
 
@@ -263,7 +263,7 @@ func TestWithoutAMajorityRecentUsersLogIn(t *testing.T) {
 	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
 		principal := s.principal(0, s.token(ada))
 		s.Partition(0)
-		time.Sleep(askEvery)
+		time.Sleep(cacheTTL)
 		require.Equal(s, principal, s.principal(0, s.token(ada)))
 
 		status, _ := s.ask(s.logins[0], s.token(bob), "GET", "/login/user", "")
@@ -281,11 +281,11 @@ func TestTheMemoryForPrincipalsIsBounded(t *testing.T) {
 	t.Parallel()
 
 	p := newPrincipals(nil)
-	for i := range maxRemembered + 10 {
-		p.remember(fmt.Sprint(i), remembered{})
+	for i := range maxCached + 10 {
+		p.store(fmt.Sprint(i), cacheEntry{})
 	}
 
-	require.Len(t, p.known, maxRemembered)
+	require.Len(t, p.cache, maxCached)
 }
 
 func TestAPrincipalWhoseErasureWasNotSharedIsNeverAdoptedAgain(t *testing.T) {

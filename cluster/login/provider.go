@@ -16,17 +16,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps the provider's public keys, and verifies tokens with them on the request's goroutine. One fetch at a time
-// runs in the background: periodically, when the silo calls source.Examine, or because no known key has signed a token. An
-// error that wraps grains.ErrNotExecuted leaves open whether the token is good.
+// This file keeps the provider's public keys, and verifies tokens with them on the request's goroutine. One fetch at a time runs
+// in the background: periodically, when the silo calls source.Examine, or because no known key has signed a token. An error that
+// wraps grains.ErrNotExecuted leaves open whether the token is valid.
 
 const (
-	// refreshEvery is how often the keys are fetched.
-	refreshEvery = 5 * time.Minute
-	// fetchPause is the least time between two fetches for unknown keys, and between two tries while the provider is down.
-	fetchPause = 5 * time.Second
-	// fetchTime bounds a fetch. A session has ten seconds for its whole login.
-	fetchTime = 5 * time.Second
+	// refreshInterval is how often the keys are fetched.
+	refreshInterval = 5 * time.Minute
+	// minFetchInterval is the minimum time between two fetches for unknown keys, and between two attempts while the provider is
+	// down.
+	minFetchInterval = 5 * time.Second
+	// fetchTimeout bounds a fetch. A session has ten seconds for its whole login.
+	fetchTimeout = 5 * time.Second
 )
 
 var (
@@ -34,23 +35,23 @@ var (
 	errKeyUnknown   = fmt.Errorf("the silo does not know the key of the token yet: %w", grains.ErrNotExecuted)
 )
 
-// provider verifies tokens with the keys that it has fetched last. It stands in for oidc.RemoteKeySet, which fetches for each bad
-// token, keeps withdrawn keys, and fails alike for a bad token and for a provider that is down.
+// provider verifies tokens with the keys that it has fetched last. It replaces oidc.RemoteKeySet, which fetches for each bad
+// token, keeps withdrawn keys, and fails in the same way for a bad token and for a provider that is down.
 type provider struct {
-	config  Config
-	clients []string                  // Config.clients
-	last    atomic.Pointer[published] // never nil
-	failing wire.Failing
+	config   Config
+	clients  []string                         // Config.clients
+	metadata atomic.Pointer[providerMetadata] // never nil
+	failing  wire.Failing
 
-	mu       sync.Mutex
-	fetching chan struct{} // closed when the fetch under way has ended; nil without one
-	due      time.Time     // of the next periodic fetch
-	demanded time.Time     // when a token has last begun a fetch
+	mu         sync.Mutex
+	fetching   chan struct{} // closed when the running fetch has ended; nil if none is running
+	due        time.Time     // the time of the next periodic fetch
+	demandedAt time.Time     // when a token last triggered a fetch
 }
 
 func newProvider(c Config) *provider {
 	p := &provider{config: c, clients: c.clients()}
-	p.last.Store(new(published))
+	p.metadata.Store(new(providerMetadata))
 	return p
 }
 
@@ -67,21 +68,21 @@ func (p *provider) verify(ctx context.Context, text string) (*oidc.IDToken, erro
 	}
 
 	id := header.KeyID
-	if token, err := p.withKnownKeys(ctx, id, text); err == nil {
+	if token, err := p.verifyWithKnownKeys(ctx, id, text); err == nil {
 		return token, nil
 	}
 
-	// No key would make such a token good, so it causes no fetch, and is refused also while the provider is down.
+	// No key would make such a token valid, so it causes no fetch, and is refused even while the provider is down.
 	unsigned := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
 	if _, err := p.check(ctx, oidc.NewVerifier(p.config.Issuer, nil, unsigned), text); err != nil {
 		return nil, badToken(err)
 	}
 
-	return p.withNewKeys(ctx, id, text)
+	return p.verifyWithNewKeys(ctx, id, text)
 }
 
-func (p *provider) withKnownKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
-	verifier := p.last.Load().verifiers[id]
+func (p *provider) verifyWithKnownKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
+	verifier := p.metadata.Load().verifiers[id]
 	if verifier == nil {
 		return nil, fmt.Errorf("the provider has no key %.100q", id)
 	}
@@ -97,40 +98,40 @@ func (p *provider) check(ctx context.Context, verifier *oidc.IDTokenVerifier, te
 	return token, err
 }
 
-func badToken(why error) error {
-	return fmt.Errorf("the token is not valid (%.300s). Sign in again", why.Error())
+func badToken(cause error) error {
+	return fmt.Errorf("the token is not valid (%.300s). Sign in again", cause.Error())
 }
 
-// withNewKeys verifies a token that no known key has signed. A new key may have the id of an old one, or none. Only a fetch that
-// began after the token came can show that the provider lacks the key. Otherwise strangers could have good tokens refused, by
-// using up the fetches just before a rotation.
-func (p *provider) withNewKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
-	own, err := p.demand(ctx)
+// verifyWithNewKeys verifies a token that no known key has signed. A new key may have the id of an old one, or none. Only a fetch
+// that began after the token arrived can show that the provider lacks the key. Otherwise an attacker could have valid tokens
+// refused, by using up the fetches just before a rotation.
+func (p *provider) verifyWithNewKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
+	startedFetch, err := p.fetchOnDemand(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	token, err := p.withKnownKeys(ctx, id, text)
+	token, err := p.verifyWithKnownKeys(ctx, id, text)
 	switch {
 	case err == nil:
 		return token, nil
 	case p.failing.Err() != nil:
 		return nil, errProviderDown
-	case !own:
+	case !startedFetch:
 		return nil, errKeyUnknown
 	}
 
 	return nil, badToken(err)
 }
 
-// demand begins a fetch, unless one is under way or was demanded within fetchPause, and waits for any fetch. It says whether it
-// has begun one.
-func (p *provider) demand(ctx context.Context) (own bool, _ error) {
+// fetchOnDemand starts a fetch, unless one is running or was demanded within minFetchInterval, and waits for any running fetch.
+// It reports whether it has started the fetch itself.
+func (p *provider) fetchOnDemand(ctx context.Context) (started bool, _ error) {
 	p.mu.Lock()
-	own = p.fetching == nil && time.Since(p.demanded) >= fetchPause
-	if own {
-		p.demanded = time.Now()
-		p.begin()
+	started = p.fetching == nil && time.Since(p.demandedAt) >= minFetchInterval
+	if started {
+		p.demandedAt = time.Now()
+		p.startFetch()
 	}
 	fetching := p.fetching
 	p.mu.Unlock()
@@ -139,11 +140,11 @@ func (p *provider) demand(ctx context.Context) (own bool, _ error) {
 		select {
 		case <-fetching:
 		case <-ctx.Done():
-			return own, errProviderDown
+			return started, errProviderDown
 		}
 	}
 
-	return own, nil
+	return started, nil
 }
 
 // refreshIfDue begins the periodic fetch, and does not wait for it.
@@ -151,26 +152,26 @@ func (p *provider) refreshIfDue() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.fetching == nil && !time.Now().Before(p.due) {
-		p.begin()
+		p.startFetch()
 	}
 }
 
-// begin starts a fetch, which ends within fetchTime. The caller holds mu.
-func (p *provider) begin() {
+// startFetch starts a fetch, which ends within fetchTimeout. The caller holds mu.
+func (p *provider) startFetch() {
 	p.fetching = make(chan struct{})
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), fetchTime)
+		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 		defer cancel()
 
 		keys, err := fetchKeys(ctx, p.config)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 
-		p.due = time.Now().Add(fetchPause)
+		p.due = time.Now().Add(minFetchInterval)
 		p.failing.Note(err)
 		if err == nil {
-			p.last.Store(keys)
-			p.due = time.Now().Add(refreshEvery)
+			p.metadata.Store(keys)
+			p.due = time.Now().Add(refreshInterval)
 		}
 
 		close(p.fetching)

@@ -19,8 +19,8 @@ import (
 // the client itself (client_credentials).
 
 const (
-	// relayTime bounds a forwarded request, including its wait for a slot. A page waits for eight seconds.
-	relayTime = 7 * time.Second
+	// relayTimeout bounds a forwarded request, including its wait for a slot. A page waits for eight seconds.
+	relayTimeout = 7 * time.Second
 	// maxRelayed bounds the concurrent requests to the provider.
 	maxRelayed = 64
 	// maxRelayRequest and maxRelayResponse bound the bodies, in bytes.
@@ -33,7 +33,7 @@ var grantFields = map[string][]string{
 	"refresh_token":      {"grant_type", "refresh_token", "scope"},
 }
 
-// tokenResponse is the part of the provider's response that a page gets. It has no use for the access token.
+// tokenResponse is the part of the provider's response that a page gets. A page has no use for the access token.
 type tokenResponse struct {
 	ID          string `json:"id_token,omitempty"`
 	Refresh     string `json:"refresh_token,omitempty"`
@@ -56,56 +56,56 @@ func (rl *relay) serveToken(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxRelayRequest)
 	fields := grantFields[r.PostFormValue("grant_type")]
 	if fields == nil {
-		answer(w, http.StatusBadRequest, tokenResponse{Error: "unsupported_grant_type", Description: "Send a form with a code or a refresh token"})
+		writeJSON(w, http.StatusBadRequest, tokenResponse{Error: "unsupported_grant_type", Description: "Send a form with a code or a refresh token"})
 		return
 	}
 
-	rl.forward(w, r, fields, func(p *published) string { return p.Token })
+	rl.forward(w, r, fields, func(p *providerMetadata) string { return p.Token })
 }
 
 func (rl *relay) serveRevoke(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxRelayRequest)
-	rl.forward(w, r, []string{"token", "token_type_hint"}, func(p *published) string { return p.Revocation })
+	rl.forward(w, r, []string{"token", "token_type_hint"}, func(p *providerMetadata) string { return p.Revocation })
 }
 
 // forward sends some fields of a request to an endpoint. If the provider does not answer, the page is told to try again.
-func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string, endpoint func(*published) string) {
+func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string, endpoint func(*providerMetadata) string) {
 	form := url.Values{}
 	for _, name := range fields {
 		if value := r.PostFormValue(name); value != "" {
 			form.Set(name, value)
 		} else if name != "scope" {
-			answer(w, http.StatusBadRequest, tokenResponse{Error: "invalid_request", Description: "Add the field " + name})
+			writeJSON(w, http.StatusBadRequest, tokenResponse{Error: "invalid_request", Description: "Add the field " + name})
 			return
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), relayTime)
+	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)
 	defer cancel()
 
-	if rl.provider.last.Load().Keys == "" {
-		_, _ = rl.provider.demand(ctx) // If it fails, the endpoints remain unknown.
+	if rl.provider.metadata.Load().Keys == "" {
+		_, _ = rl.provider.fetchOnDemand(ctx) // If it fails, the endpoints remain unknown.
 	}
 
 	unavailable := tokenResponse{Error: "temporarily_unavailable", Description: "The server does not reach the identity provider. Try again"}
-	known := rl.provider.last.Load()
+	known := rl.provider.metadata.Load()
 	if known.Keys == "" {
-		answer(w, http.StatusServiceUnavailable, unavailable)
+		writeJSON(w, http.StatusServiceUnavailable, unavailable)
 		return
 	}
 
-	if !isProtected(endpoint(known)) {
-		answer(w, http.StatusNotImplemented, tokenResponse{Error: "server_error", Description: "The identity provider has no such endpoint with https"})
+	if !isSecureURL(endpoint(known)) {
+		writeJSON(w, http.StatusNotImplemented, tokenResponse{Error: "server_error", Description: "The identity provider has no such endpoint with https"})
 		return
 	}
 
-	status, response, err := rl.authenticated(ctx, endpoint(known), form)
+	status, response, err := rl.postWithSecret(ctx, endpoint(known), form)
 	switch {
 	case r.Context().Err() != nil: // The page has left, which says nothing about the provider.
 	case err != nil:
-		rl.failing.NoteFor(err, refreshEvery)
+		rl.failing.NoteFor(err, refreshInterval)
 	case refusesClient(status, response) || status >= http.StatusInternalServerError:
-		rl.failing.NoteFor(fmt.Errorf("status %d, %.100q", status, response.Error), refreshEvery)
+		rl.failing.NoteFor(fmt.Errorf("status %d, %.100q", status, response.Error), refreshInterval)
 	case response.ID != "":
 		rl.failing.Note(nil)
 	}
@@ -115,16 +115,16 @@ func (rl *relay) forward(w http.ResponseWriter, r *http.Request, fields []string
 		response = unavailable
 	}
 
-	answer(w, status, response)
+	writeJSON(w, status, response)
 }
 
 func refusesClient(status int, response tokenResponse) bool {
 	return status == http.StatusUnauthorized || response.Error == "invalid_client"
 }
 
-// authenticated posts a form with the client secret. It tries HTTP Basic first, as RFC 6749, section 2.3.1 recommends, and then
+// postWithSecret posts a form with the client secret. It tries HTTP Basic first, as RFC 6749, section 2.3.1 recommends, and then
 // fields of the form. Providers register one method per client, and their metadata does not say which.
-func (rl *relay) authenticated(ctx context.Context, address string, form url.Values) (int, tokenResponse, error) {
+func (rl *relay) postWithSecret(ctx context.Context, address string, form url.Values) (int, tokenResponse, error) {
 	select {
 	case rl.slots <- struct{}{}:
 		defer func() { <-rl.slots }()
@@ -158,7 +158,7 @@ func (rl *relay) post(ctx context.Context, address string, form url.Values) (sta
 		request.SetBasicAuth(url.QueryEscape(rl.provider.clients[0]), url.QueryEscape(secret))
 	}
 
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // The secret would follow.
+	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // A redirect would carry the secret along.
 	response, err := client.Do(request)
 	if err != nil {
 		return 0, result, err

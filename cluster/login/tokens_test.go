@@ -99,7 +99,7 @@ func TestAWrongSignatureIsRefusedAfterAFetch(t *testing.T) {
 		parts := strings.Split(s.token(ada), ".")
 		other := strings.Split(s.token(bob), ".")
 		for _, signature := range []string{"", other[2]} {
-			time.Sleep(2 * fetchPause)
+			time.Sleep(2 * minFetchInterval)
 			token, before := parts[0]+"."+parts[1]+"."+signature, s.fetches.Load()
 			require.Equal(s, http.StatusUnauthorized, s.status(token))
 			require.Equal(s, everywhere("later"), s.verdicts(token), "the key may be newer than that fetch")
@@ -120,7 +120,7 @@ func (s *site) usePlainProvider(keyID string) *plainProvider {
 	p := &plainProvider{id: keyID}
 	p.rotate()
 	l := must(New(s.Silo(0), Config{Issuer: issuer, Audience: audience, Client: serving(func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, map[string]any{"issuer": issuer, "jwks_uri": issuer, "keys": []jose.JSONWebKey{{Key: p.key.Load().Public(), KeyID: p.id}}})
+		writeJSON(w, http.StatusOK, map[string]any{"issuer": issuer, "jwks_uri": issuer, "keys": []jose.JSONWebKey{{Key: p.key.Load().Public(), KeyID: p.id}}})
 	})}))
 	s.apis[0] = s.Silo(0).API(l.Who, silo.APIConfig{Serve: []string{"*"}})
 
@@ -167,7 +167,7 @@ func TestAKeyRotatesUnderItsOldID(t *testing.T) {
 		for _, id := range []string{"key", ""} {
 			p := s.usePlainProvider(id)
 			require.Equal(s, http.StatusOK, s.status(p.token("")))
-			time.Sleep(fetchPause)
+			time.Sleep(minFetchInterval)
 			p.rotate()
 			require.Equal(s, http.StatusOK, s.status(p.token("")))
 		}
@@ -176,22 +176,22 @@ func TestAKeyRotatesUnderItsOldID(t *testing.T) {
 
 func TestAProviderThatIsDownRefusesNobody(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
-		const trouble = `martinelli_trouble_seconds{area="silo",name="login"`
+		const warningMetric = `martinelli_trouble_seconds{area="silo",name="login"`
 		s.provider.Rotate() // The silo may have fetched the first key.
 		s.down.Store(true)
 		token := s.token(ada)
 		require.Equal(s, everywhere("later"), s.verdicts(token))
-		time.Sleep(refreshEvery)
-		require.Contains(s, s.metrics(0), trouble)
+		time.Sleep(refreshInterval)
+		require.Contains(s, s.metrics(0), warningMetric)
 
 		s.down.Store(false)
-		time.Sleep(3 * fetchPause)
-		require.NotContains(s, s.metrics(0), trouble, "without a request")
+		time.Sleep(3 * minFetchInterval)
+		require.NotContains(s, s.metrics(0), warningMetric, "without a request")
 		require.Equal(s, everywhere("in"), s.verdicts(token))
 
 		s.hangs.Store(true)
-		time.Sleep(refreshEvery + 3*fetchTime)
-		require.Contains(s, s.metrics(0), trouble)
+		time.Sleep(refreshInterval + 3*fetchTimeout)
+		require.Contains(s, s.metrics(0), warningMetric)
 		require.Equal(s, everywhere("in"), s.verdicts(s.token(bob)), "the known key goes on")
 		s.provider.Rotate()
 		require.Equal(s, everywhere("later"), s.verdicts(s.token(bob)))
@@ -202,14 +202,14 @@ func TestKeysRotateWithoutARestart(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
 		first := s.token(ada)
 		require.Equal(s, http.StatusOK, s.status(first))
-		time.Sleep(fetchPause)
+		time.Sleep(minFetchInterval)
 		s.provider.Rotate()
 		second := s.token(ada)
 		require.Equal(s, everywhere("in"), s.verdicts(second))
 		require.Equal(s, http.StatusUnauthorized, s.status(first))
 
 		s.provider.Rotate() // and no token tells the silo
-		time.Sleep(refreshEvery + 2*fetchPause)
+		time.Sleep(refreshInterval + 2*minFetchInterval)
 		require.Equal(s, http.StatusUnauthorized, s.status(second))
 	})
 }
@@ -238,13 +238,13 @@ func TestUnknownKeysCauseFewFetches(t *testing.T) {
 
 		require.LessOrEqual(s, s.fetches.Load()-before, int64(5))
 
-		time.Sleep(fetchPause)
+		time.Sleep(minFetchInterval)
 		require.Equal(s, http.StatusUnauthorized, s.status(stranger.Token(audience, ada)))
 		s.provider.Rotate()
 		good := s.token(ada)
 		require.Equal(s, http.StatusServiceUnavailable, s.status(good), "the stranger has had the fetch")
 
-		time.Sleep(fetchPause)
+		time.Sleep(minFetchInterval)
 		require.Equal(s, http.StatusOK, s.status(good))
 	})
 }
@@ -299,8 +299,8 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 	require.Len(t, must(read("roles", `{"name":"`+strings.Repeat("a", wire.MaxClaimBytes)+`"}`)).Name, wire.MaxClaimBytes)
 
 	for payload, why := range map[string]string{
-		many(257): "257 roles", `{"roles":{"a":1}}`: "no list of texts", `{"roles":[1]}`: "no list of texts",
-		`{"roles":{"admin":{"roles":["a"]}}}`: "no list of texts",
+		many(257): "257 roles", `{"roles":{"a":1}}`: "not a list of strings", `{"roles":[1]}`: "not a list of strings",
+		`{"roles":{"admin":{"roles":["a"]}}}`: "not a list of strings",
 	} {
 		_, err := read("roles", payload)
 		require.ErrorContains(t, err, why)
@@ -335,5 +335,5 @@ func TestKeysAreFetchedOnlyByHTTPS(t *testing.T) {
 	_, err := fetchKeys(t.Context(), Config{Issuer: issuer, Client: serving(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":"http://login.example/keys"}`, issuer)
 	})})
-	require.ErrorContains(t, err, "no address with https")
+	require.ErrorContains(t, err, "not an https address")
 }

@@ -211,7 +211,7 @@ func (s *site) relayTo(endpoint string, token http.HandlerFunc) *Login {
 		case r.URL.Path == "/keys":
 			s.provider.ServeHTTP(w, r)
 		default:
-			answer(w, http.StatusOK, map[string]string{"issuer": issuer, "jwks_uri": issuer + "/keys", "token_endpoint": endpoint})
+			writeJSON(w, http.StatusOK, map[string]string{"issuer": issuer, "jwks_uri": issuer + "/keys", "token_endpoint": endpoint})
 		}
 	})}))
 }
@@ -221,7 +221,7 @@ func TestTheSecretServesNoOtherRequests(t *testing.T) {
 		var forwarded []string
 		record := func(w http.ResponseWriter, r *http.Request) {
 			forwarded = append(forwarded, string(must(io.ReadAll(r.Body))))
-			answer(w, http.StatusOK, tokenResponse{ID: "id"})
+			writeJSON(w, http.StatusOK, tokenResponse{ID: "id"})
 		}
 
 		l := s.relayTo(issuer+"/token", record)
@@ -289,9 +289,9 @@ func TestATokenEndpointThatMisbehaves(t *testing.T) {
 			})
 		}
 
-		time.Sleep(relayTime / 2)
+		time.Sleep(relayTimeout / 2)
 		require.EqualValues(s, maxRelayed, open.Load())
-		time.Sleep(relayTime)
+		time.Sleep(relayTimeout)
 		require.EqualValues(s, 2*maxRelayed, unavailable.Load())
 
 		requests.Wait()

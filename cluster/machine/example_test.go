@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// detector suspects a node that has been silent for three seconds. Its input says whether a heartbeat has arrived.
+// detector suspects a node that has been silent for three seconds. Its input reports whether a heartbeat has arrived.
 type detector struct {
 	heard     time.Duration
 	suspected bool

@@ -14,34 +14,34 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
-	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+	overlayhost "github.com/martinelli-go/martinelli/cluster/overlay/host"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Config says what a node holds, where it keeps that, and how it finds the others.
+// Config specifies which variables a node holds, where it stores them, and how it finds the other nodes.
 type Config struct {
-	// Name tells meshes apart, and is required. A node refuses nodes and stores of another name.
+	// Name identifies the mesh, and is required. A node refuses nodes and stores with a different name.
 	Name string
 	// Grains is what the Grains functions of your packages return. The node uses the variables, views and processes among them.
 	// With Shared it runs no processes, and cannot compare its types with those of other builds.
 	Grains []grains.Kind
-	// Interest is what the node holds. Default: all variables.
+	// Interest lists the variables that the node holds. Default: all variables.
 	Interest []Interest
 
 	// Dir is the directory of the node's store. Without Dir and Store the node keeps everything in memory.
 	Dir string
-	// Store takes the place of Dir. The node closes it.
+	// Store is an alternative to Dir. The node closes it.
 	Store store.Store
 
 	// Listen is the host:port where others reach this node. Only a client of overlay.ClientServer needs none.
 	Listen string
 	// Advertise is the host:port that others use to reach Listen, if it differs.
 	Advertise string
-	// Join names other nodes as silo.Config.Join does: addresses with commas between them, or a source of package discovery.
-	// The node announces itself to a source that takes announcements, such as a file or NATS. It joins six addresses of a source,
-	// or all with overlay.Static. The first node needs none.
+	// Join names other nodes as silo.Config.Join does: comma-separated addresses, or a source of package discovery. The node
+	// announces itself to a source that accepts announcements, such as a file or NATS. It joins six addresses of a source, or all
+	// with overlay.Static. The first node needs none.
 	Join string
 	// TLS secures all connections. An address that is not a loopback address requires it, or TrustNetwork.
 	TLS TLS
@@ -50,42 +50,43 @@ type Config struct {
 	// Overlay chooses the membership. Default: HyParView.
 	Overlay overlay.Config
 
-	// Period is how long changes gather before they are sent, at each hop. It must be longer than a round trip, and the same on
-	// all nodes. Default 250 ms.
+	// Period is how long changes are batched before they are sent, at each hop. It must be longer than a round trip, and the same
+	// on all nodes. Default 250 ms.
 	Period time.Duration
-	// Mode says over which links changes travel. It must be the same on all nodes. Default deltasync.Tree. With the others, nodes
-	// forward nearly everything, whatever their interest.
+	// Mode selects the links over which changes are sent. It must be the same on all nodes. Default deltasync.Tree. In the other
+	// modes, nodes forward nearly everything, whatever their interest.
 	Mode deltasync.Mode
-	// Entries says how much an encoded delta of a variable or family counts in Status.Entries. It is for measurements, and must not
-	// use the node. Default: 1.
+	// Entries returns how much an encoded delta of a variable or family counts in Status.Entries. It is for measurements, and
+	// must not use the node. Default: 1.
 	Entries func(name string, delta []byte) int
-	// Logger is told of each trouble of [Status] when it begins. Default slog.Default().
+	// Logger logs each health warning (Status.Troubles) when it first appears. Default slog.Default().
 	Logger *slog.Logger
 }
 
 // TLS names the files Cert, Key and CA. Certificates need the DNS name host.CertificateName, or the one in the field Name.
-type TLS = host.TLS
+type TLS = overlayhost.TLS
 
 // The limits of a write, in bytes.
 const (
-	MaxKey    = 4 << 10 // the text of its key
-	MaxChange = 1 << 20 // its encoded elements
+	MaxKey    = 4 << 10 // the text of the key
+	MaxChange = 1 << 20 // the encoded elements
 )
 
-const maxName = 200
+const maxNameLength = 200
 
 var (
-	// ErrNoInterest is the error of using a variable outside the node's interest, or a view whose sources it holds only in part.
+	// ErrNoInterest is returned for the use of a variable outside the node's interest, or a view whose sources it holds only in
+	// part.
 	ErrNoInterest = errors.New("this node does not hold it: add it to Config.Interest, or call SetInterest")
-	// ErrClosed is the error of using a node after Close.
+	// ErrClosed is returned when a node is used after Close.
 	ErrClosed = derive.ErrClosed
-	// ErrUndelivered is the error of Drain and Close if the node may have the only copy of a write.
+	// ErrUndelivered is returned by Drain and Close if the node may have the only copy of a write.
 	ErrUndelivered = errors.New("mesh: writes may be lost with this node")
-	// ErrUnsupported is the error of what needs silos, such as a level or a bounded counter.
+	// ErrUnsupported is returned by features that need silos, such as a consistency level or a bounded counter.
 	ErrUnsupported = wire.ErrUnsupported
 )
 
-// ConfigError says which setting is wrong or does not fit the store, and what to do.
+// ConfigError reports which setting is invalid or incompatible with the store, and how to fix it.
 type ConfigError struct{ Field, Problem string }
 
 func (e *ConfigError) Error() string { return "mesh: Config." + e.Field + " " + e.Problem }
@@ -98,8 +99,8 @@ func (c Config) withDefaults() Config {
 
 func (c Config) check() error {
 	switch {
-	case c.Name == "" || len(c.Name) > maxName:
-		return &ConfigError{"Name", fmt.Sprintf("must have 1 to %d bytes. Give all nodes of this mesh one name, which no other mesh has", maxName)}
+	case c.Name == "" || len(c.Name) > maxNameLength:
+		return &ConfigError{"Name", fmt.Sprintf("must have 1 to %d bytes. Give all nodes of this mesh one name, which no other mesh has", maxNameLength)}
 	case c.Dir != "" && c.Store != nil:
 		return &ConfigError{"Store", "is set, and so is Dir. Remove one"}
 	case c.Period < time.Millisecond:
@@ -111,24 +112,24 @@ func (c Config) check() error {
 	return nil
 }
 
-// build is the kinds that a node was given.
+// build holds the kinds in Config.Grains, by name.
 type build struct {
 	kinds     map[string]wire.Kind
 	variables map[string]spread.Kind
 }
 
-// counterLattice is the Go type of the lattice of a GCounter. The machine sends such counters in a packed form.
-var counterLattice = reflect.TypeOf(variable.GCounterKind(variable.GCounter("counter")).Variable().Lattice)
+// counterLatticeType is the Go type of the lattice of a GCounter. The machine sends such counters in a packed form.
+var counterLatticeType = reflect.TypeOf(variable.GCounterKind(variable.GCounter("counter")).Variable().Lattice)
 
-// newBuild indexes the kinds by name, and refuses those that a mesh cannot keep.
+// newBuild indexes the kinds by name, and refuses the kinds that a mesh does not support.
 func newBuild(kinds []grains.Kind) (build, error) {
 	b := build{map[string]wire.Kind{}, map[string]spread.Kind{}}
 	for _, k := range kinds {
-		if other, twice := b.kinds[k.Name()]; twice {
+		if other, duplicate := b.kinds[k.Name()]; duplicate {
 			return b, &ConfigError{"Grains", "is wrong: " + other.Clash(k)}
 		}
-		if len(k.Name()) > maxName {
-			return b, &ConfigError{"Grains", fmt.Sprintf("has the name %.40q…: use at most %d bytes", k.Name(), maxName)}
+		if len(k.Name()) > maxNameLength {
+			return b, &ConfigError{"Grains", fmt.Sprintf("has the name %.40q…: use at most %d bytes", k.Name(), maxNameLength)}
 		}
 
 		b.kinds[k.Name()] = k
@@ -149,7 +150,7 @@ func newBuild(kinds []grains.Kind) (build, error) {
 			return b, &ConfigError{"Grains", fmt.Sprintf("has variable %q: %v", k.Name(), cmp.Or(v.Problem, errors.New("declare it with package variable")))}
 		}
 
-		kind := spread.Kind{Lattice: lattice, Counter: reflect.TypeOf(lattice) == counterLattice}
+		kind := spread.Kind{Lattice: lattice, Counter: reflect.TypeOf(lattice) == counterLatticeType}
 		if s, described := schema.Of(k); described {
 			kind.Schema = s.Encode()
 		}
@@ -164,8 +165,8 @@ func newBuild(kinds []grains.Kind) (build, error) {
 	return b, nil
 }
 
-// fits returns an error if this build would misread a kind that was written with the schema other.
-func (b build) fits(kind string, other []byte) error {
+// checkSchema returns an error if this build would misread a kind that was written with the schema other.
+func (b build) checkSchema(kind string, other []byte) error {
 	ours, described := schema.Of(b.kinds[kind])
 	if !described || len(other) == 0 {
 		return nil

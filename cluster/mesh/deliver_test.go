@@ -119,7 +119,7 @@ func TestAForwarderKeepsTheOnlyCopy(t *testing.T) {
 				require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
 
 				w.sim.RunFor(time.Second)
-				w.sim.Crash(3) // for good
+				w.sim.Crash(3) // permanently
 				meanwhile(t, w)
 				require.Equal(t, 1, w.Node(2).Status().Undelivered)
 
@@ -204,14 +204,14 @@ func TestSetInterestAndPruneEndWithTheirContexts(t *testing.T) {
 		require.NoError(t, n.SetInterest(t.Context(), mesh.Variable(Ads)))
 
 		ctx, cancel := context.WithCancel(t.Context())
-		mended := make(chan struct{})
+		repaired := make(chan struct{})
 		disk.first <- func() {
 			cancel()
-			<-mended
+			<-repaired
 		}
 
 		require.ErrorIs(t, call(n, ctx), context.Canceled, name)
-		close(mended)
+		close(repaired)
 		require.NoError(t, call(n, t.Context()), name)
 		require.Zero(t, n.Status().Dormant, name)
 	}

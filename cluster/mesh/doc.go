@@ -10,8 +10,8 @@
 // Reads and writes are local, and work without any neighbour. Nodes that are connected and have an [Interest] in a
 // variable converge on it. A node is not a grains.Caller, so grain calls and transactions do not compile.
 //
-// Each process and each invariant runs at every node that was given it and holds what it reads. Actions must therefore
-// be idempotent, even when they are repeated much later. docs/mesh.md is the manual, and package meshtest simulates
+// Each process and each invariant runs at every node that declares it and holds the variables that it reads. Actions must
+// therefore be idempotent, even when they are repeated much later. docs/mesh.md is the manual, and package meshtest simulates
 // thousands of nodes.
 //
 // # Processes
@@ -19,10 +19,10 @@
 // After Open and SetInterest, processes wait until the node has caught up. They wait at most five seconds without a
 // neighbour, and 240 periods more with one. A process runs at most four times per period for one key.
 //
-// A process must compute the same result on all nodes, even across two builds. While inputs differ between nodes, an
-// output may oscillate. A process that sets a register should read it first, and write only if the value differs. It
-// then also corrects what a node with old inputs has written. Every node's writes are replicated, so in a large mesh
-// give a process to only a few nodes.
+// A process must compute the same result on all nodes, even across two builds. While inputs differ between nodes, an output may
+// oscillate. A process that sets a register should read it first, and write only if the value differs. It then also corrects the
+// writes of nodes with outdated inputs. Every node's writes are replicated, so in a large mesh give a process to only a few
+// nodes.
 //
 // An invariant's action also runs again at a node that restarts without its store, or from an old copy. A node that has
 // not heard of a raised threshold acts on the old one.
@@ -37,8 +37,8 @@
 // it. Otherwise such nodes share that work. With overlay.ClientServer, let the servers hold everything, so that clients
 // need not forward. Each interest is announced to all nodes up to the next one that holds everything.
 //
-// A stored variable is dormant while it is outside the interest, or the build lacks it. It becomes active again when
-// the node wants it again.
+// A stored variable is dormant while it is outside the interest, or the build lacks it. It becomes active when it is in the
+// node's interest again.
 //
 // A node delivers each variable that leaves its interest: it keeps the variable in memory until a node that wants it
 // has stored it, however long that takes. A receiver without a store confirms from memory. A delivery costs one request
@@ -49,8 +49,8 @@
 // dormant variable if the delivery takes more than 64 periods, or at Close. Before that the copy is only in memory, and
 // a crash loses it.
 //
-// [Node.Sync] waits for the deliveries that a connected node wants. In other modes than deltasync.Tree it waits for one
-// attempt only.
+// [Node.Sync] waits for the deliveries that a connected node wants. In modes other than deltasync.Tree it waits for one attempt
+// only.
 //
 // # Failures and changes
 //
@@ -65,7 +65,7 @@
 //   - If a build changes a variable's type, Open refuses a store with the other type. Neighbours exchange all other
 //     variables, and report why they cannot exchange this one.
 //
-// # What grows
+// # Growth of the data
 //
 // Each incarnation of a node writes under a new replica id, because it cannot know whether its store is an old copy. It
 // leaves an entry in each counter or set that it has added to: about 17 encoded bytes, and 24 bytes of memory in a
@@ -76,13 +76,14 @@
 //
 // # How it works
 //
-// Each end of a link of a spanning tree says what its side wants, and the link carries what both want. When that grows,
-// the two compare the new part. Nothing else is kept about a neighbour, so there is no list of members to clean up. In
-// a HyParView whose nodes differ, those that hold the same amount also link to each other, as a group of the overlay.
+// Each end of a link of a spanning tree announces which variables the nodes on its side want, and the link carries the variables
+// that both sides want. When that set grows, the two ends compare the new part. Nothing else is kept about a neighbour, so there
+// is no list of members to clean up. With HyParView, if the nodes' interests differ, the nodes that hold the same number of
+// complete kinds also link to each other, as a group of the overlay.
 //
 //	cluster/internal/spanning     ordered channels over the overlay's links, the tree, and packed rows of counters
 //	cluster/mesh/internal/spread  the state machine: routes by interest, sends deltas, compares hashes and digests
-//	cluster/mesh/internal/seam    what TCP and the simulator each give a node
+//	cluster/mesh/internal/seam    the interface to the network and the clock, real or simulated
 //	cluster/internal/derive       computes views, as on devices
 //	this package                  the store, watches and processes
 //
@@ -91,51 +92,50 @@
 //
 // # Reasons
 //
-// A mesh synchronises by batches over one spanning tree. Lasp's scenario at 1,024 nodes has 188.6 million deliveries, and
-// 1 GB leaves 5.3 bytes for each. A broadcast for each change takes more. The price is up to a period of delay at each
+// A mesh synchronises by batches over one spanning tree. Lasp's scenario at 1,024 nodes has 188.6 million deliveries, and a
+// budget of 1 GB leaves 5.3 bytes for each. A broadcast for each change takes more. The cost is up to a period of delay at each
 // hop.
 //
-// It routes by interest over that tree, and makes no overlay group for each interest, because prefixes overlap and each
-// such group costs six links. The price is that nodes between others forward.
+// It routes by interest over that tree, and does not create an overlay group per interest, because prefixes overlap and each such
+// group costs six links. The cost is that intermediate nodes must forward variables.
 //
 // It does not use package replica, which numbers and acknowledges each delta, and must know who shares a variable.
 package mesh
 
 // For maintainers.
 //
-// A Node (node.go) wraps one spread.Machine, which has the variables in memory and does no I/O. Each input takes Node.mu, calls
-// the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the trails, the
-// views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
+// A Node (node.go) wraps one spread.Machine, which keeps the variables in memory and does no I/O. Each input takes Node.mu, calls
+// the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the trails, the views
+// and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
 //
-// # The way of a delivery
+// # Steps of a delivery
 //
-// The sender's machine keeps the variable in memory. The receiver's machine joins it, and asks for a receipt. The receiving
-// node puts that into journal.receipts, and flush confirms it only after the store has the changes. The sender's machine then
-// reports the variable as delivered, and the journal records that, so that the next Open does not deliver it again.
-// Machine.HandOver begins to deliver what the node has forwarded. Machine.Leave does so for what it has written or confirmed.
+// The sender's machine keeps the variable in memory. The receiver's machine joins the variable's state, and emits a receipt. The
+// receiving node queues the receipt in journal.receipts, and flush confirms it only after the changes are in the store. The
+// sender's machine then reports the variable as delivered, and the journal records this, so that the next Open does not deliver
+// it again. Machine.HandOver starts delivering the variables that the node has forwarded. Machine.Leave does the same for the
+// variables that it has written or confirmed.
 //
 // # Processes
 //
-// A wire.ProcessKind describes each. Of is the family for each of whose keys it runs, or "" if it runs once. Round is the least
-// time between two runs because of views. Stays says that a run goes on until it fails or the node closes, and watches its
-// inputs itself, as that of dataflow.Bind does.
+// A wire.ProcessKind describes each process. Its field Of names the family for each of whose keys the process runs, or is "" if
+// it runs once. Round is the minimum interval between two runs that are caused by views. Stays means that a run continues until
+// it fails or the node closes, and watches its inputs itself, as the run of dataflow.Bind does.
 //
 // # Terms
 //
-//   - A period is Config.Period, and a tick is the call that the node gets once a period.
-//   - The world is the network, the clock and the randomness of a node: network.go, or package meshtest.
+//   - A period is Config.Period, and a tick is the call that the node gets once per period.
+//   - The world (seam.World) is the network, the clock and the randomness of a node: network.go, or package meshtest.
 //   - A kind is a declared variable, family, view or process, known by its name. A scope is a set of variables.
-//   - A novelty is the new part of a delta: what a state did not have before the join.
+//   - A novelty is the new part of a delta: the part that a state did not have before the join.
 //   - A dormant variable is in the store, but outside the interest or unknown to this build.
-//   - A receipt confirms a delivery. A stranded variable is a forwarded one that is stored because no receipt has come.
-//   - A barrier is a number that the machine passes when the node has caught up with its neighbours.
-//   - The width of a node is the number of kinds that it holds wholly.
-//   - The journal tracks what the store has, and buffers what it lacks. It is not the journal of a grain.
-//   - A trail is the recent novelties of one variable, for watches and views.
-//   - A job is a process for one key. A run is one call of the process's function for that key, and a turn is the engine that
-//     the run is given.
+//   - A receipt confirms a delivery. A stranded variable is a forwarded variable that is stored because no receipt has arrived.
+//   - A barrier is a sequence number that the machine passes when the node has caught up with its neighbours.
+//   - A node holds a kind completely if its interest covers all keys of the kind. The node's width is the number of such kinds.
+//   - The journal tracks the records in the store, and buffers the unwritten ones. It is not the journal of a grain.
+//   - A trail is a log of the recent novelties of one variable, for watches and views.
+//   - A job is a process for one key. A run is one call of the process's function for that key, and a turn is the wire.Engine
+//     that the run is given.
 //   - A crossing is an invariant reaching its threshold. The node stores an opaque record of it for each invariant and key.
-//   - A trouble is an error that lasts, which Status reports.
-//   - A build is the kinds that a node was given. A schema describes the type of a kind, so that builds can be compared.
-//   - A node holds a kind wholly if its interest covers all keys of the kind.
-//   - A level asks silos for more replicas than the local one. A mesh has only the default, wire.One.
+//   - A build is the set of kinds in Config.Grains. A schema describes the type of a kind, so that builds can be compared.
+//   - A level is a consistency level. A mesh supports only the default, wire.One, which uses the local replica alone.

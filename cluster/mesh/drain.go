@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// This file lets a node leave without losing writes: Drain for any node, and leave for a node without a store, which Close
-// calls. A write may exist only here if this node has made it, forwarded it, or confirmed a delivery of it. So both
-// functions have the machine deliver such variables, and wait for the receipts. Drain does it by dropping the whole
-// interest, and leave by Machine.Leave. HandOver adds the forwarded variables.
+// This file lets a node leave without losing writes. Drain works for any node, and Close calls leave for a node without a store.
+// A node may have the only copy of a write if it has made the write, forwarded it, or confirmed a delivery of it. So both
+// functions make the machine deliver such variables, and wait for the receipts. Drain does so by dropping the whole interest, and
+// leave by calling Machine.Leave. Machine.HandOver adds the forwarded variables.
 
-// Drain prepares the node to leave for good. It drops the whole interest. Then it waits until nodes that want them have stored
-// all variables that this one has held or forwarded so far. A node without a store confirms from memory.
+// Drain prepares the node to leave permanently. It drops the whole interest. Then it waits until each variable that this node has
+// held or forwarded so far is stored by a node that wants it. A node without a store confirms from memory.
 //
-// If no connected node wants a variable, Drain waits for one, so give it a deadline. The error then names such a variable.
-// The node stays open, and goes on delivering. Reads and writes give [ErrNoInterest] until [Node.SetInterest] is called.
+// If no connected node wants a variable, Drain waits for one, so give it a deadline. The error then names such a variable. The
+// node stays open, and continues to deliver. Reads and writes return [ErrNoInterest] until [Node.SetInterest] is called.
 func (n *Node) Drain(ctx context.Context) error {
 	if err := n.setScope(ctx, nil); err != nil {
 		return err
@@ -37,12 +37,12 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.mu.Lock()
 	}
 
-	return errors.Join(err, n.undrained())
+	return errors.Join(err, n.checkDrained())
 }
 
-// undrained returns an error if a write may be lost when this node leaves for good. The caller holds mu.
-func (n *Node) undrained() error {
-	if err := n.undelivered("connect a node that wants it, or give it up with Prune"); err != nil {
+// checkDrained returns an error if a write may be lost when this node leaves permanently. The caller holds mu.
+func (n *Node) checkDrained() error {
+	if err := n.checkDelivered("connect a node that wants it, or give it up with Prune"); err != nil {
 		return err
 	}
 	if len(n.machine.Interest()) > 0 {
@@ -50,7 +50,7 @@ func (n *Node) undrained() error {
 	}
 
 	// The machine cannot deliver a stored variable whose kind this build lacks, and does not count it.
-	for id := range n.journal.logs {
+	for id := range n.journal.extents {
 		if _, known := n.variables[id.Kind()]; !known && !n.journal.delivered[id] {
 			return fmt.Errorf("%w: this build lacks the stored variable %.200v: drain with a build that has it, or give it up with Prune", ErrUndelivered, id)
 		}
@@ -59,17 +59,17 @@ func (n *Node) undrained() error {
 	return nil
 }
 
-// undelivered returns ErrUndelivered, with the advice, if a variable still waits for a receipt. The caller holds mu.
-func (n *Node) undelivered(advice string) error {
-	id, waits := n.machine.OldestUndelivered()
-	if !waits {
+// checkDelivered returns ErrUndelivered, with the advice, if a variable still waits for a receipt. The caller holds mu.
+func (n *Node) checkDelivered(advice string) error {
+	id, found := n.machine.OldestUndelivered()
+	if !found {
 		return nil
 	}
 	return fmt.Errorf("%w: no node has confirmed variable %.200v (%d in all): %s", ErrUndelivered, id, n.machine.Undelivered(), advice)
 }
 
-// leaveTime is how long a node without a store waits for receipts in Close.
-const leaveTime = 20 * time.Second
+// leaveTimeout is how long a node without a store waits for receipts in Close.
+const leaveTimeout = 20 * time.Second
 
 // leave delivers the variables that would be lost with a node that has no store. It waits only while the node is still
 // joining, or a connected node wants one of those variables.
@@ -80,7 +80,7 @@ func (n *Node) leave() error {
 	n.mu.Unlock()
 
 	if !n.world.Simulated() {
-		ctx, cancel := context.WithTimeout(n.life, leaveTime)
+		ctx, cancel := context.WithTimeout(n.lifetime, leaveTimeout)
 		defer cancel()
 
 		_ = n.sync(ctx, func() bool { // what is left is reported below
@@ -92,5 +92,5 @@ func (n *Node) leave() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	return n.undelivered("give the node a Config.Dir, or call Drain before Close")
+	return n.checkDelivered("give the node a Config.Dir, or call Drain before Close")
 }

@@ -9,42 +9,43 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is how handles and views reach a node's variables. Handles call engine, on the application's goroutines or in a
-// run of a process (turn.go). A write goes to the machine under Node.mu, and then waits for the store. The host of the
-// views, a derive.Host, reads their input through sources.
+// This file gives handles and views access to a node's variables. Handles call engine, on the application's goroutines or in a
+// run of a process (turn.go). A write goes to the machine under Node.mu, and then waits for the store. The host of the views, a
+// derive.Host, reads their input through sources.
 
-// engine is the node as handles see it.
+// engine implements wire.Engine, through which handles use the node.
 type engine struct {
 	n *Node
-	// inProcess ignores levels. On silos a process needs them because it runs at any replica. Here it runs at all of them.
+	// inProcess is set for the run of a process, and makes the engine ignore consistency levels. On silos a process needs levels
+	// because it may run at any one replica. Here it runs at all replicas.
 	inProcess bool
-	// detached says that the caller has a goroutine of its own, and so must not read a simulator's clock.
+	// detached means that the caller has a goroutine of its own, and so must not read a simulator's clock.
 	detached bool
 }
 
 var (
-	errNoSilos = fmt.Errorf("%w: a mesh has no grains, atomic blocks or moves. Use silos for them", wire.ErrUnsupported)
-	errNoLevel = fmt.Errorf("%w: a mesh has no levels or sessions, because nobody knows all replicas. See Node.Sync", wire.ErrUnsupported)
-	errNoRight = fmt.Errorf("%w: rights to a bounded counter would end with each restart of a node. Use a GCounter and an Invariant", wire.ErrUnsupported)
+	errNoSilos  = fmt.Errorf("%w: a mesh has no grains, atomic blocks or moves. Use silos for them", wire.ErrUnsupported)
+	errNoLevel  = fmt.Errorf("%w: a mesh has no levels or sessions, because nobody knows all replicas. See Node.Sync", wire.ErrUnsupported)
+	errNoRights = fmt.Errorf("%w: rights to a bounded counter would end with each restart of a node. Use a GCounter and an Invariant", wire.ErrUnsupported)
 )
 
-// named adds the variable's name to an error, if there is one.
-func named(id wire.ID, err error) error {
+// withVariableName adds the variable's name to an error, if there is one.
+func withVariableName(id wire.ID, err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("variable %.300v: %w", id, err)
 }
 
-// admit returns an error if the kind is no variable of this build, or if ctx asks for something that needs silos.
-func (e engine) admit(ctx context.Context, kind string) error {
-	how := wire.ConsistencyOf(ctx)
+// checkAccess returns an error if the kind is not a variable of this build, or if ctx asks for something that needs silos.
+func (e engine) checkAccess(ctx context.Context, kind string) error {
+	consistency := wire.ConsistencyOf(ctx)
 	switch {
 	case e.n.kinds[kind].Variable() == nil:
 		return fmt.Errorf("%w: add its package to this node's Config.Grains", wire.ErrNoSuchKind)
 	case wire.BlockOf(ctx) != nil:
 		return errNoSilos
-	case how.Session != nil || how.Level != wire.One && !e.inProcess:
+	case consistency.Session != nil || consistency.Level != wire.One && !e.inProcess:
 		return errNoLevel
 	}
 
@@ -57,7 +58,7 @@ func (e engine) admit(ctx context.Context, kind string) error {
 func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	n := e.n
 	tail := wire.ConsistencyOf(ctx).Tail
-	err := e.admit(ctx, id.Kind())
+	err := e.checkAccess(ctx, id.Kind())
 	for err == nil {
 		var changed <-chan struct{}
 		err = n.locked(func() error {
@@ -80,27 +81,27 @@ func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) err
 		err = n.wait(ctx, changed)
 	}
 
-	return named(id, err)
+	return withVariableName(id, err)
 }
 
-// Mutate implements wire.Engine. The write shows at once, and Mutate returns when it is in the store.
+// Mutate implements wire.Engine. The write is visible at once, and Mutate returns when it is in the store.
 func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := e.n
 	once := wire.ConsistencyOf(ctx).Once
-	if err := e.admitWrite(ctx, id, op); err != nil {
-		return named(id, err)
+	if err := e.checkWrite(ctx, id, op); err != nil {
+		return withVariableName(id, err)
 	}
 
 	var stored *commit
 	err := n.step(func() error {
-		// A write that may be repeated has a wire.Once, and is made at its first try only. That try leaves the id of this
-		// incarnation in once.Silo. A later try finds the id, and just waits for the store.
+		// A write that may be retried has a wire.Once, and is applied only by its first attempt. That attempt leaves the id of
+		// this incarnation in once.Silo. A later attempt finds the id, and just waits for the store.
 		if once == nil || once.Silo == "" {
 			if err := e.write(id, op); err != nil {
 				return err
 			}
 		} else if once.Silo != n.incarnationID {
-			return fmt.Errorf("%w: the first try was made at another node, or before a restart", wire.ErrUnknown)
+			return fmt.Errorf("%w: the first attempt was made at another node, or before a restart", wire.ErrUnknown)
 		}
 
 		if once != nil {
@@ -111,21 +112,21 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		return nil
 	})
 	if err != nil {
-		return named(id, err)
+		return withVariableName(id, err)
 	}
 	if err := n.await(ctx, stored); err != nil {
-		return named(id, fmt.Errorf("%w: the write shows, but is not stored yet: %w", wire.ErrUnknown, err))
+		return withVariableName(id, fmt.Errorf("%w: the write is visible, but is not stored yet: %w", wire.ErrUnknown, err))
 	}
 
 	return nil
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange returns the size limit of a write, for wire.MaxChangeOf.
 func (engine) MaxChange() int { return MaxChange }
 
-func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
+func (e engine) checkWrite(ctx context.Context, id wire.ID, op []byte) error {
 	// A lending lattice gives rights to replica ids, as a bounded counter does.
-	_, lends := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
+	_, isLending := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", ctx.Err(), wire.ErrNotExecuted)
@@ -133,17 +134,17 @@ func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
 		return fmt.Errorf("%w: the key has %d bytes: use at most %d", wire.ErrTooLarge, len(id.Key()), MaxKey)
 	case len(op) > MaxChange:
 		return fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in parts", wire.ErrTooLarge, len(op), MaxChange)
-	case lends:
-		return errNoRight
+	case isLending:
+		return errNoRights
 	}
 
-	return e.admit(ctx, id.Kind())
+	return e.checkAccess(ctx, id.Kind())
 }
 
 // write applies an operation in memory. The caller holds mu.
 func (e engine) write(id wire.ID, op []byte) error {
 	n := e.n
-	now := e.n.ticked
+	now := e.n.lastTick
 	switch {
 	case n.machine.Leaving():
 		return ErrClosed
@@ -158,14 +159,15 @@ func (e engine) write(id wire.ID, op []byte) error {
 	return n.machine.Write(id, now.UnixNano(), op)
 }
 
-// Keys implements wire.Engine. It returns those within the interest. A process needs all, or its result would differ by node.
+// Keys implements wire.Engine. It returns the keys within the interest. A process needs all keys of the family, or its result
+// would differ between nodes.
 func (e engine) Keys(ctx context.Context, family string) (keys []string, err error) {
 	n := e.n
-	err = e.admit(ctx, family)
+	err = e.checkAccess(ctx, family)
 	if err == nil {
 		err = n.locked(func() error {
 			held := n.interestIn(family)
-			if len(held) == 0 || e.inProcess && n.whole[family] == 0 {
+			if len(held) == 0 || e.inProcess && n.completeKinds[family] == 0 {
 				return ErrNoInterest
 			}
 
@@ -179,7 +181,7 @@ func (e engine) Keys(ctx context.Context, family string) (keys []string, err err
 		})
 	}
 
-	return keys, named(wire.NewID(family, ""), err)
+	return keys, withVariableName(wire.NewID(family, ""), err)
 }
 
 // interestIn returns the part of the interest that concerns one kind. The caller holds mu.
@@ -195,7 +197,7 @@ func (n *Node) interestIn(kind string) (s spread.Scope) {
 
 // Follow implements wire.Engine.
 func (e engine) Follow(ctx context.Context, view string) (wire.Followed, error) {
-	if e.n.life.Err() != nil {
+	if e.n.lifetime.Err() != nil {
 		return nil, fmt.Errorf("view %s: %w", view, ErrClosed)
 	}
 	return e.n.views.Follow(ctx, view)
@@ -213,7 +215,7 @@ func (engine) Call(context.Context, wire.ID, wire.Invocation) error        { ret
 func (engine) Atomic(context.Context, wire.Closure) error                  { return errNoSilos }
 func (engine) Outcome(context.Context, wire.BlockID) (wire.Outcome, error) { return 0, errNoSilos }
 
-// sourcesOf returns the kinds that a view is computed from, or nil if one is missing or is no variable.
+// sourcesOf returns the kinds that a view is computed from, or nil if one is missing or is not a variable.
 func (b build) sourcesOf(view string) (kinds []string) {
 	graph := follow.GraphOf(b.kinds, view)
 	if graph == nil {
@@ -234,23 +236,23 @@ func (b build) sourcesOf(view string) (kinds []string) {
 	return kinds
 }
 
-// lacking returns the error of a view that the node cannot compute.
-func (b build) lacking(view string) error {
+// uncomputableViewError returns an error that explains why the node cannot compute a view.
+func (b build) uncomputableViewError(view string) error {
 	if kinds := b.sourcesOf(view); kinds != nil {
 		return fmt.Errorf("view %s needs all of %q: %w", view, kinds, ErrNoInterest)
 	}
 	return fmt.Errorf("view %s: %w: it reads an index of grains, or something that Config.Grains lacks", view, wire.ErrUnsupported)
 }
 
-// sources is the node as its views see it. It is a derive.Families.
+// sources implements derive.Families, through which views read the node's variables.
 type sources Node
 
-// Whole returns 0 unless all of a kind is held. The number differs after each time that this was not so, by which a view
-// notices that it may have missed changes.
+// Whole returns 0 unless the node holds the kind completely. After any period in which it did not, the number is different, so a
+// view notices that it may have missed changes.
 func (s *sources) Whole(kind string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.whole[kind]
+	return s.completeKinds[kind]
 }
 
 // Held returns the keys of a kind that the node holds. A single variable has the key "", even before its first write.
@@ -258,7 +260,7 @@ func (s *sources) Held(kind string) (keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.whole[kind] != 0 && !s.kinds[kind].Variable().Family {
+	if s.completeKinds[kind] != 0 && !s.kinds[kind].Variable().Family {
 		return []string{""}
 	}
 
@@ -269,16 +271,16 @@ func (s *sources) Held(kind string) (keys []string) {
 	return keys
 }
 
-// Pull puts the novelties since the position at into at. If the trail lacks that position, Pull returns the whole state
+// Pull stores in tail the novelties since tail's position. If the trail lacks that position, Pull returns the whole state
 // instead.
-func (s *sources) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+func (s *sources) Pull(id wire.ID, tail *wire.Tail) (state []byte, held bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	held = s.machine.Interest().Has(id)
-	if held && !s.trails.pull(id, at) {
+	if held && !s.trails.pull(id, tail) {
 		state = s.machine.State(id).State()
-		at.Reset = true
+		tail.Reset = true
 	}
 
 	return state, held

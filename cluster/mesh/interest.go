@@ -10,11 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the interest: which variables a node holds. To change it, setScope first reads from the store the dormant
-// variables that are wanted again. Then, under Node.mu, applyInterest gives the new scope to the machine, and updates the
-// views and the processes. Open ends with applyInterest too.
+// This file manages the interest, which is the set of variables that a node holds. To change it, setScope first reads from the
+// store the dormant variables that are wanted again. Then, under Node.mu, applyInterest gives the new scope to the machine, and
+// updates the views and the processes. Open ends with applyInterest too.
 
-// Interest names variables that a node holds. [Variable], [Family], [Key] and [Prefix] make one.
+// Interest names variables that a node holds. [Variable], [Family], [Key] and [Prefix] create one.
 type Interest struct{ region spread.Region }
 
 // MaxInterests bounds the interests of a node.
@@ -26,7 +26,8 @@ func Variable[H any](v variable.Var[H]) Interest { return Interest{spread.Region
 // Family is the interest in all variables of a family.
 func Family[K comparable, H any](f variable.Family[K, H]) Interest { return Prefix(f, "") }
 
-// Prefix is the interest in the variables of a family whose keys, as text, begin with prefix. That includes those made later.
+// Prefix is the interest in the variables of a family whose keys, as text, begin with prefix. That includes variables that are
+// created later.
 func Prefix[K comparable, H any](f variable.Family[K, H], prefix string) Interest {
 	return Interest{spread.Region{Kind: f.Name, Key: prefix}}
 }
@@ -35,12 +36,12 @@ func Prefix[K comparable, H any](f variable.Family[K, H], prefix string) Interes
 func Key[K comparable, H any](f variable.Family[K, H], key K) Interest {
 	keys, err := wire.KeyCodecFor[K]()
 	if err != nil {
-		return Family(f) // Open refuses the family, and says why
+		return Family(f) // Open refuses the family, and reports the reason
 	}
 	return Interest{spread.Region{Kind: f.Name, Key: keys.Text(key), Exact: true}}
 }
 
-// scopeOf checks interests and returns their union. No interests stand for all variables of the build.
+// scopeOf checks interests and returns their union. An empty list means all variables of the build.
 func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 	if len(interests) > MaxInterests {
 		return nil, &ConfigError{"Interest", fmt.Sprintf("has %d entries, and the limit is %d: use a Prefix", len(interests), MaxInterests)}
@@ -67,9 +68,9 @@ func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 	return spread.Union(regions), nil
 }
 
-// SetInterest replaces Config.Interest. No interests stand for all variables. New variables arrive in the background: see
-// [Node.Sync]. Those that the node no longer wants stay in its store until [Node.Prune]. They stay in its memory until a
-// node that wants them has stored them. If ctx ends first, the interest is the old or the new one: call it again to be sure.
+// SetInterest replaces Config.Interest. An empty list means all variables. New variables arrive in the background: see
+// [Node.Sync]. Variables that the node no longer wants stay in its store until [Node.Prune]. They stay in its memory until a node
+// that wants them has stored them. If ctx ends first, the interest is the old or the new one: call it again to be sure.
 func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
 	scope, err := n.scopeOf(interests)
 	if err != nil {
@@ -108,8 +109,8 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 	})
 }
 
-// applyInterest sets the interest. It gives the machine the states that were read from the store: to keep if they are in the
-// scope, and otherwise to deliver. The caller holds mu.
+// applyInterest sets the interest. It gives the machine the states that were read from the store: the machine keeps those that
+// are in the scope, and delivers the others. The caller holds mu.
 func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err error) {
 	err = n.machine.SetInterest(scope)
 
@@ -122,23 +123,24 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 
 	for _, v := range stored {
 		if scope.Has(v.id) {
-			err = errors.Join(err, named(v.id, n.machine.Adopt(v.id, v.state)))
+			err = errors.Join(err, withVariableName(v.id, n.machine.Adopt(v.id, v.state)))
 		} else {
 			n.machine.Deliver(v.id, v.state)
 		}
 	}
 
-	// A kind keeps its number in whole for as long as it is held wholly. Views start anew when the number changes.
-	n.interests++
+	// A kind keeps its number in completeKinds for as long as it is held completely. Views are recomputed from scratch when the
+	// number changes.
+	n.interestVersion++
 	for kind := range n.variables {
 		if !scope.Covers(spread.Region{Kind: kind}) {
-			delete(n.whole, kind)
-		} else if n.whole[kind] == 0 {
-			n.whole[kind] = n.interests
+			delete(n.completeKinds, kind)
+		} else if n.completeKinds[kind] == 0 {
+			n.completeKinds[kind] = n.interestVersion
 		}
 	}
 
-	n.trails.keep(scope)
+	n.trails.dropOutside(scope)
 	n.views.HoldingChanged()
 	n.scheduler.interestChanged()
 

@@ -14,17 +14,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the layout of a node's store, and the buffer of what is still to be written. A variable is stored as
-// numbered records: a whole state, and then deltas. Node.applyEffects adds each change to the journal, and Node.flush
-// (store.go) takes all of them as one batch. The journal itself neither reads nor writes the store.
+// This file defines the layout of a node's store, and the buffer of unwritten records. A variable is stored as numbered records:
+// a whole state, and then deltas. Node.applyEffects adds each change to the journal, and Node.flush (store.go) takes all of them
+// as one batch. The journal itself neither reads nor writes the store.
 
-// The keys of the store. A name is its length in one byte, and its text.
+// The keys of the store. The comments list the rest of each key, and then the value. A name is encoded as a length byte followed
+// by its text.
 const (
-	headKey         = "!mesh" // storeFormat, then Config.Name. It sorts first
-	crossingPrefix  = "c"     // the name of an invariant, a key: its record
-	deliveredPrefix = "d"     // the name of a kind, a key: no bytes. Other nodes have stored all of this dormant variable
-	schemaPrefix    = "s"     // a kind: the schema of the last build that had it
-	deltaPrefix     = "v"     // the name of a kind, a key, a number in 4 bytes, big-endian: a delta. The state is their join
+	headerKey       = "!mesh" // value: storeFormat, then Config.Name. This key sorts first
+	crossingPrefix  = "c"     // an invariant's name and a key; value: the invariant's record
+	deliveredPrefix = "d"     // a kind's name and a key; empty value. Other nodes have stored this dormant variable completely
+	schemaPrefix    = "s"     // a kind; value: its schema in the last build that had it
+	deltaPrefix     = "v"     // a kind's name, a key and a big-endian uint32; value: a delta. The state is the join of the deltas
 	storeFormat     = "\x01"
 )
 
@@ -54,38 +55,38 @@ func parseDeltaKey(key string) (id wire.ID, number uint32, ok bool) {
 }
 
 const (
-	// recordCost is about what a store needs for a record beside its value.
-	recordCost = 64
-	// stallTime is after how long a write of the store counts as a trouble.
-	stallTime = 10 * time.Second
+	// recordOverhead is roughly how many bytes a store needs for a record in addition to its value.
+	recordOverhead = 64
+	// stallThreshold is how long a write to the store may take before it causes a health warning.
+	stallThreshold = 10 * time.Second
 	// maxReceipts bounds the receipts that wait for a stalled store. Further ones are dropped, and those deliveries are repeated.
 	maxReceipts = 1 << 16
 )
 
-// journal tracks which records the store has, and buffers those that it lacks. Node.mu guards it.
+// journal tracks which records the store has, and buffers the records that are not written yet. Node.mu guards it.
 type journal struct {
 	store     store.Store        // nil: nothing is stored
-	logs      map[wire.ID]extent // has an entry for each stored variable
+	extents   map[wire.ID]extent // has an entry for each stored variable
 	crossings map[wire.ID][]byte // the records of invariants, by invariant and key
 	delivered map[wire.ID]bool   // the dormant variables that other nodes have stored
 
-	dirty    map[wire.ID]*unstored
-	records  []store.Record   // written before dirty: the records of a failed write, and those that are no deltas
-	receipts []spread.Receipt // are confirmed after the next write
-	next     *commit          // the next write; nil while nobody waits for it
-	busy     bool             // a writer runs
-	began    time.Time        // when the present write began; zero if there is none
-	failure  error            // of the last write
+	dirty      map[wire.ID]*pendingWrite
+	records    []store.Record   // written before dirty: the records of a failed write, and records that are not deltas
+	receipts   []spread.Receipt // confirmed after the next write
+	next       *commit          // the next write; nil while nobody waits for it
+	busy       bool             // whether a writer is running
+	writeStart time.Time        // when the current write began; zero if there is none
+	failure    error            // the error of the last write
 }
 
 // extent counts the records of a variable: a state, and deltas after it.
 type extent struct {
-	records     uint32
-	first, rest int // the bytes of the state, and of the deltas with their recordCost
+	records                uint32
+	stateBytes, deltaBytes int // the size of the state, and of the deltas including their recordOverhead
 }
 
-// unstored is what the store lacks of a variable. Without deltas the state replaces all its records.
-type unstored struct {
+// pendingWrite holds the unwritten changes of a variable. If deltas is nil, the state replaces all of the variable's records.
+type pendingWrite struct {
 	state  wire.Object
 	deltas [][]byte
 }
@@ -103,29 +104,29 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 		return
 	}
 
-	e := j.logs[id]
-	u := j.dirty[id]
-	e.rest += len(novelty) + recordCost
-	j.logs[id] = e
+	e := j.extents[id]
+	pending := j.dirty[id]
+	e.deltaBytes += len(novelty) + recordOverhead
+	j.extents[id] = e
 
 	switch {
-	case e.rest > e.first || state.Empty():
+	case e.deltaBytes > e.stateBytes || state.Empty():
 		j.rewrite(id, state)
-	case u == nil:
-		j.dirty[id] = &unstored{state, [][]byte{novelty}}
-	case u.deltas != nil: // deltas wait already
-		u.deltas = append(u.deltas, novelty)
+	case pending == nil:
+		j.dirty[id] = &pendingWrite{state, [][]byte{novelty}}
+	case pending.deltas != nil: // deltas are already pending
+		pending.deltas = append(pending.deltas, novelty)
 	default: // a rewrite is due already, but its state may be an older, stranded copy
-		u.state = state
+		pending.state = state
 	}
 }
 
-// rewrite has the next write replace all records of a variable by its state.
+// rewrite makes the next write replace all records of a variable with its state.
 func (j *journal) rewrite(id wire.ID, state wire.Object) {
 	if j.store != nil {
-		j.dirty[id] = &unstored{state: state}
-		if _, known := j.logs[id]; !known { // so that outside finds it before the next write
-			j.logs[id] = extent{}
+		j.dirty[id] = &pendingWrite{state: state}
+		if _, known := j.extents[id]; !known { // so that storedOutside finds the variable before the next write
+			j.extents[id] = extent{}
 		}
 	}
 }
@@ -158,14 +159,14 @@ func (j *journal) setDelivered(id wire.ID, delivered bool) {
 	j.records = append(j.records, r)
 }
 
-// deleteRecords deletes the records of a variable from a number on.
+// deleteRecords deletes the records of a variable whose numbers are at least from.
 func (j *journal) deleteRecords(id wire.ID, from uint32) {
-	for number := from; number < j.logs[id].records; number++ {
+	for number := from; number < j.extents[id].records; number++ {
 		j.records = append(j.records, store.Record{Key: deltaKey(id, number)})
 	}
 }
 
-// nextCommit returns the write that will have all changes so far, or nil without a store.
+// nextCommit returns the write that will contain all changes so far, or nil without a store.
 func (j *journal) nextCommit() *commit {
 	if j.next == nil && j.store != nil {
 		j.next = &commit{done: make(chan struct{})}
@@ -173,29 +174,29 @@ func (j *journal) nextCommit() *commit {
 	return j.next
 }
 
-// lacks says whether flush has anything to do.
-func (j *journal) lacks() bool {
+// hasWork reports whether flush has anything to do.
+func (j *journal) hasWork() bool {
 	return len(j.dirty) > 0 || len(j.records) > 0 || len(j.receipts) > 0 || j.next != nil
 }
 
-// take empties the buffer, and returns it as a batch. A rewrite puts the state into record 0 and deletes the later records.
-// Deltas get the next numbers. Of several records with one key only the last stays, so the batch does not grow while writes
-// fail. logs counts the records at once, because flush keeps a batch that has failed for the next try.
-func (j *journal) take() []store.Record {
-	for id, u := range j.dirty {
-		e := j.logs[id]
-		if u.deltas == nil {
+// takeBatch empties the buffer, and returns it as a batch. A rewrite puts the state into record 0 and deletes the later records.
+// Deltas get the next numbers. If several records have the same key, only the last is kept, so the batch does not grow while
+// writes fail. extents is updated immediately, because flush keeps a failed batch for the next attempt.
+func (j *journal) takeBatch() []store.Record {
+	for id, pending := range j.dirty {
+		e := j.extents[id]
+		if pending.deltas == nil {
 			j.deleteRecords(id, 1)
-			u.deltas = [][]byte{u.state.State()}
-			e = extent{first: len(u.deltas[0])}
+			pending.deltas = [][]byte{pending.state.State()}
+			e = extent{stateBytes: len(pending.deltas[0])}
 		}
 
-		for _, delta := range u.deltas {
+		for _, delta := range pending.deltas {
 			j.records = append(j.records, store.Record{Key: deltaKey(id, e.records), Value: delta})
 			e.records++
 		}
 
-		j.logs[id] = e
+		j.extents[id] = e
 	}
 
 	last := make(map[string]store.Record, len(j.records))
@@ -204,13 +205,13 @@ func (j *journal) take() []store.Record {
 	}
 
 	j.records = nil
-	j.dirty = map[wire.ID]*unstored{}
+	j.dirty = map[wire.ID]*pendingWrite{}
 	return slices.SortedFunc(maps.Values(last), func(a, b store.Record) int { return strings.Compare(a.Key, b.Key) })
 }
 
-// outside returns the stored variables that are not in a scope.
-func (j *journal) outside(s spread.Scope) (ids []wire.ID) {
-	for id := range j.logs {
+// storedOutside returns the stored variables that are not in a scope.
+func (j *journal) storedOutside(s spread.Scope) (ids []wire.ID) {
+	for id := range j.extents {
 		if !s.Has(id) {
 			ids = append(ids, id)
 		}
@@ -221,11 +222,11 @@ func (j *journal) outside(s spread.Scope) (ids []wire.ID) {
 
 var errStalled = errors.New("the store has not finished a write for ten seconds, and the node's writes wait: check its disk")
 
-func (j *journal) troubles(now time.Time) []error {
+func (j *journal) warnings(now time.Time) []error {
 	switch {
 	case j.failure != nil:
 		return []error{fmt.Errorf("the node refuses writes until its store works: %w", j.failure)}
-	case !j.began.IsZero() && now.Sub(j.began) >= stallTime:
+	case !j.writeStart.IsZero() && now.Sub(j.writeStart) >= stallThreshold:
 		return []error{errStalled}
 	}
 

@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
-	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+	overlayhost "github.com/martinelli-go/martinelli/cluster/overlay/host"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -103,8 +103,8 @@ func TestBuildsSideBySide(t *testing.T) {
 		w.settle()
 		shows(t, notes.On(w.Node(2)), "hello")
 		shows(t, Ads.On(w.Node(1)), "wine")
-		require.ErrorContains(t, trouble(w.Node(1)), "notes, which this build lacks")
-		require.ErrorContains(t, trouble(w.Node(4)), "under a new name")
+		require.ErrorContains(t, warningsOf(w.Node(1)), "notes, which this build lacks")
+		require.ErrorContains(t, warningsOf(w.Node(4)), "under a new name")
 		require.Panics(t, func() { w.restart(4, upgrade) }, "its store has the other type")
 
 		w.sim.Crash(4)
@@ -116,7 +116,7 @@ func TestBuildsSideBySide(t *testing.T) {
 		w.restart(1, upgrade)
 		w.settle()
 		shows(t, notes.On(w.Node(1)), "hello")
-		require.NoError(t, trouble(w.Node(1)))
+		require.NoError(t, warningsOf(w.Node(1)))
 	})
 }
 
@@ -165,7 +165,7 @@ func TestMeshesDoNotMix(t *testing.T) {
 	other.Name = "other"
 	other.Join = ours.Addr()
 	stranger := open(t, other)
-	soon(t, func(t *assert.CollectT) { require.ErrorAs(t, trouble(stranger), new(*host.Foreign)) })
+	soon(t, func(t *assert.CollectT) { require.ErrorAs(t, warningsOf(stranger), new(*overlayhost.Foreign)) })
 	shows(t, Ads.On(stranger))
 	require.NoError(t, errors.Join(stranger.Close(), ours.Close()))
 
@@ -185,10 +185,10 @@ func TestAFullStore(t *testing.T) {
 		require.NoError(t, Shown.At(w.Node(2), "wine").Add(ctx, 10))
 
 		w.settle()
-		require.ErrorIs(t, trouble(n), store.ErrFull)
+		require.ErrorIs(t, warningsOf(n), store.ErrFull)
 		w.Disk(1).Limit(0)
 		require.NoError(t, Shown.At(n, "wine").AddOnce(ctx, &once, 1))
-		require.NoError(t, trouble(n))
+		require.NoError(t, warningsOf(n))
 		w.restart(1, nil)
 		counts(t, w.Node(1), "wine", 11)
 	})
@@ -267,12 +267,12 @@ func TestStoredRecordsOpen(t *testing.T) {
 func TestABadProcessHoldsUpOnlyItsKey(t *testing.T) {
 	t.Parallel()
 
-	var mended atomic.Bool
+	var fixed atomic.Bool
 	n := open(t, local(dataflow.ForEach("bad", Favorites, func(ctx context.Context, t *dataflow.Turn, user string) error {
 		switch {
 		case strings.HasPrefix(user, "hangs"):
 			<-ctx.Done()
-		case user == "panics" && !mended.Load():
+		case user == "panics" && !fixed.Load():
 			panic("corked")
 		}
 
@@ -286,13 +286,13 @@ func TestABadProcessHoldsUpOnlyItsKey(t *testing.T) {
 	require.NoError(t, errors.Join(Favorites.At(n, "panics").Add(t.Context(), "x"), Favorites.At(n, "good").Add(t.Context(), "x")))
 	soon(t, func(t *assert.CollectT) {
 		shows(t, Ads.On(n), "good")
-		require.ErrorContains(t, trouble(n), "corked")
+		require.ErrorContains(t, warningsOf(n), "corked")
 	})
 
-	mended.Store(true)
+	fixed.Store(true)
 	soon(t, func(t *assert.CollectT) {
 		shows(t, Ads.On(n), "good", "panics")
-		require.NoError(t, trouble(n))
+		require.NoError(t, warningsOf(n))
 	})
 }
 
@@ -322,7 +322,7 @@ func TestLimitsAndWhatNeedsSilos(t *testing.T) {
 		require.ErrorIs(t, Ads.On(n).Add(variable.WithSession(ctx, new(variable.Session)), "x"), mesh.ErrUnsupported)
 
 		w.settle()
-		require.ErrorContains(t, trouble(n), "or moves")
+		require.ErrorContains(t, warningsOf(n), "or moves")
 		w.restart(2, nil)
 		shows(t, Favorites.At(w.Node(2), key), element)
 	})

@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
-	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+	overlayhost "github.com/martinelli-go/martinelli/cluster/overlay/host"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -49,14 +49,14 @@ func soon(t *testing.T, check func(t *assert.CollectT)) {
 	require.EventuallyWithT(t, check, time.Minute, 10*time.Millisecond)
 }
 
-func trouble(n *mesh.Node) error { return errors.Join(n.Status().Troubles...) }
+func warningsOf(n *mesh.Node) error { return errors.Join(n.Status().Troubles...) }
 
 func TestEachMembershipOverTLS(t *testing.T) {
 	t.Parallel()
 
 	ca, err := certtest.New(t.TempDir())
 	require.NoError(t, err)
-	cert, key, err := ca.Issue("node", host.CertificateName)
+	cert, key, err := ca.Issue("node", overlayhost.CertificateName)
 	require.NoError(t, err)
 
 	for _, m := range []overlay.Membership{overlay.HyParView, overlay.FullMesh, overlay.ClientServer, overlay.Static} {
@@ -92,7 +92,7 @@ func TestEachMembershipOverTLS(t *testing.T) {
 				soon(t, func(t *assert.CollectT) {
 					shows(t, dataflow.On(n, Loud), "BEER")
 					shows(t, Tips.At(n, "user0"), "wine1", "wine2")
-					require.NoError(t, trouble(n))
+					require.NoError(t, warningsOf(n))
 				})
 			}
 

@@ -13,31 +13,31 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
-	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+	overlayhost "github.com/martinelli-go/martinelli/cluster/overlay/host"
 )
 
-// This file connects a node to the real network; Open uses it, and the simulator does not. Start opens an overlay node over
-// TCP, and starts the goroutine that ticks. If Config.Join names a source of discovery, further goroutines watch that
-// source, choose contacts among its addresses, and announce this node. Stop ends them all.
+// This file connects a node to the real network; Open uses it, and the simulator does not. Start opens an overlay node over TCP,
+// and starts the goroutine that ticks. If Config.Join names a discovery source, further goroutines watch that source, choose
+// contacts among its addresses, and announce this node. Stop ends them all.
 
 const (
-	// A node joins the first few addresses of its source, which all nodes have in common, and a few at random. It draws those
-	// again every redrawTime while it is alone.
+	// A node joins the first few addresses of its source, which all nodes have in common, and a few random ones. It chooses the
+	// random ones again every reselectInterval while it has no neighbour.
 	commonContacts, randomContacts = 3, 3
-	redrawTime                     = 2 * time.Second
-	withdrawTime                   = 2 * time.Second
+	reselectInterval               = 2 * time.Second
+	withdrawTimeout                = 2 * time.Second
 )
 
 // network is the seam.World of a real node: TCP, discovery and the clock.
 type network struct {
 	config  Config
-	node    *host.Node
+	node    *overlayhost.Node
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	mu                           sync.Mutex
-	seeds, contacts              []string // the source's addresses without this node's; the addresses that the node joins
-	finding, joining, announcing error    // the last errors of watch, join and announce
+	mu                             sync.Mutex
+	seeds, contacts                []string // the source's addresses without this node's; the addresses that the node joins
+	watchErr, joinErr, announceErr error    // the last errors of watch, join and announce
 }
 
 func (*network) Now() time.Time  { return time.Now() }
@@ -46,7 +46,7 @@ func (*network) Simulated() bool { return false }
 
 func (w *network) Start(period time.Duration, event func(overlay.Event), tick func()) (_ overlay.Overlay, _ machine.Incarnation, err error) {
 	c := w.config
-	cfg := host.Config{
+	cfg := overlayhost.Config{
 		Name: "mesh " + c.Name, Overlay: c.Overlay, Listen: c.Listen, Advertise: c.Advertise, TLS: c.TLS, TrustNetwork: c.TrustNetwork,
 		OnEvent: event, Logger: c.Logger,
 	}
@@ -65,9 +65,9 @@ func (w *network) Start(period time.Duration, event func(overlay.Event), tick fu
 		source = nil
 	}
 
-	w.node, err = host.Start(cfg)
-	if wrong, ok := errors.AsType[*overlay.ConfigError](err); ok {
-		return nil, 0, &ConfigError{wrong.Field, wrong.Problem}
+	w.node, err = overlayhost.Start(cfg)
+	if configErr, ok := errors.AsType[*overlay.ConfigError](err); ok {
+		return nil, 0, &ConfigError{configErr.Field, configErr.Problem}
 	} else if err != nil {
 		return nil, 0, err
 	}
@@ -82,11 +82,11 @@ func (w *network) Start(period time.Duration, event func(overlay.Event), tick fu
 
 	if source != nil {
 		w.running.Go(func() { w.watch(ctx, source) })
-		w.running.Go(func() { w.redraw(ctx) })
+		w.running.Go(func() { w.reselectContacts(ctx) })
 	}
 
-	if to, takes := source.(discovery.Announcer); takes && !c.Overlay.Client {
-		w.running.Go(func() { w.announce(ctx, to) })
+	if announcer, ok := source.(discovery.Announcer); ok && !c.Overlay.Client {
+		w.running.Go(func() { w.announce(ctx, announcer) })
 	}
 
 	return w.node, machine.Incarnation(time.Now().UnixMilli()), nil
@@ -100,10 +100,10 @@ func (w *network) Stop() {
 
 func (w *network) alone() bool { return len(w.node.Neighbours(overlay.Everybody)) == 0 }
 
-// note stores err in last, and logs it if the try before had succeeded. The caller holds mu.
-func (w *network) note(last *error, err error) {
+// recordError stores err in last, and logs it if the previous attempt had succeeded. The caller holds mu.
+func (w *network) recordError(last *error, err error) {
 	if err != nil && *last == nil {
-		w.config.Logger.Warn("mesh: discovery fails, and is tried again", "error", err)
+		w.config.Logger.Warn("mesh: discovery failed and will be retried", "error", err)
 	}
 	*last = err
 }
@@ -115,7 +115,7 @@ func (w *network) watch(ctx context.Context, source discovery.Source) {
 		}
 
 		w.mu.Lock()
-		w.note(&w.finding, err)
+		w.recordError(&w.watchErr, err)
 		if err == nil {
 			w.seeds = slices.DeleteFunc(seeds, func(addr string) bool { return addr == w.node.Self().Addr })
 			slices.Sort(w.seeds)
@@ -125,9 +125,9 @@ func (w *network) watch(ctx context.Context, source discovery.Source) {
 	}
 }
 
-// redraw picks new random contacts while the node has no neighbour.
-func (w *network) redraw(ctx context.Context) {
-	for backoff.Sleep(ctx, redrawTime) {
+// reselectContacts picks new random contacts while the node has no neighbour.
+func (w *network) reselectContacts(ctx context.Context) {
+	for backoff.Sleep(ctx, reselectInterval) {
 		if w.alone() {
 			w.mu.Lock()
 			w.join(nil)
@@ -136,8 +136,8 @@ func (w *network) redraw(ctx context.Context) {
 	}
 }
 
-// join chooses the contacts among the seeds, joins them, and forgets the other contacts. Addresses in preferred go before
-// random ones. The caller holds mu.
+// join chooses the contacts among the seeds, joins them, and forgets the other contacts. Addresses in preferred take precedence
+// over random ones. The caller holds mu.
 func (w *network) join(preferred []string) {
 	chosen := slices.Clone(w.seeds)
 	if len(chosen) > commonContacts+randomContacts && w.config.Overlay.Membership != overlay.Static {
@@ -167,26 +167,26 @@ func (w *network) join(preferred []string) {
 	}
 
 	w.contacts = chosen
-	w.note(&w.joining, err)
+	w.recordError(&w.joinErr, err)
 }
 
 // announce publishes the node's address, with retries, and withdraws it when ctx ends.
-func (w *network) announce(ctx context.Context, to discovery.Announcer) {
-	for pause := time.Second; ctx.Err() == nil; pause = backoff.Next(pause, longestPause) {
-		withdraw, err := to.Announce(ctx, w.node.Self().Addr)
+func (w *network) announce(ctx context.Context, announcer discovery.Announcer) {
+	for delay := time.Second; ctx.Err() == nil; delay = backoff.Next(delay, maxBackoff) {
+		withdraw, err := announcer.Announce(ctx, w.node.Self().Addr)
 		w.mu.Lock()
-		w.note(&w.announcing, err)
+		w.recordError(&w.announceErr, err)
 		w.mu.Unlock()
 
 		if err != nil {
-			backoff.Sleep(ctx, pause)
+			backoff.Sleep(ctx, delay)
 			continue
 		}
 
 		<-ctx.Done()
-		last, cancel := context.WithTimeout(context.Background(), withdrawTime)
-		if err := withdraw(last); err != nil {
-			w.config.Logger.Warn("mesh: the node's address stays announced", "error", err)
+		withdrawCtx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
+		if err := withdraw(withdrawCtx); err != nil {
+			w.config.Logger.Warn("mesh: cannot withdraw the node's announced address", "error", err)
 		}
 
 		cancel()
@@ -197,11 +197,11 @@ func (w *network) Troubles() []error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	all := []error{w.finding, w.joining, w.announcing}
+	all := []error{w.watchErr, w.joinErr, w.announceErr}
 	if w.config.Join != "" {
-		over, cancel := context.WithTimeout(context.Background(), 0) // so that Joined does not wait
+		expired, cancel := context.WithTimeout(context.Background(), 0) // so that Joined does not wait
 		defer cancel()
-		if err := w.node.Joined(over); err != nil {
+		if err := w.node.Joined(expired); err != nil {
 			all = append(all, fmt.Errorf("the node's writes reach nobody: %w", err))
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has a node's life from Open to Close, and drives its spread.Machine. The world calls handle with the overlay's
-// events, and tick once a period. These two and the application's calls use the machine under mu. applyEffects then sends
-// the machine's frames, and passes its changes to the journal, the trails, the views and the scheduler. The store is
+// This file implements a node's lifecycle from Open to Close, and drives its spread.Machine. The world calls handle with the
+// overlay's events, and tick once per period. These two and the application's calls use the machine under mu. applyEffects then
+// sends the machine's frames, and passes its changes to the journal, the trails, the views and the scheduler. The store is
 // written, and processes run, outside mu.
 
 // place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
@@ -31,34 +31,34 @@ type Node struct {
 	world         seam.World
 	overlay       overlay.Overlay
 	views         *derive.Host
-	incarnationID string // random; tells this start of the node from others, in a variable.Once and in the IDs of crossings
+	incarnationID string // random; identifies this start of the node, in a variable.Once and in the IDs of crossings
 
-	life    context.Context
-	end     context.CancelFunc
-	running sync.WaitGroup
-	close   func() error
+	lifetime context.Context
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
+	close    func() error
 
-	widthGroup overlay.Group // the overlay group of the nodes that hold as many kinds wholly; only tick uses it
+	widthGroup overlay.Group // the overlay group of the nodes with the same width; only tick uses it
 
-	// storing is the store's lock: it holds a value while somebody uses the store. Lock order: storing and the locks of
-	// views come before mu.
-	storing chan struct{}
+	// storeLock is the store's lock: the channel holds a value while a goroutine uses the store. Lock order: storeLock and the
+	// locks of views come before mu.
+	storeLock chan struct{}
 
-	mu        sync.Mutex
-	closed    bool
-	machine   *spread.Machine
-	journal   journal
-	trails    trails
-	scheduler scheduler
-	interests uint64                 // how often the interest was set
-	whole     map[string]uint64      // the kinds that are held wholly, each with the value of interests since which it is
-	links     map[machine.NodeID]int // for each neighbour, in how many overlay groups it is linked to this node
-	joined    bool                   // it has had a neighbour
-	ticked    time.Time
-	passed    uint64 // the last barrier that the machine has passed
-	progress  signal // raised when a barrier is passed or a neighbour is gone, and at each tick
-	stats     Status
-	logged    map[string]bool // the texts of the troubles at the last tick, so that each is logged once
+	mu              sync.Mutex
+	closed          bool
+	machine         *spread.Machine
+	journal         journal
+	trails          trails
+	scheduler       scheduler
+	interestVersion uint64                 // how many times the interest was set
+	completeKinds   map[string]uint64      // the kinds that are held completely, each with the interestVersion since which it has been
+	links           map[machine.NodeID]int // for each neighbour, the number of overlay groups in which it is linked to this node
+	joined          bool                   // whether the node has ever had a neighbour
+	lastTick        time.Time
+	passedBarrier   uint64 // the last barrier that the machine has passed
+	progress        signal // raised when a barrier is passed or a neighbour is gone, and at each tick
+	stats           Status
+	loggedWarnings  map[string]bool // the texts of the health warnings at the last tick, so that each is logged once
 }
 
 // signal is a condition variable that works with select: raise closes the channel that next has returned. Node.mu guards it.
@@ -79,7 +79,7 @@ func (s *signal) raise() {
 }
 
 // Open loads the store, listens, and returns a node that joins the others in the background. ctx bounds the loading, and not the
-// node's life, which Close ends. All that the node holds is in memory.
+// node's lifetime, which Close ends. All variables that the node holds are kept in memory.
 //
 // Errors: *[ConfigError], syscall.EADDRINUSE, and those of package store.
 func Open(ctx context.Context, c Config) (*Node, error) {
@@ -88,11 +88,11 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 
 // OpenIn is for package meshtest. Applications call [Open].
 func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
-	n := &Node{config: c.withDefaults(), world: w, storing: make(chan struct{}, 1), whole: map[string]uint64{}, ticked: w.Now()}
+	n := &Node{config: c.withDefaults(), world: w, storeLock: make(chan struct{}, 1), completeKinds: map[string]uint64{}, lastTick: w.Now()}
 	n.place, n.incarnationID, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
 
-	// Trails are named by counting from a random number, which is halved so that the count cannot overflow.
-	n.trails.last = w.Random() >> 1
+	// Trail ids count up from a random number, which is halved so that the count cannot overflow.
+	n.trails.lastID = w.Random() >> 1
 	n.stats.LastNews = map[string]time.Time{}
 	if err := n.config.check(); err != nil {
 		return nil, err
@@ -108,15 +108,15 @@ func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 		return nil, err
 	}
 
-	n.life, n.end = context.WithCancel(context.Background())
-	n.views = derive.NewViews((*sources)(n), n.kinds, n.lacking)
+	n.lifetime, n.cancel = context.WithCancel(context.Background())
+	n.views = derive.NewViews((*sources)(n), n.kinds, n.uncomputableViewError)
 	stored, err := n.openStore(ctx, scope)
 	if err == nil {
 		err = n.start(scope, stored)
 	}
 
 	if err != nil {
-		n.end()
+		n.cancel()
 		return nil, errors.Join(err, n.journal.close())
 	}
 
@@ -124,7 +124,7 @@ func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 }
 
 func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
-	n.mu.Lock() // events wait for the machine
+	n.mu.Lock() // makes events wait until the machine exists
 	defer n.mu.Unlock()
 
 	o, incarnation, err := n.world.Start(n.config.Period, n.handle, n.tick)
@@ -135,7 +135,7 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	n.overlay = o
 	n.links = map[machine.NodeID]int{}
 	n.machine = spread.New(spread.Config{
-		Self: o.Self().ID, Incarnation: incarnation, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
+		Self: o.Self().ID, Incarnation: incarnation, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.checkSchema,
 		Entries: n.config.Entries,
 	})
 
@@ -156,8 +156,8 @@ func (n *Node) locked(f func() error) error {
 	return f()
 }
 
-// step is locked, and then starts the processes that f's changes have made due. The simulator starts them only in handle and
-// tick.
+// step calls locked, and then starts the processes that f's changes have made due. A simulated node starts them only in handle
+// and tick.
 func (n *Node) step(f func() error) error {
 	err := n.locked(f)
 	if !n.world.Simulated() {
@@ -168,12 +168,12 @@ func (n *Node) step(f func() error) error {
 
 func (n *Node) applyPending() { n.applyEffects(n.machine.Take()) }
 
-// applyEffects does what the machine has asked for. The caller holds mu.
+// applyEffects performs the effects that the machine has requested. The caller holds mu.
 func (n *Node) applyEffects(e spread.Effects) {
 	for _, s := range e.Sends {
 		n.stats.Sent += int64(len(s.Frame))
 		n.stats.Entries += int64(s.Entries)
-		_ = n.overlay.Send(overlay.Peer{ID: s.To}, s.Frame) // a link that has just ended loses it
+		_ = n.overlay.Send(overlay.Peer{ID: s.To}, s.Frame) // the frame is lost if the link has just ended
 	}
 
 	for _, c := range e.Changes {
@@ -204,17 +204,17 @@ func (n *Node) applyEffects(e spread.Effects) {
 	}
 
 	for _, err := range e.Failures {
-		n.config.Logger.Warn("mesh: a link begins anew", "error", err)
+		n.config.Logger.Warn("mesh: a link was reset", "error", err)
 	}
 
-	if passed := n.machine.Passed(); passed != n.passed {
-		n.passed = passed
+	if passed := n.machine.Passed(); passed != n.passedBarrier {
+		n.passedBarrier = passed
 		n.progress.raise()
 	}
 }
 
-// handle takes an event of the overlay. Two nodes may be linked in several overlay groups, and the machine has one link for
-// all of them. So it is told Down only when the last one ends. A repeated Up does nothing.
+// handle handles an event of the overlay. Two nodes may be linked in several overlay groups, and the machine has one link for all
+// of them. So the machine gets Down only when the last of these links ends. A repeated Up does nothing.
 func (n *Node) handle(e overlay.Event) {
 	_ = n.locked(func() error {
 		switch e := e.(type) {
@@ -248,12 +248,12 @@ func (n *Node) handle(e overlay.Event) {
 
 func (n *Node) tick() {
 	_ = n.locked(func() error {
-		n.ticked = n.world.Now()
+		n.lastTick = n.world.Now()
 		n.machine.Tick()
 		n.progress.raise()
-		n.trails.expire(n.ticked)
+		n.trails.expire(n.lastTick)
 		n.scheduler.tick()
-		n.logTroubles()
+		n.logWarnings()
 
 		return nil
 	})
@@ -263,9 +263,9 @@ func (n *Node) tick() {
 	n.joinWidthGroup()
 }
 
-// joinWidthGroup subscribes to the overlay group of the nodes that hold as many kinds wholly as this one. It begins to do so
-// once a neighbour holds fewer. With random links alone, nodes that hold little would forward everything between those that
-// hold much.
+// joinWidthGroup subscribes to the overlay group of the nodes that hold as many kinds completely as this node. It first does so
+// once a neighbour holds fewer. With random links alone, nodes that hold few variables would have to forward everything between
+// the nodes that hold many.
 func (n *Node) joinWidthGroup() {
 	if n.config.Overlay.Membership != overlay.HyParView {
 		return
@@ -277,14 +277,14 @@ func (n *Node) joinWidthGroup() {
 
 	// The group's number is the width. widthGroup is Everybody, which is 0, while the node is in no such group.
 	if group := overlay.Group(width); group != n.widthGroup && (narrower || n.widthGroup != overlay.Everybody) {
-		// Neither has an effect on Everybody, and both fail only after Close.
+		// Neither call has an effect on Everybody, and both fail only after Close.
 		_ = n.overlay.Unsubscribe(n.widthGroup)
 		_ = n.overlay.Subscribe(group)
 		n.widthGroup = group
 	}
 }
 
-// spawn runs work for which the caller has added to running. In the simulator only work that blocks gets a goroutine.
+// spawn runs work that the caller has already added to n.running. In the simulator only work that blocks gets a goroutine.
 func (n *Node) spawn(blocks bool, work func()) {
 	done := func() {
 		defer n.running.Done()
@@ -304,21 +304,21 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-n.life.Done():
+	case <-n.lifetime.Done():
 		return ErrClosed
 	}
 }
 
-// Sync waits until the node has caught up with the neighbours that it exchanges changes with, and they have in memory what it
-// has written so far. A neighbour takes only what some node wants. Nodes further away may know more, or less. Without a
-// neighbour, Sync waits for one. It also waits for the undelivered variables that a connected node wants.
-// If ctx ends, the error says what is in the way. Sync does not make it safe to leave for good: [Node.Drain] does.
+// Sync waits until the node has caught up with the neighbours that it exchanges changes with, and those neighbours have its
+// writes so far in memory. A neighbour accepts only the variables that some node wants. Nodes further away may know more, or
+// less. Without a neighbour, Sync waits for one. It also waits for the undelivered variables that a connected node wants. If ctx
+// ends, the error explains what Sync was blocked by. Sync does not make it safe to leave permanently: [Node.Drain] does.
 func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, func() bool { return false }) }
 
 func (n *Node) alone() bool { return len(n.links) == 0 }
 
-// sync is Sync, but also returns nil as soon as needless is true. It calls needless under mu.
-func (n *Node) sync(ctx context.Context, needless func() bool) error {
+// sync is like Sync, but also returns nil as soon as canStop returns true. It calls canStop under mu.
+func (n *Node) sync(ctx context.Context, canStop func() bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
 		// Hurry sends without waiting for a tick. A simulated node sends only in handle and tick.
@@ -331,8 +331,8 @@ func (n *Node) sync(ctx context.Context, needless func() bool) error {
 
 	for err == nil {
 		n.mu.Lock()
-		synced := n.passed >= barrier && !n.machine.Delivering()
-		done := synced || needless()
+		synced := n.passedBarrier >= barrier && !n.machine.Delivering()
+		done := synced || canStop()
 		next := n.progress.next()
 		n.mu.Unlock()
 
@@ -350,29 +350,30 @@ func (n *Node) sync(ctx context.Context, needless func() bool) error {
 func (n *Node) Addr() string { return n.overlay.Self().Addr }
 
 // How long Close waits for the neighbours, and for processes or the store.
-const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
+const handOverTimeout, closeTimeout = 2 * time.Second, 30 * time.Second
 
-// Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
-// to take the last changes. It returns an error if a process or the store hangs for 30 seconds.
+// Close ends the node's watches and processes, and releases its port and its store. It gives the neighbours up to two seconds to
+// receive the last changes. It returns an error if a process or the store hangs for 30 seconds.
 //
-// If Close returns nil, no write that the node has made, forwarded or taken over is lost with it. A store keeps all that others may
-// lack, for the next Open: call [Node.Drain] if there will be none. A node without a store waits up to 20 seconds until nodes that
-// want those writes have confirmed them. Otherwise the error is [ErrUndelivered], and the node is closed all the same.
+// If Close returns nil, no write that the node has made, forwarded or taken over is lost with it. A store keeps all writes that
+// other nodes may lack, for the next Open: call [Node.Drain] if the node will not be opened again. A node without a store waits
+// up to 20 seconds until nodes that want those writes have confirmed them. Otherwise the error is [ErrUndelivered], and the node
+// is closed anyway.
 //
-// That wait lasts only while the node is still joining, or a connected node wants the variables. So the last node of a
-// mesh without stores gets ErrUndelivered if it has such a write. What a node has only received ends with it.
+// That wait lasts only while the node is still joining, or a connected node wants the variables. So the last node of a mesh
+// without stores gets ErrUndelivered if it has such a write. Changes that a node has merely received are discarded with it.
 func (n *Node) Close() error { return n.close() }
 
-// shutDown is Close, and runs once. It gives the last changes to the neighbours, stops the machine and the goroutines, and
-// then writes and closes the store.
+// shutDown implements Close, and runs once. It sends the last changes to the neighbours, stops the machine and the goroutines,
+// and then writes and closes the store.
 func (n *Node) shutDown() error {
 	if !n.world.Simulated() {
 		n.mu.Lock()
 		n.machine.HandOver()
 		n.mu.Unlock()
 
-		ctx, cancel := context.WithTimeout(n.life, handOverTime)
-		_ = n.sync(ctx, n.alone) // as far as it gets
+		ctx, cancel := context.WithTimeout(n.lifetime, handOverTimeout)
+		_ = n.sync(ctx, n.alone) // best effort
 		cancel()
 	}
 
@@ -387,29 +388,29 @@ func (n *Node) shutDown() error {
 	n.closed = true
 	n.mu.Unlock()
 
-	n.end()
+	n.cancel()
 	n.views.Close()
 	n.world.Stop()
-	ended := inTime("a process or a write has not ended", func() error {
+	ended := withCloseTimeout("a process or a write has not ended", func() error {
 		n.running.Wait()
 		return nil
 	})
 
-	return errors.Join(undelivered, ended, inTime("the store is still open: check its disk", func() error {
-		n.storing <- struct{}{} // for good
+	return errors.Join(undelivered, ended, withCloseTimeout("the store is still open: check its disk", func() error {
+		n.storeLock <- struct{}{} // never released
 		return errors.Join(n.flush(), n.journal.close())
 	}))
 }
 
-// inTime waits for f at most for closeTime.
-func inTime(problem string, f func() error) error {
-	done := make(chan error, 1) // one: f may return when nobody waits
+// withCloseTimeout runs f, and waits at most closeTimeout for it. problem describes a timeout in the returned error.
+func withCloseTimeout(problem string, f func() error) error {
+	done := make(chan error, 1) // buffered, because f may return after the timeout
 	go func() { done <- f() }()
 
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(closeTime):
-		return fmt.Errorf("mesh: Close has waited for %v, and %s", closeTime, problem)
+	case <-time.After(closeTimeout):
+		return fmt.Errorf("mesh: Close has waited for %v, and %s", closeTimeout, problem)
 	}
 }

@@ -13,64 +13,65 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides when the node's processes and invariants run. Each key of a process is a job, and a run is one call of
-// the process's function for that key (turn.go). A run records what it reads. When one of those variables changes, want
-// queues the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers, which take
-// jobs from the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
+// This file decides when the node's processes and invariants run. Each key of a process is a job, and a run is one call of the
+// process's function for that key (turn.go). A run records what it reads. When one of those variables changes, requestRun queues
+// the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers, which take jobs from
+// the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
 
 const (
-	// runTime bounds the context of a run.
-	runTime = time.Minute
-	// maxWorkers is how many runs of a process begin at once. One that lasts beyond a tick makes room for another.
+	// runTimeout bounds the context of a run.
+	runTimeout = time.Minute
+	// maxWorkers is how many runs of a process may start concurrently. A run that lasts beyond a tick no longer counts towards
+	// this limit.
 	maxWorkers = 8
-	// runsPerTick bounds the runs for one key in a period, so that a process that feeds itself cannot take a processor.
-	runsPerTick  = 4
-	longestPause = 30 * time.Second
-	// Processes begin when the node has caught up, or else would write results of old inputs. They wait at most aloneTime while
-	// there is no neighbour, and catchUpTicks beyond that with one.
-	aloneTime    = 5 * time.Second
-	catchUpTicks = 240
+	// runsPerTick bounds the runs for one key in a period, so that a process that triggers itself cannot monopolize a CPU.
+	runsPerTick = 4
+	maxBackoff  = 30 * time.Second
+	// Processes start only when the node has caught up, because they would otherwise write results computed from outdated inputs.
+	// They wait at most isolatedTimeout while there is no neighbour, and catchUpTicks longer if there is one.
+	isolatedTimeout = 5 * time.Second
+	catchUpTicks    = 240
 )
 
-// scheduler runs the processes of a node. It counts time in ticks, so it does the same in the simulator. Node.mu guards it.
+// scheduler runs the processes of a node. It counts time in ticks, so it behaves the same in the simulator. Node.mu guards it.
 type scheduler struct {
 	n            *Node
 	processes    []*process          // fixed after open
 	barrier      uint64              // no run begins before the node has passed it
 	waitingSince time.Duration       // when that barrier was set
 	now          time.Duration       // the ticks so far, times the period
-	serial       uint64              // of the last job that was made
+	lastSerial   uint64              // the serial number of the last job that was created
 	readers      map[dependency]jobs // the jobs to run again when something changes
-	delayed      jobs                // wanted, but not allowed to run yet
+	delayed      jobs                // jobs that are requested, but not allowed to run yet
 	versions     map[string]uint64   // counts the changes of each kind
 	sources      map[string][]string // caches build.sourcesOf, by view
 }
 
-// process is the jobs of one declared process or invariant.
+// process holds the jobs of one declared process or invariant.
 type process struct {
 	name    string
 	kind    *wire.ProcessKind
 	jobs    map[string]*job
 	queue   []*job
-	workers int // runs that have begun since the last tick, and go on
-	shared  map[string]*shared
+	workers int // the runs that have started since the last tick and are still in progress
+	shared  map[string]*sharedValue
 
-	running, failing, lacking jobs // lacking: the last run used something outside the interest
+	running, failing, skipped jobs // skipped: the last run used something outside the interest
 }
 
 // job is one key of a process.
 type job struct {
-	p      *process
-	key    string
-	serial uint64
-	reads  []dependency
+	process *process
+	key     string
+	serial  uint64
+	reads   []dependency
 
-	queued, wanted bool          // it is in p.queue; another run has been asked for
-	due            time.Duration // the earliest time for the run that is wanted
-	began          time.Duration // when the last run began
+	queued, wanted bool          // whether the job is in its process's queue; whether another run has been requested
+	due            time.Duration // the earliest time for the requested run
+	lastStart      time.Duration // when the last run began
 	runs           int           // how many runs began in that tick
-	failures       int           // in a row
-	retry          time.Duration // after a failure, no run begins before this time
+	failures       int           // consecutive failures
+	retryAt        time.Duration // after a failure, no run begins before this time
 	err            error
 }
 
@@ -86,131 +87,132 @@ func (js jobs) sorted() []*job {
 
 // dependency is a variable that a run has read, or a whole kind: the source of a view, or the keys of a family.
 type dependency struct {
-	id    wire.ID
-	whole bool
+	id        wire.ID
+	wholeKind bool
 }
 
-func onKind(kind string) dependency { return dependency{wire.NewID(kind, ""), true} }
+func kindDependency(kind string) dependency { return dependency{wire.NewID(kind, ""), true} }
 
-// open finds the processes in the node's configuration. A founder is a node without Config.Join and without stored
-// variables: it has nobody to catch up with.
-func (s *scheduler) open(n *Node, founder bool) {
+// open finds the processes in the node's configuration. firstNode is true for a node without Config.Join and without stored
+// variables, which has no other node to catch up with.
+func (s *scheduler) open(n *Node, firstNode bool) {
 	*s = scheduler{n: n, readers: map[dependency]jobs{}, delayed: jobs{}, versions: map[string]uint64{}, sources: map[string][]string{}}
 	for _, k := range n.config.Grains {
 		if kind := k.Process(); kind != nil {
-			s.processes = append(s.processes, &process{name: k.Name(), kind: kind, jobs: map[string]*job{}, running: jobs{}, failing: jobs{}, lacking: jobs{}})
+			s.processes = append(s.processes, &process{name: k.Name(), kind: kind, jobs: map[string]*job{}, running: jobs{}, failing: jobs{}, skipped: jobs{}})
 		}
 	}
 
-	if !founder {
+	if !firstNode {
 		s.catchUp()
 	}
 }
 
-// interestChanged drops the jobs whose keys have left the interest, and asks for a run for each key within it.
+// interestChanged drops the jobs whose keys have left the interest, and requests a run for each key within it.
 func (s *scheduler) interestChanged() {
 	for _, p := range s.processes {
-		p.shared = map[string]*shared{}
+		p.shared = map[string]*sharedValue{}
 		for _, key := range slices.Sorted(maps.Keys(p.jobs)) {
 			if j := p.jobs[key]; !s.dropUnwanted(j) {
-				s.want(j, s.now)
+				s.requestRun(j, s.now)
 			}
 		}
 
 		if p.kind.Of == "" {
-			s.runFor(p, "")
+			s.requestRunForKey(p, "")
 		}
 
 		for _, id := range s.n.machine.IDs(s.n.interestIn(p.kind.Of)) {
-			s.runFor(p, id.Key())
+			s.requestRunForKey(p, id.Key())
 		}
 	}
 }
 
-// dropUnwanted ends a job whose key is outside the interest, unless it runs.
+// dropUnwanted removes a job whose key is outside the interest, unless the job is running. It reports whether it did.
 func (s *scheduler) dropUnwanted(j *job) bool {
-	p := j.p
-	if _, runs := p.running[j]; runs || p.kind.Of == "" || s.n.machine.Interest().Has(wire.NewID(p.kind.Of, j.key)) {
+	p := j.process
+	if _, isRunning := p.running[j]; isRunning || p.kind.Of == "" || s.n.machine.Interest().Has(wire.NewID(p.kind.Of, j.key)) {
 		return false
 	}
 
 	s.forgetReads(j)
 	delete(p.jobs, j.key)
 	delete(p.failing, j)
-	delete(p.lacking, j)
+	delete(p.skipped, j)
 	delete(s.delayed, j)
 
 	return true
 }
 
-// runFor asks for a run for a key, and makes its job if there is none.
-func (s *scheduler) runFor(p *process, key string) {
+// requestRunForKey requests a run for a key, and creates its job if there is none.
+func (s *scheduler) requestRunForKey(p *process, key string) {
 	if p.jobs[key] == nil {
-		s.serial++
-		p.jobs[key] = &job{p: p, key: key, serial: s.serial}
+		s.lastSerial++
+		p.jobs[key] = &job{process: p, key: key, serial: s.lastSerial}
 	}
-	s.want(p.jobs[key], s.now)
+	s.requestRun(p.jobs[key], s.now)
 }
 
-// changed asks for the runs that a change of a variable calls for. A job that has read a whole kind waits until the
-// process's Round has passed since its last run began.
+// changed requests runs of the jobs that depend on a changed variable. A job that has read a whole kind waits until the process's
+// Round has passed since its last run began.
 func (s *scheduler) changed(id wire.ID) {
 	s.versions[id.Kind()]++
 	for _, p := range s.processes {
 		if p.kind.Of == id.Kind() {
-			s.runFor(p, id.Key())
+			s.requestRunForKey(p, id.Key())
 		}
 	}
 
 	for _, j := range s.readers[dependency{id: id}].sorted() {
-		s.want(j, s.now)
+		s.requestRun(j, s.now)
 	}
 
-	for _, j := range s.readers[onKind(id.Kind())].sorted() {
-		s.want(j, j.began+j.p.kind.Round)
+	for _, j := range s.readers[kindDependency(id.Kind())].sorted() {
+		s.requestRun(j, j.lastStart+j.process.kind.Round)
 	}
 
-	delete(s.readers, onKind(id.Kind())) // they will run, so further changes need not visit them
+	delete(s.readers, kindDependency(id.Kind())) // they will run, so further changes need not visit them
 }
 
-// want asks for a run, not before a time. A job that runs or is queued only notes the wish, and finish looks at it.
-// Otherwise the job goes into its process's queue if it may run now, or into delayed, which each tick looks through.
-func (s *scheduler) want(j *job, at time.Duration) {
-	if !j.wanted || at < j.due {
+// requestRun requests a run that starts no earlier than notBefore. If the job is running or queued, the request is only recorded,
+// and finish handles it. Otherwise the job goes into its process's queue if it may run now, or into delayed, which each tick
+// scans.
+func (s *scheduler) requestRun(j *job, notBefore time.Duration) {
+	if !j.wanted || notBefore < j.due {
 		j.wanted = true
-		j.due = at
+		j.due = notBefore
 	}
 
-	if _, runs := j.p.running[j]; runs || j.queued {
+	if _, isRunning := j.process.running[j]; isRunning || j.queued {
 		return
 	}
 
-	if tooOften := j.began == s.now && j.runs >= runsPerTick; tooOften || max(j.due, j.retry) > s.now {
+	if tooOften := j.lastStart == s.now && j.runs >= runsPerTick; tooOften || max(j.due, j.retryAt) > s.now {
 		s.delayed[j] = struct{}{}
 		return
 	}
 
 	delete(s.delayed, j)
-	j.queued, j.p.queue = true, append(j.p.queue, j)
+	j.queued, j.process.queue = true, append(j.process.queue, j)
 }
 
-// tick advances the time, gives up a barrier that takes too long, and queues the delayed jobs that are due.
+// tick advances the time, stops waiting for a barrier that takes too long, and queues the delayed jobs that are due.
 func (s *scheduler) tick() {
 	period := s.n.config.Period
 	s.now += period
-	if waited := s.now - s.waitingSince; s.n.passed < s.barrier && waited >= aloneTime {
-		if waited >= aloneTime+catchUpTicks*period || len(s.n.overlay.Neighbours(overlay.Everybody)) == 0 {
+	if waited := s.now - s.waitingSince; s.n.passedBarrier < s.barrier && waited >= isolatedTimeout {
+		if waited >= isolatedTimeout+catchUpTicks*period || len(s.n.overlay.Neighbours(overlay.Everybody)) == 0 {
 			s.barrier = 0
 		}
 	}
 
 	for _, p := range s.processes {
-		// Runs that go on from earlier ticks no longer count, so that slow keys do not hold up the others.
+		// Runs that continue from earlier ticks no longer count, so that slow keys do not hold up the others.
 		p.workers = 0
 	}
 
 	for _, j := range s.delayed.sorted() {
-		s.want(j, j.due)
+		s.requestRun(j, j.due)
 	}
 }
 
@@ -222,8 +224,8 @@ func (s *scheduler) catchUp() {
 	}
 }
 
-// depend has a change of d run the job again. Each run begins without dependencies.
-func (s *scheduler) depend(j *job, d dependency) {
+// addDependency makes a change of d run the job again. Each run begins without dependencies.
+func (s *scheduler) addDependency(j *job, d dependency) {
 	if s.readers[d] == nil {
 		s.readers[d] = jobs{}
 	}
@@ -278,17 +280,17 @@ func (s *scheduler) startWorker(p *process) (t *turn) {
 
 // begin takes the next job from the queue and marks it as running. It returns nil if no run may begin.
 func (s *scheduler) begin(p *process) *turn {
-	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passed >= s.barrier {
+	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passedBarrier >= s.barrier {
 		j := p.queue[0]
 
-		// Skip a job that dropUnwanted has ended while it was queued.
+		// Skip a job that dropUnwanted has removed while it was queued.
 		p.queue[0], p.queue = nil, p.queue[1:]
 		if p.jobs[j.key] != j {
 			continue
 		}
 
-		if j.began != s.now {
-			j.began = s.now
+		if j.lastStart != s.now {
+			j.lastStart = s.now
 			j.runs = 0
 		}
 
@@ -298,9 +300,9 @@ func (s *scheduler) begin(p *process) *turn {
 		j.wanted = false
 		p.running[j] = struct{}{}
 		s.forgetReads(j)
-		delete(p.lacking, j)
+		delete(p.skipped, j)
 
-		if p.kind.Stays { // such a run goes on while all is well, so finish would never clear the failure
+		if p.kind.Stays { // such a run continues as long as it succeeds, so finish would never clear the failure
 			delete(p.failing, j)
 		}
 
@@ -310,18 +312,18 @@ func (s *scheduler) begin(p *process) *turn {
 	return nil
 }
 
-// finish records the result of a run, and plans a retry if it has failed. It returns the worker's next turn, or nil.
+// finish records the result of a run, and schedules a retry if it has failed. It returns the worker's next turn, or nil.
 func (s *scheduler) finish(t *turn, err error) *turn {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
 
 	j := t.job
-	p := t.job.p
+	p := t.job.process
 
 	// A run that began before the last tick is no longer counted in workers.
 	t.ended = true
 	j.err = err
-	if j.began == s.now {
+	if j.lastStart == s.now {
 		p.workers--
 	}
 
@@ -331,18 +333,18 @@ func (s *scheduler) finish(t *turn, err error) *turn {
 	switch {
 	case err == nil:
 		j.failures = 0
-	case errors.Is(err, ErrNoInterest): // no failure, and no retry: interestChanged asks for another run
-		p.lacking[j] = struct{}{}
+	case errors.Is(err, ErrNoInterest): // not a failure, so there is no retry: interestChanged requests another run
+		p.skipped[j] = struct{}{}
 	default:
-		j.retry = s.now + backoff.Doubled(s.n.config.Period, j.failures, longestPause)
+		j.retryAt = s.now + backoff.Doubled(s.n.config.Period, j.failures, maxBackoff)
 		j.wanted = true
-		j.due = j.retry
+		j.due = j.retryAt
 		p.failing[j] = struct{}{}
 		j.failures++
 	}
 
 	if !s.dropUnwanted(j) && j.wanted {
-		s.want(j, j.due)
+		s.requestRun(j, j.due)
 	}
 
 	if p.workers >= maxWorkers {
@@ -352,16 +354,16 @@ func (s *scheduler) finish(t *turn, err error) *turn {
 	return s.begin(p)
 }
 
-// troubles names one failing and one hanging key of each process.
-func (s *scheduler) troubles() (all []error) {
+// warnings returns health warnings for one failing and one hanging key of each process.
+func (s *scheduler) warnings() (all []error) {
 	for _, p := range s.processes {
 		if failing := p.failing.sorted(); len(failing) > 0 {
-			all = append(all, fmt.Errorf("process %s fails for key %.200q (%d in all), and is tried again: %w",
+			all = append(all, fmt.Errorf("process %s fails for key %.200q (%d in all), and is being retried: %w",
 				p.name, failing[0].key, len(failing), failing[0].err))
 		}
 
 		for _, j := range p.running.sorted() {
-			if !p.kind.Stays && s.now-j.began > runTime+s.n.config.Period {
+			if !p.kind.Stays && s.now-j.lastStart > runTimeout+s.n.config.Period {
 				all = append(all, fmt.Errorf("process %s hangs for key %.200q: make it return when its context ends", p.name, j.key))
 				break
 			}
@@ -373,7 +375,7 @@ func (s *scheduler) troubles() (all []error) {
 
 func (s *scheduler) skipped() (names []string) {
 	for _, p := range s.processes {
-		if len(p.lacking) > 0 {
+		if len(p.skipped) > 0 {
 			names = append(names, p.name)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// Status is what a node says about itself.
+// Status describes the current state of a node.
 type Status struct {
-	// Troubles says what does not work, and what to do. A node without any is healthy.
+	// Troubles lists the health warnings: what does not work, and what to do about it. A node without any is healthy.
 	Troubles []error
 	// Skipped names the processes that do not run here, for some key or at all, because they use something outside the interest.
 	Skipped []string
@@ -21,16 +21,19 @@ type Status struct {
 	// Held counts the variables of the node's interest, and Forwarded those that it has in memory for other nodes. Dormant ones
 	// are in the store, but they are outside the interest, or this build lacks them.
 	Held, Forwarded, Dormant int
-	// Undelivered counts the variables that the node no longer wants or forwards. They stay until a node that wants them has them.
+	// Undelivered counts the variables that the node no longer wants or forwards. The node keeps them until a node that wants
+	// them has received them.
 	Undelivered int
 	// Changes counts the changes of held variables since Open. LastNews is when the last one came from another node, by the
 	// name of the variable or family.
 	Changes  int64
 	LastNews map[string]time.Time
-	// Sent and Received are the bytes for variables since Open. Overlay counts all that was sent, with the upkeep of the links.
+	// Sent and Received are the bytes for variables since Open. Overlay counts all traffic that was sent, including the
+	// maintenance of the links.
 	Sent, Received int64
 	Overlay        overlay.Stats
-	// Entries counts the rows of each GCounter that were sent, and the other deltas as Config.Entries says. Repetitions count too.
+	// Entries counts the rows of each GCounter that were sent, and the other deltas as Config.Entries says. Retransmissions count
+	// too.
 	Entries int64
 }
 
@@ -46,8 +49,8 @@ func (n *Node) Status() Status {
 	s.Overlay = n.overlay.Stats()
 	s.Held, s.Forwarded = n.machine.Count()
 	s.Undelivered = n.machine.Undelivered()
-	s.Dormant = len(n.journal.outside(n.machine.Interest()))
-	s.Troubles = append(n.world.Troubles(), n.troubles()...)
+	s.Dormant = len(n.journal.storedOutside(n.machine.Interest()))
+	s.Troubles = append(n.world.Troubles(), n.warnings()...)
 	s.Skipped = n.scheduler.skipped()
 
 	if n.closed {
@@ -57,20 +60,20 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// troubles returns the lasting errors of the store, the links and the processes. The world logs its own. The caller holds
-// mu.
-func (n *Node) troubles() []error {
-	return slices.Concat(n.journal.troubles(n.ticked), n.machine.Troubles(), n.scheduler.troubles())
+// warnings returns the health warnings of the store, the links and the processes. The seam.World logs its own warnings. The
+// caller holds mu.
+func (n *Node) warnings() []error {
+	return slices.Concat(n.journal.warnings(n.lastTick), n.machine.Troubles(), n.scheduler.warnings())
 }
 
-// logTroubles logs the troubles that are new since the last tick. The caller holds mu.
-func (n *Node) logTroubles() {
-	before := n.logged
-	n.logged = map[string]bool{}
-	for _, err := range n.troubles() {
-		n.logged[err.Error()] = true
+// logWarnings logs the health warnings that are new since the last tick. The caller holds mu.
+func (n *Node) logWarnings() {
+	before := n.loggedWarnings
+	n.loggedWarnings = map[string]bool{}
+	for _, err := range n.warnings() {
+		n.loggedWarnings[err.Error()] = true
 		if !before[err.Error()] {
-			n.config.Logger.Warn("mesh: the node has a trouble", "error", err)
+			n.config.Logger.Warn("mesh: health warning", "error", err)
 		}
 	}
 }

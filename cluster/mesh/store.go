@@ -13,41 +13,41 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file does the I/O of a node's store; journal.go has its layout and the buffer of unwritten records. Open reads the
+// This file does the I/O of a node's store; journal.go defines its layout and the buffer of unwritten records. Open reads the
 // store with openStore, and SetInterest with loadDormant. Each tick and each waiting write call storeSoon, which starts one
-// writer that flushes the buffer as a batch. After Open, whoever uses the store holds Node.storing. Node.mu is never held
-// during I/O, so a stalled disk does not stop reads or forwarding.
+// writer that flushes the buffer as a batch. After Open, any goroutine that uses the store holds Node.storeLock. Node.mu is never
+// held during I/O, so a stalled disk does not stop reads or forwarding.
 
 type storedVariable struct {
 	id    wire.ID
 	state wire.Object
 }
 
-// contents is what was read of a store.
-type contents struct {
-	headed    bool // the first record, which must be the head, has been read
-	schemas   map[string][]byte
-	fitting   map[string]bool // the kinds whose schemas were checked
-	crossings map[wire.ID][]byte
-	delivered map[wire.ID]bool
-	logs      map[wire.ID]extent
-	states    map[wire.ID]wire.Object
-	variables []storedVariable // the same, in the order of the store
+// storeContents holds the data that was read from a store.
+type storeContents struct {
+	hasHeader     bool // whether the first record, which must be the header, has been read
+	schemas       map[string][]byte
+	schemaChecked map[string]bool // the kinds whose schemas were checked
+	crossings     map[wire.ID][]byte
+	delivered     map[wire.ID]bool
+	logs          map[wire.ID]extent
+	states        map[wire.ID]wire.Object
+	variables     []storedVariable // the same states, in the order of the store
 }
 
-// load reads the store, and decodes the variables that are wanted. It relies on the order of the keys: the head comes first,
-// the schemas and the marks of delivery come before all deltas, and the deltas of a variable come by their numbers, from 0.
-func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*contents, error) {
-	c := &contents{
-		schemas: map[string][]byte{}, fitting: map[string]bool{}, crossings: map[wire.ID][]byte{},
+// load reads the store, and decodes the variables that are wanted. It relies on the order of the keys: the header comes first,
+// the schemas and the delivery markers come before all deltas, and the deltas of a variable are sorted by their numbers, from 0.
+func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*storeContents, error) {
+	c := &storeContents{
+		schemas: map[string][]byte{}, schemaChecked: map[string]bool{}, crossings: map[wire.ID][]byte{},
 		logs: map[wire.ID]extent{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
 
 	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
 		switch {
-		case !c.headed:
-			c.headed = true
-			return n.checkHead(key, string(value))
+		case !c.hasHeader:
+			c.hasHeader = true
+			return n.checkHeader(key, string(value))
 		case strings.HasPrefix(key, schemaPrefix):
 			c.schemas[key[len(schemaPrefix):]] = value
 			return nil
@@ -71,9 +71,9 @@ func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool)
 	})
 }
 
-func (n *Node) checkHead(key, head string) error {
-	switch name, known := strings.CutPrefix(head, storeFormat); {
-	case key != headKey:
+func (n *Node) checkHeader(key, header string) error {
+	switch name, known := strings.CutPrefix(header, storeFormat); {
+	case key != headerKey:
 		return &ConfigError{"Dir", "has a store that no node of a mesh has made: use another directory"}
 	case !known:
 		return &ConfigError{"Dir", "has the store of a newer release: upgrade this program"}
@@ -84,23 +84,23 @@ func (n *Node) checkHead(key, head string) error {
 	return nil
 }
 
-// addDelta counts a record of a variable, and joins it into the variable's state if that is wanted. At the first record of a
-// kind it checks the kind's schema.
-func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) error {
+// addDelta counts a record of a variable, and joins it into the variable's state if wanted is true. At the first record of a kind
+// it checks the kind's schema.
+func (c *storeContents) addDelta(b build, id wire.ID, delta []byte, wanted bool) error {
 	e := c.logs[id]
 	e.records++
 	if e.records == 1 {
-		e.first = len(delta)
+		e.stateBytes = len(delta)
 	} else {
-		e.rest += len(delta) + recordCost
+		e.deltaBytes += len(delta) + recordOverhead
 	}
 
 	c.logs[id] = e
-	if kind := id.Kind(); !c.fitting[kind] {
-		if err := b.fits(kind, c.schemas[kind]); err != nil {
+	if kind := id.Kind(); !c.schemaChecked[kind] {
+		if err := b.checkSchema(kind, c.schemas[kind]); err != nil {
 			return &ConfigError{"Grains", "does not fit the store: " + err.Error()}
 		}
-		c.fitting[kind] = true
+		c.schemaChecked[kind] = true
 	}
 
 	if !wanted {
@@ -113,13 +113,13 @@ func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) erro
 	}
 
 	if _, err := c.states[id].Join(delta); err != nil {
-		return &ConfigError{"Grains", fmt.Sprintf("does not fit the store: %v. Start the build that has written it", named(id, err))}
+		return &ConfigError{"Grains", fmt.Sprintf("does not fit the store: %v. Start the build that has written it", withVariableName(id, err))}
 	}
 
 	return nil
 }
 
-// openStore opens the store, and writes its head and this build's schemas. It returns the stored variables that are in the
+// openStore opens the store, and writes its header and this build's schemas. It returns the stored variables that are in the
 // scope, and those that are still to be delivered.
 func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
 	j := &n.journal
@@ -145,12 +145,12 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 		return nil, err
 	}
 
-	j.logs = c.logs
+	j.extents = c.logs
 	j.crossings = c.crossings
 	j.delivered = c.delivered
 
-	if !c.headed {
-		j.records = append(j.records, store.Record{Key: headKey, Value: []byte(storeFormat + n.config.Name)})
+	if !c.hasHeader {
+		j.records = append(j.records, store.Record{Key: headerKey, Value: []byte(storeFormat + n.config.Name)})
 	}
 
 	for name, kind := range n.variables {
@@ -162,11 +162,11 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 	return c.variables, n.flush()
 }
 
-// loadDormant reads the stored variables that are in a scope, but not in the present interest. The caller holds storing.
+// loadDormant reads the stored variables that are in a scope, but not in the current interest. The caller holds storeLock.
 func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVariable, error) {
 	n.mu.Lock()
 	held := n.machine.Interest()
-	dormant := n.journal.outside(held)
+	dormant := n.journal.storedOutside(held)
 	n.mu.Unlock()
 
 	if !slices.ContainsFunc(dormant, scope.Has) {
@@ -182,16 +182,16 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 	return c.variables, err
 }
 
-// withStore takes storing, calls f, and flushes the journal.
+// withStore acquires storeLock, calls f, and flushes the journal.
 func (n *Node) withStore(ctx context.Context, f func() error) error {
 	select {
-	case n.storing <- struct{}{}:
+	case n.storeLock <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-n.life.Done():
+	case <-n.lifetime.Done():
 		return ErrClosed
 	}
-	defer func() { <-n.storing }()
+	defer func() { <-n.storeLock }()
 
 	if err := f(); err != nil {
 		return err
@@ -200,8 +200,8 @@ func (n *Node) withStore(ctx context.Context, f func() error) error {
 	return n.flush()
 }
 
-// changeStore is withStore for a caller who must not wait beyond ctx. A write of the store cannot be cancelled, so the work
-// has a goroutine of its own, and may outlast the call.
+// changeStore is like withStore, for a caller that must not wait beyond the end of ctx. A write to the store cannot be cancelled,
+// so the work runs on its own goroutine, and may outlast the call.
 func (n *Node) changeStore(ctx context.Context, f func() error) error {
 	if err := n.locked(func() error {
 		n.running.Add(1)
@@ -223,19 +223,19 @@ func (n *Node) changeStore(ctx context.Context, f func() error) error {
 	return c.err
 }
 
-// flush writes the journal's records as one batch. It then confirms the deliveries and wakes the writers that waited for
-// them. After a failure the records stay for the next try. The caller holds storing.
+// flush writes the journal's records as one batch. It then confirms the deliveries and wakes the writers that waited for them.
+// After a failure the records are kept for the next attempt. The caller holds storeLock.
 func (n *Node) flush() (err error) {
 	j := &n.journal
 	n.mu.Lock()
-	batch := j.take()
+	batch := j.takeBatch()
 	waiting := j.next
 	receipts := j.receipts
-	j.next, j.receipts, j.began = nil, nil, n.ticked
+	j.next, j.receipts, j.writeStart = nil, nil, n.lastTick
 	n.mu.Unlock()
 
 	if len(batch) > 0 {
-		// true: wait until the batch is on the disk.
+		// The last argument makes Write wait until the batch is on disk.
 		err = j.store.Write(context.Background(), batch, true)
 	}
 
@@ -243,7 +243,7 @@ func (n *Node) flush() (err error) {
 	defer n.mu.Unlock()
 
 	j.failure = err
-	j.began = (time.Time{})
+	j.writeStart = (time.Time{})
 	if err != nil {
 		j.records = append(batch, j.records...)
 	} else {
@@ -260,11 +260,11 @@ func (n *Node) flush() (err error) {
 	return err
 }
 
-// storeSoon starts a writer unless one runs. All changes that come during one write share the next write.
+// storeSoon starts a writer unless one is running. All changes that arrive during one write share the next write.
 func (n *Node) storeSoon() {
 	j := &n.journal
 	n.mu.Lock()
-	start := j.lacks() && !j.busy && !n.closed
+	start := j.hasWork() && !j.busy && !n.closed
 	if start {
 		j.busy = true
 		n.running.Add(1)
@@ -277,10 +277,10 @@ func (n *Node) storeSoon() {
 
 	n.spawn(false, func() {
 		for again := true; again; {
-			_ = n.withStore(n.life, func() error { return nil }) // the journal keeps the error
+			_ = n.withStore(n.lifetime, func() error { return nil }) // the journal keeps the error
 			n.mu.Lock()
 
-			// Go on only if somebody waits for a commit. Other changes wait for the next tick.
+			// Continue only if a caller is waiting for a commit. Other changes wait for the next tick.
 			again = j.next != nil && !n.closed
 			j.busy = again
 			n.mu.Unlock()
@@ -302,9 +302,9 @@ func (n *Node) await(ctx context.Context, c *commit) error {
 	return c.err
 }
 
-// Prune deletes the dormant variables from the store: those outside the interest, and those that this build lacks. It also gives
-// up those that Status.Undelivered counts, so their writes that no other node has are lost. Invariants forget that they have
-// acted for them. If ctx ends first, Prune may have taken effect: call it again to be sure.
+// Prune deletes the dormant variables from the store: those outside the interest, and those that this build lacks. It also
+// abandons the variables that Status.Undelivered counts, so any of their writes that no other node has are lost. Invariants
+// forget that they have acted for these variables. If ctx ends first, Prune may have taken effect: call it again to be sure.
 func (n *Node) Prune(ctx context.Context) error {
 	return n.changeStore(ctx, func() error {
 		return n.locked(func() error {
@@ -314,10 +314,10 @@ func (n *Node) Prune(ctx context.Context) error {
 
 			n.machine.Abandon()
 			j, held := &n.journal, n.machine.Interest()
-			for _, id := range j.outside(held) {
+			for _, id := range j.storedOutside(held) {
 				j.deleteRecords(id, 0)
 				j.setDelivered(id, false)
-				delete(j.logs, id)
+				delete(j.extents, id)
 				delete(j.dirty, id)
 			}
 

@@ -8,56 +8,56 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Watches and views follow a variable by its changes, so that they need not read its whole state each time. A trail keeps
-// the recent novelties (new parts of deltas) of one variable, numbered. A reader's position is a wire.Tail: a trail's name
-// and a number. The first pull makes the trail, Node.applyEffects adds to it, and each tick calls expire.
+// Watches and views follow a variable by its changes, so that they need not read its whole state each time. A trail keeps the
+// recent novelties (new parts of deltas) of one variable, numbered. A reader's position is a wire.Tail: a trail's id and a
+// number. The first pull creates the trail, Node.applyEffects adds to it, and each tick calls expire.
 
-// A reader that is further behind than this gets the whole state.
+// The limits of a trail. A reader that is further behind gets the whole state.
 const (
-	trailBytes = 1 << 20
-	trailTime  = time.Minute
+	maxTrailBytes  = 1 << 20
+	trailRetention = time.Minute
 )
 
 // trails keeps the last novelties of the variables that watches and views follow. Node.mu guards it.
 type trails struct {
-	byID  map[wire.ID]*trail
-	last  uint64 // the name of the last trail. It begins at random, so that a cursor from elsewhere fits none
-	swept time.Time
+	byID      map[wire.ID]*trail
+	lastID    uint64 // the id of the newest trail. Ids start at a random number, so that a cursor from another node or start matches no trail
+	lastSweep time.Time
 }
 
 type trail struct {
-	name       uint64
-	first, end uint64 // novelties holds the numbers first to end-1
-	old        uint64 // end at the last sweep
-	novelties  [][]byte
-	bytes      int
-	pulled     bool // since the last sweep
-	changed    signal
+	id             uint64
+	first, end     uint64 // novelties holds the numbers first to end-1
+	endAtLastSweep uint64 // the value of end at the last sweep
+	novelties      [][]byte
+	bytes          int
+	pulled         bool // whether the trail was pulled since the last sweep
+	changed        signal
 }
 
-// pull puts the novelties since a reader's position into at, and moves at to the trail's end. It returns false if the trail
-// does not have that position: the reader then needs the whole state.
-func (ts *trails) pull(id wire.ID, at *wire.Tail) (known bool) {
+// pull puts the novelties since a reader's position into tail, and advances tail to the trail's end. It returns false if the
+// trail does not have that position: the reader then needs the whole state.
+func (ts *trails) pull(id wire.ID, tail *wire.Tail) (known bool) {
 	t := ts.byID[id]
 	if t == nil {
 		if ts.byID == nil {
 			ts.byID = map[wire.ID]*trail{}
 		}
 
-		ts.last++
-		t = &trail{name: ts.last}
+		ts.lastID++
+		t = &trail{id: ts.lastID}
 		ts.byID[id] = t
 	}
 
-	at.Novelties = nil
+	tail.Novelties = nil
 	t.pulled = true
-	known = at.Trail == t.name && t.first <= at.Number && at.Number <= t.end
+	known = tail.Trail == t.id && t.first <= tail.Number && tail.Number <= t.end
 	if known {
-		at.Novelties = slices.Clone(t.novelties[at.Number-t.first:])
+		tail.Novelties = slices.Clone(t.novelties[tail.Number-t.first:])
 	}
 
-	at.Trail = t.name
-	at.Number = t.end
+	tail.Trail = t.id
+	tail.Number = t.end
 	return known
 }
 
@@ -71,7 +71,7 @@ func (ts *trails) add(id wire.ID, novelty []byte) {
 	t.bytes = t.bytes + cap(novelty)
 	t.end = t.end + 1
 
-	for t.bytes > trailBytes {
+	for t.bytes > maxTrailBytes {
 		t.dropFirst()
 	}
 
@@ -83,16 +83,16 @@ func (t *trail) dropFirst() {
 	t.novelties[0], t.novelties, t.first = nil, t.novelties[1:], t.first+1
 }
 
-// expire sweeps once in trailTime. It drops the novelties that were there at the sweep before, and the trails that nobody
+// expire sweeps once per trailRetention. It drops the novelties that were there at the previous sweep, and the trails that nobody
 // has pulled since then.
 func (ts *trails) expire(now time.Time) {
-	if now.Sub(ts.swept) < trailTime {
+	if now.Sub(ts.lastSweep) < trailRetention {
 		return
 	}
 
-	ts.swept = now
+	ts.lastSweep = now
 	for id, t := range ts.byID {
-		for t.first < t.old {
+		for t.first < t.endAtLastSweep {
 			t.dropFirst()
 		}
 
@@ -100,14 +100,14 @@ func (ts *trails) expire(now time.Time) {
 			delete(ts.byID, id)
 		}
 
-		t.old = t.end
+		t.endAtLastSweep = t.end
 		t.pulled = false
-		t.changed.raise() // whoever still waits pulls again
+		t.changed.raise() // readers that are still waiting pull again
 	}
 }
 
-// keep drops the trails outside a scope, and wakes their readers.
-func (ts *trails) keep(s spread.Scope) {
+// dropOutside drops the trails outside a scope, and wakes their readers.
+func (ts *trails) dropOutside(s spread.Scope) {
 	for id, t := range ts.byID {
 		if !s.Has(id) {
 			delete(ts.byID, id)

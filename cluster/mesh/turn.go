@@ -10,14 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is what a process sees of its node during one run. A worker of the scheduler calls turn.run, without Node.mu.
-// Each read first records a dependency, so that the scheduler runs the job again when that variable changes. A turn also
-// loads and saves the record of an invariant, and caches the values that the runs of a process share.
+// This file implements the engine through which a process uses its node during one run. A worker of the scheduler calls turn.run,
+// without Node.mu. Each read first records a dependency, so that the scheduler runs the job again when that variable changes. A
+// turn also loads and saves the record of an invariant, and caches the values that the runs of a process share.
 
-// turn is the engine of one run of a process: it notes what the run reads. It is a wire.Fenced and a wire.Sharer.
+// turn is the engine of one run of a process: it records what the run reads. It is a wire.Fenced and a wire.Sharer.
 //
-// It is no wire.Recorder. Many nodes run a process at once, and any may leave, so only the set itself can say what Assign has
-// to take back.
+// It is not a wire.Recorder. Many nodes run a process concurrently, and any of them may leave, so only the set itself can
+// determine which elements Assign has to remove.
 type turn struct {
 	engine
 	job   *job
@@ -25,11 +25,11 @@ type turn struct {
 }
 
 func (t *turn) run() (err error) {
-	ctx := t.n.life
-	kind := t.job.p.kind
+	ctx := t.n.lifetime
+	kind := t.job.process.kind
 	if !kind.Stays {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, runTime)
+		ctx, cancel = context.WithTimeout(ctx, runTimeout)
 		defer cancel()
 	}
 
@@ -37,7 +37,7 @@ func (t *turn) run() (err error) {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("it panicked: %v", p)
 			if t.job.failures == 0 {
-				t.n.config.Logger.Error("mesh: a process has panicked", "process", t.job.p.name, "panic", p, "stack", string(debug.Stack()))
+				t.n.config.Logger.Error("mesh: a process has panicked", "process", t.job.process.name, "panic", p, "stack", string(debug.Stack()))
 			}
 		}
 	}()
@@ -45,27 +45,27 @@ func (t *turn) run() (err error) {
 	return kind.Run(ctx, t, t.job.key)
 }
 
-func (t *turn) refuse(what string) error {
-	return fmt.Errorf("process %s %s: %w", t.job.p.name, what, wire.ErrUnsupported)
+func (t *turn) unsupportedError(action string) error {
+	return fmt.Errorf("process %s %s: %w", t.job.process.name, action, wire.ErrUnsupported)
 }
 
 // locked calls f under mu, unless the run has ended.
 func (t *turn) locked(f func(s *scheduler)) error {
 	return t.n.locked(func() error {
 		if t.ended {
-			return t.refuse("uses its Turn after the run has ended")
+			return t.unsupportedError("uses its Turn after the run has ended")
 		}
 		f(&t.n.scheduler)
 		return nil
 	})
 }
 
-// Read implements wire.Engine. The dependency comes before the reading, so that no change is missed.
+// Read implements wire.Engine. The dependency is recorded before the read, so that no change is missed.
 func (t *turn) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if wire.ConsistencyOf(ctx).Tail != nil {
-		return t.refuse("waits for variable " + id.String())
+		return t.unsupportedError("waits for variable " + id.String())
 	}
-	if err := t.locked(func(s *scheduler) { s.depend(t.job, dependency{id: id}) }); err != nil {
+	if err := t.locked(func(s *scheduler) { s.addDependency(t.job, dependency{id: id}) }); err != nil {
 		return err
 	}
 
@@ -82,7 +82,7 @@ func (t *turn) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 
 // Keys implements wire.Engine.
 func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
-	if err := t.locked(func(s *scheduler) { s.depend(t.job, onKind(family)) }); err != nil {
+	if err := t.locked(func(s *scheduler) { s.addDependency(t.job, kindDependency(family)) }); err != nil {
 		return nil, err
 	}
 	return t.engine.Keys(ctx, family)
@@ -92,7 +92,7 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 func (t *turn) Follow(ctx context.Context, view string) (wire.Followed, error) {
 	err := t.locked(func(s *scheduler) {
 		for _, kind := range s.sourcesOf(view) {
-			s.depend(t.job, onKind(kind))
+			s.addDependency(t.job, kindDependency(kind))
 		}
 	})
 	if err != nil {
@@ -109,10 +109,10 @@ func (s *scheduler) sourcesOf(view string) []string {
 	return s.sources[view]
 }
 
-func (t *turn) id() wire.ID { return wire.NewID(t.job.p.name, t.job.key) }
+func (t *turn) id() wire.ID { return wire.NewID(t.job.process.name, t.job.key) }
 
 // Load implements wire.Fenced, by which an invariant remembers its crossings for one key. On silos that record is shared and
-// fenced. Here each node has its own, in its store.
+// fenced. Here each node has its own record, in its store.
 func (t *turn) Load(context.Context) (record []byte, err error) {
 	err = t.locked(func(*scheduler) { record = t.n.journal.crossings[t.id()] })
 	return record, err
@@ -142,15 +142,15 @@ func (t *turn) Caller() wire.Engine { return t.engine }
 // may stand for different crossings.
 func (t *turn) CrossingSuffix() string { return "@" + t.n.incarnationID }
 
-// shared is a value that the runs of a process share.
-type shared struct {
-	value    func() (any, error)
-	made     time.Duration
-	versions map[string]uint64 // of the kinds that it was computed from; guarded by Node.mu
+// sharedValue is a value that the runs of a process share.
+type sharedValue struct {
+	value     func() (any, error)
+	createdAt time.Duration
+	versions  map[string]uint64 // the versions of the kinds that the value was computed from; guarded by Node.mu
 }
 
-// outdated says whether a kind has changed since v was computed from it.
-func (s *scheduler) outdated(v *shared) bool {
+// outdated reports whether a kind has changed since v was computed from it.
+func (s *scheduler) outdated(v *sharedValue) bool {
 	for kind, version := range v.versions {
 		if s.versions[kind] != version {
 			return true
@@ -160,17 +160,16 @@ func (s *scheduler) outdated(v *shared) bool {
 	return false
 }
 
-// Shared implements wire.Sharer: the runs of a process, one for each key, compute the value of a name once for all. Each run
-// that uses the value then depends on the kinds that it was computed from. An outdated value is computed again only when it
-// is as old as the process's Round. A job that gets an outdated value is run again at that time. A failed computation is not
-// kept.
+// Shared implements wire.Sharer: the runs of a process, one for each key, share a single computation of the named value. Each run
+// that uses the value then depends on the kinds that it was computed from. An outdated value is computed again only when it is as
+// old as the process's Round. A job that gets an outdated value is run again at that time. A failed computation is not kept.
 func (t *turn) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
-	p := t.job.p
-	var v *shared
+	p := t.job.process
+	var v *sharedValue
 	err = t.locked(func(s *scheduler) {
 		v = p.shared[name]
-		if v == nil || s.outdated(v) && s.now >= v.made+p.kind.Round {
-			v = &shared{made: s.now, versions: map[string]uint64{}}
+		if v == nil || s.outdated(v) && s.now >= v.createdAt+p.kind.Round {
+			v = &sharedValue{createdAt: s.now, versions: map[string]uint64{}}
 			v.value = sync.OnceValues(func() (any, error) { return compute(ctx, sharedTurn{t.engine, v}) })
 			p.shared[name] = v
 		}
@@ -179,17 +178,17 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 		return nil, err
 	}
 
-	failed := true // also by a panic
+	failed := true // stays true if the computation panics
 	defer func() {
 		_ = t.locked(func(s *scheduler) {
 			for kind := range v.versions {
-				s.depend(t.job, onKind(kind))
+				s.addDependency(t.job, kindDependency(kind))
 			}
 
 			if failed {
 				delete(p.shared, name)
 			} else if s.outdated(v) {
-				s.want(t.job, v.made+p.kind.Round)
+				s.requestRun(t.job, v.createdAt+p.kind.Round)
 			}
 		})
 	}()
@@ -199,11 +198,11 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 	return value, err
 }
 
-// sharedTurn is the engine of the function that computes a shared value. It allows only views, and notes the versions of
-// their sources.
+// sharedTurn is the engine of the function that computes a shared value. It allows only views, and records the versions of their
+// sources.
 type sharedTurn struct {
 	engine
-	of *shared
+	target *sharedValue
 }
 
 var errViewsOnly = fmt.Errorf("%w: a shared value may depend on views alone", wire.ErrUnsupported)
@@ -216,8 +215,8 @@ func (t sharedTurn) Follow(ctx context.Context, view string) (wire.Followed, err
 	s := &t.n.scheduler
 	t.n.mu.Lock()
 	for _, kind := range s.sourcesOf(view) {
-		if _, read := t.of.versions[kind]; !read {
-			t.of.versions[kind] = s.versions[kind]
+		if _, read := t.target.versions[kind]; !read {
+			t.target.versions[kind] = s.versions[kind]
 		}
 	}
 	t.n.mu.Unlock()

@@ -10,22 +10,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// contents is the copy of one view. It is a wire.Followed and a follow.Tapped. Whoever changes it holds Copies.mu.
+// contents is the copy of one view. It is a wire.Followed and a follow.Tapped. Code that changes it must hold Copies.mu.
 type contents struct {
-	// The hash of the whole under the seed of the last silo, if hashed. Copies.mu guards them.
-	whole  exchange.Whole
-	seed   exchange.Seed
-	hashed bool
+	// The hash of all elements under the seed of the last silo, valid if hashed is set. Copies.mu guards these three fields.
+	setHash exchange.Whole
+	seed    exchange.Seed
+	hashed  bool
 
 	mu       sync.RWMutex
 	elements wire.Materialized
 	frontier wire.Frontier
-	err      error // ends watches
+	err      error // if set, watches end with this error
 	watchers follow.Watchers
 }
 
-func newContents(kind *wire.NodeKind, at wire.Frontier) *contents {
-	return &contents{elements: kind.Materialize(), frontier: at, watchers: follow.Watchers{Of: kind}}
+func newContents(kind *wire.NodeKind, frontier wire.Frontier) *contents {
+	return &contents{elements: kind.Materialize(), frontier: frontier, watchers: follow.Watchers{Of: kind}}
 }
 
 // Use implements wire.Followed.
@@ -73,22 +73,22 @@ func (c *contents) setError(err error) {
 	c.watchers.Wake()
 }
 
-// change calls do, which leads to the frontier at, and tells the watchers. After an error nothing has changed.
-func (c *contents) change(at wire.Frontier, reset bool, do func(wire.Materialized) (born, died any, err error)) (changed bool, err error) {
+// change calls update, which advances the copy to frontier, and notifies the watchers. After an error nothing has changed.
+func (c *contents) change(frontier wire.Frontier, reset bool, update func(wire.Materialized) (added, removed any, err error)) (changed bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	born, died, err := do(c.elements)
+	added, removed, err := update(c.elements)
 	if err != nil {
 		return false, err
 	}
 
-	c.watchers.Tell(born, died, reset || at.Ingress != c.frontier.Ingress)
-	c.frontier = at
-	return follow.Len(born)+follow.Len(died) > 0, nil
+	c.watchers.Tell(added, removed, reset || frontier.Ingress != c.frontier.Ingress)
+	c.frontier = frontier
+	return follow.Len(added)+follow.Len(removed) > 0, nil
 }
 
-// encoded yields the encodings of the elements that there are at the call.
+// encoded yields the encodings of the elements that the copy has at the time of the call.
 func (c *contents) encoded(kind *wire.NodeKind) iter.Seq[string] {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

@@ -15,25 +15,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A follower brings the copy of one view up to the silo's, and keeps it there. Its goroutine opens the view, compares the
-// old copy (compare) or else gets a snapshot (fetch), and then asks the silo to send changes. The session's reader applies
-// those (notified). Each step must lead to the hash that the silo has sent. After any failure the follower pauses and opens
-// the view again. "The lock" is Copies.mu.
+// A follower synchronizes the copy of one view with the silo's copy, and keeps it in sync. Its goroutine opens the view,
+// reconciles the old copy (compare) or else gets a snapshot (fetchSnapshot), and then asks the silo to send changes. The
+// session's reader applies those changes (handleNotification). Each step must lead to the hash that the silo has sent. After any
+// failure the follower backs off and opens the view again. "The lock" in this file is Copies.mu.
 //
 // The silo's answers, by request (package exchange):
 //
-//	Open     its Seed, the Version and Whole of its copy, and the most cells that it Wants
-//	Compare  how many cells it Wants in all; or, with Want 0, a Batch to add and the names to Drop
+//	Open     its Seed, the Version and hash (Whole) of its copy, and the maximum number of cells (Want)
+//	Compare  the total number of cells that it needs (Want); or, with Want 0, a Batch to add and the names to Drop
 //	Piece    one Batch of a snapshot, and whether there is More
 //	Since    the changes after a Version, as one Batch
 //
-// Behind in any message says that the silo cannot go on from this copy.
+// Behind in any message means that the silo cannot continue from this copy.
 
 const (
-	// The pauses between tries to follow a view.
-	firstPause, longestPause = 50 * time.Millisecond, 30 * time.Second
-	// failurePause is the longest while an operator has panicked: readers should soon see that it is well again.
-	failurePause = 2 * time.Second
+	// The range of the backoff between attempts to follow a view.
+	minBackoff, maxBackoff = 50 * time.Millisecond, 30 * time.Second
+	// maxPanicBackoff is the longest backoff after an operator has panicked, so that readers soon see when it has recovered.
+	maxPanicBackoff = 2 * time.Second
 )
 
 var (
@@ -49,12 +49,12 @@ type follower struct {
 	ctx    context.Context // ends, under Copies.mu, before the view gets another follower
 	stop   context.CancelFunc
 
-	// Only its goroutine writes these, under Copies.mu.
+	// Only the follower's goroutine writes these fields, under Copies.mu.
 	subscription uint64
 	seed         exchange.Seed
-	lost         chan error // one: why the subscription has ended
+	failure      chan error // capacity 1: receives the error that ended the subscription
 
-	listening bool // notifications are applied; Copies.mu guards it
+	listening bool // whether notifications are applied; Copies.mu guards it
 }
 
 // restart ends the follower of a view, and starts another if the view is held and there is a session.
@@ -65,7 +65,7 @@ func (c *Copies) restart(v *view) {
 
 	v.follower = nil
 	v.lastErr = nil
-	if v.gone != nil || c.link == nil {
+	if v.releaseErr != nil || c.link == nil {
 		return
 	}
 
@@ -78,23 +78,23 @@ func (c *Copies) restart(v *view) {
 func (f *follower) run() {
 	defer f.leave()
 
-	for wait := firstPause; ; wait = backoff.Next(wait, longestPause) {
-		began := time.Now()
+	for delay := minBackoff; ; delay = backoff.Next(delay, maxBackoff) {
+		start := time.Now()
 		err := f.follow()
 		if f.locked(func() error {
-			f.failed(err)
+			f.handleFailure(err)
 			return nil
 		}) != nil {
 			return
 		}
 
-		if errors.Is(err, errBehind) || time.Since(began) > longestPause {
-			wait = firstPause
+		if errors.Is(err, errBehind) || time.Since(start) > maxBackoff {
+			delay = minBackoff
 		} else if errors.As(err, new(*wire.OperatorError)) {
-			wait = min(wait, failurePause)
+			delay = min(delay, maxPanicBackoff)
 		}
 
-		if !backoff.Sleep(f.ctx, wait/2+rand.N(wait/2)) {
+		if !backoff.Sleep(f.ctx, delay/2+rand.N(delay/2)) {
 			return
 		}
 	}
@@ -112,17 +112,17 @@ func (f *follower) locked(do func() error) error {
 	return do()
 }
 
-// failed takes the error with which a subscription has ended. Readers get a panic of an operator, or a lasting error, in
-// place of the copy. A denial deletes the copy. After any other error, readers go on seeing the old copy.
-func (f *follower) failed(err error) {
+// handleFailure handles the error that ended a subscription. Readers get an operator's panic or a permanent error instead of the
+// copy. A denial deletes the copy. After any other error, readers continue to see the old copy.
+func (f *follower) handleFailure(err error) {
 	f.listening = false
-	if errors.As(err, new(*wire.OperatorError)) || isLasting(err) {
-		f.copies.fail(f.view, err)
+	if errors.As(err, new(*wire.OperatorError)) || isPermanent(err) {
+		f.copies.setFailure(f.view, err)
 	} else if errors.Is(err, wire.ErrDenied) {
 		f.copies.forget(f.view, err)
 	} else {
 		f.view.lastErr = err
-		f.copies.announce()
+		f.copies.wakeReaders()
 	}
 }
 
@@ -141,7 +141,7 @@ func request(ctx context.Context, l *link, class session.Class, m *exchange.Mess
 	return exchange.Decode(b)
 }
 
-// ask makes a request of the present subscription. An answer that says Behind is errBehind.
+// ask sends a request for the current subscription. It returns errBehind if the answer has Behind set.
 func (f *follower) ask(class session.Class, m *exchange.Message) (*exchange.Message, error) {
 	m.View = f.view.name
 	m.Subscription = f.subscription
@@ -153,8 +153,8 @@ func (f *follower) ask(class session.Class, m *exchange.Message) (*exchange.Mess
 	return answer, err
 }
 
-// named makes m a request that says which build of the view is meant.
-func (v *view) named(m exchange.Message) *exchange.Message {
+// buildRequest returns m with the view's name and build filled in.
+func (v *view) buildRequest(m exchange.Message) *exchange.Message {
 	m.View = v.name
 	m.Fingerprint = v.build.Fingerprint
 	m.Code = v.build.Code
@@ -162,13 +162,13 @@ func (v *view) named(m exchange.Message) *exchange.Message {
 	return &m
 }
 
-// follow opens one subscription, and waits until it ends. It returns why.
+// follow opens one subscription, and waits until it ends. It returns the reason.
 func (f *follower) follow() error {
 	var old *contents
 	err := f.locked(func() error {
-		f.copies.subscription++
-		f.subscription = f.copies.subscription
-		f.lost = make(chan error, 1)
+		f.copies.lastSubscription++
+		f.subscription = f.copies.lastSubscription
+		f.failure = make(chan error, 1)
 		old = f.view.contents
 		return nil
 	})
@@ -176,9 +176,9 @@ func (f *follower) follow() error {
 		return err
 	}
 
-	opened, err := f.ask(session.Changes, f.view.named(exchange.Message{Type: exchange.Open}))
+	opened, err := f.ask(session.Changes, f.view.buildRequest(exchange.Message{Type: exchange.Open}))
 	if err != nil {
-		return refused(f.view.name, err)
+		return refusalError(f.view.name, err)
 	}
 	if opened.Failure != nil {
 		return opened.Failure
@@ -193,7 +193,7 @@ func (f *follower) follow() error {
 
 	version, err := f.compare(old, opened)
 	if errors.Is(err, errBehind) || errors.Is(err, errDiffers) {
-		version, err = f.fetch(opened)
+		version, err = f.fetchSnapshot(opened)
 	}
 
 	if err != nil {
@@ -204,14 +204,14 @@ func (f *follower) follow() error {
 	}
 
 	select {
-	case err := <-f.lost:
+	case err := <-f.failure:
 		return err
 	case <-f.ctx.Done():
 		return f.ctx.Err()
 	}
 }
 
-// compare brings an old copy up to date by set reconciliation, and returns the version that it has then.
+// compare brings an old copy up to date by set reconciliation, and returns its new version.
 func (f *follower) compare(old *contents, opened *exchange.Message) (version uint64, err error) {
 	if old == nil {
 		return 0, errBehind
@@ -219,7 +219,7 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 
 	var same bool
 	_ = f.locked(func() error {
-		same = old.hashed && old.seed == f.seed && old.whole == opened.Whole
+		same = old.hashed && old.seed == f.seed && old.setHash == opened.Whole
 		return nil
 	})
 
@@ -227,18 +227,18 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 		return opened.Version, f.locked(func() error { return f.apply(opened) })
 	}
 
-	var whole exchange.Whole
+	var setHash exchange.Whole
 	var table exchange.Encoder
 	elems := old.encoded(f.view.kind)
 	for elem := range elems {
 		name, part := f.seed.Hash(elem)
 		table.Add(name)
-		whole.Add(part, +1)
+		setHash.Add(part, +1)
 	}
 
 	answer := opened
-	if whole != opened.Whole {
-		answer, err = f.sendCells(&table, whole, opened)
+	if setHash != opened.Whole {
+		answer, err = f.sendCells(&table, setHash, opened)
 		if err != nil {
 			return 0, err
 		}
@@ -251,35 +251,35 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 			drop[name] = true
 		}
 
-		var died []flow.Weighted[string]
+		var removed []flow.Weighted[string]
 		for elem := range elems {
 			if name, _ := f.seed.Hash(elem); drop[name] {
-				died = append(died, flow.Weighted[string]{Elem: elem, Weight: -1})
+				removed = append(removed, flow.Weighted[string]{Elem: elem, Weight: -1})
 			}
 		}
 
-		answer.Batch, err = follow.Sum([][]byte{answer.Batch, flow.AppendBatch(nil, died, follow.Opaque)})
+		answer.Batch, err = follow.Sum([][]byte{answer.Batch, flow.AppendBatch(nil, removed, follow.Opaque)})
 		if err != nil {
 			return 0, err
 		}
 	}
 
 	return answer.Version, f.locked(func() error {
-		old.whole, old.seed, old.hashed = whole, f.seed, true
+		old.setHash, old.seed, old.hashed = setHash, f.seed, true
 		return f.apply(answer)
 	})
 }
 
 // sendCells sends as many cells as the silo wants, and returns its last answer.
-func (f *follower) sendCells(table *exchange.Encoder, whole exchange.Whole, opened *exchange.Message) (answer *exchange.Message, err error) {
-	// At least so many elements differ.
-	least := max(whole.Count, opened.Whole.Count) - min(whole.Count, opened.Whole.Count)
-	if least > opened.Want {
+func (f *follower) sendCells(table *exchange.Encoder, setHash exchange.Whole, opened *exchange.Message) (answer *exchange.Message, err error) {
+	// At least this many elements differ.
+	minDiffering := max(setHash.Count, opened.Whole.Count) - min(setHash.Count, opened.Whole.Count)
+	if minDiffering > opened.Want {
 		return nil, errBehind
 	}
 
 	// About 1.4 cells are needed for each element that differs.
-	for want := min(exchange.FirstCells+least*3/2, opened.Want); want > 0; want = answer.Want {
+	for want := min(exchange.FirstCells+minDiffering*3/2, opened.Want); want > 0; want = answer.Want {
 		if want > exchange.MaxCells || int(want) <= table.Made() {
 			return nil, errDiffers
 		}
@@ -297,30 +297,30 @@ func (f *follower) sendCells(table *exchange.Encoder, whole exchange.Whole, open
 	return answer, nil
 }
 
-// fetch replaces the copy by a snapshot, and returns the version that it has then.
-func (f *follower) fetch(opened *exchange.Message) (version uint64, err error) {
+// fetchSnapshot replaces the copy with a snapshot, and returns its new version.
+func (f *follower) fetchSnapshot(opened *exchange.Message) (version uint64, err error) {
 	var batches [][]byte
-	var whole exchange.Whole
+	var setHash exchange.Whole
 	last := &exchange.Message{}
-	take := func(m *exchange.Message) (err error) {
+	fetchBatch := func(m *exchange.Message) (err error) {
 		m.Version = last.Version
 		last, err = f.ask(session.Bulk, m)
 		if err == nil {
 			batches = append(batches, last.Batch)
-			whole, err = whole.After(f.seed, last.Batch)
+			setHash, err = setHash.After(f.seed, last.Batch)
 		}
 
 		return err
 	}
 
 	for part := uint64(0); err == nil && (part == 0 || last.More); part++ {
-		err = take(&exchange.Message{Type: exchange.Piece, Part: part})
+		err = fetchBatch(&exchange.Message{Type: exchange.Piece, Part: part})
 	}
 
 	// The silo shares snapshots among sessions, so this one may be older than the copy that readers have seen.
 	for err == nil && last.Version < opened.Version {
 		from := last.Version
-		err = take(&exchange.Message{Type: exchange.Since})
+		err = fetchBatch(&exchange.Message{Type: exchange.Since})
 		if err == nil && last.Version <= from {
 			err = errDiffers
 		}
@@ -329,14 +329,14 @@ func (f *follower) fetch(opened *exchange.Message) (version uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if whole != last.Whole {
+	if setHash != last.Whole {
 		return 0, errDiffers
 	}
 
 	return last.Version, f.locked(func() error { return f.replace(batches, last) })
 }
 
-// replace makes the copy what the batches say. The caller holds the lock.
+// replace replaces the copy with the elements in the batches. The caller holds the lock.
 func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
 	v := f.view
 	changed := true
@@ -344,7 +344,7 @@ func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
 	if v.contents != nil {
 		changed, err = v.contents.change(last.Frontier, false, func(m wire.Materialized) (any, any, error) { return m.Replace(batches) })
 	} else {
-		// Replace would sort a difference that nobody is told.
+		// Replace would sort a difference that no watcher receives.
 		first := newContents(v.kind, last.Frontier)
 		for i := 0; i < len(batches) && err == nil; i++ {
 			_, _, err = first.elements.Apply(batches[i])
@@ -356,10 +356,10 @@ func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
 	}
 
 	if err != nil {
-		return undecodable(err)
+		return undecodableError(err)
 	}
 
-	v.contents.whole, v.contents.seed, v.contents.hashed = last.Whole, f.seed, true
+	v.contents.setHash, v.contents.seed, v.contents.hashed = last.Whole, f.seed, true
 	f.copies.saveSnapshot(v, batches)
 	f.confirm(last, changed)
 
@@ -369,34 +369,34 @@ func (f *follower) replace(batches [][]byte, last *exchange.Message) error {
 // apply applies the change of a message, if it leads to the silo's copy. The caller holds the lock.
 func (f *follower) apply(m *exchange.Message) error {
 	v := f.view
-	whole, err := v.contents.whole.After(f.seed, m.Batch)
-	if err != nil || whole != m.Whole {
+	setHash, err := v.contents.setHash.After(f.seed, m.Batch)
+	if err != nil || setHash != m.Whole {
 		return errDiffers
 	}
 
-	changed, err := v.contents.change(m.Frontier, m.Reset, func(to wire.Materialized) (any, any, error) { return to.Apply(m.Batch) })
+	changed, err := v.contents.change(m.Frontier, m.Reset, func(elements wire.Materialized) (any, any, error) { return elements.Apply(m.Batch) })
 	if err != nil {
-		return undecodable(err)
+		return undecodableError(err)
 	}
 
-	v.contents.whole = whole
+	v.contents.setHash = setHash
 	f.copies.saveChange(v, m.Batch)
 	f.confirm(m, changed)
 
 	return nil
 }
 
-func undecodable(err error) error {
+func undecodableError(err error) error {
 	return fmt.Errorf("%w: this node cannot read the elements that the silo has sent. Upgrade the older side: %w", wire.ErrIncompatible, err)
 }
 
-// confirm notes that the copy is the silo's now. The caller holds the lock.
+// confirm records that the copy now equals the silo's. The caller holds the lock.
 func (f *follower) confirm(m *exchange.Message, changed bool) {
 	c := f.copies
 	v := f.view
 
 	// A copy that was too old to show appears again, which is a change for readers.
-	if changed || !c.shows(v) {
+	if changed || !c.isVisible(v) {
 		c.changed = append(c.changed, v.name)
 	}
 
@@ -405,17 +405,17 @@ func (f *follower) confirm(m *exchange.Message, changed bool) {
 	c.saveConfirmed(v)
 
 	if m.Failure != nil {
-		c.fail(v, m.Failure)
+		c.setFailure(v, m.Failure)
 	} else {
-		c.fail(v, nil)
+		c.setFailure(v, nil)
 	}
 
 	f.listening = true
-	c.announce()
+	c.wakeReaders()
 }
 
-// notified takes a notification of the silo.
-func (c *Copies) notified(l *link, b []byte) error {
+// handleNotification handles a notification from the silo.
+func (c *Copies) handleNotification(l *link, b []byte) error {
 	m, err := exchange.Decode(b)
 	if err != nil {
 		return err
@@ -443,7 +443,7 @@ func (c *Copies) notified(l *link, b []byte) error {
 	if err != nil {
 		f.listening = false
 		select {
-		case f.lost <- err:
+		case f.failure <- err:
 		default:
 		}
 	}
@@ -451,25 +451,25 @@ func (c *Copies) notified(l *link, b []byte) error {
 	return nil
 }
 
-// page has a silo answer a query.
-func (c *Copies) page(ctx context.Context, node string, q *wire.Query) error {
+// queryPage asks a silo to answer a query.
+func (c *Copies) queryPage(ctx context.Context, node string, q *wire.Query) error {
 	v, err := c.newView(node)
 	if err != nil {
 		return err
 	}
 
-	l, err := c.online(ctx, node)
+	l, err := c.awaitSession(ctx, node)
 	if err != nil {
 		return err
 	}
 
-	answer, err := request(ctx, l, session.Calls, v.named(exchange.Message{Type: exchange.Page, Batch: q.From, More: q.After, Want: uint64(q.Size)}))
+	answer, err := request(ctx, l, session.Calls, v.buildRequest(exchange.Message{Type: exchange.Page, Batch: q.From, More: q.After, Want: uint64(q.Size)}))
 	if err == nil && answer.Failure != nil {
 		err = answer.Failure
 	}
 
 	if err != nil {
-		return fmt.Errorf("a page of view %s: %w", node, refused(node, err))
+		return fmt.Errorf("a page of view %s: %w", node, refusalError(node, err))
 	}
 
 	q.Entries = answer.Entries
@@ -479,8 +479,8 @@ func (c *Copies) page(ctx context.Context, node string, q *wire.Query) error {
 	return nil
 }
 
-// online waits for a session.
-func (c *Copies) online(ctx context.Context, node string) (*link, error) {
+// awaitSession waits for a session.
+func (c *Copies) awaitSession(ctx context.Context, node string) (*link, error) {
 	c.lock()
 	defer c.unlock()
 

@@ -14,33 +14,34 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the set of held views, and what readers and the owner of the session call. Follow holds a view and waits
-// until it has a copy. Attach gives each held view a follower (follower.go), which makes and updates the copy. Methods take
-// Copies.mu by lock and unlock, and the unexported ones of this file expect the caller to hold it.
+// This file has the set of held views, and the methods that readers and the owner of the session call. Follow holds a view and
+// waits until it has a copy. Attach gives each held view a follower (follower.go), which creates and updates the copy. Methods
+// acquire Copies.mu through lock and unlock, and the unexported methods in this file expect the caller to hold it.
 
 var (
-	// ErrClosed is the error of reading a view after Close.
+	// ErrClosed is returned when a view is read after Close.
 	ErrClosed = errors.New("this node is closed, and follows no views")
 	// ErrDropped ends the watches of a view whose copy was released or cleared.
 	ErrDropped = errors.New("this node has dropped its copy. Watch again to get a new one")
 )
 
-// Config is what copies are kept with. Only Kinds is required.
+// Config configures [Copies]. Only Kinds is required.
 type Config struct {
 	Kinds map[string]wire.Kind
-	// Save stores a record, or deletes it if value is nil. It may keep value. Records must be written in the order of the calls; a
-	// crash may lose the last ones. Save is called under the lock of the copies, so it must neither wait for the disk nor for
-	// anybody who calls them. Nil: nothing is stored.
+	// Save stores a record, or deletes it if value is nil. It may keep value. Records must be written in the order of the calls;
+	// a crash may lose the last ones. Save is called under the lock of the copies, so it must wait neither for the disk nor for
+	// any caller of their methods. If Save is nil, nothing is stored.
 	Save func(key string, value []byte)
-	// Changed is called, without a lock, when a copy has come, changed, failed or gone. It must be quick.
+	// Changed is called, without a lock, when a copy has arrived, changed, failed or been dropped. It must be quick.
 	Changed func(node string)
 	// Now is the clock for Keep. Default time.Now.
 	Now func() time.Time
-	// Keep is for how long a copy is shown after a silo has last confirmed it. 0: for ever.
+	// Keep is how long a copy stays visible after a silo has last confirmed it. Zero means forever.
 	Keep time.Duration
 	// NotHeld is wrapped in the error of reading a view without a copy while there is no session. Default session.ErrOffline.
 	NotHeld error
-	// Contact tries to get a session for a reader that needs one. After an error the reader gives up. Nil: readers wait.
+	// Contact tries to get a session for a reader that needs one. After an error the reader gives up. If Contact is nil, readers
+	// wait.
 	Contact func(ctx context.Context) error
 }
 
@@ -63,42 +64,42 @@ type Copies struct {
 	config Config
 	work   sync.WaitGroup
 
-	mu           sync.Mutex
-	views        map[string]*view    // those that are held
-	loading      map[string]*loading // what Load has read, by view; nil from the first use
-	link         *link               // nil while there is no session
-	subscription uint64              // the number of the last subscription
-	news         chan struct{}       // closed, and made anew, when readers that wait should look again
-	changed      []string            // views that Changed has not been told of yet
-	closed       bool
+	mu               sync.Mutex
+	views            map[string]*view    // the views that are held
+	loading          map[string]*loading // the records that Load has read, by view; nil after the first use
+	link             *link               // nil while there is no session
+	lastSubscription uint64              // the number of the last subscription
+	wakeup           chan struct{}       // closed and replaced when waiting readers should check again
+	changed          []string            // the views for which Config.Changed has not been called yet
+	closed           bool
 }
 
 // link is the attached session. Its context ends with the session, or when it is detached.
 type link struct {
 	session *session.Session
 	ctx     context.Context
-	end     context.CancelFunc
+	cancel  context.CancelFunc
 }
 
 // view is a view that is held. Copies.mu guards it.
 type view struct {
 	name  string
 	kind  *wire.NodeKind
-	build wire.Build // zero: this node lacks a part of the graph
+	build wire.Build // zero if this node lacks a part of the graph
 
-	contents  *contents // nil: there is no copy
-	confirmed time.Time // when a silo has last confirmed the copy
-	failure   error     // what readers get in place of the copy: a *wire.OperatorError, or an error that isLasting
-	lastErr   error     // why the last try to follow it has failed
-	gone      error     // why it is not held any more
+	contents   *contents // nil if there is no copy
+	confirmed  time.Time // when a silo has last confirmed the copy
+	failure    error     // what readers get instead of the copy: a *wire.OperatorError, or a permanent error (isPermanent)
+	lastErr    error     // why the last attempt to follow the view failed
+	releaseErr error     // why the view is no longer held
 
 	follower *follower // nil while there is no session
-	stored   stored
+	stored   storeState
 }
 
-// New returns copies of no views.
+// New returns an empty set of copies.
 func New(c Config) *Copies {
-	return &Copies{config: c.withDefaults(), views: map[string]*view{}, loading: map[string]*loading{}, news: make(chan struct{})}
+	return &Copies{config: c.withDefaults(), views: map[string]*view{}, loading: map[string]*loading{}, wakeup: make(chan struct{})}
 }
 
 // lock takes mu. The first call ends the loading of stored records.
@@ -120,34 +121,34 @@ func (c *Copies) unlock() {
 	}
 }
 
-// announce wakes the readers that wait.
-func (c *Copies) announce() {
-	close(c.news)
-	c.news = make(chan struct{})
+// wakeReaders wakes the readers that wait.
+func (c *Copies) wakeReaders() {
+	close(c.wakeup)
+	c.wakeup = make(chan struct{})
 }
 
 func (c *Copies) newView(node string) (*view, error) {
-	whole, _ := wire.SplitGroup(node)
-	kind, err := follow.KindOf(c.config.Kinds, whole)
+	baseView, _ := wire.SplitGroup(node)
+	kind, err := follow.KindOf(c.config.Kinds, baseView)
 	if err != nil {
 		return nil, err
 	}
 
-	return &view{name: node, kind: kind, build: follow.BuildOf(c.config.Kinds, whole)}, nil
+	return &view{name: node, kind: kind, build: follow.BuildOf(c.config.Kinds, baseView)}, nil
 }
 
-// Attach has all views that are held follow a silo over s, in place of any earlier session. That lasts until s ends or detach is
-// called. s may have started.
+// Attach makes all held views follow a silo over s, replacing any earlier session, until s ends or detach is called. s may have
+// been started already.
 func (c *Copies) Attach(s *session.Session) (detach func()) {
 	l := &link{session: s}
-	l.ctx, l.end = context.WithCancel(s.Context())
-	s.HandleNotify(session.ServiceViewChanges, func(b []byte) error { return c.notified(l, b) })
+	l.ctx, l.cancel = context.WithCancel(s.Context())
+	s.HandleNotify(session.ServiceViewChanges, func(b []byte) error { return c.handleNotification(l, b) })
 
 	detach = func() {
 		c.lock()
 		defer c.unlock()
 
-		l.end()
+		l.cancel()
 		if c.link == l {
 			c.relink(nil)
 		}
@@ -164,30 +165,31 @@ func (c *Copies) Attach(s *session.Session) (detach func()) {
 	return detach
 }
 
-// relink replaces the session by l, which may be nil, and restarts the followers.
+// relink replaces the session with l, which may be nil, and restarts the followers.
 func (c *Copies) relink(l *link) {
 	if c.link != nil {
-		c.link.end()
+		c.link.cancel()
 	}
 
 	c.link = l
 	for _, v := range c.views {
-		// Without the old session, nobody would report the end of a failure. The copy is a state that the view has had, so show it.
-		c.fail(v, nil)
+		// Without the old session, nothing would report that a failure has ended. The copy is a state that the view has had, so
+		// show it.
+		c.setFailure(v, nil)
 		c.restart(v)
 	}
 
-	c.announce()
+	c.wakeReaders()
 }
 
-// Follow returns the copy of a view, and holds the view until Release. A stored copy is returned at once, also without a
-// session. Otherwise ctx bounds the wait for the first one. With a wire.Query in ctx, a silo answers that and nothing is held.
+// Follow returns the copy of a view, and holds the view until Release. A stored copy is returned at once, even without a session.
+// Otherwise ctx bounds the wait for the first copy. With a wire.Query in ctx, a silo answers that query, and nothing is held.
 //
 // Errors wrap Config.NotHeld, wire.ErrDenied, wire.ErrNoSuchKind, a *wire.BuildError, a *wire.OperatorError, ErrDropped,
 // ErrClosed or the error of ctx. A view that was denied is not held; the next call asks again.
 func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if q := wire.QueryOf(ctx); q != nil {
-		return nil, c.page(ctx, node, q)
+		return nil, c.queryPage(ctx, node, q)
 	}
 
 	node = wire.Following(ctx, node)
@@ -198,13 +200,13 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 	v, err := c.hold(node)
 	for err == nil {
 		switch {
-		case v == earlier && errors.Is(v.gone, wire.ErrDenied): // The permission may have come between that request and this call.
+		case v == earlier && errors.Is(v.releaseErr, wire.ErrDenied): // The permission may have been granted between the earlier request and this call.
 			v, err = c.hold(node)
-		case v.gone != nil:
-			err = v.gone
+		case v.releaseErr != nil:
+			err = v.releaseErr
 		case v.failure != nil:
 			err = v.failure
-		case c.shows(v):
+		case c.isVisible(v):
 			return v.contents, nil
 		default:
 			if v.follower != nil && v.follower.listening { // the silo has been silent for longer than Keep
@@ -213,7 +215,7 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 
 			err = c.wait(ctx, node)
 			if err != nil && v.lastErr != nil {
-				err = fmt.Errorf("%w; at last: %w", err, v.lastErr)
+				err = fmt.Errorf("%w; last error: %w", err, v.lastErr)
 			}
 		}
 	}
@@ -221,20 +223,20 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 	return nil, err
 }
 
-// isLasting says whether waiting does not help against an error of a silo.
-func isLasting(err error) bool {
+// isPermanent reports whether an error from a silo is one that retrying does not fix.
+func isPermanent(err error) bool {
 	return errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrNoSuchKind) ||
 		errors.Is(err, wire.ErrUnsupported) || errors.Is(err, wire.ErrTooLarge)
 }
 
-// refused returns a silo's refusal of a view as readers get it.
-func refused(name string, err error) error {
-	node, _ := wire.SplitGroup(name)
+// refusalError converts a silo's refusal of a view into the error that readers get.
+func refusalError(name string, err error) error {
+	baseView, _ := wire.SplitGroup(name)
 	switch {
 	case errors.Is(err, wire.ErrNoSuchKind):
-		return fmt.Errorf("%w: %w", &wire.BuildError{View: node}, err)
+		return fmt.Errorf("%w: %w", &wire.BuildError{View: baseView}, err)
 	case errors.Is(err, wire.ErrIncompatible):
-		return &wire.BuildError{View: node}
+		return &wire.BuildError{View: baseView}
 	}
 
 	return err
@@ -254,20 +256,20 @@ func (c *Copies) hold(node string) (*view, error) {
 	}
 
 	c.views[node] = v
-	c.saveHead(v)
+	c.saveHeader(v)
 	c.restart(v)
 
 	return v, nil
 }
 
-// shows says whether readers may see the copy of v.
-func (c *Copies) shows(v *view) bool {
+// isVisible reports whether readers may see the copy of v.
+func (c *Copies) isVisible(v *view) bool {
 	return v.contents != nil && (c.config.Keep <= 0 || c.config.Now().Sub(v.confirmed) <= c.config.Keep)
 }
 
-// wait waits for news, and tries to get a session if there is none. It gives up the lock meanwhile.
+// wait blocks until wakeReaders is called, and tries to get a session if there is none. It releases the lock while it waits.
 func (c *Copies) wait(ctx context.Context, node string) error {
-	news := c.news
+	wakeup := c.wakeup
 	offline := c.link == nil
 	c.unlock()
 	defer c.lock()
@@ -279,7 +281,7 @@ func (c *Copies) wait(ctx context.Context, node string) error {
 	}
 
 	select {
-	case <-news:
+	case <-wakeup:
 		return nil
 	case <-ctx.Done():
 		if offline {
@@ -298,20 +300,20 @@ func (c *Copies) Release(node string) {
 	}
 }
 
-// forget deletes all that is known of a view.
-func (c *Copies) forget(v *view, why error) {
-	v.gone = fmt.Errorf("view %s: %w", v.name, why)
+// forget deletes everything that is known about a view.
+func (c *Copies) forget(v *view, cause error) {
+	v.releaseErr = fmt.Errorf("view %s: %w", v.name, cause)
 	delete(c.views, v.name)
-	c.drop(v, v.gone)
-	c.save(headKey(v.name), nil)
+	c.drop(v, v.releaseErr)
+	c.save(headerKey(v.name), nil)
 	c.restart(v)
-	c.announce()
+	c.wakeReaders()
 }
 
 // drop deletes the copy of a view, and ends its watches.
-func (c *Copies) drop(v *view, why error) {
+func (c *Copies) drop(v *view, cause error) {
 	if v.contents != nil {
-		v.contents.setError(why)
+		v.contents.setError(cause)
 		c.changed = append(c.changed, v.name)
 	}
 
@@ -320,23 +322,23 @@ func (c *Copies) drop(v *view, why error) {
 	c.deleteRecords(v, v.stored.next)
 }
 
-// fail sets the error that readers and watchers of a view get. Nil clears it.
-func (c *Copies) fail(v *view, why error) {
-	if why != nil && !errors.As(why, new(*wire.BuildError)) {
-		why = fmt.Errorf("view %s: %w", v.name, why)
+// setFailure sets the error that readers and watchers of a view get. Nil clears it.
+func (c *Copies) setFailure(v *view, cause error) {
+	if cause != nil && !errors.As(cause, new(*wire.BuildError)) {
+		cause = fmt.Errorf("view %s: %w", v.name, cause)
 	}
 
-	if why == nil && v.failure == nil || why != nil && v.failure != nil && why.Error() == v.failure.Error() {
+	if cause == nil && v.failure == nil || cause != nil && v.failure != nil && cause.Error() == v.failure.Error() {
 		return
 	}
 
-	v.failure = why
+	v.failure = cause
 	if v.contents != nil {
-		v.contents.setError(why)
+		v.contents.setError(cause)
 	}
 
 	c.changed = append(c.changed, v.name)
-	c.announce()
+	c.wakeReaders()
 }
 
 // Held returns the names of the views that are held, sorted. Some may have no copy yet.
@@ -357,14 +359,14 @@ func (c *Copies) Clear() {
 	}
 }
 
-// Close ends all following and all watches. What is stored stays, and Save is not called any more.
+// Close ends all following and all watches. The stored records are kept, and Save is not called any more.
 func (c *Copies) Close() {
 	c.lock()
 	c.closed = true
 	c.relink(nil)
 
 	for _, v := range c.views {
-		v.gone = ErrClosed
+		v.releaseErr = ErrClosed
 		if v.contents != nil {
 			v.contents.setError(ErrClosed)
 		}

@@ -14,51 +14,51 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A device stores its copies through Config.Save, under Copies.mu, and gives the records to Load when it starts.
-// A view that is held is stored as a head and a sequence of records:
+// A device stores its copies through Config.Save, under Copies.mu, and gives the records to Load when it starts. A view that is
+// held is stored as a header record and a sequence of records:
 //
 //	"w" name "/"                   when a silo has last confirmed the copy, in milliseconds since 1970
 //	"w" name "/" 16 hex digits     flags (1 byte), fingerprint, ingress and number of the frontier, a batch
 //
-// Numbers have 8 bytes and are little-endian. Each value begins with the format (1 byte), and ends with its xxh3, seeded with
-// that of its key. A snapshot is a record with flagFirst and those after it, up to one without flagMore. Each further record is
-// a change. A new snapshot is written behind all that, and only then are the older records deleted, from the first. So every
-// prefix of the writes leaves a state that the view has had, or none.
+// Numbers have 8 bytes and are little-endian. Each value begins with the format (1 byte), and ends with its xxh3 hash, seeded
+// with the hash of its key. A snapshot consists of a record with flagFirst and the following records, up to the first one without
+// flagMore. Each further record is a change. A new snapshot is written after all existing records, and only then are the older
+// records deleted, oldest first. So every prefix of the writes leaves either a state that the view has had, or no copy.
 const (
 	keyPrefix = "w"
 	format    = 1
 
 	flagFirst, flagMore = 1, 2
 
-	recordHead = 1 + 3*8
+	recordHeaderSize = 1 + 3*8
 )
 
 const (
 	// pieceSize is the size of a snapshot's records, in bytes.
 	pieceSize = 256 << 10
-	// recordCost is what a record costs besides its batch, in bytes.
-	recordCost = 96
-	// leastLog is how many bytes of changes may follow even the smallest snapshot.
-	leastLog = 16 << 10
-	// confirmEvery is how far the stored time of the last confirmation may lag.
-	confirmEvery = time.Minute
+	// recordOverhead is the storage that a record needs in addition to its batch, in bytes.
+	recordOverhead = 96
+	// minLogBytes is how many bytes of changes may follow even the smallest snapshot.
+	minLogBytes = 16 << 10
+	// maxConfirmLag is how far the stored time of the last confirmation may lag.
+	maxConfirmLag = time.Minute
 )
 
-// stored says what the store has of a view.
-type stored struct {
-	first, next   uint64 // the numbers of its records
+// storeState describes the records that the store has for a view.
+type storeState struct {
+	first, next   uint64 // the records have the numbers first to next-1
 	snapshot, log int    // the bytes of the snapshot, and of the changes after it
-	torn          bool   // the last records are a part of a snapshot, so no change may follow them
+	torn          bool   // the last records are an incomplete snapshot, so no change may follow them
 	confirmed     time.Time
 }
 
-func headKey(node string) string { return keyPrefix + node + "/" }
+func headerKey(node string) string { return keyPrefix + node + "/" }
 
 func recordKey(node string, number uint64) string {
-	return fmt.Sprintf("%s%016x", headKey(node), number)
+	return fmt.Sprintf("%s%016x", headerKey(node), number)
 }
 
-// ViewOf returns the view that a key of the store belongs to, or "", and whether the key is that of its head.
+// ViewOf returns the view that a key of the store belongs to, or "", and whether the key is that of its header record.
 func ViewOf(key string) (node string, head bool) {
 	slash := strings.LastIndex(key, "/")
 	if slash < 0 || !strings.HasPrefix(key, keyPrefix) {
@@ -67,15 +67,15 @@ func ViewOf(key string) (node string, head bool) {
 	return key[len(keyPrefix):slash], slash == len(key)-1
 }
 
-// code identifies the code that makes the view, as far as this node has it.
+// code identifies the code that computes the view, as far as this node has it.
 func (v *view) code() uint64 {
 	return cmp.Or(v.build.Code, v.build.Fingerprint, v.kind.Bound.Fingerprint())
 }
 
-// madeBy says whether a record with this fingerprint is of the view's build. Older generated code has no Code, so its
+// madeBy reports whether a record with this fingerprint was written by the view's build. Older generated code has no Code, so its
 // records have the Fingerprint.
-func (v *view) madeBy(stored uint64) bool {
-	return stored == v.code() || stored != 0 && stored == v.build.Fingerprint
+func (v *view) madeBy(fingerprint uint64) bool {
+	return fingerprint == v.code() || fingerprint != 0 && fingerprint == v.build.Fingerprint
 }
 
 func (c *Copies) save(key string, value []byte) {
@@ -89,7 +89,8 @@ func withChecksum(key string, b []byte) []byte {
 	return wire.Append64(b, xxh3.HashSeed(b, xxh3.HashString(key)))
 }
 
-// verifyChecksum returns what follows the format in a value, and false if the value is damaged or has another format.
+// verifyChecksum returns the bytes of a value between the format and the checksum, and false if the value is damaged or has
+// another format.
 func verifyChecksum(key string, value []byte) ([]byte, bool) {
 	n := len(value) - 8
 	if n < 1 || value[0] != format || binary.LittleEndian.Uint64(value[n:]) != xxh3.HashSeed(value[:n], xxh3.HashString(key)) {
@@ -98,24 +99,24 @@ func verifyChecksum(key string, value []byte) ([]byte, bool) {
 	return value[1:n], true
 }
 
-func (c *Copies) saveHead(v *view) {
-	key := headKey(v.name)
+func (c *Copies) saveHeader(v *view) {
+	key := headerKey(v.name)
 	c.save(key, withChecksum(key, wire.Append64([]byte{format}, uint64(v.confirmed.UnixMilli()))))
 	v.stored.confirmed = v.confirmed
 }
 
-// saveConfirmed stores the time of the last confirmation, if the stored one is far from it.
+// saveConfirmed stores the time of the last confirmation, if the stored time differs too much from it.
 func (c *Copies) saveConfirmed(v *view) {
-	if v.confirmed.Sub(v.stored.confirmed).Abs() >= min(confirmEvery, cmp.Or(c.config.Keep/16, confirmEvery)) {
-		c.saveHead(v)
+	if v.confirmed.Sub(v.stored.confirmed).Abs() >= min(maxConfirmLag, cmp.Or(c.config.Keep/16, maxConfirmLag)) {
+		c.saveHeader(v)
 	}
 }
 
 func (c *Copies) saveRecord(v *view, flags byte, batch []byte) {
 	key := recordKey(v.name, v.stored.next)
-	at := v.contents.Frontier()
-	b := append(make([]byte, 0, 1+recordHead+len(batch)+8), format, flags)
-	b = wire.Append64(wire.Append64(wire.Append64(b, v.code()), at.Ingress), at.Number)
+	frontier := v.contents.Frontier()
+	b := append(make([]byte, 0, 1+recordHeaderSize+len(batch)+8), format, flags)
+	b = wire.Append64(wire.Append64(wire.Append64(b, v.code()), frontier.Ingress), frontier.Number)
 	c.save(key, withChecksum(key, append(b, batch...)))
 	v.stored.next++
 }
@@ -138,7 +139,7 @@ func (c *Copies) saveSnapshot(v *view, batches [][]byte) {
 		}
 
 		c.saveRecord(v, flags, batch)
-		size += len(batch) + recordCost
+		size += len(batch) + recordOverhead
 	}
 
 	c.deleteRecords(v, first)
@@ -147,55 +148,56 @@ func (c *Copies) saveSnapshot(v *view, batches [][]byte) {
 	v.stored.torn = false
 }
 
-// saveChange stores a change that the copy has taken. When the changes outweigh their snapshot, it stores a new snapshot instead.
+// saveChange stores a change that was applied to the copy. When the changes outweigh their snapshot, it stores a new snapshot
+// instead.
 func (c *Copies) saveChange(v *view, batch []byte) {
 	if c.config.Save == nil || len(batch) == 0 {
 		return
 	}
 
 	s := &v.stored
-	s.log += len(batch) + recordCost
-	if s.torn || s.log > max(s.snapshot, leastLog) {
+	s.log += len(batch) + recordOverhead
+	if s.torn || s.log > max(s.snapshot, minLogBytes) {
 		c.saveSnapshot(v, exchange.Pieces(v.contents.encoded(v.kind), pieceSize))
 	} else {
 		c.saveRecord(v, 0, batch)
 	}
 }
 
-// deleteRecords deletes the records of a view before a number.
+// deleteRecords deletes the records of a view whose numbers are less than before.
 func (c *Copies) deleteRecords(v *view, before uint64) {
 	for ; v.stored.first < before; v.stored.first++ {
 		c.save(recordKey(v.name, v.stored.first), nil)
 	}
 }
 
-// loading is what Load has read of one view.
+// loading holds the records of one view that Load has read.
 type loading struct {
-	view    *view // nil: this build has no such view
-	held    bool  // it has a head
-	keys    []string
-	part    *contents // a snapshot that has not ended yet
-	size    int       // of that
-	partKey int       // where it begins in keys
-	fromKey int       // where view.contents begins in keys
+	view          *view // nil if this build has no such view
+	held          bool  // whether the view has a header record
+	keys          []string
+	partial       *contents // a snapshot whose last record has not been read yet
+	partialSize   int       // the bytes of partial
+	partialStart  int       // the index in keys at which partial begins
+	contentsStart int       // the index in keys at which view.contents begins
 }
 
-// Load takes a record that Save has stored. Call it for each record whose key begins with "w", in the order of their keys, and
-// before any other method. It does not keep value. A copy that is damaged, or that other code has made, is deleted and
-// fetched again. That is no error: Load fails only if it is called wrongly.
+// Load loads a record that Save has stored. Call it for each record whose key begins with "w", in the order of their keys, and
+// before any other method. It does not keep value. A copy that is damaged, or that other code has computed, is deleted and
+// fetched again. That is not an error: Load fails only if it is called wrongly.
 func (c *Copies) Load(key string, value []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	rest, ours := strings.CutPrefix(key, keyPrefix)
-	if !ours || c.loading == nil {
+	rest, hasPrefix := strings.CutPrefix(key, keyPrefix)
+	if !hasPrefix || c.loading == nil {
 		return fmt.Errorf("mirror: cannot load the record %q: load only keys that begin with %q, and before the first use", key, keyPrefix)
 	}
 
 	slash := strings.LastIndex(rest, "/")
 	node, digits := rest[:max(0, slash)], rest[slash+1:]
 	number, err := strconv.ParseUint(digits, 16, 63)
-	if key != headKey(node) && (err != nil || key != recordKey(node, number)) {
+	if key != headerKey(node) && (err != nil || key != recordKey(node, number)) {
 		node = "" // no view has this name
 	}
 
@@ -206,10 +208,10 @@ func (c *Copies) Load(key string, value []byte) error {
 		c.loading[node] = l
 	}
 
-	body, sound := verifyChecksum(key, value)
+	body, intact := verifyChecksum(key, value)
 	if l.view != nil && digits == "" {
 		l.held = true
-		if sound && len(body) == 8 {
+		if intact && len(body) == 8 {
 			l.view.confirmed = time.UnixMilli(int64(binary.LittleEndian.Uint64(body)))
 			l.view.stored.confirmed = l.view.confirmed
 		}
@@ -217,59 +219,59 @@ func (c *Copies) Load(key string, value []byte) error {
 		return nil
 	}
 
-	if l.view != nil && !(l.record(number, body) && sound) {
+	if l.view != nil && !(l.addRecord(number, body) && intact) {
 		l.view.contents = nil
-		l.part = nil
+		l.partial = nil
 	}
 
 	l.keys = append(l.keys, key)
 	return nil
 }
 
-// record takes the next record. It returns false if the records up to here are of no use. A snapshot collects in part, and
-// replaces the copy only at its last record, so a crash within it leaves the older copy. A change applies to the copy. After
-// a gap in the numbers, only a new snapshot counts.
-func (l *loading) record(number uint64, b []byte) bool {
+// addRecord processes the next record. It returns false if the records so far are unusable. A snapshot accumulates in partial,
+// and replaces the copy only at its last record, so a crash in the middle of a snapshot leaves the older copy. A change is
+// applied to the copy. After a gap in the numbers, only a new snapshot counts.
+func (l *loading) addRecord(number uint64, b []byte) bool {
 	v := l.view
-	follows := number == v.stored.next
+	contiguous := number == v.stored.next
 	v.stored.next = max(v.stored.next, number+1)
 
-	if len(b) < recordHead || !v.madeBy(binary.LittleEndian.Uint64(b[1:])) {
+	if len(b) < recordHeaderSize || !v.madeBy(binary.LittleEndian.Uint64(b[1:])) {
 		return false
 	}
 
 	flags := b[0]
-	batch := b[recordHead:]
-	if !follows {
+	batch := b[recordHeaderSize:]
+	if !contiguous {
 		v.contents = nil
-		l.part = nil
+		l.partial = nil
 	}
 
 	if flags&flagFirst != 0 {
-		l.part = newContents(v.kind, wire.Frontier{})
-		l.size = 0
-		l.partKey = len(l.keys)
+		l.partial = newContents(v.kind, wire.Frontier{})
+		l.partialSize = 0
+		l.partialStart = len(l.keys)
 	}
 
-	to := cmp.Or(l.part, v.contents)
-	if to == nil {
+	target := cmp.Or(l.partial, v.contents)
+	if target == nil {
 		return false
 	}
-	if _, _, err := to.elements.Apply(batch); err != nil {
+	if _, _, err := target.elements.Apply(batch); err != nil {
 		return false
 	}
 
-	to.frontier = wire.Frontier{Ingress: binary.LittleEndian.Uint64(b[9:]), Number: binary.LittleEndian.Uint64(b[17:])}
-	if l.part == nil {
-		v.stored.log += len(batch) + recordCost
+	target.frontier = wire.Frontier{Ingress: binary.LittleEndian.Uint64(b[9:]), Number: binary.LittleEndian.Uint64(b[17:])}
+	if l.partial == nil {
+		v.stored.log += len(batch) + recordOverhead
 	} else {
-		l.size += len(batch) + recordCost
+		l.partialSize += len(batch) + recordOverhead
 		if flags&flagMore == 0 {
-			v.contents = l.part
-			v.stored.snapshot = l.size
+			v.contents = l.partial
+			v.stored.snapshot = l.partialSize
 			v.stored.log = 0
-			l.part = nil
-			l.fromKey = l.partKey
+			l.partial = nil
+			l.contentsStart = l.partialStart
 		}
 	}
 
@@ -279,20 +281,20 @@ func (l *loading) record(number uint64, b []byte) bool {
 // finishLoading holds the views that were loaded, and deletes the records that no copy needs.
 func (c *Copies) finishLoading() {
 	for node, l := range c.loading {
-		// The first useless keys are deleted: those before the copy's snapshot, or all if there is no head or no copy.
+		// The first numObsolete keys are deleted: those before the copy's snapshot, or all keys if there is no header or no copy.
 		v := l.view
-		useless := len(l.keys)
+		numObsolete := len(l.keys)
 		if l.held {
 			c.views[node] = v
 			if v.contents != nil {
-				useless = l.fromKey
-				v.stored.torn = l.part != nil
+				numObsolete = l.contentsStart
+				v.stored.torn = l.partial != nil
 			}
 
-			v.stored.first = v.stored.next - uint64(len(l.keys)-useless)
+			v.stored.first = v.stored.next - uint64(len(l.keys)-numObsolete)
 		}
 
-		for _, key := range l.keys[:useless] {
+		for _, key := range l.keys[:numObsolete] {
 			c.save(key, nil)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // This file has the package's two interfaces. Applications call an Overlay, and get its Events. A host (package host or
 // overlaytest) turns those calls, arriving packets and timers into Inputs of Machine.Step, and carries out the Effects.
 
-// Peer names a node and says where it is. The simulator needs no address.
+// Peer identifies a node and gives its address. The simulator needs no address.
 type Peer struct {
 	ID   machine.NodeID `json:"id,string"`
 	Addr string         `json:"addr,omitempty"`
@@ -25,7 +25,7 @@ func (p Peer) String() string {
 	return p.ID.String()
 }
 
-// Group names the nodes that are interested in the same broadcasts.
+// Group identifies the nodes that are interested in the same broadcasts.
 type Group uint64
 
 // Everybody is the group of all nodes. Its links are those of the membership.
@@ -44,11 +44,11 @@ type Sender struct {
 	Run  machine.Incarnation
 }
 
-// Span names the broadcasts First to Last of a sender in one group. They are numbered from 1.
+// Span identifies the broadcasts First to Last of a sender in one group. They are numbered from 1.
 type Span struct {
 	Sender
 	First, Last uint64
-	// Hops is how many links the broadcast Last has crossed to the node that names it.
+	// Hops is how many links the broadcast Last crossed on its way to the node that reports the span.
 	Hops int
 }
 
@@ -62,34 +62,35 @@ func (s Span) String() string {
 // Overlay is a running node, whatever its membership is. Events go to a function that its host is given.
 // No method waits for the network.
 type Overlay interface {
-	// Self is how others name this node.
+	// Self returns the id and address by which other nodes know this node.
 	Self() Peer
 	// Join joins the overlay of a contact, and keeps trying until it answers. With Static it adds a neighbour.
 	Join(contact Peer) error
-	// Leave tells the neighbours and drops all links. The node ignores everybody until it joins again.
+	// Leave notifies the neighbours and drops all links. The node ignores all other nodes until it joins again.
 	Leave() error
-	// Members lists this node and the nodes that it knows, by id. With HyParView that is a sample,
-	// which may name nodes that are gone. With the other memberships it is the neighbours.
+	// Members lists this node and the nodes that it knows, sorted by id. With HyParView that is a sample, which may name nodes
+	// that are gone. With the other memberships it is the neighbours.
 	Members() []Peer
-	// Neighbours lists the nodes that this one has links to in a group, by id.
+	// Neighbours lists the nodes that this one has links to in a group, sorted by id.
 	Neighbours(g Group) []Peer
-	// Send sends a payload to one node. It may be lost, doubled or overtaken. Clients and static nodes send only to neighbours.
+	// Send sends a payload to one node. It may be lost, duplicated or reordered. Clients and static nodes send only to
+	// neighbours.
 	Send(to Peer, payload []byte) error
-	// Broadcast sends a payload to all subscribers of a group, this node included, which must be one. It returns
-	// ErrBusy if the broadcasts of the last two seconds fill Config.RetainBytes.
+	// Broadcast sends a payload to all subscribers of a group, this node included, which must be a subscriber. It returns ErrBusy
+	// if the broadcasts of the last two seconds fill Config.RetainBytes.
 	Broadcast(g Group, payload []byte) error
 	// Subscribe and Unsubscribe begin and end this node's interest in a group. A node cannot leave Everybody.
 	Subscribe(g Group) error
 	Unsubscribe(g Group) error
-	// SetHook adds or replaces the hook of a name. A nil hook removes it.
+	// SetHook adds or replaces the hook with the given name. A nil hook removes it.
 	SetHook(name string, h Hook) error
-	// Partition drops all messages from and to the nodes. It replaces the partition before it, so a call without nodes heals it.
+	// Partition drops all messages from and to the nodes. It replaces the previous partition, so a call without nodes heals it.
 	Partition(nodes ...machine.NodeID) error
-	// ReportTo has this node report its links to a monitor, and follow its orders.
+	// ReportTo makes this node report its links to a monitor, and carry out the monitor's repair orders.
 	ReportTo(monitor Peer) error
-	// Snapshots returns what this node has kept as a monitor, oldest first.
+	// Snapshots returns the snapshots that this node has kept as a monitor, oldest first.
 	Snapshots() []Snapshot
-	// Stats counts what this node has done.
+	// Stats returns this node's counters.
 	Stats() Stats
 }
 
@@ -124,22 +125,22 @@ func (d Driver) Partition(nodes ...machine.NodeID) error { return d(Partition{no
 // ReportTo implements [Overlay].
 func (d Driver) ReportTo(monitor Peer) error { return d(ReportTo{monitor}) }
 
-// Input is what a [Machine] is given. Most are methods of [Overlay]. The machine copies payloads.
+// Input is an input of a [Machine]. Most inputs correspond to methods of [Overlay]. The machine copies payloads.
 type Input interface{ input() }
 
 type (
-	// Tick answers a [Wake]. One too many does no harm.
+	// Tick answers a [Wake]. An extra Tick is harmless.
 	Tick struct{}
-	// Receive is a packet that has arrived. The transport says who sent it.
+	// Receive is a packet that has arrived. The transport identifies its sender.
 	Receive struct {
 		From   Peer
 		Packet []byte
 	}
-	// Unreachable says that the transport has lost its connection to a node. It saves waiting for Config.Timeout.
+	// Unreachable reports that the transport has lost its connection to a node. It saves waiting for Config.Timeout.
 	Unreachable struct{ Node machine.NodeID }
 	// Join is [Overlay.Join].
 	Join struct{ Contact Peer }
-	// Forget ends the tries to reach a contact. A link to it stays.
+	// Forget stops the attempts to reach a contact. An existing link to it is kept.
 	Forget struct{ Contact machine.NodeID }
 	// Leave is [Overlay.Leave].
 	Leave struct{}
@@ -182,7 +183,7 @@ func (SetHook) input()     {}
 func (Partition) input()   {}
 func (ReportTo) input()    {}
 
-// Effect is what a host has to do: [Transmit], [Wake], [Refused], or pass on an [Event].
+// Effect is an action for the host: [Transmit], [Wake], [Refused], or an [Event] to pass on.
 type Effect interface{ effect() }
 
 // Event is an effect for the application: [Up], [Down], [Delivered], [Received], [Missed] or [Alert].
@@ -197,17 +198,17 @@ type (
 		To     Peer
 		Packet []byte
 	}
-	// Wake asks for a [Tick] at a time. It replaces the Wake before it.
+	// Wake asks for a [Tick] at a time. It replaces the previous Wake.
 	Wake struct{ At time.Duration }
-	// Refused says why the input had no effect.
+	// Refused reports why the input had no effect.
 	Refused struct{ Err error }
 
-	// Up says that a link to a neighbour works in both directions.
+	// Up reports that a link to a neighbour works in both directions.
 	Up struct {
 		Group Group
 		Peer  Peer
 	}
-	// Down says that a link that was up has ended.
+	// Down reports that a link that was up has ended.
 	Down struct {
 		Group  Group
 		Peer   Peer
@@ -221,22 +222,25 @@ type (
 		Hops    int // links that it has crossed; 0 at its sender
 		Payload []byte
 	}
-	// Received is what a node has sent to this one. Its payload must not be changed.
+	// Received is a payload that another node has sent directly to this node. The payload must not be changed.
 	Received struct {
 		From    Peer
 		Payload []byte
 	}
-	// Missed says that this node lacks broadcasts that nobody keeps any more. The Span names those that were announced,
-	// or that leave a gap in their sender's numbers. It may name one twice, or name an advert of the overlay's own.
-	// A zero Span says that the node had no neighbour for about Config.Retain or longer, so it may lack any.
-	// A node that kept neighbours during a long partition is told only of the gaps that it can see: it needs broadcasts of
-	// that sender from before and after, and forgets a silent sender after five times Retain.
-	// The event comes Retain after the announcement, or after the broadcast that shows the gap. A zero Span comes with the next link.
+	// Missed reports that this node lacks broadcasts that no node keeps any more. The Span identifies broadcasts that were
+	// announced, or that leave a gap in their sender's numbers. A broadcast may be reported twice, and may be one of the
+	// overlay's own adverts. A zero Span means that the node had no neighbour for about Config.Retain or longer, so it may have
+	// missed any broadcast.
+	//
+	// A node that kept neighbours during a long partition is told only of the gaps that it can see: it needs broadcasts of that
+	// sender from before and after the gap, and it forgets a silent sender after five times Retain. The event is raised Retain
+	// after the announcement, or after the broadcast that reveals the gap. An event with a zero Span is raised when the next link
+	// comes up.
 	Missed struct {
 		Group Group
 		Span  Span
 	}
-	// Alert says that a monitor has found a problem, or that the problem has ended.
+	// Alert reports that a monitor has found a problem, or that the problem has ended.
 	Alert struct {
 		Problem
 		Ended bool
@@ -259,14 +263,14 @@ func (Received) event()   {}
 func (Missed) event()     {}
 func (Alert) event()      {}
 
-// Reason says why a link has ended.
+// Reason explains why a link has ended.
 type Reason string
 
 // The reasons.
 const (
 	Failed    Reason = "failed"    // it was silent for Config.Timeout, or its connection was lost
-	Left      Reason = "left"      // one of the two has left the overlay or the group
-	Replaced  Reason = "replaced"  // one of the two has dropped it, for example to make room for another
+	Left      Reason = "left"      // one of the two nodes has left the overlay or the group
+	Replaced  Reason = "replaced"  // one of the two nodes has dropped the link, for example in favour of another link
 	Restarted Reason = "restarted" // the neighbour is a new process
 )
 
@@ -284,10 +288,10 @@ var (
 // Stats counts what a node has done since its start, and what it holds now.
 type Stats struct {
 	Packets, Bytes int // sent
-	Payloads       int // copies of broadcasts sent, without adverts
+	Payloads       int // copies of broadcasts sent, excluding adverts
 	Delivered      int // broadcasts
-	Duplicates     int // copies received of broadcasts that the node had, without adverts
+	Duplicates     int // copies received of broadcasts that the node already had, excluding adverts
 	Malformed      int // packets that could not be decoded
 	Retained       int // bytes of broadcasts kept now
-	Senders        int // trees now, of all groups
+	Senders        int // the current number of trees (one per sender), in all groups
 }

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// Membership says which nodes become neighbours. All nodes of an overlay must have the same.
+// Membership determines which nodes become neighbours. All nodes of an overlay must have the same membership.
 type Membership uint8
 
 // The memberships.
 const (
-	// HyParView links each node to a few random others, and keeps a list of spares (Leitão, Pereira and
-	// Rodrigues, 2007). What a node costs does not grow with the overlay.
+	// HyParView links each node to a few random others, and keeps a list of spares (Leitão, Pereira and Rodrigues, 2007). The
+	// cost per node does not grow with the overlay.
 	HyParView Membership = iota
-	// FullMesh links each node to all others. Heartbeats and announcements grow with the square of the nodes.
+	// FullMesh links each node to all others. Heartbeats and announcements grow with the square of the number of nodes.
 	FullMesh
 	// ClientServer links each server to all nodes. Clients do not link to each other.
 	ClientServer
@@ -36,7 +36,7 @@ func (m Membership) String() string {
 // MarshalText returns the name of the membership.
 func (m Membership) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
-// UnmarshalText reads a name, for flags and JSON. An unknown one is a [*ConfigError].
+// UnmarshalText reads a name, for flags and JSON. An unknown name returns a [*ConfigError].
 func (m *Membership) UnmarshalText(text []byte) error {
 	i := slices.Index(memberships, string(text))
 	if i < 0 {
@@ -47,7 +47,7 @@ func (m *Membership) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Config says how a node behaves. The zero value is HyParView for a local network.
+// Config configures a node. The zero value is HyParView for a local network.
 type Config struct {
 	Membership Membership
 	// Client makes this node a client of ClientServer.
@@ -59,37 +59,36 @@ type Config struct {
 	// Passive is the number of spare nodes that replace neighbours. Default 30.
 	Passive int
 
-	// Heartbeat is the time between two signs of life on a link. Joins, shuffles and reports are
-	// paced by it too. It must be longer than a round trip. Default 1 s.
+	// Heartbeat is the interval between heartbeats on a link. Joins, shuffles and reports are paced by it too. It must be longer
+	// than a round trip. Default 1 s.
 	Heartbeat time.Duration
 	// Timeout is the silence after which a link is dropped. Default 4 heartbeats, at least 2.
 	Timeout time.Duration
 
-	// Announce is how long ids gather before they are announced. Default a tenth of Heartbeat.
+	// Announce is how long the ids of broadcasts are batched before they are announced. Default a tenth of Heartbeat.
 	Announce time.Duration
 	// Graft is how long a node waits for an announced payload before it asks for it. If it is shorter
 	// than the slowest path of a tree, payloads are sent twice. Default a quarter of Heartbeat.
 	Graft time.Duration
-	// Retain is how long a broadcast is kept for nodes that lack it. All nodes should have the same.
-	// Default 60 heartbeats.
+	// Retain is how long a broadcast is kept for nodes that lack it. All nodes should have the same value. Default 60 heartbeats.
 	Retain time.Duration
-	// RetainBytes bounds what is kept for each group. The oldest goes first. Default 16 MiB.
+	// RetainBytes limits the bytes of the broadcasts that are kept for each group. The oldest are dropped first. Default 16 MiB.
 	RetainBytes int
 
 	// Monitor makes this node a monitor of the nodes that report to it, and of itself.
 	Monitor *MonitorConfig
 }
 
-// MonitorConfig says how a monitor behaves.
+// MonitorConfig configures a monitor.
 type MonitorConfig struct {
 	// AlertOnly turns repairs off.
 	AlertOnly bool
-	// Snapshots is how many snapshots are kept. Older ones also go when all together name more than a million
-	// nodes and links. Default 64.
+	// Snapshots is how many snapshots are kept. Older snapshots are also dropped when all snapshots together contain more than a
+	// million nodes and links. Default 64.
 	Snapshots int
 }
 
-// ConfigError says which setting is wrong, and what to do.
+// ConfigError reports which setting is invalid, and how to fix it.
 type ConfigError struct{ Field, Problem string }
 
 func (e *ConfigError) Error() string { return "overlay: " + e.Field + " " + e.Problem }
@@ -139,7 +138,7 @@ func (c Config) Check() error {
 const (
 	// MaxPayload bounds a broadcast or a message, in bytes.
 	MaxPayload = 1 << 20
-	// MaxPacket bounds what a transport has to carry at once.
+	// MaxPacket bounds the packets that a transport has to carry, in bytes.
 	MaxPacket = MaxPayload + 128<<10
 	// MaxAddr bounds the length of an address.
 	MaxAddr = 255
@@ -148,6 +147,6 @@ const (
 	// MaxLinks bounds the neighbours of a node in one group, and its contacts.
 	MaxLinks = 4096
 
-	maxStreams = 1 << 15 // senders of a group that a node remembers
-	maxWants   = 1 << 15 // spans of a group that a node waits for
+	maxStreams       = 1 << 15 // senders of a group that a node remembers
+	maxMissingRanges = 1 << 15 // spans of a group that a node waits for
 )

@@ -3,9 +3,9 @@
 //
 // # Memberships
 //
-// [Config.Membership] says which nodes are neighbours: [FullMesh], [ClientServer], [HyParView] or [Static]. All four
-// share one kind of link. A node requests it and the other accepts. Then both send heartbeats, and a link that is
-// silent for [Config.Timeout] is dropped. Packets may be lost, duplicated and reordered.
+// [Config.Membership] determines which nodes are neighbours: [FullMesh], [ClientServer], [HyParView] or [Static]. All four share
+// one kind of link. A node requests it and the other accepts. Then both send heartbeats, and a link that is silent for
+// [Config.Timeout] is dropped. Packets may be lost, duplicated and reordered.
 //
 // Over TCP, a closed connection drops its link at once. A node keeps retrying its last eight failed neighbours for an
 // hour, and its contacts indefinitely, so the sides of a partition reconnect when it heals.
@@ -17,33 +17,33 @@
 // carry announcements of ids, which are repeated until they are acknowledged. A node that lacks an announced
 // broadcast grafts: it asks for the payload, and makes that link its eager one.
 //
-// In one shared tree a path could be twice the depth, and concurrent senders would prune it apart. The price of
-// separate trees is memory for each active sender on each node.
+// In one shared tree a path could be twice the depth, and concurrent senders would prune it apart. The cost of separate trees is
+// memory for each active sender on each node.
 //
-// Unlike in the paper, links begin lazy. The first broadcast of a sender is announced immediately and grafted hop by
-// hop. That takes three delays for each hop, but sends no payload twice.
+// Unlike in the paper, links begin lazy. The first broadcast of a sender is announced immediately and grafted hop by hop. That
+// takes three network delays per hop, but sends no payload twice.
 //
 // A broadcast is delivered at most once to each incarnation of a node, in no particular order. It reaches every
 // subscriber that is connected to a node that has it within [Config.Retain]. Nodes that join in that time get it too. A
 // node that comes back later misses it: see [Missed].
 //
-// So does a node that was cut off while more than [Config.RetainBytes] were broadcast. A broadcast is lost if its
-// sender crashes before a neighbour has it. Leave, and Stop of package host, hand the last broadcasts to the neighbours
-// that the node has in each group.
+// So does a node that was cut off while more than [Config.RetainBytes] were broadcast. A broadcast is lost if its sender crashes
+// before a neighbour has it. Leave, and Stop of package host, push the last broadcasts to the neighbours that the node has in
+// each group.
 //
 // # Groups
 //
-// The subscribers of a [Group] form a HyParView of their own, with its own trees, regardless of the membership. So no
-// other node sees their payloads. They find each other through small adverts that are broadcast to all nodes. Clients
-// of [ClientServer] link only to servers, so a server carries the groups of its clients.
+// The subscribers of a [Group] form a HyParView of their own, with its own trees, regardless of the membership. So no other node
+// sees their payloads. They find each other through small advertisements (adverts) that are broadcast to all nodes. Clients of
+// [ClientServer] link only to servers, so a server carries the groups of its clients.
 //
-// An advert goes out every 15 seconds, and a new subscriber has its links after a few seconds. A server that subscribes
-// to a group which it has carried for clients does not deliver the earlier broadcasts.
+// An advert is sent every 15 seconds, and a new subscriber has its links after a few seconds. A server that subscribes to a group
+// which it has carried for clients does not deliver the earlier broadcasts.
 //
 // # Faults and the monitor
 //
-// A [Hook] drops, delays, duplicates or rewrites messages. A node with [Config.Monitor] collects the links of the
-// others, raises an [Alert] for each [Problem] that lasts, initiates repairs, and keeps a [Snapshot] of each change.
+// A [Hook] drops, delays, duplicates or rewrites messages. A node with [Config.Monitor] collects the links of the others, raises
+// an [Alert] for each [Problem] that persists, initiates repairs, and keeps a [Snapshot] of each change.
 //
 // Set Monitor on one node or a few, and list their addresses in host.Config.Monitors on all nodes. Nodes report their
 // links of [Everybody] every three seconds. A problem that lasts for three rounds raises an Alert, and a warning in the
@@ -73,32 +73,32 @@ package overlay
 
 // For maintainers.
 //
-// Machine.Step (machine.go) takes one input, and passes each message to its group (group.go). A group makes and keeps links
-// (link.go) to the nodes that its membership chooses (hyparview.go, mesh.go). It pushes broadcasts over these links
+// Machine.Step (machine.go) takes one input, and passes each message to its group (group.go). A group creates and maintains links
+// (link.go) to the nodes that its membership chooses (hyparview.go, membership_simple.go). It pushes broadcasts over these links
 // (plumtree.go), keeps them for a while (log.go), and fetches those that it has missed (repair.go).
 //
-// All times are durations on the host's clock, and Machine.now is that of the present step. Node id 0 stands for nobody.
+// All times are durations on the host's clock, and Machine.now is the time of the current step. Node id 0 means no node.
 //
 // # State of a broadcast
 //
-// For each sender, a group has a stream (plumtree.go). Its parent is the neighbour that pushes that sender's payloads to this
-// node, its children are those that this node pushes to, seen has the numbers that have arrived, and wants those that were only
-// announced. The group's log has the recent payloads of all senders, in the order of arrival. Each link has two positions in
-// that log: the entries before told were announced to the neighbour, and those before acked need no further announcement.
+// For each sender, a group has a stream (plumtree.go). The stream's parent is the neighbour that pushes that sender's payloads to
+// this node, and its children are the neighbours that this node pushes to. stream.seen has the numbers of the broadcasts that
+// have arrived, and stream.missing those that were only announced. The group's log has the recent payloads of all senders, in the
+// order of arrival. Each link has two positions in that log: the entries before link.announced were announced to the neighbour,
+// and the entries before link.acked need no further announcement.
 //
 // # Terms
 //
 //   - A peer is any other node, a neighbour is one with a link, and a contact is one that the application told the node to join.
 //   - A group is a Group of subscribers. The base group is Everybody.
-//   - A beat is one Config.Heartbeat. Constants that end in Beats count them.
-//   - A forced request asks for a link even if the other node has no room.
-//   - A spare is a node of HyParView's passive view. A walk is a message that is passed on to random neighbours.
-//   - The leader is the lowest id that a node has heard of. It only tells separate components apart, and sends adverts.
-//   - A stream is what a node knows of the broadcasts of one sender in one group.
-//   - A broadcast has a number, which its sender gives it, and a position in the log of each node.
-//   - To graft a link makes it eager, so that it carries payloads. To prune it makes it lazy, so that it only announces them.
-//   - A hint is an announcement that is sent at once and not acknowledged. A want is a range of announced broadcasts that have
-//     not arrived.
+//   - Constants whose names end in Beats count intervals of Config.Heartbeat.
+//   - A forced request asks for a link even if the other node already has all its links.
+//   - A spare is a node in HyParView's passive view. A walk is a random walk: a message that is forwarded to random neighbours.
+//   - The leader is the lowest id that a node has heard of. It only distinguishes separate components, and sends adverts.
+//   - A stream is a node's state for the broadcasts of one sender in one group.
+//   - A broadcast has a sequence number, which its sender assigns, and a position in the log of each node.
+//   - Grafting a link makes it eager, so that it carries payloads. Pruning makes it lazy, so that it only announces them.
+//   - A hint is an announcement that is sent immediately and not acknowledged.
 //   - Sender.Run is the incarnation of a sender.
 //   - A component is a set of nodes that reach each other over links.
 //   - An advert is a broadcast to Everybody that names the leader of one component of a group.

@@ -7,27 +7,27 @@ import (
 )
 
 // This file has the groups that a node takes part in: Everybody, those that it subscribes to, and at a server those that it
-// carries for its clients. It makes and drops them, and has the adverts by which the subscribers of a group find each other.
-// The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
+// carries for its clients. It creates and drops them, and implements the adverts by which the subscribers of a group find each
+// other. The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
 
-// group is a node's part in one group: its links, and its ends of the trees over them.
+// group is a node's state for one group: its links, and its ends of the trees over them.
 type group struct {
 	m          *Machine
 	id         Group
-	subscribed bool // false at a server that carries it for clients
+	subscribed bool // false at a server that only carries the group for its clients
 
-	membership          membership
-	links               []*link       // by id
-	pending             []pending     // by time
-	lost                []lostPeer    // failed neighbours, which retryLost asks again
-	retries             int           // counts the tries, so that the lost neighbours take turns
-	retryIn, retryPause int           // heartbeats
-	heard               time.Duration // when a link was last known to work; 0: never
+	membership             membership
+	links                  []*link          // sorted by id
+	pending                []pendingRequest // sorted by time
+	lost                   []lostPeer       // failed neighbours, which retryLost asks again
+	retries                int              // counts the attempts, so that the lost neighbours are retried round-robin
+	retryIn, retryInterval int              // in heartbeats: the countdown to the next retry, and the current interval
+	lastLinked             time.Duration    // when a link was last known to work; 0: never
 
 	streams    map[Sender]*stream
 	log        log
-	waiting    []*stream     // those with wants
-	wants      int           // of all streams together
+	waiting    []*stream     // the streams that have missing ranges
+	numMissing int           // the number of missing ranges in all streams
 	graftAt    time.Duration // when graftOverdue is due
 	announceAt time.Duration // when announceAll is due
 }
@@ -75,9 +75,10 @@ func (m *Machine) subscribe(id Group) error {
 	return nil
 }
 
-// relay takes a message of a group that this node does not carry. If a client asks a server for a link, the server begins to
-// carry the group, and relay returns it. Otherwise it returns nil, and ends the link that the sender asks for or assumes.
-func (m *Machine) relay(from Peer, msg *Message) *group {
+// handleUnknownGroup handles a message of a group that this node does not carry. If a client asks a server for a link, the server
+// begins to carry the group, and returns it. Otherwise the result is nil, and the link that the sender asks for or assumes is
+// disconnected.
+func (m *Machine) handleUnknownGroup(from Peer, msg *Message) *group {
 	if msg.Kind == KindRequest && msg.Client && m.cfg.Membership == ClientServer && !m.cfg.Client && len(m.groups) <= MaxGroups {
 		return m.addGroup(msg.Group)
 	}
@@ -100,13 +101,13 @@ func (m *Machine) dropIfUnused(g *group) {
 	m.formerGroups.keep(g)
 }
 
-// formerGroups remembers what had arrived in the groups that the node has left lately. A node that subscribes again
+// formerGroups remembers which broadcasts had arrived in the groups that the node has left recently. A node that subscribes again
 // fetches those broadcasts for its neighbours, but does not deliver them twice.
 type formerGroups []formerGroup
 
 type formerGroup struct {
 	id    Group
-	seen  map[Sender]numbers
+	seen  map[Sender]numberSet
 	until time.Duration
 }
 
@@ -115,12 +116,12 @@ func (f *formerGroups) keep(g *group) {
 		return
 	}
 
-	seen := make(map[Sender]numbers, len(g.streams))
+	seen := make(map[Sender]numberSet, len(g.streams))
 	for sender, s := range g.streams {
 		seen[sender] = s.seen
 	}
 
-	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, seen, g.m.now + streamRetains*g.m.cfg.Retain})
+	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, seen, g.m.now + streamRetainFactor*g.m.cfg.Retain})
 }
 
 func (f formerGroups) has(id Group, sender Sender, number uint64) bool {
@@ -136,13 +137,13 @@ const (
 	staleAdvertBeats = 4 // older adverts come from the log of a new neighbour
 )
 
-// advertise has the leader of each component of a group tell everybody where it is. The payload of an advert is
-// the join that it invites, with Force if the node has no neighbours in the group.
+// advertise makes the leader of each component of a group broadcast its address to all nodes. The payload of an advert is an
+// encoded forward-join for the leader, with Force set if the leader has no neighbours in the group.
 func (h *hyParView) advertise(alone bool) {
 	m := h.g.m
 	if h.leader != m.self.ID {
 		h.advertIn = 2
-		h.advertPause = 0
+		h.advertInterval = 0
 		return
 	}
 
@@ -151,8 +152,8 @@ func (h *hyParView) advertise(alone bool) {
 		return
 	}
 
-	h.advertPause = min(max(2, 2*h.advertPause), maxAdvertBeats)
-	h.advertIn = h.advertPause
+	h.advertInterval = min(max(2, 2*h.advertInterval), maxAdvertBeats)
+	h.advertIn = h.advertInterval
 	m.base.originate(KindAdvert, Encode(m.incarnation, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
 }
 
@@ -175,15 +176,15 @@ func (m *Machine) onAdvert(payload []byte, age time.Duration) {
 	// Clients, and nodes that are not leaders, do not answer.
 	case !ok || h.leader != m.self.ID:
 	case len(g.peers(0)) == 0:
-		if m.now >= h.advertAnswer {
-			h.advertAnswer = m.now + m.cfg.Heartbeat/4
+		if m.now >= h.nextAdvertAnswer {
+			h.nextAdvertAnswer = m.now + m.cfg.Heartbeat/4
 			h.advertIn = 2
 			h.join(advert.Peer)
 		}
 	case advert.Force: // the advertiser is alone
 		h.admit(advert.Peer)
-	case m.now >= h.advertAnswer:
-		h.advertAnswer = m.now + m.cfg.Heartbeat
+	case m.now >= h.nextAdvertAnswer:
+		h.nextAdvertAnswer = m.now + m.cfg.Heartbeat
 		g.request(advert.Peer, true)
 	}
 }

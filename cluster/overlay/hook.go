@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file injects faults: hooks and partitions. The machine passes each message that it sends or receives through filter.
-// A delayed message waits in faults.held until a tick calls release.
+// This file injects faults: hooks and partitions. The machine passes each message that it sends or receives through filter. A
+// delayed message waits in faults.delayed until a tick calls releaseDelayed.
 
-// Direction says whether a hook sees a message that leaves or one that arrives.
+// Direction tells a hook whether a message is outgoing or incoming.
 type Direction uint8
 
 // The directions.
@@ -21,9 +21,9 @@ const (
 	Incoming
 )
 
-// Hook decides what becomes of a message to or from a peer. It runs inside Step, so it must not call its
-// node, and must not change or keep the slices of the message. Hooks run in the order in which they
-// were added. Each sees what the one before has rewritten, and their delays and duplicates add up.
+// Hook decides what happens to a message to or from a peer. It runs inside Step, so it must not call its node, and must not
+// change or keep the slices of the message. Hooks run in the order in which they were added. Each hook sees the message as
+// rewritten by the previous hooks, and their delays and duplicates add up.
 type Hook func(d Direction, peer machine.NodeID, m Message) Fault
 
 // Fault is what a hook does to a message. The zero value lets it pass.
@@ -31,13 +31,13 @@ type Fault struct {
 	Drop       bool
 	Delay      time.Duration
 	Duplicates int      // further copies, at most 16
-	Rewrite    *Message // takes the place of the message; dropped if the wire cannot carry it
+	Rewrite    *Message // replaces the message; dropped if it cannot be encoded
 }
 
 const (
-	maxDuplicates = 16
-	maxHeldBytes  = 16 << 20 // of delayed messages; more are dropped
-	heldOverhead  = 96
+	maxDuplicates   = 16
+	maxDelayedBytes = 16 << 20 // the limit for all delayed messages; further ones are dropped
+	delayedOverhead = 96
 )
 
 type namedHook struct {
@@ -45,8 +45,8 @@ type namedHook struct {
 	hook Hook
 }
 
-// held is a delayed message, as a packet of its own.
-type held struct {
+// delayedMessage is a delayed message, encoded as a packet of its own.
+type delayedMessage struct {
 	until     time.Duration
 	direction Direction
 	peer      Peer
@@ -54,10 +54,10 @@ type held struct {
 }
 
 type faults struct {
-	hooks     []namedHook
-	cut       []machine.NodeID // the nodes of the partition, sorted
-	held      []held           // by time
-	heldBytes int
+	hooks        []namedHook
+	cut          []machine.NodeID // the nodes of the partition, sorted
+	delayed      []delayedMessage // sorted by time
+	delayedBytes int
 }
 
 func (f *faults) setHook(name string, h Hook) {
@@ -73,8 +73,8 @@ func (f *faults) setHook(name string, h Hook) {
 }
 
 func (f *faults) isCut(id machine.NodeID) bool {
-	_, is := slices.BinarySearch(f.cut, id)
-	return is
+	_, found := slices.BinarySearch(f.cut, id)
+	return found
 }
 
 // filter applies the partition and the hooks to a message of the given incarnation, and returns how many copies pass now.
@@ -108,24 +108,24 @@ func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation
 		return copies
 	}
 
-	h := held{m.now + delay, d, peer, Encode(incarnation, *msg)}
+	h := delayedMessage{m.now + delay, d, peer, Encode(incarnation, *msg)}
 	for range copies {
-		if size := len(h.packet) + heldOverhead; f.heldBytes+size <= maxHeldBytes {
-			f.heldBytes += size
-			f.held = slices.Insert(f.held, sort.Search(len(f.held), func(i int) bool { return f.held[i].until > h.until }), h)
+		if size := len(h.packet) + delayedOverhead; f.delayedBytes+size <= maxDelayedBytes {
+			f.delayedBytes += size
+			f.delayed = slices.Insert(f.delayed, sort.Search(len(f.delayed), func(i int) bool { return f.delayed[i].until > h.until }), h)
 		}
 	}
 
 	return 0
 }
 
-// release lets the delayed messages go on whose time has come.
-func (m *Machine) release() {
+// releaseDelayed passes on the delayed messages that are due.
+func (m *Machine) releaseDelayed() {
 	f := &m.faults
-	for len(f.held) > 0 && f.held[0].until <= m.now {
-		h := f.held[0]
-		f.held[0], f.held = held{}, f.held[1:]
-		f.heldBytes -= len(h.packet) + heldOverhead
+	for len(f.delayed) > 0 && f.delayed[0].until <= m.now {
+		h := f.delayed[0]
+		f.delayed[0], f.delayed = delayedMessage{}, f.delayed[1:]
+		f.delayedBytes -= len(h.packet) + delayedOverhead
 
 		incarnation, messages, err := Decode(bytes.Clone(h.packet))
 		switch {

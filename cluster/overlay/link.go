@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file makes, keeps and ends the links of a group, in the same way for all memberships. One node sends a request, the
-// other an accept, and the first a heartbeat. Each end reports Up when it knows that the other has the link too (confirm).
-// Machine.handle calls the on… methods with the messages. Machine.beat calls beat, which drops the silent links.
+// This file creates, maintains and ends the links of a group, in the same way for all memberships. One node sends a request, the
+// other replies with an accept, and the first then sends a heartbeat. Each end reports Up when it knows that the other has the
+// link too (confirm). Machine.handle calls the on… methods with the messages. Machine.beat calls beat, which drops the silent
+// links.
 
 // link is this node's end of a link in one group. It is up once both ends have heard each other.
 type link struct {
@@ -18,22 +19,22 @@ type link struct {
 	incarnation machine.Incarnation
 	client      bool
 	up          bool
-	heard       time.Duration // when the peer last showed that it has the link
+	lastHeard   time.Duration // when the peer last showed that it has the link
 
-	since          uint64        // the end of this node's log when the link was made
-	told, acked    uint64        // up to which position this node's log was announced to the peer, and acknowledged
-	toldAt         time.Duration // since when told is ahead of acked without progress
-	ackFrom, ackTo uint64        // positions in the peer's log that are still to be acknowledged
+	logStart         uint64        // the end of this node's log when the link was created
+	announced, acked uint64        // the positions up to which this node's log was announced to the peer, and acknowledged by it
+	lastProgress     time.Duration // since when announced has been ahead of acked without progress
+	ackFrom, ackTo   uint64        // positions in the peer's log that are still to be acknowledged
 }
 
-// pending is a request for a link that has no answer yet.
-type pending struct {
+// pendingRequest is a request for a link that has no answer yet.
+type pendingRequest struct {
 	Peer
 	force bool
 	at    time.Duration
 }
 
-// lostPeer is a neighbour that failed. It is tried again, which is how the parts of a partition find each other.
+// lostPeer is a neighbour that failed. It is retried, which is how the parts of a partition find each other.
 type lostPeer struct {
 	Peer
 	at time.Duration
@@ -41,26 +42,26 @@ type lostPeer struct {
 
 const (
 	maxLost       = 8
-	lostBeats     = 3600 // how long a lost neighbour is tried
-	maxRetryBeats = 8    // the longest pause between two tries
+	lostBeats     = 3600 // how long a lost neighbour is retried
+	maxRetryBeats = 8    // the longest interval between two attempts
 )
 
-// membership chooses the links of a group. The group makes and keeps them.
+// membership chooses the links of a group. The group creates and maintains them.
 type membership interface {
-	// join takes a new contact.
+	// join is called with a new contact.
 	join(contact Peer)
-	// admits says whether a request is granted.
+	// admits reports whether a request is granted.
 	admits(from Peer, request *Message) bool
 	// introduce returns the peers that an answer to a request names.
 	introduce(to Peer, request *Message) []Peer
-	// learn takes peers that a message of some kind has made known.
-	learn(peers []Peer, by Kind)
-	// linked is told of a link that is up, and unlinked of one that has ended or was never made.
+	// learn is called with the peers that were listed in a message of the given kind.
+	learn(peers []Peer, source Kind)
+	// linked is called when a link is up, and unlinked when a link has ended or could not be established.
 	linked(l *link)
-	unlinked(p Peer, why Reason)
+	unlinked(p Peer, reason Reason)
 	// beat is called at each heartbeat, and returns the heartbeat to send.
 	beat() Message
-	// handle takes heartbeats, and the messages that only memberships know.
+	// handle is called with heartbeats, and with the messages that are specific to memberships.
 	handle(from Peer, msg *Message)
 }
 
@@ -75,7 +76,7 @@ func (g *group) link(id machine.NodeID) *link {
 	return nil
 }
 
-// peers lists the neighbours that are not clients, apart from except, which may be 0.
+// peers lists the neighbours that are not clients, omitting the node with the id except, which may be 0.
 func (g *group) peers(except machine.NodeID) []Peer {
 	var peers []Peer
 	for _, l := range g.links {
@@ -92,40 +93,40 @@ func (g *group) send(to Peer, msg Message) {
 	g.m.send(to, msg)
 }
 
-func (g *group) asked(id machine.NodeID) bool {
-	return slices.ContainsFunc(g.pending, func(p pending) bool { return p.ID == id })
+func (g *group) hasRequested(id machine.NodeID) bool {
+	return slices.ContainsFunc(g.pending, func(p pendingRequest) bool { return p.ID == id })
 }
 
-// answered forgets the request to a node, and says whether there was one.
-func (g *group) answered(id machine.NodeID) bool {
+// clearRequest forgets the request to a node, and reports whether there was one.
+func (g *group) clearRequest(id machine.NodeID) bool {
 	n := len(g.pending)
-	g.pending = slices.DeleteFunc(g.pending, func(p pending) bool { return p.ID == id })
+	g.pending = slices.DeleteFunc(g.pending, func(p pendingRequest) bool { return p.ID == id })
 	return len(g.pending) < n
 }
 
-// request asks a node for a link, unless there is one or a request is under way. With force, the node grants it even without
-// room.
+// request asks a node for a link, unless a link exists or a request is pending. With force, the node grants the link even if it
+// already has all its links.
 func (g *group) request(p Peer, force bool) {
-	if p.ID == 0 || p.ID == g.m.self.ID || g.link(p.ID) != nil || g.asked(p.ID) || len(g.links)+len(g.pending) >= MaxLinks {
+	if p.ID == 0 || p.ID == g.m.self.ID || g.link(p.ID) != nil || g.hasRequested(p.ID) || len(g.links)+len(g.pending) >= MaxLinks {
 		return
 	}
-	g.pending = append(g.pending, pending{p, force, g.m.now})
+	g.pending = append(g.pending, pendingRequest{p, force, g.m.now})
 	g.send(p, Message{Kind: KindRequest, Force: force, Client: g.m.cfg.Client})
 }
 
 func (g *group) add(p Peer, incarnation machine.Incarnation, client bool) *link {
-	l := &link{Peer: p, incarnation: incarnation, client: client, heard: g.m.now, since: g.log.end()}
+	l := &link{Peer: p, incarnation: incarnation, client: client, lastHeard: g.m.now, logStart: g.log.end()}
 	i, _ := g.find(p.ID)
 	g.links = slices.Insert(g.links, i, l)
 	return l
 }
 
-// mayLink says whether a request or an accept may make a new link. Two clients never link.
+// mayLink reports whether a request or an accept may create a new link. Two clients never link.
 func (g *group) mayLink(from Peer, msg *Message) bool {
 	return len(g.links) < MaxLinks && !(msg.Client && g.m.cfg.Client) && g.membership.admits(from, msg)
 }
 
-// onRequest answers a request for a link. Here and in the other on… methods, l is the present link to the sender, or nil.
+// onRequest answers a request for a link. Here and in the other on… methods, l is the current link to the sender, or nil.
 func (g *group) onRequest(from Peer, incarnation machine.Incarnation, l *link, msg *Message) {
 	if l == nil && !g.mayLink(from, msg) {
 		g.send(from, Message{Kind: KindDisconnect, Peers: g.membership.introduce(from, msg)})
@@ -136,9 +137,9 @@ func (g *group) onRequest(from Peer, incarnation machine.Incarnation, l *link, m
 		l = g.add(from, incarnation, msg.Client)
 	}
 
-	g.answered(from.ID)
-	l.heard = g.m.now
-	l.told, l.acked = 0, 0 // the peer may have dropped the link, and forgotten what it was told
+	g.clearRequest(from.ID)
+	l.lastHeard = g.m.now
+	l.announced, l.acked = 0, 0 // the peer may have dropped the link, and forgotten the earlier announcements
 	g.send(from, Message{Kind: KindAccept, Client: g.m.cfg.Client, Peers: g.membership.introduce(from, msg)})
 }
 
@@ -152,7 +153,7 @@ func (g *group) onAccept(from Peer, incarnation machine.Incarnation, l *link, ms
 		l = g.add(from, incarnation, msg.Client)
 	}
 
-	g.answered(from.ID)
+	g.clearRequest(from.ID)
 	g.send(from, Message{Kind: KindHeartbeat})
 	g.confirm(l)
 	g.membership.learn(msg.Peers, KindAccept)
@@ -163,23 +164,23 @@ func (g *group) onHeartbeat(from Peer, l *link, msg *Message) {
 	case l != nil:
 		g.confirm(l)
 		g.membership.handle(from, msg)
-	case !g.asked(from.ID): // otherwise it has overtaken the accept
+	case !g.hasRequested(from.ID): // otherwise the heartbeat has overtaken the accept
 		g.send(from, Message{Kind: KindDisconnect})
-		if g.id == Everybody { // this node may have restarted, and know nobody else
+		if g.id == Everybody { // this node may have restarted, and may know no other node
 			g.membership.learn([]Peer{from}, KindHeartbeat)
 		}
 	}
 }
 
-// confirm notes that the peer has the link too, and reports Up the first time. If the node had no working link for about
+// confirm records that the peer has the link too, and reports Up the first time. If the node had no working link for about
 // Config.Retain, it reports that it may have missed broadcasts.
 func (g *group) confirm(l *link) {
-	if cfg := &g.m.cfg; g.heard != 0 && g.m.now-g.heard > cfg.Retain-cfg.Timeout { // catching up takes time too
-		g.missed(Span{})
+	if cfg := &g.m.cfg; g.lastLinked != 0 && g.m.now-g.lastLinked > cfg.Retain-cfg.Timeout { // catching up takes time too
+		g.reportMissed(Span{})
 	}
 
-	l.heard = g.m.now
-	g.heard = g.m.now
+	l.lastHeard = g.m.now
+	g.lastLinked = g.m.now
 	if l.up {
 		return
 	}
@@ -195,21 +196,21 @@ func (g *group) forgetLost(id machine.NodeID) {
 	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return p.ID == id })
 }
 
-// onDisconnect takes the end of a link, or the refusal of a request. Force says that the sender has left, so it is not tried
-// again. The message may name other nodes to link to.
+// onDisconnect handles the end of a link, or the refusal of a request. Force means that the sender has left, so it is not
+// retried. The message may list other nodes to link to.
 func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
-	asked := g.answered(from.ID)
-	why := Replaced
+	asked := g.clearRequest(from.ID)
+	reason := Replaced
 	if msg.Force {
-		why = Left
+		reason = Left
 		g.forgetLost(from.ID)
 	}
 
 	switch {
 	case l != nil:
-		g.drop(l, why)
+		g.drop(l, reason)
 	case asked:
-		g.membership.unlinked(from, why)
+		g.membership.unlinked(from, reason)
 	default:
 		return
 	}
@@ -217,27 +218,27 @@ func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
 	g.membership.learn(msg.Peers, KindDisconnect)
 }
 
-// drop ends a link without a word to the peer.
-func (g *group) drop(l *link, why Reason) {
+// drop ends a link without notifying the peer.
+func (g *group) drop(l *link, reason Reason) {
 	i, _ := g.find(l.ID)
 	g.links = slices.Delete(g.links, i, i+1)
 	if l.up {
-		g.m.emit(Down{g.id, l.Peer, why})
-		if why == Failed && !l.client { // clients come back by themselves
+		g.m.emit(Down{g.id, l.Peer, reason})
+		if reason == Failed && !l.client { // clients reconnect by themselves
 			g.lost = append(g.lost[max(0, len(g.lost)+1-maxLost):], lostPeer{l.Peer, g.m.now})
-			g.retryPause = 0
+			g.retryInterval = 0
 			g.retryIn = 0
 		}
 	}
 
-	g.membership.unlinked(l.Peer, why)
+	g.membership.unlinked(l.Peer, reason)
 }
 
-// leave ends all links. It names another of its neighbours to each neighbour, so that they can link to each other.
+// leave ends all links. It tells each neighbour about another of its neighbours, so that they can link to each other.
 func (g *group) leave() {
 	peers := g.peers(0)
 	for _, l := range g.links {
-		g.handOver(l)
+		g.pushBeforeLeaving(l)
 		msg := Message{Kind: KindDisconnect, Force: true}
 		if j := index(peers, l.ID); j >= 0 && len(peers) > 1 {
 			msg.Peers = []Peer{peers[(j+1)%len(peers)]}
@@ -255,11 +256,12 @@ func (g *group) leave() {
 	g.membership = g.newMembership()
 }
 
-// beat drops what is silent, and sends heartbeats with what else is due on each link.
+// beat drops silent links and unanswered requests, and sends a heartbeat and any due acknowledgements and announcements on each
+// link.
 func (g *group) beat() {
 	m := g.m
 	for i := len(g.links) - 1; i >= 0; i-- {
-		if l := g.links[i]; m.now-l.heard >= m.cfg.Timeout {
+		if l := g.links[i]; m.now-l.lastHeard >= m.cfg.Timeout {
 			g.send(l.Peer, Message{Kind: KindDisconnect}) // in case the other direction works
 			g.drop(l, Failed)
 		}
@@ -285,7 +287,7 @@ func (g *group) beat() {
 	}
 }
 
-// retryLost asks one lost neighbour after another for a link, with growing pauses.
+// retryLost asks the lost neighbours for a link, one at a time, at growing intervals.
 func (g *group) retryLost() {
 	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return g.m.now-p.at > g.m.inBeats(lostBeats) })
 	g.retryIn--
@@ -293,8 +295,8 @@ func (g *group) retryLost() {
 		return
 	}
 
-	g.retryPause = min(g.retryPause+1, maxRetryBeats)
-	g.retryIn = g.retryPause
+	g.retryInterval = min(g.retryInterval+1, maxRetryBeats)
+	g.retryIn = g.retryInterval
 	if len(g.links) == 0 {
 		g.retryIn = 1
 	}

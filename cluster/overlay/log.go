@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file has two data structures of broadcasting. The log keeps a group's recent payloads: repair.go announces its
-// entries to each neighbour, and plumtree.go answers grafts from it. The type numbers records which broadcasts of a sender
-// have arrived, so that none is delivered twice.
+// This file has two data structures for broadcasting. The log keeps a group's recent payloads: repair.go announces its entries to
+// each neighbour, and plumtree.go answers grafts from it. A numberSet records which broadcasts of a sender have arrived, so that
+// none is delivered twice.
 
-// log keeps the broadcasts of a group in the order of their arrival, for neighbours that lack them.
-// Positions count from the first that ever arrived.
+// log keeps the broadcasts of a group in the order of their arrival, for neighbours that lack them. Positions count from the
+// first broadcast that ever arrived.
 type log struct {
 	first   uint64 // the position of entries[0]
 	entries []entry
@@ -22,30 +22,30 @@ type log struct {
 
 // entry is one broadcast in the log.
 type entry struct {
-	stream  *stream
-	number  uint64
-	born    time.Duration // when its sender broadcast it, by this node's clock
-	from    machine.NodeID
-	payload []byte
-	back    uint32 // how many positions before it the previous entry of its stream is; 0: none
-	hops    uint16
-	kind    Kind
+	stream     *stream
+	number     uint64
+	sentAt     time.Duration // when its sender broadcast it, by this node's clock
+	from       machine.NodeID
+	payload    []byte
+	prevOffset uint32 // the distance back to the previous entry of the same stream; 0 if there is none
+	hops       uint16
+	kind       Kind
 }
 
 const entryOverhead = 64
 
 func (l *log) end() uint64 { return l.first + uint64(len(l.entries)) }
 
-// add appends an entry, and drops the oldest entries beyond limit bytes. The entries of one stream form a chain from the
-// newest backwards, so that find need not look at others: stream.after is the position after the newest, and back leads to
-// the one before.
+// add appends an entry, and drops the oldest entries beyond limit bytes. The entries of one stream form a chain from the newest
+// backwards, so that find need not look at other streams: stream.logEnd is the position after the newest entry, and
+// entry.prevOffset leads to the previous one.
 func (l *log) add(e entry, limit int) {
-	if after := e.stream.after; after > l.first {
-		e.back = uint32(l.end() + 1 - after)
+	if after := e.stream.logEnd; after > l.first {
+		e.prevOffset = uint32(l.end() + 1 - after)
 	}
 
 	l.entries = append(l.entries, e)
-	e.stream.after = l.end()
+	e.stream.logEnd = l.end()
 
 	for l.bytes += len(e.payload) + entryOverhead; l.bytes > limit; {
 		l.pop()
@@ -62,11 +62,11 @@ func (l *log) pop() {
 	}
 }
 
-// displaces says whether a payload of that size would push out an entry that was born after a time.
+// displaces reports whether a payload of the given size would evict an entry that was sent after the given time.
 func (l *log) displaces(size, limit int, after time.Duration) bool {
 	excess := l.bytes + size + entryOverhead - limit
 	for i := 0; excess > 0 && i < len(l.entries); i++ {
-		if l.entries[i].born > after {
+		if l.entries[i].sentAt > after {
 			return true
 		}
 		excess -= len(l.entries[i].payload) + entryOverhead
@@ -78,45 +78,45 @@ func (l *log) displaces(size, limit int, after time.Duration) bool {
 // find returns the entries of a stream with the numbers first to last, oldest first.
 func (l *log) find(s *stream, first, last uint64) []*entry {
 	var found []*entry
-	for after := s.after; after > l.first && uint64(len(found)) <= last-first; {
+	for after := s.logEnd; after > l.first && uint64(len(found)) <= last-first; {
 		e := &l.entries[after-1-l.first]
 		if first <= e.number && e.number <= last {
 			found = append(found, e)
 		}
 
-		if e.back == 0 {
+		if e.prevOffset == 0 {
 			break
 		}
 
-		after -= uint64(e.back)
+		after -= uint64(e.prevOffset)
 	}
 
 	slices.Reverse(found)
 	return found
 }
 
-// numbers is a set of numbers, as sorted ranges that do not touch.
-type numbers []numberRange
+// numberSet is a set of numbers, as sorted ranges that neither overlap nor are adjacent.
+type numberSet []numberRange
 
 type numberRange struct{ first, last uint64 }
 
-// maxRanges bounds a set. Beyond it the oldest gap is closed, so those broadcasts are never delivered.
+// maxRanges limits the ranges in a set. Beyond it the oldest gap is closed, so the broadcasts in that gap are never delivered.
 const maxRanges = 1 << 14
 
-// from returns the index of the first range that ends at n or later.
-func (s numbers) from(n uint64) int {
+// search returns the index of the first range that ends at n or later.
+func (s numberSet) search(n uint64) int {
 	return sort.Search(len(s), func(i int) bool { return s[i].last >= n })
 }
 
-func (s numbers) has(n uint64) bool {
-	i := s.from(n)
+func (s numberSet) has(n uint64) bool {
+	i := s.search(n)
 	return i < len(s) && s[i].first <= n
 }
 
 // add adds a number that is greater than 0 and not in the set.
-func (s *numbers) add(n uint64) {
+func (s *numberSet) add(n uint64) {
 	r := *s
-	switch i := r.from(n - 1); {
+	switch i := r.search(n - 1); {
 	case i < len(r) && r[i].last == n-1 && i+1 < len(r) && r[i+1].first == n+1:
 		r[i].last = r[i+1].last
 		r = slices.Delete(r, i+1, i+2)
@@ -136,10 +136,10 @@ func (s *numbers) add(n uint64) {
 	*s = r
 }
 
-// lacks returns the parts of a range that are not in the set.
-func (s numbers) lacks(r numberRange) []numberRange {
+// gaps returns the parts of a range that are not in the set.
+func (s numberSet) gaps(r numberRange) []numberRange {
 	var gaps []numberRange
-	for _, have := range s[s.from(r.first):] {
+	for _, have := range s[s.search(r.first):] {
 		if have.first > r.last {
 			break
 		}

@@ -27,21 +27,21 @@ type Machine struct {
 
 	base         *group           // the group Everybody
 	groups       []*group         // base first
-	numbers      map[Group]uint64 // of this node's last broadcasts; they outlive subscriptions
+	lastNumbers  map[Group]uint64 // the number of this node's last broadcast in each group; kept after unsubscribing
 	formerGroups formerGroups
 	contacts     []Peer
 	left         bool
-	monitors     []Peer   // that this node reports to
-	monitor      *monitor // nil unless this node is one
+	monitors     []Peer   // the monitors that this node reports to
+	monitor      *monitor // nil unless this node is a monitor
 	faults       faults
 	stats        Stats
 
 	started  bool
 	beats    int           // heartbeats so far
-	nextBeat time.Duration // when the next one is due
-	wake     time.Duration // the Wake that is not answered yet
+	nextBeat time.Duration // when the next heartbeat is due
+	wake     time.Duration // the time of the Wake that is not answered yet
 
-	// These belong to the present step.
+	// These fields belong to the current step.
 	now     time.Duration
 	out     []Effect
 	queue   []queued
@@ -87,7 +87,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	if !m.started {
 		m.started, m.nextBeat = true, now+m.jitter(m.cfg.Heartbeat)
 	}
-	if err := m.take(in); err != nil {
+	if err := m.handleInput(in); err != nil {
 		m.emit(Refused{fmt.Errorf("overlay: %w", err)})
 	}
 
@@ -102,7 +102,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	return out
 }
 
-func (m *Machine) take(in Input) error {
+func (m *Machine) handleInput(in Input) error {
 	switch in := in.(type) {
 	case Tick:
 		m.tick()
@@ -142,15 +142,15 @@ func (m *Machine) take(in Input) error {
 	return nil
 }
 
-// remember adds a peer that the application names to a list, or notes its new address.
-func (m *Machine) remember(list *[]Peer, p Peer, what string) error {
+// remember adds a peer that the application names to a list, or updates its address.
+func (m *Machine) remember(list *[]Peer, p Peer, listName string) error {
 	switch i := index(*list, p.ID); {
 	case !p.valid():
 		return ErrBadPeer
 	case i >= 0:
 		(*list)[i] = p
 	case len(*list) == MaxLinks:
-		return fmt.Errorf("%w: a node has at most %d %s", ErrLimit, MaxLinks, what)
+		return fmt.Errorf("%w: a node has at most %d %s", ErrLimit, MaxLinks, listName)
 	case p.ID != m.self.ID: // all nodes may be given the same list
 		*list = append(*list, p)
 	}
@@ -181,7 +181,7 @@ func (m *Machine) leave() {
 	}
 
 	for _, p := range m.monitors {
-		// Force has the monitor forget this node, instead of finding it Silent.
+		// Force makes the monitor forget this node, instead of reporting it as Silent.
 		m.send(p, Message{Kind: KindReport, Force: true})
 	}
 
@@ -217,7 +217,7 @@ func tooLarge(size, limit int) error {
 
 func (m *Machine) tick() {
 	m.wake = never // each tick is answered by a Wake
-	m.release()
+	m.releaseDelayed()
 	if m.nextBeat <= m.now {
 		m.beat()
 	}
@@ -234,10 +234,10 @@ func (m *Machine) tick() {
 
 func (m *Machine) beat() {
 	if late := m.now - m.nextBeat; late > m.cfg.Heartbeat {
-		// This node stood still. What its neighbours sent may still wait to be read.
+		// This node was paused. Its neighbours' messages may still be waiting to be read.
 		for _, g := range m.groups {
 			for _, l := range g.links {
-				l.heard = min(l.heard+late, m.now)
+				l.lastHeard = min(l.lastHeard+late, m.now)
 			}
 		}
 	}
@@ -265,8 +265,8 @@ func (m *Machine) deadline() time.Duration {
 		next = min(next, g.graftAt, g.announceAt)
 	}
 
-	if len(m.faults.held) > 0 {
-		next = min(next, m.faults.held[0].until)
+	if len(m.faults.delayed) > 0 {
+		next = min(next, m.faults.delayed[0].until)
 	}
 
 	return next
@@ -295,15 +295,15 @@ func (m *Machine) handle(from Peer, incarnation machine.Incarnation, msg *Messag
 
 	g := m.group(msg.Group)
 	if g == nil {
-		g = m.relay(from, msg)
+		g = m.handleUnknownGroup(from, msg)
 		if g == nil {
 			return
 		}
 	}
 
 	l := g.link(from.ID)
-	// A link belongs to one incarnation of the peer. Late messages of an earlier one are dropped, and a later one ends the
-	// link.
+	// A link belongs to one incarnation of the peer. Late messages from an earlier incarnation are dropped, and a message from a
+	// later incarnation ends the link.
 	if l != nil && incarnation < l.incarnation {
 		return
 	}
@@ -362,16 +362,16 @@ func (m *Machine) enqueue(to Peer, msg *Message) {
 	m.queue = append(m.queue, queued{to, start, len(m.encoded)})
 }
 
-// flush makes one packet of all that the step has for a peer, or several if it is much.
+// flush packs the step's messages for each peer into one packet, or into several if they are too large or too many.
 func (m *Machine) flush() {
-	const full = 64 << 10
+	const packetTarget = 64 << 10
 	slices.SortStableFunc(m.queue, func(a, b queued) int { return cmp.Compare(a.to.ID, b.to.ID) })
 
 	for rest := m.queue; len(rest) > 0; {
 		to := rest[0].to
 		n := 1
 		size := rest[0].end - rest[0].start
-		for ; n < min(len(rest), maxMessages) && rest[n].to.ID == to.ID && size+rest[n].end-rest[n].start <= full; n++ {
+		for ; n < min(len(rest), maxMessages) && rest[n].to.ID == to.ID && size+rest[n].end-rest[n].start <= packetTarget; n++ {
 			size += rest[n].end - rest[n].start
 		}
 
@@ -388,7 +388,7 @@ func (m *Machine) flush() {
 
 	m.queue = m.queue[:0]
 	m.encoded = m.encoded[:0]
-	if cap(m.queue) > 32 || cap(m.encoded) > 1024 { // an idle node stays small
+	if cap(m.queue) > 32 || cap(m.encoded) > 1024 { // keeps the memory of an idle node small
 		m.queue = nil
 		m.encoded = nil
 	}
@@ -399,7 +399,7 @@ func (m *Machine) jitter(d time.Duration) time.Duration {
 	return time.Duration(m.rand.Int64N(int64(d) + 1))
 }
 
-// inBeats is the time of n heartbeats.
+// inBeats returns the duration of n heartbeats.
 func (m *Machine) inBeats(n int) time.Duration { return time.Duration(n) * m.cfg.Heartbeat }
 
 // sample returns up to n random elements of peers, which it reorders.

@@ -16,7 +16,7 @@ import (
 
 var (
 	long    = flag.Bool("long", false, "run the large forms of the tests")
-	rewrite = flag.Bool("rewrite", false, "write the transcripts in testdata anew")
+	rewrite = flag.Bool("rewrite", false, "rewrite the transcripts in testdata")
 )
 
 var memberships = []overlay.Membership{overlay.HyParView, overlay.FullMesh, overlay.ClientServer, overlay.Static}
@@ -108,7 +108,7 @@ func (w *world) broadcast(from *overlaytest.Node, g overlay.Group) string {
 	return text
 }
 
-// lacking lists the nodes whose present incarnation has not got a broadcast.
+// lacking lists the nodes whose current incarnation has not received a broadcast.
 func (w *world) lacking(text string, nodes []*overlaytest.Node) (lacking []machine.NodeID) {
 	for _, n := range nodes {
 		if w.got[text][n.ID()] != n.Env.Incarnation() {

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// Kind says what a message is for. The numbers are part of the protocol.
+// Kind is the type of a message. The numbers are part of the protocol.
 type Kind uint8
 
 // The kinds of messages.
 const (
-	KindRequest     Kind = iota + 1 // asks for a link; with Force also of a node that has no room
-	KindAccept                      // grants it
+	KindRequest     Kind = iota + 1 // asks for a link; with Force, even from a node that has all its links
+	KindAccept                      // grants the link
 	KindDisconnect                  // refuses or ends a link; Peers may be tried instead; with Force the sender leaves
-	KindHeartbeat                   // keeps a link; names the leader in Peer, and the Age of that news
+	KindHeartbeat                   // keeps a link alive; names the leader in Peer, and gives the Age of that information
 	KindJoin                        // asks a contact for neighbours
-	KindForwardJoin                 // walks Hops further, to find a neighbour for Peer
+	KindForwardJoin                 // a random walk of Hops more hops, to find a neighbour for Peer
 	KindOffer                       // tells a newcomer where a walk has ended
-	KindShuffle                     // walks Hops further with Peers that Peer knows
+	KindShuffle                     // a random walk of Hops more hops, with Peers that Peer knows
 	KindPeers                       // answers a shuffle
-	KindProbe                       // names the leader in Peer to a contact, which links if it has another
+	KindProbe                       // names the leader in Peer to a contact, which links if it has a different leader
 	KindGossip                      // a broadcast
-	KindAdvert                      // a broadcast of the overlay's own, by which a group is found
+	KindAdvert                      // an internal broadcast, by which the subscribers of a group find each other
 	KindHint                        // announces one broadcast at once, while its tree is being built
 	KindAnnounce                    // names the broadcasts at the positions From to To of the sender's log
 	KindAck                         // acknowledges those positions
@@ -31,7 +31,7 @@ const (
 	KindDirect                      // a payload for one node
 	KindReport                      // tells a monitor the links in Peers; with Force the sender leaves
 	KindRepair                      // a monitor's order to link to Peer
-	kinds
+	numKinds
 )
 
 // field is a part of a Message on the wire.
@@ -48,7 +48,7 @@ const (
 	withPayload
 )
 
-var forms = [kinds]struct {
+var kindFormats = [numKinds]struct {
 	name   string
 	fields field
 }{
@@ -74,16 +74,16 @@ var forms = [kinds]struct {
 	KindRepair:      {"repair", withPeer},
 }
 
-func (k Kind) known() bool { return k > 0 && k < kinds }
+func (k Kind) known() bool { return k > 0 && k < numKinds }
 
 func (k Kind) String() string {
 	if k.known() {
-		return forms[k].name
+		return kindFormats[k].name
 	}
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// Message is what one node tells another. Its kind says which fields travel. Hooks see messages one by one.
+// Message is one message between two nodes. Its kind determines which fields are sent. Hooks see messages one by one.
 type Message struct {
 	Kind     Kind
 	Force    bool
@@ -99,7 +99,7 @@ type Message struct {
 	Payload  []byte
 }
 
-// String prints the kind and the fields that say most, for traces.
+// String formats the kind and the most informative fields, for traces.
 func (m Message) String() string {
 	var b strings.Builder
 	b.WriteString(m.Kind.String())
@@ -111,13 +111,13 @@ func (m Message) String() string {
 		return b.String()
 	}
 
-	add := func(is bool, format string, args ...any) {
-		if is {
+	add := func(present bool, format string, args ...any) {
+		if present {
 			fmt.Fprintf(&b, format, args...)
 		}
 	}
 
-	fields := forms[m.Kind].fields
+	fields := kindFormats[m.Kind].fields
 	add(m.Group != Everybody, " group %d", m.Group)
 	add(m.Peer.ID != 0, " %v", m.Peer)
 	add(len(m.Peers) > 0, " %v", m.Peers)

@@ -9,31 +9,30 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file watches the links of an overlay. Every reportBeats heartbeats, each node sends its links to its monitors
-// (report), and a node that is a monitor makes a round. A round builds a Snapshot of the latest reports, and analyses it
-// (snapshot.go). It raises an Alert for each problem that has lasted, orders links that repair it, and keeps the snapshot if
-// it is new.
+// This file watches the links of an overlay. Every reportBeats heartbeats, each node sends its links to its monitors (report),
+// and a node that is a monitor runs a round. A round builds a Snapshot of the latest reports, and analyses it (snapshot.go). It
+// raises an Alert for each problem that has persisted, orders links that repair it, and keeps the snapshot if it is new.
 
 const (
-	reportBeats  = 3       // between reports, and between the monitor's rounds
-	silentRounds = 4       // without a report, before a node counts as silent
-	lastRounds   = 3       // that a problem must last: reports are of different moments, and links change
-	forgetRounds = 200     // after which a silent node is forgotten
-	maxWatched   = 1 << 20 // nodes and links, in the present reports and again in all snapshots
-	maxRepairs   = 64      // in one round
+	reportBeats  = 3       // the interval between reports, and between the monitor's rounds
+	silentRounds = 4       // the rounds without a report after which a node counts as silent
+	alertRounds  = 3       // the rounds that a problem must persist, because reports are from different moments and links change
+	forgetRounds = 200     // the rounds after which a silent node is forgotten
+	maxWatched   = 1 << 20 // the limit of nodes and links in the current reports, and separately in all snapshots
+	maxRepairs   = 64      // per round
 )
 
 type monitor struct {
 	m         *Machine
 	cfg       MonitorConfig
-	nodes     map[machine.NodeID]*watched
+	nodes     map[machine.NodeID]*receivedReport
 	size      int       // the nodes and links in all reports
 	open      []finding // the problems of the last round
 	snapshots []Snapshot
 }
 
-// watched is a node's last report, and when it arrived.
-type watched struct {
+// receivedReport is a node's last report, and when it arrived.
+type receivedReport struct {
 	Report
 	at time.Duration
 }
@@ -46,10 +45,10 @@ type finding struct {
 
 func newMonitor(m *Machine, cfg MonitorConfig) *monitor {
 	cfg.Snapshots = cmp.Or(cfg.Snapshots, 64)
-	return &monitor{m: m, cfg: cfg, nodes: map[machine.NodeID]*watched{}}
+	return &monitor{m: m, cfg: cfg, nodes: map[machine.NodeID]*receivedReport{}}
 }
 
-// report tells the monitors whom this node hears, also on links that are not up.
+// report tells the monitors which nodes this node hears from, including those on links that are not up yet.
 func (m *Machine) report() {
 	if len(m.monitors) == 0 && m.monitor == nil {
 		return
@@ -70,7 +69,7 @@ func (m *Machine) report() {
 	}
 }
 
-// onReport replaces a node's report. One with Force says that the node leaves.
+// onReport replaces a node's report. A report with Force means that the node leaves.
 func (o *monitor) onReport(from Peer, msg *Message) {
 	o.forget(from.ID)
 	if msg.Force || o.size+1+len(msg.Peers) > maxWatched {
@@ -83,7 +82,7 @@ func (o *monitor) onReport(from Peer, msg *Message) {
 	}
 
 	slices.SortFunc(links, byID)
-	o.nodes[from.ID] = &watched{Report{from, msg.Client, links}, o.m.now}
+	o.nodes[from.ID] = &receivedReport{Report{from, msg.Client, links}, o.m.now}
 	o.size += 1 + len(links)
 }
 
@@ -96,7 +95,7 @@ func (o *monitor) forget(id machine.NodeID) {
 
 func (o *monitor) round() {
 	m := o.m
-	now := Snapshot{At: m.now}
+	snapshot := Snapshot{At: m.now}
 	var silent []Problem
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
 		switch w := o.nodes[id]; {
@@ -105,21 +104,21 @@ func (o *monitor) round() {
 		case m.now-w.at > m.inBeats(silentRounds*reportBeats):
 			silent = append(silent, Problem{Trouble: Silent, Node: w.Peer})
 		default:
-			now.Nodes = append(now.Nodes, w.Report)
+			snapshot.Nodes = append(snapshot.Nodes, w.Report)
 		}
 	}
 
-	problems, components := now.analyse()
-	now.Problems = o.alert(append(problems, silent...))
+	problems, components := snapshot.analyse()
+	snapshot.Problems = o.alert(append(problems, silent...))
 	if !o.cfg.AlertOnly {
-		o.repair(now.Problems, components)
+		o.repair(snapshot.Problems, components)
 	}
 
-	o.keep(now)
+	o.keepSnapshot(snapshot)
 }
 
-// alert raises and ends alerts, and returns the problems that have lasted. A problem is the same from round to round even if
-// its Size changes. The first loop removes the present problems from rounds, so those that remain there have ended.
+// alert raises and ends alerts, and returns the problems that have persisted. A problem is the same from round to round even if
+// its Size changes. The first loop removes the current problems from rounds, so those that remain there have ended.
 func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	key := func(p Problem) Problem {
 		p.Size = 0
@@ -136,21 +135,21 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 		open[i] = finding{p, rounds[key(p)]}
 		delete(rounds, key(p))
 
-		// The last report of a node that has died proves nothing of its links.
+		// The last report of a node that has died proves nothing about its links.
 		if p.Trouble == Silent || o.fresh(p.Node) && o.fresh(p.Other) {
 			open[i].rounds++
-			if open[i].rounds == lastRounds {
+			if open[i].rounds == alertRounds {
 				o.m.emit(Alert{Problem: p})
 			}
 		}
 
-		if open[i].rounds >= lastRounds {
+		if open[i].rounds >= alertRounds {
 			lasting = append(lasting, p)
 		}
 	}
 
 	for _, f := range o.open {
-		if rounds[key(f.Problem)] >= lastRounds {
+		if rounds[key(f.Problem)] >= alertRounds {
 			o.m.emit(Alert{f.Problem, true})
 		}
 	}
@@ -159,7 +158,7 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	return lasting
 }
 
-// fresh says whether a node has reported since about the last round. It is also true of an unknown node, such as the zero
+// fresh reports whether a node has reported since about the last round. It is also true of an unknown node, such as the zero
 // Peer.
 func (o *monitor) fresh(p Peer) bool {
 	w := o.nodes[p.ID]
@@ -173,7 +172,7 @@ func (o *monitor) repair(problems []Problem, components [][]Report) {
 		switch p := problems[i]; p.Trouble {
 		case OneWay:
 			// Other does not hear Node, so Other lacks the link and has to ask.
-			o.order(p.Other, p.Node)
+			o.orderLink(p.Other, p.Node)
 		case Isolated, Split:
 			// The problem names the first node of its component, and components[0] is the largest.
 			c := components[slices.IndexFunc(components, func(c []Report) bool { return c[0].ID == p.Node.ID })]
@@ -182,13 +181,13 @@ func (o *monitor) repair(problems []Problem, components [][]Report) {
 				a, b = b, a
 			}
 			if a.ID != b.ID && !b.Client {
-				o.order(a.Peer, b.Peer)
+				o.orderLink(a.Peer, b.Peer)
 			}
 		}
 	}
 }
 
-// choose returns a random node of a component, and no client if it can.
+// choose returns a random node of a component, preferring nodes that are not clients.
 func (o *monitor) choose(component []Report) Report {
 	start := o.m.rand.IntN(len(component))
 	for i := range component {
@@ -200,7 +199,7 @@ func (o *monitor) choose(component []Report) Report {
 	return component[start]
 }
 
-func (o *monitor) order(node, to Peer) {
+func (o *monitor) orderLink(node, to Peer) {
 	if node.ID == o.m.self.ID {
 		o.m.base.request(to, true)
 	} else {
@@ -208,8 +207,8 @@ func (o *monitor) order(node, to Peer) {
 	}
 }
 
-// keep stores a snapshot if it differs from the last.
-func (o *monitor) keep(s Snapshot) {
+// keepSnapshot stores a snapshot if it differs from the previous one.
+func (o *monitor) keepSnapshot(s Snapshot) {
 	if n := len(o.snapshots); n > 0 && slices.Equal(o.snapshots[n-1].Problems, s.Problems) &&
 		slices.EqualFunc(o.snapshots[n-1].Nodes, s.Nodes, func(a, b Report) bool { return a.Peer == b.Peer && slices.Equal(a.Links, b.Links) }) {
 		return

@@ -13,31 +13,32 @@ import (
 // those of others (onGossip) both go to spread. A neighbour that pushes a payload without being the parent is pruned. A
 // neighbour that sends a graft becomes a child. repair.go announces broadcasts to all neighbours, and decides when to graft.
 
-// stream is what a node knows of one sender in one group: its position in the sender's tree, and what has arrived.
+// stream is a node's state for one sender in one group: the node's position in the sender's tree, and which broadcasts have
+// arrived.
 type stream struct {
 	Sender
-	parent   machine.NodeID   // the neighbour that pushes to this node
-	children []machine.NodeID // the neighbours that this node pushes to, sorted
-	seen     numbers
-	wants    []want
-	checked  uint64        // gaps below this number have been reported
-	after    uint64        // the position in the log after the stream's last entry
-	used     time.Duration // when something of it was heard last
-	building time.Duration // until when broadcasts are hinted on lazy links
-	hops     uint16        // of the broadcast with the highest number
-	hints    uint8         // broadcasts that may still be hinted until then
-	waiting  bool          // it is in group.waiting
+	parent    machine.NodeID   // the neighbour that pushes to this node
+	children  []machine.NodeID // the neighbours that this node pushes to, sorted
+	seen      numberSet
+	missing   []missingRange
+	checked   uint64        // gaps below this number have been reported
+	logEnd    uint64        // the position in the log after the stream's last entry
+	lastUsed  time.Duration // when the stream was last active
+	hintUntil time.Duration // until when broadcasts are hinted on lazy links
+	hops      uint16        // the hop count of the broadcast with the highest number
+	hintsLeft uint8         // how many more broadcasts may be hinted before hintUntil
+	waiting   bool          // whether the stream is in group.waiting
 }
 
 const (
-	streamRetains = 5        // an idle stream is kept for so many times Config.Retain
-	busyBeats     = 2        // a broadcast is refused rather than displace one that is younger
-	maxHints      = 64       // in a burst; the rest is announced as a whole
-	maxSupplied   = 1 << 20  // bytes in answer to one graft; the rest is asked for again
-	maxPushed     = 32 << 20 // bytes in one step; the rest is announced, and then asked for
+	streamRetainFactor = 5        // an idle stream is kept for this many times Config.Retain
+	busyBeats          = 2        // a broadcast is refused if it would evict one that is younger than this
+	maxHints           = 64       // per burst; the remaining broadcasts are announced together
+	maxGraftBytes      = 1 << 20  // the bytes sent in answer to one graft; the rest is requested again
+	maxPushBytes       = 32 << 20 // the bytes pushed in one step; the rest is announced, and then requested
 )
 
-// stream returns the stream of a sender, or nil if there is no room for a new one.
+// stream returns the stream of a sender, creating it if needed. It returns nil if the group already has maxStreams streams.
 func (g *group) stream(sender Sender) *stream {
 	s := g.streams[sender]
 	if s == nil {
@@ -50,30 +51,30 @@ func (g *group) stream(sender Sender) *stream {
 		}
 
 		s = &stream{Sender: sender}
-		g.build(s)
+		g.startHinting(s)
 		g.streams[sender] = s
 	}
 
-	s.used = g.m.now
+	s.lastUsed = g.m.now
 	return s
 }
 
-// build has the next broadcasts of a stream hinted, because neighbours may have no parent in its tree. Links begin lazy, and
-// a neighbour without a parent grafts as soon as it gets a hint. So the tree grows without waiting for Config.Announce at
-// each hop.
-func (g *group) build(s *stream) {
-	if g.m.now >= s.building {
-		s.hints = maxHints
+// startHinting makes the node send hints for the next broadcasts of a stream, because neighbours may have no parent in its tree.
+// Links begin lazy, and a neighbour without a parent grafts as soon as it gets a hint. So the tree grows without waiting for
+// Config.Announce at each hop.
+func (g *group) startHinting(s *stream) {
+	if g.m.now >= s.hintUntil {
+		s.hintsLeft = maxHints
 	}
-	if s.hints > 0 {
-		s.building = g.m.now + 4*g.m.cfg.Graft
+	if s.hintsLeft > 0 {
+		s.hintUntil = g.m.now + 4*g.m.cfg.Graft
 	}
 }
 
-// expire forgets old broadcasts, and the senders of which none can come any more.
+// expire forgets old broadcasts, and the senders from which no old broadcast can arrive any more.
 func (g *group) expire() {
 	m := g.m
-	for len(g.log.entries) > 0 && g.old(&g.log.entries[0]) {
+	for len(g.log.entries) > 0 && g.isExpired(&g.log.entries[0]) {
 		g.reportGaps(&g.log.entries[0])
 		g.log.pop()
 	}
@@ -83,7 +84,7 @@ func (g *group) expire() {
 	}
 
 	for sender, s := range g.streams {
-		if m.now-s.used > streamRetains*m.cfg.Retain && len(s.wants) == 0 {
+		if m.now-s.lastUsed > streamRetainFactor*m.cfg.Retain && len(s.missing) == 0 {
 			delete(g.streams, sender)
 		}
 	}
@@ -93,28 +94,28 @@ func (g *group) expire() {
 	}
 }
 
-// reportGaps reports as Missed the broadcasts that are lacking before one that expires. They are older still, so nobody
-// keeps them. Numbers before the first broadcast that arrived are no gap: the node may have joined later.
+// reportGaps reports as Missed the broadcasts that are missing before an entry that expires. They are even older, so no node
+// keeps them. Numbers before the first broadcast that arrived are not a gap, because the node may have joined later.
 func (g *group) reportGaps(e *entry) {
 	s := e.stream
 	if e.number <= s.checked {
 		return
 	}
 
-	for _, gap := range s.seen.lacks(numberRange{max(s.checked, s.seen[0].first), e.number}) {
-		g.missed(s.span(gap.first, gap.last))
+	for _, gap := range s.seen.gaps(numberRange{max(s.checked, s.seen[0].first), e.number}) {
+		g.reportMissed(s.span(gap.first, gap.last))
 	}
 
 	s.checked = e.number
 }
 
-func (g *group) missed(span Span) {
+func (g *group) reportMissed(span Span) {
 	if g.subscribed {
 		g.m.emit(Missed{g.id, span})
 	}
 }
 
-func (g *group) old(e *entry) bool { return g.m.now-e.born > g.m.cfg.Retain }
+func (g *group) isExpired(e *entry) bool { return g.m.now-e.sentAt > g.m.cfg.Retain }
 
 func (m *Machine) broadcast(in Broadcast) error {
 	g := m.group(in.Group)
@@ -135,26 +136,27 @@ func (m *Machine) broadcast(in Broadcast) error {
 
 func (g *group) originate(kind Kind, payload []byte) {
 	m := g.m
-	if m.numbers == nil {
-		m.numbers = map[Group]uint64{}
+	if m.lastNumbers == nil {
+		m.lastNumbers = map[Group]uint64{}
 	}
 
 	s := g.stream(Sender{m.self.ID, m.incarnation})
 
-	// Skip numbers that have arrived from elsewhere under this node's name: seen.add takes only new ones.
-	for m.numbers[g.id]++; s.seen.has(m.numbers[g.id]); {
-		m.numbers[g.id]++
+	// Skip numbers that have arrived from elsewhere under this node's name: seen.add accepts only new numbers.
+	for m.lastNumbers[g.id]++; s.seen.has(m.lastNumbers[g.id]); {
+		m.lastNumbers[g.id]++
 	}
 
 	if len(s.children) == 0 {
-		g.build(s)
+		g.startHinting(s)
 	}
 
-	g.spread(entry{stream: s, number: m.numbers[g.id], born: m.now, payload: bytes.Clone(payload), kind: kind})
+	g.spread(entry{stream: s, number: m.lastNumbers[g.id], sentAt: m.now, payload: bytes.Clone(payload), kind: kind})
 }
 
-// onGossip takes a pushed payload. l is nil if its sender has no link here; the payload counts all the same. A stream
-// without a linked parent takes the first neighbour that brings something new. Any other neighbour that pushes is pruned.
+// onGossip handles a pushed payload. l is nil if this node has no link to the message's sender; the payload is accepted anyway. A
+// stream without a linked parent adopts the first neighbour that brings a new broadcast. Any other neighbour that pushes is
+// pruned.
 func (g *group) onGossip(l *link, msg *Message) {
 	m := g.m
 	if msg.Age > 2*m.cfg.Retain { // its stream may be forgotten, and then it would be delivered twice
@@ -185,11 +187,11 @@ func (g *group) onGossip(l *link, msg *Message) {
 	}
 
 	hops := uint16(min(msg.Span.Hops+1, maxHops))
-	g.spread(entry{stream: s, number: number, born: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
-	g.supplied(s, number)
+	g.spread(entry{stream: s, number: number, sentAt: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
+	g.markArrived(s, number)
 }
 
-// spread delivers a new broadcast, keeps it, pushes it to the children, and sees to its announcement.
+// spread delivers a new broadcast, keeps it, pushes it to the children, and schedules its announcement.
 func (g *group) spread(e entry) {
 	m := g.m
 	s := e.stream
@@ -201,7 +203,7 @@ func (g *group) spread(e entry) {
 
 	g.log.add(e, m.cfg.RetainBytes)
 	if e.kind == KindAdvert {
-		m.onAdvert(e.payload, m.now-e.born)
+		m.onAdvert(e.payload, m.now-e.sentAt)
 	} else if g.subscribed && !m.formerGroups.has(g.id, s.Sender, e.number) {
 		m.stats.Delivered++
 		m.emit(Delivered{g.id, s.Sender, e.number, int(e.hops), e.payload})
@@ -214,17 +216,18 @@ func (g *group) spread(e entry) {
 		}
 	}
 
-	// In a full mesh the sender reaches everybody. The others only make up for losses, at the pace of heartbeats.
+	// In a full mesh the sender reaches all nodes directly. The other nodes only repair losses, by announcing with their
+	// heartbeats.
 	if g == m.base && m.cfg.Membership == FullMesh && e.hops > 0 {
 		return
 	}
 
 	g.announceSoon()
-	if m.now >= s.building || s.hints == 0 {
+	if m.now >= s.hintUntil || s.hintsLeft == 0 {
 		return
 	}
 
-	s.hints--
+	s.hintsLeft--
 	for _, l := range g.links {
 		if _, eager := slices.BinarySearch(s.children, l.ID); l.up && !eager && l.ID != e.from && l.ID != s.Node {
 			g.send(l.Peer, Message{Kind: KindHint, Span: e.span()})
@@ -233,15 +236,15 @@ func (g *group) spread(e entry) {
 }
 
 func (g *group) push(l *link, e *entry) {
-	if len(g.m.encoded) >= maxPushed {
+	if len(g.m.encoded) >= maxPushBytes {
 		return
 	}
-	g.send(l.Peer, Message{Kind: e.kind, Span: e.span(), Age: g.m.now - e.born, Payload: e.payload})
+	g.send(l.Peer, Message{Kind: e.kind, Span: e.span(), Age: g.m.now - e.sentAt, Payload: e.payload})
 }
 
-// handOver pushes this node's last broadcasts before it leaves, because then nobody can graft them. Its own entries have 0
-// hops. It leaves out those whose announcement the neighbour has acknowledged.
-func (g *group) handOver(l *link) {
+// pushBeforeLeaving pushes this node's last broadcasts before it leaves, because then no neighbour can graft them. The node's own
+// entries have 0 hops. It skips those whose announcement the neighbour has acknowledged.
+func (g *group) pushBeforeLeaving(l *link) {
 	for i := max(l.acked, g.log.first); i < g.log.end(); i++ {
 		if e := &g.log.entries[i-g.log.first]; e.hops == 0 && e.kind == KindGossip {
 			g.push(l, e)
@@ -263,19 +266,19 @@ func (s *stream) latest() uint64 {
 	return s.seen[len(s.seen)-1].last
 }
 
-// onTree takes the messages by which neighbours shape the trees.
+// onTree handles the messages with which neighbours maintain the trees.
 func (g *group) onTree(l *link, msg *Message) {
 	switch msg.Kind {
 	case KindHint:
-		g.announced(l, msg.Span, true)
+		g.noteAnnounced(l, msg.Span, true)
 	case KindAnnounce:
 		g.onAnnounce(l, msg)
 	case KindAck:
 		// An acknowledgement counts only if it leaves no gap after acked, so that a lost announcement is repeated.
 		if msg.From <= max(l.acked, g.log.first) && l.acked < msg.To && msg.To <= g.log.end() {
 			l.acked = msg.To
-			l.told = max(l.told, msg.To)
-			l.toldAt = g.m.now
+			l.announced = max(l.announced, msg.To)
+			l.lastProgress = g.m.now
 		}
 	case KindGraft:
 		g.onGraft(l, msg)
@@ -293,7 +296,7 @@ func (g *group) onGraft(l *link, msg *Message) {
 		return
 	}
 
-	if i, is := slices.BinarySearch(s.children, l.ID); !is {
+	if i, found := slices.BinarySearch(s.children, l.ID); !found {
 		s.children = slices.Insert(s.children, i, l.ID)
 	}
 
@@ -303,7 +306,7 @@ func (g *group) onGraft(l *link, msg *Message) {
 
 	size := 0
 	for _, e := range g.log.find(s, msg.Span.First, msg.Span.Last) {
-		if size >= maxSupplied {
+		if size >= maxGraftBytes {
 			return
 		}
 		size += len(e.payload) + entryOverhead

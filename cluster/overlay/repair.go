@@ -9,35 +9,35 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file makes broadcast reliable. Each neighbour is told the ids of all entries of the log, in order, and acknowledges
-// their positions. What is not acknowledged is told again, and a new neighbour is told all that is kept. So no broadcast
-// depends on a later one to be noticed, and a node that was cut off catches up with its next neighbour. An announced
-// broadcast that has not arrived becomes a want. If no push brings it within Config.Graft, a tick asks a neighbour for it
-// (graftOverdue).
+// This file makes broadcasts reliable. The node announces the ids of all log entries to each neighbour, in order, and the
+// neighbour acknowledges their positions. Unacknowledged entries are announced again, and a new neighbour gets announcements of
+// the whole log. So a lost broadcast is noticed without a later one, and a node that was cut off catches up with its next
+// neighbour. An announced broadcast that has not arrived is recorded in a missingRange. If no push brings it within Config.Graft,
+// a tick requests it from a neighbour (graftOverdue).
 
 const (
-	retellBeats = 2 // acknowledgements travel with heartbeats
-	quickTries  = 8 // grafts without an answer before they slow down
+	reannounceBeats   = 2 // long enough for an acknowledgement, which travels with a heartbeat
+	fastGraftAttempts = 8 // the number of unanswered grafts after which they slow down
 )
 
-// want is a range of broadcasts that were announced and have not arrived. The wants of a stream are sorted,
-// and overlap neither each other nor what was seen.
-type want struct {
+// missingRange is a range of broadcasts that were announced and have not arrived. The missing ranges of a stream are sorted, and
+// overlap neither each other nor stream.seen.
+type missingRange struct {
 	numberRange
 	holders    [4]machine.NodeID // the last neighbours that announced it
 	shortest   route
-	tries      int
+	attempts   int
 	since, due time.Duration
 }
 
-// route says after how many hops a neighbour had a broadcast.
+// route records how many hops a broadcast took to reach a neighbour.
 type route struct {
 	neighbour machine.NodeID
 	number    uint64
 	hops      int
 }
 
-func (w *want) addHolder(id machine.NodeID) {
+func (w *missingRange) addHolder(id machine.NodeID) {
 	if slices.Contains(w.holders[:], id) {
 		return
 	}
@@ -61,53 +61,53 @@ func (g *group) announceAll() {
 	}
 }
 
-// announce tells a link about the entries of the log from l.told on, and says whether it has sent anything. If acked has
-// made no progress for retellBeats, it goes back to acked. It leaves out entries that have expired, or that the neighbour
-// has because they came from it. A range with nothing to tell counts as acknowledged, but only if all before it is.
+// announce announces the log entries from l.announced on to a neighbour, and reports whether it has sent anything. If l.acked has
+// made no progress for reannounceBeats, it starts again from l.acked. It skips entries that have expired, or that came from that
+// neighbour. A range with nothing to announce counts as acknowledged, but only if all earlier entries are.
 func (g *group) announce(l *link) bool {
 	m := g.m
 	l.acked = max(l.acked, g.log.first)
-	if l.told < l.acked || m.now-l.toldAt > m.inBeats(retellBeats) {
-		l.told = l.acked
+	if l.announced < l.acked || m.now-l.lastProgress > m.inBeats(reannounceBeats) {
+		l.announced = l.acked
 	}
 
-	end := min(g.log.end(), l.told+maxSpans)
-	if !l.up || l.told == end {
+	end := min(g.log.end(), l.announced+maxSpans)
+	if !l.up || l.announced == end {
 		return false
 	}
 
 	var spans []Span
-	for i := l.told; i < end; i++ {
+	for i := l.announced; i < end; i++ {
 		e := &g.log.entries[i-g.log.first]
-		// What came over an earlier link may have come from an earlier incarnation of the peer.
-		if has := e.from == l.ID && i >= l.since || e.stream.Sender == (Sender{l.ID, l.incarnation}); !has && !g.old(e) {
+		// An entry that came over an earlier link may have come from an earlier incarnation of the peer.
+		if has := e.from == l.ID && i >= l.logStart || e.stream.Sender == (Sender{l.ID, l.incarnation}); !has && !g.isExpired(e) {
 			spans = append(spans, e.span())
 		}
 	}
 
-	if end < g.log.end() && (len(spans) > 0 || l.told == l.acked) {
+	if end < g.log.end() && (len(spans) > 0 || l.announced == l.acked) {
 		g.announceSoon()
 	}
 
 	if len(spans) == 0 {
-		if l.told == l.acked {
-			l.told = end
+		if l.announced == l.acked {
+			l.announced = end
 			l.acked = end
 		}
 		return false
 	}
 
-	if l.told == l.acked {
-		l.toldAt = m.now
+	if l.announced == l.acked {
+		l.lastProgress = m.now
 	}
 
-	g.send(l.Peer, Message{Kind: KindAnnounce, From: l.told, To: end, Spans: merged(spans)})
-	l.told = end
+	g.send(l.Peer, Message{Kind: KindAnnounce, From: l.announced, To: end, Spans: mergeSpans(spans)})
+	l.announced = end
 	return true
 }
 
-// merged sorts single broadcasts, and joins those that follow each other.
-func merged(spans []Span) []Span {
+// mergeSpans sorts spans of single broadcasts, and merges consecutive ones.
+func mergeSpans(spans []Span) []Span {
 	slices.SortFunc(spans, func(a, b Span) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Run, b.Run), cmp.Compare(a.First, b.First))
 	})
@@ -133,13 +133,13 @@ func (g *group) acknowledge(l *link) {
 	}
 }
 
-// onAnnounce notes the spans of an announcement, and then owes an acknowledgement of its positions. A link owes one range,
-// which goes out with the next heartbeat or announcement. If the new range does not touch that one, the old one is
-// acknowledged now.
+// onAnnounce records the spans of an announcement, and queues an acknowledgement of its positions. A link has one pending range
+// to acknowledge, which is sent with the next heartbeat or announcement. If the new range neither overlaps nor adjoins the
+// pending one, the pending range is acknowledged now.
 func (g *group) onAnnounce(l *link, msg *Message) {
 	for _, span := range msg.Spans {
-		if !g.announced(l, span, false) {
-			return // unacknowledged, it comes again
+		if !g.noteAnnounced(l, span, false) {
+			return // without an acknowledgement, the announcement is repeated
 		}
 	}
 
@@ -154,47 +154,48 @@ func (g *group) onAnnounce(l *link, msg *Message) {
 	l.ackTo = msg.To
 }
 
-// announced notes that a neighbour has a span, and makes wants of the parts that this node lacks. It returns false if there
-// is no room for them.
-func (g *group) announced(l *link, span Span, hint bool) bool {
+// noteAnnounced records that a neighbour has a span, and adds missing ranges for the parts that this node lacks. It returns false
+// if the limit of streams or of missing ranges is reached.
+func (g *group) noteAnnounced(l *link, span Span, hint bool) bool {
 	m, s := g.m, g.stream(span.Sender)
 	if s == nil {
 		return false
 	}
 
-	gaps := s.seen.lacks(numberRange{span.First, span.Last})
+	gaps := s.seen.gaps(numberRange{span.First, span.Last})
 	if len(gaps) == 0 {
-		g.shorten(s, route{l.ID, span.Last, span.Hops})
+		g.shortenPath(s, route{l.ID, span.Last, span.Hops})
 		return true
 	}
 
-	// Cover each gap with wants, from its beginning: use a want that is there, and add one for each stretch between them.
+	// Cover each gap with missing ranges, from its beginning: reuse the existing ranges, and add one for each stretch between
+	// them.
 	for _, gap := range gaps {
-		for i := s.wantFrom(gap.first); gap.first <= gap.last; i++ {
-			if i == len(s.wants) || s.wants[i].first > gap.first {
-				if g.wants >= maxWants {
+		for i := s.missingFrom(gap.first); gap.first <= gap.last; i++ {
+			if i == len(s.missing) || s.missing[i].first > gap.first {
+				if g.numMissing >= maxMissingRanges {
 					return false
 				}
 
-				w := want{numberRange: gap, since: m.now, due: m.now + m.cfg.Graft}
-				if i < len(s.wants) {
-					w.last = min(w.last, s.wants[i].first-1)
+				w := missingRange{numberRange: gap, since: m.now, due: m.now + m.cfg.Graft}
+				if i < len(s.missing) {
+					w.last = min(w.last, s.missing[i].first-1)
 				}
 
-				g.addWant(s, i, w)
+				g.addMissing(s, i, w)
 			}
 
-			w := &s.wants[i]
+			w := &s.missing[i]
 			w.addHolder(l.ID)
 
-			// A span has the hops only of its last broadcast. supplied uses the shortest route for shorten.
+			// A span has the hop count only of its last broadcast. markArrived passes the shortest route to shortenPath.
 			if w.last == span.Last && (w.shortest.number != w.last || span.Hops < w.shortest.hops) {
 				w.shortest = route{l.ID, span.Last, span.Hops}
 			}
 
-			// Without a parent nothing will be pushed. A parent hints only what it has not pushed.
-			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.tries == 0 {
-				g.ask(s, w, l)
+			// Without a parent nothing will be pushed. A parent hints only the broadcasts that it has not pushed.
+			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.attempts == 0 {
+				g.requestMissing(s, w, l)
 			}
 
 			g.graftAt = min(g.graftAt, w.due)
@@ -205,49 +206,49 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 	return true
 }
 
-// shorten is the paper's optimisation of trees: a lazy link that is a shorter way becomes the eager one. Only the latest
-// broadcast can show that, because s.hops is of that one. The graft fetches nothing.
-func (g *group) shorten(s *stream, w route) {
-	if w.number != s.latest() || w.hops+1 >= int(s.hops) || w.neighbour == s.parent {
+// shortenPath is the paper's tree optimisation: a lazy link that offers a shorter path becomes the eager link. Only the latest
+// broadcast can show this, because s.hops belongs to that broadcast. The graft fetches nothing.
+func (g *group) shortenPath(s *stream, candidate route) {
+	if candidate.number != s.latest() || candidate.hops+1 >= int(s.hops) || candidate.neighbour == s.parent {
 		return
 	}
 
-	if l := g.link(w.neighbour); l != nil {
-		s.hops = uint16(w.hops + 1)
-		g.graft(s, l, s.span(w.number, w.number), false)
+	if l := g.link(candidate.neighbour); l != nil {
+		s.hops = uint16(candidate.hops + 1)
+		g.graft(s, l, s.span(candidate.number, candidate.number), false)
 	}
 }
 
-// wantFrom returns the index of the first want that ends at n or later.
-func (s *stream) wantFrom(n uint64) int {
-	return sort.Search(len(s.wants), func(i int) bool { return s.wants[i].last >= n })
+// missingFrom returns the index of the first missing range that ends at n or later.
+func (s *stream) missingFrom(n uint64) int {
+	return sort.Search(len(s.missing), func(i int) bool { return s.missing[i].last >= n })
 }
 
-func (g *group) addWant(s *stream, i int, w want) {
+func (g *group) addMissing(s *stream, i int, w missingRange) {
 	if !s.waiting {
 		s.waiting, g.waiting = true, append(g.waiting, s)
 	}
-	s.wants = slices.Insert(s.wants, i, w)
-	g.wants++
+	s.missing = slices.Insert(s.missing, i, w)
+	g.numMissing++
 }
 
-// supplied takes a broadcast that has arrived out of the wants.
-func (g *group) supplied(s *stream, n uint64) {
-	i := s.wantFrom(n)
-	if i == len(s.wants) || s.wants[i].first > n {
+// markArrived removes a broadcast that has arrived from the missing ranges.
+func (g *group) markArrived(s *stream, n uint64) {
+	i := s.missingFrom(n)
+	if i == len(s.missing) || s.missing[i].first > n {
 		return
 	}
 
-	w := &s.wants[i]
+	w := &s.missing[i]
 
-	// Payloads arrive, so the rest of the want gets quick tries again.
-	w.tries = min(w.tries, 1)
-	g.shorten(s, w.shortest)
+	// Payloads are arriving, so the rest of the range is requested at the fast rate again.
+	w.attempts = min(w.attempts, 1)
+	g.shortenPath(s, w.shortest)
 
 	switch {
 	case w.first == w.last:
-		s.wants = slices.Delete(s.wants, i, i+1)
-		g.wants--
+		s.missing = slices.Delete(s.missing, i, i+1)
+		g.numMissing--
 	case n == w.first:
 		w.first++
 	case n == w.last:
@@ -255,43 +256,43 @@ func (g *group) supplied(s *stream, n uint64) {
 	default:
 		rest := *w
 		w.last, rest.first = n-1, n+1
-		g.addWant(s, i+1, rest)
+		g.addMissing(s, i+1, rest)
 	}
 }
 
-// ask grafts a link to fetch a want, and sets the time of the next try.
-func (g *group) ask(s *stream, w *want, l *link) {
+// requestMissing grafts a link to fetch a missing range, and sets the time of the next attempt.
+func (g *group) requestMissing(s *stream, w *missingRange, l *link) {
 	m := g.m
-	w.tries++
+	w.attempts++
 	w.due = m.now + 2*m.cfg.Graft
-	if w.tries > quickTries {
+	if w.attempts > fastGraftAttempts {
 		w.due = m.now + 8*m.cfg.Graft
 	}
 
-	g.build(s) // the nodes below may lack a parent too
+	g.startHinting(s) // the nodes further down the tree may lack a parent too
 	g.graft(s, l, s.span(w.first, w.last), true)
 }
 
-// graftOverdue asks for the broadcasts that should have come by now, and gives up those that nobody keeps any more.
+// graftOverdue asks for the broadcasts that should have arrived by now, and gives up on those that no node keeps any more.
 func (g *group) graftOverdue() {
 	m := g.m
 	g.graftAt = never
 	g.waiting = slices.DeleteFunc(g.waiting, func(s *stream) bool {
-		s.wants = slices.DeleteFunc(s.wants, func(w want) bool {
+		s.missing = slices.DeleteFunc(s.missing, func(w missingRange) bool {
 			if m.now-w.since <= m.cfg.Retain {
 				return false
 			}
 
-			g.wants--
-			g.missed(s.span(w.first, w.last))
+			g.numMissing--
+			g.reportMissed(s.span(w.first, w.last))
 			return true
 		})
 
-		for i := range s.wants {
-			w := &s.wants[i]
+		for i := range s.missing {
+			w := &s.missing[i]
 			if w.due <= m.now {
-				if l := g.holder(w); l != nil {
-					g.ask(s, w, l)
+				if l := g.chooseHolder(w); l != nil {
+					g.requestMissing(s, w, l)
 				} else {
 					w.due = m.now + m.cfg.Heartbeat
 				}
@@ -300,8 +301,8 @@ func (g *group) graftOverdue() {
 			g.graftAt = min(g.graftAt, w.due)
 		}
 
-		if len(s.wants) == 0 {
-			s.wants = nil
+		if len(s.missing) == 0 {
+			s.missing = nil
 			s.waiting = false
 		}
 
@@ -312,9 +313,9 @@ func (g *group) graftOverdue() {
 	}
 }
 
-// holder chooses whom to ask next: those that announced it in turns. If they fail, the other neighbours get turns
-// too, because a want remembers only some of its holders, and a holder may have only a part of it.
-func (g *group) holder(w *want) *link {
+// chooseHolder chooses the neighbour to ask next, round-robin among those that announced the range. If they fail, the other
+// neighbours are asked too, because a range remembers only some of its holders, and a holder may have only a part of it.
+func (g *group) chooseHolder(w *missingRange) *link {
 	var holders []*link
 	for _, id := range w.holders {
 		if l := g.link(id); l != nil {
@@ -325,11 +326,11 @@ func (g *group) holder(w *want) *link {
 	switch {
 	case len(g.links) == 0:
 		return nil
-	case len(holders) == 0 || w.tries >= quickTries && w.tries%2 == 0:
+	case len(holders) == 0 || w.attempts >= fastGraftAttempts && w.attempts%2 == 0:
 		return g.links[g.m.rand.IntN(len(g.links))]
-	case w.tries >= quickTries:
-		return holders[w.tries/2%len(holders)]
+	case w.attempts >= fastGraftAttempts:
+		return holders[w.attempts/2%len(holders)]
 	}
 
-	return holders[w.tries%len(holders)]
+	return holders[w.attempts%len(holders)]
 }

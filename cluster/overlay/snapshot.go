@@ -13,26 +13,26 @@ import (
 type Snapshot struct {
 	// At is the time of the monitor's host: on TCP, the time since 1970.
 	At       time.Duration `json:"at"`
-	Nodes    []Report      `json:"nodes"` // by id
+	Nodes    []Report      `json:"nodes"` // sorted by id
 	Problems []Problem     `json:"problems,omitempty"`
 }
 
-// Report is what a node has said of its links.
+// Report is a node's report of its links.
 type Report struct {
 	Peer
 	Client bool `json:"client,omitempty"`
-	// Links lists the nodes that it hears, by id and without addresses.
+	// Links lists the nodes that it hears from, sorted by id and without addresses.
 	Links []Peer `json:"links"`
 }
 
 // Trouble is a kind of problem.
 type Trouble string
 
-// What a monitor finds.
+// The kinds of problems that a monitor finds.
 const (
 	Isolated Trouble = "isolated" // Node has no link that works both ways
 	OneWay   Trouble = "one-way"  // Node hears Other, and Other does not hear Node
-	Split    Trouble = "split"    // Node is the lowest of Size nodes that have no way to the largest component
+	Split    Trouble = "split"    // Node has the lowest id of Size nodes that have no path to the largest component
 	Silent   Trouble = "silent"   // Node has stopped reporting without leaving: it is dead, or cut off from the monitor
 )
 
@@ -57,21 +57,21 @@ func (p Problem) String() string {
 	}
 }
 
-// Analyse finds the isolated nodes, one-way links and separate components of a snapshot. A node that does not
-// report is taken to have the links that others name.
+// Analyse finds the isolated nodes, one-way links and separate components of a snapshot. A node that does not report is assumed
+// to have the links that other nodes report.
 func (s Snapshot) Analyse() []Problem {
 	problems, _ := s.analyse()
 	return problems
 }
 
-// analyse also returns the components, the largest first.
+// analyse is like Analyse, but also returns the components, the largest first.
 func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 	reports := make(map[machine.NodeID]*Report, len(s.Nodes))
 	for i := range s.Nodes {
 		reports[s.Nodes[i].ID] = &s.Nodes[i]
 	}
 
-	parts := unions{}
+	parts := unionFind{}
 	linked := map[machine.NodeID]bool{}
 	for _, r := range s.Nodes {
 		for _, l := range r.Links {
@@ -108,25 +108,25 @@ func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 	return problems, components
 }
 
-// unions is a union-find structure. A node without an entry is its own root.
-type unions map[machine.NodeID]machine.NodeID
+// unionFind is a union-find structure. A node without an entry is its own root.
+type unionFind map[machine.NodeID]machine.NodeID
 
-func (u unions) root(id machine.NodeID) machine.NodeID {
+func (u unionFind) root(id machine.NodeID) machine.NodeID {
 	for {
-		up, ok := u[id]
+		parent, ok := u[id]
 		if !ok {
 			return id
 		}
 
-		if above, ok := u[up]; ok {
-			u[id] = above
+		if grandparent, ok := u[parent]; ok {
+			u[id] = grandparent
 		}
 
-		id = up
+		id = parent
 	}
 }
 
-func (u unions) join(a, b machine.NodeID) {
+func (u unionFind) join(a, b machine.NodeID) {
 	a = u.root(a)
 	b = u.root(b)
 	if a != b {

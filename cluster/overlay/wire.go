@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// A packet is its sender's incarnation, and then messages. A message is one byte with its kind and flags, its group
-// unless that is Everybody, and the fields of its kind in the order of their bits. Numbers are varints.
-// The senders of a list of spans are coded as differences from the one before.
+// A packet is its sender's incarnation, and then messages. A message is one byte with its kind and flags, its group unless that
+// is Everybody, and the fields of its kind in the order of their bits. Numbers are varints. The senders of a list of spans are
+// encoded as differences from the previous sender.
 const (
 	kindMask   = 1<<5 - 1
 	flagGroup  = 1 << 5
@@ -26,10 +26,10 @@ const (
 	maxAge      = 1 << 40 // milliseconds
 )
 
-// ErrMalformed is the error of a packet that [Decode] cannot read.
+// ErrMalformed is returned for a packet that [Decode] cannot read.
 var ErrMalformed = errors.New("malformed packet")
 
-// Encode makes a packet of messages, as the given incarnation of a node would send it.
+// Encode encodes messages as a packet, as the given incarnation of a node would send it.
 func Encode(incarnation machine.Incarnation, messages ...Message) []byte {
 	b := binary.AppendUvarint(nil, uint64(incarnation))
 	for i := range messages {
@@ -57,7 +57,7 @@ func appendMessage(b []byte, m *Message) []byte {
 		return b
 	}
 
-	fields := forms[m.Kind].fields
+	fields := kindFormats[m.Kind].fields
 	if fields&withPeer != 0 {
 		b = appendPeer(b, m.Peer)
 	}
@@ -84,10 +84,10 @@ func appendMessage(b []byte, m *Message) []byte {
 
 	if fields&withSpans != 0 {
 		b = binary.AppendUvarint(b, uint64(len(m.Spans)))
-		var before Sender
+		var previous Sender
 		for _, s := range m.Spans {
-			b = appendSpan(b, s, before)
-			before = s.Sender
+			b = appendSpan(b, s, previous)
+			previous = s.Sender
 		}
 	}
 
@@ -103,11 +103,11 @@ func appendPeer(b []byte, p Peer) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(p.Addr))), p.Addr...)
 }
 
-// appendSpan writes the sender as its difference from before, then First, then twice Hops. That number is odd if Last −
-// First follows.
-func appendSpan(b []byte, s Span, before Sender) []byte {
-	b = binary.AppendUvarint(b, uint64(s.Node-before.Node))
-	b = binary.AppendVarint(b, int64(s.Run-before.Run))
+// appendSpan writes the sender as its difference from previous, then First, then Hops shifted left by one bit. The low bit is set
+// if Last − First follows.
+func appendSpan(b []byte, s Span, previous Sender) []byte {
+	b = binary.AppendUvarint(b, uint64(s.Node-previous.Node))
+	b = binary.AppendVarint(b, int64(s.Run-previous.Run))
 	b = binary.AppendUvarint(b, s.First)
 	if s.Last == s.First {
 		return binary.AppendUvarint(b, uint64(s.Hops)<<1)
@@ -152,9 +152,9 @@ type reader struct {
 	err  error
 }
 
-func (r *reader) fail(why string) {
+func (r *reader) fail(reason string) {
 	if r.err == nil {
-		r.err = fmt.Errorf("%w: %s", ErrMalformed, why)
+		r.err = fmt.Errorf("%w: %s", ErrMalformed, reason)
 	}
 	r.rest = nil
 }
@@ -170,7 +170,7 @@ func (r *reader) number(limit uint64) uint64 {
 	return v
 }
 
-// count reads the length of something whose elements take at least size bytes.
+// count reads the length of a list whose elements take at least size bytes each.
 func (r *reader) count(limit, size int) int {
 	n := int(r.number(uint64(limit)))
 	if n*size > len(r.rest) {
@@ -196,11 +196,11 @@ func (r *reader) peer() Peer {
 	return Peer{machine.NodeID(r.number(math.MaxUint64)), string(r.bytes(MaxAddr))}
 }
 
-func (r *reader) span(before Sender) Span {
+func (r *reader) span(previous Sender) Span {
 	var s Span
-	s.Node = before.Node + machine.NodeID(r.number(math.MaxUint64))
+	s.Node = previous.Node + machine.NodeID(r.number(math.MaxUint64))
 	zigzag := r.number(math.MaxUint64)
-	s.Run = before.Run + machine.Incarnation(zigzag>>1^-(zigzag&1)) // undoes binary.AppendVarint
+	s.Run = previous.Run + machine.Incarnation(zigzag>>1^-(zigzag&1)) // undoes binary.AppendVarint
 	s.First = r.number(maxNumber)
 	hops := r.number(maxHops<<1 | 1)
 	s.Hops, s.Last = int(hops>>1), s.First
@@ -230,7 +230,7 @@ func (r *reader) message(m *Message) {
 		m.Group = Group(r.number(math.MaxUint64))
 	}
 
-	fields := forms[m.Kind].fields
+	fields := kindFormats[m.Kind].fields
 	if fields&withPeer != 0 {
 		m.Peer = r.peer()
 	}
@@ -242,7 +242,7 @@ func (r *reader) message(m *Message) {
 	}
 
 	if fields&withHops != 0 {
-		m.Hops = int(r.number(joinWalk))
+		m.Hops = int(r.number(joinWalkHops))
 	}
 	if fields&withAge != 0 {
 		m.Age = time.Duration(r.number(maxAge)) * time.Millisecond
@@ -259,10 +259,10 @@ func (r *reader) message(m *Message) {
 
 	if fields&withSpans != 0 {
 		m.Spans = make([]Span, r.count(maxSpans, 4))
-		var before Sender
+		var previous Sender
 		for i := range m.Spans {
-			m.Spans[i] = r.span(before)
-			before = m.Spans[i].Sender
+			m.Spans[i] = r.span(previous)
+			previous = m.Spans[i].Sender
 		}
 	}
 

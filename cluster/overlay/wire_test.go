@@ -15,7 +15,7 @@ import (
 // sampleOf returns a message in which all fields of its kind are set.
 func sampleOf(k Kind) Message {
 	m := Message{Kind: k, Force: k%2 == 1, Client: k%3 == 0}
-	fields := forms[k].fields
+	fields := kindFormats[k].fields
 	span := Span{Sender{math.MaxUint64, 9}, 3, 5, 2}
 	for f, set := range map[field]func(){
 		withPeer:  func() { m.Peer = Peer{3, "c:1"} },
@@ -40,7 +40,7 @@ func sampleOf(k Kind) Message {
 
 func TestEachKindSurvivesTheWire(t *testing.T) {
 	t.Parallel()
-	for k := KindRequest; k < kinds; k++ {
+	for k := KindRequest; k < numKinds; k++ {
 		m := sampleOf(k)
 		m.Group = Group(k % 2 * 100)
 		packet := Encode(7, m)
@@ -67,13 +67,13 @@ func TestIdsAreSmall(t *testing.T) {
 		}
 	}
 
-	require.Less(t, len(Encode(1, Message{Kind: KindAnnounce, Spans: merged(spans)})), 5*1000+10)
+	require.Less(t, len(Encode(1, Message{Kind: KindAnnounce, Spans: mergeSpans(spans)})), 5*1000+10)
 }
 
 // FuzzPacket gives any packet to a node of each membership that has a link to its sender.
 func FuzzPacket(f *testing.F) {
 	var all []Message
-	for k := KindRequest; k < kinds; k++ {
+	for k := KindRequest; k < numKinds; k++ {
 		f.Add(Encode(1, sampleOf(k)))
 		all = append(all, sampleOf(k))
 	}
@@ -116,7 +116,7 @@ func TestNumbersAgreeWithAMap(t *testing.T) {
 	t.Parallel()
 
 	random := rand.New(rand.NewPCG(1, 2))
-	var set numbers
+	var set numberSet
 	model := map[uint64]bool{}
 	for _, i := range random.Perm(100) {
 		set.add(uint64(i + 1))
@@ -130,7 +130,7 @@ func TestNumbersAgreeWithAMap(t *testing.T) {
 			}
 		}
 
-		for _, gap := range set.lacks(numberRange{first, first + 20}) {
+		for _, gap := range set.gaps(numberRange{first, first + 20}) {
 			for n := gap.first; n <= gap.last; n++ {
 				got = append(got, n)
 			}
@@ -139,7 +139,7 @@ func TestNumbersAgreeWithAMap(t *testing.T) {
 		require.Equal(t, want, got)
 	}
 
-	require.Equal(t, numbers{{1, 100}}, set)
+	require.Equal(t, numberSet{{1, 100}}, set)
 }
 
 func TestANeighbourCannotFillMemory(t *testing.T) {
@@ -150,13 +150,13 @@ func TestANeighbourCannotFillMemory(t *testing.T) {
 	receive := func(from machine.NodeID, msg Message) { m.Step(0, Receive{Peer{ID: from}, Encode(1, msg)}, nil) }
 	receive(2, Message{Kind: KindAccept})
 
-	for i := range uint64(maxWants + 100) {
+	for i := range uint64(maxMissingRanges + 100) {
 		receive(2, Message{Kind: KindHint, Span: Span{Sender{3, 1}, 2*i + 1, 2*i + 1, 0}})
 		receive(2, Message{Kind: KindGossip, Span: Span{Sender{4, 1}, 2*i + 1, 2*i + 1, 0}})
 		receive(2, Message{Kind: KindHint, Span: Span{Sender{5, machine.Incarnation(i)}, 1, 1, 0}})
 	}
 
-	require.Equal(t, maxWants, m.base.wants)
+	require.Equal(t, maxMissingRanges, m.base.numMissing)
 	require.Len(t, m.base.streams, maxStreams)
 	require.Len(t, m.base.streams[Sender{4, 1}].seen, maxRanges)
 

@@ -12,11 +12,11 @@ import (
 // and activates the grain by delivering it. The entry then stays in memory, outside of its queue, until the host reports that the
 // activation has ended. Nothing is polled or written meanwhile.
 
-// reactivationPause keeps a grain that deactivates itself from spinning.
-const reactivationPause = time.Second
+// reactivationDelay keeps a grain that deactivates itself from spinning.
+const reactivationDelay = time.Second
 
-// alwaysActive has the entries of those reminders. The host asks about each grain that it collects, so they have a lock of their own,
-// which is taken after Service.mu.
+// alwaysActive holds the entries of always-active grains. The host looks up every grain that it is about to deactivate, so these
+// entries have a lock of their own, which is taken after Service.mu.
 type alwaysActive struct {
 	mu      sync.Mutex
 	entries map[wire.ID]*entry
@@ -39,7 +39,7 @@ func (a *alwaysActive) add(e *entry) {
 	a.entries[e.grain] = e
 }
 
-// remove does nothing for other entries.
+// remove does nothing if e is not the entry of an always-active grain.
 func (a *alwaysActive) remove(e *entry) {
 	if !e.IsAlwaysActive() {
 		return
@@ -70,34 +70,34 @@ func (s *Service) Deactivated(grain wire.ID) {
 	case e.busy: // the tick may have run in the activation that has ended
 		e.deactivated = true
 	case e.heapIndex < 0:
-		s.planActivation(e, reactivationPause)
-		s.news.wake()
+		s.planActivation(e, reactivationDelay)
+		s.changes.wake()
 	}
 }
 
 // planActivation queues the tick. s.mu is held.
-func (s *Service) planActivation(e *entry, after time.Duration) {
+func (s *Service) planActivation(e *entry, delay time.Duration) {
 	e.deactivated = false
-	e.due = time.Now().Add(after)
-	s.plan(e, e.due)
+	e.due = time.Now().Add(delay)
+	s.enqueue(e, e.due)
 }
 
-// settleActivation follows a tick that has succeeded. s.mu is held.
+// settleActivation updates the entry after its tick has succeeded. s.mu is held.
 func (s *Service) settleActivation(e *entry) {
 	e.due = time.Time{}
 	if e.deactivated {
-		s.planActivation(e, reactivationPause)
+		s.planActivation(e, reactivationDelay)
 	}
 }
 
 // shouldActivate asks the ledger whether the reminder is still stored. For other ticks the host does that, but only after it has
-// activated the grain. That would bring a grain back which was just released and deactivated, or erased.
+// activated the grain. Here, that order would reactivate a grain that was just released and deactivated, or erased.
 func (s *Service) shouldActivate(e *entry) (bool, error) {
 	if !s.mayAttempt(e) {
-		return false, errLeft
+		return false, errSlotMoved
 	}
 
-	ctx, cancel := context.WithTimeout(s.life, latest)
+	ctx, cancel := context.WithTimeout(s.lifetime, maxBackoff)
 	defer cancel()
 
 	kept, err := s.Kept(ctx, wire.Background{Keeper: e.grain, ID: e.ID})

@@ -12,16 +12,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file lets the deletion of a topic's events (cluster/silo/internal/streams) wait for the events that blocks have
-// published and that are still stored as durable calls. It only reads a replica, and needs no Service. A keeper is a grain
-// that stores such calls.
+// This file lets the deletion of a topic's events (cluster/silo/internal/streams) wait for the events that transactions have
+// published and that are still stored as durable calls. It only reads a replica, and needs no Service. A keeper is a grain that
+// stores such calls.
 
-// AwaitCalls waits until the durable calls to the grain to, which grains of these kinds store now, are gone from the replica
-// l. It lists all those calls before it waits, so later calls do not prolong the wait.
-func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], to wire.ID) error {
-	keepers := map[wire.ID][]uint64{to: nil} // findKeepers cannot find the calls that a grain stores for itself
+// AwaitCalls waits until the replica l no longer has the durable calls to receiver that grains of the given kinds currently
+// store. It lists all those calls before it waits, so later calls do not prolong the wait.
+func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], receiver wire.ID) error {
+	keepers := map[wire.ID][]uint64{receiver: nil} // findKeepers cannot find the calls that a grain stores for itself
 	for kind := range kinds {
-		if err := findKeepers(ctx, l, kind, to.Kind(), keepers); err != nil {
+		if err := findKeepers(ctx, l, kind, receiver.Kind(), keepers); err != nil {
 			return err
 		}
 	}
@@ -33,9 +33,9 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], t
 			return fmt.Errorf("reading the calls of %d grains: %w", len(keepers), err)
 		}
 
-		calls, _ := wire.ReminderCodec.Decode(value) // nobody makes calls that cannot be read
+		calls, _ := wire.ReminderCodec.Decode(value) // calls that cannot be decoded are never delivered
 		for _, r := range calls {
-			if r.Post && (&entry{Reminder: r, grain: keeper}).to() == to {
+			if r.Post && (&entry{Reminder: r, grain: keeper}).receiver() == receiver {
 				keepers[keeper] = append(keepers[keeper], r.ID)
 			}
 		}
@@ -50,14 +50,14 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], t
 	return nil
 }
 
-// findKeepers adds to keepers each grain of kind that stores calls to grains of the kind to. A query without Lists returns
-// the names of all lists. The name of a list of calls has the receiver's kind, which sampleOf reads.
-func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers map[wire.ID][]uint64) error {
+// findKeepers adds to keepers each grain of kind that stores calls to grains of receiverKind. A query without Lists returns the
+// names of all lists. The name of a list of calls contains the receiver's kind, which sampleOf extracts.
+func findKeepers(ctx context.Context, l *commit.Ledger, kind, receiverKind string, keepers map[wire.ID][]uint64) error {
 	q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Size: 1024}
 	page, err := l.List(q)
-	for _, of := range page.Lengths {
-		if sampleOf(kind, of.List).To.Kind() == to {
-			q.Lists = append(q.Lists, of.List)
+	for _, list := range page.Lengths {
+		if sampleOf(kind, list.List).To.Kind() == receiverKind {
+			q.Lists = append(q.Lists, list.List)
 		}
 	}
 
@@ -74,17 +74,17 @@ func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers
 
 // awaitCallsOf polls the record of keeper until it has none of the calls with these IDs.
 func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper wire.ID, calls []uint64) error {
-	for try := 0; len(calls) > 0; try++ {
+	for attempt := 0; len(calls) > 0; attempt++ {
 		_, value, err := l.Load(remindersOf(keeper))
 		if err != nil {
 			return err
 		}
 
-		for len(calls) > 0 && !has(value, calls[0]) {
+		for len(calls) > 0 && !hasReminder(value, calls[0]) {
 			calls = calls[1:]
 		}
 
-		if len(calls) > 0 && !backoff.Sleep(ctx, backoff.Doubled(time.Millisecond, try, soonest)) {
+		if len(calls) > 0 && !backoff.Sleep(ctx, backoff.Doubled(time.Millisecond, attempt, minBackoff)) {
 			return fmt.Errorf("a grain of the kind %s still keeps %d. Check that a silo hosts that kind: %w", keeper.Kind(), len(calls), ctx.Err())
 		}
 	}

@@ -2,11 +2,11 @@ package reminder
 
 import "time"
 
-// Backlog is what one silo has to deliver, without the ticks that sleep.
+// Backlog is the work that one silo has to deliver, excluding the ticks that are only in the ledger.
 type Backlog struct {
-	Reminders, Calls int           // in memory; calls of durable methods
+	Reminders, Calls int           // counts of entries in memory; Calls are calls of durable methods
 	Sleeping         int           // the calls that are only in the ledger, as last counted: see count.go
-	Overdue          time.Duration // of the oldest tick or call that has not succeeded
+	Overdue          time.Duration // how late the oldest tick or call is that has not succeeded
 }
 
 // Backlog returns the figures for the silo's metrics. It looks at each entry in memory, under the service's lock.
@@ -16,7 +16,7 @@ func (s *Service) Backlog() (b Backlog) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, entries := range s.held {
+	for _, entries := range s.byKeeper {
 		for _, e := range entries {
 			if e.done {
 				continue

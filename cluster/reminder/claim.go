@@ -10,10 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress
-// has one time for the whole slot, and claims for the parts of a list that a late round has already passed. Both hold only
-// for reminders that their writer knew: those that were set more than commitAllowance before the time heard. Slots use this
-// to make their notes, and adopt to find the first tick of a reminder that it loads.
+// This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress has
+// one time for the whole slot, and claims for the parts of a list that a late round has already passed. Both apply only to
+// reminders that their writer knew. The field heard is the time up to which the writer had seen all commits, and the writer knew
+// the reminders that were set more than commitAllowance before that time. Slots use these rules to build their progress, and
+// adopt uses them to find the first tick of a reminder that it loads.
 
 // claim says that the ticks of a method were delivered up to upTo, for the reminders before the position (order, key) in its
 // list. Its writer knew all reminders that were committed by heard. A progress has claims while a round is late. Earlier
@@ -26,44 +27,44 @@ type claim struct {
 	heard  time.Time `pb:"5"`
 }
 
-// wholeList is an order after all marks.
+// wholeList is an order that sorts after all marks.
 const wholeList = math.MaxInt64
 
 func (c claim) compare(order int64, key string) int {
 	return cmp.Or(cmp.Compare(c.order, order), cmp.Compare(c.key, key))
 }
 
-// includes says whether c says at least as much as o.
+// includes reports whether c covers everything that o covers.
 func (c claim) includes(o claim) bool {
 	return c.method == o.method && c.compare(o.order, o.key) >= 0 && !c.upTo.Before(o.upTo) && !c.heard.Before(o.heard)
 }
 
-// general returns what a progress says of all methods, as a claim for one.
+// general returns the slot-wide time of a progress, which applies to all methods, as a claim for one method.
 func (p *progress) general(method uint32) claim {
 	c := claim{method: method, order: wholeList, upTo: p.upTo, heard: p.heard}
-	if c.heard.IsZero() { // an earlier release has noted it
+	if c.heard.IsZero() { // written by an earlier release
 		c.heard = p.upTo
 	}
 	return c
 }
 
-// add adds a claim if it says something new.
+// add adds a claim, unless the progress already covers it.
 func (p *progress) add(c claim) {
 	if !c.upTo.IsZero() && !p.general(c.method).includes(c) && !slices.ContainsFunc(p.claims, func(o claim) bool { return o.includes(c) }) {
 		p.claims = append(slices.DeleteFunc(slices.Clone(p.claims), c.includes), c)
 	}
 }
 
-// commitAllowance is the time that a progress allows a reminder from its Set to its commit. A reminder that takes longer is
-// protected otherwise: see confirm.go and newcomers.go.
+// commitAllowance is how long a progress assumes that a reminder may take from its Set to its commit. A reminder that takes
+// longer is protected by other means: see confirm.go and newcomers.go.
 const commitAllowance = 10 * time.Second
 
-// knows says whether a silo knows a reminder, if it has heard of all commits up to a time.
+// knows reports whether a silo that has seen all commits up to the time heard knows the reminder of e.
 func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > commitAllowance }
 
-// covered returns up to when the ticks of a reminder were delivered, if the progress has no exception for it. The general
-// time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it in
-// the list. If nothing counts, no tick was delivered, and the result is when the reminder was set.
+// covered returns the time up to which the ticks of a reminder were delivered, if the progress has no exception for it. The
+// general time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it
+// in the list. If nothing counts, no tick was delivered, and the result is the time at which the reminder was set.
 func (p *progress) covered(e *entry) time.Time {
 	after := e.Set
 	if e.unconfirmed {
@@ -83,28 +84,29 @@ func (p *progress) covered(e *entry) time.Time {
 	return after
 }
 
-// implies says that the progress needs no exception for a reminder whose ticks were delivered up to after, and whose next
+// implies reports whether the progress needs no exception for a reminder whose ticks were delivered up to after, and whose next
 // tick is at due. That tick must also be after upTo, because earlier releases apply upTo to all reminders.
 func (p *progress) implies(e *entry, after, due time.Time) bool {
 	covered := p.covered(e)
 	return !after.After(covered) && (due.IsZero() || due.After(later(covered, p.upTo)))
 }
 
-// claimed returns the progress of the slot's reminders that are not in memory. Its time is the earliest in o.reach, and not
-// after now. Each part of the reach that goes further becomes a claim. While the slot is partial, or a list is in its first
-// round, the reach proves nothing for the whole slot. The claims are then added to the progress with which the slot began.
-func (o *slot) claimed(now time.Time) progress {
-	heard := earlier(o.current, now)
+// baseProgress returns the progress of the slot's reminders that are not in memory. Its time is the earliest in the slot's
+// coverage, capped at now. Each part of the coverage that goes further becomes a claim. While the slot is partial, or a list is
+// in its first round, the coverage proves nothing for the whole slot. The claims are then added to the progress with which the
+// slot began.
+func (sl *slot) baseProgress(now time.Time) progress {
+	heard := earlier(sl.knownUpTo, now)
 	p := progress{upTo: now, heard: heard}
-	for _, c := range o.reach {
+	for _, c := range sl.coverage {
 		p.upTo = earlier(p.upTo, c.upTo)
 	}
 
-	if o.partial || p.upTo.IsZero() {
-		p = progress{upTo: o.upTo, heard: o.heard, claims: o.claims}
+	if sl.partial || p.upTo.IsZero() {
+		p = progress{upTo: sl.upTo, heard: sl.heard, claims: sl.claims}
 	}
 
-	for _, c := range o.reach {
+	for _, c := range sl.coverage {
 		c.upTo = earlier(c.upTo, now)
 		c.heard = heard
 		p.add(c)
@@ -113,35 +115,35 @@ func (o *slot) claimed(now time.Time) progress {
 	return p
 }
 
-// startCatchUp catches up with the ledger in the background, and then advances the time heard, up to which this silo knows
-// all commits. A progress covers a reminder only once heard is commitAllowance after its Set, and until then the reminder
-// cannot leave memory. So startCatchUp acts only while the youngest reminder that has ticked is not covered.
+// startCatchUp catches up with the ledger in the background, and then advances knownUpTo, the time up to which this silo knows
+// all commits. A progress covers a reminder only once that time is commitAllowance after the reminder's Set, and until then the
+// reminder cannot leave memory. So startCatchUp acts only while the youngest reminder that has ticked is not covered.
 func (s *Service) startCatchUp() {
 	s.mu.Lock()
-	waits := !s.youngest.IsZero() && s.horizon.heard.Sub(s.youngest) <= commitAllowance
+	isNeeded := !s.youngest.IsZero() && s.horizon.knownUpTo.Sub(s.youngest) <= commitAllowance
 	s.mu.Unlock()
 
-	if !waits || !s.catchingUp.CompareAndSwap(false, true) {
+	if !isNeeded || !s.catchingUp.CompareAndSwap(false, true) {
 		return
 	}
 
 	s.running.Go(func() {
 		defer s.catchingUp.Store(false)
 
-		ctx, cancel := context.WithTimeout(s.life, latest)
+		ctx, cancel := context.WithTimeout(s.lifetime, maxBackoff)
 		defer cancel()
 
 		if now := time.Now(); s.catchUp(ctx) == nil {
 			faults.Pause("reminders/caught-up-with-ledger")
-			s.news.heard.Store(&now)
+			s.changes.knownUpTo.Store(&now)
 		}
 	})
 }
 
-// catchUp returns when the news include all that was committed before the call. A leader with an old format tells no
-// position, and catchUp then does not wait.
+// catchUp returns once the service has been notified of everything that was committed before the call. A leader with an old
+// format reports no position, and catchUp then does not wait.
 func (s *Service) catchUp(ctx context.Context) error {
-	if r, is := s.source.(*remote); is {
+	if r, ok := s.source.(*remote); ok {
 		return r.catchUp(ctx)
 	}
 

@@ -9,19 +9,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A block may commit any time after it has set a reminder that recurs. By then, silos that have never heard of the reminder
-// may have moved the slot's progress past its first ticks. So the block stores the reminder as unconfirmed, and a progress
-// says nothing about such a reminder, except by an exception. Its first tick stands for all that were due so far. After that
-// tick, this file rewrites the reminder as confirmed. The service's loop calls confirm twice a second.
+// A transaction may commit any time after it has set a recurring reminder. By then, silos that have never seen the reminder may
+// have moved the slot's progress past its first ticks. So the transaction stores the reminder as unconfirmed, and a progress
+// covers such a reminder only through an exception. Its first tick represents all ticks that were due so far. After that tick,
+// this file rewrites the reminder as confirmed. The service's loop calls confirm twice a second.
 
-// isUnconfirmed reads the flag. A reminder has no arguments, so its Args serve as the flag.
+// isUnconfirmed reports whether r is flagged as unconfirmed. A reminder has no arguments, so its Args serve as the flag.
 func isUnconfirmed(r wire.Reminder) bool { return !r.Post && len(r.Args) > 0 }
 
-// confirm starts a goroutine that confirms the reminders which have ticked, unless one runs. Their entries stay unconfirmed
-// until the news bring the new record, because the source may lag.
+// confirm starts a goroutine that confirms the reminders which have ticked, unless one is already running. Their entries stay
+// unconfirmed until a change notification brings the new record, because the source may lag.
 func (s *Service) confirm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,21 +44,21 @@ func (s *Service) confirm() {
 
 		for _, grains := range byLedger {
 			faults.Pause("reminders/ticked-before-confirmation")
-			// After an error the rest follows at the next flush. Notes and reads tell of a ledger that fails.
+			// After an error, the rest is confirmed at the next flush. Progress writes and reads already report a failing ledger.
 			_ = s.confirmIn(slices.Collect(maps.Keys(grains)), grains)
 		}
 	})
 }
 
 // confirmIn confirms the entries of some grains of one ledger. It halves a batch that is too large, or in which a record has
-// changed. A grain whose record keeps changing is left until its next tick, which enters it in toConfirm again.
+// changed. A grain whose record keeps changing is left until its next tick, which adds it to toConfirm again.
 func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error {
 	err := wire.ErrTooLarge
 	if len(batch) <= slotsPerWrite {
 		err = s.writeConfirmed(batch, ticked)
 	}
 
-	if err != nil && !errors.Is(err, host.ErrStale) && !errors.Is(err, wire.ErrTooLarge) {
+	if err != nil && !errors.Is(err, txnhost.ErrStale) && !errors.Is(err, wire.ErrTooLarge) {
 		return err
 	}
 
@@ -83,7 +83,7 @@ func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error 
 
 // writeConfirmed changes the records of a batch in one write.
 func (s *Service) writeConfirmed(batch []wire.ID, ticked map[wire.ID][]*entry) error {
-	ctx, cancel := context.WithTimeout(s.life, latest)
+	ctx, cancel := context.WithTimeout(s.lifetime, maxBackoff)
 	defer cancel()
 
 	if id := batch[0]; len(batch) == 1 {
@@ -132,8 +132,8 @@ func markConfirmed(all wire.Reminders, ticked []*entry) (changed bool) {
 	return changed
 }
 
-// learnConfirmed compares an entry with the stored reminders of its grain. s.mu is held.
-func (s *Service) learnConfirmed(e *entry, stored wire.Reminders) {
+// updateConfirmed clears the entry's unconfirmed flag, unless the grain's stored reminders still have it. s.mu is held.
+func (s *Service) updateConfirmed(e *entry, stored wire.Reminders) {
 	if e.unconfirmed && !slices.ContainsFunc(stored, func(r wire.Reminder) bool { return r.ID == e.ID && isUnconfirmed(r) }) {
 		e.unconfirmed = false
 		delete(s.toConfirm, e)

@@ -18,8 +18,8 @@ import (
 // metrics. The service's loop calls startCounting twice a second. The count runs on a goroutine of its own, and only while
 // there may be such calls. It reads the ledger's lists (lists.go), and not the grains' records.
 
-// A count is followed by a pause of countPause, or of countPauseFactor times as long as it has taken.
-const countPause, countPauseFactor = 10 * time.Second, 20
+// The delay after a count is countInterval, or countIntervalFactor times the duration of the count if that is longer.
+const countInterval, countIntervalFactor = 10 * time.Second, 20
 
 // sleepingCalls is the state of the counting goroutine, and its last result.
 type sleepingCalls struct {
@@ -27,8 +27,8 @@ type sleepingCalls struct {
 	calls   atomic.Int64
 }
 
-// startCounting starts the goroutine if a call was postponed, or if a list of calls waits for room in memory. The goroutine
-// counts again and again, until it finds no such call or the service stops.
+// startCounting starts the goroutine if a call was postponed, or if a list of calls waits for capacity. The goroutine counts
+// repeatedly, until it finds no such call or the service stops.
 func (s *Service) startCounting() {
 	wanted := s.horizon.postponed
 	for _, c := range s.horizon.cursors {
@@ -44,15 +44,15 @@ func (s *Service) startCounting() {
 		defer s.sleepingCalls.running.Store(false)
 
 		for {
-			began := time.Now()
+			start := time.Now()
 			n, err := s.countSleeping()
 			if err != nil {
 				n = max(n, s.sleepingCalls.calls.Load())
 			}
 
 			s.sleepingCalls.calls.Store(n)
-			pause := min(max(countPause, countPauseFactor*time.Since(began)), longestPause)
-			if !backoff.Sleep(s.life, pause) || n == 0 && err == nil {
+			delay := min(max(countInterval, countIntervalFactor*time.Since(start)), maxRetryDelay)
+			if !backoff.Sleep(s.lifetime, delay) || n == 0 && err == nil {
 				return
 			}
 		}
@@ -60,18 +60,18 @@ func (s *Service) startCounting() {
 }
 
 // countSleeping counts in all ledgers that have reminders. If one fails, it returns the sum of the others with the error.
-func (s *Service) countSleeping() (sum int64, failed error) {
+func (s *Service) countSleeping() (sum int64, errs error) {
 	for _, ledger := range s.ledgersWithReminders() {
 		n, err := s.countIn(ledger)
 		sum = sum + n
-		failed = errors.Join(failed, err)
+		errs = errors.Join(errs, err)
 	}
 
-	if r, ok := s.source.(*remote); ok && r.lacksLedger() { // Holds is false for the grains of a lost ledger, so their calls were not counted
+	if r, ok := s.source.(*remote); ok && r.hasLostLedger() { // Holds is false for the grains of a lost ledger, so their calls were not counted
 		return sum, errLost
 	}
 
-	return sum, failed
+	return sum, errs
 }
 
 func (s *Service) countIn(ledger int) (n int64, _ error) {
@@ -89,14 +89,14 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 			q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{l.List}, Order: math.MinInt64, Size: pageSize}
 
 			// Lists of ticks are skipped.
-			for more := hasCalls(l.List); more && s.life.Err() == nil; {
+			for more := hasCalls(l.List); more && s.lifetime.Err() == nil; {
 				page, err := s.listIn(ledger, q)
 				if err != nil {
 					return n, err
 				}
 
 				for _, listed := range page.States {
-					if strings.HasPrefix(l.List, delayList) && listed.Order > time.Now().Unix() { // it is not pending before it is due
+					if strings.HasPrefix(l.List, delayList) && listed.Order > time.Now().Unix() { // a delayed call is not pending before it is due
 						page.More = false
 						break
 					}
@@ -120,7 +120,7 @@ func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error
 		return s.Ledger.List(q)
 	}
 
-	ctx, cancel := context.WithTimeout(s.life, readTimeout)
+	ctx, cancel := context.WithTimeout(s.lifetime, readTimeout)
 	defer cancel()
 
 	reply, err := s.Blocks.Read(ctx, ledger, link.ReadRequest{List: q.Append(nil)})
@@ -133,7 +133,7 @@ func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error
 
 // sleepingAt returns how many calls of a mark this silo has to make, and does not have in memory.
 func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) int64 {
-	if _, here := s.Holds(grain); !here {
+	if _, isLocal := s.Holds(grain); !isLocal {
 		return 0
 	}
 
@@ -141,7 +141,7 @@ func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) i
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, e := range s.held[grain] {
+	for _, e := range s.byKeeper[grain] {
 		// a call that was postponed in memory keeps its old mark
 		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) {
 			n--

@@ -124,7 +124,7 @@ func TestWorkForWhatIsDroppedIsKept(t *testing.T) {
 			require.LessOrEqual(t, log.count("this build lacks a method"), 3*2, "once for each silo and method")
 			require.Positive(t, log.count("this build lacks a method"))
 			require.LessOrEqual(t, log.count("waits for a silo"), 3)
-			require.LessOrEqual(t, log.count("no grain takes"), 3)
+			require.LessOrEqual(t, log.count("no grain accepts"), 3)
 		})
 
 		c := graintest.StartWith(log, graintest.Config{Silos: 3, Grains: build(called, true, false), Streams: stream.NewMemory()})

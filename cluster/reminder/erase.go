@@ -8,23 +8,23 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The progress of a slot has the keys of grains, in its exceptions and claims. This file removes those keys when an
+// The progress of a slot contains the keys of grains, in its exceptions and claims. This file removes those keys when an
 // administrator erases the grains. cluster/silo/internal/operations calls it.
 
-// Erase removes the keys of grains, whose reminders were deleted, from the progress of all slots. The holder of a slot does
-// that too with its next note, but it writes none for a slot that has come to it without a reminder.
-func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
-	backoff.Sleep(ctx, 2*flushEvery) // for notes that are under way
+// Erase removes the keys of grains whose reminders were deleted from the progress of all slots. The holder of a slot does the
+// same with its next progress write, but it makes no such write for a slot that had no reminders when it arrived.
+func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
+	backoff.Sleep(ctx, 2*flushEvery) // wait for progress writes that are in flight
 	if err := d.CatchUp(ctx); err != nil {
 		return err
 	}
 
 	for _, key := range Naming(d.Ledger, grains) {
 		err := d.Change(ctx, []commit.StateKey{key}, func(values [][]byte) error {
-			values[0], _ = without(commit.Write{Key: key, Value: values[0]}, grains)
+			values[0], _ = withoutGrains(commit.Write{Key: key, Value: values[0]}, grains)
 			return nil
 		})
 		if err != nil {
@@ -35,10 +35,10 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 	return nil
 }
 
-// Naming returns the keys of the records of progress that mention one of the grains.
+// Naming returns the keys of the progress records that mention one of the grains.
 func Naming(l *commit.Ledger, grains []wire.ID) (keys []commit.StateKey) {
 	l.Records(func(w commit.Write) {
-		if _, named := without(w, grains); named {
+		if _, mentioned := withoutGrains(w, grains); mentioned {
 			keys = append(keys, w.Key)
 		}
 	})
@@ -46,9 +46,9 @@ func Naming(l *commit.Ledger, grains []wire.ID) (keys []commit.StateKey) {
 	return keys
 }
 
-// without returns the value of a record without the keys of grains, and says whether it had any. Only a progress can have
+// withoutGrains returns the value of a record without the keys of grains, and reports whether it had any. Only a progress can have
 // them.
-func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
+func withoutGrains(record commit.Write, grains []wire.ID) (value []byte, found bool) {
 	if record.Key.State != progressState {
 		return record.Value, false
 	}
@@ -58,7 +58,7 @@ func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 	for n := range p.after {
 		if isErased(n.key) {
 			delete(p.after, n)
-			named = true
+			found = true
 		}
 	}
 
@@ -67,11 +67,11 @@ func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 		// but none is lost.
 		if key, ok := strings.CutSuffix(c.key, "\x00"); ok && isErased(key) {
 			p.claims[i].key = ""
-			named = true
+			found = true
 		}
 	}
 
-	if err != nil || !named {
+	if err != nil || !found {
 		return record.Value, false
 	}
 

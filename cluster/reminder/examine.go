@@ -9,33 +9,33 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// problem is why work is not delivered, and what an administrator can do.
-type problem struct{ what, next string }
+// problem describes why work is not delivered. next is what an administrator can do about it.
+type problem struct{ description, next string }
 
 var (
-	methodFails  = &problem{"the method fails, and is tried again", "Fix the cause. After its last try the work becomes a dead letter"}
-	runFails     = &problem{"runs cannot go on, and are tried again", "Run siloctl sagas --stuck"}
-	notTaken     = &problem{"no grain takes the call", "Check that a silo with this method is up, and is not overloaded"}
+	methodFails  = &problem{"the method fails, and is being retried", "Fix the cause. After its last attempt the work becomes a dead letter"}
+	runFails     = &problem{"runs cannot continue, and are being retried", "Run siloctl sagas --stuck"}
+	notTaken     = &problem{"no grain accepts the call", "Check that a silo with this method is up, and is not overloaded"}
 	notActivated = &problem{"the grain fails to activate, and its ticks wait", "Fix its OnActivate, or the provider of its state"}
 	ticksSkipped = &problem{
-		"the method fails, and its ticks are skipped because there is no room for more dead letters",
+		"the method fails, and its ticks are skipped because the limit of dead letters is reached",
 		"Fix the cause, and retry or drop letters with siloctl dead-letters",
 	}
 	noMethod   = &problem{"this build lacks the method, and its work waits", "Restore the method, or finish the upgrade"}
 	noSchedule = &problem{"this silo cannot read the schedule, and its ticks wait", "Give the silo the schedule's time zone, or set another schedule"}
 )
 
-// failure is why the last try of an entry has not succeeded.
+// failure is why the last attempt of an entry has not succeeded.
 type failure struct {
 	*problem
 	err   error
-	since time.Time // of the first in a row
+	since time.Time // the time of the first of the consecutive failures
 }
 
-// fails notes a failure. s.mu is held.
-func (e *entry) fails(p *problem, err error) {
-	f, before := e.queue.failing[e]
-	if !before {
+// recordFailure records why the entry has failed. s.mu is held.
+func (e *entry) recordFailure(p *problem, err error) {
+	f, wasFailing := e.queue.failing[e]
+	if !wasFailing {
 		f.since = time.Now()
 	}
 	if p == methodFails && e.isSaga() {
@@ -47,22 +47,27 @@ func (e *entry) fails(p *problem, err error) {
 	e.queue.failing[e] = f
 }
 
-// recovers forgets the entry's failure. s.mu is held.
-func (e *entry) recovers() { delete(e.queue.failing, e) }
+// clearFailure forgets the entry's failure. s.mu is held.
+func (e *entry) clearFailure() { delete(e.queue.failing, e) }
 
-// Examine reports the work that fails on this silo. It costs a look at each such reminder.
+// Examine reports health warnings for the work that fails on this silo. Its cost is linear in the number of failing entries.
 func (s *Service) Examine(f *wire.Findings) {
-	if r, is := s.source.(*remote); is {
+	if r, ok := s.source.(*remote); ok {
 		r.examine(f)
 	}
 
 	const majority = "Check that a majority of the silos is up"
-	s.noting.Report(f, wire.Trouble{Area: wire.AreaReminder, Name: "progress", What: "delivered ticks cannot be noted, and may come again", Next: majority})
+	s.progressFailures.Report(f, wire.Trouble{
+		Area: wire.AreaReminder,
+		Name: "progress",
+		What: "delivered ticks cannot be recorded, and may be repeated",
+		Next: majority,
+	})
 
-	s.sweeping.Report(f, wire.Trouble{
+	s.sweepFailures.Report(f, wire.Trouble{
 		Area: wire.AreaDurableCall,
 		Name: "progress",
-		What: "finished calls and ticks cannot be removed, and may come again",
+		What: "finished calls and ticks cannot be removed, and may be repeated",
 		Next: majority,
 	})
 
@@ -76,12 +81,12 @@ func (s *Service) Examine(f *wire.Findings) {
 		})
 	}
 
-	for of, q := range s.queues {
+	for key, q := range s.queues {
 		area := wire.AreaReminder
 		source := wire.FromTick
-		name := of.kind + "." + q.name
+		name := key.kind + "." + q.name
 
-		if of.post {
+		if key.post {
 			area = wire.AreaDurableCall
 			source = wire.FromCall
 		}
@@ -91,7 +96,7 @@ func (s *Service) Examine(f *wire.Findings) {
 		f.Figure("martinelli_background_running", "Ticks and durable calls that this silo has under way.",
 			float64(q.calls+q.slow), "source", source, "name", name)
 
-		if saga, is := strings.CutPrefix(of.kind, txn.SagaPrefix); is {
+		if saga, ok := strings.CutPrefix(key.kind, txn.SagaPrefix); ok {
 			area = wire.AreaSaga
 			name = saga
 		}
@@ -100,7 +105,7 @@ func (s *Service) Examine(f *wire.Findings) {
 	}
 }
 
-// examine reports one trouble for each problem, with the entry that has failed for longest.
+// examine reports one health warning for each problem, with the entry that has been failing longest.
 func (q *queue) examine(f *wire.Findings, area, name string) {
 	oldest := map[*problem]*entry{}
 	counts := map[*problem]int{}
@@ -113,19 +118,19 @@ func (q *queue) examine(f *wire.Findings, area, name string) {
 
 	for p, e := range oldest {
 		failed := q.failing[e]
-		t := wire.Trouble{Area: area, Name: name, What: p.what, Next: p.next, Cause: e.to().String(), Count: counts[p], Since: failed.since}
+		warning := wire.Trouble{Area: area, Name: name, What: p.description, Next: p.next, Cause: e.receiver().String(), Count: counts[p], Since: failed.since}
 		if failed.err != nil {
-			t.Cause += ": " + fmt.Sprint(failed.err)
+			warning.Cause += ": " + fmt.Sprint(failed.err)
 		}
 
-		f.Trouble(t)
+		f.Trouble(warning)
 	}
 }
 
-// Failure is how a tick or a durable call has failed since this silo took it over.
+// Failure describes how a tick or a durable call has failed since this silo took it over.
 type Failure struct {
 	ID uint64 // as in wire.Reminder
-	// Attempts counts those that have reached the method. What is as in wire.Trouble.
+	// Attempts counts the attempts that have reached the method. What describes the problem, as in wire.Trouble.
 	Attempts int64
 	What     string
 	Err      error     // it may be nil
@@ -137,13 +142,13 @@ func (s *Service) Failures(grain wire.ID) (all []Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, e := range s.held[grain] {
+	for _, e := range s.byKeeper[grain] {
 		failed, isFailing := e.queue.failing[e]
 		if !isFailing {
 			continue
 		}
 
-		f := Failure{ID: e.ID, Attempts: e.try, What: failed.what, Err: failed.err}
+		f := Failure{ID: e.ID, Attempts: e.failedAttempts, What: failed.description, Err: failed.err}
 		if !e.busy {
 			f.Next = e.next
 		}

@@ -11,47 +11,47 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file decides which single ticks and durable calls are in memory. It runs on the service's loop. A single tick stays in
-// the ledger ("sleeps") until it is nearly due. A cursor reads each of the ledger's lists up to the horizon, a minute ahead. Work
-// that is written behind a cursor is within the horizon, and is loaded as news. The progress of a slot says nothing about a single
-// tick, so none counts as delivered while it sleeps. A durable call is treated like a tick that is due: it sleeps while its list
-// has no room in memory. round.go reads the lists of reminders that recur.
+// This file decides which single ticks and durable calls are in memory. It runs on the service's loop. A single tick stays in the
+// ledger ("sleeps") until it is nearly due. A cursor reads each of the ledger's lists up to the horizon, a minute ahead. Work
+// that is written behind a cursor is within the horizon, and is loaded on its change notification. The progress of a slot does
+// not cover single ticks, so none counts as delivered while it sleeps. A durable call is treated like a tick that is due: it
+// sleeps while its list has no capacity in memory. round.go reads the lists of recurring reminders.
 
 const (
-	// ahead is how many seconds the horizon is from now. A tick is fetched at least half of that before it is due.
-	ahead    = 60
-	pageSize = 256
+	// lookahead is how many seconds the horizon is ahead of now. A tick is fetched at least half that time before it is due.
+	lookahead = 60
+	pageSize  = 256
 )
 
-// mostFetched is about how many ticks or calls of a list wait in memory for their first try. So a million may be due at once.
-// Tests lower it.
-var mostFetched = 2 * atOnce
+// mostFetched is the capacity of a list: about how many of its ticks or calls may wait in memory for their first attempt. Thanks
+// to this limit, a million may be due at once. Tests lower it.
+var mostFetched = 2 * maxCalls
 
-// horizon is used by the service's loop alone. Its times are seconds of Unix.
+// horizon tracks how far ahead work is loaded. Only the service's loop uses it. Its integer times are Unix seconds.
 type horizon struct {
-	at       int64                 // never goes back, even if the clock does
-	first    int64                 // no tick sleeps that is due sooner, except behind a cursor that has paused
-	cursors  map[[2]string]*cursor // by kind and list
-	heard    time.Time             // the loop has taken in the news of all commits before this time
-	advanced bool                  // heard or a round has advanced, and completeSlots has not told the slots yet
+	at        int64                 // never goes back, even if the clock does
+	first     int64                 // no sleeping tick is due before this, except in the list of a paused cursor
+	cursors   map[[2]string]*cursor // by kind and list
+	knownUpTo time.Time             // the loop has processed the notifications of all commits before this time
+	advanced  bool                  // knownUpTo or a round has advanced, and completeSlots has not updated the slots yet
 
 	postponed bool // a postponed call was seen since the last count began: see count.go
 }
 
-// cursor is how far a list was read since the membership has changed.
+// cursor records how far a list has been read since the last membership change.
 type cursor struct {
 	commit.ListQuery
-	paused bool   // it waits for room in memory
-	round  *round // of a list of reminders that recur, if they may sleep
+	paused bool   // waiting for capacity in memory
+	round  *round // set for a list of recurring reminders, if they may sleep
 
 	// Service.mu guards these. Loads are sums of weights.
-	waiting   int // the load of the entries that it has fetched, and that have had no call
+	waiting   int // the load of the fetched entries that have not had their first attempt
 	stuck     map[*entry]struct{}
 	stuckLoad int
 }
 
-// cursorOf returns the cursor of a list, and makes it if there is none. A list that did not exist at the last rewind has
-// only reminders that come as news, so it needs no first round.
+// cursorOf returns the cursor of a list, and creates it if there is none. The reminders of a list that did not exist at the last
+// rewind all arrive through change notifications, so that list needs no first round.
 func (s *Service) cursorOf(kind, list string) *cursor {
 	name := [2]string{kind, list}
 	c := s.horizon.cursors[name]
@@ -69,16 +69,17 @@ func (s *Service) cursorOf(kind, list string) *cursor {
 	return c
 }
 
-// limit returns the last second that is fetched of a list. Calls are not fetched ahead, or they could not be postponed for less.
+// limit returns the last second of a list that is fetched. Calls are not fetched ahead of time, because they could then not be
+// postponed by less than the lookahead.
 func (h *horizon) limit(list string) int64 {
 	if hasCalls(list) {
-		return h.at - ahead
+		return h.at - lookahead
 	}
 	return h.at
 }
 
-// beyond says whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
-// The loop fetches ahead/2 before h.first (untilFetch). For a call, h.first is later by that much, so the call is fetched
+// beyond reports whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
+// The loop fetches lookahead/2 before h.first (untilFetch). For a call, h.first is later by that much, so the call is fetched
 // when it is due.
 func (h *horizon) beyond(list string, order int64) bool {
 	limit := h.limit(list)
@@ -90,7 +91,7 @@ func (h *horizon) beyond(list string, order int64) bool {
 	return order > limit
 }
 
-// sleeps says whether a single tick, a delayed call or a postponed call is left in the ledger.
+// sleeps reports whether a single tick, a delayed call or a postponed call is left in the ledger.
 func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 	if r.Schedule.At.IsZero() && r.Schedule.In == 0 {
 		return false
@@ -99,14 +100,14 @@ func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 	return !strings.HasPrefix(m.List, roundList) && s.maySleep(grain.Kind(), m.List) && s.horizon.beyond(m.List, m.Order)
 }
 
-// admits says whether a new entry comes into memory now. A durable call must not overtake the calls that wait for room. So
-// if its list is full, admits pauses the cursor and moves it back to that call, to fetch it later. by is the cursor that
-// asks, or nil. s.mu is held.
-func (s *Service) admits(e *entry, by *cursor) bool {
+// admits reports whether a new entry is loaded into memory now. A durable call must not overtake the calls that wait for
+// capacity. So if its list is full, admits pauses the cursor and moves it back to that call, to fetch it later. fetcher is the
+// cursor that found the entry, or nil. s.mu is held.
+func (s *Service) admits(e *entry, fetcher *cursor) bool {
 	c := e.list
-	// Only a durable call whose list may sleep can be refused. One whose tries the progress counts comes in, so that the
-	// count is kept. So does one that its own cursor brings, because advance has checked the room.
-	if _, tried := e.slot.tries[e.name()]; tried || !e.Post || c == nil || c == by || !c.paused && c.load() < mostFetched {
+	// Only a durable call whose list may sleep can be refused. A call whose attempts the progress counts is admitted, so that the
+	// count is kept. So is a call that its own cursor fetches, because advance has checked the capacity.
+	if _, hasAttempts := e.slot.tries[e.name()]; hasAttempts || !e.Post || c == nil || c == fetcher || !c.paused && c.load() < mostFetched {
 		return true
 	}
 
@@ -118,19 +119,20 @@ func (s *Service) admits(e *entry, by *cursor) bool {
 	return false
 }
 
-// weight is how much room an entry takes: one, and one more for each 4 KiB of arguments.
+// weight is how much capacity an entry takes: one, and one more for each 4 KiB of arguments.
 func (e *entry) weight() int { return 1 + len(e.Args)>>12 }
 
-// count takes room for a new entry, if it is a call or its own cursor has fetched it. s.mu is held.
-func (e *entry) count(by *cursor) {
-	e.fetched = e.list != nil && e.heapIndex >= 0 && (e.Post || e.list == by)
+// reserveCapacity counts a new entry against the capacity of its list, if it is a call or its own cursor has fetched it. s.mu is
+// held.
+func (e *entry) reserveCapacity(fetcher *cursor) {
+	e.fetched = e.list != nil && e.heapIndex >= 0 && (e.Post || e.list == fetcher)
 	if e.fetched {
 		e.list.waiting += e.weight()
 	}
 }
 
-// unfetch gives back the room of an entry. s.mu is held.
-func (e *entry) unfetch() {
+// releaseCapacity stops counting an entry against the capacity of its list. s.mu is held.
+func (e *entry) releaseCapacity() {
 	c := e.list
 	if c == nil {
 		return
@@ -147,15 +149,15 @@ func (e *entry) unfetch() {
 	}
 }
 
-// load is the room that the list's entries take. Stuck calls have room of their own, so only their surplus counts, which is
-// about to be postponed. s.mu is held.
+// load is the capacity that the list's entries use. Stuck calls have a capacity of their own, so only their excess counts, which
+// is about to be postponed. s.mu is held.
 func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-mostFetched) }
 
 func (s *Service) loadOf(c *cursor) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if c.round != nil { // what is unconfirmed cannot leave memory
+	if c.round != nil { // unconfirmed reminders cannot leave memory
 		return c.load() + max(0, len(s.toConfirm)-mostFetched)
 	}
 
@@ -164,7 +166,7 @@ func (s *Service) loadOf(c *cursor) int {
 
 func (s *Service) mayResume(c *cursor) bool { return s.loadOf(c) <= mostFetched/2 }
 
-// untilFetch returns for how long fetch has nothing to do, unless there is news.
+// untilFetch returns for how long fetch has nothing to do, unless a change is reported.
 func (s *Service) untilFetch() time.Duration {
 	for _, c := range s.horizon.cursors {
 		if c.round == nil && c.paused && s.mayResume(c) {
@@ -173,11 +175,11 @@ func (s *Service) untilFetch() time.Duration {
 	}
 
 	now := time.Now()
-	return time.Unix(min(s.horizon.first-ahead/2, now.Unix()+3600), 0).Sub(now)
+	return time.Unix(min(s.horizon.first-lookahead/2, now.Unix()+3600), 0).Sub(now)
 }
 
 // rewind moves all cursors back to the start, because this silo may serve other grains now. The ticks of those grains may be
-// overdue, and must not wait for room behind ticks that are not due yet. So the latter stop counting against the room.
+// overdue, and must not wait for capacity behind ticks that are not due yet. So the latter stop counting against the capacity.
 func (s *Service) rewind() {
 	now := time.Now()
 	for kind := range s.Kinds {
@@ -196,12 +198,12 @@ func (s *Service) rewind() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, o := range s.slots {
-		// The rounds begin anew, so what they have reached becomes the progress that the slot starts from.
-		if !o.partial {
-			o.progress = o.claimed(now)
-			o.partial = true
-			o.reach = nil
+	for _, sl := range s.slots {
+		// The rounds restart, so their coverage so far becomes the progress that the slot starts from.
+		if !sl.partial {
+			sl.progress = sl.baseProgress(now)
+			sl.partial = true
+			sl.coverage = nil
 		}
 	}
 
@@ -209,14 +211,14 @@ func (s *Service) rewind() {
 	for _, q := range s.queues {
 		for _, e := range q.entries {
 			if !e.Post && e.next.After(now) {
-				e.unfetch()
+				e.releaseCapacity()
 			}
 		}
 	}
 }
 
-// fetch reads on in the lists whose work may sleep, or with false in the others. It leaves out those that are read in
-// rounds.
+// fetch continues to read the lists whose work may sleep or, if sleeping is false, the other lists. It skips the lists that are
+// read in rounds.
 func (s *Service) fetch(sleeping bool) {
 	for kind := range s.Kinds {
 		for _, l := range s.listsOf(kind) {
@@ -227,8 +229,8 @@ func (s *Service) fetch(sleeping bool) {
 	}
 }
 
-// wakeUp fetches the ticks that the horizon has reached.
-func (s *Service) wakeUp() {
+// fetchSleeping fetches the ticks that the horizon has reached.
+func (s *Service) fetchSleeping() {
 	s.horizon.first = math.MaxInt64
 	for _, c := range s.horizon.cursors {
 		c.paused = c.paused && c.round != nil // advance pauses it again if need be; its list may be gone
@@ -236,7 +238,7 @@ func (s *Service) wakeUp() {
 	s.fetch(true)
 }
 
-// advance reads a list on: to the horizon if it may sleep, and else to its end.
+// advance continues to read a list: up to the horizon if its work may sleep, and otherwise to its end.
 func (s *Service) advance(c *cursor, sleeping bool) {
 	for more := true; more; {
 		c.paused = sleeping && s.loadOf(c) >= mostFetched
@@ -252,13 +254,13 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 			}
 
 			c.paused = sleeping && s.loadOf(c) >= mostFetched
-			if c.paused { // a grain may bring 1,024 calls
+			if c.paused { // one grain may add 1,024 calls
 				return
 			}
 
 			c.After(listed)
 			id := wire.NewID(c.Kind, listed.Key)
-			if _, here := s.Holds(id); here && !s.hasEntry(id, c.Lists[0], listed.Order) {
+			if _, isLocal := s.Holds(id); isLocal && !s.hasEntry(id, c.Lists[0], listed.Order) {
 				s.refresh(id, c)
 			}
 		}
@@ -266,12 +268,12 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 		more = page.More
 	}
 
-	c.Order, c.Key = s.horizon.limit(c.Lists[0])+1, "" // or the next read would pass all deleted rows again
+	c.Order, c.Key = s.horizon.limit(c.Lists[0])+1, "" // otherwise the next read would scan all deleted rows again
 }
 
-// hasEntry says whether all the work of a grain's mark is in memory. The news then keep it current.
+// hasEntry reports whether all the work of a grain's mark is in memory. Change notifications then keep it current.
 func (s *Service) hasEntry(grain wire.ID, list string, order int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.held[grain], func(e *entry) bool { return e.mark.Order == order && e.mark.List == list && !e.partly })
+	return slices.ContainsFunc(s.byKeeper[grain], func(e *entry) bool { return e.mark.Order == order && e.mark.List == list && !e.partlyLoaded })
 }

@@ -59,7 +59,7 @@ func unstarted(n int, when wire.Schedule) *Service {
 		create(l, remindersOf(wire.NewID("Till", fmt.Sprint(i))), record)
 	}
 
-	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} }, &ticking{Number: 1, Name: "Close"})
+	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} }, &tickMethod{Number: 1, Name: "Close"})
 	return newService(Config{
 		Ledger: l, Kinds: map[string]wire.Kind{"Till": kind}, Logger: slog.New(slog.DiscardHandler),
 		Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{Kind: "Till"}, true }, View: func() uint64 { return 1 },
@@ -70,25 +70,25 @@ func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := mostFetched + 3*pageSize
 		s := unstarted(n, wire.Schedule{In: time.Hour})
-		s.learn()
-		require.Zero(t, len(s.held))
+		s.syncEntries()
+		require.Zero(t, len(s.byKeeper))
 		require.Equal(t, time.Hour-30*time.Second, s.untilFetch())
 
 		time.Sleep(time.Hour)
 		for range 2 {
-			s.learn()
-			require.Equal(t, mostFetched, len(s.held))
+			s.syncEntries()
+			require.Equal(t, mostFetched, len(s.byKeeper))
 			require.Positive(t, s.untilFetch())
-			s.news.moved(nil)
+			s.changes.membershipChanged(nil)
 		}
 
-		s.learn()
-		for _, entries := range s.held {
-			entries[0].unfetch()
+		s.syncEntries()
+		for _, entries := range s.byKeeper {
+			entries[0].releaseCapacity()
 		}
 
-		s.learn()
-		require.Equal(t, n, len(s.held))
+		s.syncEntries()
+		require.Equal(t, n, len(s.byKeeper))
 	})
 }
 
@@ -96,9 +96,9 @@ func TestASlotThatIsSealedWhileItIsReadStaysPartial(t *testing.T) {
 	t.Parallel()
 	for _, read := range []int{1, 3} {
 		s := unstarted(2, wire.Schedule{Period: time.Second})
-		s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, len(s.held) < read }
-		s.learn()
-		require.Equal(t, read == 1, s.slots[slotKey{}].undelivered(time.Now()).upTo.IsZero())
+		s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, len(s.byKeeper) < read }
+		s.syncEntries()
+		require.Equal(t, read == 1, s.slots[slotKey{}].progressToStore(time.Now()).upTo.IsZero())
 	}
 }
 
@@ -110,19 +110,19 @@ func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
 	number := uint64(1)
 	s.View = func() uint64 { return number }
 	s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, false }
-	s.learn()
+	s.syncEntries()
 	s.Holds = func(wire.ID) (view.Grant, bool) {
 		number = 2
 		return view.Grant{}, true
 	}
 
-	s.noteChange(wire.NewID("Till", "0"))
-	s.learn()
-	require.Zero(t, s.slots[slotKey{}].undelivered(time.Now()).upTo)
+	s.reportChange(wire.NewID("Till", "0"))
+	s.syncEntries()
+	require.Zero(t, s.slots[slotKey{}].progressToStore(time.Now()).upTo)
 
-	s.learn()
-	require.Len(t, s.held, 2)
-	require.NotZero(t, s.slots[slotKey{}].undelivered(time.Now()).upTo)
+	s.syncEntries()
+	require.Len(t, s.byKeeper, 2)
+	require.NotZero(t, s.slots[slotKey{}].progressToStore(time.Now()).upTo)
 }
 
 func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
@@ -133,9 +133,9 @@ func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	last := name{"999", 1, 1}
 	before := progress{after: map[name]time.Time{last: time.Now()}, tries: map[name]tries{last: {count: 3}}}
 	create(s.Ledger, progressKey(at), before.append(nil))
-	s.learn()
-	require.Equal(t, before.tries, s.slots[at].undelivered(time.Now()).tries)
-	require.Equal(t, mostFetched+1, len(s.held))
+	s.syncEntries()
+	require.Equal(t, before.tries, s.slots[at].progressToStore(time.Now()).tries)
+	require.Equal(t, mostFetched+1, len(s.byKeeper))
 }
 
 func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
@@ -144,8 +144,8 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 		s := unstarted(1, wire.Schedule{Period: time.Second})
 		at := slotKey{kind: "Till"}
 		create(s.Ledger, progressKey(at), note.append(nil))
-		s.learn()
-		return s.slots[at], s.held[wire.NewID("Till", "0")][0]
+		s.syncEntries()
+		return s.slots[at], s.byKeeper[wire.NewID("Till", "0")][0]
 	}
 
 	synctest.Test(t, func(t *testing.T) {
@@ -153,8 +153,8 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 		o, e := successor(progress{upTo: sealed})
 		require.Equal(t, time.Second, time.Until(e.due), "the first tick is not lost")
 
-		e.after, e.due = e.due, e.plan.next(e.due)
-		_, e = successor(o.undelivered(sealed))
+		e.deliveredUpTo, e.due = e.due, e.plan.next(e.due)
+		_, e = successor(o.progressToStore(sealed))
 		require.Equal(t, 2*time.Second, time.Until(e.due), "nor is it repeated")
 	})
 }
@@ -163,15 +163,15 @@ func TestAPostponedCallKeepsItsTries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := unstarted(0, wire.Schedule{})
 		id := wire.NewID("Till", "a")
-		failed := &entry{Reminder: wire.Reminder{Method: 1, ID: 1, Post: true, Set: time.Now()}, try: 3, queue: &queue{}, heapIndex: -1}
+		failed := &entry{Reminder: wire.Reminder{Method: 1, ID: 1, Post: true, Set: time.Now()}, failedAttempts: 3, queue: &queue{}, heapIndex: -1}
 		failed.Schedule = s.delay(failed, time.Now())
 		create(s.Ledger, remindersOf(id), wire.ReminderCodec.Append(nil, wire.Reminders{failed.Reminder}))
-		s.learn()
-		require.Empty(t, s.held)
+		s.syncEntries()
+		require.Empty(t, s.byKeeper)
 		require.Equal(t, postponeStep, s.untilFetch())
 
 		time.Sleep(postponeStep)
-		s.learn()
-		require.EqualValues(t, 3, s.held[id][0].try)
+		s.syncEntries()
+		require.EqualValues(t, 3, s.byKeeper[id][0].failedAttempts)
 	})
 }

@@ -11,30 +11,30 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Work may be withdrawn while its try is on the way. So before the method runs, the host of the grain may ask Kept whether
-// the work is still stored. Kept gets a position from the ledger's leader, waits until this silo's replica has reached it,
-// and reads there. If reminders are not in ledger 0, it reads at their ledger's leader instead (remote.go).
+// Work may be withdrawn while its attempt is in flight. So before the method runs, the host of the grain may ask Kept whether the
+// work is still stored. Kept gets a position from the ledger's leader, waits until this silo's replica has reached it, and reads
+// there. If reminders are not in ledger 0, it reads at their ledger's leader instead (remote.go).
 
-// catchUpTime is how long a turn waits for this silo's replica of the ledger. Then it asks the leader for the record.
-// It waits loadTime for that, which is shorter than an election.
-const catchUpTime, loadTime = 3 * time.Millisecond, 100 * time.Millisecond
+// catchUpTimeout is how long a turn waits for this silo's replica of the ledger. Then it asks the leader for the record, and
+// waits loadTimeout for the answer, which is shorter than an election.
+const catchUpTimeout, loadTimeout = 3 * time.Millisecond, 100 * time.Millisecond
 
 func remindersOf(grain wire.ID) commit.StateKey {
 	return commit.StateKey{Grain: grain, State: wire.ReminderState}
 }
 
-// Kept says whether the work of a try is still stored: a reminder, a durable call, or the order to retry a dead letter. It
-// sees all changes that were answered before the call.
+// Kept reports whether the work of an attempt is still stored: a reminder, a durable call, or the order to retry a dead letter.
+// It sees all changes that were acknowledged before the call.
 func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
-	// wants is nil unless the try retries a dead letter. It then tests that letter's record, under key.
-	key, wants := deadletter.Wants(b)
-	if r, is := s.source.(*remote); is && wants == nil {
-		return r.keeps(ctx, b.Keeper, b.ID)
+	// isWanted is nil unless the attempt retries a dead letter. It then tests that letter's record, which is stored under key.
+	key, isWanted := deadletter.Wants(b)
+	if r, ok := s.source.(*remote); ok && isWanted == nil {
+		return r.isStored(ctx, b.Keeper, b.ID)
 	}
 
-	if wants == nil {
+	if isWanted == nil {
 		key = remindersOf(b.Keeper)
-		wants = func(value []byte) bool { return has(value, b.ID) }
+		isWanted = func(value []byte) bool { return hasReminder(value, b.ID) }
 	}
 
 	pos, err := s.leaderPosition(ctx)
@@ -42,15 +42,15 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 		return false, err
 	}
 
-	soon, cancel := context.WithTimeout(ctx, catchUpTime)
+	catchUpCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 
-	if pos == 0 || s.Applied(soon, pos) != nil { // the leader of an old format tells no position
-		// A load does not check that the leader still leads. So its answer counts only if it comes at once, and says yes.
-		quick, cancel := context.WithTimeout(ctx, loadTime)
+	if pos == 0 || s.Applied(catchUpCtx, pos) != nil { // a leader with an old format reports no position
+		// A load does not verify that the leader is still the leader. So its answer counts only if it is prompt and positive.
+		loadCtx, cancel := context.WithTimeout(ctx, loadTimeout)
 		defer cancel()
 
-		if _, value, err := s.Blocks.Load(quick, key); err == nil && wants(value) {
+		if _, value, err := s.Blocks.Load(loadCtx, key); err == nil && isWanted(value) {
 			return true, nil
 		}
 		if pos == 0 {
@@ -62,7 +62,7 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	}
 
 	_, value, err := s.Ledger.Load(key)
-	return err == nil && wants(value), err
+	return err == nil && isWanted(value), err
 }
 
 // load reads a record at the leader.
@@ -72,20 +72,20 @@ func (s *Service) load(ctx context.Context, key commit.StateKey) (commit.Attempt
 	return s.Blocks.Load(ctx, key)
 }
 
-// has says whether the encoded reminders of a grain have one of that ID. It decodes nothing else. Each reminder is a field 1
-// of the record, and its ID is its field 4.
-func has(value []byte, id uint64) (found bool) {
+// hasReminder reports whether the encoded reminders of a grain include one with that ID. It decodes nothing else. Each reminder
+// is a field 1 of the record, and its ID is its field 4.
+func hasReminder(value []byte, id uint64) (found bool) {
 	err := wire.EachField(value, func(f wire.Field) error {
 		if found || f.Number != 1 {
 			return nil
 		}
 
-		one, err := f.Bytes()
+		encoded, err := f.Bytes()
 		if err != nil {
 			return err
 		}
 
-		return wire.EachField(one, func(f wire.Field) error {
+		return wire.EachField(encoded, func(f wire.Field) error {
 			if f.Number == 4 {
 				n, _ := f.Uint()
 				found = n == id
@@ -94,5 +94,5 @@ func has(value []byte, id uint64) (found bool) {
 		})
 	})
 
-	return found || err != nil // what cannot be read is not gone
+	return found || err != nil // a record that cannot be decoded does not prove that the reminder is gone
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The ledger keeps ordered lists of the grains that have reminders, so that a silo finds due work without reading each
-// record. Each replica calls Marks with each record of reminders that it writes, and lists the grain under the marks that it
-// gets. horizon.go and round.go read the lists. Checkpoints have these lists, so a change requires a new version of the
+// The ledger keeps ordered lists of the grains that have reminders, so that a silo finds due work without reading each record.
+// Each replica calls Marks with each record of reminders that it writes, and lists the grain under the marks that it returns.
+// horizon.go and round.go read the lists. Checkpoints contain these lists, so a change requires a new version of the
 // commit.Lister.
 
 // unreadableList is the list of grains whose reminders cannot be read. Its work never sleeps.
@@ -26,7 +26,7 @@ const (
 	tickList  = "t" // single ticks, by the second in which they are due
 	callList  = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
 	delayList = "d" // delayed calls, likewise. The space follows too
-	roundList = "r" // reminders that recur: see orderOf. The brief has the schedule, and whether it is unconfirmed
+	roundList = "r" // recurring reminders: see orderOf. The brief holds the schedule and the unconfirmed flag
 )
 
 // hasCalls reports whether a list has durable calls, delayed or not.
@@ -34,31 +34,31 @@ func hasCalls(list string) bool {
 	return strings.HasPrefix(list, callList) || strings.HasPrefix(list, delayList)
 }
 
-// Marks returns the rows that a grain's encoded reminders have in the ledger's lists. Durable calls with the same method,
-// kind of receiver and second share one row, whose brief has their number.
+// Marks returns the rows that a grain's encoded reminders have in the ledger's lists. Durable calls with the same method, kind of
+// receiver and second share one row, whose brief holds their count.
 func Marks(record []byte) (marks []commit.Mark) {
-	var last wire.Reminder
-	var lastMark commit.Mark
+	var previous wire.Reminder
+	var previousMark commit.Mark
 	calls := map[commit.Mark]int{}
 	err := wire.EachField(record, func(f wire.Field) error {
 		if f.Number != 1 {
 			return nil
 		}
 
-		_, one := f.Raw()
+		_, encoded := f.Raw()
 
-		// A durable call is only counted. One like the call before it reuses that mark.
-		if r, err := skim(one, last.To); err != nil || r.Post {
-			if !last.Post || r.Method != last.Method || r.To != last.To || r.Name != last.Name || secondOf(r) != secondOf(last) {
-				last, lastMark = r, markOf(r)
+		// A durable call is only counted. If it resembles the previous call, it reuses that call's mark.
+		if r, err := skim(encoded, previous.To); err != nil || r.Post {
+			if !previous.Post || r.Method != previous.Method || r.To != previous.To || r.Name != previous.Name || secondOf(r) != secondOf(previous) {
+				previous, previousMark = r, markOf(r)
 			}
-			calls[lastMark]++
+			calls[previousMark]++
 			return err
 		}
 
-		// A reminder needs its whole schedule, so it is decoded as a record of one.
-		set, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, one))
-		for _, r := range set {
+		// A reminder needs its whole schedule, so it is decoded as a record with one reminder.
+		reminders, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, encoded))
+		for _, r := range reminders {
 			marks = append(marks, markOf(r))
 		}
 
@@ -79,18 +79,18 @@ func Marks(record []byte) (marks []commit.Mark) {
 	return slices.CompactFunc(marks, func(a, b commit.Mark) bool { return a.List == b.List && a.Order == b.Order })
 }
 
-// callsOf returns for how many durable calls a mark stands.
+// callsOf returns how many durable calls a mark represents.
 func callsOf(brief string) int {
-	n, _ := strconv.Atoi(brief) // it is empty for one
+	n, _ := strconv.Atoi(brief) // the brief is empty for a single call
 	return max(n, 1)
 }
 
-// skim decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in each
-// write. So skim allocates nothing if the receiver has the same kind as likely.
-func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
+// skim decodes only the fields that the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write.
+// So skim allocates nothing if the receiver has the same kind as likelyReceiver.
+func skim(encoded []byte, likelyReceiver wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
-	for off := 0; off < len(one) && err == nil; {
-		off, err = f.Read(one, off)
+	for off := 0; off < len(encoded) && err == nil; {
+		off, err = f.Read(encoded, off)
 		if err != nil {
 			break
 		}
@@ -99,7 +99,7 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 		switch n, body := f.Raw(); f.Number {
 		case 1:
 			r.Method = uint32(n)
-		case 2: // only whether it is that of a delayed call
+		case 2: // the name, which is needed only to recognize a delayed call
 			if bytes.Contains(body, []byte(wire.NameSeparator)) {
 				r.Name = wire.NameSeparator
 			}
@@ -110,8 +110,8 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 		case 11:
 			r.Post = n != 0
 		case 14:
-			r.To = likely
-			if string(body) != likely.Kind() {
+			r.To = likelyReceiver
+			if string(body) != likelyReceiver.Kind() {
 				r.To = wire.NewID(string(body), "")
 			}
 		}
@@ -126,7 +126,7 @@ func secondOf(r wire.Reminder) int64 { return later(r.Set, r.Schedule.At).Unix()
 // markOf returns the row of one reminder or durable call.
 func markOf(r wire.Reminder) commit.Mark {
 	method := strconv.FormatUint(uint64(r.Method), 10)
-	when := r.Schedule
+	schedule := r.Schedule
 	if r.IsDelayed() {
 		return commit.Mark{List: delayList + method + " " + r.To.Kind(), Order: secondOf(r)}
 	}
@@ -135,8 +135,8 @@ func markOf(r wire.Reminder) commit.Mark {
 	}
 
 	var p plan
-	if when.Cron == "" || strings.HasPrefix(when.Cron, "@every") { // a crontab depends on the silo's zones
-		p, _ = planOf(when, r.Set)
+	if schedule.Cron == "" || strings.HasPrefix(schedule.Cron, "@every") { // a crontab depends on the silo's zones
+		p, _ = planOf(schedule, r.Set)
 		if p == nil {
 			return commit.Mark{List: unreadableList}
 		}
@@ -146,17 +146,18 @@ func markOf(r wire.Reminder) commit.Mark {
 		return commit.Mark{List: tickList + method, Order: at.second()}
 	}
 
-	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: when.Cron, Period: when.Period}}})
-	return commit.Mark{List: roundList + method, Order: orderOf(p, when.Cron), Brief: string(brief)}
+	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Args: r.Args, Schedule: wire.Schedule{Cron: schedule.Cron, Period: schedule.Period}}})
+	return commit.Mark{List: roundList + method, Order: orderOf(p, schedule.Cron), Brief: string(brief)}
 }
 
-// phaseBits is how many low bits of an order have the phase. The period is above them: see orderOf.
+// phaseBits is how many low bits of an order hold the phase. The period is above them: see orderOf.
 const phaseBits = 31
 
-// orderOf puts reminders together that tick together. A crontab has its hash, which is negative. A period of whole seconds
-// has that number, and then the second within the period at which it ticks. Other periods have 0.
+// orderOf returns a sort key that groups reminders that tick together. For a crontab it is the crontab's hash, which is negative.
+// For a period of whole seconds it is that number of seconds, followed by the second within the period at which the reminder
+// ticks. For other periods it is 0.
 func orderOf(p plan, crontab string) int64 {
-	s, periodic := p.(steps)
+	s, periodic := p.(periodicPlan)
 	if !periodic {
 		sum := sha256.Sum256([]byte(crontab))
 		return int64(binary.BigEndian.Uint64(sum[:]) | 1<<63)
@@ -171,15 +172,16 @@ func orderOf(p plan, crontab string) int64 {
 
 func modulo(a, b int64) int64 { return (a%b + b) % b }
 
-// sampleOf returns a made-up entry with what the name of a list says: the method, and for durable calls the receiver's kind.
+// sampleOf returns a dummy entry with the fields that the name of a list encodes: the method, and for durable calls the
+// receiver's kind.
 func sampleOf(kind, list string) *entry {
-	number, to, post := strings.Cut(list[1:], " ")
+	number, receiverKind, post := strings.Cut(list[1:], " ")
 	method, _ := strconv.ParseUint(number, 10, 32)
-	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(to, "")}}
+	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(receiverKind, "")}}
 }
 
-// maySleep says whether the work of a list is left in the ledger until it is nearly due. Work for a method that this build
-// lacks is loaded at once, so that administrators hear of it in time. So are the events of blocks, which wait for each
+// maySleep reports whether the work of a list is left in the ledger until it is nearly due. Work for a method that this build
+// lacks is loaded at once, so that administrators are warned in time. So are the events of transactions, which wait for each
 // other.
 func (s *Service) maySleep(kind, list string) bool {
 	e := sampleOf(kind, list)

@@ -11,20 +11,21 @@ import (
 // This file finds the method that an entry calls, which this build may lack, and limits how often the log warns about one
 // method.
 
-// ticking is a method that takes the ticks of reminders.
-type ticking = wire.Method[wire.Tick, struct{}]
+// tickMethod is a method that receives the ticks of reminders.
+type tickMethod = wire.Method[wire.Tick, struct{}]
 
 func (s *Service) method(e *entry) wire.Handler {
-	if g := s.Kinds[e.to().Kind()].Grain(); g != nil {
+	if g := s.Kinds[e.receiver().Kind()].Grain(); g != nil {
 		return g.Method(e.Method)
 	}
 	return nil
 }
 
-// declares says whether this build has the method that an entry calls. It may have dropped it, or be older than another silo's.
+// declares reports whether this build has the method that an entry calls. The build may have dropped the method, or be older than
+// another silo's.
 func (s *Service) declares(e *entry) bool {
 	h := s.method(e)
-	_, ticks := h.(*ticking)
+	_, ticks := h.(*tickMethod)
 	return ticks || h != nil && e.Post
 }
 
@@ -33,17 +34,17 @@ const warnEvery = 10 * time.Minute
 
 type warning struct{ kind, method, text string }
 
-// warnings has when each was logged last.
+// warnings records when each warning was last logged.
 type warnings struct {
 	mu   sync.Mutex
 	last map[warning]time.Time
 }
 
-func (w *warnings) due(one warning) bool {
+func (w *warnings) shouldLog(key warning) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if time.Since(w.last[one]) < warnEvery {
+	if time.Since(w.last[key]) < warnEvery {
 		return false
 	}
 
@@ -51,13 +52,13 @@ func (w *warnings) due(one warning) bool {
 		w.last = map[warning]time.Time{}
 	}
 
-	w.last[one] = time.Now()
+	w.last[key] = time.Now()
 	return true
 }
 
-// warn logs something about the method of an entry, whose grain serves as an example.
-func (s *Service) warn(e *entry, text string, more ...any) {
-	if s.warnings.due(warning{e.to().Kind(), e.Name, text}) {
-		s.Logger.Warn(text, append([]any{slog.String("grain", e.to().String()), slog.String("method", e.Name)}, more...)...)
+// warn logs a rate-limited warning about the method of an entry, whose grain serves as an example.
+func (s *Service) warn(e *entry, text string, attrs ...any) {
+	if s.warnings.shouldLog(warning{e.receiver().Kind(), e.Name, text}) {
+		s.Logger.Warn(text, append([]any{slog.String("grain", e.receiver().String()), slog.String("method", e.Name)}, attrs...)...)
 	}
 }

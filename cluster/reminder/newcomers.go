@@ -11,13 +11,13 @@ import (
 
 // newcomers tracks the recurring reminders of a slot that its earlier holders may not have known.
 //
-// A block may commit any time after it has set a reminder, and during an upgrade it marks none as unconfirmed (confirm.go).
-// A reminder that has just been committed then looks the same in the ledger as one that has ticked and left memory. So the
-// holder keeps two numbers for each reminder of the second sort. Service.mu guards it.
+// A transaction may commit any time after it has set a reminder, and during an upgrade it marks none as unconfirmed (confirm.go).
+// A reminder that has just been committed then looks the same in the ledger as one that has ticked and left memory. So the holder
+// keeps two numbers for each reminder that has ticked and left memory. Service.mu guards the fields.
 type newcomers struct {
-	since   time.Time        // the earlier holders had heard of all commits before it
-	ticked  map[uint64]int64 // when they were set, by hashOf. A collision repeats a tick
-	methods []uint32         // all that were ever entered in ticked
+	since   time.Time        // the earlier holders had seen all commits before it
+	ticked  map[uint64]int64 // the Set times of reminders that have ticked, by hashOf; a collision repeats a tick
+	methods []uint32         // all methods that were ever added to ticked
 }
 
 var hashSeed = maphash.MakeSeed()
@@ -26,15 +26,14 @@ func hashOf(grain wire.ID, method uint32) uint64 {
 	return maphash.String(hashSeed, grain.Key()) + uint64(method)
 }
 
-// isNew says that a reminder outside of memory has had no tick, unless the progress names it.
+// isNew reports whether a reminder that is not in memory has never ticked. An exception in the progress overrides the result.
 func (n *newcomers) isNew(e *entry) bool {
 	return !knows(n.since, e) && n.ticked[hashOf(e.grain, e.Method)] != e.Set.UnixNano()
 }
 
-// remember is called for an entry that leaves memory. It notes the entry if that is a newcomer and has ticked, or is ticking
-// now.
+// remember is called for an entry that leaves memory. It records the entry if it is a newcomer and has ticked, or is ticking now.
 func (n *newcomers) remember(e *entry) {
-	if !strings.HasPrefix(e.mark.List, roundList) || knows(n.since, e) || !e.busy && !e.after.After(e.Set) {
+	if !strings.HasPrefix(e.mark.List, roundList) || knows(n.since, e) || !e.busy && !e.deliveredUpTo.After(e.Set) {
 		return
 	}
 
@@ -48,10 +47,10 @@ func (n *newcomers) remember(e *entry) {
 	}
 }
 
-// keepOnly forgets the reminders of a grain that are not in set.
-func (n *newcomers) keepOnly(grain wire.ID, set wire.Reminders) {
+// keepOnly forgets the reminders of a grain that are not in stored.
+func (n *newcomers) keepOnly(grain wire.ID, stored wire.Reminders) {
 	for _, method := range n.methods {
-		if !slices.ContainsFunc(set, func(r wire.Reminder) bool { return r.Method == method }) {
+		if !slices.ContainsFunc(stored, func(r wire.Reminder) bool { return r.Method == method }) {
 			delete(n.ticked, hashOf(grain, method))
 		}
 	}

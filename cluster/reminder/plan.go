@@ -16,19 +16,19 @@ import (
 // This file turns a wire.Schedule into a plan, which computes the times of ticks. It also checks schedules when grains set
 // them.
 
-// plan says when ticks are due.
+// plan computes when ticks are due.
 type plan interface {
-	// next returns the first time after t, the zero time for none.
+	// next returns the time of the first tick after t, or the zero time if there is none.
 	next(t time.Time) time.Time
 }
 
-// steps is due every period after a time.
-type steps struct {
+// periodicPlan is due once per period after a start time.
+type periodicPlan struct {
 	from   time.Time
 	period time.Duration
 }
 
-func (s steps) next(t time.Time) time.Time {
+func (s periodicPlan) next(t time.Time) time.Time {
 	if t.Before(s.from) {
 		return s.from.Add(s.period)
 	}
@@ -52,43 +52,43 @@ type crontabPlan struct{ *cron.Schedule }
 
 func (f crontabPlan) next(t time.Time) time.Time { return f.Next(t) }
 
-// unread is the plan of a stored schedule that this silo cannot read. It counts as due from its last tick on, and is not called. So
-// it shows as overdue, and the silo that can read it learns which ticks were missed.
-type unread struct{}
+// unreadablePlan is the plan of a stored schedule that this silo cannot parse. The reminder counts as due from its last tick on,
+// but its method is not called. So it shows as overdue, and a silo that can parse the schedule learns which ticks were missed.
+type unreadablePlan struct{}
 
-func (unread) next(t time.Time) time.Time { return t.Add(time.Nanosecond) }
+func (unreadablePlan) next(t time.Time) time.Time { return t.Add(time.Nanosecond) }
 
 // MinPeriod is the shortest time between two ticks.
 const MinPeriod = time.Second
 
 // planOf returns the plan of a schedule that was set at a time. The error is a *wire.Invalid.
-func planOf(s wire.Schedule, set time.Time) (plan, error) {
+func planOf(s wire.Schedule, setAt time.Time) (plan, error) {
 	invalid := func(value, reason, example string) error {
 		return &wire.Invalid{What: "the schedule of a reminder", Value: value, Reason: reason, Example: example}
 	}
 
-	said := 0
-	for _, is := range []bool{s.Cron != "", s.Period != 0, !s.At.IsZero(), s.In != 0} {
-		if is {
-			said++
+	specified := 0
+	for _, isSet := range []bool{s.Cron != "", s.Period != 0, !s.At.IsZero(), s.In != 0} {
+		if isSet {
+			specified++
 		}
 	}
 
 	switch {
-	case said == 0:
-		return nil, invalid("empty", "it says no time", "grains.Each(time.Hour)")
-	case said > 1:
-		return nil, invalid(fmt.Sprintf("%+v", s), "it says more than one thing", "grains.Each(time.Hour)")
+	case specified == 0:
+		return nil, invalid("empty", "it specifies no time", "grains.Each(time.Hour)")
+	case specified > 1:
+		return nil, invalid(fmt.Sprintf("%+v", s), "it specifies more than one kind of schedule", "grains.Each(time.Hour)")
 	case s.Tries < 0 || s.Pause < 0 || s.Tries > 1 && s.Pause == 0:
 		return nil, invalid(fmt.Sprintf("Retry(%d, %v)", s.Tries, s.Pause), "both must be positive", "Retry(5, time.Minute)")
 	case s.Period != 0 && s.Period < MinPeriod:
 		return nil, invalid(fmt.Sprintf("Each(%v)", s.Period), "a period is a second or more", "grains.Each(time.Minute)")
 	case s.Period != 0:
-		return steps{set, s.Period}, nil
+		return periodicPlan{setAt, s.Period}, nil
 	case s.In < 0:
 		return nil, invalid(fmt.Sprintf("In(%v)", s.In), "it must be positive", "grains.In(time.Hour)")
 	case s.In > 0:
-		return once(set.Add(s.In)), nil
+		return once(setAt.Add(s.In)), nil
 	case s.Cron == "":
 		return once(s.At), nil
 	}
@@ -98,8 +98,8 @@ func planOf(s wire.Schedule, set time.Time) (plan, error) {
 	case err != nil:
 		return nil, invalidCron(s, err.Error())
 	case parsed.Every != 0:
-		return steps{set, parsed.Every}, nil
-	case parsed.Next(set).IsZero():
+		return periodicPlan{setAt, parsed.Every}, nil
+	case parsed.Next(setAt).IsZero():
 		return nil, invalidCron(s, "there is no such date")
 	}
 
@@ -115,8 +115,9 @@ func invalidCron(s wire.Schedule, reason string) error {
 	}
 }
 
-// cronOf returns the parsed Cron of a schedule whose plan is p. Its Doubt says why it may not tick as its author thinks. Its
-// Recent is a part of the text that the first releases cannot read. Both are empty if the schedule has no Cron.
+// cronOf returns the parsed Cron of a schedule whose plan is p. Its Doubt field explains why it may not tick as its author
+// expects. Its Recent field is a part of the text that the first releases cannot read. Both are empty if the schedule has no
+// Cron.
 func cronOf(s wire.Schedule, p plan) *cron.Schedule {
 	if f, ok := p.(crontabPlan); ok {
 		return f.Schedule
@@ -134,7 +135,7 @@ func cronOf(s wire.Schedule, p plan) *cron.Schedule {
 // CronVersion is the version by which a member shows that it reads all of [cron.Schedule.Recent].
 var CronVersion = view.Pair{Name: "cron", Value: "2"}
 
-// Check says what is wrong with a schedule. The error is a *wire.Invalid.
+// Check validates a schedule. The error is a *wire.Invalid.
 func Check(s wire.Schedule) error { return CheckIn(nil, s) }
 
 // CheckIn is Check for a schedule that any member of a cluster may have to keep. It also refuses spellings that a member
@@ -160,7 +161,7 @@ func CheckIn(t *view.Table, s wire.Schedule) error {
 	return nil
 }
 
-// storedPlan returns the plan of a reminder that the ledger has. A schedule that Check refuses by now goes on ticking.
+// storedPlan returns the plan of a reminder that is stored in the ledger. A schedule that Check now rejects keeps ticking.
 func (s *Service) storedPlan(e *entry) plan {
 	if strings.HasPrefix(e.mark.List, delayList) {
 		return once(later(e.Set, e.Schedule.At))
@@ -172,28 +173,28 @@ func (s *Service) storedPlan(e *entry) plan {
 	p, err := planOf(e.Schedule, e.Set)
 	if err != nil {
 		s.warn(e, "this silo cannot read the schedule of a reminder: its ticks wait for a silo that can, or for a restart", slog.Any("error", err))
-		return unread{}
+		return unreadablePlan{}
 	}
 
 	if doubt := cronOf(e.Schedule, p).Doubt; doubt != "" {
-		s.warn(e, "a reminder goes on ticking by a schedule that is no longer accepted: set another",
+		s.warn(e, "a reminder keeps ticking on a schedule that is no longer accepted: set another",
 			slog.String("schedule", e.Schedule.Cron), slog.String("cause", doubt))
 	}
 
 	return p
 }
 
-// most is how many missed ticks are counted.
-const most = 100_000
+// maxMissedTicks limits how many missed ticks are counted.
+const maxMissedTicks = 100_000
 
-// last returns the last tick that is due by now, where due is the first, and how many were due before it.
-func last(p plan, due, now time.Time) (at time.Time, missed int64) {
-	if s, ok := p.(steps); ok {
+// lastDueTick returns the last tick that is due by now, and how many ticks were due before it. due is the first undelivered tick.
+func lastDueTick(p plan, due, now time.Time) (at time.Time, missed int64) {
+	if s, ok := p.(periodicPlan); ok {
 		missed = int64(now.Sub(due) / s.period)
 		return due.Add(time.Duration(missed) * s.period), missed
 	}
 
-	for missed < most {
+	for missed < maxMissedTicks {
 		next := p.next(due)
 		if next.IsZero() || next.After(now) {
 			break

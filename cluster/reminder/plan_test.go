@@ -57,7 +57,7 @@ func TestWhenTicksAreDue(t *testing.T) {
 func TestSchedulesThatCannotBe(t *testing.T) {
 	t.Parallel()
 	for want, s := range map[string]wire.Schedule{
-		"the schedule of a reminder is empty: it says no time; grains.Each(time.Hour) is accepted": {},
+		"the schedule of a reminder is empty: it specifies no time; grains.Each(time.Hour) is accepted": {},
 		"the schedule of a reminder is Each(100ms): a period is a second or more; grains.Each(time.Minute) is accepted": {Period: 100 *
 			time.Millisecond},
 		"the schedule of a reminder is In(-1s): it must be positive; grains.In(time.Hour) is accepted": {In: -time.Second},
@@ -113,11 +113,11 @@ func TestMissedTicks(t *testing.T) {
 	for name, s := range map[string]wire.Schedule{"period": {Period: time.Hour}, "cron": {Cron: "@hourly"}} {
 		p, err := planOf(s, set)
 		require.NoError(t, err)
-		due, missed := last(p, p.next(set), now)
+		due, missed := lastDueTick(p, p.next(set), now)
 		require.Equal(t, now, due.UTC(), name)
 		require.EqualValues(t, 71, missed, name)
 
-		due, missed = last(p, due, now)
+		due, missed = lastDueTick(p, due, now)
 		require.Equal(t, now, due.UTC(), name)
 		require.Zero(t, missed, name)
 	}

@@ -11,35 +11,36 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A durable call is stuck while it waits for another try, or for a busy grain. Such calls must neither fill the memory, nor keep
-// others out of it. So each list has room for mostFetched stuck calls. Twice a second the service's loop postpones the surplus:
-// it stores a time with each call, which then stays in the ledger like a single tick. For that it uses the call's Schedule, which
-// is otherwise empty: At is the time, and Tries is minus the number of failed tries. Earlier releases keep both, and heed neither.
+// A durable call is stuck while it waits for a retry, or for a busy grain. Such calls must neither fill the memory, nor keep
+// other calls out of it. So each list has capacity for mostFetched stuck calls. Twice a second, the service's loop postpones the
+// excess: it stores a time with each call, which then stays in the ledger like a single tick. It uses the call's Schedule for
+// that, which is otherwise empty: At is the time, and Tries is the negated number of failed attempts. Earlier releases preserve
+// both fields, and ignore them.
 
 const (
 	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their marks.
 	postponeStep = 5 * time.Second
-	// postponeAtOnce is how many records are written at a time.
-	postponeAtOnce = 256
+	// maxPostponeWrites is how many records are written at a time.
+	maxPostponeWrites = 256
 )
 
-// stick notes that a call is stuck. s.mu is held.
-func (e *entry) stick() {
+// markStuck records that a call is stuck. s.mu is held.
+func (e *entry) markStuck() {
 	if c := e.list; c != nil && e.Post {
 		c.stuck[e] = struct{}{}
 		c.stuckLoad += e.weight()
 	}
 }
 
-// surplus chooses the stuck calls for which there is no room, and delays them in memory. It returns their new schedules, by
-// grain and ID.
-func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
+// delayExcessCalls chooses the stuck calls that exceed the capacity, and delays them in memory. It returns their new schedules,
+// by grain and ID.
+func (s *Service) delayExcessCalls(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	all := map[wire.ID]map[uint64]wire.Schedule{}
 	for _, c := range s.horizon.cursors {
-		calls := s.surplusOf(c)
+		calls := s.excessCallsOf(c)
 		unparkAll(calls)
 
 		for _, e := range calls {
@@ -53,24 +54,24 @@ func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	return all
 }
 
-// surplusOf chooses the youngest calls, so that the old ones keep their positions in their grainQueue. s.mu is held.
-func (s *Service) surplusOf(c *cursor) (calls []*entry) {
-	over := c.stuckLoad - mostFetched
-	if over <= 0 {
+// excessCallsOf chooses the youngest calls, so that the old ones keep their positions in their grainQueue. s.mu is held.
+func (s *Service) excessCallsOf(c *cursor) (calls []*entry) {
+	excess := c.stuckLoad - mostFetched
+	if excess <= 0 {
 		return nil
 	}
 
 	chosen := map[wire.ID]bool{}
-	for _, one := range slices.SortedFunc(maps.Keys(c.stuck), func(a, b *entry) int { return b.Set.Compare(a.Set) }) {
-		if over <= 0 || chosen[one.grain] {
+	for _, youngest := range slices.SortedFunc(maps.Keys(c.stuck), func(a, b *entry) int { return b.Set.Compare(a.Set) }) {
+		if excess <= 0 || chosen[youngest.grain] {
 			continue
 		}
 
-		chosen[one.grain] = true
-		for _, e := range s.held[one.grain] { // one write serves all
+		chosen[youngest.grain] = true
+		for _, e := range s.byKeeper[youngest.grain] { // one write covers all calls of the grain
 			if _, stuck := c.stuck[e]; stuck {
 				calls = append(calls, e)
-				over = over - e.weight()
+				excess = excess - e.weight()
 			}
 		}
 	}
@@ -78,30 +79,31 @@ func (s *Service) surplusOf(c *cursor) (calls []*entry) {
 	return calls
 }
 
-// delay has a call wait again for as long as it has waited so far. A call that was delayed before, and is still in memory
+// delay makes a call wait again for as long as it has waited so far. A call that was delayed before, and is still in memory
 // because the write has failed, keeps its time. s.mu is held.
 func (s *Service) delay(e *entry, now time.Time) wire.Schedule {
 	if !e.Schedule.At.After(now) {
-		at := later(e.next, now.Add(min(max(now.Sub(e.Set), postponeStep), longestPause)))
-		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.try)}
+		at := later(e.next, now.Add(min(max(now.Sub(e.Set), postponeStep), maxRetryDelay)))
+		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.failedAttempts)}
 		e.unqueue()
 	}
 
 	if e.heapIndex < 0 { // it is in no queue
-		s.plan(e, e.Schedule.At)
+		s.enqueue(e, e.Schedule.At)
 	}
 
 	return e.Schedule
 }
 
-// postpone writes the surplus to the ledger, in the background. When those writes come back as news, the calls leave memory.
+// postpone writes the schedules of the excess calls to the ledger, in the background. When the change notifications for those
+// writes arrive, the calls leave memory.
 func (s *Service) postpone() {
 	if s.postponing.Load() {
 		return
 	}
 
-	surplus := s.surplus(time.Now())
-	if len(surplus) == 0 {
+	excess := s.delayExcessCalls(time.Now())
+	if len(excess) == 0 {
 		return
 	}
 
@@ -109,13 +111,13 @@ func (s *Service) postpone() {
 	s.running.Go(func() {
 		defer s.postponing.Store(false)
 
-		ctx, cancel := context.WithTimeout(s.life, postponeStep) // what is left is in the next surplus
+		ctx, cancel := context.WithTimeout(s.lifetime, postponeStep) // the remaining calls are chosen again next time
 		defer cancel()
 
 		var writing errgroup.Group
-		writing.SetLimit(postponeAtOnce)
+		writing.SetLimit(maxPostponeWrites)
 
-		for grain, schedules := range surplus {
+		for grain, schedules := range excess {
 			if ctx.Err() == nil {
 				writing.Go(func() error { return s.reschedule(ctx, grain, schedules) })
 			}
@@ -128,8 +130,8 @@ func (s *Service) postpone() {
 func (s *Service) reschedule(ctx context.Context, grain wire.ID, schedules map[uint64]wire.Schedule) error {
 	return s.rewrite(ctx, grain, func(all wire.Reminders) (_ wire.Reminders, changed bool) {
 		for i := range all {
-			if when := schedules[all[i].ID]; when.At.After(all[i].Schedule.At) && all[i].Post {
-				all[i].Schedule = when
+			if schedule := schedules[all[i].ID]; schedule.At.After(all[i].Schedule.At) && all[i].Post {
+				all[i].Schedule = schedule
 				changed = true
 			}
 		}

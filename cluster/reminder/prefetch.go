@@ -14,16 +14,16 @@ import (
 // cache.
 
 const (
-	// askedBytes bounds the keys of one request.
-	askedBytes = 24 << 10
-	// cacheBytes bounds the records of a prefetchCache, and mostExpected the grains that it expects.
-	cacheBytes, mostExpected = 2 << 20, 16 << 10
+	// maxRequestBytes limits the total size of the keys in one request.
+	maxRequestBytes = 24 << 10
+	// maxCacheBytes bounds the records of a prefetchCache, and maxExpected the grains that it expects.
+	maxCacheBytes, maxExpected = 2 << 20, 16 << 10
 )
 
-// prefetchCache has records of reminders that were read ahead from one ledger. Each serves one load. Dropping any of them is
-// safe. The zero value is ready.
+// prefetchCache holds records of reminders that were read ahead from one ledger. Each serves one load. Dropping any of them is
+// safe. The zero value is ready to use.
 type prefetchCache struct {
-	used atomic.Bool // by a load, since the last news that were empty
+	used atomic.Bool // a load has used the cache since the last poll that returned no changes
 
 	mu       sync.Mutex
 	expected map[wire.ID]struct{}
@@ -34,15 +34,15 @@ type prefetchCache struct {
 // cachedRecord enters the cache before its request is sent, so that a change of the grain meanwhile drops it.
 type cachedRecord struct {
 	link.Stored
-	size int // 0 until it has come
+	size int // 0 until the reply has arrived
 }
 
-// expect says that a grain is about to be loaded.
+// expect records that a grain is about to be loaded.
 func (e *prefetchCache) expect(grain wire.ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	if e.expected == nil || len(e.expected) >= mostExpected {
+	if e.expected == nil || len(e.expected) >= maxExpected {
 		e.expected = map[wire.ID]struct{}{}
 	}
 	if e.records[grain] == nil {
@@ -50,8 +50,8 @@ func (e *prefetchCache) expect(grain wire.ID) {
 	}
 }
 
-// outdate says that the reminders of some grains have changed.
-func (e *prefetchCache) outdate(grains []wire.ID) {
+// invalidate drops the records of grains whose reminders have changed.
+func (e *prefetchCache) invalidate(grains []wire.ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, grain := range grains {
@@ -75,25 +75,25 @@ func (e *prefetchCache) drop(grain wire.ID) {
 	}
 }
 
-// load returns the reminders of a grain, from the cache or by read. read returns the states of the first keys, at least one,
-// and is called without the lock.
+// load returns the reminders of a grain, from the cache or by calling read. read returns the states of the first keys, at least
+// one, and is called without the lock.
 func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link.Stored, error)) (link.Stored, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	defer e.drop(grain) // also if another request has it: that may be older than what this load returns
+	defer e.drop(grain) // also if another request is fetching it: that reply may be older than what this load returns
 	e.used.Store(true)
 	delete(e.expected, grain)
 	if r := e.records[grain]; r != nil && r.size > 0 {
 		return r.Stored, nil
 	}
-	keys, asked := e.question(grain)
+	keys, placeholders := e.buildRequest(grain)
 	e.mu.Unlock()
 
 	states, err := read(keys)
 	e.mu.Lock()
 	for i := 1; i < len(keys); i++ {
-		switch r := asked[i]; {
-		case e.records[keys[i].Grain] != r: // dropped or asked for anew meanwhile, so this answer may be old
+		switch r := placeholders[i]; {
+		case e.records[keys[i].Grain] != r: // dropped or requested again in the meantime, so this reply may be stale
 		case err != nil || i >= len(states):
 			e.drop(keys[i].Grain)
 		default:
@@ -110,28 +110,28 @@ func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link
 	return states[0], nil
 }
 
-// question returns the keys for one request: that of grain, and then those of expected grains. For each of the latter it
-// enters an empty record, which it returns at the same index. It is called under mu.
-func (e *prefetchCache) question(grain wire.ID) ([]commit.StateKey, []*cachedRecord) {
-	if e.records == nil || e.bytes > cacheBytes {
+// buildRequest returns the keys for one request: that of grain, and then the keys of expected grains. For each of the latter it
+// inserts an empty record, which it returns at the same index. It is called under mu.
+func (e *prefetchCache) buildRequest(grain wire.ID) ([]commit.StateKey, []*cachedRecord) {
+	if e.records == nil || e.bytes > maxCacheBytes {
 		e.records = map[wire.ID]*cachedRecord{}
 		e.bytes = 0
 	}
 
 	keys := []commit.StateKey{remindersOf(grain)}
-	asked := []*cachedRecord{nil}
-	room := askedBytes
+	placeholders := []*cachedRecord{nil}
+	remainingBytes := maxRequestBytes
 	for other := range e.expected {
-		room -= (link.Stored{Key: remindersOf(other)}).Size()
-		if room < 0 {
+		remainingBytes -= (link.Stored{Key: remindersOf(other)}).Size()
+		if remainingBytes < 0 {
 			break
 		}
 
 		delete(e.expected, other)
 		e.records[other] = &cachedRecord{}
 		keys = append(keys, remindersOf(other))
-		asked = append(asked, e.records[other])
+		placeholders = append(placeholders, e.records[other])
 	}
 
-	return keys, asked
+	return keys, placeholders
 }

@@ -41,11 +41,11 @@ func TestRecordsThatWereReadEarlyNeverGoBack(t *testing.T) {
 	}
 
 	require.Equal(t, 1, load("first", func() {
-		e.outdate([]wire.ID{id("changed")})
+		e.invalidate([]wire.ID{id("changed")})
 		require.Equal(t, 2, load("overtaken", nothing))
 	}))
 
-	e.outdate([]wire.ID{id("changed later")})
+	e.invalidate([]wire.ID{id("changed later")})
 	require.Equal(t, 1, load("same", nothing))
 
 	for i, key := range []string{"same", "changed", "changed later", "overtaken"} {

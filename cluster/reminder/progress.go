@@ -6,31 +6,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the progress of a slot and its stored form. claim.go interprets a progress, slot.go makes one, and notes.go
+// This file defines the progress of a slot and its stored form. claim.go interprets a progress, slot.go builds one, and progress_write.go
 // writes it.
 
-// progressState is the number of the state in which the progress of a slot is kept, for a grain that stands for the slot.
+// progressState is the number of the state that stores the progress of a slot, under a grain ID that represents the slot.
 const progressState = wire.ReminderState + 1
 
-// progress is what was delivered of a slot's ticks: all that were due up to a time, except some.
+// progress records which of a slot's ticks were delivered: all that were due up to a time, apart from the exceptions.
 type progress struct {
 	upTo   time.Time
 	heard  time.Time // its writer knew all reminders that were committed by then
 	claims []claim
-	after  map[name]time.Time // the exceptions: up to when the ticks of these reminders were delivered
-	tries  map[name]tries     // of their next tick; nil for none
+	after  map[name]time.Time // the exceptions: the time up to which the ticks of each of these reminders were delivered
+	tries  map[name]tries     // the failed attempts of their next tick; nil if there are none
 }
 
-// tries counts the failed tries of one tick or durable call.
+// tries counts the failed attempts of one tick or durable call.
 type tries struct {
 	count int64
-	// Those of the tick, if its reminder recurs.
+	// The tick's due time and count of missed ticks, if its reminder recurs.
 	due    time.Time
 	missed int64
 }
 
-// tried notes tries.
-func (p *progress) tried(n name, t tries) {
+// setAttempts records the failed attempts of a reminder, if there are any.
+func (p *progress) setAttempts(n name, t tries) {
 	if t.count == 0 {
 		return
 	}
@@ -77,7 +77,7 @@ func decodeProgress(b []byte) (progress, error) {
 	p := progress{upTo: r.upTo, heard: r.heard, claims: r.claims, after: map[name]time.Time{}}
 	for _, e := range r.exceptions {
 		p.after[e.name] = e.after
-		p.tried(e.name, e.tries)
+		p.setAttempts(e.name, e.tries)
 	}
 
 	return p, err

@@ -18,45 +18,45 @@ type grainMethod struct {
 	number uint32
 }
 
-// overlapsTick says whether a tick of an earlier reminder is running for the grain and method of a waiting entry. s.mu is
+// overlapsTick reports whether a tick of an earlier reminder is running for the grain and method of a waiting entry. s.mu is
 // held.
 func (s *Service) overlapsTick(e *entry) bool {
 	return !e.Post && s.ticks[grainMethod{e.grain, e.Method}] > 0
 }
 
-// setBusy notes that the call of an entry begins or has ended. s.mu is held.
+// setBusy records that the call of an entry begins or has ended. s.mu is held.
 func (s *Service) setBusy(e *entry, busy bool) {
 	e.busy = busy
-	switch at := (grainMethod{e.grain, e.Method}); {
+	switch key := (grainMethod{e.grain, e.Method}); {
 	case e.Post:
 	case busy:
-		s.ticks[at]++
-	case s.ticks[at] > 1:
-		s.ticks[at]--
+		s.ticks[key]++
+	case s.ticks[key] > 1:
+		s.ticks[key]--
 	default:
-		delete(s.ticks, at)
+		delete(s.ticks, key)
 	}
 }
 
 // requeue moves an entry that no longer overlaps a running tick to the method's ordinary queue. Its own tick may be long,
 // and must not use up the budget of overlapping ones. s.mu is held, and the entry is in no heap.
 func (s *Service) requeue(e *entry) {
-	f, fails := e.queue.failing[e]
-	e.recovers()
+	f, isFailing := e.queue.failing[e]
+	e.clearFailure()
 	e.queue = s.queueOf(e)
-	if fails {
+	if isFailing {
 		e.queue.failing[e] = f
 	}
 
-	s.plan(e, e.next)
-	s.news.wake()
+	s.enqueue(e, e.next)
+	s.changes.wake()
 }
 
-// queue is a heap of entries that call one method, by the time when to look at them.
+// queue is a heap of the entries that call one method, ordered by the time of their next attempt.
 type queue struct {
 	name        string // of the method
 	entries     []*entry
-	calls, slow int // that are under way
+	calls, slow int // the calls in flight, by budget
 	grainQueues map[wire.ID]*grainQueue
 	failing     map[*entry]failure
 	failures    uint64

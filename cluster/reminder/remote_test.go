@@ -16,11 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// atLeaders has an unstarted service follow two ledgers. Their leaders load from s.Ledger, have no lists and no news, and fail
-// the reads that answers refuses.
+// atLeaders makes an unstarted service follow two ledgers. Their leaders load from s.Ledger, have no lists and no changes, and
+// fail the reads that answers refuses.
 func atLeaders(t *testing.T, s *Service, answers func(ledger int, q link.ReadRequest) bool) *remote {
 	lead := func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
 		q, _ := link.DecodeReadRequest(r.Entry)
@@ -41,8 +41,8 @@ func atLeaders(t *testing.T, s *Service, answers func(ledger int, q link.ReadReq
 		return &link.LeaderReply{Status: link.LeaderOK, Result: reply.Append(nil)}
 	}
 
-	s.life, s.Views = t.Context(), &view.Holder{}
-	s.Blocks = &host.Coordinator{Config: host.Config{Kinds: s.Kinds, Format: func() int { return view.Format }, Leader: &link.Leader{
+	s.lifetime, s.Views = t.Context(), &view.Holder{}
+	s.Blocks = &txnhost.Coordinator{Config: txnhost.Config{Kinds: s.Kinds, Format: func() int { return view.Format }, Leader: &link.Leader{
 		Self: "a", Local: lead, Ledgers: view.Ledgers{Count: 2, Whole: true},
 		HintOf: func(int) (link.LeaderAt, bool) { return link.LeaderAt{ID: "a"}, true },
 	}}}
@@ -73,7 +73,7 @@ func TestAServiceHasNotHeardAllWhileAPrepareMayBeOpen(t *testing.T) {
 func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := unstarted(400, wire.Schedule{In: time.Second})
-		s.learn()
+		s.syncEntries()
 		var loads [3]int
 		r := atLeaders(t, s, func(ledger int, q link.ReadRequest) bool {
 			if len(q.Keys) > 0 {
@@ -82,13 +82,13 @@ func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
 			return true
 		})
 
-		s.learn()
+		s.syncEntries()
 		require.Equal(t, [3]int{0, 1, 1}, loads)
-		r.lose(&r.ledgers[1], errLost)
+		r.markLost(&r.ledgers[1], errLost)
 		time.Sleep(readTimeout)
-		s.learn()
+		s.syncEntries()
 		require.Equal(t, [3]int{0, 1, 2}, loads)
-		require.Equal(t, 400, len(s.held))
+		require.Equal(t, 400, len(s.byKeeper))
 	})
 }
 
@@ -112,7 +112,7 @@ func TestALedgerThatFailsOnlyItsListsIsAskedRarely(t *testing.T) {
 		}
 
 		require.Less(t, failed.Load(), int64(12))
-		time.Sleep(2 * longestLoss)
+		time.Sleep(2 * maxPenalty)
 		require.False(t, l.isLost())
 		require.NoError(t, l.failing.Err())
 	})
@@ -122,7 +122,7 @@ func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
 	t.Parallel()
 
 	s := unstarted(1, wire.Schedule{Period: time.Hour})
-	s.learn()
+	s.syncEntries()
 	s.rewind()
 	s.Holds = func(wire.ID) (view.Grant, bool) {
 		s.View = func() uint64 { return 2 }

@@ -9,29 +9,28 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file loads reminders that recur shortly before their ticks, and drops them from memory afterwards. It runs on the
-// service's loop. Only the first tick of such a reminder writes its record, so its list cannot be in the order of time. A
-// cursor goes through the list in rounds instead. Each round fetches the ticks of a span of time, and jumps over the
-// crontabs and phases that have none (see orderOf). The first round after a change of the membership cannot jump: it
-// compares each mark with the progress of its slot.
+// This file loads recurring reminders shortly before their ticks, and drops them from memory afterwards. It runs on the service's
+// loop. Only the first tick of such a reminder writes its record, so its list cannot be ordered by due time. A cursor scans the
+// list in rounds instead. Each round fetches the ticks of a span of time, and skips the crontabs and phases that have none (see
+// orderOf). The first round after a membership change cannot skip: it compares each mark with the progress of its slot.
 
-// pagesAtOnce is how many pages a cursor reads before the service sees to other work.
-const pagesAtOnce = 128
+// maxPagesPerPass is how many pages a cursor reads before the service turns to other work.
+const maxPagesPerPass = 128
 
-// round is the state of the cursor of such a list. Its times are seconds of Unix.
+// round is the state of the cursor of a list of recurring reminders. Its times are Unix seconds.
 type round struct {
 	method uint32
 	done   int64 // all ticks before it were fetched; 0 in the first round
 	until  int64 // the end of this round's span: ticks before it were fetched for the marks behind the cursor; 0 between rounds
-	first  int64 // between rounds, no tick sleeps that is due sooner
-	failed bool  // to read its last page
+	first  int64 // between rounds, no sleeping tick is due before this
+	failed bool  // the last read of a page failed
 
 	// A round reads its list twice. First it counts the ticks, and shortens its span if they do not fit into memory. Otherwise
 	// late ticks could fill the memory before early ones are fetched.
-	counts  map[int64]int // by second; nil once it fetches
+	counts  map[int64]int // ticks per second; nil once the round fetches
 	counted int
 
-	crontab string // the last that it has read
+	crontab string // the crontab that was parsed last, from which plan was built
 	plan    plan
 }
 
@@ -47,33 +46,33 @@ func (s *Service) untilRound() time.Duration {
 		case r.until != 0:
 			return 0
 		default:
-			next = min(next, max(r.done, r.first)-ahead/2)
+			next = min(next, max(r.done, r.first)-lookahead/2)
 		}
 	}
 
 	return time.Unix(next, 0).Sub(now)
 }
 
-// advanceRound goes on with the rounds of a cursor, for up to pagesAtOnce pages. A round begins when r.done is at most
-// ahead/2 from now. Its span goes from r.done to r.until. It reads the list once to count, and once to fetch, and then
+// advanceRound continues the rounds of a cursor, for up to maxPagesPerPass pages. A round begins when r.done is at most
+// lookahead/2 from now. Its span goes from r.done to r.until. It reads the list once to count, and once to fetch, and then
 // r.until becomes r.done. The first round, which rewind sets up, only fetches.
 func (s *Service) advanceRound(c *cursor) {
 	r := c.round
-	for pages := 0; pages < pagesAtOnce && (!c.paused || s.mayResume(c)); pages++ {
+	for pages := 0; pages < maxPagesPerPass && (!c.paused || s.mayResume(c)); pages++ {
 		now := time.Now().Unix()
-		if r.until == 0 && r.done > now+ahead/2 {
+		if r.until == 0 && r.done > now+lookahead/2 {
 			return
 		}
 
 		s.horizon.advanced = true
 		if r.until == 0 {
 			// No tick sleeps before r.first, so that time needs no round.
-			r.done = max(r.done, min(r.first, now+ahead))
-			if r.done > now+ahead/2 {
+			r.done = max(r.done, min(r.first, now+lookahead))
+			if r.done > now+lookahead/2 {
 				return
 			}
 
-			r.until = now + ahead
+			r.until = now + lookahead
 			r.counts = map[int64]int{}
 			r.counted = 0
 		}
@@ -110,7 +109,7 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 			continue
 		}
 
-		due, jump := r.look(listed)
+		due, jump := r.earliestTick(listed)
 		if due >= r.until {
 			r.first = min(r.first, due)
 			if jump > listed.Order {
@@ -122,7 +121,7 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 			continue
 		}
 
-		r.first = min(r.first, r.until) // its tick after this one is not known
+		r.first = min(r.first, r.until) // the reminder's following tick is not known
 		switch id := wire.NewID(c.Kind, listed.Key); {
 		case !s.needsFetch(c, id, listed): // another silo has it, it is in memory, or its progress shows no tick in the span
 		case r.counts == nil: // the pass that fetches
@@ -140,9 +139,9 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 	}
 }
 
-// look returns a second, from r.done on, before which the mark has no tick. If jump is greater than the mark's order, the
-// same holds for all following marks whose order is less than jump.
-func (r *round) look(listed commit.Listed) (due, jump int64) {
+// earliestTick returns a second, at or after r.done, before which the mark has no tick. If jump is greater than the mark's order,
+// the same holds for all following marks whose order is less than jump.
+func (r *round) earliestTick(listed commit.Listed) (due, jump int64) {
 	if r.done == 0 {
 		return 0, listed.Order
 	}
@@ -169,34 +168,35 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 	return secondAfter(p, justBefore(r.done)), listed.Order
 }
 
-// planOf returns the plan of a mark, and what its brief has of the reminder.
+// planOf returns the plan of a mark, and the fields of the reminder that the mark's brief holds.
 func (r *round) planOf(listed commit.Listed) (plan, wire.Reminder) {
-	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // markOf has made it
-	when := all[0].Schedule
-	set := all[0].Set
-	if _, shared := r.plan.(crontabPlan); !shared || when.Cron != r.crontab {
-		r.crontab = when.Cron
-		r.plan, _ = planOf(when, set)
+	all, _ := wire.ReminderCodec.Decode([]byte(listed.Brief)) // markOf has encoded it
+	schedule := all[0].Schedule
+	setAt := all[0].Set
+	if _, shared := r.plan.(crontabPlan); !shared || schedule.Cron != r.crontab {
+		r.crontab = schedule.Cron
+		r.plan, _ = planOf(schedule, setAt)
 		if r.plan == nil {
-			r.plan = unread{}
+			r.plan = unreadablePlan{}
 		}
 	}
 
 	return r.plan, all[0]
 }
 
-// needsFetch says whether this silo has to fetch a reminder that may tick in the round.
+// needsFetch reports whether this silo has to fetch a reminder that may tick in the round.
 func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 	r := c.round
-	grant, here := s.Holds(id)
-	if !here || s.hasEntry(id, c.Lists[0], listed.Order) {
+	grant, isLocal := s.Holds(id)
+	if !isLocal || s.hasEntry(id, c.Lists[0], listed.Order) {
 		return false
 	}
 	if r.done != 0 {
 		return true
 	}
 
-	// In the first round, the progress of the slot says up to when the ticks were delivered. e has only what that needs.
+	// In the first round, the slot's progress determines up to when the ticks were delivered. e has only the fields needed for
+	// that.
 	s.awaitProgress(grant)
 	p, brief := r.planOf(listed)
 	s.mu.Lock()
@@ -205,15 +205,15 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 	e := entry{Reminder: wire.Reminder{Method: r.method, Set: brief.Set}, grain: id, mark: commit.Mark{Order: listed.Order}}
 	e.unconfirmed = isUnconfirmed(brief)
 	after := e.Set
-	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) {
-		after = o.covered(&e)
+	if sl := s.slotOf(id, grant); !sl.newcomers.isNew(&e) {
+		after = sl.covered(&e)
 	}
 
 	return secondAfter(p, after) < r.until
 }
 
-// count counts a tick, and shortens the span while it has too many. It returns false if the span is too full, and cannot get
-// shorter.
+// count counts a tick, and shortens the span while the span has too many ticks. It returns false if the span is too full, and
+// cannot get shorter.
 func (r *round) count(due, now int64) bool {
 	r.counts[due]++
 	for r.counted++; r.counted > mostFetched && r.until > max(r.done, now)+1; {
@@ -224,9 +224,9 @@ func (r *round) count(due, now int64) bool {
 	return r.counted <= mostFetched
 }
 
-// reach says, as claims, up to when the cursor has fetched ticks: for the whole list, and during a round for the marks
-// behind it.
-func (c *cursor) reach() []claim {
+// coverage returns, as claims, the times up to which the cursor has fetched ticks: one for the whole list, and during a round one
+// for the marks behind the cursor.
+func (c *cursor) coverage() []claim {
 	r := c.round
 	all := []claim{{method: r.method, order: wholeList}}
 	if r.done != 0 {
@@ -249,42 +249,42 @@ func secondAfter(p plan, t time.Time) int64 {
 	return math.MaxInt64
 }
 
-// noteResting is called when a reminder that recurs begins to wait for its next tick. It enters the reminder for
-// startCatchUp, confirm and evict, as far as it needs them. s.mu is held.
-func (s *Service) noteResting(e *entry) {
-	if e.after.After(e.Set) && !knows(e.slot.current, e) {
+// trackResting is called when a recurring reminder begins to wait for its next tick. It registers the reminder with startCatchUp,
+// confirm and evict, where they apply. s.mu is held.
+func (s *Service) trackResting(e *entry) {
+	if e.deliveredUpTo.After(e.Set) && !knows(e.slot.knownUpTo, e) {
 		s.youngest = later(s.youngest, e.Set)
 	}
-	if e.after.After(e.Set) && e.unconfirmed {
+	if e.deliveredUpTo.After(e.Set) && e.unconfirmed {
 		s.toConfirm[e] = struct{}{}
 	}
-	if e.list != nil && time.Until(e.due) > ahead*time.Second {
+	if e.list != nil && time.Until(e.due) > lookahead*time.Second {
 		s.resting[e] = struct{}{}
 	}
 }
 
-// evict drops the resting entries from memory that a later round can load again from the progress of their slots, with
-// nothing lost.
+// evict drops from memory the entries that wait for their next tick, if a later round can reload them from the progress of their
+// slots without losing information.
 func (s *Service) evict() {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	for e := range s.resting {
-		r := e.list.round // it is beyond the horizon if learn was slow
+		r := e.list.round // the round extends beyond the horizon if syncEntries was slow
 		// The entry stays if its tick is near, or in a span that no later round reads. It also stays if it is not queued, or
 		// has counts of failures that the progress would lose.
-		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.heapIndex < 0 || e.try > 0 || e.missed > 0 || e.failed > 0 {
+		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.heapIndex < 0 || e.failedAttempts > 0 || e.missed > 0 || e.uncountedFailures > 0 {
 			delete(s.resting, e)
 			continue
 		}
 
-		if p := e.slot.claimed(now); e.slot.partial || !p.implies(e, e.after, e.due) {
+		if p := e.slot.baseProgress(now); e.slot.partial || !p.implies(e, e.deliveredUpTo, e.due) {
 			continue
 		}
 
 		r.first = min(r.first, e.due.Unix())
 		s.drop(e)
-		s.hold(e.grain, slices.DeleteFunc(s.held[e.grain], func(other *entry) bool { return other == e }))
+		s.setEntries(e.grain, slices.DeleteFunc(s.byKeeper[e.grain], func(other *entry) bool { return other == e }))
 	}
 }

@@ -33,16 +33,16 @@ func (s *Service) store(key string, set time.Time, when wire.Schedule) wire.ID {
 // deliverSome stands in for the loop and for up to n calls. It returns how many it has made.
 func (s *Service) deliverSome(n int, each func(*entry, wire.Tick)) (made int) {
 	now := time.Now()
-	s.news.heard.Store(&now)
-	s.learn()
+	s.changes.knownUpTo.Store(&now)
+	s.syncEntries()
 
 	for _, q := range s.queues {
 		for ; made < n && len(q.entries) > 0 && !q.entries[0].next.After(now); made++ {
 			e := q.entries[0]
 			e.unqueue()
-			e.unfetch()
+			e.releaseCapacity()
 			var tick wire.Tick
-			tick.Due, tick.Missed = last(e.plan, e.due, now)
+			tick.Due, tick.Missed = lastDueTick(e.plan, e.due, now)
 			each(e, tick)
 			s.settle(e, tick, delivered, nil)
 		}
@@ -52,14 +52,14 @@ func (s *Service) deliverSome(n int, each func(*entry, wire.Tick)) (made int) {
 	return made
 }
 
-// successor notes the progress, and returns the next holder.
+// successor records the progress, and returns the next holder.
 func (s *Service) successor() *Service {
 	for at, o := range s.slots {
 		version, _, _ := s.Ledger.Get(progressKey(at))
 		s.Ledger.Apply(s.Ledger.Pos()+1, commit.EncodeEntry(commit.Decision{
 			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: s.Ledger.Pos()}, N: 1},
 			Reads:   []commit.Read{{Key: progressKey(at), Version: version}},
-			Writes:  []commit.Write{{Key: progressKey(at), Value: o.undelivered(time.Now()).append(nil)}},
+			Writes:  []commit.Write{{Key: progressKey(at), Value: o.progressToStore(time.Now()).append(nil)}},
 		}))
 	}
 
@@ -91,13 +91,13 @@ func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
 					p, _ := planOf(when, time.Now())
 					id := s.store(fmt.Sprint(step), time.Now(), when)
 					want[id] = p.next(time.Now())
-					s.noteChange(id)
+					s.reportChange(id)
 				case n < 10:
 					s = s.successor()
 				case n < 12:
-					s.news.moved(nil)
+					s.changes.membershipChanged(nil)
 				case n < 16:
-					s.noteChange(wire.NewID("Till", fmt.Sprint(r.IntN(step+1))))
+					s.reportChange(wire.NewID("Till", fmt.Sprint(r.IntN(step+1))))
 				case n < 17:
 					time.Sleep(time.Duration(r.Int64N(int64(time.Hour))))
 				case n < 24:
@@ -122,25 +122,25 @@ func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
 		s := unstarted(1000, wire.Schedule{Cron: "@daily"})
 		ticks := 0
 		early := s.store("early", time.Now().Add(-5*time.Second), wire.Schedule{Period: 24 * time.Hour})
-		s.learn()
-		require.Empty(t, s.held)
+		s.syncEntries()
+		require.Empty(t, s.byKeeper)
 		require.Equal(t, time.Hour, s.untilRound())
 
 		time.Sleep(24*time.Hour - 20*time.Second)
-		s.learn()
-		require.Contains(t, s.held, early, "it does not wait behind later ticks")
+		s.syncEntries()
+		require.Contains(t, s.byKeeper, early, "it does not wait behind later ticks")
 
 		time.Sleep(20 * time.Second)
 		for s.deliverSome(10, func(*entry, wire.Tick) { ticks++ }) > 0 {
-			require.Less(t, len(s.held), 40)
-			require.Less(t, len(s.slots[slotKey{kind: "Till"}].undelivered(time.Now()).append(nil)), 1000)
+			require.Less(t, len(s.byKeeper), 40)
+			require.Less(t, len(s.slots[slotKey{kind: "Till"}].progressToStore(time.Now()).append(nil)), 1000)
 			if ticks%300 == 0 {
 				s = s.successor()
 			}
 		}
 
 		require.Equal(t, 1001, ticks)
-		require.Empty(t, s.held)
+		require.Empty(t, s.byKeeper)
 	})
 }
 
@@ -153,16 +153,16 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 			s := unstarted(1, when)
 			s.deliverSome(0, nil)
 			time.Sleep(90 * time.Minute)
-			s.learn()
+			s.syncEntries()
 
 			if moves {
 				s = s.successor()
 			}
 
 			late := s.store("late", set, when)
-			s.noteChange(late)
-			s.learn()
-			require.Equal(t, time.Hour, s.held[late][0].due.Sub(set))
+			s.reportChange(late)
+			s.syncEntries()
+			require.Equal(t, time.Hour, s.byKeeper[late][0].due.Sub(set))
 		})
 	}
 }
@@ -170,7 +170,7 @@ func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
 func TestErasingTakesAKeyOutOfAClaim(t *testing.T) {
 	t.Parallel()
 	noted := progress{claims: []claim{{key: "ada\x00"}}}.append(nil)
-	left, named := without(commit.Write{Key: progressKey(slotKey{kind: "Till"}), Value: noted}, []wire.ID{wire.NewID("Till", "ada")})
+	left, named := withoutGrains(commit.Write{Key: progressKey(slotKey{kind: "Till"}), Value: noted}, []wire.ID{wire.NewID("Till", "ada")})
 	require.True(t, named)
 	require.NotContains(t, string(left), "ada")
 }
@@ -181,7 +181,7 @@ func TestASlowLoopLosesNoTick(t *testing.T) {
 		s := unstarted(0, wire.Schedule{})
 		ticks := 0
 		pause := 3 * time.Second
-		s.learn()
+		s.syncEntries()
 
 		s.Holds = func(wire.ID) (view.Grant, bool) {
 			time.Sleep(pause)
@@ -189,7 +189,7 @@ func TestASlowLoopLosesNoTick(t *testing.T) {
 			return view.Grant{Kind: "Till"}, true
 		}
 
-		s.noteChange(s.store("ada", time.Now(), wire.Schedule{Period: 62 * time.Second}))
+		s.reportChange(s.store("ada", time.Now(), wire.Schedule{Period: 62 * time.Second}))
 		s.deliverSome(0, nil)
 		time.Sleep(time.Minute)
 		s.deliverSome(1, func(*entry, wire.Tick) { ticks++ })
@@ -209,11 +209,11 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 			require.Equal(t, 1, s.deliverSome(9, ignore))
 
 			late := s.store("late", set, when)
-			s.noteChange(told)
+			s.reportChange(told)
 			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
-			require.Empty(t, s.held)
+			require.Empty(t, s.byKeeper)
 
-			s.noteChange(told)
+			s.reportChange(told)
 			require.Zero(t, s.deliverSome(9, ignore))
 			require.Zero(t, s.successor().deliverSome(9, ignore))
 
@@ -234,12 +234,12 @@ func TestTheYoungestCallsArePostponed(t *testing.T) {
 		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, list: s.cursorOf("Till", "c1 Till"), heapIndex: -1}
 		e.Post, e.To, e.Set = true, to, time.Unix(i, 0)
 		q.enter(e, 0)
-		e.stick()
+		e.markStuck()
 		all = append(all, e)
-		s.held[e.grain] = []*entry{e}
+		s.byKeeper[e.grain] = []*entry{e}
 	}
 
-	require.Len(t, s.surplus(time.Now()), 20)
+	require.Len(t, s.delayExcessCalls(time.Now()), 20)
 	require.True(t, slices.Equal(all[:10], q.grainQueues[to].parked))
 	require.Equal(t, 20, q.Len())
 }

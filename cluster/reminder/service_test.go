@@ -31,14 +31,14 @@ func TestAMethodThatThisBuildLacks(t *testing.T) {
 func TestTheLedgerDoesNotWait(t *testing.T) {
 	t.Parallel()
 
-	s := &Service{news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}}}
+	s := &Service{changes: changeSet{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	told := make(chan struct{})
 	go func() {
-		s.noteChange(wire.NewID("shop.Till", "a"))
-		s.noteChange(wire.ID{})
+		s.reportChange(wire.NewID("shop.Till", "a"))
+		s.reportChange(wire.ID{})
 		close(told)
 	}()
 
@@ -56,7 +56,7 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 	began := time.Unix(1_800_000_000, 0)
 	o := &slot{entries: map[*entry]struct{}{}}
 	add := func(key string, due time.Duration, busy bool) *entry {
-		e := &entry{grain: wire.NewID("shop.Till", key), slot: o, plan: steps{began, time.Minute}, after: began, due: began.Add(due), busy: busy}
+		e := &entry{grain: wire.NewID("shop.Till", key), slot: o, plan: periodicPlan{began, time.Minute}, deliveredUpTo: began, due: began.Add(due), busy: busy}
 		o.entries[e] = struct{}{}
 		return e
 	}
@@ -67,7 +67,7 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 	returns := add("returns", time.Minute, true)
 	o.freeze(began.Add(90 * time.Second))
 	o.freeze(began.Add(time.Hour)) // once
-	o.delivered(returns, wire.Tick{Due: began.Add(time.Minute)})
+	o.recordDelivery(returns, wire.Tick{Due: began.Add(time.Minute)})
 	require.Equal(t, progress{upTo: began.Add(90 * time.Second), after: map[name]time.Time{waits.name(): began, runs.name(): began}}, *o.frozen)
 }
 
@@ -79,7 +79,14 @@ func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 	unread := name{key: "unread"}
 	o := &slot{partial: true, progress: progress{upTo: at(2), after: map[name]time.Time{unread: at(1)}}, entries: map[*entry]struct{}{}}
 	add := func(key string, after int64, busy bool) *entry {
-		e := &entry{grain: wire.NewID("shop.Till", key), slot: o, plan: steps{at(0), time.Minute}, after: at(after), due: at(after + 1), busy: busy}
+		e := &entry{
+			grain:         wire.NewID("shop.Till", key),
+			slot:          o,
+			plan:          periodicPlan{at(0), time.Minute},
+			deliveredUpTo: at(after),
+			due:           at(after + 1),
+			busy:          busy,
+		}
 		o.entries[e] = struct{}{}
 		return e
 	}
@@ -88,24 +95,24 @@ func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
 	delivered := add("delivered", 5, false)
 	returns := add("returns", 2, true)
 	o.freeze(at(5))
-	o.delivered(returns, wire.Tick{Due: at(5)})
+	o.recordDelivery(returns, wire.Tick{Due: at(5)})
 	require.Equal(t, progress{upTo: at(2), after: map[name]time.Time{unread: at(1), delivered.name(): at(5), returns.name(): at(5)}}, *o.frozen)
 }
 
 func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
 	pause := func(tries int, before int64) time.Duration {
 		e := entry{Reminder: wire.Reminder{Schedule: wire.Schedule{Tries: tries, Pause: time.Second}}}
-		return e.pause(before)
+		return e.retryDelay(before)
 	}
 	require.Equal(t, 1024*time.Second, pause(20, 10))
 	require.Equal(t, 8*time.Second, pause(math.MaxInt32, 3))
-	require.Equal(t, longestPause, pause(math.MaxInt32, 10))
+	require.Equal(t, maxRetryDelay, pause(math.MaxInt32, 10))
 }
 
 // holding returns a service that has one tick with one try, and holds its slot while *held.
 func holding(held *bool) (*Service, *entry) {
-	s := &Service{life: context.Background(), Config: Config{Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{}, *held }}}
-	e := &entry{grain: wire.NewID("shop.Till", "a"), plan: once{}, tries: 1, queue: &queue{failing: map[*entry]failure{}}}
+	s := &Service{lifetime: context.Background(), Config: Config{Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{}, *held }}}
+	e := &entry{grain: wire.NewID("shop.Till", "a"), plan: once{}, maxAttempts: 1, queue: &queue{failing: map[*entry]failure{}}}
 	e.slot = &slot{entries: map[*entry]struct{}{e: {}}}
 	return s, e
 }
@@ -113,11 +120,11 @@ func holding(held *bool) (*Service, *entry) {
 func TestAnErrorDuringAMoveIsNoTry(t *testing.T) {
 	held := true
 	s, e := holding(&held)
-	require.Equal(t, givenUp, s.judge(e, wire.Tick{}, errors.New("no worker")))
+	require.Equal(t, givenUp, s.classify(e, wire.Tick{}, errors.New("no worker")))
 
 	held = false
-	require.Equal(t, untaken, s.judge(e, wire.Tick{}, errors.New("no worker")))
-	require.Equal(t, delivered, s.judge(e, wire.Tick{}, nil))
+	require.Equal(t, notReached, s.classify(e, wire.Tick{}, errors.New("no worker")))
+	require.Equal(t, delivered, s.classify(e, wire.Tick{}, nil))
 }
 
 func TestAnOutageUsesUpNoActivations(t *testing.T) {
@@ -125,18 +132,18 @@ func TestAnOutageUsesUpNoActivations(t *testing.T) {
 	s, e := holding(&held)
 	try := func(detail string) verdict {
 		err := &wire.CallError{Cause: wire.ErrNotExecuted, Detail: detail}
-		v := s.judge(e, wire.Tick{}, err)
+		v := s.classify(e, wire.Tick{}, err)
 		s.settle(e, wire.Tick{}, v, err)
 		e.queue.entries = nil
 		return v
 	}
 
-	for range defaultTries {
-		require.Equal(t, untaken, try("no lease"))
+	for range defaultAttempts {
+		require.Equal(t, notReached, try("no lease"))
 	}
 
-	for range defaultTries - 1 {
-		require.Equal(t, unready, try("activating it"))
+	for range defaultAttempts - 1 {
+		require.Equal(t, activationFailed, try("activating it"))
 	}
 
 	require.Equal(t, givenUp, try("activating it"))
@@ -155,11 +162,11 @@ func TestTheLaneOfABusyGrainIsNarrowForAWhile(t *testing.T) {
 
 		s.mu.Lock()
 		require.True(t, enters(call()))
-		s.settle(call(), wire.Tick{}, untaken, &wire.CallError{Cause: wire.ErrNotExecuted, Detail: wire.NoTurn})
+		s.settle(call(), wire.Tick{}, notReached, &wire.CallError{Cause: wire.ErrNotExecuted, Detail: wire.NoTurn})
 		require.Equal(t, []bool{true, true, false, false}, []bool{enters(call()), enters(call()), enters(call()), enters(call())})
 		s.mu.Unlock()
 
-		time.Sleep(busyFor + time.Second)
+		time.Sleep(busyDuration + time.Second)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
@@ -183,10 +190,10 @@ func TestAnHeirJoinsTheOthersWhenTheEarlierTickHasEnded(t *testing.T) {
 	require.NotSame(t, first.queue, overlapping.queue)
 
 	now := time.Now()
-	s.plan(overlapping, now)
+	s.enqueue(overlapping, now)
 	s.setBusy(first, false)
-	first.queue.calls = atOnce // no more calls may begin in that queue
-	s.begin(now)
+	first.queue.calls = maxCalls // no more calls may begin in that queue
+	s.startDueAttempts(now)
 	require.False(t, overlapping.busy)
 	require.Equal(t, []*entry{overlapping}, first.queue.entries)
 	require.Empty(t, s.ticks)

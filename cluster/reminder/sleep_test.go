@@ -142,7 +142,7 @@ func recurAndSleep(t *testing.T, ledgers int) {
 func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 	setRoom(t, 4)
 	synctest.Test(t, func(t *testing.T) {
-		var mended atomic.Bool
+		var fixed atomic.Bool
 		var made atomic.Int64
 		unblocked := make(chan struct{})
 		send := method(1, "Send", wire.Traits{Durable: true}, wire.EmptyCodec)
@@ -153,7 +153,7 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 				case <-unblocked:
 				case <-ctx.Done():
 				}
-			case strings.HasPrefix(key, "bad") && !mended.Load():
+			case strings.HasPrefix(key, "bad") && !fixed.Load():
 				return none, errors.New("no such address")
 			}
 
@@ -182,7 +182,7 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		require.EqualValues(t, 20, made.Load())
 
-		mended.Store(true)
+		fixed.Store(true)
 		close(unblocked)
 		c.Advance(10 * time.Minute)
 		require.EqualValues(t, 190, made.Load())
@@ -240,7 +240,7 @@ func TestABlockThatOutlivesTheSiloOfItsReminderLosesNoTick(t *testing.T) {
 
 			require.NoError(t, set(ctx, fmt.Sprint(neighbour))) // its ticks move the slot's progress
 			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
-				require.Zero(t, due.Load(), "the block runs once")
+				require.Zero(t, due.Load(), "the transaction runs once")
 				err := set(ctx, late.Key())
 				time.Sleep(85 * time.Second) // the note of the second tick covers all that was set at the start
 				owner, _ := c.View().Owner(late)
@@ -284,7 +284,7 @@ func TestABlockThatOutlivesTwoHoldersOfItsReminderLosesNoTick(t *testing.T) {
 
 			require.NoError(t, set(ctx, fmt.Sprint(neighbour))) // its ticks move the slot's progress
 			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
-				require.Zero(t, due.Load(), "the block runs once")
+				require.Zero(t, due.Load(), "the transaction runs once")
 				first := holder()
 				err := set(ctx, late.Key())
 				c.Kill(first) // it has told nobody of the reminder

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has what a silo knows of one slot that it serves, and makes the slot's progress from that. Service.mu guards all
-// of it. A slot is partial from when it comes to this silo, or the membership changes, until completeSlots. It is frozen
+// This file holds a silo's state of one slot that it serves, and builds the slot's progress from that state. Service.mu guards
+// all of it. A slot is partial from the time it moves to this silo, or the membership changes, until completeSlots. It is frozen
 // when the silo loses it: the progress of that moment is kept, because the entries then leave memory.
 
 // slotKey identifies a slot. Each kind has its own progress for it.
@@ -19,10 +19,10 @@ type slotKey struct {
 }
 
 // slot is a part of the key space with reminders that this silo serves. The embedded progress is the one that it has started
-// from. Its exceptions and tries are dropped when the slot is complete, because the entries have them then.
+// from. Its exceptions and attempt counts are dropped when the slot is complete, because the entries hold them from then on.
 type slot struct {
 	progress
-	grain    wire.ID        // one of the slot's
+	grain    wire.ID        // any one grain of the slot
 	token    uint64         // the fencing token under which this silo serves it
 	version  commit.Attempt // of the progress in the ledger
 	entries  map[*entry]struct{}
@@ -34,40 +34,41 @@ type slot struct {
 	newcomers *newcomers
 
 	// These change only while the silo serves the slot.
-	reach    []claim   // of the rounds of its kind; nil while it is partial
-	current  time.Time // all its reminders that were committed by then are known
-	claiming bool      // its last note has claims
+	coverage  []claim   // how far the rounds of its kind have loaded ticks; nil while the slot is partial
+	knownUpTo time.Time // all its reminders that were committed by then are known
+	hasClaims bool      // its last written progress has claims
 }
 
-// mostTried bounds for how many durable calls of a slot the ledger has the number of tries. The others count anew after a move.
-const mostTried = 2048
+// maxStoredAttemptCounts limits for how many durable calls of a slot the ledger stores the number of attempts. The other calls
+// restart their count after the slot moves.
+const maxStoredAttemptCounts = 2048
 
-// undelivered returns the progress to store: that of claimed, with an exception for each entry that needs one. An entry does
-// if its try is under way or has failed, or if claimed does not say how far its ticks are. A partial slot also keeps the
-// exceptions that it has started from. A single tick stays stored until it is delivered, so its exception only keeps the
-// count of its tries.
-func (o *slot) undelivered(now time.Time) progress {
-	p := o.claimed(now)
-	p.after, p.tries = map[name]time.Time{}, maps.Clone(o.tries)
-	maps.Copy(p.after, o.after)
+// progressToStore returns baseProgress, with an exception for each entry that needs one. An entry needs one if its attempt is in
+// flight or has failed, or if baseProgress does not imply how far its ticks were delivered. A partial slot also keeps the
+// exceptions that it started from. A single tick stays stored until it is delivered, so its exception only keeps the count of its
+// attempts.
+func (sl *slot) progressToStore(now time.Time) progress {
+	p := sl.baseProgress(now)
+	p.after, p.tries = map[name]time.Time{}, maps.Clone(sl.tries)
+	maps.Copy(p.after, sl.after)
 
-	for e := range o.entries {
+	for e := range sl.entries {
 		_, single := e.plan.(once)
-		if single && (e.try == 0 || len(p.tries) >= mostTried) {
+		if single && (e.failedAttempts == 0 || len(p.tries) >= maxStoredAttemptCounts) {
 			continue
 		}
 
-		if e.busy || e.try > 0 || o.partial && e.named || !p.implies(e, e.after, e.due) {
+		if e.busy || e.failedAttempts > 0 || sl.partial && e.mayHaveException || !p.implies(e, e.deliveredUpTo, e.due) {
 			delete(p.tries, e.name())
-			p.after[e.name()] = e.after
-			e.named = true
-			t := tries{count: e.try}
+			p.after[e.name()] = e.deliveredUpTo
+			e.mayHaveException = true
+			t := tries{count: e.failedAttempts}
 			if !single {
 				t.due = e.due
 				t.missed = e.missed
 			}
 
-			p.tried(e.name(), t)
+			p.setAttempts(e.name(), t)
 		}
 	}
 
@@ -75,24 +76,24 @@ func (o *slot) undelivered(now time.Time) progress {
 }
 
 // freeze keeps the progress of a slot that the silo no longer serves, before its entries are dropped.
-func (o *slot) freeze(now time.Time) {
-	if o.frozen == nil {
-		p := o.undelivered(now)
-		o.frozen = &p
-		o.frozenAt = now
+func (sl *slot) freeze(now time.Time) {
+	if sl.frozen == nil {
+		p := sl.progressToStore(now)
+		sl.frozen = &p
+		sl.frozenAt = now
 	}
 }
 
-// delivered enters a tick in the frozen progress, if its method was still running when the slot was frozen.
-func (o *slot) delivered(e *entry, tick wire.Tick) {
-	if o.frozen == nil {
+// recordDelivery records a tick in the frozen progress, if its method was still running when the slot was frozen.
+func (sl *slot) recordDelivery(e *entry, tick wire.Tick) {
+	if sl.frozen == nil {
 		return
 	}
 
-	delete(o.frozen.tries, e.name())
-	if o.frozen.implies(e, tick.Due, e.plan.next(tick.Due)) {
-		delete(o.frozen.after, e.name())
+	delete(sl.frozen.tries, e.name())
+	if sl.frozen.implies(e, tick.Due, e.plan.next(tick.Due)) {
+		delete(sl.frozen.after, e.name())
 	} else {
-		o.frozen.after[e.name()] = tick.Due
+		sl.frozen.after[e.name()] = tick.Due
 	}
 }

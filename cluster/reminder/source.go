@@ -9,27 +9,29 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// source is where a service reads reminders. It may lag, but it never goes back, and it tells Service.noteChange of each later change.
-// What a failed read has left out never counts as delivered: either the ledger has halted, or Holds and View have changed.
+// source is where a service reads reminders. It may lag, but it never goes back in time, and it reports each later change to
+// Service.reportChange. Work that a failed read has omitted never counts as delivered: either the ledger has halted, or Holds and
+// View have changed.
 type source interface {
 	load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error)
 	list(q commit.ListQuery) (commit.ListPage, error)
-	// prefetch says that some grains are about to be loaded.
+	// prefetch announces that some grains are about to be loaded.
 	prefetch(grains []wire.ID)
-	// missed says which grains were meant by the calls of noteChange with the zero ID, since the last call of missed.
+	// missed returns a predicate for the grains that the calls of reportChange with the zero ID referred to, since the last call
+	// of missed.
 	missed() func(wire.ID) bool
 	// causePosition returns a position of ledger 0 that covers the commits of all work loaded so far, or 0 if it knows none.
 	causePosition() uint64
 }
 
-// prefetched is how many grains a source hears of at once.
-const prefetched = 1024
+// prefetchBatch is how many grains are passed to source.prefetch at once.
+const prefetchBatch = 1024
 
-// refreshAll is refresh with few requests.
+// refreshAll calls refresh for each grain, and prefetches in batches to save requests.
 func (s *Service) refreshAll(grains map[wire.ID]struct{}) {
-	for some := range slices.Chunk(slices.Collect(maps.Keys(grains)), prefetched) {
-		s.source.prefetch(some)
-		for _, id := range some {
+	for batch := range slices.Chunk(slices.Collect(maps.Keys(grains)), prefetchBatch) {
+		s.source.prefetch(batch)
+		for _, id := range batch {
 			s.refresh(id, nil)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 const (
 	// HandoverTimeout is how long each of the two holders of a moving slot waits for the ledger. After that, ticks may be repeated.
 	HandoverTimeout = 5 * time.Second
-	// HandoverBackoff is how long a holder does without that wait after it has timed out. The ledger probably has no majority.
+	// HandoverBackoff is how long a holder skips that wait after it has timed out. The ledger probably has no majority.
 	HandoverBackoff = 30 * time.Second
 )
 
@@ -24,8 +24,8 @@ type takeover struct {
 }
 
 // awaitProgress waits until this silo's replica has what the previous holder of a slot has written. It asks the leader at most
-// once per view. The progress is not read at the leader, because it could then name reminders that the replica does not have yet.
-// Only the loop calls it, without s.mu.
+// once per membership. The progress is not read at the leader, because it could then have exceptions for reminders that the
+// replica does not have yet. Only the loop calls it, without s.mu.
 func (s *Service) awaitProgress(g view.Grant) {
 	current := s.View()
 	if s.Applied == nil || current == s.takeover.view || s.knowsSlot(g) {
@@ -35,7 +35,7 @@ func (s *Service) awaitProgress(g view.Grant) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(s.life, HandoverTimeout)
+	ctx, cancel := context.WithTimeout(s.lifetime, HandoverTimeout)
 	defer cancel()
 
 	pos, err := s.leaderPosition(ctx)

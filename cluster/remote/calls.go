@@ -11,18 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A call of a grain becomes one request on ServiceCalls, on the caller's goroutine. Inside a block it goes over the block's
-// session, once. Outside, deliver may send it again in the next session, by the rules of package calling. One-way calls
-// return early: see oneway.go.
+// A call of a grain becomes one request on ServiceCalls, on the caller's goroutine. Inside a transaction it goes over the
+// transaction's session, once. Outside, deliver may send it again in the next session, following the rules of package calling.
+// One-way calls return early: see oneway.go.
 //
-// A caller who is told that a call did not run may make it anew. So call.earlier remembers whether an earlier try may have run,
-// and Judge then turns "not executed" into wire.ErrUnknown. Settle marks the call's id as answered, unless the error tells the
-// application to ask for its outcome.
+// A caller who is told that a call did not run may make it again. So call.earlier remembers whether an earlier attempt may have
+// run, and Judge then turns "not executed" into wire.ErrUnknown. Settle marks the call's id as answered, unless the error tells
+// the application to ask for its outcome.
 
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
-	if around := e.link.config.Outgoing; len(around) > 0 {
-		return wire.InterceptOutgoing(ctx, around, e, wire.TurnOf(ctx), to, inv,
+	if interceptors := e.link.config.Outgoing; len(interceptors) > 0 {
+		return wire.InterceptOutgoing(ctx, interceptors, e, wire.TurnOf(ctx), to, inv,
 			func(ctx context.Context, e wire.Engine, to wire.ID, inv wire.Invocation) error {
 				return e.(*engine).call(ctx, to, inv)
 			})
@@ -31,7 +31,7 @@ func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	return e.call(ctx, to, inv)
 }
 
-// call is a call on its way.
+// call is a call in progress.
 type call struct {
 	protocol.Request
 	inv     wire.Invocation
@@ -45,7 +45,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 		c.Op = protocol.ValidatedCall
 	}
 
-	// The application repeats a call by txn.Retry. It keeps its id, so that its block commits once.
+	// The application repeats a call with txn.Retry. The call keeps its id, so that its transaction commits once.
 	id, err := e.retries.Resolve(ctx, e, to, inv)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 		c.earlier = calling.Known
 	}
 
-	in, err := e.attemptOf(ctx)
+	att, err := e.attemptOf(ctx)
 	switch {
 	case c.Method.OneWay && wire.BlockOf(ctx) != nil:
 		return c.fail(ctx, wire.ErrOneWayInBlock)
@@ -69,14 +69,14 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 
 	c.Body = inv.AppendArgs(nil)
 	if c.Method.OneWay && !wire.IsOrdered(inv.Method()) {
-		return recordChange(ctx, c.Method.Traits, e.send(ctx, c))
+		return recordChange(ctx, c.Method.Traits, e.sendOneWay(ctx, c))
 	}
 
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 
-	if in != nil {
-		reply, err := in.ask(ctx, session.ServiceCalls, session.Calls, &c.Request)
+	if att != nil {
+		reply, err := att.request(ctx, session.ServiceCalls, session.Calls, &c.Request)
 		if errors.Is(err, calling.ErrFinished) {
 			return &wire.CallError{To: to, Method: c.Method.Name, Cause: err}
 		}
@@ -94,8 +94,8 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	return recordChange(ctx, c.Method.Traits, err)
 }
 
-// recordChange returns the error of a call. If a grain's method has made the call, it notes that the method may have changed
-// something. Silos do not tell sessions whether a call has.
+// recordChange returns err. If a grain's method has made the call, recordChange records that the method may have changed
+// something. Silos do not tell sessions whether a call has changed anything.
 func recordChange(ctx context.Context, t wire.Traits, err error) error {
 	hadNoEffect := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrAborted) && !t.Idempotent
 	if !t.ReadOnly && !t.Stream && !hadNoEffect {
@@ -104,41 +104,42 @@ func recordChange(ctx context.Context, t wire.Traits, err error) error {
 	return err
 }
 
-// deliver makes a call outside of blocks, and returns the id that it had. If the session ends, the call goes on in the
-// next one where it surely was not sent, or where running twice does no harm. The error is that of the last try.
+// deliver makes a call outside of a transaction, and returns the id that the call had. If the session ends, the call is sent
+// again in the next session, provided that it definitely was not executed, or that running it twice does no harm. The error is
+// that of the last attempt.
 func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ error) {
 	root = c.ID
 	var first *siloSession
 	for {
-		n, err := e.enter(ctx)
+		sess, err := e.enter(ctx)
 		if err != nil {
 			return root, c.fail(ctx, err)
 		}
 
 		if first == nil {
-			first = n
+			first = sess
 		}
 
 		// The call and its id belong to one cluster and one principal.
-		if n.Identity() != first.Identity() {
-			n.exit()
+		if sess.Identity() != first.Identity() {
+			sess.exit()
 			return root, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
 		}
 
 		if root.IsZero() && c.earlier == calling.None && calling.HasID(ctx, c.Method.Traits) {
-			root = e.ids.OfCall(ctx, n)
+			root = e.ids.OfCall(ctx, sess)
 			c.ID = root
 		}
 
 		c.Answered = e.ids.Answered(c.ID)
-		reply, err := n.ask(ctx, session.ServiceCalls, session.Calls, &c.Request)
-		n.exit()
+		reply, err := sess.request(ctx, session.ServiceCalls, session.Calls, &c.Request)
+		sess.exit()
 
 		switch {
 		case err == nil:
 			return root, c.result(ctx, reply)
-		// The error has another cause than the end of the session.
-		case ctx.Err() != nil || n.isUp():
+			// The error was not caused by the end of the session.
+		case ctx.Err() != nil || sess.isUp():
 			return root, c.fail(ctx, err)
 		case errors.Is(err, wire.ErrNotExecuted): // Send it in the next session.
 		// It may have run, and a repetition does no harm.
@@ -150,7 +151,7 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 	}
 }
 
-// result reads a reply.
+// result decodes a reply into the call's result, or returns its error.
 func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 	err := reply.Error
 	if reply.Status == protocol.MethodError {
@@ -167,7 +168,8 @@ func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 	return nil
 }
 
-// fail is the error of a try that got no answer of its method. Unless err says that it did not run, it may have.
+// fail returns the error of an attempt that got no answer from its method. The call may have run, unless err says that it did
+// not.
 func (c *call) fail(ctx context.Context, err error) error {
 	e := &wire.CallError{To: c.To, Method: c.Method.Name, Cause: err, Ended: ctx.Err()}
 	if !errors.Is(err, wire.ErrNotExecuted) {

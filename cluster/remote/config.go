@@ -13,13 +13,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Config says where a link connects, and what runs over it. Only URLs is required.
+// Config specifies where a link connects, and what runs over it. Only URLs is required.
 type Config struct {
 	// URLs are where silos serve Silo.Edges: ws:// or wss://, separated by commas. They are tried in turn. In a browser
 	// one may be a path at the page's origin, such as "/edge".
 	URLs string
-	// Token returns what says who this node is. It is called for each session, and again whenever the silo checks the
-	// login. The token travels inside the connection, never in the URL.
+	// Token returns the credential that identifies this node. It is called for each session, and again whenever the silo checks
+	// the login. The token travels inside the connection, never in the URL.
 	Token func(ctx context.Context) (string, error)
 	// Dial opens connections. Default session.Dial.
 	Dial session.DialFunc
@@ -27,29 +27,29 @@ type Config struct {
 	TrustNetwork bool
 	// Kinds are the variables and operators that the engine uses, by name.
 	Kinds map[string]wire.Kind
-	// Logger gets what administrators want to know. Default: nothing is logged.
+	// Logger receives messages for administrators. Default: nothing is logged.
 	Logger Logger
 	// Outgoing interceptors run around every call. The first is the outermost.
 	Outgoing []wire.Interceptor
-	// Past returns the Seen of each hello. It may be nil.
+	// Past returns what this node has seen of its cluster, for the field Seen of each session.Hello. It may be nil.
 	Past func() string
-	// Attach is called for each new session, before it starts. An error ends that session, and is the link's state.
-	// Detach may be nil. It is called when the session has ended, and before the next Attach.
+	// Attach is called for each new session, before it starts. An error ends that session, and becomes the link's state. The
+	// returned detach may be nil. It is called when the session has ended, and before the next Attach.
 	Attach func(s *session.Session, w session.Welcome) (detach func(), err error)
-	// Changed is called when the link has gone online or offline, or has another reason to be offline. It must return
-	// soon, and must not wait for the link or close it.
+	// Changed is called when the link has gone online or offline, or has another reason to be offline. It must return promptly,
+	// and must not wait for the link or close it.
 	Changed func()
-	// Patience is how long the engine waits for a session before it returns ErrOffline. Longer rides out more of a
-	// reconnect; shorter tells users sooner. Default 3 seconds.
+	// Patience is how long the engine waits for a session before it returns ErrOffline. A longer timeout hides more reconnects,
+	// and a shorter one informs users sooner. Default 3 seconds.
 	Patience time.Duration
-	// ObserversLost is called, on a goroutine of its own, when this node's observers have ended because their silo no
-	// longer has them: the new session is with another silo, or came more than 10 seconds late. Observe again there.
+	// ObserversLost is called, on a goroutine of its own, when this node's observers have ended because their silo no longer has
+	// them: the new session is with another silo, or came more than 10 seconds late. Observe again in this callback.
 	ObserversLost func()
-	// Follow serves the engine's Follow. Without it, views give wire.ErrUnsupported.
+	// Follow serves the engine's Follow. Without it, views return wire.ErrUnsupported.
 	Follow func(ctx context.Context, node string) (wire.Followed, error)
 }
 
-// ConfigError says which field of a Config is wrong, and how to mend it.
+// ConfigError reports which field of a Config is invalid, and how to fix it.
 type ConfigError struct{ Field, Reason string }
 
 func (e *ConfigError) Error() string { return "remote: Config." + e.Field + ": " + e.Reason }
@@ -59,7 +59,7 @@ func (c Config) urls() ([]string, error) {
 	urls := strings.Split(c.URLs, ",")
 	for i := range urls {
 		urls[i] = strings.TrimSpace(urls[i])
-		if reason := c.wrong(urls[i]); reason != "" {
+		if reason := c.checkURL(urls[i]); reason != "" {
 			return nil, &ConfigError{"URLs", reason}
 		}
 	}
@@ -71,8 +71,9 @@ func (c Config) urls() ([]string, error) {
 	return urls, nil
 }
 
-// wrong says what is wrong with a URL; "" if nothing is. Package net/url would make the WebAssembly larger.
-func (c Config) wrong(url string) string {
+// checkURL returns the reason why a URL is invalid, or "" if it is valid. Package net/url would make the WebAssembly binary
+// larger.
+func (c Config) checkURL(url string) string {
 	if inBrowser && strings.HasPrefix(url, "/") && !strings.HasPrefix(url, "//") {
 		return ""
 	}
@@ -84,10 +85,10 @@ func (c Config) wrong(url string) string {
 
 	switch {
 	case strings.Contains(host, "@"):
-		return "a URL holds a user or a password. Set Token instead"
+		return "a URL contains a user name or a password. Set Token instead"
 	case scheme != "ws" && scheme != "wss" || host == "":
-		return fmt.Sprintf("%q is no WebSocket URL. Write it like wss://shop.example/edge", url)
-	case scheme == "ws" && !c.TrustNetwork && !loopback(host):
+		return fmt.Sprintf("%q is not a WebSocket URL. Write it like wss://shop.example/edge", url)
+	case scheme == "ws" && !c.TrustNetwork && !isLoopback(host):
 		return fmt.Sprintf("%q is not encrypted, and not on this machine: anybody on the network could read and change everything. "+
 			"Use wss://. If you trust everybody on the network, set TrustNetwork", url)
 	}
@@ -95,8 +96,8 @@ func (c Config) wrong(url string) string {
 	return ""
 }
 
-// loopback says whether a host, with or without a port, is this machine.
-func loopback(host string) bool {
+// isLoopback reports whether a host, with or without a port, is this machine.
+func isLoopback(host string) bool {
 	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
 		host = host[:i]
 	}
@@ -112,8 +113,8 @@ func loopback(host string) bool {
 	})
 }
 
-// Logger takes messages, with their attributes as pairs of name and value. A *slog.Logger is one. Package slog is not named
-// here, because it makes a program for browsers larger.
+// Logger takes messages, with their attributes as pairs of name and value. A *slog.Logger implements it. Package slog is not
+// imported here, because it makes a program for browsers larger.
 type Logger interface {
 	Debug(message string, attributes ...any)
 	Info(message string, attributes ...any)

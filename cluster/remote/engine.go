@@ -12,20 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The engine is what the application's calls, blocks, reads and writes reach on a client or a device. This file has what
-// they all share: getting a session from the link (enter), and repeating a request in the next session (ask). The operations
-// themselves are in calls.go, blocks.go, variables.go and observers.go.
+// On a client or a device, the application's calls, transactions, reads and writes all go through the engine. This file contains
+// what they share: getting a session from the link (enter), and repeating a request in the next session (request). The operations
+// themselves are in calls.go, transactions.go, variables.go and observers.go.
 
 // engine is the wire.Engine of a link.
 type engine struct {
-	wire.Barrier // closed while the silos are of another cluster
+	wire.Barrier // closed while the silos belong to another cluster
 	link         *Link
 	ids          *calling.Series
 	retries      calling.Retries
 	outbox       calling.Outbox
 	sending      chan struct{} // a semaphore of maxSending, for one-way calls
 	observers    observers
-	blocks       sync.Map // *execution by wire.BlockID
+	executions   sync.Map // *execution by wire.BlockID
 }
 
 func newEngine(l *Link) *engine {
@@ -36,14 +36,14 @@ func newEngine(l *Link) *engine {
 }
 
 // attach registers the handlers of a session that has not started.
-func (e *engine) attach(n *siloSession) {
-	n.Handle(session.ServiceRun, e.serveRun)
-	n.Handle(session.ServiceLeaving, n.leave)
-	n.HandleNotify(session.ServiceObservers, e.handleObserverCall)
-	e.resume(n)
+func (e *engine) attach(sess *siloSession) {
+	sess.Handle(session.ServiceRun, e.serveRun)
+	sess.Handle(session.ServiceLeaving, sess.leave)
+	sess.HandleNotify(session.ServiceObservers, e.handleObserverCall)
+	e.resume(sess)
 }
 
-// close waits for one-way calls, ends the observers, and releases the number of this node's ids.
+// close waits for one-way calls, ends the observers, and releases this node's client number.
 func (e *engine) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 	defer cancel()
@@ -51,73 +51,73 @@ func (e *engine) close() {
 	e.outbox.Drain(ctx)
 	e.observers.clear()
 	e.link.mu.Lock()
-	n, _ := e.link.state()
+	sess, _ := e.link.state()
 	e.link.mu.Unlock()
 
-	if n != nil {
-		e.endIDs(n)
+	if sess != nil {
+		e.endIDs(sess)
 	}
 }
 
-// enter returns the session for a request, and the caller must call its exit. While the link is offline, enter waits for up
-// to Config.Patience, unless the silos refuse this node for good. Its errors are wire.ErrNotExecuted.
+// enter returns the session for a request, and the caller must call its exit. While the link is offline, enter waits for up to
+// Config.Patience, unless the silos refuse this node with a lasting refusal. Its errors are wire.ErrNotExecuted.
 func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 	l := e.link
 	l.mu.Lock()
-	n, _ := l.state()
-	begun := l.begun
+	sess, _ := l.state()
+	roundAtStart := l.lastRound
 	l.mu.Unlock()
 
-	if n != nil && n.enter() {
-		return n, nil
+	if sess != nil && sess.enter() {
+		return sess, nil
 	}
 
-	patient, cancel := context.WithTimeout(ctx, l.config.Patience)
+	waitCtx, cancel := context.WithTimeout(ctx, l.config.Patience)
 	defer cancel()
 
-	l.skipPause()
+	l.skipBackoff()
 	for {
-		// A refusal counts only if a round that began after this call has met it: the user may have logged in since.
-		n, err := l.await(patient, func(why error) bool { return l.failed > begun && isLasting(why) })
+		// A refusal counts only if a round that began after this call has received it: the user may have logged in since.
+		sess, err := l.await(waitCtx, func(cause error) bool { return l.lastFailedRound > roundAtStart && isLasting(cause) })
 		if err != nil {
-			if _, why := l.State(); why != nil && ctx.Err() == nil {
-				err = why // It is not the caller's context that has ended.
+			if _, cause := l.State(); cause != nil && ctx.Err() == nil {
+				err = cause // The caller's context has not ended, so report why the link is offline.
 			}
 			return nil, err
 		}
 
-		if n.enter() {
-			return n, nil
+		if sess.enter() {
+			return sess, nil
 		}
 
 		// The silo is stopping. Wait for the end of its session, and then for the next.
 		select {
-		case <-n.Context().Done():
-		case <-patient.Done():
+		case <-sess.Context().Done():
+		case <-waitCtx.Done():
 			return nil, fmt.Errorf("the silo is stopping: %w", ErrOffline)
 		}
 	}
 }
 
-// ask makes a request that belongs to no block. One that is harmless is made again if its session ends.
-func (e *engine) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request, harmless bool) (*protocol.Reply, error) {
+// request sends a request outside of any transaction. A repeatable request is sent again if its session ends.
+func (e *engine) request(ctx context.Context, service session.Service, class session.Class, r *protocol.Request, repeatable bool) (*protocol.Reply, error) {
 	for {
-		n, err := e.enter(ctx)
+		sess, err := e.enter(ctx)
 		if err != nil {
 			return nil, err
 		}
 
-		if harmless { // A silo that stops need not wait for it.
-			n.exit()
+		if repeatable { // A silo that shuts down need not wait for it.
+			sess.exit()
 		}
 
-		reply, err := n.ask(ctx, service, class, r)
-		if !harmless {
-			n.exit()
+		reply, err := sess.request(ctx, service, class, r)
+		if !repeatable {
+			sess.exit()
 		}
 
-		// Go round again only if the session has ended, and the request is harmless or surely has not run.
-		if err == nil || ctx.Err() != nil || n.isUp() || !harmless && !errors.Is(err, wire.ErrNotExecuted) {
+		// Retry only if the session has ended, and the request is repeatable or has definitely not run.
+		if err == nil || ctx.Err() != nil || sess.isUp() || !repeatable && !errors.Is(err, wire.ErrNotExecuted) {
 			return reply, err
 		}
 	}
@@ -128,7 +128,7 @@ func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error)
 	if e.link.config.Follow == nil {
 		return nil, fmt.Errorf("view %s: this node follows no views: %w", node, wire.ErrUnsupported)
 	}
-	if err := e.Barred(); err != nil { // its copies do not change any more
+	if err := e.Barred(); err != nil { // this node's copies of views are no longer updated
 		return nil, err
 	}
 

@@ -11,21 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The id of a call or a block is a number from the ledger and a count. calling.Series keeps both, and this file makes its
-// requests to the silo.
+// The id of a call or a transaction consists of a client number, which the ledger assigns, and a sequence number. calling.Series
+// keeps both, and this file sends its requests to the silo.
 
 // Register implements calling.Registrar.
 func (n *siloSession) Register(ctx context.Context) (wire.BlockID, error) {
-	reply, err := n.ask(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.Register})
+	reply, err := n.request(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.Register})
 	if err != nil {
 		return wire.BlockID{}, err
 	}
 	return wire.BlockID{Client: reply.Number, Seq: reply.Trail}, reply.Error
 }
 
-// endIDs lets the ledger forget the number, if all its ids are answered.
-func (e *engine) endIDs(n *siloSession) {
-	number := e.ids.End(n.Identity())
+// endIDs lets the ledger forget this node's client number, if all its ids are answered.
+func (e *engine) endIDs(sess *siloSession) {
+	number := e.ids.End(sess.Identity())
 	if number == 0 {
 		return
 	}
@@ -33,19 +33,19 @@ func (e *engine) endIDs(n *siloSession) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 
-	// If the ledger does not hear this, it forgets the number later.
-	_, _ = n.ask(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.End, ID: wire.BlockID{Client: number}})
+	// If the ledger does not receive this request, it forgets the number later.
+	_, _ = sess.request(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.End, ID: wire.BlockID{Client: number}})
 }
 
 // Outcome implements wire.Engine.
 func (e *engine) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
 	if id.IsZero() {
-		return 0, errors.New("txn: the zero ID names no atomic block")
+		return 0, errors.New("txn: the zero ID does not identify a transaction")
 	}
 
-	reply, err := e.ask(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.Outcome, ID: id}, true)
+	reply, err := e.request(ctx, session.ServiceLedger, session.Calls, &protocol.Request{Op: protocol.Outcome, ID: id}, true)
 	if err != nil {
-		return 0, fmt.Errorf("asking for the outcome of atomic block %v: %w", id, err)
+		return 0, fmt.Errorf("asking for the outcome of transaction %v: %w", id, err)
 	}
 
 	return wire.Outcome(reply.Number), reply.Error

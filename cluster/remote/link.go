@@ -12,15 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// One goroutine (keep) runs from Keep until Close. It tries each URL once, which is a round, stays with the first session
-// that it gets, and pauses before the next round. Only that goroutine changes the state (set). Others wait for a session in
-// await, and can end the pause with skipPause.
+// One goroutine (maintain) runs from Keep until Close. In each round it tries each URL once, stays with the first session that it
+// gets, and then backs off before the next round. Only that goroutine changes the state (setState). Other goroutines wait for a
+// session in await, and can end the backoff with skipBackoff.
 
 // ErrOffline is session.ErrOffline.
 var ErrOffline = session.ErrOffline
 
-// Refused is the error of a session that a silo does not admit. Its field Reason is a session.Reason, and Detail is what
-// the silo says.
+// Refused is the error of a session that a silo does not admit. Its field Reason is a session.Reason, and Detail is the silo's
+// explanation.
 type Refused = session.Refused
 
 var (
@@ -34,18 +34,18 @@ type Link struct {
 	urls   []string
 	engine *engine
 
-	life     context.Context
-	end      context.CancelFunc
+	lifetime context.Context
+	cancel   context.CancelFunc
 	done     chan struct{} // closed when keep has returned
-	retryNow chan struct{} // one: somebody wants an attempt now
+	retryNow chan struct{} // capacity one; signals that a caller wants an attempt now
 	once     sync.Once
 
-	mu            sync.Mutex
-	siloSession   *siloSession  // nil while offline
-	why           error         // nil while online
-	begun, failed uint64        // the numbers of the last round of attempts, and of the last one that has failed
-	changed       chan struct{} // closed and replaced when any of these changes
-	giveUp        func()        // ends the attempt that is being made
+	mu                         sync.Mutex
+	siloSession                *siloSession  // nil while offline
+	offlineErr                 error         // nil while online
+	lastRound, lastFailedRound uint64        // the numbers of the last round that has begun, and of the last one that has failed
+	changed                    chan struct{} // closed and replaced when any of these changes
+	cancelAttempt              func()        // cancels the current connection attempt
 }
 
 // Keep returns a link at once, which connects in the background and again whenever its session ends. Close ends it.
@@ -64,44 +64,44 @@ func Keep(c Config) (*Link, error) {
 	}
 
 	l := &Link{
-		config: c, urls: urls, why: errConnecting,
+		config: c, urls: urls, offlineErr: errConnecting,
 		done: make(chan struct{}), retryNow: make(chan struct{}, 1), changed: make(chan struct{}),
 	}
 
-	l.life, l.end = context.WithCancel(context.Background())
+	l.lifetime, l.cancel = context.WithCancel(context.Background())
 	l.engine = newEngine(l)
-	go l.keep()
+	go l.maintain()
 
 	return l, nil
 }
 
-// Engine returns what makes calls, blocks and operations through the link.
+// Engine returns the engine that runs calls, transactions and operations through the link.
 func (l *Link) Engine() wire.Engine { return l.engine }
 
-// Barred returns a wire.ErrOtherCluster from when Config.Attach has returned one until the link is online again.
+// Barred returns a wire.ErrOtherCluster from the time Config.Attach returns that error until the link is online again.
 func (l *Link) Barred() error { return l.engine.Barred() }
 
-// State says whether the link is online, and if not, why: an error that is ErrOffline, or a *Refused. If Config.Attach
+// State reports whether the link is online, and if not, why: an error that is ErrOffline, or a *Refused. If Config.Attach
 // or Config.Token has failed, it wraps their error.
-func (l *Link) State() (online bool, why error) {
+func (l *Link) State() (online bool, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n, why := l.state()
-	return n != nil, why
+	sess, cause := l.state()
+	return sess != nil, cause
 }
 
 // state returns the session, or why there is none. The caller holds mu.
 func (l *Link) state() (*siloSession, error) {
 	switch {
-	case l.life.Err() != nil:
+	case l.lifetime.Err() != nil:
 		return nil, errClosed
 	case l.siloSession.isUp():
 		return l.siloSession, nil
 	case l.siloSession != nil:
-		return nil, ended(l.siloSession)
+		return nil, endedError(l.siloSession)
 	}
 
-	return nil, l.why
+	return nil, l.offlineErr
 }
 
 // Await waits until the link is online. If ctx ends first, the error wraps both its error and that of State.
@@ -110,53 +110,54 @@ func (l *Link) Await(ctx context.Context) error {
 	return err
 }
 
-// AwaitAdmission is Await, but also returns when the silos refuse this node for a reason that lasts.
+// AwaitAdmission is Await, but also returns when the silos refuse this node with a lasting refusal.
 func (l *Link) AwaitAdmission(ctx context.Context) error {
 	_, err := l.await(ctx, isLasting)
 	return err
 }
 
-// Try returns nil if the link is online, or is after one attempt at each URL, made now. Else it returns the error of
-// State.
+// Try returns nil if the link is online, or comes online during one immediate attempt at each URL. Otherwise it returns the error
+// of State.
 func (l *Link) Try(ctx context.Context) error {
 	l.mu.Lock()
-	n, _ := l.state()
-	begun := l.begun
+	sess, _ := l.state()
+	roundAtStart := l.lastRound
 	l.mu.Unlock()
 
-	if n != nil {
+	if sess != nil {
 		return nil
 	}
 
-	l.skipPause()
-	_, err := l.await(ctx, func(error) bool { return l.failed > begun })
+	l.skipBackoff()
+	_, err := l.await(ctx, func(error) bool { return l.lastFailedRound > roundAtStart })
 	return err
 }
 
-// await waits for a session until ctx ends, or enough says so. Enough is called under mu, with the link's state.
-func (l *Link) await(ctx context.Context, enough func(why error) bool) (*siloSession, error) {
+// await waits for a session until ctx ends, or shouldStop returns true. shouldStop is called under mu, with the reason why the
+// link is offline.
+func (l *Link) await(ctx context.Context, shouldStop func(cause error) bool) (*siloSession, error) {
 	for {
 		l.mu.Lock()
-		n, why := l.state()
-		over := n != nil || l.life.Err() != nil || enough(why)
+		sess, cause := l.state()
+		done := sess != nil || l.lifetime.Err() != nil || shouldStop(cause)
 		changed := l.changed
 		l.mu.Unlock()
 
-		if over {
-			return n, why
+		if done {
+			return sess, cause
 		}
 
 		select {
 		case <-changed:
-		case <-l.life.Done():
+		case <-l.lifetime.Done():
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ctx.Err(), why)
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), cause)
 		}
 	}
 }
 
-// fits refuses a message that is too large for the silo, if the link is online.
-func (l *Link) fits(size int) error {
+// checkSize returns an error if the link is online and a message of this size is too large for the silo.
+func (l *Link) checkSize(size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -164,115 +165,114 @@ func (l *Link) fits(size int) error {
 		return nil
 	}
 
-	return l.siloSession.fits(size)
+	return l.siloSession.checkSize(size)
 }
 
-// Retry has the link try again at once if it has failed for a reason that lasts. Call it when that reason is gone.
+// Retry makes the link reconnect immediately if it has failed with a lasting refusal. Call it when the cause has been fixed.
 func (l *Link) Retry() {
-	if _, why := l.State(); isLasting(why) {
-		l.skipPause()
+	if _, cause := l.State(); isLasting(cause) {
+		l.skipBackoff()
 	}
 }
 
-// skipPause cuts the pause before the next attempt short.
-func (l *Link) skipPause() {
+// skipBackoff ends the delay before the next attempt.
+func (l *Link) skipBackoff() {
 	select {
 	case l.retryNow <- struct{}{}:
 	default:
 	}
 }
 
-// networkIsBack begins a new attempt at once. One that has begun without a network may hang until its time is over.
-func (l *Link) networkIsBack() {
+// handleNetworkOnline begins a new attempt at once. An attempt that has begun without a network may hang until it times out.
+func (l *Link) handleNetworkOnline() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.giveUp != nil {
-		l.giveUp()
+	if l.cancelAttempt != nil {
+		l.cancelAttempt()
 	}
 
-	l.skipPause()
+	l.skipBackoff()
 }
 
-// Close ends the link, after its last detach. It waits up to 5 seconds for one-way calls that are on their way.
+// Close ends the link, after its last detach. It waits up to 5 seconds for one-way calls that are in flight.
 func (l *Link) Close() error {
 	l.once.Do(func() {
 		l.engine.close()
-		l.end()
+		l.cancel()
 	})
 
 	<-l.done
 	return nil
 }
 
-// keep connects until the link is closed.
-func (l *Link) keep() {
+// maintain connects until the link is closed.
+func (l *Link) maintain() {
 	defer close(l.done)
-	defer onOnline(l.networkIsBack)()
+	defer onOnline(l.handleNetworkOnline)()
 
-	since := time.Now()
+	outageStart := time.Now()
 	next := 0
-	for l.life.Err() == nil {
-		n, err := l.round(&next)
+	for l.lifetime.Err() == nil {
+		sess, err := l.connectAny(&next)
 		if err == nil {
-			began := time.Now()
+			onlineSince := time.Now()
 
 			// After silence or a refusal, the next round begins with the next URL.
-			err = l.stayOnline(n)
+			err = l.stayOnline(sess)
 			if !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
 				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
 			}
-			if time.Since(began) > time.Second { // Sessions that end at once count as one outage.
-				since = time.Now()
+			if time.Since(onlineSince) > time.Second { // Sessions that end at once count as one outage.
+				outageStart = time.Now()
 			}
 		}
 
-		pause := time.NewTimer(backoff(time.Since(since), err))
+		delay := time.NewTimer(backoff(time.Since(outageStart), err))
 		select {
-		case <-pause.C:
+		case <-delay.C:
 		case <-l.retryNow:
-		case <-l.life.Done():
+		case <-l.lifetime.Done():
 		}
 
-		pause.Stop()
+		delay.Stop()
 	}
 }
 
-// backoff is the pause before the next round of attempts, after an outage that has lasted so long. It is at most half a
-// second in the first five minutes, and grows to 15 seconds in two and a half hours. After a lasting refusal it grows
-// sooner.
-func backoff(outage time.Duration, why error) time.Duration {
-	const shortest, quick, longest = 20 * time.Millisecond, 500 * time.Millisecond, 15 * time.Second
-	most := max(min(shortest+outage/2, quick), outage/600)
-	if isLasting(why) {
-		most = max(most, outage/2)
+// backoff returns the delay before the next round of attempts, given how long the outage has lasted. It is at most half a second
+// in the first five minutes, and grows to 15 seconds in two and a half hours. After a lasting refusal it grows sooner.
+func backoff(outage time.Duration, cause error) time.Duration {
+	const minDelay, earlyMaxDelay, maxDelay = 20 * time.Millisecond, 500 * time.Millisecond, 15 * time.Second
+	limit := max(min(minDelay+outage/2, earlyMaxDelay), outage/600)
+	if isLasting(cause) {
+		limit = max(limit, outage/2)
 	}
-	if over, ok := errors.AsType[*wire.OverQuota](why); ok {
-		most = max(most, 2*over.Wait)
+	if overQuota, ok := errors.AsType[*wire.OverQuota](cause); ok {
+		limit = max(limit, 2*overQuota.Wait)
 	}
 
-	most = min(most, longest)
-	return most/2 + rand.N(most/2)
+	limit = min(limit, maxDelay)
+	return limit/2 + rand.N(limit/2)
 }
 
-// refusal is a *Refused, or an error of Config.Attach that says whether it lasts.
+// refusal is a *Refused, or an error of Config.Attach that reports whether it is lasting.
 type refusal interface {
 	error
 	Lasting() bool
 }
 
-func isLasting(why error) bool {
-	refused, ok := errors.AsType[refusal](why)
-	return ok && refused.Lasting() || errors.Is(why, wire.ErrOtherCluster)
+func isLasting(err error) bool {
+	refused, ok := errors.AsType[refusal](err)
+	return ok && refused.Lasting() || errors.Is(err, wire.ErrOtherCluster)
 }
 
-// round tries each URL once, until it has a session. It begins at index *next, and leaves that just after the last URL that
+// connectAny tries each URL once, until it has a session. It begins at index *next, and leaves *next just after the last URL that
 // it has tried.
-func (l *Link) round(next *int) (n *siloSession, why error) {
+func (l *Link) connectAny(next *int) (sess *siloSession, cause error) {
 	l.mu.Lock()
-	l.begun++
+	l.lastRound++
 	select {
-	case <-l.retryNow: // This round serves whoever has asked so far.
+	case <-l.retryNow: // This round satisfies all earlier requests for an attempt.
 	default:
 	}
 	l.mu.Unlock()
@@ -280,40 +280,40 @@ func (l *Link) round(next *int) (n *siloSession, why error) {
 	for range l.urls {
 		url := l.urls[*next]
 		*next = (*next + 1) % len(l.urls)
-		n, err := l.connect(url)
+		sess, err := l.connect(url)
 		if err == nil {
-			return n, nil
+			return sess, nil
 		}
 
-		if !isLasting(why) { // Keep a lasting refusal: it says more than that another silo is down.
-			why = err
+		if !isLasting(cause) { // Keep a lasting refusal: it is more informative than another silo being down.
+			cause = err
 		}
 	}
 
-	l.set(nil, why)
-	return nil, why
+	l.setState(nil, cause)
+	return nil, cause
 }
 
-// connectTime bounds one attempt.
-const connectTime = 10 * time.Second
+// connectTimeout bounds one attempt.
+const connectTimeout = 10 * time.Second
 
-// connect returns a session that has started, or what the link's state is without it.
+// connect returns a started session, or the error that becomes the link's state.
 func (l *Link) connect(url string) (*siloSession, error) {
-	ctx, cancel := context.WithTimeout(l.life, connectTime)
+	ctx, cancel := context.WithTimeout(l.lifetime, connectTimeout)
 	defer cancel()
 
 	l.mu.Lock()
-	l.giveUp = cancel
+	l.cancelAttempt = cancel
 	l.mu.Unlock()
 
 	c, welcome, err := l.greet(ctx, url)
 	if err != nil {
-		return nil, offline(url, err)
+		return nil, offlineError(url, err)
 	}
 
 	// States of variables and views may be far larger than calls.
-	s := session.New(c, session.Config{MaxMessage: max(256<<20, 2*welcome.MaxMessage), Panicked: l.panicked})
-	n := &siloSession{Session: s, Welcome: welcome}
+	s := session.New(c, session.Config{MaxMessage: max(256<<20, 2*welcome.MaxMessage), Panicked: l.logPanic})
+	sess := &siloSession{Session: s, Welcome: welcome}
 	if l.config.Token != nil {
 		s.Handle(session.ServiceToken, func(ctx context.Context, _ []byte) ([]byte, error) {
 			token, err := l.config.Token(ctx)
@@ -322,16 +322,16 @@ func (l *Link) connect(url string) (*siloSession, error) {
 	}
 
 	if l.config.Attach != nil {
-		n.detach, err = l.config.Attach(s, welcome)
+		sess.detach, err = l.config.Attach(s, welcome)
 		if err != nil {
 			s.Close(err)
-			return nil, offline(url, err)
+			return nil, offlineError(url, err)
 		}
 	}
 
-	l.engine.attach(n)
+	l.engine.attach(sess)
 	s.Start()
-	return n, nil
+	return sess, nil
 }
 
 func (l *Link) greet(ctx context.Context, url string) (c session.Conn, w session.Welcome, err error) {
@@ -354,80 +354,80 @@ func (l *Link) greet(ctx context.Context, url string) (c session.Conn, w session
 
 	w, err = session.Greet(ctx, c, hello)
 	if err != nil {
-		_ = c.Close() // It is of no use either way.
+		_ = c.Close() // The connection is useless whether or not this succeeds.
 	}
 
 	return c, w, err
 }
 
 // stayOnline publishes a session, waits until it ends, and returns why it did.
-func (l *Link) stayOnline(n *siloSession) error {
-	l.set(n, nil)
+func (l *Link) stayOnline(sess *siloSession) error {
+	l.setState(sess, nil)
 	select {
-	case <-n.Context().Done():
-	case <-l.life.Done():
-		n.Close(nil)
+	case <-sess.Context().Done():
+	case <-l.lifetime.Done():
+		sess.Close(nil)
 	}
 
-	if n.detach != nil {
-		n.detach()
+	if sess.detach != nil {
+		sess.detach()
 	}
 
-	why := ended(n)
-	l.set(nil, why)
-	return why
+	cause := endedError(sess)
+	l.setState(nil, cause)
+	return cause
 }
 
-// set changes the state, wakes those who wait, logs, and calls Config.Changed.
-func (l *Link) set(n *siloSession, why error) {
+// setState changes the state, wakes the waiters, logs, and calls Config.Changed.
+func (l *Link) setState(sess *siloSession, cause error) {
 	l.mu.Lock()
 
-	// Equal sessions are both nil here, so neither error is.
-	news := n != l.siloSession || why.Error() != l.why.Error()
+	// The sessions can be equal only if both are nil, and then neither error is nil.
+	hasChanged := sess != l.siloSession || cause.Error() != l.offlineErr.Error()
 
 	// Offline before and after: a round has failed.
-	if n == nil && l.siloSession == nil {
-		l.failed = l.begun
+	if sess == nil && l.siloSession == nil {
+		l.lastFailedRound = l.lastRound
 	}
 
-	flipped := n != l.siloSession
-	l.siloSession = n
-	l.why = why
+	sessionChanged := sess != l.siloSession
+	l.siloSession = sess
+	l.offlineErr = cause
 
-	// Silos of another cluster bar the link. A session has no why, and so lifts the bar.
-	barred := errors.Is(why, wire.ErrOtherCluster) && l.Barred() == nil
-	if n != nil || barred {
-		l.engine.Bar(why)
+	// Silos of another cluster bar the link. With a session, cause is nil, which lifts the bar.
+	barred := errors.Is(cause, wire.ErrOtherCluster) && l.Barred() == nil
+	if sess != nil || barred {
+		l.engine.Bar(cause)
 	}
 
 	close(l.changed)
 	l.changed = make(chan struct{})
 	l.mu.Unlock()
 
-	if log := l.config.Logger; log != nil && flipped && l.life.Err() == nil {
-		if n != nil {
-			log.Debug("connected to a silo", "principal", n.Principal)
+	if log := l.config.Logger; log != nil && sessionChanged && l.lifetime.Err() == nil {
+		if sess != nil {
+			log.Debug("connected to a silo", "principal", sess.Principal)
 		} else {
-			log.Info("the connection to the silo has ended: connecting again", "why", why)
+			log.Info("the connection to the silo has ended: connecting again", "why", cause)
 		}
 	}
 
 	if log := l.config.Logger; log != nil && barred {
-		log.Error("this client refuses all calls", "why", why)
+		log.Error("this client refuses all calls", "why", cause)
 	}
-	if news && l.config.Changed != nil {
+	if hasChanged && l.config.Changed != nil {
 		l.config.Changed()
 	}
 }
 
-func (l *Link) panicked(service session.Service, value any, stack []byte) {
+func (l *Link) logPanic(service session.Service, value any, stack []byte) {
 	if log := l.config.Logger; log != nil {
 		log.Error("a handler of the session panicked", "service", service, "panic", value, "stack", string(stack))
 	}
 }
 
-// offline is the state of a link that has failed at something.
-func offline(what string, err error) error {
+// offlineError returns the state of a link whose operation has failed with err.
+func offlineError(operation string, err error) error {
 	if errors.As(err, new(*wire.OverQuota)) { // It wraps its *Refused.
 		return err
 	}
@@ -435,14 +435,14 @@ func offline(what string, err error) error {
 		return refused
 	}
 
-	return fmt.Errorf("%s: %w: %w", what, err, ErrOffline)
+	return fmt.Errorf("%s: %w: %w", operation, err, ErrOffline)
 }
 
-// ended is the state of a link whose session has ended.
-func ended(n *siloSession) error {
-	cause := context.Cause(n.Context())
-	if errors.Is(cause, wire.ErrUnknown) { // The state says that nothing is sent.
+// endedError returns the state of a link whose session has ended.
+func endedError(sess *siloSession) error {
+	cause := context.Cause(sess.Context())
+	if errors.Is(cause, wire.ErrUnknown) { // The state must report that nothing is sent, so strip the other fate.
 		cause = errors.New(wire.WithoutFate(cause.Error()))
 	}
-	return offline("the session has ended", cause)
+	return offlineError("the session has ended", cause)
 }

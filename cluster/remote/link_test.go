@@ -148,7 +148,7 @@ func TestAttemptThatHangsEndsWhenTheNetworkIsBack(t *testing.T) {
 
 		synctest.Wait()
 		back := time.Now()
-		l.networkIsBack()
+		l.handleNetworkOnline()
 		require.NoError(t, l.Await(t.Context()))
 		require.Zero(t, time.Since(back))
 	})

@@ -13,49 +13,49 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Grains cannot reach a node that has no listening port. So each observer of this node has a proxy at the silo, and grains
-// call that. The proxy's calls arrive as notifications. The silo keeps the proxies for some seconds after a session has
-// ended. The next session takes them over by showing their key (claim). If that fails, the observers end, and
-// Config.ObserversLost is called.
+// Grains cannot reach a node that has no listening port. So each observer of this node has a proxy at the silo, and grains call
+// the proxy. The proxy's calls arrive as notifications. The silo keeps the proxies for some seconds after a session has ended.
+// The next session takes them over by presenting their key (claim). If that fails, the observers end, and Config.ObserversLost is
+// called.
 
-// observers are those of this node, by the numbers that it has given them.
+// observers holds this node's observers, by the numbers that the node has assigned to them.
 type observers struct {
-	// claiming is held while the silo is asked about proxies, so that it hears of them in order. It guards key and at.
-	claiming sync.Mutex
-	key      string
-	at       *siloSession // the session that has the proxies
+	// claimMu is held during requests about proxies, so that the silo receives them in order. It guards key and session.
+	claimMu sync.Mutex
+	key     string
+	session *siloSession // the session that has the proxies
 
-	mu   sync.Mutex
-	last uint64
-	all  map[uint64]*calling.Observer
+	mu         sync.Mutex
+	lastNumber uint64
+	byNumber   map[uint64]*calling.Observer
 }
 
 // Observe implements wire.ObserverHost. It takes a round trip.
 func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
-	ctx, cancel := calling.Bounded(e.link.life)
+	ctx, cancel := calling.Bounded(e.link.lifetime)
 	defer cancel()
 
-	n, err := e.enter(ctx)
+	sess, err := e.enter(ctx)
 	if err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
-	defer n.exit()
+	defer sess.exit()
 
 	o := &e.observers
-	o.claiming.Lock()
-	defer o.claiming.Unlock()
+	o.claimMu.Lock()
+	defer o.claimMu.Unlock()
 
-	if err := e.claim(ctx, n); err != nil {
+	if err := e.claim(ctx, sess); err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
 
-	number := o.add(calling.NewObserver(e.link.life, hear, OrDiscard(e.link.config.Logger)))
+	number := o.add(calling.NewObserver(e.link.lifetime, hear, OrDiscard(e.link.config.Logger)))
 	stop = sync.OnceFunc(func() {
 		o.remove(number)
 		go e.forget(number)
 	})
 
-	reply, err := n.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Observe, Observer: number, Key: o.key})
+	reply, err := sess.request(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Observe, Observer: number, Key: o.key})
 	if err == nil {
 		err = reply.Error
 	}
@@ -73,83 +73,82 @@ func (e *engine) Tell(context.Context, wire.ObserverRef, wire.Told) error {
 	return fmt.Errorf("only grains and services call observers: %w", wire.ErrUnsupported)
 }
 
-func (o *observers) add(one *calling.Observer) uint64 {
+func (o *observers) add(observer *calling.Observer) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if o.all == nil {
-		o.all = map[uint64]*calling.Observer{}
+	if o.byNumber == nil {
+		o.byNumber = map[uint64]*calling.Observer{}
 	}
 
-	o.last++
-	o.all[o.last] = one
-	return o.last
+	o.lastNumber++
+	o.byNumber[o.lastNumber] = observer
+	return o.lastNumber
 }
 
 func (o *observers) remove(number uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if one := o.all[number]; one != nil {
-		one.End()
-		delete(o.all, number)
+	if observer := o.byNumber[number]; observer != nil {
+		observer.End()
+		delete(o.byNumber, number)
 	}
 }
 
-// clear ends all observers, and says whether there were any.
+// clear ends all observers, and reports whether there were any.
 func (o *observers) clear() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	for _, one := range o.all {
-		one.End()
+	for _, observer := range o.byNumber {
+		observer.End()
 	}
 
-	some := len(o.all) > 0
-	o.all = nil
-	return some
+	hadAny := len(o.byNumber) > 0
+	o.byNumber = nil
+	return hadAny
 }
 
-// forget ends a proxy. If the silo does not hear this, the proxy's next call makes this node say it again.
+// forget ends a proxy. If the silo does not receive the request, the proxy's next call makes this node repeat it.
 func (e *engine) forget(number uint64) {
-	ctx, cancel := calling.Bounded(e.link.life)
+	ctx, cancel := calling.Bounded(e.link.lifetime)
 	defer cancel()
-	_, _ = e.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
+	_, _ = e.request(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
 }
 
 // resume claims the proxies for a new session, in the background.
-func (e *engine) resume(n *siloSession) {
+func (e *engine) resume(sess *siloSession) {
 	o := &e.observers
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if len(o.all) == 0 {
+	if len(o.byNumber) == 0 {
 		return
 	}
 
 	go func() {
-		ctx, cancel := calling.Bounded(n.Context())
+		ctx, cancel := calling.Bounded(sess.Context())
 		defer cancel()
 
-		o.claiming.Lock()
-		defer o.claiming.Unlock()
+		o.claimMu.Lock()
+		defer o.claimMu.Unlock()
 
-		if err := e.claim(ctx, n); err != nil {
-			n.Close(fmt.Errorf("claiming the observers: %w", err)) // The next session tries again.
+		if err := e.claim(ctx, sess); err != nil {
+			sess.Close(fmt.Errorf("claiming the observers: %w", err)) // The next session tries again.
 		}
 	}()
 }
 
-// claim makes a session the one that has the proxies. If the silo lacks them, the observers end. The caller holds
-// claiming.
-func (e *engine) claim(ctx context.Context, n *siloSession) error {
+// claim transfers the proxies to a session. If the silo no longer has them, the observers end. The caller holds claimMu.
+func (e *engine) claim(ctx context.Context, sess *siloSession) error {
 	o := &e.observers
-	if o.at == n {
+	if o.session == sess {
 		return nil
 	}
 
-	if o.at != nil {
-		reply, err := n.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Resume, Key: o.key})
+	if o.session != nil {
+		reply, err := sess.request(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Resume, Key: o.key})
 		if err == nil {
 			err = reply.Error
 		}
@@ -159,17 +158,17 @@ func (e *engine) claim(ctx context.Context, n *siloSession) error {
 		}
 
 		if reply.Status != protocol.Gone {
-			o.at = n
+			o.session = sess
 			return nil
 		}
 
-		if lost := e.link.config.ObserversLost; o.clear() && lost != nil {
-			go lost()
+		if onLost := e.link.config.ObserversLost; o.clear() && onLost != nil {
+			go onLost()
 		}
 	}
 
 	// The runtime seeds this generator from the system's randomness. Package crypto/rand would enlarge the WebAssembly.
-	o.at, o.key = n, strconv.FormatUint(rand.Uint64(), 36)+"."+strconv.FormatUint(rand.Uint64(), 36)
+	o.session, o.key = sess, strconv.FormatUint(rand.Uint64(), 36)+"."+strconv.FormatUint(rand.Uint64(), 36)
 	return nil
 }
 
@@ -189,8 +188,8 @@ func (e *engine) handleObserverCall(b []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if one := o.all[r.Observer]; one != nil {
-		one.Tell(t)
+	if observer := o.byNumber[r.Observer]; observer != nil {
+		observer.Tell(t)
 	} else {
 		go e.forget(r.Observer)
 	}

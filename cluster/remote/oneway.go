@@ -8,19 +8,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// maxSending is how many one-way calls are requests at a time. The rest of the session's room is for other calls.
+// maxSending is how many one-way calls may be in flight as requests at a time. The rest of the session's capacity is left for
+// other calls.
 const maxSending = 256
 
-// OneWay returns what became of the one-way calls that were made through the link.
+// OneWay returns the outcomes of the one-way calls that were made through the link.
 func (l *Link) OneWay() wire.OneWayCounts { return l.engine.outbox.Counts() }
 
-// send admits a one-way call to the outbox, and returns. A goroutine delivers the call, and counts how it has ended.
-func (e *engine) send(ctx context.Context, c *call) error {
-	if err := e.link.fits(len(c.Body)); err != nil {
+// sendOneWay admits a one-way call to the outbox, and returns. A goroutine delivers the call, and counts how it has ended.
+func (e *engine) sendOneWay(ctx context.Context, c *call) error {
+	if err := e.link.checkSize(len(c.Body)); err != nil {
 		return c.fail(ctx, err)
 	}
 
-	own, cancel, err := e.outbox.Begin(ctx, len(c.Body), calling.MaxCalls, calling.MaxBytes)
+	callCtx, cancel, err := e.outbox.Begin(ctx, len(c.Body), calling.MaxCalls, calling.MaxBytes)
 	if err == calling.ErrStopped {
 		return c.fail(ctx, errClosed)
 	} else if err != nil {
@@ -33,12 +34,12 @@ func (e *engine) send(ctx context.Context, c *call) error {
 		err := wire.ErrNotExecuted
 		select {
 		case e.sending <- struct{}{}:
-			_, err = e.deliver(own, c)
+			_, err = e.deliver(callCtx, c)
 			<-e.sending
-		case <-own.Done():
+		case <-callCtx.Done():
 		}
 
-		if err != nil && calling.Failed(err, c.To) { // No method runs here: the call was not let in.
+		if err != nil && calling.Failed(err, c.To) { // No method runs here: the call was not admitted.
 			err = &wire.CallError{To: c.To, Cause: err}
 		}
 

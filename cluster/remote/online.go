@@ -4,5 +4,5 @@ package remote
 
 const inBrowser = false
 
-// onOnline would call f when the system says that the network is back. Only browsers say so.
+// onOnline does nothing here, because only browsers report that the network is back.
 func onOnline(func()) (stop func()) { return func() {} }

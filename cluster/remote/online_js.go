@@ -4,7 +4,7 @@ import "syscall/js"
 
 const inBrowser = true
 
-// onOnline calls f when the browser says that the network is back. F must not wait.
+// onOnline calls f when the browser reports that the network is back. f must not block.
 func onOnline(f func()) (stop func()) {
 	if js.Global().Get("addEventListener").Type() != js.TypeFunction {
 		return func() {}

@@ -11,16 +11,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// siloSession is one session that a silo has admitted. Link.connect makes it. It counts the requests that a silo which stops
-// has to wait for.
+// siloSession is one session that a silo has admitted. Link.connect creates it. It counts the requests that a silo has to wait
+// for when it shuts down.
 type siloSession struct {
 	*session.Session
 	session.Welcome
 	detach func() // what Config.Attach has returned; may be nil
 
-	mu      sync.Mutex
-	leaving bool           // the silo stops
-	users   sync.WaitGroup // calls, writes and blocks, whose fate would be unknown if the session ended
+	mu       sync.Mutex
+	leaving  bool           // the silo is shutting down
+	inFlight sync.WaitGroup // calls, writes and transactions, whose fate would be unknown if the session ended
 }
 
 func (n *siloSession) isUp() bool { return n != nil && n.Context().Err() == nil }
@@ -30,19 +30,19 @@ func (n *siloSession) Identity() calling.Identity {
 	return calling.Identity{Cluster: n.Cluster, Principal: n.Principal}
 }
 
-// enter counts one more user, unless the silo stops.
+// enter counts one more request in flight, and returns true, unless the silo is shutting down.
 func (n *siloSession) enter() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	if !n.leaving {
-		n.users.Add(1)
+		n.inFlight.Add(1)
 	}
 
 	return !n.leaving
 }
 
-func (n *siloSession) exit() { n.users.Done() }
+func (n *siloSession) exit() { n.inFlight.Done() }
 
 // leave is the handler of session.ServiceLeaving. It answers when the silo can end the session without leaving anything
 // in doubt.
@@ -50,21 +50,21 @@ func (n *siloSession) leave(context.Context, []byte) ([]byte, error) {
 	n.mu.Lock()
 	n.leaving = true
 	n.mu.Unlock()
-	n.users.Wait()
+	n.inFlight.Wait()
 	return nil, nil
 }
 
-// fits returns an error if the silo would refuse arguments or an operation of that size.
-func (n *siloSession) fits(size int) error {
+// checkSize returns an error if the silo would refuse arguments or an operation of that size.
+func (n *siloSession) checkSize(size int) error {
 	if n.MaxMessage > 0 && size > n.MaxMessage+protocol.Slack {
 		return fmt.Errorf("%d bytes, of %d at most: %w: %w", size, n.MaxMessage, wire.ErrTooLarge, wire.ErrNotExecuted)
 	}
 	return nil
 }
 
-// ask makes one request. The error is the session's; what the silo says is in the reply.
-func (n *siloSession) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
-	if err := n.fits(len(r.Body)); err != nil {
+// request sends one request. The error comes from the session; the silo's own error is in the reply.
+func (n *siloSession) request(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
+	if err := n.checkSize(len(r.Body)); err != nil {
 		return nil, err
 	}
 

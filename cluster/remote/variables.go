@@ -11,13 +11,13 @@ import (
 )
 
 // This node keeps no replica: each read and write of a variable is a request that the silo passes to replicas. The request
-// has what the context asks for (wire.Consistency). Its Session is the session token, whose stamps say what the reader has
-// seen. Its Tail is the position of a watcher, which gets the novelties after it. Its Once is the id of a write that must
-// count once.
+// carries the options of the context (wire.Consistency). Session is the session token, whose stamps record what the reader has
+// seen. Tail is the position of a watcher, which gets the novelties after it. Once is the id of a write that must take effect
+// only once.
 //
 // Such a write takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
-// one of them in Only. So this node knows which replica may have the write, even if no reply comes. It notes that replica in
-// Once.Silo, and a repetition goes there alone.
+// one of them in Only. So this node knows which replica may have the write, even if no reply comes. It records that replica in
+// Once.Silo, and a retry goes only to that replica.
 
 func (e *engine) lattice(kind string) (wire.Lattice, error) {
 	k := e.link.config.Kinds[kind].Variable()
@@ -27,26 +27,26 @@ func (e *engine) lattice(kind string) (wire.Lattice, error) {
 	return k.Lattice, nil
 }
 
-// askVariable makes a request about a variable, with the level, the session and the block of ctx. If the silo has
+// requestVariable sends a request about a variable, with the level, the session token and the transaction of ctx. If the silo has
 // answered with an error, it returns the reply too.
-func (e *engine) askVariable(ctx context.Context, class session.Class, r *protocol.Request) (reply *protocol.Reply, err error) {
-	how := wire.ConsistencyOf(ctx)
-	r.Level = how.Level
-	r.Session = how.Session != nil
+func (e *engine) requestVariable(ctx context.Context, class session.Class, r *protocol.Request) (reply *protocol.Reply, err error) {
+	consistency := wire.ConsistencyOf(ctx)
+	r.Level = consistency.Level
+	r.Session = consistency.Session != nil
 	if r.Session {
-		r.Stamps, err = how.Session.Stamps(r.To)
+		r.Stamps, err = consistency.Session.Stamps(r.To)
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	in, err := e.attemptOf(ctx)
-	if in != nil {
-		reply, err = in.ask(ctx, session.ServiceVariables, class, r)
+	att, err := e.attemptOf(ctx)
+	if att != nil {
+		reply, err = att.request(ctx, session.ServiceVariables, class, r)
 	} else if err == nil {
 		// The second case is the request that only asks for the list of replicas.
-		harmless := r.Op.Reads() || r.Once != "" && r.Silo == "" && r.Only == ""
-		reply, err = e.ask(ctx, session.ServiceVariables, class, r, harmless)
+		repeatable := r.Op.Reads() || r.Once != "" && r.Silo == "" && r.Only == ""
+		reply, err = e.request(ctx, session.ServiceVariables, class, r, repeatable)
 	}
 
 	if err != nil {
@@ -55,7 +55,7 @@ func (e *engine) askVariable(ctx context.Context, class session.Class, r *protoc
 
 	if r.Session {
 		for _, stamp := range reply.Stamps {
-			how.Session.Saw(r.To, r.Stamps, stamp)
+			consistency.Session.Saw(r.To, r.Stamps, stamp)
 		}
 	}
 
@@ -75,28 +75,28 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 	r := &protocol.Request{Op: protocol.Mutate, To: variable, Body: op}
 	once := wire.ConsistencyOf(ctx).Once
 	if once == nil || wire.BlockOf(ctx) != nil {
-		_, err := e.askVariable(ctx, session.Calls, r)
+		_, err := e.requestVariable(ctx, session.Calls, r)
 		return err
 	}
 
 	r.Once = once.ID
 	r.Silo = once.Silo
-	reply, err := e.askVariable(ctx, session.Calls, r)
+	reply, err := e.requestVariable(ctx, session.Calls, r)
 	if reply == nil || reply.Status != protocol.Choose {
 		return err
 	}
 
-	// Only the replica that has made a write can tell a repetition. So this node names one at a time.
+	// Only the replica that has made a write can recognize a retry. So this node names one replica at a time.
 	for _, r.Only = range reply.Texts {
 		var answer *protocol.Reply
-		answer, err = e.askVariable(ctx, session.Calls, r)
+		answer, err = e.requestVariable(ctx, session.Calls, r)
 		if answer != nil {
 			once.Silo = answer.Silo
 		} else if !errors.Is(err, wire.ErrNotExecuted) {
 			once.Silo = r.Only
 		}
 
-		// Try the next replica only if the silo has answered that this one surely has not made the write.
+		// Try the next replica only if the silo has answered that this replica has definitely not made the write.
 		if answer == nil || once.Silo != "" || !errors.Is(err, wire.ErrNotExecuted) {
 			break
 		}
@@ -105,7 +105,7 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 	return err
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange returns the silo's size limit for one change, or 0 while the link is offline. wire.MaxChangeOf calls it.
 func (e *engine) MaxChange() int {
 	e.link.mu.Lock()
 	defer e.link.mu.Unlock()
@@ -131,10 +131,10 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 
 	class := session.Changes // A state may be large, and must not keep calls waiting.
 
-	// A replica may answer a question in place of sending the whole state. One that is too large is not sent.
+	// A replica may answer a question instead of sending the whole state. A question that is too large is not sent.
 	question := wire.QuestionOf(ctx)
 	if question != nil {
-		if b := question.Encode(); len(b) > 0 && e.link.fits(len(b)) == nil {
+		if b := question.Encode(); len(b) > 0 && e.link.checkSize(len(b)) == nil {
 			r.Body = b
 			class = session.Calls
 		}
@@ -147,7 +147,7 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		r.Number = tail.Number
 	}
 
-	reply, err := e.askVariable(ctx, class, r)
+	reply, err := e.requestVariable(ctx, class, r)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		if err == nil {
 			use(object)
 		}
-	// Only a watcher may get neither. It gets novelties.
+		// Only a watcher may get neither a state nor an answer. It gets novelties.
 	case tail == nil:
 		err = errors.New("it has neither a state nor an answer")
 	}
@@ -187,18 +187,19 @@ func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
 	r := &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, ""), Stamps: wire.ConsistencyOf(ctx).Session.RegionStamps()}
 	r.Session = len(r.Stamps) > 0
 
-	reply, err := e.askKeys(ctx, r)
+	reply, err := e.requestKeys(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("keys of %s: %w", family, err)
 	}
 	return reply.Texts, reply.Error
 }
 
-// askKeys asks inside the attempt of ctx, if that is this node's and still runs. Otherwise it asks outside of any transaction.
-func (e *engine) askKeys(ctx context.Context, r *protocol.Request) (*protocol.Reply, error) {
-	if in, _ := e.attemptOf(ctx); in != nil {
-		reply, err := in.ask(ctx, session.ServiceVariables, session.Changes, r)
-		isOver := errors.Is(err, wire.ErrAborted) || in.wanted.Err() != nil
+// requestKeys sends the request inside the attempt of ctx, if that attempt belongs to this node and is still running. Otherwise
+// it sends it outside of any transaction.
+func (e *engine) requestKeys(ctx context.Context, r *protocol.Request) (*protocol.Reply, error) {
+	if att, _ := e.attemptOf(ctx); att != nil {
+		reply, err := att.request(ctx, session.ServiceVariables, session.Changes, r)
+		isOver := errors.Is(err, wire.ErrAborted) || att.siloCtx.Err() != nil
 		if err == nil || !isOver {
 			return reply, err
 		}
@@ -206,5 +207,5 @@ func (e *engine) askKeys(ctx context.Context, r *protocol.Request) (*protocol.Re
 		r.Block = 0
 	}
 
-	return e.ask(ctx, session.ServiceVariables, session.Changes, r, true)
+	return e.request(ctx, session.ServiceVariables, session.Changes, r, true)
 }

@@ -9,12 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All nodes apply the deltas of one common log, so these usually need not be sent. The host reports them by Applied. They
-// wait in a queue here, while the neighbours say in their acknowledgements how far they are in that log. At each Tick,
-// tendApplied drops the deltas that all neighbours have. After half of Config.Retry it sends the others to the neighbours
-// that lack them.
+// All nodes apply the deltas of one common log, so these usually need not be sent. The host reports them by Applied. They wait in
+// a queue here, while the neighbours report their positions in that log in their acknowledgements. At each Tick, tickApplied
+// drops the deltas that all neighbours have. After half of Config.Retry it sends the others to the neighbours that lack them.
 
-// Delta is what the log that all nodes apply does to a variable at a position.
+// Delta is the change that the common log, which all nodes apply, makes to a variable at a position.
 type Delta struct {
 	Pos   uint64
 	Key   wire.ID
@@ -46,19 +45,19 @@ func (r *reach) has(d Delta) bool {
 	return d.Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return d.Pos <= o.pos && o.kind == d.Key.Kind() })
 }
 
-// hasAll says whether the node has all of some deltas, which are in the order of the log. It may be false although the node
-// has them.
-func (r *reach) hasAll(all []Delta) bool {
-	return all[len(all)-1].Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return all[0].Pos <= o.pos })
+// hasAll reports whether the node has all the given deltas, which are in the order of the log. It may return false although the
+// node has them.
+func (r *reach) hasAll(deltas []Delta) bool {
+	return deltas[len(deltas)-1].Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return deltas[0].Pos <= o.pos })
 }
 
-// appliedQueue is the deltas that wait for the neighbours to reach them, oldest first.
+// appliedQueue holds the deltas that wait for the neighbours to reach them, oldest first.
 type appliedQueue struct {
 	fifo[applied]
 	bytes int
 }
 
-// applied is the deltas of one Applied input.
+// applied holds the deltas of one Applied input.
 type applied struct {
 	deltas []Delta
 	bytes  int
@@ -84,15 +83,15 @@ func (m *Machine) onApplied(deltas []Delta) {
 	}
 }
 
-// tendApplied tells the neighbours how far this node is, and sends them what they have not reached in time.
-func (m *Machine) tendApplied() {
-	for _, p := range m.order {
-		// The acknowledgement carries the reach, and told is the position that the last one had.
-		p.ackDue = p.ackDue || p.told != m.reach.pos
+// tickApplied reports this node's position to the neighbours, and sends them the deltas that they have not reached in time.
+func (m *Machine) tickApplied() {
+	for _, p := range m.sortedPeers {
+		// Acknowledgements carry the reach, and reportedPos is the position in the last one.
+		p.ackDue = p.ackDue || p.reportedPos != m.reach.pos
 	}
 
 	for m.applied.len() > 0 {
-		if a := m.applied.first(); m.now-a.since < m.cfg.Retry/holdPart && !m.reachedByAll(a.deltas) {
+		if a := m.applied.first(); m.now-a.since < m.cfg.Retry/holdDivisor && !m.reachedByAll(a.deltas) {
 			return
 		}
 		m.releaseApplied()
@@ -100,7 +99,7 @@ func (m *Machine) tendApplied() {
 }
 
 func (m *Machine) reachedByAll(deltas []Delta) bool {
-	return !slices.ContainsFunc(m.order, func(p *peer) bool { return !p.reach.hasAll(deltas) })
+	return !slices.ContainsFunc(m.sortedPeers, func(p *peer) bool { return !p.reach.hasAll(deltas) })
 }
 
 // releaseApplied ends the wait of the oldest deltas. It spreads them as spare novelties to the neighbours that lack them.
@@ -111,22 +110,22 @@ func (m *Machine) releaseApplied() {
 		return
 	}
 
-	var have []machine.NodeID
+	var holders []machine.NodeID
 	for _, d := range a.deltas {
-		have = have[:0]
-		for _, p := range m.order {
+		holders = holders[:0]
+		for _, p := range m.sortedPeers {
 			if p.reach.has(d) {
-				have = append(have, p.id)
+				holders = append(holders, p.id)
 			}
 		}
 
-		if len(have) == len(m.order) || len(d.Bytes) == 0 {
+		if len(holders) == len(m.sortedPeers) || len(d.Bytes) == 0 {
 			continue
 		}
 
 		if e := m.entry(d.Key, m.cfg.Self); e != nil {
-			// spread skips the neighbours in also. true marks the novelty as spare.
-			m.spread(logging{entry: e, novelty: d.Bytes, from: m.cfg.Self, also: have}, true)
+			// spread skips the neighbours in otherHolders. true marks the novelty as spare.
+			m.spread(unloggedNovelty{entry: e, novelty: d.Bytes, from: m.cfg.Self, otherHolders: holders}, true)
 		}
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the handwritten half of the messages' encoding. The pb tags in message.go generate format_gen.go, which
-// calls most of the functions here. A message lists the names of its kinds once, before its body, and each key names its
-// kind by an index into that list. The type kinds is that list while one message is encoded or decoded.
+// This file contains the handwritten half of the messages' encoding. The pb tags in message.go generate format_gen.go, which
+// calls most of the functions here. A message lists the names of its kinds once, before its body, and each key names its kind by
+// an index into that list. The type kinds is that list while one message is encoded or decoded.
 
 var (
 	errKind  = errors.New("a key names a kind that the message does not list")
@@ -21,7 +21,7 @@ var (
 	errRange = errors.New("numbers out of range")
 )
 
-// The fields that handwritten code names: of a message, and of a batch.
+// The field numbers of message and batch that handwritten code uses.
 const (
 	fieldKinds, firstBody, fieldTrees, lastBody = 2, 3, 11, 12
 	fieldLazy                                   = 5
@@ -81,15 +81,15 @@ func oneBody(_ *message, b []byte) error {
 
 // kinds numbers the kinds that a message names.
 type kinds struct {
-	index map[string]uint64
-	last  string
-	at    uint64
-	list  []string
+	index     map[string]uint64
+	last      string
+	lastIndex uint64
+	list      []string
 }
 
 func (k *kinds) number(kind string) uint64 {
 	if len(k.list) > 0 && k.last == kind {
-		return k.at
+		return k.lastIndex
 	}
 
 	n, ok := k.index[kind]
@@ -104,7 +104,7 @@ func (k *kinds) number(kind string) uint64 {
 	}
 
 	k.last = kind
-	k.at = n
+	k.lastIndex = n
 	return n
 }
 
@@ -191,20 +191,20 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	err := takePayload(b, &p, k)
 	f := frame{key: p.key, delta: p.delta}
 	if p.root != 0 {
-		f.news = &news{root: p.root, circle: p.circle}
+		f.news = &broadcast{root: p.root, circle: p.circle}
 	}
 
 	return f, err
 }
 
-// appendFrames encodes a batch's frames in order. An announcement is only the id of its news, in the field fieldLazy. A mark
+// appendFrames encodes a batch's frames in order. An announcement is only the id of its broadcast, in the field fieldLazy. A mark
 // is an empty element of field n, and any other frame is a payload there. addFrame decodes all three.
-func (k *kinds) appendFrames(b []byte, n protowire.Number, all []frame) []byte {
-	for _, f := range all {
+func (k *kinds) appendFrames(b []byte, n protowire.Number, frames []frame) []byte {
+	for _, f := range frames {
 		switch {
 		case f.lazy:
 			b = wire.Append64(protowire.AppendTag(b, fieldLazy, protowire.Fixed64Type), f.news.id)
-		case f.mark():
+		case f.isMark():
 			b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
 		default:
 			b = wire.AppendElement(b, n, f, k.appendFrame)
@@ -214,25 +214,25 @@ func (k *kinds) appendFrames(b []byte, n protowire.Number, all []frame) []byte {
 	return b
 }
 
-func (k *kinds) addFrame(all []frame, f wire.Field) ([]frame, error) {
-	if n := len(all); n > 0 && all[n-1].mark() {
+func (k *kinds) addFrame(frames []frame, f wire.Field) ([]frame, error) {
+	if n := len(frames); n > 0 && frames[n-1].isMark() {
 		return nil, errRange // a mark ends its message
 	}
 
 	id, b := f.Raw()
 	switch {
 	case f.Number == fieldLazy:
-		return append(all, frame{news: &news{id: id}, lazy: true}), nil
+		return append(frames, frame{news: &broadcast{id: id}, lazy: true}), nil
 	case len(b) == 0:
-		return append(all, frame{}), nil
+		return append(frames, frame{}), nil
 	}
 
-	one, err := k.decodeFrame(b)
-	return append(all, one), err
+	decoded, err := k.decodeFrame(b)
+	return append(frames, decoded), err
 }
 
-// check refuses a batch whose numbers are impossible. Streams and frames count from 1, base is the sender's oldest frame,
-// and the frames' numbers, which begin at first, must not overflow.
+// check rejects a batch whose numbers are impossible. Streams and frames count from 1, base is the sender's oldest frame, and the
+// frames' numbers, which begin at first, must not overflow.
 func (m *batch) check() error {
 	if m.stream == 0 || m.base == 0 || m.base > m.first || m.first > math.MaxUint64-uint64(len(m.frames)) {
 		return errRange
@@ -261,8 +261,8 @@ func addSums(all []uint64, f wire.Field) ([]uint64, error) {
 	return all, nil
 }
 
-// check refuses a request without ranges, or with ranges beyond the last position. Each sum is of one range of 1<<shift
-// positions, and the first range has lo.
+// check rejects a request without ranges, or with ranges beyond the last position. Each sum covers one range of 1<<shift
+// positions, and the first range contains lo.
 func (s *sums) check() error {
 	if n := uint64(len(s.sums)); n == 0 || n-1 > math.MaxUint64>>s.shift-s.lo>>s.shift {
 		return errRange

@@ -1,6 +1,6 @@
 package replica
 
-// Contents is what the message of a Send carries, for measurements.
+// Contents describes what the message of a Send carries, for measurements.
 type Contents struct {
 	Deltas          [][]byte // they alias the message
 	Announcements   int

@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// TooLargeError says that a variable cannot be compared with a neighbour's because its digest is larger than a message
-// may be, or that a neighbour whose build sends no pieces cannot send what this node lacks. The two differ until the
+// TooLargeError reports that a variable cannot be compared with a neighbour's because its digest is larger than a message may be,
+// or that a neighbour whose build cannot transfer variables in pieces cannot send what this node lacks. The two differ until the
 // variable shrinks, or Config.MaxDelta and the transport's limit are raised.
 type TooLargeError struct {
 	Key   wire.ID
@@ -22,7 +22,7 @@ func (e *TooLargeError) Error() string {
 		e.Key, e.Peer, e.Size, e.Limit)
 }
 
-// MessageError says that a message does not decode or contradicts itself. It was ignored.
+// MessageError reports that a message does not decode or contradicts itself. It was ignored.
 type MessageError struct {
 	From machine.NodeID
 	Why  string
@@ -32,7 +32,7 @@ func (e *MessageError) Error() string {
 	return fmt.Sprintf("replica: message from %v ignored: %s", e.From, e.Why)
 }
 
-// ObjectError is what an Object or Config.Open answered when it was asked for an operation.
+// ObjectError wraps an error that an Object or Config.Open has returned.
 type ObjectError struct {
 	Key  wire.ID
 	Peer machine.NodeID
@@ -41,7 +41,7 @@ type ObjectError struct {
 }
 
 func (e *ObjectError) Error() string {
-	return fmt.Sprintf("replica: %s %v with what came from %v: %v", e.Op, e.Key, e.Peer, e.Err)
+	return fmt.Sprintf("replica: %s %v with data from %v: %v", e.Op, e.Key, e.Peer, e.Err)
 }
 
 func (e *ObjectError) Unwrap() error { return e.Err }

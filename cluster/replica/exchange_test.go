@@ -28,7 +28,7 @@ func TestMeshCounts(t *testing.T) {
 
 		m, _ := decode(p.bytes)
 		for _, f := range m.batch.frames {
-			if !f.mark() {
+			if !f.isMark() {
 				frames++
 			}
 		}
@@ -67,7 +67,7 @@ func TestChainCounts(t *testing.T) {
 	net.Type = func(p packet) string {
 		if m, err := decode(p.bytes); err == nil && m.batch != nil {
 			for _, f := range m.batch.frames {
-				if !f.mark() {
+				if !f.isMark() {
 					frames++
 				}
 			}

@@ -292,7 +292,7 @@ func (h *host) set(key wire.ID) *set {
 	return s
 }
 
-// equal says whether all nodes that are up and share a variable have it in the same state.
+// equal reports whether all nodes that are up and share a variable have it in the same state.
 func (c *cluster) equal() bool {
 	want := map[wire.ID]uint64{}
 	for _, id := range c.ids {
@@ -324,13 +324,13 @@ func (c *cluster) equal() bool {
 	return true
 }
 
-// keeps says whether a variable is kept on a node, where each is kept on two.
+// keeps reports whether a variable is kept on a node, where each is kept on two.
 func (c *cluster) keeps(id machine.NodeID, key wire.ID) bool {
 	first := position(key) % uint64(len(c.ids))
 	return c.ids[first] == id || c.ids[(first+1)%uint64(len(c.ids))] == id
 }
 
-// holds says whether the node shares the variable with anybody.
+// holds reports whether the node shares the variable with anybody.
 func (c *cluster) holds(id machine.NodeID, key wire.ID) bool {
 	if c.follows != nil {
 		return c.keeps(id, key) || c.follows[id][key.Kind()]
@@ -345,7 +345,7 @@ func (c *cluster) holds(id machine.NodeID, key wire.ID) bool {
 	return false
 }
 
-// settled says whether nothing is under way anywhere.
+// settled reports whether nothing is under way anywhere.
 func (c *cluster) settled() bool {
 	for _, id := range c.ids {
 		if !c.hosts[id].m.Idle() {
@@ -362,8 +362,8 @@ func (c *cluster) done() bool { return c.settled() && c.equal() }
 func (c *cluster) describe() (text string) {
 	for _, id := range c.ids {
 		h := c.hosts[id]
-		text += fmt.Sprintf("%v idle=%v vars=%d logging=%d", id, h.m.Idle(), h.m.Len(), h.m.logging.len())
-		for _, p := range h.m.order {
+		text += fmt.Sprintf("%v idle=%v vars=%d logging=%d", id, h.m.Idle(), h.m.Len(), h.m.unlogged.len())
+		for _, p := range h.m.sortedPeers {
 			text += fmt.Sprintf("\n   %v%v up=%v window=%d (%d..%d..%d) dirty=%d asked=%d stuck=%d in=%d/%d gaps=%d pass=%+v", p.id, p.incarnation,
 				p.up, p.window.len(), p.base, p.sent, p.next, p.dirty.len(), len(p.asked), len(p.stuck), p.durable, p.expected, len(p.gaps), p.pass)
 		}

@@ -14,50 +14,50 @@ import (
 
 // entry is one variable.
 type entry struct {
-	key      wire.ID
-	of       *kind
-	position uint64 // where the key stands in the space that passes go through
-	object   Object
-	gone     bool  // evicted, or at rest
-	held     int32 // novelties of it that wait to be announced
-	logging  int   // novelties of it that wait for Logged
+	key                 wire.ID
+	kind                *kind
+	position            uint64 // the hash of its kind and key, which orders passes
+	object              Object
+	evicted             bool  // it was evicted, or is resting
+	queuedAnnouncements int32 // how many of its novelties wait to be announced
+	unlogged            int   // how many of its novelties wait for Logged
 
-	sharers    []*peer // by id
+	sharers    []*peer // sorted by id
 	generation uint64  // of sharers; see kind.generation
 
-	spare   uint64 // the hash of its last spare novelty, so that a neighbour's copy of it is not joined; 0: none
-	hash    uint64 // of the object, as it was when it was asked for last
-	hashed  bool   // hash is up to date
-	counted bool   // hash is in the sums of its kind, if generation is the kind's
-	listed  bool   // it is in of.changed
-	busy    uint32 // the retryPeriod until which its news counts as under way; see postponed
+	spareHash     uint64 // the hash of its last spare novelty, so that a neighbour's copy of it is not joined; 0: none
+	hash          uint64 // the object's hash when it was last computed
+	hashed        bool   // hash is up to date
+	counted       bool   // hash is in the sums of its kind, if generation is the kind's
+	inChangedList bool   // it is in kind.changed
+	busyUntil     uint32 // the retryPeriod until which its broadcasts count as in flight; see shouldPostpone
 }
 
 // Key implements keymap.Keyed.
 func (e *entry) Key() wire.ID { return e.key }
 
-// position says where a key comes in the order of a pass. It is the same on every node.
+// position returns the place of a key in the order of a pass. It is the same on every node.
 func position(key wire.ID) uint64 {
 	return xxh3.HashStringSeed(key.Key(), xxh3.HashString(key.Kind()))
 }
 
-// bucketSize is the number of variables that a range of a pass has on average, at most.
+// bucketSize is the maximum for the average number of variables in a range of a pass.
 const bucketSize = 16
 
 // index holds variables by position.
 type index struct {
-	buckets []bucket // by the topmost bits of the position
-	bits    uint8
-	len     int
-	of      *kind // whose variables rest in it; nil: none rest
+	buckets     []bucket // by the topmost bits of the position
+	bits        uint8
+	len         int
+	restingKind *kind // the kind of its resting variables; nil if it holds none
 }
 
-// bucket is the variables in one range of positions.
+// bucket holds the variables in one range of positions.
 type bucket struct {
-	entries []*entry
-	resting restingList // see rest.go
-	counted uint64      // the resting variables are in the kind's sums if this is the kind's generation
-	double  bool        // it also holds the variables of the next bucket, until at divides it
+	entries   []*entry
+	resting   restingList // see rest.go
+	counted   uint64      // the resting variables are in the kind's sums if this is the kind's generation
+	undivided bool        // it also holds the variables of the next bucket, until index.at divides it
 }
 
 func (b bucket) len() int { return len(b.entries) + b.resting.len() }
@@ -71,10 +71,10 @@ func (x *index) bucket(position uint64) *bucket { return x.at(position >> x.shif
 // at returns bucket i. After the index has grown, it divides each bucket at its first use, so that no call pays for all
 // buckets.
 func (x *index) at(i uint64) *bucket {
-	if lower := &x.buckets[i&^1]; lower.double {
+	if lower := &x.buckets[i&^1]; lower.undivided {
 		higher := &x.buckets[i|1]
 		half := uint64(1) << x.shift()
-		lower.double = false
+		lower.undivided = false
 		higher.counted = lower.counted
 		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.position&half == 0 })
 		higher.resting = lower.resting.where(nil, func(r resting) bool { return r.position&half != 0 })
@@ -94,7 +94,7 @@ func (x *index) add(e *entry) {
 	b.entries = append(b.entries, e)
 }
 
-// grow doubles the buckets. All writers wait for it, so it leaves the dividing to at. It only finishes dividing the few
+// grow doubles the buckets. All writers wait for it, so it leaves the dividing to index.at. It only finishes dividing the few
 // buckets that nobody has used since it last grew.
 func (x *index) grow() {
 	for i := 0; i < len(x.buckets); i += 2 {
@@ -105,22 +105,22 @@ func (x *index) grow() {
 	x.bits++
 	x.buckets = make([]bucket, 2*len(old))
 	for i, b := range old {
-		b.double = true
+		b.undivided = true
 		x.buckets[2*i] = b
 	}
 }
 
-// split divides a list in its own memory.
-func split[E any](all []E, first func(E) bool) (yes, no []E) {
+// split partitions a slice in place.
+func split[E any](items []E, isFirst func(E) bool) (matching, others []E) {
 	n := 0
-	for i, e := range all {
-		if first(e) {
-			all[n], all[i] = e, all[n]
+	for i, e := range items {
+		if isFirst(e) {
+			items[n], items[i] = e, items[n]
 			n++
 		}
 	}
 
-	return all[:n:n], all[n:]
+	return items[:n:n], items[n:]
 }
 
 func (x *index) remove(e *entry) {
@@ -159,7 +159,7 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 	}
 }
 
-// mix makes one summand of a range's sum out of a variable's position and its state.
+// mix computes one summand of a range's sum from a variable's position and its state's hash.
 func mix(position, hash uint64) uint64 {
 	z := position*0x9e3779b97f4a7c15 ^ hash
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
@@ -167,7 +167,7 @@ func mix(position, hash uint64) uint64 {
 	return z ^ z>>31
 }
 
-// entry returns a variable, and opens it if need be. If Config.Open refuses it, entry reports a failure for the node
+// entry returns a variable, and opens it if necessary. If Config.Open refuses it, entry reports a failure for the node
 // onBehalfOf, and returns nil.
 func (m *Machine) entry(key wire.ID, onBehalfOf machine.NodeID) *entry {
 	if e := m.byKey.Get(key); e != nil {
@@ -176,14 +176,15 @@ func (m *Machine) entry(key wire.ID, onBehalfOf machine.NodeID) *entry {
 
 	object, err := m.cfg.Open(key)
 	if err != nil {
-		m.failed(key, onBehalfOf, &ObjectError{Key: key, Peer: onBehalfOf, Op: "open", Err: err})
+		m.reportFailure(key, onBehalfOf, &ObjectError{Key: key, Peer: onBehalfOf, Op: "open", Err: err})
 		return nil
 	}
 
 	return m.add(key, object)
 }
 
-// sharedEntry is entry for a variable that is shared with p, and nil for any other, which it does not open.
+// sharedEntry is like Machine.entry for a variable that is shared with p. For any other variable it returns nil, without opening
+// it.
 func (m *Machine) sharedEntry(key wire.ID, p *peer) *entry {
 	e := m.byKey.Get(key)
 	if e == nil && m.cfg.Shares(key, p.id) {
@@ -197,7 +198,7 @@ func (m *Machine) sharedEntry(key wire.ID, p *peer) *entry {
 	return e
 }
 
-// add makes the entry of a variable, in place of its record if it rests. The entry begins uncounted.
+// add creates the entry of a variable, and replaces its resting record if there is one. The entry starts out uncounted.
 func (m *Machine) add(key wire.ID, object Object) *entry {
 	k := m.kinds[key.Kind()]
 	if k == nil {
@@ -206,7 +207,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 	}
 
 	m.dropResting(k, key)
-	e := &entry{key: key, of: k, position: position(key), object: object}
+	e := &entry{key: key, kind: k, position: position(key), object: object}
 	m.byKey.Put(e)
 	m.index.add(e)
 	k.index.add(e)
@@ -220,11 +221,11 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 // either case.
 func (m *Machine) evict(e *entry) {
 	m.uncount(e)
-	e.gone = true
+	e.evicted = true
 	e.object = nil
-	e.of.uncounted--
-	e.of.noteEvicted(e)
+	e.kind.uncounted--
+	e.kind.noteEvicted(e)
 	m.byKey.Delete(e.key)
 	m.index.remove(e)
-	e.of.index.remove(e)
+	e.kind.index.remove(e)
 }

@@ -14,15 +14,15 @@ import (
 // names the kinds that differ (onTotals). So idle nodes compare everything with one small message, however many variables
 // they have.
 
-// kind is the variables of one kind.
+// kind holds the variables of one kind.
 type kind struct {
 	name       string
 	index      index
 	generation uint64  // changes with the answers of Shares about this kind
-	sharers    []*peer // the last list that a variable got; the next may use it too, so it is never changed
+	sharers    []*peer // the last list of sharers that a variable got; the next variable may reuse it, so it is never modified
 
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
-	uncounted int              // variables that are not in sums as they are now
+	uncounted int              // how many variables are not in sums with their current state
 	changed   []*entry         // uncounted variables that total counts again; not all of them if there are many, see maxChanged
 	evicted   int              // how many of changed are evicted
 }
@@ -33,66 +33,67 @@ const maxChanged = 1 << 10
 
 func newKind(name string) *kind {
 	k := &kind{name: name, index: newIndex(), generation: 1, sums: map[*peer]uint64{}}
-	k.index.of = k
+	k.index.restingKind = k
 	return k
 }
 
 func (k *kind) id(r resting) wire.ID { return wire.NewID(k.name, string(r.key)) }
 
-// sharingChanged notes that Shares may answer otherwise now for this kind. It visits no variable: the new generation makes
-// entry.counted, entry.sharers and bucket.counted out of date.
+// sharingChanged records that Config.Shares may now answer differently for this kind. It visits no variable: the new generation
+// invalidates entry.counted, entry.sharers and bucket.counted.
 func (k *kind) sharingChanged() {
 	k.generation++
 	clear(k.sums)
 	k.uncounted = k.index.len
 }
 
-// changed notes that the state of a variable may have changed.
+// changed records that the state of a variable may have changed.
 func (m *Machine) changed(e *entry) {
 	e.hashed = false
 	if m.uncount(e) {
-		e.of.noteChanged(e)
+		e.kind.noteChanged(e)
 	}
 }
 
-// uncount takes a variable's state out of the sums, and says whether it was in them.
+// uncount takes a variable's state out of the sums, and reports whether it was in them.
 func (m *Machine) uncount(e *entry) bool {
-	if !e.counted || e.generation != e.of.generation {
+	if !e.counted || e.generation != e.kind.generation {
 		return false
 	}
 
 	e.counted = false
-	e.of.uncounted++
+	e.kind.uncounted++
 
 	for _, p := range e.sharers {
-		e.of.sums[p] -= summand(e.position, e.hash)
+		e.kind.sums[p] -= summand(e.position, e.hash)
 	}
 
 	return true
 }
 
-// noteChanged lists an uncounted variable for the next total, if the list has room. entry.listed prevents duplicates.
+// noteChanged adds an uncounted variable to kind.changed for the next call of total, unless the list is full. entry.inChangedList
+// prevents duplicates.
 func (k *kind) noteChanged(e *entry) {
-	if !e.listed && len(k.changed) < max(maxChanged, k.index.len/32) { // a pass over all would cost far more
-		e.listed = true
+	if !e.inChangedList && len(k.changed) < max(maxChanged, k.index.len/32) { // a pass over all would cost far more
+		e.inChangedList = true
 		k.changed = append(k.changed, e)
 	}
 }
 
-// noteEvicted lets go of the evicted variables in changed, once they are many. Without neighbours nothing else would.
+// noteEvicted releases the evicted variables in kind.changed, once they are many. Without neighbours nothing else would.
 func (k *kind) noteEvicted(e *entry) {
-	if !e.listed {
+	if !e.inChangedList {
 		return
 	}
 
 	k.evicted++
 	if k.evicted > len(k.changed)/2 {
-		k.changed = slices.DeleteFunc(k.changed, func(e *entry) bool { return e.gone })
+		k.changed = slices.DeleteFunc(k.changed, func(e *entry) bool { return e.evicted })
 		k.evicted = 0
 	}
 }
 
-// summand is what a variable adds to sums. In its empty state it counts as absent.
+// summand returns a variable's contribution to the sums. A variable in its empty state counts as absent.
 func summand(position, hash uint64) uint64 {
 	if hash == 0 {
 		return 0
@@ -123,21 +124,22 @@ func (m *Machine) count(e *entry) {
 	}
 
 	e.counted = true
-	e.of.uncounted--
+	e.kind.uncounted--
 
 	for _, p := range sharers {
-		e.of.sums[p] += summand(e.position, e.hash)
+		e.kind.sums[p] += summand(e.position, e.hash)
 	}
 }
 
-// total returns the sum over the variables of a kind that are shared with p. known is false if too many have changed to
-// tell.
+// total returns the sum over the variables of a kind that are shared with p. known is false if too many variables have changed to
+// compute it.
 func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
-	// If changed lacks some uncounted variables, a pass counts all. The list is emptied then too, to take that pass's changes.
+	// If kind.changed lacks some uncounted variables, a pass counts all. The list is emptied then too, to collect that pass's
+	// changes.
 	complete := k.uncounted <= len(k.changed)
 	for i, e := range k.changed {
-		e.listed = false
-		if complete && !e.gone {
+		e.inChangedList = false
+		if complete && !e.evicted {
 			m.count(e)
 		}
 		k.changed[i] = nil
@@ -151,21 +153,21 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 // sharersOf returns the neighbours that hold the variable, too. It asks Config.Shares once in each generation. It then also
 // clears entry.counted, because the sums were cleared when that generation began.
 func (m *Machine) sharersOf(e *entry) []*peer {
-	if e.generation != e.of.generation {
-		e.generation = e.of.generation
+	if e.generation != e.kind.generation {
+		e.generation = e.kind.generation
 		e.counted = false
 		sharers := make([]*peer, 0, 8)
-		for _, p := range m.order {
+		for _, p := range m.sortedPeers {
 			if m.cfg.Shares(e.key, p.id) {
 				sharers = append(sharers, p)
 			}
 		}
 
-		if !slices.Equal(sharers, e.of.sharers) {
-			e.of.sharers = append([]*peer(nil), sharers...)
+		if !slices.Equal(sharers, e.kind.sharers) {
+			e.kind.sharers = append([]*peer(nil), sharers...)
 		}
 
-		e.sharers = e.of.sharers
+		e.sharers = e.kind.sharers
 	}
 
 	return e.sharers
@@ -173,8 +175,8 @@ func (m *Machine) sharersOf(e *entry) []*peer {
 
 func (m *Machine) shares(e *entry, p *peer) bool { return slices.Contains(m.sharersOf(e), p) }
 
-// askTotals sends the sums of the kinds that a pass is about: those in pass.only, or all if that is empty. Kinds without a
-// valid sum go into pass.unknown, and are compared whatever the answer says.
+// askTotals sends the sums of the kinds that a pass covers: those in pass.only, or all if that is empty. Kinds without a valid
+// sum go into pass.unknown, and are compared whatever the answer says.
 func (m *Machine) askTotals(p *peer) {
 	ps := &p.pass
 	t := &totals{id: ps.request, only: len(ps.only) > 0}
@@ -204,28 +206,28 @@ func (m *Machine) askTotals(p *peer) {
 // onTotals answers with the kinds that may differ.
 func (m *Machine) onTotals(p *peer, t *totals) {
 	if m.cfg.Fetching(p.id) {
-		return // it asks again
+		return // the neighbour will ask again
 	}
 
 	p.pass.wait = 0 // the neighbour has ignored questions while it was fetching, so repeat an open one at once
-	m.serving(p)
+	m.yieldToPeerPass(p)
 	answer := &unequal{id: t.id}
-	named := map[string]bool{}
-	for _, theirs := range t.kinds {
-		named[theirs.kind] = true
+	isNamed := map[string]bool{}
+	for _, peerSum := range t.kinds {
+		isNamed[peerSum.kind] = true
 		var sum uint64
 		known := true
-		if k := m.kinds[theirs.kind]; k != nil {
+		if k := m.kinds[peerSum.kind]; k != nil {
 			sum, known = m.total(k, p)
 		}
-		if !known || sum != theirs.sum {
-			answer.kinds = append(answer.kinds, theirs.kind)
+		if !known || sum != peerSum.sum {
+			answer.kinds = append(answer.kinds, peerSum.kind)
 		}
 	}
 
 	for name, k := range m.kinds {
-		// What remains is the kinds that the asker has not named, in a question about all kinds.
-		if t.only || named[name] {
+		// The remaining kinds are those that the neighbour has not named in a request about all kinds.
+		if t.only || isNamed[name] {
 			continue
 		}
 
@@ -238,20 +240,20 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 	m.send(p, message{unequal: answer})
 }
 
-// onUnequal takes the answer to askTotals. The pass goes on with the kinds that may differ, one after the other.
+// onUnequal handles the answer to askTotals. The pass continues with the kinds that may differ, one after the other.
 func (m *Machine) onUnequal(p *peer, u *unequal) {
 	ps := &p.pass
-	// Ignore an answer that is late or comes twice. told says that the pass has had this answer.
-	if ps.request == 0 || u.id != ps.request || ps.told {
+	// Ignore an answer that is late or a duplicate.
+	if ps.request == 0 || u.id != ps.request || ps.kindsAnswered {
 		return
 	}
 
 	ps.request = 0
-	ps.told = true
+	ps.kindsAnswered = true
 	ps.todo = append(ps.unknown, u.kinds...)
 	slices.Sort(ps.todo)
 	ps.todo = slices.Compact(ps.todo)
-	ps.listed = len(ps.todo) == 0 // nothing is left to compare
+	ps.allCompared = len(ps.todo) == 0 // nothing is left to compare
 }
 
 // scope returns the variables of a kind. For "" it returns those of all kinds, without the resting ones.
@@ -263,5 +265,5 @@ func (m *Machine) scope(kind string) *index {
 		return &k.index
 	}
 
-	return &m.none
+	return &m.emptyIndex
 }

@@ -111,7 +111,7 @@ func TestChangesAreListedAgainAfterTooMany(t *testing.T) {
 	require.True(t, known)
 }
 
-// When one kind is shared anew, no other is looked at.
+// When the sharing of one kind changes, no other kind is examined.
 func TestOneKindIsComparedAlone(t *testing.T) {
 	t.Parallel()
 

@@ -6,12 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// Lag is what a neighbour may not have yet of what this node has.
+// Lag describes how much of this node's data a neighbour may still lack.
 type Lag struct {
-	Changes   int           // that it has not acknowledged
-	Bytes     int           // of them
-	Variables int           // that are known to differ, or may
-	Silent    time.Duration // since when it has acknowledged nothing, though there are Changes
+	Changes   int           // changes that it has not acknowledged
+	Bytes     int           // the size of those changes
+	Variables int           // variables that are known to differ, or may differ
+	Silent    time.Duration // for how long it has acknowledged nothing although there are Changes
 }
 
 // Lag returns how far a neighbour is behind. Its cost does not grow with the number of variables.
@@ -21,9 +21,9 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 		return l
 	}
 
-	l = Lag{Changes: p.window.len(), Bytes: p.bytes, Variables: p.dirty.len() + len(p.stuck) + len(p.bringing)}
+	l = Lag{Changes: p.window.len(), Bytes: p.bytes, Variables: p.dirty.len() + len(p.stuck) + len(p.transferring)}
 	for _, q := range p.asked {
-		l.Variables += len(q.about)
+		l.Variables += len(q.variables)
 	}
 
 	if l.Changes > 0 {
@@ -39,7 +39,7 @@ type Mark struct {
 	stream, next uint64
 }
 
-// Mark returns the present end of the stream to a neighbour.
+// Mark returns the current end of the stream to a neighbour.
 func (m *Machine) Mark(id machine.NodeID) Mark {
 	p := m.peers[id]
 	if p == nil {

@@ -16,37 +16,37 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the machine's state and its entry point, Step. A local write goes straight to spread (spread.go). A
-// neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers
-// Logged is the novelty shown, spread and acknowledged (onLogged). Handlers touch the neighbours that may have something to
-// send, and Step ends by calling pump (stream.go) for each of them.
+// This file contains the machine's state and its entry point, Step. A local write goes straight to spread (spread.go). A
+// neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers Logged
+// is the novelty shown, spread and acknowledged (onLogged). Handlers touch the neighbours that may have something to send, and
+// Step ends by calling pump (stream.go) for each of them.
 
 // Machine synchronises the variables of one node with its neighbours. See the package's documentation for
 // what it does and package machine for how it is driven.
 type Machine struct {
-	cfg   Config
-	now   time.Duration
-	out   []Effect
-	byKey keymap.Map[wire.ID, *entry]
-	index index // of all, for neighbours whose builds do not compare by kind
-	kinds map[string]*kind
-	none  index // stays empty; stands for a kind that this node does not have
+	cfg        Config
+	now        time.Duration
+	out        []Effect
+	byKey      keymap.Map[wire.ID, *entry]
+	index      index // all variables, for neighbours whose builds do not compare by kind
+	kinds      map[string]*kind
+	emptyIndex index // stays empty; stands for a kind that this node does not have
 
-	peers    map[machine.NodeID]*peer
-	order    []*peer // by id
-	touched  []*peer // those that may have something to send when the step ends
-	streams  uint64  // streams begun so far
-	requests uint64  // questions asked so far
+	peers       map[machine.NodeID]*peer
+	sortedPeers []*peer // sorted by id
+	touched     []*peer // the peers that may have something to send when the step ends
+	streams     uint64  // streams begun so far
+	requests    uint64  // questions asked so far
 
-	ticket, logged uint64        // the ticket of the last Log effect; the last ticket that is durable
-	logging        fifo[logging] // novelties that wait for Logged
+	ticket, logged uint64                // the ticket of the last Log effect; the last ticket that is durable
+	unlogged       fifo[unloggedNovelty] // novelties that wait for Logged
 
-	tag       uint64 // of this incarnation
-	trees     *tree.Forest[uint64, machine.NodeID]
-	held      announcementQueue                    // announcements that wait to be sent: see spread.go
-	seen      tree.Recent[uint64, *news]           // by id
-	seenUntil time.Duration                        // when seen next forgets its older half
-	missing   tree.Missing[uint64, machine.NodeID] // announced payloads that have not come, and who has them
+	tag           uint64 // of this incarnation
+	trees         *tree.Forest[uint64, machine.NodeID]
+	announcements announcementQueue                    // announcements that wait to be sent: see spread.go
+	seen          tree.Recent[uint64, *broadcast]      // by id
+	seenUntil     time.Duration                        // when seen next forgets its older half
+	missing       tree.Missing[uint64, machine.NodeID] // announced payloads that have not arrived, and the neighbours that have them
 
 	reach   reach // of this node
 	applied appliedQueue
@@ -56,30 +56,30 @@ type Machine struct {
 
 var _ machine.Machine[Input, Effect] = (*Machine)(nil)
 
-// logging is a novelty between Log and Logged.
-type logging struct {
-	ticket  uint64
-	entry   *entry
-	novelty []byte
-	from    machine.NodeID
-	also    []machine.NodeID // other neighbours that have it, and so are not sent it
-	news    *news            // nil: it came along no tree
-	whole   []byte           // the delta as it arrived: news is passed on whole
+// unloggedNovelty is a novelty between Log and Logged.
+type unloggedNovelty struct {
+	ticket       uint64
+	entry        *entry
+	novelty      []byte
+	from         machine.NodeID
+	otherHolders []machine.NodeID // other neighbours that have it, and so are not sent it
+	news         *broadcast       // nil if it did not travel along a tree
+	fullDelta    []byte           // the delta as it arrived, because a broadcast is forwarded whole
 }
 
-// hooks switch safety off, so that tests can show that it is what keeps them green.
+// hooks switch off safety measures, so that tests can show that they fail without them.
 type hooks struct {
-	trustOld   faults.Switch       // no passes for new incarnations, old acknowledgements hold for them
-	noopsStall faults.Switch       // what brings nothing new does not advance the stream
-	noCollapse faults.Switch       // the window grows without end
-	forget     faults.Switch       // what overflows the window is dropped and not repaired
+	trustOld   faults.Switch       // no passes for new incarnations, and old acknowledgements stay valid for them
+	noopsStall faults.Switch       // a frame without a novelty does not advance the stream
+	noCollapse faults.Switch       // the window grows without limit
+	forget     faults.Switch       // frames that overflow the window are dropped and not repaired
 	ackEarly   faults.Switch       // acknowledge before Logged
-	restEarly  faults.Switch       // variables rest whatever of them is under way
+	restEarly  faults.Switch       // variables may rest even while they are being logged, announced or repaired
 	hash       func(Object) uint64 // instead of Object.Hash
 
-	ackAnnounced faults.Switch // an announcement is acknowledged before its payload has come
-	settleEarly  faults.Switch // a root settles news at the first acknowledgement
-	trustCircles faults.Switch // a root is taken to reach all of this node's sharers
+	ackAnnounced faults.Switch // an announcement is acknowledged before its payload has arrived
+	settleEarly  faults.Switch // a root settles a broadcast at the first acknowledgement
+	trustCircles faults.Switch // a root is assumed to reach all of this node's sharers
 }
 
 // New returns a machine without variables and neighbours. It panics if Self, Incarnation or Open of the
@@ -91,20 +91,20 @@ func New(cfg Config) *Machine {
 	cfg = cfg.withDefaults()
 	return &Machine{
 		cfg:   cfg,
-		index: newIndex(), kinds: map[string]*kind{}, none: newIndex(),
+		index: newIndex(), kinds: map[string]*kind{}, emptyIndex: newIndex(),
 		peers: map[machine.NodeID]*peer{},
 
 		tag:     tag(cfg.Self, cfg.Incarnation),
 		trees:   tree.NewForest[uint64, machine.NodeID](maxRoots),
-		seen:    tree.Recent[uint64, *news]{Limit: maxSeen},
-		missing: tree.Missing[uint64, machine.NodeID]{Wait: cfg.Retry / graftPart, Retry: cfg.Retry / regraftPart, Limit: maxAwaited},
+		seen:    tree.Recent[uint64, *broadcast]{Limit: maxSeen},
+		missing: tree.Missing[uint64, machine.NodeID]{Wait: cfg.Retry / graftDivisor, Retry: cfg.Retry / regraftDivisor, Limit: maxAwaited},
 	}
 }
 
-// Add makes a variable known that the host has loaded or just created; it may be called before the first
-// Step and between Steps. Without it a variable is found only once it is written or a neighbour names it.
-// Of a key that is known already it says that the host has changed the object: whoever joins something by itself must
-// call it afterwards, because hashes are kept.
+// Add registers a variable that the host has loaded or just created. It may be called before the first Step and between Steps.
+// Without it, a variable is found only once it is written or a neighbour names it. For a key that is already known, Add reports
+// that the host has changed the object. Code that joins a delta into the object directly must call Add afterwards, because hashes
+// are cached.
 func (m *Machine) Add(key wire.ID, object Object) {
 	if e := m.byKey.Get(key); e != nil {
 		m.changed(e)
@@ -113,8 +113,8 @@ func (m *Machine) Add(key wire.ID, object Object) {
 	m.add(key, object)
 }
 
-// Count hashes a variable now, for a host that has just fetched it. Otherwise the next pass would have to, when the
-// variables may be millions and scattered over the memory.
+// Count hashes a variable now, for a host that has just fetched it. Otherwise the next pass would have to, when there may be
+// millions of variables scattered across memory.
 func (m *Machine) Count(key wire.ID) {
 	if e := m.byKey.Get(key); e != nil {
 		m.count(e)
@@ -129,7 +129,7 @@ func (m *Machine) Object(key wire.ID) Object {
 	return nil
 }
 
-// Len is the number of variables that the machine knows, those at rest included.
+// Len is the number of variables that the machine knows, including the resting ones.
 func (m *Machine) Len() (n int) {
 	for _, k := range m.kinds {
 		n += k.index.len
@@ -137,8 +137,8 @@ func (m *Machine) Len() (n int) {
 	return n
 }
 
-// Step takes one input. See machine.Machine. Its cost is that of what the input carries, of one bounded
-// message and, for Tick, of a look at each neighbour and at each payload that is missing.
+// Step processes one input. See machine.Machine. Its cost is proportional to the input's content, plus one message of bounded
+// size. A Tick also visits each neighbour and each missing payload.
 func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	m.now = max(m.now, now)
 	m.out = out
@@ -165,9 +165,9 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Replaced:
 		m.replaced(in)
 	case Evicted:
-		for _, p := range m.order {
+		for _, p := range m.sortedPeers {
 			delete(p.stuck, in.Key)
-			delete(p.bringing, in.Key)
+			delete(p.transferring, in.Key)
 		}
 
 		if e := m.byKey.Get(in.Key); e != nil {
@@ -176,21 +176,21 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 			m.dropResting(k, in.Key)
 		}
 	case Brought:
-		if p, e := m.peers[in.Peer], m.known(in.Key, in.Peer); p != nil && e != nil {
-			delete(p.bringing, in.Key)
+		if p, e := m.peers[in.Peer], m.existingEntry(in.Key, in.Peer); p != nil && e != nil {
+			delete(p.transferring, in.Key)
 			m.markDirty(p, e)
 		}
 	case Tick:
-		m.tendApplied()
-		m.tendTrees()
-		for _, p := range m.order {
+		m.tickApplied()
+		m.tickTrees()
+		for _, p := range m.sortedPeers {
 			m.touch(p)
 		}
 	default:
 		panic(fmt.Sprintf("replica: unknown input %T", in))
 	}
 
-	for i := 0; i < len(m.touched); i++ { // pumping may touch again: the end of a pass is a frame
+	for i := 0; i < len(m.touched); i++ { // pump may touch a peer again, because the end of a pass adds a frame
 		p := m.touched[i]
 		p.touched = false
 		m.pump(p)
@@ -211,25 +211,26 @@ func (m *Machine) local(in Local) {
 
 	m.changed(e)
 	if in.Spare {
-		e.spare = xxh3.Hash(in.Novelty)
+		e.spareHash = xxh3.Hash(in.Novelty)
 	}
 
-	m.spread(logging{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
+	m.spread(unloggedNovelty{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
 }
 
-// join merges what a neighbour sent, has the novelty logged, and returns it. supplied says that it answers a graft.
+// join merges a delta from a neighbour, asks the host to log the novelty, and returns the novelty. supplied is true if the delta
+// answers a graft.
 func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
 	delta := f.delta
-	news := m.notePayload(p, e, f, supplied)
+	bc := m.recordPayload(p, e, f, supplied)
 
-	// Skip the join if the state has this very delta: as its last spare novelty, or as one that waits for the log.
-	if e.spare != 0 && e.spare == xxh3.Hash(delta) || m.sentTwice(p, e, delta) {
+	// Skip the join if the state has exactly this delta: as its last spare novelty, or as one that waits for the log.
+	if e.spareHash != 0 && e.spareHash == xxh3.Hash(delta) || m.isPendingDuplicate(p, e, delta) {
 		return nil
 	}
 
 	novelty, err := e.object.Join(delta)
 	if err != nil {
-		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "join", Err: err})
+		m.reportFailure(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "join", Err: err})
 		return nil
 	}
 
@@ -239,24 +240,24 @@ func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
 
 	m.changed(e)
 	m.ticket++
-	e.logging++
-	l := logging{ticket: m.ticket, entry: e, novelty: novelty, from: p.id, news: news, whole: novelty}
-	if news != nil && !bytes.Equal(novelty, delta) {
-		l.whole = bytes.Clone(delta) // or it would keep its message in memory
+	e.unlogged++
+	l := unloggedNovelty{ticket: m.ticket, entry: e, novelty: novelty, from: p.id, news: bc, fullDelta: novelty}
+	if bc != nil && !bytes.Equal(novelty, delta) {
+		l.fullDelta = bytes.Clone(delta) // otherwise the delta would keep its whole message in memory
 	}
 
-	m.logging.push(l)
+	m.unlogged.push(l)
 	m.effect(Log{Key: e.key, Novelty: novelty, Ticket: m.ticket})
 	return novelty
 }
 
-// onLogged shows and spreads the novelties that are durable now, and acknowledges them.
+// onLogged reports and spreads the novelties that are durable now, and acknowledges them.
 func (m *Machine) onLogged(ticket uint64) {
 	m.logged = max(m.logged, min(ticket, m.ticket))
-	for m.logging.len() > 0 && m.logging.first().ticket <= m.logged {
-		l := m.logging.pop()
-		l.entry.logging--
-		if l.entry.gone {
+	for m.unlogged.len() > 0 && m.unlogged.first().ticket <= m.logged {
+		l := m.unlogged.pop()
+		l.entry.unlogged--
+		if l.entry.evicted {
 			continue
 		}
 
@@ -264,7 +265,7 @@ func (m *Machine) onLogged(ticket uint64) {
 		m.spread(l, false)
 	}
 
-	for _, p := range m.order {
+	for _, p := range m.sortedPeers {
 		m.releaseAcks(p)
 	}
 }
@@ -277,7 +278,7 @@ func (m *Machine) receive(in Received) {
 
 	msg, err := decode(in.Message)
 	if err != nil {
-		m.failed(wire.ID{}, in.From, &MessageError{From: in.From, Why: err.Error()})
+		m.reportFailure(wire.ID{}, in.From, &MessageError{From: in.From, Why: err.Error()})
 		return
 	}
 
@@ -286,7 +287,7 @@ func (m *Machine) receive(in Received) {
 	}
 
 	if in.Incarnation > p.incarnation {
-		m.begin(p, in.Incarnation)
+		m.resetPeer(p, in.Incarnation)
 	}
 
 	m.touch(p)
@@ -323,14 +324,14 @@ func (m *Machine) peerUp(in PeerUp) {
 	if p == nil {
 		p = &peer{id: in.ID}
 		m.peers[in.ID] = p
-		at, _ := slices.BinarySearchFunc(m.order, in.ID, func(q *peer, id machine.NodeID) int { return cmp.Compare(q.id, id) })
-		m.order = slices.Insert(m.order, at, p)
+		at, _ := slices.BinarySearchFunc(m.sortedPeers, in.ID, func(q *peer, id machine.NodeID) int { return cmp.Compare(q.id, id) })
+		m.sortedPeers = slices.Insert(m.sortedPeers, at, p)
 		m.sharingChanged("")
 	}
 
 	switch {
 	case in.Incarnation > p.incarnation:
-		m.begin(p, in.Incarnation)
+		m.resetPeer(p, in.Incarnation)
 	case in.Incarnation == p.incarnation && !p.up:
 		p.up = true
 		m.resendAll(p)
@@ -349,11 +350,11 @@ func (m *Machine) peerRemoved(id machine.NodeID) {
 	m.stopAwaiting(p)
 	m.trees.Forget(id)
 	delete(m.peers, id)
-	m.order = slices.DeleteFunc(m.order, func(q *peer) bool { return q == p })
+	m.sortedPeers = slices.DeleteFunc(m.sortedPeers, func(q *peer) bool { return q == p })
 	m.sharingChanged("")
 }
 
-// sharingChanged notes that Shares may answer otherwise now, for a kind or for all.
+// sharingChanged records that Config.Shares may now answer differently, for a kind or for all.
 func (m *Machine) sharingChanged(kind string) {
 	for name, k := range m.kinds {
 		if kind == "" || kind == name {
@@ -364,40 +365,40 @@ func (m *Machine) sharingChanged(kind string) {
 
 func (m *Machine) replaced(in Replaced) {
 	m.sharingChanged(in.Kind)
-	for _, p := range m.order {
+	for _, p := range m.sortedPeers {
 		if in.Peer == 0 || p.id == in.Peer {
-			m.compareAnew(p, in.Kind)
+			m.restartPass(p, in.Kind)
 			m.touch(p)
 		}
 	}
 }
 
-// Synced says whether this node has caught up with what a neighbour had when it was found or last
-// Replaced: everything that they share was compared, and what this node lacked has arrived and is
-// durable. It is false while a variable is being brought over in pieces (Large) or cannot be (Failed).
+// Synced reports whether this node has caught up with the data that a neighbour had when it was found or last Replaced:
+// everything that they share was compared, and what this node lacked has arrived and is durable. It is false while a variable is
+// being transferred in pieces (Large) or cannot be (Failed).
 func (m *Machine) Synced(id machine.NodeID) bool {
 	p := m.peers[id]
-	// caughtUp is the last ticket at the end of the pass. owed is the point in the neighbour's stream before which its
-	// answers have left frames out.
-	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.asked) == 0 && len(p.stuck)+len(p.bringing) == 0 &&
-		m.logged >= p.caughtUp && p.holds(p.owed)
+	// caughtUp is the last ticket at the end of the pass. syncPoint is the position in the neighbour's stream before which its
+	// answers have omitted frames.
+	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.asked) == 0 && len(p.stuck)+len(p.transferring) == 0 &&
+		m.logged >= p.caughtUp && p.isDurableBefore(p.syncPoint)
 }
 
-// Idle says whether nothing is under way: every neighbour is synced, and has acknowledged all that it was
-// sent. Neighbours that are down count.
+// Idle reports whether nothing is in progress: every neighbour is synced, and has acknowledged all that it was sent. Neighbours
+// that are down are included.
 func (m *Machine) Idle() bool {
-	for _, p := range m.order {
+	for _, p := range m.sortedPeers {
 		if !m.Synced(p.id) || p.window.len() > 0 || p.gapBytes > 0 || p.awaited.len() > 0 {
 			return false
 		}
 	}
 
-	return m.logging.len() == 0 && m.held.len() == 0 && m.applied.len() == 0
+	return m.unlogged.len() == 0 && m.announcements.len() == 0 && m.applied.len() == 0
 }
 
 func (m *Machine) effect(e Effect) { m.out = append(m.out, e) }
 
-func (m *Machine) failed(key wire.ID, peer machine.NodeID, err error) {
+func (m *Machine) reportFailure(key wire.ID, peer machine.NodeID, err error) {
 	m.effect(Failed{Key: key, Peer: peer, Err: err})
 }
 
@@ -410,7 +411,7 @@ func (m *Machine) send(p *peer, msg message) {
 	}
 }
 
-// touch has Step call pump for p before it returns.
+// touch makes Step call pump for p before it returns.
 func (m *Machine) touch(p *peer) {
 	if !p.touched {
 		p.touched = true
@@ -418,7 +419,7 @@ func (m *Machine) touch(p *peer) {
 	}
 }
 
-// fifo is a queue whose memory is used again.
+// fifo is a queue that reuses its memory.
 type fifo[T any] struct {
 	items []T
 	head  int

@@ -13,8 +13,8 @@ import (
 
 //pb:package with=*kinds loose cast
 
-// batch carries novelties of a stream: frames with the numbers first, first+1, …. The sender has nothing
-// below base any more: it was acknowledged or left to repair.
+// batch carries novelties of a stream: frames with the numbers first, first+1, …. The sender no longer has the frames below base:
+// they were acknowledged, or left to repair.
 //
 //pb:options check=.check
 type batch struct {
@@ -28,8 +28,8 @@ type batch struct {
 type frame struct {
 	key   wire.ID
 	delta []byte
-	news  *news // nil: it travels along no tree
-	lazy  bool  // only the id of its news is sent
+	news  *broadcast // nil if it does not travel along a tree
+	lazy  bool       // only the id of its broadcast is sent
 }
 
 // payload is a frame on the wire, unless it is lazy. A mark has no bytes.
@@ -42,15 +42,15 @@ type payload struct {
 	circle uint64  `pb:"5,fixed"`
 }
 
-// note is what changes trees. It belongs to no stream, and is not acknowledged.
+// note is a control message for the broadcast trees. It belongs to no stream, and is not acknowledged.
 type note struct {
-	grafts   []uint64 `pb:"1,fixed"`                                            // ids of announced news that the sender lacks
-	prunes   []uint64 `pb:"2,fixed"`                                            // roots whose news the sender gets from another neighbour
-	settled  []uint64 `pb:"3,fixed"`                                            // ids of the sender's own news that all its sharers have logged
+	grafts   []uint64 `pb:"1,fixed"`                                            // ids of announced broadcasts that the sender lacks
+	prunes   []uint64 `pb:"2,fixed"`                                            // roots whose broadcasts the sender gets from another neighbour
+	settled  []uint64 `pb:"3,fixed"`                                            // ids of the sender's own broadcasts that all its sharers have logged
 	supplies []frame  `pb:"4,enc=c.appendFrame,dec=c.decodeFrame,type=Payload"` // the answers to grafts
 }
 
-// sentSize is what a frame takes of a message, and size what it takes of a window.
+// sentSize returns the size of a frame in a message. The method size returns its size in a window.
 func (f frame) sentSize() int {
 	if f.lazy {
 		return 9
@@ -58,7 +58,7 @@ func (f frame) sentSize() int {
 	return f.size()
 }
 
-func (f frame) mark() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.lazy }
+func (f frame) isMark() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.lazy }
 
 func (f frame) size() int {
 	size := len(f.key.Kind()) + len(f.key.Key()) + len(f.delta) + 16
@@ -78,7 +78,7 @@ type ack struct {
 	reach   `pb:"5=pos 6=omitted"` // older builds skip it
 }
 
-// totals asks which kinds differ. A listed kind differs if the receiver has another sum. Unless only is set, so does each
+// totals asks which kinds differ. A listed kind differs if the receiver has a different sum. Unless only is set, so does each
 // kind that is not listed and of which the receiver shares variables.
 type totals struct {
 	id    uint64    `pb:"1"`
@@ -104,31 +104,30 @@ type unequal struct {
 //pb:options check=.check
 type sums struct {
 	id    uint64   `pb:"1"`
-	kind  string   `pb:"5,put=c.putFromOne,get=c.getFromOne,type=uint64"` // its position counts from 1
+	kind  string   `pb:"5,put=c.putFromOne,get=c.getFromOne,type=uint64"` // encoded as an index that counts from 1
 	lo    uint64   `pb:"2,fixed"`
 	shift uint8    `pb:"3,max=64"`
 	sums  []uint64 `pb:"4,put=appendSums,add=addSums,type=fixed64"` // packed
 }
 
-// last is the last position that the request speaks of; the decoder has checked that there is one.
+// last returns the last position that the request covers. The decoder has checked that there is one.
 func (s *sums) last() uint64 { return s.rangeEnd(len(s.sums) - 1) }
 
 func (s *sums) rangeEnd(i int) uint64 {
 	return (s.lo>>s.shift+uint64(i))<<s.shift | (1<<s.shift - 1)
 }
 
-// pages answers sums: all positions from the asked lo to last were compared, and differ at most within
-// the listed segments.
+// pages answers sums: all positions from the requested lo to last were compared, and differ at most within the listed segments.
 //
 //pb:options order=1-2,4
 type pages struct {
 	id       uint64    `pb:"1"`
 	last     uint64    `pb:"2,fixed"`
 	segments []segment `pb:"3"`
-	stalled  bool      `pb:"4"` // the sender's stream has timed out; older builds do not say it
+	stalled  bool      `pb:"4"` // the sender's stream has timed out; older builds do not set it
 }
 
-// segment lists all that the sender holds of the positions lo to last.
+// segment lists all variables that the sender holds at the positions lo to last.
 type segment struct {
 	lo      uint64    `pb:"1,fixed"`
 	last    uint64    `pb:"2,fixed"`
@@ -141,13 +140,13 @@ type keyHash struct {
 	hash uint64  `pb:"3,fixed"`
 }
 
-// digests asks what is new beyond each digest.
+// digests asks for the delta that each digest's state lacks.
 //
 //pb:options order=1,3-6
 type digests struct {
-	id    uint64      `pb:"1"`
-	at    standing    `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
-	items []keyDigest `pb:"2"`
+	id    uint64          `pb:"1"`
+	at    streamPositions `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
+	items []keyDigest     `pb:"2"`
 }
 
 //pb:options before=c.first
@@ -156,18 +155,19 @@ type keyDigest struct {
 	digest []byte  `pb:"3"`
 }
 
-// answers answers digests, in part where not everything fits.
+// answers is the reply to digests. It covers only some of the digests if not everything fits.
 //
 //pb:options order=1,3-7
 type answers struct {
-	id    uint64   `pb:"1"`
-	at    standing `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
-	owes  bool     `pb:"7"` // the answers leave out what is under way
-	items []answer `pb:"2"`
+	id    uint64          `pb:"1"`
+	at    streamPositions `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
+	owes  bool            `pb:"7"` // the answers omit deltas that are in flight
+	items []answer        `pb:"2"`
 }
 
-// answer has the delta that the asker lacks, and the answerer's own digest. refused says that no delta will come. coming says
-// that the answerer's host sends the delta in pieces. A build that cannot do that sets tooLarge to the delta's size instead.
+// answer holds the delta that the requester lacks, and the responder's own digest. refused means that no delta will come. coming
+// means that the responder's host sends the delta in pieces. A build that cannot do that sets tooLarge to the delta's size
+// instead.
 //
 //pb:options before=c.first
 type answer struct {
@@ -179,12 +179,13 @@ type answer struct {
 	coming   bool    `pb:"7"`
 }
 
-// message has the incarnation that it is meant for, and exactly one body. Before the body stand the kinds that it names by position.
+// message holds the incarnation that it is meant for, and exactly one body. The body is preceded by the list of kinds, to which
+// it refers by index.
 //
 //pb:options before=oneBody 2=kinds,write=-,read=c.add,type=[]string
 type message struct {
 	to      machine.Incarnation `pb:"1"`
-	trees   bool                `pb:"11"` // the sender knows trees, and so takes notes and announcements; older builds skip it
+	trees   bool                `pb:"11"` // the sender supports trees, and so accepts notes and announcements; older builds skip it
 	note    *note               `pb:"12"`
 	batch   *batch              `pb:"3"`
 	ack     *ack                `pb:"4"`
@@ -200,7 +201,7 @@ type message struct {
 func (m *message) hasDelta() bool {
 	switch {
 	case m.batch != nil:
-		return slices.ContainsFunc(m.batch.frames, func(f frame) bool { return !f.lazy && !f.mark() })
+		return slices.ContainsFunc(m.batch.frames, func(f frame) bool { return !f.lazy && !f.isMark() })
 	case m.note != nil:
 		return len(m.note.supplies) > 0
 	default:

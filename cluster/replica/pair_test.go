@@ -84,7 +84,7 @@ func (p *pair) exchange() {
 	}
 }
 
-// exchangeFor gives up after so many rounds, and says whether there was silence before.
+// exchangeFor gives up after so many rounds, and reports whether there was silence before.
 func (p *pair) exchangeFor(rounds int) bool {
 	for quiet := 0; quiet < 100; {
 		quiet++

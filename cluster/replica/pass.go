@@ -12,11 +12,11 @@ import (
 // A pass finds the variables that differ between this node and one neighbour. pump calls pumpPass, which asks one question
 // at a time, and repeats it until it is answered:
 //
-//  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.told, and fills pass.todo.
+//  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.kindsAnswered, and fills pass.todo.
 //  2. For each of those kinds, compare sends sums of hashes over the next ranges of positions, from pass.cursor on.
-//  3. The neighbour lists its keys and hashes in the ranges that differ, one segment for each (onSums). It may stop early,
-//     and says up to which position it has come.
-//  4. onPages marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.listed.
+//  3. The neighbour lists its keys and hashes in the ranges that differ, one segment for each (onSums). It may stop early, and
+//     reports the position that it has reached.
+//  4. onPages marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.allCompared.
 //  5. repair.go repairs the dirty variables, and then calls finishPass.
 //
 // Both sides count the variables that they add up. That makes the sums of a kind valid again for step 1.
@@ -26,30 +26,30 @@ const (
 	// comparison, so they also bound how long others wait for that lock.
 	passRanges  = 64
 	passEntries = bucketSize * passRanges
-	// passGrace is how long, in Config.Retry, the node with the higher id waits for the pass of the other.
+	// passGrace is how long, in units of Config.Retry, the node with the higher id waits for the pass of the other.
 	passGrace = 4
 )
 
 // pass is this side's progress through the space of positions.
 type pass struct {
-	wanted   bool          // a pass is to begin at the time at
-	at       time.Duration // also: when the next comparison may be made
+	wanted   bool          // a pass should begin at pass.at
+	at       time.Duration // when a wanted pass begins, or when a running pass may make its next comparison
 	complete bool          // a pass has ended with this incarnation of the neighbour, and since the last Replaced
 	slow     bool          // this pass is only the safety net, and spreads its work over Config.AntiEntropy
 	routine  bool          // it is slow, and nothing was known to differ when it began
 	differed bool          // it has found that a busy variable differs
 
-	only    []string // the kinds that it is about; nil: all
-	running bool
-	told    bool     // the neighbour has said which kinds differ
-	unknown []string // the kinds whose sums this side does not know
-	todo    []string // kinds that are not compared yet; the first is under way. "" stands for all together
-	listed  bool     // all is compared, and repairs are under way
-	cursor  uint64   // the positions below it have been compared, in the first kind of todo
-	request uint64   // the comparison without its answer; 0: none
-	last    uint64   // the last position that it speaks of
-	sentAt  time.Duration
-	wait    time.Duration
+	only          []string // the kinds that it covers; nil for all
+	running       bool
+	kindsAnswered bool     // the neighbour has answered which kinds differ
+	unknown       []string // the kinds whose sums this side does not know
+	todo          []string // kinds that are not compared yet; the first is in progress. "" stands for all together
+	allCompared   bool     // everything is compared, and repairs are in progress
+	cursor        uint64   // the positions below it have been compared, in the first kind of todo
+	request       uint64   // the id of the unanswered comparison, or 0
+	last          uint64   // the last position that the comparison covers
+	sentAt        time.Duration
+	wait          time.Duration
 }
 
 // pumpPass begins a pass, makes its next comparison or repeats it.
@@ -63,16 +63,16 @@ func (m *Machine) pumpPass(p *peer) {
 	if ps.wanted && !ps.running && m.now >= ps.at {
 		// While complete is set, only the timer has asked for this pass, so it is slow.
 		*ps = pass{running: true, at: m.now, complete: ps.complete, slow: ps.complete, only: ps.only}
-		ps.routine = ps.slow && len(p.stuck)+len(p.bringing) == 0
+		ps.routine = ps.slow && len(p.stuck)+len(p.transferring) == 0
 		p.passes++
 
 		if len(ps.only) == 0 {
-			clear(p.stuck) // what still cannot be brought over is found again
-			clear(p.bringing)
+			clear(p.stuck) // variables that still cannot be transferred are found again
+			clear(p.transferring)
 		}
 	}
 
-	if !ps.running || ps.listed {
+	if !ps.running || ps.allCompared {
 		return
 	}
 
@@ -82,7 +82,7 @@ func (m *Machine) pumpPass(p *peer) {
 			return
 		}
 		ps.wait = max(m.cfg.Retry, backoff.Next(ps.wait, maxBackoff*m.cfg.Retry))
-	case m.now < ps.at || p.dirty.len() > passPause:
+	case m.now < ps.at || p.dirty.len() > passPauseThreshold:
 		return
 	default:
 		m.requests++
@@ -92,16 +92,16 @@ func (m *Machine) pumpPass(p *peer) {
 	}
 
 	ps.sentAt = m.now
-	if ps.told {
+	if ps.kindsAnswered {
 		m.compare(p)
 	} else {
 		m.askTotals(p)
 	}
 }
 
-// compareAnew begins a pass over one kind, or over all for "", because what is shared has changed. It replaces an unfinished
-// pass, and so also covers the kinds of that one, unless that was only the slow pass.
-func (m *Machine) compareAnew(p *peer, kind string) {
+// restartPass begins a pass over one kind, or over all for "", because the set of shared variables has changed. It replaces an
+// unfinished pass, and so also covers that pass's kinds, unless it was only the slow pass.
+func (m *Machine) restartPass(p *peer, kind string) {
 	ps := &p.pass
 	if kind == "" || !ps.complete && len(ps.only) == 0 {
 		*ps = pass{wanted: true, at: m.now}
@@ -124,13 +124,13 @@ func (m *Machine) compare(p *peer) {
 	compared := 0
 	x.walk(ps.cursor, math.MaxUint64, func(last uint64, b bucket) bool {
 		s.sums = append(s.sums, m.sum(p, x, b))
-		ps.last = max(ps.last, last) // when repeated, an answer to the first may still come
+		ps.last = max(ps.last, last) // after a retransmission, the answer to the first request may still arrive
 		compared += b.len()
 		return len(s.sums) < passRanges && compared < passEntries
 	})
 
 	if ps.slow {
-		// Pause in proportion, so that all variables together take Config.AntiEntropy.
+		// Delay the next comparison in proportion, so that all variables together take Config.AntiEntropy.
 		part := float64(compared) / float64(max(1, m.Len()))
 		ps.at = m.now + time.Duration(part*float64(m.cfg.AntiEntropy))
 	}
@@ -138,7 +138,7 @@ func (m *Machine) compare(p *peer) {
 	m.send(p, message{sums: s})
 }
 
-// sum adds up the states of what is shared with p. A variable in its empty state counts as absent.
+// sum adds up the state hashes of a bucket's variables that are shared with p. A variable in its empty state counts as absent.
 func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 	for _, e := range b.entries {
 		m.count(e)
@@ -148,11 +148,11 @@ func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 	}
 
 	if len(b.resting) > 0 {
-		m.countResting(x.of, x.bucket(b.resting.first().position))
+		m.countResting(x.restingKind, x.bucket(b.resting.first().position))
 	}
 
 	for r := range b.resting.all {
-		if m.cfg.Shares(x.of.id(r), p.id) {
+		if m.cfg.Shares(x.restingKind.id(r), p.id) {
 			sum += summand(r.position, r.hash)
 		}
 	}
@@ -160,15 +160,15 @@ func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 	return sum
 }
 
-// serving notes that the neighbour's own pass is under way, so that this side need not begin one.
-func (m *Machine) serving(p *peer) {
+// yieldToPeerPass records that the neighbour's own pass is in progress, so that this side need not begin one.
+func (m *Machine) yieldToPeerPass(p *peer) {
 	if ps := &p.pass; ps.wanted && !ps.running && !ps.complete && m.cfg.Self > p.id {
 		ps.at = max(ps.at, m.now+passGrace*m.cfg.Retry)
 	}
 }
 
-// onMark takes a mark: the neighbour's pass or repair has ended, and all its frames have arrived. The node with the higher
-// id then begins its first pass, or puts off its slow one.
+// onMark handles a mark: the neighbour's pass or repair has ended, and all its frames have arrived. The node with the higher id
+// then begins its first pass, or postpones its slow one.
 func (m *Machine) onMark(p *peer) {
 	switch ps := &p.pass; {
 	case !ps.wanted || ps.running || m.cfg.Self < p.id: // no pass waits here for the neighbour's
@@ -179,13 +179,13 @@ func (m *Machine) onMark(p *peer) {
 	}
 }
 
-// onSums answers with what this side holds in the ranges that differ, as far as a message takes it.
+// onSums answers with this side's keys and hashes in the ranges that differ, as many as fit into a message.
 func (m *Machine) onSums(p *peer, s *sums) {
 	if m.cfg.Fetching(p.id) {
-		return // it asks again
+		return // the neighbour will ask again
 	}
 
-	m.serving(p)
+	m.yieldToPeerPass(p)
 	x := m.scope(s.kind)
 	answer := &pages{id: s.id, last: s.last(), stalled: m.stalled(p)}
 	size, visited := 0, 0
@@ -217,7 +217,7 @@ func (m *Machine) onSums(p *peer, s *sums) {
 			}
 
 			for r := range b.resting.all {
-				if id := x.of.id(r); m.cfg.Shares(id, p.id) {
+				if id := x.restingKind.id(r); m.cfg.Shares(id, p.id) {
 					list(id, r.hash)
 				}
 			}
@@ -240,8 +240,8 @@ func (m *Machine) onSums(p *peer, s *sums) {
 	m.send(p, message{pages: answer})
 }
 
-// differs compares a range's sum. A range in which this side has far more than the other expects is taken
-// to differ without adding up.
+// differs reports whether the sum of a range differs from want. A range in which this side has far more variables than the other
+// expects is assumed to differ, without computing the sum.
 func (m *Machine) differs(p *peer, x *index, lo, last, want uint64, visited *int) bool {
 	if x.count(lo, last) > 64 {
 		return true
@@ -257,15 +257,15 @@ func (m *Machine) differs(p *peer, x *index, lo, last, want uint64, visited *int
 	return sum != want
 }
 
-// onPages marks what differs and goes on with the pass.
+// onPages marks the variables that differ as dirty, and continues the pass.
 func (m *Machine) onPages(p *peer, pg *pages) {
 	ps := &p.pass
-	if pg.id != ps.request || ps.request == 0 || !ps.told {
+	if pg.id != ps.request || ps.request == 0 || !ps.kindsAnswered {
 		return
 	}
 
 	if pg.last < ps.cursor || pg.last > ps.last {
-		m.failed(wire.ID{}, p.id, &MessageError{From: p.id, Why: "an answer to another comparison than was asked for"})
+		m.reportFailure(wire.ID{}, p.id, &MessageError{From: p.id, Why: "the answer does not match the requested comparison"})
 		return
 	}
 
@@ -277,73 +277,73 @@ func (m *Machine) onPages(p *peer, pg *pages) {
 		ps.cursor = 0
 		ps.last = 0
 		ps.todo = ps.todo[1:]
-		ps.listed = len(ps.todo) == 0
+		ps.allCompared = len(ps.todo) == 0
 	}
 
 	for _, s := range pg.segments {
 		if s.lo <= s.last && s.lo >= cursor && s.last <= pg.last {
-			m.differing(p, x, s, pg.stalled || m.stalled(p))
+			m.markDiffering(p, x, s, pg.stalled || m.stalled(p))
 		}
 	}
 }
 
-// differing marks as dirty the variables of a segment whose hashes differ between the two sides. A key that the segment
-// lacks has the hash 0 at the neighbour. stalled says that one of the two streams has timed out.
-func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
-	theirs := make(map[wire.ID]uint64, len(s.entries))
+// markDiffering marks as dirty the variables of a segment whose hashes differ between the two sides. A key that the segment lacks
+// has the hash 0 at the neighbour. stalled is true if one of the two streams has timed out.
+func (m *Machine) markDiffering(p *peer, x *index, s segment, stalled bool) {
+	peerHashes := make(map[wire.ID]uint64, len(s.entries))
 	for _, kh := range s.entries {
-		theirs[kh.key] = kh.hash
+		peerHashes[kh.key] = kh.hash
 	}
 
-	var others []wire.ID // resting variables of which the neighbour has another state
+	var differingResting []wire.ID // resting variables whose state differs at the neighbour
 	x.walk(s.lo, s.last, func(_ uint64, b bucket) bool {
 		for _, e := range b.entries {
-			if m.shares(e, p) && theirs[e.key] != m.hash(e) && !m.postponed(p, e, stalled) {
+			if m.shares(e, p) && peerHashes[e.key] != m.hash(e) && !m.shouldPostpone(p, e, stalled) {
 				m.markDirty(p, e)
 			}
-			delete(theirs, e.key)
+			delete(peerHashes, e.key)
 		}
 
 		for r := range b.resting.all {
-			id := x.of.id(r)
-			if m.cfg.Shares(id, p.id) && theirs[id] != r.hash {
-				others = append(others, id)
+			id := x.restingKind.id(r)
+			if m.cfg.Shares(id, p.id) && peerHashes[id] != r.hash {
+				differingResting = append(differingResting, id)
 			}
-			delete(theirs, id)
+			delete(peerHashes, id)
 		}
 
 		return true
 	})
 
 	// Opening a resting variable changes its bucket, so this comes after the walk.
-	for _, id := range others {
+	for _, id := range differingResting {
 		if e := m.entry(id, p.id); e != nil {
 			m.markDirty(p, e)
 		}
 	}
 
-	for _, kh := range s.entries { // what this side does not know yet
-		if _, unknown := theirs[kh.key]; !unknown || !m.cfg.Shares(kh.key, p.id) {
+	for _, kh := range s.entries { // variables that this side does not know yet
+		if _, unknown := peerHashes[kh.key]; !unknown || !m.cfg.Shares(kh.key, p.id) {
 			continue
 		}
 
-		delete(theirs, kh.key)
+		delete(peerHashes, kh.key)
 		if e := m.entry(kh.key, p.id); e != nil {
 			m.markDirty(p, e)
 		}
 	}
 }
 
-// retryPeriod returns the present time, in units of Config.Retry.
+// retryPeriod returns the current time, in units of Config.Retry.
 func (m *Machine) retryPeriod() uint32 { return uint32(m.now / m.cfg.Retry) }
 
-// postponed says whether a routine pass leaves a variable that differs to a later one. A busy variable often differs only by
-// what is under way, and its repair may send much that the other side has. So it is repaired only if the pass before found
-// a difference too, and if neither stream is stalled. And neighbours take turns, so that a node repairs it with about two of
-// them in each Config.AntiEntropy.
-func (m *Machine) postponed(p *peer, e *entry, stalled bool) bool {
-	// A variable is busy for one to two periods after spread has passed news of it on.
-	if !p.pass.routine || m.retryPeriod() >= e.busy {
+// shouldPostpone reports whether a routine pass leaves a differing variable to a later pass. A busy variable often differs only
+// by deltas that are in flight, and its repair may send much that the other side already has. So it is repaired only if the
+// previous pass found a difference too, and if neither stream is stalled. Neighbours also take turns, so that a node repairs the
+// variable with about two of them in each Config.AntiEntropy.
+func (m *Machine) shouldPostpone(p *peer, e *entry, stalled bool) bool {
+	// A variable is busy for one to two periods after spread has forwarded a broadcast for it.
+	if !p.pass.routine || m.retryPeriod() >= e.busyUntil {
 		return false
 	}
 
@@ -352,10 +352,11 @@ func (m *Machine) postponed(p *peer, e *entry, stalled bool) bool {
 	return stalled || !p.differed || ((m.tag^p.tag)%turns+p.passes)%turns != 0
 }
 
-// finishPass ends a pass that has compared all, now that its repairs are done, tells the neighbour, and plans the next one.
+// finishPass ends a pass that has compared everything, now that its repairs are done. It notifies the neighbour, and schedules
+// the next pass.
 func (m *Machine) finishPass(p *peer) {
 	ps := &p.pass
-	if !ps.running || !ps.listed {
+	if !ps.running || !ps.allCompared {
 		return
 	}
 

@@ -15,36 +15,36 @@ import (
 //  2. The neighbour answers each with the delta that this node lacks, and with its own digest (onDigests).
 //  3. This node joins that delta, and puts what the neighbour lacks into its stream (onAnswer).
 //
-// Both sides leave out the deltas that the streams carry anyway (underWay, lacking). So questions and answers have their
-// sender's standing, and announceAll first moves waiting announcements into the stream. An answer that has left something
-// out says so by owes. A delta that is too large for a message is left to the host: see Large.
+// Both sides leave out the deltas that the streams carry anyway (collectInFlight, missingDelta). So questions and answers include
+// their sender's stream positions, and announceAll first moves waiting announcements into the stream. An answer that has omitted
+// something sets owes. A delta that is too large for a message is left to the host: see Large.
 
 const (
 	// maxDirty bounds the dirty variables of a neighbour. Beyond it the set is dropped, and a pass over everything begins.
 	maxDirty = 1 << 16
-	// passPause is the number of dirty variables beyond which a pass waits for their repair.
-	passPause = 1 << 12
+	// passPauseThreshold is the number of dirty variables beyond which a pass waits for their repair.
+	passPauseThreshold = 1 << 12
 )
 
 // repair is the state of the repairs with one neighbour.
 type repair struct {
 	dirty dirtySet
-	asked []*question      // at most maxFlight
+	asked []*question      // at most maxInFlight
 	stuck map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
 
-	bringing map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought
-	coming   fifo[recheck]    // variables that the neighbour's host is sending
+	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought
+	coming       fifo[recheck]    // variables that the neighbour's host is sending
 
-	collapsed bool // a window was given up, and its repair is under way
+	collapsed bool // a window was dropped, and its repair is in progress
 
 	caughtUp uint64 // the ticket of the last novelty that the last complete pass brought
 }
 
 func newRepair() repair {
-	return repair{dirty: dirtySet{in: map[*entry]bool{}}, stuck: map[wire.ID]bool{}, bringing: map[wire.ID]bool{}}
+	return repair{dirty: dirtySet{in: map[*entry]bool{}}, stuck: map[wire.ID]bool{}, transferring: map[wire.ID]bool{}}
 }
 
-// recheck is a variable that is looked at again at a time.
+// recheck is a variable that is checked again at a given time.
 type recheck struct {
 	entry *entry
 	at    time.Duration
@@ -74,15 +74,15 @@ func (d *dirtySet) add(e *entry) {
 	}
 }
 
-// question is a digests message without its answer.
+// question is a digests message that has not been answered yet.
 type question struct {
-	id     uint64
-	about  []*entry
-	sentAt time.Duration
-	wait   time.Duration
+	id        uint64
+	variables []*entry
+	sentAt    time.Duration
+	wait      time.Duration
 }
 
-// markDirty notes that a variable differs from the neighbour's, or may.
+// markDirty records that a variable differs from the neighbour's, or may differ.
 func (m *Machine) markDirty(p *peer, e *entry) {
 	m.touch(p)
 	if p.dirty.len() >= maxDirty && !p.dirty.has(e) {
@@ -94,8 +94,8 @@ func (m *Machine) markDirty(p *peer, e *entry) {
 	p.dirty.add(e)
 }
 
-// pumpRepair repeats questions that have waited for too long and asks new ones, as long as the window has
-// room for what the answers will put into it.
+// pumpRepair repeats questions that have waited for too long and asks new ones, as long as the window has capacity for the deltas
+// that the answers will add.
 func (m *Machine) pumpRepair(p *peer) {
 	for p.coming.len() > 0 && p.coming.first().at <= m.now {
 		m.markDirty(p, p.coming.pop().entry)
@@ -106,15 +106,15 @@ func (m *Machine) pumpRepair(p *peer) {
 			q.sentAt, q.wait = m.now, backoff.Next(q.wait, maxBackoff*m.cfg.Retry)
 			m.ask(p, q)
 		}
-		return len(q.about) == 0
+		return len(q.variables) == 0
 	})
 
-	for len(p.asked) < maxFlight && p.dirty.len() > 0 && p.bytes <= m.cfg.Window/2 {
+	for len(p.asked) < maxInFlight && p.dirty.len() > 0 && p.bytes <= m.cfg.Window/2 {
 		m.requests++
 		q := &question{id: m.requests, sentAt: m.now, wait: m.cfg.Retry}
 		m.ask(p, q)
 
-		if len(q.about) > 0 {
+		if len(q.variables) > 0 {
 			p.asked = append(p.asked, q)
 		}
 	}
@@ -132,19 +132,19 @@ func (m *Machine) pumpRepair(p *peer) {
 	m.finishPass(p)
 }
 
-// ask sends a question. A repeated question names its variables again, and a new one takes dirty variables. Those that
-// cannot be asked about are left out of q.about.
+// ask sends a question. A repeated question names its variables again, and a new one takes dirty variables. Those that cannot be
+// asked about are left out of q.variables.
 func (m *Machine) ask(p *peer, q *question) {
-	d := &digests{id: q.id, at: p.standing()}
+	d := &digests{id: q.id, at: p.streamPositions()}
 	size := 0
-	impossible := func(e *entry) bool {
-		if e.gone || !m.shares(e, p) {
+	cannotAsk := func(e *entry) bool {
+		if e.evicted || !m.shares(e, p) {
 			return true
 		}
 
 		digest := e.object.Digest()
 		if len(digest) > m.cfg.MaxDelta {
-			m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(digest), Limit: m.cfg.MaxDelta})
+			m.reportFailure(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(digest), Limit: m.cfg.MaxDelta})
 			p.stuck[e.key] = true
 			return true
 		}
@@ -154,12 +154,12 @@ func (m *Machine) ask(p *peer, q *question) {
 		return false
 	}
 
-	if len(q.about) > 0 {
-		q.about = slices.DeleteFunc(q.about, impossible)
+	if len(q.variables) > 0 {
+		q.variables = slices.DeleteFunc(q.variables, cannotAsk)
 	} else {
 		for p.dirty.len() > 0 && size < m.cfg.MaxMessage/2 {
-			if e := p.dirty.pop(); !impossible(e) {
-				q.about = append(q.about, e)
+			if e := p.dirty.pop(); !cannotAsk(e) {
+				q.variables = append(q.variables, e)
 			}
 		}
 	}
@@ -169,120 +169,121 @@ func (m *Machine) ask(p *peer, q *question) {
 	}
 }
 
-// onDigests answers a question, as far as a message takes it.
+// onDigests answers a question, for as many digests as fit into a message.
 func (m *Machine) onDigests(p *peer, d *digests) {
-	m.serving(p)
+	m.yieldToPeerPass(p)
 	m.announceAll(p)
-	a, u := &answers{id: d.id, at: p.standing()}, m.underWay(p, d.at)
+	a, inFlight := &answers{id: d.id, at: p.streamPositions()}, m.collectInFlight(p, d.at)
 	size := 0
 	for _, item := range d.items {
-		one, bytes := m.answer(p, item, u)
+		reply, bytes := m.answer(p, item, inFlight)
 		size += bytes
 		if size > m.cfg.MaxMessage && len(a.items) > 0 {
 			break
 		}
 
-		a.items = append(a.items, one)
-		a.owes = a.owes || len(u[item.key]) > 0
+		a.items = append(a.items, reply)
+		a.owes = a.owes || len(inFlight[item.key]) > 0
 	}
 
 	m.send(p, message{answers: a})
 }
 
-// answer returns the answer to one digest, and about its size in bytes.
-func (m *Machine) answer(p *peer, item keyDigest, u underWay) (answer, int) {
-	one := answer{key: item.key}
+// answer returns the answer to one digest, and its approximate size in bytes.
+func (m *Machine) answer(p *peer, item keyDigest, inFlight inFlightDeltas) (answer, int) {
+	reply := answer{key: item.key}
 	size := len(item.key.Key()) + 16
-	e := m.known(item.key, p.id)
+	e := m.existingEntry(item.key, p.id)
 	switch {
 	case e == nil:
-		one.refused = !m.cfg.Shares(item.key, p.id)
-		return one, size // this side has nothing and knows nothing
+		reply.refused = !m.cfg.Shares(item.key, p.id)
+		return reply, size // this side does not have the variable
 	case !m.shares(e, p):
-		one.refused = true
-		return one, size
+		reply.refused = true
+		return reply, size
 	}
 
 	var delta []byte
 	var err error
-	one.coming = p.bringing[e.key]
-	if !one.coming {
-		delta, err = m.lacking(e, item.digest, u)
+	reply.coming = p.transferring[e.key]
+	if !reply.coming {
+		delta, err = m.missingDelta(e, item.digest, inFlight)
 	}
 
 	if err != nil {
-		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
-		one.refused = true
-		return one, size
+		m.reportFailure(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
+		reply.refused = true
+		return reply, size
 	}
 
-	one.digest = e.object.Digest()
-	if len(one.digest) > m.cfg.MaxDelta {
-		m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(one.digest), Limit: m.cfg.MaxDelta})
-		one.digest = nil
-		one.refused = true
-		return one, size
+	reply.digest = e.object.Digest()
+	if len(reply.digest) > m.cfg.MaxDelta {
+		m.reportFailure(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(reply.digest), Limit: m.cfg.MaxDelta})
+		reply.digest = nil
+		reply.refused = true
+		return reply, size
 	}
 
-	if m.fits(p, e.key, len(delta)) {
-		one.delta = delta
+	if m.fitsInMessage(p, e.key, len(delta)) {
+		reply.delta = delta
 	} else {
-		one.coming = true
+		reply.coming = true
 	}
 
-	return one, size + len(one.delta) + len(one.digest)
+	return reply, size + len(reply.delta) + len(reply.digest)
 }
 
 // onAnswers joins what this side lacked, and puts into the stream what the other side lacks.
 func (m *Machine) onAnswers(p *peer, a *answers) {
-	at := slices.IndexFunc(p.asked, func(q *question) bool { return q.id == a.id })
-	if at < 0 {
+	i := slices.IndexFunc(p.asked, func(q *question) bool { return q.id == a.id })
+	if i < 0 {
 		return
 	}
 
-	q := p.asked[at]
-	open := make(map[wire.ID]*entry, len(q.about))
-	for _, e := range q.about {
-		open[e.key] = e
+	q := p.asked[i]
+	unanswered := make(map[wire.ID]*entry, len(q.variables))
+	for _, e := range q.variables {
+		unanswered[e.key] = e
 	}
 
 	m.announceAll(p)
-	before, u := len(open), m.underWay(p, a.at)
+	before, inFlight := len(unanswered), m.collectInFlight(p, a.at)
 
-	// The neighbour has left out what its stream brings. Synced must wait for that stream up to this point.
-	if a.owes && !p.pass.complete && (a.at.gives.stream != p.owed.stream || a.at.gives.number > p.owed.number) {
-		p.owed = a.at.gives
+	// The neighbour has omitted deltas that its stream carries. Synced must wait for that stream up to this position.
+	if a.owes && !p.pass.complete && (a.at.gives.stream != p.syncPoint.stream || a.at.gives.number > p.syncPoint.number) {
+		p.syncPoint = a.at.gives
 	}
 
 	for _, item := range a.items {
-		if e := open[item.key]; e != nil {
-			delete(open, item.key)
-			if !e.gone {
-				m.onAnswer(p, e, item, u)
+		if e := unanswered[item.key]; e != nil {
+			delete(unanswered, item.key)
+			if !e.evicted {
+				m.onAnswer(p, e, item, inFlight)
 			}
 		}
 	}
 
-	// open now has the variables without an answer. If some had one, the others did not fit, and become dirty again.
-	if len(open) == before {
+	// unanswered now holds the variables without an answer. If some variables were answered, the others did not fit, and become
+	// dirty again.
+	if len(unanswered) == before {
 		return // asked again when the wait is over
 	}
 
-	p.asked = slices.Delete(p.asked, at, at+1)
-	for _, e := range q.about {
-		if open[e.key] != nil {
+	p.asked = slices.Delete(p.asked, i, i+1)
+	for _, e := range q.variables {
+		if unanswered[e.key] != nil {
 			m.markDirty(p, e)
 		}
 	}
 }
 
-// onAnswer takes the answer about one variable. item.coming says that the neighbour's host sends the delta in pieces: the
-// variable is stuck until a later question finds it equal. item.tooLarge comes from builds that send no pieces. item.refused
-// says that the neighbour cannot compare the variable, so its digest means nothing.
-func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
+// onAnswer handles the answer about one variable. item.coming means that the neighbour's host sends the delta in pieces: the
+// variable is stuck until a later question finds it equal. item.tooLarge comes from builds that cannot send pieces. item.refused
+// means that the neighbour cannot compare the variable, so its digest is meaningless.
+func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDeltas) {
 	delete(p.stuck, e.key)
 	if item.tooLarge > 0 {
-		m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: m.cfg.Self, Size: int(min(item.tooLarge, 1<<40)), Limit: m.cfg.MaxDelta})
+		m.reportFailure(e.key, p.id, &TooLargeError{Key: e.key, Peer: m.cfg.Self, Size: int(min(item.tooLarge, 1<<40)), Limit: m.cfg.MaxDelta})
 		p.stuck[e.key] = true
 	}
 
@@ -299,23 +300,23 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 		m.join(p, e, frame{key: e.key, delta: item.delta}, false)
 	}
 
-	lacking, err := m.lacking(e, item.digest, u)
+	delta, err := m.missingDelta(e, item.digest, inFlight)
 	if err != nil {
-		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
+		m.reportFailure(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
 		p.stuck[e.key] = true
 		return
 	}
 
-	if len(lacking) == 0 {
+	if len(delta) == 0 {
 		return
 	}
 
-	// If the delta is too large, fits asks the host to send it.
-	if !m.fits(p, e.key, len(lacking)) {
+	// If the delta is too large, fitsInMessage asks the host to send it.
+	if !m.fitsInMessage(p, e.key, len(delta)) {
 		return
 	}
 
-	f := frame{key: e.key, delta: lacking}
+	f := frame{key: e.key, delta: delta}
 	if p.bytes > 0 && p.bytes+f.size() > m.cfg.Window {
 		m.markDirty(p, e) // asked again when the window has drained
 		return

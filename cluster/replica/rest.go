@@ -8,30 +8,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A variable that nobody uses need not take much memory. The host puts its object away and calls Machine.Rest. The machine
-// drops the entry, and keeps a small record in the variable's bucket: its key and the hash of its state. So comparisons
-// count it as before, and neighbours cannot tell. When the object is needed, the machine gets it from Config.Open.
-// Machine.add then makes an entry, and calls dropResting.
+// A variable that nobody uses need not take much memory. The host unloads its object and calls Machine.Rest. The machine drops
+// the entry, and keeps a small record in the variable's bucket: its key and the hash of its state. So comparisons count it as
+// before, and neighbours notice no difference. When the object is needed, the machine gets it from Config.Open. Machine.add then
+// creates an entry, and calls dropResting.
 //
-// Each function here must keep three things true for a kind k:
+// Each function here must maintain three invariants for a kind k:
 //
-//  - k.index.len counts its entries and its resting variables.
-//  - The resting variables of a bucket b are counted all together or not at all. They are in k.sums exactly if
-//    b.counted is k.generation. So a new generation uncounts all buckets at once, without visiting them.
-//  - k.uncounted includes each resting variable of the other buckets. A pass lowers it by countResting.
+//   - k.index.len counts its entries and its resting variables.
+//   - The resting variables of a bucket b are counted all together or not at all. They are in k.sums if and only if b.counted is
+//     k.generation. So a new generation uncounts all buckets at once, without visiting them.
+//   - k.uncounted includes each resting variable of the other buckets. A pass lowers it by countResting.
 //
-// A record keeps no list of sharers, so addResting asks Config.Shares again. Within one generation that gives the neighbours
-// which sharersOf gave to Rest.
+// A record keeps no list of sharers, so addResting asks Config.Shares again. Within one generation that gives the neighbours that
+// sharersOf returned to Rest.
 
-// resting is a variable that rests.
+// resting is the record of a variable whose object is unloaded.
 type resting struct {
 	position uint64
 	hash     uint64
 	key      []byte // valid until its bucket changes
 }
 
-// restingList is the variables that rest in a bucket, one after the other: position, hash, the length of the key, and the key. A
-// million keys that were allocated one by one would pin the pages of the heap that their variables have freed.
+// restingList packs the records of a bucket's resting variables into one slice: position, hash, the length of the key, and the
+// key. A million keys that were allocated one by one would pin the pages of the heap that their variables have freed.
 type restingList []byte
 
 // restingHead is the size of a record without its key.
@@ -66,7 +66,7 @@ func (s restingList) len() (n int) {
 	return n
 }
 
-// where appends some variables to b, which may be s[:0].
+// where appends the variables for which keep is true to b, which may be s[:0].
 func (s restingList) where(b restingList, keep func(resting) bool) restingList {
 	for r := range s.all {
 		if keep(r) {
@@ -87,15 +87,15 @@ func (s restingList) find(key string) (resting, bool) {
 	return resting{}, false
 }
 
-// Rest forgets the object of a variable that the host has put away, or will before the next Step. The machine calls
-// Config.Open for it when a neighbour has another state. A host that loads and changes it calls Add. Rest returns false, and
+// Rest forgets the object of a variable that the host has unloaded, or will unload before the next Step. The machine calls
+// Config.Open for it when a neighbour has a different state. A host that loads and changes it calls Add. Rest returns false, and
 // forgets nothing, while the variable is being logged, announced, compared or repaired.
 func (m *Machine) Rest(key wire.ID) bool {
 	e := m.byKey.Get(key)
 	if e == nil {
 		return true
 	}
-	if !m.quiet(e) && !m.hooks.restEarly.On() {
+	if !m.isQuiet(e) && !m.hooks.restEarly.On() {
 		return false
 	}
 
@@ -105,7 +105,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 	}
 
 	r := resting{e.position, e.hash, []byte(key.Key())}
-	k, sharers := e.of, m.sharersOf(e)
+	k, sharers := e.kind, m.sharersOf(e)
 
 	// evict takes the entry out of k.sums, k.uncounted and k.index.len. The record then goes in as counted, so the rest of its
 	// bucket must be counted first.
@@ -122,16 +122,16 @@ func (m *Machine) Rest(key wire.ID) bool {
 	return true
 }
 
-// quiet says whether nothing of a variable is under way: no novelty waits for the log or for its announcement, and no
-// neighbour has a repair or a transfer of it open.
-func (m *Machine) quiet(e *entry) bool {
-	if e.logging > 0 || e.held > 0 {
+// isQuiet reports whether nothing is in progress for a variable: no novelty waits for the log or for its announcement, and no
+// neighbour has an open repair or transfer of it.
+func (m *Machine) isQuiet(e *entry) bool {
+	if e.unlogged > 0 || e.queuedAnnouncements > 0 {
 		return false
 	}
 
-	for _, p := range m.order {
-		asked := func(q *question) bool { return slices.Contains(q.about, e) }
-		if p.dirty.has(e) || p.stuck[e.key] || p.bringing[e.key] || slices.ContainsFunc(p.asked, asked) {
+	for _, p := range m.sortedPeers {
+		asked := func(q *question) bool { return slices.Contains(q.variables, e) }
+		if p.dirty.has(e) || p.stuck[e.key] || p.transferring[e.key] || slices.ContainsFunc(p.asked, asked) {
 			return false
 		}
 	}
@@ -139,23 +139,23 @@ func (m *Machine) quiet(e *entry) bool {
 	return true
 }
 
-func (m *Machine) rests(key wire.ID) (found bool) {
+func (m *Machine) isResting(key wire.ID) (found bool) {
 	if k := m.kinds[key.Kind()]; k != nil {
 		_, found = k.index.bucket(position(key)).resting.find(key.Key())
 	}
 	return found
 }
 
-// known returns a variable that this node has, nil if there is none. One that rests is opened. If that fails, the Failed
-// effect names the node onBehalfOf.
-func (m *Machine) known(key wire.ID, onBehalfOf machine.NodeID) *entry {
-	if e := m.byKey.Get(key); e != nil || !m.rests(key) {
+// existingEntry returns a variable that this node has, or nil if there is none. A resting variable is opened. If that fails, the
+// Failed effect names the node onBehalfOf.
+func (m *Machine) existingEntry(key wire.ID, onBehalfOf machine.NodeID) *entry {
+	if e := m.byKey.Get(key); e != nil || !m.isResting(key) {
 		return e
 	}
 	return m.entry(key, onBehalfOf)
 }
 
-// dropResting forgets that a variable rests, if it does.
+// dropResting removes the resting record of a variable, if it has one.
 func (m *Machine) dropResting(k *kind, key wire.ID) {
 	b := k.index.bucket(position(key))
 	r, found := b.resting.find(key.Key())
@@ -188,7 +188,7 @@ func (m *Machine) countResting(k *kind, b *bucket) {
 
 // addResting adds n to the kind's sum for each neighbour that shares a resting variable.
 func (m *Machine) addResting(k *kind, r resting, n uint64) {
-	for _, p := range m.order {
+	for _, p := range m.sortedPeers {
 		if m.cfg.Shares(k.id(r), p.id) {
 			k.sums[p] += n
 		}

@@ -120,7 +120,7 @@ func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 
 	for _, x := range []*end{p.a, p.b} {
 		for _, k := range x.m.kinds {
-			for _, other := range x.m.order {
+			for _, other := range x.m.sortedPeers {
 				sum, known := x.m.total(k, other)
 				require.True(t, known)
 				k.sharingChanged()

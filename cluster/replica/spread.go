@@ -11,44 +11,45 @@ import (
 )
 
 // This file is the sender's side of broadcast trees; graft.go is the receiver's. spread gets each durable novelty, local or
-// received. It pushes the payload into the streams of some sharers. The others are to get only its id, an announcement,
-// which first waits in Machine.held. The announcement is dropped if the root settles the novelty meanwhile, and has the same
-// sharers as this node. Otherwise a Tick sends it (releaseDue), and supply answers a neighbour that asks for the payload.
+// received. It pushes the payload into the streams of some sharers. The others get only its id, an announcement, which first
+// waits in Machine.announcements. The announcement is dropped if the root settles the novelty meanwhile, and has the same sharers
+// as this node. Otherwise a Tick sends it (releaseDue), and supply answers a neighbour that asks for the payload.
 
 const (
-	// maxFlooded is the number of sharers up to which a node begins no tree. Among three nodes a tree would save two
-	// frames, cost two notes, and make the way round a broken link slower.
+	// maxFlooded is the number of sharers up to which a node starts no tree. Among three nodes a tree would save two frames, cost
+	// two notes, and make the detour around a broken link slower.
 	maxFlooded = 2
-	// An announcement waits for Config.Retry/holdPart. Meanwhile the tree brings the payload, or the root settles it.
-	holdPart = 2
+	// An announcement waits for Config.Retry/holdDivisor. Meanwhile the tree delivers the payload, or the root settles it.
+	holdDivisor = 2
 	// maxRoots is the number of roots whose trees are kept, at least.
 	maxRoots = 1 << 12
-	// rootless is the root of a spare novelty. Every node gets that by itself, so it has no tree.
+	// rootless is the root of a spare novelty. Every node gets such a novelty independently, so it has no tree.
 	rootless = 1
 )
 
-// news is a delta that travels along a tree. It travels whole, so that its id means the same everywhere.
-type news struct {
-	id     uint64 // see newsID
+// broadcast is a delta that travels along a tree. It is forwarded whole, so that its id means the same everywhere.
+type broadcast struct {
+	id     uint64 // see broadcastID
 	root   uint64 // the tag of the node where it began
-	circle uint64 // names the root and its sharers, to all of whom the root has sent it
+	circle uint64 // identifies the root and its sharers, to all of which the root has sent it
 
 	entry   *entry
-	settled bool // the root has said that its whole circle has logged it
+	settled bool // the root has declared that its whole circle has logged it
 
-	owed    int     // at the root: acknowledgements that are yet to come
-	sharers []*peer // at the root: who is told when they have come
+	pendingAcks int     // at the root: how many acknowledgements are outstanding
+	sharers     []*peer // at the root: the neighbours to notify when all acknowledgements have arrived
 }
 
-// newsID names a delta by its content. So a write, its copy from an older build and a repair that equals it have one id.
-func newsID(position uint64, delta []byte) uint64 { return mix(position, xxh3.Hash(delta)) }
+// broadcastID identifies a delta by its content. So a write, its copy from an older build and a repair that equals it have the
+// same id.
+func broadcastID(position uint64, delta []byte) uint64 { return mix(position, xxh3.Hash(delta)) }
 
-// tag names one incarnation of a node.
+// tag identifies one incarnation of a node.
 func tag(id machine.NodeID, incarnation machine.Incarnation) uint64 {
 	return max(mix(uint64(id), uint64(incarnation)), rootless+1)
 }
 
-// circle names this node and its sharers together. It is the same on all nodes that share a variable with just each other.
+// circle returns a hash of this node and its sharers. It is the same on all nodes that share a variable with just each other.
 func (m *Machine) circle(sharers []*peer) uint64 {
 	sum := m.tag
 	for _, p := range sharers {
@@ -57,37 +58,37 @@ func (m *Machine) circle(sharers []*peer) uint64 {
 	return sum
 }
 
-// pendingAnnouncement is news that waits to be announced.
+// pendingAnnouncement is a broadcast that waits to be announced.
 type pendingAnnouncement struct {
 	frame
-	to      []*peer
-	since   time.Duration
-	covered bool // the root's circle is this node's
+	recipients []*peer
+	since      time.Duration
+	covered    bool // the root's circle is this node's
 }
 
-// needless says whether all sharers are known to have the news, or its variable is gone.
-func (h *pendingAnnouncement) needless() bool {
-	return h.covered && h.news.settled || h.news.entry.gone
+// isRedundant reports whether all sharers are known to have the broadcast, or its variable was evicted.
+func (h *pendingAnnouncement) isRedundant() bool {
+	return h.covered && h.news.settled || h.news.entry.evicted
 }
 
-// announcementQueue is all that waits to be announced, numbered in its order.
+// announcementQueue holds the pending announcements, numbered in order.
 type announcementQueue struct {
 	fifo[pendingAnnouncement]
 	first uint64 // the number of the oldest
 	bytes int
 }
 
-// spread passes a durable novelty on to all that share the variable, except those that have it: l.from, l.also and the root.
-// If it came as news (l.news), the whole delta travels on in the root's tree. Otherwise this node becomes its root, unless
-// it has so few sharers that plain frames do.
-func (m *Machine) spread(l logging, spare bool) {
+// spread forwards a durable novelty to all neighbours that share the variable, except those that have it: l.from, l.otherHolders
+// and the root. If it arrived as a broadcast (l.news), the whole delta is forwarded in the root's tree. Otherwise this node
+// becomes its root, unless it has so few sharers that plain frames suffice.
+func (m *Machine) spread(l unloggedNovelty, spare bool) {
 	e := l.entry
 	sharers := m.sharersOf(l.entry)
 	f := frame{key: e.key, delta: l.novelty}
 	var t *tree.Tree[machine.NodeID]
 	switch {
 	case l.news != nil:
-		f.delta = l.whole
+		f.delta = l.fullDelta
 		f.news = l.news
 		t = m.trees.Of(f.news.root)
 	case len(sharers) > maxFlooded:
@@ -95,33 +96,33 @@ func (m *Machine) spread(l logging, spare bool) {
 	}
 
 	if f.news != nil {
-		// For up to two periods of Config.Retry, slow passes expect this variable to differ: see postponed.
-		e.busy = m.retryPeriod() + 2
+		// For up to two periods of Config.Retry, slow passes expect this variable to differ: see shouldPostpone.
+		e.busyUntil = m.retryPeriod() + 2
 	}
 
-	h := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
+	pending := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
 	for _, p := range sharers {
 		switch {
-		case p.id == l.from || slices.Contains(l.also, p.id) || f.news != nil && p.tag == f.news.root:
-		case h.lazy(t, p):
-			h.to = append(h.to, p)
+		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.news != nil && p.tag == f.news.root:
+		case pending.lazy(t, p):
+			pending.recipients = append(pending.recipients, p)
 		default:
-			// This node is the root, and counts the acknowledgements that it needs to settle the news.
+			// This node is the root, and counts the acknowledgements that it needs to settle the broadcast.
 			if f.news != nil && t == nil && !spare {
-				f.news.owed++ // also if it does not get into the stream: then it is never settled
+				f.news.pendingAcks++ // even if it does not enter the stream, in which case it is never settled
 			}
 			m.push(p, e, f, spare)
 		}
 	}
 
-	if len(h.to) > 0 {
-		m.hold(h)
+	if len(pending.recipients) > 0 {
+		m.queueAnnouncement(pending)
 	}
 }
 
-// lazy says whether a neighbour gets an announcement in place of the payload. t is nil at the root, which sends the payload
-// to all. A spare novelty is only announced. If the root reaches all sharers itself (covered), a link is lazy until it is
-// grafted. Otherwise it is eager until it is pruned.
+// lazy reports whether a neighbour gets an announcement instead of the payload. t is nil at the root, which sends the payload to
+// all. A spare novelty is only announced. If the root reaches all sharers itself (covered), a link is lazy until it is grafted.
+// Otherwise it is eager until it is pruned.
 func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	switch {
 	case h.news == nil:
@@ -136,89 +137,89 @@ func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 }
 
 // originate makes this node the root of a novelty.
-func (m *Machine) originate(e *entry, novelty []byte, spare bool) *news {
-	n := &news{id: newsID(e.position, novelty), root: rootless, entry: e}
+func (m *Machine) originate(e *entry, novelty []byte, spare bool) *broadcast {
+	bc := &broadcast{id: broadcastID(e.position, novelty), root: rootless, entry: e}
 	if !spare {
-		n.root, n.circle, n.sharers = m.tag, m.circle(e.sharers), e.sharers
+		bc.root, bc.circle, bc.sharers = m.tag, m.circle(e.sharers), e.sharers
 	}
 
-	m.seen.Put(n.id, n)
-	m.missing.Arrived(n.id)
-	return n
+	m.seen.Put(bc.id, bc)
+	m.missing.Arrived(bc.id)
+	return bc
 }
 
-// acknowledged counts a neighbour that has logged news. When all have, the root says so: nobody in its circle needs to
-// announce it then.
-func (m *Machine) acknowledged(n *news) {
-	if n.owed == 0 {
+// countAck counts a neighbour that has logged a broadcast. When all have, the root settles it, so that no node in its circle
+// needs to announce it.
+func (m *Machine) countAck(bc *broadcast) {
+	if bc.pendingAcks == 0 {
 		return
 	}
 
-	n.owed--
-	if n.owed > 0 && !m.hooks.settleEarly.On() {
+	bc.pendingAcks--
+	if bc.pendingAcks > 0 && !m.hooks.settleEarly.On() {
 		return
 	}
 
-	for _, p := range n.sharers {
+	for _, p := range bc.sharers {
 		if p.up && p.trees {
-			p.note.settled = append(p.note.settled, n.id)
+			p.note.settled = append(p.note.settled, bc.id)
 		}
 	}
 }
 
-// hold makes an announcement wait. If those that wait exceed Config.Window, the oldest are announced at once.
-func (m *Machine) hold(h pendingAnnouncement) {
-	h.news.entry.held++
-	m.held.push(h)
-	for m.held.bytes += h.size(); m.held.bytes > m.cfg.Window; {
-		m.release()
+// queueAnnouncement queues an announcement. If the queue exceeds Config.Window, the oldest announcements are sent at once.
+func (m *Machine) queueAnnouncement(pending pendingAnnouncement) {
+	pending.news.entry.queuedAnnouncements++
+	m.announcements.push(pending)
+	for m.announcements.bytes += pending.size(); m.announcements.bytes > m.cfg.Window; {
+		m.releaseAnnouncement()
 	}
 }
 
-// releaseDue announces what has waited long enough. It takes along what has waited half as long, so that a busy node sends
-// its announcements in a few rounds a second.
+// releaseDue sends the announcements that have waited long enough. It includes those that have waited half as long, so that a
+// busy node sends its announcements in a few batches per second.
 func (m *Machine) releaseDue() {
-	for wait := m.cfg.Retry / holdPart; m.held.len() > 0; m.release() {
-		if h := m.held.at(0); !h.needless() {
-			if m.now-h.since < wait {
+	for wait := m.cfg.Retry / holdDivisor; m.announcements.len() > 0; m.releaseAnnouncement() {
+		if pending := m.announcements.at(0); !pending.isRedundant() {
+			if m.now-pending.since < wait {
 				return
 			}
-			wait = m.cfg.Retry / holdPart / 2
+			wait = m.cfg.Retry / holdDivisor / 2
 		}
 	}
 }
 
-// release ends the wait of the oldest announcement.
-func (m *Machine) release() {
-	h := m.held.pop()
-	h.news.entry.held--
-	m.held.bytes -= h.size()
+// releaseAnnouncement ends the wait of the oldest announcement.
+func (m *Machine) releaseAnnouncement() {
+	pending := m.announcements.pop()
+	pending.news.entry.queuedAnnouncements--
+	m.announcements.bytes -= pending.size()
 
-	if !h.needless() {
-		for _, p := range h.to {
+	if !pending.isRedundant() {
+		for _, p := range pending.recipients {
 			// Otherwise announceAll has put it into p's stream already.
-			if p.announced <= m.held.first {
-				m.announce(p, h.frame)
+			if p.announced <= m.announcements.first {
+				m.announce(p, pending.frame)
 			}
 		}
 	}
 
-	m.held.first++
+	m.announcements.first++
 }
 
-// announceAll puts all that waits for one neighbour into its stream. A repair can then leave it out.
+// announceAll puts all pending announcements for one neighbour into its stream. A repair can then leave them out.
 func (m *Machine) announceAll(p *peer) {
-	for i := int(max(p.announced, m.held.first) - m.held.first); i < m.held.len(); i++ {
-		if h := m.held.at(i); !h.needless() && slices.Contains(h.to, p) {
-			m.announce(p, h.frame)
+	for i := int(max(p.announced, m.announcements.first) - m.announcements.first); i < m.announcements.len(); i++ {
+		if pending := m.announcements.at(i); !pending.isRedundant() && slices.Contains(pending.recipients, p) {
+			m.announce(p, pending.frame)
 		}
 	}
 
-	p.announced = m.held.first + uint64(m.held.len())
+	p.announced = m.announcements.first + uint64(m.announcements.len())
 }
 
-// announce puts an announcement into a stream. Its payload stays in the window until the neighbour has logged it, from
-// whomever it came. A neighbour whose build knows no trees is sent the payload.
+// announce puts an announcement into a stream. Its payload stays in the window until the neighbour has logged it, whichever node
+// sent it. A neighbour whose build does not support trees is sent the payload.
 func (m *Machine) announce(p *peer, f frame) {
 	f.lazy = p.trees
 	if m.shares(f.news.entry, p) {
@@ -227,7 +228,7 @@ func (m *Machine) announce(p *peer, f frame) {
 }
 
 // supply answers grafts with payloads from the window. It sends them in notes, outside the stream, because the stream's
-// acknowledgements wait for these very payloads.
+// acknowledgements wait for exactly these payloads.
 func (m *Machine) supply(p *peer, ids []uint64) {
 	wanted := make(map[uint64]bool, len(ids))
 	for _, id := range ids {

@@ -12,21 +12,21 @@ import (
 )
 
 // This file is the reliable stream of novelties to and from each neighbour, over messages that may be lost or reordered. The
-// sender numbers its frames and keeps them in a window (push), sends and repeats them (pump), and drops them when they are
-// acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged
-// them (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (collapse).
+// sender numbers its frames and keeps them in a window (push), sends and retransmits them (pump), and drops them when they are
+// acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged them
+// (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (collapse).
 
-// maxFlight is the number of messages of a stream, and of questions, that may be without an answer. While
-// a stream has so many, novelties gather and go out together: this is what makes batches under load.
-const maxFlight = 4
+// maxInFlight is the number of messages of a stream, and of questions, that may be unanswered. While a stream has that many,
+// novelties accumulate and are then sent together. This is what creates batches under load.
+const maxInFlight = 4
 
-// A message that was overtaken counts as lost after Config.Retry/reorderPart.
-const reorderPart = 20
+// A message that was overtaken counts as lost after Config.Retry/reorderDivisor.
+const reorderDivisor = 20
 
 // maxBackoff is the longest wait for a silent neighbour, in units of Config.Retry.
 const maxBackoff = 16
 
-// peer is a neighbour. All fields but id, up and touched belong to one incarnation of it, and begin resets them.
+// peer is a neighbour. All fields but id, up and touched belong to one incarnation of it, and resetPeer resets them.
 type peer struct {
 	id          machine.NodeID
 	incarnation machine.Incarnation
@@ -34,12 +34,12 @@ type peer struct {
 	touched     bool
 
 	tag       uint64 // of its incarnation
-	trees     bool   // its build knows trees, as its messages say
+	trees     bool   // its build supports trees, according to its messages
 	note      note   // what the next Tick sends it
-	announced uint64 // the announcements of Machine.held below this number are in its stream already
+	announced uint64 // the entries of Machine.announcements below this number are already in its stream
 
-	reach reach  // how far it has said that it is in the common log
-	told  uint64 // the position in that log that this node has last told it
+	reach       reach  // the position in the common log that it has reported
+	reportedPos uint64 // the position in that log that this node has last reported to it
 
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
 	stream           uint64
@@ -47,21 +47,21 @@ type peer struct {
 	base, sent, next uint64
 	bytes            int
 	urgent           uint64        // frames below this are sent at once
-	gathers          time.Duration // until when the other frames, which are spare, wait
-	flight           fifo[uint64]  // the end of each message that was sent and not acknowledged
+	batchUntil       time.Duration // until when the other frames, which are spare, wait to be batched
+	inFlight         fifo[uint64]  // the end of each message that was sent and not acknowledged
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
-	wait             time.Duration // before sending again
-	given            recentFrames  // the last frames that it has acknowledged
+	wait             time.Duration // the retransmission timeout
+	recentAcked      recentFrames  // the last frames that it has acknowledged
 	lastResent       uint64        // the last number that was sent again because it was missing
 	lagSince         time.Duration // when the window ceased to be empty, or the last acknowledgement after that
 
 	// The stream from it: everything below expected has been joined.
 	inStream, expected uint64
-	gaps               []earlyBatch  // what came too early
+	gaps               []earlyBatch  // batches that arrived out of order
 	gapSince           time.Duration // when expected was first overtaken
-	gapTold            bool          // an acknowledgement has named the missing frames
-	taken              recentFrames  // the last frames that were joined
-	owed               point         // its answers have left out the frames before this point, so Synced waits for them
+	gapReported        bool          // an acknowledgement has named the missing frames
+	recentJoined       recentFrames  // the last frames that were joined
+	syncPoint          streamPos     // its answers have omitted the frames before this position, so Synced waits for them
 	gapBytes           int
 	awaited            fifo[awaited]
 	acks               fifo[ackWait]
@@ -71,7 +71,7 @@ type peer struct {
 	repair
 	pass     pass
 	passes   uint64 // passes begun so far
-	differed bool   // a busy variable differed in the last complete pass; see postponed
+	differed bool   // a busy variable differed in the last complete pass; see shouldPostpone
 }
 
 // earlyBatch is a message that arrived before one that precedes it.
@@ -83,8 +83,8 @@ type earlyBatch struct {
 // ackWait is an acknowledgement that waits for the log.
 type ackWait struct{ next, ticket uint64 }
 
-// begin starts a session with a new incarnation: nothing of what was agreed with the one before holds.
-func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
+// resetPeer starts a session with a new incarnation. Nothing that was agreed with the previous incarnation remains valid.
+func (m *Machine) resetPeer(p *peer, incarnation machine.Incarnation) {
 	if m.hooks.trustOld.On() && p.incarnation != 0 {
 		p.incarnation = incarnation
 		p.up = true
@@ -101,7 +101,7 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 		pass:   pass{wanted: true, at: m.now},
 	}
 
-	if m.cfg.Self > p.id { // the other one begins; this one goes first only if nothing comes
+	if m.cfg.Self > p.id { // the neighbour begins the first pass; this node goes first only if nothing arrives
 		p.pass.at = m.now + passGrace*m.cfg.Retry
 	}
 	if m.hooks.trustOld.On() {
@@ -109,11 +109,11 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 	}
 }
 
-// resendAll repeats at once all that has no answer, since the neighbour can be reached again.
+// resendAll immediately retransmits everything that is unanswered, because the neighbour can be reached again.
 func (m *Machine) resendAll(p *peer) {
 	p.sent = p.base
 	p.wait = m.cfg.Retry
-	p.flight.clear()
+	p.inFlight.clear()
 
 	for _, q := range p.asked {
 		q.sentAt = m.now - m.cfg.Retry
@@ -126,15 +126,15 @@ func (m *Machine) resendAll(p *peer) {
 	}
 }
 
-// stalled says whether the stream to p has timed out, and nothing was acknowledged since.
+// stalled reports whether the stream to p has timed out, and nothing was acknowledged since.
 func (m *Machine) stalled(p *peer) bool { return p.wait > m.cfg.Retry && p.window.len() > 0 }
 
-// push puts a novelty into the stream to p. What overflows the window goes to repair.
+// push puts a novelty into the stream to p. If the window overflows, its variables are repaired instead.
 func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	if p.dirty.has(e) {
-		return // the repair that is due will bring it
+		return // the pending repair will deliver it
 	}
-	if !m.fits(p, e.key, len(f.delta)) {
+	if !m.fitsInMessage(p, e.key, len(f.delta)) {
 		return
 	}
 
@@ -154,15 +154,15 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	}
 }
 
-// fits says whether a delta of that size may go into a message. If not, it asks the host to send the variable in pieces
+// fitsInMessage reports whether a delta of that size may go into a message. If not, it asks the host to send the variable in pieces
 // (Large).
-func (m *Machine) fits(p *peer, key wire.ID, size int) bool {
+func (m *Machine) fitsInMessage(p *peer, key wire.ID, size int) bool {
 	if size <= m.cfg.MaxDeltaTo(p.id) {
 		return true
 	}
 
-	if !p.bringing[key] {
-		p.bringing[key] = true
+	if !p.transferring[key] {
+		p.transferring[key] = true
 		m.effect(Large{key, p.id})
 	}
 
@@ -181,18 +181,18 @@ func (m *Machine) append(p *peer, f frame) {
 	m.touch(p)
 }
 
-// collapse drops the window, and has its variables repaired instead. The base of the next message tells the receiver not to
+// collapse drops the window, and marks its variables for repair instead. The base of the next message tells the receiver not to
 // wait for the dropped numbers. If nothing else is sent, that message is the mark at the end of the repair.
 func (m *Machine) collapse(p *peer) {
 	for p.window.len() > 0 {
 		f := p.window.pop()
-		if e := m.known(f.key, p.id); e != nil && !m.hooks.forget.On() {
+		if e := m.existingEntry(f.key, p.id); e != nil && !m.hooks.forget.On() {
 			m.markDirty(p, e)
 		}
 	}
 
 	p.window.clear()
-	p.flight.clear()
+	p.inFlight.clear()
 	p.bytes = 0
 	p.base = p.next
 	p.sent = p.next
@@ -200,24 +200,24 @@ func (m *Machine) collapse(p *peer) {
 	m.touch(p)
 }
 
-// pump sends p all that is due: an acknowledgement, repetitions, new frames, and the questions of passes and repairs.
+// pump sends p everything that is due: an acknowledgement, retransmissions, new frames, and the questions of passes and repairs.
 func (m *Machine) pump(p *peer) {
 	if !p.up {
 		return
 	}
 
-	p.given.expire(m.now - m.cfg.Retry)
-	p.taken.expire(m.now - m.cfg.Retry)
+	p.recentAcked.expire(m.now - m.cfg.Retry)
+	p.recentJoined.expire(m.now - m.cfg.Retry)
 
 	// Frames count as lost once later ones have waited for them a while. The acknowledgement then names them.
-	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderPart
-	if p.ackDue || lost && !p.gapTold {
+	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderDivisor
+	if p.ackDue || lost && !p.gapReported {
 		a := &ack{stream: p.inStream, next: p.durable}
-		if p.told != m.reach.pos {
-			a.reach, p.told = m.reach, m.reach.pos
+		if p.reportedPos != m.reach.pos {
+			a.reach, p.reportedPos = m.reach, m.reach.pos
 		}
 
-		p.gapTold = lost
+		p.gapReported = lost
 		if lost {
 			a.missing, a.until = p.expected, p.gaps[0].first
 			for _, g := range p.gaps {
@@ -230,32 +230,32 @@ func (m *Machine) pump(p *peer) {
 	}
 
 	// No acknowledgement has come in time. The first timeouts only probe. Later ones send the whole window again.
-	if p.flight.len() > 0 && m.now-p.waitingSince >= p.wait {
+	if p.inFlight.len() > 0 && m.now-p.waitingSince >= p.wait {
 		p.lastResent = 0
 		p.waitingSince = m.now
 		if p.wait <= 4*m.cfg.Retry {
-			// Perhaps only the acknowledgement was lost. A message without frames has the neighbour say what it lacks.
+			// Perhaps only the acknowledgement was lost. A message without frames makes the neighbour report what it lacks.
 			m.sendFrames(p, p.sent, p.sent)
 		} else {
 			p.sent = p.base
-			p.flight.clear()
+			p.inFlight.clear()
 		}
 
 		p.wait = backoff.Next(p.wait, maxBackoff*m.cfg.Retry)
 	}
 
-	if m.now >= p.gathers || p.bytes >= m.cfg.MaxMessage {
+	if m.now >= p.batchUntil || p.bytes >= m.cfg.MaxMessage {
 		p.urgent = p.next
 	}
 
-	for p.sent < p.urgent && p.flight.len() < maxFlight {
-		p.gathers = m.now + tuning.Get().SpareTime
-		if p.flight.len() == 0 {
+	for p.sent < p.urgent && p.inFlight.len() < maxInFlight {
+		p.batchUntil = m.now + tuning.Get().SpareTime
+		if p.inFlight.len() == 0 {
 			p.waitingSince = m.now
 		}
 
 		p.sent = m.sendFrames(p, p.sent, p.next)
-		p.flight.push(p.sent)
+		p.inFlight.push(p.sent)
 	}
 
 	m.pumpPass(p)
@@ -276,7 +276,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 		}
 
 		b.frames = append(b.frames, *f)
-		if f.mark() {
+		if f.isMark() {
 			at++
 			break
 		}
@@ -287,7 +287,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 }
 
 func (m *Machine) onAck(p *peer, a *ack) {
-	// Acknowledgements may be reordered, and have a reach only when that has changed.
+	// Acknowledgements may be reordered, and carry a reach only when it has changed.
 	if a.pos > p.reach.pos {
 		p.reach = a.reach
 	}
@@ -296,9 +296,9 @@ func (m *Machine) onAck(p *peer, a *ack) {
 		return
 	}
 
-	if a.next > p.next { // one of the two has lost count: neither can be believed
-		m.failed(wire.ID{}, p.id, &MessageError{From: p.id, Why: "it acknowledges what was never sent; the exchange begins anew"})
-		m.begin(p, p.incarnation)
+	if a.next > p.next { // one of the two sides has lost count, so neither can be trusted
+		m.reportFailure(wire.ID{}, p.id, &MessageError{From: p.id, Why: "it acknowledges what was never sent; the exchange restarts"})
+		m.resetPeer(p, p.incarnation)
 		m.touch(p)
 		return
 	}
@@ -307,17 +307,17 @@ func (m *Machine) onAck(p *peer, a *ack) {
 		for p.base < a.next {
 			f := p.window.pop()
 			if f.news != nil {
-				m.acknowledged(f.news)
+				m.countAck(f.news)
 			}
 
-			p.given.add(recentFrame{frame: f, at: point{p.stream, p.base}, when: m.now})
+			p.recentAcked.add(recentFrame{frame: f, at: streamPos{p.stream, p.base}, when: m.now})
 			p.bytes -= f.size()
 			p.base++
 		}
 
 		p.sent = max(p.sent, p.base)
-		for p.flight.len() > 0 && *p.flight.first() <= p.base {
-			p.flight.pop()
+		for p.inFlight.len() > 0 && *p.inFlight.first() <= p.base {
+			p.inFlight.pop()
 		}
 
 		p.waitingSince = m.now
@@ -325,15 +325,15 @@ func (m *Machine) onAck(p *peer, a *ack) {
 		p.lagSince = m.now
 	}
 
-	// Send the frames that the neighbour misses, but not again for each acknowledgement that names the same gap.
+	// Send the frames that the neighbour lacks, but not again for each acknowledgement that names the same gap.
 	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.lastResent {
 		p.lastResent = n
-		m.emptyCrossed(p, n, min(a.until, p.sent))
+		m.blankCrossedFrames(p, n, min(a.until, p.sent))
 		m.sendFrames(p, n, min(a.until, p.sent))
 	}
 }
 
-// onBatch joins the frames that follow those it has, keeps what came too early, and acknowledges.
+// onBatch joins the frames that are next in order, keeps those that arrived too early, and schedules an acknowledgement.
 func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	if b.stream < p.inStream {
 		return
@@ -351,17 +351,17 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	}
 
 	p.ackDue = true
-	if b.base > p.expected { // the sender left them to repair
+	if b.base > p.expected { // the sender has dropped the skipped frames, and repairs their variables
 		p.expected = b.base
 	}
-	if p.awaited.len() > 0 && b.base > p.awaited.first().number { // likewise, with its whole window
+	if p.awaited.len() > 0 && b.base > p.awaited.first().number { // likewise, the sender has dropped its whole window
 		m.stopAwaiting(p)
 	}
 
 	if b.first > p.expected {
 		if len(p.gaps) == 0 {
 			p.gapSince = m.now
-			p.gapTold = false
+			p.gapReported = false
 		}
 
 		known := slices.ContainsFunc(p.gaps, func(g earlyBatch) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
@@ -373,12 +373,12 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 		return
 	}
 
-	if m.take(p, b) {
+	if m.joinBatch(p, b) {
 		p.gapSince = m.now
-		p.gapTold = false
+		p.gapReported = false
 	}
 
-	// Take the early batches that now follow without a gap. They are in no order, so repeat until none fits.
+	// Join the early batches that now follow without a gap. They are in no order, so repeat until none fits.
 	for progress := true; progress; {
 		progress = false
 		rest := p.gaps[:0]
@@ -389,7 +389,7 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 			}
 
 			p.gapBytes -= g.size
-			progress = m.take(p, g.batch) || progress
+			progress = m.joinBatch(p, g.batch) || progress
 		}
 
 		clear(p.gaps[len(rest):])
@@ -400,10 +400,10 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	m.releaseAcks(p)
 }
 
-// queueAck plans to acknowledge the frames that are joined, once they are durable. It stops before an announcement whose
-// payload has not come.
+// queueAck schedules the acknowledgement of the frames that are joined, once they are durable. It stops before an announcement
+// whose payload has not arrived.
 func (m *Machine) queueAck(p *peer) {
-	a := ackWait{p.expected, m.ticket} // whatever of these frames was not new may still be on its way to the log
+	a := ackWait{p.expected, m.ticket} // a frame that was not new may still be waiting for the log
 	if p.awaited.len() > 0 {
 		a.next = p.awaited.first().number
 	}
@@ -414,14 +414,14 @@ func (m *Machine) queueAck(p *peer) {
 	p.acks.push(a)
 }
 
-// take joins the frames of b that are new and says whether there were any.
-func (m *Machine) take(p *peer, b *batch) bool {
+// joinBatch joins the frames of b that are new and reports whether there were any.
+func (m *Machine) joinBatch(p *peer, b *batch) bool {
 	if end := b.first + uint64(len(b.frames)); end <= p.expected {
 		return false
 	}
 
 	for _, f := range b.frames[p.expected-b.first:] {
-		if f.mark() {
+		if f.isMark() {
 			m.onMark(p)
 			p.expected++
 			continue
@@ -438,20 +438,20 @@ func (m *Machine) take(p *peer, b *batch) bool {
 		before := m.ticket
 		if e := m.sharedEntry(f.key, p); e != nil {
 			novelty := m.join(p, e, f, false)
-			p.taken.add(recentFrame{frame{key: e.key, delta: novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
+			p.recentJoined.add(recentFrame{frame{key: e.key, delta: novelty}, streamPos{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
 
 		if m.hooks.noopsStall.On() && m.ticket == before {
 			return true
 		}
 
-		p.expected++ // also for what brought nothing, or did not decode: the sender must not wait for it
+		p.expected++ // also for a frame that had no novelty, or did not decode: the sender must not wait for it
 	}
 
 	return true
 }
 
-// releaseAcks acknowledges what is durable.
+// releaseAcks acknowledges the frames that are durable.
 func (m *Machine) releaseAcks(p *peer) {
 	if m.dropArrived(p) {
 		m.queueAck(p)

@@ -211,7 +211,7 @@ func TestAnAnnouncementIsAcknowledgedWhenItsPayloadIsLogged(t *testing.T) {
 	})
 }
 
-// The ledger brings what a block did to all silos, but for one that lags.
+// The ledger delivers a transaction's changes to all silos, except one that lags.
 func TestSpareNoveltiesAreSentToWhoLacksThem(t *testing.T) {
 	t.Parallel()
 
@@ -256,7 +256,7 @@ func TestNeighboursTakeTurnsInRepairingABusyVariable(t *testing.T) {
 func announcing(first uint64, ids ...uint64) Received {
 	b := &batch{stream: 1, base: 1, first: first}
 	for _, id := range ids {
-		b.frames = append(b.frames, frame{news: &news{id: id}, lazy: true})
+		b.frames = append(b.frames, frame{news: &broadcast{id: id}, lazy: true})
 	}
 	return Received{From: 2, Incarnation: 1, Message: message{to: 1, trees: true, batch: b}.bytes()}
 }
@@ -289,8 +289,8 @@ func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 
 	a := newPairOf(t, Config{Shares: func(wire.ID, machine.NodeID) bool { return false }}).a
-	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), news: &news{root: 7}}
-	a.step(announcing(1, newsID(position(f.key), f.delta)))
+	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), news: &broadcast{root: 7}}
+	a.step(announcing(1, broadcastID(position(f.key), f.delta)))
 	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, note: &note{supplies: []frame{f}}}.bytes()})
 	require.EqualValues(t, 2, a.m.peers[2].durable)
 	require.Zero(t, a.m.Len())
@@ -303,7 +303,7 @@ func TestWhatWaitsToBeAnnouncedIsBoundedAndDoesNotRest(t *testing.T) {
 	h := m.hosts[1]
 	for i := range 200 {
 		h.step(Local{Key: key(i), Novelty: h.set(key(i)).add(dot{1, 1}, "x"), Spare: true})
-		require.LessOrEqual(t, h.m.held.bytes, 1000)
+		require.LessOrEqual(t, h.m.announcements.bytes, 1000)
 	}
 
 	require.False(t, h.m.Rest(key(199)))

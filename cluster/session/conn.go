@@ -28,11 +28,11 @@ type DialFunc func(ctx context.Context, url string) (Conn, error)
 // Pipe returns the two ends of a connection in memory. Frames that were written before Close are still read. It works
 // under testing/synctest.
 func Pipe() (Conn, Conn) {
-	const frames = 16 // what a small socket buffer holds
-	a, b := make(chan []byte, frames), make(chan []byte, frames)
+	const capacity = 16 // what a small socket buffer holds
+	a, b := make(chan []byte, capacity), make(chan []byte, capacity)
 	closed := make(chan struct{})
-	end := sync.OnceFunc(func() { close(closed) })
-	return &pipe{a, b, closed, end}, &pipe{b, a, closed, end}
+	closeOnce := sync.OnceFunc(func() { close(closed) })
+	return &pipe{a, b, closed, closeOnce}, &pipe{b, a, closed, closeOnce}
 }
 
 type pipe struct {

@@ -8,22 +8,22 @@ import (
 )
 
 var (
-	// ErrOffline says that nothing was sent, because there is no session. It is a wire.ErrNotExecuted too.
+	// ErrOffline means that nothing was sent, because there is no session. It is a wire.ErrNotExecuted too.
 	ErrOffline = fmt.Errorf("this node is offline. Try again when it is connected: %w", wire.ErrNotExecuted)
 	// ErrClosed is the cause of a session that was closed without a reason, by either side.
 	ErrClosed = errors.New("the session was closed")
 	// ErrSilent is the cause of a session whose other side has stopped answering, or reading.
 	ErrSilent = errors.New("the other side does not answer")
-	// ErrProtocol is the cause of a session whose other side has sent what no session sends.
+	// ErrProtocol is the cause of a session whose other side has violated the protocol.
 	ErrProtocol = errors.New("the other side does not speak the protocol of sessions")
 )
 
-// Reason says why a session was refused. The numbers travel.
+// Reason is why a session was refused. The numbers are part of the wire format.
 type Reason uint8
 
 // The reasons.
 const (
-	Denied        Reason = 1 // the application does not know who asks, or the login has expired
+	Denied        Reason = 1 // the application cannot authenticate the caller, or the login has expired
 	Full          Reason = 2 // the silo has as many sessions as it allows
 	Unavailable   Reason = 3 // the silo is starting or stopping
 	Incompatible  Reason = 4 // the two sides share no version of the protocol
@@ -35,7 +35,7 @@ const (
 // wire.ErrNotExecuted, and a wire.ErrDenied too if the reason is Denied or WrongOrigin.
 type Refused struct {
 	Reason Reason
-	// Detail is what the other side says.
+	// Detail is the other side's explanation.
 	Detail string
 }
 
@@ -59,21 +59,21 @@ func (e *Refused) Error() string {
 	return text
 }
 
-// Is says which errors of package wire the refusal is.
+// Is reports whether the refusal matches target, an error of package wire.
 func (e *Refused) Is(target error) bool {
 	return target == wire.ErrNotExecuted || target == wire.ErrDenied && (e.Reason == Denied || e.Reason == WrongOrigin)
 }
 
-// Lasting says whether trying again will not help until somebody changes something.
+// Lasting reports whether the refusal is permanent: retrying will not help until somebody fixes the cause.
 func (e *Refused) Lasting() bool { return e.Reason != Full && e.Reason != Unavailable }
 
-// notSent is the error of a message that stayed here because the session has ended. The cause is only quoted: it may
-// claim another fate.
-func notSent(cause error) error {
+// notSentError returns the error of a message that was not sent because the session has ended. The cause is quoted and not
+// wrapped, because it may claim a different fate.
+func notSentError(cause error) error {
 	return fmt.Errorf("%s: %w", wire.WithoutFate(cause.Error()), ErrOffline)
 }
 
-// unanswered is the error of a request that may have arrived before the session ended.
-func unanswered(cause error) error {
+// unansweredError returns the error of a request that may have arrived before the session ended.
+func unansweredError(cause error) error {
 	return fmt.Errorf("the session ended before the answer came (%s): %w", wire.WithoutFate(cause.Error()), wire.ErrUnknown)
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// This is the format of all frames after the greeting. The writer (send.go) makes chunks with appendChunk, and the reader
-// (receive.go) has an assembler put messages together again.
+// This is the format of all frames after the greeting. The writer (send.go) builds chunks with appendChunk, and the reader
+// (receive.go) reassembles messages with an assembler.
 //
 // A frame is a sequence of chunks. Numbers are unsigned varints.
 //
@@ -28,24 +28,24 @@ const (
 	kindPong
 	kindClose // the service is a Reason, or 0; the bytes are a text
 
-	kinds
+	numKinds
 )
 
-// maxHead is the most that a chunk needs besides its bytes.
-const maxHead = 2 + 4*binary.MaxVarintLen64
+// maxHeader is the maximum size of a chunk without its payload.
+const maxHeader = 2 + 4*binary.MaxVarintLen64
 
-// head describes a message.
-type head struct {
+// header describes a message.
+type header struct {
 	kind      kind
 	class     Class
 	service   Service
 	id        uint64 // of the request
 	timeout   uint64 // of a request, in milliseconds; 0 for none
 	size      uint64
-	budgetErr error // not sent: the Budget has refused the bytes of this message as it arrived
+	budgetErr error // not sent; set if the Budget refused the bytes of this message as it arrived
 }
 
-func appendChunk(b []byte, h head, data []byte) []byte {
+func appendChunk(b []byte, h header, data []byte) []byte {
 	b = append(b, byte(h.kind)<<2|byte(h.class))
 	if h.kind != kindMore {
 		b = append(b, byte(h.service))
@@ -58,20 +58,20 @@ func appendChunk(b []byte, h head, data []byte) []byte {
 }
 
 // cutChunk takes the first chunk from a frame that is not empty.
-func cutChunk(b []byte) (h head, data, rest []byte, err error) {
+func cutChunk(b []byte) (h header, data, rest []byte, err error) {
 	h.kind = kind(b[0] >> 2)
 	h.class = Class(b[0] & 3)
 	b = b[1:]
 
-	if h.kind >= kinds {
+	if h.kind >= numKinds {
 		return h, nil, nil, fmt.Errorf("%w: a message of kind %d", ErrProtocol, h.kind)
 	}
 
-	whole := true
-	number := func() uint64 {
+	isComplete := true
+	readUvarint := func() uint64 {
 		v, n := binary.Uvarint(b)
 		if n <= 0 {
-			whole = false
+			isComplete = false
 			return 0
 		}
 
@@ -82,36 +82,36 @@ func cutChunk(b []byte) (h head, data, rest []byte, err error) {
 	if h.kind != kindMore && len(b) > 0 {
 		h.service = Service(b[0])
 		b = b[1:]
-		h.id = number()
-		h.timeout = number()
-		h.size = number()
+		h.id = readUvarint()
+		h.timeout = readUvarint()
+		h.size = readUvarint()
 	}
 
-	length := number()
-	if !whole || length > uint64(len(b)) {
+	length := readUvarint()
+	if !isComplete || length > uint64(len(b)) {
 		return h, nil, nil, fmt.Errorf("%w: a frame ends inside a chunk", ErrProtocol)
 	}
 
 	return h, b[:length:length], b[length:], nil
 }
 
-// assembler makes messages of chunks. It takes memory as bytes arrive, not as they are announced.
+// assembler reassembles messages from chunks. It allocates memory as bytes arrive, not as they are announced.
 type assembler struct {
 	limit  uint64
 	budget Budget // may be nil
-	open   [classes]unfinished
+	open   [numClasses]partialMessage
 }
 
-// unfinished is a message of which chunks have come.
-type unfinished struct {
-	head
+// partialMessage is a message of which some chunks have arrived.
+type partialMessage struct {
+	header
 	data    []byte
 	missing uint64
-	taken   int // the bytes that it has taken of the budget
+	taken   int // the bytes that it has taken from the budget
 }
 
-// keep adds a chunk. It makes a copy, so that a small message that is kept does not keep its frame.
-func (a *assembler) keep(m *unfinished, chunk []byte) {
+// addChunk adds a chunk to a message. It copies the bytes, so that retaining a small message does not retain its whole frame.
+func (a *assembler) addChunk(m *partialMessage, chunk []byte) {
 	if m.size > a.limit || m.budgetErr != nil {
 		return
 	}
@@ -126,19 +126,19 @@ func (a *assembler) keep(m *unfinished, chunk []byte) {
 		m.taken += len(chunk)
 	}
 
-	if need := len(m.data) + len(chunk); need > cap(m.data) { // The room doubles, and its last step is the message's size.
-		room := int(m.size)
-		for (room+1)/2 >= need && room > 1 {
-			room = (room + 1) / 2
+	if need := len(m.data) + len(chunk); need > cap(m.data) { // The capacity doubles, and its last step is exactly the message's size.
+		capacity := int(m.size)
+		for (capacity+1)/2 >= need && capacity > 1 {
+			capacity = (capacity + 1) / 2
 		}
-		m.data = append(make([]byte, 0, room), m.data...)
+		m.data = append(make([]byte, 0, capacity), m.data...)
 	}
 
 	m.data = append(m.data, chunk...)
 }
 
-// drop lets go of the bytes of a message.
-func (a *assembler) drop(m *unfinished) {
+// drop releases the bytes of a message.
+func (a *assembler) drop(m *partialMessage) {
 	if m.taken > 0 {
 		a.budget.Give(m.taken)
 	}
@@ -146,9 +146,9 @@ func (a *assembler) drop(m *unfinished) {
 	m.taken = 0
 }
 
-// take reads a frame, and calls deliver for each message that it completes. A message beyond the limit or the
+// readFrame reads a frame, and calls deliver for each message that it completes. A message beyond the limit or the
 // budget is delivered without its bytes.
-func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) error {
+func (a *assembler) readFrame(frame []byte, deliver func(h header, data []byte) error) error {
 	if len(frame) > MaxFrame {
 		return fmt.Errorf("%w: a frame of %d bytes", ErrProtocol, len(frame))
 	}
@@ -160,7 +160,7 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 		}
 
 		frame = rest
-		if h.kind >= kindCancel { // These are never split, and may stand between the chunks of another message.
+		if h.kind >= kindCancel { // These are never split, and may appear between the chunks of another message.
 			if err := deliver(h, data); err != nil {
 				return err
 			}
@@ -173,7 +173,7 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 		}
 
 		if h.kind != kindMore {
-			m.head = h
+			m.header = h
 			m.missing = h.size
 		}
 
@@ -182,11 +182,11 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 		}
 
 		m.missing -= uint64(len(data))
-		a.keep(m, data)
+		a.addChunk(m, data)
 		if m.missing == 0 {
 			data = m.data
 			a.drop(m)
-			if err := deliver(m.head, data); err != nil {
+			if err := deliver(m.header, data); err != nil {
 				return err
 			}
 		}

@@ -14,29 +14,29 @@ import (
 
 const magic = "martinelli\n"
 
-// The versions of the protocol that this build speaks.
+// The versions of the protocol that this build supports.
 const oldestVersion, newestVersion uint64 = 1, 1
 
 // maxDetail bounds the text of a refusal or of a session's end, in bytes.
 const maxDetail = 1 << 10
 
-// Hello is what the side that has dialled says first.
+// Hello is the first message of the side that has dialled.
 type Hello struct {
-	// Token says who asks. It may be empty.
+	// Token identifies the caller. It may be empty.
 	Token string
 	// Seen is what a device or a client has seen of its cluster.
 	Seen string
 }
 
-// Welcome is what a silo says to a node that it admits.
+// Welcome is a silo's reply to a node that it admits.
 type Welcome struct {
-	// Cluster is the cluster's id, and Principal who the node is to the silo.
+	// Cluster is the cluster's id, and Principal is the identity under which the silo knows the node.
 	Cluster, Principal string
 	// Now is the silo's clock, in Unix nanoseconds.
 	Now int64
 	// MaxMessage is the silo's limit for the arguments of a call or one change, in bytes.
 	MaxMessage int
-	// Past answers Hello.Seen. Package device has the form of both.
+	// Past answers Hello.Seen. Package device defines the format of both.
 	Past string
 }
 
@@ -51,7 +51,7 @@ type greeting struct {
 }
 
 func (g greeting) encode() []byte {
-	g.refused.Detail = short(g.refused.Detail)
+	g.refused.Detail = truncateDetail(g.refused.Detail)
 	return putGreeting([]byte(magic), &g)
 }
 
@@ -77,8 +77,8 @@ func decodeGreeting(frame []byte) (g greeting, err error) {
 	return g, nil
 }
 
-// mismatch says why this build cannot talk to the side that has sent g; nil if it can.
-func (g greeting) mismatch() error {
+// checkVersion returns an error if this build shares no protocol version with the side that has sent g.
+func (g greeting) checkVersion() error {
 	if g.oldest <= newestVersion && g.newest >= oldestVersion {
 		return nil
 	}
@@ -105,8 +105,8 @@ func awaitGreeting(ctx context.Context, c Conn) (greeting, error) {
 	return decodeGreeting(frame)
 }
 
-// Greet says hello on a connection that this side has dialled, and waits for the answer. A refusal is a *Refused.
-// After any error the caller closes the connection.
+// Greet sends a hello on a connection that this side has dialled, and waits for the answer. A refusal is a *Refused. After any
+// error the caller closes the connection.
 func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 	if err := (greeting{Hello: h}).send(ctx, c); err != nil {
 		return Welcome{}, err
@@ -122,7 +122,7 @@ func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 		return Welcome{}, &g.refused
 	}
 
-	return g.Welcome, g.mismatch()
+	return g.Welcome, g.checkVersion()
 }
 
 // AwaitHello waits for the greeting of the side that has dialled. If the error is a *Refused, pass it to [Refuse].
@@ -131,7 +131,7 @@ func AwaitHello(ctx context.Context, c Conn) (Hello, error) {
 	if err != nil {
 		return Hello{}, err
 	}
-	return g.Hello, g.mismatch()
+	return g.Hello, g.checkVersion()
 }
 
 // Admit answers a hello. The session may start when it has returned.
@@ -139,11 +139,13 @@ func Admit(ctx context.Context, c Conn, w Welcome) error { return greeting{Welco
 
 // Refuse answers a hello, and closes the connection. The reason goes in a frame, because browsers cannot see the HTTP
 // status of a WebSocket.
-func Refuse(ctx context.Context, c Conn, why *Refused) { greeting{refused: *why}.refuse(ctx, c) }
+func Refuse(ctx context.Context, c Conn, refusal *Refused) {
+	greeting{refused: *refusal}.refuse(ctx, c)
+}
 
 // RefuseOverQuota is Refuse for a principal that has too many sessions. The error of Greet is a *Refused and a *wire.OverQuota.
-func RefuseOverQuota(ctx context.Context, c Conn, why *wire.OverQuota) {
-	greeting{refused: Refused{Full, "the principal has used up its quota (Sessions)"}, over: why}.refuse(ctx, c)
+func RefuseOverQuota(ctx context.Context, c Conn, overQuota *wire.OverQuota) {
+	greeting{refused: Refused{Full, "the principal has used up its quota (Sessions)"}, over: overQuota}.refuse(ctx, c)
 }
 
 type refusedOverQuota struct {
@@ -157,7 +159,7 @@ func (e *refusedOverQuota) Unwrap() []error { return []error{e.refused, e.over} 
 func (g greeting) refuse(ctx context.Context, c Conn) {
 	defer c.Close()
 
-	ctx, cancel := context.WithTimeout(ctx, goodbyeTime)
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 
 	err := g.send(ctx, c)
@@ -166,5 +168,7 @@ func (g greeting) refuse(ctx context.Context, c Conn) {
 	}
 }
 
-// short returns a text that may travel as a reason.
-func short(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") }
+// truncateDetail returns text as valid UTF-8 of at most maxDetail bytes, so that it can be sent as a reason.
+func truncateDetail(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "")
+}

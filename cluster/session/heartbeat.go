@@ -2,21 +2,20 @@ package session
 
 import "time"
 
-// A timer calls beat four times in each Config.Silence. The session ends if nothing has arrived for three beats, or a write
-// has made no progress for stuckBeats. After a silent beat it sends a ping. If it has received but not sent, it sends a pong
-// unasked.
+// A timer calls beat four times per Config.Silence. The session ends if nothing has arrived for three beats, or a write has made
+// no progress for stuckBeats. After a silent beat it sends a ping. If it has received but not sent, it sends an unsolicited pong.
 
-// beats is how often a session looks at its link within Config.Silence.
-const beats = 4
+// beatsPerSilence is how often a session checks its connection within Config.Silence.
+const beatsPerSilence = 4
 
 // stuckBeats is for how many beats one write may wait. A slow link frees its buffers in large steps.
-const stuckBeats = 6 * beats
+const stuckBeats = 6 * beatsPerSilence
 
-// heartbeat notices a link that was cut. It counts beats and not time: a browser may run the timers of a hidden tab once a
+// heartbeat detects a broken connection. It counts beats and not time: a browser may run the timers of a hidden tab once a
 // minute, and a laptop sleeps. Such a side stays connected, because its reader answers pings.
 type heartbeat struct {
 	timer          *time.Timer
-	sent, received uint64 // at the last beat
+	sent, received uint64 // the byte counts at the last beat
 	silent, stuck  int    // beats in a row without a frame received, and without progress of the writer
 }
 
@@ -26,7 +25,7 @@ func (s *Session) beat() {
 	}
 }
 
-// isDead counts one beat, and says whether the link is dead. If not, it may queue a ping or a pong, and sets the timer
+// isDead counts one beat, and reports whether the link is dead. If not, it may queue a ping or a pong, and sets the timer
 // again.
 func (s *Session) isDead() bool {
 	s.mu.Lock()
@@ -51,25 +50,25 @@ func (s *Session) isDead() bool {
 	}
 
 	switch {
-	case p.silent >= beats-1 || p.stuck >= stuckBeats:
+	case p.silent >= beatsPerSilence-1 || p.stuck >= stuckBeats:
 		return true
 	case p.silent > 0:
 		s.sendUrgent(kindPing)
-	case sent == p.sent: // The other side's ping may wait behind all that it sends.
+	case sent == p.sent: // The other side's ping may wait behind everything else that it is sending.
 		s.sendUrgent(kindPong)
 	}
 
 	p.sent = sent
 	p.received = received
-	p.timer.Reset(s.config.Silence / beats)
+	p.timer.Reset(s.config.Silence / beatsPerSilence)
 
 	return false
 }
 
-// sendUrgent sends a ping or a pong, unless one waits already. The caller holds mu.
+// sendUrgent sends a ping or a pong, unless one is already queued. The caller holds mu.
 func (s *Session) sendUrgent(k kind) {
 	if s.urgent == nil && !s.ended {
-		s.urgent = &message{head: head{kind: k}}
+		s.urgent = &message{header: header{kind: k}}
 		s.wake()
 	}
 }

@@ -14,18 +14,19 @@ import (
 // between the connection and the handlers. A pause of the reader stops reading, so the other side has to slow down. Insist
 // is for that other side: it repeats a request that a quota has refused.
 
-// Meter bounds what the other side of a session takes of this one.
+// Meter limits the resources that the other side of a session uses on this side.
 type Meter interface {
 	// Serve calls the handler of a request, or refuses it. It runs on the request's goroutine, and may wait.
 	Serve(ctx context.Context, service Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) ([]byte, error)
-	// Received is told of each frame, and Notified of each notification that has a handler. The reader makes the pause.
+	// Received is called for each frame, and Notified for each notification that has a handler. The reader waits out the returned
+	// pause.
 	Received(bytes, chunks int) Pause
 	Notified(service Service, bytes int) Pause
-	// Sends is told of each notification of this side. Its sender makes the pause.
+	// Sends is called for each notification that this side sends. The sender waits out the returned pause.
 	Sends(bytes int) Pause
 }
 
-// Pause returns how long to wait before it is asked again, or zero at its end. Nil is no pause.
+// Pause returns how long to wait before calling it again, or zero when the pause is over. A nil Pause means no wait.
 type Pause func() time.Duration
 
 // metered is the connection of a session that has a meter.
@@ -45,7 +46,7 @@ func (c metered) Read(ctx context.Context) ([]byte, error) {
 		_, _, rest, _ = cutChunk(rest) // The assembler finds the error too.
 	}
 
-	c.session.handling.Store(true) // The other side is not silent meanwhile.
+	c.session.handling.Store(true) // The time of the pause must not count as silence of the other side.
 	c.session.await(ctx, c.session.config.Meter.Received(len(frame), chunks))
 	return frame, nil
 }
@@ -70,12 +71,12 @@ func (s *Session) meterNotifications(service Service, h func([]byte) error) func
 	}
 }
 
-// await makes a pause. It returns false if ctx or the session ends first.
+// await waits until a pause is over. It returns false if ctx or the session ends first.
 func (s *Session) await(ctx context.Context, p Pause) bool {
 	for p != nil {
 		if d := p(); d <= 0 {
 			break
-		} else if !s.pause(ctx, d) {
+		} else if !s.sleep(ctx, d) {
 			return false
 		}
 	}
@@ -83,8 +84,8 @@ func (s *Session) await(ctx context.Context, p Pause) bool {
 	return true
 }
 
-// pause returns false if ctx or the session ends first.
-func (s *Session) pause(ctx context.Context, d time.Duration) bool {
+// sleep waits for d. It returns false if ctx or the session ends first.
+func (s *Session) sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return true
 	}
@@ -103,24 +104,25 @@ func (s *Session) pause(ctx context.Context, d time.Duration) bool {
 }
 
 const (
-	// maxSpread bounds what Insist adds to a wait, so that those who were refused together do not come back together.
-	maxSpread = time.Second
-	// maxWait is the longest that it waits at a time.
+	// maxJitter limits the random time that Insist adds to a wait, so that callers that were refused together do not retry
+	// together.
+	maxJitter = time.Second
+	// maxWait is the longest wait before a retry that Insist accepts.
 	maxWait = 30 * time.Second
 )
 
-// Insist is Request, but after a *wire.OverQuota it waits as long as that says, and asks again. It returns the refusal if ctx
-// would end first, or the wait is longer than 30 seconds.
+// Insist is Request with retries: after a *wire.OverQuota, it waits as long as that error specifies, and sends the request again.
+// It returns the refusal if ctx would end first, or the wait is longer than 30 seconds.
 func (s *Session) Insist(ctx context.Context, service Service, class Class, b []byte) ([]byte, error) {
-	for spread := 10 * time.Millisecond; ; spread = backoff.Next(spread, maxSpread) {
+	for jitter := 10 * time.Millisecond; ; jitter = backoff.Next(jitter, maxJitter) {
 		answer, err := s.Request(ctx, service, class, b)
-		over, ok := errors.AsType[*wire.OverQuota](err)
-		if !ok || errors.Is(err, wire.ErrUnknown) || over.Wait > maxWait {
+		overQuota, ok := errors.AsType[*wire.OverQuota](err)
+		if !ok || errors.Is(err, wire.ErrUnknown) || overQuota.Wait > maxWait {
 			return answer, err
 		}
 
-		wait := over.Wait + rand.N(spread)
-		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait || !s.pause(ctx, wait) {
+		wait := overQuota.Wait + rand.N(jitter)
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait || !s.sleep(ctx, wait) {
 			return nil, err
 		}
 	}

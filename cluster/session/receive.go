@@ -9,14 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The reader is one goroutine, which Start begins. It puts messages together and acts on each in order. It runs the handler
-// of a notification itself, wakes the caller of an answer, and starts a goroutine for a request. A request beyond the limits
-// gets a refusal at once. Its handler never runs, so the other side may send it again.
+// The reader is one goroutine, which Start launches. It reassembles messages and acts on each in order. It runs the handler of a
+// notification itself, wakes the caller that waits for an answer, and starts a goroutine for a request. A request beyond the
+// limits gets a refusal at once. Its handler never runs, so the other side may send it again.
 
-// maxRefusals bounds the refusals that wait for a side which sends requests and reads nothing.
+// maxRefusals limits the refusals that are queued for a side that sends requests and reads nothing.
 const maxRefusals = 1 << 14
 
-// maxTimeout is the longest deadline that travels, in milliseconds. A longer one counts as none.
+// maxTimeout is the longest timeout that is accepted from the other side, in milliseconds. A longer one counts as none.
 const maxTimeout = 1 << 40
 
 // read reads frames until the connection ends.
@@ -29,15 +29,15 @@ func (s *Session) read() {
 	}()
 
 	for {
-		frame, err := s.conn.Read(s.io)
+		frame, err := s.conn.Read(s.ioCtx)
 		if err != nil {
-			s.lost(err)
+			s.handleConnError(err)
 			return
 		}
 
 		s.received.Add(uint64(len(frame)))
 		s.handling.Store(true)
-		err = a.take(frame, s.deliver)
+		err = a.readFrame(frame, s.deliver)
 		s.handling.Store(false)
 
 		if err != nil {
@@ -48,14 +48,14 @@ func (s *Session) read() {
 }
 
 // deliver acts on one message. An error ends the session.
-func (s *Session) deliver(h head, data []byte) error {
+func (s *Session) deliver(h header, data []byte) error {
 	switch {
 	case s.ctx.Err() != nil:
 		return nil
 	case h.kind == kindNotify:
 		return s.notify(h, data)
 	case h.kind == kindClose:
-		s.end(closedBy(Reason(h.service), short(string(data))), nil)
+		s.end(closedBy(Reason(h.service), truncateDetail(string(data))), nil)
 		return nil
 	}
 
@@ -66,7 +66,7 @@ func (s *Session) deliver(h head, data []byte) error {
 	case kindRequest:
 		return s.admit(h, data)
 	case kindAnswer, kindFailure:
-		s.answered(h, data)
+		s.handleAnswer(h, data)
 	case kindCancel:
 		if cancel := s.serving[h.id]; cancel != nil {
 			cancel()
@@ -78,7 +78,7 @@ func (s *Session) deliver(h head, data []byte) error {
 	return nil
 }
 
-// closedBy is the cause of a session that the other side has closed.
+// closedBy returns the cause of a session that the other side has closed.
 func closedBy(reason Reason, text string) error {
 	switch {
 	case reason != 0:
@@ -90,16 +90,16 @@ func closedBy(reason Reason, text string) error {
 	return fmt.Errorf("%w by the other side: %s", ErrClosed, text)
 }
 
-// tooLarge says why a message came without its bytes; nil if it has them.
-func (s *Session) tooLarge(h head) error {
+// checkSize returns an error if a message exceeded MaxMessage, and so arrived without its bytes.
+func (s *Session) checkSize(h header) error {
 	if h.size <= uint64(s.config.MaxMessage) {
 		return nil
 	}
 	return fmt.Errorf("%d bytes, of %d at most: %w", h.size, s.config.MaxMessage, wire.ErrTooLarge)
 }
 
-func (s *Session) notify(h head, data []byte) (err error) {
-	if err := s.tooLarge(h); err != nil {
+func (s *Session) notify(h header, data []byte) (err error) {
+	if err := s.checkSize(h); err != nil {
 		return fmt.Errorf("a notification of %w", err)
 	}
 	if h.budgetErr != nil {
@@ -107,7 +107,7 @@ func (s *Session) notify(h head, data []byte) (err error) {
 	}
 
 	s.mu.Lock()
-	handle := s.notified[h.service]
+	handle := s.notifyHandlers[h.service]
 	s.mu.Unlock()
 
 	if handle == nil {
@@ -116,29 +116,29 @@ func (s *Session) notify(h head, data []byte) (err error) {
 
 	defer func() {
 		if v := recover(); v != nil {
-			err = s.panicked(h.service, v)
+			err = s.reportPanic(h.service, v)
 		}
 	}()
 
 	return handle(data)
 }
 
-func (s *Session) panicked(service Service, v any) error {
+func (s *Session) reportPanic(service Service, v any) error {
 	if s.config.Panicked != nil {
 		s.config.Panicked(service, v, debug.Stack())
 	}
 	return fmt.Errorf("the handler of service %d panicked: %w", service, wire.ErrUnknown)
 }
 
-// answered finishes a request of this side. The caller holds mu.
-func (s *Session) answered(h head, data []byte) {
+// handleAnswer finishes a request of this side. The caller holds mu.
+func (s *Session) handleAnswer(h header, data []byte) {
 	r := s.waiting[h.id]
 	if r == nil { // Its caller has given up.
 		return
 	}
 
 	delete(s.waiting, h.id)
-	switch err := s.tooLarge(h); {
+	switch err := s.checkSize(h); {
 	case err != nil:
 		r.finish(nil, fmt.Errorf("an answer of %w: %w", err, wire.ErrUnknown))
 	case h.budgetErr != nil:
@@ -153,8 +153,8 @@ func (s *Session) answered(h head, data []byte) {
 var errBusy = fmt.Errorf("the session has too many requests: %w", wire.ErrOverloaded)
 
 // admit starts the handler of a request, or refuses it. The caller holds mu.
-func (s *Session) admit(h head, data []byte) error {
-	handle, refusal := s.handlers[h.service], s.tooLarge(h)
+func (s *Session) admit(h header, data []byte) error {
+	handle, refusal := s.handlers[h.service], s.checkSize(h)
 	switch {
 	case s.ended:
 		return nil
@@ -164,31 +164,31 @@ func (s *Session) admit(h head, data []byte) error {
 		refusal = fmt.Errorf("a request of %w: %w", refusal, wire.ErrNotExecuted)
 	case handle == nil:
 		refusal = fmt.Errorf("the other side lacks service %d. Upgrade it: %w: %w", h.service, wire.ErrUnsupported, wire.ErrNotExecuted)
-	case len(s.serving) >= s.config.MaxRequests || s.held+len(data) > 2*s.config.MaxMessage:
+	case len(s.serving) >= s.config.MaxRequests || s.servingBytes+len(data) > 2*s.config.MaxMessage:
 		refusal = errBusy
 	case h.budgetErr != nil:
 		refusal = h.budgetErr
 	default:
-		refusal = s.take(len(data) + smallAnswer)
+		refusal = s.takeBudget(len(data) + smallAnswer)
 	}
 
 	if refusal != nil {
-		if err := s.refusalWaits(); err != nil {
+		if err := s.addRefusal(); err != nil {
 			return err
 		}
-		s.push(&message{head: head{kind: kindFailure, class: h.class, id: h.id}, data: wire.AppendError(nil, refusal, nil), refusal: true})
+		s.push(&message{header: header{kind: kindFailure, class: h.class, id: h.id}, data: wire.AppendError(nil, refusal, nil), refusal: true})
 		return nil
 	}
 
 	ctx, cancel := s.contextOf(h)
 	s.serving[h.id] = cancel
-	s.held += len(data)
+	s.servingBytes += len(data)
 	go s.serve(&requestContext{Context: ctx, session: s}, cancel, handle, h, data)
 
 	return nil
 }
 
-func (s *Session) contextOf(h head) (context.Context, context.CancelFunc) {
+func (s *Session) contextOf(h header) (context.Context, context.CancelFunc) {
 	if h.timeout == 0 || h.timeout > maxTimeout {
 		return context.WithCancel(s.ctx)
 	}
@@ -196,12 +196,12 @@ func (s *Session) contextOf(h head) (context.Context, context.CancelFunc) {
 }
 
 // serve runs a handler and queues its answer.
-func (s *Session) serve(ctx *requestContext, cancel func(), handle func(context.Context, []byte) ([]byte, error), h head, data []byte) {
-	answer := &message{head: head{kind: kindFailure, class: h.class, id: h.id}}
+func (s *Session) serve(ctx *requestContext, cancel func(), handle func(context.Context, []byte) ([]byte, error), h header, data []byte) {
+	answer := &message{header: header{kind: kindFailure, class: h.class, id: h.id}}
 	returned := false
 	defer func() {
 		if !returned {
-			answer.data = wire.AppendError(nil, s.panicked(h.service, recover()), nil)
+			answer.data = wire.AppendError(nil, s.reportPanic(h.service, recover()), nil)
 		}
 
 		cancel()

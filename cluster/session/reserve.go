@@ -10,46 +10,47 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A small request may have a large answer. So a handler calls Reserve before it makes one, and Keep when it has the bytes.
-// Reserve waits while the session's room is full of answers that are being made, or have not left. That room is
-// Config.MaxMessage bytes. Bytes that really are in memory also count against the Budget, which refuses and never waits. A
-// reservation does not count there.
+// A small request may have a large answer. So a handler calls Reserve before it builds an answer, and Keep once it has the bytes.
+// Reserve waits while the answers that are being built or are not yet sent fill the session's limit, which is Config.MaxMessage
+// bytes. Bytes that really are in memory also count against the Budget, which refuses and never waits. A reservation does not
+// count against the Budget.
 //
 // The bytes of an answer are reserved (Reserve), then kept (Keep), then unsent (queueAnswer), and free once the writer has taken
-// them (answersLeft). Reservations are granted in the order of their calls. Handlers that keep bytes could fill the room and
-// wait for each other. So one request at a time may go beyond the room: see answerMemory.ahead.
+// them (releaseAnswers). Reservations are granted in the order of their calls. Handlers that keep bytes could fill the limit and
+// wait for each other. So one request at a time may exceed the limit: see answerMemory.overdrawn.
 
 // Budget is memory that several sessions share. Its methods do not wait, and do not call a session.
 type Budget interface {
-	// Take takes bytes, or says why it does not. The other side gets that error, so it should be a wire.ErrOverloaded.
+	// Take takes bytes, from the budget, or returns the reason why it cannot. The other side gets that error, so it should be a
+	// wire.ErrOverloaded.
 	Take(bytes int) error
 	Give(bytes int)
 }
 
 const (
-	// smallAnswer is what a request takes of the Budget besides its bytes. So an answer of that size is never refused.
+	// smallAnswer is what a request takes from the Budget besides its bytes. So an answer of that size is never refused.
 	smallAnswer = 4 << 10
-	// Of the refusals that wait to leave, each beyond freeRefusals takes refusalBytes of the Budget.
+	// Each queued refusal beyond the first freeRefusals takes refusalBytes from the Budget.
 	freeRefusals, refusalBytes = 256, 512
-	// reservations is how many of the largest reservations fill the room.
-	reservations = 16
-	// reservationTime is how long a reservation lasts. A handler that takes longer waits for something, and must not hold
+	// reservationsPerLimit is how many of the largest reservations fill the session's limit.
+	reservationsPerLimit = 16
+	// reservationTimeout is how long a reservation lasts. A handler that takes longer waits for something, and must not hold
 	// up the others.
-	reservationTime = 100 * time.Millisecond
+	reservationTimeout = 100 * time.Millisecond
 )
 
-// answerMemory counts the bytes that take the session's room for answers. Session.mu guards it.
+// answerMemory counts the bytes that use the session's limit for answers. Session.mu guards it.
 type answerMemory struct {
-	making  int // reserved or kept by handlers
-	unsent  int // in the queues
-	waiting []*reservation
-	// ahead is the one request that may reserve although the room is full, as long as few answers wait to leave. So an
-	// answer of any size gets made.
-	ahead *requestContext
+	building int // reserved or kept by handlers
+	unsent   int // in the queues
+	waiting  []*reservation
+	// overdrawn is the one request that may reserve although the limit is reached, as long as few answers are waiting to be sent.
+	// This guarantees that an answer of any size can be built.
+	overdrawn *requestContext
 }
 
 type reservation struct {
-	by      *requestContext
+	request *requestContext
 	bytes   int
 	granted chan struct{}
 }
@@ -59,7 +60,7 @@ type requestContext struct {
 	context.Context
 	session        *Session
 	reserved, kept int         // bytes, by Reserve and by Keep
-	expiry         *time.Timer // ends the reservation after reservationTime
+	expiry         *time.Timer // ends the reservation after reservationTimeout
 	answered       bool
 }
 
@@ -73,9 +74,9 @@ func (r *requestContext) Value(key any) any {
 	return r.Context.Value(key)
 }
 
-// Reserve waits until there is room for more bytes of the answer to the request that ctx is of. A handler calls it before
-// it makes or fetches them. The reservation ends with [Keep], with the answer, or after a tenth of a second. The error is a
-// wire.ErrNotExecuted. Under any other context Reserve does nothing.
+// Reserve waits until there is capacity for more bytes of the answer to the request that ctx belongs to. A handler calls it
+// before it builds or fetches those bytes. The reservation ends with [Keep], with the answer, or after a tenth of a second. The
+// error is a wire.ErrNotExecuted. With any other context, Reserve does nothing.
 func Reserve(ctx context.Context, bytes int) error {
 	r, _ := ctx.Value(requestKey{}).(*requestContext)
 	if r == nil {
@@ -83,18 +84,18 @@ func Reserve(ctx context.Context, bytes int) error {
 	}
 
 	s := r.session
-	w := &reservation{by: r, bytes: min(bytes, s.config.MaxMessage/reservations)}
+	res := &reservation{request: r, bytes: min(bytes, s.config.MaxMessage/reservationsPerLimit)}
 	s.mu.Lock()
-	if (len(s.answers.waiting) == 0 || s.answers.ahead == r) && s.grant(w) {
+	if (len(s.answers.waiting) == 0 || s.answers.overdrawn == r) && s.grant(res) {
 		s.mu.Unlock()
 		return nil
 	}
-	w.granted = make(chan struct{})
-	s.answers.waiting = append(s.answers.waiting, w)
+	res.granted = make(chan struct{})
+	s.answers.waiting = append(s.answers.waiting, res)
 	s.mu.Unlock()
 
 	select {
-	case <-w.granted:
+	case <-res.granted:
 	case <-ctx.Done():
 	}
 
@@ -105,12 +106,12 @@ func Reserve(ctx context.Context, bytes int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.answers.waiting = slices.DeleteFunc(s.answers.waiting, func(other *reservation) bool { return other == w })
+	s.answers.waiting = slices.DeleteFunc(s.answers.waiting, func(other *reservation) bool { return other == res })
 	s.grantWaiting()
 	return fmt.Errorf("%w while earlier answers of the session waited to be read: %w", ctx.Err(), wire.ErrNotExecuted)
 }
 
-// Keep turns what the request of ctx has reserved into bytes that its handler has now. They count until the answer is made.
+// Keep converts the reservation of ctx's request into bytes that its handler now holds. They count until the answer is complete.
 // The error is that of the Budget.
 func Keep(ctx context.Context, bytes int) error {
 	r, _ := ctx.Value(requestKey{}).(*requestContext)
@@ -126,59 +127,60 @@ func Keep(ctx context.Context, bytes int) error {
 		return nil
 	}
 
-	err := s.take(bytes)
+	err := s.takeBudget(bytes)
 	if err == nil {
 		r.kept += bytes
-		s.answers.making += bytes
+		s.answers.building += bytes
 	}
 
 	s.unreserve(r)
 	return err
 }
 
-// Hold counts bytes against the Budget until release is called, once. A handler of notifications calls it for what it keeps.
+// Hold counts bytes against the Budget until release is called, once. A handler of notifications calls it for the data that it
+// retains.
 func (s *Session) Hold(bytes int) (release func(), err error) {
-	if err := s.take(bytes); err != nil {
+	if err := s.takeBudget(bytes); err != nil {
 		return nil, err
 	}
-	return func() { s.give(bytes) }, nil
+	return func() { s.returnBudget(bytes) }, nil
 }
 
-func (s *Session) take(bytes int) error {
+func (s *Session) takeBudget(bytes int) error {
 	if s.config.Budget == nil || bytes <= 0 {
 		return nil
 	}
 	return s.config.Budget.Take(bytes)
 }
 
-func (s *Session) give(bytes int) {
+func (s *Session) returnBudget(bytes int) {
 	if s.config.Budget != nil && bytes > 0 {
 		s.config.Budget.Give(bytes)
 	}
 }
 
-// grant makes a reservation if it may be made now. The caller holds mu.
-func (s *Session) grant(w *reservation) bool {
+// grant grants a reservation if that is possible now, and reports whether it did. The caller holds mu.
+func (s *Session) grant(res *reservation) bool {
 	answers := &s.answers
-	r := w.by
+	r := res.request
 	switch {
 	case r.answered || s.ended: // Nothing will be sent.
 		return true
-	case answers.making+answers.unsent+w.bytes <= s.config.MaxMessage: // It fits.
-	case answers.unsent < queueBytes && (answers.ahead == nil || answers.ahead == r):
-		answers.ahead = r
+	case answers.building+answers.unsent+res.bytes <= s.config.MaxMessage: // It fits.
+	case answers.unsent < queueBytes && (answers.overdrawn == nil || answers.overdrawn == r):
+		answers.overdrawn = r
 	default:
 		return false
 	}
 
-	r.reserved += w.bytes
-	answers.making += w.bytes
+	r.reserved += res.bytes
+	answers.building += res.bytes
 	if r.expiry != nil {
-		r.expiry.Reset(reservationTime)
+		r.expiry.Reset(reservationTimeout)
 		return true
 	}
 
-	r.expiry = time.AfterFunc(reservationTime, func() {
+	r.expiry = time.AfterFunc(reservationTimeout, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.unreserve(r)
@@ -187,13 +189,13 @@ func (s *Session) grant(w *reservation) bool {
 	return true
 }
 
-// grantWaiting serves the request that is ahead, and then the others in their order. The caller holds mu.
+// grantWaiting serves the overdrawn request first, and then the others in their order. The caller holds mu.
 func (s *Session) grantWaiting() {
 	answers := &s.answers
 	for len(answers.waiting) > 0 {
 		next := 0
-		if answers.ahead != nil {
-			next = max(0, slices.IndexFunc(answers.waiting, func(w *reservation) bool { return w.by == answers.ahead }))
+		if answers.overdrawn != nil {
+			next = max(0, slices.IndexFunc(answers.waiting, func(w *reservation) bool { return w.request == answers.overdrawn }))
 		}
 
 		if !s.grant(answers.waiting[next]) {
@@ -207,34 +209,34 @@ func (s *Session) grantWaiting() {
 
 // unreserve ends the reservations of a request. The caller holds mu.
 func (s *Session) unreserve(r *requestContext) {
-	s.answers.making -= r.reserved
+	s.answers.building -= r.reserved
 	r.reserved = 0
-	if s.answers.ahead == r && r.kept == 0 {
-		s.answers.ahead = nil
+	if s.answers.overdrawn == r && r.kept == 0 {
+		s.answers.overdrawn = nil
 	}
 
 	s.grantWaiting()
 }
 
-// queueAnswer queues the answer to a request of size bytes. The answer takes over what the request has of the Budget, and
-// takes or returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
+// queueAnswer queues the answer to a request of size bytes. The answer takes over the request's share of the Budget, and takes or
+// returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
 func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
-	// Session.admit has taken size and smallAnswer of the Budget, and Keep the rest.
-	has, needs := size+smallAnswer+r.kept, len(answer.data)
+	// Session.admit has taken size and smallAnswer from the Budget, and Keep the rest.
+	taken, needed := size+smallAnswer+r.kept, len(answer.data)
 	if s.ended {
-		needs = 0
+		needed = 0
 	}
 
-	if err := s.take(needs - has); err != nil {
-		why := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", needs, short(wire.WithoutFate(err.Error())), wire.ErrUnknown)
-		answer.kind, answer.data = kindFailure, wire.AppendError(nil, why, nil)
-		needs = len(answer.data)
+	if err := s.takeBudget(needed - taken); err != nil {
+		cause := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", needed, truncateDetail(wire.WithoutFate(err.Error())), wire.ErrUnknown)
+		answer.kind, answer.data = kindFailure, wire.AppendError(nil, cause, nil)
+		needed = len(answer.data)
 	}
 
-	s.give(has - needs)
-	s.held += len(answer.data) - size
-	s.answers.unsent += needs
-	s.answers.making -= r.kept
+	s.returnBudget(taken - needed)
+	s.servingBytes += len(answer.data) - size
+	s.answers.unsent += needed
+	s.answers.building -= r.kept
 	r.kept = 0
 	r.answered = true
 
@@ -246,24 +248,24 @@ func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	s.push(answer)
 }
 
-// refusalWaits counts a refusal that is queued, or says why the session must end. The caller holds mu.
-func (s *Session) refusalWaits() error {
-	if s.refusals >= maxRefusals || s.refusals >= freeRefusals && s.take(refusalBytes) != nil {
+// addRefusal counts a queued refusal, or returns the reason why the session must end. The caller holds mu.
+func (s *Session) addRefusal() error {
+	if s.refusals >= maxRefusals || s.refusals >= freeRefusals && s.takeBudget(refusalBytes) != nil {
 		return errors.New("requests keep coming, and their answers are not read")
 	}
 	s.refusals++
 	return nil
 }
 
-// refusalsLeft notes that so many refusals are out of the queues. The caller holds mu.
-func (s *Session) refusalsLeft(n int) {
-	s.give(min(n, s.refusals-freeRefusals) * refusalBytes)
+// releaseRefusals records that n refusals have left the queues. The caller holds mu.
+func (s *Session) releaseRefusals(n int) {
+	s.returnBudget(min(n, s.refusals-freeRefusals) * refusalBytes)
 	s.refusals -= n
 }
 
-// answersLeft notes that so many bytes of answers are out of the queues. The caller holds mu.
-func (s *Session) answersLeft(bytes int) {
+// releaseAnswers records that the given number of answer bytes have left the queues. The caller holds mu.
+func (s *Session) releaseAnswers(bytes int) {
 	s.answers.unsent -= bytes
-	s.give(bytes)
+	s.returnBudget(bytes)
 	s.grantWaiting()
 }

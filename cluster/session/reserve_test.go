@@ -61,7 +61,7 @@ func (p plugged) Read(ctx context.Context) ([]byte, error) {
 	return p.Conn.Read(ctx)
 }
 
-const testRoom, testPage = 1 << 20, testRoom / reservations
+const testRoom, testPage = 1 << 20, testRoom / reservationsPerLimit
 
 // pages makes an answer of so many pages, as a read of a variable does.
 func pages(n int) func(context.Context, []byte) ([]byte, error) {
@@ -107,7 +107,7 @@ func TestAnswersAreMadeOnlyAsFastAsTheyAreRead(t *testing.T) {
 				taken, peak := p.look()
 				require.Zero(t, taken)
 				require.LessOrEqual(t, peak, testRoom+queueBytes+c.pages*testPage+c.requests*smallAnswer)
-				require.Zero(t, b.answers.making+b.answers.unsent+len(b.answers.waiting))
+				require.Zero(t, b.answers.building+b.answers.unsent+len(b.answers.waiting))
 			})
 		})
 	}
@@ -131,8 +131,8 @@ func TestHandlersThatWaitGiveTheirRoomBack(t *testing.T) {
 			go func() { _, _ = a.Request(t.Context(), service, Calls, nil) }()
 		}
 
-		pass(reservationTime / 2)
-		require.EqualValues(t, reservations+1, running.Load())
+		pass(reservationTimeout / 2)
+		require.EqualValues(t, reservationsPerLimit+1, running.Load())
 		pass(time.Second)
 		require.EqualValues(t, 100, running.Load())
 	})
@@ -180,13 +180,13 @@ func TestASessionThatEndsGivesAllBack(t *testing.T) {
 		}
 
 		pass(time.Second)
-		begun := appendChunk(nil, head{kind: kindNotify, class: Bulk, size: testRoom}, make([]byte, 1000))
+		begun := appendChunk(nil, header{kind: kindNotify, class: Bulk, size: testRoom}, make([]byte, 1000))
 		require.NoError(t, a.conn.Write(t.Context(), begun))
 		taken, _ := p.look()
 		require.Greater(t, taken, testRoom/2)
 
 		b.Close(nil)
-		pass(2 * goodbyeTime)
+		pass(2 * closeTimeout)
 		taken, _ = p.look()
 		require.Zero(t, taken)
 	})

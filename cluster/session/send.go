@@ -11,18 +11,18 @@ import (
 )
 
 // Each class has a queue of messages. Request and Notify wait while their queue is full; answers never wait. The writer is a
-// goroutine that runs only while something is queued. It fills each frame from the most urgent class down, so an urgent
-// message overtakes the rest of a large one. A request that is given up before its first chunk has left is withdrawn, and
-// surely has not run.
+// goroutine that runs only while something is queued. It fills each frame from the most urgent class down, so an urgent message
+// overtakes the rest of a large one. A request that is abandoned before its first chunk is sent is withdrawn, and has definitely
+// not run.
 
 // queueBytes is how much may wait in one class before senders wait. A message of any size fits into an empty queue.
 const queueBytes = 256 << 10
 
-// message is what waits to be written. Session.mu guards it.
+// message is a message that waits to be written. Session.mu guards it.
 type message struct {
-	head
+	header
 	data      []byte // what has not been written
-	cost      int    // in its queue
+	cost      int    // the bytes that it counts for in its queue
 	begun     bool   // the writer has taken its first chunk
 	done      bool   // the writer has taken all of it
 	withdrawn bool   // its caller has given up before it was begun
@@ -33,7 +33,7 @@ type message struct {
 type queue struct {
 	first, last *message
 	bytes       int
-	room        chan struct{} // closed when the queue is no longer full; nil if nobody waits
+	notFull     chan struct{} // closed when the queue is no longer full; nil if nobody waits
 }
 
 // request is a request of this side that waits for its answer.
@@ -51,13 +51,13 @@ func (r *request) finish(answer []byte, err error) {
 }
 
 // Request sends b and waits for the answer, which the caller may keep. It returns the handler's error, or one that is
-// wire.ErrNotExecuted if the handler surely did not run, or one that is wire.ErrUnknown. It does not keep b.
+// wire.ErrNotExecuted if the handler definitely did not run, or one that is wire.ErrUnknown. It does not keep b.
 func (s *Session) Request(ctx context.Context, service Service, class Class, b []byte) ([]byte, error) {
 	r := &request{answered: make(chan struct{})}
 	m := &r.message
-	m.head, m.data = head{kind: kindRequest, class: class, service: service}, bytes.Clone(b)
+	m.header, m.data = header{kind: kindRequest, class: class, service: service}, bytes.Clone(b)
 
-	if err := s.lockWithRoom(ctx, class); err != nil {
+	if err := s.lockWhenNotFull(ctx, class); err != nil {
 		return nil, err
 	}
 
@@ -74,14 +74,14 @@ func (s *Session) Request(ctx context.Context, service Service, class Class, b [
 	select {
 	case <-r.answered:
 	case <-ctx.Done():
-		s.giveUp(r, ctx.Err())
+		s.abandon(r, ctx.Err())
 	}
 
 	return r.answer, r.err
 }
 
-// giveUp finishes a request whose caller waits no longer.
-func (s *Session) giveUp(r *request, why error) {
+// abandon finishes a request whose caller is no longer waiting.
+func (s *Session) abandon(r *request, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -94,30 +94,30 @@ func (s *Session) giveUp(r *request, why error) {
 	if !m.begun {
 		m.withdrawn = true
 		m.data = nil
-		r.finish(nil, fmt.Errorf("%w before the request was sent: %w", why, wire.ErrNotExecuted))
+		r.finish(nil, fmt.Errorf("%w before the request was sent: %w", cause, wire.ErrNotExecuted))
 		return
 	}
 
 	// A request that has begun must be sent whole. The cancel has the class Control, unless the request is still in its
 	// queue.
-	cancel := &message{head: head{kind: kindCancel, id: m.id}}
+	cancel := &message{header: header{kind: kindCancel, id: m.id}}
 	if !m.done { // It must not overtake its request.
 		cancel.class = m.class
 	}
 
 	s.push(cancel)
-	r.finish(nil, fmt.Errorf("%w before the answer came: %w", why, wire.ErrUnknown))
+	r.finish(nil, fmt.Errorf("%w before the answer came: %w", cause, wire.ErrUnknown))
 }
 
 // Notify queues b, and waits while the queue of the class is full. Its errors are wire.ErrNotExecuted. It does not
-// keep b. Nothing says whether a notification arrived before the session ended.
+// keep b. Nothing reports whether a notification arrived before the session ended.
 func (s *Session) Notify(ctx context.Context, service Service, class Class, b []byte) error {
 	if meter := s.config.Meter; meter != nil {
 		s.await(ctx, meter.Sends(len(b)))
 	}
 
-	m := &message{head: head{kind: kindNotify, class: class, service: service}, data: bytes.Clone(b)}
-	if err := s.lockWithRoom(ctx, class); err != nil {
+	m := &message{header: header{kind: kindNotify, class: class, service: service}, data: bytes.Clone(b)}
+	if err := s.lockWhenNotFull(ctx, class); err != nil {
 		return err
 	}
 	defer s.mu.Unlock()
@@ -126,9 +126,9 @@ func (s *Session) Notify(ctx context.Context, service Service, class Class, b []
 	return nil
 }
 
-// lockWithRoom waits for room in a queue. It holds mu if it returns nil.
-func (s *Session) lockWithRoom(ctx context.Context, class Class) error {
-	if class >= classes {
+// lockWhenNotFull waits until the queue of a class is not full. It holds mu if it returns nil.
+func (s *Session) lockWhenNotFull(ctx context.Context, class Class) error {
+	if class >= numClasses {
 		return fmt.Errorf("there is no class %d: %w", class, wire.ErrNotExecuted)
 	}
 
@@ -137,22 +137,22 @@ func (s *Session) lockWithRoom(ctx context.Context, class Class) error {
 		q := &s.queues[class]
 		if s.ended {
 			s.mu.Unlock()
-			return notSent(context.Cause(s.ctx))
+			return notSentError(context.Cause(s.ctx))
 		}
 
 		if q.bytes < queueBytes {
 			return nil
 		}
 
-		if q.room == nil {
-			q.room = make(chan struct{})
+		if q.notFull == nil {
+			q.notFull = make(chan struct{})
 		}
 
-		room := q.room
+		notFull := q.notFull
 		s.mu.Unlock()
 
 		select {
-		case <-room:
+		case <-notFull:
 		case <-ctx.Done():
 		case <-s.ctx.Done():
 		}
@@ -161,7 +161,7 @@ func (s *Session) lockWithRoom(ctx context.Context, class Class) error {
 	return fmt.Errorf("%w before the message was sent: %w", ctx.Err(), wire.ErrNotExecuted)
 }
 
-// push queues a message, whether there is room or not. The caller holds mu.
+// push queues a message, even if the queue is full. The caller holds mu.
 func (s *Session) push(m *message) {
 	if s.ended {
 		return
@@ -194,22 +194,22 @@ func (s *Session) pop(q *queue) {
 	m.data = nil
 	m.done = true
 	q.bytes -= m.cost
-	if q.bytes < queueBytes && q.room != nil {
-		close(q.room)
-		q.room = nil
+	if q.bytes < queueBytes && q.notFull != nil {
+		close(q.notFull)
+		q.notFull = nil
 	}
 
 	switch {
 	case m.refusal:
-		s.refusalsLeft(1)
+		s.releaseRefusals(1)
 	case m.kind == kindAnswer || m.kind == kindFailure:
 		delete(s.serving, m.id)
-		s.held -= int(m.size)
-		s.answersLeft(int(m.size))
+		s.servingBytes -= int(m.size)
+		s.releaseAnswers(int(m.size))
 	}
 }
 
-// wake starts the writer unless it runs. The caller holds mu.
+// wake starts the writer unless it is running. The caller holds mu.
 func (s *Session) wake() {
 	if s.started && !s.writing {
 		s.writing = true
@@ -217,12 +217,12 @@ func (s *Session) wake() {
 	}
 }
 
-var frames = sync.Pool{New: func() any { return new([MaxFrame]byte) }}
+var frameBuffers = sync.Pool{New: func() any { return new([MaxFrame]byte) }}
 
-// write writes frames until nothing waits.
+// write writes frames until the queues are empty.
 func (s *Session) write() {
-	buffer := frames.Get().(*[MaxFrame]byte)
-	defer frames.Put(buffer)
+	buffer := frameBuffers.Get().(*[MaxFrame]byte)
+	defer frameBuffers.Put(buffer)
 
 	for {
 		s.mu.Lock()
@@ -233,13 +233,13 @@ func (s *Session) write() {
 
 		if len(frame) == 0 {
 			if ended {
-				s.hangUp()
+				s.closeConn()
 			}
 			return
 		}
 
-		if err := s.conn.Write(s.io, frame); err != nil {
-			s.lost(err)
+		if err := s.conn.Write(s.ioCtx, frame); err != nil {
+			s.handleConnError(err)
 			return
 		}
 
@@ -247,32 +247,32 @@ func (s *Session) write() {
 	}
 }
 
-// lost ends the session because its connection has failed.
-func (s *Session) lost(err error) {
+// handleConnError ends the session because its connection has failed.
+func (s *Session) handleConnError(err error) {
 	s.end(fmt.Errorf("the connection was lost: %v", err), nil)
-	s.hangUp()
+	s.closeConn()
 }
 
-// fill makes the next frame, from the most urgent messages that wait. The caller holds mu.
+// fill builds the next frame, from the most urgent messages that wait. The caller holds mu.
 func (s *Session) fill(frame []byte) []byte {
 	if m := s.urgent; m != nil {
-		frame = appendChunk(frame, m.head, m.data)
+		frame = appendChunk(frame, m.header, m.data)
 		s.urgent = nil
 	}
 
 	for class := range s.queues {
 		for q := &s.queues[class]; q.first != nil; s.pop(q) {
 			m := q.first
-			room := MaxFrame - len(frame) - maxHead
+			available := MaxFrame - len(frame) - maxHeader
 			if m.withdrawn {
 				continue
 			}
-			if room <= 0 {
+			if available <= 0 {
 				return frame
 			}
 
-			h := m.head
-			n := min(room, len(m.data))
+			h := m.header
+			n := min(available, len(m.data))
 			if m.begun {
 				h.kind = kindMore
 			}

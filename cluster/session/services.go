@@ -1,24 +1,25 @@
 package session
 
-// Service says which handler a message is for. The numbers travel: never give one to another service.
+// Service identifies the handler that a message is for. The numbers are part of the wire format: never reuse one for another
+// service.
 type Service uint8
 
 // The services.
 const (
-	ServiceToken     Service = 1  // the silo asks for the client's present token
+	ServiceToken     Service = 1  // the silo asks for the client's current token
 	ServiceCalls     Service = 2  // calls of grains
 	ServiceVariables Service = 3  // operations and reads of variables
-	ServiceLedger    Service = 4  // ids of calls and blocks, and their outcomes
-	ServiceAtomic    Service = 5  // a client asks the silo to coordinate an atomic block
-	ServiceRun       Service = 6  // the silo asks the client to run the function of that block
+	ServiceLedger    Service = 4  // ids of calls and transactions, and their outcomes
+	ServiceAtomic    Service = 5  // a client asks the silo to coordinate a transaction
+	ServiceRun       Service = 6  // the silo asks the client to run the function of that transaction
 	ServiceObservers Service = 7  // calls of the client's observers
-	ServiceLeaving   Service = 8  // the silo stops, and asks the client to finish what it has begun
-	ServicePast      Service = 12 // a client asks how far the cluster has come
+	ServiceLeaving   Service = 8  // the silo is shutting down, and asks the client to finish what it has begun
+	ServicePast      Service = 12 // a client asks for the cluster's current marks, which it presents in its next hello
 
-	ServiceSync        Service = 16 // held variables and hand-ins
+	ServiceSync        Service = 16 // held variables and pushes
 	ServiceViews       Service = 17 // requests to follow views
 	ServiceViewChanges Service = 18 // changes of followed views
-	ServiceTicket      Service = 19 // tickets that nodes show to their peers, and that they have ended
+	ServiceTicket      Service = 19 // tickets that nodes present to their peers, and notices that tickets were revoked
 	ServiceSignal      Service = 20 // offers and answers between peers
 	ServiceFriends     Service = 24 // grants, statements and signed changes, with silos and between devices
 )
@@ -33,5 +34,5 @@ const (
 	Changes
 	Bulk
 
-	classes = 4
+	numClasses = 4
 )

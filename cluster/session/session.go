@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// This file has a Session's state, and its life from New over Start to its end. The reader is in receive.go, and the writer
-// in send.go. When the session ends, each open request fails with an error that says whether it may have arrived. The
-// connection then stays open for up to goodbyeTime, so that the writer can tell the other side why.
+// This file contains a Session's state, and its lifecycle from New through Start to its end. The reader is in receive.go, and the
+// writer in send.go. When the session ends, each open request fails with an error that reports whether it may have arrived. The
+// connection then stays open for up to closeTimeout, so that the writer can tell the other side why.
 
 // Config holds the limits of one side of a session. The zero value works.
 type Config struct {
 	// MaxMessage bounds one incoming message, in bytes. A larger request or answer fails with wire.ErrTooLarge, and a
 	// larger notification ends the session. Default 16 MiB.
 	MaxMessage int
-	// MaxRequests bounds the incoming requests whose answers have not left yet. So does twice MaxMessage, for their
-	// bytes and those of their answers. One more fails with wire.ErrOverloaded. Default 1,024.
+	// MaxRequests limits the incoming requests whose answers have not been sent yet. Their bytes and those of their answers are
+	// limited to twice MaxMessage. A request beyond either limit fails with wire.ErrOverloaded. Default 1,024.
 	MaxRequests int
-	// Budget bounds the memory of this session together with that of others. Default: only the bounds above.
+	// Budget bounds the memory of this session together with that of other sessions. Default: only the bounds above.
 	Budget Budget
-	// Silence is the time within which a link that was cut without notice ends the session. Default 10 seconds.
+	// Silence is the time within which the session ends if its connection breaks without notice. Default 10 seconds.
 	Silence time.Duration
-	// Meter bounds what the other side takes of this one. Default: nothing does.
+	// Meter limits the resources that the other side uses on this side. Default: no limit.
 	Meter Meter
-	// Shown returns what the other side gets of a handler's error, which is encoded. Default: all.
+	// Shown filters a handler's encoded error, and returns the part that the other side may see. Default: the whole error.
 	Shown func(encoded []byte) []byte
-	// Panicked is told when a handler has panicked. Default: only the other side is told.
+	// Panicked is called when a handler has panicked. Default: only the other side is told.
 	Panicked func(service Service, value any, stack []byte)
 }
 
@@ -51,42 +51,42 @@ type Session struct {
 	conn   Conn
 	config Config
 
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	io     context.Context // of reads and writes; outlives ctx until the other side has been told
-	endIO  context.CancelFunc
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	ioCtx    context.Context // of reads and writes; outlives ctx until the other side has been told
+	cancelIO context.CancelFunc
 
 	sent, received atomic.Uint64
 	handling       atomic.Bool // the reader is busy with a frame, so silence is not the other side's fault
 
-	mu        sync.Mutex
-	welcomed  bool // by Admit
-	started   bool
-	ended     bool
-	handlers  map[Service]func(context.Context, []byte) ([]byte, error)
-	notified  map[Service]func([]byte) error
-	queues    [classes]queue
-	writing   bool     // the writer's goroutine runs
-	urgent    *message // a ping, a pong or the message that closes; goes before everything else
-	lastID    uint64
-	waiting   map[uint64]*request           // requests of this side
-	serving   map[uint64]context.CancelFunc // requests of the other side, until their answers have left
-	held      int                           // the bytes of the requests in serving, or of their answers
-	refusals  int                           // in the queues
-	answers   answerMemory
-	heartbeat heartbeat
+	mu             sync.Mutex
+	welcomed       bool // Admit was called
+	started        bool
+	ended          bool
+	handlers       map[Service]func(context.Context, []byte) ([]byte, error)
+	notifyHandlers map[Service]func([]byte) error
+	queues         [numClasses]queue
+	writing        bool     // the writer's goroutine runs
+	urgent         *message // a ping, a pong or the close message; sent before everything else
+	lastID         uint64
+	waiting        map[uint64]*request           // requests of this side
+	serving        map[uint64]context.CancelFunc // requests of the other side, until their answers are sent
+	servingBytes   int                           // the bytes of the requests in serving, or of their answers
+	refusals       int                           // how many refusals are in the queues
+	answers        answerMemory
+	heartbeat      heartbeat
 }
 
 // New returns a session over c, which it closes when it ends. Register the handlers, then call Start.
 func New(c Conn, config Config) *Session {
 	s := &Session{
 		conn: c, config: config.withDefaults(),
-		handlers: map[Service]func(context.Context, []byte) ([]byte, error){}, notified: map[Service]func([]byte) error{},
+		handlers: map[Service]func(context.Context, []byte) ([]byte, error){}, notifyHandlers: map[Service]func([]byte) error{},
 		waiting: map[uint64]*request{}, serving: map[uint64]context.CancelFunc{},
 	}
 
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.io, s.endIO = context.WithCancel(context.Background())
+	s.ioCtx, s.cancelIO = context.WithCancel(context.Background())
 	if config.Meter != nil {
 		s.conn = metered{c, s}
 	}
@@ -110,10 +110,10 @@ func (s *Session) Handle(service Service, h func(ctx context.Context, b []byte) 
 func (s *Session) HandleNotify(service Service, h func(b []byte) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.notified[service] = s.meterNotifications(service, h)
+	s.notifyHandlers[service] = s.meterNotifications(service, h)
 }
 
-// Admit welcomes the other side. That side is told why the session ends, also if it does so before Start.
+// Admit welcomes the other side. That side is told why the session ends, even if it ends before Start.
 func (s *Session) Admit(ctx context.Context, c Conn, w Welcome) error {
 	s.mu.Lock()
 	s.welcomed = true
@@ -134,7 +134,7 @@ func (s *Session) Start() {
 	s.started = true
 	s.wake()
 	if !s.ended {
-		s.heartbeat.timer = time.AfterFunc(s.config.Silence/beats, s.beat)
+		s.heartbeat.timer = time.AfterFunc(s.config.Silence/beatsPerSilence, s.beat)
 		go s.read()
 	}
 }
@@ -145,26 +145,26 @@ func (s *Session) Context() context.Context { return s.ctx }
 // Bytes returns how many bytes of frames the session has sent and received.
 func (s *Session) Bytes() (sent, received uint64) { return s.sent.Load(), s.received.Load() }
 
-// Close ends the session, and does not wait. What is still queued is dropped. The other side gets the text of why, or
-// the *Refused in it. A nil why means ErrClosed.
-func (s *Session) Close(why error) {
-	last := &message{head: head{kind: kindClose}}
-	if refused, ok := errors.AsType[*Refused](why); ok {
-		last.service, last.data = Service(refused.Reason), []byte(short(refused.Detail))
-	} else if why != nil {
-		last.data = []byte(short(why.Error()))
+// Close ends the session, and does not wait. Messages that are still queued are dropped. The other side gets the text of cause,
+// or the *Refused in it. A nil cause means ErrClosed.
+func (s *Session) Close(cause error) {
+	closeMsg := &message{header: header{kind: kindClose}}
+	if refused, ok := errors.AsType[*Refused](cause); ok {
+		closeMsg.service, closeMsg.data = Service(refused.Reason), []byte(truncateDetail(refused.Detail))
+	} else if cause != nil {
+		closeMsg.data = []byte(truncateDetail(cause.Error()))
 	} else {
-		why = ErrClosed
+		cause = ErrClosed
 	}
 
-	s.end(why, last)
+	s.end(cause, closeMsg)
 }
 
-// goodbyeTime is how long a side that ends a session tries to say why.
-const goodbyeTime = time.Second
+// closeTimeout is how long a side that ends a session tries to send the reason.
+const closeTimeout = time.Second
 
-// end ends the session, once. Last is what the other side is told; nil if the connection is of no use any more.
-func (s *Session) end(why error, last *message) {
+// end ends the session, once. closeMsg is sent to the other side, and is nil if the connection is no longer usable.
+func (s *Session) end(cause error, closeMsg *message) {
 	s.mu.Lock()
 	if s.ended {
 		s.mu.Unlock()
@@ -172,40 +172,40 @@ func (s *Session) end(why error, last *message) {
 	}
 
 	s.ended = true
-	s.cancel(why)
+	s.cancel(cause)
 
 	for _, r := range s.waiting {
 		// Only a request whose last chunk was taken can have run.
 		if r.message.done {
-			r.finish(nil, unanswered(why))
+			r.finish(nil, unansweredError(cause))
 		} else {
-			r.finish(nil, notSent(why))
+			r.finish(nil, notSentError(cause))
 		}
 	}
 
 	s.waiting = nil
-	s.queues = [classes]queue{}
-	s.urgent = last
-	s.answersLeft(s.answers.unsent)
-	s.refusalsLeft(s.refusals)
+	s.queues = [numClasses]queue{}
+	s.urgent = closeMsg
+	s.releaseAnswers(s.answers.unsent)
+	s.releaseRefusals(s.refusals)
 
 	if s.started {
 		s.heartbeat.timer.Stop()
 	}
 
-	saysGoodbye := (s.started || s.welcomed) && last != nil
-	if saysGoodbye {
-		s.heartbeat.timer = time.AfterFunc(goodbyeTime, s.hangUp)
+	sendsClose := (s.started || s.welcomed) && closeMsg != nil
+	if sendsClose {
+		s.heartbeat.timer = time.AfterFunc(closeTimeout, s.closeConn)
 		s.wake()
 	}
 	s.mu.Unlock()
 
-	if !saysGoodbye {
-		s.hangUp()
+	if !sendsClose {
+		s.closeConn()
 	}
 }
 
-func (s *Session) hangUp() {
-	s.endIO()
+func (s *Session) closeConn() {
+	s.cancelIO()
 	_ = s.conn.Close() // The session has its cause already.
 }

@@ -55,11 +55,11 @@ func TestRequestsOfAllSizesBothWays(t *testing.T) {
 		start(a, b)
 
 		var all sync.WaitGroup
-		for i, size := range []int{0, 1, MaxFrame - maxHead, MaxFrame, MaxFrame + 1, 5 * MaxFrame, 1 << 20, 3} {
+		for i, size := range []int{0, 1, MaxFrame - maxHeader, MaxFrame, MaxFrame + 1, 5 * MaxFrame, 1 << 20, 3} {
 			for _, from := range []*Session{a, b} {
 				all.Go(func() {
 					sent := bytes.Repeat([]byte{byte(i), 7, 9}, size)[:size]
-					got, err := from.Request(t.Context(), service, Class(i%classes), sent)
+					got, err := from.Request(t.Context(), service, Class(i%numClasses), sent)
 					if err != nil || !bytes.Equal(sent, got) {
 						t.Errorf("%d bytes came back as %d: %v", size, len(got), err)
 					}
@@ -72,7 +72,7 @@ func TestRequestsOfAllSizesBothWays(t *testing.T) {
 		sent, _ := a.Bytes()
 		_, received := b.Bytes()
 		require.Equal(t, sent, received)
-		require.Zero(t, a.held+b.held+len(a.serving)+len(a.waiting), "something is kept of finished requests")
+		require.Zero(t, a.servingBytes+b.servingBytes+len(a.serving)+len(a.waiting), "something is kept of finished requests")
 	})
 }
 
@@ -260,7 +260,7 @@ func TestSilentCutEndsTheSession(t *testing.T) {
 
 		// The second has the timers of a hidden tab.
 		a := New(deaf{x, &cut}, Config{})
-		b := New(deaf{y, &cut}, Config{Silence: beats * time.Minute})
+		b := New(deaf{y, &cut}, Config{Silence: beatsPerSilence * time.Minute})
 		start(a, b)
 		pass(time.Hour)
 		require.NoError(t, a.Context().Err())
@@ -294,7 +294,7 @@ func TestSideThatReadsNothingLosesItsSession(t *testing.T) {
 				begun := time.Now()
 
 				for id := uint64(1); b.Context().Err() == nil && id < 2*maxRefusals; id++ {
-					_ = a.conn.Write(t.Context(), appendChunk(nil, head{kind: kindRequest, id: id}, nil))
+					_ = a.conn.Write(t.Context(), appendChunk(nil, header{kind: kindRequest, id: id}, nil))
 					if !flood {
 						pass(time.Second)
 					} else if id < 100 {
@@ -310,14 +310,14 @@ func TestSideThatReadsNothingLosesItsSession(t *testing.T) {
 }
 
 func TestMalformedFramesEndTheSession(t *testing.T) {
-	request := appendChunk(nil, head{kind: kindRequest, service: service, id: 1}, nil)
-	open := appendChunk(nil, head{kind: kindNotify, size: 2}, []byte{1})
+	request := appendChunk(nil, header{kind: kindRequest, service: service, id: 1}, nil)
+	open := appendChunk(nil, header{kind: kindNotify, size: 2}, []byte{1})
 	for name, frame := range map[string][]byte{
-		"unknown kind":     {byte(kinds) << 2, 0, 0, 0, 0, 0},
+		"unknown kind":     {byte(numKinds) << 2, 0, 0, 0, 0, 0},
 		"cut off":          open[:len(open)-1],
-		"more of nothing":  appendChunk(nil, head{}, []byte{1}),
+		"more of nothing":  appendChunk(nil, header{}, []byte{1}),
 		"two open at once": bytes.Repeat(open, 2),
-		"too long":         appendChunk(nil, head{kind: kindNotify, size: 1}, []byte{1, 2}),
+		"too long":         appendChunk(nil, header{kind: kindNotify, size: 1}, []byte{1, 2}),
 		"one id twice":     bytes.Repeat(request, 2),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -363,14 +363,15 @@ func TestGreeting(t *testing.T) {
 }
 
 func FuzzFrames(f *testing.F) {
-	f.Add(appendChunk(nil, head{kind: kindRequest, class: Calls, id: 1, timeout: 5, size: 3}, []byte{1}), appendChunk(nil, head{class: Calls}, []byte{2, 3}))
-	f.Add(appendChunk(nil, head{kind: kindNotify, size: 1 << 60}, []byte{1}), appendChunk(nil, head{kind: kindClose}, []byte("bye")))
+	f.Add(appendChunk(nil, header{kind: kindRequest, class: Calls, id: 1, timeout: 5, size: 3}, []byte{1}),
+		appendChunk(nil, header{class: Calls}, []byte{2, 3}))
+	f.Add(appendChunk(nil, header{kind: kindNotify, size: 1 << 60}, []byte{1}), appendChunk(nil, header{kind: kindClose}, []byte("bye")))
 	f.Add(greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t"}}.encode(), []byte{})
 
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		_, _ = decodeGreeting(first)
 		a := assembler{limit: 64}
-		deliver := func(h head, data []byte) error {
+		deliver := func(h header, data []byte) error {
 			if h.kind < kindCancel && (h.size <= a.limit) != (uint64(len(data)) == h.size) {
 				t.Fatalf("%+v came with %d bytes", h, len(data))
 			}
@@ -378,7 +379,7 @@ func FuzzFrames(f *testing.F) {
 		}
 
 		for _, frame := range [][]byte{first, second} {
-			if err := a.take(frame, deliver); err != nil {
+			if err := a.readFrame(frame, deliver); err != nil {
 				require.ErrorIs(t, err, ErrProtocol)
 				return
 			}
@@ -394,18 +395,18 @@ func FuzzMemoryOfFrames(f *testing.F) {
 	frames := func(b []byte) {
 		a := assembler{limit: 1 << 20}
 		for frame := range slices.Chunk(b, MaxFrame) {
-			if a.take(frame, func(head, []byte) error { return nil }) != nil {
+			if a.readFrame(frame, func(header, []byte) error { return nil }) != nil {
 				return
 			}
 		}
 	}
 
-	long := appendChunk(nil, head{kind: kindRequest, size: 1 << 20}, []byte{1, 2})
-	long = append(long, bytes.Repeat(appendChunk(nil, head{}, []byte{1, 2}), 4000)...)
+	long := appendChunk(nil, header{kind: kindRequest, size: 1 << 20}, []byte{1, 2})
+	long = append(long, bytes.Repeat(appendChunk(nil, header{}, []byte{1, 2}), 4000)...)
 	decodetest.Fuzz(f, []decodetest.Decoder{
 		{Name: "frames", Decode: frames, Seeds: [][]byte{
-			appendChunk(nil, head{kind: kindNotify, size: 1 << 20}, []byte{1}), long,
-			bytes.Repeat(appendChunk(nil, head{kind: kindNotify, size: 2}, []byte{1, 2}), 10_000),
+			appendChunk(nil, header{kind: kindNotify, size: 1 << 20}, []byte{1}), long,
+			bytes.Repeat(appendChunk(nil, header{kind: kindNotify, size: 2}, []byte{1, 2}), 10_000),
 		}},
 		{Name: "a greeting", Decode: func(b []byte) { _, _ = decodeGreeting(append([]byte(magic), b...)) }, Seeds: [][]byte{
 			greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t", Seen: "s"}}.encode()[len(magic):],

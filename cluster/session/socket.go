@@ -29,29 +29,29 @@ func DialWith(client *http.Client) DialFunc {
 	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 	return func(ctx context.Context, url string) (Conn, error) {
-		c, answer, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: &direct})
+		c, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: &direct})
 		switch {
 		case err == nil:
 			return newSocket(c), nil
-		case answer == nil || answer.StatusCode == http.StatusSwitchingProtocols:
+		case resp == nil || resp.StatusCode == http.StatusSwitchingProtocols:
 			return nil, err
-		case answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden:
-			return nil, &Refused{Denied, "the server answers " + answer.Status}
-		case answer.StatusCode == http.StatusUpgradeRequired:
-			return nil, fmt.Errorf("the server answers %s. A proxy on the way must use HTTP/1.1, and pass on the headers Upgrade and Connection", answer.Status)
-		case answer.StatusCode == http.StatusInternalServerError:
-			return nil, fmt.Errorf("the server answers %s. Its middleware must let Silo.Edges take over the connection (http.Hijacker)", answer.Status)
+		case resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden:
+			return nil, &Refused{Denied, "the server answers " + resp.Status}
+		case resp.StatusCode == http.StatusUpgradeRequired:
+			return nil, fmt.Errorf("the server answers %s. A proxy on the way must use HTTP/1.1, and pass on the headers Upgrade and Connection", resp.Status)
+		case resp.StatusCode == http.StatusInternalServerError:
+			return nil, fmt.Errorf("the server answers %s. Its middleware must let Silo.Edges take over the connection (http.Hijacker)", resp.Status)
 		}
 
-		return nil, fmt.Errorf("the server answers %s. Check that the URL is that of Silo.Edges", answer.Status)
+		return nil, fmt.Errorf("the server answers %s. Check that the URL is that of Silo.Edges", resp.Status)
 	}
 }
 
 // Accept turns an HTTP request into a connection. After an error it has answered the request. The HTTP handler may
 // return while the connection is in use.
 //
-// Accept takes requests from any origin, so that [Refuse] can tell a browser why. The caller must check the Origin
-// header before it believes a cookie or a certificate.
+// Accept accepts requests from any origin, so that [Refuse] can tell a browser why. The caller must check the Origin header
+// before it trusts a cookie or a certificate.
 func Accept(w http.ResponseWriter, r *http.Request) (Conn, error) {
 	c, err := Upgrade(w, r)
 	if err != nil {
@@ -65,8 +65,8 @@ func Upgrade(w http.ResponseWriter, r *http.Request) (*websocket.Conn, error) {
 	return websocket.Accept(upgrade{w}, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 }
 
-// upgrade writes the answer 101 to the hijacked connection itself. Routers and their middleware hold a status back until
-// there is a body, or refuse to hand the connection over after one.
+// upgrade writes the 101 response to the hijacked connection itself. Routers and their middleware hold a status back until there
+// is a body, or refuse to hand the connection over after one.
 type upgrade struct{ http.ResponseWriter }
 
 func (u upgrade) WriteHeader(status int) {
@@ -75,22 +75,22 @@ func (u upgrade) WriteHeader(status int) {
 	}
 }
 
-// Hijack gives the connection small buffers. Those of the HTTP server take 8 KiB, and keep all that it knows of the
+// Hijack gives the connection small buffers. Those of the HTTP server take 8 KiB, and keep all the server's state for the
 // connection in memory.
 func (u upgrade) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, buffers, err := http.NewResponseController(u.ResponseWriter).Hijack()
 	if err != nil {
-		clear(u.Header()) // the answer is an error
+		clear(u.Header()) // the response will be an error
 		return nil, nil, err
 	}
 
-	var answer bytes.Buffer
-	answer.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
-	_ = u.Header().Write(&answer) // a buffer takes all
-	answer.WriteString("\r\n")
+	var resp bytes.Buffer
+	resp.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
+	_ = u.Header().Write(&resp) // writing to a buffer cannot fail
+	resp.WriteString("\r\n")
 
 	// If this fails, so does the first read. No other answer can be given now.
-	_, _ = c.Write(answer.Bytes())
+	_, _ = c.Write(resp.Bytes())
 	if buffers.Reader.Buffered() == 0 {
 		buffers = bufio.NewReadWriter(bufio.NewReaderSize(c, 512), bufio.NewWriterSize(c, 1024))
 	}
@@ -105,8 +105,8 @@ func newSocket(c *websocket.Conn) socket {
 	return socket{c}
 }
 
-// arriving has the buffers into which frames are read. A socket has one only while a frame arrives.
-var arriving = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+// readBuffers pools the buffers into which frames are read. A socket has one only while a frame arrives.
+var readBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 func (s socket) Read(ctx context.Context) ([]byte, error) {
 	_, r, err := s.c.Reader(ctx)
@@ -114,11 +114,11 @@ func (s socket) Read(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 
-	buffer := arriving.Get().(*bytes.Buffer)
-	defer arriving.Put(buffer)
+	buffer := readBuffers.Get().(*bytes.Buffer)
+	defer readBuffers.Put(buffer)
 
 	buffer.Reset()
-	if _, err := buffer.ReadFrom(r); err != nil { // also beyond MaxFrame
+	if _, err := buffer.ReadFrom(r); err != nil { // also fails for a frame beyond MaxFrame
 		return nil, err
 	}
 

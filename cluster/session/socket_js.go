@@ -12,12 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// In a browser, a Conn is the page's own WebSocket. Its callbacks must not wait, so receive only queues each frame for Read.
+// In a browser, a Conn is the page's own WebSocket. Its callbacks must not block, so receive only queues each frame for Read.
 
 const (
 	// maxBuffered is how much the browser may hold unsent before Write waits. Urgent messages cannot overtake that.
 	maxBuffered = 128 << 10
-	// maxUnread bounds what has arrived and was not read. A browser cannot tell the other side to wait.
+	// maxUnread bounds the bytes that have arrived and were not read. A browser cannot tell the other side to wait.
 	maxUnread = 64 << 20
 )
 
@@ -55,7 +55,7 @@ func Dial(ctx context.Context, url string) (_ Conn, err error) {
 type socket struct {
 	ws       js.Value
 	releases []func()
-	arrived  chan struct{} // one: that there is something is enough
+	arrived  chan struct{} // capacity one, because a single signal is enough
 	closed   chan struct{}
 	why      error // set before closed is closed
 	once     sync.Once
@@ -135,10 +135,10 @@ func (s *socket) next() (frame []byte, ok bool) {
 }
 
 func (s *socket) Write(ctx context.Context, frame []byte) error {
-	// No event says that the buffer has drained.
-	for pause := time.Millisecond; s.ws.Get("bufferedAmount").Int() > maxBuffered; pause = backoff.Next(pause, 50*time.Millisecond) {
+	// No event reports that the buffer has drained.
+	for delay := time.Millisecond; s.ws.Get("bufferedAmount").Int() > maxBuffered; delay = backoff.Next(delay, 50*time.Millisecond) {
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-s.closed:
 			return s.why
 		case <-ctx.Done():

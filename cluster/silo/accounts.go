@@ -13,19 +13,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Accounts says what grains.DeleteAccount erases. Give all silos the same.
+// Accounts configures what grains.DeleteAccount erases. It must be the same on all silos.
 type Accounts struct {
 	// Kinds names families of variables and kinds of grains whose key is the principal, such as "names" and "shop.Profile", and
-	// stores of files, such as "photos". Files are found by their owner. The login of package login is always erased.
+	// file stores, such as "photos". Files are found by their owner. The login of package login is always erased.
 	//
-	// The list of the running build counts, also for accounts that were deleted earlier and still wait.
+	// The list in the running build applies, even to accounts that were deleted earlier and are still waiting to be erased.
 	Kinds []string
-	// Every is the least time between two batches of erasures. Each batch has all silos rewrite files, and drops everybody's
-	// stored transaction replies. Default: an hour.
+	// Every is the minimum time between two batches of erasures. Each batch makes all silos rewrite files, and drops the stored
+	// transaction replies of all principals. Default: an hour.
 	Every time.Duration
 }
 
-// plan checks the settings against the kinds of a silo.
+// plan validates the settings against the kinds of a silo, and returns the resulting deletion plan.
 func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 	switch {
 	case a.Every < 0:
@@ -45,7 +45,7 @@ func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 		}
 
 		switch {
-		case isKeyedByText(k): // A store may have the same name.
+		case hasStringKey(k): // A file store may have the same name.
 			p.Keyed = append(p.Keyed, name)
 		case !isStore && !isHosted:
 			return p, &ConfigError{
@@ -66,7 +66,7 @@ func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 	return deletions.Plan{Keyed: slices.Compact(p.Keyed), Stores: slices.Compact(p.Stores), Every: cmp.Or(a.Every, time.Hour)}, nil
 }
 
-func isKeyedByText(k wire.Kind) bool {
+func hasStringKey(k wire.Kind) bool {
 	schema, _ := k.Schema()
 	return schema != nil && k.Files() == nil && schema.Key == "string" && (schema.Is == wire.IsGrain || schema.Is == wire.IsVariable)
 }

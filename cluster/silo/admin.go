@@ -7,32 +7,34 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 )
 
-// ErrLeft is what [Silo.Failed] yields when an administrator has drained the silo (siloctl drain): it has given everything
-// to the others, and holds nothing any more. Stop it then. [Run] returns nil, or [ErrNotHandedOver] if that has failed.
+// ErrLeft is the error that [Silo.Failed] yields when an administrator has drained the silo (siloctl drain). The silo has handed
+// everything over to the other silos and no longer holds anything, so stop it. [Run] returns nil, or [ErrNotHandedOver] if the
+// handover has failed.
 var ErrLeft = errors.New("the silo has left its cluster, because an administrator has drained it")
 
-// requestDrain has the goroutine of supervise call drain. It carries out siloctl drain, and may be called repeatedly.
-func (s *server) requestDrain() { s.once.Do(func() { close(s.drainRequested) }) }
+// requestDrain makes the goroutine of supervise call drain. It implements siloctl drain, and may be called repeatedly.
+func (s *server) requestDrain() { s.drainOnce.Do(func() { close(s.drainRequested) }) }
 
-// errStopTakesOver is the cause with which Stop ends the context of a drain. Stop then continues the work with its own deadline.
+// errStopTakesOver is the cause with which Stop cancels the context of a drain. Stop then continues the work with its own
+// deadline.
 var errStopTakesOver = errors.New("the silo is being stopped")
 
-// drain gives all that the silo holds to the others, and then yields ErrLeft on Silo.Failed. Stop ends it early.
+// drain hands everything that the silo holds over to the other silos, and then sends ErrLeft on Silo.Failed. Stop interrupts it.
 func (s *server) drain() {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	defer context.AfterFunc(s.life, func() { cancel(errStopTakesOver) })()
 
 	r := s.run
-	// First go the variables that are stored here, but that this build does not declare.
+	// First hand over the variables that are stored here, but that this build does not declare.
 	r.disks.Try(func() { r.offers.OfferUntilDone(s.life) })
 	_ = r.leave(ctx) // Stop makes another attempt, and returns its error
-	r.disks.Try(func() { r.loseVote(s.life) })
+	r.disks.Try(func() { r.awaitVoteRemoval(s.life) })
 	if s.life.Err() != nil || r.disks.Stall() != nil {
 		return
 	}
 	s.log.Info("the silo has left its cluster")
-	s.lifeStatus.ended(ErrLeft)
+	s.lifeStatus.recordEnd(ErrLeft)
 	select {
 	case s.failure <- ErrLeft:
 	default: // the silo has failed already

@@ -8,21 +8,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 )
 
-// APIConfig says what the handler of [Silo.API] serves, and to whom. Only Serve is required.
+// APIConfig configures what the handler of [Silo.API] serves, and to whom. Only Serve is required.
 //
-//	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy"), stores of files ("photos") or methods ("shop.User.Purchase"); * is any text
+//	Serve           []string      // kinds ("shop.User", "favorites", "saga:buy"), file stores ("photos")
+//	                              // or methods ("shop.User.Purchase"); * matches any text
 //	Origins         []string      // other origins whose pages may call, with the user's cookies: "https://*.shop.example"
-//	Query           []string      // query parameters that who or your middleware reads; other unknown ones are refused
-//	Prefix          string        // is put before each principal ("user:"). Give EdgeConfig the same, as for the next two
+//	Query           []string      // query parameters that the function who or your middleware reads; other unknown ones are refused
+//	Prefix          string        // prepended to each principal ("user:"). Use the same in EdgeConfig, as for the next two fields
 //	RefuseAnonymous bool          // refuses the empty principal
 //	Reserved        []string      // principals that no caller may have
 //	Every           time.Duration // how often the login of a socket or an event stream is checked again. Default 5 minutes
-//	MaxSockets      int           // bounds the WebSockets. Default 10,000
-//	MaxBody         int           // bounds the JSON of a request, in bytes. Default: Config.MaxMessage
-//	Timeout         time.Duration // bounds a call. Default 30 seconds
-//	KeepKeys        time.Duration // how long an Idempotency-Key counts; all silos keep the answers in memory. Default 24 hours
-//	AddressTime     time.Duration // how long the signed address of a file lasts. Default 10 minutes
-//	Public          []string      // stores of files that callers without a login may read, if rules allow the empty principal
+//	MaxSockets      int           // limits the number of WebSockets. Default 10,000
+//	MaxBody         int           // limits the JSON of a request, in bytes. Default: Config.MaxMessage
+//	Timeout         time.Duration // limits the duration of a call. Default 30 seconds
+//	KeepKeys        time.Duration // how long an Idempotency-Key is valid; all silos keep the answers in memory. Default 24 hours
+//	AddressTime     time.Duration // how long the signed URL of a file is valid. Default 10 minutes
+//	Public          []string      // file stores that callers without a login may read, if rules allow the empty principal
 type APIConfig = api.Config
 
 // API returns a handler that serves grains, variables, views, sagas and streams as JSON: by plain requests, by server-sent
@@ -30,7 +31,7 @@ type APIConfig = api.Config
 //
 //	mux.Handle("/api/", http.StripPrefix("/api", s.API(who, silo.APIConfig{Serve: []string{"shop.User", "favorites"}})))
 //
-// Who returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks, quotas,
+// The function who returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks, quotas,
 // [Silo.Revoke] and [Silo.Recheck] treat the caller as a session.
 //
 // A silo may reject a request with an idempotency key before it looks up the key, because of a quota, a shutdown or overload.
@@ -43,7 +44,7 @@ type APIConfig = api.Config
 // no run starts. An Authorize hook is asked about Wait only after the run has started, so the caller can get status 403 while
 // the run continues. Once the run has started, an error has the fate "run" or "unknown", never "not-run".
 //
-// If an argument is wrong, the handler answers every request with status 500. The log and siloctl status say why.
+// If an argument is invalid, the handler answers every request with status 500. The log and siloctl status say why.
 //
 // Event streams and sockets end when the silo stops. Shutdown of the HTTP server ends event streams too.
 func (s *Silo) API(who func(*http.Request) (principal string, err error), config APIConfig) http.Handler {
@@ -53,12 +54,12 @@ func (s *Silo) API(who func(*http.Request) (principal string, err error), config
 	_, inDirectory := srv.config.Files.(*files.Directory)
 
 	return api.New(who, config, api.Silo{
-		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.door,
+		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.entryPoint,
 		Region: srv.regionForAPI(), Secrets: srv.secretsForAPI, FilesOnDisk: inDirectory || srv.config.Files == nil, Activity: srv.activity,
 	})
 }
 
-// secretsForAPI returns what the present incarnation signs the addresses of files with, or nil while the silo does not serve.
+// secretsForAPI returns the secrets with which the current incarnation signs file URLs, or nil while the silo is not serving.
 func (s *server) secretsForAPI() api.Secrets {
 	if r := s.serving.Load(); r != nil {
 		return edges.Addresses{Edges: r.edges}

@@ -57,8 +57,8 @@ func stopBacked(t *testing.T, silos []*silo.Silo) {
 	stops.Wait()
 }
 
-// A backup that is taken of three silos while people pay is founded anew as another cluster. In it all coins are there,
-// and what blocks did to variables agrees with what they did to purses; and it goes on from there.
+// A backup that is taken of three silos during payments is restored as a new cluster. The new cluster has all coins, the changes
+// that transactions made to variables agree with their changes to purses, and it continues to work.
 func TestABackupUnderLoadIsRestored(t *testing.T) {
 	t.Parallel()
 
@@ -140,8 +140,9 @@ func TestABackupUnderLoadIsRestored(t *testing.T) {
 	require.NoError(t, theatre.Audit(ctx, restored[2]))
 }
 
-// The silos of a cluster have come and gone, so that its views have great numbers, also after the backup. The cluster that is
-// founded from it loads and saves what grains save, in the ledger and in a store that has outlived the backup.
+// Silos have joined and left a cluster, before and after the backup, so that its views have high numbers. The cluster that is
+// bootstrapped from the backup loads and saves the states of grains, both in the ledger and in a store that has outlived the
+// backup.
 func TestSavedStateIsRestored(t *testing.T) {
 	t.Parallel()
 	for name, states := range map[string]state.Provider{"in the ledger": nil, "elsewhere": new(state.Memory)} {
@@ -229,7 +230,7 @@ func TestABackupIsRestoredWholeOrNotAtAll(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, flipped, 0o600))
 
 		_, err = cluster.RestoreBackup(dir, filepath.Join(root, "damaged"))
-		require.ErrorContains(t, err, "is no whole backup: "+name)
+		require.ErrorContains(t, err, "is not a complete backup: "+name)
 		require.NoError(t, os.WriteFile(path, whole, 0o600))
 	}
 

@@ -9,26 +9,28 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// WithClaims makes the function who of [Silo.Edges] and [Silo.API] from one that also returns claims. Rules, hooks and grains see
-// those. Return only what you have verified. For OpenID Connect, use package cluster/login instead.
+// WithClaims adapts a function that also returns claims to the parameter who of [Silo.Edges] and [Silo.API]. Rules, hooks and
+// grains see the claims. Return only claims that you have verified. For OpenID Connect, use package cluster/login instead.
 //
-// Your own function may call the result, with the request that it was given. The claims count if it returns the same principal.
+// Your own function may call the returned function, with the request that it was given. The claims apply if your function returns
+// the same principal.
 //
-// If the periodic check of a session finds other claims, the session gets them. One that has lost a role ends, and its client
-// connects again. Silos do not store these claims, so a change that a friend hands in waits for its author. A silo knows that
-// only after the first such login since it started. So with Config.Friends, give claims to all logins, if only empty ones.
+// If the periodic check of a session finds different claims, the session gets the new claims. A session that has lost a role
+// ends, and its client reconnects. Silos do not store these claims, so a change that a friend pushes waits for its author. A silo
+// knows that logins have such claims only after the first such login since it started. So with Config.Friends, give claims to all
+// logins, even if the claims are empty.
 func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err error)) func(*http.Request) (principal string, err error) {
 	if who == nil {
-		return nil // which the handlers report
+		return nil // the handlers report the missing function
 	}
 
 	return func(r *http.Request) (string, error) {
-		principal, given, err := who(r)
+		principal, rawClaims, err := who(r)
 		if err != nil {
 			return "", err
 		}
 
-		claims, err := logins.Checked(given)
+		claims, err := logins.Checked(rawClaims)
 		if err != nil {
 			return "", err
 		}
@@ -38,7 +40,8 @@ func WithClaims(who func(*http.Request) (principal string, c grains.Claims, err 
 	}
 }
 
-// EdgePipeWith is [Silo.EdgePipe] with the arguments of [Silo.Edges]. Who gets a request that has only the client's token.
+// EdgePipeWith is [Silo.EdgePipe] with the arguments of [Silo.Edges]. The function who gets a request that has only the client's
+// token.
 func (s *Silo) EdgePipeWith(who func(*http.Request) (principal string, err error), options ...EdgeConfig) session.Conn {
 	srv := serverOf(s)
 	return gateway.NewHandler(who, srv.edgeHost, srv.log, options...).Pipe()

@@ -18,13 +18,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 )
 
-// This file has the Disk for tests, and the first two checks of a start on the data directory: reachDisk and checkWhole.
+// This file has the Disk for tests, and the first two checks of the data directory at startup: probeDisk and
+// checkDataDirComplete.
 
-// Disk is a disk in memory whose power can be cut. Silos of one process that share a Disk, each with a DataDir of its
-// own, lose power at the same moment. For tests.
+// Disk is an in-memory disk whose power can be cut. Silos of one process that share a Disk, each with a DataDir of its own, lose
+// power at the same moment. For tests.
 type Disk struct {
-	files  disk.FS        // a *disk.Memory. That type leads to generic code: see serverOf
-	stalls *disk.Stalling // on files
+	files  disk.FS        // a *disk.Memory. Naming that type would pull in generic code: see serverOf
+	stalls *disk.Stalling // wraps files
 }
 
 // NewDisk returns an empty disk.
@@ -35,7 +36,7 @@ func NewDisk() *Disk { return diskOf(disk.NewMemory()) }
 func diskOf(files *disk.Memory) *Disk { return &Disk{files, disk.NewStalling(files)} }
 
 // Stall makes operations on a file, or below a directory, wait until resume is called. It requires real time: under
-// testing/synctest the clock stands still while anybody waits for a lock.
+// testing/synctest the clock stands still while any goroutine waits for a lock.
 func (d *Disk) Stall(path string, ops disk.Ops) (resume func()) { return d.stalls.Stall(path, ops) }
 
 // Intercept sets a function that is called before each operation, and may delay it or make it fail: see
@@ -43,7 +44,7 @@ func (d *Disk) Stall(path string, ops disk.Ops) (resume func()) { return d.stall
 // The disk that CutPower returns has no such function.
 func (d *Disk) Intercept(f func(op disk.Ops, path string) error) { d.stalls.Intercept(f) }
 
-// Syncs is how often the silos have synced a file or a directory of the disk.
+// Syncs returns how many times the silos have synced a file or a directory of the disk.
 func (d *Disk) Syncs() int { return d.stalls.Synced() }
 
 // CutPower cuts the power of all silos that use the disk: from then on they cannot store anything, and acknowledge
@@ -54,10 +55,10 @@ func (d *Disk) CutPower(unsynced int, seed uint64) *Disk {
 	return diskOf(d.files.(*disk.Memory).Cut(unsynced, seed))
 }
 
-// Damage flips one bit in a file below dir, both chosen by the seed, and says which.
+// Damage flips one bit in a file below dir, both chosen by the seed, and returns a description of the changed byte.
 func (d *Disk) Damage(dir string, seed uint64) (string, error) {
 	var files []string
-	if err := d.below(dir, &files); err != nil || len(files) == 0 {
+	if err := d.collectFiles(dir, &files); err != nil || len(files) == 0 {
 		return "", err
 	}
 
@@ -68,23 +69,23 @@ func (d *Disk) Damage(dir string, seed uint64) (string, error) {
 		return file, err
 	}
 
-	at := rng.IntN(len(data))
-	data[at] ^= 1 << rng.IntN(8)
-	return fmt.Sprintf("byte %d of %d of %s", at, len(data), file), disk.Replace(d.files, file, data)
+	offset := rng.IntN(len(data))
+	data[offset] ^= 1 << rng.IntN(8)
+	return fmt.Sprintf("byte %d of %d of %s", offset, len(data), file), disk.Replace(d.files, file, data)
 }
 
-// Search returns the files below dir that contain a text, to test an erasure. It may fail while a silo removes files.
-// Some files are compressed, which only random text survives unchanged.
+// Search returns the files below dir that contain a text, to test an erasure. It may fail while a silo removes files. Some files
+// are compressed, and only random text survives compression unchanged.
 func (d *Disk) Search(dir, text string) (found []string, _ error) {
 	var files []string
-	if err := d.below(dir, &files); err != nil {
+	if err := d.collectFiles(dir, &files); err != nil {
 		return nil, err
 	}
 
-	sought := []byte(text)
-	buffer := make([]byte, len(sought)+searchChunk)
+	needle := []byte(text)
+	buffer := make([]byte, len(needle)+searchChunk)
 	for _, file := range files {
-		contains, err := d.contains(file, sought, buffer)
+		contains, err := d.contains(file, needle, buffer)
 		if err != nil {
 			return nil, err
 		}
@@ -100,7 +101,7 @@ func (d *Disk) Search(dir, text string) (found []string, _ error) {
 // searchChunk is how many bytes Search reads at once.
 const searchChunk = 32 << 10
 
-// contains reads a file through a buffer that is longer than the text.
+// contains reports whether a file contains text. It reads the file through buffer, which must be longer than text.
 func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
 	f, err := d.files.Open(file)
 	if err != nil {
@@ -108,7 +109,7 @@ func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
 	}
 	defer func() { _ = f.Close() }()
 
-	kept := 0 // the end of the previous chunk, in which the text may begin
+	kept := 0 // the number of bytes kept from the end of the previous chunk, in which the text may begin
 	for {
 		n, err := f.Read(buffer[kept:])
 		chunk := buffer[:kept+n]
@@ -126,8 +127,8 @@ func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
 	}
 }
 
-// below adds the files of a directory that are not empty, in order.
-func (d *Disk) below(dir string, files *[]string) error {
+// collectFiles appends the paths of the non-empty files below dir to files, in sorted order.
+func (d *Disk) collectFiles(dir string, files *[]string) error {
 	names, err := d.files.List(dir)
 	slices.Sort(names)
 
@@ -138,7 +139,7 @@ func (d *Disk) below(dir string, files *[]string) error {
 		case err != nil:
 			return err
 		case info.IsDir():
-			if err := d.below(path, files); err != nil {
+			if err := d.collectFiles(path, files); err != nil {
 				return err
 			}
 		case info.Size() > 0:
@@ -149,11 +150,11 @@ func (d *Disk) below(dir string, files *[]string) error {
 	return err
 }
 
-// on is the file system that DataDir is on.
-func (c Config) on() disk.FS {
+// fileSystem returns the file system that DataDir is on.
+func (c Config) fileSystem() disk.FS {
 	switch {
-	case c.watched != nil:
-		return c.watched
+	case c.watchedDisk != nil:
+		return c.watchedDisk
 	case c.Disk != nil:
 		return c.Disk.stalls
 	}
@@ -161,24 +162,25 @@ func (c Config) on() disk.FS {
 	return disk.OS
 }
 
-// reachDisk makes the first operation on the DataDir, through the watched file system. So a disk that has stalled before the
-// start is noticed too.
-func (s *run) reachDisk(context.Context) error {
+// probeDisk performs the first operation on the DataDir, through the watched file system. This detects a disk that had already
+// stalled before the silo started.
+func (s *run) probeDisk(context.Context) error {
 	if s.config.DataDir != "" {
-		_, _ = s.config.on().List(s.config.DataDir) // any answer will do
+		_, _ = s.config.fileSystem().List(s.config.DataDir) // the result does not matter
 	}
 	return nil
 }
 
-// checkWhole refuses a DataDir that has lost the whole directory of its variables or its ledger, which would begin anew and
-// empty. Those databases notice single missing files themselves. It also refuses a new DataDir with an incomplete backup.
-func (s *run) checkWhole(store *consensus.Store) error {
+// checkDataDirComplete refuses a DataDir that has lost the whole directory of its variables or its ledger, because that database
+// would start from scratch, empty. Those databases detect single missing files themselves. It also refuses a new DataDir with an
+// incomplete backup.
+func (s *run) checkDataDirComplete(store *consensus.Store) error {
 	c := s.config
 
 	// The store has begun once its membership log has held an entry. Before that, no directory can have been lost.
 	if !store.Begun() {
 		pending := backup.Pending(c.DataDir)
-		names, err := c.on().List(pending)
+		names, err := c.fileSystem().List(pending)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return consensus.DiskError(c.DataDir, err)
 		}
@@ -189,8 +191,8 @@ func (s *run) checkWhole(store *consensus.Store) error {
 		return nil
 	}
 
-	for _, name := range []string{"variables", ledgers.LedgerPart} { // every release makes them before the membership log
-		names, err := c.on().List(s.config.dataDir().Below(name))
+	for _, name := range []string{"variables", ledgers.LedgerPart} { // every release creates these directories before the membership log
+		names, err := c.fileSystem().List(s.config.dataDir().Below(name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return consensus.DiskError(c.DataDir, err)
 		}
@@ -202,12 +204,12 @@ func (s *run) checkWhole(store *consensus.Store) error {
 	return nil
 }
 
-// files is the file system that the variables are on.
-func (s *run) files() disk.FS {
+// variablesFS returns the file system that the variables are stored on.
+func (s *run) variablesFS() disk.FS {
 	if s.config.DataDir == "" {
 		return s.config.Memory.files
 	}
-	return s.config.on()
+	return s.config.fileSystem()
 }
 
-func (c Config) dataDir() disks.Dir { return disks.Dir{Path: c.DataDir, FS: c.on()} }
+func (c Config) dataDir() disks.Dir { return disks.Dir{Path: c.DataDir, FS: c.fileSystem()} }

@@ -21,7 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	grainstate "github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/local"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
@@ -131,7 +131,7 @@ func TestAnyFileIsMissing(t *testing.T) {
 				s, err := startServer(ctx, aloneOn(on))
 				if err != nil {
 					t.Log(err)
-					require.True(t, errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*variables.StoreError)))
+					require.True(t, errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*variablehost.StoreError)))
 					require.ErrorContains(t, err, "keep the directory")
 
 					putBack(t, whole.files.(*disk.Memory).MemFS, on.files, path)

@@ -21,7 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Clients come, make blocks and go, half of them without a goodbye. They leave some hundred bytes each.
+// Clients connect, run transactions and leave, half of them without closing. Each leaves a few hundred bytes behind.
 func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it looks at the memory of the process
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -121,7 +121,7 @@ func TestAClientWhoseNumberIsGone(t *testing.T) {
 	})
 }
 
-// Of very many clients that are gone without a goodbye, the ledger knows the blocks of the last alone.
+// When very many clients have left without closing, the ledger remembers only the transactions of the most recent ones.
 func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-const advice = "upgrade to 630e351e first, or stop all silos"
+const advice = "upgrade to 0.5 first, or stop all silos"
 
 // A new store of a release before the last is refused, with advice.
 func TestAnOldBuildIsNotAdmitted(t *testing.T) {
@@ -147,7 +147,7 @@ func TestASiloDoesNotStartBesideOneOfAnEarlierRelease(t *testing.T) {
 	network := silo.NewNetwork()
 	memberAt(t, network, "old:1", "theirs", false)
 	_, err := silo.Start(within(t, 30*time.Second), silo.Config{Advertise: "a:1", Join: "old:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
-	require.ErrorContains(t, err, "silo old:1 has a release before 630e351e")
+	require.ErrorContains(t, err, "silo old:1 has a release before 0.5")
 	require.ErrorContains(t, err, advice)
 }
 

@@ -5,25 +5,25 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 )
 
-// Friends says what the devices of different principals may exchange, and for how long. The zero value works.
+// Friends configures what the devices of different principals may exchange, and for how long. The zero value works.
 //
 //	GrantTime time.Duration
 //	Grant     func(ctx context.Context, s Sharing) (write bool, err error)
 //
-// GrantTime is for how long after its last contact with a silo a device can meet friends. A principal that has lost a right
-// can use it that long among devices that are offline. Default 7 days, and 30 at most.
+// GrantTime is how long after its last contact with a silo a device can meet friends. A principal that has lost a right can use
+// it that long among devices that are offline. Default 7 days, and 30 at most.
 //
-// Grant is asked when a device wants to share something that it may read. An error refuses that. Unless write is true,
-// friends take no changes of that principal. Grant has five seconds, reads variables at grains.HookOf, and may be asked
-// twice. Default: a variable is granted as rules and hooks say, and a range is refused. A grant for a range covers all its
-// keys, also those that rules would hide.
+// Grant is called when a device wants to share something that it may read. An error refuses the request. Unless write is true,
+// friends accept no changes from that principal. Grant has five seconds, reads variables at grains.HookOf, and may be called
+// twice. Default: a variable is granted as rules and hooks allow, and a range is refused. A grant for a range covers all its
+// keys, even keys that rules would hide.
 type Friends = gateway.Friends
 
-// Sharing is what Friends.Grant is asked about.
+// Sharing is the request that Friends.Grant decides on.
 //
-//	Principal string    // who wants to share
+//	Principal string    // the principal that wants to share
 //	Variable  grains.ID // the variable; for a range, the family with the prefix as its key
-//	Prefix    bool      // a range is meant: all keys that begin with that of Variable
+//	Prefix    bool      // the request is for a range: all keys that begin with the key of Variable
 type Sharing = gateway.Sharing
 
 func checkFriends(f *Friends) error {

@@ -10,11 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file folds Config.Rules into the hooks Authorize and AuthorizeRead, so that the parts of a silo only have to ask the
-// hooks. startServer calls rulesOf once, and newRun calls guard for each incarnation.
+// This file folds Config.Rules into the hooks Authorize and AuthorizeRead, so that the parts of a silo only have to call the
+// hooks. startServer calls compileRules once, and newRun calls installGuard for each incarnation.
 
-// rulesOf checks the rules and the settings of hooks. The book is nil if there are no rules.
-func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error) {
+// compileRules validates the rules and the hook settings, and returns the rule book, which is nil if there are no rules.
+func (c Config) compileRules(kinds map[string]wire.Kind) (book *rules.Book, err error) {
 	if c.AuthorizeEvents && c.AuthorizeRead == nil {
 		return nil, &ConfigError{"AuthorizeEvents", "is set without AuthorizeRead, which it would ask. Set that too"}
 	}
@@ -29,8 +29,8 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 		}
 	}
 
-	// AuthorizeRead sees the events of a stream only with AuthorizeEvents. Warn of the streams that have no rule of their
-	// own either.
+	// AuthorizeRead sees the events of a stream only with AuthorizeEvents. Warn about the streams that have no rule of their own
+	// either.
 	var streams []string
 	for name, k := range kinds {
 		if k.Events() != nil && (book == nil || book.Leaves(name)) {
@@ -47,19 +47,19 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 	return book, nil
 }
 
-var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)
+var errStarting = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)
 
-// guard replaces the hooks in the incarnation's Config by ones that ask the rules too. It also lets rules and hooks read
-// variables.
+// installGuard replaces the hooks in the incarnation's Config with hooks that also check the rules. It also lets rules and hooks
+// read variables.
 //
 // The membership and the variables do not exist yet. The closures find them in s later, and refuse until the silo serves.
-func (s *run) guard() {
+func (s *run) installGuard() {
 	g := &guard.Guard{
 		Rules: s.silo.rules, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
-		Ranges: s.config.AuthorizeRanges, Engine: &s.silo.door, Kinds: s.silo.kinds, Life: s.life.Context(),
+		Ranges: s.config.AuthorizeRanges, Engine: &s.silo.entryPoint, Kinds: s.silo.kinds, Life: s.life.Context(),
 		ReadAt: func(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (uint64, error) {
 			if !s.membership.IsServing() {
-				return 0, errTooEarly
+				return 0, errStarting
 			}
 			return s.variables.ReadAt(ctx, id, after, use)
 		},
@@ -73,19 +73,19 @@ func (s *run) guard() {
 	}
 
 	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()
-	if given := s.config.Friends; given != nil && given.Grant != nil {
-		guarded := *given
-		guarded.Grant = func(ctx context.Context, what Sharing) (bool, error) {
-			return g.Grant(ctx, what.Principal, func(ctx context.Context) (bool, error) { return given.Grant(ctx, what) })
+	if friends := s.config.Friends; friends != nil && friends.Grant != nil {
+		guarded := *friends
+		guarded.Grant = func(ctx context.Context, sharing Sharing) (bool, error) {
+			return g.Grant(ctx, sharing.Principal, func(ctx context.Context) (bool, error) { return friends.Grant(ctx, sharing) })
 		}
 		s.config.Friends = &guarded
 	}
 }
 
-// catchUp waits until this silo has all that is committed now, and returns that position of the ledger.
+// catchUp waits until this silo has applied everything that is committed now, and returns that position in the ledger.
 func (s *run) catchUp(ctx context.Context) (uint64, error) {
 	if !s.membership.IsServing() {
-		return 0, errTooEarly
+		return 0, errStarting
 	}
 
 	pos, err := s.hosts.Blocks.Position(ctx, 0)

@@ -11,32 +11,33 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A silo that stops hands its variables over before it leaves the membership, and records the outcome in ledger 0. The host of
-// variables has the protocol (grains/variable/host/departure.go). This file gives each step its time. Without a deadline, as in
-// a drain, a step continues while it makes progress.
+// A silo that stops hands its variables over before it leaves the membership, and records the outcome in ledger 0. The variable
+// host implements the protocol (grains/variable/host/departure.go). This file gives each step its time budget. Without a
+// deadline, as in a drain, a step continues while it makes progress.
 
-// ErrNotHandedOver says that a silo has stopped, but may have the only copy of some writes to variables. Keep its DataDir, start
+// ErrNotHandedOver means that a silo has stopped, but may have the only copy of some writes to variables. Keep its DataDir, start
 // it again, and drain it. If the silo could record the failure, the cluster does not remove it after [Config.Forget].
 var ErrNotHandedOver = errors.New("it has stopped without handing its variables over")
 
-// The parts of the time of a stop after which the steps of the handover end. The rest is for passing votes on.
+// copyingShare and frozenShare are the fractions of the shutdown time after which the two steps of the handover end. The
+// remaining time is for transferring votes.
 const copyingShare, frozenShare = 2.0 / 3, 4.0 / 5
 
-// votesShare is the part of that rest which passing votes on may take.
+// votesShare is the fraction of that remaining time which transferring votes may take.
 const votesShare = 4.0 / 5
 
-// leaveMembership gives the slots and the variables away, and then leaves the membership. It also returns in the cases in which
+// leaveMembership hands the slots and the variables over, and then leaves the membership. It also returns in the cases in which
 // membership.Leave gives up. It reports whether the handover of variables is complete.
 func (s *run) leaveMembership(ctx context.Context) (complete bool) {
-	var handing sync.WaitGroup
-	whileMember, cancel := context.WithCancel(ctx)
+	var handover sync.WaitGroup
+	memberCtx, cancel := context.WithCancel(ctx)
 
 	isMember := !s.membership.HasLeft() && !s.membership.WasRemoved()
 	if isMember && !faults.Is(faults.Handover) {
 		s.membership.Stay(true)
-		handing.Go(func() {
-			complete = s.handOverAsMember(whileMember)
-			if whileMember.Err() == nil { // else Stop may have interrupted a drain, and continues it
+		handover.Go(func() {
+			complete = s.handOverAsMember(memberCtx)
+			if memberCtx.Err() == nil { // otherwise Stop may have interrupted a drain, and continues it
 				s.membership.Stay(false)
 			}
 		})
@@ -44,20 +45,20 @@ func (s *run) leaveMembership(ctx context.Context) (complete bool) {
 
 	s.membership.Leave(ctx, s.ledgers.MembershipLog.Failed())
 	cancel()
-	handing.Wait()
+	handover.Wait()
 
 	return complete || s.rights.HasNotedHandover()
 }
 
-// handOverAsMember copies the variables, freezes them, and records the outcome. Without marks in the ledger, a commit may still
-// reach this silo alone. The handover then is not complete before the silo has left.
+// handOverAsMember copies the variables, freezes them, and records the outcome. If the ledger has no marks (see
+// variablehost.Host.Mark), a commit may still reach only this silo, and the handover is then not complete until the silo has left.
 func (s *run) handOverAsMember(ctx context.Context) (complete bool) {
-	copying, cancelCopying := withinShare(ctx, copyingShare)
+	copyCtx, cancelCopying := withTimeShare(ctx, copyingShare)
 	defer cancelCopying()
-	frozen, cancelFrozen := withinShare(ctx, frozenShare)
+	frozenCtx, cancelFrozen := withTimeShare(ctx, frozenShare)
 	defer cancelFrozen()
 
-	if err := s.variables.CopyOut(copying); err != nil {
+	if err := s.variables.CopyOut(copyCtx); err != nil {
 		s.self.Log.Debug("copying variables to the silos that stay", "error", err) // HandOver continues
 	}
 	if ctx.Err() != nil {
@@ -65,17 +66,17 @@ func (s *run) handOverAsMember(ctx context.Context) (complete bool) {
 	}
 
 	hasMarks := s.variables.Mark() > 0
-	err := s.variables.HandOver(frozen)
+	err := s.variables.HandOver(frozenCtx)
 	complete = err == nil && hasMarks
 	if ctx.Err() == nil && (complete || err != nil) {
-		s.noteHandover(ctx, complete, noteTime)
+		s.recordHandover(ctx, complete, recordHandoverTimeout)
 	}
 
 	return complete
 }
 
-// finishHandover is the last chance to hand the variables over, once leaveMembership has returned. It returns an
-// ErrNotHandedOver if writes may be on this silo alone.
+// finishHandover is the last chance to hand the variables over, once leaveMembership has returned. It returns an ErrNotHandedOver
+// if writes may be only on this silo.
 func (s *run) finishHandover(ctx context.Context, complete bool) error {
 	if !s.membership.SomebodyElse() && !s.othersAreRestarting() {
 		if !complete && len(s.self.Views.Current().Members) > 1 {
@@ -87,30 +88,31 @@ func (s *run) finishHandover(ctx context.Context, complete bool) error {
 
 	left := s.membership.HasLeft()
 	ended := left || s.membership.WasRemoved()
-	handOverLimit := removedPartingTime
-	noteLimit := removedPartingTime
+	handOverLimit := removedHandoverTimeout
+	recordLimit := removedHandoverTimeout
 	if left {
-		handOverLimit = partingTime
-		noteLimit = noteTime
+		handOverLimit = handoverTimeout
+		recordLimit = recordHandoverTimeout
 	}
 
 	var err error
 	if !complete {
-		limited, cancel := withinHalf(ctx, handOverLimit)
+		limitedCtx, cancel := withHalfTimeLeft(ctx, handOverLimit)
 		defer cancel()
-		err = s.variables.HandOver(limited)
+		err = s.variables.HandOver(limitedCtx)
 	}
 	if left {
 		s.handOverUndeclared(ctx)
 	}
 
-	// A silo that is cut off cannot compare anything. Like one that crashes, it leaves most variables to their other replicas.
+	// A silo that is cut off cannot compare its variables with other replicas. Like a silo that crashes, it relies on the other
+	// replicas for most variables.
 	stranded := err != nil && (left || s.rights.HasNotedStranded() || s.variables.SoleCopies() > 0)
 	if ended && (err == nil || stranded) {
-		s.noteHandover(ctx, err == nil, noteLimit)
+		s.recordHandover(ctx, err == nil, recordLimit)
 	}
 	if err != nil && (ended || stranded || !s.variables.Synced()) {
-		s.self.Log.Warn(unspreadWrites, "error", err)
+		s.self.Log.Warn(unreplicatedWritesMessage, "error", err)
 	}
 	if !stranded {
 		return nil
@@ -119,10 +121,10 @@ func (s *run) finishHandover(ctx context.Context, complete bool) error {
 	return fmt.Errorf("silo %s: %w. Keep its directory, start it again, and then run siloctl drain %[1]s. Cause: %[3]v", s.self.Addr, ErrNotHandedOver, err)
 }
 
-// handOverUndeclared hands over the variables that this build, or that of the other silos, does not declare. The application has
-// dropped them, so a failure does not fail the stop.
+// handOverUndeclared hands over the variables that this build, or the build of the other silos, does not declare. The application
+// has dropped them, so a failure does not fail the shutdown.
 func (s *run) handOverUndeclared(ctx context.Context) {
-	ctx, cancel := withinHalf(ctx, partingTime)
+	ctx, cancel := withHalfTimeLeft(ctx, handoverTimeout)
 	defer cancel()
 
 	if err := s.offers.HandOver(ctx); err != nil {
@@ -148,34 +150,36 @@ func (s *run) othersAreRestarting() bool {
 	return restarting > 0 && 2*restarting >= voters
 }
 
-const unspreadWrites = "some writes to variables may be on this silo's disk alone: keep its directory until it has served again"
+const unreplicatedWritesMessage = "some writes to variables may be on this silo's disk alone: keep its directory until it has served again"
 
-// handOverWrites hands over the variables of an incarnation that is replaced by the next one. It takes no writes afterwards.
+// handOverWrites hands over the variables of an incarnation that is replaced by the next one. The incarnation accepts no writes
+// afterwards.
 func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
 	if err := s.variables.HandOver(ctx); err != nil {
-		s.self.Log.Warn(unspreadWrites, "error", err)
+		s.self.Log.Warn(unreplicatedWritesMessage, "error", err)
 	}
 }
 
-// noteHandover records in ledger 0 whether the handover has succeeded.
-func (s *run) noteHandover(ctx context.Context, succeeded bool, limit time.Duration) {
-	ctx, cancel := withinHalf(ctx, limit)
+// recordHandover records in ledger 0 whether the handover has succeeded.
+func (s *run) recordHandover(ctx context.Context, succeeded bool, limit time.Duration) {
+	ctx, cancel := withHalfTimeLeft(ctx, limit)
 	defer cancel()
 
-	note := s.rights.NoteStranded
+	record := s.rights.NoteStranded
 	if succeeded {
-		note = s.rights.NoteHandedOver
+		record = s.rights.NoteHandedOver
 	}
-	if err := note(ctx); err != nil {
+	if err := record(ctx); err != nil {
 		s.self.Log.Warn("the outcome of the handover of variables could not be recorded, so this silo counts as crashed until it has served again",
 			"error", err)
 	}
 }
 
-// needsStore returns an error if variables, a ledger or the streams may lose data when a silent store is removed automatically.
+// needsStore returns an error if variables, a ledger or the streams may lose data when an unresponsive store is removed
+// automatically.
 func (s *run) needsStore(ctx context.Context, store view.SiloID) error {
 	if err := s.rights.CheckStranded(store); err != nil {
 		return err
@@ -187,8 +191,8 @@ func (s *run) needsStore(ctx context.Context, store view.SiloID) error {
 	return s.hosts.Provider.Needs(store)
 }
 
-// withinShare bounds a step of a stop by a share of the time that ctx has left, if it has a deadline.
-func withinShare(ctx context.Context, share float64) (context.Context, context.CancelFunc) {
+// withTimeShare returns a context that limits a shutdown step to a fraction of the time that ctx has left, if ctx has a deadline.
+func withTimeShare(ctx context.Context, share float64) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return context.WithCancel(ctx)

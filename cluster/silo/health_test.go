@@ -42,7 +42,7 @@ func TestAClockThatIsOff(t *testing.T) {
 		ctx := t.Context()
 		network := NewNetwork()
 		var off atomic.Int64
-		network.ahead = new(func(addr string) time.Duration {
+		network.clockSkew = new(func(addr string) time.Duration {
 			return map[string]time.Duration{"b:1": 500 * time.Millisecond, "c:1": time.Duration(off.Load())}[addr]
 		})
 		var log transcript
@@ -76,6 +76,6 @@ func TestAClockThatIsOff(t *testing.T) {
 
 		r = after(0)
 		require.True(t, r.Healthy() && !r.Degraded(), "%v %v", r.Problems, r.Troubles)
-		require.Contains(t, log.String(), `"a trouble has ended on this silo" silo=c:1 area=silo name=clock`)
+		require.Contains(t, log.String(), `"a health warning has ended on this silo" silo=c:1 area=silo name=clock`)
 	})
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
-// One silo goes on before another has captured what it has, and what a block did to a variable there reaches the other.
-// The backup has that block whole or not at all: the silos capture again.
+// One silo resumes before another has captured its data, and a transaction's change to a variable on the first silo reaches the
+// second. The backup has that transaction either completely or not at all, because the silos capture again.
 func TestABackupHasNoHalfOfABlock(t *testing.T) {
 	t.Parallel()
 

@@ -19,12 +19,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/session"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -94,7 +94,7 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 				}}
 
 				var there atomic.Pointer[server]
-				blocks := func(s *server) (ids []wire.BlockID) {
+				transactions := func(s *server) (ids []wire.BlockID) {
 					there.Store(s)
 					clients := []*cluster.Client{c.connect(c.client("client:1", "a:1")), c.connect(c.webClient(&there))}
 					for _, at := range []grains.Caller{s, clients[0], clients[1], s, clients[0], clients[1]} {
@@ -116,10 +116,10 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 				c.copyAll()
 				require.NoError(c, os.CopyFS(filepath.Join(c.root, "second"), os.DirFS(filepath.Join(c.root, "copy"))))
 
-				given := blocks(silos[0])
+				given := transactions(silos[0])
 				for _, dir := range []string{"copy", "second"} {
 					silos = c.restartAll(silos, dir)
-					for _, id := range blocks(silos[0]) {
+					for _, id := range transactions(silos[0]) {
 						require.NotContains(c, given, id)
 						given = append(given, id)
 					}
@@ -244,7 +244,7 @@ func (c *campus) device(name string, s *server) *edge.Node {
 	return n
 }
 
-// isAhead says whether the device of a name finds that a silo has gone back in time.
+// isAhead reports whether the device of a name finds that a silo has gone back in time.
 func (c *campus) isAhead(name string, s *server) bool {
 	n := c.device(name, s)
 	err := n.CatchUp(c.Context())
@@ -331,7 +331,7 @@ func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
 		first := c.device("first", silos[0])
 		require.ErrorContains(c, first.CatchUp(ctx), "does not say how far it has come")
 		require.NoError(c, first.Close())
-		time.Sleep(eras.StragglerTime)
+		time.Sleep(epochs.StragglerTime)
 		require.False(c, c.isAhead("first", silos[0]))
 
 		start(2)
@@ -362,14 +362,14 @@ func TestADeviceAtALaggingSiloNoticesThatItsLastHandInIsLost(t *testing.T) {
 		before := follower.serving.Load().ledgers.Eras.Mark()
 
 		for _, s := range silos {
-			network.logs(follower.Addr(), s.Addr(), network.log.Cut)
+			network.withLogAddrs(follower.Addr(), s.Addr(), network.log.Cut)
 		}
 
 		require.NoError(c, errors.Join(clicks.On(n).Add(ctx, 1), n.Flush(ctx), n.Close()))
 		require.Equal(c, before, follower.serving.Load().ledgers.Eras.Mark())
 
 		for _, s := range silos {
-			network.logs(follower.Addr(), s.Addr(), network.log.Mend)
+			network.withLogAddrs(follower.Addr(), s.Addr(), network.log.Mend)
 		}
 
 		require.True(c, c.isAhead("phone", c.restartAll(silos, "copy")[0]))

@@ -2,7 +2,7 @@ package silo
 
 import "reflect"
 
-// Zoned says whether builds without zones would refuse the store.
+// Zoned reports whether builds without zones would refuse the store.
 func (m *Memory) Zoned() bool { return m.store.Zoned() }
 
 // fieldOf follows a path of fields from a pointer to a part.

@@ -35,8 +35,8 @@ func put(t *testing.T, path string, addrs ...string) {
 	require.NoError(t, os.Rename(path+".new", path))
 }
 
-// Silos whose addresses come from a file found one cluster, in whatever order they and their addresses
-// arrive; one that sees a part of the addresses founds none. Founded silos ask no more.
+// Silos whose addresses come from a file bootstrap one cluster, in whatever order they and their addresses arrive. A silo that
+// sees only some of the addresses bootstraps no cluster. Silos that have bootstrapped no longer read the file.
 func TestFoundingByAFile(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -88,7 +88,7 @@ func TestFoundingByAFile(t *testing.T) {
 	}()
 	select {
 	case <-starting:
-		require.Fail(t, "silos were founded by lists that were no list of them", "seed %d", seed)
+		require.Fail(t, "silos were bootstrapped from lists that did not list them all", "seed %d", seed)
 	case <-time.After(300 * time.Millisecond):
 	}
 	put(t, path, "c:1", "b:1", "a:1")
@@ -105,7 +105,7 @@ func TestFoundingByAFile(t *testing.T) {
 
 	require.NoError(t, silos[0].Stop(ctx))
 	silos[0], err = start(ctx, addrs[0])
-	require.NoError(t, err, "a founded silo needs no list")
+	require.NoError(t, err, "a bootstrapped silo needs no list")
 	for _, s := range silos {
 		require.NoError(t, s.Stop(ctx))
 	}

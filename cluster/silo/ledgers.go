@@ -9,36 +9,38 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The number of ledgers and of their replicas is fixed when a cluster is founded. Each store keeps it as a setting, which
-// package consensus compares between silos. This file makes that setting from the Config, and explains a mismatch.
+// The number of ledgers and of their replicas is fixed when a cluster is bootstrapped. Each store keeps it as a setting, which
+// package consensus compares between silos. This file derives that setting from the Config, and explains a mismatch.
 
-// ledgers returns the layout of a cluster that is founded with this Config. It is zero for a single ledger. Whole says that
-// a grain's ledger has its saved states, journals and reminders too, and not only its transactional state.
-func (c Config) ledgers() view.Ledgers {
+// ledgerLayout returns the layout of a cluster that is bootstrapped with this Config. It is zero for a single ledger. Whole means
+// that a grain's ledger holds its saved states, journals and reminders too, and not only its transactional state.
+func (c Config) ledgerLayout() view.Ledgers {
 	if c.Ledgers <= 1 {
 		return view.Ledgers{}
 	}
 	return view.Ledgers{Count: c.Ledgers, Replicas: cmp.Or(c.LedgerReplicas, 3), Whole: true}
 }
 
-// ledgersOf returns the layout of the cluster that a store belongs to.
-func ledgersOf(store *consensus.Store) view.Ledgers { return view.LedgersOf(store.Answer().Settings) }
+// ledgerLayoutOf returns the layout of the cluster that a store belongs to.
+func ledgerLayoutOf(store *consensus.Store) view.Ledgers {
+	return view.LedgersOf(store.Answer().Settings)
+}
 
-// foundedEarlier says whether err is only about a cluster that an earlier release has founded. Such a cluster has as many
-// ledgers as the Config, but keeps saved states and reminders in ledger 0. The silo then adopts the returned setting.
-func (c Config) foundedEarlier(err error) (setting string, is bool) {
-	earlier := c.ledgers()
+// earlierReleaseLayout reports whether err only means that an earlier release has bootstrapped the cluster. Such a cluster has as
+// many ledgers as the Config, but keeps saved states and reminders in ledger 0. The silo then adopts the returned setting.
+func (c Config) earlierReleaseLayout(err error) (setting string, ok bool) {
+	earlier := c.ledgerLayout()
 	earlier.Whole = false
 	other, differs := errors.AsType[*consensus.OtherSettings](err)
 	return earlier.Setting(), differs && other.Theirs == earlier.Setting()
 }
 
-// settleLedgers records the layout of the Config in a store, or fails if the store has another. restores says that the
-// store's directory has a backup to restore.
-func (c Config) settleLedgers(store *consensus.Store, restores bool) error {
-	err := store.Settle(c.ledgers().Setting())
-	switch _, earlier := c.foundedEarlier(err); {
-	case earlier && restores: // some ledgers may have their part of it already
+// recordLedgerLayout records the ledger layout of the Config in a store, or fails if the store has a different layout. restoring
+// is true if the store's directory has a backup to restore.
+func (c Config) recordLedgerLayout(store *consensus.Store, restoring bool) error {
+	err := store.Settle(c.ledgerLayout().Setting())
+	switch _, earlier := c.earlierReleaseLayout(err); {
+	case earlier && restoring: // some ledgers may already have loaded their part of the backup
 		return errors.New("an earlier release has begun to restore the backup there. Finish that with the earlier release, " +
 			"or restore the backup into an empty directory")
 	case earlier:
@@ -61,8 +63,8 @@ func (c Config) checkLedgers() error {
 	return nil
 }
 
-// otherLedgers turns a *consensus.OtherSettings into the error of the Config. It is nil for any other error.
-func otherLedgers(err error) error {
+// ledgerMismatchError converts a *consensus.OtherSettings into a *ConfigError. It returns nil for any other error.
+func ledgerMismatchError(err error) error {
 	other := (*consensus.OtherSettings)(nil)
 	if !errors.As(err, &other) {
 		return nil
@@ -75,31 +77,32 @@ func otherLedgers(err error) error {
 	if given == theirs {
 		return &ConfigError{
 			"Ledgers",
-			"is set, and the founders have releases that divide the states differently. Found the cluster with one release, and with empty directories",
+			"is set, and the bootstrap silos have releases that divide the states differently. Bootstrap the cluster with one release, " +
+				"and with empty directories",
 		}
 	}
 
-	whose := "the cluster of this data directory was founded with"
+	source := "the cluster of this data directory was bootstrapped with"
 	if other.Addr != "" {
-		whose = "the silo at " + other.Addr + " has"
+		source = "the silo at " + other.Addr + " has"
 	}
 
-	return &ConfigError{"Ledgers", fmt.Sprintf("asks for %s, and %s %s. Give all silos the Ledgers and LedgerReplicas of the founders. "+
+	return &ConfigError{"Ledgers", fmt.Sprintf("asks for %s, and %s %s. Give all silos the Ledgers and LedgerReplicas of the bootstrap silos. "+
 		"To change them, restore a backup into a new cluster",
-		given, whose, theirs)}
+		given, source, theirs)}
 }
 
-// ledger is the storage of one of several ledgers.
+// ledger returns the log storage of one of the sharded ledgers.
 func (m *Memory) ledger(number int) *consensus.MemoryStore {
-	m.more.ledgersMu.Lock()
-	defer m.more.ledgersMu.Unlock()
+	m.extra.ledgersMu.Lock()
+	defer m.extra.ledgersMu.Unlock()
 
-	if m.more.ledgers == nil {
-		m.more.ledgers = map[int]*consensus.MemoryStore{}
+	if m.extra.ledgers == nil {
+		m.extra.ledgers = map[int]*consensus.MemoryStore{}
 	}
-	if m.more.ledgers[number] == nil {
-		m.more.ledgers[number] = consensus.NewMemoryStore()
+	if m.extra.ledgers[number] == nil {
+		m.extra.ledgers[number] = consensus.NewMemoryStore()
 	}
 
-	return m.more.ledgers[number]
+	return m.extra.ledgers[number]
 }

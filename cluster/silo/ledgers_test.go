@@ -242,7 +242,8 @@ func requireCapital(t *testing.T, c grains.Caller) {
 	require.EqualValues(t, fleetPurses*fleetCapital, sum)
 }
 
-// Silos join, die, come back and stop while a client pays. In the end no founder is left, so all state has moved.
+// Silos join, die, come back and stop while a client pays. In the end none of the initial members is left, so all state has
+// moved.
 func TestReplicasOfLedgersFollowTheSilos(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -285,8 +286,8 @@ func TestReplicasOfLedgersFollowTheSilos(t *testing.T) {
 	})
 }
 
-// A machine that loses power closes no connection. Blocks of grains on other silos go on after the election, and do not wait
-// until the silo is removed.
+// A machine that loses power closes no connection. Transactions of grains on other silos continue after the election, and do not
+// wait until the silo is removed.
 func TestBlocksLeaveALeaderThatStandsStill(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -401,9 +402,9 @@ func TestSilosWithOtherLedgersAreRefused(t *testing.T) {
 		several.start(1) // it has promised nothing
 		refused(one.configOf(1), 2, 0, "Ledgers", "has one ledger")
 		one.kill(0)
-		refused(one.configOf(0), 2, 0, "Ledgers", "was founded with one ledger")
+		refused(one.configOf(0), 2, 0, "Ledgers", "was bootstrapped with one ledger")
 		several.kill(1)
-		refused(several.configOf(1), 3, 0, "Ledgers", "was founded with 2 ledgers")
+		refused(several.configOf(1), 3, 0, "Ledgers", "was bootstrapped with 2 ledgers")
 
 		errs := make([]error, 2)
 		network := silo.NewNetwork()
@@ -417,7 +418,7 @@ func TestSilosWithOtherLedgersAreRefused(t *testing.T) {
 		}
 
 		starts.Wait()
-		require.NotContains(t, errs, nil, "founders that disagree")
+		require.NotContains(t, errs, nil, "bootstrap silos that disagree")
 		require.ErrorAs(t, errors.Join(errs...), new(*silo.ConfigError))
 	})
 }

@@ -66,9 +66,9 @@ func (c *linkedSilos) requireReported(a, b string) {
 
 	r := c.status()
 	require.Regexp(c.t, name, strings.Join(r.Problems, "\n"))
-	for _, trouble := range r.Troubles {
-		if trouble.Area == "network" {
-			require.Regexp(c.t, name, trouble.Name)
+	for _, warning := range r.Troubles {
+		if warning.Area == "network" {
+			require.Regexp(c.t, name, warning.Name)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestABrokenLinkAtTheLogsPortIsReported(t *testing.T) {
 		time.Sleep(time.Second)
 		require.Contains(t, []string{"s1:1", "s2:1"}, c.status().LedgerLeader)
 
-		c.network.logs("s1:1", "s2:1", c.network.log.Cut)
+		c.network.withLogAddrs("s1:1", "s2:1", c.network.log.Cut)
 		time.Sleep(25 * time.Second)
 		c.requireReported("s1:1", "s2:1")
 	})

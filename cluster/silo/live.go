@@ -24,39 +24,39 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves /live/. Package live has the page, and asks the silo for the cluster through liveCluster. The figures of
-// each silo come from package reports.
+// This file serves /live/. Package live implements the page, and queries the cluster through liveCluster. The statistics of each
+// silo come from package reports.
 
-// Live says who may see the live page, the dashboard that the silo's [Monitor] serves at /live/. The page shows the whole
+// Live configures who may see the live page, the dashboard that the silo's [Monitor] serves at /live/. The page shows the whole
 // cluster, and changes nothing without Changes. With the zero value there is no page. docs/dashboard.md describes its views.
 //
-// With Loopback, a request must come from a loopback address, and its Host must be localhost or a loopback address. That
-// stops DNS rebinding. Requests that another site's page makes are refused, and so are those with a proxy's headers, such
-// as X-Forwarded-For. The page loads nothing from other hosts. Silos tell each other keys only if they authenticate each
-// other, by TLS or a Secret, or listen on loopback addresses.
+// With Loopback, a request must come from a loopback address, and its Host must be localhost or a loopback address. That stops
+// DNS rebinding. Requests that another site's page makes are refused, and so are those with a proxy's headers, such as
+// X-Forwarded-For. The page loads nothing from other hosts. Silos send each other the keys of grains only if they authenticate
+// each other, by TLS or a Secret, or listen on loopback addresses.
 //
-// While a page is open, its silo asks each member for its figures once a second. Each member then probes the others, or
-// its 64 nearest neighbours in a larger cluster. More browsers on one silo add nothing to that. When no page is open,
-// silos only count messages and requests, and sample calls.
+// While a page is open, its silo asks each member for its statistics once per second. Each member then probes the others, or its
+// 64 nearest neighbours in a larger cluster. More browsers on one silo add nothing to that. When no page is open, silos only
+// count messages and requests, and sample calls.
 //
-// Beside missing majorities, leaders, leases and silos, the page reports these problems:
+// Besides missing majorities, leaders, leases and silos, the page reports these problems:
 //
 //   - A silo does not answer for 2 seconds, neither directly nor through another silo.
-//   - Probes between two silos get no answers for 2 seconds. The link is one-way if messages still arrive in one
-//     direction, and otherwise broken.
+//   - Probes between two silos get no answers for 2 seconds. The link is one-way if messages still arrive in one direction, and
+//     otherwise broken.
 //   - An operator has failed, or the follower of a view is cut off or 3 seconds behind.
-//   - Background work fails. The page names the ten oldest troubles, and storage that is down.
-//   - A replica has acknowledged nothing, or has had variables that differ, for 5 seconds. These are counted for each
-//     pair of silos, and not named.
+//   - Background work fails. The page names the ten oldest health warnings, and storage that is down.
+//   - A replica has acknowledged nothing, or has had variables that differ, for 5 seconds. These are counted for each pair of
+//     silos, and not named.
 //   - A silo has refused calls in the last 5 seconds, or has less than 5 % of its disk left.
 //   - A call has been running for 10 seconds. Silos with more than 50,000 grains do not look for these.
-//   - Blocks end in doubt, or have more retries than commits and at least 5 retries a second.
+//   - Transactions end in doubt, or have more retries than commits and at least 5 retries per second.
 //
-// Rates are those of the last 5 seconds, and come from the same counters as the metrics. The lag of a view is the larger
-// of martinelli_flow_lag_seconds and martinelli_flow_delay_seconds. Blocks are those that silos coordinate, with the
-// saves of grains.State and the silos' own writes; one whose function returns an error counts as an abort. Hot grains are
-// counted over 3 seconds or more, and under load from one call in eight. The graph draws the 60 busiest links and all
-// faulty ones. A click on a silo shows its links alone, with their round trips.
+// Rates are those of the last 5 seconds, and come from the same counters as the metrics. The lag of a view is the larger of
+// martinelli_flow_lag_seconds and martinelli_flow_delay_seconds. Transactions are those that silos coordinate, including the
+// saves of grains.State and the silos' own writes; a transaction whose function returns an error counts as an abort. Hot grains
+// are counted over 3 seconds or more, and under load from a sample of one call in eight. The graph draws the 60 busiest links and
+// all faulty ones. A click on a silo shows only its links, with their round trips.
 //
 // The graph does not draw Raft traffic. So a faulty Raft link appears only indirectly: as a lost lease, a missing leader,
 // or the health warning "network".
@@ -78,31 +78,31 @@ import (
 // finds both "555-0100" and "5550100", but those two do not find each other. The text of a search is in the URL of its
 // request, as keys are. The silo does not log it, but a proxy may.
 //
-// /live/state.json has the figures. Ask it once a second, because the first answer has no rates. Its member "settled" is
-// false while a problem may not have shown yet. With Values, /live/values.json answers as siloctl list and get do, with
-// the same cost and limits:
+// /live/state.json has the statistics. Request it once per second, because the first answer has no rates. Its field "settled" is
+// false while a problem may not have shown yet. With Values, /live/values.json answers as siloctl list and get do, with the same
+// cost and limits:
 //
 //	no query                           the kinds
 //	kind, and perhaps prefix and from  100 "keys", escaped as in a URL, and the "next" one
 //	kind and key, and perhaps skip     up to 100 "records", and whether there are "more"; skipped ones are read too
 type Live struct {
-	// Loopback opens the page to browsers on the silo's machine, at localhost or a loopback address. That includes every
-	// account there, and every tunnel that ends there. Do not set it if a proxy on that machine passes on requests of
-	// strangers: the silo refuses only those that the proxy has marked as forwarded.
+	// Loopback opens the page to browsers on the silo's machine, at localhost or a loopback address. That includes every account
+	// there, and every tunnel that ends there. Do not set it if a proxy on that machine forwards requests from outside: the silo
+	// refuses only the requests that the proxy has marked as forwarded.
 	Loopback bool
 	// Operators opens the page to the owners of the certificates that Config.Operators names. Your HTTPS server must
 	// ask for certificates (tls.RequestClientCert suffices). The silo verifies them against Config.TLS.CA.
 	Operators bool
-	// Keys shows the keys of hot grains, and the causes of troubles. Both may be personal data. With Values, it also shows the
-	// errors of reminders and durable calls that are being retried, as Changes does.
+	// Keys shows the keys of hot grains, and the causes of health warnings. Both may be personal data. With Values, it also shows
+	// the errors of reminders and durable calls that are being retried, as Changes does.
 	Keys bool
 	// Values shows all stored keys and values to whoever can open the page. No rule applies, and nothing is logged.
 	Values bool
-	// Requests keeps this silo's latest requests in memory, and shows those of all silos that keep them. It has their
+	// Requests keeps this silo's latest requests in memory, and shows those of all silos that keep them. It records their
 	// principals, keys and errors, but no arguments or values.
 	Requests bool
-	// Changes lets whoever can open the page edit data, call methods, and control background work. It also shows dead letters
-	// and the contents of files. No rule applies. The silo logs each change, with who has made it. It requires Values.
+	// Changes lets whoever can open the page edit data, call methods, and control background work. It also shows dead letters and
+	// the contents of files. No rule applies. The silo logs each change, with its author. It requires Values.
 	Changes bool
 	// Staff names who may sign in to the dashboard at [Silo.StaffHandler]. Of the other fields, only Requests affects them.
 	// Default: nobody.
@@ -118,15 +118,15 @@ func (l Live) newActivity() *activity.Log {
 	return activity.New(l.Requests)
 }
 
-// sampleActivity adds the incarnation's counters to the plots, whenever it looks at its health.
+// sampleActivity adds the incarnation's counters to the dashboard's plots at each health check.
 func (s *run) sampleActivity() {
 	if s.silo.activity == nil {
 		return
 	}
 
 	sample := s.silo.activity.Sampler(func() activity.Counts {
-		blocks := s.record.BlockCounts()
-		return activity.Counts{Calls: s.hosts.Grains.Arrived(), Commits: blocks.Committed, Aborts: blocks.Aborted}
+		txnCounts := s.record.BlockCounts()
+		return activity.Counts{Calls: s.hosts.Grains.Arrived(), Commits: txnCounts.Committed, Aborts: txnCounts.Aborted}
 	})
 
 	s.health.Watch(func(*wire.Findings) { sample() })
@@ -145,11 +145,11 @@ func (c Config) checkLive() error {
 	return c.Live.Staff.check()
 }
 
-// liveState is what a silo keeps for live pages: its own, and those of other silos.
+// liveState is the state that a silo keeps for live pages: for its own page, and for the pages of other silos.
 type liveState struct {
-	making   sync.Once
+	pageOnce sync.Once
 	page     http.Handler
-	figures  reports.LiveState
+	stats    reports.LiveState
 	searches dashboard.Searches
 }
 
@@ -157,16 +157,16 @@ type liveState struct {
 func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
 	s := serverAt(m)
 	if s == nil {
-		state(m.unready).ServeHTTP(w, r)
+		probeHandler(m.unready).ServeHTTP(w, r)
 		return
 	}
 
-	own := &s.lifeStatus.liveState
-	own.making.Do(func() { own.page = s.livePage(m) })
-	own.page.ServeHTTP(w, r)
+	shared := &s.lifeStatus.liveState
+	shared.pageOnce.Do(func() { shared.page = s.livePage(m) })
+	shared.page.ServeHTTP(w, r)
 }
 
-// livePage makes the handler of the page, with the access that Config.Live allows.
+// livePage creates the handler of the page, with the access that Config.Live allows.
 func (s *server) livePage(m *Monitor) http.Handler {
 	c := s.config
 	if !c.Live.isOpen() {
@@ -175,44 +175,44 @@ func (s *server) livePage(m *Monitor) http.Handler {
 		})
 	}
 	guard := live.Guard{Loopback: c.Live.Loopback}
-	nameOf := s.administratorsOnly()
+	verifyAdministrator := s.administratorVerifier()
 	if c.Live.Operators {
 		guard.Operator = func(chain []*x509.Certificate) error {
-			_, err := nameOf(chain)
+			_, err := verifyAdministrator(chain)
 			return err
 		}
 	}
 
-	who := func(r *http.Request) (name string, _ []string) {
+	identify := func(r *http.Request) (name string, _ []string) {
 		if c.Live.Operators && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-			name, _ = nameOf(r.TLS.PeerCertificates) // A browser on this machine may show any certificate.
+			name, _ = verifyAdministrator(r.TLS.PeerCertificates) // A browser on this machine may present any certificate.
 		}
 		return cmp.Or(name, "a browser on the silo's machine"), nil
 	}
-	users := dashboard.Users{Who: who, ReadOnly: "This page is read-only. Set Config.Live.Changes or LIVE_CHANGES to allow this"}
+	users := dashboard.Users{Who: identify, ReadOnly: "This page is read-only. Set Config.Live.Changes or LIVE_CHANGES to allow this"}
 
 	cluster := liveCluster{silo: s, monitor: m, showsKeys: c.Live.Keys}
 	return cluster.page(guard, live.NewWatcher(s.life, cluster), c.Live, users)
 }
 
-// page makes a handler of the page. Of shown, it uses only the fields that say what the page shows and changes.
-func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, shown Live, users dashboard.Users) http.Handler {
+// page creates a handler of the page. It uses only the fields of settings that control what the page shows and may change.
+func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, settings Live, users dashboard.Users) http.Handler {
 	var values live.Values
-	if shown.Values {
+	if settings.Values {
 		values = operations.Values(w.admin)
 	}
 
 	s := w.silo
 	return live.Dashboard(guard, watcher.Look, values, dashboard.New(dashboard.Config{
-		Keys: shown.Keys, Values: shown.Values, Requests: shown.Requests, Changes: shown.Changes,
+		Keys: settings.Keys, Values: settings.Values, Requests: settings.Requests, Changes: settings.Changes,
 		Life: s.life, Log: s.log, Admin: w.admin, Searches: &s.lifeStatus.liveState.searches,
-		Kinds: s.kinds, Engine: &s.door, Calls: api.NewAdministrator(s.config.Grains, &s.door, s.config.MaxMessage), Users: users,
+		Kinds: s.kinds, Engine: &s.entryPoint, Calls: api.NewAdministrator(s.config.Grains, &s.entryPoint, s.config.MaxMessage), Users: users,
 	}))
 }
 
-// administratorsOnly returns a function that says to which of Config.Operators a chain of certificates belongs. It does not
-// rely on what the HTTP server has verified, because that server may trust other authorities too.
-func (s *server) administratorsOnly() func([]*x509.Certificate) (string, error) {
+// administratorVerifier returns a function that finds the name in Config.Operators to which a certificate chain belongs. The
+// function does not rely on what the HTTP server has verified, because that server may trust other authorities too.
+func (s *server) administratorVerifier() func([]*x509.Certificate) (string, error) {
 	var mu sync.Mutex
 	var principalOf func([]*x509.Certificate) (string, error)
 	return func(chain []*x509.Certificate) (_ string, err error) {
@@ -239,19 +239,19 @@ func (s *server) administratorsOnly() func([]*x509.Certificate) (string, error) 
 	}
 }
 
-// liveCluster is the cluster as a silo's live page reaches it.
+// liveCluster gives a silo's live page access to the cluster.
 type liveCluster struct {
 	silo      *server
 	monitor   *Monitor
-	showsKeys bool // as Live.Keys
+	showsKeys bool // as in Live.Keys
 }
 
-// run returns the silo's present incarnation, or says why there is none.
+// run returns the silo's current incarnation, or an error that explains why there is none.
 func (w liveCluster) run() (*run, error) {
 	if err := w.monitor.unhealthy(); err != nil {
 		return nil, err
 	}
-	if r := w.silo.serving.Load(); r != nil && !w.silo.stop.Load() {
+	if r := w.silo.serving.Load(); r != nil && !w.silo.stopping.Load() {
 		return r, nil
 	}
 
@@ -276,29 +276,29 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 	v := s.self.Views.Current()
 	stores, ledger := s.ledgers.Members()
 	for _, m := range v.Members {
-		// log is the store's higher standing in the two logs: NotInLog, NonVoter or Voter. Keeps says that the member still
-		// counts as a replica of variables.
-		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
-		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
-			continue // it is gone for good
+		// role is the higher of the store's roles in the two logs: NotInLog, NonVoter or Voter. Keeps reports whether the member
+		// still counts as a replica of variables.
+		role := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
+		if !m.Alive() && !m.Keeps() && role == link.NotInLog {
+			continue // it is gone permanently
 		}
 
-		one := live.Member{
-			ID: string(m.ID), Addr: m.Addr, State: m.State.String(), Self: m.ID == s.self.ID, Voter: log == link.Voter,
+		member := live.Member{
+			ID: string(m.ID), Addr: m.Addr, State: m.State.String(), Self: m.ID == s.self.ID, Voter: role == link.Voter,
 			Version: versions.Setting(m, view.BuildVersion), Labels: map[string]string{},
 		}
 
-		one.Slots, one.Moving = v.Held(m.Run)
+		member.Slots, member.Moving = v.Held(m.Run)
 		for _, label := range m.Labels {
-			one.Labels[label.Name] = label.Value
+			member.Labels[label.Name] = label.Value
 		}
 
-		all = append(all, one)
+		all = append(all, member)
 	}
 
-	for _, store := range stores.List { // these count for a majority too
+	for _, store := range stores.List { // these stores count toward a majority too
 		if _, known := v.Member(view.SiloID(store.ID)); !known {
-			addr, _ := address.OfSilo(store.Addr) // checked when it was let in
+			addr, _ := address.OfSilo(store.Addr) // validated when the store was admitted
 			all = append(all, live.Member{ID: store.ID, Addr: addr, State: live.StateAbsent, Voter: store.Voter})
 		}
 	}
@@ -306,7 +306,7 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 	return all, nil
 }
 
-// Ask implements live.Cluster. It fetches the figures of the silo id. If via is not empty, that silo asks on behalf of this
+// Ask implements live.Cluster. It fetches the statistics of the silo id. If via is not empty, that silo asks on behalf of this
 // one.
 func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
 	s, err := w.run()
@@ -335,7 +335,7 @@ func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, er
 	case string(r.Silo) != id:
 		return nil, fmt.Errorf("store %s has answered in place of %s", r.Silo, id)
 	case r.Live == nil:
-		return nil, nil // an older build
+		return nil, nil // the silo has an older build
 	}
 
 	return live.DecodeFigures(r.Live)

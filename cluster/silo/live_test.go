@@ -32,7 +32,7 @@ func askLocally(h http.Handler, path string) (code int, text string) {
 	return w.Code, w.Body.String()
 }
 
-// Keys are shown only by a silo that is told to, and never in metrics. Clients cannot ask for the page's figures.
+// Keys are shown only by a silo that is told to, and never in metrics. Clients cannot ask for the page's statistics.
 func TestLivePageAndKeys(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestLivePageForOperators(t *testing.T) {
 	require.Regexp(t, `^200 .*"condition":"serving"`, get(ours, "ada"))
 	require.Regexp(t, `^403 .*"bob" is not an administrator`, get(ours, "bob"))
 	require.Regexp(t, `^403 .*not valid in this cluster`, get(others, "ada"))
-	require.Regexp(t, `^403 .*no operator's certificate`, get(nil, ""), "a loopback address does not suffice")
+	require.Regexp(t, `^403 .*no administrator's certificate`, get(nil, ""), "a loopback address does not suffice")
 
 	require.NoError(t, s.Stop(ctx))
 	require.Eventually(t, func() bool {

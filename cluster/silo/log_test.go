@@ -156,7 +156,7 @@ func TestAClientTakesCutsForItsOwnBlocksAndSeesNoValue(t *testing.T) {
 	})
 }
 
-// Both would let a client delay or fail the blocks of others.
+// Both would let a client delay or fail the transactions of other clients.
 func TestOnlySilosPlanAndForgo(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, client *actor.Node) {
 		attempt := commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}

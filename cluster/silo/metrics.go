@@ -16,23 +16,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// This file serves /metrics. It adapts package reports, which has nearly all figures, to the Prometheus client.
+// This file serves /metrics. It adapts package reports, which provides nearly all metrics, to the Prometheus client.
 
-// metricsOf answers with a silo's figures in Prometheus' format. They are read when they are asked for.
-func metricsOf(m *Monitor) http.Handler {
-	all := prometheus.NewRegistry()
-	all.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), &figures{of: m})
+// metricsHandler returns a handler that serves a silo's metrics in the Prometheus format. The values are read at each scrape.
+func metricsHandler(m *Monitor) http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), &siloCollector{monitor: m})
 
-	return promhttp.HandlerFor(all, promhttp.HandlerOpts{
-		ErrorHandling:       promhttp.ContinueOnError, // the other figures are as good as ever
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+		ErrorHandling:       promhttp.ContinueOnError, // the other metrics are still valid
 		ErrorLog:            errorLog{m},
-		MaxRequestsInFlight: scrapesAtOnce,
+		MaxRequestsInFlight: maxConcurrentScrapes,
 		DisableCompression:  true, // the middleware of some routers would compress it again
 	})
 }
 
-// scrapesAtOnce bounds what asking costs: each scrape looks at every grain.
-const scrapesAtOnce = 4
+// maxConcurrentScrapes limits the cost of scraping: each scrape visits every grain.
+const maxConcurrentScrapes = 4
 
 // errorLog passes the errors of a scrape to the silo's log.
 type errorLog struct{ *Monitor }
@@ -40,22 +40,22 @@ type errorLog struct{ *Monitor }
 // Println implements promhttp.Logger.
 func (c errorLog) Println(v ...any) {
 	if s := serverAt(c.Monitor); s != nil {
-		s.log.Warn("a figure of this silo could not be told", slog.Any("error", v))
+		s.log.Warn("cannot report a metric of this silo", slog.Any("error", v))
 	}
 }
 
-// figures collects a silo's own metrics. Which there are depends on what the silo hosts, so Describe announces none.
-type figures struct{ of *Monitor }
+// siloCollector collects a silo's own metrics. The set of metrics depends on what the silo hosts, so Describe announces none.
+type siloCollector struct{ monitor *Monitor }
 
 // Describe implements prometheus.Collector.
-func (f *figures) Describe(chan<- *prometheus.Desc) {}
+func (f *siloCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
-func (f *figures) Collect(to chan<- prometheus.Metric) {
-	out := sink(to)
-	out.Gauge("martinelli_ready", "Whether the silo serves, as /readyz says: 1 or 0.", reports.Truth(f.of.unready() == nil))
-	s := serverAt(f.of)
-	if s == nil || f.of.unhealthy() != nil {
+func (f *siloCollector) Collect(metrics chan<- prometheus.Metric) {
+	out := sink(metrics)
+	out.Gauge("martinelli_ready", "Whether the silo serves, as /readyz says: 1 or 0.", reports.Truth(f.monitor.unready() == nil))
+	s := serverAt(f.monitor)
+	if s == nil || f.monitor.unhealthy() != nil {
 		return
 	}
 
@@ -69,7 +69,7 @@ func (f *figures) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// sink passes figures to Prometheus one by one. Texts of the application appear only as values of labels, where any text is
+// sink passes metrics to Prometheus one by one. Strings from the application appear only as label values, where any text is
 // valid.
 type sink chan<- prometheus.Metric
 
@@ -83,7 +83,7 @@ func (s sink) Counter(name, help string, value uint64, labels ...string) {
 	s.put(prometheus.CounterValue, name, help, float64(value), labels)
 }
 
-// put tells one figure. Labels are names, each followed by its value.
+// put sends one metric. labels holds alternating names and values.
 func (s sink) put(kind prometheus.ValueType, name, help string, value float64, labels []string) {
 	var names, values []string
 	for i := 0; i < len(labels); i += 2 {
@@ -99,32 +99,32 @@ func (s sink) put(kind prometheus.ValueType, name, help string, value float64, l
 	s <- m
 }
 
-// measureDisk tells how full the disk of the DataDir is. There is none in memory.
+// measureDisk reports how full the disk of the DataDir is. An in-memory silo has no such disk.
 func (c Config) measureDisk(out sink) {
 	if c.DataDir == "" {
 		return
 	}
 
-	if size, err := bytesBelow(c.on(), c.DataDir); err == nil {
+	if size, err := dirSize(c.fileSystem(), c.DataDir); err == nil {
 		out.Gauge("martinelli_data_bytes", "Size of the files in the data directory.", float64(size))
 	}
 
-	if u, err := c.on().GetDiskUsage(c.DataDir); err == nil {
+	if u, err := c.fileSystem().GetDiskUsage(c.DataDir); err == nil {
 		out.Gauge("martinelli_disk_free_bytes", "Room that is left for the silo on the disk of the data directory.", float64(u.AvailBytes))
 		out.Gauge("martinelli_disk_used_bytes", "Room that is taken on the disk of the data directory, by whatever.", float64(u.UsedBytes))
 	}
 }
 
-// bytesBelow adds up the files below a directory. Those that go meanwhile do not count.
-func bytesBelow(on disk.FS, dir string) (size int64, err error) {
-	names, err := on.List(dir)
+// dirSize returns the total size of the files below a directory. Files that are deleted meanwhile do not count.
+func dirSize(fileSystem disk.FS, dir string) (size int64, err error) {
+	names, err := fileSystem.List(dir)
 	if err != nil {
 		return 0, err
 	}
 
 	for _, name := range names {
-		path := on.PathJoin(dir, name)
-		info, err := on.Stat(path)
+		path := fileSystem.PathJoin(dir, name)
+		info, err := fileSystem.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
@@ -135,18 +135,18 @@ func bytesBelow(on disk.FS, dir string) (size int64, err error) {
 			continue
 		}
 
-		below, err := bytesBelow(on, path)
+		subdirSize, err := dirSize(fileSystem, path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
 
-		size += below
+		size += subdirSize
 	}
 
 	return size, nil
 }
 
-// Stats returns the silo's current counters, or the zero Stats while it joins again. It looks at each of its grains.
+// Stats returns the silo's current counters, or the zero Stats while the silo rejoins. It visits each of the silo's grains.
 func (s *Silo) Stats() grains.Stats {
 	r := serverOf(s).serving.Load()
 	if r == nil {
@@ -155,9 +155,9 @@ func (s *Silo) Stats() grains.Stats {
 
 	load := r.hosts.Grains.Stats()
 	load.Refused.Node = r.self.Node.Refused()
-	kept, synced := r.variables.Kept()
+	stored, synced := r.variables.Kept()
 	return grains.Stats{
-		Variables: kept, VariablesSynced: synced, ActiveVariables: r.variables.Active(), ActiveOperators: r.hosts.Flows.Operators(),
+		Variables: stored, VariablesSynced: synced, ActiveVariables: r.variables.Active(), ActiveOperators: r.hosts.Flows.Operators(),
 		Activations: r.hosts.Grains.Counts(), Calls: load.Calls, Waiting: load.Waiting, ArgumentBytes: load.Bytes,
 		Refused: load.Refused, Collected: load.Collected, OneWay: r.hosts.Grains.OneWay(),
 		Observers: r.hosts.Observers.Counts(), Dropped: r.self.Node.Dropped(),

@@ -63,7 +63,7 @@ func TestMonitor(t *testing.T) {
 		first <- started{s, err}
 	}()
 
-	says(t, m, "/readyz", 503, "it waits for the cluster to be founded or joined: by a:1,b:1")
+	says(t, m, "/readyz", 503, "it waits for the cluster to be bootstrapped or joined: by a:1,b:1")
 	says(t, m, "/healthz", 200, "ok")
 	says(t, m, "/metrics", 200, "\nmartinelli_ready 0\n")
 	b, err := start("b:1", nil)

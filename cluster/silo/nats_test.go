@@ -61,7 +61,7 @@ func TestFoundingByNATS(t *testing.T) {
 	config := func(addr string, expect int) silo.Config {
 		return silo.Config{Advertise: addr, Join: join, Expect: expect, Network: network, Memory: silo.NewMemory(), Logger: slog.New(slog.DiscardHandler)}
 	}
-	// Without the server nobody is found, and nobody founds.
+	// Without the server, no silo is discovered and no silo bootstraps.
 	_, err = silo.Start(within(t, 2*time.Second), config("early:1", 3))
 	require.ErrorAs(t, err, new(*silo.NotResolved))
 	require.ErrorAs(t, err, new(*discovery.SourceError))
@@ -100,7 +100,7 @@ func TestFoundingByNATS(t *testing.T) {
 		}, 30*time.Second, 10*time.Millisecond, "seed %d: %v announce themselves", seed, want)
 	}
 	order := random.Perm(len(addrs))
-	start("late:1", 0) // it joins, and founds nothing: alone it waits
+	start("late:1", 0) // it only joins and never bootstraps, so it waits while it is alone
 	start(addrs[order[0]], len(addrs))
 	second := broker(t, port)
 	announced(addrs[order[0]])

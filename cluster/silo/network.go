@@ -13,15 +13,15 @@ import (
 type Network struct {
 	Messages  *actor.Network
 	log       *consensus.Network
-	events    memoryOfEvents
-	files     memoryOfFiles
+	events    inMemoryEvents
+	files     inMemoryFiles
 	idleClock idle.Clock
-	first     *Network      // whose idle period counts in place of this one's; nil if Another has not made this network
+	root      *Network      // the network whose idle clock this one uses; nil unless Another has created this network
 	lag       time.Duration // see Lag
 	seed      uint64
-	// ahead says how wrong the clock is that a silo shows to others. Only tests of this package set it. It is a pointer, so
-	// that a Network can be compared.
-	ahead *func(addr string) time.Duration
+	// clockSkew returns how far ahead the clock is that a silo shows to other silos. Only tests of this package set it. It is a
+	// pointer, so that Network is comparable.
+	clockSkew *func(addr string) time.Duration
 }
 
 // NewNetwork returns a network without nodes.
@@ -29,13 +29,13 @@ func NewNetwork() *Network {
 	return &Network{Messages: &actor.Network{}, log: &consensus.Network{}}
 }
 
-// Kill cuts off the silo at addr for good, as the death of its process would: it answers nothing, and
-// nothing that it does reaches anybody. Start another at the same address to bring it back.
+// Kill cuts off the silo at addr permanently, as the death of its process would: it answers nothing, and nothing that it does
+// reaches anybody. Start another silo at the same address to bring it back.
 func (n *Network) Kill(addr string) {
 	n.Wake()
 	n.Messages.Kill(addr)
-	if at, err := address.OfLog(addr); err == nil {
-		n.log.Kill(at)
+	if logAddr, err := address.OfLog(addr); err == nil {
+		n.log.Kill(logAddr)
 	}
 }
 
@@ -43,39 +43,41 @@ func (n *Network) Kill(addr string) {
 func (n *Network) Cut(a, b string) {
 	n.Wake()
 	n.Messages.Cut(a, b)
-	n.logs(a, b, n.log.Cut)
+	n.withLogAddrs(a, b, n.log.Cut)
 }
 
 // Heal undoes Cut.
 func (n *Network) Heal(a, b string) {
 	n.Wake()
 	n.Messages.Heal(a, b)
-	n.logs(a, b, n.log.Mend)
+	n.withLogAddrs(a, b, n.log.Mend)
 }
 
-// Block acts like a firewall that rejects the connections which one node opens to another, or stops doing so. All messages in
-// that direction are lost. A Raft log goes on while the other node leads it, because followers answer over their leader's connection.
+// Block acts like a firewall that rejects the connections which one node opens to another, or removes that firewall if blocked is
+// false. All messages in that direction are lost. A Raft log keeps working while the other node leads it, because followers
+// answer over their leader's connection.
 func (n *Network) Block(from, to string, blocked bool) {
 	n.Wake()
 	n.Messages.Drop(from, to, blocked)
-	n.logs(from, to, func(from, to string) { n.log.Block(from, to, blocked) })
+	n.withLogAddrs(from, to, func(from, to string) { n.log.Block(from, to, blocked) })
 }
 
-func (n *Network) logs(a, b string, do func(a, b string)) {
-	at, err := address.OfLog(a)
-	to, err2 := address.OfLog(b)
+// withLogAddrs calls apply with the Raft log addresses of the silos at a and b, if both addresses are valid.
+func (n *Network) withLogAddrs(a, b string, apply func(a, b string)) {
+	logA, err := address.OfLog(a)
+	logB, err2 := address.OfLog(b)
 	if err == nil && err2 == nil {
-		do(at, to)
+		apply(logA, logB)
 	}
 }
 
-// Pause makes the silo at addr look to all others as if its process stood still, until Resume. Messages from it and to
-// it wait, and it takes no part in the cluster's logs.
+// Pause makes the silo at addr look to all others as if its process were suspended, until Resume. Messages from it and to it
+// wait, and it takes no part in the cluster's logs.
 func (n *Network) Pause(addr string) {
 	n.Wake()
 	n.Messages.Pause(addr)
-	if at, err := address.OfLog(addr); err == nil {
-		n.log.Pause(at)
+	if logAddr, err := address.OfLog(addr); err == nil {
+		n.log.Pause(logAddr)
 	}
 }
 
@@ -83,7 +85,7 @@ func (n *Network) Pause(addr string) {
 func (n *Network) Resume(addr string) {
 	n.Wake()
 	n.Messages.Resume(addr)
-	if at, err := address.OfLog(addr); err == nil {
-		n.log.Resume(at)
+	if logAddr, err := address.OfLog(addr); err == nil {
+		n.log.Resume(logAddr)
 	}
 }

@@ -18,19 +18,20 @@ import (
 // messages.
 
 // Advance is time.Sleep for a test under testing/synctest, and must not be called outside of one. Whenever nothing has been
-// written for a second, the silos of this network skip their heartbeats, renewals of leases, probes and comparisons. All else
-// happens at its time. See graintest.Cluster.Advance.
+// written for a second, the silos of this network skip their heartbeats, lease renewals, probes and comparisons. Everything else
+// happens on schedule. See graintest.Cluster.Advance.
 func (n *Network) Advance(d time.Duration) { n.clock().Pass(d) }
 
-// Another returns an empty network for a linked region. The two have no node in common, but Advance of either is that of both.
+// Another returns an empty network for a linked region. The two networks have no node in common, but calling Advance on either
+// advances both.
 func (n *Network) Another() *Network {
 	other := NewNetwork()
-	other.first = cmp.Or(n.first, n)
+	other.root = cmp.Or(n.root, n)
 	return other
 }
 
-// Wake has the silos do their periodic work for long enough to deal with a fault, also during Advance. Call it before you
-// start or stop a silo, or set a fault of Messages. The faults of Network call it themselves.
+// Wake makes the silos do their periodic work for long enough to deal with a fault, also during Advance. Call it before you start
+// or stop a silo, or inject a fault into Messages. The fault methods of Network call it themselves.
 func (n *Network) Wake() { n.clock().Disturb() }
 
 // Connect is cluster.Connect on this network. Such a client skips its periodic work together with the silos.
@@ -39,10 +40,11 @@ func (n *Network) Connect(ctx context.Context, config cluster.Config) (*cluster.
 	return cluster.Connect(idle.With(ctx, n.clock()), config)
 }
 
-// Lag makes replicas of variables, views and queries follow a write late. Each hop takes between half of most and most. The
-// seed and the addresses of its two ends decide how long. Call it before the first silo starts. It sets Messages.Tamper.
-func (n *Network) Lag(most time.Duration, seed uint64) {
-	n.lag = most
+// Lag delays the updates that replicas of variables, views and queries receive after a write. Each hop takes between half of
+// maxLag and maxLag, depending on the seed and on the addresses of its two ends. Call it before the first silo starts. It sets
+// Messages.Tamper.
+func (n *Network) Lag(maxLag time.Duration, seed uint64) {
+	n.lag = maxLag
 	n.seed = seed
 
 	n.Messages.Tamper(func(from, to string, s actor.Service) (drop bool, delay time.Duration) {
@@ -53,19 +55,22 @@ func (n *Network) Lag(most time.Duration, seed uint64) {
 	})
 }
 
-// Delay has each message between two nodes take as long as the function says, also those of the logs. It is given their
-// addresses, from any goroutine. Messages keep their order as over TCP, so a lost packet is a longer delay that holds up what
-// follows. Call it before the first silo starts. It sets Messages.Tamper, so do not use it together with Lag.
-func (n *Network) Delay(of func(from, to string) time.Duration) {
-	n.Messages.Tamper(func(from, to string, _ actor.Service) (drop bool, delay time.Duration) { return false, of(from, to) })
+// Delay delays each message between two nodes, including those of the Raft logs, by the time that delayOf returns. delayOf is
+// called with the addresses of the two nodes, from any goroutine. Messages keep their order as over TCP, so a lost packet is a
+// longer delay that holds up the following messages. Call it before the first silo starts. It sets Messages.Tamper, so do not use
+// it together with Lag.
+func (n *Network) Delay(delayOf func(from, to string) time.Duration) {
+	n.Messages.Tamper(func(from, to string, _ actor.Service) (drop bool, delay time.Duration) {
+		return false, delayOf(from, to)
+	})
 	n.log.Delay(func(from, to string) time.Duration {
-		from, _ = address.OfSilo(from) // address.OfLog has made both
+		from, _ = address.OfSilo(from) // both addresses come from address.OfLog
 		to, _ = address.OfSilo(to)
-		return of(from, to)
+		return delayOf(from, to)
 	})
 }
 
-// lagOf is the lag of one hop. n is nil for silos over TCP, which get none.
+// lagOf returns the lag of one hop. n is nil for silos over TCP, which get no lag.
 func (n *Network) lagOf(from, to string) time.Duration {
 	if n == nil || n.lag <= 0 {
 		return 0
@@ -73,19 +78,19 @@ func (n *Network) lagOf(from, to string) time.Duration {
 	return n.lag - time.Duration(xxh3.HashStringSeed(from+" "+to, n.seed)%uint64(n.lag/2+1))
 }
 
-// clock returns the clock of idle periods, which all networks from Another share with the first. It is nil for silos over
+// clock returns the clock of idle periods, which all networks from Another share with the root network. It is nil for silos over
 // TCP.
 func (n *Network) clock() *idle.Clock {
 	if n == nil {
 		return nil
 	}
-	return &cmp.Or(n.first, n).idleClock
+	return &cmp.Or(n.root, n).idleClock
 }
 
-// clocks returns the function that says how wrong a silo's clock is, or nil.
-func (n *Network) clocks() func(addr string) time.Duration {
-	if n == nil || n.ahead == nil {
+// clockSkewFunc returns the function that gives the skew of a silo's clock, or nil.
+func (n *Network) clockSkewFunc() func(addr string) time.Duration {
+	if n == nil || n.clockSkew == nil {
 		return nil
 	}
-	return *n.ahead
+	return *n.clockSkew
 }

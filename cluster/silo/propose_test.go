@@ -20,7 +20,8 @@ func firstResult(t *testing.T, p *link.Proposal) commit.Result {
 	return results[0]
 }
 
-// The block that a decision waits for may need the turn of a block whose decision has travelled with it.
+// The transaction that a decision waits for may need the turn of another transaction, whose decision was sent together with the
+// waiting decision.
 func TestADecisionThatIsHeldKeepsNoOtherWaiting(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, _ *actor.Node) {
 		for _, s := range runs {
@@ -46,7 +47,7 @@ func TestADecisionThatIsHeldKeepsNoOtherWaiting(t *testing.T) {
 
 		synctest.Wait()
 		for _, s := range runs {
-			require.Zero(t, fieldOf(s.hosts.Leaders, "tickets", "out").Len())
+			require.Zero(t, fieldOf(s.hosts.Leaders, "tickets", "outstanding").Len())
 		}
 	})
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/bank"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -467,7 +467,7 @@ func TestRecoveryWithholdsTheRightsOfLostSilos(t *testing.T) {
 
 		for _, lost := range report.Lost {
 			require.Zero(c, c.sellOut(recovered))
-			require.Contains(c, c.troubles(), "rights")
+			require.Contains(c, c.warningNames(), "rights")
 			require.NoError(c, c.release(lost.Store))
 		}
 		require.EqualValues(c, 7, c.sellOut(recovered))

@@ -15,8 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Region links a cluster with others. Each has its own silos, grains and states. All share the variables that are declared with
-// variable.Global, and none waits for another. Each region fetches the writes of the others from their [Silo.RegionHandler].
+// Region links a cluster with others. Each cluster has its own silos, grains and states. All share the variables that are
+// declared with variable.Global, and none waits for another. Each region fetches the writes of the others from their
+// [Silo.RegionHandler].
 //
 // A region is added by giving its address to the others, one silo after the other. It then catches up by itself. A name belongs to
 // the first cluster that answers under it, and to that cluster's restores. Any other cluster is refused.
@@ -67,41 +68,43 @@ type Region struct {
 	// Name is that of this region, in the form of a Config.Zone. It can never change.
 	Name string
 	// Addresses has the URL of each other region's handler, by its name. It may have this region's too, so that all can use one
-	// list. A URL is https, or http at a loopback address. It may lead to any silo, through load balancers and proxies that do not
-	// buffer answers. At most 64. Leaving a region out does not remove it: the log is still kept for it.
+	// list. A URL is https, or http at a loopback address. It may route to any silo, through load balancers and proxies that do
+	// not buffer responses. There may be at most 64 addresses. Leaving a region out does not remove it: the log is still kept for
+	// it.
 	Addresses map[string]string
-	// Secrets has one random text of 32 characters or more that all regions know, and nobody else. Whoever has it can read and
-	// change all global variables. Two regions link while they have a secret in common. So to change it without a stop, add the
-	// new one in all regions, and then take the old one out. At most 4.
+	// Secrets holds one random string of 32 characters or more that all regions know, and nobody else. Whoever has it can read
+	// and change all global variables. Two regions link while they have a secret in common. So to change it without downtime, add
+	// the new one in all regions, and then remove the old one. There may be at most 4 secrets.
 	Secrets []string
-	// LogBytes bounds what each silo keeps on disk of the global writes that another region lacks. A region that was away for
-	// longer catches up by states, and the log must hold what is written meanwhile. Default 1 GiB.
+	// LogBytes limits the size of the log in which each silo keeps, on disk, the global writes that another region lacks. A
+	// region that was unreachable for longer than the log covers catches up by a full transfer of states, and the log must hold
+	// what is written meanwhile. Default 1 GiB.
 	LogBytes int
 	// Transport makes the requests to other regions. Set it for a CA of your own, or a client certificate. Default:
 	// http.DefaultTransport.
 	Transport http.RoundTripper
 }
 
-// shortestSecret keeps a secret from being guessed by whoever has seen a request.
-const shortestSecret = 32
+// minSecretLength keeps a secret from being guessed by someone who has seen a request.
+const minSecretLength = 32
 
-// check refuses what cannot work, or is not safe. r may be nil.
+// check rejects settings that cannot work or are not safe. r may be nil.
 func (r *Region) check() error {
 	if r == nil {
 		return nil
 	}
 
-	const form = "Use 1 to 63 letters, digits, hyphens, underscores and dots, as in eu-west"
+	const nameAdvice = "Use 1 to 63 letters, digits, hyphens, underscores and dots, as in eu-west"
 	switch {
-	case r.Name == "" || isOddName(r.Name):
-		return &ConfigError{"Region.Name", fmt.Sprintf("is %q. %s", r.Name, form)}
+	case r.Name == "" || isInvalidName(r.Name):
+		return &ConfigError{"Region.Name", fmt.Sprintf("is %q. %s", r.Name, nameAdvice)}
 	case len(r.Secrets) == 0 || len(r.Secrets) > regions.MostSecrets:
 		return &ConfigError{
 			"Region.Secrets",
 			fmt.Sprintf("has %d. Give all regions one secret, and up to %d while it changes", len(r.Secrets), regions.MostSecrets),
 		}
-	case slices.ContainsFunc(r.Secrets, func(secret string) bool { return len(secret) < shortestSecret }):
-		return &ConfigError{"Region.Secrets", fmt.Sprintf("has one that could be guessed. Use %d random characters or more", shortestSecret)}
+	case slices.ContainsFunc(r.Secrets, func(secret string) bool { return len(secret) < minSecretLength }):
+		return &ConfigError{"Region.Secrets", fmt.Sprintf("has one that could be guessed. Use %d random characters or more", minSecretLength)}
 	case r.LogBytes < 0:
 		return &ConfigError{"Region.LogBytes", "is negative. Leave it out for the default"}
 	case len(r.Addresses) > commit.MaxOthers:
@@ -110,8 +113,8 @@ func (r *Region) check() error {
 
 	for _, name := range slices.Sorted(maps.Keys(r.Addresses)) {
 		switch u, err := url.Parse(r.Addresses[name]); {
-		case name == "" || isOddName(name):
-			return &ConfigError{"Region.Addresses", fmt.Sprintf("has the name %q. %s", name, form)}
+		case name == "" || isInvalidName(name):
+			return &ConfigError{"Region.Addresses", fmt.Sprintf("has the name %q. %s", name, nameAdvice)}
 		case err != nil || u.Hostname() == "" || u.User != nil || u.Scheme != "https" && u.Scheme != "http":
 			return &ConfigError{"Region.Addresses", fmt.Sprintf("has no URL for %s, or one with a user. Write it as in https://%[1]s.example.com/region", name)}
 		case u.Scheme == "http" && !actor.Loopback(net.JoinHostPort(u.Hostname(), "0")):
@@ -127,10 +130,12 @@ func (r *Region) check() error {
 //
 //	mux.Handle("POST /region", s.RegionHandler())
 //
-// It needs no login: both ends prove that they know a secret of Config.Region, without sending it. A caller that cannot gets status
-// 403, and so does each caller without a Config.Region. The clocks of two regions must not differ by more than 15 minutes.
+// It needs no login: both ends prove that they know a secret of Config.Region, without sending it. A caller that cannot prove it
+// gets status 403, and so does every caller if this silo has no Config.Region. The clocks of two regions must not differ by more
+// than 15 minutes.
 //
-// An answer lasts until the silo or the HTTP server stops, and has a few bytes each second. Middleware must let it be flushed.
+// A response lasts until the silo or the HTTP server stops, and carries a few bytes every second. Middleware must allow it to be
+// flushed.
 //
 //go:noinline
 func (s *Silo) RegionHandler() http.Handler {
@@ -143,8 +148,8 @@ func (s *Silo) RegionHandler() http.Handler {
 	return h
 }
 
-// regions returns the Regions of the present incarnation. It is nil while the silo does not serve, and if the silo has
-// neither global variables nor Config.Region.
+// regions returns the Regions of the current incarnation. It is nil while the silo does not serve, and if the silo has neither
+// global variables nor Config.Region.
 func (s *server) regions() *regions.Regions {
 	if r := s.serving.Load(); r != nil && r.life.Err() == nil {
 		return r.hosts.Regions

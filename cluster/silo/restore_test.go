@@ -26,14 +26,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/bootstrap"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -99,7 +99,7 @@ func (c *campus) operate(do func(*cluster.Operator) error) error {
 	return do(o)
 }
 
-func (c *campus) troubles() (names []string) {
+func (c *campus) warningNames() (names []string) {
 	time.Sleep(3 * health.ExamineEvery)
 	require.NoError(c, c.operate(func(o *cluster.Operator) error {
 		r, err := o.Inspect(c.Context(), cluster.Inspection{})
@@ -128,7 +128,7 @@ func (c *campus) backUp(dirs ...string) (b *cluster.Backup) {
 	return b
 }
 
-func (c *campus) blockAt(s *server) (id wire.BlockID) {
+func (c *campus) transactionAt(s *server) (id wire.BlockID) {
 	require.NoError(c, txn.Atomic(c.Context(), s, func(ctx context.Context) error {
 		id = wire.BlockID(link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt.ID)
 		_, err := sessions.GetDesk(s, 1).Add(ctx, 1)
@@ -144,13 +144,13 @@ func TestARestoredClusterGivesOutNewIDs(t *testing.T) {
 			onCampus(t, func(c *campus) {
 				c.config.Ledgers = ledgers
 				s := c.start("a:1", "a:1", "")
-				before := c.blockAt(s)
+				before := c.transactionAt(s)
 				c.backUp("one", "two")
 				late := c.start("b:1", "a:1", "")
-				given := []uint64{before.Client, c.blockAt(late).Client}
+				given := []uint64{before.Client, c.transactionAt(late).Client}
 				for _, dir := range []string{"one", "two"} {
 					restored := c.start(dir+":1", dir+":1", dir)
-					id := c.blockAt(restored)
+					id := c.transactionAt(restored)
 					require.Greater(c, id.Client, uint64(restore.SkippedClients))
 					require.NotContains(c, given, id.Client)
 
@@ -308,7 +308,7 @@ func TestClientsAndSessionsOfTheOldClusterAreTold(t *testing.T) {
 				txn.Atomic(ctx, client, func(ctx context.Context) error { return sessions.Numbers.On(client).Add(ctx, 4) }),
 			} {
 				require.ErrorIs(c, err, cluster.ErrOtherCluster, i)
-				require.ErrorContains(c, err, "connect anew")
+				require.ErrorContains(c, err, "connect again")
 			}
 		}
 
@@ -365,11 +365,11 @@ func TestOneBackupFoundsOneCluster(t *testing.T) {
 		require.NotZero(c, refused.Load(), "both at once")
 
 		c.start("a:1", all, "d")
-		require.Empty(c, c.troubles())
+		require.Empty(c, c.warningNames())
 		c.start("c:1", all, "c") // it is cut off
 		c.config.Network.Heal("a:1", "c:1")
-		time.Sleep(founding.RivalsEvery)
-		require.Equal(c, []string{"restore"}, c.troubles())
+		time.Sleep(bootstrap.RivalsEvery)
+		require.Equal(c, []string{"restore"}, c.warningNames())
 
 		c.backUp("late")
 		c.config.Network.Heal("b:1", "c:1")
@@ -384,9 +384,9 @@ func TestOneBackupFoundsOneCluster(t *testing.T) {
 
 func TestALedgerKnowsThatItWentBack(t *testing.T) {
 	onCampus(t, func(c *campus) {
-		write := func(s *server, blocks int) history.Mark {
-			for range blocks {
-				c.blockAt(s)
+		write := func(s *server, transactions int) history.Mark {
+			for range transactions {
+				c.transactionAt(s)
 			}
 			return s.serving.Load().ledgers.Eras.Mark()
 		}
@@ -422,7 +422,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 		ended, end := context.WithCancel(c.Context())
 		end()
 		_, err := s.serving.Load().past.JudgeMark(ended, id, next)
-		require.NoError(c, err, "a mark of an era that is over needs no entry in the ledger")
+		require.NoError(c, err, "a mark of an epoch that is over needs no entry in the ledger")
 		c.backUp("new")
 		c.stop(s)
 		c.start("a:1", "a:1", "new")
@@ -481,6 +481,6 @@ func TestTheEventsOfABackupAreKeptUntilTheyAreRestored(t *testing.T) {
 
 		require.NoError(c, os.WriteFile(filepath.Join(c.root, "backup for new", "streams"), kept[1:], 0o600))
 		_, err = cluster.VerifyBackup(filepath.Join(c.root, "backup for new"))
-		require.ErrorContains(c, err, "is no whole backup: streams")
+		require.ErrorContains(c, err, "is not a complete backup: streams")
 	})
 }

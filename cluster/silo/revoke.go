@@ -13,18 +13,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Revoke ends all sessions of a principal, on all silos, and its tickets for peers. Its devices connect again by
-// themselves. The function of [Silo.Edges] and the hooks then decide anew about each login, and about all that it holds and
-// follows. So first end the login or take the right away, and then call Revoke. Calls that are under way in those sessions
-// end with grains.ErrUnknown. Clients with a port of their own have no sessions, and go on. The principal is the name that
-// hooks see, with its EdgeConfig.Prefix.
+// Revoke ends all sessions of a principal, on all silos, and invalidates its peer tickets. Its devices reconnect automatically.
+// The function of [Silo.Edges] and the hooks then decide again about each login, and about everything that the device holds and
+// follows. So first end the login or remove the permission, and then call Revoke. Calls that are in flight in those sessions end
+// with grains.ErrUnknown. Clients with a port of their own have no sessions, and are not affected. The principal is the name that
+// hooks see, including its EdgeConfig.Prefix.
 //
-// Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no end. After an error
-// some may not have, and it can be repeated. A grain calls [grains.Revoke].
+// Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no deadline. After an error
+// some silos may not have done it, and you can call Revoke again. A grain calls [grains.Revoke].
 //
-// It also ends the principal's observers, iterators, signed addresses of files and grants for friends. It takes a few round
-// trips, and rules then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
-// A member of [Staff] must sign in to the dashboard again.
+// It also ends the principal's observers, iterators, signed file URLs and grants for friends. It takes a few round trips, and
+// rules then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead. A member of
+// [Staff] must sign in to the dashboard again.
 //
 // Linked regions do the same when their links deliver the revocation, which follows this region's earlier global writes.
 // Revoke does not wait for them, but requires a majority of this region's silos. A user in another region may still see
@@ -35,49 +35,52 @@ import (
 //   - This region cannot send revocations yet, because it is new or restored and still waits for the other regions, or
 //     because no other region has ever answered. It stores the revocation and sends it later, so later writes can arrive first.
 //
-// Call it for a lost device. To refuse the login is not enough, because at the start of a session the silo does not know
-// whose login it refuses.
+// Call it for a lost device. Refusing the login is not enough, because at the start of a session the silo does not know whose
+// login it refuses.
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	srv := serverOf(s)
 	srv.warnOfPrefix(principal)
 
 	return srv.withRun(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
-		// Sessions end first, because one that went on would get the new ticket. That step has only half of the time, so
+		// Sessions end first, because a session that continued would get the new ticket. That step has only half of the time, so
 		// that a silo which does not answer cannot keep the old tickets valid.
-		end, _ := ctx.Deadline()
-		half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
+		deadline, _ := ctx.Deadline()
+		halfCtx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 
 		id := wire.NewID("", principal)
-		told := tellRegions(ctx, r, edges.OrderEndSessions, id)
-		return errors.Join(r.edges.OrderAll(half, edges.OrderEndSessions, id), r.edges.EndTickets(ctx, principal), <-told)
+		regionsResult := notifyRegions(ctx, r, edges.OrderEndSessions, id)
+		return errors.Join(r.edges.OrderAll(halfCtx, edges.OrderEndSessions, id), r.edges.EndTickets(ctx, principal), <-regionsResult)
 	})
 }
 
-// warnOfPrefix warns of a name that no handler of this silo gives. That is no error: another silo may have other handlers.
+// warnOfPrefix logs a warning if a principal has none of the prefixes that this silo's handlers add. That is not an error:
+// another silo may have different handlers.
 func (s *server) warnOfPrefix(principal string) {
-	var lacks []string
+	var prefixes []string
 	for prefix := range s.prefixes.Range {
 		if strings.HasPrefix(principal, prefix.(string)) {
 			return
 		}
-		lacks = append(lacks, prefix.(string))
+		prefixes = append(prefixes, prefix.(string))
 	}
 
-	if lacks != nil {
-		s.log.Warn("Revoke was called with a name that no session of this silo has. Put EdgeConfig.Prefix before it", "principal", principal, "prefixes", lacks)
+	if prefixes != nil {
+		s.log.Warn("Revoke was called with a name that no session of this silo has. Put EdgeConfig.Prefix before it",
+			"principal", principal, "prefixes", prefixes)
 	}
 }
 
-// Recheck has all silos ask rules and hooks again about each session that holds or watches a variable. A session gets no
-// later change until they allow it, and a device deletes its copy if they refuse. Call it when somebody has lost the right to
-// read the variable, with the ID of its handle. The ID may also be that of a view, or of a group.
-// It waits, fails and reaches linked regions as [Silo.Revoke] does.
+// Recheck makes all silos evaluate rules and hooks again for each session that holds or watches a variable. A session gets no
+// later change until they allow it, and a device deletes its copy if they refuse. Call it when a user has lost the right to read
+// the variable, with the ID of its handle. The ID may also be that of a view, or of a group. It waits, fails and reaches linked
+// regions as [Silo.Revoke] does.
 //
-// With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new ones at their next contact.
+// With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new grants at their next
+// contact.
 //
-// It covers the views over that variable too. It does not stop the page of a view that is being read, and does not affect
-// clients at the silos' port. Of an edge.Range it stops only the variable that it names: call Revoke for the whole range.
+// It covers the views over that variable too. It does not stop the page of a view that is being read, and does not affect clients
+// at the silos' port. Within an edge.Range it stops only the variable that it names: call Revoke for the whole range.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	srv := serverOf(s)
 	return srv.withRun(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
@@ -86,33 +89,34 @@ func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
 
-		told := tellRegions(ctx, r, edges.OrderRecheck, variable)
+		regionsResult := notifyRegions(ctx, r, edges.OrderRecheck, variable)
 
-		// Grants end last, so that the hooks which are asked for new ones see why.
-		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable), <-told)
+		// Grants end last, so that the hooks that are called for new grants see the reason.
+		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable), <-regionsResult)
 	})
 }
 
-// tellRegions passes an order on to linked regions, and yields the outcome. It runs in parallel with the order in this region: a
-// silo that does not answer must not delay the other regions, and a ledger without a majority must not delay this one.
-func tellRegions(ctx context.Context, r *run, order byte, about wire.ID) <-chan error {
-	told := make(chan error, 1)
-	go func() { told <- r.edges.TellRegions(ctx, order, about) }()
-	return told
+// notifyRegions forwards a command to linked regions, and returns a channel that yields the outcome. It runs in parallel with the
+// command in this region: a silo that does not answer must not delay the other regions, and a ledger without a majority must not
+// delay this region.
+func notifyRegions(ctx context.Context, r *run, command byte, subject wire.ID) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- r.edges.TellRegions(ctx, command, subject) }()
+	return result
 }
 
-// withRun calls do with the present incarnation, and with a context that has a deadline. It puts what before each error.
-func (s *server) withRun(ctx context.Context, what string, do func(context.Context, *run) error) error {
+// withRun calls fn with the current incarnation, and with a context that has a deadline. It prefixes each error with operation.
+func (s *server) withRun(ctx context.Context, operation string, fn func(context.Context, *run) error) error {
 	r := s.serving.Load()
 	if r == nil {
-		return fmt.Errorf("%s: silo %s does not serve. Try another silo, or later: %w", what, s.Addr(), wire.ErrNotExecuted)
+		return fmt.Errorf("%s: silo %s does not serve. Try another silo, or later: %w", operation, s.Addr(), wire.ErrNotExecuted)
 	}
 
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
-	if err := do(ctx, r); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+	if err := fn(ctx, r); err != nil {
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 
 	return nil

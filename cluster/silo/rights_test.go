@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -174,13 +174,13 @@ func TestTheRightsOfASiloThatIsCutOffAreHeldBack(t *testing.T) {
 		c.remove("c:1", false)
 		require.Zero(c, c.sellOut(silos[:2]...))
 		require.ErrorContains(c, sessions.Stock.On(silos[0]).Take(c.Context(), 1), "siloctl return-rights "+store)
-		require.Equal(c, []string{"rights"}, c.troubles())
+		require.Equal(c, []string{"rights"}, c.warningNames())
 
 		c.config.Network.Kill("c:1")
 		require.ErrorIs(c, release("c:1"), cluster.ErrUnknownSilo)
 		require.NoError(c, release(store))
 		require.EqualValues(c, 10, c.sellOut(silos[:2]...))
-		require.Empty(c, c.troubles())
+		require.Empty(c, c.warningNames())
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Purses pay each other, so their blocks wait for each other while they move.
+// Purses pay each other, so their transactions wait for each other while they move.
 func TestARollingRestartAbortsNoBlock(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

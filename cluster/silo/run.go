@@ -9,10 +9,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/bootstrap"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
@@ -29,22 +29,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/undeclared"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// run is one incarnation of a silo: from when it asks to be a member until it has left, was removed, or stops. It makes its
-// parts, each from those before it, and decides the order in which they start and stop. The parts are the packages under
+// run is one incarnation of a silo: from when it asks to be a member until it has left, was removed, or stops. It creates its
+// parts, each from the earlier ones, and decides the order in which they start and stop. The parts are the packages under
 // internal, and do not know this type.
 //
-// run.go, run_open.go and run_serve.go have the order of the start, and stop.go that of the stop. Each part imports only
-// those before it in integration/house_test.go. In the messages of the parts, and in most of their comments, Config is
+// run.go, run_open.go and run_serve.go define the startup order, and stop.go the shutdown order. Each part imports only the parts
+// that are listed before it in integration/house_test.go. In the messages of the parts, and in most of their comments, Config is
 // silo.Config. New work goes into a part: a test keeps this type at 25 fields and 60 methods or fewer.
 type run struct {
 	silo   *server
-	config Config // the silo's, with a disk that is watched and hooks that ask the rules
+	config Config // the silo's Config, with a watched disk and with hooks that check the rules
 
-	// From newRun on.
+	// Set by newRun.
 	life     *lifetime.Life
 	health   *health.Health
 	disks    *disks.Disks
@@ -53,56 +53,56 @@ type run struct {
 	stores   *ledgerdb.Stores
 	restore  *restore.Restore
 
-	// From open on.
+	// Set by open.
 	self   *identity.Self
-	joiner *founding.Joiner
+	joiner *bootstrap.Joiner
 
-	// From found on.
+	// Set by bootstrapOrJoin.
 	membership *membership.Membership
 	builds     *versions.Builds
-	variables  *variables.Host
+	variables  *variablehost.Host
 	offers     *undeclared.Offers
-	admission  atomic.Pointer[founding.Admission] // other silos ask for it earlier
+	admission  atomic.Pointer[bootstrap.Admission] // atomic, because requests from other silos may arrive before it is set
 	ledgers    *ledgers.Set
 
-	// From host on.
+	// Set by startEngines.
 	hosts    *hosts.Hosts
 	keeper   *ledgers.Keeper
 	record   *schemas.Record
-	past     *eras.Past
+	past     *epochs.Past
 	rights   *rights.Rights
 	edges    *edges.Edges
-	admin    atomic.Pointer[operations.Admin] // administrators ask for it earlier
+	admin    atomic.Pointer[operations.Admin] // atomic, because requests from administrators may arrive before it is set
 	reporter *reports.Reporter
 }
 
-// newRun makes the parts that open nothing. Abort ends the start.
+// newRun creates the parts that open no resources. abort cancels the startup.
 func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *run {
-	s := &run{silo: silo, config: silo.config, life: lifetime.New(views.Lull, abort, func(err error) { silo.fail(public(err)) })}
+	s := &run{silo: silo, config: silo.config, life: lifetime.New(views.Lull, abort, func(err error) { silo.fail(publicError(err)) })}
 	if s.config.DataDir != "" {
-		s.config.watched = disk.Watch(s.config.on())
+		s.config.watchedDisk = disk.Watch(s.config.fileSystem())
 	}
 
-	s.guard()
+	s.installGuard()
 	s.health = health.New(s.life)
 	s.health.Watch(silo.examineServices)
 	s.health.Watch(silo.readmissions.Examine)
 	s.disks = silo.watchDisks(s)
-	s.config.Memory.more = cmp.Or(s.config.Memory.more, &moreMemory{})
+	s.config.Memory.extra = cmp.Or(s.config.Memory.extra, &memoryExtra{})
 	s.judge = schemas.New(schemas.Config{
-		Log: s.silo.log, Dir: s.config.dataDir(), Build: s.silo.build, Memory: &s.config.Memory.more.schemas,
+		Log: s.silo.log, Dir: s.config.dataDir(), Build: s.silo.build, Memory: &s.config.Memory.extra.schemas,
 		AcceptSchemas: s.config.AcceptSchemas,
 	})
 
 	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.judge.Ran})
 	s.stores = ledgerdb.New(ledgerdb.Config{
-		FS: s.config.on(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
+		FS: s.config.fileSystem(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
 		Fail: s.life.Halt, Lister: ledgers.Lister,
 	})
 
 	s.restore = restore.New(restore.Config{
-		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgers(),
-		Lattices: s.lattices, Stores: s.stores, Invalid: invalid,
+		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgerLayout(),
+		Lattices: s.lattices, Stores: s.stores, Invalid: newConfigError,
 		Amend: func(ledger *commit.Ledger, cluster string) error {
 			return recovery.WithholdRights(s.config.DataDir, ledger, cluster)
 		},
@@ -111,11 +111,11 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	return s
 }
 
-// begin starts an incarnation, and returns when it serves. After a failed step it closes what the steps before have opened.
+// begin starts an incarnation, and returns when it serves. After a failed step it closes what the earlier steps have opened.
 //
-// Besides the error of a step, two things end a start. A part may cancel ctx with a reason, through life.Halt, life.Fail or
-// life.Refuse; lifetime.Halted returns that reason. Or the disk stalls: the steps run on a goroutine of their own, so that
-// begin need not wait for them then.
+// Besides the error of a step, two things end a startup. A part may cancel ctx with a reason, through life.Halt, life.Fail or
+// life.Refuse; lifetime.Halted returns that reason. Or the disk stalls: the steps run on a goroutine of their own, so that begin
+// need not wait for them then.
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
@@ -124,16 +124,18 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	r := newRun(s, views, abort)
 	defer func() {
 		if err != nil {
-			// The directory is let go whatever happened; ctx may be over.
-			closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+			// Release the directory whatever has happened; ctx may already be cancelled.
+			closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 			defer cancel()
-			err = errors.Join(err, r.close(closing))
+			err = errors.Join(err, r.close(closeCtx))
 		}
 	}()
 
 	open := func(context.Context) error { return r.open(views) }
 	err = r.disks.UnlessStalled(func() error {
-		for _, step := range []func(context.Context) error{r.reachDisk, r.recoverSurvivors, r.judgeByDirectory, open, r.found, r.host, r.serve, r.finish} {
+		for _, step := range []func(context.Context) error{
+			r.probeDisk, r.recoverSurvivors, r.checkBuildAgainstDir, open, r.bootstrapOrJoin, r.startEngines, r.serve, r.finishRestore,
+		} {
 			if err := cmp.Or(step(ctx), r.disks.Stall()); err != nil {
 				return err
 			}
@@ -148,7 +150,7 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	// A step that was halted only knows that its context has ended.
 	err = cmp.Or(lifetime.Halted(ctx), r.disks.Stall(), err)
 	if err != nil {
-		return nil, public(err)
+		return nil, publicError(err)
 	}
 
 	r.restore.End()
@@ -172,15 +174,15 @@ func (s *run) recoverSurvivors(ctx context.Context) error {
 	return nil
 }
 
-// judgeByDirectory refuses a build that does not fit the directory, or the backup there. It only reads.
-func (s *run) judgeByDirectory(context.Context) error {
+// checkBuildAgainstDir refuses a build that is incompatible with the directory, or with the backup in it. It only reads.
+func (s *run) checkBuildAgainstDir(context.Context) error {
 	if !s.restore.Pending() {
 		return s.judge.ByDirectory()
 	}
 
 	ledger, err := s.restore.Ledger()
 	if err != nil {
-		return fmt.Errorf("silo: founding a cluster from a backup: %w", err)
+		return fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
 
 	return s.judge.ByBackup(ledger)

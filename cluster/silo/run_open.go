@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/bootstrap"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -29,18 +29,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has two steps of a start, which server.begin calls in order. run_serve.go has the next ones.
+// This file has two startup steps, which server.begin calls in order. run_serve.go has the next steps.
 //
-// open locks the data directory, numbers the incarnation, and listens. found goes on in this order:
+// open locks the data directory, numbers the incarnation, and listens. bootstrapOrJoin continues in this order:
 //
-//  1. It asks other silos whether the directory is an old copy. That comes before any log is opened, because such a copy
-//     must not vote.
-//  2. It founds a cluster or joins one, which gives the cluster's id.
-//  3. It makes ledger 0 and opens the variables. Replaying the ledger's log changes variables, so they come before it.
+//  1. It asks other silos whether the directory is an old copy. That comes before any log is opened, because such a copy must not
+//     vote.
+//  2. It bootstraps a cluster or joins one, which yields the cluster's id.
+//  3. It creates ledger 0 and opens the variables. Replaying the ledger's log changes variables, so the variables are opened
+//     first.
 //  4. It opens the logs (openLogs), and loads the variables of a backup, if there is one.
 //
 // Whatever is opened is registered with s.life.Opened, which closes it in reverse order. Handlers that other silos need
@@ -60,13 +61,13 @@ func (s *run) open(views *view.Holder) (err error) {
 
 		store = c.Memory.store
 	} else {
-		store, err = consensus.OpenStoreOn(c.on(), c.DataDir)
+		store, err = consensus.OpenStoreOn(c.fileSystem(), c.DataDir)
 		if err != nil {
 			return fmt.Errorf("silo: Config.DataDir: %w", err)
 		}
 
 		s.life.Opened(func(context.Context) error { return store.Close() })
-		if err := s.checkWhole(store); err != nil {
+		if err := s.checkDataDirComplete(store); err != nil {
 			return fmt.Errorf("silo: Config.DataDir: %w", err)
 		}
 
@@ -82,28 +83,29 @@ func (s *run) open(views *view.Holder) (err error) {
 		return nil
 	})
 
-	// Remove what an earlier incarnation has left: working copies of the ledgers' states, and the rest of a restored backup.
+	// Remove what an earlier incarnation has left behind: working copies of the ledgers' states, and the remains of a restored
+	// backup.
 	if err := cmp.Or(s.stores.Clear(), s.restore.RemoveRest()); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
 	}
 
-	err = c.settleLedgers(store, s.restore.Pending())
+	err = c.recordLedgerLayout(store, s.restore.Pending())
 	if err != nil {
-		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
+		return cmp.Or(ledgerMismatchError(err), fmt.Errorf("silo: Config.DataDir: %w", err))
 	}
 
-	// The incarnation gets its number before the silo speaks to anybody.
-	last, next, err := c.mintIncarnation(time.Now())
+	// The incarnation gets its number before the silo contacts any other node.
+	last, next, err := c.nextIncarnation(time.Now())
 	if err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
 
-	who := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
-	who.HasServed = s.silo.hasServed
+	identityConfig := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
+	identityConfig.HasServed = s.silo.hasServed
 
-	// The proof is a lock of the process on a real file, so a simulated silo has none.
+	// The proof is a lock that the process holds on a real file, so a simulated silo has none.
 	if c.DataDir != "" && c.Disk == nil && c.Network == nil {
-		who.ProveCrash(s.life, last)
+		identityConfig.ProveCrash(s.life, last)
 	}
 
 	if _, err := store.Begin(next, last, c.Advertise); err != nil {
@@ -122,7 +124,7 @@ func (s *run) open(views *view.Holder) (err error) {
 		config.Addr = c.Listen
 	}
 
-	s.self, err = identity.Start(s.life, who, config)
+	s.self, err = identity.Start(s.life, identityConfig, config)
 	if err != nil {
 		return fmt.Errorf("silo: Config.Listen: %w", err)
 	}
@@ -131,10 +133,10 @@ func (s *run) open(views *view.Holder) (err error) {
 	exchange := schemas.NewExchange(schemas.ExchangeConfig{
 		Self: s.self, Judge: s.judge, Serving: func() bool { return s.membership.IsServing() },
 	})
-	s.joiner = founding.New(founding.Config{
+	s.joiner = bootstrap.New(bootstrap.Config{
 		Self: s.self, Life: s.life, Health: s.health, Dir: s.config.dataDir(), Restore: s.restore, Exchange: exchange,
-		Source: s.silo.source, Awaited: &s.silo.lifeStatus.awaited, Spell: s.config.spell, CheckPorts: s.config.checkPorts,
-		WasRemoved: s.config.wasRemoved, Unresolved: s.silo.unresolved, Invalid: invalid, Expect: s.config.Expect,
+		Source: s.silo.source, Awaited: &s.silo.lifeStatus.awaited, Spell: s.config.canonicalAddrs, CheckPorts: s.config.checkPorts,
+		WasRemoved: s.config.wasRemoved, Unresolved: s.silo.unresolvedError, Invalid: newConfigError, Expect: s.config.Expect,
 	})
 
 	s.self.HandleForSilos(link.ServiceFounding, s.joiner.ServeFounding)
@@ -142,95 +144,97 @@ func (s *run) open(views *view.Holder) (err error) {
 	return nil
 }
 
-// repairLimit is the largest message between replicas; what is larger travels in pieces.
+// repairLimit is the maximum size of a message between replicas; larger data is sent in chunks.
 const repairLimit = 128 << 20
 
-// found founds or joins the cluster, and opens what is replicated in it.
-func (s *run) found(ctx context.Context) error {
+// bootstrapOrJoin bootstraps or joins the cluster, and opens the replicated data: the variables and the logs.
+func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	if err := cmp.Or(s.joiner.CheckForOldCopy(ctx), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
 
-	s.self.Node.Handle(link.ServiceAdmit, founding.Admitting(s.admission.Load))
+	s.self.Node.Handle(link.ServiceAdmit, bootstrap.Admitting(s.admission.Load))
 	orders := operations.NewOrders(operations.OrdersConfig{
 		Self: s.self, Joiner: s.joiner, Administrators: s.config.administrators(), Admin: s.admin.Load,
 	})
 	s.self.Node.Handle(link.ServiceAdmin, orders.Serve)
 
 	if s.config.Expect > 0 {
-		s.joiner.Announce() // the others wait for it
+		s.joiner.Announce() // the other silos wait for this announcement
 	}
 
 	if err := s.joiner.RestoreAlone(ctx); err != nil {
 		return err
 	}
 
-	said := s.joiner.SayWaiting("for the cluster to be founded or joined: by " + s.silo.source.String())
+	stopWaiting := s.joiner.SayWaiting("for the cluster to be bootstrapped or joined: by " + s.silo.source.String())
 
-	// founders is empty if the store has joined. If an earlier release has founded the cluster, the store adopts that layout
-	// of the ledgers, and asks again.
-	founders, id, err := s.joiner.Belong(ctx)
-	if setting, earlier := s.config.foundedEarlier(err); earlier {
+	// initialMembers is empty if the store has joined an existing cluster. If an earlier release has bootstrapped the cluster,
+	// the store adopts that release's layout of the ledgers, and asks again.
+	initialMembers, id, err := s.joiner.Belong(ctx)
+	if setting, earlier := s.config.earlierReleaseLayout(err); earlier {
 		err = s.self.Store.Settle(setting)
 		if err == nil {
-			founders, id, err = s.joiner.Belong(ctx)
+			initialMembers, id, err = s.joiner.Belong(ctx)
 		}
 	}
 
-	said()
-	if wrong, is := errors.AsType[*schemas.Misfit](err); is {
-		return wrong
+	stopWaiting()
+	if mismatch, ok := errors.AsType[*schemas.Misfit](err); ok {
+		return mismatch
 	}
 	if err != nil {
-		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.Join: %w", err))
+		return cmp.Or(ledgerMismatchError(err), fmt.Errorf("silo: Config.Join: %w", err))
 	}
 
-	at, err := address.OfLog(s.self.Addr)
+	logAddr, err := address.OfLog(s.self.Addr)
 	if err != nil {
 		return &ConfigError{"Advertise", err.Error()}
 	}
 
-	self := consensus.Server{ID: s.self.Store.ID(), Addr: at}
+	self := consensus.Server{ID: s.self.Store.ID(), Addr: logAddr}
 	var servers []consensus.Server
-	for _, f := range founders {
-		at, err := address.OfLog(f.Addr)
+	for _, f := range initialMembers {
+		logAddr, err := address.OfLog(f.Addr)
 		if err != nil {
 			return &ConfigError{"Join", err.Error()}
 		}
-		servers = append(servers, consensus.Server{ID: f.ID, Addr: at})
+		servers = append(servers, consensus.Server{ID: f.ID, Addr: logAddr})
 	}
 
-	times, detector := s.config.times()
+	times, detector := s.config.timeouts()
 	s.membership, err = membership.New(membership.Config{
-		Member: s.asMember(), Times: times, Detector: detector, Founders: len(founders), Forget: s.config.Forget,
+		Member: s.asMember(), Times: times, Detector: detector, Founders: len(initialMembers), Forget: s.config.Forget,
 		Now: membership.LeaseClock(s.self.Views.Lull), Views: s.self.Views, Node: s.self.Node, Log: s.self.Log,
 	})
 	if err != nil {
 		return &ConfigError{"Grains", err.Error()}
 	}
 
-	ledger := s.stores.Ledger(s.lattices.LedgerConfig(founders))
-	history := eras.New(eras.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
+	ledger := s.stores.Ledger(s.lattices.LedgerConfig(initialMembers))
+	restoreEpochs := epochs.New(epochs.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
 	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger, AcceptSchemas: s.config.AcceptSchemas})
 
-	// Rights need the hosts, which need the variables, so s.rights is still nil here. Only a write asks for a successor, and
-	// none comes before the silo serves.
-	successor := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.SuccessorOf(ctx, of) }
+	// Rights need the hosts, which need the variables, so s.rights is still nil here. Only a write asks for a successor, and no
+	// write arrives before the silo serves.
+	successor := func(ctx context.Context, previous crdt.Actor) (crdt.Actor, error) {
+		return s.rights.SuccessorOf(ctx, previous)
+	}
 
-	// OnTrial: a directory that has run before may be a copy. Its variables exchange nothing with other silos until serve
-	// has compared them with the cluster (eras.Trial).
-	s.variables, err = variables.Open(ctx, variables.Config{
+	// OnTrial: a directory that has run before may be a copy. Its variables exchange nothing with other silos until run.serve has
+	// compared them with the cluster (epochs.Trial).
+	s.variables, err = variablehost.Open(ctx, variablehost.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
 		Views: s.self.Views, Kinds: s.silo.kinds, OwnZoneFirst: s.config.DistantZones,
 		Requests: link.Transport{Peers: s.self.Peers.With(link.ServiceVariables)},
 		Replicas: link.Transport{Peers: s.self.Peers.With(link.ServiceReplicas)},
 		Repairs:  link.Transport{Peers: s.self.Peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
-		Dir: s.config.dataDir().Below("variables"), FS: s.files(), Limit: s.config.MaxMessage + link.Overhead/2,
+		Dir: s.config.dataDir().Below("variables"), FS: s.variablesFS(), Limit: s.config.MaxMessage + link.Overhead/2,
 		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail, CatchUp: s.catchUp, Retired: s.isRetired,
-		Zoned: s.markZoned, Heir: successor, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
+		Zoned: s.markZoned, Heir: successor, Stores: ledger.Silos, FirstView: func() uint64 { return restoreEpochs.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
-		OnTrial: s.self.Before.Number != 0 && !s.config.AcceptMixedCopies, Misfit: s.misfit(),
+		OnTrial: s.self.Before.Number != 0 && !s.config.AcceptMixedCopies, Misfit: s.mixedCopiesErrorFunc(),
 		Leased: func() bool { return s.membership.Standing().Leased(s.membership.Now()) },
 	})
 	if err != nil {
@@ -244,9 +248,9 @@ func (s *run) found(ctx context.Context) error {
 	})
 	ledger.WatchWrites(s.judge.NoteWrites)
 
-	// CheckTables: after an incarnation has noted damage, the next one reads all tables of the ledgers.
+	// CheckTables: after an incarnation has recorded damage, the next one reads all tables of the ledgers.
 	config := consensus.Config{
-		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
+		Self: self, Founders: servers, FS: s.config.fileSystem(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
 		Fatal: func(err error) {
 			s.stores.NoteDamage(err)
 			s.life.Fail(err)
@@ -254,7 +258,7 @@ func (s *run) found(ctx context.Context) error {
 		Halt: s.disks.Context(), Crashed: s.self.Outlived != 0, Logger: s.self.Log,
 	}
 
-	if err := s.openLogs(ctx, config, id, founders, ledger, history); err != nil {
+	if err := s.openLogs(ctx, config, id, initialMembers, ledger, restoreEpochs); err != nil {
 		return err
 	}
 
@@ -265,14 +269,14 @@ func (s *run) found(ctx context.Context) error {
 	return s.restore.LoadVariables(ctx, s.variables)
 }
 
-// isRetired implements Config.Retired of the variables, which are opened before the logs that have the answer.
+// isRetired implements Config.Retired of the variables, which are opened before the logs from which the answer comes.
 func (s *run) isRetired(m view.Member) bool {
 	admin := s.admin.Load()
 	return admin != nil && admin.IsRetired(m)
 }
 
-// markZoned keeps builds without zones from the data directory, or lets them have it again. They refuse it before they open a
-// log, so such a silo can neither join nor lead.
+// markZoned marks the data directory so that builds without zones refuse it, or removes that marker. Such builds refuse the
+// directory before they open a log, so a silo with such a build can neither join nor lead.
 func (s *run) markZoned(zoned bool) {
 	if err := s.self.Store.SetZoned(zoned); err != nil {
 		s.life.Fail(consensus.DiskError(s.config.DataDir, err))
@@ -280,15 +284,15 @@ func (s *run) markZoned(zoned bool) {
 }
 
 // membershipSnapshotAfter amounts to about a thousand entries, or ten minutes. A silo that starts replays the entries after the
-// last snapshot, and computes the placement again for each change of the members among them.
+// last snapshot, and computes the placement again for each membership change among those entries.
 const membershipSnapshotAfter = 1 << 20
 
-// openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has
-// what is the same for all of them. cluster is the id of the cluster, and of its membership log.
+// openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has the
+// settings that they all share. cluster is the id of the cluster, and of its membership log.
 func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster string,
-	founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
-	// Ledger 0 is a Raft group of its own, with its own id. part is this store's identity in that group.
-	part, id, err := s.joiner.BelongToLedger(ctx, cluster, founders)
+	initialMembers []consensus.Server, ledger *commit.Ledger, restoreEpochs *epochs.Eras) error {
+	// Ledger 0 is a Raft group of its own, with its own id. ledgerIdentity is this store's identity in that group.
+	ledgerIdentity, id, err := s.joiner.BelongToLedger(ctx, cluster, initialMembers)
 	if err != nil {
 		return fmt.Errorf("silo: the ledger: %w", err)
 	}
@@ -298,11 +302,11 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	config.Dialer = s.self.Node.Dialer()
 
 	config.Locate = func(store string) string {
-		at, err := address.OfLog(s.self.Store.Where(store))
+		logAddr, err := address.OfLog(s.self.Store.Where(store))
 		if err != nil {
-			return "" // it was not heard of
+			return "" // the store's address is unknown
 		}
-		return at
+		return logAddr
 	}
 
 	if s.config.Network != nil {
@@ -337,72 +341,72 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		return group, nil
 	}
 
-	views := config
-	views.ClusterID, views.Identity, views.FSM = cluster, s.self.Store, s.membership.FSM()
-	views.Dir = s.config.dataDir().Below("views")
-	views.Store = s.config.Memory.views
-	views.Segment = 2 << 20 // its entries are small, and few
-	views.Routine = true    // nearly all are renewals
-	views.Prompt = true     // while the silos are awake for the entry
-	views.SnapshotAfter = min(membershipSnapshotAfter, tuning.Get().SnapshotAfter)
-	views.Seed = s.restore.SeedViews()
-	membershipLog, err := open(ledgers.MembershipGroup, views)
+	membershipConfig := config
+	membershipConfig.ClusterID, membershipConfig.Identity, membershipConfig.FSM = cluster, s.self.Store, s.membership.FSM()
+	membershipConfig.Dir = s.config.dataDir().Below("views")
+	membershipConfig.Store = s.config.Memory.views
+	membershipConfig.Segment = 2 << 20 // its entries are small, and few
+	membershipConfig.Routine = true    // nearly all entries are lease renewals
+	membershipConfig.Prompt = true     // announce a commit while the silos are still awake for its entry
+	membershipConfig.SnapshotAfter = min(membershipSnapshotAfter, tuning.Get().SnapshotAfter)
+	membershipConfig.Seed = s.restore.SeedViews()
+	membershipLog, err := open(ledgers.MembershipGroup, membershipConfig)
 	if err != nil {
 		return err
 	}
 
 	machine := ledgers.NewFSM(ledgers.FSMConfig{
 		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
-		Stores: s.stores, Own: s.self.Store, Eras: history,
+		Stores: s.stores, Own: s.self.Store, Eras: restoreEpochs,
 	})
 
 	config.SnapshotAfter = s.stores.LogLimit()
-	data := config
-	data.ClusterID = id
-	data.Identity = part
-	data.FSM = machine
-	data.Form = commit.Form
-	data.Dir = s.config.dataDir().Below(ledgers.LedgerPart)
-	data.Store = s.config.Memory.log
+	ledgerConfig := config
+	ledgerConfig.ClusterID = id
+	ledgerConfig.Identity = ledgerIdentity
+	ledgerConfig.FSM = machine
+	ledgerConfig.Form = commit.Form
+	ledgerConfig.Dir = s.config.dataDir().Below(ledgers.LedgerPart)
+	ledgerConfig.Store = s.config.Memory.log
 	seeds, err := s.restore.Seeds(s.self.Store.Cluster())
 	if err != nil {
 		return err
 	}
 
-	// A seed is the state with which a ledger begins; there are none without a backup. Prompt has the leader tell followers
-	// of a commit at once.
-	data.Seed = seeds[0]
-	data.Prompt = true
-	data.Amend = stamps.Amend(s.silo.kinds, ledger)
-	group, err := open(ledgers.LedgerGroup, data)
+	// A seed is the state with which a ledger begins; there are none without a backup. Prompt makes the leader tell followers
+	// about a commit at once.
+	ledgerConfig.Seed = seeds[0]
+	ledgerConfig.Prompt = true
+	ledgerConfig.Amend = stamps.Amend(s.silo.kinds, ledger)
+	group, err := open(ledgers.LedgerGroup, ledgerConfig)
 	if err != nil {
 		return err
 	}
 
 	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, machine.Checkpoints()) })
 	s.membership.CountFormat(group)
-	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
+	s.admission.Store(bootstrap.NewAdmission(bootstrap.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, MembershipLog: membershipLog, LedgerLog: group,
-		Rejoin: s.config.Rejoin, OwnFiles: s.keepsFiles,
+		Rejoin: s.config.Rejoin, OwnFiles: s.hasUnsharedFiles,
 	}))
 
 	s.ledgers, err = ledgers.Open(ctx, ledgers.Config{
-		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), MembershipLog: membershipLog, LedgerLog: group,
-		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
-	}, founders, seeds)
+		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgerLayoutOf(s.self.Store), MembershipLog: membershipLog, LedgerLog: group,
+		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: restoreEpochs, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
+	}, initialMembers, seeds)
 
 	return err
 }
 
-// misfit returns the function that makes the error for a directory whose variables do not fit those of another silo, the
-// witness. It returns nil with Config.AcceptMixedCopies.
-func (s *run) misfit() func(witness view.SiloID, older bool) error {
+// mixedCopiesErrorFunc returns the function that creates the error for a directory whose variables are inconsistent with those of
+// another silo, the witness. It returns nil with Config.AcceptMixedCopies.
+func (s *run) mixedCopiesErrorFunc() func(witness view.SiloID, older bool) error {
 	if s.config.AcceptMixedCopies {
 		s.self.Log.Warn("Config.AcceptMixedCopies is set, so new writes may be lost. Take a backup, and restore it without that setting")
 		return nil
 	}
 
 	return func(witness view.SiloID, older bool) error {
-		return eras.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
+		return epochs.Misfit(s.config.DataDir, s.self.Store.Where(string(witness)), older)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/balance"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
@@ -30,8 +30,8 @@ import (
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 )
 
-// This file has the last steps of a start, which server.begin calls after those of run_open.go. host makes the engines and
-// the remaining parts, and registers their handlers. finish completes a restore. serve goes in this order:
+// This file has the last startup steps, which server.begin calls after those of run_open.go. startEngines creates the engines and
+// the remaining parts, and registers their handlers. finishRestore completes a restore. serve works in this order:
 //
 //  1. It starts the loops that a silo needs before it is a member, and waits until both logs are replayed.
 //  2. It checks the directory and the build against the cluster: the variables (trial), the releases of the other silos,
@@ -42,8 +42,8 @@ import (
 // The cluster's format depends on the view, and on which stores have a copy of ledger 0. Both change during these steps, so
 // serve repeats CountFormat.
 
-// host starts what serves calls, variables, views and blocks, and makes the parts that rely on that.
-func (s *run) host(context.Context) (err error) {
+// startEngines starts the engines that serve calls, variables, views and transactions, and creates the parts that depend on them.
+func (s *run) startEngines(context.Context) (err error) {
 	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{
 		Self: s.self, Health: s.health, Ledgers: s.ledgers, Format: s.membership.Format, MaxMessage: s.config.MaxMessage,
 		AcceptMixedCopies: s.config.AcceptMixedCopies,
@@ -56,7 +56,7 @@ func (s *run) host(context.Context) (err error) {
 
 	events := streams.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Restore: s.restore,
-		Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Invalid: invalid, Provider: s.eventProvider(),
+		Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Invalid: newConfigError, Provider: s.eventProvider(),
 		MaxMessage: s.config.MaxMessage, Lease: s.config.Lease, Zone: s.config.Zone, Listen: s.config.Listen,
 		Secret: s.config.Secret, TLS: s.config.TLS,
 	}
@@ -76,7 +76,7 @@ func (s *run) host(context.Context) (err error) {
 
 	s.hosts, err = hosts.Open(hosts.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
-		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
+		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: newConfigError, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
 		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
 		Accounts: accountDeleter{s.silo}, Placement: attractor,
@@ -95,11 +95,11 @@ func (s *run) host(context.Context) (err error) {
 
 	s.record = schemas.NewRecord(schemas.RecordConfig{
 		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.ledgers.Ledger, Leaders: leaders,
-		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.warned, Lease: s.config.Lease, Silence: s.config.Silence,
+		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.schemaWarningOnce, Lease: s.config.Lease, Silence: s.config.Silence,
 		Linked: s.builds.NewConflicts,
 	})
 
-	s.past = eras.NewPast(eras.PastConfig{
+	s.past = epochs.NewPast(epochs.PastConfig{
 		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Variables: s.variables,
 		CatchUp: leaders.CatchUp,
 	})
@@ -115,19 +115,19 @@ func (s *run) host(context.Context) (err error) {
 		Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
 		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
-		Friends: s.config.Friends, Logins: &s.silo.door.Logins, Activity: s.silo.activity, HasStaff: s.config.Live.Staff != nil,
+		Friends: s.config.Friends, Logins: &s.silo.entryPoint.Logins, Activity: s.silo.activity, HasStaff: s.config.Live.Staff != nil,
 	})
 
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)
 	directory := s.hosts.Directory()
-	s.silo.door.Logins.Directory.Store(directory)
+	s.silo.entryPoint.Logins.Directory.Store(directory)
 
 	s.admin.Store(operations.New(operations.Config{
 		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Ledgers: s.ledgers, Blocks: s.hosts.Blocks}),
 		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
-		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease, Directory: directory,
+		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAsideDirs, Lease: s.config.Lease, Directory: directory,
 		Accounts: s.silo.accounts, Activity: s.silo.activity,
 	}))
 
@@ -141,17 +141,17 @@ func (s *run) host(context.Context) (err error) {
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
 		Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(), Hosts: s.hosts,
-		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clocks(),
-		LiveState: &s.silo.lifeStatus.liveState.figures, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
+		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clockSkewFunc(),
+		LiveState: &s.silo.lifeStatus.liveState.stats, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
 		HandedOver: s.rights.HasHandedOver, Stranded: s.rights.IsStranded,
 	})
 
-	s.handle()
+	s.registerHandlers()
 	return nil
 }
 
-// handle lets other nodes reach the parts.
-func (s *run) handle() {
+// registerHandlers registers the handlers through which other nodes reach the parts.
+func (s *run) registerHandlers() {
 	backup := backups.New(backups.Config{
 		Self: s.self, Life: s.life, Lattices: s.lattices, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(),
 		Events: s.hosts.Events, Files: s.hosts.Files,
@@ -187,7 +187,7 @@ func (s *run) handle() {
 // those checks gets no slots.
 func (s *run) serve(ctx context.Context) error {
 	s.membership.CountFormat(s.ledgers.LedgerLog)
-	trial := eras.NewTrial(eras.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})
+	trial := epochs.NewTrial(epochs.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})
 	watcher := membership.NewWatcher(membership.WatcherConfig{
 		Self: s.self, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, MaxMessage: s.config.MaxMessage,
 	})
@@ -210,8 +210,8 @@ func (s *run) serve(ctx context.Context) error {
 	s.life.Go(func() { s.self.Advance(s.life.Context(), s.health, s.membership.Serving()) })
 	s.life.Go(func() { s.keeper.ForgetClients(s.life.Context()) })
 	s.keeper.Start()
-	said := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
-	defer said()
+	stopWaiting := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
+	defer stopWaiting()
 
 	for _, group := range []*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog} {
 		select {
@@ -223,7 +223,7 @@ func (s *run) serve(ctx context.Context) error {
 		}
 	}
 
-	// Several ledgers may have started from copies of different ages. Compare finds that out.
+	// Several ledgers may have started from copies of different ages. Compare detects that.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
 	if err := trial.Pass(ctx, s.past, stores); err != nil {
@@ -248,7 +248,7 @@ func (s *run) serve(ctx context.Context) error {
 	if err := s.record.Enter(ctx); err != nil {
 		return err
 	}
-	if err := regions.Check(s.ledgers.Ledger.Region(), s.silo.kinds, s.hosts.Region, invalid); err != nil {
+	if err := regions.Check(s.ledgers.Ledger.Region(), s.silo.kinds, s.hosts.Region, newConfigError); err != nil {
 		return err
 	}
 
@@ -267,7 +267,8 @@ func (s *run) serve(ctx context.Context) error {
 		return fmt.Errorf("silo: waiting for a majority of the silos to admit this one (%s): %w", s.self.Views.Current(), context.Cause(ctx))
 	}
 
-	// The standing gets each view a moment before s.self.Views does. Wait until that has the view in which this silo serves.
+	// membership.Standing gets each view a moment before s.self.Views does. Wait until s.self.Views has the view in which this
+	// silo serves.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
 	s.membership.CountFormat(s.ledgers.LedgerLog)
 	if err := s.self.CheckUpgrade(s.membership.HasCopy); err != nil { // an old silo may have joined at the same time
@@ -299,10 +300,10 @@ func (s *run) serve(ctx context.Context) error {
 	return nil
 }
 
-// errRemoved ends an incarnation before it has served. The next one may succeed.
+// errRemoved ends an incarnation before it has served. The next incarnation may succeed.
 var errRemoved = errors.New("silo: the others have removed this incarnation while it joined: it was not heard of for longer than a lease")
 
-// watchHealth starts the polls, and logs troubles until the incarnation ends.
+// watchHealth starts the polls, and logs health warnings until the incarnation ends.
 func (s *run) watchHealth() {
 	s.hosts.WatchHealth()
 	s.health.Watch(s.disks.Examine)
@@ -316,8 +317,8 @@ func (s *run) watchHealth() {
 	s.health.LogTo(s.self.Log)
 }
 
-// finish is the last step of a start. It completes a restore.
-func (s *run) finish(ctx context.Context) error {
+// finishRestore is the last startup step. It completes a restore.
+func (s *run) finishRestore(ctx context.Context) error {
 	s.joiner.WatchRivals(s.ledgers.Eras.History().Founding().From)
 	return s.restore.Finish(ctx, s.hosts.Events)
 }

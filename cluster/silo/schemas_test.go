@@ -64,15 +64,15 @@ type estate struct {
 }
 
 // onEstate runs a test on a cluster that the first silos are to found.
-func onEstate(t *testing.T, founders int, test func(*testing.T, *estate)) {
+func onEstate(t *testing.T, initialMembers int, test func(*testing.T, *estate)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) { test(t, newEstate(t, founders)) })
+	synctest.Test(t, func(t *testing.T) { test(t, newEstate(t, initialMembers)) })
 }
 
-func newEstate(t *testing.T, founders int) *estate {
+func newEstate(t *testing.T, initialMembers int) *estate {
 	e := &estate{t: t, memory: map[int]*silo.Memory{}, up: map[int]*silo.Silo{}}
 	var addrs []string
-	for i := range founders {
+	for i := range initialMembers {
 		addrs = append(addrs, fleetAddr(i))
 	}
 
@@ -328,7 +328,7 @@ func TestANewSiloWithOtherTypesJoinsNothing(t *testing.T) {
 	})
 }
 
-// upgradeWithoutTheFourth gives three founders a new variable while a fourth silo is away.
+// upgradeWithoutTheFourth gives three initial members a new variable while a fourth silo is away.
 func (e *estate) upgradeWithoutTheFourth() {
 	before := func() []grains.Kind { return lacking(firstBuild(), "motto") }
 	e.start(before, 0, 1, 2)

@@ -16,85 +16,84 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file runs Config.Services. startServer starts them when the silo first serves, each on a goroutine that calls it
+// This file runs Config.Services. startServer starts them when the silo first serves, each on a goroutine that calls the service
 // again after a failure. Stop ends them before anything else. They belong to the server, so they outlast incarnations.
 
-// Service is work that a silo does beside its grains: it reads a queue, or warms a cache. Each silo that has it in its
+// Service is work that a silo does alongside its grains, such as reading a queue or warming a cache. Each silo that has it in its
 // Config runs it once.
 type Service struct {
-	// Name is what the silo's log calls it.
+	// Name identifies the service in the silo's log.
 	Name string
-	// Run is called when the silo serves. It makes its calls through c. Its context ends when the silo is about to
-	// stop: return then. The silo still serves, and waits for that, for half of the time that Stop has.
+	// Run is called when the silo serves. It makes its calls through c. Its context ends when the silo is about to stop: return
+	// then. The silo still serves, and waits for Run to return, for up to half of the time that Stop has.
 	//
-	// After nil, Run is not called again. So a task for the start of the silo returns nil when it is done. After an
-	// error or a panic, which the silo logs, Run is called again after a pause: of a second, and twice as long each
-	// time, up to a minute.
+	// If Run returns nil, it is not called again. So a startup task returns nil when it is done. After an error or a panic, which
+	// the silo logs, Run is called again with exponential backoff, from one second up to one minute.
 	Run func(ctx context.Context, c grains.Caller) error
 }
 
 // checkServices refuses services that could not run, or that the log could not tell apart.
 func checkServices(all []Service) error {
-	for i, one := range all {
+	for i, service := range all {
 		switch {
-		case strings.TrimSpace(one.Name) == "":
+		case strings.TrimSpace(service.Name) == "":
 			return &ConfigError{"Services", fmt.Sprintf(`has a service without a name at index %d. Give it one for the log: Name: "mailer"`, i)}
-		case one.Run == nil:
-			return &ConfigError{"Services", fmt.Sprintf("has the service %q without a function Run. Set it, or remove the service", one.Name)}
-		case slices.ContainsFunc(all[:i], func(o Service) bool { return o.Name == one.Name }):
-			return &ConfigError{"Services", fmt.Sprintf("has two services with the name %q. Rename one", one.Name)}
+		case service.Run == nil:
+			return &ConfigError{"Services", fmt.Sprintf("has the service %q without a function Run. Set it, or remove the service", service.Name)}
+		case slices.ContainsFunc(all[:i], func(other Service) bool { return other.Name == service.Name }):
+			return &ConfigError{"Services", fmt.Sprintf("has two services with the name %q. Rename one", service.Name)}
 		}
 	}
 
 	return nil
 }
 
-// services are those of one silo.
+// services is the state of one silo's running services.
 type services struct {
-	life context.Context
-	end  context.CancelFunc
-	left map[string]chan struct{} // by name; each is closed when its service has ended for good
-	// failing and findings have one element for each of Config.Services. failing remembers the errors of Run, and findings
-	// has what the service reports itself through its context.
+	life   context.Context
+	cancel context.CancelFunc
+	done   map[string]chan struct{} // by service name; each channel is closed when its service has ended permanently
+	// failing and findings have one element for each of Config.Services. failing remembers the errors of Run, and findings holds
+	// the health warnings that the service itself reports through its context.
 	failing  []wire.Failing
 	findings []findings.Source
 }
 
-// serviceKey is the key by which contexts of services yield their silo.
+// serviceKey is the context key under which the context of a service holds its silo.
 type serviceKey struct{}
 
 const (
-	firstServicePause = time.Second
-	lastServicePause  = time.Minute
-	// serviceStopTime is how long Stop waits for services if its context has no deadline.
-	serviceStopTime = 10 * time.Second
+	minServiceDelay = time.Second
+	maxServiceDelay = time.Minute
+	// serviceStopTimeout is how long Stop waits for services if its context has no deadline.
+	serviceStopTimeout = 10 * time.Second
 )
 
-// startServices starts what the Config lists.
+// startServices starts the services of the Config.
 func (s *server) startServices() {
-	v := &s.services
+	state := &s.services
 
-	// TellerKey lets a service tell observers through the silo, as a turn can.
-	v.life, v.end = context.WithCancel(context.WithValue(context.WithValue(context.Background(), serviceKey{}, s), wire.TellerKey{}, &s.door))
-	v.left = map[string]chan struct{}{}
-	for i, one := range s.config.Services {
-		over := make(chan struct{})
-		v.left[one.Name] = over
+	// TellerKey lets a service notify observers through the silo, as a turn can.
+	state.life, state.cancel = context.WithCancel(context.WithValue(context.WithValue(context.Background(), serviceKey{}, s), wire.TellerKey{}, &s.entryPoint))
+	state.done = map[string]chan struct{}{}
+	for i, service := range s.config.Services {
+		done := make(chan struct{})
+		state.done[service.Name] = done
 		go func() {
-			defer close(over)
-			s.keepRunning(v.findings[i].In(v.life), one, &v.failing[i])
+			defer close(done)
+			s.keepRunning(state.findings[i].In(state.life), service, &state.failing[i])
 		}()
 	}
 }
 
 // keepRunning runs a service until it is done or the silo stops.
-func (s *server) keepRunning(ctx context.Context, one Service, failing *wire.Failing) {
+func (s *server) keepRunning(ctx context.Context, service Service, failing *wire.Failing) {
 	defer failing.Note(nil)
 
-	log := s.log.With(slog.String("service", one.Name))
-	for pause := firstServicePause; ; pause = backoff.Next(pause, lastServicePause) {
-		began := time.Now()
-		err := s.runOnce(ctx, one)
+	log := s.log.With(slog.String("service", service.Name))
+	for delay := minServiceDelay; ; delay = backoff.Next(delay, maxServiceDelay) {
+		start := time.Now()
+		err := s.runOnce(ctx, service)
 		if err == nil {
 			return
 		}
@@ -106,22 +105,22 @@ func (s *server) keepRunning(ctx context.Context, one Service, failing *wire.Fai
 			return
 		}
 
-		if time.Since(began) > lastServicePause { // it had recovered
-			pause = firstServicePause
+		if time.Since(start) > maxServiceDelay { // the service had recovered
+			delay = minServiceDelay
 		}
 
-		log.Error("a service failed, and is run again after a pause", "error", err, "pause", pause)
-		failing.NoteRun(err, time.Since(began), pause)
-		if !backoff.Sleep(ctx, pause) {
+		log.Error("a service failed, and is restarted after a delay", "error", err, "pause", delay)
+		failing.NoteRun(err, time.Since(start), delay)
+		if !backoff.Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
 func (s *server) examineServices(f *wire.Findings) {
-	for i, one := range s.config.Services {
+	for i, service := range s.config.Services {
 		s.services.failing[i].Report(f, wire.Trouble{
-			Area: wire.AreaService, Name: one.Name, What: "it fails again and again", Next: "Fix its function Run, or what the cause names",
+			Area: wire.AreaService, Name: service.Name, What: "it fails again and again", Next: "Fix its function Run, or what the cause names",
 		})
 		s.services.findings[i].Examine(f)
 	}
@@ -130,8 +129,8 @@ func (s *server) examineServices(f *wire.Findings) {
 var errServiceExited = errors.New("it has ended its goroutine (runtime.Goexit)")
 
 // runOnce calls a service on a goroutine of its own, so that a panic or runtime.Goexit becomes an error.
-func (s *server) runOnce(ctx context.Context, one Service) error {
-	result := make(chan error, 1) // one: nobody waits to send it
+func (s *server) runOnce(ctx context.Context, service Service) error {
+	result := make(chan error, 1) // buffered, so that the send never blocks
 	go func() {
 		err := errServiceExited
 		defer func() {
@@ -141,34 +140,34 @@ func (s *server) runOnce(ctx context.Context, one Service) error {
 			result <- err
 		}()
 
-		err = one.Run(ctx, s.Silo)
+		err = service.Run(ctx, s.Silo)
 	}()
 
 	return <-result
 }
 
-// stopServices tells all services that the silo stops, and waits for them, until half of the time of ctx has passed.
+// stopServices tells all services that the silo stops, and waits for them, until half of the time that ctx has left has passed.
 func (s *server) stopServices(ctx context.Context) {
-	v := &s.services
-	if v.end == nil { // none was started
+	state := &s.services
+	if state.cancel == nil { // none was started
 		return
 	}
 
-	v.end()
-	within := serviceStopTime
+	state.cancel()
+	timeout := serviceStopTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		within = time.Until(deadline) / 2
+		timeout = time.Until(deadline) / 2
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	for name, over := range v.left {
+	for name, done := range state.done {
 		select {
-		case <-over:
+		case <-done:
 		case <-ctx.Done():
 			select {
-			case <-over:
+			case <-done:
 			default:
 				s.log.Warn("a service has not returned, and the silo stops without it", "service", name)
 			}
@@ -176,8 +175,8 @@ func (s *server) stopServices(ctx context.Context) {
 	}
 }
 
-// inService returns an error if ctx is that of a service of this silo. Stop would then wait for its own caller.
-func (s *server) inService(ctx context.Context) error {
+// checkNotInService returns an error if ctx is the context of a service of this silo. Stop would then wait for its own caller.
+func (s *server) checkNotInService(ctx context.Context) error {
 	if ctx.Value(serviceKey{}) != s {
 		return nil
 	}

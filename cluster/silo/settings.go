@@ -15,17 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 )
 
-// This file describes an incarnation to the cluster during its start: its number, which the data directory remembers, and
-// its view.Member. The member's versions are name-value pairs by which other silos learn its settings and what its build can
-// do.
+// This file describes an incarnation to the cluster at startup: its number, which the data directory remembers, and its
+// view.Member. The member's versions are name-value pairs by which other silos learn its settings and what its build can do.
 
-// hosted lists the kinds that have slots here: grains, processes and operators. Grains that are placed by a label which
-// this silo does not have are in lacking, by that label.
-func (s *run) hosted() (names []string, lacking map[string][]string) {
-	names = []string{dataflow.NodeKind}
+// hostedKinds lists the kinds that have slots on this silo: grains, processes and operators. Grains that are placed by a label
+// which this silo does not have are returned in lacking, keyed by that label.
+func (s *run) hostedKinds() (names []string, lacking map[string][]string) {
+	names = []string{flowhost.NodeKind}
 	lacking = map[string][]string{}
 	for name, k := range s.silo.kinds {
 		switch g := k.Grain(); {
@@ -39,17 +38,17 @@ func (s *run) hosted() (names []string, lacking map[string][]string) {
 	return names, lacking
 }
 
-// hasLabel says whether this silo has a label, which is a name, or name=value.
+// hasLabel reports whether this silo has a label, which is a name, or name=value.
 func (c Config) hasLabel(label string) bool {
 	name, value, exact := strings.Cut(label, "=")
-	own, has := c.Labels[name]
-	return has && (!exact || own == value)
+	ownValue, has := c.Labels[name]
+	return has && (!exact || ownValue == value)
 }
 
-// asMember describes this incarnation for its request to join. A member can show only view.MaxVersions pairs, and the rest
-// is cut off. So the order matters: pairs that others rely on come first.
+// asMember describes this incarnation for its request to join. A member can publish only view.MaxVersions pairs, and the rest is
+// truncated. So the order matters: pairs that other silos rely on come first.
 func (s *run) asMember() view.Member {
-	kinds, lacking := s.hosted()
+	kinds, lacking := s.hostedKinds()
 	m := view.Member{
 		Run: view.Run{ID: s.self.ID, Incarnation: s.self.Incarnation}, Addr: s.self.Addr, Kinds: kinds,
 		Versions: []view.Pair{
@@ -63,14 +62,14 @@ func (s *run) asMember() view.Member {
 		},
 	}
 
-	if s.config.DistantZones { // early, so that it is never cut off: safety rests on it
+	if s.config.DistantZones { // early, so that it is never truncated: safety depends on it
 		m.Versions = append(m.Versions, view.DistantVersion(s.config.Lease))
 	}
 	if s.config.FixedPlacement {
 		m.Versions = append(m.Versions, view.FixedVersion())
 	}
 
-	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
+	m.Versions = append(m.Versions, ledgerLayoutOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion)
 	if files.StoreIn(s.silo.kinds) != nil {
 		m.Versions = append(m.Versions, files.Version)
@@ -87,13 +86,13 @@ func (s *run) asMember() view.Member {
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
 
-	// The last incarnation is proven dead, so the others need not wait for its lease.
+	// The previous incarnation is proven dead, so the others need not wait for its lease.
 	if s.self.Outlived != 0 {
 		m.Versions = append(m.Versions, view.OutlivedVersion(s.self.Outlived))
 	}
 
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)
-	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last ones only save time, or make errors clearer
+	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last pairs only save time, or make errors clearer
 
 	for name, value := range s.config.Labels {
 		m.Labels = append(m.Labels, view.Pair{Name: name, Value: value})
@@ -102,13 +101,14 @@ func (s *run) asMember() view.Member {
 	return m
 }
 
-// mintIncarnation returns the number of this incarnation, and that of the one before or 0. The number is greater than all
-// earlier ones of the directory, also if the clock was set back: other silos ignore incarnations that are not newer.
-func (c Config) mintIncarnation(now time.Time) (last, next uint64, err error) {
+// nextIncarnation returns the number of the previous incarnation, or 0, and assigns and stores the number of this incarnation.
+// The new number is greater than all earlier numbers of the directory, even if the clock was set back: other silos ignore
+// incarnations that are not newer.
+func (c Config) nextIncarnation(now time.Time) (last, next uint64, err error) {
 	last = c.Memory.incarnation
-	file := c.on().PathJoin(c.DataDir, "incarnation")
+	file := c.fileSystem().PathJoin(c.DataDir, "incarnation")
 	if c.DataDir != "" {
-		last, err = lastIncarnation(c.on(), file)
+		last, err = lastIncarnation(c.fileSystem(), file)
 		if err != nil {
 			return 0, 0, fmt.Errorf("the number of the last incarnation cannot be read: %w", consensus.DiskError(c.DataDir, err))
 		}
@@ -119,35 +119,35 @@ func (c Config) mintIncarnation(now time.Time) (last, next uint64, err error) {
 	if c.DataDir == "" {
 		return last, next, nil
 	}
-	if err := disk.Replace(c.on(), file, []byte(strconv.FormatUint(next, 10)+"\n")); err != nil {
+	if err := disk.Replace(c.fileSystem(), file, []byte(strconv.FormatUint(next, 10)+"\n")); err != nil {
 		return 0, 0, fmt.Errorf("the number of this incarnation cannot be written: %w", consensus.DiskError(c.DataDir, err))
 	}
 
 	return last, next, nil
 }
 
-// lastIncarnation returns the number of the last incarnation, or a greater one. The first release could leave an empty file,
-// or a part of the number, when the power was cut. The number was the time of that start, so the file's own time stands in
+// lastIncarnation returns the number of the last incarnation, or a greater number. Release 0.1 could leave an empty file, or a
+// part of the number, when the power was cut. The number was the time of that start, so the file's modification time stands in
 // for it.
-func lastIncarnation(on disk.FS, file string) (uint64, error) {
-	b, err := disk.Read(on, file, 1<<10)
+func lastIncarnation(fileSystem disk.FS, file string) (uint64, error) {
+	b, err := disk.Read(fileSystem, file, 1<<10)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	if last, err := strconv.ParseUint(strings.TrimSuffix(string(b), "\n"), 10, 64); err == nil && len(b) == incarnationSize {
+	if last, err := strconv.ParseUint(strings.TrimSuffix(string(b), "\n"), 10, 64); err == nil && len(b) == incarnationFileSize {
 		return last, nil
 	}
 
-	info, err := on.Stat(file)
+	info, err := fileSystem.Stat(file)
 	if err != nil {
 		return 0, err
 	}
 
-	return uint64(info.ModTime().Add(time.Second).UnixNano()), nil // files are dated by a clock that is a little late
+	return uint64(info.ModTime().Add(time.Second).UnixNano()), nil // file timestamps come from a clock that lags slightly
 }
 
-// incarnationSize is the length of the file: 19 digits until the year 2286, and a line's end.
-const incarnationSize = 20
+// incarnationFileSize is the length of the file: 19 digits until the year 2286, and a newline.
+const incarnationFileSize = 20

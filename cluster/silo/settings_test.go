@@ -21,13 +21,13 @@ func TestIncarnationsGrow(t *testing.T) {
 		"in memory": {Memory: NewMemory()},
 	} {
 		now := time.Now()
-		_, first, err := c.mintIncarnation(now)
+		_, first, err := c.nextIncarnation(now)
 		require.NoError(t, err, name)
 		if c.DataDir != "" {
 			c.Memory = NewMemory() // another process
 		}
 
-		last, second, err := c.mintIncarnation(now.Add(-time.Hour))
+		last, second, err := c.nextIncarnation(now.Add(-time.Hour))
 		require.NoError(t, err, name)
 		require.Equal(t, first, last, name)
 		require.Greater(t, second, first, name)
@@ -39,10 +39,10 @@ func TestTornIncarnation(t *testing.T) {
 	t.Parallel()
 	for _, left := range []string{"", "\n", "17", "1\n", "rubbish", strings.Repeat("\x00", 20)} {
 		dir := t.TempDir()
-		_, first, err := Config{DataDir: dir, Memory: NewMemory()}.mintIncarnation(time.Now())
+		_, first, err := Config{DataDir: dir, Memory: NewMemory()}.nextIncarnation(time.Now())
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "incarnation"), []byte(left), 0o644))
-		_, second, err := Config{DataDir: dir, Memory: NewMemory()}.mintIncarnation(time.Now().Add(-time.Hour))
+		_, second, err := Config{DataDir: dir, Memory: NewMemory()}.nextIncarnation(time.Now().Add(-time.Hour))
 		require.NoError(t, err, "%q", left)
 		require.Greater(t, second, first, "%q", left)
 	}
@@ -55,7 +55,7 @@ func TestStartOnADiskThatFails(t *testing.T) {
 	disk := NewDisk()
 	c := Config{DataDir: "data", Disk: disk, Memory: NewMemory()}
 	disk.CutPower(0, 1)
-	_, _, err := c.mintIncarnation(time.Now())
+	_, _, err := c.nextIncarnation(time.Now())
 	require.ErrorAs(t, err, new(*consensus.DiskFailed))
 
 	_, err = Start(t.Context(), Config{DataDir: "data", Disk: disk, Network: NewNetwork(), Advertise: "a:1"})

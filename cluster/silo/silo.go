@@ -25,7 +25,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/deletions"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -34,62 +34,62 @@ type caller = wire.AtCaller
 
 // Silo is a running silo. It is a grains.Caller. Its methods may be called from any goroutine.
 //
-// If the others have removed a silo, because it was cut off or paused for longer than its lease, it drops what it had
-// in memory, and joins again by itself as a new incarnation. Its calls that were on their way may have run (ErrUnknown).
-// Calls that it makes before it has joined again do not run.
+// If the others have removed a silo, because it was cut off or paused for longer than its lease, it drops what it had in memory,
+// and rejoins automatically as a new incarnation. Its calls that were in flight may have run (ErrUnknown). Calls that it makes
+// before it has rejoined do not run.
 type Silo struct {
 	caller
-	held any // see serverOf
+	impl any // see serverOf
 }
 
-// serverOf returns what a silo consists of. No field or method of Silo names that type, and no method that uses it is
-// inlined: each package that uses a Silo would compile the generic code of all engines again.
+// serverOf returns the server behind a Silo. No field or method of Silo names that type, and no method that uses it is inlined:
+// otherwise each package that uses a Silo would compile the generic code of all engines again.
 func serverOf(s *Silo) *server {
-	if held, ok := s.held.(*server); ok {
-		return held
+	if srv, ok := s.impl.(*server); ok {
+		return srv
 	}
-	return &server{Silo: s} // of the zero Silo
+	return &server{Silo: s} // for the zero Silo
 }
 
-// server is what a silo keeps through all its incarnations.
+// server is the state that a silo keeps across all its incarnations.
 type server struct {
 	*Silo
-	config   Config
-	source   discovery.Source // of Join
-	log      *slog.Logger
-	kinds    map[string]wire.Kind
-	rules    *rules.Book // nil without Config.Rules
-	accounts deletions.Plan
-	build    builds.Build
-	warned   sync.Once // of how the build differs from earlier ones
-	prefixes sync.Map  // the EdgeConfig.Prefix of each handler, as keys
-	api      api.Metrics
-	activity *activity.Log // nil without a live page
-	door     engine.Door   // passes the calls of Silo to the present incarnation
-	copies   *dataflow.Copies
+	config            Config
+	source            discovery.Source // of Join
+	log               *slog.Logger
+	kinds             map[string]wire.Kind
+	rules             *rules.Book // nil without Config.Rules
+	accounts          deletions.Plan
+	build             builds.Build
+	schemaWarningOnce sync.Once // for the warning about how the build differs from earlier builds
+	prefixes          sync.Map  // the EdgeConfig.Prefix of each handler, as keys
+	api               api.Metrics
+	activity          *activity.Log // nil without a live page
+	entryPoint        engine.Door   // passes the calls of Silo to the current incarnation
+	copies            *flowhost.Copies
 
-	life              context.Context // until Stop
-	end               context.CancelFunc
-	untilStopDeadline context.Context // until the context of Stop ends; it bounds work that goes on after life has ended
-	reachStopDeadline context.CancelFunc
-	supervisorDone    chan struct{}       // closed when supervise has returned
-	run               *run                // used by supervise, then by Stop; nil while there is none
-	serving           atomic.Pointer[run] // the same, for other goroutines
-	hasServed         bool                // an earlier incarnation has served; only supervise's goroutine sets it
-	stop              atomic.Bool
-	stopped           error         // what Stop returns once gone is closed
-	gone              chan struct{} // closed when the first Stop has done its work
-	failure           chan error    // one: the first that ends the silo
-	once              sync.Once
-	drainRequested    chan struct{} // closed when an administrator wants the silo to leave
-	lifeStatus        lifeStatus
-	readmissions      health.Readmissions
+	life               context.Context // cancelled by Stop
+	end                context.CancelFunc
+	stopDeadlineCtx    context.Context // cancelled when the context of Stop ends; it limits work that continues after life has ended
+	cancelStopDeadline context.CancelFunc
+	supervisorDone     chan struct{}       // closed when supervise has returned
+	run                *run                // used by supervise, then by Stop; nil while there is none
+	serving            atomic.Pointer[run] // the same, for other goroutines
+	hasServed          bool                // an earlier incarnation has served; only supervise's goroutine sets it
+	stopping           atomic.Bool
+	stopErr            error         // what Stop returns once stopDone is closed
+	stopDone           chan struct{} // closed when the first Stop has done its work
+	failure            chan error    // holds the first error that ends the silo
+	drainOnce          sync.Once
+	drainRequested     chan struct{} // closed when an administrator wants the silo to leave
+	lifeStatus         lifeStatus
+	readmissions       health.Readmissions
 
 	services services
 }
 
-// Start starts a silo and returns when it serves: when it has founded or joined its cluster, and a majority
-// of the silos has admitted it. ctx limits the start, not the silo's life: [Silo.Stop] ends that.
+// Start starts a silo and returns when it serves: when it has bootstrapped or joined its cluster, and a majority of the silos has
+// admitted it. ctx limits the startup, not the silo's lifetime: [Silo.Stop] ends that.
 //
 // Errors: *ConfigError; *WrongBuild, if this build would misread what the cluster has stored; *actor.PortInUse;
 // *NotResolved, if Join did not yield all silos; *consensus.NotFounded and
@@ -111,7 +111,7 @@ func Start(ctx context.Context, c Config) (*Silo, error) {
 func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	defer func() {
 		if err != nil {
-			c.Monitor.fails(err)
+			c.Monitor.recordStartError(err)
 		}
 	}()
 
@@ -129,12 +129,13 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 		var other string
 		c.Advertise, other = address.Spelled(address.Canonical(c.Advertise), list)
 		if other != "" {
-			c.Logger.Warn("Config.Join may name this silo in another way than its own address: write both in the same way if it is to be one of the founders",
+			c.Logger.Warn("Config.Join may name this silo in another way than its own address: "+
+				"write both in the same way if it is to be one of the bootstrap silos",
 				"join", other, "own", c.Advertise)
 		}
 	}
 
-	kinds, err := kindsOf(c.Grains)
+	kinds, err := kindsByName(c.Grains)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +143,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 		return nil, err
 	}
 
-	book, err := c.rulesOf(kinds)
+	book, err := c.compileRules(kinds)
 	if err != nil {
 		return nil, err
 	}
@@ -157,19 +158,19 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 
 	s := &server{
-		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
-		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), gone: make(chan struct{}),
+		config: c.withInMemoryDefaults(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
+		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), stopDone: make(chan struct{}),
 		accounts: accounts, activity: c.Live.newActivity(),
 	}
 
-	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
+	s.Silo = &Silo{caller: wire.NewCaller(&s.entryPoint), impl: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))
 	s.services.findings = make([]findings.Source, len(c.Services))
-	s.copies = dataflow.NewCopies(s.gone)
-	s.door.Node = "silo " + c.Advertise
+	s.copies = flowhost.NewCopies(s.stopDone)
+	s.entryPoint.Node = "silo " + c.Advertise
 	s.life, s.end = context.WithCancel(context.Background())
-	s.untilStopDeadline, s.reachStopDeadline = context.WithCancel(context.Background())
-	c.Monitor.begins(s.Silo)
+	s.stopDeadlineCtx, s.cancelStopDeadline = context.WithCancel(context.Background())
+	c.Monitor.attach(s.Silo)
 	s.run, err = s.beginOrRejoin(ctx)
 	if err != nil {
 		s.end()
@@ -177,15 +178,15 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	}
 
 	s.serving.Store(s.run)
-	s.door.Open(&s.run.hosts.Engine)
+	s.entryPoint.Open(&s.run.hosts.Engine)
 	go s.supervise()
 	s.startServices()
 
 	return s, nil
 }
 
-// supervise runs from Start until Stop. It replaces an incarnation that the others have removed. It ends early if the silo
-// is drained, if its store is dismissed, or if it cannot join again.
+// supervise runs from Start until Stop. It replaces an incarnation that the others have removed. It ends early if the silo is
+// drained, if its store is dismissed, or if it cannot rejoin.
 func (s *server) supervise() {
 	defer close(s.supervisorDone)
 
@@ -215,18 +216,18 @@ func (s *server) supervise() {
 	}
 }
 
-// replaceRun closes an incarnation that was removed, and begins a new one. Other silos serve its grains by now, so it drops
-// them without OnDeactivate. Its writes to variables are still valid, and may be on no other silo, so it hands those over.
+// replaceRun closes an incarnation that was removed, and begins a new one. Other silos serve its grains by now, so it drops them
+// without OnDeactivate. Its writes to variables are still valid, and may be on no other silo, so it hands those writes over.
 func (s *server) replaceRun() error {
 	old := s.run
 	old.disks.Try(func() {
 		old.hosts.Grains.Drop()
-		old.handOverWrites(s.untilStopDeadline, removedPartingTime) // Stop may come before the next incarnation serves
+		old.handOverWrites(s.stopDeadlineCtx, removedHandoverTimeout) // Stop may come before the next incarnation serves
 	})
 
-	over, cancel := context.WithCancel(s.life)
-	cancel() // its turns have no effect any more: nothing is gained by waiting for them
-	if err := old.close(over); err != nil && !errors.Is(err, context.Canceled) {
+	cancelledCtx, cancel := context.WithCancel(s.life)
+	cancel() // the old incarnation's turns no longer have any effect, so nothing is gained by waiting for them
+	if err := old.close(cancelledCtx); err != nil && !errors.Is(err, context.Canceled) {
 		s.log.Warn("ending an incarnation that was removed", "error", err)
 	}
 
@@ -243,36 +244,37 @@ func (s *server) replaceRun() error {
 		if err == nil {
 			s.run = r
 			s.serving.Store(r)
-			s.door.Open(&r.hosts.Engine)
+			s.entryPoint.Open(&r.hosts.Engine)
 			return nil
 		}
 
-		// What was closed may be held for a moment, and a silo that stands still as it joins is removed again.
-		passing := errors.As(err, new(*actor.PortInUse)) || errors.As(err, new(*consensus.InUse)) || errors.Is(err, errRemoved)
-		if !passing {
+		// A port or directory that was just closed may still be held for a moment, and a silo that is paused while it joins is
+		// removed again.
+		isTransient := errors.As(err, new(*actor.PortInUse)) || errors.As(err, new(*consensus.InUse)) || errors.Is(err, errRemoved)
+		if !isTransient {
 			return err
 		}
 
-		backoff.Sleep(s.life, againPause)
+		backoff.Sleep(s.life, rejoinDelay)
 	}
 }
 
-// againPause is the time between two tries to begin an incarnation.
-const againPause = 100 * time.Millisecond
+// rejoinDelay is the time between two attempts to begin an incarnation.
+const rejoinDelay = 100 * time.Millisecond
 
-// kindsOf checks Config.Grains, and returns the kinds by name, with the built-in kinds of dataflow outputs and of linked regions.
-func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
+// kindsByName checks Config.Grains, and returns the kinds by name, with the built-in kinds of dataflow outputs and of linked regions.
+func kindsByName(list []wire.Kind) (map[string]wire.Kind, error) {
 	kinds := make(map[string]wire.Kind, len(list)+1)
-	own := []wire.Kind{dataflow.OutputsKind()}
+	builtIn := []wire.Kind{flowhost.OutputsKind()}
 	if slices.ContainsFunc(list, func(k wire.Kind) bool { return k.Variable() != nil && k.Variable().Global }) {
-		own = append(own, builtin.Kinds()...)
+		builtIn = append(builtIn, builtin.Kinds()...)
 	}
 
-	for _, k := range append(own, list...) {
+	for _, k := range append(builtIn, list...) {
 		if k.Name() == "" {
 			return nil, &ConfigError{"Grains", "a kind without a name: it was not made by generated code"}
 		}
-		if other, twice := kinds[k.Name()]; twice {
+		if other, exists := kinds[k.Name()]; exists {
 			return nil, &ConfigError{"Grains", other.Clash(k)}
 		}
 		if v := k.Variable(); v != nil && v.Problem != nil {
@@ -295,8 +297,8 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 		}
 
 		if p := k.Process(); p != nil && p.Of != "" {
-			if of, ok := kinds[p.Of]; !ok || of.Variable() == nil {
-				return nil, &ConfigError{"Grains", fmt.Sprintf("process %q runs for each key of %q, which is no variable here", k.Name(), p.Of)}
+			if family, ok := kinds[p.Of]; !ok || family.Variable() == nil {
+				return nil, &ConfigError{"Grains", fmt.Sprintf("process %q runs for each key of %q, which is not a variable here", k.Name(), p.Of)}
 			}
 		}
 
@@ -343,27 +345,28 @@ func (c Config) checkIndexes(kinds map[string]wire.Kind) error {
 	return nil
 }
 
-// fail notes an error with which the silo cannot go on.
+// fail records an error after which the silo cannot continue.
 func (s *server) fail(err error) {
-	s.lifeStatus.ended(err)
+	s.lifeStatus.recordEnd(err)
 	select {
 	case s.failure <- err:
 	default:
 	}
 
-	s.log.Error("the silo stops", "error", err) // last: the log may be on a disk that has stalled
+	s.log.Error("the silo stops", "error", err) // this comes last, because the log may be on a disk that has stalled
 }
 
-// Stop stops the silo. Calls by it are refused from now on. What it holds moves to the other silos first: each grain
-// when its turn has ended, while calls from elsewhere go on. If ctx ends before that, or no other silo can take
-// anything, turns that still run are cut off. What was acknowledged is kept all the same. A silo that has left the
-// cluster waits for its parts for at most one more second after the deadline of ctx; closing files is never cut off.
+// Stop shuts the silo down gracefully. Calls made through the silo are refused from now on. Everything that it holds first moves
+// to the other silos: each grain moves when its turn has ended, while calls from other nodes continue. If ctx ends before that,
+// or no other silo can take anything, turns that are still running are aborted. Acknowledged writes are kept nevertheless. A silo
+// that has left the cluster waits for its parts for at most one more second after the deadline of ctx; closing files is never
+// interrupted.
 //
 // The silo also copies its variables to the silos that stay. If that does not finish in time, Stop returns [ErrNotHandedOver].
 // Without a deadline, it continues while it makes progress.
 //
-// Stop may be called more than once: a call while the silo stops waits for that until its ctx ends. A turn of the silo
-// cannot wait for it: there, and in a [Service], Stop returns [grains.ErrCycle] and does nothing.
+// Stop may be called more than once: a call while the silo stops waits for the shutdown to finish, or until its ctx ends. A turn
+// on this silo cannot wait for the shutdown: in such a turn, and in a [Service], Stop returns [grains.ErrCycle] and does nothing.
 func (s *Silo) Stop(ctx context.Context) error {
 	srv := serverOf(s)
 	if r := srv.serving.Load(); r != nil {
@@ -373,71 +376,71 @@ func (s *Silo) Stop(ctx context.Context) error {
 		}
 	}
 
-	if err := srv.inService(ctx); err != nil {
+	if err := srv.checkNotInService(ctx); err != nil {
 		return err
 	}
 
-	if srv.stop.Swap(true) {
+	if srv.stopping.Swap(true) {
 		select {
-		case <-srv.gone:
-			return srv.stopped
+		case <-srv.stopDone:
+			return srv.stopErr
 		default:
 		}
 
 		select {
-		case <-srv.gone:
-			return srv.stopped
+		case <-srv.stopDone:
+			return srv.stopErr
 		case <-ctx.Done():
 			return fmt.Errorf("silo %s is still stopping: %w", s.Addr(), ctx.Err())
 		}
 	}
-	defer close(srv.gone)
-	defer context.AfterFunc(ctx, srv.reachStopDeadline)()
+	defer close(srv.stopDone)
+	defer context.AfterFunc(ctx, srv.cancelStopDeadline)()
 
-	// Services end first, while the silo still takes their calls. Then supervise ends, so that only Stop uses srv.run.
+	// Services end first, while the silo still accepts their calls. Then supervise ends, so that only Stop uses srv.run.
 	srv.stopServices(ctx)
-	srv.door.Close()
+	srv.entryPoint.Close()
 	srv.end()
 	<-srv.supervisorDone
 
 	if srv.run != nil {
-		notHandedOver := srv.run.leave(ctx)
+		handoverErr := srv.run.leave(ctx)
 		late := ctx.Err() != nil && !srv.run.hasLeft()
-		srv.stopped = srv.run.close(ctx)
-		if srv.stopped != nil && late {
-			srv.stopped = fmt.Errorf("silo %s ran out of time before it had left the cluster: %w", s.Addr(), srv.stopped)
+		srv.stopErr = srv.run.close(ctx)
+		if srv.stopErr != nil && late {
+			srv.stopErr = fmt.Errorf("silo %s ran out of time before it had left the cluster: %w", s.Addr(), srv.stopErr)
 		}
-		if notHandedOver != nil {
-			srv.stopped = errors.Join(notHandedOver, srv.stopped)
+		if handoverErr != nil {
+			srv.stopErr = errors.Join(handoverErr, srv.stopErr)
 		}
 	}
 
-	return srv.stopped
+	return srv.stopErr
 }
 
-// Addr is where others reach the silo.
+// Addr returns the address at which other nodes reach the silo.
 //
 //go:noinline
 func (s *Silo) Addr() string { return serverOf(s).config.Advertise }
 
-// Failed yields an error if the silo cannot go on: its disk failed, say. Stop it then. It yields ErrLeft if an
-// administrator has drained the silo.
+// Failed yields an error if the silo cannot continue, for example because its disk has failed. Stop it then. It yields ErrLeft if
+// an administrator has drained the silo.
 //
 //go:noinline
 func (s *Silo) Failed() <-chan error { return serverOf(s).failure }
 
-// Run starts a silo. When ctx ends, or an administrator has drained the silo, Run stops it and returns. It also returns
-// when the silo cannot go on. [Serve] does the same, and also handles signals and serves HTTP.
+// Run starts a silo. When ctx ends, or an administrator has drained the silo, Run stops it and returns. It also returns when the
+// silo cannot continue. [Serve] does the same, and also handles signals and serves HTTP.
 func Run(ctx context.Context, c Config) error {
 	s, err := startServer(ctx, c)
 	if err != nil {
 		return err
 	}
-	return s.finish(ctx, func() {})
+	return s.waitAndStop(ctx, func() {})
 }
 
-// finish waits until ctx ends or the silo cannot go on. Then it calls before, and stops the silo.
-func (s *server) finish(ctx context.Context, before func()) (err error) {
+// waitAndStop waits until ctx ends or the silo cannot continue. Then it calls beforeStop, and stops the silo.
+func (s *server) waitAndStop(ctx context.Context, beforeStop func()) (err error) {
 	select {
 	case <-ctx.Done():
 	case err = <-s.Failed():
@@ -446,12 +449,13 @@ func (s *server) finish(ctx context.Context, before func()) (err error) {
 		}
 	}
 
-	before()
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.config.StopTimeout)
+	beforeStop()
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.config.StopTimeout)
 	defer cancel()
 
-	return errors.Join(err, s.Stop(bounded))
+	return errors.Join(err, s.Stop(stopCtx))
 }
 
-// stopTimeout is how long Run lets the silo move its grains and variables away, and turns end.
+// stopTimeout is the default of Config.StopTimeout: how long Run lets the silo hand its grains and variables over, and lets turns
+// finish.
 const stopTimeout = 15 * time.Second

@@ -19,20 +19,21 @@ import (
 //	ada@shop.example  a verified e-mail address, in upper or lower case
 //	user:k3v…         a principal. The dashboard shows it to a person whom it refuses
 //
-// If your provider lets customers connect identity providers of their own, those may be able to assert any address. Then name
-// principals.
+// If your provider lets customers connect identity providers of their own, those providers may be able to assert any address.
+// Then name principals.
 //
-// # Taking access away
+// # Revoking access
 //
-// Each request is checked against its token. So a role that you remove at the provider counts until the token expires, often for an
-// hour. [Silo.Revoke] ends the person's requests at once, and their open pages within a few seconds. From then on, all silos refuse
-// the person's earlier sign-ins, also after a restart. A person who still qualifies can sign in again, so remove the role first.
-// Administrators call it with "siloctl revoke", or with the command revoke of app.Main. It has these limits here:
+// Each request is checked against its token. So a role that you remove at the provider stays in effect until the token expires,
+// often for an hour. [Silo.Revoke] ends the person's requests at once, and their open pages within a few seconds. From then on,
+// all silos refuse the person's earlier sign-ins, also after a restart. A person who still qualifies can sign in again, so remove
+// the role first. Administrators call it with "siloctl revoke", or with the command revoke of app.Main. It has these limits here:
 //
 //   - It compares the silo's clock with the token's auth_time. If the provider's clock is ahead, a sign-in of the last moments
 //     survives, so revoke again a little later.
-//   - If the provider omits auth_time, as Google does by default, a renewed token counts as a new sign-in, and an open page shows data
-//     again. Such a token has the person's present roles. So also remove the person from Readers and Editors, or at the provider.
+//   - If the provider omits auth_time, as Google does by default, a renewed token counts as a new sign-in, and an open page shows
+//     data again. Such a token has the person's current roles. So also remove the person from Readers and Editors, or at the
+//     provider.
 //   - On a silo of a release without staff, it ends only the running requests, and it undoes the person's earlier revocations.
 //   - A restore loses the revocations since the backup.
 //   - A person whose account is deleted gets a new principal at the next sign-in, to which earlier revocations do not apply.
@@ -51,8 +52,9 @@ type Staff struct {
 	Readers []string
 	// Editors may also do all that Live.Changes describes.
 	Editors []string
-	// Domains are those of your staff's e-mail addresses, such as "shop.example", without subdomains. Roles require it, because a
-	// customer's administrator may have or assign a role of the same name. Set it to "*" alone if only you assign those roles.
+	// Domains are the domains of your staff's e-mail addresses, such as "shop.example", without subdomains. Roles require it,
+	// because a customer's administrator may have or assign a role of the same name. Set it to "*" alone if only you assign those
+	// roles.
 	Domains []string
 }
 
@@ -91,12 +93,12 @@ func (s *Silo) StaffHandler(login StaffLogin) http.Handler {
 	}
 
 	monitor := &Monitor{}
-	monitor.begins(s)
+	monitor.attach(s)
 	cluster := liveCluster{silo: srv, monitor: monitor, showsKeys: true}
 	watcher := live.NewWatcher(srv.life, cluster)
 	pageWith := func(changes bool) http.Handler {
-		shown := Live{Keys: true, Values: true, Requests: settings.Requests, Changes: changes}
-		return cluster.page(live.Guard{Everybody: true}, watcher, shown, dashboard.Users{Who: staff.Author, ReadOnly: staff.ReadOnly})
+		pageSettings := Live{Keys: true, Values: true, Requests: settings.Requests, Changes: changes}
+		return cluster.page(live.Guard{Everybody: true}, watcher, pageSettings, dashboard.Users{Who: staff.Author, ReadOnly: staff.ReadOnly})
 	}
 
 	return staff.New(staff.Config{
@@ -111,7 +113,7 @@ func (s *Silo) StaffHandler(login StaffLogin) http.Handler {
 	})
 }
 
-// check accepts nil.
+// check validates the settings. s may be nil.
 func (s *Staff) check() error {
 	if s == nil {
 		return nil

@@ -8,18 +8,18 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file connects an incarnation with package disks, which notices a disk that does not answer. cutOff then makes the
-// silo look dead to the others, without waiting for anything that may wait for the disk.
+// This file connects an incarnation to package disks, which detects a disk that does not respond. cutOff then makes the silo look
+// dead to the other silos, without waiting for anything that may block on the disk.
 
-// watchDisks watches the data directory, and the providers of states with a local directory, until r is closed. Call it
-// before r opens anything.
+// watchDisks watches the data directory, and the state providers that have a local directory, until r is closed. Call it before r
+// opens anything.
 func (s *server) watchDisks(r *run) *disks.Disks {
 	providers := map[string]disks.OwnDisk{} // by directory
 	for name := range s.kinds {
-		from, to := blocks.Ends(r.config.States, name)
+		from, to := txnhost.Ends(r.config.States, name)
 		for _, p := range []any{from, to} {
 			if d, ok := p.(disks.OwnDisk); ok {
 				dir, _ := d.CheckDisk(0, r.config.DiskTimeout)
@@ -29,27 +29,27 @@ func (s *server) watchDisks(r *run) *disks.Disks {
 	}
 
 	return disks.Watch(disks.Config{
-		Path: r.config.DataDir, Watched: r.config.watched, Providers: slices.Collect(maps.Values(providers)),
+		Path: r.config.DataDir, Watched: r.config.watchedDisk, Providers: slices.Collect(maps.Values(providers)),
 		Timeout: r.config.DiskTimeout, IdleClock: r.config.Network.clock(), CutOff: func(err error) { s.cutOff(r, err) },
 	})
 }
 
-// cutOff ends all that others see of an incarnation, and the calls that wait in it. Whatever may wait for the disk gets a
-// goroutine.
+// cutOff ends all activity of an incarnation that other nodes can see, and the calls that wait in it. Anything that may block on
+// the disk runs on its own goroutine.
 func (s *server) cutOff(r *run, err error) {
 	if !r.life.Abort(err) {
-		return // begin closes it
+		return // the startup has not finished, so begin closes the incarnation
 	}
 
-	s.lifeStatus.ended(err)
+	s.lifeStatus.recordEnd(err)
 	s.end() // no other incarnation begins
-	s.door.Close()
+	s.entryPoint.Close()
 	go s.fail(err)
 	r.variables.Halt(err)
 
 	for _, m := range r.self.Views.Current().Living() {
 		if m.ID != r.self.ID {
-			// one that hears it is enough
+			// It is enough if one silo receives the notification.
 			_ = r.self.Node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceStalled, []byte(err.Error()))
 		}
 	}
@@ -61,5 +61,5 @@ func (s *server) cutOff(r *run, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), disks.NotifyTime/2)
 	defer cancel()
 
-	_ = r.self.Node.Stop(ctx) // requests that wait for the disk are cut off
+	_ = r.self.Node.Stop(ctx) // requests that wait for the disk are aborted
 }

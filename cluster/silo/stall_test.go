@@ -213,7 +213,7 @@ func TestTheOnlySiloLosesNothingToAStalledDisk(t *testing.T) {
 	require.True(t, has)
 }
 
-// A disk that answers before the limit is a trouble meanwhile, and ends nothing.
+// A slow disk that responds before the timeout causes a health warning meanwhile, but does not stop the silo.
 func TestADiskThatHesitatesIsATrouble(t *testing.T) {
 	t.Parallel()
 

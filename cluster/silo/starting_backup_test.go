@@ -26,7 +26,7 @@ func TestABackupOfSilosThatStartHasTheWholeLedger(t *testing.T) {
 
 		startAll()
 		starting.Wait()
-		c.blockAt(silos[0])
+		c.transactionAt(silos[0])
 		committed := c.backUp("before").Position
 
 		for range 8 {

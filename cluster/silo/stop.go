@@ -17,13 +17,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 )
 
-// Here an incarnation ends. Silo.Stop calls leave, and then close. leave hands over, in this order: slots and variables
-// (handover.go), the lead of the logs, sessions, votes, and replicas of ledgers. Then it waits for clients to turn to other silos.
-// close ends any remaining sessions and closes the parts. Both go through s.disks, so that neither waits for a stalled disk.
+// This file shuts an incarnation down. Silo.Stop calls leave, and then close. leave hands over, in this order: slots and
+// variables (handover.go), the leadership of the logs, sessions, votes, and replicas of ledgers. Then it waits for clients to
+// switch to other silos. close ends any remaining sessions and closes the parts. Both go through s.disks, so that neither waits
+// for a stalled disk.
 
-// leave gives what the silo holds to the others, and leadership too. Its error is an ErrNotHandedOver.
+// leave hands everything that the silo holds, including leadership, over to the other silos. Its error is an ErrNotHandedOver.
 func (s *run) leave(ctx context.Context) error {
-	result := make(chan error, 1) // one: after a stall of the disk, nobody waits for it
+	result := make(chan error, 1) // buffered, because nobody receives from it after the disk has stalled
 	s.disks.Try(func() { result <- s.handOverAll(ctx) })
 
 	select {
@@ -34,14 +35,15 @@ func (s *run) leave(ctx context.Context) error {
 	}
 }
 
-// handOverAll does the work of leave. It gives the slots away, or lets background work finish if no silo takes them. It always
-// steps down as the leader of the logs, and hands over what is left of its variables. If the silo has left, it also hands over
-// everything else. It has not if it was removed, is alone, cut off or out of time, or if its membership log has failed.
+// handOverAll does the work of leave. It hands the slots over, or lets background work finish if no silo takes them. It always
+// steps down as the leader of the logs, and hands over what is left of its variables. If the silo has left the membership, it
+// also hands over everything else. The silo has not left if it was removed, is alone, is cut off or is out of time, or if its
+// membership log has failed.
 func (s *run) handOverAll(ctx context.Context) error {
 	finishEvents := s.hosts.Provider.BeginHandOver(ctx)
 	defer finishEvents()
 
-	heard := s.self.Node.Clients() // how many requests each client has sent, by its address
+	requestCounts := s.self.Node.Clients() // how many requests each client has sent, by its address
 	if deadline, ok := ctx.Deadline(); ok {
 		s.hosts.FinishBy(deadline)
 	}
@@ -50,7 +52,7 @@ func (s *run) handOverAll(ctx context.Context) error {
 		return nil // the variables must not be frozen yet
 	}
 
-	left := s.membership.HasLeft() // before Finish, during which the last silo may leave with nobody to hand over to
+	left := s.membership.HasLeft() // read before Finish, during which the last silo may leave with no other silo to hand over to
 	if !left && !s.membership.SomebodyElse() && s.membership.Standing().Leased(s.membership.Now()) {
 		s.hosts.Finish(ctx)
 	}
@@ -58,8 +60,8 @@ func (s *run) handOverAll(ctx context.Context) error {
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, (*consensus.Group).StepDown)
 	// Revoke and Recheck no longer reach this silo, but its sessions would still get changes from the others.
 	if s.edges != nil && (left || s.membership.WasRemoved()) {
-		soon, cancel := withinHalf(ctx, partingTime)
-		s.edges.Close(soon)
+		closeCtx, cancel := withHalfTimeLeft(ctx, handoverTimeout)
+		s.edges.Close(closeCtx)
 		cancel()
 	}
 	if !left {
@@ -71,7 +73,7 @@ func (s *run) handOverAll(ctx context.Context) error {
 		return s.finishHandover(ctx, complete)
 	}
 
-	// This runs beside the rest, so that the waits for a leader do not add up.
+	// This runs concurrently with the remaining steps, so that the waits for a leader do not add up.
 	finished := make(chan error, 1)
 	go func() {
 		faults.Pause("membership/left-before-handover")
@@ -79,23 +81,23 @@ func (s *run) handOverAll(ctx context.Context) error {
 	}()
 
 	if s.config.Network == nil {
-		// Clients learn of the new view meanwhile. The last silenceTime shows which of them still send.
-		linger, cancel := withinHalf(ctx, lingerTime)
-		backoff.Sleep(linger, lingerTime-silenceTime)
-		heard = s.self.Node.Clients()
-		backoff.Sleep(linger, silenceTime)
+		// Clients learn of the new view meanwhile. The final clientQuietTime of the wait shows which clients are still sending.
+		lingerCtx, cancel := withHalfTimeLeft(ctx, lingerTime)
+		backoff.Sleep(lingerCtx, lingerTime-clientQuietTime)
+		requestCounts = s.self.Node.Clients()
+		backoff.Sleep(lingerCtx, clientQuietTime)
 		cancel()
 	}
-	dispensable := s.handOverVotes(ctx)
-	replaced := s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
-	s.awaitClients(ctx, heard)
+	votesHandedOver := s.handOverVotes(ctx)
+	replicasReplaced := s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
+	s.awaitClients(ctx, requestCounts)
 	err := <-finished
 
-	// A silo that this one has counted on may have died or begun to leave since.
-	if dispensable {
+	// A silo that this one has relied on may have died or begun to leave since.
+	if votesHandedOver {
 		s.handOverVotes(ctx)
 	}
-	if replaced {
+	if replicasReplaced {
 		s.keeper.HandOver(ctx)
 	}
 
@@ -106,29 +108,30 @@ func (s *run) handOverAll(ctx context.Context) error {
 	return err
 }
 
-// handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
-// at once, and the leader takes their votes one at a time. It reports whether the logs can do without this silo.
+// handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave at
+// once, and the leader removes their votes one at a time. It reports whether the logs can do without this silo.
 func (s *run) handOverVotes(ctx context.Context) bool {
-	// This gets most of the time that is left, because the cluster stops if it fails.
-	ctx, cancelShare := withinShare(ctx, votesShare)
+	// This gets most of the time that is left, because the cluster becomes unavailable if this step fails.
+	ctx, cancelShare := withTimeShare(ctx, votesShare)
 	defer cancelShare()
-	ctx, cancel := context.WithTimeout(ctx, partingTime)
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 
 	var needed atomic.Bool
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, func(g *consensus.Group) error {
-		// led is when the log last had a leader. Without one nobody takes votes, so the wait ends after LeaderlessTime.
-		for led := time.Now(); ctx.Err() == nil && s.membership.SomebodyElse() && time.Since(led) < ledgers.LeaderlessTime; {
+		// lastLeaderTime is when the log last had a leader. Without a leader no votes are removed, so the wait ends after
+		// LeaderlessTime.
+		for lastLeaderTime := time.Now(); ctx.Err() == nil && s.membership.SomebodyElse() && time.Since(lastLeaderTime) < ledgers.LeaderlessTime; {
 			if _, ok := g.Leader(); ok {
-				led = time.Now()
+				lastLeaderTime = time.Now()
 			}
 			members, _ := g.Members()
 			staying := s.membership.StayingVoters(members)
 			if members.Self != consensus.Voter || 2*len(staying) > members.Voters() {
 				return nil
 			}
-			for _, successor := range staying { // a leader does not take its own vote
-				_ = g.HandTo(successor.Server) // again until it is so
+			for _, successor := range staying { // a leader does not remove its own vote
+				_ = g.HandTo(successor.Server) // repeated until the leadership has moved
 			}
 			backoff.Sleep(ctx, membership.GovernEvery/5)
 		}
@@ -144,42 +147,43 @@ func (s *run) handOverVotes(ctx context.Context) bool {
 	return !needed.Load()
 }
 
-// awaitClients keeps a silo that has left answering until its clients have turned to the others. What arrives while a
-// connection ends is lost, and its caller cannot know whether it ran. Heard is what the clients had sent a moment ago.
-// It waits until each answers at once and none has sent more. That takes clientsTime at most, and half of what ctx has left.
-func (s *run) awaitClients(ctx context.Context, heard map[string]uint64) {
-	ctx, cancel := withinHalf(ctx, clientsTime)
+// awaitClients keeps a silo that has left answering until its clients have switched to the other silos. A request that arrives
+// while a connection closes is lost, and its caller cannot know whether it ran. requestCounts is how many requests each client
+// had sent a moment ago. awaitClients waits until each client answers promptly and none has sent more requests. That takes at
+// most clientsTimeout, and at most half of the time that ctx has left.
+func (s *run) awaitClients(ctx context.Context, requestCounts map[string]uint64) {
+	ctx, cancel := withHalfTimeLeft(ctx, clientsTimeout)
 	defer cancel()
 
 	for ctx.Err() == nil {
-		began := time.Now()
-		_ = lifetime.AtOnce(slices.Collect(maps.Keys(heard)), func(client string) error {
+		start := time.Now()
+		_ = lifetime.AtOnce(slices.Collect(maps.Keys(requestCounts)), func(client string) error {
 			_, err := s.self.Node.Request(ctx, client, link.ServiceEcho, nil)
-			return err // any answer will do, and so will the news that it has gone
+			return err // any answer will do, including an error because the client has gone
 		})
 
-		before := heard
-		heard = s.self.Node.Clients()
+		before := requestCounts
+		requestCounts = s.self.Node.Clients()
 		switch {
-		case time.Since(began) > silenceTime: // a client stood still, and has yet to ask for the view
+		case time.Since(start) > clientQuietTime: // a client was paused, and has yet to ask for the view
 			backoff.Sleep(ctx, lingerTime)
-		case sentMore(before, heard):
-			backoff.Sleep(ctx, silenceTime)
+		case sentMore(before, requestCounts):
+			backoff.Sleep(ctx, clientQuietTime)
 		default:
 			return
 		}
 	}
 }
 
-// withinHalf bounds a step of a stop by a limit, and by half of the time that ctx has left.
-func withinHalf(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+// withHalfTimeLeft returns a context that limits a shutdown step to limit, and to half of the time that ctx has left.
+func withHalfTimeLeft(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
 	return context.WithTimeout(ctx, limit)
 }
 
-// sentMore says whether a client has sent a request between two counts.
+// sentMore reports whether a client has sent a request between two counts.
 func sentMore(before, now map[string]uint64) bool {
 	for client, requests := range now {
 		if requests != before[client] {
@@ -190,46 +194,46 @@ func sentMore(before, now map[string]uint64) bool {
 	return false
 }
 
-// A silo that has left forwards no calls, and tells callers which silos hold their grains. It goes on for lingerTime, and
-// then for up to clientsTime until each client answers and has stopped sending. That takes at most half of the time that
-// Stop has left. A second signal cuts it short.
+// A silo that has left forwards no calls, and tells callers which silos hold their grains. It keeps doing so for lingerTime, and
+// then for up to clientsTimeout until each client answers and has stopped sending. That takes at most half of the time that Stop
+// has left. A second signal cuts it short.
 const (
-	// lingerTime is longer than a client that runs goes without asking for the view.
+	// lingerTime is longer than the interval at which a running client asks for the view.
 	lingerTime = 800 * time.Millisecond
-	// silenceTime is longer than a client waits between two tries of a call.
-	silenceTime = 250 * time.Millisecond
-	// clientsTime is the longest that a silo waits for clients, after lingerTime.
-	clientsTime = 5 * time.Second
+	// clientQuietTime is longer than a client waits between two attempts of a call.
+	clientQuietTime = 250 * time.Millisecond
+	// clientsTimeout is the longest that a silo waits for clients, after lingerTime.
+	clientsTimeout = 5 * time.Second
 )
 
-// partingTime is how long a silo that has left tries to pass on its votes, and what is left of its variables.
-const partingTime = 5 * time.Second
+// handoverTimeout is how long a silo that has left tries to hand over its votes, and what is left of its variables.
+const handoverTimeout = 5 * time.Second
 
-// noteTime is how long a silo tries to record its handover in ledger 0, which may have to elect a leader first.
-const noteTime = 3 * time.Second
+// recordHandoverTimeout is how long a silo tries to record its handover in ledger 0, which may have to elect a leader first.
+const recordHandoverTimeout = 3 * time.Second
 
-// removedPartingTime is partingTime for an incarnation that was removed. It is short, because the next incarnation waits for it.
-const removedPartingTime = 1500 * time.Millisecond
+// removedHandoverTimeout is handoverTimeout for an incarnation that was removed. It is short, because the next incarnation waits for it.
+const removedHandoverTimeout = 1500 * time.Millisecond
 
-// close ends everything that the incarnation has opened. Turns may end until ctx does.
+// close closes everything that the incarnation has opened. Turns have until ctx ends to finish.
 func (s *run) close(ctx context.Context) error {
 	defer s.disks.Close()
 
 	return s.disks.UnlessStalled(func() error {
-		if s.edges != nil { // a start may fail before
+		if s.edges != nil { // the startup may have failed before edges was set
 			s.edges.Close(ctx)
 		}
 		return s.life.Close(ctx, s.hasLeft)
 	})
 }
 
-// hasLeft says that the silo has left in order.
+// hasLeft reports whether the silo has left the membership gracefully.
 func (s *run) hasLeft() bool { return s.membership != nil && s.membership.HasLeft() }
 
-// loseVote waits, for loseVoteTime at most, until each log with an even number of voters has taken this store's vote. Such a
-// log survives more failures without it: of two voters, one that is gone for good stops the other.
-func (s *run) loseVote(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, loseVoteTime)
+// awaitVoteRemoval waits, for voteRemovalTimeout at most, until each log with an even number of voters has removed this store's
+// vote. Such a log survives more failures without that vote: if there are two voters, losing one permanently blocks the other.
+func (s *run) awaitVoteRemoval(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, voteRemovalTimeout)
 	defer cancel()
 
 	for _, group := range s.ledgers.Logs() {
@@ -248,25 +252,25 @@ func (s *run) loseVote(ctx context.Context) {
 	}
 }
 
-const loseVoteTime = 5 * time.Second
+const voteRemovalTimeout = 5 * time.Second
 
 // closeLedger takes a snapshot of ledger 0 before its log is closed, in two cases:
 //
-//   - This incarnation has applied changes of variables. Only a build that declares a variable can apply such an entry
-//     again, and the next build may have dropped the variable.
-//   - The ledger's snapshots are checkpoints, which share their tables with its database. That is cheap, and without it the
-//     next start would read the disk for each entry of the log.
+//   - This incarnation has applied changes of variables. Only a build that declares a variable can apply such an entry again, and
+//     the next build may have dropped the variable.
+//   - The ledger's snapshots are checkpoints, which share their tables with its database. Such a snapshot is cheap, and without
+//     it the next start would read the disk for each entry of the log.
 func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoints bool) error {
 	if !s.lattices.Used() && !checkpoints || ctx.Err() != nil {
 		return nil
 	}
 
-	taken := make(chan error, 1) // one: nobody may wait for it
-	go func() { taken <- group.Snapshot() }()
+	result := make(chan error, 1) // buffered, because the receiver may have stopped waiting
+	go func() { result <- group.Snapshot() }()
 
 	select {
-	case err := <-taken:
-		if err != nil { // the log has everything, and a build that cannot apply it says so
+	case err := <-result:
+		if err != nil { // the log has all the data, and a build that cannot apply it reports that
 			s.self.Log.Debug("no snapshot of the ledger was taken at the stop", "error", err)
 		}
 	case <-ctx.Done():

@@ -7,10 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// memoryOfEvents keeps the events of silos that are all in one process.
-type memoryOfEvents struct {
-	once sync.Once
-	kept wire.EventProvider
+// inMemoryEvents keeps the events of silos that are all in one process.
+type inMemoryEvents struct {
+	once     sync.Once
+	provider wire.EventProvider
 }
 
 // checkStreams refuses streams without Config.Streams, unless the silo is in memory.
@@ -28,18 +28,18 @@ func (c Config) checkStreams(kinds map[string]wire.Kind) error {
 	return nil
 }
 
-// eventProvider returns Config.Streams, or else the provider in memory that the silos of a Network share. It is nil if the
-// silo has no streams and no such setting.
+// eventProvider returns Config.Streams, or else the in-memory provider that the silos of a Network share. It is nil if the silo
+// has no streams and no such setting.
 func (s *run) eventProvider() wire.EventProvider {
-	if s.config.Streams != nil { // without streams too: it may keep states
+	if s.config.Streams != nil { // even without streams, because the provider may store states
 		return s.config.Streams
 	}
 
 	for _, k := range s.silo.kinds {
 		if e := k.Events(); e != nil {
-			own := &s.config.Network.events
-			own.once.Do(func() { own.kept = e.Memory() })
-			return own.kept
+			shared := &s.config.Network.events
+			shared.once.Do(func() { shared.provider = e.Memory() })
+			return shared.provider
 		}
 	}
 

@@ -19,7 +19,7 @@ import (
 
 func fullBuild() []grains.Kind { return slices.Concat(firstBuild(), saved.Grains()) }
 
-// bareBuild has dropped variables that blocks have changed, others, and grains with each sort of state.
+// bareBuild has dropped variables that transactions have changed, other variables, and grains with each sort of state.
 func bareBuild() []grains.Kind {
 	return lacking(fullBuild(), "motto", "receipts", "clicks", "ever", "theatre.Purse", "saved.Profile", "saved.Tenant")
 }

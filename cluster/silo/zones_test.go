@@ -77,7 +77,7 @@ func (f *fleet) await(want string, describe func(*cluster.Report) string) {
 	require.Equal(f.t, want, describe(f.report()))
 }
 
-func zoneTroubles(r *cluster.Report) string {
+func zoneWarnings(r *cluster.Report) string {
 	var all []string
 	for _, t := range r.Troubles {
 		if t.Area == "zone" {
@@ -107,7 +107,7 @@ func goOnWithoutAZone(t *testing.T, loseZone func(*fleet)) {
 		f := newFleet(t, 6, silo.Config{Grains: zoneGrains(), Ledgers: 3, LeaderZone: "c"}, "a", "a", "b", "b", "c", "c")
 		whole := func(r *cluster.Report) string {
 			voters, ledgers, leaders := layout(r)
-			return fmt.Sprint(voters, "/", ledgers, "/", leaders, "/", r.Healthy(), zoneTroubles(r))
+			return fmt.Sprint(voters, "/", ledgers, "/", leaders, "/", r.Healthy(), zoneWarnings(r))
 		}
 
 		ledgers := func(r *cluster.Report) string {
@@ -134,8 +134,8 @@ func goOnWithoutAZone(t *testing.T, loseZone func(*fleet)) {
 		r := f.report()
 		// Until both silos are found dead, a ledger may begin to move from the one to the other.
 		require.Contains(t, []string{"abc", "?abcc", "?abcc abc"}, ledgers(r), "the ledgers wait for the zone")
-		require.Contains(t, zoneTroubles(r), "a: the membership")
-		require.Contains(t, zoneTroubles(r), "b: ledgers of transactional state")
+		require.Contains(t, zoneWarnings(r), "a: the membership")
+		require.Contains(t, zoneWarnings(r), "b: ledgers of transactional state")
 
 		f.await("false", func(r *cluster.Report) string { return fmt.Sprint(strings.ContainsAny(ledgers(r), "c?")) })
 
@@ -170,14 +170,14 @@ func TestAClusterGetsItsZonesByARollingRestart(t *testing.T) {
 			tally(t, client, i+1)
 
 			if i == 0 {
-				f.await("Config.Zone: some silos name no zone, so they may fail together with any other", zoneTroubles)
+				f.await("Config.Zone: some silos name no zone, so they may fail together with any other", zoneWarnings)
 			}
 		}
 
 		audit()
 		f.await("a b c/abc", func(r *cluster.Report) string {
 			voters, ledgers, _ := layout(r)
-			return voters + "/" + ledgers + zoneTroubles(r)
+			return voters + "/" + ledgers + zoneWarnings(r)
 		})
 
 		refused := func(*cluster.Report) (stores string) { // by builds without zones
@@ -215,7 +215,7 @@ func TestStatusNamesTheZoneThatHasTheMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, silo.Config{Grains: zoneGrains(), Ledgers: 2}, "a", "a", "b")
 		f.await("a: ledgers of transactional state; a: reads and writes of variables with the level Majority; a: "+
-			"the ledger that all silos have; a: the membership, and with it all grains", zoneTroubles)
+			"the ledger that all silos have; a: the membership, and with it all grains", zoneWarnings)
 
 		stops := map[string]int{}
 		for i, zone := range f.zones {
@@ -230,9 +230,9 @@ func TestStatusNamesTheZoneThatHasTheMajority(t *testing.T) {
 		}
 
 		variables := 0
-		for _, trouble := range f.report().Troubles {
-			if strings.Contains(trouble.What, "variables with the level Majority") {
-				variables = trouble.Count
+		for _, warning := range f.report().Troubles {
+			if strings.Contains(warning.What, "variables with the level Majority") {
+				variables = warning.Count
 			}
 		}
 

@@ -40,7 +40,7 @@ func deleteAccountFlags(f *flag.FlagSet, o *dataOptions) {
 // deleteAccount is the command delete-account, a dataCommand.
 func deleteAccount(ctx context.Context, r *dataInvocation) error {
 	if !r.yes {
-		return misuse("delete-account cannot be undone: check the principal with siloctl get, and add --yes")
+		return usageError("delete-account cannot be undone: check the principal with siloctl get, and add --yes")
 	}
 
 	d, err := r.open(ctx)
@@ -49,10 +49,10 @@ func deleteAccount(ctx context.Context, r *dataInvocation) error {
 	}
 
 	r.showProgress("erasing the account")
-	if err := d.DeleteAccount(ctx, r.words[0]); err != nil {
+	if err := d.DeleteAccount(ctx, r.args[0]); err != nil {
 		return err
 	}
-	if err := checkNoLoginHasAddress(ctx, d, r.words[0]); err != nil {
+	if err := checkNoLoginHasAddress(ctx, d, r.args[0]); err != nil {
 		return err
 	}
 	if r.json {
@@ -115,37 +115,37 @@ func deletedAccounts(ctx context.Context, r *dataInvocation) error {
 // revoke is the command revoke, a dataCommand. It revokes before it looks the name up, because the application may have another
 // login, whose principals can have any form.
 func revoke(ctx context.Context, r *dataInvocation) error {
-	who := r.words[0]
+	principal := r.args[0]
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
-	if err := d.Revoke(ctx, who); err != nil {
+	if err := d.Revoke(ctx, principal); err != nil {
 		return err
 	}
 
-	found, err := findLogins(ctx, d, who)
+	found, err := findLogins(ctx, d, principal)
 	switch {
 	case err != nil:
-		return fmt.Errorf("the name %q was revoked, but the logins cannot be read to check that it is a principal: %w", who, err)
+		return fmt.Errorf("the name %q was revoked, but the logins cannot be read to check that it is a principal: %w", principal, err)
 	case len(found.withAddress) > 0:
 		return fmt.Errorf("%q is an e-mail address, and the sessions of its login have not ended. Run siloctl revoke %s",
-			who, strings.Join(found.withAddress, ", and siloctl revoke "))
+			principal, strings.Join(found.withAddress, ", and siloctl revoke "))
 	case found.hasLogins && !found.isPrincipal:
 		return fmt.Errorf("no login has the principal or e-mail address %q, so check the spelling. "+
-			"If it is a principal that package login has not made here, its sessions have ended", who)
+			"If it is a principal that package login has not made here, its sessions have ended", principal)
 	case r.json:
 		return printJSON(r.stdout, map[string]bool{"revoked": true, "principal_found": found.isPrincipal})
 	case found.isPrincipal:
 		fmt.Fprintln(r.stdout, "The principal's sessions and sign-ins to the dashboard have ended.")
 	default:
-		fmt.Fprintf(r.stdout, "If %q is a principal, its sessions have ended. siloctl cannot check that it is one.\n", who)
+		fmt.Fprintf(r.stdout, "If %q is a principal, its sessions have ended. siloctl cannot check that it is one.\n", principal)
 	}
 
 	return nil
 }
 
-// loginSearch is what the records of package login say about a name.
+// loginSearch is the result of looking up a name in the records of package login.
 type loginSearch struct {
 	hasLogins   bool     // the cluster has at least one login
 	isPrincipal bool     // the name is the principal of a login

@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file has the commands backup, verify and restore. backup is an order (orders.go). The other two read only local
-// files, and print their result as an order does. Package cluster does the work.
+// This file implements the commands backup, verify and restore. backup is an admin command (admin.go). The other two read only
+// local files, and print their result in the same way as an admin command. Package cluster does the work.
 
 const backupHelp = `A backup is a point-in-time copy of the transactional state of all grains, all variables, every grains.State
 (unless Config.States stores it elsewhere), reminders, and pending durable calls. It includes the events and states
@@ -49,31 +49,31 @@ and time. For an incremental backup, it also reads the base backups. This comman
 // backupTimeout is how long a backup may take by default.
 const backupTimeout = 24 * time.Hour
 
-// progressEvery is how often a long command prints its progress.
-const progressEvery = time.Second
+// progressInterval is how often a long command prints its progress.
+const progressInterval = time.Second
 
-func backUp(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
+func backUp(ctx context.Context, operator admin, o adminOptions, onProgress func(cluster.Progress)) (adminResult, error) {
 	last := time.Now()
-	b, err := to.Backup(ctx, o.argument, cluster.BackupOptions{Partial: o.partial, Base: o.base, Progress: func(bytes int64) {
-		if time.Since(last) >= progressEvery {
+	b, err := operator.Backup(ctx, o.argument, cluster.BackupOptions{Partial: o.partial, Base: o.base, Progress: func(bytes int64) {
+		if time.Since(last) >= progressInterval {
 			last = time.Now()
-			tell(cluster.Progress{Bytes: bytes})
+			onProgress(cluster.Progress{Bytes: bytes})
 		}
 	}})
 	if err != nil {
-		return orderResult{}, err
+		return adminResult{}, err
 	}
 
-	rest := ". It does not hold the events of streams, nor what Config.States keeps"
+	note := ". It does not hold the events of streams, nor what Config.States keeps"
 	if b.HasStreams() {
-		rest = ". It holds what the silos' own NATS servers keep, and nothing of other servers"
+		note = ". It holds what the silos' own NATS servers keep, and nothing of other servers"
 	}
 
-	return orderResult{cluster: b.Cluster, message: o.argument + " has " + described(b) + rest}, nil
+	return adminResult{cluster: b.Cluster, message: o.argument + " has " + describeBackup(b) + note}, nil
 }
 
-// described returns the clause that describes a backup in the output of all three commands.
-func described(b *cluster.Backup) string {
+// describeBackup returns the clause that describes a backup in the output of all three commands.
+func describeBackup(b *cluster.Backup) string {
 	size := b.Streams.Size
 	for _, f := range b.Files {
 		size += f.Size
@@ -94,9 +94,9 @@ func described(b *cluster.Backup) string {
 	case s.LeftOut:
 		text += "; without the bytes of files"
 	default:
-		text += fmt.Sprintf("; and %s of %s, of which %s are in no base", counted(int(s.Count), "file"), sizeText(s.Bytes), sizeText(s.New))
+		text += fmt.Sprintf("; and %s of %s, of which %s are in no base", pluralize(int(s.Count), "file"), sizeText(s.Bytes), sizeText(s.New))
 		if len(s.Lost) > 0 {
-			text += fmt.Sprintf("; without %s whose bytes were lost", counted(len(s.Lost), "file"))
+			text += fmt.Sprintf("; without %s whose bytes were lost", pluralize(len(s.Lost), "file"))
 		}
 	}
 
@@ -107,68 +107,68 @@ func described(b *cluster.Backup) string {
 	return text
 }
 
-// localCommand is a command that asks no silo.
+// localCommand is a command that does not contact any silo.
 type localCommand struct {
-	name, argument, about, more string
-	arguments                   int
-	run                         func(args []string) (orderResult, error)
+	name, argument, summary, help string
+	argCount                      int
+	run                           func(args []string) (adminResult, error)
 }
 
 var localCommands = []localCommand{
-	{"verify", "DIR", "check the integrity of a backup, and describe it", verifyHelp, 1, func(args []string) (orderResult, error) {
+	{"verify", "DIR", "check the integrity of a backup, and describe it", verifyHelp, 1, func(args []string) (adminResult, error) {
 		b, err := cluster.VerifyBackup(args[0])
 		if err != nil {
-			return orderResult{}, err
+			return adminResult{}, err
 		}
-		return orderResult{cluster: b.Cluster, message: args[0] + " is whole: " + described(b)}, nil
+		return adminResult{cluster: b.Cluster, message: args[0] + " is whole: " + describeBackup(b)}, nil
 	}},
 	{"restore", "DIR DATADIR", "create the data directory of a new cluster's first silo from a backup",
-		restoreHelp, 2, func(args []string) (orderResult, error) {
+		restoreHelp, 2, func(args []string) (adminResult, error) {
 			b, err := cluster.RestoreBackup(args[0], args[1])
 			if err != nil {
-				return orderResult{}, err
+				return adminResult{}, err
 			}
 
-			return orderResult{
+			return adminResult{
 				cluster: b.Cluster,
 				message: fmt.Sprintf("%s is made from %s. Start one silo with it as Config.DataDir: it founds a new cluster. "+
-					"Then start the others with empty directories", args[1], described(b)),
+					"Then start the others with empty directories", args[1], describeBackup(b)),
 			}, nil
 		}},
 }
 
-// local runs a command that asks no silo. It accepts the flags of those that do, so that one alias or script with the
-// certificates serves for all.
-func (p program) local(c localCommand, args []string) int {
-	var o orderOptions
-	f := newOrderFlags(c.name, &o)
-	var names []string
+// runLocalCommand runs a command that does not contact any silo. It accepts the connection flags anyway, so that one alias or
+// script that passes the certificates works for all commands.
+func (p program) runLocalCommand(c localCommand, args []string) int {
+	var o adminOptions
+	f := newAdminFlags(c.name, &o)
+	var positional []string
 	for len(args) > 0 {
 		switch err := f.Parse(args); {
 		case errors.Is(err, flag.ErrHelp):
-			fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s%s", c.name, c.argument, c.about, c.more, exitCodesHelp)
+			fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s%s", c.name, c.argument, c.summary, c.help, exitCodesHelp)
 			return exitHealthy
 		case err != nil:
-			return p.misused("%v", err)
+			return p.reportUsageError("%v", err)
 		}
 
 		args = f.Args()
 		if len(args) > 0 {
-			names = append(names, args[0])
+			positional = append(positional, args[0])
 			args = args[1:]
 		}
 	}
 
-	if len(names) != c.arguments {
-		return p.misused("%s takes %s, and was given %s", c.name, c.argument, counted(len(names), "argument"))
+	if len(positional) != c.argCount {
+		return p.reportUsageError("%s takes %s, and was given %s", c.name, c.argument, pluralize(len(positional), "argument"))
 	}
 
-	o.argument = names[0]
-	result, err := c.run(names)
-	return p.reportOrder(order{name: c.name}, o, result, nil, err)
+	o.argument = positional[0]
+	result, err := c.run(positional)
+	return p.reportResult(adminCommand{name: c.name}, o, result, nil, err)
 }
 
-// sizeText never shows a small backup as empty.
+// sizeText formats a size. Small sizes are shown in bytes, so that a small backup never looks empty.
 func sizeText(bytes int64) string {
 	if bytes < 100_000 {
 		return fmt.Sprintf("%d bytes", bytes)

@@ -20,25 +20,26 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/files/decode"
 )
 
-// This file has what the commands for stored values share, and the commands list, get and put. program.data parses the
-// command line, runs the command, and turns its error into an exit code. A command connects by dataInvocation.open only when
-// it needs the cluster. cluster.Data then converts values to and from JSON, by the schemas that the silos have.
+// This file contains the code shared by the commands for stored values, and the commands list, get and put.
+// program.runDataCommand parses the command line, runs the command, and turns its error into an exit code. A command connects
+// with dataInvocation.open only when it needs the cluster. cluster.Data then converts values to and from JSON, using the silos'
+// schemas.
 
 // dataCommand is a command that shows or changes stored values.
 type dataCommand struct {
-	name, argument, about, more string // for help: the syntax of its arguments, one line, and the long text
-	least, most                 int    // how many arguments it takes
-	timeout                     time.Duration
-	flags                       func(*flag.FlagSet, *dataOptions)
-	run                         func(context.Context, *dataInvocation) error
+	name, argument, summary, help string // for help: the syntax of its arguments, one line, and the long text
+	minArgs, maxArgs              int    // how many arguments it takes
+	timeout                       time.Duration
+	flags                         func(*flag.FlagSet, *dataOptions)
+	run                           func(context.Context, *dataInvocation) error
 }
 
 var dataCommands = []dataCommand{
-	{"list", "[KIND]", "list the kinds that have stored data, or the keys of one kind", listHelp, 0, 1, orderTimeout, listFlags, list},
-	{"get", "KIND [KEY]", "show the stored data of a grain, a variable or a run, or the contents of a view", getHelp, 1, 2, orderTimeout, getFlags, get},
+	{"list", "[KIND]", "list the kinds that have stored data, or the keys of one kind", listHelp, 0, 1, adminTimeout, listFlags, list},
+	{"get", "KIND [KEY]", "show the stored data of a grain, a variable or a run, or the contents of a view", getHelp, 1, 2, adminTimeout, getFlags, get},
 	{
 		"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, unless it has changed since you read it",
-		putHelp, 2, 3, orderTimeout, putFlags, put,
+		putHelp, 2, 3, adminTimeout, putFlags, put,
 	},
 	{"export", "FILE", "write a point-in-time snapshot of the stored values as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
 	{"import", "FILE", "load states, sets, maps and registers from a JSON Lines or CSV file", importHelp, 1, 1, backupTimeout, importFlags, importFile},
@@ -50,8 +51,8 @@ var dataCommands = []dataCommand{
 		"delete-account", "WHO", "end the login of a principal, and erase its data now",
 		deleteAccountHelp, 1, 1, backupTimeout, deleteAccountFlags, deleteAccount,
 	},
-	{"deleted-accounts", "", "list the deleted accounts that await their erasure", deletedAccountsHelp, 0, 0, orderTimeout, noDataFlags, deletedAccounts},
-	{"revoke", "WHO", "end the sessions of a principal, and its sign-ins to the dashboard", revokeHelp, 1, 1, orderTimeout, noDataFlags, revoke},
+	{"deleted-accounts", "", "list the deleted accounts that await their erasure", deletedAccountsHelp, 0, 0, adminTimeout, noDataFlags, deletedAccounts},
+	{"revoke", "WHO", "end the sessions of a principal, and its sign-ins to the dashboard", revokeHelp, 1, 1, adminTimeout, noDataFlags, revoke},
 }
 
 func noDataFlags(*flag.FlagSet, *dataOptions) {}
@@ -82,13 +83,13 @@ For a set, a map or a register, the silo writes only the difference. This is an 
 
 // dataOptions are the flags of all these commands.
 type dataOptions struct {
-	orderOptions
+	adminOptions
 	keys       cluster.KeyQuery
 	kinds      []string
 	state, tag string
 	query      string
 	version    uint
-	rule       cluster.PutOptions
+	putOptions cluster.PutOptions
 	dropCalls  bool
 	entries    bool
 	wait       time.Duration
@@ -100,41 +101,41 @@ type dataOptions struct {
 type dataInvocation struct {
 	program
 	dataOptions
-	words []string // the arguments that are no flags
+	args []string // the positional arguments
 
-	admin admin     // nil until open has connected
-	told  time.Time // when progress was last printed
+	admin        admin     // nil until open has connected
+	lastProgress time.Time // when progress was last printed
 }
 
-// dataAdmin is what these commands need of a [cluster.Operator], beyond admin.
+// dataAdmin is the part of [cluster.Operator] that these commands need in addition to admin.
 type dataAdmin interface {
 	Data(context.Context) (*cluster.Data, error)
 	Inspect(context.Context, cluster.Inspection) (*cluster.Report, error)
 }
 
-// misuse is an error in the command line. An empty one says that the message has been printed already.
-type misuse string
+// usageError is an error in the command line. An empty usageError means that the message has already been printed.
+type usageError string
 
-func (m misuse) Error() string { return string(m) }
+func (m usageError) Error() string { return string(m) }
 
-func (p program) data(ctx context.Context, c dataCommand, args []string) int {
-	r := &dataInvocation{program: p, told: time.Now()}
+func (p program) runDataCommand(ctx context.Context, c dataCommand, args []string) int {
+	r := &dataInvocation{program: p, lastProgress: time.Now()}
 	f := newFlags(c.name, &r.options, c.timeout)
 	f.StringVar(&r.secretFile, "secret-file", "",
-		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretEnvVar+")")
 	c.flags(f, &r.dataOptions)
 	var err error
-	r.words, err = parseWords(f, args)
+	r.args, err = parseArgs(f, args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), exitCodesHelp)
+		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.summary, c.help, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
-		return p.misused("%v", err)
-	case len(r.words) < c.least || len(r.words) > c.most:
-		return p.misused("%s takes %s, and was given %s", c.name, c.argument, counted(len(r.words), "argument"))
+		return p.reportUsageError("%v", err)
+	case len(r.args) < c.minArgs || len(r.args) > c.maxArgs:
+		return p.reportUsageError("%s takes %s, and was given %s", c.name, c.argument, pluralize(len(r.args), "argument"))
 	case r.timeout <= 0:
-		return p.misused("--timeout %v is no time to wait", r.timeout)
+		return p.reportUsageError("--timeout %v is no time to wait", r.timeout)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
@@ -150,15 +151,15 @@ func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 
 // exitCodeOf prints the error of a dataInvocation, if there is one, and returns the exit code.
 func (p program) exitCodeOf(err error) int {
-	switch wrong, misused := errors.AsType[misuse](err); {
+	switch usageErr, isUsageErr := errors.AsType[usageError](err); {
 	case err == nil:
 		return exitHealthy
-	case misused && wrong == "":
+	case isUsageErr && usageErr == "":
 		return exitUsage
-	case misused:
-		return p.misused("%s", wrong)
+	case isUsageErr:
+		return p.reportUsageError("%s", usageErr)
 	case errors.As(err, new(*cluster.NoSilo)):
-		fmt.Fprintln(p.stderr, unreachable(err))
+		fmt.Fprintln(p.stderr, unreachableMessage(err))
 		return exitUnreachable
 	}
 
@@ -169,15 +170,15 @@ func (p program) exitCodeOf(err error) int {
 // open connects to the cluster as an administrator, and reads its schemas. program.data closes the connection.
 func (r *dataInvocation) open(ctx context.Context) (*cluster.Data, error) {
 	if r.resolveSilos(&r.options) != exitHealthy {
-		return nil, misuse("")
+		return nil, usageError("")
 	}
 
-	secret, err := r.secret(r.orderOptions)
+	secret, err := r.readSecret(r.adminOptions)
 	if err != nil {
-		return nil, misuse("--secret-file: " + err.Error())
+		return nil, usageError("--secret-file: " + err.Error())
 	}
 
-	to, err := r.operate(ctx, cluster.Config{
+	operator, err := r.operate(ctx, cluster.Config{
 		Silos:        r.silos,
 		Listen:       r.listen,
 		TLS:          r.tls,
@@ -185,21 +186,21 @@ func (r *dataInvocation) open(ctx context.Context) (*cluster.Data, error) {
 		Logger:       slog.New(slog.DiscardHandler),
 	}, secret)
 
-	if wrong, ok := errors.AsType[*cluster.ConfigError](err); ok {
-		return nil, misuse(flagsOf[wrong.Field] + ": " + wrong.Reason)
+	if configErr, ok := errors.AsType[*cluster.ConfigError](err); ok {
+		return nil, usageError(flagsByField[configErr.Field] + ": " + configErr.Reason)
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	r.admin = to
-	return to.(dataAdmin).Data(ctx)
+	r.admin = operator
+	return operator.(dataAdmin).Data(ctx)
 }
 
-// showProgress prints a line to standard error, at most once a second.
+// showProgress prints a line to standard error, at most once per second.
 func (r *dataInvocation) showProgress(format string, args ...any) {
-	if time.Since(r.told) >= progressEvery {
-		r.told = time.Now()
+	if time.Since(r.lastProgress) >= progressInterval {
+		r.lastProgress = time.Now()
 		fmt.Fprintf(r.stderr, "siloctl: "+format+"\n", args...)
 	}
 }
@@ -216,13 +217,13 @@ func (r *dataInvocation) whileWaiting(wait func(), format string, args ...any) {
 		select {
 		case <-done:
 			return
-		case <-time.After(3 * progressEvery):
+		case <-time.After(3 * progressInterval):
 			r.showProgress(format, args...)
 		}
 	}
 }
 
-// entriesTable describes the file of --entries.
+// entriesTable returns the layout of the CSV file that --entries reads or writes.
 func entriesTable(c cluster.Catalog, kind string) (t files.Table, err error) {
 	k, err := c.Kind(kind)
 	if err == nil {
@@ -239,8 +240,8 @@ func entriesTable(c cluster.Catalog, kind string) (t files.Table, err error) {
 }
 
 // printJSON prints one document.
-func printJSON[T any](to io.Writer, document T) error {
-	e := json.NewEncoder(to)
+func printJSON[T any](w io.Writer, document T) error {
+	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
 	return e.Encode(document)
@@ -260,18 +261,18 @@ type keyList struct {
 
 func list(ctx context.Context, r *dataInvocation) error {
 	if r.keys.Limit < 1 || r.keys.Limit > 10_000 {
-		return misuse(fmt.Sprintf("--limit %d: give 1 to 10000, or use siloctl export", r.keys.Limit))
+		return usageError(fmt.Sprintf("--limit %d: give 1 to 10000, or use siloctl export", r.keys.Limit))
 	}
 
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
-	if len(r.words) == 0 {
+	if len(r.args) == 0 {
 		return r.listKinds(d.Kinds())
 	}
 
-	k, err := d.Kind(r.words[0])
+	k, err := d.Kind(r.args[0])
 	if err != nil {
 		return err
 	}
@@ -332,7 +333,7 @@ func getFlags(f *flag.FlagSet, o *dataOptions) {
 
 func get(ctx context.Context, r *dataInvocation) error {
 	if r.query != "" && r.state != "" {
-		return misuse("--state is for a grain, and --query for a set, a map or a view: give one of them")
+		return usageError("--state is for a grain, and --query for a set, a map or a view: give one of them")
 	}
 
 	d, err := r.open(ctx)
@@ -340,24 +341,24 @@ func get(ctx context.Context, r *dataInvocation) error {
 		return err
 	}
 
-	k := cluster.StoredKind{Name: r.words[0]}
+	k := cluster.StoredKind{Name: r.args[0]}
 	if !d.IsView(k.Name) {
 		k, err = d.Kind(k.Name)
 	}
-	if err == nil && len(r.words) == 1 && k.Key != "" {
-		err = misuse(fmt.Sprintf("give a key too: siloctl list %s shows them", k.Name))
+	if err == nil && len(r.args) == 1 && k.Key != "" {
+		err = usageError(fmt.Sprintf("give a key too: siloctl list %s shows them", k.Name))
 	}
 
-	var only cluster.StoredState
+	var selected cluster.StoredState
 	if err == nil && r.state != "" {
-		only, err = d.State(k.Name, r.state)
+		selected, err = d.State(k.Name, r.state)
 	}
 
 	if err != nil {
 		return err
 	}
 
-	key := append(r.words, "")[1]
+	key := append(r.args, "")[1]
 	all := []cluster.Record{}
 	if r.query != "" {
 		return r.printPage(ctx, d, k.Name, key)
@@ -368,7 +369,7 @@ func get(ctx context.Context, r *dataInvocation) error {
 			return err
 		}
 
-		if only.Name == "" || record.State == only.Name && record.Is == only.Is {
+		if selected.Name == "" || record.State == selected.Name && record.Is == selected.Is {
 			all = append(all, record)
 		}
 	}
@@ -401,7 +402,7 @@ func (r *dataInvocation) printPage(ctx context.Context, d *cluster.Data, kind, k
 }
 
 // printRecords prints each value on a line of its own, so that it can be copied into a put.
-func printRecords(to io.Writer, all []cluster.Record) {
+func printRecords(w io.Writer, all []cluster.Record) {
 	for _, r := range all {
 		title := strings.TrimSpace(r.Is + " " + r.State)
 		if r.Event > 0 {
@@ -414,20 +415,20 @@ func printRecords(to io.Writer, all []cluster.Record) {
 			title += ", tag " + r.Tag
 		}
 
-		fmt.Fprintln(to, printable(title))
+		fmt.Fprintln(w, printable(title))
 		if r.Value != nil {
-			fmt.Fprintf(to, "  %s\n", escapedJSON(string(r.Value)))
+			fmt.Fprintf(w, "  %s\n", escapedJSON(string(r.Value)))
 		}
 
 		if r.Encoded != nil {
-			fmt.Fprintf(to, "  %s. --json has its bytes\n", printable(r.Problem))
+			fmt.Fprintf(w, "  %s. --json has its bytes\n", printable(r.Problem))
 		} else if r.Problem != "" {
-			fmt.Fprintf(to, "  %s\n", printable(r.Problem))
+			fmt.Fprintf(w, "  %s\n", printable(r.Problem))
 		}
 	}
 }
 
-// escapedJSON returns the same JSON without what would move a terminal's cursor.
+// escapedJSON returns equivalent JSON in which unprintable characters, which could move a terminal's cursor, are escaped.
 func escapedJSON(json string) string {
 	var b strings.Builder
 	for _, r := range json {
@@ -442,7 +443,7 @@ func escapedJSON(json string) string {
 }
 
 func dropFlag(f *flag.FlagSet, o *dataOptions) {
-	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false,
+	f.BoolVar(&o.putOptions.DropUnknown, "drop-unknown", false,
 		"replace a value even if it has fields that the silo's schema lacks, or belongs to a variable that the silo cannot read. That data is lost")
 }
 
@@ -455,10 +456,10 @@ func putFlags(f *flag.FlagSet, o *dataOptions) {
 
 func put(ctx context.Context, r *dataInvocation) error {
 	if r.tag == "" {
-		return misuse("put needs --if with the tag that siloctl get has shown, or --if " + cluster.Absent + " for a new state")
+		return usageError("put needs --if with the tag that siloctl get has shown, or --if " + cluster.Absent + " for a new state")
 	}
 
-	record := cluster.Record{Kind: r.words[0], Value: []byte(r.words[len(r.words)-1]), Tag: r.tag, Version: uint32(r.version)}
+	record := cluster.Record{Kind: r.args[0], Value: []byte(r.args[len(r.args)-1]), Tag: r.tag, Version: uint32(r.version)}
 	d, err := r.open(ctx)
 	if err == nil && string(record.Value) == "-" {
 		record.Value, err = readText(r.stdin)
@@ -472,10 +473,10 @@ func put(ctx context.Context, r *dataInvocation) error {
 	switch {
 	case err != nil:
 		return err
-	case len(r.words) == 3:
-		record.Key = r.words[1]
+	case len(r.args) == 3:
+		record.Key = r.args[1]
 	case k.Key != "":
-		return misuse(fmt.Sprintf("put takes KIND KEY JSON, because %s has keys", k.Name))
+		return usageError(fmt.Sprintf("put takes KIND KEY JSON, because %s has keys", k.Name))
 	}
 
 	state, err := d.State(record.Kind, r.state)
@@ -491,7 +492,7 @@ func put(ctx context.Context, r *dataInvocation) error {
 		}
 	}
 
-	result, err := d.Put(ctx, record, r.rule)
+	result, err := d.Put(ctx, record, r.putOptions)
 	if err != nil {
 		return err
 	}
@@ -503,22 +504,22 @@ func put(ctx context.Context, r *dataInvocation) error {
 	return err
 }
 
-// readText also reads what Windows programs write: a byte-order mark, and UTF-16.
-func readText(from io.Reader) ([]byte, error) {
-	text, err := decode.Text(from, "")
+// readText reads all of r as text. It also handles what Windows programs write: a byte-order mark, and UTF-16.
+func readText(r io.Reader) ([]byte, error) {
+	text, err := decode.Text(r, "")
 	if err != nil {
 		return nil, err
 	}
 	return io.ReadAll(text)
 }
 
-// storedVersion returns the version in which get has shown a state; 0 if it is not stored.
-func storedVersion(ctx context.Context, d *cluster.Data, of cluster.Record) (uint32, error) {
-	for r, err := range d.Get(ctx, of.Kind, of.Key) {
-		if err != nil || r.State == of.State && r.Tag != "" {
+// storedVersion returns the schema version in which get shows a state, or 0 if the state is not stored.
+func storedVersion(ctx context.Context, d *cluster.Data, target cluster.Record) (uint32, error) {
+	for r, err := range d.Get(ctx, target.Kind, target.Key) {
+		if err != nil || r.State == target.State && r.Tag != "" {
 			return r.Version, err
 		}
-		if r.Event > 0 { // the states came before
+		if r.Event > 0 { // states come before events, so none is left
 			break
 		}
 	}

@@ -140,7 +140,7 @@ func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
 			"an entry of a map is":          {"put", "ads", `[{"key":"a"}]`, "--if", "none"},
 			"expected an array":             {"put", "contracts", "null", "--if", tagOf("contracts")},
 			"exactly one value":             {"put", "ordered", "a", "null", "--if", tagOf("ordered", "a")},
-			"is no set, map or register":    {"put", "counted", "a", "1", "--if", "none"},
+			"is not a set, map or register": {"put", "counted", "a", "1", "--if", "none"},
 			"is a view":                     {"put", "offers", "[]", "--if", "none"},
 			"has no groups":                 {"get", "offers", "a"},
 		} {
@@ -183,7 +183,7 @@ func TestAnImportNamesTheLinesInDoubtAndGoesOn(t *testing.T) {
 		sheet := filepath.Join(t.TempDir(), "accounts.csv")
 
 		text := []byte("key,value\n")
-		for i := range importRows {
+		for i := range maxBatchRows {
 			text = fmt.Appendf(text, "a%d,1\n", i)
 		}
 
@@ -215,7 +215,7 @@ func TestExportAndImport(t *testing.T) {
 		}
 		require.NoError(t, os.WriteFile(sheet, []byte("Accounts\nKey;Balance\nada;10\nbob;20\n=cy;x\n"), 0o600))
 		require.Contains(t, siloctl(exitUsage, "import", sheet), "give --kind")
-		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"), `line 5: value: "x" is no plain integer`)
+		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"), `line 5: value: "x" is not a plain integer`)
 		requireBalance(t, s, "ada", 0)
 		edit("=cy;x", "ada;30")
 		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"), `line 5: line 3 has the key "ada" too`)

@@ -18,8 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file is the command dead-letters. It connects as an administrator, and lists, shows, retries or drops letters. Retry
-// and drop first fetch the letters to turn shortened ids or --all into whole ids, and then send one order for those ids.
+// This file implements the command dead-letters. It connects as an administrator, and lists, shows, retries or drops dead
+// letters. Retry and drop first fetch the dead letters to expand shortened ids or --all into full ids, and then send one request
+// for those ids.
 
 const (
 	lettersAbout = "list the events, durable calls and ticks that ran out of attempts; show, retry or drop them"
@@ -33,15 +34,15 @@ With --all instead of ids, retry and drop apply to all dead letters that match -
 When listing, the exit code is 1 if the cluster has any dead letter, even one that does not match.
 The command is for administrators, and needs a majority of the silos.
 `
-	// lettersTimeout is the default for a command that may write thousands of letters, one after the other.
+	// lettersTimeout is the default timeout with --all, which may write thousands of dead letters one after the other.
 	lettersTimeout = 10 * time.Minute
-	// errorInList bounds the text of an error in a list, in characters.
-	errorInList = 80
-	// everyLetter is a limit that no cluster reaches.
-	everyLetter = 1 << 20
+	// maxListedErrorLength is the maximum length of an error in a list, in characters.
+	maxListedErrorLength = 80
+	// noLetterLimit is a limit that no cluster reaches.
+	noLetterLimit = 1 << 20
 )
 
-// deadLetterAdmin is what this command needs of a [cluster.Operator].
+// deadLetterAdmin is the part of [cluster.Operator] that this command needs.
 type deadLetterAdmin interface {
 	DeadLetters(context.Context, cluster.DeadLetterQuery) (cluster.DeadLetterPage, error)
 	RetryDeadLetters(ctx context.Context, ids ...string) error
@@ -49,7 +50,7 @@ type deadLetterAdmin interface {
 }
 
 type letterOptions struct {
-	orderOptions
+	adminOptions
 	query cluster.DeadLetterQuery
 	verb  string // show, retry or drop; "" to list
 	ids   []string
@@ -57,19 +58,19 @@ type letterOptions struct {
 	limit int
 }
 
-// letterOrder is what retry and drop print as JSON.
-type letterOrder struct {
+// letterResult is what retry and drop print as JSON.
+type letterResult struct {
 	Order   string   `json:"order"`
-	IDs     []string `json:"ids"`  // of the letters that the order was carried out for
-	Done    bool     `json:"done"` // for all that were named
+	IDs     []string `json:"ids"`  // the dead letters that were retried or dropped
+	Done    bool     `json:"done"` // whether that succeeded for all that were named
 	Problem string   `json:"problem,omitempty"`
 }
 
 func (o *letterOptions) flags() *flag.FlagSet {
-	f := newFlags("dead-letters", &o.options, orderTimeout)
+	f := newFlags("dead-letters", &o.options, adminTimeout)
 	f.Lookup("timeout").Usage += "; with --all the default is " + lettersTimeout.String()
 	f.StringVar(&o.secretFile, "secret-file", "",
-		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretEnvVar+")")
 	f.StringVar(&o.query.Source, "source", "", "select dead letters from this `source`: event, call or tick")
 	f.StringVar(&o.query.Kind, "kind", "", "select dead letters for grains of this `kind`: billing.Account, or Account")
 	f.StringVar(&o.query.Key, "grain-key", "", "select dead letters for grains with this `key`")
@@ -82,31 +83,31 @@ func (o *letterOptions) flags() *flag.FlagSet {
 }
 
 func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
-	words, err := parseWords(f, args)
+	positional, err := parseArgs(f, args)
 	if err != nil {
 		return err
 	}
 
-	if len(words) > 0 {
-		o.verb = words[0]
-		o.ids = words[1:]
+	if len(positional) > 0 {
+		o.verb = positional[0]
+		o.ids = positional[1:]
 	}
 
-	limited := false
-	f.Visit(func(given *flag.Flag) { limited = limited || given.Name == "timeout" })
-	if o.all && !limited {
+	hasTimeout := false
+	f.Visit(func(given *flag.Flag) { hasTimeout = hasTimeout || given.Name == "timeout" })
+	if o.all && !hasTimeout {
 		o.timeout = lettersTimeout
 	}
 
-	changes := o.verb == "retry" || o.verb == "drop"
+	isChange := o.verb == "retry" || o.verb == "drop"
 	switch source := o.query.Source; {
-	case !changes && o.verb != "" && o.verb != "show":
+	case !isChange && o.verb != "" && o.verb != "show":
 		return fmt.Errorf("dead-letters takes show, retry or drop, and no %.50q", o.verb)
 	case o.verb == "show" && len(o.ids) != 1:
 		return errors.New("show takes one id")
-	case changes && o.all == (len(o.ids) > 0):
+	case isChange && o.all == (len(o.ids) > 0):
 		return fmt.Errorf("%s takes either ids or --all", o.verb)
-	case !changes && o.all:
+	case !isChange && o.all:
 		return errors.New("--all is for retry and drop: raise --limit to list more")
 	case len(o.ids) > 0 && o.query != cluster.DeadLetterQuery{}:
 		return errors.New("ids name their letters: leave out --source, --kind, --grain-key and --method, or give --all")
@@ -122,8 +123,8 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 
 	// An unset shell variable, as in --kind "$KIND", must not widen what is dropped.
 	f.Visit(func(given *flag.Flag) {
-		if selects := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" ||
-			given.Name == "method"; selects && given.Value.String() == "" {
+		if isFilter := given.Name == "source" || given.Name == "kind" || given.Name == "grain-key" ||
+			given.Name == "method"; isFilter && given.Value.String() == "" {
 			err = fmt.Errorf("--%s is empty, and would select any letter: leave it out, or name the letters by their ids", given.Name)
 		}
 	})
@@ -139,42 +140,42 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 		fmt.Fprintf(p.stdout, "siloctl dead-letters: %s.\n\n%s\n%s%s", lettersAbout, lettersHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
-		return p.misused("%v", err)
+		return p.reportUsageError("%v", err)
 	}
 
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
 
-	secret, err := p.secret(o.orderOptions)
+	secret, err := p.readSecret(o.adminOptions)
 	if err != nil {
-		return p.misused("--secret-file: %v", err)
+		return p.reportUsageError("--secret-file: %v", err)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
-	to, err := p.operate(ctx, cluster.Config{
+	operator, err := p.operate(ctx, cluster.Config{
 		Silos:        o.silos,
 		Listen:       o.listen,
 		TLS:          o.tls,
 		TrustNetwork: o.trust,
 		Logger:       slog.New(slog.DiscardHandler),
 	}, secret)
-	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
-		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
+	if configErr := new(*cluster.ConfigError); errors.As(err, configErr) {
+		return p.reportUsageError("%s: %s", flagsByField[(*configErr).Field], (*configErr).Reason)
 	}
 
 	if err == nil {
-		defer to.Close()
+		defer operator.Close()
 
 		switch o.verb {
 		case "":
-			err = p.listLetters(ctx, to.(deadLetterAdmin), o)
+			err = p.listLetters(ctx, operator.(deadLetterAdmin), o)
 		case "show":
-			err = p.showLetter(ctx, to.(deadLetterAdmin), o)
+			err = p.showLetter(ctx, operator.(deadLetterAdmin), o)
 		default:
-			err = p.changeLetters(ctx, to.(deadLetterAdmin), o)
+			err = p.changeLetters(ctx, operator.(deadLetterAdmin), o)
 		}
 	}
 
@@ -182,7 +183,7 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	case err == nil:
 		return exitHealthy
 	case errors.As(err, new(*cluster.NoSilo)):
-		fmt.Fprintln(p.stderr, unreachable(err))
+		fmt.Fprintln(p.stderr, unreachableMessage(err))
 		return exitUnreachable
 	}
 
@@ -190,13 +191,13 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	return exitUnhealthy
 }
 
-// fetchLetters reads pages until it has limit letters or all, and returns them as one page.
-func fetchLetters(ctx context.Context, of deadLetterAdmin, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
+// fetchLetters reads pages until it has limit dead letters or there are no more, and returns them as one page.
+func fetchLetters(ctx context.Context, operator deadLetterAdmin, q cluster.DeadLetterQuery, limit int) (cluster.DeadLetterPage, error) {
 	all := cluster.DeadLetterPage{Letters: []cluster.DeadLetter{}}
 	for {
 		q.After = all.Next
 		q.Limit = limit - len(all.Letters)
-		page, err := of.DeadLetters(ctx, q)
+		page, err := operator.DeadLetters(ctx, q)
 		all.Letters = append(all.Letters, page.Letters...)
 		all.Total = page.Total
 		all.Next = page.Next
@@ -206,9 +207,10 @@ func fetchLetters(ctx context.Context, of deadLetterAdmin, q cluster.DeadLetterQ
 	}
 }
 
-// noMatchError is for a query that has selected nothing. It returns an error that lists the letters of the cluster, if there are any.
-func noMatchError(ctx context.Context, of deadLetterAdmin) error {
-	page, err := fetchLetters(ctx, of, cluster.DeadLetterQuery{}, everyLetter)
+// noMatchError is called when a query has selected nothing. It returns an error that summarizes the cluster's dead letters, or
+// nil if there are none.
+func noMatchError(ctx context.Context, operator deadLetterAdmin) error {
+	page, err := fetchLetters(ctx, operator, cluster.DeadLetterQuery{}, noLetterLimit)
 	if err != nil || len(page.Letters) == 0 {
 		return err
 	}
@@ -219,7 +221,7 @@ func noMatchError(ctx context.Context, of deadLetterAdmin) error {
 	}
 
 	var lines []string
-	for _, name := range sorted(counts) {
+	for _, name := range sortedKeys(counts) {
 		lines = append(lines, fmt.Sprintf("%s: %d", name, counts[name]))
 	}
 
@@ -227,14 +229,14 @@ func noMatchError(ctx context.Context, of deadLetterAdmin) error {
 		len(page.Letters), strings.Join(lines, ", "))
 }
 
-// selectedIDs returns the ids of the letters that --all selects.
-func selectedIDs(ctx context.Context, of deadLetterAdmin, o letterOptions) (ids []string, err error) {
-	page, err := fetchLetters(ctx, of, o.query, everyLetter)
+// selectedIDs returns the ids of the dead letters that --all selects.
+func selectedIDs(ctx context.Context, operator deadLetterAdmin, o letterOptions) (ids []string, err error) {
+	page, err := fetchLetters(ctx, operator, o.query, noLetterLimit)
 	if err != nil {
 		return nil, err
 	}
 	if len(page.Letters) == 0 {
-		return nil, noMatchError(ctx, of)
+		return nil, noMatchError(ctx, operator)
 	}
 
 	kinds := map[string]bool{}
@@ -245,41 +247,42 @@ func selectedIDs(ctx context.Context, of deadLetterAdmin, o letterOptions) (ids 
 
 	if namesKind := o.query.Kind != "" || strings.Contains(o.query.Method, "."); namesKind && len(kinds) > 1 {
 		return nil, fmt.Errorf("several kinds have that name: %s. Give it with its package, or name the letters by their ids",
-			strings.Join(sorted(kinds), ", "))
+			strings.Join(sortedKeys(kinds), ", "))
 	}
 
 	return ids, nil
 }
 
-// startOfID matches what may stand for the id that begins with it.
-var startOfID = regexp.MustCompile(`^[0-9a-f]{4,}$`)
+// idPrefixPattern matches an argument that may be used as an abbreviated id.
+var idPrefixPattern = regexp.MustCompile(`^[0-9a-f]{4,}$`)
 
-// resolveIDs returns the ids of the letters that words name. If some words name none, it returns the other ids with the error.
-func resolveIDs(ctx context.Context, of deadLetterAdmin, words []string) (ids []string, err error) {
-	page, err := fetchLetters(ctx, of, cluster.DeadLetterQuery{}, everyLetter)
+// resolveIDs returns the full ids of the dead letters that args name. If some arguments match none, it returns the remaining ids
+// together with an error.
+func resolveIDs(ctx context.Context, operator deadLetterAdmin, args []string) (ids []string, err error) {
+	page, err := fetchLetters(ctx, operator, cluster.DeadLetterQuery{}, noLetterLimit)
 	if err != nil {
 		return nil, err
 	}
 
 	var problems []string
-	for _, word := range words {
-		var fit []string
-		start := startOfID.MatchString(word)
+	for _, arg := range args {
+		var matches []string
+		isPrefix := idPrefixPattern.MatchString(arg)
 		for _, l := range page.Letters {
-			if l.ID == word || start && strings.HasPrefix(l.ID, word) {
-				fit = append(fit, l.ID)
+			if l.ID == arg || isPrefix && strings.HasPrefix(l.ID, arg) {
+				matches = append(matches, l.ID)
 			}
 		}
 
 		switch {
-		case len(fit) > 1:
-			problems = append(problems, fmt.Sprintf("%d ids begin with %q: give more of the id", len(fit), word))
-		case len(fit) == 0 && start:
-			problems = append(problems, fmt.Sprintf("%.64q: %v: it is mistyped, was dropped, or a retry has succeeded", word, cluster.ErrNoDeadLetter))
-		case len(fit) == 0:
-			problems = append(problems, fmt.Sprintf("%.64q is no id: give at least the first four characters of one that siloctl dead-letters lists", word))
-		case !slices.Contains(ids, fit[0]):
-			ids = append(ids, fit[0])
+		case len(matches) > 1:
+			problems = append(problems, fmt.Sprintf("%d ids begin with %q: give more of the id", len(matches), arg))
+		case len(matches) == 0 && isPrefix:
+			problems = append(problems, fmt.Sprintf("%.64q: %v: it is mistyped, was dropped, or a retry has succeeded", arg, cluster.ErrNoDeadLetter))
+		case len(matches) == 0:
+			problems = append(problems, fmt.Sprintf("%.64q is no id: give at least the first four characters of one that siloctl dead-letters lists", arg))
+		case !slices.Contains(ids, matches[0]):
+			ids = append(ids, matches[0])
 		}
 	}
 
@@ -290,33 +293,33 @@ func resolveIDs(ctx context.Context, of deadLetterAdmin, words []string) (ids []
 	return ids, err
 }
 
-// changeLetters retries or drops letters. If some ids name no letter, it still changes the others, and then returns the
-// error.
-func (p program) changeLetters(ctx context.Context, of deadLetterAdmin, o letterOptions) (err error) {
+// changeLetters retries or drops dead letters. If some ids match no dead letter, it still changes the others, and then returns
+// the error.
+func (p program) changeLetters(ctx context.Context, operator deadLetterAdmin, o letterOptions) (err error) {
 	var ids []string
 	if o.all {
-		ids, err = selectedIDs(ctx, of, o)
+		ids, err = selectedIDs(ctx, operator, o)
 	} else {
-		ids, err = resolveIDs(ctx, of, o.ids)
+		ids, err = resolveIDs(ctx, operator, o.ids)
 	}
 
-	change := of.DropDeadLetters
-	said := "dead letters dropped: %d\n"
+	change := operator.DropDeadLetters
+	format := "dead letters dropped: %d\n"
 	if o.verb == "retry" {
-		change = of.RetryDeadLetters
-		said = "retries ordered: %d. Run siloctl dead-letters to see which letters are left\n"
+		change = operator.RetryDeadLetters
+		format = "retries ordered: %d. Run siloctl dead-letters to see which letters are left\n"
 	}
 
 	if len(ids) > 0 {
-		// A letter that has gone since the list needs no order.
-		if failed := change(ctx, ids...); failed != nil && !errors.Is(failed, cluster.ErrNoDeadLetter) {
+		// A dead letter that has disappeared since it was listed is not an error.
+		if changeErr := change(ctx, ids...); changeErr != nil && !errors.Is(changeErr, cluster.ErrNoDeadLetter) {
 			ids = nil
-			err = fmt.Errorf("%w. A part may have been done: run siloctl dead-letters to see what is left", failed)
+			err = fmt.Errorf("%w. A part may have been done: run siloctl dead-letters to see what is left", changeErr)
 		}
 	}
 
 	if o.json {
-		d := letterOrder{Order: o.verb, IDs: append([]string{}, ids...), Done: err == nil}
+		d := letterResult{Order: o.verb, IDs: append([]string{}, ids...), Done: err == nil}
 		if err != nil {
 			d.Problem = err.Error()
 		}
@@ -327,40 +330,41 @@ func (p program) changeLetters(ctx context.Context, of deadLetterAdmin, o letter
 		return err
 	}
 
-	_, unsaid := fmt.Fprintf(p.stdout, said, len(ids))
-	return cmp.Or(err, unsaid)
+	_, printErr := fmt.Fprintf(p.stdout, format, len(ids))
+	return cmp.Or(err, printErr)
 }
 
-// listLetters prints the selected letters. It returns an error if the cluster has any letter, so that the exit code is 1.
-func (p program) listLetters(ctx context.Context, of deadLetterAdmin, o letterOptions) error {
-	page, err := fetchLetters(ctx, of, o.query, o.limit)
+// listLetters prints the selected dead letters. It returns an error if the cluster has any dead letter, so that the exit code is
+// 1.
+func (p program) listLetters(ctx context.Context, operator deadLetterAdmin, o letterOptions) error {
+	page, err := fetchLetters(ctx, operator, o.query, o.limit)
 	if err != nil {
 		return err
 	}
 
-	var found error
+	var foundErr error
 	if page.Total > 0 {
-		found = fmt.Errorf("there are dead letters: %d. Fix the cause and retry them, or drop them", page.Total)
+		foundErr = fmt.Errorf("there are dead letters: %d. Fix the cause and retry them, or drop them", page.Total)
 	} else if o.query != (cluster.DeadLetterQuery{}) {
-		found = noMatchError(ctx, of)
+		foundErr = noMatchError(ctx, operator)
 	}
 
 	if o.json {
 		err = p.printJSON(page)
-	} else if page.Total > 0 || found == nil {
+	} else if page.Total > 0 || foundErr == nil {
 		_, err = fmt.Fprintf(p.stdout, "dead letters: %d of %d shown\n%s", len(page.Letters), page.Total, lettersText(page.Letters))
 	}
 
-	return cmp.Or(err, found)
+	return cmp.Or(err, foundErr)
 }
 
-func (p program) showLetter(ctx context.Context, of deadLetterAdmin, o letterOptions) error {
-	ids, err := resolveIDs(ctx, of, o.ids)
+func (p program) showLetter(ctx context.Context, operator deadLetterAdmin, o letterOptions) error {
+	ids, err := resolveIDs(ctx, operator, o.ids)
 	if err != nil {
 		return err
 	}
 
-	page, err := of.DeadLetters(ctx, cluster.DeadLetterQuery{ID: ids[0]})
+	page, err := operator.DeadLetters(ctx, cluster.DeadLetterQuery{ID: ids[0]})
 	switch {
 	case err != nil:
 		return err
@@ -392,15 +396,15 @@ func lettersText(letters []cluster.DeadLetter) string {
 		if l.Position != 0 {
 			source += fmt.Sprint(" at ", l.Position)
 		}
-		if runes := []rune(problem); len(runes) > errorInList {
-			problem = string(runes[:errorInList]) + " …"
+		if runes := []rune(problem); len(runes) > maxListedErrorLength {
+			problem = string(runes[:maxListedErrorLength]) + " …"
 		}
 		if l.Retrying {
 			problem = "is being retried\n" + problem
 		}
 
 		t.AppendRow(table.Row{
-			printable(l.ID), source, printable(l.Kind + "/" + l.Key), printable(l.Method), moment(l.Due), moment(l.GivenUp), l.Tries, problem,
+			printable(l.ID), source, printable(l.Kind + "/" + l.Key), printable(l.Method), formatUTC(l.Due), formatUTC(l.GivenUp), l.Tries, problem,
 		})
 	}
 

@@ -26,12 +26,12 @@ func TestDeadLetters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const secret = "the secret of this cluster"
-		var mended atomic.Bool
+		var fixed atomic.Bool
 		send := &wire.Method[string, struct{}]{
 			Number: 1, Name: "Send", Traits: wire.Traits{Durable: true},
 			Limits: wire.Limits{Tries: 2}, Args: wire.StringCodec[string](), Result: wire.EmptyCodec,
 			Do: func(context.Context, any, string) (none struct{}, err error) {
-				if !mended.Load() {
+				if !fixed.Load() {
 					err = errors.New("the relay is \x1b[31mdown" + strings.Repeat(", really", 20) + ". The end")
 				}
 				return none, err
@@ -54,7 +54,7 @@ func TestDeadLetters(t *testing.T) {
 		require.NoError(t, err)
 		defer s.Stop(t.Context())
 
-		env := map[string]string{silosVariable: "a:1", secretVariable: secret}
+		env := map[string]string{silosEnvVar: "a:1", secretEnvVar: secret}
 		letters := func(code int, args string) (stdout, stderr string) {
 			t.Helper()
 
@@ -126,18 +126,18 @@ func TestDeadLetters(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(printed(exitHealthy, "show --json "+bob)), &page))
 		require.Equal(t, 3, page.Letters[0].Tries)
 
-		var order letterOrder
+		var order letterResult
 		require.NoError(t, json.Unmarshal([]byte(printed(exitUnhealthy, "retry --json nope "+bob[:12])), &order))
 		require.Equal(t, []string{bob}, order.IDs)
 		require.False(t, order.Done)
 		require.Contains(t, printed(exitHealthy, "show --json "+bob), `"args": "`)
 
-		delete(env, secretVariable)
+		delete(env, secretEnvVar)
 		for _, args := range []string{"", "retry " + bob, "drop --yes " + bob} {
 			require.Contains(t, said(exitUnhealthy, args), "only an administrator")
 		}
 
-		env[secretVariable] = secret
+		env[secretEnvVar] = secret
 		for _, wrong := range []string{
 			"drop " + bob, "retry", "retry --all " + bob, "show", "--all", "send", "--source mail",
 			"--limit 0", "retry --grain-key ada " + bob, "drop --yes --all --grain-key=",
@@ -157,7 +157,7 @@ func TestDeadLetters(t *testing.T) {
 		}
 
 		require.Contains(t, printed(exitHealthy, "drop --yes --all --method bank.Mailer.Send"), "dropped: 1")
-		mended.Store(true)
+		fixed.Store(true)
 		require.Contains(t, printed(exitHealthy, "retry --all --kind shop.Mailer"), "retries ordered: 2")
 
 		time.Sleep(time.Second)
@@ -206,6 +206,6 @@ func TestArgumentsAreShownWithoutTheirTypes(t *testing.T) {
 	}
 
 	text := argumentsText(inner)
-	require.True(t, strings.HasPrefix(text, strings.Repeat("{1: ", argumentsDepth)+`"`), text)
-	require.Len(t, []rune(strings.TrimSuffix(text, " … (--json has all)")), argumentsShown)
+	require.True(t, strings.HasPrefix(text, strings.Repeat("{1: ", maxArgumentsDepth)+`"`), text)
+	require.Len(t, []rune(strings.TrimSuffix(text, " … (--json has all)")), maxArgumentsLength)
 }

@@ -37,13 +37,13 @@
 // what to do then. These commands wait for completion, and print progress on standard error. With --json, they print a
 // document with the fields order, silo, done and, after a failure, problem.
 //
-// Three are about linked regions, whose links status shows:
+// Three commands manage linked regions. The command status shows their links:
 //
 //	siloctl remove-region NAME   unlinks another region
 //	siloctl relink-region NAME   links a removed region again
 //	siloctl drop-global NAME     deletes a global variable or family in all regions
 //
-// Four are about backups and recovery. Their --help describes the steps:
+// Four commands handle backups and recovery. Their --help describes the steps:
 //
 //	siloctl backup DIR           writes a consistent copy of a running cluster into a new directory
 //	siloctl verify DIR           checks the integrity of a backup, and describes it
@@ -52,7 +52,7 @@
 //
 // The last three do not contact any silo. They accept the connection flags, and ignore them.
 //
-// These show and change stored values and accounts, without the application's binary. They are for administrators:
+// These commands show and change stored values and accounts, without the application's binary. They are for administrators:
 //
 //	siloctl list [KIND]          the kinds that store something, or the keys of one
 //	siloctl get KIND KEY         what a grain, a variable or a run has stored, or a view
@@ -64,15 +64,15 @@
 //	siloctl deleted-accounts     lists the deleted accounts that await their erasure
 //	siloctl revoke WHO           ends the sessions of a principal, and its sign-ins to the dashboard
 //
-// One is about sagas, and acts as a client of the cluster:
+// One command manages sagas, and acts as a client of the cluster:
 //
 //	siloctl sagas [SAGA]         the unfinished runs; with show, resume, repair, cancel or abandon SAGA ID, one of them
 //
-// One is about background work that has run out of attempts, and is for administrators:
+// One command manages background work that has run out of attempts, and is for administrators:
 //
 //	siloctl dead-letters         the events, durable calls and ticks; with show, retry or drop ID, those letters
 //
-// One shows the progress of a schema change:
+// One command shows the progress of a schema change:
 //
 //	siloctl migrations           how many stored values are converted or moved; --wait waits until no old ones remain
 //
@@ -88,7 +88,8 @@
 //
 // # CSV
 //
-// A table survives a round trip through a spreadsheet unchanged. Export prefixes these with an apostrophe, which import removes:
+// A table survives a round trip through a spreadsheet unchanged. Export prefixes the following values with an apostrophe, which
+// import removes:
 //
 //   - A text that begins like a formula, a number, an amount or a date, or with an apostrophe: '=1+1, '007.
 //   - A number with more than two decimals, with an exponent, or with more than 11 digits (8 before a point): '1.234,
@@ -100,9 +101,9 @@
 // no formula can begin, and import refuses the broken cell. Edit such a file with another program.
 //
 // Import keeps the apostrophe of a name like 's-Hertogenbosch or 't Hooft. It refuses any other apostrophe at the start of a
-// text: write two for one, or pass --keep-apostrophes if the file is not an export. It takes any line ends, empty rows, and
-// columns in any order and case. Spaces around a key do not count, unless an apostrophe stands before it. Those around a
-// text do.
+// text: write two for one, or pass --keep-apostrophes if the file is not an export. It accepts any line endings, empty rows, and
+// columns in any order and case. Spaces around a key are ignored, unless an apostrophe precedes the key. Spaces around a text
+// value are kept.
 //
 // Lines above the header are skipped. Import prints the first ten and the range of the others. With --json, the member
 // lines_above_header lists them all.
@@ -118,19 +119,19 @@
 //   - Thousands may be separated by commas, points, spaces or apostrophes: 1,234.5. The integer 1.000 requires --decimal.
 //   - Years of two digits, and times that a zone's clocks skip or repeat, are errors.
 //
-// A row without a tag is refused if it looks like no record: its key is a word such as Total, it has only the sums of the
-// rows above, or all its other cells are empty and there are several. Remove the row, or write an apostrophe before its
-// key. A repeated header and a comment in JSON Lines are refused too.
+// A row without a tag is refused if it does not look like a record: its key is a word such as Total, it has only the sums of the
+// rows above, or all its other cells are empty and there are several. Remove the row, or write an apostrophe before its key. A
+// repeated header and a comment in JSON Lines are refused too.
 //
 // With --entries, a field may be a pointer to a string, a number, a boolean or a time. An empty cell then means nil. To
 // point to an empty string, write an apostrophe and two double quotes: '"".
 //
 // # Export and import
 //
-// The memory of an export does not grow with the number of values. An import needs about 50 bytes of memory for each
-// line, and 34 on the disk. A state may be in one line only. --overwrite implies --create. The command names the first
-// ten lines that were kept, and each that is in doubt. Of the errors in a file, it lists ten per column and ten for whole
-// lines. Errors that depend on the silos' limits or stored values show once the others are fixed.
+// The memory use of an export does not grow with the number of values. An import needs about 50 bytes of memory per line, and 34
+// bytes on disk. A state may appear in only one line. --overwrite implies --create. The command lists the first ten lines whose
+// states were kept as they were, and every line that is in doubt. Of the errors in a file, it lists ten per column and ten for
+// whole lines. Errors that depend on the silos' limits or stored values appear once the other errors are fixed.
 //
 // An export holds one whole variable in memory at a time. With --entries, an import sends up to 16,384 rows or 4 MiB in one
 // request, and the silo reads the whole variable for each request.
@@ -148,10 +149,10 @@
 // must have the same names. The tags are then ignored, and the values must have the present version of their own kind. A
 // kind that the cluster does not know counts as an earlier name, with the same versions.
 //
-// Before an import sends a line, it notes that in FILE.progress. A line is known there by its state and its value. When
-// the command is run again, it only compares those lines with their states, and keeps a state that the application has
-// changed or cleared. It removes the file at the end, unless a line is in doubt or was kept in this way. It refuses the
-// file of another cluster.
+// Before an import sends a line, it records the line in FILE.progress, identified by its state and its value. When the command is
+// run again, it only compares those lines with their states, and keeps a state that the application has changed or cleared. It
+// removes the progress file at the end, unless a line is in doubt or was kept in this way. It refuses a progress file that
+// belongs to another cluster.
 package main
 
 // For maintainers.
@@ -159,7 +160,7 @@ package main
 // program.run (main.go) finds the command by its name. The commands differ in how they reach the cluster:
 //
 //	commands                main.go         one cluster.Inspect, printed by table.go, flow.go, schema.go and turns.go
-//	orders                  orders.go       one call of a cluster.Operator; also backup.go and regions.go
+//	adminCommands           admin.go        one call of a cluster.Operator; also backup.go and regions.go
 //	dataCommands            data.go         cluster.Data; also export.go, import.go, erase.go and accounts.go
 //	localCommands           backup.go       no connection
 //	dead-letters            deadletters.go  cluster.Operator
@@ -169,10 +170,9 @@ package main
 // # Terms
 //
 //   - An admin is a connection with an administrator's rights: a cluster.Operator, or a fake in tests.
-//   - An order is a command that changes the cluster, or backs it up.
-//   - Words are the arguments of a command line that are no flags.
-//   - A store is the data directory of a silo. Its id names the silo across restarts.
-//   - A kind is a type of grain, a variable or a saga. A state is one stored field of a grain.
-//   - A record (cluster.Record) is one stored value as JSON. Its tag identifies that value, so that put and import replace
-//     only what was read.
-//   - A letter is a dead letter. A tick is one firing of a reminder.
+//   - An admin command is a command that changes the cluster, or backs it up. The JSON output calls it an "order".
+//   - A store is the data directory of a silo. Its id identifies the silo across restarts.
+//   - A kind is a grain type, a variable or a saga. A state is one stored field of a grain.
+//   - A record (cluster.Record) is one stored value as JSON. Its tag identifies that value, so that put and import replace only
+//     what was read.
+//   - A tick is one firing of a reminder.

@@ -156,8 +156,8 @@ func TestEntriesAreEditedBesideTheApplication(t *testing.T) {
 		require.Contains(t, entries(exitUnhealthy, "ads", exportOf(t, siloctl, "whole.csv", "--kind", "ads"), "--create"),
 			"is not from an export with --entries")
 		require.Contains(t, siloctl(exitUnhealthy, "import", fileWith(t, "ads.csv", table), "--kind", "ads"), "give --entries")
-		require.Contains(t, entries(exitUnhealthy, "ordered", table), "is no map or set")
-		require.Contains(t, siloctl(exitUnhealthy, "export", "-", "--kind", "Account", "--entries"), "is no map or set")
+		require.Contains(t, entries(exitUnhealthy, "ordered", table), "is not a map or set")
+		require.Contains(t, siloctl(exitUnhealthy, "export", "-", "--kind", "Account", "--entries"), "is not a map or set")
 		siloctl(exitUsage, "import", fileWith(t, "ads.csv", table), "--entries")
 	})
 }

@@ -44,14 +44,14 @@ func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 // remains, also after an error.
 func erase(ctx context.Context, r *dataInvocation) error {
 	switch {
-	case len(r.words)%2 != 0:
-		return misuse("erase takes a kind before each key")
+	case len(r.args)%2 != 0:
+		return usageError("erase takes a kind before each key")
 	case !r.yes:
-		return misuse("erase cannot be undone: look at the keys with siloctl get, and add --yes")
+		return usageError("erase cannot be undone: look at the keys with siloctl get, and add --yes")
 	}
 
 	var keys []cluster.EraseKey
-	for pair := range slices.Chunk(r.words, 2) {
+	for pair := range slices.Chunk(r.args, 2) {
 		keys = append(keys, cluster.EraseKey{Kind: pair[0], Key: pair[1]})
 	}
 
@@ -60,14 +60,14 @@ func erase(ctx context.Context, r *dataInvocation) error {
 		return err
 	}
 
-	done, err := d.Erase(ctx, keys, cluster.EraseOptions{
+	result, err := d.Erase(ctx, keys, cluster.EraseOptions{
 		DropCalls: r.dropCalls,
 		Wait:      max(r.wait, time.Nanosecond),
 		Progress:  func(step string) { r.showProgress("%s", printable(step)) },
 	})
 
-	for _, left := range done.Remains {
-		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
+	for _, remainder := range result.Remains {
+		fmt.Fprintln(r.stderr, "siloctl:", printable(remainder))
 	}
 
 	if errors.Is(err, cluster.ErrNotErased) {
@@ -75,29 +75,29 @@ func erase(ctx context.Context, r *dataInvocation) error {
 	}
 
 	if r.json {
-		return cmp.Or(err, printJSON(r.stdout, done))
+		return cmp.Or(err, printJSON(r.stdout, result))
 	}
 
-	if len(done.Deleted) > 0 {
+	if len(result.Deleted) > 0 {
 		t := newTable("kind", "key", "deleted records")
-		for i, n := range done.Deleted {
+		for i, n := range result.Deleted {
 			t.AppendRow(table.Row{printable(keys[i].Kind), printable(keys[i].Key), n})
 		}
 		render(r.stdout, t)
 	}
 
-	if done.Letters > 0 {
-		fmt.Fprintln(r.stdout, "Dead letters dropped:", done.Letters)
+	if result.Letters > 0 {
+		fmt.Fprintln(r.stdout, "Dead letters dropped:", result.Letters)
 	}
 
-	if done.Erased {
-		fmt.Fprintf(r.stdout, "Erased from the logs, snapshots and tables of %s.\n%s\n", printable(strings.Join(done.Silos, ", ")), notErased)
-	} else if len(done.Silos) > 0 {
-		fmt.Fprintf(r.stdout, "These silos have replaced the files of their ledgers and variables: %s.\n", printable(strings.Join(done.Silos, ", ")))
+	if result.Erased {
+		fmt.Fprintf(r.stdout, "Erased from the logs, snapshots and tables of %s.\n%s\n", printable(strings.Join(result.Silos, ", ")), notErased)
+	} else if len(result.Silos) > 0 {
+		fmt.Fprintf(r.stdout, "These silos have replaced the files of their ledgers and variables: %s.\n", printable(strings.Join(result.Silos, ", ")))
 	}
 
-	if done.Regions != nil {
-		printRegionErasure(r.stdout, done.Regions)
+	if result.Regions != nil {
+		printRegionErasure(r.stdout, result.Regions)
 	}
 
 	return err

@@ -17,10 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
-// This file is the command export, a dataCommand. An export reads a backup, so that all its values are of one moment. Unless
-// --backup names one, the command takes a backup into a temporary directory first. It then streams the backup's records into
-// a writer of package files. States that a provider keeps outside of the ledger are in no backup: they are reported as
-// missing, or read afterwards with --providers.
+// This file implements the command export, a dataCommand. An export reads a backup, so that all its values are from the same
+// moment. Unless --backup names an existing backup, the command first takes one into a temporary directory. It then streams the
+// backup's records into a writer from package files. States that a provider stores outside the ledger are not in any backup: they
+// are reported as missing, or read afterwards with --providers.
 
 const exportHelp = `FILE is a new file, or - for standard output. Without --backup, the command takes a temporary backup in a directory
 next to FILE. So all silos must be up, and the disk needs room for that backup. FILE is a point-in-time snapshot.
@@ -51,35 +51,35 @@ func exportFlags(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.format, "format", "", "`jsonl` or csv (default: csv if FILE ends with .csv)")
 }
 
-// exported is what export prints as JSON.
-type exported struct {
+// exportSummary is what export prints as JSON.
+type exportSummary struct {
 	Records  int      `json:"records"`
-	Encoded  int      `json:"encoded"` // of those, how many have no JSON, or JSON that leaves something out
+	Encoded  int      `json:"encoded"` // how many of the records have no JSON, or JSON that leaves something out
 	Position uint64   `json:"position"`
-	Missing  []string `json:"missing,omitempty"` // kinds
+	Missing  []string `json:"missing,omitempty"` // the kinds whose states outside the ledger were not exported
 	Later    []string `json:"later,omitempty"`   // the kinds whose provider was read after that position
 }
 
 func export(ctx context.Context, r *dataInvocation) error {
-	name := r.words[0]
+	name := r.args[0]
 	if r.format == "" && (r.entries || strings.EqualFold(filepath.Ext(name), ".csv")) {
 		r.format = "csv"
 	}
 
 	switch {
 	case slices.Contains([]string{".xlsx", ".xls", ".ods"}, strings.ToLower(filepath.Ext(name))):
-		return misuse("export writes no workbook: name a .csv file, which spreadsheets open")
+		return usageError("export writes no workbook: name a .csv file, which spreadsheets open")
 	case r.format != "" && r.format != "jsonl" && r.format != "csv":
-		return misuse(fmt.Sprintf("--format %.50q is neither jsonl nor csv", r.format))
+		return usageError(fmt.Sprintf("--format %.50q is neither jsonl nor csv", r.format))
 	case r.entries && (r.format != "csv" || r.state != ""):
-		return misuse("--entries writes a map or a set as CSV: leave out --format and --state")
+		return usageError("--entries writes a map or a set as CSV: leave out --format and --state")
 	case (r.format == "csv" || r.state != "") && len(r.kinds) != 1:
-		return misuse("CSV and --state are for one kind: give --kind once")
+		return usageError("CSV and --state are for one kind: give --kind once")
 	case r.providers && r.backup != "":
-		return misuse("--providers asks the silos, and --backup asks none: leave one out")
+		return usageError("--providers asks the silos, and --backup asks none: leave one out")
 	case name == "-":
-		done, err := r.exportTo(ctx, r.stdout, os.TempDir())
-		return r.reportExport(r.stderr, done, err)
+		summary, err := r.exportTo(ctx, r.stdout, os.TempDir())
+		return r.reportExport(r.stderr, summary, err)
 	}
 
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -87,47 +87,48 @@ func export(ctx context.Context, r *dataInvocation) error {
 		return fmt.Errorf("%w: name a new file", err)
 	}
 
-	done, err := r.exportTo(ctx, file, filepath.Dir(name))
+	summary, err := r.exportTo(ctx, file, filepath.Dir(name))
 	if err == nil {
 		err = file.Sync()
 	}
 
 	err = errors.Join(err, file.Close())
-	if err != nil { // a partial file must not pass for a whole export
+	if err != nil { // a partial file must not be mistaken for a complete export
 		err = errors.Join(err, os.Remove(name))
 	}
 
-	return r.reportExport(r.stdout, done, err)
+	return r.reportExport(r.stdout, summary, err)
 }
 
-func (r *dataInvocation) reportExport(to io.Writer, done exported, err error) error {
+func (r *dataInvocation) reportExport(w io.Writer, summary exportSummary, err error) error {
 	if err != nil {
 		return err
 	}
 
 	if r.json {
-		err = printJSON(to, done)
+		err = printJSON(w, summary)
 	} else {
-		_, err = fmt.Fprintf(to, "exported %s, as of position %d of the ledger\n", counted(done.Records, "record"), done.Position)
+		_, err = fmt.Fprintf(w, "exported %s, as of position %d of the ledger\n", pluralize(summary.Records, "record"), summary.Position)
 	}
 
-	if len(done.Later) > 0 {
+	if len(summary.Later) > 0 {
 		fmt.Fprintf(r.stderr, "siloctl: the saved states and journals of %s were read later, each at its own moment\n",
-			printable(strings.Join(done.Later, ", ")))
+			printable(strings.Join(summary.Later, ", ")))
 	}
-	if done.Encoded > 0 {
+	if summary.Encoded > 0 {
 		fmt.Fprintf(r.stderr,
-			"siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each says why under \"problem\"\n", done.Encoded)
+			"siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each says why under \"problem\"\n",
+			summary.Encoded)
 	}
-	if err == nil && len(done.Missing) > 0 {
+	if err == nil && len(summary.Missing) > 0 {
 		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. "+
-			"Export from the cluster with --providers, while a silo hosts those states", strings.Join(done.Missing, ", "))
+			"Export from the cluster with --providers, while a silo hosts those states", strings.Join(summary.Missing, ", "))
 	}
 
 	return err
 }
 
-// selection returns the whole names of the kinds to export. The table is zero unless one state, or CSV, was asked for.
+// selection returns the full names of the kinds to export. The table is zero unless one state, or CSV, was asked for.
 func (r *dataInvocation) selection(c cluster.Catalog) (kinds []string, t files.Table, err error) {
 	var k cluster.StoredKind
 	for _, name := range r.kinds {
@@ -145,53 +146,54 @@ func (r *dataInvocation) selection(c cluster.Catalog) (kinds []string, t files.T
 		if r.state != "" || k.Is == "grain" {
 			t.State, err = c.State(k.Name, r.state)
 		} else {
-			t.State, _ = c.State(k.Name, "") // zero for what cannot be imported
+			t.State, _ = c.State(k.Name, "") // zero for a kind that cannot be imported
 		}
 	}
 
 	return kinds, t, err
 }
 
-// exportTo writes all selected records. If it has to take a backup, it keeps that in a temporary directory below scratch.
-func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch string) (done exported, err error) {
+// exportTo writes all selected records. If it has to take a backup, it stores the backup in a temporary directory below
+// tempParent.
+func (r *dataInvocation) exportTo(ctx context.Context, out io.Writer, tempParent string) (summary exportSummary, err error) {
 	dir := r.backup
 	live := &cluster.Data{}
 	if dir == "" {
-		dir, err = os.MkdirTemp(scratch, "siloctl-export-")
+		dir, err = os.MkdirTemp(tempParent, "siloctl-export-")
 		if err != nil {
-			return done, err
+			return summary, err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
 		live, err = r.takeBackup(ctx, dir)
 		if err != nil {
-			return done, err
+			return summary, err
 		}
 	}
 
 	b, err := cluster.OpenBackup(dir)
 	if err != nil {
-		return done, err
+		return summary, err
 	}
 
 	kinds, t, err := r.selection(b.Catalog)
 	if err != nil {
-		return done, err
+		return summary, err
 	}
 
-	w := files.NewLinesWriter(to)
+	w := files.NewLinesWriter(out)
 	if r.format == "csv" {
-		w, err = files.NewTableWriter(to, t)
+		w, err = files.NewTableWriter(out, t)
 		if err != nil {
-			return done, err
+			return summary, err
 		}
 	}
 
-	done.Position = b.Backup.Position
+	summary.Position = b.Backup.Position
 
 	// Of the kinds with states outside of the ledger, only the selected ones are missing. A txn.State is always in the
 	// ledger.
-	done.Missing = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(b.Elsewhere, live.Elsewhere...)))), func(kind string) bool {
+	summary.Missing = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(b.Elsewhere, live.Elsewhere...)))), func(kind string) bool {
 		return len(kinds) > 0 && !slices.Contains(kinds, kind) || t.State.Is == "txn.State"
 	})
 	all := b.Records(kinds...)
@@ -199,7 +201,7 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 		all = live.Converted(ctx, b, kinds...)
 	}
 	if r.providers {
-		all = done.withProviders(ctx, all, live)
+		all = summary.withProviders(ctx, all, live)
 	}
 	if r.entries {
 		all = entriesOf(b.Catalog, all)
@@ -211,9 +213,9 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 		}
 
 		if err == nil && (t.Kind == "" || t.Has(record)) {
-			done.Records++
+			summary.Records++
 			if record.Problem != "" {
-				done.Encoded++
+				summary.Encoded++
 			}
 
 			if len(record.Value) > records.MostJSON {
@@ -226,13 +228,13 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 		}
 
 		if err != nil {
-			return done, err
+			return summary, err
 		}
 
-		r.showProgress("wrote %s", counted(done.Records, "record"))
+		r.showProgress("wrote %s", pluralize(summary.Records, "record"))
 	}
 
-	return done, w.Flush()
+	return summary, w.Flush()
 }
 
 // entriesOf yields the entries of maps or sets.
@@ -261,7 +263,7 @@ func entriesOf(c cluster.Catalog, variables iter.Seq2[cluster.Record, error]) it
 func (r *dataInvocation) takeBackup(ctx context.Context, dir string) (*cluster.Data, error) {
 	d, err := r.open(ctx)
 	if err == nil {
-		_, _, err = r.selection(d.Catalog) // a wrong name is found before the long part
+		_, _, err = r.selection(d.Catalog) // detect a wrong name before the slow backup
 	}
 
 	if err == nil {
@@ -275,9 +277,9 @@ func (r *dataInvocation) takeBackup(ctx context.Context, dir string) (*cluster.D
 }
 
 // withProviders yields the records of a backup, and then the saved states and journals of the missing kinds, read from their
-// providers. While a kind moves between providers, the backup has some of those too; they are skipped. A kind goes from
-// e.Missing to e.Later only if its provider was read to the end.
-func (e *exported) withProviders(ctx context.Context, backedUp iter.Seq2[cluster.Record, error], d *cluster.Data) iter.Seq2[cluster.Record, error] {
+// providers. While a kind moves between providers, the backup contains some of its states too, which are skipped. A kind moves
+// from e.Missing to e.Later only if its provider was read to the end.
+func (e *exportSummary) withProviders(ctx context.Context, backedUp iter.Seq2[cluster.Record, error], d *cluster.Data) iter.Seq2[cluster.Record, error] {
 	kinds := e.Missing
 	isOutside := func(r cluster.Record) bool {
 		return (r.Is == "grains.State" || r.Is == "grains.Journal") && slices.Contains(kinds, r.Kind)
@@ -291,16 +293,16 @@ func (e *exported) withProviders(ctx context.Context, backedUp iter.Seq2[cluster
 
 		e.Missing = nil
 		for _, kind := range kinds {
-			among := &e.Later
+			dest := &e.Later
 			for r, err := range d.All(ctx, kind) {
 				if errors.Is(err, cluster.ErrNoProvider) {
-					among = &e.Missing
+					dest = &e.Missing
 				} else if (err != nil || isOutside(r)) && !yield(r, err) {
 					return
 				}
 			}
 
-			*among = append(*among, kind)
+			*dest = append(*dest, kind)
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file has the flags and the tables of the command flow, which shows the running dataflow graph. program.command gets
-// the graph from cluster.Inspect, as Report.Flow. svg.go draws the same graph for --svg.
+// This file has the flags and the tables of the command flow, which shows the running dataflow graph. program.runReadCommand gets
+// the graph from cluster.Inspect, as Report.Flow. flow_svg.go draws the same graph for --svg.
 
 const flowHelp = `The first table lists the sources, the operators with the sizes of their outputs, and the copies that readers
 on silos use. Readers in clients are not shown. An operator starts when it is first read.
@@ -71,7 +71,7 @@ func printFlow(w io.Writer, r *cluster.Report) {
 	if len(r.Flow.Nodes) > 0 {
 		t := newTable("node", "kind", "silo", "elements", "state")
 		for _, n := range r.Flow.Nodes {
-			elements := none
+			elements := noValue
 			if n.Elements != nil {
 				elements = strconv.FormatUint(*n.Elements, 10)
 			}
@@ -94,7 +94,7 @@ func printFlow(w io.Writer, r *cluster.Report) {
 	}
 }
 
-// flowNotes say what the graph lacks, and why it is empty if it is.
+// flowNotes returns notes that explain what the graph lacks and, if it is empty, why.
 func flowNotes(r *cluster.Report) (notes []string) {
 	for _, s := range r.Silos {
 		switch {
@@ -120,12 +120,12 @@ func flowNotes(r *cluster.Report) (notes []string) {
 	return append(notes, fmt.Sprintf("%s (%d declared). An operator starts at its first reader.", empty, r.Flow.Declared))
 }
 
-func orNone(s string) string { return cmp.Or(printable(s), none) }
+func orNone(s string) string { return cmp.Or(printable(s), noValue) }
 
 func rateText(e cluster.FlowEdge) string {
 	switch {
 	case e.Rate == nil:
-		return none
+		return noValue
 	case *e.Rate < 10:
 		return fmt.Sprintf("%.2g/s", *e.Rate)
 	}
@@ -136,7 +136,7 @@ func rateText(e cluster.FlowEdge) string {
 func lagText(e cluster.FlowEdge) string {
 	switch {
 	case e.State == cluster.FlowClosed:
-		return none
+		return noValue
 	case e.Lag >= 1:
 		return fmt.Sprintf("%.1f s", e.Lag)
 	case e.Lag == 0 || e.Lag >= 0.01:

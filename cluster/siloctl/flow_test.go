@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// troubled is a graph with bad names, a failure, a silent silo and an older one.
-func troubled() cluster.Report {
+// degradedFlow is a graph with bad names, a failure, a silent silo and an older one.
+func degradedFlow() cluster.Report {
 	id := func(name string) cluster.FlowID { return cluster.FlowID{Name: name, Silo: "a:1"} }
 	source := id("stock")
 	odd := id("</text><b a=\"&\">\x1b[31m\n\xff\u202e")
@@ -47,7 +47,7 @@ func troubled() cluster.Report {
 func TestFlowOutput(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "flow.svg")
-	got := run(t, is(troubled()), "flow", "--silos", "a:1", "--svg", file)
+	got := run(t, is(degradedFlow()), "flow", "--silos", "a:1", "--svg", file)
 	require.Equal(t, exitUnhealthy, got.code)
 	require.NotContains(t, got.stdout, "\x1b")
 	golden(t, "broken-flow", got.stdout)

@@ -21,11 +21,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// This file is the command import, a dataCommand. It reads its file three times, so that a bad file stores nothing: checkAll
-// validates every line against the schema, dryRun has the silos decide about each line without writing, and storeAll then
-// sends the lines in batches. No line may be stored twice, because the application may have changed its state in between. So
-// send notes each line in a progress file (import_progress.go) before the line leaves. When the command is repeated, such
-// lines are only compared with their states.
+// This file implements the command import, a dataCommand. It reads its file three times, so that a bad file stores nothing:
+// checkAll validates every line against the schema, dryRun asks the silos what they would do with each line without writing, and
+// storeAll then sends the lines in batches. No line may be stored twice, because the application may have changed its state in
+// between. So send records each line in a progress file (import_progress.go) before sending it. When the command is repeated,
+// such lines are only compared with their states.
 
 const importHelp = `FILE contains JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos validate the
 whole file first, and the command lists the errors with their lines. With --check, it then writes nothing, and prints what
@@ -63,8 +63,8 @@ type importOptions struct {
 func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.kind, "kind", "", "store the states under the kind with this `name`; CSV requires it")
 	f.StringVar(&o.state, "state", "", "the `name` of the field that the CSV file contains, if the kind has several")
-	f.BoolVar(&o.rule.Create, "create", false, "create missing states even if their lines have tags")
-	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "create or replace states regardless of their tags")
+	f.BoolVar(&o.putOptions.Create, "create", false, "create missing states even if their lines have tags")
+	f.BoolVar(&o.putOptions.Overwrite, "overwrite", false, "create or replace states regardless of their tags")
 	dropFlag(f, o)
 	f.BoolVar(&o.check, "check", false, "dry run: validate the file, and print what the import would do")
 	f.BoolVar(&o.entries, "entries", false, "read CSV with one row per entry of the map or the set of --kind")
@@ -107,18 +107,18 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	})
 }
 
-// imported is what import prints as JSON.
-type imported struct {
-	States    int   `json:"states"`  // that the file has
-	Skipped   int   `json:"skipped"` // records that are no states
+// importSummary is what import prints as JSON.
+type importSummary struct {
+	States    int   `json:"states"`  // how many states the file contains
+	Skipped   int   `json:"skipped"` // records that are not states
 	Created   int   `json:"created"`
 	Replaced  int   `json:"replaced"`
 	Unchanged int   `json:"unchanged"`
 	Kept      int   `json:"kept"`
-	KeptLines []int `json:"kept_lines,omitempty"` // the first ones
-	// InDoubt are all lines that a failed silo or an earlier run may have stored, and whose values are not there.
+	KeptLines []int `json:"kept_lines,omitempty"` // the first few lines whose states were kept as they were
+	// InDoubt lists all lines that a failed silo or an earlier run may have stored, and whose values were not found.
 	InDoubt []int `json:"lines_in_doubt,omitempty"`
-	// FromLine is where to go on; 0 if the file is done.
+	// FromLine is the line to resume from, or 0 if the whole file is done.
 	FromLine int `json:"from_line,omitempty"`
 	// AboveHeader are the lines above the header of a CSV file that were skipped, except empty ones.
 	AboveHeader []int `json:"lines_above_header,omitempty"`
@@ -126,49 +126,50 @@ type imported struct {
 
 const (
 	keptLinesShown = 10
-	// importRows and importBytes bound what is stored between two reports of progress. Entries have records.MostEntries.
-	importRows, importBytes = 1024, 16 << 20
-	// importGrace is how long an interrupted import waits for the answers that are due.
+	// maxBatchRows and maxBatchBytes bound the size of a batch, which is stored between two progress reports. With --entries, the
+	// limit on rows is records.MostEntries.
+	maxBatchRows, maxBatchBytes = 1024, 16 << 20
+	// importGrace is how long an interrupted import waits for outstanding answers.
 	importGrace = 5 * time.Second
 )
 
 // importer is the state of one import.
 type importer struct {
 	*dataInvocation
-	to           *cluster.Data
-	file         *os.File
-	done         imported
-	progress     *importProgress
-	errors       fileErrors // of the present pass
-	overtaken    bool       // a state has changed since an earlier run has stored its line
-	mayBePartial bool       // a whole variable is in doubt
-	inDryRun     bool       // the silos only check the lines
-	hasHeader    bool       // the file is CSV
-	mayBeEntries bool       // the file is CSV for a map or a set, and --entries is not given
+	data                   *cluster.Data
+	file                   *os.File
+	summary                importSummary
+	progress               *importProgress
+	errors                 fileErrors // the errors of the current pass
+	changedSinceEarlierRun bool       // a state has changed since an earlier run stored its line
+	mayBePartial           bool       // a whole variable is in doubt
+	inDryRun               bool       // the silos only check the lines
+	hasHeader              bool       // the file is CSV
+	mayBeEntries           bool       // the file is CSV for a map or a set, and --entries is not given
 }
 
 func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	in := &importer{dataInvocation: r}
-	if r.words[0] == "-" {
-		return misuse("import reads its file several times, so it cannot take standard input: name a file")
+	if r.args[0] == "-" {
+		return usageError("import reads its file several times, so it cannot take standard input: name a file")
 	}
 	if in.entries && (in.kind == "" || in.state != "") {
-		return misuse("--entries is for a map or a set: name it with --kind, and leave out --state")
+		return usageError("--entries is for a map or a set: name it with --kind, and leave out --state")
 	}
 
-	in.file, err = os.Open(r.words[0])
+	in.file, err = os.Open(r.args[0])
 	if err != nil {
 		return err
 	}
 	defer in.file.Close()
 
-	in.to, err = r.open(ctx)
+	in.data, err = r.open(ctx)
 	if err != nil {
 		return err
 	}
 
 	if in.kind != "" {
-		k, err := in.to.Kind(in.kind)
+		k, err := in.data.Kind(in.kind)
 		if err != nil {
 			return err
 		}
@@ -176,20 +177,20 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	}
 
 	if err := in.checkAll(ctx); err != nil {
-		return fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err)
+		return fmt.Errorf("%s: %w. Nothing was stored", r.args[0], err)
 	}
 
-	into, err := r.admin.(dataAdmin).Inspect(ctx, cluster.Inspection{})
+	report, err := r.admin.(dataAdmin).Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was stored", err)
 	}
 
-	path := cmp.Or(in.progressFile, r.words[0]+".progress")
+	path := cmp.Or(in.progressFile, r.args[0]+".progress")
 	if r.check {
-		return in.checkOnly(ctx, path, into.Cluster)
+		return in.checkOnly(ctx, path, report.Cluster)
 	}
 
-	in.progress, err = openProgress(path, into.Cluster)
+	in.progress, err = openProgress(path, report.Cluster)
 	if err != nil {
 		return fmt.Errorf("%w. Name another file with --progress. Nothing was stored", err)
 	}
@@ -198,15 +199,15 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	}
 
 	err = in.storeAll(ctx)
-	needed := in.overtaken || len(in.done.InDoubt) > 0 // the exit code is 1, so somebody may run the command again
-	if err == nil && needed {
+	keepProgress := in.changedSinceEarlierRun || len(in.summary.InDoubt) > 0 // the exit code is 1, so the user may run the command again
+	if err == nil && keepProgress {
 		fmt.Fprintf(in.stderr, "siloctl: %s stays, so that another run stores no line twice. Delete it for a new import\n", path)
 	}
 
-	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !needed))
+	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !keepProgress))
 }
 
-// checkOnly finishes an import with --check. It only reads the progress file. Lines that would be kept are no error, because
+// checkOnly finishes an import with --check. It only reads the progress file. Lines that would be kept are not an error, because
 // scripts import a file once it has passed the check.
 func (in *importer) checkOnly(ctx context.Context, progressPath, clusterID string) error {
 	earlier, err := readProgress(progressPath, clusterID)
@@ -223,31 +224,31 @@ func (in *importer) checkOnly(ctx context.Context, progressPath, clusterID strin
 }
 
 func (in *importer) report() (err error) {
-	switch d := in.done; {
+	switch d := in.summary; {
 	case in.json:
 		err = printJSON(in.stdout, d)
 	case in.check:
-		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", in.counted(d.States), counted(d.Skipped, "other record"))
+		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", in.formatCount(d.States), pluralize(d.Skipped, "other record"))
 		if err == nil && d.Created+d.Replaced+d.Unchanged+d.Kept > 0 {
 			_, err = fmt.Fprintf(in.stdout, "%d would be created, %d replaced, %d unchanged, %d kept\n", d.Created, d.Replaced, d.Unchanged, d.Kept)
 		}
 	default:
 		_, err = fmt.Fprintf(in.stdout, "%s: %d created, %d replaced, %d unchanged, %d kept; %s skipped\n",
-			in.counted(d.States), d.Created, d.Replaced, d.Unchanged, d.Kept, counted(d.Skipped, "other record"))
+			in.formatCount(d.States), d.Created, d.Replaced, d.Unchanged, d.Kept, pluralize(d.Skipped, "other record"))
 	}
 
 	return err
 }
 
-// counted returns a number of lines, with the noun for what they store.
-func (in *importer) counted(n int) string {
+// formatCount formats a number of lines, with the noun for what they store.
+func (in *importer) formatCount(n int) string {
 	if in.entries {
-		return counted(n, "row")
+		return pluralize(n, "row")
 	}
-	return counted(n, "state")
+	return pluralize(n, "state")
 }
 
-// subject names what a line stores.
+// subject describes what a line stores, for messages.
 func (in *importer) subject(row files.Row) string {
 	if in.entries {
 		return "its entry"
@@ -255,15 +256,15 @@ func (in *importer) subject(row files.Row) string {
 	return fmt.Sprintf("the state of %.100q", row.Key)
 }
 
-// explain returns the command's error, with advice. Lines that were kept or are in doubt make an error even if err is nil.
+// explain returns the command's error, with advice. Lines that were kept or are in doubt cause an error even if err is nil.
 func (in *importer) explain(err error) error {
-	switch d := in.done; {
+	switch d := in.summary; {
 	case err != nil:
-		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
+		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.args[0], err, in.progress.file.Name())
 	case in.mayBePartial:
 		return fmt.Errorf("the import has left %s in doubt, and all others are done. A variable among them may be imported only in part, "+
 			"and repeating this command "+
-			"does not complete it. Copy the lines that are still needed into a new file, and import that with --overwrite", counted(len(d.InDoubt), "line"))
+			"does not complete it. Copy the lines that are still needed into a new file, and import that with --overwrite", pluralize(len(d.InDoubt), "line"))
 	case len(d.InDoubt) == 1:
 		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, " +
 			"and import the line from a new file if it is still needed")
@@ -271,24 +272,24 @@ func (in *importer) explain(err error) error {
 		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, "+
 			"and import the lines that are still needed from a new file", len(d.InDoubt))
 	case d.Kept == 1:
-		return fmt.Errorf("%s was kept as it is. Export it again, or give the flag that its line names", in.counted(1))
+		return fmt.Errorf("%s was kept as it is. Export it again, or give the flag that its line names", in.formatCount(1))
 	case d.Kept > 0:
-		return fmt.Errorf("%s were kept as they are. Export them again, or give the flag that their lines name", in.counted(d.Kept))
+		return fmt.Errorf("%s were kept as they are. Export them again, or give the flag that their lines name", in.formatCount(d.Kept))
 	}
 
 	return nil
 }
 
-// noteKept prints why a line was not stored, for the first keptLinesShown such lines.
-func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier lineStage) {
-	if len(in.done.KeptLines) == keptLinesShown {
+// reportKept prints why a line was not stored, for the first keptLinesShown such lines.
+func (in *importer) reportKept(row files.Row, result cluster.PutResult, earlier lineStage) {
+	if len(in.summary.KeptLines) == keptLinesShown {
 		return
 	}
 
 	why := "has another value than the line's tag names; --overwrite replaces it"
 	if earlier == lineDone {
 		why = "has changed since an earlier run has stored the line"
-	} else if in.rule.Overwrite || result.Tag == row.Tag {
+	} else if in.putOptions.Overwrite || result.Tag == row.Tag {
 		why = "cannot get the line's value: no write empties a register or shrinks a GSet. Remove the line"
 	} else if result.Tag == cluster.Absent {
 		why = "is not stored, although the line has a tag; --create makes it"
@@ -296,19 +297,19 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 		why = "already has another value, and the line has no tag; --overwrite replaces it"
 	}
 
-	in.done.KeptLines = append(in.done.KeptLines, row.Line)
+	in.summary.KeptLines = append(in.summary.KeptLines, row.Line)
 	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), why)
 }
 
-// noteInDoubt prints what may have become of a line that was sent, and whose value is not there.
-func (in *importer) noteInDoubt(row files.Row) {
+// reportInDoubt prints what may have happened to a line that was sent, but whose value was not found afterwards.
+func (in *importer) reportInDoubt(row files.Row) {
 	what := "was not stored, or has changed since"
-	if state, _ := in.to.State(row.Kind, row.State); state.Is == records.IsVariable && !in.entries {
+	if state, _ := in.data.State(row.Kind, row.State); state.Is == records.IsVariable && !in.entries {
 		in.mayBePartial = true
 		what = "was not stored, was stored only in part, or has changed since. To complete it, import the line from a new file with --overwrite"
 	}
 
-	in.done.InDoubt = append(in.done.InDoubt, row.Line)
+	in.summary.InDoubt = append(in.summary.InDoubt, row.Line)
 	fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s %s\n", row.Line, in.subject(row), what)
 }
 
@@ -324,59 +325,59 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 		return nil, err
 	case in.entries:
 		in.hasHeader = true
-		t, err := entriesTable(in.to.Catalog, in.kind)
+		t, err := entriesTable(in.data.Catalog, in.kind)
 		return files.ReadTable(text, t, in.table), err
 	case files.IsLines(text) && in.state != "":
-		return nil, misuse("--state is for CSV: JSON Lines names the state in each line")
+		return nil, usageError("--state is for CSV: JSON Lines names the state in each line")
 	case files.IsLines(text) && (in.table.Key != "" || in.table.Ignore != nil || in.table.Null != ""):
-		return nil, misuse("--key-column, --ignore and --null are for CSV, and the file is JSON Lines")
+		return nil, usageError("--key-column, --ignore and --null are for CSV, and the file is JSON Lines")
 	case files.IsLines(text):
 		return files.ReadLines(text), nil
 	case in.kind == "":
-		return nil, misuse("the file is no JSON Lines. For CSV give --kind")
+		return nil, usageError("the file is no JSON Lines. For CSV give --kind")
 	}
 
-	_, noEntries := in.to.EntryColumns(in.kind)
+	_, entriesErr := in.data.EntryColumns(in.kind)
 	in.hasHeader = true
-	in.mayBeEntries = noEntries == nil
-	state, err := in.to.State(in.kind, in.state)
+	in.mayBeEntries = entriesErr == nil
+	state, err := in.data.State(in.kind, in.state)
 
-	return files.ReadTable(text, files.Table{Kind: in.kind, State: state, Fields: in.to.RegisterColumns(in.kind)}, in.table), err
+	return files.ReadTable(text, files.Table{Kind: in.kind, State: state, Fields: in.data.RegisterColumns(in.kind)}, in.table), err
 }
 
-// each calls f with the rows to store, and counts the others. It passes each error in a line to wrong, and goes on if that
-// returns nil.
-func (in *importer) each(ctx context.Context, f func(files.Row) error, wrong func(error) error) error {
+// forEachRow calls f for each row to store, and counts the skipped rows. It passes each error in a line to onLineError, and
+// continues if that returns nil.
+func (in *importer) forEachRow(ctx context.Context, f func(files.Row) error, onLineError func(error) error) error {
 	rows, err := in.rows()
 	if err != nil {
 		return err
 	}
 
-	from := "" // the kind in the file, if --kind replaces it
+	fileKind := "" // the kind in the file, if --kind replaces it
 	visit := func(row files.Row) error {
-		isState := in.entries || row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State" || row.Is == "variable" && in.takesVariable(row.Kind)
+		isState := in.entries || row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State" || row.Is == "variable" && in.importsVariable(row.Kind)
 		switch {
 		case row.Line < in.fromLine:
 			return nil
 		case !isState && in.skipOthers:
-			in.done.Skipped++
+			in.summary.Skipped++
 			return nil
 		case !isState:
 			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported, "+
 				"and with --variables sets, maps and registers: give --skip-others", row.Is)}
 		}
 
-		from = cmp.Or(from, row.Kind)
-		if in.kind != "" && row.Kind != from {
-			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", from, row.Kind)}
+		fileKind = cmp.Or(fileKind, row.Kind)
+		if in.kind != "" && row.Kind != fileKind {
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", fileKind, row.Kind)}
 		}
-		if err := in.move(&row.Record); err != nil {
+		if err := in.applyKindFlag(&row.Record); err != nil {
 			return &files.LineError{Line: row.Line, Err: err}
 		}
 		return f(row)
 	}
 
-	in.done.Skipped = 0
+	in.summary.Skipped = 0
 	for row, err := range rows {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -385,7 +386,7 @@ func (in *importer) each(ctx context.Context, f func(files.Row) error, wrong fun
 			err = visit(row)
 		}
 		if errors.As(err, new(*files.LineError)) {
-			err = wrong(err)
+			err = onLineError(err)
 		}
 		if err != nil {
 			return err
@@ -394,22 +395,23 @@ func (in *importer) each(ctx context.Context, f func(files.Row) error, wrong fun
 	return nil
 }
 
-// takesVariable says whether lines of this variable are imported: --variables is given, and the variable is of a type that
-// put takes.
-func (in *importer) takesVariable(kind string) bool {
-	state, err := in.to.State(cmp.Or(in.kind, kind), "")
+// importsVariable reports whether lines of this variable are imported: --variables is given, and the variable is of a type that
+// put accepts.
+func (in *importer) importsVariable(kind string) bool {
+	state, err := in.data.State(cmp.Or(in.kind, kind), "")
 	return in.variables && err == nil && state.Is == "variable"
 }
 
-// move gives a record the kind of --kind. The tags and versions of another kind mean nothing there.
-func (in *importer) move(r *cluster.Record) error {
-	from := r.Kind
-	r.Kind = cmp.Or(in.kind, from)
-	if r.Kind == from || from == "" {
+// applyKindFlag changes a record's kind to that of --kind. It clears the record's tag and version, which mean nothing for another
+// kind.
+func (in *importer) applyKindFlag(r *cluster.Record) error {
+	fileKind := r.Kind
+	r.Kind = cmp.Or(in.kind, fileKind)
+	if r.Kind == fileKind || fileKind == "" {
 		return nil
 	}
 
-	source, err := in.to.Kind(from)
+	source, err := in.data.Kind(fileKind)
 	if source.Name == in.kind {
 		return nil
 	}
@@ -419,10 +421,10 @@ func (in *importer) move(r *cluster.Record) error {
 		return nil
 	}
 
-	state, err := in.to.State(from, r.State)
+	state, err := in.data.State(fileKind, r.State)
 	if err == nil && r.Version != 0 && r.Version != state.Version {
 		err = fmt.Errorf("the value has version %d of %s, and only its version %d can go to another kind: wait for siloctl migrations, and export again",
-			r.Version, from, state.Version)
+			r.Version, fileKind, state.Version)
 	}
 
 	r.Version = 0
@@ -432,9 +434,9 @@ func (in *importer) move(r *cluster.Record) error {
 // checkAll is the first pass. It checks each line against the schema, refuses two lines for one state, and counts the
 // states.
 func (in *importer) checkAll(ctx context.Context) error {
-	lines, warned := map[xxh3.Uint128]int{}, false // by state
+	lines, warned := map[xxh3.Uint128]int{}, false // lines maps each state to the line that contains it
 	check := func(row files.Row) error {
-		checked, err := in.to.Check(row.Record)
+		checked, err := in.data.Check(row.Record)
 		state := xxh3.HashString128(checked.Record.Kind + " " + checked.Record.State + " " + row.Key + "\n" + checked.Entry)
 		if err == nil && lines[state] != 0 && in.entries {
 			err = fmt.Errorf("line %d has the entry %.100s too: remove one of them", lines[state], checked.Entry)
@@ -453,8 +455,8 @@ func (in *importer) checkAll(ctx context.Context) error {
 				row.Line, printable(checked.Lacks))
 		}
 
-		in.done.States++
-		in.showProgress("read %s", in.counted(in.done.States))
+		in.summary.States++
+		in.showProgress("read %s", in.formatCount(in.summary.States))
 		return nil
 	}
 
@@ -463,16 +465,16 @@ func (in *importer) checkAll(ctx context.Context) error {
 		return nil
 	}
 
-	in.table.Skipped = in.noteAboveHeader
-	err := in.each(ctx, check, collect)
+	in.table.Skipped = in.reportAboveHeader
+	err := in.forEachRow(ctx, check, collect)
 	in.table.Skipped = nil
 	in.warnOfMoreAboveHeader()
 
-	err = in.summarize(err)
+	err = in.summarizeErrors(err)
 	switch {
 	case err != nil && in.mayBeEntries:
 		return fmt.Errorf("%w. If the file has a row for each entry, give --entries", err)
-	case err != nil || in.done.States+in.done.Skipped > 0:
+	case err != nil || in.summary.States+in.summary.Skipped > 0:
 		return err
 	case in.fromLine > 1:
 		return fmt.Errorf("it has no record from line %d on", in.fromLine)
@@ -484,24 +486,24 @@ func (in *importer) checkAll(ctx context.Context) error {
 	return nil
 }
 
-// dryRun is the second pass. The silos decide about each line as they will in the third, and write nothing. With --check,
-// in.done keeps the outcomes.
+// dryRun is the second pass. The silos decide about each line as they will in the third pass, but write nothing. With --check,
+// in.summary keeps the outcomes.
 func (in *importer) dryRun(ctx context.Context, progressPath string) error {
 	if len(in.progress.earlier) > 0 {
 		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", progressPath)
 	}
 
-	before := in.done
+	before := in.summary
 	in.inDryRun = true
-	err := in.summarize(in.storeAll(ctx))
+	err := in.summarizeErrors(in.storeAll(ctx))
 	in.inDryRun = false
 
 	if !in.check || err != nil {
-		in.done = before
+		in.summary = before
 	}
 
 	if err != nil {
-		return fmt.Errorf("%s: %w. Nothing was stored", in.words[0], err)
+		return fmt.Errorf("%s: %w. Nothing was stored", in.args[0], err)
 	}
 
 	return nil
@@ -510,9 +512,9 @@ func (in *importer) dryRun(ctx context.Context, progressPath string) error {
 // storeAll is the third pass. It stores the lines in batches.
 func (in *importer) storeAll(ctx context.Context) error {
 	var batch []files.Row
-	bytes, most := 0, importRows
+	bytes, maxRows := 0, maxBatchRows
 	if in.entries {
-		most = records.MostEntries
+		maxRows = records.MostEntries
 	}
 	store := in.store
 	if in.inDryRun {
@@ -521,7 +523,7 @@ func (in *importer) storeAll(ctx context.Context) error {
 	add := func(row files.Row) error {
 		batch = append(batch, row)
 		bytes += len(row.Value)
-		if len(batch) < most && bytes < importBytes {
+		if len(batch) < maxRows && bytes < maxBatchBytes {
 			return nil
 		}
 
@@ -531,56 +533,57 @@ func (in *importer) storeAll(ctx context.Context) error {
 		return store(ctx, full)
 	}
 
-	in.done.FromLine = in.fromLine
-	err := in.each(ctx, add, func(err error) error { return err })
+	in.summary.FromLine = in.fromLine
+	err := in.forEachRow(ctx, add, func(err error) error { return err })
 	if err == nil {
 		err = store(ctx, batch)
 	}
 	if err == nil {
-		in.done.FromLine = 0
+		in.summary.FromLine = 0
 	}
 	return err
 }
 
-// checkBatch is store for the dry run. The silos name one wrong line at a time, so it asks again without that line.
+// checkBatch replaces store in the dry run. The silos report one invalid line at a time, so it repeats the request without that
+// line.
 func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
 	for in.errors.total < errorsShown {
 		err := in.store(ctx, rows)
-		wrong, ok := errors.AsType[*files.LineError](err)
+		lineErr, ok := errors.AsType[*files.LineError](err)
 		if !ok {
 			return err
 		}
 
 		in.errors.add(err)
-		rows = slices.DeleteFunc(rows, func(row files.Row) bool { return row.Line == wrong.Line })
+		rows = slices.DeleteFunc(rows, func(row files.Row) bool { return row.Line == lineErr.Line })
 	}
 	return fmt.Errorf("the check has stopped after the %d errors above", errorsShown)
 }
 
-// send stores the rows that no earlier import has sent. The others get the tag cluster.Doubted, so the silo only compares
-// them. It syncs the progress file before and after. For each row it returns the result, and the stage that earlier imports
-// had reached. During the dry run it stores and notes nothing.
+// send stores the rows that no earlier import has sent. The other rows get the tag cluster.Doubted, so that the silo only
+// compares them. It syncs the progress file before and after sending. For each row it returns the result, and the stage that
+// earlier imports had reached. During the dry run it stores and records nothing.
 func (in *importer) send(ctx context.Context, rows []files.Row) (results []cluster.PutResult, earlier []lineStage, err error) {
 	all := make([]cluster.Record, len(rows))
 	lines := make([]lineID, len(rows))
 	earlier = make([]lineStage, len(rows))
 	for i, row := range rows {
 		all[i] = row.Record
-		lines[i], err = in.lineOf(row.Record)
+		lines[i], err = in.resolveLineID(row.Record)
 		if err != nil {
 			return nil, nil, &files.LineError{Line: row.Line, Err: err}
 		}
 
 		earlier[i] = in.progress.earlier[lines[i]]
-		if earlier[i] != lineOpen {
+		if earlier[i] != lineNotStored {
 			all[i].Tag = cluster.Doubted
 		} else if !in.inDryRun {
-			in.progress.note(lines[i], lineSent)
+			in.progress.record(lines[i], lineSent)
 		}
 	}
 
 	if in.inDryRun {
-		results, err = in.to.CheckImport(ctx, all, in.rule)
+		results, err = in.data.CheckImport(ctx, all, in.putOptions)
 		return results, earlier, err
 	}
 
@@ -589,43 +592,43 @@ func (in *importer) send(ctx context.Context, rows []files.Row) (results []clust
 	}
 
 	// After an interrupt, wait importGrace for the answers, so that fewer lines end in doubt.
-	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(importGrace, cancel) })()
 
-	results, err = in.to.Import(sending, all, in.rule)
+	results, err = in.data.Import(sendCtx, all, in.putOptions)
 	for i, result := range results {
 		switch result.Outcome {
 		case "", cluster.Kept:
-			in.progress.note(lines[i], earlier[i])
-		case cluster.InDoubt: // it stays noted as sent
+			in.progress.record(lines[i], earlier[i])
+		case cluster.InDoubt: // the line stays recorded as sent
 		default:
-			in.progress.note(lines[i], lineDone)
+			in.progress.record(lines[i], lineDone)
 		}
 	}
 
 	return results, earlier, cmp.Or(in.progress.sync(), err)
 }
 
-// lineOf returns the id of a line, which has the full names of its kind and its state.
-func (in *importer) lineOf(r cluster.Record) (lineID, error) {
-	if in.entries { // the table has given it those
-		return lineOf(r), nil
+// resolveLineID returns the id of a line, computed from the full names of its kind and its state.
+func (in *importer) resolveLineID(r cluster.Record) (lineID, error) {
+	if in.entries { // the table has already filled in the full names
+		return lineIDOf(r), nil
 	}
 
-	k, err := in.to.Kind(r.Kind)
+	k, err := in.data.Kind(r.Kind)
 	if err != nil {
 		return lineID{}, err
 	}
 
-	state, err := in.to.State(k.Name, r.State)
+	state, err := in.data.State(k.Name, r.State)
 	r.Kind = k.Name
 	r.State = state.Name
 
-	return lineOf(r), err
+	return lineIDOf(r), err
 }
 
-// store sends one batch, and adds its results to in.done.
+// store sends one batch, and adds its results to in.summary.
 func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 	if len(rows) == 0 {
 		return nil
@@ -638,12 +641,12 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 		verb = "checking"
 	}
 
-	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s %s from line %d on", verb, in.counted(len(rows)), rows[0].Line)
+	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s %s from line %d on", verb, in.formatCount(len(rows)), rows[0].Line)
 	if in.inDryRun && errors.As(err, new(*cluster.RecordError)) && !errors.Is(err, grains.ErrUnknown) { // checkBatch may send these rows again
 		results = nil
 	}
 
-	d, whole := &in.done, true // whole: each row so far has an outcome
+	d, allDecided := &in.summary, true // allDecided: every row so far has an outcome
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
 		if result.Outcome == cluster.InDoubt && earlier[i] == lineDone {
@@ -651,36 +654,36 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 		}
 
 		count := counts[result.Outcome]
-		whole = whole && result.Outcome != ""
-		if whole {
+		allDecided = allDecided && result.Outcome != ""
+		if allDecided {
 			d.FromLine = rows[i].Line + 1
 		}
 		if count != nil {
 			*count++
 		}
 
-		if in.inDryRun && !in.check { // the third pass names these lines
+		if in.inDryRun && !in.check { // the third pass reports these lines
 			continue
 		}
 
 		if result.Outcome == cluster.Kept {
-			in.overtaken = in.overtaken || earlier[i] == lineDone
-			in.noteKept(rows[i], result, earlier[i])
+			in.changedSinceEarlierRun = in.changedSinceEarlierRun || earlier[i] == lineDone
+			in.reportKept(rows[i], result, earlier[i])
 		}
 
 		if result.Outcome == cluster.InDoubt {
-			in.noteInDoubt(rows[i])
+			in.reportInDoubt(rows[i])
 		}
 	}
 
-	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the administrator repeat lines that are stored
+	if allDecided && errors.Is(err, grains.ErrUnknown) { // stopping here would make the administrator repeat lines that are already stored
 		err = nil
 	}
 
-	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
-		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
+	if recordErr, ok := errors.AsType[*cluster.RecordError](err); ok {
+		return &files.LineError{Line: rows[recordErr.Index].Line, Err: recordErr.Err}
 	}
 
-	in.showProgress("%s: done with %d of %s", verb, d.Created+d.Replaced+d.Unchanged+d.Kept, in.counted(d.States))
+	in.showProgress("%s: done with %d of %s", verb, d.Created+d.Replaced+d.Unchanged+d.Kept, in.formatCount(d.States))
 	return err
 }

@@ -40,42 +40,42 @@ func (e *fileErrors) add(err error) {
 	}
 }
 
-// summarize returns the result of a pass that has ended with last, which may be nil. If the pass has found several errors, it
-// prints them, and returns their count.
-func (in *importer) summarize(last error) error {
+// summarizeErrors returns the result of a pass that has ended with lastErr, which may be nil. If the pass has found several
+// errors, it prints them, and returns an error with their count.
+func (in *importer) summarizeErrors(lastErr error) error {
 	found := in.errors
 	in.errors = fileErrors{}
 	if found.total == 0 {
-		return last
+		return lastErr
 	}
-	if found.total == 1 && last == nil {
+	if found.total == 1 && lastErr == nil {
 		return found.shown[0]
 	}
 
 	for _, err := range found.shown {
-		fmt.Fprintf(in.stderr, "siloctl: %s\n", printable(fmt.Sprintf("%s: %v", in.words[0], err)))
+		fmt.Fprintf(in.stderr, "siloctl: %s\n", printable(fmt.Sprintf("%s: %v", in.args[0], err)))
 	}
 
 	switch {
-	case last != nil:
-		return last
+	case lastErr != nil:
+		return lastErr
 	case found.total > len(found.shown):
 		return fmt.Errorf("found %d errors, of which %d are listed above", found.total, len(found.shown))
 	}
 	return fmt.Errorf("found the %d errors above", found.total)
 }
 
-// noteAboveHeader records a line above the header, and prints the first skippedLinesShown.
-func (in *importer) noteAboveHeader(line int, text string) {
-	in.done.AboveHeader = append(in.done.AboveHeader, line)
-	if len(in.done.AboveHeader) <= skippedLinesShown {
+// reportAboveHeader records a line above the header, and prints the first skippedLinesShown.
+func (in *importer) reportAboveHeader(line int, text string) {
+	in.summary.AboveHeader = append(in.summary.AboveHeader, line)
+	if len(in.summary.AboveHeader) <= skippedLinesShown {
 		fmt.Fprintf(in.stderr, "siloctl: warning: line %d is skipped, because it is above the header: %.100q\n", line, text)
 	}
 }
 
-// warnOfMoreAboveHeader prints the range of the lines that noteAboveHeader has left out.
+// warnOfMoreAboveHeader prints the range of the lines that reportAboveHeader has left out.
 func (in *importer) warnOfMoreAboveHeader() {
-	if lines := in.done.AboveHeader; len(lines) > skippedLinesShown {
+	if lines := in.summary.AboveHeader; len(lines) > skippedLinesShown {
 		fmt.Fprintf(in.stderr, "siloctl: warning: %d lines are skipped in all, up to line %d. If they are rows, move the header to the top\n",
 			len(lines), lines[len(lines)-1])
 	}

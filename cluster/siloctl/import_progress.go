@@ -15,35 +15,36 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 )
 
-// This file is the progress file of the command import, by default FILE.progress. importer.send syncs an entry for each line
-// before it sends the line, and another when it has the answer. A repeated import reads the file, and stores no line again
-// that may have been stored.
+// This file implements the progress file of the command import, by default FILE.progress. importer.send syncs an entry for each
+// line before it sends the line, and another entry when it has the answer. A repeated import reads the file, and never stores a
+// line again that may already have been stored.
 
-// A progress file has this heading, a line with the id of the cluster, and then entries: a lineStage and a lineID each. The
-// last entry for a lineID counts.
-const progressHeading = "siloctl import progress 1\n"
+// A progress file consists of this header, a line with the id of the cluster, and then entries, each a lineStage followed by a
+// lineID. The last entry for a lineID counts.
+const progressHeader = "siloctl import progress 1\n"
 
-// lineStage says how far an import has come with a line.
+// lineStage is how far an import has progressed with a line.
 type lineStage byte
 
 const (
-	lineOpen lineStage = iota // it was not stored
-	lineSent                  // it may have been
-	lineDone                  // the state has had its value
+	lineNotStored lineStage = iota // the line was not stored
+	lineSent                       // the line was sent, and may have been stored
+	lineDone                       // the state has had the line's value
 )
 
-// lineID names a line by its state and its value. So an administrator may mend, add or remove other lines between two runs.
+// lineID identifies a line by its state and its value, so that an administrator may fix, add or remove other lines between two
+// runs.
 type lineID [16]byte
 
-func lineOf(r cluster.Record) lineID {
+func lineIDOf(r cluster.Record) lineID {
 	return xxh3.Hash128(fmt.Appendf(nil, "%q%q%q%s", r.Kind, r.State, r.Key, r.Value)).Bytes()
 }
 
 // importProgress is the write-ahead log of an import that has not finished.
 type importProgress struct {
-	file    *os.File
-	earlier map[lineID]lineStage // of the runs before this one
-	noted   []byte               // entries that sync has yet to write
+	file     *os.File
+	earlier  map[lineID]lineStage // the stages that earlier runs reached
+	buffered []byte               // entries that sync has yet to write
 }
 
 func openProgress(path, clusterID string) (*importProgress, error) {
@@ -60,7 +61,7 @@ func openProgress(path, clusterID string) (*importProgress, error) {
 	return p, nil
 }
 
-// readProgress returns the stages that earlier runs have noted, and creates or changes no file.
+// readProgress returns the stages that earlier runs have recorded. It does not create or change any file.
 func readProgress(path, clusterID string) (map[lineID]lineStage, error) {
 	file, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -76,25 +77,25 @@ func readProgress(path, clusterID string) (map[lineID]lineStage, error) {
 // read fills p.earlier, and leaves the file's offset after the last whole entry. An entry that a crash has torn is ignored,
 // because nothing was sent after it.
 func (p *importProgress) read(clusterID string) error {
-	from := bufio.NewReader(p.file)
-	heading := make([]byte, len(progressHeading))
-	if _, err := io.ReadFull(from, heading); err == io.EOF {
-		p.noted = []byte(progressHeading + clusterID + "\n")
+	reader := bufio.NewReader(p.file)
+	header := make([]byte, len(progressHeader))
+	if _, err := io.ReadFull(reader, header); err == io.EOF {
+		p.buffered = []byte(progressHeader + clusterID + "\n")
 		return nil
 	}
 
-	if string(heading) != progressHeading {
+	if string(header) != progressHeader {
 		return fmt.Errorf("%s is not the progress of an import", p.file.Name())
 	}
 
-	if of, err := from.ReadString('\n'); err != nil {
+	if clusterLine, err := reader.ReadString('\n'); err != nil {
 		return fmt.Errorf("%s names no cluster: %w", p.file.Name(), err)
-	} else if of != clusterID+"\n" {
+	} else if clusterLine != clusterID+"\n" {
 		return fmt.Errorf("%s is the progress of an import into another cluster", p.file.Name())
 	}
 
 	for entry := make([]byte, 1+len(lineID{})); ; {
-		n, err := io.ReadFull(from, entry)
+		n, err := io.ReadFull(reader, entry)
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
 			_, err = p.file.Seek(-int64(n), io.SeekEnd)
 			return err
@@ -108,18 +109,18 @@ func (p *importProgress) read(clusterID string) error {
 	}
 }
 
-func (p *importProgress) note(line lineID, stage lineStage) {
-	p.noted = append(append(p.noted, byte(stage)), line[:]...)
+func (p *importProgress) record(line lineID, stage lineStage) {
+	p.buffered = append(append(p.buffered, byte(stage)), line[:]...)
 }
 
-// sync returns when all that was noted is on the disk.
+// sync writes the buffered entries, and returns when they are on disk.
 func (p *importProgress) sync() error {
-	_, err := p.file.Write(p.noted)
-	p.noted = p.noted[:0]
+	_, err := p.file.Write(p.buffered)
+	p.buffered = p.buffered[:0]
 	return cmp.Or(err, p.file.Sync())
 }
 
-// close removes the file if the import has finished.
+// close closes the file, and removes it if the import has finished.
 func (p *importProgress) close(finished bool) error {
 	if err := p.file.Close(); err != nil || !finished {
 		return err

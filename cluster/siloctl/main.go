@@ -21,8 +21,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file finds the command that the first argument names, and has the flags, help and exit codes that all commands share.
-// It also runs the commands that only read: each makes one cluster.Inspect, and prints a part of the report.
+// This file finds the command that the first argument names, and defines the flags, help and exit codes that all commands share.
+// It also runs the commands that only read: each calls cluster.Inspect once, and prints a part of the report.
 
 // Exit codes.
 const (
@@ -47,8 +47,8 @@ func main() {
 	os.Exit(p.run(ctx, os.Args[1:]))
 }
 
-// program has all that the commands use of the process and the network, so that tests can replace it. Its methods for
-// commands return the exit code.
+// program holds everything that the commands use from the process and the network, so that tests can replace it. Its methods that
+// run commands return the exit code.
 type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
@@ -59,14 +59,14 @@ type program struct {
 	connect        func(context.Context, cluster.Config) (c *cluster.Client, disconnect func() error, err error)
 }
 
-// silosVariable stands in for the flag --silos.
-const silosVariable = "MARTINELLI_SILOS"
+// silosEnvVar is the environment variable that provides the default of --silos.
+const silosEnvVar = "MARTINELLI_SILOS"
 
-// command is a command that only reads. It asks the silos for what, and prints the report.
+// command is a read-only command. It runs an inspection of the silos, and prints the report.
 type command struct {
-	name, about string
-	what        cluster.Inspection
-	print       func(io.Writer, *cluster.Report)
+	name, summary string
+	inspection    cluster.Inspection
+	print         func(io.Writer, *cluster.Report)
 }
 
 var commands = []command{
@@ -83,14 +83,14 @@ var commands = []command{
 	{"schema", "list the kinds, whether the running builds agree on them, and any undeclared data", cluster.Inspection{Schema: true}, printSchema},
 }
 
-// options are the flags, the same for all commands.
+// options are the flags that all commands share.
 type options struct {
 	silos, listen string
 	tls           cluster.TLS
 	trust         bool
 	timeout       time.Duration
 	json          bool
-	strict        bool // of status
+	strict        bool // only for the command status
 }
 
 func (p program) run(ctx context.Context, args []string) int {
@@ -115,29 +115,29 @@ func (p program) run(ctx context.Context, args []string) int {
 
 	for _, c := range commands {
 		if c.name == args[0] {
-			return p.command(ctx, c, args[1:])
+			return p.runReadCommand(ctx, c, args[1:])
 		}
 	}
 
-	for _, c := range orders {
+	for _, c := range adminCommands {
 		if c.name == args[0] {
-			return p.order(ctx, c, args[1:])
+			return p.runAdminCommand(ctx, c, args[1:])
 		}
 	}
 
 	for _, c := range dataCommands {
 		if c.name == args[0] {
-			return p.data(ctx, c, args[1:])
+			return p.runDataCommand(ctx, c, args[1:])
 		}
 	}
 
 	for _, c := range localCommands {
 		if c.name == args[0] {
-			return p.local(c, args[1:])
+			return p.runLocalCommand(c, args[1:])
 		}
 	}
 
-	return p.misused("there is no command %.50q: it is one of %s", args[0], strings.Join(commandNames(), ", "))
+	return p.reportUsageError("there is no command %.50q: it is one of %s", args[0], strings.Join(commandNames(), ", "))
 }
 
 func commandNames() (names []string) {
@@ -145,7 +145,7 @@ func commandNames() (names []string) {
 		names = append(names, c.name)
 	}
 
-	for _, c := range orders {
+	for _, c := range adminCommands {
 		names = append(names, c.name)
 	}
 
@@ -160,13 +160,13 @@ func commandNames() (names []string) {
 	return append(names, "recover", "sagas", "dead-letters", "migrations")
 }
 
-func (p program) command(ctx context.Context, c command, args []string) int {
+func (p program) runReadCommand(ctx context.Context, c command, args []string) int {
 	var o options
 	f := newFlags(c.name, &o, readTimeout)
 	var help, svg string
-	if c.what.Flow > 0 {
+	if c.inspection.Flow > 0 {
 		help = flowHelp
-		flowFlags(f, &c.what.Flow, &svg)
+		flowFlags(f, &c.inspection.Flow, &svg)
 	}
 
 	if c.name == "status" {
@@ -176,16 +176,16 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s%s", c.name, c.about, help, flagUsage(f), exitCodesHelp)
+		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s%s", c.name, c.summary, help, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
-		return p.misused("%v", err)
+		return p.reportUsageError("%v", err)
 	case f.NArg() > 0:
-		return p.misused("%s takes no argument %.50q", c.name, f.Arg(0))
+		return p.reportUsageError("%s takes no argument %.50q", c.name, f.Arg(0))
 	case o.timeout <= 0:
-		return p.misused("--timeout %v is no time to wait", o.timeout)
-	case c.what.Flow >= o.timeout:
-		return p.misused("--interval %v must be shorter than --timeout %v", c.what.Flow, o.timeout)
+		return p.reportUsageError("--timeout %v is no time to wait", o.timeout)
+	case c.inspection.Flow >= o.timeout:
+		return p.reportUsageError("--interval %v must be shorter than --timeout %v", c.inspection.Flow, o.timeout)
 	}
 
 	if code := p.resolveSilos(&o); code != exitHealthy {
@@ -195,13 +195,19 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
-	r, err := p.inspect(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)}, c.what)
-	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
-		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
+	r, err := p.inspect(ctx, cluster.Config{
+		Silos:        o.silos,
+		Listen:       o.listen,
+		TLS:          o.tls,
+		TrustNetwork: o.trust,
+		Logger:       slog.New(slog.DiscardHandler),
+	}, c.inspection)
+	if configErr := new(*cluster.ConfigError); errors.As(err, configErr) {
+		return p.reportUsageError("%s: %s", flagsByField[(*configErr).Field], (*configErr).Reason)
 	}
 
 	if err != nil {
-		fmt.Fprintln(p.stderr, unreachable(err))
+		fmt.Fprintln(p.stderr, unreachableMessage(err))
 		return exitUnreachable
 	}
 
@@ -222,11 +228,11 @@ degraded. Warnings leave the exit code at 0, so that they do not block an upgrad
 
 `
 
-// resolveSilos fills --silos and the flags for TLS from the environment, where they were not given. If no silos are named
-// then, it prints that and returns exitUsage.
+// resolveSilos fills in --silos and the TLS flags from the environment, where they were not given. If there are still no silos,
+// it prints an error and returns exitUsage.
 func (p program) resolveSilos(o *options) int {
 	for name, value := range map[string]*string{
-		silosVariable:     &o.silos,
+		silosEnvVar:       &o.silos,
 		"MARTINELLI_CA":   &o.tls.CA,
 		"MARTINELLI_CERT": &o.tls.Cert,
 		"MARTINELLI_KEY":  &o.tls.Key,
@@ -237,16 +243,16 @@ func (p program) resolveSilos(o *options) int {
 	}
 
 	if o.silos == "" {
-		return p.misused("which silos? Give --silos, or set %s, to the address of one or to where they are found", silosVariable)
+		return p.reportUsageError("which silos? Give --silos, or set %s, to the address of one or to where they are found", silosEnvVar)
 	}
 
 	return exitHealthy
 }
 
-// flagsOf are the flags by the field of a Config that they set.
-var flagsOf = map[string]string{"Silos": "--silos", "Listen": "--listen", "TLS": "--cert, --key, --ca (or --trust-network)"}
+// flagsByField maps the name of a field of cluster.Config to the flags that set it.
+var flagsByField = map[string]string{"Silos": "--silos", "Listen": "--listen", "TLS": "--cert, --key, --ca (or --trust-network)"}
 
-// printReport prints the report, and what is wrong.
+// printReport prints the report, followed by its problems and warnings, and returns the exit code.
 func (p program) printReport(c command, o options, r *cluster.Report) int {
 	var out bytes.Buffer
 	if o.json {
@@ -280,38 +286,38 @@ func (p program) printReport(c command, o options, r *cluster.Report) int {
 	return exitUnhealthy
 }
 
-// misused prints an error in the command line, and returns the exit code for that.
-func (p program) misused(format string, args ...any) int {
+// reportUsageError prints an error in the command line, and returns exitUsage.
+func (p program) reportUsageError(format string, args ...any) int {
 	fmt.Fprintf(p.stderr, "siloctl: %s\n(siloctl help says more)\n", printable(fmt.Sprintf(format, args...)))
 	return exitUsage
 }
 
-// unreachable says who did not answer, and what to look at.
-func unreachable(err error) string {
-	none := new(*cluster.NoSilo)
-	if !errors.As(err, none) {
+// unreachableMessage returns a message that lists the silos that did not answer, and what to check.
+func unreachableMessage(err error) string {
+	noSilo := new(*cluster.NoSilo)
+	if !errors.As(err, noSilo) {
 		return "siloctl: " + printable(err.Error())
 	}
 
 	var b strings.Builder
 	b.WriteString("siloctl: no silo answered")
-	if errors.Is((*none).Cause, context.DeadlineExceeded) {
+	if errors.Is((*noSilo).Cause, context.DeadlineExceeded) {
 		b.WriteString(" in time")
 	}
 
 	b.WriteString(":")
-	var wait, silent []string // silos that wait for their cluster to be founded, and all others
-	for _, addr := range sorted((*none).Reasons) {
-		reason := (*none).Reasons[addr]
+	var waiting, silent []string // silos that are waiting for their cluster to be bootstrapped, and all other silos
+	for _, addr := range sortedKeys((*noSilo).Reasons) {
+		reason := (*noSilo).Reasons[addr]
 		fmt.Fprintf(&b, "\n  %s: %s", printable(addr), printable(reason))
 		if strings.Contains(reason, actor.Waits) {
-			wait = append(wait, printable(addr))
+			waiting = append(waiting, printable(addr))
 		} else {
 			silent = append(silent, printable(addr))
 		}
 	}
 
-	if len(wait) > 0 && len(silent) > 0 {
+	if len(waiting) > 0 && len(silent) > 0 {
 		fmt.Fprintf(&b, "\nA cluster is founded once all silos of its list run. Start the others: %s", strings.Join(silent, ", "))
 		return b.String()
 	}
@@ -323,14 +329,14 @@ func unreachable(err error) string {
 	return b.String()
 }
 
-// readTimeout is how long answers are waited for by default.
+// readTimeout is the default timeout of a read-only command.
 const readTimeout = 10 * time.Second
 
 func newFlags(name string, o *options, timeout time.Duration) *flag.FlagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard) // the caller of Parse prints errors and help
 	f.StringVar(&o.silos, "silos", "", "`where` to find silos (one reachable silo is enough): "+
-		"host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosVariable+")")
+		"host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosEnvVar+")")
 	f.StringVar(&o.listen, "listen", "",
 		"`host:port` of this machine at which silos connect back to this command (default: the local\naddress on the route to them, and any free port)")
 	f.StringVar(&o.tls.Cert, "cert", "", "`file` with your certificate, in PEM (default $MARTINELLI_CERT)")
@@ -374,14 +380,14 @@ func usage() string {
 		"and takes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nRead-only commands:\n")
 
 	for _, c := range commands {
-		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.about)
+		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.summary)
 	}
 
 	fmt.Fprintf(&b, "  %-20s %s\n", "migrations", migrationsAbout)
 	b.WriteString("\nCommands for administrators (siloctl COMMAND --help describes each):\n")
 
-	for _, c := range orders {
-		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
+	for _, c := range adminCommands {
+		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.summary)
 	}
 
 	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasAbout)
@@ -389,12 +395,12 @@ func usage() string {
 	b.WriteString("\nCommands for stored values, also for administrators:\n")
 
 	for _, c := range dataCommands {
-		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
+		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.summary)
 	}
 
 	b.WriteString("\nCommands that need no running cluster:\n")
 	for _, c := range localCommands {
-		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
+		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.summary)
 	}
 
 	fmt.Fprintf(&b, "  %-20s %s\n", "recover "+recoverArguments, recoverAbout)

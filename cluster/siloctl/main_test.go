@@ -105,7 +105,7 @@ func is(r cluster.Report) func(context.Context, cluster.Config, cluster.Inspecti
 	return func(context.Context, cluster.Config, cluster.Inspection) (*cluster.Report, error) { return &r, nil }
 }
 
-// What is printed is what testdata holds; go test -rewrite writes that anew.
+// The output must match the files in testdata; go test -rewrite regenerates them.
 func TestOutput(t *testing.T) {
 	t.Parallel()
 
@@ -279,7 +279,7 @@ func TestThreeSilos(t *testing.T) {
 	require.Contains(t, got.stdout, "not healthy")
 }
 
-// Troubles are shown, and fail only a script that asks for that.
+// Health warnings are shown, but change the exit code only with --strict.
 func TestStatusOfADegradedCluster(t *testing.T) {
 	t.Parallel()
 

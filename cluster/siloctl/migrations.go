@@ -18,9 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file is the command migrations. It asks the silos how far they have converted stored values to a new version, or
-// moved them to another provider. With --wait it asks once a second until nothing is left to wait for, so that a deployment
-// can wait for it.
+// This file implements the command migrations. It asks the silos how far they have converted stored values to a new version, or
+// moved them to another provider. With --wait it polls once per second until nothing is left to wait for, so that a deployment
+// can wait for a migration.
 
 const (
 	migrationsAbout = "show the progress of converting or moving stored values, and whether old values remain"
@@ -35,102 +35,104 @@ const (
 The exit code is 1 if a line is failing. With --wait, it is 0 only if all lines are "done" or "on use", and all
 running silos have reported.
 `
-	// migrationsWait is how long --wait waits by default, and migrationsEvery how often it asks.
-	migrationsWait, migrationsEvery = 24 * time.Hour, time.Second
+	// migrationsWaitTimeout is how long --wait waits by default, and migrationsPollInterval how often it asks.
+	migrationsWaitTimeout, migrationsPollInterval = 24 * time.Hour, time.Second
 )
 
-// migrationAdmin is what this command needs of a [cluster.Operator].
+// migrationAdmin is the part of [cluster.Operator] that this command needs.
 type migrationAdmin interface {
 	Migrations(context.Context) (cluster.Migrations, error)
 }
 
 func (p program) migrations(ctx context.Context, args []string) int {
-	var o orderOptions
+	var o adminOptions
 	f := newFlags("migrations", &o.options, readTimeout)
 	wait := f.Bool("wait", false, "wait until all are done, at most one day or --timeout, and print progress on standard error")
 	f.StringVar(&o.secretFile, "secret-file", "",
-		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+		"`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretEnvVar+")")
 
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(p.stdout, "siloctl migrations: %s.\n\n%s\n%s%s", migrationsAbout, migrationsHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
-		return p.misused("%v", err)
+		return p.reportUsageError("%v", err)
 	case f.NArg() > 0:
-		return p.misused("migrations takes no argument %.50q", f.Arg(0))
+		return p.reportUsageError("migrations takes no argument %.50q", f.Arg(0))
 	case o.timeout <= 0:
-		return p.misused("--timeout %v is no time to wait", o.timeout)
+		return p.reportUsageError("--timeout %v is no time to wait", o.timeout)
 	}
 
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
 		return code
 	}
 
-	secret, err := p.secret(o)
+	secret, err := p.readSecret(o)
 	if err != nil {
-		return p.misused("--secret-file: %v", err)
+		return p.reportUsageError("--secret-file: %v", err)
 	}
 
-	limited := false
-	f.Visit(func(given *flag.Flag) { limited = limited || given.Name == "timeout" })
-	if *wait && !limited {
-		o.timeout = migrationsWait
+	hasTimeout := false
+	f.Visit(func(given *flag.Flag) { hasTimeout = hasTimeout || given.Name == "timeout" })
+	if *wait && !hasTimeout {
+		o.timeout = migrationsWaitTimeout
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
-	to, err := p.operate(ctx, cluster.Config{
+	operator, err := p.operate(ctx, cluster.Config{
 		Silos:        o.silos,
 		Listen:       o.listen,
 		TLS:          o.tls,
 		TrustNetwork: o.trust,
 		Logger:       slog.New(slog.DiscardHandler),
 	}, secret)
-	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
-		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
+	if configErr := new(*cluster.ConfigError); errors.As(err, configErr) {
+		return p.reportUsageError("%s: %s", flagsByField[(*configErr).Field], (*configErr).Reason)
 	}
 
 	var m cluster.Migrations
 	if err == nil {
-		defer to.Close()
-		m, err = p.followMigrations(ctx, to.(migrationAdmin), *wait)
+		defer operator.Close()
+		m, err = p.followMigrations(ctx, operator.(migrationAdmin), *wait)
 	}
 
 	if err != nil {
-		fmt.Fprintln(p.stderr, unreachable(err))
+		fmt.Fprintln(p.stderr, unreachableMessage(err))
 		return exitUnreachable
 	}
 
 	return p.reportMigrations(m, o.json, *wait)
 }
 
-// followMigrations returns the last answer that it got. Only the first question must be answered: silos may restart meanwhile.
-func (p program) followMigrations(ctx context.Context, of migrationAdmin, wait bool) (cluster.Migrations, error) {
-	ask := func() (cluster.Migrations, error) {
+// followMigrations fetches the state of the migrations and, if wait is set, polls until they are settled. It returns the last
+// answer. Only the first request must succeed, because silos may restart during the wait.
+func (p program) followMigrations(ctx context.Context, operator migrationAdmin, wait bool) (cluster.Migrations, error) {
+	fetch := func() (cluster.Migrations, error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		return of.Migrations(ctx)
+		return operator.Migrations(ctx)
 	}
 
-	m, err := ask()
-	said := map[string]string{}
-	for err == nil && wait && !settled(m) {
-		for _, one := range m.All {
-			name := migrationName(one)
-			line := fmt.Sprintf("%s, %d%%, %d converted, %d failed. %s", one.Phase, one.Percent, one.Converted, one.Failed, one.Detail)
-			if said[name] != line {
-				said[name] = line
+	m, err := fetch()
+	printed := map[string]string{}
+	for err == nil && wait && !isSettled(m) {
+		for _, migration := range m.All {
+			name := migrationName(migration)
+			line := fmt.Sprintf("%s, %d%%, %d converted, %d failed. %s", migration.Phase,
+				migration.Percent, migration.Converted, migration.Failed, migration.Detail)
+			if printed[name] != line {
+				printed[name] = line
 				fmt.Fprintf(p.stderr, "%s: %s\n", printable(name), printable(strings.TrimSuffix(line, ". ")))
 			}
 		}
 
-		if !backoff.Sleep(ctx, migrationsEvery) {
+		if !backoff.Sleep(ctx, migrationsPollInterval) {
 			return m, nil
 		}
 
-		if next, err := ask(); err == nil && ctx.Err() == nil {
+		if next, err := fetch(); err == nil && ctx.Err() == nil {
 			m = next
 		}
 	}
@@ -138,10 +140,10 @@ func (p program) followMigrations(ctx context.Context, of migrationAdmin, wait b
 	return m, err
 }
 
-// settled says that waiting would change nothing.
-func settled(m cluster.Migrations) bool {
-	return len(m.Silent) == 0 && !slices.ContainsFunc(m.All, func(one cluster.Migration) bool {
-		return one.Phase != cluster.MigrationDone && one.Phase != cluster.MigrationOnUse
+// isSettled reports whether all silos have answered and no migration is in progress, so that waiting would change nothing.
+func isSettled(m cluster.Migrations) bool {
+	return len(m.Silent) == 0 && !slices.ContainsFunc(m.All, func(migration cluster.Migration) bool {
+		return migration.Phase != cluster.MigrationDone && migration.Phase != cluster.MigrationOnUse
 	})
 }
 
@@ -175,9 +177,9 @@ func (p program) reportMigrations(m cluster.Migrations, asJSON, waited bool) int
 	}
 
 	switch {
-	case slices.ContainsFunc(m.All, func(one cluster.Migration) bool { return one.Phase == cluster.MigrationFailing }):
+	case slices.ContainsFunc(m.All, func(migration cluster.Migration) bool { return migration.Phase == cluster.MigrationFailing }):
 		fmt.Fprintln(p.stderr, "siloctl: a migration or a move is failing. Keep it until it is done")
-	case waited && !settled(m):
+	case waited && !isSettled(m):
 		fmt.Fprintln(p.stderr, "siloctl: not all are done yet. The silos go on: give the same command again to wait longer")
 	default:
 		return exitHealthy

@@ -46,7 +46,7 @@ Flags:
 `
 
 type recoverOptions struct {
-	orderOptions
+	adminOptions
 	dirs []string
 	to   string
 }
@@ -61,7 +61,7 @@ type recoverDocument struct {
 
 // parse accepts the connection flags too, as the other local commands do.
 func (o *recoverOptions) parse(args []string) error {
-	f := newOrderFlags("recover", &o.orderOptions)
+	f := newAdminFlags("recover", &o.adminOptions)
 	f.StringVar(&o.to, "to", "", "")
 	f.BoolVar(&o.yes, "yes", false, "")
 	f.BoolVar(&o.partial, "partial", false, "")
@@ -88,11 +88,11 @@ func (p program) recoverCluster(ctx context.Context, args []string) int {
 		fmt.Fprintf(p.stdout, "siloctl recover %s: %s.\n\n%s%s", recoverArguments, recoverAbout, recoverHelp, exitCodesHelp)
 		return exitHealthy
 	case err != nil:
-		return p.misused("%v", err)
+		return p.reportUsageError("%v", err)
 	case len(o.dirs) == 0:
-		return p.misused("recover takes the data directories of the surviving silos")
+		return p.reportUsageError("recover takes the data directories of the surviving silos")
 	case o.to == "" && o.yes:
-		return p.misused("recover --yes also needs --to, the new data directory")
+		return p.reportUsageError("recover --yes also needs --to, the new data directory")
 	}
 
 	var document recoverDocument
@@ -111,7 +111,7 @@ func (p program) recoverCluster(ctx context.Context, args []string) int {
 	return exitHealthy
 }
 
-// surveyAndPrepare does the work of recover, and notes its results in document.
+// surveyAndPrepare does the work of recover, and records its results in document.
 func (p program) surveyAndPrepare(ctx context.Context, o recoverOptions, document *recoverDocument) error {
 	survey, err := survivors.Open(o.dirs)
 	if err != nil {
@@ -122,7 +122,7 @@ func (p program) surveyAndPrepare(ctx context.Context, o recoverOptions, documen
 	document.Report = &survey.Report
 	document.Risks = survey.Risks()
 
-	// With --json, the text is only for somebody who is asked to confirm.
+	// With --json, the text is only for a user who is asked to confirm.
 	text := p.stdout
 	if o.json {
 		text = io.Discard
@@ -161,7 +161,7 @@ func (p program) confirmRecovery(o recoverOptions) error {
 		return nil
 	case !p.interactive:
 		return errors.New("a recovery can lose data, and there is no terminal to ask at: read the report, and add --yes")
-	case !p.confirmed("\nAccept this, and create a new cluster? The old silos must never run again."):
+	case !p.confirm("\nAccept this, and create a new cluster? The old silos must never run again."):
 		return errors.New("nothing was done")
 	}
 
@@ -177,9 +177,9 @@ func (p program) prepareRecovery(ctx context.Context, o recoverOptions, survey *
 	last := time.Now()
 
 	return survey.Prepare(ctx, o.to, o.partial, func(bytes int64) {
-		if bytes > 0 && time.Since(last) >= progressEvery {
+		if bytes > 0 && time.Since(last) >= progressInterval {
 			last = time.Now()
-			p.progress(o.to, cluster.Progress{Bytes: bytes})
+			p.printProgress(o.to, cluster.Progress{Bytes: bytes})
 		}
 	})
 }

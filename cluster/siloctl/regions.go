@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file has the three orders about linked regions, which program.order runs, and what the commands status and erase
-// print of regions.
+// This file implements the three admin commands for linked regions, which program.runAdminCommand runs. It also prints the
+// information about regions for the commands status and erase.
 
-// regionAdmin is what these orders need of a [cluster.Operator].
+// regionAdmin is the part of [cluster.Operator] that these commands need.
 type regionAdmin interface {
 	RemoveRegion(ctx context.Context, name string) error
 	RelinkRegion(ctx context.Context, name string) error
@@ -39,23 +39,25 @@ purges its data from the disks.
 `
 )
 
-func removeRegion(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
-	return orderResult{message: "this region has removed region " + o.argument + ": do the same in all others"}, to.(regionAdmin).RemoveRegion(ctx, o.argument)
+func removeRegion(ctx context.Context, operator admin, o adminOptions, _ func(cluster.Progress)) (adminResult, error) {
+	return adminResult{message: "this region has removed region " + o.argument + ": do the same in all others"},
+		operator.(regionAdmin).RemoveRegion(ctx, o.argument)
 }
 
-func relinkRegion(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
-	return orderResult{message: "this region links region " + o.argument + " again: see siloctl status"}, to.(regionAdmin).RelinkRegion(ctx, o.argument)
+func relinkRegion(ctx context.Context, operator admin, o adminOptions, _ func(cluster.Progress)) (adminResult, error) {
+	return adminResult{message: "this region links region " + o.argument + " again: see siloctl status"}, operator.(regionAdmin).RelinkRegion(ctx, o.argument)
 }
 
-func dropGlobal(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
-	return orderResult{message: o.argument + " is dropped: each region deletes its data when it hears of that"}, to.(regionAdmin).DropGlobal(ctx, o.argument)
+func dropGlobal(ctx context.Context, operator admin, o adminOptions, _ func(cluster.Progress)) (adminResult, error) {
+	return adminResult{message: o.argument + " is dropped: each region deletes its data when it hears of that"},
+		operator.(regionAdmin).DropGlobal(ctx, o.argument)
 }
 
 func printRegion(w io.Writer, r *cluster.RegionReport) {
 	fmt.Fprintf(w, "region %s keeps %.1f of at most %.1f MB for the others\n", printable(r.Name), float64(r.LogBytes)/1e6, float64(r.LogLimit)/1e6)
 	t := newTable("from region", "link", "lag", "behind", "ahead", "erasure")
 	for _, l := range r.Links {
-		erasure := none
+		erasure := noValue
 		switch {
 		case l.ErasureUnknown:
 			erasure = "unknown"
@@ -73,7 +75,7 @@ func printRegion(w io.Writer, r *cluster.RegionReport) {
 		}
 
 		if l.State == "removed" || l.State == "unknown" {
-			row = table.Row{printable(l.Region), l.State, none, none, none, erasure}
+			row = table.Row{printable(l.Region), l.State, noValue, noValue, noValue, erasure}
 		}
 
 		t.AppendRow(row)

@@ -18,9 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file is the command sagas. A run of a saga is a grain, so this command connects as an ordinary client, and calls it
-// through package txn. It takes the names of the sagas from the kinds that the members host. Its words are none (list all
-// sagas), SAGA (list one), or VERB SAGA ID.
+// This file implements the command sagas. A run of a saga is a grain, so this command connects as an ordinary client, and calls
+// it through package txn. It takes the names of the sagas from the kinds that the members host. Its positional arguments are none
+// (list all sagas), SAGA (list one), or VERB SAGA ID.
 
 const (
 	sagasAbout = "list the runs of sagas, or show, resume, repair, cancel or abandon a run"
@@ -49,26 +49,26 @@ type sagaRun = txn.Run[struct{}]
 var sagaVerbs = map[string]func(sagaRun, context.Context) error{
 	"show":   func(sagaRun, context.Context) error { return nil },
 	"resume": sagaRun.Resume, "cancel": sagaRun.Cancel, "abandon": sagaRun.Abandon,
-	"repair": sagaRun.Resume, // after the corrections: see ask
+	"repair": sagaRun.Resume, // after the corrections have been stored: see sagaOptions.execute
 }
 
 type sagaOptions struct {
-	orderOptions
-	words           []string
+	adminOptions
+	args            []string
 	stuck, finished bool
 	limit           int
 	corrections     []correction
 }
 
-// sagaList is what is printed of one saga.
+// sagaList is the output for one saga.
 type sagaList struct {
 	Saga  string      `json:"saga"`
-	Total int         `json:"total"` // of the selection, which may be more than Runs
+	Total int         `json:"total"` // how many runs match the selection, which may be more than Runs holds
 	Stuck int         `json:"stuck"`
 	Runs  []runStatus `json:"runs"`
 }
 
-// runStatus is what is printed of one run.
+// runStatus is the output for one run.
 type runStatus struct {
 	txn.Status
 	Waits string `json:"waits_for,omitempty"`
@@ -92,8 +92,8 @@ func (o *sagaOptions) flags() *flag.FlagSet {
 	return f
 }
 
-// parseWords reads flags and words in any order, and returns the words.
-func parseWords(f *flag.FlagSet, args []string) (words []string, err error) {
+// parseArgs parses flags and positional arguments in any order, and returns the positional arguments.
+func parseArgs(f *flag.FlagSet, args []string) (positional []string, err error) {
 	for len(args) > 0 {
 		if err := f.Parse(args); err != nil {
 			return nil, err
@@ -101,26 +101,26 @@ func parseWords(f *flag.FlagSet, args []string) (words []string, err error) {
 
 		args = f.Args()
 		if len(args) > 0 {
-			words = append(words, args[0])
+			positional = append(positional, args[0])
 			args = args[1:]
 		}
 	}
 
-	return words, nil
+	return positional, nil
 }
 
 func (o *sagaOptions) parse(f *flag.FlagSet, args []string) (err error) {
-	o.words, err = parseWords(f, args)
+	o.args, err = parseArgs(f, args)
 	if err != nil {
 		return err
 	}
 
 	switch {
-	case len(o.words) > 1 && (len(o.words) != 3 || sagaVerbs[o.words[0]] == nil):
+	case len(o.args) > 1 && (len(o.args) != 3 || sagaVerbs[o.args[0]] == nil):
 		return errors.New("sagas takes the name of a saga, or one of show, resume, repair, cancel and abandon with SAGA ID")
-	case len(o.words) == 3 && o.words[0] == "abandon" && !o.yes:
+	case len(o.args) == 3 && o.args[0] == "abandon" && !o.yes:
 		return errors.New("abandon leaves the run's compensations undone permanently: give --yes")
-	case (len(o.words) == 3 && o.words[0] == "repair") != (len(o.corrections) > 0):
+	case (len(o.args) == 3 && o.args[0] == "repair") != (len(o.corrections) > 0):
 		return errors.New("repair requires --data or --signal, and only repair takes them. To retry a paused run unchanged, use resume")
 	case o.stuck && o.finished:
 		return errors.New("no finished run is stuck: give --stuck or --finished")
@@ -141,7 +141,7 @@ func (p program) sagas(ctx context.Context, args []string) int {
 		fmt.Fprintf(p.stdout, "siloctl sagas: %s.\n\n%s\n%s%s", sagasAbout, sagasHelp, flagUsage(f), exitCodesHelp)
 		return exitHealthy
 	case err != nil:
-		return p.misused("%v", err)
+		return p.reportUsageError("%v", err)
 	}
 
 	if code := p.resolveSilos(&o.options); code != exitHealthy {
@@ -162,17 +162,17 @@ func (p program) sagas(ctx context.Context, args []string) int {
 		TrustNetwork: o.trust,
 		Logger:       slog.New(slog.DiscardHandler),
 	})
-	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
-		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
+	if configErr := new(*cluster.ConfigError); errors.As(err, configErr) {
+		return p.reportUsageError("%s: %s", flagsByField[(*configErr).Field], (*configErr).Reason)
 	}
 
 	if err != nil {
-		fmt.Fprintln(p.stderr, unreachable(err))
+		fmt.Fprintln(p.stderr, unreachableMessage(err))
 		return exitUnreachable
 	}
 	defer disconnect()
 
-	lists, err := o.ask(ctx, c)
+	lists, err := o.execute(ctx, c)
 	if err == nil {
 		err = p.printSagas(o, lists)
 	}
@@ -187,7 +187,7 @@ func (p program) sagas(ctx context.Context, args []string) int {
 
 	code := exitHealthy
 	for _, l := range lists {
-		if l.Stuck > 0 && len(o.words) < 3 {
+		if l.Stuck > 0 && len(o.args) < 3 {
 			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Fix the cause and resume them, or cancel them. "+
 				"Those that have reached their pivot can only be resumed or abandoned\n", printable(l.Saga), l.Stuck)
 			code = exitUnhealthy
@@ -225,28 +225,28 @@ func hostedSagas(c *cluster.Client) (names []string, err error) {
 	return slices.Compact(names), nil
 }
 
-// ask does what the words say, and returns what is to be printed.
-func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, error) {
+// execute performs the action that the positional arguments select, and returns the lists to print.
+func (o sagaOptions) execute(ctx context.Context, c *cluster.Client) ([]sagaList, error) {
 	names, err := hostedSagas(c)
 	if err != nil {
 		return nil, err
 	}
 
-	if len(o.words) > 0 {
-		name := o.words[len(o.words)/2] // SAGA is the only word, or the second of three
+	if len(o.args) > 0 {
+		name := o.args[len(o.args)/2] // SAGA is the only argument, or the second of three
 		if !slices.Contains(names, name) {
 			return nil, fmt.Errorf("no silo has a saga %.70q: they have %q", name, names)
 		}
 		names = []string{name}
 	}
 
-	if len(o.words) == 3 {
-		if err := repair(ctx, c, names[0], o.words[2], o.corrections); err != nil {
+	if len(o.args) == 3 {
+		if err := repair(ctx, c, names[0], o.args[2], o.corrections); err != nil {
 			return nil, err
 		}
 
-		run := txn.Saga[struct{}](names[0]).At(c, o.words[2])
-		if err := sagaVerbs[o.words[0]](run, ctx); err != nil {
+		run := txn.Saga[struct{}](names[0]).At(c, o.args[2])
+		if err := sagaVerbs[o.args[0]](run, ctx); err != nil {
 			return nil, err
 		}
 
@@ -276,17 +276,17 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 // list counts the stuck runs of a saga, and fetches up to o.limit of the selected runs.
 func (o sagaOptions) list(ctx context.Context, c *cluster.Client, name string) (sagaList, error) {
 	saga := txn.Saga[struct{}](name)
-	which := txn.Unfinished
+	filter := txn.Unfinished
 	if o.stuck {
-		which = txn.Stuck
+		filter = txn.Stuck
 	} else if o.finished {
-		which = txn.Finished
+		filter = txn.Finished
 	}
 
 	page, err := saga.List(ctx, c, txn.Stuck, "", 1)
 	l := sagaList{Saga: name, Stuck: page.Total, Runs: []runStatus{}}
 	for after := ""; err == nil && len(l.Runs) < o.limit; {
-		page, err = saga.List(ctx, c, which, after, min(o.limit-len(l.Runs), 500))
+		page, err = saga.List(ctx, c, filter, after, min(o.limit-len(l.Runs), 500))
 		l.Total = page.Total
 		l.add(page.Runs...)
 		after = page.Next
@@ -321,7 +321,7 @@ func (p program) printSagas(o sagaOptions, lists []sagaList) error {
 			}
 
 			t.AppendRow(table.Row{
-				printable(s.ID), s.Version, phase, step, cmp.Or(s.Waits, none), s.Tries, moment(s.Started), moment(s.Wakes), runRemarks(s.Status),
+				printable(s.ID), s.Version, phase, step, cmp.Or(s.Waits, noValue), s.Tries, formatUTC(s.Started), formatUTC(s.Wakes), runRemarks(s.Status),
 			})
 		}
 
@@ -334,9 +334,9 @@ func (p program) printSagas(o sagaOptions, lists []sagaList) error {
 	return err
 }
 
-func moment(t time.Time) string {
+func formatUTC(t time.Time) string {
 	if t.IsZero() {
-		return none
+		return noValue
 	}
 	return t.UTC().Format(time.DateTime)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file is the command sagas repair. It first encodes all JSON by the cluster's schemas, as an administrator, so that a mistake
-// changes nothing. Then it sends each value to the run, as a client. If that fails midway, the run stays paused.
+// This file implements the command sagas repair. It first encodes all JSON with the cluster's schemas, as an administrator, so
+// that a mistake changes nothing. Then it sends each value to the run, as a client. If that fails midway, the run stays paused.
 
 const repairAdvice = `siloctl: saga %[1]s has a paused run. Read it with siloctl get saga:%[1]s ID, and correct it with
   siloctl sagas repair %[1]s ID --data JSON, or with --signal NAME=JSON. If the cause was elsewhere, use resume
@@ -57,7 +57,7 @@ func (o *sagaOptions) repairFlags(f *flag.FlagSet) {
 	})
 
 	f.StringVar(&o.secretFile, "secret-file", "",
-		"for repair: `file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
+		"for repair: `file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretEnvVar+")")
 }
 
 // encodeCorrections closes its connection before it returns, because the client needs the same --listen address.
@@ -66,7 +66,7 @@ func (p program) encodeCorrections(ctx context.Context, o *sagaOptions) error {
 		return nil
 	}
 
-	r := &dataInvocation{program: p, dataOptions: dataOptions{orderOptions: o.orderOptions}}
+	r := &dataInvocation{program: p, dataOptions: dataOptions{adminOptions: o.adminOptions}}
 	d, err := r.open(ctx)
 	if r.admin != nil {
 		defer r.admin.Close()
@@ -82,7 +82,7 @@ func (p program) encodeCorrections(ctx context.Context, o *sagaOptions) error {
 			c.json, err = readText(p.stdin)
 		}
 		if err == nil {
-			c.encoded, err = d.EncodeRepair(ctx, o.words[1], o.words[2], c.signal, c.json)
+			c.encoded, err = d.EncodeRepair(ctx, o.args[1], o.args[2], c.signal, c.json)
 		}
 
 		if err != nil {
@@ -94,17 +94,17 @@ func (p program) encodeCorrections(ctx context.Context, o *sagaOptions) error {
 }
 
 // repair stores the corrections in a paused run.
-func repair(ctx context.Context, c grains.Caller, saga, id string, all []correction) (err error) {
-	for _, one := range all {
-		run := txn.Ref[wire.Encoded](saga).At(withEncodedSaga(c, saga, one.signal), id)
-		if one.signal == "" {
-			err = run.Repair(ctx, one.encoded)
+func repair(ctx context.Context, c grains.Caller, saga, id string, corrections []correction) (err error) {
+	for _, fix := range corrections {
+		run := txn.Ref[wire.Encoded](saga).At(withEncodedSaga(c, saga, fix.signal), id)
+		if fix.signal == "" {
+			err = run.Repair(ctx, fix.encoded)
 		} else {
-			err = txn.Signal[wire.Encoded](one.signal).Repair(ctx, run, one.encoded)
+			err = txn.Signal[wire.Encoded](fix.signal).Repair(ctx, run, fix.encoded)
 		}
 
 		if err != nil {
-			return fmt.Errorf("%s: %w", one.flag(), err)
+			return fmt.Errorf("%s: %w", fix.flag(), err)
 		}
 	}
 

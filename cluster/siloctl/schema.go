@@ -20,7 +20,7 @@ func printSchema(w io.Writer, r *cluster.Report) {
 	} else {
 		t := newTable("kind", "is", "schemas", "declared by", "builds")
 		for _, k := range r.Kinds {
-			t.AppendRow(table.Row{printable(k.Name), printable(cmp.Or(k.Is, none)), k.Schemas, declaredBy(k), agreement(k)})
+			t.AppendRow(table.Row{printable(k.Name), printable(cmp.Or(k.Is, noValue)), k.Schemas, declaredBy(k), agreement(k)})
 		}
 		render(w, t)
 	}
@@ -49,11 +49,12 @@ func declaredBy(k cluster.KindReport) string {
 	return "all but " + printable(strings.Join(k.Lacking, ", "))
 }
 
-// agreement says whether the silos that declare a kind have the same schema, and else which have which.
+// agreement returns a table cell that shows whether the silos that declare a kind have the same schema and, if not, which silos
+// have which schema.
 func agreement(k cluster.KindReport) string {
 	switch {
 	case len(k.Running) == 0:
-		return none
+		return noValue
 	case len(k.Running) == 1 && k.Running[0].ID == "":
 		return "no schema"
 	case len(k.Running) == 1:
@@ -68,7 +69,7 @@ func agreement(k cluster.KindReport) string {
 	return strings.Join(lines, "\n")
 }
 
-// undeclaredLine is what status says of undeclared data; "" if there is none.
+// undeclaredLine returns the line that status prints about undeclared data, or "" if there is none.
 func undeclaredLine(r *cluster.Report) string {
 	var kinds []string
 	for _, u := range r.Undeclared {

@@ -16,20 +16,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// This file prints a cluster.Report as the tables of the commands status, members, grains and slots. It also has the helpers
-// for tables that all commands use. Each text that comes from a silo goes through printable.
+// This file prints a cluster.Report as the tables of the commands status, members, grains and slots. It also has the helpers for
+// tables that all commands use. Every string that comes from a silo goes through printable.
 
 func printStatus(w io.Writer, r *cluster.Report) {
 	health := "healthy"
 	switch {
 	case !r.Healthy():
-		health = "not healthy, " + counted(len(r.Problems), "problem")
+		health = "not healthy, " + pluralize(len(r.Problems), "problem")
 	case r.Degraded():
 		health = "degraded"
 	}
 
 	if r.Degraded() {
-		health += ", " + counted(len(r.Troubles), "trouble")
+		health += ", " + pluralize(len(r.Troubles), "trouble")
 	}
 
 	leader := "nobody"
@@ -50,14 +50,14 @@ func printStatus(w io.Writer, r *cluster.Report) {
 
 	fmt.Fprintf(w, "cluster     %s\nhealth      %s\nmembership  %d\nleader      %s\nledger      %s\n%s\n",
 		printable(r.Cluster), health, r.View, leader, ledger, undeclaredLine(r))
-	zoned := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.Zone != "" })
-	counts := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.CallRate > 0 })
+	hasZones := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.Zone != "" })
+	hasCallRates := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.CallRate > 0 })
 	withOptional := func(row table.Row, zone string, rate any) table.Row {
-		if counts {
+		if hasCallRates {
 			row = append(row, rate)
 		}
 
-		if zoned {
+		if hasZones {
 			return slices.Insert(row, 1, any(zone))
 		}
 
@@ -66,11 +66,11 @@ func printStatus(w io.Writer, r *cluster.Report) {
 
 	t := newTable(withOptional(table.Row{"silo", "state", "answers", "membership", "applied", "slots", "disk", "version"}, "zone", "calls/s")...)
 	for _, s := range r.Silos {
-		row := table.Row{printable(s.Addr), printable(s.State), "yes", s.View, s.Applied, s.Slots, full(s.Disk), printable(s.Version)}
+		row := table.Row{printable(s.Addr), printable(s.State), "yes", s.View, s.Applied, s.Slots, diskUsageText(s.Disk), printable(s.Version)}
 		if s.Silent != "" {
-			row = table.Row{printable(s.Addr), printable(s.State), "no", none, none, s.Slots, none, none}
+			row = table.Row{printable(s.Addr), printable(s.State), "no", noValue, noValue, s.Slots, noValue, noValue}
 		}
-		t.AppendRow(withOptional(row, printable(cmp.Or(s.Zone, none)), s.CallRate))
+		t.AppendRow(withOptional(row, printable(cmp.Or(s.Zone, noValue)), s.CallRate))
 	}
 
 	render(w, t)
@@ -85,7 +85,7 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	}
 }
 
-func counted(n int, noun string) string {
+func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
@@ -122,16 +122,16 @@ func printLedgers(w io.Writer, all []cluster.LedgerReport) {
 			replicas = append(replicas, name)
 		}
 
-		t.AppendRow(table.Row{l.Number, printable(cmp.Or(l.Leader, "unknown")), l.Term, l.Applied, l.Prepares, cmp.Or(strings.Join(replicas, ", "), none)})
+		t.AppendRow(table.Row{l.Number, printable(cmp.Or(l.Leader, "unknown")), l.Term, l.Applied, l.Prepares, cmp.Or(strings.Join(replicas, ", "), noValue)})
 	}
 
 	render(w, t)
 }
 
-// full is which share of a silo's disk is used.
-func full(d *cluster.Disk) string {
+// diskUsageText formats the share of a silo's disk that is used.
+func diskUsageText(d *cluster.Disk) string {
 	if d == nil {
-		return none
+		return noValue
 	}
 	return fmt.Sprintf("%.0f %%", math.Floor(100*d.Full()))
 }
@@ -147,7 +147,7 @@ func printMembers(w io.Writer, r *cluster.Report) {
 			log += ", leads the ledger"
 		}
 
-		incarnation, since := none, none
+		incarnation, since := noValue, noValue
 		if s.Since != 0 {
 			since = fmt.Sprintf("membership %d", s.Since)
 		}
@@ -163,13 +163,13 @@ func printMembers(w io.Writer, r *cluster.Report) {
 
 func labels(s cluster.SiloReport) string {
 	var all []string
-	for _, name := range sorted(s.Labels) {
+	for _, name := range sortedKeys(s.Labels) {
 		all = append(all, printable(name+"="+s.Labels[name]))
 	}
 	return strings.Join(all, " ")
 }
 
-// remarks are what the leader of the membership log thinks of a silo, and what moves away from it.
+// remarks describes whether the leader of the membership log suspects a silo, and how many slots are moving away from it.
 func remarks(s cluster.SiloReport) string {
 	var all []string
 	if x := s.Suspect; x != nil {
@@ -204,18 +204,18 @@ func printGrains(w io.Writer, r *cluster.Report) {
 	printTurns(w, r)
 }
 
-// countsTable has a row for each kind, and a column for each silo that told its counts.
-func countsTable(r *cluster.Report, title string, of func(cluster.SiloReport) (counts map[string]int, told bool)) table.Writer {
+// countsTable returns a table with a row for each kind, and a column for each silo that reported its counts.
+func countsTable(r *cluster.Report, title string, countsOf func(cluster.SiloReport) (counts map[string]int, reported bool)) table.Writer {
 	kinds := map[string]int{}
-	head := []any{title}
+	header := []any{title}
 	var columns []map[string]int
 	for _, s := range r.Silos {
-		counts, told := of(s)
-		if s.Silent != "" || !told {
+		counts, reported := countsOf(s)
+		if s.Silent != "" || !reported {
 			continue
 		}
 
-		head = append(head, printable(s.Addr))
+		header = append(header, printable(s.Addr))
 		columns = append(columns, counts)
 
 		for kind, n := range counts {
@@ -223,8 +223,8 @@ func countsTable(r *cluster.Report, title string, of func(cluster.SiloReport) (c
 		}
 	}
 
-	t := newTable(append(head, "all")...)
-	for _, kind := range sorted(kinds) {
+	t := newTable(append(header, "all")...)
+	for _, kind := range sortedKeys(kinds) {
 		row := table.Row{printable(kind)}
 		for _, counts := range columns {
 			row = append(row, counts[kind])
@@ -245,16 +245,16 @@ func printSlots(w io.Writer, r *cluster.Report) {
 		t.AppendRow(table.Row{printable(s.Addr), printable(s.State), s.Slots, share(s.Slots), s.Moving})
 	}
 
-	if left := r.Slots - held; left != 0 {
-		t.AppendRow(table.Row{"nobody", none, left, share(left), none})
+	if unassigned := r.Slots - held; unassigned != 0 {
+		t.AppendRow(table.Row{"nobody", noValue, unassigned, share(unassigned), noValue})
 	}
 
 	t.AppendFooter(table.Row{"all", "", r.Slots, "", moving})
 	render(w, t)
 }
 
-// none stands where there is no figure.
-const none = "–"
+// noValue is the placeholder for a table cell without a value.
+const noValue = "–"
 
 // numericColumns are the headings of the columns that are aligned to the right.
 var numericColumns = []string{"membership", "applied", "slots", "share", "incarnation", "held", "moving away", "disk", "runs for", "elements", "rate", "lag"}
@@ -268,7 +268,7 @@ func newTable(columns ...any) table.Writer {
 
 	t.SetColumnConfigs(configs)
 	t.SetStyle(table.StyleLight)
-	t.Style().Format = table.FormatOptions{} // addresses and kinds as they are
+	t.Style().Format = table.FormatOptions{} // do not change the case of addresses and kinds
 	t.AppendHeader(columns)
 
 	return t
@@ -276,7 +276,7 @@ func newTable(columns ...any) table.Writer {
 
 func render(w io.Writer, t table.Writer) { fmt.Fprintln(w, t.Render()) }
 
-// printable is s without what would move a terminal's cursor: names come over the network.
+// printable replaces the unprintable characters in s, which could move a terminal's cursor. Names arrive over the network.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if !strconv.IsPrint(r) {
@@ -286,4 +286,4 @@ func printable(s string) string {
 	}, s)
 }
 
-func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// turnsShown is how many of the longest turns of all silos are printed. The document of --json has more.
+// turnsShown is how many of the longest turns of all silos are printed. The output of --json includes more.
 const turnsShown = 10
 
 // printTurns prints the calls that have run for the longest, if any run.
@@ -37,18 +37,18 @@ func printTurns(w io.Writer, r *cluster.Report) {
 
 	slices.SortStableFunc(all, func(a, b turn) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	t := newTable("longest turns", "method", "silo", "runs for", "since")
-	for _, one := range all[:min(len(all), turnsShown)] {
-		grain := one.Kind + "/" + one.Key
-		if one.KeyHidden {
-			grain = one.Kind + "/…"
+	for _, longTurn := range all[:min(len(all), turnsShown)] {
+		grain := longTurn.Kind + "/" + longTurn.Key
+		if longTurn.KeyHidden {
+			grain = longTurn.Kind + "/…"
 		}
 
 		t.AppendRow(table.Row{
 			printable(grain),
-			printable(one.Method),
-			printable(one.silo),
-			fmt.Sprintf("%.1f s", one.Seconds),
-			one.Began.UTC().Format(time.DateTime + "Z"),
+			printable(longTurn.Method),
+			printable(longTurn.silo),
+			fmt.Sprintf("%.1f s", longTurn.Seconds),
+			longTurn.Began.UTC().Format(time.DateTime + "Z"),
 		})
 	}
 

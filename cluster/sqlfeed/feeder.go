@@ -17,56 +17,57 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// This file is the main loop, all on one goroutine. feeder.run opens a session, which connects to the cluster and to
+// This file contains the main loop, which runs on one goroutine. feeder.run opens a session, which connects to the cluster and to
 // PostgreSQL, and repeats updates until something fails. Each update is one SQL transaction that locks the stored position,
-// applies batches of the feed, and stores the new position. So rows and position always agree, also after a crash or with
-// several feeders.
+// applies batches of the feed, and stores the new position. So rows and position always agree, also after a crash or with several
+// feeders.
 
-// feeder has the settings of the command, from its flags.
+// feeder holds the settings of the command, from its flags.
 type feeder struct {
 	cluster     cluster.Config
 	secret      string
 	database    *pgx.ConnConfig
 	schema      string
 	kinds       []string // sorted
-	every       time.Duration
+	interval    time.Duration
 	once, fresh bool
 	log         *slog.Logger
 }
 
-// finalError is a failure that another try would meet again.
+// finalError is a failure that retrying would not fix.
 type finalError struct{ error }
 
-// isFinal says whether an error needs a person, so that trying again is useless.
+// isFinal reports whether an error needs manual intervention, so that retrying is useless.
 func isFinal(err error) bool {
-	return ofClass(err, "28", "3D", "42") != nil || // the login, the database's name, or rights and statements
+	return pgErrorOfClass(err, "28", "3D", "42") != nil || // SQLSTATE classes: failed login, unknown database, or missing privileges and invalid statements
 		errors.As(err, new(finalError)) || errors.As(err, new(*cluster.ConfigError)) ||
 		errors.Is(err, cluster.ErrNotOperator) || errors.Is(err, grains.ErrNoSuchKind)
 }
 
-// ofClass returns the server's error if its code begins with one of the classes.
-func ofClass(err error, classes ...string) *pgconn.PgError {
-	failed, ok := errors.AsType[*pgconn.PgError](err)
-	if ok && slices.ContainsFunc(classes, func(class string) bool { return strings.HasPrefix(failed.Code, class) }) {
-		return failed
+// pgErrorOfClass returns the PostgreSQL error in err if its SQLSTATE code begins with one of the classes, and otherwise nil.
+func pgErrorOfClass(err error, classes ...string) *pgconn.PgError {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && slices.ContainsFunc(classes, func(class string) bool { return strings.HasPrefix(pgErr.Code, class) }) {
+		return pgErr
 	}
 	return nil
 }
 
 const (
-	retryPause = time.Second
-	// copyPatience is how long an update that has begun waits for silos, before its work is given up.
-	copyPatience = 2 * time.Minute
-	// mostCopies is how often one update may copy a kind. Each copy leaves rows that no vacuum takes before the update ends.
-	mostCopies = 2
-	// Progress is printed so often: within one update, and between updates.
-	logCopyEvery, logCurrentEvery = 5 * time.Second, time.Minute
+	retryDelay = time.Second
+	// copyRetryTimeout is how long an update that is under way waits for silos before it is abandoned.
+	copyRetryTimeout = 2 * time.Minute
+	// maxCopies is how many times one update may copy a kind. Each copy leaves dead rows that vacuum cannot reclaim until the
+	// update ends.
+	maxCopies = 2
+	// These are the intervals between progress messages: within one update, and between updates.
+	copyLogInterval, idleLogInterval = 5 * time.Second, time.Minute
 )
 
-// run connects anew after each failure, until ctx ends.
+// run runs sessions, and reconnects after each failure, until ctx ends.
 func (f *feeder) run(ctx context.Context) error {
 	for {
-		switch err := f.connect(ctx); {
+		switch err := f.runSession(ctx); {
 		case errors.Is(err, cluster.ErrOtherCluster) || errors.Is(err, cluster.ErrFeedPosition):
 			return fmt.Errorf("%w. Give --fresh to replace the tables' rows, or another --schema to keep them", err)
 		case f.once || isFinal(err):
@@ -75,13 +76,13 @@ func (f *feeder) run(ctx context.Context) error {
 			f.log.Warn("an update has failed, and is tried again", "error", err)
 		}
 
-		if !backoff.Sleep(ctx, retryPause) {
+		if !backoff.Sleep(ctx, retryDelay) {
 			return nil
 		}
 	}
 }
 
-// source is a cluster.Feed.
+// source is the part of cluster.Feed that a session uses.
 type source interface {
 	Next(context.Context) (cluster.FeedBatch, error)
 	Kinds() []cluster.StoredKind
@@ -94,15 +95,15 @@ type session struct {
 	tables   *tables
 	operator *cluster.Operator
 	feed     source
-	position string // up to which feed has been read
+	position string // the position up to which feed has been read
 
-	elsewhere []string  // kinds whose states another provider keeps, as last warned of
-	changes   int       // applied since progress was last logged
-	told      time.Time // when that was
+	externalKinds []string  // the kinds whose states another provider stores, as of the last warning
+	changes       int       // applied since progress was last logged
+	lastLogged    time.Time // when progress was last logged
 }
 
-// connect runs one session: it repeats updates until one fails or ctx ends, or only one with --once.
-func (f *feeder) connect(ctx context.Context) (err error) {
+// runSession connects, and repeats updates until one fails or ctx ends. With --once it runs a single update.
+func (f *feeder) runSession(ctx context.Context) (err error) {
 	s := &session{feeder: f}
 	s.operator, err = cluster.Operate(ctx, f.cluster, f.secret)
 	if err != nil {
@@ -132,13 +133,14 @@ func (f *feeder) connect(ctx context.Context) (err error) {
 		}
 
 		s.logProgress()
-		if f.once || !backoff.Sleep(ctx, f.every) {
+		if f.once || !backoff.Sleep(ctx, f.interval) {
 			return nil
 		}
 	}
 }
 
-// update brings the rows from the stored position to the next. It holds the lock of that position, so feeders take turns.
+// update advances the rows from the stored position to the next one. It holds the lock on that position, so several feeders take
+// turns.
 func (s *session) update(ctx context.Context) error {
 	position, kinds, err := s.tables.lock(ctx)
 	switch {
@@ -160,23 +162,23 @@ func (s *session) update(ctx context.Context) error {
 	}
 
 	copies := map[string]int{}
-	for told, patience := time.Now(), time.Duration(0); ; patience = copyPatience {
-		b, err := s.next(ctx, patience)
+	for lastLogged, retryTimeout := time.Now(), time.Duration(0); ; retryTimeout = copyRetryTimeout {
+		b, err := s.next(ctx, retryTimeout)
 		if err != nil {
 			return err
 		}
 
 		for _, kind := range b.Drop {
 			copies[kind]++
-			if copies[kind] > mostCopies {
+			if copies[kind] > maxCopies {
 				return fmt.Errorf("the copy of %s was outdated %d times before it ended: %s. If the feeder is slower than the cluster, "+
-					"give it fewer kinds with --kind", kind, mostCopies, b.Why)
+					"give it fewer kinds with --kind", kind, maxCopies, b.Why)
 			}
 		}
 
 		if len(b.Drop) > 0 {
 			s.log.Info("copying", "kinds", b.Drop, "why", b.Why)
-			s.told = time.Time{}
+			s.lastLogged = time.Time{}
 		}
 
 		if err := s.tables.apply(ctx, b); err != nil {
@@ -189,9 +191,9 @@ func (s *session) update(ctx context.Context) error {
 			return s.tables.savePosition(ctx, b, s.kinds)
 		}
 
-		if time.Since(told) > logCopyEvery {
+		if time.Since(lastLogged) > copyLogInterval {
 			s.log.Info("still copying", "changes", s.changes)
-			told = time.Now()
+			lastLogged = time.Now()
 		}
 	}
 }
@@ -203,11 +205,11 @@ func kindFlag(kinds []string) string {
 	return "--kind " + strings.Join(kinds, ",")
 }
 
-// next returns the feed's next batch. After errors that may pass, it tries again for as long as patience.
-func (s *session) next(ctx context.Context, patience time.Duration) (cluster.FeedBatch, error) {
-	for began := time.Now(); ; {
+// next returns the feed's next batch. It retries transient errors for up to retryTimeout.
+func (s *session) next(ctx context.Context, retryTimeout time.Duration) (cluster.FeedBatch, error) {
+	for start := time.Now(); ; {
 		b, err := s.feed.Next(ctx)
-		if err == nil || isFinal(err) || errors.Is(err, cluster.ErrOtherCluster) || time.Since(began) >= patience || !backoff.Sleep(ctx, retryPause) {
+		if err == nil || isFinal(err) || errors.Is(err, cluster.ErrOtherCluster) || time.Since(start) >= retryTimeout || !backoff.Sleep(ctx, retryDelay) {
 			return b, err
 		}
 		s.log.Warn("the copy waits for the silos", "error", err)
@@ -216,7 +218,7 @@ func (s *session) next(ctx context.Context, patience time.Duration) (cluster.Fee
 
 func (s *session) logProgress() {
 	kinds := s.feed.Elsewhere()
-	if len(kinds) > 0 && !slices.Equal(kinds, s.elsewhere) {
+	if len(kinds) > 0 && !slices.Equal(kinds, s.externalKinds) {
 		s.log.Warn("another provider keeps the grains.State and journals of these kinds, so the tables do not follow those", "kinds", kinds)
 	}
 
@@ -227,10 +229,10 @@ func (s *session) logProgress() {
 		s.tables.refused = 0
 	}
 
-	s.elsewhere = kinds
-	if time.Since(s.told) > logCurrentEvery {
+	s.externalKinds = kinds
+	if time.Since(s.lastLogged) > idleLogInterval {
 		s.log.Info("the tables are up to date", "schema", s.schema, "changes", s.changes)
 		s.changes = 0
-		s.told = time.Now()
+		s.lastLogged = time.Now()
 	}
 }

@@ -52,9 +52,9 @@ func run(ctx context.Context, args []string, getenv func(string) string, stdout,
 	}
 
 	err = f.run(ctx)
-	if wrong, ok := errors.AsType[*cluster.ConfigError](err); ok {
+	if configErr, ok := errors.AsType[*cluster.ConfigError](err); ok {
 		flags := map[string]string{"Silos": "--silos", "Listen": "--listen", "TLS": "--cert, --key, --ca (or --trust-network)"}
-		fmt.Fprintf(stderr, "sqlfeed: %s: %s\n", flags[wrong.Field], wrong.Reason)
+		fmt.Fprintf(stderr, "sqlfeed: %s: %s\n", flags[configErr.Field], configErr.Reason)
 		return exitUsage
 	}
 
@@ -70,16 +70,16 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	f := &feeder{cluster: cluster.Config{Logger: slog.New(slog.DiscardHandler)}, secret: getenv("MARTINELLI_SECRET")}
 	c, flags := &f.cluster, flag.NewFlagSet("sqlfeed", flag.ContinueOnError)
 	var database string
-	inherit := func(value *string, name, variable, usage string) {
-		flags.StringVar(value, name, "", usage+" (default $"+variable+")")
-		*value = getenv(variable)
+	flagWithEnv := func(value *string, name, envVar, usage string) {
+		flags.StringVar(value, name, "", usage+" (default $"+envVar+")")
+		*value = getenv(envVar)
 	}
 
-	inherit(&database, "postgres", "MARTINELLI_POSTGRES", "`URL` of the database. A password may be in $PGPASSWORD or ~/.pgpass")
-	inherit(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as for siloctl. List several, for failover")
-	inherit(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an administrator's certificate, in PEM")
-	inherit(&c.TLS.Key, "key", "MARTINELLI_KEY", "`file` with the private key of --cert")
-	inherit(&c.TLS.CA, "ca", "MARTINELLI_CA", "`file` with the certificate of the cluster's CA")
+	flagWithEnv(&database, "postgres", "MARTINELLI_POSTGRES", "`URL` of the database. A password may be in $PGPASSWORD or ~/.pgpass")
+	flagWithEnv(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as for siloctl. List several, for failover")
+	flagWithEnv(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an administrator's certificate, in PEM")
+	flagWithEnv(&c.TLS.Key, "key", "MARTINELLI_KEY", "`file` with the private key of --cert")
+	flagWithEnv(&c.TLS.CA, "ca", "MARTINELLI_CA", "`file` with the certificate of the cluster's CA")
 	flags.StringVar(&c.TLS.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")
 	flags.StringVar(&c.Listen, "listen", "", "`host:port` at which silos connect back to this command (default: the local address on the route to them)")
 	flags.BoolVar(&c.TrustNetwork, "trust-network", false, "allow connections without TLS to silos on other machines")
@@ -100,7 +100,7 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	})
 
 	flags.StringVar(&f.schema, "schema", "martinelli", "`name` of the PostgreSQL schema for the tables")
-	flags.DurationVar(&f.every, "every", time.Second, "the interval between updates")
+	flags.DurationVar(&f.interval, "every", time.Second, "the interval between updates")
 	flags.BoolVar(&f.once, "once", false, "bring the tables up to date, and exit")
 	flags.BoolVar(&f.fresh, "fresh", false, "replace the contents of the tables with a fresh copy, after a restore or a change of kinds")
 	asJSON := flags.Bool("json", false, "print progress as JSON Lines")
@@ -120,8 +120,8 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 	case c.Silos == "" || database == "":
 		return nil, errors.New("give --silos and --postgres")
 	case f.schema == "" || shortName(f.schema) != f.schema:
-		return nil, fmt.Errorf("--schema must be a text of 1 to %d bytes", longestName)
-	case f.every <= 0 || f.every > 10*time.Minute:
+		return nil, fmt.Errorf("--schema must be a text of 1 to %d bytes", maxNameBytes)
+	case f.interval <= 0 || f.interval > 10*time.Minute:
 		return nil, errors.New("--every must be above 0 and at most 10m, because silos keep changes for 15 minutes. Use --once for rarer copies")
 	}
 

@@ -35,7 +35,7 @@ func TestWithAServer(t *testing.T) {
 	}
 }
 
-// startSilo founds a cluster on the loopback interface. Its lease outlasts the pauses of a busy machine.
+// startSilo bootstraps a cluster on the loopback interface. Its lease outlasts the pauses of a busy machine.
 func startSilo(t *testing.T, ledgers int) *silo.Silo {
 	addr := porttest.Addr(t)
 	s := must(silo.Start(t.Context(), silo.Config{
@@ -84,13 +84,19 @@ func testCommand(t *testing.T, r reporter) {
 	for range 500 {
 		long += rand.Text()
 	}
-	texts := []string{"", "\x00", mark + "00", mark, "\xff", `\u0000`, `'; -- "\`, "007", "a\r\n\t\x01😀", long + "a", long + "b"}
+	texts := []string{"", "\x00", escapeMark + "00", escapeMark, "\xff", `\u0000`, `'; -- "\`, "007", "a\r\n\t\x01😀", long + "a", long + "b"}
 	for _, text := range texts {
 		move(text, text)
 	}
 	r.once(s, 0)
 	require.Equal(t, fmt.Sprint(len(texts)), r.ask(`SELECT count(DISTINCT key) FROM martinelli.records WHERE coalesce(long_key, key) = value ->> 'city'`))
-	require.Subset(t, strings.Split(r.ask(cities), "\n"), []string{"|", "007|007", `\u0000|\u0000`, mark + "ff|" + mark + "ff", mark + "|" + mark})
+	require.Subset(t, strings.Split(r.ask(cities), "\n"), []string{
+		"|",
+		"007|007",
+		`\u0000|\u0000`,
+		escapeMark + "ff|" + escapeMark + "ff",
+		escapeMark + "|" + escapeMark,
+	})
 
 	before := r.ask(cities)
 	other := startSilo(t, 0)
@@ -185,7 +191,7 @@ func testBuilds(t *testing.T, r reporter) {
 	// A feeder that starts waits for no report.
 	report := connect(t, r.url)
 	report.ask("BEGIN; TABLE " + tables.name("a.B.card"))
-	tables.described = nil
+	tables.viewKinds = nil
 	build(2, "town text", "weight text", "key integer")
 	put(2, 2)
 	require.Empty(t, r.ask("TABLE mine"))

@@ -14,15 +14,15 @@ import (
 // This file has the SQL for the two tables. The table feed has one row, with the position, and records has one row for each
 // record. An update (feeder.go) calls lock, apply for each batch, and savePosition, all within one transact.
 
-// tables are those of one schema. Their columns do not depend on the application, so no copy ever locks a report out.
+// tables manages the tables of one schema. Their columns do not depend on the application, so a copy never blocks a report.
 type tables struct {
 	conn      *pgx.Conn
 	schema    string
-	described []cluster.StoredKind // the kinds that the SQL views were last made for
+	viewKinds []cluster.StoredKind // the kinds that the SQL views were last created for
 	refused   int                  // values that an index or a constraint has refused, since the last warning
 }
 
-const layout = `
+const createTablesSQL = `
 CREATE TABLE %[1]s (
 	only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
 	as_of    timestamptz,
@@ -47,7 +47,7 @@ CREATE TABLE %[2]s (
 
 var recordColumns = []string{"kind", "key", "sort", "state", "event", "version", "value", "problem", "long_key", "field", "place", "item"}
 
-// openTables makes what is missing.
+// openTables creates the schema and the tables if they are missing.
 func openTables(ctx context.Context, conn *pgx.Conn, schema string) (*tables, error) {
 	if encoding := conn.PgConn().ParameterStatus("server_encoding"); encoding != "UTF8" {
 		return nil, finalError{fmt.Errorf("the database has the encoding %s, which cannot hold all texts. Make one with ENCODING 'UTF8'", encoding)}
@@ -62,7 +62,7 @@ func openTables(ctx context.Context, conn *pgx.Conn, schema string) (*tables, er
 			err = t.exec(ctx, "CREATE SCHEMA "+quoted(schema))
 		}
 		if err == nil && !hasTables {
-			err = t.exec(ctx, fmt.Sprintf(layout, t.name("feed"), t.name("records")))
+			err = t.exec(ctx, fmt.Sprintf(createTablesSQL, t.name("feed"), t.name("records")))
 		}
 
 		if err != nil {
@@ -80,22 +80,23 @@ func (t *tables) exec(ctx context.Context, sql string, args ...any) error {
 	return err
 }
 
-// begin starts each transaction. It has the server end the transaction of a feeder that hangs, so that another gets its
-// locks. It also forbids sequential scans: the planner may take the table for empty, while it grows within this transaction.
-const begin = `BEGIN ISOLATION LEVEL READ COMMITTED;
+// beginSQL starts each transaction. It makes the server abort the transaction of a hung feeder, so that another feeder can take
+// its locks. It also forbids sequential scans, because the planner may assume that the table is empty while it grows within this
+// transaction.
+const beginSQL = `BEGIN ISOLATION LEVEL READ COMMITTED;
 SET LOCAL idle_in_transaction_session_timeout = '5min'; SET LOCAL statement_timeout = 0; SET LOCAL enable_seqscan = off; SET LOCAL jit = off`
 
-func (t *tables) transact(ctx context.Context, do func() error) error {
-	return pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{BeginQuery: begin}, func(pgx.Tx) error { return do() })
+func (t *tables) transact(ctx context.Context, fn func() error) error {
+	return pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{BeginQuery: beginSQL}, func(pgx.Tx) error { return fn() })
 }
 
-// transactDDL is transact for one feeder at a time, also before there are tables.
-func (t *tables) transactDDL(ctx context.Context, do func() error) error {
+// transactDDL is like transact, but lets only one feeder in at a time, even before the tables exist.
+func (t *tables) transactDDL(ctx context.Context, fn func() error) error {
 	return t.transact(ctx, func() error {
 		if err := t.exec(ctx, "SELECT pg_advisory_xact_lock(hashtext('martinelli sqlfeed'), hashtext($1))", t.schema); err != nil {
 			return err
 		}
-		return do()
+		return fn()
 	})
 }
 
@@ -113,18 +114,18 @@ func (t *tables) savePosition(ctx context.Context, b cluster.FeedBatch, kinds []
 	return t.exec(ctx, "UPDATE "+t.name("feed")+" SET position = $1, as_of = $2, kinds = $3", b.Position, b.AsOf, kinds)
 }
 
-// clear does not truncate, so reports see the old rows meanwhile.
+// clear deletes all records. It does not use TRUNCATE, so that reports see the old rows until the update commits.
 func (t *tables) clear(ctx context.Context) error {
 	return t.exec(ctx, "DELETE FROM "+t.name("records"))
 }
 
-// removal deletes the rows of some places. Its form makes PostgreSQL find each place by the index, whatever the statistics
-// say: they know nothing of a copy that is not committed.
-const removal = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
+// deletePlacesSQL deletes the rows of some places. It is written so that PostgreSQL finds each place through the index,
+// regardless of the statistics, which know nothing about an uncommitted copy.
+const deletePlacesSQL = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 	SELECT found.ctid FROM unnest($1::text[], $2::text[], $3::bigint[]) AS c (kind, key, place),
 	LATERAL (SELECT ctid FROM %[1]s r WHERE (r.kind, r.key, r.place) = (c.kind, c.key, c.place) OFFSET 0) found))`
 
-// apply deletes the kinds that a batch drops. Then it replaces the rows of each changed place by those of its last change.
+// apply deletes the kinds that a batch drops. Then it replaces the rows of each changed place with those of its last change.
 func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 	for _, kind := range b.Drop {
 		if err := t.exec(ctx, "DELETE FROM "+t.name("records")+" WHERE kind = $1", shortKey(kind)); err != nil {
@@ -149,19 +150,19 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 
 		seen[p], kinds, keys, places = true, append(kinds, p.kind), append(keys, p.key), append(places, int64(p.number))
 		field := c.Place
-		long := storable(c.Key)
+		longKey := storable(c.Key)
 
 		if journal, ok := wire.JournalOf(c.Place); ok {
 			field = journal
 		}
-		if len(long) <= longestKey {
-			long = ""
+		if len(longKey) <= maxKeyBytes {
+			longKey = ""
 		}
 
 		for item, r := range c.Records {
 			rows = append(rows, []any{
 				p.kind, p.key, r.Is, orNull(storable(r.State)), orNull(r.Event), orNull(r.Version), orNull(storableJSON(r.Value)),
-				orNull(storable(r.Problem)), orNull(long), field, c.Place, item,
+				orNull(storable(r.Problem)), orNull(longKey), field, c.Place, item,
 			})
 		}
 	}
@@ -169,7 +170,7 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 	if len(places) == 0 {
 		return nil
 	}
-	if err := t.exec(ctx, fmt.Sprintf(removal, t.name("records")), kinds, keys, places); err != nil {
+	if err := t.exec(ctx, fmt.Sprintf(deletePlacesSQL, t.name("records")), kinds, keys, places); err != nil {
 		return err
 	}
 
@@ -177,8 +178,8 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 	return t.insert(ctx, rows)
 }
 
-// insert adds rows. One whose value an index of the user refuses is added without it, and with the reason as its problem.
-// Otherwise anybody who may store a long text could stop the feed. It finds such rows by halving.
+// insert adds rows. If a user's index refuses the value of a row, the row is added without its value, and with the reason in its
+// problem column. Otherwise anybody who may store a long text could stop the feed. insert finds such rows by bisection.
 func (t *tables) insert(ctx context.Context, rows [][]any) error {
 	if len(rows) == 0 {
 		return nil
@@ -192,8 +193,8 @@ func (t *tables) insert(ctx context.Context, rows [][]any) error {
 		return t.exec(ctx, "RELEASE batch")
 	}
 
-	why := ofClass(err, "22", "23", "54") // a cast, a unique index, or the size of an entry
-	if why == nil {
+	pgErr := pgErrorOfClass(err, "22", "23", "54") // a failed cast, a violated unique index, or an index entry that is too large
+	if pgErr == nil {
 		return err
 	}
 	if err := t.exec(ctx, "ROLLBACK TO batch; RELEASE batch"); err != nil {
@@ -213,7 +214,7 @@ func (t *tables) insert(ctx context.Context, rows [][]any) error {
 		return fmt.Errorf("%s refuses a row of %s, also without its value: %w. Drop or change your index or constraint", t.name("records"), rows[0][0], err)
 	}
 
-	rows[0][value], rows[0][problem] = nil, fmt.Sprintf("PostgreSQL refuses the value: %.300s", why.Message)
+	rows[0][value], rows[0][problem] = nil, fmt.Sprintf("PostgreSQL refuses the value: %.300s", pgErr.Message)
 	t.refused++
 	return t.insert(ctx, rows)
 }

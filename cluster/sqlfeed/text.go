@@ -14,20 +14,20 @@ import (
 )
 
 // This file makes keys, values and names fit PostgreSQL, which refuses zero bytes and invalid UTF-8, and limits the sizes of
-// names and index entries. Different inputs stay different, by escapes or by a hash. doc.go has the rules for users.
+// names and index entries. Different inputs stay different, through escapes or a hash. doc.go has the rules for users.
 
-// mark begins the escape of one byte.
-const mark = "\uFFFD"
+// escapeMark starts the escape sequence for one byte.
+const escapeMark = "\uFFFD"
 
 var (
 	looksEscaped = regexp.MustCompile(`^[0-9a-f]{2}`)
 	jsonString   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// storable writes each byte that PostgreSQL's texts cannot hold as a mark and two hex digits. If the text itself has a mark
-// before two hex digits, the bytes of that mark are escaped too. So different texts stay different.
+// storable replaces each byte that PostgreSQL's text type cannot hold with escapeMark and two hex digits. If the text itself
+// contains escapeMark followed by two hex digits, the bytes of that mark are escaped too, so that different texts stay different.
 func storable(text string) string {
-	if !strings.ContainsAny(text, "\x00"+mark) { // the mark also matches bytes that are not UTF-8
+	if !strings.ContainsAny(text, "\x00"+escapeMark) { // the mark also matches bytes that are not UTF-8
 		return text
 	}
 
@@ -35,7 +35,7 @@ func storable(text string) string {
 	for len(text) > 0 {
 		r, size := utf8.DecodeRuneInString(text)
 		if r == 0 || r == utf8.RuneError && (size == 1 || looksEscaped.MatchString(text[size:])) {
-			b = fmt.Appendf(b, mark+"%02x", text[0])
+			b = fmt.Appendf(b, escapeMark+"%02x", text[0])
 			size = 1
 		} else {
 			b = append(b, text[:size]...)
@@ -49,35 +49,35 @@ func storable(text string) string {
 
 // storableJSON makes the strings of valid JSON storable.
 func storableJSON(value []byte) string {
-	if !bytes.Contains(value, []byte(`\u`)) && !bytes.Contains(value, []byte(mark)) {
+	if !bytes.Contains(value, []byte(`\u`)) && !bytes.Contains(value, []byte(escapeMark)) {
 		return string(value)
 	}
 
 	return string(jsonString.ReplaceAllFunc(value, func(literal []byte) []byte {
-		text, _ := transcode.Text(literal) // it is valid
+		text, _ := transcode.Text(literal) // cannot fail: the literal is valid JSON
 		return transcode.AppendText(nil, storable(text))
 	}))
 }
 
-// PostgreSQL cuts longer names off, and its indexes refuse entries of some thousand bytes.
-const longestName, longestKey = 63, 1000
+// PostgreSQL truncates longer names, and its indexes refuse entries of a few thousand bytes.
+const maxNameBytes, maxKeyBytes = 63, 1000
 
-// shortKey returns a text for an index. One that was cut is longer than any that was not.
+// shortKey returns a form of text that fits into an index. A truncated key is always longer than any key that was not truncated.
 func shortKey(text string) string {
 	text = storable(text)
-	if len(text) <= longestKey {
+	if len(text) <= maxKeyBytes {
 		return text
 	}
-	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(text[:longestKey], ""), sha256.Sum256([]byte(text)))
+	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(text[:maxKeyBytes], ""), sha256.Sum256([]byte(text)))
 }
 
 // shortName returns a name for a view or a column.
 func shortName(name string) string {
 	name = storable(name)
-	if len(name) <= longestName {
+	if len(name) <= maxNameBytes {
 		return name
 	}
-	return fmt.Sprintf("%s~%.6x", strings.ToValidUTF8(name[:longestName-13], ""), sha256.Sum256([]byte(name)))
+	return fmt.Sprintf("%s~%.6x", strings.ToValidUTF8(name[:maxNameBytes-13], ""), sha256.Sum256([]byte(name)))
 }
 
 func quoted(names ...string) string { return pgx.Identifier(names).Sanitize() }

@@ -11,15 +11,15 @@ import (
 // leader continues from the record, so an election does not restart the count. The record holds durations instead of times
 // of day. It therefore needs no synchronized clocks, and the time during which the cluster had no leader does not count.
 
-// Absent replaces the record of absent stores. It skips a store that has joined again since the leader made the list. It
-// makes no new view, and requires [CausalFormat].
+// Absent replaces the record of absent stores. It skips any store that has rejoined since the leader compiled the list. It does
+// not create a new view, and requires [CausalFormat].
 //
 //pb:options append=append decode=decodeAbsent
 type Absent struct {
 	Stores []Absence `pb:"1,limit=MaxAbsent"`
 }
 
-// Absence describes a store that is a replica of the membership log, and does not answer its leader.
+// Absence describes a store that is a replica of the membership log, but does not respond to the leader.
 type Absence struct {
 	// Run is the last incarnation of the store. Its number is zero if the view does not list the store.
 	Run Run `pb:"inline"`
@@ -52,8 +52,8 @@ func (g *Registry) Absence(id SiloID) Absence {
 	return Absence{}
 }
 
-func (c *change) recordAbsences(x Absent) Outcome {
-	c.registry.absences = slices.DeleteFunc(slices.Clone(x.Stores), func(a Absence) bool {
+func (c *pendingView) recordAbsences(command Absent) Outcome {
+	c.registry.absences = slices.DeleteFunc(slices.Clone(command.Stores), func(a Absence) bool {
 		member, known := c.table.Member(a.Run.ID)
 		return known && (member.Alive() || member.Run != a.Run)
 	})
@@ -61,7 +61,7 @@ func (c *change) recordAbsences(x Absent) Outcome {
 	return Done
 }
 
-// endAbsence removes a store that has joined again from the record.
+// endAbsence removes a store that has rejoined from the record of absent stores.
 func (g *Registry) endAbsence(id SiloID) {
 	g.absences = slices.DeleteFunc(slices.Clone(g.absences), func(a Absence) bool { return a.Run.ID == id })
 }

@@ -10,57 +10,60 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// These are the commands of the membership log, with their encoding. Silos and the Lead propose them, and Registry.Apply
-// carries them out on every silo. Decoders re-encode what they have read and compare, so each entry has exactly one form.
-// The code for single commands is generated from the pb directives, into format_gen.go.
+// This file defines the commands of the membership log and their encoding. Silos and the Lead propose commands, and
+// Registry.Apply executes them on every silo. Decoders re-encode what they have read and compare the bytes, so each entry has
+// exactly one encoding. The code for individual commands is generated from the pb directives, into format_gen.go.
 
-// Command is one thing that an entry of the membership log says: [Join], [Ready], [Leave], [Left],
-// [Renew], [Release], [Remove], [Promote], [Demote], [Steer], [Gather], [Absent] or [Relocate].
+// Command is one operation in an entry of the membership log: [Join], [Ready], [Leave], [Left], [Renew], [Release], [Remove],
+// [Promote], [Demote], [Steer], [Gather], [Absent] or [Relocate].
 type Command interface {
 	tag() protowire.Number
 	append(b []byte) []byte
 }
 
 type (
-	// Join admits an incarnation: it becomes Joining. [NewJoin] makes one. State, Voter and Since of the member do not count.
-	// The outcome is Outdated if the store had this incarnation or a later one. It is Occupied while an earlier one is
-	// still a member, which must first be removed. It is Full if there are too many members.
+	// Join admits an incarnation, which becomes Joining. [NewJoin] creates a Join. The member's State, Voter and Since are
+	// ignored. The outcome is Outdated if the store has already had this incarnation or a later one. It is Occupied while an
+	// earlier incarnation is still a member and must first be removed. It is Full if there are too many members.
 	//
 	//pb:options append=append decode=decodeJoin check=.Member.check 1=Member.ID,max=maxName 2=Member.Incarnation
 	//pb:fields 3=Member.Addr 4=Member.Kinds 5=Member.Labels 6=Member.Versions
 	Join struct{ Member Member }
-	// Ready says that an incarnation serves from now on: Joining becomes Active.
+	// Ready announces that an incarnation serves from now on: it changes from Joining to Active.
 	//
 	//pb:options append=append decode=decodeReady 1=Run.ID,max=maxName 2=Run.Incarnation
 	Ready struct{ Run Run }
-	// Leave says that an incarnation wants to stop: it becomes Leaving and gets no more slots.
+	// Leave announces that an incarnation wants to stop: it becomes Leaving and gets no more slots.
 	//
 	//pb:options append=append decode=decodeLeave 1=Run.ID,max=maxName 2=Run.Incarnation
 	Leave struct{ Run Run }
-	// Left says that an incarnation has stopped serving: it becomes Dead. The outcome is Holding while it holds a slot.
+	// Left announces that an incarnation has stopped serving: it becomes Dead. The outcome is Holding while it holds a slot.
 	//
 	//pb:options append=append decode=decodeLeft 1=Run.ID,max=maxName 2=Run.Incarnation
 	Left struct{ Run Run }
-	// Renew renews leases. A renewal counts if its incarnation is a living member and its mark greater than the
-	// last one. It makes no new view.
+	// Renew renews leases. A renewal takes effect if its incarnation is a live member and its mark is greater than that member's
+	// last mark. Renew does not create a new view.
 	//
 	//pb:options append=append decode=decodeRenew 1=Renewals,limit=maxMembers
 	Renew struct{ Renewals []Renewal }
-	// Release gives slots up. It skips those that the incarnation does not hold under the given token. A keeper's
-	// Release also skips those whose targets have changed since their Seal. The outcome is Outdated if it skips all.
+	// Release gives up slots. It skips slots that the incarnation does not hold under the given token. A Release from a Keeper
+	// also skips slots whose targets have changed since they were sealed. The outcome is Outdated if all slots are skipped.
 	//
 	//pb:options append=append decode=decodeRelease
 	Release struct {
 		Run  Run    `pb:"inline"`
 		Pool uint64 `pb:"3"`
-		// by slot; encoded as two varints each: the step from the slot before, or from -1, and the token
+		// Held is sorted by slot. Each element is encoded as two varints: the distance from the previous slot (from -1 for the
+		// first), and the token.
 		Held []Held `pb:"4,type=bytes,put=appendHeld,add=addHeld"`
 
-		// targets has the target that each of Held must still have. Without it, the slots go to any target.
+		// targets lists the target that each slot in Held must still have. If it is empty, the slots are released whatever their
+		// targets are.
 		targets []seat `pb:"5,limit=Slots"`
 	}
-	// Remove ends an incarnation that no longer renews: it becomes Dead and what it held goes to the targets.
-	// The outcome is Renewed if its last mark is not Mark: it has renewed since the leader decided this.
+	// Remove ends an incarnation that no longer renews its lease. The incarnation becomes Dead, and its slots go to their
+	// targets. The outcome is Renewed if its last mark is not Mark, which means that it has renewed since the leader decided to
+	// remove it.
 	//
 	//pb:options append=append decode=decodeRemove
 	Remove struct {
@@ -77,22 +80,23 @@ type (
 	Demote struct{ ID SiloID }
 )
 
-// An entry of the log is the byte 1, and then this message. Its commands are applied in the order of their bytes. A snapshot, a table,
-// a probe and a vote begin with that byte too. All fields are written, even zeros, and decoders take no other form.
+// A log entry is the byte 1 followed by this message. Its commands are applied in the order in which they are encoded. A
+// snapshot, a table, a probe and a vote also begin with that byte. All fields are written, even zeros, and decoders accept no
+// other encoding.
 //
 //pb:message Entry - 1=join,type=[]Join 2=ready,type=[]Ready 3=leave,type=[]Leave 4=left,type=[]Left 5=renew,type=[]Renew
 //pb:fields 6=release,type=[]Release 7=remove,type=[]Remove 8=promote,type=[]Promote 9=demote,type=[]Demote 10=steer,type=[]Steer
 //pb:fields 11=gather,type=[]Gather 12=absent,type=[]Absent 13=relocate,type=[]Relocate
 //pb:package always unknown=unknownField
 
-// NewJoin returns the Join of a member, with its lists in order, or says what is wrong with it.
+// NewJoin returns the Join for a member, with the member's lists sorted. It returns an error if the member is invalid.
 func NewJoin(m Member) (Join, error) {
-	m, err := m.normal()
+	m, err := m.normalize()
 	return Join{m}, err
 }
 
-// Renewal is a silo's request for its lease. Mark is the silo's own clock when it asked, in nanoseconds and at least 1. The
-// silo reads the mark back from the logged entry, and counts its lease from then.
+// Renewal is a silo's request to renew its lease. Mark is the reading of the silo's own clock at the time of the request, in
+// nanoseconds and at least 1. The silo reads the mark back from the logged entry, and counts its lease from that time.
 type Renewal struct {
 	Run  Run    `pb:"inline"`
 	Mark uint64 `pb:"3"`
@@ -104,18 +108,18 @@ type Held struct {
 	Token uint64
 }
 
-// Outcome is what became of a command.
+// Outcome is the result of applying a command.
 type Outcome uint8
 
 const (
-	Done     Outcome = iota + 1 // it is so now
-	Already                     // it was so before
-	Unknown                     // no living member is this incarnation
+	Done     Outcome = iota + 1 // the command took effect
+	Already                     // the requested state already held
+	Unknown                     // the incarnation is not a live member
 	Outdated                    // the incarnation, or the token, is not the newest
 	Occupied                    // an earlier incarnation of the store is still a member
 	Holding                     // the incarnation still holds slots
-	Renewed                     // the incarnation has renewed meanwhile
-	Full                        // there are as many members as there may be
+	Renewed                     // the incarnation has renewed its lease in the meantime
+	Full                        // the cluster has the maximum number of members
 )
 
 func (o Outcome) String() string {
@@ -129,7 +133,7 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", uint8(o))
 }
 
-// Result is the outcomes as the answer to who proposed the entry, a byte each.
+// Result encodes the outcomes, one byte each, as the response to the proposer of the entry.
 func (a Applied) Result() []byte {
 	b := make([]byte, len(a.Outcomes))
 	for i, o := range a.Outcomes {
@@ -143,7 +147,7 @@ func DecodeResult(b []byte) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(b))
 	for i, o := range b {
 		if o < byte(Done) || o > byte(Full) {
-			return nil, fmt.Errorf("membership: result: %w: no outcome has the number %d", ErrMalformed, o)
+			return nil, fmt.Errorf("membership: result: %w: unknown outcome %d", ErrMalformed, o)
 		}
 		outcomes[i] = Outcome(o)
 	}
@@ -171,11 +175,11 @@ const (
 	maxCommands = 1 << 12
 )
 
-// ErrMalformed matches every refusal of bytes that are not what they should be.
+// ErrMalformed matches every error that a decoder returns for invalid bytes.
 var ErrMalformed = errors.New("malformed")
 
-// EncodeCommands makes one log entry of several commands, which are applied in their order and make at most
-// one new view. Equal commands give equal bytes.
+// EncodeCommands encodes several commands as one log entry. The commands are applied in order and create at most one new view.
+// Equal commands produce equal bytes.
 func EncodeCommands(commands ...Command) []byte {
 	b := []byte{formatV1}
 	for _, c := range commands {
@@ -186,9 +190,8 @@ func EncodeCommands(commands ...Command) []byte {
 	return b
 }
 
-// DecodeCommands is the inverse of [EncodeCommands]. It takes what EncodeCommands makes, here or in a later build,
-// whose new fields it passes over; allocates in proportion to b, and copies what it keeps. Errors match
-// [ErrMalformed].
+// DecodeCommands is the inverse of [EncodeCommands]. It also accepts entries from later builds, and skips their new fields. It
+// allocates in proportion to the length of b, and does not retain b. Errors match [ErrMalformed].
 func DecodeCommands(b []byte) ([]Command, error) {
 	return decodeKnown(b, commandsShape, decodeCommands)
 }
@@ -269,7 +272,7 @@ func (Remove) tag() protowire.Number  { return tagRemove }
 func (Promote) tag() protowire.Number { return tagPromote }
 func (Demote) tag() protowire.Number  { return tagDemote }
 
-// appendHeld encodes Release.Held, whose slots must rise. addHeld decodes it. The generated code calls both.
+// appendHeld encodes Release.Held, whose slots must be in ascending order. addHeld decodes it. The generated code calls both.
 func appendHeld(b []byte, n protowire.Number, held []Held) []byte {
 	var packed []byte
 	last := -1
@@ -287,7 +290,7 @@ func addHeld(held []Held, f wire.Field) ([]Held, error) {
 	for last := -1; len(packed) > 0; {
 		delta, n := protowire.ConsumeVarint(packed)
 		if n < 0 || delta == 0 || delta > Slots || last+int(delta) >= Slots {
-			return nil, f.Errorf("slots do not rise, or go beyond %d", Slots-1)
+			return nil, f.Errorf("slots are not in ascending order, or exceed %d", Slots-1)
 		}
 
 		token, m := protowire.ConsumeVarint(packed[n:])

@@ -7,8 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// StaleToken refuses what comes from an activation that has a successor. What came must have no effect;
-// if it was a call, the caller's turn must end.
+// StaleToken is the error for a message from an activation that has been superseded. The message must have no effect. If it was a
+// call, the caller's turn must end.
 type StaleToken struct {
 	Grant  Grant
 	Newest uint64
@@ -19,29 +19,29 @@ func (e *StaleToken) Error() string {
 		e.Grant.Slot, e.Grant.Kind, e.Grant.Token, e.Newest)
 }
 
-// Fence refuses tokens that are older than the newest that was seen for their slot. Whoever takes calls,
-// replies or writes from grains has one. It takes 32 KiB for each kind that it has met; it is not safe
-// for concurrent use. The zero Fence has seen nothing.
+// Fence rejects tokens that are older than the newest token seen for their slot. Every component that accepts calls, replies or
+// writes from grains has a Fence. It uses 32 KiB for each kind that it has seen, and is not safe for concurrent use. The zero
+// Fence has seen no tokens.
 type Fence struct {
 	table  *Table
-	raised raised
+	raised raisedTokens
 	seen   map[string]*[Slots]uint64 // by kind: tokens from grants, which may be newer than the table
 	hooks  hooks
 }
 
-// Apply takes a newer view: the tokens in it count as seen, but for those that only a merge of pools has raised.
+// Apply records a newer view. Its tokens count as seen, except for those that were raised only by a merge of pools.
 func (f *Fence) Apply(t *Table) {
 	if f.table == nil {
 		f.table = t
 	} else if t.Number > f.table.Number {
-		f.table, f.raised = t, f.raised.after(f.table, t)
+		f.table, f.raised = t, f.raised.advance(f.table, t)
 	}
 }
 
-// Admit lets a grant pass and remembers its token, or returns *StaleToken.
+// Admit accepts a grant and remembers its token, or returns a *StaleToken.
 func (f *Fence) Admit(g Grant) error {
 	newest := f.Newest(g.Kind, g.Slot)
-	if g.Token < newest && !f.hooks.noTokens.On() && !faults.Is(faults.Epoch) {
+	if g.Token < newest && !f.hooks.skipFencing.On() && !faults.Is(faults.Epoch) {
 		return &StaleToken{g, newest}
 	}
 
@@ -52,7 +52,7 @@ func (f *Fence) Admit(g Grant) error {
 	return nil
 }
 
-// Newest is the newest token that was seen for a slot; 0 if none was.
+// Newest returns the newest token seen for a slot, or 0 if there is none.
 func (f *Fence) Newest(kind string, slot int) (token uint64) {
 	if seen := f.seen[kind]; seen != nil {
 		token = seen[slot]
@@ -61,21 +61,21 @@ func (f *Fence) Newest(kind string, slot int) (token uint64) {
 	if f.table != nil {
 		if p := f.table.kinds[kind]; p != nil {
 			// A merge of pools may have raised the row's token without a new holder. The former token then still counts,
-			// because its turns may finish (raised.go).
-			token = max(token, cmp.Or(f.raised.former(kind, slot), p.rows[slot].token))
+			// because its turns may finish (pools_raised_tokens.go).
+			token = max(token, cmp.Or(f.raised.formerToken(kind, slot), p.rows[slot].token))
 		}
 	}
 
 	return token
 }
 
-// maxFenced bounds the kinds that tokens are remembered for; views know the tokens of all others soon.
-const maxFenced = 1 << 10
+// maxFencedKinds limits the number of kinds whose tokens are remembered. The tokens of other kinds soon arrive with a new view.
+const maxFencedKinds = 1 << 10
 
 func (f *Fence) remember(g Grant) {
 	seen := f.seen[g.Kind]
 	if seen == nil {
-		if len(f.seen) == maxFenced {
+		if len(f.seen) == maxFencedKinds {
 			return
 		}
 

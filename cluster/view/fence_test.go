@@ -39,8 +39,8 @@ func TestFence(t *testing.T) {
 	require.ErrorAs(t, v.Admit(Grant{"k", r.Slot, r.Token}), &stale)
 
 	// Kinds that strangers name do not fill the memory.
-	for i := range 2 * maxFenced {
+	for i := range 2 * maxFencedKinds {
 		require.NoError(t, f.Admit(Grant{fmt.Sprint("stranger", i), 1, 1}))
 	}
-	require.Len(t, f.seen, maxFenced)
+	require.Len(t, f.seen, maxFencedKinds)
 }

@@ -6,50 +6,54 @@ import (
 	"strconv"
 )
 
-// These are the rules for rolling upgrades. Each member shows the Format of its build. The cluster writes only the lowest
-// format among its members (FormatOf), and the Lead refuses a silo whose build is older than that (AdmitsAt).
+// This file has the rules for rolling upgrades. Each member advertises the Format of its build. The cluster writes only the
+// lowest format among its members (FormatOf), and the Lead refuses a silo whose build is older than that format (AdmitsAt).
 
-// Format is the newest form of log entries, messages and stored records that this build writes. It grows by one
-// with a release that adds a form. A silo writes a newer form only when every member, and every store with a copy of the
-// ledger, knows it: see [Table.FormatOf].
+// Format is the newest format of log entries, messages and stored records that this build writes. It grows by one with each
+// release that adds a format. A silo writes a newer format only when every member, and every store with a copy of the ledger,
+// supports it: see [Table.FormatOf].
 //
-//	1: ea1da76
-//	2: blocks change variables in the order of their commits; silos say who they are when connections begin
-//	3: the ledger knows whose the ids of calls and blocks are
-//	4: devices hand changes in to the ledger
-//	5: blocks validate reads of variables, and write large states by difference
-//	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
-//	7: ledgers count the blocks that they share; an erasure drops the reasons of denials; slots rest before they move by load; grains are placed with their ledgers
-//	8: silos refresh views for the processes of other silos; the membership log records how long stores are absent; placement follows transactions
+//	1: release 0.1
+//	2: transactions change variables in commit order; silos identify themselves when a connection opens
+//	3: the ledger knows the owners of the ids of calls and transactions
+//	4: devices push changes to the ledger
+//	5: transactions validate reads of variables, and write large states as diffs
+//	6: devices push groups of changes; grains are placed in groups; ledger snapshots have files; states are deleted; slots move by load
+//	7: ledgers count their shared transactions; an erasure drops the reasons of denials; slots are quiesced before they move by load;
+//	   grains are placed with their ledgers
+//	8: silos refresh views for the processes of other silos; the membership log records how long stores are absent;
+//	   placement follows transactions
 const Format = 8
 
 // CausalFormat is the [Format] from which a silo can be asked to refresh a view for a process. The other new fields of that
 // release, such as fencing tokens and the positions of commits, are sent at any format: silos of release 0.5 skip them.
 const CausalFormat = 8
 
-// Oldest is the Format of the last release. Silos run only beside those that state at least this format in the handshake.
-// Release 0.4 has it too, but states none. What older ones have stored still opens, so a table may list members with any format.
+// Oldest is the Format of the previous release. A silo runs only beside silos that state at least this format in the handshake.
+// Release 0.4 also has this format, but does not state it. Data stored by older releases can still be opened, so a table may list
+// members with any format.
 const Oldest = 7
 
-// OldestVersion is the version by which a member shows that it runs beside no build with a format before Oldest.
+// OldestVersion returns the version entry with which a member advertises that it does not run beside builds with a format before
+// Oldest.
 //
-// Deprecated: Members no longer show it. A silo states its format in the handshake.
+// Deprecated: Members no longer advertise it. A silo states its format in the handshake.
 func OldestVersion() Pair { return Pair{"oldest", strconv.Itoa(Oldest)} }
 
-// TooOld says that a silo has a release before the last one.
+// TooOld is the error for a silo that runs a release older than the previous one.
 type TooOld struct{ Addr string }
 
 func (e *TooOld) Error() string {
-	return "silo " + e.Addr + " has a release before 630e351e, and this release does not run beside it: upgrade to 630e351e first, " +
+	return "silo " + e.Addr + " has a release before 0.5, and this release does not run beside it: upgrade to 0.5 first, " +
 		"or stop all silos. If the others have this release already, stop only that silo"
 }
 
-// FormatVersion is the version by which a member shows its Format.
+// FormatVersion returns the version entry with which a member advertises its Format.
 func FormatVersion() Pair { return Pair{formatName, strconv.Itoa(Format)} }
 
 const formatName = "format"
 
-// Format is the newest form that the member's build knows: 1 for builds that did not show any.
+// Format returns the newest format that the member's build supports, or 1 if the build does not advertise a format.
 func (m *Member) Format() int {
 	for _, v := range m.Versions {
 		if v.Name == formatName {
@@ -62,19 +66,21 @@ func (m *Member) Format() int {
 	return 1
 }
 
-// Format is [Table.FormatOf] for a caller that does not know which stores have a copy of the ledger: all that are remembered may.
+// Format is [Table.FormatOf] for a caller that does not know which stores have a copy of the ledger. It assumes that all listed
+// stores do.
 func (t *Table) Format() int { return t.FormatOf(func(SiloID) bool { return true }) }
 
-// FormatOf is the newest form that may be written: each member knows it, and each store that has a copy of the ledger. The
-// process of one that has left may still run, apply entries and lead, or come back. Without members it is 1.
-func (t *Table) FormatOf(copies func(SiloID) bool) int {
+// FormatOf returns the newest format that may be written, which is the newest one supported by every member and by every store
+// that has a copy of the ledger. Such stores count because the process of a silo that has left may still run, apply entries and
+// lead, or may come back. Without members the result is 1.
+func (t *Table) FormatOf(hasCopy func(SiloID) bool) int {
 	if t == nil {
 		return 1
 	}
 
 	lowest := 0
 	for i := range t.Members {
-		if m := &t.Members[i]; m.Alive() || m.Voter || copies(m.ID) {
+		if m := &t.Members[i]; m.Alive() || m.Voter || hasCopy(m.ID) {
 			if f := m.Format(); lowest == 0 || f < lowest {
 				lowest = f
 			}
@@ -85,27 +91,27 @@ func (t *Table) FormatOf(copies func(SiloID) bool) int {
 }
 
 // ForClients returns the table to send to clients. Clients do not know which stores have a copy of the ledger, so they use
-// [Table.Format], which counts all remembered members. So this table shows the current format for dead members without a
-// vote or a copy. Their old builds then do not lower the clients' format.
-func (t *Table) ForClients(copies func(SiloID) bool) *Table {
-	told := *t
+// [Table.Format], which counts all listed members. So this table shows the current format for dead members without a vote or a
+// copy. Their old builds then do not lower the clients' format.
+func (t *Table) ForClients(hasCopy func(SiloID) bool) *Table {
+	result := *t
 	for i := range t.Members {
-		if m := &t.Members[i]; !m.Alive() && !m.Voter && m.Format() < Format && !copies(m.ID) {
-			if &told.Members[0] == &t.Members[0] { // still shared with t: copy before the first change
-				told.Members = slices.Clone(t.Members)
+		if m := &t.Members[i]; !m.Alive() && !m.Voter && m.Format() < Format && !hasCopy(m.ID) {
+			if &result.Members[0] == &t.Members[0] { // still shared with t: copy before the first change
+				result.Members = slices.Clone(t.Members)
 			}
-			told.Members[i].Versions = []Pair{FormatVersion()}
+			result.Members[i].Versions = []Pair{FormatVersion()}
 		}
 	}
 
-	return &told
+	return &result
 }
 
-// OldBuild says that a silo is not let in, because its build lacks a form that the cluster writes.
+// OldBuild is the error for a silo that is not admitted because its build does not support the format that the cluster writes.
 type OldBuild struct {
 	Silo          SiloID
 	Knows, Writes int
-	// Requires is the build of a member that knows it.
+	// Requires is the build of a member that supports that format.
 	Requires string
 }
 
@@ -117,17 +123,17 @@ func (e *OldBuild) Error() string {
 // Admits is [Table.AdmitsAt] for the format that [Table.Format] allows.
 func (t *Table) Admits(id SiloID, format int) error { return t.AdmitsAt(t.Format(), id, format) }
 
-// AdmitsAt says whether a silo whose build knows that format can be a member where a format is written. The error is an
-// *[OldBuild].
-func (t *Table) AdmitsAt(writes int, id SiloID, format int) error {
-	if format >= writes {
+// AdmitsAt checks whether a silo whose build supports formats up to format can join a cluster that writes clusterFormat. The
+// error is an *[OldBuild].
+func (t *Table) AdmitsAt(clusterFormat int, id SiloID, format int) error {
+	if format >= clusterFormat {
 		return nil
 	}
 
-	e := &OldBuild{Silo: id, Knows: format, Writes: writes, Requires: "of the other silos"}
+	e := &OldBuild{Silo: id, Knows: format, Writes: clusterFormat, Requires: "of the other silos"}
 	for _, m := range t.Members {
 		for _, v := range m.Versions {
-			if v.Name == BuildVersion && v.Value != "" && m.Format() >= writes {
+			if v.Name == BuildVersion && v.Value != "" && m.Format() >= clusterFormat {
 				e.Requires = v.Value
 			}
 		}
@@ -136,5 +142,5 @@ func (t *Table) AdmitsAt(writes int, id SiloID, format int) error {
 	return e
 }
 
-// BuildVersion names the version by which a member shows its build.
+// BuildVersion is the name of the version entry with which a member advertises its build.
 const BuildVersion = "module"

@@ -103,6 +103,179 @@ func takeAbsence(b []byte, v *Absence) (err error) {
 	return err
 }
 
+func putLoad(b []byte, v *Load) []byte {
+	for i := range v.Slots {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putSlotLoad(b, &v.Slots[i]), len(b))
+	}
+	return b
+}
+
+func takeLoad(b []byte, v *Load) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x SlotLoad
+			err = takeSlotLoad(raw, &x)
+			v.Slots = append(v.Slots, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putSlotLoad(b []byte, v *SlotLoad) []byte {
+	b = protowire.AppendVarint(append(b, 0x08), uint64(v.Pool))
+	b = protowire.AppendVarint(append(b, 0x10), uint64(v.Slot))
+	b = protowire.AppendVarint(append(b, 0x18), uint64(v.Calls))
+	return b
+}
+
+func takeSlotLoad(b []byte, v *SlotLoad) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Pool = uint64(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(raw) > uint64(Slots-1) {
+				return f.Errorf("%d, of %d at most", raw, uint64(Slots-1))
+			}
+			v.Slot = int(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Calls = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// append appends the encoding to b.
+func (v Steer) append(b []byte) []byte { return putSteer(b, &v) }
+
+// decodeSteer decodes the message Steer. Bytes alias b, unless their field is copied.
+func decodeSteer(b []byte) (none Steer, _ error) {
+	var v Steer
+	if err := takeSteer(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putSteer(b []byte, v *Steer) []byte {
+	b = protowire.AppendVarint(append(b, 0x08), uint64(v.View))
+	for i := range v.Moves {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putMove(b, &v.Moves[i]), len(b))
+	}
+	return b
+}
+
+func takeSteer(b []byte, v *Steer) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.View = uint64(raw)
+		case 2:
+			if len(v.Moves) >= maxMoves {
+				return f.Errorf("more than %d moves", maxMoves)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Move
+			err = takeMove(raw, &x)
+			v.Moves = append(v.Moves, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putMove(b []byte, v *Move) []byte {
+	b = protowire.AppendVarint(append(b, 0x08), uint64(v.Pool))
+	b = protowire.AppendVarint(append(b, 0x10), uint64(v.Slot))
+	b = protowire.AppendVarint(append(b, 0x18), uint64(v.To))
+	return b
+}
+
+func takeMove(b []byte, v *Move) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Pool = uint64(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(raw) > uint64(Slots-1) {
+				return f.Errorf("%d, of %d at most", raw, uint64(Slots-1))
+			}
+			v.Slot = int(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(raw) > uint64(maxListed) {
+				return f.Errorf("%d, of %d at most", raw, uint64(maxListed))
+			}
+			v.To = int(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
 // append appends the encoding to b.
 func (v Join) append(b []byte) []byte { return putJoin(b, &v) }
 
@@ -706,37 +879,6 @@ func takeProbe(b []byte, v *Probe) (err error) {
 	return err
 }
 
-// append appends the encoding to b.
-func (v Gather) append(b []byte) []byte { return putGather(b, &v) }
-
-// decodeGather decodes the message Gather. Bytes alias b, unless their field is copied.
-func decodeGather(b []byte) (none Gather, _ error) {
-	var v Gather
-	if err := takeGather(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putGather(b []byte, v *Gather) []byte {
-	return b
-}
-
-func takeGather(b []byte, v *Gather) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
 func putVote(b []byte, v *Vote) []byte {
 	b = append(b, 0x0a, 0)
 	b = wire.Sealed(putRun(b, &v.By), len(b))
@@ -776,80 +918,6 @@ func takeVote(b []byte, v *Vote) (err error) {
 				return bad
 			}
 			v.Dead = bool(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putLoad(b []byte, v *Load) []byte {
-	for i := range v.Slots {
-		b = append(b, 0x0a, 0)
-		b = wire.Sealed(putSlotLoad(b, &v.Slots[i]), len(b))
-	}
-	return b
-}
-
-func takeLoad(b []byte, v *Load) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x SlotLoad
-			err = takeSlotLoad(raw, &x)
-			v.Slots = append(v.Slots, x)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putSlotLoad(b []byte, v *SlotLoad) []byte {
-	b = protowire.AppendVarint(append(b, 0x08), uint64(v.Pool))
-	b = protowire.AppendVarint(append(b, 0x10), uint64(v.Slot))
-	b = protowire.AppendVarint(append(b, 0x18), uint64(v.Calls))
-	return b
-}
-
-func takeSlotLoad(b []byte, v *SlotLoad) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Pool = uint64(raw)
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			if uint64(raw) > uint64(Slots-1) {
-				return f.Errorf("%d, of %d at most", raw, uint64(Slots-1))
-			}
-			v.Slot = int(raw)
-		case 3:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Calls = uint64(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -1169,6 +1237,37 @@ func takeRelocation(b []byte, v *Relocation) (err error) {
 	return err
 }
 
+// append appends the encoding to b.
+func (v Gather) append(b []byte) []byte { return putGather(b, &v) }
+
+// decodeGather decodes the message Gather. Bytes alias b, unless their field is copied.
+func decodeGather(b []byte) (none Gather, _ error) {
+	var v Gather
+	if err := takeGather(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putGather(b []byte, v *Gather) []byte {
+	return b
+}
+
+func takeGather(b []byte, v *Gather) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
 func putSnapshot(b []byte, v *snapshot) []byte {
 	b = protowire.AppendBytes(append(b, 0x0a), v.table)
 	b = protowire.AppendVarint(append(b, 0x10), uint64(v.seats))
@@ -1235,105 +1334,6 @@ func takeSnapshot(b []byte, v *snapshot) (err error) {
 			var x Absence
 			err = takeAbsence(raw, &x)
 			v.absent = append(v.absent, x)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// append appends the encoding to b.
-func (v Steer) append(b []byte) []byte { return putSteer(b, &v) }
-
-// decodeSteer decodes the message Steer. Bytes alias b, unless their field is copied.
-func decodeSteer(b []byte) (none Steer, _ error) {
-	var v Steer
-	if err := takeSteer(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putSteer(b []byte, v *Steer) []byte {
-	b = protowire.AppendVarint(append(b, 0x08), uint64(v.View))
-	for i := range v.Moves {
-		b = append(b, 0x12, 0)
-		b = wire.Sealed(putMove(b, &v.Moves[i]), len(b))
-	}
-	return b
-}
-
-func takeSteer(b []byte, v *Steer) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.View = uint64(raw)
-		case 2:
-			if len(v.Moves) >= maxMoves {
-				return f.Errorf("more than %d moves", maxMoves)
-			}
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			var x Move
-			err = takeMove(raw, &x)
-			v.Moves = append(v.Moves, x)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putMove(b []byte, v *Move) []byte {
-	b = protowire.AppendVarint(append(b, 0x08), uint64(v.Pool))
-	b = protowire.AppendVarint(append(b, 0x10), uint64(v.Slot))
-	b = protowire.AppendVarint(append(b, 0x18), uint64(v.To))
-	return b
-}
-
-func takeMove(b []byte, v *Move) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Pool = uint64(raw)
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			if uint64(raw) > uint64(Slots-1) {
-				return f.Errorf("%d, of %d at most", raw, uint64(Slots-1))
-			}
-			v.Slot = int(raw)
-		case 3:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			if uint64(raw) > uint64(maxListed) {
-				return f.Errorf("%d, of %d at most", raw, uint64(maxListed))
-			}
-			v.To = int(raw)
 		default:
 			err = unknownField(f)
 		}

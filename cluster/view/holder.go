@@ -7,29 +7,29 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// Holder is a node's newest view, for everything on the node that asks or wants to be told. The zero
-// Holder has no view. It is safe for concurrent use.
+// Holder stores a node's newest view, which the node's components can read or subscribe to. The zero Holder has no view. It is
+// safe for concurrent use.
 type Holder struct {
-	// Lull suspends the node's periodic work while a test lets time pass. It is nil but for nodes in memory, and is set
-	// before the holder is used.
+	// Lull is the clock that suspends the node's periodic work while a test advances time. It is nil except on in-memory nodes,
+	// and is set before the Holder is used.
 	Lull *idle.Clock
 
-	mu      sync.Mutex
-	current *Table
-	told    []*subscriber
+	mu          sync.Mutex
+	current     *Table
+	subscribers []*subscriber
 }
 
 type subscriber struct{ f func(*Table) }
 
-// Current returns the newest view; nil before the first.
+// Current returns the newest view, or nil if there is none yet.
 func (h *Holder) Current() *Table {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.current
 }
 
-// Set makes v the current view unless a newer one is, and tells all who subscribed, one after the other,
-// on the caller's goroutine.
+// Set makes v the current view if v is newer than the current one. It then notifies the subscribers sequentially, on the caller's
+// goroutine.
 func (h *Holder) Set(v *Table) {
 	h.mu.Lock()
 	if h.current != nil && h.current.Number >= v.Number {
@@ -37,25 +37,25 @@ func (h *Holder) Set(v *Table) {
 		return
 	}
 	h.current = v
-	told := slices.Clone(h.told)
+	subscribers := slices.Clone(h.subscribers)
 	h.mu.Unlock()
 
-	for _, s := range told {
+	for _, s := range subscribers {
 		s.f(v)
 	}
 }
 
-// Subscribe calls f with every new view, until cancel is called. f must be quick, must not call Set, and
-// may be called with an older view after a newer one: it should look at numbers.
+// Subscribe calls f with every new view, until cancel is called. f must return quickly and must not call Set. It may be called
+// with an older view after a newer one, so it should compare view numbers.
 func (h *Holder) Subscribe(f func(*Table)) (cancel func()) {
 	s := &subscriber{f}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	h.told = append(h.told, s)
+	h.subscribers = append(h.subscribers, s)
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.told = slices.DeleteFunc(slices.Clone(h.told), func(t *subscriber) bool { return t == s })
+		h.subscribers = slices.DeleteFunc(slices.Clone(h.subscribers), func(t *subscriber) bool { return t == s })
 	}
 }

@@ -6,30 +6,30 @@ import (
 	"time"
 )
 
-// The Keeper is the state machine of one incarnation of a silo. The host steps it under one lock. On each Tick it asks the
-// leader for what is still missing: to join, to renew, to become active, to release slots or to leave. From each Applied it
-// learns its lease and its slots, and seals those that have another target. After each Step, publish makes the Standing that
-// calls are checked against.
+// The Keeper is the state machine of one incarnation of a silo. The host steps it under one lock. On each Tick it sends the
+// leader the requests that are due: to join, to renew the lease, to become active, to release slots or to leave. From each
+// Applied it learns its lease and its slots, and seals the slots that have another target. After each Step, publish creates the
+// Standing that calls are checked against.
 
-// Input is what the machines of this package take: [Keeper], [Lead] and [Detector]. Each says in its
-// comment which of them it takes; it ignores the others.
+// Input is an event for the state machines of this package: [Keeper], [Lead] and [Detector]. The comment of each machine lists
+// the inputs that it handles. It ignores the others.
 type Input interface{ input() }
 
-// Effect is what a machine asks of its host.
+// Effect is an action that a state machine asks its host to perform.
 type Effect interface{ effect() }
 
 type (
-	// Tick is the passing of time. Hosts send one every 50 ms.
+	// Tick signals that time has passed. Hosts send one every 50 ms.
 	Tick struct{}
-	// Heard says that another silo, in a probe for example, spoke of a view of that number. A client's
-	// word does not do: one that lied would stop the silo.
+	// Heard reports that another silo mentioned the view with this number, in a probe for example. Numbers from clients must not
+	// be used, because a client that lied could stop the silo from serving.
 	Heard struct{ Number uint64 }
-	// Started says that the silo is ready to serve.
+	// Started reports that the silo is ready to serve.
 	Started struct{}
-	// Stop says that the silo is to leave: give everything away first.
+	// Stop tells the silo to leave the cluster, after it has handed everything over.
 	Stop struct{}
-	// Drained says that rows of a Seal have no turn left, that what was queued is answered and state is
-	// saved or handed over. They are the rows as the Seal had them.
+	// Drained reports that rows of a Seal have no running turns left, that their queued calls have been answered, and that their
+	// state has been saved or handed over. The rows must be exactly as they were in the Seal.
 	Drained struct{ Rows []Row }
 )
 
@@ -41,20 +41,20 @@ func (Stop) input()    {}
 func (Drained) input() {}
 
 type (
-	// Ask is a command for the leader of the log, who is given it as an Asked. It may be lost; what has
-	// not come about is asked for again.
+	// Ask is a command to send to the leader of the log, which receives it as an Asked. It may be lost, so the Keeper repeats a
+	// request that has not taken effect.
 	Ask struct{ Command Command }
-	// Gained says that the silo holds these rows from now on, under their tokens.
+	// Gained reports that the silo holds these rows from now on, under their tokens.
 	Gained struct{ Rows []Row }
-	// Seal says that these rows are to move to their targets. No turn starts any more; those that run
-	// may finish. The host answers what is queued (try again), saves each grain's state or hands it to
-	// the target, and then says Drained, for many rows or few at a time. A drained row comes in another
-	// Seal if its target changes before its release is logged.
+	// Seal reports that these rows are to move to their targets. No new turn starts in them, but running turns may finish. The
+	// host answers queued calls with a request to retry, saves each grain's state or hands it to the target, and then sends
+	// Drained, for any number of rows at a time. A drained row appears in another Seal if its target changes before its release
+	// is logged.
 	Seal struct{ Rows []Row }
-	// Serving says that the silo is active.
+	// Serving reports that the silo is active.
 	Serving struct{}
-	// Ended says that the incarnation is no member any more. If it was removed, the host drops all activations
-	// and may join again as a new incarnation; otherwise the silo has left.
+	// Ended reports that the incarnation is no longer a member. If it was removed, the host drops all activations and may join
+	// again as a new incarnation. Otherwise the silo has left.
 	Ended struct{ Removed bool }
 )
 
@@ -64,63 +64,63 @@ func (Seal) effect()    {}
 func (Serving) effect() {}
 func (Ended) effect()   {}
 
-// KeeperConfig says which silo a Keeper is the machine of.
+// KeeperConfig configures the Keeper of one silo.
 type KeeperConfig struct {
-	// Member is the silo as it joins: a new incarnation, with its address, kinds, labels and
-	// versions. See NewJoin for what is refused.
+	// Member describes the joining silo: a new incarnation, with its address, kinds, labels and version entries. NewJoin
+	// validates it.
 	Member Member
 	Times  Times
-	// Deprecated: UsualLease is ignored. Every leader waits for the lease that a member shows.
+	// Deprecated: UsualLease is ignored. Every leader waits for the lease that a member advertises.
 	UsualLease time.Duration
 	// Deprecated: Format is ignored. It only decided when UsualLease applied.
 	Format func(*Table) int
-	// MaxSealed bounds the slots that are sealed at one time. More empties a silo in fewer rounds, and
-	// makes more grains wait for one that is slow to finish. Default 256.
+	// MaxSealed limits the number of slots that are sealed at the same time. A higher limit empties a silo in fewer rounds, but
+	// makes more grains wait for a grain that is slow to finish. Default 256.
 	MaxSealed int
 	// WindsDown makes the keeper ask for a WindDown before it seals a slot that moves. Slots that had to wait for
 	// background work are then sealed even beyond MaxSealed.
 	WindsDown bool
 }
 
-// Keeper is a silo's side of the membership log: it joins, renews the lease, and takes and gives slots. It
-// takes Tick, Applied, Heard, Started, Stop, Stay, WoundDown and Drained, and returns Ask, Gained, WindDown, Seal, Serving and Ended.
+// Keeper is a silo's side of the membership log: it joins, renews the lease, and acquires and releases slots. It takes Tick,
+// Applied, Heard, Started, Stop, Stay, WoundDown and Drained, and returns Ask, Gained, WindDown, Seal, Serving and Ended.
 //
-// A slot moves in three steps: the holder seals it, releases it when it is drained, and its target
-// serves it from the view on in which the release was logged. Once sealed under a token, a slot is not
-// served under that token again: its release may be in the log already. The release names the target to which the host
-// has handed the slot's contents, so it has no effect if the slot has another target by then.
+// A slot moves in three steps: the holder seals it, the holder releases it once it is drained, and the target serves it, starting
+// with the view in which the release was logged. Once a slot is sealed under a token, it is never served under that token again,
+// because its release may already be in the log. The release names the target to which the host has handed the slot's contents,
+// so it has no effect if the slot has another target by then.
 type Keeper struct {
 	cfg   KeeperConfig
 	join  Join
 	lease *Lease
 	hooks hooks
 
-	table     *Table
-	member    Member // zero before the incarnation is a member, and after; so seat 0 means no member
-	ended     bool
-	heard     uint64 // the newest view that another silo has named
-	started   bool
-	stopping  bool
-	staying   bool          // it does not ask for Left yet
-	asked     time.Duration // last Join, Ready, Leave or Left
-	asking    Command       // what was asked for then; nil: nothing is outstanding
-	sealed    map[Place]*sealing
-	raised    raised // the former tokens of slots whose token a merge has raised (raised.go)
-	unscanned bool   // the table may have rows to seal
-	standing  *Standing
+	table          *Table
+	member         Member // zero while the incarnation is not a member, so seat 0 means "not a member"
+	ended          bool
+	maxHeard       uint64 // the number of the newest view that another silo has mentioned
+	started        bool
+	stopping       bool
+	staying        bool          // Left must not be requested yet: see Stay
+	askedAt        time.Duration // when a Join, Ready, Leave or Left was last sent
+	pendingCommand Command       // the command sent at askedAt; nil if none is outstanding
+	sealed         map[Place]*sealedSlot
+	raised         raisedTokens // the former tokens of slots whose token a merge has raised (pools_raised_tokens.go)
+	needsScan      bool         // the table may have rows to seal
+	standing       *Standing
 
-	windingDown map[Place]uint64 // the slots that wait for their seal, with their tokens (winddown.go)
+	windingDown map[Place]uint64 // the slots that are waiting to be sealed, with their tokens (keeper_winddown.go)
 	awaitsHost  bool             // the host has not answered the last WindDown yet
 }
 
-// sealing is a slot on its way out.
-type sealing struct {
-	row     Row
-	drained bool
-	asked   time.Duration // when its release was asked for last; negative: never
+// sealedSlot is a slot that is sealed and not yet released.
+type sealedSlot struct {
+	row            Row
+	drained        bool
+	releaseAskedAt time.Duration // when its release was last requested; negative if never
 }
 
-// NewKeeper returns the machine of an incarnation that is no member yet. Errors say what is wrong with cfg.Member.
+// NewKeeper returns the Keeper of an incarnation that is not a member yet. It returns an error if cfg.Member is invalid.
 func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 	join, err := NewJoin(cfg.Member)
 	if err != nil {
@@ -132,15 +132,14 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 	}
 
 	cfg.Times = cfg.Times.withDefaults()
-	k := &Keeper{cfg: cfg, join: join, lease: NewLease(cfg.Times), table: NewRegistry().Table(), sealed: map[Place]*sealing{}, hooks: switched()}
+	k := &Keeper{cfg: cfg, join: join, lease: NewLease(cfg.Times), table: NewRegistry().Table(), sealed: map[Place]*sealedSlot{}, hooks: globalHooks()}
 	k.windingDown = map[Place]uint64{}
 	k.publish(true)
 
 	return k, nil
 }
 
-// Standing returns what the silo may serve after the last Step. It is another one only where something
-// changed.
+// Standing returns what the silo may serve as of the last Step. It returns the same pointer as long as nothing has changed.
 func (k *Keeper) Standing() *Standing { return k.standing }
 
 // Step implements machine.Machine.
@@ -153,22 +152,22 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 	switch in := in.(type) {
 	case Applied:
 		before := k.table
-		out, resealed = k.applied(now, in, out)
+		out, resealed = k.handleApplied(now, in, out)
 		if k.table != before {
 			out = k.sealRedirected(out)
 		}
 	case Heard:
-		k.heard = max(k.heard, in.Number)
+		k.maxHeard = max(k.maxHeard, in.Number)
 	case Started:
 		k.started = true
 	case Stop:
 		k.stopping = true
 	case Stay:
-		if _, isEnding := k.asking.(Left); !isEnding { // a Left that is on its way cannot be taken back
+		if _, isEnding := k.pendingCommand.(Left); !isEnding { // a Left that has already been sent cannot be withdrawn
 			k.staying = in.Staying
 		}
 	case WoundDown:
-		out, resealed = k.woundDown(in.Rows, out)
+		out, resealed = k.handleWoundDown(in.Rows, out)
 	case Drained:
 		for _, r := range in.Rows {
 			if s := k.sealed[r.Place]; s != nil && s.row.Token == r.Token && s.row.Target == r.Target {
@@ -182,17 +181,17 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 	}
 
 	if !k.ended {
-		var more bool
-		out, more = k.seal(out)
-		resealed = resealed || more
+		var sealedMore bool
+		out, sealedMore = k.beginMoves(out)
+		resealed = resealed || sealedMore
 	}
 
 	k.publish(resealed)
 	return out
 }
 
-// applied takes the renewals and the view of one entry. resealed says that the set of sealed slots has changed.
-func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect, resealed bool) {
+// handleApplied processes the renewals and the view of one entry. resealed reports whether the set of sealed slots has changed.
+func (k *Keeper) handleApplied(now time.Duration, a Applied, out []Effect) (_ []Effect, resealed bool) {
 	for _, r := range a.Renewed {
 		if r.Run == k.join.Member.Run {
 			k.lease.Granted(now, r.Mark)
@@ -204,29 +203,29 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 	}
 
 	old := k.table
-	k.table, k.raised = a.Table, k.raised.after(old, a.Table)
-	m, is := a.Table.Has(k.join.Member.Run)
-	if !is {
-		// This incarnation has ended if it was a member, or if the view shows it dead or has a later one. Otherwise its Join
-		// is still to come.
+	k.table, k.raised = a.Table, k.raised.advance(old, a.Table)
+	m, isMember := a.Table.Has(k.join.Member.Run)
+	if !isMember {
+		// This incarnation has ended if it was a member before, or if the view lists it as dead or lists a later incarnation.
+		// Otherwise its Join has not been applied yet.
 		if m, known := a.Table.Member(k.join.Member.ID); k.member.seat != 0 || known && m.Incarnation >= k.join.Member.Incarnation {
 			return k.end(old, out), true
 		}
 		return out, false
 	}
 
-	was := k.member.State
+	oldState := k.member.State
 	k.member = m
-	k.unscanned = true
+	k.needsScan = true
 
-	if m.State == Active && was != Active {
+	if m.State == Active && oldState != Active {
 		out = append(out, Serving{})
 	}
 
 	out, resealed = k.updateWindingDown(old, out)
 
-	// Forget the sealed slots that are no longer held under their token, or whose pool has another id. If one of them still
-	// has to move, it is sealed anew.
+	// Forget the sealed slots that are no longer held under their token, or whose pool has another id. If one of them still has
+	// to move, it is sealed again.
 	for place, s := range k.sealed {
 		if r, ok := k.table.Row(place); !ok || r.Holder != m.Run || r.Token != s.row.Token {
 			delete(k.sealed, place)
@@ -234,7 +233,7 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 		}
 	}
 
-	if gained := k.gained(old); len(gained) > 0 {
+	if gained := k.gainedRows(old); len(gained) > 0 {
 		out = append(out, Gained{gained})
 	}
 
@@ -267,7 +266,7 @@ func (k *Keeper) sealRedirected(out []Effect) []Effect {
 	var rows []Row
 	for place, s := range k.sealed {
 		if row, _ := k.table.Row(place); s.drained && row.Target != s.row.Target {
-			*s = sealing{row: row, asked: -1}
+			*s = sealedSlot{row: row, releaseAskedAt: -1}
 			rows = append(rows, row)
 		}
 	}
@@ -282,16 +281,16 @@ func (k *Keeper) sealRedirected(out []Effect) []Effect {
 
 func (k *Keeper) sealRow(p *pool, slot int) Row {
 	row := k.table.row(p, slot)
-	k.sealed[row.Place] = &sealing{row: row, asked: -1}
+	k.sealed[row.Place] = &sealedSlot{row: row, releaseAskedAt: -1}
 	delete(k.windingDown, row.Place)
 	return row
 }
 
-// end ends the incarnation, old being the last view that had it as a member, if one had.
+// end ends the incarnation. old is the last view in which it was a member, if it ever was one.
 func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	held, _ := old.Held(k.join.Member.Run)
 
-	// Only a leaving member without slots, which no longer stays, has ended by its own wish.
+	// The exit is voluntary only if the member was leaving, held no slots, and was no longer told to stay.
 	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0 || k.staying})
 	k.ended = true
 	k.member = Member{}
@@ -302,18 +301,18 @@ func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	return out
 }
 
-// gained lists the rows that the newest view gives this silo and old did not.
-func (k *Keeper) gained(old *Table) (rows []Row) {
+// gainedRows lists the rows that this silo holds in the newest view and did not hold in old.
+func (k *Keeper) gainedRows(old *Table) (rows []Row) {
 	for _, p := range k.table.pools {
-		was := old.kinds[p.kinds[0]] // not by its id: the pool may be a part of one, or made of several
-		if was != nil && was.rows == p.rows {
+		prev := old.kinds[p.kinds[0]] // not looked up by id, because the pool may result from a split or a merge
+		if prev != nil && prev.rows == p.rows {
 			continue
 		}
 
 		for slot := range p.rows {
 			r := &p.rows[slot]
-			if r.holder == k.member.seat && (was == nil || was.rows[slot].holder != r.holder || was.rows[slot].token != r.token) {
-				if rows == nil && (was == nil || was.rows[slot].target == 0) { // the first share: rows are large, and growing copies them
+			if r.holder == k.member.seat && (prev == nil || prev.rows[slot].holder != r.holder || prev.rows[slot].token != r.token) {
+				if rows == nil && (prev == nil || prev.rows[slot].target == 0) { // first assignment: preallocate, because growing copies large rows
 					rows = make([]Row, 0, len(k.table.pools)*(Slots/len(k.table.Members)+1))
 				}
 				rows = append(rows, k.table.row(p, slot))
@@ -324,9 +323,9 @@ func (k *Keeper) gained(old *Table) (rows []Row) {
 	return rows
 }
 
-// seal begins to move what is to move, up to the bound.
-func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
-	if k.member.seat == 0 || !k.unscanned || k.awaitsHost || len(k.sealed) >= k.cfg.MaxSealed {
+// beginMoves starts to move the slots that have another target, up to the limit MaxSealed.
+func (k *Keeper) beginMoves(out []Effect) (_ []Effect, sealed bool) {
+	if k.member.seat == 0 || !k.needsScan || k.awaitsHost || len(k.sealed) >= k.cfg.MaxSealed {
 		return out, false
 	}
 
@@ -334,7 +333,7 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 	for _, p := range k.table.pools {
 		for slot := range p.rows {
 			r := &p.rows[slot]
-			// A slot without a target stays open, unless this silo leaves.
+			// A slot without a target stays open, unless this silo is leaving.
 			if r.holder != k.member.seat || r.target == r.holder || r.target == 0 && k.member.State != Leaving {
 				continue
 			}
@@ -349,7 +348,7 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 		}
 	}
 
-	k.unscanned = false
+	k.needsScan = false
 	if len(rows) == 0 {
 		return out, false
 	}
@@ -357,8 +356,8 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 	return append(out, k.beginMove(rows)), true
 }
 
-// tick asks for what is due: a renewal, the next step of the incarnation's life, and releases. A new step is asked for at
-// once, and repeated after Times.Retry. The Join after a crash is repeated at each tick (urgent).
+// tick sends the requests that are due: a renewal, the next step in the incarnation's lifecycle, and releases. A new step is
+// requested immediately, and repeated after Times.Retry. The Join after a crash is repeated on every tick (isJoinUrgent).
 func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 	if k.member.seat != 0 {
 		if mark, due := k.lease.Due(now); due {
@@ -366,19 +365,19 @@ func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 		}
 	}
 
-	if c := k.next(now); c == nil {
-		k.asking = nil
-	} else if k.asking == nil || k.asking.tag() != c.tag() || now-k.asked >= k.cfg.Times.Retry || k.urgent() {
-		k.asking = c
-		k.asked = now
+	if c := k.nextCommand(now); c == nil {
+		k.pendingCommand = nil
+	} else if k.pendingCommand == nil || k.pendingCommand.tag() != c.tag() || now-k.askedAt >= k.cfg.Times.Retry || k.isJoinUrgent() {
+		k.pendingCommand = c
+		k.askedAt = now
 		out = append(out, Ask{c})
 	}
 
-	return k.release(now, out)
+	return k.requestReleases(now, out)
 }
 
-// next is what the silo has to ask for next, if anything.
-func (k *Keeper) next(now time.Duration) Command {
+// nextCommand returns the lifecycle command that the silo has to send next, or nil.
+func (k *Keeper) nextCommand(now time.Duration) Command {
 	run := k.join.Member.Run
 	switch {
 	case k.member.seat == 0 && !k.stopping:
@@ -392,22 +391,22 @@ func (k *Keeper) next(now time.Duration) Command {
 			return Left{run}
 		}
 	case k.member.State == Joining && k.started && k.lease.Valid(now):
-		return Ready{run} // it is given slots at once, and can serve them then
+		return Ready{run} // an active silo gets slots immediately, so it must be able to serve them
 	}
 
 	return nil
 }
 
-// release asks for the release of what is drained, in one command for each pool.
-func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
+// requestReleases requests the release of the drained slots, with one command per pool.
+func (k *Keeper) requestReleases(now time.Duration, out []Effect) []Effect {
 	var command *Release
 	for _, place := range slices.SortedFunc(maps.Keys(k.sealed), Place.compare) {
 		s := k.sealed[place]
-		if !s.drained || s.asked >= 0 && now-s.asked < k.cfg.Times.Retry {
+		if !s.drained || s.releaseAskedAt >= 0 && now-s.releaseAskedAt < k.cfg.Times.Retry {
 			continue
 		}
 
-		s.asked = now
+		s.releaseAskedAt = now
 		if command == nil || command.Pool != place.Pool {
 			if command != nil {
 				out = append(out, Ask{*command})
@@ -416,7 +415,7 @@ func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
 		}
 
 		command.Held = append(command.Held, Held{place.Slot, s.row.Token})
-		command.targets = append(command.targets, k.table.pool(place.Pool).rows[place.Slot].target) // that of s.row, since it is drained
+		command.targets = append(command.targets, k.table.pool(place.Pool).rows[place.Slot].target) // equals the target in s.row, because the slot is drained
 	}
 
 	if command != nil {
@@ -426,23 +425,31 @@ func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
 	return out
 }
 
-// publish makes a new Standing if the one before does not hold any more. resealed says that k.sealed or k.windingDown has
-// changed. Otherwise the new Standing shares the maps of the old one.
+// publish creates a new Standing if the previous one is out of date. resealed reports whether k.sealed or k.windingDown has
+// changed. If neither has, the new Standing shares the maps of the old one.
 func (k *Keeper) publish(resealed bool) {
 	s := k.standing
-	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.heard == k.heard && s.seat == k.member.seat {
+	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.maxHeard == k.maxHeard && s.seat == k.member.seat {
 		return
 	}
 
-	next := &Standing{self: k.join.Member.Run, seat: k.member.seat, table: k.table, raised: k.raised, until: k.lease.until, heard: k.heard, hooks: k.hooks}
+	next := &Standing{
+		self:     k.join.Member.Run,
+		seat:     k.member.seat,
+		table:    k.table,
+		raised:   k.raised,
+		until:    k.lease.until,
+		maxHeard: k.maxHeard,
+		hooks:    k.hooks,
+	}
 	if s != nil && !resealed {
 		next.sealed = s.sealed
 		next.windingDown = s.windingDown
 	} else {
 		next.windingDown = maps.Clone(k.windingDown)
 		next.sealed = make(map[Place]uint64, len(k.sealed))
-		for place, sealing := range k.sealed {
-			next.sealed[place] = sealing.row.Token
+		for place, slot := range k.sealed {
+			next.sealed[place] = slot.row.Token
 		}
 	}
 

@@ -153,8 +153,8 @@ func TestViewsDiffer(t *testing.T) {
 	require.Zero(t, served, "b serves what a holds")
 }
 
-// Once sealed under a token, a slot is not served under it again, although the silo is to keep it after
-// all: the release may be in the log. It is released, and acquired anew.
+// Once sealed under a token, a slot is not served under it again, although the silo is to keep it after all: the release may be
+// in the log. It is released, and acquired again.
 func TestSealedStaysSealed(t *testing.T) {
 	t.Parallel()
 

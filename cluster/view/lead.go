@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// The Lead is the state machine that the leader of the membership log runs. The host makes one for each term, and steps it
-// with the requests of the silos' Keepers and the votes of their Detectors. It only proposes entries: it learns what
-// happened from Applied, like every silo.
+// The Lead is the state machine that the leader of the membership log runs. The host creates one per term, and steps it with the
+// requests of the silos' Keepers and the votes of their Detectors. It only proposes entries: it learns what happened from
+// Applied, like every silo.
 
 type (
 	// Asked is a command that a silo sent by an Ask. The host has checked that the incarnation in the command is the sender.
 	// The Lead ignores commands that only a leader may decide, such as Remove.
 	Asked struct{ Command Command }
-	// Vote is what one member thinks of another: a Verdict of its Detector.
+	// Vote is one member's report on whether another member is dead. It comes from a Verdict of the member's Detector.
 	//
 	//pb:options 1=By 2=About 3=Dead
 	Vote struct {
 		By, About Run
 		Dead      bool
 	}
-	// Expel says that an administrator wants an incarnation removed. It is granted no lease any more, and is removed when
-	// its last lease has run out. (A silo that can be reached is better told to Stop.)
+	// Expel reports that an administrator wants an incarnation removed. The incarnation gets no more lease renewals, and is
+	// removed when its last lease has expired. If the silo can be reached, it is better to send it a Stop.
 	Expel struct{ Run Run }
 )
 
@@ -31,13 +31,13 @@ func (Asked) input() {}
 func (Vote) input()  {}
 func (Expel) input() {}
 
-// Propose is one entry for the log. It may fail, or its outcome stay in doubt: the machine proposes again
-// what is still missing. An entry that comes into the log late, even in a later term, does no harm.
+// Propose is one entry to submit to the log. The proposal may fail, or its outcome may remain unknown, and the Lead then proposes
+// again whatever has not taken effect. An entry that reaches the log late, even in a later term, does no harm.
 type Propose struct{ Commands []Command }
 
 func (Propose) effect() {}
 
-// Reject says that an incarnation is not let in, and why: an administrator has to know.
+// Reject reports that an incarnation is not admitted, and why. An administrator needs to see this.
 type Reject struct {
 	Run Run
 	Err error
@@ -45,60 +45,61 @@ type Reject struct {
 
 func (Reject) effect() {}
 
-// LeadConfig says how a leader decides.
+// LeadConfig configures a Lead.
 type LeadConfig struct {
 	Times Times
-	// Votes is how many of those that probe a member must have found it dead, where there are as many to
-	// vote. Default 2.
+	// Votes is how many of a member's probers must report it dead, if that many are able to vote. Default 2.
 	Votes int
-	// Fresh is how long a vote counts. Default 2 s, four probes.
+	// Fresh is how long a vote stays valid. Default 2 s, the time of four probes.
 	Fresh time.Duration
-	// Format is the newest form that the cluster may write, see [Table.FormatOf]. Nil: [Table.Format].
+	// Format returns the newest format that the cluster may write: see [Table.FormatOf]. If it is nil, [Table.Format] is used.
 	Format func(*Table) int
-	// Founders is how many silos have founded the cluster. They become active in one entry, if they are ready within two
-	// Times.Retry. Otherwise the first gets all slots, and has to give most of them away.
+	// Founders is the number of silos that bootstrapped the cluster. These initial members become active in a single entry if
+	// they are all ready within twice Times.Retry. Otherwise the first one gets all slots, and has to give most of them away.
 	Founders int
 }
 
 // Lead is the leader's side of the membership log, during one term: it batches renewals into entries, counts votes, and
 // removes dead members. It takes Tick, Asked, Vote, Expel and Applied, and returns Propose and Reject.
 //
-// If enough of a member's probers think it dead, it is granted no lease any more. It is removed 1.1 leases after its last
-// renewal was applied here. So is a silent member whose probers are all silent too. A member that does not renew, although
-// nobody thinks it dead, is removed after two leases. Time in which the leader itself stood still does not count.
+// If enough of a member's probers report it dead, it gets no more lease renewals. It is removed 1.1 lease periods after its last
+// renewal was applied on the leader. The same applies to a silent member whose probers are all silent too. A member that does not
+// renew, although no prober reports it dead, is removed after two lease periods. Time during which the leader itself was stalled
+// does not count.
 //
-// A removal names the last renewal that the leader knew of, and is void if the log has a later one. So a removal that a
-// deposed leader left behind harms nobody.
+// A removal names the last renewal that the leader knew of, and has no effect if the log contains a later one. So a removal left
+// behind by a deposed leader does no harm.
 type Lead struct {
 	cfg   LeadConfig
 	hooks hooks
 
-	now, last  time.Duration // now is the leader's own time, without stalls; last is the host's clock at the last Step
-	table      *Table
-	records    map[Run]*memberRecord
-	batched    time.Duration // last entry of renewals
-	ready      []Command     // of founders that wait for the others
-	firstReady time.Duration // when the first of them asked
-	gatherAt   time.Duration // when Gather may be proposed again
+	now, lastStep time.Duration // now is the leader's own time, without stalls; last is the host's clock at the last Step
+	table         *Table
+	records       map[Run]*memberRecord
+	lastBatch     time.Duration // when renewals were last proposed
+	pendingReady  []Command     // the Ready commands of initial members that are waiting for the others
+	firstReadyAt  time.Duration // when the first of those commands arrived
+	gatherAt      time.Duration // when Gather may be proposed again
 }
 
-// memberRecord is what a leader knows of a member.
+// memberRecord is the leader's state for one member.
 type memberRecord struct {
-	lease   time.Duration         // the leader's own, or a longer one that the member shows
-	mark    uint64                // of its last applied renewal
-	renewed time.Duration         // when its last renewal was applied, or its silence began to count
-	asks    uint64                // the mark that it asks with; 0: none waits
-	over    bool                  // a later incarnation of its store wants to join, or it is to be expelled
-	votes   map[Run]time.Duration // who thinks it dead, and when each last said so
-	removal time.Duration         // when its removal was proposed last; negative: never
+	lease             time.Duration         // the leader's own lease duration, or a longer one that the member advertises
+	mark              uint64                // the mark of its last applied renewal
+	renewedAt         time.Duration         // when its last renewal was applied, or its silence began to count
+	requestedMark     uint64                // the mark of its pending renewal request; 0 if there is none
+	evicted           bool                  // a later incarnation of its store wants to join, or it is being expelled
+	votes             map[Run]time.Duration // the members that report it dead, with the time of their last report
+	removalProposedAt time.Duration         // when its removal was last proposed; negative if never
 
-	// inherited is the age of its last renewal at the election (renewal_ages.go). It is zero once the member has asked for another.
-	inherited time.Duration
+	// inheritedAge is the age of its last renewal at the election (lead_renewal_ages.go). It is zero once the member has requested
+	// another renewal.
+	inheritedAge time.Duration
 }
 
-// NewLead returns the machine of a leader whose first barrier is complete at now: a is what its registry
-// holds (see [Registry.Current]). Every member counts as renewed in this moment, because nobody could
-// renew while there was no leader. [Lead.Inherit] makes an exception for condemned members.
+// NewLead returns the Lead for a leader whose first barrier completed at the time now. a is the state of its registry (see
+// [Registry.Current]). Every member counts as renewed at that moment, because no member could renew while there was no leader.
+// [Lead.Inherit] makes an exception for condemned members.
 func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 	cfg.Times = cfg.Times.withDefaults()
 	if cfg.Votes <= 0 {
@@ -111,100 +112,100 @@ func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 		cfg.Format = (*Table).Format
 	}
 
-	l := &Lead{cfg: cfg, hooks: switched(), last: now, records: map[Run]*memberRecord{}, batched: -cfg.Times.Batch}
-	l.applied(a)
+	l := &Lead{cfg: cfg, hooks: globalHooks(), lastStep: now, records: map[Run]*memberRecord{}, lastBatch: -cfg.Times.Batch}
+	l.handleApplied(a)
 	return l
 }
 
 // Step implements machine.Machine.
 func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
-	passed := now - l.last
-	if !l.hooks.stallsCount.On() {
-		passed = min(passed, l.cfg.Times.Stall)
+	elapsed := now - l.lastStep
+	if !l.hooks.countLeaderStalls.On() {
+		elapsed = min(elapsed, l.cfg.Times.Stall)
 	}
 
-	l.now += passed
-	l.last = now
+	l.now += elapsed
+	l.lastStep = now
 
 	switch in := in.(type) {
 	case Applied:
-		l.applied(in)
+		l.handleApplied(in)
 	case Asked:
-		out = l.asked(in.Command, out)
+		out = l.handleAsked(in.Command, out)
 	case Vote:
-		l.vote(in)
+		l.recordVote(in)
 	case Expel:
-		if k := l.records[in.Run]; k != nil {
-			k.over = true
+		if record := l.records[in.Run]; record != nil {
+			record.evicted = true
 		}
 	case Unreachable:
 		l.restartSilences()
 	case Tick:
-		out = l.remove(l.batch(l.activate(l.gather(out))))
+		out = l.proposeRemovals(l.proposeRenewals(l.activateInitial(l.proposeGather(out))))
 	}
 
 	return out
 }
 
-func (l *Lead) applied(a Applied) {
+func (l *Lead) handleApplied(a Applied) {
 	if a.Table != l.table {
 		l.table = a.Table
 		for _, m := range a.Table.Members {
 			if m.Alive() && l.records[m.Run] == nil {
 				lease := max(l.cfg.Times.Lease, m.DistantLease())
-				l.records[m.Run] = &memberRecord{lease: lease, renewed: l.now, removal: -1, votes: map[Run]time.Duration{}}
+				l.records[m.Run] = &memberRecord{lease: lease, renewedAt: l.now, removalProposedAt: -1, votes: map[Run]time.Duration{}}
 			}
 		}
 
 		maps.DeleteFunc(l.records, func(r Run, _ *memberRecord) bool {
-			_, is := a.Table.Has(r)
-			return !is
+			_, isMember := a.Table.Has(r)
+			return !isMember
 		})
 	}
 
 	for _, r := range a.Renewed {
-		if k := l.records[r.Run]; k != nil {
-			k.mark = r.Mark
-			k.renewed = l.now
-			k.inherited = 0
+		if record := l.records[r.Run]; record != nil {
+			record.mark = r.Mark
+			record.renewedAt = l.now
+			record.inheritedAge = 0
 		}
 	}
 }
 
-// asked handles a silo's command. Renewals are batched, and the Ready of founders waits for the others. A Join is checked
-// first. Every other command that a silo may ask for is proposed as it is.
-func (l *Lead) asked(c Command, out []Effect) []Effect {
+// handleAsked handles a silo's command. Renewals are batched, and the Ready of an initial member waits for the other initial
+// members. A Join is checked first. Every other command that a silo may send is proposed unchanged.
+func (l *Lead) handleAsked(c Command, out []Effect) []Effect {
 	switch c := c.(type) {
 	case Renew:
 		for _, r := range c.Renewals {
-			if k := l.records[r.Run]; k != nil && r.Mark > k.mark {
-				k.asks = max(k.asks, r.Mark)
-				k.inherited = 0
+			if record := l.records[r.Run]; record != nil && r.Mark > record.mark {
+				record.requestedMark = max(record.requestedMark, r.Mark)
+				record.inheritedAge = 0
 			}
 		}
 
-		return l.batch(out)
+		return l.proposeRenewals(out)
 	case Ready:
-		out = l.gather(out) // first, or the slots would move twice
+		out = l.proposeGather(out) // before the Ready, or the slots would move twice
 		if slices.ContainsFunc(l.table.Members, func(m Member) bool { return m.State != Joining }) {
 			break // the cluster is not new
 		}
 
-		if len(l.ready) == 0 {
-			l.firstReady = l.now
+		if len(l.pendingReady) == 0 {
+			l.firstReadyAt = l.now
 		}
-		if !slices.Contains(l.ready, Command(c)) {
-			l.ready = append(l.ready, c)
+		if !slices.Contains(l.pendingReady, Command(c)) {
+			l.pendingReady = append(l.pendingReady, c)
 		}
 
-		return l.activate(out)
+		return l.activateInitial(out)
 	case Join:
 		m, known := l.table.Member(c.Member.ID)
 		occupied := known && m.Alive() && m.Incarnation < c.Member.Incarnation
 		if occupied {
-			// The old incarnation gets no lease any more. It is removed at once only if the new one has proof of its
-			// death (outlived.go).
-			l.records[m.Run].over = true
+			// The old incarnation gets no more lease renewals. It is removed immediately only if the new incarnation has proof of
+			// its death (crash_restart.go).
+			l.records[m.Run].evicted = true
 			if !c.Member.Outlived(m.Run) {
 				return out // the new incarnation asks again, until the old one is removed
 			}
@@ -222,19 +223,19 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 	case Join, Ready, Leave, Left:
 		out = append(out, Propose{[]Command{c}})
 	case Release:
-		if l.cfg.Format(l.table) < CausalFormat { // Older replicas would ignore the condition, and make other tables.
+		if l.cfg.Format(l.table) < CausalFormat { // Older replicas would ignore the condition, and compute different tables.
 			c.targets = nil
 		}
-		// The entry has no other command, which could change the targets after they were compared.
+		// The entry must contain no other command, because that could change the targets after they were compared.
 		out = append(out, Propose{[]Command{c}})
 	}
 
 	return out
 }
 
-// gather proposes Gather, which places grains with their ledgers from then on (gather.go). It waits until a member has such
-// kinds, and the builds of all know the command.
-func (l *Lead) gather(out []Effect) []Effect {
+// proposeGather proposes Gather, which places grains with their ledgers from then on (placement_with_ledger.go). It waits until a member has
+// such kinds, and the builds of all members support the command.
+func (l *Lead) proposeGather(out []Effect) []Effect {
 	if l.now < l.gatherAt || !l.table.awaitsGather() || l.cfg.Format(l.table) < GatherFormat {
 		return out
 	}
@@ -242,66 +243,67 @@ func (l *Lead) gather(out []Effect) []Effect {
 	return append(out, Propose{[]Command{Gather{}}})
 }
 
-// activate proposes the founders that are ready, when all are or the first has waited long enough.
-func (l *Lead) activate(out []Effect) []Effect {
-	if len(l.ready) == 0 || len(l.ready) < l.cfg.Founders && l.now-l.firstReady < 2*l.cfg.Times.Retry {
+// activateInitial proposes the Ready commands of the initial members, once all of them are ready or the first has waited long
+// enough.
+func (l *Lead) activateInitial(out []Effect) []Effect {
+	if len(l.pendingReady) == 0 || len(l.pendingReady) < l.cfg.Founders && l.now-l.firstReadyAt < 2*l.cfg.Times.Retry {
 		return out
 	}
 
-	out = append(out, Propose{l.ready})
-	l.ready = nil
+	out = append(out, Propose{l.pendingReady})
+	l.pendingReady = nil
 	return out
 }
 
-// batch makes one entry of all renewals that wait, if it is time for one.
-func (l *Lead) batch(out []Effect) []Effect {
-	if l.now-l.batched < l.cfg.Times.Batch {
+// proposeRenewals proposes all pending renewals in one entry, if Times.Batch has passed since the last such entry.
+func (l *Lead) proposeRenewals(out []Effect) []Effect {
+	if l.now-l.lastBatch < l.cfg.Times.Batch {
 		return out
 	}
 
 	var renew Renew
-	for _, r := range l.order() {
-		k := l.records[r]
-		if k.asks > k.mark && !l.condemned(r) {
-			renew.Renewals = append(renew.Renewals, Renewal{r, k.asks})
+	for _, r := range l.sortedRuns() {
+		record := l.records[r]
+		if record.requestedMark > record.mark && !l.isCondemned(r) {
+			renew.Renewals = append(renew.Renewals, Renewal{r, record.requestedMark})
 		}
-		k.asks = 0 // what gets lost is asked for again
+		record.requestedMark = 0 // if the entry is lost, the member asks again
 	}
 
 	if len(renew.Renewals) == 0 {
 		return out
 	}
 
-	l.batched = l.now
+	l.lastBatch = l.now
 	return append(out, Propose{[]Command{renew}})
 }
 
-func (l *Lead) order() []Run { return slices.SortedFunc(maps.Keys(l.records), Run.compare) }
+func (l *Lead) sortedRuns() []Run { return slices.SortedFunc(maps.Keys(l.records), Run.compare) }
 
-func (l *Lead) vote(v Vote) {
-	k := l.records[v.About]
-	if k == nil || l.records[v.By] == nil || v.By == v.About {
+func (l *Lead) recordVote(v Vote) {
+	record := l.records[v.About]
+	if record == nil || l.records[v.By] == nil || v.By == v.About {
 		return
 	}
 
 	if v.Dead {
-		k.votes[v.By] = l.now
+		record.votes[v.By] = l.now
 	} else {
-		delete(k.votes, v.By)
+		delete(record.votes, v.By)
 	}
 }
 
-// condemned says whether a member is granted no lease any more: it is over, or enough of those that probe it
-// have found it dead.
-func (l *Lead) condemned(r Run) bool {
-	k := l.records[r]
-	if k.over {
+// isCondemned reports whether a member gets no more lease renewals, either because it is evicted or because enough of its probers
+// have reported it dead.
+func (l *Lead) isCondemned(r Run) bool {
+	record := l.records[r]
+	if record.evicted {
 		return true
 	}
 
 	votes := 0
-	for by, at := range k.votes {
-		if l.records[by] != nil && l.now-at < l.cfg.Fresh {
+	for prober, votedAt := range record.votes {
+		if l.records[prober] != nil && l.now-votedAt < l.cfg.Fresh {
 			votes++
 		}
 	}
@@ -310,13 +312,13 @@ func (l *Lead) condemned(r Run) bool {
 		return false
 	}
 
-	return votes >= min(l.cfg.Votes, l.voters(r))
+	return votes >= min(l.cfg.Votes, l.countLiveProbers(r))
 }
 
-// voters counts who could vote on a member: those that probe it and are not silent themselves.
-func (l *Lead) voters(r Run) (n int) {
-	for _, by := range Probers(l.table, r) {
-		if l.heard(by) {
+// countLiveProbers counts the members that could vote on r: its probers that have renewed recently.
+func (l *Lead) countLiveProbers(r Run) (n int) {
+	for _, prober := range Probers(l.table, r) {
+		if l.renewedRecently(prober) {
 			n++
 		}
 	}
@@ -324,79 +326,81 @@ func (l *Lead) voters(r Run) (n int) {
 	return n
 }
 
-// heard says whether a member has renewed within half a lease.
-func (l *Lead) heard(r Run) bool {
-	k := l.records[r]
-	return k != nil && l.now-k.renewed < l.cfg.Times.Lease/2
+// renewedRecently reports whether a member has renewed within half a lease.
+func (l *Lead) renewedRecently(r Run) bool {
+	record := l.records[r]
+	return record != nil && l.now-record.renewedAt < l.cfg.Times.Lease/2
 }
 
-// probersSilent says that nobody can vote on a member, because all its probers are silent. It also requires that most
-// members renew: otherwise the leader may be the one that is cut off.
+// probersSilent reports whether no member can vote on r, because all its probers are silent. It also requires that most members
+// are renewing, because otherwise the leader may be the one that is cut off.
 func (l *Lead) probersSilent(r Run) bool {
-	heard := 0
+	renewing := 0
 	for other := range l.records {
-		if l.heard(other) {
-			heard++
+		if l.renewedRecently(other) {
+			renewing++
 		}
 	}
 
-	return heard > len(l.records)/2 && l.voters(r) == 0
+	return renewing > len(l.records)/2 && l.countLiveProbers(r) == 0
 }
 
-// remove proposes the removal of those whose time is over.
-func (l *Lead) remove(out []Effect) []Effect {
-	t := l.cfg.Times
-	for _, r := range l.order() {
-		k := l.records[r]
-		t.Lease = k.lease
-		if k.removal >= 0 && l.now-k.removal < t.Retry {
+// proposeRemovals proposes the removal of the members whose leases have been expired for long enough.
+func (l *Lead) proposeRemovals(out []Effect) []Effect {
+	times := l.cfg.Times
+	for _, r := range l.sortedRuns() {
+		record := l.records[r]
+		times.Lease = record.lease
+		if record.removalProposedAt >= 0 && l.now-record.removalProposedAt < times.Retry {
 			continue
 		}
 
-		// Safety: before Wait, 1.1 leases, the member's lease may still run. The second bound lets it renew after an election.
-		if !l.hooks.noWait.On() && l.leaseAge(r) < t.Wait() || l.now-k.renewed < 2*t.Renew {
+		// For safety, wait for Times.Wait (1.1 lease periods), because until then the member's lease may still be valid. The
+		// second condition gives the member time to renew after an election.
+		if !l.hooks.skipRemovalWait.On() && l.leaseAge(r) < times.Wait() || l.now-record.renewedAt < 2*times.Renew {
 			continue
 		}
 
-		// Without a sign of death, wait for two leases.
-		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.probersSilent(r) && !l.hooks.noWait.On() {
+		// Without evidence that the member is dead, wait for two lease periods.
+		if l.now-record.renewedAt < 2*times.Lease && !l.isCondemned(r) && !l.probersSilent(r) && !l.hooks.skipRemovalWait.On() {
 			continue
 		}
 
-		k.removal = l.now
-		mark := k.mark
+		record.removalProposedAt = l.now
+		mark := record.mark
 		out = append(out, Propose{[]Command{Remove{r, mark}}})
 	}
 
 	return out
 }
 
-// Suspect is a member that somebody thinks dead, for people and tools.
+// Suspect describes a member that is suspected to be dead, for administrators and tools.
 type Suspect struct {
 	Run   Run
 	Votes int
 	// Silent is how long ago its last renewal was applied, by the leader's own time.
 	Silent time.Duration
-	// Condemned says that it is granted no lease any more.
+	// Condemned reports whether the leader has stopped renewing its lease.
 	Condemned bool
 }
 
-// Suspects lists who has votes against it or is silent for longer than half a lease, the most silent first.
-func (l *Lead) Suspects() (all []Suspect) {
-	for _, r := range l.order() {
-		k := l.records[r]
-		s := Suspect{Run: r, Silent: l.now - k.renewed, Condemned: l.condemned(r)}
-		for _, at := range k.votes {
-			if l.now-at < l.cfg.Fresh {
+// Suspects lists the members that have been reported dead or have been silent for more than half a lease period, longest silence
+// first.
+func (l *Lead) Suspects() (suspects []Suspect) {
+	for _, r := range l.sortedRuns() {
+		record := l.records[r]
+		s := Suspect{Run: r, Silent: l.now - record.renewedAt, Condemned: l.isCondemned(r)}
+		for _, votedAt := range record.votes {
+			if l.now-votedAt < l.cfg.Fresh {
 				s.Votes++
 			}
 		}
 
 		if s.Votes > 0 || s.Condemned || s.Silent > l.cfg.Times.Lease/2 {
-			all = append(all, s)
+			suspects = append(suspects, s)
 		}
 	}
 
-	slices.SortStableFunc(all, func(a, b Suspect) int { return cmp.Compare(b.Silent, a.Silent) })
-	return all
+	slices.SortStableFunc(suspects, func(a, b Suspect) int { return cmp.Compare(b.Silent, a.Silent) })
+	return suspects
 }

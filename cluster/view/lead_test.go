@@ -110,7 +110,7 @@ func TestRemovalTakesVotesAndTime(t *testing.T) {
 
 	r.pass(1900*ms, r.runs...)
 	require.False(t, r.removed(dead), "1.1 leases have not passed")
-	require.True(t, r.lead.condemned(dead))
+	require.True(t, r.lead.isCondemned(dead))
 	require.Len(t, r.lead.Suspects(), 1)
 	require.Equal(t, 3, r.lead.Suspects()[0].Votes)
 
@@ -184,7 +184,7 @@ func TestStallsOfTheLeaderDoNotCount(t *testing.T) {
 		return r.removed(r.runs[2])
 	}
 	require.False(t, stalls(hooks{}))
-	require.True(t, stalls(hooks{stallsCount: true}), "the check does not notice a leader that counts its own stalls")
+	require.True(t, stalls(hooks{countLeaderStalls: true}), "the check does not notice a leader that counts its own stalls")
 }
 
 // A new leader gives everybody the whole time: nobody could renew while there was none.
@@ -315,10 +315,10 @@ func (w *simWorld) gone(r Run) bool {
 	return !is
 }
 
-// condemned says whether the leader counts a run as dead.
+// condemned reports whether the leader counts a run as dead.
 func (w *simWorld) condemned(r Run) bool {
 	silo := w.running[w.log.leader]
-	return silo != nil && silo.lead != nil && silo.env.Live() && (silo.lead.records[r] == nil || silo.lead.condemned(r))
+	return silo != nil && silo.lead != nil && silo.env.Live() && (silo.lead.records[r] == nil || silo.lead.isCondemned(r))
 }
 
 // As many as a majority can do without die at once, the leader among them: their neighbours on the ring

@@ -7,28 +7,27 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// A silo serves only while its lease runs. Its Keeper asks for a renewal when Lease.Due says so, and extends the lease when
-// it sees that renewal in the log. The lease counts from the request, by the silo's clock. The leader counts from the later
-// moment when it applied the renewal, and waits longer (Times.Wait). So the lease ends before the silo can be removed.
+// A silo serves only while its lease is valid. Its Keeper requests a renewal when Lease.Due reports that one is due, and extends
+// the lease when it sees that renewal in the log. The lease counts from the request, by the silo's clock. The leader counts from
+// the later moment when it applied the renewal, and waits longer (Times.Wait). So the lease ends before the silo can be removed.
 
-// Times are the times of leases. They must be the same on all silos of a cluster, except that a member may show a
-// longer Lease by [DistantVersion]. The zero value of each is its default.
+// Times holds the timing parameters of leases. They must be the same on all silos of a cluster, except that a member may
+// advertise a longer Lease with [DistantVersion]. A field that is zero uses its default.
 type Times struct {
-	// Lease is how long a lease runs. Shorter: what a dead silo held is served again sooner. Longer: a
-	// silo may be cut off, or the log without a leader, for longer before it stops serving. Default 2.5 s.
+	// Lease is the duration of a lease. With a shorter lease, the slots of a dead silo are served again sooner. With a longer
+	// one, a silo keeps serving for longer while it is cut off or the log has no leader. Default 2.5 s.
 	Lease time.Duration
-	// Renew is how often a silo asks for its lease: at most a fifth of Lease, so that lost messages and a
-	// change of leader cost no lease. Default 0.5 s.
+	// Renew is the interval between a silo's renewal requests. It should be at most a fifth of Lease, so that lost messages or a
+	// change of leader do not let the lease expire. Default 0.5 s.
 	Renew time.Duration
-	// Batch is the least time between two entries of renewals. It ages every renewal by up to as much,
-	// and costs an entry of the log for each. Default 200 ms.
+	// Batch is the minimum time between two entries of renewals. Each renewal is delayed by up to this time, and each batch costs
+	// one log entry. Default 200 ms.
 	Batch time.Duration
-	// Retry is how long a silo waits for what it asked of the leader before it asks again. Default 300 ms.
+	// Retry is how long a silo waits for a request to the leader to take effect before it repeats the request. Default 300 ms.
 	Retry time.Duration
-	// Stall is the longest time between two steps of a leader that counts: when more has passed, it was
-	// the leader that stood still, or its clock that jumped, and the silos have not been silent for so
-	// long. Hosts step a leader every Stall/3. A clock
-	// may jump once in a lease. Default 150 ms.
+	// Stall is the most time that a leader counts between two of its steps. If more has passed, the leader was stalled or its
+	// clock has jumped, and the silos have not really been silent for that long. Hosts step a leader every Stall/3. A clock may
+	// jump once per lease period. Default 150 ms.
 	Stall time.Duration
 }
 
@@ -48,39 +47,39 @@ func (t Times) withDefaults() Times {
 	return t
 }
 
-// Wait is how long after its last renewal a member may be removed: 1.1 leases. The tenth is for clocks
-// of different rates, and for Stall.
+// Wait returns how long after its last renewal a member may be removed: 1.1 lease periods. The extra tenth allows for clock drift
+// and for Stall.
 func (t Times) Wait() time.Duration {
 	t = t.withDefaults()
 	return t.Lease + t.Lease/10
 }
 
-// Lease is a silo's own lease. The clock that its methods are given must count the time in which the
-// machine is suspended (CLOCK_BOOTTIME), and its rate must be within 3 % of the leader's, a hundred times
-// what quartz does; a silo's clock that runs fast, or jumps ahead, costs only the lease.
+// Lease is a silo's own lease. The clock whose readings are passed to its methods must keep counting while the machine is
+// suspended (CLOCK_BOOTTIME). Its rate must be within 3 % of the leader's, which is a hundred times the drift of a quartz clock.
+// If a silo's clock runs fast or jumps ahead, the only consequence is that the silo loses its lease.
 type Lease struct {
-	times Times
-	asked time.Duration // when the last renewal was asked for; negative: never
-	until time.Duration // 0 before the first renewal; negative after End
-	hooks hooks
+	times   Times
+	askedAt time.Duration // when the last renewal was requested; negative if never
+	until   time.Duration // 0 before the first renewal; negative after End
+	hooks   hooks
 }
 
-// NewLease returns a lease that has run out.
-func NewLease(t Times) *Lease { return &Lease{times: t.withDefaults(), asked: -1} }
+// NewLease returns an expired lease.
+func NewLease(t Times) *Lease { return &Lease{times: t.withDefaults(), askedAt: -1} }
 
-// Due says whether it is time to ask for a renewal, and if so the mark to ask with: the reading of the
-// clock in this moment, in which the question must leave.
+// Due reports whether it is time to request a renewal, and if so returns the mark for the request. The mark is the current
+// reading of the clock, so the request must be sent immediately.
 func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
-	if l.asked >= 0 && now-l.asked < l.times.Renew {
+	if l.askedAt >= 0 && now-l.askedAt < l.times.Renew {
 		return 0, false
 	}
-	l.asked = now
+	l.askedAt = now
 	return uint64(max(now, 1)), true
 }
 
-// Granted takes the mark of a logged renewal of this incarnation. The lease runs from the moment when the silo
-// asked, not from now: the entry may have been on its way for any time, and the leader counts from when
-// it was logged.
+// Granted extends the lease, given the mark of a logged renewal of this incarnation. The lease counts from the moment of the
+// request and not from now, because the entry may have been delayed for any length of time, and the leader counts from when it
+// was logged.
 func (l *Lease) Granted(now time.Duration, mark uint64) {
 	if mark > uint64(max(now, 1)) {
 		return // not a mark of this incarnation's clock
@@ -97,34 +96,34 @@ func (l *Lease) Granted(now time.Duration, mark uint64) {
 // End ends the lease: the incarnation was removed, or has left.
 func (l *Lease) End() { l.until = -1 }
 
-// Valid says whether the lease runs.
+// Valid reports whether the lease is valid at the time now.
 func (l *Lease) Valid(now time.Duration) bool { return now < l.until }
 
-// Until is when the lease runs out.
+// Until returns the time at which the lease expires.
 func (l *Lease) Until() time.Duration { return l.until }
 
 func (l *Lease) String() string { return fmt.Sprintf("lease until %v", l.until) }
 
-// hooks switch safety checks off, each, so that tests see that a checker notices.
+// hooks holds switches that each disable one safety check, so that tests can verify that their checkers detect the violation.
 type hooks struct {
-	anyoneBegins  faults.Switch // a turn starts without a lease
-	anyoneResumes faults.Switch // a turn goes on after a wait without a lease
-	anyoneReplies faults.Switch // a reply leaves without a lease
-	anyoneOwns    faults.Switch // an activation begins where the slot is not held
-	fromReceipt   faults.Switch // a lease runs from when its entry arrived
-	noWait        faults.Switch // a member is removed at once when it is thought dead
-	noTokens      faults.Switch // a fence lets every token pass
-	stallsCount   faults.Switch // a leader that stood still takes the others for silent
+	beginWithoutLease  faults.Switch // a turn starts without a lease
+	resumeWithoutLease faults.Switch // a turn resumes after a wait without a lease
+	replyWithoutLease  faults.Switch // a reply is sent without a lease
+	skipOwnership      faults.Switch // an activation begins on a silo that does not hold the slot
+	fromReceipt        faults.Switch // a lease counts from the arrival of its entry
+	skipRemovalWait    faults.Switch // a member is removed immediately when it is reported dead
+	skipFencing        faults.Switch // a fence accepts every token
+	countLeaderStalls  faults.Switch // a leader counts its own stalls as silence of the other members
 
-	stallsAge        faults.Switch // a jump of a follower's clock ages the renewals that it has applied
-	firstRenewalAges faults.Switch // a renewal gets the age of the member's first one
+	countFollowerStalls  faults.Switch // a jump of a follower's clock ages the renewals that it has applied
+	keepFirstRenewalTime faults.Switch // a renewal gets the age of the member's first one
 }
 
-// switched returns the hooks that faults.Set has turned on for the whole process.
-func switched() hooks {
+// globalHooks returns the hooks that faults.Set has turned on for the whole process.
+func globalHooks() hooks {
 	lease := faults.Lease.Switch()
 	return hooks{
-		anyoneBegins: lease, anyoneResumes: lease, anyoneReplies: lease,
-		anyoneOwns: faults.Ownership.Switch(), noWait: faults.Wait.Switch(),
+		beginWithoutLease: lease, resumeWithoutLease: lease, replyWithoutLease: lease,
+		skipOwnership: faults.Ownership.Switch(), skipRemovalWait: faults.Wait.Switch(),
 	}
 }

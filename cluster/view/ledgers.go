@@ -8,27 +8,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file maps slots to ledgers, and ledgers to silos. Both are pure functions, so every node computes the same answer
-// from the same view. PlaceIn only says where replicas should be: Roster (roster.go) moves them there, one step at a time.
+// This file maps slots to ledgers, and ledgers to silos. Both are pure functions, so every node computes the same answer from the
+// same view. PlaceIn only computes where replicas should be: Roster (ledgers_roster.go) moves them there, one step at a time.
 
-// MaxLedgers is the most ledgers that the transactional state of a cluster is divided among.
+// MaxLedgers is the maximum number of ledgers over which a cluster's transactional state can be sharded.
 const MaxLedgers = 64
 
-// Ledgers says how a cluster divides the transactional state of its grains. It is fixed when the cluster is founded.
+// Ledgers describes how a cluster shards the transactional state of its grains. It is fixed when the cluster is bootstrapped.
 //
 // Ledger 0 is on all silos. In the zero value it is the only one. Otherwise ledgers 1 to Count hold the transactional
 // state, each on Replicas silos.
 type Ledgers struct {
 	Count, Replicas int
-	// Whole says that they hold the saved states, journals and reminders of their grains too. A cluster that was founded before
-	// format 6 has these in ledger 0.
+	// Whole reports whether the ledgers also hold the saved states, journals and reminders of their grains. A cluster that was
+	// bootstrapped before format 6 keeps these in ledger 0.
 	Whole bool
 }
 
-// Of is the number of the ledger that holds the transactional state of a grain that is in no group.
+// Of returns the number of the ledger that holds the transactional state of an ungrouped grain.
 func (l Ledgers) Of(grain wire.ID) int { return l.OfSlot(Slot(grain)) }
 
-// OfSlot is the number of the ledger of the grains that a hash or their group puts into a slot.
+// OfSlot returns the number of the ledger for the grains in a slot, whether their own hash or their group puts them there.
 func (l Ledgers) OfSlot(slot int) int {
 	if l.Count == 0 {
 		return 0
@@ -36,7 +36,7 @@ func (l Ledgers) OfSlot(slot int) int {
 	return 1 + slot%l.Count
 }
 
-// Setting is how stores and members record l: "" for one ledger.
+// Setting returns the text with which stores and members record l. It is "" for a single ledger.
 func (l Ledgers) Setting() string {
 	switch {
 	case l.Count == 0:
@@ -48,10 +48,11 @@ func (l Ledgers) Setting() string {
 	return l.String()
 }
 
-// Silos of earlier releases compare all of a setting, so wholeSetting keeps them out. Their clients read only what is before it.
+// Silos of earlier releases compare the entire setting, so the suffix wholeSetting keeps them out of the cluster. Their clients
+// parse only the text before the suffix.
 const ledgersSetting, wholeSetting, ledgersName = "%d ledgers of %d replicas", " with whole grains (format 6)", "ledgers"
 
-// LedgersOf is the inverse of Setting. It takes any other text for one ledger.
+// LedgersOf is the inverse of Setting. It interprets any other text as a single ledger.
 func LedgersOf(setting string) Ledgers {
 	l := Ledgers{Whole: strings.HasSuffix(setting, wholeSetting)}
 	if _, err := fmt.Sscanf(setting, ledgersSetting, &l.Count, &l.Replicas); err != nil || l.Count < 1 || l.Count > MaxLedgers || l.Replicas < 1 {
@@ -67,7 +68,7 @@ func (l Ledgers) String() string {
 	return fmt.Sprintf(ledgersSetting, l.Count, l.Replicas)
 }
 
-// Versions are the versions by which a member shows l: none for one ledger.
+// Versions returns the version entries with which a member advertises l. There are none for a single ledger.
 func (l Ledgers) Versions() []Pair {
 	if l.Count == 0 {
 		return nil
@@ -75,7 +76,8 @@ func (l Ledgers) Versions() []Pair {
 	return []Pair{{ledgersName, l.Setting()}}
 }
 
-// Ledgers returns those of the cluster. Every member shows them, because a silo with others is not let in.
+// Ledgers returns the cluster's ledger configuration. Every member advertises the same one, because a silo with a different one
+// is not admitted.
 func (t *Table) Ledgers() (l Ledgers) {
 	for i := range t.Members {
 		for _, v := range t.Members[i].Versions {
@@ -93,7 +95,7 @@ func (t *Table) Ledgers() (l Ledgers) {
 	return Ledgers{}
 }
 
-// Staying lists the silos that live and do not leave, by ID.
+// Staying lists the silos that are alive and not leaving, sorted by ID.
 func (t *Table) Staying() (silos []SiloID) {
 	for i := range t.Members {
 		if m := &t.Members[i]; m.State == Joining || m.State == Active {
@@ -104,47 +106,48 @@ func (t *Table) Staying() (silos []SiloID) {
 	return silos
 }
 
-// SameStaying says whether the same silos stay and may vote in two views, with the same zones. Then PlaceIn gives the same for both.
+// SameStaying reports whether two views have the same staying silos that may vote, in the same zones. If so, PlaceIn returns the
+// same result for both.
 func (t *Table) SameStaying(o *Table) bool {
 	same := func(a, b SiloID) bool { return a == b && t.ZoneOf(a) == o.ZoneOf(b) }
 
 	return t.LeaderZone() == o.LeaderZone() && slices.EqualFunc(t.eligibleVoters(), o.eligibleVoters(), same)
 }
 
-// Place chooses the replicas of each ledger among silos. Element n-1 has those of ledger n, the leader first. The order
+// Place chooses the replicas of each ledger among silos. Element n-1 lists the replicas of ledger n, the leader first. The order
 // of silos does not matter.
 //
-// It is rendezvous hashing, evened out afterwards. So the silos lead equally many ledgers and have about equally many
-// replicas, and most replicas stay where they are when a silo comes or goes.
+// It uses rendezvous hashing and then evens out the result. So the silos lead equally many ledgers and have about equally many
+// replicas, and most replicas stay where they are when a silo joins or leaves.
 //
-// Founders compute the first replicas with it, each by itself: it must give the same answer in every build.
-// They do not know each other's zones: the replicas move to those afterwards.
+// Each bootstrap silo uses Place independently to compute the initial replicas, so it must give the same answer in every build.
+// The bootstrap silos do not know each other's zones, so the replicas are spread over the zones afterwards.
 func (l Ledgers) Place(silos []SiloID) [][]SiloID { return l.place(&Table{}, silos) }
 
-// PlaceIn is Place among the silos that stay in a view and may vote. Each replica goes to a zone that has the fewest of that
-// ledger so far. The leaders are in the view's LeaderZone, if a silo stays there.
+// PlaceIn is Place among the staying silos of a view that may vote. Each replica goes to a zone that has the fewest replicas of
+// that ledger so far. The leaders are in the view's LeaderZone, if that zone has a staying silo.
 func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.eligibleVoters()) }
 
 func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	silos = slices.Sorted(slices.Values(silos))
 	p := placement{replicas: make([][]int, l.Count), load: make([]int, len(silos))}
 
-	// A domain is a zone, or a silo without one. It is numbered by the index of its first silo.
-	var zones []domain
-	leaders := t.LeaderZone()
+	// A failure domain is a zone, or a silo without a zone. It is numbered by the index of its first silo.
+	var zones []failureDomain
+	leaderZone := t.LeaderZone()
 
 	for _, id := range silos {
 		zones = append(zones, t.domainOf(id))
 		p.seeds, p.zones = append(p.seeds, seedOf(id)), append(p.zones, slices.Index(zones, t.domainOf(id)))
 	}
 
-	p.leaders = slices.Index(zones, domain{zone: leaders})
+	p.leaderZone = slices.Index(zones, failureDomain{zone: leaderZone})
 	if len(silos) > 0 {
-		// First the leaders alone, so that they are spread evenly. Then the other replicas, while the leaders stay.
+		// Place the leaders first, so that they are spread evenly. Then place the other replicas without moving the leaders.
 		p.fill(1)
-		p.even(0)
+		p.rebalance(0)
 		p.fill(min(l.Replicas, len(silos)))
-		p.even(1)
+		p.rebalance(1)
 	}
 
 	placed := make([][]SiloID, l.Count)
@@ -157,21 +160,21 @@ func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	return placed
 }
 
-// placement is the working state of Place. Ledgers and silos are indexes. Place first chooses and evens out the leaders, and
-// then the other replicas.
+// placement is the working state of Place. Ledgers and silos are represented by their indexes. Place first chooses and evens out
+// the leaders, and then the other replicas.
 type placement struct {
 	seeds    []uint64 // by silo
 	load     []int    // by silo: how many replicas it has
 	replicas [][]int  // the silos of each ledger, the leader first
 	zones    []int    // by silo: the first silo of its zone
 
-	leaders int // the zone in which leaders belong; -1: any
+	leaderZone int // the zone in which the leaders belong; -1 for any zone
 }
 
-// misfit is how badly a silo suits one position in a ledger's replicas: how many of the other replicas are in its zone. For
-// position 0, the leader, it is 1 if the silo is outside the leaders' zone.
-func (p *placement) misfit(replicas []int, replica, silo int) (n int) {
-	if replica == 0 && p.leaders >= 0 && p.zones[silo] != p.leaders {
+// penalty measures how badly a silo suits one position in a ledger's replicas: it counts the other replicas in the silo's zone.
+// For position 0, the leader, it is 1 if the silo is outside the leader zone.
+func (p *placement) penalty(replicas []int, replica, silo int) (n int) {
+	if replica == 0 && p.leaderZone >= 0 && p.zones[silo] != p.leaderZone {
 		return 1
 	}
 
@@ -192,13 +195,13 @@ func (p *placement) fill(n int) {
 	for ledger := range p.replicas {
 		for len(p.replicas[ledger]) < n {
 			best := -1
-			least := 0
+			lowest := 0
 			replicas := p.replicas[ledger]
 			for silo := range p.seeds {
-				misfit := p.misfit(replicas, len(replicas), silo)
-				if !slices.Contains(replicas, silo) && (best < 0 || misfit < least || misfit == least && p.weight(ledger, silo) > p.weight(ledger, best)) {
+				cost := p.penalty(replicas, len(replicas), silo)
+				if !slices.Contains(replicas, silo) && (best < 0 || cost < lowest || cost == lowest && p.weight(ledger, silo) > p.weight(ledger, best)) {
 					best = silo
-					least = misfit
+					lowest = cost
 				}
 			}
 
@@ -208,28 +211,28 @@ func (p *placement) fill(n int) {
 	}
 }
 
-// even moves replicas to silos that have at least two fewer and fit as well, until no such move is left. The first fixed
-// replicas of each ledger stay.
-func (p *placement) even(fixed int) {
+// rebalance moves replicas to silos that have at least two replicas fewer and fit equally well, until no such move is left. It
+// does not move the first numFixed replicas of each ledger.
+func (p *placement) rebalance(numFixed int) {
 	for {
 		// Find the move across the greatest gap in load. Among equal gaps, the highest weight wins.
 		var replica *int
-		to := 0
-		gap := 2
-		heaviest := uint64(0)
+		dest := 0
+		bestGap := 2
+		bestWeight := uint64(0)
 		for ledger, replicas := range p.replicas {
-			for i := fixed; i < len(replicas); i++ {
+			for i := numFixed; i < len(replicas); i++ {
 				for silo := range p.seeds {
-					g := p.load[replicas[i]] - p.load[silo]
-					if g < gap || slices.Contains(replicas, silo) || p.misfit(replicas, i, silo) > p.misfit(replicas, i, replicas[i]) {
+					loadGap := p.load[replicas[i]] - p.load[silo]
+					if loadGap < bestGap || slices.Contains(replicas, silo) || p.penalty(replicas, i, silo) > p.penalty(replicas, i, replicas[i]) {
 						continue
 					}
 
-					if w := p.weight(ledger, silo); g > gap || w >= heaviest {
+					if w := p.weight(ledger, silo); loadGap > bestGap || w >= bestWeight {
 						replica = &replicas[i]
-						to = silo
-						gap = g
-						heaviest = w
+						dest = silo
+						bestGap = loadGap
+						bestWeight = w
 					}
 				}
 			}
@@ -240,7 +243,7 @@ func (p *placement) even(fixed int) {
 		}
 
 		p.load[*replica]--
-		p.load[to]++
-		*replica = to
+		p.load[dest]++
+		*replica = dest
 	}
 }

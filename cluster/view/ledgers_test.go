@@ -43,7 +43,7 @@ func TestLedgersArePlacedEvenly(t *testing.T) {
 	}
 }
 
-// Founders of different builds must agree on the first replicas.
+// Bootstrap silos of different builds must agree on the initial replicas.
 func TestThePlacementOfLedgersNeverChanges(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, "[[b d a] [a c e] [e d b] [b d c] [d a e] [c b a]]", fmt.Sprint(Ledgers{Count: 6, Replicas: 3}.Place([]SiloID{"a", "b", "c", "d", "e"})))
@@ -102,7 +102,7 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 		}
 
 		r.Leader = r.Servers[0].ID
-		majority := func() bool { return 2*r.voters(r.CaughtUp) > r.voters(anybody) }
+		majority := func() bool { return 2*r.countVoters(r.CaughtUp) > r.countVoters(anySilo) }
 		step := func() bool {
 			r.Wanted = l.Place(table.Staying())[0]
 			c, ok := r.Next()
@@ -124,7 +124,7 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 			}
 
 			require.True(t, majority(), "seed %d: %v leaves %v", seed, c, r.Servers)
-			require.LessOrEqual(t, len(r.Servers)-r.voters(anybody), 1, "seed %d: one copy at a time", seed)
+			require.LessOrEqual(t, len(r.Servers)-r.countVoters(anySilo), 1, "seed %d: one copy at a time", seed)
 			return ok
 		}
 
@@ -156,7 +156,7 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 			require.Less(t, steps, 40, "seed %d: it goes on changing", seed)
 		}
 
-		require.Equal(t, len(r.Wanted), r.voters(r.wants), "seed %d: %v, wanted %v", seed, r.Servers, r.Wanted)
+		require.Equal(t, len(r.Wanted), r.countVoters(r.isWanted), "seed %d: %v, wanted %v", seed, r.Servers, r.Wanted)
 		require.LessOrEqual(t, len(r.Servers), l.Replicas, "seed %d", seed)
 		require.Equal(t, r.Wanted[0], r.Leader, "seed %d", seed)
 	}

@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// Run names one incarnation of a silo: its store, which outlives the process, and the incarnation's number. A later
+// Run identifies one incarnation of a silo: its store, which outlives the process, and the incarnation's number. A later
 // incarnation of a store has the greater number.
 type Run struct {
 	ID          SiloID `pb:"1,max=maxName"`
 	Incarnation uint64 `pb:"2"`
 }
 
-// IsZero says whether r names nothing.
+// IsZero reports whether r is the zero Run, which identifies no incarnation.
 func (r Run) IsZero() bool { return r == Run{} }
 
 func (r Run) String() string { return fmt.Sprintf("%s#%d", r.ID, r.Incarnation) }
@@ -22,11 +22,11 @@ func (r Run) compare(o Run) int {
 	return cmp.Or(cmp.Compare(r.ID, o.ID), cmp.Compare(r.Incarnation, o.Incarnation))
 }
 
-// State is the stage of an incarnation's life.
+// State is the stage of an incarnation's lifecycle.
 type State uint8
 
 const (
-	// Joining is a silo that was let in and does not serve yet.
+	// Joining is a silo that has been admitted but does not serve yet.
 	Joining State = iota + 1
 	// Active is a silo that holds slots, or will be given some.
 	Active
@@ -52,12 +52,12 @@ func (s State) String() string {
 	return fmt.Sprintf("State(%d)", uint8(s))
 }
 
-// Pair is a name with a value, a label or a version.
+// Pair is a name with a value. It represents a label or a version entry.
 //
 //pb:options 1=Name 2=Value
 type Pair struct{ Name, Value string }
 
-// Member is one silo as a view sees it: its newest incarnation.
+// Member describes one silo in a view, by its newest incarnation.
 //
 //pb:options check=.check 5=Labels 6=Versions
 type Member struct {
@@ -66,44 +66,44 @@ type Member struct {
 	Addr  string `pb:"3"`
 	// Kinds are the kinds that it hosts, sorted: grains, operators, processes.
 	Kinds []string `pb:"4"`
-	// Labels and Versions are sorted by name. Versions show its build and its settings: see "Terms" in the package comment.
+	// Labels and Versions are sorted by name. Versions advertise its build and its settings: see "Terms" in the package comment.
 	Labels, Versions []Pair
-	// Voter says that its store votes in the membership log. It is a report for people and tools: the log's
-	// own configuration decides.
+	// Voter reports whether its store votes in the membership log. It is informational, for administrators and tools. The log's
+	// own configuration is authoritative.
 	Voter bool `pb:"8"`
-	// Since is the number of the view in which it came to its State.
+	// Since is the number of the view in which it entered its State.
 	Since uint64 `pb:"9"`
 
 	seat seat `pb:"10"`
 }
 
-// seat is a small number that stands for an incarnation in the rows of a table. The Registry counts them from 1, and never
-// gives one twice. 0 is nobody.
+// seat is a small integer that identifies an incarnation in the rows of a table. The Registry assigns seats from 1 upwards, and
+// never reuses one. 0 means no incarnation.
 type seat uint32
 
-// Hosts says whether the member hosts a kind.
+// Hosts reports whether the member hosts a kind.
 func (m *Member) Hosts(kind string) bool {
 	_, ok := slices.BinarySearch(m.Kinds, kind)
 	return ok
 }
 
-// Alive says that the incarnation has not ended as far as the view knows.
+// Alive reports whether the incarnation has not ended, according to the view.
 func (m *Member) Alive() bool { return m.State != Dead }
 
 const (
-	maxMembers = 1 << 10 // that are alive
-	maxDead    = 1 << 7  // that are remembered besides voters
-	maxVoters  = 1 << 6  // far more than there are
-	maxKinds   = 1 << 10 // of one member
-	maxPairs   = 1 << 6  // labels or versions of one member
+	maxMembers = 1 << 10 // live members
+	maxDead    = 1 << 7  // dead members that stay listed, not counting voters
+	maxVoters  = 1 << 6  // far more than a cluster ever has
+	maxKinds   = 1 << 10 // kinds of one member
+	maxPairs   = 1 << 6  // labels, or version entries, of one member
 	maxName    = 1 << 8  // bytes of an id, an address, a kind, a label
 )
 
-// MaxVersions is how many versions a member can show.
+// MaxVersions is the maximum number of version entries that a member can advertise.
 const MaxVersions = maxPairs
 
-// normal returns m with sorted lists, its own, or says what is wrong with it.
-func (m Member) normal() (Member, error) {
+// normalize returns m with sorted copies of its lists, and an error if m is invalid.
+func (m Member) normalize() (Member, error) {
 	m.Kinds = slices.Compact(slices.Sorted(slices.Values(m.Kinds)))
 	m.Labels, m.Versions = sortedPairs(m.Labels), sortedPairs(m.Versions)
 	return m, m.check()
@@ -113,12 +113,12 @@ func sortedPairs(p []Pair) []Pair {
 	return slices.SortedFunc(slices.Values(p), func(a, b Pair) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// check says what is wrong with a member that somebody sent.
+// check validates a member that was received from another node.
 func (m *Member) check() error {
 	tooLong := func(s string) bool { return len(s) > maxName }
 
 	// The -1 makes equal names count as out of order, so duplicates are refused. The same holds for the kinds below.
-	rising := func(p []Pair) bool {
+	isAscending := func(p []Pair) bool {
 		return slices.IsSortedFunc(p, func(a, b Pair) int { return cmp.Or(cmp.Compare(a.Name, b.Name), -1) })
 	}
 
@@ -137,15 +137,15 @@ func (m *Member) check() error {
 		return fmt.Errorf("membership: member %s: kinds are not sorted, or one is there twice", m.ID)
 	}
 
-	for what, pairs := range map[string][]Pair{"labels": m.Labels, "versions": m.Versions} {
+	for field, pairs := range map[string][]Pair{"labels": m.Labels, "versions": m.Versions} {
 		if len(pairs) > maxPairs {
-			return fmt.Errorf("membership: member %s has %d %s: at most %d", m.ID, len(pairs), what, maxPairs)
+			return fmt.Errorf("membership: member %s has %d %s: at most %d", m.ID, len(pairs), field, maxPairs)
 		}
-		if !rising(pairs) {
-			return fmt.Errorf("membership: member %s: %s are not sorted, or one is there twice", m.ID, what)
+		if !isAscending(pairs) {
+			return fmt.Errorf("membership: member %s: %s are not sorted, or one is there twice", m.ID, field)
 		}
 		if slices.ContainsFunc(pairs, func(p Pair) bool { return tooLong(p.Name) || tooLong(p.Value) }) {
-			return fmt.Errorf("membership: member %s: one of its %s is longer than %d bytes", m.ID, what, maxName)
+			return fmt.Errorf("membership: member %s: one of its %s is longer than %d bytes", m.ID, field, maxName)
 		}
 	}
 

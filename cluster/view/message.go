@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Append appends the probe's encoding to b: less than a packet.
+// Append appends the probe's encoding to b. The encoding is smaller than a packet.
 func (p Probe) Append(b []byte) []byte { return putProbe(append(b, formatV1), &p) }
 
 // DecodeProbe is the inverse of [Probe.Append]. Errors match [ErrMalformed].
@@ -18,7 +18,7 @@ func decodeProbe(b []byte) (p Probe, err error) {
 
 func (p *Probe) check() error {
 	if p.Kind < Ping || p.Kind > Nack {
-		return fmt.Errorf("no probe is of kind %d", p.Kind)
+		return fmt.Errorf("unknown probe kind %d", p.Kind)
 	}
 	return nil
 }
@@ -34,16 +34,16 @@ func decodeVote(b []byte) (v Vote, err error) {
 	return v, err
 }
 
-// decodeMessage decodes the fields of b and then requires that again makes the same bytes.
-func decodeMessage(what string, b []byte, take func([]byte) error, again func() []byte) error {
+// decodeMessage decodes the fields of b with decode, and then requires that reencode produces the same bytes.
+func decodeMessage(name string, b []byte, decode func([]byte) error, reencode func() []byte) error {
 	if len(b) == 0 || b[0] != formatV1 {
-		return fmt.Errorf("membership: %s: %w: not of a format that this version knows", what, ErrMalformed)
+		return fmt.Errorf("membership: %s: %w: not of a format that this version knows", name, ErrMalformed)
 	}
-	if err := take(b[1:]); err != nil {
-		return fmt.Errorf("membership: %s: %w: %w", what, ErrMalformed, err)
+	if err := decode(b[1:]); err != nil {
+		return fmt.Errorf("membership: %s: %w: %w", name, ErrMalformed, err)
 	}
-	if !bytes.Equal(again(), b) {
-		return fmt.Errorf("membership: %s: %w: not in its canonical form", what, ErrMalformed)
+	if !bytes.Equal(reencode(), b) {
+		return fmt.Errorf("membership: %s: %w: not in its canonical form", name, ErrMalformed)
 	}
 
 	return nil

@@ -13,12 +13,12 @@ func TestSlotsWithoutTheirChecks(t *testing.T) {
 	faults.Need(t)
 
 	for name, off := range map[string]hooks{
-		"the lease is not checked before a turn":       {anyoneBegins: true},
-		"the lease is not checked after a wait":        {anyoneResumes: true},
-		"the lease is not checked before a reply":      {anyoneReplies: true},
-		"storage takes old tokens":                     {noTokens: true},
-		"activations begin where the slot is not":      {anyoneOwns: true},
-		"nobody waits for the lease of who is removed": {noWait: true},
+		"the lease is not checked before a turn":       {beginWithoutLease: true},
+		"the lease is not checked after a wait":        {resumeWithoutLease: true},
+		"the lease is not checked before a reply":      {replyWithoutLease: true},
+		"storage takes old tokens":                     {skipFencing: true},
+		"activations begin where the slot is not":      {skipOwnership: true},
+		"nobody waits for the lease of who is removed": {skipRemovalWait: true},
 		"a lease runs from when its entry arrives":     {fromReceipt: true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -7,44 +7,45 @@ import (
 	"sync"
 )
 
-// A pool is the kinds that the same members host, with one array of slots for them all: see Table. Registry.Apply calls
-// arrange for each new view. arrange splits pools whose kinds now have different hosts (repool), computes the targets
-// (place.go), gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge). Earlier
-// tables share the pools, so a changed pool is always a copy.
+// A pool is a set of kinds that the same members host, with one array of slots for them all: see Table. Registry.Apply calls
+// arrange for each new view. arrange splits pools whose kinds now have different hosts (repool), computes the targets (placement.go),
+// gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge). Earlier tables share the
+// pools, so a changed pool is always a copy.
 
-// drafts has scratch copies of rows for arrange. Most commands change no row, and then nothing is allocated for them.
-var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
+// scratchRows holds scratch copies of rows for arrange. Most commands change no row, and then nothing is allocated for the rows.
+var scratchRows = sync.Pool{New: func() any { return new([Slots]row) }}
 
-// arrange brings the pools, targets and holders of t in line with its members. It is called once for each entry that changed
-// members or rows, while t is still being made. members says that the members have changed. Otherwise the targets stay, so
-// those of a Steer last until the next such change.
+// arrange updates the pools, targets and holders of t to match its members. It is called once for each entry that changed members
+// or rows, while t is still being built. Unless membersChanged is set, the targets are kept, so the targets set by a Steer last
+// until the next membership change.
 //
-// With one ledger, the pools that are placed with it go to the silo leader if that suits them. If leader is 0, the first of them chooses.
-func (g *Registry) arrange(t *Table, members bool, leader seat) {
+// With one ledger, the pools that are placed with the ledger go to the silo whose seat is leader, if it is suitable for them. If
+// leader is 0, the silo is chosen for the first of those pools.
+func (g *Registry) arrange(t *Table, membersChanged bool, leader seat) {
 	hosts := t.hostsByKind()
-	if members {
+	if membersChanged {
 		t.pools = g.repool(t.pools, hosts)
 		t.forgetRelocations(hosts)
 	} else {
 		t.pools = slices.Clone(t.pools)
 	}
 
-	rows := drafts.Get().(*[Slots]row)
-	defer drafts.Put(rows)
+	rows := scratchRows.Get().(*[Slots]row)
+	defer scratchRows.Put(rows)
 
 	for i, p := range t.pools {
 		*rows = *p.rows
-		if members {
+		if membersChanged {
 			if t.WithLedger(p.kinds[0]) {
 				leader = t.placeWithLedger(rows, p.kinds[0], leader)
 			} else {
 				place(rows, candidates(t.Members, p.kinds[0]))
 			}
 
-			for _, first := range t.pools[:i] {
-				if hosts[first.kinds[0]] == hosts[p.kinds[0]] { // the same hosts get the same targets, so that merge can join the two
+			for _, earlier := range t.pools[:i] {
+				if hosts[earlier.kinds[0]] == hosts[p.kinds[0]] { // the same hosts get the same targets, so that merge can join the two
 					for slot := range rows {
-						rows[slot].target = first.rows[slot].target
+						rows[slot].target = earlier.rows[slot].target
 					}
 					break
 				}
@@ -61,8 +62,8 @@ func (g *Registry) arrange(t *Table, members bool, leader seat) {
 	t.pools = g.merge(t.pools, hosts)
 }
 
-// acquire gives each row that no living member holds to its target, under the number of this view. A Release has set the
-// holder to 0, and a removal has made it dead. So no slot is taken from a holder that may still serve it.
+// acquire gives each row that no live member holds to its target, under the number of this view. A Release has set the holder to
+// 0, and a removal has made the holder dead. So no slot is taken from a holder that may still serve it.
 func (t *Table) acquire(rows *[Slots]row) {
 	var alive []seat
 	for i := range t.Members {
@@ -83,8 +84,8 @@ func (t *Table) acquire(rows *[Slots]row) {
 	}
 }
 
-// hostsByKind says of each kind which living members host it, as a string that is equal for equal sets. Kinds that are
-// placed with their ledgers have other strings, and so other pools. So have the kinds of each Relocate.
+// hostsByKind returns, for each kind, a string that encodes the set of live members that host it. Equal sets have equal strings.
+// Kinds that are placed with their ledgers get different strings, and therefore separate pools. So do the kinds of each Relocate.
 func (t *Table) hostsByKind() map[string]string {
 	hosts := map[string][]byte{}
 	for _, m := range t.Members {
@@ -110,25 +111,25 @@ func (t *Table) hostsByKind() map[string]string {
 	return sets
 }
 
-func candidates(members []Member, kind string) (from []candidate) {
+func candidates(members []Member, kind string) (hosts []candidate) {
 	for i := range members {
-		if m := &members[i]; m.takes(kind) {
-			from = append(from, candidate{m.seat, seedOf(m.ID)})
+		if m := &members[i]; m.canTake(kind) {
+			hosts = append(hosts, candidate{m.seat, seedOf(m.ID)})
 		}
 	}
 
-	return from
+	return hosts
 }
 
 // repool splits the pools whose kinds no longer have the same hosts, and drops kinds that nobody hosts. A new kind goes to
 // the pool with the same hosts, or to a new pool.
 //
-// The parts of a split pool get new ids, and begin with its rows. A Release that is still on its way names the old id, and
-// so has no effect. The holder seals the slot again in each part, and releases it there.
+// The parts of a split pool get new ids, and start with its rows. A Release that is still in flight names the old id, and so has
+// no effect. The holder seals the slot again in each part, and releases it there.
 func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) {
 	known := map[string]bool{}
 	for _, p := range old {
-		parts := map[string][]string{} // kinds by who hosts them
+		parts := map[string][]string{} // the kinds, grouped by their set of hosts
 		for _, k := range p.kinds {
 			known[k] = true
 			if set, ok := hosts[k]; ok {
@@ -139,7 +140,7 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 		for _, set := range slices.Sorted(maps.Keys(parts)) {
 			part := &pool{p.id, parts[set], p.rows}
 			if len(parts) > 1 {
-				part.id = g.newPool()
+				part.id = g.newPoolID()
 			}
 			pools = append(pools, part)
 		}
@@ -153,7 +154,7 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 
 		i := slices.IndexFunc(pools, func(p *pool) bool { return hosts[p.kinds[0]] == hosts[k] })
 		if i < 0 {
-			pools = append(pools, &pool{g.newPool(), []string{k}, new([Slots]row)})
+			pools = append(pools, &pool{g.newPoolID(), []string{k}, new([Slots]row)})
 			continue
 		}
 
@@ -165,7 +166,7 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 }
 
 // merge joins pools that have the same hosts, once their slots have the same holders and none is moving. Each slot gets the
-// greater of its two tokens, so no fence has seen a greater one. See [raised] for the activations under the lesser token.
+// greater of its two tokens, so no fence has seen a greater one. See [raisedTokens] for the activations under the lesser token.
 func (g *Registry) merge(pools []*pool, hosts map[string]string) []*pool {
 	bySet := map[string]*pool{}
 	merged := pools[:0:0]
@@ -185,9 +186,9 @@ func (g *Registry) merge(pools []*pool, hosts map[string]string) []*pool {
 			rows[i].token = max(rows[i].token, p.rows[i].token)
 		}
 
-		one := &pool{g.newPool(), slices.Sorted(slices.Values(append(slices.Clone(first.kinds), p.kinds...))), &rows}
-		merged = append(slices.DeleteFunc(merged, func(p *pool) bool { return p == first }), one)
-		bySet[set] = one
+		combined := &pool{g.newPoolID(), slices.Sorted(slices.Values(append(slices.Clone(first.kinds), p.kinds...))), &rows}
+		merged = append(slices.DeleteFunc(merged, func(p *pool) bool { return p == first }), combined)
+		bySet[set] = combined
 	}
 
 	sortPools(merged)
@@ -204,9 +205,9 @@ func mergeable(a, b *[Slots]row) bool {
 	return true
 }
 
-func (g *Registry) newPool() uint64 {
-	g.pools++
-	return g.pools
+func (g *Registry) newPoolID() uint64 {
+	g.lastPoolID++
+	return g.lastPoolID
 }
 
 func sortPools(pools []*pool) {

@@ -6,40 +6,40 @@ import (
 )
 
 // The Registry is the state machine of the membership log, and every silo has one. Apply runs an entry's commands on a
-// change, which copies the members or pools when it first modifies them. If anything has changed, arrange (pools.go) updates
-// the slots, and the result is the next Table. Renewals alone make no new view. snapshot.go saves and restores the state.
+// pendingView, which copies the members or pools when it first modifies them. If anything has changed, arrange (pools.go) updates
+// the slots, and the result is the next Table. Renewals alone do not create a new view. snapshot.go saves and restores the state.
 
-// Registry is the replicated state machine of the membership log: it makes views of the log's entries. One
-// goroutine at a time drives it, in the log's order. The same entries give the same views everywhere.
+// Registry is the replicated state machine of the membership log, which derives views from the log's entries. One goroutine at a
+// time drives it, in log order. The same entries produce the same views on every silo.
 type Registry struct {
-	table *Table
-	marks map[SiloID]uint64 // the mark of each living member's last renewal, 0 before the first; so its length counts the living
-	seats seat              // the last seat that was given to an incarnation
-	pools uint64            // made so far
+	table      *Table
+	marks      map[SiloID]uint64 // the mark of each live member's last renewal, 0 before the first; so its length is the number of live members
+	lastSeat   seat              // the last seat that was assigned to an incarnation
+	lastPoolID uint64            // the number of pools created so far
 
 	absences []Absence // see Absent; the slice is replaced, and never modified
 }
 
-// Applied is what one entry did.
+// Applied is the result of applying one entry.
 type Applied struct {
-	// Table is the newest view, the one before if there is no new one.
+	// Table is the newest view. It is the previous view if the entry did not create one.
 	Table *Table
-	// Outcomes are those of the commands, in their order.
+	// Outcomes lists the outcome of each command, in order.
 	Outcomes []Outcome
-	// Renewed are the renewals that counted.
+	// Renewed lists the renewals that took effect.
 	Renewed []Renewal
 }
 
-// NewRegistry returns the machine before the first entry: view 0, without members.
+// NewRegistry returns a Registry in its state before the first entry: view 0, without members.
 func NewRegistry() *Registry {
 	t := &Table{}
 	t.index()
 	return &Registry{table: t, marks: map[SiloID]uint64{}}
 }
 
-// NewRegistryAfter is NewRegistry for a cluster whose views are numbered from number on. It is for a cluster that goes on
-// with the states of another. Fencing tokens are numbers of views, and providers refuse a token that is less than an earlier
-// owner's. So the new cluster needs greater numbers.
+// NewRegistryAfter is like NewRegistry, but its views are numbered from number on. It is for a cluster that continues with the
+// states of another cluster. Fencing tokens are view numbers, and providers refuse a token that is less than an earlier owner's,
+// so the new cluster needs greater numbers.
 func NewRegistryAfter(number uint64) *Registry {
 	g := NewRegistry()
 	g.table.Number = number
@@ -49,8 +49,8 @@ func NewRegistryAfter(number uint64) *Registry {
 // Table returns the newest view.
 func (g *Registry) Table() *Table { return g.table }
 
-// Current returns the newest view with everybody's last renewal, as if one entry had brought it all: what
-// a silo goes on from after a snapshot was restored.
+// Current returns the newest view together with every member's last renewal, as if a single entry had produced them all. A silo
+// continues from this after it has restored a snapshot.
 func (g *Registry) Current() Applied {
 	a := Applied{Table: g.table}
 	for _, m := range g.table.Members {
@@ -70,16 +70,16 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 		return Applied{Table: g.table}, err
 	}
 
-	next := &change{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, gathering: g.table.gathering}}
+	next := &pendingView{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, gathering: g.table.gathering}}
 	next.table.relocations = g.table.relocations
 	var a Applied
 	for _, c := range commands {
 		a.Outcomes = append(a.Outcomes, next.apply(c))
 	}
 
-	if next.members || next.rows {
-		next.forget()
-		g.arrange(next.table, next.members, next.leader)
+	if next.membersChanged || next.rowsChanged {
+		next.pruneDead()
+		g.arrange(next.table, next.membersChanged, next.leader)
 		next.table.index()
 		g.table = next.table
 	}
@@ -89,27 +89,27 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 	return a, nil
 }
 
-// change is a view that is being made.
-type change struct {
-	registry *Registry
-	table    *Table
-	members  bool // Members is a copy, and differs
-	rows     bool // pools is a copy, and differs
-	renewed  []Renewal
-	leader   seat // to which a Relocate sends its kinds, or 0
+// pendingView is the next view, while an entry's commands are being applied to it.
+type pendingView struct {
+	registry       *Registry
+	table          *Table
+	membersChanged bool // table.Members has been copied and modified
+	rowsChanged    bool // table.pools has been copied and modified
+	renewed        []Renewal
+	leader         seat // the silo to which a Relocate sends its kinds, or 0
 }
 
-func (c *change) apply(command Command) Outcome {
+func (c *pendingView) apply(command Command) Outcome {
 	switch x := command.(type) {
 	case Join:
 		return c.join(x.Member)
 	case Ready:
-		return c.pass(x.Run, Joining, Active)
+		return c.transition(x.Run, Joining, Active)
 	case Leave:
-		if m := c.living(x.Run); m != nil && m.State == Joining {
-			return c.pass(x.Run, Joining, Leaving)
+		if m := c.liveMember(x.Run); m != nil && m.State == Joining {
+			return c.transition(x.Run, Joining, Leaving)
 		}
-		return c.pass(x.Run, Active, Leaving)
+		return c.transition(x.Run, Active, Leaving)
 	case Left:
 		return c.left(x.Run)
 	case Renew:
@@ -119,9 +119,9 @@ func (c *change) apply(command Command) Outcome {
 	case Remove:
 		return c.remove(x)
 	case Promote:
-		return c.vote(x.ID, true)
+		return c.setVoter(x.ID, true)
 	case Demote:
-		return c.vote(x.ID, false)
+		return c.setVoter(x.ID, false)
 	case Steer:
 		return c.steer(x)
 	case Gather:
@@ -135,24 +135,25 @@ func (c *change) apply(command Command) Outcome {
 	return Unknown
 }
 
-// living returns the living member that is this incarnation, or nil. The member is read-only: edit gives a copy to change.
-func (c *change) living(r Run) *Member {
+// liveMember returns the member for an incarnation if it is alive, or nil. The member is read-only: editMembers returns a copy to
+// modify.
+func (c *pendingView) liveMember(r Run) *Member {
 	if i, ok := c.table.find(r.ID); ok && c.table.Members[i].Run == r && c.table.Members[i].Alive() {
 		return &c.table.Members[i]
 	}
 	return nil
 }
 
-// edit returns the members for changing. Its first call copies them, because the previous table shares them.
-func (c *change) edit() []Member {
-	if !c.members {
-		c.members, c.table.Members = true, slices.Clone(c.table.Members)
+// editMembers returns the members for modification. Its first call copies them, because the previous table shares them.
+func (c *pendingView) editMembers() []Member {
+	if !c.membersChanged {
+		c.membersChanged, c.table.Members = true, slices.Clone(c.table.Members)
 	}
 	return c.table.Members
 }
 
-func (c *change) enter(i int, s State) {
-	m := &c.edit()[i]
+func (c *pendingView) setState(i int, s State) {
+	m := &c.editMembers()[i]
 	m.State = s
 	m.Since = c.table.Number
 
@@ -161,41 +162,41 @@ func (c *change) enter(i int, s State) {
 	}
 }
 
-func (c *change) join(m Member) Outcome {
+func (c *pendingView) join(m Member) Outcome {
 	i, known := c.table.find(m.ID)
 	if known {
-		was := &c.table.Members[i]
+		previous := &c.table.Members[i]
 		switch {
-		case was.Run == m.Run && was.Alive():
+		case previous.Run == m.Run && previous.Alive():
 			return Already
-		case was.Incarnation >= m.Incarnation:
+		case previous.Incarnation >= m.Incarnation:
 			return Outdated
-		case was.Alive():
+		case previous.Alive():
 			return Occupied
 		}
 
-		m.Voter = was.Voter // the vote belongs to the store, and outlasts the incarnation
+		m.Voter = previous.Voter // the vote belongs to the store, and outlasts the incarnation
 	} else {
 		m.Voter = false
 		if len(c.registry.marks) >= maxMembers {
 			return Full
 		}
-		c.table.Members = slices.Insert(c.edit(), i, Member{})
+		c.table.Members = slices.Insert(c.editMembers(), i, Member{})
 	}
 
 	c.registry.endAbsence(m.ID)
-	c.registry.seats++
-	m.seat = c.registry.seats
+	c.registry.lastSeat++
+	m.seat = c.registry.lastSeat
 	c.registry.marks[m.ID] = 0
-	c.edit()[i] = m
-	c.enter(i, Joining)
+	c.editMembers()[i] = m
+	c.setState(i, Joining)
 
 	return Done
 }
 
-// pass takes a member from one state to the next.
-func (c *change) pass(r Run, from, to State) Outcome {
-	m := c.living(r)
+// transition moves a member from one state to the next.
+func (c *pendingView) transition(r Run, from, to State) Outcome {
+	m := c.liveMember(r)
 	switch {
 	case m == nil:
 		return Unknown
@@ -206,12 +207,12 @@ func (c *change) pass(r Run, from, to State) Outcome {
 	}
 
 	i, _ := c.table.find(r.ID)
-	c.enter(i, to)
+	c.setState(i, to)
 	return Done
 }
 
-func (c *change) left(r Run) Outcome {
-	m := c.living(r)
+func (c *pendingView) left(r Run) Outcome {
+	m := c.liveMember(r)
 	if m == nil {
 		return Unknown
 	}
@@ -225,29 +226,29 @@ func (c *change) left(r Run) Outcome {
 	}
 
 	i, _ := c.table.find(r.ID)
-	c.enter(i, Dead)
+	c.setState(i, Dead)
 	return Done
 }
 
-func (c *change) remove(x Remove) Outcome {
-	if c.living(x.Run) == nil {
+func (c *pendingView) remove(command Remove) Outcome {
+	if c.liveMember(command.Run) == nil {
 		return Unknown
 	}
 
-	// The leader has waited out the lease of x.Mark only. A later renewal means that a lease may still run.
-	if c.registry.marks[x.Run.ID] != x.Mark {
+	// The leader has waited only for the lease of command.Mark to expire. A later renewal means that a lease may still be valid.
+	if c.registry.marks[command.Run.ID] != command.Mark {
 		return Renewed
 	}
 
-	i, _ := c.table.find(x.Run.ID)
-	c.enter(i, Dead)
+	i, _ := c.table.find(command.Run.ID)
+	c.setState(i, Dead)
 	return Done
 }
 
-func (c *change) renew(all []Renewal) Outcome {
+func (c *pendingView) renew(renewals []Renewal) Outcome {
 	outcome := Already
-	for _, r := range all {
-		if c.living(r.Run) != nil && c.registry.marks[r.Run.ID] < r.Mark {
+	for _, r := range renewals {
+		if c.liveMember(r.Run) != nil && c.registry.marks[r.Run.ID] < r.Mark {
 			c.registry.marks[r.Run.ID] = r.Mark
 			c.renewed = append(c.renewed, r)
 			outcome = Done
@@ -257,35 +258,35 @@ func (c *change) renew(all []Renewal) Outcome {
 	return outcome
 }
 
-func (c *change) release(x Release) Outcome {
-	m := c.living(x.Run)
+func (c *pendingView) release(command Release) Outcome {
+	m := c.liveMember(command.Run)
 	if m == nil {
 		return Unknown
 	}
 
-	i := slices.IndexFunc(c.table.pools, func(p *pool) bool { return p.id == x.Pool })
+	i := slices.IndexFunc(c.table.pools, func(p *pool) bool { return p.id == command.Pool })
 	if i < 0 {
 		return Outdated
 	}
 
 	p := *c.table.pools[i]
 	rows := *p.rows
-	counts := 0
-	for n, h := range x.Held {
+	released := 0
+	for n, h := range command.Held {
 		r := &rows[h.Slot]
-		isRedirected := n < len(x.targets) && r.target != x.targets[n]
+		isRedirected := n < len(command.targets) && r.target != command.targets[n]
 		if r.holder == m.seat && r.token == h.Token && !isRedirected {
 			r.holder = 0 // arrange gives the slot to its target, in this same view
-			counts++
+			released++
 		}
 	}
 
-	if counts == 0 {
+	if released == 0 {
 		return Outdated
 	}
 
-	if !c.rows {
-		c.rows, c.table.pools = true, slices.Clone(c.table.pools)
+	if !c.rowsChanged {
+		c.rowsChanged, c.table.pools = true, slices.Clone(c.table.pools)
 	}
 
 	p.rows = &rows
@@ -293,22 +294,22 @@ func (c *change) release(x Release) Outcome {
 	return Done
 }
 
-func (c *change) vote(id SiloID, is bool) Outcome {
+func (c *pendingView) setVoter(id SiloID, isVoter bool) Outcome {
 	i, ok := c.table.find(id)
 	switch {
 	case !ok:
 		return Unknown
-	case c.table.Members[i].Voter == is:
+	case c.table.Members[i].Voter == isVoter:
 		return Already
 	}
 
-	c.edit()[i].Voter = is
+	c.editMembers()[i].Voter = isVoter
 	return Done
 }
 
-// forget drops the dead that died first where there are more than are remembered. A voter is remembered as long
-// as it votes: variables are kept on it.
-func (c *change) forget() {
+// pruneDead drops the members that died first if more than maxDead dead members are listed. A voter stays listed as long as it
+// votes, because variables are stored on it.
+func (c *pendingView) pruneDead() {
 	var dead []uint64
 	for i := range c.table.Members {
 		if m := &c.table.Members[i]; !m.Alive() && !m.Voter {
@@ -318,7 +319,7 @@ func (c *change) forget() {
 
 	for excess := len(dead) - maxDead; excess > 0; excess-- {
 		oldest := -1
-		for i, m := range c.edit() {
+		for i, m := range c.editMembers() {
 			if !m.Alive() && !m.Voter && (oldest < 0 || cmp.Less(m.Since, c.table.Members[oldest].Since)) {
 				oldest = i
 			}

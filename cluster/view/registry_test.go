@@ -126,7 +126,7 @@ func drawCommand(t *rapid.T, g *Registry) Command {
 }
 
 func drawRelease(t *rapid.T, g *Registry, run Run) Release {
-	x := Release{Run: run, Pool: uint64(rapid.IntRange(1, int(g.pools)+1).Draw(t, "pool"))}
+	x := Release{Run: run, Pool: uint64(rapid.IntRange(1, int(g.lastPoolID)+1).Draw(t, "pool"))}
 	every := rapid.IntRange(1, 3).Draw(t, "every")
 	for slot := 0; slot < Slots; slot += every {
 		if r, ok := g.Table().Row(Place{x.Pool, slot}); ok && r.Holder == run && r.Target != run {

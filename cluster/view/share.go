@@ -10,12 +10,12 @@ import (
 // variables that its own slots need.
 type Share struct {
 	Kind   string
-	Prefix string // of their keys; the rest of a key is hashed
-	By     string // the kind that it is hashed with
+	Prefix string // the prefix of their keys; the rest of a key is hashed
+	By     string // the kind with which the rest of the key is hashed
 	Slots  SlotSet
 }
 
-// Has says whether a variable is in the share.
+// Has reports whether a variable is in the share.
 func (s *Share) Has(id wire.ID) bool {
 	key, ok := strings.CutPrefix(id.Key(), s.Prefix)
 	return ok && id.Kind() == s.Kind && s.Slots.Has(Slot(wire.NewID(s.By, key)))
@@ -25,9 +25,9 @@ func (s *Share) Has(id wire.ID) bool {
 type SlotSet [Slots / 8]byte
 
 // SlotsWhere returns the slots that satisfy a condition.
-func SlotsWhere(in func(slot int) bool) (s SlotSet) {
+func SlotsWhere(include func(slot int) bool) (s SlotSet) {
 	for slot := range Slots {
-		if in(slot) {
+		if include(slot) {
 			s[slot/8] |= 1 << (slot % 8)
 		}
 	}
@@ -35,5 +35,5 @@ func SlotsWhere(in func(slot int) bool) (s SlotSet) {
 	return s
 }
 
-// Has says whether a slot is in the set.
+// Has reports whether a slot is in the set.
 func (s *SlotSet) Has(slot int) bool { return s[slot/8]&(1<<(slot%8)) != 0 }

@@ -155,7 +155,7 @@ func (w *simWorld) clock(id machine.NodeID) time.Duration {
 	return time.Second + time.Duration(float64(w.sim.Now())*w.rates[id]) + w.jumps[id]
 }
 
-// talk says whether messages pass between two silos both ways, and both run.
+// talk reports whether messages pass between two silos both ways, and both run.
 func (w *simWorld) talk(a, b machine.NodeID) bool {
 	for _, id := range []machine.NodeID{a, b} {
 		if !w.sim.Up(id) || w.paused[id] {

@@ -10,18 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file encodes a Table for clients and tools, and the whole Registry for snapshots of the membership log. The put and
-// take functions are generated, in format_gen.go. A decoded table is checked, and then indexed like one that the Registry
-// has made.
+// This file encodes a Table for clients and tools, and the whole Registry for snapshots of the membership log. The put and take
+// functions are generated, in format_gen.go. A decoded table is checked, and then indexed like one that the Registry has built.
 
-// maxSnapshot bounds what is read as a snapshot, in bytes.
+// maxSnapshot is the maximum size of a snapshot that is read, in bytes.
 const maxSnapshot = 64 << 20
 
-// maxListed bounds the members of a table, with the dead.
+// maxListed is the maximum number of members in a table, including dead ones.
 const maxListed = maxMembers + maxDead + maxVoters
 
-// Append appends the table's encoding to b, for clients and tools: about 16 KiB for each pool. Equal
-// tables give equal bytes.
+// Append appends the table's encoding to b, for clients and tools: about 16 KiB for each pool. Equal tables produce equal bytes.
 func (t *Table) Append(b []byte) []byte { return putTable(append(b, formatV1), t) }
 
 func appendRows(b []byte, n protowire.Number, rows *[Slots]row) []byte {
@@ -35,8 +33,8 @@ func appendRows(b []byte, n protowire.Number, rows *[Slots]row) []byte {
 	return appendMessage(b, n, packed)
 }
 
-// DecodeTable is the inverse of [Table.Append]. It takes what that makes, here or in a later build, whose new fields
-// it passes over; allocates in proportion to b, and copies what it keeps. Errors match [ErrMalformed].
+// DecodeTable is the inverse of [Table.Append]. It also accepts tables from later builds, and skips their new fields. It
+// allocates in proportion to the length of b, and does not retain b. Errors match [ErrMalformed].
 func DecodeTable(b []byte) (*Table, error) { return decodeKnown(b, tableShape, decodeTable) }
 
 func decodeTable(b []byte) (*Table, error) {
@@ -68,7 +66,7 @@ func decodeRows(f wire.Field) (*[Slots]row, error) {
 			b = b[n:]
 		}
 
-		rows[i] = row{seat(v[0]), seat(v[1]), v[2]} // a seat that is cut short here is found not to be canonical
+		rows[i] = row{seat(v[0]), seat(v[1]), v[2]} // a seat that is truncated here fails the later check for the canonical encoding
 	}
 
 	if len(b) > 0 {
@@ -78,7 +76,7 @@ func decodeRows(f wire.Field) (*[Slots]row, error) {
 	return rows, nil
 }
 
-// check refuses a decoded table that no log could have made. The code that uses tables relies on these invariants.
+// check rejects a decoded table that no log could have produced. The code that uses tables relies on these invariants.
 func (t *Table) check() error {
 	alive := map[seat]bool{0: true}
 	used := map[seat]bool{0: true}
@@ -121,20 +119,20 @@ func (t *Table) check() error {
 
 // snapshot is the state of a registry.
 type snapshot struct {
-	table   []byte    `pb:"1"` // the byte 1, and a Table
-	seats   seat      `pb:"2"` // given so far
-	pools   uint64    `pb:"3"` // made so far
+	table   []byte    `pb:"1"` // the byte 1, followed by a Table
+	seats   seat      `pb:"2"` // the number of seats assigned so far
+	pools   uint64    `pb:"3"` // the number of pools created so far
 	renewed []Renewal `pb:"4,limit=maxListed"`
 	absent  []Absence `pb:"5,limit=MaxAbsent"`
 }
 
-// Snapshot returns what [Registry.Restore] takes. Equal states give equal bytes.
+// Snapshot encodes the state for [Registry.Restore]. Equal states produce equal bytes.
 func (g *Registry) Snapshot() []byte {
-	return putSnapshot([]byte{formatV1}, &snapshot{g.table.Append(nil), g.seats, g.pools, g.Current().Renewed, g.absences})
+	return putSnapshot([]byte{formatV1}, &snapshot{g.table.Append(nil), g.lastSeat, g.lastPoolID, g.Current().Renewed, g.absences})
 }
 
-// Restore replaces the whole state by one that Snapshot returned; with an error it leaves it as it was.
-// Errors of what the bytes say match [ErrMalformed].
+// Restore replaces the whole state with one that Snapshot returned. On an error it leaves the state unchanged. Errors caused by
+// invalid bytes match [ErrMalformed].
 func (g *Registry) Restore(r io.Reader) error {
 	b, err := io.ReadAll(io.LimitReader(r, maxSnapshot+1))
 	if err != nil {
@@ -157,18 +155,18 @@ func (g *Registry) Restore(r io.Reader) error {
 // decodeKnown tries once more without the fields of later builds (unknown_fields.go).
 func decodeSnapshot(b []byte) (*Registry, error) {
 	next := NewRegistry()
-	return next, decodeMessage("snapshot", b, next.take, next.Snapshot)
+	return next, decodeMessage("snapshot", b, next.decode, next.Snapshot)
 }
 
-// take fills a new registry.
-func (g *Registry) take(b []byte) (err error) {
+// decode fills a new registry from an encoded snapshot.
+func (g *Registry) decode(b []byte) (err error) {
 	var s snapshot
 	if err := takeSnapshot(b, &s); err != nil {
 		return err
 	}
 
-	g.seats = s.seats
-	g.pools = s.pools
+	g.lastSeat = s.seats
+	g.lastPoolID = s.pools
 	g.absences = s.absent
 	g.table, err = DecodeTable(s.table)
 	if err != nil {
@@ -176,8 +174,8 @@ func (g *Registry) take(b []byte) (err error) {
 	}
 
 	for _, m := range g.table.Members {
-		if m.seat > g.seats {
-			return fmt.Errorf("member %s has a seat that nobody was given", m.ID)
+		if m.seat > g.lastSeat {
+			return fmt.Errorf("member %s has a seat that was never assigned", m.ID)
 		}
 
 		if m.Alive() {
@@ -186,14 +184,14 @@ func (g *Registry) take(b []byte) (err error) {
 	}
 
 	for _, p := range g.table.pools {
-		if p.id > g.pools {
-			return fmt.Errorf("pool %d was never made", p.id)
+		if p.id > g.lastPoolID {
+			return fmt.Errorf("pool %d was never created", p.id)
 		}
 	}
 
 	for _, r := range s.renewed {
 		if _, ok := g.table.Has(r.Run); !ok {
-			return fmt.Errorf("%v is no member", r.Run)
+			return fmt.Errorf("%v is not a member", r.Run)
 		}
 		g.marks[r.Run.ID] = r.Mark
 	}

@@ -7,52 +7,51 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Grant is the right to serve the grains of one slot of one kind, under a token. The token travels with
-// every call that such a grain makes, every write of its state, and every reply.
+// Grant is the right to serve the grains of one slot of one kind, under a token. The token is sent with every call that such a
+// grain makes, every write of its state, and every reply.
 type Grant struct {
 	Kind  string
 	Slot  int
 	Token uint64
 }
 
-// Standing is what a silo may serve, as of one step of its [Keeper]. It is immutable: hosts keep the
-// newest in an atomic pointer and ask it from any goroutine. A question is two look-ups in maps, and
-// allocates only for a refusal.
+// Standing is a snapshot of what a silo may serve, as of one step of its [Keeper]. It is immutable: hosts keep the newest one in
+// an atomic pointer and query it from any goroutine. A query costs two map lookups, and allocates only for a refusal.
 //
-// Everything that a turn does is done under one of its answers:
+// Everything that a turn does is guarded by one of these checks:
 //
 //	g, err := s.Activate(now, id)   // before state is loaded for an activation
 //	err = s.Begin(now, g)           // before each turn
 //	err = s.Resume(now, g)          // after each wait inside a turn
-//	err = s.Reply(now, g)           // before the reply leaves
+//	err = s.Reply(now, g)           // before the reply is sent
 //
-// Ask the newest Standing each time, with the newest reading of the clock. Between an answer and what is
-// done under it the process may stand still. A write that leaves late then meets the [Fence] of the
-// storage, which the next holder's load has raised; a call or a reply that leaves late says what was true
-// at the answer, while its caller was still waiting.
+// Use the newest Standing and a fresh reading of the clock for each check. The process may stall between a check and the action
+// that it guards. A write that is sent late is then stopped by the storage's [Fence], which the next holder raised when it loaded
+// the state. A call or a reply that is sent late reflects what was true at the time of the check, while its caller was still
+// waiting.
 type Standing struct {
-	self   Run
-	seat   seat // 0: no member
-	table  *Table
-	until  time.Duration    // 0: it had no lease yet
-	heard  uint64           // the newest view that another silo has named; no turn starts while table is older
-	sealed map[Place]uint64 // and the tokens that they are sealed under
-	raised raised
-	hooks  hooks
+	self     Run
+	seat     seat // 0 if the silo is not a member
+	table    *Table
+	until    time.Duration    // when the lease expires; 0 if the silo has not had a lease yet
+	maxHeard uint64           // the newest view that another silo has mentioned; no turn starts while table is older
+	sealed   map[Place]uint64 // the sealed slots, with the tokens that they are sealed under
+	raised   raisedTokens
+	hooks    hooks
 
-	windingDown map[Place]uint64 // likewise, for the slots that wait for their seal
+	windingDown map[Place]uint64 // the slots that are waiting to be sealed, with their tokens
 }
 
-// Table is the view that the silo has applied.
+// Table returns the view that the silo has applied.
 func (s *Standing) Table() *Table { return s.table }
 
-// Leased says whether the silo has a lease.
+// Leased reports whether the silo has a lease.
 func (s *Standing) Leased(now time.Duration) bool { return now < s.until }
 
-// Left is how much of the lease is left; 0 without one.
+// Left returns the remaining time of the lease, or 0 if there is no lease.
 func (s *Standing) Left(now time.Duration) time.Duration { return max(0, s.until-now) }
 
-// Activate says whether an activation of a grain may begin here, and under which token. Errors are
+// Activate reports whether an activation of a grain may begin here, and under which token. Errors are
 // *Refusal.
 func (s *Standing) Activate(now time.Duration, id wire.ID) (Grant, error) {
 	return s.ActivateIn(now, id.Kind(), s.table.Slot(id))
@@ -70,8 +69,8 @@ func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, 
 	return g, s.Begin(now, g)
 }
 
-// Holds says whether this silo holds the slot of id, under which token, and has not sealed it: what it may do
-// there whenever it has a lease.
+// Holds returns the grant for the slot of id, and reports whether this silo holds that slot and has not sealed it. The silo may
+// serve such a slot whenever it has a lease.
 func (s *Standing) Holds(id wire.ID) (Grant, bool) { return s.HoldsSlot(id.Kind(), s.table.Slot(id)) }
 
 // HoldsSlot is Holds for a slot that need not be the hash of a name.
@@ -87,17 +86,17 @@ func (s *Standing) HoldsSlot(kind string, slot int) (Grant, bool) {
 	return g, reason == 0 && (s.sealed[place] != g.Token || g.Token == 0)
 }
 
-// Begin says whether a turn may start. After a refusal the activation is of no use any more: the next
-// call activates again, here or elsewhere. Errors are *Refusal; nothing was executed.
+// Begin reports whether a turn may start. After a refusal the activation can no longer be used, and the next call activates the
+// grain again, here or elsewhere. Errors are *Refusal, and mean that nothing was executed.
 func (s *Standing) Begin(now time.Duration, g Grant) error {
-	if !s.Leased(now) && !s.hooks.anyoneBegins.On() {
+	if !s.Leased(now) && !s.hooks.beginWithoutLease.On() {
 		if s.until == 0 {
 			return s.refuse(Starting, g)
 		}
 		return s.refuse(NoLease, g)
 	}
 
-	if s.heard > s.table.Number {
+	if s.maxHeard > s.table.Number {
 		return s.refuse(Behind, g)
 	}
 
@@ -112,36 +111,35 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 	return nil
 }
 
-// Resume says whether a turn may go on after it has waited for anything. A slot that is sealed lets its
-// turns finish. Errors are *Refusal; the turn must end without further effects.
+// Resume reports whether a turn may continue after it has waited for anything. A sealed slot lets its turns finish. Errors are
+// *Refusal; the turn must end without further effects.
 func (s *Standing) Resume(now time.Duration, g Grant) error {
-	return s.goOn(now, g, s.hooks.anyoneResumes.On())
+	return s.checkRunning(now, g, s.hooks.resumeWithoutLease.On())
 }
 
-// Reply says whether a reply may leave. Errors are *Refusal; the caller is to be told that the outcome is
-// unknown.
+// Reply reports whether a reply may be sent. Errors are *Refusal, and the caller must then be told that the outcome is unknown.
 func (s *Standing) Reply(now time.Duration, g Grant) error {
-	return s.goOn(now, g, s.hooks.anyoneReplies.On())
+	return s.checkRunning(now, g, s.hooks.replyWithoutLease.On())
 }
 
-// goOn is the check of a turn that has begun. Unlike Begin, it ignores seals and newer views that were only heard of.
-// without is a test's switch that lets everything pass.
-func (s *Standing) goOn(now time.Duration, g Grant, without bool) error {
-	if !s.Leased(now) && !without {
+// checkRunning is the check for a turn that has already begun. Unlike Begin, it ignores seals, and newer views that the silo has
+// only heard of. skipChecks is a test hook that lets everything pass.
+func (s *Standing) checkRunning(now time.Duration, g Grant, skipChecks bool) error {
+	if !s.Leased(now) && !skipChecks {
 		return s.refuse(NoLease, g)
 	}
-	if _, reason := s.holds(g); reason != 0 && !s.Finishes(g) && !without {
+	if _, reason := s.holds(g); reason != 0 && !s.Finishes(g) && !skipChecks {
 		return s.refuse(reason, g)
 	}
 
 	return nil
 }
 
-// Finishes says that a merge of pools has raised the token of a grant's slot, which this silo still holds (raised.go). The
+// Finishes reports whether a merge of pools has raised the token of a grant's slot, which this silo still holds (pools_raised_tokens.go). The
 // slot is sealed, and the turns under the former token may finish.
 func (s *Standing) Finishes(g Grant) bool {
 	_, reason := s.holds(g)
-	return reason == Moving && g.Token != 0 && g.Token == s.raised.former(g.Kind, g.Slot)
+	return reason == Moving && g.Token != 0 && g.Token == s.raised.formerToken(g.Kind, g.Slot)
 }
 
 // holds returns the pool and slot of a grant if this silo holds the slot under the grant's token, and otherwise the reason
@@ -154,7 +152,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 
 	r := &p.rows[g.Slot]
 	switch {
-	case s.hooks.anyoneOwns.On():
+	case s.hooks.skipOwnership.On():
 	case r.holder == 0:
 		return Place{}, Nowhere
 	case r.holder != s.seat:
@@ -166,8 +164,8 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 	return Place{p.id, g.Slot}, 0
 }
 
-func (s *Standing) refuse(why Reason, g Grant) error {
-	r := &Refusal{Reason: why, Silo: s.self, Kind: g.Kind, Slot: g.Slot, View: s.table.Number}
+func (s *Standing) refuse(reason Reason, g Grant) error {
+	r := &Refusal{Reason: reason, Silo: s.self, Kind: g.Kind, Slot: g.Slot, View: s.table.Number}
 	if p := s.table.kinds[g.Kind]; p != nil {
 		if i, ok := s.table.seats[p.rows[g.Slot].holder]; ok {
 			r.Holder = s.table.Members[i]
@@ -177,13 +175,12 @@ func (s *Standing) refuse(why Reason, g Grant) error {
 	return r
 }
 
-// Forward says what to do with a call that came here and was refused by Activate or Begin: the silo to
-// send it on to, once. A call that was forwarded before is not forwarded again, so that two silos that
-// disagree do not pass it to and fro: its caller gets the refusal, and knows the view. A silo that leaves forwards
-// nothing, because it may be gone before the answer comes.
-func (s *Standing) Forward(refused error, forwarded bool) (to Member, ok bool) {
+// Forward returns the silo to which a call should be forwarded after Activate or Begin has refused it. A call is forwarded at
+// most once, so that two silos that disagree do not pass it back and forth. Instead its caller gets the refusal, which includes
+// the view number. A leaving silo forwards nothing, because it may be gone before the answer arrives.
+func (s *Standing) Forward(refusal error, forwarded bool) (dest Member, ok bool) {
 	var r *Refusal
-	if !errors.As(refused, &r) || forwarded || r.Reason != Elsewhere {
+	if !errors.As(refusal, &r) || forwarded || r.Reason != Elsewhere {
 		return Member{}, false
 	}
 	if self, ok := s.table.Has(s.self); !ok || self.State == Leaving {

@@ -8,40 +8,39 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Table is one numbered view: who is a member, and who holds each slot. It is immutable; every node makes
-// the same ones of the same log.
+// Table is one numbered view: the members, and the holder of each slot. It is immutable. Every node derives the same tables from
+// the same log.
 //
-// A slot is held for a *pool*, a set of kinds that the same members host. In a cluster whose silos all
-// host everything there is one pool. A kind that only some silos host is in a pool of its own with all
-// others that just these host, and that pool's slots are dealt out among them alone. So a grain of any
-// kind is exclusive by the same rule: its slot of its pool has one holder, who changes by the log only.
-// (To walk from a slot's holder on to the next member that hosts the kind would need no rows of its own,
-// but the end of such a walk changes with the members, without anybody's release.)
+// Slots belong to a pool, which is a set of kinds that the same members host. A cluster whose silos all host every kind has one
+// pool. A kind that only some silos host shares a pool with all other kinds that exactly those silos host, and that pool's slots
+// are distributed among those silos alone. So the same rule guarantees a single activation for grains of any kind: the grain's
+// slot in its pool has one holder, which changes only through the log. (Searching from a slot's holder for the next member that
+// hosts the kind would need no extra rows, but the result of that search could change with the membership, without any release.)
 //
 //pb:options check=.check
 type Table struct {
 	Number  uint64   `pb:"1"`
-	Members []Member `pb:"2,limit=maxListed"` // by ID, with the dead that are remembered
+	Members []Member `pb:"2,limit=maxListed"` // sorted by ID, including the dead members that are still listed
 
 	gathering bool `pb:"4,always=off"` // see Gather
 
-	relocations []Relocation `pb:"5,limit=maxKinds"` // by kind
+	relocations []Relocation `pb:"5,limit=maxKinds"` // sorted by kind
 
-	pools []*pool `pb:"3"` // by id
-	kinds map[string]*pool
-	seats map[seat]int  // the index in Members of each living member
-	keep  []keeperEntry // those that variables are kept on, by ID
+	pools         []*pool `pb:"3"` // sorted by id
+	kinds         map[string]*pool
+	seats         map[seat]int  // the index in Members of each live member
+	keeperEntries []keeperEntry // the members that store variables, sorted by ID
 
-	groupings map[string]wire.Grouping // of the kinds that have one
+	groupings map[string]wire.Grouping // by kind, for the kinds that have a grouping
 
-	onlyDisksVote bool // see diskless.go
+	onlyDisksVote bool // see voters_diskless.go
 
 	zoned         bool
 	zoneKeepers   [][]keeperEntry // the keepers of each zone; nil unless zoned
 	zoneKeepersOf [][]keeperEntry // by index in Members: the keepers of that member's zone
 }
 
-// pool is the slots of some kinds. It is immutable once its table is made.
+// pool holds the slots of a set of kinds. It is immutable once its table is built.
 type pool struct {
 	id    uint64      `pb:"1"`
 	kinds []string    `pb:"2"`                               // sorted
@@ -50,11 +49,11 @@ type pool struct {
 
 // row is one slot of a pool.
 type row struct {
-	holder, target seat // 0: nobody
+	holder, target seat // 0 if there is none
 	token          uint64
 }
 
-// Place names one slot of one pool.
+// Place identifies one slot of one pool.
 type Place struct {
 	Pool uint64
 	Slot int
@@ -66,14 +65,14 @@ func (p Place) compare(o Place) int {
 	return cmp.Or(cmp.Compare(p.Pool, o.Pool), cmp.Compare(p.Slot, o.Slot))
 }
 
-// Row is what a view says about one slot.
+// Row describes one slot in a view.
 type Row struct {
 	Place
-	// Holder is the incarnation that alone may serve the slot; the zero Run while nobody can.
+	// Holder is the only incarnation that may serve the slot. It is the zero Run while no incarnation can.
 	Holder Run
 	// Token is the number of the view in which the holder acquired the slot. It only grows.
 	Token uint64
-	// Target is who is to hold it; the holder releases it when that is somebody else.
+	// Target is the incarnation that should hold the slot. The holder releases the slot when the target is another incarnation.
 	Target Run
 }
 
@@ -90,7 +89,7 @@ func (t *Table) find(id SiloID) (int, bool) {
 	return slices.BinarySearchFunc(t.Members, id, func(m Member, id SiloID) int { return cmp.Compare(m.ID, id) })
 }
 
-// Has returns the member that is this incarnation, if it is alive.
+// Has returns the member for an incarnation, if that incarnation is alive.
 func (t *Table) Has(r Run) (Member, bool) {
 	m, ok := t.Member(r.ID)
 	if !ok || m.Run != r || !m.Alive() {
@@ -99,13 +98,13 @@ func (t *Table) Has(r Run) (Member, bool) {
 	return m, true
 }
 
-// Living lists the members that are not dead, by ID.
+// Living lists the live members, sorted by ID.
 func (t *Table) Living() []Member {
 	return slices.DeleteFunc(slices.Clone(t.Members), func(m Member) bool { return !m.Alive() })
 }
 
-// Of returns the row of a grain, an operator or a process; false for a kind that no member hosts. It is
-// two look-ups in maps and allocates nothing.
+// Of returns the row of a grain, an operator or a process, or false if no member hosts its kind. It costs two map lookups and
+// allocates nothing.
 func (t *Table) Of(id wire.ID) (Row, bool) { return t.OfSlot(id.Kind(), t.Slot(id)) }
 
 // OfSlot is Of for a slot that need not be the hash of a name.
@@ -165,8 +164,7 @@ func (x RowIndex) Find(kind string, slot int) (int, bool) {
 	return i, found
 }
 
-// Owner returns the member that holds the slot of a grain, an operator or a process; false while nobody
-// does.
+// Owner returns the member that holds the slot of a grain, an operator or a process, or false if the slot has no holder.
 func (t *Table) Owner(id wire.ID) (Member, bool) { return t.OwnerOfSlot(id.Kind(), t.Slot(id)) }
 
 // OwnerOfSlot is Owner for a slot that need not be the hash of a name.
@@ -184,7 +182,7 @@ func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
 	return t.Members[i], true
 }
 
-// At returns the member at an address, the one that lives where there were several.
+// At returns the member at an address. If several members have had that address, it prefers the live one.
 func (t *Table) At(addr string) (found Member, ok bool) {
 	for _, m := range t.Members {
 		if m.Addr == addr && (!ok || m.Alive()) {
@@ -196,7 +194,7 @@ func (t *Table) At(addr string) (found Member, ok bool) {
 	return found, ok
 }
 
-// Row returns the row of a place; false if there is no such pool (any more).
+// Row returns the row at a place, or false if the pool does not exist or no longer exists.
 func (t *Table) Row(at Place) (Row, bool) {
 	p := t.pool(at.Pool)
 	if p == nil || at.Slot < 0 || at.Slot >= Slots {
@@ -237,7 +235,7 @@ func (t *Table) Rows(f func(Row) bool) {
 	}
 }
 
-// Settled says that every slot is held by the member that it is meant for.
+// Settled reports whether every slot is held by its target.
 func (t *Table) Settled() bool {
 	for _, p := range t.pools {
 		for i := range p.rows {
@@ -250,10 +248,10 @@ func (t *Table) Settled() bool {
 	return true
 }
 
-// Pools is how many groups of kinds there are that different members host.
+// Pools returns the number of pools, which are the groups of kinds that different sets of members host.
 func (t *Table) Pools() int { return len(t.pools) }
 
-// Kinds lists the kinds of a pool, sorted. It must not be changed.
+// Kinds lists the kinds of a pool, sorted. The caller must not modify the result.
 func (t *Table) Kinds(pool uint64) []string {
 	if p := t.pool(pool); p != nil {
 		return p.kinds
@@ -282,7 +280,7 @@ func (t *Table) Held(r Run) (held, moving int) {
 	return held, moving
 }
 
-// index builds the lookup fields from Members and pools. It is the last step of making or decoding a table.
+// index builds the lookup fields from Members and pools. It is the last step of building or decoding a table.
 func (t *Table) index() {
 	t.seats = make(map[seat]int, len(t.Members))
 	for i := range t.Members {
@@ -298,10 +296,10 @@ func (t *Table) index() {
 		}
 	}
 
-	t.keep = nil
+	t.keeperEntries = nil
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Keeps() {
-			t.keep = append(t.keep, keeperEntry{seedOf(m.ID), i})
+			t.keeperEntries = append(t.keeperEntries, keeperEntry{seedOf(m.ID), i})
 		}
 	}
 
@@ -310,14 +308,14 @@ func (t *Table) index() {
 	t.indexGroupings()
 }
 
-// Diff is what differs between two views.
+// Diff describes the differences between two views.
 type Diff struct {
 	From, To uint64
-	// Members are those that the newer view has differently, as it has them.
+	// Members lists the members that are new or changed, as they appear in the newer view.
 	Members []Member
-	// Moved are the rows whose holder or token is another one, as the newer view has them.
+	// Moved lists the rows whose holder or token has changed, as they appear in the newer view.
 	Moved []Row
-	// Gone are the stores that the newer view no longer remembers.
+	// Gone lists the stores that the newer view no longer includes.
 	Gone []SiloID
 }
 
@@ -330,7 +328,7 @@ func DiffOf(old, t *Table) Diff {
 
 	d := Diff{From: old.Number, To: t.Number}
 	for _, m := range t.Members {
-		if was, ok := old.Member(m.ID); !ok || !same(was, m) {
+		if previous, ok := old.Member(m.ID); !ok || !sameMember(previous, m) {
 			d.Members = append(d.Members, m)
 		}
 	}
@@ -343,13 +341,13 @@ func DiffOf(old, t *Table) Diff {
 
 	for _, p := range t.pools {
 		// Find the old pool by a kind, because a split or a merge changes the id. Shared rows have not changed.
-		was := old.kinds[p.kinds[0]]
-		if was != nil && was.rows == p.rows {
+		previous := old.kinds[p.kinds[0]]
+		if previous != nil && previous.rows == p.rows {
 			continue
 		}
 
 		for slot := range p.rows {
-			if was == nil || was.rows[slot].holder != p.rows[slot].holder || was.rows[slot].token != p.rows[slot].token {
+			if previous == nil || previous.rows[slot].holder != p.rows[slot].holder || previous.rows[slot].token != p.rows[slot].token {
 				d.Moved = append(d.Moved, t.row(p, slot))
 			}
 		}
@@ -358,12 +356,12 @@ func DiffOf(old, t *Table) Diff {
 	return d
 }
 
-func same(a, b Member) bool {
+func sameMember(a, b Member) bool {
 	return a.Run == b.Run && a.State == b.State && a.Addr == b.Addr && a.Voter == b.Voter && a.Since == b.Since &&
 		slices.Equal(a.Kinds, b.Kinds) && slices.Equal(a.Labels, b.Labels) && slices.Equal(a.Versions, b.Versions)
 }
 
-// String is the number and the members, for logs.
+// String returns the view's number and members, for logs.
 func (t *Table) String() string {
 	b := fmt.Appendf(nil, "view %d:", t.Number)
 	for _, m := range t.Members {

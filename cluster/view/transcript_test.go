@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the transcripts in testdata anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the transcripts in testdata")
 
 // A transcript is a text file: lines that begin with "> " are commands, what follows is what happened.
 // See stage.do for the commands.

@@ -3,16 +3,17 @@ package view
 import "google.golang.org/protobuf/encoding/protowire"
 
 // Later builds may add fields to this package's messages, but its decoders accept only the exact bytes that this build would
-// write. So when decoding fails, decodeKnown strips the unknown fields and tries again. Replicas still make the same tables,
-// because a build writes a new field only when every member knows it (see [Table.Format]). An unknown command is not
-// stripped but refused, because its effect would be missing here.
+// write. So when decoding fails, decodeKnown strips the unknown fields and tries again. Replicas still compute the same tables,
+// because a build writes a new field only when every member knows it (see [Table.Format]). An unknown command is not stripped but
+// refused, because its effect would be missing here.
 
-// shape lists the fields of a message that this build knows, each with the shape of the message in it, if there is one.
+// shape lists the fields of a message that this build knows. A field that holds a nested message maps to the shape of that
+// message.
 type shape map[protowire.Number]shape
 
 const (
-	afterFormat = 0  // in a shape: the message begins with the byte of its format
-	nothingElse = -1 // in a shape: fields that are not known stay, and are refused
+	hasFormatByte = 0  // as a key in a shape: the message begins with a format byte
+	rejectUnknown = -1 // as a key in a shape: unknown fields are not stripped, so the decoder rejects them
 )
 
 var (
@@ -22,49 +23,49 @@ var (
 	pairShape     = shape{1: nil, 2: nil}
 	memberShape   = shape{1: nil, 2: nil, 3: nil, 4: nil, 5: pairShape, 6: pairShape, 7: nil, 8: nil, 9: nil, 10: nil}
 	commandsShape = shape{
-		afterFormat: nil, nothingElse: nil,
+		hasFormatByte: nil, rejectUnknown: nil,
 		tagJoin: memberShape, tagReady: runShape, tagLeave: runShape, tagLeft: runShape, tagRenew: {1: renewalShape},
 		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
 		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}}, tagGather: {}, tagAbsent: {1: absenceShape},
 		tagRelocate: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil},
 	}
-	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil, 5: {1: nil, 2: nil, 3: nil, 4: nil}}
-	snapshotShape = shape{afterFormat: nil, 1: tableShape, 2: nil, 3: nil, 4: renewalShape, 5: absenceShape}
-	probeShape    = shape{afterFormat: nil, 1: nil, 2: nil, 3: runShape, 4: runShape, 5: runShape}
-	voteShape     = shape{afterFormat: nil, 1: runShape, 2: runShape, 3: nil}
+	tableShape    = shape{hasFormatByte: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil, 5: {1: nil, 2: nil, 3: nil, 4: nil}}
+	snapshotShape = shape{hasFormatByte: nil, 1: tableShape, 2: nil, 3: nil, 4: renewalShape, 5: absenceShape}
+	probeShape    = shape{hasFormatByte: nil, 1: nil, 2: nil, 3: runShape, 4: runShape, 5: runShape}
+	voteShape     = shape{hasFormatByte: nil, 1: runShape, 2: runShape, 3: nil}
 )
 
 // withoutUnknown returns b without the fields that are not in the shape. It returns b itself if there are none, or if b is
 // malformed.
 func withoutUnknown(b []byte, s shape) []byte {
 	rest := b
-	if _, is := s[afterFormat]; is && len(b) > 0 {
+	if _, is := s[hasFormatByte]; is && len(b) > 0 {
 		rest = b[1:]
 	}
 
 	kept := append(make([]byte, 0, len(b)), b[:len(b)-len(rest)]...)
-	_, all := s[nothingElse]
+	_, keepUnknown := s[rejectUnknown]
 	for len(rest) > 0 {
-		number, typ, tag := protowire.ConsumeTag(rest)
-		if tag < 0 {
+		number, typ, tagLen := protowire.ConsumeTag(rest)
+		if tagLen < 0 {
 			return b
 		}
 
-		value := protowire.ConsumeFieldValue(number, typ, rest[tag:])
-		if value < 0 {
+		valueLen := protowire.ConsumeFieldValue(number, typ, rest[tagLen:])
+		if valueLen < 0 {
 			return b
 		}
 
 		inner, is := s[number]
 		switch {
 		case inner != nil && typ == protowire.BytesType:
-			body, _ := protowire.ConsumeBytes(rest[tag:])
-			kept = protowire.AppendBytes(append(kept, rest[:tag]...), withoutUnknown(body, inner))
-		case is || all:
-			kept = append(kept, rest[:tag+value]...)
+			body, _ := protowire.ConsumeBytes(rest[tagLen:])
+			kept = protowire.AppendBytes(append(kept, rest[:tagLen]...), withoutUnknown(body, inner))
+		case is || keepUnknown:
+			kept = append(kept, rest[:tagLen+valueLen]...)
 		}
 
-		rest = rest[tag+value:]
+		rest = rest[tagLen+valueLen:]
 	}
 
 	if len(kept) == len(b) {
@@ -79,8 +80,8 @@ func withoutUnknown(b []byte, s shape) []byte {
 func decodeKnown[T any](b []byte, s shape, decode func([]byte) (T, error)) (T, error) {
 	v, err := decode(b)
 	if err != nil {
-		if k := withoutUnknown(b, s); len(k) < len(b) {
-			if v, err := decode(k); err == nil {
+		if stripped := withoutUnknown(b, s); len(stripped) < len(b) {
+			if v, err := decode(stripped); err == nil {
 				return v, nil
 			}
 		}

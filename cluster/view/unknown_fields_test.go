@@ -13,7 +13,7 @@ import (
 // grown returns a message as a later build may write it: with another field in it, and in each message inside.
 func grown(b []byte, s shape) []byte {
 	var out []byte
-	if _, is := s[afterFormat]; is {
+	if _, is := s[hasFormatByte]; is {
 		out = append(out, b[0])
 		b = b[1:]
 	}
@@ -31,7 +31,7 @@ func grown(b []byte, s shape) []byte {
 		b = b[tag+size:]
 	}
 
-	if _, all := s[nothingElse]; all {
+	if _, all := s[rejectUnknown]; all {
 		return out
 	}
 

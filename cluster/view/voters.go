@@ -6,25 +6,26 @@ import (
 	"slices"
 )
 
-// The Electorate decides who votes in the logs that all silos have: the membership log and ledger 0. The leader of each
-// fills one in (package cluster/silo/internal/membership), and makes the one change that Next returns. Next first sorts the
-// servers by their state (survey), and then tries its rules in order. voters_zones.go has the rules for zones.
+// The Electorate decides which silos vote in the logs that are replicated on all silos: the membership log and ledger 0. The
+// leader of each log fills in an Electorate (package cluster/silo/internal/membership), and makes the one change that Next
+// returns. Next first classifies the servers by their state (survey), and then tries its rules in order. voters_zones.go has the
+// rules for zones.
 
 // Server is one replica in the Raft configuration of a log.
 type Server struct {
 	ID     SiloID
-	Addr   string // of its consensus listener
+	Addr   string // the address of its consensus listener
 	Voting bool
 }
 
-// VoterOp is a change of one server of the configuration.
+// VoterOp is a change to one server in the configuration.
 type VoterOp uint8
 
 const (
-	AddServer    VoterOp = iota + 1 // as a non-voter, or with another address
+	AddServer    VoterOp = iota + 1 // adds a non-voter, or changes a server's address
 	PromoteVoter                    // a non-voter becomes a voter
 	DemoteVoter                     // a voter becomes a non-voter
-	RemoveServer                    // it is no replica any more, for good: that store can never come back
+	RemoveServer                    // removes a replica permanently: that store can never come back
 )
 
 func (o VoterOp) String() string {
@@ -35,61 +36,60 @@ func (o VoterOp) String() string {
 	return fmt.Sprintf("VoterOp(%d)", uint8(o))
 }
 
-// VoterChange is one step towards the configuration that there should be.
+// VoterChange is one step towards the desired configuration.
 type VoterChange struct {
 	Op VoterOp
-	// ID and Addr are the server's; a removal and a demotion need no address.
+	// ID and Addr identify the server. A removal or a demotion needs no address.
 	ID   SiloID
 	Addr string
 }
 
-// Electorate is what is known when the leader decides who votes.
+// Electorate is the input from which the leader decides which silos vote.
 type Electorate struct {
 	Table   *Table
-	Servers []Server // the configuration of now
-	Leader  SiloID   // is never demoted nor removed: a leader that leaves hands over first
-	// Addr is the consensus listener of a member.
+	Servers []Server // the current Raft configuration
+	Leader  SiloID   // is never demoted or removed: a leaving leader first hands over the leadership
+	// Addr returns the address of a member's consensus listener.
 	Addr func(Member) string
-	// CaughtUp says whether a replica answers, and its log is near the leader's. Then its vote counts at once.
+	// CaughtUp reports whether a replica responds and its log is close to the leader's, so that its vote would count immediately.
 	CaughtUp func(SiloID) bool
-	// Gone says that a store will not come back: an administrator has expelled it, or the leaders have waited for
-	// it as long as the administrator allows, an hour unless that was configured, and have heard nothing. That
-	// time begins when the store is added at the earliest, so that a store that was let in a moment ago, and
-	// whose Join is still under way, is not gone. Nil: no store ever is.
+	// Gone reports whether a store will not come back. Either an administrator has expelled it, or the leaders have heard nothing
+	// from it for the configured time, which is an hour by default. That time starts no earlier than when the store is added, so
+	// a store that has just been admitted, and whose Join is still in flight, is not gone. If Gone is nil, no store is ever gone.
 	Gone func(SiloID) bool
-	// Departed reports whether a silo has left in a scale-down: see [Absence]. Nil: none has.
+	// Departed reports whether a silo has left in a scale-down: see [Absence]. If it is nil, no silo has.
 	Departed func(SiloID) bool
-	// Awaited says that a silo has died a short while ago, and may be back soon. Nil: none is.
+	// Awaited reports whether a silo has died recently and may be back soon. If it is nil, no silo is awaited.
 	Awaited func(SiloID) bool
-	// Crashed says that a dead silo has not shut down gracefully. Nil: all have.
+	// Crashed reports whether a dead silo stopped without shutting down gracefully. If it is nil, no silo has crashed.
 	Crashed func(SiloID) bool
-	// MayExit says that a silo which has left may exit at any moment, because it has not seen that another silo has died or
-	// begun to leave since. A silo that has seen it waits while its vote is needed. Nil: none may.
+	// MayExit reports whether a silo that has left may exit at any moment, because it has not seen that another silo has died or
+	// begun to leave since then. A silo that has seen this keeps running while its vote is needed. If MayExit is nil, it is false
+	// for all silos.
 	MayExit func(SiloID) bool
-	// Settled says that no silo has died or begun to leave just now. So the silos that stay are not about to follow, as they
-	// do when the whole cluster stops.
+	// Settled is true if no silo has died or begun to leave very recently. The remaining silos are then not about to stop too, as
+	// they do when the whole cluster shuts down.
 	Settled bool
-	// Wanted is the silo that should lead, see [Table.WantedLeader]. "": any of the leaders' zone.
+	// Wanted is the silo that should lead: see [Table.WantedLeader]. If it is "", any silo in the leader zone may lead.
 	Wanted SiloID
-	// Max is the most voters that there are to be. Default 5.
+	// Max is the maximum number of voters. Default 5.
 	Max int
 }
 
-// Next returns the next change, one at a time, or false if all is as it should be. The leader asks after
-// each view, after each change that was made, and now and then for CaughtUp's sake.
+// Next returns the next single change, or false if no change is needed. The leader calls it after each view, after each completed
+// change, and periodically, because the results of CaughtUp change over time.
 //
-// There are to be as many voters as there are silos that serve, but not fewer than there were, up to Max, and an
-// odd number of them unless they are two: a fourth voter lets no further failure pass. Who votes goes on voting. A voter that
-// has died is replaced; while there is nobody to replace it with, it keeps its vote if taking that away would
-// let no further failure pass, because it may come back and vote. That ends when it has Departed, provided that
-// three voters remain. So five silos that become four have three voters, as four new silos do.
+// The desired number of voters is the number of serving silos, but not fewer than there were before, and at most Max. It is odd
+// unless it is two, because a fourth voter tolerates no additional failure. Existing voters keep their votes. A dead voter is
+// replaced. While there is no replacement, it keeps its vote unless demoting it would let the log tolerate another failure,
+// because it may come back and vote. That ends when it has Departed, provided that three voters remain. So a cluster that shrinks
+// from five silos to four has three voters, like a new cluster of four.
 //
 // Voters are spread over zones: see voters_zones.go. Diskless silos among silos with disks are not counted, and lose their
-// votes like silos that leave: see diskless.go.
+// votes like silos that leave: see voters_diskless.go.
 //
-// To be removed is for good, so a voter is demoted first, whatever became of it, and a store without a vote
-// stays a replica, at little cost, until it is Gone: when it comes back it has its log, catches up and may be
-// given a vote again.
+// Removal is permanent, so a voter is always demoted first. A store without a vote remains a replica, at little cost, until it is
+// Gone. If it comes back, it still has its log, catches up, and may be promoted again.
 func (e Electorate) Next() (VoterChange, bool) {
 	s := e.survey()
 	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.demoteDead, e.demote, e.exchange, e.promoteWanted} {
@@ -101,14 +101,14 @@ func (e Electorate) Next() (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// survey is the configuration as the view sees it.
+// survey classifies the servers of the Raft configuration by their state in the view.
 type survey struct {
 	servers       map[SiloID]Server
-	serving       []Server // voters that are members and stay; founders that have not come yet, too
-	leaving       []Server // voters that leave, or that may not vote
+	serving       []Server // voters that are staying members, or bootstrap silos that have not joined yet
+	leaving       []Server // voters that are leaving, or that may not vote
 	dead          []Server // voters whose last incarnation has ended, and those that are gone
 	ready         []Server // non-voters that may be promoted
-	want          int      // how many voters there should be
+	want          int      // the desired number of voters
 	lostZoneVoter SiloID   // counted among serving, although it is dead: see keepLostZoneVote
 }
 
@@ -121,26 +121,26 @@ func (e Electorate) survey() survey {
 
 	voters := 0
 	for _, v := range e.Servers {
-		if v.Voting && !e.gone(v.ID) && e.Table.MayVote(v.ID) {
+		if v.Voting && !e.isGone(v.ID) && e.Table.MayVote(v.ID) {
 			voters++
 		}
 	}
 
-	// Who leaves or has died is expected back, and votes until there is another in its place.
+	// A voter that is leaving or dead is expected back, and keeps its vote until another silo replaces it.
 	s.want = min(max(s.want, voters), cmp.Or(max(e.Max, 0), 5))
 	if s.want > 2 && s.want%2 == 0 {
 		s.want--
 	}
 
-	// Five become three where the zones are too uneven for five.
-	s.want = e.spreadable(s.want)
+	// Use three voters instead of five if the zones are too uneven for five.
+	s.want = e.limitForZones(s.want)
 	for _, v := range slices.SortedFunc(slices.Values(e.Servers), func(a, b Server) int { return cmp.Compare(a.ID, b.ID) }) {
 		s.servers[v.ID] = v
 		m, known := e.Table.Member(v.ID)
 		switch {
-		case v.Voting && !e.Table.MayVote(v.ID) && !e.gone(v.ID):
+		case v.Voting && !e.Table.MayVote(v.ID) && !e.isGone(v.ID):
 			s.leaving = append(s.leaving, v)
-		case v.Voting && (known && !m.Alive() || !known && e.gone(v.ID)): // gone, and forgotten by the view
+		case v.Voting && (known && !m.Alive() || !known && e.isGone(v.ID)): // the second case is a store that is gone, and that the view no longer lists
 			s.dead = append(s.dead, v)
 		case v.Voting && m.State == Leaving:
 			s.leaving = append(s.leaving, v)
@@ -156,10 +156,10 @@ func (e Electorate) survey() survey {
 	return s
 }
 
-// add brings in members that are no replicas, and addresses that are new.
+// add adds a member that is not a replica yet, or updates a replica's address.
 func (e Electorate) add(s survey) (VoterChange, bool) {
 	for _, m := range e.Table.Members {
-		if v, is := s.servers[m.ID]; m.Alive() && (!is || v.Addr != e.Addr(m)) {
+		if v, isServer := s.servers[m.ID]; m.Alive() && (!isServer || v.Addr != e.Addr(m)) {
 			return VoterChange{AddServer, m.ID, e.Addr(m)}, true
 		}
 	}
@@ -167,11 +167,11 @@ func (e Electorate) add(s survey) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// drop removes non-voters that are gone. A member that lives is not, nor is a store just because the view
-// does not know it: its Join may be still to come.
+// drop removes non-voters that are gone. A live member is never gone. Nor is a store gone just because the view does not list it,
+// since its Join may still arrive.
 func (e Electorate) drop(survey) (VoterChange, bool) {
 	for _, v := range e.Servers {
-		if !v.Voting && v.ID != e.Leader && e.gone(v.ID) {
+		if !v.Voting && v.ID != e.Leader && e.isGone(v.ID) {
 			return VoterChange{Op: RemoveServer, ID: v.ID}, true
 		}
 	}
@@ -185,12 +185,12 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 	}
 
 	// The zone with the fewest voters goes first.
-	v := e.candidate(s)
+	v := e.nextToPromote(s)
 	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
 }
 
-// promoteWanted gives the silo that should lead an extra vote, beyond survey.want. It waits until the voters are complete
-// and all answer (mayExchange). Once that silo leads, demote takes another's vote.
+// promoteWanted gives the silo that should lead an extra vote, beyond survey.want. It waits until the set of voters is complete
+// and all of them respond (mayExchange). Once that silo leads, demote takes the vote from another voter.
 func (e Electorate) promoteWanted(s survey) (VoterChange, bool) {
 	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
 	if i < 0 || !e.mayExchange(s) {
@@ -199,60 +199,62 @@ func (e Electorate) promoteWanted(s survey) (VoterChange, bool) {
 	return VoterChange{PromoteVoter, e.Wanted, s.ready[i].Addr}, true
 }
 
-// gone says that a store that is no member any more will not come back.
-func (e Electorate) gone(id SiloID) bool {
+// isGone reports whether a store is no longer a member and will not come back.
+func (e Electorate) isGone(id SiloID) bool {
 	m, known := e.Table.Member(id)
 	return e.Gone != nil && !(known && m.Alive()) && e.Gone(id)
 }
 
-// dispensable says whether a log keeps a majority that answers when it loses the vote of id. Otherwise that change could not
-// be committed, nor taken back. The view does not tell who answers: a store that restarts is dead in it, and votes.
-func dispensable(id SiloID, servers []Server, answers func(SiloID) bool) bool {
-	voters, answering := 0, 0
+// keepsQuorumWithout reports whether a log still has a responsive majority when id loses its vote. Otherwise that change could be
+// neither committed nor undone. The view does not show which servers respond: a restarting store is dead in the view, but still
+// votes.
+func keepsQuorumWithout(id SiloID, servers []Server, responds func(SiloID) bool) bool {
+	voters, responsive := 0, 0
 	for _, s := range servers {
 		if s.Voting && s.ID != id {
 			voters++
-			if answers(s.ID) {
-				answering++
+			if responds(s.ID) {
+				responsive++
 			}
 		}
 	}
 
-	return 2*answering > voters
+	return 2*responsive > voters
 }
 
-func (e Electorate) answers(id SiloID) bool { return id == e.Leader || e.CaughtUp(id) }
+func (e Electorate) responds(id SiloID) bool { return id == e.Leader || e.CaughtUp(id) }
 
-// keepsAnswering reports whether the log can depend on a voter after a change.
-func (e Electorate) keepsAnswering(id SiloID) bool {
+// staysResponsive reports whether the log can depend on a voter after a change.
+func (e Electorate) staysResponsive(id SiloID) bool {
 	return id == e.Leader || e.CaughtUp(id) && (e.MayExit == nil || !e.MayExit(id))
 }
 
-// mayDemote excludes the leader, which may be dead to the view and still lead the log.
+// mayDemote reports whether a voter can safely be demoted. It excludes the leader, which may be dead in the view and still lead
+// the log.
 func (e Electorate) mayDemote(id SiloID) bool {
-	return id != e.Leader && dispensable(id, e.Servers, e.keepsAnswering)
+	return id != e.Leader && keepsQuorumWithout(id, e.Servers, e.staysResponsive)
 }
 
-// minVotersAfterDeparture is how many voters must remain when a departed silo loses its vote. Two voters survive no failure,
-// and the loss of either one's disk would be final. With the third vote, starting the departed silo restores the majority.
+// minVotersAfterDeparture is how many voters must remain when a departed silo loses its vote. Two voters tolerate no failure, and
+// the loss of either one's disk would be permanent. With the third vote, starting the departed silo restores the majority.
 const minVotersAfterDeparture = 3
 
 // hasDeparted reports whether the log can stop waiting for a dead voter.
 func (e Electorate) hasDeparted(s survey, id SiloID) bool {
-	return e.Departed != nil && len(s.serving) >= minVotersAfterDeparture && !e.answers(id) && e.Departed(id)
+	return e.Departed != nil && len(s.serving) >= minVotersAfterDeparture && !e.responds(id) && e.Departed(id)
 }
 
-// demoteDead takes the vote from dead voters that are gone or have departed. It takes it from other dead voters if that
-// makes the majority smaller, so that the log survives more failures. When all silos stop, all keep their votes, so that any
+// demoteDead takes the vote from dead voters that are gone or have departed. It also takes it from other dead voters if that
+// makes the majority smaller, so that the log tolerates more failures. When all silos stop, all keep their votes, so that any
 // majority can start again.
 func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 	voters := len(s.serving) + len(s.leaving) + len(s.dead)
-	living := voters - len(slices.DeleteFunc(slices.Clone(s.dead), e.isRestarting))
+	alive := voters - len(slices.DeleteFunc(slices.Clone(s.dead), e.isRestarting))
 
 	// A majority of n voters is n/2 + 1.
-	helps := len(s.serving) > 0 && living/2 != voters/2
+	shrinksMajority := len(s.serving) > 0 && alive/2 != voters/2
 	for _, v := range s.dead {
-		if (helps && !e.isRestarting(v) || e.gone(v.ID) || e.hasDeparted(s, v.ID)) && e.mayDemote(v.ID) {
+		if (shrinksMajority && !e.isRestarting(v) || e.isGone(v.ID) || e.hasDeparted(s, v.ID)) && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}
@@ -260,27 +262,27 @@ func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// isRestarting says that a voter that is dead in the view is coming back: it answers, and it has crashed or the leader has not
-// been active since before its death. A silo that has just left an active leader answers too, but only until it has passed
-// its vote on.
+// isRestarting reports whether a voter that is dead in the view is coming back. That is the case if it responds, and either it
+// has crashed or the leader has not been active since before its death. A silo that has just left while the leader was active
+// also responds, but only until it has passed its vote on.
 func (e Electorate) isRestarting(v Server) bool {
 	m, _ := e.Table.Member(v.ID)
 	leader, _ := e.Table.Member(e.Leader)
 	crashed := e.Crashed != nil && e.Crashed(v.ID)
-	return e.answers(v.ID) && !e.gone(v.ID) && (crashed || leader.State != Active || m.Since < leader.Since)
+	return e.responds(v.ID) && !e.isGone(v.ID) && (crashed || leader.State != Active || m.Since < leader.Since)
 }
 
-// demote takes the vote from those that leave, once there are others, and from those that are too many.
+// demote takes the vote from leaving voters once they have been replaced, and from surplus voters.
 func (e Electorate) demote(s survey) (VoterChange, bool) {
 	if len(s.serving) < s.want && !e.dependsOnLeavingVoters(s) {
-		return VoterChange{}, false // whoever leaves votes until there is another
+		return VoterChange{}, false // a leaving voter keeps its vote until it is replaced
 	}
 
-	// The list is tried from its end: first the voters that leave, then those of the most crowded zone. A serving voter is
-	// listed only if there are too many, none is dead, the founding is over, and no hand-over to Wanted is due.
+	// The list is tried from its end: first the leaving voters, then those of the zone with the most voters. A serving voter is
+	// listed only if there are too many, none is dead, the bootstrap is complete, and no leadership transfer to Wanted is due.
 	candidates := s.leaving
 	_, handsOver := e.Successor() // to Wanted, which keeps its vote as the leader
-	if len(s.serving) > s.want && len(s.dead) == 0 && s.allCame(e.Table) && !(handsOver && e.Wanted != "") {
+	if len(s.serving) > s.want && len(s.dead) == 0 && s.allJoined(e.Table) && !(handsOver && e.Wanted != "") {
 		candidates = slices.Clone(s.serving)
 		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 0), e.zoneVoters(s, b.ID, 0)) })
 		candidates = append(candidates, s.leaving...)
@@ -295,11 +297,11 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// dependsOnLeavingVoters reports whether the voters that stay are no majority. The others then lose their votes while they are
-// still handing their data over, because too little time may remain afterwards.
+// dependsOnLeavingVoters reports whether the staying voters are not a majority. The other voters then lose their votes while they
+// are still handing their data over, because too little time may remain afterwards.
 //
-// One of those that stay must be active. A silo that is only joining gets no handover, and may have missed the latest writes. As
-// the only voter it could start the cluster again without the others, and [Table.IsRestarting] would not tell.
+// One of the staying voters must be active. A silo that is only joining receives no handover, and may have missed the latest
+// writes. As the only voter it could restart the cluster without the others, and [Table.IsRestarting] would not detect that.
 func (e Electorate) dependsOnLeavingVoters(s survey) bool {
 	isActive := func(v Server) bool {
 		m, _ := e.Table.Member(v.ID)
@@ -309,26 +311,26 @@ func (e Electorate) dependsOnLeavingVoters(s survey) bool {
 	return e.Settled && slices.ContainsFunc(s.serving, isActive) && len(s.serving) <= len(s.leaving)+len(s.dead)
 }
 
-// allCame says whether every voter has been a member: before that, the cluster is still being founded.
-func (s survey) allCame(t *Table) bool {
+// allJoined reports whether every serving voter has been a member. Until then, the cluster is still bootstrapping.
+func (s survey) allJoined(t *Table) bool {
 	return !slices.ContainsFunc(s.serving, func(v Server) bool {
 		_, known := t.Member(v.ID)
 		return !known
 	})
 }
 
-// IsRestarting reports whether most voters are not admitted. The log then only advances because they are running again, as after
-// a power cut, so they will be admitted soon.
+// IsRestarting reports whether most voters are not live members. The log then only advances because they are running again, as
+// after a power failure, so they will be admitted soon.
 func (t *Table) IsRestarting() bool {
-	voters, living := 0, 0
+	voters, alive := 0, 0
 	for i := range t.Members {
 		if m := &t.Members[i]; m.Voter {
 			voters++
 			if m.Alive() {
-				living++
+				alive++
 			}
 		}
 	}
 
-	return voters > 0 && 2*living <= voters
+	return voters > 0 && 2*alive <= voters
 }

@@ -18,9 +18,9 @@ type membershipLog struct {
 	settled bool
 }
 
-func newMembershipLog(t testing.TB, founders int) *membershipLog {
+func newMembershipLog(t testing.TB, initialMembers int) *membershipLog {
 	c := &membershipLog{log: newLog(t), lagging: map[SiloID]bool{}, gone: map[SiloID]bool{}}
-	for n := range founders {
+	for n := range initialMembers {
 		m := member(n, 1)
 		c.servers = append(c.servers, Server{m.ID, m.Addr, true})
 	}
@@ -97,7 +97,7 @@ func TestVotersOfAGrowingCluster(t *testing.T) {
 	}
 }
 
-// While founders have not come yet, nobody loses the vote that they were founded with.
+// While some bootstrap silos have not joined yet, no silo loses its initial vote.
 func TestFoundersWhoHaveNotComeKeepTheirVotes(t *testing.T) {
 	t.Parallel()
 
@@ -387,7 +387,7 @@ func TestAForgottenVoterLosesItsVote(t *testing.T) {
 
 	require.Empty(t, c.settle())
 	c.servers = append(c.servers, Server{"forgotten-x", "x:1", true})
-	require.NotContains(t, c.settle(), "demote x", "it may be a founder that is still to come")
+	require.NotContains(t, c.settle(), "demote x", "it may be a bootstrap silo that has yet to join")
 
 	c.gone["forgotten-x"] = true
 	require.Equal(t, []string{"demote x", "remove x"}, c.settle())

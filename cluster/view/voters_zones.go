@@ -5,29 +5,30 @@ import (
 	"slices"
 )
 
-// These are the Electorate's rules for zones (see voters.go). They spread the voters so that the log survives the loss of a
-// zone, keep one vote for a lost zone, and move the lead to the zone that the silos want. Without zones each silo is a zone
-// of its own (domainOf), and the spreading changes no choice.
+// These are the Electorate's rules for zones (see voters.go). They spread the voters so that the log survives the loss of a zone,
+// keep one vote for a lost zone, and move the leadership to the configured leader zone. Without zones each silo is a zone of its
+// own (domainOf), and the spreading changes no choice.
 //
-// The rules work on a survey of the log's servers. Its voters are serving, leaving or dead. ready are the non-voters that
-// are active and have caught up, and want is how many voters there should be. A store is gone if it is no living member and
-// will not come back. It is Awaited if it has died a short while ago.
+// The rules work on a survey of the log's servers, in which each voter is serving, leaving or dead. survey.ready lists the
+// non-voters that are active and have caught up, and survey.want is the desired number of voters. A store is gone if it is not a
+// live member and will not come back. It is Awaited if it has died recently.
 
-// evenVoters is the number of voters that needs an even spread: five survive the loss of a zone only if no zone has more
-// than two.
-const evenVoters = 5
+// evenSpreadVoters is the number of voters that needs an even spread: five voters survive the loss of a zone only if no zone has
+// more than two.
+const evenSpreadVoters = 5
 
-// spreadable lowers five voters to three where five would give one zone the majority, and three do not.
-func (e Electorate) spreadable(want int) int {
-	if !e.Table.Zoned() || want != evenVoters {
+// limitForZones lowers the desired number of voters from five to three if five would give one zone the majority and three would
+// not.
+func (e Electorate) limitForZones(want int) int {
+	if !e.Table.Zoned() || want != evenSpreadVoters {
 		return want
 	}
 
-	sizes := map[domain]int{}
+	sizes := map[failureDomain]int{}
 	for _, m := range e.Table.Members {
-		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == m.ID && v.Voting })
-		counts := m.State == Active || m.State == Joining || votes && !e.gone(m.ID)
-		if counts && e.Table.MayVote(m.ID) {
+		isVoter := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == m.ID && v.Voting })
+		isCounted := m.State == Active || m.State == Joining || isVoter && !e.isGone(m.ID)
+		if isCounted && e.Table.MayVote(m.ID) {
 			sizes[e.Table.domainOf(m.ID)]++
 		}
 	}
@@ -56,31 +57,31 @@ func (t *Table) countInZone(id SiloID, servers []Server) (n int) {
 	return n
 }
 
-// zoneVoters is how many serving voters the zone of a silo would have after more were added. A single voter in the leaders'
-// zone counts as none, so that this zone is the first to get a voter and the last to lose it.
-func (e Electorate) zoneVoters(s survey, id SiloID, more int) int {
-	n := e.Table.countInZone(id, s.serving) + more
+// zoneVoters returns how many serving voters the zone of a silo would have after adding extra voters. A single voter in the
+// leader zone counts as none, so that this zone is the first to get a voter and the last to lose it.
+func (e Electorate) zoneVoters(s survey, id SiloID, extra int) int {
+	n := e.Table.countInZone(id, s.serving) + extra
 	if zone := e.Table.ZoneOf(id); n == 1 && zone != "" && zone == e.Table.LeaderZone() {
 		return 0
 	}
 	return n
 }
 
-// keepLostZoneVote counts one dead voter of a zone without serving voters as serving. It does so while voters are lacking,
-// and no silo of a zone without voters is ready to replace it. A voter stays a keeper of variables, so the variables of the
-// lost zone are not all copied to the other zones.
+// keepLostZoneVote counts one dead voter of a zone without serving voters as serving. It does so while there are too few voters,
+// and no silo of a zone without voters is ready to replace it. A voter stays a keeper of variables, so the variables of the lost
+// zone are not all copied to the other zones.
 //
-// Of five voters four then live, and one more may fail. Of three voters none may fail, so there the dead voter counts only
-// while it is Awaited. A zone whose silos have departed is not lost, and keeps no vote.
+// With five voters, four are then alive, and one more may fail. With three voters no further one may fail, so in that case the
+// dead voter counts only while it is Awaited. A zone whose silos have departed is not lost, and keeps no vote.
 func (e Electorate) keepLostZoneVote(s *survey) {
-	alone := func(v Server) bool { return e.Table.countInZone(v.ID, s.serving) == 0 }
-	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.eligibleVoters()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
+	inUnservedZone := func(v Server) bool { return e.Table.countInZone(v.ID, s.serving) == 0 }
+	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.eligibleVoters()) < s.want-1 || slices.ContainsFunc(s.ready, inUnservedZone) {
 		return
 	}
 
 	i := slices.IndexFunc(s.dead, func(v Server) bool {
-		bearable := s.want >= evenVoters || e.Awaited != nil && e.Awaited(v.ID)
-		return bearable && e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID) && !e.hasDeparted(*s, v.ID)
+		isTolerable := s.want >= evenSpreadVoters || e.Awaited != nil && e.Awaited(v.ID)
+		return isTolerable && e.Table.ZoneOf(v.ID) != "" && inUnservedZone(v) && !e.isGone(v.ID) && !e.hasDeparted(*s, v.ID)
 	})
 	if i >= 0 {
 		s.lostZoneVoter, s.serving = s.dead[i].ID, append(s.serving, s.dead[i])
@@ -88,39 +89,41 @@ func (e Electorate) keepLostZoneVote(s *survey) {
 	}
 }
 
-// candidate is the first ready server of the zone that has the fewest voters. There must be one.
-func (e Electorate) candidate(s survey) Server {
+// nextToPromote returns the first ready server in the zone that has the fewest voters. s.ready must not be empty.
+func (e Electorate) nextToPromote(s survey) Server {
 	return slices.MinFunc(s.ready, func(a, b Server) int { return cmp.Compare(e.zoneVoters(s, a.ID, 1), e.zoneVoters(s, b.ID, 1)) })
 }
 
-// exchange gives one more server a vote if that spreads the voters better. Then they are too many, and demote takes the vote of
-// one in the most crowded zone.
+// exchange promotes one more server if that spreads the voters better. There are then too many voters, so demote takes the vote
+// from one in the zone with the most voters.
 func (e Electorate) exchange(s survey) (VoterChange, bool) {
 	if !e.Table.Zoned() || len(s.ready) == 0 || !e.mayExchange(s) {
 		return VoterChange{}, false
 	}
 
-	to := e.candidate(s)
-	crowded := func(v Server) bool { return v.ID != e.Leader && e.zoneVoters(s, v.ID, 0) > e.zoneVoters(s, to.ID, 1) }
-	if !slices.ContainsFunc(s.serving, crowded) {
+	promoted := e.nextToPromote(s)
+	inCrowdedZone := func(v Server) bool {
+		return v.ID != e.Leader && e.zoneVoters(s, v.ID, 0) > e.zoneVoters(s, promoted.ID, 1)
+	}
+	if !slices.ContainsFunc(s.serving, inCrowdedZone) {
 		return VoterChange{}, false
 	}
 
-	return VoterChange{PromoteVoter, to.ID, to.Addr}, true
+	return VoterChange{PromoteVoter, promoted.ID, promoted.Addr}, true
 }
 
-// mayExchange says that the voters are complete, and that all answer.
+// mayExchange reports whether the set of voters is complete and all of them respond.
 func (e Electorate) mayExchange(s survey) bool {
-	silent := func(v Server) bool { return !e.answers(v.ID) }
-	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allCame(e.Table) && !slices.ContainsFunc(s.serving, silent)
+	silent := func(v Server) bool { return !e.responds(v.ID) }
+	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allJoined(e.Table) && !slices.ContainsFunc(s.serving, silent)
 }
 
-// Successor names a voter that should lead in place of the leader, and can: Wanted, or else one in the leaders' zone. A leader
-// that may not vote hands over to any voter that may, because it cannot take its own vote.
+// Successor returns a voter that should and can take over the leadership: Wanted, or else a voter in the leader zone. A leader
+// that may not vote hands over to any voter that may, because it cannot demote itself.
 func (e Electorate) Successor() (SiloID, bool) {
 	if e.Wanted != "" && e.Table.MayVote(e.Wanted) {
-		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == e.Wanted && v.Voting })
-		return e.Wanted, e.Wanted != e.Leader && votes && e.CaughtUp(e.Wanted)
+		isVoter := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == e.Wanted && v.Voting })
+		return e.Wanted, e.Wanted != e.Leader && isVoter && e.CaughtUp(e.Wanted)
 	}
 
 	mustYield := !e.Table.MayVote(e.Leader)

@@ -207,7 +207,7 @@ func (d *draft) resize(factor float64) bool {
 	return true
 }
 
-// sharesWithStored says whether a view's struct is bound by the stricter rules of something else.
+// sharesWithStored reports whether a view's struct is bound by the stricter rules of something else.
 func (d *draft) sharesWithStored(r *record) bool {
 	return d.t.sort == viewSort && r != nil && d.isStored(r)
 }

@@ -52,7 +52,7 @@ func (o *oracle) check(old, next *build, t *thing) string {
 
 	switch {
 	case t.sort == viewSort && (later == nil || o.address(next, later) != address):
-		return "" // it is computed anew
+		return "" // it is recomputed
 	case (later == nil || t.sort == subscription) && next.givenUp[t.id]:
 		return ""
 	case later == nil:
@@ -132,10 +132,10 @@ func (o *oracle) ask(e end, what string, v any) (r reply) {
 	return r
 }
 
-// hasArguments says whether the codec is that of a generated struct of arguments.
+// hasArguments reports whether the codec is that of a generated struct of arguments.
 func (e end) hasArguments() bool { return e.t.sort == callSort && len(e.t.slots) > 1 }
 
-// reads says whether the end has a version that another one writes.
+// reads reports whether the end has a version that another one writes.
 func (e end) reads(writer end) bool {
 	oldest := len(writer.t.steps)
 	for oldest > writer.t.removedSteps && writer.t.steps[oldest-1].back {

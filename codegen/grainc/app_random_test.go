@@ -171,7 +171,7 @@ func (d *drawer) otherType(t valueType, flat bool) valueType {
 	}
 }
 
-// storedAlike says whether two types differ in the width of an integer at most.
+// storedAlike reports whether two types differ in the width of an integer at most.
 func storedAlike(a, b valueType) bool {
 	signA, _ := integerOf(a.scalar)
 	signB, _ := integerOf(b.scalar)

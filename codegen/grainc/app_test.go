@@ -156,7 +156,7 @@ func (a *app) reach(members []member, all []*record) []*record {
 	return all
 }
 
-// isStored says whether anything but a view holds the struct.
+// isStored reports whether anything but a view holds the struct.
 func (a *app) isStored(r *record) bool {
 	return slices.ContainsFunc(a.things, func(t *thing) bool {
 		held := slices.Clone(t.slots)

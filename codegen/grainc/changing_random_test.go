@@ -289,7 +289,7 @@ func (run *editRun) withoutGuard(tr *trial, generate generator, g guard) {
 
 	says := regexp.MustCompile(g.says)
 	off := *tr
-	off.build = generate(&result{ignores: func(p load.Problem) bool { return says.MatchString(p.Text) }})
+	off.build = generate(&result{isIgnored: func(p load.Problem) bool { return says.MatchString(p.Text) }})
 	if off.build != nil {
 		run.unguarded[g.says+g.sort] = append(run.unguarded[g.says+g.sort], &off)
 	}

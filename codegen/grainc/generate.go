@@ -20,10 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file takes the packages through all stages, and returns the text of their files in memory. run (main.go) calls
-// generate once, and writes files only if no package has an error. For each package, result.add checks it, parses its lock
-// file, numbers the model by that file, and generates the code. The TypeScript and the OpenAPI document cover all packages,
-// so addClients makes them at the end.
+// This file passes the packages through all stages, and returns the text of their files in memory. run (main.go) calls generate
+// once, and writes files only if no package has an error. For each package, result.add checks it, parses its lock file, assigns
+// the model's numbers from that file, and generates the code. The TypeScript and the OpenAPI document cover all packages, so
+// addClients generates them at the end.
 
 // file is a path and the text that it should hold. If text is nil, the file should not exist.
 type file struct {
@@ -40,19 +40,19 @@ func (f file) write() error {
 		return fmt.Errorf("write %s: %w", f.name, err)
 	}
 
-	part, err := os.CreateTemp(filepath.Dir(f.name), ".grainc-*")
+	temp, err := os.CreateTemp(filepath.Dir(f.name), ".grainc-*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.name, err)
 	}
 
-	_, err = part.Write(f.text)
-	err = errors.Join(err, part.Chmod(0o644), part.Close())
+	_, err = temp.Write(f.text)
+	err = errors.Join(err, temp.Chmod(0o644), temp.Close())
 	if err == nil {
-		err = os.Rename(part.Name(), f.name)
+		err = os.Rename(temp.Name(), f.name)
 	}
 
 	if err != nil {
-		return fmt.Errorf("write %s: %w", f.name, errors.Join(err, os.Remove(part.Name())))
+		return fmt.Errorf("write %s: %w", f.name, errors.Join(err, os.Remove(temp.Name())))
 	}
 
 	return nil
@@ -63,44 +63,44 @@ type result struct {
 	files    []file
 	problems []string
 	warnings []string
-	// failsStrict says that one of the warnings fails -strict.
+	// failsStrict reports whether one of the warnings fails -strict.
 	failsStrict bool
 	// proto is the path of the .proto file, "" for none.
 	proto string
-	// accepted are the methods whose changed signatures the user has accepted.
+	// accepted lists the methods whose changed signatures the user has accepted.
 	accepted []string
-	// described are the packages that have anything for clients.
-	described []*check.Model
-	// changes say what is different on the wire, or stored, from what the lock files have.
+	// clientModels holds the models of the packages that have anything to describe to clients.
+	clientModels []*check.Model
+	// changes lists how the wire format and the stored data differ from what the lock files record.
 	changes []string
-	// offers are the lock files whose users have not been told of location transparency, each with a comment that offers it.
-	// They replace those in files. A lock file without the comment is not stale.
-	offers []file
-	// records are the lock files that lack the protobuf name of a message, each with it. They replace those in files. A lock
-	// file of an earlier release has no such names, and is not stale.
-	records []file
-	// ignores says which problems do not count. Tests set it, to switch a check off.
-	ignores func(load.Problem) bool
+	// transparencyOffers holds the lock files whose users have not been told about location transparency, each with an added
+	// comment that offers it. They replace the corresponding entries in files. A lock file without the comment is not stale.
+	transparencyOffers []file
+	// protoNameUpdates holds the lock files that lacked the protobuf name of a message, each with the name added. They replace
+	// the corresponding entries in files. A lock file from an earlier release has no such names, and is not stale.
+	protoNameUpdates []file
+	// isIgnored reports whether to ignore a problem. Tests set it to disable a check.
+	isIgnored func(load.Problem) bool
 }
 
-// stale returns the files that are not what they should be.
+// stale returns the files whose contents on disk are out of date.
 func (r *result) stale() []file {
-	var all []file
+	var outdated []file
 	for _, f := range r.files {
-		have, err := os.ReadFile(f.name)
+		current, err := os.ReadFile(f.name)
 		missing := errors.Is(err, fs.ErrNotExist)
-		if missing == (f.text == nil) && bytes.Equal(have, f.text) {
+		if missing == (f.text == nil) && bytes.Equal(current, f.text) {
 			continue
 		}
 
-		all = append(all, f)
+		outdated = append(outdated, f)
 	}
 
-	return all
+	return outdated
 }
 
-// generate reads the packages and makes their files, without writing any.
-func generate(ctx context.Context, dir string, patterns []string, extra outputs) (*result, error) {
+// generate reads the packages and generates their files, without writing any.
+func generate(ctx context.Context, dir string, patterns []string, opts options) (*result, error) {
 	program, err := load.Load(ctx, dir, patterns)
 	if err != nil {
 		return nil, err
@@ -109,12 +109,12 @@ func generate(ctx context.Context, dir string, patterns []string, extra outputs)
 		return nil, fmt.Errorf("no packages match %s", strings.Join(patterns, " "))
 	}
 
-	r := &result{accepted: extra.accepted}
-	if extra.proto != "" {
+	r := &result{accepted: opts.accepted}
+	if opts.proto != "" {
 		if len(program.Targets) != 1 {
 			return nil, fmt.Errorf("-proto describes one package, and %s are %d: name one", strings.Join(patterns, " "), len(program.Targets))
 		}
-		r.proto = seenFrom(dir, extra.proto)
+		r.proto = resolvePath(dir, opts.proto)
 	}
 
 	for _, p := range program.Targets {
@@ -123,43 +123,43 @@ func generate(ctx context.Context, dir string, patterns []string, extra outputs)
 		}
 	}
 
-	if len(r.problems) > 0 || !extra.forClients() {
+	if len(r.problems) > 0 || !opts.forClients() {
 		return r, nil
 	}
 
-	return r, r.addClients(program, dir, extra)
+	return r, r.addClients(program, dir, opts)
 }
 
-// outputs are the paths of the files for other languages that the flags ask for; "" for none. serve has the patterns of
-// -serve, and accepted the methods of -accept.
-type outputs struct {
+// options holds the flags that affect generation. proto, ts and openAPI are the paths of the files to write for other languages,
+// or "" for none. serve holds the patterns of -serve, and accepted holds the methods of -accept.
+type options struct {
 	proto, ts, openAPI string
 	serve, accepted    []string
 }
 
-func (o outputs) forClients() bool { return o.ts != "" || o.openAPI != "" }
+func (o options) forClients() bool { return o.ts != "" || o.openAPI != "" }
 
-// addClients makes the files that describe all packages to clients of the API.
-func (r *result) addClients(program *load.Program, dir string, extra outputs) error {
-	if len(r.described) == 0 {
+// addClients generates the files that describe all packages to clients of the API.
+func (r *result) addClients(program *load.Program, dir string, opts options) error {
+	if len(r.clientModels) == 0 {
 		return errors.New("the packages have nothing for -ts or -openapi: name those with grains or variables")
 	}
 
-	app, err := client.New(program, r.described, extra.serve)
+	app, err := client.New(program, r.clientModels, opts.serve)
 	if err != nil {
 		return err
 	}
 
-	if extra.ts != "" {
-		name := seenFrom(dir, extra.ts)
+	if opts.ts != "" {
+		name := resolvePath(dir, opts.ts)
 		r.files = append(r.files, file{name, app.TypeScript(previousText(name))})
 	}
 
-	if extra.openAPI == "" {
+	if opts.openAPI == "" {
 		return nil
 	}
 
-	name := seenFrom(dir, extra.openAPI)
+	name := resolvePath(dir, opts.openAPI)
 	text, err := app.OpenAPI(previousText(name))
 	r.files = append(r.files, file{name, text})
 
@@ -172,21 +172,21 @@ func previousText(name string) string {
 	return string(text)
 }
 
-// seenFrom resolves a relative path against dir.
-func seenFrom(dir, name string) string {
+// resolvePath resolves a relative path against dir.
+func resolvePath(dir, name string) string {
 	if filepath.IsAbs(name) {
 		return name
 	}
 	return filepath.Join(dir, name)
 }
 
-// add makes the files of one package, or notes what is wrong with it.
+// add generates the files of one package, or records its problems.
 func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 	m, problems := check.Check(program, p)
 	if !r.report(dir, problems) {
 		return nil
 	}
-	if p.Dir == "" { // it has no file in this build
+	if p.Dir == "" { // the package has no files in this build
 		return nil
 	}
 	name := filepath.Join(p.Dir, lock.Name)
@@ -195,21 +195,21 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 	if err != nil && !missing {
 		return err
 	}
-	previous := generatedIn(p.Dir)
-	whole := previous[filepath.Join(p.Dir, load.GeneratedFile)]
+	previous := readGeneratedFiles(p.Dir)
+	previousCode := previous[filepath.Join(p.Dir, load.GeneratedFile)]
 	if missing && !m.Empty() {
-		r.report(dir, deleted(name, whole))
+		r.report(dir, warnMissingLock(name, previousCode))
 	}
 	numbers, err := lock.Parse(string(text))
-	if bad := (*lock.Error)(nil); errors.As(err, &bad) {
-		r.report(dir, []load.Problem{{Pos: token.Position{Filename: name, Line: bad.Line, Column: 1}, Text: bad.Reason}})
+	if lockErr := (*lock.Error)(nil); errors.As(err, &lockErr) {
+		r.report(dir, []load.Problem{{Pos: token.Position{Filename: name, Line: lockErr.Line, Column: 1}, Text: lockErr.Reason}})
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 
-	if numbers.IsNew() && !numbers.Offered && !lacksTransparency(whole) {
+	if numbers.IsNew() && !numbers.Offered && !lacksTransparency(previousCode) {
 		numbers.Transparent = true
 	}
 
@@ -219,7 +219,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 
 	m.Accepted = r.accepted
 	m.HasProto = r.proto != ""
-	problems = m.Number(numbers, whole)
+	problems = m.Number(numbers, previousCode)
 	for _, line := range numbers.Diff() {
 		r.changes = append(r.changes, relative(dir, name)+": "+line)
 	}
@@ -229,7 +229,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		}
 		return nil
 	}
-	files, problems, err := code(m, numbers)
+	files, problems, err := generateGoFiles(m, numbers)
 	if err != nil || !r.report(dir, problems) {
 		return err
 	}
@@ -240,7 +240,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 	}
 	r.files = append(r.files, files...)
 	if m.Described() {
-		r.described = append(r.described, m)
+		r.clientModels = append(r.clientModels, m)
 	}
 	if r.proto != "" && !m.Empty() {
 		if len(m.Interfaces) == 0 {
@@ -254,13 +254,13 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 
 		m.RecordMessages(numbers)
 		if recorded := numbers.String(); recorded != required {
-			r.records = append(r.records, file{name, []byte(recorded)})
+			r.protoNameUpdates = append(r.protoNameUpdates, file{name, []byte(recorded)})
 		}
 	}
 
 	if len(m.Interfaces) > 0 && !numbers.Transparent && !numbers.Offered {
 		numbers.Offered = true
-		r.offers = append(r.offers, file{name, []byte(numbers.String())})
+		r.transparencyOffers = append(r.transparencyOffers, file{name, []byte(numbers.String())})
 	}
 	return nil
 }
@@ -271,7 +271,8 @@ func lacksTransparency(generated string) bool {
 	return strings.Contains(generated, "Lineage: 0x") && !strings.Contains(generated, emit.TransparentField)
 }
 
-// addVerdict says why a lock file refuses a change, and what the user can accept. martinelli dev looks for these lines.
+// addVerdict records why a lock file refuses a change, and which changes the user can accept. martinelli dev looks for these
+// lines.
 func (r *result) addVerdict(lockFile string, problems []load.Problem) {
 	worst := load.BreaksNothing
 	for _, p := range problems {
@@ -290,8 +291,9 @@ func (r *result) addVerdict(lockFile string, problems []load.Problem) {
 	}
 }
 
-// code returns the Go files of a package: one, or one for each way in which the build constraints of its declarations can hold.
-func code(m *check.Model, numbers *lock.File) (files []file, problems []load.Problem, err error) {
+// generateGoFiles returns the Go files of a package: a single file, or one for each combination of the build constraints of its
+// declarations.
+func generateGoFiles(m *check.Model, numbers *lock.File) (files []file, problems []load.Problem, err error) {
 	variants, problems := m.Variants()
 	schema := m.Schema(numbers)
 	for n, v := range variants {
@@ -300,15 +302,15 @@ func code(m *check.Model, numbers *lock.File) (files []file, problems []load.Pro
 			return nil, nil, err
 		}
 
-		problems = append(problems, clashes(m, names)...)
+		problems = append(problems, nameConflicts(m, names)...)
 		files = append(files, file{filepath.Join(m.Package.Dir, load.VariantFile(n+1)), text})
 	}
 
 	return files, problems, nil
 }
 
-// generatedIn returns the Go files that grainc has written into a directory, by path. What cannot be read is not among them.
-func generatedIn(dir string) map[string]string {
+// readGeneratedFiles returns the Go files that grainc has written into a directory, by path. It omits files that cannot be read.
+func readGeneratedFiles(dir string) map[string]string {
 	all := map[string]string{}
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
@@ -325,19 +327,20 @@ func generatedIn(dir string) map[string]string {
 	return all
 }
 
-// deleted warns that the lock file name is missing, if the generated code shows that numbers were given before.
-func deleted(name, generated string) []load.Problem {
+// warnMissingLock returns a warning that the lock file at name is missing, if the generated code shows that numbers were assigned
+// before.
+func warnMissingLock(name, generated string) []load.Problem {
 	if !strings.Contains(generated, "Lineage: 0x") && !strings.Contains(generated, ".WithSchema(") {
 		return nil
 	}
 
 	return []load.Problem{{Pos: token.Position{Filename: name, Line: 1, Column: 1}, Warning: true, Text: "there is no such file, but a " + load.GeneratedFile +
-		" with numbers: all are given anew, and silos and callers that run will refuse what is built from it; " +
-		"restore the file from version control, unless none run and nothing is stored"}}
+		" with numbers: all numbers are assigned again, and running silos and callers will refuse what is built from it; " +
+		"restore the file from version control, unless none are running and nothing is stored"}}
 }
 
-// clashes reports names that both the package and its generated file declare.
-func clashes(m *check.Model, names []string) []load.Problem {
+// nameConflicts returns a problem for each name that both the package and its generated file declare.
+func nameConflicts(m *check.Model, names []string) []load.Problem {
 	var problems []load.Problem
 	for _, name := range names {
 		o := m.Package.Types.Scope().Lookup(name)
@@ -354,37 +357,37 @@ func clashes(m *check.Model, names []string) []load.Problem {
 	return problems
 }
 
-// report notes problems, and says whether all are warnings.
-func (r *result) report(dir string, problems []load.Problem) (goOn bool) {
-	if r.ignores != nil {
-		problems = slices.DeleteFunc(problems, r.ignores)
+// report records problems, and reports whether all of them are only warnings.
+func (r *result) report(dir string, problems []load.Problem) (onlyWarnings bool) {
+	if r.isIgnored != nil {
+		problems = slices.DeleteFunc(problems, r.isIgnored)
 	}
 
 	for _, p := range problems {
 		p.Pos.Filename = relative(dir, p.Pos.Filename)
-		to := &r.problems
+		dest := &r.problems
 		if p.Warning {
-			to = &r.warnings
+			dest = &r.warnings
 			r.failsStrict = r.failsStrict || !p.Lenient
 		}
 
-		if text := p.String(); !slices.Contains(*to, text) {
-			*to = append(*to, text)
+		if text := p.String(); !slices.Contains(*dest, text) {
+			*dest = append(*dest, text)
 		}
 	}
 
 	return !slices.ContainsFunc(problems, func(p load.Problem) bool { return !p.Warning })
 }
 
-// relative shortens a path for messages, if it lies inside of dir.
+// relative shortens a path for messages, if it lies inside dir.
 func relative(dir, name string) string {
 	abs, err := filepath.Abs(dir)
 	if err != nil || name == "" {
 		return name
 	}
 
-	if real, err := filepath.EvalSymlinks(abs); err == nil {
-		abs = real
+	if resolved, err := filepath.EvalSymlinks(abs); err == nil {
+		abs = resolved
 	}
 
 	rel, err := filepath.Rel(abs, name)

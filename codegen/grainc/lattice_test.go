@@ -71,7 +71,7 @@ func TestGeneratedLatticeObeysTheLaws(t *testing.T) {
 	})
 }
 
-// It is a variable like any other, in blocks too.
+// It is a variable like any other, in transactions too.
 func TestGeneratedLatticeIsAVariable(t *testing.T) {
 	t.Parallel()
 
@@ -159,20 +159,20 @@ type S struct {
 //crdt:lattice
 type Q struct { A *crdt.Counter }`,
 		[]string{
-			"field A of the lattice S (string) is no lattice: use *crdt.Register[string] for what is written as a whole, or another type of package crdt",
-			"field B of the lattice S (int64) is no lattice: use *crdt.Counter for what is counted, or *crdt.Register[int64]",
-			"field C of the lattice S ([]string) is no lattice: use a set, *crdt.Set[string], or *crdt.Register",
-			"field D of the lattice S (map[string]int64) is no lattice: use *crdt.RegisterMap[string, int64], or *crdt.ORMap",
-			"field E of the lattice S (crdt.Set[string]) is no lattice: a lattice is a pointer, so make it *crdt.Set[string]",
-			"field F of the lattice S (*T) is no lattice: it lacks func (*T) Join(delta *T) (novelty *T); if all its fields are lattices, " +
+			"field A of the lattice S (string) is not a lattice: use *crdt.Register[string] for what is written as a whole, or another type of package crdt",
+			"field B of the lattice S (int64) is not a lattice: use *crdt.Counter for what is counted, or *crdt.Register[int64]",
+			"field C of the lattice S ([]string) is not a lattice: use a set, *crdt.Set[string], or *crdt.Register",
+			"field D of the lattice S (map[string]int64) is not a lattice: use *crdt.RegisterMap[string, int64], or *crdt.ORMap",
+			"field E of the lattice S (crdt.Set[string]) is not a lattice: a lattice is a pointer, so make it *crdt.Set[string]",
+			"field F of the lattice S (*T) is not a lattice: it lacks func (*T) Join(delta *T) (novelty *T); if all its fields are lattices, " +
 				"mark it //crdt:lattice",
-			"field G of the lattice S (T) is no lattice: use *crdt.Register[T]",
+			"field G of the lattice S (T) is not a lattice: use *crdt.Register[T]",
 			"field H of the lattice S, in crdt.Set[float64] (float64) contains a float64",
 			"field K of the lattice S, in crdt.MaxRegister[T]: T has no order that replicas could share",
 			"15:2: a field of the lattice S has no name of its own: give it one",
 			"16:8: a field of the lattice S has no name of its own: give it one",
 			"field L of the lattice S, in crdt.Register[chan int]: a channel (chan int) cannot be sent",
-			"field M of the lattice S (Q) is no lattice: a lattice is a pointer, so make it *Q",
+			"field M of the lattice S (Q) is not a lattice: a lattice is a pointer, so make it *Q",
 		}},
 	{"latticeparts", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice
@@ -181,8 +181,8 @@ type S struct {
 	J *crdt.ORMap[string, *crdt.Counter]
 }`,
 		[]string{
-			"field I of the lattice S, in crdt.GMap[string, *crdt.FlagStore] (*crdt.FlagStore) is no lattice: it lacks func (*crdt.FlagStore) Join",
-			"field J of the lattice S, in crdt.ORMap[string, *crdt.Counter] (*crdt.Counter) is no dot store that grainc has a codec for: use *crdt.SetStore",
+			"field I of the lattice S, in crdt.GMap[string, *crdt.FlagStore] (*crdt.FlagStore) is not a lattice: it lacks func (*crdt.FlagStore) Join",
+			"field J of the lattice S, in crdt.ORMap[string, *crdt.Counter] (*crdt.Counter) is not a dot store that grainc has a codec for: use *crdt.SetStore",
 			"*crdt.FlagStore does not satisfy crdt.Lattice", "*crdt.Counter does not satisfy crdt.DotStore",
 		}},
 	{"latticemarks", `import "github.com/martinelli-go/martinelli/crdt"
@@ -202,7 +202,7 @@ var v int
 type E struct { C *crdt.Counter }`,
 		[]string{
 			"//crdt:latice is not known: did you mean //crdt:lattice?",
-			"B is marked //crdt:lattice and is no struct: mark a struct whose fields are lattices, or write the methods of crdt.Lattice by hand",
+			"B is marked //crdt:lattice and is not a struct: mark a struct whose fields are lattices, or write the methods of crdt.Lattice by hand",
 			"C is marked //crdt:lattice and is generic: declare a struct for each instance",
 			"D is marked //crdt:lattice and has no fields: give it some",
 			"//crdt:lattice belongs directly above a struct whose fields are lattices",
@@ -269,11 +269,11 @@ var Each = variable.Of[*crdt.GMap[string, *P]]("each")
 //crdt:lattice
 type S struct { P *P; Q *Q; R *R; L *crdt.LexPair[*crdt.Counter, *P] }`,
 		[]string{
-			"the type of Each, in crdt.GMap[string, *P] (*P) does not say what its changes are in another's name",
-			"field P of the lattice S (*P) does not say what its changes are in another's name, so it could not be changed: " +
+			"the type of Each, in crdt.GMap[string, *P] (*P) does not define how its changes take effect under another replica's id",
+			"field P of the lattice S (*P) does not define how its changes take effect under another replica's id, so it could not be changed: " +
 				"add func (*P) Effect(m *crdt.Minter, own *P) (*P, error), which may return the receiver if its deltas need no identity",
-			"field Q of the lattice S (*Q) does not say what its changes are in another's name",
-			"field L of the lattice S, in crdt.LexPair[*crdt.Counter, *P] (*P) does not say",
+			"field Q of the lattice S (*Q) does not define how its changes take effect under another replica's id",
+			"field L of the lattice S, in crdt.LexPair[*crdt.Counter, *P] (*P) does not define",
 		}},
 	{"generatednames", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice
@@ -354,7 +354,7 @@ var A = variable.Register[Task]("a", variable.MergeFields)
 var B = variable.By[string](variable.Map[string, int]("b", merging...))
 var C, D = variable.Map[string, *Task]("c", variable.MergeFields), variable.Map[string, time.Time]("d", variable.MergeFields)
 var Fine = variable.Map[string, Task]("fine", variable.Global, variable.MergeFields)`,
-		[]string{"A is no Map", "the values of B are int", "the values of C are *Task", "the values of D are time.Time"}},
+		[]string{"A is not a Map", "the values of B are int", "the values of C are *Task", "the values of D are time.Time"}},
 	{"mergingchanged", `import "github.com/martinelli-go/martinelli/grains/variable"
 type Task struct{ Title string }
 type Job struct{ Name string }
@@ -398,10 +398,10 @@ type own struct { *crdt.FlagStore }
 func (*own) New() *own { return nil }
 func (*own) Take(from *own, d, as crdt.Dot) {}`,
 		[]string{
-			"the type of A (*P) is no lattice: it lacks func (*P) Append(b []byte) []byte",
-			"field P of the lattice S (*P) is no lattice: it lacks func (*P) Append(b []byte) []byte",
-			"field X of the lattice S (*X[int]) is no lattice: it lacks func (*X[int]) Join(delta *X) (novelty *X)",
-			"a value of B (*own) is no dot store that grainc has a codec for",
+			"the type of A (*P) is not a lattice: it lacks func (*P) Append(b []byte) []byte",
+			"field P of the lattice S (*P) is not a lattice: it lacks func (*P) Append(b []byte) []byte",
+			"field X of the lattice S (*X[int]) is not a lattice: it lacks func (*X[int]) Join(delta *X) (novelty *X)",
+			"a value of B (*own) is not a dot store that grainc has a codec for",
 		}},
 	{"nodecoder", `import "github.com/martinelli-go/martinelli/grains/variable"
 type P struct{}

@@ -272,7 +272,7 @@ func TestLockRenameRing(t *testing.T) {
 	e := evolve(t)
 	swapped := e.src
 	e.change("Units int64", "//grain:was Of\n\tUnits string", "Of    string", "//grain:was Units\n\tOf    int64")
-	require.Contains(t, e.refused(), "bank.go:20:2: field Amount.Units: the //grain:was of Units and Of go round in a ring")
+	require.Contains(t, e.refused(), "bank.go:20:2: field Amount.Units: the //grain:was of Units and Of form a cycle")
 
 	e.src = swapped
 	e.change("Units int64", "//grain:was Units\n\tThird int64")
@@ -331,7 +331,7 @@ func TestLockTraits(t *testing.T) {
 	require.Contains(t, e.lock(), "\t3 Close () // oneway\n")
 }
 
-// Without the lock file numbers are given anew, which is said.
+// Without the lock file, numbers are assigned from scratch, and grainc warns about it.
 func TestLockFileThatIsGone(t *testing.T) {
 	t.Parallel()
 
@@ -451,7 +451,7 @@ func TestLockFileThatIsDamaged(t *testing.T) {
 		"number-given-twice": {"interface Account\n\t1 Deposit (Amount)\n\t1 Close ()\n",
 			`grain_gen.lock:3:1: number 1 of "interface Account" is given twice, to Deposit and to Close (by two branches?)`},
 		"no-number": {"interface Account\n\tone Deposit\n",
-			`grain_gen.lock:2:1: "one" is no number`},
+			`grain_gen.lock:2:1: "one" is not a number`},
 		"conflict": {"interface Account\n<<<<<<< HEAD\n",
 			"grain_gen.lock:2:1: an unresolved merge conflict"},
 		"no-section": {"\t1 Deposit (Amount)\n",
@@ -463,9 +463,9 @@ func TestLockFileThatIsDamaged(t *testing.T) {
 		"section-twice": {"interface Account\n\t1 A ()\ninterface Account\n\t2 B ()\n",
 			`"interface Account" is there twice`},
 		"number-too-high": {"interface Account\n\t999999999 Deposit (Amount)\n",
-			"is no number from 1 to"},
+			"is not a number from 1 to"},
 		"number-zero": {"interface Account\n\t1 Deposit (Amount) // retired\n\t0 Close ()",
-			"is no number from 1 to"},
+			"is not a number from 1 to"},
 	}
 
 	said := evolutions(t, cases, func(e *evolution, c damage) { write(t, c.lock, e.dir, "grain_gen.lock") })
@@ -508,7 +508,7 @@ const least = 3
 	require.NotEmpty(t, first)
 
 	was, wasHelper := src, helper
-	src = strings.Replace(src, "// isLong tells.", "// isLong says whether s is long.\n//\n// Comments do not count.", 1)
+	src = strings.Replace(src, "// isLong tells.", "// isLong reports whether s is long.\n//\n// Comments do not count.", 1)
 	src = strings.Replace(src, "{ return isLong(s) }", "{\n\n\t// Nor does layout.\n\treturn isLong(s)\n}", 1)
 	helper = strings.Replace(helper, "return 1", "return 2", 1)
 	require.Equal(t, first, print(), "comments, layout and functions that are not called are not part of it")

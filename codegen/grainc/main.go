@@ -72,19 +72,19 @@ func main() {
 	os.Exit(run(ctx, ".", os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run is the command, with dir as its working directory. It returns the exit code. It generates everything in memory, prints
-// the changes of the lock files and the problems, and then writes the stale files, or with -check only lists them. After an
-// error it writes nothing.
+// run is the command, with dir as its working directory. It returns the exit code. It generates everything in memory, prints the
+// changes to the lock files and the problems, and then writes the stale files, or with -check only lists them. After an error it
+// writes nothing.
 func run(ctx context.Context, dir string, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("grainc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	check := flags.Bool("check", false, "")
-	var extra outputs
-	flags.StringVar(&extra.proto, "proto", "", "")
-	flags.StringVar(&extra.ts, "ts", "", "")
-	flags.StringVar(&extra.openAPI, "openapi", "", "")
+	var opts options
+	flags.StringVar(&opts.proto, "proto", "", "")
+	flags.StringVar(&opts.ts, "ts", "", "")
+	flags.StringVar(&opts.openAPI, "openapi", "", "")
 	flags.Func("serve", "", func(list string) error {
-		extra.serve = append(extra.serve, strings.Split(list, ",")...)
+		opts.serve = append(opts.serve, strings.Split(list, ",")...)
 		return nil
 	})
 
@@ -100,16 +100,16 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		return 2
 	}
 
-	if len(extra.serve) > 0 && !extra.forClients() {
+	if len(opts.serve) > 0 && !opts.forClients() {
 		fmt.Fprintln(stderr, "grainc: -serve limits what -ts and -openapi write: add one of them")
 		return 2
 	}
 
-	extra.accepted = strings.Split(*accept, ",")
+	opts.accepted = strings.Split(*accept, ",")
 	patterns := flags.Args()
 	for _, p := range patterns {
 		if strings.HasPrefix(p, "-") {
-			fmt.Fprintf(stderr, "grainc: flag %s stands after a package: put it first\n", p)
+			fmt.Fprintf(stderr, "grainc: flag %s comes after a package: put it first\n", p)
 			return 2
 		}
 	}
@@ -118,7 +118,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		patterns = []string{"."}
 	}
 
-	result, err := generate(ctx, dir, patterns, extra)
+	result, err := generate(ctx, dir, patterns, opts)
 	if err != nil {
 		fmt.Fprintln(stderr, "grainc:", err)
 		return 1
@@ -154,14 +154,14 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		return 0
 	}
 
-	for _, f := range slices.Concat(stale, result.records, result.offers) {
+	for _, f := range slices.Concat(stale, result.protoNameUpdates, result.transparencyOffers) {
 		if err := f.write(); err != nil {
 			fmt.Fprintln(stderr, "grainc:", err)
 			return 1
 		}
 	}
 
-	for _, f := range result.offers {
+	for _, f := range result.transparencyOffers {
 		fmt.Fprintf(stdout, transparencyNotice, relative(dir, f.name), lock.TransparentLine)
 	}
 

@@ -276,7 +276,7 @@ func (p *randomPackage) declareStructs(count int, refs bool) {
 	}
 }
 
-// embeddable says whether a struct may embed a type: no alias, no pointer.
+// embeddable reports whether a struct may embed a type: no alias, no pointer.
 func (p *randomPackage) embeddable(name string) bool {
 	return slices.ContainsFunc(p.decls, func(d string) bool { return strings.HasPrefix(d, "type "+name+" struct") })
 }

@@ -119,9 +119,9 @@ type a struct { grains.Implements[X]; s txn.State[S] }
 func (*a) F(context.Context, map[X]int, interface { grains.Keyed[string] }) error { return nil }
 var V = variable.Register[X]("v")`,
 		[]string{
-			"argument a of X.F: the key of map[X]int contains a reference to a grain, which is for whom it was given to: use its key (string)",
+			"argument a of X.F: the key of map[X]int contains a reference to a grain, which is bound to its recipient: use its key (string)",
 			"argument b of X.F: a reference to a grain is of a declared interface without type parameters, " +
-				"and interface{grains.Keyed[string]} is none: declare it under a name of its own",
+				"and interface{grains.Keyed[string]} is not one: declare it under a name of its own",
 			"error E holds a reference to a grain (X), which only calls and states can hold: keep its key (string), and call GetX with that",
 			"the value of V holds a reference to a grain (X)",
 		}},
@@ -140,7 +140,7 @@ type X interface {
 type Sq iter.Seq2[int, error]`,
 		[]string{
 			"method X.A returns an iter.Seq, which has no place for an error, and every call can fail: return an iter.Seq2[int, error]",
-			"method X.B returns an iterator whose second values are no errors: return an iter.Seq2[T, error], where T is a struct of the two, say",
+			"method X.B returns an iterator whose second values are not errors: return an iter.Seq2[T, error], where T is a struct of the two, say",
 			"method X.C returns more than an iterator: return the iter.Seq2[int, error] alone, whose elements have errors",
 			"argument s of X.D: an iterator (iter.Seq2[int, error]) is what a method returns, alone: return it from a method, or send a slice",
 			"an element of the iterator of X.E: a channel (chan int) cannot be sent",
@@ -297,7 +297,7 @@ type U interface { grains.Keyed[Wide]; F(ctx context.Context) error }
 type e struct { grains.Implements[U] }
 func (*e) F(context.Context) error { return nil }`, []string{
 		"//grain:group Shop: the key of a has no such field: name one of Tenant, User",
-		"//grain:group Tenant: the key of b is no struct, so all of it names the group: //grain:group key",
+		"//grain:group Tenant: the key of b is not a struct, so all of it names the group: //grain:group key",
 		"c is a //grain:worker, which runs on the silo that calls it: remove that or //grain:group",
 		"the first call chooses the silo of d, so its group cannot: remove //grain:place or //grain:group",
 		"//grain:group Last: that is field 27 of the key: name one of the first 26",
@@ -381,7 +381,7 @@ type s struct{
 			"//grain:version two: a version is a whole number from 1 on",
 			"//grain:kind x/y: a kind is a name, or several with dots between them: //grain:kind ",
 			"//grain:version needs something after it: //grain:version 2",
-			"//grain:idle 5 minutes: that is no duration: write one as 30s, 5m or 1h30m",
+			"//grain:idle 5 minutes: that is not a duration: write one as 30s, 5m or 1h30m",
 			"//grain:idle -5m: a grain is kept for a second at least, and for a year at most: write a duration between, as 5m",
 			"//grain:idempotent belongs directly above a method of a grain interface",
 			"//grain:oneway belongs directly above a method of a grain interface",
@@ -555,7 +555,7 @@ func (*a) F(context.Context, int) error { return nil }`,
 	{"nograin", `type X interface { F(ctx context.Context) error }
 type a struct { grains.Implements[X] }
 func (*a) F(context.Context) error { return nil }`,
-		[]string{"a embeds grains.Implements[X], which is no grain interface: embed grains.Keyed[K] in X"}},
+		[]string{"a embeds grains.Implements[X], which is not a grain interface: embed grains.Keyed[K] in X"}},
 	{"pointertograin", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a struct { grains.Implements[*X] }
 func (*a) F(context.Context) error { return nil }`,
@@ -573,7 +573,7 @@ type Y interface { grains.Keyed[int64]; F(ctx context.Context) error }`,
 	{"notkeyed", `type X interface { F(ctx context.Context) error }
 type Y interface { grains.Keyed[string] }
 var _ = GetX(nil, "a")`,
-		[]string{"undefined: GetX: X is no grain interface: embed grains.Keyed[K] in it"}},
+		[]string{"undefined: GetX: X is not a grain interface: embed grains.Keyed[K] in it"}},
 	{"genericimpl", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type a[T any] struct { grains.Implements[X]; t T }
 func (*a[T]) F(context.Context) error { return nil }`,
@@ -687,7 +687,7 @@ var E = variable.By[bool](variable.Counter("e"))`,
 				"which hold for the zero time too",
 			"an element of C (*int) contains a pointer, which compares by address: use the value",
 			"an element of D (any) contains an interface",
-			"the key of E (bool) is no key: a key is a string",
+			"the key of E (bool) is not a key: a key is a string",
 		}},
 	{"names", `import "github.com/martinelli-go/martinelli/grains/variable"
 var name = "x"
@@ -711,12 +711,12 @@ func make() variable.Var[*variable.CounterHandle] { return A }`,
 var A = files.Of("a/b", files.Limits{})
 var B = files.By[bool](files.Of("b", files.Limits{}))
 var C = files.By[int64](A)`,
-		[]string{"the name of a store has up to 64 letters", "the key of B (bool) is no key", "C must be declared in one go"}},
+		[]string{"the name of a store has up to 64 letters", "the key of B (bool) is not a key", "C must be declared in one go"}},
 	{"rooms", `import "github.com/martinelli-go/martinelli/grains/presence"
 type Tree struct{ Below []Tree }
 var A = presence.Of[string]("a")
 var B = presence.By[string](presence.Of[Tree]("b/c"))`,
-		[]string{"the value of A (string) is no struct", "the value of B has a type that contains itself", "the name of a room has up to 64 letters"}},
+		[]string{"the value of A (string) is not a struct", "the value of B has a type that contains itself", "the name of a room has up to 64 letters"}},
 	{"captures", `import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/crdt/flow"
 var least = 3
@@ -935,8 +935,8 @@ type X interface {
 	//grain:readonly`, []string{"expected '}'"}},
 }
 
-// rewrite writes the transcript of all refusals anew.
-var rewrite = flag.Bool("rewrite", false, "write testdata/refusals.txt anew")
+// rewrite regenerates the transcript of all refusals.
+var rewrite = flag.Bool("rewrite", false, "regenerate testdata/refusals.txt")
 
 // What is refused is refused in the words, and at the positions, of the transcript.
 func TestRefusals(t *testing.T) {

@@ -86,7 +86,7 @@ func c(int, int) string { return "" }
 func d(chan int) string { return "" }
 //grain:migrate
 type T struct{}`, []string{
-		"//grain:migrate forth is not known", "b is the way back of no migration", "the migration c must take one value and return one",
+		"//grain:migrate forth is not known", "b is the reverse of no migration", "the migration c must take one value and return one",
 		"the argument of d: a channel", "//grain:migrate belongs directly above a function",
 	}},
 	{"migrations", importTxn + importStream + grainX + `type a struct { grains.Implements[X]; p txn.State[string]; q txn.State[bool]; r txn.State[bool] }

@@ -66,12 +66,12 @@ func all(outer context.Context, c grains.Caller, h holder) error {
 		return txn.Atomic(ctx, c, later)
 	})
 }`, want: []string{
-		"10:67: warning: outer comes from outside of the block of txn.Atomic in which it is passed on, " +
-			"so what gets it is no part of the block: pass ctx, which the block's function is given",
+		"10:67: warning: outer comes from outside of the atomic block of txn.Atomic in which it is passed on, " +
+			"so the call that receives it is not part of the transaction: pass ctx, which the atomic block receives",
 		"warning: outer comes from", "warning: h.ctx comes from", "warning: root comes from", "warning: context.Background() comes from",
 		"16:58: warning: outer comes from",
-		"warning: ctx comes from outside of the block of txn.AtomicValue in which it is passed on, " +
-			"so what gets it is no part of the block: give the parameter of the block's function a name, and pass that",
+		"warning: ctx comes from outside of the atomic block of txn.AtomicValue in which it is passed on, " +
+			"so the call that receives it is not part of the transaction: give the parameter of the atomic block a name, and pass that",
 	}},
 	{name: "readonlywrites", source: `import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/txn"
@@ -296,7 +296,7 @@ func buy(outer context.Context, c grains.Caller) error {
 	return txn.Atomic(outer, c, func(ctx context.Context) error { return GetX(c, "a").F(outer) })
 }
 `, dir, "x.go")
-	const warning = "x.go:16:86: warning: outer comes from outside of the block of txn.Atomic"
+	const warning = "x.go:16:86: warning: outer comes from outside of the atomic block of txn.Atomic"
 	code, _, errs := command(t, dir, "-strict")
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, warning)
@@ -397,9 +397,9 @@ type S struct {
 var ErrA = errors.New("a")
 var ErrOld = errors.New("old")`,
 		want: []string{
-			"method X.A: the //grain:was of A and B go round in a ring, which reads the same before and after: " +
+			"method X.A: the //grain:was of A and B form a cycle, which reads the same before and after: " +
 				"give one of them a third name, run grainc, and rename it once more",
-			"method X.B: the //grain:was of B and A go round in a ring",
+			"method X.B: the //grain:was of B and A form a cycle",
 			"method Y.B: //grain:was A, but A is still there, and a number has one name: remove the comment; or, " +
 				"if this A is something new, leave it out, run grainc, and add it then",
 			"method V.B: //grain:was A, but grain_gen.lock has both: if the comment is done with, remove it; if this is A, " +

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// buildCommand is "martinelli build". It runs go generate, builds the page, and compiles one program with the page in it.
+// buildCommand is "martinelli build". It runs go generate, builds the page, and compiles one program with the page embedded.
 type buildCommand struct {
 	file         string
 	goos, goarch string
@@ -55,7 +55,7 @@ func (c *buildCommand) run(ctx context.Context, out io.Writer) error {
 	fmt.Fprintf(out, "compiling for %s/%s...\n", goos, goarch)
 	compile := p.command(ctx, ".", "go", "build", "-o", file, ".")
 	compile.Env = append(compile.Env, "GOOS="+goos, "GOARCH="+goarch)
-	if c.goos != "" && os.Getenv("CGO_ENABLED") == "" { // the other machine may have another C library
+	if c.goos != "" && os.Getenv("CGO_ENABLED") == "" { // the target machine may have a different C library
 		compile.Env = append(compile.Env, "CGO_ENABLED=0")
 	}
 

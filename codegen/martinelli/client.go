@@ -15,18 +15,18 @@ import (
 	"strings"
 )
 
-// This file gives an application's page the npm package @martinelli/client. The package is compiled from the sources in the
-// Go module that the application uses, so it always fits the server. new, dev and build call installPage. The archive's name
-// has a hash of the sources, so the package is compiled again only when those change.
+// This file installs the npm package @martinelli/client in an application's page. The package is compiled from the sources in the
+// Go module that the application uses, so it always matches the server. new, dev and build call installPage. The archive's name
+// contains a hash of the sources, so the package is recompiled only when they change.
 
-// clientSources is what the client is compiled from, in cluster/web.
+// clientSources lists the files and directories in cluster/web that the client is compiled from.
 var clientSources = []string{"package.json", "tsconfig.json", "tsconfig.build.json", "README.md", "src"}
 
-// ownArchive matches a dependency on a client that this command has compiled.
-var ownArchive = regexp.MustCompile(`^file:(martinelli-[0-9a-f]{12}\.tgz)$`)
+// compiledArchive matches a dependency on a client that this command has compiled.
+var compiledArchive = regexp.MustCompile(`^file:(martinelli-[0-9a-f]{12}\.tgz)$`)
 
-// needNode returns an error if Node.js or npm is not installed.
-func needNode() error {
+// requireNode returns an error if Node.js or npm is not installed.
+func requireNode() error {
 	for _, program := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return fmt.Errorf("there is no %s. For the page, install Node.js 26 or later. martinelli new --no-web needs none", program)
@@ -37,9 +37,9 @@ func needNode() error {
 }
 
 // installPage runs npm install for the page. It then compiles and installs the client, unless package.json already names the
-// present archive, or another source.
+// current archive, or another source.
 func (p project) installPage(ctx context.Context) error {
-	if err := needNode(); err != nil {
+	if err := requireNode(); err != nil {
 		return err
 	}
 	if err := p.npmInstall(ctx); err != nil {
@@ -51,13 +51,13 @@ func (p project) installPage(ctx context.Context) error {
 		return err
 	}
 
-	old := ownArchive.FindStringSubmatch(dependency)
+	old := compiledArchive.FindStringSubmatch(dependency)
 	if dependency != "" && old == nil {
 		return nil
 	}
 
 	// Unlike "go list -m", this downloads the module.
-	dir, err := p.ask(ctx, "list", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
+	dir, err := p.goOutput(ctx, "list", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
 	if err != nil || dir == "" { // a vendored module lacks the client, so the archive stays
 		return err
 	}
@@ -96,13 +96,14 @@ func (p project) npmInstall(ctx context.Context, packages ...string) error {
 	}
 
 	if exists(p.path("web", "package-lock.json")) { // Otherwise the page may belong to a workspace, whose files are elsewhere.
-		_ = os.WriteFile(stamp, p.npmState(), 0o644) // Without the stamp, npm only runs again.
+		_ = os.WriteFile(stamp, p.npmState(), 0o644) // Without the stamp, the only cost is that npm runs again.
 	}
 
 	return nil
 }
 
-// npmState is a hash of what the page asks for, and of what is installed. Some packages are for one system only.
+// npmState returns a hash of the page's declared dependencies and of the installed packages. It includes the platform, because
+// some packages are platform-specific.
 func (p project) npmState() []byte {
 	state := files{runtime.GOOS + "/" + runtime.GOARCH: nil}
 	for _, name := range []string{"package.json", "package-lock.json", ".npmrc", "node_modules/.package-lock.json"} {
@@ -117,7 +118,7 @@ func (p project) npmState() []byte {
 	return state.hash()
 }
 
-// clientDependency returns where package.json takes the client from, or "".
+// clientDependency returns the source of the client that package.json specifies, or "".
 func (p project) clientDependency() (string, error) {
 	text, err := os.ReadFile(p.path("web", "package.json"))
 	if err != nil {
@@ -129,10 +130,10 @@ func (p project) clientDependency() (string, error) {
 	return manifest.Dependencies["@martinelli/client"], err
 }
 
-// packClient compiles the client with the page's own TypeScript, and packs it as web/archive. It checks no types, so it
-// needs none of the client's optional dependencies.
+// packClient compiles the client with the page's own TypeScript, and packs it as web/archive. It does not type-check, so it needs
+// none of the client's optional dependencies.
 func (p project) packClient(ctx context.Context, sources files, archive string) error {
-	const scratch = "web/.client" // below the page's node_modules
+	const scratch = "web/.client" // inside web, so that the page's node_modules is found
 	if err := errors.Join(os.RemoveAll(p.path(scratch)), sources.write(p.path(scratch))); err != nil {
 		return err
 	}

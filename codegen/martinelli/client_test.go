@@ -45,7 +45,7 @@ func TestNpmRunsOnlyAfterAChange(t *testing.T) {
 func TestDevKeepsTheUsersLinkerFlags(t *testing.T) {
 	p := project{dir: t.TempDir(), out: io.Discard}
 	t.Setenv("GOFLAGS", "-tags=mine")
-	require.Equal(t, []string{"-ldflags=-s -w"}, p.quickLink(t.Context()))
+	require.Equal(t, []string{"-ldflags=-s -w"}, p.fastLinkFlags(t.Context()))
 	t.Setenv("GOFLAGS", "-tags=mine -ldflags=-w=0")
-	require.Empty(t, p.quickLink(t.Context()))
+	require.Empty(t, p.fastLinkFlags(t.Context()))
 }

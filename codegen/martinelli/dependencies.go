@@ -9,13 +9,14 @@ import (
 	"strings"
 )
 
-// This file finds the packages of a build that readInputs does not reach: those in replaced, vendored or workspace modules, behind
-// a symbolic link, or in a directory that "./..." skips. There may be hundreds, so dev compares only sizes and times of files.
+// This file finds the packages of a build that readInputs does not reach: those in replaced, vendored or workspace modules,
+// behind a symbolic link, or in a directory that "./..." skips. There may be hundreds, so dev compares only the sizes and
+// modification times of their files.
 
-// dependency is a package that the user can edit, which those of the standard library and the module cache are not.
+// dependency is a package that the user can edit. That excludes the packages of the standard library and the module cache.
 type dependency struct {
-	dir   string
-	other []string // its go.mod and its embedded files
+	dir        string
+	extraFiles []string // its go.mod and its embedded files
 }
 
 // dependencyFormat makes go list print a line for each dependency, with tabs between its paths. A vendored module has no Dir.
@@ -25,7 +26,7 @@ const dependencyFormat = `{{$dir := .Dir}}{{with .Module}}{{if or .Main (not .Di
 // listDependencies asks the go command which packages the server is built from.
 func (p project) listDependencies(ctx context.Context) ([]dependency, error) {
 	p.out = io.Discard // The build reports the same errors.
-	list, err := p.ask(ctx, "list", "-e", "-deps", "-f", dependencyFormat, ".")
+	list, err := p.goOutput(ctx, "list", "-e", "-deps", "-f", dependencyFormat, ".")
 	if err != nil {
 		return nil, err
 	}
@@ -33,12 +34,12 @@ func (p project) listDependencies(ctx context.Context) ([]dependency, error) {
 	var all []dependency
 	for line := range strings.Lines(list) {
 		paths := strings.Split(strings.TrimRight(line, "\r\n"), "\t")
-		all = append(all, dependency{dir: paths[0], other: paths[1:]})
+		all = append(all, dependency{dir: paths[0], extraFiles: paths[1:]})
 	}
 	return all, nil
 }
 
-// addDependency adds the size and the time of each file of a package.
+// addDependency adds the size and the modification time of each file of a package.
 func (in inputs) addDependency(d dependency) {
 	stamp := func(path string) {
 		if info, err := os.Stat(path); err == nil {
@@ -52,7 +53,7 @@ func (in inputs) addDependency(d dependency) {
 			stamp(filepath.Join(d.dir, entry.Name()))
 		}
 	}
-	for _, path := range d.other {
+	for _, path := range d.extraFiles {
 		stamp(path)
 	}
 }
@@ -65,7 +66,7 @@ func isSourceFile(name string) bool {
 	return false
 }
 
-// hasEditedDependency reports whether a dependency's file that both have read has changed.
+// hasEditedDependency reports whether a dependency's file that is in both in and earlier has changed.
 func (in inputs) hasEditedDependency(earlier inputs) bool {
 	for path, stamp := range in.dependencies {
 		if old, found := earlier.dependencies[path]; found && string(old) != string(stamp) {

@@ -15,17 +15,17 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
 
-// This file is the main loop of "martinelli dev". It opens the public address (proxy.go), starts Vite, and builds the
-// server. It then waits for a changed file, the end of a child process, or a line from the terminal. A failed build does not
-// end dev: report shows the problem, and the last good build keeps running.
+// This file is the main loop of "martinelli dev". It opens the public address (proxy.go), starts Vite, and builds the server. It
+// then waits for a changed file, the exit of a child process, or a line from the terminal. A failed build does not end dev:
+// report shows the problem, and the last good build keeps running.
 
 const (
-	// devDir has all that dev stores.
+	// devDir holds everything that dev stores.
 	devDir    = ".martinelli"
 	builtPage = "web/dist"
 )
 
-// devCommand runs an application, and builds it again at each change.
+// devCommand runs an application, and rebuilds it after each change.
 type devCommand struct {
 	addr  string
 	fresh bool
@@ -35,7 +35,7 @@ type devCommand struct {
 // session is the state of one dev command, from its start to its end. All its methods run on one goroutine.
 type session struct {
 	project
-	group  *process.Group // has Vite, the server and the go commands, so that none outlives dev
+	group  *process.Group // holds Vite, the server and the go commands, so that none outlives dev
 	proxy  *proxy
 	vite   *vite   // nil without a page
 	server *server // the last good build; nil while none runs
@@ -44,29 +44,30 @@ type session struct {
 	dependencyEdits int
 	// seed is the command of --seed, with its arguments.
 	seed []string
-	// generated is the module as the latest go generate has left it.
+	// generated holds the module's files as they were after the latest go generate.
 	generated inputs
-	// data is the data directory of the last good build. emptied is the one that a fresh start has moved aside, until a server
-	// starts there.
-	data, emptied string
-	// lostLock says that grainc has replaced a deleted lock file since the last good build.
-	lostLock bool
-	// failed says that the page shows a problem of the server or its build.
+	// data is the data directory of the last good build. resetDir is the directory that a fresh start has moved aside, until a
+	// server starts there.
+	data, resetDir string
+	// lockRecreated is set if grainc has recreated a deleted lock file since the last good build.
+	lockRecreated bool
+	// failed is set if the page shows a problem of the server or its build.
 	failed bool
-	// conflict is why a lock file or the server refuses the latest change, if one does.
+	// conflict is the reason why a lock file or the server refuses the latest change, or nil.
 	conflict *conflict
 	// accepted are the methods whose changed signatures the next go generate accepts.
 	accepted []string
-	// typeChecks has the errors of the page's latest check, and typeProblem is what dev has made of them (typecheck.go).
+	// typeChecks delivers the errors of the page's latest type check, and typeProblem is the message that dev shows for them
+	// (typecheck.go).
 	typeChecks     chan string
 	typeCheckEnded <-chan struct{}
 	typeProblem    string
 	terminal       *terminal
-	greeted        bool
+	printedURLs    bool
 }
 
 func (c *devCommand) run(ctx context.Context, out io.Writer) error {
-	p, err := findProject(&lockedWriter{to: out})
+	p, err := findProject(&lockedWriter{dest: out})
 	if err != nil {
 		return err
 	}
@@ -98,7 +99,7 @@ func (c *devCommand) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// lock keeps a second dev away from the data and the builds.
+// lock prevents a second dev process from using the same data and builds.
 func (p project) lock() (io.Closer, error) {
 	if err := os.MkdirAll(p.path(devDir), 0o700); err != nil {
 		return nil, err
@@ -115,8 +116,8 @@ func (p project) lock() (io.Closer, error) {
 	return f, nil
 }
 
-// serve builds the application, and builds it again at each change, until ctx ends or dev cannot go on. With fresh it begins
-// with a fresh start.
+// serve builds the application, and rebuilds it after each change, until ctx ends or dev cannot continue. If fresh is set, it
+// begins with a fresh start.
 func (s *session) serve(ctx context.Context, fresh bool) error {
 	if s.hasPage() {
 		if err := s.startVite(ctx); err != nil {
@@ -135,7 +136,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 
 	s.watcher = w
 
-	s.say("building. The first time, this takes some minutes")
+	s.logf("building. The first time, this takes some minutes")
 	if fresh {
 		s.conflict, _ = errors.AsType[*conflict](s.generate(ctx))
 		err = s.startFresh(ctx)
@@ -155,23 +156,23 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 			s.stopServer()
 			err = s.report(problem)
 		case <-w.sources:
-			s.say("building")
+			s.logf("building")
 			err = s.rebuild(ctx)
 		case <-w.derived:
 			if s.hasOnlyDerivedChange() {
-				s.say("building")
+				s.logf("building")
 				err = s.rebuild(ctx)
 			}
-		case errors := <-s.typeChecks:
-			err = s.showTypeCheck(errors)
+		case typeErrors := <-s.typeChecks:
+			err = s.showTypeCheck(typeErrors)
 		case <-s.typeCheckEnded:
 			s.typeCheckEnded = nil
 			err = s.showTypeCheck("")
 			if ctx.Err() == nil {
-				s.say("the TypeScript compiler has ended. Start dev again to see the page's type errors")
+				s.logf("the TypeScript compiler has ended. Start dev again to see the page's type errors")
 			}
 		case line := <-s.terminal.lines:
-			err = s.answer(ctx, line)
+			err = s.handleInput(ctx, line)
 		}
 	}
 
@@ -181,12 +182,12 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 // hasOnlyDerivedChange reports whether something other than the latest go generate has changed the inputs of derivedHash. If
 // sources have changed too, their signal starts the build.
 func (s *session) hasOnlyDerivedChange() bool {
-	return !bytes.Equal(s.read().derivedHash(), s.generated.derivedHash()) && len(s.watcher.sources) == 0
+	return !bytes.Equal(s.readInputs().derivedHash(), s.generated.derivedHash()) && len(s.watcher.sources) == 0
 }
 
 // rebuild builds and restarts the server, or reports why it cannot. An error ends the session.
 func (s *session) rebuild(ctx context.Context) error {
-	began := time.Now()
+	start := time.Now()
 	if err := s.vite.showEdit(); err != nil {
 		return err
 	}
@@ -206,10 +207,10 @@ func (s *session) rebuild(ctx context.Context) error {
 		return err
 	}
 
-	s.say("ready after %.1f s", time.Since(began).Seconds())
-	if !s.greeted {
-		s.greeted = true
-		s.greet()
+	s.logf("ready after %.1f s", time.Since(start).Seconds())
+	if !s.printedURLs {
+		s.printedURLs = true
+		s.printURLs()
 	}
 
 	return nil
@@ -219,7 +220,7 @@ func (s *session) rebuild(ctx context.Context) error {
 func (s *session) showGoodBuild() error {
 	s.failed = false
 	shared := s.generated.nodeHash()
-	if s.dependencyEdits > 0 { // nodeHash does not read dependencies, so any edit there may concern the node.
+	if s.dependencyEdits > 0 { // nodeHash does not read dependencies, so any edit there may affect the node.
 		shared = fmt.Append(shared, s.dependencyEdits)
 	}
 
@@ -229,14 +230,14 @@ func (s *session) showGoodBuild() error {
 	return s.vite.showProblem(s.typeProblem)
 }
 
-// update replaces the server by a build of the present files.
+// update replaces the server with a build of the current files.
 func (s *session) update(ctx context.Context) error {
 	if err := s.generate(ctx); err != nil {
 		return err
 	}
 
-	program := s.spareProgram()
-	if _, err := s.runGo(ctx, slices.Concat([]string{"build", "-o", program}, s.quickLink(ctx), []string{"."})...); err != nil {
+	program := s.nextProgramPath()
+	if _, err := s.runGo(ctx, slices.Concat([]string{"build", "-o", program}, s.fastLinkFlags(ctx), []string{"."})...); err != nil {
 		return err
 	}
 
@@ -251,55 +252,55 @@ func (s *session) generate(ctx context.Context) error {
 			s.watcher.dependencies.Store(&all)
 		}
 	})
-	said, err := s.runGo(ctx, "generate", "./...")
+	output, err := s.runGo(ctx, "generate", "./...")
 	listing.Wait()
 
-	now := s.read()
-	if now.hasEditedDependency(s.generated) {
+	current := s.readInputs()
+	if current.hasEditedDependency(s.generated) {
 		s.dependencyEdits++
 	}
-	s.generated = now
+	s.generated = current
 	s.accepted = nil
 
 	if err != nil {
 		return lockConflict(err)
 	}
-	s.lostLock = s.lostLock || deletedLock.MatchString(said)
-	fmt.Fprint(s.out, said)
+	s.lockRecreated = s.lockRecreated || deletedLock.MatchString(output)
+	fmt.Fprint(s.out, output)
 	return nil
 }
 
-func (s *session) read() inputs {
+func (s *session) readInputs() inputs {
 	return readInputs(s.dir, *s.watcher.dependencies.Load(), func(string) {})
 }
 
-// runGo returns what a go command prints: as the error, if it fails.
+// runGo runs a go command and returns its output. If the command fails, the output is in the error.
 func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
-	var said bytes.Buffer
+	var output bytes.Buffer
 	cmd := s.command(ctx, ".", "go", args...)
 	cmd.Env = append(cmd.Env, "GRAINC_ACCEPT="+strings.Join(s.accepted, ","))
-	cmd.Stdout, cmd.Stderr = &said, &said
+	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	p, err := s.group.Start(cmd)
 	if err != nil {
 		return "", err
 	}
 	if !p.State().Success() {
-		return "", fmt.Errorf("go %s has failed:\n%s", args[0], strings.TrimSpace(said.String()))
+		return "", fmt.Errorf("go %s has failed:\n%s", args[0], strings.TrimSpace(output.String()))
 	}
 
-	return said.String(), nil
+	return output.String(), nil
 }
 
 // report shows a problem in the terminal and in the page.
 func (s *session) report(problem error) error {
 	s.failed = true
 	text := problem.Error() + "\n\n"
-	if s.conflict != nil && s.conflict.isOnlySignatures() { // The advice repeats all that grainc has said.
+	if s.conflict != nil && s.conflict.isOnlySignatures() { // The advice repeats all of grainc's output.
 		text = "go generate has failed. "
 	}
 	if s.conflict != nil {
-		text += s.conflict.advice(s.terminal.ask()) + "\n\n"
+		text += s.conflict.advice(s.terminal.startReading()) + "\n\n"
 	}
 
 	if s.server != nil {
@@ -309,11 +310,11 @@ func (s *session) report(problem error) error {
 	}
 
 	err := s.vite.showProblem(text)
-	s.say("%s", text)
+	s.logf("%s", text)
 	return err
 }
 
-func (s *session) greet() {
+func (s *session) printURLs() {
 	fmt.Fprintln(s.out)
 	if s.vite != nil {
 		fmt.Fprintf(s.out, "  page       %s/  (sign in with any name)\n", s.proxy.url)
@@ -325,18 +326,18 @@ func (s *session) greet() {
 	fmt.Fprintf(s.out, "  live page  %s%s  (the dashboard: data, calls, requests and background work)\n\n", s.proxy.url, livePath)
 }
 
-func (s *session) say(format string, args ...any) {
+func (s *session) logf(format string, args ...any) {
 	fmt.Fprintf(s.out, "martinelli: "+format+"\n", args...)
 }
 
-// lockedWriter lets several programs print.
+// lockedWriter serializes the output of several programs.
 type lockedWriter struct {
-	mu sync.Mutex
-	to io.Writer
+	mu   sync.Mutex
+	dest io.Writer
 }
 
 func (w *lockedWriter) Write(text []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.to.Write(text)
+	return w.dest.Write(text)
 }

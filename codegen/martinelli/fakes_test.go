@@ -19,7 +19,7 @@ import (
 )
 
 // The tests run the command with scripts in the place of go, node and npm. This program also plays the command, the server
-// and Vite. integration/firsthour has the real ones.
+// and Vite. integration/release/firsthour has the real ones.
 func TestMain(m *testing.M) {
 	switch os.Getenv("ROLE") {
 	case "command":

@@ -10,16 +10,16 @@ import (
 	"slices"
 )
 
-// files has the contents of files, by their paths with slashes.
+// files maps slash-separated paths to the contents of the files.
 type files map[string][]byte
 
-// readFiles reads the named files, and all that are below the named directories.
-func readFiles(from fs.FS, names ...string) (files, error) {
+// readFiles reads the named files, and all files below the named directories.
+func readFiles(fsys fs.FS, names ...string) (files, error) {
 	all := files{}
 	for _, name := range names {
-		err := fs.WalkDir(from, name, func(path string, entry fs.DirEntry, err error) error {
+		err := fs.WalkDir(fsys, name, func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() {
-				all[path], err = fs.ReadFile(from, path)
+				all[path], err = fs.ReadFile(fsys, path)
 			}
 			return err
 		})

@@ -77,7 +77,7 @@ func TestEachBranchKeepsItsData(t *testing.T) {
 	require.Equal(t, strings.Repeat("on-b;", 4), w.old("data/builds"))
 
 	// A damaged record loses nothing.
-	w.write(usesFile, "{")
+	w.write(dirRecordsFile, "{")
 	checkOut("on-a-merged", "old;main;on-a;on-a;main;on-a-merged;")
 	checkOut("on-b", "on-b;")
 }

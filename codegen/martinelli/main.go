@@ -54,7 +54,7 @@ func main() {
 	os.Exit(code)
 }
 
-// run is the command. It returns the exit code.
+// run runs the command, and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	c, err := parse(args)
 	switch {
@@ -101,23 +101,23 @@ func parse(args []string) (subcommand, error) {
 			return nil, errors.New("name the directory of the new application")
 		}
 
-		return c, onlyFlags(flags, flags.Args()[1:])
+		return c, parseOnlyFlags(flags, flags.Args()[1:])
 	case "dev":
 		c := new(devCommand)
 		flags.StringVar(&c.addr, "http", "127.0.0.1:8080", "")
 		flags.BoolVar(&c.fresh, "fresh", false, "")
 		flags.StringVar(&c.seed, "seed", "", "")
-		return c, onlyFlags(flags, args[1:])
+		return c, parseOnlyFlags(flags, args[1:])
 	case "build":
 		c := new(buildCommand)
 		flags.StringVar(&c.file, "o", "", "")
 		flags.Func("target", "", c.setTarget)
-		return c, onlyFlags(flags, args[1:])
+		return c, parseOnlyFlags(flags, args[1:])
 	case "vendor":
 		if err := flags.Parse(args[1:]); err != nil || flags.NArg() == 0 {
 			return new(vendorCommand), err
 		}
-		return &vendorCommand{clone: flags.Arg(0)}, onlyFlags(flags, flags.Args()[1:])
+		return &vendorCommand{clone: flags.Arg(0)}, parseOnlyFlags(flags, flags.Args()[1:])
 	case "test":
 		c := new(testCommand)
 		return c, c.parse(flags, args[1:])
@@ -128,7 +128,7 @@ func parse(args []string) (subcommand, error) {
 	return nil, fmt.Errorf("there is no command %q", args[0])
 }
 
-func onlyFlags(flags *flag.FlagSet, args []string) error {
+func parseOnlyFlags(flags *flag.FlagSet, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

@@ -21,29 +21,29 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// This file is "martinelli new". It copies the embedded directory template into a new directory, with the application's name
-// and module path filled in. It writes a go.mod that uses Martinelli from where this command came, and installs the Go and
+// This file is "martinelli new". It copies the embedded directory template into a new directory, with the application's name and
+// module path filled in. It writes a go.mod that gets Martinelli from the same source as this command, and installs the Go and
 // npm packages.
 
-// templates has the application in the directory template. With --no-web, the files of service replace those of the same name,
-// and web is left out.
+// templates holds the application, in the directory template. With --no-web, the files in the directory service replace those of
+// the same name, and web is left out.
 //
 //go:embed all:template service
 var templates embed.FS
 
 const templatePath = framework + "/codegen/martinelli/template"
 
-// unitFile is the template's unit for systemd. It calls the application "app", so that tests can use it as it is.
+// unitFile is the template's systemd unit. It calls the application "app", so that tests can use it unchanged.
 const unitFile = "deploy/app.service"
 
-var unitsName = regexp.MustCompile(`\bapp\b`)
+var unitAppName = regexp.MustCompile(`\bapp\b`)
 
-// validName fits a program, a module, a user of Linux, a unit of systemd and an image of Docker.
+// validName matches names that are valid for a program, a module, a Linux user, a systemd unit and a Docker image.
 var validName = regexp.MustCompile(`^[a-z](-?[a-z0-9])*$`)
 
-const longestName = 32
+const maxNameLength = 32
 
-// newCommand makes an application.
+// newCommand creates an application.
 type newCommand struct {
 	dir, module string
 	noWeb       bool
@@ -70,7 +70,7 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 
-	from, err := ownOrigin(ctx)
+	source, err := commandOrigin(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 
-	all["go.mod"] = c.goMod(from, dir)
+	all["go.mod"] = c.goMod(source, dir)
 	if err := all.write(dir); err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("%w. The files are in %s: fix the cause, and run go mod tidy and go tool martinelli dev there", err, c.dir)
 	}
 
-	if from.clone != "" {
+	if source.clone != "" {
 		fmt.Fprintln(out, "\ngo.mod names the clone by its path. Before others build the application, run go tool martinelli vendor in it.")
 	}
 
@@ -102,8 +102,9 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 }
 
 func (c *newCommand) check(p project) error {
-	if !validName.MatchString(p.name) || len(p.name) > longestName {
-		return fmt.Errorf("%q cannot name an application. Begin with a letter, and use up to %d small letters, digits and single hyphens", p.name, longestName)
+	if !validName.MatchString(p.name) || len(p.name) > maxNameLength {
+		return fmt.Errorf("%q cannot name an application. Begin with a letter, and use up to %d small letters, digits and single hyphens",
+			p.name, maxNameLength)
 	}
 	if err := module.CheckImportPath(c.module); err != nil {
 		return fmt.Errorf("%w. Choose another name, or set --module", err)
@@ -121,7 +122,7 @@ func (c *newCommand) check(p project) error {
 		return nil
 	}
 
-	return needNode()
+	return requireNode()
 }
 
 // files returns the files of the new application, except go.mod.
@@ -132,7 +133,7 @@ func (c *newCommand) files(name string) (files, error) {
 	}
 
 	// The generated lists of names have paths that are relative to the module.
-	fill := strings.NewReplacer(templatePath, c.module, strings.TrimPrefix(templatePath, framework+"/")+"/", "", "APP_NAME", name)
+	replacer := strings.NewReplacer(templatePath, c.module, strings.TrimPrefix(templatePath, framework+"/")+"/", "", "APP_NAME", name)
 	all := files{}
 	for source, text := range embedded {
 		folder, file, _ := strings.Cut(source, "/")
@@ -141,7 +142,7 @@ func (c *newCommand) files(name string) (files, error) {
 			continue
 		}
 
-		text = []byte(fill.Replace(string(text)))
+		text = []byte(replacer.Replace(string(text)))
 		if path.Ext(file) == ".go" { // The module's path decides the order of the imports.
 			text, err = format.Source(text)
 			if err != nil {
@@ -152,17 +153,17 @@ func (c *newCommand) files(name string) (files, error) {
 		all[file] = text
 	}
 
-	unit := unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
+	unit := unitAppName.ReplaceAllLiteral(all[unitFile], []byte(name))
 	delete(all, unitFile)
 	all["deploy/"+name+".service"] = unit
 
 	return all, nil
 }
 
-func (c *newCommand) goMod(from origin, dir string) []byte {
-	text := fmt.Appendf(nil, "module %s\n\ngo 1.27.0\n\nrequire %s %s\n\n", c.module, framework, cmp.Or(from.version, "v0.0.0"))
-	if from.clone != "" {
-		text = fmt.Appendf(text, "replace %s => %s\n\n", framework, modfile.AutoQuote(seenFrom(dir, from.clone)))
+func (c *newCommand) goMod(source origin, dir string) []byte {
+	text := fmt.Appendf(nil, "module %s\n\ngo 1.27.0\n\nrequire %s %s\n\n", c.module, framework, cmp.Or(source.version, "v0.0.0"))
+	if source.clone != "" {
+		text = fmt.Appendf(text, "replace %s => %s\n\n", framework, modfile.AutoQuote(replacePath(dir, source.clone)))
 	}
 
 	tools := []string{"cluster/siloctl", "codegen/grainc", "codegen/martinelli"}
@@ -179,14 +180,14 @@ func (c *newCommand) goMod(from origin, dir string) []byte {
 	return append(text, ")\n"...)
 }
 
-// seenFrom returns the path of the clone for the go.mod in dir. It is relative if the two are siblings, so that they can
+// replacePath returns the path of the clone for the go.mod in dir. It is relative if the two are siblings, so that they can
 // move together.
-func seenFrom(dir, clone string) string {
-	beside := "../" + filepath.Base(clone)
-	there, _ := os.Stat(filepath.Join(dir, beside))
-	wanted, _ := os.Stat(clone)
-	if os.SameFile(there, wanted) {
-		return beside
+func replacePath(dir, clone string) string {
+	siblingPath := "../" + filepath.Base(clone)
+	siblingInfo, _ := os.Stat(filepath.Join(dir, siblingPath))
+	cloneInfo, _ := os.Stat(clone)
+	if os.SameFile(siblingInfo, cloneInfo) {
+		return siblingPath
 	}
 
 	return filepath.ToSlash(clone)
@@ -195,15 +196,15 @@ func seenFrom(dir, clone string) string {
 // origin is where this command came from: a version that the go command has downloaded, or the directory of a clone.
 type origin struct{ version, clone string }
 
-func ownOrigin(ctx context.Context) (origin, error) {
+func commandOrigin(ctx context.Context) (origin, error) {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" && info.Main.Replace == nil {
 		return origin{version: info.Main.Version}, nil
 	}
-	if _, source, _, _ := runtime.Caller(0); filepath.IsAbs(source) && exists(source) { // not so with -trimpath
+	if _, source, _, _ := runtime.Caller(0); filepath.IsAbs(source) && exists(source) { // false with -trimpath
 		return origin{clone: filepath.Join(source, "..", "..", "..")}, nil
 	}
 
-	clone, err := project{dir: ".", out: io.Discard}.ask(ctx, "list", "-m", "-f", "{{.Dir}}", framework)
+	clone, err := project{dir: ".", out: io.Discard}.goOutput(ctx, "list", "-m", "-f", "{{.Dir}}", framework)
 	if err != nil || clone == "" {
 		return origin{}, errors.New("the clone that this command was built from is not here. Run go run ./codegen/martinelli in that clone")
 	}

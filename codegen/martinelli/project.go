@@ -25,7 +25,7 @@ const framework = "github.com/martinelli-go/martinelli"
 type project struct {
 	dir  string // absolute
 	name string
-	out  io.Writer // gets what the tools print
+	out  io.Writer // receives the output of the tools
 }
 
 // findProject returns the application that the working directory is in.
@@ -48,7 +48,7 @@ func findProject(out io.Writer) (project, error) {
 		return project{}, err
 	}
 
-	// Files that do not parse are for the compiler to report.
+	// Files that do not parse are left for the compiler to report.
 	if root, _ := build.ImportDir(dir, 0); !root.IsCommand() && len(root.InvalidGoFiles) == 0 {
 		return project{}, fmt.Errorf("%s has no package main. %s", dir, advice)
 	}
@@ -75,7 +75,7 @@ func (p project) command(ctx context.Context, dir, name string, args ...string) 
 	return cmd
 }
 
-// run runs a command to its end.
+// run runs a command and waits for it to exit.
 func (p project) run(ctx context.Context, dir, name string, args ...string) error {
 	if err := p.command(ctx, dir, name, args...).Run(); err != nil {
 		return fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
@@ -83,22 +83,22 @@ func (p project) run(ctx context.Context, dir, name string, args ...string) erro
 	return nil
 }
 
-// ask returns what a go command prints.
-func (p project) ask(ctx context.Context, args ...string) (string, error) {
+// goOutput runs a go command and returns its standard output.
+func (p project) goOutput(ctx context.Context, args ...string) (string, error) {
 	cmd := p.command(ctx, ".", "go", args...)
 	cmd.Stdout = nil
-	answer, err := cmd.Output()
+	output, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w", strings.Join(args, " "), err)
 	}
 
-	return strings.TrimSpace(string(answer)), nil
+	return strings.TrimSpace(string(output)), nil
 }
 
-// quickLink returns the flags that make go build leave out symbols and debug information, which take most of the linker's time.
+// fastLinkFlags returns the flags that make go build leave out symbols and debug information, which take most of the linker's time.
 // Stack traces and profiles do not need them. It returns none if GOFLAGS has the user's own -ldflags.
-func (p project) quickLink(ctx context.Context) []string {
-	if flags, err := p.ask(ctx, "env", "GOFLAGS"); err != nil || strings.Contains(flags, "-ldflags") {
+func (p project) fastLinkFlags(ctx context.Context) []string {
+	if flags, err := p.goOutput(ctx, "env", "GOFLAGS"); err != nil || strings.Contains(flags, "-ldflags") {
 		return nil
 	}
 	return []string{"-ldflags=-s -w"}
@@ -109,7 +109,7 @@ func exists(file string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// executable adds what the name of a program ends with on a system.
+// executable returns the file name of a program on the given operating system.
 func executable(name, goos string) string {
 	if goos == "windows" {
 		return name + ".exe"

@@ -16,27 +16,26 @@ import (
 	"time"
 )
 
-// This file is the HTTP server at dev's public address. The application's server and Vite listen on private ports behind it,
-// so the browser sees one origin, also across restarts. A request goes to the server first. The server answers 421
-// (Misdirected Request) for a path that belongs to the page, and the request then goes to Vite. Handlers run on the
-// goroutines of net/http.
+// This file is the HTTP server at dev's public address. The application's server and Vite listen on private ports behind it, so
+// the browser sees one origin, even across restarts. A request goes to the server first. The server answers 421 (Misdirected
+// Request) for a path that belongs to the page, and the request then goes to Vite. Handlers run on the goroutines of net/http.
 
 // The paths that dev answers itself.
 const (
-	ownPath    = "/_dev"
-	livePath   = ownPath + "/live/"
-	issuerPath = ownPath + "/login"
-	tokenPath  = ownPath + "/token"
+	devPathPrefix = "/_dev"
+	livePath      = devPathPrefix + "/live/"
+	issuerPath    = devPathPrefix + "/login"
+	tokenPath     = devPathPrefix + "/token"
 )
 
 // proxy is the one public address of dev. It passes requests on to the server and to Vite.
 type proxy struct {
 	url string
-	// The addresses behind it. The silo also uses the port after its own.
+	// The private addresses behind the proxy. The silo also uses the port after its own.
 	http, monitor, silo, vite string
 
-	listening *http.Server
-	restart   sync.RWMutex // is locked while the server is replaced
+	server    *http.Server
+	restartMu sync.RWMutex // locked while the server is being replaced
 }
 
 func openProxy(addr string, proj project) (_ *proxy, err error) {
@@ -59,17 +58,17 @@ func openProxy(addr string, proj project) (_ *proxy, err error) {
 		return nil, errors.Join(err, l.Close())
 	}
 
-	mux.Handle(livePath, p.afterRestart(http.StripPrefix(ownPath, proxyTo(p.monitor, "the server"))))
+	mux.Handle(livePath, p.afterRestart(http.StripPrefix(devPathPrefix, proxyTo(p.monitor, "the server"))))
 	mux.Handle("/", p.afterRestart(p.application(proj.hasPage())))
-	p.listening = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(proj.out, "martinelli: ", 0)}
-	go p.listening.Serve(l) // until close
+	p.server = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(proj.out, "martinelli: ", 0)}
+	go p.server.Serve(l) // runs until proxy.close
 
 	return p, nil
 }
 
-func (p *proxy) close() { _ = p.listening.Close() }
+func (p *proxy) close() { _ = p.server.Close() }
 
-// choosePorts finds five free ports in a row. They lie below the ephemeral range, where an outgoing connection could take
+// choosePorts finds five consecutive free ports. They are below the ephemeral range, in which an outgoing connection could take
 // one while the server restarts.
 func (p *proxy) choosePorts() (err error) {
 	const lowest, highest, count = 20000, 32000, 5
@@ -110,16 +109,16 @@ func (p *proxy) serverSettings(data string) []string {
 
 // pause makes requests wait until resume is called.
 func (p *proxy) pause() (resume func()) {
-	p.restart.Lock()
-	return p.restart.Unlock
+	p.restartMu.Lock()
+	return p.restartMu.Unlock
 }
 
 // afterRestart returns a handler that waits while the server is being replaced, and then calls h.
 func (p *proxy) afterRestart(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p.restart.RLock()
+		p.restartMu.RLock()
 		//lint:ignore SA2001 A WebSocket that kept the lock would hold up the next restart.
-		p.restart.RUnlock()
+		p.restartMu.RUnlock()
 		h.ServeHTTP(w, r)
 	})
 }
@@ -134,8 +133,8 @@ func (p *proxy) application(hasPage bool) http.Handler {
 	}
 
 	unavailable := server.ErrorHandler
-	server.ModifyResponse = func(answer *http.Response) error {
-		if answer.StatusCode == http.StatusMisdirectedRequest {
+	server.ModifyResponse = func(response *http.Response) error {
+		if response.StatusCode == http.StatusMisdirectedRequest {
 			return errors.New("it is for the page")
 		}
 		return nil
@@ -164,7 +163,7 @@ func proxyTo(addr, name string) *httputil.ReverseProxy {
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) {
 			http.Error(w, name+" does not run. The terminal of martinelli dev says why", http.StatusServiceUnavailable)
 		},
-		ErrorLog: log.New(io.Discard, "", 0), // each restart cuts connections
+		ErrorLog: log.New(io.Discard, "", 0), // each restart breaks connections, which is not worth logging
 	}
 }
 

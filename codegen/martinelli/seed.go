@@ -12,11 +12,11 @@ import (
 
 // This file runs the command of --seed, once for each data directory, after the first server has started there.
 
-// unusedSuffix names a file beside a data directory in which no server has started yet. A failed start may leave files in
-// the directory, so its contents do not tell.
+// unusedSuffix is the suffix of a marker file, which is next to a data directory in which no server has started yet. The
+// directory's contents cannot show that, because a failed start may leave files in it.
 const unusedSuffix = ".unused"
 
-// markIfUnused notes that a data directory is missing or empty, before a server tries to start there.
+// markIfUnused records that a data directory is missing or empty, before a server tries to start there.
 func (s *session) markIfUnused(dir string) error {
 	entries, err := os.ReadDir(s.path(dir))
 	isUnreadable := err != nil && !errors.Is(err, fs.ErrNotExist) // It may have data. The server reports the error.
@@ -27,8 +27,8 @@ func (s *session) markIfUnused(dir string) error {
 	return os.WriteFile(s.path(dir+unusedSuffix), nil, 0o600)
 }
 
-// seedIfUnused runs the command of --seed if the server is the first in its directory. It does not repeat a command that has
-// failed, because that may have stored a part of its data.
+// seedIfUnused runs the command of --seed if the server is the first in its directory. It does not retry a command that has
+// failed, because the command may have stored part of its data.
 func (s *session) seedIfUnused(ctx context.Context) {
 	wasUnused := os.Remove(s.path(s.server.data+unusedSuffix)) == nil
 	if !wasUnused || len(s.seed) == 0 {
@@ -36,9 +36,9 @@ func (s *session) seedIfUnused(ctx context.Context) {
 	}
 
 	dir := filepath.FromSlash(s.server.data)
-	s.say("seeding %s", dir)
+	s.logf("seeding %s", dir)
 	if err := s.runSeed(ctx); err != nil {
-		s.say("the command of --seed has failed: %v. To seed %s again, start dev with --fresh", err, dir)
+		s.logf("the command of --seed has failed: %v. To seed %s again, start dev with --fresh", err, dir)
 	}
 }
 

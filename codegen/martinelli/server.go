@@ -18,9 +18,9 @@ import (
 // answers 200.
 
 const (
-	// startTime and stopTime are how long a program may take to answer, and to end.
-	startTime, stopTime = time.Minute, 10 * time.Second
-	// exitWrongBuild is the exit code of app.Main for a build that the stored data forbids.
+	// startTimeout is how long a program may take to become ready, and stopTimeout how long it may take to exit.
+	startTimeout, stopTimeout = time.Minute, 10 * time.Second
+	// exitWrongBuild is the exit code of app.Main for a build that is incompatible with the stored data.
 	exitWrongBuild = 3
 )
 
@@ -29,11 +29,10 @@ type server struct {
 	*process.Process
 	program string
 	data    string // its data directory, relative to the module
-	log     tail
+	log     tailBuffer
 }
 
-// ended returns a channel that is closed when the server has ended. For a nil server it returns nil, which blocks in a
-// select.
+// ended returns a channel that is closed when the server has exited. For a nil server it returns nil, which blocks in a select.
 func (s *server) ended() <-chan struct{} {
 	if s == nil {
 		return nil
@@ -41,11 +40,11 @@ func (s *server) ended() <-chan struct{} {
 	return s.Ended()
 }
 
-// failure returns an error with the end of the server's output. It is a *conflict if the server has refused its stored
+// failure returns an error with the last part of the server's output. It is a *conflict if the server has refused its stored
 // data.
-func (s *server) failure(what string) error {
+func (s *server) failure(event string) error {
 	state := s.State()
-	err := fmt.Errorf("the server %s (%v):\n%s", what, state, strings.TrimSpace(string(s.log)))
+	err := fmt.Errorf("the server %s (%v):\n%s", event, state, strings.TrimSpace(string(s.log)))
 	if state.ExitCode() == exitWrongBuild {
 		return &conflict{error: err, hasData: true}
 	}
@@ -53,8 +52,8 @@ func (s *server) failure(what string) error {
 	return err
 }
 
-// spareProgram names a file for the next build, which is not that of the last good one.
-func (s *session) spareProgram() string {
+// nextProgramPath returns the output path for the next build, which differs from the path of the last good build.
+func (s *session) nextProgramPath() string {
 	program := s.path(devDir, executable("server-a", runtime.GOOS))
 	if s.server != nil && s.server.program == program {
 		return s.path(devDir, executable("server-b", runtime.GOOS))
@@ -67,38 +66,38 @@ func (s *session) spareProgram() string {
 func (s *session) replaceServer(ctx context.Context, program string) error {
 	defer s.proxy.pause()()
 
-	last := s.server
+	previous := s.server
 	s.stopServer()
 	err := s.startWithData(ctx, program)
 	if err == nil {
-		return s.followData(ctx)
+		return s.adoptDataDir(ctx)
 	}
-	if last == nil || ctx.Err() != nil {
+	if previous == nil || ctx.Err() != nil {
 		return err
 	}
-	if again := s.startServer(ctx, last.program, last.data); again != nil {
-		return errors.Join(err, fmt.Errorf("\nWith the last good build, %w", again))
+	if restartErr := s.startServer(ctx, previous.program, previous.data); restartErr != nil {
+		return errors.Join(err, fmt.Errorf("\nWith the last good build, %w", restartErr))
 	}
 
 	return err
 }
 
-// followData notes the data directory of a server that has just started. After a change of directory it restarts Vite, which
-// would otherwise serve the offline node of the other branch until the next one is built.
-func (s *session) followData(ctx context.Context) error {
+// adoptDataDir records the data directory of a server that has just started. After a change of directory it restarts Vite, which
+// would otherwise serve the offline node of the other branch until the next node is built.
+func (s *session) adoptDataDir(ctx context.Context) error {
 	changed := s.data != "" && s.data != s.server.data
 	s.data = s.server.data
-	s.emptied = ""
-	s.lostLock = false
+	s.resetDir = ""
+	s.lockRecreated = false
 
 	if changed && s.vite != nil {
-		s.vite.Stop(stopTime)
+		s.vite.Stop(stopTimeout)
 		if err := s.startVite(ctx); err != nil {
 			return err
 		}
 	}
 
-	return s.recordUse(s.data)
+	return s.recordDataDir(s.data)
 }
 
 func (s *session) startServer(ctx context.Context, program, data string) (err error) {
@@ -112,8 +111,8 @@ func (s *session) startServer(ctx context.Context, program, data string) (err er
 		return err
 	}
 
-	if err := awaitAnswer(ctx, next.Process, "http://"+s.proxy.monitor+"/readyz"); err != nil {
-		next.Stop(stopTime)
+	if err := awaitReady(ctx, next.Process, "http://"+s.proxy.monitor+"/readyz"); err != nil {
+		next.Stop(stopTimeout)
 		return next.failure(err.Error())
 	}
 
@@ -123,14 +122,14 @@ func (s *session) startServer(ctx context.Context, program, data string) (err er
 
 func (s *session) stopServer() {
 	if s.server != nil {
-		s.server.Stop(stopTime)
+		s.server.Stop(stopTimeout)
 		s.server = nil
 	}
 }
 
-// awaitAnswer waits until a program that is starting answers a request with 200.
-func awaitAnswer(ctx context.Context, p *process.Process, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, startTime)
+// awaitReady waits until a program that is starting answers a request with 200.
+func awaitReady(ctx context.Context, p *process.Process, url string) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -140,9 +139,9 @@ func awaitAnswer(ctx context.Context, p *process.Process, url string) error {
 
 	request.Close = true
 	for {
-		if answer, err := http.DefaultClient.Do(request); err == nil {
-			_ = answer.Body.Close()
-			if answer.StatusCode == http.StatusOK {
+		if response, err := http.DefaultClient.Do(request); err == nil {
+			_ = response.Body.Close()
+			if response.StatusCode == http.StatusOK {
 				return nil
 			}
 		}
@@ -151,18 +150,18 @@ func awaitAnswer(ctx context.Context, p *process.Process, url string) error {
 		case <-p.Ended():
 			return errors.New("has not started")
 		case <-ctx.Done():
-			return fmt.Errorf("has not answered within %v", startTime)
+			return fmt.Errorf("has not answered within %v", startTimeout)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }
 
-// tail keeps the end of what is written to it.
-type tail []byte
+// tailBuffer keeps the last 8 KiB that are written to it.
+type tailBuffer []byte
 
-func (t *tail) Write(text []byte) (int, error) {
-	const most = 8 << 10
+func (t *tailBuffer) Write(text []byte) (int, error) {
+	const maxBytes = 8 << 10
 	*t = append(*t, text...)
-	*t = (*t)[max(0, len(*t)-most):]
+	*t = (*t)[max(0, len(*t)-maxBytes):]
 	return len(text), nil
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 )
 
-// testCommand is "martinelli test". It builds each package's tests with the patched runtime, and runs them once to
-// learn which of them call graintest.Explore. search.go then runs the seeds of those.
+// testCommand is "martinelli test". It builds each package's tests with the patched runtime, and runs them once to learn which of
+// them call graintest.Explore. test_seeds.go then runs the seeds of those tests.
 type testCommand struct {
 	packages []string
 	pattern  string
@@ -116,7 +116,7 @@ func (c *testCommand) run(ctx context.Context, out io.Writer) error {
 
 func (c *testCommand) findPackages(ctx context.Context, out io.Writer) (packages []testPackage, _ error) {
 	const format = `{{range .Deps}}{{$.ImportPath}} {{$.Dir}}` + "\t{{.}}\n{{end}}"
-	listed, err := project{out: out}.ask(ctx, append([]string{"list", "-test", "-f", format}, c.packages...)...)
+	listed, err := project{out: out}.goOutput(ctx, append([]string{"list", "-test", "-f", format}, c.packages...)...)
 	for line := range strings.Lines(listed) {
 		importer, dependency, _ := strings.Cut(line, "\t")
 		path, dir, isTest := strings.Cut(importer, ".test ")
@@ -164,7 +164,8 @@ func (c *testCommand) findTests(ctx context.Context, p testPackage, out io.Write
 	return tests, nil
 }
 
-// cutAnnouncements splits a test binary's output into the most seeds that each test has asked for, and all other lines.
+// cutAnnouncements splits a test binary's output into the largest number of seeds that each test has requested, and all other
+// lines.
 func cutAnnouncements(output string) (tests map[string]int, rest string) {
 	tests = map[string]int{}
 	var others strings.Builder

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// This file shows the page's type errors, which Vite ignores. The page's own TypeScript compiler runs in watch mode beside the
-// builds, so no reload waits for it. session.serve receives the result of each check.
+// This file shows the page's type errors, which Vite ignores. The page's own TypeScript compiler runs in watch mode in parallel
+// with the builds, so no reload waits for it. session.serve receives the result of each check.
 
 const typeScript = "node_modules/typescript/bin/tsc"
 
 var (
-	// checkBegan and checkEnded match the lines that tsc prints around each check, after the time of day.
-	checkBegan = regexp.MustCompile(`Starting (incremental )?compilation`)
-	checkEnded = regexp.MustCompile(`Found \d+ errors?\. Watching`)
+	// checkStarted and checkEnded match the lines that tsc prints around each check, after the time of day.
+	checkStarted = regexp.MustCompile(`Starting (incremental )?compilation`)
+	checkEnded   = regexp.MustCompile(`Found \d+ errors?\. Watching`)
 	// errorPosition matches the beginning of an error, such as "List.tsx(3,7)".
 	errorPosition = regexp.MustCompile(`^(\S.*?)\((\d+),(\d+)\)(: error )`)
 )
@@ -38,10 +38,10 @@ func (s *session) startTypeCheck(ctx context.Context) error {
 	return nil
 }
 
-// checkReader turns the output of tsc into the errors of each check, which are "" if there are none.
+// checkReader parses the output of tsc, and sends the errors of each check to results, or "" if there are none.
 type checkReader struct {
 	results chan string
-	partial []byte // the beginning of a line
+	partial []byte // the start of an incomplete line
 	errors  strings.Builder
 }
 
@@ -61,7 +61,7 @@ func (r *checkReader) Write(text []byte) (int, error) {
 func (r *checkReader) read(line string) {
 	switch {
 	case line == "":
-	case !strings.Contains(line, "error TS") && checkBegan.MatchString(line):
+	case !strings.Contains(line, "error TS") && checkStarted.MatchString(line):
 		r.errors.Reset()
 	case !strings.Contains(line, "error TS") && checkEnded.MatchString(line):
 		select {
@@ -74,11 +74,11 @@ func (r *checkReader) read(line string) {
 	}
 }
 
-// showTypeCheck shows the result of a check in the terminal, and in the page unless that shows a failed build.
-func (s *session) showTypeCheck(errors string) error {
+// showTypeCheck shows the result of a check in the terminal, and in the page unless the page shows a failed build.
+func (s *session) showTypeCheck(typeErrors string) error {
 	problem := ""
-	if errors != "" {
-		problem = "TypeScript has found errors:\n" + errors + "\n\nThe page still runs, but martinelli build will fail."
+	if typeErrors != "" {
+		problem = "TypeScript has found errors:\n" + typeErrors + "\n\nThe page still runs, but martinelli build will fail."
 	}
 
 	if problem == s.typeProblem {
@@ -99,6 +99,6 @@ func (s *session) showTypeCheck(errors string) error {
 		problem = "TypeScript finds no more errors"
 	}
 
-	s.say("%s", problem)
+	s.logf("%s", problem)
 	return err
 }

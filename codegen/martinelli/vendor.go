@@ -15,12 +15,12 @@ import (
 )
 
 // This file is "martinelli vendor". It copies Martinelli's module into the application, and points go.mod at the copy. Unlike the
-// directory that go mod vendor writes, the copy is a whole module, so every go command works without the clone.
+// directory that go mod vendor writes, the copy is a complete module, so every go command works without the clone.
 
 // vendorDir is where the copy is. It has its own go.mod, so patterns such as ./... and the watcher of dev leave it out.
 const vendorDir = "third_party/martinelli"
 
-// vendorCommand makes or replaces the copy.
+// vendorCommand creates or replaces the copy.
 type vendorCommand struct {
 	clone string // "" for the module that the application uses
 }
@@ -41,7 +41,7 @@ func (c *vendorCommand) run(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("read %s: %w", clone, err)
 	}
 
-	// With the hash, go.mod changes whenever the copy does, so a running dev builds again.
+	// With the hash, go.mod changes whenever the copy does, so a running dev rebuilds.
 	note := fmt.Sprintf("// copied by martinelli vendor: %shash %x", describeCommit(ctx, clone), all.hash()[:6])
 	goMod, err := p.goModForCopy(note)
 	if err != nil {
@@ -57,7 +57,7 @@ func (c *vendorCommand) run(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("%w. The copy is in %s: fix the cause, and run go mod tidy", err, vendorDir)
 	}
 
-	if exists(p.path("vendor", "modules.txt")) { // The go command would go on using the old code there.
+	if exists(p.path("vendor", "modules.txt")) { // Otherwise the go command would keep using the old code in the vendor directory.
 		if err := p.run(ctx, ".", "go", "mod", "vendor"); err != nil {
 			return err
 		}
@@ -67,13 +67,13 @@ func (c *vendorCommand) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// source returns the directory to copy, after it has checked that this may replace what is at vendorDir.
+// source returns the directory to copy, after checking that the copy may replace the contents of vendorDir.
 func (c *vendorCommand) source(ctx context.Context, p project) (clone string, err error) {
 	const advice = "Name a clone of Martinelli, as in: go tool martinelli vendor ../martinelli"
 	clone = c.clone
 	if clone == "" {
 		// Without -mod=readonly, the module would have no directory in an application with a vendor directory.
-		clone, err = p.ask(ctx, "list", "-mod=readonly", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
+		clone, err = p.goOutput(ctx, "list", "-mod=readonly", "-find", "-f", "{{.Module.Dir}}", framework+"/grains")
 		if err != nil {
 			return "", fmt.Errorf("%w. %s", err, advice)
 		}
@@ -84,14 +84,14 @@ func (c *vendorCommand) source(ctx context.Context, p project) (clone string, er
 		return "", err
 	}
 
-	from, _ := os.Stat(clone)
-	to, _ := os.Stat(p.path(vendorDir))
+	sourceInfo, _ := os.Stat(clone)
+	destInfo, _ := os.Stat(p.path(vendorDir))
 	switch {
 	case !isFramework(clone):
 		return "", fmt.Errorf("%s does not have the module %s. %s", clone, framework, advice)
-	case os.SameFile(from, to):
+	case os.SameFile(sourceInfo, destInfo):
 		return "", fmt.Errorf("the application already uses %s. To upgrade that copy, give its source. %s", vendorDir, advice)
-	case to != nil && (!isFramework(p.path(vendorDir)) || exists(p.path(vendorDir, ".git"))):
+	case destInfo != nil && (!isFramework(p.path(vendorDir)) || exists(p.path(vendorDir, ".git"))):
 		return "", fmt.Errorf("%s is not a copy that this command has made. Move it away first", vendorDir)
 	}
 
@@ -103,7 +103,7 @@ func isFramework(dir string) bool {
 	return modfile.ModulePath(text) == framework
 }
 
-// vendoredFiles reads what an application can need of a clone.
+// vendoredFiles reads the files of a clone that an application may need.
 func vendoredFiles(ctx context.Context, clone string) (files, error) {
 	names, err := listClone(ctx, clone)
 	if err != nil {
@@ -126,10 +126,10 @@ func vendoredFiles(ctx context.Context, clone string) (files, error) {
 	return all, nil
 }
 
-// listClone returns the paths of the files that git does not ignore. Of a directory without git, it returns all.
+// listClone returns the paths of the files that git does not ignore. For a directory without git, it returns all files.
 func listClone(ctx context.Context, clone string) (names []string, err error) {
 	if exists(filepath.Join(clone, ".git")) {
-		listed, err := askGit(ctx, clone, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+		listed, err := gitOutput(ctx, clone, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 		return strings.Split(strings.TrimSuffix(listed, "\x00"), "\x00"), err
 	}
 
@@ -144,7 +144,7 @@ func listClone(ctx context.Context, clone string) (names []string, err error) {
 	return names, err
 }
 
-// isForMaintainers says whether a file serves only to develop Martinelli itself. The tests of the template are part of this command.
+// isForMaintainers reports whether a file serves only to develop Martinelli itself. The tests of the template are part of this command.
 func isForMaintainers(name string) bool {
 	if strings.HasPrefix(framework+"/"+name, templatePath+"/") {
 		return false
@@ -161,7 +161,7 @@ func describeCommit(ctx context.Context, clone string) string {
 		return ""
 	}
 
-	id, err := askGit(ctx, clone, "describe", "--always", "--tags", "--dirty")
+	id, err := gitOutput(ctx, clone, "describe", "--always", "--tags", "--dirty")
 	if err != nil { // It has no commit yet.
 		return ""
 	}
@@ -169,20 +169,20 @@ func describeCommit(ctx context.Context, clone string) string {
 	return "commit " + strings.TrimSpace(id) + ", "
 }
 
-func askGit(ctx context.Context, dir string, args ...string) (string, error) {
-	var answer, said strings.Builder
+func gitOutput(ctx context.Context, dir string, args ...string) (string, error) {
+	var stdout, stderr strings.Builder
 	cmd := project{dir: dir}.command(ctx, ".", "git", args...)
-	cmd.Stdout, cmd.Stderr = &answer, &said
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("git %s: %w. %s", args[0], err, strings.TrimSpace(said.String()))
+		return "", fmt.Errorf("git %s: %w. %s", args[0], err, strings.TrimSpace(stderr.String()))
 	}
 
-	return answer.String(), nil
+	return stdout.String(), nil
 }
 
 // goModForCopy returns the text of go.mod with the copy in place of Martinelli's module, and of its other modules that go.mod
-// takes from a directory.
+// replaces with a directory.
 func (p project) goModForCopy(note string) ([]byte, error) {
 	text, err := os.ReadFile(p.path("go.mod"))
 	if err != nil {
@@ -217,11 +217,12 @@ func (p project) goModForCopy(note string) ([]byte, error) {
 	return mod.Format()
 }
 
-// replaceCopy writes the new copy beside the old one first. This command is built from the old one, so a full disk must not damage it.
+// replaceCopy replaces the vendored copy. It writes the new copy in full before it touches the old one, because this command is
+// built from the old copy, so a full disk must not damage it.
 func (p project) replaceCopy(all files) error {
 	scratch := p.path(devDir, "vendor")
 	next := filepath.Join(scratch, "next")
-	last := filepath.Join(scratch, "last")
+	previous := filepath.Join(scratch, "last")
 	defer os.RemoveAll(scratch)
 
 	if err := errors.Join(os.MkdirAll(p.path(devDir), 0o700), os.RemoveAll(scratch), all.write(next)); err != nil {
@@ -230,12 +231,12 @@ func (p project) replaceCopy(all files) error {
 	if err := os.MkdirAll(filepath.Dir(p.path(vendorDir)), 0o755); err != nil {
 		return err
 	}
-	if err := os.Rename(p.path(vendorDir), last); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Rename(p.path(vendorDir), previous); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
 	if err := os.Rename(next, p.path(vendorDir)); err != nil {
-		_ = os.Rename(last, p.path(vendorDir)) // There may be none.
+		_ = os.Rename(previous, p.path(vendorDir)) // There may be no previous copy.
 		return err
 	}
 

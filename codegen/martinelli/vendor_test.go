@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// vendoring has a small stand-in for a clone, and an application that prints a constant of it. integration/firsthour has the real ones.
+// vendoring has a small stand-in for a clone, and an application that prints a constant of it. integration/release/firsthour has the real ones.
 type vendoring struct {
 	t          *testing.T
 	clone, app string

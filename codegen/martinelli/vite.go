@@ -11,26 +11,26 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
 
-// This file runs Vite for dev, and tells Vite's plugin the result of each build by rewriting .martinelli/status.json. The
-// plugin then builds the offline node if it must and reloads the browser's pages, or shows the problem in them.
+// This file runs Vite for dev, and tells Vite's plugin the result of each build by rewriting .martinelli/status.json. The plugin
+// then builds the offline node if necessary and reloads the browser's pages, or shows the problem in them.
 
-// vite is Vite's development server. Its plugin martinelli() follows a file with the status: see cluster/web/src/vite/dev.ts.
-// A nil *vite stands for an application without a page.
+// vite is Vite's development server. Its plugin martinelli() watches a status file: see cluster/web/src/vite/dev.ts. A nil *vite
+// represents an application without a page.
 type vite struct {
 	*process.Process
 	file   string
 	status status
 }
 
-// status is the content of the file that the plugin follows.
+// status is the content of the file that the plugin watches.
 type status struct {
 	// Build counts the builds whose server has started.
 	Build int `json:"build"`
-	// Shared changes when the offline node must be built again.
+	// Shared changes when the offline node must be rebuilt.
 	Shared string `json:"shared"`
-	// Edited says that the files have changed since that build. A node that was compiled meanwhile may not fit Shared.
+	// Edited is set if the files have changed since that build. A node that was compiled meanwhile may not match Shared.
 	Edited bool `json:"edited"`
-	// Problem is why the latest change does not run, or "".
+	// Problem is the reason why the latest change does not run, or "".
 	Problem string `json:"problem"`
 }
 
@@ -53,7 +53,7 @@ func (s *session) startVite(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := awaitAnswer(ctx, v.Process, "http://"+s.proxy.vite+"/@vite/client"); err != nil {
+	if err := awaitReady(ctx, v.Process, "http://"+s.proxy.vite+"/@vite/client"); err != nil {
 		return fmt.Errorf("the page's server, Vite, %w. Fix the error that it has printed, and start again", err)
 	}
 
@@ -93,7 +93,7 @@ func (v *vite) showProblem(text string) error {
 	return v.write()
 }
 
-// write replaces the file, so that the plugin never reads a part.
+// write replaces the file atomically, so that the plugin never reads a partial file.
 func (v *vite) write() error {
 	text, err := json.Marshal(v.status)
 	if err != nil {

@@ -20,17 +20,17 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// This file tells dev when to build again. After any event of the file system, the watcher's goroutine waits for saveTime,
-// reads all inputs of the module, and compares their hashes with the last ones. So only a change of contents counts, and
-// lost events do no harm. It also polls, because network file systems send no events, and dependencies are not watched.
-// Generated files are not among the sources, or each go generate would start another build. session.serve receives the signals.
+// This file tells dev when to rebuild. After any file system event, the watcher's goroutine waits for debounceDelay, reads all
+// inputs of the module, and compares their hashes with the previous hashes. So only a change of contents counts, and lost events
+// do no harm. It also polls, because network file systems send no events, and dependencies are not watched. Generated files are
+// not among the sources, or each go generate would start another build. session.serve receives the signals.
 
 const (
-	// saveTime is how long the steps of one save may take: many editors move the old file away, and then write the new one.
-	saveTime = 40 * time.Millisecond
-	// The watcher polls after pollTime, or after pollFactor times the duration of its last read if that is longer.
-	pollTime   = 2 * time.Second
-	pollFactor = 20
+	// debounceDelay is how long the steps of one save may take: many editors move the old file away, and then write the new one.
+	debounceDelay = 40 * time.Millisecond
+	// The watcher polls after pollInterval, or after pollFactor times the duration of its last read if that is longer.
+	pollInterval = 2 * time.Second
+	pollFactor   = 20
 )
 
 const lockFile = "grain_gen.lock"
@@ -38,8 +38,8 @@ const lockFile = "grain_gen.lock"
 // watcher signals when the inputs of a module have changed.
 type watcher struct {
 	dir          string
-	add          func(dir string) error // asks for the events of a directory
-	close        func() error           // ends the events, and with them the watcher's goroutines
+	add          func(dir string) error // subscribes to the events of a directory
+	close        func() error           // stops the events, which ends the watcher's goroutines
 	dependencies atomic.Pointer[[]dependency]
 	// Each channel holds one signal, so a change during a build is not lost. derived signals a change of inputs.derivedHash.
 	sources, derived chan struct{}
@@ -60,63 +60,63 @@ func watch(dir string) (*watcher, error) {
 	return w, nil
 }
 
-func (w *watcher) start(events <-chan fsnotify.Event, losses <-chan error) error {
+func (w *watcher) start(events <-chan fsnotify.Event, watchErrs <-chan error) error {
 	w.sources = make(chan struct{}, 1)
 	w.derived = make(chan struct{}, 1)
 	w.failed = make(chan error, 1)
 	w.dependencies.Store(new([]dependency))
 
-	touched := make(chan struct{}, 1) // one signal stands for any number of events
-	go drain(events, losses, touched)
+	touched := make(chan struct{}, 1) // one signal represents any number of events
+	go drain(events, watchErrs, touched)
 
 	first, err := w.read()
 	if err != nil {
 		return err
 	}
-	go w.follow(first, touched)
+	go w.detectChanges(first, touched)
 	return nil
 }
 
 // drain receives events until they end, and then closes touched. It must never wait for a read: on Windows, fsnotify's Add
 // blocks while events are not received.
-func drain(events <-chan fsnotify.Event, losses <-chan error, touched chan<- struct{}) {
+func drain(events <-chan fsnotify.Event, watchErrs <-chan error, touched chan<- struct{}) {
 	defer close(touched)
 
 	for open := true; open; {
 		select {
 		case _, open = <-events:
-		case _, open = <-losses:
+		case _, open = <-watchErrs:
 		}
 		notify(touched)
 	}
 }
 
-func (w *watcher) follow(last inputs, touched <-chan struct{}) {
-	for pause := pollTime; ; {
+func (w *watcher) detectChanges(last inputs, touched <-chan struct{}) {
+	for interval := pollInterval; ; {
 		select {
-		case <-time.After(pause):
+		case <-time.After(interval):
 		case _, open := <-touched:
 			if !open {
 				return
 			}
-			time.Sleep(saveTime)
+			time.Sleep(debounceDelay)
 		}
 
-		began := time.Now()
-		now, err := w.read()
+		start := time.Now()
+		current, err := w.read()
 		if err != nil {
 			w.failed <- err
 			return
 		}
-		pause = max(pollTime, pollFactor*time.Since(began))
+		interval = max(pollInterval, pollFactor*time.Since(start))
 
-		if !bytes.Equal(last.sources.hash(), now.sources.hash()) {
+		if !bytes.Equal(last.sources.hash(), current.sources.hash()) {
 			notify(w.sources)
 		}
-		if !bytes.Equal(last.derivedHash(), now.derivedHash()) {
+		if !bytes.Equal(last.derivedHash(), current.derivedHash()) {
 			notify(w.derived)
 		}
-		last = now
+		last = current
 	}
 }
 
@@ -127,7 +127,7 @@ func notify(c chan<- struct{}) {
 	}
 }
 
-// read watches each directory before it reads there, so it misses no file of a new one.
+// read reads the module's inputs. It watches each directory before reading it, so that it misses no file in a new directory.
 func (w *watcher) read() (inputs, error) {
 	var failure error
 	in := readInputs(w.dir, *w.dependencies.Load(), func(dir string) {
@@ -141,18 +141,19 @@ func (w *watcher) read() (inputs, error) {
 
 // inputs is what a module is built from.
 type inputs struct {
-	sources      files // what people write
+	sources      files // the hand-written files
 	locks        files
 	generated    files
-	dependencies files // by absolute path, with a stamp in place of the contents
+	dependencies files // by absolute path, with the size and modification time in place of the contents
 }
 
-// derivedHash covers the inputs that go generate may write. A change there requires a build only if something else has made it.
+// derivedHash covers the inputs that go generate may write. A change there requires a build only if something else has made the
+// change.
 func (in inputs) derivedHash() []byte {
 	return slices.Concat(in.locks.hash(), in.generated.hash(), in.dependencies.hash())
 }
 
-// readInputs reads a module, and calls enter for each directory. It leaves out what cannot be read: the compiler reports that.
+// readInputs reads a module, and calls enter for each directory. It skips files that cannot be read, which the compiler reports.
 func readInputs(root string, dependencies []dependency, enter func(dir string)) inputs {
 	in := inputs{sources: files{}, locks: files{}, generated: files{}, dependencies: files{}}
 	module := os.DirFS(root)
@@ -173,7 +174,8 @@ func readInputs(root string, dependencies []dependency, enter func(dir string)) 
 			in.addGo(module, path.Join(dir, name))
 		}
 
-		// These count as generated, because go generate may write them without a mark, and with other bytes each time.
+		// These count as generated, because go generate may write them without a "Code generated" comment, and with different
+		// contents each time.
 		for _, name := range slices.Concat(pkg.CFiles, pkg.CXXFiles, pkg.HFiles, pkg.SFiles, pkg.SysoFiles) {
 			in.generated[path.Join(dir, name)], _ = fs.ReadFile(module, path.Join(dir, name))
 		}
@@ -222,7 +224,7 @@ func (in inputs) addGo(module fs.FS, name string) {
 	}
 }
 
-// addEmbedded adds the files of a pattern of go:embed, but not the page, which Vite serves.
+// addEmbedded adds the files that a go:embed pattern matches, but not the page, which Vite serves.
 func (in inputs) addEmbedded(module fs.FS, pattern string, enter func(dir string)) {
 	_, err := fs.Stat(module, "web/package.json")
 	hasPage := err == nil

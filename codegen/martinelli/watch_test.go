@@ -111,7 +111,7 @@ func TestABurstOfEventsDoesNotBlockTheWatcher(t *testing.T) {
 		require.NoError(t, w.start(events, nil))
 
 		require.NoError(t, files{"a.go": []byte("package a")}.write(w.dir))
-		time.Sleep(3 * saveTime)
+		time.Sleep(3 * debounceDelay)
 		synctest.Wait()
 		require.Len(t, w.sources, 1)
 
@@ -128,7 +128,7 @@ func TestAChangeWithoutAnEventIsFound(t *testing.T) {
 		require.NoError(t, w.start(events, nil))
 
 		require.NoError(t, files{"a.go": []byte("package a")}.write(w.dir))
-		time.Sleep(pollTime)
+		time.Sleep(pollInterval)
 		synctest.Wait()
 		require.Len(t, w.sources, 1)
 

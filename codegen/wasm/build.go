@@ -23,20 +23,20 @@ const (
 
 // Build compiles a main package, named as for go build, and writes Program and Loader into dir.
 //
-// The program has no paths and no symbols. Its stack traces still have files and lines. Functions are inlined only in
-// syscall/js, which would otherwise allocate for each call of JavaScript. The build tag martinelli_page is set beside tags:
-// it leaves out packages that only silos use. The result passes through Optimize.
+// The program has no file system paths and no symbols. Its stack traces still have files and lines. Functions are inlined only in
+// syscall/js, which would otherwise allocate for each call into JavaScript. The build tag martinelli_page is set in addition to
+// tags: it leaves out packages that only silos use. The result passes through Optimize.
 //
 // The program lacks the functions of sagas, triggers and invariants, and the rules that package-level variables hold. It has the
-// function of a process only if its code names that process, or Grains. Packages in Go's cache of modules stay as they are.
+// function of a process only if its code refers to that process, or to Grains. Packages in Go's module cache are not stripped.
 func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	return build(ctx, pkg, dir, tags, nil)
 }
 
 var compilerFlags = []string{"-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js="}
 
-// compile strips the sources (strip.go), and runs go build, which writes the program to file. added has source files that
-// are not on the disk. The go command sees those and the stripped files through an overlay.
+// compile strips the sources (strip.go), and runs go build, which writes the program to file. added holds source files that are
+// not on the disk. The go command sees those and the stripped files through an overlay.
 func compile(ctx context.Context, pkg, file string, tags []string, added map[string][]byte, flags []string) error {
 	scratch, err := os.MkdirTemp("", "wasmc")
 	if err != nil {
@@ -61,8 +61,8 @@ func compile(ctx context.Context, pkg, file string, tags []string, added map[str
 	}
 
 	// A build id is a hash of the sources, so it would change the program after an edit of code that only silos run.
-	if said, err := goCommand(ctx, "build", tags, append(flags, "-ldflags=-s -w -buildid=", "-o", file, pkg)).CombinedOutput(); err != nil {
-		return fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said))
+	if output, err := goCommand(ctx, "build", tags, append(flags, "-ldflags=-s -w -buildid=", "-o", file, pkg)).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, bytes.TrimSpace(output))
 	}
 
 	return nil
@@ -76,7 +76,7 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 
 	file := filepath.Join(dir, Program)
 
-	// The go command would keep a file that has the build id of the program, whatever has happened to it since.
+	// The go command would keep an existing file that has the program's build id, even if the file has been modified since.
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -89,7 +89,7 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 		return err
 	}
 	if !bytes.HasPrefix(module, []byte(header)) {
-		return errors.Join(fmt.Errorf("%s is no program: name a package main", pkg), os.Remove(file))
+		return errors.Join(fmt.Errorf("%s is not a program: name a package main", pkg), os.Remove(file))
 	}
 
 	module, err = Optimize(module)
@@ -100,7 +100,8 @@ func build(ctx context.Context, pkg, dir string, tags []string, added map[string
 	return errors.Join(os.WriteFile(file, module, 0o644), WriteLoader(ctx, dir))
 }
 
-// WriteLoader copies the Loader of the installed Go into dir. It must be of the version that has compiled the program.
+// WriteLoader copies the Loader of the installed Go toolchain into dir. The loader must come from the Go version that compiled
+// the program.
 func WriteLoader(ctx context.Context, dir string) error {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -115,11 +116,11 @@ func WriteLoader(ctx context.Context, dir string) error {
 	return os.WriteFile(filepath.Join(dir, Loader), loader, 0o644)
 }
 
-// Compress returns b in brotli, with the largest window that browsers read. Quality is from 0 to 11.
+// Compress compresses b with brotli, using the largest window that browsers support. quality is from 0 to 11.
 func Compress(b []byte, quality int) []byte {
 	var out bytes.Buffer
 	w := brotli.NewWriterOptions(&out, brotli.WriterOptions{Quality: quality, LGWin: 24})
-	_, _ = w.Write(b) // a buffer takes everything
+	_, _ = w.Write(b) // writing to a buffer cannot fail
 	_ = w.Close()
 	return out.Bytes()
 }

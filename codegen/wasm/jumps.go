@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// WebAssembly has no goto. So Go's compiler cuts a function into parts, and puts a switch over local 0 before them:
+// WebAssembly has no goto. So Go's compiler splits a function into parts, and puts a switch over local 0 before them:
 //
 //	loop
 //	  block block block
@@ -15,34 +15,35 @@ import (
 //	  end; part 2
 //	end
 //
-// Each jump sets local 0 and goes round the loop. But a later part begins at the end of a block that is still open, so one
-// branch reaches it. Browsers compile and run that faster, and it compresses better. The switch stays: backward jumps need
-// it, and so does a goroutine that resumes.
+// Each jump sets local 0 and branches back to the loop. But a later part begins at the end of a block that is still open, so one
+// branch reaches it. Browsers compile and run that faster, and it compresses better. The switch stays: backward jumps need it,
+// and so does a goroutine that resumes.
 
-// shortenJumps returns a code section whose forward jumps are direct. A function of another form stays as it is.
+// shortenJumps returns a code section whose forward jumps are direct. A function of another form is left unchanged.
 func shortenJumps(section []byte) ([]byte, error) {
 	return rewriteCode(section, func(f body) ([]byte, bool) {
-		return shorten(append(binary.AppendUvarint(nil, uint64(f.groups)), f.locals...), f.code)
+		return shortenFunction(append(binary.AppendUvarint(nil, uint64(f.groups)), f.locals...), f.code)
 	})
 }
 
-// findSwitch returns where the loop and the br_table of a function are.
+// findSwitch returns the indexes of a function's dispatch loop and of its br_table.
 func findSwitch(code []instruction) (loopAt, tableAt int, ok bool) {
-	loopAt = slices.IndexFunc(code, func(i instruction) bool { return i.op == loop })
+	loopAt = slices.IndexFunc(code, func(i instruction) bool { return i.op == opLoop })
 	if loopAt < 0 || code[loopAt].arg != noResult {
 		return 0, 0, false
 	}
 
-	at := loopAt + 1
-	for at < len(code) && code[at].is(block, noResult) {
-		at++
+	pos := loopAt + 1
+	for pos < len(code) && code[pos].is(opBlock, noResult) {
+		pos++
 	}
 
-	return loopAt, at + 1, at+1 < len(code) && code[at].is(localGet, 0) && code[at+1].op == brTable
+	return loopAt, pos + 1, pos+1 < len(code) && code[pos].is(opLocalGet, 0) && code[pos+1].op == opBrTable
 }
 
-// shorten appends a function's code to out, with direct forward jumps. It returns false if the function must stay as it is.
-func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
+// shortenFunction appends a function's code to out, with direct forward jumps. It returns false if the function must be left
+// unchanged.
+func shortenFunction(out []byte, code []instruction) (_ []byte, ok bool) {
 	loopAt, tableAt, ok := findSwitch(code)
 	if !ok {
 		return nil, false
@@ -58,42 +59,42 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 	loopByte := len(out) + len(appendCode(nil, code[:loopAt]))
 	out = appendCode(out, code[:tableAt+1])
 
-	// A label counts the open blocks between a branch and its target. Inside of a part, those are first the part's own
-	// (nested), then one for each later part, and then comes the loop. part is -1 until the first block has ended. loops
-	// says that a backward jump was seen.
+	// A label counts the open blocks between a branch and its target. Inside a part, these are first the part's own blocks
+	// (nested), then one for each later part, and then the loop. part is -1 until the first block has ended. hasBackwardJump is
+	// set once a backward jump was seen.
 	part := -1
 	nested := 0
-	loops := false
-	for at := tableAt + 1; at < len(code); at++ {
-		i, toLoop := code[at], nested+parts-1-part // toLoop is the label of the loop, seen from here
+	hasBackwardJump := false
+	for pos := tableAt + 1; pos < len(code); pos++ {
+		i, toLoop := code[pos], nested+parts-1-part // toLoop is the label of the loop, seen from here
 		// A jump is "i32.const n; local.set 0; br toLoop". partOf maps n to the part that it goes to.
-		if rest := code[at:]; len(rest) > 3 && i.op == i32Const && rest[1].is(localSet, 0) && rest[2].is(br, toLoop) {
-			to := partOf[min(i.arg, len(partOf)-1)]
-			label := nested + to - part - 1
+		if rest := code[pos:]; len(rest) > 3 && i.op == opI32Const && rest[1].is(opLocalSet, 0) && rest[2].is(opBr, toLoop) {
+			target := partOf[min(i.arg, len(partOf)-1)]
+			label := nested + target - part - 1
 			switch {
-			case to <= part: // a backward jump still needs the loop
+			case target <= part: // a backward jump still needs the loop
 				out = appendCode(out, rest[:3])
-				loops = true
-			case code[at-1].is(ifThen, noResult) && rest[3].op == end: // "if; jump; end" becomes one br_if
-				out = binary.AppendUvarint(append(out[:len(out)-len(code[at-1].bytes)], brIf), uint64(label-1))
-				at = at + 1
+				hasBackwardJump = true
+			case code[pos-1].is(opIf, noResult) && rest[3].op == opEnd: // "if; jump; end" becomes one br_if
+				out = binary.AppendUvarint(append(out[:len(out)-len(code[pos-1].bytes)], opBrIf), uint64(label-1))
+				pos = pos + 1
 				nested = nested - 1
 			default:
-				out = binary.AppendUvarint(append(out, br), uint64(label))
+				out = binary.AppendUvarint(append(out, opBr), uint64(label))
 			}
 
-			at += 2
+			pos += 2
 			continue
 		}
 
 		switch {
-		case i.op == brTable, (i.op == br || i.op == brIf) && i.arg == toLoop, readsPart(code, at):
+		case i.op == opBrTable, (i.op == opBr || i.op == opBrIf) && i.arg == toLoop, readsPartSelector(code, pos):
 			return nil, false // it may depend on what a jump has left in local 0
-		case i.op == block, i.op == loop, i.op == ifThen:
+		case i.op == opBlock, i.op == opLoop, i.op == opIf:
 			nested++
-		case i.op == end && nested > 0:
+		case i.op == opEnd && nested > 0:
 			nested--
-		case i.op == end:
+		case i.op == opEnd:
 			part++
 		}
 
@@ -101,16 +102,17 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 	}
 
 	// A goroutine that resumes enters the function from the top, so it needs only the switch.
-	if !loops {
-		out[loopByte] = block // a loop costs a check of the stack
+	if !hasBackwardJump {
+		out[loopByte] = opBlock // a loop would cost a stack check
 	}
 
 	return out, true
 }
 
-// readsPart says whether an instruction reads local 0, unless it is Go's indirect call, which has just put a value there.
-func readsPart(code []instruction, at int) bool {
-	return code[at].is(localGet, 0) && !(code[at-2].is(localSet, 0) && code[at-1].op == i32Const)
+// readsPartSelector reports whether an instruction reads local 0, except as part of Go's indirect call, which has just put a
+// value there.
+func readsPartSelector(code []instruction, pos int) bool {
+	return code[pos].is(opLocalGet, 0) && !(code[pos-2].is(opLocalSet, 0) && code[pos-1].op == opI32Const)
 }
 
 func appendCode(b []byte, code []instruction) []byte {

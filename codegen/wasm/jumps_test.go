@@ -9,8 +9,8 @@ import (
 // The tests of samples/browser and of the edge's store run programs whose jumps are shortened.
 
 const (
-	// A function of three parts, in a block that it leaves when its goroutine pauses. The values 0 and 1 of local 0 lead to the
-	// first part, 2 to the second, and all others to the third.
+	// A function of three parts, in a block that it leaves when its goroutine is suspended. The values 0 and 1 of local 0 lead to
+	// the first part, 2 to the second, and all others to the third.
 	opening   = "\x01\x01\x7f" + "\x02\x40"
 	theSwitch = "\x40" + "\x02\x40\x02\x40\x02\x40" + "\x20\x00\x0e\x03\x00\x00\x01\x02"
 	closing   = "\x0b\x00\x0b\x41\x01\x0b"

@@ -22,7 +22,8 @@ const (
 
 var errModule = errors.New("the module is not as Go's linker writes it")
 
-// Optimize returns a module of Go's linker that does the same, runs faster and compresses better. Build calls it.
+// Optimize rewrites a module that Go's linker produced, so that it behaves the same, runs faster and compresses better. Build
+// calls it.
 func Optimize(module []byte) (_ []byte, err error) {
 	if !bytes.HasPrefix(module, []byte(header)) {
 		return nil, errModule
@@ -32,10 +33,10 @@ func Optimize(module []byte) (_ []byte, err error) {
 	r := reader{rest: module[len(header):]}
 	var types, functions []byte
 	for len(r.rest) > 0 && !r.failed {
-		id := r.number()
+		id := r.uvarint()
 		section := r.bytes()
 		switch id {
-		case dataCountSection: // code would refer to segments by their numbers
+		case dataCountSection: // the code may refer to segments by index, so leave the module unchanged
 			return module, nil
 		case typeSection:
 			types = section
@@ -73,7 +74,7 @@ func optimizeCode(section []byte, isGo []bool) (_ []byte, err error) {
 		return nil, err
 	}
 
-	section, err = returnAtPauses(section)
+	section, err = returnOnSuspend(section)
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +103,8 @@ type reader struct {
 	failed bool
 }
 
-// number reads an unsigned LEB128 number below 1<<31.
-func (r *reader) number() int {
+// uvarint reads an unsigned LEB128 number below 1<<31.
+func (r *reader) uvarint() int {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 || n >= 1<<31 {
 		r.failed = true
@@ -114,11 +115,11 @@ func (r *reader) number() int {
 	return int(n)
 }
 
-func (r *reader) expect(n int) { r.failed = r.number() != n || r.failed }
+func (r *reader) expect(n int) { r.failed = r.uvarint() != n || r.failed }
 
 // bytes reads a length, and that many bytes.
 func (r *reader) bytes() (b []byte) {
-	n := r.number()
+	n := r.uvarint()
 	if n > len(r.rest) {
 		r.failed = true
 		return nil
@@ -129,12 +130,12 @@ func (r *reader) bytes() (b []byte) {
 	return b
 }
 
-// wide reads a number of up to 64 bits, signed or not, and returns its bits without extending a sign.
-func (r *reader) wide() (n uint64) {
-	for at, b := range r.rest {
-		n |= uint64(b&0x7f) << (7 * at)
+// varintBits reads a LEB128 number of up to 64 bits, signed or not, and returns its bits without sign extension.
+func (r *reader) varintBits() (n uint64) {
+	for i, b := range r.rest {
+		n |= uint64(b&0x7f) << (7 * i)
 		if b < 0x80 {
-			r.rest = r.rest[at+1:]
+			r.rest = r.rest[i+1:]
 			return n
 		}
 	}

@@ -6,56 +6,58 @@ import (
 	"slices"
 )
 
-// This pass of Optimize makes calls compress better. Before each call, Go stores the return address as a constant: the
-// number of the function, and in the low bits that of the part to resume at (see jumps.go). So no two functions have the
-// same bytes there. After the pass, a function keeps its own address in a new local 1, and adds the part to that. Its other
-// locals move up by one. Browsers fold the sum into a constant again.
+// This pass of Optimize makes calls compress better. Before each call, Go stores the return address as a constant: the number of
+// the function, and in the low bits the number of the part to resume at (see jumps.go). So no two functions have the same bytes
+// there. After the pass, a function keeps its own address in a new local 1, and adds the part to that. Its other locals move up
+// by one. Browsers fold the sum into a constant again.
 
 const (
 	// firstFunction is the number that Go's linker gives the first function of the code section.
 	firstFunction = 0x1000
 	partBits      = 16
 
-	// goType is that of Go's functions: one parameter and one result, both i32. It is the first in the type section.
+	// goType is the type of Go's functions: one parameter and one result, both i32. It is the first in the type section.
 	goType = "\x60\x01\x7f\x01\x7f"
 )
 
-// goFunctions says of each function whether it has goType, from the type section and the function section. Such a function
+// goFunctions reports for each function whether it has goType, given the type section and the function section. Such a function
 // has only one parameter, so a new local can take the index 1.
-func goFunctions(types, functions []byte) (is []bool) {
+func goFunctions(types, functions []byte) (isGo []bool) {
 	r := reader{rest: types}
-	r.number()
+	r.uvarint()
 	if !bytes.HasPrefix(r.rest, []byte(goType)) {
 		return nil
 	}
 
 	r = reader{rest: functions}
-	for n := r.number(); n > 0 && !r.failed; n-- {
-		is = append(is, r.number() == 0)
+	for n := r.uvarint(); n > 0 && !r.failed; n-- {
+		isGo = append(isGo, r.uvarint() == 0)
 	}
 
-	return is
+	return isGo
 }
 
-// makeReturnsRelative returns a code section whose return addresses are relative. It also rewrites constants that only look
-// like one, which is harmless: the sum has the same value.
+// makeReturnsRelative returns a code section whose return addresses are relative. It also rewrites constants that only look like
+// a return address, which is harmless: the sum has the same value.
 func makeReturnsRelative(section []byte, isGo []bool) ([]byte, error) {
 	return rewriteCode(section, func(f body) ([]byte, bool) {
-		own := uint64(firstFunction+f.index) << partBits
-		returns := func(i instruction) bool { return i.op == i64Const && i.unsignedValue()>>partBits == own>>partBits }
-		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, returns) {
+		baseAddress := uint64(firstFunction+f.index) << partBits
+		isReturnAddress := func(i instruction) bool {
+			return i.op == opI64Const && i.unsignedValue()>>partBits == baseAddress>>partBits
+		}
+		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, isReturnAddress) {
 			return nil, false
 		}
 
 		// A new first group declares one local of type i64. The code begins by setting it.
 		out := append(binary.AppendUvarint(nil, uint64(f.groups+1)), 1, i64)
 		out = append(out, f.locals...)
-		out = append(appendSigned(append(out, i64Const), own), localSet, 1)
+		out = append(appendSigned(append(out, opI64Const), baseAddress), opLocalSet, 1)
 		for _, i := range f.code {
 			switch {
-			case returns(i):
-				out = append(appendSigned(append(out, localGet, 1, i64Const), i.unsignedValue()-own), i64Add)
-			case i.op >= localGet && i.op <= localTee && i.arg > 0:
+			case isReturnAddress(i):
+				out = append(appendSigned(append(out, opLocalGet, 1, opI64Const), i.unsignedValue()-baseAddress), opI64Add)
+			case i.op >= opLocalGet && i.op <= opLocalTee && i.arg > 0:
 				out = binary.AppendUvarint(append(out, i.op), uint64(i.arg+1))
 			default:
 				out = append(out, i.bytes...)
@@ -72,5 +74,5 @@ func (i instruction) unsignedValue() uint64 {
 		return 0
 	}
 	r := reader{rest: i.bytes[1:]}
-	return r.wide()
+	return r.varintBits()
 }

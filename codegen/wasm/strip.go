@@ -21,10 +21,9 @@ import (
 )
 
 // This file keeps code that only silos run out of the program that anybody can download: rules, and the functions of sagas,
-// triggers, invariants and unused processes. Go runs the initializers of all package-level variables, so its linker keeps
-// every function that a declaration names. Before go build, compile calls strip, which type-checks the application's
-// packages and rewrites such expressions. Only the compiler sees the result, through an overlay. An expression x of type T
-// becomes
+// triggers, invariants and unused processes. Go runs the initializers of all package-level variables, so its linker keeps every
+// function that a declaration refers to. Before go build, compile calls strip, which type-checks the application's packages and
+// rewrites such expressions. Only the compiler sees the result, through an overlay. An expression x of type T becomes
 //
 //	func() (_ T) { if false { return x }; return }()
 //
@@ -37,10 +36,10 @@ const (
 	rulesPath    = framework + "grains/rules"
 )
 
-// generated has the names of the files that grainc writes.
-var generated = regexp.MustCompile(`^grain_gen(\.\d+)?\.go$`)
+// generatedFileName matches the names of the files that grainc writes.
+var generatedFileName = regexp.MustCompile(`^grain_gen(\.\d+)?\.go$`)
 
-// compiledPackage is what go list says of a package of the program.
+// compiledPackage is the output of go list for a package of the program.
 type compiledPackage struct {
 	ImportPath, Dir, Export string
 	GoFiles, Deps           []string
@@ -51,52 +50,52 @@ type compiledPackage struct {
 	}
 }
 
-// mayDeclare says whether p belongs to the application and can declare what only silos run. Packages in Go's cache of
-// modules do not count, because the go command allows no overlay there.
-func (p compiledPackage) mayDeclare() bool {
+// mayHaveSiloCode reports whether p belongs to the application and can declare code that only silos run. Packages in Go's module
+// cache do not count, because the go command allows no overlay there.
+func (p compiledPackage) mayHaveSiloCode() bool {
 	version := p.Module.Version
 	if p.Module.Replace != nil {
 		version = p.Module.Replace.Version
 	}
 
-	// A module with a version lies in the cache, unless it is vendored.
+	// A module with a version is in the cache, unless it is vendored.
 	if vendored := p.Module.Dir == ""; version != "" && !vendored {
 		return false
 	}
 
-	path, ours := strings.CutPrefix(p.ImportPath, framework)
+	path, isFramework := strings.CutPrefix(p.ImportPath, framework)
 	top, _, _ := strings.Cut(path, "/")
-	return (!ours || !slices.Contains([]string{"cluster", "grains", "txn"}, top)) &&
+	return (!isFramework || !slices.Contains([]string{"cluster", "grains", "txn"}, top)) &&
 		slices.ContainsFunc(p.Deps, func(d string) bool { return d == txnPath || d == dataflowPath || d == rulesPath })
 }
 
-// strip returns the new contents of the program's files that declare what only silos run. To get the types, it has go list
-// compile the packages with the same flags as the build. So the build compiles again only the changed packages and those
-// that import them. added is the generated main of a worker, or nil.
+// strip returns the new contents of the program's files that declare code that only silos run. To get the types, it has go list
+// compile the packages with the same flags as the build. So the build recompiles only the changed packages and those that import
+// them. added is the generated main of a worker, or nil.
 func strip(ctx context.Context, pkg string, tags, flags []string, added map[string][]byte) (map[string][]byte, error) {
-	var said bytes.Buffer
+	var stderr bytes.Buffer
 	list := goCommand(ctx, "list", tags, slices.Concat(flags, []string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Deps,Module", pkg}))
-	list.Stderr = &said
+	list.Stderr = &stderr
 	out, err := list.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said.Bytes()))
+		return nil, fmt.Errorf("%w\n%s", err, bytes.TrimSpace(stderr.Bytes()))
 	}
 
 	exports := map[string]string{}
 	var packages []compiledPackage
-	for all := json.NewDecoder(bytes.NewReader(out)); all.More(); {
+	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
 		var p compiledPackage
-		if err := all.Decode(&p); err != nil {
+		if err := decoder.Decode(&p); err != nil {
 			return nil, err
 		}
 
 		exports[p.ImportPath] = p.Export
-		if p.mayDeclare() {
+		if p.mayHaveSiloCode() {
 			packages = append(packages, p)
 		}
 	}
 
-	s := &stripper{fset: token.NewFileSet(), wanted: map[string]bool{}, worker: added != nil}
+	s := &stripper{fset: token.NewFileSet(), referenced: map[string]bool{}, worker: added != nil}
 	s.imports = importer.ForCompiler(s.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 
 	for _, p := range packages {
@@ -115,15 +114,15 @@ func strip(ctx context.Context, pkg string, tags, flags []string, added map[stri
 	return changed, nil
 }
 
-// stripper has the type-checked files of the application. All packages are read before any file is rewritten, to complete
-// wanted.
+// stripper holds the type-checked files of the application. All packages are read before any file is rewritten, so that
+// referenced is complete.
 type stripper struct {
 	fset    *token.FileSet
 	imports types.Importer
 	files   []*file
-	worker  bool // the main is generated, and runs no process
-	// wanted has the package-level variables and functions that code other than grainc's names, as "path.Name".
-	wanted map[string]bool
+	worker  bool // the main package is generated, and runs no process
+	// referenced holds the package-level variables and functions, as "path.Name", that code not generated by grainc refers to.
+	referenced map[string]bool
 }
 
 type file struct {
@@ -133,7 +132,7 @@ type file struct {
 	info *types.Info
 }
 
-// read parses and type-checks a package, and adds to s.files and s.wanted.
+// read parses and type-checks a package, and adds to s.files and s.referenced.
 func (s *stripper) read(p compiledPackage, added map[string][]byte) error {
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
 	var files []*file
@@ -163,8 +162,8 @@ func (s *stripper) read(p compiledPackage, added map[string][]byte) error {
 	}
 
 	for id, o := range info.Uses {
-		if o.Pkg() != nil && o.Parent() == o.Pkg().Scope() && !generated.MatchString(filepath.Base(s.fset.File(id.Pos()).Name())) {
-			s.wanted[o.Pkg().Path()+"."+o.Name()] = true
+		if o.Pkg() != nil && o.Parent() == o.Pkg().Scope() && !generatedFileName.MatchString(filepath.Base(s.fset.File(id.Pos()).Name())) {
+			s.referenced[o.Pkg().Path()+"."+o.Name()] = true
 		}
 	}
 
@@ -176,9 +175,9 @@ func (s *stripper) read(p compiledPackage, added map[string][]byte) error {
 	return nil
 }
 
-// rewrite returns the text of f without what only silos run; nil if it has none of that.
+// rewrite returns the text of f without the code that only silos run, or nil if f has no such code.
 func (s *stripper) rewrite(f *file) []byte {
-	var dead []ast.Expr
+	var stripped []ast.Expr
 	for _, d := range f.Decls {
 		d, ok := d.(*ast.GenDecl)
 		if !ok || d.Tok != token.VAR {
@@ -188,26 +187,26 @@ func (s *stripper) rewrite(f *file) []byte {
 		for _, spec := range d.Specs {
 			v := spec.(*ast.ValueSpec)
 			for i, x := range v.Values {
-				dead = append(dead, s.silosOnly(f, v.Names[i].Name, x)...)
+				stripped = append(stripped, s.siloOnlyExprs(f, v.Names[i].Name, x)...)
 			}
 		}
 	}
 
 	for n := range ast.Preorder(f.File) {
 		if call, ok := n.(*ast.CallExpr); ok {
-			dead = append(dead, stepFunctions(f.info, call)...)
+			stripped = append(stripped, stepFunctions(f.info, call)...)
 		}
 	}
 
-	if dead == nil {
+	if stripped == nil {
 		return nil
 	}
 
-	slices.SortFunc(dead, func(a, b ast.Expr) int { return cmp.Compare(a.Pos(), b.Pos()) })
+	slices.SortFunc(stripped, func(a, b ast.Expr) int { return cmp.Compare(a.Pos(), b.Pos()) })
 	offset := s.fset.File(f.Pos()).Offset
 	var imports, body []byte
 	aliases := map[string]string{}
-	alias := func(p *types.Package) string { // the file's own imports may lack a package, and its names may be hidden
+	alias := func(p *types.Package) string { // the file may not import the package, or may shadow its name
 		if p != f.pkg && aliases[p.Path()] == "" {
 			aliases[p.Path()] = fmt.Sprintf("wasmc%d", len(aliases))
 			imports = fmt.Appendf(imports, "; import %s %q", aliases[p.Path()], p.Path())
@@ -215,43 +214,43 @@ func (s *stripper) rewrite(f *file) []byte {
 		return aliases[p.Path()]
 	}
 
-	// New imports go behind the package clause, on its line. done is how much of the text is in the result so far.
-	head := offset(f.Name.End())
-	done := head
-	for _, x := range dead {
-		if from, to := offset(x.Pos()), offset(x.End()); from >= done { // else it is a part of the one before
+	// New imports go after the package clause, on the same line. copied is how much of the text is in the result so far.
+	headerEnd := offset(f.Name.End())
+	copied := headerEnd
+	for _, x := range stripped {
+		if start, end := offset(x.Pos()), offset(x.End()); start >= copied { // otherwise it is nested in the previous expression
 			t := types.TypeString(f.info.TypeOf(x), alias)
-			body = fmt.Appendf(body, "%sfunc() (_ %s) { if false { return %s }; return }()", f.text[done:from], t, f.text[from:to])
-			done = to
+			body = fmt.Appendf(body, "%sfunc() (_ %s) { if false { return %s }; return }()", f.text[copied:start], t, f.text[start:end])
+			copied = end
 		}
 	}
 
-	return slices.Concat(f.text[:head], imports, body, f.text[done:])
+	return slices.Concat(f.text[:headerEnd], imports, body, f.text[copied:])
 }
 
-// silosOnly returns the expressions to strip from the initializer of a package-level variable: all rules (rules.Rule), and
-// the function arguments of triggers, invariants and those processes (dataflow.Rule) that the program cannot run. A program
-// can run a process only if it is no worker, and names the variable or the package's Grains.
-func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead []ast.Expr) {
-	wanted := !s.worker && (s.wanted[f.pkg.Path()+"."+name] || s.wanted[f.pkg.Path()+".Grains"])
+// siloOnlyExprs returns the expressions to strip from the initializer of a package-level variable: all rules (rules.Rule), and
+// the function arguments of triggers, invariants and those processes (dataflow.Rule) that the program cannot run. A program can
+// run a process only if it is not a worker, and refers to the variable or the package's Grains.
+func (s *stripper) siloOnlyExprs(f *file, name string, initializer ast.Expr) (stripped []ast.Expr) {
+	canRun := !s.worker && (s.referenced[f.pkg.Path()+"."+name] || s.referenced[f.pkg.Path()+".Grains"])
 	ast.Inspect(initializer, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
-			_, function := n.(*ast.FuncLit)
-			return !function
+			_, isFuncLit := n.(*ast.FuncLit)
+			return !isFuncLit
 		}
 
 		t := f.info.TypeOf(call)
-		o := called(f.info, call)
+		o := callee(f.info, call)
 		switch {
 		case isOrSliceOf(t, rulesPath, "Rule"):
-			dead = append(dead, call)
-		case !isOrSliceOf(t, dataflowPath, "Rule") || o == nil || o.Pkg().Path() != dataflowPath: // no declaration of package dataflow
-		case !wanted || slices.Contains([]string{"Trigger", "TriggerEach", "Invariant"}, o.Name()):
+			stripped = append(stripped, call)
+		case !isOrSliceOf(t, dataflowPath, "Rule") || o == nil || o.Pkg().Path() != dataflowPath: // not a declaration of package dataflow
+		case !canRun || slices.Contains([]string{"Trigger", "TriggerEach", "Invariant"}, o.Name()):
 			for _, arg := range call.Args {
 				t := f.info.TypeOf(arg)
 				if _, ok := t.Underlying().(*types.Signature); ok && !isOrSliceOf(t, dataflowPath, "Option") {
-					dead = append(dead, arg)
+					stripped = append(stripped, arg)
 				}
 			}
 		}
@@ -259,16 +258,16 @@ func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead [
 		return true
 	})
 
-	return dead
+	return stripped
 }
 
-// stepFunctions returns the functions among the arguments of a call that makes a saga or a step.
+// stepFunctions returns the functions among the arguments of a call that creates a saga or a step.
 func stepFunctions(info *types.Info, call *ast.CallExpr) (all []ast.Expr) {
 	if t := info.TypeOf(call); !isOrSliceOf(t, txnPath, "StepOf") && !isOrSliceOf(t, txnPath, "SagaOf") {
 		return nil
 	}
 
-	o := called(info, call)
+	o := callee(info, call)
 	for _, arg := range call.Args {
 		f, ok := info.TypeOf(arg).Underlying().(*types.Signature)
 		// A helper of the application may call a function argument during initialization. So of its arguments, only those that take a
@@ -281,8 +280,8 @@ func stepFunctions(info *types.Info, call *ast.CallExpr) (all []ast.Expr) {
 	return all
 }
 
-// called returns the function or method of a package that a call names, or nil.
-func called(info *types.Info, call *ast.CallExpr) *types.Func {
+// callee returns the function or method of a package that a call invokes, or nil.
+func callee(info *types.Info, call *ast.CallExpr) *types.Func {
 	for e := call.Fun; ; {
 		switch x := ast.Unparen(e).(type) {
 		case *ast.IndexExpr:
@@ -302,7 +301,7 @@ func called(info *types.Info, call *ast.CallExpr) *types.Func {
 	}
 }
 
-// isOrSliceOf says whether t is the named type, or a slice of it.
+// isOrSliceOf reports whether t is the named type, or a slice of it.
 func isOrSliceOf(t types.Type, path, name string) bool {
 	if t == nil {
 		return false

@@ -18,18 +18,18 @@ import (
 	"text/template"
 )
 
-// This file builds the offline node of the TypeScript client, for "wasmc -worker". The application has no main for that. So
-// findApplication reads the generated code of its packages, to learn which have a function Shared and which types of
-// variables those use. buildWorker fills the template workerMain with that, and builds it through an overlay. Unused types
-// are not linked.
+// This file builds the offline node of the TypeScript client, for "wasmc -worker". The application has no main package for it. So
+// findApplication reads the generated code of its packages, to learn which have a function Shared and which types of variables
+// those use. buildWorker fills the template workerMain with that information, and builds it through an overlay. Unused types are
+// not linked.
 
-// Auto stands for the packages of the current module that declare variables or views, except those named main. Give it to
+// Auto selects the packages of the current module that declare variables or views, except those named main. Pass it to
 // BuildWorker as the only package.
 const Auto = "auto"
 
-// BuildWorker is Build for the offline node of the TypeScript client. It generates the main, which hosts Shared() of some
-// packages. They are named as for go build, and those for which grainc has generated nothing are left out. The build tag
-// martinelli_worker is set, which leaves out the code for peers.
+// BuildWorker is Build for the offline node of the TypeScript client. It generates the main package, which hosts the Shared()
+// kinds of the given packages. They are named as for go build, and those for which grainc has generated nothing are left out. The
+// build tag martinelli_worker is set, which leaves out the code for peers.
 func BuildWorker(ctx context.Context, packages []string, dir string, tags ...string) error {
 	return buildWorker(ctx, packages, dir, append([]string{"martinelli_worker"}, tags...), false)
 }
@@ -51,11 +51,12 @@ func buildWorker(ctx context.Context, packages []string, dir string, tags []stri
 		return err
 	}
 
-	// The overlay puts the main below the application's directory, so it may import internal packages. Nothing is written there.
-	seen := filepath.Join(app.home, "martinelli-worker", "main.go")
+	// The overlay puts the main package below the application's directory, so it may import internal packages. Nothing is written
+	// there.
+	mainFile := filepath.Join(app.baseDir, "martinelli-worker", "main.go")
 
 	// With the commit stamped into it, the program would change with each deployment, and browsers would fetch it again.
-	return build(ctx, filepath.Dir(seen), dir, tags, map[string][]byte{seen: source.Bytes()}, "-buildvcs=false")
+	return build(ctx, filepath.Dir(mainFile), dir, tags, map[string][]byte{mainFile: source.Bytes()}, "-buildvcs=false")
 }
 
 var workerMain = template.Must(template.New("").Parse(`package main
@@ -82,16 +83,16 @@ func main() {
 }
 `))
 
-// workerTypes are the types of variables that package worker has.
+// workerTypes are the types of variables that package worker supports.
 var workerTypes = strings.Fields("Set RWSet GSet Map MergingMap Counter GCounter BoundedCounter Register MVRegister EWFlag DWFlag Text List MovableList")
 
-// application is what a worker hosts.
+// application describes what a worker hosts.
 type application struct {
 	Packages []string // import paths
-	Types    []string // of their variables
+	Types    []string // the types of their variables
 	Friends  bool
-	home     string // a directory of the main module
-	auto     bool   // the packages were not named: see Auto
+	baseDir  string // a directory of the main module
+	auto     bool   // the packages were selected automatically: see Auto
 }
 
 func findApplication(ctx context.Context, patterns, tags []string) (*application, error) {
@@ -107,20 +108,20 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 			return nil, errors.New("there is no go.mod here or above: name the packages that declare variables")
 		}
 
-		app.home = filepath.Clean(root)
+		app.baseDir = filepath.Clean(root)
 		patterns = []string{root + "..."}
 	}
 
-	var said bytes.Buffer
+	var stderr bytes.Buffer
 	list := goCommand(ctx, "list", tags, append([]string{"-find", "-json=Name,ImportPath,Dir,Module"}, patterns...))
-	list.Stderr = &said
+	list.Stderr = &stderr
 	out, err := list.Output()
 	if err != nil {
-		return nil, fmt.Errorf("find %s: %w\n%s", strings.Join(patterns, " "), err, bytes.TrimSpace(said.Bytes()))
+		return nil, fmt.Errorf("find %s: %w\n%s", strings.Join(patterns, " "), err, bytes.TrimSpace(stderr.Bytes()))
 	}
 
 	for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); {
-		var p listed
+		var p listedPackage
 		if err := packages.Decode(&p); err != nil {
 			return nil, err
 		}
@@ -133,18 +134,18 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 		return nil, fmt.Errorf("%s has no generated Shared(): name the packages that declare variables, and run go generate", strings.Join(patterns, " "))
 	}
 
-	app.home, err = filepath.Abs(app.home)
+	app.baseDir, err = filepath.Abs(app.baseDir)
 	return app, err
 }
 
-// listed is what go list says of a package.
-type listed struct {
+// listedPackage is the output of go list for a package.
+type listedPackage struct {
 	Name, ImportPath, Dir string
 	Module                struct{ Main bool }
 }
 
 // add adds a package and the types of its variables, if its generated code has a function Shared.
-func (app *application) add(p listed) error {
+func (app *application) add(p listedPackage) error {
 	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, "grain_gen.go"), nil, parser.SkipObjectResolution)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -152,8 +153,8 @@ func (app *application) add(p listed) error {
 		return err
 	}
 
-	shared := declared(file, "Shared")
-	schema := declared(file, "GrainSchema")
+	shared := findFunc(file, "Shared")
+	schema := findFunc(file, "GrainSchema")
 	switch {
 	case shared == nil, app.auto && (p.Name == "main" || schema != nil && !hasOfflineData(schema)):
 		return nil
@@ -164,8 +165,8 @@ func (app *application) add(p listed) error {
 	}
 
 	app.Packages = append(app.Packages, p.ImportPath)
-	if p.Module.Main && len(p.Dir) > len(app.home) { // The deepest may import the most.
-		app.home = p.Dir
+	if p.Module.Main && len(p.Dir) > len(app.baseDir) { // The deepest directory can import the most internal packages.
+		app.baseDir = p.Dir
 	}
 
 	for node := range ast.Preorder(shared) {
@@ -180,11 +181,11 @@ func (app *application) add(p listed) error {
 	return nil
 }
 
-// hasOfflineData says whether a generated GrainSchema lists a variable or a view. The client asks silos for everything else.
+// hasOfflineData reports whether a generated GrainSchema lists a variable or a view. The client asks silos for everything else.
 func hasOfflineData(schema *ast.FuncDecl) bool {
 	for node := range ast.Preorder(schema) {
 		if field, ok := node.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Is" {
-			if sort := types.ExprString(field.Value); sort == `"variable"` || sort == `"view"` {
+			if kind := types.ExprString(field.Value); kind == `"variable"` || kind == `"view"` {
 				return true
 			}
 		}
@@ -193,7 +194,7 @@ func hasOfflineData(schema *ast.FuncDecl) bool {
 	return false
 }
 
-func declared(file *ast.File, name string) *ast.FuncDecl {
+func findFunc(file *ast.File, name string) *ast.FuncDecl {
 	for _, d := range file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == name {
 			return f
@@ -203,7 +204,7 @@ func declared(file *ast.File, name string) *ast.FuncDecl {
 	return nil
 }
 
-// goCommand returns a subcommand of go that works for browsers.
+// goCommand returns a subcommand of go that targets browsers.
 func goCommand(ctx context.Context, name string, tags, args []string) *exec.Cmd {
 	allTags := "-tags=" + strings.Join(append([]string{"martinelli_page"}, tags...), ",")
 	cmd := exec.CommandContext(ctx, "go", append([]string{name, allTags}, args...)...)

@@ -24,7 +24,7 @@ func TestPackagesThatMakeNoWorker(t *testing.T) {
 	for name, advice := range map[string]string{"main": "a package of their own", "old": "run go generate"} {
 		dir := t.TempDir()
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "grain_gen.go"), []byte("package "+name+"\nfunc Shared() {}"), 0o600))
-		require.ErrorContains(t, new(application).add(listed{Name: name, Dir: dir}), advice)
+		require.ErrorContains(t, new(application).add(listedPackage{Name: name, Dir: dir}), advice)
 	}
 }
 

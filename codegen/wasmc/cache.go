@@ -16,68 +16,69 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/wasm"
 )
 
-// This file caches compressed programs. A build never depends on the cache: if that cannot be read or written, the program is
-// compressed as if there were none.
+// This file caches compressed programs. A build never depends on the cache: if the cache cannot be read or written, the program
+// is compressed as if there were no cache.
 
 const (
-	// cachedPrograms is how many files the cache keeps. An offline node takes about 2 MB.
-	cachedPrograms = 16
-	// slowQuality is the lowest quality that is worth a place in the cache.
-	slowQuality = 6
+	// maxCachedPrograms is how many files the cache keeps. An offline node takes about 2 MB.
+	maxCachedPrograms = 16
+	// minCachedQuality is the lowest compression quality that is slow enough to be worth caching.
+	minCachedQuality = 6
 )
 
-// compress is wasm.Compress with the user's cache.
+// compress is like wasm.Compress, but uses the user's cache.
 func compress(program []byte, quality int) []byte {
 	dir, err := os.UserCacheDir()
-	if err != nil || quality < slowQuality {
+	if err != nil || quality < minCachedQuality {
 		return wasm.Compress(program, quality)
 	}
 	return cache(filepath.Join(dir, "martinelli", "brotli")).compress(program, quality)
 }
 
-// cache is a directory, which several processes may use at once. The time of a file says when it was last used.
+// cache is a directory, which several processes may use at once. A file's modification time records when it was last used.
 type cache string
 
 func (c cache) compress(program []byte, quality int) []byte {
 	file := filepath.Join(string(c), fmt.Sprintf("%x-%d.br", sha256.Sum256(program), quality))
-	if packed, err := os.ReadFile(file); err == nil && unpacksTo(packed, program) {
+	if compressed, err := os.ReadFile(file); err == nil && decompressesTo(compressed, program) {
 		_ = os.Chtimes(file, time.Time{}, time.Now())
-		return packed
+		return compressed
 	}
 
-	packed := wasm.Compress(program, quality)
-	_ = c.store(file, packed)
-	return packed
+	compressed := wasm.Compress(program, quality)
+	_ = c.store(file, compressed)
+	return compressed
 }
 
-// unpacksTo detects a file that a crash or a full disk has damaged.
-func unpacksTo(packed, program []byte) bool {
-	unpacked, err := io.ReadAll(io.LimitReader(brotli.NewReader(bytes.NewReader(packed)), int64(len(program))+1))
-	return err == nil && bytes.Equal(unpacked, program)
+// decompressesTo reports whether compressed decompresses to program. It detects a file that a crash or a full disk has damaged.
+func decompressesTo(compressed, program []byte) bool {
+	decompressed, err := io.ReadAll(io.LimitReader(brotli.NewReader(bytes.NewReader(compressed)), int64(len(program))+1))
+	return err == nil && bytes.Equal(decompressed, program)
 }
 
-func (c cache) store(file string, packed []byte) error {
+func (c cache) store(file string, compressed []byte) error {
 	if err := os.MkdirAll(string(c), 0o700); err != nil {
 		return err
 	}
 
-	c.makeRoom()
-	part, err := os.CreateTemp(string(c), "part-")
+	c.evict()
+	temp, err := os.CreateTemp(string(c), "part-")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(part.Name())
+	defer os.Remove(temp.Name())
 
-	_, err = part.Write(packed)
-	if err := errors.Join(err, part.Close()); err != nil {
+	_, err = temp.Write(compressed)
+	if err := errors.Join(err, temp.Close()); err != nil {
 		return err
 	}
 
-	return os.Rename(part.Name(), file)
+	return os.Rename(temp.Name(), file)
 }
 
-// makeRoom removes the files that were used least recently, so that one more fits. That includes what killed processes have left.
-func (c cache) makeRoom() {
+// evict removes the least recently used files, so that one more fits. That includes temporary files that killed processes have
+// left behind.
+func (c cache) evict() {
 	entries, _ := os.ReadDir(string(c))
 	var files []os.FileInfo
 	for _, entry := range entries {
@@ -87,7 +88,7 @@ func (c cache) makeRoom() {
 	}
 
 	slices.SortFunc(files, func(a, b os.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
-	for _, old := range files[:max(0, len(files)+1-cachedPrograms)] {
+	for _, old := range files[:max(0, len(files)+1-maxCachedPrograms)] {
 		_ = os.Remove(filepath.Join(string(c), old.Name()))
 	}
 }

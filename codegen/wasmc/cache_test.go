@@ -66,7 +66,7 @@ func TestTheCacheKeepsWhatWasUsedLast(t *testing.T) {
 	kept := c.files(t)[0]
 	require.NoError(t, os.Chtimes(kept, time.Time{}, time.Unix(1, 0)))
 
-	for i := range 2 * cachedPrograms {
+	for i := range 2 * maxCachedPrograms {
 		left := filepath.Join(string(c), fmt.Sprint("part-", i))
 		require.NoError(t, os.WriteFile(left, nil, 0o600))
 		require.NoError(t, os.Chtimes(left, time.Time{}, time.Unix(2, 0)))
@@ -74,6 +74,6 @@ func TestTheCacheKeepsWhatWasUsedLast(t *testing.T) {
 
 	c.compress(program, 6)
 	c.compress(program[1:], 6)
-	require.Len(t, c.files(t), cachedPrograms)
+	require.Len(t, c.files(t), maxCachedPrograms)
 	require.FileExists(t, kept)
 }

@@ -1,27 +1,26 @@
 // Command wasmc builds a WebAssembly program for browsers, optimized for size. See docs/edge.md.
 //
-// It writes main.wasm, Go's loader, and main.wasm.br. Plain go build works too, but gives a larger download that has the code
-// of silos.
+// It writes main.wasm, Go's loader, and main.wasm.br. Plain go build works too, but produces a larger download that includes the
+// code that only silos run.
 //
 // Compression at the higher qualities is slow, so wasmc keeps the latest 16 results in martinelli/brotli below the user's cache
-// directory (see os.UserCacheDir). It always compiles, and uses a result only for a program with exactly the same bytes. The
+// directory (see os.UserCacheDir). It always compiles, and reuses a result only for a program with exactly the same bytes. The
 // program has line numbers, so it also changes if an edit moves its code to other lines. You may delete the cache at any time.
 //
 // # What a page contains
 //
-// Anybody can download main.wasm, and read its code and constants. Of the application it has:
+// Anybody can download main.wasm, and read its code and constants. It contains these parts of the application:
 //
-//   - the names and types of grains, variables, views, streams, rooms, sagas and signals, and the options of variables and
-//     steps;
+//   - the names and types of grains, variables, views, streams, rooms, sagas and signals, and the options of variables and steps;
 //   - the functions of views, the types of variables with their methods, and the migrations of variables and of the data of
 //     sagas;
 //   - init functions, the initializers of other package-level variables, and all that these or the page's own code refer to;
-//   - the functions of a process or a move, but only in a page in Go whose packages name it, or Grains, in code that is not
-//     generated;
+//   - the functions of a process or a move, but only in a page written in Go whose packages refer to it, or to Grains, in code
+//     that is not generated;
 //   - the implementations of grains, but only if the page calls Grains.
 //
 // It lacks rules, and the functions of sagas, triggers and invariants. So a constant in a saga's step stays on the silos, but a
-// variable such as key = decode("…") beside it does not. wasmc cannot take functions out of a module that Go has downloaded,
+// variable such as key = decode("…") beside it does not. wasmc cannot strip functions from a module that Go has downloaded,
 // unless you vendor it. The same holds for the node of the TypeScript client.
 package main
 
@@ -66,7 +65,7 @@ func main() {
 	os.Exit(code)
 }
 
-// run is the command. It returns the exit code.
+// run runs the command, and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("wasmc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
@@ -142,8 +141,8 @@ func build(ctx context.Context, compile func() error, dir string, quality int, s
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case packed := <-done:
-		fmt.Fprintf(stdout, "%s: %.2f MB, with brotli %.2f MB\n", file, float64(len(program))/1e6, float64(len(packed))/1e6)
-		return os.WriteFile(file+".br", packed, 0o644)
+	case compressed := <-done:
+		fmt.Fprintf(stdout, "%s: %.2f MB, with brotli %.2f MB\n", file, float64(len(program))/1e6, float64(len(compressed))/1e6)
+		return os.WriteFile(file+".br", compressed, 0o644)
 	}
 }

@@ -26,7 +26,7 @@ func TestItWritesTheProgramTwiceAndItsLoader(t *testing.T) {
 	require.FileExists(t, filepath.Join(dir, "wasm_exec.js"))
 
 	require.Equal(t, 1, run(t.Context(), []string{"-o", dir, "errors"}, &out, &out))
-	require.Contains(t, out.String(), "errors is no program")
+	require.Contains(t, out.String(), "errors is not a program")
 	require.NoFileExists(t, filepath.Join(dir, "main.wasm.br"))
 }
 

@@ -11,7 +11,7 @@ import (
 
 var errNotCanonical = errors.New("not the canonical encoding")
 
-// Strings is a codec of strings: their bytes, which must be UTF-8.
+// Strings returns a codec that encodes a string as its bytes, which must be valid UTF-8.
 func Strings() crdt.Codec[string] {
 	return crdt.Codec[string]{
 		Append: func(b []byte, v string) []byte { return append(b, v...) },
@@ -24,7 +24,7 @@ func Strings() crdt.Codec[string] {
 	}
 }
 
-// Uints is a codec of unsigned integers: one varint of the shortest form.
+// Uints returns a codec that encodes an unsigned integer as one varint in its shortest form.
 func Uints() crdt.Codec[uint64] {
 	return crdt.Codec[uint64]{
 		Append: protowire.AppendVarint,

@@ -1,7 +1,7 @@
-// Package crdttest checks the laws that every type of package crdt must obey, as property tests: the lattice laws, that
-// a mutator equals joining its delta, that novelties are minimal, that the order agrees with join, that encodings are
-// canonical and digests repair, and that states, deltas and novelties share no mutable memory. Run [Laws] on a lattice
-// of your own, and [Drafts] if it has an Effect.
+// Package crdttest provides property tests for the laws that every type of package crdt must obey: the lattice laws hold,
+// applying a mutator equals joining its delta, novelties are minimal, the order agrees with join, encodings are canonical,
+// exchanging digests repairs replicas, and states, deltas and novelties share no mutable memory. Run [Laws] on a lattice of your
+// own, and [Drafts] if it has an Effect.
 //
 // A novelty is what Join returns: the part of a delta that was new. A draft is a delta that has no replica id yet; see
 // [crdt.Operation].

@@ -93,7 +93,7 @@ func (o *graphOracle) value(heard uint64) (vs map[uint64]bool, es map[[2]uint64]
 	return vs, es
 }
 
-// perform says whether the operation is one that is not refused.
+// perform reports whether the operation is one that is not refused.
 func (o *graphOracle) perform(op graphOp, heard uint64) (ok bool) {
 	vs, _ := o.value(heard)
 	if op.add && op.edge && (!vs[op.from] || !vs[op.to]) {

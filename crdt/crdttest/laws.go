@@ -17,21 +17,20 @@ import (
 
 // Subject is a lattice under test.
 type Subject[L crdt.Lattice[L]] struct {
-	// New returns the least state.
+	// New returns the least (empty) state.
 	New func() L
-	// Begin is called once for each history. The function it returns applies a random mutator to the state
-	// of one replica (0 … Replicas-1), which has that state as its only one, and returns the mutator's
-	// delta; nil when it changed nothing.
+	// Begin is called once for each history. The function that it returns applies a random mutator to state, which is the only
+	// state of the given replica (0 … Replicas-1). That function returns the mutator's delta, or nil if nothing changed.
 	Begin func() func(t *rapid.T, replica int, state L) (delta L)
 	// Append and Decode are the canonical encoding.
 	Append func(b []byte, state L) []byte
 	Decode func(b []byte) (L, error)
-	// LooseDigest says that Since may answer more than is lacking, as long as it repairs.
+	// LooseDigest allows Since to return more than the other replica lacks, as long as the result repairs that replica.
 	LooseDigest bool
 }
 
-// missing says which function the subject lacks, "" when it has all.
-func (s Subject[L]) missing() string {
+// missingFunc returns a message that names the first function that the subject lacks, or "" if it has all of them.
+func (s Subject[L]) missingFunc() string {
 	switch {
 	case s.New == nil:
 		return "Subject.New is nil: it returns the least state"
@@ -46,16 +45,16 @@ func (s Subject[L]) missing() string {
 	return ""
 }
 
-// counted returns the subject with mutators that count.
-func (s Subject[L]) counted(n *mutationCount) Subject[L] {
+// withCounting returns a copy of the subject whose mutator calls are counted in n.
+func (s Subject[L]) withCounting(n *mutationCount) Subject[L] {
 	begin := s.Begin
 	s.Begin = func() func(*rapid.T, int, L) L {
 		mutate := begin()
 		return func(t *rapid.T, replica int, state L) L {
-			n.tried++
+			n.calls++
 			delta := mutate(t, replica, state)
 			if !delta.IsEmpty() {
-				n.made++
+				n.changes++
 			}
 
 			return delta
@@ -65,74 +64,75 @@ func (s Subject[L]) counted(n *mutationCount) Subject[L] {
 	return s
 }
 
-// mutationCount counts mutators that were called, and those that changed something.
-type mutationCount struct{ tried, made int }
+// mutationCount counts the calls of mutators, and how many of those calls changed the state.
+type mutationCount struct{ calls, changes int }
 
-// enoughTries is how many calls of mutators say that no mutator ever changes anything.
-const enoughTries = 100
+// minMutatorCalls is the number of mutator calls without a change after which the test concludes that no mutator ever changes
+// anything.
+const minMutatorCalls = 100
 
-// idle returns a complaint if many mutators were called and none changed anything, so that the laws have tested nothing.
-// Otherwise it returns "".
-func (n mutationCount) idle() string {
-	if n.tried < enoughTries || n.made > 0 {
+// noChangeMessage returns a failure message if many mutators were called and none changed anything, in which case the laws have
+// tested nothing. Otherwise it returns "".
+func (n mutationCount) noChangeMessage() string {
+	if n.calls < minMutatorCalls || n.changes > 0 {
 		return ""
 	}
-	return fmt.Sprintf("none of %d mutators changed anything, so the laws were put to the least state alone: "+
-		"what Subject.Begin returns must change the state and return the delta", n.tried)
+	return fmt.Sprintf("none of %d mutators changed anything, so the laws were tested only on the least state: "+
+		"what Subject.Begin returns must change the state and return the delta", n.calls)
 }
 
 // Replicas is how many replicas take part in a history.
 const Replicas = 3
 
-// history is a number of replicas' states and everything that they sent, all from one run: states that no
-// history produces need not obey any law.
+// history holds the states of the replicas and everything that they sent, all from one run. States that no history can produce
+// need not obey any law.
 type history[L crdt.Lattice[L]] struct {
-	states []L    // of the replicas
-	pool   []L    // states and deltas on the way; never changed
-	shared string // what changed nevertheless, "" when nothing did
+	states          []L    // one per replica
+	pool            []L    // intermediate states and deltas, which must never change
+	aliasingProblem string // describes a value in pool that changed nevertheless, or is "" if none did
 }
 
-// snapshot is a state or delta as it was when it was handed out.
+// snapshot is a state or delta, together with its encoding at the time when it was returned.
 type snapshot[L crdt.Lattice[L]] struct {
-	what  string
+	label string
 	state L
 	bytes []byte
 }
 
-func (s Subject[L]) snapshot(what string, state L) snapshot[L] {
-	return snapshot[L]{what, state, s.Append(nil, state)}
+func (s Subject[L]) snapshot(label string, state L) snapshot[L] {
+	return snapshot[L]{label, state, s.Append(nil, state)}
 }
 
-// changed says which of all has changed since, "" when none has.
-func (s Subject[L]) changed(all []snapshot[L]) string {
-	for _, x := range all {
+// findChanged describes the first of the values that has changed since its snapshot was taken, or returns "" if none has.
+func (s Subject[L]) findChanged(snapshots []snapshot[L]) string {
+	for _, x := range snapshots {
 		if now := s.Append(nil, x.state); !bytes.Equal(x.bytes, now) {
-			return fmt.Sprintf("%s shares with a state and changed with it: encoded %x before, %x after, as %v", x.what, x.bytes, now, x.state)
+			return fmt.Sprintf("%s shares with a state and changed with it: encoded %x before, %x after, as %v", x.label, x.bytes, now, x.state)
 		}
 	}
 
 	return ""
 }
 
-// sharing joins b into a copy of a, and then changes the results by joining c. It reports if b, the novelty or the joined
-// state changes along with another one, which means that they share memory. Otherwise it returns "".
-func (s Subject[L]) sharing(a, b, c L) string {
-	x, mine := a.Clone(), b.Clone()
-	novelty := x.Join(b)
-	fixed := []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("a novelty", novelty)}
-	mine.Join(c)
-	x.Join(c)
+// findAliasing joins b into a copy of a, and then changes the results by joining c. If b, the novelty or the joined state changes
+// along with another value, the two share memory, and findAliasing describes the problem. Otherwise it returns "".
+func (s Subject[L]) findAliasing(a, b, c L) string {
+	joined, cloneOfB := a.Clone(), b.Clone()
+	novelty := joined.Join(b)
+	snapshots := []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("a novelty", novelty)}
+	cloneOfB.Join(c)
+	joined.Join(c)
 
-	if problem := s.changed(fixed); problem != "" || novelty.IsEmpty() {
+	if problem := s.findChanged(snapshots); problem != "" || novelty.IsEmpty() {
 		return problem
 	}
 
-	fixed = []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("the state that told a novelty", x)}
+	snapshots = []snapshot[L]{s.snapshot("the argument of Join", b), s.snapshot("the state that returned a novelty", joined)}
 	novelty.Join(c)
-	return s.changed(fixed)
+	return s.findChanged(snapshots)
 }
 
-// run plays a random history. On the way it checks that each mutator does the same as joining its delta.
+// run plays a random history. Along the way, it checks that each mutator has the same effect as joining its delta.
 func (s Subject[L]) run(t *rapid.T) history[L] {
 	mutate := s.Begin()
 	h := history[L]{pool: []L{s.New()}}
@@ -162,7 +162,7 @@ func (s Subject[L]) run(t *rapid.T) history[L] {
 		}
 	}
 
-	h.shared = s.changed(sent)
+	h.aliasingProblem = s.findChanged(sent)
 	for _, st := range h.states {
 		h.pool = append(h.pool, st.Clone())
 	}
@@ -186,7 +186,7 @@ func join[L crdt.Lattice[L]](a, b L) L {
 func Laws[L crdt.Lattice[L]](t *testing.T, s Subject[L]) {
 	t.Helper()
 
-	if missing := s.missing(); missing != "" {
+	if missing := s.missingFunc(); missing != "" {
 		t.Fatal(missing)
 	}
 
@@ -195,14 +195,14 @@ func Laws[L crdt.Lattice[L]](t *testing.T, s Subject[L]) {
 			t.Parallel()
 
 			var n mutationCount
-			counted := s.counted(&n)
+			counted := s.withCounting(&n)
 			rapid.Check(t, func(t *rapid.T) {
 				h := counted.run(t)
-				require.Empty(t, h.shared)
+				require.Empty(t, h.aliasingProblem)
 				law(counted, t, h)
 			})
 
-			require.Empty(t, n.idle())
+			require.Empty(t, n.noChangeMessage())
 		})
 	}
 
@@ -228,7 +228,7 @@ func (s Subject[L]) joinLaws(t *rapid.T, h history[L]) {
 	same(join(s.New(), a), a, "joining into the least state")
 
 	kept := b.Clone()
-	require.Empty(t, s.sharing(a, b, c), "of a=%v b=%v c=%v", a, b, c)
+	require.Empty(t, s.findAliasing(a, b, c), "of a=%v b=%v c=%v", a, b, c)
 	same(kept, b, "unchanged")
 }
 
@@ -257,7 +257,7 @@ func (s Subject[L]) noveltyLaws(t *rapid.T, h history[L]) {
 	require.True(t, join(state, novelty).Equal(after), "novelty %v of %v in %v", novelty, delta, state)
 	require.Equal(t, delta.LessOrEqual(state), novelty.IsEmpty(), "novelty %v of %v in %v", novelty, delta, state)
 	var none L
-	require.Equal(t, any(novelty) == any(none), novelty.IsEmpty(), "no news is nil: %v", novelty)
+	require.Equal(t, any(novelty) == any(none), novelty.IsEmpty(), "an empty novelty must be nil: %v", novelty)
 
 	want, whole := s.New(), s.New()
 	for _, part := range delta.Parts() {
@@ -268,7 +268,7 @@ func (s Subject[L]) noveltyLaws(t *rapid.T, h history[L]) {
 	}
 	require.True(t, whole.Equal(delta), "the parts of %v make %v", delta, whole)
 	require.True(t, novelty.Equal(want), "novelty of %v in %v is %v; the smallest is %v", delta, state, novelty, want)
-	require.True(t, after.Join(delta).IsEmpty(), "joining twice brings news")
+	require.True(t, after.Join(delta).IsEmpty(), "joining the same delta twice returns a novelty")
 }
 
 func (s Subject[L]) encodingLaws(t *rapid.T, h history[L]) {
@@ -287,7 +287,7 @@ func (s Subject[L]) encodingLaws(t *rapid.T, h history[L]) {
 	require.Equal(t, s.Append(nil, join(a, b)), s.Append(nil, join(b, a)))
 	require.NotEmpty(t, fmt.Sprint(a))
 
-	for cut := range enc { // what is cut short may decode, but only to what encodes so
+	for cut := range enc { // a truncated encoding may decode, but only to a state that encodes to exactly those bytes
 		if part, err := s.Decode(enc[:cut]); err == nil {
 			require.Equal(t, enc[:cut], s.Append([]byte{}, part))
 		}
@@ -299,7 +299,7 @@ func (s Subject[L]) digestLaws(t *rapid.T, h history[L]) {
 	since := func(x, y L) L {
 		d, err := x.Since(y.Digest())
 		require.NoError(t, err)
-		require.True(t, d.LessOrEqual(x), "Since makes up %v of %v", d, x)
+		require.True(t, d.LessOrEqual(x), "Since returned %v, which is not part of %v", d, x)
 		return d
 	}
 	require.True(t, since(a, a).IsEmpty(), "an equal replica lacks nothing: %v", since(a, a))
@@ -318,5 +318,5 @@ func (s Subject[L]) digestLaws(t *rapid.T, h history[L]) {
 	a.Join(forA)
 	b.Join(forB)
 	require.True(t, a.Equal(both) && b.Equal(both), "repaired to %v and %v, want %v", a, b, both)
-	require.Empty(t, s.changed(answers))
+	require.Empty(t, s.findChanged(answers))
 }

@@ -250,7 +250,7 @@ func compared() subjectSet[*twin] {
 	}
 }
 
-// fewRuns says whether no actor has more than three runs of live dots, all in one block: then a digest tells
+// fewRuns reports whether no actor has more than three runs of live dots, all in one block: then a digest tells
 // them exactly.
 func (s *naive) fewRuns() bool {
 	runs := map[crdt.Actor]int{}

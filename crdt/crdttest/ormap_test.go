@@ -15,7 +15,7 @@ type leaf[S crdt.DotStore[S]] struct {
 	add    func(s S, m *crdt.Minter, arg uint64) crdt.Change[S]
 	remove func(s S, arg uint64) crdt.Change[S]
 	value  func(s S) map[uint64]int
-	// overwrites and removes say whether an operation with arg ends an add with old that it has seen.
+	// overwrites and removes report whether an operation with arg ends an add with old that it has seen.
 	overwrites, removes func(arg, old uint64) bool
 	// means is the value of the adds that live.
 	means func(args []uint64) map[uint64]int
@@ -166,7 +166,7 @@ func (l leaf[S]) subject(keys int) Subject[*nested[S]] {
 				draw := drawnBy(t)
 				op := drawNestedOp(draw, keys, l.args)
 				switch draw("way", 8) {
-				case 0: // as a block does
+				case 0: // as a transaction does
 					prepared := m.Prepare(func(v *crdt.MapStore[uint64, *crdt.MapStore[uint64, S]], d *crdt.Minter,
 					) crdt.Change[*crdt.MapStore[uint64, *crdt.MapStore[uint64, S]]] {
 						return l.change(v, d, op)

@@ -58,7 +58,7 @@ func (o *nestedOracle) perform(m meaning, op nestedOp, heard uint64) {
 	o.ops = append(o.ops, e)
 }
 
-// ends says whether op ends an add that it has seen.
+// ends reports whether op ends an add that it has seen.
 func (op nestedOp) ends(m meaning, old place) bool {
 	switch {
 	case op.outer != old.outer:

@@ -113,7 +113,7 @@ func TestLawsFindWhatShares(t *testing.T) {
 		n := 0
 		s := leakySubject(&m)
 		for _, h := range fixedHistories(s) {
-			if h.shared != "" {
+			if h.aliasingProblem != "" {
 				n++
 			}
 		}
@@ -126,7 +126,7 @@ func TestLawsFindWhatShares(t *testing.T) {
 		b, c := s.New(), s.New()
 		b.Add(1, 1)
 		c.Add(1, 2)
-		return s.sharing(s.New(), b, c)
+		return s.findAliasing(s.New(), b, c)
 	}
 	require.Contains(t, inJoin(mistake{novelty: true}), "a novelty shares")
 	require.Empty(t, inJoin(mistake{}))
@@ -138,7 +138,7 @@ func TestLawsSayWhatTheSubjectLacks(t *testing.T) {
 	t.Parallel()
 
 	whole := leakySubject(&mistake{})
-	require.Empty(t, whole.missing())
+	require.Empty(t, whole.missingFunc())
 
 	for name, without := range map[string]func(*Subject[*leaky]){
 		"New":    func(s *Subject[*leaky]) { s.New = nil },
@@ -148,7 +148,7 @@ func TestLawsSayWhatTheSubjectLacks(t *testing.T) {
 	} {
 		s := whole
 		without(&s)
-		require.Contains(t, s.missing(), "Subject."+name+" is nil")
+		require.Contains(t, s.missingFunc(), "Subject."+name+" is nil")
 	}
 }
 
@@ -159,15 +159,15 @@ func TestLawsOfNothingFail(t *testing.T) {
 		return func(*rapid.T, int, *leaky) *leaky { return nil }
 	}
 	var n mutationCount
-	idle := s.counted(&n)
+	idle := s.withCounting(&n)
 	fixedHistories(idle)
-	require.GreaterOrEqual(t, n.tried, enoughTries)
-	require.Contains(t, n.idle(), "changed anything")
+	require.GreaterOrEqual(t, n.calls, minMutatorCalls)
+	require.Contains(t, n.noChangeMessage(), "changed anything")
 
 	n = mutationCount{}
-	busy := leakySubject(&mistake{}).counted(&n)
+	busy := leakySubject(&mistake{}).withCounting(&n)
 	fixedHistories(busy)
-	require.GreaterOrEqual(t, n.tried, enoughTries)
-	require.Empty(t, n.idle())
-	require.Empty(t, mutationCount{tried: enoughTries - 1}.idle(), "too few to tell")
+	require.GreaterOrEqual(t, n.calls, minMutatorCalls)
+	require.Empty(t, n.noChangeMessage())
+	require.Empty(t, mutationCount{calls: minMutatorCalls - 1}.noChangeMessage(), "too few to tell")
 }

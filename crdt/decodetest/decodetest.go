@@ -1,7 +1,6 @@
-// Package decodetest, which is internal, fuzzes decoders of protobuf that read bytes of strangers. A decoder must not
-// panic, and must allocate in proportion to its input. All that it allocates counts, garbage too. [Golden] checks that
-// a codec keeps its bytes.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package decodetest, which is internal, fuzzes protobuf decoders that read untrusted bytes. A decoder must not panic, and must
+// allocate in proportion to its input. All allocations count, including garbage. [Golden] checks that the encoding of a codec
+// does not change. It is an engine, and not for applications: see docs/stability.md.
 package decodetest
 
 import (
@@ -17,48 +16,50 @@ import (
 // PerByte is how many bytes a decoder may allocate for each byte of its input.
 const PerByte = 16
 
-// Decoder is one decoder, and what it may allocate.
+// Decoder describes a decoder under test and its allocation limit.
 type Decoder struct {
 	Name   string
 	Decode func(b []byte)
-	// Seeds are valid inputs. Together they should have each field.
+	// Seeds are valid inputs. Together they should contain every field.
 	Seeds [][]byte
-	// Constant is what it may allocate besides, for lists of a bounded length. Default 32 KiB.
+	// Constant is how many bytes the decoder may allocate in addition to PerByte, for lists of bounded length. The default is 32
+	// KiB.
 	Constant int
 }
 
-// Fuzz makes one target of several decoders. The first value of an input chooses the decoder. The second may blow up one field
-// of the bytes, because a fuzzer seldom makes a long list by itself. The seeds are tried with each field blown up in each way,
-// so a plain test checks the densest lists. No parallel test may run meanwhile: the runtime counts for the whole process.
-func Fuzz(f *testing.F, all []Decoder) {
-	if len(all) > 256 {
-		f.Fatalf("%d decoders are too many for one target", len(all))
+// Fuzz combines several decoders into one fuzz target. The first value of an input selects the decoder. The second may select one
+// field of the bytes to inflate, because a fuzzer seldom generates a long list by itself. Each seed is also run with each field
+// inflated in each way, so an ordinary test run checks the densest lists. No other test may run in parallel, because the runtime
+// counts allocations for the whole process.
+func Fuzz(f *testing.F, decoders []Decoder) {
+	if len(decoders) > 256 {
+		f.Fatalf("%d decoders are too many for one target", len(decoders))
 	}
 
-	for i, d := range all {
+	for i, d := range decoders {
 		f.Add(byte(i), byte(0), []byte{})
 		for _, seed := range d.Seeds {
 			f.Add(byte(i), byte(0), seed)
-			for n := range min(ways*len(paths(seed, nil)), 255) {
-				if len(seed) <= smallSeed {
+			for n := range min(numWays*len(fieldPaths(seed, nil)), 255) {
+				if len(seed) <= maxInflatedSeed {
 					f.Add(byte(i), byte(n+1), seed)
 				}
 			}
 		}
 	}
 
-	f.Fuzz(func(t *testing.T, which, how byte, b []byte) {
-		if fields := paths(b, nil); how > 0 && int(how-1)/ways < len(fields) {
-			b = blown(b, fields[int(how-1)/ways], int(how-1)%ways)
+	f.Fuzz(func(t *testing.T, decoderIndex, inflation byte, b []byte) {
+		if fields := fieldPaths(b, nil); inflation > 0 && int(inflation-1)/numWays < len(fields) {
+			b = inflate(b, fields[int(inflation-1)/numWays], int(inflation-1)%numWays)
 		}
-		all[int(which)%len(all)].check(t, b)
+		decoders[int(decoderIndex)%len(decoders)].check(t, b)
 	})
 }
 
 func (d Decoder) check(t *testing.T, b []byte) {
 	constant := cmp.Or(d.Constant, 32<<10)
 	used := 0
-	for range 3 { // The first call fills pools, and the fuzzer has goroutines of its own.
+	for range 3 { // Retry, because the first call fills pools and the fuzzer's own goroutines allocate too.
 		used = allocated(func() { d.Decode(b) })
 		if used <= PerByte*len(b)+constant {
 			return
@@ -78,86 +79,86 @@ func allocated(f func()) int {
 }
 
 const (
-	// blownBytes is the size of a field that is blown up.
-	blownBytes = 64 << 10
-	// smallSeed is the size up to which a seed is blown up.
-	smallSeed = 1 << 10
-	// maxDepth is how deep fields are looked for, and maxPaths how many.
-	maxDepth, maxPaths = 5, 255 / ways
+	// inflatedBytes is the size of an inflated field.
+	inflatedBytes = 64 << 10
+	// maxInflatedSeed is the size of the largest seed that is inflated.
+	maxInflatedSeed = 1 << 10
+	// maxDepth limits the nesting depth at which fields are searched, and maxPaths limits how many fields are collected.
+	maxDepth, maxPaths = 5, 255 / numWays
 )
 
-// The ways in which a field is blown up, that is, enlarged to blownBytes so that a decoder sees a very long list.
+// The ways in which a field is inflated, that is, enlarged to inflatedBytes so that a decoder sees a very long list.
 const (
 	repeated    = iota
 	emptied     // repeated without its content
-	interleaved // likewise, with another field after each
+	interleaved // repeated without its content, with another field after each occurrence
 	zeros       // as a packed list
 	ones
 
-	ways
+	numWays
 )
 
 type field struct {
 	number     protowire.Number
-	from, to   int
+	start, end int
 	content    []byte
 	hasContent bool
 }
 
-// fieldsOf returns the first field of each number; none if b is no message.
-func fieldsOf(b []byte) (all []field) {
-	for at := 0; at < len(b) && len(all) < maxPaths; {
-		number, typ, size := protowire.ConsumeField(b[at:])
+// fieldsOf returns the first field of each field number, or nil if b is not a message.
+func fieldsOf(b []byte) (fields []field) {
+	for offset := 0; offset < len(b) && len(fields) < maxPaths; {
+		number, typ, size := protowire.ConsumeField(b[offset:])
 		if size < 0 {
 			return nil
 		}
 
-		f := field{number: number, from: at, to: at + size, hasContent: typ == protowire.BytesType}
-		if _, _, tag := protowire.ConsumeTag(b[at:]); f.hasContent {
-			f.content, _ = protowire.ConsumeBytes(b[at+tag:])
+		f := field{number: number, start: offset, end: offset + size, hasContent: typ == protowire.BytesType}
+		if _, _, tag := protowire.ConsumeTag(b[offset:]); f.hasContent {
+			f.content, _ = protowire.ConsumeBytes(b[offset+tag:])
 		}
-		if !slices.ContainsFunc(all, func(had field) bool { return had.number == number }) {
-			all = append(all, f)
+		if !slices.ContainsFunc(fields, func(seen field) bool { return seen.number == number }) {
+			fields = append(fields, f)
 		}
 
-		at = f.to
+		offset = f.end
 	}
 
-	return all
+	return fields
 }
 
-// paths returns the way to each field of a message, and of the messages in it.
-func paths(b []byte, above []field) (all [][]field) {
+// fieldPaths returns the path to each field of a message, including the fields of nested messages.
+func fieldPaths(b []byte, parents []field) (paths [][]field) {
 	for _, f := range fieldsOf(b) {
-		path := append(slices.Clip(above), f)
-		all = append(all, path)
+		path := append(slices.Clip(parents), f)
+		paths = append(paths, path)
 		if len(path) < maxDepth {
-			all = append(all, paths(f.content, path)...)
+			paths = append(paths, fieldPaths(f.content, path)...)
 		}
 	}
 
-	return all
+	return paths
 }
 
-// blown returns b with the field at the end of a path blown up.
-func blown(b []byte, path []field, way int) []byte {
+// inflate returns b with the field at the end of path inflated.
+func inflate(b []byte, path []field, way int) []byte {
 	f := path[0]
-	with := func(content []byte) []byte {
+	withContent := func(content []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, f.number, protowire.BytesType), content)
 	}
-	one := b[f.from:f.to]
+	unit := b[f.start:f.end]
 	switch {
 	case len(path) > 1:
-		return slices.Concat(b[:f.from], with(blown(f.content, path[1:], way)), b[f.to:])
+		return slices.Concat(b[:f.start], withContent(inflate(f.content, path[1:], way)), b[f.end:])
 	case way >= zeros:
-		return slices.Concat(b[:f.from], with(bytes.Repeat([]byte{byte(way - zeros)}, blownBytes)), b[f.to:])
+		return slices.Concat(b[:f.start], withContent(bytes.Repeat([]byte{byte(way - zeros)}, inflatedBytes)), b[f.end:])
 	case way != repeated && f.hasContent:
-		one = with(nil)
+		unit = withContent(nil)
 	}
 
 	if way == interleaved {
-		one = append(slices.Clip(one), 15<<3, 0)
+		unit = append(slices.Clip(unit), 15<<3, 0)
 	}
 
-	return slices.Concat(b[:f.from], bytes.Repeat(one, blownBytes/len(one)+1), b[f.to:])
+	return slices.Concat(b[:f.start], bytes.Repeat(unit, inflatedBytes/len(unit)+1), b[f.end:])
 }

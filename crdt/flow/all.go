@@ -11,20 +11,20 @@ import (
 // begin. Those nodes become the fold's ports. At run time, bagFold applies the traced functions to each element itself, and
 // counts every result. Each result passes through the codec of its node, as it would on its way to any other operator.
 
-// All has a CountBy, SumBy or AverageBy count every contribution to in, also if several are equal:
+// All makes a CountBy, SumBy or AverageBy count every contribution to in, even if several are equal:
 //
 //	var Paid = flow.SumBy("paid", flow.All(amounts), payer, cents)
 //
-// Each element that enters a Map, FlatMap or Union contributes what these and the Filters between them make of it. Lists
-// and texts contribute an element as often as they have it. A set has an element once, however many replicas have added it.
-// So has the output of any other operator. All declares no node, and other operators refuse it.
+// Each element that enters a Map, FlatMap or Union contributes the results that these operators, and the Filters between them,
+// produce from it. Lists and texts contribute an element as often as they contain it. A set contains an element once, however
+// many replicas have added it, and so does the output of any other operator. All declares no node, and other operators refuse it.
 //
-// The weights of in would not do, because they count the dots of a set. So the operator reads what comes before the first Map,
-// FlatMap or Union, and calls their functions itself. It holds those elements that contribute, and their contributions.
-// A change costs O(its contributions). This is the bag semantics of SQL's SUM(ALL x).
+// The weights of in cannot be used for this, because they count the dots of a set. So the operator reads the nodes before the
+// first Map, FlatMap or Union, and calls the functions of those operators itself. It stores the elements that contribute, and
+// their contributions. A change costs O(its contributions). This is the bag semantics of SQL's SUM(ALL x).
 //
-// All changes the code of its operator, so builds with and without it compute the view apart. siloctl flow shows the
-// edge from the node that the operator really reads. One silo holds all elements that contribute, also of a family with
+// All changes the code of its operator, so builds with and without it compute the view separately. siloctl flow shows the edge
+// from the node that the operator really reads. One silo holds all elements that contribute, even for a family with
 // variable.Split.
 //
 //go:noinline
@@ -33,11 +33,11 @@ func All[E any](in Node[E]) Node[E] { return Node[E]{allOf(in.spec)} }
 // Once returns in. It tells readers, and grainc, that the operator is meant to count equal elements of in once, as
 // operators do without [All]. It changes no result and no fingerprint.
 //
-// Other operators, such as Join and FoldBy, always take equal elements once. Keep an id in the elements that pass them,
-// and wrap their input in Once to end the warning of grainc.
+// Other operators, such as Join and FoldBy, always count equal elements once. Keep an id in the elements that pass through them,
+// and wrap their input in Once to silence the warning from grainc.
 func Once[E any](in Node[E]) Node[E] { return in }
 
-// allOf returns a copy of in whose field all is set.
+// allOf returns a copy of in that is marked by having its field all set.
 func allOf(in *Spec) *Spec {
 	if in == nil || in.all != nil {
 		return in
@@ -45,7 +45,7 @@ func allOf(in *Spec) *Spec {
 
 	marked := *in
 	marked.all = func(s *Spec, fold func() *groupFold) {
-		// Each node where ways begin is one port.
+		// Each node at which a path begins becomes one port.
 		port := func(from *Spec) int {
 			return slices.IndexFunc(s.ports, func(o *Spec) bool { return o.Name == from.Name })
 		}
@@ -55,8 +55,8 @@ func allOf(in *Spec) *Spec {
 			}
 		})
 
-		// The fold's input becomes the unmarked node, which its fingerprint covers. param sets that apart from a fold
-		// without All.
+		// The fold's input becomes the unmarked node, which the fold's fingerprint covers. param distinguishes that fingerprint
+		// from that of a fold without All.
 		s.Inputs[0] = in
 		s.param = "all"
 
@@ -65,11 +65,11 @@ func allOf(in *Spec) *Spec {
 			in.trace(codecOf, unchanged, func(from *Spec, p path) { paths[port(from)] = append(paths[port(from)], p) })
 			contributions := codecOf(in)
 			return buildPairing(func(inputs []codec) pairing {
-				t := &bagFold{fold: fold(), from: s.ports, paths: paths}
+				t := &bagFold{fold: fold(), sources: s.ports, paths: paths}
 				t.fold.checks.codec = contributions
 
 				for _, c := range inputs {
-					t.held = append(t.held, weights{codec: c})
+					t.inputs = append(t.inputs, weights{codec: c})
 					t.memos = append(t.memos, memo{digester: digester{codec: c}})
 				}
 
@@ -81,7 +81,8 @@ func allOf(in *Spec) *Spec {
 	return &marked
 }
 
-// buildTotal returns the builder of a CountBy, SumBy or AverageBy. Over All it sets s.buildWith instead, and returns nil.
+// buildTotal returns the builder of a CountBy, SumBy or AverageBy. If the input is wrapped in All, it sets s.buildWith instead
+// and returns nil.
 func buildTotal(s *Spec, fold func() *groupFold) builder {
 	if in := s.Inputs[0]; in != nil && in.all != nil {
 		in.all(s, fold)
@@ -95,7 +96,7 @@ func buildTotal(s *Spec, fold func() *groupFold) builder {
 	})
 }
 
-// isSequence says whether a handle is that of a list or a text, by their methods that take positions.
+// isSequence reports whether handle refers to a list or a text. It recognizes them by their methods that take positions.
 func isSequence(handle any) bool {
 	_, isList := handle.(interface {
 		Remove(ctx context.Context, pos, n int) error
@@ -107,45 +108,46 @@ func isSequence(handle any) bool {
 	return isList || isText
 }
 
-// path calls each with all that some operators in a row make of e.
+// path applies a chain of operators to e, and calls each for every result.
 type path func(e any, each func(any))
 
-// trace calls found for each way by which elements come to s. found gets the node where the way begins, and a path that
-// applies the way's operators and finally then. codecOf may be nil if the paths are not used.
-func (s *Spec) trace(codecOf func(*Spec) codec, then path, found func(from *Spec, p path)) {
+// trace calls found for each route by which elements reach s. found receives the node where the route begins, and a path that
+// applies the route's operators followed by next. codecOf may be nil if the paths are not used.
+func (s *Spec) trace(codecOf func(*Spec) codec, next path, found func(from *Spec, p path)) {
 	if !s.merges() {
-		found(s, then)
+		found(s, next)
 		return
 	}
 
-	// Filters and Unions pass on what has been through a codec already.
+	// Filters and Unions pass on elements that have already been through a codec.
 	if codecOf != nil && s.keep == nil && s.Op != "union" {
-		then = throughCodec(codecOf(s), then)
+		next = throughCodec(codecOf(s), next)
 	}
 
 	for _, in := range s.Inputs {
 		if in != nil {
-			in.trace(codecOf, func(e any, each func(any)) { s.yields(e, func(made any) { then(made, each) }) }, found)
+			in.trace(codecOf, func(e any, each func(any)) { s.yields(e, func(result any) { next(result, each) }) }, found)
 		}
 	}
 }
 
-// throughCodec returns a path that gives then each element as a reader would decode it. A time loses its zone that way, and an
-// empty slice may become nil. Only records can change. One that cannot be decoded has no other reader, and stays as it is.
-func throughCodec(c codec, then path) path {
+// throughCodec returns a path that passes each element to next as a reader would decode it. A time loses its zone that way, and
+// an empty slice may become nil. Only records can change. A record that cannot be decoded has no other reader, and is passed on
+// unchanged.
+func throughCodec(c codec, next path) path {
 	if !holdsRecords(c) {
-		return then
+		return next
 	}
 
 	return func(e any, each func(any)) {
 		if decoded, err := c.Decode(c.Append(nil, e)); err == nil {
 			e = decoded
 		}
-		then(e, each)
+		next(e, each)
 	}
 }
 
-// unfiltered returns the node that the Filters up to s begin with.
+// unfiltered returns the input of the chain of Filters that ends at s, or s itself if s is not a Filter.
 func (s *Spec) unfiltered() *Spec {
 	for s.keep != nil && s.Inputs[0] != nil {
 		s = s.Inputs[0]
@@ -153,36 +155,36 @@ func (s *Spec) unfiltered() *Spec {
 	return s
 }
 
-// merges says whether s is a Map, FlatMap or Union, or a Filter of one. Only those three and Filter have Spec.yields, which
-// passes on what the node makes of an element. Only a Filter has Spec.keep.
+// merges reports whether s is a Map, FlatMap or Union, or a Filter of one of them. Only those three and Filter set Spec.yields,
+// which produces the node's results for an element. Only a Filter sets Spec.keep.
 func (s *Spec) merges() bool {
 	first := s.unfiltered()
 	return first.yields != nil && first.keep == nil
 }
 
-// bagFold is the pairing of a fold over All. from, paths, held and memos have one element for each port.
+// bagFold is the pairing of a fold over All. sources, paths, inputs and memos have one element for each port.
 type bagFold struct {
-	fold  *groupFold // used without its field seen, so that equal elements all count
-	from  []*Spec
-	paths [][]path  // the ways that begin there
-	held  []weights // the elements that contribute
-	memos []memo    // what each element contributes
+	fold    *groupFold // used without its field seen, so that equal elements all count
+	sources []*Spec
+	paths   [][]path  // the paths that begin at the port
+	inputs  []weights // the elements that contribute
+	memos   []memo    // the contributions of each element
 }
 
 func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
-	held := &t.held[port]
-	if err := held.admit(in); err != nil {
+	input := &t.inputs[port]
+	if err := input.checkRange(in); err != nil {
 		return nil, err
 	}
 
 	// An element counts once, unless its weight says how often a list or a text has it.
-	most := int64(1)
-	if t.from[port].unfiltered().repeats {
-		most = maxHeld
+	maxCount := int64(1)
+	if t.sources[port].unfiltered().repeats {
+		maxCount = maxStoredWeight
 	}
 
 	var touched touchedGroups
-	var made []item
+	var results []item
 
 	allPaths := func(e any, each func(any)) {
 		for _, p := range t.paths[port] {
@@ -192,27 +194,27 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 
 	for _, it := range in {
 		*steps++
-		made = t.memos[port].add(made[:0], it, allPaths)
-		if len(made) == 0 {
+		results = t.memos[port].add(results[:0], it, allPaths)
+		if len(results) == 0 {
 			continue
 		}
 
-		was, is := held.add(it.Elem, it.Weight)
+		oldWeight, newWeight := input.add(it.Elem, it.Weight)
 
-		// By how much the number of times that the element counts has changed. Each time, all that it makes enters or
-		// leaves.
-		times := min(max(is, 0), most) - min(max(was, 0), most)
-		for range max(times, -times) {
-			for _, e := range made {
-				t.fold.move(e.Elem, times > 0, &touched, steps)
+		// countDelta is the change in the number of times that the element counts. For each unit of change, all of the element's
+		// results enter or leave their groups.
+		countDelta := min(max(newWeight, 0), maxCount) - min(max(oldWeight, 0), maxCount)
+		for range max(countDelta, -countDelta) {
+			for _, e := range results {
+				t.fold.move(e.Elem, countDelta > 0, &touched, steps)
 			}
 		}
 	}
 
-	return t.fold.replaced(nil, touched.all, steps), nil
+	return t.fold.finishBatch(nil, touched.all, steps), nil
 }
 
-func (t *bagFold) quiet(bool) {} // a change of the output is no larger than the groups that it touches
+func (t *bagFold) discardOutput(bool) {} // a change of the output is no larger than the groups that it touches
 
 func (t *bagFold) has(entry any) bool {
 	key, value := t.fold.entry.split(entry)
@@ -220,14 +222,14 @@ func (t *bagFold) has(entry any) bool {
 	return ok && g.value() == value
 }
 
-func (t *bagFold) kept(port int) iter.Seq[item] { return t.held[port].all() }
-func (t *bagFold) all() iter.Seq[item]          { return t.fold.all() }
-func (t *bagFold) len() int                     { return t.fold.len() }
+func (t *bagFold) savedInput(port int) iter.Seq[item] { return t.inputs[port].all() }
+func (t *bagFold) all() iter.Seq[item]                { return t.fold.all() }
+func (t *bagFold) len() int                           { return t.fold.len() }
 
 func (t *bagFold) entries() int {
 	n := t.fold.len()
-	for i := range t.held {
-		n += len(t.held[i].of)
+	for i := range t.inputs {
+		n += len(t.inputs[i].byKey)
 	}
 	return n
 }

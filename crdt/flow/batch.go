@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// This file encodes and decodes batches: the changes of weighted elements that feeds and operators exchange. A batch has
-// only one valid encoding, and the decoder refuses all others. Each change of each operator passes through here, so items
-// with short lengths have fast paths, and an operator reuses its buffers.
+// This file encodes and decodes batches: the changes of weighted elements that feeds and operators exchange. A batch has only one
+// valid encoding, and the decoder refuses all others. Every change of every operator passes through this code, so items with
+// short lengths have fast paths, and an operator reuses its buffers.
 
 // Weighted is an element with a change of its weight. The weight of an element in a collection is the number of its
 // live supports. An element is in the collection while its weight is positive.
@@ -24,8 +24,8 @@ type Weighted[E any] struct {
 	Weight int64
 }
 
-// On the wire a batch has both fields of an item always present, in this order, lengths and numbers in their shortest form,
-// items strictly ascending by elem and no weight zero. So equal changes have equal bytes.
+// On the wire, both fields of each item are always present and in this order, lengths and numbers are in their shortest form,
+// items are strictly ascending by elem, and no weight is zero. So equal changes have equal bytes.
 //
 //pb:message Batch - 1=item,type=[]Item
 //pb:message Item - 1=elem,type=bytes 2=weight,type=sint64
@@ -35,14 +35,15 @@ const (
 	tagWeight = 2<<3 | byte(protowire.VarintType)
 )
 
-// An item whose lengths and weight have one byte each takes shortItem bytes beside its element, of maxShortElem at most.
-const shortItem, maxShortElem = 6, 0x7f - 4
+// A short item is one whose lengths and weight take one byte each. It takes shortItemOverhead bytes in addition to its element,
+// which has at most maxShortElem bytes.
+const shortItemOverhead, maxShortElem = 6, 0x7f - 4
 
 // maxWeight bounds the weight of one item. It is far above what can be stored, and far below the range of
-// int64; see maxHeld.
+// int64; see maxStoredWeight.
 const maxWeight = 1 << 48
 
-// BatchError says where and why bytes are not a batch.
+// BatchError reports where and why bytes are not a valid batch.
 type BatchError struct {
 	Offset int    // in bytes from the start of the batch
 	Reason string // what was found
@@ -68,60 +69,61 @@ func AppendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E]) []byte {
 
 // span is one encoded element inside an arena.
 type span struct {
-	from, to int
-	weight   int64
+	start, end int
+	weight     int64
 }
 
-// batchBuffer is where a batch is put together. An operator keeps it from change to change, as most are small.
+// batchBuffer is scratch space for encoding a batch. An operator reuses it between changes, because most changes are small.
 type batchBuffer struct {
 	arena []byte
 	spans []span
 }
 
-// maxBufferKept bounds what is kept after a large change, in bytes and in items.
-const maxBufferKept = 4 << 10
+// maxRetainedBuffer is the largest capacity, in bytes or in items, of a buffer that is retained for the next change.
+const maxRetainedBuffer = 4 << 10
 
-// tidy lets go of what a large change has needed.
-func (r *batchBuffer) tidy() {
-	if cap(r.arena) > maxBufferKept {
+// shrink releases the buffers if a large change has made them grow beyond maxRetainedBuffer.
+func (r *batchBuffer) shrink() {
+	if cap(r.arena) > maxRetainedBuffer {
 		r.arena = nil
 	}
-	if cap(r.spans) > maxBufferKept {
+	if cap(r.spans) > maxRetainedBuffer {
 		r.spans = nil
 	}
 }
 
-// appendBatch is AppendBatch; it also returns how many items it wrote. What it appends does not alias r.
-func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *batchBuffer) ([]byte, int) {
+// appendBatch is like AppendBatch, but also returns how many items it wrote. The appended bytes do not alias scratch.
+func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], scratch *batchBuffer) ([]byte, int) {
 	if len(items) == 0 {
 		return b, 0
 	}
 
-	arena := slices.Grow(r.arena[:0], 8*len(items))
-	spans := slices.Grow(r.spans[:0], len(items))
+	arena := slices.Grow(scratch.arena[:0], 8*len(items))
+	spans := slices.Grow(scratch.spans[:0], len(items))
 	for _, it := range items {
 		if it.Weight == 0 {
 			continue
 		}
 
-		from := len(arena)
+		start := len(arena)
 		arena = c.Append(arena, it.Elem)
-		spans = append(spans, span{from, len(arena), it.Weight})
+		spans = append(spans, span{start, len(arena), it.Weight})
 	}
 
-	r.arena = arena
-	r.spans = spans
+	scratch.arena = arena
+	scratch.spans = spans
 	b, n := appendSpans(b, arena, spans)
-	r.tidy()
+	scratch.shrink()
 
 	return b, n
 }
 
-// appendSpans sorts, sums and writes; it is not generic so that it is compiled once.
+// appendSpans sorts the spans, sums the weights of equal elements and appends the items to b. It is not generic, so that it is
+// compiled only once.
 func appendSpans(b, arena []byte, spans []span) ([]byte, int) {
 	if len(spans) > 1 {
-		order.By(spans, func(x, y span) int { return bytes.Compare(arena[x.from:x.to], arena[y.from:y.to]) })
-		spans = summed(arena, spans)
+		order.By(spans, func(x, y span) int { return bytes.Compare(arena[x.start:x.end], arena[y.start:y.end]) })
+		spans = sumSpans(arena, spans)
 	}
 
 	if len(spans) == 0 {
@@ -130,27 +132,27 @@ func appendSpans(b, arena []byte, spans []span) ([]byte, int) {
 
 	size := 0
 	for _, s := range spans {
-		size += 1 + protowire.SizeBytes(itemSize(s.to-s.from, s.weight))
+		size += 1 + protowire.SizeBytes(itemSize(s.end-s.start, s.weight))
 	}
 
 	if b == nil {
-		b = make([]byte, 0, size) // in half the time of Grow
+		b = make([]byte, 0, size) // takes half the time of slices.Grow
 	}
 
 	b = slices.Grow(b, size)
 	for _, s := range spans {
-		b = appendItem(b, arena[s.from:s.to], s.weight)
+		b = appendItem(b, arena[s.start:s.end], s.weight)
 	}
 
 	return b, len(spans)
 }
 
-// summed gives each of the sorted elements once, with its sum of weights, unless that is zero.
-func summed(arena []byte, spans []span) []span {
+// sumSpans merges equal elements of the sorted spans by summing their weights, and drops elements whose sum is zero.
+func sumSpans(arena []byte, spans []span) []span {
 	out := spans[:0]
 	for i := 0; i < len(spans); {
 		sum := spans[i]
-		for i++; i < len(spans) && bytes.Equal(arena[sum.from:sum.to], arena[spans[i].from:spans[i].to]); i++ {
+		for i++; i < len(spans) && bytes.Equal(arena[sum.start:sum.end], arena[spans[i].start:spans[i].end]); i++ {
 			sum.weight += spans[i].weight
 		}
 
@@ -189,40 +191,40 @@ func DecodeBatch[E any](b []byte, c crdt.Codec[E]) ([]Weighted[E], error) {
 	return decodeBatch(nil, b, c)
 }
 
-// decodeBatch is DecodeBatch into items, which holds nothing, if there is room.
+// decodeBatch is like DecodeBatch, but reuses items, which must be empty, if it has enough capacity.
 func decodeBatch[E any](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weighted[E], error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
 
 	n := 0
-	for at := 0; at < len(b); n++ {
-		_, _, next, err := readItem(b, at)
+	for offset := 0; offset < len(b); n++ {
+		_, _, next, err := readItem(b, offset)
 		if err != nil {
 			return nil, err
 		}
-		at = next
+		offset = next
 	}
 
 	items = slices.Grow(items, n)
 	var last []byte
-	for at := 0; at < len(b); {
-		elem, weight, next, err := readItem(b, at)
+	for offset := 0; offset < len(b); {
+		elem, weight, next, err := readItem(b, offset)
 		if err != nil {
 			return nil, err
 		}
-		if at > 0 && bytes.Compare(last, elem) >= 0 {
-			return nil, &BatchError{Offset: at, Reason: "items are not in strictly ascending order"}
+		if offset > 0 && bytes.Compare(last, elem) >= 0 {
+			return nil, &BatchError{Offset: offset, Reason: "items are not in strictly ascending order"}
 		}
 
 		e, err := c.Decode(elem)
 		if err != nil {
-			return nil, &BatchError{Offset: at, Reason: "an element cannot be decoded", Err: err}
+			return nil, &BatchError{Offset: offset, Reason: "an element cannot be decoded", Err: err}
 		}
 
 		items = append(items, Weighted[E]{e, weight})
 		last = elem
-		at = next
+		offset = next
 	}
 
 	return items, nil
@@ -237,76 +239,76 @@ func decodeInput(items []item, b []byte, c codec) ([]item, error) {
 	}
 
 	if i, ok := equalThemselves(in, c); !ok {
-		at := 0
+		offset := 0
 		for range i {
-			_, _, at, _ = readItem(b, at)
+			_, _, offset, _ = readItem(b, offset)
 		}
-		return nil, &BatchError{Offset: at, Reason: "an element does not equal itself: it is a NaN, or holds one"}
+		return nil, &BatchError{Offset: offset, Reason: "an element does not equal itself: it is a NaN, or holds one"}
 	}
 
 	return in, nil
 }
 
-// readItem reads the item that starts at b[at]; elem aliases b.
-func readItem(b []byte, at int) (elem []byte, weight int64, next int, err error) {
-	if s := b[at:]; len(s) >= shortItem { // as a rule, each number has one byte
+// readItem reads the item that starts at b[offset]. elem aliases b.
+func readItem(b []byte, offset int) (elem []byte, weight int64, next int, err error) {
+	if s := b[offset:]; len(s) >= shortItemOverhead { // fast path: each number usually takes one byte
 		n := int(s[3])
-		if n <= maxShortElem && len(s) >= n+shortItem && s[0] == tagItem && int(s[1]) == n+4 && s[2] == tagElem && s[n+4] == tagWeight {
+		if n <= maxShortElem && len(s) >= n+shortItemOverhead && s[0] == tagItem && int(s[1]) == n+4 && s[2] == tagElem && s[n+4] == tagWeight {
 			if w := s[n+5]; w > 0 && w < 0x80 {
-				return s[4 : n+4], protowire.DecodeZigZag(uint64(w)), at + n + shortItem, nil
+				return s[4 : n+4], protowire.DecodeZigZag(uint64(w)), offset + n + shortItemOverhead, nil
 			}
 		}
 	}
 
-	return readAnyItem(b, at)
+	return readAnyItem(b, offset)
 }
 
-func readAnyItem(b []byte, at int) (elem []byte, weight int64, next int, err error) {
-	r := reader{b: b, at: at}
+func readAnyItem(b []byte, offset int) (elem []byte, weight int64, next int, err error) {
+	r := reader{b: b, offset: offset}
 	item := reader{b: r.bytes(1)}
 	elem = item.bytes(1)
 	weight = protowire.DecodeZigZag(item.varint(2))
 	switch {
-	case item.fault != "":
-		r.fail("in an item, " + item.fault)
+	case item.problem != "":
+		r.fail("in an item, " + item.problem)
 	case item.more():
 		r.fail("an item goes on after its weight")
 	case weight == 0 || weight > maxWeight || weight < -maxWeight:
 		r.fail(fmt.Sprintf("a weight of %d is out of range", weight))
 	default:
-		return elem, weight, r.at, nil
+		return elem, weight, r.offset, nil
 	}
 
-	return nil, 0, 0, &BatchError{Offset: at, Reason: r.fault, Err: cmp.Or(r.cause, item.cause)}
+	return nil, 0, 0, &BatchError{Offset: offset, Reason: r.problem, Err: cmp.Or(r.cause, item.cause)}
 }
 
-// SplitBatch cuts a batch into batches of at most limit bytes, in order. An item longer than that travels alone. The
-// parts alias batch, and together they are batch again. With a limit of 0 or less, it does not cut. If some bytes
-// are not a batch, everything from there on is one part, which the decoder will refuse.
+// SplitBatch splits a batch into batches of at most limit bytes, in order. An item that is longer than limit gets a batch of its
+// own. The parts alias batch, and their concatenation equals batch. With a limit of 0 or less, the batch is not split. If some
+// bytes are not a valid batch, everything from there on is one part, which the decoder will refuse.
 //
 // Apply all parts of one change before you show the result. Between two parts, an element whose value is replaced,
 // such as a count, may be there twice or not at all.
 func SplitBatch(batch []byte, limit int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		from := 0
-		for at := 0; at < len(batch) && limit > 0 && len(batch)-from > limit; {
-			_, _, next, err := readItem(batch, at)
+		start := 0
+		for offset := 0; offset < len(batch) && limit > 0 && len(batch)-start > limit; {
+			_, _, next, err := readItem(batch, offset)
 			if err != nil {
 				break
 			}
 
-			if next-from > limit && at > from {
-				if !yield(batch[from:at:at]) {
+			if next-start > limit && offset > start {
+				if !yield(batch[start:offset:offset]) {
 					return
 				}
-				from = at
+				start = offset
 			}
 
-			at = next
+			offset = next
 		}
 
-		if from < len(batch) {
-			yield(batch[from:])
+		if start < len(batch) {
+			yield(batch[start:])
 		}
 	}
 }

@@ -20,7 +20,7 @@ type item = Weighted[any]
 // codec encodes and decodes boxed elements.
 type codec = crdt.Codec[any]
 
-// as unboxes an element. Nil gives the zero E.
+// as unboxes an element. It returns the zero E for nil.
 func as[E any](boxed any) E {
 	e, _ := boxed.(E)
 	return e
@@ -45,16 +45,16 @@ func boxedOrder[E any](cmp func(a, b E) int) func(a, b any) int {
 	return func(a, b any) int { return cmp(as[E](a), as[E](b)) }
 }
 
-// twoParts makes and splits boxed elements that have two parts: entries or pairs.
+// twoParts builds and splits boxed elements that have two parts: entries or pairs.
 type twoParts struct {
-	of    func(first, second any) any
-	split func(whole any) (first, second any)
+	combine func(first, second any) any
+	split   func(whole any) (first, second any)
 }
 
 //go:noinline
 func entries[K, V any]() twoParts {
 	return twoParts{
-		of: func(k, v any) any { return Entry[K, V]{as[K](k), as[V](v)} },
+		combine: func(k, v any) any { return Entry[K, V]{as[K](k), as[V](v)} },
 		split: func(whole any) (k, v any) {
 			e := as[Entry[K, V]](whole)
 			return e.Key, e.Value
@@ -65,7 +65,7 @@ func entries[K, V any]() twoParts {
 //go:noinline
 func pairs[A, B any]() twoParts {
 	return twoParts{
-		of: func(a, b any) any { return Pair[A, B]{as[A](a), as[B](b)} },
+		combine: func(a, b any) any { return Pair[A, B]{as[A](a), as[B](b)} },
 		split: func(whole any) (a, b any) {
 			p := as[Pair[A, B]](whole)
 			return p.A, p.B
@@ -73,8 +73,8 @@ func pairs[A, B any]() twoParts {
 	}
 }
 
-// fits returns an error unless bound, which is a crdt.Codec, is one for the elements of s.
-func (s *Spec) fits(bound any) error {
+// checkCodec returns an error unless bound, which is a crdt.Codec, is a codec for the element type of s.
+func (s *Spec) checkCodec(bound any) error {
 	if reflect.TypeOf(bound) != reflect.TypeOf(s.zeroCodec) {
 		return fmt.Errorf("it is bound with a %T, not a %T", bound, s.zeroCodec)
 	}

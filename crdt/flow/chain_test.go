@@ -73,7 +73,7 @@ func (r run) push(batch []byte) (best []byte) {
 	return bytes.Join(out["best"], nil)
 }
 
-// reset gives every node the snapshots of its inputs anew, as after the loss of all its upstreams.
+// reset gives every node the snapshots of its inputs again, as after the loss of all its upstreams.
 func (r run) reset(t *rapid.T) {
 	for _, n := range r.g.Nodes() {
 		var inputs [][][]byte

@@ -9,18 +9,18 @@ package flow
 // new one is born, as in "DBSP" (Budiu et al., VLDB 2023).
 func CountBy[K comparable, E any](name string, in Node[E], by func(E) K) Node[Entry[K, int64]] {
 	s := declare("count-by", name, in.spec)
-	s.refuse(by == nil, "its function is nil")
+	s.addProblemIf(by == nil, "its function is nil")
 	return node[Entry[K, int64]](s, buildCount(s, boxedFunc(by), entries[K, int64]()))
 }
 
 //go:noinline
 func buildCount(s *Spec, by func(any) any, entry twoParts) builder {
 	return buildTotal(s, func() *groupFold {
-		return &groupFold{op: "CountBy", by: by, fresh: func() group { return new(count) }, entry: entry, groups: make(map[any]group)}
+		return &groupFold{op: "CountBy", by: by, newGroup: func() group { return new(count) }, entry: entry, groups: make(map[any]group)}
 	})
 }
 
-// count is a group of which only the size is kept.
+// count is a group that stores only its size.
 type count int64
 
 func (c *count) enter(any, *int64) { *c++ }

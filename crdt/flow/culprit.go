@@ -1,33 +1,34 @@
 package flow
 
-// When a function of an operator panics, this file finds the element that caused it, for Panicked.Element.
-// Operator.wrapPanic calls culprit. That replays the input on a new, empty instance of the operator: first batch by batch,
-// and then element by element within the batch that panics. The operator that has panicked is not touched.
+// When a function of an operator panics, this file finds the element that caused the panic, for Panicked.Element.
+// Operator.wrapPanic calls culprit, which replays the input on a new, empty instance of the operator: first batch by batch, and
+// then element by element within the batch that panics. The operator that has panicked is not touched.
 
-// trial feeds a batch to a scratch instance of an operator, which is empty at first. If each is nil, it applies the whole
-// batch. Otherwise it calls each for every element, and take applies that element.
-type trial func(port int, batch []byte, each func(elem any, take func()))
+// replayer feeds a batch to a scratch instance of an operator, which is initially empty. If each is nil, it applies the whole
+// batch. Otherwise it calls each for every element, with a function applyElem that applies that element.
+type replayer func(port int, batch []byte, each func(elem any, applyElem func()))
 
-// try is the part of a trial after decoding; take applies items. It sets all weights to 1, so that an element that leaves is
-// also given to the functions. Those are pure, so they do the same as when it entered.
-func try(in []item, each func(elem any, take func()), take func([]item)) {
+// replayItems is the part of a replayer that follows decoding. It calls apply to apply items to the scratch instance. It sets all
+// weights to 1, so that an element that leaves is also passed to the application's functions. Those functions are pure, so they
+// behave as they did when the element entered.
+func replayItems(in []item, each func(elem any, apply func()), apply func([]item)) {
 	for i := range in {
 		in[i].Weight = 1
 	}
 
 	if each == nil {
-		take(in)
+		apply(in)
 		return
 	}
 
 	for i := range in {
-		each(in[i].Elem, func() { take(in[i : i+1 : i+1]) })
+		each(in[i].Elem, func() { apply(in[i : i+1 : i+1]) })
 	}
 }
 
-// culprit returns the element at which a function of an operator panics when it is given these inputs, nil where no
-// single one can be named. It costs about as much as giving them twice.
-func culprit(begin func() trial, inputs [][][]byte) (found any) {
+// culprit returns the element on which a function of an operator panics when the operator is given these inputs, or nil if no
+// single element can be identified. It costs about as much as applying the inputs twice.
+func culprit(newReplayer func() replayer, inputs [][][]byte) (found any) {
 	type input struct {
 		port  int
 		batch []byte
@@ -40,19 +41,19 @@ func culprit(begin func() trial, inputs [][][]byte) (found any) {
 		}
 	}
 
-	t := begin()
+	replay := newReplayer()
 	for i, in := range all {
-		if !panics(func() { t(in.port, in.batch, nil) }) {
+		if !panics(func() { replay(in.port, in.batch, nil) }) {
 			continue
 		}
 
-		t = begin()
+		replay = newReplayer()
 		for _, earlier := range all[:i] {
-			t(earlier.port, earlier.batch, nil)
+			replay(earlier.port, earlier.batch, nil)
 		}
 
-		t(in.port, in.batch, func(elem any, take func()) {
-			if found == nil && panics(take) {
+		replay(in.port, in.batch, func(elem any, applyElem func()) {
+			if found == nil && panics(applyElem) {
 				found = elem
 			}
 		})
@@ -60,9 +61,9 @@ func culprit(begin func() trial, inputs [][][]byte) (found any) {
 		return found
 	}
 
-	if len(all) == 1 { // it panics together with what the operator holds
+	if len(all) == 1 { // the panic needs the operator's existing state, so name the element only if the batch has just one
 		n := 0
-		t(all[0].port, all[0].batch, func(elem any, _ func()) {
+		replay(all[0].port, all[0].batch, func(elem any, _ func()) {
 			found = elem
 			n = n + 1
 		})
@@ -75,8 +76,8 @@ func culprit(begin func() trial, inputs [][][]byte) (found any) {
 	return found
 }
 
-func panics(f func()) (did bool) {
-	defer func() { did = recover() != nil }()
+func panics(f func()) (panicked bool) {
+	defer func() { panicked = recover() != nil }()
 	f()
 	return false
 }

@@ -4,8 +4,8 @@
 //
 // # Declaring
 //
-// Nodes are package-level variables. From and Each read replicated variables and families of them. All other nodes
-// are made from nodes:
+// Nodes are package-level variables. From and Each read replicated variables and families of them. All other nodes are derived
+// from other nodes:
 //
 //	var Likes = flow.CountBy("likes", flow.Each(Favorites),
 //		func(e flow.Entry[UserID, WineID]) WineID { return e.Value })
@@ -14,25 +14,26 @@
 // positions of the declarations. Functions given to operators must be pure: they return the same result for the same
 // arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
 //
-// A function that is not deterministic leaves no stale element behind. Map, FlatMap and Filter remember their results, so an
-// element that leaves takes its own results with it. That costs about 60 bytes for each element of the input, and a copy of
+// A function that is not deterministic leaves no stale element behind. Map, FlatMap and Filter remember their results, so
+// removing an element removes exactly the results that it produced. That costs about 60 bytes per input element, plus a copy of
 // each result that equals another. Operators that group call their functions again, and panic if the key or the amount has
-// changed. Their host then computes them anew. A saved state has no remembered results, so Restore requires deterministic functions.
+// changed. Their host then recomputes them from scratch. A saved state has no remembered results, so Restore requires
+// deterministic functions.
 //
 // Each function gets its elements as their codec decodes them, so a time is in UTC, regardless of the time zone that an
 // earlier function gave it.
 //
-// Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats.
-// Operators hold such elements encoded, which costs an encoding for each access. Keys of groups and joins must be equal
-// under == if and only if their encodings are equal. A NaN is refused as input, and if a function returns one, the
-// operator panics. In an element with slices or maps that is up to the codec, and generated ones refuse it.
+// Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats. Operators
+// hold such elements encoded, which costs an encoding for each access. Keys of groups and joins must be equal under == if and
+// only if their encodings are equal. A NaN is refused as input, and if a function returns one, the operator panics. In an element
+// with slices or maps, detecting a NaN is up to the codec. Generated codecs refuse it.
 //
 // # Operators
 //
-// In the table, "cost" is the number of index accesses per changed element, where n is the size of its group. "Held" is
-// what an operator stores; this includes its output only where the table says so. Folds and operators with two
-// different inputs count an element once, however large its weight. Map, FlatMap, Filter and Union pass weights on. To
-// have a count, a sum or an average count equal contributions too, wrap its input in All.
+// In the table, "cost" is the number of index accesses per changed element, where n is the size of its group. "Held" is what an
+// operator stores; this includes its output only where the table says so. Folds and operators with two different inputs count an
+// element once, however large its weight. Map, FlatMap, Filter and Union pass weights on. To make a count, a sum or an average
+// include equal contributions separately, wrap its input in All.
 //
 //	operator                 its collection                            cost            held
 //	From, Each, Input        a variable, a family, a test's feed       1               the elements
@@ -55,7 +56,7 @@
 // The type checker refuses sums of floats. Float addition is not associative, so such a sum would depend on the
 // order of arrival. FoldBy can add floats, because only the elements decide the order in which it joins.
 //
-// # What travels
+// # Batches and weights
 //
 // The edges of a graph carry batches of weighted elements (Weighted), which are Z-sets. The weight of an element is
 // the number of its live supports. At a source, these are the dots of the variable that support the element: +1 for
@@ -63,38 +64,36 @@
 // the element is derived. An element is in a collection while its weight is positive. Weights stay within ±2^47: a
 // change that would exceed this is refused as a whole (WeightError).
 //
-// A graph could carry the dots themselves instead. Then every operator would have to decide which dots its output has
-// seen, which goes wrong where two paths lead to one element. Weights avoid this. An operator that passes on each
-// element by itself (Map, Filter, Union) is linear: the change of its output is the operator applied to the change of
-// its input, and opposite changes cancel. So functions that are not injective and branches that meet again need no
-// special case. All other operators, which are the folds and those with two different inputs, begin with a distinct. It
-// emits a change only when an element becomes present or absent. So a pair of a join has weight 1, and two weights that
-// are negative for a moment never make a positive one. See Budiu, Chajed, McSherry, Ryzhyk and Tannen, "DBSP: Automatic
-// Incremental View Maintenance for Rich Query Languages", VLDB 2023. Here, time is a sequence of batches for each edge,
-// and sources see each birth and death exactly once.
+// A graph could carry the dots themselves instead. Then every operator would have to decide which dots its output has seen, which
+// goes wrong where two paths lead to one element. Weights avoid this. An operator that processes each element independently (Map,
+// Filter, Union) is linear: the change of its output is the operator applied to the change of its input, and opposite changes
+// cancel. So functions that are not injective and branches that meet again need no special case. All other operators, which are
+// the folds and those with two different inputs, begin with a distinct. The distinct emits a change only when an element becomes
+// present or absent. So a pair of a join has weight 1, and two weights that are temporarily negative never multiply to a positive
+// weight. See Budiu, Chajed, McSherry, Ryzhyk and Tannen, "DBSP: Automatic Incremental View Maintenance for Rich Query
+// Languages", VLDB 2023. Here, time is a sequence of batches for each edge, and sources see each birth and death exactly once.
 //
 // # Sources
 //
-// Elements says which collection a type of package crdt holds: the elements of a set or list, the lines of a text,
-// the one value of a counter or register, the entries or keys of a map. NewFeed and NewFeedBy make feeds,
-// which turn deltas of the type into batches. Without a cluster, an Input takes these batches. Each of these feeds is a
-// HashedFeed: a host compares their hashes to find out that two instances of a graph have the same input.
+// Elements describes which collection a type of package crdt holds: the elements of a set or list, the lines of a text, the one
+// value of a counter or register, the entries or keys of a map. NewFeed and NewFeedBy create feeds, which turn deltas of the type
+// into batches. Without a cluster, an Input takes these batches. Each of these feeds is a HashedFeed: a host compares their
+// hashes to find out whether two instances of a graph have the same input.
 //
-// A text yields its lines without their ends, and leaves out empty ones. A line of more than 16 KiB comes in pieces. A
-// change of a text costs as much as the lines from its first edit to its last. The collection of a text or a list has
+// A text yields its lines without their line endings, and omits empty lines. A line of more than 16 KiB is split into pieces. The
+// cost of a change to a text is proportional to the lines from its first edit to its last. The collection of a text or a list has
 // no order. A process of package dataflow can read the order, or a whole text.
 //
 // # Running
 //
-// Generated code binds each node to the codec of its elements (Bind). Compile checks the nodes and makes a Graph of
-// them. Graph.New makes an Operator, which takes and returns encoded changes, at a cost of O(change) index accesses
-// (Work counts them). A reader keeps the collection of a node in a Materialized. Batches may be split or merged: an
-// operator's view depends only on the sum of its input. A death that overtakes its birth makes a weight negative
-// until the birth arrives. AppendState and Restore save and restore an operator's state. Page reads a part of a
-// sorted group from an OrderBy.
+// Generated code binds each node to the codec of its elements (Bind). Compile checks the nodes and builds a Graph from them.
+// Graph.New creates an Operator, which takes and returns encoded changes, at a cost of O(change) index accesses (Work counts
+// them). A reader keeps the collection of a node in a Materialized. Batches may be split or merged: an operator's view depends
+// only on the sum of its input. A death that overtakes its birth makes a weight negative until the birth arrives. AppendState and
+// Restore save and restore an operator's state. Page reads a part of a sorted group from an OrderBy.
 //
-// A program without a cluster can run a graph by hand, in one place. The example omits error handling. The last
-// argument of Bind tells versions of a node's function apart, and may be 0 if only one version of the program runs:
+// A program without a cluster can run a graph by hand, in one place. The example omits error handling. The last argument of Bind
+// distinguishes versions of a node's function, and may be 0 if only one version of the program runs:
 //
 //	stock := flow.Input[E]("stock")
 //	scarce := flow.Filter("scarce", stock, func(e E) bool { return e.Value < 6 })
@@ -118,7 +117,7 @@
 // view of a node at frontier F is the operator applied to the inputs at F. Each change carries the frontiers before
 // and after it. A change that was already applied is dropped, and a missing one is an error.
 //
-// # Known wrong turns
+// # Known pitfalls
 //
 // Each mistake was seen in a released system or is easily made, and a test guards against it. Random histories also
 // compare every operator after each step with a recomputation from scratch (Test…FollowsItsLaw).
@@ -170,34 +169,35 @@ package flow
 
 // For maintainers.
 //
-// A function such as Map or Join makes a Spec (node.go), with a builder. Compile (graph.go) checks the Specs, and Graph.New calls
-// a builder to make an Operator. An Operator has three layers:
+// A function such as Map or Join creates a Spec (node.go), which has a builder. Compile (graph.go) checks the Specs, and
+// Graph.New calls a builder to create an Operator. An Operator has three layers:
 //
 //	Operator           checks ports, and names the node in errors and panics     operator.go
-//	engine             decodes and encodes batches, saves and restores states    operator.go, binary.go
+//	engine             decodes and encodes batches, saves and restores states    operator.go, pairing.go
 //	core or pairing    the operator's own logic, on decoded elements             linear.go, group.go, join.go, sets.go, top.go, …
 //
 // # What operators share
 //
-// A core or a pairing has apply, which turns a change of an input into the change of the output. all yields the output, and len
-// is its size. kept yields the input that is saved as the state. entries counts what is stored, for Work.Entries.
+// A core or a pairing has these methods: apply turns a change of an input into the change of the output. all yields the output,
+// and len returns its size. savedInput yields the input that is saved as the state. entries counts the stored entries, for
+// Work.Entries.
 //
-// Most keep an input in a weights (weights.go), often called seen. Its map of has the weights that are not zero, and positive
-// counts the elements that are present. apply uses it in two steps. First admit refuses the whole batch if a weight would leave its
-// range, so that an error changes nothing. Then cross adds each weight, and returns +1 if the element has entered, -1 if it has
-// left, and else 0.
+// Most operators keep their input in a value of type weights (weights.go), often called seen. Its map byKey holds the nonzero
+// weights, and positive counts the elements that are present. apply uses it in two steps. First, checkRange refuses the whole
+// batch if a weight would go out of range, so that an error changes nothing. Then cross adds each weight, and returns +1 if the
+// element has entered the collection, -1 if it has left, and 0 otherwise.
 //
-// An operator that groups calls the application's functions again when an element leaves. If it does not find the element where
-// they say, it panics with notPure (memo.go).
+// An operator that groups calls the application's functions again when an element leaves. If the element is not in the group that
+// those functions return, the operator panics with notPureMessage. memo.go explains why.
 //
-// mustFind panics at a key that does not equal itself. keyOf (record.go) gives what stands for an element in a
-// Go map, and elementOf reverses that. A twoParts (boxed.go) makes and splits an Entry or a Pair.
+// mustEqualItself panics if a key does not equal itself. keyOf (record.go) returns the key that represents an element in a Go
+// map, and elementOf reverses that. A twoParts (boxed.go) builds and splits an Entry or a Pair.
 //
 // # Terms
 //
 //   - A variable is a replicated CRDT of package crdt, and a family has one for each key. A delta is a change of a variable, as a
 //     small state. A dot names one addition: a replica and its count. A silo is a server process, which hosts operators.
-//   - A view is the output of an operator. A fold is an operator that makes one value of each group.
+//   - A view is the output of an operator. A fold is an operator that reduces each group to one value.
 //   - A frontier has, for each source that a collection depends on, the number of the last batch that it contains. One frontier
 //     covers another if none of its numbers is lower. A node fires when it applies changes and passes its own change on.
 //   - A host is the code that runs operators and moves their batches. A port is one input of an operator, counted from 0.
@@ -208,6 +208,6 @@ package flow
 //   - A record is an element that == cannot compare as its encoding would, so maps hold it encoded (record.go).
 //   - A core is the logic of an operator whose inputs have one type and are treated alike. A pairing is the logic of an operator
 //     that tells its ports apart.
-//   - A faults.Switch breaks a rule on purpose, so that a test can show that somebody notices.
+//   - A faults.Switch breaks a rule on purpose, so that a test can show that the violation is detected.
 //   - The parameter steps counts accesses to indexes, for Work.Steps.
 //   - A fingerprint is a hash of the code of a node. Spec.Place is the file and line of its declaration.

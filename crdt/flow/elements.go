@@ -6,19 +6,19 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// This file says, for each type of package crdt, which collection a state holds and how a delta changes it. A feed (feed.go)
-// uses that to turn deltas into batches. Lists and texts are in sequences.go.
+// This file describes, for each type of package crdt, which collection a state holds and how a delta changes it. A feed (feed.go)
+// uses these descriptions to turn deltas into batches. Lists and texts are in sequences.go.
 
-// Elements says which collection of E the states of a lattice L hold, and how a delta changes it. NewFeed and
-// NewFeedBy make feeds from it. It is immutable and safe for concurrent use.
+// Elements describes which collection of E the states of a lattice L hold, and how a delta changes it. NewFeed and NewFeedBy
+// create feeds from it. It is immutable and safe for concurrent use.
 //
 // Elements must equal themselves: operators refuse batches with a NaN, or with a value that contains one.
 type Elements[L crdt.Lattice[L], E comparable] struct {
 	states crdt.Codec[L]
 	elem   crdt.Codec[E]
-	join   func(state, delta L, tell func(e E, weight int64)) // joins delta into state, and tells each change of a weight
-	each   func(state L, tell func(e E, weight int64))        // tells all elements of state
-	hash   func(state L) uint64                               // nil where it would cost O(n)
+	join   func(state, delta L, emit func(e E, weight int64)) // joins delta into state, and emits each change of a weight
+	each   func(state L, emit func(e E, weight int64))        // emits all elements of state
+	hash   func(state L) uint64                               // nil if hashing would cost O(n)
 }
 
 // Codec returns the codec of the elements. Bind the source with it.
@@ -26,15 +26,15 @@ func (e Elements[L, E]) Codec() crdt.Codec[E] { return e.elem }
 
 // SetElements describes the elements of an add-wins set. The weight of each is the number of dots that support it.
 func SetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.Set[E], E] {
-	type tell = func(E, int64)
+	type emit = func(E, int64)
 	return Elements[*crdt.Set[E], E]{
 		states: crdt.SetCodec(elem), elem: elem, hash: (*crdt.Set[E]).Hash,
-		join: func(s, delta *crdt.Set[E], tell tell) {
-			s.JoinTrace(delta, func(e E, _ crdt.Dot) { tell(e, +1) }, func(e E, _ crdt.Dot) { tell(e, -1) })
+		join: func(s, delta *crdt.Set[E], emit emit) {
+			s.JoinTrace(delta, func(e E, _ crdt.Dot) { emit(e, +1) }, func(e E, _ crdt.Dot) { emit(e, -1) })
 		},
-		each: func(s *crdt.Set[E], tell tell) {
+		each: func(s *crdt.Set[E], emit emit) {
 			for e := range s.All() {
-				tell(e, int64(len(s.Dots(e))))
+				emit(e, int64(len(s.Dots(e))))
 			}
 		},
 	}
@@ -42,34 +42,34 @@ func SetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.Set[E], E] {
 
 // RWSetElements describes the elements of a remove-wins set.
 func RWSetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.RWSet[E], E] {
-	type tell = func(E, int64)
+	type emit = func(E, int64)
 	return Elements[*crdt.RWSet[E], E]{
 		states: crdt.RWSetCodec(elem), elem: elem, hash: (*crdt.RWSet[E]).Hash,
-		join: func(s, delta *crdt.RWSet[E], tell tell) {
-			s.JoinTrace(delta, func(e E) { tell(e, +1) }, func(e E) { tell(e, -1) })
+		join: func(s, delta *crdt.RWSet[E], emit emit) {
+			s.JoinTrace(delta, func(e E) { emit(e, +1) }, func(e E) { emit(e, -1) })
 		},
-		each: func(s *crdt.RWSet[E], tell tell) { once(s.All(), tell) },
+		each: func(s *crdt.RWSet[E], emit emit) { emitOnce(s.All(), emit) },
 	}
 }
 
 // GSetElements describes the elements of a grow-only set.
 func GSetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.GSet[E], E] {
-	type tell = func(E, int64)
+	type emit = func(E, int64)
 	return Elements[*crdt.GSet[E], E]{
 		states: crdt.GSetCodec(elem), elem: elem,
-		join: func(s, delta *crdt.GSet[E], tell tell) { s.JoinTrace(delta, func(e E) { tell(e, +1) }) },
-		each: func(s *crdt.GSet[E], tell tell) { once(s.All(), tell) },
+		join: func(s, delta *crdt.GSet[E], emit emit) { s.JoinTrace(delta, func(e E) { emit(e, +1) }) },
+		each: func(s *crdt.GSet[E], emit emit) { emitOnce(s.All(), emit) },
 	}
 }
 
-func once[E any](all iter.Seq[E], tell func(E, int64)) {
+func emitOnce[E any](all iter.Seq[E], emit func(E, int64)) {
 	for e := range all {
-		tell(e, +1)
+		emit(e, +1)
 	}
 }
 
-// CounterElements describes one element: the counter's value, once anybody has counted. See crdt.CounterOp for the
-// codec.
+// CounterElements describes one element: the counter's value, once any replica has changed the counter. See crdt.CounterOp for
+// the codec.
 func CounterElements() Elements[*crdt.Counter, int64] {
 	number := crdt.Codec[int64]{
 		Append: func(b []byte, n int64) []byte { return crdt.CounterOp{N: n}.Append(b) },
@@ -90,11 +90,11 @@ func RegisterElements[V comparable](value crdt.Codec[V]) Elements[*crdt.Register
 // ValueElements describes the value of any lattice that shows one value at a time, or none. of returns that value,
 // and must be pure.
 func ValueElements[L crdt.Lattice[L], V comparable](states crdt.Codec[L], value crdt.Codec[V], of func(L) (V, bool)) Elements[L, V] {
-	type tell = func(V, int64)
-	each := func(weight int64) func(L, tell) {
-		return func(l L, tell tell) {
+	type emit = func(V, int64)
+	each := func(weight int64) func(L, emit) {
+		return func(l L, emit emit) {
 			if v, ok := of(l); ok {
-				tell(v, weight)
+				emit(v, weight)
 			}
 		}
 	}
@@ -102,10 +102,10 @@ func ValueElements[L crdt.Lattice[L], V comparable](states crdt.Codec[L], value 
 	born, died := each(+1), each(-1)
 	return Elements[L, V]{
 		states: states, elem: value, each: born, hash: L.Hash,
-		join: func(l, delta L, tell tell) {
-			died(l, tell)
+		join: func(l, delta L, emit emit) {
+			died(l, emit)
 			l.Join(delta)
-			born(l, tell)
+			born(l, emit)
 		},
 	}
 }
@@ -122,15 +122,15 @@ func MergingMapElements[K, V comparable](keys crdt.Codec[K], values crdt.Codec[V
 
 func registerMapElements[K, V comparable](states crdt.Codec[*crdt.RegisterMap[K, V]],
 	elem crdt.Codec[Entry[K, V]]) Elements[*crdt.RegisterMap[K, V], Entry[K, V]] {
-	type tell = func(Entry[K, V], int64)
+	type emit = func(Entry[K, V], int64)
 	return Elements[*crdt.RegisterMap[K, V], Entry[K, V]]{
 		states: states, elem: elem,
-		join: func(m, delta *crdt.RegisterMap[K, V], tell tell) {
-			m.JoinTrace(delta, func(k K, v V) { tell(Entry[K, V]{k, v}, +1) }, func(k K, v V) { tell(Entry[K, V]{k, v}, -1) })
+		join: func(m, delta *crdt.RegisterMap[K, V], emit emit) {
+			m.JoinTrace(delta, func(k K, v V) { emit(Entry[K, V]{k, v}, +1) }, func(k K, v V) { emit(Entry[K, V]{k, v}, -1) })
 		},
-		each: func(m *crdt.RegisterMap[K, V], tell tell) {
+		each: func(m *crdt.RegisterMap[K, V], emit emit) {
 			for k, v := range m.All() {
-				tell(Entry[K, V]{k, v}, +1)
+				emit(Entry[K, V]{k, v}, +1)
 			}
 		},
 	}
@@ -139,7 +139,7 @@ func registerMapElements[K, V comparable](states crdt.Codec[*crdt.RegisterMap[K,
 // ORMapKeys describes the keys of an add-wins map.
 func ORMapKeys[K comparable, S crdt.DotStore[S]](keys crdt.Codec[K], states crdt.Codec[S]) Elements[*crdt.ORMap[K, S], K] {
 	e := mapElements(crdt.ORMapCodec(keys, states), keys, (*crdt.ORMap[K, S]).All, (*crdt.ORMap[K, S]).Get, (*crdt.ORMap[K, S]).JoinTrace,
-		func(k K, _ S, tell func(K)) { tell(k) })
+		func(k K, _ S, emit func(K)) { emit(k) })
 	e.hash = (*crdt.ORMap[K, S]).Hash
 	return e
 }
@@ -161,25 +161,25 @@ func GMapElements[K, V comparable, L crdt.Lattice[L]](keys crdt.Codec[K], states
 }
 
 func entriesOf[K, S, V any](list func(S) iter.Seq[V]) func(K, S, func(Entry[K, V])) {
-	return func(k K, s S, tell func(Entry[K, V])) {
+	return func(k K, s S, emit func(Entry[K, V])) {
 		for v := range list(s) {
-			tell(Entry[K, V]{k, v})
+			emit(Entry[K, V]{k, v})
 		}
 	}
 }
 
-// mapElements is for maps whose join names each key before it changes the key's value. It tells the elements of the old
-// value with -1, and those of the new value with +1. Elements that have not changed cancel out.
+// mapElements describes a map whose join reports each key before it changes the key's value. It emits the elements of the old
+// value with weight -1, and those of the new value with +1. Elements that have not changed cancel out.
 func mapElements[M crdt.Lattice[M], K, E comparable, S any](states crdt.Codec[M], elem crdt.Codec[E],
-	all func(M) iter.Seq2[K, S], get func(M, K) (S, bool), join func(m, delta M, touched func(K)) M, of func(K, S, func(E)),
+	all func(M) iter.Seq2[K, S], get func(M, K) (S, bool), join func(m, delta M, touched func(K)) M, elementsOf func(K, S, func(E)),
 ) Elements[M, E] {
 	return Elements[M, E]{
 		states: states, elem: elem,
-		join: func(m, delta M, tell func(E, int64)) {
+		join: func(m, delta M, emit func(E, int64)) {
 			touched := map[K]struct{}{}
 			each := func(k K, weight int64) {
 				if s, ok := get(m, k); ok {
-					of(k, s, func(e E) { tell(e, weight) })
+					elementsOf(k, s, func(e E) { emit(e, weight) })
 				}
 			}
 
@@ -194,9 +194,9 @@ func mapElements[M crdt.Lattice[M], K, E comparable, S any](states crdt.Codec[M]
 				each(k, +1)
 			}
 		},
-		each: func(m M, tell func(E, int64)) {
+		each: func(m M, emit func(E, int64)) {
 			for k, s := range all(m) {
-				of(k, s, func(e E) { tell(e, +1) })
+				elementsOf(k, s, func(e E) { emit(e, +1) })
 			}
 		},
 	}

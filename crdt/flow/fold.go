@@ -7,11 +7,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// FoldBy groups the elements of in by the key that by returns, and joins of(e) over each group with join. The output
-// has one entry for every group that is not empty, so no neutral element is needed. An element counts once, whatever
-// its weight. by, of and join must be pure. join must be associative and commutative, and must not change its
-// arguments. The values are comparable. An element that enters or leaves costs O(log g) joins in
-// a group of g, expected.
+// FoldBy groups the elements of in by the key that by returns, and joins of(e) over each group with join. The output has one
+// entry for every group that is not empty, so no neutral element is needed. An element counts once, whatever its weight. by, of
+// and join must be pure. join must be associative and commutative, and must not change its arguments. The values are comparable.
+// An element that enters or leaves costs an expected O(log g) joins in a group of g elements.
 //
 // The elements of a group form a tree, and each node holds the join of everything below it, so join needs no
 // inverse. Only the hashes of the encoded elements decide the shape of the tree. So the value depends on the set of
@@ -19,16 +18,16 @@ import (
 // the same at every replica, bit for bit. It is still rounded, and must never become a NaN, which does not equal
 // itself.
 //
-// Elements whose 64-bit hashes are equal are kept in a list. Strangers who can choose elements freely can make such
-// elements, and so slow the fold down.
+// Elements whose 64-bit hashes are equal are kept in a list. An attacker who can choose elements freely can construct such
+// collisions, and so slow the fold down.
 //
-// Partial aggregates in the nodes of a balanced tree come from "General Incremental Sliding-Window Aggregation"
-// (Tangwongsan, Hirzel, Schneider, Wu, VLDB 2015). That the hashes of a set decide its tree comes from "Incremental
-// Computation via Function Caching" (Pugh and Teitelbaum, POPL 1989). The tree is the binary trie without nodes of
-// one child of "PATRICIA" (Morrison, JACM 15, 1968).
+// Partial aggregates in the nodes of a balanced tree come from "General Incremental Sliding-Window Aggregation" (Tangwongsan,
+// Hirzel, Schneider, Wu, VLDB 2015). The idea that the hashes of a set determine its tree comes from "Incremental Computation via
+// Function Caching" (Pugh and Teitelbaum, POPL 1989). The tree is the binary trie without single-child nodes of "PATRICIA"
+// (Morrison, JACM 15, 1968).
 func FoldBy[K comparable, E any, V comparable](name string, in Node[E], by func(E) K, of func(E) V, join func(a, b V) V) Node[Entry[K, V]] {
 	s := declare("fold-by", name, in.spec)
-	s.refuse(by == nil || of == nil || join == nil, "one of its functions is nil")
+	s.addProblemIf(by == nil || of == nil || join == nil, "one of its functions is nil")
 	joinBoxed := func(a, b any) any { return join(as[V](a), as[V](b)) }
 	return node[Entry[K, V]](s, buildFold(boxedFunc(by), boxedFunc(of), joinBoxed, entries[K, V]()))
 }
@@ -36,9 +35,9 @@ func FoldBy[K comparable, E any, V comparable](name string, in Node[E], by func(
 //go:noinline
 func buildFold(by, of func(any) any, join func(a, b any) any, entry twoParts) builder {
 	return buildCore(func(in, out codec) core {
-		fresh := func() group { return &foldTrie{of: of, join: join, codec: in} }
+		newGroup := func() group { return &foldTrie{of: of, join: join, codec: in} }
 		return &groupFold{
-			op: "FoldBy", by: by, fresh: fresh, entry: entry, indexed: true, records: holdsRecords(out),
+			op: "FoldBy", by: by, newGroup: newGroup, entry: entry, indexed: true, records: holdsRecords(out),
 			seen: weights{codec: in}, groups: make(map[any]group),
 		}
 	})
@@ -53,17 +52,17 @@ type foldTrie struct {
 	root  *trieNode
 	buf   []byte
 
-	hash func([]byte) uint64 // in tests, so that hashes collide; nil for the real one
+	hash func([]byte) uint64 // set by tests to force collisions, nil for the real hash function
 }
 
-// leafBit is the bit of a leaf: one beyond the last of a hash.
+// leafBit is the value of trieNode.bit in a leaf: one past the last bit of a hash.
 const leafBit = 64
 
-// trieNode is a node of the trie. Below an inner one the hashes agree in the bits before bit, counted from
-// the highest; those with a 0 there are to the left. A leaf holds one element; further ones of the same
-// hash follow in next, by ascending encoding.
+// trieNode is a node of the trie. All hashes below an inner node agree in the bits before bit, counted from the most significant
+// bit. Hashes with a 0 at that bit are in the left subtree. A leaf holds one element. Further elements with the same hash are
+// chained through next, in ascending order of their encodings.
 type trieNode struct {
-	hash        uint64 // of a leaf; of an inner node, one that agrees with all below in the bits before bit
+	hash        uint64 // in a leaf, the element's hash; in an inner node, any hash with the common prefix of its subtree
 	bit         int
 	left, right *trieNode
 	next        *trieNode
@@ -92,110 +91,111 @@ func (f *foldTrie) leave(e any, steps *int64) bool {
 	return found
 }
 
-func (f *foldTrie) insert(at, leaf *trieNode, steps *int64) *trieNode {
+func (f *foldTrie) insert(root, leaf *trieNode, steps *int64) *trieNode {
 	*steps++
-	if at == nil {
+	if root == nil {
 		return leaf
 	}
 
-	differ := bits.LeadingZeros64(at.hash ^ leaf.hash)
-	// The new hash leaves the prefix that all below at share. So a new inner node above at branches at that bit.
-	if differ < at.bit {
-		up := &trieNode{hash: leaf.hash, bit: differ, left: leaf, right: at}
-		if right(leaf.hash, differ) {
-			up.left = at
-			up.right = leaf
+	firstDiffBit := bits.LeadingZeros64(root.hash ^ leaf.hash)
+	// The new hash diverges from the prefix that all hashes below root share. So a new inner node above root branches at the
+	// first differing bit.
+	if firstDiffBit < root.bit {
+		parent := &trieNode{hash: leaf.hash, bit: firstDiffBit, left: leaf, right: root}
+		if goesRight(leaf.hash, firstDiffBit) {
+			parent.left = root
+			parent.right = leaf
 		}
 
-		return f.joined(up)
+		return f.updateInner(parent)
 	}
 
-	if at.bit == leafBit { // the hashes are equal
-		return f.chain(at, leaf, steps)
+	if root.bit == leafBit { // the hashes are equal
+		return f.chain(root, leaf, steps)
 	}
 
-	child := at.child(leaf.hash)
+	child := root.child(leaf.hash)
 	*child = f.insert(*child, leaf, steps)
-	return f.joined(at)
+	return f.updateInner(root)
 }
 
-// chain puts leaf among those of its hash.
-func (f *foldTrie) chain(at, leaf *trieNode, steps *int64) *trieNode {
+// chain inserts leaf into the list of leaves with the same hash, and returns the new head of the list.
+func (f *foldTrie) chain(head, leaf *trieNode, steps *int64) *trieNode {
 	*steps++
-	if at != nil && bytes.Compare(f.codec.Append(nil, at.elem), f.codec.Append(nil, leaf.elem)) < 0 {
-		at.next = f.chain(at.next, leaf, steps)
-		return f.chained(at)
+	if head != nil && bytes.Compare(f.codec.Append(nil, head.elem), f.codec.Append(nil, leaf.elem)) < 0 {
+		head.next = f.chain(head.next, leaf, steps)
+		return f.updateLeaf(head)
 	}
 
-	leaf.next = at
-	return f.chained(leaf)
+	leaf.next = head
+	return f.updateLeaf(leaf)
 }
 
-func (f *foldTrie) remove(at *trieNode, hash uint64, e any, steps *int64) (*trieNode, bool) {
+func (f *foldTrie) remove(root *trieNode, hash uint64, e any, steps *int64) (*trieNode, bool) {
 	*steps++
 	switch {
-	case at == nil:
+	case root == nil:
 		return nil, false
-	case at.bit == leafBit:
-		return f.unchain(at, e, steps)
+	case root.bit == leafBit:
+		return f.unchain(root, e, steps)
 	}
 
-	child := at.child(hash)
+	child := root.child(hash)
 	next, found := f.remove(*child, hash, e, steps)
 	if !found {
-		return at, false
+		return root, false
 	}
 
 	*child = next
 	switch {
-	case at.left == nil:
-		return at.right, true
-	case at.right == nil:
-		return at.left, true
+	case root.left == nil:
+		return root.right, true
+	case root.right == nil:
+		return root.left, true
 	default:
-		return f.joined(at), true
+		return f.updateInner(root), true
 	}
 }
 
-func (f *foldTrie) unchain(at *trieNode, e any, steps *int64) (*trieNode, bool) {
+func (f *foldTrie) unchain(head *trieNode, e any, steps *int64) (*trieNode, bool) {
 	*steps++
 	switch {
-	case at == nil:
+	case head == nil:
 		return nil, false
-	case keyOf(f.codec, at.elem) == keyOf(f.codec, e):
-		return at.next, true
+	case keyOf(f.codec, head.elem) == keyOf(f.codec, e):
+		return head.next, true
 	}
 
-	next, found := f.unchain(at.next, e, steps)
+	next, found := f.unchain(head.next, e, steps)
 	if !found {
-		return at, false
+		return head, false
 	}
 
-	at.next = next
-	return f.chained(at), true
+	head.next = next
+	return f.updateLeaf(head), true
 }
 
-// joined gives an inner node its value.
-func (f *foldTrie) joined(at *trieNode) *trieNode {
-	at.value = f.join(at.left.value, at.right.value)
-	return at
+// updateInner recomputes the value of an inner node from its children, and returns the node.
+func (f *foldTrie) updateInner(inner *trieNode) *trieNode {
+	inner.value = f.join(inner.left.value, inner.right.value)
+	return inner
 }
 
-// chained gives a leaf the value of it and of all that follow.
-func (f *foldTrie) chained(at *trieNode) *trieNode {
-	at.value = f.of(at.elem)
-	if at.next != nil {
-		at.value = f.join(at.value, at.next.value)
+// updateLeaf recomputes the value of a leaf from its element and the leaves that are chained after it, and returns the leaf.
+func (f *foldTrie) updateLeaf(leaf *trieNode) *trieNode {
+	leaf.value = f.of(leaf.elem)
+	if leaf.next != nil {
+		leaf.value = f.join(leaf.value, leaf.next.value)
 	}
-	return at
+	return leaf
 }
 
 func (k *trieNode) child(hash uint64) **trieNode {
-	if right(hash, k.bit) {
+	if goesRight(hash, k.bit) {
 		return &k.right
 	}
 	return &k.left
 }
 
-// right says on which side of a node at bit a hash belongs.
-func right(hash uint64, bit int) bool { return hash>>(63-bit)&1 == 1 }
+// goesRight reports whether hash belongs in the right subtree of a node that branches at bit.
+func goesRight(hash uint64, bit int) bool { return hash>>(63-bit)&1 == 1 }

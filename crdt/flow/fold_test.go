@@ -149,7 +149,7 @@ func (w int128) big() *big.Int {
 }
 
 func checkNarrow[N Integer](t *rapid.T, least, greatest *big.Int, draw *rapid.Generator[N]) {
-	s := sum{show: total[N]}
+	s := sum{valueOf: total[N]}
 	want := new(big.Int)
 	for range rapid.IntRange(1, 20).Draw(t, "numbers") {
 		n := draw.Draw(t, "number")

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// Frontier says how far a collection has come. For each source that the collection depends on, it has the number of
-// the last batch that the collection contains. Numbers begin at 1, and 0 is before the first.
+// Frontier records the progress of a collection. For each source that the collection depends on, it has the number of the last
+// batch that the collection contains. Numbers begin at 1, and 0 means that it contains no batch yet.
 type Frontier map[string]uint64
 
-// Covers says whether f has reached the number that g has, or a higher one, for every source of g.
+// Covers reports whether f has reached the number that g has, or a higher one, for every source of g.
 func (f Frontier) Covers(g Frontier) bool {
 	for source, n := range g {
 		if f[source] < n {
@@ -30,19 +30,19 @@ func (f Frontier) String() string {
 	return "[" + strings.Join(parts, " ") + "]"
 }
 
-// Change is a change of a collection, with the frontiers before and after it. An empty batch counts too: it tells
-// those who wait that nothing happened.
+// Change is a change of a collection, with the frontiers before and after it. A change with an empty batch matters too: it tells
+// waiting operators that the frontier has advanced without changing the collection.
 type Change struct {
 	From, To Frontier
 	Batch    []byte
 }
 
-// GapError says that changes before this one were lost. Nothing was applied. Ask the sender for the missing changes,
-// or restore the state from a snapshot.
+// GapError reports that changes before this one were lost. Nothing was applied. Ask the sender for the missing changes, or
+// restore the state from a snapshot.
 type GapError struct {
 	Node     string
 	Port     int
-	Held     Frontier // what was taken at that port so far
+	Held     Frontier // the frontier of the changes that the port has accepted so far
 	From, To Frontier // of the change that was refused
 }
 

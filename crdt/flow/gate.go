@@ -8,32 +8,32 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// Gate makes one operator fire only at common frontiers. If two paths from one source meet again, one of them may be
-// ahead, and the output would show a state that never existed. So changes of an input wait until all inputs that
-// depend on the same source can reach the same number of it. They are then applied as one. The view at frontier F is
-// the operator applied to the inputs at F. The price is that the output is as late as the slowest path.
+// Gate makes one operator fire only at common frontiers. If two paths from one source meet again, one of them may be ahead, and
+// the output would show a state that never existed. So changes of an input wait until all inputs that depend on the same source
+// can reach the same batch number of that source. They are then applied as one. The view at frontier F is the operator applied to
+// the inputs at F. The price is that the output is as late as the slowest path.
 //
 // A Gate has no I/O and is not safe for concurrent use.
 type Gate struct {
 	op       *Operator
-	at       Frontier
+	frontier Frontier
 	ports    []port
 	repeated int64
-	broken   bool // a change was applied in part
+	broken   bool // a change was only partly applied
 
 	eager faults.Switch // in tests: fire without waiting
 }
 
 // port is one input of a gate.
 type port struct {
-	held    Frontier // applied
-	waiting []Change // taken and not applied, each from where the one before leads to
+	applied Frontier // the frontier of the changes that have been applied
+	waiting []Change // accepted but not yet applied; each begins where the previous one ends
 }
 
-// reach returns the frontier of the port when n of the waiting changes are applied.
-func (p *port) reach(n int) Frontier {
+// frontierAfter returns the frontier that the port has once n of the waiting changes are applied.
+func (p *port) frontierAfter(n int) Frontier {
 	if n == 0 {
-		return p.held
+		return p.applied
 	}
 	return p.waiting[n-1].To
 }
@@ -46,20 +46,20 @@ func (g *Graph) NewGate(name string) (*Gate, error) {
 		return nil, err
 	}
 
-	gate := &Gate{op: op, at: g.start(name)}
+	gate := &Gate{op: op, frontier: g.initialFrontier(name)}
 	if len(op.node.Inputs) == 0 {
-		gate.ports = []port{{held: maps.Clone(gate.at)}}
+		gate.ports = []port{{applied: maps.Clone(gate.frontier)}}
 	}
 
 	for _, in := range op.node.Inputs {
-		gate.ports = append(gate.ports, port{held: g.start(in)})
+		gate.ports = append(gate.ports, port{applied: g.initialFrontier(in)})
 	}
 
 	return gate, nil
 }
 
-// start returns the frontier of the node of that name before all changes.
-func (g *Graph) start(name string) Frontier {
+// initialFrontier returns the frontier of the named node before any change.
+func (g *Graph) initialFrontier(name string) Frontier {
 	f := make(Frontier)
 	seen := make(map[string]bool)
 	var visit func(name string)
@@ -86,8 +86,8 @@ func (g *Graph) start(name string) Frontier {
 // Operator returns the gate's operator. Only read from it.
 func (g *Gate) Operator() *Operator { return g.op }
 
-// Frontier returns how far the output has come. Do not change it.
-func (g *Gate) Frontier() Frontier { return g.at }
+// Frontier returns the frontier of the output. Do not change it.
+func (g *Gate) Frontier() Frontier { return g.frontier }
 
 // Waiting returns how many changes wait for changes of other inputs.
 func (g *Gate) Waiting() int {
@@ -98,31 +98,31 @@ func (g *Gate) Waiting() int {
 	return n
 }
 
-// Repeated returns how many changes were dropped because they had already been taken.
+// Repeated returns how many changes were dropped as duplicates.
 func (g *Gate) Repeated() int64 { return g.repeated }
 
-// Take takes a change of the input at port. If the operator fires, Take returns the change of the output, and fired
-// is true even if that change is empty. A change that was already taken is dropped. Do not alter the change
+// Take accepts a change of the input at portIndex. If the operator fires, Take returns the change of the output, and fired is
+// true even if that change is empty. A duplicate of a change that was already accepted is dropped. Do not alter the change
 // afterwards.
 //
-// Errors: a *GapError, an error that wraps a *BatchError or a *WeightError, or one that says that the change does
-// not fit; nothing has changed then. The gate is broken if a later one of several changes that are applied as one is
-// refused, and after a panic of the operator (Panicked). Every further Take then returns ErrBroken, wrapped.
+// Errors: a *GapError, an error that wraps a *BatchError or a *WeightError, or an error that reports that the change does not
+// belong to this input. Nothing has changed in those cases. The gate is broken if it applies several changes as one and any but
+// the first is refused, and after a panic of the operator (Panicked). Every further Take then returns ErrBroken, wrapped.
 //
 // Take costs what Operator.Apply costs, and O(waiting changes · sources).
-func (g *Gate) Take(at int, c Change) (out Change, fired bool, err error) {
-	if at < 0 || at >= len(g.ports) {
-		return Change{}, false, noPort(g.op.node.Name, at, len(g.ports))
+func (g *Gate) Take(portIndex int, c Change) (out Change, fired bool, err error) {
+	if portIndex < 0 || portIndex >= len(g.ports) {
+		return Change{}, false, noPortError(g.op.node.Name, portIndex, len(g.ports))
 	}
 	if g.broken {
 		return Change{}, false, fmt.Errorf("flow: node %q: %w", g.op.node.Name, ErrBroken)
 	}
 
-	p := &g.ports[at]
-	reached := p.reach(len(p.waiting))
+	p := &g.ports[portIndex]
+	reached := p.frontierAfter(len(p.waiting))
 	if !sameSources(c.From, reached) || !sameSources(c.To, reached) || !c.To.Covers(c.From) {
-		return Change{}, false, fmt.Errorf("flow: node %q, port %d: a change from %v to %v is none of this input, whose frontier is %v",
-			g.op.node.Name, at, c.From, c.To, reached)
+		return Change{}, false, fmt.Errorf("flow: node %q, port %d: a change from %v to %v does not belong to this input, whose frontier is %v",
+			g.op.node.Name, portIndex, c.From, c.To, reached)
 	}
 
 	if reached.Covers(c.To) {
@@ -131,20 +131,20 @@ func (g *Gate) Take(at int, c Change) (out Change, fired bool, err error) {
 	}
 
 	if !maps.Equal(c.From, reached) {
-		return Change{}, false, &GapError{Node: g.op.node.Name, Port: at, Held: maps.Clone(reached), From: c.From, To: c.To}
+		return Change{}, false, &GapError{Node: g.op.node.Name, Port: portIndex, Held: maps.Clone(reached), From: c.From, To: c.To}
 	}
 
-	// What cannot be applied must not wait before what can. With one port, nothing waits.
+	// Validate the change now, so that an invalid change is never queued ahead of valid ones. With one port, nothing is queued.
 	if len(g.ports) > 1 {
-		if err := g.op.e.check(at, c.Batch); err != nil {
-			return Change{}, false, fmt.Errorf("flow: node %q, port %d: %w", g.op.node.Name, at, err)
+		if err := g.op.engine.check(portIndex, c.Batch); err != nil {
+			return Change{}, false, fmt.Errorf("flow: node %q, port %d: %w", g.op.node.Name, portIndex, err)
 		}
 	}
 
 	p.waiting = append(p.waiting, c)
 	out, fired, err = g.fire()
 
-	// fire has applied nothing, so the change is taken back.
+	// fire has applied nothing, so remove the change from the queue again.
 	if err != nil && !g.broken {
 		p.waiting = p.waiting[:len(p.waiting)-1]
 	}
@@ -166,19 +166,19 @@ func sameSources(f, g Frontier) bool {
 	return true
 }
 
-// fire applies all that can be brought to a common frontier. After an error either nothing was applied or
-// the gate is broken.
+// fire applies all waiting changes that lead to a common frontier. After an error, either nothing was applied or the gate is
+// broken.
 func (g *Gate) fire() (out Change, fired bool, err error) {
-	take := g.common()
-	if !slices.ContainsFunc(take, func(n int) bool { return n > 0 }) {
+	counts := g.applicableCounts()
+	if !slices.ContainsFunc(counts, func(n int) bool { return n > 0 }) {
 		return Change{}, false, nil
 	}
 
-	out = Change{From: g.at, To: make(Frontier, len(g.at))}
+	out = Change{From: g.frontier, To: make(Frontier, len(g.frontier))}
 	var batches [][]byte
 	applied := 0
-	g.broken = true // until it is seen that all went well
-	for i, n := range take {
+	g.broken = true // stays set if the operator panics
+	for i, n := range counts {
 		p := &g.ports[i]
 		for _, c := range p.waiting[:n] {
 			batch, err := g.op.Apply(i, c.Batch)
@@ -193,10 +193,10 @@ func (g *Gate) fire() (out Change, fired bool, err error) {
 			}
 		}
 
-		p.held = p.reach(n)
+		p.applied = p.frontierAfter(n)
 		p.waiting = slices.Delete(p.waiting, 0, n)
 
-		for source, number := range p.held {
+		for source, number := range p.applied {
 			out.To[source] = max(out.To[source], number)
 		}
 	}
@@ -206,50 +206,50 @@ func (g *Gate) fire() (out Change, fired bool, err error) {
 		return Change{}, false, fmt.Errorf("flow: node %q: its own output: %w", g.op.node.Name, err)
 	}
 
-	g.at = out.To
+	g.frontier = out.To
 	g.broken = false
 	return out, true, nil
 }
 
-// common returns how many waiting changes to take from each port: as many as possible, such that all ports then agree on the
-// number of every source that they share. It begins with all changes, and gives up the last one of a port that is ahead,
-// until none is.
+// applicableCounts returns how many waiting changes to apply from each port: as many as possible, such that all ports then agree
+// on the number of every source that they share. It starts with all changes, and repeatedly drops the last change of a port that
+// is ahead, until no port is ahead.
 //
-// There is one greatest choice: frontiers only grow, so the maximum of two valid choices, port by port, is valid too. Taking
-// none is always valid, because the ports agree on what they have applied.
-func (g *Gate) common() []int {
-	take := make([]int, len(g.ports))
-	for i := range take {
-		take[i] = len(g.ports[i].waiting)
+// There is one greatest choice: frontiers only grow, so the maximum of two valid choices, port by port, is valid too. Applying no
+// changes is always valid, because the ports agree on what they have applied.
+func (g *Gate) applicableCounts() []int {
+	counts := make([]int, len(g.ports))
+	for i := range counts {
+		counts[i] = len(g.ports[i].waiting)
 	}
 
 	if g.eager.On() {
-		return take
+		return counts
 	}
 
-	for again := true; again; {
-		again = false
-		least := maps.Clone(g.ports[0].reach(take[0]))
+	for dropped := true; dropped; {
+		dropped = false
+		minFrontier := maps.Clone(g.ports[0].frontierAfter(counts[0]))
 		for i := range g.ports {
-			for source, n := range g.ports[i].reach(take[i]) {
-				if m, ok := least[source]; !ok || n < m {
-					least[source] = n
+			for source, n := range g.ports[i].frontierAfter(counts[i]) {
+				if m, ok := minFrontier[source]; !ok || n < m {
+					minFrontier[source] = n
 				}
 			}
 		}
 
 		for i := range g.ports {
-			for take[i] > 0 && !least.Covers(g.ports[i].reach(take[i])) {
-				take[i]--
-				again = true
+			for counts[i] > 0 && !minFrontier.Covers(g.ports[i].frontierAfter(counts[i])) {
+				counts[i]--
+				dropped = true
 			}
 		}
 	}
 
-	return take
+	return counts
 }
 
-// sumBatches returns the canonical batch of the sum of batches, nil when nothing is left.
+// sumBatches returns the canonical batch of the sum of batches, or nil if all weights cancel out.
 func sumBatches(batches [][]byte) ([]byte, error) {
 	switch len(batches) {
 	case 0:
@@ -261,16 +261,16 @@ func sumBatches(batches [][]byte) ([]byte, error) {
 	var arena []byte
 	var spans []span
 	for _, b := range batches {
-		for at := 0; at < len(b); {
-			elem, weight, next, err := readItem(b, at)
+		for offset := 0; offset < len(b); {
+			elem, weight, next, err := readItem(b, offset)
 			if err != nil {
 				return nil, err
 			}
 
-			from := len(arena)
+			start := len(arena)
 			arena = append(arena, elem...)
-			spans = append(spans, span{from, len(arena), weight})
-			at = next
+			spans = append(spans, span{start, len(arena), weight})
+			offset = next
 		}
 	}
 

@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// This file turns declared nodes into a Graph. Generated code binds each node to its codec (Bind). Compile then visits the
-// nodes depth first, collects every problem, puts each node after its inputs, and computes the fingerprints. A host makes
-// running operators from the result with Graph.New.
+// This file turns declared nodes into a Graph. Generated code binds each node to its codec (Bind). Compile then visits the nodes
+// depth first, collects every problem, puts each node after its inputs, and computes the fingerprints. A host creates running
+// operators from the result with Graph.New.
 
 // Bound is a node with its codec and its fingerprint, which only generated code knows.
 type Bound struct {
@@ -34,11 +34,11 @@ func Bind[E any](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
 	return Bound{n.spec, c, new(boxedCodec(c)), c.Append != nil && c.Decode != nil, fingerprint, 0}
 }
 
-// WithCode returns b with a second fingerprint, which does not depend on what things are called in the source. It is meant
-// for generated code.
+// WithCode returns b with a second fingerprint, which does not depend on the identifiers in the source code. It is meant for
+// generated code.
 //
-// The first fingerprint hashes the source as it is written. It remains for silos and devices whose generated code has no
-// other.
+// The first fingerprint hashes the source as it is written. It is kept for silos and devices whose generated code lacks the
+// second fingerprint.
 func (b Bound) WithCode(code uint64) Bound {
 	b.code = code
 	return b
@@ -64,8 +64,8 @@ type NodeInfo struct {
 	// Fingerprint covers the operator, functions and parameters of the node and of all nodes before it. If the
 	// fingerprints of two views differ, different code made them, and they must not be mixed.
 	Fingerprint uint64
-	// Code is a Fingerprint that survives renaming: where two views both have one, it decides. It is 0 unless the node and all
-	// nodes before it were bound with a code.
+	// Code is a fingerprint that survives renaming. If two views both have a Code, it is compared instead of Fingerprint. It is 0
+	// unless the node and all nodes before it were bound with a code.
 	Code uint64
 }
 
@@ -102,16 +102,15 @@ type vertex struct {
 	build  builder
 }
 
-// Compile checks the nodes and makes a graph of them. Every node needs a name of its own, its functions and its
-// codec, and its inputs must be among nodes. Sources of one variable or family are one node. Binding a node twice in
-// the same way is harmless. Cycles cannot be written down. Errors: *GraphError, which lists everything that is
-// wrong.
+// Compile checks the nodes and builds a graph from them. Every node needs a unique name, its functions and its codec, and its
+// inputs must be among nodes. Sources of the same variable or family become one node. Binding a node twice in the same way is
+// harmless. Cycles cannot be declared. Errors: *GraphError, which lists everything that is wrong.
 func Compile(nodes []Bound) (*Graph, error) {
 	c := compiler{
-		bound: make(map[*Spec]Bound),
-		named: make(map[string]*Spec),
-		done:  make(map[*Spec]*vertex),
-		graph: &Graph{named: make(map[string]*vertex)},
+		bound:   make(map[*Spec]Bound),
+		named:   make(map[string]*Spec),
+		visited: make(map[*Spec]*vertex),
+		graph:   &Graph{named: make(map[string]*vertex)},
 	}
 
 	for i, b := range nodes {
@@ -122,7 +121,7 @@ func Compile(nodes []Bound) (*Graph, error) {
 		c.bind(b)
 	}
 
-	// By name, so that the order does not depend on that of the list.
+	// Sort by name, so that the order of the graph does not depend on the order of nodes.
 	roots := make([]*Spec, 0, len(c.bound))
 	for s := range c.bound {
 		roots = append(roots, s)
@@ -142,20 +141,20 @@ func Compile(nodes []Bound) (*Graph, error) {
 
 type compiler struct {
 	bound    map[*Spec]Bound
-	named    map[string]*Spec // the one that stands for its name
-	done     map[*Spec]*vertex
+	named    map[string]*Spec // the canonical node for each name
+	visited  map[*Spec]*vertex
 	graph    *Graph
 	problems []Problem
 }
 
-func (c *compiler) report(s *Spec, what string) {
-	p := Problem{s.Name, s.Place, what}
+func (c *compiler) report(s *Spec, problem string) {
+	p := Problem{s.Name, s.Place, problem}
 	if !slices.Contains(c.problems, p) {
 		c.problems = append(c.problems, p)
 	}
 }
 
-// canonical returns the node that stands for s: the first source of the same variable, else s itself.
+// canonical returns the node that represents s: the first source of the same variable if s is a source, and otherwise s itself.
 func (c *compiler) canonical(s *Spec) *Spec {
 	if s.Name == "" {
 		return s
@@ -189,7 +188,7 @@ func (c *compiler) bind(b Bound) {
 		return
 	}
 
-	if err := s.fits(b.typed); err != nil {
+	if err := s.checkCodec(b.typed); err != nil {
 		c.report(b.spec, fmt.Sprintf("it and the node at %s read one source as different types of element: %v", s.Place, err))
 		return
 	}
@@ -203,100 +202,101 @@ func (c *compiler) bind(b Bound) {
 // visit checks s, and adds it to the graph after its inputs. It returns nil if it has reported a problem with s or an input.
 func (c *compiler) visit(s *Spec) *vertex {
 	s = c.canonical(s)
-	if v, ok := c.done[s]; ok {
+	if v, ok := c.visited[s]; ok {
 		return v
 	}
 
-	c.done[s] = nil // stays nil if s has a problem, so that s is checked only once
-	whole := len(s.problems) == 0
+	c.visited[s] = nil // stays nil if s has a problem, so that s is checked only once
+	valid := len(s.problems) == 0
 
-	for _, what := range s.problems {
-		c.report(s, what)
+	for _, problem := range s.problems {
+		c.report(s, problem)
 	}
 
 	b, ok := c.bound[s]
 	if !ok {
-		what := "it has no codec: Bind it, or, where generated code shall do that, assign it to a package-level variable and run the generator"
+		problem := "it has no codec: Bind it, or, where generated code shall do that, assign it to a package-level variable and run the generator"
 		if s.Source != "" {
-			what = "the variable that it reads is no source here: either its type is no collection that graphs read (sets, counters, " +
+			problem = "the variable that it reads is not a source here: either its type is not a collection that graphs read (sets, counters, " +
 				"registers, maps, texts and lists are), or this node was not given the kinds of its package"
 		}
 
-		c.report(s, what)
-		whole = false
+		c.report(s, problem)
+		valid = false
 	}
 
 	v := &vertex{spec: s, bound: b, build: s.build, info: NodeInfo{
 		Name: s.Name, Op: s.Op, Source: s.Source, Keyed: s.Keyed, Place: s.Place,
 	}}
 
-	// h becomes NodeInfo.Fingerprint, and code NodeInfo.Code. Both hash the node and then the same hash of each input.
+	// h becomes NodeInfo.Fingerprint, and code becomes NodeInfo.Code. Each hashes the node, followed by the corresponding hash of
+	// each input.
 	h := fnv.New64a()
 	code := fnv.New64a()
-	coded := b.code != 0
+	hasCode := b.code != 0
 	fmt.Fprintf(io.MultiWriter(h, code), "%q %q %q %q", s.Op, s.Name, s.Source, s.param)
 	writeUint64(h, b.fingerprint)
 	writeUint64(code, b.code)
 
-	var misfit error
+	var codecErr error
 	for i, in := range s.Inputs {
 		if in == nil {
-			continue // reported with the problems
+			continue // already reported as one of s.problems
 		}
 
-		// A fold that takes All has replaced this marked input by the plain one when it was declared (all.go).
+		// A fold that accepts All has already replaced the marked input with the plain one, when it was declared (all.go).
 		if in.all != nil {
 			c.report(s, "only CountBy, SumBy and AverageBy take All; remove it here")
-			whole = false
+			valid = false
 			continue
 		}
 
-		u := c.visit(in)
-		if u == nil {
-			whole = false
+		input := c.visit(in)
+		if input == nil {
+			valid = false
 			continue
 		}
 
-		if err := in.fits(u.bound.typed); err != nil && misfit == nil {
-			misfit = fmt.Errorf("input %d: %w", i, err)
+		if err := in.checkCodec(input.bound.typed); err != nil && codecErr == nil {
+			codecErr = fmt.Errorf("input %d: %w", i, err)
 		}
 
-		v.inputs = append(v.inputs, u.bound.Boxed())
-		v.info.Inputs = append(v.info.Inputs, u.info.Name)
-		writeUint64(h, u.info.Fingerprint)
-		writeUint64(code, u.info.Code)
-		coded = coded && u.info.Code != 0
+		v.inputs = append(v.inputs, input.bound.Boxed())
+		v.info.Inputs = append(v.info.Inputs, input.info.Name)
+		writeUint64(h, input.info.Fingerprint)
+		writeUint64(code, input.info.Code)
+		hasCode = hasCode && input.info.Code != 0
 	}
 
-	if !whole {
+	if !valid {
 		return nil
 	}
 
-	if s.ports != nil { // a fold over All reads these nodes. They precede its input, whose fingerprint covers them
+	if s.ports != nil { // a fold over All reads these nodes. They precede its input, so the input's fingerprint covers them
 		v.inputs = nil
 		v.info.Inputs = nil
 		for _, from := range s.ports {
-			u := c.visit(from)
-			v.inputs, v.info.Inputs = append(v.inputs, u.bound.Boxed()), append(v.info.Inputs, u.info.Name)
+			input := c.visit(from)
+			v.inputs, v.info.Inputs = append(v.inputs, input.bound.Boxed()), append(v.info.Inputs, input.info.Name)
 		}
 
 		v.build = s.buildWith(func(between *Spec) codec { return c.visit(between).bound.Boxed() })
 	}
 
 	v.info.Fingerprint = h.Sum64()
-	if coded {
+	if hasCode {
 		v.info.Code = code.Sum64()
 	}
-	if err := s.fits(b.typed); err != nil {
-		misfit = fmt.Errorf("output: %w", err)
+	if err := s.checkCodec(b.typed); err != nil {
+		codecErr = fmt.Errorf("output: %w", err)
 	}
 
-	if misfit != nil {
-		c.report(s, misfit.Error())
+	if codecErr != nil {
+		c.report(s, codecErr.Error())
 		return nil
 	}
 
-	c.done[s] = v
+	c.visited[s] = v
 	c.graph.order = append(c.graph.order, v)
 	c.graph.named[s.Name] = v
 
@@ -309,7 +309,7 @@ func writeUint64(w interface{ Write([]byte) (int, error) }, v uint64) {
 	_, _ = w.Write(b[:]) // a hash does not fail
 }
 
-// Nodes returns the nodes, each after its inputs. Only the graph decides the order.
+// Nodes returns the nodes, each after its inputs. The order depends only on the graph.
 func (g *Graph) Nodes() []NodeInfo {
 	infos := make([]NodeInfo, len(g.order))
 	for i, v := range g.order {
@@ -343,7 +343,7 @@ func (g *Graph) New(name string) (*Operator, error) {
 	return &Operator{info, v.build(v.inputs, v.bound.Boxed())}, nil
 }
 
-// CodecOf returns the codec with which the node n is bound in g. Hosts make the node's Materialized with it.
+// CodecOf returns the codec with which the node n is bound in g. Hosts create the node's Materialized with it.
 func CodecOf[E any](g *Graph, n Node[E]) (crdt.Codec[E], error) {
 	var none crdt.Codec[E]
 	if n.spec == nil {
@@ -355,7 +355,7 @@ func CodecOf[E any](g *Graph, n Node[E]) (crdt.Codec[E], error) {
 	if !ok || v.spec != n.spec && (n.spec.Source == "" || v.spec.Op != n.spec.Op) {
 		return none, fmt.Errorf("flow: node %q at %s is not in the graph; it has %s", n.spec.Name, n.spec.Place, g.names())
 	}
-	if err := n.spec.fits(v.bound.typed); err != nil {
+	if err := n.spec.checkCodec(v.bound.typed); err != nil {
 		return none, fmt.Errorf("flow: node %q at %s: %w", n.spec.Name, n.spec.Place, err)
 	}
 

@@ -2,50 +2,49 @@ package flow
 
 import "iter"
 
-// This file is the logic that CountBy, SumBy, AverageBy and FoldBy share. A group is the elements with one key. For each
-// batch, groupFold lets elements enter or leave their groups, and remembers each touched group's old value. At the end it
-// puts out the old entry with weight -1 and the new entry with +1. The implementations of group compute the values:
-// count.go, sum.go and fold.go.
+// This file is the logic that CountBy, SumBy, AverageBy and FoldBy share. A group is the elements with one key. For each batch,
+// groupFold lets elements enter or leave their groups, and remembers each touched group's old value. At the end it emits the old
+// entry with weight -1 and the new entry with +1. The implementations of group compute the values: count.go, sum.go and fold.go.
 
-// group is what a fold holds of one group of elements, and its value.
+// group is the state that a fold keeps for one group of elements, from which it computes the group's value.
 type group interface {
 	enter(e any, steps *int64)
 	leave(e any, steps *int64) (found bool)
 	empty() bool
-	value() any // of a group that is not empty
+	value() any // valid only if the group is not empty
 }
 
 // groupFold folds each group of elements to a value: one entry for every group that is not empty. An
 // element counts once, whatever its weight.
 type groupFold struct {
-	op      string // for messages
-	by      func(any) any
-	of      func(any) int128 // the amount of an element in a sum; nil in other folds
-	fresh   func() group
-	entry   twoParts
-	indexed bool // groups hold each of their elements. Otherwise they get only the amounts
-	records bool // the entries are records, so only the encoding of a batch tells whether a value has changed
+	op       string // the operator's name, for messages
+	by       func(any) any
+	of       func(any) int128 // the amount of an element in a sum; nil in other folds
+	newGroup func() group
+	entry    twoParts
+	indexed  bool // groups hold each of their elements. Otherwise they get only the amounts
+	records  bool // the entries are records, so only the encoding of a batch tells whether a value has changed
 
 	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group
-	checks checklist // unless it is indexed
+	checks checklist // used only if indexed is false
 }
 
 // touchedGroup is a group that a batch changes, with its value before the batch if it had one.
 type touchedGroup struct {
-	key   any
-	group group
-	value any
-	was   bool
+	key     any
+	group   group
+	value   any
+	existed bool
 }
 
-// fewGroups is up to how many groups of a batch are searched one by one.
-const fewGroups = 4
+// maxLinearGroups is the largest number of touched groups that are searched linearly. Beyond it, touchedGroups builds an index.
+const maxLinearGroups = 4
 
-// touchedGroups are the groups of one batch.
+// touchedGroups are the groups that one batch changes.
 type touchedGroups struct {
 	all   []touchedGroup
-	index map[any]group // nil while there are few
+	index map[any]group // nil while there are at most maxLinearGroups groups
 }
 
 func (t *touchedGroups) find(key any) group {
@@ -67,7 +66,7 @@ func (t *touchedGroups) add(g touchedGroup) {
 	switch {
 	case t.index != nil:
 		t.index[g.key] = g.group
-	case len(t.all) > fewGroups:
+	case len(t.all) > maxLinearGroups:
 		t.index = make(map[any]group)
 		for _, g := range t.all {
 			t.index[g.key] = g.group
@@ -76,11 +75,11 @@ func (t *touchedGroups) add(g touchedGroup) {
 }
 
 func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
-	if err := f.seen.admit(in); err != nil {
+	if err := f.seen.checkRange(in); err != nil {
 		return nil, err
 	}
 
-	touched := touchedGroups{all: make([]touchedGroup, 0, min(len(in), fewGroups))}
+	touched := touchedGroups{all: make([]touchedGroup, 0, min(len(in), maxLinearGroups))}
 	for _, it := range in {
 		*steps++
 		if d := f.seen.cross(it.Elem, it.Weight); d != 0 {
@@ -88,10 +87,10 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 		}
 	}
 
-	return f.replaced(in[:0], touched.all, steps), nil
+	return f.finishBatch(in[:0], touched.all, steps), nil
 }
 
-// move has an element enter or leave its group.
+// move adds an element to its group or removes it from the group.
 func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int64) {
 	*steps++
 	key, amount := f.by(e), any(nil)
@@ -103,7 +102,7 @@ func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int6
 
 	if !f.indexed {
 		if !f.checks.move(e, enters, key, amount) {
-			panic(notPure(f.op))
+			panic(notPureMessage(f.op))
 		}
 		e = amount
 	}
@@ -111,67 +110,67 @@ func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int6
 	if enters {
 		g.enter(e, steps)
 	} else if g.empty() || !g.leave(e, steps) {
-		panic(notPure(f.op))
+		panic(notPureMessage(f.op))
 	}
 }
 
-// touch returns the group of a key, which may be new. The operator holds a new group only when the batch ends.
+// touch returns the group of a key, creating it if necessary. A new group is added to f.groups only when the batch ends.
 func (f *groupFold) touch(key any, touched *touchedGroups) group {
 	if g := touched.find(key); g != nil {
 		return g
 	}
 
 	t := touchedGroup{key: key}
-	t.group, t.was = f.groups[key]
-	if t.was {
+	t.group, t.existed = f.groups[key]
+	if t.existed {
 		t.value = t.group.value()
 	} else {
-		mustFind(key, f.op)
-		t.group = f.fresh()
+		mustEqualItself(key, f.op)
+		t.group = f.newGroup()
 	}
 
 	touched.add(t)
 	return t.group
 }
 
-// replaced ends a batch. For each group that has changed, it appends the death of the old entry and the birth of the new one.
-func (f *groupFold) replaced(out []item, touched []touchedGroup, steps *int64) []item {
+// finishBatch ends a batch. For each group that has changed, it appends the death of the old entry and the birth of the new one.
+func (f *groupFold) finishBatch(out []item, touched []touchedGroup, steps *int64) []item {
 	for _, old := range touched {
 		*steps++
 		var v any
-		is := !old.group.empty()
-		if !is {
+		exists := !old.group.empty()
+		if !exists {
 			delete(f.groups, old.key)
 		} else {
 			v = old.group.value()
-			if !old.was {
+			if !old.existed {
 				f.groups[old.key] = old.group
 			}
 		}
 
-		// The entry is unchanged. Records cannot be compared by ==, so both entries are put out, and cancel when the batch
-		// is encoded if they are equal.
-		if is == old.was && !f.records && v == old.value {
+		// Skip an entry that is unchanged. Records cannot be compared with ==, so both entries are emitted. If they are equal,
+		// they cancel when the batch is encoded.
+		if exists == old.existed && !f.records && v == old.value {
 			continue
 		}
 
-		if old.was {
-			out = append(out, item{f.entry.of(old.key, old.value), -1})
+		if old.existed {
+			out = append(out, item{f.entry.combine(old.key, old.value), -1})
 		}
-		if is {
-			out = append(out, item{f.entry.of(old.key, v), +1})
+		if exists {
+			out = append(out, item{f.entry.combine(old.key, v), +1})
 		}
 	}
 
 	return out
 }
 
-func (f *groupFold) kept() iter.Seq[item] { return f.seen.all() }
+func (f *groupFold) savedInput() iter.Seq[item] { return f.seen.all() }
 
 func (f *groupFold) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for k, g := range f.groups {
-			if !yield(item{f.entry.of(k, g.value()), 1}) {
+			if !yield(item{f.entry.combine(k, g.value()), 1}) {
 				return
 			}
 		}
@@ -181,7 +180,7 @@ func (f *groupFold) all() iter.Seq[item] {
 func (f *groupFold) len() int { return len(f.groups) }
 
 func (f *groupFold) entries() int {
-	n := len(f.seen.of) + len(f.groups)
+	n := len(f.seen.byKey) + len(f.groups)
 	if f.indexed {
 		n += f.seen.positive
 	}

@@ -21,7 +21,7 @@ func (w *treeNode) balancedSize(t require.TestingT) int {
 	}
 
 	require.LessOrEqual(t, max(w.balanceFactor(), -w.balanceFactor()), 1)
-	require.Equal(t, 1+max(w.left.h(), w.right.h()), w.height)
+	require.Equal(t, 1+max(w.left.heightOrZero(), w.right.heightOrZero()), w.height)
 	return w.left.balancedSize(t) + 1 + w.right.balancedSize(t)
 }
 

@@ -179,7 +179,7 @@ func TestProductFollowsItsLaw(t *testing.T) {
 	rapid.Check(t, productMeets.history)
 }
 
-// firstOnOneSide fills one input while the other is empty, and says whether the pair appears when the
+// firstOnOneSide fills one input while the other is empty, and reports whether the pair appears when the
 // other comes.
 func firstOnOneSide(t *testing.T, op *flow.Operator, first int) bool {
 	batches := [][]byte{change(likeCodec, +1, like{"ann", "barolo"}), change(countCodec, +1, price{Key: "barolo", Value: 1})}

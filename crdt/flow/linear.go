@@ -10,7 +10,7 @@ import "iter"
 // Subrahmanian, SIGMOD 1993), and a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
 func Map[A, B any](name string, in Node[A], f func(A) B) Node[B] {
 	s := declare("map", name, in.spec)
-	s.refuse(f == nil, "its function is nil")
+	s.addProblemIf(f == nil, "its function is nil")
 	return node[B](s, buildMap(s, boxedFunc(f)))
 }
 
@@ -20,7 +20,7 @@ func Map[A, B any](name string, in Node[A], f func(A) B) Node[B] {
 // stays. A change costs O(what f yields). FlatMap is a linear operator of "DBSP", as Map is.
 func FlatMap[A, B any](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	s := declare("flat-map", name, in.spec)
-	s.refuse(f == nil, "its function is nil")
+	s.addProblemIf(f == nil, "its function is nil")
 
 	return node[B](s, buildFlat(s, func(a any, each func(any)) {
 		for b := range f(as[A](a)) {
@@ -29,13 +29,13 @@ func FlatMap[A, B any](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	}))
 }
 
-// Filter returns the collection of the elements of in for which keep returns true. keep should be pure. The
-// operator remembers its answer for as long as the element stays. A change costs O(1).
+// Filter returns the collection of the elements of in for which keep returns true. keep should be pure. The operator remembers
+// the result for as long as the element stays. A change costs O(1).
 //
 // Filter is selection, a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
 func Filter[E any](name string, in Node[E], keep func(E) bool) Node[E] {
 	s := declare("filter", name, in.spec)
-	s.refuse(keep == nil, "its function is nil")
+	s.addProblemIf(keep == nil, "its function is nil")
 	s.keep = func(e any) bool { return keep(as[E](e)) }
 	return node[E](s, buildFilter(s, s.keep))
 }
@@ -50,7 +50,7 @@ func Union[E any](name string, ins ...Node[E]) Node[E] {
 	}
 
 	s := declare("union", name, specs...)
-	s.refuse(len(ins) == 0, "it has no input; a union needs at least one")
+	s.addProblemIf(len(ins) == 0, "it has no input; a union needs at least one")
 	s.yields = unchanged
 
 	return node[E](s, buildUnion)
@@ -78,9 +78,9 @@ func buildFlat(s *Spec, f path) builder {
 	return buildMapping(f, false)
 }
 
-func buildMapping(f path, filters bool) builder {
+func buildMapping(f path, isFilter bool) builder {
 	return buildCore(func(in, out codec) core {
-		m := &mapping{linear: linear{weights{codec: out}}, memo: memo{digester: digester{codec: in}, onlyEmpty: filters}}
+		m := &mapping{linear: linear{weights{codec: out}}, memo: memo{digester: digester{codec: in}, onlyEmpty: isFilter}}
 		m.f = func(e any, each func(any)) { f(e, func(result any) { each(keyOf(out, result)) }) }
 		return m
 	})
@@ -101,13 +101,13 @@ func (l *linear) apply(in []item, steps *int64) ([]item, error) {
 	return in, l.load(in)
 }
 
-// load adds to the view; after an error, a *WeightError, it has not.
-func (l *linear) load(more []item) error {
-	if err := l.view.admit(more); err != nil {
+// load adds items to the view. The only error is a *WeightError, after which the view is unchanged.
+func (l *linear) load(items []item) error {
+	if err := l.view.checkRange(items); err != nil {
 		return err
 	}
 
-	for _, it := range more {
+	for _, it := range items {
 		l.view.add(it.Elem, it.Weight)
 	}
 
@@ -116,12 +116,12 @@ func (l *linear) load(more []item) error {
 
 func (l *linear) all() iter.Seq[item] { return l.view.all() }
 func (l *linear) len() int            { return l.view.positive }
-func (l *linear) entries() int        { return len(l.view.of) }
+func (l *linear) entries() int        { return len(l.view.byKey) }
 
-// mapping is the core of Map, FlatMap and Filter. An element that leaves takes with it the results that it had when it entered.
+// mapping is the core of Map, FlatMap and Filter. When an element leaves, the results that it produced on entering leave too.
 type mapping struct {
 	linear
-	f    path // yields the keyOf of each result, whose memory the memo and the view share
+	f    path // yields the keyOf of each result, so that the memo and the view share its memory
 	memo memo
 }
 
@@ -140,8 +140,8 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 	}
 
 	*steps += int64(len(in) + len(out))
-	if err := m.view.admit(out); err != nil {
-		for _, it := range in { // This takes the change of the memo back.
+	if err := m.view.checkRange(out); err != nil {
+		for _, it := range in { // Undo the changes to the memo.
 			m.appendResults(nil, item{it.Elem, -it.Weight})
 		}
 		return nil, err
@@ -156,7 +156,7 @@ func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
 
 func (m *mapping) appendResults(keys []item, it item) []item {
 	if m.memo.onlyEmpty {
-		if key := keyOf(m.view.codec, it.Elem); m.view.of[key] != 0 {
+		if key := keyOf(m.view.codec, it.Elem); m.view.byKey[key] != 0 {
 			return append(keys, item{key, it.Weight})
 		}
 	}
@@ -166,6 +166,6 @@ func (m *mapping) appendResults(keys []item, it item) []item {
 
 // load is called only to restore a state.
 func (m *mapping) load(view []item) error {
-	m.memo.off = true
+	m.memo.disabled = true
 	return m.linear.load(view)
 }

@@ -20,26 +20,26 @@ func NewMaterialized[E any](c crdt.Codec[E]) *Materialized[E] {
 // Apply applies a change. It returns the elements that entered the collection and those that left it, each in the
 // order of the batch. It costs O(change). Errors: *BatchError and *WeightError; nothing has changed then.
 func (m *Materialized[E]) Apply(batch []byte) (born, died []E, err error) {
-	come, gone, err := m.boxed.apply(batch)
-	return unboxed[E](come), unboxed[E](gone), err
+	entered, left, err := m.boxed.apply(batch)
+	return unboxed[E](entered), unboxed[E](left), err
 }
 
 // Reset replaces the collection by that of snapshots, which come from Operator.Snapshot. It returns the elements
 // that entered and those that left, each in the order of their encodings. Errors wrap a *BatchError or a
 // *WeightError; nothing has changed then.
 func (m *Materialized[E]) Reset(snapshots [][]byte) (born, died []E, err error) {
-	come, gone, err := m.boxed.reset(snapshots)
-	return unboxed[E](come), unboxed[E](gone), err
+	entered, left, err := m.boxed.reset(snapshots)
+	return unboxed[E](entered), unboxed[E](left), err
 }
 
 // All yields the elements, in no order; see Sorted. Do not change the collection meanwhile.
 func (m *Materialized[E]) All() iter.Seq[E] { return m.Narrowed("") }
 
-// Narrowed is All, but may leave out elements whose encodings do not begin with prefix. That saves decoding them. It is meant
+// Narrowed is like All, but may omit elements whose encodings do not begin with prefix, which saves decoding them. It is meant
 // for hosts.
 func (m *Materialized[E]) Narrowed(prefix string) iter.Seq[E] {
 	return func(yield func(E) bool) {
-		for key, w := range m.boxed.view.of {
+		for key, w := range m.boxed.view.byKey {
 			if holdsRecords(m.boxed.view.codec) && !strings.HasPrefix(key.(string), prefix) {
 				continue
 			}
@@ -56,19 +56,19 @@ func (m *Materialized[E]) Sorted() []E {
 	if m.Len() == 0 {
 		return []E{}
 	}
-	return unboxed[E](m.boxed.missing(m.boxed.view, weights{}))
+	return unboxed[E](m.boxed.difference(m.boxed.view, weights{}))
 }
 
 // Len returns how many elements are in the collection.
 func (m *Materialized[E]) Len() int { return m.boxed.view.positive }
 
-// Contains says whether e is in the collection.
+// Contains reports whether e is in the collection.
 func (m *Materialized[E]) Contains(e E) bool { return m.boxed.view.weight(e) > 0 }
 
 // Weight returns the number of supports of e, or 0 if e is not in the collection.
 func (m *Materialized[E]) Weight(e E) int64 { return max(0, m.boxed.view.weight(e)) }
 
-// unboxed returns nil for no elements.
+// unboxed converts boxed elements to their type. It returns nil if there are none.
 func unboxed[E any](boxed []any) []E {
 	if len(boxed) == 0 {
 		return nil
@@ -88,7 +88,7 @@ type materialized struct{ view weights }
 func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 	items, err := decodeInput(nil, batch, m.view.codec)
 	if err == nil {
-		err = m.view.admit(items)
+		err = m.view.checkRange(items)
 	}
 
 	if err != nil {
@@ -117,7 +117,7 @@ func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
 	for i, batch := range snapshots {
 		items, err := decodeInput(nil, batch, m.view.codec)
 		if err == nil {
-			err = next.admit(items)
+			err = next.checkRange(items)
 		}
 
 		if err != nil {
@@ -131,18 +131,18 @@ func (m *materialized) reset(snapshots [][]byte) (born, died []any, err error) {
 
 	old := m.view
 	m.view = next
-	return m.missing(next, old), m.missing(old, next), nil
+	return m.difference(next, old), m.difference(old, next), nil
 }
 
-// missing returns the elements of a that are not in b, in the order of their encodings.
-func (m *materialized) missing(a, b weights) []any {
-	var only []any
-	for key, w := range a.of {
-		if w > 0 && b.of[key] <= 0 {
-			only = append(only, elementOf(a.codec, key))
+// difference returns the elements of a that are not in b, in the order of their encodings.
+func (m *materialized) difference(a, b weights) []any {
+	var elems []any
+	for key, w := range a.byKey {
+		if w > 0 && b.byKey[key] <= 0 {
+			elems = append(elems, elementOf(a.codec, key))
 		}
 	}
 
-	sortByBytes(only, m.view.codec)
-	return only
+	sortByBytes(elems, m.view.codec)
+	return elems
 }

@@ -2,9 +2,10 @@ package flow
 
 import "hash/maphash"
 
-// A function of the application may return another result when an element leaves than when it entered: it may range over a Go map,
-// or read the time. This file has the two defenses. Map, FlatMap and Filter remember their results in a memo. Operators that group
-// notice the difference, and panic, so that their host computes them again. Those without an index of their groups use a checklist.
+// A function of the application may return a different result when an element leaves than when it entered: it may range over a Go
+// map, or read the time. This file has the two defenses. Map, FlatMap and Filter remember their results in a memo. Operators that
+// group detect the difference, and panic, so that their host recomputes them. Operators without an index of their groups use a
+// checklist.
 
 // digest identifies an element by a hash of its encoding. It has 128 bits, so collisions are negligible.
 type digest [2]uint64
@@ -13,7 +14,8 @@ type digest [2]uint64
 type digester struct {
 	codec codec
 	buf   []byte
-	// seeds are random, so that nobody can choose elements that collide. They are drawn at the first use, where a simulation replays them.
+	// seeds are random, so that an attacker cannot choose elements that collide. They are generated on first use, where a
+	// simulation can replay them.
 	seeds [2]maphash.Seed
 }
 
@@ -23,7 +25,7 @@ func (d *digester) digest(e any) digest {
 	}
 
 	b := d.codec.Append(d.buf[:0], e)
-	if cap(b) <= maxBufferKept {
+	if cap(b) <= maxRetainedBuffer {
 		d.buf = b
 	}
 
@@ -33,66 +35,67 @@ func (d *digester) digest(e any) digest {
 // memo remembers the results of a function for each element whose weight is not zero. It does not hold the elements themselves.
 type memo struct {
 	digester
-	of map[digest]memoEntry
-	// onlyEmpty has it remember only the elements without results. A Filter finds the others in its output.
+	entries map[digest]memoEntry
+	// onlyEmpty restricts the memo to elements without results. A Filter finds the other elements in its output.
 	onlyEmpty bool
-	// off has it remember nothing. A saved state has no memo, so a restored operator does not know the weights of its input.
-	off bool
+	// disabled makes the memo remember nothing. A saved state has no memo, so a restored operator does not know the weights of
+	// its input.
+	disabled bool
 }
 
 type memoEntry struct {
 	weight  int64
-	results any // the only result, or a several
+	results any // the single result, or a resultList
 }
 
-// several is any number of results other than one.
-type several []any
+// resultList holds the results of an element that has none, or more than one.
+type resultList []any
 
 // add changes the weight of an element, and appends its results to out, each with that change. It calls f only if the weight was zero.
 func (m *memo) add(out []item, it item, f path) []item {
 	id := m.digest(it.Elem)
 	first := len(out)
-	entry, known := m.of[id]
+	entry, known := m.entries[id]
 	if !known {
 		f(it.Elem, func(result any) { out = append(out, item{result, it.Weight}) })
-		if m.off || m.onlyEmpty && len(out) > first {
+		if m.disabled || m.onlyEmpty && len(out) > first {
 			return out
 		}
 		entry.results = resultsOf(out[first:])
-	} else if all, isSeveral := entry.results.(several); isSeveral {
-		for _, result := range all {
+	} else if list, isList := entry.results.(resultList); isList {
+		for _, result := range list {
 			out = append(out, item{result, it.Weight})
 		}
 	} else {
 		out = append(out, item{entry.results, it.Weight})
 	}
 
-	if m.of == nil {
-		m.of = make(map[digest]memoEntry)
+	if m.entries == nil {
+		m.entries = make(map[digest]memoEntry)
 	}
 
 	entry.weight += it.Weight
 	if entry.weight == 0 {
-		delete(m.of, id)
+		delete(m.entries, id)
 	} else {
-		m.of[id] = entry
+		m.entries[id] = entry
 	}
 
 	return out
 }
 
 // resultsOf returns the value of memoEntry.results. It allocates only for more than one result.
-func resultsOf(made []item) any {
-	if len(made) == 1 {
-		return made[0].Elem
+func resultsOf(results []item) any {
+	if len(results) == 1 {
+		return results[0].Elem
 	}
 
-	var all several
-	for _, it := range made {
-		all = append(all, it.Elem)
+	var list resultList
+	for _, it := range results {
+		list = append(list, it.Elem)
 	}
 
-	return all
+	return list
 }
 
 // checklist counts the elements that are in groups, by a hash of each element together with the results of its functions.
@@ -101,8 +104,8 @@ type checklist struct {
 	counts map[uint64]int64
 }
 
-// move notes that an element enters or leaves, with two comparable results. It returns false if an element leaves that has not
-// entered with the same results.
+// move records that an element enters or leaves, together with two comparable results of its functions. It returns false if an
+// element leaves that has not entered with the same results.
 func (c *checklist) move(e any, enters bool, first, second any) bool {
 	type checked struct {
 		element       digest

@@ -17,9 +17,9 @@ type Network struct {
 	nodes []*netNode // each after its inputs
 	named map[string]*netNode
 	edges []*edge
-	fired []Fired // since they were last handed out
-	// broken is the node at which a change was lost on its way, empty while none was.
-	broken string
+	fired []Fired // the firings since Step or Run last returned
+	// brokenAt is the name of the node at which a change was lost, or empty if no change was lost.
+	brokenAt string
 }
 
 type netNode struct {
@@ -27,9 +27,9 @@ type netNode struct {
 	out  []*edge
 }
 
-// edge is the way from one node's output to a port of another.
+// edge connects one node's output to a port of another node.
 type edge struct {
-	to    *netNode
+	dest  *netNode
 	port  int
 	queue []Change
 }
@@ -40,7 +40,7 @@ type Fired struct {
 	Change Change // of the node's output; not to be changed
 }
 
-// ErrUnsettled is the error of Network.AppendState while changes are on their way. Call Run first.
+// ErrUnsettled is the error of Network.AppendState while changes are in flight. Call Run first.
 var ErrUnsettled = errors.New("flow: changes are on their way in the network; let it run before taking its state")
 
 // NewNetwork returns a network of all nodes of g. All collections are empty, at number 0 of every source.
@@ -52,12 +52,12 @@ func (g *Graph) NewNetwork() (*Network, error) {
 			return nil, err
 		}
 
-		to := &netNode{gate: gate}
-		n.nodes = append(n.nodes, to)
-		n.named[v.info.Name] = to
+		dest := &netNode{gate: gate}
+		n.nodes = append(n.nodes, dest)
+		n.named[v.info.Name] = dest
 
 		for port, in := range v.info.Inputs {
-			e := &edge{to: to, port: port}
+			e := &edge{dest: dest, port: port}
 			n.edges = append(n.edges, e)
 			n.named[in].out = append(n.named[in].out, e)
 		}
@@ -74,8 +74,8 @@ func (n *Network) Node(name string) *Gate {
 	return nil
 }
 
-// Push gives a source its next batch, with its number. The batch does not travel before Step or Run. An empty batch
-// counts too. A batch whose number the source has passed is dropped and counted (Gate.Repeated).
+// Push gives a source its next batch, with its number. The batch is not propagated until Step or Run is called. An empty batch
+// counts too. A batch whose number the source has already passed is dropped and counted (Gate.Repeated).
 //
 // Errors: a *GapError if the number is not the next, a wrapped *BatchError if the bytes are not a batch, and a
 // wrapped *WeightError if weights are out of range; nothing has changed then. A broken network returns ErrBroken,
@@ -98,24 +98,24 @@ func (n *Network) Push(source string, number uint64, batch []byte) error {
 
 // checkIntact returns ErrBroken, wrapped, when a change was lost.
 func (n *Network) checkIntact() error {
-	if n.broken == "" {
+	if n.brokenAt == "" {
 		return nil
 	}
-	return fmt.Errorf("flow: the network lost a change at node %q: %w", n.broken, ErrBroken)
+	return fmt.Errorf("flow: the network lost a change at node %q: %w", n.brokenAt, ErrBroken)
 }
 
-// arrive takes the oldest change of an edge off it and gives it to the node that it leads to. When that
-// refuses it or panics, the change is lost and the network broken.
-func (n *Network) arrive(e *edge) error {
+// deliver removes the oldest change from an edge and gives it to the destination node. If that node refuses the change or panics,
+// the change is lost and the network is broken.
+func (n *Network) deliver(e *edge) error {
 	c := e.queue[0]
 	e.queue = e.queue[1:]
-	n.broken = e.to.gate.op.node.Name
+	n.brokenAt = e.dest.gate.op.node.Name
 
-	if err := n.take(e.to, e.port, c); err != nil {
+	if err := n.take(e.dest, e.port, c); err != nil {
 		return err
 	}
 
-	n.broken = ""
+	n.brokenAt = ""
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (n *Network) take(node *netNode, port int, c Change) error {
 	return nil
 }
 
-// Pending returns the number of edges on which changes are on their way.
+// Pending returns the number of edges on which changes are in flight.
 func (n *Network) Pending() int {
 	count := 0
 	for _, e := range n.edges {
@@ -149,7 +149,7 @@ func (n *Network) Pending() int {
 // in order. It returns an error if there is no edge i. Other errors and panics are those of Run.
 func (n *Network) Step(i int) ([]Fired, error) {
 	if err := n.checkIntact(); err != nil {
-		return n.handOut(), err
+		return n.takeFired(), err
 	}
 
 	for _, e := range n.edges {
@@ -162,8 +162,8 @@ func (n *Network) Step(i int) ([]Fired, error) {
 			continue
 		}
 
-		err := n.arrive(e)
-		return n.handOut(), err
+		err := n.deliver(e)
+		return n.takeFired(), err
 	}
 
 	return nil, fmt.Errorf("flow: Step asks for pending edge number %d of %d", i+n.Pending(), n.Pending())
@@ -172,41 +172,43 @@ func (n *Network) Step(i int) ([]Fired, error) {
 // Run delivers all changes, and returns which nodes fired since the last Step or Run, in order. Afterwards every
 // node has reached the numbers that were pushed to its sources, and nothing waits.
 //
-// The network breaks if a node refuses its input (an error that wraps a *WeightError or a *BatchError), or if a
-// function of a node panics (Run then panics with a *Panicked). Its contents are then in doubt, and every method
-// except Restore returns ErrBroken, wrapped. Make a new network and push everything again, or Restore a state.
+// The network breaks if a node refuses its input (an error that wraps a *WeightError or a *BatchError), or if a function of a
+// node panics (Run then panics with a *Panicked). Its contents are then in doubt, and every method except Restore returns
+// ErrBroken, wrapped. Create a new network and push everything again, or Restore a state.
 func (n *Network) Run() ([]Fired, error) {
 	if err := n.checkIntact(); err != nil {
-		return n.handOut(), err
+		return n.takeFired(), err
 	}
 
-	// Edges are in the order of the nodes that they lead to, so one pass is enough.
+	// Edges are in the order of their destination nodes, so one pass is enough.
 	for _, e := range n.edges {
 		for len(e.queue) > 0 {
-			if err := n.arrive(e); err != nil {
-				return n.handOut(), err
+			if err := n.deliver(e); err != nil {
+				return n.takeFired(), err
 			}
 		}
 
 		e.queue = nil
 	}
 
-	return n.handOut(), nil
+	return n.takeFired(), nil
 }
 
-func (n *Network) handOut() []Fired {
+// takeFired returns the recorded firings and clears the list.
+func (n *Network) takeFired() []Fired {
 	fired := n.fired
 	n.fired = nil
 	return fired
 }
 
-// On the wire the state of a network has the nodes in the order of Graph.Nodes; number is a source's, and 0 for the others.
+// On the wire, the state of a network lists the nodes in the order of Graph.Nodes. number is the last batch number of a source,
+// and 0 for other nodes.
 //
 //pb:message Network - 1=version,type=uint32 2=node,type=[]Node
 //pb:message Node - 1=number,type=uint64 2=state,type=State
 
-// AppendState appends the state of every node to b. Equal states give equal bytes. Errors: ErrUnsettled while changes
-// are on their way, and ErrBroken, wrapped, after a change was lost.
+// AppendState appends the state of every node to b. Equal states give equal bytes. Errors: ErrUnsettled while changes are in
+// flight, and ErrBroken, wrapped, after a change was lost.
 func (n *Network) AppendState(b []byte) ([]byte, error) {
 	if err := n.checkIntact(); err != nil {
 		return b, err
@@ -215,13 +217,13 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 		return b, ErrUnsettled
 	}
 
-	whole := protowire.AppendTag(nil, 1, protowire.VarintType)
-	whole = protowire.AppendVarint(whole, stateVersion)
+	encoded := protowire.AppendTag(nil, 1, protowire.VarintType)
+	encoded = protowire.AppendVarint(encoded, stateVersion)
 	for _, node := range n.nodes {
 		info := node.gate.op.node
 		number := uint64(0)
 		if len(info.Inputs) == 0 {
-			number = node.gate.at[info.Name]
+			number = node.gate.frontier[info.Name]
 		}
 
 		state, err := node.gate.op.AppendState(nil)
@@ -233,16 +235,15 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 		field = protowire.AppendVarint(field, number)
 		field = protowire.AppendTag(field, 2, protowire.BytesType)
 		field = protowire.AppendBytes(field, state)
-		whole = protowire.AppendTag(whole, 2, protowire.BytesType)
-		whole = protowire.AppendBytes(whole, field)
+		encoded = protowire.AppendTag(encoded, 2, protowire.BytesType)
+		encoded = protowire.AppendBytes(encoded, field)
 	}
 
-	return append(b, whole...), nil
+	return append(b, encoded...), nil
 }
 
-// Restore replaces everything that n holds by a state that AppendState made. It also repairs a broken network. It
-// refuses a state that is malformed, or that another graph or other code made, with a *StateError; nothing has
-// changed then.
+// Restore replaces everything that n holds by a state that AppendState produced. It also repairs a broken network. It refuses a
+// state that is malformed, or that another graph or other code produced, with a *StateError; nothing has changed then.
 func (n *Network) Restore(state []byte) error {
 	r := reader{b: state}
 	if v := r.varint(1); v != stateVersion {
@@ -264,7 +265,7 @@ func (n *Network) Restore(state []byte) error {
 		r.fail("more follows than the nodes of this graph")
 	}
 
-	if r.fault != "" {
+	if r.problem != "" {
 		return r.stateError("")
 	}
 
@@ -273,10 +274,10 @@ func (n *Network) Restore(state []byte) error {
 	return nil
 }
 
-// restoreNode reads one node, whose inputs have been read.
+// restoreNode reads the state of one node, whose inputs have already been restored.
 func (n *Network) restoreNode(r *reader, node *netNode) error {
 	field := r.bytes(2)
-	if r.fault != "" {
+	if r.problem != "" {
 		return r.stateError("")
 	}
 
@@ -289,29 +290,28 @@ func (n *Network) restoreNode(r *reader, node *netNode) error {
 		in.fail("more follows than a node")
 	}
 
-	source := len(gate.op.node.Inputs) == 0
-	if !source && number != 0 {
-		in.fail("a node that is no source has a number")
+	isSource := len(gate.op.node.Inputs) == 0
+	if !isSource && number != 0 {
+		in.fail("a node that is not a source has a number")
 	}
 
-	if in.fault != "" {
+	if in.problem != "" {
 		return in.stateError(gate.op.node.Name)
 	}
 	if err := gate.op.Restore(state); err != nil {
 		return err
 	}
 
-	if source {
-		gate.at = Frontier{gate.op.node.Name: number}
-		gate.ports[0].held = maps.Clone(gate.at)
+	if isSource {
+		gate.frontier = Frontier{gate.op.node.Name: number}
+		gate.ports[0].applied = maps.Clone(gate.frontier)
 		return nil
 	}
 
-	// Only sources have their numbers saved. Nothing was on its way, so each other node has reached the frontiers of its
-	// inputs.
+	// Only sources have their numbers saved. Nothing was in flight, so each other node has reached the frontiers of its inputs.
 	for i, input := range gate.op.node.Inputs {
-		gate.ports[i].held = maps.Clone(n.named[input].gate.at)
-		maps.Copy(gate.at, gate.ports[i].held)
+		gate.ports[i].applied = maps.Clone(n.named[input].gate.frontier)
+		maps.Copy(gate.frontier, gate.ports[i].applied)
 	}
 
 	return nil

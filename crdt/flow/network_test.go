@@ -321,7 +321,7 @@ func TestGateTakesEachChangeOnceAndInOrder(t *testing.T) {
 		{}, to(3, 2, nil), {From: flow.Frontier{"source": 2}, To: flow.Frontier{"prices": 3}},
 	} {
 		_, _, err = gate.Take(1, bad)
-		require.ErrorContains(t, err, "is none of this input")
+		require.ErrorContains(t, err, "does not belong to this input")
 	}
 
 	_, _, err = gate.Take(2, to(2, 3, nil))

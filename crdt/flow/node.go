@@ -7,9 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// This file has what all declarations share, and declares the sources. A function such as Map calls declare to make a Spec,
-// notes mistakes with refuse, and ends with node, which attaches the builder. Nothing runs until Compile (graph.go). Of,
-// Declared and Family are embedded by the types of variables, so that From and Each can infer the type of the elements.
+// This file has the code that all declarations share, and declares the sources. A function such as Map calls declare to create a
+// Spec, records mistakes with addProblemIf, and ends with node, which attaches the builder. Nothing runs until Compile
+// (graph.go). Of, Declared and Family are embedded by the types of variables, so that From and Each can infer the type of the
+// elements.
 
 // Node is the output of an operator: a collection of E that changes. It has no mutators. Declare nodes once, in
 // package-level variables. A declaration only describes the node, and Compile reports what is wrong with it.
@@ -27,7 +28,7 @@ type Spec struct {
 	Keyed  bool    // the source is a family
 	Place  string  // file:line of the declaration
 
-	param    string // what the fingerprint must know besides the functions
+	param    string // parameters that the fingerprint must cover in addition to the functions
 	problems []string
 	// zeroCodec is the zero crdt.Codec of the node's elements. Compile compares its type with that of the bound codec.
 	zeroCodec any
@@ -37,16 +38,16 @@ type Spec struct {
 	stored func(input, output codec) Stored // of a StoreBy
 	order  func(a, b any) int               // of an OrderBy or a StoreBy: compares two of its entries by their values
 
-	yields  path    // of a Map, FlatMap, Filter or Union: what it makes of an element
-	repeats bool    // of a source: a weight says how often a list or a text has the element
-	ports   []*Spec // of an operator over All: what it reads in place of Inputs
+	yields  path    // of a Map, FlatMap, Filter or Union: produces the results for an element
+	repeats bool    // of a source: a weight is the number of times that a list or a text contains the element
+	ports   []*Spec // of an operator over All: the nodes that it reads in place of Inputs
 	// all is set only in the Spec that All returns. It completes the declaration s of a fold over that Spec.
 	all func(s *Spec, fold func() *groupFold)
 	// buildWith replaces build in a fold over All, which needs the codecs of the nodes between its ports and itself.
 	buildWith func(codecOf func(*Spec) codec) builder
 }
 
-// builder makes an empty instance of a node from the codecs of its inputs and of its output.
+// builder creates an empty instance of a node from the codecs of its inputs and of its output.
 type builder func(inputs []codec, output codec) engine
 
 // node completes a declaration.
@@ -56,24 +57,24 @@ func node[E any](s *Spec, build builder) Node[E] {
 	return Node[E]{s}
 }
 
-// declare makes the Spec of a node. An exported function must call it directly: that function's caller becomes Spec.Place.
+// declare creates the Spec of a node. An exported function must call it directly: that function's caller becomes Spec.Place.
 func declare(op, name string, inputs ...*Spec) *Spec {
 	s := &Spec{Name: name, Op: op, Inputs: inputs, Place: "unknown place"}
 	if _, file, line, ok := runtime.Caller(2); ok {
 		s.Place = fmt.Sprintf("%s:%d", file, line)
 	}
 
-	s.refuse(name == "", "it has no name; give it one that is unique in the graph")
+	s.addProblemIf(name == "", "it has no name; give it one that is unique in the graph")
 	for i, in := range inputs {
-		s.refuse(in == nil, fmt.Sprintf("its input %d is the zero Node, which nobody declared", i))
+		s.addProblemIf(in == nil, fmt.Sprintf("its input %d is the zero Node, which nobody declared", i))
 	}
 
 	return s
 }
 
-// refuse notes a problem, for Compile to report, if wrong is true.
-func (s *Spec) refuse(wrong bool, problem string) {
-	if wrong {
+// addProblemIf records a problem for Compile to report, if invalid is true.
+func (s *Spec) addProblemIf(invalid bool, problem string) {
+	if invalid {
 		s.problems = append(s.problems, problem)
 	}
 }
@@ -88,7 +89,7 @@ type Collection[E any] interface{ element() E }
 
 // Declared is embedded by declarations of variables whose handle is H.
 type Declared[H any] struct {
-	// Name is the variable's.
+	// Name is the name of the variable.
 	Name string
 }
 
@@ -96,7 +97,7 @@ func (d Declared[H]) declared() (name string, h H) { return d.Name, h }
 
 // Family is embedded by declarations of families of variables. Their keys are K, and their handles are H.
 type Family[K, H any] struct {
-	// Name is the family's.
+	// Name is the name of the family.
 	Name string
 }
 
@@ -106,10 +107,10 @@ type source[H any] interface{ declared() (string, H) }
 
 type keyed[K, H any] interface{ family() (string, K, H) }
 
-// From returns the collection that the variable v holds. Its name is the variable's. Several nodes from one variable
-// are one source. If the variable's handle is not a Collection, the program does not compile. A Feed turns births
-// and deaths of the variable's dots into changes of weight, after the causal stores of "Delta State Replicated Data
-// Types" (Almeida, Shoker, Baquero, 2018), which define what a join makes live and dead.
+// From returns the collection that the variable v holds. The node has the name of the variable. Several nodes from one variable
+// are one source. If the variable's handle is not a Collection, the program does not compile. A Feed turns births and deaths of
+// the variable's dots into changes of weight, following the causal stores of "Delta State Replicated Data Types" (Almeida,
+// Shoker, Baquero, 2018), which define which dots a join makes live or dead.
 func From[H Collection[E], E any](v source[H]) Node[E] {
 	var name string
 	var h H
@@ -118,15 +119,15 @@ func From[H Collection[E], E any](v source[H]) Node[E] {
 	}
 
 	s := declare("from", name)
-	s.refuse(v == nil, "it reads no variable, but nil")
+	s.addProblemIf(v == nil, "it reads no variable, but nil")
 	s.Source = name
 	s.repeats = isSequence(h)
 
 	return node[E](s, buildSource)
 }
 
-// Each returns the collection of what the variables of the family f hold, each element under its variable's key. Its
-// name is the family's. Several nodes from one family are one source. Its feed works as in From.
+// Each returns the collection of what the variables of the family f hold, each element under its variable's key. The node has the
+// name of the family. Several nodes from one family are one source. Its feed works as in From.
 func Each[K comparable, H Collection[E], E any](f keyed[K, H]) Node[Entry[K, E]] {
 	var name string
 	var h H
@@ -135,7 +136,7 @@ func Each[K comparable, H Collection[E], E any](f keyed[K, H]) Node[Entry[K, E]]
 	}
 
 	s := declare("each", name)
-	s.refuse(f == nil, "it reads no family, but nil")
+	s.addProblemIf(f == nil, "it reads no family, but nil")
 	s.Source = name
 	s.Keyed = true
 	s.repeats = isSequence(h)

@@ -13,15 +13,15 @@ import (
 const OpOrderBy = "order-by"
 
 // OrderBy groups the elements of in by the key that by returns, and keeps each group sorted by cmp, least first. Its output has
-// all elements under their keys. Hosts read a group page by page: see Operator.Page, and package dataflow. If cmp returns 0,
-// the greater encoding comes first. by and cmp must be pure, and cmp must be a weak order. A change costs O(log g) in a group of
-// g. OrderBy is TopBy without a limit, and has the same source.
+// all elements under their keys. Hosts read a group page by page: see Operator.Page, and package dataflow. If cmp returns 0, the
+// greater encoding comes first. by and cmp must be pure, and cmp must be a weak order. A change costs O(log g) in a group of g
+// elements. OrderBy is TopBy without a limit, and comes from the same papers.
 //
 // In a cluster, an OrderBy starts with its silo, without waiting for a reader. If it moves to another silo, it is built
 // again.
 func OrderBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
-	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
+	s.addProblemIf(by == nil || cmp == nil, "one of its functions is nil")
 	order := boxedOrder(cmp)
 	entry := entries[K, E]()
 	s.order = byValues(entry, order)
@@ -48,11 +48,11 @@ func (b Bound) Order() (compare func(x, y string) (int, error)) {
 		return nil
 	}
 
-	key, _, _ := splitTwo(b.boxed.Append(nil, nil)) // of the zero entry
+	key, _, _ := splitTwo(b.boxed.Append(nil, nil)) // the key of the zero entry
 	text := crdt.StringCodec[string]()
 	entryOf := func(value string) []byte { return appendTwo(nil, string(key), value, text, text) }
 	var last string
-	var decoded any // of last
+	var decoded any // the decoded entry for last
 	return func(x, y string) (order int, err error) {
 		if decoded == nil || y != last {
 			e, err := b.boxed.Decode(entryOf(y))
@@ -89,21 +89,21 @@ func (b Bound) Order() (compare func(x, y string) (int, error)) {
 	}
 }
 
-// Page calls each with the encoded entries of one group of an OrderBy, in order, until it returns false. from is an encoded
-// entry whose key names the group. With after, the entries up to from are left out, whether from is in the group or not. Page
-// returns the size of the group. It costs O(log g), and O(1) for each entry.
+// Page calls each with the encoded entries of one group of an OrderBy, in order, until each returns false. from is an encoded
+// entry whose key identifies the group. If after is true, the entries up to and including from are skipped, whether or not from
+// is in the group. Page returns the size of the group. It costs O(log g), plus O(1) per entry.
 func (o *Operator) Page(from []byte, after bool, each func(entry []byte) bool) (total int, err error) {
 	if o.node.Op != OpOrderBy {
 		return 0, fmt.Errorf("flow: node %q is a %s and has no pages; put an OrderBy behind it", o.node.Name, o.node.Op)
 	}
 
 	defer func() {
-		if v := recover(); v != nil { // of cmp, at an entry that anybody may have made up; nothing has changed
+		if v := recover(); v != nil { // cmp panicked on an entry that may be untrusted input; nothing has changed
 			err = &Panicked{Node: o.node.Name, Place: o.node.Place, Value: v}
 		}
 	}()
 
-	return o.e.(*coreEngine).page(from, after, each)
+	return o.engine.(*coreEngine).page(from, after, each)
 }
 
 func (s *coreEngine) page(from []byte, after bool, each func([]byte) bool) (int, error) {
@@ -126,7 +126,7 @@ func (t *topBy) page(from any, after bool, each func(entry any) bool) int {
 		return 0
 	}
 
-	skips := func(e any) bool { return after && t.order(e, last) <= 0 }
-	g.top.root.from(skips, func(e any) bool { return each(t.entry.of(k, e)) })
+	skip := func(e any) bool { return after && t.order(e, last) <= 0 }
+	g.top.root.eachAfter(skip, func(e any) bool { return each(t.entry.combine(k, e)) })
 	return g.top.n
 }

@@ -127,7 +127,7 @@ func folds(t *testing.T) map[string]func() *flow.Operator {
 }
 
 // countsOnce gives op an element, the same again under a second dot, and takes the dots back one by one;
-// then it does so with both dots in one change. It says whether the view is that of the element all the
+// then it does so with both dots in one change. It reports whether the view is that of the element all the
 // while, and gone with the second dot.
 func countsOnce(t *testing.T, op *flow.Operator) (once bool) {
 	// With distinct off a fold may find its own state impossible.

@@ -2,12 +2,13 @@ package flow
 
 import "reflect"
 
-// A record is an element with a slice, a map, a pointer, a time or a float in it. == cannot tell whether two records have one
-// encoding, so Go maps hold a record by its encoding. The boxed codec of records has a Clone, and that of other elements has none.
+// A record is an element that contains a slice, a map, a pointer, a time or a float. == cannot tell whether two records have the
+// same encoding, so Go maps hold a record by its encoding. The boxed codec of records has a Clone, and the codec of other
+// elements has none.
 
-// boxedFor completes the boxed codec of a type. Mutable says that the typed codec has a Clone.
-func boxedFor(c codec, of reflect.Type, mutable bool) codec {
-	if mutable || isRecord(of) {
+// boxedFor completes the boxed codec of a type. mutable reports whether the typed codec has a Clone.
+func boxedFor(c codec, typ reflect.Type, mutable bool) codec {
+	if mutable || isRecord(typ) {
 		c.Clone = func(e any) any { return elementOf(c, keyOf(c, e)) }
 	}
 	return c
@@ -32,7 +33,7 @@ func isRecord(t reflect.Type) bool {
 
 func holdsRecords(c codec) bool { return c.Clone != nil }
 
-// keyOf returns what stands for an element in a Go map. Two elements are equal if their keys are.
+// keyOf returns the key that represents an element in a Go map. Two elements are equal if their keys are equal.
 func keyOf(c codec, e any) any {
 	if holdsRecords(c) {
 		return string(c.Append(nil, e))
@@ -49,5 +50,5 @@ func elementOf(c codec, key any) any {
 	return e
 }
 
-// Key returns what stands for an element of the node in a Go map. It is meant for hosts.
+// Key returns the key that represents an element of the node in a Go map. It is meant for hosts.
 func (b Bound) Key(element any) any { return keyOf(*b.boxed, element) }

@@ -8,7 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// ListElements describes the elements of a list, without their order. The weight of each is how often the list has it.
+// ListElements describes the elements of a list, without their order. The weight of an element is the number of times that the
+// list contains it.
 func ListElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.List[E], E] {
 	return listElements(crdt.ListCodec(elem), elem)
 }
@@ -27,51 +28,52 @@ type anyList[L, E any] interface {
 func listElements[L anyList[L, E], E comparable](states crdt.Codec[L], elem crdt.Codec[E]) Elements[L, E] {
 	return Elements[L, E]{
 		states: states, elem: elem, hash: L.Hash,
-		join: func(l, delta L, tell func(E, int64)) {
+		join: func(l, delta L, emit func(E, int64)) {
 			l.JoinTrace(delta, func(c crdt.ListChange[E]) {
 				for _, e := range c.Removed {
-					tell(e, -1)
+					emit(e, -1)
 				}
-				once(slices.Values(c.Insert), tell)
+				emitOnce(slices.Values(c.Insert), emit)
 			})
 		},
-		each: func(l L, tell func(E, int64)) { once(slices.Values(l.Values()), tell) },
+		each: func(l L, emit func(E, int64)) { emitOnce(slices.Values(l.Values()), emit) },
 	}
 }
 
-// TextLines describes the lines of a text that are not empty, without their order and without "\n" or "\r\n". A line of more
-// than 16 KiB comes in pieces. A delta costs as much as the lines from its first change to its last.
+// TextLines describes the lines of a text that are not empty, without their order and without "\n" or "\r\n". A line of more than
+// 16 KiB is split into pieces. The cost of a delta is proportional to the lines from its first change to its last.
 func TextLines(line crdt.Codec[string]) Elements[*crdt.Text, string] {
 	return Elements[*crdt.Text, string]{
 		states: crdt.CodecOf(crdt.DecodeText), elem: line, hash: (*crdt.Text).Hash, join: joinLines,
-		each: func(t *crdt.Text, tell func(string, int64)) { weighLines(t.Value(), +1, tell) },
+		each: func(t *crdt.Text, emit func(string, int64)) { emitLines(t.Value(), +1, emit) },
 	}
 }
 
-// longestLine bounds the bytes of an element. A line can grow beyond any message, although each change of it fits one.
-const longestLine = 16 << 10
+// maxLineBytes bounds the size of an element. A line can grow larger than any message, even though each change to it fits into
+// one.
+const maxLineBytes = 16 << 10
 
-func weighLines(text string, weight int64, tell func(string, int64)) {
+func emitLines(text string, weight int64, emit func(string, int64)) {
 	for line := range strings.Lines(text) {
 		for line = strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r"); line != ""; {
-			n := min(len(line), longestLine)
+			n := min(len(line), maxLineBytes)
 			for n < len(line) && !utf8.RuneStart(line[n]) {
 				n--
 			}
 
-			tell(line[:n], weight)
+			emit(line[:n], weight)
 			line = line[n:]
 		}
 	}
 }
 
-// joinLines joins a delta into a text, and tells how its lines change. It finds the passage that has all changes, and widens
-// it to whole lines. It tells the old lines of that passage with -1, and the new ones with +1.
-func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
+// joinLines joins a delta into a text, and emits the changes of its lines. It finds the passage that contains all changes, and
+// widens it to whole lines. It emits the old lines of that passage with weight -1, and the new lines with +1.
+func joinLines(t, delta *crdt.Text, emit func(string, int64)) {
 	length := t.Len()
 	if length == 0 {
 		t.Join(delta)
-		weighLines(t.Value(), +1, tell)
+		emitLines(t.Value(), +1, emit)
 		return
 	}
 
@@ -91,30 +93,30 @@ func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
 	before := lineBefore(t, head)
 	changed := t.Slice(head, length-tail-head)
 	after := lineAfter(t, length-tail)
-	weighLines(before+undone(changed, head, changes)+after, -1, tell)
-	weighLines(before+changed+after, +1, tell)
+	emitLines(before+undoChanges(changed, head, changes)+after, -1, emit)
+	emitLines(before+changed+after, +1, emit)
 }
 
-// undone returns what the passage at pos was before some changes, which all lie in it.
-func undone(passage string, pos int, changes []crdt.TextChange) string {
-	// A scratch text undoes the changes, the last one first. Its dots go nowhere, so any actor will do.
+// undoChanges returns the passage at pos as it was before the given changes, which must all lie within it.
+func undoChanges(passage string, pos int, changes []crdt.TextChange) string {
+	// A scratch text undoes the changes in reverse order. Its dots are never sent anywhere, so any actor will do.
 	old := crdt.NewText()
-	as := &crdt.Minter{Actor: 1}
-	_, _ = old.Splice(as, 0, 0, passage) // these splices fit, and their texts are valid
+	minter := &crdt.Minter{Actor: 1}
+	_, _ = old.Splice(minter, 0, 0, passage) // these splices are in range, and their texts are valid
 
 	for _, c := range slices.Backward(changes) {
-		_, _ = old.Splice(as, c.Pos-pos, utf8.RuneCountInString(c.Insert), c.Removed)
+		_, _ = old.Splice(minter, c.Pos-pos, utf8.RuneCountInString(c.Insert), c.Removed)
 	}
 
 	return old.Value()
 }
 
-// firstLook is how many characters are searched for a line's end at first.
-const firstLook = 64
+// initialScanLength is how many characters the first search for the end of a line covers.
+const initialScanLength = 64
 
-// lineBefore returns the line of pos up to there.
+// lineBefore returns the part of the line that precedes pos.
 func lineBefore(t *crdt.Text, pos int) string {
-	for n := firstLook; ; n *= 4 {
+	for n := initialScanLength; ; n *= 4 {
 		text := t.Slice(max(0, pos-n), min(pos, n))
 		if end := strings.LastIndexByte(text, '\n'); end >= 0 || n >= pos {
 			return text[end+1:]
@@ -122,10 +124,10 @@ func lineBefore(t *crdt.Text, pos int) string {
 	}
 }
 
-// lineAfter returns the line of pos from there on.
+// lineAfter returns the rest of the line, starting at pos.
 func lineAfter(t *crdt.Text, pos int) string {
-	for n := firstLook; ; n *= 4 {
-		if text, _, ends := strings.Cut(t.Slice(pos, n), "\n"); ends || pos+n >= t.Len() {
+	for n := initialScanLength; ; n *= 4 {
+		if text, _, found := strings.Cut(t.Slice(pos, n), "\n"); found || pos+n >= t.Len() {
 			return text
 		}
 	}

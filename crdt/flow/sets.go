@@ -2,10 +2,10 @@ package flow
 
 import "iter"
 
-// Distinct returns the collection of the elements of in, each with weight 1 however many supports it has. Folds and
-// joins do not need it, because they count an element once. Use it if you read weights, or to stop changes of weight
-// from travelling on. A change costs O(1). Distinct is the incremental distinct of "DBSP" (Budiu et al., VLDB 2023,
-// section 4), which passes on only the crossings of zero.
+// Distinct returns the collection of the elements of in, each with weight 1 however many supports it has. Folds and joins do not
+// need it, because they count an element once. Use it if you read weights, or to stop changes of weight from propagating. A
+// change costs O(1). Distinct is the incremental distinct of "DBSP" (Budiu et al., VLDB 2023, section 4), which passes on only
+// the crossings of zero.
 func Distinct[E any](name string, in Node[E]) Node[E] {
 	s := declare("distinct", name, in.spec)
 	return node[E](s, buildDistinct)
@@ -18,7 +18,7 @@ func buildDistinct(inputs []codec, output codec) engine {
 type distinct struct{ seen weights }
 
 func (d *distinct) apply(in []item, steps *int64) ([]item, error) {
-	if err := d.seen.admit(in); err != nil {
+	if err := d.seen.checkRange(in); err != nil {
 		return nil, err
 	}
 
@@ -33,7 +33,7 @@ func (d *distinct) apply(in []item, steps *int64) ([]item, error) {
 	return out, nil
 }
 
-func (d *distinct) kept() iter.Seq[item] { return d.seen.all() }
+func (d *distinct) savedInput() iter.Seq[item] { return d.seen.all() }
 
 func (d *distinct) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
@@ -46,7 +46,7 @@ func (d *distinct) all() iter.Seq[item] {
 }
 
 func (d *distinct) len() int     { return d.seen.positive }
-func (d *distinct) entries() int { return len(d.seen.of) }
+func (d *distinct) entries() int { return len(d.seen.byKey) }
 
 // Intersection returns the collection of the elements that are in both a and b, each with weight 1. An element that
 // one side removes leaves the output, however many supports it has on the other, and returns when that side adds it
@@ -62,14 +62,13 @@ func Intersection[E any](name string, a, b Node[E]) Node[E] {
 // change costs O(1). It is the difference of Z-sets followed by a distinct of "DBSP" (Budiu et al., VLDB 2023,
 // section 4), on inputs that are distinct themselves.
 //
-// The difference is not monotone: adding an element to b removes it from the output, and removing it from b brings
-// it back. While changes of b are on their way, the view still holds elements that b already has. So an element in
-// the view may never have been in the difference of a and b at any one moment: do nothing irreversible because you
-// see it here. A [Gate] or a [Network] applies both inputs at a common frontier, which prevents this where the delay
-// comes from two paths of one source.
+// The difference is not monotone: adding an element to b removes it from the output, and removing it from b brings it back. While
+// changes of b are in flight, the view still holds elements that b already has. So an element in the view may never have been in
+// the difference of a and b at any one moment: do nothing irreversible because you see it here. A [Gate] or a [Network] applies
+// both inputs at a common frontier, which prevents this where the delay comes from two paths of one source.
 //
-// The view always matches the changes of a and b that have arrived, in whatever order they came. Once both inputs
-// are at rest, it is their difference.
+// The view always matches the changes of a and b that have arrived, in whatever order they came. Once both inputs have stopped
+// changing, it is their difference.
 func DifferenceNonMonotone[E any](name string, a, b Node[E]) Node[E] {
 	s := declare("difference-non-monotone", name, a.spec, b.spec)
 	return node[E](s, buildDifference)
@@ -83,8 +82,8 @@ func buildDifference(inputs []codec, output codec) engine {
 	return buildPairing(func([]codec) pairing { return newSetOperation(false, output) })(inputs, output)
 }
 
-// setOperation is the pairing of Intersection and DifferenceNonMonotone. Its output is the elements of the first input that
-// are in the second (inSecond), or else those that are not.
+// setOperation is the pairing of Intersection and DifferenceNonMonotone. If inSecond is true, its output is the elements of the
+// first input that are also in the second. Otherwise its output is the elements of the first input that are not in the second.
 type setOperation struct {
 	inSecond bool
 	sides    [2]weights
@@ -97,43 +96,43 @@ func newSetOperation(inSecond bool, c codec) *setOperation {
 
 func (m *setOperation) apply(port int, in []item, steps *int64) (out []item, err error) {
 	own, other := &m.sides[port], &m.sides[1-port]
-	if err := own.admit(in); err != nil {
+	if err := own.checkRange(in); err != nil {
 		return nil, err
 	}
 
 	for _, it := range in {
 		*steps++
-		d := own.cross(it.Elem, it.Weight)
-		if d == 0 {
+		change := own.cross(it.Elem, it.Weight)
+		if change == 0 {
 			continue
 		}
 
 		*steps++
-		there := other.weight(it.Elem) > 0
-		if there {
-			m.both += d
+		inOther := other.weight(it.Elem) > 0
+		if inOther {
+			m.both += change
 		}
 
 		switch {
 		// The output changes as this input does: for the first input if the element belongs in the output, and for the
 		// second input of an intersection if the first has the element.
-		case port == 0 && there == m.inSecond, port == 1 && there && m.inSecond:
-			out = append(out, item{it.Elem, int64(d)})
-		case port == 1 && there: // an element that enters the second input leaves the difference
-			out = append(out, item{it.Elem, int64(-d)})
+		case port == 0 && inOther == m.inSecond, port == 1 && inOther && m.inSecond:
+			out = append(out, item{it.Elem, int64(change)})
+		case port == 1 && inOther: // an element that enters the second input leaves the difference
+			out = append(out, item{it.Elem, int64(-change)})
 		}
 	}
 
 	return out, nil
 }
 
-func (m *setOperation) quiet(bool) {} // its output is no larger than its inputs
+func (m *setOperation) discardOutput(bool) {} // its output is no larger than its inputs
 
 func (m *setOperation) has(e any) bool {
 	return m.sides[0].weight(e) > 0 && (m.sides[1].weight(e) > 0) == m.inSecond
 }
 
-func (m *setOperation) kept(port int) iter.Seq[item] { return m.sides[port].all() }
+func (m *setOperation) savedInput(port int) iter.Seq[item] { return m.sides[port].all() }
 
 func (m *setOperation) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
@@ -152,4 +151,4 @@ func (m *setOperation) len() int {
 	return m.sides[0].positive - m.both
 }
 
-func (m *setOperation) entries() int { return len(m.sides[0].of) + len(m.sides[1].of) }
+func (m *setOperation) entries() int { return len(m.sides[0].byKey) + len(m.sides[1].byKey) }

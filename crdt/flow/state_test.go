@@ -34,7 +34,7 @@ func TestRestoreRefusesWhatIsNoState(t *testing.T) {
 	}
 
 	for cut := range state {
-		refused(state[:cut], `flow: this is no state of node "priced" at byte`)
+		refused(state[:cut], `flow: invalid state of node "priced" at byte`)
 	}
 
 	refused(append(bytes.Clone(state), 0), "field 3 is missing")

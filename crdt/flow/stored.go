@@ -9,32 +9,30 @@ import (
 	"strings"
 )
 
-// StoreBy is an OrderBy whose pages silos keep on their disks. It sorts each group by rank, least first. Elements of one rank
-// have a fixed order. in is an index of grains, or Filters of one. by and rank must be pure.
+// StoreBy is an OrderBy whose pages silos keep on their disks. It sorts each group by rank, least first. Elements of equal rank
+// have a fixed order. in must be an index of grains, or a chain of Filters over one. by and rank must be pure.
 //
-// Only pages are read from disk. For any other reader, and for an operator behind it, StoreBy runs in memory as OrderBy does.
+// Only pages are read from disk. For any other reader, and for a downstream operator, StoreBy runs in memory as OrderBy does.
 //
 // In a cluster:
 //
-//   - Memory grows neither with the rows nor with the groups. A page asks each ledger twice. Each replica of a ledger
-//     calls the functions for each write, and stores the row twice.
+//   - Memory grows neither with the rows nor with the groups. Reading a page takes two requests to each ledger. Each replica of a
+//     ledger calls the functions for each write, and stores the row twice.
 //   - A row must fit into one message (MaxMessage), together with its rank and three times its group.
 //   - After a start, or a move of a slot, no state is read again if the ledger has checkpoints.
-//   - After a new or changed query, or a restore, each replica reads all states of the kind once, in the background.
-//     Pages wait until one replica of each ledger has finished. A query has changed if its code has: see package
-//     dataflow.
-//   - A reader needs a replica of each ledger on a silo that has the reader's query. With several ledgers, the first or
-//     last silos of a build may lack one, and pages wait. To avoid that, deploy the new query under another name before
-//     you read it.
+//   - After a new or changed query, or a restore, each replica reads all states of the kind once, in the background. Pages wait
+//     until one replica of each ledger has finished. A query has changed if its code has: see package dataflow.
+//   - A reader needs a replica of each ledger on a silo that has the reader's query. With several ledgers, the first or last
+//     silos of a build may lack one, and pages wait. To avoid that, deploy the new query under another name before you read it.
 //   - If a function panics, pages fail with a *dataflow.OperatorError until that state or the function changes.
-//   - If a function is slow or hangs, commits go on, and their states queue up on disk. Pages wait, and siloctl status
-//     says so.
-//   - Pages come from a replica whose build decodes all states. If none answers, they lack the rows that cannot be
-//     decoded, and siloctl status says so. A silo tries such states again when it starts.
+//   - If a function is slow or hangs, commits continue, and their states queue up on disk. Pages wait, and siloctl status reports
+//     it.
+//   - Pages come from a replica whose build decodes all states. If none answers, they lack the rows that cannot be decoded, and
+//     siloctl status reports it. A silo retries such states when it starts.
 func StoreBy[K, E comparable, R int64 | string](name string, in Node[E], by func(E) K, rank func(E) R) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.param = "stored"
-	s.refuse(by == nil || rank == nil, "one of its functions is nil")
+	s.addProblemIf(by == nil || rank == nil, "one of its functions is nil")
 	byRank := func(a, b E) int { return cmp.Compare(rank(a), rank(b)) }
 	return node[Entry[K, E]](s, s.store(boxedFunc(by), boxedFunc(rank), boxedOrder(byRank), entries[K, E]()))
 }
@@ -48,19 +46,19 @@ func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry tw
 	}
 
 	slices.Reverse(filters)
-	s.refuse(source != nil && source.Op != "input", "only Filters may stand between an index of grains and a StoreBy; use OrderBy for other inputs")
+	s.addProblemIf(source != nil && source.Op != "input", "only Filters may stand between an index of grains and a StoreBy; use OrderBy for other inputs")
 	s.order = byValues(entry, byRank)
 	s.stored = func(rows, entries codec) Stored { return &stored{source.Name, filters, by, rank, entry, rows, entries} }
 
 	return func(inputs []codec, entries codec) engine {
 		var x, y []byte
 
-		// In memory, elements of one rank are sorted by the bytes of their entries, as on disk: see Stored.
+		// In memory, elements of equal rank are sorted by the bytes of their entries, as on disk: see Stored.
 		return buildTop("StoreBy", by, math.MaxInt, func(a, b any) int {
 			if c := byRank(a, b); c != 0 {
 				return c
 			}
-			x, y = entries.Append(x[:0], entry.of(nil, a)), entries.Append(y[:0], entry.of(nil, b))
+			x, y = entries.Append(x[:0], entry.combine(nil, a)), entries.Append(y[:0], entry.combine(nil, b))
 			return bytes.Compare(x, y)
 		}, entry)(inputs, entries)
 	}
@@ -71,9 +69,11 @@ func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry tw
 type Stored interface {
 	// Source is the name of the index.
 	Source() string
-	// Place takes an encoded row of the index. The entry is nil if a Filter drops the row.
+	// Place returns the rank and the entry under which to store an encoded row of the index. The entry is nil if a Filter drops
+	// the row.
 	Place(row []byte) (rank, entry []byte, err error)
-	// Start takes the arguments of Operator.Page. The rank is nil without after.
+	// Start returns the rank and the entry at which a page starts, given the arguments of Operator.Page. The rank is nil unless
+	// after is true.
 	Start(from []byte, after bool) (rank, entry []byte, err error)
 }
 
@@ -103,7 +103,7 @@ func (s *stored) Place(row []byte) (rank, entry []byte, err error) {
 	if err != nil || slices.ContainsFunc(s.filters, func(keep func(any) bool) bool { return !keep(e) }) {
 		return nil, nil, err
 	}
-	return rankBytes(s.rank(e)), s.entries.Append(nil, s.entry.of(s.by(e), e)), nil
+	return rankBytes(s.rank(e)), s.entries.Append(nil, s.entry.combine(s.by(e), e)), nil
 }
 
 func (s *stored) Start(from []byte, after bool) (rank, entry []byte, err error) {
@@ -120,8 +120,8 @@ func (s *stored) Start(from []byte, after bool) (rank, entry []byte, err error) 
 	return rank, s.entries.Append(nil, e), nil
 }
 
-// rankBytes keeps the order of ranks, whatever follows the bytes. Silos store them, so they must not change. A number has
-// its sign bit flipped. A text has its zeros escaped, and ends with 0 1.
+// rankBytes encodes a rank so that byte order equals rank order, whatever follows the encoding. Silos store these bytes, so the
+// encoding must not change. A number has its sign bit flipped. A string has its zero bytes escaped, and ends with the bytes 0 1.
 func rankBytes(rank any) []byte {
 	if n, ok := rank.(int64); ok {
 		return binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63)

@@ -17,12 +17,12 @@ type Integer interface {
 // entry for every group that is not empty, even if the sum is 0. Equal elements count once, unless in is wrapped in
 // [All]. by and of must be pure. A change costs O(1).
 //
-// The sum is exact, and kept in 128 bits. While it is out of N's range, the entry shows the nearest end of that
-// range. If that may happen, convert to a wider type in of. SumBy is a distributive aggregate with an inverse, as
-// CountBy is, whose source it shares.
+// The sum is exact, and kept in 128 bits. While it is out of N's range, the entry shows the nearest end of that range. If that
+// may happen, convert to a wider type in of. SumBy is a distributive aggregate with an inverse, as CountBy is, and comes from the
+// same papers.
 func SumBy[K comparable, E any, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, N]] {
 	s := declare("sum-by", name, in.spec)
-	s.refuse(by == nil || of == nil, "one of its functions is nil")
+	s.addProblemIf(by == nil || of == nil, "one of its functions is nil")
 	return node[Entry[K, N]](s, buildSum(s, "SumBy", boxedFunc(by), widened(of), total[N], entries[K, N]()))
 }
 
@@ -50,12 +50,11 @@ func (a Average) Float64() float64 {
 // output has one entry for every group that is not empty. Equal elements count once, unless in is wrapped in [All].
 // by and of must be pure. A change costs O(1).
 //
-// The mean is an exact fraction, so it does not depend on the order of arrival. A sum out of the range of int64
-// shows as with SumBy. AverageBy is an algebraic aggregate, made of a sum and a count ("Data Cube", Gray et al.,
-// 1997).
+// The mean is an exact fraction, so it does not depend on the order of arrival. A sum out of the range of int64 is clamped, as in
+// SumBy. AverageBy is an algebraic aggregate, made of a sum and a count ("Data Cube", Gray et al., 1997).
 func AverageBy[K comparable, E any, N Integer](name string, in Node[E], by func(E) K, of func(E) N) Node[Entry[K, Average]] {
 	s := declare("average-by", name, in.spec)
-	s.refuse(by == nil || of == nil, "one of its functions is nil")
+	s.addProblemIf(by == nil || of == nil, "one of its functions is nil")
 	return node[Entry[K, Average]](s, buildSum(s, "AverageBy", boxedFunc(by), widened(of), mean, entries[K, Average]()))
 }
 
@@ -69,18 +68,18 @@ func total[N Integer](sum int128, _ int64) any { return narrow[N](sum) }
 func mean(sum int128, count int64) any { return Average{narrow[int64](sum), count} }
 
 //go:noinline
-func buildSum(s *Spec, op string, by func(any) any, of func(any) int128, show func(sum int128, count int64) any, entry twoParts) builder {
-	fresh := func() group { return &sum{show: show} }
+func buildSum(s *Spec, op string, by func(any) any, of func(any) int128, valueOf func(sum int128, count int64) any, entry twoParts) builder {
+	newGroup := func() group { return &sum{valueOf: valueOf} }
 	return buildTotal(s, func() *groupFold {
-		return &groupFold{op: op, by: by, of: of, fresh: fresh, entry: entry, groups: make(map[any]group)}
+		return &groupFold{op: op, by: by, of: of, newGroup: newGroup, entry: entry, groups: make(map[any]group)}
 	})
 }
 
-// sum is a group that is added up.
+// sum is a group whose amounts are added up.
 type sum struct {
-	show  func(sum int128, count int64) any
-	total int128
-	n     int64
+	valueOf func(sum int128, count int64) any
+	total   int128
+	n       int64
 }
 
 func (s *sum) enter(amount any, _ *int64) {
@@ -95,9 +94,9 @@ func (s *sum) leave(amount any, _ *int64) bool {
 }
 
 func (s *sum) empty() bool { return s.n == 0 }
-func (s *sum) value() any  { return s.show(s.total, s.n) }
+func (s *sum) value() any  { return s.valueOf(s.total, s.n) }
 
-// int128 is an integer of 128 bits in two's complement: no sum of fewer than 2⁶³ numbers leaves it.
+// int128 is a 128-bit integer in two's complement. No sum of fewer than 2⁶³ numbers overflows it.
 type int128 struct{ hi, lo uint64 }
 
 func (w int128) plus(v int128) int128 {
@@ -119,7 +118,7 @@ func widen[N Integer](n N) int128 {
 	return int128{0, uint64(n)}
 }
 
-// narrow returns w if N holds it, else the end of N's range that is nearest.
+// narrow converts w to N, clamping it to the range of N.
 func narrow[N Integer](w int128) N {
 	if n := N(w.lo); widen(n) == w {
 		return n
@@ -135,7 +134,7 @@ func narrow[N Integer](w int128) N {
 
 func limits[N Integer]() (least, greatest N) {
 	greatest = ^greatest
-	if greatest > 0 { // all bits set: N has no sign
+	if greatest > 0 { // all bits are set and the value is positive, so N is unsigned
 		return 0, greatest
 	}
 

@@ -11,14 +11,13 @@ import (
 // item by cmp first. If cmp returns 0, the order that gives the entry the lesser encoding is used. A group holds an
 // item once, however many elements and weights say so. group, item and cmp must be pure.
 //
-// An item that enters or leaves a group of g items costs O(g), which is the number of counts that it changes. The
-// operator is the join of in with itself on the group, followed by a count by pair. It stores the counts, but not
-// the pairs of each group. Recommendations from item to item begin with such counts ("Amazon.com Recommendations",
-// Linden, Smith, York, IEEE Internet Computing 7, 2003). Join and count are those of "DBSP" (Budiu et al., VLDB
-// 2023), with the distinct before them.
+// An item that enters or leaves a group of g items costs O(g), which is the number of counts that it changes. The operator is the
+// join of in with itself on the group, followed by a count by pair. It stores the counts, but not the pairs of each group.
+// Item-to-item recommendations begin with such counts ("Amazon.com Recommendations", Linden, Smith, York, IEEE Internet Computing
+// 7, 2003). Join and count are those of "DBSP" (Budiu et al., VLDB 2023), with the distinct before them.
 func CountTogether[G, I comparable, E any](name string, in Node[E], group func(E) G, item func(E) I, cmp func(a, b I) int) Node[Entry[Pair[I, I], int64]] {
 	s := declare("count-together", name, in.spec)
-	s.refuse(group == nil || item == nil || cmp == nil, "one of its functions is nil")
+	s.addProblemIf(group == nil || item == nil || cmp == nil, "one of its functions is nil")
 	entry := func(a, b any, n int64) any { return Entry[Pair[I, I], int64]{Pair[I, I]{as[I](a), as[I](b)}, n} }
 	return node[Entry[Pair[I, I], int64]](s, buildTogether(boxedFunc(group), boxedFunc(item), boxedOrder(cmp), entry))
 }
@@ -42,51 +41,51 @@ type together struct {
 	entry func(a, b any, n int64) any
 	codec codec
 
-	seen    weights // distinct
-	checks  checklist
-	numbers map[any]uint32
-	items   []numbered // by number
-	free    []uint32   // numbers that nobody has
-	groups  map[any][]member
-	held    int              // sum of the sizes of all groups
-	counts  map[uint64]int64 // by pairOf; the output is enumerated from it
+	seen       weights // the input, so that an element counts once whatever its weight
+	checks     checklist
+	numbers    map[any]uint32
+	items      []numberedItem // by number
+	free       []uint32       // unused numbers
+	groups     map[any][]member
+	numMembers int              // sum of the sizes of all groups
+	counts     map[uint64]int64 // indexed by pairOf; the output is enumerated from it
 }
 
-type numbered struct {
+type numberedItem struct {
 	item   any
-	groups int // how many hold it
+	groups int // the number of groups that hold the item
 }
 
-// member is an item in a group; a group is sorted by number.
+// member is an item in a group. The members of a group are sorted by number.
 type member struct {
 	number   uint32
-	supports int // distinct elements that say so
+	supports int // the number of distinct elements that put the item in the group
 }
 
-// pairOf names an unordered pair of numbers.
+// pairOf returns the map key of an unordered pair of numbers.
 func pairOf(a, b uint32) uint64 { return uint64(min(a, b))<<32 | uint64(max(a, b)) }
 
 func (t *together) apply(in []item, steps *int64) ([]item, error) {
-	if err := t.seen.admit(in); err != nil {
+	if err := t.seen.checkRange(in); err != nil {
 		return nil, err
 	}
 
-	before := make(map[uint64]int64) // of the pairs that this batch touches
-	var gone []uint32                // items that left their last group, at least for a while
+	before := make(map[uint64]int64) // the old counts of the pairs that this batch touches
+	var unused []uint32              // items that left their last group, though the batch may add them again
 	for _, it := range in {
 		*steps++
 		switch t.seen.cross(it.Elem, it.Weight) {
 		case +1:
 			t.enter(it.Elem, before, steps)
 		case -1:
-			gone = t.leave(it.Elem, before, gone, steps)
+			unused = t.leave(it.Elem, before, unused, steps)
 		}
 	}
 
-	out := t.replaced(before, steps)
+	out := t.finishBatch(before, steps)
 
-	// Numbers are given back only now, because the pairs that died are named by them.
-	for _, n := range gone {
+	// Numbers are released only now, because the entries of the removed pairs were looked up by number.
+	for _, n := range unused {
 		t.release(n)
 	}
 
@@ -96,96 +95,96 @@ func (t *together) apply(in []item, steps *int64) ([]item, error) {
 func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
 	*steps += 2
 	g, i := t.group(e), t.item(e)
-	mustFind(g, "CountTogether")
-	mustFind(i, "CountTogether")
+	mustEqualItself(g, "CountTogether")
+	mustEqualItself(i, "CountTogether")
 	t.checks.move(e, true, g, i)
 	n := t.number(i)
 	members := t.groups[g]
-	at, found := find(members, n)
+	index, found := findMember(members, n)
 	if found {
-		members[at].supports++
+		members[index].supports++
 		return
 	}
 
-	t.count(members, n, +1, before, steps)
-	t.groups[g] = slices.Insert(members, at, member{n, 1})
-	t.held++
+	t.addToCounts(members, n, +1, before, steps)
+	t.groups[g] = slices.Insert(members, index, member{n, 1})
+	t.numMembers++
 	t.items[n].groups++
 }
 
-func (t *together) leave(e any, before map[uint64]int64, gone []uint32, steps *int64) []uint32 {
+func (t *together) leave(e any, before map[uint64]int64, unused []uint32, steps *int64) []uint32 {
 	*steps += 2
 	g, i := t.group(e), t.item(e)
 	n, known := t.numbers[i]
 	members := t.groups[g]
-	at, found := find(members, n)
+	index, found := findMember(members, n)
 	if !known || !found || !t.checks.move(e, false, g, i) {
-		panic(notPure("CountTogether"))
+		panic(notPureMessage("CountTogether"))
 	}
 
-	if members[at].supports > 1 {
-		members[at].supports--
-		return gone
+	if members[index].supports > 1 {
+		members[index].supports--
+		return unused
 	}
 
-	members = slices.Delete(members, at, at+1)
-	t.count(members, n, -1, before, steps)
+	members = slices.Delete(members, index, index+1)
+	t.addToCounts(members, n, -1, before, steps)
 	if len(members) == 0 {
 		delete(t.groups, g)
 	} else {
 		t.groups[g] = members
 	}
 
-	t.held--
+	t.numMembers--
 	t.items[n].groups--
 	if t.items[n].groups == 0 {
-		gone = append(gone, n)
+		unused = append(unused, n)
 	}
 
-	return gone
+	return unused
 }
 
-// count changes the counts of the pairs of n with each of others.
-func (t *together) count(others []member, n uint32, by int64, before map[uint64]int64, steps *int64) {
+// addToCounts adds delta to the count of each pair of n with one of others.
+func (t *together) addToCounts(others []member, n uint32, delta int64, before map[uint64]int64, steps *int64) {
 	*steps += int64(len(others))
 	for _, m := range others {
 		pair := pairOf(n, m.number)
-		was := t.counts[pair]
+		oldCount := t.counts[pair]
 		if _, ok := before[pair]; !ok {
-			before[pair] = was
+			before[pair] = oldCount
 		}
 
-		if was+by == 0 {
+		if oldCount+delta == 0 {
 			delete(t.counts, pair)
 		} else {
-			t.counts[pair] = was + by
+			t.counts[pair] = oldCount + delta
 		}
 	}
 }
 
-// replaced returns, for each count that a batch has changed, the death of the old entry and the birth of the new one.
-func (t *together) replaced(before map[uint64]int64, steps *int64) (out []item) {
-	for pair, was := range before {
+// finishBatch returns, for each count that a batch has changed, the death of the old entry and the birth of the new one.
+func (t *together) finishBatch(before map[uint64]int64, steps *int64) (out []item) {
+	for pair, oldCount := range before {
 		*steps++
-		is := t.counts[pair]
-		if is != was && was != 0 {
-			out = append(out, item{t.counted(pair, was), -1})
+		newCount := t.counts[pair]
+		if newCount != oldCount && oldCount != 0 {
+			out = append(out, item{t.entryOf(pair, oldCount), -1})
 		}
-		if is != was && is != 0 {
-			out = append(out, item{t.counted(pair, is), +1})
+		if newCount != oldCount && newCount != 0 {
+			out = append(out, item{t.entryOf(pair, newCount), +1})
 		}
 	}
 
 	return out
 }
 
-func find(members []member, n uint32) (int, bool) {
+func findMember(members []member, n uint32) (int, bool) {
 	return slices.BinarySearchFunc(members, n, func(m member, n uint32) int {
 		return int(int64(m.number) - int64(n))
 	})
 }
 
-// number returns the number of i, giving it one when it has none.
+// number returns the number of item i, and assigns one if it has none.
 func (t *together) number(i any) uint32 {
 	if n, ok := t.numbers[i]; ok {
 		return n
@@ -197,14 +196,14 @@ func (t *together) number(i any) uint32 {
 		t.free = t.free[:last]
 		t.items[n].item = i
 	} else {
-		t.items = append(t.items, numbered{item: i})
+		t.items = append(t.items, numberedItem{item: i})
 	}
 
 	t.numbers[i] = n
 	return n
 }
 
-// release gives n back unless its item came back within the batch, or n was given back already.
+// release frees the number n, unless its item was added again within the batch or n is already free.
 func (t *together) release(n uint32) {
 	if int(n) >= len(t.items) {
 		return
@@ -216,7 +215,7 @@ func (t *together) release(n uint32) {
 	}
 
 	delete(t.numbers, i)
-	t.items[n] = numbered{}
+	t.items[n] = numberedItem{}
 	if len(t.numbers) == 0 {
 		t.items = nil
 		t.free = nil
@@ -226,8 +225,8 @@ func (t *together) release(n uint32) {
 	t.free = append(t.free, n)
 }
 
-// counted returns the entry of a pair, with the items in their order.
-func (t *together) counted(pair uint64, n int64) any {
+// entryOf returns the output entry of a pair with count n, with the two items in order.
+func (t *together) entryOf(pair uint64, n int64) any {
 	a, b := t.items[pair>>32].item, t.items[uint32(pair)].item
 	c := t.cmp(a, b)
 	if c == 0 {
@@ -240,12 +239,12 @@ func (t *together) counted(pair uint64, n int64) any {
 	return t.entry(a, b, n)
 }
 
-func (t *together) kept() iter.Seq[item] { return t.seen.all() }
+func (t *together) savedInput() iter.Seq[item] { return t.seen.all() }
 
 func (t *together) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for p, n := range t.counts {
-			if !yield(item{t.counted(p, n), 1}) {
+			if !yield(item{t.entryOf(p, n), 1}) {
 				return
 			}
 		}
@@ -255,5 +254,5 @@ func (t *together) all() iter.Seq[item] {
 func (t *together) len() int { return len(t.counts) }
 
 func (t *together) entries() int {
-	return len(t.seen.of) + len(t.numbers) + t.held + len(t.counts)
+	return len(t.seen.byKey) + len(t.numbers) + t.numMembers + len(t.counts)
 }

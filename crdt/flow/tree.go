@@ -1,7 +1,7 @@
 package flow
 
-// tree is an ordered set: an AVL tree, so that every operation visits O(log n) nodes whatever the order
-// of the insertions. Its order is given with each call and must always be the same.
+// tree is an ordered set: an AVL tree, so that every operation visits O(log n) nodes whatever the order of the insertions. The
+// comparison function is passed to each call and must always be the same.
 type tree struct {
 	root *treeNode
 	n    int
@@ -13,13 +13,13 @@ type treeNode struct {
 	height      int
 }
 
-// insert adds e, which must not be there.
+// insert adds e, which must not be in the tree.
 func (t *tree) insert(e any, order func(a, b any) int, steps *int64) {
 	t.root = t.root.insert(e, order, steps)
 	t.n++
 }
 
-// remove takes e out and says whether it was there.
+// remove removes e and reports whether it was in the tree.
 func (t *tree) remove(e any, order func(a, b any) int, steps *int64) bool {
 	root, ok := t.root.remove(e, order, steps)
 	if ok {
@@ -32,20 +32,20 @@ func (t *tree) remove(e any, order func(a, b any) int, steps *int64) bool {
 
 // min returns the least element; the tree must not be empty.
 func (t *tree) min(steps *int64) any {
-	at := t.root
-	for *steps++; at.left != nil; *steps++ {
-		at = at.left
+	current := t.root
+	for *steps++; current.left != nil; *steps++ {
+		current = current.left
 	}
-	return at.elem
+	return current.elem
 }
 
 // max returns the greatest element; the tree must not be empty.
 func (t *tree) max(steps *int64) any {
-	at := t.root
-	for *steps++; at.right != nil; *steps++ {
-		at = at.right
+	current := t.root
+	for *steps++; current.right != nil; *steps++ {
+		current = current.right
 	}
-	return at.elem
+	return current.elem
 }
 
 // each yields the elements in ascending order until yield returns false.
@@ -55,12 +55,12 @@ func (w *treeNode) each(yield func(any) bool) bool {
 	return w == nil || w.left.each(yield) && yield(w.elem) && w.right.each(yield)
 }
 
-// from is each without the first elements, for which skips is true.
-func (w *treeNode) from(skips, yield func(any) bool) bool {
-	for w != nil && skips(w.elem) {
+// eachAfter is like each, but omits the leading elements for which skip returns true.
+func (w *treeNode) eachAfter(skip, yield func(any) bool) bool {
+	for w != nil && skip(w.elem) {
 		w = w.right
 	}
-	return w == nil || w.left.from(skips, yield) && yield(w.elem) && w.right.each(yield)
+	return w == nil || w.left.eachAfter(skip, yield) && yield(w.elem) && w.right.each(yield)
 }
 
 func (w *treeNode) insert(e any, order func(a, b any) int, steps *int64) *treeNode {
@@ -75,7 +75,7 @@ func (w *treeNode) insert(e any, order func(a, b any) int, steps *int64) *treeNo
 		w.right = w.right.insert(e, order, steps)
 	}
 
-	return w.balanced()
+	return w.rebalance()
 }
 
 func (w *treeNode) remove(e any, order func(a, b any) int, steps *int64) (*treeNode, bool) {
@@ -103,7 +103,7 @@ func (w *treeNode) remove(e any, order func(a, b any) int, steps *int64) (*treeN
 		return w, false
 	}
 
-	return w.balanced(), true
+	return w.rebalance(), true
 }
 
 func (w *treeNode) takeMin(steps *int64) (*treeNode, any) {
@@ -114,24 +114,24 @@ func (w *treeNode) takeMin(steps *int64) (*treeNode, any) {
 
 	var e any
 	w.left, e = w.left.takeMin(steps)
-	return w.balanced(), e
+	return w.rebalance(), e
 }
 
-func (w *treeNode) h() int {
+func (w *treeNode) heightOrZero() int {
 	if w == nil {
 		return 0
 	}
 	return w.height
 }
 
-func (w *treeNode) balanceFactor() int { return w.left.h() - w.right.h() }
+func (w *treeNode) balanceFactor() int { return w.left.heightOrZero() - w.right.heightOrZero() }
 
-func (w *treeNode) measured() *treeNode {
-	w.height = 1 + max(w.left.h(), w.right.h())
+func (w *treeNode) updateHeight() *treeNode {
+	w.height = 1 + max(w.left.heightOrZero(), w.right.heightOrZero())
 	return w
 }
 
-func (w *treeNode) balanced() *treeNode {
+func (w *treeNode) rebalance() *treeNode {
 	switch w.balanceFactor() {
 	case 2:
 		if w.left.balanceFactor() < 0 {
@@ -144,22 +144,22 @@ func (w *treeNode) balanced() *treeNode {
 		}
 		return w.rotateLeft()
 	default:
-		return w.measured()
+		return w.updateHeight()
 	}
 }
 
 func (w *treeNode) rotateRight() *treeNode {
-	up := w.left
-	w.left = up.right
-	up.right = w
-	w.measured()
-	return up.measured()
+	newRoot := w.left
+	w.left = newRoot.right
+	newRoot.right = w
+	w.updateHeight()
+	return newRoot.updateHeight()
 }
 
 func (w *treeNode) rotateLeft() *treeNode {
-	up := w.right
-	w.right = up.left
-	up.left = w
-	w.measured()
-	return up.measured()
+	newRoot := w.right
+	w.right = newRoot.left
+	newRoot.left = w
+	w.updateHeight()
+	return newRoot.updateHeight()
 }

@@ -1,16 +1,15 @@
-// Package meter, which is internal, bounds the memory that untrusted bytes decode to. An element of a list takes the
-// size of its type, however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit
-// of its own. Instead the code that receives untrusted bytes first decodes a copy of them with [Scale.Weigh]. That is a
-// trial.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package meter, which is internal, limits the memory that decoding untrusted bytes may allocate. An element of a list takes the
+// size of its type, however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit of its own.
+// Instead, the code that receives untrusted bytes first decodes a copy of them with [Scale.Weigh]. This dry run is called a
+// trial. It is an engine, and not for applications: see docs/stability.md.
 //
 // Before a decoder allocates, it reports the size and the bytes that it is reading. If those bytes lie inside the copy of a
-// trial, the size counts towards that trial's limit. So the count reaches through nested codecs, and through generated code of
-// any age. While no trial runs, a report costs one atomic load.
+// trial, the size counts towards that trial's limit. So the accounting works across nested codecs, and across code that any
+// release has generated. While no trial runs, a report costs one atomic load.
 //
-// The gateway, the grain's silo and a device make such trials. A report finds its trial by the address of the bytes,
-// because a crdt.Codec has no context. The price is a second decoding of untrusted lists and maps. A new
-// decoder of lists or maps must call [Grow] or [Entry].
+// The gateway, the grain's silo and a device run such trials. A report is matched to its trial by the address of the bytes,
+// because a crdt.Codec has no context. The price is a second decoding of untrusted lists and maps. A new decoder of lists or maps
+// must call [Grow] or [Entry].
 package meter
 
 import (
@@ -23,89 +22,95 @@ import (
 	"unsafe"
 )
 
-// PerByte is what may be counted for each byte. Texts and the copy are not counted, and bring that to less than 16.
+// PerByte is how many bytes of allocations may be counted per byte of input. Strings and the trial's copy are not counted.
+// Including them, the total stays below 16.
 const PerByte = 12
 
-// ErrTooMuch says that bytes take more memory than a Scale allows.
+// ErrTooMuch reports that decoding the bytes takes more memory than a Scale allows.
 var ErrTooMuch = errors.New("it takes too much memory for its size")
 
-// Scale says what a trial may allocate.
+// Scale is the allocation limit of a trial.
 type Scale struct {
-	// Spare is allowed besides PerByte for each byte.
+	// Spare is the number of bytes that are allowed in addition to PerByte per byte of input.
 	Spare int
-	// Reserve is told the total before each allocation, once that is above Free. Its error ends the trial. It may be nil.
+	// Reserve is called with the running total before each allocation, once the total exceeds Free. If it returns an error, the
+	// trial ends. It may be nil.
 	Reserve func(total int) error
 }
 
-// Free is the total up to which nothing is reserved.
+// Free is the number of bytes that a trial may allocate without calling Scale.Reserve.
 const Free = 16 << 10
 
-// For returns the Scale for messages of up to so many bytes.
+// For returns the Scale for messages of up to maxMessage bytes.
 func For(maxMessage int) Scale { return Scale{Spare: 16 * max(maxMessage, 1<<20)} }
 
-// trial is one call of Weigh. Only the goroutine that decodes its copy changes it.
+// trial is the state of one call of Weigh. Only the goroutine that decodes the trial's copy of the input changes it.
 type trial struct {
-	from, to    uintptr // the addresses of the copy
-	total, most int64
-	reserve     func(int) error
-	err         error
+	start, end   uintptr // the address range of the copy
+	total, limit int64
+	reserve      func(int) error
+	err          error
 }
 
 var (
-	running  atomic.Pointer[[]*trial] // nil for none; a list does not change
-	changing sync.Mutex
+	running   atomic.Pointer[[]*trial] // nil if no trial is running; the list is copied on write
+	runningMu sync.Mutex
 )
 
-// Weigh calls decode with a copy of b, and stops it before it allocates too much. The error is ErrTooMuch, or that of Reserve.
-// Other faults of the bytes, panics too, are left to whoever decodes them for good.
+// Weigh calls decode with a copy of b, and stops it before it allocates too much. The error is ErrTooMuch, or the error from
+// Reserve. Weigh ignores other decoding errors and panics, and leaves them to the code that does the real decoding.
 func (s Scale) Weigh(b []byte, decode func([]byte)) (err error) {
-	own := append(make([]byte, 0, len(b)+1), b...) // an empty part at the end has an address in it too
-	t := &trial{from: address(own), most: PerByte*int64(len(b)) + int64(s.Spare), reserve: s.Reserve}
-	t.to = t.from + uintptr(len(own))
-	change(func(all []*trial) []*trial { return append(all, t) })
+	inputCopy := append(make([]byte, 0, len(b)+1), b...) // the extra byte gives an empty slice at the end an address inside the copy too
+	t := &trial{start: address(inputCopy), limit: PerByte*int64(len(b)) + int64(s.Spare), reserve: s.Reserve}
+	t.end = t.start + uintptr(len(inputCopy))
+	updateRunning(func(trials []*trial) []*trial { return append(trials, t) })
 
 	defer func() {
 		_ = recover()
-		change(func(all []*trial) []*trial { return slices.DeleteFunc(all, func(o *trial) bool { return o == t }) })
-		runtime.KeepAlive(own) // nothing else gets its addresses meanwhile
+		updateRunning(func(trials []*trial) []*trial {
+			return slices.DeleteFunc(trials, func(o *trial) bool { return o == t })
+		})
+		runtime.KeepAlive(inputCopy) // keeps other allocations from reusing its addresses during the trial
 		err = t.err
 	}()
 
-	decode(own)
+	decode(inputCopy)
 	return nil
 }
 
-// WeighValue is Weigh for the encoding of a value of a type. It makes no trial if no value of that size could matter.
-func (s Scale) WeighValue(b []byte, of reflect.Type, decode func([]byte)) error {
-	harmless := int64(s.Spare)
+// WeighValue is like Weigh, for the encoding of a value of type typ. It skips the trial if b is too short for any such value to
+// reach a limit.
+func (s Scale) WeighValue(b []byte, typ reflect.Type, decode func([]byte)) error {
+	safeBytes := int64(s.Spare)
 	if s.Reserve != nil {
-		harmless = min(harmless, Free)
+		safeBytes = min(safeBytes, Free)
 	}
 
-	if int64(len(b))*shapeOf(of).densest <= harmless {
+	if int64(len(b))*shapeOf(typ).maxPerByte <= safeBytes {
 		return nil
 	}
 
 	return s.Weigh(b, func(b []byte) {
-		pointers(b, of)
+		chargePointers(b, typ)
 		decode(b)
 	})
 }
 
-func change(f func([]*trial) []*trial) {
-	changing.Lock()
-	defer changing.Unlock()
+// updateRunning replaces the list of running trials with the result of applying f to a copy of it.
+func updateRunning(f func([]*trial) []*trial) {
+	runningMu.Lock()
+	defer runningMu.Unlock()
 
-	var all []*trial
-	if had := running.Load(); had != nil {
-		all = slices.Clone(*had)
+	var trials []*trial
+	if current := running.Load(); current != nil {
+		trials = slices.Clone(*current)
 	}
 
-	all = f(all)
-	if len(all) == 0 {
+	trials = f(trials)
+	if len(trials) == 0 {
 		running.Store(nil)
 	} else {
-		running.Store(&all)
+		running.Store(&trials)
 	}
 }
 
@@ -113,10 +118,10 @@ func address(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(
 
 // trialOf returns the trial that decodes b, or nil.
 func trialOf(b []byte) *trial {
-	if all := running.Load(); all != nil {
-		at := address(b)
-		for _, t := range *all {
-			if t.from <= at && at <= t.to {
+	if trials := running.Load(); trials != nil {
+		addr := address(b)
+		for _, t := range *trials {
+			if t.start <= addr && addr <= t.end {
 				return t
 			}
 		}
@@ -125,12 +130,13 @@ func trialOf(b []byte) *trial {
 	return nil
 }
 
-// take ends the trial by a panic, so that no decoder takes the refusal for a fault of one element.
-func (t *trial) take(bytes int64) {
+// charge adds bytes to the total. If the trial is over its limit, charge ends it with a panic, so that no decoder mistakes the
+// refusal for an error in a single element.
+func (t *trial) charge(bytes int64) {
 	t.total += bytes
 	switch {
 	case t.err != nil:
-	case t.total > t.most:
+	case t.total > t.limit:
 		t.err = ErrTooMuch
 	case t.total > Free && t.reserve != nil:
 		t.err = t.reserve(int(t.total))
@@ -141,30 +147,30 @@ func (t *trial) take(bytes int64) {
 	}
 }
 
-// Counts says whether b is decoded on trial.
+// Counts reports whether b is being decoded in a trial.
 func Counts(b []byte) bool { return running.Load() != nil && trialOf(b) != nil }
 
-// Take counts n things of a size that the decoder of b is about to allocate.
+// Take counts n values of the given size that the decoder of b is about to allocate.
 func Take(b []byte, n int, size uintptr) {
 	if running.Load() != nil {
-		take(b, n, size)
+		chargeTrial(b, n, size)
 	}
 }
 
-func take(b []byte, n int, size uintptr) {
+func chargeTrial(b []byte, n int, size uintptr) {
 	if t := trialOf(b); t != nil {
-		t.take(int64(n) * int64(size))
+		t.charge(int64(n) * int64(size))
 	}
 }
 
-// Refuse ends the trial of b, if there is one. It is for forms that no encoder writes, and that cannot be counted.
+// Refuse ends the trial of b, if there is one. It is for encodings that no encoder produces, and whose cost cannot be counted.
 func Refuse(b []byte) {
 	if t := trialOf(b); t != nil {
-		t.take(t.most + 1)
+		t.charge(t.limit + 1)
 	}
 }
 
-// Grow is slices.Grow for the decoder of b. With nil for b, no trial counts the room.
+// Grow is slices.Grow for the decoder of b. If b is nil, no trial counts the added capacity.
 func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	if n <= cap(s)-len(s) {
 		return s
@@ -173,9 +179,9 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	size := unsafe.Sizeof(s[0])
 	Take(b, len(s)+n, size)
 
-	// A large step needs no spare room. Under the race detector, slices.Grow would allocate it twice.
+	// A large increase needs no spare capacity. Under the race detector, slices.Grow would allocate it twice.
 	if len(s)+n > cap(s)+cap(s)/2 {
-		Take(b, 1, rounding(uintptr(len(s)+n)*size))
+		Take(b, 1, sizeClassPadding(uintptr(len(s)+n)*size))
 		return append(make(S, 0, len(s)+n), s...)
 	}
 
@@ -184,8 +190,8 @@ func Grow[S ~[]T, T any](b []byte, s S, n int) S {
 	return s
 }
 
-// rounding is about what the runtime adds to an allocation, to fill a size class or a page.
-func rounding(bytes uintptr) uintptr {
+// sizeClassPadding estimates how many bytes the runtime adds to an allocation to fill a size class or a page.
+func sizeClassPadding(bytes uintptr) uintptr {
 	const page = 8 << 10
 	switch {
 	case bytes <= 32: // these classes are 8 bytes apart
@@ -197,34 +203,36 @@ func rounding(bytes uintptr) uintptr {
 	return min(bytes/8, page)
 }
 
-// Entry counts a further entry of a map that has so many. The sizes are those of its keys and values.
+// Entry counts one more entry of a map that already has the given number of entries. key and value are the sizes of its key and
+// value types.
 func Entry(b []byte, entries int, key, value uintptr) {
 	if running.Load() != nil {
-		entry(b, entries, key, value)
+		chargeEntry(b, entries, key, value)
 	}
 }
 
-// entry follows the runtime's maps. They begin with one group of slots and double, and keep large things outside the slots.
-func entry(b []byte, entries int, key, value uintptr) {
+// chargeEntry models the runtime's maps. They start with one group of slots, grow by doubling, and store large keys and values
+// outside the slots.
+func chargeEntry(b []byte, entries int, key, value uintptr) {
 	const header, group, inline = 64, 8, 128
-	const slotsEach = 6 // with those that a map has outgrown
-	slot, outside := uintptr(1), uintptr(0)
+	const slotsPerEntry = 6 // including the slots of tables that the map has outgrown
+	slotSize, extraBytes := uintptr(1), uintptr(0)
 	for _, size := range [...]uintptr{key, value} {
 		if size > inline {
-			outside = outside + size + size/8
+			extraBytes = extraBytes + size + size/8
 			size = 8
 		}
-		slot += (size + 7) &^ 7
+		slotSize += (size + 7) &^ 7
 	}
 
 	switch {
 	case entries == 0:
-		outside += header + (group+1)*slot
+		extraBytes += header + (group+1)*slotSize
 	case entries == group:
-		outside += header + (group+1)*slotsEach*slot
+		extraBytes += header + (group+1)*slotsPerEntry*slotSize
 	case entries > group:
-		outside += slotsEach * slot
+		extraBytes += slotsPerEntry * slotSize
 	}
 
-	take(b, 1, outside)
+	chargeTrial(b, 1, extraBytes)
 }

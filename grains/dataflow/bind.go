@@ -14,21 +14,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The process of a Bind has one long run. Two goroutines watch the view and the set, and keep the elements in which the two
-// differ (difference). The run's own goroutine checks those against the view, and writes them to the set. It repeats a write
-// whose effect has not shown after bindAgain.
+// The process of a Bind has one long run. Two goroutines watch the view and the set, and track the elements in which the two
+// differ (difference). The run's own goroutine checks those elements against the view, and writes them to the set. It repeats a
+// write whose effect is not visible after bindRetryDelay.
 
 // Bind declares a process that keeps a set equal to the output of a node. The output is then stored and replicated like any
-// variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both on its silo.
-// It never writes an older output of the node than it has written before, on any silo.
-// While the node lacks variables that are out of reach, the set keeps its last value.
+// variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both the view and the
+// set on its silo. It never writes an older output of the node than it has written before, on any silo. While the node lacks
+// variables that are unreachable, the set keeps its last value.
 //
 // The set also keeps its last value while an operator has failed. In both cases the silo logs the error.
 func Bind[E comparable](name string, n flow.Node[E], to variable.Var[*variable.SetHandle[E]]) Rule {
 	r := Process(name, func(ctx context.Context, t *Turn) error {
 		c := wire.NewPlace(t.engine.(wire.Fenced).Caller())
 		view := On(c, n)
-		view.whole = true
+		view.requireComplete = true
 		return bind(ctx, view, to.On(c))
 	})
 
@@ -37,41 +37,42 @@ func Bind[E comparable](name string, n flow.Node[E], to variable.Var[*variable.S
 }
 
 const (
-	// bindAtOnce is how many elements go into one write.
-	bindAtOnce = 1024
-	// bindAgain is after how long a write is repeated whose effect has not shown: a concurrent write may have won.
-	bindAgain = time.Second
+	// bindBatchSize is the maximum number of elements in one write.
+	bindBatchSize = 1024
+	// bindRetryDelay is how long to wait before repeating a write whose effect is not visible, because a concurrent write may
+	// have won.
+	bindRetryDelay = time.Second
 )
 
-// difference is the elements in which a view and a set differ.
+// difference tracks the elements in which a view and a set differ.
 type difference[E comparable] struct {
-	mu      sync.Mutex
-	surplus map[E]int     // +1: in the view alone; -1: in the set alone
-	due     map[E]bool    // those of them that were not written yet
-	heard   [2]bool       // the first change of the view, and of the set
-	changed chan struct{} // one: that there is something is enough
+	mu          sync.Mutex
+	balance     map[E]int     // +1 if only the view has the element, -1 if only the set has it
+	unwritten   map[E]bool    // the elements of balance that have not been written yet
+	initialized [2]bool       // whether the first change of the view (0) and of the set (1) has arrived
+	changed     chan struct{} // capacity 1, because one pending signal is enough
 }
 
-// add takes a change of the view (side 0) or of the set (side 1). The surplus of the elements in plus rises by one, and that
-// of those in minus falls. So plus is what the view has gained, or what the set has lost.
+// add records a change of the view (side 0) or of the set (side 1). The balance of the elements in plus rises by one, and the
+// balance of those in minus falls by one. So plus holds the elements that the view has gained, or that the set has lost.
 func (d *difference[E]) add(side int, plus, minus []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	count := func(all []E, by int) {
-		for _, e := range all {
-			d.due[e] = true
-			d.surplus[e] += by
-			if d.surplus[e] == 0 {
-				delete(d.surplus, e)
-				delete(d.due, e)
+	adjust := func(elems []E, delta int) {
+		for _, e := range elems {
+			d.unwritten[e] = true
+			d.balance[e] += delta
+			if d.balance[e] == 0 {
+				delete(d.balance, e)
+				delete(d.unwritten, e)
 			}
 		}
 	}
 
-	count(plus, +1)
-	count(minus, -1)
-	d.heard[side] = true
+	adjust(plus, +1)
+	adjust(minus, -1)
+	d.initialized[side] = true
 
 	select {
 	case d.changed <- struct{}{}:
@@ -79,24 +80,24 @@ func (d *difference[E]) add(side int, plus, minus []E) {
 	}
 }
 
-// take returns the differences that were not written yet or, with all, every difference. It returns none until both watches
-// have told their first change.
+// take returns the differences that have not been written yet or, if all is true, every difference. It returns nothing until both
+// watches have delivered their first change.
 func (d *difference[E]) take(all bool) (add, remove []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if !d.heard[0] || !d.heard[1] {
+	if !d.initialized[0] || !d.initialized[1] {
 		return nil, nil
 	}
 
-	elements := maps.Keys(d.due)
-	d.due = map[E]bool{}
+	elements := maps.Keys(d.unwritten)
+	d.unwritten = map[E]bool{}
 	if all {
-		elements = maps.Keys(d.surplus)
+		elements = maps.Keys(d.balance)
 	}
 
 	for e := range elements {
-		if d.surplus[e] > 0 {
+		if d.balance[e] > 0 {
 			add = append(add, e)
 		} else {
 			remove = append(remove, e)
@@ -106,10 +107,10 @@ func (d *difference[E]) take(all bool) (add, remove []E) {
 	return add, remove
 }
 
-func (d *difference[E]) remains() bool {
+func (d *difference[E]) hasDifferences() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.surplus) > 0
+	return len(d.balance) > 0
 }
 
 // bind runs until ctx ends or something fails.
@@ -117,26 +118,28 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 
-	d := &difference[E]{surplus: map[E]int{}, due: map[E]bool{}, changed: make(chan struct{}, 1)}
-	watchers.Go(func() { fail(each(view.Watch(ctx), func(c Change[E]) { d.add(0, c.Born, c.Died) })) })
-	watchers.Go(func() { fail(each(set.Watch(ctx, nil), func(c variable.Change[E]) { d.add(1, c.Removed, c.Added) })) })
+	d := &difference[E]{balance: map[E]int{}, unwritten: map[E]bool{}, changed: make(chan struct{}, 1)}
+	watchers.Go(func() { cancel(forEachChange(view.Watch(ctx), func(c Change[E]) { d.add(0, c.Born, c.Died) })) })
+	watchers.Go(func() {
+		cancel(forEachChange(set.Watch(ctx, nil), func(c variable.Change[E]) { d.add(1, c.Removed, c.Added) }))
+	})
 
-	var again <-chan time.Time // nil while the two are equal
+	var retryTimer <-chan time.Time // nil while the view and the set are equal
 	for {
-		all := false
+		isRetry := false
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-d.changed:
-		case <-again:
-			all = true
+		case <-retryTimer:
+			isRetry = true
 		}
 
-		add, remove := d.take(all)
-		add, remove, err := confirmed(ctx, view, add, remove)
+		add, remove := d.take(isRetry)
+		add, remove, err := filterByView(ctx, view, add, remove)
 		if err != nil {
 			return err
 		}
@@ -144,19 +147,19 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 			return err
 		}
 
-		// A difference ends only when the watch of the set shows the write. The timer is set anew after a repetition or a
-		// large write, and is otherwise left running.
-		if !d.remains() {
-			again = nil
-		} else if all || again == nil || len(add)+len(remove) > bindAtOnce {
-			again = time.After(bindAgain)
+		// A difference ends only when the watch of the set shows the write. The timer is reset after a retry or a large write,
+		// and is otherwise left running.
+		if !d.hasDifferences() {
+			retryTimer = nil
+		} else if isRetry || retryTimer == nil || len(add)+len(remove) > bindBatchSize {
+			retryTimer = time.After(bindRetryDelay)
 		}
 	}
 }
 
-// confirmed keeps only the additions and removals that agree with the view as it is now. The watch lags, and may tell of a
-// time when the view lacked variables that were out of reach.
-func confirmed[E comparable](ctx context.Context, view *View[E], add, remove []E) (_, _ []E, err error) {
+// filterByView keeps only the additions and removals that agree with the current view. The watch lags, and may report changes
+// from a time when the view lacked unreachable variables.
+func filterByView[E comparable](ctx context.Context, view *View[E], add, remove []E) (_, _ []E, err error) {
 	if len(add)+len(remove) > 0 {
 		err = view.use(ctx, func(m viewCopy) {
 			add = slices.DeleteFunc(add, func(e E) bool { return !m.Contains(e) })
@@ -167,8 +170,8 @@ func confirmed[E comparable](ctx context.Context, view *View[E], add, remove []E
 	return add, remove, err
 }
 
-// each calls f with the changes of a watch, and returns its error.
-func each[C any](changes iter.Seq2[C, error], f func(C)) error {
+// forEachChange calls f with each change of a watch, and returns the watch's error.
+func forEachChange[C any](changes iter.Seq2[C, error], f func(C)) error {
 	for c, err := range changes {
 		if err != nil {
 			return err
@@ -179,19 +182,19 @@ func each[C any](changes iter.Seq2[C, error], f func(C)) error {
 	return nil
 }
 
-// writeAll makes one write, or several if that would be too large.
+// writeAll applies the additions and removals in one write, or in several if one would be too large.
 func writeAll[E comparable](ctx context.Context, set *variable.SetHandle[E], add, remove []E) error {
 	n := len(add) + len(remove)
-	if n <= bindAtOnce {
+	if n <= bindBatchSize {
 		if err := set.Change(ctx, add, remove); n <= 1 || !errors.Is(err, wire.ErrTooLarge) {
 			return err
 		}
 	}
 
-	a, r := len(add)/2, (len(remove)+1)/2
-	if err := writeAll(ctx, set, add[:a], remove[:r]); err != nil {
+	addSplit, removeSplit := len(add)/2, (len(remove)+1)/2
+	if err := writeAll(ctx, set, add[:addSplit], remove[:removeSplit]); err != nil {
 		return err
 	}
 
-	return writeAll(ctx, set, add[a:], remove[r:])
+	return writeAll(ctx, set, add[addSplit:], remove[removeSplit:])
 }

@@ -11,12 +11,11 @@
 //
 // # Views
 //
-// A silo or client that reads an operator's output keeps a copy that is updated continuously, so all reads after the
-// first are local. A view lags behind its variables by the message latency. Its frontier says which updates it
-// includes.
+// A silo or client that reads an operator's output keeps a copy that is updated continuously, so all reads after the first are
+// local. A view lags behind its variables by the message latency. Its frontier records which updates it includes.
 //
-// If all sources of a view are on every silo (variable.Everywhere), a reader that is cut off from the operators has a silo
-// on its own side compute the view. [In] reads sorted pages from an operator, without a copy.
+// If all sources of a view are on every silo (variable.Everywhere), a reader that is cut off from the operators lets a silo on
+// its own side of the partition compute the view. [In] reads sorted pages from an operator, without a copy.
 //
 // At the place that edge.Node.Local returns, a device computes views and pages itself, from the variables that it holds.
 //
@@ -27,11 +26,11 @@
 // a value, only the difference from its previous output is written. [Invariant], [Trigger], [Bind] and [Move] declare
 // processes, too.
 //
-// The reads of [Process], [ForEach] and [Bind] are inflationary, as in Lasp: no run sees an older variable, list of keys or
-// view than an earlier run for the same key. When a key moves, its new silo first catches up with all replicas that are up,
-// and the replicas refuse further writes of the former silo. A process also waits for a view whose operator has restarted,
-// until that has caught up with its sources. After 30 seconds it no longer waits for every silo, so that one broken link
-// does not stop it. An input can therefore only go back if a write was solely on silos that are down or cut off. All this
+// The reads of [Process], [ForEach] and [Bind] are inflationary (monotonic), as in Lasp: no run sees an older variable, list of
+// keys or view than an earlier run for the same key. When a key moves, its new silo first catches up with all replicas that are
+// up, and the replicas refuse further writes of the former silo. A process also waits for a view whose operator has restarted,
+// until the operator has caught up with its sources. After 30 seconds it no longer waits for every silo, so that one broken link
+// does not stop it. An input can therefore only regress if a write was solely on silos that are down or cut off. All this
 // requires that no silo runs release 0.5.
 //
 // The actions of triggers and invariants read as a grain does. Their late writes are refused too.
@@ -47,15 +46,15 @@
 // indexes, the reader follows the writes of its own side after about four seconds. A silo computes the view itself, and
 // a client uses any silo that it reaches. Pages always wait for their operator.
 //
-// After the partition, the view follows its usual operator again, from a moment when both have the same inputs. So a
-// Watch sees nothing twice. Under constant writes that can take a long time. A write that had reached the view but not
-// the reader's side is missing until the partition ends, and Change.Reset marks that.
+// After the partition, the view follows its usual operator again, starting at a moment when both operators have the same inputs.
+// So a Watch sees nothing twice. Under constant writes that can take a long time. A write that had reached the view but not the
+// reader's side is missing until the partition ends, and Change.Reset marks that.
 //
-// A source starts with all the data that the running silos have. If all replicas of some variables may be down, its
-// views lack those variables, and readers see the rest. For a process, reading such a view or listing such a family is
-// an error, so its outputs keep their last values. Processes and [Bind] wait until the silos are back or removed, which
-// Config.Forget does after an hour. A silo that has started after the deaths counts only dead silos that still vote,
-// unless the variables have one replica.
+// A source starts with all the data that the running silos have. If all replicas of some variables may be down, its views lack
+// those variables, and readers see the rest. For a process, reading such a view or listing such a family is an error, so its
+// outputs keep their last values. Processes and [Bind] wait until the silos are back or removed, which Config.Forget does after
+// an hour. A silo that has started after those silos died takes into account only dead silos that are still voters, unless the
+// variables have one replica.
 //
 // # Upgrades
 //
@@ -77,24 +76,24 @@
 // The ledger keeps a copy of each indexed grains.State that is at a provider, and the index reads those copies. A copy
 // is deleted when its state is cleared or erased. The silos delete all copies when a build drops the index.
 //
-//   - A save costs two more writes of the ledger, and fails if either does. The provider may still have stored the
-//     value. A stored page asks ledger 0 once more.
-//   - If a save fails or its silo dies, the row stays as it was. About a second after the grain has a silo and a free
-//     turn, the row shows what the provider has.
-//   - The silos read all values of the provider once. They do so again after a restore of the cluster, and when they
-//     notice that the provider has reverted to an earlier state. Meanwhile pages wait, and views are not updated.
-//   - Reading a value needs a turn of its grain. If a grain hangs or cannot be loaded, the index continues without it
-//     after two attempts of up to 10 seconds. Its row is stale or missing until it can be loaded, and siloctl status
-//     names the grain. The index does wait for a provider whose Ping fails.
-//   - Pages and views also wait while any silo hosts the kind without the index or without a provider, as during the
-//     deployment that adds or drops either.
-//   - Config.States decides which states get copies. If it names a provider for a kind whose states stay in the ledger,
-//     the ledger has them twice. Give that kind state.Ledger with state.ByKind, or move it.
+//   - A save costs two more writes of the ledger, and fails if either does. The provider may still have stored the value. A
+//     stored page costs one more request to ledger 0.
+//   - If a save fails or its silo dies, the row stays as it was. About a second after the grain has a silo and a free turn, the
+//     row shows what the provider has.
+//   - The silos read all values of the provider once. They do so again after a restore of the cluster, and when they notice that
+//     the provider has reverted to an earlier state. Meanwhile pages wait, and views are not updated.
+//   - Reading a value needs a turn of its grain. If a grain hangs or cannot be loaded, the index continues without it after two
+//     attempts of up to 10 seconds. Its row is stale or missing until it can be loaded, and siloctl status names the grain. The
+//     index does wait for a provider whose Ping fails.
+//   - Pages and views also wait while any silo hosts the kind without the index or without a provider, as during the deployment
+//     that adds or drops either.
+//   - Config.States decides which states get copies. If it names a provider for a kind whose states stay in the ledger, the
+//     ledger has them twice. Give that kind state.Ledger with state.ByKind, or move it.
 //   - If another program changes a value at the provider, the row changes when the grain is next loaded.
 package dataflow
 
-// For maintainers. This package declares processes and reads views. Package dataflow/host runs both on silos and
-// clients, behind wire.Engine. Optional abilities of an engine or a copy are found by type assertion.
+// For maintainers. This package declares processes and reads views. Package dataflow/host runs both on silos and clients, behind
+// wire.Engine. Optional capabilities of an engine or a copy are found by type assertion.
 //
 //	view.go, group.go, page.go   read a view: all of it, the rows of one key, or a sorted page
 //	process.go                   declares a process as a wire.ProcessKind
@@ -106,20 +105,20 @@ package dataflow
 //   - A run is one call of a process's function for one key. A Turn is where the run reads and writes.
 //   - A Rule is the declaration of a process. It has nothing to do with permissions.
 //   - A crossing is one occasion on which the variable of an invariant reaches its threshold.
-//   - A record is what a process stores for one key, so that another silo can go on from there.
-//   - A view is whole if no variable of its sources is out of reach.
+//   - A record is what a process stores for one key, so that another silo can continue from there.
+//   - A view is complete ("whole" in the names of methods) if no variable of its sources is unreachable.
 //   - A novelty is the part of a delta that was new to a replica.
 //
 // What the files share:
 //
-//   - A wire.Engine is what lies behind a Place: a silo, a client, a device, or the run of a process. Its Follow returns
-//     this node's copy of a view, and waits for the first snapshot. Values in the context can narrow that to one group, or
-//     turn it into a query. Hosted returns the kind of a name, which has its codec.
+//   - A wire.Engine is the implementation behind a Place: a silo, a client, a device, or the run of a process. Its Follow returns
+//     this node's copy of a view, and waits for the first snapshot. Values in the context can narrow that call to one group, or
+//     turn it into a query. Hosted looks up a kind by name, and the kind provides the codec.
 //   - A group is the entries of a view that have one key.
-//   - Rule.kind tells the host how to run a process. With Stays, one run lasts until the silo loses the process. With Acts,
-//     a run has effects outside of variables: its reads without a level show the silo's own copy, and no change shortens
-//     the pause after a failure.
-//   - On a silo, the engine of a Turn is a wire.Fenced. Load and Save read and replace the key's record. Finish is a Save
-//     that the next Load on this silo repeats if it has failed. Caller returns an engine that can also call grains and
-//     begin blocks, and whose reads do not make the process run again. Saves, calls and writes fail once the silo has lost
-//     the key.
+//   - Rule.kind tells the host how to run a process. With Stays, one run lasts until the silo loses the process. With Acts, a run
+//     has side effects outside of variables: its reads without a level show the silo's own copy, and a change of its inputs does
+//     not shorten the backoff after a failure.
+//   - On a silo, the engine of a Turn is a wire.Fenced. Load and Save read and replace the key's record. Finish is like Save, but
+//     if it fails, the next Load on this silo repeats it. Caller returns an engine that can also call grains and begin
+//     transactions, and whose reads do not make the process run again. Saves, calls and writes fail once the silo has lost the
+//     key.

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// escape is url.PathEscape. Importing that package would make every program for browsers larger.
+// escape is equivalent to url.PathEscape. Importing that package would make every program for browsers larger.
 func escape(s string) string {
 	var b []byte
 	for _, c := range []byte(s) {

@@ -14,8 +14,8 @@ import (
 
 // Group is the entries of a view that have one key. Its methods may be called from any goroutine.
 //
-// A device, and a client with a session, follow only the group, so they need only the permission for that. A device stores its
-// copy, and reads it offline. Silos, and clients at their port, follow the whole view for All and Watch.
+// A device, and a client with a session, follow only the group, so they need only permission for the group. A device stores its
+// copy, and reads it offline. Silos, and clients at the silos' port, follow the whole view for All and Watch.
 type Group[K comparable, E any] struct {
 	engine wire.Engine
 	spec   *flow.Spec
@@ -27,12 +27,12 @@ func In[K comparable, E any](p variable.Place, n flow.Node[flow.Entry[K, E]], ke
 	return &Group[K, E]{wire.Of(p), n.Spec(), key}
 }
 
-// ID names the group, for a device that holds it.
+// ID returns the ID by which a device holds the group.
 func (g *Group[K, E]) ID() wire.ID {
 	kind, _ := g.engine.Hosted(g.spec.Name)
 	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
 	var key []byte
-	if hosted { // or else Follow says what is wrong
+	if hosted { // otherwise Follow reports the error
 		key = wire.KeyOfEntry(codec.Append(nil, flow.Entry[K, E]{Key: g.key}))
 	}
 
@@ -42,15 +42,15 @@ func (g *Group[K, E]) ID() wire.ID {
 // Local is [View.Local] for the group.
 func (g *Group[K, E]) Local() bool { return isLocal(g.engine) }
 
-// view returns a view that has the group, and the context to read it in. Under that context a node with a session follows
+// view returns a view that contains the group, and the context to read it with. With that context, a node with a session follows
 // only the group. Other nodes return the whole view, so callers must filter by the key.
 func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Entry[K, E]]) {
-	_, whole := g.engine.(wholeReader)
-	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, whole}
+	_, requireComplete := g.engine.(wholeReader)
+	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, requireComplete}
 }
 
-// own returns the values of the entries that have the group's key.
-func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
+// valuesOf returns the values of the entries that have the group's key.
+func (g *Group[K, E]) valuesOf(entries []flow.Entry[K, E]) (values []E) {
 	for _, e := range entries {
 		if e.Key == g.key {
 			values = append(values, e.Value)
@@ -84,8 +84,8 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 	return func(yield func(Change[E], error) bool) {
 		ctx, view := g.view(ctx)
 		first := true
-		for whole, err := range view.Watch(ctx) {
-			c := Change[E]{g.own(whole.Born), g.own(whole.Died), whole.Reset, whole.Local}
+		for viewChange, err := range view.Watch(ctx) {
+			c := Change[E]{g.valuesOf(viewChange.Born), g.valuesOf(viewChange.Died), viewChange.Reset, viewChange.Local}
 			if (first || err != nil || c.Reset || len(c.Born)+len(c.Died) > 0) && !yield(c, err) {
 				return
 			}
@@ -94,15 +94,15 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 	}
 }
 
-// GroupOf returns the key of the group of n that Config.AuthorizeRead is asked about. Give it the hook's context. It returns
-// false if the whole view is read, or something else.
+// GroupOf returns the key of the group of n that Config.AuthorizeRead is asked about. Pass it the hook's context. It returns
+// false if the whole view is read, or if the request is for something else.
 func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K, E]]) (key K, ok bool) {
-	a := wire.AskedOf(ctx)
-	if a == nil || a.Group == nil || a.View != n.Spec().Name {
+	asked := wire.AskedOf(ctx)
+	if asked == nil || asked.Group == nil || asked.View != n.Spec().Name {
 		return key, false
 	}
 
-	kind, _ := a.Place.Hosted(a.View)
+	kind, _ := asked.Place.Hosted(asked.View)
 	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
 	if !hosted {
 		return key, false
@@ -112,7 +112,7 @@ func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K,
 	// length, and the value. So take the zero entry, and replace its key.
 	zero := codec.Append(nil, flow.Entry[K, E]{})
 	value := zero[1+protowire.SizeBytes(len(wire.KeyOfEntry(zero))):]
-	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], a.Group), value...))
+	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], asked.Group), value...))
 
 	return e.Key, err == nil
 }

@@ -58,8 +58,8 @@ func (c campaign) show(at variable.Place, n uint64, ads ...string) {
 	}
 }
 
-// ran waits for longer than the pause after a failure, and checks the IDs of the runs since its last call. It leaves out the
-// era, which ends an ID after a restarted silo has led the ledger.
+// ran waits for longer than the backoff after a failure, and checks the IDs of the runs since its last call. It ignores the
+// epoch, which is the suffix of an ID after a restarted silo has led the ledger.
 func (c campaign) ran(want ...string) (all []dataflow.Crossing) {
 	c.t.Helper()
 	time.Sleep(5 * time.Second)

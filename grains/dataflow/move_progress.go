@@ -14,58 +14,68 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the stored progress of a move (move.go), which makes sure that each change is carried over once. The record
-// is a set of package record. It has the deltas of the old variable that were carried over, and one head, which names the
-// last step. The join of the deltas is a state that only grows. So reading a replica that lags undoes nothing, and a change
-// that was carried over never looks new again. A list of the carried elements would not do: it cannot tell a removal from a
-// replica that lags.
+// This file has the stored progress of a move (move.go), which ensures that each change is carried over once. The record is a set
+// from package record. It contains the deltas of the old variable that were carried over, and one head entry, which identifies
+// the last step. The join of the deltas is a state that only grows. So reading a stale replica undoes nothing, and a change that
+// was carried over never looks new again. A list of the carried elements would not be enough, because it cannot distinguish a
+// removal from a stale replica.
 //
-// A step adds one delta, in an atomic block that also makes its writes to the new variable. Writes with fixed times follow
-// the block instead, and are repeated until a second block has noted them. Each block replaces the head, and fails if the
-// head is not the one that this silo knows. So two silos that both run the move cannot make one step twice.
+// A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps are
+// made after the transaction instead, and are repeated until a second transaction has recorded them as done. Each transaction
+// replaces the head, and fails if the head is not the one that this silo knows. So two silos that both run the move cannot
+// perform the same step twice.
 //
-// The embedded variable.Carrier has the join of the deltas (Copy). Its Load joins a delta whose writes were made before.
-// Its Take joins a new one, and returns the function that writes to the new variable. Timed says that those writes have
-// fixed times: repeating them changes nothing, but a block would give them new times.
+// The embedded variable.Carrier holds the join of the deltas (Copy). Its Load joins a delta whose writes were already made. Its
+// Take joins a new delta, and returns the function that writes to the new variable. Timed reports whether those writes have fixed
+// timestamps: repeating them changes nothing, but a transaction would give them new timestamps.
 
-// An entry of the record is a mark, the number of its step in 16 hex digits, and for a delta its bytes. These are stored.
+// An entry of the record consists of a mark, the number of its step in 16 hex digits and, for a delta, the delta's bytes. These
+// marks are stored, and must not change.
 const (
 	markDelta   = "="
 	markHead    = "+"
-	markPending = "~" // a head whose step has writes to be made
+	markPending = "~" // a head whose step still has writes to make
 )
 
-// entryCost is what an entry counts beside its bytes, and leastWaste what a record may take beyond twice its state.
-const entryCost, leastWaste = 64, 4 << 10
+// entryOverhead is the size that is counted for an entry in addition to its bytes. compactSlack is how many bytes a record may
+// take beyond twice the size of its state.
+const entryOverhead, compactSlack = 64, 4 << 10
 
 var errOvertaken = errors.New("another silo has carried it further meanwhile")
 
-// progress is how far one variable is carried over. After an error it is ahead of the record, and must be loaded again.
+// progress records how much of one variable has been carried over. After an error it is ahead of the stored record, and must be
+// loaded again.
 type progress struct {
 	*variable.Carrier
-	engine wire.Engine
-	from   wire.ID
-	record *variable.SetHandle[string]
-	piece  int // the most bytes of one step's delta
+	engine    wire.Engine
+	source    wire.ID
+	record    *variable.SetHandle[string]
+	stepBytes int // the maximum size of one step's delta
 
-	head    string // the entry of the head; "" before the first step
-	step    int64
-	pending []byte   // the delta of the head's step, if its writes are not noted yet; the copy lacks it
-	deltas  []string // the record's entries that are deltas
-	bytes   int      // of those
-	roomFor int      // compact does nothing until bytes exceeds this
+	head             string // the entry of the head; "" before the first step
+	step             int64
+	pending          []byte   // the delta of the head's step, if its writes are not yet recorded as done; Copy does not include it
+	deltas           []string // the record's entries that are deltas
+	deltaBytes       int      // the total size of deltas, including entryOverhead for each
+	compactThreshold int      // compact does nothing until deltaBytes exceeds this
 }
 
-// recordName takes the place of a process's name in the keys of records. So a move that is renamed does not begin again.
-func (m *move) recordName() string { return fmt.Sprintf("move %q %q", m.from, m.to) }
+// recordName takes the place of a process's name in the keys of records. So a move that is renamed does not start from scratch.
+func (m *move) recordName() string { return fmt.Sprintf("move %q %q", m.source, m.dest) }
 
-func entry(mark string, step int64, delta []byte) string {
+func formatEntry(mark string, step int64, delta []byte) string {
 	return fmt.Sprintf("%s%0*x%s", mark, record.RunLength, step, delta)
 }
 
 // load reads the record of a key, with all steps that were committed.
 func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress, err error) {
-	p := &progress{engine: e, from: wire.NewID(m.from, key), record: record.At(e, m.recordName(), key), piece: movePiece, roomFor: leastWaste}
+	p := &progress{
+		engine:           e,
+		source:           wire.NewID(m.source, key),
+		record:           record.At(e, m.recordName(), key),
+		stepBytes:        maxStepBytes,
+		compactThreshold: compactSlack,
+	}
 	p.Carrier, err = m.carrier(wire.NewPlace(e), key)
 	if err != nil {
 		return nil, err
@@ -76,11 +86,11 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 		return nil, err
 	}
 
-	for _, one := range slices.Sorted(entries) {
-		if mark, _, _ := record.Parse(one); mark == markDelta {
-			p.keep(one)
+	for _, entry := range slices.Sorted(entries) {
+		if mark, _, _ := record.Parse(entry); mark == markDelta {
+			p.trackDelta(entry)
 		} else {
-			p.head = one
+			p.head = entry
 		}
 	}
 
@@ -93,10 +103,10 @@ func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress
 		return nil, err
 	}
 
-	for _, one := range p.deltas {
-		_, delta, _ := record.Parse(one)
-		step, err := stepOf(one)
-		if err == nil && p.head == entry(markPending, step, nil) {
+	for _, entry := range p.deltas {
+		_, delta, _ := record.Parse(entry)
+		step, err := stepOf(entry)
+		if err == nil && p.head == formatEntry(markPending, step, nil) {
 			p.pending = []byte(delta)
 		} else if err == nil {
 			err = p.Load([]byte(delta), step)
@@ -118,33 +128,34 @@ func stepOf(entry string) (int64, error) {
 	return step, nil
 }
 
-// keep notes that the record has an entry with a delta.
-func (p *progress) keep(entry string) {
+// trackDelta notes that the record has the given delta entry.
+func (p *progress) trackDelta(entry string) {
 	p.deltas = append(p.deltas, entry)
-	p.bytes = p.bytes + len(entry) + entryCost
+	p.deltaBytes = p.deltaBytes + len(entry) + entryOverhead
 }
 
-// lacks reads the old variable, and returns in pieces what the copy may lack of it. That is nil if the read shows no state.
-func (p *progress) lacks(ctx context.Context, e wire.Engine) (pieces iter.Seq[[]byte], err error) {
-	var wrong error
-	err = e.Read(ctx, p.from, func(state wire.Object) { pieces, wrong = state.Pieces(p.Copy.FineDigest(), p.piece) })
-	return pieces, errors.Join(err, wrong)
+// readMissing reads the old variable, and returns the parts that the copy may lack, in pieces. The result is nil if the read
+// shows no state.
+func (p *progress) readMissing(ctx context.Context, e wire.Engine) (pieces iter.Seq[[]byte], err error) {
+	var piecesErr error
+	err = e.Read(ctx, p.source, func(state wire.Object) { pieces, piecesErr = state.Pieces(p.Copy.FineDigest(), p.stepBytes) })
+	return pieces, errors.Join(err, piecesErr)
 }
 
-// divide joins new deltas of the old variable, and returns the result in pieces of one step each.
-func (p *progress) divide(novelties [][]byte) (iter.Seq[[]byte], error) {
-	k, _ := p.engine.Hosted(p.from.Kind())
-	sum := k.Variable().Lattice.New()
+// joinAndSplit joins new deltas of the old variable, and returns the result in pieces of one step each.
+func (p *progress) joinAndSplit(novelties [][]byte) (iter.Seq[[]byte], error) {
+	kind, _ := p.engine.Hosted(p.source.Kind())
+	joined := kind.Variable().Lattice.New()
 	for _, n := range novelties {
-		if _, err := sum.Join(n); err != nil {
+		if _, err := joined.Join(n); err != nil {
 			return nil, err
 		}
 	}
 
-	return sum.Pieces(nil, p.piece)
+	return joined.Pieces(nil, p.stepBytes)
 }
 
-// resume finishes a step that was cut off.
+// resume finishes a step that was interrupted.
 func (p *progress) resume(ctx context.Context) error {
 	if p.pending == nil {
 		return nil
@@ -159,7 +170,7 @@ func (p *progress) resume(ctx context.Context) error {
 	return p.finish(ctx, write)
 }
 
-// carry makes a step for each piece that the copy lacks.
+// carry performs a step for each piece that the copy lacks.
 func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	for piece := range pieces {
 		if p.Copy.Covers(piece) {
@@ -173,8 +184,7 @@ func (p *progress) carry(ctx context.Context, pieces iter.Seq[[]byte]) error {
 	return p.compact(ctx)
 }
 
-// advance makes one step: it joins a delta into the copy, records the delta, and writes its consequences to the new
-// variable.
+// advance performs one step: it joins a delta into the copy, records the delta, and writes its consequences to the new variable.
 func (p *progress) advance(ctx context.Context, delta []byte) error {
 	p.step++
 	write, err := p.Take(delta, p.step)
@@ -182,8 +192,8 @@ func (p *progress) advance(ctx context.Context, delta []byte) error {
 		return err
 	}
 
-	add := []string{entry(markDelta, p.step, delta)}
-	p.keep(add[0])
+	add := []string{formatEntry(markDelta, p.step, delta)}
+	p.trackDelta(add[0])
 	if !p.Timed {
 		return p.commit(ctx, markHead, add, nil, write)
 	}
@@ -194,7 +204,7 @@ func (p *progress) advance(ctx context.Context, delta []byte) error {
 	return p.finish(ctx, write)
 }
 
-// finish makes the timed writes of the head's step, and notes that.
+// finish makes the writes with fixed timestamps for the head's step, and records them as done.
 func (p *progress) finish(ctx context.Context, write func(context.Context) error) error {
 	if err := write(variable.WithLevel(ctx, variable.Majority)); err != nil {
 		return err
@@ -202,9 +212,9 @@ func (p *progress) finish(ctx context.Context, write func(context.Context) error
 	return p.commit(ctx, markHead, nil, nil, nil)
 }
 
-// commit changes the record and gives it the head of the present step, in one block with write, which may be nil.
+// commit changes the record and sets its head to the current step, in one transaction with write, which may be nil.
 func (p *progress) commit(ctx context.Context, mark string, add, remove []string, write func(context.Context) error) error {
-	head := entry(mark, p.step, nil)
+	head := formatEntry(mark, p.step, nil)
 	add = append(add, head)
 	if p.head != "" {
 		remove = append(slices.Clip(remove), p.head)
@@ -231,58 +241,58 @@ func (p *progress) commit(ctx context.Context, mark string, add, remove []string
 
 // checkHead returns errOvertaken if the record's head is not the one that p knows.
 func (p *progress) checkHead(ctx context.Context) (err error) {
-	var same bool
+	var unchanged bool
 	if p.head != "" {
-		same, err = p.record.Contains(ctx, p.head)
+		unchanged, err = p.record.Contains(ctx, p.head)
 	} else {
 		var n int
 		n, err = p.record.Len(ctx)
-		same = n == 0
+		unchanged = n == 0
 	}
 
-	if err == nil && !same {
+	if err == nil && !unchanged {
 		return errOvertaken
 	}
 
 	return err
 }
 
-// compact replaces the deltas by the pieces of their join, if they take much more room. It adds before it removes, so it may be
-// cut off anywhere. Averaged over many steps it costs what they do.
+// compact replaces the deltas with the pieces of their join, if the deltas take much more space. It adds before it removes, so it
+// may be interrupted at any point. Its amortized cost is proportional to the cost of the steps.
 func (p *progress) compact(ctx context.Context) error {
-	if p.bytes <= p.roomFor {
+	if p.deltaBytes <= p.compactThreshold {
 		return nil
 	}
 
-	whole := len(p.Copy.State())
-	p.roomFor = 2*whole + leastWaste
-	if p.bytes <= p.roomFor*3/4 {
+	stateBytes := len(p.Copy.State())
+	p.compactThreshold = 2*stateBytes + compactSlack
+	if p.deltaBytes <= p.compactThreshold*3/4 {
 		return nil
 	}
 
-	pieces, err := p.Copy.Pieces(nil, p.piece)
+	pieces, err := p.Copy.Pieces(nil, p.stepBytes)
 	if err != nil {
 		return err
 	}
 
 	old := p.deltas
 	p.deltas = nil
-	p.bytes = 0
+	p.deltaBytes = 0
 
 	for piece := range pieces {
 		p.step++
-		one := entry(markDelta, p.step, piece)
-		p.keep(one)
+		entry := formatEntry(markDelta, p.step, piece)
+		p.trackDelta(entry)
 
-		if err := p.commit(ctx, markHead, []string{one}, nil, nil); err != nil {
+		if err := p.commit(ctx, markHead, []string{entry}, nil, nil); err != nil {
 			return err
 		}
 	}
 
 	for len(old) > 0 {
 		n, size := 1, len(old[0])
-		for ; n < len(old) && size+len(old[n]) <= p.piece; n++ {
-			size += len(old[n]) + entryCost
+		for ; n < len(old) && size+len(old[n]) <= p.stepBytes; n++ {
+			size += len(old[n]) + entryOverhead
 		}
 
 		p.step++

@@ -272,6 +272,6 @@ func TestMovesBetweenOtherTypes(t *testing.T) {
 		becomes(t, Words.On(c).All)
 
 		_, err := dataflow.Unmoved(ctx, c, dataflow.Bind("paint", Upper, Signs))
-		require.ErrorContains(t, err, "is no move")
+		require.ErrorContains(t, err, "is not a move")
 	})
 }

@@ -18,17 +18,20 @@ type Page[E any] struct {
 	Items []E
 	// Total is the size of the whole group.
 	Total int
-	// Next continues after the last item; it is "" on the last page. It is a text for a URL, and contains that item.
+	// Next is the cursor for the page after the last item, or "" on the last page. It is safe to use in a URL, and contains that
+	// item.
 	Next string
-	// Local says that a device has computed the page: see [View.Local].
+	// Local reports whether a device has computed the page: see [View.Local].
 	Local bool
 }
 
-// Page returns up to size items of a flow.OrderBy or flow.StoreBy, fewer if they would not fit into a message. after is "" for the first page,
-// and else the Next of the page before. An item that stays in its place is on exactly one page, whatever else changes meanwhile.
+// Page returns up to size items of a flow.OrderBy or flow.StoreBy, fewer if they would not fit into a message. after is "" for
+// the first page, and otherwise the Next of the previous page. An item that keeps its position is on exactly one page, whatever
+// else changes meanwhile.
 //
 // Page costs one round trip to the operator, and this node keeps no copy. While the operator starts or moves, Page waits, until
-// ctx ends or for a minute. Its other errors are those of a [View]. A process cannot read pages, and sessions do not cover them.
+// ctx ends or for a minute. Its other errors are those of a [View]. A process cannot read pages, and session tokens do not cover
+// them.
 func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Page[E], err error) {
 	name := g.spec.Name
 	kind, _ := g.engine.Hosted(name)
@@ -50,7 +53,7 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 		}
 	}
 
-	// With a query in its context, Follow makes no copy, and fills in the answer of q.
+	// With a query in its context, Follow creates no copy of the view, and stores the answer in q.
 	q := &wire.Query{From: codec.Append(nil, from), After: after != "", Size: size}
 	if _, err := g.engine.Follow(wire.WithQuery(ctx, q), name); err != nil {
 		return page, err

@@ -118,9 +118,9 @@ func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 // The function is that of one part of a split node, or that of the order itself.
 func TestPagesAndSplitNodesTellOfAPanic(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		var mended atomic.Bool // stands for a new build
+		var fixed atomic.Bool // stands for a new build
 		trip := func(operator, s string) string {
-			if s == "bad for "+operator && !mended.Load() {
+			if s == "bad for "+operator && !fixed.Load() {
 				panic("as asked")
 			}
 			return s
@@ -162,7 +162,7 @@ func TestPagesAndSplitNodesTellOfAPanic(t *testing.T) {
 		require.NoError(t, carts.At(c, "bob").Add(ctx, "bad for sorted"))
 		fails(page, "sorted")
 		becomes(t, dataflow.On(c, items).All, "bad for sorted", "barolo")
-		mended.Store(true)
+		fixed.Store(true)
 		becomes(t, page, "bad for sorted", "barolo")
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
-	"github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -39,7 +39,7 @@ func startBoard(t *testing.T) *graintest.Cluster {
 	return c
 }
 
-// soon says whether a condition comes true within 30 seconds.
+// soon reports whether a condition comes true within 30 seconds.
 func soon(holds func() bool) bool {
 	for end := time.Now().Add(30 * time.Second); !holds(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -50,7 +50,7 @@ func soon(holds func() bool) bool {
 	return true
 }
 
-// shows says whether the board at p comes to have these texts, which are sorted.
+// shows reports whether the board at p comes to have these texts, which are sorted.
 func shows(t *testing.T, p variable.Place, want ...string) bool {
 	return soon(func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -60,7 +60,7 @@ func shows(t *testing.T, p variable.Place, want ...string) bool {
 	})
 }
 
-// cutAndWrite cuts one silo off and writes on both sides. It says whether the board of that silo follows.
+// cutAndWrite cuts one silo off and writes on both sides. It reports whether the board of that silo follows.
 func cutAndWrite(t *testing.T, c *graintest.Cluster, alone int) bool {
 	ctx := t.Context()
 	one := c.Silo(alone)
@@ -133,7 +133,7 @@ func TestViewStandsStillWithoutLocalComputation(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		c := startBoard(t)
-		owner, _ := c.View().Owner(wire.NewID(host.NodeKind, "board"))
+		owner, _ := c.View().Owner(wire.NewID(flowhost.NodeKind, "board"))
 		alone := 0
 		if c.Silo(0).Addr() == owner.Addr {
 			alone = 1
@@ -149,7 +149,7 @@ func TestSiloThatIsCutOffWithItsOperatorKeepsItsWrites(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startBoard(t)
-		owner, _ := c.View().Owner(wire.NewID(host.NodeKind, "pinned"))
+		owner, _ := c.View().Owner(wire.NewID(flowhost.NodeKind, "pinned"))
 		alone := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr })
 		s := c.Silo(alone)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

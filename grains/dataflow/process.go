@@ -11,19 +11,19 @@ import (
 
 type place = wire.AtPlace
 
-// Turn is the Place where one run of a process reads and writes. If something that was read there changes, the
-// process runs again. What was assigned there is recorded, so that the next run writes only the difference. A Turn is
-// valid until its run ends. It is not a grains.Caller: a process cannot call grains or begin atomic blocks.
+// Turn is the Place where one run of a process reads and writes. If something that was read there changes, the process runs
+// again. What was assigned there is recorded, so that the next run writes only the difference. A Turn is valid until its run
+// ends. It is not a grains.Caller: a process cannot call grains or begin transactions.
 //
-// Assign remembers what it has taken back until no replica of the set has it. Until then it removes such an element
-// again if somebody else adds it.
+// Assign remembers the elements that it has removed until no replica of the set has them. Until then, it removes such an element
+// again if another writer adds it.
 type Turn struct {
 	place
 	engine wire.Engine
 	key    string // the text of the key that the run is for
 }
 
-// Rule is a process. grainc lists it among the kinds of its package.
+// Rule is the declaration of a process. grainc lists it among the kinds of its package.
 type Rule struct {
 	name string
 	kind wire.ProcessKind
@@ -40,12 +40,12 @@ type Option func(*wire.ProcessKind)
 // the same value of [Shared]. The default is one second.
 func Round(d time.Duration) Option { return func(k *wire.ProcessKind) { k.Round = d } }
 
-// ForEach declares a process that runs for each key of a family, on the silo that the key hashes to. It runs when the
-// key's variable changes, and when anything else changes that its last run has read. A run that returns an error is
-// repeated, after a longer pause each time. Runs for one key do not overlap on a silo. While the key moves, the
-// former silo may still be in a run, but replicas refuse its writes. Repeating a run must do no harm.
+// ForEach declares a process that runs for each key of a family, on the silo that the key hashes to. It runs when the key's
+// variable changes, and when anything else changes that its last run has read. A run that returns an error is retried with
+// increasing backoff. Runs for one key do not overlap on a silo. While the key moves, the former silo may still be in a run, but
+// replicas refuse its writes. Runs must be idempotent.
 func ForEach[K comparable, H any](name string, of variable.Family[K, H], f func(ctx context.Context, t *Turn, k K) error, options ...Option) Rule {
-	return rule(name, of.Name, options, func(ctx context.Context, t *Turn, key string) error {
+	return newRule(name, of.Name, options, func(ctx context.Context, t *Turn, key string) error {
 		k, err := of.ParseKey(key)
 		if err != nil {
 			return fmt.Errorf("process %s, key %q of %s: %w", name, key, of.Name, err)
@@ -56,11 +56,11 @@ func ForEach[K comparable, H any](name string, of variable.Family[K, H], f func(
 
 // Process declares a process that runs on one silo, and again whenever something that it has read changes.
 func Process(name string, f func(ctx context.Context, t *Turn) error, options ...Option) Rule {
-	return rule(name, "", options, func(ctx context.Context, t *Turn, _ string) error { return f(ctx, t) })
+	return newRule(name, "", options, func(ctx context.Context, t *Turn, _ string) error { return f(ctx, t) })
 }
 
-func rule(name, of string, options []Option, run func(context.Context, *Turn, string) error) Rule {
-	k := wire.ProcessKind{Of: of, Round: time.Second, Run: func(ctx context.Context, e wire.Engine, key string) error {
+func newRule(name, family string, options []Option, run func(context.Context, *Turn, string) error) Rule {
+	k := wire.ProcessKind{Of: family, Round: time.Second, Run: func(ctx context.Context, e wire.Engine, key string) error {
 		return run(ctx, &Turn{wire.NewPlace(e), e, key}, key)
 	}}
 	for _, o := range options {

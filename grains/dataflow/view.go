@@ -12,26 +12,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// OperatorError is the error of reading a view whose operator has stopped because a function of it panicked, or that
-// is computed from such a view. Fields, all of them texts: Operator, Place (file:line of its declaration), Element (at
-// which it panicked) and Panic. The view is complete again when that element is removed or changed, or when the function
-// is mended.
+// OperatorError is the error of reading a view whose operator has stopped because one of its functions panicked, or of reading a
+// view that is computed from such a view. Its fields are:
+//   - [wire.OperatorError.Operator] is the name of the node whose function panicked.
+//   - [wire.OperatorError.Place] is the file:line of the node's declaration.
+//   - [wire.OperatorError.Element] is the element on which the function panicked, as text.
+//   - [wire.OperatorError.Panic] is the panic value, as text.
+//
+// The view is complete again when that element is removed or changed, or when the function is fixed.
 type OperatorError = wire.OperatorError
 
 // BuildError is the error of reading a view that no silo computes as the reader's build does: the silos have changed or removed
-// the view, or do not have it yet. Its field View is the view's name. It matches grains.ErrIncompatible. The view follows again
-// when a silo with the reader's build starts.
+// the view, or do not have it yet. Its field [wire.BuildError.View] is the view's name. It matches grains.ErrIncompatible. The
+// view resumes when a silo with the reader's build starts.
 type BuildError = wire.BuildError
 
 // ErrReset is the error of reading a view in a session (variable.WithSession) after a source of the view, or an operator with
-// several inputs, has started again or on another silo. The view may then lack changes that the session has seen. The error comes
-// once: the next read goes on from there.
+// several inputs, has restarted, on the same silo or on another. The view may then lack changes that the session has seen. The
+// error is returned once, and the next read continues from the view's current state.
 //
 // The read does not wait instead, because what the old operator showed may be on a silo that never returns.
 var ErrReset = wire.ErrReset
 
-// Frontier says which updates of its source a view contains. Its field Ingress names the instance that has numbered the updates,
-// and Number is the last of them.
+// Frontier records which updates of its source a view contains. [wire.Frontier.Ingress] identifies the instance that has numbered
+// the updates, and [wire.Frontier.Number] is the number of the last update.
 type Frontier = wire.Frontier
 
 // View is the output of an operator. Its methods may be called from any goroutine. The first call on a node waits until
@@ -39,13 +43,13 @@ type Frontier = wire.Frontier
 // reader for the operator. Methods fail if ctx ends, if this node was not given the operator (grains.ErrNoSuchKind), if no
 // silo has this build of it (*[BuildError]), or if a function of the operator has panicked (*[OperatorError]).
 type View[E any] struct {
-	engine wire.Engine
-	name   string
-	whole  bool // reads fail while variables of its sources are out of reach
+	engine          wire.Engine
+	name            string
+	requireComplete bool // reads fail while variables of its sources are unreachable
 }
 
-// wholeReader marks the engine of a process on a silo. Its reads of a view fail while variables are out of reach, because
-// the process would otherwise store that their elements are gone.
+// wholeReader marks the engine of a process on a silo. Its reads of a view fail while variables are unreachable, because the
+// process would otherwise store that their elements are gone.
 type wholeReader interface{ ReadsWhole() }
 
 // localReader is the engine of a device that computes all views from the variables that it holds.
@@ -56,28 +60,28 @@ func isLocal(e wire.Engine) bool {
 	return local
 }
 
-// barrable is the engine of a client. The context of UntilBarred ends with wire.ErrOtherCluster if another cluster has
-// replaced the client's.
-type barrable interface {
+// clusterGuard is the engine of a client. The context that UntilBarred returns ends with wire.ErrOtherCluster if another cluster
+// has replaced the client's cluster.
+type clusterGuard interface {
 	UntilBarred(ctx context.Context) (_ context.Context, done func())
 }
 
-// wholeCopy is a copy of a view whose UseWhole fails while variables of its sources are out of reach.
+// wholeCopy is a copy of a view whose UseWhole fails while variables of its sources are unreachable.
 type wholeCopy interface {
 	UseWhole(use func(materialized any)) error
 }
 
 // On returns the view of n for use at p. It makes no call.
 func On[E any](p variable.Place, n flow.Node[E]) *View[E] {
-	_, whole := wire.Of(p).(wholeReader)
-	return &View[E]{wire.Of(p), n.Spec().Name, whole}
+	_, requireComplete := wire.Of(p).(wholeReader)
+	return &View[E]{wire.Of(p), n.Spec().Name, requireComplete}
 }
 
-// ID names the view, for a device that holds it.
+// ID returns the ID by which a device holds the view.
 func (v *View[E]) ID() wire.ID { return wire.NewID(v.name, "") }
 
-// Local says whether the view was made at the place that edge.Node.Local returns. Then the device computes all its results, from
-// the variables that it holds.
+// Local reports whether the view was created at the place that edge.Node.Local returns. Then the device computes all its results,
+// from the variables that it holds.
 func (v *View[E]) Local() bool { return isLocal(v.engine) }
 
 // All returns the elements, in no particular order.
@@ -100,10 +104,10 @@ func (v *View[E]) All(ctx context.Context) (iter.Seq[E], error) {
 	}, err
 }
 
-// Contains says whether the view has the element e.
-func (v *View[E]) Contains(ctx context.Context, e E) (held bool, err error) {
-	err = v.use(ctx, func(m viewCopy) { held = m.Contains(e) })
-	return held, err
+// Contains reports whether the view has the element e.
+func (v *View[E]) Contains(ctx context.Context, e E) (found bool, err error) {
+	err = v.use(ctx, func(m viewCopy) { found = m.Contains(e) })
+	return found, err
 }
 
 // Len returns the number of elements.
@@ -112,7 +116,7 @@ func (v *View[E]) Len(ctx context.Context) (n int, err error) {
 	return n, err
 }
 
-// Frontier says which updates of its sources the view contains.
+// Frontier returns the frontier that records which updates of its sources the view contains.
 func (v *View[E]) Frontier(ctx context.Context) (Frontier, error) {
 	f, err := v.engine.Follow(ctx, v.name)
 	if err != nil {
@@ -123,24 +127,24 @@ func (v *View[E]) Frontier(ctx context.Context) (Frontier, error) {
 
 // Change is a change of a view.
 type Change[E any] struct {
-	// Born are the elements that are new in the view, and Died those that have left it.
+	// Born holds the elements that were added to the view, and Died holds those that were removed.
 	Born, Died []E
-	// Reset says that the operator has started again, from its variables, since the last change. Then Died may contain
+	// Reset reports whether the operator has restarted from its variables since the last change. In that case, Died may contain
 	// elements that nobody removed, because the operator has not seen them yet. A later change has them in Born.
 	Reset bool
-	// Local says that a device has computed the change: see [View.Local].
+	// Local reports whether a device has computed the change: see [View.Local].
 	Local bool
 }
 
-// Watch yields the whole view as the first change, and then each further change. When ctx ends, the sequence ends with
-// its error; so it does with an *[OperatorError] or a *[BuildError]. Range over a new one to go on. If the reader is slow, several
-// changes are combined into one, without the elements that came and left in between.
+// Watch yields the whole view as the first change, and then each further change. When ctx ends, the sequence ends with the
+// context's error. It also ends with an *[OperatorError] or a *[BuildError]. To continue, call Watch again. If the reader is
+// slow, several changes are combined into one, which omits elements that were added and removed again in between.
 //
-// In the method of a stream, other calls of the grain run while Watch waits for the next change.
+// In a grain method that returns an iterator, other calls of the grain run while Watch waits for the next change.
 func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 	return func(yield func(Change[E], error) bool) {
 		ctx := ctx
-		if client, ok := v.engine.(barrable); ok {
+		if client, ok := v.engine.(clusterGuard); ok {
 			var done func()
 			ctx, done = client.UntilBarred(ctx)
 			defer done()
@@ -151,7 +155,7 @@ func (v *View[E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 		stopped := false
 		if err == nil {
 			err = f.Watch(ctx, func(born, died any, reset bool) bool {
-				if node := kind.Node(); node != nil { // all watchers get the same elements
+				if node := kind.Node(); node != nil { // all watchers share the same elements, so copy them
 					born = node.Copy(born)
 					died = node.Copy(died)
 				}
@@ -182,7 +186,7 @@ type viewCopy interface {
 	Narrowed(prefix string) iter.Seq[any]
 }
 
-// use is useCopy for this view. It first checks that the node's view of that name has elements of type E.
+// use calls useCopy for this view. It first checks that this node's view of that name has elements of type E.
 func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 	if kind, _ := v.engine.Hosted(v.name); kind.Node() != nil {
 		if _, ok := wire.NodeCodec[E](kind); !ok {
@@ -191,31 +195,32 @@ func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 		}
 	}
 
-	return useCopy(ctx, v.engine, v.name, v.whole, use)
+	return useCopy(ctx, v.engine, v.name, v.requireComplete, use)
 }
 
-// useCopy calls use with the copy of a view. With whole, it fails while variables of the view's sources are out of reach.
-func useCopy(ctx context.Context, engine wire.Engine, name string, whole bool, use func(viewCopy)) error {
-	f, err := engine.Follow(ctx, name)
+// useCopy calls use with the copy of a view. If requireComplete is true, it fails while variables of the view's sources are
+// unreachable.
+func useCopy(ctx context.Context, engine wire.Engine, name string, requireComplete bool, use func(viewCopy)) error {
+	followed, err := engine.Follow(ctx, name)
 	if err != nil {
 		return err
 	}
 
 	typed := func(m any) { use(m.(viewCopy)) }
-	stamped, isStamped := f.(wire.Stamped)
-	checked, isChecked := f.(wholeCopy)
+	stamped, isStamped := followed.(wire.Stamped)
+	checked, isChecked := followed.(wholeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
 	case isStamped && s != nil:
-		// A read in a session must not show an older state than the session has seen. UseIn checks that. If the view must be
-		// whole too, that is checked afterwards.
+		// A read in a session must not show an older state than the session has seen. UseIn checks that. If the view must also be
+		// complete, that is checked afterwards.
 		err = stamped.UseIn(ctx, s, typed)
-		if err == nil && isChecked && whole {
+		if err == nil && isChecked && requireComplete {
 			err = checked.UseWhole(func(any) {})
 		}
-	case isChecked && whole:
+	case isChecked && requireComplete:
 		err = checked.UseWhole(typed)
 	default:
-		f.Use(typed)
+		followed.Use(typed)
 	}
 
 	return err

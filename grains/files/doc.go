@@ -5,10 +5,10 @@
 //	info, err := Photos.At(s, "alice/portrait").Put(ctx, content, files.Options{Type: "image/png", Owner: "alice"})
 //	r, err := Photos.At(s, "alice/portrait").Open(ctx)
 //
-// The ledger has a small record for each file. The bytes are in the DataDir of a single silo, or at the [Provider] of
+// The ledger holds a small record for each file. The bytes are in the DataDir of a single silo, or at the [Provider] of
 // silo.Config.Files. They are streamed, and never fully loaded into memory.
 //
-// Silos, grains and actions use this package. Other programs and pages use Silo.API, which serves a store at /files/NAME/KEY.
+// Silos, grains and actions use this package. Other programs and web pages use Silo.API, which serves a store at /files/NAME/KEY.
 //
 // # Permissions
 //
@@ -20,15 +20,14 @@
 //   - A slow transfer keeps the login with which it began. Revoke ends it, and Recheck does not.
 //   - An upload of unknown size reserves 1 MiB of the quota, and then up to twice what it has received.
 //   - A request for several ranges gets the whole file.
-//   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A range read cannot
-//     check the hash. So a silo that has found a wrong hash checks the whole file before it sends any part of it over
-//     HTTP again.
+//   - A read of a whole file checks its hash, and fails before the last bytes if the hash is wrong. A range read cannot check the
+//     hash. So a silo that has found a wrong hash checks the whole file before it sends any part of it over HTTP again.
 //   - grainc refuses a change of a store's name or key type. //grain:dropped files NAME retires a store.
-//   - A dropped store keeps its files, also in backups. So leave silo.Config.Files set, because backups read the files
-//     from there. If the files are in a DataDir instead, the cluster remains limited to one silo. To erase one of them,
-//     a silo must declare at least one store.
+//   - A dropped store keeps its files, also in backups. So leave silo.Config.Files set, because backups read the files from
+//     there. If the files are in a DataDir instead, the cluster remains limited to one silo. To erase one of them, a silo must
+//     declare at least one store.
 package files
 
-// For maintainers: this package has only handles. Each method finds the silo's seam.Host through the caller's engine, and passes
-// the request on. Package internal/host implements that, and package seam has the types that both share with the silo. A store
-// is a declared collection of files, and not the data directory of a silo.
+// For maintainers: this package contains only handles. Each method finds the silo's seam.Host through the caller's engine, and
+// forwards the request. Package internal/host implements seam.Host, and package seam contains the types that both packages share
+// with the silo. Here a store is a declared collection of files, and not the data directory of a silo.

@@ -12,51 +12,53 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Errors, for errors.Is.
+// The errors of this package. Test for them with errors.Is.
 var (
-	// ErrNotFound: the key has no file.
+	// ErrNotFound means that the key has no file.
 	ErrNotFound = seam.ErrNotFound
-	// ErrTooLarge: the file has more than Limits.Size bytes.
+	// ErrTooLarge means that the file has more than Limits.Size bytes.
 	ErrTooLarge = seam.ErrTooLarge
-	// ErrQuota: the owner's files would have more than Limits.Quota bytes.
+	// ErrQuota means that the owner's files would exceed Limits.Quota bytes.
 	ErrQuota = seam.ErrQuota
-	// ErrChanged: the key has another file than Options.If names.
+	// ErrChanged means that the key's current file does not match Options.If.
 	ErrChanged = seam.ErrChanged
-	// ErrStorage: the directory or the provider has failed. Trying again is safe.
+	// ErrStorage means that the directory or the provider has failed. It is safe to retry.
 	ErrStorage = seam.ErrStorage
-	// ErrDamaged: the key has a file, but its bytes are missing or have changed. Put it again, or delete it.
+	// ErrDamaged means that the key has a file, but its bytes are missing or corrupt. Upload the file again, or delete it.
 	ErrDamaged = seam.ErrDamaged
 )
 
-// Limits bound the files of a store. A later build may change them: files that are there already stay.
+// Limits restrict the files of a store. A later build may change the limits, which does not affect existing files.
 type Limits struct {
-	// Size is the most bytes of one file, up to 64 GiB. Default 100 MiB.
+	// Size is the maximum size of one file in bytes, up to 64 GiB. Default 100 MiB.
 	Size int64
-	// Quota is the most bytes of all files of one owner, in the whole cluster. Each file counts as at least 4 KiB. Default:
-	// 1 GiB, or Size if that is more. Negative: no limit.
+	// Quota is the maximum total size of one owner's files in bytes, across the whole cluster. Each file counts as at least 4
+	// KiB. The default is 1 GiB, or Size if that is more. A negative value means no limit.
 	Quota int64
 }
 
-const defaultSize, defaultQuota, largestSize = 100 << 20, 1 << 30, 64 << 30
+const defaultSize, defaultQuota, maxSize = 100 << 20, 1 << 30, 64 << 30
 
-// Store is a declared store. It has at most one file for each key.
+// Store is a declared store. It has at most one file per key.
 type Store[K comparable] struct {
 	name   string
 	limits Limits
 }
 
-// Of declares a store whose keys are texts. The name has up to 64 letters, digits, hyphens and underscores.
+// Of declares a store whose keys are strings. The name has up to 64 letters, digits, hyphens and underscores.
 func Of(name string, limits Limits) Store[string] { return Store[string]{name, limits} }
 
 // By gives a store keys of another type. K is any type that the key of a grain may have.
 func By[K comparable](s Store[string]) Store[K] { return Store[K](s) }
 
-// At returns the file of a key, whose text has 1 to 1,024 bytes. It makes no call. The caller is a silo, a grain or an action.
+// At returns the handle of the file with a key, whose text form must have 1 to 1,024 bytes. It makes no remote call. The caller
+// must be a silo, a grain or an action.
 func (s Store[K]) At(c grains.Caller, key K) File {
 	return File{wire.Of(c), wire.NewID(seam.Prefix+s.name, wire.MustKeyCodec[K]().Text(key))}
 }
 
-// Used returns how many bytes an owner has taken of its quota, with uploads under way and deleted bytes that stay.
+// Used returns how many bytes of its quota an owner uses. This includes uploads in progress, and deleted files whose bytes have
+// not been removed yet.
 func (s Store[K]) Used(ctx context.Context, c grains.Caller, owner string) (int64, error) {
 	h, err := seam.HostOf(wire.Of(c))
 	if err != nil {
@@ -83,15 +85,15 @@ func (s Store[K]) Kind() grains.Kind {
 func kindOf(name string, l Limits, checkKey func(string) error) grains.Kind {
 	s := &seam.Store{Size: cmp.Or(l.Size, defaultSize), CheckKey: checkKey, NewHost: newHost()}
 	s.Quota = cmp.Or(l.Quota, max(defaultQuota, s.Size))
-	if s.Size < 0 || s.Size > largestSize {
-		s.Problem = fmt.Errorf("its Limits.Size is %d. Use 1 to %d bytes", s.Size, int64(largestSize))
+	if s.Size < 0 || s.Size > maxSize {
+		s.Problem = fmt.Errorf("its Limits.Size is %d. Use 1 to %d bytes", s.Size, int64(maxSize))
 	}
 
 	return wire.NewFilesKind(seam.Prefix+name, s)
 }
 
-// File is the handle of one key in a store. Its methods may be called from any goroutine, but not inside an atomic block.
-// No rule applies to them.
+// File is the handle of one key in a store. Its methods may be called from any goroutine, but not inside a transaction. No rule
+// applies to them.
 type File struct {
 	engine wire.Engine
 	id     wire.ID
@@ -101,17 +103,17 @@ type File struct {
 type Info struct {
 	// Size is in bytes.
 	Size int64
-	// Type is the media type that the uploader has named. Nobody has checked that the bytes fit it.
+	// Type is the media type that the uploader has declared. It is not verified against the content.
 	Type string
 	// Owner is the principal who has uploaded the file, or Options.Owner.
 	Owner string
 	// Time is when the upload ended.
 	Time time.Time
-	// Tag is new after each upload. HTTP shows it as the ETag.
+	// Tag identifies the upload, and changes with each one. Over HTTP it is the ETag.
 	Tag string
 }
 
-// Options are those of [File.Put].
+// Options are the options of [File.Put].
 type Options struct {
 	// Type is the media type, such as "image/png". Default "application/octet-stream".
 	Type string
@@ -119,17 +121,19 @@ type Options struct {
 	Owner string
 	// Size is the exact number of bytes, if you know it. Then a file that is too large is refused before it is read.
 	Size int64
-	// If is the tag of the only file that may be replaced, or [Absent]. Default: any file is replaced.
+	// If makes the upload conditional. It is the tag of the only file that may be replaced, or [Absent]. Default: any file is
+	// replaced.
 	If string
 }
 
-// Absent, as Options.If, puts a file only if the key has none.
+// Absent is a value for Options.If that stores a file only if the key has none.
 const Absent = "none"
 
-// Put stores content until its end, in place of the key's file. Readers see the old file until the new one is whole and durable.
+// Put reads content to its end, and stores it in place of the key's file. Readers see the old file until the new one is complete
+// and durable.
 //
-// Errors: ErrTooLarge, ErrQuota, ErrChanged, ErrStorage, and those of content. After grains.ErrUnknown the file may be stored.
-// After any other error nothing has changed.
+// Errors: ErrTooLarge, ErrQuota, ErrChanged, ErrStorage, and any error from reading content. After grains.ErrUnknown the file may
+// or may not have been stored. After any other error nothing has changed.
 func (f File) Put(ctx context.Context, content io.Reader, o Options) (Info, error) {
 	h, err := seam.HostOf(f.engine)
 	if err != nil {
@@ -145,13 +149,14 @@ func (f File) Put(ctx context.Context, content io.Reader, o Options) (Info, erro
 	return Info(info), err
 }
 
-// Reader reads one file, also if that is replaced or deleted meanwhile. Errors of Read: ErrStorage and ErrDamaged.
+// Reader reads one version of a file, even if the file is replaced or deleted in the meantime. Read may fail with ErrStorage or
+// ErrDamaged.
 type Reader struct {
 	io.ReadSeekCloser
 	Info
 }
 
-// Open returns a reader, which lasts until it is closed or ctx ends. The error is ErrNotFound if the key has no file.
+// Open returns a reader, which is valid until it is closed or ctx ends. The error is ErrNotFound if the key has no file.
 func (f File) Open(ctx context.Context) (*Reader, error) {
 	h, err := seam.HostOf(f.engine)
 	if err != nil {
@@ -177,7 +182,7 @@ func (f File) Stat(ctx context.Context) (Info, error) {
 	return Info(info), err
 }
 
-// Delete deletes the file, if there is one. Its bytes go when no download and no backup reads them.
+// Delete deletes the file, if there is one. Its bytes are removed once no download and no backup is reading them.
 func (f File) Delete(ctx context.Context) error {
 	h, err := seam.HostOf(f.engine)
 	if err != nil {
@@ -188,17 +193,17 @@ func (f File) Delete(ctx context.Context) error {
 	return h.Delete(ctx, f.id, nil)
 }
 
-// Provider keeps the bytes of files for all silos of a cluster: see silo.Config.Files. Module grains/files/s3 has one for S3,
-// and silo.FilesIn one for a directory. One of your own needs these methods, which any goroutine may call:
+// Provider stores the bytes of files for all silos of a cluster: see silo.Config.Files. Module grains/files/s3 has a provider for
+// S3, and silo.FilesIn returns one for a directory. A custom provider needs the following methods, which any goroutine may call:
 //
-//	// Put stores content until its end, and returns when that is durable. Size is negative if it is unknown.
+//	// Put stores all of content, and returns when it is durable. size is negative if it is unknown.
 //	Put(ctx context.Context, name string, content io.Reader, size int64) error
 //	// Get reads from an offset to the end. The error matches fs.ErrNotExist if the name has no bytes.
 //	Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error)
-//	// Delete removes the bytes of a name, and all that a Put which failed has left. It succeeds if there are none.
+//	// Delete removes the bytes of a name, and anything that a failed Put has left. It succeeds if there are none.
 //	Delete(ctx context.Context, name string) error
-//	// KeepsDeleted says whether deleted bytes may stay, as in a bucket with versions. An erasure then says so.
+//	// KeepsDeleted reports whether deleted bytes may be retained, as in a versioned bucket. An erasure then reports this.
 //	KeepsDeleted(ctx context.Context) (bool, error)
 //
-// A name is the cluster's id, a slash, and 32 random hex digits. It never contains a key, and never gets other bytes.
+// A name is the cluster's id, a slash, and 32 random hex digits. It never contains a key, and is never reused for other content.
 type Provider = seam.Provider

@@ -4,5 +4,5 @@ package files
 
 import "github.com/martinelli-go/martinelli/grains/files/seam"
 
-// No silo runs in a browser.
+// newHost returns nil, because no silo runs in a browser.
 func newHost() func(seam.Silo) seam.Host { return nil }

@@ -19,7 +19,7 @@ type refused struct {
 
 func (r *refused) Fatalf(format string, args ...any) { r.why = fmt.Sprintf(format, args...) }
 
-// The tests under synctest are in integration/internal/diary.
+// The tests under synctest are in integration/suites/simulatedtime.
 func TestAdvanceInRealTime(t *testing.T) {
 	t.Parallel()
 	test := &refused{TB: t}

@@ -18,12 +18,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// A Device dials through Device.dial, on the edge node's own goroutines, and gets a pipe to a silo in memory. Tests cause
-// faults by closing that pipe, by refusing to dial, or by dropping what is read from it. Cluster.mu guards all of that state
-// but losesAnswers.
+// A Device dials through Device.dial, on the edge node's own goroutines, and gets an in-memory pipe to a silo. Tests cause faults
+// by closing that pipe, by refusing to dial, or by dropping what is read from the pipe. Cluster.mu guards all of that state
+// except losesAnswers.
 
-// Device is an edge node whose store and connection are in memory. It has a real session with one silo, and goes to another
-// when that is killed or stopped. Pause, Partition, Drop and Delay do not touch its connection. It is closed when the test
+// Device is an edge node whose store and connection are in memory. It has a real session with one silo, and switches to another
+// when that silo is killed or stopped. Pause, Partition, Drop and Delay do not affect its connection. It is closed when the test
 // ends.
 type Device struct {
 	*edge.Node
@@ -34,13 +34,13 @@ type Device struct {
 	losesAnswers atomic.Bool
 
 	// These are guarded by cluster.mu.
-	off  bool         // dial refuses
-	conn session.Conn // the last one
-	to   *member      // its silo
+	disconnected bool         // dial fails while this is set
+	conn         session.Conn // the latest connection
+	peer         *member      // the silo at the other end of conn
 }
 
-// Device returns a new device with an empty store, which knows the cluster's Config.Grains. The silos take it for principal.
-// It is online if a silo serves. Devices begin at the silos in turn, the first at silo 0.
+// Device returns a new device with an empty store, which knows the cluster's Config.Grains. The silos authenticate it as
+// principal. It is online if a silo is serving. Devices are assigned to silos round-robin, starting with silo 0.
 func (c *Cluster) Device(principal string) *Device {
 	c.t.Helper()
 	return c.DeviceWith(principal, edge.Config{})
@@ -83,23 +83,23 @@ func (d *Device) open() {
 	n, err := edge.Open(t.Context(), d.config)
 	require.NoError(t, err, "opening the device of %q", d.principal)
 	d.Node = n
-	d.try()
+	d.dialNow()
 }
 
-// try has the node dial now.
-func (d *Device) try() {
+// dialNow makes the node dial immediately.
+func (d *Device) dialNow() {
 	if !d.losesAnswers.Load() {
-		_, _ = d.Online(d.cluster.t.Context()) // Status says why it stays offline
+		_, _ = d.Online(d.cluster.t.Context()) // Status reports why the device stays offline
 	}
 }
 
-// Disconnect cuts the device off until Connect. It returns when the node has noticed. What is on its way to the silo may still
-// arrive.
+// Disconnect cuts the device off until Connect. It returns when the node has noticed. Messages that are in transit to the silo
+// may still arrive.
 func (d *Device) Disconnect() {
 	d.cluster.t.Helper()
 	d.cluster.mu.Lock()
-	d.off = true
-	d.cut()
+	d.disconnected = true
+	d.closeConn()
 	d.cluster.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(d.cluster.t.Context(), timeout)
@@ -114,8 +114,8 @@ func (d *Device) Disconnect() {
 	require.NoError(d.cluster.t, ctx.Err(), "waiting for the device of %q to be offline", d.principal)
 }
 
-// LoseAnswers loses all that silos send to the device, until Connect. What the device sends still arrives. The node gives its
-// session up after ten seconds, and gets no new one.
+// LoseAnswers drops everything that silos send to the device, until Connect. Messages from the device still arrive. The node
+// gives up its session after ten seconds, and cannot establish a new one.
 func (d *Device) LoseAnswers() { d.losesAnswers.Store(true) }
 
 // Connect undoes Disconnect and LoseAnswers. The device is then online, if a silo serves and admits it. Connect does not wait
@@ -123,33 +123,34 @@ func (d *Device) LoseAnswers() { d.losesAnswers.Store(true) }
 func (d *Device) Connect() {
 	d.cluster.t.Helper()
 	if d.losesAnswers.Load() {
-		d.Disconnect() // a session cannot go on with a gap
+		d.Disconnect() // a session cannot continue after lost messages
 		d.losesAnswers.Store(false)
 	}
 
 	d.cluster.mu.Lock()
-	d.off = false
+	d.disconnected = false
 	d.cluster.mu.Unlock()
 
-	d.try()
+	d.dialNow()
 }
 
-// Restart ends the device as a power cut would, and starts it with what it had made durable. Disconnect and LoseAnswers stay
-// in force. It replaces d.Node, so nothing may use d meanwhile, and handles that were made before fail with edge.ErrClosed.
+// Restart stops the device as a power cut would, and restarts it with the data that it had made durable. Disconnect and
+// LoseAnswers stay in force. It replaces d.Node, so nothing may use d meanwhile, and handles that were created earlier fail with
+// edge.ErrClosed.
 func (d *Device) Restart() {
 	t := d.cluster.t
 	t.Helper()
 
 	d.store.Crash()
 	d.cluster.mu.Lock()
-	off := d.off
-	d.off = true
-	d.cut()
+	wasDisconnected := d.disconnected
+	d.disconnected = true
+	d.closeConn()
 	d.cluster.mu.Unlock()
 
-	_ = d.Close() // it has neither disk nor network
+	_ = d.Close() // an error is expected, because the node has neither disk nor network
 	d.cluster.mu.Lock()
-	d.off = off
+	d.disconnected = wasDisconnected
 	d.cluster.mu.Unlock()
 
 	require.NoError(t, d.store.Open())
@@ -170,19 +171,19 @@ func (d *Device) dial(_ context.Context, url string) (session.Conn, error) {
 
 	m := c.silos[slices.IndexFunc(c.silos, func(m *member) bool { return m.url() == url })]
 	switch {
-	case d.off:
+	case d.disconnected:
 		return nil, errDisconnected
 	case m.reachable == nil:
 		return nil, errSiloDown
 	}
 
-	d.conn = &lossy{Conn: m.reachable.EdgePipeWith(d.who()), losesAnswers: &d.losesAnswers}
-	d.to = m
+	d.conn = &lossyConn{Conn: m.reachable.EdgePipeWith(d.authenticator()), losesAnswers: &d.losesAnswers}
+	d.peer = m
 	return d.conn, nil
 }
 
-// who returns the login of the device.
-func (d *Device) who() func(*http.Request) (string, error) {
+// authenticator returns the function that logs the device in.
+func (d *Device) authenticator() func(*http.Request) (string, error) {
 	if d.cluster.claims == nil {
 		return func(*http.Request) (string, error) { return d.principal, nil }
 	}
@@ -192,21 +193,21 @@ func (d *Device) who() func(*http.Request) (string, error) {
 	})
 }
 
-// cut ends the connection. The caller holds cluster.mu.
-func (d *Device) cut() {
+// closeConn closes the connection. The caller holds cluster.mu.
+func (d *Device) closeConn() {
 	if d.conn != nil {
-		_ = d.conn.Close() // a pipe has no error
+		_ = d.conn.Close() // closing a pipe cannot fail
 	}
 }
 
-// lossy is a device's end of a connection. It drops what it reads while losesAnswers is set, or after Close.
-type lossy struct {
+// lossyConn is a device's end of a connection. It drops what it reads while losesAnswers is set, or after Close.
+type lossyConn struct {
 	session.Conn
 	losesAnswers *atomic.Bool
 	closed       atomic.Bool
 }
 
-func (l *lossy) Read(ctx context.Context) ([]byte, error) {
+func (l *lossyConn) Read(ctx context.Context) ([]byte, error) {
 	for {
 		if frame, err := l.Conn.Read(ctx); err != nil || !l.losesAnswers.Load() && !l.closed.Load() {
 			return frame, err
@@ -214,31 +215,31 @@ func (l *lossy) Read(ctx context.Context) ([]byte, error) {
 	}
 }
 
-func (l *lossy) Close() error {
+func (l *lossyConn) Close() error {
 	l.closed.Store(true)
 	return l.Conn.Close()
 }
 
-// hangUp ends the connections of devices to a silo, and refuses new ones.
-func (c *Cluster) hangUp(m *member) {
+// disconnectDevices closes the connections of devices to a silo, and refuses new ones.
+func (c *Cluster) disconnectDevices(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	m.reachable = nil
 	for _, d := range c.devices {
-		if d.to == m {
-			d.cut()
+		if d.peer == m {
+			d.closeConn()
 		}
 	}
 }
 
 func (c *Cluster) closeDevices() {
 	c.mu.Lock()
-	all := c.devices
+	devices := c.devices
 	c.mu.Unlock()
 
-	for _, d := range all {
-		if d.Node == nil { // it did not open
+	for _, d := range devices {
+		if d.Node == nil { // the device failed to open
 			continue
 		}
 

@@ -10,8 +10,8 @@
 //	}
 package graintest
 
-// For maintainers: the silos are real ones, on a silo.Network and a silo.Memory in place of sockets and disks. graintest.go
-// starts and stops them. faults.go disturbs the network, explore.go and replies.go do so at random, fake.go replaces a kind,
-// device.go adds devices, regions.go links
-// several clusters, and upgrade.go changes their builds. A member is one silo across its restarts. A view.Table is the
-// membership, and a cluster.Operator is an administrator's client. exact.go runs one seed for "martinelli test", on simulated disks.
+// For maintainers: the silos are real, but use a silo.Network and a silo.Memory in place of sockets and disks. graintest.go
+// starts and stops them. faults.go injects network faults, and explore.go and replies.go do so at random. fake.go replaces a
+// kind, device.go adds devices, regions.go links several clusters, and upgrade.go changes their builds. replay.go runs one seed
+// for "martinelli test", on simulated disks. A member is one silo across its restarts. A view.Table is the membership, and a
+// cluster.Operator is an administrator's client.

@@ -27,25 +27,26 @@ import (
 type Fault uint8
 
 const (
-	// Kills: a silo dies, and comes back with what it had stored.
+	// Kills: a silo crashes, and restarts with the data that it had stored.
 	Kills Fault = 1 << iota
-	// Cuts: a silo and another do not reach each other for a while.
+	// Cuts: two silos cannot reach each other for a while.
 	Cuts
 	// Delays: messages between two silos take up to half a second for a while.
 	Delays
-	// Pauses: a silo stands still for a while, and its messages arrive late.
+	// Pauses: a silo is paused for a while, and its messages arrive late.
 	Pauses
-	// Partitions: a silo reaches no other silo for a while.
+	// Partitions: a silo cannot reach any other silo for a while.
 	Partitions
 	// Drops: messages from one silo to another are lost for a while, in one direction.
 	Drops
 	// Shutdowns: a silo shuts down gracefully, as in a deployment, and starts again.
 	Shutdowns
 	// LostReplies: calls of the client or of a silo run, but their replies are lost, so they return grains.ErrUnknown. It happens
-	// about once a second, beside the other faults, and also with one silo.
+	// about once a second, alongside the other faults, and also with one silo.
 	LostReplies
 
-	// AllFaults are the first six. Its value is fixed, so that seeds keep their faults. Add Shutdowns and LostReplies to it.
+	// AllFaults is the set of the first six faults. Its value is fixed, so that a seed keeps producing the same faults. Add
+	// Shutdowns and LostReplies to it.
 	AllFaults = Kills | Cuts | Delays | Pauses | Partitions | Drops
 )
 
@@ -63,16 +64,16 @@ const (
 //			})
 //	}
 //
-// Program runs while the faults happen. So its calls may fail, as they may in production: what it does then is a part of
-// what is tried. It takes its decisions from r. Ctx ends after ten minutes. When it has returned, all silos are up and reach
-// each other again, and invariant is called. Time is simulated: see testing/synctest.
+// program runs while the faults happen, so its calls may fail, as they may in production. How it handles such failures is part of
+// what is tested. It should make its random decisions with r. ctx ends after ten minutes. After program has returned, all silos
+// are up and can reach each other again, and invariant is called. Time is simulated: see testing/synctest.
 //
-// Blocks take no simulated time where their ledger leads, so no fault would come between two of them. Odd seeds therefore
-// ignore //grain:place ledger.
+// Transactions take no simulated time on the leader of their ledger, so no fault would occur between two of them. Odd seeds
+// therefore ignore //grain:place ledger.
 //
-// Faults and decisions follow from a seed. The error names it, and lists the faults. Set GRAINTEST_SEED to that number to
-// try it alone, a hundred times: which goroutine is first is up to Go, so one run may go well. After a panic, a leaked
-// goroutine or a timeout of go test, the stack traces show the seed as the goroutine label GRAINTEST_SEED.
+// Faults and decisions are derived from a seed. The error reports the seed, and lists the faults. Set GRAINTEST_SEED to that
+// number to run only this seed, a hundred times: Go decides the order of goroutines, so a single run may pass. After a panic, a
+// leaked goroutine or a timeout of go test, the stack traces show the seed as the goroutine label GRAINTEST_SEED.
 //
 // Under "go tool martinelli test", a seed also decides the order of goroutines, so a failure replays exactly. Silos then
 // have slow disks, and one that is killed loses unsynced writes. The whole test runs once per seed, each time in a new process,
@@ -90,9 +91,9 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault,
 		return
 	}
 
-	tries := make([]uint64, seeds)
-	for i := range tries {
-		tries[i] = uint64(i)
+	runSeeds := make([]uint64, seeds)
+	for i := range runSeeds {
+		runSeeds[i] = uint64(i)
 	}
 
 	if text := os.Getenv(seedVariable); text != "" {
@@ -101,13 +102,13 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault,
 			t.Fatalf("GRAINTEST_SEED is %q: it must be a number, as in the error of graintest.Explore", text)
 		}
 
-		tries = make([]uint64, 100)
-		for i := range tries {
-			tries[i] = seed
+		runSeeds = make([]uint64, 100)
+		for i := range runSeeds {
+			runSeeds[i] = seed
 		}
 	}
 
-	if f := e.search(t, tries); f != nil {
+	if f := e.search(t, runSeeds); f != nil {
 		f.fail(t)
 	}
 }
@@ -115,7 +116,7 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault,
 // seedVariable is the environment variable that selects one seed under go test.
 const seedVariable = "GRAINTEST_SEED"
 
-// exploration is what Explore was asked for.
+// exploration holds the arguments of Explore.
 type exploration struct {
 	config    Config
 	faults    Fault
@@ -128,7 +129,7 @@ type finding struct {
 	seed    uint64
 	err     error
 	history []string
-	log     string // of the cluster
+	log     string // the cluster's log
 }
 
 // fail prints the cluster's log, and fails the test. The cluster cannot print it, because it has stopped by now.
@@ -163,7 +164,7 @@ func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
 		// All goroutines of the run inherit the label. Stack traces show it if the process ends without a report.
 		label := pprof.Labels(seedVariable, strconv.FormatUint(seed, 10))
 		pprof.Do(t.Context(), label, func(context.Context) {
-			synctest.Test(t, func(inner *testing.T) { found = e.try(inner, t, seed, nil) })
+			synctest.Test(t, func(inner *testing.T) { found = e.runSeed(inner, t, seed, nil) })
 		})
 
 		if found != nil || t.Failed() {
@@ -173,16 +174,16 @@ func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
 	return nil
 }
 
-// aftermath is the wait between the last fault and the check of the invariant. It is longer than a lease: a silo may serve
-// when the last fault ends, and lose its lease a moment later.
-const aftermath = 3 * time.Second
+// recoveryTime is the wait between the last fault and the check of the invariant. It is longer than a lease, because a silo may
+// be serving when the last fault ends, and lose its lease a moment later.
+const recoveryTime = 3 * time.Second
 
-// tryWithin bounds a program, by the simulated clock.
-const tryWithin = 10 * time.Minute
+// programTimeout limits the duration of a program, in simulated time.
+const programTimeout = 10 * time.Minute
 
-// try runs one seed in the synctest bubble of t. The assertions of the program and the invariant use outer, the test that has
+// runSeed runs one seed in the synctest bubble of t. The assertions of the program and the invariant use outer, the test that has
 // called Explore.
-func (e exploration) try(t, outer *testing.T, seed uint64, disks *disks) *finding {
+func (e exploration) runSeed(t, outer *testing.T, seed uint64, disks *disks) *finding {
 	failedBefore := outer.Failed()
 
 	e.config.Seed = seed
@@ -193,9 +194,9 @@ func (e exploration) try(t, outer *testing.T, seed uint64, disks *disks) *findin
 		}
 	}
 	c := startOn(t, e.config, silo.NewNetwork(), nil, disks)
-	ctx, cancel := context.WithTimeout(t.Context(), tryWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	defer cancel()
-	d := &faultInjector{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, began: time.Now()}
+	d := &faultInjector{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, start: time.Now()}
 
 	failure := func(err error) *finding {
 		return &finding{seed: seed, err: err, history: d.history, log: c.log.text()}
@@ -217,32 +218,32 @@ func (e exploration) try(t, outer *testing.T, seed uint64, disks *disks) *findin
 	}()
 
 	stop := make(chan struct{})
-	var disturbing sync.WaitGroup
-	disturbing.Go(func() { d.run(stop) })
+	var injectors sync.WaitGroup
+	injectors.Go(func() { d.run(stop) })
 	if e.faults&LostReplies != 0 {
-		disturbing.Go(func() { d.loseReplies(rand.New(rand.NewPCG(seed, 3)), stop) })
+		injectors.Go(func() { d.loseReplies(rand.New(rand.NewPCG(seed, 3)), stop) })
 	}
 	func() {
-		defer disturbing.Wait()
-		defer close(stop) // also where the program ends the test
+		defer injectors.Wait()
+		defer close(stop) // also if the program ends the test
 		e.program(ctx, c, rand.New(rand.NewPCG(seed, 2)))
 	}()
-	late := ctx.Err()
+	timeoutErr := ctx.Err()
 
 	if e.faults != 0 && len(d.history) == 0 {
 		reportNoFaults(t, seed)
 	}
 
-	time.Sleep(aftermath)
+	time.Sleep(recoveryTime)
 	c.Settle()
 	err := e.invariant(t.Context(), c)
 	returned = true
 
 	if err != nil {
-		return failure(errors.Join(err, late))
+		return failure(errors.Join(err, timeoutErr))
 	}
-	if late != nil {
-		return failure(fmt.Errorf("the program did not end within %v", tryWithin))
+	if timeoutErr != nil {
+		return failure(fmt.Errorf("the program did not end within %v", programTimeout))
 	}
 	return nil
 }
@@ -263,97 +264,97 @@ type faultInjector struct {
 	*Cluster
 	r     *rand.Rand
 	kinds Fault
-	began time.Time
+	start time.Time
 
-	noting  sync.Mutex
-	history []string
+	historyMu sync.Mutex
+	history   []string
 }
 
-func (d *faultInjector) note(format string, args ...any) {
-	d.noting.Lock()
-	defer d.noting.Unlock()
+func (d *faultInjector) record(format string, args ...any) {
+	d.historyMu.Lock()
+	defer d.historyMu.Unlock()
 
-	d.history = append(d.history, fmt.Sprintf("%9v  %s", time.Since(d.began).Round(time.Millisecond), fmt.Sprintf(format, args...)))
+	d.history = append(d.history, fmt.Sprintf("%9v  %s", time.Since(d.start).Round(time.Millisecond), fmt.Sprintf(format, args...)))
 }
 
-// run lets one fault happen after the other, and leaves the cluster whole.
+// run injects one fault after another until stop is closed, and leaves the cluster healthy.
 func (d *faultInjector) run(stop <-chan struct{}) {
-	var all []Fault
+	var enabled []Fault
 	for f := Kills; f <= Shutdowns; f <<= 1 {
 		if d.kinds&f != 0 {
-			all = append(all, f)
+			enabled = append(enabled, f)
 		}
 	}
 
-	pause := func(most time.Duration) (over bool) { return sleepUpTo(d.r, most, stop) }
-	if len(all) == 0 || len(d.silos) < 2 {
+	sleep := func(limit time.Duration) (stopped bool) { return sleepUpTo(d.r, limit, stop) }
+	if len(enabled) == 0 || len(d.silos) < 2 {
 		return
 	}
 
-	for over := pause(time.Second); !over; over = pause(3 * time.Second) {
+	for stopped := sleep(time.Second); !stopped; stopped = sleep(3 * time.Second) {
 		i := d.r.IntN(len(d.silos))
 		j := (i + 1 + d.r.IntN(len(d.silos)-1)) % len(d.silos)
-		end := func() {
-			d.note("the fault ends")
+		endFault := func() {
+			d.record("the fault ends")
 			d.Heal()
 		}
 
-		switch all[d.r.IntN(len(all))] {
+		switch enabled[d.r.IntN(len(enabled))] {
 		case Kills:
-			d.note("silo %d dies", i)
+			d.record("silo %d dies", i)
 			d.Kill(i)
-			end = func() {
-				d.note("silo %d starts again", i)
+			endFault = func() {
+				d.record("silo %d starts again", i)
 				d.Restart(i)
 			}
 		case Cuts:
-			d.note("silos %d and %d lose each other", i, j)
+			d.record("silos %d and %d cannot reach each other", i, j)
 			d.network.Cut(d.addr(i), d.addr(j))
 		case Delays:
 			delay := time.Duration(d.r.Int64N(int64(500 * time.Millisecond)))
-			d.note("messages from silo %d to silo %d take %v", i, j, delay.Round(time.Millisecond))
+			d.record("messages from silo %d to silo %d take %v", i, j, delay.Round(time.Millisecond))
 			d.Delay(i, j, delay)
 		case Pauses:
-			d.note("silo %d stands still", i)
+			d.record("silo %d is paused", i)
 			d.Pause(i)
 		case Partitions:
-			d.note("silo %d loses all others", i)
+			d.record("silo %d is partitioned from all others", i)
 			d.Partition(i)
 		case Drops:
-			d.note("messages from silo %d to silo %d are lost", i, j)
+			d.record("messages from silo %d to silo %d are lost", i, j)
 			d.Drop(i, j)
 		case Shutdowns:
 			d.shutDown(i)
-			end = func() {
-				d.note("silo %d starts again", i)
+			endFault = func() {
+				d.record("silo %d starts again", i)
 				d.Restart(i)
 			}
 		}
 
-		pause(5 * time.Second)
-		end()
+		sleep(5 * time.Second)
+		endFault()
 	}
 }
 
-// shutDown stops a silo gracefully. An incomplete handover is no failure, because the silo returns with its data.
+// shutDown stops a silo gracefully. An incomplete handover is not a failure, because the silo returns with its data.
 func (d *faultInjector) shutDown(i int) {
-	d.note("silo %d shuts down", i)
+	d.record("silo %d shuts down", i)
 
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	err := d.Stop(ctx, i)
 	if err != nil {
-		d.note("the shutdown of silo %d returns: %v", i, err)
+		d.record("the shutdown of silo %d returns: %v", i, err)
 	}
 }
 
-// sleepUpTo sleeps for a random time, and reports whether stop has ended that.
-func sleepUpTo(r *rand.Rand, most time.Duration, stop <-chan struct{}) (stopped bool) {
+// sleepUpTo sleeps for a random time of up to limit, and reports whether stop has interrupted the sleep.
+func sleepUpTo(r *rand.Rand, limit time.Duration, stop <-chan struct{}) (stopped bool) {
 	select {
 	case <-stop:
 		return true
-	case <-time.After(time.Duration(r.Int64N(int64(most)))):
+	case <-time.After(time.Duration(r.Int64N(int64(limit)))):
 		return false
 	}
 }

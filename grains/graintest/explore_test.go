@@ -65,7 +65,7 @@ func seeds(n int) (all []uint64) {
 	return all
 }
 
-// A transfer that is no atomic block is found out; one that is one is not.
+// Explore finds the bug in a transfer that is not a transaction, and finds none in a transfer that is one.
 func TestExploreFindsWhatIsNotAtomic(t *testing.T) {
 	t.Parallel()
 	found := paying(func(ctx context.Context, from purse.Purse, to, amount int64) error {

@@ -39,7 +39,7 @@ func Fake[T any](t testing.TB, kinds []grains.Kind, newFake func() T) []grains.K
 		t.Fatalf("graintest.Fake: %T must be a pointer to a struct that embeds grains.Implements[%v]", sample, faked)
 	}
 
-	// This kind only joins a grains.Implements to its activation, which no exported function does.
+	// This kind serves only to connect a grains.Implements to its activation, which no exported function does.
 	empty := wire.NewKind("", wire.KindOptions{}, func(*wire.Grain) *grains.Implements[T] { return new(grains.Implements[T]) })
 
 	kinds = slices.Clone(kinds)
@@ -69,12 +69,12 @@ func embeddedIn[T any](fake T) *grains.Implements[T] {
 	return embedded
 }
 
-// hasInterface reports whether k is the kind of grain that has an interface.
+// hasInterface reports whether k is the kind of the grains with the interface wanted.
 func hasInterface(k grains.Kind, wanted reflect.Type) bool {
 	if k.Grain() == nil {
 		return false
 	}
-	if k.Table() == nil { // Old generated code has no schema, so only the default name tells.
+	if k.Table() == nil { // Old generated code has no schema, so only the default name identifies the interface.
 		return k.Name() == wanted.String()
 	}
 

@@ -7,8 +7,8 @@ import (
 
 func (c *Cluster) addr(i int) string { return c.silos[i].config.Advertise }
 
-// Pause makes the i-th silo look to all others as if its process stood still, until Resume or Heal. Messages from it and
-// to it wait, and then arrive late. It loses its lease after 2.5 seconds, and its grains move. Its own goroutines go on.
+// Pause makes the i-th silo appear to all others as if its process were suspended, until Resume or Heal. Messages from and to it
+// are held, and then arrive late. It loses its lease after 2.5 seconds, and its grains move. Its own goroutines keep running.
 func (c *Cluster) Pause(i int) { c.network.Pause(c.addr(i)) }
 
 // Resume undoes Pause. A silo that the others have removed meanwhile joins again.
@@ -26,13 +26,13 @@ func (c *Cluster) Partition(side ...int) {
 	}
 }
 
-// Drop loses all messages from one silo to another, until Heal. The other direction and the cluster's logs go on.
+// Drop drops all messages from one silo to another, until Heal. The other direction and the cluster's Raft logs are not affected.
 func (c *Cluster) Drop(from, to int) {
 	c.network.Wake()
 	c.setDrop(c.addr(from), c.addr(to), Drops, true)
 }
 
-// direction is from one address to another.
+// direction is one direction of the connection between two addresses.
 type direction struct{ from, to string }
 
 // setDrop begins or ends one fault that drops the messages of a direction. The network has a single switch per direction,
@@ -51,7 +51,7 @@ func (c *Cluster) setDrop(from, to string, fault Fault, active bool) {
 	c.network.Messages.Drop(from, to, c.drops[key] != 0)
 }
 
-// Delay holds each message from one silo to another for d, until Heal. The cluster's logs are not delayed.
+// Delay holds each message from one silo to another for d, until Heal. The cluster's Raft logs are not delayed.
 func (c *Cluster) Delay(from, to int, d time.Duration) {
 	c.network.Wake()
 	c.network.Messages.Delay(c.addr(from), c.addr(to), d)

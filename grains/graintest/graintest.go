@@ -27,21 +27,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
-// This file starts, stops and restarts the silos of a Cluster, and waits for them to settle. A silo keeps its address and
-// its silo.Memory across restarts, so it finds what it had made durable. Helpers fail the test in place of returning an
+// This file starts, stops and restarts the silos of a Cluster, and waits for them to settle. A silo keeps its address and its
+// silo.Memory across restarts, so it finds the data that it had made durable. Helpers fail the test instead of returning an
 // error.
 
-// Cluster is a cluster in memory. It is also a client of that cluster, and so a grains.Caller. It is stopped when the
-// test ends. If the test fails, its output contains the last 256 KiB of what the cluster logged, from warnings on.
+// Cluster is a cluster in memory. It is also a client of that cluster, and so a grains.Caller. It is stopped when the test ends.
+// If the test fails, its output contains the last 256 KiB of what the cluster logged, at warning level and above.
 type Cluster struct {
 	*cluster.Client
 	t       testing.TB
 	network *silo.Network
-	region  *silo.Region // nil unless StartRegions has started it
-	disks   *disks       // nil unless martinelli test runs it
+	region  *silo.Region // nil unless StartRegions has started the cluster
+	disks   *disks       // nil unless the test runs under martinelli test
 	silos   []*member
 	logger  *slog.Logger
-	log     *output // what logger has written
+	log     *logBuffer // what logger has written
 	kinds   []grains.Kind
 	claims  func(principal string) grains.Claims // may be nil
 
@@ -56,18 +56,18 @@ type Cluster struct {
 // member is one silo of the cluster, across its restarts.
 type member struct {
 	config silo.Config
-	silo   *silo.Silo // nil while it is down
-	// reachable is the silo as devices see it. They dial from goroutines of their own.
+	silo   *silo.Silo // nil while the silo is down
+	// reachable is the silo as devices see it. It is separate from silo because devices dial from their own goroutines.
 	reachable *silo.Silo
 }
 
 // timeout bounds every step, so that a cluster that hangs fails its test.
 const timeout = 30 * time.Second
 
-// mostLag is half of the silence after which a view takes its operator for unreachable.
-const mostLag = time.Second
+// maxLag is half of the time without messages after which a view considers its operator unreachable.
+const maxLag = time.Second
 
-// Start starts a cluster of that many silos, which all host kinds. The test fails if the cluster does not start.
+// Start starts a cluster with the given number of silos, which all host kinds. The test fails if the cluster does not start.
 func Start(t testing.TB, silos int, kinds []grains.Kind) *Cluster {
 	t.Helper()
 	return StartWith(t, Config{Silos: silos, Grains: kinds})
@@ -77,26 +77,26 @@ func Start(t testing.TB, silos int, kinds []grains.Kind) *Cluster {
 type Config struct {
 	// Silos is the number of silos. Default 1.
 	Silos int
-	// Grains is what every silo hosts, and what the client and the devices know. Like a Shared, these have the schema for
-	// queries only of packages that import grains/query.
+	// Grains lists the kinds that every silo hosts, and that the client and the devices know. As with a generated Shared list,
+	// the client and the devices have the schema for queries only for packages that import grains/query.
 	Grains []grains.Kind
-	// Labels are those of each silo, in order; silos beyond its length have none. See silo.Config.Labels.
+	// Labels holds the labels of each silo, in order. Silos beyond its length have none. See silo.Config.Labels.
 	Labels []map[string]string
-	// Incoming and Outgoing are the interceptors of every silo. Outgoing are also those of the client. See
-	// [grains.Interceptor].
+	// Incoming and Outgoing are the interceptors of every silo. Outgoing also applies to the client. See [grains.Interceptor].
 	Incoming, Outgoing []grains.Interceptor
-	// Lag makes replicas of variables, views and queries follow a write late, as they do in production. Each hop takes
+	// Lag makes replicas of variables, views and queries reflect a write with a delay, as they do in production. Each hop takes
 	// between half of Lag and Lag: to another replica, into a view, and from silo to silo or to the client. It is at most a
-	// second. Default: none. Calls and atomic blocks are not delayed, and a replica shows its own writes at once.
-	// A write needs one hop to another replica, one into a view or query, and one more for each silo or client on its way.
+	// second. Default: none. Calls and transactions are not delayed, and a replica shows its own writes at once. A write needs
+	// one hop to another replica, one into a view or query, and one more for each silo or client on its way.
 	Lag time.Duration
-	// Seed decides the lag of each hop. [Explore] sets it to the seed that it tries. It does not decide where
-	// replicas and operators are placed.
+	// Seed determines the lag of each hop. [Explore] sets it to the seed that it runs. It does not determine where replicas and
+	// operators are placed.
 	Seed uint64
-	// ClaimsOf returns the claims of a [Device], as for silo.WithClaims. It is asked at each connection. Default: none.
+	// ClaimsOf returns the claims of a [Device], as for silo.WithClaims. It is called for each connection. Default: none.
 	ClaimsOf func(principal string) grains.Claims
-	// The other fields are those of the same names in silo.Config, for every silo, with the same defaults. MaxMessage
-	// is also the client's. The client has no certificate, so its Principal is empty. A [Device] has one.
+	// The other fields correspond to the fields with the same names in silo.Config. They apply to every silo, with the same
+	// defaults. MaxMessage also applies to the client. The client has no certificate, so its Principal is empty. A [Device] has a
+	// principal.
 	MaxMessage, Queue, Calls, CallBytes int
 	Ledgers, LedgerReplicas             int
 	IdleAfter, ReaderPause, Forget      time.Duration
@@ -122,14 +122,14 @@ func StartWith(t testing.TB, config Config) *Cluster {
 	return startOn(t, config, silo.NewNetwork(), nil, nil)
 }
 
-// startOn starts a cluster, which may be a region. Disks may be nil.
+// startOn starts a cluster, which may be a region. disks may be nil.
 func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Region, disks *disks) *Cluster {
 	t.Helper()
 
 	heapFloor()
 	silos := max(config.Silos, 1)
 	kinds := asShared(config.Grains)
-	out := &output{of: t}
+	out := &logBuffer{t: t}
 	t.Cleanup(out.end) // runs after stop
 
 	c := &Cluster{
@@ -144,7 +144,7 @@ func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Re
 
 	c.log = out
 	c.drops = map[direction]Fault{}
-	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
+	require.True(t, config.Lag >= 0 && config.Lag <= maxLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, maxLag)
 
 	if config.Lag > 0 {
 		c.network.Lag(config.Lag, config.Seed)
@@ -178,14 +178,14 @@ func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Re
 	require.NoError(t, err)
 
 	c.Client = client
-	c.await()
+	c.awaitBootstrap()
 	return c
 }
 
-// configure sets what the i-th silo starts with. It keeps its address and its data.
+// configure sets the configuration with which the i-th silo starts. The silo keeps its address and its data.
 func (c *Cluster) configure(i int, config Config) {
 	c.t.Helper()
-	require.LessOrEqual(c.t, len(config.Labels), len(c.silos), "Labels are for more silos than there are")
+	require.LessOrEqual(c.t, len(config.Labels), len(c.silos), "Labels has more entries than there are silos")
 	m := c.silos[i]
 
 	c.mu.Lock()
@@ -214,7 +214,7 @@ func (c *Cluster) configure(i int, config Config) {
 	}
 }
 
-// startTogether starts silos at once, because none serves without a majority.
+// startTogether starts silos concurrently, because none serves without a majority.
 func (c *Cluster) startTogether(silos []*member) {
 	var wg sync.WaitGroup
 	for _, m := range silos {
@@ -244,24 +244,24 @@ func (c *Cluster) start(m *member) {
 	m.reachable = s
 }
 
-// mostVoters is how many silos vote at most. Their number is odd, unless it is two.
-const mostVoters = 5
+// maxVoters is the maximum number of Raft voters. The number of voters is odd, unless it is two.
+const maxVoters = 5
 
-// await waits until the client knows the silos that are up, and nothing moves between them. Silos serve before the
-// membership lists its voters, which is one more change of it.
-func (c *Cluster) await() {
+// awaitBootstrap waits until the client knows the silos that are up, and no slot is moving between them. It also waits for the
+// voters, because silos start serving before the membership lists its voters, which is one more membership change.
+func (c *Cluster) awaitBootstrap() {
 	c.t.Helper()
-	want := min(len(c.silos), mostVoters)
+	want := min(len(c.silos), maxVoters)
 	if want > 2 && want%2 == 0 {
 		want--
 	}
 
-	founded := func() bool {
+	bootstrapped := func() bool {
 		table := c.View()
 		voters := slices.DeleteFunc(table.Living(), func(m view.Member) bool { return !m.Voter })
 		return c.shareSlots(table) && len(voters) >= want
 	}
-	require.Eventually(c.t, founded, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
+	require.Eventually(c.t, bootstrapped, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", len(c.silos))
 }
 
 // Settle waits until all silos that are up serve, all others have been removed, and no grain moves. It requires a
@@ -271,8 +271,8 @@ func (c *Cluster) Settle() {
 	require.Eventually(c.t, func() bool { return c.settled(c.View()) }, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
 }
 
-// settled trusts a membership only if it is the newest at every silo. An older one may list an incarnation that has ended,
-// or a move.
+// settled reports whether table shows a settled cluster. It trusts the table only if it is the newest version at every silo. An
+// older version may list an incarnation that has ended, or a move.
 func (c *Cluster) settled(table *view.Table) bool {
 	if !c.shareSlots(table) {
 		return false
@@ -293,9 +293,9 @@ func (c *Cluster) settled(table *view.Table) bool {
 	return true
 }
 
-// shareSlots says whether a membership has just the silos that are up, and no slot moves.
+// shareSlots reports whether a membership lists exactly the silos that are up, and no slot is moving.
 func (c *Cluster) shareSlots(table *view.Table) bool {
-	living := table.Living()
+	live := table.Living()
 	up := 0
 	for _, m := range c.silos {
 		if m.silo == nil {
@@ -303,12 +303,12 @@ func (c *Cluster) shareSlots(table *view.Table) bool {
 		}
 
 		up++
-		if !slices.ContainsFunc(living, m.servesAs) {
+		if !slices.ContainsFunc(live, m.servesAs) {
 			return false
 		}
 	}
 
-	return len(living) == up && table.Settled()
+	return len(live) == up && table.Settled()
 }
 
 func (m *member) servesAs(listed view.Member) bool {
@@ -328,14 +328,14 @@ func (m *member) membershipVersion() (uint64, bool) {
 	return uint64(version), err == nil
 }
 
-// get asks the silo's monitor.
+// get sends a GET request to the silo's monitoring endpoint.
 func (m *member) get(path string) *httptest.ResponseRecorder {
-	answer := httptest.NewRecorder()
-	m.silo.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
-	return answer
+	response := httptest.NewRecorder()
+	m.silo.Handler().ServeHTTP(response, httptest.NewRequest(http.MethodGet, path, nil))
+	return response
 }
 
-// Silo returns the i-th silo, for calls from there; nil while it is down.
+// Silo returns the i-th silo, so that a test can make calls from it. It returns nil while the silo is down.
 func (c *Cluster) Silo(i int) *silo.Silo { return c.silos[i].silo }
 
 // Kill ends the i-th silo as SIGKILL would: it sends nothing more, and keeps only what it has made durable, which
@@ -350,15 +350,15 @@ func (c *Cluster) Kill(i int) {
 		m.config.Disk = c.disks.cutPower(m.config.Disk)
 	}
 
-	c.hangUp(m)
-	dead, cancel := context.WithCancel(context.Background())
+	c.disconnectDevices(m)
+	cancelled, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = m.silo.Stop(dead) // it cannot say anything to anybody, and nobody waits for it
+	_ = m.silo.Stop(cancelled) // the silo cannot send anything, and the cancelled context skips all waiting
 	m.silo = nil
 	c.Resume(i)
 }
 
-// Stop stops the i-th silo as a planned shutdown does: its grains move to the others first. See silo.Silo.Stop.
+// Stop stops the i-th silo gracefully: its grains move to the others first. See silo.Silo.Stop.
 func (c *Cluster) Stop(ctx context.Context, i int) error {
 	m := c.silos[i]
 	if m.silo == nil {
@@ -367,7 +367,7 @@ func (c *Cluster) Stop(ctx context.Context, i int) error {
 
 	c.network.Wake()
 	defer func() { m.silo = nil }()
-	defer c.hangUp(m)
+	defer c.disconnectDevices(m)
 
 	return m.silo.Stop(ctx)
 }
@@ -376,7 +376,7 @@ func (c *Cluster) halt(m *member) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
-	// The test may have left the cluster without a majority, and nobody needs its variables any more.
+	// The test may have left the cluster without a majority, and its variables are no longer needed.
 	if err := m.silo.Stop(ctx); err != nil && !errors.Is(err, silo.ErrNotHandedOver) {
 		c.t.Errorf("stopping silo %s: %v", m.config.Advertise, err)
 	}
@@ -434,72 +434,72 @@ func (c *Cluster) stop() {
 	}
 }
 
-// output keeps the end of the cluster's log, and prints it when a test ends that has failed. It drops what is written later:
-// connections may still log as they close, and writing to a test that has ended panics.
-type output struct {
-	mu   sync.Mutex
-	of   testing.TB // nil at the end
-	kept [][]byte   // lines
-	size int
+// logBuffer keeps the tail of the cluster's log, and prints it at the end of a failed test. It drops anything that is written
+// later, because connections may still log as they close, and writing to a finished test panics.
+type logBuffer struct {
+	mu    sync.Mutex
+	t     testing.TB // nil once the test has ended
+	lines [][]byte
+	size  int
 }
 
-// mostOutput is how many bytes of output are kept.
-const mostOutput = 256 << 10
+// maxLogBytes is how many bytes of the log are kept.
+const maxLogBytes = 256 << 10
 
-func (o *output) Write(b []byte) (int, error) {
+func (o *logBuffer) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if o.of == nil {
+	if o.t == nil {
 		return len(b), nil
 	}
 
-	o.kept = append(o.kept, bytes.Clone(b))
+	o.lines = append(o.lines, bytes.Clone(b))
 	o.size = o.size + len(b)
-	for o.size > mostOutput {
-		o.size -= len(o.kept[0])
-		o.kept = o.kept[1:]
+	for o.size > maxLogBytes {
+		o.size -= len(o.lines[0])
+		o.lines = o.lines[1:]
 	}
 
 	return len(b), nil
 }
 
 // text returns the log so far.
-func (o *output) text() string {
+func (o *logBuffer) text() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	return string(unfold(bytes.Join(o.kept, nil)))
+	return string(unquoteStacks(bytes.Join(o.lines, nil)))
 }
 
-// endIfFailed prints the log if the test has failed, and then keeps no more.
-func (o *output) endIfFailed() {
+// endIfFailed prints the log if the test has failed, and then discards further output.
+func (o *logBuffer) endIfFailed() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if o.of != nil && o.of.Failed() {
-		_, _ = o.of.Output().Write(unfold(bytes.Join(o.kept, nil)))
-		o.of = nil
-		o.kept = nil
+	if o.t != nil && o.t.Failed() {
+		_, _ = o.t.Output().Write(unquoteStacks(bytes.Join(o.lines, nil)))
+		o.t = nil
+		o.lines = nil
 	}
 }
 
-func (o *output) end() {
+func (o *logBuffer) end() {
 	o.endIfFailed()
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	o.of = nil
-	o.kept = nil
+	o.t = nil
+	o.lines = nil
 }
 
-// stack is the attribute of a log line that has the stack of a panic, quoted.
-var stack = regexp.MustCompile(` stack=("(?:[^"\\]|\\.)*")`)
+// stackAttribute matches the attribute of a log line that holds the quoted stack of a panic.
+var stackAttribute = regexp.MustCompile(` stack=("(?:[^"\\]|\\.)*")`)
 
-// unfold gives the stacks in a log their line breaks back.
-func unfold(log []byte) []byte {
-	return stack.ReplaceAllFunc(log, func(found []byte) []byte {
+// unquoteStacks restores the line breaks of the stacks in a log.
+func unquoteStacks(log []byte) []byte {
+	return stackAttribute.ReplaceAllFunc(log, func(found []byte) []byte {
 		text, err := strconv.Unquote(string(found[len(" stack="):]))
 		if err != nil {
 			return found

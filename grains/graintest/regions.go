@@ -28,12 +28,12 @@ type Regions struct {
 	mu         sync.Mutex
 	clusters   map[string]*Cluster
 	cutOff     []string           // the regions that are cut off
-	links      context.Context    // the requests between regions end with it
-	breakLinks context.CancelFunc // ends links
-	requests   int                // chooses the silo of a request
+	links      context.Context    // cancelling it aborts the requests between regions
+	breakLinks context.CancelFunc // cancels links
+	requests   int                // counts requests, to choose their silos round-robin
 }
 
-// StartRegions starts a cluster for each name, all with one Config, and links them.
+// StartRegions starts a cluster for each name, all with the same Config, and links them.
 func StartRegions(t testing.TB, config Config, names ...string) *Regions {
 	t.Helper()
 
@@ -68,8 +68,8 @@ func (r *Regions) Region(name string) *Cluster {
 	return r.clusters[name]
 }
 
-// Cut cuts these regions off from all others, until Heal or the next Cut. All links break, and those that are left come back within
-// two seconds.
+// Cut cuts these regions off from all others, until Heal or the next Cut. All links break, and the links that are not cut
+// reconnect within two seconds.
 func (r *Regions) Cut(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
@@ -84,7 +84,7 @@ func (r *Regions) Cut(names ...string) {
 	r.links, r.breakLinks = context.WithCancel(context.Background())
 }
 
-// Heal undoes Cut. It does not wait: the links come back within two seconds.
+// Heal undoes Cut. It does not wait: the links reconnect within two seconds.
 func (r *Regions) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,7 +96,7 @@ func (r *Regions) Heal() {
 	r.cutOff = nil
 }
 
-// route returns the next silo of a region that is up, as a load balancer would, or nil.
+// route returns the next running silo of a region, as a load balancer would, or nil if none is reachable.
 func (r *Regions) route(from, to string) (*silo.Silo, context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -125,50 +125,50 @@ type regionTransport struct {
 	from    string
 }
 
-var errRegionAway = errors.New("the region is cut off, or none of its silos is up")
+var errRegionUnreachable = errors.New("the region is cut off, or none of its silos is up")
 
 // RoundTrip implements http.RoundTripper.
 func (l regionTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	s, links := l.regions.route(l.from, request.URL.Host)
 	if s == nil {
-		return nil, errRegionAway
+		return nil, errRegionUnreachable
 	}
 
 	ctx, cancel := context.WithCancel(request.Context())
-	unlink := context.AfterFunc(links, cancel)
+	stopWatching := context.AfterFunc(links, cancel)
 	body, out := io.Pipe()
-	w := &streamed{Writer: out, response: http.Response{Header: http.Header{}, Body: body}, began: make(chan struct{})}
+	w := &streamedResponse{Writer: out, response: http.Response{Header: http.Header{}, Body: body}, headerWritten: make(chan struct{})}
 	context.AfterFunc(ctx, func() { out.Close() })
 
 	go func() {
-		defer unlink()
+		defer stopWatching()
 		defer cancel()
 		s.RegionHandler().ServeHTTP(w, request.WithContext(ctx))
 		w.WriteHeader(http.StatusOK)
 	}()
 
-	<-w.began
+	<-w.headerWritten
 	return &w.response, nil
 }
 
-// streamed is a response whose body is read while the handler writes it.
-type streamed struct {
+// streamedResponse is a response whose body is read while the handler writes it.
+type streamedResponse struct {
 	io.Writer
-	response http.Response
-	began    chan struct{} // closed when the header is written
+	response      http.Response
+	headerWritten chan struct{} // closed when the header is written
 }
 
-func (w *streamed) Header() http.Header { return w.response.Header }
-func (w *streamed) Flush()              {}
+func (w *streamedResponse) Header() http.Header { return w.response.Header }
+func (w *streamedResponse) Flush()              {}
 
-func (w *streamed) WriteHeader(status int) {
+func (w *streamedResponse) WriteHeader(status int) {
 	if w.response.StatusCode == 0 {
 		w.response.StatusCode = status
-		close(w.began)
+		close(w.headerWritten)
 	}
 }
 
-func (w *streamed) Write(b []byte) (int, error) {
+func (w *streamedResponse) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	return w.Writer.Write(b)
 }

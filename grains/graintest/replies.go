@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// longestReplyLoss is shorter than a lease, so that no grain moves for it.
-	longestReplyLoss = 400 * time.Millisecond
+	// maxReplyLoss is shorter than a lease, so that this fault moves no grains.
+	maxReplyLoss = 400 * time.Millisecond
 
-	longestBetweenReplyLosses = 1500 * time.Millisecond
+	maxReplyLossInterval = 1500 * time.Millisecond
 )
 
-// repliesTo begins the lines of a history that report this fault.
+// repliesTo is the prefix of the history lines that report this fault.
 const repliesTo = "replies to"
 
 // clientAddr is the name that the network gives to its first node without an address.
@@ -22,20 +22,20 @@ const clientAddr = "memory-1"
 // loseReplies causes the fault [LostReplies] until stop is closed. It has its own random numbers, so the other faults of a seed
 // are the same with it and without it.
 func (d *faultInjector) loseReplies(r *rand.Rand, stop <-chan struct{}) {
-	for !sleepUpTo(r, longestBetweenReplyLosses, stop) {
+	for !sleepUpTo(r, maxReplyLossInterval, stop) {
 		caller, name := clientAddr, "the client"
 		if len(d.silos) > 1 && r.IntN(2) == 0 {
 			i := r.IntN(len(d.silos))
 			caller, name = d.addr(i), fmt.Sprint("silo ", i)
 		}
 
-		d.note("%s %s are lost", repliesTo, name)
+		d.record("%s %s are lost", repliesTo, name)
 		d.network.Wake()
 		d.withEachCallee(caller, func(callee string) { d.setDrop(callee, caller, LostReplies, true) })
 
-		sleepUpTo(r, longestReplyLoss, stop)
+		sleepUpTo(r, maxReplyLoss, stop)
 
-		d.note("the connections of %s are reset", name)
+		d.record("the connections of %s are reset", name)
 		d.withEachCallee(caller, func(callee string) {
 			d.setDrop(callee, caller, LostReplies, false)
 			d.network.Messages.Reset(caller, callee)

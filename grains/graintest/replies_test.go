@@ -114,7 +114,7 @@ func TestASeedKeepsItsFaults(t *testing.T) {
 	want := []string{ // as in 0.5
 		"messages from silo 2 to silo 0 are lost", "the fault ends",
 		"silo 2 dies", "silo 2 starts again",
-		"silo 0 stands still", "the fault ends",
+		"silo 0 is paused", "the fault ends",
 	}
 	require.Equal(t, want, faultsOf(t, AllFaults, 3)[:6])
 
@@ -127,8 +127,8 @@ func TestASeedKeepsItsFaults(t *testing.T) {
 // awaitNote waits until the history has a line that ends with text.
 func (d *faultInjector) awaitNote(text string) {
 	noted := func() bool {
-		d.noting.Lock()
-		defer d.noting.Unlock()
+		d.historyMu.Lock()
+		defer d.historyMu.Unlock()
 
 		return slices.ContainsFunc(d.history, func(line string) bool { return strings.HasSuffix(line, text) })
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Upgrade gives the i-th silo another build, as one step of a rolling upgrade does. It stops the silo if that is up, starts it
-// with its data and kinds, and waits until the cluster has settled. The client keeps Config.Grains, so use what is new at
-// [Cluster.Silo].
+// Upgrade gives the i-th silo another build, as one step of a rolling upgrade does. It stops the silo if it is up, restarts it
+// with its data and the given kinds, and waits until the cluster has settled. The client keeps Config.Grains, so use new kinds
+// and methods through [Cluster.Silo].
 func (c *Cluster) Upgrade(i int, kinds []grains.Kind) {
 	c.t.Helper()
 	c.stopIfUp(i)
@@ -20,9 +20,9 @@ func (c *Cluster) Upgrade(i int, kinds []grains.Kind) {
 	c.Settle()
 }
 
-// UpgradeWith is [Cluster.Upgrade] for a build with other rules or settings. It stops all the named silos before it starts
-// one, so name all for a build that cannot run beside the old one. The config replaces theirs as a whole. Its Silos, Lag and Seed
-// are ignored.
+// UpgradeWith is [Cluster.Upgrade] for a build with other rules or settings. It stops all the listed silos before it starts any,
+// so list all silos for a build that cannot run alongside the old one. config replaces their whole configuration. Its Silos, Lag
+// and Seed are ignored.
 func (c *Cluster) UpgradeWith(config Config, silos ...int) {
 	c.t.Helper()
 	require.NotEmpty(c.t, silos, "name the silos to upgrade")

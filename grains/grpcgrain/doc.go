@@ -20,9 +20,9 @@
 //
 // # Streams
 //
-// A server-streaming method runs as an iterator does, and Send is its yield. So other calls of the grain may run during Send,
-// and Send fails inside a transaction. Call it only from the method's goroutine. When the caller has gone, Send returns an
-// error, and the method must return.
+// A server-streaming method runs as an iterator does, and Send is its yield. So other calls of the grain may run during Send, and
+// Send fails inside a transaction. Call it only from the method's goroutine. When the caller has disconnected or stopped reading,
+// Send returns an error, and the method must return.
 //
 // grainc refuses client-streaming and bidirectional methods. For a service that has one, declare the other methods in the
 // grain's interface, and write //grain:grpc above it. Such an interface may also declare a stream as an iterator:
@@ -36,7 +36,7 @@
 // on needs the directive too. So does a service that has only unary methods and was generated with
 // require_unimplemented_servers=false, because it looks like any other interface. Sagas store only the text.
 //
-// A message is cut to 4 KiB. A status of more than 32 KiB loses its details. For untrusted callers, the message is redacted
+// A message is truncated to 4 KiB. A status of more than 32 KiB loses its details. For untrusted callers, the message is redacted
 // like the text of any error, and the details are not. During an upgrade, a silo of a release without this package does not
 // redact the message either.
 //
@@ -45,6 +45,6 @@
 //
 // # Metadata
 //
-// A method neither receives nor sends gRPC metadata. grains.OriginOf tells who calls. Put a request id or a tenant into the
+// A method neither receives nor sends gRPC metadata. grains.OriginOf identifies the caller. Put a request id or a tenant into the
 // request. SetHeader and SendHeader return an error unless their metadata is empty, and SetTrailer does nothing.
 package grpcgrain

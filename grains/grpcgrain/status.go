@@ -17,7 +17,7 @@ const (
 	maxStatusBytes  = 32 << 10
 )
 
-// ErrorTable is for generated code. It returns a copy of base, which may be nil, by which errors keep their gRPC status.
+// ErrorTable is for generated code. It returns a copy of base, which may be nil, that makes errors keep their gRPC status.
 func ErrorTable(base *wire.ErrorTable) *wire.ErrorTable {
 	return base.WithStatus(wire.StatusCodec{Encode: encodeStatus, Decode: decodeStatus, Attach: attachStatus})
 }
@@ -42,12 +42,12 @@ func encodeStatus(err error) ([]byte, bool) {
 	}
 	message.Message = wire.Cut(strings.ToValidUTF8(message.Message, "\uFFFD"), maxMessageBytes)
 
-	encoded, failure := proto.Marshal(message)
-	if failure != nil || len(encoded) > maxStatusBytes {
+	encoded, marshalErr := proto.Marshal(message)
+	if marshalErr != nil || len(encoded) > maxStatusBytes {
 		message.Details = nil
-		encoded, failure = proto.Marshal(message)
+		encoded, marshalErr = proto.Marshal(message)
 	}
-	return encoded, failure == nil
+	return encoded, marshalErr == nil
 }
 
 func decodeStatus(encoded []byte) (cause, err error) {

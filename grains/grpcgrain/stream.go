@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Sender is the part of grpc.ServerStreamingServer that tells the type of its messages.
+// Sender is the part of grpc.ServerStreamingServer that determines the type of its messages.
 type Sender[Response any] interface {
 	Send(*Response) error
 }
@@ -36,13 +36,13 @@ func Stream[Request, Response any, S Sender[Response]](
 }
 
 // Forward is for generated code. It sends the elements of an iterator, until the first error.
-func Forward[Response any](elements iter.Seq2[*Response, error], to Sender[Response]) error {
+func Forward[Response any](elements iter.Seq2[*Response, error], sender Sender[Response]) error {
 	for element, err := range elements {
 		if err != nil {
 			return err
 		}
 
-		if err := to.Send(element); err != nil {
+		if err := sender.Send(element); err != nil {
 			return err
 		}
 	}

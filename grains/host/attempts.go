@@ -12,30 +12,30 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file is the participant's side of atomic blocks. A call in a block joins its attempt to the attemptTable (enter.go),
-// and each read and write is added to the attempt's record for that activation (state.go). The records go back to the
-// coordinator with the replies. The coordinator's notices come to tell, which applies them to each visited activation, and
-// so frees its lock. monitor.go asks about attempts whose notices do not come.
+// This file is the participant's side of transactions. A call in a transaction adds its attempt to the attemptTable (enter.go),
+// and each read and write is added to the attempt's record for that activation (state.go). The records go back to the coordinator
+// with the replies. The coordinator's notices arrive at handleNotice, which applies them to each visited activation, and so frees
+// its lock. attempts_monitor.go queries coordinators about attempts whose notices do not arrive.
 
-// attemptTable knows the attempts of atomic blocks that have come to this silo, until their outcome is known. It
-// records what each has read and written at each activation, and takes the coordinator's notices to those activations.
-// Its lock is never held while another is taken.
+// attemptTable tracks the transaction attempts that have reached this silo, until their outcome is known. It records what each
+// attempt has read and written at each activation, and delivers the coordinator's notices to those activations. Its lock is never
+// held while another lock is taken.
 type attemptTable struct {
-	config *Config
-	faults *faults
-	table  *table // numbers the visits
-	lines  *lines
-	epoch  uint64 // random; added to the numbers of visits, so that they differ from those of other hosts
+	config     *Config
+	faults     *faults
+	table      *table // numbers the visits
+	planQueues *planQueues
+	epoch      uint64 // random; added to the numbers of visits, so that they differ from those of other hosts
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
-	// over has the addresses of the coordinators of the last attempts that were aborted. A call may arrive after the news
-	// of its attempt's end, and must not take what nobody would release.
-	over        link.Ended[string]
-	closed      bool // the host has ended: no attempt is let in
-	cachedBytes int  // of the values that snapshot reads have cached; at most cacheBytes
+	// aborted maps recently aborted attempts to the addresses of their coordinators. A call may arrive after the notice of its
+	// attempt's end, and must not acquire locks that would never be released.
+	aborted     link.Ended[string]
+	closed      bool // the host has stopped, so no attempt is admitted
+	cachedBytes int  // the size of the values that snapshot reads have cached; at most cacheBytes
 
-	spare []*attempt // cleared, and used again while they are in the processor's caches
+	spare []*attempt // cleared entries, which are reused while they are in the CPU's caches
 	parts recordParts
 }
 
@@ -44,135 +44,136 @@ const maxSpareAttempts = 256
 
 // attempt is what this silo knows of one attempt.
 type attempt struct {
-	coordinator string
-	visits      []*visit
-	first       visit     // storage for the first visit, which saves an allocation
-	room        [2]*visit // likewise, the first backing array of visits
-	planned     bool      // it has a plan, and may be in the lines of grains
-	submitted   bool
-	wounded     bool      // an older block needs what it holds here
-	asked       bool      // a question about it is on its way to its coordinator
-	heard       time.Time // when it, or its coordinator, gave the last sign of life
-	missed      int       // so many questions since then were not answered
+	coordinator   string
+	visits        []*visit
+	first         visit     // storage for the first visit, which saves an allocation
+	visitsBuffer  [2]*visit // likewise, the first backing array of visits
+	planned       bool      // it has a plan, and may be in the plan queues of grains
+	submitted     bool
+	wounded       bool      // an older transaction needs something that it holds here
+	queryPending  bool      // a query about it has been sent to its coordinator
+	lastHeard     time.Time // when this silo last heard from the attempt or its coordinator
+	missedQueries int       // the number of unanswered queries since lastHeard
 
 	snapshot *snapshotReads // nil unless it has read without a lock
 }
 
 // visit is what one attempt did at one activation.
 type visit struct {
-	at       *activation
-	record   commit.Record
-	reported bool         // the record has been given to the attempt's branch
-	branch   *link.Branch // of the attempt's call whose turn began or ended last
-	ends     bool         // the activation is deactivated when the attempt is submitted or over
+	activation      *activation
+	record          commit.Record
+	reported        bool         // the record has been given to the attempt's branch
+	branch          *link.Branch // the branch of the attempt's call whose turn began or ended last
+	deactivateAfter bool         // the activation is deactivated when the attempt is submitted or finished
 }
 
-// expect notes an attempt that may be wounded here though it has visited no grain.
-func (p *attemptTable) expect(a commit.Attempt, coordinator string) {
+// register adds an attempt that may be wounded here although it has visited no grain.
+func (p *attemptTable) register(id commit.Attempt, coordinator string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.get(a, coordinator)
+	p.get(id, coordinator)
 }
 
-// addPlanned notes an attempt that has entered the lines of grains. It returns false if the attempt is over.
-func (p *attemptTable) addPlanned(a commit.Attempt, coordinator string) bool {
+// addPlanned records an attempt that has entered the plan queues of grains. It returns false if the attempt is over.
+func (p *attemptTable) addPlanned(id commit.Attempt, coordinator string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.isOver(a, coordinator) || p.closed {
+	if p.isAborted(id, coordinator) || p.closed {
 		return false
 	}
 
-	p.get(a, coordinator).planned = true
+	p.get(id, coordinator).planned = true
 	return true
 }
 
-// isOver says whether that coordinator is known to have aborted the attempt. p.mu is held.
-func (p *attemptTable) isOver(a commit.Attempt, coordinator string) bool {
-	by, over := p.over.Get(a)
-	return over && by == coordinator
+// isAborted reports whether the given coordinator is known to have aborted the attempt. p.mu is held.
+func (p *attemptTable) isAborted(id commit.Attempt, coordinator string) bool {
+	abortedBy, ok := p.aborted.Get(id)
+	return ok && abortedBy == coordinator
 }
 
-// get returns the entry of an attempt, which it adds if there is none. p.mu is held.
-func (p *attemptTable) get(a commit.Attempt, coordinator string) *attempt {
-	at := p.attempts[a]
-	if at == nil {
+// get returns the entry of an attempt, and adds one if there is none. p.mu is held.
+func (p *attemptTable) get(id commit.Attempt, coordinator string) *attempt {
+	entry := p.attempts[id]
+	if entry == nil {
 		if last := len(p.spare) - 1; last >= 0 {
-			at = p.spare[last]
+			entry = p.spare[last]
 			p.spare = p.spare[:last]
 		} else {
-			at = new(attempt)
+			entry = new(attempt)
 		}
 
-		at.coordinator, at.heard, at.visits = coordinator, time.Now(), at.room[:0]
-		p.attempts[a] = at
+		entry.coordinator, entry.lastHeard, entry.visits = coordinator, time.Now(), entry.visitsBuffer[:0]
+		p.attempts[id] = entry
 	}
 
-	return at
+	return entry
 }
 
-// join notes that an attempt is about to run at an activation, or to wait for it. It returns errOver if the attempt
-// must not.
-func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation) error {
+// join records that an attempt is about to run at an activation, or to wait for it. It returns errAttemptOver if the attempt must
+// not run.
+func (p *attemptTable) join(id commit.Attempt, coordinator string, act *activation) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.isOver(a, coordinator) && !p.faults.admitLate.On() || p.closed {
-		return errOver
+	if p.isAborted(id, coordinator) && !p.faults.admitLate.On() || p.closed {
+		return errAttemptOver
 	}
 
-	t := p.attempts[a]
-	if t == nil {
-		t = p.get(a, coordinator)
+	entry := p.attempts[id]
+	if entry == nil {
+		entry = p.get(id, coordinator)
 	} else if coordinator != p.config.Addr {
-		t.heard = time.Now()
-		t.missed = 0
+		entry.lastHeard = time.Now()
+		entry.missedQueries = 0
 	}
 
-	p.visit(t, at)
+	p.visit(entry, act)
 	return nil
 }
 
-// shareChanges gives a branch the operations on variables that the attempt's other calls of the activation knew. The caller
-// may not have had them yet, if it has made the calls concurrently. It is called when a turn begins, and again when it ends,
-// because nested or interleaved turns may have begun in between.
-func (p *attemptTable) shareChanges(in *link.Branch, at *activation) {
+// shareChanges gives a branch the operations on variables that the attempt's other calls to this activation knew about. The
+// caller may not have received those operations yet, if it made the calls concurrently. shareChanges is called when a turn
+// begins, and again when it ends, because nested or interleaved turns may have begun in between.
+func (p *attemptTable) shareChanges(branch *link.Branch, act *activation) {
 	var previous *link.Branch
 	p.mu.Lock()
-	if t := p.attempts[in.Holder.Attempt]; t != nil {
-		if v := t.visitOf(at); v != nil {
+	if entry := p.attempts[branch.Holder.Attempt]; entry != nil {
+		if v := entry.visitOf(act); v != nil {
 			previous = v.branch
-			v.branch = in
+			v.branch = branch
 		}
 	}
 	p.mu.Unlock()
 
-	if previous != nil && previous != in {
-		in.Inherit(previous)
+	if previous != nil && previous != branch {
+		branch.Inherit(previous)
 	}
 }
 
-// deactivateAfter has an activation end when an attempt is submitted or over. It returns false if the attempt has got that far.
-func (p *attemptTable) deactivateAfter(a commit.Attempt, at *activation) bool {
+// deactivateAfter schedules the deactivation of an activation for when an attempt is submitted or finished. It returns false if
+// the attempt has already reached that point.
+func (p *attemptTable) deactivateAfter(id commit.Attempt, act *activation) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	t := p.attempts[a]
-	if t == nil || t.submitted {
+	entry := p.attempts[id]
+	if entry == nil || entry.submitted {
 		return false
 	}
 
-	v := t.visitOf(at)
+	v := entry.visitOf(act)
 	if v != nil {
-		v.ends = true
+		v.deactivateAfter = true
 	}
 	return v != nil
 }
 
 // visitOf returns the attempt's visit of an activation, or nil.
-func (t *attempt) visitOf(at *activation) *visit {
+func (t *attempt) visitOf(act *activation) *visit {
 	for _, v := range t.visits {
-		if v.at == at {
+		if v.activation == act {
 			return v
 		}
 	}
@@ -180,84 +181,86 @@ func (t *attempt) visitOf(at *activation) *visit {
 	return nil
 }
 
-// Over notes that the coordinator at that address has aborted an attempt.
-func (h *Host) Over(coordinator string, a commit.Attempt) { h.attempts.noteOver(coordinator, a) }
+// Over records that the coordinator at the given address has aborted an attempt.
+func (h *Host) Over(coordinator string, id commit.Attempt) { h.attempts.noteAborted(coordinator, id) }
 
-func (p *attemptTable) noteOver(coordinator string, a commit.Attempt) {
+func (p *attemptTable) noteAborted(coordinator string, id commit.Attempt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, known := p.over.Get(a); !known {
-		p.over.Put(a, coordinator)
+	if _, known := p.aborted.Get(id); !known {
+		p.aborted.Put(id, coordinator)
 	}
 }
 
-// age forgets old aborts, and the values of snapshot reads that have expired.
-func (p *attemptTable) age() {
+// expire forgets old aborts, and the cached values of snapshot reads that have expired.
+func (p *attemptTable) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.over.Age()
+	p.aborted.Age()
 	now := time.Now()
-	for _, t := range p.attempts {
-		p.evict(t, func(v commit.Loaded) bool { return !now.Before(v.Until) })
+	for _, entry := range p.attempts {
+		p.evict(entry, func(v commit.Loaded) bool { return !now.Before(v.Until) })
 	}
 }
 
-// visit returns the attempt's visit of an activation, which it adds if there is none. p.mu is held.
-func (p *attemptTable) visit(t *attempt, at *activation) *visit {
-	if v := t.visitOf(at); v != nil {
+// visit returns the attempt's visit of an activation, and adds one if there is none. p.mu is held.
+func (p *attemptTable) visit(entry *attempt, act *activation) *visit {
+	if v := entry.visitOf(act); v != nil {
 		return v
 	}
 
-	// If an attempt was taken for lost and comes back, what it did here before is forgotten. Its coordinator sees that,
-	// because the visit has another number.
+	// If an attempt was presumed lost and then calls again, its earlier reads and writes here are gone. Its coordinator detects
+	// that, because the new visit has a different number.
 	number := p.epoch
 	if !p.faults.reuseVisitNumber.On() {
-		number += uint64(p.table.number(at.shard))
-		p.table.shards[at.shard].visits.Add(1)
+		number += uint64(p.table.number(act.shard))
+		p.table.shards[act.shard].visits.Add(1)
 	}
 
-	v := &t.first
-	if len(t.visits) > 0 {
+	v := &entry.first
+	if len(entry.visits) > 0 {
 		v = new(visit)
 	}
 
-	*v = visit{at: at, record: commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: at.participant(number), Activation: number}}}
-	t.visits = append(t.visits, v)
+	*v = visit{activation: act, record: commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: act.participant(number), Activation: number}}}
+	entry.visits = append(entry.visits, v)
 	return v
 }
 
 var (
-	// errOver: the attempt has ended on this silo. What it did here before may be forgotten, so it must not commit.
-	errOver = fmt.Errorf("the atomic block's attempt is over here: %w", wire.ErrAborted)
-	// errTwoVersions: the attempt has seen another version of the state, and may have computed something from it.
-	errTwoVersions = fmt.Errorf("the state has changed under the atomic block: %w", wire.ErrAborted)
+	// errAttemptOver means that the attempt has ended on this silo. Its earlier reads and writes here may be gone, so it must not
+	// commit.
+	errAttemptOver = fmt.Errorf("the transaction's attempt has ended on this silo: %w", wire.ErrAborted)
+	// errTwoVersions means that the attempt has seen another version of the state, and may have computed something from it.
+	errTwoVersions = fmt.Errorf("the state has changed during the transaction: %w", wire.ErrAborted)
 )
 
-// change changes the record of an attempt. It returns errOver if the attempt has ended meanwhile.
-func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.Record) error) error {
+// changeRecord applies a function to the record of an attempt. It returns errAttemptOver if the attempt has ended meanwhile.
+func (p *attemptTable) changeRecord(id commit.Attempt, act *activation, apply func(*commit.Record) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	t := p.attempts[a]
-	if t == nil {
-		return errOver
+	entry := p.attempts[id]
+	if entry == nil {
+		return errAttemptOver
 	}
 
-	v := p.visit(t, at)
+	v := p.visit(entry, act)
 
-	// Records may reach the coordinator twice, or out of order. It keeps the highest revision.
+	// Records may reach the coordinator twice, or out of order. The coordinator keeps the highest revision.
 	v.record.Revision++
-	return do(&v.record)
+	return apply(&v.record)
 }
 
-// read notes which version of a state the attempt sees. It may see only one, because the ledger validates only one.
-func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) error {
-	return p.change(a, at, func(rec *commit.Record) error {
-		for _, had := range rec.Reads {
+// recordRead records which version of a state the attempt sees. It may see only one version, because the ledger validates only
+// one.
+func (p *attemptTable) recordRead(id commit.Attempt, act *activation, r commit.Read) error {
+	return p.changeRecord(id, act, func(rec *commit.Record) error {
+		for _, earlier := range rec.Reads {
 			switch {
-			case had.Key != r.Key:
-			case had.Version == r.Version || p.faults.readTwice.On():
+			case earlier.Key != r.Key:
+			case earlier.Version == r.Version || p.faults.readTwice.On():
 				return nil
 			default:
 				return errTwoVersions
@@ -269,15 +272,15 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 	})
 }
 
-// wrote notes the attempt's new value of a state.
-func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) error {
-	return p.change(a, at, func(rec *commit.Record) error {
+// recordWrite records the attempt's new value of a state.
+func (p *attemptTable) recordWrite(id commit.Attempt, act *activation, w commit.Write) error {
+	return p.changeRecord(id, act, func(rec *commit.Record) error {
 		if len(rec.Writes) == 0 && len(w.Value) <= maxSharedPart {
 			rec.Writes = addPart(&p.parts.writes, nil, w)
 			return nil
 		}
 
-		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
+		writes := append([]commit.Write(nil), rec.Writes...) // records that were already handed out must not change
 		for i := range writes {
 			if writes[i].Key == w.Key {
 				writes[i] = w
@@ -291,9 +294,9 @@ func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) e
 	})
 }
 
-// operated notes an operation of the attempt on a variable.
-func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Operation) error {
-	return p.change(a, at, func(rec *commit.Record) error {
+// recordOperation records an operation of the attempt on a variable.
+func (p *attemptTable) recordOperation(id commit.Attempt, act *activation, o commit.Operation) error {
+	return p.changeRecord(id, act, func(rec *commit.Record) error {
 		if len(o.Op) <= maxSharedPart {
 			rec.Ops = addPart(&p.parts.ops, rec.Ops, o)
 		} else {
@@ -304,14 +307,14 @@ func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Opera
 	})
 }
 
-// record returns what the attempt did at the activation so far, for its block.
-func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, bool) {
+// record returns what the attempt has done at the activation so far, and marks that as reported to its transaction.
+func (p *attemptTable) record(id commit.Attempt, act *activation) (commit.Record, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if t := p.attempts[a]; t != nil {
-		for _, v := range t.visits {
-			if v.at == at {
+	if entry := p.attempts[id]; entry != nil {
+		for _, v := range entry.visits {
+			if v.activation == act {
 				v.reported = true
 				return v.record, true
 			}
@@ -321,109 +324,110 @@ func (p *attemptTable) record(a commit.Attempt, at *activation) (commit.Record, 
 	return commit.Record{}, false
 }
 
-// wound asks the coordinator of an attempt to stop it. The attemptMonitor repeats that while the attempt is here.
-func (p *attemptTable) wound(a commit.Attempt) {
+// wound asks the coordinator of an attempt to abort it. The attemptMonitor repeats the request while the attempt is still here.
+func (p *attemptTable) wound(id commit.Attempt) {
 	p.mu.Lock()
-	t := p.attempts[a]
-	if t == nil {
+	entry := p.attempts[id]
+	if entry == nil {
 		p.mu.Unlock()
 		return
 	}
-	t.wounded = true
-	coordinator := t.coordinator
+	entry.wounded = true
+	coordinator := entry.coordinator
 	p.mu.Unlock()
 
-	p.config.Blocks.Wound(coordinator, a)
+	p.config.Blocks.Wound(coordinator, id)
 }
 
-// Coordinates says whether the coordinator of an attempt that is here is at addr.
-func (h *Host) Coordinates(addr string, a commit.Attempt) bool {
-	return h.attempts.coordinates(addr, a)
+// Coordinates reports whether this silo knows the attempt, and its coordinator is at addr.
+func (h *Host) Coordinates(addr string, id commit.Attempt) bool {
+	return h.attempts.coordinates(addr, id)
 }
 
-func (p *attemptTable) coordinates(addr string, a commit.Attempt) bool {
+func (p *attemptTable) coordinates(addr string, id commit.Attempt) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t := p.attempts[a]
-	return t != nil && t.coordinator == addr
+	entry := p.attempts[id]
+	return entry != nil && entry.coordinator == addr
 }
 
-// Tell takes a coordinator's notice about an attempt. A notice may come more than once.
-func (h *Host) Tell(n link.Notice) { h.attempts.tell(n) }
+// Tell handles a coordinator's notice about an attempt. A notice may arrive more than once.
+func (h *Host) Tell(n link.Notice) { h.attempts.handleNotice(n) }
 
-// tell applies a notice. It updates the attempt's entry under p.mu. Then, without that lock, it gives the notice to each
-// activation that the attempt has visited, and takes a planned attempt out of the lines.
-func (p *attemptTable) tell(n link.Notice) {
+// handleNotice applies a notice. It updates the attempt's entry under p.mu. Then, without that lock, it passes the notice to each
+// activation that the attempt has visited, and removes a planned attempt from the plan queues.
+func (p *attemptTable) handleNotice(n link.Notice) {
 	defer p.settleObservers(n)
 
 	p.mu.Lock()
-	t := p.attempts[n.Attempt]
-	if t == nil {
+	entry := p.attempts[n.Attempt]
+	if entry == nil {
 		p.mu.Unlock()
 		return
 	}
 
-	// applies says that the visited activations must hear of the notice: it ends the attempt, or is the first to say that
-	// the attempt is submitted. Any other notice is a sign of life.
-	applies, over := true, false
+	// applies is true if the visited activations must receive the notice, because it ends the attempt, or is the first to report
+	// that the attempt is submitted. Any other notice only shows that the attempt is alive.
+	applies, isFinished := true, false
 	switch n.Kind {
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
 		delete(p.attempts, n.Attempt)
-		p.evict(t, func(commit.Loaded) bool { return true })
-		over = true
+		p.evict(entry, func(commit.Loaded) bool { return true })
+		isFinished = true
 	default:
-		t.heard = time.Now()
-		t.missed = 0
-		applies = n.Kind == link.NoticeSubmitted && !t.submitted
-		t.submitted = t.submitted || applies
+		entry.lastHeard = time.Now()
+		entry.missedQueries = 0
+		applies = n.Kind == link.NoticeSubmitted && !entry.submitted
+		entry.submitted = entry.submitted || applies
 	}
 
-	// A planned attempt leaves its lines when it is submitted or over, or goes on without its plan.
-	leaves := t.planned && (applies || n.Kind == link.NoticeUnplanned)
-	t.planned = t.planned && !leaves
+	// A planned attempt leaves its plan queues when it is submitted or finished, or continues without its plan.
+	leavesQueues := entry.planned && (applies || n.Kind == link.NoticeUnplanned)
+	entry.planned = entry.planned && !leavesQueues
 	visited := make([]*activation, 0, 8)
-	var ending []*activation
+	var toDeactivate []*activation
 	var reads []commit.Read
-	for _, v := range t.visits {
-		visited = append(visited, v.at)
-		if v.ends && applies {
-			ending = append(ending, v.at)
+	for _, v := range entry.visits {
+		visited = append(visited, v.activation)
+		if v.deactivateAfter && applies {
+			toDeactivate = append(toDeactivate, v.activation)
 		}
 
-		// n.Stale has the reads that the ledger has found out of date. applyNotice compares them with those that were made
+		// n.Stale has the reads that the ledger found to be out of date. applyNotice compares them with the reads that were made
 		// here.
 		if len(n.Stale) > 0 {
 			reads = append(reads, v.record.Reads...)
 		}
 	}
 
-	if over && len(p.spare) < maxSpareAttempts { // nobody uses an attempt without p.mu
-		*t = attempt{}
-		p.spare = append(p.spare, t)
+	if isFinished && len(p.spare) < maxSpareAttempts { // safe to reuse, because no entry is used without p.mu
+		*entry = attempt{}
+		p.spare = append(p.spare, entry)
 	}
 	p.mu.Unlock()
 
-	for _, a := range ending { // before the lock is released, so that the next call reaches the next activation
+	for _, a := range toDeactivate { // before the lock is released, so that the next call reaches the next activation
 		a.host.deactivateOnRequest(a, wire.DeactivatedOnRequest)
 	}
 
-	forgo := false
+	failedAfterRelease := false
 	for i := 0; i < len(visited) && applies; i++ {
-		forgo = visited[i].states.applyNotice(&visited[i].gate, n, reads) || forgo
+		failedAfterRelease = visited[i].states.applyNotice(&visited[i].gate, n, reads) || failedAfterRelease
 	}
 
-	if leaves {
-		p.lines.leave(n.Attempt)
+	if leavesQueues {
+		p.planQueues.leave(n.Attempt)
 	}
 
-	// The attempt has failed after an early lock release. The leader may be holding back its successors, which it can refuse
-	// now.
-	if forgo {
+	// The attempt has failed after an early lock release. The leader may be holding back the attempts that built on it, and can
+	// now refuse them.
+	if failedAfterRelease {
 		p.config.Blocks.Forgo(n.Attempt)
 	}
 }
 
-// close ends all attempts when the host has ended. No notice of them will come any more, and turns wait for what they hold.
+// close ends all attempts when the host has stopped. No more notices will arrive, and turns may be waiting for the locks that the
+// attempts hold.
 func (p *attemptTable) close() {
 	p.mu.Lock()
 	p.closed = true
@@ -431,13 +435,13 @@ func (p *attemptTable) close() {
 	p.mu.Unlock()
 
 	for _, a := range all {
-		p.tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
+		p.handleNotice(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	}
 }
 
-// overdue returns three sets of attempts, each with the address of its coordinator. Nothing was heard of the silent ones
-// since that time, and the caller must ask about them. The coordinators of the missed ones have left a question unanswered.
-// The wounded ones are still here, so the wound or the notice may have been lost.
+// overdue returns three sets of attempts, each with the address of its coordinator. The silent attempts have not been heard from
+// since the given time, and the caller must query their coordinators. The coordinators of the missed attempts have left a query
+// unanswered. The wounded attempts are still here, so the wound or the notice may have been lost.
 func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[commit.Attempt]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -445,44 +449,44 @@ func (p *attemptTable) overdue(since time.Time) (silent, missed, wounded map[com
 	silent = map[commit.Attempt]string{}
 	missed = map[commit.Attempt]string{}
 	wounded = map[commit.Attempt]string{}
-	for a, t := range p.attempts {
-		if t.wounded {
-			wounded[a] = t.coordinator
+	for a, entry := range p.attempts {
+		if entry.wounded {
+			wounded[a] = entry.coordinator
 		}
-		if t.missed > 0 {
-			missed[a] = t.coordinator
+		if entry.missedQueries > 0 {
+			missed[a] = entry.coordinator
 		}
 
-		if t.heard.Before(since) && !t.asked {
-			t.asked = true
-			silent[a] = t.coordinator
+		if entry.lastHeard.Before(since) && !entry.queryPending {
+			entry.queryPending = true
+			silent[a] = entry.coordinator
 		}
 	}
 
 	return silent, missed, wounded
 }
 
-// answered notes whether the coordinator has answered a question about an attempt.
-func (p *attemptTable) answered(a commit.Attempt, ok bool) {
+// noteQueryResult records whether the coordinator has answered a query about an attempt.
+func (p *attemptTable) noteQueryResult(id commit.Attempt, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if t := p.attempts[a]; t != nil {
-		t.asked = false
+	if entry := p.attempts[id]; entry != nil {
+		entry.queryPending = false
 		if !ok {
-			t.missed++
+			entry.missedQueries++
 		}
 	}
 }
 
-// silence returns for how long nothing was heard of an attempt or its coordinator, and how many questions were not
-// answered meanwhile.
-func (p *attemptTable) silence(a commit.Attempt) (silent time.Duration, missed int) {
+// silence returns how long ago this silo last heard from an attempt or its coordinator, and how many queries have gone unanswered
+// since.
+func (p *attemptTable) silence(id commit.Attempt) (silent time.Duration, missed int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if t := p.attempts[a]; t != nil {
-		return time.Since(t.heard), t.missed
+	if entry := p.attempts[id]; entry != nil {
+		return time.Since(entry.lastHeard), entry.missedQueries
 	}
 
 	return 0, 0

@@ -11,17 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file checks the calls that come from other nodes, before they ask for a turn (see serve.go). The silo that a client
-// sends a call to overwrites the call's origin, and checks that its ids are the client's. The silo that has the grain asks
-// Config.Authorize.
+// This file checks the calls that come from other nodes, before they ask for a turn (see serve.go). The silo that receives a call
+// from a client overwrites the call's origin, and checks that the call's ids belong to that client. The silo that hosts the grain
+// calls Config.Authorize.
 
 // Client is the sender of a call from outside the silos, as its connection identifies it.
 type Client struct{ Addr, Principal string }
 
-// setOrigin notes who has made a call. Client is nil if a silo has sent it. Only silos are believed, so for a client it
-// clears the calling grain, the chain, the root of an outer call, the background work and the cause. It also makes the client the
-// coordinator of its block, and bounds the block's timestamp, which decides who wounds whom. A call that a silo has
-// forwarded keeps the origin that this silo gave it.
+// setOrigin records who made a call. client is nil if a silo sent the call. Only silos are trusted, so for a client it clears the
+// calling grain, the chain, the root of an outer call, the background work and the cause. It also makes the client the
+// coordinator of its transaction, and clamps the transaction's timestamp, which decides which transaction wounds which. A
+// forwarded call keeps the origin that the forwarding silo gave it.
 func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
@@ -46,7 +46,7 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 		req.Origin = link.OriginSilo
 		req.Principal = ""
 	case req.Origin == link.OriginClient && !req.Values.Origin().Direct:
-		// A silo of an earlier release does not say how the client is connected. A session is trusted less.
+		// A silo of an earlier release does not report how the client is connected. Assume a session, which is trusted less.
 		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
 
@@ -58,43 +58,44 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 	}
 }
 
-// clientValues is sent.From(o). Most clients send no values, and values never change. So the calls of a principal share them.
+// clientValues returns sent.From(o). Most clients send no values, and values are immutable, so consecutive calls of one principal
+// share the result.
 func (h *Host) clientValues(sent *wire.Values, o wire.Origin) *wire.Values {
 	if sent != nil {
 		return sent.From(o)
 	}
 
-	last := h.lastClient.Load()
+	last := h.lastClientValues.Load()
 	if last.Origin() != o {
 		last = sent.From(o)
-		h.lastClient.Store(last)
+		h.lastClientValues.Store(last)
 	}
 
 	return last
 }
 
-// authorize asks Config.Authorize whether a client's call may run. Only the silo that has the grain asks, because another
-// may be of a build that does not know the method. Reply and refused are nil if the call may run here. Refused says that
-// this silo does not serve the grain. Calls that silos have made are not checked. OriginUnsaid marks a call that a silo of
-// the first release has forwarded, without saying whose it is.
+// authorize asks Config.Authorize whether a client's call may run. Only the silo that hosts the grain asks, because another silo
+// may run a build that does not know the method. Both results are nil if the call may run here. refused is set if this silo does
+// not serve the grain. Calls that silos have made are not checked. OriginUnsaid marks a call that a silo of release 0.1 has
+// forwarded without its origin.
 func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind,
 	called wire.Handler, method string) (reply *link.CallReply, refused error) {
 	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded.On() && req.Forwarded {
 		return nil, nil
 	}
 
-	byGrain := req.By.Kind != "" || len(req.Chain) > 0 // clients cannot say so
+	byGrain := req.By.Kind != "" || len(req.Chain) > 0 // clients cannot claim this
 	if req.Origin == link.OriginUnsaid && byGrain {
 		return nil, nil
 	}
 
-	// If the slot is moving, the call still goes to the gate, so that its block can wound the younger blocks there.
+	// If the slot is moving, the call still goes to the gate, so that its transaction can wound the younger transactions there.
 	if _, refused := h.ownership.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
 		return nil, refused
 	}
 	if req.Origin == link.OriginUnsaid {
-		// A silo of the first release has forwarded the call, and does not say whose it is. The caller shall come here directly.
-		return &link.CallReply{Status: link.StatusNotOwner, Number: h.ownership.newest().Number, Holder: h.Addr}, nil
+		// A silo of release 0.1 has forwarded the call without its origin. Tell the caller to call this silo directly.
+		return &link.CallReply{Status: link.StatusNotOwner, Number: h.ownership.newestMembership().Number, Holder: h.Addr}, nil
 	}
 
 	asked := &wire.Asked{
@@ -105,16 +106,16 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 	switch err := h.Authorize(wire.Asking(ctx, asked), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
 	case err == nil:
 		return nil, nil
-	case asked.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // a read of the hook has failed, so the call may be tried again
+	case asked.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // a read by the Authorize hook has failed, so the call may be retried
 		return &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}, nil
 	default:
 		return &link.CallReply{Status: link.StatusDenied, Detail: err.Error()}, nil
 	}
 }
 
-// refuseForeignID refuses a client's call if its id, or that of its block, belongs to another principal. Otherwise it
-// returns nil. An id is a client number and a sequence number, and a retry with an id is answered with the reply that is
-// stored under it. Only the silo that the client has sent the call to asks.
+// refuseForeignID refuses a client's call if its id, or the id of its transaction, belongs to another principal. Otherwise it
+// returns nil. An id consists of a client number and a sequence number, and a retry is answered with the reply that is stored
+// under its id. Only the silo that receives the call from the client makes this check.
 func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil || h.MayUse == nil {
 		return nil

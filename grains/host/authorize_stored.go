@@ -7,10 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// authorizeStored follows authorize, for the two requests that can do more than a permission for one method was meant to allow:
+// authorizeStored runs after authorize. It checks the two requests that can do more than a permission for one method was meant to
+// allow:
 //
-//   - A grain that is always active takes memory without a bound in time, and a rule for a whole kind allows any key.
-//   - A delayed call replaces one of any method that has its name, and can take the room for the grain's durable calls for years.
+//   - A grain that is always active uses memory indefinitely, and a rule for a whole kind allows any key.
+//   - A delayed call replaces any delayed call of the same name, whatever its method, and can occupy the grain's capacity for
+//     durable calls for years.
 func (h *Host) authorizeStored(ctx context.Context, req *link.CallRequest, kind wire.Kind, called wire.Handler) (reply *link.CallReply, refused error) {
 	if req.Origin != link.OriginClient {
 		return nil, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -38,7 +38,7 @@ func TestWhoRunsACallAsks(t *testing.T) {
 	t.Parallel()
 
 	var asked []wire.Access
-	begin := func(faults ...host.Fault) (w *world, send func(req link.CallRequest) link.CallReply) {
+	begin := func(faults ...grainhost.Fault) (w *world, send func(req link.CallRequest) link.CallReply) {
 		w = start(t, 2, faults...)
 		asked = nil
 		w.silos[1].host.Authorize = func(_ context.Context, a wire.Access) error {
@@ -49,7 +49,7 @@ func TestWhoRunsACallAsks(t *testing.T) {
 		w.scripts = []script{nothing}
 		return w, func(req link.CallRequest) link.CallReply {
 			req.To, req.Method, req.Args = wire.NewID(kindName, w.key(1, 0)), run.Number, wire.IntCodec[int64]().Append(nil, 0)
-			b, err := w.silos[0].host.ServeClient(within(t, 20*time.Second), host.Client{Principal: "bob"}, req.Append(nil))
+			b, err := w.silos[0].host.ServeClient(within(t, 20*time.Second), grainhost.Client{Principal: "bob"}, req.Append(nil))
 			require.NoError(t, err)
 			reply, err := link.DecodeCallReply(b)
 			require.NoError(t, err)
@@ -109,12 +109,12 @@ func TestWhoRunsACallAsks(t *testing.T) {
 	close(end)
 	require.NoError(t, <-over)
 
-	w, send = begin(host.TrustForwarded)
+	w, send = begin(grainhost.TrustForwarded)
 	require.Equal(t, link.StatusOK, send(link.CallRequest{}).Status, "nothing notices that nobody was asked")
 	require.Equal(t, 1, w.ran(w.silos[1]))
 }
 
-// The age that a client says its block has does not count if its clock is wrong.
+// The age that a client claims for its transaction is not trusted if the client's clock is wrong.
 func TestClientsClocksAreChecked(t *testing.T) {
 	t.Parallel()
 
@@ -136,7 +136,7 @@ func TestClientsClocksAreChecked(t *testing.T) {
 			Coordinator: "client",
 		}
 
-		_, err := w.silos[0].host.ServeClient(within(t, 20*time.Second), host.Client{}, req.Append(nil))
+		_, err := w.silos[0].host.ServeClient(within(t, 20*time.Second), grainhost.Client{}, req.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, said != 1, seen == by.Timestamp, "%+v", seen)
 	}

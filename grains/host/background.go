@@ -13,89 +13,93 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the receiving side of background work: the ticks of reminders, durable calls and events (see
-// wire.InBackground). Each delivery is a try. In the try's turn, runBackground checks that the work is still wanted, and
-// runs the method under its timeout. Tries may take hours, so those from other silos have limits of their own
-// (backgroundTries), apart from the limits of calls. A silo bounds its own tries where it makes them.
+// This file has the receiving side of background work: reminder ticks, durable calls and events (see wire.InBackground). In the
+// turn of each delivery, runBackground checks that the work is still wanted, and runs the method under its timeout. Deliveries
+// may take hours, so deliveries from other silos have limits of their own (backgroundDeliveries), separate from the limits on
+// calls. A silo limits its own deliveries where it starts them.
 
-// Work is what a host asks of the silo's background work.
+// Work is the host's interface to the silo's background work.
 type Work interface {
-	// Kept says whether the record of a try is still there. It knows all changes that were answered before the call.
+	// Kept reports whether the reminder or durable call that is being delivered is still stored. It sees all changes that were
+	// acknowledged before it was called.
 	Kept(ctx context.Context, b wire.Background) (bool, error)
-	// Finished says whether a reminder of a grain needs no more delivery.
+	// Finished reports whether a reminder of a grain needs no more delivery.
 	Finished(grain wire.ID, id uint64) bool
 }
 
 const (
-	// checkTime is how long a turn waits for the ledger to say whether its work is still wanted.
-	checkTime = 2 * time.Second
-	// rememberedCalls is how many durable calls a host remembers that have succeeded.
-	rememberedCalls = 4096
-	// tryBytes bounds the requests of the tries that other silos wait for. It is half of actor.Config.InFlightBytes.
-	tryBytes = 128 << 20
+	// wantedCheckTimeout is how long a turn waits for the ledger to report whether its work is still wanted.
+	wantedCheckTimeout = 2 * time.Second
+	// maxRememberedCalls is how many successful durable calls a host remembers.
+	maxRememberedCalls = 4096
+	// maxDeliveryBytes limits the total request size of the deliveries that other silos wait for. It is half of
+	// actor.Config.InFlightBytes.
+	maxDeliveryBytes = 128 << 20
 )
 
-// backgroundTries has the tries that run here for other silos, and the last durable calls that have succeeded here.
-type backgroundTries struct {
+// backgroundDeliveries tracks the deliveries that run here for other silos, and the most recent durable calls that have succeeded
+// here.
+type backgroundDeliveries struct {
 	mu      sync.Mutex
-	tries   map[uint64]int // that other silos wait for, by link.CallRequest.Try
-	methods map[methodOf]amount
-	total   amount
-	// A durable call comes again if its reply was lost, or the grain that keeps it has moved. It does not run again then.
+	running map[uint64]int // the deliveries that other silos wait for, by link.CallRequest.Try
+	methods map[methodKey]usage
+	total   usage
+	// A durable call is delivered again if its reply was lost, or the grain that stores it has moved. succeeded keeps it from
+	// running twice.
 	succeeded map[durableCall]struct{}
 	order     []durableCall // oldest first
 }
 
-// methodOf names a method by the kind of its grain and its number.
-type methodOf struct {
+// methodKey identifies a method by the kind of its grain and its number.
+type methodKey struct {
 	kind   string
 	number uint32
 }
 
-type amount struct{ calls, bytes int }
+type usage struct{ calls, bytes int }
 
-func (a amount) plus(calls, bytes int) amount { return amount{a.calls + calls, a.bytes + bytes} }
+func (a usage) plus(calls, bytes int) usage { return usage{a.calls + calls, a.bytes + bytes} }
 
-// durableCall names a durable call by the grain that keeps it, and its id there.
+// durableCall identifies a durable call by the grain that stores it, and its id there.
 type durableCall struct {
-	by wire.ID
-	id uint64
+	keeper wire.ID
+	id     uint64
 }
 
-// enter takes room for a try of another silo. Size is that of its request, and room is how many tries may run in all. A
-// method is refused once it has as much as is still free. So one method takes about half at most, and leaves room for
-// others.
-func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave func(), ok bool) {
-	try, m := req.Try, methodOf{req.To.Kind(), req.Method}
+// enter takes capacity for a delivery from another silo. size is the size of its request in bytes, and maxDeliveries is how many
+// deliveries may run in total. A method is refused once it uses as much capacity as is still free. So one method takes about half
+// at most, and leaves capacity for other methods.
+func (b *backgroundDeliveries) enter(req *link.CallRequest, size, maxDeliveries int) (release func(), ok bool) {
+	deliveryID, m := req.Try, methodKey{req.To.Kind(), req.Method}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if has := b.methods[m]; has.calls >= room-b.total.calls || has.bytes >= tryBytes-b.total.bytes {
+	if used := b.methods[m]; used.calls >= maxDeliveries-b.total.calls || used.bytes >= maxDeliveryBytes-b.total.bytes {
 		return nil, false
 	}
 
-	if b.tries == nil {
-		b.tries = map[uint64]int{}
-		b.methods = map[methodOf]amount{}
+	if b.running == nil {
+		b.running = map[uint64]int{}
+		b.methods = map[methodKey]usage{}
 	}
 
-	b.tries[try]++
+	b.running[deliveryID]++
 	b.methods[m], b.total = b.methods[m].plus(1, size), b.total.plus(1, size)
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 
-		b.tries[try]--
-		if b.tries[try] == 0 {
-			delete(b.tries, try)
+		b.running[deliveryID]--
+		if b.running[deliveryID] == 0 {
+			delete(b.running, deliveryID)
 		}
 
 		b.methods[m], b.total = b.methods[m].plus(-1, -size), b.total.plus(-1, -size)
 	}, true
 }
 
-// succeed remembers a durable call that has succeeded, and forgets the oldest beyond rememberedCalls.
-func (b *backgroundTries) succeed(k durableCall) {
+// recordSuccess remembers a durable call that has succeeded, and forgets the oldest beyond maxRememberedCalls.
+func (b *backgroundDeliveries) recordSuccess(k durableCall) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -105,38 +109,38 @@ func (b *backgroundTries) succeed(k durableCall) {
 
 	b.succeeded[k] = struct{}{}
 	b.order = append(b.order, k)
-	if len(b.order) > rememberedCalls {
+	if len(b.order) > maxRememberedCalls {
 		delete(b.succeeded, b.order[0])
 		b.order = b.order[1:]
 	}
 }
 
-func (b *backgroundTries) hasSucceeded(k durableCall) bool {
+func (b *backgroundDeliveries) hasSucceeded(k durableCall) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, ok := b.succeeded[k]
 	return ok
 }
 
-// ServeTry tells another silo whether its try still runs here, so that it notices a lost reply. It is the handler of
-// link.ServiceTries.
+// ServeTry tells another silo whether its delivery is still running here, so that the silo notices a lost reply. It is the
+// handler of link.ServiceTries.
 func (h *Host) ServeTry(_ context.Context, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
-		return nil, errors.New("the name of a try has 8 bytes")
+		return nil, errors.New("a delivery id must have 8 bytes")
 	}
 
 	h.background.mu.Lock()
 	defer h.background.mu.Unlock()
 
-	if h.background.tries[binary.BigEndian.Uint64(payload)] == 0 {
+	if h.background.running[binary.BigEndian.Uint64(payload)] == 0 {
 		return nil, nil
 	}
 
 	return []byte{1}, nil
 }
 
-// runBackground runs the method of a try under its timeout. It returns nil at once if the work was done or withdrawn while
-// the try waited for its turn.
+// runBackground runs the method of a delivery under its timeout. It returns nil immediately if the work was completed or
+// withdrawn while the delivery waited for its turn.
 func (a *activation) runBackground(t *turn, impl any, r *request) error {
 	b := r.background
 	// Keeper is the grain that stores the reminder or durable call, under the number ID. It is zero if there is nothing to
@@ -152,7 +156,7 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 				To:     a.id(),
 				Method: r.name,
 				Cause:  wire.ErrNotExecuted,
-				Detail: "the ledger has not said whether it is still wanted: " + err.Error(),
+				Detail: "the ledger has not confirmed that the work is still wanted: " + err.Error(),
 			}
 		case !wanted:
 			return nil
@@ -171,18 +175,18 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 
 	return a.guard(r.name, func() (err error) {
 		if len(a.host.Incoming) == 0 {
-			err = r.what.Run(ctx, impl)
+			err = r.runner.Run(ctx, impl)
 		} else {
-			err = intercepted(ctx, t, impl, *r)
+			err = runIntercepted(ctx, t, impl, *r)
 		}
 
-		// Explain the error only if this timeout has caused it, and it does not say so yet.
+		// Explain the error only if this timeout caused it, and the error does not mention that yet.
 		if err == nil || context.Cause(timed) != errTimeout || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errTimeout) {
 			return err
 		}
 
-		err = fmt.Errorf("the method's %v are over: raise that with //grain:timeout: %w", b.Limit(), err)
-		if s, ok := r.what.(*encodedCall); ok {
+		err = fmt.Errorf("the method's timeout of %v has expired: raise that with //grain:timeout: %w", b.Limit(), err)
+		if s, ok := r.runner.(*encodedCall); ok {
 			return s.fail(err)
 		}
 
@@ -190,33 +194,33 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 	})
 }
 
-var errTimeout = fmt.Errorf("the method's time is over: raise it with //grain:timeout: %w", context.DeadlineExceeded)
+var errTimeout = fmt.Errorf("the method's timeout has expired: raise it with //grain:timeout: %w", context.DeadlineExceeded)
 
-// isWanted says whether the reminder or durable call of a try is still stored. Without a secondary activation, a grain's own
-// reminders change only in its turns, so the activation's copy may answer. If the copy lacks the reminder, a block confirms
-// that, because the removal may yet be undone. Without a usable copy, Config.Work is asked.
+// isWanted reports whether the reminder or durable call of a delivery is still stored. Without a secondary activation, a grain's
+// own reminders change only in its turns, so the activation's copy can answer. If the copy lacks the reminder, a transaction
+// confirms that, because the removal may still be rolled back. Without a usable copy, isWanted asks Config.Work.
 func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error) {
-	var has, known bool
+	var isStored, hasCopy bool
 	a.gate.lock()
 	if c := a.states.find(wire.ReminderState); c != nil && b.Keeper == a.id() && a.gate.secondary == nil {
 		_, loaded := c.versions.Current()
-		// known says that the activation has a copy of the reminders, or is about to have one.
-		known = loaded || c.versions.Tentative()
-		has = loaded && wire.Reminds(c.Cell, b.ID)
+		// hasCopy is true if the activation has a copy of the reminders, or is about to have one.
+		hasCopy = loaded || c.versions.Tentative()
+		isStored = loaded && wire.Reminds(c.Cell, b.ID)
 	}
 
 	a.gate.unlock()
-	if has || a.host.Work == nil {
+	if isStored || a.host.Work == nil {
 		return true, nil
 	}
 
-	ctx, cancel := context.WithTimeout(t, checkTime)
+	ctx, cancel := context.WithTimeout(t, wantedCheckTimeout)
 	defer cancel()
 
-	if !known {
+	if !hasCopy {
 		return isWorkKept(ctx, a, b)
 	}
 
-	all, err := wire.RemindersOf(ctx, impl.(wire.Implementation))
-	return slices.ContainsFunc(all, func(r wire.Reminder) bool { return r.ID == b.ID }), err
+	reminders, err := wire.RemindersOf(ctx, impl.(wire.Implementation))
+	return slices.ContainsFunc(reminders, func(r wire.Reminder) bool { return r.ID == b.ID }), err
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -30,7 +30,7 @@ func BenchmarkLocalCall(b *testing.B) {
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 	kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *idler { return &idler{} }, &idle)
 	start := time.Now()
-	n.host = host.New(host.Config{
+	n.host = grainhost.New(grainhost.Config{
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{kindName: kind}, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -57,7 +57,7 @@ func BenchmarkIdleGrains(b *testing.B) {
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 	kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *idler { return &idler{} }, &idle)
 	start := time.Now()
-	n.host = host.New(host.Config{
+	n.host = grainhost.New(grainhost.Config{
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{kindName: kind}, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -101,7 +101,7 @@ func BenchmarkCollectGrains(b *testing.B) {
 	n.see(view.Frozen(1, []string{kindName, busy}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 	build := func(*wire.Grain) *idler { return &idler{} }
 	start := time.Now()
-	n.host = host.New(host.Config{
+	n.host = grainhost.New(grainhost.Config{
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{
 			kindName: wire.NewKind(kindName, wire.KindOptions{}, build, &idle),
@@ -171,7 +171,7 @@ func BenchmarkLocalReads(b *testing.B) {
 	reads.ReadOnly = true
 	kind := wire.NewKind(kindName, wire.KindOptions{}, func(*wire.Grain) *idler { return &idler{} }, &reads)
 	start := time.Now()
-	n.host = host.New(host.Config{
+	n.host = grainhost.New(grainhost.Config{
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: func() time.Duration { return time.Since(start) },
 		Kinds: map[string]wire.Kind{kindName: kind}, Logger: slog.New(slog.DiscardHandler),
 	})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -15,7 +15,7 @@ import (
 func TestSurveyOfBusyGrains(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{}, wire.KindOptions{})
+		w := single(t, grainhost.Config{}, wire.KindOptions{})
 		n, ctx := w.silos[0], t.Context()
 		require.NoError(t, w.call(ctx, n, "idle", nothing))
 		done := make(chan error, 4) // one for each call

@@ -11,76 +11,76 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file takes a call to an activation. Host.Call is for calls that are made in this process: they run here if this
-// silo holds the grain, and else go through the router. Host.try is the step that they share with calls from other
-// nodes.
+// This file takes a call to an activation. Host.Call handles calls that are made in this process: they run here if this silo
+// holds the grain, and otherwise go through the router. Host.tryCall is the step that they share with calls from other nodes.
 //
-// A call whose verdict is notRun has had no effect, so it may be made again. After a view.Refusal the router looks for the
-// grain's silo. After errEnded the call waits for the next activation here. A view.StaleToken says that the calling grain
-// has been replaced, and fences the caller's turn. The verdict ranEarlier says that a retried call was answered from the
-// outcome of its block.
+// A call whose verdict is notRun has had no effect, so it may be retried. After a view.Refusal the router looks for the grain's
+// silo. After errEnded the call waits for the next activation here. A view.StaleToken means that the calling grain has been
+// replaced, and fences the caller's turn. The verdict ranEarlier means that a retried call was answered from the outcome of its
+// transaction.
 
-// errEnded says that a call was not executed, because the activation ends.
+// errEnded means that a call was not executed, because the activation is ending.
 var errEnded = errors.New("the activation ended before the call's turn")
 
-// Call runs a call that is made in this process: here if this silo holds the grain, else through the router. Root is the id
-// of a call from outside, or zero. Retry says that a call with this id was made before. With a root, the error may be a *PartError.
-func (h *Host) Call(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
-	if from := turnOf(ctx); from != nil { // a grain uses the silo's Caller in its turn
-		return from.callThroughSilo(ctx, to, inv, root, retry)
+// Call runs a call that is made in this process: here if this silo holds the grain, and otherwise through the router. root is the
+// id of an external call, or zero. retry is true if a call with this id was made before. With a root, the error may be a
+// *PartError.
+func (h *Host) Call(ctx context.Context, target wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
+	if callerTurn := turnOf(ctx); callerTurn != nil { // a grain uses the silo's Caller in its turn
+		return callerTurn.callThroughSilo(ctx, target, inv, root, retry)
 	}
-	return h.call(ctx, nil, to, inv, root, retry)
+	return h.call(ctx, nil, target, inv, root, retry)
 }
 
-// call makes a call. By is the activation of the calling grain, or nil.
-func (h *Host) call(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
+// call makes a call. caller is the activation of the calling grain, or nil.
+func (h *Host) call(ctx context.Context, caller *activation, target wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
 	name, traits := wire.Describe(inv)
 	if traits.OneWay {
-		err := h.send(ctx, by, to, inv, traits)
+		err := h.send(ctx, caller, target, inv, traits)
 		if err == nil && !traits.Stream {
 			wire.RecordChange(ctx)
 		}
 		return err
 	}
 	if ctx.Err() != nil {
-		return wire.Ended(ctx, to, name)
+		return wire.Ended(ctx, target, name)
 	}
-	if by != nil && !retry && !traits.ReadOnly && !traits.Stream {
+	if caller != nil && !retry && !traits.ReadOnly && !traits.Stream {
 		if id, _ := wire.RetryOf(ctx); !id.IsZero() {
-			return wire.RefuseRetry(to, inv, "the calls of a grain have no ids, so ask txn.Outcome")
+			return wire.RefuseRetry(target, inv, "the calls of a grain have no ids, so ask txn.Outcome")
 		}
 	}
 
 	w, err := beginWork(ctx)
 	if err != nil {
-		return link.Finished(to, inv)
+		return link.Finished(target, inv)
 	}
-	if w.in != nil {
+	if w.branch != nil {
 		defer w.end(&err)
 	}
-	if w.in.IsDetached(ctx) {
+	if w.branch.IsDetached(ctx) {
 		var release func()
-		ctx, release = w.in.Attach(ctx)
+		ctx, release = w.branch.Attach(ctx)
 		defer release()
 	}
 
-	site := callSite{in: w.in}
-	if by != nil {
-		site.by = by.callerGrant()
-		site.from = turnOf(ctx)
+	site := callSite{branch: w.branch}
+	if caller != nil {
+		site.callerGrant = caller.callerGrant()
+		site.callerTurn = turnOf(ctx)
 	}
 
-	done, _, err := h.callHere(ctx, &site, to, inv, root, retry)
+	done, _, err := h.callHere(ctx, &site, target, inv, root, retry)
 	switch {
 	case !done:
-		err = h.callElsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry})
-	case err != nil && link.Unproven(err, to) && link.Repeats(ctx, inv):
-		// The call may have run here, and its method says that a repetition does no harm. The router makes it again.
-		err = h.callElsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry, Unsure: true})
+		err = h.callElsewhere(ctx, caller, target, inv, link.Calling{Root: root, Retry: retry})
+	case err != nil && link.Unproven(err, target) && link.Repeats(ctx, inv):
+		// The call may have run here, but its method is declared safe to repeat. The router retries it.
+		err = h.callElsewhere(ctx, caller, target, inv, link.Calling{Root: root, Retry: retry, Unsure: true})
 	}
-	if stale, ok := err.(*link.Stale); ok && by != nil {
-		if t := turnOf(ctx); t != nil && t.activation == by {
-			return t.lose(stale)
+	if stale, ok := err.(*link.Stale); ok && caller != nil {
+		if t := turnOf(ctx); t != nil && t.activation == caller {
+			return t.fence(stale)
 		}
 	}
 	return err
@@ -94,97 +94,98 @@ func (a *activation) callerGrant() view.Grant {
 	return a.grant()
 }
 
-// callElsewhere gives the router a call that could not be made here, or not yet.
-func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, c link.Calling) error {
+// callElsewhere passes a call to the router, because it could not be made here, or not yet.
+func (h *Host) callElsewhere(ctx context.Context, caller *activation, target wire.ID, inv wire.Invocation, c link.Calling) error {
 	c.In = link.BranchOf(wire.BlockOf(ctx))
-	c.By = by.callerGrant()
+	c.By = caller.callerGrant()
 
-	// An attempt that waits for another node lets the next block in its serial execution begin. c.In may be nil.
+	// An attempt that waits for another node lets the next transaction in its serial execution begin. c.In may be nil.
 	c.In.Waits()
 
-	from := turnOf(ctx)
-	c.Chain = from.links(c.In)
-	if from != nil {
-		c.Effects = from
+	callerTurn := turnOf(ctx)
+	c.Chain = callerTurn.links(c.In)
+	if callerTurn != nil {
+		c.Effects = callerTurn
 	}
 
-	c.Within = from.rootAttempt(c.In)
+	c.Within = callerTurn.rootAttempt(c.In)
 	if !c.Root.IsZero() {
 		c.Answered = h.Blocks.Answered(c.Root.Client)
 	}
 
 	c.Here = func(root wire.BlockID, retry bool) (done bool, refused, err error) {
-		return h.callHere(ctx, callSiteOf(ctx, by.callerGrant()), to, inv, root, retry)
+		return h.callHere(ctx, callSiteOf(ctx, caller.callerGrant()), target, inv, root, retry)
 	}
 
-	if by != nil {
-		c.May = func() error { return by.mayContinue(ctx) }
+	if caller != nil {
+		c.May = func() error { return caller.mayContinue(ctx) }
 	}
 
-	return h.Router.Call(ctx, h.Self, to, inv, c)
+	return h.Router.Call(ctx, h.Self, target, inv, c)
 }
 
-// callSite is where a call is made. All of it is zero outside of grains and transactions.
+// callSite describes where a call is made. All fields are zero outside of grains and transactions.
 type callSite struct {
-	by   view.Grant
-	from *turn
-	in   *link.Branch
+	callerGrant view.Grant
+	callerTurn  *turn
+	branch      *link.Branch
 
-	batch *link.Batch // of a queued one-way call
+	batch *link.Batch // set for a queued one-way call
 }
 
 // callSiteOf returns the site of a call that is made with ctx, by a grain with that grant.
-func callSiteOf(ctx context.Context, by view.Grant) *callSite {
-	return &callSite{by: by, from: turnOf(ctx), in: link.BranchOf(wire.BlockOf(ctx))}
+func callSiteOf(ctx context.Context, callerGrant view.Grant) *callSite {
+	return &callSite{callerGrant: callerGrant, callerTurn: turnOf(ctx), branch: link.BranchOf(wire.BlockOf(ctx))}
 }
 
-// callHere makes a call here, if this silo holds the grain. Done is false if the call was not executed and may be made
-// again, here or elsewhere. Refused then says why.
-func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
+// callHere makes a call here, if this silo holds the grain. done is false if the call was not executed and may be retried, here
+// or elsewhere. refused then gives the reason.
+func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
+	inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
 	name, traits := wire.Describe(inv)
-	kind, ok := h.Kinds[to.Kind()]
+	kind, ok := h.Kinds[target.Kind()]
 	if !ok || kind.Grain() == nil {
-		if h.ownership.holds(to) {
-			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrNoSuchKind,
+		if h.ownership.holds(target) {
+			return true, nil, &wire.CallError{To: target, Method: name, Cause: wire.ErrNoSuchKind,
 				Detail: "add the Grains() of its package to the Config.Grains of every silo"}
 		}
 		return false, errNotHosted, nil
 	}
 
-	if kind.Grain().Sealed && detaches(ctx, inv) {
-		return h.callDetached(ctx, site.by, to, inv, root, retry)
+	if kind.Grain().Sealed && shouldDetach(ctx, inv) {
+		return h.callDetached(ctx, site.callerGrant, target, inv, root, retry)
 	}
 
 	inv, ifActive := wire.CutIfActive(inv)
 	r := request{
-		from: site.from, in: site.in, root: root, retry: retry, local: true, ifActive: ifActive,
-		method: inv.Method(), name: name, traits: *traits, what: inv, by: site.by, batch: site.batch,
+		callerTurn: site.callerTurn, branch: site.branch, root: root, retry: retry, local: true, ifActive: ifActive,
+		method: inv.Method(), name: name, traits: *traits, runner: inv, callerGrant: site.callerGrant, batch: site.batch,
 	}
 
-	if err := r.from.checkChain(kind.Grain(), r.in); err != nil {
-		return true, nil, &wire.CallError{To: to, Method: name, Cause: err}
+	if err := r.callerTurn.checkChain(kind.Grain(), r.branch); err != nil {
+		return true, nil, &wire.CallError{To: target, Method: name, Cause: err}
 	}
 
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		r.background = &b.Background
 	}
-	if r.in != nil {
-		r.in.Calls(ctx)
+	if r.branch != nil {
+		r.branch.Calls(ctx)
 	}
 
-	r.inheritRoot(r.from.rootAttempt(r.in))
+	r.inheritRoot(r.callerTurn.rootAttempt(r.branch))
 	var since waitingSince
 	for {
-		a, verdict, err := h.try(ctx, to, kind.Grain(), &r)
-		if r.in != nil && isTransparent(kind.Grain()) {
-			if abandoned := r.in.DoomIfAbandoned(ctx, to, name); abandoned != nil {
+		a, verdict, err := h.tryCall(ctx, target, kind.Grain(), &r)
+		if r.branch != nil && isTransparent(kind.Grain()) {
+			if abandoned := r.branch.DoomIfAbandoned(ctx, target, name); abandoned != nil {
 				return true, nil, abandoned
 			}
 		}
 
 		switch {
 		case verdict == ranEarlier && err != nil:
-			return true, nil, retryError(ctx, to, name, root, err)
+			return true, nil, retryError(ctx, target, name, root, err)
 		case verdict == ranEarlier:
 			return true, nil, inv.DecodeResult(r.reply)
 		case verdict != notRun:
@@ -193,7 +194,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 
 		switch refused := err.(type) {
 		case *view.StaleToken:
-			return true, nil, &link.Stale{CallError: wire.CallError{To: to, Method: name, Cause: wire.ErrFenced, Detail: refused.Error()}}
+			return true, nil, &link.Stale{CallError: wire.CallError{To: target, Method: name, Cause: wire.ErrFenced, Detail: refused.Error()}}
 		case *view.Refusal:
 			return false, refused, nil
 		}
@@ -202,68 +203,68 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 			return true, nil, err
 		}
 
-		// The activation ends, and the call waits for the next. If an OnDeactivate has led to the call, that wait may be a
-		// cycle.
-		by, ok := h.endWaits.wait(r.from, a)
+		// The activation is ending, so the call waits for the next activation. If an OnDeactivate has led to the call, that wait
+		// may form a cycle.
+		waitingAct, ok := h.endWaits.wait(r.callerTurn, a)
 		if !ok {
-			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrCycle, Detail: "each grain's OnDeactivate waits for the other to end"}
+			return true, nil, &wire.CallError{To: target, Method: name, Cause: wire.ErrCycle, Detail: "each grain's OnDeactivate waits for the other to end"}
 		}
 
 		h.awaitSuccessor(ctx, a)
-		h.endWaits.over(by)
-		if r.in != nil && r.in.Err() != nil { // OnDeactivate may wait for its lock, and ctx may be a goroutine's that is never cancelled
-			return true, nil, r.tooLate(to)
+		h.endWaits.endWait(waitingAct)
+		if r.branch != nil && r.branch.Err() != nil { // OnDeactivate may wait for the attempt's lock, and ctx may belong to a goroutine and never be cancelled
+			return true, nil, r.refuseAttemptOver(target)
 		}
 
-		_, bounded := ctx.Deadline()
-		if ctx.Err() != nil || !bounded && since.tooLong() {
+		_, hasDeadline := ctx.Deadline()
+		if ctx.Err() != nil || !hasDeadline && since.tooLong() {
 			h.counts.expired.Add(1)
-			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrNotExecuted, Detail: err.Error(), Ended: wire.EndOf(ctx)}
+			return true, nil, &wire.CallError{To: target, Method: name, Cause: wire.ErrNotExecuted, Detail: err.Error(), Ended: wire.EndOf(ctx)}
 		}
 	}
 }
 
-// try runs a call once at the activation of its grain, which it makes if there is none. If the call was not run, the
-// error is one of:
+// tryCall runs a call once at the activation of its grain, which it creates if there is none. If the call was not run, the error
+// is one of:
 //   - a *view.Refusal or a *view.StaleToken, because a slot has another holder;
-//   - errEnded, because another activation on this silo will take the place of a;
+//   - errEnded, because another activation on this silo will replace a;
 //   - a *wire.CallError.
-func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
+func (h *Host) tryCall(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
 	if kind.Workers > 0 {
-		return h.tryWorker(ctx, to, kind, r)
+		return h.tryWorker(ctx, target, kind, r)
 	}
 
 	if r.ifActive {
-		if v, err := h.refuseIfAbsent(ctx, to, kind, r); err != nil {
+		if v, err := h.refuseIfAbsent(ctx, target, kind, r); err != nil {
 			return nil, v, err
 		}
 	}
 
-	if crowded := h.limits.checkRoom(&h.table, to, r); crowded != nil {
-		if _, refused := h.ownership.grantFor(to); refused != nil {
-			return nil, notRun, refused // another silo may have room
+	if overload := h.limits.checkCapacity(&h.table, target, r); overload != nil {
+		if _, refused := h.ownership.grantFor(target); refused != nil {
+			return nil, notRun, refused // another silo may have capacity
 		}
-		return nil, notRun, crowded
+		return nil, notRun, overload
 	}
 
 	if kind.ChoosesSlot() {
-		if refused := h.ensureSlot(ctx, to, kind); refused != nil {
+		if refused := h.ensureSlot(ctx, target, kind); refused != nil {
 			return nil, notRun, refused
 		}
 	}
 
 	if r.background != nil { // no grain is activated for work that it would refuse
-		if refused := h.Standing().BeginBackground(view.Grant{Kind: to.Kind(), Slot: h.ownership.slot(to)}); refused != nil {
+		if refused := h.Standing().BeginBackground(view.Grant{Kind: target.Kind(), Slot: h.ownership.slot(target)}); refused != nil {
 			return nil, notRun, refused
 		}
 	}
 
-	if kind.HasOrdered() && h.isQueued(to, r) {
-		v, err = h.acceptOrdered(ctx, to, r)
+	if kind.HasOrdered() && h.isQueued(target, r) {
+		v, err = h.acceptOrdered(ctx, target, r)
 		return nil, v, err
 	}
 
-	a, err = h.findOrCreate(to, kind)
+	a, err = h.findOrCreate(target, kind)
 	if err != nil {
 		return nil, notRun, err
 	}
@@ -275,7 +276,7 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 		}
 	}
 
-	if over, v, err := h.prepareCall(ctx, to, kind, r); over {
+	if done, v, err := h.prepareCall(ctx, target, kind, r); done {
 		return a, v, err
 	}
 
@@ -289,7 +290,7 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 		v, err = a.runAtSecondary(ctx, *r)
 	}
 
-	if r.in != nil {
+	if r.branch != nil {
 		barIfBothUsed(a, r)
 	}
 	if v == notRun {
@@ -299,16 +300,16 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 	return a, v, err
 }
 
-// prepareCall does what comes before a call asks for a turn. It looks up the outcome of a retried call, and adds the
-// grain to a local block. If over is true, the call does not run.
-func (h *Host) prepareCall(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (over bool, v verdict, err error) {
-	if err := h.refuseIfStopping(to, r); err != nil {
+// prepareCall does the steps that precede a call's request for a turn. It looks up the outcome of a retried call, and adds the
+// grain to the participants of a local transaction. If skip is true, the call does not run.
+func (h *Host) prepareCall(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (skip bool, v verdict, err error) {
+	if err := h.refuseIfStopping(target, r); err != nil {
 		return true, notRun, err
 	}
 
 	if r.retry {
-		reply, tried, done, err := h.Blocks.Resume(ctx, r.root, r.traits.Idempotent)
-		if done && !h.replies.keeps(to, kind, r.method) { // The reply was kept by another build, or before it turned out to be wrong.
+		reply, priorAttempts, done, err := h.Blocks.Resume(ctx, r.root, r.traits.Idempotent)
+		if done && !h.replies.keeps(target, kind, r.method) { // The reply was stored by another build, or before it turned out to be wrong.
 			return true, ranEarlier, wire.ErrReplyLost
 		}
 
@@ -317,24 +318,24 @@ func (h *Host) prepareCall(ctx context.Context, to wire.ID, kind *wire.GrainKind
 			return true, ranEarlier, err
 		}
 
-		// The earlier call has not committed. This one runs, and numbers its attempts after those that were tried.
-		r.after = tried
+		// The earlier call has not committed. This call runs, and numbers its attempts after the earlier ones.
+		r.priorAttempts = priorAttempts
 		r.retry = false
 	}
 
-	if r.local && r.in != nil {
-		// So the grain hears how the attempt ends. For a call to another node, the router does this.
-		r.in.Join(commit.Participant{Node: h.Addr, Grain: to})
+	if r.local && r.branch != nil {
+		// This makes sure that the grain learns how the attempt ends. For a call to another node, the router does the same.
+		r.branch.Join(commit.Participant{Node: h.Addr, Grain: target})
 	}
 
 	return false, notRun, nil
 }
 
-// refuseIfStopping refuses calls from outside and from OnDeactivate while the host stops. Other turns may still call, so
-// that they can end. One-way calls are let in until Stop has finished waiting for them (Host.flushed).
-func (h *Host) refuseIfStopping(to wire.ID, r *request) error {
-	if (r.from == nil || r.from.traits&inOnDeactivate != 0) && h.draining.Load() && (!r.traits.OneWay || h.flushed.Load()) {
-		return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
+// refuseIfStopping refuses external calls and calls from OnDeactivate while the host stops. Other turns may still make calls, so
+// that they can finish. One-way calls are admitted until Stop has finished waiting for them (Host.flushed).
+func (h *Host) refuseIfStopping(target wire.ID, r *request) error {
+	if (r.callerTurn == nil || r.callerTurn.traits&inOnDeactivate != 0) && h.draining.Load() && (!r.traits.OneWay || h.flushed.Load()) {
+		return &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
 	}
 	return nil
 }
@@ -345,9 +346,9 @@ var errNotHosted = errors.New("this silo does not host the kind")
 // and another will take its place here.
 func (h *Host) afterNotRun(a *activation, err error) error {
 	if isGrantLost(err) {
-		// The grain is never served under this grant again, but perhaps under another. If the slot is sealed, Seal ends
-		// the activation.
-		if t := h.ownership.newest(); !h.ownership.held(t, a) {
+		// The grain is never served under this grant again, but may be served under another grant. If the slot is sealed, Seal
+		// ends the activation.
+		if t := h.ownership.newestMembership(); !h.ownership.holdsGrant(t, a) {
 			a.endLost(t)
 		}
 	} else if err != errEnded {
@@ -361,14 +362,14 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 	return errEnded
 }
 
-// awaitSuccessor waits until an activation that ends is gone, or its slot has moved. It waits for 50 milliseconds at most,
-// because each new try of a block's call wounds the younger blocks that keep the activation from ending. It returns false if
-// that time or ctx has ended first.
+// awaitSuccessor waits until an ending activation is gone, or its slot has moved. It waits for 50 milliseconds at most, because
+// each retry of a transaction's call wounds the younger transactions that keep the activation from ending. It returns false if
+// that timeout expires or ctx ends first.
 func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
 
-	moved := make(chan struct{}, 1) // one: that there was a change is enough
+	moved := make(chan struct{}, 1) // capacity 1: it is enough to know that there was a change
 	defer h.Views.Subscribe(func(*view.Table) {
 		select {
 		case moved <- struct{}{}:
@@ -390,17 +391,18 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 	return true
 }
 
-// retryError returns the error of a retried call that was not run because of err. That is mostly wire.ErrUnknown: even if the
-// look-up of its outcome was not executed, the call itself may have run. Only then does the error have the id to retry with.
-func retryError(ctx context.Context, to wire.ID, method string, id wire.BlockID, err error) error {
+// retryError returns the error for a retried call that was not run because of err. The cause is usually wire.ErrUnknown: even if
+// the lookup of its outcome was not executed, the original call may have run. Only in that case does the error carry the id to
+// retry with.
+func retryError(ctx context.Context, target wire.ID, method string, id wire.BlockID, err error) error {
 	for _, known := range []error{wire.ErrReplyLost, wire.ErrAborted} {
 		if err == known {
-			return &wire.CallError{To: to, Method: method, Cause: known}
+			return &wire.CallError{To: target, Method: method, Cause: known}
 		}
 		if errors.Is(err, known) {
-			return &wire.CallError{To: to, Method: method, Cause: known, Detail: err.Error()}
+			return &wire.CallError{To: target, Method: method, Cause: known, Detail: err.Error()}
 		}
 	}
 
-	return &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Call: id, Detail: err.Error(), Ended: ctx.Err()}
+	return &wire.CallError{To: target, Method: method, Cause: wire.ErrUnknown, Call: id, Detail: err.Error(), Ended: ctx.Err()}
 }

@@ -5,20 +5,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// checkChain applies the limit on the chains of remote calls to a local call that t makes in the transaction in. Both may be nil.
-// It counts the turns as links does. Grains without location transparency are exempt, because longer chains have always worked on one
-// silo.
-func (t *turn) checkChain(callee *wire.GrainKind, in *link.Branch) error {
+// checkChain applies the length limit for chains of remote calls to a local call that t makes in the transaction branch. Both t
+// and branch may be nil. It counts the turns in the same way as turn.links. Grains without location transparency are exempt,
+// because longer chains have always worked within one silo.
+func (t *turn) checkChain(callee *wire.GrainKind, branch *link.Branch) error {
 	if t == nil || callee.Of == nil || !callee.Of.Transparent {
 		return nil
 	}
 
 	waiting := 1
-	for t.from != nil && t.isAwaited(in) {
-		t = t.from
+	for t.callerTurn != nil && t.isAwaited(branch) {
+		t = t.callerTurn
 		waiting++
 	}
-	if t.isAwaited(in) {
+	if t.isAwaited(branch) {
 		waiting += len(t.chain)
 	}
 

@@ -8,14 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file takes idle grains out of memory. One goroutine walks the table now and then. It ends a grain without
-// OnDeactivate itself, and runs OnDeactivate on a few other goroutines. pressure.go ends grains sooner if memory is
-// short.
+// This file deactivates idle grains. One goroutine walks the table periodically. It removes grains without OnDeactivate itself,
+// and runs OnDeactivate on a limited number of other goroutines. collect_pressure.go deactivates grains sooner under memory pressure.
 
-// deactivators is how many idle grains run OnDeactivate at one time.
-const deactivators = 32
+// maxDeactivators is how many idle grains may run OnDeactivate at the same time.
+const maxDeactivators = 32
 
-// idleAfter is how long a grain of the kind stays without calls.
+// idleAfter returns how long a grain of the kind stays in memory without calls.
 func (h *Host) idleAfter(kind *wire.GrainKind) time.Duration {
 	if kind.IdleAfter > 0 {
 		return kind.IdleAfter
@@ -23,8 +22,8 @@ func (h *Host) idleAfter(kind *wire.GrainKind) time.Duration {
 	return h.IdleAfter
 }
 
-// collectEvery is how often idle grains are looked for.
-func (h *Host) collectEvery() time.Duration {
+// collectInterval returns the interval between two scans for idle grains.
+func (h *Host) collectInterval() time.Duration {
 	shortest := h.IdleAfter
 	for _, k := range h.Kinds {
 		if g := k.Grain(); g != nil {
@@ -35,19 +34,19 @@ func (h *Host) collectEvery() time.Duration {
 	return max(shortest/4, 10*time.Millisecond)
 }
 
-// now is the clock of idle times. Unlike that of leases, it goes on while a test skips an idle period.
+// now reads the clock that measures idle times. Unlike the lease clock, it advances while a test skips an idle period.
 func (h *Host) now() time.Duration { return h.Now() + h.Views.Lull.Skipped() }
 
-// collect deactivates the grains that have been idle for long, and those that have been idle the longest if memory is
-// short. It runs until Stop.
-func (h *Host) collect(every time.Duration) {
-	idle := time.NewTicker(every)
-	defer idle.Stop()
+// collect deactivates the grains that have exceeded their idle time and, under memory pressure, the grains that have been idle
+// the longest. It runs until Stop.
+func (h *Host) collect(interval time.Duration) {
+	idleTicker := time.NewTicker(interval)
+	defer idleTicker.Stop()
 
-	var memory *time.Ticker
+	var memoryTicker *time.Ticker
 	if h.MemoryLimit > 0 {
-		memory = time.NewTicker(memoryEvery)
-		defer memory.Stop()
+		memoryTicker = time.NewTicker(memoryCheckInterval)
+		defer memoryTicker.Stop()
 	}
 
 	for {
@@ -55,49 +54,50 @@ func (h *Host) collect(every time.Duration) {
 			h.Views.Lull.Await(h.done)
 		}
 
-		var short <-chan time.Time
-		if memory != nil {
-			short = h.Views.Lull.Tick(memory)
+		var memoryTick <-chan time.Time
+		if memoryTicker != nil {
+			memoryTick = h.Views.Lull.Tick(memoryTicker)
 		}
 
 		select {
 		case <-h.done:
 			return
-		case <-idle.C:
+		case <-idleTicker.C:
 			h.collectIdle()
-		case <-short:
-			backoff.Align(memory, memoryEvery)
+		case <-memoryTick:
+			backoff.Align(memoryTicker, memoryCheckInterval)
 			h.freeMemory(liveHeap())
 		}
 	}
 }
 
-// collectIdle walks the table once, and deactivates the grains that have been idle for their time. Then it tries again those
-// whose timers were in the way before.
+// collectIdle walks the table once, and deactivates the grains that have exceeded their idle time. Then it retries the grains
+// whose timer ticks prevented that earlier.
 func (h *Host) collectIdle() {
 	now := h.now()
-	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // long pauses: nobody waits for this walk
-		// unusedFor is negative for a busy grain. It is only a first test: retire checks again under the gate's lock.
-		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since && !h.isAlwaysActive(a) && h.retire(a, since, string(wire.DeactivatedIdle)) {
+	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // long pauses, because nothing waits for this walk
+		// unusedFor is negative for a busy grain. It is only a first test: deactivateIfIdle checks again under the gate's lock.
+		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since &&
+			!h.isAlwaysActive(a) && h.deactivateIfIdle(a, since, string(wire.DeactivatedIdle)) {
 			h.counts.idle.Add(1)
 		}
 		return !h.draining.Load()
 	})
 
-	for a, n := range h.timers.heldBack() {
-		if !h.draining.Load() && h.retire(a, n.since, n.why) {
+	for a, n := range h.timers.suspended() {
+		if !h.draining.Load() && h.deactivateIfIdle(a, n.since, n.reason) {
 			h.counts.idle.Add(1)
 		}
 	}
 }
 
-// retire deactivates an activation if no call has used it after since, nothing runs, waits or is locked there, and the grain
-// has not asked to stay (gate.endIfIdle). It waits while too many other grains run OnDeactivate. If only ticks of timers are
-// in the way, no more ticks begin, and a later round deactivates the grain.
-func (h *Host) retire(a *activation, since time.Duration, why string) (retired bool) {
+// deactivateIfIdle deactivates an activation if no call has used it after since, nothing is running, waiting or locked there, and
+// the grain has not asked to stay (gate.endIfIdle). It waits while too many other grains run OnDeactivate. If only timer ticks
+// prevent the deactivation, no more ticks begin, and a later round deactivates the grain.
+func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason string) (deactivated bool) {
 	defer func() {
-		if !retired {
-			h.timers.holdBack(a, retirement{since, why})
+		if !deactivated {
+			h.timers.suspend(a, pendingDeactivation{since, reason})
 		}
 	}()
 
@@ -105,12 +105,12 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 		if !a.gate.endIfIdle(since, h.now()) {
 			return false
 		}
-		h.discard(a, why)
+		h.discard(a, reason)
 		return true
 	}
 
 	select {
-	case h.deactivating <- struct{}{}: // before endIfIdle: after that, new calls wait until the activation is gone
+	case h.deactivating <- struct{}{}: // acquired before endIfIdle, because from then on new calls wait until the activation is gone
 	case <-h.done:
 		return false
 	}
@@ -120,9 +120,9 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 		return false
 	}
 
-	h.leaving.Go(func() {
+	h.stopTasks.Go(func() {
 		defer func() { <-h.deactivating }()
-		if err := a.stop(h.life, ending{why: why}); err != nil {
+		if err := a.stop(h.lifeCtx, stopOptions{reason: reason}); err != nil {
 			h.Logger.Warn("deactivation", slog.String("grain", a.id().String()), slog.Any("error", err))
 		}
 	})
@@ -131,22 +131,22 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 }
 
 // discard removes an activation that refuses calls, has no turn left, and needs no OnDeactivate.
-func (h *Host) discard(a *activation, why string) {
+func (h *Host) discard(a *activation, reason string) {
 	a.gate.mu.Lock()
 
-	// Only one goroutine completes the end. Host.Stop or a seal may have claimed it already.
+	// Only one goroutine completes the deactivation. Host.Stop or a seal may have claimed it already.
 	first := a.gate.claim()
 	a.gate.mu.Unlock()
 	if first {
-		h.logDeactivated(a, why)
+		h.logDeactivated(a, reason)
 		a.gate.endStreams()
 		h.table.remove(a)
 		a.markGone()
 	}
 }
 
-func (h *Host) logDeactivated(a *activation, why string) {
-	if h.Logger.Enabled(h.life, slog.LevelDebug) { // formatting the id has a cost
-		h.Logger.Debug("deactivated", slog.String("grain", a.id().String()), slog.String("why", why))
+func (h *Host) logDeactivated(a *activation, reason string) {
+	if h.Logger.Enabled(h.lifeCtx, slog.LevelDebug) { // formatting the id has a cost
+		h.Logger.Debug("deactivated", slog.String("grain", a.id().String()), slog.String("why", reason))
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -22,7 +22,7 @@ import (
 func TestIdleTimesOfKinds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{IdleAfter: time.Hour}, wire.KindOptions{IdleAfter: time.Minute})
+		w := single(t, grainhost.Config{IdleAfter: time.Hour}, wire.KindOptions{IdleAfter: time.Minute})
 		n := w.silos[0]
 		require.NoError(t, w.call(t.Context(), n, "a", nothing))
 		time.Sleep(50 * time.Second)
@@ -42,7 +42,7 @@ const limit = 1 << 50
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{IdleAfter: time.Minute, MemoryLimit: limit}, wire.KindOptions{})
+		w := single(t, grainhost.Config{IdleAfter: time.Minute, MemoryLimit: limit}, wire.KindOptions{})
 		n := w.silos[0]
 
 		keep := func(d time.Duration) script {
@@ -126,7 +126,7 @@ func TestDeactivate(t *testing.T) {
 func TestTheLongestIdleGoFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{IdleAfter: 100 * time.Hour, MemoryLimit: limit}, wire.KindOptions{})
+		w := single(t, grainhost.Config{IdleAfter: 100 * time.Hour, MemoryLimit: limit}, wire.KindOptions{})
 		n := w.silos[0]
 		var mu sync.Mutex
 		var gone []string
@@ -184,7 +184,7 @@ func TestTheLongestIdleGoFirst(t *testing.T) {
 func TestFewAreToldOfTheirEndAtOneTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{IdleAfter: time.Minute}, wire.KindOptions{})
+		w := single(t, grainhost.Config{IdleAfter: time.Minute}, wire.KindOptions{})
 		n := w.silos[0]
 		const grains = 1000
 
@@ -222,7 +222,7 @@ func TestFewAreToldOfTheirEndAtOneTime(t *testing.T) {
 func TestLookingThroughTheTableMissesNobody(t *testing.T) {
 	t.Parallel()
 
-	w := single(t, host.Config{}, wire.KindOptions{})
+	w := single(t, grainhost.Config{}, wire.KindOptions{})
 	n := w.silos[0]
 	ctx := within(t, 20*time.Second)
 	const stay = 30_000
@@ -260,7 +260,7 @@ func TestLookingThroughTheTableMissesNobody(t *testing.T) {
 
 // An idle grain costs little memory, the table's included. BenchmarkIdleGrains tells for more of them.
 func TestIdleGrainsAreSmall(t *testing.T) {
-	w := single(t, host.Config{}, wire.KindOptions{})
+	w := single(t, grainhost.Config{}, wire.KindOptions{})
 	n := w.silos[0]
 	n.host.Kinds[kindName] = wire.NewKind(kindName, wire.KindOptions{}, func(*wire.Grain) *idler { return &idler{} }, &idle)
 	const many = 50_000

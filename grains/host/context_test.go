@@ -162,7 +162,7 @@ func TestATurnsContextNamesItsGrain(t *testing.T) {
 	require.Zero(t, wire.TurnOf(t.Context()))
 }
 
-// The end of the caller's context is that of a block in the method, however far the deadline is.
+// When the caller's context ends, so does the context of a transaction in the method, however distant the deadline is.
 func TestTheCallersContextReachesABlock(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []time.Duration{time.Second, 20 * time.Second} {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -37,7 +37,7 @@ func TestOnlyTheFrameworksGrainsStayForAWaitingCall(t *testing.T) {
 
 			n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 			n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: n.id, Incarnation: 1}, Addr: n.addr}))
-			n.host = host.New(host.Config{
+			n.host = grainhost.New(grainhost.Config{
 				Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: n.now, Kinds: map[string]wire.Kind{kindName: kind},
 			})
 			defer func() { require.NoError(t, n.host.Stop(t.Context())) }()

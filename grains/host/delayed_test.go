@@ -12,7 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -99,7 +99,7 @@ func TestWorkThatIsWithdrawnWhileTheLedgerIsAskedDoesNotRun(t *testing.T) {
 func TestGrainsThatAreAlwaysActiveLeaveTheShortageOfMemoryToOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{IdleAfter: 24 * time.Hour, MemoryLimit: limit}, wire.KindOptions{})
+		w := single(t, grainhost.Config{IdleAfter: 24 * time.Hour, MemoryLimit: limit}, wire.KindOptions{})
 		n := w.silos[0]
 		n.host.Work = &laggingWork{}
 

@@ -8,13 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A local call runs on its caller's goroutine, and so returns only when its method does. A method that has given its turn up must
-// get it back first. At the grain of a saga's run, that can take as long as a step. So the calls of the framework's own grains are
-// detached: they run on another goroutine, and the caller leaves when its context ends, as it would if the grain were remote.
+// A local call runs on its caller's goroutine, and so returns only when its method does. A method that has given up its turn must
+// reacquire it first. At the grain of a saga's run, that can take as long as a saga step. So the calls of the framework's own
+// grains are detached: they run on another goroutine, and the caller returns when its context ends, as it would if the grain were
+// remote.
 
-// detaches reports whether a local call of a grain of a sealed kind is detached. A call inside a transaction keeps its turn, and
-// background work bounds its attempts itself.
-func detaches(ctx context.Context, inv wire.Invocation) bool {
+// shouldDetach reports whether a local call to a grain of a sealed kind must be detached. Calls inside a transaction are not,
+// because they keep their turn. Nor is background work, which limits the duration of its deliveries itself.
+func shouldDetach(ctx context.Context, inv wire.Invocation) bool {
 	switch inv.(type) {
 	case *detachedCall, *wire.BackgroundCall:
 		return false
@@ -23,21 +24,21 @@ func detaches(ctx context.Context, inv wire.Invocation) bool {
 	return wire.BlockOf(ctx) == nil && !inv.Traits().Stream && !wire.IsAboutReminders(inv.Method()) && ctx.Done() != nil
 }
 
-// detachedCall is a call whose caller may leave. The method and the leaving caller race to change its state, so the caller knows whether
-// the method has begun.
+// detachedCall is a call whose caller may return early. The method and the returning caller race to change its state, so the
+// caller knows whether the method has begun.
 type detachedCall struct {
 	wire.Invocation
 	state atomic.Uint32
 }
 
-// The states of a detachedCall. It leaves the first one once.
+// The states of a detachedCall. The state changes only once, from callWaits to one of the others.
 const (
 	callWaits uint32 = iota
 	callHasBegun
 	callIsAbandoned
 )
 
-// Run calls the method, unless the caller has left.
+// Run calls the method, unless the caller has already returned.
 func (c *detachedCall) Run(ctx context.Context, impl any) error {
 	c.state.CompareAndSwap(callWaits, callHasBegun)
 	if c.state.Load() == callIsAbandoned {
@@ -48,7 +49,7 @@ func (c *detachedCall) Run(ctx context.Context, impl any) error {
 }
 
 // callDetached is callHere on another goroutine. It returns when ctx ends, at the latest.
-func (h *Host) callDetached(ctx context.Context, by view.Grant, to wire.ID,
+func (h *Host) callDetached(ctx context.Context, callerGrant view.Grant, target wire.ID,
 	inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
 	type result struct {
 		done         bool
@@ -56,10 +57,10 @@ func (h *Host) callDetached(ctx context.Context, by view.Grant, to wire.ID,
 	}
 
 	call := &detachedCall{Invocation: inv}
-	results := make(chan result, 1) // one: the goroutine ends even if the caller has left
+	results := make(chan result, 1) // capacity 1, so the goroutine ends even if the caller has returned
 	go func() {
 		var r result
-		r.done, r.refused, r.err = h.callHere(ctx, callSiteOf(ctx, by), to, call, root, retry)
+		r.done, r.refused, r.err = h.callHere(ctx, callSiteOf(ctx, callerGrant), target, call, root, retry)
 		results <- r
 	}()
 
@@ -74,7 +75,7 @@ func (h *Host) callDetached(ctx context.Context, by view.Grant, to wire.ID,
 		wire.RecordChange(ctx)
 	}
 
-	failure := &wire.CallError{To: to, Method: inv.Method().Info().Name, Ended: ctx.Err()}
+	failure := &wire.CallError{To: target, Method: inv.Method().Info().Name, Ended: ctx.Err()}
 	if hasBegun || retry {
 		failure.Cause = wire.ErrUnknown
 		failure.Call = root

@@ -13,62 +13,62 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Early lock release: at a busy grain, an attempt gives the lock up when its call returns, before it is submitted. Its
-// drafts become the current versions, and the next attempts build on them. It never gets the lock back, because a
-// version is named after its attempt, and one name must stand for one value. [commit.Turnstile.Returned] says when that
-// is worth the risk.
+// Early lock release: at a busy grain, an attempt releases the lock when its call returns, before the attempt is submitted. Its
+// drafts become the current versions, and the next attempts build on them. It never gets the lock back, because a version is
+// identified by its attempt, and so can stand for only one value. [commit.Turnstile.Returned] decides when early release is worth
+// the risk.
 //
-// The leader holds the commit records of successors only for the tuning value OrderTime, 200 ms. So if a block goes on
-// for longer than that after such a call, it or its successors may have to run again.
+// The leader holds back the commit records of the dependent attempts only for the tuning value OrderTime, 200 ms. So if a
+// transaction continues for longer than that after such a call, it or its dependents may have to run again.
 //
-// There are two ways in. activation.exit calls callReturned for a grain that the block has called. planner.PassOwn calls
-// releaseOwnEarly for the grain in whose turn a planned block began. Both end in releaseEarly. The turnstile's Pass frees
-// the lock, and the branch's Passed notes that in the grain's record.
+// There are two entry points. activation.exit calls callReturned for a grain that the transaction has called. planner.PassOwn
+// calls releaseOwnEarly for the grain in whose turn a planned transaction began. Both lead to releaseEarly. There, the
+// turnstile's Pass frees the lock, and the branch's Passed notes that in the grain's record.
 
-var errReleased = fmt.Errorf("the atomic block has come back to a grain whose lock it had released early: %w", wire.ErrAborted)
+var errReleased = fmt.Errorf("the transaction has come back to a grain whose lock it had released early: %w", wire.ErrAborted)
 
-// callReturned is called when a block's call leaves the grain. If the attempt has only read the grain and has
-// link.ModeLight, it frees the lock. It releases the lock of a writer early, if the call has succeeded, the attempt allows
-// it, and the turnstile or the plan agrees. The gate is locked.
-func (s *txnStates) callReturned(g *gate, lines *lines, grain wire.ID, t *turn) (wounds []commit.Attempt) {
-	attempt := t.in.Holder.Attempt
-	mode := t.in.Mode
+// callReturned is called when a transaction's call returns from the grain. If the attempt has only read the grain and has
+// link.ModeLight, it frees the lock. It releases the lock of a writer early if the call has succeeded, the attempt allows it, and
+// the turnstile or the plan agrees. The gate is locked.
+func (s *txnStates) callReturned(g *gate, queues *planQueues, grain wire.ID, t *turn) (wounds []commit.Attempt) {
+	attempt := t.branch.Holder.Attempt
+	mode := t.branch.Mode
 
 	// The turnstile advises early release after a streak of attempts for which it would have worked. A planned attempt needs
 	// no streak: it may release after the last call that it has planned here.
 	mayRelease := g.turnstile.Returned(attempt)
 	if mode&link.ModePlanned != 0 {
-		mayRelease = t.state&nested == 0 && lines.returned(commit.Place{Attempt: attempt, Grain: grain})
+		mayRelease = t.state&nested == 0 && queues.returned(commit.Place{Attempt: attempt, Grain: grain})
 	}
 
 	switch drafted := s.drafted(g); {
 	case !drafted && mode&link.ModeLight != 0:
 		return g.signal(g.turnstile.Unlock(attempt))
-	case !drafted || !mayRelease || mode&link.ModePass == 0 || !t.marks.has(succeeded):
+	case !drafted || !mayRelease || mode&link.ModePass == 0 || !t.flags.has(succeeded):
 		return nil
 	}
 
-	_, wounds = s.releaseEarly(g, grain, t.in)
+	_, wounds = s.releaseEarly(g, grain, t.branch)
 	return wounds
 }
 
 // releaseEarly makes an attempt's drafts the current versions and frees its lock, if the turnstile agrees. The gate is
 // locked.
-func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (released bool, wounds []commit.Attempt) {
-	// Another goroutine of the attempt may use a state. After a deletion the next attempt would only wait for the outcome.
-	if s.any(func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == in.Holder.Attempt }) {
+func (s *txnStates) releaseEarly(g *gate, grain wire.ID, branch *link.Branch) (released bool, wounds []commit.Attempt) {
+	// Another goroutine of the attempt may be using a state. After a deletion, the next attempt would only wait for the outcome.
+	if s.any(func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == branch.Holder.Attempt }) {
 		return false, nil
 	}
 
-	released, out := g.turnstile.Pass(in.Holder.Attempt)
+	released, signals := g.turnstile.Pass(branch.Holder.Attempt)
 	if !released {
 		return false, nil
 	}
 
-	in.Passed(grain)
+	branch.Passed(grain)
 	for c := s.first; c != nil; c = c.next {
 		switch {
-		case c.owner != in.Holder.Attempt:
+		case c.owner != branch.Holder.Attempt:
 		case c.dirty:
 			c.install()
 		default:
@@ -77,29 +77,29 @@ func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (relea
 		}
 	}
 
-	return true, g.signal(out)
+	return true, g.signal(signals)
 }
 
-// releaseOwnEarly releases the lock of the grain in whose turn a planned block began, if the block has changed that
-// grain. The block's function goes on without the turn: to take it back between calls, it would have to wait for blocks
-// that wait for it. So the grain must have no field that another turn could change under the function.
-func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (released bool) {
+// releaseOwnEarly releases the lock of the grain in whose turn a planned transaction began, if the transaction has changed that
+// grain. The transaction's function continues without the turn: to reacquire it between calls, it would have to wait for
+// transactions that are waiting for it. So the grain must have no field that another turn could change while the function runs.
+func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released bool) {
 	g := &a.gate
 	g.lock()
 	var wounds []commit.Attempt
-	by, _ := g.turnstile.Held()
+	holder, _ := g.turnstile.Held()
 
-	// alone says that no other turn is nested in t or waits for it here, and that the attempt is the one that is open in t.
-	alone := len(g.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
-	if by == in.Holder && alone && a.states.drafted(g) && in.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
-		// The turnstile lets no attempt release the lock while it has the turn. So the block lets go of the turn first, and
-		// takes it again if the release fails.
+	// alone is true if no other turn is nested in t or waits for it here, and that the attempt is the one that is open in t.
+	alone := len(g.turnHolders) == 1 && t.state&nested == 0 && t.openBranch.Load() == branch
+	if holder == branch.Holder && alone && a.states.drafted(g) && branch.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
+		// The turnstile lets no attempt release the lock while it has the turn. So the transaction releases the turn first, and
+		// reacquires it if the release fails.
 		g.turnstile.CloseBlock(t.call)
-		released, wounds = a.states.releaseEarly(g, a.id(), in)
+		released, wounds = a.states.releaseEarly(g, a.id(), branch)
 		if released {
-			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
+			a.host.planQueues.returned(commit.Place{Attempt: branch.Holder.Attempt, Grain: a.id()})
 		} else {
-			wounds = g.signal(g.turnstile.OpenBlock(t.call, in.Holder))
+			wounds = g.signal(g.turnstile.OpenBlock(t.call, branch.Holder))
 		}
 	}
 
@@ -107,7 +107,7 @@ func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (released bool) {
 	return released
 }
 
-// onlyStates says whether a grain has no other fields than grains.Implements and txn.State.
+// onlyStates reports whether a grain has no fields other than grains.Implements and txn.State.
 func onlyStates(impl any) bool { return onlyStatesType(reflect.TypeOf(impl)) }
 
 // onlyStatesType is isOnlyStates with a cache.
@@ -143,7 +143,7 @@ func isUnimplemented(f reflect.StructField) bool {
 	return f.Anonymous && f.Type.Size() == 0 && strings.HasPrefix(f.Name, "Unimplemented")
 }
 
-// sameGeneric says whether t is an instance of the generic type that T is one of.
+// sameGeneric reports whether t and T are instances of the same generic type.
 func sameGeneric[T any](t reflect.Type) bool {
 	like := reflect.TypeFor[T]()
 	name, _, _ := strings.Cut(like.Name(), "[")

@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// A turn that has given way to the block of a client ends when its silo is cut off and stops, although nobody hears how the
-// client's block has ended.
+// A turn that has yielded to a client's transaction ends when its silo is partitioned and stops, although the silo never learns
+// how the client's transaction has ended.
 func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 		}()
 
 		<-begun
-		time.Sleep(time.Second) // the other block is younger
+		time.Sleep(time.Second) // the other transaction is younger
 		var ended atomic.Bool
 		go func() {
 			_ = w.call(context.Background(), silo, key, func(ctx context.Context, g *grain) error {

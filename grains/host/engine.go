@@ -10,71 +10,72 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An activation is the wire.Engine of its grain: the grain's calls, blocks and uses of variables and views go through
-// these methods. They ask mayContinue before they begin anything, and again after each wait. So a grain that its silo
-// has lost has no effect.
+// An activation is the wire.Engine of its grain: the grain's calls, transactions and uses of variables and views go through these
+// methods. They call mayContinue before they begin anything, and again after each wait. So a grain has no effects once its silo
+// has lost it.
 
-// Call implements wire.Engine. A grain's call is no call from outside, so it has no id of its own.
-func (a *activation) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+// Call implements wire.Engine. A grain's call is not an external call, so it has no id of its own.
+func (a *activation) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {
 	if len(a.host.Outgoing) > 0 {
-		return wire.InterceptOutgoing(ctx, a.host.Outgoing, a, a.id(), to, c, func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
-			return e.(*activation).call(ctx, to, c, wire.BlockID{}, false)
-		})
+		return wire.InterceptOutgoing(ctx, a.host.Outgoing, a, a.id(), target, c,
+			func(ctx context.Context, e wire.Engine, target wire.ID, c wire.Invocation) error {
+				return e.(*activation).call(ctx, target, c, wire.BlockID{}, false)
+			})
 	}
 
-	return a.call(ctx, to, c, wire.BlockID{}, false)
+	return a.call(ctx, target, c, wire.BlockID{}, false)
 }
 
 // call is Call without interceptors.
-func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, root wire.BlockID, retry bool) error {
+func (a *activation) call(ctx context.Context, target wire.ID, c wire.Invocation, root wire.BlockID, retry bool) error {
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
 	t := turnOf(ctx)
-	own := t != nil && t.activation == a
-	if own {
-		// The call is made by a planned block that began in this turn. It may first release its own grain early (plan.go).
-		if in := t.opened.Load(); in != nil && in.PassOwn != nil && in == link.BranchOf(wire.BlockOf(ctx)) {
-			in.PassOwn(in, to)
+	isOwnTurn := t != nil && t.activation == a
+	if isOwnTurn {
+		// If a planned transaction that began in this turn makes the call, it may first release its own grain early (plan.go).
+		if branch := t.openBranch.Load(); branch != nil && branch.PassOwn != nil && branch == link.BranchOf(wire.BlockOf(ctx)) {
+			branch.PassOwn(branch, target)
 		}
 	}
-	if own && t.traits&activating != 0 && !c.Traits().OneWay {
+	if isOwnTurn && t.traits&activating != 0 && !c.Traits().OneWay {
 		stop := a.gate.woundWaiters()
 		defer stop()
 	}
 
 	var err error
-	if own && t.traits&reentrant != 0 && !c.Traits().OneWay {
-		err = a.gate.withoutTurn(ctx, t, func() error { return a.host.call(ctx, a, to, c, root, retry) })
+	if isOwnTurn && t.traits&reentrant != 0 && !c.Traits().OneWay {
+		err = a.gate.withoutTurn(ctx, t, func() error { return a.host.call(ctx, a, target, c, root, retry) })
 		t.warnOfGoroutines()
 	} else {
-		err = a.host.call(ctx, a, to, c, root, retry)
+		err = a.host.call(ctx, a, target, c, root, retry)
 	}
 
 	// A readonly method cannot store a durable call itself, and a hook that waits for the method cannot store it either.
-	if own && t.traits&readOnly != 0 && t.in != nil && errors.Is(err, wire.ErrCycle) && wire.IsAboutReminders(c.Method()) {
-		err = fmt.Errorf("a readonly method cannot use the reminders or durable calls of %s, which waits for it: %w", to, wire.ErrReadOnly)
+	if isOwnTurn && t.traits&readOnly != 0 && t.branch != nil && errors.Is(err, wire.ErrCycle) && wire.IsAboutReminders(c.Method()) {
+		err = fmt.Errorf("a readonly method cannot use the reminders or durable calls of %s, which waits for it: %w", target, wire.ErrReadOnly)
 	}
 
-	// An unanswered call may have called back into this turn, even if the callee has ignored that failure. The method must not continue
-	// beside the nested call.
-	if own && t.isInFailedAttempt() {
+	// An unanswered call may have called back into this turn, even if the callee has ignored that failure. The method must not
+	// continue concurrently with the nested call.
+	if isOwnTurn && t.isInFailedAttempt() {
 		a.gate.awaitNested(t.call)
 	}
 
 	return a.afterWait(ctx, err)
 }
 
-// Atomic implements wire.Engine. It begins a block in the grain's turn, or joins the block that ctx is in.
+// Atomic implements wire.Engine. It begins a transaction in the grain's turn, or joins the transaction of ctx.
 func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 	t := turnOf(ctx)
 	if wire.BlockOf(ctx) != nil {
 		return runWork(ctx, c.Run)
 	}
-	if t != nil && t.isOneBlock() && c.Reminders == 0 {
-		// Between these two marks, a use of the turn's context belongs to the block: see checkOneBlock.
-		t.marks.set(blockBegan)
-		defer t.marks.set(blockEnded)
+	if t != nil && t.isSingleTxn() && c.Reminders == 0 {
+		// Between these two flags, any use of the turn's context belongs to the transaction: see checkSingleTxn.
+		t.flags.set(txnBegan)
+		defer t.flags.set(txnEnded)
 	}
 	if err := a.mayContinue(ctx); err != nil {
 		return err
@@ -93,13 +94,13 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, parallelOpener{t}))
 	}
 	if t == nil || t.activation != a || !t.hold() {
-		// A goroutine that outlives the turn, or another grain's Caller: there is no turn to give up.
+		// The caller is a goroutine that outlives the turn, or uses another grain's Caller. There is no turn to give up.
 		return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, nil))
 	}
 	defer a.leave(t)
 
-	if t.opened.Load() != nil {
-		return fmt.Errorf("%s: a second block in one turn at the same time: %w", a.id(), wire.ErrOutsideBlock)
+	if t.openBranch.Load() != nil {
+		return fmt.Errorf("%s: a second transaction in one turn at the same time: %w", a.id(), wire.ErrOutsideBlock)
 	}
 	if c.Reminders == wire.ChangesReminders && t.traits&readOnly != 0 { // before pin, which would let other turns run
 		return fmt.Errorf("the reminders of %s: %w", a.id(), wire.ErrReadOnly)
@@ -114,16 +115,17 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		a.keepTurnForReminders(ctx, t)
 	}
 
-	// The turn is the block's Opener, through which the coordinator holds it and gives it up.
-	return a.afterWait(ctx, t.transact(ctx, c))
+	// The turn is the transaction's Opener, through which the coordinator holds and releases it.
+	return a.afterWait(ctx, t.runTransaction(ctx, c))
 }
 
-// pin is [gate.pin] for a block that is about to be opened in t. The error says why it must not be.
+// pin calls [gate.pin] for a transaction that is about to be opened in t. It returns an error if the transaction must not be
+// opened.
 func (a *activation) pin(ctx context.Context, t *turn) error {
 	switch waited, ok := a.gate.pin(t); {
 	case !ok:
 		return &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrCycle,
-			Detail: "an atomic block begins in a readonly method whose grain already waits for this call; begin it in the first method"}
+			Detail: "a transaction begins in a readonly method whose grain already waits for this call; begin it in the first method"}
 	case waited:
 		return a.mayContinue(ctx)
 	}
@@ -131,8 +133,8 @@ func (a *activation) pin(ctx context.Context, t *turn) error {
 	return nil
 }
 
-// Mutate implements wire.Engine. It records the operation in ctx's block, if there is one. It fails if a block is open
-// in the turn and ctx is not that block's.
+// Mutate implements wire.Engine. It records the operation in the transaction of ctx, if there is one. It fails if a transaction
+// is open in the turn and ctx does not belong to it.
 func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (err error) {
 	w, err := beginWork(ctx)
 	if err != nil {
@@ -140,13 +142,14 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 	}
 	defer w.end(&err)
 
-	// A block that began outside of any turn, as in a saga's Call, is like one of the silo. Atomic checks for the grain at its end.
+	// A transaction that began outside of any turn, as in a saga's Call, is treated like a transaction of the silo. Atomic checks
+	// at its end that the silo still serves the grain.
 	if wire.BlockOf(ctx) != nil && (turnOf(ctx) == nil || turnOf(ctx).waitsInParallel(a)) {
 		return a.host.Engine.Mutate(ctx, variable, op)
 	}
 
-	// With nil, it is no error that ctx is in no block: in is nil then.
-	t, in, err := a.branchIn(ctx, nil)
+	// The argument nil allows ctx to be outside of a transaction. branch is nil in that case.
+	t, branch, err := a.branchIn(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
@@ -154,12 +157,12 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 		return err
 	}
 
-	if in == nil {
+	if branch == nil {
 		err := a.host.Engine.Mutate(ctx, variable, op)
 		return a.afterWait(ctx, err)
 	}
 
-	if t.in != nil { // otherwise the transaction has begun in t, and holds it
+	if t.branch != nil { // otherwise the transaction has begun in t, and holds it
 		if !t.hold() {
 			return fmt.Errorf("variable %s: %w", variable, wire.ErrTurnOver)
 		}
@@ -173,23 +176,23 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 
 	stopwatchOf(t).discard()
 
-	// In a block the operation is only recorded. It takes effect with the commit.
-	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
+	// In a transaction the operation is only recorded. It takes effect with the commit.
+	err = a.host.attempts.join(branch.Holder.Attempt, branch.Coordinator, a)
 	if err == nil {
-		err = a.host.attempts.operated(in.Holder.Attempt, a, o)
+		err = a.host.attempts.recordOperation(branch.Holder.Attempt, a, o)
 	}
 
 	if err != nil {
-		in.Doom(fmt.Errorf("variable %s: %w", variable, err))
+		branch.Doom(fmt.Errorf("variable %s: %w", variable, err))
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
 
-	a.reportOwn(t, in)
+	a.reportOwn(t, branch)
 	stopwatchOf(t).restart()
 	return nil
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange returns the engine's limit, for wire.MaxChangeOf.
 func (a *activation) MaxChange() int { return wire.MaxChangeOf(a.host.Engine) }
 
 // DeleteVariable implements wire.VariableDeleter.
@@ -222,7 +225,7 @@ func (a *activation) DeleteAccount(ctx context.Context, principal string) error 
 	return a.afterWait(ctx, wire.DeleteAccount(ctx, a.host.Engine, principal))
 }
 
-// mayAct says why ctx's turn must not begin something that no block undoes.
+// mayAct returns an error if the turn of ctx must not begin an action that no transaction can roll back.
 func (a *activation) mayAct(ctx context.Context) error {
 	if _, _, err := a.branchIn(ctx, nil); err != nil {
 		return err
@@ -256,7 +259,7 @@ func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome
 	return o, a.afterWait(ctx, err)
 }
 
-// CommitPosition is that of the host's Config, or 0 if that has none. Sagas use it for the wire.Cause of a step.
+// CommitPosition returns the result of Config.CommitPosition, or 0 if that is nil. Sagas use it for the wire.Cause of a step.
 func (a *activation) CommitPosition() uint64 {
 	if a.host.CommitPosition == nil {
 		return 0

@@ -12,15 +12,15 @@ import (
 )
 
 // The silo calls Erase when an administrator erases a grain. The erasure runs in a turn that does not activate the grain
-// (runWithoutGrain, in rewrite.go). In that turn it:
+// (runWithoutGrain, in durable_rewrite.go). In that turn it:
 //
-//  1. gives up for now if calls are under way that have given their turn up early (oneblock.go);
+//  1. backs off if calls are in progress that have given up their turn early (turn_single_transaction.go);
 //  2. refuses all other calls, and fences all turns, so that none can save the erased state again;
-//  3. discards memory that the grain's former silo has handed over, and the grain's ordered calls;
+//  3. discards the in-memory state that the grain's former silo has handed over, and the grain's ordered calls;
 //  4. erases the stored state, and checks that this silo still holds the slot;
 //  5. ends the activation.
 
-var errErased = errors.New("an administrator erases it")
+var errErased = errors.New("an administrator is erasing it")
 
 // Erase waits for a turn of a grain, and ends its activation without OnDeactivate, which might save. Then it calls
 // erase. The next activation begins after that. The error is a *view.Refusal if this silo does not serve the grain.
@@ -36,23 +36,23 @@ func (h *Host) Erase(ctx context.Context, id wire.ID, erase func(states.Owner) e
 		})
 
 		switch {
-		case e.ran: // err does not count: the erasure has fenced its own turn with all others
+		case e.ran: // err is ignored, because the erasure has fenced its own turn along with all others
 			return e.err
 		case err != errEarlyTurns:
 			return err
-		case !backoff.Sleep(ctx, earlyTurnsPause):
+		case !backoff.Sleep(ctx, earlyTurnsDelay):
 			return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}
 }
 
-// errEarlyTurns says that calls are under way which have given their turn up early. Erase waits for them as for a call
+// errEarlyTurns means that calls are in progress which have given up their turn early. Erase waits for them as it does for a call
 // that has the turn. It waits without the turn, because they may need it again.
-var errEarlyTurns = errors.New("atomic blocks of the grain are under way")
+var errEarlyTurns = errors.New("transactions of the grain are in progress")
 
-const earlyTurnsPause = 10 * time.Millisecond
+const earlyTurnsDelay = 10 * time.Millisecond
 
-// erasure is the turn of an Erase.
+// erasure is the runner for the turn of an Erase.
 type erasure struct {
 	a     *activation
 	erase func(states.Owner) error
@@ -70,7 +70,7 @@ func (e *erasure) Run(context.Context, any) error {
 	}
 
 	a.gate.unlockAndWound(a.gate.drop())
-	a.gate.revoke(errErased) // reentrant methods may wait to go on
+	a.gate.fenceTurns(errErased) // reentrant methods may be waiting to continue
 	defer a.host.stopInBackground(a, errErased.Error())
 
 	a.host.handovers.take(a.id(), a.token)

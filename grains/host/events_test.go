@@ -46,7 +46,7 @@ func events(from <-chan int64, receives bool) listing {
 				}
 			}
 
-			g.turns++ // the race detector says whether another turn runs
+			g.turns++ // the race detector reports whether another turn runs
 			if !ok || !yield(v, nil) {
 				return
 			}
@@ -249,7 +249,7 @@ func TestAGrainThatMovesWhileAStreamWaits(t *testing.T) {
 	}
 }
 
-// A stream that is read inside a block keeps its turn, as all that the block has come to does.
+// A stream that is read inside a transaction keeps its turn, like every grain that the transaction has called.
 func TestReceivingInABlockKeepsTheTurn(t *testing.T) {
 	t.Parallel()
 	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {

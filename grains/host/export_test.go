@@ -43,7 +43,7 @@ var (
 	EndInPeace       Fault = func(f *faults) { f.noWoundAtEnd = true }
 )
 
-// ExpectLate lets blocks hold their openers' turns before they can be wounded, and calls f in between.
+// ExpectLate lets transactions hold their openers' turns before they can be wounded, and calls f in between.
 func ExpectLate(f func()) Fault { return func(to *faults) { to.expectLate = f } }
 
 // Break switches a check off.
@@ -52,7 +52,7 @@ func (h *Host) Break(t testing.TB, with Fault) {
 	with(&h.faults)
 }
 
-// Present is how many attempts of blocks are known here.
+// Present is how many transaction attempts are known here.
 func (h *Host) Present() int {
 	h.attempts.mu.Lock()
 	defer h.attempts.mu.Unlock()
@@ -70,7 +70,7 @@ func (h *Host) Waiting() (n int) {
 	return n
 }
 
-// Locked says whether the attempt of b has the lock of a grain here.
+// Locked reports whether the attempt of b has the lock of a grain here.
 func (h *Host) Locked(b wire.Block) (locked bool) {
 	for _, a := range h.table.all() {
 		a.gate.lock()
@@ -98,7 +98,7 @@ func (h *Host) Lose(b wire.Block) {
 	h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: link.BranchOf(b).Holder.Attempt})
 }
 
-// StreamBytes is what open streams take of the room that they have.
+// StreamBytes is how much of their capacity open streams use.
 func (h *Host) StreamBytes() int64 { return h.streams.Taken() }
 
 // Ending is how many activations here end, and still run a turn.
@@ -116,7 +116,7 @@ func (h *Host) Ending() (n int) {
 func (h *Host) Kept() (grains, bytes int) {
 	h.handovers.mu.Lock()
 	defer h.handovers.mu.Unlock()
-	return len(h.handovers.all), h.handovers.bytes
+	return len(h.handovers.byGrain), h.handovers.bytes
 }
 
 // Handover is the memory of a grain on its way.
@@ -132,7 +132,7 @@ func SealedHandover(id wire.ID, membership *view.Table, memory []byte) []byte {
 	return appendHandover(nil, handover{id, grant, memory, sealID{pool: row.Pool, membership: membership.Number}})
 }
 
-// Forged is a call in which every turn here of the grain is said to wait for it, in one block.
+// Forged is a call in which every turn here of the grain is said to wait for it, in one transaction.
 func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 	req := link.CallRequest{To: to, Method: method, Args: args}
 	for _, a := range h.table.all() {
@@ -168,8 +168,8 @@ func (h *Host) CollectIdle() {
 	h.collectIdle()
 }
 
-// Unsettle makes the host forget which version of its grains' states is current, as it does when a block that has
-// read them fails.
+// Unsettle makes the host forget which version of its grains' states is current, as it does when a transaction that has read them
+// fails.
 func (h *Host) Unsettle() {
 	for _, a := range h.table.all() {
 		a.gate.lock()
@@ -187,9 +187,9 @@ func (h *Host) End(coordinator string, b wire.Block) {
 
 // Planned is how many attempts have places in lines here.
 func (h *Host) Planned() int {
-	h.lines.mu.Lock()
-	defer h.lines.mu.Unlock()
-	return h.lines.all.Len()
+	h.planQueues.mu.Lock()
+	defer h.planQueues.mu.Unlock()
+	return h.planQueues.state.Len()
 }
 
 // OnlyStates is onlyStates.
@@ -218,7 +218,7 @@ func (h *Host) LoseAll() {
 
 // Retiring is how many activations the timers still remember as about to leave.
 func (h *Host) Retiring() (n int) {
-	for range h.timers.retiring.Range {
+	for range h.timers.pendingDeactivations.Range {
 		n++
 	}
 	return n
@@ -227,7 +227,7 @@ func (h *Host) Retiring() (n int) {
 // LeavesLate lets an activation begin to leave, for a minute, and returns how long the host then waits for those that leave.
 func (h *Host) LeavesLate() time.Duration {
 	began := time.Now()
-	h.leaving.Go(func() { time.Sleep(time.Minute) })
-	h.leaving.Wait()
+	h.stopTasks.Go(func() { time.Sleep(time.Minute) })
+	h.stopTasks.Wait()
 	return time.Since(began)
 }

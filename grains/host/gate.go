@@ -11,49 +11,49 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// gate decides which calls may run at one activation. It owns the turns, the calls that wait for a turn, and the phase
-// of the activation's end. [commit.Turnstile] has the rules. The gate adds the lock, and the goroutines that wait.
+// gate decides which calls may run at one activation. It owns the turns, the calls that wait for a turn, and the phase of
+// deactivation. [commit.Turnstile] has the rules. The gate adds the mutex and the waiting goroutines.
 //
-// This file has the lock and the waiting. gate_turns.go has how a call gets and leaves its turn, gate_giveup.go how a
-// turn is given up for a while, and gate_end.go how the activation ends.
+// This file covers locking and waiting. gate_turns.go covers how a call acquires and releases its turn, gate_giveup.go how a turn
+// is given up temporarily, and gate_end.go how the activation ends.
 type gate struct {
 	mu         sync.Mutex // guards all other fields, and the activation's txnStates
 	*busyState            // nil while the activation is idle; lock sets it
 	shared     *gateShared
 
 	impl      any           // the grain's instance; nil before the first turn
-	signals   *endSignals   // nil until somebody waits for the end
+	signals   *endSignals   // nil until a goroutine waits for the activation to end
 	lastUsed  time.Duration // when the last turn ended, by Host.now
 	keepUntil time.Duration // until when the grain has asked to stay in memory, by Host.now
 
 	phase        phase
-	moving       bool // calls are refused only because the grain leaves this silo
-	woundedAtEnd bool // it ends for another reason, and an older block waits for the younger blocks here to leave
+	moving       bool // calls are refused only because the grain is leaving this silo
+	woundedAtEnd bool // it is ending for another reason, and an older transaction waits for the younger ones here
 	dropped      bool // the silo has lost the grain, so OnDeactivate is not called
 }
 
-// gateShared is what all gates of a host need from it.
+// gateShared holds what all gates of a host need from that host.
 type gateShared struct {
-	// wound tells the coordinator of an attempt that an older block needs what the attempt holds.
+	// wound tells the coordinator of an attempt that an older transaction needs something that the attempt holds.
 	wound  func(commit.Attempt)
 	faults *faults
 }
 
-// busyState is the part of a gate that an idle activation does not need. A silo may hold a million idle ones, so [gate.lock]
-// takes it from a pool, and [gate.unlock] puts it back when nothing is left in it.
+// busyState is the part of a gate that an idle activation does not need. A silo may hold a million idle activations, so
+// [gate.lock] takes it from a pool, and [gate.unlock] puts it back when nothing is left in it.
 type busyState struct {
-	turnstile commit.Turnstile
-	waiting   map[commit.CallID]*waiter
-	inside    []commit.CallID  // the calls that have the turn; a nested call follows the one that waits for it
-	turns     []*turn          // all that have begun and are not over, including those that are given up
-	changed   chan struct{}    // see gate.change; nil while nobody waits for it
-	yielded   int              // turns and calls that do not have the turn now, but keep the activation from ending
-	streams   *wire.Streams    // the open iterators; nil while there are none
-	startup   *startup         // nil unless the grain is being activated
-	secondary *secondary       // nil unless a secondary activation may have newer reminders
-	backlog   []commit.CallID  // the durable calls and events that wait for the turn, the oldest first
-	barred    []commit.ID      // the last blocks that must not use the secondary activation
-	youngest  commit.Timestamp // of the youngest block that a turn has opened or planned here
+	turnstile   commit.Turnstile
+	waiting     map[commit.CallID]*waiter
+	turnHolders []commit.CallID  // the calls that have the turn; a nested call follows the one that waits for it
+	turns       []*turn          // all turns that have begun and not ended, including those that are given up
+	changed     chan struct{}    // see gate.changeSignal; nil while no goroutine waits for it
+	yielded     int              // turns and calls that do not have the turn now, but keep the activation from ending
+	streams     *wire.Streams    // the open iterators; nil while there are none
+	startup     *startup         // nil unless the grain is being activated
+	secondary   *secondary       // nil unless a secondary activation may have newer reminders
+	backlog     []commit.CallID  // the durable calls and events that wait for the turn, the oldest first
+	barred      []commit.ID      // the most recent transactions that must not use the secondary activation
+	youngest    commit.Timestamp // the timestamp of the youngest transaction that a turn has opened or planned here
 }
 
 // busyStatePool has empty busyStates that no gate uses.
@@ -61,11 +61,11 @@ var busyStatePool = sync.Pool{New: func() any { return new(busyState) }}
 
 // waiter is a call that waits for the turn, or for the lock of the grain's transactional state.
 type waiter struct {
-	granted bool
-	done    chan struct{}      // closed when the call is granted or refused
-	returns bool               // it is a turn that was given up, or a part of one: the activation's end does not refuse it
-	in      *link.Branch       // the transaction of a new call, or nil
-	failure *activationFailure // why the grain could not be activated, if the call is refused for that
+	granted     bool
+	done        chan struct{}      // closed when the call is granted or refused
+	survivesEnd bool               // it is a turn that was given up, or a part of one, so deactivation does not refuse it
+	branch      *link.Branch       // the transaction of a new call, or nil
+	failure     *activationFailure // set if the call is refused because the grain could not be activated
 }
 
 // lock locks mu, and makes sure that the gate has a busyState. Methods that only look at an idle gate lock mu directly.
@@ -86,9 +86,9 @@ func (g *gate) unlock() {
 		w.backlog = nil
 		w.barred = nil
 		w.youngest = commit.Timestamp{}
-		_ = w.turnstile.Warm() // the next gate that takes it may be past its first turn
+		_ = w.turnstile.Warm() // the next gate that takes it from the pool may be past its first turn
 		busyStatePool.Put(w)
-	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its busyState
+	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that transactions have visited keeps its busyState
 		w.waiting = nil
 	}
 	g.mu.Unlock()
@@ -100,7 +100,7 @@ func (g *gate) unlockAndWound(wounds []commit.Attempt) {
 	g.wound(wounds)
 }
 
-// wound tells coordinators that older blocks need what their attempts hold. The gate is not locked.
+// wound tells coordinators that older transactions need what their attempts hold. The gate is not locked.
 func (g *gate) wound(wounds []commit.Attempt) {
 	for _, attempt := range wounds {
 		g.shared.wound(attempt)
@@ -137,14 +137,14 @@ func (g *gate) addWaiter(call commit.CallID) *waiter {
 	return w
 }
 
-// await waits until a call is granted what it waits for. If ctx has no deadline and limit is not 0, it waits no longer
-// than limit. It returns errRefused, errTooLong or ctx's error, after which the call waits no longer.
+// await waits until a call is granted the turn or the lock. If ctx has no deadline and limit is not 0, it waits no longer than
+// limit. It returns errRefused, errTooLong or ctx's error if the call has stopped waiting without a grant.
 func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit time.Duration) error {
-	var late <-chan time.Time
-	if _, bounded := ctx.Deadline(); !bounded && limit > 0 {
+	var timeout <-chan time.Time
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline && limit > 0 {
 		t := time.NewTimer(limit)
 		defer t.Stop()
-		late = t.C
+		timeout = t.C
 	}
 
 	var err error
@@ -152,7 +152,7 @@ func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit t
 	case <-w.done:
 	case <-ctx.Done():
 		err = ctx.Err()
-	case <-late:
+	case <-timeout:
 		err = errTooLong
 	}
 
@@ -165,7 +165,7 @@ func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit t
 			return err
 		}
 
-		g.unlock() // answered meanwhile
+		g.unlock() // the call was granted or refused meanwhile
 	}
 
 	if !w.granted {
@@ -175,19 +175,19 @@ func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit t
 	return nil
 }
 
-// errRefused says that the turnstile has refused a waiting call.
+// errRefused means that the turnstile has refused a waiting call.
 var errRefused = errors.New("refused")
 
-// change returns a channel that is closed at the next change of who has the turn, of what a turn waits for, or of an
-// attempt's outcome. The gate is locked.
-func (g *gate) change() <-chan struct{} {
+// changeSignal returns a channel that is closed when the holder of the turn changes, when a turn begins to wait for something
+// else, or when an attempt's outcome becomes known. The gate is locked.
+func (g *gate) changeSignal() <-chan struct{} {
 	if g.changed == nil {
 		g.changed = make(chan struct{})
 	}
 	return g.changed
 }
 
-// notifyChange closes the channel of change. The gate is locked.
+// notifyChange closes the channel that changeSignal has returned. The gate is locked.
 func (g *gate) notifyChange() {
 	if g.changed != nil {
 		close(g.changed)
@@ -197,26 +197,26 @@ func (g *gate) notifyChange() {
 
 // awaitChange waits for the next change. The gate is locked before and after, not in between.
 func (g *gate) awaitChange() {
-	changed := g.change()
+	changed := g.changeSignal()
 	g.unlock()
 	<-changed
 	g.lock()
 }
 
-// waitWhile waits while a condition holds, and looks at it after each change. It returns false if limit passes or ctx
-// ends first. The gate is locked before and after, not in between.
-func (g *gate) waitWhile(ctx context.Context, limit time.Duration, holds func() bool) bool {
+// waitWhile waits while cond is true, and evaluates it again after each change. It returns false if limit passes or ctx ends
+// first. The gate is locked before and after, not in between.
+func (g *gate) waitWhile(ctx context.Context, limit time.Duration, cond func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	for holds() {
-		// An attempt that waits lets the next block in its serial execution begin.
+	for cond() {
+		// An attempt that waits lets the next transaction in its serial execution begin.
 		link.BranchOf(wire.BlockOf(ctx)).Waits()
 		if ctx.Err() != nil {
 			return false
 		}
 
-		changed := g.change()
+		changed := g.changeSignal()
 		g.unlock()
 
 		select {

@@ -8,31 +8,31 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has how a [gate] ends. activation.stop calls the grain's hooks between the steps. Two things must happen, in
-// either order: the last turn leaves (checkDrained), and one goroutine claims the end (claim). Only that goroutine
-// deactivates the grain. The phases (phase.go) are:
+// This file covers how a [gate] shuts down. activation.stop calls the grain's hooks between the steps. Two things must happen, in
+// either order: the last turn ends (checkDrained), and one goroutine claims the deactivation (claim). Only that goroutine
+// deactivates the grain. The phases (gate_phase.go) are:
 //
-//	serving        calls are let in
-//	refusing       new and waiting calls are refused; turns go on
-//	empty          no turn is left, and nobody has claimed the end
-//	stopping       the end is claimed, and turns are left
-//	deactivating   the end is claimed, and no turn is left
-//	gone           another activation may take the place of this one
+//	serving        calls are admitted
+//	refusing       new and waiting calls are refused; running turns continue
+//	empty          no turn is left, and no goroutine has claimed the deactivation
+//	stopping       the deactivation is claimed, and turns are left
+//	deactivating   the deactivation is claimed, and no turn is left
+//	gone           another activation may replace this one
 //
-// To fence is independent of these phases: it takes the effects from the turns, but does not wait for them to leave.
+// Fencing is independent of these phases: it keeps the turns from having effects, but does not wait for them to end.
 
-// endSignals lets goroutines wait for the steps of an activation's end.
+// endSignals lets goroutines wait for the steps of a deactivation.
 type endSignals struct {
 	refusing chan struct{} // closed when it refuses calls
 	drained  chan struct{} // closed when it refuses calls and no turn is left
-	gone     chan struct{} // closed when another activation may take its place
+	gone     chan struct{} // closed when another activation may replace it
 
-	// These two are for a slot that winds down (winddown.go).
+	// These two fields are for a slot that winds down (winddown.go).
 	waits            map[chan struct{}]*turn // see leaveSignal
 	refusesIterators bool
 }
 
-// endSignals returns the signals, which are made on first use. mu is held.
+// endSignals returns the signals, which are created on first use. mu is held.
 func (g *gate) endSignals() *endSignals {
 	if g.signals == nil {
 		g.signals = &endSignals{refusing: make(chan struct{}), drained: make(chan struct{}), gone: make(chan struct{})}
@@ -50,18 +50,18 @@ func (g *gate) endSignals() *endSignals {
 	return g.signals
 }
 
-// gone is closed when another activation may take the place of this one.
+// gone returns a channel that is closed when another activation may replace this one.
 func (g *gate) gone() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.endSignals().gone
 }
 
-// refuseCalls refuses the calls that wait, and all that come. Turns that run or are given up go on. The gate is locked.
+// refuseCalls refuses the waiting calls, and all future calls. Turns that are running or given up continue. The gate is locked.
 func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 	g.moving = false
 	if g.phase == serving {
-		g.phase.to(refusing)
+		g.phase.advanceTo(refusing)
 		if g.signals != nil {
 			close(g.signals.refusing)
 			g.signals.notify(nil)
@@ -70,9 +70,9 @@ func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 
 	if !g.shared.faults.keepWaiters.On() {
 		for call, w := range g.waiting {
-			if !w.returns {
+			if !w.survivesEnd {
 				delete(g.waiting, call)
-				// This grants nothing: new calls are refused, and turns that were given up wait for those that run.
+				// This grants nothing: new calls are refused, and turns that were given up wait for the running turns.
 				wounds = append(wounds, g.signal(g.turnstile.Cancel(call))...)
 				close(w.done)
 			}
@@ -83,16 +83,16 @@ func (g *gate) refuseCalls() (wounds []commit.Attempt) {
 	return wounds
 }
 
-// checkDrained takes the next step if the gate refuses calls and its last turn has left. The gate is locked.
+// checkDrained advances the phase if the gate refuses calls and its last turn has ended. The gate is locked.
 func (g *gate) checkDrained() {
 	if g.phase == serving || !g.phase.hasTurns() || g.yielded > 0 || g.turnstile.Running() {
 		return
 	}
 
 	if g.phase.isClaimed() {
-		g.phase.to(deactivating)
+		g.phase.advanceTo(deactivating)
 	} else {
-		g.phase.to(empty)
+		g.phase.advanceTo(empty)
 	}
 
 	if g.signals != nil {
@@ -100,7 +100,7 @@ func (g *gate) checkDrained() {
 	}
 }
 
-// close is refuseCalls for a gate that is not locked. It returns false if the gate has refused calls before.
+// close is refuseCalls for a gate that is not locked. It returns false if the gate was already refusing calls.
 func (g *gate) close() (wasServing bool) {
 	g.lock()
 	wasServing = g.phase == serving
@@ -114,10 +114,10 @@ func (g *gate) drop() (wounds []commit.Attempt) {
 	return g.refuseCalls()
 }
 
-// beginStop refuses calls, and says whether the caller is the first to stop the activation. That caller deactivates the
-// grain when over is closed. For later callers, over is closed when the activation is gone. It is nil if there is
-// nothing to wait for. Moves says that the grain leaves this silo.
-func (g *gate) beginStop(moves bool) (first bool, over <-chan struct{}) {
+// beginStop refuses calls, and reports whether the caller is the first to stop the activation. The first caller deactivates the
+// grain when ready is closed. For later callers, ready is closed when the activation is gone. ready is nil if there is nothing to
+// wait for. moves is true if the grain is leaving this silo.
+func (g *gate) beginStop(moves bool) (first bool, ready <-chan struct{}) {
 	g.lock()
 
 	// The gate counts as moving only if nothing else has begun to end it. refuseCalls clears the flag.
@@ -132,9 +132,9 @@ func (g *gate) beginStop(moves bool) (first bool, over <-chan struct{}) {
 	first = g.claim()
 	streams := g.streams
 	if !first {
-		over = g.endSignals().gone
-	} else if g.phase.hasTurns() { // millions of idle ones may end, and make no channel
-		over = g.endSignals().drained
+		ready = g.endSignals().gone
+	} else if g.phase.hasTurns() { // millions of idle activations may end, and need no channel
+		ready = g.endSignals().drained
 	}
 
 	g.unlockAndWound(wounds)
@@ -142,19 +142,19 @@ func (g *gate) beginStop(moves bool) (first bool, over <-chan struct{}) {
 		streams.Leave()
 	}
 
-	return first, over
+	return first, ready
 }
 
-// claim says whether the caller is the one who completes the end of a gate that refuses calls. mu is held.
+// claim reports whether the caller is responsible for completing the deactivation. The gate must be refusing calls. mu is held.
 func (g *gate) claim() bool {
 	if g.phase.isClaimed() {
 		return false
 	}
 
 	if g.phase.hasTurns() {
-		g.phase.to(stopping)
+		g.phase.advanceTo(stopping)
 	} else {
-		g.phase.to(deactivating)
+		g.phase.advanceTo(deactivating)
 	}
 
 	return true
@@ -165,27 +165,28 @@ func (g *gate) markGone() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	g.phase.to(gone)
+	g.phase.advanceTo(gone)
 	if g.signals != nil {
 		close(g.signals.gone)
 	}
 }
 
-// endIfIdle refuses calls from now on, if no turn has ended after since, nothing runs, waits or is locked, and the
-// grain has not asked to stay.
+// endIfIdle starts to refuse calls if no turn has ended after since, nothing is running, waiting or locked, and the grain has not
+// asked to stay. It reports whether it did so.
 func (g *gate) endIfIdle(since, now time.Duration) bool {
 	g.lock()
 	defer g.unlock()
 
-	if g.phase != serving || g.yielded > 0 || g.lastUsed > since || g.keepUntil > now || !g.turnstile.Idle() || g.streaming() {
+	if g.phase != serving || g.yielded > 0 || g.lastUsed > since || g.keepUntil > now || !g.turnstile.Idle() || g.hasOpenStreams() {
 		return false
 	}
 
-	_ = g.refuseCalls() // nobody waits
+	_ = g.refuseCalls() // no call is waiting
 	return true
 }
 
-// endIfUnused refuses calls from now on, if the grain was never activated and nothing runs or waits.
+// endIfUnused starts to refuse calls if the grain was never activated and nothing is running or waiting. It reports whether it
+// did so.
 func (g *gate) endIfUnused() bool {
 	g.lock()
 	defer g.unlock()
@@ -194,11 +195,11 @@ func (g *gate) endIfUnused() bool {
 		return false
 	}
 
-	_ = g.refuseCalls() // nobody waits
+	_ = g.refuseCalls() // no call is waiting
 	return true
 }
 
-// keepAlive keeps an idle grain in memory for d from now. Zero takes that back.
+// keepAlive keeps an idle grain in memory for d from now. A d of zero cancels an earlier request.
 func (g *gate) keepAlive(now, d time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -209,75 +210,76 @@ func (g *gate) keepAlive(now, d time.Duration) {
 	}
 }
 
-// idleFor returns for how long nothing has run. It is negative if the activation is busy, ends, or has asked to stay.
+// idleFor returns how long the activation has been idle. It is negative if the activation is busy, is ending, or has asked to
+// stay.
 func (g *gate) idleFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.streaming()) {
+	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.hasOpenStreams()) {
 		return -1
 	}
 
 	return now - g.lastUsed
 }
 
-// unusedFor is idleFor, except that ticks of timers do not count as busy. Nor does a call, until it has the turn.
+// unusedFor is idleFor, except that timer ticks do not count as busy. Nor does a call, until it has the turn.
 func (g *gate) unusedFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.streaming() || slices.ContainsFunc(g.turns, (*turn).isUse)) {
+	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.hasOpenStreams() || slices.ContainsFunc(g.turns, (*turn).resetsIdleTime)) {
 		return -1
 	}
 
 	return now - g.lastUsed
 }
 
-// isUse says whether the turn resets the grain's idle time.
-func (t *turn) isUse() bool { return t.traits&housekeeping == 0 }
+// resetsIdleTime reports whether the turn resets the grain's idle time.
+func (t *turn) resetsIdleTime() bool { return t.traits&housekeeping == 0 }
 
-// isQuiet says whether no turn is under way, no call waits, and no iterator is open.
+// isQuiet reports whether no turn is in progress, no call waits, and no iterator is open.
 func (g *gate) isQuiet() bool {
 	g.lock()
 	defer g.unlock()
-	return len(g.turns) == 0 && g.turnstile.Queued() == 0 && !g.streaming()
+	return len(g.turns) == 0 && g.turnstile.Queued() == 0 && !g.hasOpenStreams()
 }
 
 // fence makes sure that nothing that the activation does from now on has an effect.
-func (g *gate) fence(why error) {
+func (g *gate) fence(reason error) {
 	g.markDropped()
-	g.revoke(why)
+	g.fenceTurns(reason)
 }
 
-// markDropped fences all that has no turn, and lets the activation end without its hooks.
+// markDropped fences all work that runs without a turn, and lets the activation end without its hooks.
 func (g *gate) markDropped() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.dropped = true
 }
 
-// revoke calls [turn.lose] for all turns, including those of the secondary activation.
-func (g *gate) revoke(why error) {
+// fenceTurns calls [turn.fence] for all turns, including those of the secondary activation.
+func (g *gate) fenceTurns(reason error) {
 	g.lock()
 	turns := slices.Clone(g.turns)
-	second := g.secondary
+	secondaryAct := g.secondary
 	g.unlock()
 
-	if second != nil {
-		second.gate.revoke(why)
+	if secondaryAct != nil {
+		secondaryAct.gate.fenceTurns(reason)
 	}
 
 	for _, t := range turns {
-		_ = t.lose(why)
+		_ = t.fence(reason)
 	}
 }
 
-// isLosing says whether the silo has lost the grain, or a lost turn is still under way. A turn may learn of the loss before
-// the activation does.
-func (g *gate) isLosing() bool {
+// isFenced reports whether the silo has lost the grain, or a fenced turn is still in progress. A turn may learn of the loss
+// before the activation does.
+func (g *gate) isFenced() bool {
 	g.lock()
 	defer g.unlock()
-	return g.dropped || slices.ContainsFunc(g.turns, func(t *turn) bool { return t.isLost() != nil })
+	return g.dropped || slices.ContainsFunc(g.turns, func(t *turn) bool { return t.fenceError() != nil })
 }
 
 // isActivated reports whether the grain has an instance.
@@ -287,12 +289,12 @@ func (g *gate) isActivated() bool {
 	return g.impl != nil
 }
 
-// hasOnDeactivate says whether the grain's OnDeactivate is to be called.
+// hasOnDeactivate reports whether the grain's OnDeactivate is to be called.
 func (g *gate) hasOnDeactivate() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, told := g.impl.(onDeactivator)
-	return told && !g.dropped
+	_, hasHook := g.impl.(onDeactivator)
+	return hasHook && !g.dropped
 }
 
 func (g *gate) isDropped() bool {
@@ -301,15 +303,15 @@ func (g *gate) isDropped() bool {
 	return g.dropped
 }
 
-// isStopping says whether somebody completes the end already.
+// isStopping reports whether a goroutine has already claimed the deactivation.
 func (g *gate) isStopping() bool {
 	g.lock()
 	defer g.unlock()
 	return g.phase.isClaimed()
 }
 
-// isHere says whether the activation is not gone yet.
-func (g *gate) isHere() bool {
+// isPresent reports whether the activation is not gone yet.
+func (g *gate) isPresent() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.phase != gone

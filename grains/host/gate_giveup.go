@@ -9,55 +9,57 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A method that has begun can give up the turn of its [gate] for a while, so that other calls run meanwhile. A reentrant
-// method does so during its calls, any method while it waits in grains.Receive, and a block between two attempts. The
-// turn always comes back before the method's code goes on, and the activation does not end without it.
+// A running method can give up the turn of its [gate] temporarily, so that other calls run meanwhile. A reentrant method does so
+// during its calls, any method while it waits in grains.Receive, and a transaction between two attempts. The turn is always
+// reacquired before the method's code continues, and the activation does not end before that.
 //
-// There are three mechanisms. Each raises gate.yielded while the turn is away, which keeps the activation from ending.
+// There are three mechanisms. Each increments gate.yielded while the turn is given up, which keeps the activation from ending.
 //
-//   - giveUp and comeBack. The method's goroutines may make several calls at once, which turn.callsOut counts. The turn is
-//     given up for the first, and comes back after the last. Only one goroutine queues for it, and sets the state
+//   - giveUp and reacquire. The method's goroutines may make several calls at once, which turn.outgoingCalls counts. The turn is
+//     given up for the first call, and reacquired after the last. Only one goroutine queues for the turn, and sets the state
 //     returning.
-//   - pin, before a block opens. For a block the turn is a lock, so a reader exchanges its share for the whole turn.
-//   - yield, between two attempts. The turn queues behind plain calls and older blocks, together with the turns that it is
+//   - pin, before a transaction opens. For a transaction the turn is a lock, so a reader upgrades its shared turn to an exclusive
+//     one.
+//   - yield, between two attempts. The turn queues behind plain calls and older transactions, together with the turns that it is
 //     nested in.
 //
-// A local caller waits for the method itself, so a turn whose call's context has ended comes back first (awaitBack). A
-// pipelined method then returns without its turn (oneblock.go).
+// A local caller waits for the method itself to return, so a turn whose call's context has ended moves to the front of the queue
+// (awaitReacquired). A pipelined method then returns without its turn (turn_single_transaction.go).
 
-// withoutTurn gives the turn up while call runs, unless a block is open or grains.Parallel waits. The turn is back before it returns.
+// withoutTurn gives up the turn while call runs, unless a transaction is open or grains.Parallel is waiting. It reacquires the
+// turn before it returns.
 func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) error {
-	if t.in == nil && wire.BlockOf(ctx) == nil && !t.marks.has(inParallel) && g.giveUp(t) {
-		defer g.comeBack(t, commit.Holder{})
+	if t.branch == nil && wire.BlockOf(ctx) == nil && !t.flags.has(inParallel) && g.giveUp(t) {
+		defer g.reacquire(t, commit.Holder{})
 	}
 	return call()
 }
 
-// giveUp gives the turn up for one more call that t makes. It returns false if the turn is pinned or over. It also returns
-// false if t is nested in a turn that is kept: nobody would be let in, and t would come back behind those who wait for that
-// turn.
+// giveUp gives up the turn for one more call that t makes. It returns false if the turn is pinned or over. It also returns false
+// if t is nested in a turn that is not given up: no other call would be admitted, and t would have to queue behind the calls that
+// wait for that outer turn.
 func (g *gate) giveUp(t *turn) bool {
 	g.lock()
 	for t.state&(givenUp|exited|pinned|sharing|nested) == 0 && g.hasNested(t.call) {
-		// A nested call still runs in the turn, although nobody waits for its answer any more.
+		// A nested call is still running in the turn, although its caller no longer waits for the reply.
 		g.awaitChange()
 	}
 
-	if t.state&(exited|pinned|nested) != 0 || t.callsOut == math.MaxUint16 {
+	if t.state&(exited|pinned|nested) != 0 || t.outgoingCalls == math.MaxUint16 {
 		g.unlock()
 		return false
 	}
 
-	t.callsOut++
+	t.outgoingCalls++
 	if t.state&givenUp != 0 {
-		t.marks.set(waitsConcurrently)
+		t.flags.set(waitsConcurrently)
 		g.unlock()
 		return true
 	}
 
 	t.state |= givenUp
 	g.yielded++
-	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
+	g.turnHolders = slices.DeleteFunc(g.turnHolders, func(c commit.CallID) bool { return c == t.call })
 	g.notifyChange()
 	wounds := g.signal(g.turnstile.Leave(t.call))
 	g.unlockAndWound(wounds)
@@ -65,27 +67,27 @@ func (g *gate) giveUp(t *turn) bool {
 	return true
 }
 
-// comeBack ends what giveUp began, and returns when t has the turn again. If several calls of t are under way, the turn
-// comes back after the last of them: until then one of them may have to call back into this grain. By is the attempt
-// that is about to begin in t, if any. It wounds younger ones.
-func (g *gate) comeBack(t *turn, by commit.Holder) {
+// reacquire undoes giveUp, and returns when t has the turn again. If several calls of t are in progress, the turn is reacquired
+// after the last of them, because until then one of them may have to call back into this grain. holder is the attempt that is
+// about to begin in t, if any. It wounds younger attempts.
+func (g *gate) reacquire(t *turn, holder commit.Holder) {
 	g.lock()
 	defer g.unlock()
 
-	t.callsOut--
+	t.outgoingCalls--
 	for t.state&givenUp != 0 {
-		if t.callsOut > 0 || t.state&returning != 0 {
+		if t.outgoingCalls > 0 || t.state&returning != 0 {
 			g.awaitChange()
 			continue
 		}
 
 		t.state |= returning
-		if !g.awaitReturn(t, by) {
+		if !g.requestTurnAgain(t, holder) {
 			return
 		}
 
 		t.state &^= returning
-		if t.callsOut > 0 { // another call has begun meanwhile, on another goroutine
+		if t.outgoingCalls > 0 { // another call has begun meanwhile, on another goroutine
 			wounds := g.signal(g.turnstile.Leave(t.call))
 			g.notifyChange()
 			g.unlockAndWound(wounds)
@@ -93,49 +95,50 @@ func (g *gate) comeBack(t *turn, by commit.Holder) {
 			continue
 		}
 
-		g.noteBack(t)
+		g.noteReacquired(t)
 	}
 }
 
-// noteBack notes that t has the turn again. The gate is locked.
-func (g *gate) noteBack(t *turn) {
+// noteReacquired notes that t has the turn again. The gate is locked.
+func (g *gate) noteReacquired(t *turn) {
 	t.state &^= givenUp
 	g.yielded--
-	g.inside = append(g.inside, t.call)
+	g.turnHolders = append(g.turnHolders, t.call)
 	g.notifyChange()
 }
 
-// awaitReturn waits for the turn that t has given up, whatever happens meanwhile. It returns false if t's method has
+// requestTurnAgain asks for the turn that t has given up, and waits for it unconditionally. It returns false if t's method has
 // returned. The gate is locked before and after, not in between.
-func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
+func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 	if g.shared.faults.comeBackBeside.On() {
 		return true
 	}
 
-	granted, w, wounds := g.arriveAgain(t, by)
+	granted, w, wounds := g.arriveAgain(t, holder)
 	if w != nil {
-		w.returns = true
+		w.survivesEnd = true
 	}
 
 	g.unlockAndWound(wounds)
 	if !granted {
-		g.awaitBack(t, t.call, w)
+		g.awaitReacquired(t, t.call, w)
 	}
 
 	g.lock()
 
 	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a plain call.
-	if t.state&exited == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
-		return g.awaitReturn(t, commit.Holder{})
+	if t.state&exited == 0 && !granted && !w.granted && !holder.IsPlain() { // the attempt has ended meanwhile
+		return g.requestTurnAgain(t, commit.Holder{})
 	}
 
 	return t.state&exited == 0
 }
 
-// awaitBack waits until the turnstile answers w, with which call asks for t's turn again. When the context of t's call ends,
-// it stops waiting for the lock and for the queue, and waits only for the turn that is running. A turn that was lent does so at once.
-func (g *gate) awaitBack(t *turn, call commit.CallID, w *waiter) {
-	if !t.marks.has(reclaims) {
+// awaitReacquired waits until the turnstile answers w, which is the request of call to reacquire t's turn. When the context of
+// t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was lent does
+// so immediately.
+func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
+	if !t.flags.has(reclaimsTurn) {
 		select {
 		case <-w.done:
 			return
@@ -143,7 +146,7 @@ func (g *gate) awaitBack(t *turn, call commit.CallID, w *waiter) {
 		}
 	}
 
-	if !t.marks.set(expedited) {
+	if !t.flags.set(expedited) {
 		g.lock()
 		g.unlockAndWound(g.signal(g.turnstile.Expedite(call)))
 	}
@@ -151,17 +154,17 @@ func (g *gate) awaitBack(t *turn, call commit.CallID, w *waiter) {
 }
 
 // arriveAgain is arrive for a turn that was given up.
-func (g *gate) arriveAgain(t *turn, by commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
-	if by.IsPlain() {
-		return g.arrive(t, by, 0, t.state&sharing != 0)
+func (g *gate) arriveAgain(t *turn, holder commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
+	if holder.IsPlain() {
+		return g.arrive(t, holder, 0, t.state&sharing != 0)
 	}
 
-	granted, out := g.turnstile.Resume(t.call, by)
+	granted, signals := g.turnstile.Resume(t.call, holder)
 	if !granted {
 		w = g.addWaiter(t.call)
 	}
 
-	return granted, w, g.signal(out)
+	return granted, w, g.signal(signals)
 }
 
 // abandon ends a turn whose method has returned without waiting for the calls that the turn was given up for. The gate
@@ -175,11 +178,11 @@ func (g *gate) abandon(t *turn) {
 	}
 }
 
-// pin gives t the turn alone, and keeps it from being given up, because a block is about to be opened. It first waits
-// for the calls of t that are under way. Waited says that t had shared the turn, and has waited for it. Ok is false if
-// t shares the turn with turns that wait for t.
+// pin gives t the turn exclusively, and keeps it from being given up, because a transaction is about to be opened. It first waits
+// for the calls of t that are in progress. waited is true if t had shared the turn, and had to wait for exclusive access. ok is
+// false if t shares the turn with turns that wait for t.
 func (g *gate) pin(t *turn) (waited, ok bool) {
-	// The turn may have been given up early (oneblock.go).
+	// The turn may have been given up early (turn_single_transaction.go).
 	g.takeBack(t)
 	g.lock()
 
@@ -200,31 +203,31 @@ func (g *gate) pin(t *turn) (waited, ok bool) {
 
 	t.state &^= sharing
 	g.yielded++
-	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
+	g.turnHolders = slices.DeleteFunc(g.turnHolders, func(c commit.CallID) bool { return c == t.call })
 
-	// The reader drops its share while it waits: two that kept theirs would wait for each other.
-	granted, out := g.turnstile.Alone(t.call)
+	// The reader releases its share while it waits, because two readers that kept their shares would deadlock.
+	granted, signals := g.turnstile.Alone(t.call)
 	var w *waiter
 	if !granted {
 		w = g.addWaiter(t.call)
-		w.returns = true
+		w.survivesEnd = true
 	}
 
-	wounds := g.signal(out)
+	wounds := g.signal(signals)
 	g.unlockAndWound(wounds)
 	if !granted {
-		g.awaitBack(t, t.call, w)
+		g.awaitReacquired(t, t.call, w)
 	}
 
 	g.lock()
 	g.yielded--
-	g.inside = append(g.inside, t.call)
+	g.turnHolders = append(g.turnHolders, t.call)
 	g.unlock()
 
 	return !granted, true
 }
 
-// unpin says that the block is over. The turn may be given up again, and is not shared.
+// unpin records that the transaction is over. The turn may be given up again, and remains exclusive.
 func (g *gate) unpin(t *turn) {
 	g.lock()
 	t.state &^= pinned
@@ -232,8 +235,8 @@ func (g *gate) unpin(t *turn) {
 	g.unlock()
 }
 
-// awaitNested waits until all calls that are nested in a call have left. A nested call may still run although its caller has
-// stopped waiting, and no other turn may run beside it.
+// awaitNested waits until all calls that are nested in a call have returned. A nested call may still run although its caller has
+// stopped waiting, and no other turn may run concurrently with it.
 func (g *gate) awaitNested(call commit.CallID) {
 	g.lock()
 	for g.hasNested(call) {
@@ -242,43 +245,43 @@ func (g *gate) awaitNested(call commit.CallID) {
 	g.unlock()
 }
 
-// yield gives a turn up between two attempts of its block, and returns when it has come back. It comes back whatever
-// happens meanwhile, because its method is not over. Only the turn of a method that is one block may stay away, as after giveUpEarly.
-// The result is that of mayRetry.
+// yield gives up a turn between two attempts of its transaction, and returns when it has reacquired the turn. It waits for that
+// unconditionally, because the method has not returned. Only a single-transaction method may remain without its turn, as after
+// giveUpEarly. yield returns the result of mayRetry.
 func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	call := t.call
 	g.awaitNested(call)
 	g.lock()
-	inside := g.inside
-	g.inside = nil
-	granted, out := g.turnstile.Yield(call, next)
+	holders := g.turnHolders
+	g.turnHolders = nil
+	granted, signals := g.turnstile.Yield(call, next)
 	var w *waiter
 	if !granted {
 		w = g.addWaiter(call)
-		w.returns = true
+		w.survivesEnd = true
 		g.yielded++
 	}
 
-	wounds := g.signal(out)
+	wounds := g.signal(signals)
 	g.unlockAndWound(wounds)
 
 	switch {
 	case granted:
-	case t.isOneBlock() && len(inside) == 1:
+	case t.isSingleTxn() && len(holders) == 1:
 		if g.await(t.Context, call, w, 0) != nil {
-			return g.stayAway(t)
+			return g.remainGivenUp(t)
 		}
 	default:
-		g.awaitBack(t, call, w)
+		g.awaitReacquired(t, call, w)
 		if !w.granted {
-			g.regain(t, inside)
+			g.reacquireAsPlainCall(t, holders)
 		}
 	}
 
 	g.lock()
 	defer g.unlock()
 
-	g.inside = inside
+	g.turnHolders = holders
 	if !granted {
 		g.yielded--
 	}
@@ -286,46 +289,47 @@ func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	return g.mayRetry()
 }
 
-// stayAway makes a yielded turn that waits no longer one that was given up early. The result is that of mayRetry.
-func (g *gate) stayAway(t *turn) (retry bool) {
+// remainGivenUp handles a yielded turn that has stopped waiting: it marks the turn as given up early. It returns the result of
+// mayRetry.
+func (g *gate) remainGivenUp(t *turn) (retry bool) {
 	g.lock()
 	defer g.unlock()
 
 	t.state = t.state&^pinned | givenUp
-	t.callsOut++
-	t.marks.set(givenUpEarly)
+	t.outgoingCalls++
+	t.flags.set(givenUpEarly)
 	g.notifyChange()
 
 	return g.mayRetry()
 }
 
-// mayRetry says whether a block that was begun here may have another attempt. It may not if an older block waits for the
-// activation's end, because that block would have to wait again. The gate is locked.
+// mayRetry reports whether a transaction that began here may make another attempt. It may not if an older transaction waits for
+// the activation to end, because the older transaction would have to wait again. The gate is locked.
 func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
 
-// regain gets a yielded turn back as a call outside of blocks. The turnstile has refused it, because another coordinator has
-// taken its block over. Inside has the calls that had the turn, the outermost first. The others are nested in that one
-// again.
-func (g *gate) regain(t *turn, inside []commit.CallID) {
-	first := inside[0]
+// reacquireAsPlainCall reacquires a yielded turn as a call outside of transactions. The turnstile has refused the turn, because
+// another coordinator has taken over its transaction. holders lists the calls that had the turn, the outermost first. The others
+// are nested in the outermost call again.
+func (g *gate) reacquireAsPlainCall(t *turn, holders []commit.CallID) {
+	first := holders[0]
 	g.lock()
-	granted, out := g.turnstile.Arrive(first, commit.Holder{}, 0)
+	granted, signals := g.turnstile.Arrive(first, commit.Holder{}, 0)
 	var w *waiter
 	if !granted {
 		w = g.addWaiter(first)
-		w.returns = true
+		w.survivesEnd = true
 	}
 
-	wounds := g.signal(out)
+	wounds := g.signal(signals)
 	g.unlockAndWound(wounds)
 	if w != nil {
-		g.awaitBack(t, first, w) // nobody refuses a plain call that comes back
+		g.awaitReacquired(t, first, w) // a plain call that reacquires its turn is never refused
 	}
 
 	g.lock()
 	defer g.unlock()
 
-	for _, call := range inside[1:] {
+	for _, call := range holders[1:] {
 		g.turnstile.Arrive(call, commit.Holder{}, first)
 	}
 }

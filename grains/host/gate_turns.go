@@ -11,117 +11,117 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has how a call gets the turn of a [gate] and leaves it, and how an atomic block gets the lock of the grain's
-// transactional state. activation.enter and activation.exit put these steps in order.
+// This file covers how a call acquires and releases the turn of a [gate], and how a transaction acquires the lock of the grain's
+// transactional state. activation.enter and activation.exit call these steps in order.
 
-// ask asks for the turn for a new call. If the call has to wait, it returns the waiter. By is its attempt, within the turn
-// that it is nested in or 0, and share says that it only reads. Inside says that the call is a part of a turn that is under
-// way, and ahead that it [gate.goesAhead]. The gate is locked.
-func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, inside, ahead bool) (w *waiter, wounds []commit.Attempt) {
-	granted, w, wounds := g.arrive(t, by, within, share)
+// requestTurn requests the turn for a new call. If the call has to wait, it returns the waiter. holder is the call's attempt, and
+// nestedIn is the turn that the call is nested in, or 0. share is true if the call only reads, inRunningTurn if it is a part of a
+// running turn, and duringMove if [gate.isAdmittedDuringMove] has accepted it. The gate is locked.
+func (g *gate) requestTurn(t *turn, holder commit.Holder, nestedIn commit.CallID, share, inRunningTurn, duringMove bool) (w *waiter, wounds []commit.Attempt) {
+	granted, w, wounds := g.arrive(t, holder, nestedIn, share)
 	if granted {
-		g.noteTurn(t, share, inside && within != 0)
+		g.noteTurn(t, share, inRunningTurn && nestedIn != 0)
 		return nil, wounds
 	}
 
-	w.returns = inside
-	w.in = t.in
-	if t.in != nil {
+	w.survivesEnd = inRunningTurn
+	w.branch = t.branch
+	if t.branch != nil {
 		g.notifyChange() // see holderWaits
 	}
-	if t.traits&ofBacklog != 0 && !share {
+	if t.traits&inBacklog != 0 && !share {
 		g.backlog = append(g.backlog, t.call)
 	}
 
-	// The turn that this attempt waits for may itself wait for serial execution. So the attempt lets the next block there
-	// begin.
-	if t.in != nil && (g.startup != nil || g.hasWaitingTurn()) {
-		t.in.Waits()
+	// The turn that this attempt waits for may itself wait for serial execution. So the attempt lets the next transaction in that
+	// serial execution begin.
+	if t.branch != nil && (g.startup != nil || g.hasWaitingTurn()) {
+		t.branch.Waits()
 	}
-	if ahead {
+	if duringMove {
 		g.yielded++ // the activation does not end before the call has had its turn
 	}
 
 	return w, wounds
 }
 
-// arrive asks the turnstile for the turn. If that is not granted, w is what to wait for. The gate is locked.
-func (g *gate) arrive(t *turn, by commit.Holder, within commit.CallID, share bool) (granted bool, w *waiter, wounds []commit.Attempt) {
+// arrive asks the turnstile for the turn. If the turn is not granted, w is the waiter for it. The gate is locked.
+func (g *gate) arrive(t *turn, holder commit.Holder, nestedIn commit.CallID, share bool) (granted bool, w *waiter, wounds []commit.Attempt) {
 	if g.impl == nil {
-		// Readers get the turn alone until one has activated the grain: see setInstance.
+		// Readers get the turn exclusively until one of them has activated the grain: see setInstance.
 		g.turnstile.Cold()
 	}
 
-	var out []commit.Signal
+	var signals []commit.Signal
 	switch {
 	case share && g.shared.faults.readBeside.On():
 		granted = true
 	case share:
-		granted, out = g.turnstile.Share(t.call, within)
+		granted, signals = g.turnstile.Share(t.call, nestedIn)
 	default:
-		granted, out = g.turnstile.Arrive(t.call, by, within)
+		granted, signals = g.turnstile.Arrive(t.call, holder, nestedIn)
 	}
 
 	if !granted {
 		w = g.addWaiter(t.call)
 	}
 
-	return granted, w, g.signal(out)
+	return granted, w, g.signal(signals)
 }
 
 // noteTurn notes that a new call has got the turn. The gate is locked.
-func (g *gate) noteTurn(t *turn, share, within bool) {
+func (g *gate) noteTurn(t *turn, share, isNested bool) {
 	g.turns = append(g.turns, t)
-	g.inside = append(g.inside, t.call)
+	g.turnHolders = append(g.turnHolders, t.call)
 	if share {
 		t.state |= sharing
 	}
-	if within {
+	if isNested {
 		t.state |= nested
 	}
 }
 
-// isFull says whether limit calls wait for the turn. The gate is locked.
+// isFull reports whether at least limit calls are waiting for the turn. The gate is locked.
 func (g *gate) isFull(limit int) bool {
 	return g.turnstile.Queued() >= limit && !g.shared.faults.unbounded.On()
 }
 
-// goesAhead says whether a block's call is let in although the grain moves. It is, if a younger block was opened here. That
-// younger block keeps the activation from ending, and may need what the older block holds. It cannot run again elsewhere,
-// because its method has begun. So both blocks end here, the older first. New blocks are younger, and do not delay the move.
-// The gate is locked.
-func (g *gate) goesAhead(by commit.Holder) bool {
-	return g.moving && g.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(g.youngest) && !g.shared.faults.noWoundAtEnd.On()
+// isAdmittedDuringMove reports whether a transaction's call is admitted although the grain is moving. That is the case if a
+// younger transaction was opened here. The younger transaction keeps the activation from ending, and may need a lock that the
+// older one holds. It cannot run again elsewhere, because its method has begun. So both transactions finish here, the older one
+// first. New transactions are younger, and do not delay the move. The gate is locked.
+func (g *gate) isAdmittedDuringMove(holder commit.Holder) bool {
+	return g.moving && g.phase.hasTurns() && !holder.IsPlain() && holder.Timestamp.Older(g.youngest) && !g.shared.faults.noWoundAtEnd.On()
 }
 
-// endWaitAhead notes that a call that goes ahead waits no longer.
-func (g *gate) endWaitAhead() {
+// endWaitDuringMove records that a call that was admitted during a move has stopped waiting.
+func (g *gate) endWaitDuringMove() {
 	g.lock()
 	defer g.unlock()
 	g.yielded--
 	g.checkDrained()
 }
 
-// turnAway is for a block's call that the gate refuses because the activation ends. That call will wait for the next
-// activation, so it wounds the younger blocks that keep this one from ending. The gate is locked.
-func (g *gate) turnAway(by commit.Holder) (wounds []commit.Attempt) {
+// woundForRefusedCall handles a transaction's call that the gate refuses because the activation is ending. That call will wait
+// for the next activation, so it wounds the younger transactions that keep this activation from ending. The gate is locked.
+func (g *gate) woundForRefusedCall(holder commit.Holder) (wounds []commit.Attempt) {
 	if g.shared.faults.noWoundAtEnd.On() {
 		return nil
 	}
 
-	// younger says that such a block is here. Unless the grain only moves, blocks here then get no lock and no retry any
-	// more.
-	younger, out := g.turnstile.Outwait(by)
+	// younger is true if such a transaction is here. Unless the grain is merely moving, the transactions here can then no longer
+	// acquire the lock or retry.
+	younger, signals := g.turnstile.Outwait(holder)
 	g.woundedAtEnd = g.woundedAtEnd || younger && !g.moving
-	return g.signal(out)
+	return g.signal(signals)
 }
 
-// noteUse notes when a turn has ended that counts as a use of the grain. The gate is locked.
-func (g *gate) noteUse(at time.Duration) { g.lastUsed = at }
+// noteUse records the end time of a turn that counts as a use of the grain. The gate is locked.
+func (g *gate) noteUse(usedAt time.Duration) { g.lastUsed = usedAt }
 
-// leave takes a turn out whose method has returned, and lets the next call in. The gate is locked.
+// leave removes a turn whose method has returned, and admits the next call. The gate is locked.
 func (g *gate) leave(t *turn) (wounds []commit.Attempt) {
-	g.turns, g.inside = without(g.turns, t), without(g.inside, t.call)
+	g.turns, g.turnHolders = without(g.turns, t), without(g.turnHolders, t.call)
 	if t.state&givenUp != 0 {
 		g.abandon(t)
 	}
@@ -131,20 +131,20 @@ func (g *gate) leave(t *turn) (wounds []commit.Attempt) {
 	return g.signal(g.turnstile.Leave(t.call))
 }
 
-// without removes an element. It is fast where that is the only one, as at the end of most turns.
-func without[T comparable](all []T, one T) []T {
-	if len(all) == 1 && all[0] == one {
-		var none T
-		all[0] = none
-		return all[:0]
+// without removes an element from a slice. It has a fast path for a slice with only that element, as at the end of most turns.
+func without[T comparable](list []T, elem T) []T {
+	if len(list) == 1 && list[0] == elem {
+		var zero T
+		list[0] = zero
+		return list[:0]
 	}
 
-	return slices.DeleteFunc(all, func(other T) bool { return other == one })
+	return slices.DeleteFunc(list, func(other T) bool { return other == elem })
 }
 
-// hasNested reports whether a call has the turn, and another call that is nested in it has not left yet. The gate is locked.
+// hasNested reports whether a call has the turn, and another call that is nested in it has not returned yet. The gate is locked.
 func (g *gate) hasNested(call commit.CallID) bool {
-	return slices.Contains(g.inside, call) && g.inside[len(g.inside)-1] != call
+	return slices.Contains(g.turnHolders, call) && g.turnHolders[len(g.turnHolders)-1] != call
 }
 
 // turnOf returns the turn of a call, or nil if that is over. The gate is locked.
@@ -158,7 +158,7 @@ func (g *gate) turnOf(call commit.CallID) *turn {
 	return nil
 }
 
-// hasTurn says whether the turn of a call is under way here.
+// hasTurn reports whether the turn of a call is in progress here.
 func (g *gate) hasTurn(call commit.CallID) bool {
 	g.lock()
 	defer g.unlock()
@@ -166,94 +166,95 @@ func (g *gate) hasTurn(call commit.CallID) bool {
 }
 
 // begin notes when the method of a turn begins. It returns the grain's instance, or nil if there is none yet.
-func (g *gate) begin(t *turn, at time.Duration) any {
+func (g *gate) begin(t *turn, start time.Duration) any {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t.began = stampOf(at)
+	t.startedAt = stampOf(start)
 	return g.impl
 }
 
-// setInstance takes the instance that the first turn has activated. From now on, calls that only read may share the turn.
+// setInstance stores the instance that the first turn has activated. From now on, calls that only read may share the turn.
 func (g *gate) setInstance(impl any) {
 	g.lock()
 	defer g.unlock()
 	g.impl = impl
-	_ = g.signal(g.turnstile.Warm()) // wounds nobody: calls that share the turn are in no block
+	_ = g.signal(g.turnstile.Warm()) // wounds no attempt, because calls that share the turn are not in a transaction
 }
 
-// noteBlock notes the age of a block that a turn begins here, before the block waits for anything. The gate is locked.
-func (g *gate) noteBlock(by commit.Holder) {
-	if g.youngest.Older(by.Timestamp) {
-		g.youngest = by.Timestamp
+// noteTransaction records the age of a transaction that a turn begins here, before the transaction waits for anything. The gate
+// is locked.
+func (g *gate) noteTransaction(holder commit.Holder) {
+	if g.youngest.Older(holder.Timestamp) {
+		g.youngest = holder.Timestamp
 	}
 }
 
-// openBlock lets a block hold the turn in which it begins. The caller wounds the attempts that it returns.
-func (g *gate) openBlock(call commit.CallID, b *link.Branch) (wounds []commit.Attempt) {
+// openTransaction lets a transaction hold the turn in which it begins. The caller must wound the returned attempts.
+func (g *gate) openTransaction(call commit.CallID, b *link.Branch) (wounds []commit.Attempt) {
 	g.lock()
 	defer g.unlock()
-	g.noteBlock(b.Holder)
-	// true: the attempt keeps this turn while it waits for other grains.
+	g.noteTransaction(b.Holder)
+	// The argument true means that the attempt keeps this turn while it waits for other grains.
 	return g.signal(g.turnstile.OpenBlock(call, holderOf(b, true)))
 }
 
-// closeBlock ends what openBlock began.
-func (g *gate) closeBlock(call commit.CallID) {
+// closeTransaction undoes openTransaction.
+func (g *gate) closeTransaction(call commit.CallID) {
 	g.lock()
 	defer g.unlock()
 	g.turnstile.CloseBlock(call)
 }
 
-// errNoLock dooms an attempt. So the block tries again, and does not take it for an error of its own function.
+// errNoLock dooms an attempt, so that the transaction retries instead of treating it as an error of its own function.
 var errNoLock = fmt.Errorf("the attempt is over, or the activation ends: %w", wire.ErrAborted)
 
 // lockStates waits until an attempt has the lock of the grain's transactional state.
-func (g *gate) lockStates(ctx context.Context, t *turn, in *link.Branch) error {
+func (g *gate) lockStates(ctx context.Context, t *turn, branch *link.Branch) error {
 	call := t.call
 	g.lock()
-	if g.woundedAtEnd && !t.isHook() { // an older block waits until the turns that are left have gone
+	if g.woundedAtEnd && !t.isHook() { // an older transaction is waiting for the remaining turns to end
 		g.unlock()
-		in.Doom(errNoLock)
+		branch.Doom(errNoLock)
 		return errNoLock
 	}
 
-	if g.turnstile.Passed(in.Holder.Attempt) {
+	if g.turnstile.Passed(branch.Holder.Attempt) {
 		g.unlock()
-		in.Doom(errReleased)
+		branch.Doom(errReleased)
 		return errReleased
 	}
 
-	granted, out := g.turnstile.Lock(call, t.lockHolder(in))
+	granted, signals := g.turnstile.Lock(call, t.lockHolder(branch))
 	var w *waiter
 	if !granted {
 		w = g.addWaiter(call)
 	}
 
-	wounds := g.signal(out)
+	wounds := g.signal(signals)
 	g.unlockAndWound(wounds)
 	if !granted {
 		switch err := g.await(ctx, call, w, 0); err {
 		case nil:
 		case errRefused:
-			in.Doom(errNoLock)
+			branch.Doom(errNoLock)
 			return errNoLock
 		default:
 			return err
 		}
 	}
 
-	return in.Err()
+	return branch.Err()
 }
 
-// endAttempt frees what an attempt holds, after a notice from its coordinator. Forgo says that the attempt had released
-// the lock early, and has failed. The gate is locked.
-func (g *gate) endAttempt(n link.Notice) (forgo bool, wounds []commit.Attempt) {
+// endAttempt releases everything that an attempt holds, after a notice from its coordinator. failedAfterRelease is true if the
+// attempt had released the lock early, and has failed. The gate is locked.
+func (g *gate) endAttempt(n link.Notice) (failedAfterRelease bool, wounds []commit.Attempt) {
 	if n.Kind == link.NoticeAborted || n.Kind == link.NoticeLost {
-		forgo = g.turnstile.Passed(n.Attempt)
+		failedAfterRelease = g.turnstile.Passed(n.Attempt)
 		g.turnstile.Failed(n.Attempt)
 	}
 
 	wounds = g.signal(g.turnstile.Release(n.Attempt))
 	g.notifyChange()
-	return forgo, wounds
+	return failedAfterRelease, wounds
 }

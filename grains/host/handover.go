@@ -14,21 +14,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A grain that moves can take its memory along (grains.HandsOver). The old silo sends it to the next holder of the
-// slot, after the last turn and before the slot is released. That silo keeps it for the grain's first activation.
-// Nothing depends on this: memory that is lost, late or in doubt is not taken over.
+// A grain that moves can take its in-memory state, here called its memory, to the next silo (grains.HandsOver). The old silo
+// sends it to the next holder of the slot, after the last turn and before the slot is released. The new silo keeps it for the
+// grain's first activation. The handover is best effort: memory that is lost, late or possibly stale is not used.
 
-// handOver sends what the grain remembers to its next silo.
-func (a *activation) handOver(e ending) {
+// handOver sends the grain's in-memory state to its next silo.
+func (a *activation) handOver(e stopOptions) {
 	h := a.host
-	from, ok := a.gate.impl.(grains.HandsOver)
-	if !ok || h.HandOver == nil || e.in.Err() != nil {
+	sender, ok := a.gate.impl.(grains.HandsOver)
+	if !ok || h.HandOver == nil || e.handoverCtx.Err() != nil {
 		return
 	}
 
 	var memory []byte
-	err := a.runLast(e.in, e, handOverHook, func(ctx context.Context) (err error) {
-		memory, err = from.HandOver(ctx)
+	err := a.runFinalHook(e.handoverCtx, e, handOverHook, func(ctx context.Context) (err error) {
+		memory, err = sender.HandOver(ctx)
 		return err
 	})
 	if err == nil && memory == nil {
@@ -36,32 +36,32 @@ func (a *activation) handOver(e ending) {
 	}
 
 	if err == nil {
-		err = a.checkGrant() // what it remembers may be old
+		err = a.checkGrant() // without the grant, the grain's in-memory state may be stale
 	}
 	if err == nil && len(memory) > h.Limit {
 		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
 	}
 
 	m := handover{a.id(), a.grant(), memory, e.seal}
-	m.grant.Token = e.token // the slot's present token, which a merge of pools raises without a new holder
-	if err == nil && e.to == h.Self {
+	m.grant.Token = e.token // the slot's current token, which a merge of pools raises without changing the holder
+	if err == nil && e.dest == h.Self {
 		err = h.handovers.put(m)
 	} else if err == nil {
-		_, err = h.HandOver(e.in, e.to, appendHandover(nil, m))
+		_, err = h.HandOver(e.handoverCtx, e.dest, appendHandover(nil, m))
 	}
 
 	if err != nil {
 		h.Logger.Warn("a grain's memory was not handed over: it starts without at its next silo",
-			slog.String("grain", a.id().String()), slog.String("to", string(e.to)), slog.Any("error", err))
+			slog.String("grain", a.id().String()), slog.String("to", string(e.dest)), slog.Any("error", err))
 	}
 }
 
-// handover is one grain's memory on its way.
+// handover is the message that carries one grain's memory.
 //
 //pb:options always
 type handover struct {
 	id     wire.ID    `pb:"1=Key"`
-	grant  view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // under which the grain was active
+	grant  view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the grant under which the grain was active
 	memory []byte     `pb:"3,copy"`
 	seal   sealID     `pb:"6,if=v.seal.membership!=0"` // silos of release 0.5 send none
 }
@@ -79,8 +79,8 @@ func decodeHandover(b []byte) (m handover, err error) {
 	return m, err
 }
 
-// ServeHandover takes the memory or the ordered calls of a grain that moves here. It is the handler of link.ServiceHandover,
-// which is for silos alone. An error says why the memory was not kept. The sender only logs that.
+// ServeHandover receives the memory or the ordered calls of a grain that moves here. It is the handler of link.ServiceHandover,
+// which only silos may use. An error explains why the memory was not kept. The sender only logs it.
 func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) {
 	if part, err := decodeQueuePart(payload); err == nil && len(part.calls) > 0 {
 		return nil, h.ordered.receive(part)
@@ -99,39 +99,39 @@ func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) 
 	return nil, h.handovers.put(m)
 }
 
-// handoverKept is how long memory is kept for a grain that nobody calls.
-const handoverKept = 30 * time.Second
+// handoverTTL is how long memory is kept for a grain that is not called.
+const handoverTTL = 30 * time.Second
 
 // handovers keeps the memory that was handed over to grains that are not active yet.
 //
-// Memory of fencing token n may be used only under the slot's next token. Under a later one, another activation may
-// have served the grain in between. The memberships show which token is the next. If this silo has missed some and
-// cannot prove that, the memory is dropped.
+// Memory that was sent under fencing token n may be used only under the slot's next token. Under a later token, another
+// activation may have served the grain in between. The memberships show which token is the next. If this silo has missed some
+// memberships and cannot prove that its token is the next, the memory is dropped.
 type handovers struct {
 	config    *Config
 	faults    *faults
 	ownership *ownership
-	draining  *atomic.Bool // the host stops
+	draining  *atomic.Bool // the host is stopping
 
-	mu    sync.Mutex
-	seen  uint64 // the number of the newest membership
-	all   map[wire.ID]*keptMemory
-	bytes int
+	mu             sync.Mutex
+	lastMembership uint64 // the number of the newest membership
+	byGrain        map[wire.ID]*storedHandover
+	bytes          int
 }
 
-// keptMemory is what one grain has handed over.
-type keptMemory struct {
-	slot  int
-	from  uint64 // the token of the activation that has handed it over
-	under uint64 // the slot's next token; 0: not seen yet
-	seal  sealID
-	b     []byte
-	timer *time.Timer // forgets it
+// storedHandover is the in-memory state that one grain has handed over.
+type storedHandover struct {
+	slot        int
+	senderToken uint64 // the token of the activation that has handed it over
+	nextToken   uint64 // the slot's next token, or 0 if it is not known yet
+	seal        sealID
+	memory      []byte
+	timer       *time.Timer // drops the entry after handoverTTL
 }
 
-// put keeps a grain's memory. The error says why it does not.
+// put stores a grain's memory, or returns an error that explains why it cannot.
 func (s *handovers) put(m handover) error {
-	t := s.ownership.newest()
+	t := s.ownership.newestMembership()
 	s.observe(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,99 +145,100 @@ func (s *handovers) put(m handover) error {
 		m.seal = sealID{pool: row.Pool, membership: t.Number}
 	}
 
-	if !m.seal.holdsIn(t, row) {
+	if !m.seal.isValidIn(t, row) {
 		return fmt.Errorf("the memory of %s comes too late: its slot may have been served since", m.id)
 	}
 	if s.draining.Load() {
 		return fmt.Errorf("the memory of %s: silo %s is stopping", m.id, s.config.Addr)
 	}
-	if had := s.all[m.id]; had != nil && (had.from > m.grant.Token || had.from == m.grant.Token && had.seal.membership > m.seal.membership) {
-		return nil // newer memory has overtaken it
+	if existing := s.byGrain[m.id]; existing != nil && (existing.senderToken > m.grant.Token ||
+		existing.senderToken == m.grant.Token && existing.seal.membership > m.seal.membership) {
+		return nil // newer memory has already arrived
 	}
 
 	s.drop(m.id)
 	if s.bytes+len(m.memory) > s.config.HandoverRoom {
-		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
+		return fmt.Errorf("the memory of %s: %d bytes, and the remaining capacity is %d", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
 	}
 
-	kept := &keptMemory{slot: m.grant.Slot, from: m.grant.Token, seal: m.seal, b: m.memory}
-	kept.timer = time.AfterFunc(handoverKept, func() {
+	kept := &storedHandover{slot: m.grant.Slot, senderToken: m.grant.Token, seal: m.seal, memory: m.memory}
+	kept.timer = time.AfterFunc(handoverTTL, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.all[m.id] == kept {
+		if s.byGrain[m.id] == kept {
 			s.drop(m.id)
 		}
 	})
 
-	s.all[m.id] = kept
-	s.bytes += len(kept.b)
+	s.byGrain[m.id] = kept
+	s.bytes += len(kept.memory)
 	return nil
 }
 
-// observe takes a membership. If that is newer than the last, it looks at the slot of each kept memory. The memory stays
-// while the slot is sealed, and while this silo holds the slot under the very next token. Otherwise it is dropped.
+// observe processes a membership. If it is newer than the last one, observe checks the slot of each stored handover. The handover
+// stays while the slot is sealed, and while this silo holds the slot under the very next token. Otherwise it is dropped.
 func (s *handovers) observe(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if t.Number <= s.seen {
+	if t.Number <= s.lastMembership {
 		return
 	}
 
-	next := s.seen + 1
-	s.seen = t.Number
+	next := s.lastMembership + 1
+	s.lastMembership = t.Number
 	if s.faults.applyOldMemory.On() {
 		return
 	}
 
-	for id, m := range s.all {
+	for id, m := range s.byGrain {
 		row, ok := t.OfSlot(id.Kind(), m.slot)
 		switch {
-		case ok && row.Token <= m.from && !m.seal.holdsIn(t, row): // its holder may serve it again
+		case ok && row.Token <= m.senderToken && !m.seal.isValidIn(t, row): // its holder may serve it again
 			s.drop(id)
-		case ok && row.Token <= m.from: // it has not moved yet
-		// A token is the number of the membership in which the slot was acquired. The next case keeps the memory under the
-		// token that is known to follow m.from. The one after it learns that token: either this silo has missed no
-		// membership, or the slot was acquired in the first one that it has missed.
-		case ok && row.Holder.ID == s.config.Self && row.Token == m.under:
-		case ok && row.Holder.ID == s.config.Self && m.under == 0 && (t.Number == next || row.Token == next):
-			m.under = row.Token
+		case ok && row.Token <= m.senderToken: // the slot has not moved yet
+			// A token is the number of the membership in which the slot was acquired. The next case keeps the memory under the token
+			// that is known to follow m.senderToken. The case after it learns that token: either this silo has missed no membership,
+			// or the slot was acquired in the first membership that it has missed.
+		case ok && row.Holder.ID == s.config.Self && row.Token == m.nextToken:
+		case ok && row.Holder.ID == s.config.Self && m.nextToken == 0 && (t.Number == next || row.Token == next):
+			m.nextToken = row.Token
 		default:
 			s.drop(id)
 		}
 	}
 }
 
-// take returns what was handed over to a grain that is activated under a token. Whatever there was is gone
-// after that.
+// take returns the memory that was handed over to a grain which is being activated under the given token. It removes the grain's
+// entry in any case.
 func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
-	s.observe(s.ownership.newest())
+	s.observe(s.ownership.newestMembership())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	m := s.all[id]
+	m := s.byGrain[id]
 	if m == nil {
 		return nil, false
 	}
 
 	s.drop(id)
-	return m.b, m.under == token || s.faults.applyOldMemory.On()
+	return m.memory, m.nextToken == token || s.faults.applyOldMemory.On()
 }
 
-// drop forgets one; s.mu is held.
+// drop removes the entry of one grain; s.mu is held.
 func (s *handovers) drop(id wire.ID) {
-	if m := s.all[id]; m != nil {
+	if m := s.byGrain[id]; m != nil {
 		m.timer.Stop()
-		s.bytes -= len(m.b)
-		delete(s.all, id)
+		s.bytes -= len(m.memory)
+		delete(s.byGrain, id)
 	}
 }
 
-// forget forgets all.
-func (s *handovers) forget() {
+// dropAll removes all entries.
+func (s *handovers) dropAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id := range s.all {
+	for id := range s.byGrain {
 		s.drop(id)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -95,11 +95,11 @@ func TestOldMemoryIsNotTakenOver(t *testing.T) {
 	t.Parallel()
 
 	serve := func(w *world, n *node, key string, token uint64) error {
-		_, err := n.host.ServeHandover(w.t.Context(), host.Handover(wire.NewID(kindName, key), token, []byte("100")))
+		_, err := n.host.ServeHandover(w.t.Context(), grainhost.Handover(wire.NewID(kindName, key), token, []byte("100")))
 		return err
 	}
 
-	remembered := func(see func(w *world, n *node), faults ...host.Fault) bool {
+	remembered := func(see func(w *world, n *node), faults ...grainhost.Fault) bool {
 		w := start(t, 2, faults...)
 		w.remembering()
 		n, a := w.silos[0], w.key(0, 0)
@@ -117,7 +117,7 @@ func TestOldMemoryIsNotTakenOver(t *testing.T) {
 
 	folded := func(w *world, n *node) { w.up(4, w.silos...) }
 	require.False(t, remembered(folded), "somebody else may have served it")
-	require.True(t, remembered(folded, host.ApplyOldMemory), "nothing notices that memory of another time is taken over")
+	require.True(t, remembered(folded, grainhost.ApplyOldMemory), "nothing notices that memory of another time is taken over")
 
 	w := start(t, 2)
 	w.remembering()
@@ -134,7 +134,7 @@ func TestOldMemoryIsNotTakenOver(t *testing.T) {
 	<-w.seal(n, a)
 	require.Equal(t, 1, w.turns(n, a), "the second activation has it too")
 
-	for _, bad := range [][]byte{nil, {1}, host.Handover(wire.NewID("test.Other", a), 9, nil), host.Handover(wire.ID{}, 9, nil)} {
+	for _, bad := range [][]byte{nil, {1}, grainhost.Handover(wire.NewID("test.Other", a), 9, nil), grainhost.Handover(wire.ID{}, 9, nil)} {
 		_, err := n.host.ServeHandover(t.Context(), bad)
 		require.Error(t, err)
 	}
@@ -169,9 +169,9 @@ func TestMemoryFromBeforeAPoolWasSplitIsNotTakenOver(t *testing.T) {
 		for step := range strings.FieldsSeq(steps) {
 			switch step {
 			case "old":
-				_, _ = next.host.ServeHandover(t.Context(), host.SealedHandover(id, before, []byte("100")))
+				_, _ = next.host.ServeHandover(t.Context(), grainhost.SealedHandover(id, before, []byte("100")))
 			case "new":
-				_, _ = next.host.ServeHandover(t.Context(), host.SealedHandover(id, split, []byte("200")))
+				_, _ = next.host.ServeHandover(t.Context(), grainhost.SealedHandover(id, split, []byte("200")))
 			case "split":
 				next.see(split)
 			}
@@ -189,10 +189,10 @@ func TestMemoryIsForgotten(t *testing.T) {
 		n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 		n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "other", Incarnation: 1}, Addr: "other"}))
 		kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *grain { return &grain{at: n} }, &run)
-		n.host = host.New(host.Config{
+		n.host = grainhost.New(grainhost.Config{
 			Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: n.now, Kinds: map[string]wire.Kind{kindName: kind},
 		})
-		_, err := n.host.ServeHandover(t.Context(), host.Handover(wire.NewID(kindName, "a"), 1, []byte("x")))
+		_, err := n.host.ServeHandover(t.Context(), grainhost.Handover(wire.NewID(kindName, "a"), 1, []byte("x")))
 		require.NoError(t, err)
 
 		time.Sleep(29 * time.Second)

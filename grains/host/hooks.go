@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has what the turns of hooks share: the one that activates a grain (startup.go), and those of HandOver and OnDeactivate
-// (lifecycle.go). Such a turn serves no call. It runs on a goroutine of its own, and is never given up, not even between the attempts
-// of a transaction, because no method may run beside a hook.
+// This file has the code that the turns of hooks share: the turn that activates a grain (startup.go), and the turns of HandOver
+// and OnDeactivate (deactivate.go). Such a turn serves no call. It runs on a goroutine of its own, and is never given up, not even
+// between the attempts of a transaction, because no method may run concurrently with a hook.
 //
 // Transactions may wait for a hook while they hold locks, which wound-wait cannot see. So the transactions that a hook leads to count
 // as older than those of methods (see HeadStart).
@@ -23,10 +23,10 @@ const hookCall commit.CallID = 1 << 62
 // headStart is longer than any transaction is expected to take.
 const headStart = time.Hour
 
-// HeadStart returns how much older than it really is a transaction counts that begins under ctx. That grows with each hook that waits
-// for the transaction, so it wounds the transactions that wait for those hooks.
+// HeadStart returns how much is added to the age of a transaction that begins under ctx. The amount grows with each hook that
+// waits for the transaction, so that the transaction wounds the transactions that wait for those hooks.
 func HeadStart(ctx context.Context) (age time.Duration) {
-	for t := turnOf(ctx); t != nil; t = t.from {
+	for t := turnOf(ctx); t != nil; t = t.callerTurn {
 		if t.isHook() {
 			age += headStart
 		}
@@ -48,7 +48,7 @@ func (a *activation) newHookTurn(ctx context.Context, method wire.Handler, trait
 
 	return &turn{
 		Context: ctx, activation: a, call: a.host.table.number(a.shard) | hookCall, method: method, traits: traits,
-		state: nested, began: stampOf(a.host.Now()), // giveUp refuses a nested turn
+		state: nested, startedAt: stampOf(a.host.Now()), // giveUp refuses a nested turn
 	}
 }
 
@@ -76,41 +76,41 @@ func (a *activation) runHook(t *turn, f func(context.Context) error) (abandoned 
 		return false, err
 	}
 
-	why := fmt.Errorf("%s of %s ignores the end of its context and was abandoned: %w", name, a.id(), t.Context.Err())
+	reason := fmt.Errorf("%s of %s ignores the end of its context and was abandoned: %w", name, a.id(), t.Context.Err())
 	a.gate.markDropped()
-	_ = t.lose(why)
+	_ = t.fence(reason)
 
-	return true, why
+	return true, reason
 }
 
-// finishHook ends the context of a hook that has returned, and waits for the goroutines that still hold its turn. That is rare enough
-// for polling.
+// finishHook ends the context of a hook that has returned, and waits for the goroutines that still hold its turn. It polls,
+// because such goroutines are rare.
 func (t *turn) finishHook() {
 	t.finish()
-	for t.kept.Load() > 0 && t.isLost() == nil {
+	for t.holdCount.Load() > 0 && t.fenceError() == nil {
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// enterHook gives the turn to a hook, which never has to wait. within is the call that has the turn and waits for the hook, or 0 if the
-// last turn has left. The gate is locked.
-func (g *gate) enterHook(t *turn, within commit.CallID) {
-	g.turnstile.Arrive(t.call, commit.Holder{}, within)
+// enterHook gives the turn to a hook, which never has to wait. nestedIn is the call that has the turn and waits for the hook, or
+// 0 if the last turn has ended. The gate is locked.
+func (g *gate) enterHook(t *turn, nestedIn commit.CallID) {
+	g.turnstile.Arrive(t.call, commit.Holder{}, nestedIn)
 	g.turns = append(g.turns, t)
-	g.inside = append(g.inside, t.call)
+	g.turnHolders = append(g.turnHolders, t.call)
 }
 
-// lockHolder returns the holder as which an attempt asks for the lock of the state in t. Nobody wounds a turn that does not yield,
-// such as a hook's, at its own grain: the older transaction could not run anyway.
-func (t *turn) lockHolder(in *link.Branch) commit.Holder {
+// lockHolder returns the commit.Holder with which an attempt requests the lock of the state in t. A turn that does not yield,
+// such as a hook's, is never wounded at its own grain, because the older transaction could not run anyway.
+func (t *turn) lockHolder(branch *link.Branch) commit.Holder {
 	if !t.mayYield() {
-		return commit.Holder{Attempt: in.Holder.Attempt}
+		return commit.Holder{Attempt: branch.Holder.Attempt}
 	}
 
-	return in.Holder
+	return branch.Holder
 }
 
-// detachedContext ends with its embedded context, which has no values, and has the values of another.
+// detachedContext takes its cancellation from the embedded context, which has no values, and its values from another context.
 type detachedContext struct {
 	context.Context
 	values context.Context

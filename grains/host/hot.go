@@ -16,16 +16,16 @@ import (
 
 const (
 	hotWindow  = 3 * time.Second
-	exactCalls = 256 // so many calls of a shard in a window are all counted
-	sampleBits = 3   // after those, one call in eight is counted, as eight
-	hotCalls   = 6   // a grain with fewer calls in a window is not reported: that may be chance
+	exactCalls = 256 // the first calls of a shard in a window are all counted, up to this number
+	sampleBits = 3   // after those, one call in eight is counted, with a weight of eight
+	hotCalls   = 6   // a grain with fewer calls in a window is not reported, because that may be chance
 	hotSamples = 3   // the same bound for a shard that was sampled
 )
 
 // HotGrain is a grain that gets many calls.
 type HotGrain struct {
 	ID    wire.ID
-	Calls float64 // a second; an estimate
+	Calls float64 // estimated calls per second
 }
 
 // callCounter finds the grains of a shard that get the most calls, by the algorithm Space-Saving (Metwally, Agrawal and El
@@ -33,23 +33,23 @@ type HotGrain struct {
 type callCounter struct {
 	sampling atomic.Bool
 	mu       sync.Mutex
-	calls    int // in this window, up to exactCalls
+	calls    int // the calls in this window, up to exactCalls
 	counts   [4]callCount
 }
 
 type callCount struct {
-	id           wire.ID
-	count, taken uint64 // taken is the part of count that it took over from another grain
+	id               wire.ID
+	count, inherited uint64 // inherited is the part of count that the entry took over from an evicted grain
 }
 
-// sampled chooses calls by a hash of their numbers. If it chose every eighth call, grains that are called in turn would
-// hide each other.
+// sampled chooses calls by a hash of their numbers. If it chose every eighth call, grains that are called in rotation would hide
+// each other.
 func sampled(call commit.CallID) bool {
 	x := uint64(call) * 0x9e3779b97f4a7c15
 	return (x^x>>32)*0xbf58476d1ce4e5b9>>(64-sampleBits) == 0
 }
 
-// count counts a call of a grain. It allocates nothing, and never waits: a call that meets another here is left out.
+// count counts a call of a grain. It allocates nothing, and never blocks: a call is not counted if the lock is taken.
 func (t *callCounter) count(a *activation, call commit.CallID) {
 	weight := uint64(1)
 	if t.sampling.Load() {
@@ -72,7 +72,7 @@ func (t *callCounter) add(id wire.ID, weight uint64) {
 		t.sampling.Store(t.calls == exactCalls)
 	}
 
-	least := &t.counts[0]
+	lowest := &t.counts[0]
 	for i := range t.counts {
 		c := &t.counts[i]
 		if c.id == id {
@@ -80,18 +80,18 @@ func (t *callCounter) add(id wire.ID, weight uint64) {
 			return
 		}
 
-		if c.count < least.count {
-			least = c
+		if c.count < lowest.count {
+			lowest = c
 		}
 	}
 
-	*least = callCount{id, least.count + weight, least.count}
+	*lowest = callCount{id, lowest.count + weight, lowest.count}
 }
 
 // hotGrains is the result of the last window.
 type hotGrains struct {
-	mu    sync.Mutex // taken before those of the callCounters
-	since time.Time  // when the present window began
+	mu    sync.Mutex // taken before the locks of the callCounters
+	since time.Time  // when the current window began
 	last  []HotGrain
 }
 
@@ -106,27 +106,27 @@ func (h *Host) Hot() []HotGrain {
 		return h.hot.last
 	}
 
-	var all []HotGrain
+	var hottest []HotGrain
 	for i := range h.table.shards {
 		t := &h.table.shards[i].counter
 		t.mu.Lock()
 		counts := t.counts
-		least := uint64(hotCalls)
+		minCount := uint64(hotCalls)
 		if t.sampling.Swap(false) {
-			least = hotSamples << sampleBits
+			minCount = hotSamples << sampleBits
 		}
 		t.calls = 0
 		t.counts = [len(counts)]callCount{}
 		t.mu.Unlock()
 
 		for _, c := range counts {
-			if sure := c.count - c.taken; sure >= least {
-				all = append(all, HotGrain{c.id, float64(sure) / window.Seconds()})
+			if guaranteed := c.count - c.inherited; guaranteed >= minCount {
+				hottest = append(hottest, HotGrain{c.id, float64(guaranteed) / window.Seconds()})
 			}
 		}
 	}
 
-	slices.SortStableFunc(all, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
-	h.hot.since, h.hot.last = time.Now(), all
-	return all
+	slices.SortStableFunc(hottest, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
+	h.hot.since, h.hot.last = time.Now(), hottest
+	return hottest
 }

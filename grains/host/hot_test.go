@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -16,7 +16,7 @@ import (
 func TestHotGrains(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{}, wire.KindOptions{})
+		w := single(t, grainhost.Config{}, wire.KindOptions{})
 		n, ctx := w.silos[0], t.Context()
 		time.Sleep(5 * time.Second)
 		require.Empty(t, n.host.Hot())
@@ -41,7 +41,7 @@ func TestHotGrains(t *testing.T) {
 		}
 
 		time.Sleep(5 * time.Second)
-		require.Equal(t, []host.HotGrain{{ID: wire.NewID(kindName, "mild"), Calls: 4}}, n.host.Hot(), "few calls are counted exactly")
+		require.Equal(t, []grainhost.HotGrain{{ID: wire.NewID(kindName, "mild"), Calls: 4}}, n.host.Hot(), "few calls are counted exactly")
 		require.NoError(t, n.host.Stop(ctx))
 	})
 }

@@ -7,40 +7,40 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file refuses the calls of wire.IfActive. If the grain is not in the table, Host.try refuses the call before it stores anything.
-// Otherwise the call waits for its turn, and activation.perform refuses it if the grain has no instance by then.
+// This file refuses the calls of wire.IfActive. If the grain is not in the table, Host.tryCall refuses the call before it stores
+// anything. Otherwise the call waits for its turn, and activation.perform refuses it if the grain has no instance by then.
 
 // notActive returns the result of such a call. Its verdict is ran, because the caller must not look for another silo.
-func notActive(to wire.ID, r *request) error {
-	return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotActive}
+func notActive(target wire.ID, r *request) error {
+	return &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotActive}
 }
 
-// refuseIfAbsent refuses a call if its grain is not in the table. The error is nil if the call may go on. A retry always may, because
-// it is answered from the ledger if the first call has committed.
-func (h *Host) refuseIfAbsent(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
-	if r.retry || h.table.find(to) != nil {
+// refuseIfAbsent refuses a call if its grain is not in the table. The error is nil if the call may continue. A retry may always
+// continue, because it is answered from the ledger if the first call has committed.
+func (h *Host) refuseIfAbsent(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
+	if r.retry || h.table.find(target) != nil {
 		return notRun, nil
 	}
 
 	if kind.ChoosesSlot() {
-		placed, refused := h.isPlaced(ctx, to)
+		placed, refused := h.isPlaced(ctx, target)
 		if refused != nil {
 			return notRun, refused
 		}
 		if !placed {
-			return ran, notActive(to, r)
+			return ran, notActive(target, r)
 		}
 	}
 
-	// Only the silo that may activate the grain knows that no other has it.
-	if _, refused := h.ownership.grantFor(to); refused != nil {
+	// Only the silo that may activate the grain knows that it is not active on another silo.
+	if _, refused := h.ownership.grantFor(target); refused != nil {
 		return notRun, refused
 	}
 
-	return ran, notActive(to, r)
+	return ran, notActive(target, r)
 }
 
-// laggingDirectory is a Directory that may not know the latest choices.
+// laggingDirectory is a Directory that may not know the latest slot choices.
 type laggingDirectory interface {
 	// CatchUp returns when Find knows all choices that were recorded before.
 	CatchUp(ctx context.Context) error
@@ -58,11 +58,17 @@ func (h *Host) isPlaced(ctx context.Context, id wire.ID) (bool, error) {
 		return false, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, recordSlotWithin)
+	ctx, cancel := context.WithTimeout(ctx, recordSlotTimeout)
 	defer cancel()
 
 	if directory.CatchUp(ctx) != nil {
-		return false, &view.Refusal{Reason: view.Unplaced, Silo: view.Run{ID: h.Self}, Kind: id.Kind(), Slot: view.Slot(id), View: h.ownership.newest().Number}
+		return false, &view.Refusal{
+			Reason: view.Unplaced,
+			Silo:   view.Run{ID: h.Self},
+			Kind:   id.Kind(),
+			Slot:   view.Slot(id),
+			View:   h.ownership.newestMembership().Number,
+		}
 	}
 	_, known = h.Directory.Find(id)
 

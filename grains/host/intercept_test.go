@@ -51,7 +51,7 @@ func TestInterceptorsSeeStreams(t *testing.T) {
 		n.host.Incoming = []grains.Interceptor{note}
 	}
 
-	from := wire.NewCaller(&engine.Engine{Route: w.silos[0].host.Call, Blocks: w.silos[0].blocks, Outgoing: []grains.Interceptor{note}})
+	from := wire.NewCaller(&engine.Engine{Route: w.silos[0].host.Call, Blocks: w.silos[0].coordinator, Outgoing: []grains.Interceptor{note}})
 	for i := range w.silos {
 		seen = nil
 		var got int

@@ -11,17 +11,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A block that reads a state in one version, and changes another, must not commit as if it had changed the first.
+// A transaction that reads a state in one version, and changes another, must not commit as if it had changed the first.
 func TestAStateThatChangesUnderABlock(t *testing.T) {
 	t.Parallel()
 
-	run := func(faults ...host.Fault) int64 {
+	run := func(faults ...grainhost.Fault) int64 {
 		w := start(t, 1, faults...)
 		a := w.key(0, 0)
 		s := w.silos[0]
@@ -71,28 +71,28 @@ func TestAStateThatChangesUnderABlock(t *testing.T) {
 		return w.value(a)
 	}
 	require.EqualValues(t, 101, run())
-	require.NotEqualValues(t, 101, run(host.ReadTwice), "nothing notices that an update is lost")
+	require.NotEqualValues(t, 101, run(grainhost.ReadTwice), "nothing notices that an update is lost")
 }
 
 // An attempt that a silo took for lost, and that goes on there, has lost what it did before.
 func TestAnAttemptThatComesBackFromTheDead(t *testing.T) {
 	t.Parallel()
 
-	run := func(faults ...host.Fault) int64 {
+	run := func(faults ...grainhost.Fault) int64 {
 		w := start(t, 1, faults...)
 		a := w.key(0, 0)
 		s := w.silos[0]
 		ctx := within(t, 20*time.Second)
 		add := func(ctx context.Context, g *grain) error { return g.add(ctx, 1) }
 		first := true
-		require.NoError(t, txn.Atomic(ctx, s, func(block context.Context) error {
-			if err := w.call(block, s, a, add); err != nil {
+		require.NoError(t, txn.Atomic(ctx, s, func(txCtx context.Context) error {
+			if err := w.call(txCtx, s, a, add); err != nil {
 				return err
 			}
 
 			if first {
 				first = false
-				s.host.Lose(wire.BlockOf(block))
+				s.host.Lose(wire.BlockOf(txCtx))
 
 				for range 70 { // more than the grain remembers
 					require.NoError(t, w.call(ctx, s, a, func(ctx context.Context, g *grain) error {
@@ -102,13 +102,13 @@ func TestAnAttemptThatComesBackFromTheDead(t *testing.T) {
 				}
 			}
 
-			return w.call(block, s, a, add)
+			return w.call(txCtx, s, a, add)
 		}))
 
 		return w.value(a)
 	}
 	require.EqualValues(t, 2, run())
-	require.EqualValues(t, 1, run(host.OneStay), "nothing notices that half of the block is lost")
+	require.EqualValues(t, 1, run(grainhost.OneStay), "nothing notices that half of the transaction is lost")
 }
 
 // An update from inside of another one of the same state is undone by none, and undoes none.
@@ -118,7 +118,7 @@ func TestUpdatesInsideOfUpdates(t *testing.T) {
 	for name, c := range map[string]struct {
 		in          func(ctx context.Context, g *grain, v *int64) error
 		want        error
-		value, also int64 // of state and other, where the block commits
+		value, also int64 // of state and other, where the transaction commits
 	}{
 		"the same": {in: func(ctx context.Context, g *grain, v *int64) error {
 			*v -= 30
@@ -195,7 +195,7 @@ func TestUpdatesInsideOfUpdates(t *testing.T) {
 	}
 }
 
-// The inner update stays where the outer one gives up, and the block goes on.
+// The inner update stays if the outer update gives up, and the transaction continues.
 func TestAnOuterUpdateThatGivesUp(t *testing.T) {
 	t.Parallel()
 
@@ -227,7 +227,7 @@ func TestAnOuterUpdateThatGivesUp(t *testing.T) {
 func TestReadonlyMethodsChangeNoState(t *testing.T) {
 	t.Parallel()
 
-	run := func(faults ...host.Fault) (int64, error) {
+	run := func(faults ...grainhost.Fault) (int64, error) {
 		w := start(t, 1, faults...)
 		a := w.key(0, 0)
 		ctx := within(t, 20*time.Second)
@@ -239,7 +239,7 @@ func TestReadonlyMethodsChangeNoState(t *testing.T) {
 	require.ErrorIs(t, err, txn.ErrReadOnly)
 	require.Zero(t, value)
 
-	value, err = run(host.ReadersWrite)
+	value, err = run(grainhost.ReadersWrite)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, value)
 }
@@ -248,7 +248,7 @@ func TestReadonlyMethodsChangeNoState(t *testing.T) {
 func TestACallThatComesAfterItsEnd(t *testing.T) {
 	t.Parallel()
 
-	tries := func(faults ...host.Fault) int {
+	tries := func(faults ...grainhost.Fault) int {
 		w := start(t, 2, faults...)
 		b := w.key(1, 0)
 		s := w.silos[0]
@@ -267,5 +267,5 @@ func TestACallThatComesAfterItsEnd(t *testing.T) {
 		return tries
 	}
 	require.Equal(t, 2, tries())
-	require.Equal(t, 1, tries(host.AdmitLate), "nothing notices that a call was let in too late")
+	require.Equal(t, 1, tries(grainhost.AdmitLate), "nothing notices that a call was let in too late")
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -31,7 +31,7 @@ type kept struct {
 }
 
 // keep starts a world of that many silos of which the first few have joined.
-func keep(t *testing.T, silos, joined int, faults ...host.Fault) *kept {
+func keep(t *testing.T, silos, joined int, faults ...grainhost.Fault) *kept {
 	k := &kept{world: unseen(t, silos, faults...), registry: view.NewRegistry()}
 	k.clock.Store(int64(time.Second))
 
@@ -154,13 +154,13 @@ func (k *kept) key(i, n int) string {
 	return ""
 }
 
-// A process that stood still for longer than its lease, in the middle of a turn, goes on to no effect: what
-// it waited for is an error, its context is cancelled, its calls and blocks do nothing, and its caller is not
-// told that it went well. The activation serves again when the lease is back.
+// A process that stalled for longer than its lease, in the middle of a turn, continues without effect: its wait returns an error,
+// its context is cancelled, its calls and transactions do nothing, and its caller is not told that the call succeeded. The
+// activation serves again when the lease is back.
 func TestLeaseThatRunsOutInATurn(t *testing.T) {
 	t.Parallel()
 
-	turns := func(faults ...host.Fault) (after *node, ranAfter int, committed int64, err error) {
+	turns := func(faults ...grainhost.Fault) (after *node, ranAfter int, committed int64, err error) {
 		k := keep(t, 2, 2, faults...)
 		ctx := within(t, 20*time.Second)
 		a := k.key(0, 0)
@@ -218,17 +218,17 @@ func TestLeaseThatRunsOutInATurn(t *testing.T) {
 	require.Equal(t, 1, ran, "a call was made after the lease had run out")
 	require.Zero(t, committed)
 
-	_, _, committed, err = turns(host.OutliveLeases)
+	_, _, committed, err = turns(grainhost.OutliveLeases)
 	require.NoError(t, err, "nothing notices that a turn outlives its lease")
 	require.EqualValues(t, 1, committed)
 }
 
-// What a turn reads, and the block that it has begun, end with the lease too: the entry that would decide the
-// block is not submitted.
+// What a turn reads, and the transaction that it has begun, end with the lease too: the entry that would decide the transaction
+// is not submitted.
 func TestLeaseThatRunsOutInABlock(t *testing.T) {
 	t.Parallel()
 
-	commits := func(faults ...host.Fault) (int64, error) {
+	commits := func(faults ...grainhost.Fault) (int64, error) {
 		k := keep(t, 1, 1, faults...)
 		ctx := within(t, 20*time.Second)
 		a := k.key(0, 0)
@@ -249,16 +249,16 @@ func TestLeaseThatRunsOutInABlock(t *testing.T) {
 	require.ErrorIs(t, err, grains.ErrUnknown)
 	require.Zero(t, value)
 
-	value, err = commits(host.OutliveLeases)
+	value, err = commits(grainhost.OutliveLeases)
 	require.NoError(t, err)
-	require.EqualValues(t, 1, value, "nothing notices that a block was submitted without a lease")
+	require.EqualValues(t, 1, value, "nothing notices that a transaction was submitted without a lease")
 }
 
 // A reply leaves under a lease.
 func TestLeaseThatRunsOutBeforeTheReply(t *testing.T) {
 	t.Parallel()
 	for _, from := range []int{0, 1} {
-		calls := func(faults ...host.Fault) error {
+		calls := func(faults ...grainhost.Fault) error {
 			k := keep(t, 2, 2, faults...)
 			return k.call(within(t, 20*time.Second), k.silos[from], k.key(0, 0), func(context.Context, *grain) error {
 				k.lapse()
@@ -266,7 +266,7 @@ func TestLeaseThatRunsOutBeforeTheReply(t *testing.T) {
 			})
 		}
 		require.ErrorIs(t, calls(), grains.ErrUnknown)
-		require.NoError(t, calls(host.OutliveLeases))
+		require.NoError(t, calls(grainhost.OutliveLeases))
 	}
 }
 
@@ -289,7 +289,7 @@ func TestCallsWithoutALease(t *testing.T) {
 	t.Parallel()
 
 	for _, from := range []int{0, 1} {
-		calls := func(faults ...host.Fault) (int, error) {
+		calls := func(faults ...grainhost.Fault) (int, error) {
 			k := keep(t, 2, 2, faults...)
 			k.lapse()
 			k.renew(k.silos[0])
@@ -303,7 +303,7 @@ func TestCallsWithoutALease(t *testing.T) {
 		require.ErrorContains(t, err, "another silo")
 		require.Zero(t, ran)
 
-		ran, err = calls(host.OutliveLeases)
+		ran, err = calls(grainhost.OutliveLeases)
 		require.NoError(t, err)
 		require.Equal(t, 1, ran)
 	}

@@ -14,13 +14,13 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
 // single starts one silo that nobody else reaches, with bounds of its own. It is for synctest too.
-func single(t *testing.T, c host.Config, kind wire.KindOptions, faults ...host.Fault) *world {
+func single(t *testing.T, c grainhost.Config, kind wire.KindOptions, faults ...grainhost.Fault) *world {
 	w := &world{t: t, runs: map[string]int{}}
 	n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
@@ -34,7 +34,7 @@ func single(t *testing.T, c host.Config, kind wire.KindOptions, faults ...host.F
 	}, &run, &look, &weave, &glide)}
 	c.Logger = slog.New(slog.DiscardHandler)
 
-	n.host = host.New(c)
+	n.host = grainhost.New(c)
 	for _, f := range faults {
 		n.host.Break(w.t, f)
 	}
@@ -58,7 +58,7 @@ func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 	t.Parallel()
 
 	const most = 4
-	overflow := func(faults ...host.Fault) (refused int) {
+	overflow := func(faults ...grainhost.Fault) (refused int) {
 		w := bounded(start(t, 2, faults...), most, 100, 1<<20)
 		n, a := w.silos[0], w.key(0, 0)
 		ctx := within(t, 20*time.Second)
@@ -107,14 +107,14 @@ func TestTheQueueOfAGrainIsBounded(t *testing.T) {
 		return refused
 	}
 	require.Equal(t, 4, overflow())
-	require.Zero(t, overflow(host.Unbounded), "nothing is refused without the bound")
+	require.Zero(t, overflow(grainhost.Unbounded), "nothing is refused without the bound")
 }
 
 // The calls of a silo are bounded in number; those that grains make have room once more.
 func TestTheCallsOfASiloAreBounded(t *testing.T) {
 	t.Parallel()
 
-	refusedOf := func(faults ...host.Fault) uint64 {
+	refusedOf := func(faults ...grainhost.Fault) uint64 {
 		w := bounded(start(t, 2, faults...), 100, 2, 1<<20)
 		n := w.silos[0]
 		ctx := within(t, 20*time.Second)
@@ -153,7 +153,7 @@ func TestTheCallsOfASiloAreBounded(t *testing.T) {
 		return n.host.Stats().Refused.Calls
 	}
 	require.EqualValues(t, 2, refusedOf())
-	require.Zero(t, refusedOf(host.Unbounded))
+	require.Zero(t, refusedOf(grainhost.Unbounded))
 }
 
 // What the arguments of calls from elsewhere measure is bounded.
@@ -175,7 +175,7 @@ func TestTheBytesOfASiloAreBounded(t *testing.T) {
 func TestACallWithoutADeadlineWaitsForSoLong(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := single(t, host.Config{}, wire.KindOptions{})
+		w := single(t, grainhost.Config{}, wire.KindOptions{})
 		n, ctx := w.silos[0], context.Background()
 		first, begun, let := blocking()
 		done := make(chan error, 1) // one: the only send never waits

@@ -12,44 +12,44 @@ import (
 
 // This file measures the kinds whose placement may follow their transactions: how many requests they get, how much time their
 // methods take, and how much memory their activations need. Package cluster/silo/internal/attract reads the figures. A few
-// calls are timed, each with a stopwatch (stopwatch.go).
+// calls are timed, each with a stopwatch (meter_stopwatch.go).
 
 // Meter measures the calls of the kinds that may move. It is off at first.
 type Meter struct {
 	on    atomic.Bool
 	kinds map[*wire.GrainKind]*kindMeter // never changes
-	// together has the kinds that may move, and those with //grain:place ledger. It never changes.
-	together map[string]bool
+	// colocatedKinds has the kinds that may move, and those with //grain:place ledger. It never changes.
+	colocatedKinds map[string]bool
 }
 
 type kindMeter struct {
 	name     string
 	calls    atomic.Uint64
-	requests atomic.Uint64 // the calls whose callers are not in Meter.together
-	begun    atomic.Uint64 // timings
+	requests atomic.Uint64 // the calls whose callers are not in Meter.colocatedKinds
+	timings  atomic.Uint64 // how many calls were chosen for timing since the last Take
 	pinned   atomic.Bool
 
-	mu    sync.Mutex
-	times []time.Duration // of the timed calls
+	mu        sync.Mutex
+	durations []time.Duration // of the timed calls
 }
 
 const (
-	// alwaysTimed is how many calls after each Take are all timed. Of later ones, one in eight is.
+	// alwaysTimed is how many calls after each Take are all timed. After that, one call in eight is timed.
 	alwaysTimed = 8
-	// mostTimed bounds the timed calls between two Takes.
-	mostTimed = 64
+	// maxTimed bounds the timed calls between two Takes.
+	maxTimed = 64
 )
 
 // NewMeter returns a meter for those of the kinds that [MayMove] accepts.
 func NewMeter(kinds map[string]wire.Kind) *Meter {
-	m := &Meter{kinds: map[*wire.GrainKind]*kindMeter{}, together: map[string]bool{}}
+	m := &Meter{kinds: map[*wire.GrainKind]*kindMeter{}, colocatedKinds: map[string]bool{}}
 	for name, k := range kinds {
 		switch grain := k.Grain(); {
 		case MayMove(grain):
 			m.kinds[grain] = &kindMeter{name: name}
-			m.together[name] = true
+			m.colocatedKinds[name] = true
 		case grain != nil && grain.WithLedger:
-			m.together[name] = true
+			m.colocatedKinds[name] = true
 		}
 	}
 
@@ -58,12 +58,13 @@ func NewMeter(kinds map[string]wire.Kind) *Meter {
 
 // MayMove reports whether the grains of a kind have only transactional state, and no directive for their placement. The kind may be nil.
 //
-// A kind with ordered methods must stay too. One silo has no room for the queues of all others, so a move could lose calls.
+// A kind with ordered methods must not move either. One silo lacks the capacity for the queues of all others, so a move could
+// lose calls.
 func MayMove(k *wire.GrainKind) bool {
 	return k != nil && !HasPlacement(k) && !k.Sealed && !k.HasOrdered() && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))
 }
 
-// HasPlacement reports whether a directive says where the grains of a kind are.
+// HasPlacement reports whether a directive determines where the grains of a kind are placed.
 func HasPlacement(k *wire.GrainKind) bool {
 	return k.WithLedger || k.Workers > 0 || k.Label != "" || k.ChoosesSlot() || k.Group != wire.Ungrouped
 }
@@ -71,8 +72,8 @@ func HasPlacement(k *wire.GrainKind) bool {
 // Switch turns the measurement on or off.
 func (m *Meter) Switch(on bool) { m.on.Store(on) }
 
-// of returns the meter of a kind, or nil. m may be nil.
-func (m *Meter) of(kind *wire.GrainKind) *kindMeter {
+// forKind returns the meter of a kind, or nil. m may be nil.
+func (m *Meter) forKind(kind *wire.GrainKind) *kindMeter {
 	if m == nil {
 		return nil
 	}
@@ -92,7 +93,7 @@ func (m *Meter) begin(t *turn, callerKind string) *stopwatch {
 		return nil
 	}
 
-	if !m.together[callerKind] {
+	if !m.colocatedKinds[callerKind] {
 		k.requests.Add(1)
 	}
 
@@ -101,14 +102,14 @@ func (m *Meter) begin(t *turn, callerKind string) *stopwatch {
 		return nil
 	}
 
-	begun := k.begun.Add(1)
-	if begun > mostTimed {
+	timings := k.timings.Add(1)
+	if timings > maxTimed {
 		return nil
 	}
 
 	watch := &stopwatch{kind: k}
 	t.transactions().watch = watch
-	t.marks.set(isTimed)
+	t.flags.set(isTimed)
 	watch.restart()
 
 	return watch
@@ -118,7 +119,7 @@ func (k *kindMeter) add(spent time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	k.times = append(k.times, spent)
+	k.durations = append(k.durations, spent)
 }
 
 // Take returns an estimate of the time that the methods of a kind have taken since the last Take. It also returns how many of
@@ -127,26 +128,26 @@ func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, requests uint64)
 	k := m.kinds[kind]
 	requests = k.requests.Swap(0)
 	calls := k.calls.Swap(0)
-	k.begun.Store(0)
+	k.timings.Store(0)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	mean := robustMean(k.times)
-	k.times = k.times[:0]
+	mean := robustMean(k.durations)
+	k.durations = k.durations[:0]
 
 	return mean * time.Duration(calls), requests
 }
 
-// robustMean is the mean after the longest few times were cut to the next one. A goroutine that the scheduler has put aside
-// can seem a thousand times slower than it is. The function sorts its argument.
+// robustMean returns the winsorized mean: the few longest times are clamped to the next longest. A goroutine that the scheduler
+// has preempted can seem a thousand times slower than it is. The function sorts its argument.
 func robustMean(times []time.Duration) time.Duration {
 	if len(times) == 0 {
 		return 0
 	}
 
 	slices.Sort(times)
-	outliers := (len(times) + 24) / 32 // one of 8 to 39 times, and two of more
+	outliers := (len(times) + 24) / 32 // one outlier for 8 to 39 times, and two for more
 	limit := times[len(times)-1-outliers]
 
 	var sum time.Duration
@@ -159,19 +160,19 @@ func robustMean(times []time.Duration) time.Duration {
 
 // pin notes that an activation has something that a move would end: a timer, an observer or an open stream. m may be nil.
 func (m *Meter) pin(a *activation) {
-	if k := m.of(a.kind); k != nil {
+	if k := m.forKind(a.kind); k != nil {
 		k.pinned.Store(true)
 	}
 }
 
 // IsPinned reports whether a grain of the kind has ever had a timer, an observer or an open stream on this host.
 func (m *Meter) IsPinned(kind *wire.GrainKind) bool {
-	k := m.of(kind)
+	k := m.forKind(kind)
 	return k != nil && k.pinned.Load()
 }
 
-// These estimate the memory of an activation. Only the encodings of large states are at hand. A decoded value is larger than
-// its encoding, and a transaction makes a copy of it.
+// These constants estimate the memory of an activation. Only the encodings of large states are available. A decoded value is
+// larger than its encoding, and a transaction makes a copy of it.
 const (
 	activationBytes = 1 << 10
 	cellBytes       = 1 << 10
@@ -183,20 +184,20 @@ const (
 // MemoryByKind estimates how many bytes the activations of each kind in Config.Meter take.
 func MemoryByKind(h *Host) map[string]int64 {
 	bytes := map[string]int64{}
-	looked := 0
+	visited := 0
 
 	h.table.each(func(a *activation) bool {
-		if k := h.Meter.of(a.kind); k != nil {
+		if k := h.Meter.forKind(a.kind); k != nil {
 			bytes[k.name] += estimateMemory(a)
 		}
 
-		looked++
-		return looked < sampledActivations
+		visited++
+		return visited < sampledActivations
 	})
 
-	all := max(h.Len(), looked)
+	total := max(h.Len(), visited)
 	for kind := range bytes {
-		bytes[kind] = bytes[kind] * int64(all) / int64(looked)
+		bytes[kind] = bytes[kind] * int64(total) / int64(visited)
 	}
 
 	return bytes

@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -46,7 +46,7 @@ func (k *kept) moving(to int) string {
 func TestASlotMoves(t *testing.T) {
 	t.Parallel()
 
-	moves := func(faults ...host.Fault) (first error, ranAtOnce bool) {
+	moves := func(faults ...grainhost.Fault) (first error, ranAtOnce bool) {
 		k := keep(t, 2, 1, faults...)
 		old, now := k.silos[0], k.silos[1]
 		ctx := within(t, 20*time.Second)
@@ -95,7 +95,7 @@ func TestASlotMoves(t *testing.T) {
 	require.NoError(t, first, "the turn that ran was to finish")
 	require.False(t, early, "two silos served a grain at the same time")
 
-	first, early = moves(host.DrainAtOnce)
+	first, early = moves(grainhost.DrainAtOnce)
 	require.True(t, early, "nothing notices that a slot was released under a turn")
 	require.ErrorIs(t, first, grains.ErrUnknown, "its token is old by then")
 }
@@ -200,7 +200,7 @@ func TestARemovedRunDropsItsGrains(t *testing.T) {
 func TestViewsThatAreFolded(t *testing.T) {
 	t.Parallel()
 
-	folds := func(faults ...host.Fault) bool {
+	folds := func(faults ...grainhost.Fault) bool {
 		w := start(t, 2, faults...)
 		n, a := w.silos[0], w.key(0, 0)
 		require.NoError(t, w.call(within(t, 20*time.Second), n, a, nothing))
@@ -216,7 +216,7 @@ func TestViewsThatAreFolded(t *testing.T) {
 		return false
 	}
 	require.True(t, folds())
-	require.False(t, folds(host.CompareHolders), "nothing notices that an activation outlives its token")
+	require.False(t, folds(grainhost.CompareHolders), "nothing notices that an activation outlives its token")
 
 	// Nor is a turn begun in it that comes before that was noticed.
 	w := start(t, 2)
@@ -263,7 +263,7 @@ func TestCallsAreSentOnOnce(t *testing.T) {
 	require.Equal(t, w.silos[1].addr, reply.Holder)
 	require.EqualValues(t, 1, reply.Number)
 
-	disagree := func(faults ...host.Fault) (forwarded int64) {
+	disagree := func(faults ...grainhost.Fault) (forwarded int64) {
 		w := start(t, 2, faults...)
 		var hops atomic.Int64
 		w.loses = func(*node, []byte) bool {
@@ -281,14 +281,14 @@ func TestCallsAreSentOnOnce(t *testing.T) {
 		return hops.Load()
 	}
 	require.EqualValues(t, 1, disagree())
-	require.Greater(t, disagree(host.ForwardAgain), int64(100), "nothing notices that a call goes to and fro")
+	require.Greater(t, disagree(grainhost.ForwardAgain), int64(100), "nothing notices that a call goes to and fro")
 }
 
 // A grain is activated where its slot is held, and nowhere else.
 func TestOwnershipIsCheckedAtActivation(t *testing.T) {
 	t.Parallel()
 
-	ran := func(faults ...host.Fault) (turns int) {
+	ran := func(faults ...grainhost.Fault) (turns int) {
 		synctest.Test(t, func(t *testing.T) {
 			w := start(t, 2, faults...)
 			synctest.Wait() // a host that still applies the first view would end the activation before its turn
@@ -300,11 +300,11 @@ func TestOwnershipIsCheckedAtActivation(t *testing.T) {
 		return turns
 	}
 	require.Zero(t, ran())
-	require.Equal(t, 1, ran(host.ActivateAnything, host.ServeAnything), "nothing notices that a grain is active where it is not held")
+	require.Equal(t, 1, ran(grainhost.ActivateAnything, grainhost.ServeAnything), "nothing notices that a grain is active where it is not held")
 }
 
-// What a grain calls that has a successor does not run, here or elsewhere, in a block or not; and its turn is
-// over with that.
+// The calls of a grain that has been replaced do not run, here or elsewhere, in a transaction or not. Such a call also fences the
+// caller's turn.
 func TestCallsOfGrainsThatHaveSuccessors(t *testing.T) {
 	t.Parallel()
 	for _, place := range []struct {
@@ -316,13 +316,13 @@ func TestCallsOfGrainsThatHaveSuccessors(t *testing.T) {
 		t.Run(place.name, func(t *testing.T) {
 			t.Parallel()
 
-			calls := func(faults ...host.Fault) (got, err error, ran bool) {
+			calls := func(faults ...grainhost.Fault) (got, err error, ran bool) {
 				// What is refused is the call: that the silo finds out about a as well, sooner or later, is
 				// another test's.
-				faults = append(faults, host.CompareHolders)
+				faults = append(faults, grainhost.CompareHolders)
 				w := start(t, 2, faults...)
 				a, b := w.key(0, 0), w.key(place.to, 1)
-				next := w.view(2, w.silos...) // in which a's slot was acquired anew
+				next := w.view(2, w.silos...) // in which a's slot was acquired again
 				if place.to == 0 {
 					// The view is known, and not yet what this silo stands by.
 					w.silos[0].views.Set(next)
@@ -353,7 +353,7 @@ func TestCallsOfGrainsThatHaveSuccessors(t *testing.T) {
 			require.ErrorIs(t, err, place.refused)
 			require.False(t, ran)
 
-			got, err, ran = calls(host.AdmitStale)
+			got, err, ran = calls(grainhost.AdmitStale)
 			require.NoError(t, errors.Join(got, err))
 			require.True(t, ran, "nothing notices the call of a grain that has a successor")
 		})
@@ -376,13 +376,13 @@ func TestClientsSpeakForNoGrain(t *testing.T) {
 	}
 
 	w.scripts = []script{nothing}
-	_, err := w.silos[0].host.ServeClient(ctx, host.Client{}, req.Append(nil))
+	_, err := w.silos[0].host.ServeClient(ctx, grainhost.Client{}, req.Append(nil))
 	require.NoError(t, err)
 	require.NoError(t, w.call(ctx, w.silos[0], a, func(ctx context.Context, g *grain) error { return g.call(ctx, b, nothing) }))
 }
 
-// A turn that runs when its slot is sealed may finish all of it: the block that it has begun, and the calls
-// that come back to it.
+// A turn that runs when its slot is sealed may finish all of it: the transaction that it has begun, and the calls that come back
+// to it.
 func TestATurnFinishesInASealedSlot(t *testing.T) {
 	t.Parallel()
 

@@ -15,39 +15,39 @@ import (
 // This file lets a grain be an observer (Observe) and call observers (Tell); see grains.Observer. Config.Observers does the
 // delivery. The activation only runs each call of its observers in a turn, and ends them when it ends.
 
-// observerTable has the observers that grains have made here, each with the function that ends it. An observer is
-// called in turns of its grain, and ends with the activation. Few activations have any, so they have no field for them.
+// observerTable has the observers that grains have created here, each with the function that ends it. An observer is called in
+// turns of its grain, and ends with the activation. Few activations have any, so they have no field for them.
 type observerTable struct {
-	count atomic.Int64
-	mu    sync.Mutex
-	all   map[*activation]map[wire.ObserverRef]func()
+	count        atomic.Int64
+	mu           sync.Mutex
+	byActivation map[*activation]map[wire.ObserverRef]func()
 }
 
 func (s *observerTable) add(a *activation, ref wire.ObserverRef, end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.all == nil {
-		s.all = map[*activation]map[wire.ObserverRef]func(){}
+	if s.byActivation == nil {
+		s.byActivation = map[*activation]map[wire.ObserverRef]func(){}
 	}
-	if s.all[a] == nil {
-		s.all[a] = map[wire.ObserverRef]func(){}
+	if s.byActivation[a] == nil {
+		s.byActivation[a] = map[wire.ObserverRef]func(){}
 	}
 
-	s.all[a][ref] = end
+	s.byActivation[a][ref] = end
 	s.count.Add(1)
 }
 
 // remove ends an observer, once.
 func (s *observerTable) remove(a *activation, ref wire.ObserverRef) {
 	s.mu.Lock()
-	end, ok := s.all[a][ref]
+	end, ok := s.byActivation[a][ref]
 	if ok {
 		s.count.Add(-1)
 	}
-	delete(s.all[a], ref)
-	if len(s.all[a]) == 0 {
-		delete(s.all, a)
+	delete(s.byActivation[a], ref)
+	if len(s.byActivation[a]) == 0 {
+		delete(s.byActivation, a)
 	}
 	s.mu.Unlock()
 
@@ -63,7 +63,7 @@ func (s *observerTable) end(a *activation) {
 	}
 
 	s.mu.Lock()
-	refs := slices.Collect(maps.Keys(s.all[a]))
+	refs := slices.Collect(maps.Keys(s.byActivation[a]))
 	s.mu.Unlock()
 
 	for _, ref := range refs {
@@ -72,15 +72,15 @@ func (s *observerTable) end(a *activation) {
 }
 
 // Observe implements wire.ObserverHost: the observer is called in turns of the grain, until the activation ends.
-func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+func (a *activation) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	if a.host.Observers == nil {
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
 	}
 
 	ref, end, err := a.host.Observers.Observe(func(ctx context.Context, t wire.Told) error {
-		v, err := a.run(ctx, &request{method: observerMethod, name: "an observer's method", what: observerCall{hear, t}, internal: true})
+		v, err := a.run(ctx, &request{method: observerMethod, name: "an observer's method", runner: observerCall{handler, t}, internal: true})
 		if err == errEnded && v == notRun {
-			return nil // it is about to be stopped
+			return nil // the observer is about to be stopped
 		}
 		return err
 	})
@@ -91,7 +91,7 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	a.host.Meter.pin(a)
 	a.host.observers.add(a, ref, end)
 	stop = func() { a.host.observers.remove(a, ref) }
-	if !a.gate.isHere() { // it may have ended before the observer was there to be ended with it
+	if !a.gate.isPresent() { // the activation may have ended before the observer was added to the table
 		stop()
 	}
 
@@ -103,11 +103,11 @@ var observerMethod wire.Handler = &wire.Method[struct{}, struct{}]{Name: "Observ
 
 // observerCall is the runner of a call of an observer.
 type observerCall struct {
-	hear wire.Hear
-	told wire.Told
+	handler wire.Hear
+	message wire.Told
 }
 
-func (h observerCall) Run(ctx context.Context, _ any) error { return h.hear(ctx, h.told) }
+func (h observerCall) Run(ctx context.Context, _ any) error { return h.handler(ctx, h.message) }
 
 // Tell implements wire.ObserverHost. An activation whose silo has lost the grain calls no observer.
 func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
@@ -120,9 +120,10 @@ func (a *activation) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told)
 
 	err := a.host.Observers.Tell(ctx, to, t)
 
-	// Inside a transaction the call is held until the attempt ends. If the notice of that is lost, the attemptMonitor asks for it.
-	if in := link.BranchOf(wire.BlockOf(ctx)); in != nil && err == nil {
-		a.host.attempts.expect(in.Holder.Attempt, in.Coordinator)
+	// Inside a transaction the call is held back until the attempt ends. If that notice is lost, the attemptMonitor queries the
+	// coordinator.
+	if branch := link.BranchOf(wire.BlockOf(ctx)); branch != nil && err == nil {
+		a.host.attempts.register(branch.Holder.Attempt, branch.Coordinator)
 	}
 
 	return err

@@ -21,10 +21,10 @@ func TestObserversOfAGrainAreForgottenWhenTheyStop(t *testing.T) {
 
 	s.remove(&a, wire.ObserverRef{Number: 0})
 	s.remove(&a, wire.ObserverRef{Number: 0})
-	require.Len(t, s.all[&a], 2)
+	require.Len(t, s.byActivation[&a], 2)
 
 	s.end(&a)
 	require.Equal(t, map[uint64]int{0: 1, 1: 1, 2: 1}, ended)
-	require.Empty(t, s.all)
+	require.Empty(t, s.byActivation)
 	require.Zero(t, s.count.Load())
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// oneWayContext is the parent of a one-way method's turn. The deadline of a one-way call bounds only its delivery: nobody waits for the
-// method, so nobody would learn that it was cut off. From its start the method has link.DefaultTimeout, or the rest of the caller's time
-// if that is more.
+// oneWayContext is the parent context of a one-way method's turn. The deadline of a one-way call bounds only its delivery: the
+// caller does not wait for the method, and so would never learn that it was cancelled. From its start, the method has
+// link.DefaultTimeout, or the rest of the caller's time if that is longer.
 //
-// It has the values of the call, and ends with the host's life. Most methods never ask for their deadline, so that is computed on demand.
+// The context has the values of the call, and ends with the host's lifeCtx. Most methods never ask for their deadline, so it is
+// computed on demand.
 type oneWayContext struct {
-	call  context.Context
-	host  *Host
-	began time.Duration // by Host.now; set before state is methodRuns
-	state atomic.Uint32
-	limit atomic.Pointer[methodLimit]
+	call      context.Context
+	host      *Host
+	startedAt time.Duration // by Host.now; set before state is methodRuns
+	state     atomic.Uint32
+	limit     atomic.Pointer[methodLimit]
 }
 
 // The states of a oneWayContext.
@@ -47,11 +48,11 @@ func newOneWayTurn(call context.Context, h *Host) *turn {
 	return &both.turn
 }
 
-// start begins the method's time, at a time of the leases' clock. The caller must call end when the method has returned.
-func (c *oneWayContext) start(at time.Duration) {
-	c.began = at + c.host.Views.Lull.Skipped() // see Host.now
-	if at < 0 {                                // leases are switched off
-		c.began = c.host.now()
+// start starts the method's timeout. now is a reading of the lease clock. The caller must call end when the method has returned.
+func (c *oneWayContext) start(now time.Duration) {
+	c.startedAt = now + c.host.Views.Lull.Skipped() // see Host.now
+	if now < 0 {                                    // leases are switched off
+		c.startedAt = c.host.now()
 	}
 
 	c.state.Store(methodRuns)
@@ -66,13 +67,13 @@ func (c *oneWayContext) end() {
 
 // timeLeft returns what the method has left of link.DefaultTimeout.
 func (c *oneWayContext) timeLeft() time.Duration {
-	return link.DefaultTimeout - (c.host.now() - c.began)
+	return link.DefaultTimeout - (c.host.now() - c.startedAt)
 }
 
-// current returns the context that c stands for. Before start, only the loss of the turn asks for it.
+// current returns the context that c stands for. Before start, it is only needed if the turn is fenced.
 func (c *oneWayContext) current() context.Context {
 	if c.state.Load() == methodWaits {
-		return c.host.life
+		return c.host.lifeCtx
 	}
 
 	if c.limit.Load() == nil {
@@ -80,7 +81,7 @@ func (c *oneWayContext) current() context.Context {
 	}
 
 	limit := c.limit.Load()
-	if c.state.Load() == methodHasReturned { // end may have come before the limit
+	if c.state.Load() == methodHasReturned { // end may have run before the limit was created
 		limit.Cancel()
 	}
 
@@ -88,7 +89,7 @@ func (c *oneWayContext) current() context.Context {
 }
 
 func (c *oneWayContext) newLimit() *methodLimit {
-	limit := &methodLimit{parent: detachedContext{c.host.life, c.call}}
+	limit := &methodLimit{parent: detachedContext{c.host.lifeCtx, c.call}}
 	limit.Parent = &limit.parent
 	limit.At = time.Now().Add(c.timeLeft())
 	if deadline, ok := c.call.Deadline(); ok && deadline.After(limit.At) {
@@ -101,7 +102,7 @@ func (c *oneWayContext) newLimit() *methodLimit {
 func (c *oneWayContext) Deadline() (time.Time, bool) { return c.current().Deadline() }
 
 func (c *oneWayContext) Err() error {
-	if c.limit.Load() == nil && c.state.Load() == methodRuns && c.host.life.Err() == nil && c.timeLeft() > 0 {
+	if c.limit.Load() == nil && c.state.Load() == methodRuns && c.host.lifeCtx.Err() == nil && c.timeLeft() > 0 {
 		return nil
 	}
 
@@ -113,13 +114,13 @@ func (c *oneWayContext) Value(key any) any {
 		return limit.Value(key)
 	}
 
-	detached := detachedContext{c.host.life, c.call}
+	detached := detachedContext{c.host.lifeCtx, c.call}
 	return detached.Value(key)
 }
 
 func (c *oneWayContext) Done() <-chan struct{} {
 	if c.state.Load() != methodHasReturned {
-		c.call.Done() // tells the queue of one-way calls that the method is about to wait
+		c.call.Done() // tells the queue of one-way calls that the method is about to block
 	}
 
 	return c.current().Done()

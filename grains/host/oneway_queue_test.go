@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -36,7 +36,7 @@ func TestAOneWayCallMayWaitForALaterOne(t *testing.T) {
 func TestOneWayCallsBehindASlowOneKeepDeadlinesAndBounds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := hermit(t, host.Config{Queue: 3})
+		n := hermit(t, grainhost.Config{Queue: 3})
 		sleep := poke
 		sleep.Do = func(_ context.Context, _ any, d int64) (struct{}, error) {
 			time.Sleep(time.Duration(d))
@@ -60,6 +60,6 @@ func TestOneWayCallsBehindASlowOneKeepDeadlinesAndBounds(t *testing.T) {
 
 		time.Sleep(time.Second)
 		require.Equal(t, wire.OneWayCounts{Delivered: 1, Undelivered: 8, Pending: 4}, n.host.OneWay())
-		require.Equal(t, host.Refused{Grain: 7, Expired: 1}, n.host.Stats().Refused)
+		require.Equal(t, grainhost.Refused{Grain: 7, Expired: 1}, n.host.Stats().Refused)
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -41,7 +41,7 @@ func (w *world) poke(ctx context.Context, from grains.Caller, key string, s scri
 }
 
 // hermit is a silo of one, without network or log.
-func hermit(t *testing.T, c host.Config) *node {
+func hermit(t *testing.T, c grainhost.Config) *node {
 	n := &node{id: "store", addr: "silo", views: &view.Holder{}}
 	n.see(view.Frozen(1, []string{kindName}, view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "silo"}))
 	kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *grain { return &grain{world: &world{}, at: n} }, moreMethods...)
@@ -52,7 +52,7 @@ func hermit(t *testing.T, c host.Config) *node {
 	c.Now = n.now
 	c.Kinds = map[string]wire.Kind{kindName: kind}
 	c.Logger = slog.New(slog.DiscardHandler)
-	n.host = host.New(c)
+	n.host = grainhost.New(c)
 	t.Cleanup(func() { require.NoError(t, n.host.Stop(context.Background())) })
 	n.AtCaller = wire.NewCaller(plain{call: n.host.Call})
 
@@ -112,7 +112,7 @@ func TestAOneWayCallClosesNoCycle(t *testing.T) {
 	<-done
 }
 
-// It would leave before the block is decided.
+// A one-way call would be sent before the transaction is decided.
 func TestNoOneWayCallInABlock(t *testing.T) {
 	t.Parallel()
 
@@ -163,7 +163,7 @@ func TestAOneWayCallFollowsItsGrain(t *testing.T) {
 func TestStopWaitsForOneWayCalls(t *testing.T) {
 	t.Parallel()
 
-	n := hermit(t, host.Config{})
+	n := hermit(t, grainhost.Config{})
 	w := &world{t: t, runs: map[string]int{}}
 	slow, begun, let := blocking()
 	var ran atomic.Int32
@@ -196,8 +196,8 @@ func TestStopWaitsForOneWayCalls(t *testing.T) {
 	require.EqualValues(t, 5, n.host.OneWay().Delivered)
 }
 
-// A call that may have run is made again where the method says so, outside of blocks, and never else; a block
-// that it begins commits once.
+// A call that may have run is retried only if its method allows that, and only outside of transactions. A transaction that it
+// begins commits once.
 func TestIdempotentCallsAreMadeAgain(t *testing.T) {
 	t.Parallel()
 	for name, at := range map[string]struct {
@@ -234,21 +234,21 @@ func TestIdempotentCallsAreMadeAgain(t *testing.T) {
 					return err
 				}))
 
-				require.EqualValues(t, 1, w.value(key), "the block has committed once")
+				require.EqualValues(t, 1, w.value(key), "the transaction has committed once")
 			}
 
 			lost.Store(1)
 			ran.Store(0)
-			inBlock, cancel := context.WithTimeout(ctx, 10*time.Second)
+			txCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
 
 			tries := int32(0)
-			_ = txn.Atomic(inBlock, w.silos[0], func(ctx context.Context) error {
+			_ = txn.Atomic(txCtx, w.silos[0], func(ctx context.Context) error {
 				tries++
 				return w.callAs(ctx, w.silos[0], key, at.method, count)
 			})
 
-			require.Equal(t, tries, ran.Load(), "inside a block it is made once a try")
+			require.Equal(t, tries, ran.Load(), "inside a transaction it is made once per attempt")
 		})
 	}
 }

@@ -14,30 +14,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the paths of calls at a grain with //grain:ordered methods. An ordered call travels like an ordinary one, but is
-// answered as soon as it is in the grain's queue (ordered_queue.go). One goroutine runs the calls of a queue, each to its end.
-// An ordinary call first waits for those that were queued before it.
+// This file has the paths of calls at a grain with //grain:ordered methods. An ordered call is sent like an ordinary call, but is
+// acknowledged as soon as it is in the grain's queue (ordered_queue.go). One goroutine runs the calls of a queue, each to
+// completion. An ordinary call first waits for the ordered calls that were queued before it.
 //
-// A caller's next call begins after the last was queued, so neither callers nor connections need sequence numbers.
+// A caller's next call begins only after its previous call was queued, so neither callers nor connections need sequence numbers.
 
-// sendOrdered makes an ordered call, and returns when the grain's silo has queued it. by is the calling activation, or nil.
-func (h *Host) sendOrdered(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation) error {
+// sendOrdered makes an ordered call, and returns when the grain's silo has queued it. caller is the calling activation, or nil.
+func (h *Host) sendOrdered(ctx context.Context, caller *activation, target wire.ID, inv wire.Invocation) error {
 	name, _ := wire.Describe(inv)
 	if wire.BlockOf(ctx) != nil {
-		return &wire.CallError{To: to, Method: name, Cause: wire.ErrOneWayInBlock}
+		return &wire.CallError{To: target, Method: name, Cause: wire.ErrOneWayInBlock}
 	}
 	if ctx.Err() != nil {
-		return wire.Ended(ctx, to, name)
+		return wire.Ended(ctx, target, name)
 	}
 
-	done, _, err := h.callHere(ctx, callSiteOf(ctx, by.callerGrant()), to, inv, wire.BlockID{}, false)
+	done, _, err := h.callHere(ctx, callSiteOf(ctx, caller.callerGrant()), target, inv, wire.BlockID{}, false)
 	if !done {
-		err = h.callElsewhere(ctx, by, to, inv, link.Calling{})
+		err = h.callElsewhere(ctx, caller, target, inv, link.Calling{})
 	}
 
 	if stale, ok := err.(*link.Stale); ok {
-		if t := turnOf(ctx); t != nil && t.activation == by {
-			return t.lose(stale)
+		if t := turnOf(ctx); t != nil && t.activation == caller {
+			return t.fence(stale)
 		}
 		return &stale.CallError
 	}
@@ -47,21 +47,22 @@ func (h *Host) sendOrdered(ctx context.Context, by *activation, to wire.ID, inv 
 
 // isQueued reports whether a call is to be put into its grain's queue.
 //
-// A silo of release 0.5 cannot take a queue over. While the cluster may have one, an ordered call runs like an ordinary one, so that a
-// move loses nothing that was acknowledged. That is impossible only for a call that its grain waits for.
-func (h *Host) isQueued(to wire.ID, r *request) bool {
-	if r.queue != nil || r.awaited || r.background != nil || !wire.IsOrdered(r.method) {
+// A silo of release 0.5 cannot take over a queue. While the cluster may have such a silo, an ordered call runs like an ordinary
+// call, so that a move loses nothing that was acknowledged. The exception is a call that its own grain waits for, which has to be
+// queued.
+func (h *Host) isQueued(target wire.ID, r *request) bool {
+	if r.queue != nil || r.expectsResult || r.background != nil || !wire.IsOrdered(r.method) {
 		return false
 	}
 
-	return h.Format == nil || h.Format() >= view.CausalFormat || h.waitsFor(to, r)
+	return h.Format == nil || h.Format() >= view.CausalFormat || h.waitsFor(target, r)
 }
 
-// afterQueue makes an ordinary call wait for the ordered calls of its grain. It returns the activation at which the call goes on. With an
-// error, which is one of Host.try, that is a.
+// afterQueue makes an ordinary call wait for the ordered calls of its grain. It returns the activation at which the call
+// continues. On failure it returns a, and one of the errors of Host.tryCall.
 func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*activation, error) {
 	// A transaction may hold a lock that a queued call needs, and could not be wounded while it waits here.
-	if r.queue != nil || r.internal || r.background != nil || r.in != nil {
+	if r.queue != nil || r.internal || r.background != nil || r.branch != nil {
 		return a, nil
 	}
 
@@ -85,23 +86,23 @@ func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*acti
 	return next, nil
 }
 
-// acceptOrdered puts a call into its grain's queue, and waits for room if it must. A refusal that another attempt would meet too
+// acceptOrdered puts a call into its grain's queue, and waits for capacity if necessary. A refusal that a retry would also get
 // has the verdict ran, so that no router repeats the call.
-func (h *Host) acceptOrdered(ctx context.Context, to wire.ID, r *request) (verdict, error) {
+func (h *Host) acceptOrdered(ctx context.Context, target wire.ID, r *request) (verdict, error) {
 	call := orderedCall{method: r.method.Info().Number, args: r.copyArgs(), values: wire.ValuesOf(ctx)}
-	if refusal := h.ordered.check(to, r, len(call.args)); refusal != nil {
+	if refusal := h.ordered.check(target, r, len(call.args)); refusal != nil {
 		return ran, refusal
 	}
-	if err := h.refuseIfStopping(to, r); err != nil {
+	if err := h.refuseIfStopping(target, r); err != nil {
 		return notRun, err
 	}
 
-	slot := h.ownership.slot(to)
-	inside := h.waitsFor(to, r)
-	giveUp := roomDeadline(ctx)
+	slot := h.ownership.slot(target)
+	grainWaits := h.waitsFor(target, r)
+	deadline := capacityDeadline(ctx)
 
 	for {
-		waiter, err := h.ordered.add(ctx, to, slot, r, call, inside)
+		waiter, err := h.ordered.add(ctx, target, slot, r, call, grainWaits)
 		if err != nil {
 			return notRun, err
 		}
@@ -109,12 +110,12 @@ func (h *Host) acceptOrdered(ctx context.Context, to wire.ID, r *request) (verdi
 			break
 		}
 
-		queued, err := h.ordered.await(ctx, r, waiter, giveUp)
+		queued, err := h.ordered.await(ctx, r, waiter, deadline)
 		if queued {
 			break
 		}
 		if err == errTooLong {
-			return notRun, h.ordered.refuseAfterWait(to, r)
+			return notRun, h.ordered.refuseAfterWait(target, r)
 		}
 		if err != nil {
 			return notRun, err
@@ -125,20 +126,20 @@ func (h *Host) acceptOrdered(ctx context.Context, to wire.ID, r *request) (verdi
 	return ran, nil
 }
 
-// copyArgs returns the encoded arguments of a call, in memory of their own.
+// copyArgs returns a private copy of the encoded arguments of a call.
 func (r *request) copyArgs() []byte {
-	if inv, ok := r.what.(wire.Invocation); ok {
+	if inv, ok := r.runner.(wire.Invocation); ok {
 		return inv.AppendArgs(nil)
 	}
 
-	return bytes.Clone(r.what.(*encodedCall).args)
+	return bytes.Clone(r.runner.(*encodedCall).args)
 }
 
-// check returns why an ordered call can never be queued, or nil.
-func (s *orderedQueues) check(to wire.ID, r *request, size int) error {
-	refusal := &wire.CallError{To: to, Method: r.name}
+// check returns an error if an ordered call can never be queued.
+func (s *orderedQueues) check(target wire.ID, r *request, size int) error {
+	refusal := &wire.CallError{To: target, Method: r.name}
 	switch {
-	case r.in != nil:
+	case r.branch != nil:
 		refusal.Cause = wire.ErrOneWayInBlock
 	case s.host.Limit > 0 && size > s.host.Limit:
 		refusal.Cause = fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
@@ -150,9 +151,9 @@ func (s *orderedQueues) check(to wire.ID, r *request, size int) error {
 	return refusal
 }
 
-// roomDeadline returns until when an ordered call waits for room. That is shortly before its deadline, so that a caller on another
-// node hears of the refusal, and is not left with an unknown outcome.
-func roomDeadline(ctx context.Context) time.Time {
+// capacityDeadline returns until when an ordered call waits for capacity. That is shortly before its deadline, so that a caller
+// on another node receives the refusal, and is not left with an unknown outcome.
+func capacityDeadline(ctx context.Context) time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(maxWait)
@@ -161,18 +162,19 @@ func roomDeadline(ctx context.Context) time.Time {
 	return deadline.Add(-min(time.Until(deadline)/10, time.Second))
 }
 
-// refuseAfterWait returns the error of an ordered call that has waited for room in vain. If a grain has made it, two full queues may
-// wait for each other. Nobody gets the error of an ordered method, so that is also logged.
-func (s *orderedQueues) refuseAfterWait(to wire.ID, r *request) error {
+// refuseAfterWait returns the error of an ordered call that has timed out while it waited for capacity. If a grain has made the
+// call, two full queues may be waiting for each other. The error of an ordered method reaches no caller, so that case is also
+// logged.
+func (s *orderedQueues) refuseAfterWait(target wire.ID, r *request) error {
 	const detail = "the grain's queue of ordered calls has stayed full until the deadline. The grain is too slow, or waits for its caller"
 
 	if waiting := r.waitingTurns(); len(waiting) > 0 {
 		caller := waiting[len(waiting)-1].Grain
-		s.host.Logger.Warn("ordered call refused: "+detail, "grain", to.String(), "method", r.name, "caller", caller.String())
+		s.host.Logger.Warn("ordered call refused: "+detail, "grain", target.String(), "method", r.name, "caller", caller.String())
 	}
 
 	s.countRefusal()
-	return overloaded(to, r, detail)
+	return overloadError(target, r, detail)
 }
 
 // awaitOrdered makes an ordinary call wait for the ordered calls that were queued before it. It reports whether there were any.
@@ -181,21 +183,21 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 		return false, nil
 	}
 
-	giveUp, ok := ctx.Deadline()
+	deadline, ok := ctx.Deadline()
 	if ok {
-		giveUp = giveUp.Add(time.Second) // ctx ends first
+		deadline = deadline.Add(time.Second) // ctx ends first
 	} else {
-		giveUp = time.Now().Add(maxWait)
+		deadline = time.Now().Add(maxWait)
 	}
 
 	for {
-		waiter, err := h.ordered.follow(a, r)
+		waiter, err := h.ordered.addOrdinaryWaiter(a, r)
 		if waiter == nil {
 			return waited, err
 		}
 
 		waited = true
-		passed, err := h.ordered.await(ctx, r, waiter, giveUp)
+		passed, err := h.ordered.await(ctx, r, waiter, deadline)
 		if err == errTooLong {
 			err = a.expired(ctx, r, err)
 		}
@@ -205,12 +207,12 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 	}
 }
 
-// await waits until a queue lets a waiter pass. If it returns false and no error, the queue has changed, and the call must ask
-// again. The error is errTooLong at giveUp.
-func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, giveUp time.Time) (passed bool, err error) {
-	to := w.queue.id
-	shard, _ := s.host.table.locate(to)
-	err = s.host.limits.admit(shard, to, r)
+// await waits until a queue lets a waiter proceed. If it returns false and no error, the queue has changed, and the call must
+// start over. The error is errTooLong once the deadline has passed.
+func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, deadline time.Time) (passed bool, err error) {
+	target := w.queue.id
+	shard, _ := s.host.table.locate(target)
+	err = s.host.limits.admit(shard, target, r)
 	if err != nil {
 		return s.leave(w), err
 	}
@@ -219,7 +221,7 @@ func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, g
 	s.host.counts.waiting.Add(1)
 	defer s.host.counts.waiting.Add(-1)
 
-	timer := time.NewTimer(time.Until(giveUp))
+	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 
 	select {
@@ -228,7 +230,7 @@ func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, g
 		err = errTooLong
 	case <-ctx.Done():
 		s.host.counts.expired.Add(1)
-		err = &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + ctx.Err().Error(), Ended: wire.EndOf(ctx)}
+		err = &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + ctx.Err().Error(), Ended: wire.EndOf(ctx)}
 	}
 
 	return s.leave(w), err
@@ -236,8 +238,8 @@ func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, g
 
 // waitingTurns returns the turns that wait for a call, outermost first.
 func (r *request) waitingTurns() []link.Link {
-	if r.from != nil {
-		return r.from.links(r.in)
+	if r.callerTurn != nil {
+		return r.callerTurn.links(r.branch)
 	}
 
 	return r.chain
@@ -251,7 +253,7 @@ func (h *Host) waitsFor(grain wire.ID, r *request) bool {
 		}
 
 		a := h.table.find(grain)
-		if a != nil && a.gate.howWaits(waiting.Call, r) != notWaiting {
+		if a != nil && a.gate.waitKindOf(waiting.Call, r) != notWaiting {
 			return true
 		}
 	}
@@ -259,12 +261,12 @@ func (h *Host) waitsFor(grain wire.ID, r *request) bool {
 	return false
 }
 
-// The first call of a queue is tried again with exponential backoff, for as long as it cannot begin.
+// The first call of a queue is retried with exponential backoff, for as long as it cannot begin.
 const (
-	firstQueuePause = time.Millisecond
-	lastQueuePause  = 200 * time.Millisecond
-	// activationPatience is how long the activation of a grain may keep failing before its ordered calls are dropped.
-	activationPatience = link.DefaultTimeout
+	minQueueBackoff = time.Millisecond
+	maxQueueBackoff = 200 * time.Millisecond
+	// activationRetryLimit is how long the activation of a grain may keep failing before its ordered calls are dropped.
+	activationRetryLimit = link.DefaultTimeout
 )
 
 // run runs the calls of a queue until none is left, or the queue stops.
@@ -279,12 +281,12 @@ func (s *orderedQueues) run(q *orderedQueue) {
 		}
 	}()
 
-	pause := firstQueuePause
+	delay := minQueueBackoff
 	var failingSince time.Time
 	for call, ok := s.first(q); ok; call, ok = s.first(q) {
 		a, v, err := s.runFirst(q, call)
 		if err == link.ErrAdvanced || s.finish(q, err) {
-			pause = firstQueuePause
+			delay = minQueueBackoff
 			failingSince = time.Time{}
 			continue
 		}
@@ -292,17 +294,17 @@ func (s *orderedQueues) run(q *orderedQueue) {
 		if v == ran && failingSince.IsZero() {
 			failingSince = time.Now()
 		}
-		if errors.Is(err, errMethodRemoved) || v == ran && time.Since(failingSince) > activationPatience {
+		if errors.Is(err, errMethodRemoved) || v == ran && time.Since(failingSince) > activationRetryLimit {
 			s.dropFirst(q, err)
 			continue
 		}
 
-		if err == errEnded && pause == firstQueuePause { // as after a Deactivate, which needs no pause
-			s.host.awaitSuccessor(s.host.life, a)
+		if err == errEnded && delay == minQueueBackoff { // as after a Deactivate, which needs no backoff
+			s.host.awaitSuccessor(s.host.lifeCtx, a)
 		} else {
-			backoff.Sleep(s.host.life, pause)
+			backoff.Sleep(s.host.lifeCtx, delay)
 		}
-		pause = backoff.Next(pause, lastQueuePause)
+		delay = backoff.Next(delay, maxQueueBackoff)
 	}
 
 	returned = true
@@ -310,8 +312,8 @@ func (s *orderedQueues) run(q *orderedQueue) {
 
 var errMethodRemoved = errors.New("this silo's build does not have the method")
 
-// runFirst tries the first call of a queue once, and may run further ones (queued_turns.go). If the call has not begun although the
-// verdict is ran, the activation has failed.
+// runFirst tries the first call of a queue once, and may run further calls (queued_turns.go). If the call has not begun although
+// the verdict is ran, the activation has failed.
 func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation, verdict, error) {
 	kind := s.host.Kinds[q.id.Kind()].Grain()
 	r := request{queue: q}
@@ -321,7 +323,7 @@ func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation
 		return nil, notRun, errMethodRemoved
 	}
 
-	a, v, err := s.host.try(ctx, q.id, kind, &r)
+	a, v, err := s.host.tryCall(ctx, q.id, kind, &r)
 	if v == ran && err != nil && err != link.ErrAdvanced {
 		s.host.Logger.Debug("an ordered call has failed", "grain", q.id.String(), "method", r.name, "error", err)
 	}
@@ -339,7 +341,7 @@ func (s *orderedQueues) next(kind *wire.GrainKind, r *request) context.Context {
 	return s.prepare(r, kind, call)
 }
 
-// prepare makes r the request of a queued call, and returns its context. That is nil if this build lacks the method.
+// prepare fills in r as the request of a queued call, and returns its context. It returns nil if this build lacks the method.
 func (s *orderedQueues) prepare(r *request, kind *wire.GrainKind, call orderedCall) context.Context {
 	r.method = kind.Method(call.method)
 	if r.method == nil {
@@ -350,7 +352,7 @@ func (s *orderedQueues) prepare(r *request, kind *wire.GrainKind, call orderedCa
 	r.name = info.Name
 	r.traits = info.Traits
 	r.traits.OneWay = true // The calls may come from a silo whose build has other directives.
-	r.what = &encodedCall{method: r.method, args: call.args}
+	r.runner = &encodedCall{method: r.method, args: call.args}
 
-	return wire.WithValues(s.host.life, call.values)
+	return wire.WithValues(s.host.lifeCtx, call.values)
 }

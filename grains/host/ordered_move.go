@@ -15,9 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file takes queues of ordered calls through moves and stops. A slot that winds down waits for the calls that were queued
-// before. What is left when the sealed slot has no activations is copied to the slot's target, before the slot is released. If the
-// target changes before the release is logged, the release has no effect, and the slot is sealed and copied again (view.Seal).
+// This file handles the queues of ordered calls when slots move and when the silo stops. A slot that winds down waits for the
+// calls that were queued before. The calls that are left once the sealed slot has no activations are copied to the slot's target,
+// before the slot is released. If the target changes before the release is logged, the release has no effect, and the slot is
+// sealed and copied again (view.Seal).
 //
 // The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next token runs
 // its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
@@ -28,17 +29,17 @@ import (
 const (
 	// copyAttempts is how often a queue is sent to a slot's target that does not confirm it.
 	copyAttempts = 4
-	// copyPause is the time between those attempts.
-	copyPause = 50 * time.Millisecond
+	// copyRetryDelay is the time between those attempts.
+	copyRetryDelay = 50 * time.Millisecond
 	// parallelCopies is how many queues one seal sends at a time.
 	parallelCopies = 64
 )
 
-// queuePart is a part of a queue on its way. It shares link.ServiceHandover with the message handover. It lacks the field 3 of that, so
-// silos of release 0.5 refuse it.
+// queuePart is the message that carries a part of a queue. It shares link.ServiceHandover with the message handover. It lacks
+// field 3 of that message, so silos of release 0.5 refuse it.
 type queuePart struct {
 	key   string     `pb:"1"`
-	grant view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // under which the slot is sealed
+	grant view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the grant under which the slot is sealed
 	first uint64     `pb:"4"`                                                           // the index of calls[0] in the queue
 	calls [][]byte   `pb:"5,limit=maxPartCalls"`                                        // each is a link.CallRequest
 	seal  sealID     `pb:"6"`
@@ -54,7 +55,7 @@ func decodeQueuePart(b []byte) (part queuePart, err error) {
 	return part, err
 }
 
-// observe takes a membership.
+// observe processes a new membership.
 func (s *orderedQueues) observe(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,13 +80,13 @@ func (s *orderedQueues) observeLocked(t *view.Table) {
 		return !ok || row.Token != token
 	})
 
-	for _, q := range s.all {
+	for _, q := range s.byGrain {
 		row, ok := t.OfSlot(q.id.Kind(), q.slot)
 		isHere := ok && row.Holder.ID == s.host.Self
 		hasStayed := ok && row.Token <= q.token && (isHere || q.state == queueArriving)
 
 		switch {
-		case hasStayed && (q.state == queueOpen || q.seal.holdsIn(t, row)):
+		case hasStayed && (q.state == queueOpen || q.seal.isValidIn(t, row)):
 		case hasStayed && q.state == queueLeaving:
 			s.reopen(q, q.token)
 		case hasStayed:
@@ -116,15 +117,16 @@ func (s *orderedQueues) reopen(q *orderedQueue, token uint64) {
 	}
 }
 
-// backlog notes the calls that are queued in some rows. The result adds to places the slots in which some of them have not ended.
+// backlog takes note of the calls that are now queued in the slots of rows. The returned function adds to places the slots in
+// which some of those calls have not finished yet.
 func (s *orderedQueues) backlog(rows []view.Row, index view.RowIndex) (addBusy func(places map[view.Place]bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	last := map[*orderedQueue]uint64{}
-	for _, q := range s.all {
+	targets := map[*orderedQueue]uint64{}
+	for _, q := range s.byGrain {
 		if _, ok := index.Find(q.id.Kind(), q.slot); ok {
-			last[q] = q.last()
+			targets[q] = q.endedAfterPending()
 		}
 	}
 
@@ -132,8 +134,8 @@ func (s *orderedQueues) backlog(rows []view.Row, index view.RowIndex) (addBusy f
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		for q, awaited := range last {
-			if q.state == queueOpen && q.ended < awaited {
+		for q, target := range targets {
+			if q.state == queueOpen && q.endedCount < target {
 				i, _ := index.Find(q.id.Kind(), q.slot)
 				places[rows[i].Place] = true
 			}
@@ -146,7 +148,7 @@ func (s *orderedQueues) interrupt(sealed view.RowIndex) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, q := range s.all {
+	for _, q := range s.byGrain {
 		if _, ok := sealed.Find(q.id.Kind(), q.slot); ok {
 			q.interrupt()
 		}
@@ -160,48 +162,49 @@ func (s *orderedQueues) handOver(rows []view.Row) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(s.host.life, handoverTime)
+	ctx, cancel := context.WithTimeout(s.host.lifeCtx, handoverTimeout)
 	defer cancel()
 
 	var copying sync.WaitGroup
-	room := make(chan struct{}, parallelCopies)
-	for _, one := range leaving {
-		room <- struct{}{}
+	semaphore := make(chan struct{}, parallelCopies)
+	for _, queue := range leaving {
+		semaphore <- struct{}{}
 		copying.Go(func() {
-			s.copyToTarget(ctx, one)
-			<-room
+			s.copyToTarget(ctx, queue)
+			<-semaphore
 		})
 	}
 	copying.Wait()
 }
 
-// leavingQueue is what a queue had when it stopped.
+// leavingQueue is a snapshot of a queue at the time when it stopped.
 type leavingQueue struct {
-	queue  *orderedQueue
-	target view.Run
-	empty  queuePart // all that its parts have in common
-	calls  []orderedCall
+	queue    *orderedQueue
+	target   view.Run
+	template queuePart // the fields that all of its parts have in common
+	calls    []orderedCall
 }
 
-// markLeaving stops the queues of sealed rows, and returns those with calls that their targets lack.
+// markLeaving stops the queues of sealed rows, and returns the non-empty queues that their targets have no copy of.
 func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(s.host.ownership.newest())
+	s.observeLocked(s.host.ownership.newestMembership())
 	index := s.membership.IndexRows(rows)
 	for _, row := range rows {
 		s.handedOver[row.Place] = row.Token
 	}
 
 	var leaving []leavingQueue
-	for _, q := range s.all {
+	for _, q := range s.byGrain {
 		i, ok := index.Find(q.id.Kind(), q.slot)
 		if !ok || q.token != rows[i].Token || q.state == queueArriving {
 			continue
 		}
 
-		// A repeated seal keeps its id, so that the copies at earlier targets stay whole. The slot may still go to one of those.
+		// A repeated seal keeps its id, so that the copies at earlier targets stay valid. The slot may still go to one of those
+		// targets.
 		if q.state == queueOpen {
 			q.state = queueLeaving
 			q.seal = sealID{pool: rows[i].Pool, membership: s.membership.Number}
@@ -211,21 +214,21 @@ func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 		target := rows[i].Target
 		isElsewhere := target.ID != "" && target.ID != s.host.Self
 		if len(q.calls) > 0 && isElsewhere && !slices.Contains(q.copiedTo, target) {
-			empty := queuePart{key: q.id.Key(), grant: view.Grant{Kind: q.id.Kind(), Slot: q.slot, Token: q.token}, seal: q.seal}
-			leaving = append(leaving, leavingQueue{q, target, empty, slices.Clone(q.calls)})
+			template := queuePart{key: q.id.Key(), grant: view.Grant{Kind: q.id.Kind(), Slot: q.slot, Token: q.token}, seal: q.seal}
+			leaving = append(leaving, leavingQueue{q, target, template, slices.Clone(q.calls)})
 		}
 	}
 
 	return leaving
 }
 
-// copyToTarget sends a queue to the target of its slot. If that fails, the move still goes on.
+// copyToTarget sends a queue to the target of its slot. If that fails, the move still proceeds.
 func (s *orderedQueues) copyToTarget(ctx context.Context, leaving leavingQueue) {
 	q := leaving.queue
 	parts := leaving.encode(s.host.Kinds[q.id.Kind()].Grain().Of, s.host.Limit)
 
 	err := s.sendParts(ctx, leaving.target.ID, parts)
-	for attempts := 1; err != nil && attempts < copyAttempts && backoff.Sleep(ctx, copyPause); attempts++ {
+	for attempts := 1; err != nil && attempts < copyAttempts && backoff.Sleep(ctx, copyRetryDelay); attempts++ {
 		err = s.sendParts(ctx, leaving.target.ID, parts)
 	}
 	if err != nil {
@@ -236,7 +239,7 @@ func (s *orderedQueues) copyToTarget(ctx context.Context, leaving leavingQueue) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if q.state == queueLeaving && q.seal == leaving.empty.seal {
+	if q.state == queueLeaving && q.seal == leaving.template.seal {
 		q.copiedTo = append(q.copiedTo, leaving.target)
 	}
 }
@@ -251,14 +254,14 @@ func (s *orderedQueues) sendParts(ctx context.Context, to view.SiloID, parts [][
 	return nil
 }
 
-// encode returns the messages that carry a queue. Each has at most maxBytes of calls, or else one call. of may be nil.
-func (l leavingQueue) encode(of *wire.Interface, maxBytes int) [][]byte {
+// encode returns the messages that carry a queue. Each has at most maxBytes of calls, or else a single call. iface may be nil.
+func (l leavingQueue) encode(iface *wire.Interface, maxBytes int) [][]byte {
 	var messages [][]byte
-	part := l.empty
+	part := l.template
 	size := 0
 
 	for i, call := range l.calls {
-		encoded := call.encode(of)
+		encoded := call.encode(iface)
 		if len(part.calls) == maxPartCalls || len(part.calls) > 0 && size+len(encoded) > maxBytes {
 			messages = append(messages, appendQueuePart(nil, part))
 			part.first = uint64(i)
@@ -274,10 +277,10 @@ func (l leavingQueue) encode(of *wire.Interface, maxBytes int) [][]byte {
 }
 
 // encode returns the call as a link.CallRequest without a grain.
-func (c orderedCall) encode(of *wire.Interface) []byte {
+func (c orderedCall) encode(iface *wire.Interface) []byte {
 	req := link.CallRequest{Method: c.method, Args: c.args, Values: c.values, Claims: c.values.Claims()}
-	if of != nil {
-		req.Of = *of
+	if iface != nil {
+		req.Of = *iface
 	}
 	if cause := c.values.Cause(); cause != nil {
 		req.Caused = true
@@ -305,7 +308,8 @@ func decodeOrderedCall(b []byte, kind *wire.GrainKind) (orderedCall, error) {
 	return orderedCall{method: req.Method, args: req.Args, values: values}, nil
 }
 
-// receive keeps a part of the queue of a grain that moves here. A part may come twice. The error says why it is not kept.
+// receive stores a part of the queue of a grain that moves here. A part may arrive twice. The error explains why it was not
+// stored.
 func (s *orderedQueues) receive(part queuePart) error {
 	id := wire.NewID(part.grant.Kind, part.key)
 	kind := s.host.Kinds[id.Kind()].Grain()
@@ -334,20 +338,20 @@ func (s *orderedQueues) keepCopy(id wire.ID, part queuePart, calls []orderedCall
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(s.host.ownership.newest())
+	s.observeLocked(s.host.ownership.newestMembership())
 	row, ok := s.membership.OfSlot(part.grant.Kind, part.grant.Slot)
-	q := s.all[id]
+	q := s.byGrain[id]
 
 	switch {
 	case s.host.draining.Load():
 		return fmt.Errorf("silo %s is stopping", s.host.Addr)
-	case !ok || row.Token > part.grant.Token || !part.seal.holdsIn(s.membership, row), q != nil && q.seal.membership > part.seal.membership:
+	case !ok || row.Token > part.grant.Token || !part.seal.isValidIn(s.membership, row), q != nil && q.seal.membership > part.seal.membership:
 		return fmt.Errorf("the ordered calls of %s come too late: its slot has changed since", id)
 	case s.calls >= 2*s.host.Calls || s.bytes >= 2*s.host.CallBytes:
-		return fmt.Errorf("silo %s has no room for more ordered calls (Config.Calls, Config.CallBytes)", s.host.Addr)
+		return fmt.Errorf("silo %s has no capacity for more ordered calls (Config.Calls, Config.CallBytes)", s.host.Addr)
 	}
 
-	if q != nil && q.seal != part.seal { // This silo is behind, and would remove it with the sender's membership.
+	if q != nil && q.seal != part.seal { // This silo's membership is behind. With the sender's membership it would have removed this older queue.
 		s.remove(q)
 		q = nil
 	}
@@ -358,7 +362,7 @@ func (s *orderedQueues) keepCopy(id wire.ID, part queuePart, calls []orderedCall
 		return fmt.Errorf("the ordered calls of %s do not follow those that silo %s has", id, s.host.Addr)
 	}
 
-	s.all[id] = q
+	s.byGrain[id] = q
 	known := min(len(q.calls)-int(part.first), len(calls))
 	for _, call := range calls[known:] {
 		s.push(q, call)
@@ -367,10 +371,11 @@ func (s *orderedQueues) keepCopy(id wire.ID, part queuePart, calls []orderedCall
 	return nil
 }
 
-// flush waits until no call is left that this silo can run, or ctx ends. Then it drops the rest, and takes no more.
+// flush waits until no call is left that this silo can run, or ctx ends. Then it drops the remaining calls, and accepts no new
+// ones.
 func (s *orderedQueues) flush(ctx context.Context) {
-	for pause := firstQueuePause; !s.closeIfDone(ctx); pause = backoff.Next(pause, lastQueuePause) {
-		backoff.Sleep(ctx, pause)
+	for delay := minQueueBackoff; !s.closeIfDone(ctx); delay = backoff.Next(delay, maxQueueBackoff) {
+		backoff.Sleep(ctx, delay)
 	}
 }
 
@@ -378,7 +383,7 @@ func (s *orderedQueues) closeIfDone(ctx context.Context) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, q := range s.all {
+	for _, q := range s.byGrain {
 		grant := view.Grant{Kind: q.id.Kind(), Slot: q.slot, Token: q.token}
 		if ctx.Err() == nil && q.state == queueOpen && s.host.Standing().Begin(s.host.Now(), grant) == nil {
 			return false
@@ -386,7 +391,7 @@ func (s *orderedQueues) closeIfDone(ctx context.Context) bool {
 	}
 
 	s.closed = true
-	for _, q := range s.all {
+	for _, q := range s.byGrain {
 		if len(q.copiedTo) == 0 && q.state != queueArriving {
 			s.reportLoss(q.id, len(q.calls), "the silo has stopped")
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // This file has the queues of ordered calls. A queue exists only while it has calls. It belongs to the grain and not to an
-// activation, so it outlives a deactivation. ordered_move.go has what happens when the grain moves.
+// activation, so it outlives a deactivation. ordered_move.go covers what happens when the grain moves.
 
 // orderedCall is a call in a queue.
 type orderedCall struct {
@@ -24,13 +24,13 @@ type orderedCall struct {
 
 func (c orderedCall) size() int { return len(c.args) + c.values.Size() }
 
-// queueState says whether the calls of a queue may run at this silo.
+// queueState determines whether the calls of a queue may run at this silo.
 type queueState uint8
 
 const (
 	queueOpen     queueState = iota // this silo holds the grain
 	queueLeaving                    // the slot is sealed and has no activations; the calls are copied to its next holder
-	queueArriving                   // it is such a copy
+	queueArriving                   // the queue is such a copy, at the next holder
 	queueRemoved
 )
 
@@ -38,22 +38,22 @@ const (
 type orderedQueue struct {
 	id    wire.ID
 	slot  int
-	token uint64 // of the slot. The calls of an open queue begin only under this token
+	token uint64 // the slot's fencing token; the calls of an open queue begin only under this token
 	state queueState
 
-	calls   []orderedCall // that have not begun
-	bytes   int           // of calls
-	running bool          // a call has begun, and has not returned
-	ended   uint64        // how many calls have returned or were dropped
+	calls      []orderedCall // the calls that have not begun
+	bytes      int           // the total size of calls
+	running    bool          // a call has begun, and has not returned
+	endedCount uint64        // how many calls have returned or were dropped
 
-	runningBytes int // of the call that has begun
+	runningBytes int // the size of the call that has begun
 
-	senders   []*queueWaiter // ordered calls that wait for room, oldest first
-	followers []*queueWaiter // ordinary calls that wait for earlier ordered ones, oldest first
+	waitingOrdered  []*queueWaiter // ordered calls that wait for capacity, oldest first
+	waitingOrdinary []*queueWaiter // ordinary calls that wait for earlier ordered calls, oldest first
 
-	hasWorker bool       // orderedQueues.run is under way
-	seal      sealID     // of a queue that is leaving or arriving
-	copiedTo  []view.Run // the silos that have confirmed a whole copy
+	hasWorker bool       // a goroutine is executing orderedQueues.run
+	seal      sealID     // set if the queue is leaving or arriving
+	copiedTo  []view.Run // the silos that have confirmed a complete copy
 }
 
 // pending returns how many calls wait or run.
@@ -65,26 +65,26 @@ func (q *orderedQueue) pending() int {
 	return len(q.calls)
 }
 
-// last returns the value that q.ended will have when the calls that are pending now have ended.
-func (q *orderedQueue) last() uint64 { return q.ended + uint64(q.pending()) }
+// endedAfterPending returns the value that q.endedCount will have when the calls that are pending now have ended.
+func (q *orderedQueue) endedAfterPending() uint64 { return q.endedCount + uint64(q.pending()) }
 
-// interrupt makes all waiters ask again.
+// interrupt wakes all waiters, and makes them start over.
 func (q *orderedQueue) interrupt() {
-	for _, w := range slices.Concat(q.senders, q.followers) {
+	for _, w := range slices.Concat(q.waitingOrdered, q.waitingOrdinary) {
 		close(w.done)
 	}
 
-	q.senders = nil
-	q.followers = nil
+	q.waitingOrdered = nil
+	q.waitingOrdinary = nil
 }
 
-// queueWaiter is one of the senders or followers of a queue.
+// queueWaiter is an ordered call that waits for capacity in a queue, or an ordinary call that waits for the queued calls.
 type queueWaiter struct {
-	queue  *orderedQueue
-	call   orderedCall // of a sender
-	after  uint64      // a follower passes when the queue's ended has reached this
-	passed bool
-	done   chan struct{} // closed when it has passed, or is interrupted
+	queue       *orderedQueue
+	call        orderedCall // set for an ordered call
+	endedTarget uint64      // an ordinary call proceeds when the queue's endedCount has reached this value
+	passed      bool
+	done        chan struct{} // closed when the waiter may proceed, or is interrupted
 }
 
 func (w *queueWaiter) pass() {
@@ -92,15 +92,15 @@ func (w *queueWaiter) pass() {
 	close(w.done)
 }
 
-// orderedQueues has the queues of a silo. Its lock comes before those of gates.
+// orderedQueues has the queues of a silo. Its lock is taken before the locks of gates.
 type orderedQueues struct {
 	host *Host
 	// hasForeign reports whether calls have ever arrived for a kind that has no ordered methods in this build.
 	hasForeign atomic.Bool
 
 	mu           sync.Mutex
-	all          map[wire.ID]*orderedQueue
-	calls, bytes int                   // of all queues, with the calls that run
+	byGrain      map[wire.ID]*orderedQueue
+	calls, bytes int                   // the totals of all queues, including the running calls
 	membership   *view.Table           // the newest that observeLocked has seen
 	handedOver   map[view.Place]uint64 // the sealed slots whose queues have stopped, with their tokens
 	closed       bool                  // the host has stopped
@@ -112,36 +112,37 @@ func (s *orderedQueues) has(id wire.ID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	return s.all[id] != nil
+	return s.byGrain[id] != nil
 }
 
-// add queues a call for a grain, or returns a waiter that passes when the call is queued. inside says that a turn of the grain waits for
-// the call. The error is a *view.Refusal, a *view.StaleToken or a *wire.CallError.
-func (s *orderedQueues) add(ctx context.Context, to wire.ID, slot int, r *request, call orderedCall, inside bool) (*queueWaiter, error) {
+// add queues a call for a grain, or returns a waiter that is released when the call has been queued. grainWaits is true if a turn
+// of the grain waits for the call. The error is a *view.Refusal, a *view.StaleToken or a *wire.CallError.
+func (s *orderedQueues) add(ctx context.Context, target wire.ID, slot int, r *request, call orderedCall, grainWaits bool) (*queueWaiter, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.closed {
-		return nil, &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
+		return nil, &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
 	}
 
-	// The caller has given up, and its next call may be in the queue already. A cancellation arrives before that call, so under the
-	// lock this one is either queued first or refused.
+	// The caller has given up, and its next call may be in the queue already. A cancellation arrives before that call, so under
+	// the lock this call is either queued first or refused.
 	if ctx.Err() != nil {
-		return nil, wire.Ended(ctx, to, r.name)
+		return nil, wire.Ended(ctx, target, r.name)
 	}
 
-	q, refusal := s.open(to, slot)
+	q, refusal := s.open(target, slot)
 	if q == nil {
 		return nil, refusal
 	}
-	if err := s.host.ownership.admits(r.by); err != nil {
+	if err := s.host.ownership.checkCallerToken(r.callerGrant); err != nil {
 		return nil, err
 	}
 
-	// A turn may keep this very slot from moving, so its calls are queued in a sealed slot too. They cannot wait for room there.
+	// A turn may keep this very slot from moving, so its calls are queued in a sealed slot too. They cannot wait for capacity
+	// there.
 	if refusal != nil {
-		if len(r.waitingTurns()) == 0 || !s.hasRoom(q, call, 2) {
+		if len(r.waitingTurns()) == 0 || !s.hasCapacity(q, call, 2) {
 			return nil, refusal
 		}
 
@@ -149,24 +150,24 @@ func (s *orderedQueues) add(ctx context.Context, to wire.ID, slot int, r *reques
 		return nil, nil
 	}
 
-	if s.hasRoom(q, call, 1) && (inside || len(q.senders) == 0) {
+	if s.hasCapacity(q, call, 1) && (grainWaits || len(q.waitingOrdered) == 0) {
 		s.accept(q, call)
 		return nil, nil
 	}
 
-	if why := s.whyNotWait(q, inside); why != "" {
+	if reason := s.reasonNotToWait(q, grainWaits); reason != "" {
 		s.counts.Refused++
-		return nil, overloaded(to, r, why)
+		return nil, overloadError(target, r, reason)
 	}
 
 	w := &queueWaiter{queue: q, call: call, done: make(chan struct{})}
-	q.senders = append(q.senders, w)
+	q.waitingOrdered = append(q.waitingOrdered, w)
 
 	return w, nil
 }
 
-// open returns the queue of a grain, or a new one that is not listed yet. If the silo does not serve the grain, the error is a
-// *view.Refusal. It then returns a queue only if the slot is sealed, and has not been handed over.
+// open returns the queue of a grain, or a new one that is not in byGrain yet. If the silo does not serve the grain, the error is
+// a *view.Refusal. It then returns a queue only if the slot is sealed, and has not been handed over.
 //
 // The standing is read under the lock. So a seal finds each call that was queued without a refusal.
 func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
@@ -177,9 +178,9 @@ func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
 		return nil, refusal
 	}
 
-	s.observeLocked(s.host.ownership.newest())
+	s.observeLocked(s.host.ownership.newestMembership())
 	row, _ := s.membership.OfSlot(id.Kind(), slot)
-	q := s.all[id]
+	q := s.byGrain[id]
 
 	if row.Holder.ID != s.host.Self || row.Token != grant.Token || s.handedOver[row.Place] == row.Token || q != nil && q.state != queueOpen {
 		return nil, &view.Refusal{Reason: view.Moving, Silo: view.Run{ID: s.host.Self}, Kind: id.Kind(), Slot: slot, View: standing.Table().Number}
@@ -192,31 +193,32 @@ func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
 	return q, refusal
 }
 
-// accept queues a call that has not waited for room.
+// accept queues a call that has not waited for capacity.
 func (s *orderedQueues) accept(q *orderedQueue, call orderedCall) {
-	s.all[q.id] = q
+	s.byGrain[q.id] = q
 	s.push(q, call)
 	s.startWorker(q)
 }
 
-// hasRoom reports whether a queue may take one more call, if the limits are multiplied by factor. A queue that already has as many calls
-// or bytes as the silo has left gets no more, so that slow grains leave room for others.
-func (s *orderedQueues) hasRoom(q *orderedQueue, call orderedCall, factor int) bool {
+// hasCapacity reports whether a queue may take one more call, if the limits are multiplied by factor. A queue that already has as
+// many calls or bytes as the silo has left gets no more, so that slow grains leave capacity for others.
+func (s *orderedQueues) hasCapacity(q *orderedQueue, call orderedCall, factor int) bool {
 	freeCalls := factor*s.host.Calls - s.calls
 	freeBytes := factor*s.host.CallBytes - s.bytes
 
 	return len(q.calls) < min(factor*s.host.Queue, freeCalls) && q.bytes < freeBytes && (call.size() <= freeBytes || s.bytes == 0)
 }
 
-// whyNotWait returns why an ordered call that has found no room must be refused at once, or "".
-func (s *orderedQueues) whyNotWait(q *orderedQueue, inside bool) string {
+// reasonNotToWait returns why an ordered call that has found no capacity must be refused immediately, or "" if it may wait.
+func (s *orderedQueues) reasonNotToWait(q *orderedQueue, grainWaits bool) string {
 	switch {
 	case q.pending() == 0:
-		return fmt.Sprintf("the silo has queued %d ordered calls with %d bytes, and has no room for more (Config.Calls, Config.CallBytes)", s.calls, s.bytes)
-	case inside:
-		return fmt.Sprintf("the grain has %d ordered calls in its queue (Config.Queue), and cannot make room while it waits for this one", len(q.calls))
-	case len(q.senders) >= s.host.Queue:
-		return fmt.Sprintf("%d callers wait for room in the grain's queue of ordered calls, the most that may (Config.Queue)", len(q.senders))
+		return fmt.Sprintf("the silo has queued %d ordered calls with %d bytes, and has no capacity for more (Config.Calls, Config.CallBytes)",
+			s.calls, s.bytes)
+	case grainWaits:
+		return fmt.Sprintf("the grain has %d ordered calls in its queue (Config.Queue), and cannot free capacity while it waits for this one", len(q.calls))
+	case len(q.waitingOrdered) >= s.host.Queue:
+		return fmt.Sprintf("%d callers wait for capacity in the grain's queue of ordered calls, which is the limit (Config.Queue)", len(q.waitingOrdered))
 	}
 
 	return ""
@@ -245,43 +247,43 @@ func (s *orderedQueues) startWorker(q *orderedQueue) {
 	}
 }
 
-// follow returns a waiter that passes when the present calls in the queue of a's grain have ended. It returns nil if there are none,
-// or with an error of activation.run.
-func (s *orderedQueues) follow(a *activation, r *request) (*queueWaiter, error) {
+// addOrdinaryWaiter returns a waiter that is released when the calls that are now in the queue of a's grain have ended. It
+// returns a nil waiter if there are no such calls, or together with one of the errors of activation.run.
+func (s *orderedQueues) addOrdinaryWaiter(a *activation, r *request) (*queueWaiter, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.observeLocked(s.host.ownership.newest())
-	q := s.all[a.id()]
+	s.observeLocked(s.host.ownership.newestMembership())
+	q := s.byGrain[a.id()]
 	if q == nil {
 		return nil, nil
 	}
 
-	if _, err := a.mayBegin(s.host.Standing(), r.by, false); err != nil {
+	if _, err := a.mayBegin(s.host.Standing(), r.callerGrant, false); err != nil {
 		return nil, err
 	}
 	if q.state != queueOpen {
 		return nil, errEnded
 	}
-	if len(q.followers) >= s.host.Queue {
+	if len(q.waitingOrdinary) >= s.host.Queue {
 		return nil, s.host.limits.refuseAtGrain(q.id, r)
 	}
 
-	w := &queueWaiter{queue: q, after: q.last(), done: make(chan struct{})}
-	q.followers = append(q.followers, w)
+	w := &queueWaiter{queue: q, endedTarget: q.endedAfterPending(), done: make(chan struct{})}
+	q.waitingOrdinary = append(q.waitingOrdinary, w)
 
 	return w, nil
 }
 
-// leave ends the wait of w, and reports whether it has passed.
+// leave ends the wait of w, and reports whether it may proceed.
 func (s *orderedQueues) leave(w *queueWaiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if !w.passed {
 		isLeaving := func(other *queueWaiter) bool { return other == w }
-		w.queue.senders = slices.DeleteFunc(w.queue.senders, isLeaving)
-		w.queue.followers = slices.DeleteFunc(w.queue.followers, isLeaving)
+		w.queue.waitingOrdered = slices.DeleteFunc(w.queue.waitingOrdered, isLeaving)
+		w.queue.waitingOrdinary = slices.DeleteFunc(w.queue.waitingOrdinary, isLeaving)
 	}
 
 	return w.passed
@@ -300,13 +302,14 @@ func (s *orderedQueues) first(q *orderedQueue) (orderedCall, bool) {
 	return q.calls[0], true
 }
 
-// begin takes the first call out of a queue, when that has its turn under token. If it returns false, the call must not run.
+// begin removes the first call from a queue, once that call has its turn under token. If begin returns false, the call must not
+// run.
 func (s *orderedQueues) begin(q *orderedQueue, token uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if q.token != token {
-		s.observeLocked(s.host.ownership.newest())
+		s.observeLocked(s.host.ownership.newestMembership())
 	}
 	if q.state != queueOpen || q.token != token {
 		return false
@@ -316,7 +319,7 @@ func (s *orderedQueues) begin(q *orderedQueue, token uint64) bool {
 	q.runningBytes = q.calls[0].size()
 	s.pop(q)
 
-	// It keeps its share of the silo's room, since nothing else bounds the ordered calls that run.
+	// The call keeps its share of the silo's capacity, since nothing else limits the running ordered calls.
 	s.calls++
 	s.bytes += q.runningBytes
 	s.advance(q)
@@ -363,14 +366,14 @@ func (s *orderedQueues) finishLocked(q *orderedQueue, err error) bool {
 	s.calls--
 	s.bytes -= q.runningBytes
 	q.running = false
-	q.ended++
+	q.endedCount++
 	s.advance(q)
 
 	return true
 }
 
-// dropFirst gives up the first call of a queue, which has not begun.
-func (s *orderedQueues) dropFirst(q *orderedQueue, why error) {
+// dropFirst discards the first call of a queue, which has not begun.
+func (s *orderedQueues) dropFirst(q *orderedQueue, reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -378,27 +381,27 @@ func (s *orderedQueues) dropFirst(q *orderedQueue, why error) {
 		return
 	}
 
-	s.reportLoss(q.id, 1, why.Error())
+	s.reportLoss(q.id, 1, reason.Error())
 	s.pop(q)
-	q.ended++
+	q.endedCount++
 	s.advance(q)
 }
 
-// advance lets the waiters of a queue pass that can, and removes the queue if it is empty.
+// advance releases the waiters of a queue that can proceed, and removes the queue if it is empty.
 func (s *orderedQueues) advance(q *orderedQueue) {
 	if q.state != queueOpen {
 		return
 	}
 
-	for len(q.senders) > 0 && s.hasRoom(q, q.senders[0].call, 1) {
-		s.push(q, q.senders[0].call)
-		q.senders[0].pass()
-		q.senders = slices.Delete(q.senders, 0, 1)
+	for len(q.waitingOrdered) > 0 && s.hasCapacity(q, q.waitingOrdered[0].call, 1) {
+		s.push(q, q.waitingOrdered[0].call)
+		q.waitingOrdered[0].pass()
+		q.waitingOrdered = slices.Delete(q.waitingOrdered, 0, 1)
 	}
 
-	for len(q.followers) > 0 && q.followers[0].after <= q.ended {
-		q.followers[0].pass()
-		q.followers = slices.Delete(q.followers, 0, 1)
+	for len(q.waitingOrdinary) > 0 && q.waitingOrdinary[0].endedTarget <= q.endedCount {
+		q.waitingOrdinary[0].pass()
+		q.waitingOrdinary = slices.Delete(q.waitingOrdinary, 0, 1)
 	}
 
 	if q.pending() == 0 {
@@ -408,7 +411,7 @@ func (s *orderedQueues) advance(q *orderedQueue) {
 
 // remove forgets a queue and its calls.
 func (s *orderedQueues) remove(q *orderedQueue) {
-	delete(s.all, q.id)
+	delete(s.byGrain, q.id)
 	s.calls -= len(q.calls)
 	s.bytes -= q.bytes
 
@@ -423,17 +426,17 @@ func (s *orderedQueues) discard(id wire.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if q := s.all[id]; q != nil {
+	if q := s.byGrain[id]; q != nil {
 		s.counts.Undelivered += uint64(len(q.calls))
 		s.remove(q)
 	}
 }
 
 // reportLoss counts and logs calls that were queued, and will never run.
-func (s *orderedQueues) reportLoss(id wire.ID, calls int, why string) {
+func (s *orderedQueues) reportLoss(id wire.ID, calls int, reason string) {
 	if calls > 0 {
 		s.counts.Undelivered += uint64(calls)
-		s.host.Logger.Warn("ordered calls were dropped", "grain", id.String(), "calls", calls, "reason", why)
+		s.host.Logger.Warn("ordered calls were dropped", "grain", id.String(), "calls", calls, "reason", reason)
 	}
 }
 
@@ -444,12 +447,12 @@ func (s *orderedQueues) countRefusal() {
 	s.counts.Refused++
 }
 
-// addCounts returns the sum of counts and those of ordered calls.
+// addCounts returns counts with the counts of ordered calls added.
 func (s *orderedQueues) addCounts(counts wire.OneWayCounts) wire.OneWayCounts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, q := range s.all {
+	for _, q := range s.byGrain {
 		if q.state == queueOpen {
 			counts.Pending += q.pending()
 		}

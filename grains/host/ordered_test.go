@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -38,7 +38,7 @@ func TestOrderedCallsAreQueuedOnlyAfterTheUpgrade(t *testing.T) {
 		kind := wire.NewKind(kindName, wire.KindOptions{}, func(*wire.Grain) *plainGrain { return &plainGrain{} }, &put)
 
 		var format atomic.Int64
-		n.host = host.New(host.Config{
+		n.host = grainhost.New(grainhost.Config{
 			Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: n.now, Kinds: map[string]wire.Kind{kindName: kind},
 			Format: func() int { return int(format.Load()) },
 		})

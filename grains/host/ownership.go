@@ -12,24 +12,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps an activation from having effects after its silo has lost the grain. A turn is checked at three points:
-// mayBegin when it gets the turn, mayContinue before each effect and after each wait, and mayReply before its reply leaves.
-// A turn that fails one of the last two is lost for good (turn.lose). The checks run on the turn's own goroutine.
+// This file keeps an activation from having effects after its silo has lost the grain. A turn is checked at three points: by
+// mayBegin when it gets the turn, by mayContinue before each effect and after each wait, and by mayReply before its reply is
+// sent. A turn that fails one of the last two checks is fenced permanently (turn.fence). The checks run on the turn's own
+// goroutine.
 //
-// Each check asks the standing whether the silo has a lease, and holds the slot under the activation's token.
-// Standing.Begin also refuses a sealed slot. Resume and Reply do not, so that the turns there can finish. One check at the
-// beginning would not do: the lease may run out during any wait, and another silo may then activate the grain.
+// Each check asks the standing whether the silo has a lease, and holds the slot under the activation's token. Standing.Begin also
+// refuses a sealed slot. Resume and Reply do not, so that the turns there can finish. A single check at the beginning would not
+// be enough: the lease may expire during any wait, and another silo may then activate the grain.
 
-// ownership says which grains this silo may serve now. An activation begins under a view.Grant: a slot with a fencing
-// token. Each question goes to the newest view.Standing, with the newest reading of the lease's clock. Ownership also
-// remembers the newest token of each slot, to refuse calls from activations that have been replaced.
+// ownership decides which grains this silo may serve now. An activation begins under a view.Grant: a slot with a fencing token.
+// Each check uses the newest view.Standing, and a fresh reading of the lease clock. ownership also remembers the newest token of
+// each slot, to refuse calls from activations that have been replaced.
 type ownership struct {
-	fence  fence
+	tokens fencingTokens
 	config *Config
 	faults *faults
 }
 
-// clock is the present time of leases.
+// clock returns the current time of the lease clock.
 func (o *ownership) clock() time.Duration {
 	if o.faults.outliveLeases.On() {
 		return math.MinInt64
@@ -37,8 +38,9 @@ func (o *ownership) clock() time.Duration {
 	return o.config.Now()
 }
 
-// newest returns the newest membership that this silo knows. Config.Standing and Config.Views get it one after the other.
-func (o *ownership) newest() *view.Table {
+// newestMembership returns the newest membership that this silo knows. Config.Standing and Config.Views are updated one after the
+// other, so either may be ahead.
+func (o *ownership) newestMembership() *view.Table {
 	t := o.config.Standing().Table()
 	if v := o.config.Views.Current(); v != nil && v.Number > t.Number {
 		return v
@@ -46,7 +48,7 @@ func (o *ownership) newest() *view.Table {
 	return t
 }
 
-// slot is [Host.Slot].
+// slot implements [Host.Slot].
 func (o *ownership) slot(id wire.ID) int {
 	k := o.config.Kinds[id.Kind()].Grain()
 	if k == nil {
@@ -71,15 +73,16 @@ func (o *ownership) grantFor(id wire.ID) (view.Grant, error) {
 	return g, err
 }
 
-// holds says whether this silo holds the slot of a grain, even if it may not serve it now.
+// holds reports whether this silo holds the slot of a grain, even if it may not serve it now.
 func (o *ownership) holds(id wire.ID) bool {
 	owner, ok := o.config.Standing().Table().OwnerOfSlot(id.Kind(), o.slot(id))
 	return ok && owner.ID == o.config.Self
 }
 
-// held says whether a membership gives this silo the slot of an activation under its token, sealed or not. A merge of pools
-// raises tokens without moving slots. Finishes says that this has happened, and that the activation's turns may finish.
-func (o *ownership) held(t *view.Table, a *activation) bool {
+// holdsGrant reports whether a membership gives this silo the slot of an activation under its token, sealed or not. A merge of
+// pools raises tokens without moving slots. Standing.Finishes reports whether that has happened, in which case the activation's
+// turns may finish.
+func (o *ownership) holdsGrant(t *view.Table, a *activation) bool {
 	if a.isWorker() {
 		return true
 	}
@@ -87,58 +90,60 @@ func (o *ownership) held(t *view.Table, a *activation) bool {
 	return ok && row.Holder.ID == o.config.Self && (row.Token == a.token || o.config.Standing().Finishes(a.grant()) || o.faults.compareHolders.On())
 }
 
-// admits refuses a call whose calling grain has been replaced: its slot has a newer fencing token than by.
-func (o *ownership) admits(by view.Grant) error {
-	if by.Kind != "" && !o.faults.admitStale.On() {
-		return o.fence.admit(by)
+// checkCallerToken refuses a call whose calling grain has been replaced, which means that its slot has a newer fencing token than
+// callerGrant.
+func (o *ownership) checkCallerToken(callerGrant view.Grant) error {
+	if callerGrant.Kind != "" && !o.faults.admitStale.On() {
+		return o.tokens.admit(callerGrant)
 	}
 	return nil
 }
 
-// isGrantLost says whether an error refuses a grant that the silo does not hold any more, or is giving away. The other
-// refusals may pass while the grant stays: the silo has no lease, has none yet (Starting), or has heard of a membership that
-// it has not applied (Behind).
+// isGrantLost reports whether an error refuses a grant that the silo no longer holds, or is giving away. The other refusals are
+// temporary, and the grant may survive them: the silo has no lease, has none yet (Starting), or has heard of a membership that it
+// has not applied (Behind).
 func isGrantLost(err error) bool {
 	r, ok := err.(*view.Refusal)
 	return ok && r.Reason != view.NoLease && r.Reason != view.Behind && r.Reason != view.Starting
 }
 
-// mayBegin says why a call that has the turn must not run: this silo does not serve the grain, or the calling grain has been
-// replaced. At is the time of the check. With inside, the call is a part of a running turn, which may finish where no new
-// turn starts. The errors are errEnded, *view.Refusal and *view.StaleToken. Nothing was executed then.
-func (a *activation) mayBegin(standing *view.Standing, by view.Grant, inside bool) (at time.Duration, err error) {
-	return mayBeginAt(a, 0, standing, by, inside)
+// mayBegin returns an error if a call that has the turn must not run: this silo does not serve the grain, or the calling grain
+// has been replaced. now is the time of the check. If inRunningTurn is set, the call is a part of a running turn, which may
+// finish where no new turn starts. The errors are errEnded, *view.Refusal and *view.StaleToken, and all mean that nothing was
+// executed.
+func (a *activation) mayBegin(standing *view.Standing, callerGrant view.Grant, inRunningTurn bool) (now time.Duration, err error) {
+	return mayBeginAt(a, 0, standing, callerGrant, inRunningTurn)
 }
 
-// mayBeginAt is mayBegin for a caller that may have just read the leases' clock. Otherwise at is 0.
-func mayBeginAt(a *activation, at time.Duration, standing *view.Standing, by view.Grant, inside bool) (_ time.Duration, err error) {
+// mayBeginAt is mayBegin for a caller that may have just read the lease clock. Other callers pass 0 for now.
+func mayBeginAt(a *activation, now time.Duration, standing *view.Standing, callerGrant view.Grant, inRunningTurn bool) (_ time.Duration, err error) {
 	h := a.host
-	if inside && a.gate.isDropped() { // so the turn that the call is a part of is lost too
+	if inRunningTurn && a.gate.isDropped() { // the turn that the call is a part of is fenced too
 		return 0, errEnded
 	}
 
-	if at == 0 {
-		at = h.ownership.clock()
+	if now == 0 {
+		now = h.ownership.clock()
 	}
 
 	if a.isWorker() {
-		return at, h.ownership.admits(by)
+		return now, h.ownership.checkCallerToken(callerGrant)
 	}
 
-	if inside {
-		err = standing.Resume(at, a.grant())
+	if inRunningTurn {
+		err = standing.Resume(now, a.grant())
 	} else {
-		err = standing.Begin(at, a.grant())
+		err = standing.Begin(now, a.grant())
 	}
 
 	if err != nil && !(h.faults.serveAnything.On() && isGrantLost(err)) {
-		return at, err
+		return now, err
 	}
 
-	return at, h.ownership.admits(by)
+	return now, h.ownership.checkCallerToken(callerGrant)
 }
 
-// checkGrant says why the silo may not go on with turns of the activation.
+// checkGrant returns an error if the silo may not continue the turns of the activation.
 func (a *activation) checkGrant() error {
 	if a.isWorker() {
 		return nil
@@ -152,24 +157,24 @@ func (a *activation) checkGrant() error {
 	return err
 }
 
-// mayContinue says why the grain must not do anything for ctx, or use what it has waited for. A turn that it has
-// refused once is lost for good.
+// mayContinue returns an error if the grain must not do anything for ctx, or use a result that it has waited for. A turn that
+// fails this check once is fenced permanently.
 func (a *activation) mayContinue(ctx context.Context) error {
 	t := turnOf(ctx)
 	if t != nil {
-		if err := t.isLost(); err != nil {
+		if err := t.fenceError(); err != nil {
 			return err
 		}
 	}
 
-	// own says that ctx is that of a turn of this activation. Only such a turn is marked as lost here.
-	own := t != nil && t.activation == a
-	if own {
+	// Only a turn of this activation is fenced here.
+	isOwnTurn := t != nil && t.activation == a
+	if isOwnTurn {
 		stopwatchOf(t).pause()
-		a.checkOneBlock(ctx, t)
+		a.checkSingleTxn(ctx, t)
 	}
 
-	if !own && a.gate.isLosing() { // ctx may belong to a goroutine that a lost turn has started
+	if !isOwnTurn && a.gate.isFenced() { // ctx may belong to a goroutine that a fenced turn has started
 		return fmt.Errorf("%s: it was lost, or a turn that has not ended yet has lost it: %w", a.id(), wire.ErrFenced)
 	}
 
@@ -177,34 +182,34 @@ func (a *activation) mayContinue(ctx context.Context) error {
 	switch {
 	case err == nil:
 		return nil
-	case own:
-		return t.lose(err)
+	case isOwnTurn:
+		return t.fence(err)
 	}
 
-	return fenced(a.id(), err)
+	return newFencedError(a.id(), err)
 }
 
-// afterWait returns the error of a wait in ctx's turn, or that of mayContinue if the turn must not go on.
+// afterWait returns the error of a wait in ctx's turn, or the error of mayContinue if the turn must not continue.
 func (a *activation) afterWait(ctx context.Context, err error) error {
 	watch := stopwatchIn(ctx, a)
-	watch.discard() // drops the wait, if nothing has paused the stopwatch before it
+	watch.discard() // excludes the wait from the measurement, if nothing paused the stopwatch before it
 
-	if lost := a.mayContinue(ctx); lost != nil {
-		return lost
+	if fenceErr := a.mayContinue(ctx); fenceErr != nil {
+		return fenceErr
 	}
 
 	watch.restart()
 	return err
 }
 
-func fenced(id wire.ID, why error) error {
-	// Only the text of why is kept. A *view.Refusal would say that nothing was executed, which is not true of a turn.
-	return fmt.Errorf("%s: %v: %w", id, why, wire.ErrFenced)
+func newFencedError(id wire.ID, reason error) error {
+	// Only the text of reason is kept. A *view.Refusal would imply that nothing was executed, which is not true of a turn.
+	return fmt.Errorf("%s: %v: %w", id, reason, wire.ErrFenced)
 }
 
-// mayReply says why the reply of a turn must not leave. Began is the standing under which the turn began.
-func (a *activation) mayReply(t *turn, began *view.Standing) error {
-	if err := t.isLost(); err != nil {
+// mayReply returns an error if the reply of a turn must not be sent. initial is the standing under which the turn began.
+func (a *activation) mayReply(t *turn, initial *view.Standing) error {
+	if err := t.fenceError(); err != nil {
 		return err
 	}
 
@@ -215,7 +220,7 @@ func (a *activation) mayReply(t *turn, began *view.Standing) error {
 	}
 
 	standing := a.host.Standing()
-	if standing == began && standing.Leased(now) { // it is immutable, so it still holds the slot
+	if standing == initial && standing.Leased(now) { // a standing is immutable, so the silo still holds the slot
 		return nil
 	}
 
@@ -224,58 +229,58 @@ func (a *activation) mayReply(t *turn, began *view.Standing) error {
 		return nil
 	}
 
-	return t.lose(err)
+	return t.fence(err)
 }
 
-// isLost says why the turn must not go on, if that was found out.
-func (t *turn) isLost() error {
-	if own := t.ownContext.Load(); own != nil && own.why.Load() != nil {
-		return *own.why.Load()
+// fenceError returns the error with which the turn was fenced, or nil if it was not.
+func (t *turn) fenceError() error {
+	if own := t.ownContext.Load(); own != nil && own.fenceErr.Load() != nil {
+		return *own.fenceErr.Load()
 	}
 	return nil
 }
 
-// lose takes all further effects from a turn: its context is cancelled, and the blocks that it is in cannot commit.
-func (t *turn) lose(why error) error {
-	err := why
+// fence keeps a turn from having any further effect: its context is cancelled, and the transactions that it is in cannot commit.
+func (t *turn) fence(reason error) error {
+	err := reason
 	if !errors.Is(err, wire.ErrFenced) {
-		err = fenced(t.activation.id(), why)
+		err = newFencedError(t.activation.id(), reason)
 	}
 
-	own := t.cancellable()
-	if !own.why.CompareAndSwap(nil, &err) {
-		return t.isLost()
+	ownCtx := t.cancellable()
+	if !ownCtx.fenceErr.CompareAndSwap(nil, &err) {
+		return t.fenceError()
 	}
 
-	own.cancel(err)
+	ownCtx.cancel(err)
 	t.stopAttempt(err)
 
 	// The method of an iterator has kept the turn: see Keep.
-	if tell := own.lost.Load(); tell != nil {
-		(*tell)(err)
+	if notify := ownCtx.onFenced.Load(); notify != nil {
+		(*notify)(err)
 	}
-	if b := t.opened.Load(); b != nil {
+	if b := t.openBranch.Load(); b != nil {
 		b.Doom(err)
 	}
-	if t.in != nil {
-		t.in.Doom(fmt.Errorf("%w: %w", err, wire.ErrAborted))
+	if t.branch != nil {
+		t.branch.Doom(fmt.Errorf("%w: %w", err, wire.ErrAborted))
 	}
 
 	return err
 }
 
-// fence has the newest fencing token that was seen for each slot, in memberships or in calls. It is a view.Fence for many
-// goroutines. Every call by a grain reads it, and processors would wait for each other at one lock. So a reader takes one of
-// many locks, and a writer takes all.
-type fence struct {
+// fencingTokens has the newest fencing token that was seen for each slot, in memberships or in calls. It is a view.Fence that is
+// safe for concurrent use. Every call by a grain reads it, and CPUs would contend for a single lock. So a reader takes one of
+// many locks, and a writer takes all of them.
+type fencingTokens struct {
 	locks [16]struct {
 		sync.RWMutex
-		_ [104]byte // a cache line of its own
+		_ [104]byte // padding, so that each lock has a cache line of its own
 	}
 	seen view.Fence
 }
 
-func (f *fence) change(do func()) {
+func (f *fencingTokens) withAllLocks(do func()) {
 	for i := range f.locks {
 		f.locks[i].Lock()
 		defer f.locks[i].Unlock()
@@ -283,17 +288,17 @@ func (f *fence) change(do func()) {
 	do()
 }
 
-func (f *fence) apply(t *view.Table) { f.change(func() { f.seen.Apply(t) }) }
+func (f *fencingTokens) apply(t *view.Table) { f.withAllLocks(func() { f.seen.Apply(t) }) }
 
 // admit returns a *view.StaleToken if g has an older token than the newest. It remembers a newer one.
-func (f *fence) admit(g view.Grant) (err error) {
+func (f *fencingTokens) admit(g view.Grant) (err error) {
 	lock := &f.locks[g.Slot%len(f.locks)]
 	lock.RLock()
 	newest := f.seen.Newest(g.Kind, g.Slot)
 	lock.RUnlock()
 
 	if g.Token != newest {
-		f.change(func() { err = f.seen.Admit(g) })
+		f.withAllLocks(func() { err = f.seen.Admit(g) })
 	}
 
 	return err

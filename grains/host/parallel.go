@@ -9,11 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file is the host's side of grains.Parallel. While a method waits there outside of transactions, its turn has the mark
-// inParallel. Whatever is done with the turn's context is then the work of a function, which neither gives the turn up nor takes
-// it back. The mark is on the turn and not in a context, because a function may use the context of the enclosing method.
+// This file is the host's side of grains.Parallel. While a method waits there outside of transactions, its turn has the flag
+// inParallel. Any use of the turn's context then comes from one of the parallel functions, which neither give up the turn nor
+// take it back. The flag is on the turn and not in a context, because a function may use the context of the enclosing method.
 
-// errStateInParallel matches wire.ErrUnsupported, so that a durable call is stored by the grain that it goes to.
+// errStateInParallel matches wire.ErrUnsupported, so that a durable call is stored by the grain that it is addressed to.
 var errStateInParallel = fmt.Errorf("a function of grains.Parallel cannot use the state of the grain that runs it. "+
 	"Begin the transaction first, use the state in it, and call Parallel inside it for the calls: %w", wire.ErrUnsupported)
 
@@ -28,16 +28,17 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 	stopwatchOf(t).pause()
 	defer stopwatchOf(t).restart()
 
-	// A method that was taken for one block may have given up its turn early, and gets it back here. The functions report a fenced turn themselves.
-	a.checkOneBlock(ctx, t)
+	// A method that was assumed to be a single transaction may have given up its turn early, and takes it back here. The
+	// functions report a fenced turn themselves.
+	a.checkSingleTxn(ctx, t)
 
-	inTransaction := t.in != nil || t.opened.Load() != nil || wire.BlockOf(ctx) != nil
+	inTransaction := t.branch != nil || t.openBranch.Load() != nil || wire.BlockOf(ctx) != nil
 	if inTransaction {
 		wait()
 		return a.mayContinue(ctx)
 	}
 
-	alreadyWaits := t.marks.set(inParallel)
+	alreadyWaits := t.flags.set(inParallel)
 	if alreadyWaits {
 		wait()
 		return a.mayContinue(ctx)
@@ -45,9 +46,9 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 
 	gaveUp := t.traits&reentrant != 0 && a.gate.giveUp(t)
 	wait()
-	t.marks.clear(inParallel)
+	t.flags.clear(inParallel)
 	if gaveUp {
-		a.gate.comeBack(t, commit.Holder{})
+		a.gate.reacquire(t, commit.Holder{})
 	}
 
 	return a.mayContinue(ctx)
@@ -56,13 +57,13 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 // warnOfGoroutines logs once for each reentrant method that its goroutines have made calls at the same time. grainc cannot see all
 // such code.
 func (t *turn) warnOfGoroutines() {
-	if !t.marks.has(waitsConcurrently) || t.method == nil {
+	if !t.flags.has(waitsConcurrently) || t.method == nil {
 		return
 	}
 
 	a := t.activation
 	info := t.method.Info()
-	_, warned := a.host.fanOutMethods.LoadOrStore(methodOf{a.id().Kind(), info.Number}, true)
+	_, warned := a.host.fanOutMethods.LoadOrStore(methodKey{a.id().Kind(), info.Number}, true)
 	if !warned {
 		a.host.Logger.Warn("goroutines of a reentrant method make calls, so other turns can run beside the method's own code. Use grains.Parallel",
 			"kind", a.id().Kind(), "method", info.Name)
@@ -71,7 +72,7 @@ func (t *turn) warnOfGoroutines() {
 
 // waitsInParallel reports whether t is a turn of a whose method waits in grains.Parallel, outside of transactions. t may be nil.
 func (t *turn) waitsInParallel(a *activation) bool {
-	return t != nil && t.activation == a && t.marks.has(inParallel)
+	return t != nil && t.activation == a && t.flags.has(inParallel)
 }
 
 // parallelOpener is the Opener of a transaction that a function of grains.Parallel begins. The transaction belongs to the call

@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A method may begin no block, and call grains that do. Whoever asks what became of the call, or repeats it, is told of
-// their blocks: they are parts of the call.
+// A method may begin no transaction itself, and call grains that do. A caller that asks for the outcome of the call, or retries
+// it, is told about their transactions, because they are parts of the call.
 func TestTheOutcomeOfACallThatIsPassedOn(t *testing.T) {
 	t.Parallel()
 	for name, place := range map[string]int{"to a grain elsewhere": 2, "to a grain here": 1} {
@@ -68,7 +68,7 @@ func TestTheOutcomeOfACallThatIsPassedOn(t *testing.T) {
 			require.False(t, asked.IsZero())
 			require.EqualValues(t, 10, w.value(b))
 
-			// A call that has passed something on begins a block of its own all the same, whose reply is kept.
+			// A call that has called other grains can still begin a transaction of its own, whose reply is stored.
 			require.NoError(t, w.call(ctx, w.silos[0], a, func(ctx context.Context, g *grain) error {
 				if err := passes(ctx, g); err != nil {
 					return err

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A sealed slot serves nobody until its last turn has ended, and cannot be opened again. That is too much for a move
-// that only balances load. So such a slot is paused first: new calls wait for a moment, and the move is given up unless
-// all turns end meanwhile.
+// A sealed slot serves no calls until its last turn has ended, and cannot be reopened. That is too disruptive for a move that
+// only balances load. So such a slot is paused first: new calls wait briefly, and the move is abandoned unless all turns end
+// meanwhile.
 
 // pauseTime is how long turns may take to end in a paused slot.
 const pauseTime = 250 * time.Millisecond
@@ -23,41 +23,42 @@ type kindSlot struct {
 	slot int
 }
 
-// pause is some slots in which new calls wait.
-type pause struct {
-	places map[kindSlot]view.Place
-	over   chan struct{} // closed when the pause ends
-	whole  atomic.Bool   // the calls of turns and blocks wait too
+// slotPause is a set of slots in which new calls wait.
+type slotPause struct {
+	places         map[kindSlot]view.Place
+	done           chan struct{} // closed when the pause ends
+	pausesAllCalls atomic.Bool   // calls from turns and transactions wait too
 }
 
 // slotOf returns the slot of an activation, if that is paused.
-func (p *pause) slotOf(a *activation) (view.Place, bool) {
-	at, ok := p.places[kindSlot{a.id().Kind(), int(a.slot)}]
-	return at, ok && !a.isWorker()
+func (p *slotPause) slotOf(a *activation) (view.Place, bool) {
+	place, ok := p.places[kindSlot{a.id().Kind(), int(a.slot)}]
+	return place, ok && !a.isWorker()
 }
 
-// holdBack holds a call back while its slot is paused. What a turn or a block calls goes on at first, so that those can
-// end.
-func (p *pause) holdBack(ctx context.Context, a *activation, r *request) {
-	isAwaited := r.from != nil || len(r.chain) > 0 || r.in != nil
-	if _, paused := p.slotOf(a); paused && (!isAwaited || p.whole.Load()) {
+// suspend delays a call while its slot is paused. At first, calls from turns and transactions are not delayed, so that those can
+// finish.
+func (p *slotPause) holdBack(ctx context.Context, a *activation, r *request) {
+	isAwaited := r.callerTurn != nil || len(r.chain) > 0 || r.branch != nil
+	if _, paused := p.slotOf(a); paused && (!isAwaited || p.pausesAllCalls.Load()) {
 		select {
-		case <-p.over:
+		case <-p.done:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// Rest pauses some slots until end is called. It returns those in which a turn has not ended within pauseTime, or somebody
-// reads an iterator. It replaces an earlier pause.
-// At first only calls from outside wait, so that the turns and blocks under way can end. Once each activation has been
-// quiet, all calls wait (pause.whole), and Rest looks again.
+// Rest pauses some slots until end is called. It returns the slots in which a turn has not ended within pauseTime, or an iterator
+// is being read. It replaces an earlier pause.
+//
+// At first only external calls wait, so that the turns and transactions in progress can finish. Once each activation has been
+// quiet, all calls wait (slotPause.pausesAllCalls), and Rest checks again.
 func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
-	p := &pause{places: map[kindSlot]view.Place{}, over: make(chan struct{})}
+	p := &slotPause{places: map[kindSlot]view.Place{}, done: make(chan struct{})}
 	table := h.Standing().Table()
-	for _, at := range places {
-		for _, kind := range table.Kinds(at.Pool) {
-			p.places[kindSlot{kind, at.Slot}] = at
+	for _, place := range places {
+		for _, kind := range table.Kinds(place.Pool) {
+			p.places[kindSlot{kind, place.Slot}] = place
 		}
 	}
 
@@ -66,27 +67,27 @@ func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place
 	defer cancel()
 
 	working := p.await(ctx, h.table.all())
-	if len(working) == 0 { // others may have begun turns meanwhile
-		p.whole.Store(true)
+	if len(working) == 0 { // other activations may have begun turns meanwhile
+		p.pausesAllCalls.Store(true)
 		working = p.await(ctx, h.table.all())
 	}
 
 	for _, a := range working {
-		if at, _ := p.slotOf(a); !slices.Contains(busy, at) {
-			busy = append(busy, at)
+		if place, _ := p.slotOf(a); !slices.Contains(busy, place) {
+			busy = append(busy, place)
 		}
 	}
 
 	return busy, sync.OnceFunc(func() {
 		h.paused.CompareAndSwap(p, nil)
-		close(p.over)
+		close(p.done)
 	})
 }
 
 // await waits for the turns of those activations that are in paused slots. It returns the ones that are still busy when
 // ctx ends.
-func (p *pause) await(ctx context.Context, all []*activation) []*activation {
-	working := slices.DeleteFunc(all, func(a *activation) bool {
+func (p *slotPause) await(ctx context.Context, activations []*activation) []*activation {
+	working := slices.DeleteFunc(activations, func(a *activation) bool {
 		_, paused := p.slotOf(a)
 		return !paused
 	})

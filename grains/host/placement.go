@@ -20,18 +20,19 @@ import (
 
 // Directory keeps the slots that were chosen for grains.
 type Directory interface {
-	// Find returns the slot of a grain, if this silo knows it. It does not wait.
+	// Find returns the slot of a grain, if this silo knows it. It does not block.
 	Find(id wire.ID) (slot int, ok bool)
 	// Record gives the grain a slot unless it has one, and returns when Find knows the grain.
 	Record(ctx context.Context, id wire.ID, slot int) error
 }
 
-// Slot returns the slot of a grain. For a kind that chooses slots, it is that of the hash until this silo knows the choice.
+// Slot returns the slot of a grain. For a kind that chooses slots, it returns the slot of the grain's hash until this silo knows
+// the choice.
 func (h *Host) Slot(id wire.ID) int { return h.ownership.slot(id) }
 
-// groupsUnknown refuses to activate a grain with //grain:group while a silo of an earlier release may look for its
+// checkGroupSupport refuses to activate a grain with //grain:group while a silo of an earlier release may look for its
 // state in another ledger.
-func (h *Host) groupsUnknown(id wire.ID, kind *wire.GrainKind) error {
+func (h *Host) checkGroupSupport(id wire.ID, kind *wire.GrainKind) error {
 	if kind.Group == wire.Ungrouped || h.Format == nil || h.Format() >= view.GroupingFormat {
 		return nil
 	}
@@ -39,12 +40,11 @@ func (h *Host) groupsUnknown(id wire.ID, kind *wire.GrainKind) error {
 		Detail: "its kind has //grain:group, and a silo of the cluster has a release without groups: finish the upgrade, or remove that silo"}
 }
 
-// recordSlotWithin bounds one try to record a slot. The router then tries again, or finds that the lease is gone.
-const recordSlotWithin = 2 * time.Second
+// recordSlotTimeout limits one attempt to record a slot. The router then retries, or finds that the lease is gone.
+const recordSlotTimeout = 2 * time.Second
 
-// ensureSlot makes sure that this silo knows the slot of a grain whose kind chooses slots. If no slot is recorded, it
-// chooses one of this silo or of the least loaded one, and records it. It comes before every activation. The error is a
-// *view.Refusal.
+// ensureSlot makes sure that this silo knows the slot of a grain whose kind chooses slots. If no slot is recorded, it chooses a
+// slot of this silo or of the least loaded silo, and records it. It runs before every activation. The error is a *view.Refusal.
 func (h *Host) ensureSlot(ctx context.Context, id wire.ID, kind *wire.GrainKind) error {
 	if _, known := h.Directory.Find(id); known {
 		return nil
@@ -53,10 +53,10 @@ func (h *Host) ensureSlot(ctx context.Context, id wire.ID, kind *wire.GrainKind)
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, recordSlotWithin)
+	ctx, cancel := context.WithTimeout(ctx, recordSlotTimeout)
 	defer cancel()
 
-	table := h.ownership.newest()
+	table := h.ownership.newestMembership()
 	silo := h.Self
 	if kind.LeastLoadedOf > 0 {
 		silo = h.leastLoaded(ctx, table, id.Kind(), kind.LeastLoadedOf)
@@ -70,7 +70,8 @@ func (h *Host) ensureSlot(ctx context.Context, id wire.ID, kind *wire.GrainKind)
 	return nil
 }
 
-// slotAt returns the first slot from the grain's hash on that is meant for a silo; that of the hash if none is.
+// slotAt returns the first slot whose target is the given silo, starting from the slot of the grain's hash. If there is none, it
+// returns the slot of the hash.
 func slotAt(t *view.Table, id wire.ID, silo view.SiloID) int {
 	first := view.Slot(id)
 	for i := range view.Slots {
@@ -82,8 +83,8 @@ func slotAt(t *view.Table, id wire.ID, silo view.SiloID) int {
 	return first
 }
 
-// loadWithin is how long a silo has to tell its load. One that takes longer counts as fully loaded.
-const loadWithin = 250 * time.Millisecond
+// loadTimeout is how long a silo has to report its load. A silo that takes longer counts as fully loaded.
+const loadTimeout = 250 * time.Millisecond
 
 // leastLoaded picks n hosts of a kind at random, and returns the one with the fewest activations (Mitzenmacher, The Power
 // of Two Choices in Randomized Load Balancing, 2001).
@@ -94,16 +95,16 @@ func (h *Host) leastLoaded(ctx context.Context, t *view.Table, kind string, n in
 	}
 
 	rand.Shuffle(len(silos), func(i, j int) { silos[i], silos[j] = silos[j], silos[i] })
-	ctx, cancel := context.WithTimeout(ctx, loadWithin)
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 
 	loads := make([]uint64, min(n, len(silos)))
-	var asked sync.WaitGroup
+	var queries sync.WaitGroup
 	for i := range loads {
-		asked.Go(func() { loads[i] = h.loadOf(ctx, silos[i].ID) })
+		queries.Go(func() { loads[i] = h.loadOf(ctx, silos[i].ID) })
 	}
 
-	asked.Wait()
+	queries.Wait()
 	return silos[slices.Index(loads, slices.Min(loads))].ID
 }
 

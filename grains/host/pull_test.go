@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -71,7 +71,7 @@ func TestAPullThatIsMadeTwice(t *testing.T) {
 	require.Equal(t, replies[0], replies[1])
 }
 
-// A stream that is read in a block, and not to its end, ends at once.
+// A stream that is read in a transaction, and not to its end, ends at once.
 func TestAReaderThatBreaksOffInABlock(t *testing.T) {
 	t.Parallel()
 	eachPlace(t, func(t *testing.T, w *world, key string) {
@@ -105,7 +105,7 @@ func TestAReaderThatBreaksOffInABlock(t *testing.T) {
 func TestTheStreamsOfASiloAreBounded(t *testing.T) {
 	t.Parallel()
 
-	n := hermit(t, host.Config{CallBytes: 200 << 10}) // room for three batches
+	n := hermit(t, grainhost.Config{CallBytes: 200 << 10}) // room for three batches
 	w := &world{t: t}
 	ctx := within(t, 20*time.Second)
 	open := func(i int) (stop func(), err error) {

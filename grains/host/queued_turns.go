@@ -8,15 +8,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file runs the calls of a queue in a row, for one-way calls (link.Batch) and for ordered ones (orderedQueue). The first call
-// finds the activation, takes room from the limits and waits for the turn, like any other. Those that follow keep the activation and
-// the room. Each has a turn of its own, and passes the checks of activation.perform.
+// This file runs the calls of a queue back to back, for one-way calls (link.Batch) and for ordered calls (orderedQueue). The
+// first call finds the activation, takes capacity from the limits and waits for the turn, like any other call. The following
+// calls reuse the activation and the capacity. Each has a turn of its own, and passes the checks of activation.perform.
 //
-// The row ends as soon as anything is unusual, such as an error, another call that waits, or a grain that leaves. The queue's next
-// call then takes the whole path again.
+// This fast path ends as soon as anything unusual happens, such as an error, another waiting call, or a grain that leaves. The
+// queue's next call then takes the full path again.
 
-// performQueued is perform for the first call of a queue, and for as many of the following as it can. It ends their turns. The results
-// are those of the queue's present call, or link.ErrAdvanced if there is none or it has not begun.
+// performQueued is perform for the first call of a queue, and for as many of the following calls as possible. It ends their
+// turns. It returns the results of the queue's current call, or link.ErrAdvanced if there is no such call or it has not begun.
 func performQueued(ctx context.Context, t *turn, r *request) (verdict, error) {
 	a := t.activation
 	defer func() {
@@ -26,7 +26,7 @@ func performQueued(ctx context.Context, t *turn, r *request) (verdict, error) {
 	}()
 
 	v, err := a.perform(ctx, t, r, false)
-	for v == ran && err == nil && mayGoOn(t, r) {
+	for v == ran && err == nil && canRunNextQueued(t, r) {
 		t.finish()
 
 		ctx = advanceQueue(a, r)
@@ -34,7 +34,7 @@ func performQueued(ctx context.Context, t *turn, r *request) (verdict, error) {
 			return ran, link.ErrAdvanced
 		}
 
-		r.now = t.repliedAt
+		r.handoffTime = t.repliedAt
 		t = passTurn(ctx, t, r)
 		if t == nil {
 			return ran, link.ErrAdvanced
@@ -49,13 +49,13 @@ func performQueued(ctx context.Context, t *turn, r *request) (verdict, error) {
 	return v, err
 }
 
-// mayGoOn reports whether the steps of Host.try and activation.run have nothing to do for the call that follows t in its queue.
-func mayGoOn(t *turn, r *request) bool {
+// canRunNextQueued reports whether the call that follows t in its queue can skip the steps of Host.tryCall and activation.run.
+func canRunNextQueued(t *turn, r *request) bool {
 	a := t.activation
 	h := a.host
 	mayMeetOrdered := r.queue == nil && (a.kind.HasOrdered() || h.ordered.hasForeign.Load())
 
-	return t.kept.Load() == 0 && !mayMeetOrdered && !a.isWorker() && h.paused.Load() == nil && !h.draining.Load()
+	return t.holdCount.Load() == 0 && !mayMeetOrdered && !a.isWorker() && h.paused.Load() == nil && !h.draining.Load()
 }
 
 // advanceQueue reports the success of r to its queue, and makes r the next call. It returns the context of that call, or nil if none
@@ -65,7 +65,7 @@ func advanceQueue(a *activation, r *request) context.Context {
 		return a.host.ordered.next(a.kind, r)
 	}
 
-	ctx, by, inv := r.batch.Next()
+	ctx, callerGrant, inv := r.batch.Next()
 	if inv == nil {
 		return nil
 	}
@@ -75,15 +75,15 @@ func advanceQueue(a *activation, r *request) context.Context {
 	r.method = inv.Method()
 	r.name = name
 	r.traits = *traits
-	r.what = inv
-	r.by = by
+	r.runner = inv
+	r.callerGrant = callerGrant
 
 	return ctx
 }
 
 // passTurn is activation.leave for t. If that leaves the grain idle, it returns a turn for r that may begin, and otherwise nil.
 func passTurn(ctx context.Context, t *turn, r *request) *turn {
-	if t.kept.Add(-1) >= 0 {
+	if t.holdCount.Add(-1) >= 0 {
 		return nil
 	}
 
@@ -95,9 +95,9 @@ func passTurn(ctx context.Context, t *turn, r *request) *turn {
 	if g.phase == serving && len(g.turns) == 0 && g.turnstile.Passes(commit.Holder{}, 0, false) && !r.traits.ReadOnly && !r.traits.Reentrant {
 		next = newTurn(ctx, t.activation, r)
 
-		refused, more := g.ask(next, commit.Holder{}, 0, false, false, false)
-		wounds = append(wounds, more...)
-		if refused != nil {
+		pending, moreWounds := g.requestTurn(next, commit.Holder{}, 0, false, false, false)
+		wounds = append(wounds, moreWounds...)
+		if pending != nil {
 			next = nil
 		}
 	}

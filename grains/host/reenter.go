@@ -12,102 +12,101 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file handles a call that comes back to a grain which waits for it. Each call carries the chain of turns that wait for
-// it: turn.from in this process, and turn.chain from other processes. activation.run calls findReentry before the call
-// waits. That looks for turns of the same grain in the chain, and decides whether the call is nested, waits, or would
-// deadlock.
+// This file handles a call that reenters a grain which waits for it. Each call carries the chain of turns that wait for it:
+// turn.callerTurn in this process, and turn.chain from other processes. activation.run calls findReentry before the call waits.
+// findReentry looks for turns of the same grain in the chain, and decides whether the call is nested, waits, or would deadlock.
 
-// reentry says how a call may run that comes back to a grain whose own turns wait for it, as in A → B → A. It is zero for
-// any other call.
+// reentry describes how a call may run if it reenters a grain whose own turns wait for it, as in A → B → A. It is zero for any
+// other call.
 type reentry struct {
-	// within is the turn that the call is nested in, or 0.
-	within commit.CallID
-	// of is a turn that waits for the call, and has given up the grain's turn. The call is a part of that turn, but waits
+	// nestedIn is the turn that the call is nested in, or 0.
+	nestedIn commit.CallID
+	// partOf is a turn that waits for the call, and has given up the grain's turn. The call is a part of that turn, but waits
 	// like any other.
-	of commit.CallID
+	partOf commit.CallID
 }
 
-// isPart says whether the turn that a call came back to is still under way. Then the call may run where no new turn
-// starts any more. The gate is locked.
-func (g *gate) isPart(b reentry) bool {
-	return b.within != 0 && g.turnstile.Has(b.within) || b.of != 0 && g.turnOf(b.of) != nil
+// isPartOfRunningTurn reports whether the turn that a call has reentered is still in progress. If so, the call may run even where
+// no new turn may start. The gate is locked.
+func (g *gate) isPartOfRunningTurn(reentered reentry) bool {
+	return reentered.nestedIn != 0 && g.turnstile.Has(reentered.nestedIn) || reentered.partOf != 0 && g.turnOf(reentered.partOf) != nil
 }
 
-// findReentry finds the turns of this grain that wait for a call. If the call is in their block, it is nested in the
-// last of them. Otherwise each must have given its turn up, or only read, as the call does. If not, the call would wait
-// for ever, and the error is a wire.ErrCycle.
-func (a *activation) findReentry(t *turn, r *request) (b reentry, err error) {
-	if t.from == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.isWorker() {
-		return b, nil // a worker has another activation for the call: see acquireWorker
+// findReentry finds the turns of this grain that wait for a call. If the call is in their transaction, it is nested in the last
+// of them. Otherwise each of them must have given up its turn, or be read-only like the call. If not, the call would wait
+// forever, and the error is a wire.ErrCycle.
+func (a *activation) findReentry(t *turn, r *request) (reentered reentry, err error) {
+	if t.callerTurn == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.isWorker() {
+		return reentered, nil // a worker has another activation for the call: see acquireWorker
 	}
 
-	blocked := false
-	for l := range t.waiters(r.in) {
+	wouldDeadlock := false
+	for l := range t.waiters(r.branch) {
 		if l.Grain != a.id() {
 			continue
 		}
 
-		// InBlock says that the waiting turn belongs to the call's block, or that the block began in it. That decides,
-		// unless a nearer turn of this grain already has.
-		if l.InBlock && b == (reentry{}) && !blocked {
-			return reentry{within: l.Call}, nil
+		// InBlock is true if the waiting turn belongs to the call's transaction, or the transaction began in that turn. That
+		// settles the matter, unless a nearer turn of this grain already has.
+		if l.InBlock && reentered == (reentry{}) && !wouldDeadlock {
+			return reentry{nestedIn: l.Call}, nil
 		}
 
-		switch a.gate.howWaits(l.Call, r) {
+		switch a.gate.waitKindOf(l.Call, r) {
 		case waitsWithoutTurn:
-			b.of = l.Call
+			reentered.partOf = l.Call
 		case waitsReading:
-			if b.within == 0 {
-				b.within = l.Call
+			if reentered.nestedIn == 0 {
+				reentered.nestedIn = l.Call
 			}
 		case waitsWithTurn:
-			blocked = true
+			wouldDeadlock = true
 		}
 	}
 
-	if !blocked {
-		return b, nil
+	if !wouldDeadlock {
+		return reentered, nil
 	}
 
 	var path []string
-	for _, l := range append(t.from.links(t.in), t.chain...) {
+	for _, l := range append(t.callerTurn.links(t.branch), t.chain...) {
 		path = append(path, l.Grain.String())
 	}
 
-	path = slices.Compact(path) // an activation follows the first call of its grain
-	return b, &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrCycle,
+	path = slices.Compact(path) // the turn that activates a grain follows the grain's first call in the chain
+	return reentered, &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrCycle,
 		Detail: strings.Join(append(path, a.id().String()), " → ")}
 }
 
 // isInFailedAttempt reports whether the transaction of t can no longer commit, as after a call that was not answered.
 func (t *turn) isInFailedAttempt() bool {
-	in := t.opened.Load()
-	if in == nil {
-		in = t.in
+	branch := t.openBranch.Load()
+	if branch == nil {
+		branch = t.branch
 	}
 
-	return in != nil && in.Err() != nil
+	return branch != nil && branch.Err() != nil
 }
 
-// awaitNesting waits until a call of a transaction may be nested in the turn within. Calls that the transaction makes in parallel
-// may all come back to that turn, and must run one at a time. The error is errOver if the method of the turn may have continued, or
-// else says that the wait has expired. The gate is locked before and after, not in between.
-func (g *gate) awaitNesting(ctx context.Context, within commit.CallID) error {
-	if g.hasNested(within) {
+// awaitNesting waits until a call of a transaction may be nested in the turn nestedIn. Calls that the transaction makes in
+// parallel may all reenter that turn, and must run one at a time. The error is errAttemptOver if the method of the turn may have
+// continued. Any other error means that the wait has timed out. The gate is locked before and after, not in between.
+func (g *gate) awaitNesting(ctx context.Context, nestedIn commit.CallID) error {
+	if g.hasNested(nestedIn) {
 		limit := maxWait
 		if deadline, ok := ctx.Deadline(); ok {
 			limit = time.Until(deadline)
 		}
 
-		isFree := g.waitWhile(ctx, limit, func() bool { return g.hasNested(within) })
+		isFree := g.waitWhile(ctx, limit, func() bool { return g.hasNested(nestedIn) })
 		if !isFree {
 			return errNestedTooLong
 		}
 	}
 
-	outer := g.turnOf(within)
+	outer := g.turnOf(nestedIn)
 	if outer != nil && outer.isInFailedAttempt() {
-		return errOver
+		return errAttemptOver
 	}
 
 	return nil
@@ -115,7 +114,7 @@ func (g *gate) awaitNesting(ctx context.Context, within commit.CallID) error {
 
 var errNestedTooLong = errors.New("another call of the same transaction has come back to the grain, and has not returned in time")
 
-// waitKind is how a turn waits for a call that has come back to its grain.
+// waitKind is how a turn waits for a call that has reentered its grain.
 type waitKind uint8
 
 const (
@@ -125,8 +124,8 @@ const (
 	waitsWithTurn                    // it has the turn, so the call cannot run
 )
 
-// howWaits says how the turn of a call waits for r.
-func (g *gate) howWaits(call commit.CallID, r *request) waitKind {
+// waitKindOf returns how the turn of a call waits for r.
+func (g *gate) waitKindOf(call commit.CallID, r *request) waitKind {
 	g.lock()
 	defer g.unlock()
 
@@ -135,30 +134,31 @@ func (g *gate) howWaits(call commit.CallID, r *request) waitKind {
 		return notWaiting
 	case t.state&givenUp != 0:
 		return waitsWithoutTurn
-	case t.traits&readOnly != 0 && t.in == nil && r.shares():
+	case t.traits&readOnly != 0 && t.branch == nil && r.canShareTurn():
 		return waitsReading
 	}
 
 	return waitsWithTurn
 }
 
-// waiters yields the turns that wait for the call of t, the innermost first. That call is made in the block in.
-func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
+// waiters yields the turns that wait for the call of t, the innermost first. branch is the transaction in which that call is
+// made.
+func (t *turn) waiters(branch *link.Branch) func(yield func(link.Link) bool) {
 	return func(yield func(link.Link) bool) {
-		// The outermost turn in this process has the chain from other processes. The InBlock of those links refers to the
-		// block of that turn. foreign says that the call is not in that block.
+		// The outermost turn in this process has the chain from other processes. The InBlock fields of those links refer to the
+		// transaction of that turn. inOtherTxn is true if the call is not in that transaction.
 		chain := t.chain
-		foreign := false
-		for f := t.from; f != nil; f = f.from {
-			if !yield(f.link(in)) || !f.isAwaited(in) {
+		inOtherTxn := false
+		for f := t.callerTurn; f != nil; f = f.callerTurn {
+			if !yield(f.link(branch)) || !f.isAwaited(branch) {
 				return
 			}
-			chain, foreign = f.chain, !f.isOf(in)
+			chain, inOtherTxn = f.chain, !f.isCalledIn(branch)
 		}
 
 		for i := len(chain) - 1; i >= 0; i-- {
 			l := chain[i]
-			l.InBlock = l.InBlock && !foreign
+			l.InBlock = l.InBlock && !inOtherTxn
 			if !yield(l) {
 				return
 			}
@@ -166,18 +166,19 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 	}
 }
 
-// Within says whether ctx is that of a turn here, or of one that a turn here waits for, and names the grain.
+// Within reports whether ctx belongs to a turn on this host, or to a turn that a turn on this host waits for. It also returns the
+// grain of the turn on this host.
 func (h *Host) Within(ctx context.Context) (grain wire.ID, ok bool) {
 	for _, l := range turnOf(ctx).links(nil) {
 		s, hash := h.table.locate(l.Grain)
 		s.mu.Lock()
-		at := []*activation{s.find(hash, l.Grain)}
+		candidates := []*activation{s.find(hash, l.Grain)}
 		if c := s.pools[l.Grain]; c != nil {
-			at = slices.Clone(c.busy)
+			candidates = slices.Clone(c.busy)
 		}
 		s.mu.Unlock()
 
-		for _, a := range at {
+		for _, a := range candidates {
 			if a != nil && a.gate.hasTurn(l.Call) {
 				return l.Grain, true
 			}

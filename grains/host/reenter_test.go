@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -98,20 +98,20 @@ func TestAWriterIsNotStarved(t *testing.T) {
 	require.Equal(t, []string{"writes", "reads"}, order)
 }
 
-// door notices who is in a grain beside whom he must not be.
-type door struct{ in atomic.Int64 }
+// exclusionChecker detects calls that run in a grain at the same time although they must exclude each other.
+type exclusionChecker struct{ in atomic.Int64 }
 
 // alone is what one writer counts.
 const alone = 1 << 32
 
-func (d *door) enter(reads bool) (ok bool) {
+func (d *exclusionChecker) enter(reads bool) (ok bool) {
 	if reads {
 		return d.in.Add(1) < alone
 	}
 	return d.in.Add(alone) == alone
 }
 
-func (d *door) leave(reads bool) {
+func (d *exclusionChecker) leave(reads bool) {
 	if reads {
 		d.in.Add(-1)
 	} else {
@@ -124,13 +124,13 @@ func (d *door) leave(reads bool) {
 func TestTurnsOfAllSorts(t *testing.T) {
 	t.Parallel()
 
-	seen := func(t *testing.T, seed uint64, faults ...host.Fault) bool {
+	seen := func(t *testing.T, seed uint64, faults ...grainhost.Fault) bool {
 		w := start(t, 2, faults...)
 		keys := []string{w.key(0, 0), w.key(1, 0), w.key(0, 1)}
-		var doors [3]door
+		var checkers [3]exclusionChecker
 		var beside atomic.Bool
 		within := func(i int, reads bool, what func() error) error {
-			if !doors[i].enter(reads) {
+			if !checkers[i].enter(reads) {
 				beside.Store(true)
 			}
 
@@ -139,7 +139,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 			}
 
 			err := what()
-			doors[i].leave(reads)
+			checkers[i].leave(reads)
 			return err
 		}
 
@@ -147,7 +147,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 		type sort struct {
 			m             *wire.Method[int64, int64]
 			reads, gives  bool
-			block, nested bool
+			inTxn, nested bool
 		}
 
 		sorts := []sort{
@@ -155,7 +155,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 			{m: &look, reads: true},
 			{m: &weave, gives: true},
 			{m: &glide, reads: true, gives: true},
-			{m: &look, reads: true, block: true},
+			{m: &look, reads: true, inTxn: true},
 			{m: &run, nested: true},
 		}
 
@@ -164,7 +164,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 			choice := rand.New(rand.NewPCG(seed, r)) // of its own: who gave up waiting for a call goes on beside it
 			s, next, r := sorts[choice.IntN(len(sorts))], choice.IntN(3), choice.Uint64()
 			return w.callAs(ctx, from, keys[i], s.m, func(ctx context.Context, g *grain) error {
-				if s.block {
+				if s.inTxn {
 					_ = within(i, true, done)
 					return txn.Atomic(ctx, g, func(ctx context.Context) error {
 						return within(i, false, func() error { return g.add(ctx, 0) })
@@ -209,7 +209,7 @@ func TestTurnsOfAllSorts(t *testing.T) {
 		require.False(t, seen(t, seed), "seed %d", seed)
 	})
 
-	for name, fault := range map[string]host.Fault{"readers beside others": host.ReadBeside, "back beside others": host.ComeBackBeside} {
+	for name, fault := range map[string]grainhost.Fault{"readers beside others": grainhost.ReadBeside, "back beside others": grainhost.ComeBackBeside} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(20) {
@@ -223,11 +223,11 @@ func TestTurnsOfAllSorts(t *testing.T) {
 	}
 }
 
-// A block in a method that reads: the turn is its own, and those who share it do not wait for each other.
+// A transaction in a readonly method gets the turn exclusively, and readers that share the turn do not deadlock.
 func TestReadersBeginBlocks(t *testing.T) {
 	t.Parallel()
 
-	w := start(t, 1, host.ReadersWrite) // to count them
+	w := start(t, 1, grainhost.ReadersWrite) // to count them
 	n, a := w.silos[0], w.key(0, 0)
 	ctx := within(t, 20*time.Second)
 	require.NoError(t, w.call(ctx, n, a, nothing))
@@ -248,7 +248,7 @@ func TestReadersBeginBlocks(t *testing.T) {
 	require.EqualValues(t, 4, w.value(a))
 }
 
-// In a block to have the turn is a lock, for methods that read as well.
+// In a transaction the turn is a lock, for readonly methods as well.
 func TestReadersInBlocksAreAlone(t *testing.T) {
 	t.Parallel()
 
@@ -275,7 +275,7 @@ func TestReadersInBlocksAreAlone(t *testing.T) {
 func TestAReentrantTurnIsGivenUp(t *testing.T) {
 	t.Parallel()
 
-	beside := func(faults ...host.Fault) bool {
+	beside := func(faults ...grainhost.Fault) bool {
 		w := start(t, 2, faults...)
 		n, a, b := w.silos[0], w.key(0, 0), w.key(1, 0)
 		ctx := within(t, 20*time.Second)
@@ -319,7 +319,7 @@ func TestAReentrantTurnIsGivenUp(t *testing.T) {
 		return was
 	}
 	require.False(t, beside())
-	require.True(t, beside(host.ComeBackBeside), "nothing notices code beside another turn")
+	require.True(t, beside(grainhost.ComeBackBeside), "nothing notices code beside another turn")
 }
 
 // A → B → A runs where it can be proved that nobody waits for himself, and is named a cycle where not.
@@ -404,10 +404,10 @@ func TestAChainOfReadsPassesWhoWaits(t *testing.T) {
 				<-let
 
 				return g.callAs(ctx, a, &look, func(ctx context.Context, g *grain) error {
-					// A block would need the turn that the first of them has.
+					// A transaction would need the turn that the first of them has.
 					err := txn.Atomic(ctx, g, func(context.Context) error { return nil })
 					if !errors.Is(err, grains.ErrCycle) {
-						return errors.New("a block began")
+						return errors.New("a transaction began")
 					}
 					return nil
 				})
@@ -544,7 +544,7 @@ func TestClientsChainsAreNotBelieved(t *testing.T) {
 	forged := n.host.Forged(wire.NewID(kindName, a), run.Number, wire.IntCodec[int64]().Append(nil, 0))
 	answered := make(chan struct{})
 	go func() {
-		_, err := n.host.ServeClient(ctx, host.Client{}, forged)
+		_, err := n.host.ServeClient(ctx, grainhost.Client{}, forged)
 		assert.NoError(t, err)
 		close(answered)
 	}()

@@ -12,13 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A grain's reminders and durable calls are one transactional state, wire.ReminderState. This file has what package
-// wire asks about them, and the writes that replace that state by compare-and-swap, outside of blocks. Those set the
-// reminders by which saved values expire.
+// A grain's reminders and durable calls are one transactional state, wire.ReminderState. This file has the methods that package
+// wire calls for them, and the writes that replace that state by compare-and-swap, outside of transactions. Those writes set the
+// reminders that expire saved values.
 //
-// Coordinator.Swap changes the record in the ledger directly, past the activation's cell. So each such write is followed by
-// unloadReminders, which makes the next block load the record again. If the cell stays old because a block uses it, the
-// ledger refuses the blocks that have read it.
+// Coordinator.Swap changes the record in the ledger directly, bypassing the activation's cell. So each such write is followed by
+// unloadReminders, which makes the next transaction load the record again. If the cell stays stale because a transaction is using
+// it, the ledger refuses the transactions that have read it.
 
 var _ wire.ReminderWriter = (*activation)(nil)
 
@@ -30,13 +30,13 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 	defer a.states.unloadReminders(&a.gate)
 
 	err := a.host.Blocks.Swap(ctx, commit.StateKey{Grain: a.id(), State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
-		all, err := wire.ReminderCodec.Decode(stored)
+		reminders, err := wire.ReminderCodec.Decode(stored)
 		if err == nil {
-			all, err = change(all)
+			reminders, err = change(reminders)
 		}
 
 		// The grant is checked after the read. If this silo still has the grain, no later activation has written the record.
-		return wire.ReminderCodec.Append(nil, all), a.afterWait(ctx, err)
+		return wire.ReminderCodec.Append(nil, reminders), a.afterWait(ctx, err)
 	})
 	if err != nil {
 		err = fmt.Errorf("the expiry of state %s of %s: %w", s.Name(), a.id(), err)
@@ -45,12 +45,12 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 	return a.afterWait(ctx, err)
 }
 
-// keepTurnForReminders precedes a transaction with which t uses only its grain's reminders. Wound-wait would make the method give up its
-// turn for any older transaction that waits here. That is needless once no other attempt has the lock, because none can take it during
-// the turn. So this waits for the lock's holder, and then exempts t from wounds. If the holder needs the turn itself, or is slow, t
-// has to give way like any other opener.
+// keepTurnForReminders runs before a transaction in which t uses only its grain's reminders. Wound-wait would make the method
+// give up its turn for any older transaction that waits here. That is unnecessary once no other attempt has the lock, because
+// none can take it during the turn. So this function waits for the lock's holder, and then exempts t from wounds. If the holder
+// needs the turn itself, or is slow, t has to yield like any other opener.
 func (a *activation) keepTurnForReminders(ctx context.Context, t *turn) {
-	if t.isHook() || t.isOneBlock() || t.traits&reentrant != 0 || wire.IsAboutReminders(t.method) {
+	if t.isHook() || t.isSingleTxn() || t.traits&reentrant != 0 || wire.IsAboutReminders(t.method) {
 		return
 	}
 
@@ -62,7 +62,7 @@ func (a *activation) keepTurnForReminders(ctx context.Context, t *turn) {
 		g.waitWhile(ctx, slowTurn, func() bool { return a.remindersAreBusy() && !g.holderWaits() })
 	}
 	if !a.remindersAreBusy() {
-		t.marks.set(keepsTurn)
+		t.flags.set(keepsTurn)
 	}
 }
 
@@ -78,7 +78,7 @@ func (a *activation) remindersAreBusy() bool {
 func (g *gate) holderWaits() bool {
 	holder, _ := g.turnstile.Held()
 	for _, w := range g.waiting {
-		if w.in != nil && (w.in.Holder.Attempt == holder.Attempt || g.turnstile.Passed(w.in.Holder.Attempt)) {
+		if w.branch != nil && (w.branch.Holder.Attempt == holder.Attempt || g.turnstile.Passed(w.branch.Holder.Attempt)) {
 			return true
 		}
 	}
@@ -86,21 +86,22 @@ func (g *gate) holderWaits() bool {
 	return false
 }
 
-// reminderUse names the use of one activation's reminders by one attempt. Different attempts are kept apart by the lock of the state.
+// reminderUse identifies the use of one activation's reminders by one attempt. The lock of the state already serializes different
+// attempts.
 type reminderUse struct {
-	at      *activation
-	attempt commit.Attempt
+	activation *activation
+	attempt    commit.Attempt
 }
 
 // LockReminders serializes the durable calls, events and reminders of one attempt. They all update the same state, which is not safe
 // for concurrent use.
 func (a *activation) LockReminders(ctx context.Context) (unlock func()) {
-	in := link.BranchOf(wire.BlockOf(ctx))
-	if in == nil {
+	branch := link.BranchOf(wire.BlockOf(ctx))
+	if branch == nil {
 		return func() {}
 	}
 
-	use := reminderUse{a, in.Holder.Attempt}
+	use := reminderUse{a, branch.Holder.Attempt}
 	released := make(chan struct{})
 	for {
 		other, isTaken := a.host.reminderUses.LoadOrStore(use, released)
@@ -130,7 +131,7 @@ func (a *activation) Finished(r wire.Reminder) bool {
 }
 
 // Takes implements wire.ReminderKeeper. All reminders of a grain must fit one message, or no other silo could load them.
-func (a *activation) Takes(all wire.Reminders, r wire.Reminder) error {
+func (a *activation) Takes(reminders wire.Reminders, r wire.Reminder) error {
 	if wire.NamesOtherKind(r.Args) && a.host.Format != nil && a.host.Format() < view.CausalFormat {
 		return fmt.Errorf("the call of %s is not stored, because it has a reference to a grain of another kind than the declared one, "+
 			"and a silo runs a release that cannot read that. Finish the upgrade: %w", r.Name, wire.ErrIncompatible)
@@ -139,7 +140,7 @@ func (a *activation) Takes(all wire.Reminders, r wire.Reminder) error {
 		return wire.ErrUpgradeUnfinished
 	}
 
-	return all.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
+	return reminders.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
 }
 
 // Schedulable implements wire.Activation.
@@ -152,22 +153,23 @@ func (a *activation) Schedulable(s wire.Schedule) error {
 
 var errHasExpiry = errors.New("the value has its reminder")
 
-// SetExpiry gives a value the reminder that deletes it at a time. Without replace, a reminder that fits that time stays.
-func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time.Time, replace bool) error {
+// SetExpiry gives a value the reminder that deletes it at expiresAt. Unless replace is set, an existing reminder that fits that
+// time is kept.
+func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, expiresAt time.Time, replace bool) error {
 	defer h.UnloadReminders(id)
 
 	err := h.Blocks.Swap(ctx, commit.StateKey{Grain: id, State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
-		all, err := wire.ReminderCodec.Decode(stored)
+		reminders, err := wire.ReminderCodec.Decode(stored)
 		if err != nil {
 			return nil, err
 		}
 
-		all, changed := s.WithExpiry(all, end, replace)
+		reminders, changed := s.WithExpiry(reminders, expiresAt, replace)
 		if !changed {
 			return nil, errHasExpiry
 		}
 
-		return wire.ReminderCodec.Append(nil, all), nil
+		return wire.ReminderCodec.Append(nil, reminders), nil
 	})
 	if errors.Is(err, errHasExpiry) {
 		return nil
@@ -176,7 +178,7 @@ func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, end time
 	return err
 }
 
-// UnloadReminders has an active grain load its reminders anew, unless a block uses them.
+// UnloadReminders makes an active grain reload its reminders, unless a transaction is using them.
 func (h *Host) UnloadReminders(id wire.ID) {
 	if a := h.table.find(id); a != nil {
 		a.states.unloadReminders(&a.gate)

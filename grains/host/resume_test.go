@@ -9,13 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // leaderless is a coordinator that cannot ask the ledger.
-type leaderless struct{ host.Coordinator }
+type leaderless struct{ grainhost.Coordinator }
 
 func (leaderless) Resume(context.Context, wire.BlockID, bool) ([]byte, uint32, bool, error) {
 	return nil, 0, false, fmt.Errorf("no leader answers: %w", wire.ErrNotExecuted)
@@ -41,8 +41,8 @@ func TestACallThatCannotBeResumedIsUnknown(t *testing.T) {
 	})
 }
 
-// A faulty client sends a call again under its id, and does not say that it is a retry. The ledger ignores the second block.
-// The grain must not keep what that has written, under the name of the first.
+// A faulty client sends a call again under its id, and does not say that it is a retry. The ledger ignores the second
+// transaction. The grain must not keep what the second transaction has written under the version of the first.
 func TestAnIDThatIsUsedAgainChangesNothing(t *testing.T) {
 	t.Parallel()
 	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {

@@ -14,19 +14,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves the calls that arrive encoded from other nodes. answer settles who has made the request
-// (authorize.go). serve checks the kind, the build (version.go) and the caller's rights, runs the call with Host.try, and
-// turns the verdict into a status. If another silo has the grain, answer forwards the call once, or names that silo.
+// This file serves the calls that arrive encoded from other nodes. serveAndEncode determines who has made the request
+// (authorize.go). serve checks the kind, the build (version.go) and the caller's permissions, runs the call with Host.tryCall,
+// and turns the verdict into a status. If another silo has the grain, serveAndEncode forwards the call once, or replies with the
+// address of that silo.
 //
-// The status tells the caller whether the method may have run. So a refusal is only for a call that surely has not (the
-// verdict notRun), and a doubt becomes StatusUnknown. The verdict ranEarlier says that the call is a retry, and that its
-// block was looked up instead. The reply to a block's call also carries the attempt's records, and the reason why it is
-// doomed.
+// The status tells the caller whether the method may have run. So a call is only refused if it has certainly not run (the verdict
+// notRun), and any doubt becomes StatusUnknown. The verdict ranEarlier means that the call is a retry, and that the outcome of
+// its transaction was looked up instead. The reply to a transaction's call also carries the attempt's records and, if the attempt
+// is doomed, the reason.
 
 // Serve runs a call that came from another silo, or forwards it once to the silo that has the grain. It is the handler of
-// link.ServiceCalls. What a client sends is for ServeClient.
+// link.ServiceCalls. Calls from clients go to ServeClient instead.
 func (h *Host) Serve(ctx context.Context, payload []byte) ([]byte, error) {
-	return decodeAndAnswer(ctx, h, payload, nil)
+	return decodeAndServe(ctx, h, payload, nil)
 }
 
 // ServeRequest is Serve for a call that this silo relays to itself, and has not encoded.
@@ -34,41 +35,41 @@ func (h *Host) ServeRequest(ctx context.Context, request link.CallRequest) ([]by
 	s := callBufferPool.Get().(*callBuffers)
 	s.req = request
 
-	// An activation keeps its key, which may be a part of a long URL.
+	// An activation keeps its key, which may be a substring of a long URL, so copy it.
 	s.req.To = wire.NewID(request.To.Kind(), strings.Clone(request.To.Key()))
 
-	return answer(ctx, h, s, len(request.Args), nil)
+	return serveAndEncode(ctx, h, s, len(request.Args), nil)
 }
 
 // ServeClient is Serve for a client's call. It ignores any claim that a grain makes the call, or waits for it.
 func (h *Host) ServeClient(ctx context.Context, c Client, payload []byte) ([]byte, error) {
-	return decodeAndAnswer(ctx, h, payload, &c)
+	return decodeAndServe(ctx, h, payload, &c)
 }
 
-// callBuffers is the memory that one call from another node needs here. It is used again when the reply is encoded.
-// That of a one-way call is not, because the call may still be under way then.
+// callBuffers is the memory that one call from another node needs here. It is reused once the reply is encoded. The buffers of a
+// one-way call are not reused, because the call may still be running then.
 type callBuffers struct {
 	req   link.CallRequest
 	call  encodedCall
 	reply link.CallReply
 }
 
-// callBufferPool has those that no call uses. None keeps more than maxScratch bytes of a result.
+// callBufferPool has the buffers that no call uses. None keeps more than maxScratch bytes of a result.
 var callBufferPool = sync.Pool{New: func() any { return new(callBuffers) }}
 
 const maxScratch = 64 << 10
 
-func decodeAndAnswer(ctx context.Context, h *Host, payload []byte, client *Client) ([]byte, error) {
+func decodeAndServe(ctx context.Context, h *Host, payload []byte, client *Client) ([]byte, error) {
 	s := callBufferPool.Get().(*callBuffers)
 	if err := s.req.Decode(payload); err != nil {
 		return nil, fmt.Errorf("a call: %w", err)
 	}
 
-	return answer(ctx, h, s, len(payload), client)
+	return serveAndEncode(ctx, h, s, len(payload), client)
 }
 
-// answer serves the call s.req, which has that size, and encodes the reply. Client is the sender, or nil for a silo.
-func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Client) ([]byte, error) {
+// serveAndEncode serves the call s.req, which has size bytes, and encodes the reply. client is the sender, or nil for a silo.
+func serveAndEncode(ctx context.Context, h *Host, s *callBuffers, size int, client *Client) ([]byte, error) {
 	req := &s.req
 	if refusal := h.refuseLongKey(req, client); refusal != nil {
 		return refusal.Append(nil), nil
@@ -77,7 +78,7 @@ func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Clie
 	h.setOrigin(req, client)
 	ctx = wire.WithValues(ctx, req.Values)
 	if req.Background != nil {
-		leave, ok := h.background.enter(req, size, max(h.Calls/2, 1))
+		release, ok := h.background.enter(req, size, max(h.Calls/2, 1))
 		if !ok {
 			full := link.CallReply{
 				Status: link.StatusOverloaded,
@@ -85,7 +86,7 @@ func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Clie
 			}
 			return full.Append(nil), nil
 		}
-		defer leave()
+		defer release()
 
 		ctx = wire.WithoutDeadline(ctx)
 		if len(req.Series) > 0 {
@@ -103,19 +104,19 @@ func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Clie
 		reply, refused = h.acceptOneWay(ctx, s)
 	} else {
 		reply, refused = h.serve(ctx, s, nil)
-		if len(h.Incoming) == 0 { // an interceptor could go on with the call when it is over
+		if len(h.Incoming) == 0 { // an interceptor could still use the call after it has returned
 			defer s.recycle()
 		}
 	}
 
 	if refused != nil {
-		if to, ok := h.forwards(refused, req); ok {
-			if b, ok := h.forward(ctx, to, req); ok {
+		if holder, ok := h.forwardTarget(refused, req); ok {
+			if b, ok := h.forward(ctx, holder, req); ok {
 				return b, nil
 			}
 		}
 
-		reply = refusal(refused)
+		reply = refusalReply(refused)
 	}
 
 	b := reply.Append(nil)
@@ -141,19 +142,19 @@ func (s *callBuffers) recycle() {
 	callBufferPool.Put(s)
 }
 
-// forwards returns the silo that a refused call is forwarded to, if any.
-func (h *Host) forwards(refused error, req *link.CallRequest) (view.Member, bool) {
-	if req.Background != nil { // its caller must know which silo runs the try, to ask that silo about it
+// forwardTarget returns the silo that a refused call is forwarded to, if any.
+func (h *Host) forwardTarget(refused error, req *link.CallRequest) (view.Member, bool) {
+	if req.Background != nil { // its caller must know which silo runs the delivery, to query that silo about it
 		return view.Member{}, false
 	}
 	return h.Standing().Forward(refused, req.Forwarded && !h.faults.forwardAgain.On())
 }
 
-// forward sends a call on to the silo that holds the grain. Ok is false if the call surely did not get there. Then the
-// caller is told where the grain is, and tries for itself.
-func (h *Host) forward(ctx context.Context, to view.Member, req *link.CallRequest) (reply []byte, ok bool) {
+// forward forwards a call to the silo that holds the grain. ok is false if the call certainly did not get there. The caller is
+// then told where the grain is, and calls it directly.
+func (h *Host) forward(ctx context.Context, holder view.Member, req *link.CallRequest) (reply []byte, ok bool) {
 	req.Forwarded = true
-	b, err := h.Router.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: to.Addr, Silo: true}, h.Router.Peers.Service, req.Append(nil))
+	b, err := h.Router.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: holder.Addr, Silo: true}, h.Router.Peers.Service, req.Append(nil))
 	switch {
 	case err == nil:
 		return b, true
@@ -161,12 +162,12 @@ func (h *Host) forward(ctx context.Context, to view.Member, req *link.CallReques
 		return nil, false
 	}
 
-	unknown := link.CallReply{Status: link.StatusUnknown, Detail: "sent on to silo " + to.Addr + ": " + err.Error()}
+	unknown := link.CallReply{Status: link.StatusUnknown, Detail: "forwarded to silo " + holder.Addr + ": " + err.Error()}
 	return unknown.Append(nil), true
 }
 
-// refusal is the reply to a call that this silo does not serve.
-func refusal(err error) *link.CallReply {
+// refusalReply returns the reply to a call that this silo does not serve.
+func refusalReply(err error) *link.CallReply {
 	reply := &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}
 	switch err := err.(type) {
 	case *view.StaleToken:
@@ -180,7 +181,7 @@ func refusal(err error) *link.CallReply {
 			reply.Detail = ""
 		case view.NoLease:
 			reply.Status = link.StatusNoLease
-		case view.Starting, view.Unplaced: // it becomes ready without a newer membership
+		case view.Starting, view.Unplaced: // the silo becomes ready without a newer membership
 		default:
 			reply.Status = link.StatusMoving
 		}
@@ -193,8 +194,8 @@ func refusal(err error) *link.CallReply {
 type encodedCall struct {
 	method       wire.Handler
 	args, result []byte
-	scratch      []byte             // for the result
-	bad          *wire.BadArguments // why the method was not called
+	scratch      []byte             // a reusable buffer for the result
+	badArguments *wire.BadArguments // why the method was not called
 }
 
 // Run implements runner. The error is an *encodedError.
@@ -208,7 +209,7 @@ func (s *encodedCall) Run(ctx context.Context, impl any) (err error) {
 		return nil
 	}
 
-	s.bad, _ = err.(*wire.BadArguments)
+	s.badArguments, _ = err.(*wire.BadArguments)
 	return s.fail(err)
 }
 
@@ -218,7 +219,7 @@ func (s *encodedCall) fail(err error) error {
 	return &encodedError{err, wire.AppendMethodError(nil, err, s.method.ErrorTable())}
 }
 
-// encodedError is the error of an encodedCall: as interceptors see it, and as it travels.
+// encodedError is the error of an encodedCall, in two forms: as interceptors see it, and encoded for the reply.
 type encodedError struct {
 	error
 	encoded []byte
@@ -226,13 +227,14 @@ type encodedError struct {
 
 func (f *encodedError) Unwrap() error { return f.error }
 
-// trySuccessors is Host.try for a call from another node. If the activation ends before the call's turn, the next one serves the call
-// sooner than its caller would try again. So the call is refused only if an end takes long, or several follow each other.
-func trySuccessors(ctx context.Context, h *Host, to wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
+// tryWithSuccessors is Host.tryCall for a call from another node. If the activation ends before the call's turn, the next
+// activation can serve the call sooner than its caller would retry. So the call is refused only if a deactivation takes long, or
+// several follow each other.
+func tryWithSuccessors(ctx context.Context, h *Host, target wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
 	const maxSuccessors = 3
 
 	for successors := 0; ; successors++ {
-		a, v, err := h.try(ctx, to, kind, r)
+		a, v, err := h.tryCall(ctx, target, kind, r)
 		if v != notRun || err != errEnded || successors == maxSuccessors {
 			return v, err
 		}
@@ -242,16 +244,16 @@ func trySuccessors(ctx context.Context, h *Host, to wire.ID, kind *wire.GrainKin
 			return v, err
 		}
 
-		if !h.awaitSuccessor(ctx, a) || r.in != nil && r.in.Err() != nil {
+		if !h.awaitSuccessor(ctx, a) || r.branch != nil && r.branch.Err() != nil {
 			return v, err
 		}
 	}
 }
 
-// serve runs the call s.req. It calls admitted, unless that is nil, when the call has the turn or waits for it. Refused
-// is a *view.Refusal or a *view.StaleToken, and says that the call was not executed because a slot has another holder.
-// The reply may be a part of s.
-func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *link.CallReply, refused error) {
+// serve runs the call s.req. It calls onAdmitted, unless that is nil, when the call has the turn or waits for it. refused is a
+// *view.Refusal or a *view.StaleToken, and means that the call was not executed because a slot has another holder. The reply may
+// be a part of s.
+func (h *Host) serve(ctx context.Context, s *callBuffers, onAdmitted func()) (_ *link.CallReply, refused error) {
 	req := &s.req
 	refuse := func(s link.Status, detail string) *link.CallReply { return &link.CallReply{Status: s, Detail: detail} }
 	if h.draining.Load() {
@@ -288,8 +290,8 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		}
 	}
 
-	// Rules are asked about subject. For a call that sets a reminder or stores a durable call, that is the method which
-	// would run later.
+	// subject is the method that the rules are checked for. For a call that sets a reminder or stores a durable call, that is the
+	// method which would run later.
 	subject, err := kind.Grain().Subject(method, req.Args)
 	if err != nil {
 		return refuse(link.StatusNoMethod, err.Error()), nil
@@ -305,24 +307,24 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	served.method = method
 	served.args = req.Args
 	r := request{
-		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, what: served, by: req.By,
-		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background, ifActive: wire.IsIfActive(req.Method),
+		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, runner: served, callerGrant: req.By,
+		size: len(req.Args), onAdmitted: onAdmitted, answered: req.Answered, background: req.Background, ifActive: wire.IsIfActive(req.Method),
 	}
 
-	r.awaited = !req.OneWay && !req.Ordered
+	r.expectsResult = !req.OneWay && !req.Ordered
 	if !req.Block.IsPlain() {
 		// The branch collects what this call and the calls that it makes do for the attempt. It also gets the attempt's
 		// earlier operations on variables.
-		r.in = link.NewBranch(req.Block, req.Coordinator)
-		r.in.After = req.After
-		r.in.Mode = req.Mode
-		h.Router.ReceiveChanges(r.in, req)
-		ctx = r.in.Enter(ctx)
+		r.branch = link.NewBranch(req.Block, req.Coordinator)
+		r.branch.After = req.After
+		r.branch.Mode = req.Mode
+		h.Router.ReceiveChanges(r.branch, req)
+		ctx = r.branch.Enter(ctx)
 	} else {
 		r.inheritRoot(req.Within)
 	}
 
-	verdict, err := trySuccessors(ctx, h, req.To, kind.Grain(), &r)
+	verdict, err := tryWithSuccessors(ctx, h, req.To, kind.Grain(), &r)
 
 	switch {
 	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):
@@ -351,8 +353,8 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	switch {
 	case verdict == outcomeUnknown:
 		reply = refuse(link.StatusUnknown, err.(*wire.CallError).Detail)
-	case served.bad != nil:
-		reply = h.refuseArguments(req, kind.Grain(), served.bad)
+	case served.badArguments != nil:
+		reply = h.refuseArguments(req, kind.Grain(), served.badArguments)
 	case err == nil:
 	case call != nil && call.Cause == wire.ErrCycle:
 		reply = refuse(link.StatusCycle, call.Detail)
@@ -360,7 +362,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		reply = refuse(link.StatusOverloaded, call.Detail)
 	case verdict == notRun && !errors.Is(err, wire.ErrAborted) && !errors.Is(err, context.DeadlineExceeded):
 		reply = refuse(link.StatusRefused, err.Error())
-	default: // also a call that has waited until its deadline, which is not to be made again
+	default: // this includes a call that has waited until its deadline, which must not be retried
 		reply = &link.CallReply{Status: link.StatusError}
 		if f, ok := err.(*encodedError); ok {
 			reply.Error = f.encoded
@@ -376,9 +378,9 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		reply.Passed = uint32(b.Series.Passed.Load())
 	}
 
-	if r.in != nil {
-		reply.Record, reply.Checks, reply.Refused = r.in.Records(), r.in.Checks(), r.in.Refused()
-		if err := r.in.Err(); err != nil {
+	if r.branch != nil {
+		reply.Record, reply.Checks, reply.Refused = r.branch.Records(), r.branch.Checks(), r.branch.Refused()
+		if err := r.branch.Err(); err != nil {
 			reply.Doomed = wire.AppendError(nil, err, nil)
 		}
 	}

@@ -16,19 +16,19 @@ func newSlotCalls(c Config) slotCalls {
 		return nil
 	}
 
-	all := slotCalls{}
+	counters := slotCalls{}
 	for _, k := range c.Kinds {
 		// Workers and local grains are where their callers are. That load would come back however many slots a silo gave away.
 		if g := k.Grain(); g != nil && g.Workers == 0 && !g.PreferLocal {
-			all[g] = new([view.Slots]atomic.Uint32)
+			counters[g] = new([view.Slots]atomic.Uint32)
 		}
 	}
 
-	return all
+	return counters
 }
 
 func (s slotCalls) count(a *activation) {
-	if s == nil { // saves the call of the look-up
+	if s == nil { // saves the cost of the map lookup
 		return
 	}
 

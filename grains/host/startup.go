@@ -15,40 +15,41 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file activates a grain. The first call that gets the turn calls the constructor. If there is nothing else to do, it goes on with
-// its method at once. Otherwise a startup loads the durable state and calls OnActivate and TakeOver, in a hook's turn (hooks.go).
+// This file activates a grain. The first call that gets the turn calls the constructor. If there is nothing else to do, it runs
+// its method immediately. Otherwise a startup loads the durable state and calls OnActivate and TakeOver, in a hook's turn
+// (hooks.go).
 //
 // That turn is nested in the first call's. So the first call keeps its place, and if it gives up, the startup still has the turn. Other
 // calls wait at the gate as usual. If the startup fails, they all get its error.
 
-// startup is an activation that is under way.
+// startup is the activation of a grain while it is in progress.
 type startup struct {
 	turn   *turn
-	cancel context.CancelCauseFunc // with errEnded if the grain leaves the silo, or there is no room for the startup
+	cancel context.CancelCauseFunc // called with errEnded if the grain leaves the silo, or there is no capacity for the startup
 	done   chan struct{}           // closed when the following fields are set
 
-	// At most one of these is set. None is after errEnded.
-	impl    any
-	failure *activationFailure
-	lost    error // why the silo may not serve the grain
+	// At most one of these fields is set. None is set after errEnded.
+	impl     any
+	failure  *activationFailure
+	fenceErr error // why the silo may not serve the grain
 }
 
 // activationFailure is the error with which a waiting call is refused if its grain could not be activated.
 type activationFailure struct {
-	at    *activation
-	cause error
+	activation *activation
+	cause      error
 }
 
 func (f *activationFailure) Error() string { return f.cause.Error() }
 
 // result returns the error for the caller of r.
 func (f *activationFailure) result(r *request) (result error) {
-	panicked := f.at.guard("activation", func() error {
-		result = wire.NotActivated(f.at.id(), r.name, f.cause, r.method.ErrorTable())
+	panicked := f.activation.guard("activation", func() error {
+		result = wire.NotActivated(f.activation.id(), r.name, f.cause, r.method.ErrorTable())
 		return nil
 	})
 	if panicked != nil { // in a method of the error that OnActivate has returned
-		return wire.NotActivated(f.at.id(), r.name, panicked, nil)
+		return wire.NotActivated(f.activation.id(), r.name, panicked, nil)
 	}
 
 	return result
@@ -59,8 +60,8 @@ type onActivator interface {
 	OnActivate(context.Context) error
 }
 
-// activate returns a new instance for the first call, which has the turn t and waits until ctx ends. The method must not be called
-// after an error. With retry, the error is one for the verdict notRun. Otherwise it is the call's result.
+// activate returns a new instance for the first call, which has the turn t and waits until ctx ends. The method must not be
+// called after an error. If retry is true, the error belongs with the verdict notRun. Otherwise it is the call's result.
 func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl any, retry bool, err error) {
 	impl, saved, err := a.construct()
 	if err != nil {
@@ -79,7 +80,7 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 
 	s := a.newStartup(t)
 	a.gate.beginStartup(s, t.call)
-	t.in.Waits() // the hook's transactions may need the serial execution that this attempt is in
+	t.branch.Waits() // the hook's transactions may need the serial execution that this attempt is in
 	go a.runStartup(s, impl, saved)
 
 	select {
@@ -92,8 +93,8 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 	}
 
 	switch {
-	case s.lost != nil:
-		return nil, false, t.lose(s.lost)
+	case s.fenceErr != nil:
+		return nil, false, t.fence(s.fenceErr)
 	case s.failure != nil:
 		return nil, false, s.failure.result(r)
 	case s.impl == nil:
@@ -101,7 +102,7 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 	}
 
 	// The lease may have run out during the wait.
-	if _, err := a.mayBegin(a.host.Standing(), r.by, true); err != nil {
+	if _, err := a.mayBegin(a.host.Standing(), r.callerGrant, true); err != nil {
 		return nil, true, err
 	}
 
@@ -128,35 +129,35 @@ func (a *activation) construct() (impl any, saved []wire.Saved, err error) {
 	return impl, saved, nil
 }
 
-// newStartup returns a startup that has the request values of the first call, and nothing else of it.
+// newStartup returns a startup that inherits the request values of the first call, and nothing else from it.
 func (a *activation) newStartup(first *turn) *startup {
-	joins := mutations.Is(mutations.Hook)
+	joinsTxn := mutations.Is(mutations.Hook)
 
 	values := wire.WithoutCallKey(first.Context)
-	if !joins {
+	if !joinsTxn {
 		values = wire.WithBlock(values, nil)
 	}
 
-	bounded, cancelBounded := context.WithTimeout(a.host.life, a.host.ActivationTimeout)
-	ctx, cancel := context.WithCancelCause(bounded)
+	timeoutCtx, cancelTimeout := context.WithTimeout(a.host.lifeCtx, a.host.ActivationTimeout)
+	ctx, cancel := context.WithCancelCause(timeoutCtx)
 
 	s := &startup{done: make(chan struct{})}
 	s.turn = a.newHookTurn(&detachedContext{ctx, values}, activationHook, activating)
-	s.cancel = func(why error) {
-		cancel(why)
-		cancelBounded()
+	s.cancel = func(reason error) {
+		cancel(reason)
+		cancelTimeout()
 	}
 
 	switch {
-	case joins:
-		s.turn.from = first
-		s.turn.in = first.in
-	case first.in == nil:
-		s.turn.from = first
+	case joinsTxn:
+		s.turn.callerTurn = first
+		s.turn.branch = first.branch
+	case first.branch == nil:
+		s.turn.callerTurn = first
 	default:
-		// The hook may call the grains whose turns belong to the first call's transaction. That is no cycle, because woundWaiters
-		// makes them give way.
-		s.turn.chain = slices.DeleteFunc(first.links(first.in), func(l link.Link) bool { return l.InBlock })
+		// The hook may call the grains whose turns belong to the first call's transaction. That is not a deadlock, because
+		// woundWaiters makes those turns yield.
+		s.turn.chain = slices.DeleteFunc(first.links(first.branch), func(l link.Link) bool { return l.InBlock })
 	}
 
 	return s
@@ -173,18 +174,18 @@ func (a *activation) runStartup(s *startup, impl any, saved []wire.Saved) {
 		return err
 	})
 
-	var lost error
+	var fenceErr error
 	if !abandoned {
-		lost = s.turn.isLost()
+		fenceErr = s.turn.fenceError()
 	}
 
-	switch ended := context.Cause(s.turn.Context); {
-	case err == nil && lost == nil:
+	switch cause := context.Cause(s.turn.Context); {
+	case err == nil && fenceErr == nil:
 		s.impl = started
-	case ended == errEnded || ended == context.Canceled: // the waiting calls try again
-	case lost != nil:
-		s.lost = lost
-	case ended != nil:
+	case cause == errEnded || cause == context.Canceled: // the waiting calls retry
+	case fenceErr != nil:
+		s.fenceErr = fenceErr
+	case cause != nil:
 		s.failure = &activationFailure{a, &activationTimeout{a.host.ActivationTimeout, err}}
 	default:
 		s.failure = &activationFailure{a, err}
@@ -208,8 +209,8 @@ func (e *activationTimeout) Error() string {
 
 func (e *activationTimeout) Unwrap() error { return e.err }
 
-// startInstance prepares an instance for its first method. It returns another instance if TakeOver has failed, because that may have
-// left the first half changed.
+// startInstance prepares an instance for its first method. It returns another instance if TakeOver has failed, because TakeOver
+// may have left the first instance half changed.
 func (a *activation) startInstance(ctx context.Context, impl any, saved []wire.Saved) (any, error) {
 	if err := a.loadAndActivate(ctx, impl, saved); err != nil {
 		return nil, err
@@ -217,12 +218,12 @@ func (a *activation) startInstance(ctx context.Context, impl any, saved []wire.S
 
 	// The grain's former silo may have sent its memory (handover.go).
 	memory, sent := a.host.handovers.take(a.id(), a.token)
-	to, takesOver := impl.(grains.HandsOver)
+	receiver, takesOver := impl.(grains.HandsOver)
 	if !sent || !takesOver {
 		return impl, nil
 	}
 
-	err := a.guard("TakeOver", func() error { return to.TakeOver(ctx, memory) })
+	err := a.guard("TakeOver", func() error { return receiver.TakeOver(ctx, memory) })
 	if err == nil || ctx.Err() != nil {
 		return impl, err
 	}
@@ -243,14 +244,14 @@ func (a *activation) loadAndActivate(ctx context.Context, impl any, saved []wire
 		return err
 	}
 
-	if on, ok := impl.(onActivator); ok {
-		return on.OnActivate(ctx)
+	if hook, ok := impl.(onActivator); ok {
+		return hook.OnActivate(ctx)
 	}
 
 	return nil
 }
 
-// failActivation ends an activation that has no instance. The waiting calls get the failure, or try again if that is nil.
+// failActivation ends an activation that has no instance. The waiting calls get the failure, or retry if that is nil.
 func (a *activation) failActivation(failure *activationFailure) {
 	a.gate.failWaiters(failure)
 	if failure != nil && a.isWorker() {
@@ -260,7 +261,7 @@ func (a *activation) failActivation(failure *activationFailure) {
 	a.host.stopInBackground(a, "its activation failed")
 }
 
-// beginStartup gives the turn to a startup, within that of the first call.
+// beginStartup gives the turn to a startup, nested in the turn of the first call.
 func (g *gate) beginStartup(s *startup, first commit.CallID) {
 	g.lock()
 	defer g.unlock()
@@ -272,7 +273,7 @@ func (g *gate) beginStartup(s *startup, first commit.CallID) {
 	}
 }
 
-// endStartup takes the turn from a startup, and the instance if it has made one.
+// endStartup ends the turn of a startup, and stores the instance if the startup has created one.
 func (g *gate) endStartup(s *startup, now time.Duration) {
 	g.lock()
 	g.startup = nil
@@ -285,7 +286,7 @@ func (g *gate) endStartup(s *startup, now time.Duration) {
 	g.unlockAndWound(wounds)
 }
 
-// hurryStartup leaves a startup only a moment to finish, because the grain leaves this silo. The gate is locked.
+// hurryStartup cancels a startup after a short grace period, because the grain is leaving this silo. The gate is locked.
 func (g *gate) hurryStartup() {
 	if s := g.startup; s != nil {
 		time.AfterFunc(wire.Grace, func() { s.cancel(errEnded) })
@@ -314,11 +315,11 @@ func (g *gate) failWaiters(failure *activationFailure) {
 	g.unlockAndWound(g.refuseCalls())
 }
 
-// A call that a startup makes may take firstWound before the transactions that wait for the startup are wounded. That is repeated with
-// exponential backoff, up to lastWound.
+// A call that a startup makes may take minWoundDelay before the transactions that wait for the startup are wounded. The wounds
+// are repeated with exponential backoff, up to maxWoundDelay.
 const (
-	firstWound = 25 * time.Millisecond
-	lastWound  = time.Second
+	minWoundDelay = 25 * time.Millisecond
+	maxWoundDelay = time.Second
 )
 
 // woundWaiters wounds the transactions that wait for the startup, while a call that the startup has made is slow. That call may wait for
@@ -326,7 +327,7 @@ const (
 func (g *gate) woundWaiters() (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
-		for pause := firstWound; backoff.Sleep(ctx, pause); pause = backoff.Next(pause, lastWound) {
+		for delay := minWoundDelay; backoff.Sleep(ctx, delay); delay = backoff.Next(delay, maxWoundDelay) {
 			g.wound(g.attemptsBehindStartup())
 		}
 	}()
@@ -339,18 +340,18 @@ func (g *gate) attemptsBehindStartup() (attempts []commit.Attempt) {
 	g.lock()
 	defer g.unlock()
 
-	if g.startup == nil || g.startup.turn.in != nil {
+	if g.startup == nil || g.startup.turn.branch != nil {
 		return nil
 	}
 
 	for _, t := range g.turns {
-		if t.in != nil {
-			attempts = append(attempts, t.in.Holder.Attempt)
+		if t.branch != nil {
+			attempts = append(attempts, t.branch.Holder.Attempt)
 		}
 	}
 	for _, w := range g.waiting {
-		if w.in != nil {
-			attempts = append(attempts, w.in.Holder.Attempt)
+		if w.branch != nil {
+			attempts = append(attempts, w.branch.Holder.Attempt)
 		}
 	}
 

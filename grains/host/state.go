@@ -9,52 +9,52 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has how a block reads and changes the transactional state of a grain. A txn.State calls Touch before each read
-// or update, and Change with the new value. Touch:
+// This file covers how a transaction reads and changes the transactional state of a grain. A txn.State calls Touch before each
+// read or update, and Change with the new value. Touch:
 //
 //  1. joins the attempt to the attemptTable, and waits for the lock of the grain's state;
-//  2. waits until the cell's version may be read (tentative.go);
+//  2. waits until the cell's version may be read (state_tentative.go);
 //  3. makes the attempt the cell's owner, which discards the draft of an earlier attempt;
 //  4. loads the value from the ledger, if its version is not known;
 //  5. adds that version to the attempt's record.
 //
 // Change keeps the draft in the cell, and adds its encoding to the record. The record goes back to the coordinator, and the
-// ledger validates it. So the block must not get a value whose version is missing from the record. A notice may take the
+// ledger validates it. So the transaction must not get a value whose version is missing from the record. A notice may take the
 // lock from the attempt at any time, so Change checks again that the attempt has it.
 
-// branchIn returns ctx's turn and the block that ctx is in. If there is no block, it returns the parameter missing as its
-// error. The error is wire.ErrOutsideBlock if ctx is in a block but not in a turn of this activation. It is the
-// same if a block is open in the turn, and ctx is not in it.
-func (a *activation) branchIn(ctx context.Context, missing error) (*turn, *link.Branch, error) {
+// branchIn returns the turn and the transaction of ctx. If there is no transaction, it returns errIfNone. The error is
+// wire.ErrOutsideBlock if ctx is in a transaction but not in a turn of this activation, or if a transaction is open in the turn
+// and ctx is not in it.
+func (a *activation) branchIn(ctx context.Context, errIfNone error) (*turn, *link.Branch, error) {
 	t := turnOf(ctx)
-	in := link.BranchOf(wire.BlockOf(ctx))
+	branch := link.BranchOf(wire.BlockOf(ctx))
 	switch {
-	case in != nil && t.waitsInParallel(a):
+	case branch != nil && t.waitsInParallel(a):
 		return t, nil, errStateInParallel
-	case in != nil && t != nil && t.activation == a:
-		return t, in, nil
-	case in != nil && a.isOutlivedBy(ctx):
+	case branch != nil && t != nil && t.activation == a:
+		return t, branch, nil
+	case branch != nil && a.isOutlivedBy(ctx):
 		return nil, nil, wire.ErrTurnOver
-	case t != nil && t.activation == a && t.opened.Load() != nil, in != nil:
+	case t != nil && t.activation == a && t.openBranch.Load() != nil, branch != nil:
 		return t, nil, wire.ErrOutsideBlock
 	}
 
-	return t, nil, missing
+	return t, nil, errIfNone
 }
 
-// Touch implements wire.Activation: the block of ctx gets the lock, and the field gets its current value.
-func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (err error) {
+// Touch implements wire.Activation: the transaction of ctx gets the lock, and the field gets its current value.
+func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool) (err error) {
 	w, err := beginWork(ctx)
 	if err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
 	defer w.end(&err)
 
-	t, in, err := a.branchIn(ctx, wire.ErrNoBlock)
-	if err == nil && update && t.traits&readOnly != 0 && !a.host.faults.readersWrite.On() {
+	t, branch, err := a.branchIn(ctx, wire.ErrNoBlock)
+	if err == nil && forUpdate && t.traits&readOnly != 0 && !a.host.faults.readersWrite.On() {
 		err = wire.ErrReadOnly
 	}
-	if err == nil && update && in.Mode&link.ModeReadOnly != 0 {
+	if err == nil && forUpdate && branch.Mode&link.ModeReadOnly != 0 {
 		err = link.ErrReadsOnly
 	}
 
@@ -64,14 +64,14 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
-	if in.Mode&link.ModeCut != 0 {
-		return a.readSnapshot(ctx, t, in, field, update)
+	if branch.Mode&link.ModeCut != 0 {
+		return a.readSnapshot(ctx, t, branch, field, forUpdate)
 	}
 
 	g := &a.gate
-	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
+	err = a.host.attempts.join(branch.Holder.Attempt, branch.Coordinator, a)
 	if err == nil {
-		err = g.lockStates(ctx, t, in)
+		err = g.lockStates(ctx, t, branch)
 	}
 
 	if err != nil {
@@ -80,22 +80,22 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 
 	g.lock()
 	c := a.states.find(field.Number())
-	if c == nil { // the field is that of an instance which has been replaced
+	if c == nil { // the field belongs to an instance that has been replaced
 		g.unlock()
-		return a.doom(in, field, errOver)
+		return a.doom(branch, field, errAttemptOver)
 	}
 
-	if a.host.faults.loadTwice.On() && c.owner == in.Holder.Attempt && !c.dirty {
+	if a.host.faults.loadTwice.On() && c.owner == branch.Holder.Attempt && !c.dirty {
 		c.versions.Unknown()
 	}
 
-	if err := c.awaitReadable(ctx, g, &a.host.lines, in, update); err != nil {
+	if err := c.awaitReadable(ctx, g, &a.host.planQueues, branch, forUpdate); err != nil {
 		g.unlock()
-		return a.doom(in, field, err)
+		return a.doom(branch, field, err)
 	}
 
 	// The secondary activation may have changed the reminders (secondary.go). End it, and load them again.
-	if c.setOwner(in) && g.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
+	if c.setOwner(branch) && g.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
 		g.recallSecondary()
 		c.versions.Unknown()
 	}
@@ -105,7 +105,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	g.unlock()
 
 	if !known && drafted { // loading it again would lose the draft
-		return a.doom(in, field, errTwoVersions)
+		return a.doom(branch, field, errTwoVersions)
 	}
 
 	if !known {
@@ -118,22 +118,22 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	if err := a.mayContinue(ctx); err != nil { // it may have waited for the lock, or the ledger
 		return err
 	}
-	if version == in.Holder.Attempt { // a client has used an id again: one name must not stand for two values
-		return a.doom(in, field, errTwoVersions)
+	if version == branch.Holder.Attempt { // a client has reused an id, but one version must not stand for two values
+		return a.doom(branch, field, errTwoVersions)
 	}
-	if err := a.host.attempts.read(in.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
-		return a.doom(in, field, err)
+	if err := a.host.attempts.recordRead(branch.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
+		return a.doom(branch, field, err)
 	}
 
 	if !a.host.faults.forgetReads.On() {
-		a.reportOwn(t, in)
+		a.reportOwn(t, branch)
 	}
 
 	stopwatchOf(t).restart()
 	return nil
 }
 
-// Change implements wire.Activation: the draft counts while the attempt that has touched the field holds the lock.
+// Change implements wire.Activation: the draft is accepted only while the attempt that has touched the field holds the lock.
 func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	w, err := beginWork(ctx)
 	if err != nil {
@@ -141,7 +141,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	}
 	defer w.end(&err)
 
-	t, in, err := a.branchIn(ctx, wire.ErrNoBlock)
+	t, branch, err := a.branchIn(ctx, wire.ErrNoBlock)
 	if err != nil {
 		return err
 	}
@@ -150,18 +150,18 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	}
 
 	_, deletes := d.(wire.Deletion)
-	if deletes && in.Mode&link.ModeDeletes == 0 {
+	if deletes && branch.Mode&link.ModeDeletes == 0 {
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), errNoDeletes)
 	}
 
-	if t.in != nil { // otherwise the transaction has begun in t, and holds it
+	if t.branch != nil { // otherwise the transaction has begun in t, and holds it
 		if !t.hold() {
 			return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrTurnOver)
 		}
 		defer a.leave(t)
 	}
 
-	attempt := in.Holder.Attempt
+	attempt := branch.Holder.Attempt
 	var holds, taken bool
 	a.gate.lock()
 	c := a.states.find(d.Number())
@@ -172,7 +172,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	a.gate.unlock()
 	switch {
 	case !holds:
-		return a.doom(in, d, errOver)
+		return a.doom(branch, d, errAttemptOver)
 	case !taken:
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrNestedUpdate)
 	}
@@ -180,59 +180,59 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	write := commit.Write{Key: c.key, Delete: true}
 	if !deletes {
 		stopwatchOf(t).restart() // encoding a large state counts as work of the method
-		write = c.write(&a.gate, in, a.host.Limit)
+		write = c.write(&a.gate, branch, a.host.Limit)
 		stopwatchOf(t).pause()
 	}
 
-	if err := a.host.attempts.wrote(attempt, a, write); err != nil {
-		return a.doom(in, d, err)
+	if err := a.host.attempts.recordWrite(attempt, a, write); err != nil {
+		return a.doom(branch, d, err)
 	}
 
-	a.reportOwn(t, in)
+	a.reportOwn(t, branch)
 	stopwatchOf(t).restart()
 	return nil
 }
 
 // doom ends an attempt because of what has happened to a state of the grain.
-func (a *activation) doom(in *link.Branch, field wire.Cell, why error) error {
-	err := fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), why)
-	in.Doom(err)
+func (a *activation) doom(branch *link.Branch, field wire.Cell, reason error) error {
+	err := fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), reason)
+	branch.Doom(err)
 	return err
 }
 
-// reportOwn is report for the turn in which the block began. Other turns report when their calls return, but this one
-// outlasts the block.
-func (a *activation) reportOwn(t *turn, in *link.Branch) {
-	if t.opened.Load() == in {
-		a.report(in)
+// reportOwn is report for the turn in which the transaction began. Other turns report when their calls return, but this turn
+// outlasts the transaction.
+func (a *activation) reportOwn(t *turn, branch *link.Branch) {
+	if t.openBranch.Load() == branch {
+		a.report(branch)
 	}
 }
 
 // report adds the record of what the attempt has done at this activation to its branch.
-func (a *activation) report(in *link.Branch) {
-	r, ok := a.host.attempts.record(in.Holder.Attempt, a)
+func (a *activation) report(branch *link.Branch) {
+	r, ok := a.host.attempts.record(branch.Holder.Attempt, a)
 	if !ok {
-		in.Doom(fmt.Errorf("%s: %w", a.id(), errOver))
+		branch.Doom(fmt.Errorf("%s: %w", a.id(), errAttemptOver))
 		return
 	}
 
-	in.Merge(r)
+	branch.Merge(r)
 }
 
 // Field implements wire.Activation.
-func (a *activation) Field(number uint32, made func() wire.Cell) wire.Cell {
+func (a *activation) Field(number uint32, newCell func() wire.Cell) wire.Cell {
 	a.gate.lock()
 	defer a.gate.unlock()
 
 	c := a.states.find(number)
 	if c == nil {
-		c = a.states.add(commit.StateKey{Grain: a.id(), State: number}, made())
+		c = a.states.add(commit.StateKey{Grain: a.id(), State: number}, newCell())
 	}
 
 	return c.Cell
 }
 
-var errNoDeletes = fmt.Errorf("it cannot be deleted while a silo, or the client that began the block, runs an older release. "+
+var errNoDeletes = fmt.Errorf("it cannot be deleted while a silo, or the client that began the transaction, runs an older release. "+
 	"Upgrade them: %w", wire.ErrUnsupported)
 
 // MayDelete implements wire.Deleter.

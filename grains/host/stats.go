@@ -7,12 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Stats is what a host has to do at the moment, and what it has refused and ended since it began.
+// Stats describes the current load of a host, and the calls that it has refused and the grains that it has deactivated since it
+// started.
 type Stats struct {
 	Activations int   // grains in memory
-	Calls       int64 // that run, or wait
-	Waiting     int64 // of them, that wait for their turn
-	Bytes       int64 // of the arguments of those that came from elsewhere
+	Calls       int64 // calls that are running or waiting
+	Waiting     int64 // those of Calls that are waiting for their turn
+	Bytes       int64 // the size of the arguments of those calls that came from other nodes
 	Refused     Refused
 	Collected   Collected
 }
@@ -30,18 +31,18 @@ type counts struct {
 	idle, memory, requested atomic.Uint64
 }
 
-// Stats returns the present figures. It looks at each shard of the table, but at no activation.
+// Stats returns the current figures. It looks at each shard of the table, but at no activation.
 func (h *Host) Stats() Stats {
 	l := &h.limits
 	c := &h.counts
 	s := Stats{
 		Calls: l.calls.Load(), Waiting: c.waiting.Load(), Bytes: l.bytes.Load(),
-		Refused:   Refused{Grain: l.atGrain.Load(), Calls: l.atHost.Load(), Bytes: l.tooBig.Load(), Expired: c.expired.Load()},
+		Refused:   Refused{Grain: l.refusedAtGrain.Load(), Calls: l.refusedAtSilo.Load(), Bytes: l.refusedForBytes.Load(), Expired: c.expired.Load()},
 		Collected: Collected{Idle: c.idle.Load(), Memory: c.memory.Load(), Requested: c.requested.Load()},
 	}
 
 	for i := range h.table.shards {
-		s.Calls -= h.table.shards[i].room.Load()
+		s.Calls -= h.table.shards[i].reservedCalls.Load()
 		h.table.shards[i].mu.Lock()
 		s.Activations += len(h.table.shards[i].list)
 		h.table.shards[i].mu.Unlock()
@@ -79,7 +80,7 @@ func (h *Host) Counts() map[string]int {
 	return n
 }
 
-// IsActive says whether a grain is in memory here.
+// IsActive reports whether a grain is in memory here.
 func (h *Host) IsActive(id wire.ID) bool { return h.table.find(id) != nil }
 
 // Arrived returns how many calls have reached grains here, including those that were refused or gave up.

@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements.
-// wire.Streams does that. This file has what it needs of the activation. The gate keeps the open iterators, so an
-// activation with one is not idle.
+// A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements. wire.Streams
+// implements that, and this file has the methods that it needs from the activation. The gate keeps the open iterators, so an
+// activation with an open iterator is not idle.
 //
-// A pull is a call that asks for elements. If its reply leaves while the method is still at work, wire.Streams calls Keep.
-// The turn then outlasts the call, until the method waits in its yield (turn.kept; see activation.leave). Further pulls
-// take no turn meanwhile (joinsStream), because they would wait for the very method that they read.
+// A pull is a call that asks for elements. If its reply is sent while the method is still running, wire.Streams calls Keep. The
+// turn then outlasts the call, until the method blocks in yield (turn.holdCount; see activation.leave). Further pulls take no
+// turn meanwhile (joinsStream), because they would wait for the very method that they read from.
 
 // Streams implements wire.StreamHost.
 func (a *activation) Streams() *wire.Streams {
@@ -39,8 +39,8 @@ func (g *gate) openStreams(create func() *wire.Streams) *wire.Streams {
 	return g.streams
 }
 
-// streaming says whether somebody reads a stream. mu is held, and the gate has its busyState.
-func (g *gate) streaming() bool { return g.streams != nil && g.streams.Open() > 0 }
+// hasOpenStreams reports whether any stream is open. mu is held, and the gate has its busyState.
+func (g *gate) hasOpenStreams() bool { return g.streams != nil && g.streams.Open() > 0 }
 
 // endStreams ends all streams, after the last turn.
 func (g *gate) endStreams() {
@@ -54,16 +54,16 @@ func (g *gate) endStreams() {
 	}
 }
 
-// EndStreamsWhere is EndStreamsOf for some principals.
-func (h *Host) EndStreamsWhere(is func(principal string) bool) {
+// EndStreamsWhere calls EndStreamsOf for each principal that matches.
+func (h *Host) EndStreamsWhere(matches func(principal string) bool) {
 	for _, principal := range h.streams.Readers() {
-		if is(principal) {
+		if matches(principal) {
 			h.EndStreamsOf(principal)
 		}
 	}
 }
 
-// EndStreamsOf ends the streams that a principal reads. Its client would go on with them in its next session.
+// EndStreamsOf ends the streams that a principal reads. Otherwise its client would resume them in its next session.
 func (h *Host) EndStreamsOf(principal string) {
 	for _, a := range h.table.all() {
 		a.gate.lock()
@@ -78,10 +78,10 @@ func (h *Host) EndStreamsOf(principal string) {
 
 // endUnread takes a turn to end the streams whose readers have paused for too long. If it gets no turn, it is called again.
 func (a *activation) endUnread() {
-	_, _ = a.run(a.host.life, &request{method: hostMethod, name: "the end of an iterator", what: streamExpiry{a}, internal: true})
+	_, _ = a.run(a.host.lifeCtx, &request{method: hostMethod, name: "the end of an iterator", runner: streamExpiry{a}, internal: true})
 }
 
-// hostMethod stands for a method where the host itself wants a turn.
+// hostMethod is a placeholder for the method when the host itself takes a turn.
 var hostMethod = namedMethod("")
 
 // streamExpiry is the runner of endUnread.
@@ -118,31 +118,31 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 	stopwatchOf(t).pause()
 	defer stopwatchOf(t).restart()
 
-	leaves, done := a.gate.leaveSignal(t)
+	leaving, done := a.gate.leaveSignal(t)
 	defer done()
 
 	if t == nil {
-		wait(leaves)
+		wait(leaving)
 		return
 	}
 	_ = a.gate.withoutTurn(ctx, t, func() error {
-		wait(leaves)
+		wait(leaving)
 		return nil
 	})
 }
 
-// Keep implements wire.StreamHost: the method keeps its turn although the call is about to be answered. If an open block has
-// the id of that call, Keep first waits for the block to end. The caller asks for the block's outcome by that id, and only
-// until it has the answer.
-func (a *activation) Keep(ctx context.Context, lost func(why error)) (release func()) {
+// Keep implements wire.StreamHost: the method keeps its turn although the call is about to be answered. If an open transaction
+// has the id of that call, Keep first waits for the transaction to end. The caller asks for the transaction's outcome by that id,
+// and only until it has the reply.
+func (a *activation) Keep(ctx context.Context, onFenced func(reason error)) (release func()) {
 	t := turnOf(ctx)
 	a.gate.awaitRootTransaction(t)
-	t.marks.set(keptByIterator)
-	t.kept.Add(1)
-	t.cancellable().lost.Store(&lost)
+	t.flags.set(keptByIterator)
+	t.holdCount.Add(1)
+	t.cancellable().onFenced.Store(&onFenced)
 
-	if why := t.isLost(); why != nil {
-		lost(why)
+	if reason := t.fenceError(); reason != nil {
+		onFenced(reason)
 	}
 
 	return func() {
@@ -151,11 +151,11 @@ func (a *activation) Keep(ctx context.Context, lost func(why error)) (release fu
 	}
 }
 
-// joinsStream says whether a call of a stream needs no turn: the method is at work in a turn that it has kept, or the
-// elements are there.
+// joinsStream reports whether a call of a stream needs no turn: either the method is running in a turn that it has kept, or the
+// elements are already available.
 func (g *gate) joinsStream(t *turn, r *request) bool {
-	what, ok := r.what.(interface{ Joins(*wire.Streams) bool })
-	if !ok || r.in != nil {
+	joiner, ok := r.runner.(interface{ Joins(*wire.Streams) bool })
+	if !ok || r.branch != nil {
 		return false
 	}
 
@@ -164,19 +164,19 @@ func (g *gate) joinsStream(t *turn, r *request) bool {
 	serves := g.phase == serving && g.impl != nil
 	g.unlock()
 
-	if streams == nil || !serves || !what.Joins(streams) {
+	if streams == nil || !serves || !joiner.Joins(streams) {
 		return false
 	}
 
 	t.state |= pinned // there is nothing to give up
-	if r.admitted != nil {
-		r.admitted()
+	if r.onAdmitted != nil {
+		r.onAdmitted()
 	}
 
 	return true
 }
 
-// Joins is asked by joinsStream.
+// Joins reports whether the call can join an open stream without a turn. joinsStream calls it.
 func (s *encodedCall) Joins(streams *wire.Streams) bool {
 	m, ok := s.method.(interface {
 		Joins(streams *wire.Streams, args []byte) bool
@@ -184,14 +184,14 @@ func (s *encodedCall) Joins(streams *wire.Streams) bool {
 	return ok && m.Joins(streams, s.args)
 }
 
-// Yielded implements wire.StreamHost: a method must not yield an element while a block is open.
+// Yielded implements wire.StreamHost: a method must not yield an element while a transaction is open.
 func (a *activation) Yielded(ctx context.Context) error {
 	t := turnOf(ctx)
-	if t == nil || t.opened.Load() == nil {
+	if t == nil || t.openBranch.Load() == nil {
 		return nil
 	}
 
 	err := &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrYieldInBlock}
-	t.opened.Load().Doom(err)
+	t.openBranch.Load().Doom(err)
 	return err
 }

@@ -18,7 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -70,7 +70,7 @@ func (w *world) listAs(ctx context.Context, from grains.Caller, key string, m *w
 func upTo(n int64) listing {
 	return func(_ context.Context, g *grain, yield func(int64, error) bool) {
 		for i := range n {
-			g.turns++ // the race detector says whether another turn runs
+			g.turns++ // the race detector reports whether another turn runs
 			if !yield(i, nil) {
 				return
 			}
@@ -257,7 +257,7 @@ func TestAReaderThatIsCancelled(t *testing.T) {
 	})
 }
 
-// A block that is open would be held for as long as the reader likes.
+// An open transaction would be held for as long as the reader likes.
 func TestABlockMustNotYield(t *testing.T) {
 	t.Parallel()
 	eachPlace(t, func(t *testing.T, w *world, key string) {
@@ -280,11 +280,11 @@ func TestABlockMustNotYield(t *testing.T) {
 		require.ErrorIs(t, errs[0], wire.ErrYieldInBlock)
 		require.Error(t, outcome)
 		require.NoError(t, w.call(ctx, w.silos[0], key, adds(10)))
-		require.EqualValues(t, 10, w.value(key), "the block had no effect")
+		require.EqualValues(t, 10, w.value(key), "the transaction had no effect")
 	})
 }
 
-// A stream can be read inside of a block, whose calls are in it.
+// A stream can be read inside of a transaction, whose calls are in it.
 func TestAStreamInABlock(t *testing.T) {
 	t.Parallel()
 	eachPlace(t, func(t *testing.T, w *world, key string) {
@@ -424,7 +424,7 @@ func TestAReaderThatPauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan struct{})
-		n := hermit(t, host.Config{IdleAfter: 10 * time.Second})
+		n := hermit(t, grainhost.Config{IdleAfter: 10 * time.Second})
 		w := &world{t: t}
 		lost := 0
 		for v, err := range w.list(t.Context(), n, "a", func(_ context.Context, _ *grain, yield func(int64, error) bool) {
@@ -456,7 +456,7 @@ func TestAReaderThatPauses(t *testing.T) {
 func TestASuspendedIteratorEndsAfterAStopThatGaveUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := hermit(t, host.Config{})
+		n := hermit(t, grainhost.Config{})
 		w := &world{t: t}
 		var ended atomic.Bool
 		next, stop := iter.Pull2(w.list(t.Context(), n, "a", func(_ context.Context, _ *grain, yield func(int64, error) bool) {

@@ -9,22 +9,22 @@ import (
 // Survey walks the table for the silo's reports and metrics: how many grains are active, the longest queue, and the turns
 // that have run the longest. It locks one gate at a time.
 
-// Survey is what a look at each grain finds.
+// Survey is the result of examining each active grain.
 type Survey struct {
-	Kinds map[string]int // active grains
-	Queue int            // of calls that wait for their turn at one grain, the longest
-	Turns []Turn         // that run, those first that began first
+	Kinds map[string]int // the number of active grains, by kind
+	Queue int            // the length of the longest queue of calls at one grain
+	Turns []Turn         // the running turns, the oldest first
 }
 
-// Turn is a call that runs. It may wait for another call.
+// Turn is a running call. It may be waiting for another call.
 type Turn struct {
 	Kind, Key, Method string
 	For               time.Duration // since it began, to the millisecond
 }
 
-// Survey looks at each grain, and returns at most that many turns. Grains that come and go meanwhile may be missed, or
-// counted twice.
-func (h *Host) Survey(turns int) Survey {
+// Survey examines each grain, and returns at most maxTurns turns. Grains that are activated or deactivated meanwhile may be
+// missed, or counted twice.
+func (h *Host) Survey(maxTurns int) Survey {
 	s := Survey{Kinds: map[string]int{}}
 	h.table.each(func(a *activation) bool {
 		s.Kinds[a.id().Kind()]++
@@ -36,14 +36,14 @@ func (h *Host) Survey(turns int) Survey {
 		}
 
 		s.Queue = max(s.Queue, a.gate.turnstile.Queued())
-		if len(a.gate.turns) == 0 || turns <= 0 {
+		if len(a.gate.turns) == 0 || maxTurns <= 0 {
 			return true
 		}
 
 		now := h.Now()
 		for _, t := range a.gate.turns {
-			if name := t.method.Info().Name; t.began != 0 && name != "" {
-				s.add(Turn{a.id().Kind(), a.id().Key(), name, t.began.since(now)}, turns)
+			if name := t.method.Info().Name; t.startedAt != 0 && name != "" {
+				s.add(Turn{a.id().Kind(), a.id().Key(), name, t.startedAt.since(now)}, maxTurns)
 			}
 		}
 
@@ -53,12 +53,12 @@ func (h *Host) Survey(turns int) Survey {
 	return s
 }
 
-// add keeps the longest turns.
-func (s *Survey) add(t Turn, most int) {
-	at, _ := slices.BinarySearchFunc(s.Turns, t, func(a, b Turn) int { return cmp.Compare(b.For, a.For) })
-	if at < most {
-		s.Turns = slices.Insert(s.Turns, at, t)
-		s.Turns = s.Turns[:min(len(s.Turns), most)]
+// add inserts a turn, and keeps only the maxTurns longest turns.
+func (s *Survey) add(t Turn, maxTurns int) {
+	index, _ := slices.BinarySearchFunc(s.Turns, t, func(a, b Turn) int { return cmp.Compare(b.For, a.For) })
+	if index < maxTurns {
+		s.Turns = slices.Insert(s.Turns, index, t)
+		s.Turns = s.Turns[:min(len(s.Turns), maxTurns)]
 	}
 }
 
@@ -68,7 +68,7 @@ type stamp uint32
 
 func stampOf(at time.Duration) stamp { return stamp(uint32(at/time.Millisecond)) | 1 }
 
-// since is how long ago that was.
+// since returns the time that has passed since s.
 func (s stamp) since(now time.Duration) time.Duration {
 	return time.Duration(max(int32(stampOf(now)-s), 0)) * time.Millisecond
 }

@@ -21,7 +21,7 @@ func TestSurveyKeepsTheLongest(t *testing.T) {
 	require.Equal(t, []Turn{{For: 9}, {For: 7}, {For: 5}}, s.Turns)
 }
 
-// A stamp tells how long ago something was, also where its milliseconds begin anew.
+// A stamp measures how long ago something happened, even if its milliseconds wrap around.
 func TestStamps(t *testing.T) {
 	t.Parallel()
 	for _, began := range []time.Duration{0, time.Millisecond, math.MaxUint32 * time.Millisecond, 400 * 24 * time.Hour} {

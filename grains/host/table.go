@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// table finds the activations of a host by the ids of their grains. It has shards with a lock each, so that calls of
-// different grains seldom meet. It also numbers the turns.
+// table finds the activations of a host by the ids of their grains. It has shards with a lock each, so that calls of different
+// grains seldom contend. It also numbers the turns.
 type table struct {
 	shards [shards]shard
 	first  commit.CallID // lower than the numbers of all turns here
@@ -20,7 +20,7 @@ type table struct {
 
 func (t *table) init() {
 	t.seed = maphash.MakeSeed()
-	t.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // so that the number of a turn here names none elsewhere
+	t.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // random, so that turn numbers differ between hosts
 	for i := range t.shards {
 		t.shards[i].byTag = map[uint32]uint32{}
 	}
@@ -34,7 +34,8 @@ func (t *table) locate(id wire.ID) (*shard, uint64) {
 
 func shardOf(hash uint64) uint8 { return uint8(hash % shards) }
 
-// workerHash is the hash under which the table has an activation of a stateless worker. Several of those have one id.
+// workerHash returns the hash under which the table stores an activation of a stateless worker. Several such activations share
+// one id.
 func (t *table) workerHash(a *activation) uint64 { return maphash.Comparable(t.seed, a) }
 
 // find returns the activation of a grain, or nil.
@@ -45,7 +46,7 @@ func (t *table) find(id wire.ID) *activation {
 	return s.find(hash, id)
 }
 
-// remove takes an activation out, so that the next call makes another.
+// remove removes an activation, so that the next call creates a new one.
 func (t *table) remove(a *activation) {
 	if a.isWorker() {
 		t.removeWorker(a)
@@ -81,7 +82,7 @@ func (t *table) number(shard uint8) commit.CallID {
 	return t.first + commit.CallID(t.shards[shard].turns.Add(1)*shards) + commit.CallID(shard)
 }
 
-// all returns a copy of the whole list.
+// all returns a copy of the list of all activations.
 func (t *table) all() []*activation {
 	var all []*activation
 	for i := range t.shards {
@@ -94,43 +95,43 @@ func (t *table) all() []*activation {
 	return all
 }
 
-// chunk is how many activations each looks at in one step.
-const chunk = 128
+// walkChunkSize is how many activations table.each visits in one step.
+const walkChunkSize = 128
 
-// each calls f until that returns false. It meets every activation that is in the table all the while, some of the
-// others, and some twice. There may be a million, so it copies one chunk at a time, and pauses in between. Nothing is
-// locked while f runs.
+// each calls f for the activations, until f returns false. It visits every activation that stays in the table during the whole
+// walk. It may or may not visit the others, and may visit some twice. There may be a million, so it copies one chunk at a time,
+// and pauses in between. Nothing is locked while f runs.
 func (t *table) each(f func(*activation) bool) { t.eachPausing(time.Millisecond, f) }
 
-// eachPausing is each, with the longest pause after a chunk.
-func (t *table) eachPausing(longest time.Duration, f func(*activation) bool) {
-	var some [chunk]*activation
-	looked := 0
+// eachPausing is each with a given maximum for the pause after a chunk.
+func (t *table) eachPausing(maxPause time.Duration, f func(*activation) bool) {
+	var buffer [walkChunkSize]*activation
+	visited := 0
 	since := time.Now()
 	for i := range t.shards {
 		s := &t.shards[i]
 
-		// From the end, because a removal moves the last activation into the gap.
+		// Walk from the end, because a removal moves the last activation into the gap.
 		for end := math.MaxInt; end > 0; {
 			s.mu.Lock()
 			end = min(end, len(s.list))
-			begin := max(0, end-chunk)
-			n := copy(some[:], s.list[begin:end])
+			begin := max(0, end-walkChunkSize)
+			n := copy(buffer[:], s.list[begin:end])
 			s.mu.Unlock()
 
 			end = begin
-			for _, a := range some[:n] {
+			for _, a := range buffer[:n] {
 				if !f(a) {
 					return
 				}
 			}
 
-			looked += n
-			if looked >= chunk {
-				// While some goroutine can always run, Go polls its connections only every ten milliseconds.
-				// So the walk takes half of the time, and calls find a free processor.
-				time.Sleep(min(time.Since(since), longest))
-				looked = 0
+			visited += n
+			if visited >= walkChunkSize {
+				// While some goroutine is always runnable, Go polls the network only every ten milliseconds. So the walk sleeps
+				// for half of the time, and calls find a free processor.
+				time.Sleep(min(time.Since(since), maxPause))
+				visited = 0
 				since = time.Now()
 			}
 		}

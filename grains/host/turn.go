@@ -14,107 +14,107 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// activation.run makes a turn for each call, and passes it to the method as its context. So whatever the method does with
-// that context can find the turn (turnOf): to check that it may go on, to extend the chain of waiting turns, or to open a
-// block. The context ends when the turn ends or is lost. Most methods never ask for Done, so the cancellable context is made
-// only on demand. The gate keeps the turn's state.
+// activation.run creates a turn for each call, and passes it to the method as its context. So any operation that the method
+// performs with that context can find the turn (turnOf): to check that it may continue, to extend the chain of waiting turns, or
+// to open a transaction. The context ends when the turn ends or is fenced. Most methods never call Done, so the cancellable
+// context is created only on demand. The gate keeps the turn's state.
 
-// turn is one call at one activation, from its admission to its return. It is the context that the method runs under,
-// and the Opener of the blocks that the method begins. Each call allocates one, so its size counts.
+// turn is one call at one activation, from its admission to its return. It is the context that the method runs under, and the
+// Opener of the transactions that the method begins. Each call allocates one, so its size matters.
 type turn struct {
 	context.Context
-	activation *activation
-	call       commit.CallID
-	from       *turn        // the turn in this process that waits for this one
-	chain      []link.Link  // the turns in other processes that do
-	in         *link.Branch // the block that the call is made in
-	root       wire.BlockID // the call from outside that it serves, or that has led to it
-	after      uint32       // attempts of root that were made before
-	unanswered uint32       // how many ids of the caller, up to root, may lack an answer; 0: not known
-	method     wire.Handler
-	opened     atomic.Pointer[link.Branch] // the block that is open in this turn
+	activation    *activation
+	call          commit.CallID
+	callerTurn    *turn        // the turn in this process that waits for this one
+	chain         []link.Link  // the turns in other processes that wait for it
+	branch        *link.Branch // the transaction in which the call is made
+	root          wire.BlockID // the external call that the turn serves, or that has led to it
+	priorAttempts uint32       // how many attempts root made before it was retried
+	unansweredIDs uint32       // how many ids of the caller, up to root, may lack a reply; 0 if unknown
+	method        wire.Handler
+	openBranch    atomic.Pointer[link.Branch] // the transaction that is open in this turn
 
-	ownContext atomic.Pointer[cancellable]      // made when somebody asks for Done
-	txns       atomic.Pointer[turnTransactions] // made when the turn first needs it
-	kept       atomic.Int32                     // how many holds keep the turn beyond its call; see Keep and hold
-	marks      marks
+	ownContext atomic.Pointer[cancellable]      // created on the first call of Done
+	txns       atomic.Pointer[turnTransactions] // created when the turn first needs it
+	holdCount  atomic.Int32                     // how many holds keep the turn beyond its call; see Keep and hold
+	flags      turnFlags
 
-	repliedAt time.Duration // when mayReply was asked, by the clock of leases; 0: it was not
-	traits    trait
-	state     turnState // guarded by the gate
-	callsOut  uint16    // calls for which it was given up and that are under way; guarded as well
-	began     stamp     // 0: not yet; guarded as well
+	repliedAt     time.Duration // when mayReply was called, by the lease clock; 0 if it was not
+	traits        trait
+	state         turnState // guarded by the gate
+	outgoingCalls uint16    // the calls in progress for which the turn was given up; guarded by the gate
+	startedAt     stamp     // 0 until the method begins; guarded by the gate
 }
 
-// marks note what has happened in a turn. Any goroutine may read them.
-type marks struct{ bits atomic.Uint32 }
+// turnFlags records what has happened in a turn. Any goroutine may read the flags.
+type turnFlags struct{ bits atomic.Uint32 }
 
 const (
 	isOver            uint32 = 1 << iota
-	rootTaken                // a block has the id of root, or has committed under it
-	succeeded                // the method has returned nil in a block, and the block is not known to fail
-	isOneBlock               // see runsOneBlock
-	givenUpEarly             // it is given up by giveUpEarly. Only this mark, rootTaken, inParallel, inTransaction and keepsTurn are ever cleared
-	blockBegan               // that block has begun
-	blockEnded               // and it has ended
-	exceedsBlock             // see checkOneBlock
-	isWaiting                // its block has waited for serial execution or for its commit, and has kept the turn
-	expedited                // it has been moved to the front of the queue; see gate.awaitBack
+	rootTaken                // a transaction has the id of root, or has committed under it
+	succeeded                // the method has returned nil in a transaction that is not known to fail
+	isSingleTxn              // see runsSingleTxn
+	givenUpEarly             // set by giveUpEarly. Only this flag, rootTaken, inParallel, inTransaction and keepsTurn are ever cleared
+	txnBegan                 // the single transaction has begun
+	txnEnded                 // the single transaction has ended
+	exceedsTxn               // see checkSingleTxn
+	isWaiting                // its transaction has waited for serial execution or for its commit, and has kept the turn
+	expedited                // it has been moved to the front of the queue; see gate.awaitReacquired
 	inParallel               // its method waits in grains.Parallel, outside of transactions; see parallel.go
 	inTransaction            // a transaction has begun in it, and has not returned; see gate.beginTransaction
-	keptByIterator           // its method goes on after its call is answered; see Keep
+	keptByIterator           // its method continues after its call is answered; see Keep
 	waitsConcurrently        // several goroutines have given it up at the same time
 	sharesBranch             // it serves a local call in a transaction
 	isTimed                  // it has a stopwatch
 	hasChanged               // see wire.Changed
 	hasCommitted             // see wire.CommittedChanges
-	returnedNil              // its method has succeeded, whatever the interceptors make of that
-	replyDiffers             // the reply that the ledger keeps is not that of the whole method
-	awaited                  // its slot winds down, and waits for it; see winddown.go
+	returnedNil              // its method has succeeded, whatever the interceptors return
+	replyDiffers             // the reply that the ledger stores differs from the result of the whole method
+	awaitedByWindDown        // its slot winds down, and waits for it; see winddown.go
 	keepsTurn                // its transaction is not wounded, and retries without giving the turn up; see keepTurnForReminders
-	reclaims                 // it was lent, and comes back ahead of the queue; see turn.reclaim
+	reclaimsTurn             // it was lent, and reacquires the turn ahead of the queue; see turn.reclaim
 )
 
-func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
+func (m *turnFlags) has(flag uint32) bool { return m.bits.Load()&flag != 0 }
 
-// set says whether the mark had been set before.
-func (m *marks) set(mark uint32) bool { return m.bits.Or(mark)&mark != 0 }
+// set sets a flag, and reports whether it was already set.
+func (m *turnFlags) set(flag uint32) bool { return m.bits.Or(flag)&flag != 0 }
 
-// clear says whether the mark had been set.
-func (m *marks) clear(mark uint32) bool { return m.bits.And(^mark)&mark != 0 }
+// clear clears a flag, and reports whether it was set.
+func (m *turnFlags) clear(flag uint32) bool { return m.bits.And(^flag)&flag != 0 }
 
-// trait says what kind of call a turn serves. It is set before the turn begins.
+// trait describes what kind of call a turn serves. It is set before the turn begins.
 type trait uint8
 
 const (
 	readOnly trait = 1 << iota
 	reentrant
 	inOnDeactivate // it runs HandOver or OnDeactivate
-	housekeeping   // it is a timer's, or runs without the grain: an idle grain stays idle
+	housekeeping   // it is a timer tick, or runs without the grain, so an idle grain stays idle
 	indirect       // root is the call that another turn serves
-	activating     // it activates the grain, for whoever calls: it has no origin
-	inBackground   // it is a try of background work
-	ofBacklog      // that work is a durable call or an event, of which any number may follow
+	activating     // it activates the grain on behalf of all callers, so it has no origin
+	inBackground   // it is a delivery of background work
+	inBacklog      // that work is a durable call or an event, of which any number may follow
 )
 
-// turnState says how a call holds the right to run at its grain.
+// turnState describes how a call holds the right to run at its grain.
 type turnState uint8
 
 const (
-	sharing   turnState = 1 << iota // together with others
-	nested                          // inside of one that waits for it
-	pinned                          // it is not given up: a block is open in it, or about to be
+	sharing   turnState = 1 << iota // it shares the turn with other read-only calls
+	nested                          // it runs inside a turn that waits for it
+	pinned                          // it must not be given up, because a transaction is open in it or about to be
 	givenUp                         // it was given up for a call
-	returning                       // somebody waits until it is back
+	returning                       // a goroutine is waiting to reacquire it
 	exited                          // it is over
 )
 
-// cancellable is a turn's own context, below its caller's.
+// cancellable is a turn's own context, a child of its caller's context.
 type cancellable struct {
 	context.Context
-	cancel context.CancelCauseFunc
-	why    atomic.Pointer[error]           // why nothing that the turn does counts any more
-	lost   atomic.Pointer[func(why error)] // is told of the turn's loss; see Keep
+	cancel   context.CancelCauseFunc
+	fenceErr atomic.Pointer[error]           // the reason why the turn was fenced, or nil
+	onFenced atomic.Pointer[func(why error)] // called when the turn is fenced; see Keep
 }
 
 var errTurnOver = errors.New("the turn is over")
@@ -132,22 +132,22 @@ func (t *turn) cancellable() *cancellable {
 		return t.ownContext.Load()
 	}
 
-	if t.marks.has(isOver) {
+	if t.flags.has(isOver) {
 		own.cancel(errTurnOver)
 	}
 
 	return own
 }
 
-// Done is closed when the caller's context is done, when the turn has lost its grain, and when it is over.
+// Done is closed when the caller's context is done, when the turn is fenced, and when the turn is over.
 func (t *turn) Done() <-chan struct{} { return t.cancellable().Done() }
 
-// Err says whether Done is closed.
+// Err returns a non-nil error once Done is closed.
 func (t *turn) Err() error {
 	if own := t.ownContext.Load(); own != nil {
 		return own.Err()
 	}
-	if t.marks.has(isOver) {
+	if t.flags.has(isOver) {
 		return context.Canceled
 	}
 
@@ -156,59 +156,59 @@ func (t *turn) Err() error {
 
 // finish ends the turn's own context.
 func (t *turn) finish() {
-	t.marks.set(isOver)
+	t.flags.set(isOver)
 	if own := t.ownContext.Load(); own != nil {
 		own.cancel(errTurnOver)
 	}
 	t.stopAttempt(errTurnOver)
 }
 
-// Below implements Opener. A child context of the turn would force the turn to make its own cancellable context, which costs
-// a map and a channel. So the attempt's context is a child of the caller's, and the turn cancels it directly (stopAttempt).
+// Below implements Opener. A child context of the turn would force the turn to create its own cancellable context, which costs a
+// map and a channel. So the attempt's context is a child of the caller's, and the turn cancels it directly (stopAttempt).
 func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
 	}
 
-	var above context.Context = uncancelled{t}
+	var parent context.Context = uncancelled{t}
 	w := t.transactions().newWatched()
 	w.uncancelled = uncancelled{t}
 	w.Watcher = actor.Watch(wire.BeforeValues(t.Context))
 	if w.Watcher != nil {
-		above = w
+		parent = w
 	}
 
-	inside, stop := context.WithCancelCause(above)
+	attemptCtx, stop := context.WithCancelCause(parent)
 	w.stop = stop
 	t.transactions().stop.Store(&w.stop)
 
-	if err := t.isLost(); err != nil {
+	if err := t.fenceError(); err != nil {
 		stop(err)
-	} else if t.marks.has(isOver) {
+	} else if t.flags.has(isOver) {
 		stop(errTurnOver)
 	}
 
-	return inside, stop
+	return attemptCtx, stop
 }
 
-func (t *turn) stopAttempt(why error) {
+func (t *turn) stopAttempt(reason error) {
 	txns := t.txns.Load()
 	if txns == nil {
 		return
 	}
 
 	if stop := txns.stop.Load(); stop != nil {
-		(*stop)(why)
+		(*stop)(reason)
 	}
 }
 
 // turnTransactions is the part of a turn that only transactions need.
 type turnTransactions struct {
-	stop    atomic.Pointer[context.CancelCauseFunc] // ends an attempt's context that is not below ownContext; see Below
-	ending  atomic.Pointer[Ending]                  // of the last transaction that had the id of root; see turn_root.go
-	pending link.Pending                            // see turn_pending.go
-	within  commit.Attempt                          // request.within; set before the turn begins
-	watch   *stopwatch                              // set before the mark isTimed
+	stop          atomic.Pointer[context.CancelCauseFunc] // cancels an attempt's context that is not a child of ownContext; see Below
+	ending        atomic.Pointer[Ending]                  // how the last transaction with the id of root has ended; see turn_root.go
+	pending       link.Pending                            // see turn_pending.go
+	enclosingCall commit.Attempt                          // request.enclosingCall; set before the turn begins
+	watch         *stopwatch                              // set before the flag isTimed
 
 	// The first attempt needs no allocation of its own.
 	firstUsed atomic.Bool
@@ -238,23 +238,23 @@ func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
 func (u uncancelled) Err() error            { return u.Context.Err() }
 func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
 
-// watched is uncancelled for a call from another node. Only package context uses it, and learns of its end through the
-// AfterFunc method of the Watcher, not through Done.
+// watched is the variant of uncancelled for a call from another node. Only package context uses it, and learns of its end through
+// the AfterFunc method of the Watcher, not through Done.
 type watched struct {
 	uncancelled
 	*actor.Watcher
-	stop context.CancelCauseFunc // of the attempt; here it needs no allocation of its own
+	stop context.CancelCauseFunc // cancels the attempt; stored here, it needs no allocation of its own
 }
 
-var never = make(chan struct{})
+var neverClosed = make(chan struct{})
 
-func (*watched) Done() <-chan struct{} { return never }
+func (*watched) Done() <-chan struct{} { return neverClosed }
 
-// block returns the block whose calls may come back into this turn.
-func (t *turn) block() (id commit.ID, ok bool) {
-	b := t.opened.Load()
+// transactionID returns the id of the transaction whose calls may reenter this turn.
+func (t *turn) transactionID() (id commit.ID, ok bool) {
+	b := t.openBranch.Load()
 	if b == nil {
-		b = t.in
+		b = t.branch
 	}
 
 	if b == nil {
@@ -264,67 +264,69 @@ func (t *turn) block() (id commit.ID, ok bool) {
 	return b.Holder.Attempt.ID, true
 }
 
-// links returns the chain of waiting turns for a call that t makes in the block in. The last link is t.
-func (t *turn) links(in *link.Branch) []link.Link {
+// links returns the chain of waiting turns for a call that t makes in the transaction branch. The last link is t.
+func (t *turn) links(branch *link.Branch) []link.Link {
 	if t == nil {
 		return nil
 	}
 
 	var links []link.Link
 	switch {
-	case !t.isAwaited(in):
-	case t.from != nil:
-		links = t.from.links(in)
+	case !t.isAwaited(branch):
+	case t.callerTurn != nil:
+		links = t.callerTurn.links(branch)
 	default:
 		links = append(links, t.chain...)
-		if !t.isOf(in) {
-			for i := range links { // the block of those turns is not the one of this call
+		if !t.isCalledIn(branch) {
+			for i := range links { // those turns belong to a different transaction than this call
 				links[i].InBlock = false
 			}
 		}
 	}
 
-	return append(links, t.link(in))
+	return append(links, t.link(branch))
 }
 
-// isAwaited reports whether the turns before t still wait for a call that t has led to, and that is made in the transaction in. They stop
-// waiting when t is over, unless their transaction has to wait for the call.
-func (t *turn) isAwaited(in *link.Branch) bool { return !t.marks.has(isOver) || t.isOf(in) }
-
-// isOf says whether the call that t serves was made in that block.
-func (t *turn) isOf(in *link.Branch) bool {
-	return in != nil && t.in != nil && t.in.Holder.Attempt.ID == in.Holder.Attempt.ID
+// hasWaiters reports whether the turns before t still wait for a call that t has led to, and that is made in the transaction
+// branch. They stop waiting when t is over, unless their transaction has to wait for the call.
+func (t *turn) isAwaited(branch *link.Branch) bool {
+	return !t.flags.has(isOver) || t.isCalledIn(branch)
 }
 
-// link describes t to a call that it waits for, and that is made in the block in.
-func (t *turn) link(in *link.Branch) link.Link {
-	id, ok := t.block()
+// isCalledIn reports whether the call that t serves was made in the transaction branch.
+func (t *turn) isCalledIn(branch *link.Branch) bool {
+	return branch != nil && t.branch != nil && t.branch.Holder.Attempt.ID == branch.Holder.Attempt.ID
+}
+
+// link describes t to a call that it waits for, and that is made in the transaction branch.
+func (t *turn) link(branch *link.Branch) link.Link {
+	id, ok := t.transactionID()
 	ok = ok && !t.isHook() // no call is nested in a hook
-	return link.Link{Grain: t.activation.id(), Call: t.call, InBlock: ok && in != nil && id == in.Holder.Attempt.ID}
+	return link.Link{Grain: t.activation.id(), Call: t.call, InBlock: ok && branch != nil && id == branch.Holder.Attempt.ID}
 }
 
-// Open implements Opener. From now on the turn counts as held by the attempt, so an older block that waits for it wounds the
-// attempt. expect lists the attempt first, because attemptTable.wound ignores one that it does not know.
+// Open implements Opener. From now on the turn counts as held by the attempt, so an older transaction that waits for it wounds
+// the attempt. Open registers the attempt first, because attemptTable.wound ignores unknown attempts.
 func (t *turn) Open(b *link.Branch) {
-	t.opened.Store(b)
+	t.openBranch.Store(b)
 	a := t.activation
-	if t.isLost() != nil { // it was lost while the block began
-		b.Doom(t.isLost())
+	if t.fenceError() != nil { // the turn was fenced while the transaction began
+		b.Doom(t.fenceError())
 	}
 
 	late := mutations.Compiled && a.host.faults.expectLate != nil
-	if !late { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
-		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
+	if !late { // register it before it holds the turn, because from then on a call on another goroutine may wound it
+		a.host.attempts.register(b.Holder.Attempt, b.Coordinator)
 	}
 
 	var wounds []commit.Attempt
 	if t.mayYield() { // otherwise a wound would not make it give up its turn
-		wounds = a.gate.openBlock(t.call, b)
+		wounds = a.gate.openTransaction(t.call, b)
 	}
 
 	if late {
 		a.host.faults.expectLate()
-		a.host.attempts.expect(b.Holder.Attempt, b.Coordinator)
+		a.host.attempts.register(b.Holder.Attempt, b.Coordinator)
 	}
 
 	a.gate.wound(wounds)
@@ -332,26 +334,26 @@ func (t *turn) Open(b *link.Branch) {
 
 // Close implements Opener.
 func (t *turn) Close(b *link.Branch) {
-	t.opened.CompareAndSwap(b, nil)
-	t.activation.gate.closeBlock(t.call)
+	t.openBranch.CompareAndSwap(b, nil)
+	t.activation.gate.closeTransaction(t.call)
 }
 
 // Yield implements Opener.
 func (t *turn) Yield(next commit.Holder) error {
-	t.opened.Store(nil)
+	t.openBranch.Store(nil)
 	if t.isHook() {
 		return t.activation.mayContinue(t)
 	}
-	if t.marks.has(keepsTurn) {
+	if t.flags.has(keepsTurn) {
 		return t.retryWithTurn(t)
 	}
 
-	// The turn may have been given up for the commit, which has failed (oneblock.go).
+	// The turn may have been given up for the commit, which has failed (turn_single_transaction.go).
 	if err := t.pinAgain(); err != nil {
 		return err
 	}
 	if !t.activation.gate.yield(t, next) {
-		return noRetry(t.activation.id())
+		return noRetryError(t.activation.id())
 	}
 	if err := t.pinAgain(); err != nil {
 		return err
@@ -361,17 +363,18 @@ func (t *turn) Yield(next commit.Holder) error {
 }
 
 // mayYield reports whether t is given up between the attempts of its transaction.
-func (t *turn) mayYield() bool { return !t.isHook() && !t.marks.has(keepsTurn) }
+func (t *turn) mayYield() bool { return !t.isHook() && !t.flags.has(keepsTurn) }
 
-// retryWithTurn says why a transaction must not have another attempt, in a turn that it already has for that.
+// retryWithTurn returns an error if a transaction must not make another attempt. It is for a turn that is already held for that
+// attempt.
 func (t *turn) retryWithTurn(ctx context.Context) error {
 	a := t.activation
 	a.gate.lock()
-	may := a.gate.mayRetry()
+	mayRetry := a.gate.mayRetry()
 	a.gate.unlock()
 
-	if !may {
-		return noRetry(a.id())
+	if !mayRetry {
+		return noRetryError(a.id())
 	}
 
 	return a.mayContinue(ctx)
@@ -379,7 +382,7 @@ func (t *turn) retryWithTurn(ctx context.Context) error {
 
 // pinAgain takes the turn back for another attempt, if it was given up early. It waits no longer than a new call would.
 func (t *turn) pinAgain() error {
-	if !t.marks.has(givenUpEarly) {
+	if !t.flags.has(givenUpEarly) {
 		return nil
 	}
 	if err := t.activation.gate.takeBackWithin(t.Context, t); err != nil {
@@ -389,7 +392,7 @@ func (t *turn) pinAgain() error {
 	return t.activation.pin(t, t)
 }
 
-// noRetry ends a block that must not have another attempt: see gate.mayRetry.
-func noRetry(grain wire.ID) error {
-	return fmt.Errorf("%s ends: call anew: %w", grain, wire.ErrAborted)
+// noRetryError returns the error that ends a transaction which must not make another attempt: see gate.mayRetry.
+func noRetryError(grain wire.ID) error {
+	return fmt.Errorf("%s is being deactivated: call again: %w", grain, wire.ErrAborted)
 }

@@ -11,44 +11,44 @@ import (
 // link.Branch, which is closed when the atomic block returns, or when a call from another node has been served. Work that is still
 // running then rolls the transaction back, and later work is refused.
 //
-// A local call shares its caller's branch, so its goroutines could go on for longer than those of a remote call. With location
+// A local call shares its caller's branch, so its goroutines could continue for longer than those of a remote call. With location
 // transparency, the turn of a local call therefore counts its own work too.
 
-// work is one call or operation. The zero value is one outside of transactions.
-type work struct {
-	in     *link.Branch
-	ofTurn *link.Pending // nil unless the turn counts its own work
+// pendingWork is one call or operation. The zero value is one outside of transactions.
+type pendingWork struct {
+	branch      *link.Branch
+	turnPending *link.Pending // nil unless the turn counts its own work
 }
 
 // beginWork counts a call or an operation as pending in the transaction of ctx, if there is one. The error is link.ErrFinished.
 // Otherwise the caller must defer end.
-func beginWork(ctx context.Context) (work, error) {
-	w := work{in: link.BranchOf(wire.BlockOf(ctx))}
-	if w.in == nil {
+func beginWork(ctx context.Context) (pendingWork, error) {
+	w := pendingWork{branch: link.BranchOf(wire.BlockOf(ctx))}
+	if w.branch == nil {
 		return w, nil
 	}
-	if err := w.in.Begin(); err != nil {
-		return work{}, err
+	if err := w.branch.Begin(); err != nil {
+		return pendingWork{}, err
 	}
 
 	t := lastTurnOf(ctx)
-	if t == nil || t.in != w.in || !t.countsOwnWork() {
+	if t == nil || t.branch != w.branch || !t.countsOwnWork() {
 		return w, nil
 	}
 
-	w.ofTurn = &t.transactions().pending
-	if !w.ofTurn.Begin() {
-		return work{}, w.in.End(link.ErrFinished)
+	w.turnPending = &t.transactions().pending
+	if !w.turnPending.Begin() {
+		return pendingWork{}, w.branch.End(link.ErrFinished)
 	}
 	return w, nil
 }
 
 // end ends the work. It replaces a nil error by link.ErrFinished if the transaction has not waited for the work.
-func (w work) end(err *error) {
-	if w.ofTurn != nil && !w.ofTurn.End() && *err == nil {
+func (w pendingWork) end(err *error) {
+	if w.turnPending != nil && !w.turnPending.End() && *err == nil {
 		*err = link.ErrFinished
 	}
-	*err = w.in.End(*err)
+	*err = w.branch.End(*err)
 }
 
 // runWork calls f as work in the transaction of ctx.
@@ -64,7 +64,7 @@ func runWork(ctx context.Context, f func(context.Context) error) (err error) {
 
 // countsOwnWork reports whether t serves a local call with location transparency.
 func (t *turn) countsOwnWork() bool {
-	return isTransparent(t.activation.kind) && t.marks.has(sharesBranch)
+	return isTransparent(t.activation.kind) && t.flags.has(sharesBranch)
 }
 
 // isTransparent reports whether local calls of a kind behave like remote ones.
@@ -72,18 +72,18 @@ func isTransparent(kind *wire.GrainKind) bool { return kind.Of != nil && kind.Of
 
 // closeWork runs when the method of a call in a transaction has returned, before the record of its grain is reported.
 func (t *turn) closeWork(r *request) {
-	t.marks.set(isOver)
-	unfinished := t.kept.Load() > 0 // A write of a goroutine would be missing from the record.
+	t.flags.set(isOver)
+	unfinished := t.holdCount.Load() > 0 // A write of a goroutine would be missing from the record.
 
 	switch {
 	case !r.local:
-		unfinished = r.in.Close() || unfinished
+		unfinished = r.branch.Close() || unfinished
 	case t.countsOwnWork():
 		running := t.transactions().pending.Close()
-		unfinished = unfinished || running && r.in.Mode&link.ModeReadOnly == 0
+		unfinished = unfinished || running && r.branch.Mode&link.ModeReadOnly == 0
 	}
 
 	if unfinished {
-		r.in.Doom(&wire.CallError{To: t.activation.id(), Method: r.name, Cause: link.ErrUnfinished, PassedOn: true})
+		r.branch.Doom(&wire.CallError{To: t.activation.id(), Method: r.name, Cause: link.ErrUnfinished, PassedOn: true})
 	}
 }

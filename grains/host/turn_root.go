@@ -13,15 +13,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file connects the transactions of a turn to the call from outside that has led to it, so that txn.Retry and txn.Outcome
-// can find them by that call's id. It also keeps the two promises on which callers retry:
+// This file connects the transactions of a turn to the external call that has led to it, so that txn.Retry and txn.Outcome can
+// find them by that call's id. It also maintains the two guarantees on which retries rely:
 //
-//   - ErrAborted means that the whole call has changed nothing. A turn collects its effects, and those of the calls that it makes.
-//   - A kept reply is what the method returns. The ledger stores the reply with the commit, before the method has returned. So the
-//     silo compares the two afterwards, and keeps no more replies of a method for which they have differed.
+//   - ErrAborted means that the whole call has changed nothing. A turn collects its effects, and those of the calls that it
+//     makes.
+//   - A stored reply equals what the method returns. The ledger stores the reply with the commit, before the method has returned.
+//     So the silo compares the two afterwards, and stops storing the replies of a method for which they have differed.
 
-// maxUsedAttempts is how many attempts the transactions of one turn may make under the call's id before it is no longer offered.
-// It is far below the number of attempts that a retry of the call aborts.
+// maxUsedAttempts is how many attempts the transactions of one turn may make under the call's id before they stop getting that
+// id. It is far below the number of attempts that a retry of the call aborts.
 const maxUsedAttempts = 1 << 12
 
 // Ending is how a transaction has ended.
@@ -29,9 +30,9 @@ type Ending struct {
 	// OwnedID is Root.Own, and Used the new value of Root.Used.
 	OwnedID bool
 	Used    uint32
-	// Committed says that the transaction has committed changes, or may have.
+	// Committed is true if the transaction has committed changes, or may have.
 	Committed bool
-	// HasReply says that the ledger keeps Reply for a retry of the call.
+	// HasReply is true if the ledger stores Reply for a retry of the call.
 	HasReply bool
 	Reply    []byte
 }
@@ -61,8 +62,8 @@ func (t *turn) Root() Root {
 		return r
 	}
 
-	taken := t.marks.set(rootTaken)
-	if taken || t.marks.has(isOver) { // The ledger may forget the id as soon as the call is answered.
+	taken := t.flags.set(rootTaken)
+	if taken || t.flags.has(isOver) { // The ledger may forget the id as soon as the call is answered.
 		return r
 	}
 	if last := t.lastEnding(); last != nil {
@@ -75,18 +76,18 @@ func (t *turn) Root() Root {
 	if r.ID != t.root {
 		r.Within = t.enclosingCall()
 		r.ID = t.root
-		r.After = t.after
+		r.After = t.priorAttempts
 	}
 	r.Own = true
 	r.NoReply = !t.activation.host.replies.keeps(t.activation.id(), t.activation.kind, t.method)
-	if t.unanswered > 0 {
-		r.Answered = t.root.Seq - uint64(t.unanswered)
+	if t.unansweredIDs > 0 {
+		r.Answered = t.root.Seq - uint64(t.unansweredIDs)
 	}
 	return r
 }
 
-// isRerun reports whether a retry runs t's method again, even after some of its transactions have committed. None of those gets the
-// call's id, because the ledger takes a commit under that id for the end of the call.
+// isRerun reports whether a retry runs t's method again, even after some of its transactions have committed. None of those
+// transactions gets the call's id, because the ledger treats a commit under that id as the end of the call.
 func (t *turn) isRerun() bool {
 	a := t.activation
 	return a.kind.Reruns(t.method) && (a.host.Format == nil || a.host.Format() >= view.CausalFormat)
@@ -95,7 +96,7 @@ func (t *turn) isRerun() bool {
 // partRoot returns the root of a transaction that is a part of the turn's call, and has an id of its own.
 func (t *turn) partRoot() Root {
 	r := Root{ReadOnly: t.traits&readOnly != 0, Turn: t}
-	if t.in == nil {
+	if t.branch == nil {
 		call := t.enclosingCall()
 		r.ID = wire.BlockID(call.ID)
 		r.After = call.N
@@ -104,10 +105,10 @@ func (t *turn) partRoot() Root {
 	return r
 }
 
-// rootAttempt returns the call from outside that leads to a call which t makes outside of blocks; see
+// rootAttempt returns the external call that leads to a call which t makes outside of transactions; see
 // [link.CallRequest.Within].
-func (t *turn) rootAttempt(in *link.Branch) commit.Attempt {
-	if t == nil || t.in != nil || in != nil || t.root.IsZero() {
+func (t *turn) rootAttempt(branch *link.Branch) commit.Attempt {
+	if t == nil || t.branch != nil || branch != nil || t.root.IsZero() {
 		return commit.Attempt{}
 	}
 	return t.enclosingCall()
@@ -127,31 +128,31 @@ func (t *turn) Ended(e *Ending) {
 
 	t.transactions().ending.Store(e)
 	if !e.Committed {
-		t.marks.clear(rootTaken)
+		t.flags.clear(rootTaken)
 	}
 }
 
 // RecordEffects implements wire.EffectRecorder.
 func (t *turn) RecordEffects(e wire.Effects) {
 	if e&wire.Changed != 0 {
-		t.marks.set(hasChanged)
+		t.flags.set(hasChanged)
 	}
 	if e&wire.CommittedChanges == 0 {
 		return
 	}
 
-	t.marks.set(hasCommitted)
+	t.flags.set(hasCommitted)
 	if t.hasKeptReply() { // A retry would get that reply even if this transaction had not run.
-		t.marks.set(replyDiffers)
+		t.flags.set(replyDiffers)
 	}
 }
 
 // effects returns what RecordEffects has collected.
 func (t *turn) effects() wire.Effects {
 	switch {
-	case t.marks.has(hasCommitted):
+	case t.flags.has(hasCommitted):
 		return wire.Changed | wire.CommittedChanges
-	case t.marks.has(hasChanged):
+	case t.flags.has(hasChanged):
 		return wire.Changed
 	}
 
@@ -174,7 +175,7 @@ func (t *turn) hasKeptReply() bool {
 // CompareReply implements wire.KeptReply.
 func (t *turn) CompareReply(result []byte) {
 	if t.hasKeptReply() && !bytes.Equal(result, t.lastEnding().Reply) {
-		t.marks.set(replyDiffers)
+		t.flags.set(replyDiffers)
 	}
 }
 
@@ -185,13 +186,13 @@ func (t *turn) reportEffects(r *request, err error) error {
 	if r.effects == 0 {
 		return err
 	}
-	if t.from != nil {
-		t.from.RecordEffects(r.effects)
+	if t.callerTurn != nil {
+		t.callerTurn.RecordEffects(r.effects)
 	}
 
 	// Background work runs again after any error, and the framework's own grains interpret their replies themselves.
 	a := t.activation
-	if r.in != nil || r.method == nil || r.background != nil || r.internal || a.kind.Sealed {
+	if r.branch != nil || r.method == nil || r.background != nil || r.internal || a.kind.Sealed {
 		return err
 	}
 
@@ -206,21 +207,21 @@ func (t *turn) reportEffects(r *request, err error) error {
 		if !ok {
 			return wire.AfterChange(err, r.method.ErrorTable())
 		}
-		return r.what.(*encodedCall).fail(wire.AfterChange(encoded.error, r.method.ErrorTable()))
+		return r.runner.(*encodedCall).fail(wire.AfterChange(encoded.error, r.method.ErrorTable()))
 	})
 }
 
-// checkKeptReply stops the keeping of a method's replies if the kept one is not what the method has returned.
+// checkKeptReply stops storing a method's replies if the stored reply differs from what the method has returned.
 func (t *turn) checkKeptReply(r *request, err error) {
-	if !t.hasKeptReply() || t.isLost() != nil {
+	if !t.hasKeptReply() || t.fenceError() != nil {
 		return
 	}
 
-	hasResult := err == nil || t.marks.has(returnedNil)
-	if served, ok := r.what.(*encodedCall); ok && hasResult {
+	hasResult := err == nil || t.flags.has(returnedNil)
+	if served, ok := r.runner.(*encodedCall); ok && hasResult {
 		t.CompareReply(served.result)
 	}
-	if hasResult && !t.marks.has(replyDiffers) {
+	if hasResult && !t.flags.has(replyDiffers) {
 		return
 	}
 
@@ -233,14 +234,14 @@ func (t *turn) checkKeptReply(r *request, err error) {
 	}
 }
 
-// replyKeeping knows the methods whose kept replies have turned out to be wrong on this silo.
-type replyKeeping struct {
+// replyStorage tracks the methods whose stored replies have turned out to be wrong on this silo.
+type replyStorage struct {
 	hasAny  atomic.Bool
-	stopped sync.Map // by methodOf
+	stopped sync.Map // by methodKey
 }
 
-// keeps reports whether a method's replies are kept for retries.
-func (k *replyKeeping) keeps(grain wire.ID, kind *wire.GrainKind, method wire.Handler) bool {
+// keeps reports whether a method's replies are stored for retries.
+func (k *replyStorage) keeps(grain wire.ID, kind *wire.GrainKind, method wire.Handler) bool {
 	number := method.Info().Number
 	if !kind.KeepsReplies(number) {
 		return false
@@ -249,13 +250,13 @@ func (k *replyKeeping) keeps(grain wire.ID, kind *wire.GrainKind, method wire.Ha
 		return true
 	}
 
-	_, stopped := k.stopped.Load(methodOf{grain.Kind(), number})
+	_, stopped := k.stopped.Load(methodKey{grain.Kind(), number})
 	return !stopped
 }
 
-// stop ends the keeping of a method's replies, and reports whether they were kept until now.
-func (k *replyKeeping) stop(grain wire.ID, method wire.Handler) bool {
-	_, known := k.stopped.LoadOrStore(methodOf{grain.Kind(), method.Info().Number}, true)
+// stop stops storing a method's replies, and reports whether they were stored until now.
+func (k *replyStorage) stop(grain wire.ID, method wire.Handler) bool {
+	_, known := k.stopped.LoadOrStore(methodKey{grain.Kind(), method.Info().Number}, true)
 	k.hasAny.Store(true)
 	return !known
 }

@@ -13,14 +13,14 @@ type turnKey struct{}
 // Value finds the turn itself, and the grain whose turn it is.
 func (t *turn) Value(key any) any {
 	if own := t.ownContext.Load(); own != nil {
-		return t.value(key, own) // context.Cause and contexts below look for the one that is cancelled
+		return t.value(key, own) // context.Cause and child contexts look for the nearest cancellable context
 	}
 	return t.value(key, t.Context)
 }
 
-// value answers the keys that belong to the turn, hides those that must not reach the method from its caller, and asks above
-// for the rest. With location transparency, the rest is only what a call from another silo would have.
-func (t *turn) value(key any, above context.Context) any {
+// value answers the keys that belong to the turn, hides the keys that must not reach the method from its caller, and asks parent
+// for the rest. With location transparency, the rest is limited to what a call from another silo would have.
+func (t *turn) value(key any, parent context.Context) any {
 	switch key.(type) {
 	case turnKey, wire.EffectsKey:
 		return t
@@ -30,7 +30,7 @@ func (t *turn) value(key any, above context.Context) any {
 		}
 		return t
 	case wire.TurnKey:
-		if t.marks.has(isOver) {
+		if t.flags.has(isOver) {
 			return nil
 		}
 		return t.activation.id()
@@ -44,11 +44,11 @@ func (t *turn) value(key any, above context.Context) any {
 		if t.traits&inOnDeactivate == 0 {
 			return nil
 		}
-		return above.Value(key)
+		return parent.Value(key)
 	case wire.OriginKey:
-		return t.callValues(above)
+		return t.callValues(parent)
 	case wire.ValuesKey:
-		return t.callValues(above).Onward()
+		return t.callValues(parent).Onward()
 	case wire.InterceptedKey:
 		if len(t.activation.host.Incoming) == 0 {
 			return nil
@@ -60,15 +60,15 @@ func (t *turn) value(key any, above context.Context) any {
 		return nil
 	}
 
-	return above.Value(key)
+	return parent.Value(key)
 }
 
 // callValues returns the values of the call that t serves.
-func (t *turn) callValues(above context.Context) *wire.Values {
+func (t *turn) callValues(parent context.Context) *wire.Values {
 	if t.traits&activating != 0 {
-		return wire.ValuesOf(above).From(wire.Origin{})
+		return wire.ValuesOf(parent).From(wire.Origin{})
 	}
-	return wire.ValuesOf(above)
+	return wire.ValuesOf(parent)
 }
 
 // turnOf returns the turn that ctx is in, or nil if there is none or ctx has outlived it.

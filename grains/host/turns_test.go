@@ -12,7 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -31,9 +31,9 @@ func blocking() (s script, begun, let chan struct{}) {
 func TestOwnershipIsCheckedWhenATurnStarts(t *testing.T) {
 	t.Parallel()
 
-	ranAtTheOld := func(faults ...host.Fault) int {
+	ranAtTheOld := func(faults ...grainhost.Fault) int {
 		// What waits is not refused, so that its turn comes.
-		w := start(t, 2, append(faults, host.KeepWaiters)...)
+		w := start(t, 2, append(faults, grainhost.KeepWaiters)...)
 		old, now := w.silos[0], w.silos[1]
 		ctx := within(t, 20*time.Second)
 		key := w.key(0, 0)
@@ -55,7 +55,7 @@ func TestOwnershipIsCheckedWhenATurnStarts(t *testing.T) {
 		return w.ran(old) - 1
 	}
 	require.Zero(t, ranAtTheOld())
-	require.Equal(t, 1, ranAtTheOld(host.ServeAnything), "nothing notices that a grain ran at two silos")
+	require.Equal(t, 1, ranAtTheOld(grainhost.ServeAnything), "nothing notices that a grain ran at two silos")
 }
 
 // Who calls by an old view is sent on; a silo that is behind its callers is asked until it has caught up.
@@ -82,7 +82,7 @@ func TestSilosWithDifferentViews(t *testing.T) {
 func TestAnActivationThatEndsRefusesWhatWaits(t *testing.T) {
 	t.Parallel()
 
-	served := func(bound time.Duration, faults ...host.Fault) error {
+	served := func(bound time.Duration, faults ...grainhost.Fault) error {
 		w := start(t, 2, faults...)
 		old, now := w.silos[0], w.silos[1]
 		key := w.key(0, 0)
@@ -110,11 +110,11 @@ func TestAnActivationThatEndsRefusesWhatWaits(t *testing.T) {
 		return nil
 	}
 	require.NoError(t, served(20*time.Second))
-	require.Error(t, served(200*time.Millisecond, host.KeepWaiters))
+	require.Error(t, served(200*time.Millisecond, grainhost.KeepWaiters))
 }
 
-// A → B → A without a block would wait for ever; in one block it runs; and who waits keeps nobody else
-// from anything.
+// A → B → A would wait forever without a transaction, and runs within one transaction. A waiting call does not delay any other
+// call.
 func TestCallsThatComeBack(t *testing.T) {
 	t.Parallel()
 	for _, place := range []struct {
@@ -167,7 +167,7 @@ func TestCallsThatComeBack(t *testing.T) {
 	t.Run("unnoticed", func(t *testing.T) {
 		t.Parallel()
 
-		w := start(t, 1, host.WaitInCycles)
+		w := start(t, 1, grainhost.WaitInCycles)
 		a := w.key(0, 0)
 		err := w.call(within(t, 100*time.Millisecond), w.silos[0], a, func(ctx context.Context, g *grain) error { return g.call(ctx, a, nothing) })
 		require.Error(t, err)
@@ -175,8 +175,8 @@ func TestCallsThatComeBack(t *testing.T) {
 	})
 }
 
-// A block that is begun in a turn gives the turn up between two tries. Whatever ends the block, the turn
-// has come back before the method goes on: turns exclude each other.
+// A transaction that begins in a turn gives up the turn between two attempts. However the transaction ends, the turn is
+// reacquired before the method continues: turns exclude each other.
 func TestTurnsExcludeEachOther(t *testing.T) {
 	t.Parallel()
 
@@ -246,13 +246,13 @@ func TestATurnIsGivenUpWhole(t *testing.T) {
 	ctx := within(t, 20*time.Second)
 	a := w.key(0, 0)
 	b := w.key(1, 0)
-	deaf, begun, let := blocking() // does not notice that its block was wounded
+	deaf, begun, let := blocking() // does not notice that its transaction was wounded
 	lost := make(chan struct{})
 	older := make(chan struct{})
 	olderBegan := sync.OnceFunc(func() { close(older) })
 	var entered, continued atomic.Bool
 	var calls sync.WaitGroup
-	calls.Go(func() { // the older block, by its timestamp
+	calls.Go(func() { // the older transaction, by its timestamp
 		assert.NoError(t, txn.Atomic(ctx, w.silos[1], func(ctx context.Context) error {
 			olderBegan()
 			<-begun

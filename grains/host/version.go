@@ -10,10 +10,10 @@ import (
 // During an upgrade, a caller and a silo may have different builds of a grain's interface. Host.serve uses these functions
 // to refuse the calls that this silo cannot understand, with errors that name both versions.
 
-// refuseOtherBuild answers a call that this silo's build cannot serve, because the caller was compiled with another
-// interface of the kind. It returns nil if the build can. Two builds understand each other if their interfaces have the
-// same lineage, which means that their lock files have a common history. Then the numbers of methods and fields mean the
-// same on both sides.
+// refuseOtherBuild answers a call that this silo's build cannot serve, because the caller was compiled with another interface of
+// the kind. It returns nil if this build can serve the call. Two builds understand each other if their interfaces have the same
+// lineage, which means that their lock files have a common history. Then the numbers of methods and fields mean the same on both
+// sides.
 func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, method wire.Handler) *link.CallReply {
 	var own wire.Interface
 	if kind.Of != nil {
@@ -28,7 +28,7 @@ func (h *Host) refuseOtherBuild(req *link.CallRequest, kind *wire.GrainKind, met
 			h.versions(req, own), req.Of.Lineage, own.Lineage)}
 	case method == nil:
 		return &link.CallReply{Status: link.StatusNoMethod, Detail: fmt.Sprintf(
-			"%s, which has no method number %d: finish the upgrade of the silos, if the caller is newer, or build the caller anew, if the method was removed",
+			"%s, which has no method number %d: finish the upgrade of the silos, if the caller is newer, or rebuild the caller, if the method was removed",
 			h.versions(req, own), req.Method)}
 	}
 

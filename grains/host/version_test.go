@@ -8,11 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The interface as builds know it: two of one lineage, and one that has begun anew.
+// The interface as builds know it: two of one lineage, and one that has begun a new lineage.
 var (
 	older   = wire.Interface{Kind: kindName, Version: 2, Fingerprint: 0xa2, Lineage: 0xa1}
 	newer   = wire.Interface{Kind: kindName, Version: 3, Fingerprint: 0xa3, Lineage: 0xa1}
@@ -123,7 +123,7 @@ func TestLocalCallsCompareNothing(t *testing.T) {
 // Without the check, what one build calls the sum is what the other calls the product.
 func TestLineagesAreKeptApart(t *testing.T) {
 	t.Parallel()
-	for _, faults := range [][]host.Fault{nil, {host.MixLineages}} {
+	for _, faults := range [][]grainhost.Fault{nil, {grainhost.MixLineages}} {
 		w := start(t, 2, faults...)
 		double := echo(1, &foreign, wire.IntCodec[int64]())
 		double.Do = func(_ context.Context, _ any, a int64) (int64, error) { return 2 * a, nil }

@@ -8,16 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the step before a seal (view.WindDown). The silo waits for the long work in a slot that is to move, while the
-// slot's grains still serve calls. Long work is background work, the calls that it makes, ticks of timers, and iterators.
+// This file has the step before a seal (view.WindDown). The silo waits for the long-running work in a slot that is about to move,
+// while the slot's grains still serve calls. Long-running work consists of background work, the calls that it makes, timer ticks,
+// and iterators.
 //
-// Only the turns that are under way at the beginning are awaited. They must not be replaced by others that take as long. So
-// background work is refused in the slot, a timer skips its ticks if the last was slow, and a grain whose iterator was at work
-// serves no more iterators.
+// The silo waits only for the turns that are in progress at the beginning. They must not be followed by other turns that take as
+// long. So background work is refused in the slot, a timer skips its ticks if the last tick was slow, and a grain whose iterator
+// was running serves no more iterators.
 
-// WindDown tells the long work in these rows that its grain is about to move: a wait in grains.Receive ends, and so does an
-// iterator at its next element. The result returns the slots in which some of that work is still under way. It is for one
-// goroutine at a time.
+// WindDown tells the long-running work in these rows that its grain is about to move: a wait in grains.Receive ends, and so does
+// an iterator at its next element. The returned function lists the slots in which some of that work is still in progress. It is
+// not safe for concurrent use.
 //
 // The standing in which these rows wind down must have been published before: background work that begins after that is
 // refused, and work that began before is seen here.
@@ -49,10 +50,11 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	}
 }
 
-// windDown marks the turns with long work, and tells them that the grain is about to move. It reports whether there are any.
+// windDown marks the turns with long-running work, and tells them that the grain is about to move. It reports whether there are
+// any.
 func (g *gate) windDown() bool {
 	g.lock()
-	if g.startup != nil { // the seal cuts it short, and its first call is refused if that is background work
+	if g.startup != nil { // the seal cancels the startup, and its first call is refused if that is background work
 		g.unlock()
 		return false
 	}
@@ -61,16 +63,16 @@ func (g *gate) windDown() bool {
 	var streams *wire.Streams
 	for _, t := range g.turns {
 		switch {
-		case t.isUnattended():
+		case t.isBackgroundOrTimer():
 			g.endSignals().notify(t)
-		case t.isIterator() && t.state&givenUp == 0: // one that waits in grains.Receive ends with the seal
+		case t.isIterator() && t.state&givenUp == 0: // an iterator that waits in grains.Receive ends with the seal
 			g.endSignals().refusesIterators = true
 			streams = g.streams
 		default:
 			continue
 		}
 
-		t.marks.set(awaited)
+		t.flags.set(awaitedByWindDown)
 		found = true
 	}
 	g.unlock()
@@ -82,8 +84,8 @@ func (g *gate) windDown() bool {
 	return found
 }
 
-// isUnattended reports whether a turn serves background work, a call that such work has made, or the tick of a timer.
-func (t *turn) isUnattended() bool {
+// isBackgroundOrTimer reports whether a turn serves background work, a call that such work has made, or the tick of a timer.
+func (t *turn) isBackgroundOrTimer() bool {
 	if t.traits&(inBackground|housekeeping) != 0 {
 		return true
 	}
@@ -96,14 +98,14 @@ func (t *turn) isIterator() bool { return t.method != nil && t.method.Info().Tra
 
 // keepsSlotOpen reports whether the seal still waits for a turn. The gate is locked.
 func (t *turn) keepsSlotOpen() bool {
-	return t.marks.has(awaited) && !(t.isIterator() && t.state&givenUp != 0)
+	return t.flags.has(awaitedByWindDown) && !(t.isIterator() && t.state&givenUp != 0)
 }
 
-// isOverdue reports whether a turn has no time left when the grace period of its slot is over. Calls that began later have
-// their own.
-func (t *turn) isOverdue() bool { return t.marks.has(awaited) || t.traits&inBackground != 0 }
+// isOverdue reports whether a turn must be cancelled when the grace period of its slot is over. Calls that began later have their
+// own time limit.
+func (t *turn) isOverdue() bool { return t.flags.has(awaitedByWindDown) || t.traits&inBackground != 0 }
 
-// turnsWhere returns the turns that are under way and match. It calls match with the gate locked.
+// turnsWhere returns the turns that are in progress and match. It calls match with the gate locked.
 func (g *gate) turnsWhere(match func(*turn) bool) []*turn {
 	g.lock()
 	defer g.unlock()
@@ -113,17 +115,17 @@ func (g *gate) turnsWhere(match func(*turn) bool) []*turn {
 
 // leaveSignal returns a channel that is closed when a turn should stop waiting, because its grain leaves. t may be nil. The
 // caller calls done after its wait.
-func (g *gate) leaveSignal(t *turn) (leaves <-chan struct{}, done func()) {
+func (g *gate) leaveSignal(t *turn) (leaving <-chan struct{}, done func()) {
 	g.lock()
 	defer g.unlock()
 
 	signals := g.endSignals()
-	if t == nil || g.phase != serving || !t.isUnattended() {
+	if t == nil || g.phase != serving || !t.isBackgroundOrTimer() {
 		return signals.refusing, func() {}
 	}
 
 	signal := make(chan struct{})
-	if t.marks.has(awaited) {
+	if t.flags.has(awaitedByWindDown) {
 		close(signal)
 		return signal, func() {}
 	}
@@ -150,7 +152,8 @@ func (s *endSignals) notify(t *turn) {
 	}
 }
 
-// refuseLongWork returns why a call that has the turn must not run, because it would keep a slot that winds down from moving.
+// refuseLongWork returns an error if a call that has the turn must not run, because it would keep a slot that winds down from
+// moving.
 func (a *activation) refuseLongWork(r *request) error {
 	if a.isWorker() {
 		return nil
@@ -171,11 +174,11 @@ func (a *activation) refuseLongWork(r *request) error {
 
 var errGraceOver = errors.New("its slot moves to another silo, and the grace period of its work is over")
 
-// cutOff fences the turns that match, and reports whether there were any. The grain's other turns go on.
-func (g *gate) cutOff(match func(*turn) bool) bool {
+// fenceMatching fences the turns that match, and reports whether there were any. The grain's other turns continue.
+func (g *gate) fenceMatching(match func(*turn) bool) bool {
 	turns := g.turnsWhere(match)
 	for _, t := range turns {
-		_ = t.lose(errGraceOver)
+		_ = t.fence(errGraceOver)
 	}
 
 	return len(turns) > 0

@@ -8,14 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file has the last step of a wind-down. A sealed slot serves nobody until all its turns have ended. So transactions that
-// have begun in sealed slots, and need each other's slots, would wait until they are cut off. That is likely when all slots of a
+// This file has the last step of a wind-down. A sealed slot serves no calls until all its turns have ended. So transactions that
+// have begun in sealed slots, and need each other's slots, would wait until they are fenced. That is likely when all slots of a
 // busy kind move at once. Grains that have only transactional state therefore finish their own transactions before the seal,
 // while they still serve the calls of other transactions.
 
 // closingSlots has the slots in that step, with their fencing tokens. The zero value has none.
 type closingSlots struct {
-	count atomic.Int32 // of tokens, so that calls need no lock while nothing moves
+	count atomic.Int32 // the length of tokens, so that calls need no lock while nothing moves
 
 	mu     sync.Mutex
 	tokens map[view.Place]uint64
@@ -55,9 +55,9 @@ func (c *closingSlots) has(row view.Row) bool {
 	return ok && token == row.Token
 }
 
-// refusal returns why a call that has the turn must not run, or nil. Ordered calls have been accepted already, so they run.
+// refusal returns an error if a call that has the turn must not run. Ordered calls have been accepted already, so they run.
 func (c *closingSlots) refusal(a *activation, r *request) error {
-	if c.count.Load() == 0 || r.in != nil || r.internal || r.queue != nil || !keepsOnlyStates(a) {
+	if c.count.Load() == 0 || r.branch != nil || r.internal || r.queue != nil || !keepsOnlyStates(a) {
 		return nil
 	}
 
@@ -71,8 +71,8 @@ func (c *closingSlots) refusal(a *activation, r *request) error {
 }
 
 // FinishTransactions makes the grains in these rows refuse calls outside of transactions, if they have only transactional state.
-// The rows must wind down, and have no long work left. The result returns the slots in which such a call is still under way. It is
-// for one goroutine at a time.
+// The rows must be winding down, and have no long-running work left. The returned function lists the slots in which such a call
+// is still in progress. It is not safe for concurrent use.
 func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]bool) {
 	h.closing.add(rows)
 	index := h.Standing().Table().IndexRows(rows)
@@ -101,7 +101,9 @@ func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]b
 }
 
 // mayOwnTransaction reports whether a turn is a call that may have begun a transaction.
-func mayOwnTransaction(t *turn) bool { return t.in == nil && !t.isIterator() && !t.marks.has(awaited) }
+func mayOwnTransaction(t *turn) bool {
+	return t.branch == nil && !t.isIterator() && !t.flags.has(awaitedByWindDown)
+}
 
 // keepsOnlyStates reports whether the grain has only transactional state, and leaves with its slot.
 func keepsOnlyStates(a *activation) bool {

@@ -17,40 +17,40 @@ import (
 
 // workerPool has the activations of one worker on this silo. The lock of its shard guards it.
 type workerPool struct {
-	busy  []*activation // run a call each, or are about to
-	idle  []*activation // a stack, so that those that are not needed stay idle, and leave memory
+	busy  []*activation // each runs a call, or is about to
+	idle  []*activation // a stack, so that surplus activations stay idle and are deactivated
 	queue []*workerWait
 }
 
 // workerWait is a call that waits for an activation.
 type workerWait struct {
-	ready chan struct{} // closed when at is set
-	at    *activation
-	// failure is set instead of at if an activation has failed, and the worker has no other.
+	ready      chan struct{} // closed when activation or failure is set
+	activation *activation
+	// failure is set instead of activation if an activation has failed, and the worker has no other.
 	failure *activationFailure
 }
 
-// isWorker says whether the activation is that of a stateless worker.
+// isWorker reports whether the activation is that of a stateless worker.
 func (a *activation) isWorker() bool { return a.kind.Workers > 0 }
 
-// isWorker says whether a grain is a stateless worker.
+// isWorker reports whether a grain is a stateless worker.
 func (h *Host) isWorker(id wire.ID) bool {
 	k := h.Kinds[id.Kind()].Grain()
 	return k != nil && k.Workers > 0
 }
 
-// tryWorker is try for a worker. It never returns errEnded.
-func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
-	if crowded := h.limits.checkRoom(&h.table, to, r); crowded != nil {
-		return nil, notRun, crowded
+// tryWorker is tryCall for a worker. It never returns errEnded.
+func (h *Host) tryWorker(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
+	if overload := h.limits.checkCapacity(&h.table, target, r); overload != nil {
+		return nil, notRun, overload
 	}
 
 	for {
-		if over, v, err := h.prepareCall(ctx, to, kind, r); over {
+		if skip, v, err := h.prepareCall(ctx, target, kind, r); skip {
 			return nil, v, err
 		}
 
-		a, err = h.acquireWorker(ctx, to, kind, r)
+		a, err = h.acquireWorker(ctx, target, kind, r)
 		if failure, ok := err.(*activationFailure); ok {
 			return nil, ran, failure.result(r)
 		}
@@ -60,8 +60,8 @@ func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, 
 
 		func() {
 			defer func() { h.releaseWorkerAfter(a, err) }()
-			v, err = notRun, h.refuseIfStopping(to, r)
-			if err == nil { // it may have waited
+			v, err = notRun, h.refuseIfStopping(target, r)
+			if err == nil { // checked again, because the call may have waited for the activation
 				v, err = a.run(ctx, r)
 			}
 		}()
@@ -70,129 +70,129 @@ func (h *Host) tryWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, 
 			return a, v, err
 		}
 		if ctx.Err() != nil {
-			return a, notRun, wire.Ended(ctx, to, r.name)
+			return a, notRun, wire.Ended(ctx, target, r.name)
 		}
 	}
 }
 
 // acquireWorker returns an activation that no other call uses until releaseWorker.
-func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (*activation, error) {
-	s, _ := h.table.locate(to)
+func (h *Host) acquireWorker(ctx context.Context, target wire.ID, kind *wire.GrainKind, r *request) (*activation, error) {
+	s, _ := h.table.locate(target)
 	s.mu.Lock()
-	c := s.pool(to)
+	pool := s.pool(target)
 
-	// isAwaitedBy locks gates, which must not happen under the shard's lock. The pool may be another one afterwards.
-	if len(c.busy) >= kind.Workers && r.comesBack(to) {
-		busy := slices.Clone(c.busy)
+	// isAwaitedBy locks gates, which must not happen under the shard's lock. The pool may have been replaced afterwards.
+	if len(pool.busy) >= kind.Workers && r.isReentering(target) {
+		busy := slices.Clone(pool.busy)
 		s.mu.Unlock()
-		if r.isAwaitedBy(busy) { // they could all wait for such calls
-			return nil, &wire.CallError{To: to, Method: r.name, Cause: wire.ErrCycle,
+		if r.isAwaitedBy(busy) { // all activations could be waiting for such calls, and deadlock
+			return nil, &wire.CallError{To: target, Method: r.name, Cause: wire.ErrCycle,
 				Detail: fmt.Sprintf("its %d activations on this silo are in use, and one of them waits for this call", kind.Workers)}
 		}
 
 		s.mu.Lock()
-		c = s.pool(to)
+		pool = s.pool(target)
 	}
 
-	if len(c.busy) < kind.Workers {
+	if len(pool.busy) < kind.Workers {
 		defer s.mu.Unlock()
-		return h.assignWorker(s, c, to, kind), nil
+		return h.assignWorker(s, pool, target, kind), nil
 	}
 
-	if len(c.queue) >= h.Queue && !h.faults.unbounded.On() {
+	if len(pool.queue) >= h.Queue && !h.faults.unbounded.On() {
 		s.mu.Unlock()
-		return nil, h.limits.refuseAtGrain(to, r)
+		return nil, h.limits.refuseAtGrain(target, r)
 	}
 
-	e := &workerWait{ready: make(chan struct{})}
-	c.queue = append(c.queue, e)
+	waiter := &workerWait{ready: make(chan struct{})}
+	pool.queue = append(pool.queue, waiter)
 	s.mu.Unlock()
 
-	err := h.limits.admit(s, to, r) // a call that waits counts like one that runs
+	err := h.limits.admit(s, target, r) // a call that waits counts like one that runs
 	if err == nil {
-		err = h.awaitWorker(ctx, to, r, e)
+		err = h.awaitWorker(ctx, target, r, waiter)
 		h.limits.release(s, r)
 	}
 
-	if err == nil && e.failure != nil {
-		return nil, e.failure
+	if err == nil && waiter.failure != nil {
+		return nil, waiter.failure
 	}
 	if err == nil {
-		return e.at, nil
+		return waiter.activation, nil
 	}
 
 	s.mu.Lock()
-	i := slices.Index(c.queue, e)
+	i := slices.Index(pool.queue, waiter)
 	if i >= 0 {
-		c.queue = slices.Delete(c.queue, i, i+1)
+		pool.queue = slices.Delete(pool.queue, i, i+1)
 	}
 	s.mu.Unlock()
 
-	if i < 0 && e.at != nil { // it has got one meanwhile
-		h.releaseWorker(e.at)
+	if i < 0 && waiter.activation != nil { // the call has been given an activation meanwhile
+		h.releaseWorker(waiter.activation)
 	}
 
 	return nil, err
 }
 
-// awaitWorker waits until there is an activation for e. If ctx has no deadline, it waits for maxWait.
-func (h *Host) awaitWorker(ctx context.Context, to wire.ID, r *request, e *workerWait) error {
+// awaitWorker waits until there is an activation for the waiter. If ctx has no deadline, it waits for maxWait.
+func (h *Host) awaitWorker(ctx context.Context, target wire.ID, r *request, waiter *workerWait) error {
 	h.counts.waiting.Add(1)
 	defer h.counts.waiting.Add(-1)
 
-	if r.admitted != nil {
-		r.admitted()
-		r.admitted = nil
+	if r.onAdmitted != nil {
+		r.onAdmitted()
+		r.onAdmitted = nil
 	}
 
-	var late <-chan time.Time
-	if _, bounded := ctx.Deadline(); !bounded {
+	var timeout <-chan time.Time
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		t := time.NewTimer(maxWait)
 		defer t.Stop()
-		late = t.C
+		timeout = t.C
 	}
 
-	why := errTooLong
+	reason := errTooLong
 	select {
-	case <-e.ready:
+	case <-waiter.ready:
 		return nil
 	case <-ctx.Done():
-		why = ctx.Err()
-	case <-late:
+		reason = ctx.Err()
+	case <-timeout:
 	}
 
 	h.counts.expired.Add(1)
-	return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + why.Error(), Ended: wire.EndOf(ctx)}
+	return &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + reason.Error(), Ended: wire.EndOf(ctx)}
 }
 
-// pool returns the pool of a worker, which it makes if there is none. mu is held.
-func (s *shard) pool(of wire.ID) *workerPool {
-	c := s.pools[of]
+// pool returns the pool of a worker, and creates it if there is none. mu is held.
+func (s *shard) pool(id wire.ID) *workerPool {
+	c := s.pools[id]
 	if c == nil {
 		if s.pools == nil {
 			s.pools = map[wire.ID]*workerPool{}
 		}
 		c = &workerPool{}
-		s.pools[of] = c
+		s.pools[id] = c
 	}
 
 	return c
 }
 
-// assignWorker takes an idle activation, or makes one. s.mu is held.
-func (h *Host) assignWorker(s *shard, c *workerPool, of wire.ID, kind *wire.GrainKind) *activation {
+// assignWorker takes an idle activation, or creates one. s.mu is held.
+func (h *Host) assignWorker(s *shard, pool *workerPool, id wire.ID, kind *wire.GrainKind) *activation {
 	var a *activation
-	if n := len(c.idle); n > 0 {
-		a = c.idle[n-1]
-		c.idle[n-1] = nil
-		c.idle = c.idle[:n-1]
+	if n := len(pool.idle); n > 0 {
+		a = pool.idle[n-1]
+		pool.idle[n-1] = nil
+		pool.idle = pool.idle[:n-1]
 	} else {
-		_, hash := h.table.locate(of)
-		a = newActivation(h, shardOf(hash), of, kind, view.Grant{})
+		_, hash := h.table.locate(id)
+		a = newActivation(h, shardOf(hash), id, kind, view.Grant{})
 		s.put(h.table.workerHash(a), a)
 	}
 
-	c.busy = append(c.busy, a)
+	pool.busy = append(pool.busy, a)
 	return a
 }
 
@@ -216,28 +216,28 @@ func (h *Host) releaseWorkerAfter(a *activation, err error) {
 
 // failWorkerQueue fails the calls that wait for a worker, unless it has another activation that can serve them.
 func (h *Host) failWorkerQueue(failure *activationFailure) {
-	id := failure.at.id()
+	id := failure.activation.id()
 	s, _ := h.table.locate(id)
 
-	var all []*activation
+	var activations []*activation
 	s.mu.Lock()
-	if c := s.pools[id]; c != nil {
-		all = slices.Concat(c.busy, c.idle)
+	if pool := s.pools[id]; pool != nil {
+		activations = slices.Concat(pool.busy, pool.idle)
 	}
 	s.mu.Unlock()
 
-	if slices.ContainsFunc(all, func(a *activation) bool { return a.gate.isActivated() }) {
+	if slices.ContainsFunc(activations, func(a *activation) bool { return a.gate.isActivated() }) {
 		return
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c := s.pools[id]; c != nil {
-		for _, e := range c.queue {
-			e.failure = failure
-			close(e.ready)
+	if pool := s.pools[id]; pool != nil {
+		for _, waiter := range pool.queue {
+			waiter.failure = failure
+			close(waiter.ready)
 		}
-		c.queue = nil
+		pool.queue = nil
 	}
 }
 
@@ -247,42 +247,42 @@ func (h *Host) releaseWorker(a *activation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	c := s.pool(a.id())
-	c.busy = without(c.busy, a)
+	pool := s.pool(a.id())
+	pool.busy = without(pool.busy, a)
 	if int(a.index) < len(s.list) && s.list[a.index] == a { // it was not removed meanwhile
-		c.idle = append(c.idle, a)
+		pool.idle = append(pool.idle, a)
 	}
 
-	if len(c.queue) > 0 {
-		e := c.queue[0]
-		c.queue[0] = nil
-		c.queue = c.queue[1:]
-		e.at = h.assignWorker(s, c, a.id(), a.kind)
-		close(e.ready)
+	if len(pool.queue) > 0 {
+		waiter := pool.queue[0]
+		pool.queue[0] = nil
+		pool.queue = pool.queue[1:]
+		waiter.activation = h.assignWorker(s, pool, a.id(), a.kind)
+		close(waiter.ready)
 	}
 
-	s.dropIfEmpty(a.id(), c)
+	s.dropIfEmpty(a.id(), pool)
 }
 
 // dropIfEmpty forgets a pool without activations and calls. mu is held.
-func (s *shard) dropIfEmpty(of wire.ID, c *workerPool) {
-	if len(c.busy)+len(c.idle)+len(c.queue) == 0 {
-		delete(s.pools, of)
+func (s *shard) dropIfEmpty(id wire.ID, pool *workerPool) {
+	if len(pool.busy)+len(pool.idle)+len(pool.queue) == 0 {
+		delete(s.pools, id)
 	}
 }
 
-// comesBack says whether a turn of a grain of that name, here or elsewhere, waits for the call.
-func (r *request) comesBack(to wire.ID) bool {
-	for range r.awaiting(to) {
+// isReentering reports whether a turn of a grain with that id, here or on another silo, waits for the call.
+func (r *request) isReentering(target wire.ID) bool {
+	for range r.waitingCalls(target) {
 		return true
 	}
 	return false
 }
 
-// isAwaitedBy says whether one of the activations waits for the call.
-func (r *request) isAwaitedBy(all []*activation) bool {
-	for call := range r.awaiting(all[0].id()) {
-		for _, a := range all {
+// isAwaitedBy reports whether one of the activations waits for the call.
+func (r *request) isAwaitedBy(activations []*activation) bool {
+	for call := range r.waitingCalls(activations[0].id()) {
+		for _, a := range activations {
 			if a.gate.hasTurn(call) {
 				return true
 			}
@@ -292,24 +292,24 @@ func (r *request) isAwaitedBy(all []*activation) bool {
 	return false
 }
 
-// awaiting yields the turns of grains with that id that wait for the call.
-func (r *request) awaiting(of wire.ID) func(yield func(commit.CallID) bool) {
+// waitingCalls yields the turns of grains with that id that wait for the call.
+func (r *request) waitingCalls(id wire.ID) func(yield func(commit.CallID) bool) {
 	return func(yield func(commit.CallID) bool) {
-		if r.from == nil && len(r.chain) == 0 {
+		if r.callerTurn == nil && len(r.chain) == 0 {
 			return
 		}
 
-		t := turn{from: r.from, chain: r.chain, in: r.in}
-		for l := range t.waiters(r.in) {
-			if l.Grain == of && !yield(l.Call) {
+		t := turn{callerTurn: r.callerTurn, chain: r.chain, branch: r.branch}
+		for l := range t.waiters(r.branch) {
+			if l.Grain == id && !yield(l.Call) {
 				return
 			}
 		}
 	}
 }
 
-// participant names the activation in a block's record. Each activation of a worker has a name of its own, so that what
-// a block did at one does not replace what it did at another.
+// participant returns the id of the activation in a transaction's record. Each activation of a worker has an id of its own, so
+// that the record of a transaction at one activation does not replace its record at another.
 func (a *activation) participant(number uint64) wire.ID {
 	if !a.isWorker() {
 		return a.id()

@@ -19,22 +19,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// world is some silos, as far as grains and blocks go, over a network in memory. One ledger stands for the
-// log; each silo has a view of its own, which tests set.
+// world is a set of silos, reduced to grains and transactions, on an in-memory network. One ledger stands in for the log. Each
+// silo has a membership of its own, which tests set.
 type world struct {
 	refusing atomic.Bool // questions to coordinators find their ports closed
 	planless atomic.Bool // silos know no plans of others, as in the first release
 	cutless  atomic.Bool // the leader knows no cuts
 	modeless atomic.Bool // nor do silos that are called by others
 
-	cuts atomic.Pointer[blocks.Cuts]
+	cuts atomic.Pointer[txnhost.Cuts]
 
 	t       *testing.T
 	network *actor.Network
@@ -49,7 +49,7 @@ type world struct {
 	format  int           // of the ledger's entries; 0: the first
 	patient bool          // silos ask, and give up, after the times that are the default
 
-	order *blocks.Order[func()] // if set, decisions are ordered, and coordinators pass locks on
+	order *txnhost.Order[func()] // if set, decisions are ordered, and coordinators pass locks on
 
 	log    sync.Mutex
 	pos    uint64
@@ -69,14 +69,14 @@ type script func(ctx context.Context, g *grain) error
 
 type node struct {
 	wire.AtCaller
-	id     view.SiloID
-	addr   string
-	node   *actor.Node
-	views  *view.Holder
-	stands atomic.Pointer[view.Standing]
-	clock  func() time.Duration
-	host   *host.Host
-	blocks *blocks.Coordinator
+	id          view.SiloID
+	addr        string
+	node        *actor.Node
+	views       *view.Holder
+	stands      atomic.Pointer[view.Standing]
+	clock       func() time.Duration
+	host        *grainhost.Host
+	coordinator *txnhost.Coordinator
 }
 
 // see gives the silo a view, and the standing of one whose lease never ends.
@@ -165,21 +165,21 @@ const kindName = "test.Grain"
 
 // start starts a world of that many silos, whose first view has them all up. The faults are those of
 // every silo.
-func start(t *testing.T, silos int, faults ...host.Fault) *world {
+func start(t *testing.T, silos int, faults ...grainhost.Fault) *world {
 	w := unseen(t, silos, faults...)
 	w.up(1, w.silos...)
 	return w
 }
 
 // unseen starts a world of that many silos, which have seen no view yet.
-func unseen(t *testing.T, silos int, faults ...host.Fault) *world {
+func unseen(t *testing.T, silos int, faults ...grainhost.Fault) *world {
 	w := &world{t: t, network: &actor.Network{}, runs: map[string]int{}, ledger: commit.NewLedger(commit.Config{})}
 	return w.with(silos, faults...)
 }
 
 // with gives the world its silos.
-func (w *world) with(silos int, faults ...host.Fault) *world {
-	w.cuts.Store(&blocks.Cuts{})
+func (w *world) with(silos int, faults ...grainhost.Fault) *world {
+	w.cuts.Store(&txnhost.Cuts{})
 	for i := range silos {
 		n := &node{id: view.SiloID(fmt.Sprint("store-", i)), addr: fmt.Sprint("silo-", i), views: &view.Holder{}}
 		w.silos = append(w.silos, n)
@@ -192,7 +192,7 @@ func (w *world) with(silos int, faults ...host.Fault) *world {
 	return w
 }
 
-func (w *world) host(n *node, faults []host.Fault) {
+func (w *world) host(n *node, faults []grainhost.Fault) {
 	var err error
 	logger := slog.New(slog.DiscardHandler)
 	n.node, err = actor.Start(actor.Config{Network: w.network, Addr: n.addr, Silo: true, Logger: logger})
@@ -218,7 +218,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 		silence = 0
 	}
 
-	n.host = host.New(host.Config{
+	n.host = grainhost.New(grainhost.Config{
 		Self: n.id, Addr: n.addr, Views: n.views, Standing: n.stands.Load, Now: n.now, Kinds: map[string]wire.Kind{kindName: kind}, Limit: 1 << 20,
 		Router: &link.Router{
 			Peers: peers.With(link.ServiceCalls), Refresh: func(ctx context.Context, _ uint64) {}, Patience: 50 * time.Millisecond,
@@ -234,7 +234,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 
 	told := func(from string, notice link.Notice) {
 		if notice.Kind == link.NoticeWound {
-			n.blocks.Wounded(from, notice.Attempt)
+			n.coordinator.Wounded(from, notice.Attempt)
 			return
 		}
 
@@ -245,7 +245,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 		n.host.Tell(notice)
 	}
 
-	n.blocks = blocks.New(blocks.Config{
+	n.coordinator = txnhost.New(txnhost.Config{
 		Addr: n.addr, Views: n.views, Silo: w.order != nil, Forgoes: func() bool { return w.order != nil },
 		Logger: logger, Format: func() int { return max(w.format, 1) },
 		Tell: func(addr string, notice link.Notice) {
@@ -265,9 +265,9 @@ func (w *world) host(n *node, faults []host.Fault) {
 		Leader: &link.Leader{Self: n.id, Local: w.lead, Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: n.id}, true }},
 	})
 
-	n.host.Blocks = lossy{n.blocks, w}
-	n.host.States = &blocks.States{Blocks: n.blocks, Ledger: w.ledger, Applied: func(ctx context.Context, _ uint64) error { return ctx.Err() }}
-	n.AtCaller = wire.NewCaller(&engine.Engine{Route: n.host.Call, Blocks: n.blocks})
+	n.host.Blocks = lossy{n.coordinator, w}
+	n.host.States = &txnhost.States{Blocks: n.coordinator, Ledger: w.ledger, Applied: func(ctx context.Context, _ uint64) error { return ctx.Err() }}
+	n.AtCaller = wire.NewCaller(&engine.Engine{Route: n.host.Call, Blocks: n.coordinator})
 
 	n.node.Handle(link.ServiceCalls, func(ctx context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		if w.modeless.Load() {
@@ -304,14 +304,14 @@ func (w *world) host(n *node, faults []host.Fault) {
 
 	n.node.Handle(link.ServiceStatus, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		notice, err := link.DecodeNotice(b)
-		return n.blocks.Status(notice.Attempt).Append(nil), err
+		return n.coordinator.Status(notice.Attempt).Append(nil), err
 	})
 
 	w.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		_ = n.host.Stop(ctx)
-		n.blocks.Stop()
+		n.coordinator.Stop()
 		_ = n.node.Stop(ctx)
 	})
 }
@@ -321,7 +321,7 @@ const silence = 500 * time.Millisecond
 
 // lossy is a coordinator whose wounds, and whose questions, may get lost.
 type lossy struct {
-	*blocks.Coordinator
+	*txnhost.Coordinator
 	w *world
 }
 
@@ -384,7 +384,7 @@ func (w *world) lead(_ context.Context, r *link.LeaderRequest) *link.LeaderReply
 	return reply
 }
 
-// Queue implements blocks.Log.
+// Queue implements Log of package txn/host.
 func (w *world) Queue(entries []func()) {
 	for _, apply := range entries {
 		apply()
@@ -485,7 +485,7 @@ func (w *world) value(key string) int64 {
 	return v
 }
 
-// add adds to the grain's state in ctx's block.
+// add adds to the grain's state in ctx's transaction.
 func (g *grain) add(ctx context.Context, n int64) error {
 	return g.state.Update(ctx, func(v *int64) error {
 		*v += n
@@ -493,7 +493,7 @@ func (g *grain) add(ctx context.Context, n int64) error {
 	})
 }
 
-// adds is a block of its own that adds.
+// adds returns a script that adds in a transaction of its own.
 func adds(n int64) script {
 	return func(ctx context.Context, g *grain) error {
 		return txn.Atomic(ctx, g, func(ctx context.Context) error { return g.add(ctx, n) })

@@ -25,10 +25,10 @@
 //
 // # Permissions
 //
-// rules.Read allows seeing the others, and rules.Show allows showing a value. Its Which sees the value.
-// Config.Authorize is asked about the methods Show, Hide and Watch. AuthorizeRead is asked about Watch too, with the
-// room as its Variable. Each call is checked, and counts against the quotas. So a user who loses a permission gets at
-// most one more response, even after Recheck.
+// rules.Read allows seeing the others, and rules.Show allows showing a value. Its Which predicate sees the value.
+// Config.Authorize is asked about the methods Show, Hide and Watch. AuthorizeRead is asked about Watch too, with the room as its
+// Variable. Each call is checked, and counts against the quotas. So a user who loses a permission gets at most one more response,
+// even after Recheck.
 //
 // # Changing a room
 //
@@ -52,6 +52,7 @@ package presence
 //
 // # Terms
 //
-// A member is one visit of a room, from Enter to Leave. It shows a value, and watches those of the others. A peer here is another
-// member as a watcher sees it. A room's version counts its changes. A showing is the argument of Show and Hide, and news is the
-// answer of Watch. A session is a connection through Silo.Edges or Silo.API.
+// A member is one participant in a room, from Enter to Leave. It shows a value, and watches the values of the others. A peer here
+// is another member as a watcher sees it. A room's version counts its changes. The message types are showing (the argument of
+// Show and Hide), watching (the argument of Watch) and news (the reply of Watch). A session is a connection through Silo.Edges or
+// Silo.API.

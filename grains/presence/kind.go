@@ -29,16 +29,16 @@ func (s showing) Carried(k wire.Kind) (encoded []byte, codec any) { return s.Val
 //
 //pb:options decode=decodeWatching
 type watching struct {
-	Member string `pb:"1"` // is left out of the answer
-	After  uint64 `pb:"2"` // the version of the last answer, or 0
+	Member string `pb:"1"` // the watching member, which is left out of the reply
+	After  uint64 `pb:"2"` // the version of the last reply, or 0
 }
 
-// news is what has changed in a room.
+// news is the reply of Watch: what has changed in a room.
 //
 //pb:options decode=decodeNews
 type news struct {
 	Version uint64   `pb:"1"`
-	Whole   bool     `pb:"2"` // all but Peers are gone
+	Whole   bool     `pb:"2"` // Peers is the complete list, so all other members are gone
 	Peers   []peer   `pb:"3"`
 	Gone    []string `pb:"4"`
 }
@@ -55,7 +55,7 @@ var (
 	newsCodec     = wire.Codec[news]{Append: func(b []byte, v news) []byte { return putNews(b, &v) }, Decode: decodeNews}
 )
 
-// server is a *room. The methods reach it through this interface, so that pages do not link it.
+// server is implemented by *room. The methods reach the room through this interface, so that WebAssembly bundles do not link it.
 type server interface {
 	show(context.Context, showing) error
 	hide(context.Context, showing) error
@@ -83,11 +83,11 @@ var (
 )
 
 func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
-	if runtime.GOOS == "js" { // No silo runs there.
+	if runtime.GOOS == "js" { // No silo runs in a browser.
 		return wire.NewPresenceKind(name, nil, codec)
 	}
 
-	shared := &rooms{recode: func(b []byte) ([]byte, error) {
+	shared := &sharedState{recode: func(b []byte) ([]byte, error) {
 		v, err := codec.Decode(b)
 		if err != nil {
 			return nil, err
@@ -95,6 +95,6 @@ func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
 		return codec.Append([]byte{}, v), nil
 	}}
 
-	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * valueLifetime}, shared.open, &show, &hide, &watch)
+	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * valueLifetime}, shared.newRoom, &show, &hide, &watch)
 	return wire.NewPresenceKind(name, k.Grain(), codec)
 }

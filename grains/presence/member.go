@@ -16,14 +16,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the caller's side of a room. Set only stores the value. One goroutine for each member, run, sends the newest
-// value and repeats it every renewEvery, until the member leaves. Others polls the room's Watch on its caller's goroutine,
-// and applies each answer to its own copy of the peers.
+// This file is the caller's side of a room. Set only stores the value. One goroutine for each member, run, sends the newest value
+// and repeats it every renewInterval, until the member leaves. Others polls the room's Watch on its caller's goroutine, and
+// applies each reply to its own copy of the peers.
 
 const (
-	minInterval = 50 * time.Millisecond // between two changes that a member sends, and two that it fetches
-	retryPause  = time.Second
-	leaveTime   = time.Second
+	minInterval  = 50 * time.Millisecond // between two changes that a member sends, and between two that it fetches
+	retryDelay   = time.Second
+	leaveTimeout = time.Second
 )
 
 // ErrLeft is the error of [Member.Set] after the member has left.
@@ -38,18 +38,18 @@ type Peer[V any] struct {
 	Value     V
 }
 
-// Member is one visit of a room. Its methods may be called from any goroutine.
+// Member is one participant in a room, from Enter to Leave. Its methods may be called from any goroutine.
 type Member[V any] struct {
-	room  wire.Ref
-	id    string
-	codec wire.Codec[V]
-	life  context.Context
-	end   context.CancelFunc
-	due   chan struct{} // capacity 1: tells run that the room may lack the value
-	left  chan struct{} // closed when run has returned
+	room    wire.Ref
+	id      string
+	codec   wire.Codec[V]
+	lifeCtx context.Context
+	cancel  context.CancelFunc
+	wakeup  chan struct{} // capacity 1: tells run that the room may lack the value
+	done    chan struct{} // closed when run has returned
 
 	mu    sync.Mutex
-	value []byte // nil: it shows nothing
+	value []byte // nil if the member shows nothing
 	err   error
 }
 
@@ -65,22 +65,22 @@ func enter[V any](ctx context.Context, p variable.Place, name, key string) (*Mem
 	wire.ReadRandom(id)
 
 	m := &Member[V]{
-		room:  wire.NewRef(wire.NewCaller(wire.Of(p)), name, key),
-		id:    hex.EncodeToString(id),
-		codec: codec,
-		due:   make(chan struct{}, 1),
-		left:  make(chan struct{}),
+		room:   wire.NewRef(wire.NewCaller(wire.Of(p)), name, key),
+		id:     hex.EncodeToString(id),
+		codec:  codec,
+		wakeup: make(chan struct{}, 1),
+		done:   make(chan struct{}),
 	}
 
-	m.life, m.end = context.WithCancel(wire.WithBlock(ctx, nil))
+	m.lifeCtx, m.cancel = context.WithCancel(wire.WithBlock(ctx, nil))
 	go m.run()
 	return m, nil
 }
 
-// Set shows a value in place of the last. It does not wait: the newest value is sent when a silo can be reached, and
-// [Member.Err] tells of a refusal. The error is grains.ErrTooLarge or [ErrLeft].
+// Set shows a value in place of the previous one. It does not block: the newest value is sent when a silo can be reached, and
+// [Member.Err] reports a refusal. The error is grains.ErrTooLarge or [ErrLeft].
 func (m *Member[V]) Set(v V) error {
-	if m.life.Err() != nil {
+	if m.lifeCtx.Err() != nil {
 		return ErrLeft
 	}
 
@@ -93,20 +93,20 @@ func (m *Member[V]) Set(v V) error {
 	return err
 }
 
-// Hide takes the value away. The member still sees the others.
+// Hide removes the member's value. The member still sees the others.
 func (m *Member[V]) Hide() { m.replace(nil) }
 
-// Err says why the last try to send the value has failed, or is nil. The member goes on trying.
+// Err returns the error of the last attempt to send the value, or nil. The member keeps retrying.
 func (m *Member[V]) Err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.err
 }
 
-// Leave takes the value away, and ends all loops over Others. It waits up to a second for the room.
+// Leave removes the member's value, and ends all loops over Others. It waits up to a second for the room.
 func (m *Member[V]) Leave() {
-	m.end()
-	<-m.left
+	m.cancel()
+	<-m.done
 }
 
 func (m *Member[V]) replace(value []byte) {
@@ -118,17 +118,17 @@ func (m *Member[V]) replace(value []byte) {
 
 func (m *Member[V]) wake() {
 	select {
-	case m.due <- struct{}{}:
+	case m.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 // run sends and renews the value until the member leaves.
 func (m *Member[V]) run() {
-	defer close(m.left)
+	defer close(m.done)
 
 	s, mayBeShown := showing{Member: m.id}, false // mayBeShown: the room may have a value, so a Hide is needed
-	send := func(ctx context.Context, limit time.Duration) (err error) {
+	send := func(ctx context.Context, timeout time.Duration) (err error) {
 		method := &show
 		if s.Value == nil {
 			method = &hide
@@ -137,7 +137,7 @@ func (m *Member[V]) run() {
 			}
 		}
 
-		ctx, cancel := context.WithTimeout(ctx, limit)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 
 		s.Number++
@@ -147,65 +147,65 @@ func (m *Member[V]) run() {
 		return err
 	}
 
-	for pause := renewEvery; m.await(pause); backoff.Sleep(m.life, minInterval) {
+	for delay := renewInterval; m.await(delay); backoff.Sleep(m.lifeCtx, minInterval) {
 		m.mu.Lock()
 		s.Value = m.value
 		m.mu.Unlock()
 
-		err := send(m.life, renewEvery)
+		err := send(m.lifeCtx, renewInterval)
 		m.mu.Lock()
 		m.err = err
 		m.mu.Unlock()
 
-		pause = renewEvery
+		delay = renewInterval
 		if isTransient(err) {
-			pause = retryPause
+			delay = retryDelay
 		}
 	}
 
 	s.Value = nil
-	_ = send(context.WithoutCancel(m.life), leaveTime) // Otherwise the value expires.
+	_ = send(context.WithoutCancel(m.lifeCtx), leaveTimeout) // If this fails, the value expires.
 }
 
-// await waits until the value is due, and says whether the member is still there.
-func (m *Member[V]) await(longest time.Duration) bool {
+// await waits until the value must be sent, or for maxWait at most. It reports whether the member is still in the room.
+func (m *Member[V]) await(maxWait time.Duration) bool {
 	select {
-	case <-m.due:
-	case <-time.After(longest):
-	case <-m.life.Done():
+	case <-m.wakeup:
+	case <-time.After(maxWait):
+	case <-m.lifeCtx.Done():
 	}
 
-	return m.life.Err() == nil
+	return m.lifeCtx.Err() == nil
 }
 
-// isTransient says whether a call has failed for a reason that may go away by itself.
+// isTransient reports whether a call has failed for a reason that may go away by itself.
 func isTransient(err error) bool {
 	lost := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
 	return lost && !errors.Is(err, wire.ErrTooLarge)
 }
 
-// Others yields what the other members show, ordered by ID: at first, and after each change. A slow loop gets several changes
-// as one. While the room cannot be reached or has too many watchers, nobody shows.
-// Do not change the values: later elements share them.
+// Others yields the values of the other members, ordered by ID: once at the start, and again after each change. A slow loop gets
+// several changes as one. While the room cannot be reached or has too many watchers, the list is empty. Do not change the values:
+// later elements share them.
 //
 // The loop ends without an error when ctx ends or the member leaves. A refusal, such as grains.ErrDenied, is its last element.
 func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 	return func(yield func([]Peer[V], error) bool) {
 		ctx, cancel := context.WithCancel(wire.WithBlock(ctx, nil))
 		defer cancel()
-		defer context.AfterFunc(m.life, cancel)()
+		defer context.AfterFunc(m.lifeCtx, cancel)()
 
 		peers := map[string]Peer[V]{}
 		after := uint64(0)
 		for first := true; ; first = false {
 			n, err := m.fetch(ctx, after)
-			pause := minInterval
+			delay := minInterval
 			switch {
-			case ctx.Err() != nil || m.life.Err() != nil:
+			case ctx.Err() != nil || m.lifeCtx.Err() != nil:
 				return
-			case isTransient(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errWatchers.
+			case isTransient(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errTooManyWatchers.
 				n = news{Whole: true}
-				pause = retryPause
+				delay = retryDelay
 			case err != nil:
 				yield(nil, err)
 				return
@@ -214,11 +214,11 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 			}
 
 			after = n.Version
-			if changed := m.apply(peers, n); (changed || first) && !yield(ordered(peers), nil) {
+			if changed := m.apply(peers, n); (changed || first) && !yield(sortedByID(peers), nil) {
 				return
 			}
 
-			backoff.Sleep(ctx, pause)
+			backoff.Sleep(ctx, delay)
 		}
 	}
 }
@@ -230,7 +230,7 @@ func (m *Member[V]) fetch(ctx context.Context, after uint64) (news, error) {
 }
 
 func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
-	had := len(peers)
+	previousCount := len(peers)
 	if n.Whole {
 		clear(peers)
 	}
@@ -247,10 +247,10 @@ func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
 		}
 	}
 
-	return len(n.Peers) > 0 || len(peers) != had
+	return len(n.Peers) > 0 || len(peers) != previousCount
 }
 
-func ordered[V any](peers map[string]Peer[V]) (all []Peer[V]) {
+func sortedByID[V any](peers map[string]Peer[V]) (all []Peer[V]) {
 	for _, id := range slices.Sorted(maps.Keys(peers)) {
 		all = append(all, peers[id])
 	}

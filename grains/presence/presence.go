@@ -13,7 +13,7 @@ type Room[V any] struct{ name string }
 // Of declares a room. The name is unique in the cluster: up to 64 letters, digits, hyphens and underscores.
 func Of[V any](name string) Room[V] { return Room[V]{name} }
 
-// Enter makes a member that lasts until [Member.Leave], or until ctx ends. It makes no call, so it works offline.
+// Enter creates a member that lasts until [Member.Leave], or until ctx ends. It makes no call, so it works offline.
 func (r Room[V]) Enter(ctx context.Context, p variable.Place) (*Member[V], error) {
 	return enter[V](ctx, p, r.name, "")
 }

@@ -14,30 +14,29 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the grain of a room. It keeps an entry for each member, in memory only. Each change raises the room's
-// version, and Watch returns the entries that have changed since the watcher's version, or waits for one. A value that is
-// not renewed is emptied, and its entry is removed later. All methods are readonly and run side by side, so room.mu guards
-// the state.
+// This file is the grain of a room. It keeps an entry for each member, in memory only. Each change raises the room's version, and
+// Watch returns the entries that have changed since the watcher's version, or waits for a change. A value that is not renewed is
+// emptied, and its entry is removed later. All methods are readonly and run concurrently, so room.mu guards the state.
 
 const (
-	// renewEvery is how often a member renews its value, and how long a watch waits.
-	renewEvery = 5 * time.Second
-	// valueLifetime is how long a value lasts that is not renewed. Its empty entry lasts as long again.
-	valueLifetime = 3 * renewEvery
+	// renewInterval is how often a member renews its value, and how long a watch waits.
+	renewInterval = 5 * time.Second
+	// valueLifetime is how long a value lasts if it is not renewed. Its empty entry then lasts for the same time.
+	valueLifetime = 3 * renewInterval
 
-	maxValue    = 2 << 10 // bytes; a full room fits one message
+	maxValue    = 2 << 10 // in bytes, so that a full room fits in one message
 	maxEntries  = 256
 	maxWatchers = 1024
 	// fairShare is how many entries, or watchers, the sessions of one principal may have in a room that is half full.
 	fairShare = 4
-	// maxHeld bounds the entries of such a principal in all rooms of a kind on a silo.
+	// maxHeld limits the entries of one principal's sessions in all rooms of a kind on a silo.
 	maxHeld = 4096
 )
 
 var (
-	errFull     = errors.New("the room has no place for another value. Try again later, or use more rooms")
-	errWatchers = errors.New("the room has no place for another watcher. Try again later, or use more rooms")
-	errHeld     = errors.New("the principal shows too many values. Leave some rooms")
+	errFull            = errors.New("the room has no capacity for another value. Try again later, or use more rooms")
+	errTooManyWatchers = errors.New("the room has no capacity for another watcher. Try again later, or use more rooms")
+	errTooManyValues   = errors.New("the principal shows too many values. Leave some rooms")
 )
 
 func checkSize(value []byte) error {
@@ -47,88 +46,88 @@ func checkSize(value []byte) error {
 	return nil
 }
 
-// tally counts entries or watchers, in all and by principal. The zero value has none.
-type tally struct {
-	all int
-	of  map[string]int
+// principalCounts counts entries or watchers, in total and by principal. The zero value has none.
+type principalCounts struct {
+	total       int
+	byPrincipal map[string]int
 }
 
-func (t *tally) add(principal string, n int) {
-	if t.of == nil {
-		t.of = map[string]int{}
+func (t *principalCounts) add(principal string, n int) {
+	if t.byPrincipal == nil {
+		t.byPrincipal = map[string]int{}
 	}
 
-	t.all += n
-	t.of[principal] += n
-	if t.of[principal] == 0 {
-		delete(t.of, principal)
+	t.total += n
+	t.byPrincipal[principal] += n
+	if t.byPrincipal[principal] == 0 {
+		delete(t.byPrincipal, principal)
 	}
 }
 
-// admits says whether who may have one more, of most in all. Sessions get the second half only while their principal has
-// fewer than fairShare.
-func (t *tally) admits(who wire.Origin, most int) bool {
-	return t.all < most && (t.all < most/2 || !who.Session || t.of[who.Principal] < fairShare)
+// admits reports whether origin may have one more entry or watcher, out of limit in total. Sessions get the second half only
+// while their principal has fewer than fairShare.
+func (t *principalCounts) admits(origin wire.Origin, limit int) bool {
+	return t.total < limit && (t.total < limit/2 || !origin.Session || t.byPrincipal[origin.Principal] < fairShare)
 }
 
-// rooms is what the rooms of one kind share.
-type rooms struct {
-	// recode checks a value, and leaves out what rules have not seen of it.
+// sharedState is the state that the rooms of one kind share.
+type sharedState struct {
+	// recode validates a value by decoding and encoding it. That drops any part of it that the rules have not seen.
 	recode func([]byte) ([]byte, error)
 
-	mu   sync.Mutex // comes after room.mu
-	held tally
+	mu          sync.Mutex // taken after room.mu
+	heldEntries principalCounts
 }
 
-func (all *rooms) open(*wire.Grain) *room {
-	// Each activation begins at a random version, so it can tell another activation's versions from its own. They stay below
+func (s *sharedState) newRoom(*wire.Grain) *room {
+	// Each activation begins at a random version, so it can tell another activation's versions from its own. Versions stay below
 	// 2^53, so JavaScript holds them exactly.
 	first := 1 + rand.Uint64N(1<<52)
-	return &room{all: all, entries: map[string]*memberEntry{}, version: first, horizon: first, changed: make(chan struct{})}
+	return &room{shared: s, entries: map[string]*memberEntry{}, version: first, horizon: first, changed: make(chan struct{})}
 }
 
-func (all *rooms) take(who wire.Origin) bool {
-	all.mu.Lock()
-	defer all.mu.Unlock()
+func (s *sharedState) acquireEntry(origin wire.Origin) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	if who.Session && all.held.of[who.Principal] >= maxHeld {
+	if origin.Session && s.heldEntries.byPrincipal[origin.Principal] >= maxHeld {
 		return false
 	}
 
-	all.held.add(who.Principal, 1)
+	s.heldEntries.add(origin.Principal, 1)
 	return true
 }
 
-func (all *rooms) give(principal string) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.held.add(principal, -1)
+func (s *sharedState) releaseEntry(principal string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.heldEntries.add(principal, -1)
 }
 
 // room is the grain of one key.
 type room struct {
 	wire.Grain
-	all *rooms
+	shared *sharedState
 
 	mu                   sync.Mutex
 	entries              map[string]*memberEntry // by ID
-	entryCount, watchers tally
+	entryCount, watchers principalCounts
 	version              uint64
 	horizon              uint64        // a watcher with an older version may have missed a removed entry, and gets the whole room
 	changed              chan struct{} // closed at the next version
 }
 
-// memberEntry is what the room knows of one member. Without a value it tells watchers that the member has gone, and keeps
-// its late calls out.
+// memberEntry is what the room knows of one member. An entry without a value is a tombstone: it tells watchers that the member
+// has gone, and makes the room ignore the member's late calls.
 type memberEntry struct {
 	peer
 	number, version uint64 // the Number of the member's last call, and the room's version when the value last changed
-	until           time.Time
+	expiresAt       time.Time
 }
 
-// idOf returns the ID of a member. No other principal finds a member with the same.
-func idOf(who wire.Origin, member string) string {
-	sum := sha256.Sum256(append(wire.AppendText(nil, who.Principal), member...))
+// idOf returns the ID of a member. No other principal can produce a member with the same ID.
+func idOf(origin wire.Origin, member string) string {
+	sum := sha256.Sum256(append(wire.AppendText(nil, origin.Principal), member...))
 	return hex.EncodeToString(sum[:12])
 }
 
@@ -138,13 +137,13 @@ func (r *room) show(ctx context.Context, s showing) (err error) {
 		return err
 	}
 
-	s.Value, err = r.all.recode(s.Value)
+	s.Value, err = r.shared.recode(s.Value)
 	if err != nil {
 		return err
 	}
 
 	err = checkSize(s.Value)
-	if err != nil { // Arrays that were absent are written now.
+	if err != nil { // The value may have grown, because arrays that were absent are encoded now.
 		return err
 	}
 
@@ -157,99 +156,99 @@ func (r *room) hide(ctx context.Context, s showing) error {
 	return nil
 }
 
-func (r *room) put(who wire.Origin, s showing) error {
-	id := idOf(who, s.Member)
+func (r *room) put(origin wire.Origin, s showing) error {
+	id := idOf(origin, s.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	at := r.entries[id]
+	entry := r.entries[id]
 	switch {
-	case at != nil:
-	case !r.entryCount.admits(who, maxEntries):
+	case entry != nil:
+	case !r.entryCount.admits(origin, maxEntries):
 		return errFull
-	case !r.all.take(who):
-		return errHeld
+	case !r.shared.acquireEntry(origin):
+		return errTooManyValues
 	default:
-		at = &memberEntry{peer: peer{ID: id, Principal: who.Principal}}
-		r.entries[id] = at
-		r.entryCount.add(who.Principal, 1)
-		r.expireIn(valueLifetime, at)
+		entry = &memberEntry{peer: peer{ID: id, Principal: origin.Principal}}
+		r.entries[id] = entry
+		r.entryCount.add(origin.Principal, 1)
+		r.expireIn(valueLifetime, entry)
 	}
 
-	if s.Number >= at.number {
-		at.number = s.Number
-		r.set(at, s.Value)
+	if s.Number >= entry.number {
+		entry.number = s.Number
+		r.set(entry, s.Value)
 	}
 
 	return nil
 }
 
 // set renews an entry, and wakes the watchers if its value changes; r.mu is held.
-func (r *room) set(at *memberEntry, value []byte) {
-	at.until = time.Now().Add(valueLifetime)
-	if (value == nil) == (at.Value == nil) && bytes.Equal(value, at.Value) {
+func (r *room) set(entry *memberEntry, value []byte) {
+	entry.expiresAt = time.Now().Add(valueLifetime)
+	if (value == nil) == (entry.Value == nil) && bytes.Equal(value, entry.Value) {
 		return
 	}
 
 	r.version++
-	at.Value, at.version = value, r.version
+	entry.Value, entry.version = value, r.version
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// expireIn sets the timer of an entry, which sets itself again until the entry is removed. It is no timer of the grain, so
-// it frees the entry however the activation ends.
-func (r *room) expireIn(d time.Duration, at *memberEntry) {
+// expireIn sets the timer of an entry, which sets itself again until the entry is removed. It is not a grain timer, so it frees
+// the entry however the activation ends.
+func (r *room) expireIn(d time.Duration, entry *memberEntry) {
 	time.AfterFunc(d, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 
-		switch left := time.Until(at.until); {
-		case left > 0:
-			r.expireIn(left, at)
-		case at.Value != nil:
-			r.set(at, nil)
-			r.expireIn(valueLifetime, at)
+		switch remaining := time.Until(entry.expiresAt); {
+		case remaining > 0:
+			r.expireIn(remaining, entry)
+		case entry.Value != nil:
+			r.set(entry, nil)
+			r.expireIn(valueLifetime, entry)
 		default:
-			delete(r.entries, at.ID)
-			r.horizon = max(r.horizon, at.version)
-			r.entryCount.add(at.Principal, -1)
-			r.all.give(at.Principal)
+			delete(r.entries, entry.ID)
+			r.horizon = max(r.horizon, entry.version)
+			r.entryCount.add(entry.Principal, -1)
+			r.shared.releaseEntry(entry.Principal)
 		}
 	})
 }
 
-// watch answers when there is news, or after renewEvery. The room keeps nothing for a reader between two calls.
+// watch replies when the room has changed, or after renewInterval. The room keeps no state for a watcher between two calls.
 func (r *room) watch(ctx context.Context, w watching) (news, error) {
-	who := wire.OriginOf(ctx)
-	wait := renewEvery
-	if end, ok := ctx.Deadline(); ok {
-		wait = min(wait, time.Until(end)/2)
+	origin := wire.OriginOf(ctx)
+	wait := renewInterval
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 
-	own := idOf(who, w.Member)
+	ownID := idOf(origin, w.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if !r.watchers.admits(who, maxWatchers) {
-		return news{}, errWatchers
+	if !r.watchers.admits(origin, maxWatchers) {
+		return news{}, errTooManyWatchers
 	}
 
-	r.watchers.add(who.Principal, 1)
-	defer r.watchers.add(who.Principal, -1)
+	r.watchers.add(origin.Principal, 1)
+	defer r.watchers.add(origin.Principal, -1)
 
 	for {
-		n := r.since(w.After, own)
+		n := r.changesSince(w.After, ownID)
 		if n.Whole || len(n.Peers)+len(n.Gone) > 0 || !r.await(ctx) {
 			return n, nil
 		}
 	}
 }
 
-// await gives r.mu up until the next version. It returns false if ctx ends first, or the grain leaves its silo.
+// await releases r.mu until the next version. It returns false if ctx ends first, or the grain leaves its silo.
 func (r *room) await(ctx context.Context) bool {
 	changed := r.changed
 	r.mu.Unlock()
@@ -258,15 +257,15 @@ func (r *room) await(ctx context.Context) bool {
 	return changed != r.changed && ctx.Err() == nil
 }
 
-// since returns the changes after a version, without those of the member own; r.mu is held. It returns the whole room for a
-// version that is too old, or of another activation.
-func (r *room) since(version uint64, own string) news {
+// changesSince returns the changes after a version, except those of the member ownID; r.mu is held. It returns the whole room for
+// a version that is too old, or that belongs to another activation.
+func (r *room) changesSince(version uint64, ownID string) news {
 	n := news{Version: r.version, Whole: version < r.horizon || version > r.version}
-	for id, at := range r.entries {
+	for id, entry := range r.entries {
 		switch {
-		case id == own, !n.Whole && at.version <= version:
-		case at.Value != nil:
-			n.Peers = append(n.Peers, at.peer)
+		case id == ownID, !n.Whole && entry.version <= version:
+		case entry.Value != nil:
+			n.Peers = append(n.Peers, entry.peer)
 		case !n.Whole:
 			n.Gone = append(n.Gone, id)
 		}

@@ -19,14 +19,14 @@ func as(principal any) context.Context {
 func TestSeatsAreBoundedAndFreed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := &rooms{recode: func(b []byte) ([]byte, error) { return b, nil }}
+		all := &sharedState{recode: func(b []byte) ([]byte, error) { return b, nil }}
 		fill := func(r *room, principal any) (n int) {
 			for n <= maxEntries && r.show(as(principal), showing{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
 				n++
 			}
 			return n
 		}
-		r := all.open(nil)
+		r := all.newRoom(nil)
 		require.Equal(t, maxEntries/2, fill(r, "greedy"))
 		for i := range maxEntries / 2 / fairShare {
 			require.Equal(t, fairShare, fill(r, i))
@@ -39,22 +39,22 @@ func TestSeatsAreBoundedAndFreed(t *testing.T) {
 
 		held := maxEntries / 2
 		for range 40 {
-			held += fill(all.open(nil), "greedy")
+			held += fill(all.newRoom(nil), "greedy")
 		}
 		require.Equal(t, maxHeld, held)
 
 		time.Sleep(2*valueLifetime + time.Second)
 		synctest.Wait()
 		require.Empty(t, r.entries)
-		require.Empty(t, r.entryCount.of)
-		require.Empty(t, all.held.of)
+		require.Empty(t, r.entryCount.byPrincipal)
+		require.Empty(t, all.heldEntries.byPrincipal)
 	})
 }
 
 func TestWatchersAreBoundedAndFreed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := new(rooms).open(nil)
+		r := new(sharedState).newRoom(nil)
 		try := func(principal string, after uint64) error {
 			_, err := r.watch(as(principal), watching{After: after})
 			return err
@@ -65,9 +65,9 @@ func TestWatchersAreBoundedAndFreed(t *testing.T) {
 		}
 
 		synctest.Wait()
-		require.ErrorIs(t, try("greedy", 0), errWatchers)
+		require.ErrorIs(t, try("greedy", 0), errTooManyWatchers)
 		require.NoError(t, try("modest", 0))
-		time.Sleep(renewEvery + time.Second)
+		time.Sleep(renewInterval + time.Second)
 		require.NoError(t, try("greedy", 0))
 	})
 }

@@ -8,9 +8,9 @@
 //
 //	page, err := query.At(c, Expenses, "rome").Page(ctx, query.Where(cents.Ge(1000)).OrderBy(cents.Desc()))
 //
-// A query runs on the node that makes it, over the result of reading the source there. So it needs permission to read
-// the source, it includes a device's pending changes, and a client fetches the whole source. For callers of Silo.API,
-// the silo evaluates the query.
+// A query runs on the node that issues it, over the result of reading the source there. So it needs permission to read the
+// source, it includes a device's pending changes, and a client fetches the whole source. For callers of Silo.API, the silo
+// evaluates the query.
 //
 // That node must know the schema of the source. A package's Grains always has it. Shared has it only if that package
 // imports this one, which keeps the schema out of WebAssembly bundles that use no queries. So declare the fields in the
@@ -49,5 +49,5 @@
 package query
 
 // For maintainers: query.go, field.go and reflect.go only build the JSON of a query. source.go and origin.go read the source,
-// encode its rows, and pass them to package eval, which does the filtering and ordering. An operator here is that of a
-// condition, such as "eq". A page that stays small is a program for the browser.
+// encode its rows, and pass them to package eval, which does the filtering and ordering. An operator here is the operator of a
+// condition, such as "eq".

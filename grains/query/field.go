@@ -2,11 +2,11 @@ package query
 
 import "reflect"
 
-// Field is a field of type T in rows of type E. Make it with [FieldOf].
+// Field is a field of type T in rows of type E. Create it with [FieldOf].
 type Field[E, T any] struct{ path string } // in JSON
 
-// FieldOf returns the field whose address pick returns. The field may lie in nested structs, also behind pointers, or be the
-// row itself. FieldOf calls pick once, and panics if the result is no such field. So declare fields as variables of the package.
+// FieldOf returns the field whose address pick returns. The field may lie in nested structs, also behind pointers, or be the row
+// itself. FieldOf calls pick once, and panics if the result is not such a field. So declare fields as package-level variables.
 func FieldOf[E, T any](pick func(row *E) *T) Field[E, T] {
 	row := new(E)
 	return Field[E, T]{pathOf(reflect.ValueOf(row).Elem(), func() reflect.Value { return reflect.ValueOf(pick(row)) })}
@@ -43,7 +43,7 @@ func (f Field[E, T]) In(values ...T) Condition[E] {
 	return Condition[E]{condition(f.path, "in", literals(reflect.ValueOf(values)))}
 }
 
-// Asc orders by the field, least first.
+// Asc orders by the field, smallest first.
 func (f Field[E, T]) Asc() Order[E] { return Order[E]{object(member("field", f.path))} }
 
 // Desc orders by the field, greatest first.
@@ -73,7 +73,7 @@ func (f Field[E, T]) pathIn(*E) string { return f.path }
 // Emoji are words too. Other symbols, such as € and +, count only in a search that has nothing else. All rows match a search
 // that is empty, or has only spaces and punctuation.
 //
-// Each field is a string, a pointer to one, or a slice of strings. A source refuses any other with [ErrInvalid].
+// Each field is a string, a pointer to one, or a slice of strings. A source refuses any other field with [ErrInvalid].
 func Words[E any](search string, field AnyField[E], more ...AnyField[E]) Condition[E] {
 	paths := []string{field.pathIn(nil)}
 	for _, f := range more {

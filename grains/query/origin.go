@@ -23,7 +23,7 @@ var (
 	errNotHosted = fmt.Errorf("%w: add its package to this node's Config.Grains", wire.ErrNoSuchKind)
 	errNoSchema  = fmt.Errorf("%w: this node lacks its schema. Import package query in the package that declares it, and run go generate",
 		wire.ErrUnsupported)
-	errNoView = fmt.Errorf("%w: this is a variable and no view. Use query.On or query.At", ErrInvalid)
+	errNoView = fmt.Errorf("%w: this is a variable and not a view. Use query.On or query.At", ErrInvalid)
 )
 
 // origin is where the rows of a source come from.
@@ -33,22 +33,22 @@ type origin struct {
 	grouped bool // the rows are those of one key of a view
 }
 
-func (o origin) named(err error) error { return fmt.Errorf("query of %.300v: %w", o.id, err) }
+func (o origin) wrapError(err error) error { return fmt.Errorf("query of %.300v: %w", o.id, err) }
 
 // compile checks the JSON of a query against the schema of the source.
 func (o origin) compile(kind wire.Kind, json string) (*eval.Query, error) {
 	described, types := kind.Schema()
 	if described == nil || kind.Table().Package == "" {
-		return nil, o.named(errNoSchema)
+		return nil, o.wrapError(errNoSchema)
 	}
 
 	table := transcode.New(&wire.Schema{Package: kind.Table().Package, Kinds: []wire.KindSchema{*described}, Types: types})
 	q, err := eval.CompileHosted(table.Kind(kind.Name()), kind, o.grouped, []byte(json))
 	switch {
 	case errors.Is(err, wire.ErrTooLarge):
-		return nil, o.named(err)
+		return nil, o.wrapError(err)
 	case err != nil:
-		return nil, o.named(fmt.Errorf("%w: %v", ErrInvalid, err))
+		return nil, o.wrapError(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
 
 	return q, nil
@@ -60,7 +60,8 @@ func (o origin) copyFor(q *eval.Query) copies.Request {
 	return q.Copy(kind.Variable(), o.id, false)
 }
 
-// variablePage answers a query of a set or a map: from the node's copy if ctx allows that, and else from a read of the whole state.
+// variablePage evaluates a query of a set or a map: from the node's copy if ctx allows that, and else from a read of the whole
+// state.
 func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, error) {
 	live := q.NewLive(false)
 	if shared := copies.Of(ctx, o.engine); shared != nil {
@@ -96,8 +97,8 @@ func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, err
 	return live.Page(), nil
 }
 
-// watchVariable calls show after each update of a query of a set or a map, until that returns false. An update has all changes
-// since the last one.
+// watchVariable calls show after each update of a query of a set or a map, until show returns false. An update includes all
+// changes since the previous update.
 func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, show func(changed bool, err error) bool) {
 	r, err := o.follow(ctx, q)
 	if err != nil {
@@ -107,14 +108,14 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, sh
 	defer r.Close()
 
 	for live := q.NewLive(false); err == nil; {
-		var concerns bool
-		concerns, err = live.Update(ctx, r)
+		var affected bool
+		affected, err = live.Update(ctx, r)
 		if err != nil {
 			break
 		}
 
 		w.result = live.Result
-		if w.result != nil && !show(w.turn(concerns), nil) {
+		if w.result != nil && !show(w.refreshPage(affected), nil) {
 			return
 		}
 
@@ -136,11 +137,12 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, sh
 	show(false, err)
 }
 
-// follow returns a reader of the node's copy. It starts a private copy if the node shares none with ctx, or if no replica answers
-// now. The method of a stream gets one too, because it must not keep its turn while the copy loads.
+// follow returns a reader of the node's copy. It starts a private copy if the node has no shared copy for ctx, or if no replica
+// answers now. A method that returns an iterator also gets a private copy, because it must not keep its turn while the copy
+// loads.
 func (o origin) follow(ctx context.Context, q *eval.Query) (*copies.Reader, error) {
 	if wire.BlockOf(ctx) != nil {
-		return nil, fmt.Errorf("waiting in an atomic block: %w: wait before the block", wire.ErrUnsupported)
+		return nil, fmt.Errorf("waiting in a transaction: %w: wait before the transaction", wire.ErrUnsupported)
 	}
 
 	if shared := copies.Of(ctx, o.engine); shared != nil && ctx.Value(wire.StreamKey{}) == nil {
@@ -158,29 +160,30 @@ func entryOf(key, value []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(entry, 2, protowire.BytesType), value)
 }
 
-// watcher knows the page that a watch has yielded last.
+// watcher remembers the page that a watch has yielded last.
 type watcher struct {
-	result *eval.Result
-	shown  eval.Page
-	begun  bool
+	result   *eval.Result
+	shown    eval.Page
+	hasShown bool
 }
 
-// take applies a change of the source, and says whether there is a new page to show.
-func (w *watcher) take(change []eval.Row) (changed bool, err error) {
-	concerns, err := w.result.Apply(change, nil)
-	return err == nil && w.turn(concerns), err
+// applyChange applies a change of the source, and reports whether there is a new page to show.
+func (w *watcher) applyChange(change []eval.Row) (changed bool, err error) {
+	affected, err := w.result.Apply(change, nil)
+	return err == nil && w.refreshPage(affected), err
 }
 
-// turn takes the page of the result after a change, and says whether it is new.
-func (w *watcher) turn(concerns bool) (changed bool) {
-	if w.begun && !concerns {
+// refreshPage fetches the page of the result after a change, and reports whether it differs from the page shown last. affected is
+// false if the change touched no matching row.
+func (w *watcher) refreshPage(affected bool) (changed bool) {
+	if w.hasShown && !affected {
 		return false
 	}
 
 	page := w.result.Page()
-	changed = !w.begun || !page.Equal(w.shown)
+	changed = !w.hasShown || !page.Equal(w.shown)
 	w.shown = page
-	w.begun = true
+	w.hasShown = true
 
 	return changed
 }

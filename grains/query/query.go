@@ -7,26 +7,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Query says which rows of type E are wanted, in which order, and which page of them. It is the text of its JSON form. The zero
-// Query asks for the first 50 of all rows. Its methods return a changed copy, and a [Source] reports what is wrong with it.
+// Query specifies which rows of type E are wanted, in which order, and which page of them. It is the text of its JSON form. The
+// zero Query asks for the first 50 of all rows. Its methods return a changed copy. They do not validate it: a [Source] reports
+// any error.
 type Query[E any] string
 
 // Where returns the query for the rows that meet all conditions.
 func Where[E any](all ...Condition[E]) Query[E] {
 	if len(all) == 1 {
-		return Query[E](with("", "where", all[0].text()))
+		return Query[E](withMember("", "where", all[0].text()))
 	}
-	return Query[E](with("", "where", And(all...).json))
+	return Query[E](withMember("", "where", And(all...).json))
 }
 
-// OrderBy replaces the order. Later fields decide between rows that are equal in earlier ones. Last comes the key of a map, or
-// else the whole row.
+// OrderBy replaces the order. Later fields decide between rows that are equal in earlier ones. Remaining ties are broken by the
+// key of a map, or else by the whole row.
 func (q Query[E]) OrderBy(fields ...Order[E]) Query[E] {
 	texts := make([]string, len(fields))
 	for i, f := range fields {
 		texts[i] = f.json
 	}
-	return Query[E](with(string(q), "order", array(texts)))
+	return Query[E](withMember(string(q), "order", array(texts)))
 }
 
 // InDeclaredOrder keeps the order of a view that flow.OrderBy or flow.StoreBy has declared. That order decides between the rows
@@ -39,21 +40,23 @@ func (q Query[E]) OrderBy(fields ...Order[E]) Query[E] {
 //
 // A row that enters or leaves the result costs O(log n) decodings.
 func (q Query[E]) InDeclaredOrder() Query[E] {
-	return Query[E](with(string(q), "declaredOrder", "true"))
+	return Query[E](withMember(string(q), "declaredOrder", "true"))
 }
 
-// Size sets the most rows of a page, from 1 to 10,000. A page has fewer if they would take more than 1 MiB.
+// Size sets the maximum number of rows per page, from 1 to 10,000. A page has fewer if they would take more than 1 MiB.
 func (q Query[E]) Size(rows int) Query[E] {
-	return Query[E](with(string(q), "size", strconv.Itoa(rows)))
+	return Query[E](withMember(string(q), "size", strconv.Itoa(rows)))
 }
 
-// After asks for the page behind the one with that Next, or for the first with "". The order must be that of the earlier page.
+// After asks for the page that follows the page with the given Next, or for the first page if next is "". The order must be the
+// same as for the earlier page.
 func (q Query[E]) After(next string) Query[E] {
-	return Query[E](with(string(q), "after", quoted(next)))
+	return Query[E](withMember(string(q), "after", quoted(next)))
 }
 
-// with sets a member of a query, or of one field of its order. A text that is no JSON object stays as it is, so that a source refuses it.
-func with(query, name, json string) string {
+// withMember sets a JSON member of a query, or of one field of its order. A text that is not a JSON object stays as it is, so
+// that a source refuses it.
+func withMember(query, name, json string) string {
 	var members []string
 	err := transcode.Members([]byte(query), func(other string, value []byte) error {
 		if other != name {
@@ -76,15 +79,17 @@ type Order[E any] struct{ json string }
 // O, also in a Swedish name. Conditions such as [Field.Lt] still compare bytes.
 //
 // A source refuses a field that is not a string, or a pointer to one, with [ErrInvalid].
-func (o Order[E]) Alphabetical() Order[E] { return Order[E]{with(o.json, "alphabetical", "true")} }
+func (o Order[E]) Alphabetical() Order[E] {
+	return Order[E]{withMember(o.json, "alphabetical", "true")}
+}
 
 // NullsLast puts the rows whose field is null after all others. That is the default only in a descending order.
-func (o Order[E]) NullsLast() Order[E] { return Order[E]{with(o.json, "nulls", `"last"`)} }
+func (o Order[E]) NullsLast() Order[E] { return Order[E]{withMember(o.json, "nulls", `"last"`)} }
 
 // NullsFirst puts the rows whose field is null before all others. That is the default only in an ascending order.
-func (o Order[E]) NullsFirst() Order[E] { return Order[E]{with(o.json, "nulls", `"first"`)} }
+func (o Order[E]) NullsFirst() Order[E] { return Order[E]{withMember(o.json, "nulls", `"first"`)} }
 
-// Condition says whether a row of type E matches. All rows meet the zero Condition.
+// Condition is a predicate on rows of type E. All rows meet the zero Condition.
 type Condition[E any] struct{ json string }
 
 func (c Condition[E]) text() string {

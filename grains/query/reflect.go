@@ -31,21 +31,22 @@ func fieldOf(v reflect.Value, i int) reflect.Value {
 	return reflect.NewAt(v.Type().Field(i).Type, v.Field(i).Addr().UnsafePointer()).Elem()
 }
 
-// allocate makes all pointers in a value point to new values, so that the function of FieldOf can go through them. behind
-// has the pointer types on the way here, which stops it in a recursive type.
-func allocate(v reflect.Value, behind []reflect.Type) {
+// allocate makes all pointers in a value point to new values, so that the function passed to FieldOf can dereference them.
+// ancestors has the pointer types on the path so far, which stops the recursion in a recursive type.
+func allocate(v reflect.Value, ancestors []reflect.Type) {
 	switch {
-	case v.Kind() == reflect.Pointer && !slices.Contains(behind, v.Type()):
+	case v.Kind() == reflect.Pointer && !slices.Contains(ancestors, v.Type()):
 		v.Set(reflect.New(v.Type().Elem()))
-		allocate(v.Elem(), append(behind, v.Type()))
+		allocate(v.Elem(), append(ancestors, v.Type()))
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
-			allocate(fieldOf(v, i), behind)
+			allocate(fieldOf(v, i), ancestors)
 		}
 	}
 }
 
-// find returns the names that lead from a value to an address. A struct and its first field differ in their types.
+// find returns the names that lead from a value to an address. A struct and its first field have the same address, and are
+// distinguished by their types.
 func find(v, address reflect.Value) (names []string, found bool) {
 	switch {
 	case v.Type() == address.Type().Elem() && v.Addr().UnsafePointer() == address.UnsafePointer():
@@ -78,7 +79,7 @@ func nameOf(f reflect.StructField) string {
 
 // literal returns the JSON of an addressable value. It is null for a type that does not compare, which a source refuses.
 func literal(v reflect.Value) string {
-	switch kind, moment := v.Kind(), reflect.TypeFor[time.Time](); {
+	switch kind, timeType := v.Kind(), reflect.TypeFor[time.Time](); {
 	case kind == reflect.Bool:
 		return strconv.FormatBool(v.Bool())
 	case v.CanInt():
@@ -97,8 +98,8 @@ func literal(v reflect.Value) string {
 		return quoted(base64.StdEncoding.EncodeToString(v.Bytes()))
 	case kind == reflect.Array:
 		return literals(v)
-	case kind == reflect.Struct && v.CanConvert(moment):
-		return quoted(v.Convert(moment).Interface().(time.Time).UTC().Format(time.RFC3339Nano))
+	case kind == reflect.Struct && v.CanConvert(timeType):
+		return quoted(v.Convert(timeType).Interface().(time.Time).UTC().Format(time.RFC3339Nano))
 	case kind == reflect.Struct:
 		return structLiteral(v)
 	}

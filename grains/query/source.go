@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A Source answers a query at the caller, in three steps. open compiles the query against the schema (origin.go). The rows
-// of the variable or view are read, and applied to the eval.Result in their encoding. The rows of the page are then decoded.
-// Watch applies each later change to the same Result. The queries of a variable share the node's copy of its rows (origin.go).
+// A Source evaluates a query at the caller, in three steps. open compiles the query against the schema (origin.go). The rows of
+// the variable or view are read, and applied to the eval.Result in encoded form. The rows of the page are then decoded. Watch
+// applies each later change to the same Result. The queries of a variable share the node's copy of its rows (origin.go).
 
 // Source is a set, a map or a view at a place, whose rows have type E. The rows of a map are its entries. Its methods may be
 // called from any goroutine.
@@ -25,7 +25,7 @@ type Source[E any] struct {
 	origin
 	codec func(wire.Kind) (wire.Codec[E], bool)
 	all   func(context.Context) (iter.Seq[E], error)                                  // nil for a variable
-	watch func(ctx context.Context, changed func(added, removed []E, err error) bool) // likewise
+	watch func(ctx context.Context, changed func(added, removed []E, err error) bool) // nil for a variable
 	local bool
 }
 
@@ -50,7 +50,7 @@ func View[E any](p variable.Place, n flow.Node[E]) *Source[E] {
 	return ofView(origin{engine: wire.Of(p), id: wire.NewID(n.Spec().Name, "")}, dataflow.On(p, n), wire.NodeCodec[E])
 }
 
-// In returns the rows of one key of a view. It requires only the right to read those.
+// In returns the rows of one key of a view. It requires only the permission to read those rows.
 func In[K comparable, E any](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Source[E] {
 	o := origin{engine: wire.Of(p), id: wire.NewID(n.Spec().Name, ""), grouped: true}
 	return ofView(o, dataflow.In(p, n, key), codecUnder[K, E](key))
@@ -74,7 +74,7 @@ func ofView[E any](o origin, h viewHandle[E], codec func(wire.Kind) (wire.Codec[
 	return &Source[E]{origin: o, codec: codec, all: h.All, watch: watch, local: h.Local()}
 }
 
-// codecUnder finds the codec of the rows under a key. A kind has only that of whole entries.
+// codecUnder derives the codec of the rows under a key. A kind has only the codec of whole entries.
 func codecUnder[K, E any](key K) func(wire.Kind) (wire.Codec[E], bool) {
 	return func(k wire.Kind) (wire.Codec[E], bool) {
 		entries, ok := wire.NodeCodec[flow.Entry[K, E]](k)
@@ -100,21 +100,22 @@ type Page[E any] struct {
 	Items []E
 	// Total is how many rows match, on all pages.
 	Total int
-	// Next is for [Query.After], and "" on the last page. It is a text for a URL. It has the last row's fields that decide the
-	// order, unencrypted.
+	// Next is the cursor to pass to [Query.After], and "" on the last page. It is safe to use in a URL. It contains the last
+	// row's fields that decide the order, unencrypted.
 	Next string
-	// Local says that the source is a view which a device has computed: see dataflow.View.Local.
+	// Local is true if the source is a view which a device has computed: see dataflow.View.Local.
 	Local bool
 }
 
-// Check says whether a query fits the source in this build, and reads nothing. Call it before you store a query for others.
+// Check returns an error if a query does not fit the source in this build. It reads nothing. Call it before you store a query for
+// others.
 func (s *Source[E]) Check(q Query[E]) error {
 	_, _, err := s.open(q)
 	return err
 }
 
-// Page answers a query. It reads the whole source, and works wherever that does. A row that keeps its position is on exactly
-// one page, whatever else changes meanwhile.
+// Page evaluates a query. It reads the whole source, and works wherever such a read works. A row that keeps its position is on
+// exactly one page, whatever else changes meanwhile.
 func (s *Source[E]) Page(ctx context.Context, q Query[E]) (Page[E], error) {
 	compiled, codec, err := s.open(q)
 	if err != nil {
@@ -129,15 +130,15 @@ func (s *Source[E]) Page(ctx context.Context, q Query[E]) (Page[E], error) {
 	}
 
 	if err != nil {
-		return Page[E]{}, s.named(err)
+		return Page[E]{}, s.wrapError(err)
 	}
 
 	return s.decodePage(codec, page)
 }
 
-// Watch yields the page of a query, and yields it again whenever it has changed. After the first page, a change costs
-// O(log n) and the page. A slow reader skips the pages that are out of date. The sequence ends with an error, as a Watch of the
-// source does. Atomic blocks and processes cannot watch.
+// Watch yields the page of a query, and yields it again whenever it has changed. After the first page, a change costs O(log n)
+// plus the size of the page. A slow reader skips the pages that are out of date. The sequence ends with an error, as a Watch of
+// the source does. Transactions and processes cannot watch.
 func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], error] {
 	return func(yield func(Page[E], error) bool) {
 		compiled, codec, err := s.open(q)
@@ -154,7 +155,7 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 			}
 
 			if err != nil {
-				yield(Page[E]{}, s.named(err))
+				yield(Page[E]{}, s.wrapError(err))
 				return false
 			}
 
@@ -171,7 +172,7 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 			if err != nil {
 				return show(false, err)
 			}
-			return show(w.take(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1)))
+			return show(w.applyChange(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1)))
 		})
 	}
 }
@@ -180,10 +181,10 @@ func (s *Source[E]) open(q Query[E]) (*eval.Query, wire.Codec[E], error) {
 	kind, _ := s.engine.Hosted(s.id.Kind())
 	codec, hosted := s.codec(kind)
 	if !hosted {
-		return nil, codec, s.named(errNotHosted)
+		return nil, codec, s.wrapError(errNotHosted)
 	}
 	if s.all != nil && kind.Variable() != nil { // flow.From or flow.Each, whose elements need not be the rows of the schema
-		return nil, codec, s.named(errNoView)
+		return nil, codec, s.wrapError(errNoView)
 	}
 
 	compiled, err := s.compile(kind, string(q))

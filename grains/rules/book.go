@@ -10,27 +10,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo makes its Book when it starts. cluster/internal/guard then calls MayAccess or MayRead for each request of a client
-// or a device, from any goroutine. They look up the rules for the request's kind and action. One rule may allow the whole
-// request, or several may allow the parts of a write between them. The rules Admin and Others are tried last.
+// A silo builds its Book when it starts. cluster/internal/guard then calls MayAccess or MayRead for each request of a client or a
+// device, from any goroutine. These methods look up the rules for the request's kind and action. One rule may allow the whole
+// request, or several rules may each allow some parts of a write. The rules Admin and Others are tried last.
 
-// Book is the rules of a silo. It is exported for silos, with no compatibility promise.
+// Book is the index of a silo's authorization rules. It is exported for silos, with no compatibility promise.
 type Book struct {
-	about map[subject][]*Rule
-	ruled map[string]bool // the kinds that a rule is about
+	index    map[ruleKey][]*Rule
+	hasRules map[string]bool // the kinds that have at least one rule
 }
 
-// subject is what rules are looked up by. The kind is "" for Admin and Others.
-type subject struct {
+// ruleKey is the key by which rules are looked up. The kind is "" for Admin and Others.
+type ruleKey struct {
 	kind   string
 	action action
 }
 
-// NewBook checks rules against the kinds of a silo.
-func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
-	// The records of processes repeat the elements of other variables, so Others is not about them.
-	b := &Book{about: map[subject][]*Rule{}, ruled: map[string]bool{record.Name: true}}
-	for i, r := range all {
+// NewBook validates rules against the kinds that a silo hosts, and indexes them.
+func NewBook(rules []Rule, kinds map[string]wire.Kind) (*Book, error) {
+	// The records of processes contain copies of the elements of other variables, so Others must not cover them.
+	b := &Book{index: map[ruleKey][]*Rule{}, hasRules: map[string]bool{record.Name: true}}
+	for i, r := range rules {
 		if r.actions == nil {
 			return nil, fmt.Errorf("has a zero Rule at index %d. Remove it", i)
 		}
@@ -45,52 +45,53 @@ func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
 			return nil, fmt.Errorf("has a wrong rule %s at index %d, about %q: %w", r.name, i, r.kind, err)
 		}
 
-		b.ruled[r.kind] = true
+		b.hasRules[r.kind] = true
 		for _, a := range actions {
-			b.about[subject{r.kind, a}] = append(b.about[subject{r.kind, a}], &r)
+			b.index[ruleKey{r.kind, a}] = append(b.index[ruleKey{r.kind, a}], &r)
 		}
 	}
 
 	return b, nil
 }
 
-// Leaves says whether a kind is left to a rule [Others].
+// Leaves reports whether a kind has no rules of its own, and is covered by an [Others] rule instead.
 func (b *Book) Leaves(kind string) bool {
-	return !b.ruled[kind] && len(b.about[subject{"", unruled}]) > 0
+	return !b.hasRules[kind] && len(b.index[ruleKey{"", actionOthers}]) > 0
 }
 
 var (
-	errNoRule  = errors.New("no rule allows it")
-	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock, " +
+	errNoRule        = errors.New("no rule allows it")
+	errInTransaction = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock, " +
 		"or rules.InBlockOf for a saga or a stream")
 )
 
-// verdict is the decision about one request, on the grain, variable or view id. It collects why rules have not allowed it.
+// verdict evaluates one request on the grain, variable or view id. It collects the reason why the rules have not allowed it.
 type verdict struct {
 	*Book
-	ctx context.Context
-	id  wire.ID
-	why error
+	ctx    context.Context
+	id     wire.ID
+	reason error
 }
 
-// note keeps the first error, unless a later one says that a rule could not decide: that rule might have allowed the request.
-func (v *verdict) note(err error) {
-	if err != nil && (v.why == nil || Undecided(err) && !Undecided(v.why)) {
-		v.why = err
+// recordError keeps the first error, unless a later error means that a rule could not decide: that rule might have allowed the
+// request.
+func (v *verdict) recordError(err error) {
+	if err != nil && (v.reason == nil || Undecided(err) && !Undecided(v.reason)) {
+		v.reason = err
 	}
 }
 
-// Undecided says whether the error of a rule or a hook means that it could not decide, as when a read has failed. That is no
-// refusal.
+// Undecided reports whether the error of a rule or a hook means that it could not decide, as when a read has failed. Such an
+// error is not a denial.
 func Undecided(err error) bool {
 	return errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// allowsWhole says whether one rule allows all of the request.
+// allowsWhole reports whether one rule allows all of the request.
 func (v *verdict) allowsWhole(kind string, a action) bool {
-	for _, r := range v.about[subject{kind, a}] {
+	for _, r := range v.index[ruleKey{kind, a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
-		v.note(err)
+		v.recordError(err)
 		if allows == nil {
 			continue
 		}
@@ -98,9 +99,9 @@ func (v *verdict) allowsWhole(kind string, a action) bool {
 			return true
 		}
 
-		given, _, err := r.parts(v.ctx)
-		v.note(err)
-		if err == nil && v.allowsEach(given, allows) {
+		added, _, err := r.parts(v.ctx)
+		v.recordError(err)
+		if err == nil && v.allowsEach(added, allows) {
 			return true
 		}
 	}
@@ -108,18 +109,18 @@ func (v *verdict) allowsWhole(kind string, a action) bool {
 	return false
 }
 
-// blank is a part that has no value to show to a Which. Any rule allows it whose Who has said yes.
-type blank struct{}
+// opaquePart is a part that has no value to pass to a Which. It is allowed by any rule whose Who has returned true.
+type opaquePart struct{}
 
-// allowsEach says whether each part is allowed by one of some rules.
-func (v *verdict) allowsEach(parts []any, some ...allows) bool {
+// allowsEach reports whether each part is allowed by at least one of the filters.
+func (v *verdict) allowsEach(parts []any, filters ...partFilter) bool {
 	for _, part := range parts {
-		_, isBlank := part.(blank)
-		allowed := isBlank && len(some) > 0
-		for i := 0; i < len(some) && !allowed; i++ {
+		_, isOpaque := part.(opaquePart)
+		allowed := isOpaque && len(filters) > 0
+		for i := 0; i < len(filters) && !allowed; i++ {
 			var err error
-			allowed, err = some[i](part)
-			v.note(err)
+			allowed, err = filters[i](part)
+			v.recordError(err)
 		}
 
 		if !allowed {
@@ -130,34 +131,34 @@ func (v *verdict) allowsEach(parts []any, some ...allows) bool {
 	return true
 }
 
-// allowsByParts says whether rules allow all that a write adds (gives) and removes (takes). Different rules may allow
-// different parts. The operation is decoded only if the Who of at least one such rule has said yes.
+// allowsByParts reports whether rules allow everything that a write adds and removes. Different rules may allow different parts.
+// The operation is decoded only if the Who of at least one such rule has returned true.
 func (v *verdict) allowsByParts() bool {
-	givers, giver := v.admitted(gives)
-	takers, taker := v.admitted(takes)
-	one := cmp.Or(taker, giver)
-	if one == nil || wire.AskedOf(v.ctx).Early {
-		return one != nil
+	addFilters, addRule := v.matchingRules(actionAdd)
+	removeFilters, removeRule := v.matchingRules(actionRemove)
+	rule := cmp.Or(removeRule, addRule)
+	if rule == nil || wire.AskedOf(v.ctx).Early {
+		return rule != nil
 	}
 
-	given, taken, err := one.parts(v.ctx)
-	v.note(err)
-	return err == nil && v.allowsEach(given, givers...) && v.allowsEach(taken, takers...)
+	added, removed, err := rule.parts(v.ctx)
+	v.recordError(err)
+	return err == nil && v.allowsEach(added, addFilters...) && v.allowsEach(removed, removeFilters...)
 }
 
-// allowsUpdate says whether a write is an update of records, and rules allow each field that it changes.
+// allowsUpdate reports whether a write is an update of records, and rules allow each field that it changes.
 func (v *verdict) allowsUpdate() bool {
-	some, one := v.admitted(updates)
-	if one == nil || wire.AskedOf(v.ctx).Early {
-		return one != nil
+	filters, rule := v.matchingRules(actionUpdate)
+	if rule == nil || wire.AskedOf(v.ctx).Early {
+		return rule != nil
 	}
 
-	fields, _, err := one.parts(v.ctx)
-	v.note(err)
+	fields, _, err := rule.parts(v.ctx)
+	v.recordError(err)
 
 	for _, f := range fields {
-		if !v.allowsEach([]any{f}, some...) {
-			v.note(fmt.Errorf("no rule allows this update of the field %s", f.(changedField).name))
+		if !v.allowsEach([]any{f}, filters...) {
+			v.recordError(fmt.Errorf("no rule allows this update of the field %s", f.(changedField).name))
 			return false
 		}
 	}
@@ -165,71 +166,71 @@ func (v *verdict) allowsUpdate() bool {
 	return err == nil && len(fields) > 0
 }
 
-// admitted asks the Who of each rule about an action on the variable. It returns the functions of those that have said yes,
-// and the last such rule.
-func (v *verdict) admitted(a action) (some []allows, last *Rule) {
-	for _, r := range v.about[subject{v.id.Kind(), a}] {
+// matchingRules evaluates the Who of each rule about an action on the variable. It returns the part filters of the rules whose
+// Who has returned true, and the last such rule.
+func (v *verdict) matchingRules(a action) (filters []partFilter, last *Rule) {
+	for _, r := range v.index[ruleKey{v.id.Kind(), a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
-		v.note(err)
+		v.recordError(err)
 		if allows != nil {
-			some = append(some, allows)
+			filters = append(filters, allows)
 			last = r
 		}
 	}
 
-	return some, last
+	return filters, last
 }
 
-// end returns the error for a request, or nil if it is allowed. If the rules about its kind have not allowed it, Admin may.
-// Others may too, for a kind without rules.
-func (v *verdict) end(allowed bool) error {
-	if allowed || v.allowsWhole("", everything) || !v.ruled[v.id.Kind()] && v.allowsWhole("", unruled) {
+// result returns the error for a request, or nil if it is allowed. If the rules about its kind have not allowed it, an Admin rule
+// still may. So may an Others rule, if the kind has no rules.
+func (v *verdict) result(allowed bool) error {
+	if allowed || v.allowsWhole("", actionAdmin) || !v.hasRules[v.id.Kind()] && v.allowsWhole("", actionOthers) {
 		return nil
 	}
-	if v.why != nil {
-		return v.why
+	if v.reason != nil {
+		return v.reason
 	}
 
 	return errNoRule
 }
 
-// MayAccess says why a call or a write is not allowed. ctx has a wire.Asked.
+// MayAccess returns nil if a call or a write is allowed, and otherwise the reason for the denial. ctx must carry a wire.Asked.
 func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 	if !a.Variable.IsZero() {
 		v := verdict{Book: b, ctx: ctx, id: a.Variable}
-		return v.end(v.allowsWhole(a.Variable.Kind(), writes) || v.allowsUpdate() || v.allowsByParts())
+		return v.result(v.allowsWhole(a.Variable.Kind(), actionWrite) || v.allowsUpdate() || v.allowsByParts())
 	}
 
 	v := verdict{Book: b, ctx: ctx, id: a.Grain}
 	if a.Method == "" {
-		return v.end(v.allowsWhole(a.Grain.Kind(), commits))
+		return v.result(v.allowsWhole(a.Grain.Kind(), actionCommit))
 	}
 
 	allowed := v.allowsWhole(a.Grain.Kind(), action(a.Method))
 	if allowed && wire.AskedOf(ctx).InBlock {
-		allowed = v.allowsWhole(a.Grain.Kind(), locks)
+		allowed = v.allowsWhole(a.Grain.Kind(), actionLock)
 		if !allowed {
-			v.note(errInBlock)
+			v.recordError(errInTransaction)
 		}
 	}
 
-	return v.end(allowed)
+	return v.result(allowed)
 }
 
-// MayRead says why a read is not allowed. ctx has a wire.Asked.
+// MayRead returns nil if a read is allowed, and otherwise the reason for the denial. ctx must carry a wire.Asked.
 func (b *Book) MayRead(ctx context.Context, r wire.Reading) error {
 	v := verdict{Book: b, ctx: ctx, id: r.Variable}
 	switch {
 	case r.View != "":
 		v.id = wire.NewID(r.View, "")
-		return v.end(v.allowsWhole(r.View, follows) || v.allowsWhole(r.View, groups))
+		return v.result(v.allowsWhole(r.View, actionFollow) || v.allowsWhole(r.View, actionGroup))
 	case r.Keys:
-		if r.Variable.Key() != "" && v.allowsWhole(r.Variable.Kind(), ranges) {
+		if r.Variable.Key() != "" && v.allowsWhole(r.Variable.Kind(), actionRange) {
 			return nil
 		}
 		v.id = wire.NewID(r.Variable.Kind(), "")
-		return v.end(v.allowsWhole(r.Variable.Kind(), lists))
+		return v.result(v.allowsWhole(r.Variable.Kind(), actionList))
 	}
 
-	return v.end(v.allowsWhole(r.Variable.Kind(), reads))
+	return v.result(v.allowsWhole(r.Variable.Kind(), actionRead))
 }

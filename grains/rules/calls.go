@@ -14,20 +14,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the rules about calls: of grains, and of the framework's grains behind streams and sagas. The action of such
-// a rule is the name of a method. A Which gets the call's decoded arguments as the request's only part.
+// This file contains the rules about calls to grains, including the framework's grains that implement streams and sagas. The
+// action of such a rule is the name of a method. A Which gets the call's decoded arguments as the request's only part.
 
 // Grain is a grain interface.
 type Grain interface{ GrainID() grains.ID }
 
-// kindOf returns the kind of the grains that get refers to. It makes a reference, and no call.
+// kindOf returns the kind of the grains that get refers to. It only creates a reference, and calls no grain.
 func kindOf[K comparable, G Grain](get func(grains.Caller, K) G) string {
 	var key K
 	return get(wire.NewCaller(nil), key).GrainID().Kind()
 }
 
-// methods returns the names of all methods of a grain.
-func methods(k wire.Kind) (all []action, _ error) {
+// allMethods returns the names of all methods of a grain.
+func allMethods(k wire.Kind) (all []action, _ error) {
 	for _, m := range k.Grain().Methods {
 		if m != nil {
 			all = append(all, action(m.Info().Name))
@@ -37,25 +37,26 @@ func methods(k wire.Kind) (all []action, _ error) {
 	return all, nil
 }
 
-// CallAll allows calling all methods of a grain, also those that you add later. get is the function that grainc writes, such
-// as GetUser.
+// CallAll allows calling all methods of a grain, including those that you add later. get is the function that grainc generates,
+// such as GetUser.
 func CallAll[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
-	return keyed[K, any]("CallAll", kindOf(get), methods, who)
+	return keyedRule[K, any]("CallAll", kindOf(get), allMethods, who)
 }
 
 // Call allows calling one method of a grain, and setting its reminder:
 //
 //	rules.Call(GetAccount, Account.Balance, rules.Owner)
 func Call[K comparable, G Grain, M any](get func(grains.Caller, K) G, method M, who Who[K]) Rule {
-	return keyed[K, any]("Call", kindOf(get), func(k wire.Kind) ([]action, error) { return methodOf[G](k, method) }, who)
+	return keyedRule[K, any]("Call", kindOf(get), func(k wire.Kind) ([]action, error) { return methodOf[G](k, method) }, who)
 }
 
-// CallWith is [Call] for some arguments. A is as for grains.Arguments: the type of the one argument, or a struct of all.
+// CallWith is like [Call], but allows only the arguments that which accepts. A is as for grains.Arguments: the type of the only
+// argument, or a struct with a field for each argument.
 func CallWith[K comparable, G Grain, M, A any](get func(grains.Caller, K) G, method M, who Who[K], which ...Which[K, A]) Rule {
-	r := keyed("CallWith", kindOf(get), func(k wire.Kind) ([]action, error) {
+	r := keyedRule("CallWith", kindOf(get), func(k wire.Kind) ([]action, error) {
 		name, err := methodOf[G](k, method)
 		if err == nil && !accepts(reflect.TypeOf((*M)(nil)).Elem(), reflect.TypeOf((*A)(nil)).Elem()) {
-			err = fmt.Errorf("the arguments of %s are no %v. Take its one argument, or a struct with an exported field for each",
+			err = fmt.Errorf("the arguments of %s do not match %v. Take its one argument, or a struct with an exported field for each",
 				name[0], reflect.TypeOf((*A)(nil)).Elem())
 		}
 
@@ -66,22 +67,22 @@ func CallWith[K comparable, G Grain, M, A any](get func(grains.Caller, K) G, met
 	return r
 }
 
-// methodOf returns the name in an expression such as Account.Balance.
+// methodOf returns the method name in a method expression such as Account.Balance.
 func methodOf[G Grain](k wire.Kind, method any) ([]action, error) {
 	f := reflect.ValueOf(method)
 	grain := reflect.TypeOf((*G)(nil)).Elem()
 	if f.Kind() == reflect.Func && !f.IsNil() && f.Type().NumIn() >= 2 && f.Type().In(0) == grain {
 		full := runtime.FuncForPC(f.Pointer()).Name()
 		name := action(full[strings.LastIndexByte(full, '.')+1:])
-		if all, _ := methods(k); slices.Contains(all, name) {
+		if all, _ := allMethods(k); slices.Contains(all, name) {
 			return []action{name}, nil
 		}
 	}
 
-	return nil, fmt.Errorf("%T is no method of %v. Write it as %s.Name", method, grain, grain.Name())
+	return nil, fmt.Errorf("%T is not a method of %v. Write it as %s.Name", method, grain, grain.Name())
 }
 
-// accepts says whether grains.Arguments can return the arguments of a method expression as args.
+// accepts reports whether grains.Arguments can return the arguments of a method expression as args.
 func accepts(method, args reflect.Type) bool {
 	// A server-streaming method of a gRPC service takes its request and a stream, and no context.
 	if method.NumIn() == 3 && method.In(1).Kind() != reflect.Interface {
@@ -103,43 +104,43 @@ func accepts(method, args reflect.Type) bool {
 	return true
 }
 
-func arguments[A any](ctx context.Context) (given, _ []any, err error) {
+func arguments[A any](ctx context.Context) (parts, _ []any, err error) {
 	args, err := grains.Arguments[A](ctx)
 	if errors.Is(err, grains.ErrNoArguments) && wire.AskedOf(ctx).Method.Info().Stream {
-		return nil, nil, nil // they were allowed when the stream began
+		return nil, nil, nil // the arguments were checked when the stream began
 	}
 	return []any{args}, nil, err
 }
 
-// InBlock allows making the calls of a grain that other rules allow inside the client's own atomic block. The client then holds
-// the grain's lock while its block runs. It can also see a result and then abort, so the call leaves no trace. Blocks that a
-// method begins need no rule.
+// InBlock allows a client to call a grain inside the client's own transaction (atomic block), if other rules allow the call
+// itself. The client then holds the grain's lock while its transaction runs. It can also see a result and then abort, so that the
+// call leaves no trace. Transactions that a method begins need no rule.
 func InBlock[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
-	return keyed[K, any]("InBlock", kindOf(get), always(locks), who)
+	return keyedRule[K, any]("InBlock", kindOf(get), fixedActions(actionLock), who)
 }
 
 // InBlockOf is [InBlock] for the runs of a saga, or for publishing to a stream. The client holds the lock of that run, or of that
 // key of the stream.
 func InBlockOf[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
-	return keyed[K, any]("InBlockOf", name, func(k wire.Kind) ([]action, error) {
+	return keyedRule[K, any]("InBlockOf", name, func(k wire.Kind) ([]action, error) {
 		if k.Grain() == nil || k.Presence() != nil {
-			return nil, errors.New("that is no saga and no stream. A variable needs no rule for blocks")
+			return nil, errors.New("that is not a saga or a stream. A variable needs no rule for transactions")
 		}
-		return []action{locks}, nil
+		return []action{actionLock}, nil
 	}, who)
 }
 
-// Commit is [InBlock] for a client at the silos' port, which commits its blocks itself. Such a client writes the grain's state
-// and its stored calls. So it can store what no method would, and durable calls of any grain under any origin. Allow it only
-// to your own programs.
+// Commit is [InBlock] for a client at the silos' port, which commits its transactions itself. Such a client writes the grain's
+// state and its stored calls. So it can store a state that no method would produce, and durable calls to any grain under any
+// origin. Allow it only to your own programs.
 func Commit[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
-	return keyed[K, any]("Commit", kindOf(get), always(locks, commits), who)
+	return keyedRule[K, any]("Commit", kindOf(get), fixedActions(actionLock, actionCommit), who)
 }
 
-// carrying returns a rule about a method of the framework that carries a value of the application.
-func carrying[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which []Which[K, E]) Rule {
-	r := keyed(name, kind, actions, who, which...)
+// payloadRule returns a rule about a framework method whose argument carries a value of the application, such as an event.
+func payloadRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which []Which[K, E]) Rule {
+	r := keyedRule(name, kind, actions, who, which...)
 	if len(which) > 0 {
 		r.parts = arguments[E]
 	}
@@ -149,9 +150,9 @@ func carrying[K comparable, E any](name, kind string, actions func(wire.Kind) ([
 // Publish allows publishing events to a stream. [Read] allows reading them.
 func Publish[K comparable, E any](stream Declared[K, E], who Who[K], which ...Which[K, E]) Rule {
 	name, _, _ := stream.Declaration()
-	return carrying("Publish", name, func(k wire.Kind) ([]action, error) {
+	return payloadRule("Publish", name, func(k wire.Kind) ([]action, error) {
 		if k.Events() == nil {
-			return nil, errors.New("that is no stream")
+			return nil, errors.New("that is not a stream")
 		}
 		return []action{"Publish", "PublishLater"}, nil
 	}, who, which)
@@ -160,17 +161,17 @@ func Publish[K comparable, E any](stream Declared[K, E], who Who[K], which ...Wh
 // Start allows starting runs of a saga. The request's key is the run's id. [Read] allows waiting for a run.
 func Start[T any](saga txn.SagaOf[T], who Who[string], which ...Which[string, T]) Rule {
 	kind, _, _ := saga.Declaration()
-	return carrying("Start", kind, always("Start"), who, which)
+	return payloadRule("Start", kind, fixedActions("Start"), who, which)
 }
 
 // Signal allows sending one signal to runs of a saga.
 func Signal[T, V any](saga txn.SagaOf[T], signal txn.SignalOf[V], who Who[string], which ...Which[string, V]) Rule {
 	kind, _, _ := saga.Declaration()
 	if who == nil {
-		return carrying("Signal", kind, always("Signal"), who, which) // it says what is wrong
+		return payloadRule("Signal", kind, fixedActions("Signal"), who, which) // the resulting rule reports the nil Who
 	}
 
-	return carrying("Signal", kind, always("Signal"), func(ctx context.Context, r Request[string]) (bool, error) {
+	return payloadRule("Signal", kind, fixedActions("Signal"), func(ctx context.Context, r Request[string]) (bool, error) {
 		if !wire.AskedOf(ctx).Early && !signal.IsAsked(ctx) {
 			return false, nil
 		}
@@ -181,5 +182,5 @@ func Signal[T, V any](saga txn.SagaOf[T], signal txn.SignalOf[V], who Who[string
 // Cancel allows cancelling runs of a saga.
 func Cancel[T any](saga txn.SagaOf[T], who Who[string]) Rule {
 	kind, _, _ := saga.Declaration()
-	return keyed[string, any]("Cancel", kind, always("Cancel"), who)
+	return keyedRule[string, any]("Cancel", kind, fixedActions("Cancel"), who)
 }

@@ -7,10 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Claims returns what the login has shown of who asks. For a change that a friend hands in, these are the claims of its author.
+// Claims returns what the login has verified about the requester. For a change that another device pushes on its author's behalf,
+// these are the claims of the author.
 func (r Request[K]) Claims() grains.Claims { return r.claims.Copy() }
 
-// Role returns the [Who] of all whose claims have that role. Go cannot infer the type of the key here, so name it:
+// Role returns a [Who] that matches everyone whose claims include the role. Go cannot infer the type of the key here, so name it:
 //
 //	rules.Write(Prices, rules.Role[string]("sales"))
 //	rules.Admin(rules.Role[rules.Single]("admin"))

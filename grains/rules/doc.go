@@ -43,9 +43,9 @@
 //
 // # Clients at the silos' port
 //
-// A silo cannot tell who produced the parts of a transaction that such a client commits. So rules treat all its writes
-// to variables as the client's own, and only [Admin] lets it publish or start a saga there. With [Group] it can read
-// the pages of a view's key, but it needs [Follow] for All and Watch.
+// The silos' port is the one on which silos talk to each other. A silo cannot tell who produced the parts of a transaction that a
+// client at that port commits. So rules treat all its writes to variables as the client's own, and only [Admin] lets it publish
+// or start a saga there. With [Group] it can read the pages of a view's key, but it needs [Follow] for All and Watch.
 //
 // # Hooks in place of rules
 //
@@ -54,10 +54,10 @@
 //
 // The framework adds methods to yours, which clients can call. So list the methods that you allow. Authorize sees these names:
 //
-//   - For each grain: Reminders lists reminders and durable calls, and ClearReminder withdraws any of them. Setting the
-//     reminder of a method, clearing it by its generated Clear function, and storing a durable call all use the name of
-//     that method. A delayed call needs both that name and ClearReminder, because it can replace another. AlwaysActive sets and
-//     clears grains.SetAlwaysActive, which sessions never may.
+//   - For each grain: Reminders lists reminders and durable calls, and ClearReminder withdraws any of them. Setting the reminder
+//     of a method, clearing it by its generated Clear function, and storing a durable call all use the name of that method. A
+//     delayed call needs both that name and ClearReminder, because it can replace another. AlwaysActive sets and clears
+//     grains.SetAlwaysActive, which is never allowed to sessions.
 //   - For a stream: Publish, PublishLater (in a transaction), and Events.
 //   - For a saga: Start, Wait, Status, Data, Signal, Cancel, Resume, Repair, Abandon, Delete and List. Clients can never call the
 //     methods by which runs, their children and their limiters call each other.
@@ -66,8 +66,8 @@
 // logs a warning about the streams that rules do not guard. AuthorizeRead sees a read of a range as a request to list
 // the whole family, unless Config.AuthorizeRanges is set.
 //
-// The variable dataflow.outputs has a copy of what processes have written. No session writes it, and no rule but Admin lets a
-// client read it. A device holds only the records of what it may read. Hooks are asked about other reads of it: refuse those,
+// The variable dataflow.outputs has a copy of what processes have written. No session may write it, and no rule but Admin lets a
+// client read it. A device holds only the records of what it may read. Hooks are asked about other reads of it: deny those reads,
 // unless the client calls dataflow.Unmoved.
 //
 // Before a session gets the result of a call in its own transaction, Authorize is asked about each variable and each
@@ -84,12 +84,12 @@
 // a push.
 package rules
 
-// For maintainers: each exported constructor returns a Rule about one kind (a declared grain, variable, view, stream, saga, room
-// or store of files). rules.go has what they share. A silo indexes its rules in a Book (book.go) when it starts, and asks that
-// about each request. The details of a request are in its context, as a wire.Asked.
+// For maintainers: each exported constructor returns a Rule about one kind (a declared grain, variable, view, stream, saga,
+// presence room or file store). rules.go contains the code that the constructors share. When a silo starts, it indexes its rules
+// in a Book (book.go), which it then consults for each request. The details of a request are in its context, as a wire.Asked.
 //
 // # Terms
 //
 // An action is what a request does, such as a read or the call of one method. A part is one element, amount or set of arguments
-// in a request, which a Which decides about. A write gives the parts that it adds, and takes those that it removes. A session is
-// a connection through Silo.Edges or Silo.API. The silos' port is the one on which silos talk to each other.
+// in a request; a Which allows or denies each part. A write adds some parts and removes others. A session is a connection through
+// Silo.Edges or Silo.API.

@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file tells administrators which rules are behind a denial. A request is denied only if no rule about it allows it, so those
-// are all the rules that a verdict (book.go) looks up.
+// This file explains to administrators which rules caused a denial. A request is denied only if no applicable rule allows it, so
+// the explanation lists all the rules that a verdict (book.go) looks up.
 
-// callSite is the top of the stack on which a rule was made.
+// callSite is the top of the call stack on which a rule was created.
 type callSite [8]uintptr
 
 //go:noinline
@@ -39,9 +39,9 @@ func (s callSite) String() string {
 func (b *Book) ExplainAccess(a wire.Access) string {
 	switch kind := a.Grain.Kind(); {
 	case !a.Variable.IsZero():
-		return b.explain("writing", a.Variable.Kind(), writes, updates, gives, takes)
+		return b.explain("writing", a.Variable.Kind(), actionWrite, actionUpdate, actionAdd, actionRemove)
 	case a.Method == "":
-		return b.explain("committing a state of", kind, commits)
+		return b.explain("committing a state of", kind, actionCommit)
 	default:
 		return b.explain("calling "+a.Method+" of", kind, action(a.Method))
 	}
@@ -51,42 +51,42 @@ func (b *Book) ExplainAccess(a wire.Access) string {
 func (b *Book) ExplainRead(r wire.Reading) string {
 	switch kind := r.Variable.Kind(); {
 	case r.View != "":
-		return b.explain("reading the view", r.View, follows, groups)
+		return b.explain("reading the view", r.View, actionFollow, actionGroup)
 	case r.Keys && r.Variable.Key() != "":
-		return b.explain("holding a range of", kind, ranges, lists)
+		return b.explain("holding a range of", kind, actionRange, actionList)
 	case r.Keys:
-		return b.explain("listing the keys of", kind, lists)
+		return b.explain("listing the keys of", kind, actionList)
 	default:
-		return b.explain("reading", kind, reads)
+		return b.explain("reading", kind, actionRead)
 	}
 }
 
-func (b *Book) explain(doing, kind string, actions ...action) string {
-	var own []*Rule
+func (b *Book) explain(operation, kind string, actions ...action) string {
+	var specific []*Rule
 	for _, a := range actions {
-		own = append(own, b.about[subject{kind, a}]...)
+		specific = append(specific, b.index[ruleKey{kind, a}]...)
 	}
 
-	general := b.about[subject{"", everything}]
-	if !b.ruled[kind] {
-		general = slices.Concat(general, b.about[subject{"", unruled}])
+	general := b.index[ruleKey{"", actionAdmin}]
+	if !b.hasRules[kind] {
+		general = slices.Concat(general, b.index[ruleKey{"", actionOthers}])
 	}
 
-	if len(own) > 0 {
-		return "Refused by " + describe(append(own, general...)) + "."
+	if len(specific) > 0 {
+		return "Refused by " + describe(append(specific, general...)) + "."
 	}
 
-	none := fmt.Sprintf("No rule exists for %s %s.", doing, kind)
+	message := fmt.Sprintf("No rule exists for %s %s.", operation, kind)
 	if len(general) > 0 {
-		none += " It was also refused by " + describe(general) + "."
+		message += " It was also refused by " + describe(general) + "."
 	}
 
-	return none
+	return message
 }
 
-func describe(all []*Rule) string {
+func describe(rules []*Rule) string {
 	var texts []string
-	for _, r := range all {
+	for _, r := range rules {
 		if text := fmt.Sprintf("rules.%s at %v", r.name, r.site); !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}

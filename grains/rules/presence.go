@@ -7,17 +7,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Show allows showing values in a room of package presence, and taking one's own away. [Read] allows seeing those of others.
+// Show allows showing values in a room of package presence, and removing one's own values. [Read] allows seeing the values of
+// others.
 func Show[K comparable, V any](room Declared[K, V], who Who[K], which ...Which[K, V]) Rule {
 	name, _, _ := room.Declaration()
-	r := keyed("Show", name, func(k wire.Kind) ([]action, error) {
+	r := keyedRule("Show", name, func(k wire.Kind) ([]action, error) {
 		if k.Presence() == nil {
-			return nil, errors.New("that is no room of package presence")
+			return nil, errors.New("that is not a room of package presence")
 		}
 		return []action{"Show", "Hide"}, nil
 	}, who, which...)
 
-	r.parts = func(ctx context.Context) (given, taken []any, err error) {
+	r.parts = func(ctx context.Context) (added, removed []any, err error) {
 		if len(which) == 0 || wire.AskedOf(ctx).Method.Info().Name == "Hide" {
 			return nil, nil, nil
 		}

@@ -8,77 +8,79 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the types that applications write rules with, and newRule, in which all constructors end. newRule erases the
-// types of the key and the parts, so that a Book (book.go) can keep all rules together. Rule.admit parses the key and asks
-// the Who. It returns a function that asks each Which about one part.
+// This file contains the types that applications write rules with, and newRule, which all constructors call. newRule erases the
+// types of the key and the parts, so that a Book (book.go) can keep all rules together. Rule.admit parses the key and evaluates
+// the Who. It returns a function that evaluates each Which for one part.
 
 type caller = wire.AtCaller
 
 // Request is what a rule decides about. It is a grains.Caller, and reads variables as a grains.Hook does.
 type Request[K comparable] struct {
 	caller
-	// Principal is who asks; "" for a client without a certificate or a login.
+	// Principal identifies the requester. It is "" for a client without a certificate or a login.
 	Principal string
-	// Key is that of the variable, the grain, the stream or the group.
+	// Key is the key of the variable, the grain, the stream or the group.
 	Key K
-	// Session says that the request has come through Silo.Edges or Silo.API, and not to the silos' own port.
+	// Session reports whether the request came through Silo.Edges or Silo.API, rather than the silos' own port.
 	Session bool
-	// InBlock says that it is a part of an atomic block.
+	// InBlock reports whether the request is part of a transaction.
 	InBlock bool
 
 	claims *wire.Claims
 }
 
-// Single is the type of the key of what has none: a single variable or stream, or a whole view.
+// Single is the key type of things that have no key: a single variable or stream, or a whole view.
 type Single = struct{}
 
-// Who says whom a rule is for. It runs during each request, on any goroutine, and may run twice. An error refuses the request,
-// and its text goes to the client. The error of a read is no refusal: a device keeps its change, and tries again.
+// Who decides to whom a rule applies. It runs during each request, on any goroutine, and may run twice. An error denies the
+// request, and its text is sent to the client. An error from a failed read is not a denial: a device keeps its change, and
+// retries.
 type Who[K comparable] = func(ctx context.Context, r Request[K]) (bool, error)
 
-// Which says which elements, amounts or arguments a rule allows. All of a rule's must allow one. It runs only if the rule's
-// [Who] has said yes, and its errors mean the same.
+// Which decides which elements, amounts or arguments a rule allows. If a rule has several Which functions, all of them must
+// return true. A Which runs only if the rule's [Who] has returned true, and its errors mean the same as those of a Who.
 type Which[K comparable, E any] = func(ctx context.Context, r Request[K], e E) (bool, error)
 
-// Anybody is the [Who] of all clients and devices, also those without a principal.
+// Anybody is a [Who] that matches all clients and devices, including those without a principal.
 func Anybody[K comparable](context.Context, Request[K]) (bool, error) { return true, nil }
 
-// SignedIn is the [Who] of all that have a principal.
+// SignedIn is a [Who] that matches all clients and devices that have a principal.
 func SignedIn[K comparable](_ context.Context, r Request[K]) (bool, error) {
 	return r.Principal != "", nil
 }
 
-// Owner is the [Who] of the principal whose name is the key.
+// Owner is a [Who] that matches the principal whose name equals the key.
 func Owner[K ~string](_ context.Context, r Request[K]) (bool, error) {
 	return r.Principal != "" && r.Principal == string(r.Key), nil
 }
 
-// ByPort is the [Who] of all clients at the silos' own port, such as your own servers and siloctl.
+// ByPort is a [Who] that matches all clients at the silos' own port, such as your own servers and siloctl.
 func ByPort[K comparable](_ context.Context, r Request[K]) (bool, error) { return !r.Session, nil }
 
-// Declared is the declaration of a variable, a family, a stream or a saga. K is the type of its keys. T is that of a
+// Declared is the declaration of a variable, a family, a stream or a saga. K is the type of its keys. T is the type of a
 // variable's handle, a stream's events or a saga's data.
 type Declared[K comparable, T any] interface {
 	Declaration() (name string, key K, t T)
 }
 
-// Rule allows something. The functions of this package make one.
+// Rule allows some requests. Use the functions of this package to create one.
 type Rule struct {
-	name string // of the function that has made it
+	name string // the name of the constructor, such as "Read"
 	kind string
 	site callSite
-	// actions returns what the rule allows of its kind, or what is wrong with the rule.
+	// actions returns the actions that the rule allows on its kind, or an error if the rule is invalid.
 	actions func(wire.Kind) ([]action, error)
-	// admit asks the rule's Who about the request and its key. After a yes it returns the function that decides about parts,
-	// and else nil.
-	admit func(ctx context.Context, key string) (allows, error)
-	// parts returns what the request gives and what it takes away. It is nil if the rule decides about whole requests.
-	parts func(ctx context.Context) (given, taken []any, err error)
+	// admit evaluates the rule's Who for the request and its key. If the Who returns true, admit returns the filter for the
+	// request's parts. Otherwise it returns nil.
+	admit func(ctx context.Context, key string) (partFilter, error)
+	// parts returns the parts that the request adds and removes. It is nil if the rule decides about whole requests.
+	parts func(ctx context.Context) (added, removed []any, err error)
 }
 
-// Kinds returns the names of the kinds that some rules are about, in their order. [Admin] and [Others] name none.
-func Kinds(all []Rule) (names []string) {
-	for _, r := range all {
+// Kinds returns the names of the kinds that the given rules are about, in the order of the rules. [Admin] and [Others] name no
+// kind.
+func Kinds(rules []Rule) (names []string) {
+	for _, r := range rules {
 		if r.kind != "" && !slices.Contains(names, r.kind) {
 			names = append(names, r.kind)
 		}
@@ -87,53 +89,54 @@ func Kinds(all []Rule) (names []string) {
 	return names
 }
 
-// allows decides about one part of a request.
-type allows func(part any) (bool, error)
+// partFilter reports whether one part of a request is allowed.
+type partFilter func(part any) (bool, error)
 
 // action is what a request does: the name of a method, or one of the constants.
 type action string
 
 const (
 	// These begin with a space, so that no method has such a name.
-	reads   action = " read"
-	lists   action = " list"
-	ranges  action = " range"
-	follows action = " follow"
-	groups  action = " group"
-	writes  action = " write"
-	gives   action = " give"
-	takes   action = " take"
-	updates action = " update"
-	commits action = " commit"
-	locks   action = " lock"
+	actionRead   action = " read"
+	actionList   action = " list"
+	actionRange  action = " range"
+	actionFollow action = " follow"
+	actionGroup  action = " group"
+	actionWrite  action = " write"
+	actionAdd    action = " give"
+	actionRemove action = " take"
+	actionUpdate action = " update"
+	actionCommit action = " commit"
+	actionLock   action = " lock"
 
-	everything action = " everything"
-	unruled    action = " unruled"
+	actionAdmin  action = " everything"
+	actionOthers action = " unruled"
 )
 
-func always(a ...action) func(wire.Kind) ([]action, error) {
+// fixedActions returns a Rule.actions function that returns the same actions for any kind.
+func fixedActions(a ...action) func(wire.Kind) ([]action, error) {
 	return func(wire.Kind) ([]action, error) { return a, nil }
 }
 
-func request[K comparable](ctx context.Context, key K) Request[K] {
+func newRequest[K comparable](ctx context.Context, key K) Request[K] {
 	a := wire.AskedOf(ctx)
 	return Request[K]{wire.NewCaller(a.Place), a.Origin.Principal, key, a.Origin.Session, a.InBlock, a.Claims}
 }
 
-// keyed returns a rule whose Request.Key is parsed from the text of a key. For Single that text must be empty.
+// keyedRule returns a rule whose Request.Key is parsed from the text of a key. For Single that text must be empty.
 //
 //go:noinline
-func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which ...Which[K, E]) Rule {
+func keyedRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which ...Which[K, E]) Rule {
 	keys, err := wire.KeyCodecFor[K]()
-	var none K
-	_, single := any(none).(Single)
+	var zero K
+	_, single := any(zero).(Single)
 	if err != nil && !single {
 		return Rule{name: name, kind: kind, actions: func(wire.Kind) ([]action, error) { return nil, err }}
 	}
 
 	return newRule(name, kind, actions, who, which, func(_ context.Context, text string) (K, bool) {
 		if single {
-			return none, text == ""
+			return zero, text == ""
 		}
 		key, err := keys.Parse(text)
 		return key, err == nil && keys.Text(key) == text // another spelling names another grain or variable
@@ -143,24 +146,24 @@ func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]ac
 //go:noinline
 func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error),
 	who Who[K], which []Which[K, E], keyOf func(context.Context, string) (K, bool)) Rule {
-	lacks := who == nil
+	hasNil := who == nil
 	for _, f := range which {
-		lacks = lacks || f == nil
+		hasNil = hasNil || f == nil
 	}
 
-	if lacks {
+	if hasNil {
 		actions = func(wire.Kind) ([]action, error) {
 			return nil, errors.New("it has a nil function. To allow all, pass rules.Anybody")
 		}
 	}
 
-	return Rule{name: name, kind: kind, site: newCallSite(), actions: actions, admit: func(ctx context.Context, text string) (allows, error) {
+	return Rule{name: name, kind: kind, site: newCallSite(), actions: actions, admit: func(ctx context.Context, text string) (partFilter, error) {
 		key, ok := keyOf(ctx, text)
 		if !ok {
 			return nil, nil
 		}
 
-		r := request(ctx, key)
+		r := newRequest(ctx, key)
 		if ok, err := who(ctx, r); !ok || err != nil {
 			return nil, err
 		}
@@ -169,7 +172,7 @@ func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]
 		}
 
 		return func(part any) (bool, error) {
-			e, _ := part.(E) // a nil reference is no E
+			e, _ := part.(E) // a nil reference fails the assertion, and gives the zero E
 			for _, f := range which {
 				if ok, err := f(ctx, r, e); !ok || err != nil {
 					return false, err
@@ -187,13 +190,13 @@ func anyKey(context.Context, string) (Single, bool) { return Single{}, true }
 
 // Admin allows everything to some principals, such as your own servers and administrators.
 func Admin(who Who[Single]) Rule {
-	return newRule[Single, any]("Admin", "", always(everything), who, nil, anyKey)
+	return newRule[Single, any]("Admin", "", fixedActions(actionAdmin), who, nil, anyKey)
 }
 
-// Others allows everything with the variables, grains, streams, sagas and views that no rule is about. With Others(Anybody) these
-// are left to Config.Authorize and Config.AuthorizeRead, so an application can move to rules step by step.
+// Others allows every request on the variables, grains, streams, sagas and views that have no rule. With Others(Anybody) these
+// are left to Config.Authorize and Config.AuthorizeRead, so an application can adopt rules step by step.
 //
 // That includes a view, or any operator of a graph, over a variable that has rules.
 func Others(who Who[Single]) Rule {
-	return newRule[Single, any]("Others", "", always(unruled), who, nil, anyKey)
+	return newRule[Single, any]("Others", "", fixedActions(actionOthers), who, nil, anyKey)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Update allows updating the listed fields of the records in a map with variable.MergeFields. fields has their names in Go, and
-// a silo refuses to start if the struct lacks one. An update is refused unless each field that it changes is allowed, by this
-// rule or another. A handle's Patch changes each field that it names. Its Update and Patch also require [Read].
+// Update allows updating the listed fields of the records in a map with variable.MergeFields. fields lists their Go names, and a
+// silo refuses to start if the struct lacks one. An update is refused unless each field that it changes is allowed, by this rule
+// or another. A handle's Patch changes each field that it names. Its Update and Patch also require [Read].
 //
 // Which runs only if the update changes a listed field. It sees the key and the changed fields, and not the rest of the record.
 // So put the owner into the key, or into a field that no rule lists. Updates merge after they were allowed, so no rule can
@@ -26,7 +26,7 @@ import (
 func Update[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], fields []string, which ...Which[K, variable.Patch[M, V]]) Rule {
 	kind, _, _ := v.Declaration()
 	fields = slices.Clone(fields)
-	r := keyed("Update", kind, updatesOf(fields), who, which...)
+	r := keyedRule("Update", kind, updateActions(fields), who, which...)
 	r.parts = func(ctx context.Context) (changed, _ []any, err error) {
 		patches, err := variable.Patches[M, V](ctx)
 		for _, p := range patches {
@@ -51,7 +51,7 @@ func appendFields(parts []any, names []string, patch any) []any {
 	return parts
 }
 
-func updatesOf(fields []string) func(wire.Kind) ([]action, error) {
+func updateActions(fields []string) func(wire.Kind) ([]action, error) {
 	return func(k wire.Kind) ([]action, error) {
 		var known []string
 		if k.Variable() != nil {
@@ -61,7 +61,7 @@ func updatesOf(fields []string) func(wire.Kind) ([]action, error) {
 		}
 
 		if len(known) == 0 {
-			return nil, errors.New("that is no map with variable.MergeFields. Use Put")
+			return nil, errors.New("that is not a map with variable.MergeFields. Use Put")
 		}
 		if len(fields) == 0 {
 			return nil, fmt.Errorf("it lists no field. Choose from %q", known)
@@ -73,14 +73,15 @@ func updatesOf(fields []string) func(wire.Kind) ([]action, error) {
 			}
 		}
 
-		return []action{updates}, nil
+		return []action{actionUpdate}, nil
 	}
 }
 
-// onlyFields returns a rule about each changedField that has one of these names. It shows the whole patch to r.
+// onlyFields returns a rule that can allow only the changedField parts with one of these names. It passes the whole patch to the
+// filter of r.
 func (r Rule) onlyFields(names []string) Rule {
 	admit := r.admit
-	r.admit = func(ctx context.Context, key string) (allows, error) {
+	r.admit = func(ctx context.Context, key string) (partFilter, error) {
 		allowsPatch, err := admit(ctx, key)
 		if allowsPatch == nil {
 			return nil, err

@@ -11,18 +11,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the rules about variables and views. Read and Write allow whole requests. The rules that partial makes, such
-// as Add and Remove, allow a write part by part. Package variable decodes the operation into what it adds (gives) and
-// removes (takes), and each of those parts needs a rule that allows it.
+// This file contains the rules about variables and views. Read and Write allow whole requests. The rules that partialRule
+// creates, such as Add and Remove, allow a write part by part. Package variable decodes the operation into the parts that it adds
+// and removes, and each of those parts needs a rule that allows it.
 
-// Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status,
-// Data and Wait of a run. For a room of package presence it allows seeing the others, and for a store of package files downloading.
+// Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status, Data
+// and Wait of a run. For a room of package presence it allows seeing the other participants, and for a store of package files it
+// allows downloading.
 func Read[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
-	return keyed[K, any]("Read", name, readsOf, who)
+	return keyedRule[K, any]("Read", name, readActions, who)
 }
 
-func readsOf(k wire.Kind) ([]action, error) {
+func readActions(k wire.Kind) ([]action, error) {
 	switch {
 	case k.Events() != nil:
 		return []action{"Events"}, nil
@@ -30,39 +31,39 @@ func readsOf(k wire.Kind) ([]action, error) {
 		return []action{"Watch"}, nil
 	case k.Grain() != nil:
 		return []action{"Status", "Data", "Wait"}, nil
-	case k.Variable() != nil && !k.Variable().Family: // as the source of a view it shows the same
-		return []action{reads, follows}, nil
+	case k.Variable() != nil && !k.Variable().Family: // following it as the source of a view reveals the same data
+		return []action{actionRead, actionFollow}, nil
 	}
 
-	return []action{reads}, nil
+	return []action{actionRead}, nil
 }
 
 // List allows listing the keys of a family of variables, and holding each range of it.
 func List[K comparable, H any](f variable.Family[K, H], who Who[Single]) Rule {
-	return keyed[Single, any]("List", f.Name, always(lists), who)
+	return keyedRule[Single, any]("List", f.Name, fixedActions(actionList), who)
 }
 
 // Write allows every change of a variable, of any type. For a store of package files it allows uploading, replacing and deleting.
 func Write[K comparable, H any](v Declared[K, H], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
-	return keyed[K, any]("Write", name, writesOf, who)
+	return keyedRule[K, any]("Write", name, writeActions, who)
 }
 
-func writesOf(k wire.Kind) ([]action, error) {
+func writeActions(k wire.Kind) ([]action, error) {
 	if k.Variable() == nil && k.Files() == nil {
-		return nil, errors.New("that is no variable. Use Publish for a stream, and Start for a saga")
+		return nil, errors.New("that is not a variable. Use Publish for a stream, and Start for a saga")
 	}
-	return []action{writes}, nil
+	return []action{actionWrite}, nil
 }
 
-// partial returns a rule about what writes give or take.
+// partialRule returns a rule about the parts that writes add or remove.
 //
 //go:noinline
-func partial[K comparable, H, E, G, T any](name string, v Declared[K, H], a action,
+func partialRule[K comparable, H, E, G, T any](name string, v Declared[K, H], a action,
 	who Who[K], which []Which[K, E], parts func(context.Context) ([]G, []T, error)) Rule {
 	kind, _, _ := v.Declaration()
-	r := keyed(name, kind, always(a), who, which...)
-	r.parts = func(ctx context.Context) (given, taken []any, err error) {
+	r := keyedRule(name, kind, fixedActions(a), who, which...)
+	r.parts = func(ctx context.Context) (added, removed []any, err error) {
 		g, t, err := parts(ctx)
 		return boxed(g), boxed(t), err
 	}
@@ -70,9 +71,9 @@ func partial[K comparable, H, E, G, T any](name string, v Declared[K, H], a acti
 	return r
 }
 
-func boxed[E any](all []E) []any {
-	boxes := make([]any, len(all))
-	for i, e := range all {
+func boxed[E any](values []E) []any {
+	boxes := make([]any, len(values))
+	for i, e := range values {
 		boxes[i] = e
 	}
 	return boxes
@@ -85,12 +86,12 @@ type Set[E any] interface {
 
 // Add allows adding elements to a set. A write of several elements is refused unless each is allowed.
 func Add[K, E comparable, H Set[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return partial("Add", v, gives, who, which, variable.Elements[E])
+	return partialRule("Add", v, actionAdd, who, which, variable.Elements[E])
 }
 
 // Remove allows removing elements from a set.
 func Remove[K, E comparable, H Set[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return partial("Remove", v, takes, who, which, variable.Elements[E])
+	return partialRule("Remove", v, actionRemove, who, which, variable.Elements[E])
 }
 
 // Counter is the handle of a variable.Counter, a GCounter or a BoundedCounter.
@@ -100,12 +101,12 @@ type Counter[N int64 | uint64] interface {
 
 // Increment allows adding to a counter. The amount is never negative.
 func Increment[K comparable, N int64 | uint64, H Counter[N]](v Declared[K, H], who Who[K], which ...Which[K, int64]) Rule {
-	return partial("Increment", v, gives, who, which, amounts)
+	return partialRule("Increment", v, actionAdd, who, which, amounts)
 }
 
 // Decrement allows subtracting from a counter. The amount is positive.
 func Decrement[K comparable, N int64 | uint64, H Counter[N]](v Declared[K, H], who Who[K], which ...Which[K, int64]) Rule {
-	return partial("Decrement", v, takes, who, which, amounts)
+	return partialRule("Decrement", v, actionRemove, who, which, amounts)
 }
 
 func amounts(ctx context.Context) (added, subtracted []int64, err error) {
@@ -126,22 +127,22 @@ type Register[V any] interface {
 
 // Assign allows setting a register.
 func Assign[K comparable, V any, H Register[V]](v Declared[K, H], who Who[K], which ...Which[K, V]) Rule {
-	return partial("Assign", v, gives, who, which, func(ctx context.Context) (set, none []V, err error) {
+	return partialRule("Assign", v, actionAdd, who, which, func(ctx context.Context) (set, none []V, err error) {
 		value, err := variable.Assigned[V](ctx)
 		return []V{value}, nil, err
 	})
 }
 
-// Put allows setting entries of a variable.Map, whether or not their keys have a value. It allows no [Update].
+// Put allows setting entries of a variable.Map, whether or not their keys have a value. It does not allow an [Update].
 //
 // Which sees each new entry, and not the one that it replaces. So put the owner of an entry into its key.
 func Put[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {
-	return partial("Put", v, gives, who, which, variable.Entries[M, V])
+	return partialRule("Put", v, actionAdd, who, which, variable.Entries[M, V])
 }
 
 // Delete allows removing keys from a variable.Map.
 func Delete[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, M]) Rule {
-	return partial("Delete", v, takes, who, which, variable.Entries[M, V])
+	return partialRule("Delete", v, actionRemove, who, which, variable.Entries[M, V])
 }
 
 // Sequence is the handle of a variable.List or a MovableList, or of a Text if E is string.
@@ -149,44 +150,46 @@ type Sequence[E any] interface {
 	Append(context.Context, ...E) error
 }
 
-// Insert allows inserting into a text or a list. Moving an element requires Cut too. Neither holds in a client's atomic block.
+// Insert allows inserting into a text or a list. Moving an element requires Cut too. Neither rule applies in a client's
+// transaction.
 func Insert[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return partial("Insert", v, gives, who, which, edits[E])
+	return partialRule("Insert", v, actionAdd, who, which, edits[E])
 }
 
 // Cut allows removing from a text or a list.
 func Cut[K comparable, E any, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
-	return partial("Cut", v, takes, who, which, edits[E])
+	return partialRule("Cut", v, actionRemove, who, which, edits[E])
 }
 
-func edits[E any](ctx context.Context) (given, taken []any, err error) {
-	// Until a block commits, its writer could use the same ids elsewhere, and so move what others have attached to them.
+func edits[E any](ctx context.Context) (added, removed []any, err error) {
+	// Until a transaction commits, its writer could use the same ids elsewhere, and thereby move the elements that other writers
+	// have attached to those ids.
 	if wire.AskedOf(ctx).InBlock {
 		return nil, nil, errors.New("an edit in an atomic block requires rules.Write. Use a group, or a grain's method")
 	}
 
 	e, err := variable.Edited[E](ctx)
-	given = boxed(append(e.Inserted, e.Moved...))
-	taken = boxed(append(e.Removed, e.Moved...))
+	added = boxed(append(e.Inserted, e.Moved...))
+	removed = boxed(append(e.Removed, e.Moved...))
 
 	if e.Inserts {
-		given = append(given, blank{})
+		added = append(added, opaquePart{})
 	}
 	if e.Cuts {
-		taken = append(taken, blank{})
+		removed = append(removed, opaquePart{})
 	}
 
-	return given, taken, err
+	return added, removed, err
 }
 
 // Follow allows reading and holding a whole view, with all its groups and pages.
 func Follow[E any](view flow.Node[E], who Who[Single]) Rule {
-	return keyed[Single, any]("Follow", view.Spec().Name, always(follows), who)
+	return keyedRule[Single, any]("Follow", view.Spec().Name, fixedActions(actionFollow), who)
 }
 
-// Group allows reading and holding one group of a view, and its pages: see dataflow.In. The request's key is the group's.
+// Group allows reading and holding one group of a view, and its pages: see dataflow.In. The request's key is the group's key.
 func Group[K comparable, E any](view flow.Node[flow.Entry[K, E]], who Who[K]) Rule {
-	return newRule[K, any]("Group", view.Spec().Name, always(groups), who, nil, func(ctx context.Context, _ string) (K, bool) {
+	return newRule[K, any]("Group", view.Spec().Name, fixedActions(actionGroup), who, nil, func(ctx context.Context, _ string) (K, bool) {
 		return dataflow.GroupOf(ctx, view)
 	})
 }

@@ -1,14 +1,14 @@
 // Package state defines the storage providers in which silos keep what grains save: the values of [grains.State].
 //
-// A silo has one [Provider], its Config.States. By default that is the replicated log: a value is on the disks of a
-// majority of the silos when Save returns. Each silo keeps all values on its disk, with a cache in memory. Other
-// providers keep them elsewhere. [ByKind] uses several, and [Move] moves the values from one to another.
+// A silo has one [Provider], its Config.States. By default that is the ledger, a replicated log: a value is on the disks of a
+// majority of the silos when Save returns. Each silo keeps all values on its disk, with a cache in memory. Other providers keep
+// them elsewhere. [ByKind] uses several, and [Move] moves the values from one to another.
 //
 // # Changing the provider
 //
-// Use [Move]. A kind that began in the ledger stays there when States is set. A kind that began at a provider is
-// refused by a silo without one. If one provider replaces another, grains find nothing there, and silos detect that
-// only if the kind has been moved before.
+// Use [Move]. A kind that was first stored in the ledger stays there when States is set. A silo without a provider refuses a kind
+// that was first stored at a provider. If one provider replaces another, grains find nothing there, and silos detect that only if
+// the kind has been moved before.
 //
 // In NATS and PostgreSQL a new cluster needs an empty bucket or database, unless it is restored from a backup of the
 // cluster that used it.

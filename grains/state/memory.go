@@ -10,63 +10,63 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Memory keeps states in the memory of one process: for tests, and for what may be lost. Silos in one process can share
-// it. Its zero value is ready for use.
+// Memory keeps states in the memory of one process: for tests, and for data that may be lost. Silos in one process can share it.
+// Its zero value is ready for use.
 type Memory struct {
-	mu       sync.Mutex
-	owners   map[grains.ID]uint64
-	records  map[Entry]Record
-	versions uint64
+	mu          sync.Mutex
+	tokens      map[grains.ID]uint64
+	records     map[Entry]Record
+	lastVersion uint64
 }
 
 // Load implements [Provider].
-func (m *Memory) Load(_ context.Context, by Owner, fields []Field) ([]Record, error) {
+func (m *Memory) Load(_ context.Context, owner Owner, fields []Field) ([]Record, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if by.Token < m.owners[by.Grain] {
+	if owner.Token < m.tokens[owner.Grain] {
 		return nil, ErrFenced
 	}
 
-	if m.owners == nil {
-		m.owners = map[grains.ID]uint64{}
+	if m.tokens == nil {
+		m.tokens = map[grains.ID]uint64{}
 		m.records = map[Entry]Record{}
 	}
 
-	m.owners[by.Grain] = by.Token
-	all := make([]Record, len(fields))
+	m.tokens[owner.Grain] = owner.Token
+	records := make([]Record, len(fields))
 	for i, f := range fields {
-		all[i] = m.records[Entry{by.Grain, f.Number}]
-		all[i].Value = slices.Clone(all[i].Value)
+		records[i] = m.records[Entry{owner.Grain, f.Number}]
+		records[i].Value = slices.Clone(records[i].Value)
 	}
 
-	return all, nil
+	return records, nil
 }
 
 // Save implements [Provider].
-func (m *Memory) Save(_ context.Context, by Owner, f Field, r Record) (string, error) {
+func (m *Memory) Save(_ context.Context, owner Owner, f Field, r Record) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	at := Entry{by.Grain, f.Number}
+	entry := Entry{owner.Grain, f.Number}
 	switch {
-	case by.Token < m.owners[by.Grain]:
+	case owner.Token < m.tokens[owner.Grain]:
 		return "", ErrFenced
-	case r.Version != m.records[at].Version:
+	case r.Version != m.records[entry].Version:
 		return "", ErrChanged
 	case r.Value == nil:
-		delete(m.records, at)
+		delete(m.records, entry)
 		return "", nil
 	}
 
 	if m.records == nil {
-		m.owners = map[grains.ID]uint64{}
+		m.tokens = map[grains.ID]uint64{}
 		m.records = map[Entry]Record{}
 	}
 
-	m.versions++
-	version := strconv.FormatUint(m.versions, 10)
-	m.records[at] = Record{Version: version, Value: append([]byte{}, r.Value...)}
+	m.lastVersion++
+	version := strconv.FormatUint(m.lastVersion, 10)
+	m.records[entry] = Record{Version: version, Value: append([]byte{}, r.Value...)}
 
 	return version, nil
 }
@@ -74,16 +74,16 @@ func (m *Memory) Save(_ context.Context, by Owner, f Field, r Record) (string, e
 // List implements [Lister].
 func (m *Memory) List(_ context.Context, kind string) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		var all []Entry
+		var entries []Entry
 		m.mu.Lock()
 		for e := range m.records {
 			if e.Grain.Kind() == kind {
-				all = append(all, e)
+				entries = append(entries, e)
 			}
 		}
 		m.mu.Unlock()
 
-		for _, e := range all {
+		for _, e := range entries {
 			if !yield(e, nil) {
 				return
 			}

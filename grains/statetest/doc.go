@@ -5,11 +5,11 @@
 //	}
 package statetest
 
-// For maintainers: statetest.go has the cases of every provider, list.go those of a state.Lister, forget.go those of a
-// state.Fencer, and late.go those of saves that arrive late.
+// For maintainers: statetest.go has the test cases for every provider, list.go those for a state.Lister, forget.go those for a
+// state.Fencer, and late.go those for saves that arrive late.
 //
 // # Terms
 //
 // An owner (state.Owner) is a silo's claim on a grain, with a fencing token that is greater for each later owner. After an owner
-// has loaded, the provider must refuse earlier owners with state.ErrFenced: they are fenced. A version names one stored value. A
-// save gives the version that it replaces, and a save without a value clears the field.
+// has loaded, the provider must refuse earlier owners with state.ErrFenced: they are fenced. A version identifies one stored
+// value. A save specifies the version that it replaces, and a save without a value clears the field.

@@ -20,58 +20,58 @@ func RunForgetting(t *testing.T, open func(t *testing.T) state.Fencer) {
 	t.Run("a first save comes before the next load, or fails", func(t *testing.T) { testFirstRace(t, Forgetting(open(t))) })
 }
 
-// Forgetting returns p as silos use it that all run this release or a later one: each owner has Forget set.
+// Forgetting wraps p so that each owner has Forget set, as it has once all silos run this release or a later one.
 func Forgetting(p state.Fencer) state.Fencer { return forgetting{p} }
 
 type forgetting struct{ state.Fencer }
 
-func (p forgetting) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
-	by.Forget = true
-	return p.Fencer.Load(ctx, by, fields)
+func (p forgetting) Load(ctx context.Context, caller state.Owner, fields []state.Field) ([]state.Record, error) {
+	caller.Forget = true
+	return p.Fencer.Load(ctx, caller, fields)
 }
 
-func (p forgetting) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
-	by.Forget = true
-	return p.Fencer.Save(ctx, by, f, r)
+func (p forgetting) Save(ctx context.Context, caller state.Owner, f state.Field, r state.Record) (string, error) {
+	caller.Forget = true
+	return p.Fencer.Save(ctx, caller, f, r)
 }
 
-func testForgotten(t *testing.T, before state.Fencer) {
-	p := Forgetting(before)
-	load(t, before, owner("loaded", 1), name)
-	load(t, p, owner("loaded", 2), name)
-	old := save(t, p, owner("cleared", 2), name, "", "Ada")
-	_, err := p.Save(t.Context(), owner("cleared", 3), name, state.Record{Version: load(t, p, owner("cleared", 3), name)[0].Version})
+func testForgotten(t *testing.T, unwrapped state.Fencer) {
+	p := Forgetting(unwrapped)
+	load(t, unwrapped, owner("loaded", 1), nameField)
+	load(t, p, owner("loaded", 2), nameField)
+	old := save(t, p, owner("cleared", 2), nameField, "", "Ada")
+	_, err := p.Save(t.Context(), owner("cleared", 3), nameField, state.Record{Version: load(t, p, owner("cleared", 3), nameField)[0].Version})
 	require.NoError(t, err)
 
 	for _, version := range []string{"", old} {
-		_, err = p.Save(t.Context(), owner("cleared", 2), name, state.Record{Version: version, Value: []byte("late")})
+		_, err = p.Save(t.Context(), owner("cleared", 2), nameField, state.Record{Version: version, Value: []byte("late")})
 		require.ErrorIs(t, err, state.ErrFenced)
 	}
 
 	require.Empty(t, listed(t, p, "test.Grain"))
-	_, err = before.Save(t.Context(), owner("loaded", 1), name, state.Record{Value: []byte("late")})
+	_, err = unwrapped.Save(t.Context(), owner("loaded", 1), nameField, state.Record{Value: []byte("late")})
 	require.ErrorIs(t, err, state.ErrFenced, "an owner without Forget is fenced too")
 }
 
 func testFence(t *testing.T, p state.Fencer) {
 	old := owner("a", 1)
-	load(t, p, old, name)
+	load(t, p, old, nameField)
 	require.NoError(t, p.Fence(t.Context(), "test.Grain", map[int]uint64{old.Slot: 2, old.Slot + 1: 9}))
 	require.NoError(t, p.Fence(t.Context(), "test.Grain", map[int]uint64{old.Slot: 1}))
-	_, err := p.Save(t.Context(), old, name, state.Record{Value: []byte("late")})
+	_, err := p.Save(t.Context(), old, nameField, state.Record{Value: []byte("late")})
 	require.ErrorIs(t, err, state.ErrFenced)
 
-	save(t, p, owner("a", 2), name, "", "Ada")
+	save(t, p, owner("a", 2), nameField, "", "Ada")
 }
 
 func testFirstRace(t *testing.T, p state.Fencer) {
 	for token := uint64(1); token <= 50; token++ {
 		key := fmt.Sprint(token)
-		load(t, p, owner(key, token), name)
+		load(t, p, owner(key, token), nameField)
 		var err error
 		var saving sync.WaitGroup
-		saving.Go(func() { _, err = p.Save(t.Context(), owner(key, token), name, state.Record{Value: []byte("Ada")}) })
-		loaded := load(t, p, owner(key, token+1), name)[0]
+		saving.Go(func() { _, err = p.Save(t.Context(), owner(key, token), nameField, state.Record{Value: []byte("Ada")}) })
+		loaded := load(t, p, owner(key, token+1), nameField)[0]
 		saving.Wait()
 
 		if loaded.Value == nil {

@@ -13,93 +13,94 @@ import (
 
 // Delay holds back requests on their way from a provider to its storage, for [RunLate]. Its zero value is ready for use.
 type Delay struct {
-	mu      sync.Mutex
-	passes  int    // how many requests go through first
-	timeOut func() // ends the context of the save; nil if none is under way
-	held    []func()
+	mu         sync.Mutex
+	skip       int    // how many requests are let through before one is held
+	cancelSave func() // cancels the context of the save; nil if no save is in progress
+	held       []func()
 }
 
-// Holds says whether a request is held back. Your test's transport asks it before each request that writes. After true the
-// transport sends nothing, and returns an error. RunLate calls deliver later, which returns when the storage has handled the request.
+// Holds reports whether a request is held back. Your test's transport calls it before each request that writes. If it returns
+// true, the transport must send nothing and return an error. RunLate calls deliver later, which must return once the storage has
+// handled the request.
 func (d *Delay) Holds(deliver func()) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.passes--
-	if d.timeOut == nil || d.passes >= 0 {
+	d.skip--
+	if d.cancelSave == nil || d.skip >= 0 {
 		return false
 	}
 
 	d.held = append(d.held, deliver)
-	d.timeOut()
+	d.cancelSave()
 	return true
 }
 
-// set says what to hold from now on, and returns what was held before.
-func (d *Delay) set(passes int, timeOut func()) (held []func()) {
+// reset configures which requests to hold from now on, and returns the requests that were held so far.
+func (d *Delay) reset(skip int, cancelSave func()) (held []func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	held = d.held
 	d.held = nil
-	d.passes = passes
-	d.timeOut = timeOut
+	d.skip = skip
+	d.cancelSave = cancelSave
 
 	return held
 }
 
-// RunLate tests that a save which has timed out has no effect after the next load. The provider is empty, and reaches its
+// RunLate tests that a save which has timed out has no effect after the next load. The provider must be empty, and must reach its
 // storage through d. Each request of a save is held back in turn.
 func RunLate(t *testing.T, p state.Provider, d *Delay) {
 	for _, c := range []lateCase{
 		{name: "a first save after a load", late: []byte("late")},
-		{name: "a first save after a clear", late: []byte("late"), then: [][]byte{nil}},
-		{name: "a first save after a save and a clear", late: []byte("late"), then: [][]byte{[]byte("Ada"), nil}},
+		{name: "a first save after a clear", late: []byte("late"), overtaking: [][]byte{nil}},
+		{name: "a first save after a save and a clear", late: []byte("late"), overtaking: [][]byte{[]byte("Ada"), nil}},
 		{name: "a second save after a load", stored: true, late: []byte("late")},
 		{name: "a clear after a load", stored: true},
-		{name: "a clear after a save", stored: true, then: [][]byte{[]byte("Grace")}},
+		{name: "a clear after a save", stored: true, overtaking: [][]byte{[]byte("Grace")}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			passes := 0
-			for c.run(t, p, d, passes) {
-				passes++
+			skip := 0
+			for c.run(t, p, d, skip) {
+				skip++
 			}
-			require.Positive(t, passes, "the transport has not asked Delay.Holds")
+			require.Positive(t, skip, "the transport has not asked Delay.Holds")
 		})
 	}
 }
 
 type lateCase struct {
-	name   string
-	stored bool     // the field has a value at first
-	late   []byte   // the value of the save that times out
-	then   [][]byte // those of the saves that overtake it
+	name       string
+	stored     bool     // the field initially has a value
+	late       []byte   // the value of the save that times out
+	overtaking [][]byte // the values of the saves that overtake it
 }
 
-// run lets the first passes requests of a save through, and holds the next back. It then loads, makes the saves of c.then,
-// delivers the held request, and checks that the value has not changed. It returns false if the save had no request left to
-// hold.
-func (c lateCase) run(t *testing.T, p state.Provider, d *Delay, passes int) bool {
-	by := owner(fmt.Sprint(t.Name(), passes), 1)
-	now := load(t, p, by, name)[0]
+// run lets the first skip requests of a save through, and holds the next one back. It then loads, saves the values in
+// c.overtaking, delivers the held request, and checks that the value has not changed. It returns false if the save had no request
+// left to hold.
+func (c lateCase) run(t *testing.T, p state.Provider, d *Delay, skip int) bool {
+	caller := owner(fmt.Sprint(t.Name(), skip), 1)
+	current := load(t, p, caller, nameField)[0]
 	if c.stored {
-		now.Version = save(t, p, by, name, "", "Ada")
+		current.Version = save(t, p, caller, nameField, "", "Ada")
 	}
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	d.set(passes, cancel)
-	_, err := p.Save(ctx, by, name, state.Record{Version: now.Version, Value: c.late})
-	held := d.set(0, nil)
+	d.reset(skip, cancel)
+	_, err := p.Save(ctx, caller, nameField, state.Record{Version: current.Version, Value: c.late})
+	held := d.reset(0, nil)
 	if len(held) == 0 {
 		require.NoError(t, err)
 		return false
 	}
 
-	now = load(t, p, by, name)[0]
-	for _, now.Value = range c.then {
-		now.Version, err = p.Save(t.Context(), by, name, now)
+	current = load(t, p, caller, nameField)[0]
+	for _, current.Value = range c.overtaking {
+		current.Version, err = p.Save(t.Context(), caller, nameField, current)
 		require.NoError(t, err)
 	}
 
@@ -107,6 +108,6 @@ func (c lateCase) run(t *testing.T, p state.Provider, d *Delay, passes int) bool
 		deliver()
 	}
 
-	require.Equal(t, now.Value, load(t, p, by, name)[0].Value, "request %d of the save has arrived late, and has changed the value", passes+1)
+	require.Equal(t, current.Value, load(t, p, caller, nameField)[0].Value, "request %d of the save has arrived late, and has changed the value", skip+1)
 	return true
 }

@@ -12,40 +12,40 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// These cases of Run test a state.Lister. They are skipped for a provider that is none.
+// These cases of Run test a state.Lister. They are skipped for a provider that is not a Lister.
 
-func lister(t *testing.T, p state.Provider) state.Lister {
+func requireLister(t *testing.T, p state.Provider) state.Lister {
 	l, ok := p.(state.Lister)
 	if !ok {
-		t.Skip("the provider is no state.Lister: silos cannot finish a migration of its values, nor a move from it")
+		t.Skip("the provider is not a state.Lister: silos cannot finish a migration of its values, nor a move from it")
 	}
 	return l
 }
 
 func listed(t *testing.T, l state.Lister, kind string) map[state.Entry]bool {
-	all := map[state.Entry]bool{}
+	entries := map[state.Entry]bool{}
 	for e, err := range l.List(t.Context(), kind) {
 		require.NoError(t, err)
-		all[e] = true
+		entries[e] = true
 	}
 
-	return all
+	return entries
 }
 
 func testList(t *testing.T, p state.Provider) {
-	l := lister(t, p)
+	l := requireLister(t, p)
 	require.Empty(t, listed(t, l, "test.Grain"))
-	fields := []state.Field{name, {Number: 1<<32 - 1, Name: "segment"}}
+	fields := []state.Field{nameField, {Number: 1<<32 - 1, Name: "segment"}}
 	want := map[state.Entry]bool{}
 	for _, kind := range []string{"test.Grai", "test.Grain", "test.Grain2"} {
-		for i, key := range keys {
-			by := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
-			load(t, p, by, fields...)
+		for i, key := range trickyKeys {
+			caller := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
+			load(t, p, caller, fields...)
 
 			for _, f := range fields {
-				save(t, p, by, f, "", "")
+				save(t, p, caller, f, "", "")
 				if kind == "test.Grain" {
-					want[state.Entry{Grain: by.Grain, Field: f.Number}] = true
+					want[state.Entry{Grain: caller.Grain, Field: f.Number}] = true
 				}
 			}
 		}
@@ -53,15 +53,15 @@ func testList(t *testing.T, p state.Provider) {
 
 	require.Equal(t, want, listed(t, l, "test.Grain"))
 	for range l.List(t.Context(), "test.Grain") {
-		break // it panics if the list goes on
+		break // the loop panics if List keeps yielding
 	}
 }
 
-// testListBeside lists while writers load and save. It waits until each grain has been saved once, so every list must have
-// them all.
-func testListBeside(t *testing.T, p state.Provider) {
+// testListConcurrently lists while writers load and save. It waits until each grain has been saved once, so every list must
+// contain all grains.
+func testListConcurrently(t *testing.T, p state.Provider) {
 	const grains, writers, lists = 200, 4, 5
-	l := lister(t, p)
+	l := requireLister(t, p)
 	ctx, stop := context.WithCancel(t.Context())
 	var running, saved sync.WaitGroup
 	defer running.Wait()
@@ -70,22 +70,22 @@ func testListBeside(t *testing.T, p state.Provider) {
 	saved.Add(writers)
 	for w := range writers {
 		running.Go(func() {
-			once := sync.OnceFunc(saved.Done)
-			defer once()
+			markSaved := sync.OnceFunc(saved.Done)
+			defer markSaved()
 
 			for i := w; ctx.Err() == nil; i += writers {
 				if i >= grains {
-					once()
+					markSaved()
 				}
 
-				by := owner(fmt.Sprint(i%grains), 1)
-				all, err := p.Load(context.Background(), by, []state.Field{name})
+				caller := owner(fmt.Sprint(i%grains), 1)
+				records, err := p.Load(context.Background(), caller, []state.Field{nameField})
 				if err == nil {
-					_, err = p.Save(context.Background(), by, name, state.Record{Version: all[0].Version, Value: []byte("Ada")})
+					_, err = p.Save(context.Background(), caller, nameField, state.Record{Version: records[0].Version, Value: []byte("Ada")})
 				}
 
 				if err != nil {
-					t.Errorf("beside a list: %v", err)
+					t.Errorf("concurrently with List: %v", err)
 					return
 				}
 			}

@@ -16,8 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Run tests a provider. Open returns an empty one; it is called once for each test. The tests of a
-// [state.Lister] are skipped if it is none.
+// Run tests a provider. open must return an empty provider; it is called once per test. The tests for a [state.Lister] are
+// skipped if the provider is not one.
 func Run(t *testing.T, open func(t *testing.T) state.Provider) {
 	for _, c := range []struct {
 		name string
@@ -35,7 +35,7 @@ func Run(t *testing.T, open func(t *testing.T) state.Provider) {
 		{"an owner that was replaced while it saved has saved before the load, or not at all", testRace},
 		{"random sequences give what a map would", testModel},
 		{"a list has the fields of one kind", testList},
-		{"a list misses nothing while grains are loaded and saved", testListBeside},
+		{"a list misses nothing while grains are loaded and saved", testListConcurrently},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.test(t, open(t)) })
 	}
@@ -48,22 +48,22 @@ func owner(key string, token uint64) state.Owner {
 	return state.Owner{Grain: ID(key), Slot: 7, Token: token}
 }
 
-var name = state.Field{Number: 1, Name: "name"}
+var nameField = state.Field{Number: 1, Name: "name"}
 
-func load(t require.TestingT, p state.Provider, by state.Owner, fields ...state.Field) []state.Record {
-	all, err := p.Load(context.Background(), by, fields)
+func load(t require.TestingT, p state.Provider, caller state.Owner, fields ...state.Field) []state.Record {
+	records, err := p.Load(context.Background(), caller, fields)
 	require.NoError(t, err)
-	require.Len(t, all, len(fields))
+	require.Len(t, records, len(fields))
 
-	for _, r := range all {
+	for _, r := range records {
 		require.Equal(t, r.Version == "", r.Value == nil, "a record has a version if, and only if, it has a value: %+v", r)
 	}
 
-	return all
+	return records
 }
 
-func save(t require.TestingT, p state.Provider, by state.Owner, f state.Field, version, value string) string {
-	next, err := p.Save(context.Background(), by, f, state.Record{Version: version, Value: []byte(value)})
+func save(t require.TestingT, p state.Provider, caller state.Owner, f state.Field, version, value string) string {
+	next, err := p.Save(context.Background(), caller, f, state.Record{Version: version, Value: []byte(value)})
 	require.NoError(t, err)
 	require.NotEmpty(t, next)
 	require.NotEqual(t, version, next)
@@ -71,121 +71,121 @@ func save(t require.TestingT, p state.Provider, by state.Owner, f state.Field, v
 }
 
 func testEmpty(t *testing.T, p state.Provider) {
-	for _, r := range load(t, p, owner("a", 1), name, state.Field{Number: 2, Name: "age"}) {
+	for _, r := range load(t, p, owner("a", 1), nameField, state.Field{Number: 2, Name: "age"}) {
 		require.Zero(t, r)
 	}
 	require.Empty(t, load(t, p, owner("a", 1)))
 }
 
 func testSaved(t *testing.T, p state.Provider) {
-	by := owner("a", 1)
+	caller := owner("a", 1)
 	age := state.Field{Number: 2, Name: "age"}
-	load(t, p, by, name, age)
-	first := save(t, p, by, name, "", "Ada")
-	save(t, p, by, age, "", "36")
-	save(t, p, by, name, first, "Ada Lovelace")
-	all := load(t, p, owner("a", 2), age, name)
-	require.Equal(t, "36", string(all[0].Value))
-	require.Equal(t, "Ada Lovelace", string(all[1].Value))
+	load(t, p, caller, nameField, age)
+	first := save(t, p, caller, nameField, "", "Ada")
+	save(t, p, caller, age, "", "36")
+	save(t, p, caller, nameField, first, "Ada Lovelace")
+	records := load(t, p, owner("a", 2), age, nameField)
+	require.Equal(t, "36", string(records[0].Value))
+	require.Equal(t, "Ada Lovelace", string(records[1].Value))
 
 	renamed := state.Field{Number: 1, Name: "fullName"}
 	require.Equal(t, "Ada Lovelace", string(load(t, p, owner("a", 3), renamed)[0].Value), "a field is known by its number")
 }
 
 func testEmptyValue(t *testing.T, p state.Provider) {
-	by := owner("a", 1)
-	load(t, p, by, name)
-	save(t, p, by, name, "", "")
-	require.Equal(t, []byte{}, load(t, p, by, name)[0].Value)
+	caller := owner("a", 1)
+	load(t, p, caller, nameField)
+	save(t, p, caller, nameField, "", "")
+	require.Equal(t, []byte{}, load(t, p, caller, nameField)[0].Value)
 }
 
 func testCleared(t *testing.T, p state.Provider) {
-	by := owner("a", 1)
-	load(t, p, by, name)
-	version := save(t, p, by, name, "", "Ada")
-	cleared, err := p.Save(t.Context(), by, name, state.Record{Version: version})
+	caller := owner("a", 1)
+	load(t, p, caller, nameField)
+	version := save(t, p, caller, nameField, "", "Ada")
+	cleared, err := p.Save(t.Context(), caller, nameField, state.Record{Version: version})
 	require.NoError(t, err)
 	require.Empty(t, cleared)
-	require.Zero(t, load(t, p, by, name)[0])
+	require.Zero(t, load(t, p, caller, nameField)[0])
 
-	cleared, err = p.Save(t.Context(), by, name, state.Record{})
+	cleared, err = p.Save(t.Context(), caller, nameField, state.Record{})
 	require.NoError(t, err, "clearing what is empty")
 	require.Empty(t, cleared)
 
-	again := save(t, p, by, name, "", "Grace")
+	again := save(t, p, caller, nameField, "", "Grace")
 	require.NotEqual(t, version, again, "a version names one value among all that the field ever had")
-	require.Equal(t, "Grace", string(load(t, p, by, name)[0].Value))
+	require.Equal(t, "Grace", string(load(t, p, caller, nameField)[0].Value))
 }
 
 func testCopies(t *testing.T, p state.Provider) {
-	by := owner("a", 1)
-	load(t, p, by, name)
+	caller := owner("a", 1)
+	load(t, p, caller, nameField)
 	value := []byte("Ada")
-	_, err := p.Save(t.Context(), by, name, state.Record{Value: value})
+	_, err := p.Save(t.Context(), caller, nameField, state.Record{Value: value})
 	require.NoError(t, err)
 	value[0] = 'X'
-	require.Equal(t, "Ada", string(load(t, p, by, name)[0].Value), "the caller's bytes were kept")
+	require.Equal(t, "Ada", string(load(t, p, caller, nameField)[0].Value), "the caller's bytes were kept")
 }
 
-// keys are those that a storage may confuse.
-var keys = []string{"", "a", "A", "a ", " a", "a/b", "a\x00b", "a.b", "a*", "a>", "é", "e\u0301", "日本", "\xff", "'; --", "%", strings.Repeat("k", 512)}
+// trickyKeys are keys that a storage might confuse with each other.
+var trickyKeys = []string{"", "a", "A", "a ", " a", "a/b", "a\x00b", "a.b", "a*", "a>", "é", "e\u0301", "日本", "\xff", "'; --", "%", strings.Repeat("k", 512)}
 
 func testNames(t *testing.T, p state.Provider) {
 	for _, kind := range []string{"test.Grain", "test.Grain2"} {
-		for i, key := range keys {
-			by := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
-			require.Zero(t, load(t, p, by, name)[0], "kind %s, key %q", kind, key)
-			save(t, p, by, name, "", kind+key)
+		for i, key := range trickyKeys {
+			caller := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
+			require.Zero(t, load(t, p, caller, nameField)[0], "kind %s, key %q", kind, key)
+			save(t, p, caller, nameField, "", kind+key)
 		}
 	}
 
 	for _, kind := range []string{"test.Grain", "test.Grain2"} {
-		for i, key := range keys {
-			by := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
-			require.Equal(t, kind+key, string(load(t, p, by, name)[0].Value), "kind %s, key %q", kind, key)
+		for i, key := range trickyKeys {
+			caller := state.Owner{Grain: wire.NewID(kind, key), Slot: i, Token: 1}
+			require.Equal(t, kind+key, string(load(t, p, caller, nameField)[0].Value), "kind %s, key %q", kind, key)
 		}
 	}
 }
 
 func testLarge(t *testing.T, p state.Provider) {
-	by := owner("a", 1)
-	load(t, p, by, name)
+	caller := owner("a", 1)
+	load(t, p, caller, nameField)
 	value := bytes.Repeat([]byte{0, 1, 2, 255}, 1<<18)
-	_, err := p.Save(t.Context(), by, name, state.Record{Value: value})
+	_, err := p.Save(t.Context(), caller, nameField, state.Record{Value: value})
 	require.NoError(t, err)
-	require.True(t, bytes.Equal(value, load(t, p, by, name)[0].Value))
+	require.True(t, bytes.Equal(value, load(t, p, caller, nameField)[0].Value))
 }
 
 func testChanged(t *testing.T, p state.Provider) {
-	by := owner("a", 1)
-	load(t, p, by, name)
-	first := save(t, p, by, name, "", "Ada")
-	save(t, p, by, name, first, "Grace")
+	caller := owner("a", 1)
+	load(t, p, caller, nameField)
+	first := save(t, p, caller, nameField, "", "Ada")
+	save(t, p, caller, nameField, first, "Grace")
 
 	for _, r := range []state.Record{{Value: []byte("X")}, {Version: first, Value: []byte("X")}, {Version: first}, {}} {
-		_, err := p.Save(t.Context(), by, name, r)
+		_, err := p.Save(t.Context(), caller, nameField, r)
 		require.ErrorIs(t, err, state.ErrChanged, "%+v", r)
 	}
 
-	require.Equal(t, "Grace", string(load(t, p, by, name)[0].Value))
+	require.Equal(t, "Grace", string(load(t, p, caller, nameField)[0].Value))
 }
 
 func testFenced(t *testing.T, p state.Provider) {
 	old, successor := owner("a", 3), owner("a", 4)
-	load(t, p, old, name)
-	version := save(t, p, old, name, "", "Ada")
+	load(t, p, old, nameField)
+	version := save(t, p, old, nameField, "", "Ada")
 	age := state.Field{Number: 2, Name: "age"}
-	now := load(t, p, successor, name, age)[0]
-	require.Equal(t, "Ada", string(now.Value))
+	current := load(t, p, successor, nameField, age)[0]
+	require.Equal(t, "Ada", string(current.Value))
 
 	// The successor has saved nothing yet.
-	_, err := p.Save(t.Context(), old, name, state.Record{Version: version, Value: []byte("late")})
+	_, err := p.Save(t.Context(), old, nameField, state.Record{Version: version, Value: []byte("late")})
 	require.ErrorIs(t, err, state.ErrFenced)
-	_, err = p.Save(t.Context(), old, name, state.Record{Version: version})
+	_, err = p.Save(t.Context(), old, nameField, state.Record{Version: version})
 	require.ErrorIs(t, err, state.ErrFenced)
-	_, err = p.Load(t.Context(), old, []state.Field{name})
+	_, err = p.Load(t.Context(), old, []state.Field{nameField})
 	require.ErrorIs(t, err, state.ErrFenced)
-	save(t, p, successor, name, now.Version, "Grace")
+	save(t, p, successor, nameField, current.Version, "Grace")
 
 	// A field that was never saved is fenced too.
 	_, err = p.Save(t.Context(), old, age, state.Record{Value: []byte("late")})
@@ -196,36 +196,36 @@ func testRace(t *testing.T, p state.Provider) {
 	const rounds = 20
 	for token := uint64(1); token <= rounds; token++ {
 		old := owner("a", token)
-		version := load(t, p, old, name)[0].Version
+		version := load(t, p, old, nameField)[0].Version
 		var saved string
-		var last error
+		var lastErr error
 		var saves sync.WaitGroup
-		began := make(chan struct{})
+		started := make(chan struct{})
 		saves.Go(func() {
-			for n := 0; last == nil; n++ {
+			for n := 0; lastErr == nil; n++ {
 				value := fmt.Sprintf("%d by %d", n, token)
 				var next string
-				next, last = p.Save(context.Background(), old, name, state.Record{Version: version, Value: []byte(value)})
-				if last == nil {
+				next, lastErr = p.Save(context.Background(), old, nameField, state.Record{Version: version, Value: []byte(value)})
+				if lastErr == nil {
 					version = next
 					saved = value
 				}
 
 				if n == 0 {
-					close(began)
+					close(started)
 				}
 			}
 		})
 
-		<-began
-		loaded := load(t, p, owner("a", token+1), name)[0]
+		<-started
+		loaded := load(t, p, owner("a", token+1), nameField)[0]
 		saves.Wait()
-		require.ErrorIs(t, last, state.ErrFenced)
+		require.ErrorIs(t, lastErr, state.ErrFenced)
 		require.Equal(t, saved, string(loaded.Value), "the last save that succeeded is not what the next owner has loaded")
 	}
 }
 
-// testModel lets two owners of a few grains do anything, and compares with a map.
+// testModel runs random loads and saves by different owners of a few grains, and compares the results with a map.
 func testModel(t *testing.T, p state.Provider) {
 	run := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -234,52 +234,52 @@ func testModel(t *testing.T, p state.Provider) {
 		stored := map[fieldKey]state.Record{}
 		tokens := map[int]uint64{}
 		drawField := func() (fieldKey, state.Owner, state.Field) {
-			at := fieldKey{rapid.IntRange(0, 1).Draw(t, "grain"), rapid.IntRange(1, 2).Draw(t, "field")}
-			return at, state.Owner{Grain: ID(fmt.Sprintf("%d-%d", run, at.grain)), Slot: 2*run + at.grain}, state.Field{Number: uint32(at.field), Name: "f"}
+			key := fieldKey{rapid.IntRange(0, 1).Draw(t, "grain"), rapid.IntRange(1, 2).Draw(t, "field")}
+			return key, state.Owner{Grain: ID(fmt.Sprintf("%d-%d", run, key.grain)), Slot: 2*run + key.grain}, state.Field{Number: uint32(key.field), Name: "f"}
 		}
 
 		t.Repeat(map[string]func(*rapid.T){
 			"load": func(t *rapid.T) {
-				at, by, _ := drawField()
-				by.Token = rapid.Uint64Range(1, 5).Draw(t, "token")
-				all, err := p.Load(context.Background(), by, []state.Field{{Number: 1, Name: "f"}, {Number: 2, Name: "f"}})
-				if by.Token < tokens[at.grain] {
+				key, caller, _ := drawField()
+				caller.Token = rapid.Uint64Range(1, 5).Draw(t, "token")
+				records, err := p.Load(context.Background(), caller, []state.Field{{Number: 1, Name: "f"}, {Number: 2, Name: "f"}})
+				if caller.Token < tokens[key.grain] {
 					require.ErrorIs(t, err, state.ErrFenced)
 					return
 				}
 
 				require.NoError(t, err)
-				for i, r := range all {
-					at.field = i + 1
-					require.Equal(t, stored[at].Value, r.Value)
-					stored[at] = r
+				for i, r := range records {
+					key.field = i + 1
+					require.Equal(t, stored[key].Value, r.Value)
+					stored[key] = r
 				}
 
-				tokens[at.grain] = by.Token
+				tokens[key.grain] = caller.Token
 			},
 			"save": func(t *rapid.T) {
-				at, by, f := drawField()
-				if tokens[at.grain] == 0 {
+				key, caller, f := drawField()
+				if tokens[key.grain] == 0 {
 					t.Skip("nobody saves before there was a load")
 				}
 
-				by.Token = rapid.Uint64Range(1, tokens[at.grain]).Draw(t, "token")
-				r := state.Record{Version: stored[at].Version, Value: rapid.SliceOfN(rapid.Byte(), 0, 4).Draw(t, "value")}
+				caller.Token = rapid.Uint64Range(1, tokens[key.grain]).Draw(t, "token")
+				r := state.Record{Version: stored[key].Version, Value: rapid.SliceOfN(rapid.Byte(), 0, 4).Draw(t, "value")}
 				if rapid.IntRange(0, 3).Draw(t, "clear") == 0 {
 					r.Value = nil
 				}
 
-				version, err := p.Save(context.Background(), by, f, r)
-				if by.Token < tokens[at.grain] {
+				version, err := p.Save(context.Background(), caller, f, r)
+				if caller.Token < tokens[key.grain] {
 					require.ErrorIs(t, err, state.ErrFenced)
 					return
 				}
 
 				require.NoError(t, err)
 				if r.Value == nil {
-					delete(stored, at)
+					delete(stored, key)
 				} else {
-					stored[at] = state.Record{Version: version, Value: r.Value}
+					stored[key] = state.Record{Version: version, Value: r.Value}
 				}
 			},
 		})

@@ -10,49 +10,49 @@ import (
 )
 
 // Delete deletes the events that were published for the key before the call, and their dead letters. It first waits for the
-// events of committed blocks. When it has returned, subscribers give up those that they have read, but a try that is on its way
-// goes on. A loop over [Topic.Events] may still yield what it has read ahead. The key can be used again.
+// events of committed transactions to be published. Once it has returned, subscribers discard the deleted events that they have
+// already read, but an attempt that is in flight continues. A loop over [Topic.Events] may still yield events that it has read
+// ahead. The key can be used again.
 //
-// Only grains and silos may delete, and not inside an atomic block. Delete asks every silo. It tries until ctx ends, or for 30
-// seconds if ctx has no end. After an error a part may be done: call it again.
+// Only grains and silos may delete, and not inside a transaction. Delete contacts every silo. It retries until ctx ends, or for
+// 30 seconds if ctx has no deadline. After an error the deletion may be partly done: call Delete again.
 //
-// Errors: txn.ErrUnsupported on a client, in a block, while a silo runs a release that cannot delete, or if the log of
-// Config.Streams is no [Deleter].
+// Errors: txn.ErrUnsupported on a client, in a transaction, while a silo runs a release that cannot delete, or if the log of
+// Config.Streams is not a [Deleter].
 //
 // Delete waits, and may run out of time, in these cases:
 //
 //   - A silo has died, and is not removed yet.
-//   - Events of committed blocks are not published yet. That takes five seconds if the deleting grain keeps one.
-//   - A grain keeps an unpublished event of the key, and no silo hosts its kind. The error names the kind.
-//   - So many grains keep unpublished events of the stream that a silo cannot read them in nine seconds.
-//   - A backup has yet to copy the events of natsserver. One that was abandoned counts for two more minutes.
+//   - Events of committed transactions are not published yet. That takes five seconds if the deleting grain holds such an event.
+//   - A grain holds an unpublished event of the key, and no silo hosts its kind. The error names the kind.
+//   - So many grains hold unpublished events of the stream that a silo cannot read them in nine seconds.
+//   - A backup has yet to copy the events of natsserver. An abandoned backup has this effect for two more minutes.
 //
 // After Delete has returned:
 //
-//   - The events are in no later backup. The ledger refuses a dead letter that is still on its way from a removed silo.
-//   - A second later, the progress of subscribed methods no longer names the key. siloctl erase also cleans the
-//     progress of methods that were removed. It takes the stream's name, or stream:NAME if another kind has that name
-//     too.
-//   - A name of PublishOnce still counts for the rest of its two minutes, unless NATS restarts.
+//   - The events are in no later backup. The ledger refuses a dead letter that is still in flight from a removed silo.
+//   - A second later, the progress of subscribed methods no longer names the key. siloctl erase also cleans the progress of
+//     methods that were removed. It takes the stream's name, or stream:NAME if another kind has that name too.
+//   - A name given to PublishOnce still suppresses duplicates for the rest of its two minutes, unless NATS restarts.
 //
-// Readers do not take a deletion for an expiry, even if it is interrupted. With NATS, a stream remembers the 1,024
-// longest gaps that deletions have left between its events. One deletion notes up to 65,536 events, as far as NATS
-// lists them within five seconds. A reader that meets a gap beyond these limits gets [ErrExpired], whose text says that
-// the events may have been deleted.
+// Readers do not mistake a deletion for an expiry, even if it is interrupted. With NATS, a stream remembers the 1,024 longest
+// gaps that deletions have left between its events. One deletion records up to 65,536 events, provided that NATS lists them
+// within five seconds. A reader that meets a gap beyond these limits gets [ErrExpired], whose text says that the events may have
+// been deleted.
 //
-// The bytes of the events may stay on disks. The key stays with them, with %2C for a comma and the like:
+// The bytes of the events may stay on disks. The key stays with them, percent-encoded (%2C for a comma):
 //
 //   - in a file of events in NATS, until NATS compacts it or all its events are gone;
 //   - in the Raft log of a stream on several servers, until NATS has taken a snapshot and dropped that file of the log;
 //   - in a directory N.aside-… of natsserver, until you remove it;
-//   - in the ledger's tables, if a grain has published the event in a block, until newer data replace them or you erase
+//   - in the ledger's tables, if a grain has published the event in a transaction, until newer data replace them or you erase
 //     that grain.
 func (t Topic[E]) Delete(ctx context.Context) error {
 	if _, err := t.codec(); err != nil {
 		return err
 	}
 
-	silo, ok := wire.EventsOf(t.engine).(deleting)
+	silo, ok := wire.EventsOf(t.engine).(deletionService)
 	switch {
 	case !ok:
 		return fmt.Errorf("stream %s: only a grain or a running silo can delete events. Call a grain that does it: %w", t, wire.ErrUnsupported)
@@ -60,7 +60,7 @@ func (t Topic[E]) Delete(ctx context.Context) error {
 		return fmt.Errorf("stream %s: an atomic block cannot delete events. Have it call a durable method that does it: %w", t, wire.ErrUnsupported)
 	}
 
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 
 	id := t.ref.GrainID()
@@ -71,45 +71,44 @@ func (t Topic[E]) Delete(ctx context.Context) error {
 	return nil
 }
 
-// Deleter is for providers. It is a log of events that can delete those of a key.
+// Deleter is for providers. It is implemented by an event log that can delete the events of a key.
 type Deleter interface {
-	// Delete deletes at least those that were stored before the call. Their positions are not used again.
+	// Delete deletes at least the key's events that were stored before the call. Their positions are not used again.
 	Delete(ctx context.Context, stream, key string) (Deleted, error)
 }
 
-// Deleted is what a [Deleter] has done.
+// Deleted is the result of a [Deleter].
 type Deleted struct {
-	// UpTo is a position of the stream. The key has lost all its events up to there, and no later one.
+	// UpTo is a position of the stream. All events of the key up to that position were deleted, and no later one.
 	UpTo   uint64
 	Events int
 }
 
-// deleting is the part of a silo's wire.EventService that concerns deletions.
-type deleting interface {
+// deletionService is the part of a silo's wire.EventService that concerns deletions.
+type deletionService interface {
 	Deleter
-	// WatchDeletions calls f for each deletion in the key or the part that q selects. f must not wait.
+	// WatchDeletions calls f for each deletion in the key or the part that q selects. f must not block.
 	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
 }
 
-// behindSuffix ends the key of a part's full record of progress: see progress.
+// behindSuffix ends the key of a part's full progress record: see the type progress.
 const behindSuffix = "/behind"
 
-// WithoutDeleted is for silos, which erase a topic's key from the ledger. note and value are a record of wire.EventNotes. If
-// that is a record of progress in which the key is behind, with events only up to upTo, it returns the record without the
-// key. Otherwise it returns value.
+// WithoutDeleted is for silos, which use it to erase a topic's key from the ledger. note and value are the ID and the value of a
+// record of wire.EventNotes. If that is a progress record in which the key is behind, with events only up to upTo, WithoutDeleted
+// returns the record without the key. Otherwise it returns value.
 func WithoutDeleted(note wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
 	var r progressRecord
 	if !strings.HasSuffix(note.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
 		return value
 	}
 
-	// second is the position of the key's last undelivered event. The key stays if it has a later one than the deletion has
-	// taken.
-	at := slices.IndexFunc(r.behind, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
-	if at < 0 {
+	// row.second is the position of the key's last undelivered event. The key stays if that event is later than the deleted ones.
+	index := slices.IndexFunc(r.behind, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
+	if index < 0 {
 		return value
 	}
 
-	r.behind = slices.Delete(r.behind, at, at+1)
+	r.behind = slices.Delete(r.behind, index, index+1)
 	return putProgressRecord(nil, &r)
 }

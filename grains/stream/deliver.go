@@ -14,34 +14,35 @@ import (
 // moved, which parts of the streams this silo holds, and starts or stops a partDelivery (part.go) for each. A partDelivery
 // calls ReceiveEvent on the grain with the event's key, wherever that grain is.
 
-// Subscribed returns the kind of grains with methods that receive events, for generated code.
+// Subscribed returns the kind k, extended by the methods that receive events. It is for generated code.
 func Subscribed(k wire.Kind, handlers ...Handler) wire.Kind {
 	m := deliveryMethod(handlers)
 	return k.WithDelivery(wire.Delivery{Method: m, Start: func(h wire.EventHost) (stop func(context.Context)) {
-		return deliver(h, k.Name(), m, handlers)
+		return startDeliverer(h, k.Name(), m, handlers)
 	}})
 }
 
-// brought is the argument of ReceiveEvent: an event, and the name of the subscribed method that is to get it.
+// brought is the argument of ReceiveEvent: an event to deliver, and the name of the subscribed method that is to get it.
 //
 //pb:options decode=decodeBrought order=5
 type brought struct {
 	Method string `pb:"1,if=!v.Large 5,has=Large,omitempty,name=large_method"`
 	Data   []byte `pb:"2,copy,if=!v.Large"`
 	At     uint64 `pb:"3"`
-	Again  bool   `pb:"4"` // it was a dead letter
-	// Large says that Data does not fit in a message, and that the grain's silo reads it from the log. Other programs can
-	// store such events. Method then has another number: silos of earlier releases find none, and the event waits for another.
+	Again  bool   `pb:"4"` // whether this is the retry of a dead letter
+	// Large reports that Data does not fit in a message, so the grain's silo reads it from the log. Other programs can store such
+	// events. Method is then encoded under another field number: silos of earlier releases find no method, and the event waits
+	// for a newer silo.
 	Large  bool
 	Origin wire.Origin `pb:"6,omitempty,enc=.Append,dec=wire.DecodeOrigin,type=wire.Origin"`
-	// Values are set only in a series, for wire.WithSeriesValues. An event that travels alone has them in its call.
+	// Values are set only in a series, for wire.WithSeriesValues. For an event that is sent alone, the call itself carries them.
 	Values *wire.Values `pb:"15,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 }
 
 var broughtCodec = wire.Codec[brought]{Append: func(b []byte, v brought) []byte { return putBrought(b, &v) }, Decode: decodeBrought}
 
-// deliveryMethod makes ReceiveEvent, which runs in the grain's turn and calls the subscribed method that the event names.
-// Its result is false if this build has no method of that name.
+// deliveryMethod creates ReceiveEvent, which runs in the grain's turn and calls the subscribed method that the event names. Its
+// result is false if this build has no method of that name.
 func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 	return &wire.Method[brought, bool]{
 		Number: wire.DeliverNumber, Name: "ReceiveEvent", Args: broughtCodec, Result: wire.BoolCodec[bool](),
@@ -58,7 +59,7 @@ func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 
 				if g := impl.(wire.Implementation); e.Large {
 					var err error
-					e.Data, err = fetch(ctx, wire.EventServiceOf(g), wire.NewID(h.stream, g.GrainID().Key()), e.At)
+					e.Data, err = fetchData(ctx, wire.EventServiceOf(g), wire.NewID(h.stream, g.GrainID().Key()), e.At)
 					if err != nil {
 						return true, err
 					}
@@ -72,64 +73,67 @@ func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 	}
 }
 
-// fetch reads the data of one event. If the first element after at-1 is a mark or a later event, the event is gone.
-func fetch(ctx context.Context, log wire.EventLog, topic wire.ID, at uint64) ([]byte, error) {
-	ctx, cancel := bounded(ctx)
+// fetchData reads the data of one event. If the first element after position-1 is a mark or a later event, the event no longer
+// exists.
+func fetchData(ctx context.Context, log wire.EventLog, topic wire.ID, position uint64) ([]byte, error) {
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 
-	for e, err := range log.Read(ctx, wire.EventQuery{Stream: topic.Kind(), Key: topic.Key(), After: at - 1, Marks: true}) {
-		if err == nil && (e.Mark != 0 || e.Position != at) {
-			err = fmt.Errorf("event %d of %s has expired, and was too large for a copy", at, topic)
+	for e, err := range log.Read(ctx, wire.EventQuery{Stream: topic.Kind(), Key: topic.Key(), After: position - 1, Marks: true}) {
+		if err == nil && (e.Mark != 0 || e.Position != position) {
+			err = fmt.Errorf("event %d of %s has expired, and was too large for a copy", position, topic)
 		}
 		return e.Data, err
 	}
 
-	return nil, fmt.Errorf("read event %d of %s: %w", at, topic, ctx.Err())
+	return nil, fmt.Errorf("read event %d of %s: %w", position, topic, ctx.Err())
 }
 
-// deliverer is this silo's share in delivering events to the grains of one kind. Each part of a stream is delivered by the
-// silo that holds the slot of the part's name.
+// deliverer runs this silo's share of the delivery of events to the grains of one kind. Each part of a stream is delivered by the
+// silo that holds the slot of the part's ID (see partID).
 type deliverer struct {
 	wire.EventHost
 	events    wire.EventService // the host's Log
 	kind      string
 	receivers []*receiver
 	method    *wire.Method[brought, bool]
-	life      context.Context // of the calls of grains. It outlasts the reading, so that calls can finish when the silo stops
-	moved     chan struct{}   // capacity one: slots have moved since the last assign
+	callCtx   context.Context // the context of the calls to grains. It outlasts the reading, so that calls can finish when the silo stops
+	moved     chan struct{}   // capacity one: signals that slots have moved since the last assign
 
 	mu      sync.Mutex
-	working map[part]worker
+	workers map[part]worker
 }
 
-// pinning is a silo's log, which delays the move of a part until its calls have returned and its progress is written.
-type pinning interface {
-	// PinPart calls leave when the part's slot is sealed. busy says whether a call is under way.
+// partPinner is implemented by a silo's log. It delays the move of a part until its calls have returned and its progress is
+// written.
+type partPinner interface {
+	// PinPart calls leave when the part's slot is sealed for a move. busy reports whether a call is in flight.
 	PinPart(part wire.ID, leave func(), busy func() bool) (release func())
 }
 
-// watchingSilos is a silo's log, which knows the membership.
-type watchingSilos interface {
-	// WatchSilos returns a function that says whether a grain has lost its silo since. The zero ID stands for any grain.
+// siloWatcher is implemented by a silo's log, which knows the membership.
+type siloWatcher interface {
+	// WatchSilos returns a function that reports whether a grain has lost its silo since the call of WatchSilos. The zero ID
+	// stands for any grain.
 	WatchSilos(ctx context.Context) (lostSilo func(wire.ID) bool)
 }
 
 // worker is a part that this silo delivers, and the function that stops it.
 type worker struct {
 	*partDelivery
-	leave context.CancelFunc
+	cancel context.CancelFunc
 }
 
-// deliver starts a deliverer. stop ends the reading at once, and waits for the calls under way until its context ends.
-func deliver(h wire.EventHost, kind string, m *wire.Method[brought, bool], handlers []Handler) (stop func(context.Context)) {
-	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), working: map[part]worker{}}
+// startDeliverer starts a deliverer. stop ends the reading at once, and waits for the calls in flight until its context ends.
+func startDeliverer(h wire.EventHost, kind string, m *wire.Method[brought, bool], handlers []Handler) (stop func(context.Context)) {
+	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), workers: map[part]worker{}}
 	for _, h := range handlers {
 		d.receivers = append(d.receivers, &receiver{Handler: h})
 	}
 
-	life, end := context.WithCancel(context.Background())
-	d.life = life
-	reading, leave := context.WithCancel(life)
+	callCtx, cancelCalls := context.WithCancel(context.Background())
+	d.callCtx = callCtx
+	readCtx, stopReading := context.WithCancel(callCtx)
 
 	unwatch := h.Watch(func() {
 		select {
@@ -144,32 +148,32 @@ func deliver(h wire.EventHost, kind string, m *wire.Method[brought, bool], handl
 
 	var running sync.WaitGroup
 	running.Go(func() {
-		for ; reading.Err() == nil; d.await(reading) {
-			d.assign(reading, &running)
+		for ; readCtx.Err() == nil; d.awaitMove(readCtx) {
+			d.assign(readCtx, &running)
 		}
 	})
 
 	return func(ctx context.Context) {
 		unwatch()
-		leave()
+		stopReading()
 
-		// leave has ended the reading. The calls under way run under life, which ends only when ctx does, or when all have
-		// returned.
-		cut := context.AfterFunc(ctx, end)
+		// The reading has ended. The calls in flight run under callCtx, which is cancelled only when ctx ends, or when all of
+		// them have returned.
+		stopAfterFunc := context.AfterFunc(ctx, cancelCalls)
 		if !wire.RunOrAbandon(ctx, running.Wait) {
 			d.Logger.Warn("the silo stops while a subscribed method ignores the end of its context", slog.String("kind", d.kind))
 		}
 
-		cut()
-		end()
+		stopAfterFunc()
+		cancelCalls()
 		d.mu.Lock()
 		defer d.mu.Unlock()
 
-		clear(d.working)
+		clear(d.workers)
 	}
 }
 
-func (d *deliverer) await(ctx context.Context) {
+func (d *deliverer) awaitMove(ctx context.Context) {
 	select {
 	case <-d.moved:
 	case <-ctx.Done():
@@ -182,32 +186,32 @@ type part struct {
 	number int
 }
 
-// name returns a grain ID for a part. Nobody calls that grain: the ID only picks the part's slot, and names its records of
-// progress.
-func (d *deliverer) name(p part) wire.ID {
+// partID returns a grain ID for a part. That grain is never called: the ID only determines the part's slot, and names its
+// progress records.
+func (d *deliverer) partID(p part) wire.ID {
 	return wire.NewID(d.kind, fmt.Sprintf("%s/%s/%d", p.method, p.stream, p.number))
 }
 
 // assign starts the delivery of each part that this silo holds, and stops that of all others. It restarts a part whose
 // fencing token has changed.
-func (d *deliverer) assign(reading context.Context, running *sync.WaitGroup) {
+func (d *deliverer) assign(readCtx context.Context, running *sync.WaitGroup) {
 	for _, r := range d.receivers {
 		for n := 1; n <= wire.EventParts; n++ {
 			p := part{r, n}
-			token, held := d.Holds(d.name(p))
+			token, held := d.Holds(d.partID(p))
 			d.mu.Lock()
-			w, works := d.working[p]
-			if works && (!held || w.token != token) {
-				w.leave()
-				delete(d.working, p)
-				works = false
+			w, active := d.workers[p]
+			if active && (!held || w.token != token) {
+				w.cancel()
+				delete(d.workers, p)
+				active = false
 			}
 
-			if held && !works {
-				ctx, leave := context.WithCancel(reading)
+			if held && !active {
+				ctx, cancel := context.WithCancel(readCtx)
 				f := &partDelivery{deliverer: d, part: p, token: token}
-				d.working[p] = worker{f, leave}
-				release := d.events.(pinning).PinPart(d.name(p), leave, func() bool { return f.trying.Load() > 0 })
+				d.workers[p] = worker{f, cancel}
+				release := d.events.(partPinner).PinPart(d.partID(p), cancel, func() bool { return f.inFlight.Load() > 0 })
 				running.Go(func() {
 					defer release()
 					f.run(ctx)

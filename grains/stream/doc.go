@@ -7,14 +7,14 @@
 //	//grain:subscribe Sales
 //	func (r *report) OnSale(ctx context.Context, s Sale, at stream.Position) error
 //
-// A stream is declared as a package-level variable, for which grainc writes an entry of Shared. Events of one key are
-// ordered. They are kept by the silos' Config.Streams: package natsserver runs NATS JetStream in the silos, and
-// natsstream uses servers of your own. Silos in memory, as those of tests, need no setting. They keep events
-// indefinitely, unless they get a [NewMemoryWith]. A silo refuses to start with a setting that can never work.
+// A stream is declared as a package-level variable, for which grainc generates an entry in Shared. Events of one key are ordered.
+// They are kept by the silos' Config.Streams: package natsserver runs NATS JetStream in the silos, and natsstream uses servers of
+// your own. In-memory silos, such as those in tests, need no setting. They keep events indefinitely, unless they get a
+// [NewMemoryWith]. A silo refuses to start with a setting that can never work.
 //
-// A grain whose method has the directive //grain:subscribe receives the events of its own key. A grain that wants those
-// of other keys, or to begin at a position that it has stored, calls [Subscribe]. Clients, and any other code that can
-// wait for events, range over [Topic.Events].
+// A grain whose method has the directive //grain:subscribe receives the events of its own key. A grain that wants the events of
+// other keys, or to begin at a position that it has stored, calls [Subscribe]. Clients, and any other code that can wait for
+// events, range over [Topic.Events].
 //
 // Delivery is at least once. An event may be redelivered, even after later ones. Positions increase, so a grain can
 // skip duplicates by storing the last position:
@@ -39,7 +39,7 @@
 // panic, a timeout, a failed OnActivate and an unanswered call each count as an attempt. If silos join, stop or die
 // during a slow attempt, the event may be redelivered.
 //
-// A dead letter has a copy of its event, so it outlasts the stream's MaxAge. If there is no room for the letter, the
+// A dead letter has a copy of its event, so it outlasts the stream's MaxAge. If the limit of dead letters has been reached, the
 // key waits.
 //
 // Events that are queued behind the first event of their key are sent in one call, and each gets its own turn. If that
@@ -67,16 +67,16 @@
 //
 // # Delivery
 //
-// A part's events pass through a window, in which each key has a queue. A queue that fails or is slow leaves the
-// window, keeps 64 KiB in memory, and reads the rest again by its key. The ledger has two records for each part. One is
-// the position before which all events have been delivered, which earlier releases read too. The other has the keys
-// that are behind and the counts of attempts, while there are any.
+// A part's events pass through a window, in which each key has a queue. A queue that fails or is slow leaves the window, keeps 64
+// KiB in memory, and reads the rest again by its key. The ledger has two records for each part. One holds the position before
+// which all events have been delivered; earlier releases read it too. The other holds the keys that are behind and the counts of
+// attempts, and exists only while there are any.
 //
-// Events that wait behind the first of their key travel with it, as a series of up to 64 more events and 32 KiB. No
-// event waits for a series to fill. The grain's silo begins no further event of a series after 10 ms
-// (tuning.Values.SeriesTime). Its reply has the outcome of the last one that ran, and says how many have succeeded
-// before it. The sender keeps the rest, and next sends about twice as many as were taken. Events are sent one by one if
-// the method has //grain:tries 1, if they were in a series that has failed, or if events of the key were deleted within
+// Events that wait behind the first event of their key are sent in the same call, as a series (a batch) of up to 64 more events
+// and 32 KiB. No event waits for a series to fill. The grain's silo starts no further event of a series after 10 ms
+// (tuning.Values.SeriesTime). Its reply has the outcome of the last event that ran, and the number of events that succeeded
+// before it. The sender keeps the rest, and next sends about twice as many events as the grain handled. Events are sent one by
+// one if the method has //grain:tries 1, if they were in a series that has failed, or if events of the key were deleted within
 // the last minute. A deletion has that effect on one in 256 other keys too.
 package stream
 
@@ -85,44 +85,38 @@ package stream
 // A provider (wire.EventLog, "the log" below) stores the events. Grains and silos use the log directly. Clients call a
 // publisher grain, which uses the log for them (stream.go, kind.go). There are two ways to deliver events to grains:
 //
-//   - Subscribed methods. A deliverer (deliver.go) starts a partDelivery (part.go) for each part that its silo holds. That
-//     reads the part, and calls the grains. A tracker (tracker.go) knows what is delivered, and progress.go encodes that for
-//     the ledger.
-//   - Subscribe. One goroutine reads one key, and runs each event in a turn of the grain (subscribe.go, tries.go).
+//   - Subscribed methods. A deliverer (deliver.go) starts a partDelivery (part.go) for each part that its silo holds. The
+//     partDelivery reads the part, and calls the grains. A tracker (tracker.go) records which events are delivered, and
+//     progress.go encodes that progress for the ledger.
+//   - Subscribe. One goroutine reads one key, and runs each event in a turn of the grain (subscribe.go, attempts.go).
 //
 // At least once
 //
-// The progress in the ledger only ever names events that have succeeded, have become dead letters, were deleted or have
-// expired. It is written later than that happens, and the part's next silo starts from it. So a crash repeats events, and skips
-// none. A part that moves first waits up to 30 seconds for its calls under way, and writes its progress.
+// The progress in the ledger only ever covers events that have succeeded, have become dead letters, were deleted or have expired.
+// It is written only afterwards, and the part's next silo starts from it. So a crash causes redeliveries, but skips no event. A
+// part that moves first waits up to 30 seconds for its calls in flight, and writes its progress.
 //
 // Marks
 //
-// Mark is 0 in an event. MarkPassed says that the query has no further event up to the mark's position. MarkExpired says that
-// the events up to there have expired while the reader was behind, and MarkExpiredBefore that they had expired before it began.
-// MarkTooLarge stands for an event that does not fit a message to a client. A query after wire.NoEvent reads from now on, and
-// first gets a MarkPassed with the last position.
+// A read yields events and marks, both as a wire.Event; Mark is 0 in an event. MarkPassed means that the query has no further
+// event up to the mark's position. MarkExpired means that the events up to that position expired while the reader was behind, and
+// MarkExpiredBefore that they had expired before the reader began. MarkTooLarge replaces an event that does not fit in a message
+// to a client. A query after wire.NoEvent reads from now on, and first gets a MarkPassed with the last position.
 //
 // Terms
 //
 //   - topic: the events of one key of a stream.
-//   - part: one of the 16 sets into which a hash divides the keys of a stream.
-//   - mark: an element of a read that is no event. It says that the log has passed a position, that events have expired,
-//     or that an event is too large. See wire.EventMark.
-//   - name of an event: its ID, by which the log drops a repeated publish.
-//   - window: the events of a part that were read last, from the oldest one that the reader still waits for.
+//   - part: a partition, one of the 16 sets into which a hash divides the keys of a stream.
+//   - mark: an element of a read that is not an event. See above, and wire.EventMark.
+//   - name of an event: its ID, by which the log deduplicates a repeated publish.
+//   - window: the most recently read events of a part, from the oldest one whose delivery the reader still waits for.
 //   - queue: the undelivered events of one key, a keyQueue.
-//   - behind: said of a queue or key that the window no longer waits for, because it fails or is slow.
-//   - spilled: said of a queue that has left some of its events in the log, and must read them again.
-//   - series: events of one key that travel to the grain in one call.
-//   - brought: the arguments of that call for one event.
-//   - had: positions that were delivered although an earlier one was not.
-//   - note: a small record in the ledger, replaced by compare-and-swap (wire.EventNotes). To note is to write one.
-//   - trouble: a lasting failure that siloctl status shows.
-//   - slot: a set of grain IDs that one silo serves at a time. Its fencing token grows when it gets another silo.
+//   - behind: describes a queue or key that the window no longer waits for, because it fails or is slow.
+//   - spilled: describes a queue that keeps only some of its events in memory, and must read the others from the log again.
+//   - series: a batch of events of one key that are sent to the grain in one call.
+//   - slot: a set of grain IDs that one silo serves at a time. Its fencing token increases when it moves to another silo.
 //   - turn: one execution of a method or a timer in a grain.
-//   - block: an atomic block. A durable call is one that the block stores, and that is made after the commit.
-//   - fate: whether a failed call has had an effect. wire.ErrNotExecuted says no, and wire.ErrUnknown perhaps.
-//   - origin: who has begun the request that published an event. The receiving method runs with that origin.
-//   - wire.Failing: remembers since when some work fails, for a trouble. Note(nil) ends the failure.
-//   - 2d1121a, 811117a: releases 0.2 and 0.3.
+//   - durable call: a call that a transaction stores, and that is made after the commit.
+//   - origin: who began the request that published an event. The receiving method runs with that origin.
+//   - wire.EventNotes: small records in the ledger, which are replaced by compare-and-swap.
+//   - wire.Failing: tracks how long some work has been failing, for a health warning. Note(nil) ends the failure.

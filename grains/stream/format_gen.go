@@ -7,6 +7,53 @@ import (
 	"time"
 )
 
+// decodeFailed decodes the message FailedAt. Bytes alias b, unless their field is copied.
+func decodeFailed(b []byte) (none failedAt, _ error) {
+	var v failedAt
+	if err := takeFailedAt(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putFailedAt(b []byte, v *failedAt) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.at))
+	b = wire.AppendUint(b, 2, uint64(v.failures.count))
+	b = wire.AppendTime(b, 3, v.failures.last)
+	return b
+}
+
+func takeFailedAt(b []byte, v *failedAt) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.at = uint64(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.failures.count = int(raw)
+		case 3:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.failures.last = time.Time(raw)
+		}
+	}
+	return err
+}
+
 // decodeBrought decodes the message Brought. Bytes alias b, unless their field is copied.
 func decodeBrought(b []byte) (none brought, _ error) {
 	var v brought
@@ -253,53 +300,6 @@ func takeRow(b []byte, v *row) (err error) {
 				return bad
 			}
 			v.second = uint64(raw)
-		}
-	}
-	return err
-}
-
-// decodeFailed decodes the message FailedAt. Bytes alias b, unless their field is copied.
-func decodeFailed(b []byte) (none failedAt, _ error) {
-	var v failedAt
-	if err := takeFailedAt(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putFailedAt(b []byte, v *failedAt) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.at))
-	b = wire.AppendUint(b, 2, uint64(v.failures.count))
-	b = wire.AppendTime(b, 3, v.failures.last)
-	return b
-}
-
-func takeFailedAt(b []byte, v *failedAt) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.at = uint64(raw)
-		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.failures.count = int(raw)
-		case 3:
-			raw, bad := f.Time()
-			if bad != nil {
-				return bad
-			}
-			v.failures.last = time.Time(raw)
 		}
 	}
 	return err

@@ -29,7 +29,7 @@ func TestGoldenBytes(t *testing.T) {
 	}, decode)
 
 	decodetest.Golden(t, "TriesRecord", func(failed map[uint64]failures) []byte {
-		r := tries{failed: failed, note: note{replace: func(context.Context, []byte) error { return nil }}}
+		r := attemptCounter{failed: failed, ledgerRecord: ledgerRecord{replace: func(context.Context, []byte) error { return nil }}}
 		_ = r.write(t.Context())
 		return r.value
 	}, func(b []byte, all *[]failedAt) error {

@@ -13,61 +13,63 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the provider for tests: a wire.EventLog that keeps each stream as a slice in memory. It imitates what grains
-// can notice of NATS: it drops repeated names for two minutes, expires the oldest events, and yields marks. Events expire
-// only when the stream is used.
+// This file is the provider for tests: a wire.EventLog that keeps each stream as a slice in memory. It imitates the behavior of
+// NATS that grains can observe: it deduplicates events by name for two minutes, expires the oldest events, and yields marks.
+// Events expire only when the stream is used.
 
-// NewMemory returns a Config.Streams that keeps all events in the memory of this process, for tests. Give the same one to
-// all silos. Silos that are connected in memory, as those of graintest, share one without being told.
+// NewMemory returns a Config.Streams that keeps all events in the memory of this process, for tests. Give the same provider to
+// all silos. Silos that are connected in memory, such as those of graintest, share one automatically.
 func NewMemory() wire.EventProvider { return NewMemoryWith(Retention{}) }
 
 // NewMemoryWith is NewMemory for events that expire.
 func NewMemoryWith(r Retention) wire.EventProvider {
-	return &memory{kept: r, streams: map[string]*events{}}
+	return &memory{retention: r, streams: map[string]*memoryStream{}}
 }
 
 const (
-	// nameWindow is for how long the name of an event counts, as in NATS.
-	nameWindow = 2 * time.Minute
+	// dedupWindow is how long an event's name suppresses duplicates, as in NATS.
+	dedupWindow = 2 * time.Minute
 	// readAhead is how many bytes a reader takes at a time.
 	readAhead = 256 << 10
 )
 
-// cost is about how many bytes an event takes in memory.
-func cost(e wire.Event) int {
+// eventSize estimates how many bytes an event takes in memory.
+func eventSize(e wire.Event) int {
 	return 128 + len(e.Key) + len(e.ID) + len(e.Data) + len(e.Origin.Principal) + e.Values.Size()
 }
 
 type memory struct {
-	kept    Retention
-	mu      sync.Mutex
-	streams map[string]*events
+	retention Retention
+	mu        sync.Mutex
+	streams   map[string]*memoryStream
 }
 
-// events holds the events of one stream. Their positions count from 1.
-type events struct {
+// memoryStream holds the events of one stream. Their positions start at 1.
+type memoryStream struct {
 	Retention
-	mu      sync.Mutex
-	last    uint64 // the position of the newest event
-	expired uint64 // the position of the last event that has expired
-	all     []kept // its elements never change, so readers use them without the lock
-	bytes   int64
-	names   map[named]stamp
-	deleted map[[sha256.Size]byte]stamp // hashed names of deleted events. They count for the rest of nameWindow, as in NATS
-	more    chan struct{}               // closed and replaced by each Append, to wake readers
+	mu       sync.Mutex
+	last     uint64        // the position of the newest event
+	expired  uint64        // the position of the last event that has expired
+	events   []storedEvent // its elements never change, so readers use them without the lock
+	bytes    int64
+	names    map[eventName]stamp
+	deleted  map[[sha256.Size]byte]stamp // hashed names of deleted events. They suppress duplicates for the rest of dedupWindow, as in NATS
+	appended chan struct{}               // closed and replaced by each Append, to wake readers
 }
 
-type kept struct {
+type storedEvent struct {
 	wire.Event
 	part int
 }
 
-// named is the name of an event, with its key.
-type named struct{ key, id string }
+// eventName is the name of an event, with its key.
+type eventName struct{ key, id string }
 
-func (n named) hash() [sha256.Size]byte { return sha256.Sum256(fmt.Appendf(nil, "%q%q", n.key, n.id)) }
+func (n eventName) hash() [sha256.Size]byte {
+	return sha256.Sum256(fmt.Appendf(nil, "%q%q", n.key, n.id))
+}
 
-// stamp says where and when an event was stored.
+// stamp records the position and time at which an event was stored.
 type stamp struct {
 	position uint64
 	time     time.Time
@@ -75,39 +77,39 @@ type stamp struct {
 
 // Open implements wire.EventProvider.
 func (m *memory) Open(wire.EventSite) (wire.EventLog, error) {
-	if err := m.kept.Check(); err != nil {
+	if err := m.retention.Check(); err != nil {
 		return nil, err
 	}
 	return m, nil
 }
 
-// Close implements wire.EventLog: others may use the log still.
+// Close implements wire.EventLog. It does nothing, because other silos may still use the log.
 func (m *memory) Close(context.Context) error { return nil }
 
 // Check implements wire.EventChecker.
-func (m *memory) Check(_ string, e wire.Event) error { return m.kept.Fits(len(e.Data)) }
+func (m *memory) Check(_ string, e wire.Event) error { return m.retention.Fits(len(e.Data)) }
 
-func (m *memory) of(stream string) *events {
+func (m *memory) streamOf(stream string) *memoryStream {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	s := m.streams[stream]
 	if s == nil {
-		s = &events{Retention: m.kept, names: map[named]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, more: make(chan struct{})}
+		s = &memoryStream{Retention: m.retention, names: map[eventName]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, appended: make(chan struct{})}
 		m.streams[stream] = s
 	}
 
 	return s
 }
 
-// expire drops the events that are too old or too many. s.mu is held.
-func (s *events) expire() {
-	for len(s.all) > 0 && (s.MaxBytes > 0 && s.bytes > s.MaxBytes || s.MaxAge > 0 && time.Since(s.all[0].Time) > s.MaxAge) {
-		e := s.all[0].Event
-		if name := (named{e.Key, e.ID}); s.names[name].position == e.Position {
+// expire drops the oldest events while they exceed MaxAge or MaxBytes. s.mu must be held.
+func (s *memoryStream) expire() {
+	for len(s.events) > 0 && (s.MaxBytes > 0 && s.bytes > s.MaxBytes || s.MaxAge > 0 && time.Since(s.events[0].Time) > s.MaxAge) {
+		e := s.events[0].Event
+		if name := (eventName{e.Key, e.ID}); s.names[name].position == e.Position {
 			delete(s.names, name)
 		}
-		s.all, s.expired, s.bytes = s.all[1:], e.Position, s.bytes-int64(cost(e))
+		s.events, s.expired, s.bytes = s.events[1:], e.Position, s.bytes-int64(eventSize(e))
 	}
 }
 
@@ -117,18 +119,18 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 		return 0, err
 	}
 
-	s := m.of(stream)
+	s := m.streamOf(stream)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	name := named{e.Key, e.ID}
-	if at, had := s.names[name]; had && time.Since(at.time) <= nameWindow+e.Age.Abs() {
-		return at.position, nil
+	name := eventName{e.Key, e.ID}
+	if stored, found := s.names[name]; found && time.Since(stored.time) <= dedupWindow+e.Age.Abs() {
+		return stored.position, nil
 	}
 
 	if len(s.deleted) > 0 {
-		if at, had := s.deleted[name.hash()]; had && time.Since(at.time) <= nameWindow {
-			return at.position, nil
+		if stored, found := s.deleted[name.hash()]; found && time.Since(stored.time) <= dedupWindow {
+			return stored.position, nil
 		}
 	}
 
@@ -136,49 +138,49 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 	e.Position = s.last
 	e.Time = time.Now()
 	e.Age = 0
-	s.all, s.bytes = append(s.all, kept{e, Part(e.Key)}), s.bytes+int64(cost(e))
+	s.events, s.bytes = append(s.events, storedEvent{e, Part(e.Key)}), s.bytes+int64(eventSize(e))
 
 	if e.ID != "" {
 		s.names[name] = stamp{e.Position, e.Time}
 	}
 
 	s.expire()
-	close(s.more)
-	s.more = make(chan struct{})
+	close(s.appended)
+	s.appended = make(chan struct{})
 
 	return e.Position, nil
 }
 
 // Delete implements Deleter.
 func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) {
-	s := m.of(stream)
+	s := m.streamOf(stream)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.expire()
-	all := s.all
-	s.all = nil
-	for _, e := range all {
+	events := s.events
+	s.events = nil
+	for _, e := range events {
 		if e.Key != key {
-			s.all = append(s.all, e)
+			s.events = append(s.events, e)
 			continue
 		}
 
-		s.bytes -= int64(cost(e.Event))
-		if name := (named{key, e.ID}); e.ID != "" {
+		s.bytes -= int64(eventSize(e.Event))
+		if name := (eventName{key, e.ID}); e.ID != "" {
 			delete(s.names, name)
 			s.deleted[name.hash()] = stamp{e.Position, e.Time}
 		}
 	}
 
-	maps.DeleteFunc(s.deleted, func(_ [sha256.Size]byte, at stamp) bool { return time.Since(at.time) > nameWindow })
-	return Deleted{UpTo: s.last, Events: len(all) - len(s.all)}, nil
+	maps.DeleteFunc(s.deleted, func(_ [sha256.Size]byte, stored stamp) bool { return time.Since(stored.time) > dedupWindow })
+	return Deleted{UpTo: s.last, Events: len(events) - len(s.events)}, nil
 }
 
 // Read implements wire.EventLog.
 func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
-		s := m.of(q.Stream)
+		s := m.streamOf(q.Stream)
 		after := q.After
 		mark := func(m wire.EventMark, upTo uint64) bool {
 			after = upTo
@@ -188,41 +190,41 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 		for first := true; ctx.Err() == nil; first = false {
 			s.mu.Lock()
 			s.expire()
-			all := s.all
+			events := s.events
 			last := s.last
 			expired := s.expired
-			more := s.more
+			appended := s.appended
 			s.mu.Unlock()
 
-			goesOn := true
+			proceed := true
 			switch {
 			case after == wire.NoEvent:
-				goesOn = mark(wire.MarkPassed, last)
+				proceed = mark(wire.MarkPassed, last)
 			// A read from the start begins at the oldest event that is kept, and has missed nothing.
 			case after == 0 && first:
 				after = expired
 			case after < expired && first:
-				goesOn = mark(wire.MarkExpiredBefore, expired)
+				proceed = mark(wire.MarkExpiredBefore, expired)
 			case after < expired:
-				goesOn = mark(wire.MarkExpired, expired)
+				proceed = mark(wire.MarkExpired, expired)
 			}
 
-			if !goesOn {
+			if !proceed {
 				return
 			}
 
 			bytes := 0
-			all = all[sort.Search(len(all), func(i int) bool { return all[i].Position > after }):]
-			for ; len(all) > 0 && bytes < readAhead; all = all[1:] {
-				if e := &all[0]; q.Part != 0 && e.part == q.Part || q.Part == 0 && e.Key == q.Key {
-					after, bytes = e.Position, bytes+cost(e.Event)
+			events = events[sort.Search(len(events), func(i int) bool { return events[i].Position > after }):]
+			for ; len(events) > 0 && bytes < readAhead; events = events[1:] {
+				if e := &events[0]; q.Part != 0 && e.part == q.Part || q.Part == 0 && e.Key == q.Key {
+					after, bytes = e.Position, bytes+eventSize(e.Event)
 					if !yield(e.Event, nil) {
 						return
 					}
 				}
 			}
 
-			if len(all) > 0 {
+			if len(events) > 0 {
 				continue
 			}
 			if after < last && !mark(wire.MarkPassed, last) {
@@ -230,7 +232,7 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 			}
 
 			select {
-			case <-more:
+			case <-appended:
 			case <-ctx.Done():
 			}
 		}

@@ -13,7 +13,7 @@ import (
 const (
 	maxName = 64
 	maxID   = 128
-	// maxToken is the longest encoded key: NATS bounds the line of a message's subject to 4,096 bytes.
+	// maxToken is the maximum length of an encoded key: NATS limits the protocol line with a message's subject to 4,096 bytes.
 	maxToken = 1024
 )
 
@@ -21,7 +21,7 @@ func isPlain(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '_'
 }
 
-// checkName says why a stream cannot have that name. The error is a *grains.Invalid.
+// checkName returns a *grains.Invalid if name is not a valid stream name.
 func checkName(name string) error {
 	reason := ""
 	switch {
@@ -32,7 +32,7 @@ func checkName(name string) error {
 	default:
 		for i := range len(name) {
 			if !isPlain(name[i]) {
-				reason = "it has something else than letters, digits, hyphens and underscores"
+				reason = "it has characters other than letters, digits, hyphens and underscores"
 			}
 		}
 	}
@@ -70,8 +70,8 @@ func checkID(id string) error {
 	}
 }
 
-// KeyToken is the text of a key as a part of a subject of NATS: every byte but letters, digits, hyphens and underscores
-// is written as % and two digits of upper-case hex, and an empty key as a single %.
+// KeyToken encodes a key as a token of a NATS subject: every byte but letters, digits, hyphens and underscores is written as %
+// and two upper-case hex digits, and an empty key as a single %.
 func KeyToken(key string) string {
 	if key == "" {
 		return "%"
@@ -89,7 +89,7 @@ func KeyToken(key string) string {
 	return b.String()
 }
 
-// ParseKeyToken undoes KeyToken. The error is a *grains.Invalid.
+// ParseKeyToken is the inverse of KeyToken. The error is a *grains.Invalid.
 func ParseKeyToken(token string) (string, error) {
 	if token == "%" {
 		return "", nil
@@ -121,8 +121,8 @@ func ParseKeyToken(token string) (string, error) {
 	return string(b), nil
 }
 
-// Part is the part of a stream that the events of a key are in, from 1 to wire.EventParts. The server of NATS computes the
-// same from the key's token.
+// Part returns the part (partition) of a stream that the events of a key are in, from 1 to wire.EventParts. The NATS server
+// computes the same partition from the key's token.
 func Part(key string) int {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(KeyToken(key)))

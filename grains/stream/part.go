@@ -21,49 +21,49 @@ import (
 // a dead letter. One more goroutine, flush, writes the progress back. All of them use the tracker under mu.
 
 const (
-	// flushEvery is how often the progress is written to the ledger, if it has changed.
-	flushEvery = 500 * time.Millisecond
-	// passEvery is how often the progress is written if only other parts had events. When those events expire, this part
-	// then does not take that for a loss.
-	passEvery = 30 * time.Second
-	// mostRefills is how many queues of a part read the log at a time.
-	mostRefills = 8
+	// flushInterval is how often the progress is written to the ledger, if it has changed.
+	flushInterval = 500 * time.Millisecond
+	// idleFlushInterval is how often the progress is written if only other parts had events. Then this part does not mistake the
+	// expiry of those events for a loss.
+	idleFlushInterval = 30 * time.Second
+	// maxRefills is how many queues of a part may read the log concurrently.
+	maxRefills = 8
 )
 
 // partDelivery delivers a part, for as long as this silo holds the part's slot under one fencing token.
 type partDelivery struct {
 	*deliverer
 	part
-	token   uint64
-	calls   sync.WaitGroup // the goroutines of deliverKey
-	trying  atomic.Int32   // how many of them are in a call
-	room    chan struct{}  // capacity one: wakes the reader when the window may have room
-	refills chan struct{}  // a semaphore of mostRefills
+	token      uint64
+	calls      sync.WaitGroup // the goroutines of deliverKey
+	inFlight   atomic.Int32   // how many of them are in a call
+	spaceFreed chan struct{}  // capacity one: wakes the reader when the window may have space
+	refills    chan struct{}  // a semaphore with capacity maxRefills
 
-	// What fails at present, for examine: reading the part, reading a key again, using the ledger, and too many keys behind.
-	reading, rereading, noting, jammed wire.Failing
+	// The current failures, for examine: reading the part, reading a key again, using the ledger, and too many keys behind.
+	readFailure, rereadFailure, ledgerFailure, overflowFailure wire.Failing
 
 	mu      sync.Mutex
-	tracker *tracker // nil before the notes were read
-	changed bool     // since the last flush
+	tracker *tracker // nil until the progress records have been read
+	changed bool     // whether the progress has changed since the last flush
 }
 
-// run delivers the part until ctx ends. It then waits for the calls under way, and writes the progress once more.
+// run delivers the part until ctx ends. It then waits for the calls in flight, and writes the progress once more.
 func (f *partDelivery) run(ctx context.Context) {
-	f.room = make(chan struct{}, 1)
-	f.refills = make(chan struct{}, mostRefills)
-	id := f.name(f.part)
-	notes := [...]note{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+behindSuffix)}}
+	f.spaceFreed = make(chan struct{}, 1)
+	f.refills = make(chan struct{}, maxRefills)
+	id := f.partID(f.part)
+	records := [...]ledgerRecord{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+behindSuffix)}}
 	var p progress
-	opened := f.retry(ctx, &f.noting, func() (err error) {
-		for i := range notes {
-			notes[i].value, notes[i].replace, err = f.Notes.Open(ctx, notes[i].id)
+	opened := f.retry(ctx, &f.ledgerFailure, func() (err error) {
+		for i := range records {
+			records[i].value, records[i].replace, err = f.Notes.Open(ctx, records[i].id)
 			if err != nil {
 				return err
 			}
 		}
 
-		p, err = decodeProgress(notes[0].value, notes[1].value)
+		p, err = decodeProgress(records[0].value, records[1].value)
 		return err
 	})
 	if !opened {
@@ -71,33 +71,33 @@ func (f *partDelivery) run(ctx context.Context) {
 	}
 
 	t := newTracker(p)
-	defer f.events.(deleting).WatchDeletions(wire.EventQuery{Stream: f.stream, Part: f.number}, func(key string, upTo uint64) {
-		f.change(func() { t.delete(key, upTo) })
+	defer f.events.(deletionService).WatchDeletions(wire.EventQuery{Stream: f.stream, Part: f.number}, func(key string, upTo uint64) {
+		f.update(func() { t.delete(key, upTo) })
 	})()
 
 	f.mu.Lock()
 	f.tracker = t
 
-	// These are the keys that the stored progress names as behind.
+	// These are the keys that are behind according to the stored progress.
 	for _, q := range f.tracker.queues {
 		f.calls.Go(func() { f.deliverKey(ctx, q) })
 	}
 	f.mu.Unlock()
 
-	flushing, end := context.WithCancel(f.life)
+	flushCtx, stopFlushing := context.WithCancel(f.callCtx)
 	var flusher sync.WaitGroup
-	flusher.Go(func() { f.flush(flushing, notes[:], p.upTo) })
-	f.retry(ctx, &f.reading, func() error { return f.read(ctx) })
+	flusher.Go(func() { f.flush(flushCtx, records[:], p.upTo) })
+	f.retry(ctx, &f.readFailure, func() error { return f.read(ctx) })
 	f.calls.Wait()
-	end()
+	stopFlushing()
 	flusher.Wait()
 }
 
-// retry calls try until it succeeds, and records each outcome in failing. It returns false if ctx ends before.
-func (f *partDelivery) retry(ctx context.Context, failing *wire.Failing, try func() error) bool {
+// retry calls attempt until it succeeds, and records each outcome in failing. It returns false if ctx ends first.
+func (f *partDelivery) retry(ctx context.Context, failing *wire.Failing, attempt func() error) bool {
 	for n := 0; ctx.Err() == nil; n++ {
-		began := time.Now()
-		err := try()
+		start := time.Now()
+		err := attempt()
 		if err == nil {
 			failing.Note(nil)
 			return true
@@ -107,36 +107,36 @@ func (f *partDelivery) retry(ctx context.Context, failing *wire.Failing, try fun
 			break
 		}
 
-		ran := time.Since(began)
-		if ran > longestPause {
+		elapsed := time.Since(start)
+		if elapsed > maxBackoff {
 			n = 0
 		}
 
-		failing.NoteRun(err, ran, pauseAfter(n))
+		failing.NoteRun(err, elapsed, backoffAfter(n))
 
 		// Log after 2, 4, 8, … failures.
 		if n&(n+1) == 0 && n > 0 {
-			f.Logger.Warn("the events of a stream cannot be read, which is tried again",
+			f.Logger.Warn("the events of a stream cannot be read; retrying",
 				slog.String("stream", f.stream), slog.Int("part", f.number), slog.Any("error", err))
 		}
 
-		backoff.Sleep(ctx, pauseAfter(n))
+		backoff.Sleep(ctx, backoffAfter(n))
 	}
 
 	return false
 }
 
 var (
-	errReadEnded = errors.New("the provider has ended the reading")
-	errJammed    = errors.New("as many keys are behind as a sixteenth of a stream can have")
+	errReadEnded     = errors.New("the provider has ended the reading")
+	errTooManyBehind = errors.New("a partition of the stream has reached its limit of keys that are behind")
 )
 
-// read reads the part until that fails. The queues go on meanwhile.
+// read reads the part until an error occurs. The queues keep delivering meanwhile.
 func (f *partDelivery) read(ctx context.Context) error {
 	timer := time.NewTimer(windowWait)
 	defer timer.Stop()
 
-	t := f.tracker // only this goroutine changes its readUpTo and its newest
+	t := f.tracker // only this goroutine changes t.readUpTo and t.newest
 	for e, err := range f.Log.Read(ctx, wire.EventQuery{
 		Stream:     f.stream,
 		Part:       f.number,
@@ -150,7 +150,7 @@ func (f *partDelivery) read(ctx context.Context) error {
 		}
 
 		if e.Mark == 0 {
-			if !f.begin(ctx, e, timer) {
+			if !f.enqueue(ctx, e, timer) {
 				break
 			}
 			continue
@@ -163,8 +163,8 @@ func (f *partDelivery) read(ctx context.Context) error {
 
 		switch e.Mark {
 		case wire.MarkExpired:
-			f.expired(fmt.Sprint("part ", f.number), e)
-		case wire.MarkExpiredBefore: // earlier releases do not note that a part was only quiet
+			f.reportExpiry(fmt.Sprint("part ", f.number), e)
+		case wire.MarkExpiredBefore: // not certainly a loss: earlier releases record no progress for a part that is idle
 			f.Logger.Warn("events may have expired while no silo delivered them", slog.String("stream", f.stream),
 				slog.String("method", f.kind+"."+f.Handler.method), slog.Int("part", f.number), slog.Uint64("up to", e.Position))
 		}
@@ -173,17 +173,17 @@ func (f *partDelivery) read(ctx context.Context) error {
 	return errReadEnded
 }
 
-// begin waits for room in the window, adds an event to the tracker, and starts a goroutine if the key has none. It returns
-// false if ctx ends before.
-func (f *partDelivery) begin(ctx context.Context, e wire.Event, timer *time.Timer) bool {
+// enqueue waits for space in the window, adds an event to the tracker, and starts a goroutine if the key has none. It returns
+// false if ctx ends first.
+func (f *partDelivery) enqueue(ctx context.Context, e wire.Event, timer *time.Timer) bool {
 	for ctx.Err() == nil {
 		now := time.Now()
 		f.mu.Lock()
 		wait := f.tracker.makeRoom(now)
 		if wait == 0 {
-			q := f.tracker.begin(e, now)
+			q := f.tracker.add(e, now)
 			f.mu.Unlock()
-			f.jammed.Note(nil)
+			f.overflowFailure.Note(nil)
 
 			if q != nil {
 				f.calls.Go(func() { f.deliverKey(ctx, q) })
@@ -193,16 +193,16 @@ func (f *partDelivery) begin(ctx context.Context, e wire.Event, timer *time.Time
 		}
 		f.mu.Unlock()
 
-		// A negative wait says that too many keys are behind. Then only a change of the tracker can make room.
+		// A negative wait means that too many keys are behind. Then only a change of the tracker can free space.
 		timer.Stop()
 		if wait > 0 {
 			timer.Reset(wait)
 		} else {
-			f.jammed.Note(errJammed)
+			f.overflowFailure.Note(errTooManyBehind)
 		}
 
 		select {
-		case <-f.room:
+		case <-f.spaceFreed:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
@@ -211,15 +211,15 @@ func (f *partDelivery) begin(ctx context.Context, e wire.Event, timer *time.Time
 	return false
 }
 
-// change calls do under the lock, marks the progress as changed, and wakes the reader to look at the window again.
-func (f *partDelivery) change(do func()) {
+// update calls do with f.mu held, marks the progress as changed, and wakes the reader to check the window again.
+func (f *partDelivery) update(do func()) {
 	f.mu.Lock()
 	do()
 	f.changed = true
 	f.mu.Unlock()
 
 	select {
-	case f.room <- struct{}{}:
+	case f.spaceFreed <- struct{}{}:
 	default:
 	}
 }
@@ -233,17 +233,17 @@ func (f *partDelivery) deliverKey(ctx context.Context, q *keyQueue) {
 		f.mu.Unlock()
 
 		if !ok {
-			f.retry(ctx, &f.rereading, func() (err error) {
+			f.retry(ctx, &f.rereadFailure, func() (err error) {
 				more, err = f.refill(ctx, q)
 				return err
 			})
-		} else if f.tryUntilDone(ctx, q, e) {
-			f.change(func() { more = f.tracker.end(q) })
+		} else if f.deliverWithRetries(ctx, q, e) {
+			f.update(func() { more = f.tracker.pop(q) })
 		}
 	}
 }
 
-// refill reads the next events of a queue that has spilled, up to queueBytes, from the log. more says whether the queue has
+// refill reads the next events of a queue that has spilled, up to queueBytes, from the log. more reports whether the queue has
 // events left.
 func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ error) {
 	select {
@@ -254,12 +254,12 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 	}
 
 	f.mu.Lock()
-	upTo, last := max(q.from, q.deleted), q.last
+	upTo, last := max(q.spilledAfter, q.deleted), q.last
 	f.mu.Unlock()
 
 	// Nothing is left to read, for example because the rest was deleted.
 	if upTo >= last {
-		f.change(func() { more = f.tracker.refill(q, nil, last) })
+		f.update(func() { more = f.tracker.refill(q, nil, last) })
 		return more, nil
 	}
 
@@ -272,8 +272,8 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 			return true, err
 		}
 
-		if e.Mark == 0 && e.Position <= last { // the part's reader brings later ones
-			size += cost(e)
+		if e.Mark == 0 && e.Position <= last { // the part's reader adds later events
+			size += eventSize(e)
 			if size > queueBytes && len(events) > 0 {
 				upTo = e.Position - 1
 				full = true
@@ -282,7 +282,7 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 
 			events = append(events, e)
 		} else if e.Mark != 0 && e.Mark != wire.MarkPassed {
-			f.expired(wire.NewID(f.kind, q.key).String(), e)
+			f.reportExpiry(wire.NewID(f.kind, q.key).String(), e)
 		}
 
 		upTo = min(e.Position, last)
@@ -295,86 +295,87 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 		return true, errReadEnded
 	}
 
-	f.change(func() { more = f.tracker.refill(q, events, upTo) })
+	f.update(func() { more = f.tracker.refill(q, events, upTo) })
 	return more, nil
 }
 
-// tryUntilDone calls the method with the first event of a queue until it has succeeded, or the event is a dead letter or
-// deleted. A series may make a later event the first. A call that no grain has taken is repeated without counting as a try.
-// So is one that fails because a grain that it called lost its silo, for wire.OutageTime. It returns false if ctx ends before.
-func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
-	to := wire.NewID(f.kind, e.Key)
-	most := f.mostTries()
-	var outage time.Time // when the event first failed because a silo was lost
-	for untaken, interrupted := 0, 0; ctx.Err() == nil; {
-		if f.skips(q, e) {
+// deliverWithRetries calls the method with the first event of a queue until it has succeeded, or the event is a dead letter or
+// deleted. A series may make a later event the first. A call that no grain has accepted is repeated without counting as an
+// attempt. The same holds, for up to wire.OutageTime, for a call that fails because a grain that it called lost its silo. It
+// returns false if ctx ends first.
+func (f *partDelivery) deliverWithRetries(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
+	grainID := wire.NewID(f.kind, e.Key)
+	limit := f.maxAttempts()
+	var outageStart time.Time // when the event first failed because a silo was lost
+	for notAccepted, interrupted := 0, 0; ctx.Err() == nil; {
+		if f.skipIfDeleted(q, e) {
 			return true
 		}
 
-		lostSilo := f.events.(watchingSilos).WatchSilos(f.life)
-		last, known, err := f.try(to, q, e)
+		lostSilo := f.events.(siloWatcher).WatchSilos(f.callCtx)
+		last, known, err := f.attempt(grainID, q, e)
 		e = last
-		switch tries := q.tries; { // only this goroutine changes q.tries
+		switch attempts := q.attempts; { // only this goroutine changes q.attempts
 		case err == nil && known:
 			f.delivered.Add(1)
 			f.mu.Lock()
-			q.trouble = nil
+			q.warning = nil
 			f.mu.Unlock()
 			return true
-		case f.life.Err() != nil:
+		case f.callCtx.Err() != nil:
 			return false
-		case err == errSuccessor:
+		case err == errTakenOver:
 			faults.Probe("streams/delivery-meets-successor")
-			<-ctx.Done() // the seal or the next membership ends it
+			<-ctx.Done() // ctx ends when the slot is sealed, or with the next membership change
 			return false
-		// The method has surely not run: the grain's build lacks it, or the call was not executed. That counts as no try,
-		// unless the grain has failed to activate or the event is too large.
+			// The method has certainly not run: the grain's build lacks it, or the call was not executed. That does not count as an
+			// attempt, unless the grain has failed to activate or the event is too large.
 		case err == nil || wire.Untaken(err) && !wire.Unactivated(err) && !errors.Is(err, wire.ErrUnknown) && !errors.Is(err, wire.ErrTooLarge):
 			if err == nil {
 				err = errors.New("the build of its silo lacks the method")
 			}
 
-			f.fail(q, tries, notTaken, err)
-			untaken++
-			if untaken == 8 && f.mayWarn() {
-				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", to.String()),
+			f.recordFailure(q, attempts, warnNotAccepted, err)
+			notAccepted++
+			if notAccepted == 8 && f.mayWarn() {
+				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", grainID.String()),
 					slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
 
-			f.pause(ctx, q, e, pauseAfter(untaken-1))
-		case (interrupted == 0 || time.Since(outage) < wire.OutageTime) && wire.Interrupted(err, lostSilo):
+			f.waitToRetry(ctx, q, e, backoffAfter(notAccepted-1))
+		case (interrupted == 0 || time.Since(outageStart) < wire.OutageTime) && wire.Interrupted(err, lostSilo):
 			interrupted++
 			if interrupted == 1 {
-				outage = time.Now()
+				outageStart = time.Now()
 			}
 
 			f.failed.Add(1)
-			f.fail(q, tries, methodFails, err)
+			f.recordFailure(q, attempts, warnMethodFails, err)
 			faults.Probe("streams/delivery-interrupted")
-			f.pause(ctx, q, e, pauseAfter(interrupted-1))
-		default: // it has run, or may have
-			tries++
+			f.waitToRetry(ctx, q, e, backoffAfter(interrupted-1))
+		default: // the method has run, or may have
+			attempts++
 			f.failed.Add(1)
-			f.fail(q, tries, methodFails, err)
+			f.recordFailure(q, attempts, warnMethodFails, err)
 
-			if tries >= most {
-				return f.giveUp(ctx, q, e, tries, err)
+			if attempts >= limit {
+				return f.giveUp(ctx, q, e, attempts, err)
 			}
 
-			if tries == 1 {
+			if attempts == 1 {
 				f.Logger.Warn("a method that receives events has failed, and is called again",
-					slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
+					slog.String("grain", grainID.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
 
-			f.pause(ctx, q, e, pauseAfter(tries-1))
+			f.waitToRetry(ctx, q, e, backoffAfter(attempts-1))
 		}
 	}
 
 	return false
 }
 
-// skips says whether e, the first event of a queue, was deleted. If so, it clears the queue's trouble.
-func (f *partDelivery) skips(q *keyQueue, e wire.Event) bool {
+// skipIfDeleted reports whether e, the first event of a queue, was deleted. If so, it clears the queue's health warning.
+func (f *partDelivery) skipIfDeleted(q *keyQueue, e wire.Event) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -382,18 +383,18 @@ func (f *partDelivery) skips(q *keyQueue, e wire.Event) bool {
 		return false
 	}
 
-	q.trouble = nil
+	q.warning = nil
 	return true
 }
 
-// pause waits between two tries of an event. A deletion of the event ends the wait.
-func (f *partDelivery) pause(ctx context.Context, q *keyQueue, e wire.Event, d time.Duration) {
+// waitToRetry waits between two attempts to deliver an event. A deletion of the event ends the wait.
+func (f *partDelivery) waitToRetry(ctx context.Context, q *keyQueue, e wire.Event, d time.Duration) {
 	wake := make(chan struct{}, 1)
 	f.mu.Lock()
 	q.wake = wake
 	f.mu.Unlock()
 
-	if !f.skips(q, e) {
+	if !f.skipIfDeleted(q, e) {
 		sleep(ctx, d, wake)
 	}
 }
@@ -413,21 +414,21 @@ func (f *partDelivery) argsOf(e wire.Event) brought {
 	return brought{Method: f.Handler.method, At: e.Position, Data: e.Data, Origin: e.Origin}
 }
 
-// fail notes why the first event of a queue is still there.
-func (f *partDelivery) fail(q *keyQueue, tries int, sort *wire.Trouble, err error) {
-	f.change(func() {
-		next := &trouble{sort, err, time.Now()}
-		if q.trouble != nil {
-			next.since = q.trouble.since
+// recordFailure records why the first event of a queue is still undelivered.
+func (f *partDelivery) recordFailure(q *keyQueue, attempts int, template *wire.Trouble, err error) {
+	f.update(func() {
+		next := &warning{template, err, time.Now()}
+		if q.warning != nil {
+			next.since = q.warning.since
 		}
 
-		q.tries = tries
-		q.trouble = next
+		q.attempts = attempts
+		q.warning = next
 	})
 }
 
-// giveUp makes an event a dead letter. It returns false if ctx ends before.
-func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, tries int, cause error) bool {
+// giveUp turns an event into a dead letter. It returns false if ctx ends first.
+func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, attempts int, cause error) bool {
 	args := f.argsOf(e)
 	args.Again = true
 	letter := wire.Letter{
@@ -435,120 +436,120 @@ func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, tr
 		Args: broughtCodec.Append(nil, args),
 	}
 
-	return storeDeadLetter(ctx, f.events, letter, f.stream, e, tries, cause, func() bool { return f.skips(q, e) }, func(err error) {
-		f.fail(q, tries, notKept, fmt.Errorf("%w; the event has failed with: %w", err, cause))
+	return storeDeadLetter(ctx, f.events, letter, f.stream, e, attempts, cause, func() bool { return f.skipIfDeleted(q, e) }, func(err error) {
+		f.recordFailure(q, attempts, warnDeadLetterFails, fmt.Errorf("%w; the event has failed with: %w", err, cause))
 	})
 }
 
-// storeDeadLetter stores the dead letter of an event, and calls failed whenever that fails. It returns false if ctx ends
-// before. The silo calls deleted to learn whether the event was deleted meanwhile, so that no letter outlasts a deletion.
+// storeDeadLetter stores the dead letter of an event, and calls onFailure whenever that fails. It returns false if ctx ends
+// first. The silo calls isDeleted to learn whether the event was deleted meanwhile, so that no dead letter outlasts a deletion.
 func storeDeadLetter(ctx context.Context, events wire.EventService, letter wire.Letter, stream string,
-	e wire.Event, tries int, cause error, deleted func() bool, failed func(error)) bool {
+	e wire.Event, attempts int, cause error, isDeleted func() bool, onFailure func(error)) bool {
 	letter.Source = wire.FromStream
 	letter.Name = fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
 	letter.Stream = stream
 	letter.Position = e.Position
 	letter.Due = e.Time
-	letter.Tries = tries
+	letter.Tries = attempts
 	letter.Error = fmt.Sprint(cause)
 	letter.Values = e.Values
 
 	for n := 0; ; n++ {
-		storing, cancel := context.WithTimeout(ctx, publishTimeout)
-		err := events.GiveUp(storing, letter, deleted)
+		storeCtx, cancel := context.WithTimeout(ctx, publishTimeout)
+		err := events.GiveUp(storeCtx, letter, isDeleted)
 		cancel()
 
 		if err == nil || ctx.Err() != nil {
 			return err == nil
 		}
 
-		failed(err)
-		backoff.Sleep(ctx, pauseAfter(n))
+		onFailure(err)
+		backoff.Sleep(ctx, backoffAfter(n))
 	}
 }
 
-// note is a record in the ledger (wire.EventNotes), with the value that this silo has last read or written.
-type note struct {
+// ledgerRecord is a record in the ledger (wire.EventNotes), with the value that this silo last read or wrote.
+type ledgerRecord struct {
 	id      wire.ID
 	value   []byte
 	replace func(context.Context, []byte) error // nil if the record has to be opened again
 }
 
-// flush writes the progress to the plain and the full record, notes[0] and notes[1], until ctx ends and once more then. It
-// stops early if another silo has taken over. upTo is how far the part was read at the last write.
-func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
-	ticks := time.NewTicker(flushEvery)
-	defer ticks.Stop()
+// flush periodically writes the progress to the plain and the full record, records[0] and records[1], and once more when ctx
+// ends. It stops early if another silo has taken over. upTo is how far the part had been read at the last write.
+func (f *partDelivery) flush(ctx context.Context, records []ledgerRecord, upTo uint64) {
+	ticker := time.NewTicker(flushInterval)
+	defer ticker.Stop()
 
-	var wrote time.Time
+	var lastWrite time.Time
 	var err error
-	for over := false; !over; {
-		// Idle waits while a test lets time pass.
+	for done := false; !done; {
+		// Idle blocks while a test skips idle time.
 		if f.Idle != nil {
 			f.Idle(ctx.Done())
 		}
 
 		select {
-		case <-ticks.C:
+		case <-ticker.C:
 		case <-ctx.Done():
-			over = true
+			done = true
 		}
 
 		f.mu.Lock()
-		passed := f.tracker.readUpTo != upTo && (over || time.Since(wrote) > passEvery)
-		if !f.changed && !passed && err == nil {
+		advanced := f.tracker.readUpTo != upTo && (done || time.Since(lastWrite) > idleFlushInterval)
+		if !f.changed && !advanced && err == nil {
 			f.mu.Unlock()
 			continue
 		}
 		p := f.tracker.progress()
 		f.changed = false
 		upTo = f.tracker.readUpTo
-		wrote = time.Now()
+		lastWrite = time.Now()
 		f.mu.Unlock()
 
 		plain, full := p.encode()
 		faults.Pause("streams/progress-before-write")
-		err = f.write(&notes[0], plain)
-		if err == nil { // first, because the next write may remove the full one
-			err = f.write(&notes[1], full)
+		err = f.write(&records[0], plain)
+		if err == nil { // the plain record goes first, because this write may remove the full record
+			err = f.write(&records[1], full)
 		}
 
-		if err == errSuccessor {
+		if err == errTakenOver {
 			return
 		}
 
-		f.noting.Note(err)
+		f.ledgerFailure.Note(err)
 	}
 }
 
-// holds says whether the part is still this silo's, and is not about to move.
+// holds reports whether this silo still holds the part, and the part is not about to move.
 func (f *partDelivery) holds() bool {
-	token, held := f.Holds(f.name(f.part))
+	token, held := f.Holds(f.partID(f.part))
 	return held && token == f.token
 }
 
-var errSuccessor = errors.New("another silo delivers the part")
+var errTakenOver = errors.New("another silo delivers the part")
 
 // write replaces a record by compare-and-swap. If another silo has written the record meanwhile, write replaces it only
 // while this silo holds the part: the other write was then the last one of the part's previous silo. Otherwise it returns
-// errSuccessor.
-func (f *partDelivery) write(n *note, value []byte) (err error) {
-	ctx, cancel := context.WithTimeout(f.life, 4*flushEvery)
+// errTakenOver.
+func (f *partDelivery) write(n *ledgerRecord, value []byte) (err error) {
+	ctx, cancel := context.WithTimeout(f.callCtx, 4*flushInterval)
 	defer cancel()
 
 	for range 2 {
 		if n.replace == nil {
-			now, replace, err := f.Notes.Open(ctx, n.id)
+			current, replace, err := f.Notes.Open(ctx, n.id)
 			if err != nil {
 				return err
 			}
 
-			if !f.holds() && !bytes.Equal(now, n.value) {
+			if !f.holds() && !bytes.Equal(current, n.value) {
 				faults.Probe("streams/progress-meets-successor")
-				return errSuccessor
+				return errTakenOver
 			}
 
-			n.value = now
+			n.value = current
 			n.replace = replace
 		}
 

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// This file encodes how far a part is delivered. The tracker makes a progress, partDelivery.flush writes it to the ledger,
-// and the part's next silo starts from it. Events that were delivered after the last write come again.
+// This file encodes how far a part has been delivered. The tracker produces a progress value, partDelivery.flush writes it to the
+// ledger, and the part's next silo starts from it. Events that were delivered after the last write are redelivered.
 
-// progress says which events of a part were delivered: all up to upTo, and those in had, except the spans of the keys in
-// behind.
+// progress describes which events of a part were delivered: all events up to upTo and the events in the set had, except for the
+// spans of the keys in the map behind.
 //
-// The ledger has it in two records. The full record has everything, and exists only while keys are behind or tries have
-// failed. Silos of earlier releases know only the plain record, so its position stays before the first undelivered event of
-// any key that is behind. Each record is true by itself, so they need not be written together.
+// The ledger stores it in two records. The full record has everything, and exists only while keys are behind or attempts have
+// failed. Silos of earlier releases know only the plain record, so its position stays before the first undelivered event of any
+// key that is behind. Each record is valid by itself, so they need not be written atomically.
 type progress struct {
 	upTo   uint64
 	had    map[uint64]bool // positions after upTo that were delivered
 	behind map[string]span // by key
-	tries  map[uint64]int  // by position, of events that were not delivered
+	tries  map[uint64]int  // the number of failed attempts of undelivered events, by position
 	newest newest
 }
 
@@ -29,17 +29,17 @@ type newest struct {
 	time time.Time
 }
 
-// span is the positions of a key's events that were not delivered.
+// span is the range of positions that contains a key's undelivered events.
 type span struct{ after, last uint64 }
 
 // progressRecord is either of the two records.
 type progressRecord struct {
 	upTo   uint64   `pb:"1"`
-	had    []uint64 `pb:"2,omitempty"` // as distances from upTo
+	had    []uint64 `pb:"2,omitempty"` // delivered positions, as offsets from upTo
 	behind []row    `pb:"3,omitempty"` // key, after, last
 	tries  []row    `pb:"4,omitempty"` // position, count
-	// These two have highBit set, because the release 2d1121a takes every unknown field for an element of had. The time is in
-	// nanoseconds since 1970.
+	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of the list had. The time
+	// is in Unix nanoseconds.
 	newestAt   uint64 `pb:"5"`
 	newestTime uint64 `pb:"6"`
 }
@@ -58,10 +58,10 @@ func (p progress) record(upTo uint64) progressRecord {
 // encode returns the two records.
 func (p progress) encode() (plain, full []byte) {
 	r := p.record(p.upTo)
-	least := p.upTo
+	lowest := p.upTo
 
-	for _, at := range slices.Sorted(maps.Keys(p.had)) {
-		r.had = append(r.had, at-p.upTo)
+	for _, position := range slices.Sorted(maps.Keys(p.had)) {
+		r.had = append(r.had, position-p.upTo)
 	}
 
 	plain = putProgressRecord(nil, &r)
@@ -71,36 +71,37 @@ func (p progress) encode() (plain, full []byte) {
 
 	for _, key := range slices.Sorted(maps.Keys(p.behind)) {
 		s := p.behind[key]
-		least = min(least, s.after)
+		lowest = min(lowest, s.after)
 		r.behind = append(r.behind, row{[]byte(key), s.after, s.last})
 	}
 
-	for _, at := range slices.Sorted(maps.Keys(p.tries)) {
-		r.tries = append(r.tries, row{nil, at, uint64(p.tries[at])})
+	for _, position := range slices.Sorted(maps.Keys(p.tries)) {
+		r.tries = append(r.tries, row{nil, position, uint64(p.tries[position])})
 	}
 
 	// The plain record names no keys, so it must go back to before the oldest event of those that are behind.
-	if least < p.upTo {
-		plain = putProgressRecord(nil, new(p.record(least)))
+	if lowest < p.upTo {
+		plain = putProgressRecord(nil, new(p.record(lowest)))
 	}
 
 	return plain, putProgressRecord(nil, &r)
 }
 
-// decodeProgress returns all that two records say was delivered. Either may be the newer one.
+// decodeProgress merges the two records: an event counts as delivered if either record shows it as delivered. Either record may
+// be the newer one.
 func decodeProgress(plain, full []byte) (progress, error) {
 	p := progress{had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
-	all, err := p.add(plain)
+	plainUpTo, err := p.add(plain)
 	if err != nil {
 		return p, err
 	}
 
-	most, err := p.add(full)
-	p.upTo = max(all, most)
+	fullUpTo, err := p.add(full)
+	p.upTo = max(plainUpTo, fullUpTo)
 
 	// All events up to the plain record's position were delivered, whatever their key. That may shorten or end a span.
 	for key, s := range p.behind {
-		s.after = max(s.after, all)
+		s.after = max(s.after, plainUpTo)
 		p.behind[key] = s
 		if s.after >= s.last {
 			delete(p.behind, key)
@@ -133,7 +134,7 @@ func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	return r.upTo, err
 }
 
-// row is an element of behind or of tries.
+// row is an element of progressRecord.behind (key, after, last) or of progressRecord.tries (position, count).
 type row struct {
 	key    []byte `pb:"1"`
 	first  uint64 `pb:"2"`

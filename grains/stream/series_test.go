@@ -28,8 +28,8 @@ func backlogOf(size int) (*partDelivery, *keyQueue) {
 func TestWhichEventsTravelAlone(t *testing.T) {
 	for why, change := range map[string]func(*partDelivery, *keyQueue){
 		"the method has one try":  func(f *partDelivery, _ *keyQueue) { f.limits.Tries = 1 },
-		"the first has failed":    func(_ *partDelivery, q *keyQueue) { q.tries = 1 },
-		"the first was not taken": func(_ *partDelivery, q *keyQueue) { q.trouble = &trouble{} },
+		"the first has failed":    func(_ *partDelivery, q *keyQueue) { q.attempts = 1 },
+		"the first was not taken": func(_ *partDelivery, q *keyQueue) { q.warning = &warning{} },
 		"their series has failed": func(_ *partDelivery, q *keyQueue) { q.aloneUpTo = 1 },
 	} {
 		f, q := backlogOf(1)

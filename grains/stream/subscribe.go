@@ -17,88 +17,93 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has Subscribe, by which an activation follows one topic. A goroutine reads the topic, and runs each event in a
-// turn of the grain by starting a timer that fires at once (inTurn). It repeats an event that fails, and at last stores a
-// dead letter; tries.go keeps the count across activations. The end of the file has Handler, with which generated code
-// describes methods with //grain:subscribe. deliver.go delivers to those.
+// This file implements Subscribe, by which an activation follows one topic. A goroutine reads the topic, and runs each event in a
+// turn of the grain by starting a timer that fires immediately (runInTurn). It retries an event that fails, and finally stores a
+// dead letter; attempts.go keeps the count of attempts across activations. The end of the file has Handler, with which generated
+// code describes methods with //grain:subscribe. deliver.go delivers events to those methods.
 
 // Subscription is what [Subscribe] returns.
-type Subscription struct{ end context.CancelFunc }
+type Subscription struct{ cancel context.CancelFunc }
 
-// Stop ends the subscription. A turn that has begun goes on. Stop may be called more than once and from any goroutine.
-func (s *Subscription) Stop() { s.end() }
+// Stop ends the subscription. A turn that has begun continues. Stop may be called more than once and from any goroutine.
+func (s *Subscription) Stop() { s.cancel() }
 
-// Subscribe calls on with each event of a topic after a position, in turns of the grain g, one after the other. Subscribe
-// in OnActivate, and begin at the position that the grain has stored:
+// Subscribe calls the function on with each event of a topic after a position, in turns of the grain g, one after the other.
+// Subscribe in OnActivate, and begin at the position that the grain has stored:
 //
 //	func (r *report) OnActivate(ctx context.Context) (err error) {
 //		_, err = stream.Subscribe(r, Sales.At(r, "ghent"), r.last.Value, r.onSale)
 //		return err
 //	}
 //
-// An event is repeated until on returns nil, or has failed 16 times, which takes about seven minutes. Tries of earlier
-// activations count, and the context of a try ends after 24 hours. Then the event becomes a dead letter, and the next one
-// follows. So does an event that cannot be decoded. A retry of the letter reaches on if the grain is subscribed then; see
-// [Retried]. Until a later event has succeeded, a subscription that would begin with that event skips it. To read again what
-// was there before, stop the subscription, and subscribe from an earlier position. The silo logs events that expire unread:
-// see [Topic.OnExpired].
+// An event is retried until on returns nil, or has failed 16 times, which takes about seven minutes. Attempts of earlier
+// activations count, and the context of an attempt ends after 24 hours. After the last attempt the event becomes a dead letter,
+// and the next event follows. An event that cannot be decoded also becomes a dead letter. A retry of the dead letter reaches on
+// if the grain is subscribed at that time; see [Retried]. Until a later event has succeeded, a subscription that would begin with
+// that event skips it. To read earlier events again, stop the subscription, and subscribe from an earlier position. The silo logs
+// events that expire unread: see [Topic.OnExpired].
 //
 // From [Now], on gets all events that are published after Subscribe has returned. Subscribe asks the provider for its last
-// position then, and fails if that does not answer within 30 seconds.
+// position then, and fails if the provider does not answer within 30 seconds.
 //
-// The subscription ends with the activation. It does not keep the grain in memory, nor bring it back: see
-// grains.KeepAlive. A method with the directive //grain:subscribe is called whether or not its grain is in memory.
+// The subscription ends with the activation. It does not keep the grain in memory, nor reactivate it: see grains.KeepAlive. A
+// method with the directive //grain:subscribe is called whether or not its grain is in memory.
 //
-// Tries and their pauses carry over to a later activation if that subscribes with the same function, and gets the event
-// again. An activation that begins before the last try is stored makes one more. A crash may lose the first seven
-// tries. The retry of a dead letter needs a subscription with the same function too. For tries shorter than 24 hours,
-// use context.WithTimeout.
+// Attempt counts and backoff delays carry over to a later activation if it subscribes with the same function, and gets the event
+// again. An activation that begins before the last attempt is recorded makes one extra attempt. A crash may lose the count of the
+// first seven attempts. The retry of a dead letter needs a subscription with the same function too. To limit an attempt to less
+// than 24 hours, use context.WithTimeout.
 func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on func(ctx context.Context, e E, at Position) error) (*Subscription, error) {
 	codec, err := t.codec()
 	if err != nil {
 		return nil, err
 	}
 
-	life, end := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 
 	// The timer never ticks: it ends with the activation.
-	watch, err := wire.BeginTimer(g, wire.Ticking{Name: "Events", After: time.Duration(1<<63 - 1), Do: func(context.Context) error { return nil }, Ended: end})
+	timer, err := wire.BeginTimer(g, wire.Ticking{
+		Name:  "Events",
+		After: time.Duration(1<<63 - 1),
+		Do:    func(context.Context) error { return nil },
+		Ended: cancel,
+	})
 	if err != nil {
-		end()
+		cancel()
 		return nil, err
 	}
 
-	context.AfterFunc(life, watch.Stop)
+	context.AfterFunc(ctx, timer.Stop)
 	if after == Now {
-		after, err = t.Last(life)
+		after, err = t.Last(ctx)
 		if err != nil {
-			end()
+			cancel()
 			return nil, err
 		}
 	}
 
-	s := &subscriber[E]{Topic: t, grain: g, life: life, codec: codec, on: on, function: nameOf(on), silo: wire.EventServiceOf(g)}
+	s := &subscriber[E]{Topic: t, grain: g, ctx: ctx, codec: codec, handler: on, function: funcName(on), silo: wire.EventServiceOf(g)}
 	if s.silo != nil {
-		// Register the subscription, so that the retry of a dead letter finds it. Add and WatchDeletions return what undoes
-		// them.
-		context.AfterFunc(life, s.silo.Subscriptions().Add(g, t.String(), s.function, s.again))
+		// Register the subscription, so that the retry of a dead letter finds it. Add and WatchDeletions return functions that
+		// undo the registration.
+		context.AfterFunc(ctx, s.silo.Subscriptions().Add(g, t.String(), s.function, s.redeliver))
 		id := t.ref.GrainID()
 		s.wake = make(chan struct{}, 1)
-		context.AfterFunc(life, s.silo.(deleting).WatchDeletions(wire.EventQuery{Stream: id.Kind(), Key: id.Key()}, s.skip))
-		s.tries = triesOf(s.silo, g.GrainID(), id, s.function)
+		context.AfterFunc(ctx, s.silo.(deletionService).WatchDeletions(wire.EventQuery{Stream: id.Kind(), Key: id.Key()}, s.onDeletion))
+		s.attempts = newAttemptCounter(s.silo, g.GrainID(), id, s.function)
 	}
 
 	go func() {
-		defer s.tries.save()
-		defer end()
+		defer s.attempts.save()
+		defer cancel()
 		s.run(after)
 	}()
 
-	return &Subscription{end}, nil
+	return &Subscription{cancel}, nil
 }
 
-// nameOf returns the name of a function or method, without its package and type.
-func nameOf(f any) string {
+// funcName returns the name of a function or method, without its package and type.
+func funcName(f any) string {
 	name := strings.TrimSuffix(runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name(), "-fm")
 	name = name[strings.LastIndexByte(name, '/')+1:]
 	if _, method, ok := strings.Cut(name, ")."); ok {
@@ -112,29 +117,29 @@ func asRetry(ctx context.Context) context.Context {
 	return wire.WithWork(ctx, wire.Work{Retried: true})
 }
 
-// Retried says whether ctx is that of an event that was a dead letter, and is tried again. It comes after later events, with
-// its old position. So a grain that drops what is not after its last position must ask. The event may have had its effect
-// already, for example if only a save had failed, so the grain has to know which events it has applied.
+// Retried reports whether ctx belongs to the retry of a dead letter. Such an event arrives after later events, with its old
+// position. So a grain that drops events at or before its last position must check Retried. The event may already have taken
+// effect, for example if only a save had failed, so the grain has to know which events it has applied.
 //
 // The grains that the subscriber calls get the same answer, on any silo. The durable calls, subscribers and sagas that it starts do not.
 func Retried(ctx context.Context) bool { return wire.WorkOf(ctx).Retried }
 
-// subscriber is one call of Subscribe.
+// subscriber is the state of one call of Subscribe.
 type subscriber[E any] struct {
 	Topic[E]
 	grain    grains.Implementation
-	life     context.Context
+	ctx      context.Context
 	codec    wire.Codec[E]
-	on       func(context.Context, E, Position) error
-	function string            // the name of on
+	handler  func(context.Context, E, Position) error
+	function string            // the name of the function in the field handler
 	silo     wire.EventService // nil if the grain's silo has no streams, and the topic is a client's
-	tries    tries
+	attempts attemptCounter
 	deleted  atomic.Uint64 // the events up to here are skipped
-	wake     chan struct{} // capacity one: a deletion ends the pause between tries
+	wake     chan struct{} // capacity one: a deletion ends the delay between attempts
 }
 
-// skip takes note of a deletion. The silo makes one call at a time.
-func (s *subscriber[E]) skip(_ string, upTo uint64) {
+// onDeletion records a deletion. The silo makes one call at a time.
+func (s *subscriber[E]) onDeletion(_ string, upTo uint64) {
 	s.deleted.Store(max(s.deleted.Load(), upTo))
 	select {
 	case s.wake <- struct{}{}:
@@ -144,27 +149,27 @@ func (s *subscriber[E]) skip(_ string, upTo uint64) {
 
 // run is the subscription's goroutine. After an error it reads again, from the last position that it has handled.
 func (s *subscriber[E]) run(after Position) {
-	for tries := 0; s.life.Err() == nil; tries++ {
-		for e, err := range s.read(s.life, after) {
+	for attempt := 0; s.ctx.Err() == nil; attempt++ {
+		for e, err := range s.read(s.ctx, after) {
 			if err != nil {
 				s.report(err)
 				break
 			}
 
-			if !s.take(e) {
+			if !s.handle(e) {
 				return
 			}
 
 			after = Position(e.Position)
-			tries = 0
+			attempt = 0
 		}
 
-		backoff.Sleep(s.life, pauseAfter(tries))
+		backoff.Sleep(s.ctx, backoffAfter(attempt))
 	}
 }
 
-// take handles one event or mark. It returns false if the subscription has ended before that was done.
-func (s *subscriber[E]) take(e wire.Event) bool {
+// handle handles one event or mark. It returns false if the subscription has ended before that was done.
+func (s *subscriber[E]) handle(e wire.Event) bool {
 	at := Position(e.Position)
 	switch {
 	case e.Mark == 0 || e.Mark == wire.MarkTooLarge:
@@ -173,20 +178,20 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 			return s.giveUp(e, 0, err)
 		}
 
-		return s.tryUntilDone(e, func(ctx context.Context) error {
-			if e.Position <= s.deleted.Load() { // the turn before may have deleted it
+		return s.deliverWithRetries(e, func(ctx context.Context) error {
+			if e.Position <= s.deleted.Load() { // the previous turn may have deleted the event
 				return nil
 			}
-			return s.on(wire.WithOrigin(wire.WithEventValues(ctx, e.Values), e.Origin), value, at)
+			return s.handler(wire.WithOrigin(wire.WithEventValues(ctx, e.Values), e.Origin), value, at)
 		})
-	// Nothing to do for this mark. The remaining ones say that events have expired.
+		// Nothing to do for this mark. The remaining marks mean that events have expired.
 	case e.Mark == wire.MarkPassed:
-	case s.expired != nil:
-		for try := 0; s.life.Err() == nil; try++ {
-			if _, err := s.inTurn(func(ctx context.Context) error { return (*s.expired)(ctx, at) }); err == nil {
+	case s.onExpired != nil:
+		for attempt := 0; s.ctx.Err() == nil; attempt++ {
+			if _, err := s.runInTurn(func(ctx context.Context) error { return (*s.onExpired)(ctx, at) }); err == nil {
 				return true
 			}
-			backoff.Sleep(s.life, pauseAfter(try))
+			backoff.Sleep(s.ctx, backoffAfter(attempt))
 		}
 
 		return false
@@ -198,34 +203,34 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 	return true
 }
 
-// tryUntilDone tries an event until it has succeeded or is a dead letter. It returns false if the subscription is over
-// before. The stored count reaches mostTries only after the letter is stored, because later activations take that count as
-// proof of the letter, and skip the event.
-func (s *subscriber[E]) tryUntilDone(e wire.Event, f func(context.Context) error) bool {
-	for at := e.Position; !s.tries.skips(at); {
-		before := s.tries.of(at)
-		if rest := before.rest(); rest > 0 && before.count < mostTries {
-			sleep(s.life, rest, s.wake)
+// deliverWithRetries retries an event until it has succeeded or is a dead letter. It returns false if the subscription ends
+// first. The stored count reaches defaultMaxAttempts only after the dead letter is stored, because later activations treat that
+// count as proof of the dead letter, and skip the event.
+func (s *subscriber[E]) deliverWithRetries(e wire.Event, f func(context.Context) error) bool {
+	for position := e.Position; !s.attempts.shouldSkip(position); {
+		previous := s.attempts.failuresOf(position)
+		if delay := previous.remainingBackoff(); delay > 0 && previous.count < defaultMaxAttempts {
+			sleep(s.ctx, delay, s.wake)
 		}
 
-		if s.life.Err() != nil {
+		if s.ctx.Err() != nil {
 			return false
 		}
 
-		counts, err := s.inTurn(f)
-		switch count := before.count + 1; {
+		countsAsAttempt, err := s.runInTurn(f)
+		switch count := previous.count + 1; {
 		case err == nil:
-			s.tries.pass(at)
+			s.attempts.recordSuccess(position)
 			return true
-		case !counts:
-			backoff.Sleep(s.life, firstPause)
-		case count < mostTries:
-			s.tries.fail(at, count)
+		case !countsAsAttempt:
+			backoff.Sleep(s.ctx, initialBackoff)
+		case count < defaultMaxAttempts:
+			s.attempts.recordFailure(position, count)
 		case s.giveUp(e, count, err):
-			s.tries.fail(at, count)
+			s.attempts.recordFailure(position, count)
 			return true
-		default: // there is no letter, so the next activation tries again
-			s.tries.fail(at, before.count)
+		default: // no dead letter was stored, so the next activation tries again
+			s.attempts.recordFailure(position, previous.count)
 			return false
 		}
 	}
@@ -234,32 +239,32 @@ func (s *subscriber[E]) tryUntilDone(e wire.Event, f func(context.Context) error
 }
 
 // giveUp stores the dead letter of an event. It returns false if the subscription has ended before the letter was stored.
-func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
-	if s.silo == nil || e.Mark != 0 { // nothing can store a letter, or the event came without its data
+func (s *subscriber[E]) giveUp(e wire.Event, attempts int, cause error) bool {
+	if s.silo == nil || e.Mark != 0 { // nothing can store a dead letter, or the event came without its data
 		s.report(cause)
 		return true
 	}
 
-	again := wire.Redelivery{Topic: s.String(), Function: s.function, Data: e.Data, At: e.Position, Origin: e.Origin}
+	redelivery := wire.Redelivery{Topic: s.String(), Function: s.function, Data: e.Data, At: e.Position, Origin: e.Origin}
 	if len(e.Data) > s.silo.MaxMessage() {
-		again.Data = nil
-		again.Large = true
+		redelivery.Data = nil
+		redelivery.Large = true
 	}
 
-	letter := again.Letter(s.grain)
+	letter := redelivery.Letter(s.grain)
 	name := s.ref.GrainID().Kind()
-	once, cancel := context.WithTimeout(s.silo.Life(), noteWithin) // the first try outlasts the activation, which the failure may have ended
+	firstCtx, cancel := context.WithTimeout(s.silo.Life(), ledgerTimeout) // the first attempt outlasts the activation, which the failure may have ended
 	defer cancel()
 
-	deleted := func() bool { return e.Position <= s.deleted.Load() }
-	return storeDeadLetter(once, s.silo, letter, name, e, tries, cause, deleted, func(error) { cancel() }) ||
-		storeDeadLetter(s.life, s.silo, letter, name, e, tries, cause, deleted, s.report)
+	isDeleted := func() bool { return e.Position <= s.deleted.Load() }
+	return storeDeadLetter(firstCtx, s.silo, letter, name, e, attempts, cause, isDeleted, func(error) { cancel() }) ||
+		storeDeadLetter(s.ctx, s.silo, letter, name, e, attempts, cause, isDeleted, s.report)
 }
 
-// again is the retry of a dead letter.
-func (s *subscriber[E]) again(ctx context.Context, r wire.Redelivery) (err error) {
+// redeliver retries a dead letter.
+func (s *subscriber[E]) redeliver(ctx context.Context, r wire.Redelivery) (err error) {
 	if r.Large {
-		r.Data, err = fetch(ctx, s.silo, s.ref.GrainID(), r.At)
+		r.Data, err = fetchData(ctx, s.silo, s.ref.GrainID(), r.At)
 		if err != nil {
 			return err
 		}
@@ -270,33 +275,34 @@ func (s *subscriber[E]) again(ctx context.Context, r wire.Redelivery) (err error
 		return err
 	}
 
-	return s.on(asRetry(wire.WithOrigin(ctx, r.Origin)), value, Position(r.At))
+	return s.handler(asRetry(wire.WithOrigin(ctx, r.Origin)), value, Position(r.At))
 }
 
-// report has the silo log an error, as that of a turn of the grain.
+// report has the silo log an error, by returning it from a turn of the grain.
 func (s *subscriber[E]) report(err error) {
-	if s.life.Err() == nil {
-		_, _ = wire.BeginTimer(s.grain, wire.Ticking{Name: "reading " + s.turnName(), Do: func(context.Context) error { return err }}) // fails if it is gone
+	if s.ctx.Err() == nil {
+		// fails if the activation has ended
+		_, _ = wire.BeginTimer(s.grain, wire.Ticking{Name: "reading " + s.turnName(), Do: func(context.Context) error { return err }})
 	}
 }
 
-// turnName has no key, because the names of timers are labels of metrics.
+// turnName returns the stream's name without the key, because the names of timers are used as metric labels.
 func (s *subscriber[E]) turnName() string { return s.ref.GrainID().Kind() }
 
-// inTurn calls f in a turn of the grain, and waits for it. An error counts as a try unless f has not run, or the silo has
-// cut the turn off. The turn and the end of the subscription race for taken: either f never runs, or inTurn waits for its
-// result.
-func (s *subscriber[E]) inTurn(f func(context.Context) error) (counts bool, _ error) {
-	var taken atomic.Bool // by the turn, or by the end of the subscription
+// runInTurn calls f in a turn of the grain, and waits for it. An error counts as an attempt unless f has not run, or the silo has
+// cancelled the turn. The turn and the end of the subscription race to set claimed: either f never runs, or runInTurn waits for
+// its result.
+func (s *subscriber[E]) runInTurn(f func(context.Context) error) (countsAsAttempt bool, _ error) {
+	var claimed atomic.Bool // by the turn, or by the end of the subscription
 	done := make(chan error, 1)
 	t, err := wire.BeginTimer(s.grain, wire.Ticking{Name: "event of " + s.turnName(), Do: func(turn context.Context) (err error) {
-		if taken.Swap(true) {
+		if claimed.Swap(true) {
 			return nil
 		}
 
 		err = errPanicked
 		defer func() {
-			counts = turn.Err() == nil
+			countsAsAttempt = turn.Err() == nil
 			done <- err
 		}()
 
@@ -317,15 +323,15 @@ func (s *subscriber[E]) inTurn(f func(context.Context) error) (counts bool, _ er
 
 	select {
 	case err = <-done:
-	case <-s.life.Done():
+	case <-s.ctx.Done():
 		t.Stop()
-		if !taken.Swap(true) {
-			return false, s.life.Err()
+		if !claimed.Swap(true) {
+			return false, s.ctx.Err()
 		}
 		err = <-done
 	}
 
-	return counts, err
+	return countsAsAttempt, err
 }
 
 var (
@@ -334,14 +340,17 @@ var (
 )
 
 const (
-	// mostTries is how often an event is brought to a method that fails. The pauses between double, up to the longest.
-	mostTries    = 16
-	firstPause   = 100 * time.Millisecond
-	longestPause = time.Minute
+	// defaultMaxAttempts is how often an event is delivered to a method that keeps failing. Retries use exponential backoff, from
+	// initialBackoff up to maxBackoff.
+	defaultMaxAttempts = 16
+	initialBackoff     = 100 * time.Millisecond
+	maxBackoff         = time.Minute
 )
 
-// pauseAfter is how long to wait when a try has failed; they count from 0.
-func pauseAfter(try int) time.Duration { return backoff.Doubled(firstPause, try, longestPause) }
+// backoffAfter returns how long to wait after a failed attempt. Attempts are numbered from 0.
+func backoffAfter(attempt int) time.Duration {
+	return backoff.Doubled(initialBackoff, attempt, maxBackoff)
+}
 
 // Handler is a method with the directive //grain:subscribe.
 type Handler struct {
@@ -350,15 +359,16 @@ type Handler struct {
 	limits         wire.Limits
 }
 
-// Limited returns the handler of a method with the directives timeout or tries, for generated code.
+// Limited returns the handler with the limits that the directives //grain:timeout and //grain:tries set. It is for generated
+// code.
 func (h Handler) Limited(l wire.Limits) Handler {
 	h.limits = l
 	return h
 }
 
-func (h Handler) mostTries() int { return cmp.Or(h.limits.Tries, mostTries) }
+func (h Handler) maxAttempts() int { return cmp.Or(h.limits.Tries, defaultMaxAttempts) }
 
-// grain is the struct of a grain.
+// grain is the constraint for the struct that implements a grain.
 type grain interface {
 	wire.Implementation
 	wire.Place

@@ -13,20 +13,20 @@ import (
 // queue falls behind: the window no longer waits for it. Such a queue keeps few events in memory, and reads the others from
 // the log again by its key. So it holds up no other key, however many events it has.
 
-// The bounds of a part's memory.
+// The limits of a part's memory use.
 const (
 	windowEvents, windowBytes = 1024, 8 << 20
-	// windowWait is how long a full window waits for its oldest event if most others are on their way too. That is a backlog,
-	// and no trouble of one key.
+	// windowWait is how long a full window waits for its oldest event if most other events are undelivered too. That indicates a
+	// general backlog, and not a failure of one key.
 	windowWait = 2 * time.Second
-	// queueBytes bounds the events that a queue has in memory while it is behind. It may always have one.
+	// queueBytes limits the events that a queue has in memory while it is behind. It may always have one event.
 	queueBytes = 64 << 10
-	// behindBytes bounds the events in memory of all queues that are behind, and behindKeys the bytes of their keys in the
-	// record of progress. Beyond either bound the part waits: so many keys fail only in an outage, and reading on would only
-	// make more dead letters.
-	behindBytes, behindKeys = 64 << 20, 32 << 10
-	// keyCost is what a key takes in the record beside its text.
-	keyCost = 40
+	// behindBytes limits the events in memory of all queues that are behind, and behindKeyBytes limits the bytes of their keys in
+	// the progress record. Beyond either limit the part waits: so many keys fail only in an outage, and reading further would
+	// only create more dead letters.
+	behindBytes, behindKeyBytes = 64 << 20, 32 << 10
+	// keyOverhead is how many bytes a key takes in the progress record in addition to its text.
+	keyOverhead = 40
 )
 
 // tracker knows which events of a part were read and are not delivered yet. It does no I/O, and its owner locks it.
@@ -34,103 +34,104 @@ type tracker struct {
 	readUpTo uint64 // the part was read up to here
 	newest   newest
 	window   []entry
-	queues   map[string]*keyQueue // those with events that were not delivered
-	// had and tries come from the stored progress: which events were delivered, and how often others have failed. An entry is
-	// removed when its event comes up again.
-	had   map[uint64]bool
-	tries map[uint64]int
-	// deleted says up to where keys have lost their events, while the reader may still bring those.
+	queues   map[string]*keyQueue // the queues that have undelivered events, by key
+	// deliveredAhead and attempts come from the stored progress: which events were already delivered, and how often others have
+	// failed. An entry is removed when its event is read again.
+	deliveredAhead map[uint64]bool
+	attempts       map[uint64]int
+	// deleted has the position up to which each key's events were deleted, for as long as the reader may still yield those
+	// events.
 	deleted map[string]uint64
 
-	inside, outside load // of the queues in the window, and of those that are behind
-	keys            int  // the bytes that the keys that are behind take in the record of progress
+	windowUsage, behindUsage usage // the memory use of the queues in the window, and of the queues that are behind
+	keyBytes                 int   // the bytes that the keys that are behind take in the progress record
 }
 
-type load struct{ events, bytes int }
+type usage struct{ events, bytes int }
 
 // entry is an event in the window. queue is nil if it was delivered before the reading began.
 type entry struct {
-	at    uint64
-	queue *keyQueue
-	read  time.Time
+	position uint64
+	queue    *keyQueue
+	readAt   time.Time
 }
 
-func (e entry) delivered() bool { return e.queue == nil || e.at <= e.queue.after() }
+func (e entry) delivered() bool { return e.queue == nil || e.position <= e.queue.deliveredUpTo() }
 
 // keyQueue has the events of one key that were not delivered.
 type keyQueue struct {
 	key     string
 	loaded  []wire.Event  // the events in memory. The first is being delivered
-	bytes   int           // of loaded
-	waiting int           // undelivered events, spilled ones too, as far as this silo has seen them
+	bytes   int           // the size of loaded
+	waiting int           // the number of undelivered events, including spilled ones, as far as this silo has seen them
 	last    uint64        // the position of the key's newest event that the part's reader has read
 	deleted uint64        // the events up to here are skipped
-	wake    chan struct{} // capacity one: a deletion ends the pause between tries. Nil before the first pause
+	wake    chan struct{} // capacity one: a deletion ends the delay between attempts. Nil before the first delay
 
-	behind bool
-	left   uint64 // the position of the newest event that has left the window undelivered
-	// spilled says that the events after from, up to last, are only in the log.
-	spilled bool
-	from    uint64
+	behind      bool
+	lastEvicted uint64 // the position of the newest event that has left the window undelivered
+	// spilled reports that the events after spilledAfter, up to last, are only in the log.
+	spilled      bool
+	spilledAfter uint64
 
 	// Only the queue's goroutine uses these two.
-	series    int    // how many events may travel with the first; 0 before the first series
-	aloneUpTo uint64 // the events up to here travel alone
+	seriesLen int    // how many events may be sent with the first; 0 before the first series
+	aloneUpTo uint64 // the events up to here are sent one by one
 
-	// The following are of the first event.
-	tries   int      // that have failed
-	trouble *trouble // nil before the first failure
+	// The following fields describe the first event.
+	attempts int      // the number of failed attempts
+	warning  *warning // nil before the first failure
 }
 
-// after returns the position up to which the queue's events were delivered, or wire.NoEvent if all were.
-func (q *keyQueue) after() uint64 {
+// deliveredUpTo returns the position up to which the queue's events were delivered, or wire.NoEvent if all were.
+func (q *keyQueue) deliveredUpTo() uint64 {
 	switch {
 	case len(q.loaded) > 0:
 		return q.loaded[0].Position - 1
 	case q.spilled:
-		return q.from
+		return q.spilledAfter
 	}
 
 	return wire.NoEvent
 }
 
 func newTracker(p progress) *tracker {
-	t := &tracker{readUpTo: p.upTo, newest: p.newest, queues: map[string]*keyQueue{}, had: p.had, tries: p.tries, deleted: map[string]uint64{}}
+	t := &tracker{readUpTo: p.upTo, newest: p.newest, queues: map[string]*keyQueue{}, deliveredAhead: p.had, attempts: p.tries, deleted: map[string]uint64{}}
 	for key, s := range p.behind {
-		t.queues[key] = &keyQueue{key: key, behind: true, spilled: true, from: s.after, left: s.last, last: s.last, waiting: 1}
-		t.keys += len(key) + keyCost
+		t.queues[key] = &keyQueue{key: key, behind: true, spilled: true, spilledAfter: s.after, lastEvicted: s.last, last: s.last, waiting: 1}
+		t.keyBytes += len(key) + keyOverhead
 	}
 
 	return t
 }
 
-func (t *tracker) loadOf(q *keyQueue) *load {
+func (t *tracker) usageOf(q *keyQueue) *usage {
 	if q.behind {
-		return &t.outside
+		return &t.behindUsage
 	}
-	return &t.inside
+	return &t.windowUsage
 }
 
-// count adds an event to the sums of what is in memory (n is 1), or subtracts it (n is -1).
-func (t *tracker) count(q *keyQueue, e wire.Event, n int) {
-	sum := t.loadOf(q)
-	sum.events, sum.bytes, q.bytes = sum.events+n, sum.bytes+n*cost(e), q.bytes+n*cost(e)
+// account adds an event to the memory totals (n is 1), or subtracts it (n is -1).
+func (t *tracker) account(q *keyQueue, e wire.Event, n int) {
+	sum := t.usageOf(q)
+	sum.events, sum.bytes, q.bytes = sum.events+n, sum.bytes+n*eventSize(e), q.bytes+n*eventSize(e)
 }
 
-// makeRoom returns 0 if the window can take an event. To get there, it lets the queue of the oldest event fall behind if
-// that event has failed, has waited for windowWait, or is overtaken by most others. Otherwise it returns how long to wait
-// for a delivery, or a negative time if too many keys are behind.
+// makeRoom returns 0 if the window can take an event. To get there, it lets the queue of the oldest event fall behind if that
+// event has failed, has waited for windowWait, or has been overtaken by most other events. Otherwise it returns how long to wait
+// for a delivery, or a negative duration if too many keys are behind.
 func (t *tracker) makeRoom(now time.Time) time.Duration {
-	for len(t.window) >= windowEvents || t.inside.bytes >= windowBytes {
+	for len(t.window) >= windowEvents || t.windowUsage.bytes >= windowBytes {
 		oldest := t.window[0]
 		q := oldest.queue
 
 		// The window is full, but most of its events are delivered: only a few keys hold it up.
-		straggles := len(t.window) >= windowEvents && t.inside.events < windowEvents/2
-		if wait := windowWait - now.Sub(oldest.read); wait > 0 && q.trouble == nil && !straggles {
+		hasStragglers := len(t.window) >= windowEvents && t.windowUsage.events < windowEvents/2
+		if wait := windowWait - now.Sub(oldest.readAt); wait > 0 && q.warning == nil && !hasStragglers {
 			return wait
 		}
-		if t.keys+len(q.key)+keyCost > behindKeys || t.outside.bytes >= behindBytes {
+		if t.keyBytes+len(q.key)+keyOverhead > behindKeyBytes || t.behindUsage.bytes >= behindBytes {
 			return -1
 		}
 
@@ -140,16 +141,16 @@ func (t *tracker) makeRoom(now time.Time) time.Duration {
 	return 0
 }
 
-// fallBehind marks a queue as behind, and drops from memory what it has beyond queueBytes.
+// fallBehind marks a queue as behind, and drops from memory its events beyond queueBytes.
 func (t *tracker) fallBehind(q *keyQueue) {
 	loaded := q.loaded
 	for _, e := range loaded {
-		t.count(q, e, -1)
+		t.account(q, e, -1)
 	}
 
 	q.loaded = nil
 	q.behind = true
-	t.keys = t.keys + len(q.key) + keyCost
+	t.keyBytes = t.keyBytes + len(q.key) + keyOverhead
 
 	for _, e := range loaded {
 		t.push(q, e)
@@ -163,12 +164,12 @@ func (t *tracker) fallBehind(q *keyQueue) {
 func (t *tracker) push(q *keyQueue, e wire.Event) {
 	switch {
 	case q.spilled:
-	case q.behind && len(q.loaded) > 0 && q.bytes+cost(e) > queueBytes:
+	case q.behind && len(q.loaded) > 0 && q.bytes+eventSize(e) > queueBytes:
 		q.spilled = true
-		q.from = e.Position - 1
+		q.spilledAfter = e.Position - 1
 	default:
 		q.loaded = append(q.loaded, e)
-		t.count(q, e, 1)
+		t.account(q, e, 1)
 	}
 }
 
@@ -178,15 +179,15 @@ func (t *tracker) trimWindow() {
 		switch e := t.window[0]; {
 		case e.delivered():
 		case e.queue.behind:
-			e.queue.left = e.at
+			e.queue.lastEvicted = e.position
 		default:
 			return
 		}
 	}
 }
 
-// begin takes the next event of the part, for which there is room. It returns the event's queue if that is new.
-func (t *tracker) begin(e wire.Event, now time.Time) (begun *keyQueue) {
+// add adds the next event of the part, for which the window must have space. It returns the event's queue if the queue is new.
+func (t *tracker) add(e wire.Event, now time.Time) (newQueue *keyQueue) {
 	defer t.trimWindow()
 
 	if e.Position > t.newest.at {
@@ -194,9 +195,9 @@ func (t *tracker) begin(e wire.Event, now time.Time) (begun *keyQueue) {
 	}
 
 	t.readUpTo = e.Position
-	if t.had[e.Position] || e.Position <= t.deleted[e.Key] {
-		delete(t.had, e.Position)
-		t.window = append(t.window, entry{at: e.Position})
+	if t.deliveredAhead[e.Position] || e.Position <= t.deleted[e.Key] {
+		delete(t.deliveredAhead, e.Position)
+		t.window = append(t.window, entry{position: e.Position})
 		return nil
 	}
 
@@ -204,7 +205,7 @@ func (t *tracker) begin(e wire.Event, now time.Time) (begun *keyQueue) {
 	if q == nil {
 		q = &keyQueue{key: e.Key}
 		t.queues[e.Key] = q
-		begun = q
+		newQueue = q
 	}
 
 	t.push(q, e)
@@ -212,10 +213,10 @@ func (t *tracker) begin(e wire.Event, now time.Time) (begun *keyQueue) {
 	q.waiting = q.waiting + 1
 	t.window = append(t.window, entry{e.Position, q, now})
 
-	return begun
+	return newQueue
 }
 
-// delete has the events of a key skipped, up to a position.
+// delete marks the events of a key up to a position as deleted, so that they are skipped.
 func (t *tracker) delete(key string, upTo uint64) {
 	t.deleted[key] = max(t.deleted[key], upTo)
 	if q := t.queues[key]; q != nil {
@@ -227,92 +228,91 @@ func (t *tracker) delete(key string, upTo uint64) {
 	}
 }
 
-// first returns the next event of a queue, if that is in memory. It sets the queue's tries to the stored count of that
-// event.
+// first returns the next event of a queue, if it is in memory. It sets the queue's attempts to the stored count of that event.
 func (t *tracker) first(q *keyQueue) (e wire.Event, ok bool) {
 	if len(q.loaded) == 0 {
 		return e, false
 	}
 
 	e = q.loaded[0]
-	q.tries = t.tries[e.Position]
-	delete(t.tries, e.Position)
+	q.attempts = t.attempts[e.Position]
+	delete(t.attempts, e.Position)
 
 	return e, true
 }
 
-// end notes that the first event of a queue was delivered or given up, and says whether the queue has more.
-func (t *tracker) end(q *keyQueue) (more bool) {
-	t.count(q, q.loaded[0], -1)
+// pop removes the first event of a queue after it was delivered or given up, and reports whether the queue has more.
+func (t *tracker) pop(q *keyQueue) (more bool) {
+	t.account(q, q.loaded[0], -1)
 	q.loaded[0] = wire.Event{}
 	q.loaded = q.loaded[1:]
 	q.waiting = q.waiting - 1
-	q.tries = 0
+	q.attempts = 0
 
 	return t.hasMore(q)
 }
 
-// refill gives a spilled queue the events that were read from the log again: all of its key up to the position upTo.
+// refill gives a spilled queue the events that were read from the log again: all events of its key up to the position upTo.
 func (t *tracker) refill(q *keyQueue, events []wire.Event, upTo uint64) (more bool) {
 	for _, e := range events {
-		t.count(q, e, 1)
+		t.account(q, e, 1)
 	}
 
 	q.loaded = events
-	q.from = upTo
+	q.spilledAfter = upTo
 	q.spilled = upTo < q.last
 
 	return t.hasMore(q)
 }
 
-// hasMore trims the window, and says whether a queue has events left. If not, it removes the queue.
+// hasMore trims the window, and reports whether a queue has events left. If not, it removes the queue.
 func (t *tracker) hasMore(q *keyQueue) bool {
 	t.trimWindow()
-	if q.after() != wire.NoEvent {
+	if q.deliveredUpTo() != wire.NoEvent {
 		return true
 	}
 
 	delete(t.queues, q.key)
 	if q.behind {
-		t.keys -= len(q.key) + keyCost
+		t.keyBytes -= len(q.key) + keyOverhead
 	}
 
 	return false
 }
 
-// progress says what was delivered. Each event that was read is in the window or has left it. upTo is right before the
-// window, and had lists the delivered events inside it. An event that has left was delivered, unless its queue is behind:
-// then the span from the queue's first undelivered event up to left says so. The next silo reads the part after upTo, and
-// those spans by their keys.
+// progress returns which events were delivered. Each event that was read is in the window or has left it. progress.upTo is right
+// before the window, and progress.had lists the delivered events inside it. An event that has left the window was delivered,
+// unless its queue is behind: then it is in the span from the queue's first undelivered event up to keyQueue.lastEvicted. The
+// next silo reads the part after upTo, and those spans by their keys.
 //
-// progress also drops the entries of had, deleted and tries that the reading has passed.
+// progress also drops the entries of t.deliveredAhead, t.deleted and t.attempts that the reader has passed.
 func (t *tracker) progress() progress {
 	p := progress{upTo: t.readUpTo, newest: t.newest, had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
 	if len(t.window) > 0 {
-		p.upTo = t.window[0].at - 1
+		p.upTo = t.window[0].position - 1
 	}
 
-	maps.DeleteFunc(t.had, func(at uint64, _ bool) bool { return at <= t.readUpTo }) // they have expired
+	maps.DeleteFunc(t.deliveredAhead, func(position uint64, _ bool) bool { return position <= t.readUpTo }) // they have expired
 	maps.DeleteFunc(t.deleted, func(_ string, upTo uint64) bool { return upTo <= t.readUpTo })
-	maps.Copy(p.had, t.had)
+	maps.Copy(p.had, t.deliveredAhead)
 
 	for _, e := range t.window {
 		if e.delivered() {
-			p.had[e.at] = true
+			p.had[e.position] = true
 		}
 	}
 
-	least := p.upTo
+	lowest := p.upTo
 	for key, q := range t.queues {
-		if max(q.after(), q.deleted) < q.left {
-			p.behind[key], least = span{q.after(), q.left}, min(least, q.after())
+		if max(q.deliveredUpTo(), q.deleted) < q.lastEvicted {
+			p.behind[key], lowest = span{q.deliveredUpTo(), q.lastEvicted}, min(lowest, q.deliveredUpTo())
 		}
-		if q.tries > 0 {
-			p.tries[q.loaded[0].Position] = q.tries
+		if q.attempts > 0 {
+			p.tries[q.loaded[0].Position] = q.attempts
 		}
 	}
 
-	maps.DeleteFunc(t.tries, func(at uint64, _ int) bool { return at <= least })
-	maps.Copy(p.tries, t.tries)
+	maps.DeleteFunc(t.attempts, func(position uint64, _ int) bool { return position <= lowest })
+	maps.Copy(p.tries, t.attempts)
 	return p
 }

@@ -62,7 +62,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 				if tracker.makeRoom(now) != 0 || random.IntN(20) == 0 {
 					break
 				}
-				tracker.begin(e, now)
+				tracker.add(e, now)
 			}
 
 			for _, key := range slices.Sorted(maps.Keys(tracker.queues)) {
@@ -75,13 +75,13 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 					require.Equal(t, next[key][0], e.Position, "seed %d", seed)
 					next[key] = next[key][1:]
 					delivered[e.Position] = true
-					tracker.end(q)
+					tracker.pop(q)
 					continue
 				}
 
 				var some []wire.Event
 				upTo := q.last
-				for _, e := range after(q.from) {
+				for _, e := range after(q.spilledAfter) {
 					if e.Key == key && e.Position <= q.last {
 						if len(some) == 50 {
 							upTo = e.Position - 1
@@ -94,8 +94,8 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 				tracker.refill(q, some, upTo)
 			}
 
-			require.LessOrEqual(t, tracker.inside.events, windowEvents)
-			require.LessOrEqual(t, tracker.outside.bytes, len(tracker.queues)*queueBytes)
+			require.LessOrEqual(t, tracker.windowUsage.events, windowEvents)
+			require.LessOrEqual(t, tracker.behindUsage.bytes, len(tracker.queues)*queueBytes)
 			if random.IntN(150) == 0 {
 				plain, full := tracker.progress().encode()
 				upTo, had := earlier(t, plain)
@@ -114,7 +114,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 
 		require.True(t, wereBehind, "seed %d", seed)
 		require.Empty(t, tracker.queues)
-		require.Equal(t, []any{load{}, load{}, 0}, []any{tracker.inside, tracker.outside, tracker.keys})
+		require.Equal(t, []any{usage{}, usage{}, 0}, []any{tracker.windowUsage, tracker.behindUsage, tracker.keyBytes})
 
 		_, full := tracker.progress().encode()
 		require.Nil(t, full, "the second record is removed")
@@ -128,9 +128,9 @@ func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 	tracker := newTracker(progress{})
 	now := time.Now()
 	for at := uint64(1 << 51); tracker.makeRoom(now) == 0; at++ {
-		q := tracker.begin(wire.Event{Position: at, Key: fmt.Sprint(at % 100_000)}, now)
-		q.tries = 15
-		q.trouble = &trouble{}
+		q := tracker.add(wire.Event{Position: at, Key: fmt.Sprint(at % 100_000)}, now)
+		q.attempts = 15
+		q.warning = &warning{}
 		require.Less(t, len(tracker.queues), 10_000)
 	}
 

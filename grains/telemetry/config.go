@@ -12,16 +12,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Config says where telemetry goes. Its zero value uses OpenTelemetry's global providers, and slog.Default().
+// Config specifies where telemetry is sent. Its zero value uses OpenTelemetry's global providers, and slog.Default().
 type Config struct {
-	// Tracer and Meter make tracers and meters. Default: the global ones.
+	// Tracer and Meter provide tracers and meters. Default: the global ones.
 	Tracer trace.TracerProvider
 	Meter  metric.MeterProvider
 	// Propagator writes traces into calls and reads them. Default: the W3C's trace context.
 	Propagator propagation.TextMapPropagator
 	// Logger gets the calls that failed or were slow. Default slog.Default().
 	Logger *slog.Logger
-	// Slow is how long a call may take before it is logged as slow. Default 1 second; negative: none is slow.
+	// Slow is how long a call may take before it is logged as slow. Default 1 second; negative: no call is logged as slow.
 	Slow time.Duration
 	// Keys puts the keys of grains into spans and logs. They show what happened to one grain, but they may also be
 	// personal data. They are never in metrics. Default false.
@@ -59,5 +59,5 @@ func (c Config) Outgoing() []grains.Interceptor {
 	return []grains.Interceptor{Trace(c), Measure(c), Log(c)}
 }
 
-// scope names this package to tracers and meters.
+// scope is the instrumentation scope of this package's tracers and meters.
 const scope = "github.com/martinelli-go/martinelli/grains/telemetry"

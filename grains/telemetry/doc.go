@@ -41,7 +41,7 @@
 //	grains.calls.refused        calls not executed (grains.reason): grain, silo, bytes, node, expired
 //	grains.oneway.pending       one-way calls in flight, or waiting for their turn
 //	grains.oneway.calls         what became of them (grains.became): delivered, failed, undelivered, unknown, refused
-//	grains.messages.dropped     messages between nodes that were lost: no room, or no receiver
+//	grains.messages.dropped     messages between nodes that were lost: over capacity, or no receiver
 //
 // # What may happen several times
 //
@@ -49,5 +49,5 @@
 // [grains.Interceptor]. The span of the call that began the transaction shows whether it committed.
 package telemetry
 
-// For maintainers: trace.go, measure.go and log.go have the interceptors, and outcome.go classifies errors for all of them.
-// "Both sides" are Outgoing, where a call is made, and Incoming, where it runs. A stream here is a method that returns an iterator.
+// For maintainers: trace.go, measure.go and log.go contain the interceptors, and outcome.go classifies errors for all of them. A
+// stream here is a method that returns an iterator.

@@ -13,39 +13,39 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Log returns an interceptor, for both sides, that logs calls. Calls that were refused, that were slow or whose fate
-// is unknown are logged at Warn. Calls whose method returned an error are logged at Info. The logger gets the call's
+// Log returns an interceptor, for incoming and outgoing calls, that logs calls. Calls that were refused, that were slow or whose
+// outcome is unknown are logged at Warn. Calls whose method returned an error are logged at Info. The logger gets the call's
 // context, from which handlers can add the trace.
 func Log(c Config) grains.Interceptor {
 	c = c.withDefaults()
 	return func(ctx context.Context, call grains.CallInfo, next func(context.Context) error) error {
-		began := time.Now()
+		start := time.Now()
 		err := next(ctx)
-		took := time.Since(began)
+		elapsed := time.Since(start)
 		outcome := OutcomeOf(call, err)
 		level := slog.LevelWarn
-		what := "a call was slow"
+		message := "a call was slow"
 		switch {
 		case outcome == Failed:
 			level = slog.LevelInfo
-			what = "a call failed"
+			message = "a call failed"
 		case err != nil:
-			what = "a call failed"
-		case c.Slow < 0 || took <= c.Slow:
+			message = "a call failed"
+		case c.Slow < 0 || elapsed <= c.Slow:
 			return nil
 		}
 
-		attributes := append(c.attributes(call), slog.Duration("took", took), slog.String("outcome", string(outcome)))
+		attributes := append(c.attributes(call), slog.Duration("took", elapsed), slog.String("outcome", string(outcome)))
 		if err != nil {
 			attributes = append(attributes, slog.Any("error", err))
 		}
 
-		c.Logger.LogAttrs(ctx, level, what, attributes...)
+		c.Logger.LogAttrs(ctx, level, message, attributes...)
 		return err
 	}
 }
 
-// attributes name a call in the log.
+// attributes returns the log attributes that identify a call.
 func (c Config) attributes(call grains.CallInfo) []slog.Attr {
 	grain := call.Grain.Kind()
 	if c.Keys {

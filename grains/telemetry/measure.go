@@ -12,18 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// bounds of durations, in seconds: those of OpenTelemetry's conventions, with finer ones below, because a call on
-// one silo takes less than a microsecond.
+// bounds are the histogram bucket boundaries, in seconds: those of OpenTelemetry's conventions, and finer ones below, because a
+// call within one silo takes less than a microsecond.
 var bounds = []float64{
 	0.000_01, 0.000_025, 0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5,
 	0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10,
 }
 
-// Measure returns an interceptor, for both sides, that counts and times calls.
+// Measure returns an interceptor, for incoming and outgoing calls, that counts and times calls.
 func Measure(c Config) grains.Interceptor {
 	meter := c.withDefaults().Meter.Meter(scope)
-	histogram := func(name, what string) metric.Float64Histogram {
-		h, err := meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(what), metric.WithExplicitBucketBoundaries(bounds...))
+	histogram := func(name, description string) metric.Float64Histogram {
+		h, err := meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(description), metric.WithExplicitBucketBoundaries(bounds...))
 		return reportFailure(h, err)
 	}
 
@@ -34,11 +34,11 @@ func Measure(c Config) grains.Interceptor {
 			metric.WithDescription("Calls of grains that are under way here."))),
 	}
 
-	return m.around
+	return m.intercept
 }
 
-// reportFailure returns an instrument. If that could not be made, it passes err to OpenTelemetry's error handler, and the
-// instrument does nothing.
+// reportFailure returns an instrument. If the instrument could not be created, it passes err to OpenTelemetry's error handler,
+// and the instrument does nothing.
 func reportFailure[I any](instrument I, err error) I {
 	if err != nil {
 		otel.Handle(err)
@@ -57,16 +57,16 @@ type meters struct {
 type seriesKey struct {
 	kind, method string
 	incoming     bool
-	outcome      Outcome // "" for active
+	outcome      Outcome // "" for the series of grains.calls.active
 	class        string
 }
 
-func (m *meters) around(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
-	o := seriesKey{kind: c.Grain.Kind(), method: c.Method, incoming: c.Incoming}
-	active := m.set(o)
+func (m *meters) intercept(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+	series := seriesKey{kind: c.Grain.Kind(), method: c.Method, incoming: c.Incoming}
+	active := m.attributesOf(series)
 	m.active.Add(ctx, 1, active)
-	began := time.Now()
-	o.outcome, o.class = Failed, "panic" // unless it returns
+	start := time.Now()
+	series.outcome, series.class = Failed, "panic" // overwritten unless next panics
 
 	defer func() {
 		m.active.Add(ctx, -1, active)
@@ -75,41 +75,41 @@ func (m *meters) around(ctx context.Context, c grains.CallInfo, next func(contex
 			h = m.server
 		}
 
-		h.Record(ctx, time.Since(began).Seconds(), m.set(o))
+		h.Record(ctx, time.Since(start).Seconds(), m.attributesOf(series))
 	}()
 
 	err := next(ctx)
-	o.outcome = OutcomeOf(c, err)
-	o.class = ""
+	series.outcome = OutcomeOf(c, err)
+	series.class = ""
 	if err != nil {
-		o.class = classOf(err)
+		series.class = classOf(err)
 	}
 
 	return err
 }
 
-// set returns the attributes of a series, as an option for an instrument.
-func (m *meters) set(o seriesKey) metric.MeasurementOption {
-	if s, ok := m.sets.Load(o); ok {
+// attributesOf returns the attributes of a series, as an option for an instrument.
+func (m *meters) attributesOf(series seriesKey) metric.MeasurementOption {
+	if s, ok := m.sets.Load(series); ok {
 		return s.(metric.MeasurementOption)
 	}
 
 	side := "client"
-	if o.incoming {
+	if series.incoming {
 		side = "server"
 	}
 
-	attributes := []attribute.KeyValue{attribute.String("rpc.system.name", system), attribute.String("rpc.method", o.kind+"/"+o.method)}
-	if o.outcome == "" {
+	attributes := []attribute.KeyValue{attribute.String("rpc.system.name", system), attribute.String("rpc.method", series.kind+"/"+series.method)}
+	if series.outcome == "" {
 		attributes = append(attributes, attribute.String("grains.side", side))
 	} else {
-		attributes = append(attributes, attribute.String("grains.outcome", string(o.outcome)))
+		attributes = append(attributes, attribute.String("grains.outcome", string(series.outcome)))
 	}
 
-	if o.class != "" {
-		attributes = append(attributes, attribute.String("error.type", o.class))
+	if series.class != "" {
+		attributes = append(attributes, attribute.String("error.type", series.class))
 	}
 
-	s, _ := m.sets.LoadOrStore(o, metric.WithAttributeSet(attribute.NewSet(attributes...)))
+	s, _ := m.sets.LoadOrStore(series, metric.WithAttributeSet(attribute.NewSet(attributes...)))
 	return s.(metric.MeasurementOption)
 }

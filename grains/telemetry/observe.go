@@ -10,24 +10,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Observed is what Observe reads: a *silo.Silo.
+// Observed is the source of the counters that Observe reads. *silo.Silo implements it.
 type Observed interface{ Stats() grains.Stats }
 
-// Observe makes metrics of a silo's own counters. Whenever the metrics are read, the silo looks at each of its
-// grains. stop ends it.
+// Observe exports a silo's own counters as metrics. Whenever the metrics are read, the silo inspects each of its grains. stop
+// ends the export.
 func (c Config) Observe(s Observed) (stop func() error, err error) {
 	meter := c.withDefaults().Meter.Meter(scope)
 	var errs []error
-	var all []metric.Observable
-	gauge := func(name, unit, what string) metric.Int64ObservableGauge {
-		g, err := meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(what))
-		errs, all = append(errs, err), append(all, g)
+	var instruments []metric.Observable
+	gauge := func(name, unit, description string) metric.Int64ObservableGauge {
+		g, err := meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(description))
+		errs, instruments = append(errs, err), append(instruments, g)
 		return g
 	}
 
-	counter := func(name, unit, what string) metric.Int64ObservableCounter {
-		n, err := meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(what))
-		errs, all = append(errs, err), append(all, n)
+	counter := func(name, unit, description string) metric.Int64ObservableCounter {
+		n, err := meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
+		errs, instruments = append(errs, err), append(instruments, n)
 		return n
 	}
 
@@ -36,7 +36,7 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 	operators := gauge("grains.operators.active", "{operator}", "Dataflow operators that run.")
 	collected := counter("grains.collected", "{grain}", "Grains that left memory though they did not move.")
 	waiting := gauge("grains.calls.waiting", "{call}", "Calls that wait for their turn.")
-	held := gauge("grains.calls.arguments", "By", "Arguments of calls from elsewhere that run or wait.")
+	argumentBytes := gauge("grains.calls.arguments", "By", "Arguments of calls from elsewhere that run or wait.")
 	refused := counter("grains.calls.refused", "{call}", "Calls that were not executed.")
 	pending := gauge("grains.oneway.pending", "{call}", "One-way calls on their way, or waiting for their turn.")
 	oneWay := counter("grains.oneway.calls", "{call}", "What became of one-way calls.")
@@ -48,40 +48,40 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 
 	r, err := meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		stats := s.Stats()
-		by := func(of metric.Int64Observable, key string, counts map[string]uint64) {
+		observeBy := func(instrument metric.Int64Observable, key string, counts map[string]uint64) {
 			for value, n := range counts {
-				o.ObserveInt64(of, int64(n), metric.WithAttributes(attribute.String(key, value)))
+				o.ObserveInt64(instrument, int64(n), metric.WithAttributes(attribute.String(key, value)))
 			}
 		}
 
-		byKind := func(of metric.Int64Observable, counts map[string]int) {
+		observeByKind := func(instrument metric.Int64Observable, counts map[string]int) {
 			for kind, n := range counts {
-				o.ObserveInt64(of, int64(n), metric.WithAttributes(attribute.String("grains.kind", kind)))
+				o.ObserveInt64(instrument, int64(n), metric.WithAttributes(attribute.String("grains.kind", kind)))
 			}
 		}
 
-		byKind(activations, stats.Activations)
-		byKind(variables, stats.ActiveVariables)
-		byKind(operators, stats.ActiveOperators)
-		by(collected, "grains.reason", map[string]uint64{
+		observeByKind(activations, stats.Activations)
+		observeByKind(variables, stats.ActiveVariables)
+		observeByKind(operators, stats.ActiveOperators)
+		observeBy(collected, "grains.reason", map[string]uint64{
 			"idle": stats.Collected.Idle, "memory": stats.Collected.Memory, "requested": stats.Collected.Requested,
 		})
 		o.ObserveInt64(waiting, stats.Waiting)
-		o.ObserveInt64(held, stats.ArgumentBytes)
-		by(refused, "grains.reason", map[string]uint64{
+		o.ObserveInt64(argumentBytes, stats.ArgumentBytes)
+		observeBy(refused, "grains.reason", map[string]uint64{
 			"grain": stats.Refused.Grain, "silo": stats.Refused.Calls, "bytes": stats.Refused.Bytes,
 			"node": stats.Refused.Node, "expired": stats.Refused.Expired,
 		})
 
 		o.ObserveInt64(pending, int64(stats.OneWay.Pending))
-		by(oneWay, "grains.became", map[string]uint64{
+		observeBy(oneWay, "grains.became", map[string]uint64{
 			"delivered": stats.OneWay.Delivered, "failed": stats.OneWay.Failed, "undelivered": stats.OneWay.Undelivered,
 			"unknown": stats.OneWay.Unknown, "refused": stats.OneWay.Refused,
 		})
 
 		o.ObserveInt64(dropped, int64(stats.Dropped))
 		return nil
-	}, all...)
+	}, instruments...)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Outcome is what became of a call.
+// Outcome classifies how a call ended.
 type Outcome string
 
 // The outcomes.
@@ -14,11 +14,11 @@ const (
 	OK      Outcome = "ok"      // it ran
 	Failed  Outcome = "failed"  // it ran, and its method returned an error, or panicked
 	Refused Outcome = "refused" // it did not run, and will not
-	Unknown Outcome = "unknown" // nobody can say whether it ran
+	Unknown Outcome = "unknown" // it may or may not have run
 )
 
-// OutcomeOf says what became of a call that ended with err. If err is the error of another call, which the method has
-// passed on, the method ran.
+// OutcomeOf returns the outcome of a call that ended with err. If err is the error of another call, which the method has passed
+// on, the method ran.
 func OutcomeOf(c grains.CallInfo, err error) Outcome {
 	var call *grains.CallError
 	switch {
@@ -44,7 +44,7 @@ var refusals = []error{
 	grains.ErrNotExecuted, grains.ErrNoSuchKind, grains.ErrDenied, grains.ErrCycle, grains.ErrIncompatible, grains.ErrFenced,
 }
 
-// classes name what an error is, for error.type: few, whatever applications return.
+// classes are the values of error.type. The set stays small, whatever errors applications return.
 var classes = []struct {
 	is   error
 	name string
@@ -56,7 +56,7 @@ var classes = []struct {
 	{grains.ErrStreamLost, "stream_lost"}, {grains.ErrFenced, "fenced"}, {grains.ErrUnknown, "unknown"},
 }
 
-// classOf is the class of an error; "method" for one of an application.
+// classOf returns the class of an error, which is "method" for an application's own error.
 func classOf(err error) string {
 	for _, c := range classes {
 		if errors.Is(err, c.is) {

@@ -10,11 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// Trace returns an interceptor, for both sides, that makes a span of each call.
+// Trace returns an interceptor, for incoming and outgoing calls, that creates a span for each call.
 func Trace(c Config) grains.Interceptor {
 	c = c.withDefaults()
 	t := tracing{c, c.Tracer.Tracer(scope)}
-	return t.around
+	return t.intercept
 }
 
 type tracing struct {
@@ -22,7 +22,7 @@ type tracing struct {
 	tracer trace.Tracer
 }
 
-func (t tracing) around(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+func (t tracing) intercept(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
 	method := c.Grain.Kind() + "/" + c.Method
 	if c.Incoming {
 		ctx = t.extract(ctx)
@@ -31,7 +31,7 @@ func (t tracing) around(ctx context.Context, c grains.CallInfo, next func(contex
 	ctx, span := t.tracer.Start(ctx, spanName(method, c), trace.WithSpanKind(spanKind(c)))
 	returned := false
 	defer func() {
-		if !returned { // it panics
+		if !returned { // next has panicked
 			span.SetStatus(codes.Error, "panic")
 			span.SetAttributes(attribute.String("grains.outcome", string(Failed)), attribute.String("error.type", "panic"))
 		}

@@ -10,33 +10,34 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// SetHandle.Assign makes a set hold given elements. An ordinary caller reads the set and writes the difference. A dataflow
-// process calls Assign in each turn, and must leave alone what others have added or removed. So it compares with its record
-// (wire.Recorder) of its own earlier output. On that record an element is written, or doubtful: its addition was begun, or
-// it is being retracted, so some replica may or may not have it.
+// SetHandle.Assign makes a set contain exactly the given elements. An ordinary caller reads the set and writes the difference. A
+// dataflow process calls Assign in each turn, and must not undo the additions and removals of other writers. So it compares the
+// elements with its record (wire.Recorder) of its own earlier output. In that record an element is either written or doubtful. It
+// is doubtful if its addition has begun or it is being retracted, so that a replica may or may not have it.
 //
-// A wire.OutputChange changes the record. Begun and Doubted make elements doubtful, before an addition and before a removal.
-// Written makes them written, after the addition. The record has each element in the bytes of the build that has written it.
+// A wire.OutputChange updates the record. Begun marks elements as doubtful before an addition, and Doubted does so before a
+// removal. Written marks them as written, after the addition. The record stores each element as encoded by the build that wrote
+// it.
 
-// assign is [SetHandle.Assign].
+// assign implements [SetHandle.Assign].
 func (l *setLattice) assign(ctx context.Context, h base, elements []encoding) error {
 	next := make(map[string]encoding, len(elements))
 	for _, e := range elements {
 		next[string(e)] = e
 	}
 
-	if r, ok := h.engine.(wire.Recorder); ok {
-		return l.assignByDifference(ctx, h, r, next)
+	if recorder, ok := h.engine.(wire.Recorder); ok {
+		return l.assignByDifference(ctx, h, recorder, next)
 	}
 
-	last, err := l.all(ctx, h)
+	current, err := l.all(ctx, h)
 	if err != nil {
 		return err
 	}
 
 	var remove []encoding
-	for _, e := range last {
-		if has(next, string(e)) {
+	for _, e := range current {
+		if hasKey(next, string(e)) {
 			delete(next, string(e))
 		} else {
 			remove = append(remove, e)
@@ -46,174 +47,178 @@ func (l *setLattice) assign(ctx context.Context, h base, elements []encoding) er
 	return l.change(ctx, h, slices.Sorted(maps.Values(next)), remove)
 }
 
-func has[K comparable, V any](m map[K]V, k K) bool {
+func hasKey[K comparable, V any](m map[K]V, k K) bool {
 	_, ok := m[k]
 	return ok
 }
 
 // assignByDifference writes the difference between next and the process's record of what it has written.
 //
-// The set and the record are two variables, and each may reach another silo without the other. A process that moves to that
-// silo must neither leave behind what its predecessor wrote, nor add again what somebody else removed. So the order is:
+// The set and the record are two variables, and either may reach another silo before the other does. A process that moves to that
+// silo must neither leave behind elements that its predecessor wrote, nor add again elements that another writer removed. So the
+// order is:
 //
 //  1. Record the elements to add and those to retract as doubtful.
 //  2. Change the set.
 //  3. Record the added elements as written.
 //
-// A retracted element stays doubtful, so that it is removed again if a replica brings another addition of it. Now and then a
-// turn asks all replicas, and the record forgets the doubtful elements that none of them holds: see forgetter.
-func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Recorder, next map[string]encoding) error {
-	written, doubtful, err := r.Outputs(ctx, h.id)
+// A retracted element stays doubtful, so that it is removed again if another addition of it arrives from a replica. Occasionally
+// a turn asks all replicas, and the record forgets the doubtful elements that no replica has: see forgetter.
+func (l *setLattice) assignByDifference(ctx context.Context, h base, recorder wire.Recorder, next map[string]encoding) error {
+	written, doubtful, err := recorder.Outputs(ctx, h.id)
 	if err != nil {
 		return err
 	}
 
 	var op crdt.SetOp[encoding]
-	var begun, done wire.OutputChange // before the write, and after it
+	var beforeWrite, afterWrite wire.OutputChange // the updates of the record
 	for _, b := range slices.Sorted(maps.Keys(next)) {
-		if has(written, b) {
+		if hasKey(written, b) {
 			continue
 		}
 
 		op.Add = append(op.Add, next[b])
-		done.Written = append(done.Written, b)
+		afterWrite.Written = append(afterWrite.Written, b)
 
-		// Also if it is doubtful already: that entry may belong to another turn, which may take it off the record.
-		begun.Begun = append(begun.Begun, b)
+		// Record it even if it is already doubtful: that entry may belong to another turn, which may delete it from the record.
+		beforeWrite.Begun = append(beforeWrite.Begun, b)
 	}
 
-	retract := map[string]encoding{} // to be taken back
+	retract := map[string]encoding{} // the elements to retract
 	for _, record := range []map[string]struct{}{written, doubtful} {
 		for b := range record {
-			if has(next, b) {
+			if hasKey(next, b) {
 				continue
 			}
 
-			// Another build may have written it. This one leaves alone what it cannot read, or cannot tell from its own output.
+			// Another build may have written the element. This build leaves it alone if it cannot decode it, or cannot
+			// distinguish it from its own output.
 			switch e, err := l.elemType.codec.Decode([]byte(b)); {
-			case err != nil && !unreadable(l.elemType.codec, []byte(b)):
+			case err != nil && !validInOtherBuild(l.elemType.codec, []byte(b)):
 				return fmt.Errorf("the record of what a process wrote to %s: %w", h.id, err)
-			case err == nil && !has(next, string(e)):
+			case err == nil && !hasKey(next, string(e)):
 				retract[b] = e
 			}
 		}
 	}
 
-	// ripe are doubtful elements that may be forgotten if no replica holds them. seen are written elements that the set
-	// holds, and that this turn removes. held is the part of retract that the set holds.
-	var ripe, seen []string
-	f, forgets := r.(forgetter)
-	if forgets && len(op.Add) > 0 { // only then the record grows
-		ripe = f.Ripe(h.id, max(forgetAtLeast, len(written)))
+	// forgettable lists doubtful elements that may be forgotten if no replica has them. retracted lists written elements that the
+	// set contains, and that this turn removes. present is the part of retract that the set contains.
+	var forgettable, retracted []string
+	pruner, canForget := recorder.(forgetter)
+	if canForget && len(op.Add) > 0 { // the record grows only with additions
+		forgettable = pruner.Ripe(h.id, max(minDoubtfulToForget, len(written)))
 	}
 
-	var held map[string]struct{}
-	writing := ctx
-	if len(ripe) > 0 {
-		// The write goes to all too, and takes along earlier removals that only one replica has.
-		all := WithLevel(ctx, All)
-		held, err = heldOf(all, h, retract)
+	var present map[string]struct{}
+	writeCtx := ctx
+	if len(forgettable) > 0 {
+		// The write goes to all replicas too, and also delivers earlier removals that only one replica has.
+		allCtx := WithLevel(ctx, All)
+		present, err = presentElements(allCtx, h, retract)
 		if err == nil {
-			writing = all
+			writeCtx = allCtx
 		} else {
-			ripe = nil // a replica is away: the turn goes on, and the record stays
+			forgettable = nil // a replica is unavailable: the turn continues, and nothing is forgotten
 		}
 	}
 
-	if len(ripe) == 0 {
-		held, err = heldOf(ctx, h, retract)
+	if len(forgettable) == 0 {
+		present, err = presentElements(ctx, h, retract)
 		if err != nil {
 			return err
 		}
 	}
 
 	for _, b := range slices.Sorted(maps.Keys(retract)) {
-		if has(held, b) {
+		if hasKey(present, b) {
 			op.Remove = append(op.Remove, retract[b])
-			if has(written, b) {
-				seen = append(seen, b)
+			if hasKey(written, b) {
+				retracted = append(retracted, b)
 			}
 		}
 
-		// The element stays on record as doubtful although it is removed. The set may hold it by an older addition
-		// than the recorded one, and a replica may still bring the recorded one.
-		if has(written, b) {
-			begun.Doubted = append(begun.Doubted, b)
+		// The element stays in the record as doubtful although it is removed. The set may contain it because of an addition that
+		// is older than the recorded one, and the recorded addition may still arrive from a replica.
+		if hasKey(written, b) {
+			beforeWrite.Doubted = append(beforeWrite.Doubted, b)
 		}
 	}
 
-	// The record comes before the removal. If the turn were cut off with a removed element still on record as written, it
-	// would look as if somebody else had removed the element, and the process would never add it again.
-	if len(begun.Begun)+len(begun.Doubted) > 0 {
-		if err := r.RecordOutputs(ctx, h.id, begun); err != nil {
+	// The record is updated before the removal. If the turn were interrupted with a removed element still recorded as written, it
+	// would look as if another writer had removed the element, and the process would never add it again.
+	if len(beforeWrite.Begun)+len(beforeWrite.Doubted) > 0 {
+		if err := recorder.RecordOutputs(ctx, h.id, beforeWrite); err != nil {
 			return err
 		}
 	}
 
-	if err := l.change(writing, h, op.Add, op.Remove); err != nil {
+	if err := l.change(writeCtx, h, op.Add, op.Remove); err != nil {
 		return err
 	}
 
-	if forgets {
-		f.TookBack(h.id, seen)
+	if canForget {
+		pruner.TookBack(h.id, retracted)
 	}
 
-	if len(done.Written) == 0 {
+	if len(afterWrite.Written) == 0 {
 		return nil
 	}
-	if err := r.RecordOutputs(ctx, h.id, done); err != nil || len(ripe) == 0 {
+	if err := recorder.RecordOutputs(ctx, h.id, afterWrite); err != nil || len(forgettable) == 0 {
 		return err
 	}
 
-	// Forget only the ripe elements that are no output now, that no replica has held, and that were not on record as
-	// written.
-	return f.Forget(ctx, h.id, slices.DeleteFunc(ripe, func(b string) bool { return !has(retract, b) || has(held, b) || has(written, b) }))
+	// Forget only the elements that are not in the current output, that no replica had, and that were not recorded as written.
+	return pruner.Forget(ctx, h.id, slices.DeleteFunc(forgettable, func(b string) bool {
+		return !hasKey(retract, b) || hasKey(present, b) || hasKey(written, b)
+	}))
 }
 
 // forgetter is a wire.Recorder that can drop doubtful elements from its record. The turn of a process on a silo implements
 // it.
 type forgetter interface {
-	// TookBack reports the removal of elements that were on record as written, and that the set held.
+	// TookBack reports the retraction of elements that were recorded as written, and that the set contained.
 	TookBack(variable wire.ID, elems []string)
-	// Ripe returns the doubtful elements of which no write can still arrive, if they are more than least. Those are the
-	// elements that TookBack has reported, and any that have been doubtful for long enough.
-	Ripe(variable wire.ID, least int) []string
-	// Forget takes doubtful elements off the record.
+	// Ripe returns the doubtful elements that are safe to forget because no write of them can still arrive, provided that there
+	// are more than threshold. Those are the elements that TookBack has reported, and any that have been doubtful for long
+	// enough.
+	Ripe(variable wire.ID, threshold int) []string
+	// Forget deletes doubtful elements from the record.
 	Forget(ctx context.Context, variable wire.ID, elems []string) error
 }
 
-// forgetAtLeast is how many doubtful elements are worth a request to all replicas.
-const forgetAtLeast = 32
+// minDoubtfulToForget is the number of doubtful elements that justifies a request to all replicas.
+const minDoubtfulToForget = 32
 
-// heldOf returns those of the elements that the set holds. The read makes the process run again when a replica brings one of
-// these elements, but not when they are removed, which the caller does next.
-func heldOf(ctx context.Context, h base, of map[string]encoding) (map[string]struct{}, error) {
-	held := map[string]struct{}{}
-	if len(of) == 0 {
-		return held, nil
+// presentElements returns those of the elements that the set contains. The read makes the process run again when one of these
+// elements arrives from a replica, but not when they are removed, which the caller does next.
+func presentElements(ctx context.Context, h base, elements map[string]encoding) (map[string]struct{}, error) {
+	present := map[string]struct{}{}
+	if len(elements) == 0 {
+		return present, nil
 	}
 
-	texts := slices.Sorted(maps.Keys(of))
-	some := make([]encoding, len(texts))
-	for i, b := range texts {
-		some[i] = of[b]
+	keys := slices.Sorted(maps.Keys(elements))
+	encodings := make([]encoding, len(keys))
+	for i, b := range keys {
+		encodings[i] = elements[b]
 	}
 
-	ctx = wire.WithConcern(ctx, func(learned wire.Object) bool {
-		set, ok := learned.(interface{ state() *crdt.Set[encoding] })
-		return !ok || slices.ContainsFunc(some, set.state().Contains)
+	ctx = wire.WithConcern(ctx, func(novelty wire.Object) bool {
+		set, ok := novelty.(interface{ state() *crdt.Set[encoding] })
+		return !ok || slices.ContainsFunc(encodings, set.state().Contains)
 	})
 
-	all, err := holdsOf[*crdt.Set[encoding]](ctx, h, some)
+	contains, err := askContainsEach[*crdt.Set[encoding]](ctx, h, encodings)
 	if err != nil {
 		return nil, err
 	}
 
-	for i, b := range texts {
-		if all[i] {
-			held[b] = struct{}{}
+	for i, b := range keys {
+		if contains[i] {
+			present[b] = struct{}{}
 		}
 	}
 
-	return held, nil
+	return present, nil
 }

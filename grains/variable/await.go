@@ -17,7 +17,7 @@ type Threshold uint64
 // AtLeast returns the threshold that n and all greater amounts reach.
 func AtLeast(n uint64) Threshold { return Threshold(n) }
 
-// Growing is a handle on a variable with an amount that never falls: the value of a [GCounter], the number of elements of a
+// Growing is a handle on a variable with an amount that never decreases: the value of a [GCounter], the number of elements of a
 // [GSet], or the sum that was taken from a [BoundedCounter]. Other types have no thresholds, because a write could undo them.
 type Growing interface {
 	// Amount returns the amount at the nearest replica.
@@ -28,11 +28,11 @@ type Growing interface {
 	Await(context.Context, Threshold) error
 }
 
-// Condition is a property of a variable that stays true once it is true. Methods of handles make them.
+// Condition is a property of a variable that stays true once it is true. Conditions are created by methods of handles.
 type Condition struct{ await func(context.Context) error }
 
-// Await returns when the condition is true at the nearest replica. Its errors are those of a Watch: see [Cursor]. In an
-// ordinary method of a grain it keeps the turn.
+// Await returns when the condition is true at the nearest replica. Its errors are those of a Watch: see [Cursor]. In an ordinary
+// method of a grain it does not give up the turn, so other calls of the grain wait.
 func (c Condition) Await(ctx context.Context) error {
 	if c.await == nil {
 		return errNoCondition
@@ -52,10 +52,10 @@ func AwaitAny(ctx context.Context, conditions ...Condition) (index int, err erro
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		var first sync.Once
 		for i, c := range conditions {
-			all.Go(func() {
+			wg.Go(func() {
 				err := c.Await(ctx)
 				first.Do(func() {
 					index = i
@@ -66,19 +66,19 @@ func AwaitAny(ctx context.Context, conditions ...Condition) (index int, err erro
 			})
 		}
 
-		all.Wait()
+		wg.Wait()
 		return result
 	})
 
 	return index, err
 }
 
-// when returns the condition that holds is true of the state. holds must be monotone: once true, it stays true. The
-// condition watches the variable. In a session it then reads the variable too, because the changes of a watch are not noted
-// in the session.
-func when[L crdt.Lattice[L]](h base, holds func(L) bool) Condition {
+// conditionOf returns the condition that predicate is true of the state. predicate must be monotone: once true, it stays true.
+// The condition watches the variable. In a session it then also reads the variable, because the session does not record the
+// changes that a watch receives.
+func conditionOf[L crdt.Lattice[L]](h base, predicate func(L) bool) Condition {
 	return Condition{func(ctx context.Context) error {
-		for met, err := range watch(ctx, h, nil, values(holds)) {
+		for met, err := range watch(ctx, h, nil, valueStep(predicate)) {
 			if err != nil {
 				return err
 			}
@@ -91,50 +91,50 @@ func when[L crdt.Lattice[L]](h base, holds func(L) bool) Condition {
 			return nil
 		}
 
-		// The session has to remember a state in which it is true.
+		// The session has to record a state in which the predicate is true.
 		met := false
-		if err := read(ctx, h, func(state L) { met = holds(state) }); err != nil || met {
+		if err := read(ctx, h, func(state L) { met = predicate(state) }); err != nil || met {
 			return err
 		}
 
-		return when(h, holds).Await(ctx)
+		return conditionOf(h, predicate).Await(ctx)
 	}}
 }
 
 // Covers returns the condition that the state has grown to least or beyond, in the order of its lattice. For versioned state,
-// such as a crdt.MaxRegister or a crdt.LexPair, that is this version or a later one.
+// such as a crdt.MaxRegister or a crdt.LexPair, that means this version or a later one.
 func (h *Handle[L]) Covers(least L) Condition {
-	return covering(h.base, reflect.TypeOf((*L)(nil)).Elem(), least)
+	return coversCondition(h.base, reflect.TypeOf((*L)(nil)).Elem(), least)
 }
 
 // Holds returns the condition that the set has all of these elements.
 func (h *GSetHandle[E]) Holds(e ...E) Condition {
 	e = slices.Clone(e)
-	return when(h.base, func(s *crdt.GSet[E]) bool {
+	return conditionOf(h.base, func(s *crdt.GSet[E]) bool {
 		return !slices.ContainsFunc(e, func(e E) bool { return !s.Contains(e) })
 	})
 }
 
 // Amount returns the number of elements.
 func (h *GSetHandle[E]) Amount(ctx context.Context) (uint64, error) {
-	n, err := askFor(ctx, h.base, askLen, lengths, (*crdt.GSet[E]).Len)
+	n, err := askFor(ctx, h.base, askLen, intCodec, (*crdt.GSet[E]).Len)
 	return uint64(n), err
 }
 
 // Reaches returns the condition that the number of elements has reached t.
 func (h *GSetHandle[E]) Reaches(t Threshold) Condition {
-	return when(h.base, func(s *crdt.GSet[E]) bool { return Threshold(s.Len()) >= t })
+	return conditionOf(h.base, func(s *crdt.GSet[E]) bool { return Threshold(s.Len()) >= t })
 }
 
 // Await returns when the number of elements has reached t; see [Condition.Await].
 func (h *GSetHandle[E]) Await(ctx context.Context, t Threshold) error { return h.Reaches(t).Await(ctx) }
 
-// Amount is Value.
+// Amount is the same as Value.
 func (h *GCounterHandle) Amount(ctx context.Context) (uint64, error) { return h.Value(ctx) }
 
 // Reaches returns the condition that the value has reached t.
 func (h *GCounterHandle) Reaches(t Threshold) Condition {
-	return when(h.base, func(c *crdt.GCounter) bool { return Threshold(c.Value()) >= t })
+	return conditionOf(h.base, func(c *crdt.GCounter) bool { return Threshold(c.Value()) >= t })
 }
 
 // Await returns when the value has reached t; see [Condition.Await].
@@ -142,18 +142,18 @@ func (h *GCounterHandle) Await(ctx context.Context, t Threshold) error {
 	return h.Reaches(t).Await(ctx)
 }
 
-// Amount returns the sum that was taken.
+// Amount returns the total that has been taken from the counter.
 func (h *BoundedCounterHandle) Amount(ctx context.Context) (n uint64, err error) {
 	err = h.Read(ctx, func(c *crdt.BoundedCounter) { n = c.Spent() })
 	return n, err
 }
 
-// Reaches returns the condition that the sum that was taken has reached t.
+// Reaches returns the condition that the total taken has reached t.
 func (h *BoundedCounterHandle) Reaches(t Threshold) Condition {
-	return when(h.base, func(c *crdt.BoundedCounter) bool { return Threshold(c.Spent()) >= t })
+	return conditionOf(h.base, func(c *crdt.BoundedCounter) bool { return Threshold(c.Spent()) >= t })
 }
 
-// Await returns when the sum that was taken has reached t; see [Condition.Await].
+// Await returns when the total taken has reached t; see [Condition.Await].
 func (h *BoundedCounterHandle) Await(ctx context.Context, t Threshold) error {
 	return h.Reaches(t).Await(ctx)
 }

@@ -7,23 +7,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// BoundedCounterHandle is a handle on a counter that never falls below zero. A replica can take only as much as it
-// has rights to: what was added there, or given to it; see [crdt.BoundedCounter]. Replicas give each other rights as
-// Take requires them. Atomic blocks have rights of their own, which they get when a block adds to the counter.
+// BoundedCounterHandle is a handle on a counter that never falls below zero. A replica can take only as much as it has rights to:
+// the amounts that were added there, or transferred to it; see [crdt.BoundedCounter]. Replicas transfer rights to each other as
+// Take requires them. Transactions have rights of their own, which they get when a transaction adds to the counter.
 //
-// Silos cannot borrow the rights of blocks, and a block can take no others. Only a variable that [BoundedCounter]
-// declares borrows rights and gets them back. A crdt.BoundedCounter inside another type does neither.
+// Silos cannot borrow the rights of transactions, and a transaction cannot use the rights of silos. Only a variable that
+// [BoundedCounter] declares borrows and reclaims rights. A crdt.BoundedCounter inside another type does neither.
 //
-// A silo that is down keeps its rights. They can return when its data directory has left the cluster: after a restore,
-// siloctl remove or Config.Forget. The first Take that lacks them fetches them. That requires a majority, and an answer
-// from every silo that is left, because any of them may know what the removed silo took last.
+// A silo that is down keeps its rights. They can be reclaimed once its data directory has left the cluster: after a restore,
+// siloctl remove or Config.Forget. The first Take that needs them reclaims them. That requires a majority, and an answer from
+// every remaining silo, because any of them may know the last amounts that the removed silo took.
 //
-//   - The rights return if the silo was drained or stopped in order, or belongs to the cluster before a restore.
-//   - They are held back if it was killed, lost or cut off, because nobody can tell whether it goes on taking. The
-//     error of Take and siloctl status name its store id. Make sure that it does not run, and run siloctl return-rights
-//     ID.
+//   - The rights are reclaimed if the silo was drained or shut down gracefully, or belongs to the cluster from before a restore.
+//   - They are withheld if the silo was killed, lost or partitioned, because it may still be taking amounts. The error of Take
+//     and siloctl status name its store id. Make sure that the silo is not running, and run siloctl return-rights ID.
 //
-// While the rights of one silo are held back, those of no other return: that silo may have borrowed them.
+// While the rights of one silo are withheld, the rights of other silos are not reclaimed either, because that silo may have
+// borrowed them.
 //
 // A Take that reached no other replica is lost with its data directory, and the amount can be taken again. Take at the
 // level [Majority] if that must not happen.
@@ -45,8 +45,8 @@ func BoundedCounterKindBy[K comparable](f Family[K, *BoundedCounterHandle]) wire
 
 func newBounded() wire.LendingLattice {
 	l := newDrafts(crdt.CodecOf(crdt.DecodeBoundedCounter))
-	l.shows = func(c *crdt.BoundedCounter) bool { return c.Value() > 0 }
-	l.answers = answer(askCount, amounts, (*crdt.BoundedCounter).Value)
+	l.hasContent = func(c *crdt.BoundedCounter) bool { return c.Value() > 0 }
+	l.answers = singleAnswer(askCount, uint64Codec, (*crdt.BoundedCounter).Value)
 	return boundedLattice{l}
 }
 
@@ -64,45 +64,45 @@ func (l boundedLattice) Spends(op []byte) bool {
 }
 
 // Rights implements wire.LendingLattice.
-func (boundedLattice) Rights(state wire.Object, of crdt.Actor) (own, all uint64) {
+func (boundedLattice) Rights(state wire.Object, actor crdt.Actor) (own, all uint64) {
 	c := state.(interface{ state() *crdt.BoundedCounter }).state()
-	return c.Rights(of), c.Value()
+	return c.Rights(actor), c.Value()
 }
 
 // Gift implements wire.LendingLattice.
-func (boundedLattice) Gift(to crdt.Actor, n uint64) ([]byte, error) {
-	draft, err := boundedDraft(crdt.BoundedCounterOp{Give: n, To: to})
+func (boundedLattice) Gift(recipient crdt.Actor, n uint64) ([]byte, error) {
+	draft, err := boundedDraft(crdt.BoundedCounterOp{Give: n, To: recipient})
 	return draft.Append(nil), err
 }
 
-// boundedDraft returns op as a draft. It applies op to a scratch counter that has just enough rights, so that it needs no
-// state. The replica checks its real rights when the draft takes effect.
+// boundedDraft returns op as a draft. It applies op to a scratch counter that has just enough rights, so that it needs no state.
+// The replica checks its actual rights when the draft takes effect.
 func boundedDraft(op crdt.BoundedCounterOp) (*crdt.BoundedCounter, error) {
 	c := crdt.NewBoundedCounter()
-	c.Inc(1, op.Dec+op.Give) // under any replica id: a draft may spend the whole value, whoever has the rights
+	c.Inc(1, op.Dec+op.Give) // any replica id will do: a draft may spend the whole value, whichever replica has the rights
 	return op.Effect(crdt.NewDraft().Actor, c)
 }
 
-// Add adds n, and gives the nearest replica the rights to it. After an error that wraps grains.ErrUnknown it
-// may have been added: adding again may count twice. AddOnce does not.
+// Add adds n, and gives the nearest replica the rights to it. After an error that wraps grains.ErrUnknown the amount may have
+// been added, so a retry may count twice. AddOnce avoids that.
 func (h *BoundedCounterHandle) Add(ctx context.Context, n uint64) error {
 	return h.change(ctx, crdt.BoundedCounterOp{Inc: n})
 }
 
-// AddOnce is Add that counts once, however often it is called with the same [Once].
+// AddOnce is like Add, but counts only once, however often it is called with the same [Once].
 func (h *BoundedCounterHandle) AddOnce(ctx context.Context, once *Once, n uint64) error {
 	return h.changeOnce(ctx, once, crdt.BoundedCounterOp{Inc: n})
 }
 
-// Take subtracts n, using the rights of the nearest replica. If that has too few, it asks the other silos for theirs. If
-// those within reach have too few together, nothing is taken, and the error is a *crdt.NoRights, whose Actor is the id of
-// the replica. It asks for about three seconds at most, and some more if it returns the rights of a silo that is gone.
-// What was taken is logged before Take returns.
+// Take subtracts n, using the rights of the nearest replica. If that replica has too few, it asks the other silos for theirs. If
+// the reachable silos together have too few, nothing is taken, and the error is a *crdt.NoRights, whose Actor is the id of the
+// replica. The replica keeps asking for about three seconds at most, or somewhat longer if it reclaims the rights of a removed
+// silo. The subtraction is logged before Take returns.
 func (h *BoundedCounterHandle) Take(ctx context.Context, n uint64) error {
 	return h.change(ctx, crdt.BoundedCounterOp{Dec: n})
 }
 
-// TakeOnce is Take that counts once, however often it is called with the same [Once].
+// TakeOnce is like Take, but counts only once, however often it is called with the same [Once].
 func (h *BoundedCounterHandle) TakeOnce(ctx context.Context, once *Once, n uint64) error {
 	return h.changeOnce(ctx, once, crdt.BoundedCounterOp{Dec: n})
 }
@@ -126,19 +126,19 @@ func (h *BoundedCounterHandle) changeOnce(ctx context.Context, once *Once, op cr
 	if err != nil || draft.IsEmpty() {
 		return err
 	}
-	if _, err := lattice[*drafts[*crdt.BoundedCounter]](h.base); err != nil {
+	if _, err := latticeOf[*drafts[*crdt.BoundedCounter]](h.base); err != nil {
 		return err
 	}
 
 	return h.mutateOnce(ctx, once, draft.Append(nil))
 }
 
-// Count returns the value of the counter that the nearest replica knows.
+// Count returns the value of the counter at the nearest replica.
 func (h *BoundedCounterHandle) Count(ctx context.Context) (n uint64, err error) {
-	return askFor(ctx, h.base, askCount, amounts, (*crdt.BoundedCounter).Value)
+	return askFor(ctx, h.base, askCount, uint64Codec, (*crdt.BoundedCounter).Value)
 }
 
-// Rights returns how much each replica may take, as far as the nearest one knows.
+// Rights returns how much each replica may take, as far as the nearest replica knows.
 func (h *BoundedCounterHandle) Rights(ctx context.Context) (rights map[crdt.Actor]uint64, err error) {
 	rights = map[crdt.Actor]uint64{}
 	err = h.Read(ctx, func(c *crdt.BoundedCounter) {

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Level is how many replicas take part in a read or a write. A read shows a write that has returned if their levels
-// together are more than all replicas: Majority for both, or All for one of them.
+// Level is the number of replicas that take part in a read or a write. A read sees a completed write if their two levels add up
+// to more than the number of replicas: Majority for both, or All for one of them.
 //
 // There is one exception. If all replicas of a variable are down at once, other silos may replace them. A read at One then
 // lacks even the writes at All, until an earlier replica returns. A read at Majority or All fails instead.
@@ -35,10 +35,10 @@ const (
 	All      = wire.All
 )
 
-// WithLevel returns a context whose reads and writes of variables have a level. If too few replicas answer before a read or a
-// write, the error is a grains.ErrNotExecuted. If too few confirm a write, it is a grains.ErrUnknown.
+// WithLevel returns a context whose reads and writes of variables use the level l. If too few replicas answer before a read or a
+// write, the error is a grains.ErrNotExecuted. If too few replicas confirm a write, it is a grains.ErrUnknown.
 //
-// The level does not travel with calls of grains, and writes in atomic blocks ignore it.
+// The level is not propagated with calls of grains, and writes in transactions ignore it.
 //
 // A level above One adds one round trip between silos to a read, and two to a write. It adds more while replicas
 // differ. A GSet or a Map also hashes all its elements after each change.
@@ -46,34 +46,33 @@ func WithLevel(ctx context.Context, l Level) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = l })
 }
 
-// ErrBehind says that a read or a write in a session was not made: the silo that served the session last is out of reach,
-// and no other replica is known to hold what that one had. It comes with grains.ErrNotExecuted.
+// ErrBehind means that a read or a write in a session was not executed: the silo that last served the session is unreachable, and
+// no other replica is known to have caught up with it. The error also wraps grains.ErrNotExecuted.
 var ErrBehind = wire.ErrBehind
 
-// ErrSessionLost says that a read or a write in a session was not made, because the session has used the variable before the
-// cluster was restored from a backup. With linked regions, it also says that no region has the session's global writes any
-// more. Trying again does not help: start a new session. It is an [ErrBehind] too.
+// ErrSessionLost means that a read or a write in a session was not executed, because the session used the variable before the
+// cluster was restored from a backup. With linked regions, it can also mean that no region has the session's global writes any
+// more. Retrying does not help: start a new session. It is an [ErrBehind] too.
 var ErrSessionLost = wire.ErrSessionLost
 
-// Session remembers what was read and written, in about 30 bytes and the name of each variable, for up to 10,000 variables.
-// The zero Session is empty and ready for use. Several goroutines may share one.
+// Session remembers what was read and written, for up to 10,000 variables. Each variable takes about 30 bytes plus its name. The
+// zero Session is empty and ready for use. Several goroutines may share one.
 type Session struct{ seen wire.Session }
 
-// WithSession returns a context whose reads and writes belong to s. Each of them sees all that s has read and written of the
-// same variable, at whichever replica, or fails with [ErrBehind]. A nil s stands for no session.
+// WithSession returns a context whose reads and writes belong to s. Each of them sees everything that s has read and written of
+// the same variable, whichever replica serves it, or fails with [ErrBehind]. A nil s means no session.
 //
-// The session does not travel with calls of grains: pass its token. It does not cover writes in atomic blocks.
+// The session is not propagated with calls of grains: pass its token. It does not cover writes in transactions.
 //
-// A replica that is behind the session fetches what it lacks from the silo that served the session last. The error is
-// ErrBehind if that silo fails before the others have confirmed its state. A restart loses these confirmations. The
-// error is [ErrSessionLost] after a restore, and if the silos have lost that state by starting from copies of their
-// directories.
+// A replica that is behind the session fetches what it lacks from the silo that served the session last. The error is ErrBehind
+// if that silo fails before the other replicas have confirmed its state. A restart loses these confirmations. The error is
+// [ErrSessionLost] after a restore, and if the silos have lost that state by starting from copies of their directories.
 //
-// A read or a write of a [Global] variable notes all global writes that its region has committed, also those of blocks and
-// grains. That requires a majority. In any region, the session's next use of any global variable waits until those have arrived.
-// Shortly before its deadline it fails with ErrBehind; without a deadline, after ten seconds at each replica. So to take a
-// caller to another region, read a global variable in its session, and pass the token on. The session's other variables and
-// its views stay tied to their region.
+// A read or a write of a [Global] variable records all global writes that its region has committed, including those of
+// transactions and grains. That requires a majority. In any region, the session's next use of any global variable waits until
+// those writes have arrived. Shortly before its deadline it fails with ErrBehind; without a deadline, after ten seconds at each
+// replica. So to move a caller to another region, read a global variable in its session, and pass the token on. The session's
+// other variables and its views stay tied to their region.
 func WithSession(ctx context.Context, s *Session) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) {
 		c.Session = nil
@@ -83,10 +82,10 @@ func WithSession(ctx context.Context, s *Session) context.Context {
 	})
 }
 
-// Token returns the session as a text for a cookie, a header or an argument. It contains the keys of the variables, and is
-// not encrypted.
+// Token returns the session as a string for a cookie, a header or an argument. It contains the keys of the variables, and is not
+// encrypted.
 //
-// It has about 50 characters and the name for each variable.
+// Each variable adds about 50 characters plus its name.
 func (s *Session) Token() string { return base64.RawURLEncoding.EncodeToString(s.seen.Append(nil)) }
 
 // ResumeSession continues the session of a token, in any process. The empty token starts a new session.

@@ -17,10 +17,10 @@
 // variable) and At (of a family) return a handle on any [Place]: a client, a silo, a grain, or the turn of a process.
 // They make no remote call, and cost one allocation. Several goroutines may share a handle.
 //
-// In graphs of package dataflow, [Set], [GSet] and [RWSet] are collections of their elements, [Map] of its entries,
-// [ORMap] of its keys, and [Counter], [GCounter] and [Register] of one element. The compiler refuses flow.From of any other type.
+// In graphs of package dataflow, [Set], [GSet] and [RWSet] are collections of their elements, [Map] of its entries, [ORMap] of
+// its keys, and [Counter], [GCounter] and [Register] of one element. The compiler rejects flow.From of any other type.
 //
-// # What is promised
+// # Guarantees
 //
 // A write returns when the nearest replica has applied and logged it, on disk if the silo has one. It is then
 // replicated asynchronously. A read returns the value of the nearest replica. All replicas that have received the same
@@ -32,10 +32,10 @@
 // monotonic reads, and [WithLevel] sets a consistency level that involves more replicas. [Cursor] describes how to
 // watch a variable, and [Growing] how to wait for a threshold.
 //
-// Inside a transaction (package txn) a write is an operation of the transaction: it is applied everywhere if the
-// transaction commits, and nowhere if it does not. Transactions write in the order in which they commit, and a later
-// one wins. A read inside a transaction sees that transaction's own writes. Transactions can write a variable once the
-// builds of all silos have it; until then they get a [*NotEverywhere].
+// Inside a transaction (package txn) a write is an operation of the transaction: it is applied everywhere if the transaction
+// commits, and nowhere if it does not. Transactions write in the order in which they commit, and a later one wins. A read inside
+// a transaction sees that transaction's own writes. Transactions can write a variable once the builds of all silos declare it;
+// until then they get a [*NotEverywhere].
 //
 // Elements of sets, and keys, are strings, integers, booleans, and arrays or structs of them.
 //
@@ -45,13 +45,13 @@
 // times and floats. It is stored encoded, so each read returns a copy. An empty slice or map comes back as nil, and a time in
 // UTC, without its monotonic reading. 0 and -0 are different values. A write with a NaN is refused.
 //
-// Such a value can be migrated: see docs/changing.md. A replica keeps the writer's bytes, and converts them in memory.
-// So a migration runs on every node that loads the value, and must be pure and quick. If it or its reverse migration
-// panics or returns a NaN, that build does not show the value. Nothing is lost, and siloctl get says why.
+// Such a value can be migrated: see docs/changing.md. A replica keeps the writer's bytes, and converts them in memory. So a
+// migration runs on every node that loads the value, and must be pure and quick. If it or its reverse migration panics or returns
+// a NaN, that build does not show the value. Nothing is lost, and siloctl get shows the reason.
 //
-// A writer stores each value in its own version and all earlier ones, and a build reads the latest that it has. A rule
-// sees only that version. So a silo defers a value of a later version if a rule or a hook looks at the write. If a
-// rule checks the values of a variable, a write is therefore handled as follows:
+// A writer stores each value in its own version and all earlier ones, and a build reads the latest version that it knows. A rule
+// sees only that version. So a silo defers a value of a later version if a rule or a hook inspects the write. If a rule checks
+// the values of a variable, a write is therefore handled as follows:
 //
 //   - If a new device writes through an old silo, the change waits until the silos are upgraded.
 //   - If the versions of the written value disagree, the change is rejected.
@@ -67,11 +67,11 @@
 //
 // # Costs and errors
 //
-// On a silo that keeps the variable, a read takes a lock, and decodes the elements that it returns. A write waits for
-// the disk, together with all other pending writes (group commit). Elsewhere a write is a round trip to the nearest
-// replica. So are reads that ask for one thing: Contains, Len, Get, On, Count, and the Value of a counter. Other reads
-// transfer the variable's whole state, with a round trip for each message that it fills. A client that reads the same
-// data often should follow a view (package dataflow).
+// On a silo that has a replica of the variable, a read takes a lock, and decodes the elements that it returns. A write waits for
+// the disk, together with all other pending writes (group commit). Elsewhere a write is a round trip to the nearest replica. So
+// are reads that return a single fact: Contains, Len, Get, On, Count, and the Value of a counter. Other reads transfer the
+// variable's whole state, with a round trip for each message that it fills. A client that reads the same data often should follow
+// a view (package dataflow).
 //
 // Errors wrap one of these:
 //
@@ -81,16 +81,15 @@
 //	grains.ErrTooLarge     the change, or the name with the key, is over its limit
 //	grains.ErrNoSuchKind   the node was started without the variable
 //
-// A write sends one copy to each other replica, and one small message that says that all have it. With up to three
-// replicas, they also forward it to each other. With more replicas, one that misses a write gets it from another after
-// about 0.4 seconds. While a replica is down, the others also announce each write to each other.
+// A write sends one copy to each other replica, and one small message that confirms that all replicas have it. With up to three
+// replicas, they also forward it to each other. With more replicas, a replica that misses a write gets it from another replica
+// after about 0.4 seconds. While a replica is down, the other replicas also announce each write to each other.
 //
 // After a crash, a replica may lack the last second of transactions, until a majority of the silos is up and it has
 // caught up.
 //
-// A family makes the codec of its keys once, when it is declared, so no call has to examine the type. Keys of type
-// string, int64 and [16]byte need no reflection. Structs and named types are read by reflection, which costs an
-// allocation or two.
+// A family creates the codec of its keys once, when it is declared, so no call has to examine the type. Keys of type string,
+// int64 and [16]byte need no reflection. Structs and named types are read by reflection, which costs an allocation or two.
 //
 // # Memory
 //
@@ -104,10 +103,10 @@
 //
 // # How a change travels
 //
-// A change has to be made at a replica, but your code runs where the caller is. So [Handle.Mutate] runs it on a copy of
-// the state, under an identity that belongs to nobody. The resulting delta is a draft. The replica adds its clock with
-// Observe, and puts in its own identity with Effect. Sets, counters, registers and maps need no copy: their operations
-// are sent to the replica directly.
+// A change has to be applied at a replica, but your code runs where the caller is. So [Handle.Mutate] runs your code on a copy of
+// the state, under a placeholder identity. The resulting delta is called a draft. The replica adds its clock with Observe, and
+// substitutes its own identity with Effect. Sets, counters, registers and maps need no copy: their operations are sent to the
+// replica directly.
 //
 // # Elements in two builds
 //
@@ -115,19 +114,18 @@
 // devices keep the writer's bytes. So every build forwards data that it cannot read, and shows it after its upgrade. A
 // build that lacks a field behaves as follows:
 //
-//   - It reads the element without the field. Elements or keys that differ only there show once, in All, Len, Contains,
-//     Watch and views. Of such keys, a Map shows the value that was set last, an ORMap all their values together, and a
+//   - It reads the element without the field. Elements or keys that differ only in that field appear once, in All, Len, Contains,
+//     Watch and views. For such keys, a Map shows the value that was set last, an ORMap all their values together, and a
 //     crdt.GMap one of them.
-//   - It removes all that it showed as that element or key, whichever build the replica has.
-//   - It adds an element, or writes under a key, without the field. The other build shows that as another element or
-//     key.
+//   - A removal removes all stored elements or keys that the build showed as one, whichever build the replica runs.
+//   - It adds an element, or writes under a key, without the field. The other build shows that as another element or key.
 //   - It sets a value as a whole, so the field becomes zero.
 //
 // A build does not show an element, key or value with an integer that is too wide for it. A Register then looks unset.
 // Nothing is lost, and other writes continue.
 //
-// A struct that embeds grains.Unknown keeps the fields of other builds, if you change a value that you have read. A new
-// value has no unknown fields. Elements and keys that differ in an unknown field are different in every build. A nested
+// A struct that embeds grains.Unknown keeps the fields of other builds, provided that you modify a value that you have read. A
+// new value has no unknown fields. Elements and keys that differ in an unknown field are different in every build. A nested
 // struct needs its own grains.Unknown.
 //
 // While a caller and its replica disagree on the fields of an element or key, Remove, Contains and Get make the replica
@@ -137,132 +135,136 @@
 // make them. So during the upgrade:
 //
 //   - A change of the field goes to a replica that has it. If none is up, the error is grains.ErrNotExecuted.
-//   - A transaction that changes it fails with a [*NotEverywhere], and a device's change waits, until all silos have
-//     it.
-//   - Replicas that lack the field are repaired only while it has at most 1 MiB. Beyond that, they get what they have
-//     missed after their upgrade.
+//   - A transaction that changes it fails with a [*NotEverywhere], and a device's change waits, until all silos have the field.
+//   - Replicas that lack the field are repaired only while its size is at most 1 MiB. Beyond that, they get what they have missed
+//     after their upgrade.
 //
-// # Writers who are not trusted
+// # Untrusted writers
 //
 // A replica compares each write of a device or session with its state, so that one writer cannot make the writes of
 // others fail or vanish. A device finds its refused changes in Node.Refused.
 //
-//   - An amount of up to 2²⁴, about 16 million, is accepted if the counter has room and its value stays within the
-//     type. It takes 200 billion other writes to use up that room.
-//   - A larger amount must leave 2⁵⁷ of room for each of its bits. A counter accepts only a few amounts near 2⁵⁶ in two
+//   - An amount of up to 2²⁴, about 16 million, is accepted if the counter has enough capacity left and its value stays within
+//     the type. It takes 200 billion other writes to use up that capacity.
+//   - A larger amount must leave a capacity of 2⁵⁷ for each of its bits. A counter accepts only a few amounts near 2⁵⁶ in two
 //     minutes. So it takes 100 million writes before an amount of a billion is rejected. No amount may be above 2⁵⁶.
 //   - A timestamp that is more than a second ahead is clamped to that bound.
-//   - A device's change that replaces a value to which a silo has given a future timestamp waits until that time, for
-//     up to an hour. Beyond that it is refused: write with a [Level].
-//   - A write is refused if it removes additions, or resets amounts, that no replica knows. A device's change waits
-//     while a silo may know them, even one that is down. It may name additions that were lost with all replicas. Of the
-//     additions of removed silos, 16 ranges of dots count. A device that shows further ones must remove them again.
+//   - A device's change that replaces a value to which a silo has given a future timestamp waits until that time, for up to an
+//     hour. Beyond that it is refused: write with a [Level].
+//   - A write is refused if it removes additions, or resets amounts, that no replica has seen. A device's change waits while a
+//     silo may have seen them, even a silo that is down. The change may name additions that were lost with all replicas. For the
+//     additions of removed silos, only 16 ranges of dots take effect. A device that still shows further additions must remove
+//     them again.
 //   - A write is refused if it removes an element of a Set or an RWSet that it does not name.
 //   - A write is refused if it gives the rights of a bounded counter to anything other than a silo or transactions.
 //
-// Amounts in an ORMap have no bound: they need no room, and removing the key undoes them. A type of your own is checked
-// only as far as it consists of types of package crdt.
+// Amounts in an ORMap have no bound: they use no capacity, and removing the key undoes them. A type of your own is checked only
+// as far as it consists of types of package crdt.
 //
-// # The room of a counter
+// # The capacity of a counter
 //
-// A Counter has a row for each replica, which holds 2⁶⁴ of additions and as much of subtractions. Transactions and
-// devices share one row. A replica whose row is full leaves the write to the next one, and concurrent writes cannot
-// overfill a row. An amount for which there is no room fails with grains.ErrTooLarge, even from a trusted writer. So
+// A Counter has a row for each replica, which holds a sum of additions and a sum of subtractions, each up to 2⁶⁴. Transactions
+// and devices share one row. A replica whose row is full leaves the write to the next replica, and concurrent writes cannot
+// overfill a row. An amount that exceeds the remaining capacity fails with grains.ErrTooLarge, even from a trusted writer. So
 // does a Mutate whose amounts exceed a row.
 //
-// Silos, and clients of their own port, are trusted with amounts, times and removals. They must keep the value within
-// its type, because no replica knows all rows at once. Beyond its type, a Counter wraps around and a GCounter shows
-// 2⁶⁴−1.
+// Silos, and clients that connect to the silos' own port, are trusted with amounts, times and removals. They must keep the value
+// within its type, because no replica knows all rows at once. Beyond its type, a Counter wraps around and a GCounter shows 2⁶⁴−1.
 //
 // # When a silo leaves
 //
-// A silo that shuts down gracefully, or learns that the others have removed it, first hands over the writes that only
-// it has. That can fail if it is cut off, or if a replica does not answer. Its log then warns you to keep the data
-// directory. A variable with one replica is handed over too. It is served again when its silo returns or is removed.
+// A silo that shuts down gracefully, or learns that the other silos have removed it, first hands over the writes that only it
+// has. That can fail if it is partitioned from the cluster, or if a replica does not answer. Its log then warns you to keep the
+// data directory. A variable with one replica is handed over too. It is served again when its silo returns or is removed.
 package variable
 
 // # For maintainers
 //
-// This package has both ends of a variable, and no I/O of its own.
+// This package implements both sides of a variable, and does no I/O of its own.
 //
-//   - The caller's end is a handle. It encodes an operation or a question, and gives it to the wire.Engine of its place.
-//   - The replica's end is a wire.Lattice: the type's codecs and operations behind an interface of bytes. Generated code calls
-//     SetKind and its like to make it. Package host, the ledger and devices call it. lattice.go implements it for all types.
+//   - The caller's side is a handle. It encodes an operation or a question, and passes it to the wire.Engine of its place.
+//   - The replica's side is a wire.Lattice, which puts the type's codecs and operations behind an interface that uses only bytes.
+//     Generated code creates it by calling SetKind and similar functions. Package host, the ledger and devices call it.
+//     lattice.go implements it for all types.
 //
-// A write has two steps. Prepare adds to the operation what it observes in a state, such as the dots that a removal ends.
-// Effect turns the prepared operation into a delta, in the name of one actor. Replicas then join that delta. Effect sees no
-// state, only the actor's own record, so it believes what the operation says that it has observed. Admission (admit.go) checks
-// that claim first. The type origin tells Effect which of three ways the write has come:
+// A write has two steps. Prepare adds to the operation what it observes in a state, such as the dots that a removal deletes.
+// Effect turns the prepared operation into a delta, on behalf of one actor. Replicas then join that delta. Effect sees no state,
+// only the actor's own record, so it trusts the observations that the operation lists. Admission (admission.go) checks those
+// observations first. The type origin tells Effect which of three paths the write has taken:
 //
 //   - An ordinary write is prepared and takes effect at one replica.
-//   - A write in an atomic block is prepared first, and takes effect in the ledger at the commit. Other blocks may have come
-//     between. So the operation observes again, "late", what they did (origin.past). If it cannot, it fails with wire.ErrMissed,
-//     and has to be prepared again.
-//   - A device prepares a write, and applies it at once under a name of its own. The ledger later applies it under the ledger's
-//     name, and translates the dots that it has observed (origin.naming).
+//   - A write in a transaction is prepared first, and takes effect in the ledger at the commit. Other transactions may have
+//     committed in between. So the operation also observes their changes (origin.past), which is called late observation. If that
+//     is not possible, the operation fails with wire.ErrMissed, and has to be prepared again.
+//   - A device prepares a write, and applies it at once under its own actor id. The ledger later applies the write under the
+//     ledger's actor id, and translates the dots that the write has observed (origin.naming).
 //
-// The struct typed is the lattice of every type. A constructor fills in its codecs (states, ops), its steps (operations), and
-// whether a state shows anything (shows); the other fields are optional. An object's method state returns the CRDT inside.
+// The struct typedLattice is the lattice of every type. A constructor fills in its codecs (states, ops), the steps of a write
+// (operations), and the function hasContent. The other fields are optional. An object's method state returns the CRDT inside it.
 //
-// A handle embeds a base: the wire.Engine of its place, and the variable's id. The function read runs a callback on the state,
-// and Engine.Mutate sends an operation. ask and askFor read one fact. lattice, engineOf and draftEngineOf find the lattice that
-// the node was started with, and fail if that is of another type. A handle that embeds of[E] or flow.Of[E] tells dataflow
-// graphs that it is a collection of E. The functions source and kindOf, and their forms for families, make the wire.Kind.
+// A handle embeds a base, which holds the wire.Engine of its place and the variable's id. The function read runs a callback on
+// the state, and Engine.Mutate sends an operation. ask and askFor read a single fact. latticeOf, engineOf and draftEngineOf find
+// the lattice that the node was started with, and fail if that lattice is of another type. A handle that embeds of[E] or
+// flow.Of[E] tells dataflow graphs that it is a collection of E. The functions sourceKind and kindOf, and their variants for
+// families, create the wire.Kind.
 //
-// Sets, maps, registers and lists hold their elements encoded, so that one compiled engine serves all element types. Two forms
-// occur, and an elementType has a codec for each:
+// Sets, maps, registers and lists store their elements encoded, so that one compiled engine serves all element types. There are
+// two encoded forms, and an elementType has a codec for each:
 //
-//   - The type encoding (elementType.codec) has the bytes that this build makes of an element. Readers use it.
-//   - The type string (elementType.written, verbatim) has the bytes that the writer has made. Operations and deltas use it, so
-//     that they have the same effect in every build. A state's method Encoded returns some or all of its elements in this form.
+//   - The type encoding (elementType.codec) holds the bytes that this build produces for an element. Readers use it.
+//   - The type string (elementType.rawCodec, verbatim) holds the bytes that the writer has produced. Operations and deltas use
+//     it, so that they have the same effect in every build. A state's method Encoded returns some or all of its elements in this
+//     form.
 //
-// A build that lacks a field means several stored elements by one. So its removals and questions carry its mask (mask.go).
-// marked appends the mask to a list of removals, and unmarked takes it off. among selects the part of a state to search,
-// meant finds the elements there that the caller means, and widened adds those to the list.
+// In a build that lacks a field, one element can match several stored elements. So the removals and questions of a build carry
+// its mask (mask.go). withMask appends the mask to a list of removals, and splitMask separates it again. searchKeys selects the
+// part of a state to search, matcher finds the stored elements there that match the caller's, and expandRemovals adds them to the
+// list of removals.
+//
+// The files are organized as follows:
 //
 //	declarations, handles   variable.go, of.go, handles.go, and a file for each of set, map, register, counters, text, list
 //	typed to encoded        encoding.go, the files *_engine.go, values.go, mask.go
 //	merging by field        map_update.go, map_patch.go, map_record.go, map_refused.go
-//	the replica's end       lattice.go, operations.go, drafts.go, admit.go, naming.go, restamp.go
-//	reads                   ask.go, watch.go, changes.go, await.go, consistency.go
+//	the replica's side      lattice.go, operations.go, draft_lattice.go, admission.go, naming.go, restamp.go
+//	reads                   question.go, watch.go, watch_handles.go, await.go, consistency.go
 //	texts and lists         sequence.go, pens.go, editor.go
-//	for hooks and rules     authorize.go, edited.go
-//	for package dataflow    feed.go, assign.go, carry.go, carry_targets.go
+//	for hooks and rules     authorize.go, authorize_edits.go
+//	for package dataflow    feed.go, assign.go, move.go, move_targets.go
 //
 // # Terms
 //
-//   - A silo is a server. A device keeps copies of variables, and changes them also offline. A node is either, or a client. A
-//     build is one compiled version of the application, and a release one version of the framework.
-//   - An atomic block, or block, is a transaction. The ledger is the Raft log that decides blocks and the changes of devices.
-//     A group is changes of a device that take effect all or none. A friend is a device of another user that shares a variable.
-//   - A process is a function that runs again when what it has read changes. A turn is one such run, or one call of a grain.
-//   - A rule, or the hook Config.Authorize, judges whether a client or a device may make a write.
-//   - A dot names one addition: an actor and its count. A state's context (crdt.Context) has all dots that it has seen. A dot
-//     that is in the context and at no element is removed. So a removal lists the dots that it has observed.
-//   - The parts of a composed type share one minter, so each part's context lacks the dots of the others. Such gaps take room
-//     until their actor closes them.
-//   - A counter has a row for each actor: the sums of its additions and of its subtractions.
-//   - A host is whatever keeps states of variables and calls their lattices: a silo's package host, for example.
+// docs/glossary.md defines the general terms. This package also uses the following:
+//
+//   - A node is a silo, a device or a client. A friend is a device of another user that shares a variable.
+//   - A hook is the function Config.Authorize. Like a rule, it decides whether a client or a device may make a write.
+//   - A dot identifies one addition by an actor and a counter. A state's context (crdt.Context) contains all dots that the state
+//     has seen. A dot that is in the context but belongs to no element has been removed. So a removal lists the dots that it has
+//     observed.
+//   - The parts of a composed type share one minter, so each part's context lacks the dots of the other parts. These gaps take up
+//     space until their actor closes them.
+//   - A counter has a row for each actor, which holds the sums of the actor's additions and of its subtractions.
+//   - A host is any component that stores states of variables and calls their lattices, for example a silo's package host.
 //   - An object is one state of a variable as a wire.Object.
 //   - An actor is the identity under which a write takes effect: a replica, the ledger, or a device. Its minter (crdt.Minter)
-//     hands out its dots.
-//   - The own record, "own" in the code, is what an actor stores for itself about a variable: its minter, its row of a counter,
-//     or its part of the state. Effect takes the old record and returns the new one.
-//   - A draft is a delta that was made under a placeholder identity. It serves as an operation.
-//   - An engine is the part of a type that works on encodings or on values of type any, so that Go compiles it once. The field
-//     base.engine is something else: the wire.Engine of a place.
+//     allocates, or mints, its dots.
+//   - The own record, "own" in the code, is the private data that an actor stores about a variable: its minter, its row of a
+//     counter, or its part of the state. Effect takes the old record and returns the new one.
+//   - A draft is a delta that was created under a placeholder identity. It serves as an operation.
+//   - An engine is the part of a type that works on encodings or on values of type any, so that Go compiles it only once. The
+//     field base.engine is something else: the wire.Engine of a place.
 //   - An encoding is an element, a key or a value as this build encodes it.
 //   - A mask lists the fields of an element that a build knows.
-//   - A question is a small read that a replica answers in place of sending its state.
+//   - A question (wire.Question) is a small read that a replica answers instead of sending its state.
 //   - A probe is an insertion of one placeholder. It tells a writer where in a text or list its insertion attaches.
 //   - A novelty is the part of a delta that was new to a state.
-//   - A stranger is a writer who is not trusted. A change is "handed" if a device has prepared it and handed it in.
-//   - The past of an operation (wire.Past) is what other atomic blocks did to the variable before the operation takes effect.
-//   - A naming (crdt.Naming) says how the dots of a device's change are named when it takes effect.
-//   - A move is dataflow.Move, which carries the changes of an old variable over to a new one.
-//   - A migration's way back converts a value to an earlier version (//grain:migrate back).
-//   - In texts and lists, a place is the position of one character or element, and a run (crdt.Run) is a range of consecutive ids.
-//     Each place is attached to a parent place. A shape (crdt.Shape) lists the places, contents and deleted ids of an edit. The
-//     writer's pen (crdt.Pen) gives out the ids, and its signature in the edit proves that the writer may use them.
-//   - JoinTrace is a CRDT's Join that also reports to callbacks what has come and what has gone.
-//   - Package meter counts the memory that untrusted bytes take, while a node decodes them on trial.
+//   - The past of an operation (wire.Past) is the changes that other transactions made to the variable before the operation takes
+//     effect.
+//   - A naming (crdt.Naming) determines which ids the dots of a device's change get when the change takes effect.
+//   - A move is dataflow.Move, which transfers the changes of an old variable to a new one.
+//   - In texts and lists, each character or element has a position (crdt.Placement), which is attached to a parent position. A
+//     run (crdt.Run) is a range of consecutive ids. A shape (crdt.Shape) lists the positions, contents and deleted ids of an
+//     edit. The writer's pen (crdt.Pen) allocates the ids, and the pen's signature in the edit proves that the writer may use
+//     them.
+//   - JoinTrace is a CRDT's Join that also reports the added and the removed items to callbacks.
+//   - Package meter counts the memory that untrusted bytes take, while a node decodes them in a trial run.

@@ -14,11 +14,11 @@ import (
 
 // This is the caller's side of a [Handle], on whichever node the application runs. Mutate copies the state, runs the
 // application's change on the copy under a placeholder identity, checks the resulting draft, and sends it as the operation.
-// drafts.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and drafter restores
+// draft_lattice.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and drafter restores
 // the type. So packages that use a Handle compile little generic code.
 
-// draftEngine is what a [Handle] calls. States and deltas are of the type that the handle gives out. The interface names no
-// lattice type, so that a package with a handle compiles none: see encoding.go.
+// draftEngine is the interface that a [Handle] calls. States and deltas are of the type that the handle exposes. The interface
+// names no lattice type, so that a package with a handle does not have to compile one: see encoding.go.
 type draftEngine interface {
 	// empty returns an empty state.
 	empty() any
@@ -31,43 +31,44 @@ type draftEngine interface {
 	covers(h base, least any) Condition
 }
 
-// draftChange returns the delta of a change of a state.
+// draftChange computes the delta of a change to a state.
 type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
-func (t *typed[L, O]) draftEngine() draftEngine { return t.drafting }
+func (t *typedLattice[L, O]) draftEngine() draftEngine { return t.drafting }
 
-// lacksEffect says that the type's drafts are no crdt.Operation, so the ledger cannot make its changes.
-func (t *typed[L, O]) lacksEffect() bool { return t.drafting != nil && !performs[L]() }
+// lacksEffect reports whether the type uses drafts that do not implement crdt.Operation, so that the ledger cannot apply its
+// changes.
+func (t *typedLattice[L, O]) lacksEffect() bool { return t.drafting != nil && !isOperation[L]() }
 
-// given returns a state as a [Handle] gives it out.
-func (t *typed[L, O]) given(state L) any {
+// handleState returns a state in the form that a [Handle] exposes.
+func (t *typedLattice[L, O]) handleState(state L) any {
 	if t.toTyped != nil {
 		return t.toTyped(state)
 	}
 	return state
 }
 
-// givenType returns the type of what given returns. It is L, except for lists, which hold encodings and give out typed
+// handleStateType returns the type of handleState's result. It is L, except for lists, which store encodings and expose typed
 // elements.
-func (t *typed[L, O]) givenType() reflect.Type {
-	var none L
-	return reflect.TypeOf(t.given(none))
+func (t *typedLattice[L, O]) handleStateType() reflect.Type {
+	var zero L
+	return reflect.TypeOf(t.handleState(zero))
 }
 
-// draftEngineAs returns the engine of a lattice, if its handles give out states of that type. Nil stands for any type.
+// draftEngineAs returns the engine of a lattice, if its handles expose states of the given type. A nil type matches any type.
 func draftEngineAs(l wire.Lattice, states reflect.Type) (draftEngine, bool) {
 	typed, ok := l.(interface {
 		draftEngine() draftEngine
-		givenType() reflect.Type
+		handleStateType() reflect.Type
 	})
-	if !ok || typed.draftEngine() == nil || states != nil && typed.givenType() != states {
+	if !ok || typed.draftEngine() == nil || states != nil && typed.handleStateType() != states {
 		return nil, false
 	}
 
 	return typed.draftEngine(), true
 }
 
-// draftEngineOf returns the engine that the node at hand was given for a variable.
+// draftEngineOf returns the engine that is registered for a variable on this node.
 func draftEngineOf(h base, states reflect.Type) (draftEngine, error) {
 	l, err := hostedLattice(h)
 	if err != nil {
@@ -76,27 +77,27 @@ func draftEngineOf(h base, states reflect.Type) (draftEngine, error) {
 
 	d, ok := draftEngineAs(l, states)
 	if !ok {
-		return nil, &otherType{h.id, states.String(), stateType(l)}
+		return nil, &typeMismatchError{h.id, states.String(), stateType(l)}
 	}
 
 	return d, nil
 }
 
-// readTyped is [Handle.Read].
+// readTyped implements [Handle.Read].
 func readTyped(ctx context.Context, h base, states reflect.Type, use func(state any)) error {
-	var wrong error
+	var typeErr error
 	err := h.engine.Read(ctx, h.id, func(o wire.Object) {
 		if state := typedOf(o); reflect.TypeOf(state) == states {
 			use(state)
 		} else {
-			wrong = &otherType{h.id, states.String(), stateType(o)}
+			typeErr = &typeMismatchError{h.id, states.String(), stateType(o)}
 		}
 	})
 
-	return cmp.Or(err, wrong)
+	return cmp.Or(err, typeErr)
 }
 
-// typedOf returns nil for an object of another package.
+// typedOf returns the state of an object in the form that a [Handle] exposes, or nil for an object of another package.
 func typedOf(o wire.Object) any {
 	if typed, ok := o.(interface{ Typed() any }); ok {
 		return typed.Typed()
@@ -104,33 +105,33 @@ func typedOf(o wire.Object) any {
 	return nil
 }
 
-// staleTries is how often Mutate makes a change that a device rejects with wire.ErrStale. Such a change must be made at the
-// silos, but has observed changes of the device that were still on their way.
-const staleTries = 3
+// maxStaleAttempts is the number of attempts that Mutate makes at a change that a device rejects with wire.ErrStale. Such a
+// change must be applied at the silos, but has observed changes of the device that were still in flight.
+const maxStaleAttempts = 3
 
-// onlyToWrite returns the context for a write that reads its variable only to replace what is there. A process must not run again
-// for that read, because each of its own writes would start the next run.
+// withUntrackedRead returns the context for a write that reads its variable only to replace the current value. A process must not
+// run again because of that read, or each of its own writes would trigger the next run.
 //
 //go:noinline
-func onlyToWrite(ctx context.Context) context.Context {
+func withUntrackedRead(ctx context.Context) context.Context {
 	return wire.WithConcern(ctx, func(wire.Object) bool { return false })
 }
 
-// mutateDraft is [Handle.Mutate].
+// mutateDraft implements [Handle.Mutate].
 func mutateDraft(ctx context.Context, h base, states reflect.Type, change draftChange) error {
 	d, err := draftEngineOf(h, states)
 	if err != nil {
 		return err
 	}
 
-	for try := 1; ; try++ {
-		if err := d.mutate(ctx, h, change); try == staleTries || !errors.Is(err, wire.ErrStale) {
+	for attempt := 1; ; attempt++ {
+		if err := d.mutate(ctx, h, change); attempt == maxStaleAttempts || !errors.Is(err, wire.ErrStale) {
 			return err
 		}
 	}
 }
 
-// joinDraft is [Handle.Join].
+// joinDraft implements [Handle.Join].
 func joinDraft(ctx context.Context, h base, states reflect.Type, delta any) error {
 	d, err := draftEngineOf(h, states)
 	if err != nil {
@@ -139,7 +140,7 @@ func joinDraft(ctx context.Context, h base, states reflect.Type, delta any) erro
 	return d.join(ctx, h, delta)
 }
 
-// editDraft is edit for a handle.
+// editDraft calls draftEngine.edit on the engine of a handle.
 func editDraft(ctx context.Context, h base, states reflect.Type, prepare draftChange) error {
 	d, err := draftEngineOf(h, states)
 	if err != nil {
@@ -148,8 +149,8 @@ func editDraft(ctx context.Context, h base, states reflect.Type, prepare draftCh
 	return d.edit(ctx, h, prepare)
 }
 
-// covering is [Handle.Covers].
-func covering(h base, states reflect.Type, least any) Condition {
+// coversCondition implements [Handle.Covers].
+func coversCondition(h base, states reflect.Type, least any) Condition {
 	d, err := draftEngineOf(h, states)
 	if err != nil {
 		return Condition{func(context.Context) error { return err }}
@@ -159,53 +160,54 @@ func covering(h base, states reflect.Type, least any) Condition {
 
 // drafter implements draftEngine.
 type drafter[L crdt.Lattice[L]] struct {
-	of *drafts[L]
-	// toHeld turns a delta of a handle into one that the lattice holds. It is nil if both have the same type.
-	toHeld func(typed any) L
+	lattice *drafts[L]
+	// toStored converts a handle's delta to the type that the lattice stores. It is nil if both types are the same.
+	toStored func(typed any) L
 }
 
-func (d *drafter[L]) hold(typed any) L {
-	if d.toHeld != nil {
-		return d.toHeld(typed)
+func (d *drafter[L]) storedForm(typed any) L {
+	if d.toStored != nil {
+		return d.toStored(typed)
 	}
 	return typed.(L)
 }
 
-// typed adapts a handle's change to states and deltas of type L.
-func (d *drafter[L]) typed(change draftChange) func(L, *crdt.Minter) (L, error) {
+// adaptChange adapts a handle's change to states and deltas of type L.
+func (d *drafter[L]) adaptChange(change draftChange) func(L, *crdt.Minter) (L, error) {
 	return func(state L, as *crdt.Minter) (L, error) {
-		delta, err := change(d.of.given(state), as)
-		return d.hold(delta), err
+		delta, err := change(d.lattice.handleState(state), as)
+		return d.storedForm(delta), err
 	}
 }
 
-func (d *drafter[L]) empty() any { return d.of.given(crdt.EmptyState(d.of.states)) }
+func (d *drafter[L]) empty() any { return d.lattice.handleState(crdt.EmptyState(d.lattice.states)) }
 
 func (d *drafter[L]) decode(op []byte) (any, error) {
-	draft, err := d.of.ops.Decode(op)
-	return d.of.given(draft), err
+	draft, err := d.lattice.ops.Decode(op)
+	return d.lattice.handleState(draft), err
 }
 
 func (d *drafter[L]) edit(ctx context.Context, h base, prepare draftChange) error {
-	return edit(ctx, h, d.typed(prepare))
+	return edit(ctx, h, d.adaptChange(prepare))
 }
 
-func (d *drafter[L]) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[any, error] {
-	return watch(ctx, h, at, values(d.of.given))
+func (d *drafter[L]) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[any, error] {
+	return watch(ctx, h, cursor, valueStep(d.lattice.handleState))
 }
 
 func (d *drafter[L]) covers(h base, least any) Condition {
-	return when(h, d.hold(least).Clone().LessOrEqual)
+	return conditionOf(h, d.storedForm(least).Clone().LessOrEqual)
 }
 
 func (d *drafter[L]) mutate(ctx context.Context, h base, change draftChange) error {
-	delta, err := d.draft(ctx, h, wire.WriterOf(ctx, h.engine), d.typed(change))
+	delta, err := d.draft(ctx, h, wire.WriterOf(ctx, h.engine), d.adaptChange(change))
 	if err != nil {
 		return err
 	}
-	if delta.IsEmpty() && performs[L]() && wire.BlockOf(ctx) != nil {
-		// Send the empty draft too: another block may change the variable first, and then this block has to run again.
-		return h.engine.Mutate(ctx, h.id, d.of.ops.Append(nil, delta))
+	if delta.IsEmpty() && isOperation[L]() && wire.BlockOf(ctx) != nil {
+		// Send the empty draft too: another transaction may change the variable first, and then this transaction has to run
+		// again.
+		return h.engine.Mutate(ctx, h.id, d.lattice.ops.Append(nil, delta))
 	}
 
 	return d.send(ctx, h, delta)
@@ -213,30 +215,30 @@ func (d *drafter[L]) mutate(ctx context.Context, h base, change draftChange) err
 
 // copyOf returns a copy of the state at the nearest replica.
 func copyOf[L crdt.Lattice[L]](ctx context.Context, h base) (state L, err error) {
-	err = read(ctx, h, func(held L) { state = held.Clone() })
+	err = read(ctx, h, func(stored L) { state = stored.Clone() })
 	return state, err
 }
 
-// draft calls change with a copy of the state and a minter for drafts. If the type may contain texts or lists, the minter
-// has the crdt.Pen of w, which names what is inserted.
+// draft calls change with a copy of the state and a minter for drafts. If the type may contain texts or lists, the minter has the
+// crdt.Pen of w, which allocates the ids of insertions.
 func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
 	state, err := copyOf[L](ctx, h)
 	if err != nil {
 		return delta, err
 	}
 
-	// Without texts and lists no Pen is needed. A type that is no crdt.Operation gets a minter that panics if it is used.
-	if !d.of.sequences || !performs[L]() {
+	// Without texts and lists no Pen is needed. A type that is not a crdt.Operation gets a minter that panics if it is used.
+	if !d.lattice.hasSequences || !isOperation[L]() {
 		return change(state, crdt.NewDraftOf[L]())
 	}
 
 	as := penOf(h.id, w).Draft()
 	delta, err = change(state, as)
 
-	// The draft has inserted under a device's Pen. A trial may show that the ledger cannot translate another part of it
-	// (Online), so that it must go straight to a replica. A replica accepts no device's names. So the change is made again,
-	// with the Pen of no device.
-	if err == nil && w.Principal != "" && as.Inserts() && d.of.Sequences(d.of.ops.Append(nil, delta)).Online != "" {
+	// The draft has inserted items with a device's Pen. A trial run may show that the ledger cannot translate another part of the
+	// draft (Online), so that it must go straight to a replica. Replicas do not accept ids from a device's Pen. So the change is
+	// made again, with a Pen that belongs to no device.
+	if err == nil && w.Principal != "" && as.Inserts() && d.lattice.Sequences(d.lattice.ops.Append(nil, delta)).Online != "" {
 		return d.draft(ctx, h, wire.Writer{}, change)
 	}
 
@@ -244,7 +246,7 @@ func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change fu
 }
 
 func (d *drafter[L]) join(ctx context.Context, h base, delta any) error {
-	return d.send(ctx, h, d.hold(delta))
+	return d.send(ctx, h, d.storedForm(delta))
 }
 
 func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
@@ -255,24 +257,24 @@ func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
 		return err
 	}
 
-	return sendOperation(ctx, h, d.of.values, d.of.ops.Append(nil, delta))
+	return sendOperation(ctx, h, d.lattice.values, d.lattice.ops.Append(nil, delta))
 }
 
 // check refuses a draft that no replica could apply. It runs at the caller, so that the error keeps its type.
 func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
-	inBlock := wire.BlockOf(ctx) != nil
-	if !performs[L]() {
-		if inBlock {
+	inTransaction := wire.BlockOf(ctx) != nil
+	if !isOperation[L]() {
+		if inTransaction {
 			return &NotInBlock{h.id, fmt.Sprintf("%T", draft)}
 		}
 		return nil
 	}
 
-	err := crdt.CheckDraft(draft, crdt.EmptyState(d.of.states))
+	err := crdt.CheckDraft(draft, crdt.EmptyState(d.lattice.states))
 	var foreign *crdt.ForeignChange
 
-	// The draft has a change under a replica's id. That is allowed in the first part of a crdt.LexPair, which each delta
-	// repeats whole, if the state has the change already. So only then is the state read.
+	// The draft contains a change under a replica's id. That is allowed in the first part of a crdt.LexPair, which each delta
+	// repeats in full, provided that the state already has the change. The state is read only in this case.
 	if errors.As(err, &foreign) {
 		state, readErr := copyOf[L](ctx, h)
 		if readErr != nil {
@@ -285,7 +287,7 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 	switch {
 	case err == nil:
 		return nil
-	case inBlock && errors.As(err, &noEffect):
+	case inTransaction && errors.As(err, &noEffect):
 		return &NotInBlock{h.id, noEffect.Type}
 	case errors.Is(err, crdt.ErrOverflow):
 		return fmt.Errorf("variable %s: %w: %w", h.id, err, wire.ErrTooLarge)

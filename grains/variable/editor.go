@@ -17,84 +17,86 @@ import (
 // batches. sendAll writes the batches one at a time, in order. follow watches the variable, and collects the deltas in
 // incoming until the user calls Pull. Either goroutine stops the editor when it fails.
 //
-// Deltas only add to a state, so they cannot take back a change that the silos have refused. A device then reports a reset
-// (wire.Tail.Reset). follow answers it with reload, which puts a whole state into incoming, and the next Pull replaces the copy
-// by that. Each edit is an idempotent delta with its final ids. So it may be sent twice, and may come back through the watch.
+// Deltas only add to a state, so they cannot undo a change that the silos have refused. Instead, a device then reports a reset
+// (wire.Tail.Reset). follow responds by calling reload, which puts a whole state into incoming, and the next Pull replaces the
+// copy with that state. Each edit is an idempotent delta with its final ids. So it may be sent twice, and may come back through
+// the watch.
 
-// TextEditor is a copy of a text for one user. Its edits return at once, and are sent in the background, each once. Those of others
-// enter the copy only in Pull. So a position always means what the user sees. It is safe for concurrent use.
+// TextEditor is a copy of a text for one user. Its edits return immediately, and are sent in the background, each taking effect
+// once. The edits of other writers enter the copy only in Pull. So a position always refers to the text that the user sees. A
+// TextEditor is safe for concurrent use.
 //
-// The editor stops when a write fails for good, or when no replica has answered for half a minute. Edits, Pull and Flush return
-// why. The copy keeps what was typed.
+// The editor stops when a write fails permanently, or when no replica has answered for half a minute. Edits, Pull and Flush then
+// return the cause. The copy keeps what was typed.
 //
-// On a device, a change that is refused later leaves the copy in a Pull, and the editor goes on.
+// On a device, a change that is refused later is removed from the copy by a Pull, and the editor keeps working.
 //
-// A write fails for good if it is denied or over a limit that the node did not know, if the device is full, or if the
-// variable is deleted. The editor repeats a write whose answer is lost, and it counts once. The editor also stops when
+// A write fails permanently if it is denied or exceeds a limit that the node did not know, if the device is full, or if the
+// variable is deleted. The editor retries a write whose response is lost, and the write counts once. The editor also stops when
 // its context ends, so close it first.
 //
-// Edits that pile up are sent together, in changes of at most 16 KiB that fit MaxMessage. A device assumes a MaxMessage
-// of 1 MiB until its first contact. A change is refused as a whole, so call Flush between two edits to keep them apart.
+// Edits that accumulate are sent together, in changes of at most 16 KiB that fit MaxMessage. A device assumes a MaxMessage of 1
+// MiB until its first contact. A change is refused as a whole, so call Flush between two edits to keep them apart.
 //
-// A deletion, an Undo or a Redo that does not fit is sent as several changes, which rules judge one by one. Those that
-// delete build on those that insert, so nothing is deleted if an insertion is refused.
+// A deletion, an Undo or a Redo that does not fit is sent as several changes, which rules check one by one. The changes that
+// delete depend on the changes that insert, so nothing is deleted if an insertion is refused.
 type TextEditor struct {
 	handle  *TextHandle
-	life    context.Context
+	ctx     context.Context
 	stop    context.CancelCauseFunc
 	workers sync.WaitGroup
 	// changed wakes the user to call Pull, and queued wakes sendAll. Both have capacity one, because one pending signal is
 	// enough.
 	changed, queued chan struct{}
 
-	sending sync.Mutex // held while a batch is on its way; taken before mu
+	sendMu sync.Mutex // held while a batch is in flight; acquired before mu
 
-	mu       sync.Mutex
-	text     *crdt.Text
-	limit    int // the bytes of one change, as last known
-	history  crdt.History[*crdt.Text]
-	unsent   []*batch
-	incoming *crdt.Text // the deltas that follow has collected for Pull
-	whole    bool       // incoming is a whole state, and replaces the text
+	mu             sync.Mutex
+	text           *crdt.Text
+	maxChangeBytes int // the last known size limit of one change
+	history        crdt.History[*crdt.Text]
+	unsent         []*batch
+	incoming       *crdt.Text // the deltas that follow has collected for Pull
+	replaceOnPull  bool       // incoming is a whole state, and replaces the text
 }
 
-// batch is edits that are sent as one change.
+// batch is a group of edits that are sent as one change.
 type batch struct {
-	pen   *crdt.Pen // has named its insertions; nil once it is being sent, and takes no more edits
+	pen   *crdt.Pen // allocated the ids of its insertions; nil once the batch is being sent and accepts no more edits
 	delta *crdt.Text
 	bytes int
 	sent  chan struct{}
 }
 
 const (
-	// batchBytes bounds a batch of several edits.
-	batchBytes = 16 << 10
-	// usualLimit is the default of MaxMessage.
-	usualLimit = 1 << 20
+	// maxBatchBytes limits the size of a batch of several edits.
+	maxBatchBytes = 16 << 10
+	// defaultMaxMessage is the default of MaxMessage.
+	defaultMaxMessage = 1 << 20
 )
 
 // ErrEditorClosed is the error of using a [TextEditor] after Close.
 var ErrEditorClosed = errors.New("the editor is closed: call Edit again")
 
-// Edit returns an editor, which works until ctx ends or it is closed. Atomic blocks and processes cannot have one.
+// Edit returns an editor, which works until ctx ends or it is closed. Transactions and processes cannot use an editor.
 func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
-	at := new(Cursor)
-	l, _, err := open[*crdt.Text](h.base, at)
+	cursor := new(Cursor)
+	l, _, err := openCursor[*crdt.Text](h.base, cursor)
 	if err != nil {
 		return nil, err
 	}
 
-	text, err := nextDelta(ctx, h.base, l, at)
+	text, err := nextDelta(ctx, h.base, l, cursor)
 	if err != nil {
 		return nil, err
 	}
 
 	e := &TextEditor{handle: h, text: text, incoming: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
-	e.limit = cmp.Or(wire.MaxChangeOf(h.engine), usualLimit)
-	e.life, e.stop = context.WithCancelCause(context.WithValue(ctx, wire.StreamKey{}, nil)) // its goroutines have no turn to give away
+	e.maxChangeBytes = cmp.Or(wire.MaxChangeOf(h.engine), defaultMaxMessage)
+	e.ctx, e.stop = context.WithCancelCause(context.WithValue(ctx, wire.StreamKey{}, nil)) // the editor's goroutines have no turn to give up
 	e.workers.Go(func() { e.stop(e.sendAll()) })
 	e.workers.Go(func() {
-		e.stop(e.follow(l, at))
+		e.stop(e.follow(l, cursor))
 		close(e.changed)
 	})
 
@@ -116,12 +118,13 @@ func (e *TextEditor) Read(use func(*crdt.Text)) {
 
 // Splice deletes remove code points at pos, and inserts a string there. It begins a step for Undo.
 //
-// An insertion that does not fit MaxMessage fails with grains.ErrTooLarge. Nothing has changed then, and the editor goes on.
+// An insertion that does not fit MaxMessage fails with grains.ErrTooLarge. Nothing has changed then, and the editor keeps
+// working.
 func (e *TextEditor) Splice(pos, remove int, insert string) error {
 	return e.splice(crdt.Splice{Pos: pos, Delete: remove, Insert: insert}, false)
 }
 
-// Continue is Splice as a part of the last step, such as a further letter of a word.
+// Continue is like Splice, but extends the last step for Undo, for example with another letter of a word.
 func (e *TextEditor) Continue(pos, remove int, insert string) error {
 	return e.splice(crdt.Splice{Pos: pos, Delete: remove, Insert: insert}, true)
 }
@@ -133,10 +136,10 @@ func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 			return nil, err
 		}
 
-		// In pieces, a replacement could delete although its insertion is refused.
-		if bytes := len(delta.Append(nil)); bytes > e.limit && s.Insert != "" {
+		// If a replacement were sent in pieces, its deletion could take effect although its insertion is refused.
+		if size := len(delta.Append(nil)); size > e.maxChangeBytes && s.Insert != "" {
 			const advice = "variable %s: %w: the edit has %d bytes, and the limit is %d: make it in parts"
-			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, bytes, e.limit)
+			return nil, fmt.Errorf(advice, e.handle.id, wire.ErrTooLarge, size, e.maxChangeBytes)
 		}
 
 		e.history.Record(e.text, delta, merge)
@@ -146,31 +149,31 @@ func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
 	return err
 }
 
-// Undo takes back this editor's last step, and leaves what others have written. It returns how the copy has changed.
+// Undo reverts this editor's last step, and keeps the edits of other writers. It returns how the copy has changed.
 //
-// An editor keeps 1,000 steps, in memory. Restored characters are new ones: cursors do not return to them, and two
-// people who undo the same deletion double the text.
+// An editor keeps 1,000 steps, in memory. Restored characters get new ids: cursors do not return to them, and two people who undo
+// the same deletion duplicate the text.
 func (e *TextEditor) Undo() ([]crdt.TextChange, error) {
 	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Undo(e.text, as), nil })
 }
 
-// Redo takes back the last Undo.
+// Redo reverts the last Undo.
 func (e *TextEditor) Redo() ([]crdt.TextChange, error) {
 	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Redo(e.text, as), nil })
 }
 
-// apply makes one edit: it has prepare make the delta under mu, queues that, and joins it into the copy.
+// apply makes one edit. With mu held, it calls prepare to create the delta, queues the delta, and joins it into the copy.
 func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]crdt.TextChange, error) {
-	if err := context.Cause(e.life); err != nil {
+	if err := context.Cause(e.ctx); err != nil {
 		return nil, err
 	}
 
-	pen := e.handle.pen(e.life)
+	pen := e.handle.pen(e.ctx)
 	limit := wire.MaxChangeOf(e.handle.engine)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	e.limit = cmp.Or(limit, e.limit)
+	e.maxChangeBytes = cmp.Or(limit, e.maxChangeBytes)
 	delta, err := prepare(pen.Draft())
 	if err != nil || delta.IsEmpty() {
 		return nil, err
@@ -178,7 +181,7 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 
 	// If incoming is going to replace the copy, it needs the edit too.
 	e.enqueue(pen, delta)
-	if e.whole {
+	if e.replaceOnPull {
 		e.incoming.Join(delta)
 	}
 
@@ -186,25 +189,26 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 	return changes, nil
 }
 
-// enqueue has an edit sent. One that does not fit a message, such as the Undo of a large deletion, goes as several changes.
+// enqueue queues an edit for sending. An edit that does not fit into a message, such as the Undo of a large deletion, is split
+// into several changes.
 func (e *TextEditor) enqueue(pen *crdt.Pen, delta *crdt.Text) {
-	if bytes := len(delta.Append(nil)); bytes <= e.limit {
-		e.addToBatch(pen, delta, bytes)
+	if size := len(delta.Append(nil)); size <= e.maxChangeBytes {
+		e.addToBatch(pen, delta, size)
 		return
 	}
 	e.enqueuePieces(pen, delta.Shape())
 }
 
-func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, bytes int) {
-	room := min(batchBytes, e.limit/2) // a join may be a little longer than its parts
-	// One change has the signature of one pen. A batch that is being sent has no pen, and so takes no more edits either.
-	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+bytes > room {
+func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, size int) {
+	maxBytes := min(maxBatchBytes, e.maxChangeBytes/2) // a join may be a little longer than its parts
+	// One change has the signature of one pen. A batch that is being sent has no pen, and so accepts no more edits either.
+	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+size > maxBytes {
 		e.unsent = append(e.unsent, &batch{pen: pen, delta: crdt.NewText(), sent: make(chan struct{})})
 	}
 
 	last := e.unsent[len(e.unsent)-1]
 	last.delta.Join(delta)
-	last.bytes += bytes
+	last.bytes += size
 	signal(e.queued)
 }
 
@@ -215,19 +219,19 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// Changed has a value when Pull may have something. It is closed when the editor stops.
+// Changed returns a channel that receives a value when Pull may have changes. It is closed when the editor stops.
 func (e *TextEditor) Changed() <-chan struct{} { return e.changed }
 
-// Pull brings the edits of others into the copy, and returns them. Apply them one after another. It does not wait.
+// Pull brings the edits of other writers into the copy, and returns them. Apply them one after another. It does not wait.
 func (e *TextEditor) Pull() (changes []crdt.TextChange, _ error) {
-	if err := context.Cause(e.life); err != nil {
+	if err := context.Cause(e.ctx); err != nil {
 		return nil, err
 	}
 
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	if e.whole {
+	if e.replaceOnPull {
 		changes = e.text.Changes(e.incoming)
 		e.text = e.incoming
 	} else {
@@ -235,7 +239,7 @@ func (e *TextEditor) Pull() (changes []crdt.TextChange, _ error) {
 	}
 
 	e.incoming = crdt.NewText()
-	e.whole = false
+	e.replaceOnPull = false
 	return changes, nil
 }
 
@@ -248,8 +252,8 @@ func (e *TextEditor) Flush(ctx context.Context) error {
 	for _, b := range unsent {
 		select {
 		case <-b.sent:
-		case <-e.life.Done():
-			return fmt.Errorf("the editor has stopped, and its last edits may be only in Value: %w", context.Cause(e.life))
+		case <-e.ctx.Done():
+			return fmt.Errorf("the editor has stopped, and its last edits may be only in Value: %w", context.Cause(e.ctx))
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -266,12 +270,12 @@ func (e *TextEditor) Close() error {
 	return err
 }
 
-// sendAll sends the queued batches in order, until the editor stops or a write fails for good.
+// sendAll sends the queued batches in order, until the editor stops or a write fails permanently.
 func (e *TextEditor) sendAll() error {
 	for {
 		select {
 		case <-e.queued:
-		case <-e.life.Done():
+		case <-e.ctx.Done():
 			return nil
 		}
 
@@ -282,8 +286,8 @@ func (e *TextEditor) sendAll() error {
 }
 
 func (e *TextEditor) sendFirst() error {
-	e.sending.Lock()
-	defer e.sending.Unlock()
+	e.sendMu.Lock()
+	defer e.sendMu.Unlock()
 	e.mu.Lock()
 	if len(e.unsent) == 0 {
 		e.mu.Unlock()
@@ -307,19 +311,19 @@ func (e *TextEditor) sendFirst() error {
 	return nil
 }
 
-// write sends an operation, and repeats it after passing errors for up to watchPatience. That is safe, because a text
-// ignores a change that it has. If any try had an unknown outcome, a final error is a wire.ErrUnknown.
+// write sends an operation, and retries it after transient errors for up to watchRetryTimeout. That is safe, because a text
+// ignores a change that it already has. If any attempt had an unknown outcome, the final error is a wire.ErrUnknown.
 func (e *TextEditor) write(op []byte) error {
-	ctx, cancel := context.WithTimeout(e.life, watchPatience)
+	ctx, cancel := context.WithTimeout(e.ctx, watchRetryTimeout)
 	defer cancel()
 
 	for unknown := false; ; {
 		err := e.handle.engine.Mutate(ctx, e.handle.id, op)
-		passing := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown)
+		transient := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown)
 		unknown = unknown || errors.Is(err, wire.ErrUnknown)
 
-		if passing && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrDenied) {
-			backoff.Sleep(ctx, watchPause)
+		if transient && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrDenied) {
+			backoff.Sleep(ctx, watchRetryDelay)
 			if ctx.Err() == nil {
 				continue
 			}
@@ -333,16 +337,16 @@ func (e *TextEditor) write(op []byte) error {
 	}
 }
 
-// follow collects the variable's deltas in incoming, and returns why it cannot go on.
-func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
+// follow collects the variable's deltas in incoming, and returns the error that stops it.
+func (e *TextEditor) follow(l watchable[*crdt.Text], cursor *Cursor) error {
 	for {
-		at.tail.Reset = false
-		delta, err := nextDelta(e.life, e.handle.base, l, at)
+		cursor.tail.Reset = false
+		delta, err := nextDelta(e.ctx, e.handle.base, l, cursor)
 		if err != nil {
 			return err
 		}
 
-		if !at.tail.Reset {
+		if !cursor.tail.Reset {
 			e.mu.Lock()
 			e.incoming.Join(delta)
 			e.mu.Unlock()
@@ -354,14 +358,14 @@ func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
 	}
 }
 
-// reload reads the whole state for the next Pull, after a device has replaced what it shows, perhaps without a refused
-// change. It adds the unsent edits. No batch is on its way meanwhile, so an edit that is neither in the state nor unsent was
-// refused.
+// reload reads the whole state for the next Pull, after a device has replaced its visible state, perhaps to drop a refused
+// change. It adds the unsent edits. No batch is in flight meanwhile, so an edit that is neither in the state nor unsent must have
+// been refused.
 func (e *TextEditor) reload() error {
-	e.sending.Lock()
-	defer e.sending.Unlock()
+	e.sendMu.Lock()
+	defer e.sendMu.Unlock()
 
-	state, err := e.handle.Handle.Value(e.life)
+	state, err := e.handle.Handle.Value(e.ctx)
 	if err != nil {
 		return err
 	}
@@ -374,6 +378,6 @@ func (e *TextEditor) reload() error {
 	}
 
 	e.incoming = state
-	e.whole = true
+	e.replaceOnPull = true
 	return nil
 }

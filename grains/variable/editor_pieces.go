@@ -13,10 +13,10 @@ import (
 // enqueuePieces queues one edit as several changes, which replicas admit one after another. Insertions come first, so that
 // no text is missing if the rest is never sent.
 //
-// A device sends the deletions before it knows whether the silos accept the insertions. If an insertion is refused, the
-// deletions must be refused too. So each change that inserts gets a mark: an extra position that is attached to the
-// insertion and deleted at once. Each deletion names all marks, and so depends on all insertions. The marks have consecutive
-// ids, so one crdt.Run names them all.
+// A device sends the deletions before it knows whether the silos accept the insertions. If an insertion is refused, the deletions
+// must be refused too. So each change that inserts gets a marker: an extra position that is attached to the insertion and deleted
+// at once. Each deletion names all markers, and so depends on all insertions. The markers have consecutive ids, so one crdt.Run
+// names them all.
 func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
 	_, signature := pen.Take(0) // uses up no id
 	add := func(s crdt.Shape[string]) *batch {
@@ -26,48 +26,49 @@ func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
 		return e.unsent[len(e.unsent)-1]
 	}
 
-	var inserted []crdt.Dot // one id of each change
+	var inserted []crdt.Dot // one inserted id per change
 	var last *batch
 
 	// The characters of a piece take at most half a message. add may put several pieces into one batch, which is one change.
-	for _, piece := range insertions(edit, max(1, e.limit/2/utf8.UTFMax)) {
+	for _, piece := range splitInsertions(edit, max(1, e.maxChangeBytes/2/utf8.UTFMax)) {
 		if b := add(piece); b != last {
 			inserted = append(inserted, piece.Contents[0].ID)
 			last = b
 		}
 	}
 
-	var marks []crdt.Run
+	var markers []crdt.Run
 	if len(inserted) > 0 && len(edit.Deleted) > 0 {
 		first, _ := pen.Take(len(inserted))
-		marks = []crdt.Run{{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(len(inserted)) - 1}}
+		markers = []crdt.Run{{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(len(inserted)) - 1}}
 
 		for i, id := range inserted {
-			mark := crdt.Run{Actor: first.Actor, From: first.Counter + uint64(i), To: first.Counter + uint64(i)}
-			add(crdt.Shape[string]{Places: []crdt.Placement{{Run: mark, Parent: id}}, Deleted: []crdt.Run{mark}})
+			marker := crdt.Run{Actor: first.Actor, From: first.Counter + uint64(i), To: first.Counter + uint64(i)}
+			add(crdt.Shape[string]{Places: []crdt.Placement{{Run: marker, Parent: id}}, Deleted: []crdt.Run{marker}})
 		}
 	}
 
 	for _, run := range edit.Deleted {
-		add(crdt.Shape[string]{Deleted: append([]crdt.Run{run}, marks...)})
+		add(crdt.Shape[string]{Deleted: append([]crdt.Run{run}, markers...)})
 	}
 }
 
-// insertions cuts what one edit inserts into pieces of at most n code points. crdt.Pieces would send places without their characters.
-func insertions(edit crdt.Shape[string], n int) (pieces []crdt.Shape[string]) {
-	var letters []rune // of all places, because one edit deletes none of its own
+// splitInsertions splits the insertions of one edit into pieces of at most n code points. crdt.Pieces is not suitable, because it
+// would send positions without their characters.
+func splitInsertions(edit crdt.Shape[string], n int) (pieces []crdt.Shape[string]) {
+	var chars []rune // the characters of all positions, because an edit never deletes its own insertions
 	for _, c := range edit.Contents {
-		letters = append(letters, []rune(c.Value)...)
+		chars = append(chars, []rune(c.Value)...)
 	}
 
 	for _, rest := range edit.Places {
 		for rest.From <= rest.To {
 			p := rest
-			some := min(uint64(n), rest.To-rest.From+1)
-			p.To = p.From + some - 1
-			content := crdt.Content[string]{ID: crdt.Dot{Actor: p.Actor, Counter: p.From}, Value: string(letters[:some])}
+			count := min(uint64(n), rest.To-rest.From+1)
+			p.To = p.From + count - 1
+			content := crdt.Content[string]{ID: crdt.Dot{Actor: p.Actor, Counter: p.From}, Value: string(chars[:count])}
 			pieces = append(pieces, crdt.Shape[string]{Places: []crdt.Placement{p}, Contents: []crdt.Content[string]{content}})
-			letters = letters[some:]
+			chars = chars[count:]
 
 			// The rest is attached to the right of this piece's last character.
 			rest.From, rest.Parent, rest.Left = p.To+1, crdt.Dot{Actor: p.Actor, Counter: p.To}, false

@@ -69,7 +69,7 @@ func ExampleOf() {
 		return func(c *bank.Card, as *crdt.Minter) (*bank.Card, error) { return c.Visit(as, "Alice", phone), nil }
 	}
 	fmt.Println(card.Mutate(ctx, visit("555-0100")))
-	fmt.Println(card.Mutate(ctx, visit("555-0199"))) // in an atomic block, too
+	fmt.Println(card.Mutate(ctx, visit("555-0199"))) // in a transaction, too
 
 	fmt.Println(card.Read(ctx, func(c *bank.Card) {
 		name, _ := c.Name.Get()

@@ -6,10 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Dataflow graphs read variables as collections. A flow.Feed turns the deltas of a variable into changes of that collection.
-// The functions that generated code calls, such as SetKind and SetKindBy, use source and sourceBy to make a wire.Kind with
-// the lattice, the graph's source node, and a constructor of feeds. Types that graphs cannot read use kindOf and kindBy
-// (of.go).
+// Dataflow graphs read variables as collections. A flow.Feed turns the deltas of a variable into changes of that collection. The
+// functions that generated code calls, such as SetKind and SetKindBy, use sourceKind and sourceKindBy to create a wire.Kind with
+// the lattice, the graph's source node, and a constructor of feeds. Types that graphs cannot read use kindOf and kindBy (of.go).
 
 // sourceLattice is a lattice that graphs can read, with the constructors of its feeds: single for one variable, family for a
 // family.
@@ -17,59 +16,59 @@ type sourceLattice struct {
 	lattice wire.Lattice
 	values  *wire.VariableValues
 	single  func() flow.Feed
-	// family takes a function that checks the text of a key.
+	// family takes a function that validates the text of a key.
 	family func(check func(key string) error) flow.Feed
 }
 
-// asSource makes a lattice readable by graphs. elements says which collection a state stands for.
+// asSource makes a lattice readable by graphs. elements maps a state to its collection.
 func asSource[L crdt.Lattice[L], E comparable](l wire.Lattice, elements flow.Elements[L, E]) sourceLattice {
 	return sourceLattice{
 		lattice: l,
 		single:  func() flow.Feed { return flow.NewFeed(elements) },
-		family:  func(check func(string) error) flow.Feed { return flow.NewFeedBy(keyTexts(check), elements) },
+		family:  func(check func(string) error) flow.Feed { return flow.NewFeedBy(textKeyCodec(check), elements) },
 	}
 }
 
-func (f sourceLattice) with(values *wire.VariableValues) sourceLattice {
+func (f sourceLattice) withValues(values *wire.VariableValues) sourceLattice {
 	f.values = values
 	return f
 }
 
-// keyTexts is keyCodec for keys that stay texts. A key has only one text.
+// textKeyCodec is keyCodec for keys that are kept as text. Each key has exactly one text.
 //
 //go:noinline
-func keyTexts(check func(string) error) wire.Codec[string] {
+func textKeyCodec(check func(string) error) wire.Codec[string] {
 	return wire.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) { return string(b), check(string(b)) }}
 }
 
-// source is the kind of a variable that graphs read. elem encodes the elements as the feed does. The source node has no
-// function of the application, and gets the fingerprint 0.
+// sourceKind returns the kind of a variable that graphs read. elem encodes the elements as the feed does. The source node
+// contains no application function, so its fingerprint is 0.
 //
 //go:noinline
-func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of sourceLattice) wire.Kind {
+func sourceKind[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], source sourceLattice) wire.Kind {
 	return v.options.kind(v.Name, wire.VariableKind{
-		Lattice: of.lattice, Values: of.values,
-		Source: wire.BindNode(flow.From[H, E](v), elem, 0), NewFeed: of.single,
+		Lattice: source.lattice, Values: source.values,
+		Source: wire.BindNode(flow.From[H, E](v), elem, 0), NewFeed: source.single,
 	})
 }
 
-// sourceBy is the kind of a family of them.
+// sourceKindBy is sourceKind for a family of variables.
 //
 //go:noinline
-func sourceBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], of sourceLattice) wire.Kind {
+func sourceKindBy[K comparable, H flow.Collection[E], E any](f Family[K, H], elem wire.Codec[E], source sourceLattice) wire.Kind {
 	keys, check := keyCodec(f.keys.KeyCodec)
 	return f.options.kind(f.Name, wire.VariableKind{
-		Lattice: of.lattice, Values: of.values, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
-		Source: wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elem), 0), NewFeed: of.familyWith(check),
+		Lattice: source.lattice, Values: source.values, Family: true, Parts: f.options.parts, Problem: f.keys.problem,
+		Source: wire.BindNode(flow.Each[K, H, E](f), flow.EntryCodec(keys, elem), 0), NewFeed: source.familyFeed(check),
 	})
 }
 
 //go:noinline
-func (f sourceLattice) familyWith(check func(string) error) func() flow.Feed {
+func (f sourceLattice) familyFeed(check func(string) error) func() flow.Feed {
 	return func() flow.Feed { return f.family(check) }
 }
 
-// keyCodec encodes keys as elements of graphs, by their text. check returns the error of a text that is no key.
+// keyCodec encodes keys as elements of graphs, by their text. check returns an error if a text is not a valid key.
 //
 //go:noinline
 func keyCodec[K comparable](keys wire.KeyCodec[K]) (_ wire.Codec[K], check func(string) error) {

@@ -8,6 +8,37 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+func putKeptRecord(b []byte, v *keptRecord) []byte {
+	b = wire.AppendBytes(b, 1, v.minter)
+	b = wire.AppendBytes(b, 2, v.part)
+	return b
+}
+
+func takeKeptRecord(b []byte, v *keptRecord) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.minter = []byte(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.part = []byte(raw)
+		}
+	}
+	return err
+}
+
 func putInquiry(b []byte, v *inquiry) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.question))
 	for i := range v.arguments {
@@ -78,37 +109,6 @@ func takeInquiry(b []byte, v *inquiry) (err error) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
 			v.fields = append(v.fields, uint32(raw))
-		}
-	}
-	return err
-}
-
-func putKeptRecord(b []byte, v *keptRecord) []byte {
-	b = wire.AppendBytes(b, 1, v.minter)
-	b = wire.AppendBytes(b, 2, v.part)
-	return b
-}
-
-func takeKeptRecord(b []byte, v *keptRecord) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.minter = []byte(raw)
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.part = []byte(raw)
 		}
 	}
 	return err

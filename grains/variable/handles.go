@@ -14,7 +14,7 @@ import (
 // All but the map embed a [Handle], and their methods are short forms of its Mutate, Join and Read. The map has operations
 // of its own, so that a change needs no copy of the state. Generated code calls the functions that end in Kind and KindBy.
 
-// EWFlagHandle is a handle on an enable-wins flag: if it is enabled and disabled at the same time, it is on.
+// EWFlagHandle is a handle on an enable-wins flag: if it is enabled and disabled concurrently, it is on.
 type EWFlagHandle struct{ Handle[*crdt.EWFlag] }
 
 // EWFlag declares an enable-wins flag.
@@ -31,27 +31,26 @@ func EWFlagKindBy[K comparable](f Family[K, *EWFlagHandle]) wire.Kind { return k
 
 func newEWFlag() *drafts[*crdt.EWFlag] {
 	l := newDrafts(crdt.CodecOf(crdt.DecodeEWFlag))
-	l.shows, l.answers = (*crdt.EWFlag).On, answer(askOn, booleans, (*crdt.EWFlag).On)
+	l.hasContent, l.answers = (*crdt.EWFlag).On, singleAnswer(askOn, boolCodec, (*crdt.EWFlag).On)
 	return l
 }
 
-// Enable turns the flag on. It wins over a Disable at the same time.
+// Enable turns the flag on. It wins over a concurrent Disable.
 func (h *EWFlagHandle) Enable(ctx context.Context) error {
-	return h.Mutate(onlyToWrite(ctx), func(f *crdt.EWFlag, as *crdt.Minter) (*crdt.EWFlag, error) { return f.Enable(as), nil })
+	return h.Mutate(withUntrackedRead(ctx), func(f *crdt.EWFlag, as *crdt.Minter) (*crdt.EWFlag, error) { return f.Enable(as), nil })
 }
 
-// Disable turns the flag off. It overrides only the Enables that the nearest
-// replica knows.
+// Disable turns the flag off. It overrides only the Enables that the nearest replica has seen.
 func (h *EWFlagHandle) Disable(ctx context.Context) error {
 	return h.Mutate(ctx, func(f *crdt.EWFlag, _ *crdt.Minter) (*crdt.EWFlag, error) { return f.Disable(), nil })
 }
 
-// On says whether the flag is on.
+// On reports whether the flag is on.
 func (h *EWFlagHandle) On(ctx context.Context) (on bool, err error) {
-	return askFor(ctx, h.base, askOn, booleans, (*crdt.EWFlag).On)
+	return askFor(ctx, h.base, askOn, boolCodec, (*crdt.EWFlag).On)
 }
 
-// DWFlagHandle is a handle on a disable-wins flag: if it is enabled and disabled at the same time, it is off.
+// DWFlagHandle is a handle on a disable-wins flag: if it is enabled and disabled concurrently, it is off.
 type DWFlagHandle struct{ Handle[*crdt.DWFlag] }
 
 // DWFlag declares a disable-wins flag.
@@ -68,28 +67,27 @@ func DWFlagKindBy[K comparable](f Family[K, *DWFlagHandle]) wire.Kind { return k
 
 func newDWFlag() *drafts[*crdt.DWFlag] {
 	l := newDrafts(crdt.CodecOf(crdt.DecodeDWFlag))
-	l.shows, l.answers = (*crdt.DWFlag).On, answer(askOn, booleans, (*crdt.DWFlag).On)
+	l.hasContent, l.answers = (*crdt.DWFlag).On, singleAnswer(askOn, boolCodec, (*crdt.DWFlag).On)
 	return l
 }
 
-// Enable turns the flag on. It overrides only the Disables that the nearest
-// replica knows.
+// Enable turns the flag on. It overrides only the Disables that the nearest replica has seen.
 func (h *DWFlagHandle) Enable(ctx context.Context) error {
-	return h.Mutate(onlyToWrite(ctx), func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Enable(as), nil })
+	return h.Mutate(withUntrackedRead(ctx), func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Enable(as), nil })
 }
 
-// Disable turns the flag off. It wins over an Enable at the same time.
+// Disable turns the flag off. It wins over a concurrent Enable.
 func (h *DWFlagHandle) Disable(ctx context.Context) error {
-	return h.Mutate(onlyToWrite(ctx), func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Disable(as), nil })
+	return h.Mutate(withUntrackedRead(ctx), func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Disable(as), nil })
 }
 
-// On says whether the flag is on.
+// On reports whether the flag is on.
 func (h *DWFlagHandle) On(ctx context.Context) (on bool, err error) {
-	return askFor(ctx, h.base, askOn, booleans, (*crdt.DWFlag).On)
+	return askFor(ctx, h.base, askOn, boolCodec, (*crdt.DWFlag).On)
 }
 
-// MVRegisterHandle is a handle on a multi-value register: values that were written at the same time are all kept,
-// until a write that has seen them replaces them.
+// MVRegisterHandle is a handle on a multi-value register: values that were written concurrently are all kept, until a write that
+// has seen them replaces them.
 type MVRegisterHandle[V any] struct{ Handle[*crdt.MVRegister[V]] }
 
 // MVRegister declares a multi-value register.
@@ -113,7 +111,7 @@ func MVRegisterKindBy[K comparable, V any](f Family[K, *MVRegisterHandle[V]], va
 func newMVRegister[V any](value wire.Codec[V]) *drafts[*crdt.MVRegister[V]] {
 	value = valueCodec(value)
 	t := elementTypeOf(value)
-	l := newDrafts(crdt.MVRegisterCodec(value)).withDots(!t.scalar)
+	l := newDrafts(crdt.MVRegisterCodec(value)).withChecksum(!t.scalar)
 	l.values = mvRegisterValues(t)
 	return l
 }
@@ -125,10 +123,10 @@ func withValues(k wire.Kind, values *wire.VariableValues) wire.Kind {
 
 // Set writes v in place of the values that the nearest replica holds.
 func (h *MVRegisterHandle[V]) Set(ctx context.Context, v V) error {
-	return h.Mutate(onlyToWrite(ctx), func(r *crdt.MVRegister[V], as *crdt.Minter) (*crdt.MVRegister[V], error) { return r.Set(as, v), nil })
+	return h.Mutate(withUntrackedRead(ctx), func(r *crdt.MVRegister[V], as *crdt.Minter) (*crdt.MVRegister[V], error) { return r.Set(as, v), nil })
 }
 
-// Values returns the values: none before the first write, several after writes at the same time.
+// Values returns the values: none before the first write, several after concurrent writes.
 func (h *MVRegisterHandle[V]) Values(ctx context.Context) (vs []V, err error) {
 	err = h.Read(ctx, func(r *crdt.MVRegister[V]) { vs = r.Values() })
 	return vs, err
@@ -148,13 +146,13 @@ func GSet[E comparable](name string, options ...Option) Var[*GSetHandle[E]] {
 
 // GSetKind returns the kind of a grow-only set, for generated code.
 func GSetKind[E comparable](v Var[*GSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return source(v, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
+	return sourceKind(v, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
 // GSetKindBy returns the kind of a family of grow-only sets, for generated
 // code.
 func GSetKindBy[K, E comparable](f Family[K, *GSetHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return sourceBy(f, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
+	return sourceKindBy(f, elem, asSource(newGSetLattice(elem), flow.GSetElements(elem)))
 }
 
 func newGSetLattice[E comparable](elem wire.Codec[E]) *drafts[*crdt.GSet[E]] {
@@ -167,25 +165,25 @@ func newGSetLattice[E comparable](elem wire.Codec[E]) *drafts[*crdt.GSet[E]] {
 	return l
 }
 
-// Add adds elements, for good. It does not read the set first.
+// Add adds elements permanently. It does not read the set first.
 func (h *GSetHandle[E]) Add(ctx context.Context, e ...E) error {
 	return h.Join(ctx, crdt.NewGSet(wire.Codec[E]{}).Add(e...))
 }
 
-// All returns a copy of the elements, as they are now, in an order that equal sets share.
+// All returns a copy of the elements, as they are now, in an order that is the same for equal sets.
 func (h *GSetHandle[E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
 	err := h.Read(ctx, func(s *crdt.GSet[E]) { all = slices.Collect(s.All()) })
 	return slices.Values(all), err
 }
 
-// Contains says whether the set holds e.
+// Contains reports whether the set holds e.
 func (h *GSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err error) {
-	return holds[*crdt.GSet[E]](ctx, h.base, e)
+	return askContainsOne[*crdt.GSet[E]](ctx, h.base, e)
 }
 
-// ORMapHandle is a handle on an add-wins map of causal values. The values are stores of package crdt, which can be
-// maps themselves. As a source of graphs it is the collection of its keys.
+// ORMapHandle is a handle on an add-wins map of causal values. The values are dot stores of package crdt, which can be maps
+// themselves. As a source of graphs it is the collection of its keys.
 type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	of[K]
@@ -200,21 +198,21 @@ type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
 //		return n.Add(as, 1)
 //	})
 func ORMap[K comparable, S crdt.DotStore[S]](name string, options ...Option) Var[*ORMapHandle[K, S]] {
-	return newVar(name, options, func(p Place, id wire.ID) *ORMapHandle[K, S] { return &ORMapHandle[K, S]{base: at(p, id)} })
+	return newVar(name, options, func(p Place, id wire.ID) *ORMapHandle[K, S] { return &ORMapHandle[K, S]{base: newBase(p, id)} })
 }
 
 // ORMapKind returns the kind of an add-wins map, for generated code.
 func ORMapKind[K comparable, S crdt.DotStore[S]](v Var[*ORMapHandle[K, S]], keys wire.Codec[K], values wire.Codec[S]) wire.Kind {
-	return source(v, keys, asSource(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
+	return sourceKind(v, keys, asSource(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
 }
 
 // ORMapKindBy returns the kind of a family of add-wins maps, for generated
 // code.
 func ORMapKindBy[F, K comparable, S crdt.DotStore[S]](f Family[F, *ORMapHandle[K, S]], keys wire.Codec[K], values wire.Codec[S]) wire.Kind {
-	return sourceBy(f, keys, asSource(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
+	return sourceKindBy(f, keys, asSource(newORMapLattice(keys, values), flow.ORMapKeys(keys, values)))
 }
 
-type ormapLattice[K comparable, S crdt.DotStore[S]] = typed[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]]
+type ormapLattice[K comparable, S crdt.DotStore[S]] = typedLattice[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]]
 
 func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], values wire.Codec[S]) *ormapLattice[K, S] {
 	states := crdt.ORMapCodec(keys, values)
@@ -224,19 +222,19 @@ func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], value
 	}
 
 	return &ormapLattice[K, S]{
-		states: states, ops: ops, dotsOnly: true,
-		shows: func(m *crdt.ORMap[K, S]) bool { return m.Size() > 0 },
+		states: states, ops: ops, needsChecksum: true,
+		hasContent: func(m *crdt.ORMap[K, S]) bool { return m.Size() > 0 },
 		operations: &typedOperations[*crdt.ORMap[K, S], *crdt.ORMap[K, S], crdt.ORMapOp[K, S]]{
 			ops: ops, deltas: states,
 			// The handle has prepared the operation already, in Change.
-			prepare: unprepared[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]],
+			prepare: prepareNothing[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]],
 			admit:   crdt.ORMapOp[K, S].Admit,
 			effect:  effectWithDots(crdt.ORMapOp[K, S].Effect),
 			rename:  (*crdt.ORMapOp[K, S]).Rename,
-			// The caller's function has made the operation, so the ledger cannot update it. One that is empty, or has
-			// observed dots, fails with wire.ErrMissed if another block has changed the map since.
-			late: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {
-				return op, unchanged(past, op.IsZero() || op.Dependent())
+			// The caller's function has produced the operation, so the ledger cannot update it. An operation that is empty, or
+			// has observed dots, fails with wire.ErrMissed if another transaction has changed the map since it was prepared.
+			observeLate: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {
+				return op, requireUnchanged(past, op.IsZero() || op.Dependent())
 			},
 		},
 	}
@@ -251,23 +249,24 @@ func (h *ORMapHandle[K, S]) Update(ctx context.Context, k K, change func(value S
 	})
 }
 
-// Remove removes what the nearest replica holds under the keys: what somebody else changes meanwhile stays.
+// Remove removes the values that the nearest replica has under the keys. Concurrent changes by other writers survive.
 func (h *ORMapHandle[K, S]) Remove(ctx context.Context, k ...K) error {
 	return h.Change(ctx, func(m *crdt.MapStore[K, S], _ *crdt.Minter) crdt.Change[*crdt.MapStore[K, S]] { return m.Remove(k...) })
 }
 
-// Change makes one change to the whole map, at any depth. The rules for change are those of Update.
+// Change makes one change to the whole map, at any depth. change has the same restrictions as in Update.
 func (h *ORMapHandle[K, S]) Change(ctx context.Context, change func(*crdt.MapStore[K, S], *crdt.Minter) crdt.Change[*crdt.MapStore[K, S]]) error {
-	l, err := lattice[*ormapLattice[K, S]](h.base)
+	l, err := latticeOf[*ormapLattice[K, S]](h.base)
 	if err != nil {
 		return err
 	}
 
 	var op []byte
 	err = h.Read(ctx, func(m *crdt.ORMap[K, S]) {
-		// In a block even an empty change is sent: another block may change the map first, and then this one runs again.
-		if made := m.Prepare(change); !made.IsZero() || wire.BlockOf(ctx) != nil {
-			op = l.ops.Append(nil, made) // encoded under the state's lock, because made shares memory with the state
+		// In a transaction even an empty change is sent: another transaction may change the map first, and then this one runs
+		// again.
+		if prepared := m.Prepare(change); !prepared.IsZero() || wire.BlockOf(ctx) != nil {
+			op = l.ops.Append(nil, prepared) // encoded under the state's lock, because prepared shares memory with the state
 		}
 	})
 	if err != nil || op == nil {

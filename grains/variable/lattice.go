@@ -11,135 +11,137 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Hosts of variables (replicas, the ledger, devices) handle states, operations and deltas only as bytes. typed adapts a CRDT
-// of package crdt to their wire.Lattice, and object adapts one state to wire.Object. Each type's constructor, such as
-// newSetLattice, fills in a typed. A host calls object.Prepare so that an operation observes the state, typed.Effect to turn
-// the operation into a delta, and object.Join to apply that. An object has no lock: its host guards it.
+// Hosts of variables (replicas, the ledger, devices) handle states, operations and deltas only as bytes. typedLattice adapts a
+// CRDT of package crdt to wire.Lattice, and object adapts one state to wire.Object. Each type's constructor, such as
+// newSetLattice, fills in a typedLattice. A host calls object.Prepare so that an operation observes the state,
+// typedLattice.Effect to turn the operation into a delta, and object.Join to apply the delta. An object has no lock: its host
+// guards it.
 
-// typed implements wire.Lattice for states of type L, which operations of type O change.
-type typed[L crdt.Lattice[L], O any] struct {
+// typedLattice implements wire.Lattice for states of type L, which operations of type O change.
+type typedLattice[L crdt.Lattice[L], O any] struct {
 	states wire.Codec[L]
 	ops    wire.Codec[O]
-	// name and codecs are set if the states hold encodings: see engine. Then print takes the place of their String.
+	// name and codecs are set if the states hold encodings: see the interface engine. print then replaces the states' String
+	// method.
 	name   string
 	codecs any
 	print  func(L) string
-	// drafting is how a [Handle] reaches the lattice; nil unless drafts change it.
+	// drafting is the engine through which a [Handle] reaches the lattice. It is nil unless the operations are drafts.
 	drafting draftEngine
-	// toTyped returns a state as a [Handle] gives it out. It is nil if a Handle gives out the state itself.
+	// toTyped converts a state to the form that a [Handle] exposes. It is nil if a Handle exposes the state itself.
 	toTyped func(L) any
-	// shows says whether a reader of the state sees anything.
-	shows func(L) bool
-	// operations prepares and applies what ops has encoded.
+	// hasContent reports whether a reader would see anything in the state.
+	hasContent func(L) bool
+	// operations prepares and applies the operations that ops has encoded.
 	operations operations[L]
-	// answers answers questions in place of sending a state: see ask.go. arguments is the codec of their arguments. Both may
-	// be nil.
-	answers   answers[L]
+	// answers answers questions instead of sending a state: see question.go. arguments is the codec of their arguments. Both may be
+	// nil.
+	answers   answerFunc[L]
 	arguments any
 	// mask returns this build's mask for the elements or keys in questions. It may be nil. See mask.go.
 	mask func() string
 	// values is nil unless the type is a map, a register or a list.
 	values *wire.VariableValues
-	// dotsOnly says that the hash of a state covers only the dots of elements that may have fields. An earlier release may
-	// have dropped fields, so hosts compare a checksum too.
-	dotsOnly bool
-	// sequences says that the type may contain texts or lists.
-	sequences bool
-	// fields names the fields of the structs of CRDTs in the type, and changes returns those that an operation changes. Both
-	// may be nil.
-	fields  []string
-	changes func(op []byte) []string
+	// needsChecksum is true if the elements may have fields, and the hash of a state covers only their dots. An earlier release
+	// may have dropped fields, so hosts also compare a checksum.
+	needsChecksum bool
+	// hasSequences is true if the type may contain texts or lists.
+	hasSequences bool
+	// fields names the fields of the structs of CRDTs in the type, and changedFields returns the fields that an operation
+	// changes. Both may be nil.
+	fields        []string
+	changedFields func(op []byte) []string
 	// closeGaps returns the delta that closes the gaps in an actor's dots: see crdt.CloseGaps. own is the actor's own
 	// record. It is nil for types that have no gaps.
 	closeGaps func(state L, actor crdt.Actor, own []byte) (L, error)
-	// shortcut gives what Effect and EffectAfter would for the commonest operations, without building a delta in memory.
-	// It may be nil.
-	shortcut func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool)
-	// plain says that an encoded operation is valid, and observes nothing in the state. It may be nil.
-	plain func(state L, op []byte) bool
+	// fastEffect is a fast path of Effect and EffectAfter for the most common operations, which builds no delta in memory. It may
+	// be nil.
+	fastEffect func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool)
+	// isPlain reports whether an encoded operation is valid, and observes nothing in the state. It may be nil.
+	isPlain func(state L, op []byte) bool
 	// decodeAll returns the join of some deltas faster than joining them one by one. It may be nil.
 	decodeAll func(deltas [][]byte) (L, error)
 }
 
-// origin is where an operation comes from. past and naming are nil for one that a replica makes itself.
+// origin describes where an operation comes from. past and naming are nil for an operation that a replica applies directly.
 type origin struct {
-	past   wire.Past    // of an operation of an atomic block
-	naming *crdt.Naming // of one that a device has made
+	past   wire.Past    // set for an operation of a transaction
+	naming *crdt.Naming // set for an operation of a device
 	exact  bool         // an amount that a counter's row cannot hold is an error, and is not clipped
 }
 
 var (
-	_ wire.LateLattice      = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
-	_ wire.TrialLattice     = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
-	_ wire.BuildLattice     = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
-	_ wire.AnsweringLattice = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
+	_ wire.LateLattice      = (*typedLattice[*crdt.Counter, crdt.CounterOp])(nil)
+	_ wire.TrialLattice     = (*typedLattice[*crdt.Counter, crdt.CounterOp])(nil)
+	_ wire.BuildLattice     = (*typedLattice[*crdt.Counter, crdt.CounterOp])(nil)
+	_ wire.AnsweringLattice = (*typedLattice[*crdt.Counter, crdt.CounterOp])(nil)
 )
 
-// stateType names the states' type; t may be nil.
-func (t *typed[L, O]) stateType() string {
+// stateType returns the name of the states' type; t may be nil.
+func (t *typedLattice[L, O]) stateType() string {
 	if t != nil && t.name != "" {
 		return stateName(t.name, reflect.TypeOf(t.codecs))
 	}
 	if t != nil {
-		return t.givenType().String()
+		return t.handleStateType().String()
 	}
 
 	return reflect.TypeOf((*L)(nil)).Elem().String()
 }
 
-func (t *typed[L, O]) New() wire.Object { return &object[L, O]{t, crdt.EmptyState(t.states)} }
+func (t *typedLattice[L, O]) New() wire.Object { return &object[L, O]{t, crdt.EmptyState(t.states)} }
 
-func (t *typed[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error) {
+func (t *typedLattice[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error) {
 	return t.EffectAfter(actor, own, op, nil)
 }
 
-func (t *typed[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
+func (t *typedLattice[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
 	return t.effect(actor, own, op, origin{past: past})
 }
 
-// errRowFull is a result of the ledger, so its text must not change.
+// errRowFull is a result that the ledger stores, so its text must not change.
 var errRowFull = fmt.Errorf("the counter has no room left for the amount: use a smaller amount, or another variable: %w", wire.ErrTooLarge)
 
 // EffectExactly implements wire.ExactLattice.
-func (t *typed[L, O]) EffectExactly(actor crdt.Actor, own, op []byte, past wire.Past, n *crdt.Naming) (delta, newOwn []byte, err error) {
+func (t *typedLattice[L, O]) EffectExactly(actor crdt.Actor, own, op []byte, past wire.Past, n *crdt.Naming) (delta, newOwn []byte, err error) {
 	if n != nil {
 		return t.effectAs(actor, own, op, origin{naming: n, exact: true})
 	}
 	return t.effect(actor, own, op, origin{past: past, exact: true})
 }
 
-func (t *typed[L, O]) effect(actor crdt.Actor, own, op []byte, from origin) (delta, newOwn []byte, err error) {
-	if t.shortcut != nil {
-		if delta, newOwn, ok := t.shortcut(actor, own, op); ok {
+func (t *typedLattice[L, O]) effect(actor crdt.Actor, own, op []byte, source origin) (delta, newOwn []byte, err error) {
+	if t.fastEffect != nil {
+		if delta, newOwn, ok := t.fastEffect(actor, own, op); ok {
 			return delta, newOwn, nil
 		}
 	}
 
-	return t.operations.applied(op, actor, own, from)
+	return t.operations.applyEncoded(op, actor, own, source)
 }
 
 // TryOperation implements wire.TrialLattice.
-func (t *typed[L, O]) TryOperation(op []byte) { _, _ = t.ops.Decode(op) }
+func (t *typedLattice[L, O]) TryOperation(op []byte) { _, _ = t.ops.Decode(op) }
 
 // TryDelta implements wire.TrialLattice.
-func (t *typed[L, O]) TryDelta(delta []byte) { _, _ = t.states.Decode(delta) }
+func (t *typedLattice[L, O]) TryDelta(delta []byte) { _, _ = t.states.Decode(delta) }
 
 // NeedsChecksum implements wire.BuildLattice.
-func (t *typed[L, O]) NeedsChecksum() bool { return t.dotsOnly }
+func (t *typedLattice[L, O]) NeedsChecksum() bool { return t.needsChecksum }
 
 // Fields implements wire.BuildLattice.
-func (t *typed[L, O]) Fields() []string { return t.fields }
+func (t *typedLattice[L, O]) Fields() []string { return t.fields }
 
 // Changes implements wire.BuildLattice.
-func (t *typed[L, O]) Changes(op []byte) []string {
-	if t.changes == nil {
+func (t *typedLattice[L, O]) Changes(op []byte) []string {
+	if t.changedFields == nil {
 		return nil
 	}
-	return t.changes(op)
+	return t.changedFields(op)
 }
 
-// Check says whether a delta can be joined, and whether there is anything in it.
-func (t *typed[L, O]) Check(delta []byte) (changes bool, err error) {
+// Check returns an error if a delta cannot be joined, and reports whether it is non-empty.
+func (t *typedLattice[L, O]) Check(delta []byte) (changes bool, err error) {
 	d, err := t.states.Decode(delta)
 	if err == nil && t.decodeAll == nil { // the type may be the user's own, with any Join
 		d = crdt.EmptyState(t.states).Join(d)
@@ -147,8 +149,8 @@ func (t *typed[L, O]) Check(delta []byte) (changes bool, err error) {
 	return err == nil && !d.IsEmpty(), err
 }
 
-// joined returns the join of some deltas.
-func (t *typed[L, O]) joined(deltas [][]byte) (all L, err error) {
+// joinDeltas returns the join of some deltas.
+func (t *typedLattice[L, O]) joinDeltas(deltas [][]byte) (all L, err error) {
 	if t.decodeAll != nil {
 		return t.decodeAll(deltas)
 	}
@@ -168,16 +170,16 @@ func (t *typed[L, O]) joined(deltas [][]byte) (all L, err error) {
 	return all, nil
 }
 
-// With implements wire.LateLattice. It applies a block's operations to a copy of the state, under the provisional actor
-// crdt.BlockActor, so that reads in the block show its writes.
-func (t *typed[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error) {
+// With implements wire.LateLattice. It applies a transaction's operations to a copy of the state, under the provisional actor
+// crdt.BlockActor, so that reads in the transaction see its writes.
+func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error) {
 	o := &object[L, O]{t, state.(interface{ state() L }).state().Clone()}
 	var own []byte
 	var names wire.ChangeNames
 	for _, op := range ops {
-		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, inBlock{o, names.Next(op)})
+		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{o, names.Next(op)})
 		if errors.As(err, new(*crdt.NoRights)) {
-			continue // own lacks the rights that blocks have; the ledger checks those at the commit
+			continue // own does not include the rights that transactions have; the ledger checks those at the commit
 		}
 
 		if err == nil && len(delta) > 0 {
@@ -194,35 +196,35 @@ func (t *typed[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error)
 	return o, nil
 }
 
-// inBlock is the wire.Past of an operation when its block is tried out before the commit. state is the variable with the
-// block's earlier operations, and change is the operation's name in the block.
-type inBlock struct {
+// trialPast is the wire.Past of an operation during a trial run of its transaction before the commit. state is the variable with
+// the transaction's earlier operations applied, and change is the operation's name within the transaction.
+type trialPast struct {
 	state  wire.Object
 	change uint64
 }
 
-func (p inBlock) States() ([]wire.Object, error) { return []wire.Object{p.state}, nil }
-func (p inBlock) Changed() (bool, error)         { return false, nil }
-func (p inBlock) Change() uint64                 { return p.change }
-func (p inBlock) Before(uint64) ([]byte, bool)   { return nil, false }
+func (p trialPast) States() ([]wire.Object, error) { return []wire.Object{p.state}, nil }
+func (p trialPast) Changed() (bool, error)         { return false, nil }
+func (p trialPast) Change() uint64                 { return p.change }
+func (p trialPast) Before(uint64) ([]byte, bool)   { return nil, false }
 
-// prepare sets up m for an operation that may have observed dots of earlier operations of its block or its device. Those
-// dots had provisional names, which m has to translate. minter decodes a minter from an own record. Call done after the
+// prepareMinter sets up m for an operation that may have observed dots of earlier operations of its transaction or its device.
+// Those dots were provisional, and m has to translate them. decode decodes a minter from an own record. Call done after the
 // effect.
-func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, error)) (done func()) {
+func (o origin) prepareMinter(m *crdt.Minter, decode func(own []byte) (crdt.Minter, error)) (done func()) {
 	if o.naming != nil {
 		return m.Name(o.naming)
 	}
 
 	if past := o.past; past != nil {
-		// The minter as it was before an earlier operation of the block tells which real dots that operation has got.
+		// The minter's state before an earlier operation of the transaction determines which real dots that operation received.
 		m.Within(past.Change(), func(change uint64) (crdt.Minter, bool) {
-			own, made := past.Before(change)
-			if !made {
+			own, found := past.Before(change)
+			if !found {
 				return crdt.Minter{}, false
 			}
 
-			before, err := minter(own)
+			before, err := decode(own)
 			return before, err == nil
 		})
 	}
@@ -230,44 +232,47 @@ func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, er
 	return func() {}
 }
 
-func (t *typed[L, O]) encoded(delta L) []byte { return encoded(t.states, delta) }
+func (t *typedLattice[L, O]) encodeDelta(delta L) []byte { return encodeDelta(t.states, delta) }
 
 // object implements wire.Object: one state, with its lattice.
 type object[L crdt.Lattice[L], O any] struct {
-	of    *typed[L, O]
-	value L
+	lattice *typedLattice[L, O]
+	value   L
 }
 
 func (o *object[L, O]) state() L { return o.value }
 
-// Typed returns the state as a [Handle] gives it out. The elements of a Set, an RWSet, a Map and a Register stay encoded.
-func (o *object[L, O]) Typed() any { return o.of.given(o.value) }
+// Typed returns the state in the form that a [Handle] exposes. The elements of a Set, an RWSet, a Map and a Register stay
+// encoded.
+func (o *object[L, O]) Typed() any { return o.lattice.handleState(o.value) }
 
-func (o *object[L, O]) stateType() string { return o.of.stateType() }
+func (o *object[L, O]) stateType() string { return o.lattice.stateType() }
 
 func (o *object[L, O]) Prepare(now int64, op []byte) ([]byte, error) {
 	if o.Plain(op) {
 		return bytes.Clone(op), nil
 	}
-	return o.of.operations.prepared(o.value, op, now)
+	return o.lattice.operations.prepareEncoded(o.value, op, now)
 }
 
-// Plain says that Prepare would return an operation as it is, and that its effect cannot fail. The operation also has the
-// same result for readers if the state lacks some deltas. False says nothing.
-func (o *object[L, O]) Plain(op []byte) bool { return o.of.plain != nil && o.of.plain(o.value, op) }
+// Plain reports whether Prepare would return an operation unchanged, and its effect cannot fail. Such an operation also has the
+// same result for readers if the state lacks some deltas. A result of false is inconclusive.
+func (o *object[L, O]) Plain(op []byte) bool {
+	return o.lattice.isPlain != nil && o.lattice.isPlain(o.value, op)
+}
 
 func (o *object[L, O]) Join(delta []byte) ([]byte, error) {
-	d, err := o.of.states.Decode(delta)
+	d, err := o.lattice.states.Decode(delta)
 	if err != nil {
 		return nil, err
 	}
-	return o.of.encoded(o.value.Join(d)), nil
+	return o.lattice.encodeDelta(o.value.Join(d)), nil
 }
 
-// JoinAll joins some deltas, or none of them if there is an error. If merge is set it returns one delta that does the
-// same as all of them, nil if they are empty.
+// JoinAll joins the deltas, or none of them if there is an error. If merge is set, it returns a single delta that is equivalent
+// to all of them, or nil if they are empty.
 func (o *object[L, O]) JoinAll(deltas [][]byte, merge bool) (merged []byte, err error) {
-	all, err := o.of.joined(deltas)
+	all, err := o.lattice.joinDeltas(deltas)
 	if err != nil || all.IsEmpty() {
 		return nil, err
 	}
@@ -276,7 +281,7 @@ func (o *object[L, O]) JoinAll(deltas [][]byte, merge bool) (merged []byte, err 
 	case merge && len(deltas) == 1:
 		merged = deltas[0]
 	case merge:
-		merged = o.of.encoded(all)
+		merged = o.lattice.encodeDelta(all)
 	}
 
 	o.value.Join(all)
@@ -292,12 +297,12 @@ func (o *object[L, O]) Hash() uint64 {
 }
 
 func (o *object[L, O]) Digest() []byte { return o.value.Digest() }
-func (o *object[L, O]) State() []byte  { return o.of.states.Append(make([]byte, 0, 64), o.value) }
-func (o *object[L, O]) Empty() bool    { return !o.of.shows(o.value) }
+func (o *object[L, O]) State() []byte  { return o.lattice.states.Append(make([]byte, 0, 64), o.value) }
+func (o *object[L, O]) Empty() bool    { return !o.lattice.hasContent(o.value) }
 
 func (o *object[L, O]) String() string {
-	if o.of.print != nil {
-		return o.of.print(o.value)
+	if o.lattice.print != nil {
+		return o.lattice.print(o.value)
 	}
 	return o.Typed().(fmt.Stringer).String()
 }
@@ -307,34 +312,34 @@ func (o *object[L, O]) Since(digest []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return o.of.encoded(d), nil
+	return o.lattice.encodeDelta(d), nil
 }
 
 func (o *object[L, O]) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error) {
-	return crdt.Pieces(o.value, digest, o.of.states, limit)
+	return crdt.Pieces(o.value, digest, o.lattice.states, limit)
 }
 
 // CloseGaps returns the delta that closes the gaps in an actor's dots, or nil if there are none; see [crdt.CloseGaps]. own
 // is the actor's own record as of its last change that the state holds.
 func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
-	if o.of.closeGaps == nil || own == nil {
+	if o.lattice.closeGaps == nil || own == nil {
 		return nil, nil
 	}
 
-	delta, err := o.of.closeGaps(o.value, actor, own)
+	delta, err := o.lattice.closeGaps(o.value, actor, own)
 	if err != nil {
 		return nil, err
 	}
 
-	return o.of.encoded(delta), nil
+	return o.lattice.encodeDelta(delta), nil
 }
 
-// unprepared is typedOperations.prepare for operations that observe nothing.
-func unprepared[L, O any](_ L, op O, _ int64) O { return op }
+// prepareNothing is typedOperations.prepare for operations that observe nothing.
+func prepareNothing[L, O any](_ L, op O, _ int64) O { return op }
 
-// late returns a typedOperations.late that calls observe with each state of the past. If needed is set, it skips the
-// operations for which needed is false.
-func late[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past) (O, error) {
+// lateObserver returns a typedOperations.observeLate that calls observe with each state of the past. If needed is set, it skips
+// the operations for which needed returns false.
+func lateObserver[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past) (O, error) {
 	return func(op O, past wire.Past) (O, error) {
 		if needed != nil && !needed(op) {
 			return op, nil
@@ -351,12 +356,12 @@ func late[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past
 
 // effectWithDots returns the typedOperations.effect of operations that need new dots. The actor's own record is its minter.
 func effectWithDots[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error) {
+	return func(op O, actor crdt.Actor, own []byte, source origin) (delta L, newOwn []byte, err error) {
 		m, err := decodeMinter(actor, own)
 		if err != nil {
 			return delta, nil, err
 		}
-		defer from.prepare(&m, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })()
+		defer source.prepareMinter(&m, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })()
 
 		delta = effect(op, &m)
 		return delta, m.Append(make([]byte, 0, 16)), nil
@@ -380,7 +385,7 @@ func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 // effectWithActor returns the typedOperations.effect of operations that need only the actor's id. The own record stays
 // unchanged.
 func effectWithActor[L, O any](effect func(O, crdt.Actor, *crdt.Naming) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, from origin) (L, []byte, error) {
-		return effect(op, actor, from.naming), own, nil
+	return func(op O, actor crdt.Actor, own []byte, source origin) (L, []byte, error) {
+		return effect(op, actor, source.naming), own, nil
 	}
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the typed handles of List and MovableList, which share listHandle. Most changes go through edit: it prepares
-// a delta on the state at the nearest replica, without a copy, and sends that (sequence.go). Append and Watch go through the
-// listEngine (list_engine.go), which works on encoded elements. At an edge.Refusal, a handle shows only a device's refused
-// change.
+// This file has the typed handles of List and MovableList, which share listHandle. Most changes go through edit: it prepares a
+// delta on the state at the nearest replica, without a copy, and sends that delta (sequence.go). Append and Watch go through the
+// listEngine (list_engine.go), which works on encoded elements. If its place is an edge.Refusal, a handle shows only a device's
+// refused change.
 
 // ListHandle is a handle on a list that several writers edit at once. It may hold equal elements.
 //
-// Positions are those of the nearest replica at that moment. An edit outside the list fails with a *crdt.BadEdit.
+// Positions refer to the list as the nearest replica has it at that moment. An edit outside the list fails with a *crdt.BadEdit.
 type ListHandle[E any] struct {
 	listHandle[*crdt.List[E], E]
 	flow.Of[E]
 }
 
-// MovableListHandle is a [ListHandle] whose elements can be moved. One that is moved twice at the same time ends in one of the two
-// places. A removal wins over a move.
+// MovableListHandle is a [ListHandle] whose elements can be moved. An element that two writers move concurrently ends up in one
+// of the two positions. A removal wins over a move.
 type MovableListHandle[E any] struct {
 	listHandle[*crdt.MovableList[E], E]
 	flow.Of[E]
@@ -49,25 +49,25 @@ func MovableList[E any](name string, options ...Option) Var[*MovableListHandle[E
 // ListKind returns the kind of a list, for generated code.
 func ListKind[E any](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return source(v, rowCodec(elem), newList(elem, elementTypeOf(elem), typedList(elem)))
+	return sourceKind(v, rowCodec(elem), newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // ListKindBy returns the kind of a family of lists, for generated code.
 func ListKindBy[K comparable, E any](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return sourceBy(f, rowCodec(elem), newList(elem, elementTypeOf(elem), typedList(elem)))
+	return sourceKindBy(f, rowCodec(elem), newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // MovableListKind returns the kind of a movable list, for generated code.
 func MovableListKind[E any](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return source(v, rowCodec(elem), newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
+	return sourceKind(v, rowCodec(elem), newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 // MovableListKindBy returns the kind of a family of movable lists, for generated code.
 func MovableListKindBy[K comparable, E any](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return sourceBy(f, rowCodec(elem), newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
+	return sourceKindBy(f, rowCodec(elem), newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 //go:noinline
@@ -80,7 +80,7 @@ func typedMovableList[E any](elem wire.Codec[E]) func(crdt.AnyList) any {
 	return func(l crdt.AnyList) any { return (*crdt.MovableList[E])(crdt.ListAs(l, elem)) }
 }
 
-// anyList is a list of either kind.
+// anyList is a crdt.List or a crdt.MovableList.
 type anyList[L, E any] interface {
 	crdt.AnyList
 	sequence[L, E, crdt.ListChange[E]]
@@ -91,15 +91,15 @@ type anyList[L, E any] interface {
 	PrepareEdits(as *crdt.Minter, edits ...crdt.ListEdit[E]) (L, error)
 }
 
-// listHandle has the methods of both kinds.
+// listHandle has the methods that ListHandle and MovableListHandle share.
 type listHandle[L anyList[L, E], E any] struct {
 	Handle[L]
 }
 
-// listEngine is what the engine of a list does without typed states.
+// listEngine is the part of a list's engine that works without typed states.
 type listEngine interface {
 	append(ctx context.Context, h base, elements []encoding) error
-	watchEdits(ctx context.Context, h base, at *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error]
+	watchEdits(ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error]
 	// codec returns the typed codec.
 	codec() any
 }
@@ -113,7 +113,7 @@ func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) 
 
 	l, ok := d.(listEngine)
 	if !ok {
-		return nil, elem, &otherType{h.id, "a list", "variable.Of"}
+		return nil, elem, &typeMismatchError{h.id, "a list", "variable.Of"}
 	}
 
 	return l, l.codec().(wire.Codec[E]), nil
@@ -123,11 +123,12 @@ func (h *listHandle[L, E]) edit(ctx context.Context, prepare func(list L, as *cr
 	return editDraft(ctx, h.base, reflect.TypeOf((*L)(nil)).Elem(), boxedChange(prepare))
 }
 
-// All returns the elements, in order. At an edge.Refusal it returns those that the change has inserted.
+// All returns the elements, in order. If the handle's place is an edge.Refusal, it returns the elements that the refused change
+// has inserted.
 func (h *listHandle[L, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
 	show := L.Values
-	if h.showsChange() {
+	if h.showsRefusedChange() {
 		show = L.Inserted
 	}
 
@@ -179,7 +180,7 @@ func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) e
 func (h *listHandle[L, E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]crdt.ListChange[E], error] {
 	l, elem, err := h.open()
 	if err != nil {
-		return failed[[]crdt.ListChange[E]](err)
+		return failedWatch[[]crdt.ListChange[E]](err)
 	}
 
 	return func(yield func([]crdt.ListChange[E], error) bool) {
@@ -200,7 +201,7 @@ func (h *MovableListHandle[E]) Move(ctx context.Context, from, to int) error {
 	})
 }
 
-// ErrNoElement says that a list has no element that matches.
+// ErrNoElement means that a list has no element that matches.
 var ErrNoElement = errors.New("the list has no such element: read it again")
 
 // MoveFunc moves the first element that matches, so that it is at to, or last in a shorter list. match must not use variables.

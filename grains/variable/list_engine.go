@@ -14,31 +14,33 @@ import (
 // types (see encoding.go). The typed handles in list.go see the same state through crdt.ListAs. Operations are drafts, as
 // for texts: sequence.go has what both share, and explains the probe by which Append avoids reading the list.
 
-// newList returns a list as a source. codec is the typed one, and toTyped returns a state with that codec.
+// newList returns the lattice of a list as a dataflow source. codec is the typed codec, and toTyped converts a state to one that
+// uses that codec.
 //
 //go:noinline
 func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourceLattice {
-	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listed) }
+	toStored := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listCodec) }
 	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
 	// The operation is decoded only so that the given codec sees each value in it; see values.go.
-	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
-	return listSource(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), elem, flow.ListElements[encoding]).with(values)
+	values := elem.variableValues(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
+	return listSource(l.newLattice(crdt.ListCodec(elem.listCodec), values, toTyped, toStored), elem, flow.ListElements[encoding]).withValues(values)
 }
 
 // newMovableList is newList for a list whose elements can be moved.
 //
 //go:noinline
 func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourceLattice {
-	held := func(l crdt.AnyList) *crdt.MovableList[encoding] {
-		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.listed))
+	toStored := func(l crdt.AnyList) *crdt.MovableList[encoding] {
+		return (*crdt.MovableList[encoding])(crdt.ListAs(l, elem.listCodec))
 	}
 	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
-	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
+	values := elem.variableValues(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
 
-	return listSource(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), elem, flow.MovableListElements[encoding]).with(values)
+	return listSource(l.newLattice(crdt.MovableListCodec(elem.listCodec), values, toTyped, toStored),
+		elem, flow.MovableListElements[encoding]).withValues(values)
 }
 
-// listDrafter is the engine of a list of either kind.
+// listDrafter is the engine of a List or a MovableList.
 type listDrafter[L anyList[L, encoding]] struct {
 	drafter[L]
 	typedCodec any
@@ -46,19 +48,20 @@ type listDrafter[L anyList[L, encoding]] struct {
 	build      func(crdt.Shape[encoding], wire.Codec[encoding]) (L, error)
 }
 
-// lattice makes the list's lattice, and connects d to it. toTyped and held convert a state to the handle's type and back.
-// The lattice answers only askListEnd, and no question with a position: the replica's build may show other elements than the
-// caller's.
-func (d *listDrafter[L]) lattice(states wire.Codec[L], values *wire.VariableValues, toTyped func(crdt.AnyList) any, held func(crdt.AnyList) L) *drafts[L] {
+// newLattice creates the list's lattice, and connects d to it. toTyped and toStored convert a state to the handle's type and
+// back. The lattice answers only askListEnd, and no question that contains a position, because the replica's build may show
+// different elements than the caller's.
+func (d *listDrafter[L]) newLattice(states wire.Codec[L], values *wire.VariableValues,
+	toTyped func(crdt.AnyList) any, toStored func(crdt.AnyList) L) *drafts[L] {
 	l := newSequence(states)
 	l.values = values
-	d.of, d.toHeld = l, func(typed any) L { return held(typed.(crdt.AnyList)) }
+	d.lattice, d.toStored = l, func(typed any) L { return toStored(typed.(crdt.AnyList)) }
 	l.drafting = d
 	l.toTyped = func(state L) any { return toTyped(state) }
 
 	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
 		if q != askListEnd {
-			return nil, errUnasked
+			return nil, errUnknownQuestion
 		}
 
 		probe, err := d.probeEnd(list)
@@ -78,14 +81,14 @@ func (d *listDrafter[L]) probeEnd(list L) (L, error) {
 
 func (d *listDrafter[L]) codec() any { return d.typedCodec }
 
-// append inserts elements at the end. probed returns the shape of an insertion there, with an id for each element. append
-// fills in the contents, and signs the delta for the pen that has given the ids.
+// append inserts elements at the end. fetchProbe returns the shape of an insertion there, with an id for each element. append
+// fills in the contents, and signs the delta with the signature of the pen that allocated the ids.
 func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding) error {
 	if len(elements) == 0 {
 		return nil
 	}
 
-	shape, id, signature, err := probed(ctx, h, askListEnd, nil, d.probeEnd, len(elements))
+	shape, id, signature, err := fetchProbe(ctx, h, askListEnd, nil, d.probeEnd, len(elements))
 	if err != nil {
 		return err
 	}
@@ -95,14 +98,14 @@ func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding
 		id.Counter++
 	}
 
-	delta, err := d.build(shape, d.elem.listed)
+	delta, err := d.build(shape, d.elem.listCodec)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}
 
-	return send(ctx, h, delta.Signed(signature))
+	return sendEdit(ctx, h, delta.Signed(signature))
 }
 
-func (d *listDrafter[L]) watchEdits(ctx context.Context, h base, at *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error] {
-	return watchSequence[L](ctx, h, at)
+func (d *listDrafter[L]) watchEdits(ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error] {
+	return watchSequence[L](ctx, h, cursor)
 }

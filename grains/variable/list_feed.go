@@ -7,25 +7,25 @@ import (
 )
 
 // A list decodes an element again when it is removed, and its feed must then report the same bytes as before. A migration may
-// return others at each call. So the feed of a migrated type remembers the values that it has migrated.
+// return different bytes at each call. So the feed of a migrated type caches the values that it has migrated.
 
 // listSource is asSource for a list.
 func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements func(wire.Codec[encoding]) flow.Elements[L, encoding]) sourceLattice {
 	if !elem.migrated {
-		return asSource(l, elements(elem.listed))
+		return asSource(l, elements(elem.listCodec))
 	}
 
-	feed := func(of func(sourceLattice) flow.Feed) flow.Feed {
-		f := &migratingFeed{elem: elem, converted: map[string]encoding{}, limit: spareConverted}
-		f.fullFeed = of(asSource(l, elements(wire.Codec[encoding]{Append: appendEncoding, Decode: f.decode}))).(fullFeed)
+	newFeed := func(create func(sourceLattice) flow.Feed) flow.Feed {
+		f := &migratingFeed{elem: elem, converted: map[string]encoding{}, limit: minCacheLimit}
+		f.fullFeed = create(asSource(l, elements(wire.Codec[encoding]{Append: appendEncoding, Decode: f.decode}))).(fullFeed)
 		return f
 	}
 
 	return sourceLattice{
 		lattice: l,
-		single:  func() flow.Feed { return feed(func(s sourceLattice) flow.Feed { return s.single() }) },
+		single:  func() flow.Feed { return newFeed(func(s sourceLattice) flow.Feed { return s.single() }) },
 		family: func(check func(string) error) flow.Feed {
-			return feed(func(s sourceLattice) flow.Feed { return s.family(check) })
+			return newFeed(func(s sourceLattice) flow.Feed { return s.family(check) })
 		},
 	}
 }
@@ -36,18 +36,19 @@ type fullFeed interface {
 	flow.ReplacingFeed
 }
 
-// migratingFeed is a feed of lists that migrates each value only once, for as long as a list has it.
+// migratingFeed is a feed of lists that migrates each value only once, and caches the result for as long as a list contains the
+// value.
 type migratingFeed struct {
 	fullFeed
 	elem      *elementType
 	converted map[string]encoding // by the stored bytes
-	previous  map[string]encoding // only during prune
+	previous  map[string]encoding // the old cache; set only during prune
 
-	size, limit int // the bytes of the encodings in converted, and how many of them start prune
+	size, limit int // the total bytes of the encodings in converted, and the size that triggers prune
 }
 
-// spareConverted is how many bytes of removed values even the feed of an empty list may remember.
-const spareConverted = 64 << 10
+// minCacheLimit is the number of bytes of removed values that even the feed of an empty list may cache.
+const minCacheLimit = 64 << 10
 
 func (f *migratingFeed) decode(b []byte) (e encoding, err error) {
 	if e, known := f.converted[string(b)]; known {
@@ -56,7 +57,7 @@ func (f *migratingFeed) decode(b []byte) (e encoding, err error) {
 
 	e, known := f.previous[string(b)]
 	if !known {
-		e, err = f.elem.listed.Decode(b)
+		e, err = f.elem.listCodec.Decode(b)
 	}
 
 	if version := wire.VersionOf(e.bytes()); err == nil && wire.VersionOf(wire.UpTo(b, version)) < version {
@@ -79,8 +80,8 @@ func (f *migratingFeed) Replace(key string, state []byte) ([]byte, error) {
 	return f.fullFeed.Replace(key, state)
 }
 
-// prune forgets the values that no list has any more. It takes a snapshot, which decodes all the others. The limit grows with
-// the size of the snapshot, so the amortized cost is constant for each migrated byte.
+// prune evicts the values that no list contains any more. It takes a snapshot, which decodes all remaining values. The limit
+// grows with the size of the snapshot, so the amortized cost per migrated byte is constant.
 func (f *migratingFeed) prune() {
 	if f.size <= f.limit {
 		return
@@ -90,7 +91,7 @@ func (f *migratingFeed) prune() {
 	f.converted = map[string]encoding{}
 	f.size = 0
 
-	f.limit = spareConverted
+	f.limit = minCacheLimit
 	for batch := range f.Snapshot(0) {
 		f.limit += 2 * len(batch)
 	}

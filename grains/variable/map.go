@@ -18,31 +18,31 @@ type MapHandle[K comparable, V any] struct {
 
 // Map declares a map of last-writer-wins registers. As a source of graphs it is the collection of its entries.
 func Map[K comparable, V any](name string, options ...Option) Var[*MapHandle[K, V]] {
-	return newVar(name, options, func(p Place, id wire.ID) *MapHandle[K, V] { return &MapHandle[K, V]{base: at(p, id)} })
+	return newVar(name, options, func(p Place, id wire.ID) *MapHandle[K, V] { return &MapHandle[K, V]{base: newBase(p, id)} })
 }
 
 // MapKind returns the kind of a map, for generated code.
 func MapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return source(v, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+	return sourceKind(v, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
 }
 
 // MapKindBy returns the kind of a family of maps, for generated code.
 func MapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return sourceBy(f, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+	return sourceKindBy(f, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
 }
 
 // MergingMapKind returns the kind of a map with [MergeFields], for generated code. fields has the names of V's fields by their numbers.
 func MergingMapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V], fields map[uint32]string) wire.Kind {
 	value = valueCodec(value)
-	return source(v, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
+	return sourceKind(v, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
 }
 
 // MergingMapKindBy returns the kind of a family of such maps, for generated code.
 func MergingMapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V], fields map[uint32]string) wire.Kind {
 	value = valueCodec(value)
-	return sourceBy(f, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
+	return sourceKindBy(f, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
 }
 
 // entryCodec encodes keys and values of a map.
@@ -54,11 +54,11 @@ type entryCodec[K, V any] struct {
 // encodedEntry is an entry of a map that holds encodings.
 type encodedEntry = flow.Entry[encoding, encoding]
 
-// mapWrite sets or removes one key. at is 0, or the negative time of a move: see keptTime.
+// mapWrite sets or removes one key. timestamp is 0, or the negated timestamp of a write by dataflow.Move: see chooseTimestamp.
 type mapWrite struct {
 	key, value encoding
-	removes    bool
-	at         int64
+	isRemoval  bool
+	timestamp  int64
 }
 
 // mapEngine is the engine of a Map.
@@ -67,15 +67,15 @@ type mapEngine interface {
 	write(ctx context.Context, h base, all ...mapWrite) error
 	get(ctx context.Context, h base, key encoding) (optional, error)
 	all(ctx context.Context, h base) ([]encodedEntry, error)
-	// judgedWrite is [Entries].
-	judgedWrite(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error)
+	// describeWrite implements [Entries].
+	describeWrite(ctx context.Context, request *wire.Asked) (set []encodedEntry, removed []encoding, err error)
 
 	// The remaining methods are for maps with MergeFields: see map_update.go.
 	record(ctx context.Context, h base, key encoding, wanted selection) (readRecord, error)
 	patch(ctx context.Context, h base, key, value encoding, names []string) error
 	update(ctx context.Context, h base, r readRecord, changed encoding) error
-	// judgedUpdates is [Patches].
-	judgedUpdates(a *wire.Asked) ([]encodedPatch, error)
+	// describeUpdates implements [Patches].
+	describeUpdates(request *wire.Asked) ([]encodedPatch, error)
 }
 
 // mapType is the name of a Map's CRDT, for engineOf. The handle's methods call engineOf themselves, because a helper method
@@ -112,7 +112,8 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // Fields of the record that only another build has are kept. But a nested struct is written whole, so changing it drops its
 // unknown fields, unless it embeds grains.Unknown.
 //
-// Update works offline, among friends, in transactions and between regions. Reads, watches, views and queries see whole records.
+// Update works offline, among friends (devices of other users that share the variable), in transactions and between regions.
+// Reads, watches, views and queries see whole records.
 //
 // The silos accept or refuse a device's Set and its later updates separately, unless the device makes them in one group. If
 // they refuse only the Set, the accepted updates have no record to apply to. Redo of the refused Set then restores the record
@@ -137,7 +138,7 @@ func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) er
 	return l.update(ctx, h.base, r, encode(codec.value, v))
 }
 
-// Remove removes the keys and their values. If a key is set at the same time, the later timestamp wins.
+// Remove removes the keys and their values. If a key is set concurrently, the later timestamp wins.
 func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
 	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
@@ -146,7 +147,7 @@ func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
 
 	all := make([]mapWrite, len(k))
 	for i, k := range k {
-		all[i] = mapWrite{key: encode(codec.key, k), removes: true}
+		all[i] = mapWrite{key: encode(codec.key, k), isRemoval: true}
 	}
 
 	return l.write(ctx, h.base, all...)
@@ -160,10 +161,10 @@ func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err err
 	}
 
 	found, err := l.get(ctx, h.base, encode(codec.key, k))
-	return decodeOptional(codec.value, found), found.held, err
+	return decodeOptional(codec.value, found), found.present, err
 }
 
-// All returns a copy of the entries, as they are now, in an order that equal maps share.
+// All returns a copy of the entries, as they are now, in an order that is the same for equal maps.
 func (h *MapHandle[K, V]) All(ctx context.Context) (iter.Seq2[K, V], error) {
 	var all []encodedEntry
 	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)

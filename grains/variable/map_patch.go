@@ -45,7 +45,7 @@ func (f Field[V, T]) To(value T) Assignment[V] {
 	return Assignment[V]{f.name, func(record *V) { *f.pick(record) = value }}
 }
 
-// Assignment is a new value for one field of a record. [Field.To] makes one.
+// Assignment is a new value for one field of a record. [Field.To] creates one.
 type Assignment[V any] struct {
 	field string
 	apply func(*V)

@@ -10,24 +10,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has both sides of askRecord, the read that begins an update of a map with MergeFields. A record may be larger
-// than a message. So the answer has only its id and the fields that the reader requires.
+// This file has the caller's and the replica's side of askRecord, the read that begins an update of a map with MergeFields. A
+// record may be larger than a message. So the answer has only its id and the fields that the reader requires.
 
 // readRecord is a record as an update has read it.
 type readRecord struct {
-	// key is in the bytes of the Set's writer, whose build may know other fields of the key.
+	// key is encoded as the writer of the Set encoded it. That writer's build may know different fields of the key.
 	key   string
 	id    crdt.RecordID
 	value encoding
 }
 
-// selection says which fields of a record a reader requires. The zero value selects all, also those of other builds.
+// selection specifies which fields of a record a reader requires. The zero value selects all fields, including those of other
+// builds.
 type selection struct {
 	partial bool
 	fields  []uint32
 }
 
-// maxAskedFields bounds the fields that one question selects.
+// maxAskedFields limits the number of fields that one question selects.
 const maxAskedFields = 256
 
 func onlyFields(numbers []uint32) selection { return selection{partial: true, fields: numbers} }
@@ -105,7 +106,7 @@ func (l *mapLattice) recordsByFields(ctx context.Context, h base, keys []encodin
 	return second, err
 }
 
-// askRecords is one read of records.
+// askRecords reads the records with a single request.
 func (l *mapLattice) askRecords(ctx context.Context, h base, keys []encoding, wanted selection) (all []readRecord, err error) {
 	find := func(m *encodedMap) {
 		all = make([]readRecord, len(keys))
@@ -136,13 +137,13 @@ func (l *mapLattice) askRecords(ctx context.Context, h base, keys []encoding, wa
 	return all, err
 }
 
-// findRecord returns the record that m shows for a key. It is zero if there is none.
+// findRecord returns the record that m shows for a key. The result is zero if there is none.
 func (l *mapLattice) findRecord(m *encodedMap, key encoding) readRecord {
 	if id, ok := m.Record(key); ok {
 		value, _ := m.Get(key)
 		variants := m.Encoded(l.elemType.codec, l.value, string(key))
 		for written := range liveKeys(variants) {
-			if its, _ := variants.Record(written); its == id {
+			if variantID, _ := variants.Record(written); variantID == id {
 				return readRecord{written, id, value}
 			}
 		}
@@ -166,7 +167,7 @@ func (l mergingLattice) Answer(state wire.Object, question []byte) (answer []byt
 	}
 
 	o, ok := state.(interface{ state() *encodedMap })
-	if !ok || len(q.arguments) == 0 || l.elemType.differs(q.mask) {
+	if !ok || len(q.arguments) == 0 || l.elemType.maskDiffers(q.mask) {
 		return nil, false
 	}
 

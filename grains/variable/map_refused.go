@@ -5,10 +5,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file shows and repeats the changes of a map with MergeFields that the silos have refused. Package cluster/device calls it
-// with the operation as it was prepared then, and with the state that the device has now.
+// This file displays and redoes the changes of a map with MergeFields that the silos have refused. Package cluster/device calls
+// it with the operation as it was originally prepared, and with the state that the device has now.
 
-// mergingLattice is the lattice of a map with MergeFields. It is a type of its own, so that plain maps do not link this file.
+// mergingLattice is the lattice of a map with MergeFields. It is a separate type, so that plain maps do not link this file.
 type mergingLattice struct{ *mapLattice }
 
 // AsSets returns an operation in which each update has become a Set of the updated record. An update alone would show nothing.
@@ -33,8 +33,8 @@ func (l mergingLattice) AsSets(state wire.Object, refused []byte) []byte {
 	return l.ops.Append(nil, op)
 }
 
-// Redone returns the operation that repeats a refused one. An update names the record that the state shows. A Set takes over the
-// updates that were accepted without it, because it will create a new record, to which they do not apply.
+// Redone returns the operation that redoes a refused operation. An update names the record that the state shows. A Set
+// incorporates the updates that were accepted without it, because it will create a new record, to which they do not apply.
 func (l mergingLattice) Redone(state wire.Object, refused []byte) []byte {
 	op, err := l.ops.Decode(refused)
 	if err != nil {
@@ -48,22 +48,24 @@ func (l mergingLattice) Redone(state wire.Object, refused []byte) []byte {
 	}
 
 	for i, set := range op.Set {
-		alone := op
-		alone.Set = op.Set[i : i+1]
-		alone.Remove = nil
+		singleSet := op
+		singleSet.Set = op.Set[i : i+1]
+		singleSet.Remove = nil
 
-		// The ledger may have moved the updates to before the Set's timestamp. An early stamp keeps them, and the id stays the same.
-		record := alone.EffectAs(0, &crdt.Naming{Latest: 1})
+		// The ledger may have moved the updates to before the Set's timestamp. An early timestamp keeps them, and the id stays
+		// the same.
+		record := singleSet.EffectAs(0, &crdt.Naming{Latest: 1})
 		op.Set[i].Value = withUpdates(record, l.entries(state, set.Key), set.Key)
 	}
 
 	return l.ops.Append(nil, op)
 }
 
-// withUpdates returns the value of a key in record, with the updates of it that held has. It skips other Sets and removals.
-func withUpdates(record, held *crdt.RegisterMap[string, string], key string) string {
+// withUpdates returns the value of a key in record, after applying the updates of that record which stored contains. It skips
+// other Sets and removals.
+func withUpdates(record, stored *crdt.RegisterMap[string, string], key string) string {
 	id, _ := record.Record(key)
-	for _, part := range held.Parts() {
+	for _, part := range stored.Parts() {
 		joined := record.Clone()
 		joined.Join(part)
 		if shown, _ := joined.Record(key); shown.Hash == id.Hash {
@@ -75,7 +77,7 @@ func withUpdates(record, held *crdt.RegisterMap[string, string], key string) str
 	return value
 }
 
-// entries returns what a state holds for an encoded key, in the bytes of the writers.
+// entries returns what a state holds for an encoded key, as the writers encoded it.
 func (l mergingLattice) entries(state wire.Object, key string) *crdt.RegisterMap[string, string] {
 	return state.(interface{ state() *encodedMap }).state().Encoded(l.elemType.codec, l.value, key)
 }

@@ -31,7 +31,7 @@ func newMergingMap(codecs any, keys, values *elementType, fieldNames map[uint32]
 	l := newMapLattice(codecs, keys, values, crdt.MergingMapCodec(keys.codec, values.codec),
 		crdt.MergingMapCodec(verbatim, verbatim), crdt.DecodeMergingMapOp[string, string])
 	l.fieldNames = fieldNames
-	return asSource(mergingLattice{l}, flow.MergingMapElements(keys.codec, values.codec)).with(l.values)
+	return asSource(mergingLattice{l}, flow.MergingMapElements(keys.codec, values.codec)).withValues(l.values)
 }
 
 func (l *mapLattice) merges() bool { return l.fieldNames != nil }
@@ -39,8 +39,8 @@ func (l *mapLattice) merges() bool { return l.fieldNames != nil }
 // RecordFields returns the sorted names of the fields that updates can write, for package rules. It is nil without MergeFields.
 func (l *mapLattice) RecordFields() []string { return slices.Sorted(maps.Values(l.fieldNames)) }
 
-// update writes the fields in which changed differs from r. It compares only the fields of this build, so it leaves those of
-// other builds alone, even if the caller has dropped a grains.Unknown.
+// update writes the fields in which the value changed differs from r. It compares only the fields of this build, so it leaves
+// those of other builds alone, even if the caller has dropped a grains.Unknown.
 func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed encoding) error {
 	known := slices.Collect(maps.Keys(l.fieldNames))
 	before := crdt.PickFields(r.value.bytes(), known)
@@ -54,7 +54,7 @@ func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed e
 	return l.writeFields(ctx, h, r, fields)
 }
 
-// patch writes the named fields of value to the record of a key, whatever that record has in them.
+// patch writes the named fields of value to the record of a key, regardless of their current values.
 func (l *mapLattice) patch(ctx context.Context, h base, key, value encoding, names []string) error {
 	if !l.merges() {
 		return fmt.Errorf("variable %s: %w", h.id, errNoUpdates)
@@ -77,7 +77,7 @@ func (l *mapLattice) patch(ctx context.Context, h base, key, value encoding, nam
 	return l.writeFields(ctx, h, r, crdt.PickFields(value.bytes(), numbers))
 }
 
-// fieldNumber returns the number of the field that has a name in Go.
+// fieldNumber returns the number of the field with the given Go name.
 func (l *mapLattice) fieldNumber(name string) (uint32, bool) {
 	for number, known := range l.fieldNames {
 		if known == name {
@@ -98,9 +98,9 @@ func (l *mapLattice) writeFields(ctx context.Context, h base, r readRecord, fiel
 	return sendOperation(ctx, h, l.values, l.ops.Append(nil, op))
 }
 
-// BeginUpdates is the read of [MapHandle.Update] for package cluster/internal/front, which has no Go types. For each encoded key
-// it returns an update without fields, and the encoded value with only the given fields. Both are zero if the key has no
-// record.
+// BeginUpdates performs the read of [MapHandle.Update] for package cluster/internal/front, which has no Go types. For each
+// encoded key it returns an update without fields, and the encoded value with only the given fields. Both are zero if the key has
+// no record.
 func (l *mapLattice) BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string,
 	fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error) {
 	decoded := make([]encoding, len(keys))
@@ -130,8 +130,8 @@ type encodedPatch struct {
 	fields     []string
 }
 
-func (l *mapLattice) judgedUpdates(a *wire.Asked) (all []encodedPatch, _ error) {
-	op, err := l.ops.Decode(a.Op)
+func (l *mapLattice) describeUpdates(request *wire.Asked) (all []encodedPatch, _ error) {
+	op, err := l.ops.Decode(request.Op)
 	if err != nil {
 		return nil, err
 	}

@@ -12,21 +12,22 @@ import (
 )
 
 // During an upgrade, builds may know different fields of an element's struct. The engines of sets and maps use this file to find
-// out which stored elements a caller of another build means.
+// the stored elements that match an element from a caller with another build.
 //
-// A build shows elements as one if they differ only in fields that it lacks. Its Remove and Contains must mean all of them, also
-// at a replica of another build. So they carry the caller's mask, which lists the fields that its build knows. The element's
-// bytes alone would not tell. A Remove of {tax} by a build that lacks the second field must remove {tax 31}. The same bytes from
-// a build that has the field must not.
+// A build shows elements as one if they differ only in fields that it lacks. Its Remove and Contains must apply to all of them,
+// even at a replica of another build. So these calls carry the caller's mask, which lists the fields that its build knows. The
+// element's bytes alone would be ambiguous. A Remove of {tax} by a build that lacks the second field must remove {tax 31}. The
+// same bytes from a build that has the field must not.
 //
-// A mask is a message with the numbers of those fields. A nested struct has its own mask as the value. Any other field has a
-// number that grows with the width of its integers. The field maskField says that the struct keeps its other fields too.
+// A mask is a protobuf message with the numbers of the known fields. The value of a nested struct is its own mask. The value of
+// any other field is a number that grows with the width of its integers. If the field maskField is present, the struct also keeps
+// unknown fields.
 
 const (
 	maskField = protowire.MaxValidNumber
-	// maskGap is after how many unused numbers the search for fields ends, and maskDepth how deep it goes.
-	maskGap, maskDepth = 128, 8
-	// maxMask bounds the mask of a question, in bytes. That is thousands of fields.
+	// The search for fields ends after maxFieldGap consecutive unused numbers, and descends at most maxMaskDepth levels.
+	maxFieldGap, maxMaskDepth = 128, 8
+	// maxMask limits the size of the mask of a question, in bytes. That allows thousands of fields.
 	maxMask = 16 << 10
 )
 
@@ -34,8 +35,8 @@ const (
 // no list of its fields. So probeMask decodes a small message for each field number: if the result is the zero value, the
 // field is unknown.
 func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask []byte) {
-	// try decodes an element that has only this field, at path. ignored says that the result is the zero value.
-	try := func(field []byte) (decodes, ignored bool) {
+	// tryField decodes an element that has only this field, at path. ignored reports whether the result is the zero value.
+	tryField := func(field []byte) (decodes, ignored bool) {
 		for _, n := range slices.Backward(path) {
 			field = wire.AppendBytes(nil, n, field)
 		}
@@ -43,51 +44,51 @@ func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask 
 		return err == nil, err == nil && (e == nil || reflect.ValueOf(e).IsZero())
 	}
 
-	// No struct has the field other. drops is false for a struct that keeps unknown fields, in a grains.Unknown.
-	other := wire.AppendUint(nil, maskField, uint64(1))
-	decodes, drops := try(other)
+	// No struct declares unknownField. dropsUnknown is false for a struct that keeps unknown fields, in a grains.Unknown.
+	unknownField := wire.AppendUint(nil, maskField, uint64(1))
+	decodes, dropsUnknown := tryField(unknownField)
 	if !decodes {
 		return nil
 	}
 
-	for n, last := protowire.Number(1), protowire.Number(0); n <= last+maskGap; n++ {
-		if _, unknown := try(wire.AppendUint(nil, n, uint64(1))); unknown {
+	for n, last := protowire.Number(1), protowire.Number(0); n <= last+maxFieldGap; n++ {
+		if _, unknown := tryField(wire.AppendUint(nil, n, uint64(1))); unknown {
 			continue
 		}
 
-		// width is 1, and one more for each of 8, 16, 32 and 64 bits that the field takes.
+		// width is 1, plus 1 for each of the sizes 8, 16, 32 and 64 bits that the field accepts.
 		width := uint64(1)
 		for bits := 8; bits <= 64; bits *= 2 {
-			if fits, _ := try(wire.AppendUint(nil, n, ^uint64(0)>>(64-bits))); fits {
+			if fits, _ := tryField(wire.AppendUint(nil, n, ^uint64(0)>>(64-bits))); fits {
 				width++
 			}
 		}
 
-		// A known field that takes a message with an unknown field, and stays zero, is a nested struct.
-		if _, nested := try(wire.AppendBytes(nil, n, other)); nested && len(path) < maskDepth {
+		// A known field that accepts a message with an unknown field, and stays zero, is a nested struct.
+		if _, nested := tryField(wire.AppendBytes(nil, n, unknownField)); nested && len(path) < maxMaskDepth {
 			mask = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probeMask(decode, append(path, n)))
 			last = n
-		} else if drops || width < 5 { // a struct that keeps unknown fields takes 64 bits under any number
+		} else if dropsUnknown || width < 5 { // a struct that keeps unknown fields accepts 64 bits under any number
 			mask = wire.AppendUint(mask, n, width)
 			last = n
 		}
 	}
 
-	if !drops {
-		mask = append(mask, other...)
+	if !dropsUnknown {
+		mask = append(mask, unknownField...)
 	}
 
 	return mask
 }
 
-// fieldMask is a decoded mask. It maps each known field to the mask of its struct, or to nil if the field is no struct.
+// fieldMask is a decoded mask. It maps each known field to the mask of its struct, or to nil if the field is not a struct.
 type fieldMask map[protowire.Number]fieldMask
 
 func decodeMask(mask []byte, depth int) fieldMask {
 	known := fieldMask{}
-	_ = wire.EachField(mask, func(f wire.Field) error { // a broken mask ends early
+	_ = wire.EachField(mask, func(f wire.Field) error { // decoding stops early at a malformed field
 		known[f.Number] = nil
-		if inner, err := f.Bytes(); err == nil && depth < maskDepth {
+		if inner, err := f.Bytes(); err == nil && depth < maxMaskDepth {
 			known[f.Number] = decodeMask(inner, depth+1)
 		}
 		return nil
@@ -96,7 +97,8 @@ func decodeMask(mask []byte, depth int) fieldMask {
 	return known
 }
 
-// project returns the fields of an encoding that the mask has, by their numbers. Bytes that are no message stay as they are.
+// project returns the fields of an encoding that are in the mask, sorted by number. Bytes that are not a valid message are
+// returned unchanged.
 func (known fieldMask) project(encoded []byte) []byte {
 	out := make([]byte, 0, len(encoded))
 	last := protowire.Number(0)
@@ -115,7 +117,7 @@ func (known fieldMask) project(encoded []byte) []byte {
 			_, _, tag := protowire.ConsumeTag(b)
 			value, _ := protowire.ConsumeBytes(b[tag:])
 			out = wire.AppendBytes(out, number, known[number].project(value))
-		case has(known, number) || has(known, maskField):
+		case hasKey(known, number) || hasKey(known, maskField):
 			out = append(out, b...)
 		default:
 			continue
@@ -133,11 +135,11 @@ func (known fieldMask) project(encoded []byte) []byte {
 
 // sortedFields returns a message with its fields in the order of their numbers.
 func sortedFields(b []byte) []byte {
-	sortKeys := make([]uint64, 0, len(b)/2) // the number of each, and its offset
-	for at := 0; at < len(b); {
-		number, _, size := protowire.ConsumeField(b[at:])
-		sortKeys = append(sortKeys, uint64(number)<<32|uint64(at))
-		at = at + size
+	sortKeys := make([]uint64, 0, len(b)/2) // each field's number and offset
+	for offset := 0; offset < len(b); {
+		number, _, size := protowire.ConsumeField(b[offset:])
+		sortKeys = append(sortKeys, uint64(number)<<32|uint64(offset))
+		offset = offset + size
 	}
 
 	slices.Sort(sortKeys)
@@ -151,31 +153,33 @@ func sortedFields(b []byte) []byte {
 	return out
 }
 
-// differs says whether the caller with that mask knows other fields or widths than this build. Earlier releases send no
-// mask, and count as not differing.
-func (s *elementType) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
+// maskDiffers reports whether a caller with the given mask knows different fields or widths than this build. Earlier releases
+// send no mask, and count as not differing.
+func (s *elementType) maskDiffers(mask string) bool {
+	return !s.scalar && mask != "" && mask != s.mask()
+}
 
-// among returns the arguments for a state's method Encoded, so that its result has all that a caller means by some
-// encodings. If the caller's mask differs, that is nil, which selects the whole state.
-func (s *elementType) among(mask string, encodings []string) []string {
-	if s.differs(mask) {
+// searchKeys returns the arguments for a state's method Encoded that select every element which may match one of the caller's
+// encodings. If the caller's mask differs, it returns nil, which selects the whole state.
+func (s *elementType) searchKeys(mask string, encodings []string) []string {
+	if s.maskDiffers(mask) {
 		return nil
 	}
 	return encodings
 }
 
-// meant returns a function that maps each of the caller's encodings in wanted to the held encodings that the caller cannot
-// tell from it.
-func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string) func(string) []string {
-	var theirs fieldMask
-	if s.differs(mask) {
-		theirs = decodeMask([]byte(mask), 0)
+// matcher returns a function that maps each of the caller's encodings in wanted to the stored encodings that the caller cannot
+// distinguish from it.
+func (s *elementType) matcher(mask string, stored iter.Seq[string], wanted []string) func(string) []string {
+	var callerMask fieldMask
+	if s.maskDiffers(mask) {
+		callerMask = decodeMask([]byte(mask), 0)
 	}
 
-	// name is equal for elements that the caller cannot tell apart.
-	name := func(encoded string) string {
-		if theirs != nil {
-			return string(theirs.project([]byte(encoded)))
+	// matchKey is equal for elements that the caller cannot distinguish.
+	matchKey := func(encoded string) string {
+		if callerMask != nil {
+			return string(callerMask.project([]byte(encoded)))
 		}
 		if e, err := s.codec.Decode([]byte(encoded)); err == nil {
 			return string(e)
@@ -186,43 +190,43 @@ func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string)
 
 	found := make(map[string][]string, len(wanted))
 	for _, b := range wanted {
-		found[name(b)] = nil
+		found[matchKey(b)] = nil
 	}
 
-	for b := range held {
-		if n := name(b); has(found, n) {
-			found[n] = append(found[n], b)
+	for b := range stored {
+		if key := matchKey(b); hasKey(found, key) {
+			found[key] = append(found[key], b)
 		}
 	}
 
-	return func(b string) []string { return found[name(b)] }
+	return func(b string) []string { return found[matchKey(b)] }
 }
 
-// eachOnce wraps a function that meant has returned, so that it returns each set of encodings only once. That bounds the
-// work: a caller may repeat an element many times, and mean the whole state by it.
-func eachOnce(meant func(string) []string) func(string) []string {
-	told := map[string]bool{}
+// matchOnce wraps a function that matcher has returned, so that it returns each set of encodings only once. That bounds the work:
+// a caller may repeat an element many times, and that element may match the whole state.
+func matchOnce(match func(string) []string) func(string) []string {
+	returned := map[string]bool{}
 	return func(b string) []string {
-		all := meant(b)
-		if len(all) == 0 || told[all[0]] {
+		all := match(b)
+		if len(all) == 0 || returned[all[0]] {
 			return nil
 		}
 
-		told[all[0]] = true
+		returned[all[0]] = true
 		return all
 	}
 }
 
-// widened returns the encodings to remove, and after them all others that the caller means by them.
-func (s *elementType) widened(mask string, held iter.Seq[string], removes []string) []string {
-	if len(removes) == 0 || allAmong(held, removes) { // as a rule there are no others
+// expandRemovals returns the encodings to remove, followed by all other stored encodings that match them under the caller's mask.
+func (s *elementType) expandRemovals(mask string, stored iter.Seq[string], removes []string) []string {
+	if len(removes) == 0 || allInList(stored, removes) { // usually there are no other matches
 		return removes
 	}
 
 	all := slices.Clone(removes)
-	meant := eachOnce(s.meant(mask, held, removes))
+	match := matchOnce(s.matcher(mask, stored, removes))
 	for _, b := range removes {
-		for _, other := range meant(b) {
+		for _, other := range match(b) {
 			if other != b {
 				all = append(all, other)
 			}
@@ -232,8 +236,8 @@ func (s *elementType) widened(mask string, held iter.Seq[string], removes []stri
 	return all
 }
 
-// allAmong says whether a list has all that is held.
-func allAmong(held iter.Seq[string], list []string) bool {
+// allInList reports whether list contains all stored encodings.
+func allInList(stored iter.Seq[string], list []string) bool {
 	var index map[string]bool // nil for a short list
 	if len(list) > 8 {
 		index = make(map[string]bool, len(list))
@@ -242,7 +246,7 @@ func allAmong(held iter.Seq[string], list []string) bool {
 		}
 	}
 
-	for b := range held {
+	for b := range stored {
 		if !index[b] && (index != nil || !slices.Contains(list, b)) {
 			return false
 		}
@@ -251,38 +255,38 @@ func allAmong(held iter.Seq[string], list []string) bool {
 	return true
 }
 
-// An operation has no field for the mask, because earlier releases refuse unknown fields of operations. It repeats its first
-// removed element at the end instead, with the mask as field 536870911 (maskField) of the element. Earlier releases skip
-// that field.
+// An operation has no field for the mask, because earlier releases reject unknown fields of operations. Instead, the operation
+// repeats its first removed element at the end, with the mask as field 536870911 (maskField) of the element. Earlier releases
+// skip that field.
 
-// mark returns the element that carries this build's mask; false if none is needed.
-func (s *elementType) mark(first string) (string, bool) {
+// maskCarrier returns the element that carries this build's mask. It returns false if no mask is needed.
+func (s *elementType) maskCarrier(first string) (string, bool) {
 	if s.scalar || s.mask() == "" {
 		return "", false
 	}
 	return string(wire.AppendString([]byte(first), maskField, s.mask())), true
 }
 
-// Mark is mark for package cluster/internal/front, which encodes operations itself.
-func (l *setLattice) Mark(first string) (string, bool)   { return l.elemType.mark(first) }
-func (l *rwSetLattice) Mark(first string) (string, bool) { return l.elemType.mark(first) }
-func (l *mapLattice) Mark(first string) (string, bool)   { return l.elemType.mark(first) }
+// Mark exposes maskCarrier to package cluster/internal/front, which encodes operations itself.
+func (l *setLattice) Mark(first string) (string, bool)   { return l.elemType.maskCarrier(first) }
+func (l *rwSetLattice) Mark(first string) (string, bool) { return l.elemType.maskCarrier(first) }
+func (l *mapLattice) Mark(first string) (string, bool)   { return l.elemType.maskCarrier(first) }
 
-// marked returns the list of removals for an operation: the elements, followed by the one that carries the mask if that is
+// withMask returns the list of removals for an operation: the elements, followed by the element that carries the mask if one is
 // needed.
-func (s *elementType) marked(removes []encoding) []string {
-	all := asWritten(removes)
+func (s *elementType) withMask(removes []encoding) []string {
+	all := rawStrings(removes)
 	if len(all) > 0 {
-		if mark, ok := s.mark(all[0]); ok {
-			all = append(all, mark)
+		if carrier, ok := s.maskCarrier(all[0]); ok {
+			all = append(all, carrier)
 		}
 	}
 
 	return all
 }
 
-// asWritten returns the bytes that this build writes for some elements.
-func asWritten(elements []encoding) []string {
+// rawStrings returns the bytes that this build writes for the elements.
+func rawStrings(elements []encoding) []string {
 	all := make([]string, len(elements), len(elements)+1)
 	for i, e := range elements {
 		all[i] = string(e)
@@ -290,8 +294,8 @@ func asWritten(elements []encoding) []string {
 	return all
 }
 
-// unmarked reverses marked.
-func unmarked(removes []string) (rest []string, mask string) {
+// splitMask reverses withMask: it separates a list of removals into the elements and the mask.
+func splitMask(removes []string) (rest []string, mask string) {
 	if len(removes) < 2 {
 		return removes, ""
 	}

@@ -24,7 +24,7 @@ func TestARemoveNamesEachElementOnce(t *testing.T) {
 
 	removes := slices.Repeat(held[:1], 100)
 	blind := string(wire.AppendUint(nil, 9, uint64(1)))
-	require.Equal(t, slices.Concat(removes, held[1:]), elemType.widened(blind, slices.Values(held), removes))
+	require.Equal(t, slices.Concat(removes, held[1:]), elemType.expandRemovals(blind, slices.Values(held), removes))
 }
 
 func TestProjectionsHaveTheirFieldsInOrder(t *testing.T) {

@@ -48,7 +48,7 @@ func (p pairOfNodes) meet(id wire.ID) {
 	require.Equal(p.t, p.a.object(id).Hash(), p.b.object(id).Hash())
 }
 
-// reopen makes the state anew from what is stored: the state's bytes, and own as it is.
+// reopen rebuilds the state from what is stored: the state's bytes, and the unchanged own record.
 func (p pairOfNodes) reopen(id wire.ID) {
 	for _, n := range []*node{p.a, p.b} {
 		state := n.object(id).State()
@@ -58,8 +58,8 @@ func (p pairOfNodes) reopen(id wire.ID) {
 	}
 }
 
-// everyType is a variable of each type of package crdt: both replicas change it at the same time, meet,
-// change it again after being opened anew, meet, and show the same.
+// everyType tests a variable of one type of package crdt. Both replicas change it concurrently and synchronize. They are then
+// reopened, change it again, synchronize, and must show the same value.
 func everyType[L crdt.Lattice[L]](t *testing.T, name string, codec wire.Codec[L],
 	change func(l L, as *crdt.Minter, i int) (L, error), shown func(L) any, want any) {
 	t.Run(name, func(t *testing.T) {
@@ -285,21 +285,21 @@ func TestEveryTypeIsAVariable(t *testing.T) {
 }
 
 var (
-	lights   = variable.EWFlag("test.lights")
-	alarm    = variable.DWFlag("test.alarm")
-	answers  = variable.MVRegister[string]("test.answers")
-	seen     = variable.GSet[string]("test.seen")
-	banned   = variable.RWSet[string]("test.banned")
-	stock    = variable.BoundedCounter("test.stock")
-	carts    = variable.ORMap[string, *crdt.CounterStore]("test.carts")
-	lightsBy = variable.By[int64](variable.EWFlag("test.lights-by"))
-	bannedBy = variable.By[int64](variable.RWSet[string]("test.banned-by"))
-	anyBy    = variable.By[int64](variable.Of[*crdt.GFlag]("test.any-by"))
+	lights     = variable.EWFlag("test.lights")
+	alarm      = variable.DWFlag("test.alarm")
+	answerFunc = variable.MVRegister[string]("test.answers")
+	seen       = variable.GSet[string]("test.seen")
+	banned     = variable.RWSet[string]("test.banned")
+	stock      = variable.BoundedCounter("test.stock")
+	carts      = variable.ORMap[string, *crdt.CounterStore]("test.carts")
+	lightsBy   = variable.By[int64](variable.EWFlag("test.lights-by"))
+	bannedBy   = variable.By[int64](variable.RWSet[string]("test.banned-by"))
+	anyBy      = variable.By[int64](variable.Of[*crdt.GFlag]("test.any-by"))
 )
 
 func moreKinds() []wire.Kind {
 	return []wire.Kind{
-		variable.EWFlagKind(lights), variable.DWFlagKind(alarm), variable.MVRegisterKind(answers, text), variable.GSetKind(seen, text),
+		variable.EWFlagKind(lights), variable.DWFlagKind(alarm), variable.MVRegisterKind(answerFunc, text), variable.GSetKind(seen, text),
 		variable.RWSetKind(banned, text), variable.BoundedCounterKind(stock), variable.ORMapKind(carts, text, crdt.CounterStoreCodec()),
 		variable.EWFlagKindBy(lightsBy), variable.RWSetKindBy(bannedBy, text), variable.OfKindBy(anyBy, crdt.CodecOf(crdt.DecodeGFlag)),
 	}
@@ -336,15 +336,15 @@ func TestHandlesOfOtherTypes(t *testing.T) {
 	require.True(t, flag(lights.On(b)), "enable wins")
 	require.False(t, flag(alarm.On(a)), "disable wins")
 
-	require.NoError(t, answers.On(a).Set(ctx, "yes"))
-	require.NoError(t, answers.On(b).Set(ctx, "no"))
-	p.meet(answers.On(a).ID())
-	vs, err := answers.On(a).Values(ctx)
+	require.NoError(t, answerFunc.On(a).Set(ctx, "yes"))
+	require.NoError(t, answerFunc.On(b).Set(ctx, "no"))
+	p.meet(answerFunc.On(a).ID())
+	vs, err := answerFunc.On(a).Values(ctx)
 	require.NoError(t, err)
 	require.Equal(t, []string{"yes", "no"}, vs)
-	require.NoError(t, answers.On(b).Set(ctx, "perhaps"))
-	p.meet(answers.On(a).ID())
-	vs, err = answers.On(a).Values(ctx)
+	require.NoError(t, answerFunc.On(b).Set(ctx, "perhaps"))
+	p.meet(answerFunc.On(a).ID())
+	vs, err = answerFunc.On(a).Values(ctx)
 	require.NoError(t, err)
 	require.Equal(t, []string{"perhaps"}, vs)
 

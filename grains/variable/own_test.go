@@ -284,8 +284,8 @@ func TestOwnLatticesInACluster(t *testing.T) {
 	}
 }
 
-// In a block a change is an operation: made everywhere when the block commits, and nowhere when it does not.
-// A lattice that does not state its changes so is refused, by type.
+// In a transaction a change is an operation: it is applied everywhere if the transaction commits, and nowhere if it does not. A
+// lattice that cannot express its changes as operations is refused, based on its type.
 func TestOwnLatticesInBlocks(t *testing.T) {
 	t.Parallel()
 
@@ -293,7 +293,7 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 	c := graintest.Start(t, 3, ownKinds())
 	no := errors.New("no")
 
-	block := func(end error) error {
+	transact := func(end error) error {
 		return txn.Atomic(ctx, c, func(ctx context.Context) error {
 			ann := players.At(c, "ann")
 			return errors.Join(
@@ -306,9 +306,9 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 	}
 
 	require.NoError(t, players.At(c.Silo(0), "ann").Mutate(ctx, play("x")))
-	require.ErrorIs(t, block(no), no)
-	require.NoError(t, block(nil))
-	require.NoError(t, block(nil))
+	require.ErrorIs(t, transact(no), no)
+	require.NoError(t, transact(nil))
+	require.NoError(t, transact(nil))
 
 	for _, p := range []variable.Place{c.Silo(0), c.Silo(1), c.Silo(2)} {
 		awaits(t, "Ann 3 1 true 6 1 1", func() (s string, err error) {
@@ -330,7 +330,7 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 	}
 
 	err := txn.Atomic(ctx, c, func(ctx context.Context) error { return supply.On(c).Take(ctx, 7) })
-	require.ErrorContains(t, err, "has rights to 6 and wants 7", "a block spends what blocks have added")
+	require.ErrorContains(t, err, "has rights to 6 and wants 7", "a transaction spends only what transactions have added")
 
 	var refused *variable.NotInBlock
 	err = txn.Atomic(ctx, c, func(ctx context.Context) error { return highs.On(c).Mutate(ctx, score("ann", 3)) })
@@ -338,7 +338,7 @@ func TestOwnLatticesInBlocks(t *testing.T) {
 	require.Equal(t, &variable.NotInBlock{Variable: wire.NewID("own.highs", ""), Type: "*variable_test.Highs"}, refused)
 	require.ErrorContains(t, err, "give it the method Effect(m *crdt.Minter, own *variable_test.Highs) (*variable_test.Highs, error)")
 	require.ErrorContains(t, err, "or change it after the block")
-	require.NoError(t, highs.On(c).Mutate(ctx, score("ann", 3)), "outside of blocks it needs none")
+	require.NoError(t, highs.On(c).Mutate(ctx, score("ann", 3)), "outside of transactions the type needs no Effect method")
 
 	half := func(p *mutePair, _ *crdt.Minter) (*mutePair, error) {
 		return p.ChangeFirst(func(h *Highs) *Highs { return h.Score("ann", 1) }), nil

@@ -18,42 +18,42 @@ type RegisterHandle[V any] struct {
 
 // Register declares a last-writer-wins register.
 func Register[V any](name string, options ...Option) Var[*RegisterHandle[V]] {
-	return newVar(name, options, func(p Place, id wire.ID) *RegisterHandle[V] { return &RegisterHandle[V]{base: at(p, id)} })
+	return newVar(name, options, func(p Place, id wire.ID) *RegisterHandle[V] { return &RegisterHandle[V]{base: newBase(p, id)} })
 }
 
 // RegisterKind returns the kind of a register, for generated code.
 func RegisterKind[V any](v Var[*RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return source(v, rowCodec(value), newRegister(value, elementTypeOf(value)))
+	return sourceKind(v, rowCodec(value), newRegister(value, elementTypeOf(value)))
 }
 
 // RegisterKindBy returns the kind of a family of registers, for generated code.
 func RegisterKindBy[K comparable, V any](f Family[K, *RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return sourceBy(f, rowCodec(value), newRegister(value, elementTypeOf(value)))
+	return sourceKindBy(f, rowCodec(value), newRegister(value, elementTypeOf(value)))
 }
 
 // registerEngine is the engine of a Register.
 type registerEngine interface {
 	engine
-	// set writes a value. at is 0, or the negative time of a move: see keptTime.
+	// set writes a value. The parameter at is 0, or the negated timestamp of a write by dataflow.Move: see chooseTimestamp.
 	set(ctx context.Context, h base, v encoding, at int64) error
 	value(ctx context.Context, h base) (optional, error)
 	state(ctx context.Context, h base) ([]byte, error)
 	watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error]
-	// judgedWrite is [Assigned].
-	judgedWrite(a *wire.Asked) (encoding, error)
+	// describeWrite implements [Assigned].
+	describeWrite(request *wire.Asked) (encoding, error)
 }
 
-// optional is a value, if there is one.
+// optional is a value that may be absent.
 type optional struct {
-	value encoding
-	held  bool
+	value   encoding
+	present bool
 }
 
-// decodeOptional returns the zero V for none.
+// decodeOptional decodes o, or returns the zero V if o is absent.
 func decodeOptional[V any](codec wire.Codec[V], o optional) (v V) {
-	if o.held {
+	if o.present {
 		v = decode(codec, o.value)
 	}
 	return v
@@ -63,8 +63,7 @@ func (h *RegisterHandle[V]) open() (registerEngine, wire.Codec[V], error) {
 	return engineOf[registerEngine, wire.Codec[V]](h.base, "Register")
 }
 
-// Set writes v, with a timestamp that is later than that of what the nearest replica holds, whatever that
-// replica's clock says.
+// Set writes v. Its timestamp is later than that of the nearest replica's current value, regardless of that replica's clock.
 func (h *RegisterHandle[V]) Set(ctx context.Context, v V) error {
 	l, value, err := h.open()
 	if err != nil {
@@ -73,7 +72,7 @@ func (h *RegisterHandle[V]) Set(ctx context.Context, v V) error {
 	return l.set(ctx, h.base, encode(value, v), 0)
 }
 
-// Value is what was written last, as far as the nearest replica knows; set is false if nothing was.
+// Value returns the last value written, as far as the nearest replica knows. set is false if nothing was written.
 func (h *RegisterHandle[V]) Value(ctx context.Context) (v V, set bool, err error) {
 	l, value, err := h.open()
 	if err != nil {
@@ -81,11 +80,11 @@ func (h *RegisterHandle[V]) Value(ctx context.Context) (v V, set bool, err error
 	}
 
 	last, err := l.value(ctx, h.base)
-	return decodeOptional(value, last), last.held, err
+	return decodeOptional(value, last), last.present, err
 }
 
-// Read calls use with the register at the nearest replica, which has the time of its write too. use must neither change nor
-// keep it.
+// Read calls use with the register at the nearest replica, which also holds the timestamp of its write. use must neither change
+// nor keep it.
 func (h *RegisterHandle[V]) Read(ctx context.Context, use func(*crdt.Register[V])) error {
 	l, value, err := h.open()
 	if err != nil {

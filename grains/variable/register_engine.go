@@ -18,49 +18,49 @@ type encodedRegister = crdt.Register[encoding]
 
 // registerLattice is the wire.Lattice of a Register, and implements registerEngine.
 type registerLattice struct {
-	typed[*encodedRegister, crdt.RegisterOp[encoding]]
+	typedLattice[*encodedRegister, crdt.RegisterOp[encoding]]
 }
 
-// newRegister returns a register as a source. codec is the typed one.
+// newRegister returns the lattice of a register as a dataflow source. codec is the typed codec.
 //
 //go:noinline
 func newRegister(codec any, values *elementType) sourceLattice {
 	l := newRegisterLattice(codec, values)
-	return asSource(l, flow.RegisterElements(values.codec)).with(l.values)
+	return asSource(l, flow.RegisterElements(values.codec)).withValues(l.values)
 }
 
 func newRegisterLattice(codec any, values *elementType) *registerLattice {
 	type operation = crdt.RegisterOp[string]
 
-	// stamped returns a register with the same stamp, which is all that an operation observes.
-	stamped := func(r *encodedRegister) *crdt.Register[string] {
+	// stampOnly returns a register with the same timestamp and actor, which is all that an operation observes.
+	stampOnly := func(r *encodedRegister) *crdt.Register[string] {
 		if r.IsEmpty() {
 			return nil
 		}
 		return crdt.NewRegister(verbatim).Set(r.Timestamp(), r.Actor(), "")
 	}
 
-	return &registerLattice{typed[*encodedRegister, crdt.RegisterOp[encoding]]{
+	return &registerLattice{typedLattice[*encodedRegister, crdt.RegisterOp[encoding]]{
 		name: "Register", codecs: codec,
 		print: func(r *encodedRegister) string {
-			if v, held := r.Get(); held {
+			if v, present := r.Get(); present {
 				return fmt.Sprintf("Register(%s at %d by %d)", values.print(v), r.Timestamp(), r.Actor())
 			}
 			return r.String()
 		},
 		states: crdt.RegisterCodec(values.codec), ops: registerOps(values.codec),
-		values: values.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterOp(op, values) }),
-		shows:  func(r *encodedRegister) bool { return !r.IsEmpty() },
+		values:     values.variableValues(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterOp(op, values) }),
+		hasContent: func(r *encodedRegister) bool { return !r.IsEmpty() },
 		operations: &typedOperations[*encodedRegister, *crdt.Register[string], operation]{
-			ops: registerOps(values.written), deltas: crdt.RegisterCodec(verbatim), effect: effectWithActor(operation.EffectAs),
+			ops: registerOps(values.rawCodec), deltas: crdt.RegisterCodec(verbatim), effect: effectWithActor(operation.EffectAs),
 			admit: func(op operation, r *encodedRegister, a *crdt.Admission) {
 				a.Writes(op.Timestamp, r.Timestamp())
 			},
 			prepare: func(r *encodedRegister, op operation, now int64) operation {
-				return prepareRegister(stamped(r), op, now)
+				return prepareRegister(stampOnly(r), op, now)
 			},
-			// A block's write gets a timestamp above those of earlier blocks.
-			late: late(func(r *encodedRegister, op operation) operation { return stamped(r).ObserveLate(op) }, nil),
+			// A transaction's write gets a timestamp above those of earlier transactions.
+			observeLate: lateObserver(func(r *encodedRegister, op operation) operation { return stampOnly(r).ObserveLate(op) }, nil),
 		},
 	}}
 }
@@ -72,19 +72,19 @@ func registerOps[V any](value wire.Codec[V]) wire.Codec[crdt.RegisterOp[V]] {
 	}
 }
 
-// keptTime returns the timestamp of a write that arrived with the timestamp given. An ordinary write gets prepared, which
-// the replica has chosen. A move sends the time of the original write, negated. That time is kept, but at most
-// crdt.DefaultMaxDrift ahead of now.
-func keptTime(given, prepared, now int64) int64 {
-	if given >= 0 {
+// chooseTimestamp returns the timestamp for a write that arrived with the timestamp requested. An ordinary write gets the
+// timestamp prepared, which the replica has chosen. A move sends the time of the original write, negated. That time is kept, but
+// clamped to at most crdt.DefaultMaxDrift ahead of now.
+func chooseTimestamp(requested, prepared, now int64) int64 {
+	if requested >= 0 {
 		return prepared
 	}
-	return -max(given, -now-int64(crdt.DefaultMaxDrift))
+	return -max(requested, -now-int64(crdt.DefaultMaxDrift))
 }
 
 func prepareRegister(r *crdt.Register[string], op crdt.RegisterOp[string], now int64) crdt.RegisterOp[string] {
 	prepared := r.Prepare(op, now)
-	prepared.Timestamp = keptTime(op.Timestamp, prepared.Timestamp, now)
+	prepared.Timestamp = chooseTimestamp(op.Timestamp, prepared.Timestamp, now)
 	return prepared
 }
 
@@ -93,7 +93,7 @@ func (l *registerLattice) set(ctx context.Context, h base, v encoding, at int64)
 }
 
 func valueOf(r *encodedRegister) (o optional) {
-	o.value, o.held = r.Get()
+	o.value, o.present = r.Get()
 	return o
 }
 
@@ -107,28 +107,28 @@ func (l *registerLattice) state(ctx context.Context, h base) (state []byte, err 
 	return state, err
 }
 
-func (l *registerLattice) judgedWrite(a *wire.Asked) (encoding, error) {
-	op, err := l.ops.Decode(a.Op)
+func (l *registerLattice) describeWrite(request *wire.Asked) (encoding, error) {
+	op, err := l.ops.Decode(request.Op)
 	return op.Value, err
 }
 
-// watch yields the value after each write that wins. When a device replaces what it shows, the same value may come back with
-// another stamp. A register of an int64, a uint64 or a bool then yields only if the value differs.
-func (l *registerLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error] {
-	step := values(valueOf)
-	return watchWith(ctx, h, at, step, func(w watchable[*encodedRegister], c *Cursor, whole *encodedRegister) (*encodedRegister, optional, bool) {
+// watch yields the value after each write that wins. When a device replaces its visible state, the same value may come back with
+// another timestamp. A register of an int64, a uint64 or a bool then yields only if the value differs.
+func (l *registerLattice) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[optional, error] {
+	step := valueStep(valueOf)
+	return watchWith(ctx, h, cursor, step, func(w watchable[*encodedRegister], c *Cursor, fullState *encodedRegister) (*encodedRegister, optional, bool) {
 		before := valueOf(c.copy.(interface{ state() *encodedRegister }).state())
-		state, now, changed := replace(w, c, whole, step)
+		state, current, changed := replaceCopy(w, c, fullState, step)
 		switch l.codecs.(type) {
-		case wire.Codec[int64], wire.Codec[uint64], wire.Codec[bool]: // as counters and flags do: see replace
-			changed = now != before
+		case wire.Codec[int64], wire.Codec[uint64], wire.Codec[bool]: // as counters and flags do: see replaceCopy
+			changed = current != before
 		}
 
-		return state, now, changed
+		return state, current, changed
 	})
 }
 
-func (l *registerLattice) trace(h base, into wire.Object, delta []byte, tell func(encoding, int, int64)) error {
-	keyless := func(e encoding, _ any, weight int, at int64) { tell(e, weight, at) }
-	return traceValue(h, into, delta, keyless, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
+func (l *registerLattice) trace(h base, dest wire.Object, delta []byte, report func(encoding, int, int64)) error {
+	keyless := func(e encoding, _ any, weight int, timestamp int64) { report(e, weight, timestamp) }
+	return traceValue(h, dest, delta, keyless, func(r *encodedRegister) (encoding, int64) { return valueOf(r).value, r.Timestamp() })
 }

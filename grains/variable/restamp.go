@@ -12,26 +12,27 @@ import (
 // crdt.Stamps changes them.
 //
 // Restamp takes the prepared operations of one transaction on one variable, in their order, and replaces them in the slice.
-// Only the last write to each register or key gets the timestamp at. The earlier ones keep theirs, which must be lower.
+// Only the last write to each register or key gets the new timestamp. The earlier writes keep their timestamps, which must be
+// lower.
 
-// Restamp gives the last operation the timestamp at.
-func (l *registerLattice) Restamp(ops [][]byte, at int64) error {
+// Restamp gives the last operation the new timestamp.
+func (l *registerLattice) Restamp(ops [][]byte, timestamp int64) error {
 	last := &ops[len(ops)-1]
 	op, err := crdt.DecodeRegisterOp(*last, verbatim)
 	if err != nil {
 		return err
 	}
 
-	op.Timestamp = at
+	op.Timestamp = timestamp
 	*last = crdt.AppendRegisterOp(nil, op, verbatim)
 	return nil
 }
 
-// Restamp gives the last Set or removal of each key the timestamp at, and likewise the updates that follow it.
+// Restamp gives the new timestamp to the last Set or removal of each key, and to the updates that follow it.
 //
-// The id of a record depends on the timestamp of its Set. An update of a record that the transaction has created still finds
-// it, because the ledger applies an update to any Set that is later than the one which it names.
-func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
+// The id of a record depends on the timestamp of its Set. An update of a record that the transaction has created still finds the
+// record, because the ledger applies an update to any Set that is later than the Set which the update names.
+func (l *mapLattice) Restamp(ops [][]byte, newTimestamp int64) error {
 	decoded := make([]mapOp, len(ops))
 	for i, op := range ops {
 		var err error
@@ -44,12 +45,12 @@ func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
 	replaced := map[string]bool{} // the keys that a later write sets or removes
 	restamp := func(key string, timestamp *int64) {
 		if !replaced[key] {
-			*timestamp = at
+			*timestamp = newTimestamp
 			replaced[key] = true
 		}
 	}
 
-	updates := map[string]*crdt.RegisterMapUpdate[string]{} // the last of each key
+	updates := map[string]*crdt.RegisterMapUpdate[string]{} // the last update of each key
 	for i := len(decoded) - 1; i >= 0; i-- {
 		op := &decoded[i]
 		for j := len(op.Set) - 1; j >= 0; j-- {
@@ -60,7 +61,8 @@ func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
 			restamp(op.Remove[j].Key, &op.Remove[j].Timestamp)
 		}
 
-		// The ledger stamps an update above the earlier ones of its record. So these are merged into the last one.
+		// The ledger gives an update a timestamp above the earlier updates of its record. So those are merged into the last
+		// update.
 		remaining := make([]crdt.RegisterMapUpdate[string], 0, len(op.Update)) // updates points into it, so it must not grow
 		for _, u := range op.Update {
 			switch last := updates[u.Key]; {
@@ -69,7 +71,7 @@ func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
 			case last != nil:
 				last.Fields = withEarlierFields(last.Fields, u.Fields)
 			default:
-				u.Timestamp = at
+				u.Timestamp = newTimestamp
 				remaining = append(remaining, u)
 				updates[u.Key] = &remaining[len(remaining)-1]
 			}
@@ -85,7 +87,7 @@ func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
 	return nil
 }
 
-// withEarlierFields adds to fields those of earlier that it lacks. All are sorted by number.
+// withEarlierFields adds to fields the entries of earlier that it lacks. Both lists and the result are sorted by field number.
 func withEarlierFields(fields, earlier []crdt.FieldValue) []crdt.FieldValue {
 	byNumber := func(a, b crdt.FieldValue) int { return cmp.Compare(a.Number, b.Number) }
 	for _, f := range earlier {

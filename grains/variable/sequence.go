@@ -10,27 +10,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Texts and lists are sequences, and this file has what their handles share. The writer gives each inserted character or
-// element its final id (crdt.Pen). So an operation is its own delta, and sending it twice is harmless. An edit is made in
-// one of two ways. edit reads the state and prepares the delta on it. probed asks the replica only where the insertion
-// attaches, so that the state does not travel.
+// Texts and lists are sequences, and this file has what their handles share. The writer gives each inserted character or element
+// its final id (crdt.Pen). So an operation is its own delta, and sending it twice is harmless. An edit is made in one of two
+// ways. edit reads the state and prepares the delta on it. fetchProbe asks the replica only where the insertion attaches, so that
+// the state is not transferred.
 
-// sequence is a text or a list. V is a string or an element, and C what a watcher is told.
+// sequence is a text or a list. V is a string or an element, and C is the type of the changes that a watcher receives.
 type sequence[L, V, C any] interface {
 	crdt.Lattice[L]
 	Len() int
 	Shape() crdt.Shape[V]
 	Reach(draft L) crdt.Reach
 	Signed(crdt.Signature) L
-	JoinTrace(delta L, each func(C)) L
-	Changes(to L) []C
+	JoinTrace(delta L, report func(C)) L
+	Changes(other L) []C
 }
 
 // newSequence returns the lattice of a text or a list. Its ids come from pens and not from the actor's minter, so it has no
 // gaps to close. Only a draft that deletes counts as depending on the state.
 func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec)
-	l.sequences = true
+	l.hasSequences = true
 	l.closeGaps = nil
 	l.operations.(*typedOperations[L, L, L]).observes = func(draft L) bool { return len(draft.Shape().Deleted) > 0 }
 	return l
@@ -39,21 +39,21 @@ func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] 
 // edit sends the delta that prepare makes. prepare may get the replica's own state and not a copy, so it must not change it.
 func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, as *crdt.Minter) (L, error)) error {
 	var delta L
-	var bad error
+	var prepareErr error
 	as := h.pen(ctx).Draft()
-	if err := read(validatedInBlock(ctx), h, func(state L) { delta, bad = prepare(state, as) }); err != nil {
+	if err := read(withValidatedReads(ctx), h, func(state L) { delta, prepareErr = prepare(state, as) }); err != nil {
 		return editReadError(err)
 	}
-	if bad != nil {
-		return fmt.Errorf("variable %s: %w", h.id, bad)
+	if prepareErr != nil {
+		return fmt.Errorf("variable %s: %w", h.id, prepareErr)
 	}
 
-	return send(ctx, h, delta)
+	return sendEdit(ctx, h, delta)
 }
 
-// validatedInBlock returns a context whose reads make an atomic block run again if they were stale. Otherwise an edit that
-// fails on an old state, or finds nothing to do there, would ignore the blocks that have committed before it.
-func validatedInBlock(ctx context.Context) context.Context {
+// withValidatedReads returns a context whose reads make a transaction run again if they were stale. Otherwise an edit that fails
+// on an old state, or finds nothing to do there, would ignore the transactions that have committed before it.
+func withValidatedReads(ctx context.Context) context.Context {
 	if wire.BlockOf(ctx) == nil {
 		return ctx
 	}
@@ -69,10 +69,10 @@ func editReadError(err error) error {
 	return err
 }
 
-// send writes the delta of an edit. Outside of blocks it repeats the write once if the answer is lost. The application could
-// not do that safely, because a new edit has new ids.
-func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
-	l, err := lattice[*drafts[L]](h)
+// sendEdit writes the delta of an edit. Outside of transactions it retries the write once if the response is lost. The
+// application could not do that safely, because a new edit has new ids.
+func sendEdit[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
+	l, err := latticeOf[*drafts[L]](h)
 	if err != nil || delta.IsEmpty() {
 		return err
 	}
@@ -86,54 +86,54 @@ func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 	return err
 }
 
-// A probe is an edit that inserts one placeholder. A replica prepares it, so that its state stays there. The writer then puts
-// its own names and contents in.
+// A probe is an edit that inserts one placeholder. A replica prepares it, so that the state need not be transferred. The writer
+// then fills in its own ids and contents.
 
-// probed gets a probe: from the replica by the question q, or from the function probe if the state is here. It returns the
-// probe's shape without contents, and with n new ids in place of the placeholder's. It also returns the first of these ids,
-// and the signature that the finished delta needs.
-func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int,
-	probe func(L) (L, error), n int) (s crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
-	l, err := lattice[*drafts[L]](h)
+// fetchProbe gets a probe, either from the replica by asking the question q, or from the function probe if the state is on this
+// node. It returns the probe's shape without contents, and with n new ids in place of the placeholder's id. It also returns the
+// first of these ids, and the signature that the finished delta needs.
+func fetchProbe[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int,
+	probe func(L) (L, error), n int) (shape crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
+	l, err := latticeOf[*drafts[L]](h)
 	if err != nil {
-		return s, first, crdt.Signature{}, err
+		return shape, first, crdt.Signature{}, err
 	}
 
-	var bad error
-	delta, err := ask(validatedInBlock(ctx), h, q, encodedInts(arguments...), func(state L) (delta L) {
-		delta, bad = probe(state)
+	var probeErr error
+	delta, err := ask(withValidatedReads(ctx), h, q, encodedInts(arguments...), func(state L) (delta L) {
+		delta, probeErr = probe(state)
 		return delta
 	}, l.states.Decode)
 
-	s = delta.Shape()
+	shape = delta.Shape()
 	switch {
 	case err != nil:
-		return s, first, crdt.Signature{}, editReadError(err)
-	case bad != nil:
-		return s, first, crdt.Signature{}, fmt.Errorf("variable %s: %w", h.id, bad)
-	case len(s.Places) != 1:
-		return s, first, crdt.Signature{}, fmt.Errorf("variable %s: %w: an answer with %d places", h.id, wire.ErrDecode, len(s.Places))
+		return shape, first, crdt.Signature{}, editReadError(err)
+	case probeErr != nil:
+		return shape, first, crdt.Signature{}, fmt.Errorf("variable %s: %w", h.id, probeErr)
+	case len(shape.Places) != 1:
+		return shape, first, crdt.Signature{}, fmt.Errorf("variable %s: %w: an answer with %d places", h.id, wire.ErrDecode, len(shape.Places))
 	}
 
 	first, signature := h.pen(ctx).Take(n)
-	s.Places[0].Run = crdt.Run{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(n) - 1}
-	s.Places, s.Contents = s.Places[:min(n, 1)], nil // an edit that only deletes has no place
+	shape.Places[0].Run = crdt.Run{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(n) - 1}
+	shape.Places, shape.Contents = shape.Places[:min(n, 1)], nil // an edit that only deletes inserts no position
 
-	return s, first, signature, nil
+	return shape, first, signature, nil
 }
 
 func encodedInts(all ...int) func(any) [][]byte {
 	return func(any) (arguments [][]byte) {
 		for _, n := range all {
-			arguments = append(arguments, lengths.Append(nil, n))
+			arguments = append(arguments, intCodec.Append(nil, n))
 		}
 		return arguments
 	}
 }
 
-// showsChange says that the handle's place is an edge.Refusal. The state there has only the refused change, without the text
-// that it was attached to, so nothing in it has a position.
-func (h base) showsChange() bool {
+// showsRefusedChange reports whether the handle's place is an edge.Refusal. The state there contains only the refused change,
+// without the text that it was attached to, so nothing in it has a position.
+func (h base) showsRefusedChange() bool {
 	r, ok := h.engine.(interface{ ShowsChange() bool })
 	return ok && r.ShowsChange()
 }
@@ -143,12 +143,12 @@ func joinChanges[L sequence[L, V, C], V, C any](state, delta L) (all []C, change
 	return all, len(all) > 0
 }
 
-// watchSequence is watch for a text or a list. When a device replaces what it shows, it yields the edits that turn the old
+// watchSequence is watch for a text or a list. When a device replaces its visible state, it yields the edits that turn the old
 // copy into the new one.
-func watchSequence[L sequence[L, V, C], V, C any](ctx context.Context, h base, at *Cursor) iter.Seq2[[]C, error] {
-	return watchWith(ctx, h, at, joinChanges[L, V, C], func(l watchable[L], c *Cursor, whole L) (L, []C, bool) {
-		changes := c.copy.(interface{ state() L }).state().Changes(whole)
-		c.copy = &object[L, L]{l.(*drafts[L]), whole}
-		return whole, changes, len(changes) > 0
+func watchSequence[L sequence[L, V, C], V, C any](ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]C, error] {
+	return watchWith(ctx, h, cursor, joinChanges[L, V, C], func(l watchable[L], c *Cursor, fullState L) (L, []C, bool) {
+		changes := c.copy.(interface{ state() L }).state().Changes(fullState)
+		c.copy = &object[L, L]{l.(*drafts[L]), fullState}
+		return fullState, changes, len(changes) > 0
 	})
 }

@@ -22,37 +22,37 @@ import (
 //
 // # Costs
 //
-// An editor's edits, Splice and Append neither copy nor transfer the state. These cost as much as the variable is long:
+// An editor's edits, Splice and Append neither copy nor transfer the state. The following take time proportional to the length of
+// the variable:
 //
 //   - Mutate, and so each edit of a field of a struct.
 //   - Set, and the methods that end in Func.
 //   - Other changes of lists, and a handle's cursors, on a node without a replica or a copy.
-//   - Further edits of the same variable in one atomic block or group.
-//   - A removal or a move that rules.Cut or [Edited] looks at, in a group or on a silo without a replica.
-//   - A refusal, and each signed state of a variable that is shared with friends.
+//   - Further edits of the same variable in one transaction or group.
+//   - A removal or a move that rules.Cut or [Edited] inspects, in a group or on a silo without a replica.
+//   - A refusal, and each signed state of a variable that is shared with friends (devices of other users).
 //   - The first read, and a client's first insertion, after a node has loaded the variable.
 //
-// An atomic block that edits a text runs again if another block or a device has changed the text meanwhile, as under
+// A transaction that edits a text runs again if another transaction or a device has changed the text meanwhile, as under
 // txn.Validate.
 //
 // # Refusals
 //
-// Each insertion is attached to a neighbouring character. If the silos refuse a change of a device, they also refuse
-// the changes that are attached to it or delete a part of it. Value at the edge.Refusal returns what the change has
-// inserted, in the order in which a rule sees it. In a struct, call Inserted on the field. Redo puts the characters
-// back, and never doubles them.
+// Each insertion is attached to a neighbouring character. If the silos refuse a change of a device, they also refuse the changes
+// that are attached to it or delete a part of it. Value at the edge.Refusal returns what the change has inserted, in the order in
+// which a rule sees it. In a struct, call Inserted on the field. Redo puts the characters back, and never duplicates them.
 //
 // A change is also refused if it is attached to one of these:
 //
-//   - A friend's change that this device has given up. Redo helps after the friend has handed that change in.
-//   - What the silos have lost in a restore. Redo helps after its writer has handed it back.
+//   - A friend's change that this device has discarded. Redo works after the friend has pushed that change.
+//   - A change that the silos have lost in a restore. Redo works after its writer has resubmitted it.
 //   - A change that the silos have forgotten, and have never applied. Redo that change first.
-//   - What only a replica has that is down. Redo helps when that silo is back.
+//   - A change that exists only on a replica that is down. Redo works once that silo is back.
 //
 // # What remains of deleted text
 //
-// The state keeps the ids and positions of deleted characters. It has no times and no principals. The content stays in
-// these places:
+// The state keeps the ids and positions of deleted characters. It has no timestamps and no principals. The content stays in these
+// places:
 //
 //   - The logs of the ledger and of replicas, and the databases of devices, until they are compacted.
 //   - The ledger's last 16 MiB of changes of variables, however old they are. New backups have those too.
@@ -60,19 +60,19 @@ import (
 //   - The writer's device, among its last acknowledged changes and its refusals.
 //   - An open editor, for Undo.
 //
-// # How characters are named
+// # How characters get their ids
 //
-//  1. The node that makes an edit names its characters, by a random seed and a counter (crdt.Pen). These are never
-//     stored, so no crash or restore can make a node give a name twice.
-//  2. The name of the writer is a hash of the seed, with 64 bits. A change carries the seed, and a state does not. So a
-//     reader cannot write under another's name.
-//  3. Friends see changes. So a device's hash includes its principal, which the ledger and the friends check. What a
-//     device has typed before its first contact goes to no friend.
-//  4. Nobody translates names. A change is its own delta, and receiving it again changes nothing.
-//  5. A replica admits a change only if it has the characters that the change builds on, and knows their positions.
-//     Before it refuses a device, it catches up with the ledger and the other replicas.
-//  6. An edit may build on a waiting change of a peer, or of an earlier incarnation of its device. The device then
-//     waits for the answer to that change first, which costs a round trip.
+//  1. The node that makes an edit assigns ids to its characters, from a random seed and a counter (crdt.Pen). The seed and the
+//     counter are never stored, so no crash or restore can make a node assign an id twice.
+//  2. The writer's id is a 64-bit hash of the seed. A change carries the seed, and a state does not. So a reader cannot write
+//     under another writer's id.
+//  3. Friends see changes. So a device's hash includes its principal, which the ledger and the friends check. Text that a device
+//     has typed before its first contact is not sent to friends.
+//  4. Ids are never translated. A change is its own delta, and receiving it again changes nothing.
+//  5. A replica admits a change only if it has the characters that the change builds on, and knows their positions. Before it
+//     refuses a device's change, it catches up with the ledger and the other replicas.
+//  6. An edit may build on a pending change of a peer, or of an earlier incarnation of its device. The device then waits for the
+//     result of that change first, which costs a round trip.
 type TextHandle struct {
 	Handle[*crdt.Text]
 	flow.Of[string]
@@ -84,11 +84,13 @@ func Text(name string, options ...Option) Var[*TextHandle] {
 }
 
 // TextKind returns the kind of a text, for generated code.
-func TextKind(v Var[*TextHandle]) wire.Kind { return source(v, wire.StringCodec[string](), newText()) }
+func TextKind(v Var[*TextHandle]) wire.Kind {
+	return sourceKind(v, wire.StringCodec[string](), newText())
+}
 
 // TextKindBy returns the kind of a family of texts, for generated code.
 func TextKindBy[K comparable](f Family[K, *TextHandle]) wire.Kind {
-	return sourceBy(f, wire.StringCodec[string](), newText())
+	return sourceKindBy(f, wire.StringCodec[string](), newText())
 }
 
 //go:noinline
@@ -103,16 +105,16 @@ func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte
 	pos, remove := t.Len(), 0
 	switch {
 	case q == askTextLen:
-		return lengths.Append(nil, t.Len()), nil
+		return intCodec.Append(nil, t.Len()), nil
 	case q == askSplice && len(arguments) == 2:
 		var errPos, errRemove error
-		pos, errPos = lengths.Decode(arguments[0])
-		remove, errRemove = lengths.Decode(arguments[1])
+		pos, errPos = intCodec.Decode(arguments[0])
+		remove, errRemove = intCodec.Decode(arguments[1])
 		if err := errors.Join(errPos, errRemove); err != nil {
 			return nil, err
 		}
 	case q != askTextEnd:
-		return nil, errUnasked
+		return nil, errUnknownQuestion
 	}
 
 	probe, err := probeText(t, pos, remove)
@@ -127,10 +129,10 @@ func probeText(t *crdt.Text, pos, remove int) (*crdt.Text, error) {
 	return t.Prepare(crdt.NewDraft(), crdt.Splice{Pos: pos, Delete: remove, Insert: "?"})
 }
 
-// Value returns the text. At an edge.Refusal it returns what the change has inserted.
+// Value returns the text. If the handle's place is an edge.Refusal, it returns the text that the refused change has inserted.
 func (h *TextHandle) Value(ctx context.Context) (text string, err error) {
 	show := (*crdt.Text).Value
-	if h.showsChange() {
+	if h.showsRefusedChange() {
 		show = (*crdt.Text).Inserted
 	}
 
@@ -140,7 +142,7 @@ func (h *TextHandle) Value(ctx context.Context) (text string, err error) {
 
 // Len returns the number of code points.
 func (h *TextHandle) Len(ctx context.Context) (int, error) {
-	return askFor(ctx, h.base, askTextLen, lengths, (*crdt.Text).Len)
+	return askFor(ctx, h.base, askTextLen, intCodec, (*crdt.Text).Len)
 }
 
 // Splice deletes remove code points at pos, and inserts a string there. That is one change, and it copies no state.
@@ -153,11 +155,11 @@ func (h *TextHandle) Append(ctx context.Context, parts ...string) error {
 	return h.splice(ctx, askTextEnd, nil, strings.Join(parts, ""), func(t *crdt.Text) (*crdt.Text, error) { return probeText(t, t.Len(), 0) })
 }
 
-// splice makes an edit without transferring the text. The replica answers the question q with a probe: the same edit with
-// one placeholder as its insertion. probe makes that if the state is on this node. probed gives the probe's place new ids,
-// and splice fills in insert and sends the result.
+// splice makes an edit without transferring the text. The replica answers the question q with a probe: the same edit with one
+// placeholder as its insertion. The function probe creates it instead if the state is on this node. fetchProbe gives the probe's
+// position new ids, and splice fills in insert and sends the result.
 func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, insert string, probe func(*crdt.Text) (*crdt.Text, error)) error {
-	shape, first, signature, err := probed(ctx, h.base, q, arguments, probe, utf8.RuneCountInString(insert))
+	shape, first, signature, err := fetchProbe(ctx, h.base, q, arguments, probe, utf8.RuneCountInString(insert))
 	if err != nil || len(shape.Places)+len(shape.Deleted) == 0 {
 		return err
 	}
@@ -171,17 +173,18 @@ func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, in
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}
 
-	return send(ctx, h.base, delta.Signed(signature))
+	return sendEdit(ctx, h.base, delta.Signed(signature))
 }
 
-// Set replaces what lies between the first and the last difference to text. What others insert at the same time stays.
+// Set changes the value to text, by replacing the range between the first and the last difference. Concurrent insertions by other
+// writers are kept.
 func (h *TextHandle) Set(ctx context.Context, text string) error {
 	return edit(ctx, h.base, func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
 		return t.Prepare(as, difference(t.Value(), text))
 	})
 }
 
-// difference returns the shortest splice that makes one string of another.
+// difference returns the shortest splice that turns the string from into the string to.
 func difference(from, to string) crdt.Splice {
 	pos := 0
 	for ; from != ""; pos++ {
@@ -207,13 +210,14 @@ func difference(from, to string) crdt.Splice {
 	return crdt.Splice{Pos: pos, Delete: utf8.RuneCountInString(from), Insert: to}
 }
 
-// Cursor returns a cursor that stays behind the character before pos. It means the same on every node.
+// Cursor returns a cursor that stays directly after the character before pos. It means the same on every node.
 func (h *TextHandle) Cursor(ctx context.Context, pos int) (c crdt.Cursor, err error) {
 	err = h.Read(ctx, func(t *crdt.Text) { c = t.Cursor(pos) })
 	return c, err
 }
 
-// Position returns where a cursor is now, also if its character is deleted. It is false if that has not arrived here.
+// Position returns the current position of a cursor, even if its character has been deleted. ok is false if the character has not
+// arrived here yet.
 func (h *TextHandle) Position(ctx context.Context, c crdt.Cursor) (pos int, ok bool, err error) {
 	err = h.Read(ctx, func(t *crdt.Text) { pos, ok = t.Position(c) })
 	return pos, ok, err

@@ -16,21 +16,22 @@ import (
 // its writer's version and all earlier ones, but a rule sees only one of them. So checkValueVersions makes sure that a
 // writer cannot hide something else in the other versions.
 //
-// The versions follow each other in the stored bytes, the oldest first. wire.VersionOf returns the newest, and wire.UpTo cuts off
-// those after a given one. A wire.VariableValues works without the type: Of lists the values that an operation writes, and
-// Recode decodes one and encodes it as this build would. An error that wraps wire.ErrNotExecuted puts a write off, so that a
-// device keeps its change. Any other error refuses it.
+// The versions follow each other in the stored bytes, the oldest first. wire.VersionOf returns the newest version, and wire.UpTo
+// cuts off the versions after a given one. A wire.VariableValues works without the Go type: Of lists the values that an operation
+// writes, and Recode decodes a value and encodes it as this build would. An error that wraps wire.ErrNotExecuted defers a write,
+// so that a device keeps its change. Any other error refuses the write.
 //
-// A migration that ranges over a Go map returns another order at each call. So only the newest version identifies a value
-// (wire.Newest), and whoever counts values converts each of them only once.
+// A migration that ranges over a Go map returns a different order at each call. So only the newest version identifies a value
+// (wire.Newest), and code that counts values converts each of them only once.
 
-// valueCodec returns the codec by which a variable reads and writes its values. In a type without migrations, a grains.Unknown
-// would keep the later versions of a value and write them again, where no rule of this build can judge them. So they are cut off.
+// valueCodec returns the codec with which a variable reads and writes its values. In a type without migrations, a grains.Unknown
+// would keep the later versions of a value and write them again, although no rule of this build can check them. So the codec cuts
+// them off.
 //
 //go:noinline
 func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
 	c = codec
-	defer ignorePanic() // of a migration's way back
+	defer ignorePanic() // a reverse migration may panic
 
 	if !hasUnknown(reflect.TypeOf((*V)(nil)).Elem()) || wire.VersionOf(codec.Append(nil, *new(V))) != 1 {
 		return c
@@ -45,17 +46,17 @@ func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
 	return c
 }
 
-// isMigrated says whether a type may have a version after the first. It recodes the zero value of the first version, and takes
-// a failure for that of a migration.
-func isMigrated(recode func(to, b []byte) ([]byte, error)) (migrated bool) {
+// isMigrated reports whether a type may have a version after the first. It recodes the zero value of the first version, and
+// assumes that any failure comes from a migration.
+func isMigrated(recode func(dst, b []byte) ([]byte, error)) (migrated bool) {
 	migrated = true
 	defer ignorePanic()
 	zero, err := recode(nil, nil)
 	return err != nil || wire.VersionOf(zero) != 1
 }
 
-// rowCodec returns the codec of a variable's values for graphs and queries, which tell rows apart by their encodings. It reads
-// a value in any form, and writes only the newest version.
+// rowCodec returns the codec of a variable's values for graphs and queries, which distinguish rows by their encodings. It reads a
+// value in any form, and writes only the newest version.
 //
 //go:noinline
 func rowCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
@@ -66,7 +67,7 @@ func rowCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
 	return c
 }
 
-// identity returns what equal values have in common.
+// identity returns the part of the encoding that is the same for equal values.
 func (e encoding) identity() encoding {
 	if wire.VersionOf(e.bytes()) == 1 {
 		return e // without a copy
@@ -74,7 +75,7 @@ func (e encoding) identity() encoding {
 	return encoding(wire.Newest(e.bytes()))
 }
 
-// hasUnknown says whether a type is a struct with a grains.Unknown.
+// hasUnknown reports whether a type is a struct with a grains.Unknown.
 func hasUnknown(t reflect.Type) bool {
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
 		if t.Field(i).Type == reflect.TypeFor[wire.Unknown]() {
@@ -85,10 +86,11 @@ func hasUnknown(t reflect.Type) bool {
 	return false
 }
 
-// values returns the type as that of a variable's values. decode reads an operation, and its values by the given codec.
-func (t *elementType) values(decode func(op []byte, values wire.Codec[string])) *wire.VariableValues {
+// variableValues returns the wire.VariableValues of a variable whose values are of this type. decode must decode an operation,
+// using the given codec for its values.
+func (t *elementType) variableValues(decode func(op []byte, values wire.Codec[string])) *wire.VariableValues {
 	return &wire.VariableValues{
-		Floats: hasFloats(t.of, map[reflect.Type]bool{}),
+		Floats: hasFloats(t.goType, map[reflect.Type]bool{}),
 		Recode: func(stored []byte) ([]byte, error) { return t.recode(nil, stored) },
 		Of: func(op []byte) (all []string) {
 			decode(op, wire.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) {
@@ -122,14 +124,14 @@ func hasFloats(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return false
 }
 
-// mvRegisterValues returns the values of a multi-value register.
+// mvRegisterValues returns the wire.VariableValues of a multi-value register.
 //
 //go:noinline
 func mvRegisterValues(t *elementType) *wire.VariableValues {
-	return t.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeMVRegister(op, values) })
+	return t.variableValues(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeMVRegister(op, values) })
 }
 
-// refuseNaN returns the error of an operation that writes a NaN. Values may be nil.
+// refuseNaN returns an error if an operation writes a NaN. values may be nil.
 func refuseNaN(values *wire.VariableValues, op []byte) error {
 	if values == nil || !values.Floats {
 		return nil
@@ -157,20 +159,21 @@ var (
 	errVersionsDiffer = errors.New("the versions of a value disagree. Its writer must have the same //grain:migrate back function as the silos")
 )
 
-// checkValueVersions returns an error unless each value of a write means to all builds what a rule of this build sees. a may be nil.
-func checkValueVersions(a *wire.Asked) error {
-	if a == nil {
+// checkValueVersions returns an error unless every build would read each value of a write as equivalent to what a rule of this
+// build sees. request may be nil.
+func checkValueVersions(request *wire.Asked) error {
+	if request == nil {
 		return nil
 	}
 
-	k, _ := a.Place.Hosted(a.Variable.Kind())
-	schema, _ := k.Schema()
-	if schema == nil || len(schema.Parts) == 0 || k.Variable() == nil || k.Variable().Values == nil {
+	kind, _ := request.Place.Hosted(request.Variable.Kind())
+	schema, _ := kind.Schema()
+	if schema == nil || len(schema.Parts) == 0 || kind.Variable() == nil || kind.Variable().Values == nil {
 		return nil
 	}
 
-	values := k.Variable().Values
-	for _, v := range values.Of(a.Op) {
+	values := kind.Variable().Values
+	for _, v := range values.Of(request.Op) {
 		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil { // the first part describes the values
 			return err
 		}
@@ -179,25 +182,25 @@ func checkValueVersions(a *wire.Asked) error {
 	return nil
 }
 
-// checkVersions is checkValueVersions for one value, in a build whose version is own. A rule sees only the newest version
-// that the build has. So a write with a later version has to wait for an upgrade. Each earlier version must equal what this
-// build gets when it migrates the judged value back.
-func checkVersions(values *wire.VariableValues, stored []byte, own uint32) error {
+// checkVersions is checkValueVersions for one value, in a build whose version is buildVersion. A rule sees only the newest
+// version that the build knows. So a write with a later version has to wait for an upgrade. Each earlier version must equal the
+// result of this build's reverse migration of the value that the rule sees.
+func checkVersions(values *wire.VariableValues, stored []byte, buildVersion uint32) error {
 	version := wire.VersionOf(stored)
-	if version > own {
+	if version > buildVersion {
 		return errLaterVersion
 	}
-	if own == 1 {
+	if buildVersion == 1 {
 		return nil
 	}
 
-	judged, err := values.Recode(stored)
-	if err != nil && version < own { // a refusal would lose an edit that a mended migration can read
+	recoded, err := values.Recode(stored)
+	if err != nil && version < buildVersion { // a refusal would lose an edit that a fixed migration can read
 		return fmt.Errorf("the change has a value that this build cannot migrate (%.200v). Fix the silos' migration: %w", err, wire.ErrNotExecuted)
 	}
 
-	for n := uint32(1); err == nil && n < version; n++ { // the caller meets any other error when it decodes the value
-		if !meanTheSame(values, wire.UpTo(stored, n), wire.UpTo(judged, n)) {
+	for n := uint32(1); err == nil && n < version; n++ { // the caller gets any other error when it decodes the value
+		if !equivalentValues(values, wire.UpTo(stored, n), wire.UpTo(recoded, n)) {
 			return errVersionsDiffer
 		}
 	}
@@ -205,7 +208,7 @@ func checkVersions(values *wire.VariableValues, stored []byte, own uint32) error
 	return nil
 }
 
-func meanTheSame(values *wire.VariableValues, a, b []byte) bool {
+func equivalentValues(values *wire.VariableValues, a, b []byte) bool {
 	if bytes.Equal(a, b) {
 		return true
 	}

@@ -172,7 +172,7 @@ func TestAMoveFindsAMigratedValueAgain(t *testing.T) {
 
 	codec := migratedNames(sortedNames, reordering())
 	c := candidates{counts: map[encoding]candidate{}}
-	require.True(t, c.take(encode(codec, guests), +1, 1))
-	require.True(t, c.take(encode(codec, guests), -1, 2))
+	require.True(t, c.accumulate(encode(codec, guests), +1, 1))
+	require.True(t, c.accumulate(encode(codec, guests), -1, 2))
 	require.Empty(t, c.counts, "so the move removes the key")
 }

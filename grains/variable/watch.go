@@ -13,33 +13,34 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the loop behind every Watch, Await and TextEditor. It runs on the caller's goroutine, and keeps a copy of the
-// variable in the Cursor. nextDelta makes a read with a wire.Tail, which waits at the replica for the novelties after the
-// cursor's position. If the replica does not know that position, it sends the whole state. A step function (changes.go)
-// joins either into the copy, and computes what to yield.
+// This is the loop behind every Watch, Await and TextEditor. It runs on the caller's goroutine, and keeps a copy of the variable
+// in the Cursor. nextDelta makes a read with a wire.Tail, which waits at the replica for the novelties after the cursor's
+// position. If the replica does not know that position, it sends the whole state. A step function (watch_handles.go) joins the novelty
+// or the state into the copy, and computes what to yield.
 //
-// In a wire.Tail, Trail names one list of recent changes at a replica, and is 0 before the first read. Number is the position
-// in that list. A read advances both, and leaves the changes in Novelties, which nextDelta hands out one by one. Joining a
-// silo's whole state is enough, because states only grow. But a device's state may lose a refused change. So a device sets
-// Reset with its whole state, which then replaces the copy.
+// In a wire.Tail, Trail identifies one list of recent changes at a replica, and is 0 before the first read. Number is the
+// position in that list. A read advances both, and leaves the changes in Novelties, which nextDelta returns one by one. Joining a
+// silo's whole state is enough, because states only grow. But a device's state may lose a refused change. So a device sets Reset
+// when it returns its whole state, which then replaces the copy.
 
-// Cursor is how far a Watch has come. The zero Cursor is before everything. One Watch at a time may use it.
+// Cursor is the position of a Watch. The zero Cursor is at the very beginning. Only one Watch at a time may use it.
 //
-// Every handle has a method Watch. It yields the present value first, and then each change, in the order in which the nearest
-// replica logged them. It never goes backwards. Several changes come as one if the reader is more than a megabyte or a minute
-// behind, or if another replica takes over. The sequence ends with an error: that of ctx, or when no replica has answered for
-// half a minute. A Watch with the same Cursor goes on after the last change that was yielded; nil stands for a new Cursor.
+// Every handle has a method Watch. It yields the current value first, and then each change, in the order in which the nearest
+// replica logged them. It never goes backwards. Several changes are merged into one if the reader is more than a megabyte or a
+// minute behind, or if another replica takes over. The sequence ends with an error, when ctx ends or when no replica has answered
+// for half a minute. A Watch with the same Cursor resumes after the last change that was yielded; nil means a new Cursor.
 //
-// A silo tells 4,096 watchers on other nodes of a change at once. Further ones ask every second.
-// A level or a session applies to the present value, and not to the changes after it.
+// A silo notifies up to 4,096 watchers on other nodes of a change immediately. Further watchers poll every second. A level or a
+// session applies to the current value, and not to the changes after it.
 //
-// On an edge node, Watch follows what the node shows. That goes back if the silos refuse a change.
+// On an edge node, Watch follows the node's visible state. That state is rolled back if the silos refuse a change.
 //
-// Atomic blocks and processes cannot watch. In the method of a stream, other calls of the grain run while Watch waits.
+// Transactions and processes cannot watch. In a grain's method that returns an iterator, other calls of the grain run while Watch
+// waits.
 type Cursor struct {
 	variable wire.ID
 	tail     wire.Tail
-	copy     wire.Object // of the variable, as of the last change; nil before the first
+	copy     wire.Object // the variable's state as of the last change; nil before the first
 	encoded  []byte      // the copy after UnmarshalBinary, until its type is known
 }
 
@@ -48,7 +49,7 @@ type Cursor struct {
 //pb:message Cursor Cursor 1=variable.Kind 2=variable.Key 3=tail.Trail 4=tail.Number 5=encoded,copy
 func (c *Cursor) MarshalBinary() ([]byte, error) {
 	stored := *c
-	stored.tail.Number -= uint64(len(c.tail.Novelties)) // the copy lacks those that wait, so they are fetched again
+	stored.tail.Number -= uint64(len(c.tail.Novelties)) // the copy lacks the pending novelties, so they are fetched again
 	if c.copy != nil {
 		stored.encoded = c.copy.State()
 	}
@@ -68,10 +69,11 @@ func (c *Cursor) UnmarshalBinary(b []byte) error {
 }
 
 const (
-	// watchPatience is how long a watch goes on while no replica answers, and watchPause the time between its tries.
-	watchPatience, watchPause = 30 * time.Second, 100 * time.Millisecond
-	// watchPoll is the time between the requests to a replica that has too many watchers to let this one wait.
-	watchPoll = time.Second
+	// watchRetryTimeout is how long a watch keeps retrying while no replica answers, and watchRetryDelay is the delay between
+	// attempts.
+	watchRetryTimeout, watchRetryDelay = 30 * time.Second, 100 * time.Millisecond
+	// watchPollInterval is the interval between requests to a replica that has too many watchers to let this one wait.
+	watchPollInterval = time.Second
 )
 
 // watchable is a lattice whose states are of type L.
@@ -80,10 +82,10 @@ type watchable[L any] interface {
 	decode(delta []byte) (L, error)
 }
 
-func (t *typed[L, O]) decode(delta []byte) (L, error) { return t.states.Decode(delta) }
+func (t *typedLattice[L, O]) decode(delta []byte) (L, error) { return t.states.Decode(delta) }
 
-// open binds the cursor to a variable, and returns its copy.
-func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
+// openCursor binds the cursor to a variable, and returns the variable's lattice and the cursor's copy of the state.
+func openCursor[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
 	hosted, err := hostedLattice(h)
 	if err != nil {
 		return nil, state, err
@@ -91,7 +93,7 @@ func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
 
 	l, ok := hosted.(watchable[L])
 	if !ok {
-		return nil, state, &otherType{h.id, fmt.Sprintf("%T", state), stateType(hosted)}
+		return nil, state, &typeMismatchError{h.id, fmt.Sprintf("%T", state), stateType(hosted)}
 	}
 	if c.variable.Kind() != "" && c.variable != h.id {
 		return nil, state, fmt.Errorf("variable %s: the cursor belongs to %s; use one for each variable", h.id, c.variable)
@@ -113,17 +115,17 @@ func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
 	return l, c.copy.(interface{ state() L }).state(), nil
 }
 
-// watch yields what step makes of each delta. step joins the delta into the state, and says whether a reader would notice.
-func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, step func(state, delta L) (V, bool)) iter.Seq2[V, error] {
-	return watchWith(ctx, h, at, step, func(l watchable[L], c *Cursor, whole L) (L, V, bool) { return replace(l, c, whole, step) })
+// watch yields the result of step for each delta. step joins the delta into the state, and reports whether a reader would notice.
+func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, cursor *Cursor, step func(state, delta L) (V, bool)) iter.Seq2[V, error] {
+	return watchWith(ctx, h, cursor, step, func(l watchable[L], c *Cursor, fullState L) (L, V, bool) { return replaceCopy(l, c, fullState, step) })
 }
 
-// watchWith is watch with another function in place of replace.
-func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor,
+// watchWith is watch with a custom function, reset, in place of replaceCopy.
+func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, cursor *Cursor,
 	step func(state, delta L) (V, bool), reset func(watchable[L], *Cursor, L) (L, V, bool)) iter.Seq2[V, error] {
 	return func(yield func(V, error) bool) {
-		c := cmp.Or(at, new(Cursor))
-		l, state, err := open[L](h, c)
+		c := cmp.Or(cursor, new(Cursor))
+		l, state, err := openCursor[L](h, c)
 		for err == nil {
 			first := c.tail.Trail == 0
 			var delta L
@@ -146,26 +148,26 @@ func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor
 			}
 		}
 
-		var none V
-		yield(none, err)
+		var zero V
+		yield(zero, err)
 	}
 }
 
-// replace makes whole the cursor's copy, and returns the difference that a reader notices. It is used when a device replaces
-// what it shows: after one of its changes was refused, or has got its final dots from the ledger.
-func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step func(state, delta L) (V, bool)) (state L, v V, changed bool) {
+// replaceCopy replaces the cursor's copy with fullState, and returns the difference that a reader notices. It is used when a
+// device replaces its visible state: after one of its changes was refused, or has received its final dots from the ledger.
+func replaceCopy[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, fullState L, step func(state, delta L) (V, bool)) (state L, v V, changed bool) {
 	stateOf := func(o wire.Object) L { return o.(interface{ state() L }).state() }
 	old := stateOf(c.copy)
 
-	// A step from the empty state gives the whole value, once of the old state and once of the new.
+	// A step from the empty state yields the whole value. It is computed for both the old and the new state.
 	before, _ := step(stateOf(l.New()), old)
 	c.copy = l.New()
 	state = stateOf(c.copy)
-	v, _ = step(state, whole)
-	switch now := any(&v).(type) {
+	v, _ = step(state, fullState)
+	switch current := any(&v).(type) {
 	case *Change[encoding]:
-		*now = since(any(before).(Change[encoding]), *now)
-		changed = changes(*now)
+		*current = diffSets(any(before).(Change[encoding]), *current)
+		changed = hasChanges(*current)
 	case *int64, *uint64, *bool:
 		changed = any(v) != any(before)
 	default:
@@ -181,25 +183,25 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 		return delta, fmt.Errorf("variable %s: waiting in an atomic block: %w: wait before the block", h.id, wire.ErrUnsupported)
 	}
 
-	for answered := time.Now(); ctx.Err() == nil; {
-		if rest := c.tail.Novelties; len(rest) > 0 {
-			c.tail.Novelties = rest[1:]
-			return l.decode(rest[0])
+	for lastAnswer := time.Now(); ctx.Err() == nil; {
+		if pending := c.tail.Novelties; len(pending) > 0 {
+			c.tail.Novelties = pending[1:]
+			return l.decode(pending[0])
 		}
 
 		tail := c.tail
-		whole := false
-		asked := time.Now()
+		gotFullState := false
+		start := time.Now()
 		err := withoutTurn(ctx, func(ctx context.Context) error {
 			ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail })
 			err := read(ctx, h, func(state L) {
 				delta = state.Clone()
-				whole = true
+				gotFullState = true
 			})
 
-			// An answer without news may have come at once, from a replica that lets no more watchers wait.
-			if err == nil && !whole && len(tail.Novelties) == 0 {
-				backoff.Sleep(ctx, watchPoll-time.Since(asked))
+			// An answer without changes may have come immediately, from a replica that lets no more watchers wait.
+			if err == nil && !gotFullState && len(tail.Novelties) == 0 {
+				backoff.Sleep(ctx, watchPollInterval-time.Since(start))
 			}
 
 			return err
@@ -208,15 +210,15 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 		switch {
 		case err == nil:
 			c.tail = tail
-			answered = time.Now()
-			if whole {
+			lastAnswer = time.Now()
+			if gotFullState {
 				return delta, nil
 			}
 		case ctx.Err() != nil: // the loop ends with that error
-		case time.Since(answered) > watchPatience || !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown):
+		case time.Since(lastAnswer) > watchRetryTimeout || !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown):
 			return delta, err
 		default:
-			backoff.Sleep(ctx, watchPause)
+			backoff.Sleep(ctx, watchRetryDelay)
 		}
 	}
 
@@ -234,7 +236,7 @@ func withoutTurn(ctx context.Context, wait func(context.Context) error) (err err
 		inner, cancel := context.WithCancel(context.WithValue(ctx, wire.StreamKey{}, nil))
 		defer cancel()
 
-		done := make(chan error, 1) // one: nobody waits to send it
+		done := make(chan error, 1) // capacity one, so that the send never blocks
 		go func() { done <- wait(inner) }()
 
 		select {

@@ -107,7 +107,7 @@ func watchEveryType(t *testing.T, p variable.Place) {
 	watched(t, dw.Watch, nil)("false, true, false", dw.Enable(ctx), dw.Disable(ctx))
 
 	r := title.On(p)
-	mv := answers.On(p)
+	mv := answerFunc.On(p)
 	of := release.On(p)
 	watched(t, r.Watch, nil)(", b, a", r.Set(ctx, "b"), r.Set(ctx, "a"))
 	watched(t, mv.Watch, nil)("[], [b], [a]", mv.Set(ctx, "b"), mv.Set(ctx, "a"))

@@ -8,8 +8,8 @@ import (
 // Grace is how long an application's code may take to return after its context has ended.
 const Grace = time.Second
 
-// RunOrAbandon calls f on a goroutine of its own, and returns true when f has returned. It returns false if f still runs
-// a [Grace] after ctx has ended. Go cannot end a goroutine, so f is then left behind.
+// RunOrAbandon calls f on a separate goroutine, and returns true when f has returned. It returns false if f is still running a
+// [Grace] period after ctx has ended. Go cannot stop a goroutine, so f is then left running.
 func RunOrAbandon(ctx context.Context, f func()) (returned bool) {
 	done := make(chan struct{})
 	go func() {

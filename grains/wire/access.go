@@ -1,7 +1,7 @@
 package wire
 
-// Access is a call or a write that a client or a device asks for, as rules and hooks see it; see grains.Call. A write has a
-// Variable. A Grain without a Method is a change of that grain in the client's own atomic block.
+// Access is a call or a write that a client or a device requests, as rules and hooks see it; see grains.Call. For a write,
+// Variable is set. If Grain is set without a Method, the client changes that grain in a transaction of its own.
 type Access struct {
 	Principal string
 	Grain     ID
@@ -10,23 +10,23 @@ type Access struct {
 }
 
 func (a Access) String() string {
-	who := "somebody"
+	subject := "somebody"
 	if a.Principal != "" {
-		who = a.Principal
+		subject = a.Principal
 	}
 
 	switch {
 	case !a.Variable.IsZero():
-		return who + " writing " + a.Variable.String()
+		return subject + " writing " + a.Variable.String()
 	case a.Method == "":
-		return who + " changing " + a.Grain.String() + " in an atomic block of its own"
+		return subject + " changing " + a.Grain.String() + " in a transaction of its own"
 	}
 
-	return who + " calling " + a.Grain.String() + "." + a.Method
+	return subject + " calling " + a.Grain.String() + "." + a.Method
 }
 
-// Reading is a read that a client or a device asks for, as rules and hooks see it; see grains.Reading. It is of a View, of
-// the Keys of a family, or else of one Variable.
+// Reading is a read that a client or a device requests, as rules and hooks see it; see grains.Reading. It reads a View, the Keys
+// of a family, or else one Variable.
 type Reading struct {
 	Principal string
 	Variable  ID
@@ -35,17 +35,17 @@ type Reading struct {
 }
 
 func (r Reading) String() string {
-	who := "somebody"
+	subject := "somebody"
 	if r.Principal != "" {
-		who = r.Principal
+		subject = r.Principal
 	}
 
 	switch {
 	case r.View != "":
-		return who + " following " + r.View
+		return subject + " following " + r.View
 	case r.Keys:
-		return who + " listing the keys of " + r.Variable.Kind()
+		return subject + " listing the keys of " + r.Variable.Kind()
 	}
 
-	return who + " reading " + r.Variable.String()
+	return subject + " reading " + r.Variable.String()
 }

@@ -12,13 +12,13 @@ type AccountDeleter interface {
 
 // DeleteAccount is grains.DeleteAccount. It is refused unless e is an AccountDeleter, and inside a transaction. e may be nil.
 func DeleteAccount(ctx context.Context, e Engine, principal string) error {
-	d, may := e.(AccountDeleter)
+	deleter, ok := e.(AccountDeleter)
 	switch {
-	case !may:
+	case !ok:
 		return fmt.Errorf("only silos, grains and actions can delete an account. Call a grain that does: %w", ErrDenied)
 	case BlockOf(ctx) != nil:
 		return fmt.Errorf("a transaction cannot delete an account, because it could not undo that. Call a durable method that deletes it: %w", ErrUnsupported)
 	}
 
-	return d.DeleteAccount(ctx, principal)
+	return deleter.DeleteAccount(ctx, principal)
 }

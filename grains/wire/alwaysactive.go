@@ -18,7 +18,7 @@ var errAlwaysActive = errors.New("only silos activate a grain that is always act
 // IsAlwaysActive reports whether r is the reminder that keeps its grain active.
 func (r Reminder) IsAlwaysActive() bool { return r.Method == alwaysActiveMethod && !r.Post }
 
-// alwaysActiveReminder returns the reminder as it is stored. It is retried without end.
+// alwaysActiveReminder returns the reminder as it is stored. It is retried indefinitely.
 func alwaysActiveReminder() Reminder {
 	return Reminder{Method: alwaysActiveMethod, Name: AlwaysActive, Schedule: Schedule{At: time.Now().UTC()}.Retry(math.MaxInt32, time.Second)}
 }
@@ -38,15 +38,15 @@ func alwaysActiveTick() Handler {
 // SetAlwaysActive is grains.SetAlwaysActive.
 //
 //go:noinline
-func SetAlwaysActive(ctx context.Context, to Referrer) error {
-	_, err := change(ctx, to, reminderChange{Reminder: Reminder{Method: alwaysActiveMethod}})
+func SetAlwaysActive(ctx context.Context, target Referrer) error {
+	_, err := requestReminderChange(ctx, target, reminderChange{Reminder: Reminder{Method: alwaysActiveMethod}})
 	return withAdvice(err, "grains.SetAlwaysActive needs a release after 0.5 on all silos")
 }
 
 // ClearAlwaysActive is grains.ClearAlwaysActive.
 //
 //go:noinline
-func ClearAlwaysActive(ctx context.Context, to Referrer) error {
-	_, err := change(ctx, to, reminderChange{Reminder: Reminder{Method: alwaysActiveMethod}, clear: true})
+func ClearAlwaysActive(ctx context.Context, target Referrer) error {
+	_, err := requestReminderChange(ctx, target, reminderChange{Reminder: Reminder{Method: alwaysActiveMethod}, clear: true})
 	return err
 }

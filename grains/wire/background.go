@@ -9,19 +9,20 @@ import (
 	"time"
 )
 
-// Background work is the calls that silos make by themselves: ticks of reminders, durable calls, and deliveries of events.
-// Whoever makes one try of such a call wraps its engine with InBackground. The wrapper marks the call as a BackgroundCall,
-// which tells the grain's host the method's timeout, and stops waiting if the method ignores the end of its context.
+// Background work consists of the calls that silos make by themselves: reminder ticks, durable calls and event deliveries. The
+// code that makes an attempt at such a call wraps its engine with InBackground. The wrapper marks the call as a BackgroundCall,
+// which passes the method's timeout to the grain's host, and stops waiting if the method ignores the cancellation of its context.
 
-// Limits are what the directives timeout and tries say of a method that silos call by themselves. Zero is the default.
+// Limits holds the values of the timeout and tries directives of a method that silos call by themselves. Zero selects the
+// default.
 type Limits struct {
-	Timeout time.Duration // of one try, from the start of its turn
+	Timeout time.Duration // per attempt, from the start of its turn
 	Tries   int
 }
 
 const (
-	// DefaultTimeout ends a try of a method that declares no timeout. The method's context does not show it as a deadline, so
-	// the calls that the method makes keep their own limit.
+	// DefaultTimeout limits an attempt of a method that declares no timeout. The method's context does not report it as a
+	// deadline, so the calls that the method makes keep their own timeout.
 	DefaultTimeout = 24 * time.Hour
 	// NoTimeout is for methods of the framework that bound their work themselves.
 	NoTimeout time.Duration = -1
@@ -33,7 +34,7 @@ func LimitsOf(h Handler) Limits {
 	return limits
 }
 
-// directivesOf returns what the directives of a method say beyond its Traits.
+// directivesOf returns the settings from a method's directives that are not part of its Traits.
 func directivesOf(h Handler) (limits Limits, ordered bool) {
 	if m, ok := h.(interface{ directives() (Limits, bool) }); ok {
 		return m.directives()
@@ -44,29 +45,29 @@ func directivesOf(h Handler) (limits Limits, ordered bool) {
 
 func (m *Method[A, R]) directives() (Limits, bool) { return m.Limits, m.Ordered }
 
-// Background is what travels with one try of a tick, a durable call or an event.
+// Background is the metadata that is sent with one attempt of a tick, a durable call or an event delivery.
 type Background struct {
 	Timeout time.Duration // as in Limits
-	// Keeper is the grain that stores what the try is made for: a reminder, a durable call, or the retry of a dead letter.
-	// ID identifies that there. The method does not run if it is gone when the turn comes. Keeper is zero if there is
-	// nothing to check.
+	// Keeper is the grain that stores the work item of the attempt: a reminder, a durable call, or the retry of a dead letter. ID
+	// identifies the item within that grain. The method does not run if the item no longer exists when the turn starts. Keeper is
+	// zero if there is nothing to check.
 	Keeper ID
 	ID     uint64
 	Series *Series // may be nil
-	// Position is that of the try's [Cause], or 0 if it is unknown. It travels in the call's Values.
+	// Position is the position of the attempt's [Cause], or 0 if it is unknown. It is sent in the call's Values.
 	Position uint64
 }
 
-// Series lets one try carry further calls of the same method, whose result must be a bool. The grain's silo makes as many of
-// them as it likes, in order, each only if the call before has returned true. The try has the outcome of the last call that
-// was made. Silos of earlier releases make none.
+// Series lets one attempt carry a batch of further calls of the same method, whose result must be a bool. The grain's silo makes
+// any number of them, in order, each only if the previous call returned true. The outcome of the attempt is that of the last call
+// that was made. Silos of earlier releases make none of the further calls.
 type Series struct {
 	Args [][]byte // encoded
-	// Passed is how many calls have succeeded before that last one. Without an answer, more may have.
+	// Passed is the number of calls that succeeded before the last one. If no reply arrived, more calls may have succeeded.
 	Passed atomic.Int32
 }
 
-// Limit is how long the method may run.
+// Limit returns how long the method may run.
 func (b Background) Limit() time.Duration {
 	switch {
 	case b.Timeout == 0:
@@ -78,29 +79,31 @@ func (b Background) Limit() time.Duration {
 	return b.Timeout
 }
 
-// Longest is how long a try may take. It waits up to 30 seconds for a silo, and as long for its turn.
+// Longest returns the maximum duration of an attempt, which may wait up to 30 seconds for a silo, and as long again for its turn.
 func (b Background) Longest() time.Duration { return time.Minute + b.Limit() + Grace }
 
-// BackgroundCall is the invocation of such a try. Its context has no deadline.
+// BackgroundCall is the invocation of one attempt of background work. Its context has no deadline.
 //
-// The host starts the method's timeout with the turn. The default timeout is no deadline of the context: the calls that
+// The host starts the method's timeout when the turn starts. The default timeout is not a deadline of the context: the calls that
 // the method makes would inherit it, and two grains that wait for each other would wait for a day instead of 30 seconds.
 type BackgroundCall struct {
 	Invocation
 	Background
-	// May is asked before the call is sent again, and ends it with its error. It may be nil.
+	// May is called before the call is resent. If it returns an error, the call ends with that error. It may be nil.
 	May func() error
 }
 
-// InBackground returns an engine whose calls are tries of background work. They behave the same whichever silo has the
-// grain. A method that ignores the end of its context is left running, and its try has failed. may becomes
+// InBackground returns an engine whose calls are attempts of background work. They behave the same regardless of which silo hosts
+// the grain. A method that ignores the cancellation of its context is left running, and its attempt fails. checkResend becomes
 // BackgroundCall.May.
-func InBackground(e Engine, b Background, may func() error) Engine { return background{e, b, may} }
+func InBackground(e Engine, b Background, checkResend func() error) Engine {
+	return background{e, b, checkResend}
+}
 
 type background struct {
 	Engine
 	Background
-	may func() error
+	checkResend func() error
 }
 
 func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
@@ -109,13 +112,13 @@ func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 
 	var err error
 	returned := RunOrAbandon(bounded, func() {
-		err = callCheckingDepth(WithoutDeadline(bounded), b.Engine, to, &BackgroundCall{inv, b.Background, b.may})
+		err = callCheckingDepth(WithoutDeadline(bounded), b.Engine, to, &BackgroundCall{inv, b.Background, b.checkResend})
 	})
 	switch {
 	// err may be read only if the call has returned. A success counts even if it is late.
 	case returned && (err == nil || bounded.Err() == nil):
 		return err
-	// The caller has ended the try, and not its timeout.
+		// The attempt was cancelled by the caller, and did not reach its timeout.
 	case ctx.Err() != nil:
 		return &CallError{To: to, Method: inv.Method().Info().Name, Cause: ErrUnknown, Detail: "the silo has stopped waiting for it", Ended: ctx.Err()}
 	}
@@ -124,12 +127,12 @@ func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 		to, b.Limit(), context.DeadlineExceeded)
 }
 
-// Try is Call for one try of background work; see InBackground.
+// Try is Call for one attempt of background work; see InBackground.
 func Try[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A, b Background) (R, error) {
-	return Call(ctx, Ref{InBackground(r.at(), b, nil), r.id}, m, args)
+	return Call(ctx, Ref{InBackground(r.resolveEngine(), b, nil), r.id}, m, args)
 }
 
-// WithoutDeadline returns a context that ends with ctx, and does not say when.
+// WithoutDeadline returns a context that ends with ctx, but reports no deadline.
 func WithoutDeadline(ctx context.Context) context.Context { return noDeadlineContext{ctx} }
 
 type noDeadlineContext struct{ context.Context }
@@ -138,22 +141,22 @@ func (noDeadlineContext) Deadline() (time.Time, bool) { return time.Time{}, fals
 
 // These prefixes of CallError.Detail say why a call did not run. Silos of earlier releases report that in no other way.
 const (
-	activating = "activating "
+	activatingPrefix = "activating "
 	// NoTurn is the prefix that a host writes when a call has waited too long for its turn.
 	NoTurn = "gave up waiting for its turn: "
 	// NoCause is the prefix of the error of a variable that background work cannot use yet, because of its [Cause].
 	NoCause = "gave up waiting for the transaction that caused this work: "
 )
 
-// Unactivated says whether a call did not run because its grain failed to activate.
-func Unactivated(err error) bool { return refusedWith(err, activating) }
+// Unactivated reports whether a call did not run because its grain failed to activate.
+func Unactivated(err error) bool { return refusedWith(err, activatingPrefix) }
 
-// OutageTime is for how long background work that is [Interrupted] is repeated without using a try.
+// OutageTime is how long background work that is [Interrupted] is retried without counting against its attempts.
 const OutageTime = 5 * time.Minute
 
-// Interrupted says whether a method has returned err because a grain that it called lost its silo, or because no replica had
-// its [Cause] in time. If the error leaves that open, it asks lostSilo.
-// For a transaction the callee is zero, because its error does not say what it has waited for.
+// Interrupted reports whether a method returned err because a grain that it called lost its silo, or because no replica had
+// applied its [Cause] in time. If the error is inconclusive, it calls lostSilo. For a transaction the callee is zero, because its
+// error does not say which grain it was waiting for.
 func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 	call, _ := errors.AsType[*CallError](err)
 	_, inDoubt := errors.AsType[*InDoubt](err)
@@ -172,7 +175,7 @@ func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 	return lostSilo(call.To)
 }
 
-// Busy says whether a call did not run because other calls had its grain's turn for too long.
+// Busy reports whether a call did not run because other calls held its grain's turn for too long.
 func Busy(err error) bool { return refusedWith(err, NoTurn) }
 
 func refusedWith(err error, detail string) bool {

@@ -6,32 +6,32 @@ import (
 	"sync/atomic"
 )
 
-// Barrier makes a client refuse all requests for a time, such as while another cluster has taken the place of its own. While
-// it is closed it holds the error to refuse them with, and closing it cancels the requests that wait. The zero Barrier is
-// open. It is safe for concurrent use.
+// Barrier makes a client refuse all requests temporarily, for example while another cluster has taken the place of the client's
+// own cluster. A closed barrier holds the error with which requests are refused, and closing it cancels the waiting requests. The
+// zero Barrier is open. It is safe for concurrent use.
 type Barrier struct {
-	why     atomic.Pointer[error]
+	cause   atomic.Pointer[error]
 	mu      sync.Mutex
 	waiting map[*context.CancelCauseFunc]struct{}
 }
 
-// Bar closes the barrier with an error that is an ErrNotExecuted. Nil opens it.
-func (b *Barrier) Bar(why error) {
+// Bar closes the barrier with cause, which is an ErrNotExecuted. A nil cause opens the barrier.
+func (b *Barrier) Bar(cause error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	b.why.Store(&why)
-	if why != nil {
+	b.cause.Store(&cause)
+	if cause != nil {
 		for cancel := range b.waiting {
-			(*cancel)(why)
+			(*cancel)(cause)
 		}
 	}
 }
 
 // Barred returns the error that the barrier was closed with, or nil if it is open.
 func (b *Barrier) Barred() error {
-	if why := b.why.Load(); why != nil {
-		return *why
+	if cause := b.cause.Load(); cause != nil {
+		return *cause
 	}
 	return nil
 }

@@ -8,8 +8,7 @@ import (
 // Silos of different builds may compute a view differently, as during a rolling upgrade. So a reader names the Build that it
 // was compiled with, and gets only a view that the same code has computed.
 
-// Build identifies the code of a view, and of all that the view is computed from, by two hashes. A hash that is not known is
-// 0.
+// Build identifies the code of a view, and of everything that the view is computed from, by two hashes. An unknown hash is 0.
 type Build struct {
 	// Fingerprint is a hash of the source code as it is written. All generated code has it.
 	Fingerprint uint64
@@ -17,7 +16,7 @@ type Build struct {
 	Code uint64
 }
 
-// Serves says whether the view that b computes may be given to a reader of the build want.
+// Serves reports whether the view that b computes may be given to a reader of the build want.
 func (b Build) Serves(want Build) bool {
 	if b.Code != 0 && want.Code != 0 {
 		return b.Code == want.Code
@@ -52,13 +51,13 @@ func (e *BuildError) Operator() *OperatorError {
 
 type buildKey struct{}
 
-// WithBuild returns a context in which a silo's Engine.Follow gives the view of another build. The copy has the encodings of the
-// elements, as strings, and ends with ctx.
+// WithBuild returns a context in which a silo's Engine.Follow returns the view of another build. That copy of the view holds the
+// encodings of the elements, as strings, and lasts until ctx ends.
 func WithBuild(ctx context.Context, b Build) context.Context {
 	return context.WithValue(ctx, buildKey{}, b)
 }
 
-// BuildOf returns the build that ctx asks for, if it does.
+// BuildOf returns the build that ctx asks for, if any.
 func BuildOf(ctx context.Context) (Build, bool) {
 	b, ok := ctx.Value(buildKey{}).(Build)
 	return b, ok

@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// This file is the path of an ordinary grain call. Generated code describes each method in a Method, and its stub calls
-// Call. That hands an Invocation to the engine. If the grain is on this silo, the engine calls Invocation.Run, which clones
-// arguments and result. Otherwise it sends the encoded arguments, and the grain's silo passes them to Handler.Serve.
+// This file is the path of an ordinary grain call. Generated code describes each method in a Method, and its stub calls Call.
+// Call passes an Invocation to the engine. If the grain is on this silo, the engine calls Invocation.Run, which clones the
+// arguments and the result. Otherwise it sends the encoded arguments, and the grain's silo passes them to Handler.Serve.
 
-// Invocation is one call as an engine sees it, whatever its types.
+// Invocation is one call as an engine sees it, independent of its argument and result types.
 type Invocation interface {
-	// Method is the called method.
+	// Method returns the called method.
 	Method() Handler
-	// Traits are those of the method, as far as they apply to this call.
+	// Traits returns the traits of the method, as far as they apply to this call.
 	Traits() Traits
-	// Run calls impl, which implements the grain's interface, with clones of the arguments, and keeps a
-	// clone of the result. The error is the method's own.
+	// Run calls impl, which implements the grain's interface, with clones of the arguments, and keeps a clone of the result. It
+	// returns the method's error.
 	Run(ctx context.Context, impl any) error
 	// AppendArgs appends the encoding of the arguments.
 	AppendArgs(b []byte) []byte
@@ -31,77 +31,76 @@ type MethodInfo struct {
 	Number uint32
 	Name   string
 	Traits
-	// Of is the interface, nil in code that an older grainc wrote.
+	// Of is the interface that declares the method. It is nil in code that an older grainc generated.
 	Of *Interface
 }
 
-// Traits are what the directives of a method say of it.
+// Traits are the properties that directives give to a method.
 type Traits struct {
-	// ReadOnly: the method changes nothing. Calls of such methods of one grain may run side by side, and one
-	// whose fate is unknown is made again.
+	// ReadOnly means that the method changes nothing. Calls of such methods of one grain may run concurrently, and a call whose
+	// outcome is unknown is retried.
 	ReadOnly bool
-	// Reentrant: while the method waits for a call that it makes, other calls of its grain may run, those
-	// that come back among them.
+	// Reentrant means that other calls of the grain may run while the method waits for a call that it has made. That includes
+	// calls that come back to the grain as a result.
 	Reentrant bool
-	// OneWay: nobody waits for the method. See Send.
+	// OneWay means that the caller does not wait for the method. See Send.
 	OneWay bool
-	// Idempotent: running the method twice does what running it once does; a call whose fate is unknown is
-	// made again.
+	// Idempotent means that running the method twice has the same effect as running it once. A call whose outcome is unknown is
+	// retried.
 	Idempotent bool
-	// Reminder: silos call the method by schedules. See SetReminder.
+	// Reminder means that silos call the method on a schedule. See SetReminder.
 	Reminder bool
-	// Durable: a call of the method is stored, and made at least once. See Post.
+	// Durable means that a call of the method is stored, and made at least once. See Post.
 	Durable bool
-	// Stream: the method returns an iter.Seq2[R, error]. See StreamMethod.
+	// Stream means that the method returns an iter.Seq2[R, error]. See StreamMethod.
 	Stream bool
 }
 
-// String names the traits that are set, "readonly, reentrant"; "none" for none.
+// String lists the traits that are set, such as "readonly, reentrant", or returns "none".
 func (t Traits) String() string {
-	var set []string
-	for _, one := range []struct {
+	var names []string
+	for _, trait := range []struct {
 		is   bool
 		name string
 	}{
 		{t.ReadOnly, "readonly"}, {t.Reentrant, "reentrant"}, {t.OneWay, "oneway"}, {t.Idempotent,
 			"idempotent"}, {t.Stream, "stream"}, {t.Reminder, "reminder"}, {t.Durable, "durable"},
 	} {
-		if one.is {
-			set = append(set, one.name)
+		if trait.is {
+			names = append(names, trait.name)
 		}
 	}
 
-	if set == nil {
+	if names == nil {
 		return "none"
 	}
 
-	return strings.Join(set, ", ")
+	return strings.Join(names, ", ")
 }
 
-// String is the method's name.
+// String returns the method's name.
 func (m MethodInfo) String() string { return m.Name }
 
 // Interface is a grain interface as one build knows it.
 type Interface struct {
 	Kind string
-	// Name is that of the Go interface, "shop.Till", where Kind is another.
+	// Name is the name of the Go interface, such as "shop.Till", if it differs from Kind.
 	Name string
-	// Version is what the directive version says, 0 without one: for people.
+	// Version is the value of the version directive, or 0 if there is none. It is informational.
 	Version uint32
-	// Fingerprint is a hash of the methods, their traits and the shapes of what they take and return. Equal
-	// ones need no further look.
+	// Fingerprint is a hash of the methods, their traits, and the shapes of their arguments and results. Interfaces with equal
+	// fingerprints need no further compatibility check.
 	Fingerprint uint64
-	// Lineage is the fingerprint that the interface had when its numbers were first given out. Interfaces
-	// of one lineage can talk whatever else differs, because numbers keep their meaning; those of different
-	// lineages cannot.
+	// Lineage is the fingerprint that the interface had when its numbers were first assigned. Interfaces of the same lineage are
+	// compatible whatever else differs, because numbers keep their meaning. Interfaces of different lineages are not.
 	Lineage uint64
-	// Transparent reports whether the lock file of the interface's package has the line "location transparent". A call to a
-	// grain on the caller's own silo then behaves like a call to another silo. The setting does not travel and is no part of the
+	// Transparent reports whether the lock file of the interface's package has the line "location transparent". A call to a grain
+	// on the caller's own silo then behaves like a call to another silo. The setting is not sent and is not part of the
 	// fingerprint, so builds with and without it work together.
 	Transparent bool
 }
 
-// GoName returns i.Name, "" without an interface.
+// GoName returns i.Name, or "" if i is nil.
 func (i *Interface) GoName() string {
 	if i == nil {
 		return ""
@@ -109,18 +108,19 @@ func (i *Interface) GoName() string {
 	return i.Name
 }
 
-// Handler is a method of a grain interface as engines see it, whatever its types; *Method implements it.
+// Handler is a method of a grain interface as engines see it, independent of its argument and result types. *Method implements
+// it.
 type Handler interface {
 	Info() MethodInfo
-	// ResultCodec is the Codec of the method's result; EmptyCodec for a method that returns an error alone.
+	// ResultCodec returns the Codec of the method's result, or EmptyCodec if the method returns only an error.
 	ResultCodec() any
 	// Serve decodes the arguments, calls impl and appends the encoding of the result to b.
 	Serve(ctx context.Context, impl any, args, b []byte) ([]byte, error)
 	ErrorTable() *ErrorTable
 }
 
-// Method describes one method of a grain interface, with the types of its arguments (a generated struct
-// where there are several) and of its result. Generated code holds one, as a variable, for each.
+// Method describes one method of a grain interface, with the types of its arguments (a generated struct where there are several)
+// and of its result. Generated code declares one such variable per method.
 type Method[A, R any] struct {
 	Number uint32
 	Name   string
@@ -144,11 +144,11 @@ type Method[A, R any] struct {
 	Limits Limits
 	// Ordered is set, together with Traits.OneWay, for //grain:ordered. See IsOrdered.
 	Ordered bool
-	// Admit may refuse the call of a durable method. The silo that is to store the call asks it.
+	// Admit may refuse a call of a durable method. The silo that is about to store the call invokes it.
 	Admit func(e Engine, to ID, a A) error
 }
 
-// String is the method's name.
+// String returns the method's name.
 func (m *Method[A, R]) String() string { return m.Name }
 
 // Info describes the method.
@@ -156,10 +156,10 @@ func (m *Method[A, R]) Info() MethodInfo {
 	return MethodInfo{m.Number, m.Name, m.Traits, m.Of}
 }
 
-// ResultCodec is the codec of the method's result.
+// ResultCodec returns the codec of the method's result.
 func (m *Method[A, R]) ResultCodec() any { return m.Result }
 
-// ErrorTable is the table by which errors of the method travel.
+// ErrorTable returns the table with which the method's errors are encoded and decoded.
 func (m *Method[A, R]) ErrorTable() *ErrorTable { return m.Errors }
 
 // Serve implements Handler.
@@ -175,7 +175,7 @@ func (m *Method[A, R]) Serve(ctx context.Context, impl any, args, b []byte) ([]b
 
 	r, err := m.Do(ctx, impl, a)
 	if err != nil {
-		return nil, insideBlock(ctx, err)
+		return nil, markUnservedInTransaction(ctx, err)
 	}
 
 	return encode(m.Result, b, r)
@@ -183,7 +183,7 @@ func (m *Method[A, R]) Serve(ctx context.Context, impl any, args, b []byte) ([]b
 
 // call is the Invocation of a Method. It holds the arguments and the result as Go values.
 type call[A, R any] struct {
-	_      [0]func() // Go compiles no equality function for each instance
+	_      [0]func() // keeps the compiler from generating an equality function for each instantiation
 	m      *Method[A, R]
 	args   A
 	result R
@@ -201,7 +201,7 @@ func (c *call[A, R]) DecodeResult(b []byte) (err error) {
 func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 	a, err := duplicate(c.m.Args, c.args)
 	if err != nil {
-		return &unsendable{err}
+		return &unsendableError{err}
 	}
 
 	if c.m.BindArgs != nil {
@@ -210,7 +210,7 @@ func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 
 	r, err := c.m.Do(ctx, impl, a)
 	if err != nil {
-		return localError(ctx, insideBlock(ctx, err), c.m.Errors)
+		return localError(ctx, markUnservedInTransaction(ctx, err), c.m.Errors)
 	}
 
 	c.result, err = duplicate(c.m.Result, r)
@@ -225,26 +225,26 @@ func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 	return nil
 }
 
-// Call makes the call that a stub's method stands for.
+// Call makes a grain call on behalf of a stub's method.
 func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, error) {
-	var none R
+	var zero R
 	c := &call[A, R]{m: m, args: args}
-	e := r.at()
+	e := r.resolveEngine()
 
 	if m.ArgsSize != nil {
 		if err := checkArguments(e, r.id, c, m.ArgsSize(args)); err != nil {
-			return none, unknownIfRetry(ctx, err, r.id, c)
+			return zero, unknownIfRetry(ctx, err, r.id, c)
 		}
 	}
 
 	if err := callCheckingDepth(ctx, e, r.id, c); err != nil {
-		return none, unknownIfRetry(ctx, uniformIfTooLarge(e, m.Of, err), r.id, c)
+		return zero, unknownIfRetry(ctx, uniformIfTooLarge(e, m.Of, err), r.id, c)
 	}
 
 	if m.ResultSize != nil {
 		limit := limitBelow(e, m.ResultSize(c.result))
 		if limit > 0 && len(m.Result.Append(nil, c.result)) > limit {
-			return none, resultTooLarge(r.id, m.Name, limit)
+			return zero, resultTooLarge(r.id, m.Name, limit)
 		}
 	}
 
@@ -267,21 +267,21 @@ func Describe(inv Invocation) (method string, traits *Traits) {
 	return inv.Method().Info().Name, &t
 }
 
-// describer is a call of any types. result points to where it keeps its result.
+// describer is implemented by every instantiation of call. result points to the field that holds the call's result.
 type describer interface {
 	describe() (method string, traits *Traits, result any)
 }
 
 func (c *call[A, R]) describe() (string, *Traits, any) { return c.m.Name, &c.m.Traits, &c.result }
 
-// Send makes the call of a method that is one-way. The stub of a method with //grain:oneway is
+// Send calls a one-way method. The stub of a method with //grain:oneway is
 //
 //	func (r userRef) Poke(ctx context.Context, a string) error {
 //		return wire.Send(ctx, r.Ref, &methodUserPoke, a)
 //	}
 //
-// where methodUserPoke is a Method[A, struct{}] with Traits.OneWay. It returns when the call is on its way,
-// nil or an error that is ErrNotExecuted. The arguments are copied before that.
+// where methodUserPoke is a Method[A, struct{}] with Traits.OneWay. Send returns once the call is on its way. Its error is nil or
+// an ErrNotExecuted. The arguments are copied before it returns.
 func Send[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) error {
 	args, err := duplicate(m.Args, args)
 	if err != nil {
@@ -289,7 +289,7 @@ func Send[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 	}
 
 	c := &call[A, struct{}]{m: m, args: args}
-	e := r.at()
+	e := r.resolveEngine()
 	if m.ArgsSize != nil {
 		if err := checkArguments(e, r.id, c, m.ArgsSize(args)); err != nil {
 			return err

@@ -8,7 +8,7 @@ import (
 )
 
 // A CallError tells a caller what went wrong with a call, as opposed to the error that the method returned. Its Cause often
-// gives the call's fate: not executed, or unknown. This file also has its wire form, which appendErrorAt and decodeError
+// states the call's outcome: not executed, or unknown. This file also has its wire format, which appendErrorAt and decodeError
 // (errors.go) use for the CallError inside an error.
 
 // CallError is a failure of a call itself, and not an error that the called method returned. If PassedOn is set, it is the
@@ -17,20 +17,20 @@ type CallError struct {
 	To     ID
 	Method string
 	Cause  error
-	// Call names the call, when its fate is unknown and it came from outside: for txn.Outcome.
+	// Call identifies the call for txn.Outcome, if its outcome is unknown and it came from outside the cluster.
 	Call BlockID
 	// Detail says what happened.
 	Detail string
-	// Ended is context.Canceled or context.DeadlineExceeded where the call ended because its context had, or
-	// because of the limit of one without a deadline; else nil. errors.Is finds it.
+	// Ended is context.Canceled or context.DeadlineExceeded if the call ended because its context did, or because it reached the
+	// default timeout for calls without a deadline. Otherwise it is nil. errors.Is matches it.
 	Ended error
-	// PassedOn says that the method, or its grain's OnActivate, made the failed call, and returned this error inside its
+	// PassedOn reports whether the method, or its grain's OnActivate, made the failed call, and returned this error inside its
 	// own.
 	PassedOn bool
 }
 
-// advice is what a caller can do about a call whose outcome is unknown. Nodes recognize an encoded CallError by its text, so that
-// has sentAdvice in all releases.
+// advice tells a caller what it can do about a call whose outcome is unknown. Nodes recognize an encoded CallError by its text,
+// so the encoded text uses sentAdvice in all releases.
 const (
 	advice     = ". If the method changes data only in transactions, ask txn.Outcome what became of call %v, or repeat it with txn.Retry"
 	sentAdvice = ". Ask txn.Outcome what became of call %v, or repeat it with txn.Retry"
@@ -38,7 +38,7 @@ const (
 
 func (e *CallError) Error() string { return e.text(advice) }
 
-// sentText returns the text that the encoding of an error has.
+// sentText returns the text that goes into the encoding of err.
 func sentText(err error, f fate) string {
 	if call, ok := err.(*CallError); ok && f == fateAsStated {
 		return call.text(sentAdvice)
@@ -46,9 +46,9 @@ func sentText(err error, f fate) string {
 	return err.Error()
 }
 
-// isSentAs reports whether that is the text in the encoding of e. The Error method of a cause may panic for what hostile bytes
-// put into it.
-func (e *CallError) isSentAs(text string) (is bool) {
+// isSentAs reports whether text is the text in the encoding of e. It recovers from panics, because the Error method of a cause
+// may panic on values that were decoded from hostile input.
+func (e *CallError) isSentAs(text string) (matches bool) {
 	defer func() { _ = recover() }()
 	return e.text(sentAdvice) == text
 }
@@ -78,31 +78,31 @@ func (e *CallError) text(advice string) string {
 	return b.String()
 }
 
-// WithoutFate removes the texts of ErrNotExecuted and ErrUnknown from the end of a text. Use it when the text becomes the
-// reason in another error. That error states a fate of its own, which may be the opposite: if a question about a call was
-// not executed, the fate of the call is unknown.
+// WithoutFate removes the texts of ErrNotExecuted and ErrUnknown from the end of text. Use it when the text becomes the reason in
+// another error. That error states its own outcome, which may be the opposite: if a query about a call was not executed, the
+// outcome of the call is unknown.
 func WithoutFate(text string) string {
 	for {
-		short := text
-		for _, fate := range []error{ErrNotExecuted, ErrUnknown} {
-			short = strings.TrimSuffix(strings.TrimSuffix(short, fate.Error()), ": ")
+		trimmed := text
+		for _, outcome := range []error{ErrNotExecuted, ErrUnknown} {
+			trimmed = strings.TrimSuffix(strings.TrimSuffix(trimmed, outcome.Error()), ": ")
 		}
 
-		if short == text {
+		if trimmed == text {
 			return text
 		}
 
-		text = short
+		text = trimmed
 	}
 }
 
 // Unwrap returns Cause.
 func (e *CallError) Unwrap() error { return e.Cause }
 
-// Is says that e is the error of the context that ended it, too.
+// Is reports whether target is the context error that ended the call.
 func (e *CallError) Is(target error) bool { return e.Ended != nil && target == e.Ended }
 
-// EndOf returns CallError.Ended for a call that has waited as long as it may: the error of ctx, or else DeadlineExceeded.
+// EndOf returns CallError.Ended for a call that has timed out: the error of ctx, or else DeadlineExceeded.
 func EndOf(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -120,36 +120,36 @@ func MarkEnded(ctx context.Context, err error) error {
 	return &markedError{err, ctx.Err()}
 }
 
-// NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err says
-// about calls that OnActivate made. It panics if a method of err does.
+// NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err says about
+// calls that OnActivate made. NotActivated panics if a method of err panics.
 func NotActivated(to ID, method string, err error, t *ErrorTable) *CallError {
 	return &CallError{
 		To:     to,
 		Method: method,
 		Cause:  fmt.Errorf("%w: %w", ErrNotExecuted, errorForCaller(err, t, methodNotRun)),
-		Detail: activating + to.String(),
+		Detail: activatingPrefix + to.String(),
 	}
 }
 
-// maxCallDepth bounds how deep CallErrors inside of CallErrors are encoded and decoded.
+// maxCallDepth limits the depth to which nested CallErrors are encoded and decoded.
 const maxCallDepth = 4
 
-// sentCall is a CallError as it travels.
+// sentCall is the wire format of a CallError.
 type sentCall struct {
 	to             ID
 	method, detail string
 	cause          []byte
 	ended          uint64
-	call           BlockID // for txn.Outcome, if its fate is unknown
+	call           BlockID // for txn.Outcome, if the outcome is unknown
 	own            bool
 }
 
 const endedCanceled, endedDeadline = 1, 2
 
-// append appends the encoding. own says that e is the failure of the very call that is being answered, and not of one that
-// the method made. t and f are passed on to the encoder of Cause. depth is how many CallErrors are around e.
+// append appends the encoding. own is true if e is the failure of the call that is being answered, and not of one that the method
+// made. t and f are passed on to the encoder of Cause. depth is the number of CallErrors that wrap e.
 func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int) []byte {
-	m := sentCall{to: e.To, method: e.Method, detail: shortened(e.Detail), call: e.Call, own: own}
+	m := sentCall{to: e.To, method: e.Method, detail: truncateErrorText(e.Detail), call: e.Call, own: own}
 	if e.Cause != nil {
 		m.cause = appendErrorAt(nil, e.Cause, t, f, depth+1)
 	}

@@ -5,12 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// Cause stands for the transaction that has caused some background work. It travels in the Values of each call that the work
+// Cause represents the transaction that has caused some background work. It is sent in the Values of each call that the work
 // makes, and replicas of variables serve those calls only once they have applied that transaction.
 //
 // A Cause is a position of ledger 0, which orders all transactions that write variables. Any position after the commit will do,
-// so each attempt takes a new one, and none is ever stored. If the silo that starts the attempt knows no such position, it is
-// unknown at first. The first use of a variable then asks the ledger's leader, so work that uses none pays nothing.
+// so each attempt takes a new one, and none is ever stored. If the silo that starts the attempt knows no such position, the Cause
+// is unknown at first. The first use of a variable then asks the ledger's leader, so work that uses no variables pays nothing.
 type Cause struct{ position atomic.Uint64 }
 
 // Position returns the position, or 0 while it is unknown.
@@ -22,8 +22,8 @@ func (c *Cause) Resolve(position uint64) { c.position.Store(position) }
 // CauseOf returns the cause of the background work that ctx serves, or nil.
 func CauseOf(ctx context.Context) *Cause { return ValuesOf(ctx).Cause() }
 
-// WithCause returns the context for one attempt of background work. The transaction that has caused the work must have
-// committed. position is not before that commit, or 0 if it is unknown.
+// WithCause returns the context for one attempt of background work. The transaction that has caused the work must have committed.
+// position is at or after that commit, or 0 if it is unknown.
 func WithCause(ctx context.Context, position uint64) context.Context {
 	return context.WithValue(ctx, ValuesKey{}, ValuesOf(ctx).WithCause(position))
 }
@@ -39,7 +39,7 @@ func (v *Values) Cause() *Cause {
 
 // WithCause returns the values with a new Cause, which their Onward values share. v may be nil.
 func (v *Values) WithCause(position uint64) *Values {
-	next := new(struct { // one allocation
+	next := new(struct { // a single allocation for all three
 		values, onward Values
 		cause          Cause
 	})

@@ -6,22 +6,22 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// ChangeNames gives names to the operations of an atomic block on one variable, so that an operation can say which earlier
-// ones it has observed. A position would not do as a name: grains that the block calls concurrently see different
-// operations, and none of them knows the order in the log. So a name is a hash of the operation's bytes and of how many
-// equal operations came before it. The zero value is ready for use.
-type ChangeNames struct{ equal map[uint64]uint64 }
+// ChangeNames assigns names to the operations of a transaction on one variable, so that an operation can refer to the earlier
+// operations that it has observed. A position would not work as a name: grains that the transaction calls concurrently see
+// different operations, and none of them knows their order in the log. So a name is a hash of the operation's bytes and of the
+// number of equal operations before it. The zero value is ready for use.
+type ChangeNames struct{ countByHash map[uint64]uint64 }
 
-// Next returns the name of the block's next operation, a multiple of [crdt.BlockDots] and not 0.
+// Next returns the name of the transaction's next operation, which is a nonzero multiple of [crdt.BlockDots].
 func (n *ChangeNames) Next(op []byte) uint64 {
-	if n.equal == nil {
-		n.equal = map[uint64]uint64{}
+	if n.countByHash == nil {
+		n.countByHash = map[uint64]uint64{}
 	}
 
 	hash := xxh3.Hash(op)
-	before := n.equal[hash]
-	n.equal[hash]++
-	const names = 1<<62/crdt.BlockDots - 1
+	occurrences := n.countByHash[hash]
+	n.countByHash[hash]++
+	const nameCount = 1<<62/crdt.BlockDots - 1
 
-	return (xxh3.HashSeed(op, before)%names + 1) * crdt.BlockDots
+	return (xxh3.HashSeed(op, occurrences)%nameCount + 1) * crdt.BlockDots
 }

@@ -5,17 +5,16 @@ import (
 	"slices"
 )
 
-// Claims is what a login has verified of its user; see grains.Claims. Engines share one by its pointer, and do not change
-// it.
+// Claims is what a login has verified about its user; see grains.Claims. Engines share a Claims by pointer, and never modify it.
 type Claims struct {
 	Name, Email string
 	Roles       []string
 }
 
 const (
-	// MaxRoles is how many roles claims have at most.
+	// MaxRoles is the maximum number of roles in a Claims.
 	MaxRoles = 256
-	// MaxClaimBytes is what their texts measure at most, all together.
+	// MaxClaimBytes is the maximum total size of the strings in a Claims.
 	MaxClaimBytes = 16 << 10
 )
 
@@ -27,13 +26,13 @@ func (c *Claims) Copy() Claims {
 	return Claims{c.Name, c.Email, slices.Clone(c.Roles)}
 }
 
-// ClaimsOf returns those of the request that ctx serves, nil if it has none.
+// ClaimsOf returns the claims of the request that ctx serves, or nil if it has none.
 func ClaimsOf(ctx context.Context) *Claims {
 	v, _ := ctx.Value(OriginKey{}).(*Values)
 	return v.Claims()
 }
 
-// Claims returns those of the origin, nil if it has none. v may be nil.
+// Claims returns the claims of the origin, or nil if it has none. v may be nil.
 func (v *Values) Claims() *Claims {
 	if v == nil {
 		return nil
@@ -41,12 +40,12 @@ func (v *Values) Claims() *Claims {
 	return v.claims
 }
 
-// WithClaims returns the values with other claims, or with none. Their Onward values get the same claims. Nil values have no
-// origin, and stay nil.
+// WithClaims returns the values with their claims replaced by c, which may be nil. Their Onward values get the same claims. Nil
+// values have no origin, and stay nil.
 func (v *Values) WithClaims(c *Claims) *Values {
 	if v == nil || v.claims == c {
 		return v
 	}
 
-	return v.changed(func(next *Values) { next.claims = c })
+	return v.withChange(func(next *Values) { next.claims = c })
 }

@@ -15,15 +15,15 @@ import (
 // protobuf's. Put… and Take… write and read a value that is a whole message, such as the only argument of a method. Append…
 // write one field of a larger message. PathError and Deeper serve the generated decoders of structs.
 
-// Codec encodes values of one type; see package crdt. A struct is encoded as a message; a value of any
-// other type as field 1 of a message. A field that holds the zero value is absent, pointers apart.
+// Codec encodes values of one type; see package crdt. A struct is encoded as a message; a value of any other type as field 1 of a
+// message. A field that holds the zero value is absent, unless it is a pointer.
 //
-// What does not survive: the difference between a nil and an empty slice or map (both arrive as nil);
-// the location and the monotonic reading of a time.Time, which arrives in UTC. The sign of a zero and the
-// bits of a NaN do survive, so floats that compare equal may differ in bytes.
+// Encoding does not preserve the difference between a nil and an empty slice or map (both decode as nil), or the location and the
+// monotonic reading of a time.Time, which decodes in UTC. It does preserve the sign of a zero and the bits of a NaN, so floats
+// that compare equal may have different encodings.
 type Codec[T any] = crdt.Codec[T]
 
-// EmptyCodec is the codec of nothing: no arguments, no result.
+// EmptyCodec is the codec for methods that have no arguments or no result.
 var EmptyCodec = Codec[struct{}]{Append: appendNothing, Decode: decodeNothing}
 
 func appendNothing(b []byte, _ struct{}) []byte { return b }
@@ -39,12 +39,12 @@ type (
 	}
 )
 
-// The ready codecs of types that are one number, string, byte slice or time.
+// The following are predefined codecs for types that consist of a single number, string, byte slice or time.
 
 // BoolCodec is the codec of a boolean type.
 func BoolCodec[T ~bool]() Codec[T] { return Codec[T]{Append: PutBool[T], Decode: TakeBool[T]} }
 
-// IntCodec is the codec of a signed integer type; time.Duration is one.
+// IntCodec is the codec of a signed integer type, such as time.Duration.
 func IntCodec[T Signed]() Codec[T] { return Codec[T]{Append: PutInt[T], Decode: TakeInt[T]} }
 
 // UintCodec is the codec of an unsigned integer type.
@@ -71,7 +71,7 @@ func BytesCodec[T ~[]byte]() Codec[T] {
 // TimeCodec is the codec of time.Time.
 func TimeCodec() Codec[time.Time] { return Codec[time.Time]{Append: PutTime, Decode: TakeTime} }
 
-// Put… append a value that stands alone, as field 1; Take… decode it.
+// The Put… functions append a standalone value as field 1, and the Take… functions decode it.
 
 // PutBool appends a boolean as field 1.
 func PutBool[T ~bool](b []byte, v T) []byte { return AppendBool(b, 1, v) }
@@ -184,16 +184,16 @@ func onlyVarint(b []byte) (v uint64, ok bool) {
 
 // take decodes a message that has a single value in field 1. read gets the Reader by value and returns it, because a Reader
 // that is passed by pointer would be allocated.
-func take[T any](b []byte, first Fields, read func(Reader) (T, Reader)) (v T, err error) {
-	for r := NewReader(b, first); ; {
+func take[T any](b []byte, fields Fields, read func(Reader) (T, Reader)) (v T, err error) {
+	for r := NewReader(b, fields); ; {
 		switch r.Next() {
 		case 0:
 			if r.err != nil {
-				var none T
-				return none, r.err
+				var zero T
+				return zero, r.err
 			}
 			return v, nil
-		case first[0].Tag:
+		case fields[0].Tag:
 			v, r = read(r)
 		default:
 			r.Skip()
@@ -201,7 +201,7 @@ func take[T any](b []byte, first Fields, read func(Reader) (T, Reader)) (v T, er
 	}
 }
 
-// Append… append one field, unless it is zero.
+// The Append… functions append one field, unless its value is zero.
 
 // AppendBool appends a boolean field.
 func AppendBool[T ~bool](b []byte, n protowire.Number, v T) []byte {
@@ -228,7 +228,7 @@ func AppendUint[T Unsigned](b []byte, n protowire.Number, v T) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), uint64(v))
 }
 
-// DecodeUint reads a varint; it refuses what T cannot hold.
+// DecodeUint reads a varint. It returns an error if the value overflows T.
 func DecodeUint[T Unsigned](f Field) (T, error) {
 	v, err := f.Uint()
 	if err == nil && uint64(T(v)) != v {
@@ -271,7 +271,7 @@ func AppendBytes[T ~[]byte](b []byte, n protowire.Number, v T) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), v)
 }
 
-// CloneBytes copies bytes; no bytes are nil, as they are after a call to another silo.
+// CloneBytes copies v. An empty slice becomes nil, as it does in a call to another silo.
 func CloneBytes[T ~[]byte](v T) T {
 	if len(v) == 0 {
 		return nil
@@ -279,8 +279,7 @@ func CloneBytes[T ~[]byte](v T) T {
 	return append(T(nil), v...)
 }
 
-// AppendTime appends the time as seconds and nanoseconds since 1970 UTC, in a message that the zero Time
-// alone leaves out.
+// AppendTime appends a message with the seconds and nanoseconds since 1970 UTC. The field is omitted only for the zero Time.
 func AppendTime(b []byte, n protowire.Number, v time.Time) []byte {
 	if v.IsZero() {
 		return b
@@ -288,8 +287,8 @@ func AppendTime(b []byte, n protowire.Number, v time.Time) []byte {
 	return AppendMoment(protowire.AppendTag(b, n, protowire.BytesType), v)
 }
 
-// AppendErrorField appends an error inside a value, unless it is nil: its text, and the identity of what
-// t knows.
+// AppendErrorField appends an error that is a field of a value, unless it is nil. It encodes the error's text, and the identity
+// of the errors that t lists.
 func AppendErrorField(b []byte, n protowire.Number, err error, t *ErrorTable) []byte {
 	if err == nil {
 		return b
@@ -299,14 +298,14 @@ func AppendErrorField(b []byte, n protowire.Number, err error, t *ErrorTable) []
 
 func decodeErrorValue(b []byte, t *ErrorTable) (value, err error) {
 	value = DecodeError(b, t)
-	if bad := (*DecodeFailure)(nil); errors.As(value, &bad) {
-		return nil, bad.Err
+	if failure := (*DecodeFailure)(nil); errors.As(value, &failure) {
+		return nil, failure.Err
 	}
 	return value, nil
 }
 
-// PathError says in which field of which struct bytes could not be decoded. Err is a *FieldError as a
-// rule, whose offset counts from the beginning of the innermost message.
+// PathError identifies the struct field that could not be decoded. Err is usually a *FieldError, whose offset is relative to the
+// start of the innermost message.
 type PathError struct {
 	Path string // "Order.Lines.Price"
 	Err  error
@@ -315,7 +314,7 @@ type PathError struct {
 func (e *PathError) Error() string { return e.Path + ": " + e.Err.Error() }
 func (e *PathError) Unwrap() error { return e.Err }
 
-// At adds a step to the path of a decoder's error; nil stays nil.
+// At prepends a step to the path of a decoder's error. It returns nil if err is nil.
 func At(step string, err error) error {
 	if err == nil {
 		return nil
@@ -326,7 +325,7 @@ func At(step string, err error) error {
 		return &PathError{step, err}
 	}
 
-	// A path that went through a recursive type is cut, so that hostile bytes do not make it long.
+	// The path is truncated, so that hostile input cannot make it long through a recursive type.
 	if strings.Count(inner.Path, ".") > 8 {
 		return inner
 	}
@@ -334,10 +333,10 @@ func At(step string, err error) error {
 	return &PathError{step + "." + inner.Path, inner.Err}
 }
 
-// maxDepth is how deep values of a recursive type may be nested.
+// maxDepth is how deeply values of a recursive type may be nested.
 const maxDepth = 1000
 
-// Deeper refuses a value that is nested too deeply.
+// Deeper returns an error if depth exceeds the nesting limit.
 func Deeper(depth int) error {
 	if depth > maxDepth {
 		return &FieldError{Reason: "nested too deeply"}

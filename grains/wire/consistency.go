@@ -8,7 +8,7 @@ import (
 )
 
 // Callers put their requirements for a read or a write of a variable into the context, as a Consistency. The engine finds it
-// there in Read and Mutate. Once and Tail are pointers because the engine also answers through them.
+// there in Read and Mutate. Once and Tail are pointers because the engine also returns results through them.
 
 // Level is how many replicas of a variable take part in a read or a write.
 type Level uint8
@@ -36,16 +36,16 @@ func (l Level) Of(n int) int {
 type Consistency struct {
 	Level   Level
 	Session *Session
-	Once    *Once    // of one write
-	Tail    *Tail    // of one read
-	Raw     *RawRead // of one read
-	// Followed says that a read must show every change that watchers on this silo were told of. A process sets it, because
-	// such a change is why it runs.
+	Once    *Once    // applies to one write
+	Tail    *Tail    // applies to one read
+	Raw     *RawRead // applies to one read
+	// Followed means that a read must show every change that watchers on this silo have been notified of. A process sets it,
+	// because such a change is the reason why the process runs.
 	Followed bool
-	// Validated says that a read is a part of the conflict check of its atomic block.
+	// Validated means that a read is part of the conflict check of its transaction.
 	Validated bool
-	// Derived says that a process, a bind or a move makes the write. Every region runs those itself, so they must write no
-	// global variable.
+	// Derived means that a process, a bind or a move makes the write. Every region runs its own instances of those, so they must
+	// not write global variables.
 	Derived bool
 	// Process is set for one read or write that a process makes on a silo.
 	Process *ProcessAccess
@@ -57,11 +57,12 @@ type ProcessAccess struct {
 	Kind  string
 	Slot  int
 	Token uint64
-	// CatchUp is from how many replicas the serving one first fetches the variable. It does not wait for those that are down.
+	// CatchUp is the level at which the serving replica first fetches the variable from other replicas. It does not wait for
+	// replicas that are down.
 	CatchUp Level
 
-	// Replica is set for a variable that the job writes. It names a silo that has the job's last write, and is then replaced by the
-	// one that has served this request. Any other replica first catches up at the level CatchUpElsewhere.
+	// Replica is set for a variable that the job writes. It names a silo that has the job's last write, and is then replaced by
+	// the silo that served this request. Any other replica first catches up at the level CatchUpElsewhere.
 	Replica          *string
 	CatchUpElsewhere Level
 }
@@ -76,52 +77,53 @@ func ConsistencyOf(ctx context.Context) Consistency {
 	return c
 }
 
-// WithConsistency returns a context that requires what ctx does, with a change.
+// WithConsistency returns a context whose Consistency is that of ctx, modified by change.
 func WithConsistency(ctx context.Context, change func(*Consistency)) context.Context {
 	c := ConsistencyOf(ctx)
 	change(&c)
 	return context.WithValue(ctx, ConsistencyKey{}, c)
 }
 
-// OnceTime is for how long after its first try a write with an id may be repeated.
+// OnceTime is how long after its first attempt a write with an id may be retried.
 const OnceTime = time.Hour
 
-// Once identifies a write that may be repeated.
+// Once holds the idempotency key of a write that may be retried.
 type Once struct {
 	ID string
-	// Silo is set by the engine to the replica that may have made the write. Repetitions go to that one alone.
+	// Silo is set by the engine to the replica that may have made the write. Retries go only to that replica.
 	Silo string
 }
 
-// Tail turns a read into a wait for the next changes of a variable. The read ends after some seconds if there is none. If the
-// replica does not know the position, the state is read as usual. Either way the engine advances the position.
+// Tail turns a read into a long poll for the next changes of a variable. The read ends after a few seconds if there is no change.
+// If the replica does not know the position, the state is read as usual. Either way the engine advances the position.
 type Tail struct {
-	Trail, Number uint64   // the position: which list of recent changes at a replica, and how far in it
+	Trail, Number uint64   // the position: the id of a replica's list of recent changes, and an offset in that list
 	Novelties     [][]byte // set by the engine: the new parts of the deltas since the position
 	// Reset is set by the engine of a device when it has read the whole state. That state replaces what the watcher knows.
 	Reset bool
-	// Now is set by the reader, for one read. That read does not wait for a change, and brings the reader as far as a read
-	// without a Tail would. It may return both novelties and the state. Clients by WebSocket and nodes of a mesh ignore it.
+	// Now is set by the reader, for one read. That read does not wait for a change, and leaves the reader as up to date as a read
+	// without a Tail would. It may return both novelties and the state. WebSocket clients and nodes of a mesh ignore it.
 	Now bool
 }
 
-// RawRead says that a reader calls only State of the object that it gets. So a state from another node need not be decoded.
-// Engines may ignore it.
+// RawRead declares that a reader calls only the State method of the object that it gets, so a state from another node need not be
+// decoded. Engines may ignore it.
 type RawRead struct {
 	// Max is the size in bytes above which the reader does not want the state. Zero means any size.
 	Max int
-	// Withheld is set by the engine if the state is larger than Max. It is the size, or a lower bound. The reader gets no object.
+	// Withheld is set by the engine if the state is larger than Max. It is the state's size, or a lower bound of it. The reader
+	// gets no object.
 	Withheld int
 }
 
-// LendingLattice is a Lattice whose replicas hold rights, as those of a bounded counter do. An operation may use rights up,
-// and replicas can give them to each other.
+// LendingLattice is a Lattice whose replicas hold rights, as those of a bounded counter do. An operation may consume rights, and
+// replicas can transfer rights to each other.
 type LendingLattice interface {
 	Lattice
-	// Spends says whether an operation uses rights up.
+	// Spends reports whether an operation consumes rights.
 	Spends(op []byte) bool
-	// Rights returns those of one replica and the sum of all, as far as a state knows.
+	// Rights returns the rights of one replica and the total of all replicas, according to state.
 	Rights(state Object, of crdt.Actor) (own, all uint64)
-	// Gift returns the operation that gives rights to a replica.
+	// Gift returns the operation that transfers n rights to a replica.
 	Gift(to crdt.Actor, n uint64) ([]byte, error)
 }

@@ -9,27 +9,27 @@ import (
 	"unicode/utf8"
 )
 
-// A delayed call is a durable call (post.go) whose Schedule.At says when it is due, and whose Name has the call's own name after that
-// of the method. The called grain always stores it, so a name means the same to all callers.
+// A delayed call is a durable call (durable_call.go) whose Schedule.At says when it is due, and whose Name is the method's name followed
+// by the call's own name. It is always stored at the called grain, so a name means the same to all callers.
 
-// NameSeparator stands between the two parts of a delayed call's Reminder.Name. The name of a method cannot contain it.
+// NameSeparator separates the two parts of a delayed call's Reminder.Name. The name of a method cannot contain it.
 const NameSeparator = "/"
 
 const (
 	// maxCallName bounds the name of a delayed call, in bytes.
 	maxCallName = 256
-	// lastDueYear is the last that JSON can show.
+	// lastDueYear is the last year that a time in JSON can represent.
 	lastDueYear = 9999
 )
 
-// ErrUpgradeUnfinished refuses to store what a silo of release 0.5 would misread.
+// ErrUpgradeUnfinished is the error for an attempt to store something that a silo of release 0.5 would misread.
 var ErrUpgradeUnfinished = fmt.Errorf("delayed calls and grains that are always active need a release after 0.5 on all silos. Finish the upgrade: %w",
 	ErrNoSuchMethod)
 
 // IsDelayed reports whether r is a delayed call.
 func (r Reminder) IsDelayed() bool { return r.Post && strings.Contains(r.Name, NameSeparator) }
 
-// SplitName returns the name of the method, and that of the call if r is a delayed call.
+// SplitName returns the name of the method, and the name of the call if r is a delayed call.
 func (r Reminder) SplitName() (method, call string) {
 	if !r.Post {
 		return r.Name, ""
@@ -47,7 +47,7 @@ func Delayed(c Caller, name string, due time.Time) Caller {
 	return NewCaller(delayedEngine{optionEngine: optionEngine{referenceEngine(c)}, name: name, due: due.UTC()})
 }
 
-// delayedEngine delays the durable calls that Post gives it. It refuses the calls and writes that would take effect at once.
+// delayedEngine delays the durable calls that Post passes to it. It refuses the calls and writes that would take effect at once.
 type delayedEngine struct {
 	optionEngine
 	name string
@@ -76,7 +76,7 @@ func (e delayedEngine) Call(ctx context.Context, to ID, inv Invocation) (err err
 		c.Schedule = Schedule{At: e.due}
 	}
 
-	request.result, err = change(ctx, Ref{e.inner(), to}, c)
+	request.result, err = requestReminderChange(ctx, Ref{e.inner(), to}, c)
 
 	return err
 }
@@ -89,14 +89,14 @@ func (delayedEngine) Mutate(_ context.Context, variable ID, _ []byte) error {
 // CancelDelayed is grains.CancelDelayed.
 //
 //go:noinline
-func CancelDelayed(ctx context.Context, to Referrer, name string) error {
+func CancelDelayed(ctx context.Context, target Referrer, name string) error {
 	if err := checkCallName(name); err != nil {
 		return err
 	}
 
 	// The method does not matter, except that zero would ask for a listing.
 	cancelled := Reminder{Method: delayMethod, Name: NameSeparator + name, Post: true}
-	_, err := change(ctx, to, reminderChange{Reminder: cancelled, clear: true})
+	_, err := requestReminderChange(ctx, target, reminderChange{Reminder: cancelled, clear: true})
 
 	return err
 }
@@ -121,7 +121,7 @@ func checkDelay(name string, due time.Time) error {
 	return &Invalid{What: "the time of a delayed call", Value: due.Format(time.RFC3339), Reason: reason, Example: "time.Now().Add(time.Hour)"}
 }
 
-// carrierOf returns the method that takes the change to its grain.
+// carrierOf returns the framework method that delivers the change to its grain.
 func carrierOf(c reminderChange) *Method[reminderChange, Reminders] {
 	if c.clear || !c.IsDelayed() {
 		return &remind
@@ -133,8 +133,8 @@ func carrierOf(c reminderChange) *Method[reminderChange, Reminders] {
 	return &delay
 }
 
-// normalize checks a change that stores a delayed call or makes a grain always active, and gives it the only schedule that it may
-// have. Clients can send any change.
+// normalize checks a change that stores a delayed call or makes a grain always active, and sets the only schedule that is valid
+// for it. Clients can send any change.
 func (c *reminderChange) normalize(e Engine, grain ID) error {
 	if c.clear || !c.IsDelayed() && !c.IsAlwaysActive() {
 		return nil
@@ -174,8 +174,8 @@ func (all Reminders) withoutReplaced(c reminderChange) Reminders {
 }
 
 // ReminderIn returns the reminder or durable call that a request sets, stores or clears. It is zero for all other requests.
-func ReminderIn(called Handler, args []byte) Reminder {
-	if !IsAboutReminders(called) {
+func ReminderIn(method Handler, args []byte) Reminder {
+	if !IsAboutReminders(method) {
 		return Reminder{}
 	}
 

@@ -6,18 +6,18 @@ import (
 	"fmt"
 )
 
-// ErrDeleted says that a variable was deleted. Its text is the reason of refusals to devices, so it must not change.
+// ErrDeleted means that a variable was deleted. Its text is sent to devices as the reason for a refusal, so it must not change.
 var ErrDeleted = errors.New("the variable was deleted, and stays deleted. Use another key")
 
 // VariableDeleter is implemented by the engines of silos, grains and actions.
 type VariableDeleter interface {
 	DeleteVariable(ctx context.Context, variable ID) error
-	// KeysToDelete returns the keys of all variables with a prefix that somebody has written.
+	// KeysToDelete returns the keys of all variables that have the prefix and have been written.
 	KeysToDelete(ctx context.Context, prefix ID) ([]string, error)
 }
 
-// DeleteVariable deletes a variable for good. It is refused unless e is a VariableDeleter, and inside an atomic block. e may
-// be nil.
+// DeleteVariable deletes a variable permanently. It is refused unless e is a VariableDeleter, and inside a transaction. e may be
+// nil.
 func DeleteVariable(ctx context.Context, e Engine, variable ID) error {
 	d, err := deleterOf(ctx, e, variable)
 	if err != nil {
@@ -26,7 +26,7 @@ func DeleteVariable(ctx context.Context, e Engine, variable ID) error {
 	return d.DeleteVariable(ctx, variable)
 }
 
-// KeysToDelete is that of a [VariableDeleter]. It is refused where [DeleteVariable] is.
+// KeysToDelete calls the method of that name of a [VariableDeleter]. It is refused wherever [DeleteVariable] is.
 func KeysToDelete(ctx context.Context, e Engine, prefix ID) ([]string, error) {
 	d, err := deleterOf(ctx, e, prefix)
 	if err != nil {
@@ -36,13 +36,13 @@ func KeysToDelete(ctx context.Context, e Engine, prefix ID) ([]string, error) {
 }
 
 func deleterOf(ctx context.Context, e Engine, variable ID) (VariableDeleter, error) {
-	d, may := e.(VariableDeleter)
+	deleter, ok := e.(VariableDeleter)
 	switch {
-	case !may:
+	case !ok:
 		return nil, fmt.Errorf("variable %v: only silos, grains and actions delete variables. Call a grain that does: %w", variable, ErrDenied)
 	case BlockOf(ctx) != nil:
-		return nil, fmt.Errorf("variable %v: an atomic block could not undo its deletion. Delete it after the block: %w", variable, ErrUnsupported)
+		return nil, fmt.Errorf("variable %v: a transaction could not undo its deletion. Delete it after the transaction: %w", variable, ErrUnsupported)
 	}
 
-	return d, nil
+	return deleter, nil
 }

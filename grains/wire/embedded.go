@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file lets a grain be called through an interface that its own embeds, such as a Business through Account. The two
-// interfaces have different method numbers, and in different packages also different field numbers and error tables.
+// This file lets a grain be called through an interface that its own interface embeds, such as a Business through Account. The
+// two interfaces have different method numbers, and in different packages also different field numbers and error tables.
 //
 // RefType.Bind therefore gives a received reference the stub of its own kind wherever it can: if the receiver's package knows
 // the kind, or its node hosts it. Such a reference is like one from GetBusiness.
@@ -19,7 +19,7 @@ import (
 // Any other receiver gets Account's stub on an embeddedEngine. Its calls use Account's encodings, and a method number that is
 // derived from Account's. The grain's silo finds Account's handler under that number. A silo that lacks it refuses the call.
 
-// embeddedMethods is the first of the derived method numbers. The framework's own are below it.
+// embeddedMethods is the first of the derived method numbers. The numbers of the framework's own methods are below it.
 const embeddedMethods = 1 << 30
 
 // embeddedNumber returns the number under which a method is called at a grain of another kind. It stays the same while the
@@ -29,7 +29,8 @@ func embeddedNumber(method MethodInfo) uint32 {
 	return embeddedMethods + uint32(xxh3.HashString(name)%embeddedMethods)
 }
 
-// numberAt returns the number under which a grain is asked for a method, which may be that of an interface that it embeds.
+// numberAt returns the number under which a method is called at a grain. The method may belong to an interface that the grain's
+// interface embeds.
 func numberAt(grain ID, method MethodInfo) uint32 {
 	if method.Of == nil || method.Of.Kind == "" || method.Of.Kind == grain.kind {
 		return method.Number
@@ -38,7 +39,7 @@ func numberAt(grain ID, method MethodInfo) uint32 {
 	return embeddedNumber(method)
 }
 
-// Embedding returns k, whose grains can then be called through other interfaces. stub makes a reference of k's own interface,
+// Embedding returns k, whose grains can then be called through other interfaces. stub creates a reference of k's own interface,
 // and each list has the methods of one other interface. It is for generated code.
 //
 //go:noinline
@@ -59,7 +60,7 @@ func (k Kind) Embedding(stub func(Ref) Referrer, interfaces ...[]Handler) Kind {
 }
 
 // embed makes a method of another interface callable, if the kind has a method of the same name and directives. Callers act on
-// the directives that they know, for example by retrying. Only reentrancy is up to the grain alone.
+// the directives that they know, for example by retrying. Only reentrancy may differ, because it concerns the grain alone.
 func (k *GrainKind) embed(method Handler) {
 	info := method.Info()
 	own := k.methodNamed(info.Name)
@@ -133,7 +134,7 @@ func (e embeddedEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 
 	// The node would have given the reference its own stub if the kind allowed the call.
 	info := inv.Method().Info()
-	if info.Of == nil || hosts(e.Engine, to) {
+	if info.Of == nil || hostsKindOf(e.Engine, to) {
 		return notEmbedded(to, info)
 	}
 
@@ -141,18 +142,18 @@ func (e embeddedEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 	sent := &embeddedMethod{Handler: inv.Method(), info: MethodInfo{Number: embeddedNumber(info), Name: info.Name, Traits: info.Traits}}
 	err := e.Engine.Call(ctx, to, &embeddedCall{Invocation: inv, method: sent})
 
-	failed, ok := err.(*CallError)
-	if ok && failed.Cause == ErrNoSuchMethod && failed.To == to && !failed.PassedOn {
+	callErr, ok := err.(*CallError)
+	if ok && callErr.Cause == ErrNoSuchMethod && callErr.To == to && !callErr.PassedOn {
 		return notEmbedded(to, info)
 	}
 
 	return err
 }
 
-// MaxChange is for MaxChangeOf.
+// MaxChange forwards to the wrapped engine, so that MaxChangeOf sees through the wrapper.
 func (e embeddedEngine) MaxChange() int { return MaxChangeOf(e.Engine) }
 
-// notEmbedded is the error of a call through an interface that the grain's silo does not connect with the grain's kind.
+// notEmbedded is the error of a call through an interface that the grain's silo does not associate with the grain's kind.
 func notEmbedded(to ID, method MethodInfo) error {
 	through := "another interface"
 	if method.Of != nil {
@@ -172,8 +173,8 @@ type embeddedCall struct {
 
 func (c *embeddedCall) Method() Handler { return c.method }
 
-// storedMethod returns the method that a change of reminders names, or nil. A schedule has no arguments to misread, so its name
-// is enough, even if the kind's generated code lists no embedded interfaces.
+// storedMethod returns the method that a reminderChange refers to, or nil. A reminder has no arguments that could be misread, so
+// its method's name is enough, even if the kind's generated code lists no embedded interfaces.
 func (k *GrainKind) storedMethod(c *reminderChange) Handler {
 	method := k.embedded[c.Method]
 	if method != nil || c.Post {

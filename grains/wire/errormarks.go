@@ -13,15 +13,16 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// With location transparency, more of a method's error travels than the framework's errors and those of the interface's package.
-// This file has that part of the encoding, which only a transparent ErrorTable writes and reads. Earlier releases skip it.
+// With location transparency, the encoding of a method's error preserves more than the framework's errors and the errors of the
+// interface's package. This file has that part of the encoding, which only a transparent ErrorTable writes and reads. Earlier
+// releases skip it.
 //
 //   - A mark is the type and the text of a comparable error in the chain. errors.Is matches a target with the same mark, as in
-//     cockroachdb/errors. No program can tell which errors are sentinels, so all get one, the innermost first. The framework's
-//     own errors never match by a mark, because the encoder drops some of them on purpose.
-//   - A foreign error is an error struct of another grain package, named by that package and its number there. grainc gives
-//     each error struct a method that returns its package's table. So the sender finds the codec through the value, and the
-//     receiver through the target of errors.As. A node that lacks the package passes the bytes on.
+//     cockroachdb/errors. No program can tell which errors are sentinels, so every error gets a mark, the innermost first. The
+//     framework's own errors never match by a mark, because the encoder drops some of them on purpose.
+//   - A foreign error is an error struct of another grain package, named by that package and its number there. grainc gives each
+//     error struct a method that returns its package's table. So the sender finds the codec through the value, and the receiver
+//     through the target of errors.As. A node that lacks the package passes the bytes on.
 //   - *crdt.NoRights and *Invalid have fields of their own.
 //
 // Untrusted sessions get none of these: see ErrorForOrigin.
@@ -34,7 +35,7 @@ const (
 	maxMarks      = 128
 	maxMarksBytes = 16 << 10
 	maxMarkText   = 1 << 10
-	// maxForeignErrors is how many error structs of other packages an error carries at most.
+	// maxForeignErrors is the maximum number of error structs from other packages that an error carries.
 	maxForeignErrors = 16
 )
 
@@ -46,7 +47,7 @@ type errorMark struct {
 	text     string `pb:"2"`
 }
 
-// foreignError is an encoded error struct of another package than the interface's.
+// foreignError is an encoded error struct from a package other than the interface's.
 //
 //pb:options decode=decodeForeignError
 type foreignError struct {
@@ -58,7 +59,7 @@ type foreignError struct {
 // declaredError is an error struct of a grain package. grainc generates the method.
 type declaredError interface{ GrainErrorTable() *ErrorTable }
 
-// isTransparent reports whether the errors of t travel with marks. t may be nil.
+// isTransparent reports whether the errors of t are sent with marks. t may be nil.
 func (t *ErrorTable) isTransparent() bool { return t != nil && t.Transparent }
 
 // convertsLocalErrors reports whether a local caller gets each error as a remote caller would. t may be nil.
@@ -76,7 +77,7 @@ func (t *ErrorTable) withoutTransparency() *ErrorTable {
 }
 
 // appendMarks appends the fields that this file defines. chain has the parts of err. Only what errors.Is and errors.As find in
-// err travels, so a wrapper can hide a part.
+// err is sent, so a wrapper can hide a part.
 func appendMarks(b []byte, err error, chain []error, t *ErrorTable) []byte {
 	for _, mark := range marksOf(err, chain, t) {
 		b = appendMessage(b, errMark, putErrorMark(nil, &mark))
@@ -85,8 +86,8 @@ func appendMarks(b []byte, err error, chain []error, t *ErrorTable) []byte {
 		b = appendMessage(b, errForeign, putForeignError(nil, &foreign))
 	}
 
-	if lack, _ := errors.AsType[*crdt.NoRights](err); lack != nil {
-		b = appendMessage(b, errNoRights, putNoRights(nil, lack))
+	if noRights, _ := errors.AsType[*crdt.NoRights](err); noRights != nil {
+		b = appendMessage(b, errNoRights, putNoRights(nil, noRights))
 	}
 	if invalid, _ := errors.AsType[*Invalid](err); invalid != nil {
 		payload := putInvalid(nil, invalid)
@@ -97,16 +98,16 @@ func appendMarks(b []byte, err error, chain []error, t *ErrorTable) []byte {
 	return b
 }
 
-// chainOf is parts, but also looks behind a wrapper that has a method As in place of Unwrap.
+// chainOf is like errorParts, but also looks inside a wrapper that has an As method instead of Unwrap.
 func chainOf(err error) []error {
-	chain, _ := parts(err)
-	for i := 0; i < len(chain) && len(chain) < mostErrors; i++ {
+	chain, _ := errorParts(err)
+	for i := 0; i < len(chain) && len(chain) < maxErrorParts; i++ {
 		var inner error
 		switch wrapper := chain[i].(type) {
 		case interface{ Unwrap() error }, interface{ Unwrap() []error }:
 		case interface{ As(any) bool }:
 			if wrapper.As(&inner) && inner != nil {
-				hidden, _ := parts(inner)
+				hidden, _ := errorParts(inner)
 				chain = append(chain, hidden...)
 			}
 		}
@@ -115,19 +116,19 @@ func chainOf(err error) []error {
 	return chain
 }
 
-// marksOf returns the marks that travel with err.
+// marksOf returns the marks that are sent with err.
 func marksOf(err error, chain []error, t *ErrorTable) []errorMark {
 	var marks []errorMark
-	room := maxMarksBytes
+	remainingBytes := maxMarksBytes
 	add := func(mark errorMark) {
 		size := len(mark.typeName) + len(mark.text)
-		if len(marks) < maxMarks && len(mark.text) <= maxMarkText && size <= room && !slices.Contains(marks, mark) {
+		if len(marks) < maxMarks && len(mark.text) <= maxMarkText && size <= remainingBytes && !slices.Contains(marks, mark) {
 			marks = append(marks, mark)
-			room -= size
+			remainingBytes -= size
 		}
 	}
 
-	// The errors of system calls match these by a method Is, and do not wrap them.
+	// System call errors match these sentinels through an Is method, and do not wrap them.
 	candidates := append(slices.Clip(chain), fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, errors.ErrUnsupported)
 	for _, part := range slices.Backward(candidates) {
 		if received, ok := part.(*receivedError); ok {
@@ -148,17 +149,17 @@ func marksOf(err error, chain []error, t *ErrorTable) []errorMark {
 	return marks
 }
 
-// needsMark reports whether an error could be a sentinel, and does not travel in another way.
+// needsMark reports whether an error could be a sentinel, and is not sent in another way.
 func needsMark(err error, t *ErrorTable) bool {
 	if _, ok := err.(*crdt.NoRights); ok || !reflect.ValueOf(err).Comparable() || isFrameworkError(err) {
 		return false
 	}
 
-	named := reflect.TypeOf(err)
-	if named.Kind() == reflect.Pointer {
-		named = named.Elem()
+	errType := reflect.TypeOf(err)
+	if errType.Kind() == reflect.Pointer {
+		errType = errType.Elem()
 	}
-	if named.PkgPath() == reflect.TypeOf(ID{}).PkgPath() {
+	if errType.PkgPath() == reflect.TypeOf(ID{}).PkgPath() {
 		return false
 	}
 
@@ -173,7 +174,7 @@ func isFrameworkError(err error) bool {
 	return err == ErrFenced || slices.Contains(frameworkErrors, err)
 }
 
-// markOf returns the mark of an error. ok is false if its method Error panics, as that of a nil pointer may.
+// markOf returns the mark of an error. ok is false if its Error method panics, as that of a nil pointer may.
 func markOf(err error) (mark errorMark, ok bool) {
 	defer func() { _ = recover() }()
 	return errorMark{reflect.TypeOf(err).String(), err.Error()}, true
@@ -297,7 +298,7 @@ func (e *receivedError) As(target any) bool {
 	return false
 }
 
-// marksAreIn reports whether nothing that this file adds to e would be lost if cause were returned in its place.
+// marksAreIn reports whether cause can be returned in place of e without losing any of e's marks or foreign errors.
 func (e *receivedError) marksAreIn(cause error) bool {
 	if len(e.foreign) > 0 {
 		return false
@@ -306,9 +307,9 @@ func (e *receivedError) marksAreIn(cause error) bool {
 		return true
 	}
 
-	chain, _ := parts(cause)
+	chain, _ := errorParts(cause)
 	missing := slices.Clone(e.marks)
-	for _, part := range chain[1:] { // cause itself has travelled by its number, so an equal mark is that of another error
+	for _, part := range chain[1:] { // cause itself was sent by its number, so an equal mark belongs to another error
 		if mark, ok := markOf(part); ok {
 			missing = slices.DeleteFunc(missing, func(m errorMark) bool { return m == mark })
 		}
@@ -316,9 +317,9 @@ func (e *receivedError) marksAreIn(cause error) bool {
 	return len(missing) == 0
 }
 
-// ErrorForOrigin returns an encoded error as the caller of the call that ctx serves may get it. If that is an untrusted session,
-// the result lacks what location transparency adds. The grain's silo must do this, because the session's silo may be of an
-// earlier release, and would pass those fields on.
+// ErrorForOrigin returns the encoded error that the caller of the call that ctx serves is allowed to see. If the caller is an
+// untrusted session, the fields that location transparency adds are removed. The grain's silo must do this, because the session's
+// silo may run an earlier release, which would pass those fields on.
 func ErrorForOrigin(ctx context.Context, encoded []byte) []byte {
 	if !OriginOf(ctx).isSessionCall() {
 		return encoded
@@ -330,9 +331,10 @@ func ErrorForOrigin(ctx context.Context, encoded []byte) []byte {
 // isSessionCall reports whether the reply of the call goes to an untrusted session.
 func (o Origin) isSessionCall() bool { return o.Session && o.Direct }
 
-// withoutMarks removes the fields of appendMarks from an error that this node has encoded, and from the causes inside it.
+// withoutMarks removes the fields that appendMarks writes from an error that this node has encoded, and from the causes inside
+// it.
 func withoutMarks(encoded []byte) []byte {
-	const callCause = 5 // the field of a CallError
+	const callCause = 5 // the field number of the cause in an encoded CallError
 
 	var kept []byte
 	eachRawField(encoded, func(f Field, raw []byte) {
@@ -355,7 +357,7 @@ func withoutMarks(encoded []byte) []byte {
 	return kept
 }
 
-// eachRawField calls do with each field of a well-formed message, and with its bytes from the tag on.
+// eachRawField calls do with each field of a well-formed message, and with its raw bytes, including the tag.
 func eachRawField(message []byte, do func(f Field, raw []byte)) {
 	_ = EachField(message, func(f Field) error {
 		_, _, size := protowire.ConsumeField(message[f.Offset:])

@@ -3,10 +3,10 @@ package wire
 import "slices"
 
 // The errors of a grain that implements a gRPC service keep their gRPC status. This package does not link gRPC, so package
-// grpcgrain supplies the conversions. The status travels as an entry of the ErrorTable, which builds without it skip.
+// grpcgrain supplies the conversions. The status is sent as an entry of the ErrorTable, and builds that lack the entry skip it.
 
 // StatusNumber is the number of the entry that holds an encoded google.rpc.Status. Protobuf reserves it, so lock files never
-// give it out.
+// assign it.
 const StatusNumber = 19000
 
 // StatusCodec converts between errors and the encoding of google.rpc.Status.
@@ -15,12 +15,12 @@ type StatusCodec struct {
 	Encode func(err error) ([]byte, bool)
 	// Decode returns the error that consists of a status.
 	Decode func(status []byte) (cause, err error)
-	// Attach returns an error that wraps received, and has the status itself. gRPC would change the message of a status that
-	// it finds only by unwrapping.
+	// Attach returns an error that wraps received, and exposes the status directly. gRPC would change the message of a status
+	// that it finds only by unwrapping.
 	Attach func(received error, status []byte) error
 }
 
-// WithStatus returns a copy of t by which errors also keep their gRPC status. t may be nil.
+// WithStatus returns a copy of t with which errors also keep their gRPC status. t may be nil.
 func (t *ErrorTable) WithStatus(codec StatusCodec) *ErrorTable {
 	var table ErrorTable
 	if t != nil {
@@ -47,7 +47,7 @@ func (t *ErrorTable) StatusOf(err error) []byte {
 	return status
 }
 
-// attachStatus gives a received error the status in its encoding, if there is one.
+// attachStatus attaches to a received error the status that its encoding contains, if there is one.
 func (t *ErrorTable) attachStatus(received error, encoded []byte) error {
 	if !t.KeepsStatus() {
 		return received

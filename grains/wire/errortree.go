@@ -6,48 +6,49 @@ import (
 	"strings"
 )
 
-// Methods may return any error: one may wrap itself, and another may be as long as a log. This file bounds both before
-// errors.go looks into an error or sends it. A long text is cut. A tree of too many wrapped errors is replaced by a flat
-// list of the first ones, on which errors.Is and errors.As are sure to return.
+// A method may return any error, including one that wraps itself or one whose text is as long as a log file. This file limits
+// both before errors.go inspects or sends an error. A long text is truncated. A tree of too many wrapped errors is replaced by a
+// flat list of the first ones, on which errors.Is and errors.As are guaranteed to terminate.
 
-// maxErrorText bounds the text of an error that travels, in bytes.
+// maxErrorText limits the text of an encoded error, in bytes.
 const maxErrorText = 64 << 10
 
-// shortened cuts a text to maxErrorText, and then adds its full length.
-func shortened(text string) string {
+// truncateErrorText truncates text to maxErrorText bytes and appends its original length. A shorter text is returned unchanged.
+func truncateErrorText(text string) string {
 	if len(text) <= maxErrorText {
 		return text
 	}
 	return Cut(text, maxErrorText) + fmt.Sprintf(" … (%d bytes in all)", len(text))
 }
 
-// Cut returns the text of an error in so many bytes at most. If that would cut off the text of ErrPanic, which follows the
-// value of a method's panic, Cut ends the result with it. A silo recognizes by that text what it must hide from sessions.
-func Cut(text string, most int) string {
-	if len(text) <= most {
+// Cut truncates the text of an error to at most maxBytes. If that would remove the text of ErrPanic, which follows the value of a
+// method's panic, Cut ends the result with that text. A silo uses it to recognize errors that it must hide from sessions.
+func Cut(text string, maxBytes int) string {
+	if len(text) <= maxBytes {
 		return text
 	}
 
-	words := ": " + ErrPanic.Error()
-	if strings.Count(text[:most], words) == strings.Count(text, words) {
-		words = ""
+	panicSuffix := ": " + ErrPanic.Error()
+	if strings.Count(text[:maxBytes], panicSuffix) == strings.Count(text, panicSuffix) {
+		panicSuffix = ""
 	}
 
-	return strings.ToValidUTF8(text[:most-len(words)], "") + words
+	return strings.ToValidUTF8(text[:maxBytes-len(panicSuffix)], "") + panicSuffix
 }
 
-// mostErrors is how many errors one error may be made of.
-const mostErrors = 1 << 10
+// maxErrorParts is the maximum number of errors in the tree of one error.
+const maxErrorParts = 1 << 10
 
-// parts returns err and the errors that it wraps, breadth first, up to mostErrors. more says that some are left out.
-func parts(err error) (all []error, more bool) { return appendParts(nil, err) }
+// errorParts returns err and the errors that it wraps, breadth first, up to maxErrorParts. truncated reports whether some were
+// left out.
+func errorParts(err error) (all []error, truncated bool) { return appendErrorParts(nil, err) }
 
-// appendParts is parts in the memory of an empty list.
-func appendParts(all []error, err error) (_ []error, more bool) {
+// appendErrorParts is like errorParts, but reuses the memory of all, which must be empty.
+func appendErrorParts(all []error, err error) (_ []error, truncated bool) {
 	all = append(all, err)
 	for i := 0; i < len(all); i++ {
-		if len(all) > mostErrors {
-			return all[:mostErrors], true
+		if len(all) > maxErrorParts {
+			return all[:maxErrorParts], true
 		}
 
 		var causes []error
@@ -68,12 +69,12 @@ func appendParts(all []error, err error) (_ []error, more bool) {
 	return all, false
 }
 
-// hasTooManyParts says whether err is made of more than mostErrors errors, as one that wraps itself is.
+// hasTooManyParts reports whether err consists of more than maxErrorParts errors, as an error that wraps itself does.
 func hasTooManyParts(err error) bool {
-	for range 16 { // a short chain needs no more than this
+	for range 16 { // fast path for a short chain
 		e, ok := err.(interface{ Unwrap() error })
 		if !ok {
-			if _, many := err.(interface{ Unwrap() []error }); !many {
+			if _, isTree := err.(interface{ Unwrap() []error }); !isTree {
 				return false
 			}
 			break
@@ -85,13 +86,13 @@ func hasTooManyParts(err error) bool {
 		}
 	}
 
-	_, more := appendParts(make([]error, 0, 8), err)
-	return more
+	_, truncated := appendErrorParts(make([]error, 0, 8), err)
+	return truncated
 }
 
-// flatten returns an error with the text of err and its first mostErrors parts.
+// flatten returns an error with the text of err and its first maxErrorParts parts.
 func flatten(err error) error {
-	all, _ := parts(err)
+	all, _ := errorParts(err)
 	return &flatError{err.Error(), all}
 }
 
@@ -103,7 +104,7 @@ type flatError struct {
 
 func (c *flatError) Error() string { return c.text }
 
-// Is says whether one of the parts is target.
+// Is reports whether one of the parts is target.
 func (c *flatError) Is(target error) bool {
 	comparable := reflect.TypeOf(target).Comparable()
 	for _, e := range c.parts {
@@ -120,10 +121,10 @@ func (c *flatError) Is(target error) bool {
 
 // As sets target to the first part that is of its type.
 func (c *flatError) As(target any) bool {
-	to := reflect.ValueOf(target).Elem()
+	dest := reflect.ValueOf(target).Elem()
 	for _, e := range c.parts {
-		if reflect.TypeOf(e).AssignableTo(to.Type()) {
-			to.Set(reflect.ValueOf(e))
+		if reflect.TypeOf(e).AssignableTo(dest.Type()) {
+			dest.Set(reflect.ValueOf(e))
 			return true
 		}
 
@@ -135,14 +136,14 @@ func (c *flatError) As(target any) bool {
 	return false
 }
 
-// AsksAbout says whether err has an *InDoubt or a *CallError with that id, so that its receiver can ask txn.Outcome about
+// AsksAbout reports whether err contains an *InDoubt or a *CallError with that id, so that its receiver can ask txn.Outcome about
 // it.
 func AsksAbout(err error, id BlockID) bool {
 	if err == nil || id.IsZero() {
 		return false
 	}
 
-	all, _ := appendParts(make([]error, 0, 8), err)
+	all, _ := appendErrorParts(make([]error, 0, 8), err)
 	for _, e := range all {
 		switch e := e.(type) {
 		case *InDoubt:

@@ -12,7 +12,7 @@ func TestAReminderGivesWayToTheTimeOfItsValue(t *testing.T) {
 	s := Store{Number: 1, Name: "user"}
 	end := time.Now().Add(time.Hour).Truncate(time.Millisecond)
 	set, _ := s.WithExpiry(nil, end, false)
-	kept, err := ReminderCodec.Decode(ReminderCodec.Append(nil, set.with(reminderChange{set[0], true}, time.Now())))
+	kept, err := ReminderCodec.Decode(ReminderCodec.Append(nil, set.withChange(reminderChange{set[0], true}, time.Now())))
 	require.NoError(t, err)
 
 	for name, c := range map[string]struct {

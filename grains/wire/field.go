@@ -11,18 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// Field reads a protobuf message one field at a time, without allocating. The framework's own decoders use it, by hand or
-// generated from //pb: directives. Each accessor checks the wire type, and a FieldError has the offset. The decoders that
-// grainc writes for applications use Reader (reader.go) instead.
+// Field reads a protobuf message one field at a time, without allocating. The framework's own decoders use it, whether
+// handwritten or generated from //pb: directives. Each accessor checks the wire type, and a FieldError has the offset. The
+// decoders that grainc generates for applications use Reader (reader.go) instead.
 
-// Field is one field of an encoded message, as a decoder meets it.
+// Field is one field of an encoded message, as a decoder reads it.
 type Field struct {
 	Number protowire.Number
 	Type   protowire.Type
 	// Offset is where the field begins in the message.
 	Offset int
-	varint uint64 // of varint, fixed32 and fixed64 fields
-	bytes  []byte // of length-delimited fields; aliases the message
+	varint uint64 // the value of a varint, fixed32 or fixed64 field
+	bytes  []byte // the value of a length-delimited field; aliases the message
 }
 
 // FieldError says which bytes of a message could not be decoded, and why.
@@ -41,8 +41,8 @@ func (f Field) Errorf(format string, args ...any) error {
 	return &FieldError{f.Offset, f.Number, fmt.Sprintf(format, args...)}
 }
 
-// EachField calls do with each field of the message b, in the order of the bytes, and stops at the first
-// error. Groups are refused. It allocates nothing.
+// EachField calls do with each field of the message b, in order, and stops at the first error. Groups are refused. It allocates
+// nothing.
 func EachField(b []byte, do func(Field) error) (err error) {
 	var f Field
 	for off := 0; off < len(b) && err == nil; {
@@ -55,10 +55,10 @@ func EachField(b []byte, do func(Field) error) (err error) {
 	return err
 }
 
-// Read makes f the field that begins at b[off], and returns where it ends.
+// Read parses the field that begins at b[off] into f, and returns the offset of its end.
 func (f *Field) Read(b []byte, off int) (end int, _ error) {
 	*f = Field{Offset: off}
-	if rest := b[off:]; len(rest) >= 2 && rest[0]|rest[1] < 0x80 && rest[0] >= 8 { // most have a tag and a number or a length of one byte
+	if rest := b[off:]; len(rest) >= 2 && rest[0]|rest[1] < 0x80 && rest[0] >= 8 { // fast path: most fields have a one-byte tag and a one-byte value or length
 		f.Number = protowire.Number(rest[0] >> 3)
 		f.Type = protowire.Type(rest[0] & 7)
 		switch n := int(rest[1]); {
@@ -106,41 +106,41 @@ func (f *Field) Read(b []byte, off int) (end int, _ error) {
 	return off + n, nil
 }
 
-// Roomy returns list with capacity for one more element. f is that element's field in the message b. A long list gets
-// capacity for all remaining elements at once. They are refused if they have so few bytes that they would take memory out of
-// proportion.
+// Roomy returns list with capacity for one more element. f is that element's field in the message b. A long list gets capacity
+// for all remaining elements at once. Roomy returns an error if the memory for those elements would be out of proportion to the
+// size of their encoding.
 func Roomy[T any](list []T, b []byte, f Field) ([]T, error) {
 	if len(list) < 8 || len(list) < cap(list) {
 		return list, nil
 	}
-	n, err := f.rest(b, int64(unsafe.Sizeof(list[0])))
+	n, err := f.countRemaining(b, int64(unsafe.Sizeof(list[0])))
 	return meter.Grow(nil, list, n), err
 }
 
-// rest counts f and the later fields of its number in b. It fails if, at size bytes each in memory, they would take more
-// than 14 times their encoding and 16 KiB.
-func (f Field) rest(b []byte, size int64) (n int, _ error) {
-	const perByte, spare = 14, 16 << 10
-	var bytes int64
-	_ = EachField(b[f.Offset:], func(later Field) error { // the caller meets the error
+// countRemaining counts f and the later fields of b that have the same number. It fails if, at size bytes each in memory, they
+// would take more than 14 times the size of their encoding plus 16 KiB.
+func (f Field) countRemaining(b []byte, size int64) (n int, _ error) {
+	const maxExpansion, allowance = 14, 16 << 10
+	var encodedBytes int64
+	_ = EachField(b[f.Offset:], func(later Field) error { // the caller runs into any error when it reaches that field
 		if later.Number == f.Number {
 			n = n + 1
-			bytes = bytes + 2 + int64(len(later.bytes))
+			encodedBytes = encodedBytes + 2 + int64(len(later.bytes))
 		}
 		return nil
 	})
 
-	if int64(n)*size > perByte*bytes+spare {
-		return 0, f.Errorf("%d elements in %d bytes", n, bytes)
+	if int64(n)*size > maxExpansion*encodedBytes+allowance {
+		return 0, f.Errorf("%d elements in %d bytes", n, encodedBytes)
 	}
 
 	return n, nil
 }
 
-// Raw is the value whatever the wire type is: a number and no bytes, or bytes and 0.
+// Raw returns the value regardless of its wire type: either a number and no bytes, or 0 and bytes.
 func (f *Field) Raw() (uint64, []byte) { return f.varint, f.bytes }
 
-// Uint is the value of a varint field.
+// Uint returns the value of a varint field.
 func (f Field) Uint() (uint64, error) {
 	if f.Type != protowire.VarintType {
 		return 0, f.Errorf("wire type %d where a varint is expected", f.Type)
@@ -148,7 +148,7 @@ func (f Field) Uint() (uint64, error) {
 	return f.varint, nil
 }
 
-// eachUint calls do with each value of a repeated varint field: with one, or with all that are packed.
+// eachUint calls do with each value of a repeated varint field, which may be packed or hold a single value.
 func (f Field) eachUint(do func(uint64) error) error {
 	if f.Type != protowire.BytesType {
 		v, err := f.Uint()
@@ -173,13 +173,13 @@ func (f Field) eachUint(do func(uint64) error) error {
 	return nil
 }
 
-// Int is the value of a zigzag varint field (sint64).
+// Int returns the value of a zigzag varint field (sint64).
 func (f Field) Int() (int64, error) {
 	v, err := f.Uint()
 	return protowire.DecodeZigZag(v), err
 }
 
-// Bool is the value of a varint field that is 0 or 1.
+// Bool returns the value of a varint field that is 0 or 1.
 func (f Field) Bool() (bool, error) {
 	v, err := f.Uint()
 	if err == nil && v > 1 {
@@ -188,7 +188,7 @@ func (f Field) Bool() (bool, error) {
 	return v == 1, err
 }
 
-// Fixed64 is the value of a fixed64 field.
+// Fixed64 returns the value of a fixed64 field.
 func (f Field) Fixed64() (uint64, error) {
 	if f.Type != protowire.Fixed64Type {
 		return 0, f.Errorf("wire type %d where a fixed64 is expected", f.Type)
@@ -196,7 +196,7 @@ func (f Field) Fixed64() (uint64, error) {
 	return f.varint, nil
 }
 
-// Fixed32 is the value of a fixed32 field.
+// Fixed32 returns the value of a fixed32 field.
 func (f Field) Fixed32() (uint32, error) {
 	if f.Type != protowire.Fixed32Type {
 		return 0, f.Errorf("wire type %d where a fixed32 is expected", f.Type)
@@ -204,19 +204,19 @@ func (f Field) Fixed32() (uint32, error) {
 	return uint32(f.varint), nil
 }
 
-// Float64 is the value of a double field.
+// Float64 returns the value of a double field.
 func (f Field) Float64() (float64, error) {
 	v, err := f.Fixed64()
 	return math.Float64frombits(v), err
 }
 
-// Float32 is the value of a float field.
+// Float32 returns the value of a float field.
 func (f Field) Float32() (float32, error) {
 	v, err := f.Fixed32()
 	return math.Float32frombits(v), err
 }
 
-// Bytes is the value of a length-delimited field; it aliases the message.
+// Bytes returns the value of a length-delimited field; it aliases the message.
 func (f Field) Bytes() ([]byte, error) {
 	if f.Type != protowire.BytesType {
 		return nil, f.Errorf("wire type %d where bytes are expected", f.Type)
@@ -224,17 +224,17 @@ func (f Field) Bytes() ([]byte, error) {
 	return f.bytes, nil
 }
 
-// String is the value of a string field, copied. A Go string may hold any bytes, so none are refused.
+// String returns a copy of the value of a string field. A Go string may hold any bytes, so they are not validated.
 func (f Field) String() (string, error) {
 	b, err := f.Bytes()
 	return string(b), err
 }
 
-// Time is the value of a time, as AppendTime writes it.
+// Time returns the value of a time field, as AppendTime writes it.
 func (f Field) Time() (time.Time, error) {
 	b, err := f.Bytes()
 	if err != nil {
 		return time.Time{}, err
 	}
-	return decodeMoment(b, time.Time{})
+	return decodeTimestamp(b, time.Time{})
 }

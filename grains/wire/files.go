@@ -1,7 +1,7 @@
 package wire
 
-// NewFilesKind returns the kind of a store of package files. Only silos have it.
+// NewFilesKind returns the kind of a file store of package files. Only silos host it.
 func NewFilesKind(name string, store any) Kind { return Kind{name: name, files: store} }
 
-// Files returns the *seam.Store of a store of files, nil if k is none.
+// Files returns the *seam.Store of a file store, or nil if k is not a file store.
 func (k Kind) Files() any { return k.files }

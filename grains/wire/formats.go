@@ -1,8 +1,8 @@
 package wire
 
 // This file has no code. Its directives describe protobuf messages, from which the encoders and decoders in format_gen.go are
-// generated. Each gives the message, its Go type ("-" for none), options, and the fields by number. Other types say the same in
-// struct tags. Applications see the first six types, so these have no tags.
+// generated. Each directive gives the message, its Go type ("-" for none), options, and the fields by number. Other types declare
+// the same information in struct tags. The first six types are visible to applications, so they have no tags.
 
 //pb:message BlockID BlockID decode=decodeBlockID always 1=Client 2=Seq
 //pb:message Origin Origin append=Append decode=DecodeOrigin 1=Principal 2=Client 3=Session 4=Direct
@@ -11,31 +11,32 @@ package wire
 //pb:message NoRights crdt.NoRights decode=*decodeNoRights 1=Actor 2=Have 3=Want
 //pb:message Invalid Invalid decode=*decodeInvalid 1=What 2=Value 3=Reason 4=Example
 
-// An error is its text, and what it is made of. Framework has indexes of frameworkErrors, and entries are the application's.
-// Reason is the sentence of the rule or the hook that has refused a request. Fields 9 to 12 are written only with location
-// transparency, and never to untrusted sessions.
+// An error consists of its text and the errors that it wraps. framework holds indexes into frameworkErrors, and entries holds the
+// application's errors. reason is the reason that a rule or a hook gave for refusing a request. Fields 9 to 12 are written only
+// with location transparency, and never to untrusted sessions.
 //
 //pb:message Error - 1=text,type=string 2=framework,type=[]uint64 3=entries,type=[]NumberedError 4=inDoubt,type=BlockID
 //pb:fields 5=call,type=BlockID 6=callError,type=CallError 7=quota,type=OverQuota 8=reason,type=string
 //pb:fields 9=marks,type=[]ErrorMark 10=foreign,type=[]ForeignError 11=noRights,type=NoRights 12=invalid,type=Invalid
 
-// Ended is 1 if the call was canceled, and 2 after its deadline. Own says that it is not of a call that the method has made.
+// ended is 1 if the call was canceled, and 2 if its deadline passed. own is true if the error belongs to the call that is being
+// answered, and not to a call that the method made.
 //
 //pb:message CallError sentCall decode=decodeSentCall 1=to.Kind 2=to.Key 3=method 4=detail 5=cause,type=Error,once
 //pb:fields 6=ended 7=call,if=!v.call.IsZero() 8=own
 
-// A batch answers a Pull. Elements and errors count in the order of their bytes.
+// A batch answers a Pull. Elements and errors are delivered in the order in which they are encoded.
 //
 //pb:message Batch batch given=itemDecoder[R] 1=status,clamp=255 2=elements,type=[]bytes,write=.appendItems,read=c.add
 //pb:fields 3=errors,type=[]Error,write=-,read=c.add 4=end 5=detail
 
-// A journal stores segments and a snapshot. A fold with a fingerprint puts its own snapshot behind the plain one.
+// A journal stores segments and a snapshot. A fold with a fingerprint puts its own snapshot after the plain one.
 //
 //pb:message JournalSnapshot snapshot 1=count 2=next,cast 3=state,has=hasState 4=own,type=JournalSnapshot,read=.readOwn 5=fingerprint
 //pb:message Segment segment 1=from 2=events,type=bytes,enc=v.codec.Append,dec=v.codec.Decode
 
-// An entry is of a variable or of a view. A stamp is five varints: silo, run, number, view and hash. That of a view is three: ingress,
-// number and hash.
+// An entry belongs to a variable or to a view. A variable's stamp is five varints: silo, run, number, view and hash. A view's
+// stamp is three: ingress, number and hash.
 //
 //pb:message SessionEntry - 1=name,type=string 2=key,type=string 3=stamps,type=[]bytes 4=viewStamp,type=bytes
 //pb:message Session - 1=entries,type=[]SessionEntry

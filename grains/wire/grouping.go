@@ -5,14 +5,15 @@ import (
 	"strings"
 )
 
-// Grouping is what the directive //grain:group says: which part of a grain's key names its group, such as a tenant. From 1
-// on, it is the position of a field in a struct key. The grains of one group share a slot, whatever their kinds.
+// Grouping is the setting of the directive //grain:group: which part of a grain's key names its co-location group, such as a
+// tenant. A value of 1 or more is the position of a field in a struct key. The grains of one group share a slot, whatever their
+// kinds.
 type Grouping int
 
 const (
 	// Ungrouped grains get their slots by kind and key.
 	Ungrouped Grouping = 0
-	// ByWholeKey is for a key that is no struct.
+	// ByWholeKey is for a key that is not a struct.
 	ByWholeKey Grouping = -1
 )
 
@@ -28,22 +29,22 @@ func (g Grouping) Of(key string) string {
 	}
 
 	field := Grouping(1)
-	begin := 0
+	start := 0
 	escaped := false
-	for at := 0; at <= len(key); at++ {
+	for i := 0; i <= len(key); i++ {
 		switch {
-		case at < len(key)-1 && key[at] == '\\':
-			at = at + 1
+		case i < len(key)-1 && key[i] == '\\':
+			i = i + 1
 			escaped = true
-		case at < len(key) && key[at] != ',': // inside a field; the cases below are at the end of one
+		case i < len(key) && key[i] != ',': // inside a field; the cases below are at the end of one
 		case field < g:
 			field = field + 1
-			begin = at + 1
+			start = i + 1
 			escaped = false
 		case escaped:
-			return unescapeKey(key[begin:at])
+			return unescapeKey(key[start:i])
 		default:
-			return key[begin:at]
+			return key[start:i]
 		}
 	}
 
@@ -52,17 +53,17 @@ func (g Grouping) Of(key string) string {
 
 func unescapeKey(field string) string {
 	var b strings.Builder
-	for at := 0; at < len(field); at++ {
-		if field[at] == '\\' && at < len(field)-1 {
-			at++
+	for i := 0; i < len(field); i++ {
+		if field[i] == '\\' && i < len(field)-1 {
+			i++
 		}
-		b.WriteByte(field[at])
+		b.WriteByte(field[i])
 	}
 
 	return b.String()
 }
 
-// String ends a sentence such as "the grains are placed".
+// String returns a phrase that completes a sentence such as "the grains are placed".
 func (g Grouping) String() string {
 	switch g {
 	case Ungrouped:

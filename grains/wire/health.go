@@ -7,35 +7,37 @@ import (
 	"time"
 )
 
-// Background work reports its health through these types. Its silo asks it to add Troubles and Figures to a Findings.
-// Failing is the helper for work that is tried again and again: the work notes each result, and Report turns a lasting
-// failure into a Trouble.
+// Background work reports its health through these types. Its silo asks it to add health warnings (Trouble) and metric values
+// (Figure) to a Findings. Failing is a helper for work that is retried repeatedly: the work records each result, and Report turns
+// a persistent failure into a health warning.
 
-// Findings is what background work says about itself when its silo asks. The silo shows it in its report, on the live
-// page, in its log and in its metrics. It asks every few seconds, from any goroutine, and the answer must not wait for
-// anything but a lock. So nobody has to end a trouble: one that is not found again has ended.
+// Findings is the health report that background work fills in when its silo polls it. The silo shows it in its report, on the
+// live page, in its log and in its metrics. The silo polls every few seconds, from any goroutine, and the answer must not wait
+// for anything but a lock. Health warnings therefore need not be cleared explicitly: a warning that is not reported again has
+// ended.
 type Findings struct {
 	Troubles []Trouble
 	Figures  []Figure
 }
 
-// Trouble is background work that fails right now. Troubles with the same Area, Name and What are added up.
+// Trouble is a health warning about background work that is currently failing. Warnings with the same Area, Name and What are
+// aggregated.
 type Trouble struct {
-	// Area is one of the Area constants. Name is the declared name of what fails, such as "shop.Order.Expire". It becomes
-	// the label of a metric, so it holds no key.
+	// Area is one of the Area constants. Name is the declared name of the failing item, such as "shop.Order.Expire". It becomes
+	// the label of a metric, so it must not contain a key.
 	Area, Name string
-	// What says what fails, and Next what an administrator can do. Both are short sentences without a full stop. They hold no
-	// key, no number that changes and no text of an error.
+	// What says what is failing, and Next what an administrator can do. Both are short sentences without a full stop. They must
+	// not contain a key, a changing number or the text of an error.
 	What, Next string
 	// Cause is the last error, with the key that it concerns. Only administrators see it.
 	Cause string
-	// Count is how many keys, calls or runs are concerned, and zero where there is nothing to count.
+	// Count is the number of affected keys, calls or runs, or zero if there is nothing to count.
 	Count int
-	// Since is when the first of them began to fail. If it is zero, the silo takes the time when it first found the trouble.
+	// Since is when the first of them began to fail. If it is zero, the silo uses the time when it first saw the warning.
 	Since time.Time
 }
 
-// The areas of troubles.
+// The areas of health warnings.
 const (
 	AreaStream      = "stream"
 	AreaProvider    = "provider"
@@ -52,62 +54,62 @@ const (
 	AreaTransaction = "transaction"
 )
 
-// Figure is one value of a metric. Figures with the same Name and Labels are added up.
+// Figure is one value of a metric. Figures with the same Name and Labels are summed.
 type Figure struct {
-	// Name begins with "martinelli_". That of a counter ends with "_total", and all others are gauges.
+	// Name begins with "martinelli_". The name of a counter ends with "_total", and all other metrics are gauges.
 	Name, Help string
 	Value      float64
 	Labels     []string // names, each followed by its value
 }
 
-// Trouble adds a trouble.
+// Trouble adds a health warning.
 func (f *Findings) Trouble(t Trouble) { f.Troubles = append(f.Troubles, t) }
 
-// Figure adds a figure.
+// Figure adds a metric value.
 func (f *Findings) Figure(name, help string, value float64, labels ...string) {
 	f.Figures = append(f.Figures, Figure{name, help, value, labels})
 }
 
-// Pinger is an EventLog or a provider of states that can tell whether its storage works. Silos ask every few seconds.
+// Pinger is an EventLog or a provider of states that can tell whether its storage works. Silos ping it every few seconds.
 type Pinger interface {
 	// Ping makes one round trip to the storage, and changes nothing there. It returns when ctx ends.
 	Ping(ctx context.Context) error
 }
 
-// Failing remembers that a piece of work has failed at each try since some time. The zero value is work that succeeds. Its
-// methods may be called from any goroutine.
+// Failing records that every attempt of a piece of work has failed since some point in time. The zero value represents work that
+// succeeds. Its methods may be called from any goroutine.
 type Failing struct{ last atomic.Pointer[lastFailure] }
 
 type lastFailure struct {
 	err          error
-	since, until time.Time // until is zero if only a success ends it
-	single       bool      // NoteFor has noted only this one failure, so Report leaves it out
+	since, until time.Time // until is zero if only a success ends the failure
+	single       bool      // NoteFor has recorded only this one failure, so Report leaves it out
 }
 
-// Note takes the result of a try. A nil error ends the failure.
+// Note records the result of an attempt. A nil error ends the failure.
 func (f *Failing) Note(err error) { f.note(err, time.Time{}, false) }
 
-// NoteFor is Note for work whose next success may never be noted: nobody may try again, or it runs until it fails. The
-// failure ends by itself unless another follows within d. A single failure is no trouble.
+// NoteFor is like Note, for work whose next success may never be recorded, because it may not be retried or because it runs until
+// it fails. The failure expires unless another one follows within d. A single failure does not raise a health warning.
 func (f *Failing) NoteFor(err error, d time.Duration) { f.note(err, time.Now().Add(d), true) }
 
-// NoteLasting is NoteFor for a failure that every further attempt would repeat. A single one is reported.
+// NoteLasting is like NoteFor, for a failure that every further attempt would repeat. Even a single such failure is reported.
 func (f *Failing) NoteLasting(err error, d time.Duration) { f.note(err, time.Now().Add(d), false) }
 
-// NoteRun is NoteFor for work that has run for some time before it failed, and begins again after a pause. It has recovered
-// when the next run lasts clearly longer, or ten minutes.
-func (f *Failing) NoteRun(err error, ran, pause time.Duration) {
-	f.NoteFor(err, pause+min(2*ran+2*time.Second, 10*time.Minute))
+// NoteRun is like NoteFor, for work that failed after running for runTime, and restarts after delay. The work counts as recovered
+// once the next run has lasted clearly longer, or for ten minutes.
+func (f *Failing) NoteRun(err error, runTime, delay time.Duration) {
+	f.NoteFor(err, delay+min(2*runTime+2*time.Second, 10*time.Minute))
 }
 
 func (f *Failing) note(err error, until time.Time, ignoreSingle bool) {
-	before := f.current()
+	previous := f.current()
 	switch {
-	case err != nil && before != nil:
-		f.last.Store(&lastFailure{err, before.since, until, false})
+	case err != nil && previous != nil:
+		f.last.Store(&lastFailure{err, previous.since, until, false})
 	case err != nil:
 		f.last.Store(&lastFailure{err, time.Now(), until, ignoreSingle})
-	case before != nil:
+	case previous != nil:
 		f.last.Store(nil)
 	}
 }
@@ -119,7 +121,7 @@ func (f *Failing) current() *lastFailure {
 	return nil
 }
 
-// Err returns the last error, or nil if the work does not fail.
+// Err returns the last error, or nil if the work is not failing.
 func (f *Failing) Err() error {
 	if l := f.current(); l != nil {
 		return l.err
@@ -127,10 +129,10 @@ func (f *Failing) Err() error {
 	return nil
 }
 
-// Report adds t to the findings if the work fails. It sets Since, and appends the last error to Cause.
-func (f *Failing) Report(to *Findings, t Trouble) {
-	l := f.current()
-	if l == nil || l.single {
+// Report adds t to the findings if the work is failing. It sets Since, and appends the last error to Cause.
+func (f *Failing) Report(findings *Findings, t Trouble) {
+	failure := f.current()
+	if failure == nil || failure.single {
 		return
 	}
 
@@ -138,6 +140,6 @@ func (f *Failing) Report(to *Findings, t Trouble) {
 		t.Cause += ": "
 	}
 
-	t.Since, t.Cause = l.since, t.Cause+fmt.Sprint(l.err) // which survives a nil pointer
-	to.Trouble(t)
+	t.Since, t.Cause = failure.since, t.Cause+fmt.Sprint(failure.err) // fmt.Sprint does not panic on a nil pointer
+	findings.Trouble(t)
 }

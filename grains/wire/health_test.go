@@ -34,7 +34,7 @@ func TestRunsThatFailSlowly(t *testing.T) {
 		var f Failing
 		first := time.Now()
 		f.NoteRun(errors.New("no answer"), run, pause)
-		require.Empty(t, reported(&f), "one failure is no trouble")
+		require.Empty(t, reported(&f), "a single failure raises no health warning")
 
 		for range 3 {
 			time.Sleep(pause + run)

@@ -4,17 +4,17 @@ package wire
 // ("alice"). IDs compare with == and print as kind/key.
 type ID struct{ kind, key string }
 
-// NewID returns the ID of that kind and key. The key is the text that generated code makes of a typed
-// key; a kind that has one instance only has the key "".
+// NewID returns the ID with that kind and key. The key is the text that generated code derives from a typed key. A kind that has
+// only one instance has the key "".
 func NewID(kind, key string) ID { return ID{kind, key} }
 
-// Kind is the qualified name of the kind, "package.Interface".
+// Kind returns the qualified name of the kind, "package.Interface".
 func (i ID) Kind() string { return i.kind }
 
-// Key is the text of the key.
+// Key returns the text of the key.
 func (i ID) Key() string { return i.key }
 
-// IsZero says whether i names nothing.
+// IsZero reports whether i is the zero ID.
 func (i ID) IsZero() bool { return i == ID{} }
 
 func (i ID) String() string {

@@ -23,8 +23,8 @@ func IfActive(c Caller) Caller { return NewCaller(ifActiveEngine{optionEngine{re
 // IsIfActive reports whether a method number is that of a call which must not activate its grain.
 func IsIfActive(number uint32) bool { return number&ifActiveFlag != 0 }
 
-// methodIfActive returns a method that may be called with the flag, or nil. Those of the framework may not: Closed and Renamed
-// recognize them by their numbers.
+// methodIfActive returns a method that may be called with the flag, or nil. The framework's own methods may not, because Closed
+// and Renamed recognize them by their numbers.
 func (k *GrainKind) methodIfActive(number uint32) Handler {
 	switch {
 	case k.Workers > 0:
@@ -54,7 +54,7 @@ func (e ifActiveEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 	plain, _ := CutIfActive(inv)
 	err := e.inner().Call(ctx, to, OnlyIfActive(plain))
 
-	// An iterator that has begun was lost with its activation.
+	// An iterator that had already begun was lost together with its activation.
 	pull, isPull := plain.(interface{ first() bool })
 	if isPull && !pull.first() && errors.Is(err, ErrNotActive) {
 		return &CallError{To: to, Method: name, Cause: ErrStreamLost, Detail: "its grain has been deactivated"}

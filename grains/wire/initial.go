@@ -2,7 +2,7 @@ package wire
 
 import "reflect"
 
-// initialValue is what a state has while nothing is stored. It has no methods, so that only the applications that use initial
+// initialValue is the value of a state while nothing is stored. It has no methods, so that only the applications that use initial
 // values compile code for them.
 type initialValue[T any] struct {
 	// value is never changed. The state gets copies.
@@ -11,10 +11,10 @@ type initialValue[T any] struct {
 	wrap func(Codec[T]) Codec[T]
 }
 
-// NewSlot returns a field of transactional state with an initial value, which Bind keeps.
+// NewSlot returns a field of transactional state with an initial value, which Bind preserves.
 func NewSlot[T any](initial T) Slot[T] { return Slot[T]{initial: newInitialValue(initial)} }
 
-// NewKeeper returns a field of durable state with an initial value, which Keep keeps.
+// NewKeeper returns a field of durable state with an initial value, which Keep preserves.
 func NewKeeper[T any](initial T) Keeper[T] { return Keeper[T]{initial: newInitialValue(initial)} }
 
 func newInitialValue[T any](value T) *initialValue[T] {
@@ -23,7 +23,7 @@ func newInitialValue[T any](value T) *initialValue[T] {
 		return v
 	}
 
-	return &initialValue[T]{value: value, wrap: func(c Codec[T]) Codec[T] { return finishing(c, withMaps) }}
+	return &initialValue[T]{value: value, wrap: func(c Codec[T]) Codec[T] { return withPostprocess(c, withMaps) }}
 }
 
 // makeMaps replaces each nil map in v by an empty one, if the initial value has a map at that place. Codecs turn empty maps into
@@ -54,18 +54,19 @@ func makeMaps(v, initial reflect.Value) {
 	}
 }
 
-// finishing returns a codec that applies finish to each value that c has decoded or copied. Nobody else holds that value.
-func finishing[T any](c Codec[T], finish func(T) T) Codec[T] {
-	finished := c
-	finished.Clone = func(v T) T { return finish(c.Copy(v)) }
-	finished.Decode = func(b []byte) (T, error) {
+// withPostprocess returns a codec that applies postprocess to each value that c has decoded or copied. No other code holds that
+// value.
+func withPostprocess[T any](c Codec[T], postprocess func(T) T) Codec[T] {
+	wrapped := c
+	wrapped.Clone = func(v T) T { return postprocess(c.Copy(v)) }
+	wrapped.Decode = func(b []byte) (T, error) {
 		v, err := c.Decode(b)
 		if err != nil {
 			return v, err
 		}
 
-		return finish(v), nil
+		return postprocess(v), nil
 	}
 
-	return finished
+	return wrapped
 }

@@ -13,37 +13,38 @@ import (
 // events before some segment. The other records are segments, which hold the events. The events of one save are in one
 // segment, so they are durable together or not at all. All of this runs in the grain's turns.
 //
-// Each append saves the last segment (the tail) again, until that is full. Then a new snapshot is saved. It only spares
-// work, so losing it does no harm. All segments stay until the journal is deleted (journal_delete.go). At activation the
-// host loads the snapshot, and then each record that Next returns, up to the first segment that is not full. From then on
-// the tail is segment next-1, and state is base with the tail's events folded in.
+// Each append saves the last segment (the tail) again, until it is full. Then a new snapshot is saved. A snapshot only saves
+// work, so losing it does no harm. All segments stay until the journal is deleted (journal_delete.go). At activation the host
+// loads the snapshot, and then each record that Next returns, up to the first segment that is not full. From then on the tail is
+// segment next-1, and state is base with the tail's events folded in.
 //
-// A snapshot is valid only for the fold that has made it. So generated code gives a fingerprint of the fold, and the
-// snapshot is stored with that, nested in a field of its own. A build with another fingerprint, or with none, finds no
-// snapshot there, and folds all events again. A plain snapshot is one without a fingerprint. It stays in front of the nested
-// one.
+// A snapshot is valid only for the fold that produced it. So generated code supplies a fingerprint of the fold, and the snapshot
+// is stored with that fingerprint, nested in a separate field. A build with another fingerprint, or with none, finds no snapshot
+// there, and folds all events again. A plain snapshot is one without a fingerprint. It stays in the record, in front of the
+// nested one.
 
 const (
-	// A segment is full when it has so many events, or so many bytes.
+	// A segment is full when it reaches either of these limits.
 	segmentEvents = 64
 	segmentBytes  = 64 << 10
-	// segmentBits is how many bits of a record's number are for the segment. Above them is the field's number, and the
-	// highest bit, which no field has.
+	// segmentBits is the number of low bits of a record's number that identify the segment. Above them are the field's number and
+	// the highest bit, which is never set in the number of a field.
 	segmentBits = 20
 	maxSegments = 1 << segmentBits
 	maxJournals = 1 << (31 - segmentBits)
-	// rebuildStep is after how many segments a snapshot that is being rebuilt is saved. A call may end before all are read.
+	// rebuildStep is the number of segments after which a snapshot that is being rebuilt is saved, because a call may end before
+	// all segments have been read.
 	rebuildStep = 64
 )
 
 func segmentNumber(journal, n uint32) uint32 { return 1<<31 | journal<<segmentBits | n }
 
-// JournalOf returns the number of the journal of which a record is a segment.
+// JournalOf returns the number of the journal that a segment record belongs to.
 func JournalOf(record uint32) (journal uint32, isSegment bool) {
 	return record << 1 >> 1 >> segmentBits, record >= segmentNumber(0, 0)
 }
 
-// SegmentsOf yields the numbers of all records that a journal can have events in. It has none after the first that is missing.
+// SegmentsOf yields the numbers of all records in which a journal can have events. No segment exists after the first missing one.
 func SegmentsOf(journal uint32) iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
 		for n := uint32(0); n < maxSegments && yield(segmentNumber(journal, n)); n++ {
@@ -64,9 +65,9 @@ type record struct {
 	number  uint32
 	name    string
 	version string
-	doubt   bool
+	inDoubt bool
 	append  func(b []byte) []byte
-	load    func(b []byte) error // of nothing where there is no record
+	load    func(b []byte) error // b is nil if there is no record
 }
 
 func (r *record) Number() uint32 { return r.number }
@@ -92,32 +93,33 @@ func (r *record) Append(b []byte) []byte { return r.append(b) }
 
 func (r *record) Is(version string) {
 	r.version = version
-	r.doubt = false
+	r.inDoubt = false
 }
 
-func (r *record) Doubt() bool { return r.doubt }
+func (r *record) Doubt() bool { return r.inDoubt }
 
-func (r *record) Lost() { r.doubt = true }
+func (r *record) Lost() { r.inDoubt = true }
 
-// Continued is a field whose other records depend on what was loaded.
+// Continued is a field with several records, where each loaded record determines which one to load next.
 type Continued interface {
 	Saved
-	// Next returns the record to load after the last one, nil if that was all.
+	// Next returns the next record to load, or nil if all have been loaded.
 	Next() Saved
 }
 
-// Rebuilt is a Continued field whose first record is made anew while the others are loaded.
+// Rebuilt is a Continued field whose first record is rebuilt while the others are loaded.
 type Rebuilt interface {
 	Continued
-	// Unsaved says, after Next, whether the first record is worth saving now. Last says that Next has returned nil.
+	// Unsaved is called after Next, and reports whether the first record is worth saving now. last is true if Next has returned
+	// nil.
 	Unsaved(last bool) bool
 }
 
-// segment is the events of one record.
+// segment holds the events of one record.
 type segment[E any] struct {
 	record
 	codec  Codec[E]
-	from   uint64 // how many events came before
+	from   uint64 // the number of events in earlier segments
 	events []E
 	bytes  int
 }
@@ -125,9 +127,9 @@ type segment[E any] struct {
 func (s *segment[E]) isFull() bool { return len(s.events) >= segmentEvents || s.bytes >= segmentBytes }
 
 func (s *segment[E]) encode(b []byte) []byte {
-	begin := len(b)
+	start := len(b)
 	b = putSegment(b, s)
-	s.bytes = len(b) - begin
+	s.bytes = len(b) - start
 	return b
 }
 
@@ -150,18 +152,18 @@ type journal[S, E any] struct {
 	states Codec[S]
 	events Codec[E]
 	fold   func(S, E) S
-	// fingerprint is that of fold and of the type S; 0 where generated code does not say.
+	// fingerprint covers fold and the type S. It is 0 if generated code supplies none.
 	fingerprint uint64
 
 	state     S
 	base      S           // a copy of state before the events of tail: a fold may change state in place
-	count     uint64      // of events
+	count     uint64      // the number of events
 	next      uint32      // the segment after tail; while tail is nil, the one to load first
-	tail      *segment[E] // the last one; nil until the snapshot is loaded
-	savedNext uint32      // next, as the stored snapshot has it
+	tail      *segment[E] // the last segment; nil until the snapshot is loaded
+	savedNext uint32      // the value of next in the stored snapshot
 	// plain is the last snapshot of a build without a fingerprint. Such a build would otherwise fold all events at each activation.
 	plain []byte
-	deleting
+	deletionState
 }
 
 func (l *Log[S, E]) log() *Log[S, E] { return l }
@@ -186,7 +188,7 @@ func FoldIs[S, E any](field interface{ log() *Log[S, E] }, fingerprint uint64) {
 // encode appends the first record: a snapshot of all full segments, or the mark of a deletion.
 func (l *journal[S, E]) encode(b []byte) []byte {
 	if l.marked {
-		return AppendDeletionMark(b, l.left)
+		return AppendDeletionMark(b, l.remainingSegments)
 	}
 
 	// A tail that is not full will still grow, so the snapshot ends before it.
@@ -205,43 +207,44 @@ func (l *journal[S, E]) encode(b []byte) []byte {
 		return putJournalSnapshot(b, &s)
 	}
 
-	own := putJournalSnapshot(nil, &s)
-	if len(l.plain)+len(own) <= maxBothSnapshots {
+	nested := putJournalSnapshot(nil, &s)
+	if len(l.plain)+len(nested) <= maxBothSnapshots {
 		b = append(b, l.plain...)
 	}
 
-	return putJournalSnapshot(b, &snapshot{own: own, fingerprint: l.fingerprint})
+	return putJournalSnapshot(b, &snapshot{own: nested, fingerprint: l.fingerprint})
 }
 
-// maxBothSnapshots is half of the default limit of a record, so that the plain snapshot never keeps the other from being saved.
+// maxBothSnapshots is half of the default size limit of a record, so that the plain snapshot never prevents the nested one from
+// being saved.
 const maxBothSnapshots = 512 << 10
 
 // snapshot is the first record of a journal.
 type snapshot struct {
-	count       uint64 // of events
+	count       uint64 // the number of events
 	next        uint32 // the segment to be loaded first
-	fingerprint uint64 // of the fold that has made own
+	fingerprint uint64 // the fingerprint of the fold that produced own, the nested snapshot
 	state, own  []byte
 	hasState    bool
-	plain       int // how many bytes stand before own
+	plainLen    int // the length of the plain snapshot, which precedes own
 }
 
 func (s *snapshot) readOwn(f Field) (err error) {
-	s.plain = f.Offset
+	s.plainLen = f.Offset
 	s.own, err = f.Bytes()
 	return err
 }
 
-// usable returns the snapshot in a record that this build may use, or zero if another fold has made it. It saves the
-// snapshot without a fingerprint, which comes first in the record, in l.plain.
-func (l *journal[S, E]) usable(record []byte) (own snapshot, err error) {
-	s := snapshot{plain: len(record)}
+// usableSnapshot returns the snapshot in a record that this build may use, or zero if another fold produced it. It keeps the
+// plain snapshot, which comes first in the record, in l.plain.
+func (l *journal[S, E]) usableSnapshot(record []byte) (own snapshot, err error) {
+	s := snapshot{plainLen: len(record)}
 	err = takeJournalSnapshot(record, &s)
 	if err != nil || l.fingerprint == 0 {
 		return s, err
 	}
 
-	l.plain = slices.Clone(record[:s.plain])
+	l.plain = slices.Clone(record[:s.plainLen])
 	if s.fingerprint == l.fingerprint {
 		err = takeJournalSnapshot(s.own, &own)
 	}
@@ -254,13 +257,13 @@ func (l *journal[S, E]) decode(record []byte) error {
 		return nil
 	}
 
-	s, err := l.usable(record)
+	s, err := l.usableSnapshot(record)
 	if err != nil {
 		return err
 	}
 
-	var none S
-	l.state = none
+	var zero S
+	l.state = zero
 	l.count = s.count
 	l.next = s.next
 	l.savedNext = s.next
@@ -273,55 +276,55 @@ func (l *journal[S, E]) decode(record []byte) error {
 	return err
 }
 
-func (l *journal[S, E]) segment(n uint32) *segment[E] {
+func (l *journal[S, E]) newSegment(n uint32) *segment[E] {
 	s := &segment[E]{codec: l.events}
 	s.record = record{number: segmentNumber(l.number, n), name: l.name, append: s.encode, load: s.decode}
 	return s
 }
 
-// Next implements Continued. It folds the segment that was just loaded, and returns the next one unless that was not full.
+// Next implements Continued. It folds the segment that was just loaded, and returns the next one if the loaded one was full.
 func (l *journal[S, E]) Next() Saved {
 	if l.tail != nil {
-		l.take(l.tail.events)
+		l.applyEvents(l.tail.events)
 		if !l.tail.isFull() {
 			return nil
 		}
 	}
 
-	l.grow()
+	l.startSegment()
 	return l.tail
 }
 
-// Unsaved implements Rebuilt. It saves the next activation from folding the same segments again, as after a change of the
-// fold. A build without a fingerprint saves snapshots only when it appends.
+// Unsaved implements Rebuilt. Saving the snapshot spares the next activation from folding the same segments again, as after a
+// change of the fold. A build without a fingerprint saves snapshots only when it appends.
 func (l *journal[S, E]) Unsaved(last bool) bool {
 	folded := l.next - 1 - l.savedNext // full segments that the stored snapshot lacks
 	return l.fingerprint != 0 && (folded >= rebuildStep || last && folded > 0)
 }
 
-// grow begins the next segment. A later activation may start here from a snapshot, so the state is replaced by what a snapshot
-// of it would give. The fold then gets the same states, whenever the grain is deactivated.
-func (l *journal[S, E]) grow() {
+// startSegment starts the next segment. A later activation may resume here from a snapshot, so the state is replaced by the
+// result of encoding and decoding it. The fold thus sees the same states, no matter when the grain is deactivated.
+func (l *journal[S, E]) startSegment() {
 	if l.tail != nil {
 		if restored, err := l.states.Decode(l.states.Append(nil, l.state)); err == nil {
 			l.state = restored
 		}
 	}
 
-	l.tail = l.segment(l.next)
+	l.tail = l.newSegment(l.next)
 	l.tail.from, l.base = l.count, l.states.Copy(l.state)
 	l.next++
 }
 
-// take folds events into the state.
-func (l *journal[S, E]) take(events []E) {
+// applyEvents folds events into the state.
+func (l *journal[S, E]) applyEvents(events []E) {
 	for _, e := range events {
-		l.state = l.fold(l.state, l.events.Copy(e)) // the state may keep it, and change it
+		l.state = l.fold(l.state, l.events.Copy(e)) // copied, because the state may keep the event and modify it
 	}
 	l.count += uint64(len(events))
 }
 
-// State returns what all events have come to.
+// State returns the result of folding all events.
 func (l *Log[S, E]) State() (s S) {
 	if l.journal != nil {
 		s = l.state
@@ -346,13 +349,13 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 		return nil
 	}
 
-	at := l.grain.activation
-	if outlivesTurn(ctx, at) { // before the state is folded, which another turn may be using
+	activation := l.grain.activation
+	if outlivesTurn(ctx, activation) { // checked before folding into the state, which another turn may be using
 		return fmt.Errorf("journal %s of %s: %w", l.name, l.grain.id, ErrTurnOver)
 	}
 
-	// A deletion that was cut off must be finished or revoked first. Otherwise its mark would hide these events.
-	if err := l.settle(ctx, at); err != nil {
+	// A deletion that was interrupted must be finished or revoked first. Otherwise its mark would hide these events.
+	if err := l.settleDeletion(ctx, activation); err != nil {
 		return err
 	}
 
@@ -360,7 +363,7 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 		if l.next == maxSegments {
 			return fmt.Errorf("journal %s of %s is full: %w", l.name, l.grain.id, ErrTooLarge)
 		}
-		l.grow()
+		l.startSegment()
 	}
 
 	// The fold gets each event as a replay would give it. A clone could keep a time's zone, or an error's type.
@@ -373,47 +376,46 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 		events[i] = stored
 	}
 
-	// After an error or a panic the new events are taken back. A fold cannot be undone, so the state is folded again from
-	// base.
-	before := l.tail.events
-	bytes := l.tail.bytes
+	// After an error or a panic the new events are rolled back. A fold cannot be undone, so the state is folded again from base.
+	oldEvents := l.tail.events
+	oldBytes := l.tail.bytes
 	saved := false
 	defer func() {
 		if !saved {
-			l.tail.events, l.tail.bytes = before, bytes
+			l.tail.events, l.tail.bytes = oldEvents, oldBytes
 			l.state, l.count = l.states.Copy(l.base), l.tail.from
-			l.take(before)
+			l.applyEvents(oldEvents)
 		}
 	}()
 
-	l.take(events) // first: an event that makes the fold panic must not be stored
-	l.tail.events = append(before[:len(before):len(before)], events...)
-	if err := at.Save(ctx, l.tail, false); err != nil {
+	l.applyEvents(events) // fold before saving, because an event that makes the fold panic must not be stored
+	l.tail.events = append(oldEvents[:len(oldEvents):len(oldEvents)], events...)
+	if err := activation.Save(ctx, l.tail, false); err != nil {
 		return err
 	}
 
 	saved = true
 	if l.tail.isFull() {
-		_ = at.Save(ctx, l.journal, false) // without it the next activation has more to load, which the host reports
+		_ = activation.Save(ctx, l.journal, false) // if this fails, the next activation only has more to load; the host reports the error
 		if l.next < maxSegments {
-			l.grow() // as an activation would
+			l.startSegment() // as an activation would
 		}
 	}
 
 	return nil
 }
 
-// SaveLimiter is an [Activation] that knows how many bytes a record of durable state may have, 0 for any.
+// SaveLimiter is an [Activation] that knows the maximum size of a record of durable state, or 0 if there is no limit.
 //
 // Deprecated: Nothing uses it. A journal accepts events even if its state is too large for a snapshot.
 type SaveLimiter interface{ SaveLimit() int }
 
-// Events returns the events from one on, counted from 0.
+// Events returns the events starting at index from, counted from 0.
 func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error] {
 	return func(yield func(E, error) bool) {
-		var none E
+		var zero E
 		if l.journal == nil {
-			yield(none, ErrUnbound)
+			yield(zero, ErrUnbound)
 			return
 		}
 
@@ -421,7 +423,7 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 		tail := l.tail.events
 		last := l.next - 1
 		end := l.count
-		begin := end - uint64(len(tail))
+		tailStart := end - uint64(len(tail))
 
 		deletions := l.deletions
 		read := func(n uint32) (s *segment[E], err error) {
@@ -429,7 +431,7 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 				return nil, fmt.Errorf("journal %s of %s was deleted while its events were read. Read it again", l.name, l.grain.id)
 			}
 
-			s = l.segment(n)
+			s = l.newSegment(n)
 			err = l.grain.activation.Look(ctx, s)
 			if err == nil && len(s.events) == 0 {
 				err = fmt.Errorf("segment %d of journal %s of %s is missing", n, l.name, l.grain.id)
@@ -438,7 +440,7 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 			return s, err
 		}
 
-		if from < begin { // the segment that has it: the last one that does not begin behind it
+		if from < tailStart { // find the segment that holds the event: the last one that starts at or before from
 			var err error
 			n := uint32(sort.Search(int(last), func(n int) bool {
 				if err != nil {
@@ -465,14 +467,14 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 			}
 
 			if err != nil {
-				yield(none, err)
+				yield(zero, err)
 				return
 			}
 
-			from = begin
+			from = tailStart
 		}
 
-		for i := from - begin; i < uint64(len(tail)); i++ {
+		for i := from - tailStart; i < uint64(len(tail)); i++ {
 			if !yield(l.events.Copy(tail[i]), nil) {
 				return
 			}

@@ -11,17 +11,17 @@ import (
 // Grains and the variables of a family have typed keys, but an ID holds only text. This file converts between the two. Each
 // key has exactly one text, and Parse refuses other spellings, because another text would name another grain.
 
-// KeyCodec turns keys of grains and of families into text and back. Text is injective, and Parse refuses
-// every text that Text does not make.
+// KeyCodec converts the keys of grains and of families to text and back. Text is injective, and Parse rejects every text that
+// Text does not produce.
 type KeyCodec[K comparable] struct {
 	Text  func(K) string
 	Parse func(string) (K, error)
 }
 
-// KeyError says why a type cannot be a key, or a text is none.
+// KeyError explains why a type cannot be a key, or why a text is not a valid key.
 type KeyError struct {
-	Type   string // of the key
-	Text   string // that was parsed, if any
+	Type   string // the key's type
+	Text   string // the text that was parsed, if any
 	Reason string
 }
 
@@ -29,13 +29,13 @@ func (e *KeyError) Error() string {
 	if e.Text == "" {
 		return fmt.Sprintf("%s cannot be a key: %s", e.Type, e.Reason)
 	}
-	return fmt.Sprintf("%q is no key of type %s: %s", e.Text, e.Type, e.Reason)
+	return fmt.Sprintf("%q is not a key of type %s: %s", e.Text, e.Type, e.Reason)
 }
 
-// KeyCodecFor returns the codec of K: a string (the text itself), an int64 (decimal), a [16]byte (hex),
-// a type made of one of them, or a struct whose exported fields are such (joined with ',', which is
-// escaped in strings by '\'). It looks at the type once; Text of a type other than string, int64 and
-// [16]byte themselves costs an allocation or two. The error is a *KeyError.
+// KeyCodecFor returns the codec of K. K may be a string (used as is), an int64 (decimal), a [16]byte (hex), a named type based on
+// one of those, or a struct whose exported fields have such types. Fields are joined with ',', which is escaped in strings with
+// '\'. KeyCodecFor inspects the type only once. For types other than plain string, int64 and [16]byte, Text costs an allocation
+// or two. The error is a *KeyError.
 func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 	t := reflect.TypeOf((*K)(nil)).Elem()
 	var zero K
@@ -101,7 +101,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 		func(s string) (k K, err error) {
 			fields, ok := splitKey(s, len(parts))
 			if !ok {
-				return k, &KeyError{t.String(), s, fmt.Sprintf("it has not %d parts, or an escape is bad", len(parts))}
+				return k, &KeyError{t.String(), s, fmt.Sprintf("it does not have %d parts, or has an invalid escape", len(parts))}
 			}
 
 			v := reflect.ValueOf(&k).Elem()
@@ -117,7 +117,7 @@ func KeyCodecFor[K comparable]() (KeyCodec[K], error) {
 	}, nil
 }
 
-// MustKeyCodec is KeyCodecFor for a type that grainc has looked at; it panics with a *KeyError.
+// MustKeyCodec is like KeyCodecFor, for a type that grainc has checked. It panics with a *KeyError.
 func MustKeyCodec[K comparable]() KeyCodec[K] {
 	c, err := KeyCodecFor[K]()
 	if err != nil {
@@ -126,8 +126,8 @@ func MustKeyCodec[K comparable]() KeyCodec[K] {
 	return c
 }
 
-// MustKey returns a key that was parsed. It panics with the error: only a text that no reference made
-// fails to parse, and the turn of such a grain has nothing to go on.
+// MustKey returns a parsed key, or panics with err. Parsing fails only for a text that did not come from a reference, and the
+// turn of such a grain cannot continue without its key.
 func MustKey[K any](k K, err error) K {
 	if err != nil {
 		panic(err)
@@ -135,7 +135,7 @@ func MustKey[K any](k K, err error) K {
 	return k
 }
 
-// ParseInt64Key reads a decimal number in the form that strconv.FormatInt gives it.
+// ParseInt64Key parses a decimal number in the form that strconv.FormatInt produces.
 func ParseInt64Key(s string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || strconv.FormatInt(n, 10) != s {
@@ -144,10 +144,10 @@ func ParseInt64Key(s string) (int64, error) {
 	return n, nil
 }
 
-// BytesKey is the text of 16 bytes: hex, in lower case.
+// BytesKey returns the text of a 16-byte key, in lower-case hex.
 func BytesKey(k [16]byte) string { return hex.EncodeToString(k[:]) }
 
-// ParseBytesKey reads what BytesKey makes.
+// ParseBytesKey is the inverse of BytesKey.
 func ParseBytesKey(s string) (k [16]byte, err error) {
 	if len(s) == 32 {
 		_, err = hex.Decode(k[:], []byte(s))
@@ -213,12 +213,12 @@ func keyParts(t reflect.Type, index []int) ([]keyPart, error) {
 				return nil, &KeyError{Type: t.String(), Reason: "its field " + f.Name + " is not exported: export it"}
 			}
 
-			more, err := keyParts(f.Type, append(index[:len(index):len(index)], i))
+			fieldParts, err := keyParts(f.Type, append(index[:len(index):len(index)], i))
 			if err != nil {
 				return nil, err
 			}
 
-			parts = append(parts, more...)
+			parts = append(parts, fieldParts...)
 		}
 
 		if len(parts) > 0 {
@@ -243,7 +243,7 @@ func escapeKey(b *strings.Builder, s string) {
 	}
 }
 
-// splitKey undoes the joining of n escaped parts.
+// splitKey splits s into n parts and unescapes them.
 func splitKey(s string, n int) ([]string, bool) {
 	fields := make([]string, 0, n)
 	var part []byte

@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file has what location transparency (Interface.Transparent) does to values, sizes and contexts. errormarks.go has what it
-// does to errors. A local call that succeeds still encodes nothing:
+// This file implements location transparency (Interface.Transparent) for values, sizes and contexts. errormarks.go implements it
+// for errors. A local call that succeeds still encodes nothing:
 //
-//   - The generated clone functions give what a decoder would, by CloneTime and CloneError.
+//   - The generated clone functions return the same value as a decoder would, using CloneTime and CloneError.
 //   - Generated code computes an upper bound of the size of arguments and results. Only a value whose bound is over the limit is
 //     encoded, to measure it. The caller's node checks both, so the grain's location cannot matter.
 //   - The host hides the caller's context values from the grain: see Interface.HidesValue.
@@ -40,8 +40,8 @@ func CloneError(err error, t *ErrorTable) error {
 	return DecodeError(AppendError(nil, err, t), t)
 }
 
-// SmallMessage is the size in bytes up to which arguments and results pass whatever Config.MaxMessage is. Types that are never
-// larger need no check.
+// SmallMessage is the size in bytes up to which arguments and results are accepted regardless of Config.MaxMessage. Types that
+// are never larger need no check.
 const SmallMessage = 1 << 10
 
 // RefSize returns an upper bound of the size of a reference as a field. v may be nil.
@@ -67,7 +67,7 @@ func UnboundedIfDeep(bound *int) {
 	}
 }
 
-// limitBelow returns the limit for the arguments and results of e's calls if that is less than bound, and 0 otherwise.
+// limitBelow returns the limit for the arguments and results of e's calls if it is less than bound, and 0 otherwise.
 func limitBelow(e Engine, bound int) int {
 	if bound <= SmallMessage || faults.Is(faults.Location) {
 		return 0
@@ -120,7 +120,7 @@ func argumentsTooLarge(to ID, method string, size, limit int) error {
 
 // argumentsSize encodes the arguments of a call to measure them. The error is a *NestedTooDeep.
 func argumentsSize(inv Invocation) (_ int, err error) {
-	defer nested(&err)
+	defer recoverEncodingPanic(&err)
 	return len(inv.AppendArgs(nil)), nil
 }
 
@@ -132,11 +132,11 @@ func resultTooLarge(to ID, method string, limit int) error {
 	}
 }
 
-// uniformIfTooLarge replaces the error with which another silo has withheld a large reply by the one that a local call gets.
+// uniformIfTooLarge replaces the error with which another silo has withheld a large reply with the error that a local call gets.
 // It returns any other error as it is.
-func uniformIfTooLarge(e Engine, of *Interface, err error) error {
+func uniformIfTooLarge(e Engine, iface *Interface, err error) error {
 	call, ok := err.(*CallError)
-	if !ok || call.Cause != ErrTooLarge || call.PassedOn || of == nil || !of.Transparent {
+	if !ok || call.Cause != ErrTooLarge || call.PassedOn || iface == nil || !iface.Transparent {
 		return err
 	}
 
@@ -148,14 +148,14 @@ func uniformIfTooLarge(e Engine, of *Interface, err error) error {
 }
 
 // HidesValue reports whether the grains of i must not see the value that their caller's context has under key. With location
-// transparency they see only what a call from another silo brings along. That is the transaction and the cause of a
-// cancellation, besides the keys that the turn answers itself. i may be nil.
+// transparency they see only what a call from another silo carries. That is the transaction and the cause of a cancellation,
+// besides the values that the turn's context provides itself. i may be nil.
 func (i *Interface) HidesValue(key any) bool {
 	if i == nil || !i.Transparent || faults.Is(faults.Location) {
 		return false
 	}
 
-	_, isTransaction := key.(blockKey)
+	_, isTransaction := key.(transactionKey)
 	return !isTransaction && key != cancellationKey
 }
 

@@ -2,7 +2,7 @@
 
 package wire
 
-// siloLogger does without package slog, whose handlers and JSON encoder stay in every program that imports it.
+// siloLogger avoids importing package slog, whose handlers and JSON encoder are linked into every program that imports it.
 type siloLogger interface {
 	Debug(message string, attributes ...any)
 	Info(message string, attributes ...any)

@@ -5,25 +5,26 @@ import "context"
 // Lookup describes a kind whose states hold keys of another kind, as an index does. Erasing such a key removes those states
 // too.
 type Lookup struct {
-	// Kind is its name. Its states are in the ledger.
+	// Kind is the name of that kind. Its states are in the ledger.
 	Kind string
-	// Unlink deletes what names a key. The silo calls it before it erases that key, and again if the erasure is repeated.
+	// Unlink deletes the states that refer to a key. The silo calls it before it erases that key, and again if the erasure is
+	// repeated.
 	Unlink func(ctx context.Context, c Caller, key string) error
 	// Drop is Unlink in linked regions. It also deletes the states of the key itself, because another region may have erased it.
 	Drop func(ctx context.Context, c Caller, key string, how Dropping) error
-	// Find returns the key of the grain of Kind that names a key, or "". It is set if Drop is.
+	// Find returns the key of the grain of Kind that refers to a key, or "". It is set if Drop is.
 	Find func(ctx context.Context, c Caller, key string) (string, error)
 }
 
 // Dropping describes an erasure for [Lookup.Drop].
 type Dropping struct {
-	// At is its time in seconds since 1970, or 0 if that is not known. The present time then counts.
+	// At is the time of the erasure in seconds since 1970. If it is 0, the time is unknown and the current time is used.
 	At int64
-	// Unshared says that the other regions are not told of it.
+	// Unshared means that the other regions are not notified of the erasure.
 	Unshared bool
 }
 
-// WithLookup returns the kind of grains whose keys l names.
+// WithLookup returns k with the Lookup l, whose states hold the keys of k's grains.
 func (k Kind) WithLookup(l Lookup) Kind {
 	grain := *k.grain
 	grain.Lookup = &l

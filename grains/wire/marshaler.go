@@ -16,7 +16,7 @@ type Marshaler[T any] struct {
 	Unmarshal func(*T, []byte) error
 }
 
-// MarshalFailure says that a value cannot be encoded or copied, because a method of its type has failed. Generated encoders
+// MarshalFailure means that a value cannot be encoded or copied, because a method of its type has failed. Generated encoders
 // return no errors, so they panic with it, and calls return it as an error.
 type MarshalFailure struct {
 	Type string
@@ -57,8 +57,8 @@ func (m Marshaler[T]) Clone(v T) T {
 
 // roundTrip returns the encoding of v, and what that decodes to. It panics with a *MarshalFailure.
 //
-// Some types write what they cannot read, such as "invalid Prefix". If that were stored, its grain could never be activated again.
-// Many types cannot write or read their zero value. Its encoding is then empty.
+// Some types marshal values that they cannot unmarshal, such as "invalid Prefix". If such a value were stored, its grain could
+// never be activated again. Many types cannot marshal or unmarshal their zero value, whose encoding is then empty.
 func (m Marshaler[T]) roundTrip(v T) (encoded []byte, decoded T) {
 	encoded, err := m.marshal(v)
 	if err == nil {
@@ -94,8 +94,9 @@ func (m Marshaler[T]) decode(b []byte) (v T, err error) {
 	return v, err
 }
 
-// expandsExponents reports whether T is a number that reads exponents, and writes all digits instead. The eleven bytes of 1e999999999
-// would then take a gigabyte when the value is copied. Such a type writes no exponents, so a limit affects nothing that is stored.
+// expandsExponents reports whether T is a number type that parses exponents, but writes out all digits. The eleven bytes of
+// 1e999999999 would then take a gigabyte when the value is copied. Such a type writes no exponents, so a limit affects nothing
+// that is stored.
 func (m Marshaler[T]) expandsExponents() bool {
 	thousand, err := m.decode([]byte("1e3"))
 	if err != nil {
@@ -113,12 +114,12 @@ var errLongExponent = fmt.Errorf("the exponent of the number has more than %d di
 
 // hasLongExponent reports whether a text ends in an exponent with too many digits, in the syntax of package big.
 func hasLongExponent(text []byte) bool {
-	mark := bytes.LastIndexAny(text, "eEpP")
-	if mark < 0 {
+	marker := bytes.LastIndexAny(text, "eEpP")
+	if marker < 0 {
 		return false
 	}
 
-	exponent := bytes.TrimLeft(text[mark+1:], "+-0_")
+	exponent := bytes.TrimLeft(text[marker+1:], "+-0_")
 	isNumber := len(bytes.TrimLeft(exponent, "0123456789_")) == 0
 
 	return isNumber && len(exponent) > maxExponentDigits
@@ -131,9 +132,9 @@ func recoverMarshaler(err *error) {
 	}
 }
 
-// RefusedArguments returns why this build cannot decode the arguments of a grain's method, or nil. Code that has encoded them by
-// the schema needs it, because the schema does not say which texts a Marshaler accepts. It also returns nil if the arguments are
-// too heavy to be decoded.
+// RefusedArguments returns why this build cannot decode the arguments of a grain's method, or nil. Code that has encoded them
+// from the schema needs it, because the schema does not say which texts a Marshaler accepts. It also returns nil if the arguments
+// would take too much memory to decode.
 func RefusedArguments(k Kind, number uint32, args []byte, s meter.Scale) *BadArguments {
 	method := k.grain.Method(number)
 	if method == nil {

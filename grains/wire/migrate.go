@@ -9,31 +9,31 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Generated code wraps the codec of a stored type with Migrated or Since once the type has a second version. The resulting
-// codec reads values of earlier versions by the application's migration. If the migration has a way back, a function from
-// the new type to the old, each value is also written in the earlier version, so that earlier builds can read it.
+// Generated code wraps the codec of a stored type with Migrated or Since once the type has a second version. The resulting codec
+// reads values of earlier versions through the application's migration. If the migration has a downgrade function, from the new
+// type to the old one, each value is also written in the earlier version, so that earlier builds can read it.
 
-// A value of version 1 is its plain encoding. Each later version adds a layer behind that: a field that no type has, with
-// the version, a hash of all bytes before it, and the value in that version.
+// A value of version 1 is its plain encoding. Each later version appends a layer to that. A layer is a field whose number no type
+// uses, and holds the version, a hash of all preceding bytes, and the value in that version.
 //
-// A build without the later version skips the layer, and reads what stands before it. If that build changes the value,
-// it drops the layer, or keeps it in an Unknown. Then the hash no longer fits, and the layer does not count.
+// A build without the later version skips the layer, and reads the bytes that precede it. If that build changes the value, it
+// either drops the layer or keeps it in an Unknown. The hash then no longer matches, and the layer is ignored.
 //
-// A value without a way back has one zero byte before its layer. That is no message, so all earlier builds refuse it. So
-// version 3 is stored as one of these:
+// A value that cannot be downgraded has a single zero byte before its layer. That is not a valid message, so all earlier builds
+// reject it. Version 3 is therefore stored in one of these forms:
 //
-//	plain version 1, layer 2, layer 3   with both ways back
-//	zero byte, layer 2, layer 3         with a way back to version 2 only
-//	zero byte, layer 3                  with none
+//	plain version 1, layer 2, layer 3   with both downgrade functions
+//	zero byte, layer 2, layer 3         with a downgrade to version 2 only
+//	zero byte, layer 3                  with no downgrade
 const (
-	layerField = 19000 // protobuf reserves it, so lock files never give it out
-	noWayBack  = 0
+	layerField  = 19000 // protobuf reserves it, so lock files never assign it
+	noDowngrade = 0
 )
 
-// Migrated returns the codec of a stored type in a version from 2 on. It reads an earlier version with the codec earlier,
-// and converts it with up. If back is not nil, it writes each value in the earlier version too.
-func Migrated[Old, New any](version uint32, earlier Codec[Old], present Codec[New], up func(Old) New, back func(New) Old) Codec[New] {
-	c := versioned(version, present, func(b []byte) (v New, err error) {
+// Migrated returns the codec of a stored type whose version is 2 or higher. It decodes an earlier version with the codec earlier,
+// and converts it with upgrade. If downgrade is not nil, it writes each value in the earlier version too.
+func Migrated[Old, New any](version uint32, earlier Codec[Old], current Codec[New], upgrade func(Old) New, downgrade func(New) Old) Codec[New] {
+	c := versioned(version, current, func(b []byte) (v New, err error) {
 		old, err := earlier.Decode(b)
 		if err != nil {
 			return v, err
@@ -45,48 +45,48 @@ func Migrated[Old, New any](version uint32, earlier Codec[Old], present Codec[Ne
 			}
 		}()
 
-		return up(old), nil
+		return upgrade(old), nil
 	})
 
-	if back != nil {
+	if downgrade != nil {
 		c.Append = func(b []byte, v New) []byte {
-			// back gets a copy, so that it cannot change the caller's value.
-			return appendLayer(earlier.Append(b, back(present.Copy(v))), len(b), version, present, v)
+			// downgrade gets a copy, so that it cannot change the caller's value.
+			return appendLayer(earlier.Append(b, downgrade(current.Copy(v))), len(b), version, current, v)
 		}
 	}
 
 	return c
 }
 
-// Since returns the codec of a stored type in a version from 2 on, whose migration was removed.
-func Since[T any](version uint32, present Codec[T]) Codec[T] {
-	return versioned(version, present, func(b []byte) (none T, err error) {
+// Since returns the codec of a stored type whose version is 2 or higher, and whose migration has been removed.
+func Since[T any](version uint32, current Codec[T]) Codec[T] {
+	return versioned(version, current, func(b []byte) (none T, err error) {
 		return none, fmt.Errorf("the value is stored in version %d, and this build reads versions from %d on: put the migration back", VersionOf(b), version)
 	})
 }
 
-// versioned returns a codec without a way back. older decodes what has no layer of that version.
-func versioned[T any](version uint32, present Codec[T], older func([]byte) (T, error)) Codec[T] {
+// versioned returns a codec that writes no earlier versions. decodeOlder decodes values that have no layer of the given version.
+func versioned[T any](version uint32, current Codec[T], decodeOlder func([]byte) (T, error)) Codec[T] {
 	return Codec[T]{
-		Append: func(b []byte, v T) []byte { return appendLayer(append(b, noWayBack), len(b), version, present, v) },
+		Append: func(b []byte, v T) []byte { return appendLayer(append(b, noDowngrade), len(b), version, current, v) },
 		Decode: func(stored []byte) (none T, err error) {
 			l, b := newestLayer(stored, version)
 			switch {
 			case l.version == version:
-				return present.Decode(l.value)
-			case len(b) == 1 && b[0] == noWayBack: // all layers are of later versions
+				return current.Decode(l.value)
+			case len(b) == 1 && b[0] == noDowngrade: // all layers are of later versions
 				return none, fmt.Errorf("the value is stored in version %d, and this build reads versions up to %d: go back to the later build",
 					VersionOf(stored), version)
 			}
 
-			return older(b)
+			return decodeOlder(b)
 		},
-		Clone: present.Clone,
+		Clone: current.Clone,
 	}
 }
 
-// Layered returns an encoding of a type in a version from 2 on, as [Converted] reads it. Earlier builds would read zero, so it
-// must be encoded again before it is stored.
+// Layered returns an encoding of a type whose version is 2 or higher, as [Converted] reads it. Earlier builds would read the zero
+// value, so it must be encoded again before it is stored.
 func Layered(version uint32, encoding []byte) []byte {
 	return appendLayer(nil, 0, version, EncodedCodec(nil), encoding)
 }
@@ -97,21 +97,21 @@ func VersionOf(stored []byte) uint32 {
 	return max(1, l.version)
 }
 
-// UpTo removes the layers after a version from a stored value, and so returns what a build with that version sees. A value
-// without a way back to that version stays as it is.
+// UpTo removes the layers after a version from a stored value, and so returns what a build with that version sees. A value that
+// has no downgrade to that version is returned unchanged.
 func UpTo(stored []byte, version uint32) []byte {
-	if _, b := newestLayer(stored, version); len(b) != 1 || b[0] != noWayBack {
+	if _, b := newestLayer(stored, version); len(b) != 1 || b[0] != noDowngrade {
 		return b
 	}
 	return stored
 }
 
 // Newest returns the newest version of a stored value, in the form of [Layered]. Unlike the whole value, it does not depend on
-// what the ways back have returned, so it can identify the value. A value of version 1 stays as it is.
+// the results of the downgrade functions, so it can identify the value. A value of version 1 is returned unchanged.
 func Newest(stored []byte) []byte { return WithEarlier(stored, nil) }
 
-// WithEarlier returns a value that has the newest version of stored, and the earlier versions of other. A value of version 1
-// stays as it is.
+// WithEarlier returns a value that has the newest version of stored, and the earlier versions of other. A value of version 1 is
+// returned unchanged.
 func WithEarlier(stored, other []byte) []byte {
 	l, _ := newestLayer(stored, 1<<32-1)
 	if l.version == 0 {
@@ -127,37 +127,37 @@ type layer struct {
 	value   []byte
 }
 
-// appendLayer appends a layer to the value that begins at b[begin].
-func appendLayer[T any](b []byte, begin int, version uint32, codec Codec[T], v T) []byte {
-	head := binary.LittleEndian.AppendUint64(protowire.AppendVarint(nil, uint64(version)), hashOf(b[begin:]))
-	return protowire.AppendBytes(protowire.AppendTag(b, layerField, protowire.BytesType), codec.Append(head, v))
+// appendLayer appends a layer to the value that begins at b[start].
+func appendLayer[T any](b []byte, start int, version uint32, codec Codec[T], v T) []byte {
+	header := binary.LittleEndian.AppendUint64(protowire.AppendVarint(nil, uint64(version)), hashOf(b[start:]))
+	return protowire.AppendBytes(protowire.AppendTag(b, layerField, protowire.BytesType), codec.Append(header, v))
 }
 
-// newestLayer returns the newest valid layer up to a version, and the bytes of b up to that layer's end. A layer is valid if
-// its hash fits, and its version is higher than the one before. Without one it returns the zero layer, and the bytes before
-// all layers.
-func newestLayer(b []byte, upTo uint32) (newest layer, through []byte) {
-	begin, plain := 0, len(b)
-	if len(b) > 0 && b[0] == noWayBack {
-		begin = 1
+// newestLayer returns the newest valid layer up to maxVersion, and the prefix of b that ends with that layer. A layer is valid if
+// its hash matches and its version is higher than that of the previous layer. If there is no valid layer, it returns the zero
+// layer and the bytes that precede all layers.
+func newestLayer(b []byte, maxVersion uint32) (newest layer, prefix []byte) {
+	start, plainEnd := 0, len(b)
+	if len(b) > 0 && b[0] == noDowngrade {
+		start = 1
 	}
 
-	counts := true
-	err := EachField(b[begin:], func(f Field) error {
+	valid := true
+	err := EachField(b[start:], func(f Field) error {
 		if f.Number != layerField {
 			return nil
 		}
 
-		at := begin + f.Offset
-		plain = min(plain, at)
+		offset := start + f.Offset
+		plainEnd = min(plainEnd, offset)
 		version, n := protowire.ConsumeVarint(f.bytes)
-		rises := version > uint64(max(1, newest.version)) && version <= uint64(upTo)
+		isNextVersion := version > uint64(max(1, newest.version)) && version <= uint64(maxVersion)
 
-		// Each hash covers the layers before it, so nothing counts behind one that does not.
-		counts = counts && n > 0 && len(f.bytes) >= n+8 && rises && binary.LittleEndian.Uint64(f.bytes[n:]) == hashOf(b[:at])
-		if counts {
+		// Each hash covers the layers before it, so every layer after an invalid one is invalid too.
+		valid = valid && n > 0 && len(f.bytes) >= n+8 && isNextVersion && binary.LittleEndian.Uint64(f.bytes[n:]) == hashOf(b[:offset])
+		if valid {
 			newest = layer{uint32(version), f.bytes[n+8:]}
-			through = b[:min(len(b), at+protowire.SizeTag(layerField)+protowire.SizeBytes(len(f.bytes)))]
+			prefix = b[:min(len(b), offset+protowire.SizeTag(layerField)+protowire.SizeBytes(len(f.bytes)))]
 		}
 
 		return nil
@@ -165,12 +165,12 @@ func newestLayer(b []byte, upTo uint32) (newest layer, through []byte) {
 
 	switch {
 	case err != nil:
-		return layer{}, b // its decoder says what is wrong
+		return layer{}, b // the value's decoder will report the error
 	case newest.version == 0:
-		return newest, b[:plain]
+		return newest, b[:plainEnd]
 	}
 
-	return newest, through
+	return newest, prefix
 }
 
 func hashOf(b []byte) uint64 {

@@ -7,12 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// An offline device applies a change under a replica name of its own, and shows the effect. Later the ledger applies the
-// same change under the ledger's name, and translates the dots that the change has observed. A crdt.Naming controls that.
-// This file has what devices and the ledger require of a variable's type for it.
+// An offline device applies a change under a replica name of its own, and shows the effect. Later the ledger applies the same
+// change under the ledger's name, and translates the dots that the change has observed. A crdt.Naming controls that. This file
+// has the interfaces that devices and the ledger require of a variable's type for this.
 
-// ErrStale says that a change must be made at the silos, but has observed changes of this device that the silos know under
-// other names.
+// ErrStale means that a change must be made at the silos, but has observed changes of this device that the silos know under other
+// names.
 var ErrStale = fmt.Errorf("the change was made from changes of this device that were still on their way. Make it again: %w", ErrNotExecuted)
 
 // ErrGlobalOnDevice is the error of writing a global variable on a device. It is an ErrUnsupported.
@@ -21,30 +21,31 @@ var ErrGlobalOnDevice error = &markedError{errors.New("a device only reads globa
 // NamingLattice is a Lattice whose operations can be made on a device, and take effect in the ledger later.
 type NamingLattice interface {
 	Lattice
-	// EffectAs is Effect under the naming n, in which it also records what the operation was found to do. The delta is not
-	// valid if n then says that the operation must be made at the silos. An operation that makes the type panic gives an error.
+	// EffectAs is like Effect under the naming n, and also records in n what the operation turned out to do. The delta is not
+	// valid if n then says that the operation must be made at the silos. If an operation makes the type panic, EffectAs returns
+	// an error.
 	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
-	// Blind says whether an operation that is not prepared yet means the same without the variable's state.
+	// Blind reports whether an unprepared operation has the same meaning regardless of the variable's state.
 	Blind(op []byte) bool
-	// Sum returns the join of some deltas, nil if that is empty.
+	// Sum returns the join of the deltas, or nil if it is empty.
 	Sum(deltas [][]byte) ([]byte, error)
 }
 
-// Copyable is what the objects of a NamingLattice are.
+// Copyable is implemented by the objects of a NamingLattice.
 type Copyable interface {
 	Object
 	// Clone returns a copy that shares nothing.
 	Clone() Copyable
-	// Covers says whether joining a delta would change nothing.
+	// Covers reports whether joining a delta would change nothing.
 	Covers(delta []byte) bool
 	// FineDigest is a digest that gets smaller answers from Since and Pieces; see [crdt.FineDigest]. Only devices send it,
 	// because silos of earlier releases cannot read it.
 	FineDigest() []byte
 }
 
-// ExactLattice is a lattice whose amounts count in full or not at all.
+// ExactLattice is a lattice that applies an amount either in full or not at all.
 type ExactLattice interface {
-	// EffectExactly is EffectAs if n is not nil, and else EffectAfter, whose past may be nil. Those two cut an amount short
-	// where a counter's row would overflow. EffectExactly returns an ErrTooLarge instead.
+	// EffectExactly is like EffectAs if n is not nil, and otherwise like EffectAfter, in which case past may be nil. Those two
+	// methods reduce an amount if a counter's row would overflow. EffectExactly returns an ErrTooLarge instead.
 	EffectExactly(actor crdt.Actor, own, op []byte, past Past, n *crdt.Naming) (delta, newOwn []byte, err error)
 }

@@ -9,17 +9,17 @@ import (
 // return no errors, so they call Nest, which panics beyond maxDepth. The other functions here recover that panic on the path
 // of a call, and return it as an error.
 
-// NestedTooDeep says that a value cannot be encoded or copied, because it is nested more than 1,000 deep: as a rule
-// it contains itself. It is an [ErrTooLarge].
+// NestedTooDeep means that a value cannot be encoded or copied, because it is nested more than 1,000 levels deep. Usually the
+// value contains itself. It is an [ErrTooLarge].
 type NestedTooDeep struct {
-	Type string // of the part where that was noticed
+	Type string // the type of the part in which the limit was exceeded
 }
 
 func (e *NestedTooDeep) Error() string {
 	return fmt.Sprintf("a value of type %s is nested more than %d deep: does it contain itself?", e.Type, maxDepth)
 }
 
-// Is says that it is an ErrTooLarge.
+// Is makes a NestedTooDeep match ErrTooLarge.
 func (e *NestedTooDeep) Is(target error) bool { return target == ErrTooLarge }
 
 // Nest is called by the encoders and copiers of a recursive type, which return no errors. It panics with a
@@ -30,8 +30,9 @@ func Nest(depth int, typ string) {
 	}
 }
 
-// nested must be deferred. It recovers a panic with a *NestedTooDeep or a *MarshalFailure, and stores that in err. Other panics go on.
-func nested(err *error) {
+// recoverEncodingPanic must be deferred. It recovers from a panic with a *NestedTooDeep or a *MarshalFailure, and stores that
+// error in err. Other panics continue.
+func recoverEncodingPanic(err *error) {
 	switch p := recover().(type) {
 	case nil:
 	case *NestedTooDeep:
@@ -43,23 +44,23 @@ func nested(err *error) {
 	}
 }
 
-// unsendable is the error of a call whose arguments could not be copied for a grain in this process.
-type unsendable struct{ error }
+// unsendableError is the error of a call whose arguments could not be copied for a grain in this process.
+type unsendableError struct{ error }
 
-// callCheckingDepth is e.Call. If the arguments are nested too deeply to be encoded or cloned, it returns an ErrNotExecuted.
+// callCheckingDepth calls e.Call. If the arguments are nested too deeply to be encoded or cloned, it returns an ErrNotExecuted.
 func callCheckingDepth(ctx context.Context, e Engine, to ID, inv Invocation) error {
-	var deep error
+	var encodeErr error
 	err := func() (err error) {
-		defer nested(&deep)
+		defer recoverEncodingPanic(&encodeErr)
 		return e.Call(ctx, to, inv)
 	}()
 
-	if own, ok := err.(*unsendable); ok {
-		deep = own.error
+	if unsendable, ok := err.(*unsendableError); ok {
+		encodeErr = unsendable.error
 	}
 
-	if deep != nil {
-		return notSent(to, inv.Method().Info().Name, deep)
+	if encodeErr != nil {
+		return notSent(to, inv.Method().Info().Name, encodeErr)
 	}
 
 	return err
@@ -71,7 +72,7 @@ func notSent(to ID, method string, err error) error {
 
 // encode is c.Append for a value that may contain itself.
 func encode[T any](c Codec[T], b []byte, v T) (_ []byte, err error) {
-	defer nested(&err)
+	defer recoverEncodingPanic(&err)
 	return c.Append(b, v), nil
 }
 
@@ -80,6 +81,6 @@ func duplicate[T any](c Codec[T], v T) (_ T, err error) {
 	if c.Clone == nil {
 		return v, nil
 	}
-	defer nested(&err)
+	defer recoverEncodingPanic(&err)
 	return c.Clone(v), nil
 }

@@ -7,34 +7,34 @@ import (
 )
 
 // An observer is a callback object. A client or a grain registers it with Observe, and passes the ObserverRef to grains. A
-// grain's stub calls Tell, which sends a Told to the observer's node and does not wait. That node calls the Hear function
-// which Observe gave it, and that decodes the arguments and calls the application's method. A call may be lost.
+// grain's stub calls Tell, which sends a notification (Told) to the observer's node and does not wait. That node calls the
+// handler (Hear) that Observe registered, which decodes the arguments and calls the application's method. A call may be lost.
 
-// ObserverRef names an observer: something that a client or a grain has, and that grains call without waiting. The types
-// that grainc writes for observer interfaces embed it. It is data: it can be sent, stored and compared.
+// ObserverRef identifies an observer: an object of a client or a grain, which grains call without waiting. The types that grainc
+// generates for observer interfaces embed it. It is plain data that can be sent, stored and compared.
 type ObserverRef struct {
 	Node   string // the address of the node where the observer is
-	Run    uint64 // the incarnation of that node: another one may answer at the address later
-	Number uint64 // among the observers of that incarnation; random, because whoever has it can call the observer
+	Run    uint64 // the incarnation of that node: another incarnation may answer at the address later
+	Number uint64 // unique within that incarnation; random, because anyone who knows it can call the observer
 }
 
-// IsZero says whether r names nothing.
+// IsZero reports whether r is the zero value, which identifies no observer.
 func (r ObserverRef) IsZero() bool { return r == ObserverRef{} }
 
 func (r ObserverRef) String() string {
 	if r.IsZero() {
 		return "no observer"
 	}
-	return fmt.Sprintf("observer %d of %s", r.Number%1000, r.Node) // texts get to others, and the whole number is a secret
+	return fmt.Sprintf("observer %d of %s", r.Number%1000, r.Node) // others may see this text, and the full number is a secret
 }
 
-// Told is a call of an observer on its way.
+// Told is a notification: a call of an observer that is in flight.
 //
 //pb:options append=Append decode=DecodeTold
 type Told struct {
-	Method uint32  `pb:"1,always,cast"` // its number
+	Method uint32  `pb:"1,always,cast"` // the method's number
 	Args   []byte  `pb:"2"`
-	Values *Values `pb:"3,get=valuesWithoutOrigin"` // those of the caller's context, nil for none
+	Values *Values `pb:"3,get=valuesWithoutOrigin"` // the values of the caller's context, or nil
 }
 
 // valuesWithoutOrigin drops the origin that the sender names.
@@ -43,22 +43,23 @@ func valuesWithoutOrigin(f Field) (*Values, error) {
 	return v.From(Origin{}), err
 }
 
-// Hear calls an observer.
+// Hear is the handler that delivers a call to an observer.
 type Hear func(ctx context.Context, t Told) error
 
-// ObserverHost is what nodes do for observers.
+// ObserverHost is implemented by nodes that support observers.
 type ObserverHost interface {
-	// Observe registers an observer, and returns its reference. The node calls hear for each call, one at a time, until
-	// stop.
+	// Observe registers an observer, and returns its reference. The node calls hear for each call, one at a time, until stop is
+	// called.
 	Observe(hear Hear) (ref ObserverRef, stop func(), err error)
-	// Tell starts to send a call, inside a transaction after its commit. An error says that it was not sent: ErrObserverGone, ErrOverloaded, ErrTooLarge.
+	// Tell starts sending a call. Inside a transaction, the call is sent after the commit. An error means that the call was not
+	// sent: ErrObserverGone, ErrOverloaded or ErrTooLarge.
 	Tell(ctx context.Context, to ObserverRef, t Told) error
 }
 
-// TellerKey is the key by which contexts of turns yield an ObserverHost.
+// TellerKey is the key of the ObserverHost in the context of a turn.
 type TellerKey struct{}
 
-// ErrObserverGone: the observer was not called, because its client or grain has ended, or does not observe any more.
+// ErrObserverGone means that the observer was not called, because its client or grain has ended, or has stopped observing.
 var ErrObserverGone = errors.New("the observer is gone. Forget the reference")
 
 // ObserverMethod describes one method of an observer interface, with the type of its arguments.
@@ -67,11 +68,11 @@ type ObserverMethod[A any] struct {
 	Name   string
 	Args   Codec[A]
 	Do     func(ctx context.Context, impl any, a A)
-	// BindArgs is that of a Method.
+	// BindArgs is as in [Method].
 	BindArgs func(e Engine, a A) A
 }
 
-// ObserverHandler is an ObserverMethod, whatever its types.
+// ObserverHandler is an ObserverMethod, independent of its argument type.
 type ObserverHandler interface {
 	number() uint32
 	hear(ctx context.Context, e Engine, impl any, args []byte) error
@@ -93,7 +94,8 @@ func (m *ObserverMethod[A]) hear(ctx context.Context, e Engine, impl any, args [
 	return nil
 }
 
-// Tell calls a method of an observer, without waiting for it. Ctx is that of a grain's method, or of a silo's service.
+// Tell calls a method of an observer, without waiting for it. ctx must be the context of a grain's method, or of a silo's
+// service.
 func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args A) error {
 	host, _ := ctx.Value(TellerKey{}).(ObserverHost)
 	err := ErrUnsupported
@@ -115,7 +117,8 @@ func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args
 	return nil
 }
 
-// Observe lets impl, which has those methods, be called through the reference that it returns, until stop.
+// Observe registers impl, which has the given methods, as an observer. It can be called through the returned reference until stop
+// is called.
 func Observe(c Caller, impl any, methods ...ObserverHandler) (ref ObserverRef, stop func(), err error) {
 	if impl == nil {
 		return ref, nil, &Invalid{What: "the observer", Value: "nil", Reason: "it could not be called", Example: "a struct with the methods of the interface"}
@@ -141,14 +144,14 @@ func Observe(c Caller, impl any, methods ...ObserverHandler) (ref ObserverRef, s
 	})
 }
 
-// ObserverCounts says what became of the calls that a node has made to observers.
+// ObserverCounts counts the outcomes of the calls that a node has made to observers.
 type ObserverCounts struct {
-	Delivered uint64 // wait at the observer, or have run there
-	Dropped   uint64 // were lost, because the observer was slow or gone
+	Delivered uint64 // calls that are queued at the observer, or have run there
+	Dropped   uint64 // calls that were lost, because the observer was slow or gone
 	Gone      uint64 // observers that were found to be gone
 }
 
-// Size is about how many bytes the arguments and values of the call take.
+// Size returns the approximate number of bytes in the arguments and values of the call.
 func (t Told) Size() int {
 	if t.Values == nil {
 		return len(t.Args)

@@ -1,18 +1,18 @@
 package wire
 
-// OneWayCounts is what became of one-way calls at a node, since it began. A call that another silo has answered
-// for counts as delivered here, and as what it came to there.
+// OneWayCounts counts the outcomes of one-way calls at a node since it started. A call that another silo has acknowledged counts
+// as delivered here, and under its actual outcome at that silo.
 type OneWayCounts struct {
-	// Pending are on their way, or wait for their turns here.
+	// Pending calls are in flight, or are waiting for their turns here.
 	Pending int
-	// Delivered have run here, or were taken in by the silo that has the grain.
+	// Delivered calls have run here, or were accepted by the silo that hosts the grain.
 	Delivered uint64
-	// Failed have run here, and the method returned an error or panicked.
+	// Failed calls have run here, and the method returned an error or panicked.
 	Failed uint64
-	// Undelivered did not run; their time was over, or nothing could run them.
+	// Undelivered calls did not run, because they timed out or nothing could run them.
 	Undelivered uint64
-	// Unknown may have run.
+	// Unknown calls may have run.
 	Unknown uint64
-	// Refused were not begun, because too much was on its way; their callers were told so.
+	// Refused calls were not started, because too many were in flight. Their callers got an error.
 	Refused uint64
 }

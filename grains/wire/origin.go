@@ -2,36 +2,36 @@ package wire
 
 import "context"
 
-// The Values of a request (values.go) also carry its Origin. A call that a client has made itself is Direct, and the calls
-// that a grain makes while it serves that call are not. So such Values come as a pair: those that came with the call
-// (OriginKey), and a copy without Direct for further calls (Onward, ValuesKey).
+// The Values of a request (values.go) also carry its Origin. A call that a client has made itself is Direct, and the calls that a
+// grain makes while it serves that call are not. So such Values come as a pair: the values that arrived with the call
+// (OriginKey), and a copy without Direct for nested calls (Onward, ValuesKey).
 
-// Origin says who has begun a request; see grains.Origin.
+// Origin identifies who started a request; see grains.Origin.
 //
-// It is field 2 of a request's values. Earlier releases drop that field, so they pass on no false origin. The silo that
-// takes a client's call overwrites it, also in the arguments of a durable call.
+// It is field 2 of a request's values. Earlier releases drop that field, so they never forward a false origin. The silo that
+// receives a client's call overwrites it, even in the arguments of a durable call.
 type Origin struct {
 	Principal               string
 	Client, Session, Direct bool
 }
 
-// OriginKey is the key of the *Values that came with the call which a context serves. Those of ValuesKey go on with
-// further calls.
+// OriginKey is the context key of the *Values that arrived with the call that the context serves. The values under ValuesKey are
+// the ones that propagate to nested calls.
 type OriginKey struct{}
 
-// OriginOf returns who has begun the request that ctx serves.
+// OriginOf returns who started the request that ctx serves.
 func OriginOf(ctx context.Context) Origin {
 	v, _ := ctx.Value(OriginKey{}).(*Values)
 	return v.Origin()
 }
 
-// WithOrigin returns the context of something that a turn does for o.
+// WithOrigin returns a context for work that a turn does on behalf of o.
 func WithOrigin(ctx context.Context, o Origin) context.Context {
 	v := ValuesOf(ctx).From(o)
 	return &valuesContext{ctx, v.Onward(), v}
 }
 
-// Origin returns who has begun the request. v may be nil.
+// Origin returns who started the request. v may be nil.
 func (v *Values) Origin() (o Origin) {
 	if v != nil {
 		o = v.origin
@@ -39,7 +39,7 @@ func (v *Values) Origin() (o Origin) {
 	return o
 }
 
-// Written returns what the session that makes the call has changed lately. v may be nil.
+// Written returns the variables that the calling session has changed recently. v may be nil.
 func (v *Values) Written() Written {
 	if v == nil {
 		return 0
@@ -51,34 +51,34 @@ func (v *Values) Written() Written {
 // client has sent.
 func (v *Values) From(o Origin) *Values { return v.FromSession(o, 0) }
 
-// FromSession is From for a session that has changed variables lately.
+// FromSession is like From, for a session that has changed variables recently.
 func (v *Values) FromSession(o Origin, w Written) *Values {
 	if v.Origin() == o && v.Written() == w && v.Claims() == nil && v.workOrNil() == nil {
 		return v
 	}
 
-	both := new([2]Values) // one allocation
+	pair := new([2]Values) // one allocation
 	if v != nil {
-		both[0].all = v.all
-		both[0].size = v.size
-		both[0].cause = v.cause
+		pair[0].all = v.all
+		pair[0].size = v.size
+		pair[0].cause = v.cause
 	}
 
-	if o == (Origin{}) && len(both[0].all) == 0 && both[0].cause == nil {
+	if o == (Origin{}) && len(pair[0].all) == 0 && pair[0].cause == nil {
 		return nil
 	}
 
-	// both[0] is the result. both[1] is used only for a Direct origin, as the Onward values: the same texts and origin, but
-	// without Direct and without w.
-	both[0].origin, both[1] = o, both[0]
-	both[0].written = w
+	// pair[0] is the result. pair[1] is used only for a Direct origin, as the Onward values: it has the same strings and origin,
+	// but without Direct and without w.
+	pair[0].origin, pair[1] = o, pair[0]
+	pair[0].written = w
 	if o.Direct {
 		o.Direct = false
-		both[0].onward = &both[1]
-		both[1].origin = o
+		pair[0].onward = &pair[1]
+		pair[1].origin = o
 	}
 
-	return &both[0]
+	return &pair[0]
 }
 
 // Onward returns the values of the calls that a grain makes while it serves a call with v. v may be nil.

@@ -2,22 +2,21 @@ package wire
 
 import "context"
 
-// Applications pass a Place or a Caller to say where a grain or a variable is used from. Both interfaces have only
-// unexported methods, so they show applications nothing of the Engine behind them. The framework's packages get that with
-// Of.
+// Applications pass a Place or a Caller to say where a grain or a variable is used from. Both interfaces have only unexported
+// methods, so they hide the underlying Engine from applications. The framework's packages get the Engine with Of.
 
-// Place is anything that holds variables: a client, a silo, a grain, the turn of a process, an edge
-// node. It is sealed: only what embeds AtPlace or AtCaller is one.
+// Place is anything that holds variables: a client, a silo, a grain, the turn of a process, or an edge node. It is sealed: only
+// types that embed AtPlace or AtCaller implement it.
 type Place interface{ place() Engine }
 
-// Caller is a Place from which grains can be called and atomic blocks begun. The long name of its second
-// method is what a compiler prints for a Place that is none.
+// Caller is a Place from which grains can be called and transactions started. Its second method has a long name because the
+// compiler prints that name for a Place that is not a Caller.
 type Caller interface {
 	Place
 	grainsAndAtomicBlocksNeedANodeThatIsOnline()
 }
 
-// AtPlace is embedded by what implements Place.
+// AtPlace is embedded by types that implement Place.
 type AtPlace struct{ engine Engine }
 
 // NewPlace returns a Place on e.
@@ -27,7 +26,7 @@ func (p AtPlace) place() Engine { return p.engine }
 
 type atPlace = AtPlace
 
-// AtCaller is embedded by what implements Caller.
+// AtCaller is embedded by types that implement Caller.
 type AtCaller struct{ atPlace }
 
 // NewCaller returns a Caller on e.
@@ -35,7 +34,7 @@ func NewCaller(e Engine) AtCaller { return AtCaller{AtPlace{e}} }
 
 func (AtCaller) grainsAndAtomicBlocksNeedANodeThatIsOnline() {}
 
-// Of returns the engine of p. One that no silo, client or node made has an engine that refuses everything.
+// Of returns the engine of p. If p was not created by a silo, a client or a node, the engine refuses every request.
 func Of(p Place) Engine {
 	if e := p.place(); e != nil {
 		return e
@@ -43,13 +42,13 @@ func Of(p Place) Engine {
 	return unboundEngine{}
 }
 
-// Unbound says whether no silo, client or node has made the place of an engine.
+// Unbound reports whether e belongs to a place that no silo, client or node has created.
 func Unbound(e Engine) bool {
-	_, is := e.(unboundEngine)
-	return is
+	_, ok := e.(unboundEngine)
+	return ok
 }
 
-// unboundEngine is the engine of the zero Place: of a grain's struct that was made by hand, in a test say.
+// unboundEngine is the engine of the zero Place, such as a grain's struct that a test has created by hand.
 type unboundEngine struct{}
 
 func (unboundEngine) Call(context.Context, ID, Invocation) error        { return ErrUnbound }

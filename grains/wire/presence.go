@@ -1,6 +1,7 @@
 package wire
 
-// NewPresenceKind returns the kind of rooms of package presence. Codec is the Codec of their values. In a browser grain is nil.
+// NewPresenceKind returns the kind of the rooms of package presence. codec is the Codec of their values. In a browser, grain is
+// nil.
 func NewPresenceKind(name string, grain *GrainKind, codec any) Kind {
 	if grain == nil {
 		grain = new(GrainKind)
@@ -9,7 +10,7 @@ func NewPresenceKind(name string, grain *GrainKind, codec any) Kind {
 	return Kind{name: name, grain: grain}
 }
 
-// Presence returns the Codec of a room's values, nil if k is no room.
+// Presence returns the Codec of a room's values, or nil if k is not a room.
 func (k Kind) Presence() any {
 	if k.grain == nil {
 		return nil

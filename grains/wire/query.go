@@ -11,17 +11,17 @@ import (
 // source of a dataflow graph. A Query asks for one page of an ordered view. Queries that are written at run time are in
 // package query.
 
-// Index says which state of which grains feeds a source. Each grain that has stored the state is one element, its row.
+// Index specifies which state of which grains feeds a source. Each grain that has stored the state is one element, its row.
 type Index struct {
 	Grain   string // the kind
 	State   uint32
-	Durable bool // it is a grains.State, not a txn.State
+	Durable bool // true for a grains.State, false for a txn.State
 	// Row returns the encoded row of a grain's key and encoded state.
 	Row func(key string, state []byte) ([]byte, error)
 }
 
-// NewIndex returns the kind of an index, for generated code. Methods are those of an interface of another package, which say
-// what its kind is.
+// NewIndex returns the kind of an index, for generated code. If the grain's interface is in another package, methods holds its
+// methods, which supply the name of its kind.
 func NewIndex[K, E comparable, T any](n flow.Node[E], rows Codec[E], fingerprint uint64, x Index, states Codec[T], row func(K, T) E, methods ...Handler) Kind {
 	if len(methods) > 0 && methods[0].Info().Of != nil {
 		x.Grain = cmp.Or(methods[0].Info().Of.Kind, x.Grain)
@@ -47,7 +47,7 @@ func NewIndex[K, E comparable, T any](n flow.Node[E], rows Codec[E], fingerprint
 	return kind
 }
 
-// NodeCodec returns the codec of a node's elements; false if k is no node with elements of that type.
+// NodeCodec returns the codec of a node's elements. ok is false if k is not a node with elements of type E.
 func NodeCodec[E any](k Kind) (c Codec[E], ok bool) {
 	if n := k.Node(); n != nil {
 		c, ok = n.codec.(Codec[E])
@@ -70,12 +70,12 @@ type Query struct {
 
 type queryKey struct{}
 
-// WithQuery returns a context that asks q.
+// WithQuery returns a context that carries q.
 func WithQuery(ctx context.Context, q *Query) context.Context {
 	return context.WithValue(ctx, queryKey{}, q)
 }
 
-// QueryOf returns what ctx asks, or nil.
+// QueryOf returns the query that ctx carries, or nil.
 func QueryOf(ctx context.Context) *Query {
 	q, _ := ctx.Value(queryKey{}).(*Query)
 	return q

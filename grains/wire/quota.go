@@ -10,7 +10,7 @@ import (
 type OverQuota struct {
 	// Quota names a field of silo.Quota, such as "Calls".
 	Quota string
-	// Wait is how long to wait before the next try.
+	// Wait is how long to wait before the next attempt.
 	Wait time.Duration
 }
 

@@ -13,18 +13,18 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// The decoders that grainc writes for an application's types are loops over a Reader, and call the functions of this file. A
-// Reader keeps the first error, so those decoders check once, at the end. Calls of package meter count the memory that lists
-// and maps will take, while untrusted bytes are decoded on trial (weigh.go).
+// The decoders that grainc generates for an application's types are loops over a Reader, and call the functions of this file. A
+// Reader keeps the first error, so those decoders check once, at the end. Calls of package meter count the memory that lists and
+// maps will take, while untrusted bytes are decoded in a dry run (decode_limits.go).
 
-// Fields are the fields that a decoder knows: the tag of each, which is its number and wire type, and the path
-// that errors show. They are looked at when something is wrong or unknown, not before.
+// Fields lists the fields that a decoder knows: the tag of each, which is its number and wire type, and the path that errors
+// show. The list is consulted only for an error or an unknown field.
 type Fields []struct {
 	Tag  uint64
 	Path string
 }
 
-// Reader goes through the fields of a message, for generated decoders:
+// Reader iterates over the fields of a message, for generated decoders:
 //
 //	r := wire.NewReader(b, fieldsOfLine)
 //	for {
@@ -38,12 +38,12 @@ type Fields []struct {
 //		}
 //	}
 //
-// After the first error, which Err returns, the message is over, and what is read is zero.
+// After the first error, which Err returns, the Reader is at the end of the message, and all reads return zero values.
 type Reader struct {
 	b      []byte
 	off    int
-	start  int    // of the field at hand
-	tag    uint64 // likewise
+	start  int    // the offset of the current field
+	tag    uint64 // the tag of the current field
 	fields Fields
 	err    error
 }
@@ -51,24 +51,23 @@ type Reader struct {
 // NewReader returns a reader of b, at its beginning.
 func NewReader(b []byte, fields Fields) Reader { return Reader{b: b, fields: fields} }
 
-// Next goes to the next field and returns its tag, 0 at the end of the message. The field must then be read
-// or skipped.
+// Next advances to the next field and returns its tag, or 0 at the end of the message. The field must then be read or skipped.
 func (r *Reader) Next() uint64 {
 	r.start = r.off
 	if r.off < len(r.b) {
-		if c := r.b[r.off]; c-1 < 0x7f { // a tag of one byte; 0 wraps around, and next refuses it
+		if c := r.b[r.off]; c-1 < 0x7f { // a one-byte tag; 0 wraps around, and nextSlow rejects it
 			r.off++
 			r.tag = uint64(c)
 			return uint64(c)
 		}
 
-		return r.next()
+		return r.nextSlow()
 	}
 
 	return 0
 }
 
-func (r *Reader) next() uint64 {
+func (r *Reader) nextSlow() uint64 {
 	num, typ, n := protowire.ConsumeTag(r.b[r.off:])
 	if n < 0 {
 		r.end(&FieldError{r.start, 0, fmt.Sprintf("bad tag: %v", protowire.ParseError(n))})
@@ -80,17 +79,17 @@ func (r *Reader) next() uint64 {
 	return r.tag
 }
 
-// Err is the first error.
+// Err returns the first error.
 func (r *Reader) Err() error { return r.err }
 
-// Fail ends the message with an error of the field at hand; nil is none.
+// Fail stops decoding with an error in the current field. It does nothing if err is nil.
 func (r *Reader) Fail(err error) {
 	if err != nil {
 		r.fail(err)
 	}
 }
 
-// Refuse ends the message because of the field at hand.
+// Refuse stops decoding because the current field is invalid.
 func (r *Reader) Refuse(reason string) {
 	r.fail(&FieldError{r.start, protowire.Number(r.tag >> 3), reason})
 }
@@ -116,20 +115,20 @@ func (r *Reader) end(err error) {
 
 const badValue = "bad value"
 
-// bad ends the message because its bytes are no fields.
-func (r *Reader) bad(n int) {
+// failMalformed stops decoding because the bytes are not a valid field. n is the error code from protowire.
+func (r *Reader) failMalformed(n int) {
 	r.end(&FieldError{r.start, protowire.Number(r.tag >> 3), fmt.Sprintf("%s: %v", badValue, protowire.ParseError(n))})
 }
 
-// expected names wire types.
-var expected = map[uint64]string{
+// wireTypePhrases describes the expected wire type in error messages.
+var wireTypePhrases = map[uint64]string{
 	uint64(protowire.VarintType): "a varint is", uint64(protowire.Fixed32Type): "a fixed32 is",
 	uint64(protowire.Fixed64Type): "a fixed64 is", uint64(protowire.BytesType): "bytes are",
 }
 
-// Skip passes over a field that is unknown. One that is known by another wire type, and a group, are errors.
+// Skip skips an unknown field. A known field with a different wire type is an error, and so is a group.
 func (r *Reader) Skip() {
-	if r.start >= len(r.b) { // the message is over
+	if r.start >= len(r.b) { // decoding has already ended
 		return
 	}
 
@@ -142,7 +141,7 @@ func (r *Reader) Skip() {
 
 	for _, f := range r.fields {
 		if f.Tag>>3 == uint64(skipped.Number) {
-			r.Refuse(fmt.Sprintf("wire type %d where %s expected", skipped.Type, expected[f.Tag&7]))
+			r.Refuse(fmt.Sprintf("wire type %d where %s expected", skipped.Type, wireTypePhrases[f.Tag&7]))
 			return
 		}
 	}
@@ -166,7 +165,7 @@ func (r *Reader) longVarint() uint64 {
 	v, n := protowire.ConsumeVarint(r.b[r.off:])
 	if n < 0 {
 		if r.err == nil {
-			r.bad(n)
+			r.failMalformed(n)
 		}
 		return 0
 	}
@@ -175,40 +174,40 @@ func (r *Reader) longVarint() uint64 {
 	return v
 }
 
-// Message reads a length-delimited field; what it returns aliases the message.
+// Message reads a length-delimited field. The result aliases the message.
 func (r *Reader) Message() []byte {
-	at := r.off
+	lengthOffset := r.off
 	n := r.Uvarint()
 	if n > uint64(len(r.b)-r.off) {
-		_, n := protowire.ConsumeBytes(r.b[at:])
-		r.bad(n)
+		_, n := protowire.ConsumeBytes(r.b[lengthOffset:])
+		r.failMalformed(n)
 		return nil
 	}
 
-	from := r.off
+	start := r.off
 	r.off += int(n)
-	return r.b[from:r.off]
+	return r.b[start:r.off]
 }
 
-// Text reads a string. A Go string may hold any bytes, so none are refused.
+// Text reads a string. A Go string may hold any bytes, so they are not validated.
 func (r *Reader) Text() string { return string(r.Message()) }
 
-// Blob reads bytes, copied; no bytes are nil.
+// Blob reads a bytes field and returns a copy, which is nil if the field is empty.
 func (r *Reader) Blob() []byte { return append([]byte(nil), r.Message()...) }
 
-// ByteArray reads an array of bytes into to, whose length it must have.
-func (r *Reader) ByteArray(to []byte) {
+// ByteArray reads a bytes field into dest. The field must have the same length as dest.
+func (r *Reader) ByteArray(dest []byte) {
 	m := r.Message()
 	if r.err != nil {
 		return
 	}
 
-	if len(m) != len(to) {
-		r.Refuse(fmt.Sprintf("%d bytes where %d are expected", len(m), len(to)))
+	if len(m) != len(dest) {
+		r.Refuse(fmt.Sprintf("%d bytes where %d are expected", len(m), len(dest)))
 		return
 	}
 
-	copy(to, m)
+	copy(dest, m)
 }
 
 // Bool reads a varint that is 0 or 1.
@@ -225,7 +224,7 @@ func (r *Reader) Bool() bool {
 // Fixed32 reads four bytes.
 func (r *Reader) Fixed32() uint32 {
 	if len(r.b)-r.off < 4 {
-		r.short()
+		r.failTruncated()
 		return 0
 	}
 
@@ -237,7 +236,7 @@ func (r *Reader) Fixed32() uint32 {
 // Fixed64 reads eight bytes.
 func (r *Reader) Fixed64() uint64 {
 	if len(r.b)-r.off < 8 {
-		r.short()
+		r.failTruncated()
 		return 0
 	}
 
@@ -246,10 +245,10 @@ func (r *Reader) Fixed64() uint64 {
 	return v
 }
 
-func (r *Reader) short() {
+func (r *Reader) failTruncated() {
 	if r.err == nil {
 		_, n := protowire.ConsumeFixed64(nil)
-		r.bad(n)
+		r.failMalformed(n)
 	}
 }
 
@@ -268,8 +267,8 @@ var (
 // Time reads what AppendMoment wrote, in UTC.
 func (r *Reader) Time() time.Time { return r.TimePart(time.Time{}) }
 
-// decodeMoment reads a time into v, which is zero or what an earlier part has left.
-func decodeMoment(b []byte, v time.Time) (time.Time, error) {
+// decodeTimestamp decodes a time into v, which is zero or the result of an earlier part.
+func decodeTimestamp(b []byte, v time.Time) (time.Time, error) {
 	var sec, nano int64
 	if !v.IsZero() {
 		sec = v.Unix()
@@ -288,7 +287,7 @@ func decodeMoment(b []byte, v time.Time) (time.Time, error) {
 		case 2 << 3:
 			nano = protowire.DecodeZigZag(r.Uvarint())
 			if nano < 0 || nano >= 1e9 {
-				r.Refuse(fmt.Sprintf("%d nanoseconds are no part of a second", nano))
+				r.Refuse(fmt.Sprintf("%d nanoseconds are not a fraction of a second", nano))
 			}
 		default:
 			r.Skip()
@@ -296,7 +295,7 @@ func decodeMoment(b []byte, v time.Time) (time.Time, error) {
 	}
 }
 
-// ReadInt reads a signed integer; it refuses what T cannot hold.
+// ReadInt reads a signed integer. It fails if the value overflows T.
 func ReadInt[T Signed](r *Reader) T {
 	if meter.Counts(r.b) {
 		r.countNumber()
@@ -311,7 +310,7 @@ func ReadInt[T Signed](r *Reader) T {
 	return T(v)
 }
 
-// ReadUint reads an unsigned integer; it refuses what T cannot hold.
+// ReadUint reads an unsigned integer. It fails if the value overflows T.
 func ReadUint[T Unsigned](r *Reader) T {
 	if meter.Counts(r.b) {
 		r.countNumber()
@@ -326,13 +325,14 @@ func ReadUint[T Unsigned](r *Reader) T {
 	return T(v)
 }
 
-// countNumber counts the integer at hand if it belongs to a list that is not packed. Generated code appends those one by one.
+// countNumber meters the memory of the current integer if it belongs to a list that is not packed. Generated code appends such
+// elements one by one.
 func (r *Reader) countNumber() {
-	const outgrown = 6 // a list that grows by a quarter allocates so many times its size
+	const allocationFactor = 6 // a slice that grows by a quarter at a time allocates this multiple of its size in total
 	for _, f := range r.fields {
 		// The decoder knows this number as a packed field too, so the integer is an element of a list.
 		if f.Tag == r.tag|uint64(protowire.BytesType) {
-			meter.Take(r.b, outgrown, 8)
+			meter.Take(r.b, allocationFactor, 8)
 		}
 	}
 }
@@ -346,7 +346,7 @@ func ReadBools[S ~[]T, T ~bool](r *Reader, s S) S {
 		}
 	}
 
-	r.unpacked(p.err, len(s))
+	r.finishPacked(p.err, len(s))
 	return s
 }
 
@@ -359,7 +359,7 @@ func ReadInts[S ~[]T, T Signed](r *Reader, s S) S {
 		}
 	}
 
-	r.unpacked(p.err, len(s))
+	r.finishPacked(p.err, len(s))
 	return s
 }
 
@@ -372,7 +372,7 @@ func ReadUints[S ~[]T, T Unsigned](r *Reader, s S) S {
 		}
 	}
 
-	r.unpacked(p.err, len(s))
+	r.finishPacked(p.err, len(s))
 	return s
 }
 
@@ -385,7 +385,7 @@ func ReadFloat32s[S ~[]T, T ~float32](r *Reader, s S) S {
 		}
 	}
 
-	r.unpacked(p.err, len(s))
+	r.finishPacked(p.err, len(s))
 	return s
 }
 
@@ -398,19 +398,19 @@ func ReadFloat64s[S ~[]T, T ~float64](r *Reader, s S) S {
 		}
 	}
 
-	r.unpacked(p.err, len(s))
+	r.finishPacked(p.err, len(s))
 	return s
 }
 
-// unpack returns a reader of the packed numbers of the field at hand, of that many bytes each (0: as many as
-// each needs), and s with room for them.
+// unpack returns a reader of the packed numbers in the current field, and s with capacity for them. size is the number of bytes
+// per number, or 0 for varints.
 func unpack[S ~[]T, T any](r *Reader, s S, size int) (Reader, S) {
 	m := r.Message()
 	n := 0
 	if size > 0 {
 		n = len(m) / size
 	} else {
-		for _, c := range m { // the last byte of each is less than 0x80
+		for _, c := range m { // the last byte of each varint is less than 0x80
 			n += int(^c >> 7)
 		}
 	}
@@ -418,8 +418,8 @@ func unpack[S ~[]T, T any](r *Reader, s S, size int) (Reader, S) {
 	return Reader{b: m, start: r.start, tag: r.tag}, meter.Grow(m, s, n)
 }
 
-// unpacked ends the message if the packed number after n others could not be read.
-func (r *Reader) unpacked(err error, n int) {
+// finishPacked stops decoding if err is not nil, which means that the packed number at index n could not be read.
+func (r *Reader) finishPacked(err error, n int) {
 	if err == nil {
 		return
 	}
@@ -431,7 +431,7 @@ func (r *Reader) unpacked(err error, n int) {
 	r.fail(err)
 }
 
-// ReadMessage reads a length-delimited field with a decoder of it.
+// ReadMessage reads a length-delimited field and decodes it with decode.
 func ReadMessage[T any](r *Reader, decode func([]byte) (T, error)) (v T) {
 	m := r.Message()
 	if r.err != nil {
@@ -448,47 +448,47 @@ func ReadError(r *Reader, t *ErrorTable) error {
 	return ReadMessage(r, func(m []byte) (value, err error) { return decodeErrorValue(m, t) })
 }
 
-// Room returns s with capacity for one more element, the current field. For a short list it also makes room for the elements
-// that follow directly, up to a small multiple of their bytes. A list that outgrows that gets room for all remaining
+// Room returns s with capacity for one more element, the current field. A short list also gets capacity for the elements that
+// follow directly, up to a small multiple of their encoded size. A list that outgrows that gets capacity for all remaining
 // elements.
 func Room[S ~[]T, T any](r *Reader, s S) S {
 	if len(s) < cap(s) {
 		return s
 	}
 	if len(s) >= 8 {
-		return meter.Grow(r.b, s, r.rest())
+		return meter.Grow(r.b, s, r.countRemaining())
 	}
 
-	var none T
-	limit := max(4, 4*(len(r.b)-r.start)/max(1, int(unsafe.Sizeof(none))))
+	var zero T
+	limit := max(4, 4*(len(r.b)-r.start)/max(1, int(unsafe.Sizeof(zero))))
 	return meter.Grow(r.b, s, r.countAdjacent(limit))
 }
 
-// More returns s with one element more, which is zero. Generated code then decodes the current field into it. On trial, More
-// first counts what the element's pointers will allocate.
+// More appends a zero element to s. Generated code then decodes the current field into that element. In a dry run, More first
+// meters the memory that the element's pointers will allocate.
 func More[S ~[]T, T any](r *Reader, s S) S {
 	if meter.Counts(r.b) {
 		element, _ := protowire.ConsumeBytes(r.b[r.off:])
 		meter.Pointers[T](element)
 	}
 
-	var none T
-	return append(Room(r, s), none)
+	var zero T
+	return append(Room(r, s), zero)
 }
 
 // countAdjacent counts the current field, which is length-delimited and not read yet, and the fields with the same tag that
 // follow it directly, up to limit.
 func (r *Reader) countAdjacent(limit int) int {
 	b := r.b[r.start:]
-	head := r.off - r.start
+	tagLen := r.off - r.start
 	for n := 1; n < limit; n++ {
-		size, used := binary.Uvarint(b[head:])
-		if used <= 0 || size > uint64(len(b)-head-used) {
+		size, sizeLen := binary.Uvarint(b[tagLen:])
+		if sizeLen <= 0 || size > uint64(len(b)-tagLen-sizeLen) {
 			return n
 		}
 
-		next := b[head+used+int(size):]
-		if len(next) < head || string(next[:head]) != string(b[:head]) {
+		next := b[tagLen+sizeLen+int(size):]
+		if len(next) < tagLen || string(next[:tagLen]) != string(b[:tagLen]) {
 			return n
 		}
 
@@ -498,8 +498,8 @@ func (r *Reader) countAdjacent(limit int) int {
 	return max(1, limit)
 }
 
-// rest counts the field at hand, which is not read yet, and all later ones of its tag.
-func (r *Reader) rest() (n int) {
+// countRemaining counts the current field, which has not been read yet, and all later fields with the same tag.
+func (r *Reader) countRemaining() (n int) {
 	for b := r.b[r.start:]; len(b) > 0; {
 		number, typ, size := protowire.ConsumeField(b)
 		if size < 0 {
@@ -515,8 +515,8 @@ func (r *Reader) rest() (n int) {
 	return max(1, n)
 }
 
-// ReadMap reads one entry into m, which it makes where it is nil; of entries with one key the last counts.
-func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, key func([]byte) (K, error), value func([]byte) (V, error)) M {
+// ReadMap reads one entry into m, which it allocates if m is nil. If several entries have the same key, the last one wins.
+func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, decodeKey func([]byte) (K, error), decodeValue func([]byte) (V, error)) M {
 	entry := r.Message()
 	if r.err != nil {
 		return m
@@ -540,24 +540,24 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, key func([]byte) (
 		return m
 	}
 
-	dk, err := key(k.b)
+	decodedKey, err := decodeKey(k.b)
 	if err != nil {
 		r.fail(At("[key]", err))
 		return m
 	}
 
 	meter.Pointers[V](v.b)
-	dv, err := value(v.b)
+	decodedValue, err := decodeValue(v.b)
 	if err != nil {
 		r.fail(At("[value]", err))
 		return m
 	}
 
-	meter.Entry(entry, len(m), unsafe.Sizeof(dk), unsafe.Sizeof(dv))
+	meter.Entry(entry, len(m), unsafe.Sizeof(decodedKey), unsafe.Sizeof(decodedValue))
 	if m == nil {
 		m = make(M)
 	}
 
-	m[dk] = dv
+	m[decodedKey] = decodedValue
 	return m
 }

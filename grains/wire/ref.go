@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// A reference to a grain is its ID and the engine that makes the calls. Stubs embed it as a Ref. When a reference is passed
-// in a call, its key travels, with its kind if that is not the declared one. The receiver binds it to its own engine: see RefType.
+// A reference to a grain is its ID and the engine that makes the calls. Stubs embed it as a Ref. When a reference is passed in a
+// call, its key is sent, together with its kind if that differs from the declared kind. The receiver binds it to its own engine:
+// see RefType.
 
-// Ref is embedded by stubs. It is comparable: two references are equal if they are to one grain, for one
+// Ref is embedded by stubs. It is comparable: two references are equal if they refer to the same grain and belong to the same
 // caller.
 type Ref struct {
 	engine Engine
@@ -24,15 +25,15 @@ type Ref struct {
 // NewRef returns the reference that a stub embeds; it makes no call.
 func NewRef(c Caller, kind, key string) Ref { return Ref{referenceEngine(c), NewID(kind, key)} }
 
-// GrainID names the grain.
+// GrainID returns the grain's identity.
 func (r Ref) GrainID() ID { return r.id }
 
-// String prints as ParseRef reads.
+// String returns the text that ParseRef parses.
 func (r Ref) String() string { return r.id.String() }
 
-// at returns the engine that makes the calls through r. A reference that was decoded and not bound gets one that refuses
-// them.
-func (r Ref) at() Engine {
+// resolveEngine returns the engine that makes the calls through r. For a reference that was decoded but not bound, that engine
+// refuses all calls.
+func (r Ref) resolveEngine() Engine {
 	if r.engine == nil {
 		return unboundEngine{}
 	}
@@ -47,27 +48,27 @@ func (r Ref) at() Engine {
 type RefError struct{ Kind, Text, Reason string }
 
 func (e *RefError) Error() string {
-	return fmt.Sprintf("%q is no reference to a %s: %s", e.Text, e.Kind, e.Reason)
+	return fmt.Sprintf("%q is not a reference to a %s: %s", e.Text, e.Kind, e.Reason)
 }
 
-// ParseRef returns the reference whose String is text, "wine.User/alice"; kind is "wine.User". It does not
-// look at the key, which is for generated code to check. The error is a *RefError.
+// ParseRef returns the reference whose String is text, such as "wine.User/alice" for the kind "wine.User". It does not validate
+// the key, which generated code checks. The error is a *RefError.
 func ParseRef(c Caller, kind, text string) (Ref, error) {
 	rest, ok := strings.CutPrefix(text, kind)
 	if ok && rest == "" { // a grain whose key is empty prints as its kind
 		return NewRef(c, kind, ""), nil
 	}
 
-	key, slash := strings.CutPrefix(rest, "/")
-	if !ok || !slash {
+	key, hasSlash := strings.CutPrefix(rest, "/")
+	if !ok || !hasSlash {
 		return Ref{}, &RefError{kind, text, fmt.Sprintf("it must begin with %q, and the text of the key must follow", kind+"/")}
 	}
 
 	return NewRef(c, kind, key), nil
 }
 
-// RefType is how references to the grains of one interface travel, as arguments, results, or parts of them.
-// Generated code holds one, as a variable, for each interface that does:
+// RefType encodes and decodes references to the grains of one interface, as arguments, results, or parts of them. Generated code
+// declares one such variable for each interface that is passed in this way:
 //
 //	var refUser = wire.RefType[User]{
 //		Kind:  "wine.User",
@@ -75,18 +76,17 @@ func ParseRef(c Caller, kind, text string) (Ref, error) {
 //		Check: func(key string) error { … },
 //	}
 //
-// A reference is a message whose field 1 is the text of the key, which is there even when it is empty: a
-// message without it is nil. The declared kind does not travel. A reference to a grain of another kind has
-// otherKindMark as field 1, which releases up to 0.5 refuse to decode, then the kind and the key. As a field of a struct a
-// reference is written with AppendPointer's meaning of nil; see Append. As an element of slices and as a value
-// of maps it goes with Put and Take wherever those of a struct would; Codec is for methods whose one argument,
-// result or element it is.
+// A reference is a message whose field 1 is the text of the key. That field is present even if the key is empty, because a
+// message without it means nil. The declared kind is not sent. A reference to a grain of another kind has otherKindMark as field
+// 1, which releases up to 0.5 refuse to decode, followed by the kind and the key. As a field of a struct, a nil reference is
+// omitted like a nil pointer; see Append. As an element of a slice or a value of a map, a reference is encoded with Put and Take,
+// in the same way as a struct. Codec is for methods whose only argument, result or element is a reference.
 //
-// What Take returns has no engine: calls through it fail with ErrUnbound until Bind has given it one.
-// The BindArgs and BindResult of a Method, and the BindArgs and BindElement of a StreamMethod, do that for all
-// references in a value. They may change what v points to, because the runtime gives them values alone that
-// nobody else holds, decoded or copied by the codec: the Clone of a codec must copy every slice, map and
-// pointer through which a reference is reached. Both are nil where a type holds no references.
+// A reference that Take returns has no engine: calls through it fail with ErrUnbound until Bind has given it one. The BindArgs
+// and BindResult of a Method, and the BindArgs and BindElement of a StreamMethod, bind all references in a value. They may modify
+// what v points to, because the runtime passes them only unshared values, which the codec has decoded or copied. So the Clone of
+// a codec must copy every slice, map and pointer through which a reference is reachable. The functions are nil if a type holds no
+// references.
 //
 //	func bindArgsUserInvite(e wire.Engine, v argsUserInvite) argsUserInvite {
 //		v.A1 = refUser.Bind(e, v.A1)
@@ -96,26 +96,26 @@ func ParseRef(c Caller, kind, text string) (Ref, error) {
 //		return v
 //	}
 //
-// They run on local calls too: a grain that is given a reference calls through it as itself.
+// They run for local calls too, so a grain that receives a reference calls through it under its own identity.
 type RefType[T Referrer] struct {
 	// Kind is the qualified name of the interface.
 	Kind string
 	// Make returns the stub.
 	Make func(Ref) T
-	// Check refuses the text of a key that is none of the interface's key type; nil where every text is one.
+	// Check rejects a text that is not a valid key of the interface's key type. It is nil if every text is valid.
 	Check func(key string) error
 	// Others are the stubs of other kinds that embed the interface, as far as the package knows them.
 	Others []Stub
 }
 
-// Stub makes the references of one kind.
+// Stub creates the references of one kind.
 type Stub struct {
 	Kind string
 	Make func(Ref) Referrer
 }
 
-// Referrer is every grain interface. What is passed as a reference is a stub as a rule; a grain may pass
-// itself, and its receiver gets a stub.
+// Referrer is implemented by every grain interface. A value that is passed as a reference is usually a stub. A grain may also
+// pass itself, and the receiver then gets a stub.
 type Referrer interface{ GrainID() ID }
 
 // Append appends v as a length-delimited field; nil is absent.
@@ -126,7 +126,7 @@ func (t *RefType[T]) Append(b []byte, n protowire.Number, v T) []byte {
 	return AppendElement(b, n, v, t.Put)
 }
 
-// Put appends v as a message that fills its place; nil is empty.
+// Put appends v as a whole message, without a tag or a length. A nil reference is an empty message.
 func (t *RefType[T]) Put(b []byte, v T) []byte {
 	if any(v) == nil {
 		return b
@@ -143,10 +143,10 @@ func (t *RefType[T]) Take(b []byte) (v T, err error) {
 	return t.Make(Ref{id: id}), nil
 }
 
-// Codec is the codec of a reference by itself. A reference is immutable.
+// Codec returns the codec of a standalone reference. A reference is immutable.
 func (t *RefType[T]) Codec() Codec[T] { return Codec[T]{Append: t.Put, Decode: t.Take} }
 
-// Bind returns the reference to the same grain through which e calls; nil stays nil.
+// Bind returns a reference to the same grain whose calls are made by e. A nil reference stays nil.
 func (t *RefType[T]) Bind(e Engine, v T) T {
 	if any(v) == nil {
 		return v
@@ -168,18 +168,18 @@ func (t *RefType[T]) Bind(e Engine, v T) T {
 	return t.Make(Ref{embeddedEngine{e}, id})
 }
 
-// Parse is ParseRef for the generated function that bears the interface's name: ParseUser(c, "wine.User/alice").
-// The error is a *RefError.
+// Parse implements the generated function that is named after the interface, such as ParseUser(c, "wine.User/alice"). See
+// ParseRef. The error is a *RefError.
 func (t *RefType[T]) Parse(c Caller, text string) (T, error) {
-	var none T
+	var zero T
 	r, err := ParseRef(c, t.Kind, text)
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 
 	if t.Check != nil {
 		if err := t.Check(r.id.key); err != nil {
-			return none, &RefError{t.Kind, text, err.Error()}
+			return zero, &RefError{t.Kind, text, err.Error()}
 		}
 	}
 
@@ -189,11 +189,12 @@ func (t *RefType[T]) Parse(c Caller, text string) (T, error) {
 // otherKindMark is the eight bytes with which a reference to a grain of another kind begins. They are not valid UTF-8.
 const otherKindMark = "\xf7\x9ckind\xc1\x8e"
 
-// NamesOtherKind reports whether an encoding contains a reference whose grain is not of the declared kind. It misses none, at any
-// depth and without knowing the type. It is also true if a byte string contains the same eight bytes as such a reference.
+// NamesOtherKind reports whether an encoding contains a reference whose grain is not of the declared kind. It finds every such
+// reference, at any depth and without knowing the type. It is also true if a byte string contains the same eight bytes as such a
+// reference.
 func NamesOtherKind(encoded []byte) bool { return bytes.Contains(encoded, []byte(otherKindMark)) }
 
-// isOtherKind reports whether a reference needs its kind. A fake without a kind stands for the declared one.
+// isOtherKind reports whether a reference must be encoded with its kind. A fake without a kind counts as the declared kind.
 func isOtherKind(declared string, id ID) bool {
 	return id.kind != declared && id.kind != "" && !faults.Is(faults.Reference)
 }
@@ -219,13 +220,13 @@ func AppendOtherKind(b []byte, id ID) []byte {
 
 // takeReference reads what putReference wrote. found is false for a nil reference. check may be nil.
 func takeReference(b []byte, declared string, check func(key string) error) (id ID, found bool, err error) {
-	var first Field // the last field with number 1
+	var keyField Field // the last field with number 1
 	err = EachField(b, func(f Field) error {
 		if f.Number != 1 {
 			return nil
 		}
 
-		first = f
+		keyField = f
 		if f.Type == protowire.Fixed64Type && f.varint == binary.LittleEndian.Uint64([]byte(otherKindMark)) {
 			return nil
 		}
@@ -238,8 +239,8 @@ func takeReference(b []byte, declared string, check func(key string) error) (id 
 
 		return checkKey(f, id, check)
 	})
-	if err != nil || first.Type != protowire.Fixed64Type {
-		return id, first.Number == 1, err
+	if err != nil || keyField.Type != protowire.Fixed64Type {
+		return id, keyField.Number == 1, err
 	}
 
 	id, err = takeOtherKind(b)
@@ -247,10 +248,10 @@ func takeReference(b []byte, declared string, check func(key string) error) (id 
 		return id, false, err
 	}
 	if id.kind == "" {
-		return id, false, first.Errorf("a reference to a %s lacks the kind of its grain", declared)
+		return id, false, keyField.Errorf("a reference to a %s lacks the kind of its grain", declared)
 	}
 
-	return id, true, checkKey(first, id, check)
+	return id, true, checkKey(keyField, id, check)
 }
 
 // takeOtherKind reads the kind and the key of a reference that has otherKindMark.
@@ -282,7 +283,7 @@ func checkKey(f Field, id ID, check func(key string) error) error {
 	return nil
 }
 
-// ownStub returns r as a stub of its own kind, or nil if neither the list nor the node of r has that kind.
+// ownStub returns r as a stub of its own kind, or nil if neither known nor the node of r has that kind.
 func ownStub(r Ref, known []Stub) Referrer {
 	for _, stub := range known {
 		if stub.Kind == r.id.kind {
@@ -290,7 +291,7 @@ func ownStub(r Ref, known []Stub) Referrer {
 		}
 	}
 
-	kind, _ := r.at().Hosted(r.id.kind)
+	kind, _ := r.resolveEngine().Hosted(r.id.kind)
 	if kind.grain == nil || kind.grain.stub == nil {
 		return nil
 	}
@@ -298,7 +299,7 @@ func ownStub(r Ref, known []Stub) Referrer {
 	return kind.grain.stub(r)
 }
 
-// engineOf is the engine of an implementation, which its calls are made by.
+// engineOf returns the engine that makes the calls of a grain's implementation.
 func engineOf(impl any) Engine {
 	if p, ok := impl.(Place); ok {
 		return Of(p)

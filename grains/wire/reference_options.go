@@ -1,15 +1,15 @@
 package wire
 
-// IfActive and Delayed return a Caller whose engine wraps that of another. So an option belongs to the references that are made
-// from that Caller, and to nothing else: no context carries it, and RefType.Bind removes it.
+// IfActive and Delayed return a Caller whose engine wraps the engine of another Caller. So an option belongs to the references
+// that are created from that Caller, and to nothing else: no context carries it, and RefType.Bind removes it.
 
 // optionEngine is the common part of those engines.
 type optionEngine struct{ Engine }
 
-// inner returns the wrapped engine. That of a grain is not known before its constructor has returned.
-func (e optionEngine) inner() Engine { return Ref{engine: e.Engine}.at() }
+// inner returns the wrapped engine. A grain's engine is not known before its constructor has returned.
+func (e optionEngine) inner() Engine { return Ref{engine: e.Engine}.resolveEngine() }
 
-// MaxChange is for MaxChangeOf.
+// MaxChange forwards to the wrapped engine, so that MaxChangeOf sees through the wrapper.
 func (e optionEngine) MaxChange() int { return MaxChangeOf(e.inner()) }
 
 // withoutOptions returns the engine that e wraps, or else e.
@@ -24,11 +24,12 @@ func withoutOptions(e Engine) Engine {
 }
 
 // inapplicable returns the error of a call to which an option does not apply.
-func inapplicable(to ID, method, why string) error {
-	return &CallError{To: to, Method: method, Cause: ErrNoSuchMethod, Detail: why}
+func inapplicable(to ID, method, reason string) error {
+	return &CallError{To: to, Method: method, Cause: ErrNoSuchMethod, Detail: reason}
 }
 
-// withAdvice adds advice to the error with which a silo has refused a method that it does not know. Other errors stay as they are.
+// withAdvice adds advice to the error with which a silo has refused a method that it does not know. Other errors are returned
+// unchanged.
 func withAdvice(err error, advice string) error {
 	refusal, ok := err.(*CallError)
 	if !ok || refusal.Cause != ErrNoSuchMethod || refusal.PassedOn {
@@ -45,7 +46,7 @@ func withAdvice(err error, advice string) error {
 const (
 	// delayMethod is a second number of the method remind, under which delayed calls are stored.
 	delayMethod = reservedMethods + 32
-	// alwaysActiveMethod is what the reminder of a grain that is always active calls.
+	// alwaysActiveMethod is the method that the reminder of an always-active grain calls.
 	alwaysActiveMethod = reservedMethods + 33
 )
 

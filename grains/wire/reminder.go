@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// A grain's reminders and its waiting durable calls (post.go) are one list, Reminders. The list is a hidden field of the
-// grain's transactional state, so it changes together with the caller's atomic block. All changes through SetReminder,
-// ClearReminder and Post end in changeReminders, in a turn of that grain. Other callers reach it through remind, a method
-// that every kind has. This file only keeps the list: package cluster/reminder makes the calls when they are due.
+// A grain's reminders and its pending durable calls (durable_call.go) are one list, Reminders. The list is a hidden field of the grain's
+// transactional state, so it changes as part of the caller's transaction. All changes through SetReminder, ClearReminder and Post
+// end up in changeReminders, in a turn of that grain. Other callers reach it through remind, a method that every kind has. This
+// file only maintains the list: package cluster/reminder makes the calls when they are due.
 //
-// An entry that needs no more delivery may stay in the list for a while. The host knows which those are
-// (ReminderKeeper.Finished). Listings leave them out, and the next change removes them. The list also has a reminder for each
-// field with a time to live (expire.go). If such an expiry is withdrawn, its entry is kept with a time that never comes,
-// because a missing one would be made again.
+// An entry that needs no further delivery may stay in the list for a while. The host knows which entries those are
+// (ReminderKeeper.Finished). Listings omit them, and the next change removes them. The list also has a reminder for each field
+// with a time to live (expire.go). If such an expiry is cancelled, its entry is kept with a time in the far future, because a
+// missing entry would be recreated.
 
 // Schedule says when a reminder's method is called. One of Cron, Period, At and In is set.
 type Schedule struct {
@@ -25,55 +25,55 @@ type Schedule struct {
 	Period time.Duration
 	At     time.Time
 	In     time.Duration
-	// Tries is how often the method is called for one tick while it fails, 0 and 1: once. Pause is between the first
-	// two; it doubles from then on.
+	// Tries is the maximum number of attempts for one tick; 0 and 1 both mean a single attempt. Pause is the delay before the
+	// first retry, and doubles with each further retry.
 	Tries int
 	Pause time.Duration
 }
 
-// Retry returns the schedule for a method that is called again when it fails.
-func (s Schedule) Retry(tries int, pause time.Duration) Schedule {
-	s.Tries = tries
-	s.Pause = pause
+// Retry returns the schedule with retries, using exponential backoff that starts at delay.
+func (s Schedule) Retry(attempts int, delay time.Duration) Schedule {
+	s.Tries = attempts
+	s.Pause = delay
 	return s
 }
 
 func (s Schedule) recurs() bool { return s.Cron != "" || s.Period != 0 }
 
-// Tick is what the method of a reminder is called with.
+// Tick is the argument of a reminder's method.
 type Tick struct {
 	// Due is when the tick was due.
 	Due time.Time
-	// Missed is how many ticks before it were not delivered, because no silo could.
+	// Missed is the number of earlier ticks that were skipped, because no silo could deliver them.
 	Missed int64
-	// Try counts the calls for this tick that have failed, from 0 on.
+	// Try is the number of failed attempts for this tick so far, starting at 0.
 	Try int64
 }
 
-// Reminder is what a grain is reminded of.
+// Reminder is one entry in a grain's list: the schedule of a method, or a pending durable call.
 //
 //pb:options check=.dropBareKey
 type Reminder struct {
 	Method   uint32    `pb:"1,cast"` // the number of the method that is called
-	Name     string    `pb:"2"`      // of the method, when the reminder was set; see SplitName
+	Name     string    `pb:"2"`      // the method's name when the reminder was set; see SplitName
 	Schedule Schedule  `pb:"5=Cron 6=Period,zigzag 7=At 8=In,zigzag 9=Tries,zigzag 10=Pause,zigzag"`
-	Set      time.Time `pb:"3"` // when it was set: periods begin then
-	ID       uint64    `pb:"4"` // differs from that of every earlier one of the method
-	// Post is the call of a durable method: it is made until it succeeds, with those arguments. To is whose method that
-	// is, the zero ID for the grain that has the reminder. Without Post, silos use Args to mark a new reminder that recurs.
+	Set      time.Time `pb:"3"` // when the reminder was set; periods count from then
+	ID       uint64    `pb:"4"` // differs from the ID of every earlier reminder of the method
+	// Post marks a durable call, which is retried with Args until it succeeds. To is the called grain, or the zero ID for the
+	// grain that stores the reminder. Without Post, silos use Args to mark a new recurring reminder.
 	Post   bool    `pb:"11"`
 	Args   []byte  `pb:"12,copy"`
 	Values *Values `pb:"13,once,get=DecodeValues"`
 	To     ID      `pb:"14=Kind 16=Key,if=!v.To.IsZero()"`
 }
 
-// Reminders are all of a grain: one for each method with a schedule, and the calls that wait.
+// Reminders is the list of one grain: a reminder for each method that has a schedule, and the pending durable calls.
 type Reminders []Reminder
 
-// Numbers of methods and of state that no generated code has. Every kind has them.
+// Reserved method and state numbers, which generated code never uses. Every kind has them.
 const (
 	reservedMethods = 1 << 28
-	// ReminderState is where the reminders of a grain are in its transactional state.
+	// ReminderState is the number under which a grain's reminders are stored in its transactional state.
 	ReminderState = 1 << 28
 )
 
@@ -87,13 +87,13 @@ func appendReminders(b []byte, all Reminders) []byte { return putReminders(b, &r
 func decodeReminders(b []byte) (Reminders, error) {
 	var list reminderList
 	err := takeReminders(b, &list)
-	return list.all, err // those before a bad one still count
+	return list.all, err // the reminders before a malformed one are still returned
 }
 
 //pb:message Reminders reminderList 1=all
 type reminderList struct{ all Reminders }
 
-// dropBareKey makes a receiver without a kind the grain itself.
+// dropBareKey clears To if it has a key but no kind, so that it refers to the grain itself.
 func (r *Reminder) dropBareKey() error {
 	if r.To.kind == "" {
 		r.To = ID{}
@@ -101,8 +101,8 @@ func (r *Reminder) dropBareKey() error {
 	return nil
 }
 
-// reminderChange sets a reminder, or clears one: that of a method, or that of an ID. The zero method stands for none: then
-// nothing is changed, and the grain's reminders are returned, without arguments.
+// reminderChange sets a reminder, or clears the reminder of a method or with an ID. With method number zero, nothing is changed,
+// and the grain's reminders are returned without their arguments.
 //
 //pb:options decode=decodeReminderChange check=.dropBareKey order=1-14,16
 type reminderChange struct {
@@ -114,19 +114,19 @@ func appendReminderChange(b []byte, c reminderChange) []byte { return putReminde
 
 var reminderErrors = ErrorTable{Package: "github.com/martinelli-go/martinelli/grains", Errors: []ErrorEntry{
 	ErrorStruct(1, Codec[*Invalid]{Append: putInvalid, Decode: decodeInvalid}),
-	Sentinel(2, errPosts),
-	Sentinel(3, errPostSize),
+	Sentinel(2, errTooManyDurableCalls),
+	Sentinel(3, errDurableCallTooLarge),
 	Sentinel(4, ErrUpgradeUnfinished),
 }}
 
-// remind is the method by which a grain's reminders are changed from elsewhere. It copies no other variable: Go would do that
-// when the program starts, and so link the method and its codecs into every page.
+// remind is the method by which a grain's reminders are changed from elsewhere. Its initializer must not copy another variable:
+// Go would do that when the program starts, and would therefore link the method and its codecs into every browser program.
 var remind = Method[reminderChange, Reminders]{
 	Number: reservedMethods, Name: "SetReminder", Errors: &reminderErrors,
 	Args:   Codec[reminderChange]{Append: appendReminderChange, Decode: decodeReminderChange},
 	Result: Codec[Reminders]{Append: appendReminders, Decode: decodeReminders, Clone: cloneReminders},
 	Do: func(ctx context.Context, impl any, c reminderChange) (Reminders, error) {
-		if c.Post { // a client may have made up the origin
+		if c.Post { // a client may have forged the origin
 			c.Values = c.Values.From(OriginOf(ctx))
 		} else {
 			c.Values = nil
@@ -137,23 +137,23 @@ var remind = Method[reminderChange, Reminders]{
 	},
 }
 
-// IsAboutReminders says whether a method only lists or changes its grain's reminders and durable calls.
+// IsAboutReminders reports whether a method only lists or changes its grain's reminders and durable calls.
 func IsAboutReminders(m Handler) bool {
-	_, is := m.(*Method[reminderChange, Reminders])
-	return is
+	_, ok := m.(*Method[reminderChange, Reminders])
+	return ok
 }
 
-// Subject returns the method name that rules and hooks are asked about for a call. That is the called method's, except that
-// setting or clearing a reminder, or storing a durable call, has the name of the method that silos would call. The error
-// says that the method cannot be called in that way.
-func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error) {
-	if !IsAboutReminders(called) {
-		return called.Info().Name, nil
+// Subject returns the method name under which rules and hooks authorize a call. That is usually the name of the called method. A
+// request that sets or clears a reminder, or stores a durable call, has the name of the method that silos would call. An error
+// means that the method cannot be called in that way.
+func (k *GrainKind) Subject(method Handler, args []byte) (name string, err error) {
+	if !IsAboutReminders(method) {
+		return method.Info().Name, nil
 	}
 
 	c, err := decodeReminderChange(args)
 	if err != nil || c.Method == 0 {
-		return "Reminders", nil // the method says what is wrong with arguments
+		return "Reminders", nil // the method itself reports invalid arguments
 	}
 
 	m := k.Method(c.Method)
@@ -162,7 +162,7 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	}
 
 	switch {
-	// Only a grain's own turn stores a call for another grain, and it does not come this way.
+	// Only a grain's own turn stores a call for another grain, and that does not go through this check.
 	case !c.To.IsZero():
 		return "", fmt.Errorf("a call for %s is not kept here", c.To)
 	case c.clear && (m == nil || c.ID != 0 || c.IsDelayed()): // it may be a call for another grain, or of another method
@@ -175,64 +175,65 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	return m.Info().Name, nil
 }
 
-// ReminderKeeper is what the activation of a grain knows of its reminders.
+// ReminderKeeper is implemented by an activation that tracks the state of its grain's reminders.
 type ReminderKeeper interface {
-	// Finished says whether a reminder needs no more delivery.
+	// Finished reports whether a reminder needs no more delivery.
 	Finished(r Reminder) bool
-	// Takes returns why r cannot be stored beside all, or nil.
+	// Takes returns an error if r cannot be stored in addition to all.
 	Takes(all Reminders, r Reminder) error
 }
 
-// reminderLocker is an activation whose reminders several goroutines of one transaction may use, as those of grains.Parallel do.
+// reminderLocker is an activation whose reminders several goroutines of one transaction may use, as the goroutines of
+// grains.Parallel do.
 type reminderLocker interface {
 	// LockReminders waits until no other goroutine uses the reminders in the attempt of ctx.
 	LockReminders(ctx context.Context) (unlock func())
 }
 
-// roomWaiter is an activation whose durable calls may finish while another one is being stored.
-type roomWaiter interface {
-	// AwaitRoom returns true when one of all has finished, and false if that is not to be expected soon.
+// capacityWaiter is an activation whose durable calls may finish while another one is being stored.
+type capacityWaiter interface {
+	// AwaitRoom returns true when one of the calls in all has finished, and false if none is expected to finish soon.
 	AwaitRoom(ctx context.Context, all Reminders) bool
 }
 
-// Reminds says whether the cell of a grain's reminders has one with that ID, both in its committed value and in the draft of
-// an open block, if there is one.
+// Reminds reports whether the cell of a grain's reminders contains the reminder with that ID, both in its committed value and in
+// the draft of an open transaction, if there is one.
 func Reminds(c Cell, id uint64) bool {
-	held, ok := c.(cell[Reminders])
-	is := func(r Reminder) bool { return r.ID == id }
-	return ok && slices.ContainsFunc(held.value, is) && (!held.drafted || slices.ContainsFunc(held.draft, is))
+	reminders, ok := c.(cell[Reminders])
+	hasID := func(r Reminder) bool { return r.ID == id }
+	return ok && slices.ContainsFunc(reminders.value, hasID) && (!reminders.drafted || slices.ContainsFunc(reminders.draft, hasID))
 }
 
-// errNothingToClear stops an update of an empty list. That spares a deletion, for which the grain's next block would have to
-// wait.
+// errNothingToClear stops an update of an empty list. That avoids a deletion, for which the grain's next transaction would have
+// to wait.
 var errNothingToClear = errors.New("no reminder")
 
-// changeReminders changes the reminders of a grain, in its turn. Inside an atomic block the change is a part of that. Each
-// change also removes those that are finished, so they take no room while the grain keeps its turn.
-func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange) (all Reminders, err error) {
-	// No struct declares the list, so its field is made at the first use.
-	held, ok := at.Field(ReminderState, func() Cell {
-		return cell[Reminders]{&Slot[Reminders]{grain: &Core{id: id, activation: at}, number: ReminderState, name: "reminders", codec: ReminderCodec}}
+// changeReminders changes the reminders of a grain, in its turn. Inside a transaction, the change is part of that transaction.
+// Each change also removes the finished reminders, so that they use no capacity while the grain keeps its turn.
+func changeReminders(ctx context.Context, id ID, activation Activation, c reminderChange) (all Reminders, err error) {
+	// No struct declares the list, so its field is created on first use.
+	listCell, ok := activation.Field(ReminderState, func() Cell {
+		return cell[Reminders]{&Slot[Reminders]{grain: &Core{id: id, activation: activation}, number: ReminderState, name: "reminders", codec: ReminderCodec}}
 	}).(cell[Reminders])
-	keeper, keeps := at.(ReminderKeeper)
-	if !ok || !keeps {
+	keeper, isKeeper := activation.(ReminderKeeper)
+	if !ok || !isKeeper {
 		return nil, ErrUnsupported
 	}
-	if err := c.normalize(at, id); err != nil {
+	if err := c.normalize(activation, id); err != nil {
 		return nil, err
 	}
-	if err := c.toOwnMethod(at, id); err != nil {
+	if err := c.toOwnMethod(activation, id); err != nil {
 		return nil, err
 	}
 
 	if c.Method != 0 && !c.clear && !c.Post {
-		if err := at.Schedulable(c.Schedule); err != nil {
+		if err := activation.Schedulable(c.Schedule); err != nil {
 			return nil, err
 		}
 	}
 
 	if !c.Post {
-		c.Args = unconfirmed(at, c.Schedule)
+		c.Args = unconfirmedMarker(activation, c.Schedule)
 	}
 
 	access := ChangesReminders
@@ -240,21 +241,21 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 		access = ListsReminders
 	}
 
-	err = at.Atomic(ctx, Closure{
+	err = activation.Atomic(ctx, Closure{
 		Reminders: access,
 		Run: func(ctx context.Context) (err error) {
-			if shared, ok := at.(reminderLocker); ok {
-				defer shared.LockReminders(ctx)()
+			if locker, ok := activation.(reminderLocker); ok {
+				defer locker.LockReminders(ctx)()
 			}
 
 			if c.Method == 0 {
-				all, err = ReadSlot[Reminders](ctx, held)
-				all = slices.DeleteFunc(all.listed(), keeper.Finished)
+				all, err = ReadSlot[Reminders](ctx, listCell)
+				all = slices.DeleteFunc(all.forListing(), keeper.Finished)
 				return err
 			}
 
 			empty := false
-			err = UpdateSlot(ctx, held, func(r *Reminders) error {
+			err = UpdateSlot(ctx, listCell, func(r *Reminders) error {
 				if c.clear && len(*r) == 0 {
 					return errNothingToClear
 				}
@@ -263,8 +264,9 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 				if !c.clear {
 					err := keeper.Takes(*r, c.Reminder)
 
-					// The wait is inside the block, because only a call's first block is protected against repetition.
-					for w, waits := at.(roomWaiter); waits && err == errPosts && w.AwaitRoom(ctx, *r); {
+					// The wait is inside the transaction, because only a call's first transaction is protected against running
+					// twice.
+					for w, canWait := activation.(capacityWaiter); canWait && err == errTooManyDurableCalls && w.AwaitRoom(ctx, *r); {
 						*r = slices.DeleteFunc(*r, keeper.Finished)
 						err = keeper.Takes(*r, c.Reminder)
 					}
@@ -274,7 +276,7 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 					}
 				}
 
-				*r = r.with(c, time.Now())
+				*r = r.withChange(c, time.Now())
 				empty = len(*r) == 0
 				return nil
 			})
@@ -284,7 +286,7 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 			if err != nil || !empty {
 				return err
 			}
-			if err := DeleteSlot[Reminders](ctx, held); !errors.Is(err, ErrUnsupported) { // else the empty list is stored
+			if err := DeleteSlot[Reminders](ctx, listCell); !errors.Is(err, ErrUnsupported) { // otherwise the empty list is stored
 				return err
 			}
 
@@ -312,151 +314,153 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 	return all, err
 }
 
-// unconfirmed returns the Args of a new reminder. One that recurs has a marker there until a silo has delivered its first
-// tick: see package reminder. It gets none while a silo runs a release that cannot delete, which would never remove the
-// marker.
-func unconfirmed(at Activation, s Schedule) []byte {
-	if d, ok := at.(Deleter); ok && s.recurs() && d.MayDelete() == nil {
+// unconfirmedMarker returns the Args of a new reminder. A recurring reminder has a marker there until a silo has delivered its
+// first tick: see package reminder. It gets no marker while any silo runs a release that cannot delete, because that release
+// would never remove the marker.
+func unconfirmedMarker(activation Activation, s Schedule) []byte {
+	if d, ok := activation.(Deleter); ok && s.recurs() && d.MayDelete() == nil {
 		return []byte{1}
 	}
 	return nil
 }
 
-// with returns the reminders after a change. A new schedule replaces that of the same method, and a durable call is added. A
-// clear removes the schedule of a method, or the reminder with an ID. The reminder of an expiry that is cleared by its ID
-// stays, and is never due.
-func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
-	set := c.Reminder
-	set.Set, set.ID = now, rand.Uint64()|1 // not the time: a clock may stand still, or go back when the grain moves
+// withChange returns the reminders after a change. A new schedule replaces the schedule of the same method, and a durable call is
+// added. A clear removes the schedule of a method, or the reminder with an ID. An expiry reminder that is cleared by its ID stays
+// in the list, and is never due.
+func (all Reminders) withChange(c reminderChange, now time.Time) (result Reminders) {
+	added := c.Reminder
+	added.Set, added.ID = now, rand.Uint64()|1 // the ID is random, not a timestamp: a clock may stand still, or go back when the grain moves
 	for _, r := range all {
-		// same says that the change removes r.
-		same := !c.Post && !r.Post && r.Method == c.Method
-		if !c.clear && same && (r.Schedule.recurs() && r.Schedule == set.Schedule || r.IsAlwaysActive()) {
-			return all // a program that sets it whenever it starts does not put its ticks off
+		// removed is true if the change removes r.
+		removed := !c.Post && !r.Post && r.Method == c.Method
+		if !c.clear && removed && (r.Schedule.recurs() && r.Schedule == added.Schedule || r.IsAlwaysActive()) {
+			return all // so a program that sets the reminder at every start does not postpone its ticks
 		}
 
 		if c.clear && c.ID != 0 {
-			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // Closed looks only at c.Method, so the ID alone must not reach an expiry
-			if same && isExpiry(r.Method) {
-				r = withoutExpiry(r, set.ID)
-				same = false
+			removed = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // Closed looks only at c.Method, so the ID alone must not reach an expiry
+			if removed && isExpiry(r.Method) {
+				r = withoutExpiry(r, added.ID)
+				removed = false
 			}
 		}
 
-		if !same {
-			after = append(after, r)
+		if !removed {
+			result = append(result, r)
 		}
 	}
 
 	if c.clear {
-		return after
+		return result
 	}
 
-	if in := set.Schedule.In; in > 0 {
-		set.Schedule.At = now.Add(in)
-		set.Schedule.In = 0
+	if in := added.Schedule.In; in > 0 {
+		added.Schedule.At = now.Add(in)
+		added.Schedule.In = 0
 	}
 
-	return append(after, set)
+	return append(result, added)
 }
 
-// listed returns the reminders as callers may see them: without arguments and values, and without withdrawn expiries.
-func (all Reminders) listed() Reminders {
-	told := slices.DeleteFunc(slices.Clone(all), neverExpires)
-	for i := range told {
-		told[i].Args = nil
-		told[i].Values = nil
+// forListing returns the reminders as callers may see them: without arguments and values, and without cancelled expiries.
+func (all Reminders) forListing() Reminders {
+	visible := slices.DeleteFunc(slices.Clone(all), neverExpires)
+	for i := range visible {
+		visible[i].Args = nil
+		visible[i].Values = nil
 
-		switch { // silos note in the schedule that they have postponed a call
-		case told[i].IsDelayed():
-			told[i].Schedule = Schedule{At: told[i].Schedule.At}
-		case told[i].Post:
-			told[i].Schedule = Schedule{}
+		switch { // silos record in the schedule that they have postponed a call
+		case visible[i].IsDelayed():
+			visible[i].Schedule = Schedule{At: visible[i].Schedule.At}
+		case visible[i].Post:
+			visible[i].Schedule = Schedule{}
 		}
 	}
 
-	return told
+	return visible
 }
 
-// change changes the reminders of a grain: of the caller itself, which is in its turn, or by a call.
-func change(ctx context.Context, to Referrer, c reminderChange) (Reminders, error) {
-	if g, ok := to.(Implementation); ok && g.self() != nil {
-		return changeOwn(ctx, g.self().id, g.self().activation, c)
+// requestReminderChange changes the reminders of a grain: directly if that grain is the caller and is in its turn, and otherwise
+// by a call.
+func requestReminderChange(ctx context.Context, target Referrer, c reminderChange) (Reminders, error) {
+	if g, ok := target.(Implementation); ok && g.self() != nil {
+		return changeOwnReminders(ctx, g.self().id, g.self().activation, c)
 	}
-	r, ok := to.(interface{ at() Engine })
+	r, ok := target.(interface{ resolveEngine() Engine })
 	if !ok {
 		return nil, ErrUnbound
 	}
-	if own, ok := r.at().(Activation); ok && TurnOf(ctx) == to.GrainID() { // a grain's reference to itself
-		return changeOwn(ctx, to.GrainID(), own, c)
+	if activation, ok := r.resolveEngine().(Activation); ok && TurnOf(ctx) == target.GrainID() { // a grain's reference to itself
+		return changeOwnReminders(ctx, target.GrainID(), activation, c)
 	}
 	// A node that has the kind translates the method itself, because the grain's silo may run a release that does not.
-	if c.Method >= embeddedMethods && hosts(r.at(), to.GrainID()) {
-		if err := c.toOwnMethod(r.at(), to.GrainID()); err != nil {
+	if c.Method >= embeddedMethods && hostsKindOf(r.resolveEngine(), target.GrainID()) {
+		if err := c.toOwnMethod(r.resolveEngine(), target.GrainID()); err != nil {
 			return nil, err
 		}
 	}
 
-	// The grain would refuse this too, but only in a turn, which it may be unable to give.
-	if in, ok := BlockOf(ctx).(writeChecker); ok && c.Method != 0 {
-		if err := in.MayWrite(); err != nil {
-			return nil, fmt.Errorf("the reminders and durable calls of %s: %w", to.GrainID(), err)
+	// The grain would refuse this too, but only in a turn, and it may be unable to grant one.
+	if tx, ok := BlockOf(ctx).(writeChecker); ok && c.Method != 0 {
+		if err := tx.MayWrite(); err != nil {
+			return nil, fmt.Errorf("the reminders and durable calls of %s: %w", target.GrainID(), err)
 		}
 	}
 
-	return Call(ctx, Ref{r.at(), to.GrainID()}, carrierOf(c), c)
+	return Call(ctx, Ref{r.resolveEngine(), target.GrainID()}, carrierOf(c), c)
 }
 
 // writeChecker is a Block that knows whether its transaction is read-only.
 type writeChecker interface{ MayWrite() error }
 
-// changeOwn changes the reminders of the calling grain. A context that has outlived its turn, and a function of grains.Parallel,
+// changeOwnReminders changes the reminders of the calling grain. A context that has outlived its turn, and a function of grains.Parallel,
 // call the grain like any other caller.
-func changeOwn(ctx context.Context, id ID, at Activation, c reminderChange) (Reminders, error) {
-	if !outlivesTurn(ctx, at) {
-		all, err := changeReminders(ctx, id, at, c)
+func changeOwnReminders(ctx context.Context, id ID, activation Activation, c reminderChange) (Reminders, error) {
+	if !outlivesTurn(ctx, activation) {
+		all, err := changeReminders(ctx, id, activation, c)
 		if !errors.Is(err, ErrTurnOver) && !errors.Is(err, ErrUnsupported) { // the turn may end at any moment
 			return all, err
 		}
 	}
 
-	return Call(ctx, Ref{engine: at, id: id}, carrierOf(c), c)
+	return Call(ctx, Ref{engine: activation, id: id}, carrierOf(c), c)
 }
 
-// SetReminder has a method of a grain called by a schedule, which takes the place of the one before.
-func SetReminder(ctx context.Context, to Referrer, method Handler, s Schedule) error {
+// SetReminder makes silos call a method of a grain on a schedule, which replaces the method's previous schedule.
+func SetReminder(ctx context.Context, target Referrer, method Handler, s Schedule) error {
 	info := method.Info()
-	_, err := change(ctx, to, reminderChange{Reminder: Reminder{Method: numberOf(to, info), Name: info.Name, Schedule: s}})
+	_, err := requestReminderChange(ctx, target, reminderChange{Reminder: Reminder{Method: numberOf(target, info), Name: info.Name, Schedule: s}})
 	return err
 }
 
 // ClearReminder removes the schedule of a method.
-func ClearReminder(ctx context.Context, to Referrer, method Handler) error {
+func ClearReminder(ctx context.Context, target Referrer, method Handler) error {
 	info := method.Info()
-	cleared := Reminder{Method: numberOf(to, info)}
+	cleared := Reminder{Method: numberOf(target, info)}
 	if cleared.Method >= embeddedMethods {
 		cleared.Name = info.Name
 	}
 
-	_, err := change(ctx, to, reminderChange{Reminder: cleared, clear: true})
+	_, err := requestReminderChange(ctx, target, reminderChange{Reminder: cleared, clear: true})
 	return err
 }
 
-// numberOf is numberAt for a reference. One that is nil, or that no node has made, is left for change to refuse.
-func numberOf(to Referrer, method MethodInfo) uint32 {
-	if g, ok := to.(Implementation); to == nil || ok && g.self() == nil {
+// numberOf is like numberAt, for a reference. It accepts a reference that is nil or that no node has created, which
+// requestReminderChange refuses later.
+func numberOf(target Referrer, method MethodInfo) uint32 {
+	if g, ok := target.(Implementation); target == nil || ok && g.self() == nil {
 		return method.Number
 	}
-	return numberAt(to.GrainID(), method)
+	return numberAt(target.GrainID(), method)
 }
 
-// EndReminder clears one of a grain's reminders, if it is there.
-func EndReminder(ctx context.Context, to Referrer, r Reminder) error {
-	_, err := change(ctx, to, reminderChange{Reminder: Reminder{Method: r.Method, ID: r.ID}, clear: true})
+// EndReminder clears one of a grain's reminders, if it exists.
+func EndReminder(ctx context.Context, target Referrer, r Reminder) error {
+	_, err := requestReminderChange(ctx, target, reminderChange{Reminder: Reminder{Method: r.Method, ID: r.ID}, clear: true})
 	return err
 }
 
 // RemindersOf returns the reminders of a grain.
-func RemindersOf(ctx context.Context, to Referrer) (Reminders, error) {
-	return change(ctx, to, reminderChange{})
+func RemindersOf(ctx context.Context, target Referrer) (Reminders, error) {
+	return requestReminderChange(ctx, target, reminderChange{})
 }

@@ -6,8 +6,9 @@ import (
 	"fmt"
 )
 
-// A retry repeats a call whose outcome is unknown, under the id of that call. If the retry is not executed, the first attempt
-// may still have committed. A caller who is told "not executed" makes a new call and may pay twice, so a retry never says that.
+// A retry repeats a call whose outcome is unknown, under the id of that call. If the retry is not executed, the first attempt may
+// still have committed. A caller that is told "not executed" makes a new call and may, for example, pay twice, so a retry never
+// reports that outcome.
 
 // RetryKey is the key under which a context has the id of WithRetry. A turn hides it, because the calls that a retried method
 // makes are not retries.
@@ -33,8 +34,8 @@ func IDOf(err error) (BlockID, bool) {
 		err = flatten(err)
 	}
 
-	if doubt := (*InDoubt)(nil); errors.As(err, &doubt) {
-		return doubt.ID, true
+	if inDoubt := (*InDoubt)(nil); errors.As(err, &inDoubt) {
+		return inDoubt.ID, true
 	}
 	if call := (*CallError)(nil); errors.As(err, &call) && !call.Call.IsZero() {
 		return call.Call, true
@@ -43,9 +44,9 @@ func IDOf(err error) (BlockID, bool) {
 }
 
 // RefuseRetry returns the error of a call that was not made, because the context of txn.Retry does not apply to it. It matches
-// neither ErrNotExecuted nor ErrAborted, on which callers would try again.
-func RefuseRetry(to ID, inv Invocation, why string) error {
-	return &CallError{To: to, Method: inv.Method().Info().Name, Cause: ErrWrongRetry, Detail: why}
+// neither ErrNotExecuted nor ErrAborted, which would make callers retry.
+func RefuseRetry(to ID, inv Invocation, reason string) error {
+	return &CallError{To: to, Method: inv.Method().Info().Name, Cause: ErrWrongRetry, Detail: reason}
 }
 
 // AfterChange returns the error of a method that has changed something and then failed with err. The result does not match
@@ -62,14 +63,14 @@ func AfterChange(err error, t *ErrorTable) error {
 	return DecodeError(appendError(nil, explained, t, methodChanged), t)
 }
 
-// Effects says what a call has done that its failure does not undo.
+// Effects describes what a call has done that its failure does not undo.
 type Effects uint8
 
 // The effects.
 const (
-	// Changed says that the call may have changed stored data, or sent a one-way call or an event.
+	// Changed means that the call may have changed stored data, or sent a one-way call or an event.
 	Changed Effects = 1 << iota
-	// CommittedChanges says that a transaction of the call may have committed changes. Changed is set too.
+	// CommittedChanges means that a transaction of the call may have committed changes. Changed is set too.
 	CommittedChanges
 )
 
@@ -82,7 +83,7 @@ type EffectRecorder interface {
 	RecordEffects(e Effects)
 }
 
-// RecordChange notes that the turn of ctx, if there is one, may have changed something outside of transactions.
+// RecordChange records that the turn of ctx, if there is one, may have changed something outside of transactions.
 func RecordChange(ctx context.Context) {
 	if turn, ok := ctx.Value(EffectsKey{}).(EffectRecorder); ok {
 		turn.RecordEffects(Changed)
@@ -94,7 +95,7 @@ type KeptReplyKey struct{}
 
 // KeptReply is a turn whose transaction has stored a reply for txn.Retry.
 type KeptReply interface {
-	// CompareReply gets the encoding of the result that the method has really returned.
+	// CompareReply gets the encoding of the result that the method actually returned.
 	CompareReply(result []byte)
 }
 
@@ -110,19 +111,19 @@ func StillUnknown(refusal error, to ID, inv Invocation, id BlockID) error {
 		last = &CallError{Method: inv.Method().Info().Name, Cause: refusal}
 	}
 
-	detail := "it may have run at an earlier try, and the last one failed"
-	for _, why := range []string{last.Detail, last.Cause.Error()} {
-		why = WithoutFate(why)
-		if why != "" {
-			detail += ": " + why
+	detail := "it may have run in an earlier attempt, and the last one failed"
+	for _, reason := range []string{last.Detail, last.Cause.Error()} {
+		reason = WithoutFate(reason)
+		if reason != "" {
+			detail += ": " + reason
 		}
 	}
 
 	return &CallError{To: to, Method: last.Method, Cause: ErrUnknown, Call: id, Detail: detail, Ended: last.Ended}
 }
 
-// unknownIfRetry replaces the ErrNotExecuted of a retry. Call applies it above the engine, so that it also covers refusals
-// that come before the call is routed, such as those of a stopped node or an interceptor.
+// unknownIfRetry replaces the ErrNotExecuted of a retry. Call applies it above the engine, so that it also covers refusals that
+// occur before the call is routed, such as those of a stopped node or an interceptor.
 func unknownIfRetry(ctx context.Context, err error, to ID, inv Invocation) error {
 	if id, retry := RetryOf(ctx); retry && BlockOf(ctx) == nil && errors.Is(err, ErrNotExecuted) {
 		return StillUnknown(err, to, inv, id)

@@ -5,51 +5,54 @@ import (
 	"time"
 )
 
-// This file implements grains.State, a field of durable state that a provider stores. Generated code binds each such field
-// with Keep. The application's Save, Clear and Load come to the functions at the end, in a turn of the grain. They pass the
+// This file implements grains.State, a field of durable state that a provider stores. Generated code binds each such field with
+// Keep. The application's Save, Clear and Load call the functions at the end of this file, in a turn of the grain. They pass the
 // field to the host as a Saved, and the host talks to the provider. A field with a time to live also renews its reminder
 // (expire.go).
 
-// Saved is a field of durable state as its host sees it. The host uses it in a turn of its grain alone.
+// Saved is a field of durable state as its host sees it. The host uses it only in a turn of its grain.
 type Saved interface {
-	// Number is the field's locked number, Name its name in the code.
+	// Number returns the field's locked number, and Name its name in the code.
 	Number() uint32
 	Name() string
-	// Version is what the storage called the value that was loaded or saved last; "" for none.
+	// Version returns the storage's version of the value that was last loaded or saved, or "" if there is none.
 	Version() string
-	// Load takes over what the storage holds. Without a version there is nothing, and the value becomes the initial value.
+	// Load replaces the value with the stored one. An empty version means that nothing is stored, and the value becomes the
+	// initial value.
 	Load(version string, b []byte) error
 	// Append appends the value's encoding to b.
 	Append(b []byte) []byte
-	// Is records that the storage now has the value in memory, under that version. It is "" after the field was cleared.
+	// Is records that the storage now holds the in-memory value, under that version. The version is "" after the field was
+	// cleared.
 	Is(version string)
-	// Doubt says whether a save may have been lost, so that Version may be old. Load and Is end it.
+	// Doubt reports whether the outcome of a save is unknown, so that Version may be stale. Load and Is reset it.
 	Doubt() bool
-	// Lost records that the answer to a save was lost. Doubt is true from then on.
+	// Lost records that the response to a save was lost. Doubt is true from then on.
 	Lost()
 }
 
-// Keeper is all of a grains.State but its value, to which it points. grains.State embeds it under an unexported name.
+// Keeper holds everything of a grains.State except its value, to which it points. grains.State embeds it under an unexported
+// name.
 type Keeper[T any] struct {
 	grain   *Core
 	number  uint32
 	name    string
 	codec   Codec[T]
-	initial *initialValue[T] // nil: the zero T
+	initial *initialValue[T] // nil means the zero value of T
 	value   *T
 	version string
-	doubt   bool
-	end     int64 // when the stored value expires, in milliseconds since 1970; 0 if it does not say
+	inDoubt bool
+	end     int64 // when the stored value expires, in milliseconds since 1970; 0 if no time is stored
 }
 
-func (k *Keeper[T]) expires() time.Time {
+func (k *Keeper[T]) expiresAt() time.Time {
 	if k.end == 0 || k.version == "" {
 		return time.Time{}
 	}
 	return time.UnixMilli(k.end)
 }
 
-// saved implements Saved. It is a type of its own, so that grains.State does not get these methods.
+// saved implements Saved. It is a separate type, so that grains.State does not get these methods.
 type saved[T any] struct{ *Keeper[T] }
 
 func (s saved[T]) Number() uint32 { return s.number }
@@ -60,10 +63,10 @@ func (s saved[T]) Version() string { return s.version }
 
 func (s saved[T]) Load(version string, b []byte) error {
 	var v T
-	b, end := CutExpiry(b)
+	b, expiresAt := CutExpiry(b)
 	s.end = 0
-	if !end.IsZero() {
-		s.end = end.UnixMilli()
+	if !expiresAt.IsZero() {
+		s.end = expiresAt.UnixMilli()
 	}
 
 	if version != "" {
@@ -76,7 +79,7 @@ func (s saved[T]) Load(version string, b []byte) error {
 		v = s.codec.Copy(s.initial.value)
 	}
 
-	*s.value, s.version, s.doubt = v, version, false
+	*s.value, s.version, s.inDoubt = v, version, false
 	return nil
 }
 
@@ -89,7 +92,7 @@ func (s saved[T]) Append(b []byte) []byte {
 }
 
 func (s saved[T]) Is(version string) {
-	s.version, s.doubt = version, false
+	s.version, s.inDoubt = version, false
 	if version == "" {
 		var v T
 		if s.initial != nil {
@@ -99,13 +102,13 @@ func (s saved[T]) Is(version string) {
 	}
 }
 
-func (s saved[T]) Doubt() bool { return s.doubt }
+func (s saved[T]) Doubt() bool { return s.inDoubt }
 
-func (s saved[T]) Lost() { s.doubt = true }
+func (s saved[T]) Lost() { s.inDoubt = true }
 
 func (k *Keeper[T]) keeper() *Keeper[T] { return k }
 
-// Keep gives a field of durable state its number, name, codec and value. Generated code calls it for each before the
+// Keep gives a field of durable state its number, name, codec and value. Generated code calls it for each field before the
 // activation is used.
 func Keep[T any](g *Grain, number uint32, name string, field interface{ keeper() *Keeper[T] }, value *T, codec Codec[T]) {
 	k := field.keeper()
@@ -124,18 +127,18 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 		return ErrUnbound
 	}
 
-	// For a field with a time to live, the reminder is set before the save, so that no stored value lacks one. The time of
-	// expiry that is stored with the value is taken first, so that the reminder does not come before it.
-	end := k.grain.endOf(k.number)
+	// For a field with a time to live, the reminder is set before the save, so that no stored value lacks one. The expiry time
+	// that is stored with the value is computed first, so that the reminder does not fire before it.
+	expiresAtMillis := k.grain.expiryTimeOf(k.number)
 	if err := k.grain.renew(ctx, k.number, false); err != nil {
 		return err
 	}
 
-	k.end = end
+	k.end = expiresAtMillis
 	return k.grain.activation.Save(ctx, saved[T]{k}, false)
 }
 
-// ClearField removes what is stored of the field, and makes its value the initial value.
+// ClearField removes the field's stored value, and resets the field to its initial value.
 func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] }) error {
 	k := field.keeper()
 	if k.grain == nil {
@@ -145,10 +148,10 @@ func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T]
 		return err
 	}
 
-	return k.grain.renew(ctx, k.number, true) // clears the reminder of its expiry, only after the value is gone
+	return k.grain.renew(ctx, k.number, true) // clears the expiry reminder, only after the value is gone
 }
 
-// LoadField replaces the field's value by what is stored.
+// LoadField replaces the field's value with the stored value.
 func LoadField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] }) error {
 	k := field.keeper()
 	if k.grain == nil {
@@ -157,5 +160,5 @@ func LoadField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 	return k.grain.activation.Restore(ctx, saved[T]{k})
 }
 
-// IsSaved says whether anything is stored of the field.
+// IsSaved reports whether the field has a stored value.
 func IsSaved[T any](field interface{ keeper() *Keeper[T] }) bool { return field.keeper().version != "" }

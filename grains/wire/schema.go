@@ -9,9 +9,9 @@ type Schema struct {
 	// Package is the import path. It is "" in generated code that describes only what is stored.
 	Package string
 	Kinds   []KindSchema
-	// Interfaces are those that the package declares, of grains and of observers.
+	// Interfaces lists the grain and observer interfaces that the package declares.
 	Interfaces []InterfaceSchema
-	// Errors are those that keep their identity. A sentinel has no type.
+	// Errors lists the errors that keep their identity across the wire. A sentinel has no type.
 	Errors []FieldSchema
 	// Imports describe the other packages whose interfaces this one implements or names.
 	Imports []*Schema
@@ -30,7 +30,7 @@ type MessageJSON interface {
 	Encode(json []byte) ([]byte, error)
 }
 
-// Sort says what a kind, or a part of one, is.
+// Sort is the category of a kind, or of a part of a kind.
 type Sort string
 
 // The sorts of kinds.
@@ -41,14 +41,14 @@ const (
 	IsView     Sort = "view"
 	IsProcess  Sort = "process"
 	IsSaga     Sort = "saga"
-	IsObserver Sort = "observer" // only an interface is one
+	IsObserver Sort = "observer" // applies only to interfaces
 )
 
 // The sorts of parts.
 const (
 	IsTxnState Sort = "txn.State"
 	IsState    Sort = "grains.State"
-	IsJournal  Sort = "grains.Journal" // its type is that of the events
+	IsJournal  Sort = "grains.Journal" // its type is the event type
 	IsMethod   Sort = "method"         // its calls are not stored, so it has no type
 	IsCall     Sort = "stored call"    // a durable method or a reminder
 	IsValue    Sort = "value"          // of a variable
@@ -66,7 +66,7 @@ type KindSchema struct {
 	// KeyFields are the names of the fields of a struct key, in order.
 	KeyFields []string     `json:"keyFields,omitempty"`
 	Parts     []PartSchema `json:"parts,omitempty"`
-	// Paged says that a view is ordered, and is read in pages.
+	// Paged reports whether a view is ordered, and is read in pages.
 	Paged bool `json:"-"`
 }
 
@@ -96,25 +96,25 @@ type MethodSchema struct {
 // PartSchema describes one place where a kind stores values.
 type PartSchema struct {
 	Is Sort `json:"is"`
-	// Number is that of a state or a method. Other parts have 0, and are known by Is and Name.
+	// Number is the number of a state or a method. Other parts have 0, and are identified by Is and Name.
 	Number uint32   `json:"number,omitempty"`
 	Name   string   `json:"name,omitempty"`
 	Was    []string `json:"was,omitempty"` // its earlier names
 	// Retired are the numbers of dropped parts that had this name.
 	Retired []uint32 `json:"retired,omitempty"`
-	// Types has the type of each version, from version 1 to the present one. It is "" for a version that this build no
-	// longer reads.
+	// Types has the type of each version, from version 1 to the current one. It is "" for a version that this build no longer
+	// reads.
 	Types []string `json:"types,omitempty"`
-	// Back is in how many earlier versions this build also writes each value.
+	// Back is the number of earlier versions in which this build also writes each value.
 	Back uint32 `json:"back,omitempty"`
-	// Constants are those of the present type, or of the values of a variable.
+	// Constants lists the constants of the current type, or of a variable's value type.
 	Constants []Constant `json:"-"`
 }
 
-// Version is the present version of the values.
+// Version returns the current version of the values.
 func (p PartSchema) Version() uint32 { return max(1, uint32(len(p.Types))) }
 
-// OldestRead is the oldest version that the build reads.
+// OldestRead returns the oldest version that the build reads.
 func (p PartSchema) OldestRead() uint32 {
 	oldest := uint32(1)
 	for oldest < p.Version() && p.Types[oldest-1] == "" {
@@ -123,16 +123,16 @@ func (p PartSchema) OldestRead() uint32 {
 	return oldest
 }
 
-// OldestWritten is the oldest version that can read what the build writes.
+// OldestWritten returns the oldest version that can read what the build writes.
 func (p PartSchema) OldestWritten() uint32 { return p.Version() - min(p.Back, p.Version()-1) }
 
-// TypeSchema describes a type that is made of others.
+// TypeSchema describes a composite type.
 type TypeSchema struct {
 	// Class is struct, lattice (a struct of lattices), pointer, slice, array, bytes (an array of them), map, entry, pair,
 	// arguments, reference, proto, own (a lattice with an encoding of its own), or the name of a type of package crdt.
 	Class string `json:"class"`
 	Len   int64  `json:"len,omitempty"` // of an array
-	// Of are the types that it is made of: of a map the key, then the value.
+	// Of lists the component types. For a map, these are the key type and then the value type.
 	Of     []string      `json:"of,omitempty"`
 	Fields []FieldSchema `json:"fields,omitempty"`
 }
@@ -145,9 +145,10 @@ type FieldSchema struct {
 	Was    []string `json:"was,omitempty"` // its earlier names
 	// Retired are the numbers of dropped fields that had this name.
 	Retired []uint32 `json:"retired,omitempty"`
-	// JSON is its name in JSON, unless that is its first name in lower camel case. It is "-" if JSON leaves it out.
+	// JSON is the field's name in JSON, if that differs from the field's original name in lower camel case. It is "-" if JSON
+	// omits the field.
 	JSON string `json:"json,omitempty"`
-	// Constants are those of its type.
+	// Constants lists the constants of the field's type.
 	Constants []Constant `json:"-"`
 }
 
@@ -158,7 +159,7 @@ type Constant struct {
 	Value string `json:"value"` // the string, or the integer in decimal
 }
 
-// WithSchema gives each of the kinds what a schema says of it, and returns them.
+// WithSchema attaches the schema, and each kind's entry in it, to the kinds, and returns them.
 func WithSchema(s *Schema, kinds []Kind) []Kind {
 	described := make(map[string]*KindSchema, len(s.Kinds))
 	for i := range s.Kinds {
@@ -166,24 +167,24 @@ func WithSchema(s *Schema, kinds []Kind) []Kind {
 	}
 
 	for i := range kinds {
-		kinds[i].table = s
+		kinds[i].packageSchema = s
 		kinds[i].schema = described[kinds[i].name]
 	}
 
 	return kinds
 }
 
-// Schema returns what the kind stores, and the types that this names. Both are only read. The schema is nil if the
-// generated code has none for the kind.
+// Schema returns the description of what the kind stores, and the types that it refers to. Neither may be modified. The schema is
+// nil if the generated code has none for the kind.
 func (k Kind) Schema() (*KindSchema, map[string]TypeSchema) {
 	if k.schema == nil {
 		return nil, nil
 	}
-	return k.schema, k.table.Types
+	return k.schema, k.packageSchema.Types
 }
 
-// Described says whether the kind comes from generated code that has a schema.
-func (k Kind) Described() bool { return k.table != nil }
+// Described reports whether the kind comes from generated code that has a schema.
+func (k Kind) Described() bool { return k.packageSchema != nil }
 
-// Table returns the schema of the kind's package, which is only read. It is nil unless the kind is Described.
-func (k Kind) Table() *Schema { return k.table }
+// Table returns the schema of the kind's package, which must not be modified. It is nil unless the kind is Described.
+func (k Kind) Table() *Schema { return k.packageSchema }

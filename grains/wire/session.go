@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// This file implements session tokens, with which a reader never sees less than it has seen. For each variable the token
-// keeps stamps, each of which names a state that one replica had. An engine gets them with Stamps before a read or a write,
-// requires them of the replica, and records the replica's new stamp with Saw. A view has one stamp. Append and Merge carry a
-// token between processes.
+// This file implements session tokens, which ensure that a reader never sees older data than it has already seen. For each
+// variable the token keeps stamps, each of which names a state that one replica had. An engine gets them with Stamps before a
+// read or a write, requires the replica to have those states, and records the replica's new stamp with Saw. A view has one stamp.
+// Append and Merge carry a token between processes.
 
 // ErrBehind is variable.ErrBehind.
 var ErrBehind = errors.New("no replica within reach is known to hold what the session token has seen; try again, or start with a new token")
@@ -26,7 +26,7 @@ var ErrSessionLost error = &markedError{
 
 // ErrOtherCluster is cluster.ErrOtherCluster.
 var ErrOtherCluster error = &markedError{
-	errors.New("another cluster has taken the place of this client's, as after a restore. Close the client and connect anew"),
+	errors.New("another cluster has taken the place of this client's, as after a restore. Close the client and connect again"),
 	ErrNotExecuted,
 }
 
@@ -36,29 +36,29 @@ var ErrReset = errors.New("it has started again since it was read with this sess
 // SessionLimit is how many variables a session may use.
 const SessionLimit = 10_000
 
-// Stamp names a state that a replica had of a variable. The entries of a session token are stamps.
+// Stamp identifies one state of a variable at one replica. The entries of a session token are stamps.
 type Stamp struct {
-	Silo        uint64 // the hash of its id
-	Run, Number uint64 // the silo's incarnation, and how many stamps that incarnation had made
+	Silo        uint64 // the hash of the silo's id
+	Run, Number uint64 // the silo's incarnation, and how many stamps that incarnation had issued
 	View        uint64 // the version of the membership
-	Hash        uint64 // of the state; 0 for a large one
+	Hash        uint64 // the hash of the state; 0 for a large state
 }
 
-// regionRun is the Run of the stamps of regions. No silo has that incarnation.
+// regionRun is the Run of region stamps. No silo has that incarnation.
 const regionRun = 1 << 63
 
-// RegionStamp returns a stamp that stands for the writes of global variables that one origin has made, up to a number: see
-// commit.Serial. An origin is one region, from its founding or its last restore on. If its ledger goes back in time, it
-// gives the same numbers out again in another era. RegionStamp reuses the fields of a Stamp: Silo identifies the origin, and
-// View holds its era. Run is 2⁶³, which no incarnation of a silo has, and so marks the stamp as that of a region.
-func RegionStamp(origin, number, era uint64) Stamp {
-	return Stamp{Silo: origin, Run: regionRun, Number: number, View: era}
+// RegionStamp returns a stamp that represents the writes of global variables that one origin has made, up to a number: see
+// commit.Serial. An origin is one region, since its bootstrap or its last restore. If its ledger is rolled back to an earlier
+// state, it assigns the same numbers again in another epoch. RegionStamp reuses the fields of a Stamp: Silo identifies the
+// origin, and View holds its epoch. Run is 2⁶³, which no incarnation of a silo has, and so marks the stamp as a region stamp.
+func RegionStamp(origin, number, epoch uint64) Stamp {
+	return Stamp{Silo: origin, Run: regionRun, Number: number, View: epoch}
 }
 
-// OfRegion says that [RegionStamp] has made the stamp. Such a stamp holds for all global variables, in all regions.
+// OfRegion reports whether [RegionStamp] created the stamp. Such a stamp applies to all global variables, in all regions.
 func (s Stamp) OfRegion() bool { return s.Run == regionRun }
 
-// AppendStamps appends a repeated field. Each is five varints.
+// AppendStamps appends stamps as a repeated field. Each stamp is five varints.
 func AppendStamps(b []byte, n protowire.Number, all []Stamp) []byte {
 	for _, s := range all {
 		b = AppendBytes(b, n, appendNumbers(s.Silo, s.Run, s.Number, s.View, s.Hash))
@@ -66,18 +66,18 @@ func AppendStamps(b []byte, n protowire.Number, all []Stamp) []byte {
 	return b
 }
 
-// maxStamps bounds the stamps of a variable: each names another silo.
+// maxStamps limits the number of stamps per variable. Each of them belongs to a different silo.
 const maxStamps = 256
 
-// DecodeStamp adds the stamp of a field to a list.
-func DecodeStamp(f Field, to []Stamp) ([]Stamp, error) {
-	if len(to) == maxStamps {
+// DecodeStamp decodes the stamp in f, and appends it to stamps.
+func DecodeStamp(f Field, stamps []Stamp) ([]Stamp, error) {
+	if len(stamps) == maxStamps {
 		return nil, f.Errorf("more than %d stamps", maxStamps)
 	}
 
 	var s Stamp
 	err := decodeNumbers(f, &s.Silo, &s.Run, &s.Number, &s.View, &s.Hash)
-	return append(to, s), err
+	return append(stamps, s), err
 }
 
 func appendNumbers(all ...uint64) (b []byte) {
@@ -93,9 +93,9 @@ func decodeNumbers(f Field, all ...*uint64) error {
 		return err
 	}
 
-	for _, to := range all {
+	for _, dest := range all {
 		var size int
-		*to, size = protowire.ConsumeVarint(b)
+		*dest, size = protowire.ConsumeVarint(b)
 		if size < 0 {
 			return f.Errorf("fewer than %d numbers", len(all))
 		}
@@ -109,10 +109,10 @@ func decodeNumbers(f Field, all ...*uint64) error {
 // ViewStamp names a state of a view.
 type ViewStamp struct {
 	Frontier
-	Hash uint64 // of its sources; 0: not known
+	Hash uint64 // the hash of the view's sources; 0 if unknown
 }
 
-// Session is what engines know of a variable.Session. Its methods may be called from any goroutine.
+// Session is a session token (variable.Session) as engines see it. Its methods may be called from any goroutine.
 type Session struct {
 	mu        sync.Mutex
 	variables map[ID][]Stamp // each list is replaced, never changed; the zero ID has the stamps of regions
@@ -137,7 +137,7 @@ func (s *Session) Stamps(id ID) ([]Stamp, error) {
 	return all, nil
 }
 
-// RegionStamps returns the stamps that count for all global variables. A nil session has none.
+// RegionStamps returns the stamps that apply to all global variables. A nil session has none.
 func (s *Session) RegionStamps() []Stamp {
 	if s == nil {
 		return nil
@@ -149,26 +149,26 @@ func (s *Session) RegionStamps() []Stamp {
 	return s.variables[ID{}]
 }
 
-// Saw records that the session has seen the state now, which includes the states before. It drops those stamps, and keeps
-// only the newer of two from one silo. Stamps that other goroutines have added meanwhile stay.
-func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
+// Saw records that the session has seen the state current, which includes the states in covered. It drops the covered stamps, and
+// keeps only the newer of two stamps from the same silo. Stamps that other goroutines have added in the meantime are kept.
+func (s *Session) Saw(id ID, covered []Stamp, current Stamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// A region's stamp counts for all global variables, and replaces only that of the same origin.
-	if now.OfRegion() {
+	// A region's stamp applies to all global variables, and replaces only the stamp of the same origin.
+	if current.OfRegion() {
 		id = ID{}
-		before = nil
+		covered = nil
 	}
 
 	var next []Stamp
 	for _, old := range s.variables[id] {
 		switch {
-		case slices.Contains(before, old): // now includes it
-		case old.Silo != now.Silo:
+		case slices.Contains(covered, old): // current includes it
+		case old.Silo != current.Silo:
 			next = append(next, old)
-		case cmp.Or(cmp.Compare(old.Run, now.Run), cmp.Compare(old.Number, now.Number)) > 0: // a later stamp of the same silo
-			now = old
+		case cmp.Or(cmp.Compare(old.Run, current.Run), cmp.Compare(old.Number, current.Number)) > 0: // a later stamp of the same silo
+			current = old
 		}
 	}
 
@@ -176,7 +176,7 @@ func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 		s.variables = map[ID][]Stamp{}
 	}
 
-	s.variables[id] = append(next, now)
+	s.variables[id] = append(next, current)
 }
 
 // View returns the newest state that the session has read of a view, or zero.
@@ -186,21 +186,21 @@ func (s *Session) View(name string) ViewStamp {
 	return s.views[name]
 }
 
-// SawView notes a state of a view, unless the session has read a later one. The numbers of different starts of the view's
-// source (Ingress) cannot be compared, so then now wins.
-func (s *Session) SawView(name string, now ViewStamp) {
+// SawView records a state of a view, unless the session has read a later one. The numbers from different starts of the view's
+// source (Ingress) cannot be compared, so in that case current wins.
+func (s *Session) SawView(name string, current ViewStamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.views == nil {
 		s.views = map[string]ViewStamp{}
 	}
-	if old := s.views[name]; old.Ingress != now.Ingress || old.Number <= now.Number {
-		s.views[name] = now
+	if old := s.views[name]; old.Ingress != current.Ingress || old.Number <= current.Number {
+		s.views[name] = current
 	}
 }
 
-// Append appends the encoding.
+// Append appends the encoding of the session token.
 func (s *Session) Append(b []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

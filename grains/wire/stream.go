@@ -8,11 +8,11 @@ import (
 )
 
 // This file is the reader's side of a method that returns an iterator, which the code calls a stream. Published events are
-// in events.go. Stream sends a pull for each batch, as an ordinary call, and yields the elements of the reply. source.go is
+// in events.go. Stream sends a pull for each batch, as an ordinary call, and yields the elements of the reply. stream_source.go is
 // the grain's side.
 
-// StreamMethod describes a method that returns an iter.Seq2[R, error] alone. Generated code holds one, as a
-// variable, for each, beside the Methods of the interface and in the same list of Handlers:
+// StreamMethod describes a method whose only result is an iter.Seq2[R, error]. Generated code declares one such variable per
+// method, next to the Methods of the interface and in the same list of Handlers:
 //
 //	var methodUserList = wire.StreamMethod[argsUserList, Item]{
 //		Number: 3, Name: "List", Of: &interfaceUser, Traits: wire.Traits{Stream: true},
@@ -26,12 +26,12 @@ import (
 //		return wire.Stream(ctx, r.Ref, &methodUserList, argsUserList{a1})
 //	}
 //
-// A stream is made of ordinary calls. The first runs the method until it has yielded a batch, and each of the
-// others lets it go on for another, all in turns of the grain; in between the method is suspended in its yield,
-// and other calls run. A method that takes its time keeps its turn, or gives it up while it waits, and the calls are
-// answered with what there is, perhaps nothing. The reader numbers its calls, and the grain's side keeps the last
-// batch: a call whose reply was lost is made again, and no element comes twice or is left out. The very first is made
-// again only where the method is ReadOnly or Idempotent, because it would run the method's beginning again.
+// A stream consists of ordinary calls. The first call runs the method until it has yielded a batch, and each later call resumes
+// it for another batch, always in a turn of the grain. Between calls the method is suspended in its yield, and other calls run. A
+// slow method keeps its turn, or releases it while it waits, and the calls are answered with the elements so far, possibly none.
+// The reader numbers its calls, and the grain's side keeps the last batch. So a call whose reply was lost can be retried, and no
+// element is duplicated or skipped. The first call is retried only if the method is ReadOnly or Idempotent, because it would run
+// the beginning of the method again.
 type StreamMethod[A, R any] struct {
 	Number uint32
 	Name   string
@@ -46,12 +46,12 @@ type StreamMethod[A, R any] struct {
 	// BindArgs and BindElement are as in Method.
 	BindArgs    func(e Engine, a A) A
 	BindElement func(e Engine, r R) R
-	// ArgsSize and ElementSize are as ArgsSize and ResultSize in Method.
+	// ArgsSize and ElementSize correspond to ArgsSize and ResultSize in Method.
 	ArgsSize    func(a A) int
 	ElementSize func(r R) int
 }
 
-// String is the method's name.
+// String returns the method's name.
 func (m *StreamMethod[A, R]) String() string { return m.Name }
 
 // Info describes the method.
@@ -61,14 +61,14 @@ func (m *StreamMethod[A, R]) Info() MethodInfo {
 	return MethodInfo{m.Number, m.Name, t, m.Of}
 }
 
-// ResultCodec is nil: no value of an atomic block is a batch.
+// ResultCodec returns nil, because the result of a transaction is never a batch.
 func (m *StreamMethod[A, R]) ResultCodec() any { return nil }
 
-// ErrorTable is the table by which errors of the method travel.
+// ErrorTable returns the table with which the method's errors are encoded and decoded.
 func (m *StreamMethod[A, R]) ErrorTable() *ErrorTable { return m.Errors }
 
-// Joins says whether the call with these arguments is answered without a turn of its own: Serve is then called
-// outside of any.
+// Joins reports whether the call with these arguments is answered without a turn of its own: Serve is then called outside of any
+// turn.
 func (m *StreamMethod[A, R]) Joins(s *Streams, args []byte) bool {
 	p, err := decodePull(args)
 	return err == nil && s.joins(p)
@@ -96,39 +96,38 @@ func (m *StreamMethod[A, R]) Serve(ctx context.Context, impl any, args, b []byte
 }
 
 const (
-	// firstBatch is the most elements of the first batch of a stream, most of any; each may have twice as
-	// many as the one before.
+	// firstBatch is the maximum number of elements in the first batch of a stream, and mostBatch the maximum in any batch. Each
+	// batch may have twice as many elements as the previous one.
 	firstBatch, mostBatch = 8, 100
-	// batchBytes is the size, in encoded form, beyond which a batch is not added to. One element alone may be
-	// larger.
+	// batchBytes is the encoded size at which a batch accepts no more elements. A single element may be larger.
 	batchBytes = 64 << 10
 )
 
-// Stream returns the sequence that a stub's method stands for. Nothing is called before somebody ranges over
-// it; each range is a stream of its own. The error of a call, or of the stream, is the last element; errors that
-// the method yields come in their places.
+// Stream returns the sequence that a stub's method returns. No call is made until the caller ranges over it, and each range opens
+// a new stream. An error of a call, or of the stream, is the last element. Errors that the method yields keep their positions in
+// the sequence.
 func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A) iter.Seq2[R, error] {
 	args, err := duplicate(m.Args, args)
 	if err != nil {
 		return func(yield func(R, error) bool) {
-			var none R
-			yield(none, notSent(r.id, m.Name, err))
+			var zero R
+			yield(zero, notSent(r.id, m.Name, err))
 		}
 	}
 
 	return func(yield func(R, error) bool) {
-		var none R
-		e := r.at()
+		var zero R
+		e := r.resolveEngine()
 		if m.ArgsSize != nil {
 			if err := checkArguments(e, r.id, &streamCall[A, R]{m: m, args: args}, m.ArgsSize(args)); err != nil {
-				yield(none, err)
+				yield(zero, err)
 				return
 			}
 		}
 
 		c := streamCall[A, R]{m: m, args: args, pull: pull{id: rand.Uint64()>>1 + 1, want: firstBatch}}
 
-		// open says that the grain may still keep the stream, and so has to be told when the reader stops.
+		// open is true while the grain may still hold the stream, and so must be notified when the reader stops.
 		open := true
 		defer func() { // the loop may have ended by a panic
 			if open {
@@ -140,7 +139,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 			call := c // each call has its own copy, with its own batch
 			err := callCheckingDepth(ctx, e, r.id, &call)
 			if err == nil {
-				err = call.batch.refused(r.id, m.Name)
+				err = call.batch.statusError(r.id, m.Name)
 				if err != nil {
 					open = false
 				}
@@ -149,26 +148,26 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 			if err != nil {
 				// A first call that was not executed has opened nothing.
 				open = open && (c.seq > 0 || !errors.Is(err, ErrNotExecuted))
-				err = c.ended(ctx, r.id, uniformIfTooLarge(e, m.Of, err))
-				yield(none, err)
+				err = c.convertContextError(ctx, r.id, uniformIfTooLarge(e, m.Of, err))
+				yield(zero, err)
 				return
 			}
 
 			open = !call.batch.end
-			for _, i := range call.batch.items {
-				if i.err == nil && m.ElementSize != nil {
-					limit := limitBelow(e, m.ElementSize(i.value))
-					if limit > 0 && len(m.Element.Append(nil, i.value)) > limit {
-						yield(none, resultTooLarge(r.id, m.Name, limit))
+			for _, entry := range call.batch.items {
+				if entry.err == nil && m.ElementSize != nil {
+					limit := limitBelow(e, m.ElementSize(entry.value))
+					if limit > 0 && len(m.Element.Append(nil, entry.value)) > limit {
+						yield(zero, resultTooLarge(r.id, m.Name, limit))
 						return
 					}
 				}
 
-				if i.err == nil && m.BindElement != nil {
-					i.value = m.BindElement(e, i.value)
+				if entry.err == nil && m.BindElement != nil {
+					entry.value = m.BindElement(e, entry.value)
 				}
 
-				if !yield(i.value, i.err) {
+				if !yield(entry.value, entry.err) {
 					return
 				}
 			}
@@ -182,7 +181,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 	}
 }
 
-// streamCall is one of the calls that a stream is made of.
+// streamCall is one of the calls that a stream consists of.
 type streamCall[A, R any] struct {
 	m *StreamMethod[A, R]
 	pull
@@ -190,13 +189,13 @@ type streamCall[A, R any] struct {
 	batch batch[R]
 }
 
-// ended turns the error of a call that failed because the reader's context ended into an ErrStreamLost. So the reader gets
-// the same error wherever the grain is, and however far the call had come. Once there are elements, it is of no use to know
-// whether one call of the stream was executed. Other errors stay as they are.
-func (c *streamCall[A, R]) ended(ctx context.Context, to ID, err error) error {
-	call, own := err.(*CallError)
+// convertContextError turns the error of a call that failed because the reader's context ended into an ErrStreamLost. So the
+// reader gets the same error wherever the grain is, and however far the call had progressed. Once elements have been delivered,
+// it is of no use to know whether one call of the stream was executed. Other errors are returned unchanged.
+func (c *streamCall[A, R]) convertContextError(ctx context.Context, to ID, err error) error {
+	call, isCallError := err.(*CallError)
 	switch {
-	case !own || call.To != to || ctx.Err() == nil && call.Ended == nil: // not of this call, or no context has ended
+	case !isCallError || call.To != to || ctx.Err() == nil && call.Ended == nil: // the error is not about this call, or no context has ended
 	case call.Cause == ErrUnknown, call.Cause == ErrNotExecuted && c.seq > 0, call.Cause == ErrStreamLost:
 		return &CallError{To: to, Method: c.m.Name, Cause: ErrStreamLost, Detail: call.Detail, Ended: EndOf(ctx)}
 	}
@@ -204,8 +203,8 @@ func (c *streamCall[A, R]) ended(ctx context.Context, to ID, err error) error {
 	return err
 }
 
-// close tells the grain by a one-way call that nobody reads any more. The call is outside of any block of ctx, because
-// nobody waits for what the method does then. If the call is lost, the stream expires by itself.
+// close tells the grain with a one-way call that the reader has stopped. The call is made outside any transaction of ctx, because
+// nothing waits for what the method does then. If the call is lost, the stream expires by itself.
 func (c *streamCall[A, R]) close(ctx context.Context, e Engine, to ID) {
 	c.over = true
 	_ = e.Call(WithBlock(context.WithoutCancel(ctx), nil), to, c)
@@ -216,8 +215,8 @@ func (c *streamCall[A, R]) Method() Handler { return c.m }
 // Joins is StreamMethod.Joins for a reader in this process.
 func (c *streamCall[A, R]) Joins(s *Streams) bool { return s.joins(c.pull) }
 
-// Traits lets the engine repeat each call but the first: the grain's side answers a repetition with the same batch. The
-// closing call is one-way.
+// Traits lets the engine retry every call except the first: the grain's side answers a retry with the same batch. The closing
+// call is one-way.
 func (c *streamCall[A, R]) Traits() Traits {
 	t := c.m.Info().Traits
 	t.Idempotent = t.Idempotent || c.seq > 0 || c.over
@@ -241,27 +240,27 @@ func (c *streamCall[A, R]) DecodeResult(b []byte) (err error) {
 }
 
 func (c *streamCall[A, R]) Run(ctx context.Context, impl any) error {
-	got, err := c.m.pull(ctx, impl, c.pull, false, func() (A, error) { return c.m.Args.Copy(c.args), nil })
+	result, err := c.m.pull(ctx, impl, c.pull, false, func() (A, error) { return c.m.Args.Copy(c.args), nil })
 	if err != nil {
 		return MethodError(err, c.m.Errors)
 	}
 
-	c.batch = *got
+	c.batch = *result
 	return nil
 }
 
-// pull is what a reader asks for, as it travels in place of the arguments.
+// pull is a reader's request for a batch. It is sent in place of the method's arguments.
 //
 //pb:options append=append
 type pull struct {
-	id   uint64 `pb:"1"`                 // of the stream, chosen by the reader, so that nobody else can guess it
-	seq  uint64 `pb:"2"`                 // of the batch; 0 opens the stream
-	want int    `pb:"3,clamp=mostBatch"` // elements at most
-	over bool   `pb:"4"`                 // nobody reads any more
-	args []byte `pb:"5,write=-"`         // of seq 0: the method's
+	id   uint64 `pb:"1"`                 // the stream's id, which the reader chooses so that nobody else can guess it
+	seq  uint64 `pb:"2"`                 // the number of the batch; 0 opens the stream
+	want int    `pb:"3,clamp=mostBatch"` // the maximum number of elements
+	over bool   `pb:"4"`                 // the reader has stopped
+	args []byte `pb:"5,write=-"`         // the method's arguments, only if seq is 0
 }
 
-const pullArgs = 5 // the call appends them itself
+const pullArgs = 5 // the field number of pull.args, which streamCall.AppendArgs writes itself
 
 func (p pull) first() bool { return p.seq == 0 && !p.over }
 
@@ -271,7 +270,7 @@ func decodePull(b []byte) (p pull, err error) {
 	return p, err
 }
 
-// batch is what a stream's call brings: elements, or their encoding, or why there are none.
+// batch is the reply to a stream's call: elements, or their encoding, or the reason why there are none.
 type batch[R any] struct {
 	status  batchStatus
 	detail  string
@@ -291,12 +290,12 @@ const (
 	batchGood batchStatus = iota
 	batchLost
 	batchOverloaded
-	batchCut // the context of the call ended; older readers take it for lost
+	batchCut // the context of the call ended; older readers treat it as batchLost
 )
 
 const batchElement, batchError = 2, 3
 
-func (b *batch[R]) appendItems(to []byte, _ int) []byte { return append(to, b.encoded...) }
+func (b *batch[R]) appendItems(dest []byte, _ int) []byte { return append(dest, b.encoded...) }
 
 func decodeBatch[R any](encoded []byte, element Codec[R], t *ErrorTable) (b batch[R], err error) {
 	err = takeBatch(encoded, &b, itemDecoder[R]{element.Decode, t})
@@ -326,8 +325,8 @@ func (d itemDecoder[R]) add(b *batch[R], f Field) error {
 	return err
 }
 
-// refused returns the error that the batch's status stands for, or nil if the status is good.
-func (b *batch[R]) refused(to ID, method string) error {
+// statusError returns the error that the batch's status represents, or nil if the status is good.
+func (b *batch[R]) statusError(to ID, method string) error {
 	switch b.status {
 	case batchGood:
 		return nil
@@ -340,11 +339,12 @@ func (b *batch[R]) refused(to ID, method string) error {
 	return &CallError{To: to, Method: method, Cause: ErrStreamLost, Detail: b.detail}
 }
 
-// appendItem appends an element to a batch's encoding, or an error: the method's, or one of the host's own.
-func appendItem[R any](b []byte, v R, err error, own bool, element Codec[R], t *ErrorTable) []byte {
+// appendItem appends an element or an error to a batch's encoding. fromHost is true if the error comes from the host, and not
+// from the method.
+func appendItem[R any](b []byte, v R, err error, fromHost bool, element Codec[R], t *ErrorTable) []byte {
 	if err != nil {
 		f := methodRan
-		if own {
+		if fromHost {
 			f = fateAsStated
 		}
 		return appendMessage(b, batchError, appendError(nil, err, t, f))

@@ -50,7 +50,7 @@ func FuzzValues(f *testing.F) {
 				return nil
 			}
 
-			if v.over() {
+			if v.exceedsLimits() {
 				t.Fatal("more than may travel was taken")
 			}
 
@@ -227,5 +227,5 @@ func TestStreamsThatHaveEndedAreForgotten(t *testing.T) {
 	}
 
 	require.Zero(t, s.streams.Open())
-	require.Len(t, s.streams.all, mostEnded)
+	require.Len(t, s.streams.all, maxEndedStreams)
 }

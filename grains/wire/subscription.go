@@ -6,12 +6,12 @@ import (
 	"sync"
 )
 
-// A grain may subscribe one of its functions to a stream of events while it is active (package grains/stream). If such a
-// function gives an event up, the dead letter holds a Redelivery. A retry calls redeliver, a method that every kind has,
-// which looks the function up in the silo's Subscriptions.
+// A grain may subscribe one of its functions to a stream of events while it is active (package grains/stream). If such a function
+// gives up on an event, the dead letter holds a Redelivery. A retry calls redeliver, a method that every kind has, which looks
+// the function up in the silo's Subscriptions.
 
-// Subscriptions are those that the activations of a silo have made by themselves. The retry of a dead letter finds its
-// function here.
+// Subscriptions holds the subscriptions that the activations of a silo have created at run time. The retry of a dead letter finds
+// its function here.
 type Subscriptions struct{ all sync.Map }
 
 type subscription struct {
@@ -19,7 +19,7 @@ type subscription struct {
 	topic, function string
 }
 
-// Redelivery is an event that a function of a grain gets again.
+// Redelivery is an event that is delivered to a function of a grain again.
 //
 //pb:options decode=decodeRedelivery 1=Topic 2=Function 3=Data,copy 4=At 5=Large 6=Origin,omitzero
 type Redelivery struct {
@@ -30,14 +30,14 @@ type Redelivery struct {
 	Origin          Origin
 }
 
-// Add has the redeliveries for a topic and a function of g passed to f, until remove is called.
+// Add registers f to receive the redeliveries for a topic and a function of g, until remove is called.
 func (s *Subscriptions) Add(g Implementation, topic, function string, f func(context.Context, Redelivery) error) (remove func()) {
 	key := subscription{g.self(), topic, function}
 	s.all.Store(key, &f)
 	return func() { s.all.CompareAndDelete(key, &f) }
 }
 
-// EventServiceOf returns the log of a grain's silo, nil if there is none.
+// EventServiceOf returns the log of a grain's silo, or nil if there is none.
 func EventServiceOf(g Implementation) EventService {
 	events, _ := EventsOf(engineOf(g)).(EventService)
 	return events
@@ -48,10 +48,10 @@ func (r Redelivery) Letter(g Implementation) Letter {
 	return Letter{Grain: g.self().id, Method: r.Function, Number: redeliver.Number, Args: redeliver.Args.Append(nil, r)}
 }
 
-// BringsEvents says whether a method is one by which silos bring events. Clients must not call these.
+// BringsEvents reports whether a method is one through which silos deliver events. Clients must not call these.
 func BringsEvents(method uint32) bool { return method == DeliverNumber || method == redeliver.Number }
 
-// redeliver is a method of every kind. Like remind, it copies no other variable.
+// redeliver is a method of every kind. Like remind, its initializer must not copy another variable.
 var redeliver = Method[Redelivery, struct{}]{
 	Number: reservedMethods + 16, Name: "ReceiveEvent", Result: Codec[struct{}]{Append: appendNothing, Decode: decodeNothing},
 	Args: Codec[Redelivery]{

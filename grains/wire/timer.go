@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// Ticking is a timer as a grain asks its host for it.
+// Ticking describes a timer that a grain requests from its host.
 type Ticking struct {
-	Name   string // for people: what siloctl and logs call its turns
+	Name   string // the name that siloctl and logs show for its turns
 	After  time.Duration
-	Every  time.Duration // after the end of each tick; 0: it ticks once
+	Every  time.Duration // the interval after the end of each tick; 0 for a single tick
 	Traits Traits
 	Do     func(context.Context) error
-	Ended  func() // called when it has been stopped, or the activation has ended; nil for nobody
+	Ended  func() // called when the timer has been stopped, or the activation has ended; may be nil
 }
 
 // Timer calls a function in turns of a grain, until it is stopped or the grain's activation ends.
@@ -26,11 +26,11 @@ type Timer struct {
 // NewTimer returns a timer that stop ends.
 func NewTimer(stop func()) *Timer { return &Timer{stop: stop} }
 
-// Stop ends the timer. A tick that runs goes on. Stop does not wait for it, and may be called more than once and
-// from any goroutine.
+// Stop ends the timer. A tick that is running continues. Stop does not wait for it, and may be called more than once and from any
+// goroutine.
 func (t *Timer) Stop() { t.once.Do(t.stop) }
 
-// BeginTimer begins a timer of g's activation.
+// BeginTimer starts a timer of g's activation.
 func BeginTimer(g Implementation, t Ticking) (*Timer, error) {
 	c := g.self()
 	if c == nil {
@@ -39,12 +39,12 @@ func BeginTimer(g Implementation, t Ticking) (*Timer, error) {
 	return c.activation.Tick(t), nil
 }
 
-// Invalid says that a value cannot be what it was given for.
+// Invalid is the error for a value that is not valid for its purpose.
 type Invalid struct {
-	What    string // what it is of: "the period of a timer"
-	Value   string // as it was given
+	What    string // what the value is for, such as "the period of a timer"
+	Value   string // the value as it was given
 	Reason  string // what is wrong with it
-	Example string // one that is accepted
+	Example string // an example of a valid value
 }
 
 func (e *Invalid) Error() string {

@@ -7,32 +7,31 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// During an upgrade, builds with different fields in a type run side by side. This file has what keeps their data whole:
-// Unknown carries fields through a build that lacks them, and BuildLattice lets hosts find states that differ between
-// builds.
+// During an upgrade, builds with different fields in a type run side by side. This file has the types that prevent data loss
+// between them: Unknown carries fields through a build that lacks them, and BuildLattice lets hosts find states that differ
+// between builds.
 
-// Unknown, as a field of a struct, keeps the fields of the struct's message that this build of the code does not
-// know, and writes them back behind those that it knows. The zero value has none. Two are equal if they hold the
-// same bytes.
+// Unknown, as a field of a struct, keeps the fields of the struct's message that this build of the code does not know, and writes
+// them back after the known fields. The zero value has none. Two Unknowns are equal if they hold the same bytes.
 type Unknown struct{ fields string }
 
-// Keep adds the field at hand of a reader, as it is written there. It is for generated decoders.
+// Keep adds the reader's current field, exactly as it is encoded. It is for generated decoders.
 func (u *Unknown) Keep(r *Reader) {
 	r.Skip()
 	if r.err != nil {
 		return
 	}
 
-	// So that many fields take linear time, the string's memory has room up to the next power of two. If n is above half of
-	// room, the memory has that size already, and the field is appended in place. That changes no byte of an existing
-	// string. Only the decoder of this value writes there.
+	// To keep the time linear in the number of fields, the string's backing memory is rounded up to the next power of two. If n
+	// is above half of capacity, the memory already has that size, and the field is appended in place. That changes no byte of an
+	// existing string, and only the decoder of this value writes there.
 	field := r.b[r.start:r.off]
 	n := len(u.fields)
 	var b []byte
-	if room := 1 << bits.Len(uint(n+len(field)-1)); n > room/2 {
-		b = unsafe.Slice(unsafe.StringData(u.fields), room)[:n]
+	if capacity := 1 << bits.Len(uint(n+len(field)-1)); n > capacity/2 {
+		b = unsafe.Slice(unsafe.StringData(u.fields), capacity)[:n]
 	} else {
-		b = append(make([]byte, 0, room), u.fields...)
+		b = append(make([]byte, 0, capacity), u.fields...)
 	}
 
 	b = append(b, field...)
@@ -42,7 +41,7 @@ func (u *Unknown) Keep(r *Reader) {
 // Append appends the fields to the encoding of a message.
 func (u Unknown) Append(b []byte) []byte { return append(b, u.fields...) }
 
-// Len is the size of the fields, in encoded bytes.
+// Len returns the size of the fields, in encoded bytes.
 func (u Unknown) Len() int { return len(u.fields) }
 
 // DependsOnBuild tells package crdt that another build may decode the same bytes; see [Codec].
@@ -54,20 +53,20 @@ func (*PathError) DependsOnBuild() {}
 // BuildLattice is a Lattice whose states may differ between builds.
 type BuildLattice interface {
 	Lattice
-	// NeedsChecksum says whether two states can have the same Hash and other bytes. That is so if an earlier release has
+	// NeedsChecksum reports whether two states can have the same Hash but different bytes. That happens if an earlier release has
 	// dropped fields from elements, and the Hash covers only their dots.
 	NeedsChecksum() bool
 	// Fields returns the paths of all fields of the structs of lattices in the type; see crdt.Fields.
 	Fields() []string
-	// Changes returns those that an operation changes.
+	// Changes returns the paths of the fields that an operation changes.
 	Changes(op []byte) []string
 }
 
-// NeedsChecksum says whether states of a lattice that have the same Hash may have another [Checksum].
+// NeedsChecksum reports whether states of a lattice that have the same Hash may have a different [Checksum].
 func NeedsChecksum(l Lattice) bool {
 	b, ok := l.(BuildLattice)
 	return ok && b.NeedsChecksum()
 }
 
-// Checksum covers all bytes of a state. It is never 0.
+// Checksum returns a hash of all bytes of a state. It is never 0.
 func Checksum(state []byte) uint64 { return max(1, xxh3.Hash(state)) }

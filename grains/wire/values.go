@@ -11,41 +11,42 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Request values are named texts that travel with a call and with all calls that it causes, such as the headers of a trace.
+// Request values are named strings that are sent with a call and with all calls that it causes, such as the headers of a trace.
 // They are kept in the context, and applications use them through grains.Value. The same struct carries the request's origin
-// (origin.go), claims (claims.go), cause (cause.go) and background work (work.go). A Values is never changed: each change makes a copy.
+// (origin.go), claims (claims.go), cause (cause.go) and background work (work.go). A Values is never changed: each change makes a
+// copy.
 
-// Values are what a request carries beside its arguments: texts by name, and its origin. They do not change.
+// Values is the metadata that a request carries in addition to its arguments: named strings, and its origin. It is immutable.
 type Values struct {
 	all  []value `pb:"1,read=.add"` // sorted by name
 	size int
 
-	// Earlier releases drop these, so a client cannot have an old silo pass on an origin that it has made up.
+	// Earlier releases drop these, so a client cannot make an old silo forward a forged origin.
 	origin  Origin  `pb:"2,if=v.origin.Client"`
 	written Written `pb:"3,cast"`
 	work    *Work   `pb:"4,once"`
 	onward  *Values // set if origin is Direct
-	// No encoding of Values has the claims, so nothing stores them, and no client sends them. Calls carry them in a field of their own.
+	// The encoding of Values omits the claims, so nothing stores them, and no client sends them. Calls carry them in a separate
+	// field.
 	claims *Claims
-	cause  *Cause // likewise
+	cause  *Cause // also omitted from the encoding
 }
 
 //pb:options decode=decodeValue 1=name 2=text
 type value struct{ name, text string }
 
 const (
-	// MaxValues is how many values a request carries at most.
+	// MaxValues is the maximum number of values in a request.
 	MaxValues = 32
-	// MaxValueBytes is what they measure at most, names and texts together.
+	// MaxValueBytes is the maximum total size of their names and texts.
 	MaxValueBytes = 8 << 10
 )
 
-// ValuesError is the error of calls under a context that was given more values than may travel. They were not
-// executed.
+// ValuesError is the error of calls under a context whose values exceed MaxValues or MaxValueBytes. The calls were not executed.
 type ValuesError struct {
-	Name  string // of the value that was too much
-	Count int    // values, with it
-	Bytes int    // that they measure
+	Name  string // the name of the value that exceeded the limit
+	Count int    // the number of values, including that one
+	Bytes int    // their total size
 }
 
 func (e *ValuesError) Error() string {
@@ -55,25 +56,25 @@ func (e *ValuesError) Error() string {
 // ValuesKey is the key of the *Values that calls under a context carry.
 type ValuesKey struct{}
 
-// valuesContext is a context with two sets of values: those that further calls carry, and those that came with the call
-// being served.
+// valuesContext is a context with two sets of values: those that outgoing calls carry, and those that arrived with the call being
+// served.
 type valuesContext struct {
 	context.Context
-	values, came *Values
+	outgoing, incoming *Values
 }
 
 func (c *valuesContext) Value(key any) any {
 	switch key.(type) {
 	case ValuesKey:
-		return c.values
+		return c.outgoing
 	case OriginKey:
-		return c.came
+		return c.incoming
 	}
 
 	return c.Context.Value(key)
 }
 
-// BeforeValues returns the context that WithValues has made ctx of, or else ctx.
+// BeforeValues returns the context from which WithValues derived ctx, or ctx itself if it does not come from WithValues.
 func BeforeValues(ctx context.Context) context.Context {
 	if c, ok := ctx.(*valuesContext); ok {
 		return c.Context
@@ -81,7 +82,7 @@ func BeforeValues(ctx context.Context) context.Context {
 	return ctx
 }
 
-// ValuesOf returns the values of ctx, nil for none.
+// ValuesOf returns the values of ctx, or nil if it has none.
 func ValuesOf(ctx context.Context) *Values {
 	v, _ := ctx.Value(ValuesKey{}).(*Values)
 	return v
@@ -95,14 +96,14 @@ func WithValues(ctx context.Context, v *Values) context.Context {
 	return &valuesContext{ctx, v, v}
 }
 
-// WithValue returns a context that has one more value, in the place of one of the same name. Where that is
-// more than may travel the context has ended, and calls under it fail with the *ValuesError.
+// WithValue returns a context with one more value, which replaces any value of the same name. If the values then exceed their
+// limits, the returned context has already ended, and calls under it fail with a *ValuesError.
 func WithValue(ctx context.Context, name, text string) context.Context {
-	next, had := &Values{}, ValuesOf(ctx)
-	if had != nil {
-		next.all = slices.Clone(had.all)
-		next.size = had.size
-		next.cause = had.cause
+	next, previous := &Values{}, ValuesOf(ctx)
+	if previous != nil {
+		next.all = slices.Clone(previous.all)
+		next.size = previous.size
+		next.cause = previous.cause
 	}
 
 	i, found := next.find(name)
@@ -114,13 +115,13 @@ func WithValue(ctx context.Context, name, text string) context.Context {
 		next.all = slices.Insert(next.all, i, value{name, text})
 	}
 
-	if next.over() {
+	if next.exceedsLimits() {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(&ValuesError{name, len(next.all), next.size})
 		return ctx
 	}
 
-	return context.WithValue(ctx, ValuesKey{}, next.From(had.Origin()).WithClaims(had.Claims()).withWork(had.workOrNil()))
+	return context.WithValue(ctx, ValuesKey{}, next.From(previous.Origin()).WithClaims(previous.Claims()).withWork(previous.workOrNil()))
 }
 
 // ValueOf returns the value of that name.
@@ -142,26 +143,27 @@ func (v *Values) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(v.all, name, func(v value, name string) int { return strings.Compare(v.name, name) })
 }
 
-// changed returns a copy of the values to which change was applied, and likewise of their Onward values. v may be nil.
-func (v *Values) changed(change func(*Values)) *Values {
-	both := new([2]Values) // one allocation
+// withChange returns a copy of the values to which change was applied. Their Onward values are changed in the same way. v may be
+// nil.
+func (v *Values) withChange(change func(*Values)) *Values {
+	pair := new([2]Values) // one allocation
 	if v != nil {
-		both[0] = *v
+		pair[0] = *v
 	}
-	change(&both[0])
+	change(&pair[0])
 
-	if both[0].onward != nil {
-		both[1] = *v.onward
-		change(&both[1])
-		both[0].onward = &both[1]
+	if pair[0].onward != nil {
+		pair[1] = *v.onward
+		change(&pair[1])
+		pair[0].onward = &pair[1]
 	}
 
-	return &both[0]
+	return &pair[0]
 }
 
-func (v *Values) over() bool { return len(v.all) > MaxValues || v.size > MaxValueBytes }
+func (v *Values) exceedsLimits() bool { return len(v.all) > MaxValues || v.size > MaxValueBytes }
 
-// Append appends the values as a field, nothing for nil.
+// Append appends the values as a field. It appends nothing if v is nil.
 func (v *Values) Append(b []byte, n protowire.Number) []byte {
 	if v == nil {
 		return b
@@ -169,14 +171,14 @@ func (v *Values) Append(b []byte, n protowire.Number) []byte {
 	return AppendElement(b, n, v, putValues)
 }
 
-// DecodeValues reads what Append wrote. More than may travel, and a name that comes twice, are errors.
+// DecodeValues reads what Append wrote. It returns an error if the values exceed their limits, or if a name occurs twice.
 func DecodeValues(f Field) (*Values, error) {
 	return DecodeMessage(f, func(b []byte) (*Values, error) {
 		sent := new(Values)
 		if err := takeValues(b, sent); err != nil {
 			return nil, err
 		}
-		if sent.origin.Client && !sent.origin.Direct { // as with a grain's call: there are no onward values to make
+		if sent.origin.Client && !sent.origin.Direct { // as with a grain's call: there are no onward values to create
 			return sent, nil
 		}
 		v := &Values{all: sent.all, size: sent.size}
@@ -187,31 +189,31 @@ func DecodeValues(f Field) (*Values, error) {
 }
 
 func (v *Values) add(f Field) error {
-	one, err := DecodeMessage(f, decodeValue)
+	entry, err := DecodeMessage(f, decodeValue)
 	if err != nil {
 		return err
 	}
 
-	i, twice := v.find(one.name)
-	if twice {
-		return f.Errorf("two values of one name, %q", one.name)
+	i, duplicate := v.find(entry.name)
+	if duplicate {
+		return f.Errorf("two values of one name, %q", entry.name)
 	}
 
-	v.all = slices.Insert(v.all, i, one)
-	v.size += len(one.name) + len(one.text)
-	if v.over() {
+	v.all = slices.Insert(v.all, i, entry)
+	v.size += len(entry.name) + len(entry.text)
+	if v.exceedsLimits() {
 		return f.Errorf("more than %d values, or %d bytes of them", MaxValues, MaxValueBytes)
 	}
 
 	return nil
 }
 
-// Ended is the error of a call that was not made because its context had ended.
+// Ended returns the error of a call that was not made because its context had ended.
 func Ended(ctx context.Context, to ID, method string) error {
-	why := context.Cause(ctx)
-	e := &CallError{To: to, Method: method, Cause: ErrNotExecuted, Detail: "the context had ended before the call was made: " + why.Error(), Ended: ctx.Err()}
-	if over := (*ValuesError)(nil); errors.As(why, &over) {
-		e.Cause = fmt.Errorf("%w: %w", over, ErrNotExecuted)
+	cause := context.Cause(ctx)
+	e := &CallError{To: to, Method: method, Cause: ErrNotExecuted, Detail: "the context had ended before the call was made: " + cause.Error(), Ended: ctx.Err()}
+	if valuesErr := (*ValuesError)(nil); errors.As(cause, &valuesErr) {
+		e.Cause = fmt.Errorf("%w: %w", valuesErr, ErrNotExecuted)
 		e.Detail = ""
 		e.Ended = nil
 	}

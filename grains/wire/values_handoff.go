@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file decides which parts of a request's Values are handed to code that is not called directly: stored work, subscribers
+// This file decides which parts of a request's Values are passed to code that is not called directly: stored work, subscribers
 // and observers. Each of its methods accepts nil values.
 
 // ForStorage returns the values that are stored with a durable call or the run of a saga: the texts and the origin.
@@ -28,7 +28,7 @@ func (v *Values) ForEvent() *Values {
 		return nil
 	}
 
-	i, found := texts.find(postKey)
+	i, found := texts.find(callKeyName)
 	if !found {
 		return texts
 	}
@@ -36,7 +36,7 @@ func (v *Values) ForEvent() *Values {
 		return nil
 	}
 
-	texts.size -= len(postKey) + len(texts.all[i].text)
+	texts.size -= len(callKeyName) + len(texts.all[i].text)
 	texts.all = slices.Concat(texts.all[:i], texts.all[i+1:])
 
 	return texts
@@ -60,7 +60,7 @@ func EncodeEventValues(v *Values) []byte {
 	return putValues(nil, v)
 }
 
-// DecodeEventValues reverses EncodeEventValues. Other programs may write to the log, so it drops all that ForEvent drops.
+// DecodeEventValues reverses EncodeEventValues. Other programs may write to the log, so it drops everything that ForEvent drops.
 func DecodeEventValues(b []byte) (*Values, error) {
 	var stored Values
 	if err := takeValues(b, &stored); err != nil {
@@ -76,14 +76,14 @@ func WithEventValues(ctx context.Context, texts *Values) context.Context {
 		return ctx
 	}
 
-	return WithValues(ctx, ValuesOf(ctx).changed(func(next *Values) {
+	return WithValues(ctx, ValuesOf(ctx).withChange(func(next *Values) {
 		next.all = texts.all
 		next.size = texts.size
 	}))
 }
 
-// eventValuesField is the field in which the arguments of a stream's methods have the values of their event, where the call's
-// own values cannot stand for them. Package stream declares it in two messages.
+// eventValuesField is the field in which the arguments of a stream's methods carry the values of their event, in cases where the
+// call's own values cannot be used for that. Package stream declares it in two messages.
 const eventValuesField = 15
 
 // WithSeriesValues returns the context for one call of a Series, whose arguments have the values of its event.
@@ -105,7 +105,7 @@ func WithSeriesValues(ctx context.Context, args []byte) context.Context {
 	return ctx
 }
 
-// argsToAdmit returns the arguments that Method.Admit judges for the durable call r of a grain of that kind. An event is stored
+// argsToAdmit returns the arguments that Method.Admit checks for the durable call r of a grain of that kind. An event is stored
 // together with the call's values, so they count towards its size.
 func (r *Reminder) argsToAdmit(kind Kind) []byte {
 	if kind.Events() == nil {

@@ -15,20 +15,20 @@ import (
 
 // VariableValues gives hosts the values of a map, a register or a list, without their type.
 type VariableValues struct {
-	// Recode returns a stored value as this build would write it: migrated, and with its way back.
+	// Recode returns a stored value as this build would write it: migrated, and with its downgraded versions.
 	Recode func(stored []byte) ([]byte, error)
 	// Of returns the values that an operation writes, as far as it can be decoded.
 	Of func(op []byte) []string
-	// Floats says that a value could have a NaN.
+	// Floats reports whether a value could contain a NaN.
 	Floats bool
 }
 
-// Converted returns the codec of a variable's values. migrated is the codec with all migrations and their ways back
-// (migrate.go). Decoding also tries to encode the value, and turns a panic into an error. So encoding a decoded value does
-// not panic.
+// Converted returns the codec of a variable's values. migrated is the codec with all migrations and their downgrade functions
+// (migrate.go). Decoding also tries to encode the value, and turns a panic into an error. So encoding a decoded value does not
+// panic.
 //
-// Both directions pass the value through its encoding first, which puts its times into UTC, for example. So readers and the
-// way back get a value as it is stored, and all nodes make the same bytes of it.
+// Both directions first round-trip the value through its encoding, which converts its times to UTC, for example. So readers and
+// the downgrade function get the value as it is stored, and all nodes produce the same bytes from it.
 func Converted[T any](migrated Codec[T]) Codec[T] {
 	c := migrated
 	c.Append = func(b []byte, v T) []byte {
@@ -39,16 +39,16 @@ func Converted[T any](migrated Codec[T]) Codec[T] {
 	}
 
 	c.Decode = func(b []byte) (v T, err error) {
-		err = converting(b, func() error {
+		err = guardConversion(b, func() error {
 			decoded, err := migrated.Decode(b)
 			if err != nil {
 				return err
 			}
 
-			// A migration may have made the value. It then passes through its encoding too. The last Append only finds out
-			// whether the way back panics for the result.
-			if again := migrated.Append(nil, decoded); !bytes.Equal(again, b) {
-				decoded, err = migrated.Decode(again)
+			// A migration may have produced the value, which is then round-tripped through its encoding too. The last Append only
+			// checks whether the downgrade function panics for the result.
+			if reencoded := migrated.Append(nil, decoded); !bytes.Equal(reencoded, b) {
+				decoded, err = migrated.Decode(reencoded)
 				if err != nil {
 					return err
 				}
@@ -65,18 +65,18 @@ func Converted[T any](migrated Codec[T]) Codec[T] {
 	return c
 }
 
-// converting calls convert, and returns its error or panic as a *PathError. It refuses a stored value that has no way back
-// to version 1, which begins with the byte noWayBack.
-func converting(stored []byte, convert func() error) (err error) {
+// guardConversion calls convert, and returns its error or panic as a *PathError. It refuses a stored value that cannot be
+// downgraded to version 1. Such a value begins with the byte noDowngrade.
+func guardConversion(stored []byte, convert func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("the way back of a migration panicked: %v", p)
+			err = fmt.Errorf("the downgrade function of a migration panicked: %v", p)
 		}
 		err = At("value", err)
 	}()
 
-	if len(stored) > 0 && stored[0] == noWayBack { // earlier builds would refuse the whole state
-		return errors.New("it has no way back")
+	if len(stored) > 0 && stored[0] == noDowngrade { // earlier builds would refuse the whole state
+		return errors.New("it cannot be downgraded to version 1")
 	}
 
 	return convert()
@@ -113,7 +113,7 @@ func WithoutNaN[T any](codec Codec[T]) Codec[T] {
 }
 
 func findNaN(v reflect.Value) (err error) {
-	if !v.IsValid() || !v.CanInterface() { // nil, or the inside of a time
+	if !v.IsValid() || !v.CanInterface() { // nil, or an unexported field of a time.Time
 		return nil
 	}
 

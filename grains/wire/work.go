@@ -2,11 +2,11 @@ package wire
 
 import "context"
 
-// Work describes the attempt of background work that a call is a part of. It travels in the call's Values beside the Origin, so
-// every grain that the work calls finds it, on any silo. It counts towards no limit.
+// Work describes the attempt of background work that a call is a part of. It is sent in the call's Values beside the Origin, so
+// every grain that the work calls finds it, on any silo. It does not count towards any limit.
 //
-// Only silos set it: Values.From drops it, and a silo calls that for all values that a client has sent. It is never stored, so
-// the durable calls, events and sagas that the work starts are pieces of work of their own. Silos of release 0.5 drop it.
+// Only silos set it: Values.From drops it, and a silo calls From for all values that a client has sent. It is never stored, so
+// the durable calls, events and sagas that the work starts are separate pieces of work. Silos of release 0.5 drop it.
 //
 // A Work is never changed.
 type Work struct {
@@ -67,11 +67,12 @@ func (v *Values) workOrNil() *Work {
 	return v.work
 }
 
-// withWork returns the values with other work, or with none. Their Onward values get the same. v may be nil.
+// withWork returns the values with their work replaced by work, which may be nil. Their Onward values get the same work. v may be
+// nil.
 func (v *Values) withWork(work *Work) *Values {
 	if v.workOrNil() == work {
 		return v
 	}
 
-	return v.changed(func(next *Values) { next.work = work })
+	return v.withChange(func(next *Values) { next.work = work })
 }

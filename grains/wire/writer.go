@@ -2,13 +2,13 @@ package wire
 
 import "context"
 
-// Writer identifies the device that makes a change and will hand it in. A crdt.Pen needs it to name what is inserted into
-// texts and lists. It is zero for a change that goes to a replica, or into an atomic block.
+// Writer identifies the device that makes a change and will push it. A crdt.Pen needs it to name the elements that are inserted
+// into texts and lists. It is zero for a change that goes to a replica, or into a transaction.
 type Writer struct {
 	// Principal is "" until the device has been online.
 	Principal string
-	// Opening is the name under which the device makes changes now. When it changes, the device has to stop using the names
-	// of its pens.
+	// Opening is the id under which the device currently makes changes, and is new each time the device opens its database. When
+	// it changes, the device must stop using the names of its pens.
 	Opening uint64
 }
 
@@ -20,7 +20,7 @@ func WriterOf(ctx context.Context, e Engine) Writer {
 	return Writer{}
 }
 
-// MaxChangeOf returns how many bytes an operation may have that e makes. It is 0 if e does not know that now.
+// MaxChangeOf returns the maximum size in bytes of an operation that e makes, or 0 if e does not currently know it.
 func MaxChangeOf(e Engine) int {
 	if limited, ok := e.(interface{ MaxChange() int }); ok {
 		return limited.MaxChange()

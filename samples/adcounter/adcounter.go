@@ -32,12 +32,12 @@ type Offer struct {
 
 // The variables. The last three are numbers of impressions.
 var (
-	Ads       = variable.Map[AdID, string]("ads", variable.Everywhere) // their banners
+	Ads       = variable.Map[AdID, string]("ads", variable.Everywhere) // the banner of each advertisement
 	Contracts = variable.Set[Contract]("contracts", variable.Everywhere)
 
 	Ordered = variable.By[AdID](variable.Register[uint64]("ordered"))
 	Counted = variable.By[AdID](variable.GCounter("counted"))
-	Budget  = variable.By[AdID](variable.BoundedCounter("budget")) // what no phone has taken yet
+	Budget  = variable.By[AdID](variable.BoundedCounter("budget")) // the impressions that no phone has taken yet
 )
 
 type pair = flow.Pair[flow.Entry[AdID, string], Contract]
@@ -45,7 +45,7 @@ type pair = flow.Pair[flow.Entry[AdID, string], Contract]
 var (
 	pairs   = flow.Product("pairs", flow.From(Ads), flow.From(Contracts))
 	matches = flow.Filter("matches", pairs, func(p pair) bool { return p.A.Key == p.B.Ad })
-	// Offers is what phones may show.
+	// Offers is the view of the offers that phones may show.
 	Offers = flow.Map("offers", matches, func(p pair) Offer { return Offer{p.B, p.A.Value} })
 )
 
@@ -57,29 +57,29 @@ var Withdraw = dataflow.Invariant("withdraw", Counted, Ordered, func(ctx context
 
 // Book publishes an offer for a number of impressions. Call it once for an AdID, even if it fails: a second call would add to
 // the budget again.
-func Book(ctx context.Context, at variable.Place, o Offer, impressions uint64) error {
-	return Publish(variable.WithLevel(ctx, variable.Majority), at, o, impressions)
+func Book(ctx context.Context, place variable.Place, o Offer, impressions uint64) error {
+	return Publish(variable.WithLevel(ctx, variable.Majority), place, o, impressions)
 }
 
-// Publish is Book without a majority, which a mesh does not have.
-func Publish(ctx context.Context, at variable.Place, o Offer, impressions uint64) error {
+// Publish is like Book, but without a majority, which a mesh does not have.
+func Publish(ctx context.Context, place variable.Place, o Offer, impressions uint64) error {
 	ad := o.Contract.Ad
 	if ad == "" || impressions == 0 {
 		return errors.New("an offer requires an AdID and at least one impression")
 	}
-	if err := Ordered.At(at, ad).Set(ctx, impressions); err != nil {
+	if err := Ordered.At(place, ad).Set(ctx, impressions); err != nil {
 		return err
 	}
 
 	if o.Contract.Bounded {
-		if err := Budget.At(at, ad).Add(ctx, impressions); err != nil {
+		if err := Budget.At(place, ad).Add(ctx, impressions); err != nil {
 			return err
 		}
 	}
 
-	if err := Ads.On(at).Set(ctx, ad, o.Banner); err != nil {
+	if err := Ads.On(place).Set(ctx, ad, o.Banner); err != nil {
 		return err
 	}
 
-	return Contracts.On(at).Add(ctx, o.Contract)
+	return Contracts.On(place).Add(ctx, o.Contract)
 }

@@ -24,8 +24,8 @@ func Select(ctx context.Context, server variable.Place, q query.Query[Offer]) er
 	return Selection.On(server).Set(ctx, q)
 }
 
-// Show is all of a phone on a mesh: it returns a page with the selected offers, and counts one impression of each. The node must
-// have [Grains], so that it withdraws advertisements by itself. A mesh has no bounded contracts.
+// Show is the entire logic of a phone on a mesh: it returns a page with the selected offers, and counts one impression of each.
+// The node must have [Grains], so that it withdraws advertisements by itself. A mesh has no bounded contracts.
 func Show(ctx context.Context, node variable.Place) ([]Offer, error) {
 	selection, _, err := Selection.On(node).Value(ctx)
 	if err != nil {

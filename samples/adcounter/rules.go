@@ -6,9 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
-// Rules lets phones read the offers, count one impression at a time, and take allowances of up to most. Only clients at the
-// silos' own port book advertisements.
-func Rules(most uint64) []rules.Rule {
+// Rules lets phones read the offers, count one impression at a time, and take allowances of up to maxAllowance. Only clients that
+// connect to the silos' own port may book advertisements.
+func Rules(maxAllowance uint64) []rules.Rule {
 	return []rules.Rule{
 		rules.Admin(rules.ByPort),
 		rules.Read(Ads, rules.SignedIn),
@@ -16,11 +16,12 @@ func Rules(most uint64) []rules.Rule {
 		rules.Follow(Offers, rules.SignedIn),
 		rules.Read(Budget, rules.SignedIn),
 		rules.Increment(Counted, booked, upTo(1)),
-		rules.Decrement(Budget, rules.SignedIn, upTo(most)),
+		rules.Decrement(Budget, rules.SignedIn, upTo(maxAllowance)),
 	}
 }
 
-// booked keeps phones from making counters for invented advertisements. One that was withdrawn meanwhile still counts.
+// booked keeps phones from creating counters for advertisements that do not exist. An advertisement that has since been withdrawn
+// is still accepted.
 func booked(ctx context.Context, r rules.Request[AdID]) (bool, error) {
 	if r.Principal == "" {
 		return false, nil
@@ -29,6 +30,6 @@ func booked(ctx context.Context, r rules.Request[AdID]) (bool, error) {
 	return ordered, err
 }
 
-func upTo(most uint64) rules.Which[AdID, int64] {
-	return func(_ context.Context, _ rules.Request[AdID], n int64) (bool, error) { return uint64(n) <= most, nil }
+func upTo(limit uint64) rules.Which[AdID, int64] {
+	return func(_ context.Context, _ rules.Request[AdID], n int64) (bool, error) { return uint64(n) <= limit, nil }
 }

@@ -1,7 +1,7 @@
-// Package bank has accounts that pay each other, and standing orders that pay by a schedule.
+// Package bank has accounts that pay each other, and standing orders that pay on a schedule.
 //
-// Money is transactional state: a transfer changes two accounts, or none. Who owns an account is durable state, which its
-// grain saves when it changes it. Standing orders are reminders.
+// Money is transactional state: a transfer changes both accounts, or neither. The owner of an account is durable state, which the
+// grain saves whenever it changes. Standing orders are reminders.
 package bank
 
 import (
@@ -31,18 +31,20 @@ var (
 // Cents is an amount of money.
 type Cents int64
 
-// most keeps sums from overflowing: 92,000 amounts of that size fit into Cents.
-const most = 1_000_000_000_00
+// maxAmount keeps sums from overflowing: 92,000 amounts of that size fit into Cents.
+const maxAmount = 1_000_000_000_00
 
-// check refuses amounts that would take money from whom it is given to, and those that no sum has room for.
+// check rejects amounts that are not positive, which would take money from the recipient, and amounts so large that a sum could
+// overflow.
 func (c Cents) check() error {
-	if c <= 0 || c > most {
+	if c <= 0 || c > maxAmount {
 		return ErrAmount
 	}
 	return nil
 }
 
-// checkNames refuses names of accounts, owners and orders that a statement could not show. Callers choose the keys of grains too.
+// checkNames rejects names of accounts, owners and orders that a statement could not show. Grain keys need this check too,
+// because callers choose them.
 func checkNames(names ...string) error {
 	for _, name := range names {
 		if n := utf8.RuneCountInString(name); n == 0 || n > 100 || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
@@ -57,33 +59,33 @@ func checkNames(names ...string) error {
 type Entry struct {
 	At     time.Time
 	With   string // the other account; "" for a deposit
-	Amount Cents  // negative where it was paid
+	Amount Cents  // negative for an outgoing payment
 }
 
 // Statement is what the owner of an account sees.
 type Statement struct {
 	Owner   string
 	Balance Cents
-	Last    []Entry // of the entries, the newest first
+	Last    []Entry // the most recent entries, newest first
 }
 
 // Account is an account. Its key is its number.
 type Account interface {
 	grains.Keyed[string]
-	// Rename says whose the account is.
+	// Rename sets the owner of the account.
 	Rename(ctx context.Context, owner string) error
 	Deposit(ctx context.Context, amount Cents) error
 	// Pay moves money to another account.
 	Pay(ctx context.Context, to string, amount Cents) error
-	// Receive is Pay's other half. It is called in a block, and refuses clients.
+	// Receive is the other half of Pay. It is called in a transaction, and refuses calls from clients.
 	Receive(ctx context.Context, from string, amount Cents) error
 	Statement(ctx context.Context) (Statement, error)
 }
 
-// StandingOrder pays by a schedule. Its key is its name.
+// StandingOrder pays on a schedule. Its key is its name.
 type StandingOrder interface {
 	grains.Keyed[string]
-	// Set says what is paid at each tick from now on.
+	// Set sets the order that is paid at each tick from now on.
 	Set(ctx context.Context, o Order) error
 	//grain:reminder
 	Pay(ctx context.Context, t grains.Tick) error
@@ -96,8 +98,8 @@ type Order struct {
 	Amount   Cents
 }
 
-// kept is how many entries a statement has.
-const kept = 10
+// statementEntries is the maximum number of entries in a statement.
+const statementEntries = 10
 
 // book is the transactional state of an account.
 type book struct {
@@ -112,11 +114,11 @@ func (b *book) add(with string, amount Cents) error {
 		return ErrBalance
 	}
 
-	b.Entries = append([]Entry{{time.Now(), with, amount}}, b.Entries[:min(len(b.Entries), kept-1)]...)
+	b.Entries = append([]Entry{{time.Now(), with, amount}}, b.Entries[:min(len(b.Entries), statementEntries-1)]...)
 	return nil
 }
 
-// A transfer computes little, so the accounts are on the silo that commits it.
+// A transfer does little computation, so the accounts are placed on the silo that commits it.
 //
 //grain:place ledger
 type account struct {
@@ -161,7 +163,7 @@ func (a *account) Pay(ctx context.Context, to string, amount Cents) error {
 }
 
 func (a *account) Receive(ctx context.Context, from string, amount Cents) error {
-	if grains.OriginOf(ctx).Direct { // it would make money, even if rules let that client do everything
+	if grains.OriginOf(ctx).Direct { // a direct call would create money, so it is refused even if rules allow the client everything
 		return ErrNoPayer
 	}
 	if err := amount.check(); err != nil {
@@ -179,7 +181,7 @@ func (a *account) Statement(ctx context.Context) (Statement, error) {
 type standingOrder struct {
 	grains.Implements[StandingOrder]
 	order txn.State[Order]
-	paid  txn.State[time.Time] // when the last tick that was paid was due
+	paid  txn.State[time.Time] // the due time of the last tick that was paid
 }
 
 func (s *standingOrder) Set(ctx context.Context, o Order) error {
@@ -191,14 +193,14 @@ func (s *standingOrder) Set(ctx context.Context, o Order) error {
 	}
 
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
-		return s.order.Update(ctx, func(to *Order) error {
-			*to = o
+		return s.order.Update(ctx, func(stored *Order) error {
+			*stored = o
 			return nil
 		})
 	})
 }
 
-// Pay may be called twice for one tick. It notes in the block that pays which tick that was for, so it pays once.
+// Pay may be called twice for one tick. It records the tick in the same transaction as the payment, so it pays only once.
 func (s *standingOrder) Pay(ctx context.Context, t grains.Tick) error {
 	return txn.Atomic(ctx, s, func(ctx context.Context) error {
 		paid, err := s.paid.Read(ctx)

@@ -11,7 +11,7 @@ import (
 const Teller = "teller"
 
 // Rules says what clients and devices may do. A customer's principal is the number of their account. Customers do not call
-// Deposit: a teller does, who has got the money.
+// Deposit: a teller calls it after receiving the money.
 func Rules() []rules.Rule {
 	return []rules.Rule{
 		rules.Admin(teller),
@@ -19,23 +19,23 @@ func Rules() []rules.Rule {
 		rules.Call(GetAccount, Account.Rename, rules.Owner),
 		rules.Call(GetAccount, Account.Pay, rules.Owner),
 		rules.CallWith(GetStandingOrder, StandingOrder.Set, ownOrder, fromOwnAccount),
-		rules.Call(GetStandingOrder, StandingOrder.Pay, ownOrder), // and its reminder
+		rules.Call(GetStandingOrder, StandingOrder.Pay, ownOrder), // also covers the order's reminder
 	}
 }
 
-// teller never is a session, whatever name that has signed in with. Silos without certificates have only local clients, which
-// have no name.
+// teller reports whether a request comes from a teller. A session is never a teller, whatever name it has signed in with. Silos
+// without certificates have only local clients, which have no name.
 func teller(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
 	return !r.Session && (r.Principal == Teller || r.Principal == ""), nil
 }
 
-// ownOrder lets ada have orders such as "ada/rent".
+// ownOrder restricts customers to orders under their own name: ada may use "ada/rent", for example.
 func ownOrder(_ context.Context, r rules.Request[string]) (bool, error) {
 	owner, _, named := strings.Cut(r.Key, "/")
 	return named && owner != "" && owner == r.Principal, nil
 }
 
-// fromOwnAccount is needed because no rule is asked when the order pays: that call is the grain's own.
+// fromOwnAccount is needed because no rule is checked when the order pays, since the grain makes that call itself.
 func fromOwnAccount(_ context.Context, r rules.Request[string], o Order) (bool, error) {
 	return o.From == r.Principal, nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file exports and erases a user's data. Erase closes the account and starts the saga Erasure, in one atomic block. The
-// saga first removes the user from all boards and ends the user's sessions. Then it deletes the user's data.
+// This file exports and erases a user's data. Erase closes the account and starts the saga Erasure, in one transaction. The saga
+// first removes the user from all boards and ends the user's sessions. Then it deletes the user's data.
 
 // ErrErased is the error for a user whose account is erased.
 var ErrErased = errors.New("this account is erased: choose another name")
@@ -24,14 +24,14 @@ type Export struct {
 	User    string
 	Boards  []BoardExport
 	Notices []Notice
-	Offers  map[string]string // the names of the boards that offer a membership, by their ids
+	Offers  map[string]string // the names of the boards that offer a membership, by board id
 }
 
-// BoardExport is what one board has about a user.
+// BoardExport is the data that one board holds about a user.
 type BoardExport struct {
 	ID, Name string
 	Role     Role            // empty if the user has left
-	Cards    map[string]Card // those that are assigned to the user
+	Cards    map[string]Card // the cards that are assigned to the user
 	Comments []Comment
 	Files    []string // the keys of the user's uploads
 }
@@ -47,11 +47,12 @@ type Account interface {
 	//
 	//grain:readonly
 	Export(ctx context.Context) (Export, error)
-	// Erase closes the account for good, and starts its erasure.
+	// Erase closes the account permanently, and starts its erasure.
 	//
 	//grain:idempotent
 	Erase(ctx context.Context) error
-	// EndSessions is for boards that take a right away. The user's devices then drop what they may no longer read.
+	// EndSessions is called when a board revokes a permission. The user's devices then drop the data that they may no longer
+	// read.
 	//
 	//grain:durable
 	EndSessions(ctx context.Context) error
@@ -83,7 +84,7 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 		return Export{}, err
 	}
 
-	all := Export{User: a.Key(), Notices: slices.Collect(notices), Offers: offers}
+	export := Export{User: a.Key(), Notices: slices.Collect(notices), Offers: offers}
 	for _, id := range slices.Sorted(maps.Keys(boards)) {
 		role, _, errRole := Roles.At(a, id).Get(ctx, a.Key())
 		cards, errCards := readCards(ctx, a, id)
@@ -94,18 +95,18 @@ func (a *account) Export(ctx context.Context) (Export, error) {
 		}
 
 		maps.DeleteFunc(cards, func(_ string, c Card) bool { return c.Assignee != a.Key() })
-		own := slices.DeleteFunc(slices.Collect(comments), func(c Comment) bool { return c.Author != a.Key() })
-		board := BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: own}
+		ownComments := slices.DeleteFunc(slices.Collect(comments), func(c Comment) bool { return c.Author != a.Key() })
+		board := BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: ownComments}
 		for _, key := range slices.Sorted(maps.Keys(attached)) {
 			if strings.HasPrefix(key, a.Key()+"/") && attached[key] != (Attachment{}) {
 				board.Files = append(board.Files, id+"/"+key)
 			}
 		}
 
-		all.Boards = append(all.Boards, board)
+		export.Boards = append(export.Boards, board)
 	}
 
-	return all, nil
+	return export, nil
 }
 
 func (a *account) Erase(ctx context.Context) error {
@@ -114,7 +115,7 @@ func (a *account) Erase(ctx context.Context) error {
 			return err
 		}
 
-		// A board that admits the user or makes an offer at this moment is either in these lists, or fails at Check.
+		// If a board concurrently admits the user or makes an offer, it either appears in these lists or its call of Check fails.
 		boards, errBoards := entries(txn.Validate(ctx), Boards.At(a, a.Key()))
 		offers, errOffers := entries(txn.Validate(ctx), Offers.At(a, a.Key()))
 		if err := errors.Join(errBoards, errOffers); err != nil {
@@ -137,17 +138,17 @@ func (a *account) Erase(ctx context.Context) error {
 
 func (a *account) EndSessions(ctx context.Context) error { return grains.Revoke(ctx, a, a.Key()) }
 
-// Leaver is a user who is being erased.
+// Leaver is the data of an Erasure run: the user who is being erased, and the affected boards.
 type Leaver struct {
 	User   string
 	Boards []string
-	Closed []string // those that have no member left
+	Closed []string // the boards that have no member left
 }
 
-// Erasure removes a user from all boards, whichever silos die meanwhile. The id of a run is the user's name.
+// Erasure removes a user from all boards, even if silos crash in the meantime. The id of a run is the user's name.
 var Erasure = txn.Saga("erasure", txn.Call(leave, nil).Pivot(), txn.Call(scrub, nil).Timeout(time.Hour)).Keep(time.Hour)
 
-// leave takes all rights away first, so that the user adds nothing behind scrub.
+// leave revokes all of the user's permissions first, so that the user cannot add data after scrub has run.
 func leave(ctx context.Context, c grains.Caller, l *Leaver) error {
 	l.Closed = nil
 	for _, id := range l.Boards {
@@ -164,6 +165,7 @@ func leave(ctx context.Context, c grains.Caller, l *Leaver) error {
 	return grains.Revoke(ctx, c, l.User)
 }
 
+// scrub deletes the boards that were closed, and removes the user's data from all other boards.
 func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
 	for _, id := range l.Boards {
 		var err error
@@ -173,7 +175,7 @@ func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
 			err = removeTraces(ctx, c, id, l.User)
 		}
 
-		if err != nil && !errors.Is(err, variable.ErrDeleted) { // the erasure of the last member may have been quicker
+		if err != nil && !errors.Is(err, variable.ErrDeleted) { // the erasure of the last member may already have deleted the board
 			return err
 		}
 	}
@@ -208,6 +210,6 @@ func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
 		Descriptions.DeletePrefix(ctx, c, id+"/"), Candidates.Delete(ctx, c, id), Attachments.Delete(ctx, c, id),
 		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),
 		Columns.Delete(ctx, c, id), Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
-		rearm(ctx, c, id), // the alarm forgets whom it has told
+		rearm(ctx, c, id), // makes the alarm forget which users it has notified
 	)
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// This file shows how to use files. Files are not live, so a variable lists them. The page first
-// writes the entry in Attachments, then uploads the file, and then adds the upload's tag to the entry.
+// This file shows how to use files. Files do not update live, so a variable lists them. The page first writes the entry in
+// Attachments, then uploads the file, and then adds the upload's tag to the entry.
 
 // Attachment describes a file on a card. It is zero after Detach.
 type Attachment struct {
 	Card, Name, Type string
-	Tag              string // of the upload; empty until that has ended
+	Tag              string // the tag of the upload; empty until the upload has finished
 }
 
 var (
-	// Attachments lists those of a board under "author/id". An upload requires its entry, and only an erasure removes entries.
-	// So an erasure finds all files.
+	// Attachments lists the attachments of a board under "author/id". An upload requires an entry here, and only an erasure
+	// removes entries, so an erasure finds all files.
 	Attachments = variable.By[string](variable.Map[string, Attachment]("attachments"))
-	// Uploads has their files, under "board/author/id".
+	// Uploads holds the files of the attachments, under "board/author/id".
 	Uploads = files.Of("uploads", files.Limits{Size: 10 << 20, Quota: 200 << 20})
 )
 
@@ -49,7 +49,7 @@ func validAttachment(ctx context.Context, r request, e flow.Entry[string, Attach
 	return ownAttachment(ctx, r, e.Key)
 }
 
-// ownUpload is who for the keys that have an entry, and the principal as their author.
+// ownUpload restricts the condition who to files that have an entry in Attachments and whose author is the principal.
 func ownUpload(who rules.Who[string]) rules.Who[string] {
 	return func(ctx context.Context, r request) (bool, error) {
 		id, key, _ := strings.Cut(r.Key, "/")
@@ -75,7 +75,8 @@ func (b *board) Detach(ctx context.Context, key string) error {
 	return all.Set(ctx, key, Attachment{})
 }
 
-// eraseAttachments deletes those of a board whose keys have a prefix. The file goes first, so that a repetition finds the rest.
+// eraseAttachments deletes a board's attachments whose keys start with prefix. It deletes each file before its entry, so that a
+// retry finds whatever remains.
 func eraseAttachments(ctx context.Context, c grains.Caller, id, prefix string) error {
 	all, err := entries(variable.WithLevel(ctx, variable.All), Attachments.At(c, id))
 	for key := range all {

@@ -65,7 +65,7 @@ func TestFriendsWorkWithoutSilos(t *testing.T) {
 		require.Contains(t, layout(t, o.bob), "wine")
 		require.NoError(t, board.Descriptions.At(o.bob, id+"/wine").Splice(ctx, 4, 0, "red "))
 
-		o.bob.Connect() // he hands in her changes too
+		o.bob.Connect() // he pushes her changes too
 		o.flush(ctx, o.bob)
 
 		for _, p := range []variable.Place{o.Silo(0), o.ada} {

@@ -13,29 +13,32 @@ import (
 
 //go:generate go tool grainc -ts grain_gen.ts .
 
-// Item is a card, or the end of a column.
+// Item is an element of Layout: a card, or the marker that ends a column.
 type Item struct {
 	ID     string
 	Column bool
 }
 
-// Comment is what somebody has said about a card.
+// Comment is a user's comment on a card.
 type Comment struct {
 	Card, Author, Text string
 	Sent               int64 // seconds since 1970, by the author's clock
 }
 
-// The key of these variables is the id of a board. Each property of a card has its own, so changes of two properties both stay.
+// The key of these variables is the id of a board. Each property of a card has its own variable, so concurrent changes to
+// different properties are both kept.
 var (
-	// Layout has the cards of each column, and then that column. It is one list, so a card that two people move stays one card.
+	// Layout lists the cards of each column, followed by the column's marker. It is a single list, so a card that two people move
+	// concurrently is not duplicated.
 	Layout = variable.By[string](variable.MovableList[Item]("layout"))
-	// Columns has the order in which pages show the columns. So a column moves with all its cards, also with one that is added meanwhile.
+	// Columns holds the display order of the columns. This lets a column move with all its cards, including any that are added
+	// concurrently.
 	Columns = variable.By[string](variable.MovableList[string]("columns"))
 	// Titles has the title of each card and column.
 	Titles = variable.By[string](variable.Map[string, string]("titles"))
-	// Assignees says who works on a card.
+	// Assignees holds the user who works on each card.
 	Assignees = variable.By[string](variable.Map[string, string]("assignees"))
-	// Due says when a card is due, in seconds since 1970.
+	// Due holds the due date of each card, in seconds since 1970.
 	Due = variable.By[string](variable.Map[string, int64]("due"))
 	// Done has the cards that are finished.
 	Done = variable.By[string](variable.Set[string]("done"))
@@ -43,7 +46,8 @@ var (
 	Comments = variable.By[string](variable.List[Comment]("comments"))
 )
 
-// Descriptions has a text for each card. Its key is "board/card", so a device holds those of a board as one range.
+// Descriptions holds a text for each card. Its key is "board/card", so a device can hold all descriptions of a board as one key
+// range.
 var Descriptions = variable.By[string](variable.Text("descriptions"))
 
 // Visit says which card somebody has open, if any.
@@ -53,9 +57,9 @@ type Visit struct{ Card string }
 type Caret struct{ Anchor, Head string }
 
 var (
-	// Visits shows who looks at a board.
+	// Visits shows who is viewing a board.
 	Visits = presence.By[string](presence.Of[Visit]("visits"))
-	// Carets shows who types where. Its key is that of the description.
+	// Carets shows who is typing where. Its key is the key of the description.
 	Carets = presence.By[string](presence.Of[Caret]("carets"))
 )
 

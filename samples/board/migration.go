@@ -1,14 +1,15 @@
 package board
 
-// TeamV1 is what a board of the first version has stored.
+// TeamV1 is the state that the first version of the application stored for a board.
 //
 //grain:was Team
 type TeamV1 struct {
 	Name    string
-	Members []string // the owner is the first
+	Members []string // the first member is the owner
 }
 
-// giveRoles has no way back, because the first version would forget who has paid. So stop all silos for this upgrade.
+// giveRoles converts a TeamV1 to a Team. There is no reverse migration, because the first version would lose the record of who
+// has paid. Stop all silos for this upgrade.
 //
 //grain:migrate
 func giveRoles(old TeamV1) Team {

@@ -10,11 +10,11 @@ import (
 )
 
 // Removing a member ends all of that user's sessions. So a membership begins as an offer, which only the user can accept.
-// Only the blocks of a board's grain write these.
+// Only the transactions of a board's grain write these variables.
 var (
-	// Candidates has the open offers of each board: the role, by the user.
+	// Candidates holds the open offers of each board, as a map from user to offered role.
 	Candidates = variable.By[string](variable.Map[string, Role]("candidates"))
-	// Offers has the open offers to each user: the name of the board, by its id.
+	// Offers holds the open offers to each user, as a map from board id to board name.
 	Offers = variable.By[string](variable.Map[string, string]("offers"))
 )
 
@@ -75,9 +75,9 @@ func (b *board) endAllOffers(ctx context.Context) error {
 	return err
 }
 
-// removeEntry validates first, because a block removes only what the nearest replica shows.
+// removeEntry does a validated read first, because a transaction otherwise removes only the entries that the nearest replica has.
 func removeEntry[V comparable](ctx context.Context, m *variable.MapHandle[string, V], key string) error {
-	if _, held, err := m.Get(txn.Validate(ctx), key); !held || err != nil {
+	if _, exists, err := m.Get(txn.Validate(ctx), key); !exists || err != nil {
 		return err
 	}
 	return m.Remove(ctx, key)

@@ -83,7 +83,7 @@ func (o *office) as(d *graintest.Device) grains.Caller { return must(d.Online(o.
 
 func (o *office) boardAs(d *graintest.Device) board.Board { return board.GetBoard(o.as(d), id) }
 
-// flush hands in the changes of some devices, and lets replicas, views and other devices follow.
+// flush pushes the changes of the given devices, and lets replicas, views and other devices catch up.
 func (o *office) flush(ctx context.Context, devices ...*graintest.Device) {
 	o.t.Helper()
 	for _, d := range devices {

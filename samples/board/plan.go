@@ -10,20 +10,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file shows a saga around an outside service. Purchase marks the board as Paying, charges the card, and marks the
-// board as Paid. If a step fails for good, the compensations refund the charge and make the board Free again. Till is a
-// stateless worker that holds the client of the payment service.
+// This file shows a saga around an external service. Purchase marks the board as Paying, charges the card, and marks the board as
+// Paid. If a step fails permanently, the compensations refund the charge and make the board Free again. Till is a stateless
+// worker that holds the client of the payment service.
 
-// Errors of a purchase, which then costs nothing.
+// Errors of a purchase. Nothing is charged if one of them occurs.
 var (
 	ErrDeclined = errors.New("the payment was declined: try another card")
 	ErrBought   = errors.New("the team plan is bought already, or its payment is under way")
 )
 
-// Plan says whether a board is paid for.
+// Plan is the payment status of a board.
 type Plan string
 
-// A purchase leads from Free through Paying to Paid, or back.
+// A purchase changes the plan from Free to Paying and then to Paid, or back to Free if it fails.
 const (
 	Free   Plan = "free"
 	Paying Plan = "paying"
@@ -44,7 +44,7 @@ type Order struct {
 	Token string // stands for a credit card at the payment service
 }
 
-// Purchase buys the team plan. The id of a run is "board/random". Of two owners who buy at once, only one gets to pay.
+// Purchase buys the team plan. The id of a run is "board/random". If two owners buy at the same time, only one is charged.
 var Purchase = txn.Saga("purchase",
 	txn.Step(reserve, release),
 	txn.Call(charge, refund).Retry(5, time.Second),
@@ -94,9 +94,9 @@ func (b *board) ChangePlan(ctx context.Context, from, to Plan) error {
 
 // Payments is a payment service. Its methods are called concurrently.
 type Payments interface {
-	// Charge takes money once for each key, or returns ErrDeclined.
+	// Charge charges the card at most once per idempotency key, or returns ErrDeclined.
 	Charge(ctx context.Context, key, token string, cents int64) error
-	// Refund returns what a key has taken, if anything. That key takes nothing afterwards.
+	// Refund refunds the charge with that key, if there is one. Later charges with the key have no effect.
 	Refund(ctx context.Context, key string) error
 }
 

@@ -21,8 +21,8 @@ type Notice struct {
 // Inbox has the notices that each user has not dismissed.
 var Inbox = variable.By[string](variable.Set[Notice]("inbox"))
 
-// A page that is offline calls no grain. So triggers set the alarm when its changes arrive.
-// Each variable that decides about a notice has one, because they arrive in any order.
+// An offline page cannot call a grain, so triggers set the alarm when its changes arrive. Every variable that affects a notice
+// has a trigger, because the changes arrive in any order.
 var (
 	onDue      = dataflow.TriggerEach("on-due", Due, rearm)
 	onAssignee = dataflow.TriggerEach("on-assignee", Assignees, rearm)
@@ -36,14 +36,14 @@ func rearm(ctx context.Context, c grains.Caller, id string) error { return GetAl
 // Alarm watches the due dates of the board that is its key.
 type Alarm interface {
 	grains.Keyed[string]
-	// Rearm sends the notices that are due, each once, and sets the reminder for the next.
+	// Rearm sends each notice that is due, once, and sets the reminder for the next due date.
 	Rearm(ctx context.Context) error
 	//grain:reminder
 	//grain:tries 20
 	Ring(ctx context.Context, t grains.Tick) error
 }
 
-// duty is an open card with a due date, which a member works on.
+// duty is an open card that has a due date and is assigned to a member.
 type duty struct {
 	Card, User string
 	Due        int64
@@ -64,31 +64,32 @@ func (a *alarm) Rearm(ctx context.Context) error {
 	}
 
 	var overdue []duty
-	var coming []int64
+	var upcoming []int64
 	for id, card := range cards {
 		switch {
 		case card.Done || card.Due == 0 || roles[card.Assignee] == "":
 		case card.Due > time.Now().Unix():
-			coming = append(coming, card.Due)
+			upcoming = append(upcoming, card.Due)
 		default:
 			overdue = append(overdue, duty{id, card.Assignee, card.Due})
 		}
 	}
 
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
-		if err := a.tell(ctx, overdue, cards); err != nil {
+		if err := a.notify(ctx, overdue, cards); err != nil {
 			return err
 		}
-		if len(coming) == 0 {
+		if len(upcoming) == 0 {
 			return ClearAlarmRing(ctx, a)
 		}
 
-		return SetAlarmRing(ctx, a, grains.At(time.Unix(slices.Min(coming), 0)))
+		return SetAlarmRing(ctx, a, grains.At(time.Unix(slices.Min(upcoming), 0)))
 	})
 }
 
-// tell remembers a notice until its card is deleted, or gets another assignee or date.
-func (a *alarm) tell(ctx context.Context, overdue []duty, cards map[string]Card) error {
+// notify sends the notices that have not been sent yet. It remembers each one until the card is deleted, or gets another assignee
+// or due date.
+func (a *alarm) notify(ctx context.Context, overdue []duty, cards map[string]Card) error {
 	return a.told.Update(ctx, func(told *[]duty) error {
 		*told = slices.DeleteFunc(*told, func(d duty) bool { return d != duty{d.Card, cards[d.Card].Assignee, cards[d.Card].Due} })
 		known := setOf(slices.Values(*told))

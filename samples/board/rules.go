@@ -13,7 +13,7 @@ import (
 
 type request = rules.Request[string]
 
-// Rules says what users may do. The silos deny all else.
+// Rules returns the permissions of users. The silos deny everything else.
 func Rules() []rules.Rule {
 	member := has(Viewer, Editor, Owner)
 	editor := has(Editor, Owner)
@@ -48,7 +48,8 @@ func Rules() []rules.Rule {
 	)
 }
 
-// MayEdit says whether a user may change what has this key, and fails for a stranger. It is for silo.Friends.Grant.
+// MayEdit reports whether a user may change the variable with this key. It returns ErrNoBoard if the user is not a member. Use it
+// in silo.Friends.Grant.
 func MayEdit(ctx context.Context, user, key string) (bool, error) {
 	role, isMember, err := Roles.At(grains.HookOf(ctx), boardOf(key)).Get(ctx, user)
 	if err == nil && !isMember {
@@ -57,7 +58,7 @@ func MayEdit(ctx context.Context, user, key string) (bool, error) {
 	return role == Editor || role == Owner, err
 }
 
-// has allows some members of the board that is the key.
+// has allows the members with one of the roles. The key of the request is the id of the board.
 func has(roles ...Role) rules.Who[string] {
 	return func(ctx context.Context, r request) (bool, error) {
 		role, _, err := Roles.At(r, r.Key).Get(ctx, r.Principal)
@@ -65,7 +66,8 @@ func has(roles ...Role) rules.Who[string] {
 	}
 }
 
-// under is who for the keys "board/…". It demands the slash: the range "a" would have the cards of the board "ab".
+// under applies the condition who to keys of the form "board/…". It requires the slash, because otherwise the range "a" would
+// include the cards of the board "ab".
 func under(who rules.Who[string]) rules.Who[string] {
 	return func(ctx context.Context, r request) (bool, error) {
 		if !strings.Contains(r.Key, "/") {

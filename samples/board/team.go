@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the grain Board, which guards what a merge could not: a board has an owner. The grain keeps the members in a
-// txn.State, and copies each change into the variables Roles and Boards in the same atomic block. Rules and offline pages
-// read those copies. Its other methods are in offers.go, plan.go and attachments.go.
+// This file has the grain Board, which enforces an invariant that merging could not: a board always has an owner. The grain keeps
+// the members in a txn.State, and copies each change into the variables Roles and Boards in the same transaction. Rules and
+// offline pages read those copies. Its other methods are in offers.go, plan.go and attachments.go.
 
 // Errors of boards. A call that returns one has changed nothing.
 var (
@@ -31,7 +31,7 @@ var (
 	ErrLastOwner = errors.New("a board needs an owner: make somebody else an owner first")
 )
 
-// CheckName returns ErrName for what cannot be the name of a user, or the id of a board or a card.
+// CheckName returns ErrName unless name is valid as a user name, a board id or a card id.
 func CheckName(name string) error {
 	if !fits(name, 40) || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
 		return ErrName
@@ -46,18 +46,18 @@ func checkTitle(title string) error {
 	return nil
 }
 
-func fits(s string, most int) bool {
-	return utf8.ValidString(s) && strings.TrimSpace(s) != "" && utf8.RuneCountInString(s) <= most
+func fits(s string, maxRunes int) bool {
+	return utf8.ValidString(s) && strings.TrimSpace(s) != "" && utf8.RuneCountInString(s) <= maxRunes
 }
 
 // Role says what a member may do.
 type Role string
 
-// Each role may do all that the one before it may.
+// Each role includes the permissions of the role before it.
 const (
 	Viewer Role = "viewer" // reads
 	Editor Role = "editor" // changes cards, and comments
-	Owner  Role = "owner"  // gives roles, and pays
+	Owner  Role = "owner"  // assigns roles, and pays
 )
 
 func checkRole(role Role) error {
@@ -70,10 +70,10 @@ func checkRole(role Role) error {
 // Membership is a board in a user's list.
 type Membership struct {
 	Name string
-	Left bool // the user is no member any more, but may still have comments there
+	Left bool // the user is no longer a member, but may still have comments on the board
 }
 
-// Only a board's grain writes these, in the block that changes its team. Rules and pages read them.
+// Only a board's grain writes these variables, in the transaction that changes its team. Rules and pages read them.
 var (
 	// Roles has the members of each board.
 	Roles = variable.By[string](variable.Map[string, Role]("roles", variable.Everywhere))
@@ -94,21 +94,22 @@ func (t *Team) hasOwner() bool { return slices.Contains(slices.Collect(maps.Valu
 // Board keeps the members and the plan of a board. Its key is a random id.
 type Board interface {
 	grains.Keyed[string]
-	// Found makes the caller the owner of a new board with three columns.
+	// Found creates a board with three columns, and makes the caller its owner.
 	Found(ctx context.Context, name string) error
-	// Offer asks a user to become a member. An open offer counts towards the plan's limit, and gives no rights.
+	// Offer asks a user to become a member. An open offer counts towards the plan's limit, and grants no permissions.
 	Offer(ctx context.Context, user string, role Role) error
 	// Accept makes the caller a member, with the role that was offered.
 	Accept(ctx context.Context) error
-	// Withdraw ends the offer to a user, if there is one. That user calls it to decline.
+	// Withdraw ends the offer to a user, if there is one. The user can call it to decline the offer.
 	Withdraw(ctx context.Context, user string) error
 	// SetRole gives a member another role.
 	SetRole(ctx context.Context, user string, role Role) error
-	// Remove takes the board away from a member.
+	// Remove removes a member from the board.
 	Remove(ctx context.Context, user string) error
-	// Forget is Remove and Withdraw for a user who is erased. The first member by name succeeds the last owner.
+	// Forget combines Remove and Withdraw for a user who is being erased. If that user was the last owner, the first member in
+	// alphabetical order becomes the owner.
 	Forget(ctx context.Context, user string) (closed bool, err error)
-	// ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from.
+	// ChangePlan is called by the steps of a purchase. It fails with ErrBought unless the current plan equals from.
 	ChangePlan(ctx context.Context, from, to Plan) error
 	// Detach deletes the file of an entry of Attachments.
 	Detach(ctx context.Context, key string) error
@@ -119,7 +120,7 @@ type board struct {
 	team txn.State[Team]
 }
 
-// change runs f in an atomic block.
+// change runs f on the team in a transaction.
 func (b *board) change(ctx context.Context, f func(context.Context, *Team) error) error {
 	return txn.Atomic(ctx, b, func(ctx context.Context) error {
 		return b.team.Update(ctx, func(t *Team) error { return f(ctx, t) })
@@ -153,8 +154,8 @@ func (b *board) SetRole(ctx context.Context, user string, role Role) error {
 	}
 
 	return b.change(ctx, func(ctx context.Context, t *Team) error {
-		before := t.Roles[user]
-		if before == "" {
+		oldRole := t.Roles[user]
+		if oldRole == "" {
 			return ErrNoMember
 		}
 		if err := b.admit(ctx, t, user, role); err != nil {
@@ -163,7 +164,7 @@ func (b *board) SetRole(ctx context.Context, user string, role Role) error {
 		if !t.hasOwner() {
 			return ErrLastOwner
 		}
-		if role == Viewer && (before == Editor || before == Owner) { // friends would go on showing this user's changes
+		if role == Viewer && (oldRole == Editor || oldRole == Owner) { // otherwise, friends' devices would keep showing this user's changes
 			return GetAccount(b, user).EndSessions(ctx)
 		}
 
@@ -176,7 +177,7 @@ func (b *board) Remove(ctx context.Context, user string) error {
 		if t.Roles[user] == "" {
 			return nil
 		}
-		if err := b.expel(ctx, t, user); err != nil {
+		if err := b.removeMember(ctx, t, user); err != nil {
 			return err
 		}
 		if !t.hasOwner() {
@@ -194,7 +195,7 @@ func (b *board) Forget(ctx context.Context, user string) (closed bool, err error
 		}
 
 		if t.Roles[user] != "" {
-			if err := b.expel(ctx, t, user); err != nil {
+			if err := b.removeMember(ctx, t, user); err != nil {
 				return err
 			}
 		}
@@ -205,9 +206,9 @@ func (b *board) Forget(ctx context.Context, user string) (closed bool, err error
 			*t = Team{Closed: true}
 			return b.endAllOffers(ctx)
 		case !t.hasOwner():
-			heir := slices.Min(slices.Collect(maps.Keys(t.Roles)))
-			t.Roles[heir] = Owner
-			return Roles.At(b, b.Key()).Set(ctx, heir, Owner)
+			successor := slices.Min(slices.Collect(maps.Keys(t.Roles)))
+			t.Roles[successor] = Owner
+			return Roles.At(b, b.Key()).Set(ctx, successor, Owner)
 		}
 
 		return nil
@@ -224,7 +225,7 @@ func (b *board) admit(ctx context.Context, t *Team, user string, role Role) erro
 	return errors.Join(Roles.At(b, b.Key()).Set(ctx, user, role), Boards.At(b, user).Set(ctx, b.Key(), Membership{Name: t.Name}))
 }
 
-func (b *board) expel(ctx context.Context, t *Team, user string) error {
+func (b *board) removeMember(ctx context.Context, t *Team, user string) error {
 	delete(t.Roles, user)
 	return errors.Join(Roles.At(b, b.Key()).Remove(ctx, user), Boards.At(b, user).Set(ctx, b.Key(), Membership{Name: t.Name, Left: true}))
 }

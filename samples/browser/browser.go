@@ -1,7 +1,7 @@
 // Package browser drives a headless Chromium, for samples and tests.
 //
-// [Start] runs a browser on a profile, and [Browser.Open] gives a [Page]. [BuildTests] compiles tests to WebAssembly,
-// and [Handler] serves it. Tests begin with [Need], and [RunTests] runs a package's own tests in the browser.
+// [Start] runs a browser on a profile, and [Browser.Open] returns a [Page]. [BuildTests] compiles tests to WebAssembly, and
+// [Handler] serves it. Tests begin with [Need], and [RunTests] runs a package's own tests in the browser.
 //
 // It speaks the DevTools protocol over a pair of pipes. So it opens no port, and the browser ends with the program
 // that started it. It needs a Unix system.
@@ -21,9 +21,9 @@ import (
 const PathVariable = "MARTINELLI_CHROMIUM"
 
 var (
-	// ErrNotFound says that there is no Chromium.
+	// ErrNotFound means that Chromium was not found.
 	ErrNotFound = errors.New("there is no Chromium on PATH: install it, or set " + PathVariable + " to its executable")
-	// ErrGone says that the browser has ended.
+	// ErrGone means that the browser has exited.
 	ErrGone = errors.New("the browser has ended: start it again")
 )
 
@@ -45,28 +45,29 @@ func Find() (string, error) {
 
 // Config says how to start a browser.
 type Config struct {
-	// Profile is the directory with all that the browser stores. It is made if it is missing.
+	// Profile is the directory in which the browser stores its data. It is created if it is missing.
 	Profile string
 	// Flags are added to the command line.
 	Flags []string
 }
 
-// flags keep the browser on this machine: it fetches nothing by itself, resolves no name but localhost, and sends no
-// multicast. WebRTC shows addresses as they are, and may use the loopback interface.
+// flags keep the browser on this machine: it fetches nothing by itself, resolves no name but localhost, and sends no multicast.
+// WebRTC does not obfuscate local addresses, and may use the loopback interface.
 var flags = []string{
 	"--headless", "--disable-gpu", "--remote-debugging-pipe", "--no-first-run", "--no-default-browser-check", "--window-size=1280,900",
 	"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic", "--no-pings",
 	"--disable-default-apps", "--disable-extensions", "--disable-component-extensions-with-background-pages",
 	"--disable-breakpad", "--disable-domain-reliability", "--no-proxy-server",
 	"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1, EXCLUDE ::1",
-	"--disable-features=WebRtcHideLocalIpsWithMdns,MediaRouter,DialMediaRouteProvider,OptimizationHints,Translate,NetworkTimeServiceQuerying,AutofillServerCommunication",
+	"--disable-features=WebRtcHideLocalIpsWithMdns,MediaRouter,DialMediaRouteProvider," +
+		"OptimizationHints,Translate,NetworkTimeServiceQuerying,AutofillServerCommunication",
 	"--allow-loopback-in-peer-connection", "--use-fake-device-for-media-stream",
 	"--disable-background-timer-throttling", "--disable-renderer-backgrounding", "--disable-backgrounding-occluded-windows",
-	"--allow-pre-commit-input", // or a busy browser drops the keys that come before a new page is first drawn
+	"--allow-pre-commit-input", // otherwise a busy browser drops keystrokes that arrive before a new page is first drawn
 	"--disable-dev-shm-usage", "--password-store=basic", "--use-mock-keychain",
 }
 
-// A Browser is a running Chromium. Any goroutine may use it and its pages, but Restart must run alone.
+// A Browser is a running Chromium. Any goroutine may use it and its pages, but not concurrently with Restart.
 type Browser struct {
 	config  Config
 	process *os.Process
@@ -108,7 +109,7 @@ func (b *Browser) start(ctx context.Context) error {
 		return err
 	}
 
-	fromBrowser, answers, err := os.Pipe()
+	fromBrowser, replies, err := os.Pipe()
 	if err != nil {
 		return errors.Join(err, commands.Close(), toBrowser.Close())
 	}
@@ -121,10 +122,10 @@ func (b *Browser) start(ctx context.Context) error {
 	cmd.Args = append(append(cmd.Args, b.config.Flags...), "about:blank")
 	cmd.Stdout = log
 	cmd.Stderr = log
-	cmd.ExtraFiles = []*os.File{commands, answers}
+	cmd.ExtraFiles = []*os.File{commands, replies}
 	err = startGroup(cmd)
 	_ = commands.Close()
-	_ = answers.Close()
+	_ = replies.Close()
 
 	if err != nil {
 		return errors.Join(fmt.Errorf("start %s: %w", path, err), toBrowser.Close(), fromBrowser.Close())
@@ -136,14 +137,14 @@ func (b *Browser) start(ctx context.Context) error {
 	go func() {
 		defer close(exited)
 		_ = cmd.Wait()
-		killGroup(cmd.Process) // its helpers would go on writing to the profile
+		killGroup(cmd.Process) // otherwise its helper processes would keep writing to the profile
 	}()
 
 	// Only pages that may use the microphone see the loopback interface in WebRTC. The microphone is a fake.
 	if err := b.Call(ctx, "Browser.grantPermissions", map[string]any{"permissions": []string{"audioCapture"}}, nil); err != nil {
 		b.Kill()
-		said, _ := os.ReadFile(log.Name())
-		return fmt.Errorf("start %s: %w\n%s", path, err, said)
+		logged, _ := os.ReadFile(log.Name())
+		return fmt.Errorf("start %s: %w\n%s", path, err, logged)
 	}
 
 	return nil
@@ -154,7 +155,7 @@ func (b *Browser) Call(ctx context.Context, method string, params map[string]any
 	return b.tools.call(ctx, "", method, params, result)
 }
 
-// Kill ends the browser and all its processes by SIGKILL.
+// Kill kills the browser and all its processes with SIGKILL.
 func (b *Browser) Kill() {
 	select {
 	case <-b.exited:
@@ -172,12 +173,12 @@ func (b *Browser) Restart(ctx context.Context) error {
 	return b.start(ctx)
 }
 
-// Close asks the browser to end, and kills it if that takes more than five seconds.
+// Close asks the browser to exit, and kills it if that takes more than five seconds.
 func (b *Browser) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 
-	_ = b.Call(ctx, "Browser.close", nil, nil) // it may end before it answers
+	_ = b.Call(ctx, "Browser.close", nil, nil) // the browser may exit before it replies
 	select {
 	case <-b.exited:
 	case <-ctx.Done():

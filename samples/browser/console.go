@@ -7,26 +7,26 @@ import (
 	"strings"
 )
 
-// Console returns all lines of the page's console so far, also those from before a reload.
-// A Go program's standard output and standard error are among them.
+// Console returns all lines of the page's console so far, including lines from before a reload. A Go program's standard output
+// and standard error are among them.
 func (p *Page) Console() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.console)
 }
 
-// Errors returns the lines of the console that are errors: calls of console.error, exceptions that nobody caught,
-// panics of Go programs, and a crash of the tab. A request that fails is none.
+// Errors returns the lines of the console that are errors: calls of console.error, uncaught exceptions, panics of Go programs,
+// and a crash of the tab. Failed network requests are not included.
 func (p *Page) Errors() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.errors)
 }
 
-func (p *Page) event(m message) {
+func (p *Page) handleEvent(m message) {
 	var e struct {
 		Type             string
-		Args             []remote
+		Args             []remoteObject
 		ExceptionDetails exception
 	}
 
@@ -45,28 +45,28 @@ func (p *Page) event(m message) {
 		}
 
 		line := strings.Join(words, " ")
-		p.print(line, e.Type == "error" || e.Type == "assert" || strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: "))
+		p.appendLine(line, e.Type == "error" || e.Type == "assert" || strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: "))
 	case "Runtime.exceptionThrown":
-		p.print(e.ExceptionDetails.String(), true)
+		p.appendLine(e.ExceptionDetails.String(), true)
 	case "Inspector.targetCrashed":
-		p.print("the tab has crashed", true)
+		p.appendLine("the tab has crashed", true)
 	}
 }
 
-func (p *Page) print(line string, failure bool) {
+func (p *Page) appendLine(line string, isError bool) {
 	p.console = append(p.console, line)
-	if failure {
+	if isError {
 		p.errors = append(p.errors, line)
 	}
 }
 
-// remote is a value of JavaScript, as the protocol describes it.
-type remote struct {
+// remoteObject is a JavaScript value, as the DevTools protocol describes it.
+type remoteObject struct {
 	Type, Description, ObjectID string
 	Value                       json.RawMessage
 }
 
-func (r remote) String() (text string) {
+func (r remoteObject) String() (text string) {
 	if r.Type == "string" && json.Unmarshal(r.Value, &text) == nil {
 		return text
 	}
@@ -75,7 +75,7 @@ func (r remote) String() (text string) {
 
 type exception struct {
 	Text      string
-	Exception remote
+	Exception remoteObject
 }
 
 func (e exception) String() string { return cmp.Or(e.Exception.String(), e.Text) }

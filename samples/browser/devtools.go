@@ -13,15 +13,15 @@ import (
 type devtools struct {
 	in   io.ReadCloser
 	out  io.WriteCloser
-	gone chan struct{} // closed when nothing more is read
+	done chan struct{} // closed when the read loop has ended
 
 	mu        sync.Mutex
-	last      int
-	waiting   map[int]chan message
+	lastID    int
+	pending   map[int]chan message
 	listeners map[string]func(message) // by session; they must not block
 }
 
-// message is an answer, or an event.
+// message is a reply to a command, or an event.
 type message struct {
 	ID        int
 	SessionID string
@@ -31,7 +31,7 @@ type message struct {
 	Error     *ProtocolError
 }
 
-// ProtocolError is the browser's refusal of a command.
+// ProtocolError is an error that the browser returns for a command.
 type ProtocolError struct {
 	Code    int
 	Message string
@@ -40,13 +40,13 @@ type ProtocolError struct {
 func (e *ProtocolError) Error() string { return e.Message }
 
 func newDevtools(in io.ReadCloser, out io.WriteCloser) *devtools {
-	d := &devtools{in: in, out: out, gone: make(chan struct{}), waiting: map[int]chan message{}, listeners: map[string]func(message){}}
-	go d.read() // until close, or the end of the browser
+	d := &devtools{in: in, out: out, done: make(chan struct{}), pending: map[int]chan message{}, listeners: map[string]func(message){}}
+	go d.read() // runs until close is called or the browser exits
 	return d
 }
 
 func (d *devtools) read() {
-	defer close(d.gone)
+	defer close(d.done)
 
 	for r := bufio.NewReader(d.in); ; {
 		b, err := r.ReadBytes(0)
@@ -56,12 +56,12 @@ func (d *devtools) read() {
 		}
 
 		d.mu.Lock()
-		answer := d.waiting[m.ID]
+		reply := d.pending[m.ID]
 		listener := d.listeners[m.SessionID]
 		d.mu.Unlock()
 
-		if answer != nil {
-			answer <- m
+		if reply != nil {
+			reply <- m
 		} else if listener != nil {
 			listener(m)
 		}
@@ -75,17 +75,17 @@ func (d *devtools) listen(session string, listener func(message)) {
 }
 
 func (d *devtools) call(ctx context.Context, session, method string, params map[string]any, result any) error {
-	answer := make(chan message, 1) // the reader never waits
+	reply := make(chan message, 1) // buffered, so that the read loop never blocks
 	d.mu.Lock()
-	d.last++
-	id := d.last
-	d.waiting[id] = answer
+	d.lastID++
+	id := d.lastID
+	d.pending[id] = reply
 	d.mu.Unlock()
 
 	defer func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		delete(d.waiting, id)
+		delete(d.pending, id)
 	}()
 
 	command := map[string]any{"id": id, "method": method}
@@ -100,12 +100,12 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 	if err != nil {
 		return fmt.Errorf("%s: %w", method, err)
 	}
-	if _, err := d.out.Write(append(b, 0)); err != nil { // a file takes one Write at a time
+	if _, err := d.out.Write(append(b, 0)); err != nil { // os.File serializes concurrent writes
 		return fmt.Errorf("%s: %w", method, ErrGone)
 	}
 
 	select {
-	case m := <-answer:
+	case m := <-reply:
 		if m.Error != nil {
 			return fmt.Errorf("%s: %w", method, m.Error)
 		}
@@ -114,7 +114,7 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 		}
 
 		return json.Unmarshal(m.Result, result)
-	case <-d.gone:
+	case <-d.done:
 		return fmt.Errorf("%s: %w", method, ErrGone)
 	case <-ctx.Done():
 		return fmt.Errorf("%s: %w", method, ctx.Err())
@@ -124,5 +124,5 @@ func (d *devtools) call(ctx context.Context, session, method string, params map[
 func (d *devtools) close() {
 	_ = d.out.Close()
 	_ = d.in.Close()
-	<-d.gone
+	<-d.done
 }

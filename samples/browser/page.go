@@ -27,7 +27,7 @@ type ScriptError struct{ Text string }
 
 func (e *ScriptError) Error() string { return e.Text }
 
-// loopbackOnly hides all candidates of WebRTC from a page but those of the loopback interface.
+// loopbackOnly is a script that hides all WebRTC ICE candidates from a page, except those of the loopback interface.
 const loopbackOnly = `if (globalThis.RTCPeerConnection) globalThis.RTCPeerConnection = class extends RTCPeerConnection {
 	constructor(config) {
 		super(config);
@@ -48,9 +48,9 @@ func (b *Browser) Open(ctx context.Context, url string) (*Page, error) {
 	}
 
 	p := &Page{tools: b.tools, target: ids.TargetID, session: ids.SessionID, loaded: make(chan struct{})}
-	b.tools.listen(p.session, p.event)
+	b.tools.listen(p.session, p.handleEvent)
 
-	// The blank page must have loaded, or its event would be taken for that of the next.
+	// Wait for the blank page to load first. Otherwise its load event would be mistaken for that of the next page.
 	err := p.Wait(ctx, `document.readyState == "complete"`)
 	for _, method := range []string{"Page.enable", "Runtime.enable", "Inspector.enable"} {
 		if err == nil {
@@ -83,7 +83,7 @@ func (p *Page) Navigate(ctx context.Context, url string) error {
 	return p.load(ctx, "Page.navigate", map[string]any{"url": url})
 }
 
-// Reload loads the page again, and waits for that.
+// Reload reloads the page, and waits until it has loaded.
 func (p *Page) Reload(ctx context.Context) error { return p.load(ctx, "Page.reload", nil) }
 
 func (p *Page) load(ctx context.Context, method string, params map[string]any) error {
@@ -105,7 +105,7 @@ func (p *Page) load(ctx context.Context, method string, params map[string]any) e
 	select {
 	case <-loaded:
 		return nil
-	case <-p.tools.gone:
+	case <-p.tools.done:
 		return ErrGone
 	case <-ctx.Done():
 		return fmt.Errorf("wait for the page to load: %w", ctx.Err())
@@ -117,8 +117,8 @@ func (p *Page) Close(ctx context.Context) error {
 	return p.tools.call(ctx, "", "Target.closeTarget", map[string]any{"targetId": p.target}, nil)
 }
 
-// Eval evaluates JavaScript, and awaits the result if that is a promise. Unless result is nil, the value is decoded
-// into it as JSON. What the script throws is a [ScriptError].
+// Eval evaluates JavaScript, and awaits the result if that is a promise. Unless result is nil, the value is decoded into it as
+// JSON. An exception is returned as a [ScriptError].
 func (p *Page) Eval(ctx context.Context, expression string, result any) error {
 	value, err := p.evaluate(ctx, expression, result != nil)
 	if err != nil || result == nil || value.Value == nil {
@@ -127,9 +127,9 @@ func (p *Page) Eval(ctx context.Context, expression string, result any) error {
 	return json.Unmarshal(value.Value, result)
 }
 
-func (p *Page) evaluate(ctx context.Context, expression string, byValue bool) (remote, error) {
+func (p *Page) evaluate(ctx context.Context, expression string, byValue bool) (remoteObject, error) {
 	var answer struct {
-		Result           remote
+		Result           remoteObject
 		ExceptionDetails *exception
 	}
 
@@ -141,13 +141,13 @@ func (p *Page) evaluate(ctx context.Context, expression string, byValue bool) (r
 	return answer.Result, err
 }
 
-// Wait evaluates an expression again and again until it is truthy, also across loads of the page. An expression that
-// throws counts as false. If ctx ends first, the error tells the last exception and the page's errors.
+// Wait evaluates an expression repeatedly until it is truthy, even across page loads. An expression that throws counts as false.
+// If ctx ends first, the error includes the last exception and the page's errors.
 func (p *Page) Wait(ctx context.Context, condition string) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 
-	var last error
+	var lastErr error
 	for {
 		var met bool
 		err := p.Eval(ctx, "(async () => !!(await ("+condition+"\n)))()", &met)
@@ -156,13 +156,13 @@ func (p *Page) Wait(ctx context.Context, condition string) error {
 		}
 
 		if ctx.Err() == nil {
-			last = err
+			lastErr = err
 		}
 
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w (the page's errors: %q)", condition, errors.Join(ctx.Err(), last), p.Errors())
+			return fmt.Errorf("wait for %s: %w (the page's errors: %q)", condition, errors.Join(ctx.Err(), lastErr), p.Errors())
 		}
 	}
 }
@@ -182,9 +182,9 @@ func (p *Page) Text(ctx context.Context, selector string) (text string, err erro
 	return text, err
 }
 
-// Click waits until an element is shown, enabled and not covered, and clicks its middle with the mouse.
+// Click waits until an element is shown, enabled and not covered, and clicks its center with the mouse.
 func (p *Page) Click(ctx context.Context, selector string) error {
-	middle := `(e => {
+	centerScript := `(e => {
 		e.scrollIntoView({block: "nearest", inline: "nearest", behavior: "instant"});
 		const r = e.getBoundingClientRect(), x = r.x + r.width/2, y = r.y + r.height/2;
 		return !e.disabled && e.contains(document.elementFromPoint(x, y)) ? {x, y} : null;
@@ -194,18 +194,18 @@ func (p *Page) Click(ctx context.Context, selector string) error {
 		return err
 	}
 
-	var at *struct{ X, Y float64 }
-	for at == nil {
-		if err := p.Wait(ctx, middle); err != nil {
+	var point *struct{ X, Y float64 }
+	for point == nil {
+		if err := p.Wait(ctx, centerScript); err != nil {
 			return err
 		}
-		if err := p.Eval(ctx, middle, &at); err != nil {
+		if err := p.Eval(ctx, centerScript, &point); err != nil {
 			return err
 		}
 	}
 
 	for _, kind := range []string{"mousePressed", "mouseReleased"} {
-		event := map[string]any{"type": kind, "x": at.X, "y": at.Y, "button": "left", "clickCount": 1}
+		event := map[string]any{"type": kind, "x": point.X, "y": point.Y, "button": "left", "clickCount": 1}
 		if err := p.Call(ctx, "Input.dispatchMouseEvent", event, nil); err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 // TestVariable is the environment variable that must be 1 for tests that need Chromium to run.
 const TestVariable = "MARTINELLI_BROWSER"
 
-// T is what this package needs of a testing.TB. Programs that import it do not link package testing.
+// T is the part of testing.TB that this package needs. It keeps package testing out of programs that import this package.
 type T interface {
 	Helper()
 	Context() context.Context
@@ -36,7 +36,7 @@ func Need(t T) context.Context {
 	return ctx
 }
 
-// New starts a browser on a new profile, until the test ends. It calls [Need].
+// New starts a browser on a new profile, and closes it when the test ends. It calls [Need].
 func New(t T, flags ...string) *Browser {
 	t.Helper()
 
@@ -64,7 +64,7 @@ func ServeTests(t T, pkg string) string {
 	return server.URL + "/"
 }
 
-// WithArgs returns the address at which the page of [Handler] gives its program these arguments.
+// WithArgs returns the URL at which the page of [Handler] passes these arguments to its program.
 func WithArgs(page string, args ...string) string {
 	return page + "?" + url.Values{"arg": args}.Encode()
 }

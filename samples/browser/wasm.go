@@ -22,8 +22,8 @@ func BuildTests(ctx context.Context, pkg, dir string) error {
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", file, pkg)
 	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
 
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, output)
 	}
 
 	module, err := os.ReadFile(file)
@@ -53,8 +53,8 @@ globalThis.exited = new Promise((resolve, reject) => {
 </script>
 `
 
-// Handler serves a directory that [wasm.Build] wrote to. Unless that has an index.html, "/" is a page that runs the program.
-// The program's arguments are the query's values of "arg". The global promise "exited" gives its exit code.
+// Handler serves a directory that [wasm.Build] wrote to. Unless the directory has an index.html, "/" is a page that runs the
+// program. The program's arguments are the query's values of "arg". The global promise "exited" gives its exit code.
 func Handler(dir string) http.Handler {
 	files := http.FileServer(http.Dir(dir))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -1,7 +1,7 @@
 // Package chat has rooms in which people talk.
 //
-// What is said goes through a stream, which keeps it: whoever comes later reads it from there, from any position. The
-// grain of a room receives the same events, and tells those who are online through observers.
+// Messages are published to a stream, which stores them, so that people who come later can read them from any position. The grain
+// of a room subscribes to the same stream, and notifies the people who are online through observers.
 package chat
 
 import (
@@ -19,7 +19,7 @@ import (
 
 //go:generate go tool grainc -ts grain_gen.ts .
 
-// Errors of what people enter.
+// Errors for invalid user input.
 var (
 	ErrRoom = errors.New("the name of a room has 1 to 40 letters, digits, hyphens and underscores, such as lobby")
 	ErrName = errors.New("a name has 1 to 40 characters on one line")
@@ -29,23 +29,23 @@ var (
 // RoomName is the name of a room.
 type RoomName string
 
-// Check returns ErrRoom for what cannot be the name of a room.
+// Check returns ErrRoom if n is not a valid room name.
 func (n RoomName) Check() error {
-	odd := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_' }
-	if !fits(string(n), 40) || strings.ContainsFunc(string(n), odd) {
+	isInvalid := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_' }
+	if !fits(string(n), 40) || strings.ContainsFunc(string(n), isInvalid) {
 		return ErrRoom
 	}
 	return nil
 }
 
-func fits(s string, most int) bool {
-	return utf8.ValidString(s) && strings.TrimSpace(s) != "" && utf8.RuneCountInString(s) <= most
+func fits(s string, maxRunes int) bool {
+	return utf8.ValidString(s) && strings.TrimSpace(s) != "" && utf8.RuneCountInString(s) <= maxRunes
 }
 
-// Message is what somebody says in a room.
+// Message is a chat message in a room.
 type Message struct {
 	Who, Text string
-	Sent      time.Time // Say sets it
+	Sent      time.Time // set by Say
 }
 
 func (m Message) check() error {
@@ -59,16 +59,16 @@ func (m Message) check() error {
 	return nil
 }
 
-// Messages keeps what is said in each room.
+// Messages stores the messages of each room.
 var Messages = stream.By[RoomName](stream.Of[Message]("chat"))
 
-// Like says that somebody likes a message.
+// Like records that a user likes a message.
 type Like struct {
 	Who string
 	At  stream.Position
 }
 
-// Rooms lists the rooms that people have made.
+// Rooms lists the rooms that people have created.
 var Rooms = variable.GSet[RoomName]("rooms")
 
 // Likes has the likes of each room.
@@ -77,39 +77,39 @@ var Likes = variable.By[RoomName](variable.Set[Like]("likes"))
 // Guest is somebody who is online.
 type Guest interface {
 	grains.Observer
-	// Said tells what was said in the room. After is the position of the message before it: a guest who has not had that one
-	// reads the stream from where it was.
+	// Said delivers a new message of the room. The argument after is the position of the previous message. A guest who has missed
+	// that message reads the stream from its own last position.
 	Said(ctx context.Context, m Message, at, after stream.Position)
 }
 
 // Room is where people talk. Its key is its name.
 type Room interface {
 	grains.Keyed[RoomName]
-	// Enter has a guest told of all later messages for Stay, and returns where those before them are.
+	// Enter subscribes a guest to new messages for the duration Stay, and returns the stream positions of the earlier messages.
 	Enter(ctx context.Context, g GuestRef) (Past, error)
 	Leave(ctx context.Context, g GuestRef) error
 	Say(ctx context.Context, m Message) error
-	// History returns where the messages are, for those who read the stream themselves.
+	// History returns the stream positions of the messages, for clients that read the stream themselves.
 	//
 	//grain:readonly
 	History(ctx context.Context) (Past, error)
 }
 
-// Stay is for how long a guest is in a room. Who stays enters again before it ends.
+// Stay is how long a guest's subscription lasts. To renew it, call Enter again before it expires.
 const Stay = 2 * time.Minute
 
-// Past is where the messages of a room are in the stream.
+// Past holds the stream positions of a room's recent messages.
 type Past struct {
-	Recent stream.Position // before the last few messages
+	Recent stream.Position // the position before the last few messages
 	Last   stream.Position
 }
 
-// shown is how many messages somebody sees who enters.
-const shown = 50
+// historySize is how many earlier messages a guest sees on entering a room.
+const historySize = 50
 
-// log is what a room knows of its messages.
+// log is the state in which a room tracks its messages.
 type log struct {
-	Positions []stream.Position // of the last messages, and the one before them
+	Positions []stream.Position // the positions of the last messages, and of the one before them
 }
 
 func (l log) past() Past {
@@ -118,7 +118,7 @@ func (l log) past() Past {
 	}
 
 	p := Past{Last: l.Positions[len(l.Positions)-1]}
-	if len(l.Positions) > shown {
+	if len(l.Positions) > historySize {
 		p.Recent = l.Positions[0]
 	}
 
@@ -161,7 +161,7 @@ func (r *room) Say(ctx context.Context, m Message) error {
 	return Messages.At(r, r.Key()).Publish(ctx, m)
 }
 
-// OnMessage tells the guests. A message can come again: its position says so.
+// OnMessage notifies the guests. A message can be delivered again, so duplicates are detected by their position.
 //
 //grain:subscribe Messages
 func (r *room) OnMessage(ctx context.Context, m Message, at stream.Position) error {
@@ -172,9 +172,9 @@ func (r *room) OnMessage(ctx context.Context, m Message, at stream.Position) err
 
 	before := r.log.Value.Positions
 	all := append(before, at)
-	r.log.Value.Positions = all[max(0, len(all)-shown-1):]
+	r.log.Value.Positions = all[max(0, len(all)-historySize-1):]
 	if err := r.log.Save(ctx); err != nil {
-		r.log.Value.Positions = before // or the next try would take the message for a duplicate
+		r.log.Value.Positions = before // otherwise the next attempt would treat the message as a duplicate
 		return err
 	}
 

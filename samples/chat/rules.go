@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
-// Rules lets the web processes use rooms, and read what was said. Nobody publishes but a room, which checks each message first.
-// Browsers that talk to a silo themselves speak and like only under the name that they have signed in with.
+// Rules lets the web processes use rooms and read messages. Only a room can publish, and it validates each message first.
+// Browsers that connect directly to a silo can post and like messages only under the name that they have signed in with.
 func Rules() []rules.Rule {
 	ownMessage := func(_ context.Context, r rules.Request[RoomName], m Message) (bool, error) {
 		return m.Who == r.Principal, nil

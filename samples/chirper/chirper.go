@@ -1,4 +1,5 @@
-// Package chirper is a small social network, after the sample of Orleans: accounts follow each other, and screens watch an account.
+// Package chirper is a small social network, modelled on the Orleans sample: accounts follow each other, and screens watch an
+// account.
 package chirper
 
 import (
@@ -51,7 +52,7 @@ type Account interface {
 
 type account struct {
 	grains.Implements[Account]
-	followers grains.State[map[string]Follower] // by the text of their ids
+	followers grains.State[map[string]Follower] // keyed by the grain id as a string
 	timeline  grains.State[[]Chirp]
 	screens   grains.Observers[ScreenRef]
 }

@@ -1,5 +1,5 @@
-// Package comments keeps comments on wines, with their answers and counts, in linked regions. Each region takes comments while it is
-// cut off from the others. No page shows an answer without its comment, or a count that does not fit.
+// Package comments stores comments on wines, with their replies and counts, in linked regions. Each region accepts comments even
+// while it is cut off from the others. No page shows a reply without its parent comment, or a wrong count.
 package comments
 
 import (
@@ -19,24 +19,24 @@ import (
 
 // All regions share these variables. Each wine has one of each.
 var (
-	// Comments has the comments and answers by their ids.
+	// Comments holds the comments and replies, by id.
 	Comments = variable.By[string](variable.Map[string, Comment]("comments", variable.Global))
-	// Counts says how many those are, for a list of wines that does not load them.
+	// Counts holds the number of comments, so that a list of wines can show it without loading them.
 	Counts = variable.By[string](variable.Counter("counts", variable.Global))
 )
 
-// ErrNoComment refuses an answer to a comment that this region does not have.
+// ErrNoComment is returned for a reply to a comment that this region does not have.
 var ErrNoComment = errors.New("there is no such comment here. Load the page again")
 
-// Comment is a comment on a wine, or an answer to another comment.
+// Comment is a comment on a wine, or a reply to another comment.
 type Comment struct {
 	ID      string
-	Answers string // the id of another comment, or empty
+	Answers string // the id of the parent comment, or empty
 	Text    string
 	Written time.Time // by the clock of its region
 }
 
-// Page is what a region has about a wine at one moment.
+// Page is a snapshot of a wine's comments in one region.
 type Page struct {
 	Count    int64
 	Comments []Comment // the oldest first
@@ -45,7 +45,7 @@ type Page struct {
 // Wine is the discussion of one wine. Each region has its own grain for it, so the grain keeps no state.
 type Wine interface {
 	grains.Keyed[string]
-	// Comment adds a comment, and returns its id. Answers is the id of the comment that it answers, or empty.
+	// Comment adds a comment, and returns its id. The argument answers is the id of the parent comment, or empty.
 	Comment(ctx context.Context, text, answers string) (string, error)
 	// Page returns all comments and their count.
 	//
@@ -57,8 +57,8 @@ type wine struct {
 	grains.Implements[Wine]
 }
 
-// Comment is one block, so the comment and its count reach each region together. This region has the comment that is answered, so
-// each other region gets that one first.
+// Comment is one transaction, so the comment and its count reach each region together. This region already has the parent
+// comment, so every other region receives the parent before the reply.
 func (w *wine) Comment(ctx context.Context, text, answers string) (string, error) {
 	// Regions cannot agree on the next number, so the id is random.
 	c := Comment{ID: rand.Text(), Answers: answers, Text: text, Written: time.Now()}
@@ -78,7 +78,7 @@ func (w *wine) Comment(ctx context.Context, text, answers string) (string, error
 	})
 }
 
-// Page reads both variables as of one moment. Two plain reads could show a count without its comment.
+// Page reads both variables from one snapshot. Two plain reads could show a count without its comment.
 func (w *wine) Page(ctx context.Context) (Page, error) {
 	return txn.ReadAtomic(ctx, w, func(ctx context.Context) (p Page, _ error) {
 		all, err := Comments.At(w, w.Key()).All(ctx)

@@ -9,11 +9,11 @@
 //	MONITOR  host:port of /healthz, /readyz and /metrics (default :9090)
 //	LISTEN   host:port at which the other silos reach this one
 //	JOIN     where the other silos are found
-//	EXPECT   how many silos found the cluster, if JOIN is no list
+//	EXPECT   how many silos bootstrap the cluster, if JOIN is not a list
 //	ZONE     the zone that the silo runs in
 //	DATA     the data directory
 //	CERTS    a directory with tls.crt, tls.key and ca.crt
-//	STOP     how long the silo has to hand everything over after SIGTERM, such as 5m (default 15s)
+//	STOP     how long the silo has for a graceful shutdown after SIGTERM, such as 5m (default 15s)
 //
 // With the argument guard it runs no silo. It then tells Kubernetes at MONITOR whether a silo may be evicted: see guard.go.
 package main
@@ -87,7 +87,7 @@ func config(getenv func(string) string) (c silo.Config, err error) {
 	c = silo.Config{Grains: Grains(), Listen: getenv("LISTEN"), Join: getenv("JOIN"), Zone: getenv("ZONE"), DataDir: getenv("DATA"), Rejoin: true}
 	if dir := getenv("CERTS"); dir != "" {
 		c.TLS = silo.TLS{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt")}
-		c.Operators = []string{"ops", "silo"} // by the common names of their certificates; siloctl in a pod has the silo's
+		c.Operators = []string{"ops", "silo"} // common names of certificates; siloctl in a pod uses the silo's certificate
 		c.Rules = []rules.Rule{rules.Admin(ops)}
 	}
 
@@ -108,12 +108,13 @@ func config(getenv func(string) string) (c silo.Config, err error) {
 	return c, nil
 }
 
-// ops is the only client that may do anything. Visitors come by HTTP, and the silo calls the pages itself.
+// ops allows only the client "ops", which may do anything. Visitors need no permissions: they use HTTP, and the silo calls the
+// pages itself.
 func ops(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
 	return !r.Session && r.Principal == "ops", nil
 }
 
-// pageName bounds what visitors choose as keys: each is stored for good.
+// pageName restricts the keys that visitors can choose, because each key is stored permanently.
 var pageName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
 func routes(s *silo.Silo, mux *http.ServeMux) {

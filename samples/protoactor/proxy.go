@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// Proxy returns an actor that stands for a grain, wherever that is active. It takes two messages:
+// Proxy returns an actor that stands for a grain, wherever the grain is active. It takes two messages:
 //
 //   - an Int64Value adds points;
 //   - an Empty is answered with the total, as an Int64Value.

@@ -1,5 +1,5 @@
-// Package protoactor has grains beside the actors of protoactor-go. Actors reach a grain through the PID of its Proxy, and the grain
-// sends to any PID.
+// Package protoactor runs grains alongside the actors of protoactor-go. Actors reach a grain through the PID of its Proxy, and
+// the grain sends to any PID.
 package protoactor
 
 import (
@@ -87,7 +87,7 @@ func (s *score) AskForBonus(ctx context.Context, judge *actor.PID) error {
 // await returns the result of a future, and lets the grain's other calls run meanwhile. With the future's Result alone, an actor that
 // calls the grain back would wait until the timeout.
 func await(ctx context.Context, future actor.Future) (any, error) {
-	done := make(chan struct{}, 1) // one: the goroutine ends even if nobody waits
+	done := make(chan struct{}, 1) // buffered, so that the goroutine ends even if nobody waits
 	go func() {
 		_ = future.Wait() // Result returns the same error.
 		done <- struct{}{}

@@ -1,4 +1,4 @@
-// Command rental is the server of an equipment rental for several organisations, with the page in it. See README.md.
+// Command rental is the server of an equipment rental for several organisations, with its web page embedded. See README.md.
 package main
 
 import (
@@ -19,7 +19,7 @@ import (
 //go:embed all:web/dist
 var built embed.FS
 
-// accounts names all that the deletion of an account erases.
+// accounts lists the kinds of data that deleting an account erases.
 var accounts = silo.Accounts{Kinds: []string{"profiles", "memberships", "org.Account", "photos"}}
 
 func main() {

@@ -33,7 +33,7 @@ func (p provider) Mail(ctx context.Context, address, subject, path string) error
 	return p.post(ctx, "/mail", map[string]any{"to": address, "subject": subject, "path": path})
 }
 
-// post returns no text of the response in its error. That might have an address, and sagas store their errors.
+// post leaves the response body out of its errors. The body might contain an e-mail address, and sagas store their errors.
 func (p provider) post(ctx context.Context, path string, fields map[string]any) error {
 	body, err := json.Marshal(fields)
 	if err != nil {
@@ -76,7 +76,7 @@ func webhook(c grains.Caller, secret string) http.HandlerFunc {
 			return
 		}
 
-		// A run that has ended has asked for its refund, so the provider need not repeat the event.
+		// A run that has ended has already requested its refund, so the provider need not resend the event.
 		err = equipment.Paid.Send(r.Context(), equipment.Deposit.At(c, event.Reference), event.Paid)
 		if err != nil && !errors.Is(err, txn.ErrTooLate) && !errors.Is(err, txn.ErrNoRun) {
 			slog.Warn("the result of a payment was not stored", "reference", event.Reference, "error", err)

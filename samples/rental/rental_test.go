@@ -29,7 +29,7 @@ import (
 
 const day = 24 * time.Hour
 
-// world is a cluster in which ada has founded acme, with a drill. It is also the provider of payments and mail.
+// world is a cluster in which ada has created the organisation acme, with a drill. It is also the provider of payments and mail.
 type world struct {
 	*testing.T
 	*graintest.Cluster

@@ -26,7 +26,7 @@ type Wallet interface {
 	grains.Keyed[string]
 	pb.WalletServer
 
-	// Get is declared again, for its directive.
+	// Get is redeclared here to attach the directive.
 	//
 	//grain:readonly
 	Get(context.Context, *emptypb.Empty) (*pb.Balance, error)

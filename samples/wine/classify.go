@@ -14,11 +14,11 @@ import (
 // each new photograph a verdict, and then assigns the customer's favourites: the wines that were recognised or liked
 // earlier, without the dismissed ones, plus the rated ones. favorites.go explains those sets.
 
-// Verdict says what a photograph shows.
+// Verdict is the result of classifying a photograph.
 type Verdict struct {
-	Wine     WineID // the wine that is most alike, if there is one
-	Permille int64  // how much, 0 to 1000
-	Known    bool   // whether that is enough to say that it is this wine
+	Wine     WineID // the most similar wine, if there is one
+	Permille int64  // the similarity, from 0 to 1000
+	Known    bool   // whether the similarity is high enough to identify the wine
 }
 
 // Verdicts has a verdict for each photograph of a customer, recognised or not. The process classify writes it.
@@ -28,7 +28,7 @@ var Verdicts = variable.By[UserID](variable.Map[PhotoID, Verdict]("verdicts"))
 type Labels interface {
 	// Reduce returns the thumbnail of a photograph. Errors: *NotJPEG, ErrPhotoSize.
 	Reduce(jpeg []byte) (thumbnail string, err error)
-	// Recognize says what a thumbnail shows.
+	// Recognize identifies the wine in a thumbnail.
 	Recognize(thumbnail string) (Verdict, error)
 }
 
@@ -58,8 +58,8 @@ func classify(labels Labels) dataflow.Rule {
 			delete(liked, wine)
 		}
 
-		// Assign removes a wine that it once added and is no longer given, whoever else has added it. So it is
-		// given the rated wines too.
+		// Assign removes any wine that it added earlier and that is missing from its argument, even if another writer has added
+		// the wine too. So the rated wines must be included.
 		wanted, err := rated.At(t, u).All(ctx)
 		if err != nil {
 			return err
@@ -73,7 +73,7 @@ func classify(labels Labels) dataflow.Rule {
 	})
 }
 
-// recognizeAll makes a customer's verdicts follow the photographs, and returns the wines that they show.
+// recognizeAll brings a customer's verdicts up to date with the photographs, and returns the wines that they show.
 func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels Labels) (map[WineID]bool, error) {
 	photos, err := Photos.At(t, u).All(ctx)
 	if err != nil {
@@ -85,12 +85,12 @@ func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels Labels
 		return nil, err
 	}
 
-	shown := map[WineID]bool{}
+	recognized := map[WineID]bool{}
 	unused := maps.Collect(verdicts)
 	for id := range photos {
-		v, held := unused[id]
+		v, hasVerdict := unused[id]
 		delete(unused, id)
-		if !held {
+		if !hasVerdict {
 			v, err = recognize(ctx, t, u, id, labels)
 			if err != nil {
 				return nil, fmt.Errorf("photograph %s of %s: %w", id, u, err)
@@ -98,25 +98,25 @@ func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels Labels
 		}
 
 		if v.Known {
-			shown[v.Wine] = true
+			recognized[v.Wine] = true
 		}
 	}
 
-	return shown, Verdicts.At(t, u).Remove(ctx, slices.Collect(maps.Keys(unused))...)
+	return recognized, Verdicts.At(t, u).Remove(ctx, slices.Collect(maps.Keys(unused))...)
 }
 
 // recognize writes and returns the verdict of one photograph. If the thumbnail has not reached this silo, it writes
 // nothing: the process runs again when the thumbnail arrives.
 func recognize(ctx context.Context, t *dataflow.Turn, u UserID, id PhotoID, labels Labels) (Verdict, error) {
-	small, _, err := Thumbnails.At(t, id).Value(ctx)
-	if err != nil || small == "" {
+	thumbnail, _, err := Thumbnails.At(t, id).Value(ctx)
+	if err != nil || thumbnail == "" {
 		return Verdict{}, err
 	}
 	if labels == nil {
 		return Verdict{}, ErrNoLabels
 	}
 
-	v, err := labels.Recognize(small)
+	v, err := labels.Recognize(thumbnail)
 	if err != nil {
 		return Verdict{}, err
 	}

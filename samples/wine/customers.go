@@ -10,16 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// This file says what a customer's browser may do, as hooks for silo.Config.Authorize and AuthorizeRead. A silo calls them
+// This file defines what a customer's browser may do, as hooks for silo.Config.Authorize and AuthorizeRead. A silo calls them
 // before a client's call, write or read, and an error denies it. cmd/wine/web.go installs them.
 
-// What one customer may keep. Each pair of favourites is an entry of [Together], which every device holds.
+// Limits per customer. Each pair of favourites is an entry of [Together], which every device holds.
 const (
 	MaxFavorites = 150
 	MaxPhotos    = 100
 )
 
-// What customers may reach. The principal of a customer is their UserID.
+// The variables and methods that customers may use. The principal of a customer is their UserID.
 var (
 	readableKinds = []string{Favorites.Name, rated.Name, dismissed.Name, Recs.Name, Orders.Name, Photos.Name, Verdicts.Name, Joined.Name}
 	writableKinds = []string{Favorites.Name, rated.Name, dismissed.Name}
@@ -28,18 +28,17 @@ var (
 )
 
 // CustomerMay is a silo's Config.Authorize for customers. They write their own favourites and their list, and call their own
-// [User], within [MaxFavorites] and [MaxPhotos]. Requests that are under way at once can pass these bounds,
-// so ask [OnlyWines] too.
+// [User], within [MaxFavorites] and [MaxPhotos]. Concurrent requests can exceed these limits, so also use [OnlyWines].
 func CustomerMay(ctx context.Context, c grains.Call) error {
-	if ofList(c.Variable) {
-		if err := hasJoined(ctx, c.Principal, c.Variable); err != nil {
+	if isListVariable(c.Variable) {
+		if err := checkJoined(ctx, c.Principal, c.Variable); err != nil {
 			return err
 		}
-	} else if !own(c.Principal, c.Variable, writableKinds...) && (!own(c.Principal, c.Grain, "wine.User") || !slices.Contains(callable, c.Method)) {
+	} else if !owns(c.Principal, c.Variable, writableKinds...) && (!owns(c.Principal, c.Grain, "wine.User") || !slices.Contains(callable, c.Method)) {
 		return errors.New("customers may only change their own favourites, and use their own account")
 	}
 
-	wines, err := added(ctx, c)
+	wines, err := addedWines(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -50,17 +49,17 @@ func CustomerMay(ctx context.Context, c grains.Call) error {
 		}
 	}
 
-	at := grains.HookOf(ctx)
+	place := grains.HookOf(ctx)
 	u := UserID(c.Principal)
 	switch {
 	case c.Method == "Rate", c.Variable.Kind() == Favorites.Name:
-		return roomFor(ctx, Favorites.At(at, u), wines)
+		return checkCapacity(ctx, Favorites.At(place, u), wines)
 	case c.Variable.Kind() == rated.Name:
-		return roomFor(ctx, rated.At(at, u), wines)
+		return checkCapacity(ctx, rated.At(place, u), wines)
 	case c.Variable.Kind() == Lists.Name:
-		return roomFor(ctx, Lists.At(at, ListID(c.Variable.Key())), wines)
+		return checkCapacity(ctx, Lists.At(place, ListID(c.Variable.Key())), wines)
 	case c.Method == "Upload":
-		if n, err := Photos.At(at, u).Len(ctx); err != nil || n < MaxPhotos {
+		if n, err := Photos.At(place, u).Len(ctx); err != nil || n < MaxPhotos {
 			return err
 		}
 		return fmt.Errorf("a customer keeps up to %d photographs: remove one first", MaxPhotos)
@@ -69,10 +68,10 @@ func CustomerMay(ctx context.Context, c grains.Call) error {
 	return nil
 }
 
-// OnlyWines returns a hook for what [CustomerMay] has allowed. It refuses wines that are not in the catalogue.
+// OnlyWines returns a hook for the requests that [CustomerMay] has allowed. It rejects wines that are not in the catalogue.
 func OnlyWines(listed func(WineID) bool) func(context.Context, grains.Call) error {
 	return func(ctx context.Context, c grains.Call) error {
-		wines, err := added(ctx, c)
+		wines, err := addedWines(ctx, c)
 		if i := slices.IndexFunc(wines, func(wine WineID) bool { return !listed(wine) }); i >= 0 {
 			return fmt.Errorf("the catalogue has no wine %.64q", wines[i])
 		}
@@ -80,10 +79,10 @@ func OnlyWines(listed func(WineID) bool) func(context.Context, grains.Call) erro
 	}
 }
 
-// added returns the wines that a request adds to one of the customer's sets.
-func added(ctx context.Context, c grains.Call) (wines []WineID, err error) {
+// addedWines returns the wines that a request adds to one of the customer's sets.
+func addedWines(ctx context.Context, c grains.Call) (wines []WineID, err error) {
 	switch {
-	case c.Variable.Kind() == Toasts.Name: // it is no set
+	case c.Variable.Kind() == Toasts.Name: // a counter, not a set
 	case !c.Variable.IsZero():
 		wines, _, err = variable.Elements[WineID](ctx)
 	case c.Method == "Rate":
@@ -94,7 +93,7 @@ func added(ctx context.Context, c grains.Call) (wines []WineID, err error) {
 				wines = append(wines, r.Wine)
 			}
 		}
-	case c.Method == "RemoveFavorite": // it becomes dismissed
+	case c.Method == "RemoveFavorite": // adds the wine to dismissed
 		wines = make([]WineID, 1)
 		wines[0], err = grains.Arguments[WineID](ctx)
 	}
@@ -102,18 +101,18 @@ func added(ctx context.Context, c grains.Call) (wines []WineID, err error) {
 	return wines, err
 }
 
-// roomFor refuses wines that would make a set of favourites too large.
-func roomFor(ctx context.Context, set *variable.SetHandle[WineID], wines []WineID) error {
+// checkCapacity rejects wines that would make a set of favourites too large.
+func checkCapacity(ctx context.Context, set *variable.SetHandle[WineID], wines []WineID) error {
 	if len(wines) == 0 {
 		return nil
 	}
 
-	held, err := set.All(ctx)
+	current, err := set.All(ctx)
 	if err != nil {
 		return err
 	}
 
-	before := slices.Collect(held)
+	before := slices.Collect(current)
 	after := slices.Concat(before, wines)
 	slices.Sort(after)
 
@@ -124,20 +123,21 @@ func roomFor(ctx context.Context, set *variable.SetHandle[WineID], wines []WineI
 	return nil
 }
 
-// CustomerMayRead is a silo's Config.AuthorizeRead for customers. They read what [Visible] lists, and their list.
+// CustomerMayRead is a silo's Config.AuthorizeRead for customers. They may read everything that [Visible] returns, and their
+// shared list.
 func CustomerMayRead(ctx context.Context, r grains.Reading) error {
-	if ofList(r.Variable) && !r.Keys {
-		return hasJoined(ctx, r.Principal, r.Variable)
+	if isListVariable(r.Variable) && !r.Keys {
+		return checkJoined(ctx, r.Principal, r.Variable)
 	}
 
 	shared := r.View == Likes.Spec().Name || r.View == Together.Spec().Name
-	if r.Principal != "" && shared || !r.Keys && own(r.Principal, r.Variable, readableKinds...) {
+	if r.Principal != "" && shared || !r.Keys && owns(r.Principal, r.Variable, readableKinds...) {
 		return nil
 	}
 
 	return errors.New("customers may only read their own data, and how many like which wines")
 }
 
-func own(principal string, id grains.ID, kinds ...string) bool {
+func owns(principal string, id grains.ID, kinds ...string) bool {
 	return principal != "" && id.Key() == principal && slices.Contains(kinds, id.Kind())
 }

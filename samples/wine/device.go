@@ -12,7 +12,7 @@ func Device() []grains.Kind { return append(Shared(), recommend.Kind()) }
 // Named is the handle of a variable, or a view.
 type Named interface{ ID() grains.ID }
 
-// Visible returns all that a customer may read, apart from a shared list. A device that holds it can do without the silos.
+// Visible returns everything that a customer may read, apart from a shared list. A device that holds all of it can work offline.
 func Visible(p variable.Place, u UserID) []Named {
 	return []Named{
 		Favorites.At(p, u), rated.At(p, u), dismissed.At(p, u), Recs.At(p, u), Orders.At(p, u), Photos.At(p, u), Verdicts.At(p, u),

@@ -6,4 +6,4 @@ import (
 )
 
 // WithoutClassify is Shop without the process classify.
-func WithoutClassify(index *label.Index) []grains.Kind { return Grains(indexed{index}) }
+func WithoutClassify(index *label.Index) []grains.Kind { return Grains(indexLabels{index}) }

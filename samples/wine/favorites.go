@@ -9,26 +9,26 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// FavoriteStars is the rating from which a wine is a favourite.
+// FavoriteStars is the lowest rating that makes a wine a favourite.
 const FavoriteStars = 4.0
 
-// Favorites has two writers, the customer and the process classify, and a set does not say who added an element.
-// These variables tell classify what the customer has decided.
+// Favorites has two writers, the customer and the process classify, and a set does not record who added an element. These
+// variables tell classify what the customer has decided.
 var (
 	// rated are the favourites that do not depend on a photograph.
 	rated = variable.By[UserID](variable.Set[WineID]("rated"))
-	// tracked says that rated is kept up to date, from the customer's first upload on. Until then classify does
-	// not run for the customer, and a rating needs no block.
+	// tracked is on while rated is kept up to date, which is from the customer's first upload on. Until then, classify does not
+	// run for the customer, and a rating needs no transaction.
 	tracked = variable.By[UserID](variable.EWFlag("tracked"))
-	// dismissed are the wines that no photograph makes a favourite.
+	// dismissed are the wines that a photograph must not make a favourite.
 	dismissed = variable.By[UserID](variable.Set[WineID]("dismissed"))
 	// earlier are the favourites that the customer had at the first upload. They count as rated until they are dismissed.
 	// They are not put into rated, because a device that was offline then could not remove them there.
 	earlier = variable.By[UserID](variable.Set[WineID]("earlier"))
 )
 
-// AddFavorites adds favourites that stay, whatever becomes of the customer's photographs. On a device it works offline.
-// Outside of an atomic block it is two writes: repeat it after an error.
+// AddFavorites adds favourites that remain regardless of the customer's photographs. On a device it works offline. Outside a
+// transaction it makes two separate writes, so retry it after an error.
 func AddFavorites(ctx context.Context, p variable.Place, u UserID, wines ...WineID) error {
 	if err := rated.At(p, u).Add(ctx, wines...); err != nil {
 		return err
@@ -37,7 +37,7 @@ func AddFavorites(ctx context.Context, p variable.Place, u UserID, wines ...Wine
 }
 
 // RemoveFavorite removes a favourite, so that no photograph brings it back. On a device it works offline.
-// Outside of an atomic block it is three writes: repeat it after an error.
+// Outside a transaction it makes three separate writes, so retry it after an error.
 func RemoveFavorite(ctx context.Context, p variable.Place, u UserID, wine WineID) error {
 	if err := rated.At(p, u).Remove(ctx, wine); err != nil {
 		return err
@@ -56,7 +56,7 @@ func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 		if err := r.Wine.check(); err != nil {
 			return err
 		}
-		if !(1 <= r.Stars && r.Stars <= 5) { // NaN too
+		if !(1 <= r.Stars && r.Stars <= 5) { // also rejects NaN
 			return fmt.Errorf("wine %s has %v stars: give 1 to 5", r.Wine, r.Stars)
 		}
 
@@ -87,7 +87,8 @@ func (u *user) RemoveFavorite(ctx context.Context, wine WineID) error {
 	return txn.Atomic(ctx, u, func(ctx context.Context) error { return RemoveFavorite(ctx, u, u.Key(), wine) })
 }
 
-// trackRatings runs in the block of each upload. At the first, no favourite comes from a photograph, so all were rated.
+// trackRatings runs in the transaction of each upload, and starts tracking at the first one. At that point no favourite comes
+// from a photograph, so all of them count as rated.
 func (u *user) trackRatings(ctx context.Context) error {
 	if on, err := tracked.At(u, u.Key()).On(ctx); err != nil || on {
 		return err

@@ -13,21 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
-// What is shared, one set for each customer.
+// The shared variables, with one set per customer.
 var (
 	// Favorites are written by [AddFavorites], [RemoveFavorite], User and the process classify.
 	Favorites = variable.By[UserID](variable.Set[WineID]("favorites"))
-	// Recs are written by the process recommend; a purchase takes off what was bought.
+	// Recs are the recommendations, which the process recommend writes. A purchase removes the wine that was bought.
 	Recs = variable.By[UserID](variable.Set[WineID]("recs"))
-	// Orders are written by purchases alone.
+	// Orders are written only by purchases.
 	Orders = variable.By[UserID](variable.Set[Order]("orders"))
 )
 
-// What follows from it.
+// The views that are derived from Favorites.
 var (
-	// Likes says of each wine how many like it.
+	// Likes counts, for each wine, the customers who like it.
 	Likes = flow.CountBy("likes", flow.Each(Favorites), wineOf)
-	// Together says of each pair of wines how many like both.
+	// Together counts, for each pair of wines, the customers who like both.
 	Together = flow.CountTogether("together", flow.Each(Favorites), userOf, wineOf, byID)
 )
 
@@ -38,12 +38,12 @@ func byID(a, b WineID) int                       { return strings.Compare(string
 const (
 	// Recommended is how many wines are recommended to each customer.
 	Recommended = 10
-	// Round is the least time between two recommendations to a customer because of what others like.
+	// Round is the minimum interval at which other customers' changes update a customer's recommendations.
 	Round = 2 * time.Second
 )
 
-// recommend runs for a customer when the customer's favourites, list or orders change, and in rounds when what
-// all others like does.
+// recommend runs for a customer when the customer's favourites, list or orders change. When other customers' favourites change,
+// it runs at most once per Round.
 var recommend = dataflow.ForEach("recommend", Favorites, func(ctx context.Context, t *dataflow.Turn, u UserID) error {
 	graph, err := dataflow.Shared(ctx, t, "graph", likedTogether)
 	if err != nil {
@@ -77,7 +77,7 @@ var recommend = dataflow.ForEach("recommend", Favorites, func(ctx context.Contex
 	return Recs.At(t, u).Assign(ctx, wines(graph.Recommend(favorites, bought, Recommended)))
 }, dataflow.Round(Round))
 
-// likedTogether is the graph that the recommendations of a round walk over.
+// likedTogether builds the graph from which the recommendations of a round are computed.
 func likedTogether(ctx context.Context, t *dataflow.Turn) (*walk.Graph, error) {
 	likes, err := dataflow.On(t, Likes).All(ctx)
 	if err != nil {

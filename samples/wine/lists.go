@@ -12,11 +12,11 @@ import (
 // ListID names a list of favourites that friends keep together.
 type ListID string
 
-// What friends share. Their devices exchange Lists and Toasts directly, also while no silo is reachable.
+// The variables that friends share. Their devices exchange Lists and Toasts directly, even while no silo is reachable.
 var (
-	// Joined is the list of each customer, if any. Only the shop writes it.
+	// Joined holds the list that each customer has joined, if any. Only the shop writes it.
 	Joined = variable.By[UserID](variable.Register[ListID]("joined"))
-	// Lists count as favourites for the recommendations of all who have joined.
+	// Lists holds the wines of each list. They count as favourites in the recommendations of everyone who has joined the list.
 	Lists = variable.By[ListID](variable.Set[WineID]("lists"))
 	// Toasts counts how often the friends of a list have raised a glass.
 	Toasts = variable.By[ListID](variable.Counter("toasts"))
@@ -37,10 +37,10 @@ func sharedFavorites(ctx context.Context, p variable.Place, u UserID) ([]WineID,
 	return slices.Collect(all), nil
 }
 
-func ofList(id grains.ID) bool { return id.Kind() == Lists.Name || id.Kind() == Toasts.Name }
+func isListVariable(id grains.ID) bool { return id.Kind() == Lists.Name || id.Kind() == Toasts.Name }
 
-// hasJoined refuses a variable of another list than the customer's. It is for hooks.
-func hasJoined(ctx context.Context, principal string, id grains.ID) error {
+// checkJoined returns an error unless the variable belongs to the list that the customer has joined. Call it only from a hook.
+func checkJoined(ctx context.Context, principal string, id grains.ID) error {
 	list, _, err := Joined.At(grains.HookOf(ctx), UserID(principal)).Value(ctx)
 	if err == nil && (list == "" || string(list) != id.Key()) {
 		return errors.New("customers may only use the list that they have joined")

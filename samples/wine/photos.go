@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the methods of User for photographs. Upload stores the bytes in a Picture grain and adds the hash to Photos,
-// in one atomic block. That change starts the process classify, whose verdict Upload waits for briefly.
+// This file has the methods of User for photographs. Upload stores the bytes in a Picture grain and adds the hash to Photos, in
+// one transaction. That change starts the process classify, whose verdict Upload waits for briefly.
 
 // Photos names the photographs of each customer. User.Upload and User.RemovePhoto write it.
 var Photos = variable.By[UserID](variable.Set[PhotoID]("photos"))
@@ -19,30 +19,30 @@ var Photos = variable.By[UserID](variable.Set[PhotoID]("photos"))
 const (
 	// MaxPhoto is the largest upload in bytes. It leaves room for the rest of a call, whose limit is 1 MiB.
 	MaxPhoto = 1_000_000
-	// verdictWithin is how long an upload waits for classify. Other calls of that customer wait meanwhile.
-	verdictWithin = time.Second
-	verdictEvery  = 10 * time.Millisecond
+	// verdictTimeout is how long an upload waits for classify. Other calls of that customer wait meanwhile.
+	verdictTimeout      = time.Second
+	verdictPollInterval = 10 * time.Millisecond
 )
 
-// Match is the answer to an upload: the name of the photograph, and its [Verdict].
+// Match is the result of an upload: the id of the photograph, and its [Verdict].
 type Match struct {
-	Wine    WineID  // the wine that is most alike
-	Score   float64 // how much, 0 to 1
-	Known   bool    // whether that is enough to say that it is this wine
+	Wine    WineID  // the most similar wine
+	Score   float64 // the similarity, from 0 to 1
+	Known   bool    // whether the similarity is high enough to identify the wine
 	Photo   PhotoID
 	Pending bool // the photograph is kept, but has no verdict yet: read [Verdicts] later
 }
 
-// Errors about photographs. An upload that is no JPEG at all gives a *[NotJPEG].
+// Errors about photographs. An upload that is not a JPEG returns a *[NotJPEG].
 var (
 	ErrPhotoSize = errors.New("photograph of unacceptable size")
 	ErrNoLabels  = errors.New("this silo was started without label photographs")
 	ErrNoPhoto   = errors.New("no such photograph")
 )
 
-// NotJPEG is the error of an upload that is something else, or a damaged JPEG.
+// NotJPEG is the error for an upload that is in another format, or is a damaged JPEG.
 type NotJPEG struct {
-	Format string // as its first bytes say, such as "image/png"; "" if it has none
+	Format string // detected from the first bytes, such as "image/png"; "" for an empty upload
 }
 
 func (e *NotJPEG) Error() string {
@@ -86,16 +86,16 @@ func (u *user) Upload(ctx context.Context, jpeg []byte) (Match, error) {
 
 // awaitVerdict returns no error, because the photograph is kept whether or not its verdict can be read in time.
 func (u *user) awaitVerdict(ctx context.Context, id PhotoID) Match {
-	ctx, cancel := context.WithTimeout(ctx, verdictWithin)
+	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
 
 	for {
-		if v, held, err := Verdicts.At(u, u.Key()).Get(ctx, id); err == nil && held {
+		if v, found, err := Verdicts.At(u, u.Key()).Get(ctx, id); err == nil && found {
 			return Match{Wine: v.Wine, Score: float64(v.Permille) / 1000, Known: v.Known, Photo: id}
 		}
 
 		select {
-		case <-time.After(verdictEvery):
+		case <-time.After(verdictPollInterval):
 		case <-ctx.Done():
 			return Match{Photo: id, Pending: true}
 		}

@@ -14,7 +14,7 @@ import (
 // PhotoID names a photograph: the SHA-256 hash of its bytes, in hexadecimal.
 type PhotoID string
 
-// PhotoIDOf returns the name of a photograph.
+// PhotoIDOf returns the id of a photograph.
 func PhotoIDOf(jpeg []byte) PhotoID { return PhotoID(fmt.Sprintf("%x", sha256.Sum256(jpeg))) }
 
 // Thumbnails hold the reduced form of each picture, or "" once it is deleted. The process classify reads them,
@@ -58,11 +58,11 @@ func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
 		}
 
 		if len(owners) == 0 {
-			small, err := p.labels.Reduce(jpeg)
+			thumbnail, err := p.labels.Reduce(jpeg)
 			if err != nil {
 				return err
 			}
-			if err := p.store(ctx, jpeg, small); err != nil {
+			if err := p.store(ctx, jpeg, thumbnail); err != nil {
 				return err
 			}
 		}
@@ -75,7 +75,7 @@ func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
 }
 
 func (p *picture) Fetch(ctx context.Context, owner UserID) (jpeg []byte, err error) {
-	// Not AtomicValue: the ledger may keep the value of such a block for a repeated call.
+	// AtomicValue is avoided here, because the ledger may store its result in case the call is retried.
 	err = txn.Atomic(ctx, p, func(ctx context.Context) (err error) {
 		_, err = p.ownersWith(ctx, owner)
 		if err == nil {
@@ -119,8 +119,8 @@ func (p *picture) ownersWith(ctx context.Context, owner UserID) ([]UserID, error
 	return owners, err
 }
 
-func (p *picture) store(ctx context.Context, jpeg []byte, small string) error {
-	if err := Thumbnails.At(p, p.Key()).Set(ctx, small); err != nil {
+func (p *picture) store(ctx context.Context, jpeg []byte, thumbnail string) error {
+	if err := Thumbnails.At(p, p.Key()).Set(ctx, thumbnail); err != nil {
 		return err
 	}
 

@@ -17,13 +17,13 @@ type (
 	UserID string
 	// WineID names a wine.
 	WineID string
-	// OrderID names an order; no two are the same.
+	// OrderID is the unique id of an order.
 	OrderID string
 	// Money is an amount in cents.
 	Money int64
 )
 
-// check refuses what cannot be the name of a wine.
+// check returns an error if w is not a valid wine id.
 func (w WineID) check() error {
 	if w == "" || len(w) > 200 {
 		return fmt.Errorf("the name of a wine has 1 to 200 bytes, and this one has %d", len(w))
@@ -44,27 +44,27 @@ type Order struct {
 	Price Money
 }
 
-// Wallet is a customer's money. What was deposited is Balance + Spent.
+// Wallet is a customer's money. The total of all deposits is Balance + Spent.
 type Wallet struct {
 	Balance Money
 	Spent   Money
-	Orders  int64 // that Spent paid for; the orders are numbered by it
+	Orders  int64 // the number of orders so far; also used to number them
 }
 
-// Shelf is a cellar's stock of one wine. What was put there is Bottles + Sold.
+// Shelf is a cellar's stock of one wine. The total ever stocked is Bottles + Sold.
 type Shelf struct {
 	Bottles int64
 	Sold    int64
-	Price   Money // of a bottle
+	Price   Money // per bottle
 }
 
-// Errors of a purchase, which then has no effect.
+// Errors of a purchase. A purchase that fails with one of them has no effect.
 var (
 	ErrNoMoney  = errors.New("not enough money")
 	ErrNoBottle = errors.New("no bottle left")
 )
 
-// ErrAmount refuses amounts of money, and of bottles, that are not positive or are too large.
+// ErrAmount is returned for an amount of money or a number of bottles that is not positive or is too large.
 var ErrAmount = errors.New("not an amount")
 
 // add adds a positive amount. A negative one would take money out, and a sum that overflows would be a debt.
@@ -82,8 +82,8 @@ type User interface {
 	Rate(ctx context.Context, ratings []Rating) error
 	// RemoveFavorite removes a favourite. A rating can bring it back, but a photograph cannot.
 	RemoveFavorite(ctx context.Context, wine WineID) error
-	// Upload keeps a photograph of a bottle, and waits up to a second for the process classify to name the
-	// wine, which becomes a favourite. Repeating it does no harm. Errors: *NotJPEG, ErrPhotoSize, ErrNoLabels.
+	// Upload keeps a photograph of a bottle, and waits up to a second for the process classify to name the wine, which becomes a
+	// favourite. It is safe to retry. Errors: *NotJPEG, ErrPhotoSize, ErrNoLabels.
 	Upload(ctx context.Context, jpeg []byte) (Match, error)
 	// Photo returns a photograph that this customer has uploaded. Error: ErrNoPhoto.
 	//grain:readonly
@@ -96,8 +96,8 @@ type User interface {
 	// Balance returns the wallet.
 	//grain:readonly
 	Balance(ctx context.Context) (Wallet, error)
-	// Purchase buys a bottle of the wine: the order is written, the bottle taken, the price paid, and
-	// the wine no longer recommended; or, with an error, nothing of it. Errors: ErrNoMoney, ErrNoBottle.
+	// Purchase buys a bottle of the wine. It atomically writes the order, takes the bottle, debits the price, and removes the
+	// wine from the recommendations. Errors: ErrNoMoney, ErrNoBottle.
 	Purchase(ctx context.Context, wine WineID) (Order, error)
 }
 
@@ -108,14 +108,14 @@ type Cellar interface {
 	Put(ctx context.Context, bottles int64, price Money) error
 	// Take removes bottles that are sold and returns what they cost. Errors: ErrNoBottle, ErrAmount.
 	Take(ctx context.Context, bottles int64) (Money, error)
-	// Shelf returns what is there.
+	// Shelf returns the current stock.
 	//grain:readonly
 	Shelf(ctx context.Context) (Shelf, error)
 	// Return puts back bottles that were taken. Error: ErrAmount.
 	Return(ctx context.Context, bottles int64) error
 }
 
-// A purchase computes little, so users and cellars are on the silo that commits it.
+// A purchase computes little, so users and cellars are placed on the silo that commits it.
 //
 //grain:place ledger
 type user struct {
@@ -129,7 +129,7 @@ func newUser(labels Labels) *user { return &user{hasLabels: labels != nil} }
 func (u *user) Deposit(ctx context.Context, amount Money) error {
 	return txn.Atomic(ctx, u, func(ctx context.Context) error {
 		return u.wallet.Update(ctx, func(w *Wallet) error {
-			total, err := add(w.Balance+w.Spent, amount) // no purchase makes it larger
+			total, err := add(w.Balance+w.Spent, amount) // a purchase never increases this sum, so only a deposit can overflow it
 			w.Balance = total - w.Spent
 			return err
 		})

@@ -72,7 +72,7 @@ func TestPurchase(t *testing.T) {
 	require.ErrorIs(t, err, wine.ErrAmount)
 	recommend := func(wines ...wine.WineID) {
 		require.NoError(t, wine.Recs.At(c, "alice").Add(ctx, wines...))
-		for i := range 3 { // a block removes what the silo where it runs has heard of
+		for i := range 3 { // a transaction removes the elements that its silo has seen
 			same(t, recs(c.Silo(i), "alice"), "rioja", "barolo")
 		}
 	}

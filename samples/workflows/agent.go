@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Allowed is the user's answer to Services.AskUser. Send it with InRound, so that it allows only what was asked.
+// Allowed is the user's answer to Services.AskUser. Send it with InRound, so that it applies only to the question that was asked.
 var Allowed = txn.Signal[bool]("allowed")
 
 // Agent asks a model, uses the tool that it names, and repeats that until the model says "done". The user must allow each use of the

@@ -13,7 +13,8 @@ var ManagerVerdict = txn.Signal[string]("manager-verdict")
 // DirectorVerdict is the director's "yes" or "no".
 var DirectorVerdict = txn.Signal[string]("director-verdict")
 
-// Expense pays a small claim at once. A larger one goes to the manager, after two days to the director, and expires after five more.
+// Expense pays a small claim at once. A larger one goes to the manager, after two days to the director, and expires after five
+// more days.
 var Expense = txn.Saga("expense",
 	txn.Call(askManager, nil).If(isOpen),
 	txn.Await(ManagerVerdict, decide, nil).If(isOpen).Timeout(2*day).

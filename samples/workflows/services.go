@@ -32,7 +32,7 @@ type Services interface {
 
 func servicesOf(ctx context.Context) Services { return txn.Dependency[Services](ctx) }
 
-// mail sends a message about the run of the present step.
+// mail sends a message about the run of the current step.
 func mail(ctx context.Context, template string) error {
 	return servicesOf(ctx).Mail(ctx, grains.CallKey(ctx), template, txn.TryOf(ctx).Run)
 }

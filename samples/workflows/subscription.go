@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Subscription charges a customer every month, until the run is cancelled. A declined card is tried again after three days, and
-// the third refusal ends the subscription. The id of a run is the customer.
+// Subscription charges a customer every month, until the run is cancelled. A declined card is retried after three days, and the
+// third decline ends the subscription. The id of a run is the customer.
 var Subscription = txn.Saga("subscription",
 	txn.Call(begin, goodbye), // Cancel runs the compensation
 	txn.Call(charge, nil).At(nextCharge).
@@ -17,7 +17,7 @@ var Subscription = txn.Saga("subscription",
 		BackTo("charge", func(p *Plan) bool { return p.Declined < 3 }),
 	txn.Call(goodbye, nil).Pivot()) // a Cancel is now too late, so nobody gets two goodbyes
 
-// Plan counts the months that are paid, and the refusals since the last payment.
+// Plan counts the months that are paid, and the declined charges since the last payment.
 type Plan struct {
 	Since          time.Time
 	Paid, Declined int

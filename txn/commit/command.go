@@ -11,23 +11,23 @@ import (
 )
 
 // This file defines the entries of a ledger's log: the commands for client numbers and silos, the format versions, and the
-// encoding of an entry. Coordinators and silos encode entries, and Ledger.Apply decodes them. Other commands are in id.go
-// (Decision), change.go, erase.go, span_command.go and region_command.go. The functions put…, take… and most decode… are
+// encoding of an entry. Coordinators and silos encode entries, and Ledger.Apply decodes them. Other commands are in transaction_types.go
+// (Decision), devices_change.go, erase.go, twophase_command.go and regions_command.go. The functions put…, take… and most decode… are
 // generated into format_gen.go from the pb tags and directives.
 
-// Command is one thing that an entry asks of the ledger: [Register], [Decision], [Inquire], [Confirm],
-// [End], [Logged], [Left], [MarkView], [HandIn] or [Erase]; with several ledgers also [Prepare] and its kin, and with
-// regions [SetRegion] and its kin.
+// Command is one request within a log entry: [Register], [Decision], [Inquire], [Confirm], [End], [Logged], [Left], [MarkView],
+// [HandIn] or [Erase]. Clusters with several ledgers also use [Prepare] and the other two-phase commit commands, and linked
+// regions use [SetRegion] and the other region commands.
 type Command interface {
 	tag() protowire.Number
 	body(b []byte) []byte
 }
 
-// An entry of a ledger's log is one byte, its format from 1 to 8, and then this message. The commands are applied in the order of
-// their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
-// Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a counter cannot hold.
-// Format 7 adds the commands from 17 to 21, and format 8 the marks of views and the hashes of tallies.
-// An entry with a field that its format lacks is Invalid.
+// An entry of a ledger's log is one byte, its format from 1 to 8, followed by this message. The commands are applied in the order
+// in which they are encoded. Format 2 adds late decisions, format 3 owners and calls, format 4 pushes, and format 5 checks,
+// patches and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a
+// counter cannot hold. Format 7 adds the commands 17 to 21, and format 8 view marks and the hashes of tallies. An entry with a
+// field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
@@ -35,31 +35,30 @@ type Command interface {
 //pb:fields 16=erase,type=[]Erase 17=setRegion,type=[]SetRegion 18=setOther,type=[]SetOther 19=imports,type=[]Import 20=tidy,type=[]bytes
 //pb:fields 21=purge,type=[]Purge 22=markView,type=[]MarkView
 
-// Register asks for a new client number. Answered Done, with the number. Asking twice wastes a number
-// and does no other harm.
+// Register requests a new client number. Its result is Done, with the number. A duplicate request wastes a number, but does no
+// other harm.
 //
 //pb:options append=body given=decoding
 type Register struct {
-	// Owner is who may use the number. It requires [view.Format] 3: leave it out until all members have that.
+	// Owner identifies who may use the number. It requires [view.Format] 3: omit it until all members support that format.
 	Owner Owner `pb:"1,omitzero,get=decodeOwner,known=c.format>=formatV3"`
 }
 
-// Inquire asks for a block's outcome. Where the ledger knows none, it first records the abort, so that
-// a decision that is still on its way is refused, and then answers Aborted.
+// Inquire asks for a transaction's outcome. If the ledger knows no outcome, it first records an abort, so that a decision that is
+// still in flight will be refused, and then answers Aborted.
 //
 //pb:options append=body decode=decodeInquire
 type Inquire struct {
 	ID ID     `pb:"inline"`
-	N  uint32 `pb:"3,get=uint32Of"` // attempts up to N are aborted, later ones may commit; 0: all that will ever be
-	// Past, if not 0, is for a coordinator that takes an ID over from another coordinator, which may still run. The ledger
-	// then aborts the next Past attempts after the last one that it knows to be aborted, and not those up to N. No other
-	// asker gets the same Attempt.N as its answer. So the attempts after that one (see [NewBlockAfter]) have unique names, as
-	// long as no coordinator makes more than Past attempts. A committed part of a call still counts only if N is 0.
+	N  uint32 `pb:"3,get=uint32Of"` // attempts up to N are aborted, and later ones may commit; 0 means all attempts, including future ones
+	// Past, if not 0, is for a coordinator that takes over an ID from another coordinator, which may still be running. Instead of
+	// the attempts up to N, the ledger then aborts the next Past attempts after the last one that it knows to be aborted. No
+	// other caller gets the same Attempt.N in its result. So the attempts after that one (see [NewBlockAfter]) have unique names,
+	// as long as no coordinator makes more than Past attempts. A committed part of a call still counts only if N is 0.
 	Past uint32 `pb:"4,get=uint32Of"`
 }
 
-// Confirm says that the client needs no results of its sequences up to UpTo any more: they are
-// Forgotten from here on.
+// Confirm declares that the client no longer needs the results of its sequences up to UpTo. They are Forgotten from then on.
 //
 //pb:options append=body decode=decodeConfirm
 type Confirm struct {
@@ -67,16 +66,15 @@ type Confirm struct {
 	UpTo   uint64 `pb:"2"`
 }
 
-// End says that a client is gone for good: all its ids are Forgotten, and refused as new.
+// End declares that a client has terminated. All its ids are Forgotten, and cannot be used for new transactions.
 //
 //pb:options append=body decode=decodeEnd 1=Client
 type End struct{ Client uint64 }
 
-// Logged says that all replicas of variables on a silo have durably logged every delta that the silo has
-// drained of the entries up to Pos. From its first Logged on, deltas are kept for the silo. A silo sends one
-// before variables are kept on it, and whenever it begins anew, even with nothing to report. Positions only
-// grow; one that is not yet applied is refused as Invalid. The leader sends it in the name of a silo that has handed its
-// variables over, and is not a replica of any.
+// Logged reports that all replicas of variables on a silo have durably logged every delta that the silo has drained from the
+// entries up to Pos. The ledger keeps deltas for a silo from its first Logged on. A silo sends one before it hosts any variable,
+// and whenever it starts again, even if it has nothing to report. Positions only increase, and a position that is not yet applied
+// is refused as Invalid. The leader sends Logged on behalf of a silo that has handed over its variables and replicates none.
 //
 //pb:options append=body decode=decodeLogged
 type Logged struct {
@@ -84,22 +82,22 @@ type Logged struct {
 	Pos  uint64 `pb:"2"`
 }
 
-// Left says that a silo keeps no variables any more. The ledger stops keeping deltas for it, even those that it has not
-// logged. For a silo that the ledger does not wait for, Left changes nothing.
+// Left reports that a silo no longer hosts variables. The ledger stops keeping deltas for it, even those that it has not logged.
+// For a silo that the ledger does not wait for, Left changes nothing.
 //
 //pb:options append=body decode=decodeLeft 1=Silo,get=siloNameOf
 type Left struct{ Silo string }
 
 const (
-	// The first byte of every entry says which build can apply it. Results have formatV1.
+	// The first byte of every entry is its format, which determines which builds can apply it. Results always have formatV1.
 	formatV1 = 1
 	formatV2 = 2 // decisions may be Late
-	formatV3 = 3 // numbers have owners, and decisions the call that they are a part of
-	formatV4 = 4 // devices hand in changes
+	formatV3 = 3 // client numbers have owners, and decisions name the call that they are a part of
+	formatV4 = 4 // devices push changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete
-	formatV7 = 7 // ledgers count the blocks that span them, an erasure drops reasons, and regions are linked
-	formatV8 = 8 // ledger 0 has marks of views, and may keep its outbox in its store; tallies have hashes
+	formatV7 = 7 // ledgers count the transactions that span them, an erasure drops reasons, and regions are linked
+	formatV8 = 8 // ledger 0 has view marks, and may keep its outbox in its store; tallies have hashes
 
 	newestFormat = formatV8
 
@@ -117,17 +115,17 @@ const (
 
 var errMalformed = errors.New("malformed")
 
-// EncodeEntry makes one log entry of several commands, which are applied in their order. Its results
-// come back in that order too: see [DecodeResults].
+// EncodeEntry encodes several commands as one log entry. The commands are applied in order, and their results are returned in the
+// same order: see [DecodeResults].
 func EncodeEntry(cmds ...Command) []byte {
-	room := 24 * len(cmds)
+	size := 24 * len(cmds)
 	for _, c := range cmds {
 		if d, ok := c.(Decision); ok {
-			room += d.room()
+			size += d.room()
 		}
 	}
 
-	b := append(make([]byte, 0, 1+room), formatV1)
+	b := append(make([]byte, 0, 1+size), formatV1)
 	for _, c := range cmds {
 		b[0] = max(b[0], formatOf(c))
 		b = wire.AppendElement(b, c.tag(), c, func(b []byte, c Command) []byte { return c.body(b) })
@@ -136,8 +134,7 @@ func EncodeEntry(cmds ...Command) []byte {
 	return b
 }
 
-// EncodeDecision is [EncodeEntry] of a decision, and of a confirmation behind it unless its UpTo is 0. It allocates only the
-// entry.
+// EncodeDecision is [EncodeEntry] for a decision followed by c, which is omitted if its UpTo is 0. It allocates only the entry.
 func EncodeDecision(d *Decision, c Confirm) []byte {
 	b := append(make([]byte, 0, 32+d.room()), d.format(), tagDecision<<3|byte(protowire.BytesType), 0)
 	b = wire.Sealed(putDecision(b, d), len(b))
@@ -149,7 +146,7 @@ func EncodeDecision(d *Decision, c Confirm) []byte {
 	return wire.Sealed(c.body(b), len(b))
 }
 
-// formatOf is the first format of entries that can have a command.
+// formatOf returns the oldest entry format that can contain the command.
 func formatOf(c Command) byte {
 	switch c := c.(type) {
 	case Prepare:
@@ -194,7 +191,7 @@ func formatOf(c Command) byte {
 		return c.format()
 	}
 
-	if isForRegions(c.tag()) { // by its number, so that a page does not link these types
+	if isForRegions(c.tag()) { // checks the tag, so that browser builds do not link the region types
 		return RegionFormat
 	}
 
@@ -222,7 +219,7 @@ func (d Decision) format() byte {
 	return formatV1
 }
 
-// Form is the format of an entry. Builds that do not know it must not apply the entry.
+// Form returns the format of an entry. Builds that do not support the format must not apply the entry.
 func Form(entry []byte) int {
 	if len(entry) == 0 {
 		return formatV1
@@ -238,15 +235,15 @@ func Known(entry []byte) error {
 	return nil
 }
 
-// DecodeEntry is the inverse of [EncodeEntry]. It allocates in proportion to b, whoever made it. What
-// it returns shares b's memory.
+// DecodeEntry is the inverse of [EncodeEntry]. Its allocations are proportional to the size of b, even for untrusted input. The
+// result aliases b.
 func DecodeEntry(b []byte) ([]Command, error) { return decodeEntry(b, nil) }
 
-// commandBytes is what a command of a client's entry is counted as, besides its lists.
+// commandBytes is the memory that is metered for each command in a client's entry, in addition to the command's lists.
 const commandBytes = 512
 
-// decodeEntry decodes into the memory of a scratch, if there is one.
-func decodeEntry(b []byte, into *scratch) ([]Command, error) {
+// decodeEntry implements DecodeEntry. If buffers is not nil, it decodes into that reusable memory.
+func decodeEntry(b []byte, buffers *scratch) ([]Command, error) {
 	if len(b) == 0 || b[0] == 0 {
 		return nil, fmt.Errorf("commit: entry: %w: unknown format", errMalformed)
 	}
@@ -255,13 +252,13 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	}
 
 	var cmds []Command
-	if into != nil {
-		cmds = into.commands[:0]
+	if buffers != nil {
+		cmds = buffers.commands[:0]
 	}
 
 	err := eachField(b[1:], func(f wire.Field) error {
 		_, body := f.Raw()
-		c, err := into.decodeCommand(f.Number, body, b[0], len(cmds))
+		c, err := buffers.decodeCommand(f.Number, body, b[0], len(cmds))
 		if err != nil {
 			return err
 		}
@@ -277,8 +274,8 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	return cmds, nil
 }
 
-// decodeCommand reads a command of an entry of that format. Its error texts become results, and so a part of the ledger's
-// hash. All builds that know the format must therefore return the same texts.
+// decodeCommand decodes one command of an entry with the given format. Its error texts become results, and so are included in the
+// ledger's hash. All builds that support the format must therefore return the same texts.
 func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 	switch n {
 	case tagRegister:
@@ -299,7 +296,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		return decodeLeft(b)
 	case tagHandIn:
 		if format >= formatV4 {
-			return decoding{format: format}.handIn(b)
+			return decoding{format: format}.decodePush(b)
 		}
 	case tagErase:
 		if format >= formatV6 {
@@ -330,26 +327,26 @@ func (End) tag() protowire.Number      { return tagEnd }
 func (Logged) tag() protowire.Number   { return tagLogged }
 func (Left) tag() protowire.Number     { return tagLeft }
 
-// room is about how many bytes a decision takes.
+// room estimates the size of the encoded decision, in bytes. The generated encoder calls it to reserve capacity.
 func (d Decision) room() int {
-	const beside = 24 // tags, lengths and numbers of one part
-	n := 2*beside + len(d.Reply)
+	const overhead = 24 // tags, lengths and numbers of one read, write or operation
+	n := 2*overhead + len(d.Reply)
 	for _, r := range d.Reads {
-		n += beside + len(r.Key.Grain.Kind()) + len(r.Key.Grain.Key())
+		n += overhead + len(r.Key.Grain.Kind()) + len(r.Key.Grain.Key())
 	}
 
 	for _, w := range d.Writes {
-		n += beside + len(w.Key.Grain.Kind()) + len(w.Key.Grain.Key()) + len(w.Value)
+		n += overhead + len(w.Key.Grain.Kind()) + len(w.Key.Grain.Key()) + len(w.Value)
 	}
 
 	for _, o := range d.Ops {
-		n += beside + len(o.Variable.Kind()) + len(o.Variable.Key()) + len(o.Op)
+		n += overhead + len(o.Variable.Kind()) + len(o.Variable.Key()) + len(o.Op)
 	}
 
 	return n
 }
 
-// appendOperation leaves out the position, unless the decision is late.
+// appendOperation encodes an operation. It omits the position unless the decision is late.
 func (d *Decision) appendOperation(b []byte, o Operation) []byte {
 	if !d.Late {
 		o.At = 0

@@ -8,21 +8,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file bounds what the ledger remembers of devices, without ever applying a change twice. A hand-in takes copyOf each
-// device that it names, changes the copy, and stores it by update. To forget an opening is to drop its receipts, and to
-// raise a horizon to its birth. The ledger takes no change of an unknown opening that was born up to the horizon, because it
-// cannot tell whether it has applied that change. All changes here happen while an entry is applied.
+// This file bounds what the ledger remembers about devices, without ever applying a change twice. A push calls copyOf for each
+// device that it names, changes the copy, and stores it with update. To forget an opening, the ledger drops its receipts and
+// raises a horizon to the opening's start time. The ledger accepts no change from an unknown opening that began at or before the
+// horizon, because it cannot tell whether it has already applied that change. All modifications in this file happen while an
+// entry is being applied.
 
-// devices remembers which changes of devices the ledger has counted, so that none takes effect twice. Each device and its
-// openings are in memory. The receipts are rows (receipt_rows.go). A device that is forgotten leaves a tombstone (gone.go,
-// tombstone.go).
+// devices remembers which changes of devices the ledger has counted, so that none takes effect twice. Devices and their openings
+// are in memory. The receipts are stored as rows (devices_receipt_rows.go). A device that is forgotten leaves a tombstone (devices_expiry.go,
+// devices_tombstone.go).
 type devices struct {
-	usage *usages // is told of all that is added and removed
+	usage *usages // is updated on every addition and removal
 
 	all     *table[deviceKey, device]
-	gone    goneDevices
-	rows    Rows       // have the receipts
-	records ownRecords // have the tombstones
+	expired expiredDevices
+	rows    Rows       // hold the receipts
+	records ownRecords // hold the tombstones
 	times   deviceTimes
 }
 
@@ -35,17 +36,17 @@ func newDevices(rows Rows, records ownRecords, usage *usages) *devices {
 }
 
 const (
-	// keptOpenings is how many openings of a device are remembered even if the device has their answers, because a copy of
-	// its database may lack them. maxOpenings is the hard limit.
-	keptOpenings, maxOpenings = 8, 1024
-	// sharedTime is how long an opening is remembered to which changes of peers may refer.
-	sharedTime = int64(30 * 24 * time.Hour)
+	// minOpenings is how many openings of a device are remembered even if the device has received their answers, because a copy
+	// of its database may lack the answers. maxOpenings is the hard limit.
+	minOpenings, maxOpenings = 8, 1024
+	// sharedRetention is how long the ledger remembers an opening that changes of peers may refer to.
+	sharedRetention = int64(30 * 24 * time.Hour)
 	// DeviceTime is how long a device is remembered after its last change.
 	DeviceTime = 400 * 24 * time.Hour
-	// sweepTime is how often the ledger looks for devices that are older than that.
-	sweepTime = int64(24 * time.Hour)
-	// jumpTime is the longest step of time between two sweeps that counts. A longer one may come from a silo with a wrong clock.
-	jumpTime = 30 * sweepTime
+	// sweepInterval is how often the ledger looks for devices that have been inactive for DeviceTime.
+	sweepInterval = int64(24 * time.Hour)
+	// maxClockStep is the longest time between two sweeps that is trusted. A longer step may come from a silo with a wrong clock.
+	maxClockStep = 30 * sweepInterval
 )
 
 type deviceKey struct {
@@ -58,19 +59,19 @@ type receiptKey struct {
 	Sequence
 }
 
-// device is copied before it is changed: a snapshot may be reading it.
+// device is what the ledger remembers about a device. It is copied before it is changed, because a snapshot may be reading it.
 type device struct {
-	// horizon is the latest Opening.Born among the forgotten openings. An unknown opening that was born after it is new.
+	// horizon is the latest Opening.Born among the forgotten openings. An unknown opening that began after it is new.
 	horizon  int64
-	openings []opening // by birth
+	openings []opening // sorted by born
 }
 
 // opening is what the ledger remembers of an [Opening].
 type opening struct {
 	name          crdt.Actor
-	born, touched int64 // touched is a time from deviceTimes.believed
+	born, touched int64 // touched is the time of the last push, from deviceTimes.adjusted
 	shared        bool
-	bytes, denied int64 // of its receipts: see chargeReceipt
+	bytes, denied int64 // quota used by its receipts: see chargeReceipt
 }
 
 func (d *device) find(name crdt.Actor) int {
@@ -78,51 +79,53 @@ func (d *device) find(name crdt.Actor) int {
 }
 
 // put stores a device.
-func (d *devices) put(k deviceKey, one device) {
+func (d *devices) put(k deviceKey, dev device) {
 	if _, known := d.all.get(k); !known {
 		d.usage.add(k.owner, 1, DeviceSize)
 	}
-	d.all.put(k, one)
+	d.all.put(k, dev)
 }
 
-// copyOf returns a device for a hand-in to change. One that is not known begins at the horizon of all forgotten devices.
+// copyOf returns a copy of a device for a push to change. An unknown device starts with the common horizon of all forgotten
+// devices.
 func (d *devices) copyOf(k deviceKey) *device {
-	d.purge(k) // a gone device first gets its tombstone, and then counts as unknown
-	one, known := d.all.get(k)
-	one.openings = slices.Clone(one.openings)
+	d.purge(k) // an expired device first gets its tombstone, and is then treated as unknown
+	dev, known := d.all.get(k)
+	dev.openings = slices.Clone(dev.openings)
 
 	if !known {
-		one.horizon = d.times.horizon
+		dev.horizon = d.times.horizon
 	}
 
-	return &one
+	return &dev
 }
 
-// update stores a copy that a hand-in has changed. It forgets the oldest openings, if the device has their answers.
-func (d *devices) update(in *HandIn, id uint64, one *device) {
-	k := deviceKey{in.Owner, id}
-	d.noteFirstHorizon(k, one.horizon)
+// update stores a copy that a push has changed. It forgets the oldest openings if the device has received their answers.
+func (d *devices) update(push *HandIn, id uint64, dev *device) {
+	k := deviceKey{push.Owner, id}
+	d.noteFirstHorizon(k, dev.horizon)
 
-	for len(one.openings) > 0 && d.prunes(in, id, one.openings[0], len(one.openings)) {
-		o := one.openings[0]
-		d.usage.charge(in.Owner, -o.bytes, -o.denied)
+	for len(dev.openings) > 0 && d.shouldPrune(push, id, dev.openings[0], len(dev.openings)) {
+		o := dev.openings[0]
+		d.usage.charge(push.Owner, -o.bytes, -o.denied)
 		d.removeReceipts(k, o)
-		one.horizon = max(one.horizon, o.born)
-		one.openings = one.openings[1:]
+		dev.horizon = max(dev.horizon, o.born)
+		dev.openings = dev.openings[1:]
 	}
 
-	d.put(k, *one)
+	d.put(k, *dev)
 }
 
-// prunes says whether a hand-in makes the ledger forget o. o is the oldest opening of device id, and of is the number of
-// that device's openings. The opening is still needed if another device hands in, if the device lacks its answers (it has
-// those of the openings born before in.Open), or if changes of peers may refer to it.
-func (d *devices) prunes(in *HandIn, id uint64, o opening, of int) bool {
-	needed := id != in.Device || o.born >= in.Open || o.shared && d.times.believed(in.Now)-o.touched < sharedTime
-	return of > keptOpenings && (!needed || of > maxOpenings)
+// shouldPrune reports whether a push makes the ledger forget o, the oldest of the numOpenings openings of device id. The opening
+// is still needed if another device is pushing, if the device lacks the opening's answers (it has those of the openings that
+// began before push.Open), or if changes of peers may refer to the opening.
+func (d *devices) shouldPrune(push *HandIn, id uint64, o opening, numOpenings int) bool {
+	needed := id != push.Device || o.born >= push.Open || o.shared && d.times.adjusted(push.Now)-o.touched < sharedRetention
+	return numOpenings > minOpenings && (!needed || numOpenings > maxOpenings)
 }
 
-// chargeReceipt counts a new receipt of an opening. refused says that its first change was refused.
+// chargeReceipt charges a new receipt to its opening and its owner's quota. refused is true if the receipt's first change was
+// refused.
 func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool) {
 	var denied int64
 	if refused {
@@ -134,22 +137,23 @@ func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool
 	d.usage.charge(owner, ReceiptSize(v), denied)
 }
 
-// deviceTimes is what the ledger knows of time. It has no clock, so all comes from [HandIn.Now], in nanoseconds since 1970.
+// deviceTimes is the ledger's notion of time. The ledger has no clock, so all times come from [HandIn.Now], in nanoseconds since
+// 1970.
 type deviceTimes struct {
-	latest  int64 // the last result of next
-	swept   int64 // when the ledger last looked for old devices
-	horizon int64 // of devices that are not remembered
-	skipped int64 // the sum of the jumps of time that were longer than jumpTime
+	latest  int64 // the last result of nextMaxTimestamp
+	swept   int64 // when the ledger last looked for inactive devices
+	horizon int64 // the horizon of all devices that are not remembered
+	skipped int64 // the sum of the clock jumps that were longer than maxClockStep
 }
 
-// believed returns a time without the steps that were longer than jumpTime.
-func (t *deviceTimes) believed(now int64) int64 { return now - t.skipped }
+// adjusted returns now minus the clock jumps that were longer than maxClockStep.
+func (t *deviceTimes) adjusted(now int64) int64 { return now - t.skipped }
 
-// next returns the greatest timestamp that the next change may have. The bound grows with each call, so writes that are cut
-// down to it keep their order. It is a little ahead of now, because a write must win over what it has observed, even if that
-// came from a silo with a fast clock. If the last bound is a minute or more ahead, it came from a wrong clock, and is
-// ignored.
-func (t *deviceTimes) next(now int64) int64 {
+// nextMaxTimestamp returns the greatest timestamp that the next change may have. The bound increases with each call, so writes
+// that are clamped to it keep their order. It is slightly ahead of now, because a write must win over the writes that it has
+// observed, even if they came from a silo with a fast clock. If the previous bound is a minute or more ahead, it came from a
+// wrong clock, and is ignored.
+func (t *deviceTimes) nextMaxTimestamp(now int64) int64 {
 	bound := now + int64(crdt.DefaultMaxDrift)
 	if t.latest >= bound && t.latest-bound < int64(time.Minute) {
 		bound = t.latest + 1
@@ -159,7 +163,7 @@ func (t *deviceTimes) next(now int64) int64 {
 	return bound
 }
 
-// HasDevice says whether the ledger remembers a device.
+// HasDevice reports whether the ledger remembers a device.
 func (l *Ledger) HasDevice(o Owner, id uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -167,7 +171,7 @@ func (l *Ledger) HasDevice(o Owner, id uint64) bool {
 	return known
 }
 
-// Counted says whether the ledger remembers that it has applied or refused a change of a sequence.
+// Counted reports whether the ledger remembers that it has applied or refused a change of a sequence.
 func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -180,8 +184,9 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	return has
 }
 
-// Became calls each with the names that the ledger has given to dots of a device, as a hand-in would. The error is ErrNameLost if
-// it has not counted the changes that made them, or no longer knows. each must not call the ledger.
+// Became translates a run of a device's dots as a push would, and calls each with the corresponding runs of the ledger's dots. It
+// returns ErrNameLost if the ledger has not counted the changes that created the dots, or no longer knows the mapping. each must
+// not call the ledger.
 func (l *Ledger) Became(owner Owner, variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil

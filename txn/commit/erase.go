@@ -6,18 +6,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Erase takes out of the ledger what no block can delete. It is answered Done, and requires [DeleteFormat].
+// Erase removes data from the ledger that no transaction can delete. Its result is Done, and it requires [DeleteFormat].
 //
 //pb:options append=body decode=decodeErase
 type Erase struct {
 	// Grain is the erased grain. The record of the slot that it has chosen moves to [HiddenPlace].
 	Grain wire.ID `pb:"1=Kind 2=Key"`
-	// Replies drops all kept replies, because nobody knows whose data they have. What became of their blocks stays.
+	// Replies drops all stored replies, because it is unknown whose data they contain. The outcomes of their transactions are
+	// kept.
 	Replies bool `pb:"3"`
-	// Variable says that Grain names a variable, which is deleted for good.
+	// Variable indicates that Grain names a variable, which is deleted permanently.
 	Variable bool `pb:"4"`
-	// Reasons takes the texts out of the denials in some receipts, because nobody knows whom they name. It requires
-	// [ReasonsFormat]. The answer's Reply, if there is one, is the From of the next command.
+	// Reasons removes the texts from the denials in a batch of receipts, because it is unknown whom they mention. It requires
+	// [ReasonsFormat]. If the result has a Reply, that is the From of the command for the next batch.
 	Reasons bool   `pb:"5"`
 	From    string `pb:"6"`
 }
@@ -29,10 +30,10 @@ const tagErase = 16
 
 func (Erase) tag() protowire.Number { return tagErase }
 
-// eraser applies [Erase]. It knows which parts of the ledger may have a name or a value of the application. Its methods are in
-// eraser.go, which pages are built without.
+// eraser applies [Erase]. It knows which parts of the ledger may contain a name or a value of the application. Its methods are in
+// erase_apply.go, which browser builds omit.
 type eraser struct {
-	records   ownRecords // have the chosen slots
+	records   ownRecords // hold the chosen slots
 	taps      *taps
 	progress  *progress
 	outcomes  *outcomes
@@ -41,9 +42,9 @@ type eraser struct {
 	devices   *devices
 }
 
-// deletedVariables knows which variables are deleted, and since when. Its methods are in deleted.go, which pages are built without.
+// deletedVariables records which variables are deleted, and since when. Its methods are in erase_variables.go, which browser builds omit.
 type deletedVariables struct{ records ownRecords }
 
-// In returns the tag under which a deletion is recorded that has come from another region without a name. It fits only a variable
-// of that kind, so no region can delete a local variable of another.
+// In returns the tag under which the ledger records a deletion that came from another region without the variable's key. The tag
+// matches only a variable of the given kind, so no region can delete a local variable of another region.
 func (t Tag) In(kind string) Tag { return TagOf(wire.NewID(deletedKind, string(t[:])+kind)) }

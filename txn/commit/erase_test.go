@@ -66,13 +66,13 @@ func TestChangesOfADeletedVariableStayCounted(t *testing.T) {
 	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
 	require.True(t, c.Counted(c.owner, applied.Sequence()))
 
-	c.away(func() { c.handIns.sweep(c.now) })
+	c.away(func() { c.pushes.sweep(c.now) })
 	left := c.Tombstone(c.owner, 1)
 	require.EqualValues(t, 1, left.Counts()(applied.Sequence()))
 }
 
 func TestADeletionKeepsTheIndexOfThePast(t *testing.T) {
-	var e era
+	var e deltaSegment
 	var want, got []Delta
 	gone := wire.NewID("words", "ada")
 	for pos := range uint64(300) {
@@ -81,14 +81,14 @@ func TestADeletionKeepsTheIndexOfThePast(t *testing.T) {
 		e.add(want[pos])
 
 		if pos%100 == 99 {
-			before := e.of(wordsID)
+			before := e.changesOf(wordsID)
 			e.remove(gone)
-			require.Same(t, before, e.of(wordsID))
-			require.Nil(t, e.of(gone))
+			require.Same(t, before, e.changesOf(wordsID))
+			require.Nil(t, e.changesOf(gone))
 		}
 	}
 
-	for _, at := range e.of(wordsID).at {
+	for _, at := range e.changesOf(wordsID).at {
 		got = append(got, e.log.delta(at, wordsID))
 	}
 

@@ -8,36 +8,34 @@ import (
 )
 
 var (
-	// ErrWounded says that an older block needed what this attempt held; the block runs again.
+	// ErrWounded reports that an older transaction needed a lock or turn that this attempt held. The transaction is retried.
 	ErrWounded = errors.New("wounded by an older block")
-	// ErrContradiction says that the participants' records do not fit together: the attempt read two
-	// versions of one state, or a participant's activation was replaced in its course. The block runs
-	// again.
+	// ErrContradiction reports that the participants' records are inconsistent: the attempt read two versions of one state, or a
+	// participant's activation was replaced during the attempt. The transaction is retried.
 	ErrContradiction = errors.New("contradictory reads")
-	// ErrConflict says that something that the attempt had read was changed by another; the block runs
-	// again.
+	// ErrConflict reports that another transaction changed something that the attempt had read. The transaction is retried.
 	ErrConflict = errors.New("a state that was read has changed")
-	// ErrRefused says that someone who asked for the block's outcome had its abort recorded.
+	// ErrRefused reports that an inquiry about the transaction's outcome caused its abort to be recorded.
 	ErrRefused = errors.New("the block had been aborted by an inquiry")
-	// ErrCallOver says that the block is a part of a call from outside, and that this call has been reported as aborted, or
-	// retried.
+	// ErrCallOver reports that the transaction is a part of an external call, and that this call has been reported as aborted or
+	// has been retried.
 	ErrCallOver = errors.New("the call that the block is a part of was made again, or its outcome was asked for")
-	// ErrTakenOver says that another coordinator goes on with the block's ID: what becomes of it is in
-	// doubt here.
+	// ErrTakenOver reports that another coordinator has taken over the transaction's ID, so the outcome is in doubt for this
+	// coordinator.
 	ErrTakenOver = errors.New("another coordinator has taken the block over")
-	// ErrClientGone says that the coordinator's number has ended: it must register again.
+	// ErrClientGone reports that the coordinator's client number has ended, so it must register again.
 	ErrClientGone = wire.ErrClientGone
 )
 
-// InDoubtError says that a block was submitted and that its outcome could not be learned. Asking
-// later, with [Inquire] and this ID, tells it or makes it aborted, until it is forgotten.
+// InDoubtError reports that a transaction was submitted, but that its outcome could not be determined. A later [Inquire] with
+// this ID either returns the outcome or aborts the transaction, as long as the ledger has not forgotten it.
 type InDoubtError struct {
 	ID  ID
-	Err error // what kept the outcome from being learned; may be nil
+	Err error // why the outcome could not be determined; may be nil
 }
 
 func (e *InDoubtError) Error() string {
-	s := fmt.Sprintf("atomic block %v: in doubt: it was submitted and its outcome is not known", e.ID)
+	s := fmt.Sprintf("transaction %v: in doubt: it was submitted and its outcome is not known", e.ID)
 	if e.Err != nil {
 		s += ": " + e.Err.Error()
 	}
@@ -46,8 +44,8 @@ func (e *InDoubtError) Error() string {
 
 func (e *InDoubtError) Unwrap() error { return e.Err }
 
-// Unknown says that an entry of the log requires something that this build lacks. A replica that skipped the entry would
-// differ from the others from then on. So it halts, until the silo is started with a build that can apply the entry.
+// Unknown reports that a log entry requires something that this build lacks. A replica that skipped the entry would diverge from
+// the others. So the replica halts until the silo is started with a build that can apply the entry.
 type Unknown struct {
 	// Format is the entry's format, or 0 if this build knows that format. Variable is an unknown variable that the entry
 	// changes, or "".

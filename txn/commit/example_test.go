@@ -53,7 +53,7 @@ func ExampleLedger() {
 	// 70, written by 1.3#1
 }
 
-// An older block takes the lock from a younger one, by having it aborted.
+// An older transaction takes the lock from a younger one by having it aborted.
 func ExampleTurnstile() {
 	holder := func(seq uint64, time int64) commit.Holder {
 		id := commit.ID{Client: 1, Seq: seq}

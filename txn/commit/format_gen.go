@@ -11,196 +11,6 @@ import (
 	"slices"
 )
 
-func putChange(b []byte, v *Change, c *Change) []byte {
-	if v.Opening != c.Opening {
-		b = wire.AppendUint(b, 1, uint64(v.Opening.Name))
-	}
-	if v.Opening != c.Opening {
-		b = wire.AppendUint(b, 2, uint64(v.Opening.Device))
-	}
-	if v.Opening != c.Opening {
-		b = wire.AppendUint(b, 3, uint64(v.Opening.Born))
-	}
-	if v.Variable != c.Variable {
-		b = wire.AppendString(b, 4, string(v.Variable.Kind()))
-	}
-	if v.Variable != c.Variable {
-		b = wire.AppendString(b, 5, string(v.Variable.Key()))
-	}
-	b = wire.AppendUint(b, 6, uint64(v.Number))
-	b = wire.AppendUint(b, 7, uint64(v.After))
-	b = v.appendDots(b, 8)
-	b = wire.AppendUint(b, 9, uint64(v.Previous))
-	b = wire.AppendUint(b, 10, uint64(v.Sum))
-	b = wire.AppendBytes(b, 11, v.Op)
-	b = wire.AppendUint(b, 12, uint64(v.Refusal))
-	b = wire.AppendString(b, 13, string(v.Reason))
-	b = wire.AppendUint(b, 14, uint64(v.Group.ID))
-	b = wire.AppendUint(b, 15, uint64(v.Group.Index))
-	b = wire.AppendUint(b, 16, uint64(v.Group.Size))
-	return b
-}
-
-func takeChange(b []byte, v *Change, c *Change) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			err = v.readOpening(f)
-		case 2:
-			raw, _ := f.Raw()
-			v.Opening.Device = uint64(raw)
-		case 3:
-			raw, _ := f.Raw()
-			v.Opening.Born = int64(raw)
-		case 4:
-			err = v.readKind(f)
-		case 5:
-			_, raw := f.Raw()
-			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
-		case 6:
-			raw, _ := f.Raw()
-			v.Number = uint64(raw)
-		case 7:
-			raw, _ := f.Raw()
-			v.After = uint64(raw)
-		case 8:
-			raw, _ := f.Raw()
-			v.Last = uint64(raw)
-		case 9:
-			var x uint32
-			x, err = uint32Of(f)
-			v.Previous = x
-		case 10:
-			var x uint32
-			x, err = uint32Of(f)
-			v.Sum = x
-		case 11:
-			_, raw := f.Raw()
-			v.Op = []byte(raw)
-		case 12:
-			var x Cause
-			x, err = causeOf(f)
-			v.Refusal = x
-		case 13:
-			_, raw := f.Raw()
-			v.Reason = string(raw)
-		case 14:
-			if !(c != ungrouped) {
-				err = unknownField(f)
-				continue
-			}
-			raw, _ := f.Raw()
-			v.Group.ID = uint64(raw)
-		case 15:
-			if !(c != ungrouped) {
-				err = unknownField(f)
-				continue
-			}
-			var x uint32
-			x, err = uint32Of(f)
-			v.Group.Index = x
-		case 16:
-			if !(c != ungrouped) {
-				err = unknownField(f)
-				continue
-			}
-			var x uint32
-			x, err = uint32Of(f)
-			v.Group.Size = x
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v HandIn) Append(b []byte) []byte { return putHandIn(b, &v) }
-
-func putHandIn(b []byte, v *HandIn) []byte {
-	if v.Owner != (Owner{}) {
-		b = protowire.AppendBytes(append(b, 0x0a), v.Owner[:])
-	}
-	b = wire.AppendUint(b, 2, uint64(v.Now))
-	b = wire.AppendUint(b, 3, uint64(v.Device))
-	b = wire.AppendUint(b, 4, uint64(v.Open))
-	b = wire.AppendBool(b, 5, v.Shared)
-	b = AppendChanges(b, 6, v.Changes)
-	return b
-}
-
-func takeHandIn(b []byte, v *HandIn, c decoding) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x Owner
-			x, err = decodeOwner(f)
-			v.Owner = x
-		case 2:
-			raw, _ := f.Raw()
-			v.Now = int64(raw)
-		case 3:
-			raw, _ := f.Raw()
-			v.Device = uint64(raw)
-		case 4:
-			raw, _ := f.Raw()
-			v.Open = int64(raw)
-		case 5:
-			raw, _ := f.Raw()
-			v.Shared = raw != 0
-		case 6:
-			v.Changes, err = c.addChange(v.Changes, f)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putCheck(b []byte, v *Check) []byte {
-	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
-	b = wire.AppendString(b, 2, string(v.Variable.Key()))
-	b = wire.AppendUint(b, 3, uint64(v.At))
-	return b
-}
-
-func takeCheck(b []byte, v *Check) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			v.Variable = wire.NewID(string(raw), v.Variable.Key())
-		case 2:
-			_, raw := f.Raw()
-			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
-		case 3:
-			raw, _ := f.Raw()
-			v.At = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
 // body appends the encoding to b.
 func (v Register) body(b []byte) []byte { return putRegister(b, &v) }
 
@@ -439,6 +249,755 @@ func takeLeft(b []byte, v *Left) (err error) {
 	return err
 }
 
+func putResult(b []byte, v *Result) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Code))
+	if v.Attempt != (Attempt{}) {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
+	}
+	b = wire.AppendUint(b, 3, uint64(v.Client))
+	for i := range v.Stale {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putRead(b, &v.Stale[i]), len(b))
+	}
+	if v.HasReply {
+		b = protowire.AppendBytes(append(b, 0x2a), v.Reply)
+	}
+	b = wire.AppendString(b, 6, string(v.Reason))
+	b = wire.AppendUint(b, 7, uint64(v.After))
+	b = wire.AppendBool(b, 8, v.Decided)
+	b = wire.AppendBool(b, 9, v.Counted)
+	b = wire.AppendBool(b, 10, v.Hashed)
+	return b
+}
+
+func takeResult(b []byte, v *Result) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Code
+			x, err = codeOf(f)
+			v.Code = x
+		case 2:
+			_, raw := f.Raw()
+			var x Attempt
+			err = takeAttempt(raw, &x)
+			v.Attempt = x
+		case 3:
+			raw, _ := f.Raw()
+			v.Client = uint64(raw)
+		case 4:
+			_, raw := f.Raw()
+			var x Read
+			err = takeRead(raw, &x, *new(decoding))
+			v.Stale = append(v.Stale, x)
+		case 5:
+			v.HasReply = true
+			_, raw := f.Raw()
+			v.Reply = []byte(raw)
+		case 6:
+			_, raw := f.Raw()
+			v.Reason = string(raw)
+		case 7:
+			raw, _ := f.Raw()
+			v.After = uint64(raw)
+		case 8:
+			raw, _ := f.Raw()
+			v.Decided = raw != 0
+		case 9:
+			raw, _ := f.Raw()
+			v.Counted = raw != 0
+		case 10:
+			raw, _ := f.Raw()
+			v.Hashed = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putChange(b []byte, v *Change, c *Change) []byte {
+	if v.Opening != c.Opening {
+		b = wire.AppendUint(b, 1, uint64(v.Opening.Name))
+	}
+	if v.Opening != c.Opening {
+		b = wire.AppendUint(b, 2, uint64(v.Opening.Device))
+	}
+	if v.Opening != c.Opening {
+		b = wire.AppendUint(b, 3, uint64(v.Opening.Born))
+	}
+	if v.Variable != c.Variable {
+		b = wire.AppendString(b, 4, string(v.Variable.Kind()))
+	}
+	if v.Variable != c.Variable {
+		b = wire.AppendString(b, 5, string(v.Variable.Key()))
+	}
+	b = wire.AppendUint(b, 6, uint64(v.Number))
+	b = wire.AppendUint(b, 7, uint64(v.After))
+	b = v.appendDots(b, 8)
+	b = wire.AppendUint(b, 9, uint64(v.Previous))
+	b = wire.AppendUint(b, 10, uint64(v.Sum))
+	b = wire.AppendBytes(b, 11, v.Op)
+	b = wire.AppendUint(b, 12, uint64(v.Refusal))
+	b = wire.AppendString(b, 13, string(v.Reason))
+	b = wire.AppendUint(b, 14, uint64(v.Group.ID))
+	b = wire.AppendUint(b, 15, uint64(v.Group.Index))
+	b = wire.AppendUint(b, 16, uint64(v.Group.Size))
+	return b
+}
+
+func takeChange(b []byte, v *Change, c *Change) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			err = v.readOpening(f)
+		case 2:
+			raw, _ := f.Raw()
+			v.Opening.Device = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Opening.Born = int64(raw)
+		case 4:
+			err = v.readKind(f)
+		case 5:
+			_, raw := f.Raw()
+			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
+		case 6:
+			raw, _ := f.Raw()
+			v.Number = uint64(raw)
+		case 7:
+			raw, _ := f.Raw()
+			v.After = uint64(raw)
+		case 8:
+			raw, _ := f.Raw()
+			v.Last = uint64(raw)
+		case 9:
+			var x uint32
+			x, err = uint32Of(f)
+			v.Previous = x
+		case 10:
+			var x uint32
+			x, err = uint32Of(f)
+			v.Sum = x
+		case 11:
+			_, raw := f.Raw()
+			v.Op = []byte(raw)
+		case 12:
+			var x Cause
+			x, err = causeOf(f)
+			v.Refusal = x
+		case 13:
+			_, raw := f.Raw()
+			v.Reason = string(raw)
+		case 14:
+			if !(c != ungrouped) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Group.ID = uint64(raw)
+		case 15:
+			if !(c != ungrouped) {
+				err = unknownField(f)
+				continue
+			}
+			var x uint32
+			x, err = uint32Of(f)
+			v.Group.Index = x
+		case 16:
+			if !(c != ungrouped) {
+				err = unknownField(f)
+				continue
+			}
+			var x uint32
+			x, err = uint32Of(f)
+			v.Group.Size = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v HandIn) Append(b []byte) []byte { return putHandIn(b, &v) }
+
+func putHandIn(b []byte, v *HandIn) []byte {
+	if v.Owner != (Owner{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.Owner[:])
+	}
+	b = wire.AppendUint(b, 2, uint64(v.Now))
+	b = wire.AppendUint(b, 3, uint64(v.Device))
+	b = wire.AppendUint(b, 4, uint64(v.Open))
+	b = wire.AppendBool(b, 5, v.Shared)
+	b = AppendChanges(b, 6, v.Changes)
+	return b
+}
+
+func takeHandIn(b []byte, v *HandIn, c decoding) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Owner
+			x, err = decodeOwner(f)
+			v.Owner = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Now = int64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Device = uint64(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Open = int64(raw)
+		case 5:
+			raw, _ := f.Raw()
+			v.Shared = raw != 0
+		case 6:
+			v.Changes, err = c.addChange(v.Changes, f)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *Ties) Append(b []byte) []byte { return putTies(b, v) }
+
+// DecodeTies decodes the message Ties. Bytes alias b, unless their field is copied.
+func DecodeTies(b []byte) (none Ties, _ error) {
+	var v Ties
+	if err := takeTies(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putTies(b []byte, v *Ties) []byte {
+	for i := range v.All {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putTie(b, &v.All[i]), len(b))
+	}
+	b = wire.AppendUint(b, 2, uint64(v.Forgotten))
+	return b
+}
+
+func takeTies(b []byte, v *Ties) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x Tie
+			err = takeTie(raw, &x)
+			v.All = append(v.All, x)
+		case 2:
+			raw, _ := f.Raw()
+			v.Forgotten = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putTie(b []byte, v *Tie) []byte {
+	if v.Variable != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.Variable[:])
+	}
+	b = wire.AppendUint(b, 2, uint64(v.Family))
+	b = wire.AppendUint(b, 3, uint64(v.Position))
+	return b
+}
+
+func takeTie(b []byte, v *Tie) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.Variable = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Family = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Position = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *circle) body(b []byte) []byte { return putCircle(b, v) }
+
+// decodeCircle decodes the message Circle. Bytes alias b, unless their field is copied.
+func decodeCircle(b []byte) (none circle, _ error) {
+	var v circle
+	if err := takeCircle(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putCircle(b []byte, v *circle) []byte {
+	b = wire.AppendBytes(b, 1, v.members)
+	b = wire.AppendUint(b, 2, uint64(v.seats))
+	if v.next != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x1a), v.next[:])
+	}
+	b = wire.AppendUint(b, 4, uint64(v.queued))
+	b = wire.AppendUint(b, 5, uint64(v.used))
+	return b
+}
+
+func takeCircle(b []byte, v *circle) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.members = []byte(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.seats = int(raw)
+		case 3:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.next = x
+		case 4:
+			raw, _ := f.Raw()
+			v.queued = int64(raw)
+		case 5:
+			raw, _ := f.Raw()
+			v.used = int64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *circleQueue) body(b []byte) []byte { return putCircleQueue(b, v) }
+
+// decodeCircleQueue decodes the message CircleQueue. Bytes alias b, unless their field is copied.
+func decodeCircleQueue(b []byte) (none circleQueue, _ error) {
+	var v circleQueue
+	if err := takeCircleQueue(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putCircleQueue(b []byte, v *circleQueue) []byte {
+	if v.first != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.first[:])
+	}
+	if v.last != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x12), v.last[:])
+	}
+	b = wire.AppendUint(b, 3, uint64(v.bytes))
+	return b
+}
+
+func takeCircleQueue(b []byte, v *circleQueue) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.first = x
+		case 2:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.last = x
+		case 3:
+			raw, _ := f.Raw()
+			v.bytes = int(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *seats) body(b []byte) []byte { return putSeats(b, v) }
+
+// decodeSeats decodes the message Seats. Bytes alias b, unless their field is copied.
+func decodeSeats(b []byte) (none seats, _ error) {
+	var v seats
+	if err := takeSeats(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putSeats(b []byte, v *seats) []byte {
+	for i := range v.all {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putSeat(b, &v.all[i]), len(b))
+	}
+	b = wire.AppendUint(b, 2, uint64(v.forgotten))
+	return b
+}
+
+func takeSeats(b []byte, v *seats) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x seat
+			err = takeSeat(raw, &x)
+			v.all = append(v.all, x)
+		case 2:
+			raw, _ := f.Raw()
+			v.forgotten = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putSeat(b []byte, v *seat) []byte {
+	if v.circle != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.circle[:])
+	}
+	b = wire.AppendUint(b, 2, uint64(v.others))
+	b = wire.AppendUint(b, 3, uint64(v.position))
+	return b
+}
+
+func takeSeat(b []byte, v *seat) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.circle = x
+		case 2:
+			raw, _ := f.Raw()
+			v.others = int(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.position = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putRefusal(b []byte, v *Refusal) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.First))
+	b = wire.AppendUint(b, 2, uint64(v.Last))
+	b = wire.AppendUint(b, 3, uint64(v.Cause))
+	b = wire.AppendString(b, 4, string(v.Reason))
+	return b
+}
+
+func takeRefusal(b []byte, v *Refusal) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.First = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Last = uint64(raw)
+		case 3:
+			var x Cause
+			x, err = causeOf(f)
+			v.Cause = x
+		case 4:
+			_, raw := f.Raw()
+			v.Reason = string(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	if err == nil {
+		err = v.check()
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *Receipt) Append(b []byte) []byte { return putReceipt(b, v) }
+
+// DecodeReceipt decodes the message Receipt. Bytes alias b, unless their field is copied.
+func DecodeReceipt(b []byte) (none Receipt, _ error) {
+	var v Receipt
+	if err := takeReceipt(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putReceipt(b []byte, v *Receipt) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Count))
+	b = wire.AppendUint(b, 2, uint64(v.Sum))
+	b = wire.AppendUint(b, 3, uint64(v.Dots))
+	b = wire.AppendUint(b, 4, uint64(v.Lost))
+	b = v.appendFolds(b, 5)
+	for i := range v.Refusals {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putRefusal(b, &v.Refusals[i]), len(b))
+	}
+	return b
+}
+
+func takeReceipt(b []byte, v *Receipt) (err error) {
+	if err := v.makeRoom(b); err != nil {
+		return err
+	}
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Count = uint64(raw)
+		case 2:
+			var x uint32
+			x, err = uint32Of(f)
+			v.Sum = x
+		case 3:
+			raw, _ := f.Raw()
+			v.Dots = uint64(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Lost = uint64(raw)
+		case 5:
+			err = v.decodeFolds(f)
+		case 6:
+			_, raw := f.Raw()
+			var x Refusal
+			err = takeRefusal(raw, &x)
+			v.Refusals = append(v.Refusals, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *Handed) Append(b []byte) []byte { return putHanded(b, v) }
+
+// DecodeHanded decodes the message Handed. Bytes alias b, unless their field is copied.
+func DecodeHanded(b []byte) (none Handed, _ error) {
+	var v Handed
+	if err := takeHanded(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putHanded(b []byte, v *Handed) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Pos))
+	for i := range v.Sequences {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putAnswered(b, &v.Sequences[i]), len(b))
+	}
+	for i := range v.Deltas {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(appendWithoutPos(b, v.Deltas[i]), len(b))
+	}
+	b = wire.AppendUint(b, 4, uint64(v.Newest))
+	return b
+}
+
+func takeHanded(b []byte, v *Handed) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Pos = uint64(raw)
+		case 2:
+			_, raw := f.Raw()
+			var x Answered
+			err = takeAnswered(raw, &x)
+			v.Sequences = append(v.Sequences, x)
+		case 3:
+			_, raw := f.Raw()
+			var x Delta
+			x, err = decodeWithoutPos(raw)
+			v.Deltas = append(v.Deltas, x)
+		case 4:
+			raw, _ := f.Raw()
+			v.Newest = int64(raw)
+		}
+	}
+	return err
+}
+
+func putAnswered(b []byte, v *Answered) []byte {
+	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
+	b = wire.AppendString(b, 2, string(v.Variable.Key()))
+	b = wire.AppendUint(b, 3, uint64(v.Opening))
+	b = append(b, 0x22, 0)
+	b = wire.SealedUnlessEmpty(putReceipt(b, &v.Receipt), len(b)-2, 2)
+	b = wire.AppendUint(b, 5, uint64(v.Before))
+	b = wire.AppendUint(b, 6, uint64(v.Stop))
+	b = wire.AppendString(b, 7, string(v.Reason))
+	return b
+}
+
+func takeAnswered(b []byte, v *Answered) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.Variable = wire.NewID(string(raw), v.Variable.Key())
+		case 2:
+			_, raw := f.Raw()
+			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
+		case 3:
+			raw, _ := f.Raw()
+			v.Opening = crdt.Actor(raw)
+		case 4:
+			_, raw := f.Raw()
+			var x Receipt
+			err = takeReceipt(raw, &x)
+			v.Receipt = x
+		case 5:
+			raw, _ := f.Raw()
+			v.Before = uint64(raw)
+		case 6:
+			var x Cause
+			x, err = causeOf(f)
+			v.Stop = x
+		case 7:
+			_, raw := f.Raw()
+			v.Reason = string(raw)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *Tombstone) Append(b []byte) []byte { return putTombstone(b, v) }
+
+// DecodeTombstone decodes the message Tombstone. Bytes alias b, unless their field is copied.
+func DecodeTombstone(b []byte) (none Tombstone, _ error) {
+	var v Tombstone
+	if err := takeTombstone(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putTombstone(b []byte, v *Tombstone) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Horizon))
+	b = wire.AppendUint(b, 2, uint64(v.Unsure))
+	b = wire.AppendBytes(b, 3, v.counts)
+	return b
+}
+
+func takeTombstone(b []byte, v *Tombstone) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Horizon = int64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Unsure = int64(raw)
+		case 3:
+			_, raw := f.Raw()
+			v.counts = []byte(raw)
+		}
+	}
+	return err
+}
+
 // body appends the encoding to b.
 func (v Erase) body(b []byte) []byte { return putErase(b, &v) }
 
@@ -491,315 +1050,6 @@ func takeErase(b []byte, v *Erase) (err error) {
 		default:
 			err = unknownField(f)
 		}
-	}
-	return err
-}
-
-func putID(b []byte, v *ID) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.Client))
-	b = wire.AppendUint(b, 2, uint64(v.Seq))
-	return b
-}
-
-func takeID(b []byte, v *ID) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.Client = uint64(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.Seq = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putAttempt(b []byte, v *Attempt) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.ID.Client))
-	b = wire.AppendUint(b, 2, uint64(v.ID.Seq))
-	b = wire.AppendUint(b, 3, uint64(v.N))
-	return b
-}
-
-func takeAttempt(b []byte, v *Attempt) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.ID.Client = uint64(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.ID.Seq = uint64(raw)
-		case 3:
-			var x uint32
-			x, err = uint32Of(f)
-			v.N = x
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putRead(b []byte, v *Read) []byte {
-	b = wire.AppendString(b, 1, string(v.Key.Grain.Kind()))
-	b = wire.AppendString(b, 2, string(v.Key.Grain.Key()))
-	b = wire.AppendUint(b, 3, uint64(v.Key.State))
-	if v.Version != (Attempt{}) {
-		b = append(b, 0x22, 0)
-		b = wire.Sealed(putAttempt(b, &v.Version), len(b))
-	}
-	return b
-}
-
-func takeRead(b []byte, v *Read, c decoding) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x string
-			x, err = c.kind(f)
-			v.Key.Grain = wire.NewID(x, v.Key.Grain.Key())
-		case 2:
-			var x string
-			x, err = c.key(f)
-			v.Key.Grain = wire.NewID(v.Key.Grain.Kind(), x)
-		case 3:
-			var x uint32
-			x, err = uint32Of(f)
-			v.Key.State = x
-		case 4:
-			_, raw := f.Raw()
-			var x Attempt
-			err = takeAttempt(raw, &x)
-			v.Version = x
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putWrite(b []byte, v *Write) []byte {
-	b = wire.AppendString(b, 1, string(v.Key.Grain.Kind()))
-	b = wire.AppendString(b, 2, string(v.Key.Grain.Key()))
-	b = wire.AppendUint(b, 3, uint64(v.Key.State))
-	b = wire.AppendBytes(b, 4, v.Value)
-	b = wire.AppendBool(b, 5, v.Patch)
-	b = wire.AppendBool(b, 6, v.Delete)
-	return b
-}
-
-func takeWrite(b []byte, v *Write, c decoding) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x string
-			x, err = c.kind(f)
-			v.Key.Grain = wire.NewID(x, v.Key.Grain.Key())
-		case 2:
-			var x string
-			x, err = c.key(f)
-			v.Key.Grain = wire.NewID(v.Key.Grain.Kind(), x)
-		case 3:
-			var x uint32
-			x, err = uint32Of(f)
-			v.Key.State = x
-		case 4:
-			_, raw := f.Raw()
-			v.Value = []byte(raw)
-		case 5:
-			if !(c.format >= formatV5 && isOne(f)) {
-				err = unknownField(f)
-				continue
-			}
-			raw, _ := f.Raw()
-			v.Patch = raw != 0
-		case 6:
-			if !(c.format >= formatV6 && isOne(f)) {
-				err = unknownField(f)
-				continue
-			}
-			raw, _ := f.Raw()
-			v.Delete = raw != 0
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putOperation(b []byte, v *Operation) []byte {
-	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
-	b = wire.AppendString(b, 2, string(v.Variable.Key()))
-	b = wire.AppendBytes(b, 3, v.Op)
-	b = wire.AppendUint(b, 4, uint64(v.At))
-	return b
-}
-
-func takeOperation(b []byte, v *Operation, c decoding) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x string
-			x, err = c.kind(f)
-			v.Variable = wire.NewID(x, v.Variable.Key())
-		case 2:
-			var x string
-			x, err = c.key(f)
-			v.Variable = wire.NewID(v.Variable.Kind(), x)
-		case 3:
-			_, raw := f.Raw()
-			v.Op = []byte(raw)
-		case 4:
-			if !(c.format >= formatV2) {
-				err = unknownField(f)
-				continue
-			}
-			raw, _ := f.Raw()
-			v.At = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// body appends the encoding to b.
-func (v Decision) body(b []byte) []byte { return putDecision(b, &v) }
-
-func putDecision(b []byte, v *Decision) []byte {
-	b = slices.Grow(b, v.room())
-	if v.Attempt != (Attempt{}) {
-		b = append(b, 0x0a, 0)
-		b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
-	}
-	for i := range v.Reads {
-		b = append(b, 0x12, 0)
-		b = wire.Sealed(putRead(b, &v.Reads[i]), len(b))
-	}
-	for i := range v.Writes {
-		b = append(b, 0x1a, 0)
-		b = wire.Sealed(putWrite(b, &v.Writes[i]), len(b))
-	}
-	for i := range v.Ops {
-		b = append(b, 0x22, 0)
-		b = wire.Sealed(v.appendOperation(b, v.Ops[i]), len(b))
-	}
-	if v.HasReply {
-		b = protowire.AppendBytes(append(b, 0x2a), v.Reply)
-	}
-	b = wire.AppendBool(b, 6, v.Late)
-	for i := range v.Checks {
-		b = append(b, 0x42, 0)
-		b = wire.Sealed(putCheck(b, &v.Checks[i]), len(b))
-	}
-	if v.Call != (Attempt{}) {
-		b = append(b, 0x3a, 0)
-		b = wire.Sealed(putAttempt(b, &v.Call), len(b))
-	}
-	return b
-}
-
-func takeDecision(b []byte, v *Decision, c decoding) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			var x Attempt
-			err = takeAttempt(raw, &x)
-			v.Attempt = x
-		case 2:
-			_, raw := f.Raw()
-			var x Read
-			err = takeRead(raw, &x, c)
-			v.Reads = append(v.Reads, x)
-		case 3:
-			_, raw := f.Raw()
-			var x Write
-			err = takeWrite(raw, &x, c.nextWrite(v))
-			v.Writes = append(v.Writes, x)
-		case 4:
-			v.Ops = meter.Grow(b, v.Ops, 1)
-			_, raw := f.Raw()
-			var x Operation
-			err = takeOperation(raw, &x, c)
-			v.Ops = append(v.Ops, x)
-		case 5:
-			v.HasReply = true
-			_, raw := f.Raw()
-			v.Reply = []byte(raw)
-		case 6:
-			if !(c.format >= formatV2) {
-				err = unknownField(f)
-				continue
-			}
-			var x bool
-			x, err = flagOf(f)
-			v.Late = x
-		case 8:
-			if !(c.format >= formatV5) {
-				err = unknownField(f)
-				continue
-			}
-			v.Checks = meter.Grow(b, v.Checks, 1)
-			_, raw := f.Raw()
-			var x Check
-			err = takeCheck(raw, &x)
-			v.Checks = append(v.Checks, x)
-		case 7:
-			if !(c.format >= formatV3) {
-				err = unknownField(f)
-				continue
-			}
-			_, raw := f.Raw()
-			var x Attempt
-			err = takeAttempt(raw, &x)
-			v.Call = x
-		default:
-			err = unknownField(f)
-		}
-	}
-	if err == nil {
-		err = v.checkPositions()
 	}
 	return err
 }
@@ -1024,224 +1274,14 @@ func takeMarkView(b []byte, v *MarkView) (err error) {
 	return err
 }
 
-// decodeDelta decodes the message Delta. Bytes alias b, unless their field is copied.
-func decodeDelta(b []byte) (none Delta, _ error) {
-	var v Delta
-	if err := takeDelta(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putDelta(b []byte, v *Delta) []byte {
+func putCheck(b []byte, v *Check) []byte {
 	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
 	b = wire.AppendString(b, 2, string(v.Variable.Key()))
-	b = wire.AppendBytes(b, 3, v.Bytes)
-	b = wire.AppendUint(b, 4, uint64(v.Pos))
+	b = wire.AppendUint(b, 3, uint64(v.At))
 	return b
 }
 
-func takeDelta(b []byte, v *Delta) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			v.Variable = wire.NewID(string(raw), v.Variable.Key())
-		case 2:
-			_, raw := f.Raw()
-			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
-		case 3:
-			_, raw := f.Raw()
-			v.Bytes = []byte(raw)
-		case 4:
-			raw, _ := f.Raw()
-			v.Pos = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putRefusal(b []byte, v *Refusal) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.First))
-	b = wire.AppendUint(b, 2, uint64(v.Last))
-	b = wire.AppendUint(b, 3, uint64(v.Cause))
-	b = wire.AppendString(b, 4, string(v.Reason))
-	return b
-}
-
-func takeRefusal(b []byte, v *Refusal) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.First = uint64(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.Last = uint64(raw)
-		case 3:
-			var x Cause
-			x, err = causeOf(f)
-			v.Cause = x
-		case 4:
-			_, raw := f.Raw()
-			v.Reason = string(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	if err == nil {
-		err = v.check()
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v *Receipt) Append(b []byte) []byte { return putReceipt(b, v) }
-
-// DecodeReceipt decodes the message Receipt. Bytes alias b, unless their field is copied.
-func DecodeReceipt(b []byte) (none Receipt, _ error) {
-	var v Receipt
-	if err := takeReceipt(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putReceipt(b []byte, v *Receipt) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.Count))
-	b = wire.AppendUint(b, 2, uint64(v.Sum))
-	b = wire.AppendUint(b, 3, uint64(v.Dots))
-	b = wire.AppendUint(b, 4, uint64(v.Lost))
-	b = v.appendFolds(b, 5)
-	for i := range v.Refusals {
-		b = append(b, 0x32, 0)
-		b = wire.Sealed(putRefusal(b, &v.Refusals[i]), len(b))
-	}
-	return b
-}
-
-func takeReceipt(b []byte, v *Receipt) (err error) {
-	if err := v.makeRoom(b); err != nil {
-		return err
-	}
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.Count = uint64(raw)
-		case 2:
-			var x uint32
-			x, err = uint32Of(f)
-			v.Sum = x
-		case 3:
-			raw, _ := f.Raw()
-			v.Dots = uint64(raw)
-		case 4:
-			raw, _ := f.Raw()
-			v.Lost = uint64(raw)
-		case 5:
-			err = v.decodeFolds(f)
-		case 6:
-			_, raw := f.Raw()
-			var x Refusal
-			err = takeRefusal(raw, &x)
-			v.Refusals = append(v.Refusals, x)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v *Handed) Append(b []byte) []byte { return putHanded(b, v) }
-
-// DecodeHanded decodes the message Handed. Bytes alias b, unless their field is copied.
-func DecodeHanded(b []byte) (none Handed, _ error) {
-	var v Handed
-	if err := takeHanded(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putHanded(b []byte, v *Handed) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.Pos))
-	for i := range v.Sequences {
-		b = append(b, 0x12, 0)
-		b = wire.Sealed(putAnswered(b, &v.Sequences[i]), len(b))
-	}
-	for i := range v.Deltas {
-		b = append(b, 0x1a, 0)
-		b = wire.Sealed(appendWithoutPos(b, v.Deltas[i]), len(b))
-	}
-	b = wire.AppendUint(b, 4, uint64(v.Newest))
-	return b
-}
-
-func takeHanded(b []byte, v *Handed) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.Pos = uint64(raw)
-		case 2:
-			_, raw := f.Raw()
-			var x Answered
-			err = takeAnswered(raw, &x)
-			v.Sequences = append(v.Sequences, x)
-		case 3:
-			_, raw := f.Raw()
-			var x Delta
-			x, err = decodeWithoutPos(raw)
-			v.Deltas = append(v.Deltas, x)
-		case 4:
-			raw, _ := f.Raw()
-			v.Newest = int64(raw)
-		}
-	}
-	return err
-}
-
-func putAnswered(b []byte, v *Answered) []byte {
-	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
-	b = wire.AppendString(b, 2, string(v.Variable.Key()))
-	b = wire.AppendUint(b, 3, uint64(v.Opening))
-	b = append(b, 0x22, 0)
-	b = wire.SealedUnlessEmpty(putReceipt(b, &v.Receipt), len(b)-2, 2)
-	b = wire.AppendUint(b, 5, uint64(v.Before))
-	b = wire.AppendUint(b, 6, uint64(v.Stop))
-	b = wire.AppendString(b, 7, string(v.Reason))
-	return b
-}
-
-func takeAnswered(b []byte, v *Answered) (err error) {
+func takeCheck(b []byte, v *Check) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -1258,232 +1298,7 @@ func takeAnswered(b []byte, v *Answered) (err error) {
 			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
 		case 3:
 			raw, _ := f.Raw()
-			v.Opening = crdt.Actor(raw)
-		case 4:
-			_, raw := f.Raw()
-			var x Receipt
-			err = takeReceipt(raw, &x)
-			v.Receipt = x
-		case 5:
-			raw, _ := f.Raw()
-			v.Before = uint64(raw)
-		case 6:
-			var x Cause
-			x, err = causeOf(f)
-			v.Stop = x
-		case 7:
-			_, raw := f.Raw()
-			v.Reason = string(raw)
-		}
-	}
-	return err
-}
-
-func putRegionID(b []byte, v *RegionID) []byte {
-	b = wire.AppendString(b, 1, string(v.Name))
-	b = wire.AppendString(b, 2, string(v.Founder))
-	b = wire.AppendString(b, 3, string(v.Cluster))
-	b = wire.AppendUint(b, 4, uint64(v.Since))
-	return b
-}
-
-func takeRegionID(b []byte, v *RegionID) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			if len(raw) > MaxRegionName {
-				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
-			}
-			v.Name = string(raw)
-		case 2:
-			_, raw := f.Raw()
-			if len(raw) > MaxRegionName {
-				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
-			}
-			v.Founder = string(raw)
-		case 3:
-			_, raw := f.Raw()
-			if len(raw) > MaxRegionName {
-				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
-			}
-			v.Cluster = string(raw)
-		case 4:
-			raw, _ := f.Raw()
-			v.Since = int64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putLinkedRegion(b []byte, v *LinkedRegion) []byte {
-	b = append(b, 0x0a, 0)
-	b = wire.Sealed(putRegionID(b, &v.ID), len(b))
-	b = wire.AppendBool(b, 2, v.Removed)
-	for i := range v.Has {
-		b = append(b, 0x1a, 0)
-		b = wire.Sealed(putSerial(b, &v.Has[i]), len(b))
-	}
-	for i := range v.Purged {
-		b = append(b, 0x22, 0)
-		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
-	}
-	return b
-}
-
-func takeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			var x RegionID
-			err = takeRegionID(raw, &x)
-			v.ID = x
-		case 2:
-			raw, _ := f.Raw()
-			v.Removed = raw != 0
-		case 3:
-			_, raw := f.Raw()
-			var x Serial
-			err = takeSerial(raw, &x)
-			v.Has = append(v.Has, x)
-		case 4:
-			_, raw := f.Raw()
-			var x Serial
-			err = takeSerial(raw, &x)
-			v.Purged = append(v.Purged, x)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// body appends the encoding to b.
-func (v *Region) body(b []byte) []byte { return putRegion(b, v) }
-
-// decodeRegion decodes the message Region. Bytes alias b, unless their field is copied.
-func decodeRegion(b []byte) (none Region, _ error) {
-	var v Region
-	if err := takeRegion(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putRegion(b []byte, v *Region) []byte {
-	b = append(b, 0x0a, 0)
-	b = wire.Sealed(putRegionID(b, &v.ID), len(b))
-	b = wire.AppendBool(b, 2, v.Founded)
-	for i := range v.Families {
-		b = protowire.AppendString(append(b, 0x1a), string(v.Families[i]))
-	}
-	for i := range v.Others {
-		b = append(b, 0x22, 0)
-		b = wire.Sealed(putLinkedRegion(b, &v.Others[i]), len(b))
-	}
-	for i := range v.Origins {
-		b = append(b, 0x2a, 0)
-		b = wire.Sealed(putOrigin(b, &v.Origins[i]), len(b))
-	}
-	for i := range v.Purged {
-		b = append(b, 0x32, 0)
-		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
-	}
-	b = wire.AppendUint(b, 7, uint64(v.LogBytes))
-	b = wire.AppendUint(b, 8, uint64(v.LogLimit))
-	b = wire.AppendUint(b, 9, uint64(v.logged))
-	b = append(b, 0x52, 0)
-	b = wire.Sealed(putStaged(b, &v.Stage), len(b))
-	for i := range v.Dropped {
-		b = protowire.AppendString(append(b, 0x5a), string(v.Dropped[i]))
-	}
-	b = wire.AppendBool(b, 12, v.sweeping)
-	if v.swept != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x6a), v.swept[:])
-	}
-	for i := range v.unscrubbed {
-		b = protowire.AppendBytes(append(b, 0x72), v.unscrubbed[i])
-	}
-	return b
-}
-
-func takeRegion(b []byte, v *Region) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			var x RegionID
-			err = takeRegionID(raw, &x)
-			v.ID = x
-		case 2:
-			raw, _ := f.Raw()
-			v.Founded = raw != 0
-		case 3:
-			_, raw := f.Raw()
-			v.Families = append(v.Families, string(raw))
-		case 4:
-			_, raw := f.Raw()
-			var x LinkedRegion
-			err = takeLinkedRegion(raw, &x)
-			v.Others = append(v.Others, x)
-		case 5:
-			_, raw := f.Raw()
-			var x Origin
-			err = takeOrigin(raw, &x)
-			v.Origins = append(v.Origins, x)
-		case 6:
-			_, raw := f.Raw()
-			var x Serial
-			err = takeSerial(raw, &x)
-			v.Purged = append(v.Purged, x)
-		case 7:
-			raw, _ := f.Raw()
-			v.LogBytes = uint64(raw)
-		case 8:
-			raw, _ := f.Raw()
-			v.LogLimit = uint64(raw)
-		case 9:
-			raw, _ := f.Raw()
-			v.logged = uint64(raw)
-		case 10:
-			_, raw := f.Raw()
-			var x Staged
-			err = takeStaged(raw, &x)
-			v.Stage = x
-		case 11:
-			_, raw := f.Raw()
-			v.Dropped = append(v.Dropped, string(raw))
-		case 12:
-			raw, _ := f.Raw()
-			v.sweeping = raw != 0
-		case 13:
-			var x Tag
-			x, err = DecodeTag(f)
-			v.swept = x
-		case 14:
-			_, raw := f.Raw()
-			v.unscrubbed = append(v.unscrubbed, []byte(raw))
+			v.At = uint64(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -2177,29 +1992,15 @@ func takeStaged(b []byte, v *Staged) (err error) {
 	return err
 }
 
-func putResult(b []byte, v *Result) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.Code))
-	if v.Attempt != (Attempt{}) {
-		b = append(b, 0x12, 0)
-		b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
-	}
-	b = wire.AppendUint(b, 3, uint64(v.Client))
-	for i := range v.Stale {
-		b = append(b, 0x22, 0)
-		b = wire.Sealed(putRead(b, &v.Stale[i]), len(b))
-	}
-	if v.HasReply {
-		b = protowire.AppendBytes(append(b, 0x2a), v.Reply)
-	}
-	b = wire.AppendString(b, 6, string(v.Reason))
-	b = wire.AppendUint(b, 7, uint64(v.After))
-	b = wire.AppendBool(b, 8, v.Decided)
-	b = wire.AppendBool(b, 9, v.Counted)
-	b = wire.AppendBool(b, 10, v.Hashed)
+func putRegionID(b []byte, v *RegionID) []byte {
+	b = wire.AppendString(b, 1, string(v.Name))
+	b = wire.AppendString(b, 2, string(v.Founder))
+	b = wire.AppendString(b, 3, string(v.Cluster))
+	b = wire.AppendUint(b, 4, uint64(v.Since))
 	return b
 }
 
-func takeResult(b []byte, v *Result) (err error) {
+func takeRegionID(b []byte, v *RegionID) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2209,41 +2010,302 @@ func takeResult(b []byte, v *Result) (err error) {
 		}
 		switch f.Number {
 		case 1:
-			var x Code
-			x, err = codeOf(f)
-			v.Code = x
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Name = string(raw)
 		case 2:
 			_, raw := f.Raw()
-			var x Attempt
-			err = takeAttempt(raw, &x)
-			v.Attempt = x
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Founder = string(raw)
 		case 3:
+			_, raw := f.Raw()
+			if len(raw) > MaxRegionName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), MaxRegionName)
+			}
+			v.Cluster = string(raw)
+		case 4:
 			raw, _ := f.Raw()
-			v.Client = uint64(raw)
+			v.Since = int64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putLinkedRegion(b []byte, v *LinkedRegion) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putRegionID(b, &v.ID), len(b))
+	b = wire.AppendBool(b, 2, v.Removed)
+	for i := range v.Has {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putSerial(b, &v.Has[i]), len(b))
+	}
+	for i := range v.Purged {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
+	}
+	return b
+}
+
+func takeLinkedRegion(b []byte, v *LinkedRegion) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x RegionID
+			err = takeRegionID(raw, &x)
+			v.ID = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Removed = raw != 0
+		case 3:
+			_, raw := f.Raw()
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Has = append(v.Has, x)
 		case 4:
 			_, raw := f.Raw()
-			var x Read
-			err = takeRead(raw, &x, *new(decoding))
-			v.Stale = append(v.Stale, x)
-		case 5:
-			v.HasReply = true
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Purged = append(v.Purged, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *Region) body(b []byte) []byte { return putRegion(b, v) }
+
+// decodeRegion decodes the message Region. Bytes alias b, unless their field is copied.
+func decodeRegion(b []byte) (none Region, _ error) {
+	var v Region
+	if err := takeRegion(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putRegion(b []byte, v *Region) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putRegionID(b, &v.ID), len(b))
+	b = wire.AppendBool(b, 2, v.Founded)
+	for i := range v.Families {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Families[i]))
+	}
+	for i := range v.Others {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putLinkedRegion(b, &v.Others[i]), len(b))
+	}
+	for i := range v.Origins {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putOrigin(b, &v.Origins[i]), len(b))
+	}
+	for i := range v.Purged {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putSerial(b, &v.Purged[i]), len(b))
+	}
+	b = wire.AppendUint(b, 7, uint64(v.LogBytes))
+	b = wire.AppendUint(b, 8, uint64(v.LogLimit))
+	b = wire.AppendUint(b, 9, uint64(v.logged))
+	b = append(b, 0x52, 0)
+	b = wire.Sealed(putStaged(b, &v.Stage), len(b))
+	for i := range v.Dropped {
+		b = protowire.AppendString(append(b, 0x5a), string(v.Dropped[i]))
+	}
+	b = wire.AppendBool(b, 12, v.sweeping)
+	if v.swept != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x6a), v.swept[:])
+	}
+	for i := range v.unscrubbed {
+		b = protowire.AppendBytes(append(b, 0x72), v.unscrubbed[i])
+	}
+	return b
+}
+
+func takeRegion(b []byte, v *Region) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
 			_, raw := f.Raw()
-			v.Reply = []byte(raw)
+			var x RegionID
+			err = takeRegionID(raw, &x)
+			v.ID = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Founded = raw != 0
+		case 3:
+			_, raw := f.Raw()
+			v.Families = append(v.Families, string(raw))
+		case 4:
+			_, raw := f.Raw()
+			var x LinkedRegion
+			err = takeLinkedRegion(raw, &x)
+			v.Others = append(v.Others, x)
+		case 5:
+			_, raw := f.Raw()
+			var x Origin
+			err = takeOrigin(raw, &x)
+			v.Origins = append(v.Origins, x)
 		case 6:
 			_, raw := f.Raw()
-			v.Reason = string(raw)
+			var x Serial
+			err = takeSerial(raw, &x)
+			v.Purged = append(v.Purged, x)
 		case 7:
 			raw, _ := f.Raw()
-			v.After = uint64(raw)
+			v.LogBytes = uint64(raw)
 		case 8:
 			raw, _ := f.Raw()
-			v.Decided = raw != 0
+			v.LogLimit = uint64(raw)
 		case 9:
 			raw, _ := f.Raw()
-			v.Counted = raw != 0
+			v.logged = uint64(raw)
 		case 10:
+			_, raw := f.Raw()
+			var x Staged
+			err = takeStaged(raw, &x)
+			v.Stage = x
+		case 11:
+			_, raw := f.Raw()
+			v.Dropped = append(v.Dropped, string(raw))
+		case 12:
 			raw, _ := f.Raw()
-			v.Hashed = raw != 0
+			v.sweeping = raw != 0
+		case 13:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.swept = x
+		case 14:
+			_, raw := f.Raw()
+			v.unscrubbed = append(v.unscrubbed, []byte(raw))
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putSerial(b []byte, v *Serial) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Origin))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	b = wire.AppendUint(b, 3, uint64(v.Era))
+	return b
+}
+
+func takeSerial(b []byte, v *Serial) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Origin = crdt.Actor(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Number = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Era = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putOrigin(b []byte, v *Origin) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.ID))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	b = wire.AppendUint(b, 3, uint64(v.Trimmed))
+	b = wire.AppendUint(b, 4, uint64(v.Erasure))
+	for i := range v.Eras {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putOriginEra(b, &v.Eras[i]), len(b))
+	}
+	return b
+}
+
+func takeOrigin(b []byte, v *Origin) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.ID = crdt.Actor(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Number = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Trimmed = uint64(raw)
+		case 4:
+			raw, _ := f.Raw()
+			v.Erasure = uint64(raw)
+		case 5:
+			if len(v.Eras) >= maxOriginEpochs {
+				return f.Errorf("more than %d eras", maxOriginEpochs)
+			}
+			v.Eras = meter.Grow(b, v.Eras, 1)
+			_, raw := f.Raw()
+			var x OriginEra
+			err = takeOriginEra(raw, &x)
+			v.Eras = append(v.Eras, x)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putOriginEra(b []byte, v *OriginEra) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.ID))
+	b = wire.AppendUint(b, 2, uint64(v.After))
+	return b
+}
+
+func takeOriginEra(b []byte, v *OriginEra) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.ID = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.After = uint64(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -2553,6 +2615,315 @@ func takeRegionRow(b []byte, v *regionRow) (err error) {
 		default:
 			err = unknownField(f)
 		}
+	}
+	return err
+}
+
+func putID(b []byte, v *ID) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Client))
+	b = wire.AppendUint(b, 2, uint64(v.Seq))
+	return b
+}
+
+func takeID(b []byte, v *ID) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.Client = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.Seq = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putAttempt(b []byte, v *Attempt) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.ID.Client))
+	b = wire.AppendUint(b, 2, uint64(v.ID.Seq))
+	b = wire.AppendUint(b, 3, uint64(v.N))
+	return b
+}
+
+func takeAttempt(b []byte, v *Attempt) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, _ := f.Raw()
+			v.ID.Client = uint64(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.ID.Seq = uint64(raw)
+		case 3:
+			var x uint32
+			x, err = uint32Of(f)
+			v.N = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putRead(b []byte, v *Read) []byte {
+	b = wire.AppendString(b, 1, string(v.Key.Grain.Kind()))
+	b = wire.AppendString(b, 2, string(v.Key.Grain.Key()))
+	b = wire.AppendUint(b, 3, uint64(v.Key.State))
+	if v.Version != (Attempt{}) {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putAttempt(b, &v.Version), len(b))
+	}
+	return b
+}
+
+func takeRead(b []byte, v *Read, c decoding) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x string
+			x, err = c.kind(f)
+			v.Key.Grain = wire.NewID(x, v.Key.Grain.Key())
+		case 2:
+			var x string
+			x, err = c.key(f)
+			v.Key.Grain = wire.NewID(v.Key.Grain.Kind(), x)
+		case 3:
+			var x uint32
+			x, err = uint32Of(f)
+			v.Key.State = x
+		case 4:
+			_, raw := f.Raw()
+			var x Attempt
+			err = takeAttempt(raw, &x)
+			v.Version = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putWrite(b []byte, v *Write) []byte {
+	b = wire.AppendString(b, 1, string(v.Key.Grain.Kind()))
+	b = wire.AppendString(b, 2, string(v.Key.Grain.Key()))
+	b = wire.AppendUint(b, 3, uint64(v.Key.State))
+	b = wire.AppendBytes(b, 4, v.Value)
+	b = wire.AppendBool(b, 5, v.Patch)
+	b = wire.AppendBool(b, 6, v.Delete)
+	return b
+}
+
+func takeWrite(b []byte, v *Write, c decoding) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x string
+			x, err = c.kind(f)
+			v.Key.Grain = wire.NewID(x, v.Key.Grain.Key())
+		case 2:
+			var x string
+			x, err = c.key(f)
+			v.Key.Grain = wire.NewID(v.Key.Grain.Kind(), x)
+		case 3:
+			var x uint32
+			x, err = uint32Of(f)
+			v.Key.State = x
+		case 4:
+			_, raw := f.Raw()
+			v.Value = []byte(raw)
+		case 5:
+			if !(c.format >= formatV5 && isOne(f)) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Patch = raw != 0
+		case 6:
+			if !(c.format >= formatV6 && isOne(f)) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Delete = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putOperation(b []byte, v *Operation) []byte {
+	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
+	b = wire.AppendString(b, 2, string(v.Variable.Key()))
+	b = wire.AppendBytes(b, 3, v.Op)
+	b = wire.AppendUint(b, 4, uint64(v.At))
+	return b
+}
+
+func takeOperation(b []byte, v *Operation, c decoding) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x string
+			x, err = c.kind(f)
+			v.Variable = wire.NewID(x, v.Variable.Key())
+		case 2:
+			var x string
+			x, err = c.key(f)
+			v.Variable = wire.NewID(v.Variable.Kind(), x)
+		case 3:
+			_, raw := f.Raw()
+			v.Op = []byte(raw)
+		case 4:
+			if !(c.format >= formatV2) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.At = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v Decision) body(b []byte) []byte { return putDecision(b, &v) }
+
+func putDecision(b []byte, v *Decision) []byte {
+	b = slices.Grow(b, v.room())
+	if v.Attempt != (Attempt{}) {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putAttempt(b, &v.Attempt), len(b))
+	}
+	for i := range v.Reads {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putRead(b, &v.Reads[i]), len(b))
+	}
+	for i := range v.Writes {
+		b = append(b, 0x1a, 0)
+		b = wire.Sealed(putWrite(b, &v.Writes[i]), len(b))
+	}
+	for i := range v.Ops {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(v.appendOperation(b, v.Ops[i]), len(b))
+	}
+	if v.HasReply {
+		b = protowire.AppendBytes(append(b, 0x2a), v.Reply)
+	}
+	b = wire.AppendBool(b, 6, v.Late)
+	for i := range v.Checks {
+		b = append(b, 0x42, 0)
+		b = wire.Sealed(putCheck(b, &v.Checks[i]), len(b))
+	}
+	if v.Call != (Attempt{}) {
+		b = append(b, 0x3a, 0)
+		b = wire.Sealed(putAttempt(b, &v.Call), len(b))
+	}
+	return b
+}
+
+func takeDecision(b []byte, v *Decision, c decoding) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x Attempt
+			err = takeAttempt(raw, &x)
+			v.Attempt = x
+		case 2:
+			_, raw := f.Raw()
+			var x Read
+			err = takeRead(raw, &x, c)
+			v.Reads = append(v.Reads, x)
+		case 3:
+			_, raw := f.Raw()
+			var x Write
+			err = takeWrite(raw, &x, c.nextWrite(v))
+			v.Writes = append(v.Writes, x)
+		case 4:
+			v.Ops = meter.Grow(b, v.Ops, 1)
+			_, raw := f.Raw()
+			var x Operation
+			err = takeOperation(raw, &x, c)
+			v.Ops = append(v.Ops, x)
+		case 5:
+			v.HasReply = true
+			_, raw := f.Raw()
+			v.Reply = []byte(raw)
+		case 6:
+			if !(c.format >= formatV2) {
+				err = unknownField(f)
+				continue
+			}
+			var x bool
+			x, err = flagOf(f)
+			v.Late = x
+		case 8:
+			if !(c.format >= formatV5) {
+				err = unknownField(f)
+				continue
+			}
+			v.Checks = meter.Grow(b, v.Checks, 1)
+			_, raw := f.Raw()
+			var x Check
+			err = takeCheck(raw, &x)
+			v.Checks = append(v.Checks, x)
+		case 7:
+			if !(c.format >= formatV3) {
+				err = unknownField(f)
+				continue
+			}
+			_, raw := f.Raw()
+			var x Attempt
+			err = takeAttempt(raw, &x)
+			v.Call = x
+		default:
+			err = unknownField(f)
+		}
+	}
+	if err == nil {
+		err = v.checkPositions()
 	}
 	return err
 }
@@ -2958,28 +3329,24 @@ func takeTallies(b []byte, v *Tallies) (err error) {
 	return err
 }
 
-// Append appends the encoding to b.
-func (v *Ties) Append(b []byte) []byte { return putTies(b, v) }
-
-// DecodeTies decodes the message Ties. Bytes alias b, unless their field is copied.
-func DecodeTies(b []byte) (none Ties, _ error) {
-	var v Ties
-	if err := takeTies(b, &v); err != nil {
+// decodeDelta decodes the message Delta. Bytes alias b, unless their field is copied.
+func decodeDelta(b []byte) (none Delta, _ error) {
+	var v Delta
+	if err := takeDelta(b, &v); err != nil {
 		return none, err
 	}
 	return v, nil
 }
 
-func putTies(b []byte, v *Ties) []byte {
-	for i := range v.All {
-		b = append(b, 0x0a, 0)
-		b = wire.Sealed(putTie(b, &v.All[i]), len(b))
-	}
-	b = wire.AppendUint(b, 2, uint64(v.Forgotten))
+func putDelta(b []byte, v *Delta) []byte {
+	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
+	b = wire.AppendString(b, 2, string(v.Variable.Key()))
+	b = wire.AppendBytes(b, 3, v.Bytes)
+	b = wire.AppendUint(b, 4, uint64(v.Pos))
 	return b
 }
 
-func takeTies(b []byte, v *Ties) (err error) {
+func takeDelta(b []byte, v *Delta) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -2990,383 +3357,16 @@ func takeTies(b []byte, v *Ties) (err error) {
 		switch f.Number {
 		case 1:
 			_, raw := f.Raw()
-			var x Tie
-			err = takeTie(raw, &x)
-			v.All = append(v.All, x)
+			v.Variable = wire.NewID(string(raw), v.Variable.Key())
 		case 2:
-			raw, _ := f.Raw()
-			v.Forgotten = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putTie(b []byte, v *Tie) []byte {
-	if v.Variable != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x0a), v.Variable[:])
-	}
-	b = wire.AppendUint(b, 2, uint64(v.Family))
-	b = wire.AppendUint(b, 3, uint64(v.Position))
-	return b
-}
-
-func takeTie(b []byte, v *Tie) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x Tag
-			x, err = DecodeTag(f)
-			v.Variable = x
-		case 2:
-			raw, _ := f.Raw()
-			v.Family = uint64(raw)
-		case 3:
-			raw, _ := f.Raw()
-			v.Position = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// body appends the encoding to b.
-func (v *circle) body(b []byte) []byte { return putCircle(b, v) }
-
-// decodeCircle decodes the message Circle. Bytes alias b, unless their field is copied.
-func decodeCircle(b []byte) (none circle, _ error) {
-	var v circle
-	if err := takeCircle(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putCircle(b []byte, v *circle) []byte {
-	b = wire.AppendBytes(b, 1, v.members)
-	b = wire.AppendUint(b, 2, uint64(v.seats))
-	if v.next != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x1a), v.next[:])
-	}
-	b = wire.AppendUint(b, 4, uint64(v.queued))
-	b = wire.AppendUint(b, 5, uint64(v.used))
-	return b
-}
-
-func takeCircle(b []byte, v *circle) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
 			_, raw := f.Raw()
-			v.members = []byte(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.seats = int(raw)
+			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
 		case 3:
-			var x Tag
-			x, err = DecodeTag(f)
-			v.next = x
+			_, raw := f.Raw()
+			v.Bytes = []byte(raw)
 		case 4:
 			raw, _ := f.Raw()
-			v.queued = int64(raw)
-		case 5:
-			raw, _ := f.Raw()
-			v.used = int64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// body appends the encoding to b.
-func (v *circleQueue) body(b []byte) []byte { return putCircleQueue(b, v) }
-
-// decodeCircleQueue decodes the message CircleQueue. Bytes alias b, unless their field is copied.
-func decodeCircleQueue(b []byte) (none circleQueue, _ error) {
-	var v circleQueue
-	if err := takeCircleQueue(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putCircleQueue(b []byte, v *circleQueue) []byte {
-	if v.first != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x0a), v.first[:])
-	}
-	if v.last != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x12), v.last[:])
-	}
-	b = wire.AppendUint(b, 3, uint64(v.bytes))
-	return b
-}
-
-func takeCircleQueue(b []byte, v *circleQueue) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x Tag
-			x, err = DecodeTag(f)
-			v.first = x
-		case 2:
-			var x Tag
-			x, err = DecodeTag(f)
-			v.last = x
-		case 3:
-			raw, _ := f.Raw()
-			v.bytes = int(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// body appends the encoding to b.
-func (v *seats) body(b []byte) []byte { return putSeats(b, v) }
-
-// decodeSeats decodes the message Seats. Bytes alias b, unless their field is copied.
-func decodeSeats(b []byte) (none seats, _ error) {
-	var v seats
-	if err := takeSeats(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putSeats(b []byte, v *seats) []byte {
-	for i := range v.all {
-		b = append(b, 0x0a, 0)
-		b = wire.Sealed(putSeat(b, &v.all[i]), len(b))
-	}
-	b = wire.AppendUint(b, 2, uint64(v.forgotten))
-	return b
-}
-
-func takeSeats(b []byte, v *seats) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			_, raw := f.Raw()
-			var x seat
-			err = takeSeat(raw, &x)
-			v.all = append(v.all, x)
-		case 2:
-			raw, _ := f.Raw()
-			v.forgotten = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putSeat(b []byte, v *seat) []byte {
-	if v.circle != (Tag{}) {
-		b = protowire.AppendBytes(append(b, 0x0a), v.circle[:])
-	}
-	b = wire.AppendUint(b, 2, uint64(v.others))
-	b = wire.AppendUint(b, 3, uint64(v.position))
-	return b
-}
-
-func takeSeat(b []byte, v *seat) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			var x Tag
-			x, err = DecodeTag(f)
-			v.circle = x
-		case 2:
-			raw, _ := f.Raw()
-			v.others = int(raw)
-		case 3:
-			raw, _ := f.Raw()
-			v.position = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-// Append appends the encoding to b.
-func (v *Tombstone) Append(b []byte) []byte { return putTombstone(b, v) }
-
-// DecodeTombstone decodes the message Tombstone. Bytes alias b, unless their field is copied.
-func DecodeTombstone(b []byte) (none Tombstone, _ error) {
-	var v Tombstone
-	if err := takeTombstone(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putTombstone(b []byte, v *Tombstone) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.Horizon))
-	b = wire.AppendUint(b, 2, uint64(v.Unsure))
-	b = wire.AppendBytes(b, 3, v.counts)
-	return b
-}
-
-func takeTombstone(b []byte, v *Tombstone) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.Horizon = int64(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.Unsure = int64(raw)
-		case 3:
-			_, raw := f.Raw()
-			v.counts = []byte(raw)
-		}
-	}
-	return err
-}
-
-func putSerial(b []byte, v *Serial) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.Origin))
-	b = wire.AppendUint(b, 2, uint64(v.Number))
-	b = wire.AppendUint(b, 3, uint64(v.Era))
-	return b
-}
-
-func takeSerial(b []byte, v *Serial) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.Origin = crdt.Actor(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.Number = uint64(raw)
-		case 3:
-			raw, _ := f.Raw()
-			v.Era = uint64(raw)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putOrigin(b []byte, v *Origin) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.ID))
-	b = wire.AppendUint(b, 2, uint64(v.Number))
-	b = wire.AppendUint(b, 3, uint64(v.Trimmed))
-	b = wire.AppendUint(b, 4, uint64(v.Erasure))
-	for i := range v.Eras {
-		b = append(b, 0x2a, 0)
-		b = wire.Sealed(putOriginEra(b, &v.Eras[i]), len(b))
-	}
-	return b
-}
-
-func takeOrigin(b []byte, v *Origin) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.ID = crdt.Actor(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.Number = uint64(raw)
-		case 3:
-			raw, _ := f.Raw()
-			v.Trimmed = uint64(raw)
-		case 4:
-			raw, _ := f.Raw()
-			v.Erasure = uint64(raw)
-		case 5:
-			if len(v.Eras) >= maxOriginEras {
-				return f.Errorf("more than %d eras", maxOriginEras)
-			}
-			v.Eras = meter.Grow(b, v.Eras, 1)
-			_, raw := f.Raw()
-			var x OriginEra
-			err = takeOriginEra(raw, &x)
-			v.Eras = append(v.Eras, x)
-		default:
-			err = unknownField(f)
-		}
-	}
-	return err
-}
-
-func putOriginEra(b []byte, v *OriginEra) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.ID))
-	b = wire.AppendUint(b, 2, uint64(v.After))
-	return b
-}
-
-func takeOriginEra(b []byte, v *OriginEra) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		err = vetField(&f, err)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, _ := f.Raw()
-			v.ID = uint64(raw)
-		case 2:
-			raw, _ := f.Raw()
-			v.After = uint64(raw)
+			v.Pos = uint64(raw)
 		default:
 			err = unknownField(f)
 		}
@@ -3410,14 +3410,14 @@ func takeHead(b []byte, v *head) (err error) {
 }
 
 // body appends the encoding to b.
-func (v *era) body(b []byte) []byte { return putEra(b, v) }
+func (v *deltaSegment) body(b []byte) []byte { return putEra(b, v) }
 
-func putEra(b []byte, v *era) []byte {
+func putEra(b []byte, v *deltaSegment) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.after))
 	return b
 }
 
-func takeEra(b []byte, v *era) (err error) {
+func takeEra(b []byte, v *deltaSegment) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

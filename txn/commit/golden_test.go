@@ -116,7 +116,7 @@ func TestGoldenBytes(t *testing.T) {
 		return h.Append(nil)
 	}, DecodeHanded)
 
-	// What a decoder says of a damaged entry is a result, and so a part of the ledger's hash.
+	// A decoder's error for a damaged entry becomes a result, and so is included in the ledger's hash.
 	var said xxh3.Hasher
 	for _, b := range entries {
 		for i := range b {
@@ -151,7 +151,7 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 	c.Apply(2, EncodeEntry(d, Confirm{1, 1}, Logged{"a", 1}, Prepare{write(attempt(1, 4, 1), key("b"), Attempt{}, "w"), 2, Sum{1}},
 		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}, false, false}))
 	c.devices.times.horizon, c.devices.times.skipped = 5, 6
-	c.handIn(HandIn{Device: 7, Shared: true, Changes: []Change{c.open(7).add("x")}})
+	c.push(HandIn{Device: 7, Shared: true, Changes: []Change{c.open(7).add("x")}})
 
 	retag := func(b []byte, to func(uint64) uint64) (out []byte) {
 		for len(b) > 0 {

@@ -6,22 +6,22 @@ import (
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// This file wires the parts of a ledger together, and has Apply, which a silo calls for each committed entry of the Raft
-// log. Apply decodes the entry, gives each command to its part, extends the hash, and tells the listeners. The other methods
-// of Ledger are in the files of the parts that they read.
+// This file wires the parts of a ledger together, and contains Apply, which a silo calls for each committed entry of the Raft
+// log. Apply decodes the entry, dispatches each command to its part, extends the hash, and notifies the listeners. The other
+// methods of Ledger are in the files of the parts that they read.
 
-// Ledger is the replicated state machine: transactional state by key, the outcomes of blocks, and the
-// deltas that blocks owe to variables. Feed it the entries of one log in order. One goroutine applies,
-// drains and restores; [Ledger.Load], [Ledger.Validate], [Ledger.Snapshot] and the other readers may run
-// beside it.
+// Ledger is the replicated state machine. It holds transactional state by key, the outcomes of transactions, and the deltas that
+// transactions have made and that the replicas of variables may still need. Apply the entries of one log to it, in order. A
+// single goroutine applies, drains and restores. [Ledger.Load], [Ledger.Validate], [Ledger.Snapshot] and the other readers may
+// run concurrently with that goroutine.
 type Ledger struct {
 	config Config
 
-	mu sync.RWMutex // guards all below, with all that the parts own
+	mu sync.RWMutex // guards all fields below, and everything that the parts own
 	parts
 	generation uint64 // counts restores, which replace the parts
 
-	// These belong to one replica, and stay when it is restored.
+	// These fields are local to one replica, and survive a restore.
 	watchers     watchers
 	taps         taps
 	feed         *feed
@@ -32,8 +32,8 @@ type Ledger struct {
 	regionWatchers []*func()
 }
 
-// parts has the replicated state. Each part owns its fields, and knows only the parts that newParts gives it. None takes a lock.
-// The package's comment says what each is for.
+// parts holds the replicated state. Each part owns its fields, and depends only on the parts that newParts gives it. No part
+// takes a lock. The package comment describes what each part is for.
 type parts struct {
 	progress  *progress
 	states    *states
@@ -44,7 +44,7 @@ type parts struct {
 	usage   *usages
 	devices *devices
 	groups  *groups
-	handIns *handIns
+	pushes  *pushes
 
 	deleted deletedVariables
 	eraser  *eraser
@@ -54,12 +54,12 @@ type parts struct {
 // NewLedger returns an empty ledger.
 func NewLedger(c Config) *Ledger {
 	l := &Ledger{config: c.withDefaults()}
-	l.faults.blindOps = mutations.Order.Switch()
+	l.faults.ignoreRecentDeltas = mutations.Order.Switch()
 	l.parts = l.newParts(c.emptyStore())
 	return l
 }
 
-// newParts makes empty parts over a store, which may be nil. It needs no lock.
+// newParts creates empty parts on top of a store, which may be nil. It needs no lock.
 func (l *Ledger) newParts(store Store) (p parts) {
 	p.progress = newProgress(l.config.Number)
 	p.states = newStates(store, l.config.Lister)
@@ -68,7 +68,7 @@ func (l *Ledger) newParts(store Store) (p parts) {
 	p.outcomes = newOutcomes(&l.config, p.progress, &l.faults)
 	p.regions = new(regions)
 	p.variables = newVariables(&l.config, p.progress, &l.faults, openSpill(store, records), variableHooks{
-		closedAt: p.regions.closedAt, actorOf: p.regions.actorOf, onDelta: l.taps.add, onGlobal: p.regions.logBlock,
+		closedAt: p.regions.closedAt, actorOf: p.regions.actorOf, onDelta: l.taps.add, onGlobal: p.regions.logTransaction,
 	})
 	p.decider = &decider{
 		number: l.config.Number, faults: &l.faults, watchers: &l.watchers,
@@ -78,7 +78,7 @@ func (l *Ledger) newParts(store Store) (p parts) {
 	p.usage = newUsages()
 	p.devices = newDevices(store, records, p.usage)
 	p.groups = &groups{records: records}
-	p.handIns = &handIns{
+	p.pushes = &pushes{
 		config: &l.config, faults: &l.deviceFaults, storeErr: p.states.err,
 		progress: p.progress, variables: p.variables, deleted: p.deleted, usage: p.usage, devices: p.devices, groups: p.groups,
 	}
@@ -96,22 +96,21 @@ func (l *Ledger) newParts(store Store) (p parts) {
 	return p
 }
 
-// Apply applies the entry at pos of the log, from [EncodeEntry], and returns what [DecodeResults]
-// reads. Positions grow; an entry at or below [Ledger.Pos] was applied before and returns nil without
-// effect. Bytes that are no entry change nothing and have one Invalid result. The ledger keeps nothing
-// of entry's memory.
+// Apply applies the entry at position pos of the log. The entry comes from [EncodeEntry], and [DecodeResults] decodes the result.
+// Positions must increase: an entry at or below [Ledger.Pos] has already been applied, so Apply returns nil and changes nothing.
+// A malformed entry changes nothing and has one Invalid result. The ledger does not retain the memory of entry.
 //
-// An entry that requires another build ends that, and so does a failure of the store. Nothing more is applied, and
-// [Ledger.Halted] says why.
+// An entry that requires another build halts the ledger, and so does a failure of the store. No further entries are applied, and
+// [Ledger.Halted] returns the reason.
 func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if pos <= l.progress.pos || l.halt() != nil {
+	if pos <= l.progress.pos || l.haltErr() != nil {
 		return nil
 	}
 
-	made := len(l.variables.fresh) // the deltas from here on are this entry's
+	firstDelta := len(l.variables.undrained) // the deltas from this index on belong to this entry
 	defer l.scratch.reset()
 
 	cmds, err := decodeEntry(entry, &l.scratch)
@@ -119,61 +118,63 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 		return nil
 	}
 
-	before := l.progress.pos
+	prevPos := l.progress.pos
 
-	// Old eras of the recent deltas are dropped between entries, and by their size alone, so all replicas keep the same.
-	l.variables.past.rotate(before, l.config.Past)
+	// Old segments of the recent deltas are dropped between entries, based only on their size, so all replicas keep the same
+	// deltas.
+	l.variables.recent.rotate(prevPos, l.config.Past)
 	l.progress.advance(pos)
 	if err == nil {
 		l.progress.noteEntryFormat(entry[0])
 	}
 
-	rs := l.scratch.results[:0]
+	results := l.scratch.results[:0]
 	if err != nil {
-		rs = append(rs, invalid(err.Error()))
+		results = append(results, invalid(err.Error()))
 	}
 
 	for _, c := range cmds {
-		// The ledger keeps recent deltas from the first late decision on, be it whole or a share.
+		// The ledger keeps recent deltas from the first late decision on, whether that is a whole transaction or a share.
 		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
-			l.variables.past.begin(before)
+			l.variables.recent.begin(prevPos)
 		}
 
-		rs = append(rs, l.applyCommand(c))
-		if l.halt() != nil {
+		results = append(results, l.applyCommand(c))
+		if l.haltErr() != nil {
 			return nil
 		}
 	}
 
-	result = l.scratch.encode(rs)
-	l.progress.chain(entry, result, l.variables.fresh[made:])
-	l.tellFeed(l.variables.fresh[made:], false)
-	l.watchers.tellTrail(l.progress.point())
+	result = l.scratch.encode(results)
+	l.progress.extendHash(entry, result, l.variables.undrained[firstDelta:])
+	l.notifyFeed(l.variables.undrained[firstDelta:], false)
+	l.watchers.notifyTrail(l.progress.point())
 
 	if l.regions.changed {
-		l.tellRegion()
+		l.notifyRegionWatchers()
 	}
 
 	return result
 }
 
-// Halted says why the replica has stopped applying entries, or returns nil. A halted ledger may have applied a part of an
-// entry, so no snapshot of it must be used.
+// Halted returns why the replica has stopped applying entries, or nil if it has not. A halted ledger may have applied part of an
+// entry, so its snapshots must not be used.
 func (l *Ledger) Halted() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.halt()
+	return l.haltErr()
 }
 
-func (l *Ledger) halt() error {
+// haltErr is [Ledger.Halted] for a caller that holds the lock.
+func (l *Ledger) haltErr() error {
 	if l.progress.halted == nil {
 		return l.states.err()
 	}
 	return l.progress.halted
 }
 
-// applyCommand gives a command to the part that applies it. Pointers are commands that were decoded into the scratch. The
-// argument true of decide says that the decision is a whole block, and not a share.
+// applyCommand dispatches a command to the part that applies it. Pointers are commands that were decoded into the scratch. The
+// argument true for decide means that the decision is a whole transaction rather than a share.
 func (l *Ledger) applyCommand(c Command) Result {
 	switch c := c.(type) {
 	case *Decision:
@@ -209,7 +210,7 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case MarkView:
 		return l.states.ownRecords().markView(c)
 	case HandIn:
-		return l.handIns.apply(c)
+		return l.pushes.apply(c)
 	case Erase:
 		return l.regions.erase(c)
 	case SetRegion, SetOther, Import, Tidy, Purge:

@@ -43,7 +43,7 @@ func BenchmarkSnapshotCapture(b *testing.B) {
 	}
 }
 
-// One purchase of what a list suggests: an element of a set is removed in the block, too.
+// One purchase of an item that a list suggests: the transaction also removes an element from a set.
 func BenchmarkApplyRemoval(b *testing.B) {
 	l := newVariablesLedger(0)
 	l.Apply(1, EncodeEntry(Register{}))

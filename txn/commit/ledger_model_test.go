@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// model says the ledger's rules as plainly as they can be said: it keeps everything for ever, and asks
-// in the end whether the ledger may still know.
+// model implements the ledger's rules as simply as possible: it keeps everything forever, and checks only at the end whether the
+// ledger may still remember it.
 type model struct {
 	window, clients, bytes int
 
@@ -342,7 +342,7 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 			requireSnapshot(t, capturedAs[i], captured[i])
 		}
 
-		require.Nil(t, a.states.memory.over)
+		require.Nil(t, a.states.memory.overlay)
 		require.Equal(t, snapshotBytes(t, a), snapshotBytes(t, b))
 		require.Equal(t, a.Hash(), b.Hash())
 		require.Len(t, a.states.memory.base, len(m.states))

@@ -191,7 +191,7 @@ func TestLedgerGet(t *testing.T) {
 	require.Empty(t, r.Validate([]Read{{Key: x, Version: a}}))
 }
 
-// lateCommit says whether a decision commits although someone had been told that it is aborted.
+// lateCommit reports whether a decision commits although someone had been told that it is aborted.
 func lateCommit(r *rig) bool {
 	r.do(Register{})
 	a := attempt(1, 1, 1)

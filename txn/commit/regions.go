@@ -12,20 +12,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file replicates global variables between regions. All but WatchRegion runs while ledger 0 applies an entry. Outward,
-// logBlock appends the global deltas of each local block to the region's log (regions_log.go). Inward, take applies an
-// Import: it checks the sender and its past, and then logs and joins each entry that is the next of its origin. The link
-// that carries Imports is in cluster/internal/region.
+// This file replicates global variables between regions. Everything except WatchRegion runs while ledger 0 applies an entry. For
+// outgoing changes, logTransaction appends the global deltas of each local transaction to the region's log (regions_log.go). For
+// incoming changes, applyImport checks the sender and its history, and then logs and joins each entry that is the next of its
+// origin. The link that carries Imports is in cluster/internal/region.
 
-// HistoryKey is the record of the eras of ledger 0. Its value changes whenever the ledger may have gone back in time.
+// HistoryKey is the key of the record that holds the epochs of ledger 0. Its value changes whenever the ledger may have been
+// rolled back.
 var HistoryKey = StateKey{Grain: wire.NewID("martinelli.history", ""), State: wire.PlaceState}
 
-// regions is the part of ledger 0 for global variables. It logs what blocks do to them, and applies what other regions have logged.
-// Its other methods are in the files whose names begin with regions_.
+// regions is the part of ledger 0 that handles global variables. It logs the changes that transactions make to them, and applies
+// the entries that other regions have logged. Its other methods are in the files whose names begin with regions_.
 type regions struct {
 	Region
 	rows    Rows
-	changed bool // by the entry that is being applied
+	changed bool // whether the entry that is being applied may have changed Region
 
 	config    *Config
 	records   ownRecords
@@ -35,8 +36,8 @@ type regions struct {
 	eraser    *eraser
 }
 
-// era names the present era of the ledger.
-func (r *regions) era() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKey))) }
+// epoch returns the id of the ledger's current epoch.
+func (r *regions) epoch() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKey))) }
 
 // closedAt implements variableHooks.closedAt. A global variable is closed while the region does not serve, or if its family
 // is dropped.
@@ -55,21 +56,21 @@ func (r *regions) actorOf(variable wire.ID) crdt.Actor {
 	return Actor
 }
 
-// logBlock implements variableHooks.onGlobal.
-func (r *regions) logBlock(changes []GlobalChange) {
+// logTransaction implements variableHooks.onGlobal.
+func (r *regions) logTransaction(changes []GlobalChange) {
 	r.logOwn(GlobalEntry{Changes: changes})
-	r.trim(2 * (1 + len(changes))) // more than it adds, and too little to delay it
+	r.trim(2 * (1 + len(changes))) // removes more than it adds, but too little to delay the transaction
 }
 
-// logOwn makes the next entry of this region, and returns its serial.
+// logOwn appends the next entry of this region's origin, and returns its serial.
 func (r *regions) logOwn(e GlobalEntry) Serial {
 	own := r.origin(r.ID.Origin())
-	e.Serial = Serial{own.ID, own.Number + 1, r.era()}
+	e.Serial = Serial{own.ID, own.Number + 1, r.epoch()}
 	r.log(own, e)
 	return e.Serial
 }
 
-// apply applies a command for regions. Each but SetRegion also trims a bounded part of the region's log.
+// apply applies a region command. Every command except SetRegion also trims a bounded part of the region's log.
 func (r *regions) apply(c Command) Result {
 	r.changed = true
 	if c, ok := c.(SetRegion); ok {
@@ -78,13 +79,13 @@ func (r *regions) apply(c Command) Result {
 	if !r.Founded {
 		return invalid("the cluster is no region")
 	}
-	defer r.trim(trimAtOnce)
+	defer r.trim(trimBatchSize)
 
 	switch c := c.(type) {
 	case SetOther:
 		return r.setOther(c)
 	case Import:
-		return r.take(c).result()
+		return r.applyImport(c).result()
 	case Tidy:
 		defer r.tidyDeleted()
 		return r.tidyStage().result()
@@ -111,7 +112,7 @@ func (r *regions) set(c SetRegion) Result {
 	}
 
 	if c.Cluster != r.ID.Cluster {
-		r.found(c)
+		r.bootstrap(c)
 	}
 	if c.Name != "" {
 		r.ID.Name = c.Name
@@ -136,9 +137,9 @@ func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// checkSettings says why a SetRegion is refused, or returns "".
+// checkSettings returns why a SetRegion is refused, or "" if it is valid.
 func (r *regions) checkSettings(c SetRegion) string {
-	founds := c.Cluster != r.ID.Cluster
+	isNewCluster := c.Cluster != r.ID.Cluster
 	others := len(r.Others)
 	for _, name := range c.Others {
 		if name == "" || name == c.Name || c.Name == "" || len(name) > MaxRegionName {
@@ -155,10 +156,10 @@ func (r *regions) checkSettings(c SetRegion) string {
 		return "only ledger 0 of a cluster with an id can be a region"
 	case c.Name != "" && r.ID.Name != "" && c.Name != r.ID.Name:
 		return fmt.Sprintf("the cluster is region %q, and cannot become region %q. Keep the name, or found a new cluster", r.ID.Name, c.Name)
-	case (founds || !r.Founded) && r.origin(RegionID{Cluster: c.Cluster}.Origin()) != nil:
+	case (isNewCluster || !r.Founded) && r.origin(RegionID{Cluster: c.Cluster}.Origin()) != nil:
 		return "a restored region needs a new cluster id"
-	case founds && len(r.Origins) >= MaxOrigins:
-		return tooManyOrigins().Text
+	case isNewCluster && len(r.Origins) >= MaxOrigins:
+		return tooManyOriginsError().Text
 	case len(sortedUnion(r.Families, c.Drop)) > len(r.Families):
 		return fmt.Sprintf("the region has no global variable for one of %q. Drop it in a region that has had it", c.Drop)
 	case others > MaxOthers:
@@ -170,22 +171,22 @@ func (r *regions) checkSettings(c SetRegion) string {
 		return ""
 	}
 
-	// A kind for which the ledger has an own part was changed as a local variable, and no other region would get those
+	// A kind for which the ledger has an own state has been changed as a local variable, and no other region would receive those
 	// changes.
-	if used := r.variables.ownedOf(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
+	if used := r.variables.withOwnState(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
 		return fmt.Sprintf("variable %q has data of this cluster alone, and cannot become global. Declare a new variable", used[0].Kind())
 	}
 
 	return ""
 }
 
-func tooManyOrigins() *LinkError {
+func tooManyOriginsError() *LinkError {
 	return LinkInvalid.Errorf("the regions have been founded or restored %d times, which is the limit. Export the data into new regions", MaxOrigins)
 }
 
-// found begins a new origin, which is a new actor. It drops the own parts of the global variables, which were the old
-// actor's.
-func (r *regions) found(c SetRegion) {
+// bootstrap begins a new origin, which is a new actor. It drops the own states of the global variables, which belonged to the old
+// actor.
+func (r *regions) bootstrap(c SetRegion) {
 	if r.ID.Founder == "" {
 		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit
 	}
@@ -193,7 +194,7 @@ func (r *regions) found(c SetRegion) {
 	r.ID.Cluster, r.ID.Since, r.Founded = c.Cluster, max(c.Now, r.ID.Since+1), true
 	r.Origins = append(r.Origins, Origin{ID: r.ID.Origin()})
 
-	for _, variable := range r.variables.ownedOf(r.IsGlobal) {
+	for _, variable := range r.variables.withOwnState(r.IsGlobal) {
 		r.variables.forgetOwn(variable)
 	}
 
@@ -216,13 +217,14 @@ func (r *regions) setOther(c SetOther) Result {
 	return Result{Code: Done}
 }
 
-// take applies an Import. It notes what the sender has and has dropped, even if it then refuses the entries. c.After has the
-// entries that the sender has left out. The ledger must have them all, or it would apply an entry before its causes.
-func (r *regions) take(c Import) *LinkError {
+// applyImport applies an Import. It records which entries the sender has and which families it has dropped, even if it then
+// refuses the entries. c.After covers the entries that the sender has omitted. The ledger must have all of them, or it would
+// apply an entry before its causal predecessors.
+func (r *regions) applyImport(c Import) *LinkError {
 	if err := r.admit(c.From); err != nil {
 		return err
 	}
-	if err := r.checkPast(slices.Concat(c.Has, c.After)); err != nil {
+	if err := r.checkHistory(slices.Concat(c.Has, c.After)); err != nil {
 		return err
 	}
 
@@ -232,38 +234,38 @@ func (r *regions) take(c Import) *LinkError {
 		return r.stage(c.From.Name, c.After, c.Piece)
 	}
 	if !r.Has().Covers(c.After) {
-		return lostMessage()
+		return lostMessageError()
 	}
 
 	for _, e := range c.Entries {
-		if err := r.takeEntry(e); err != nil {
+		if err := r.applyEntry(e); err != nil {
 			return err
 		}
 	}
 
-	r.discardNeedlessStage()
+	r.discardObsoleteStage()
 	return nil
 }
 
-func lostMessage() *LinkError {
+func lostMessageError() *LinkError {
 	return LinkGap.Errorf("a message from the other region was lost, and is asked for again")
 }
 
-// checkPast returns an error if another region's vector proves that some region has gone back in time. Beyond
-// [Region.Contradicts], it refuses a vector with more of this region's entries than the ledger has. That test is valid only
-// while an entry is applied: any other reader may lag.
-func (r *regions) checkPast(v Vector) *LinkError {
+// checkHistory returns an error if another region's vector proves that some region was rolled back. In addition to
+// [Region.Contradicts], it refuses a vector with more of this region's entries than the ledger has. That test is valid only while
+// an entry is being applied, because any other reader may be lagging.
+func (r *regions) checkHistory(v Vector) *LinkError {
 	own := r.origin(r.ID.Origin())
 	if slices.ContainsFunc(v, func(s Serial) bool { return s.Origin == own.ID && s.Number > own.Number }) {
-		return r.wentBack(own.ID)
+		return r.rollbackError(own.ID)
 	}
 	return r.Contradicts(v)
 }
 
-// takeEntry applies an entry of another origin, unless the ledger has it. It logs the entry too, to pass it on to third
+// applyEntry applies an entry of another origin, unless the ledger already has it. It also logs the entry, to forward it to other
 // regions.
-func (r *regions) takeEntry(e GlobalEntry) *LinkError {
-	if err := r.checkPast(Vector{e.Serial}); err != nil {
+func (r *regions) applyEntry(e GlobalEntry) *LinkError {
+	if err := r.checkHistory(Vector{e.Serial}); err != nil {
 		return err
 	}
 
@@ -272,7 +274,7 @@ func (r *regions) takeEntry(e GlobalEntry) *LinkError {
 	case err != nil || e.Number <= o.Number:
 		return err
 	case e.Number > o.Number+1:
-		return lostMessage()
+		return lostMessageError()
 	}
 
 	e.Changes, err = r.checkChanges(e.Changes)
@@ -285,7 +287,7 @@ func (r *regions) takeEntry(e GlobalEntry) *LinkError {
 	return nil
 }
 
-// addOrigin returns an origin, which may be new. The result is valid until the next call.
+// addOrigin returns the origin with the given id, and adds it if it is new. The pointer is valid until the next call.
 func (r *regions) addOrigin(id crdt.Actor) (*Origin, *LinkError) {
 	switch o := r.origin(id); {
 	case o != nil:
@@ -293,15 +295,16 @@ func (r *regions) addOrigin(id crdt.Actor) (*Origin, *LinkError) {
 	case id == stageOrigin:
 		return nil, LinkInvalid.Errorf("an entry has no origin")
 	case len(r.Origins) >= MaxOrigins:
-		return nil, tooManyOrigins()
+		return nil, tooManyOriginsError()
 	}
 
 	r.Origins = append(r.Origins, Origin{ID: id})
 	return &r.Origins[len(r.Origins)-1], nil
 }
 
-// checkChanges says whether the ledger can take some changes. It asks nothing of the build, so all replicas agree.
-// It returns them without those of dropped families, and with a deletion in place of each delta of a variable that is deleted here.
+// checkChanges checks whether the ledger can accept changes. It does not depend on the build, so all replicas agree. It returns
+// the changes without those of dropped families, and with a deletion in place of each delta of a variable that is deleted in this
+// region.
 func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkError) {
 	if sizeOfChanges(changes) > MaxGlobalBytes {
 		return nil, LinkInvalid.Errorf("an entry has more than %d bytes", MaxGlobalBytes)
@@ -323,8 +326,8 @@ func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkErr
 	return changes, nil
 }
 
-// join lets changes of other regions take effect, as those of a block do: first the deltas, then the deletions. Deletions
-// that are new here are logged as an entry of this region.
+// join applies changes from other regions in the same way as those of a local transaction: first the deltas, then the deletions.
+// Deletions that are new to this region are logged as an entry of this region.
 func (r *regions) join(changes []GlobalChange) {
 	for _, c := range changes {
 		if c.IsDeletion() {
@@ -337,29 +340,29 @@ func (r *regions) join(changes []GlobalChange) {
 		r.variables.publish(Delta{Pos: r.progress.pos, Variable: c.Variable, Bytes: bytes.Clone(c.Delta)})
 	}
 
-	var news []GlobalChange
+	var newDeletions []GlobalChange
 	for _, c := range changes {
 		if !c.IsDeletion() {
 			continue
 		}
 
 		// A deletion has only the tag. The ledger knows the variable's key if it has ever logged a delta of it.
-		switch name, named := r.nameOf(c.Deletes); {
+		switch name, hasName := r.nameOf(c.Deletes); {
 		case name.isDeleted():
 			continue
-		case named:
+		case hasName:
 			r.eraser.deleteVariable(name.variable)
 		default:
 			r.eraser.deleteUnnamed(c.Variable.Kind(), c.Deletes)
 		}
 
-		news = append(news, c)
+		newDeletions = append(newDeletions, c)
 	}
 
-	r.logDeletions(news)
+	r.logDeletions(newDeletions)
 }
 
-// erase applies an Erase, and tells the other regions if it deletes a global variable.
+// erase applies an Erase, and notifies the other regions if it deletes a global variable.
 func (r *regions) erase(c Erase) Result {
 	if !c.Variable || !r.IsGlobal(c.Grain.Kind()) {
 		return r.eraser.apply(c)
@@ -375,22 +378,22 @@ func (r *regions) erase(c Erase) Result {
 	return r.eraser.apply(c)
 }
 
-// logDeletions scrubs deleted variables from the log, and logs the deletions as an entry of this region. Each region does
-// that when it first learns of a deletion. It may have got the deletion in place of a delta, in an entry that the other
+// logDeletions scrubs deleted variables from the log, and logs the deletions as an entry of this region. Each region does this
+// when it first learns of a deletion, because it may have received the deletion in place of a delta, in an entry that the other
 // regions already have with the delta.
 func (r *regions) logDeletions(deletions []GlobalChange) {
 	if len(deletions) == 0 {
 		return
 	}
 
-	at := r.logOwn(GlobalEntry{Changes: deletions})
+	serial := r.logOwn(GlobalEntry{Changes: deletions})
 	for _, c := range deletions {
-		r.scrub(c, at)
+		r.scrub(c, serial)
 	}
 }
 
-// WatchRegion has f called after each entry that may have changed the [Region], and after a restore, until cancel is called. f
-// must return at once, and not use the ledger.
+// WatchRegion registers f to be called after each entry that may have changed the [Region], and after a restore, until cancel is
+// called. f must not block or call the ledger.
 func (l *Ledger) WatchRegion(f func()) (cancel func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -403,7 +406,7 @@ func (l *Ledger) WatchRegion(f func()) (cancel func()) {
 	}
 }
 
-func (l *Ledger) tellRegion() {
+func (l *Ledger) notifyRegionWatchers() {
 	l.regions.changed = false
 	for _, f := range l.regionWatchers {
 		(*f)()

@@ -20,7 +20,7 @@ func TestALedgerWithoutRegionsKeepsItsBytes(t *testing.T) {
 	}})
 	x, y := wire.NewID("words", "x"), wire.NewID("words", "y")
 
-	block := func(seq uint64, late bool, variables ...wire.ID) Decision {
+	transaction := func(seq uint64, late bool, variables ...wire.ID) Decision {
 		d := Decision{Attempt: Attempt{ID{1, seq}, 1}, Late: late}
 		for _, v := range variables {
 			d.Ops = append(d.Ops, Operation{Variable: v, Op: []byte("op")})
@@ -30,9 +30,9 @@ func TestALedgerWithoutRegionsKeepsItsBytes(t *testing.T) {
 
 	var sum xxh3.Hasher
 	for i, entry := range [][]byte{
-		EncodeEntry(Register{}), EncodeEntry(block(1, false, x)), Exactly(EncodeEntry(block(2, true, x, y, x))),
-		EncodeEntry(Erase{Grain: x, Variable: true}), EncodeEntry(block(3, true, x)), EncodeEntry(Logged{"a", 3}, block(4, true, y)),
-		{formatV6, 0x8a, 1, 0}, EncodeEntry(Erase{Reasons: true}), EncodeEntry(Conclude{block(5, true, y), []int{1}, Sum{1}, true, false}),
+		EncodeEntry(Register{}), EncodeEntry(transaction(1, false, x)), Exactly(EncodeEntry(transaction(2, true, x, y, x))),
+		EncodeEntry(Erase{Grain: x, Variable: true}), EncodeEntry(transaction(3, true, x)), EncodeEntry(Logged{"a", 3}, transaction(4, true, y)),
+		{formatV6, 0x8a, 1, 0}, EncodeEntry(Erase{Reasons: true}), EncodeEntry(Conclude{transaction(5, true, y), []int{1}, Sum{1}, true, false}),
 	} {
 		fmt.Fprint(&sum, l.Apply(uint64(i+1), entry), l.Hash())
 		l.Drain(func(d Delta) { fmt.Fprint(&sum, d) })

@@ -34,8 +34,8 @@ func (r *regionRig) tidy() (commands int) {
 func TestAWriteWithoutEffectLeavesNoKey(t *testing.T) {
 	eu, us := twoRegions(t)
 	absent := crdt.SetOp[string]{Remove: []string{"absent"}}
-	require.Equal(t, Committed, us.one(us.block(absent, adasWords)).Code)
-	require.Equal(t, Committed, us.one(us.block(absent, adasWords, wordsID)).Code)
+	require.Equal(t, Committed, us.one(us.transaction(absent, adasWords)).Code)
+	require.Equal(t, Committed, us.one(us.transaction(absent, adasWords, wordsID)).Code)
 
 	eu.done(Erase{Grain: adasWords, Variable: true})
 	batch, _ := eu.exportTo(us, nil, 1)
@@ -66,7 +66,7 @@ func TestNoRegionDeletesALocalVariableOfAnother(t *testing.T) {
 
 func TestDeletionsShareTheBoundOfTrimming(t *testing.T) {
 	eu, us := twoRegions(t)
-	for range trimAtOnce {
+	for range trimBatchSize {
 		us.add("word", wordsID)
 	}
 
@@ -77,17 +77,17 @@ func TestDeletionsShareTheBoundOfTrimming(t *testing.T) {
 	batch, _ := eu.exportTo(us, nil, 1<<20)
 	batch.Has = batch.Has.With(us.regions.Has()...)
 	us.done(batch)
-	require.Equal(t, trimAtOnce/2, us.loggedDeltas())
+	require.Equal(t, trimBatchSize/2, us.loggedDeltas())
 }
 
 func TestManyDeltasOfADeletedVariableGoInSteps(t *testing.T) {
 	eu, us := twoRegions(t)
-	const deltas = 2 * trimAtOnce
+	const deltas = 2 * trimBatchSize
 	many := slices.Repeat([]GlobalChange{{Variable: adasWords, Delta: []byte("Byron")}}, deltas)
 	from := eu.Region().ID
 	us.done(Import{From: from, Entries: []GlobalEntry{{Serial: Serial{9, 1, 1}, Changes: many}}})
 	us.done(Erase{Grain: adasWords, Variable: true})
-	require.Greater(t, us.loggedDeltas(), deltas-trimAtOnce)
+	require.Greater(t, us.loggedDeltas(), deltas-trimBatchSize)
 
 	us.done(Purge{Ask: true})
 	us.refuses(Purge{Done: us.regions.Erasures()}, "Try again")
@@ -103,7 +103,7 @@ func TestStoredPiecesBringNothingBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			eu, us := twoRegions(t)
-			many := slices.Repeat([]GlobalChange{{Variable: adasWords, Delta: []byte("Byron")}}, 2*trimAtOnce)
+			many := slices.Repeat([]GlobalChange{{Variable: adasWords, Delta: []byte("Byron")}}, 2*trimBatchSize)
 			us.done(Import{From: eu.Region().ID, Piece: &Piece{}})
 			us.done(Import{From: eu.Region().ID, Piece: &Piece{Number: 1, Last: true, Changes: many}})
 			us.done(remove)

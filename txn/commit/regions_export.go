@@ -7,61 +7,61 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the sending side of the link between regions: it reads the region's log, and makes the Import that another
-// region appends to its own ledger 0. Any replica of ledger 0 can answer, even one that lags. These methods change nothing.
-// Their errors are a *LinkError, or say that the ledger has halted.
+// This file is the sending side of the link between regions. It reads the region's log, and builds the Import that another region
+// appends to its own ledger 0. Any replica of ledger 0 can answer, even a lagging one. These methods change nothing. Their errors
+// are either a *LinkError or the reason why the ledger has halted.
 
-// Export returns the next entries for the region to, whose vector is has. next is its vector once it has taken them. The
-// entries have up to room bytes, or there is only one. The receiver's own entries are left out. With the cause LinkTrimmed
-// the Import is valid, and empty.
-func (l *Ledger) Export(to RegionID, has Vector, room int) (_ Import, next Vector, _ error) {
+// Export returns the next entries for the region dest, whose vector is seen. next is the vector that dest will have once it has
+// applied them. The entries total at most maxBytes, unless there is only one. The receiver's own entries are omitted. If the
+// error has the cause LinkTrimmed, the Import is valid but empty.
+func (l *Ledger) Export(dest RegionID, seen Vector, maxBytes int) (_ Import, next Vector, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
 	r := l.regions
-	if err := l.mayExport(to, has); err != nil {
+	if err := l.checkExport(dest, seen); err != nil {
 		return Import{}, nil, err
 	}
 
 	c := r.emptyImport()
 
-	// The receiver has all entries of its own origin, whatever has says.
-	if theirs := r.origin(to.Origin()); theirs != nil {
-		has = has.With(theirs.serial(theirs.Number))
+	// The receiver has all entries of its own origin, regardless of seen.
+	if theirs := r.origin(dest.Origin()); theirs != nil {
+		seen = seen.With(theirs.serial(theirs.Number))
 	}
 
-	if !has.Covers(r.Trimmed()) {
-		return c, has, LinkTrimmed.Errorf("the log of region %q does not go back far enough, so region %q catches up by states", r.ID.Name, to.Name)
+	if !seen.Covers(r.Trimmed()) {
+		return c, seen, LinkTrimmed.Errorf("the log of region %q does not go back far enough, so region %q catches up by states", r.ID.Name, dest.Name)
 	}
 
-	// After names the entries that are left out. The receiver takes the Import only if it has them all.
-	c.After = r.vector(func(o *Origin) uint64 { return min(o.Number, has.Of(o.ID)) })
-	entries, _, err := r.read(has, min(room, MaxGlobalBytes))
+	// After covers the omitted entries. The receiver accepts the Import only if it has all of them.
+	c.After = r.vector(func(o *Origin) uint64 { return min(o.Number, seen.Of(o.ID)) })
+	entries, _, err := r.read(seen, min(maxBytes, MaxGlobalBytes))
 	c.Entries = entries
 
-	return c, withEntries(has, entries), cmp.Or(l.halt(), err)
+	return c, withEntries(seen, entries), cmp.Or(l.haltErr(), err)
 }
 
-// ExportRest is [Ledger.Export] for the end of a transfer of states, which include the entries of has. It returns a piece with
-// the changes of later entries. The piece is the Last if these reach the end of the log, and the ledger is joining no states itself.
-// The caller numbers the piece.
-func (l *Ledger) ExportRest(to RegionID, has Vector, room int) (_ Import, next Vector, _ error) {
+// ExportRest is [Ledger.Export] for the end of a state transfer whose states include the entries of seen. It returns a piece with
+// the changes of later entries. The piece is marked Last if those entries reach the end of the log, and this ledger is not itself
+// joining a state transfer. The caller numbers the piece.
+func (l *Ledger) ExportRest(dest RegionID, seen Vector, maxBytes int) (_ Import, next Vector, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
 	r := l.regions
-	if err := l.mayExport(to, nil); err != nil {
+	if err := l.checkExport(dest, nil); err != nil {
 		return Import{}, nil, err
 	}
 
 	c := r.emptyImport()
 
-	// The log may have dropped entries that the states lack, because the receiver has got them from another region. After names
-	// them. If the receiver lacks one, it discards the transfer.
-	c.After = slices.DeleteFunc(r.Trimmed(), func(s Serial) bool { return s.Number <= has.Of(s.Origin) })
-	has = has.With(c.After...)
-	entries, all, err := r.read(has, min(room, MaxGlobalBytes))
-	c.Piece = &Piece{Last: all && r.Serves()}
+	// The log may have dropped entries that the states lack, because the receiver has already received them from another region.
+	// After covers those entries. If the receiver lacks one of them, it discards the transfer.
+	c.After = slices.DeleteFunc(r.Trimmed(), func(s Serial) bool { return s.Number <= seen.Of(s.Origin) })
+	seen = seen.With(c.After...)
+	entries, reachedEnd, err := r.read(seen, min(maxBytes, MaxGlobalBytes))
+	c.Piece = &Piece{Last: reachedEnd && r.Serves()}
 	for _, e := range entries {
 		c.Piece.Changes = append(c.Piece.Changes, e.Changes...)
 	}
@@ -70,21 +70,21 @@ func (l *Ledger) ExportRest(to RegionID, has Vector, room int) (_ Import, next V
 		c.Piece.Origins = slices.Clone(r.Origins)
 	}
 
-	return c, withEntries(has, entries), cmp.Or(l.halt(), err)
+	return c, withEntries(seen, entries), cmp.Or(l.haltErr(), err)
 }
 
 // ExportNothing returns an Import without entries, to which the caller adds a piece.
-func (l *Ledger) ExportNothing(to RegionID) (Import, error) {
+func (l *Ledger) ExportNothing(dest RegionID) (Import, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.regions.emptyImport(), l.mayExport(to, nil)
+	return l.regions.emptyImport(), l.checkExport(dest, nil)
 }
 
-func (l *Ledger) mayExport(to RegionID, has Vector) error {
-	if err := cmp.Or(l.regions.admit(to), l.regions.Contradicts(has)); err != nil {
+func (l *Ledger) checkExport(dest RegionID, seen Vector) error {
+	if err := cmp.Or(l.regions.admit(dest), l.regions.Contradicts(seen)); err != nil {
 		return err
 	}
-	return l.halt()
+	return l.haltErr()
 }
 
 func (r *regions) emptyImport() Import {
@@ -99,14 +99,14 @@ func withEntries(v Vector, entries []GlobalEntry) Vector {
 	return v.With(serials...)
 }
 
-// Era names the present era of the ledger. It is never 0.
+// Era returns the id of the ledger's current epoch. It is never 0.
 func (l *Ledger) Era() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.regions.era()
+	return l.regions.epoch()
 }
 
-// GlobalPage is some of the global variables that were ever changed, in the order of their tags.
+// GlobalPage is one page of the global variables that have ever been changed, ordered by tag.
 type GlobalPage struct {
 	Alive   []wire.ID
 	Deleted []GlobalChange
@@ -114,16 +114,16 @@ type GlobalPage struct {
 	Last Tag
 }
 
-// GlobalVariables returns up to so many of those after a tag.
-func (l *Ledger) GlobalVariables(after Tag, most int) (GlobalPage, error) {
+// GlobalVariables returns at most limit global variables whose tags follow after.
+func (l *Ledger) GlobalVariables(after Tag, limit int) (GlobalPage, error) {
 	l.mu.RLock()
 	rows := l.regions.rows.CaptureRows()
 	l.mu.RUnlock()
-	return readPage(rows, after, most)
+	return readPage(rows, after, limit)
 }
 
-// readPage releases the rows.
-func readPage(rows CapturedRows, after Tag, most int) (page GlobalPage, _ error) {
+// readPage reads one GlobalPage from rows, and releases rows.
+func readPage(rows CapturedRows, after Tag, limit int) (page GlobalPage, _ error) {
 	defer rows.Release()
 
 	err := rows.Scan(nameRow, string(after[:])+"\x00", func(key, row string) bool {
@@ -134,17 +134,17 @@ func readPage(rows CapturedRows, after Tag, most int) (page GlobalPage, _ error)
 			page.Alive = append(page.Alive, name.variable)
 		}
 
-		return len(page.Alive)+len(page.Deleted) < most
+		return len(page.Alive)+len(page.Deleted) < limit
 	})
 
 	return page, err
 }
 
-// Undeleted names the other regions that have not confirmed the deletion of a global variable. That is all of them if this region
-// has not deleted it.
+// Undeleted returns the names of the other regions that have not confirmed the deletion of a global variable. It returns all of
+// them if this region has not deleted the variable.
 func (l *Ledger) Undeleted(variable wire.ID) []string {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	name, _ := l.regions.nameOf(TagOf(variable))
-	return l.regions.others(func(other LinkedRegion) bool { return !name.isDeleted() || !other.Has.Covers(Vector{name.deleted}) })
+	return l.regions.otherNames(func(other LinkedRegion) bool { return !name.isDeleted() || !other.Has.Covers(Vector{name.deleted}) })
 }

@@ -7,26 +7,28 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file stores a region's log: the GlobalEntry values of all origins, kept until the other regions have them. It is not
-// the Raft log. regions.go appends to it, regions_export.go reads it, and trim drops what all regions have or what is over
-// the bound.
+// This file stores a region's log: the GlobalEntry values of all origins, kept until the other regions have them. It is not the
+// Raft log. regions.go appends to it, regions_export.go reads it, and trim drops the entries that all regions have or that exceed
+// the size limit.
 
-// The log of a region is rows, so it takes no memory. Deltas stand apart from their entries, under the tags of their variables. So a
-// deletion finds them without reading the log. A row that cannot be read counts as absent, and the ledger has halted then.
+// The log of a region is stored as rows, so it need not be in memory. Deltas are stored separately from their entries, under the
+// tags of their variables, so that a deletion can find them without reading the log. A row that cannot be read is treated as
+// absent, and the ledger halts.
 const (
 	regionRows = replicatedRows + "g"
-	entryRow   = regionRows + "e" // then origin and number; its value is the loggedEntry
-	deltaRow   = regionRows + "d" // then tag, origin, number and index; its value is the GlobalChange
-	nameRow    = regionRows + "n" // then the tag; its value is the globalName
+	entryRow   = regionRows + "e" // followed by origin and number; the value is a loggedEntry
+	deltaRow   = regionRows + "d" // followed by tag, origin, number and index; the value is a GlobalChange
+	nameRow    = regionRows + "n" // followed by the tag; the value is a globalName
 
-	// trimAtOnce is about how many rows one command removes from the log. No block commits meanwhile.
-	trimAtOnce = 4096
+	// trimBatchSize is approximately how many rows one command removes from the log. No transaction can commit in the meantime.
+	trimBatchSize = 4096
 )
 
 const (
 	// RegionRows is the prefix of all rows of a region.
 	RegionRows = regionRows
-	// GlobalNameRows is the prefix of the rows with the keys of global variables. A deletion replaces such a row, and does not remove it.
+	// GlobalNameRows is the prefix of the rows that hold the keys of global variables. A deletion overwrites such a row instead
+	// of removing it.
 	GlobalNameRows = nameRow
 )
 
@@ -34,9 +36,9 @@ const (
 //
 //pb:options append=*body decode=decodeLoggedEntry
 type loggedEntry struct {
-	order   uint64         `pb:"1"` // among the entries of all origins
+	order   uint64         `pb:"1"` // its position among the entries of all origins
 	era     uint64         `pb:"2"`
-	size    int            `pb:"3"` // what it counted when it was logged
+	size    int            `pb:"3"` // the size that it counted when it was logged
 	erases  bool           `pb:"4"`
 	changes []loggedChange `pb:"5"`
 }
@@ -47,7 +49,7 @@ type loggedChange struct {
 	deletes bool   `pb:"3"`
 }
 
-// globalName is kept for each global variable that was ever changed. A deleted one loses its key.
+// globalName is kept for each global variable that has ever been changed. When the variable is deleted, its key is removed.
 //
 //pb:options append=body decode=decodeGlobalName
 type globalName struct {
@@ -59,11 +61,11 @@ func (n globalName) isDeleted() bool { return n.deleted.Number != 0 }
 
 func (r *regions) nameOf(tag Tag) (_ globalName, ok bool) {
 	row, ok := r.rows.Row(nameRow + string(tag[:]))
-	name, _ := decodeGlobalName([]byte(row)) // only this file writes it
+	name, _ := decodeGlobalName([]byte(row)) // cannot fail: only this package writes the row
 	return name, ok
 }
 
-// entryName ends the keys of the rows of one entry.
+// entryName returns the part of a row key that identifies an entry.
 func entryName(origin crdt.Actor, number uint64) string {
 	return bigEndian(uint64(origin)) + bigEndian(number)
 }
@@ -72,7 +74,8 @@ func deltaKey(tag Tag, entry string, index int) string {
 	return deltaRow + string(tag[:]) + entry + bigEndian(uint64(index))
 }
 
-// log appends the next entry of an origin. One that all other regions have is trimmed at once, and leaves only its names.
+// log appends the next entry of an origin. An entry that all other regions already have is trimmed immediately, and only the
+// names of its variables are stored.
 func (r *regions) log(o *Origin, e GlobalEntry) {
 	o.advance(e)
 	r.logged++
@@ -86,7 +89,7 @@ func (r *regions) log(o *Origin, e GlobalEntry) {
 	}
 }
 
-// putNames notes the variables that have deltas among some changes.
+// putNames stores the names of the variables that have deltas among changes.
 func (r *regions) putNames(changes []GlobalChange) {
 	for _, c := range changes {
 		if !c.IsDeletion() {
@@ -96,7 +99,7 @@ func (r *regions) putNames(changes []GlobalChange) {
 	}
 }
 
-// putEntry writes the rows of an entry, and returns its size. It has no delta of a deleted variable.
+// putEntry writes the rows of an entry, and returns its size. The entry must contain no delta of a deleted variable.
 func (r *regions) putEntry(e GlobalEntry) (size int) {
 	name := entryName(e.Origin, e.Number)
 	logged := loggedEntry{order: r.logged, era: e.Era, size: globalCost + sizeOfChanges(e.Changes), erases: e.Erases}
@@ -123,11 +126,11 @@ func (r *regions) loggedAt(origin crdt.Actor, number uint64) loggedEntry {
 
 var errLogRow = errors.New("commit: a row of the region's log cannot be read")
 
-// entryOf completes an entry. A deletion stands in place of each delta that a deletion has taken out. So a region that gets the
-// entry never shows the rest of the block beside the old value of that variable.
+// entryOf reconstructs a full entry. Each delta that a deletion has removed is replaced by that deletion. So a region that
+// receives the entry never shows the rest of the transaction together with the old value of that variable.
 func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) (GlobalEntry, error) {
 	e := GlobalEntry{Serial: Serial{origin, number, logged.era}, Erases: logged.erases}
-	if logged.size == 0 { // each entry counts globalCost at least, so its row was not found
+	if logged.size == 0 { // every entry counts at least globalCost, so its row was not found
 		return e, errLogRow
 	}
 
@@ -161,7 +164,7 @@ func (r *regions) removeEntry(origin crdt.Actor, number uint64) loggedEntry {
 	return e
 }
 
-// trimmableUpTo returns up to which entry of an origin the log may be trimmed: all other regions have it.
+// trimmableUpTo returns the last entry of an origin that all other regions have. The log may be trimmed up to that entry.
 func (r *Region) trimmableUpTo(o *Origin) uint64 {
 	number := o.Number
 	for _, other := range r.Others {
@@ -173,7 +176,7 @@ func (r *Region) trimmableUpTo(o *Origin) uint64 {
 	return number
 }
 
-// Untidy says that the ledger has work to do, and waits for a [Tidy].
+// Untidy reports whether the ledger has maintenance work to do, and needs a [Tidy].
 func (r *Region) Untidy() bool {
 	for i := range r.Origins {
 		if o := &r.Origins[i]; o.Trimmed < r.trimmableUpTo(o) {
@@ -184,21 +187,21 @@ func (r *Region) Untidy() bool {
 	return r.Pressed()
 }
 
-// Pressed says that some of the work of [Region.Untidy] is urgent: the log is over its bound, a transfer waits to be joined,
-// pieces of a discarded transfer are still stored, or deleted data is. Trimming entries that all other regions have is not
-// urgent: they only take room.
+// Pressed reports whether some of the work of [Region.Untidy] is urgent: the log exceeds its limit, a transfer is waiting to be
+// joined, or pieces of a discarded transfer or deleted data are still stored. Trimming entries that all other regions have is not
+// urgent, because they only use space.
 func (r *Region) Pressed() bool {
 	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()
 }
 
-// trim removes about so many rows of the entries that all other regions have. While the log is over its bound it removes more of
-// those, and then the oldest.
-func (r *regions) trim(rows int) {
+// trim removes approximately maxRows rows of the entries that all other regions have. While the log exceeds its limit, it removes
+// more of those entries, and then the oldest entries.
+func (r *regions) trim(maxRows int) {
 	removed := 0
-	overflows := func() bool { return r.LogBytes > r.LogLimit && removed < trimAtOnce }
+	overflows := func() bool { return r.LogBytes > r.LogLimit && removed < trimBatchSize }
 	for i := range r.Origins {
 		o := &r.Origins[i]
-		for upTo := r.trimmableUpTo(o); o.Trimmed < upTo && (removed < rows || overflows()); {
+		for upTo := r.trimmableUpTo(o); o.Trimmed < upTo && (removed < maxRows || overflows()); {
 			removed += r.trimOne(o)
 		}
 	}
@@ -220,7 +223,7 @@ func (r *regions) trimOne(o *Origin) (rows int) {
 	return 1 + len(e.changes)
 }
 
-// logReader merges the entries of all origins after a vector, in the order in which this ledger has applied them. It has the next
+// logReader merges the entries of all origins after a vector, in the order in which this ledger applied them. It holds the next
 // entry of each origin that has one.
 type logReader []nextEntry
 
@@ -240,7 +243,7 @@ func (r *regions) newLogReader(after Vector) (all logReader) {
 	return all
 }
 
-// first returns nil at the end of the log.
+// first returns the earliest unread entry, or nil at the end of the log.
 func (all logReader) first() (first *nextEntry) {
 	for i := range all {
 		if e := &all[i]; e.number <= e.last && (first == nil || e.order < first.order) {
@@ -251,12 +254,13 @@ func (all logReader) first() (first *nextEntry) {
 	return first
 }
 
-// read returns the entries after a vector that covers Trimmed. They have up to room bytes, or there is only one. Deletions end
-// them sooner. all says that they reach the end of the log. The cost depends only on what it returns.
-func (r *regions) read(after Vector, room int) (entries []GlobalEntry, all bool, _ error) {
+// read returns the entries after a vector, which must cover Trimmed. They total at most maxBytes, unless there is only one.
+// Deletions count as more than their size. reachedEnd reports whether the entries extend to the end of the log. The cost depends
+// only on the size of the result.
+func (r *regions) read(after Vector, maxBytes int) (entries []GlobalEntry, reachedEnd bool, _ error) {
 	reader := r.newLogReader(after)
 	for next := reader.first(); next != nil; next = reader.first() {
-		if room < next.size && len(entries) > 0 {
+		if maxBytes < next.size && len(entries) > 0 {
 			return entries, false, nil
 		}
 
@@ -266,7 +270,7 @@ func (r *regions) read(after Vector, room int) (entries []GlobalEntry, all bool,
 		}
 
 		entries = append(entries, e)
-		room = room - globalCost - CostOf(e.Changes...)
+		maxBytes = maxBytes - globalCost - CostOf(e.Changes...)
 		next.number++
 		if next.number <= next.last {
 			next.loggedEntry = r.loggedAt(next.origin, next.number)

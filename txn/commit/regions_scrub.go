@@ -2,29 +2,30 @@ package commit
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// This file takes deleted variables out of the log, and deletes those of dropped families. What is too much for one command waits
-// for a Tidy.
+// This file removes deleted variables from the region's log, and deletes the variables of dropped families. Work that exceeds the
+// limit of one command is left for a Tidy.
 
 const (
-	scrubAtOnce = 256 // deltas for each deletion
-	sweepAtOnce = 64  // variables for each Tidy
+	scrubBatchSize = 256 // deltas per deletion
+	sweepBatchSize = 64  // variables per Tidy
 )
 
-// scrub removes the key and the deltas of a variable, which the entry at has deleted.
-func (r *regions) scrub(deletion GlobalChange, at Serial) {
+// scrub removes the key and the deltas of a variable that the entry deletedBy has deleted.
+func (r *regions) scrub(deletion GlobalChange, deletedBy Serial) {
 	tag := string(deletion.Deletes[:])
-	r.rows.PutRow(nameRow+tag, string(globalName{wire.NewID(deletion.Variable.Kind(), ""), at}.body(nil)))
-	r.removeDeltas(tag, scrubAtOnce)
+	r.rows.PutRow(nameRow+tag, string(globalName{wire.NewID(deletion.Variable.Kind(), ""), deletedBy}.body(nil)))
+	r.removeDeltas(tag, scrubBatchSize)
 }
 
-// removeDeltas removes up to so many deltas of a variable, and notes where to go on. from is its tag, or such a note.
-func (r *regions) removeDeltas(from string, most int) {
+// removeDeltas removes at most limit deltas of a variable, and records in unscrubbed where to resume. start is the variable's
+// tag, or such a resume point.
+func (r *regions) removeDeltas(start string, limit int) {
 	rows := r.rows.CaptureRows()
 	defer rows.Release()
 
-	_ = rows.Scan(deltaRow+from[:len(Tag{})], from[len(Tag{}):], func(key, _ string) bool { // a failure halts the ledger
-		most--
-		if most < 0 {
+	_ = rows.Scan(deltaRow+start[:len(Tag{})], start[len(Tag{}):], func(key, _ string) bool { // a failure halts the ledger
+		limit--
+		if limit < 0 {
 			r.unscrubbed = append(r.unscrubbed, []byte(key[len(deltaRow):]))
 			return false
 		}
@@ -34,21 +35,21 @@ func (r *regions) removeDeltas(from string, most int) {
 	})
 }
 
-// drop closes some families, and begins to look for their variables.
+// drop marks families as dropped, and begins a sweep for their variables.
 func (r *regions) drop(kinds []string) {
 	if all := sortedUnion(r.Dropped, kinds); len(all) > len(r.Dropped) {
 		r.Dropped, r.sweeping, r.swept = all, true, Tag{}
 	}
 }
 
-// tidyDeleted does a part of what [Region.Scrubbing] tells of.
+// tidyDeleted performs one batch of the work that [Region.Scrubbing] reports.
 func (r *regions) tidyDeleted() {
 	if len(r.unscrubbed) > 0 {
 		from := r.unscrubbed[0]
 		r.unscrubbed = r.unscrubbed[1:]
-		r.removeDeltas(string(from), trimAtOnce)
+		r.removeDeltas(string(from), trimBatchSize)
 	} else if r.sweeping {
-		page, _ := readPage(r.rows.CaptureRows(), r.swept, sweepAtOnce) // a failure halts the ledger
+		page, _ := readPage(r.rows.CaptureRows(), r.swept, sweepBatchSize) // a failure halts the ledger
 		r.sweeping, r.swept = page.Last != Tag{}, page.Last
 
 		for _, variable := range page.Alive {

@@ -2,44 +2,46 @@ package commit
 
 import "slices"
 
-// This file is the receiving side of a transfer of states. A region that lacks entries which the sender's log has dropped
-// gets the states of all global variables instead, in pieces. A stream is the answer to one request.
+// This file is the receiving side of a state transfer. A region that lacks entries which the sender's log has dropped receives
+// the states of all global variables instead, in pieces. A stream is the response to one request.
 //
-//  1. Piece 0 begins a stream (beginStream). The sender goes through the variables in the order of their tags, and Transfer.Done
-//     is the tag up to which all are sent. So a transfer that was interrupted goes on from there in a new stream.
-//  2. stage stores each further piece, in order, and shows nothing. So nothing shows of a transfer whose sender dies.
-//  3. The last piece names the origins, with the entries that the pieces add up to. The stage is then Whole.
-//  4. Each Tidy joins one piece, without the sender (tidyStage). After the last, the ledger takes over those origins.
+//  1. Piece 0 begins a stream (beginStream). The sender goes through the variables in tag order, and Transfer.Done is the tag up
+//     to which all have been sent. An interrupted transfer resumes from that tag in a new stream.
+//  2. stage stores each further piece, in order, without making it visible. So a transfer whose sender fails has no visible
+//     effect.
+//  3. The last piece lists the origins, with the entries that the pieces add up to. The stage is then Whole.
+//  4. Each Tidy joins one piece, without involving the sender (tidyStage). After the last piece, the ledger adopts those origins.
 //
-// One command removes only a bounded number of rows. So discard only marks the pieces as stale, and later Tidys remove them.
+// One command removes only a bounded number of rows. So discard only marks the pieces as stale, and later Tidy commands remove
+// them.
 
-// stageOrigin is a made-up origin, under which the pieces are stored as rows of the region's log. So a deletion scrubs its
-// variable from the pieces too.
+// stageOrigin is a pseudo-origin under which the pieces are stored as rows of the region's log, so that a deletion also scrubs
+// its variable from the pieces.
 const stageOrigin = 0
 
-// Staged is the transfer of states that a ledger receives. It has one at a time.
+// Staged is the state transfer that a ledger is receiving. A ledger has at most one at a time.
 type Staged struct {
 	// Sender is the name of the region, or "" if there is no transfer.
 	Sender   string   `pb:"1"`
 	Transfer Transfer `pb:"2"`
-	// Whole says that all pieces are there, and are being joined.
+	// Whole is set once all pieces have arrived and are being joined.
 	Whole bool `pb:"3"`
 
 	stream  uint64   `pb:"4"`
-	next    uint64   `pb:"5"` // piece of the stream
-	origins []Origin `pb:"6"` // of the last piece
-	// The rows have the pieces after removed, up to last. Those up to stale are of transfers that were given up.
+	next    uint64   `pb:"5"` // the number of the next expected piece of the stream
+	origins []Origin `pb:"6"` // from the last piece
+	// The rows hold the pieces from removed+1 to last. The pieces up to stale belong to abandoned transfers.
 	removed uint64 `pb:"7"`
 	stale   uint64 `pb:"8"`
 	last    uint64 `pb:"9"`
-	// unfinished counts the last pieces, which have come since Transfer.Done has moved. A new stream sends their changes again.
+	// unfinished counts the pieces that have arrived since Transfer.Done last advanced. A new stream sends their changes again.
 	unfinished uint64 `pb:"10"`
 }
 
-// Pieces is how many pieces are stored and not yet joined.
+// Pieces returns how many pieces are stored and not yet joined.
 func (s *Staged) Pieces() uint64 { return s.last - max(s.removed, s.stale) }
 
-// Received is how many pieces the present stream has brought.
+// Received returns how many pieces the current stream has delivered.
 func (s *Staged) Received() uint64 { return s.next }
 
 func (s *Staged) discard() { *s = Staged{removed: s.removed, stale: s.last, last: s.last} }
@@ -49,11 +51,11 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 	s := &r.Stage
 	switch {
 	case s.Whole:
-		return lostMessage()
+		return lostMessageError()
 	case p.Number == 0:
 		return r.beginStream(sender, p)
 	case sender != s.Sender || p.Stream != s.stream || p.Number != s.next:
-		return lostMessage()
+		return lostMessageError()
 	case !r.Has().Covers(after): // the sender's log has dropped entries that neither the pieces nor this ledger have
 		s.discard()
 		return LinkTrimmed.Errorf("the log of region %q has overflowed while it sent its states, so they are sent again. If that repeats, "+
@@ -89,7 +91,8 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 	return nil
 }
 
-// beginStream takes the first piece of a stream. That starts a new transfer, or goes on exactly where the present one stands.
+// beginStream handles the first piece of a stream. It either starts a new transfer, or resumes the current transfer exactly where
+// it stopped.
 func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 	s := &r.Stage
 	switch t := p.Transfer; {
@@ -98,16 +101,16 @@ func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 		s.Sender = sender
 		s.Transfer = t
 	case sender != s.Sender || t.Era != s.Transfer.Era || t.Done != s.Transfer.Done || !slices.Equal(t.Start, s.Transfer.Start):
-		return lostMessage()
+		return lostMessageError()
 	}
 
-	// Remove the pieces that came after Transfer.Done last moved, because the new stream sends their changes again.
-	for left := trimAtOnce; s.unfinished > 0; s.last, s.unfinished = s.last-1, s.unfinished-1 {
-		if left <= 0 { // too many for one command: refuse this stream, and the next one removes more
+	// Remove the pieces that came after Transfer.Done last advanced, because the new stream sends their changes again.
+	for budget := trimBatchSize; s.unfinished > 0; s.last, s.unfinished = s.last-1, s.unfinished-1 {
+		if budget <= 0 { // too many for one command: refuse this stream, and the next one removes more
 			s.next = 0
-			return lostMessage()
+			return lostMessageError()
 		}
-		left -= 1 + len(r.removeEntry(stageOrigin, s.last).changes)
+		budget -= 1 + len(r.removeEntry(stageOrigin, s.last).changes)
 	}
 
 	s.stream = p.Stream
@@ -115,9 +118,9 @@ func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 	return nil
 }
 
-// discardNeedlessStage gives an unfinished transfer up if the logs have been faster. Some entries of its start may never come,
-// because the sender was restored since.
-func (r *regions) discardNeedlessStage() {
+// discardObsoleteStage abandons an unfinished transfer if this region has caught up through log entries in the meantime. Some
+// entries of the transfer's Start may never arrive, because the sender has been restored since.
+func (r *regions) discardObsoleteStage() {
 	s := &r.Stage
 	if s.Sender == "" || s.Whole {
 		return
@@ -128,10 +131,10 @@ func (r *regions) discardNeedlessStage() {
 	}
 }
 
-// checkOrigins compares the sender's past with this ledger's, and makes sure that the ledger knows each origin.
+// checkOrigins compares the sender's history with this ledger's, and adds the origins that the ledger does not know.
 func (r *regions) checkOrigins(all []Origin) *LinkError {
 	for _, theirs := range all {
-		if err := r.checkPast(Vector{theirs.serial(theirs.Number)}); err != nil {
+		if err := r.checkHistory(Vector{theirs.serial(theirs.Number)}); err != nil {
 			return err
 		}
 
@@ -140,14 +143,14 @@ func (r *regions) checkOrigins(all []Origin) *LinkError {
 			return err
 		}
 		if theirs.contradicts(ours.serial(ours.Number)) {
-			return r.wentBack(ours.ID)
+			return r.rollbackError(ours.ID)
 		}
 	}
 
 	return nil
 }
 
-// tidyStage removes or joins one piece. After the last, it takes the sender's vector.
+// tidyStage removes or joins one piece. After the last piece, it adopts the sender's vector.
 func (r *regions) tidyStage() *LinkError {
 	switch s := &r.Stage; {
 	case s.removed < s.stale:
@@ -167,7 +170,7 @@ func (r *regions) tidyStage() *LinkError {
 		s.removed++
 		r.removeEntry(stageOrigin, s.removed)
 		r.join(changes)
-	case s.Whole && r.trimOvertaken(): // all pieces are joined; the entries that they stand for are in no log here
+	case s.Whole && r.trimSuperseded(): // all pieces are joined; the entries that they stand for are not in this region's log
 		for _, theirs := range s.origins {
 			if ours := r.origin(theirs.ID); ours.Number < theirs.Number {
 				*ours = theirs
@@ -181,16 +184,17 @@ func (r *regions) tidyStage() *LinkError {
 	return nil
 }
 
-// trimOvertaken empties the log of each origin of which the states have more, because the log can have no hole. It says whether
-// it has finished. The entries of other origins stay, such as the region's own that nobody has yet.
-func (r *regions) trimOvertaken() bool {
-	left := trimAtOnce
+// trimSuperseded empties the log of each origin for which the transferred states are ahead of this ledger, because the log cannot
+// have gaps. It reports whether it has finished. The entries of other origins are kept, such as this region's own entries that no
+// other region has yet.
+func (r *regions) trimSuperseded() bool {
+	budget := trimBatchSize
 	for _, theirs := range r.Stage.origins {
 		for ours := r.origin(theirs.ID); ours.Number < theirs.Number && ours.Trimmed < ours.Number; {
-			if left <= 0 {
+			if budget <= 0 {
 				return false
 			}
-			left -= r.trimOne(ours)
+			budget -= r.trimOne(ours)
 		}
 	}
 

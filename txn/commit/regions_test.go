@@ -57,7 +57,7 @@ func (r *regionRig) refuses(c Command, text string) {
 	require.Contains(r.t, result.Reason, text)
 }
 
-func (r *regionRig) block(op crdt.SetOp[string], variables ...wire.ID) Decision {
+func (r *regionRig) transaction(op crdt.SetOp[string], variables ...wire.ID) Decision {
 	r.seq++
 	d := Decision{Attempt: attempt(1, r.seq, 1), Late: true}
 	for _, v := range variables {
@@ -68,7 +68,7 @@ func (r *regionRig) block(op crdt.SetOp[string], variables ...wire.ID) Decision 
 }
 
 func (r *regionRig) add(word string, variables ...wire.ID) Code {
-	return r.one(r.block(crdt.SetOp[string]{Add: []string{word}}, variables...)).Code
+	return r.one(r.transaction(crdt.SetOp[string]{Add: []string{word}}, variables...)).Code
 }
 
 func (r *regionRig) exportTo(to *regionRig, has Vector, room int) (Import, Vector) {
@@ -103,7 +103,7 @@ func TestAForeignEntryLooksLikeALocalBlock(t *testing.T) {
 	us.done(batch)
 	require.Empty(t, us.drained(), "it skips what it has")
 
-	remove := us.block(crdt.SetOp[string]{Remove: []string{"one"}}, x)
+	remove := us.transaction(crdt.SetOp[string]{Remove: []string{"one"}}, x)
 	remove.Ops[0].At = before // prepared without the foreign entry
 	require.Equal(t, Committed, us.one(remove).Code)
 	removal, err := crdt.DecodeSet(us.drained()[0].Bytes, words)
@@ -141,11 +141,11 @@ func TestABlockTrimsLittleUnlessTheLogOverflows(t *testing.T) {
 	batch, _ := us.exportTo(eu, nil, 1)
 	eu.done(batch)
 
-	for range trimAtOnce {
+	for range trimBatchSize {
 		eu.add("one", wordsID)
 	}
 
-	own := Vector{eu.regions.Origins[0].serial(trimAtOnce)}
+	own := Vector{eu.regions.Origins[0].serial(trimBatchSize)}
 	eu.regions.Other("asia").Has = own
 	eu.done(Import{From: batch.From, Has: own})
 
@@ -219,7 +219,7 @@ func TestTheLargestImportFitsItsBound(t *testing.T) {
 	c := Import{From: RegionID{name, name, name, -1}, Piece: &Piece{Changes: []GlobalChange{{Delta: make([]byte, MaxGlobalBytes)}}}}
 	for range MaxOrigins {
 		o := Origin{crdt.Actor(most), most, most, most, nil}
-		for range maxOriginEras {
+		for range maxOriginEpochs {
 			o.Eras = append(o.Eras, OriginEra{most, most})
 		}
 		c.Has, c.Piece.Origins = append(c.Has, Serial{o.ID, most, most}), append(c.Piece.Origins, o)
@@ -324,15 +324,15 @@ func TestAResumedTransferDropsWhatComesAgain(t *testing.T) {
 	require.Nil(t, piece(1, 1, Tag{}, 1))
 
 	for number := range uint64(4) {
-		require.Nil(t, piece(1, 2+number, Tag{1}, trimAtOnce/2))
+		require.Nil(t, piece(1, 2+number, Tag{1}, trimBatchSize/2))
 	}
 
-	require.Equal(t, lostMessage(), piece(2, 0, Tag{1}, 0), "it is too much for one command")
-	require.Equal(t, lostMessage(), piece(1, 6, Tag{2}, 1), "the pieces before it are gone")
-	require.Equal(t, lostMessage(), piece(2, 1, Tag{2}, 1))
+	require.Equal(t, lostMessageError(), piece(2, 0, Tag{1}, 0), "it is too much for one command")
+	require.Equal(t, lostMessageError(), piece(1, 6, Tag{2}, 1), "the pieces before it are gone")
+	require.Equal(t, lostMessageError(), piece(2, 1, Tag{2}, 1))
 	require.Nil(t, piece(3, 0, Tag{1}, 0))
 	require.EqualValues(t, 2, us.regions.Stage.Pieces())
-	require.Equal(t, 1+trimAtOnce/2, us.loggedDeltas())
+	require.Equal(t, 1+trimBatchSize/2, us.loggedDeltas())
 }
 
 func TestABackupHasNoOrigin(t *testing.T) {
@@ -519,13 +519,13 @@ func TestAnOriginKeepsItsLastEras(t *testing.T) {
 	t.Parallel()
 
 	var o Origin
-	for era := range uint64(2 * maxOriginEras) {
-		o.advance(GlobalEntry{Serial: Serial{Era: era + 1}})
-		o.advance(GlobalEntry{Serial: Serial{Era: era + 1}})
+	for epoch := range uint64(2 * maxOriginEpochs) {
+		o.advance(GlobalEntry{Serial: Serial{Era: epoch + 1}})
+		o.advance(GlobalEntry{Serial: Serial{Era: epoch + 1}})
 	}
 
-	require.Len(t, o.Eras, maxOriginEras)
+	require.Len(t, o.Eras, maxOriginEpochs)
 	require.False(t, o.contradicts(Serial{Number: 1, Era: 7}), "that is forgotten")
-	require.False(t, o.contradicts(Serial{Number: o.Number - 1, Era: 2 * maxOriginEras}))
-	require.True(t, o.contradicts(Serial{Number: o.Number - 2, Era: 2 * maxOriginEras}))
+	require.False(t, o.contradicts(Serial{Number: o.Number - 1, Era: 2 * maxOriginEpochs}))
+	require.True(t, o.contradicts(Serial{Number: o.Number - 2, Era: 2 * maxOriginEpochs}))
 }

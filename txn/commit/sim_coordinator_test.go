@@ -14,7 +14,7 @@ const (
 	submitTimeout = 100 * time.Millisecond
 )
 
-// coordinator runs blocks, a few at a time, under a client number of its own in each of its lives.
+// coordinator runs transactions, a few at a time, under a new client number in each of its incarnations.
 type coordinator struct {
 	env    *sim.Env[message]
 	w      *simWorld
@@ -33,12 +33,12 @@ type simStep struct {
 	write      bool
 }
 
-// simRun is one block on its way.
+// simRun is one transaction in progress.
 type simRun struct {
 	c       *coordinator
-	block   *Block
+	tx      *Block
 	told    *told
-	taker   int // which of the block's takers; 0: its first coordinator
+	taker   int // which of the coordinators that took over the transaction this is; 0 for its first coordinator
 	steps   []simStep
 	at      int
 	no      uint64 // of the last call
@@ -86,22 +86,22 @@ func (c *coordinator) begin() {
 	}
 
 	rnd := c.env.Rand()
-	if n := len(c.w.history.blocks); n > 0 && rnd.IntN(10) == 0 {
-		c.takeOver(c.w.history.blocks[n-1-rnd.IntN(min(n, 12))])
+	if n := len(c.w.history.transactions); n > 0 && rnd.IntN(10) == 0 {
+		c.takeOver(c.w.history.transactions[n-1-rnd.IntN(min(n, 12))])
 		return
 	}
 
 	c.seq++
 	id := ID{c.client, c.seq}
 	r := &simRun{c: c, told: c.w.history.begin(id, c.w.sim.Now()),
-		block: NewBlock(id, Timestamp{Time: int64(c.env.Now()), Client: id.Client, Seq: id.Seq})}
+		tx: NewBlock(id, Timestamp{Time: int64(c.env.Now()), Client: id.Client, Seq: id.Seq})}
 	r.plan()
 	c.runs[id] = r
 	r.told.active++
 	r.start()
 }
 
-// takeOver goes on with a block of another coordinator, which may be gone, or may still be at it.
+// takeOver continues a transaction of another coordinator, which may have crashed or may still be running it.
 func (c *coordinator) takeOver(b *told) {
 	later := func() { c.env.After(time.Duration(c.env.Rand().IntN(20))*time.Millisecond, c.begin) }
 	if b.id.Client == c.client || b.outcome == saidCommitted || b.outcome == saidAborted || c.runs[b.id] != nil {
@@ -126,7 +126,7 @@ func (c *coordinator) takeOver(b *told) {
 			later()
 		default:
 			run := &simRun{c: c, told: b, taker: taker,
-				block: NewBlockAfter(b.id, Timestamp{Time: int64(c.env.Now()), Client: b.id.Client, Seq: b.id.Seq}, r.Attempt.N)}
+				tx: NewBlockAfter(b.id, Timestamp{Time: int64(c.env.Now()), Client: b.id.Client, Seq: b.id.Seq}, r.Attempt.N)}
 			run.plan()
 			c.runs[b.id] = run
 			b.active++
@@ -135,7 +135,7 @@ func (c *coordinator) takeOver(b *told) {
 	}, later)
 }
 
-// plan says what the block does: a taker does the same.
+// plan determines what the transaction does. A coordinator that takes it over gets the same plan.
 func (r *simRun) plan() {
 	if r.told.steps != nil {
 		r.steps = r.told.steps
@@ -167,14 +167,14 @@ func (r *simRun) start() {
 	r.where = map[int]machine.NodeID{}
 	r.tries = r.tries + 1
 	r.asked = 0
-	r.c.mine[r.block.Attempt()] = true
+	r.c.mine[r.tx.Attempt()] = true
 	r.trace = &trace{saw: map[int][]Attempt{}, writes: map[int]bool{}}
 	r.next()
 }
 
-// live says whether the run still is at this attempt and call.
+// live reports whether the run still is at this attempt and call.
 func (r *simRun) live(a Attempt, no uint64) bool {
-	return r.c.runs[a.ID] == r && r.block.Attempt() == a && r.no == no
+	return r.c.runs[a.ID] == r && r.tx.Attempt() == a && r.no == no
 }
 
 func (r *simRun) next() {
@@ -194,26 +194,26 @@ func (r *simRun) next() {
 		r.where[step.grain] = node
 	}
 
-	r.block.Join(Participant{Node: fmt.Sprint(uint64(node)), Grain: simKey(step.grain).Grain})
+	r.tx.Join(Participant{Node: fmt.Sprint(uint64(node)), Grain: simKey(step.grain).Grain})
 	r.no++
-	a := r.block.Attempt()
+	a := r.tx.Attempt()
 	no := r.no
-	r.c.env.Send(node, callMsg{simCall{r.block.Holder(), no, r.c.env.ID(), step.grain, step.add, step.write}})
+	r.c.env.Send(node, callMsg{simCall{r.tx.Holder(), no, r.c.env.ID(), step.grain, step.add, step.write}})
 
 	r.c.env.After(callTimeout, func() {
-		if r.live(a, no) && r.block.Phase() == Running {
-			_ = r.block.Doom(errors.New("a call's fate is unknown"))
+		if r.live(a, no) && r.tx.Phase() == Running {
+			_ = r.tx.Doom(errors.New("a call's fate is unknown"))
 			r.abandon(false)
 		}
 	})
 }
 
 func (r *simRun) answered(m replyMsg) {
-	if !r.live(m.attempt, m.no) || r.block.Phase() != Running {
+	if !r.live(m.attempt, m.no) || r.tx.Phase() != Running {
 		return
 	}
 
-	if r.block.Merge(m.record) != nil {
+	if r.tx.Merge(m.record) != nil {
 		r.abandon(false)
 		return
 	}
@@ -240,7 +240,7 @@ func (r *simRun) answered(m replyMsg) {
 }
 
 func (r *simRun) submit() {
-	d, err := r.block.Submit([]byte("ok"), true)
+	d, err := r.tx.Submit([]byte("ok"), true)
 	if err != nil {
 		r.abandon(false)
 		return
@@ -273,7 +273,7 @@ func (r *simRun) grains() []int {
 	return gs
 }
 
-// validate ends a block that only reads without an entry of its own.
+// validate ends a read-only transaction without a log entry.
 func (r *simRun) validate() {
 	c := r.c
 	c.req++
@@ -284,28 +284,28 @@ func (r *simRun) validate() {
 			result.Code = Committed
 		}
 		result.Stale = stale
-		r.verdict(r.block.Resolved(result))
+		r.verdict(r.tx.Resolved(result))
 	}
 
 	c.env.Send(logNode, validateMsg{req, r.pending.Reads})
 	c.env.After(submitTimeout, func() {
 		if c.valids[req] != nil {
 			delete(c.valids, req)
-			r.verdict(r.block.Resolved(result))
+			r.verdict(r.tx.Resolved(result))
 		}
 	})
 }
 
 func (r *simRun) decide() { r.c.submit(r.pending, r.resolved, r.lost) }
 
-func (r *simRun) resolved(result Result) { r.verdict(r.block.Resolved(result)) }
+func (r *simRun) resolved(result Result) { r.verdict(r.tx.Resolved(result)) }
 
 // lost asks for the outcome, or submits the same decision again: both must give one answer.
 func (r *simRun) lost() {
-	v := r.block.Lost()
+	v := r.tx.Lost()
 	r.asked++
 	if r.asked > 5 {
-		r.verdict(r.block.GiveUp(nil))
+		r.verdict(r.tx.GiveUp(nil))
 		return
 	}
 
@@ -319,7 +319,7 @@ func (r *simRun) lost() {
 
 func (r *simRun) tell(committed bool, stale []Read) {
 	for _, g := range r.grains() {
-		m := finishedMsg{attempt: r.block.Attempt(), grain: g, committed: committed}
+		m := finishedMsg{attempt: r.tx.Attempt(), grain: g, committed: committed}
 		for _, s := range stale {
 			m.stale = m.stale || s.Key == simKey(g)
 		}
@@ -328,7 +328,7 @@ func (r *simRun) tell(committed bool, stale []Read) {
 }
 
 func (r *simRun) verdict(v Verdict) {
-	a := r.block.Attempt()
+	a := r.tx.Attempt()
 	now := r.c.w.sim.Now()
 	said := func(o outcome) {
 		if o == saidAborted && r.taker != r.told.takers {
@@ -367,31 +367,31 @@ func (r *simRun) verdict(v Verdict) {
 }
 
 func (r *simRun) again() {
-	at := r.block.Retry()
+	at := r.tx.Retry()
 	r.no++
 	r.at = 0
 	r.where = map[int]machine.NodeID{}
 
 	r.c.env.After(time.Duration(1+r.c.env.Rand().IntN(20*r.tries))*time.Millisecond, func() {
-		if r.block.Attempt() == at && r.block.Err() == nil {
+		if r.tx.Attempt() == at && r.tx.Err() == nil {
 			r.start()
 			return
 		}
 
-		if r.block.Attempt() == at { // wounded by a late ask: nothing had begun
-			r.block.Abandon(nil)
+		if r.tx.Attempt() == at { // wounded by a late ask: nothing had begun
+			r.tx.Abandon(nil)
 			r.again()
 		}
 	})
 }
 
-// abandon ends an attempt that was not submitted; for good where the money did not suffice.
+// abandon ends an attempt that was not submitted. The transaction fails permanently if the money did not suffice.
 func (r *simRun) abandon(good bool) {
 	var err error
 	if good || r.tries >= 8 || r.c.w.stopped {
 		err = errors.New("no more")
 	}
-	r.verdictOfAbandon(r.block.Abandon(err))
+	r.verdictOfAbandon(r.tx.Abandon(err))
 }
 
 func (r *simRun) verdictOfAbandon(v Verdict) {
@@ -409,9 +409,9 @@ func (r *simRun) end() {
 	delete(c.runs, r.told.id)
 	r.told.active--
 
-	if rnd := c.env.Rand(); rnd.IntN(5) == 0 { // results are needed only while a block is on its way
+	if rnd := c.env.Rand(); rnd.IntN(5) == 0 { // results are needed only while a transaction is in progress
 		upTo := c.seq
-		for _, b := range c.w.history.blocks {
+		for _, b := range c.w.history.transactions {
 			if b.id.Client == c.client && (b.outcome == saidNothing || b.outcome == saidInDoubt || b.active > 0) {
 				upTo = min(upTo, b.id.Seq-1)
 			}
@@ -455,11 +455,11 @@ func (c *coordinator) asked(from machine.NodeID, m askMsg) {
 	case c.client == 0:
 	case r == nil && !c.mine[m.attempt]:
 		c.env.Send(from, goneMsg{m.attempt, m.grain}) // of an earlier life
-	case r == nil || m.attempt.N < r.block.Attempt().N:
+	case r == nil || m.attempt.N < r.tx.Attempt().N:
 		c.env.Send(from, finishedMsg{m.attempt, m.grain, c.over[m.attempt], false})
-	case r.block.Phase() != Running:
+	case r.tx.Phase() != Running:
 		c.env.Send(from, submittedMsg{m.attempt, m.grain})
-	case m.wound && r.block.Wound(m.attempt) && len(r.where) > 0:
+	case m.wound && r.tx.Wound(m.attempt) && len(r.where) > 0:
 		r.abandon(false)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// outboxWorld is silos that follow one log, keep a variable each, crash, come and go: what blocks did to
-// variables must reach everybody who stays.
+// outboxWorld simulates silos that follow one log, keep a variable each, crash, join and leave. The deltas of transactions must
+// reach every silo that stays.
 type outboxWorld struct {
 	rand         *rand.Rand
 	faults       faults
@@ -24,7 +24,7 @@ type outboxWorld struct {
 	made         []Delta
 	silos        map[string]*outboxSilo
 	late         []Command // under way to the log
-	blocks       uint64
+	transactions uint64
 }
 
 type outboxSilo struct {
@@ -102,7 +102,7 @@ func (s *outboxSilo) capture() []byte {
 	return b.Bytes()
 }
 
-// report makes durable what the replica has, and says so.
+// report makes the replica's state durable, and reports that to the ledger.
 func (w *outboxWorld) report(s *outboxSilo) Command {
 	maps.Copy(s.durable, s.drained)
 	return Logged{s.name, s.ledger.Pos()}
@@ -124,8 +124,8 @@ func (w *outboxWorld) step() {
 	end := uint64(len(w.log))
 	switch w.rand.IntN(20) {
 	case 0, 1, 2, 3:
-		w.blocks++
-		w.submit(adds(w.blocks, 1))
+		w.transactions++
+		w.submit(adds(w.transactions, 1))
 	case 4, 5, 6, 7:
 		w.follow(s, s.ledger.Pos()+w.rand.Uint64N(end-s.ledger.Pos()+1))
 	case 8, 9, 10:
@@ -197,7 +197,7 @@ func (w *outboxWorld) admit(s *outboxSilo) {
 	s.whole = true
 }
 
-// leave takes a silo out for good, with its store, unless nobody would be left.
+// leave removes a silo permanently, with its store, unless nobody would be left.
 func (w *outboxWorld) leave(s *outboxSilo) {
 	replicas := 0
 	for _, other := range w.silos {
@@ -221,7 +221,7 @@ func (w *outboxWorld) tidy() {
 	}
 }
 
-// check says what is lost: what is kept for nobody any more, and some replica does not have.
+// check reports lost deltas: those that the ledger no longer keeps, although some replica lacks them.
 func (w *outboxWorld) check() error {
 	kept := map[string]bool{}
 	for _, d := range w.tip.Outbox(0) {
@@ -291,7 +291,7 @@ func TestDeltasAreLostWithoutTheRules(t *testing.T) {
 	mutations.Need(t)
 
 	for name, break_ := range map[string]func(*outboxWorld){
-		"a silo that has not logged is not waited for": func(w *outboxWorld) { w.faults.firstToLog = true },
+		"a silo that has not logged is not waited for": func(w *outboxWorld) { w.faults.waitForOneSilo = true },
 		"who joins compares replicas before it is in":  func(w *outboxWorld) { w.comparesFast = true },
 	} {
 		t.Run(name, func(t *testing.T) {

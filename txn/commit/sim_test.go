@@ -33,8 +33,8 @@ type simWorld struct {
 	ledger      *Ledger // of the log's present life
 	faults      faults
 	numbers     map[StateKey]map[Attempt]int
-	sharedNames bool             // a fault: who takes a block over names its attempts as the other does
-	relock      mutations.Switch // another: an attempt gets a lock back that it has passed on
+	sharedNames bool             // a fault: a coordinator that takes over a transaction reuses the other's attempt numbers
+	relock      mutations.Switch // a fault: an attempt reacquires a lock that it has released early
 	passes      int
 	activations uint64
 	stopped     bool
@@ -138,9 +138,9 @@ func (w *simWorld) run() error {
 
 	w.sim.RunFor(3 * time.Second)
 	w.sim.Calm()
-	quiet := len(w.history.blocks)
+	quiet := len(w.history.transactions)
 	if !w.sim.RunUntil(func() bool { return w.commits(quiet) > 30 }, 20*time.Second) {
-		return fmt.Errorf("no progress in peace: %d committed of %d begun since", w.commits(quiet), len(w.history.blocks)-quiet)
+		return fmt.Errorf("no progress in peace: %d committed of %d begun since", w.commits(quiet), len(w.history.transactions)-quiet)
 	}
 
 	w.stopped = true
@@ -150,7 +150,7 @@ func (w *simWorld) run() error {
 
 func (w *simWorld) commits(from int) int {
 	n := 0
-	for _, b := range w.history.blocks[from:] {
+	for _, b := range w.history.transactions[from:] {
 		if b.outcome == saidCommitted {
 			n++
 		}
@@ -163,7 +163,7 @@ func (w *simWorld) check() error {
 	l := w.ledger
 
 	// Whoever is left in doubt, or whose coordinator died, asks now.
-	for _, b := range w.history.blocks {
+	for _, b := range w.history.transactions {
 		if b.outcome != saidInDoubt && b.outcome != saidNothing {
 			continue
 		}
@@ -230,7 +230,7 @@ func TestCommitProtocolUnderFaults(t *testing.T) {
 		w := newSimWorld(s, nil)
 		require.NoError(t, w.run())
 		outcomes := map[outcome]int{}
-		for _, b := range w.history.blocks {
+		for _, b := range w.history.transactions {
 			outcomes[b.outcome]++
 		}
 

@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variablesWorld is replicas of variables that follow one log, each at its own pace, and blocks that are prepared at
-// any of them and decided later. What the variables hold in the end must be what the committed blocks do to plain
-// values, one after the other in the order of the log.
+// variablesWorld simulates replicas of variables that follow one log, each at its own pace, and transactions that are prepared at
+// any replica and decided later. The final values of the variables must equal the result of applying the committed transactions
+// to plain values, one after the other in log order.
 type variablesWorld struct {
 	rand   *rand.Rand
 	faults faults
 	log    [][]byte
 	tip    *Ledger // has applied all of log
 	follow []*desk
-	open   []*varBlock
+	open   []*varTransaction
 	seq    uint64
 
 	// The plain values.
@@ -35,8 +35,8 @@ type variablesWorld struct {
 	committed, conflicts int
 }
 
-// varBlock is a block on its way: what it is to do, and what replicas have made of that.
-type varBlock struct {
+// varTransaction is a transaction in progress: its intended changes, and the operations that replicas have prepared for them.
+type varTransaction struct {
 	at    Attempt
 	steps []varStep
 	ops   []Operation
@@ -88,8 +88,8 @@ func (w *variablesWorld) advance(d *desk, to uint64) {
 	d.catchUp()
 }
 
-// prepare has a replica make the block's operations.
-func (w *variablesWorld) prepare(b *varBlock, d *desk) {
+// prepare makes a replica prepare the transaction's operations.
+func (w *variablesWorld) prepare(b *varTransaction, d *desk) {
 	b.ops = nil
 	for _, s := range b.steps {
 		var op []byte
@@ -109,7 +109,7 @@ func (w *variablesWorld) prepare(b *varBlock, d *desk) {
 				m = crdt.RegisterMapOp[string, string]{Remove: []crdt.RegisterMapRemove[string]{{Key: s.elem}}}
 			}
 			op = crdt.AppendRegisterMapOp(nil, m, textCodec, textCodec)
-		case "drafts": // on what the block sees: its own changes too
+		case "drafts": // based on what the transaction sees, including its own changes
 			var before [][]byte
 			for _, o := range b.ops {
 				if o.Variable.Kind() == s.kind {
@@ -140,7 +140,7 @@ func (w *variablesWorld) prepare(b *varBlock, d *desk) {
 
 func (w *variablesWorld) begin() {
 	w.seq++
-	b := &varBlock{at: attempt(1, w.seq, 1)}
+	b := &varTransaction{at: attempt(1, w.seq, 1)}
 	for range 1 + w.rand.IntN(3) {
 		kinds := []string{"set", "rwset", "register", "map", "drafts"}
 		b.steps = append(b.steps, varStep{kinds[w.rand.IntN(len(kinds))], string(rune('a' + w.rand.IntN(4))), w.rand.IntN(2) == 0})
@@ -150,8 +150,8 @@ func (w *variablesWorld) begin() {
 	w.open = append(w.open, b)
 }
 
-// decide has a block decided, and tried again where it must be.
-func (w *variablesWorld) decide(b *varBlock) error {
+// decide submits a transaction, and retries it if necessary.
+func (w *variablesWorld) decide(b *varTransaction) error {
 	r := w.submit(Decision{Attempt: b.at, Ops: b.ops, Late: true})
 	switch r.Code {
 	case Committed:
@@ -171,8 +171,8 @@ func (w *variablesWorld) decide(b *varBlock) error {
 	return nil
 }
 
-// apply does to the plain values what the block does.
-func (w *variablesWorld) apply(b *varBlock) {
+// apply applies the transaction's changes to the plain values.
+func (w *variablesWorld) apply(b *varTransaction) {
 	for _, s := range b.steps {
 		switch {
 		case s.kind == "register":
@@ -207,7 +207,7 @@ func (w *variablesWorld) run() error {
 			}
 		case 6:
 			w.advance(d, d.Pos()+w.rand.Uint64N(uint64(len(w.log))-d.Pos()+1))
-		case 7: // it begins anew with another's snapshot
+		case 7: // it restarts from another replica's snapshot
 			from := w.follow[w.rand.IntN(len(w.follow))]
 			if from == d || from.Pos() < d.Pos() || from.Pos() == 0 {
 				continue
@@ -326,7 +326,7 @@ func TestChangesAreLostWithoutThePast(t *testing.T) {
 
 	mutations.Need(t)
 	for seed := range uint64(100) {
-		if err := newVariablesWorld(seed, func(w *variablesWorld) { w.faults.blindOps = true }).run(); err != nil {
+		if err := newVariablesWorld(seed, func(w *variablesWorld) { w.faults.ignoreRecentDeltas = true }).run(); err != nil {
 			t.Logf("seed %d: %v", seed, err)
 			return
 		}

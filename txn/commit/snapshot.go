@@ -12,16 +12,16 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// This file takes and writes snapshots of a ledger, for Raft and for backups. Snapshot or Checkpoint captures each part
-// under the lock, which is cheap. Write then encodes the captures without the lock, sorted, so that all replicas write the
-// same bytes. The other snapshot_*.go files have the records of each part, and snapshot_restore.go reads them back.
+// This file takes and writes snapshots of a ledger, for Raft and for backups. Snapshot or Checkpoint captures each part under the
+// lock, which is cheap. Write then encodes the captures without the lock, sorted, so that all replicas write the same bytes. The
+// other snapshot_*.go files contain the records of each part, and snapshot_restore.go reads them back.
 
-// ErrSnapshot is wrapped by every error of [Ledger.Restore] that is not the reader's own: the bytes are
-// no snapshot of a ledger, or were damaged.
+// ErrSnapshot is wrapped by every error of [Ledger.Restore] that does not come from the reader. It means that the input is not a
+// ledger's snapshot, or is corrupted.
 var ErrSnapshot = errors.New("not a ledger's snapshot")
 
-// Snapshot is a ledger as it was at one position. Taking it costs little and blocks appliers for that
-// long only; it must be released.
+// Snapshot is a ledger as it was at one position. Taking a snapshot is cheap, and blocks Apply only for that time. It must be
+// released.
 type Snapshot struct {
 	ledger     *Ledger
 	generation uint64
@@ -30,17 +30,17 @@ type Snapshot struct {
 	format    byte
 	outcomes  capturedOutcomes
 	states    view[StateKey, state]
-	stored    Captured // nil without a store, and with files
+	stored    Captured // nil without a store, and in a checkpoint
 	files     Checkpoint
 	variables capturedVariables
 	devices   capturedDevices
 	spans     capturedSpans
 	region    Region
-	detached  bool // from its cluster, see Detach
+	detached  bool // see Detach
 }
 
-// Snapshot captures the ledger as it is now. Applying goes on meanwhile, at the price of a second
-// look-up until Release. The clients and what is owed to silos are copied, the rest is shared.
+// Snapshot captures the ledger as it is now. Entries can still be applied, at the cost of a second map lookup until Release. The
+// clients and the outbox are copied, and everything else is shared.
 func (l *Ledger) Snapshot() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,8 +54,9 @@ func (l *Ledger) Snapshot() *Snapshot {
 	return s
 }
 
-// Checkpoint is [Ledger.Snapshot] for a ledger that has a store. The result writes no receipt, no state of the application,
-// no log of a region and not all of the outbox, because its files have them. [Ledger.RestoreWith] takes both.
+// Checkpoint is like [Ledger.Snapshot], for a ledger that has a store. Its Write omits the receipts, the application's states,
+// the log of a region and the spilled part of the outbox, because these are in its files. [Ledger.RestoreWith] needs both the
+// written stream and the files.
 func (l *Ledger) Checkpoint() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +65,7 @@ func (l *Ledger) Checkpoint() *Snapshot {
 	return s
 }
 
-// MoveFiles makes a directory with the files of a checkpoint.
+// MoveFiles moves the files of a checkpoint to the new directory dir.
 func (s *Snapshot) MoveFiles(dir string) error { return s.files.MoveTo(dir) }
 
 func (l *Ledger) capture() *Snapshot {
@@ -80,7 +81,7 @@ func (l *Ledger) capture() *Snapshot {
 	}
 }
 
-// Release gives the capture back. Releasing twice does nothing.
+// Release releases the captured data. Releasing twice does nothing.
 func (s *Snapshot) Release() {
 	l := s.ledger
 	if l == nil {
@@ -101,7 +102,7 @@ func (s *Snapshot) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// A restore has replaced the parts. The captures are of the old tables, so the present ones must not be released.
+	// A restore has replaced the parts. The captures belong to the old tables, so the current tables must not be released.
 	if l.generation != s.generation {
 		return
 	}
@@ -112,14 +113,16 @@ func (s *Snapshot) Release() {
 	l.devices.release()
 }
 
-// A snapshot is its magic, such as "martinelli ledger 6\n", and then records in the order of their numbers. A record is like a field,
-// but its tag is the bare number: two varints, number and length, and the body. The last record has the XXH3 of all that stands
-// before it, in 8 bytes, little-endian. Its number is 8 in format 1, 11 in formats 2 and 3, 15 in format 4, 18 in format 5, and 20 in format 7.
+// A snapshot consists of its magic string, such as "martinelli ledger 6" and a newline, followed by records in the order of their
+// numbers. A record is like a field, except that its tag is the bare number: it has two varints, number and length, and then the
+// body. The last record holds the XXH3 hash of everything before it, in 8 bytes, little-endian. Its number is 8 in format 1, 11
+// in formats 2 and 3, 15 in format 4, 18 in format 5, and 20 in format 7.
 //
-// From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
-// first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, format 5 spans, and format 7 tallies. Builds that know no
-// such entries are never given such a snapshot. The ledger of a region has a magic of its own within format 7, and ends with record 23.
-// Format 8 adds hashes to tallies and decisions. It has no magic, because older builds refuse those fields as unknown.
+// From the first entry of format 2 on, the snapshot has a different magic, and the recent deltas precede the last record. From
+// the first entry of format 3 on, the magic changes again, and clients have owners. Format 4 adds devices, format 5 spans, and
+// format 7 tallies. Builds that do not support such entries are never given such a snapshot. The ledger of a region has its own
+// magic within format 7, and ends with record 23. Format 8 adds hashes to tallies and decisions. It has no magic of its own,
+// because older builds reject those fields as unknown.
 //
 //pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
@@ -127,7 +130,7 @@ func (s *Snapshot) Release() {
 //pb:fields 18=end,type=bytes 19=tallies,type=[]Tally 20=tally_end,type=bytes 21=region,type=Region
 //pb:fields 22=regionRows,type=[]RegionRow 23=region_end,type=bytes
 //pb:message Head head append=body 1=pos 2=hash 3=nextClient
-//pb:message Era era append=*body 1=after
+//pb:message Era deltaSegment append=*body 1=after
 const (
 	snapshotMagic       = "martinelli ledger 2\n"
 	snapshotMagicPast   = "martinelli ledger 3\n"
@@ -145,23 +148,23 @@ const (
 	recLogged = 6
 	recOwed   = 7
 	recEnd    = 8
-	// Of format 2:
-	recEra     = 9  // after which position one begins
-	recPast    = 10 // a delta of one
+	// Added in format 2:
+	recSegment = 9  // the position after which a segment of the recent deltas begins
+	recPast    = 10 // a recent delta
 	recPastEnd = 11 // in place of recEnd
-	// Of format 4:
+	// Added in format 4:
 	recTimes   = 12
 	recDevice  = 13
 	recReceipt = 14
 	recEdgeEnd = 15 // in place of recPastEnd
-	// Of format 5:
+	// Added in format 5:
 	recPrepared = 16
 	recDecided  = 17
 	recSpansEnd = 18 // in place of recEdgeEnd
-	// Of format 7:
+	// Added in format 7:
 	recTally    = 19
 	recTallyEnd = 20 // in place of recSpansEnd
-	// Of a region:
+	// Only for a region:
 	recRegion    = 21
 	recRegionRow = 22
 	recRegionEnd = 23 // in place of recTallyEnd
@@ -178,11 +181,11 @@ type clientRecord struct {
 	client
 }
 
-// keptRecord is the outcome of a block.
+// keptRecord is the outcome of a transaction.
 //
 //pb:options decode=decodeKept 1=attempt,omitzero 2=committed,get=flagOf 3=bytes,name=reply,has=hasReply 4=part,get=flagOf
 type keptRecord struct {
-	attempt Attempt // the one that committed, or the last that is aborted
+	attempt Attempt // the attempt that committed, or the last aborted attempt
 	bytes   []byte
 	keptOutcome
 }
@@ -193,15 +196,15 @@ type stateRecord struct {
 	state
 }
 
-// magics are those of snapshots, by progress.format. That is never 6, because format 6 adds no record. The number in a magic
-// is not the format.
+// magics maps progress.format to the magic string of a snapshot. The format is never 6, because format 6 adds no record. The
+// number in a magic string is not the format.
 var magics = map[byte]string{
 	formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans,
 	formatV7: snapshotMagicTally,
 }
 
-// Write writes the snapshot. Two ledgers that were fed the same entries write the same bytes. It sorts
-// the keys, so it takes time, but holds no lock.
+// Write writes the snapshot. Two ledgers that have applied the same entries write the same bytes. Write sorts the keys, so it
+// takes time, but it holds no lock.
 func (s *Snapshot) Write(w io.Writer) error {
 	e := recordWriter{w: bufio.NewWriterSize(w, 64<<10)}
 	end := uint64(recEnd)
@@ -250,7 +253,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 	return nil
 }
 
-// writeStates merges those in memory with those of the store.
+// writeStates writes the states in key order, merging the states in memory with those in the store.
 func (s *Snapshot) writeStates(e *recordWriter) {
 	write := func(k StateKey, st state) bool {
 		e.record(recState, func(b []byte) []byte { return putStateRecord(b, &stateRecord{k, st}) })
@@ -258,7 +261,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 	}
 
 	// A detached snapshot is a backup, and has only the records that AllStored declares for backups.
-	inMemory := sortedStates(only(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || StoredAs(k).Backup }))
+	inMemory := sortedStates(filterStates(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || StoredAs(k).Backup }))
 	if s.stored == nil {
 		inMemory(write)
 		return
@@ -280,7 +283,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 	}
 }
 
-// eachState calls each with all states and records, in no order.
+// eachState calls each with all states and system records, in no particular order.
 func (s *Snapshot) eachState(each func(StateKey, state)) error {
 	for k, st := range s.states.all {
 		each(k, st)

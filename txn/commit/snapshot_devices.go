@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// This file writes and reads the snapshot records of devices. The stream of a Snapshot has every receipt as a record, and
-// leaves out the devices that are gone. A Checkpoint has the receipts in its files, so its records also carry the gone
-// devices and the byte counts that a restore would otherwise add up from the receipts.
+// This file writes and reads the snapshot records of devices. The stream of a Snapshot contains every receipt as a record, and
+// omits the expired devices. A Checkpoint has the receipts in its files, so its records also carry the expired devices, and the
+// byte counts that a restore would otherwise add up from the receipts.
 
-// capturedDevices is what a snapshot has of devices.
+// capturedDevices is the devices part of a snapshot.
 type capturedDevices struct {
-	all   view[deviceKey, device]
-	gone  goneDevices
-	rows  CapturedRows // nil in a checkpoint
-	times deviceTimes
+	all     view[deviceKey, device]
+	expired expiredDevices
+	rows    CapturedRows // nil in a checkpoint
+	times   deviceTimes
 }
 
 func (d *devices) capture() capturedDevices {
-	return capturedDevices{all: d.all.capture(), gone: d.gone, times: d.times}
+	return capturedDevices{all: d.all.capture(), expired: d.expired, times: d.times}
 }
 
 func (d *devices) release() { d.all.release() }
@@ -32,7 +32,7 @@ func (d *devices) release() { d.all.release() }
 type deviceRecord struct {
 	deviceKey
 	device
-	gone bool // Only a checkpoint has it, and the bytes of openings.
+	gone bool // the device is expired; only checkpoints contain this flag and the byte counts of openings
 }
 
 //pb:options decode=decodeReceiptRecord 1=Variable.Kind 2=Variable.Key 3=owner,omitzero,get=decodeOwner 4=Opening
@@ -46,27 +46,27 @@ func (d *capturedDevices) write(e *recordWriter) {
 	e.record(recTimes, d.times.body)
 	all := maps.Collect(d.all.all)
 	for _, k := range slices.SortedFunc(maps.Keys(all), deviceKey.compare) {
-		one := all[k]
+		dev := all[k]
 		if d.rows != nil { // a stream has no byte counts: earlier releases read it, and readReceipt adds them up
-			one.openings = slices.Clone(one.openings)
-			for i := range one.openings {
-				one.openings[i].bytes = 0
-				one.openings[i].denied = 0
+			dev.openings = slices.Clone(dev.openings)
+			for i := range dev.openings {
+				dev.openings[i].bytes = 0
+				dev.openings[i].denied = 0
 			}
 		}
 
-		e.record(recDevice, deviceRecord{k, one, false}.body)
+		e.record(recDevice, deviceRecord{k, dev, false}.body)
 	}
 
 	if d.rows == nil {
-		for _, r := range d.gone {
+		for _, r := range d.expired {
 			e.record(recDevice, r.body)
 		}
 		return
 	}
 
 	err := d.rows.Scan(receiptRow, "", func(_, row string) bool { // also reports a store that failed in withTombstones
-		if r := receiptOf(row); !d.gone.has(r.deviceKey()) {
+		if r := receiptOf(row); !d.expired.has(r.deviceKey()) {
 			e.record(recReceipt, func(b []byte) []byte { return append(b, row...) })
 		}
 		return e.err == nil
@@ -81,7 +81,7 @@ func (d *devices) readDevice(b []byte) error {
 	var r deviceRecord
 	err := takeDeviceRecord(b, &r)
 	if r.gone {
-		d.gone = append(d.gone, r)
+		d.expired = append(d.expired, r)
 		return err
 	}
 
@@ -100,13 +100,13 @@ func (d *devices) readReceipt(b []byte) error {
 		return err
 	}
 
-	one, _ := d.all.get(deviceKey{k.owner, r.device})
-	at := one.find(k.Opening)
-	if at < 0 {
+	dev, _ := d.all.get(deviceKey{k.owner, r.device})
+	index := dev.find(k.Opening)
+	if index < 0 {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
 
-	d.chargeReceipt(k.owner, &one.openings[at], k.Variable, r.receipt.beganRefused())
+	d.chargeReceipt(k.owner, &dev.openings[index], k.Variable, r.receipt.beganRefused())
 	d.putReceipt(r, true)
 	return nil
 }

@@ -7,9 +7,9 @@ import (
 )
 
 // This file writes and reads the snapshot records of clients and outcomes. It also copies and merges outcomes when one
-// ledger is split into several, or several are merged (split.go).
+// ledger is split into several, or several are merged (ledger_split.go).
 
-// capturedOutcomes is what a snapshot has of clients, and of what became of their blocks.
+// capturedOutcomes is the part of a snapshot that holds the clients and the outcomes of their transactions.
 type capturedOutcomes struct {
 	nextClient uint64
 	clients    clients
@@ -33,11 +33,11 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 	})
 }
 
-// restoreNextClient takes the number in the head of a snapshot.
+// restoreNextClient adopts the next client number from the head of a snapshot.
 func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
 
-// readClient reads a client from a snapshot. It refuses a number that was not given out, an owner before format 3, and
-// sequences that do not fit the window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
+// readClient reads a client from a snapshot. It rejects a number that was never assigned, an owner before format 3, and sequences
+// that do not fit the window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
 func (o *outcomes) readClient(b []byte) error {
 	r, err := decodeClient(b)
 	num := r.number
@@ -74,12 +74,12 @@ func (o *outcomes) readKept(b []byte) error {
 	}
 
 	k.n = a.N
-	if _, twice := o.kept.get(a.ID); twice {
+	if _, isDuplicate := o.kept.get(a.ID); isDuplicate {
 		return fmt.Errorf("%w: two results of %v", errMalformed, a.ID)
 	}
 
 	if c.records == 0 {
-		c.lowest = a.ID.Seq // they come in order
+		c.lowest = a.ID.Seq // the records are in order
 	}
 
 	c.lowest = min(c.lowest, a.ID.Seq)
@@ -92,7 +92,7 @@ func (o *outcomes) readKept(b []byte) error {
 	return nil
 }
 
-// copyFrom fills the empty outcomes of a new ledger with those of ledger 0, which alone keeps the owners.
+// copyFrom fills the empty outcomes of a new ledger with those of ledger 0. It omits the owners, which only ledger 0 keeps.
 func (o *outcomes) copyFrom(s *capturedOutcomes) {
 	o.nextClient = s.nextClient
 	for n := range s.clients.numbers() {
@@ -108,9 +108,9 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 	}
 }
 
-// absorb takes over what another ledger knows of blocks, and forgets what that has forgotten, because a forgotten block may
-// have committed there. Of two outcomes of one id a commit wins, and else the later abort. The mark part stays if either has
-// it.
+// absorb merges the outcomes of another ledger into o. It also forgets whatever the other ledger has forgotten, because a
+// forgotten transaction may have committed there. If both have an outcome for the same id, a commit wins, and otherwise the later
+// abort. The flag part is kept if either outcome has it.
 func (o *outcomes) absorb(s *capturedOutcomes) {
 	for _, n := range slices.Collect(o.clients.numbers()) {
 		c, _ := o.clients.get(n)

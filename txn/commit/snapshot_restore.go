@@ -17,11 +17,12 @@ import (
 // This file reads the format of snapshot.go. A restore fills new parts without the ledger's lock, verifies the checksum, and
 // only then swaps them in. SnapshotRecords and SnapshotStates read just the states of a snapshot.
 
-// Restore replaces all that the ledger holds by a snapshot; on an error it is as it was. All deltas
-// that the snapshot still keeps are drained again.
+// Restore replaces the entire contents of the ledger with a snapshot. After an error, the ledger is unchanged. All deltas in the
+// snapshot's outbox are drained again.
 func (l *Ledger) Restore(r io.Reader) error { return l.RestoreWith(r, l.config.emptyStore()) }
 
-// RestoreWith is [Ledger.Restore] with a store that has the files of a checkpoint. The ledger closes it, also after an error.
+// RestoreWith is like [Ledger.Restore], with a store that contains the files of a checkpoint. The ledger takes ownership of the
+// store and closes it, even after an error.
 func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
 	next := l.newParts(store)
 	if err := cmp.Or(next.read(r), next.states.err()); err != nil {
@@ -42,14 +43,14 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 	l.parts = next
 	l.generation++
 
-	// A snapshot does not say when states were deleted, or when the last group was applied. Both count as having happened at
-	// its position. Listeners are told that they have missed entries.
+	// A snapshot does not record when states were deleted, or when the last group was applied. Both are assumed to have happened
+	// at its position. Listeners are notified that they have missed entries.
 	l.decider.spans.inheritWaiters(&old.decider.spans)
 	l.states.floors.restore(l.progress.pos)
 	l.groups.noteApplied(l.progress.pos)
-	l.tellFeed(nil, true)
-	l.watchers.tellRestored(l.progress.point())
-	l.tellRegion()
+	l.notifyFeed(nil, true)
+	l.watchers.notifyRestored(l.progress.point())
+	l.notifyRegionWatchers()
 
 	return old
 }
@@ -58,7 +59,7 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 func (p *parts) read(r io.Reader) error {
 	d := recordReader{r: bufio.NewReaderSize(r, 64<<10)}
 	magic := make([]byte, len(snapshotMagic))
-	if err := d.full(magic); err != nil {
+	if err := d.readFull(magic); err != nil {
 		return err
 	}
 
@@ -89,23 +90,23 @@ func (p *parts) read(r io.Reader) error {
 	}
 
 	p.progress.setFormat(format)
-	p.variables.forgetFounders()
+	p.variables.forgetBootstrapSilos()
 
 	for last, silo := uint64(0), ""; ; {
-		before := d.sum.Sum64() // the checksum covers all before the last record
+		checksum := d.sum.Sum64() // the checksum covers everything before the last record
 		tag, body, err := d.record()
 		if err != nil {
 			return err
 		}
 
-		// Records come in the order of their numbers. The head is the first, and comes once.
+		// Records come in the order of their numbers. The head comes first, and only once.
 		if tag < last || tag > end || (tag == recHead) != (last == 0) {
 			return fmt.Errorf("%w: record %d after %d", ErrSnapshot, tag, last)
 		}
 
 		last = tag
 		if tag == end {
-			if sum, n := protowire.ConsumeFixed64(body); n != len(body) || sum != before {
+			if sum, n := protowire.ConsumeFixed64(body); n != len(body) || sum != checksum {
 				return fmt.Errorf("%w: its checksum does not match", ErrSnapshot)
 			}
 			p.variables.redrainOutbox()
@@ -124,7 +125,8 @@ func (p *parts) read(r io.Reader) error {
 	}
 }
 
-// SnapshotRecords returns a ledger in memory that has only the silos' records of a snapshot. It does not read on to the checksum.
+// SnapshotRecords returns an in-memory ledger that contains only the system records of a snapshot. It stops reading before the
+// checksum, and so does not verify it.
 func SnapshotRecords(r io.Reader) (*Ledger, error) {
 	l := NewLedger(Config{})
 	return l, eachStateRecord(r, func(s stateRecord) bool {
@@ -135,8 +137,8 @@ func SnapshotRecords(r io.Reader) (*Ledger, error) {
 	})
 }
 
-// SnapshotStates calls each with the states of a snapshot, by kind and key, until that returns false. It keeps none of them, and
-// does not read on to the checksum.
+// SnapshotStates calls each with the states of a snapshot, ordered by kind and key, until each returns false. It retains none of
+// them. It stops reading before the checksum, and so does not verify it.
 func SnapshotStates(r io.Reader, each func(Write) bool) error {
 	return eachStateRecord(r, func(s stateRecord) bool { return each(Write{Key: s.StateKey, Value: s.value}) })
 }
@@ -144,7 +146,7 @@ func SnapshotStates(r io.Reader, each func(Write) bool) error {
 func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 	d := recordReader{r: bufio.NewReaderSize(r, 64<<10)}
 	magic := make([]byte, len(snapshotMagic))
-	if err := d.full(magic); err != nil {
+	if err := d.readFull(magic); err != nil {
 		return err
 	}
 	if !slices.Contains(slices.Collect(maps.Values(magics)), string(magic)) && string(magic) != snapshotMagicRegion {
@@ -170,7 +172,7 @@ func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 	}
 }
 
-// readRecord gives a record to the part that reads it.
+// readRecord dispatches a record to the part that reads it.
 func (p *parts) readRecord(tag uint64, b []byte) error {
 	switch tag {
 	case recHead:
@@ -189,10 +191,10 @@ func (p *parts) readRecord(tag uint64, b []byte) error {
 		return p.variables.readOwn(b)
 	case recOwed:
 		return p.variables.readOwed(b)
-	case recEra:
-		return p.variables.past.readEra(b, p.progress.pos)
+	case recSegment:
+		return p.variables.recent.readSegment(b, p.progress.pos)
 	case recPast:
-		return p.variables.past.readDelta(b, p.progress.pos)
+		return p.variables.recent.readDelta(b, p.progress.pos)
 	case recTimes:
 		return p.devices.readTimes(b)
 	case recDevice:
@@ -227,13 +229,13 @@ type recordReader struct {
 	sum xxh3.Hasher
 }
 
-func (d *recordReader) full(b []byte) error {
+func (d *recordReader) readFull(b []byte) error {
 	_, err := io.ReadFull(d.r, b)
 	_, _ = d.sum.Write(b)
-	return tooShort(err)
+	return wrapEOF(err)
 }
 
-func tooShort(err error) error {
+func wrapEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it ends too early", ErrSnapshot)
 	}
@@ -245,7 +247,7 @@ func (d *recordReader) varint() (uint64, error) {
 	for {
 		c, err := d.r.ReadByte()
 		if err != nil {
-			return 0, tooShort(err)
+			return 0, wrapEOF(err)
 		}
 
 		b = append(b, c)
@@ -263,7 +265,7 @@ func (d *recordReader) varint() (uint64, error) {
 	return v, nil
 }
 
-// record reads one; memory grows with what is there, not with what a length claims.
+// record reads the next record. Memory grows with the bytes that are actually read, not with the length that the record claims.
 func (d *recordReader) record() (tag uint64, body []byte, err error) {
 	tag, err = d.varint()
 	if err != nil {
@@ -280,13 +282,13 @@ func (d *recordReader) record() (tag uint64, body []byte, err error) {
 
 	if size <= 64<<10 {
 		body = make([]byte, size)
-		return tag, body, d.full(body)
+		return tag, body, d.readFull(body)
 	}
 
 	var buf bytes.Buffer
 	_, err = io.CopyN(&buf, d.r, int64(size))
 	if err != nil {
-		return 0, nil, tooShort(err)
+		return 0, nil, wrapEOF(err)
 	}
 
 	_, _ = d.sum.Write(buf.Bytes())

@@ -80,7 +80,7 @@ type failingWriter struct{ err error }
 
 func (w failingWriter) Write([]byte) (int, error) { return 0, w.err }
 
-// Readers and snapshots run beside the one that applies.
+// Readers and snapshots run concurrently with the goroutine that applies entries.
 func TestReadersBesideApply(t *testing.T) {
 	t.Parallel()
 

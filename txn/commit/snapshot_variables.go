@@ -10,25 +10,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file writes and reads the snapshot records of variables: the ledger's own parts, the outbox (outbox.go), and the
-// recent deltas (past.go). The readers refuse records that are out of order.
+// This file writes and reads the snapshot records of variables: the ledger's own states, the outbox (variables_outbox.go), and the recent
+// deltas (variables_recent.go). The readers reject records that are out of order.
 
-// capturedVariables is what a snapshot has of variables.
+// capturedVariables is the variables part of a snapshot.
 type capturedVariables struct {
 	own    view[wire.ID, []byte]
 	logged map[string]uint64 // see outbox
 	owed   capturedOutbox
-	past   []capturedEra
+	recent []capturedSegment
 }
 
 func (v *variables) capture() capturedVariables {
-	return capturedVariables{v.own.capture(), maps.Clone(v.outbox.logged), v.outbox.capture(0), v.past.capture()}
+	return capturedVariables{v.own.capture(), maps.Clone(v.outbox.logged), v.outbox.capture(0), v.recent.capture()}
 }
 
 func (v *variables) release() { v.own.release() }
 
-// write writes the records. rows are those of the same moment, and nil for a checkpoint, whose files have them. A detached
-// snapshot has no outbox.
+// write writes the records. rows must have been captured at the same moment. It is nil for a checkpoint, whose files contain the
+// rows. A detached snapshot has no outbox.
 func (s *capturedVariables) write(e *recordWriter, rows CapturedRows, detached bool) {
 	writeAll(e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
 		return appendDelta(b, Delta{Variable: v, Bytes: own})
@@ -38,11 +38,11 @@ func (s *capturedVariables) write(e *recordWriter, rows CapturedRows, detached b
 		s.writeOutbox(e, rows)
 	}
 
-	for _, p := range s.past {
-		e.record(recEra, (&era{after: p.after}).body)
+	for _, p := range s.recent {
+		e.record(recSegment, (&deltaSegment{after: p.after}).body)
 	}
 
-	for _, p := range s.past {
+	for _, p := range s.recent {
 		for _, d := range p.log.from(pageOffset{}) {
 			e.record(recPast, func(b []byte) []byte { return appendDelta(b, d) })
 		}
@@ -63,13 +63,15 @@ func (s *capturedVariables) writeOutbox(e *recordWriter, rows CapturedRows) {
 
 func appendDelta(b []byte, d Delta) []byte { return putDelta(b, &d) }
 
-// forgetFounders comes before a snapshot is read. The snapshot says which silos are waited for, and founders may have left.
-func (v *variables) forgetFounders() { v.outbox = newOutbox(nil, v.faults, v.outbox.spill) }
+// forgetBootstrapSilos is called before a snapshot is read. The snapshot lists the silos that the outbox waits for, and bootstrap
+// silos may have left since.
+func (v *variables) forgetBootstrapSilos() { v.outbox = newOutbox(nil, v.faults, v.outbox.spill) }
 
-// redrainOutbox comes after a snapshot is read. It has Drain give the whole outbox, because this replica may have lost any of it.
+// redrainOutbox is called after a snapshot is read. It makes Drain deliver the whole outbox, because this replica may have lost
+// any part of it.
 func (v *variables) redrainOutbox() {
 	v.restored = v.outbox.spill.last
-	v.fresh = slices.Clone(v.outbox.kept)
+	v.undrained = slices.Clone(v.outbox.kept)
 }
 
 func (v *variables) readOwn(b []byte) error {
@@ -80,25 +82,25 @@ func (v *variables) readOwn(b []byte) error {
 	return err
 }
 
-// readLogged reads a silo that is waited for, and returns its name. That must sort after the name before it. Its position
-// must be before that of the snapshot, and the record must have the very bytes that write would make.
-func (v *variables) readLogged(b []byte, after string) (silo string, err error) {
+// readLogged reads a silo that the outbox waits for, and returns its name. The name must sort after previous. The silo's position
+// must be before the snapshot's position, and the record must consist of exactly the bytes that write would produce.
+func (v *variables) readLogged(b []byte, previous string) (silo string, err error) {
 	s, err := decodeLogged(b)
 	if err != nil {
 		return "", err
 	}
 
 	switch {
-	case s.Silo <= after, len(v.outbox.logged) >= maxSilos, s.Pos > 0 && s.Pos >= v.progress.pos, !bytes.Equal(s.body(nil), b):
+	case s.Silo <= previous, len(v.outbox.logged) >= maxSilos, s.Pos > 0 && s.Pos >= v.progress.pos, !bytes.Equal(s.body(nil), b):
 		return "", fmt.Errorf("%w: silo %q", errMalformed, s.Silo)
 	}
 
-	v.outbox.enter(s.Silo, s.Pos)
+	v.outbox.addSilo(s.Silo, s.Pos)
 	return s.Silo, nil
 }
 
-// readOwed reads a delta that some silo has not logged yet. So its position must be after the outbox's floor, the least that
-// a silo has reported.
+// readOwed reads a delta that some silo has not logged yet. So its position must be after the outbox's floor, the lowest position
+// that any silo has reported.
 func (v *variables) readOwed(b []byte) error {
 	d, err := decodeDelta(b)
 	if err != nil {
@@ -115,36 +117,36 @@ func (v *variables) readOwed(b []byte) error {
 	return nil
 }
 
-// readEra reads the start of an era, in the snapshot at a position.
-func (p *past) readEra(b []byte, pos uint64) error {
-	e := &era{}
+// readSegment reads the start of a segment of the recent deltas. pos is the position of the snapshot.
+func (p *recentDeltas) readSegment(b []byte, pos uint64) error {
+	e := &deltaSegment{}
 	err := takeEra(b, e)
-	if n := len(p.eras); err == nil && (n == maxEras || e.after >= pos || n > 0 && p.eras[n-1].after >= e.after) {
-		err = fmt.Errorf("%w: an era after %d", errMalformed, e.after)
+	if n := len(p.segments); err == nil && (n == maxSegments || e.after >= pos || n > 0 && p.segments[n-1].after >= e.after) {
+		err = fmt.Errorf("%w: a segment of recent deltas after %d", errMalformed, e.after)
 	}
 
-	p.eras = append(p.eras, e)
+	p.segments = append(p.segments, e)
 	return err
 }
 
-// readDelta reads a delta, and adds it to the era that covers its position: the last one that begins before it. All eras are
-// read first. Deltas come in the order of the log, so the next era must still be empty.
-func (p *past) readDelta(b []byte, pos uint64) error {
+// readDelta reads a recent delta, and adds it to the segment that covers its position, which is the last segment that begins
+// before it. All segments are read first. Deltas come in log order, so the next segment must still be empty.
+func (p *recentDeltas) readDelta(b []byte, pos uint64) error {
 	d, err := decodeDelta(b)
 	if err != nil {
 		return err
 	}
 
-	i := len(p.eras) - 1
-	for i >= 0 && p.eras[i].after >= d.Pos {
+	i := len(p.segments) - 1
+	for i >= 0 && p.segments[i].after >= d.Pos {
 		i--
 	}
 
-	if i < 0 || d.Pos > pos || i+1 < len(p.eras) && len(p.eras[i+1].log) > 0 {
+	if i < 0 || d.Pos > pos || i+1 < len(p.segments) && len(p.segments[i+1].log) > 0 {
 		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
 
-	e := p.eras[i]
+	e := p.segments[i]
 	if e.last > d.Pos {
 		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}

@@ -6,11 +6,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the committed states of a ledger. The decider changes them while an entry is applied. The methods of Ledger
-// here read them from any goroutine, at this replica alone, so they may return old values.
+// This file holds the committed states of a ledger. The decider changes them while an entry is being applied. The Ledger methods
+// in this file may be called from any goroutine. They read only this replica, so they may return stale values.
 
-// states has the committed version and value of each state. Those of the application are in the store, if the ledger has one.
-// All others are in memory. With each change it updates what follows from the states.
+// states holds the committed version and value of each state. Application states are in the store, if the ledger has one. All
+// other states are in memory. On each change, states also updates the data that is derived from the states.
 type states struct {
 	memory  *table[StateKey, state]
 	store   Store // may be nil
@@ -31,12 +31,13 @@ func newStates(store Store, lister Lister) *states {
 	return s
 }
 
-// unreadable is the version of a state whose read has failed. No attempt has that name, so the state never counts as absent.
+// unreadable is the version of a state that could not be read. It matches no attempt and is not zero, so the state never counts
+// as absent.
 var unreadable = Attempt{ID: ID{Seq: maxSeq + 1}, N: AllAttempts}
 
 func (s *states) isStored(k StateKey) bool { return s.store != nil && OfApplication(k.State) }
 
-// get reads a state, wherever it is kept. After a failure the ledger has halted.
+// get reads a state from memory or from the store. If the store fails, the ledger halts.
 func (s *states) get(k StateKey) (_ state, ok bool) {
 	if !s.isStored(k) {
 		return s.memory.get(k)
@@ -50,7 +51,7 @@ func (s *states) get(k StateKey) (_ state, ok bool) {
 	return state{v.Version, v.Bytes}, ok
 }
 
-// commit installs one write of an attempt that commits at a position. It keeps the value.
+// commit installs one write of an attempt that commits at pos. It retains the value without copying it.
 func (s *states) commit(a Attempt, w Write, pos uint64) {
 	if w.Delete {
 		s.remove(w.Key)
@@ -62,12 +63,12 @@ func (s *states) commit(a Attempt, w Write, pos uint64) {
 	s.derived.queue(w, pos)
 }
 
-func (s *states) put(k StateKey, to state) {
-	s.updateLists(k, to.value)
+func (s *states) put(k StateKey, newState state) {
+	s.updateLists(k, newState.value)
 	if s.isStored(k) {
-		s.store.Put(k, Value{to.version, to.value})
+		s.store.Put(k, Value{newState.version, newState.value})
 	} else {
-		s.memory.put(k, to)
+		s.memory.put(k, newState)
 	}
 }
 
@@ -87,18 +88,18 @@ func (s *states) updateLists(k StateKey, value []byte) {
 		return
 	}
 
-	var from, to []Mark
+	var oldMarks, newMarks []Mark
 	if old, _ := s.get(k); len(old.value) > 0 {
-		from = marks(old.value)
+		oldMarks = marks(old.value)
 	}
 	if len(value) > 0 {
-		to = marks(value)
+		newMarks = marks(value)
 	}
 
-	s.lists.move(k, from, to)
+	s.lists.replaceMarks(k, oldMarks, newMarks)
 }
 
-// err is the first failure of the store.
+// err returns the first failure of the store.
 func (s *states) err() error {
 	if s.store == nil {
 		return nil
@@ -106,15 +107,16 @@ func (s *states) err() error {
 	return s.store.Err()
 }
 
-// close needs no lock, because the field never changes.
+// close closes the store. It needs no lock, because the field store never changes.
 func (s *states) close() {
 	if s.store != nil {
 		s.store.Close()
 	}
 }
 
-// ownRecords are states that the ledger writes by itself, outside of any block. Their kinds begin with "martinelli.", and their
-// number is wire.PlaceState. So they are in memory and in no list, and snapshots of all releases carry them.
+// ownRecords are system records that the ledger writes itself, outside of any transaction. Their kinds begin with "martinelli.",
+// and their state number is wire.PlaceState. So they are kept in memory, appear in no list, and are preserved by the snapshots of
+// all releases.
 type ownRecords struct{ memory *table[StateKey, state] }
 
 func (s *states) ownRecords() ownRecords { return ownRecords{s.memory} }
@@ -142,9 +144,9 @@ func (r ownRecords) move(from, to StateKey) {
 	}
 }
 
-// Load returns a state's committed version and value, which are zero where it is absent. Nobody changes the value's
-// bytes. It tells what this replica has applied: a load that must be current first waits for a position that the leader
-// confirmed. The error is that of the ledger's store.
+// Load returns a state's committed version and value, which are zero if the state is absent. The value must not be modified. The
+// result reflects what this replica has applied, so a caller that needs the current value must first wait for a position that the
+// leader has confirmed. An error comes from the ledger's store.
 func (l *Ledger) Load(k StateKey) (version Attempt, value []byte, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -152,7 +154,7 @@ func (l *Ledger) Load(k StateKey) (version Attempt, value []byte, err error) {
 	return s.version, s.value, l.states.err()
 }
 
-// Get is [Ledger.Load] for what cannot fail to be read: records of silos, and all states of a ledger without a store.
+// Get is like [Ledger.Load], for states whose read cannot fail: system records, and all states of a ledger without a store.
 func (l *Ledger) Get(k StateKey) (version Attempt, value []byte, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -165,7 +167,7 @@ func (l *Ledger) Get(k StateKey) (version Attempt, value []byte, ok bool) {
 	return s.version, s.value, ok
 }
 
-// HasFiles says whether the ledger has a store whose states have outgrown memory.
+// HasFiles reports whether the ledger has a store whose states have outgrown memory.
 func (l *Ledger) HasFiles() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -180,8 +182,8 @@ func (l *Ledger) Close() {
 	s.close()
 }
 
-// Scan calls each with some states of the application, as of one moment, until that returns false. Entries are applied meanwhile.
-// After an error it may have left out any.
+// Scan calls each with the application states in r, as of one moment, until each returns false. It does not block Apply. After an
+// error, any state may have been skipped.
 func (l *Ledger) Scan(r Range, each func(Write) bool) error {
 	l.mu.RLock()
 	if l.states.store != nil {
@@ -192,40 +194,41 @@ func (l *Ledger) Scan(r Range, each func(Write) bool) error {
 	}
 	l.mu.RUnlock()
 
-	all, whole, release := l.captureTable()
+	all, isComplete, release := l.captureTable()
 	defer release()
 
-	if !whole { // a restore has just brought a store
+	if !isComplete { // a restore has just installed a store
 		return l.Scan(r, each)
 	}
 
-	some := only(all, func(k StateKey) bool { return OfApplication(k.State) && r.Has(k) })
+	matching := filterStates(all, func(k StateKey) bool { return OfApplication(k.State) && r.Has(k) })
 	if r.Sorted {
-		some = sortedStates(some)
+		matching = sortedStates(matching)
 	}
 
-	some(func(k StateKey, s state) bool { return each(Write{Key: k, Value: s.value}) })
+	matching(func(k StateKey, s state) bool { return each(Write{Key: k, Value: s.value}) })
 	return nil
 }
 
-// Records calls each with the records of silos, as of one moment.
+// Records calls each with the system records, as of one moment.
 func (l *Ledger) Records(each func(Write)) {
 	all, _, release := l.captureTable()
 	defer release()
-	for k, s := range only(all, func(k StateKey) bool { return !OfApplication(k.State) }) {
+	for k, s := range filterStates(all, func(k StateKey) bool { return !OfApplication(k.State) }) {
 		each(Write{Key: k, Value: s.value})
 	}
 }
 
-// States calls each with every state and record, as of one moment. If the ledger has halted afterwards, it may have left out any.
+// States calls each with every application state and system record, as of one moment. If the ledger is halted afterwards, any of
+// them may have been skipped.
 func (l *Ledger) States(each func(Write)) {
 	s := l.Snapshot()
 	defer s.Release()
 	_ = s.eachState(func(k StateKey, st state) { each(Write{Key: k, Value: st.value}) })
 }
 
-// captureTable returns the states that are in no store. Whole says that there are no others.
-func (l *Ledger) captureTable() (_ view[StateKey, state], whole bool, release func()) {
+// captureTable returns the states that are in memory. isComplete reports whether there are no other states.
+func (l *Ledger) captureTable() (_ view[StateKey, state], isComplete bool, release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -237,7 +240,8 @@ func (l *Ledger) captureTable() (_ view[StateKey, state], whole bool, release fu
 	}
 }
 
-// Grains returns the grains of the application that have a state of that number, or some of them if the ledger has halted.
+// Grains returns the application's grains that have a state with the given number. The result may be incomplete if the ledger has
+// halted.
 func (l *Ledger) Grains(number uint32) (all []wire.ID) {
 	_ = l.Scan(Range{Reminders: number == wire.ReminderState}, func(w Write) bool {
 		if w.Key.State == number && len(w.Value) > 0 {
@@ -249,9 +253,9 @@ func (l *Ledger) Grains(number uint32) (all []wire.ID) {
 	return all
 }
 
-func only(v view[StateKey, state], has func(StateKey) bool) iter.Seq2[StateKey, state] {
+func filterStates(v view[StateKey, state], matches func(StateKey) bool) iter.Seq2[StateKey, state] {
 	return func(yield func(StateKey, state) bool) {
-		v.all(func(k StateKey, s state) bool { return !has(k) || yield(k, s) })
+		v.all(func(k StateKey, s state) bool { return !matches(k) || yield(k, s) })
 	}
 }
 

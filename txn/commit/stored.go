@@ -7,51 +7,52 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the catalogue of all that ledgers store, also for other packages. For each sort of record it says whether
-// backups and exports include it, and how an erasure treats it. A package that adds a kind of record must add a line to
-// AllStored.
+// This file is the catalog of everything that ledgers store, including the records of other packages. For each type of record it
+// declares whether backups and exports include it, and how an erasure treats it. A package that adds a type of record must add a
+// line to AllStored.
 
-// Stored declares one sort of thing that ledgers store. Backups, exports and erasures follow the declarations. An erasure fails
-// while a ledger has a record without one.
+// Stored declares one type of record that ledgers store. Backups, exports and erasures follow these declarations. An erasure
+// fails while a ledger contains an undeclared record.
 type Stored struct {
 	Name string
-	// Kind and Number are those of its keys, if it is kept as states. An empty Kind stands for those of the application.
+	// Kind and Number are the kind and state number of its keys, if it is stored as states. An empty Kind stands for the
+	// application's kinds.
 	Kind   string
 	Number uint32
-	// Records are the numbers under which a snapshot has it, if it is not kept as states.
+	// Records are its record numbers in a snapshot, if it is not stored as states.
 	Records []int
 
 	Backup, Export bool
 	Erasure        Erasure
 }
 
-// Erasure says what becomes of something stored when a key is erased.
+// Erasure describes what happens to a type of record when a key is erased.
 type Erasure uint8
 
-// The ways.
+// The values of Erasure.
 const (
-	// Impersonal has no key and no value of the application, or only hashes of them.
+	// Impersonal records contain no keys or values of the application, or only hashes of them.
 	Impersonal Erasure = iota + 1
-	// WithKey is deleted with the grain, variable or key of a stream that it belongs to.
+	// WithKey records are deleted together with the grain, variable or stream key that they belong to.
 	WithKey
-	// Swept may name any key. An erasure has a step for it, which goes by its Name.
+	// Swept records may mention any key. An erasure has a separate step for each such type, identified by its Name.
 	Swept
 )
 
-// The names of what is Swept.
+// The names of the record types that are Swept.
 const (
 	ChosenSlots, TickProgress, BackfillProgress = "chosen slots", "progress of reminders", "progress of backfills"
 	DeadLetters, Answers, Replies, Receipts     = "dead letters", "answers for idempotency keys", "outcomes of blocks", "receipts of devices"
 )
 
-const ownKinds = "martinelli."
+const frameworkKindPrefix = "martinelli."
 
 var (
 	applicationStates = Stored{Name: "states, journals, reminders and runs", Backup: true, Export: true, Erasure: WithKey}
 	indexedCopies     = Stored{Name: "copies of indexed states at providers", Backup: true, Erasure: WithKey}
 )
 
-// AllStored declares everything else.
+// AllStored declares all other types of record.
 var AllStored = []Stored{
 	{Name: "claims of slots", Number: SlotState, Erasure: Impersonal},
 	{Name: TickProgress, Number: wire.ReminderState + 1, Backup: true, Erasure: Swept},
@@ -59,7 +60,7 @@ var AllStored = []Stored{
 	{Name: ChosenSlots, Number: wire.PlaceState, Backup: true, Erasure: Swept},
 
 	{Name: BackfillProgress, Kind: "martinelli.backfill", Number: wire.PlaceState, Backup: true, Erasure: Swept},
-	{Name: BackfillProgress, Kind: "martinelli.backfill", Number: SlotState, Erasure: Swept}, // a restored cluster looks at providers anew
+	{Name: BackfillProgress, Kind: "martinelli.backfill", Number: SlotState, Erasure: Swept}, // a restored cluster scans its providers again
 	{Name: DeadLetters, Kind: "martinelli.deadletters", Number: wire.PlaceState, Backup: true, Erasure: Swept},
 	{Name: Answers, Kind: "martinelli.idempotency", Number: wire.PlaceState, Backup: true, Erasure: Swept},
 	{Name: "the secret of pages", Kind: "martinelli.api", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
@@ -90,16 +91,16 @@ var AllStored = []Stored{
 	{Name: "position, clients and devices", Records: []int{recHead, recClient, recTimes, recDevice}, Backup: true, Erasure: Impersonal},
 	{Name: Replies, Records: []int{recKept}, Backup: true, Erasure: Swept},
 	{Name: Receipts, Records: []int{recReceipt}, Backup: true, Erasure: Swept},
-	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recEra, recPast}, Backup: true, Erasure: WithKey},
-	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOwed}, Erasure: WithKey}, // the variables of a backup have them
+	{Name: "the ledger's part and latest changes of variables", Records: []int{recOwn, recSegment, recPast}, Backup: true, Erasure: WithKey},
+	{Name: "changes that silos have yet to store", Records: []int{recLogged, recOwed}, Erasure: WithKey}, // already included in the variables of a backup
 	{Name: "prepared blocks", Records: []int{recPrepared}, Erasure: WithKey},                             // a backup finishes them
 	{Name: "decisions and tallies of several ledgers", Records: []int{recDecided, recTally}, Erasure: Impersonal},
 	{Name: "regions and their vectors", Records: []int{recRegion}, Backup: true, Erasure: Impersonal},
 	{Name: "names and logged changes of global variables", Records: []int{recRegionRow}, Backup: true, Erasure: WithKey},
 }
 
-// StoredAs returns the declaration of a state. An application may have a package with the name martinelli, so a kind with
-// that name and no declaration of its own gets that of the application's kinds.
+// StoredAs returns the declaration for a state. An application may have a package named martinelli, so a kind with that prefix
+// and no declaration of its own gets the declaration for the application's kinds.
 func StoredAs(k StateKey) Stored {
 	switch {
 	case IsCopy(k.State):
@@ -108,25 +109,25 @@ func StoredAs(k StateKey) Stored {
 		return applicationStates
 	}
 
-	if s, ok := declared(k.Grain.Kind(), k.State); ok {
+	if s, ok := findDeclaration(k.Grain.Kind(), k.State); ok {
 		return s
 	}
-	if s, ok := declared("", k.State); ok {
+	if s, ok := findDeclaration("", k.State); ok {
 		return s
 	}
 
 	return Stored{Backup: true} // a later build may know it
 }
 
-// IsDeclared says whether a state has a declaration. ofApplication says that a build has its kind. A declaration without a
-// Kind fits any kind with that number. It does not count for one of the framework's own kinds (ownKinds), which needs a line
-// of its own, unless the application has a kind of that name.
+// IsDeclared reports whether a state has a declaration. ofApplication is true if some build of the application has the state's
+// kind. A declaration without a Kind matches any kind with that state number. It does not apply to the framework's own kinds
+// (frameworkKindPrefix), each of which needs its own line, unless the application has a kind of that name.
 func IsDeclared(k StateKey, ofApplication bool) bool {
 	s := StoredAs(k)
-	return s.Erasure != 0 && (s.Kind != "" || ofApplication || !strings.HasPrefix(k.Grain.Kind(), ownKinds))
+	return s.Erasure != 0 && (s.Kind != "" || ofApplication || !strings.HasPrefix(k.Grain.Kind(), frameworkKindPrefix))
 }
 
-func declared(kind string, number uint32) (Stored, bool) {
+func findDeclaration(kind string, number uint32) (Stored, bool) {
 	if i := slices.IndexFunc(AllStored, func(s Stored) bool { return s.Kind == kind && s.Number == number && s.Records == nil }); i >= 0 {
 		return AllStored[i], true
 	}

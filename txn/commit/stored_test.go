@@ -72,7 +72,7 @@ func TestEverythingStoredIsDeclared(t *testing.T) {
 
 func TestAnErasureDropsTheReasonsOfDenials(t *testing.T) {
 	c := newDepot(t)
-	const devices = receiptsAtOnce + 10
+	const devices = eraseBatchSize + 10
 	var denied Change
 	for device := range uint64(devices) {
 		c.owner = OwnerOf(fmt.Sprint(device))

@@ -10,14 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the ledger's side of variables. Blocks (effects.go), hand-ins and regions all end in publish, which queues a
-// delta for Drain, and keeps it in the outbox and in the recent past. The silo calls Drain after each Apply, to bring the
+// This file is the ledger's side of variables. Transactions (variables_effects.go), pushes and regions all end in publish, which queues a
+// delta for Drain, and keeps it in the outbox and among the recent deltas. The silo calls Drain after each Apply, to deliver the
 // deltas to the replicas of the variables.
 
 // Actor is the replica id under which the ledger changes variables that are not global.
 const Actor crdt.Actor = 1
 
-// variables is what the ledger keeps of the variables that it changes. Their states are at their replicas. The ledger turns
+// variables holds the ledger's data for the variables that it changes. Their states are kept by their replicas. The ledger turns
 // operations into deltas under its own actor, and keeps the deltas until the replicas have them.
 type variables struct {
 	config   *Config
@@ -25,29 +25,29 @@ type variables struct {
 	faults   *faults
 	variableHooks
 
-	own    *table[wire.ID, []byte] // what the ledger's actor needs to make the next delta
-	kinds  map[string]bool         // of the variables that have been in own
-	fresh  []Delta                 // made and not yet drained
-	outbox outbox
-	past   past
+	own       *table[wire.ID, []byte] // the own states: what the ledger's actor needs to create the next delta
+	kinds     map[string]bool         // the kinds of all variables that have been in own
+	undrained []Delta                 // the deltas that Drain has not delivered yet
+	outbox    outbox
+	recent    recentDeltas
 
-	// restored is the position up to which the outbox's rows have deltas of a snapshot that are not drained yet, or 0.
+	// restored is the position up to which the outbox's spilled rows hold restored deltas that have not been drained yet, or 0.
 	restored uint64
 
 	// These save allocations while an operation is applied.
-	lentPast operationPast
-	copies   byteCopier
+	borrowedPast operationPast
+	copier       byteCopier
 }
 
-// variableHooks are all that the parts for blocks know of the other parts.
+// variableHooks is the only connection from the core parts, which decide transactions, to the other parts.
 type variableHooks struct {
-	// closedAt returns the position from which a variable takes no operations, or 0. It must depend on the log alone.
+	// closedAt returns the position from which a variable accepts no operations, or 0. It must depend only on the log.
 	closedAt func(wire.ID) uint64
 	// actorOf returns the actor under which the ledger changes a variable. That is Actor unless the variable is global.
 	actorOf func(wire.ID) crdt.Actor
-	// onDelta hears of each new delta. It must not change the replicated state.
+	// onDelta is called with each new delta. It must not change the replicated state.
 	onDelta func(Delta)
-	// onGlobal hears of all deltas that one block has made of global variables, if there are any.
+	// onGlobal is called with all deltas of global variables that one transaction has made, if there are any.
 	onGlobal func([]GlobalChange)
 }
 
@@ -58,24 +58,24 @@ func newVariables(c *Config, p *progress, f *faults, spilled spill, hooks variab
 	}
 }
 
-// ownOf returns what the ledger's actor keeps of a variable. It is nil at first.
+// ownOf returns the own state of a variable, which is initially nil.
 func (v *variables) ownOf(id wire.ID) []byte {
 	own, _ := v.own.get(id)
 	return own
 }
 
-// putOwn replaces what the ledger's actor keeps of a variable.
+// putOwn replaces the own state of a variable.
 func (v *variables) putOwn(id wire.ID, own []byte) {
 	v.own.put(id, own)
 	v.kinds[id.Kind()] = true
 }
 
-// ownedOf returns the variables of some kinds for which the ledger's actor keeps something, sorted. It looks at all.
-func (v *variables) ownedOf(kinds func(string) bool) (ids []wire.ID) {
+// withOwnState returns the sorted ids of the variables that have an own state and whose kind matches. It scans all variables.
+func (v *variables) withOwnState(matchesKind func(string) bool) (ids []wire.ID) {
 	defer v.own.release()
 
 	for id := range v.own.capture().all {
-		if kinds(id.Kind()) {
+		if matchesKind(id.Kind()) {
 			ids = append(ids, id)
 		}
 	}
@@ -84,16 +84,16 @@ func (v *variables) ownedOf(kinds func(string) bool) (ids []wire.ID) {
 	return ids
 }
 
-// forgetOwn is for a variable that gets another actor.
+// forgetOwn drops the own state of a variable that gets a different actor.
 func (v *variables) forgetOwn(id wire.ID) { v.own.remove(id) }
 
-// commit makes the effects of a decision take place.
+// commit applies the effects of a decision.
 func (v *variables) commit(e effects) {
 	if len(e.global) > 0 {
 		v.onGlobal(e.global)
 	}
 
-	if e.one {
+	if e.single {
 		if v.keepsOwn(e.delta.Variable, e.delta.Bytes) {
 			v.putOwn(e.delta.Variable, e.newOwn)
 		}
@@ -115,47 +115,47 @@ func (v *variables) commit(e effects) {
 	}
 }
 
-// publish sends a new delta on its way to the replicas, and records it for later operations.
+// publish queues a new delta for delivery to the replicas, and records it for later operations.
 func (v *variables) publish(d Delta) {
-	v.fresh = append(v.fresh, d)
+	v.undrained = append(v.undrained, d)
 	v.outbox.add(d)
-	v.past.add(d)
+	v.recent.add(d)
 	v.onDelta(d)
 }
 
-// announceRemoval has [Ledger.Drain] tell that a variable is deleted.
+// announceRemoval makes [Ledger.Drain] report that a variable is deleted.
 func (v *variables) announceRemoval(id wire.ID) {
-	v.fresh = append(v.fresh, Delta{Pos: v.progress.pos, Variable: id})
+	v.undrained = append(v.undrained, Delta{Pos: v.progress.pos, Variable: id})
 }
 
-// remove drops all that is kept of a variable, except for deltas that are not drained yet.
+// remove drops all data of a variable, except for deltas that have not been drained yet.
 func (v *variables) remove(id wire.ID) {
 	v.own.remove(id)
 	v.outbox.remove(id)
-	v.past.remove(id)
+	v.recent.remove(id)
 }
 
-// reusedDeltas is the longest list of deltas whose memory is used again.
-const reusedDeltas = 1 << 12
+// maxReusedDeltas is the largest capacity of undrained whose memory is reused.
+const maxReusedDeltas = 1 << 12
 
-// takeFresh returns the deltas that are not drained yet. They are valid until the next entry is applied.
-func (v *variables) takeFresh() []Delta {
-	fresh := v.fresh
-	v.fresh = nil
-	if cap(fresh) <= reusedDeltas {
-		v.fresh = fresh[:0]
+// takeUndrained returns the deltas that are not drained yet. They are valid until the next entry is applied.
+func (v *variables) takeUndrained() []Delta {
+	deltas := v.undrained
+	v.undrained = nil
+	if cap(deltas) <= maxReusedDeltas {
+		v.undrained = deltas[:0]
 	}
 
-	return fresh
+	return deltas
 }
 
-// Drain gives f every delta made since the last call, in log order, and after a [Ledger.Restore] all
-// that are still kept. Call it after each Apply, on the goroutine that applies: what is not drained
-// stays in memory. A delta may come again after a restart; joining it twice does no harm. One without bytes says that
-// its variable is deleted: see also [UnnamedTag].
+// Drain calls f with every delta created since the last call, in log order. After a [Ledger.Restore], it delivers all deltas that
+// are still in the outbox. Call it after each Apply, on the same goroutine, because undrained deltas stay in memory. A delta may
+// be delivered again after a restart, and joining it twice does no harm. A delta without bytes means that its variable is
+// deleted: see also [UnnamedTag].
 func (l *Ledger) Drain(f func(Delta)) {
 	l.mu.Lock()
-	fresh := l.variables.takeFresh()
+	deltas := l.variables.takeUndrained()
 	restored := l.variables.restored
 	l.variables.restored = 0
 	l.mu.Unlock()
@@ -164,14 +164,14 @@ func (l *Ledger) Drain(f func(Delta)) {
 		l.drainRestored(restored, f)
 	}
 
-	for _, d := range fresh {
+	for _, d := range deltas {
 		f(d)
 	}
-	clear(fresh)
+	clear(deltas)
 }
 
-// drainRestored gives f the deltas of the outbox up to a position. It pulls them, so that f is not passed to the store. That
-// would move f and its variables to the heap in every call of Drain.
+// drainRestored calls f with the deltas of the outbox up to a position. It uses a pull iterator, so that f is not passed to the
+// store. Passing it would make f and its captured variables escape to the heap in every call of Drain.
 func (l *Ledger) drainRestored(restored uint64, f func(Delta)) {
 	next, stop := iter.Pull(func(yield func(Delta) bool) {
 		_ = l.EachOwed(0, func(d Delta) error { // a failure of the store halts the ledger
@@ -189,14 +189,15 @@ func (l *Ledger) drainRestored(restored uint64, f func(Delta)) {
 	}
 }
 
-// Changed says whether a block has ever changed a variable of a kind.
+// Changed reports whether a transaction has ever changed a variable of a kind.
 func (l *Ledger) Changed(kind string) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.variables.kinds[kind]
 }
 
-// Keeps returns what the ledger keeps to make the next delta of a variable, and its position. The bytes must not be changed.
+// Keeps returns the own state of a variable, from which the ledger creates its next delta, and the ledger's position. The bytes
+// must not be modified.
 func (l *Ledger) Keeps(variable wire.ID) (own []byte, pos uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

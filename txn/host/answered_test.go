@@ -15,22 +15,22 @@ import (
 func TestAnsweredIDs(t *testing.T) {
 	t.Parallel()
 	for range 4 {
-		var a answered
+		var a answeredSet
 		known := map[uint64]bool{}
 		upTo := uint64(0)
-		for i := range uint64(4 * remembered) {
+		for i := range uint64(4 * rememberedIDs) {
 			seq := i + 1
 			if i%1000 == 0 { // shuffled a little
 				seq = i + 1 + rand.Uint64N(1000)
 			}
 
-			if rand.IntN(remembered/2) == 0 {
+			if rand.IntN(rememberedIDs/2) == 0 {
 				continue // never answered
 			}
 
 			a.add(seq)
 			known[seq] = true
-			upTo = max(upTo, seq-min(seq, remembered))
+			upTo = max(upTo, seq-min(seq, rememberedIDs))
 			for known[upTo+1] {
 				upTo++
 			}
@@ -42,18 +42,18 @@ func TestAnsweredIDs(t *testing.T) {
 	}
 }
 
-// The ledger forgets what everybody knows, as blocks go on, and a client that ends leaves nothing, unless somebody has
-// an id to ask by.
+// As transactions continue, the ledger forgets the outcomes that their callers know. A client that ends leaves nothing behind,
+// unless a caller still holds an id to ask about.
 func TestOutcomesAreForgottenOnceKnown(t *testing.T) {
 	t.Parallel()
 	for _, doubt := range []bool{false, true} {
 		c, d := coordinator(t, faults{})
 		ctx := bounded(t, 20*time.Second)
 		var ran int
-		block := func(i int) wire.Closure { return writeAt(fmt.Sprint(i), &ran, fmt.Sprint(i)) }
+		newTxn := func(i int) wire.Closure { return writeAt(fmt.Sprint(i), &ran, fmt.Sprint(i)) }
 		for i := range 300 {
 			id := c.NextCall(ctx)
-			require.NoError(t, c.Atomic(ctx, block(i), &turn{id: id, answered: c.Answered(id.Client)}))
+			require.NoError(t, c.Atomic(ctx, newTxn(i), &turn{id: id, answered: c.Answered(id.Client)}))
 			if doubt && i == 250 {
 				continue
 			}

@@ -3,17 +3,17 @@ package host
 import (
 	"context"
 
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A call from outside has an id, by which txn.Retry and txn.Outcome find out whether it has committed. That id belongs to the first
-// transaction of the call's turn that commits changes. Nobody knows in advance which that is. So each transaction runs under the
-// call's id while it is free, and gives it back if it changes nothing. The next one continues with the following attempt number,
-// so that its predecessor looks like an aborted attempt to all participants.
+// A call from outside has an id, by which txn.Retry and txn.Outcome find out whether it has committed. That id belongs to the
+// first transaction of the call's turn that commits changes. It is not known in advance which transaction that is. So each
+// transaction runs under the call's id while the id is unused, and gives it back if it changes nothing. The next transaction
+// continues with the following attempt number, so that its predecessor looks like an aborted attempt to all participants.
 
 // reportEnding tells the turn that began a transaction how it has ended.
-func reportEnding(x *execution, root host.Root) {
+func reportEnding(x *execution, root grainhost.Root) {
 	if root.Turn == nil {
 		return
 	}
@@ -21,22 +21,22 @@ func reportEnding(x *execution, root host.Root) {
 	x.ending.OwnedID = root.Own
 	x.ending.Used = root.Used
 	if x.hasCallID {
-		x.blockMu.Lock()
-		x.ending.Used = x.block.Attempt().N - root.After
-		x.blockMu.Unlock()
+		x.txnMu.Lock()
+		x.ending.Used = x.txn.Attempt().N - root.After
+		x.txnMu.Unlock()
 	}
 	root.Turn.Ended(&x.ending)
 }
 
-// lastAttemptOf returns the last attempt of that execution of a call which began after so many attempts.
+// lastAttemptOf returns the last possible attempt of the execution of a call whose attempts are numbered from after+1.
 func lastAttemptOf(call commit.ID, after uint32) commit.Attempt {
-	return commit.Attempt{ID: call, N: min(after, commit.AllAttempts-attemptsBetween) + attemptsBetween - 1}
+	return commit.Attempt{ID: call, N: min(after, commit.AllAttempts-attemptsPerExecution) + attemptsPerExecution - 1}
 }
 
-// withOwnID renames a decision that changes nothing, and is logged only to validate its reads. Under the call's id, it would make
-// the ledger report the call as committed.
+// withOwnID assigns a new id to a decision that changes nothing, and is logged only to validate its reads. Under the call's id,
+// it would make the ledger report the call as committed.
 func withOwnID(ctx context.Context, c *Coordinator, d commit.Decision) (commit.Decision, error) {
-	ids, err := c.number(ctx, c.ofBlocks())
+	ids, err := c.acquireSeries(ctx, c.txnIDSource())
 	if err != nil {
 		return d, err
 	}
@@ -47,7 +47,7 @@ func withOwnID(ctx context.Context, c *Coordinator, d commit.Decision) (commit.D
 	return d, nil
 }
 
-// resultForAttempt returns the ledger's answer to a decision, as it applies to the attempt. That differs only after withOwnID.
+// resultForAttempt returns the ledger's answer to a decision, as it applies to the attempt. The two differ only after withOwnID.
 func resultForAttempt(s *submission, r commit.Result) commit.Result {
 	attempt := s.branch.Holder.Attempt
 	if s.decision.Attempt == attempt {
@@ -58,7 +58,7 @@ func resultForAttempt(s *submission, r commit.Result) commit.Result {
 	case commit.Forgotten:
 		s.Gone(s.decision.Attempt.ID.Client)
 		r = commit.Result{Code: commit.Conflict}
-	case commit.Aborted, commit.Refused: // Only the new id is of no use, and the next attempt gets another.
+	case commit.Aborted, commit.Refused: // Only the new id is unusable, and the next attempt gets another.
 		r = commit.Result{Code: commit.Conflict}
 	}
 

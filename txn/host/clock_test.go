@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The age of a block is by the clock of the ledger's leader, whatever this node's says.
+// The age of a transaction is based on the clock of the ledger's leader, regardless of this node's clock.
 func TestBlocksAreAsOldAsTheLeaderSays(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
@@ -37,7 +37,7 @@ func TestBlocksAreAsOldAsTheLeaderSays(t *testing.T) {
 			return off
 		}
 		require.LessOrEqual(t, off(faults{}).Abs(), 20*time.Millisecond)
-		require.InDelta(t, wrong, off(faults{ownClock: true}), float64(20*time.Millisecond))
+		require.InDelta(t, wrong, off(faults{useLocalClock: true}), float64(20*time.Millisecond))
 	}
 }
 

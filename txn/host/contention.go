@@ -16,88 +16,89 @@ import (
 // it does not depend on what else the silo does.
 
 const (
-	// contentionWindow is how long wounds are counted before they are judged.
+	// contentionWindow is how long wounds are counted before they are evaluated.
 	contentionWindow = 5 * time.Second
-	// contentionRate is how many retries per second must be wounded in a window.
+	// contentionRate is how many retries per second must be wounded in a window for a kind to count as contended.
 	contentionRate = 10
-	// contentionAfter is how long contention lasts before it is reported. The backlog after a failover is gone by then.
-	contentionAfter = 3 * contentionWindow
+	// contentionReportDelay is how long contention lasts before it is reported. The backlog after a failover is gone by then.
+	contentionReportDelay = 3 * contentionWindow
 )
 
-// contention counts wounded attempts by the kinds that they have called. The zero value is ready.
+// contention counts wounded attempts by the kinds that they have called. The zero value is ready to use.
 type contention struct {
-	mu    sync.Mutex
-	began time.Time // of the window
-	kinds map[string]*wounds
+	mu          sync.Mutex
+	windowStart time.Time // of the window
+	kinds       map[string]*woundCounts
 }
 
-type wounds struct {
-	first, later int       // wounded first attempts and retries in this window
-	since        time.Time // the start of an unbroken series of contended windows, or of this window
-	rate         float64   // wounds per second in the last window
+type woundCounts struct {
+	firstAttempts, retries int       // the numbers of wounded first attempts and of wounded retries in this window
+	since                  time.Time // the start of an unbroken series of contended windows, or of this window
+	rate                   float64   // wounds per second in the last window
 }
 
-// roll ends the window if that is due, and forgets the kinds that were not contended in it. A kind is contended if retries
-// are wounded at contentionRate, and have at least a third of its wounds. mu is held.
-func (c *contention) roll() {
-	length := time.Since(c.began)
-	if length < contentionWindow {
+// rollWindow ends the window if that is due, and forgets the kinds that were not contended in it. A kind is contended if retries
+// are wounded at contentionRate, and account for at least a third of its wounds. mu must be held.
+func (c *contention) rollWindow() {
+	elapsed := time.Since(c.windowStart)
+	if elapsed < contentionWindow {
 		return
 	}
 
-	c.began = time.Now()
+	c.windowStart = time.Now()
 	for kind, w := range c.kinds {
-		if 2*w.later < w.first || float64(w.later) < contentionRate*length.Seconds() {
+		if 2*w.retries < w.firstAttempts || float64(w.retries) < contentionRate*elapsed.Seconds() {
 			delete(c.kinds, kind)
 		}
-		*w = wounds{since: w.since, rate: float64(w.first+w.later) / length.Seconds()}
+		*w = woundCounts{since: w.since, rate: float64(w.firstAttempts+w.retries) / elapsed.Seconds()}
 	}
 }
 
-// noteRetry counts the attempt that has just ended, if it was wounded. A failover ends attempts with other errors.
-func noteRetry(x *execution) {
-	x.counts.again.Add(1)
+// recordRetry counts the attempt that has just ended, if it was wounded. A failover ends attempts with other errors.
+func recordRetry(x *execution) {
+	x.counts.retries.Add(1)
 	kinds := make([]string, 0, 4)
-	x.blockMu.Lock()
-	if errors.Is(x.block.Err(), commit.ErrWounded) {
-		for _, r := range x.block.Records() {
+	x.txnMu.Lock()
+	if errors.Is(x.txn.Err(), commit.ErrWounded) {
+		for _, r := range x.txn.Records() {
 			if kind := r.Participant.Grain.Kind(); x.Kinds[kind].Grain() != nil && !slices.Contains(kinds, kind) {
 				kinds = append(kinds, kind)
 			}
 		}
 	}
-	x.blockMu.Unlock()
+	x.txnMu.Unlock()
 
 	c := &x.counts.contention
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.roll()
+	c.rollWindow()
 	for _, kind := range kinds {
 		if c.kinds == nil {
-			c.kinds = map[string]*wounds{}
+			c.kinds = map[string]*woundCounts{}
 		}
 		if c.kinds[kind] == nil {
-			c.kinds[kind] = &wounds{since: c.began}
+			c.kinds[kind] = &woundCounts{since: c.windowStart}
 		}
 
-		if x.tries == 1 {
-			c.kinds[kind].first++
+		if x.retries == 1 {
+			c.kinds[kind].firstAttempts++
 		} else {
-			c.kinds[kind].later++
+			c.kinds[kind].retries++
 		}
 	}
 }
 
-// Examine reports the kinds whose transactions keep aborting each other, with what would help. It requires Config.Placement.
+// Examine reports the kinds whose transactions keep aborting each other, with advice on what would help. It requires
+// Config.Placement.
 func Examine(c *Coordinator, f *wire.Findings) {
-	counted := &c.counts.contention
-	counted.mu.Lock()
-	defer counted.mu.Unlock()
+	stats := &c.counts.contention
+	stats.mu.Lock()
+	defer stats.mu.Unlock()
 
-	counted.roll()
-	for kind, w := range counted.kinds {
-		if c.Placement == nil || counted.began.Sub(w.since) < contentionAfter {
+	stats.rollWindow()
+	for kind, w := range stats.kinds {
+		if c.Placement == nil || stats.windowStart.Sub(w.since) < contentionReportDelay {
 			continue
 		}
 

@@ -16,94 +16,97 @@ import (
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has the Coordinator, and the retry loop of a block. Atomic runs on the caller's goroutine: begin gives the block
-// an id and an age, and execute makes attempts. Each attempt runs the function, and is then submitted (submit.go) or
-// abandoned. Its commit.Verdict says whether to return or to try again. serial.go, plan.go and reading.go add steps for
-// blocks that collide, have a plan, or only read.
+// This file contains the Coordinator, and the retry loop of a transaction. Atomic runs on the caller's goroutine: begin gives the
+// transaction an id and an age, and execute makes attempts. Each attempt runs the function, and is then submitted (submit.go) or
+// abandoned. Its commit.Verdict determines whether to return or to retry. serial.go, plan.go and readonly.go add steps for
+// transactions that conflict, have a plan, or only read.
 
-// Config is what a coordinator needs.
+// Config configures a coordinator.
 type Config struct {
 	// Addr is where participants reach this coordinator.
 	Addr string
-	// Leader takes the decisions.
+	// Leader is the connection through which decisions are submitted to a ledger's leader.
 	Leader *link.Leader
 	// Replica is a silo's replica of ledger 0; nil on a client.
 	Replica *commit.Ledger
-	// Kinds are those of a silo's build; nil on a client.
+	// Kinds are the kinds in a silo's build; nil on a client.
 	Kinds map[string]wire.Kind
 	// Tell sends a notice to the silo at an address, which may be this one.
 	Tell func(addr string, n link.Notice)
-	// Views names the silos that hear of an aborted attempt whose participants are not all known. It may be nil.
+	// Views provides the membership, whose silos are notified of an aborted attempt whose participants are not all known. It may
+	// be nil.
 	Views *view.Holder
-	// Ask asks the coordinator at an address how far an attempt is.
+	// Ask asks the coordinator at an address for the status of an attempt.
 	Ask func(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error)
-	// Silo says that this is a silo's coordinator, which registers its client numbers as owned by the silos. The owner of a
+	// Silo reports that this is a silo's coordinator, which registers its client numbers as owned by the silos. The owner of a
 	// client's number is set by the silo that the client asks for it.
 	Silo bool
-	// Settle is how long a submitted block's outcome is looked for after its caller has gone. Default
-	// 30 seconds.
+	// Settle is how long the coordinator keeps asking for a submitted transaction's outcome after its caller has gone. The
+	// default is 30 seconds.
 	Settle time.Duration
-	// Format is the newest format of entries that all silos know; nil: the first. See view.Table.Format.
+	// Format returns the newest format of entries that all silos support. If it is nil, the first format is used. See
+	// view.Table.Format.
 	Format func() int
-	// Forgoes says whether the leader knows link.OpForgo, which early lock release requires. Default Leader.TakesAll.
+	// Forgoes reports whether the leader supports link.OpForgo, which early lock release requires. The default is
+	// Leader.TakesAll.
 	Forgoes func() bool
-	// Committed is called when a block has changed a variable, with a position of the ledger at or after that change. It may
-	// be nil.
+	// Committed is called when a transaction has changed a variable, with a position of the ledger at or after that change. It
+	// may be nil.
 	Committed func(variable wire.ID, pos uint64)
-	// Check says why a decision must not be submitted; nil: each may be.
+	// Check returns an error if a decision must not be submitted. If it is nil, all decisions are allowed.
 	Check func(commit.Decision) error
 	// Placement is nil on a client.
 	Placement Placement
-	// Now is this node's clock. Default time.Now.
+	// Now is this node's clock. The default is time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger
 }
 
-// Coordinator runs atomic blocks. It is safe for concurrent use.
+// Coordinator runs transactions. It is safe for concurrent use.
 type Coordinator struct {
 	Config
-	calls, blocks currentSeries // where the ids of calls and of blocks come from; only a silo uses blocks
-	noIDsUntil    atomic.Int64  // until when, in nanoseconds, calls go without an id, because the ledger did not answer
-	clock         clock
-	changed       atomic.Uint64 // the latest position at which a block of this coordinator's has changed a variable
-	decided       atomic.Uint64 // the leader had applied the log up to here when it last answered
-	reached       reached
-	positions     positionRequests
-	serializer    serializer
+	callSeries, txnSeries currentSeries // the sources of ids for calls and for transactions; only a silo uses txnSeries
+	noIDsUntil            atomic.Int64  // until this time, in nanoseconds, calls get no id, because the ledger did not answer
+	clock                 clock
+	variablesChangedPos   atomic.Uint64 // the latest position at which a transaction of this coordinator has changed a variable
+	decidedPos            atomic.Uint64 // the leader had applied the log up to here when it last answered
+	seenPositions         ledgerPositions
+	positions             positionRequests
+	serializer            serializer
 
 	mu       sync.Mutex
-	attempts map[commit.Attempt]*running
-	ended    endings // for participants that ask
+	attempts map[commit.Attempt]*runningAttempt
+	ended    recentOutcomes // recent outcomes, for participants that ask
 
-	life   context.Context
-	cancel context.CancelFunc
-	settle backoff.Tasks // the goroutines that wait for the outcomes of submitted blocks
+	lifetimeCtx context.Context
+	cancel      context.CancelFunc
+	settleTasks backoff.Tasks // the goroutines that wait for the outcomes of submitted transactions
 
 	counts counts
 	faults faults
 }
 
-// faults switch safety checks off, for the tests that prove that somebody notices.
+// faults switch safety checks off, for the tests that prove that the resulting bugs are detected.
 type faults struct {
-	leavePanics      mutations.Switch // a block whose function panics is not abandoned
-	doubtAll         mutations.Switch // what was surely not submitted is in doubt too
-	loseIsAborted    mutations.Switch // a submission whose answer is lost counts as aborted
-	ignoreLateWounds mutations.Switch // a silo that wounds an attempt that is over is not told so
-	ownClock         mutations.Switch // blocks are as old as this node's clock says
-	keepIDs          mutations.Switch // a block whose id is of no use any more fails
-	guessOutcome     mutations.Switch // a block that is not committed is called aborted, without logging that
+	skipAbandonOnPanic        mutations.Switch // a transaction whose function panics is not abandoned
+	treatUnsubmittedAsInDoubt mutations.Switch // a transaction that was certainly not submitted is in doubt too
+	treatLostAsAborted        mutations.Switch // a submission whose answer is lost counts as aborted
+	ignoreLateWounds          mutations.Switch // a silo that wounds an attempt that is over is not notified of that
+	useLocalClock             mutations.Switch // the timestamps of transactions come from this node's uncorrected clock
+	skipIDRenewal             mutations.Switch // a transaction whose id has become unusable fails
+	guessOutcome              mutations.Switch // a transaction that is not committed is reported as aborted, without logging the abort
 }
 
-// running is an attempt whose outcome is not known.
-type running struct {
+// runningAttempt is an attempt whose outcome is not known.
+type runningAttempt struct {
 	branch     *link.Branch
 	stop       context.CancelCauseFunc
-	keepsLocks atomic.Bool // it is submitted, and keeps its locks
+	keepsLocks atomic.Bool // the attempt is submitted, but keeps its locks
 }
 
 // New returns a coordinator that runs until Stop.
@@ -130,42 +133,42 @@ func New(c Config) *Coordinator {
 		c.Committed = func(wire.ID, uint64) {}
 	}
 
-	co := &Coordinator{Config: c, attempts: map[commit.Attempt]*running{}}
+	co := &Coordinator{Config: c, attempts: map[commit.Attempt]*runningAttempt{}}
 	if c.Silo {
-		co.calls.owner, co.blocks.owner = commit.Silos, commit.Blocks
+		co.callSeries.owner, co.txnSeries.owner = commit.Silos, commit.Blocks
 	}
 
 	co.faults.guessOutcome = mutations.Outcome.Switch()
-	co.life, co.cancel = context.WithCancel(context.Background())
+	co.lifetimeCtx, co.cancel = context.WithCancel(context.Background())
 	return co
 }
 
 // Stop gives up on the outcomes that are still unknown, and waits for the goroutines that were asking for them.
 func (c *Coordinator) Stop() {
-	c.settle.Close()
+	c.settleTasks.Close()
 	c.cancel()
 	c.Leader.Stop()
-	c.settle.Wait()
+	c.settleTasks.Wait()
 }
 
 // propose appends one command to the log and returns its result.
 func (c *Coordinator) propose(ctx context.Context, cmd commit.Command) (commit.Result, error) {
-	r, _, err := c.append(ctx, cmd)
+	r, _, err := c.proposeWith(ctx, cmd)
 	return r, err
 }
 
-// append is propose, and returns a position that the leader had applied then; 0 where it did not say. Other commands,
-// whose results nobody wants, may share the entry.
-func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...commit.Command) (commit.Result, uint64, error) {
+// proposeWith is like propose, but also returns a position that the leader had applied when it answered, or 0 if the leader did
+// not report one. The extra commands share the entry, and their results are ignored.
+func (c *Coordinator) proposeWith(ctx context.Context, cmd commit.Command, extra ...commit.Command) (commit.Result, uint64, error) {
 	sent := c.Now()
 	var reply *link.LeaderReply
 	var err error
-	if c.routes() {
-		reply, err = c.route(ctx, append([]commit.Command{cmd}, beside...))
+	if c.usesRouter() {
+		reply, err = c.route(ctx, append([]commit.Command{cmd}, extra...))
 	} else {
 		reply, err = c.Leader.Do(ctx, &link.LeaderRequest{
 			Op:     link.OpPropose,
-			Entry:  commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...),
+			Entry:  commit.EncodeEntry(append([]commit.Command{cmd}, extra...)...),
 			Locked: isOrdered(cmd),
 		})
 	}
@@ -174,61 +177,61 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 		return commit.Result{}, 0, err
 	}
 
-	return c.result(sent, reply, 1+len(beside))
+	return c.decodeResult(sent, reply, 1+len(extra))
 }
 
-// result decodes the leader's reply to an entry with so many commands. It returns the first result, and the position that
-// the leader had applied. It also corrects the clock, and raises decided.
-func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands int) (commit.Result, uint64, error) {
-	if !c.faults.ownClock.On() {
+// decodeResult decodes the leader's reply to an entry with the given number of commands. It returns the first result, and the
+// position that the leader had applied. It also corrects the clock, and raises decidedPos.
+func (c *Coordinator) decodeResult(sent time.Time, reply *link.LeaderReply, commandCount int) (commit.Result, uint64, error) {
+	if !c.faults.useLocalClock.On() {
 		c.clock.observe(sent, reply.Now, c.Now())
 	}
 
-	var room [2]commit.Result
-	rs, err := commit.AppendResults(room[:0], reply.Result)
-	if err == nil && len(rs) != commands {
-		err = fmt.Errorf("%d results of %d commands", len(rs), commands)
+	var buf [2]commit.Result
+	results, err := commit.AppendResults(buf[:0], reply.Result)
+	if err == nil && len(results) != commandCount {
+		err = fmt.Errorf("%d results of %d commands", len(results), commandCount)
 	}
 
 	if err != nil {
 		return commit.Result{}, 0, fmt.Errorf("%w: %w", wire.ErrUnknown, err)
 	}
 
-	raise(&c.decided, reply.Applied)
-	return rs[0], reply.Applied, nil
+	storeMax(&c.decidedPos, reply.Applied)
+	return results[0], reply.Applied, nil
 }
 
-// Decided returns a position of ledger 0 that covers all that this coordinator has committed there.
-func (c *Coordinator) Decided() uint64 { return c.decided.Load() }
+// Decided returns a position of ledger 0 that covers everything that this coordinator has committed there.
+func (c *Coordinator) Decided() uint64 { return c.decidedPos.Load() }
 
-// raise sets to to n, unless it is greater already.
-func raise(to *atomic.Uint64, n uint64) {
-	for last := to.Load(); last < n && !to.CompareAndSwap(last, n); last = to.Load() {
+// storeMax sets dest to n, unless dest is already greater.
+func storeMax(dest *atomic.Uint64, n uint64) {
+	for last := dest.Load(); last < n && !dest.CompareAndSwap(last, n); last = dest.Load() {
 	}
 }
 
-// Atomic runs a block. Opener is the turn that it is begun in; nil outside any.
-func (c *Coordinator) Atomic(ctx context.Context, cl wire.Closure, opener host.Opener) error {
+// Atomic runs a transaction. opener is the turn in which it is begun, or nil outside of any turn.
+func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, opener grainhost.Opener) error {
 	if outer := wire.BlockOf(ctx); outer != nil {
-		return link.BranchOf(outer).Run(ctx, cl.Run)
+		return link.BranchOf(outer).Run(ctx, closure.Run)
 	}
 
-	var root host.Root
+	var root grainhost.Root
 	switch {
-	case cl.ReadOnly:
+	case closure.ReadOnly:
 	case opener != nil:
 		root = opener.Root()
 	default: // A method may begin a transaction at its silo, and not at its grain.
-		root = host.RootOf(ctx)
+		root = grainhost.RootOf(ctx)
 	}
-	return runTransaction(ctx, c, cl, opener, root)
+	return runTransaction(ctx, c, closure, opener, root)
 }
 
-// runTransaction runs a new transaction, as a part of the call root.
-func runTransaction(ctx context.Context, c *Coordinator, cl wire.Closure, opener host.Opener, root host.Root) error {
+// runTransaction runs a new transaction, as part of the call that root identifies.
+func runTransaction(ctx context.Context, c *Coordinator, closure wire.Closure, opener grainhost.Opener, root grainhost.Root) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
-	x, err := c.begin(ctx, cl, opener, root)
+	x, err := c.begin(ctx, closure, opener, root)
 	if err != nil {
 		c.counts.aborted.Add(1)
 		return err
@@ -237,29 +240,29 @@ func runTransaction(ctx context.Context, c *Coordinator, cl wire.Closure, opener
 	err = x.execute(ctx)
 	reportEnding(x, root)
 	switch {
-	case x.hasCallID: // the id belongs to the call, whose caller notes when it has the answer
+	case x.hasCallID: // the id belongs to the call, whose caller records when it has the answer
 	case wire.AsksAbout(err, wire.BlockID(x.id)): // the caller gets the id, so the ledger must keep the outcome
-		c.noteInDoubt(x.id)
+		c.recordInDoubt(x.id)
 	default:
 		c.Answer(wire.BlockID(x.id))
 	}
 	return err
 }
 
-// execute makes attempts until the block has ended.
+// execute makes attempts until the transaction has ended.
 func (x *execution) execute(ctx context.Context) error {
-	became := &x.counts.aborted
-	defer func() { became.Add(1) }()
+	outcomeCount := &x.counts.aborted
+	defer func() { outcomeCount.Add(1) }()
 
-	if x.cl.ReadOnly && x.Format() < checksFormat { // an older silo would neither check reads nor refuse changes
+	if x.closure.ReadOnly && x.Format() < checksFormat { // an older silo would neither check reads nor refuse changes
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
 
 	for {
 		memory := x.first.nextMemory()
-		ticket, err := x.queue(ctx, &memory.ticket)
+		ticket, err := x.waitForSerializer(ctx, &memory.ticket)
 		if err != nil {
-			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, wire.MarkEnded(ctx, err))
+			return fmt.Errorf("transaction %v, before attempt %d: %w: %w", x.id, x.retries+1, wire.ErrAborted, wire.MarkEnded(ctx, err))
 		}
 
 		v := x.attempt(ctx, memory, ticket)
@@ -267,60 +270,60 @@ func (x *execution) execute(ctx context.Context) error {
 
 		switch v.Action {
 		case commit.Answer:
-			became = &x.counts.committed
+			outcomeCount = &x.counts.committed
 			if v.Committed {
 				x.ending = x.submitted
 				return nil
 			}
 
 			x.ending.Committed = true
-			return x.answered(v)
+			return x.restoreReply(v)
 		case commit.InDoubt:
-			became = &x.counts.unknown
+			outcomeCount = &x.counts.unknown
 			x.ending.Committed = true
 			return &wire.InDoubt{ID: wire.BlockID(x.id)}
 		case commit.Fail:
-			if x.failed != nil { // the function's own error
-				return wire.Undone(x.failed)
+			if x.funcErr != nil { // the function's own error
+				return wire.Undone(x.funcErr)
 			}
 
-			// If only its id was at fault, the block goes on under a new one.
-			if x.renew(ctx, v.Err) {
+			// If only its id caused the failure, the transaction continues under a new id.
+			if x.renewID(ctx, v.Err) {
 				break
 			}
 
-			return fmt.Errorf("atomic block %v: %w: %w", x.id, wire.ErrAborted, wire.MarkEnded(ctx, v.Err))
+			return fmt.Errorf("transaction %v: %w: %w", x.id, wire.ErrAborted, wire.MarkEnded(ctx, v.Err))
 		}
 
-		if err := x.again(ctx, v); err != nil {
+		if err := x.prepareRetry(ctx, v); err != nil {
 			return err
 		}
 	}
 }
 
-// execution is one block from its first attempt to its end.
+// execution is one transaction from its first attempt to its end.
 type execution struct {
 	*Coordinator
-	cl     wire.Closure
-	opener host.Opener
-	guest  *Guest // nil unless a silo runs the block for a client
-	id     commit.ID
-	call   commit.Attempt // the call from outside that the block is a part of; N is the last attempt of that call's execution
-	// The ledger may forget the outcomes of this client's ids up to upTo, if the number is not this node's.
-	upTo       uint64
-	hasCallID  bool       // the id is that of a call from outside
-	keepsReply bool       // the ledger keeps the block's value as the reply of that call
-	blockMu    sync.Mutex // guards block, which late calls of an earlier attempt may still reach
-	block      *commit.Block
-	failed     error // what the function returned, when that is the block's end
-	tries      int
-	after      uint64 // up to where replicas apply the ledger before they prepare the block's operations
-	// yieldFor is the next attempt, if the opener's turn has yet to be given up for it. queue does that, because Yield would
-	// wound the attempt that holds the serializer.
+	closure wire.Closure
+	opener  grainhost.Opener
+	guest   *Guest // nil unless a silo runs the transaction for a client
+	id      commit.ID
+	call    commit.Attempt // the call from outside that the transaction is part of; N is the last attempt of that call's execution
+	// The ledger may forget the outcomes of this client's ids up to answeredUpTo, if the client number is not this node's.
+	answeredUpTo uint64
+	hasCallID    bool       // the id is that of a call from outside
+	keepsReply   bool       // the ledger keeps the transaction's value as the reply of that call
+	txnMu        sync.Mutex // guards txn, which late calls of an earlier attempt may still reach
+	txn          *commit.Block
+	funcErr      error // the function's error, if that error ends the transaction
+	retries      int
+	afterPos     uint64 // the position up to which replicas apply the ledger before they prepare the transaction's operations
+	// yieldFor is the next attempt, if the opener's turn still has to be released for it. waitForSerializer releases the turn,
+	// because Yield would wound the attempt that holds the serializer.
 	yieldFor commit.Holder
-	ticket   *serialTicket // of the attempt, until it is submitted or over
-	// submitted is what the last decision means if it commits, and ending what the transaction has meant in the end.
-	submitted, ending host.Ending
+	ticket   *serialTicket // the current attempt's ticket, until the attempt is submitted or over
+	// submitted is the result that the last decision has if it commits. ending is the final result of the transaction.
+	submitted, ending grainhost.Ending
 	cancellations     link.Cancellations
 	// callSilo is the coordinator of the silo that serves call, if that is another node. See parts.go.
 	callSilo    *Coordinator
@@ -331,17 +334,17 @@ type execution struct {
 	first firstAttempt
 }
 
-// firstAttempt saves allocations, because most blocks have one attempt.
+// firstAttempt saves allocations, because most transactions have one attempt.
 type firstAttempt struct {
 	block  commit.Block
 	memory attemptMemory
 	used   bool
 }
 
-// attemptMemory is what one attempt needs. Late calls may still use it during later attempts.
+// attemptMemory holds the structures that one attempt needs. Late calls may still use it during later attempts.
 type attemptMemory struct {
 	branch   link.Branch
-	running  running
+	running  runningAttempt
 	ticket   serialTicket
 	proposal link.Proposal
 }
@@ -355,31 +358,32 @@ func (f *firstAttempt) nextMemory() *attemptMemory {
 	return &f.memory
 }
 
-// begin gives a block its id and its age. It gets the id of its call from outside if that is free (callid.go), or else a new one.
-func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Opener, root host.Root) (*execution, error) {
+// begin gives a transaction its id and its age. The transaction takes the id of its call from outside if that id is unused
+// (callid.go), and otherwise gets a new one.
+func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, opener grainhost.Opener, root grainhost.Root) (*execution, error) {
 	// An older silo would not refuse the changes of a read-only transaction.
-	cl.ReadOnly = cl.ReadOnly || root.ReadOnly && c.Format() >= checksFormat
-	x := &execution{Coordinator: c, cl: cl, opener: opener}
-	if opener != nil && cl.Plan != nil {
-		x.planner = opener.Planner(cl.Plan)
+	closure.ReadOnly = closure.ReadOnly || root.ReadOnly && c.Format() >= checksFormat
+	x := &execution{Coordinator: c, closure: closure, opener: opener}
+	if opener != nil && closure.Plan != nil {
+		x.planner = opener.Planner(closure.Plan)
 	}
 
-	x.expectsNoChange = cl.ReadOnly || root.ReadOnly
+	x.expectsNoChange = closure.ReadOnly || root.ReadOnly
 	x.needsEntry = !tuning.Get().AskReads
-	var before uint32
+	var previousAttempts uint32
 	switch {
-	case cl.ReadOnly:
+	case closure.ReadOnly:
 	case root.Own:
-		before = root.After + root.Used
+		previousAttempts = root.After + root.Used
 		x.id = commit.ID(root.ID)
 		x.hasCallID = true
 		x.keepsReply = !root.NoReply
-		x.upTo = root.Answered
+		x.answeredUpTo = root.Answered
 
 		if !root.Within.IsZero() {
 			x.call = lastAttemptOf(root.Within.ID, root.Within.N)
 		}
-	case !root.ID.IsZero(): // any other block that the call has led to
+	case !root.ID.IsZero(): // any other transaction that the call has caused
 		x.call = lastAttemptOf(commit.ID(root.ID), root.After)
 		if silo, _ := root.Silo.(*Coordinator); silo != c {
 			x.callSilo = silo
@@ -387,39 +391,39 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	}
 
 	if !x.hasCallID {
-		s, err := c.number(ctx, c.ofBlocks())
+		s, err := c.acquireSeries(ctx, c.txnIDSource())
 		if err != nil {
-			return nil, fmt.Errorf("beginning an atomic block: %w: %w", wire.ErrAborted, err)
+			return nil, fmt.Errorf("beginning a transaction: %w: %w", wire.ErrAborted, err)
 		}
 		x.id = s.next()
 	}
 
-	ts := commit.Timestamp{Time: c.clock.at(c.Now().Add(-host.HeadStart(ctx))), Client: x.id.Client, Seq: x.id.Seq}
-	x.block = x.first.block.Init(x.id, ts, before)
+	ts := commit.Timestamp{Time: c.clock.at(c.Now().Add(-grainhost.HeadStart(ctx))), Client: x.id.Client, Seq: x.id.Seq}
+	x.txn = x.first.block.Init(x.id, ts, previousAttempts)
 	return x, nil
 }
 
-// attempt runs the function once, and ends in one of three ways. If the function has succeeded and the attempt is not
-// doomed, it is submitted. If the function has failed by itself, its error ends the block, but only if all that it has read
-// is valid. Otherwise the attempt is abandoned, and the block runs again unless the caller's context has ended, or the
+// attempt runs the function once, and ends in one of three ways. If the function has succeeded and the attempt is not doomed, it
+// is submitted. If the function has failed by itself, its error ends the transaction, but only if everything that it has read is
+// valid. Otherwise the attempt is abandoned, and the transaction runs again unless the caller's context has ended, or the
 // function has failed and another attempt would be doomed too.
 func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *serialTicket) commit.Verdict {
-	x.failed = nil
+	x.funcErr = nil
 	x.ticket = ticket
 	defer x.leaveSerializer(false) // if the function panics
 
-	told, away := x.enter(ctx)
-	x.blockMu.Lock()
-	branch := memory.branch.InitRoot(x.block, x.Addr, &x.blockMu)
-	x.blockMu.Unlock()
+	participants, releasedTurn := x.enterQueues(ctx)
+	x.txnMu.Lock()
+	branch := memory.branch.InitRoot(x.txn, x.Addr, &x.txnMu)
+	x.txnMu.Unlock()
 
-	branch.After = x.after
-	if !x.Late() { // without late decisions, replicas first apply this coordinator's earlier blocks
-		branch.After = max(branch.After, x.changed.Load())
+	branch.After = x.afterPos
+	if !x.Late() { // without late decisions, replicas first apply this coordinator's earlier transactions
+		branch.After = max(branch.After, x.variablesChangedPos.Load())
 	}
 
 	branch.Mode, branch.Copies = x.mode(), x.copies
-	if x.planned && x.tries == 0 && x.mayReleaseEarly() {
+	if x.planned && x.retries == 0 && x.mayReleaseEarly() {
 		branch.PassOwn = x.planner.PassOwn
 	}
 	if ticket != nil {
@@ -427,7 +431,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	}
 
 	name := branch.Holder.Attempt
-	inside, stop := x.attemptContext(ctx)
+	attemptCtx, stop := x.attemptContext(ctx)
 	defer stop(nil)
 
 	memory.running.branch = branch
@@ -436,9 +440,9 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	x.attempts[name] = &memory.running
 	x.mu.Unlock()
 
-	if away { // enter has given up the opener's turn
-		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // the turn checks its right again before it goes on
-		if err := x.await(inside, branch, told); err != nil {
+	if releasedTurn { // enterQueues has released the opener's turn
+		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // reacquires the turn, which checks again that it may run before it continues
+		if err := x.awaitQueues(attemptCtx, branch, participants); err != nil {
 			return x.abandon(branch, err)
 		}
 	}
@@ -447,34 +451,35 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 		x.opener.Open(branch)
 	}
 
-	err := x.run(branch.Enter(inside), branch)
+	err := x.run(branch.Enter(attemptCtx), branch)
 	unfinished := branch.Close()
-	doom := branch.Err()
-	final := x.cancellations.FinalError(err, doom)
+	abortCause := branch.Err()
+	finalErr := x.cancellations.FinalError(err, abortCause)
 
-	// Another attempt would repeat what the program has brought about itself. So that counts as an error of the function.
+	// Another attempt would repeat a failure that the program has caused itself. So that failure counts as an error of the
+	// function.
 	switch {
-	case errors.Is(doom, wire.ErrUnfinishedCall):
-		err = cmp.Or(err, doom)
-		doom = nil
-	case final != nil && inside.Err() == nil:
-		err = final
-		doom = nil
+	case errors.Is(abortCause, wire.ErrUnfinishedCall):
+		err = cmp.Or(err, abortCause)
+		abortCause = nil
+	case finalErr != nil && attemptCtx.Err() == nil:
+		err = finalErr
+		abortCause = nil
 	case unfinished && err == nil:
 		err = link.ErrUnfinished
 	}
 
-	x.keepsLocks = x.keepsLocks || doom != nil && !errors.Is(doom, commit.ErrWounded)
-	if doom != nil {
-		x.prepareAfterDoom(branch, doom)
+	x.keepsLocks = x.keepsLocks || abortCause != nil && !errors.Is(abortCause, commit.ErrWounded)
+	if abortCause != nil {
+		x.prepareAfterDoom(branch, abortCause)
 	}
 
-	if err == nil && doom == nil && ctx.Err() == nil {
-		return x.submit(inside, branch, &memory.proposal)
+	if err == nil && abortCause == nil && ctx.Err() == nil {
+		return x.submit(attemptCtx, branch, &memory.proposal)
 	}
 
-	if doom != nil { // abandon releases the locks before the next attempt gets the serializer
-		defer x.leaveSerializer(errors.Is(doom, commit.ErrWounded))
+	if abortCause != nil { // abandon releases the locks before the next attempt gets the serializer
+		defer x.leaveSerializer(errors.Is(abortCause, commit.ErrWounded))
 	} else {
 		x.leaveSerializer(false)
 	}
@@ -483,18 +488,18 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 		return x.abandon(branch, fmt.Errorf("the caller's context ended: %w", context.Cause(ctx)))
 	}
 
-	if doom == nil {
-		// The function refused. What it has read may be what another block has not committed yet, or
-		// never will: an answer is given only if it was true.
-		doom = x.validate(ctx, branch)
-		if doom == nil {
-			x.failed = err
+	if abortCause == nil {
+		// The function has returned an error. It may have read writes that another transaction has not committed yet, or never
+		// will. So the error is returned only if those reads are valid.
+		abortCause = x.validate(ctx, branch)
+		if abortCause == nil {
+			x.funcErr = err
 			return x.abandon(branch, err)
 		}
 	}
 
-	if err != nil && !isRetryable(doom) {
-		x.failed = err
+	if err != nil && !isRetryable(abortCause) {
+		x.funcErr = err
 		return x.abandon(branch, err)
 	}
 
@@ -509,27 +514,28 @@ func (x *execution) attemptContext(ctx context.Context) (context.Context, contex
 	return context.WithCancelCause(ctx)
 }
 
-// run calls the function. One that panics, or ends its goroutine, leaves nothing behind.
+// run calls the function. If the function panics or exits its goroutine, the attempt is abandoned, so that nothing is left
+// behind.
 func (x *execution) run(ctx context.Context, branch *link.Branch) error {
 	returned := false
 	defer func() {
-		if !returned && !x.faults.leavePanics.On() {
+		if !returned && !x.faults.skipAbandonOnPanic.On() {
 			branch.Close()
 			x.abandon(branch, errPanicked)
 		}
 	}()
 
-	err := x.cl.Run(ctx)
+	err := x.closure.Run(ctx)
 	returned = true
 	return err
 }
 
-var errPanicked = errors.New("the block's function panicked")
+var errPanicked = errors.New("the transaction's function panicked")
 
-// isRetryable says whether an attempt that failed for this reason may go better the next time.
-func isRetryable(doom error) bool {
+// isRetryable reports whether an attempt that failed for this reason may succeed when it is retried.
+func isRetryable(cause error) bool {
 	for _, e := range []error{commit.ErrWounded, commit.ErrConflict, commit.ErrContradiction, wire.ErrUnknown, wire.ErrAborted} {
-		if errors.Is(doom, e) {
+		if errors.Is(cause, e) {
 			return true
 		}
 	}
@@ -537,7 +543,7 @@ func isRetryable(doom error) bool {
 	return false
 }
 
-// abandon ends an attempt that was not submitted, and tells its participants. With an error the verdict is Fail. With nil it
+// abandon ends an attempt that was not submitted, and notifies its participants. With an error the verdict is Fail. With nil it
 // is Again.
 func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	branch.With(func(b *commit.Block) {
@@ -551,61 +557,63 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 		x.opener.Close(branch)
 	}
 
-	x.end(branch, link.Notice{Kind: link.NoticeAborted, Attempt: branch.Holder.Attempt, Stale: x.stale})
-	x.stale = nil
+	x.endAttempt(branch, link.Notice{Kind: link.NoticeAborted, Attempt: branch.Holder.Attempt, Stale: x.staleReads})
+	x.staleReads = nil
 	return v
 }
 
-// The first formats of entries whose decisions may be late, and whose numbers have owners.
+// lateFormat is the first format of entries that supports late decisions (see Late). ownersFormat is the first in which client
+// numbers have owners.
 const (
 	lateFormat   = 2
 	ownersFormat = 3
 )
 
-// Late says whether all silos know late decisions, whose operations observe what the blocks before them did.
+// Late reports whether all silos support late decisions, whose operations observe what the transactions before them did.
 func (c *Coordinator) Late() bool { return c.Format() >= lateFormat }
 
 func (c *Coordinator) hasOwners() bool { return c.Format() >= ownersFormat }
 
-// pause waits a little before a question to the log is repeated: the second time at once, then longer each time.
-func pause(ctx context.Context, tries int) {
-	if tries < 2 {
+// sleepBeforeRetry waits before a request to the log is repeated. The first retry is immediate, and the delay then grows with
+// each attempt.
+func sleepBeforeRetry(ctx context.Context, attempt int) {
+	if attempt < 2 {
 		return
 	}
-	backoff.Sleep(ctx, min(time.Duration(tries)*tuning.Get().AskPause, 100*time.Millisecond))
+	backoff.Sleep(ctx, min(time.Duration(attempt)*tuning.Get().AskPause, 100*time.Millisecond))
 }
 
-// answered gives the reply of an earlier attempt that has turned out to be committed.
-func (x *execution) answered(v commit.Verdict) error {
+// restoreReply restores the reply of an earlier attempt that has turned out to be committed.
+func (x *execution) restoreReply(v commit.Verdict) error {
 	if !v.HasReply || x.opener == nil {
-		return fmt.Errorf("atomic block %v: %w", x.id, wire.ErrReplyLost)
+		return fmt.Errorf("transaction %v: %w", x.id, wire.ErrReplyLost)
 	}
-	return x.cl.Restore(x.opener.Result(), v.Reply)
+	return x.closure.Restore(x.opener.Result(), v.Reply)
 }
 
-// again prepares the next attempt. It pauses from the second retry on, and takes the cut that is due. It also gives the
-// opener's turn up and gets it back, so that an older block which waits for the turn can go on.
-func (x *execution) again(ctx context.Context, v commit.Verdict) error {
-	x.tries++
-	noteRetry(x)
-	x.after = max(x.after, v.After)
-	over := func(err error) error {
-		return fmt.Errorf("atomic block %v, after %d tries, the last ended by %w: %w: %w", x.id, x.tries, v.Err, wire.ErrAborted, wire.MarkEnded(ctx, err))
+// prepareRetry prepares the next attempt. It backs off from the second retry on, and takes a new cut if one is needed. It also
+// releases and reacquires the opener's turn, so that an older transaction that waits for the turn can proceed.
+func (x *execution) prepareRetry(ctx context.Context, v commit.Verdict) error {
+	x.retries++
+	recordRetry(x)
+	x.afterPos = max(x.afterPos, v.After)
+	abortError := func(err error) error {
+		return fmt.Errorf("transaction %v, after %d attempts, the last ended by %w: %w: %w", x.id, x.retries, v.Err, wire.ErrAborted, wire.MarkEnded(ctx, err))
 	}
-	if x.tries > 1 {
-		// A block that loses keeps its age and will win; the pause only lets the others finish.
-		if !backoff.Sleep(ctx, time.Duration(rand.Int64N(int64(min(x.tries, 16))*int64(tuning.Get().RetryPause)))) {
-			return over(context.Cause(ctx))
+	if x.retries > 1 {
+		// A transaction that loses keeps its age and will eventually win. The delay only lets the others finish.
+		if !backoff.Sleep(ctx, time.Duration(rand.Int64N(int64(min(x.retries, 16))*int64(tuning.Get().RetryPause)))) {
+			return abortError(context.Cause(ctx))
 		}
 	}
 
 	x.takeCut(ctx)
-	x.blockMu.Lock()
-	if x.block.Phase() == commit.Ended { // else it has another id now
-		x.block.Retry()
+	x.txnMu.Lock()
+	if x.txn.Phase() == commit.Ended { // otherwise renewID has given the transaction a new id
+		x.txn.Retry()
 	}
-	next := x.block.Holder()
-	x.blockMu.Unlock()
+	next := x.txn.Holder()
+	x.txnMu.Unlock()
 
 	if x.cut != nil {
 		next.Need = commit.AwaitsTurn // an attempt that reads a cut takes no lock, so it waits for the turn and wounds nobody
@@ -615,12 +623,12 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 		x.yieldFor = next
 	} else if x.opener != nil {
 		if err := x.opener.Yield(next); err != nil {
-			return over(err)
+			return abortError(err)
 		}
 	}
 
 	if ctx.Err() != nil {
-		return over(context.Cause(ctx))
+		return abortError(context.Cause(ctx))
 	}
 
 	return nil

@@ -17,7 +17,7 @@ import (
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -77,7 +77,7 @@ func bounded(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// write is a block that writes one state that was never written before.
+// write returns a transaction that writes one state that was never written before.
 func write(ran *int, value string) wire.Closure { return writeAt("x", ran, value) }
 
 func writeAt(grain string, ran *int, value string) wire.Closure {
@@ -104,8 +104,8 @@ type turn struct {
 	answered uint64
 }
 
-func (o *turn) Root() host.Root {
-	return host.Root{ID: o.id, Own: !o.id.IsZero(), After: o.after, Answered: o.answered}
+func (o *turn) Root() grainhost.Root {
+	return grainhost.Root{ID: o.id, Own: !o.id.IsZero(), After: o.after, Answered: o.answered}
 }
 func (o *turn) Result() any               { return nil }
 func (o *turn) Open(*link.Branch)         {}
@@ -136,11 +136,12 @@ func TestALostAnswerIsNoFailure(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, ran)
 
-	_, err = run(faults{loseIsAborted: true})
-	require.Error(t, err, "nothing notices that a committed block was taken as aborted")
+	_, err = run(faults{treatLostAsAborted: true})
+	require.Error(t, err, "nothing notices that a committed transaction was treated as aborted")
 }
 
-// The decision is committed and its answer is lost. A silo that lags refuses the question: that says nothing of the block.
+// The decision is committed and its answer is lost. A silo that lags refuses the inquiry: that says nothing about the
+// transaction.
 func TestARefusedQuestionIsNoOutcome(t *testing.T) {
 	t.Parallel()
 	for _, refusal := range []link.LeaderStatus{link.LeaderDenied, link.LeaderTooLarge, link.LeaderRefused} {
@@ -196,7 +197,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 		said, err := c.Outcome(bounded(t, 10*time.Second), doubt.ID)
 		require.NoError(t, err)
 		close(let)
-		c.settle.Wait()
+		c.settleTasks.Wait()
 		_, _, committed = d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 
 		return said, committed
@@ -207,7 +208,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 	require.False(t, committed)
 
 	_, committed = run(faults{guessOutcome: true})
-	require.True(t, committed, "nothing notices that a block committed after it was called aborted")
+	require.True(t, committed, "nothing notices that a transaction committed after it was called aborted")
 }
 
 // What no log has ever taken is aborted, and not in doubt.
@@ -227,10 +228,11 @@ func TestWhatWasNeverTakenIsAborted(t *testing.T) {
 		return c.Atomic(bounded(t, 10*time.Second), write(&ran, "v"), nil)
 	}
 	require.ErrorIs(t, run(faults{}), wire.ErrAborted)
-	require.ErrorIs(t, run(faults{doubtAll: true}), wire.ErrUnknown)
+	require.ErrorIs(t, run(faults{treatUnsubmittedAsInDoubt: true}), wire.ErrUnknown)
 }
 
-// A function that fails because a silo did not serve it now says that the block had no effect, and may be run again.
+// If a function fails because no silo could serve its call, the error reports that the transaction had no effect, and may be run
+// again.
 func TestAFunctionWhoseCallWasNotExecuted(t *testing.T) {
 	t.Parallel()
 
@@ -290,7 +292,7 @@ func TestRetries(t *testing.T) {
 	require.False(t, done)
 	_, second, _, err := c.Resume(ctx, other, false)
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, second, first+attemptsBetween)
+	require.GreaterOrEqual(t, second, first+attemptsPerExecution)
 	// The first of them is too late now, whatever it does.
 	err = c.Atomic(ctx, write(&ran, "late"), &turn{id: other, after: first})
 	require.ErrorIs(t, err, wire.ErrUnknown, "the other may still commit")
@@ -298,7 +300,7 @@ func TestRetries(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, wire.Aborted, out)
 	_, _, _, err = c.Resume(ctx, other, false)
-	require.ErrorIs(t, err, wire.ErrAborted, "aborted for good: the caller calls anew")
+	require.ErrorIs(t, err, wire.ErrAborted, "aborted permanently: the caller makes a new call")
 
 	_, err = c.propose(ctx, commit.Confirm{Client: call.Client, UpTo: other.Seq})
 	require.NoError(t, err)
@@ -310,7 +312,7 @@ func TestRetries(t *testing.T) {
 	require.ErrorContains(t, err, "the ledger no longer knows the outcome of this call")
 }
 
-// A function that panics, or ends its goroutine, ends its block.
+// A function that panics, or ends its goroutine, ends its transaction.
 func TestABlockWhoseFunctionPanics(t *testing.T) {
 	t.Parallel()
 
@@ -328,55 +330,55 @@ func TestABlockWhoseFunctionPanics(t *testing.T) {
 		return c.Status(name).Kind == link.NoticeRunning
 	}
 	require.False(t, runs(faults{}))
-	require.True(t, runs(faults{leavePanics: true}))
+	require.True(t, runs(faults{skipAbandonOnPanic: true}))
 }
 
-// A block whose value cannot be encoded leaves nothing behind, least of all its locks.
+// A transaction whose value cannot be encoded leaves nothing behind, least of all its locks.
 func TestABlockWhoseValueCannotBeEncoded(t *testing.T) {
 	t.Parallel()
 
 	c, d := coordinator(t, faults{})
 	ctx := bounded(t, 10*time.Second)
 	var ran int
-	block := write(&ran, "v")
+	closure := write(&ran, "v")
 	var name commit.Attempt
-	inner := block.Run
-	block.Run = func(ctx context.Context) error {
+	inner := closure.Run
+	closure.Run = func(ctx context.Context) error {
 		name = link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt
 		return inner(ctx)
 	}
 
-	block.Encode = func(any) ([]byte, bool) {
+	closure.Encode = func(any) ([]byte, bool) {
 		wire.Nest(1001, "Circle")
 		return nil, true
 	}
 
-	require.ErrorIs(t, c.Atomic(ctx, block, &turn{id: c.NextCall(ctx)}), wire.ErrTooLarge)
+	require.ErrorIs(t, c.Atomic(ctx, closure, &turn{id: c.NextCall(ctx)}), wire.ErrTooLarge)
 	require.Equal(t, link.NoticeAborted, c.Status(name).Kind)
 
-	block.Encode = func(any) ([]byte, bool) { panic("as asked") }
-	require.PanicsWithValue(t, "as asked", func() { _ = c.Atomic(ctx, block, &turn{id: c.NextCall(ctx)}) })
+	closure.Encode = func(any) ([]byte, bool) { panic("as asked") }
+	require.PanicsWithValue(t, "as asked", func() { _ = c.Atomic(ctx, closure, &turn{id: c.NextCall(ctx)}) })
 	require.Equal(t, link.NoticeAborted, c.Status(name).Kind)
 
 	_, _, committed := d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 	require.False(t, committed)
 }
 
-// A context that has ended before the submission ends the block: it is aborted.
+// A context that has ended before the submission ends the transaction: it is aborted.
 func TestCancelledBeforeSubmission(t *testing.T) {
 	t.Parallel()
 
 	c, d := coordinator(t, faults{})
 	ctx, cancel := context.WithCancel(bounded(t, 10*time.Second))
 	var ran int
-	block := write(&ran, "v")
-	inner := block.Run
-	block.Run = func(ctx context.Context) error {
+	closure := write(&ran, "v")
+	inner := closure.Run
+	closure.Run = func(ctx context.Context) error {
 		cancel()
 		return inner(ctx)
 	}
 
-	err := c.Atomic(ctx, block, nil)
+	err := c.Atomic(ctx, closure, nil)
 	require.ErrorIs(t, err, wire.ErrAborted)
 	require.True(t, errors.Is(err, context.Canceled))
 
@@ -427,7 +429,7 @@ func TestQuestionsThatAreRepeatedPause(t *testing.T) {
 	})
 }
 
-// Who wounds an attempt that is over is told its outcome: a late call may have taken something there.
+// A silo that wounds an attempt that is over is told its outcome, because a late call may have taken a lock there.
 func TestAWoundOfWhatIsOver(t *testing.T) {
 	t.Parallel()
 
@@ -459,11 +461,11 @@ func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
 	c, _ := coordinator(t, faults{})
 	ctx := bounded(t, 10*time.Second)
 	var ran int
-	block := write(&ran, "v")
-	require.NoError(t, c.Atomic(ctx, block, nil))
+	closure := write(&ran, "v")
+	require.NoError(t, c.Atomic(ctx, closure, nil))
 	var attempts []commit.Attempt
-	stale := block.Run
-	block.Run = func(ctx context.Context) error {
+	stale := closure.Run
+	closure.Run = func(ctx context.Context) error {
 		attempts = append(attempts, link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt)
 		if len(attempts) == 1 {
 			return stale(ctx)
@@ -471,13 +473,13 @@ func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
 		return nil
 	}
 
-	require.NoError(t, c.Atomic(ctx, block, nil))
+	require.NoError(t, c.Atomic(ctx, closure, nil))
 	require.Len(t, attempts, 2)
 	require.Equal(t, link.NoticeLost, c.Status(attempts[0]).Kind)
 }
 
-// A function that refuses is validated, and has no entry whose result could name what is stale. A participant that has missed
-// a commit would show the same version for ever.
+// A function that returns an error is validated, and has no entry whose result could name what is stale. A participant that has
+// missed a commit would show the same version forever.
 func TestParticipantsLoadAgainAfterASecondStaleValidation(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -512,13 +514,13 @@ func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 
 	c, _ := coordinator(t, faults{})
 	ran := 0
-	block := write(&ran, "x")
-	block.ReadOnly = true
-	require.ErrorIs(t, c.Atomic(bounded(t, time.Minute), block, nil), wire.ErrUnsupported)
+	closure := write(&ran, "x")
+	closure.ReadOnly = true
+	require.ErrorIs(t, c.Atomic(bounded(t, time.Minute), closure, nil), wire.ErrUnsupported)
 	require.Zero(t, ran)
 }
 
-func (*turn) Planner([]wire.ID) host.Planner { return nil }
+func (*turn) Planner([]wire.ID) grainhost.Planner { return nil }
 
 func (*turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(ctx)
@@ -531,16 +533,16 @@ func (t *turn) Queue(_ context.Context, _ commit.Holder, wait func()) error {
 	return nil
 }
 
-// A block may be submitted while its silo is cut off, or its client closes.
+// A transaction may be submitted while its silo is cut off, or its client closes.
 func TestNoGoroutineJoinsThoseThatStopWaitsFor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := coordinator(t, faults{})
 		began := time.Now()
-		c.settle.Go(func() { time.Sleep(time.Second) })
+		c.settleTasks.Go(func() { time.Sleep(time.Second) })
 		go func() {
-			<-c.life.Done()
-			c.settle.Go(func() { time.Sleep(time.Minute) })
+			<-c.lifetimeCtx.Done()
+			c.settleTasks.Go(func() { time.Sleep(time.Minute) })
 		}()
 
 		c.Stop()

@@ -33,17 +33,17 @@ func TestCutsAreBoundedInTimeAndSize(t *testing.T) {
 		}
 
 		var cuts Cuts
-		take := func(block uint64, reads []commit.Read) commit.Moment {
-			return cuts.Take(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: block}, Reads: reads}, 0).Cut
+		take := func(txnSeq uint64, reads []commit.Read) commit.Moment {
+			return cuts.Take(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: txnSeq}, Reads: reads}, 0).Cut
 		}
-		kept := func(block uint64) bool {
-			return cuts.Load(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: block}, Key: reads[10].Key}) != nil
+		kept := func(txnSeq uint64) bool {
+			return cuts.Load(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: txnSeq}, Key: reads[10].Key}) != nil
 		}
 		require.Equal(t, commit.NoCut, take(1, reads[:32]))
 		require.Equal(t, commit.CutAt, take(1, slices.Repeat(reads[10:11], 40)), "a state counts once")
 
-		for block := range uint64(3) {
-			require.Equal(t, commit.CutAt, take(2+block, reads[:31]))
+		for txnSeq := range uint64(3) {
+			require.Equal(t, commit.CutAt, take(2+txnSeq, reads[:31]))
 		}
 
 		require.True(t, kept(1), "cuts share values")
@@ -61,7 +61,7 @@ func TestCutsAreBoundedInTimeAndSize(t *testing.T) {
 		cuts.mu.Lock()
 		defer cuts.mu.Unlock()
 
-		require.Zero(t, len(cuts.young)+len(cuts.old)+len(cuts.charged))
+		require.Zero(t, len(cuts.young)+len(cuts.old)+len(cuts.counted))
 	})
 }
 
@@ -126,7 +126,7 @@ func TestCopiesAreOfACutOnlyIfThatIsAtTheirPosition(t *testing.T) {
 	require.False(t, (&cut{Cut: commit.Cut{Moment: commit.CutAt, Pos: 8}}).isAt(checks))
 }
 
-// An older leader does not order decisions, and would let a successor overtake the block that it builds on.
+// An older leader does not order decisions, and would let a successor overtake the transaction that it builds on.
 func TestLocksArePassedOnOnlyUnderALeaderThatTakesAll(t *testing.T) {
 	t.Parallel()
 	for _, takesAll := range []bool{false, true} {

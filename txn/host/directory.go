@@ -10,32 +10,32 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Directory reads and writes the silos' own records in ledger 0. It reads at the local replica, and writes by
-// compare-and-swap ([Coordinator.Write]), so a stale read only costs a retry. One such record is the slot that a grain has
-// chosen. That is written once, so any replica that has it is right.
+// Directory reads and writes the silos' own records in ledger 0. It reads at the local replica, and writes by compare-and-swap
+// ([Coordinator.Write]), so a stale read only costs a retry. One such record is the slot that a grain has chosen. That record is
+// written only once, so any replica that has it is up to date.
 type Directory struct {
 	Blocks *Coordinator
 	Ledger *commit.Ledger // this silo's replica
 	// Applied returns when the replica has applied the log up to a position.
 	Applied func(ctx context.Context, pos uint64) error
 
-	// A state.Move requires the following.
+	// A state.Move requires the following fields.
 	Self view.Run
-	Host *host.Host
+	Host *grainhost.Host
 }
 
-var _ host.Directory = Directory{}
+var _ grainhost.Directory = Directory{}
 
-// Find returns the slot that a grain has chosen, if the replica has that. The record of an erased grain is under a hash of
-// its name (commit.HiddenPlace). It implements host.Directory.
+// Find returns the slot that a grain has chosen, if the replica has that record. The record of an erased grain is under a hash of
+// its name (commit.HiddenPlace). It implements grainhost.Directory.
 func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	_, value, ok := d.Ledger.Get(commit.StateKey{Grain: id, State: wire.PlaceState})
-	if !ok { // an erasure moves the record there and never back, so this order cannot miss it
+	if !ok { // an erasure moves the record to the hashed key and never back, so this order of lookups cannot miss it
 		_, value, ok = d.Ledger.Get(commit.HiddenPlace(id))
 	}
 
@@ -43,13 +43,13 @@ func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	return int(n % view.Slots), ok
 }
 
-// Record stores slot as the choice of a grain, and returns when the replica has some choice for it. The write has read that
-// there is no record, so the first of several wins. It implements host.Directory.
+// Record stores slot as the choice of a grain, and returns when the replica has some choice for it. The write is conditional on
+// the absence of a record, so the first of several concurrent writes wins. It implements grainhost.Directory.
 func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
 	key := commit.StateKey{Grain: id, State: wire.PlaceState}
 	value := binary.AppendUvarint(nil, uint64(slot))
-	for at := uint64(0); ; {
-		at = max(at, d.Ledger.Pos()) + 1 // before the read, so that the wait below misses no entry
+	for nextPos := uint64(0); ; {
+		nextPos = max(nextPos, d.Ledger.Pos()) + 1 // before the read, so that the wait below misses no entry
 		if _, ok := d.Find(id); ok {
 			return nil
 		}
@@ -58,14 +58,15 @@ func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
 		if err != nil && !errors.Is(err, ErrStale) { // stale: another write has won, or this one was lost
 			return err
 		}
-		if err := d.Applied(ctx, max(at, d.Blocks.decided.Load())); err != nil {
+		if err := d.Applied(ctx, max(nextPos, d.Blocks.decidedPos.Load())); err != nil {
 			return err
 		}
 	}
 }
 
-// Change replaces records together, and returns when the replica has that. It calls f with their values at the replica, and
-// again if those were old. F replaces values, and does not change their bytes. If it replaces none, the ledger is not asked.
+// Change replaces several records atomically, and returns when the replica has applied the change. It calls f with their values
+// at the replica, and calls it again if those values were stale. f must replace values, and not modify their bytes. If it
+// replaces none, the ledger is not contacted.
 func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(values [][]byte) error) error {
 	for {
 		before := make([]link.Stored, len(keys))
@@ -73,7 +74,7 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 			before[i].Version, before[i].Value, _ = d.Ledger.Get(key)
 		}
 
-		reads, writes, err := changed(keys, before, f)
+		reads, writes, err := diffRecords(keys, before, f)
 		if len(writes) == 0 {
 			return err
 		}
@@ -81,7 +82,7 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 		_, err = d.Blocks.Write(ctx, reads, writes)
 		switch {
 		case err == nil:
-			return d.Applied(ctx, d.Blocks.decided.Load())
+			return d.Applied(ctx, d.Blocks.decidedPos.Load())
 		case !errors.Is(err, ErrStale):
 			return err
 		}
@@ -92,8 +93,9 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 	}
 }
 
-// changed returns the block that does to some records what f does to their values.
-func changed(keys []commit.StateKey, before []link.Stored, f func(values [][]byte) error) (reads []commit.Read, writes []commit.Write, _ error) {
+// diffRecords calls f with the values of some records, and returns the reads and writes of a transaction that applies its
+// changes.
+func diffRecords(keys []commit.StateKey, before []link.Stored, f func(values [][]byte) error) (reads []commit.Read, writes []commit.Write, _ error) {
 	after := make([][]byte, len(keys))
 	for i, key := range keys {
 		reads = append(reads, commit.Read{Key: key, Version: before[i].Version})
@@ -113,25 +115,26 @@ func changed(keys []commit.StateKey, before []link.Stored, f func(values [][]byt
 	return reads, writes, nil
 }
 
-// CatchUp returns when the replica has all that was committed before the call.
+// CatchUp returns when the replica has applied everything that was committed before the call.
 func (d Directory) CatchUp(ctx context.Context) error {
 	pos, err := d.Blocks.Position(ctx, 0)
 	if err != nil {
 		return err
 	}
-	return d.Applied(ctx, max(pos, d.Blocks.decided.Load())) // a leader of the first release tells no position
+	return d.Applied(ctx, max(pos, d.Blocks.decidedPos.Load())) // a leader of release 0.1 reports no position
 }
 
-// Position returns a position of a ledger that is not before anything that was committed there before the call.
+// Position returns a position of a ledger that covers everything that was committed there before the call.
 func (c *Coordinator) Position(ctx context.Context, ledger int) (uint64, error) {
 	return c.positionAfter(ctx, ledger)
 }
 
-// positionAfter is Position. It also waits for the prepares that write the states of reads. It asks the leader for a
-// validation, because the answer to a check has the position. The check is of a position in the future, so it always holds.
+// positionAfter is like Position, but also waits for the prepares that write the states in reads. It asks the leader for a
+// validation, because the answer to a check contains the position. The check refers to a position in the future, so it always
+// holds.
 func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...commit.Read) (uint64, error) {
-	always := commit.Check{Variable: wire.NewID(locationsKind, ""), At: math.MaxInt64} // the answer to a check has the position
-	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Reads: reads, Checks: []commit.Check{always}})
+	alwaysTrue := commit.Check{Variable: wire.NewID(locationsKind, ""), At: math.MaxInt64} // the answer to a check has the position
+	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Reads: reads, Checks: []commit.Check{alwaysTrue}})
 	if err != nil {
 		return 0, err
 	}
@@ -139,6 +142,6 @@ func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...co
 		return 0, fmt.Errorf("the leader of ledger %d has halted: %w", ledger, wire.ErrNotExecuted)
 	}
 
-	raise(&c.reached[ledger], reply.Since.Pos)
+	storeMax(&c.seenPositions[ledger], reply.Since.Pos)
 	return reply.Since.Pos, nil
 }

@@ -15,11 +15,11 @@ import (
 // claim of its slot, so it fails once the claim is rewritten. With whole grains, a slot's claim is in the slot's ledger, or
 // in each ledger if the kind's grains choose their slots.
 
-// fencedAtOnce is how many claims fit a batch, with the longest name of a kind.
-const fencedAtOnce = 64
+// maxClaimsPerBatch is how many claims fit into a batch, even with the longest possible name of a kind.
+const maxClaimsPerBatch = 64
 
-// Fence keeps the earlier holders of some slots of a kind from saving in the ledger, by raising the fencing tokens in the
-// slots' claims (see [States]). tokens has the new token of each slot. Fence returns when this silo's reads see all that the
+// Fence keeps the earlier holders of some slots of a kind from saving in the ledger, by raising the fencing tokens in the slots'
+// claims (see [States]). tokens holds the new token of each slot. Fence returns when this silo's reads see everything that the
 // earlier holders have saved.
 func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
 	layout, slots := d.Blocks.Leader.Ledgers, slices.Sorted(maps.Keys(tokens))
@@ -31,13 +31,13 @@ func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64
 	}
 
 	for ledger := 1; ledger <= layout.Count; ledger++ {
-		// Later reads of this ledger are not behind that position.
+		// This ensures that later reads of this ledger are not behind its current position.
 		if _, err := d.Blocks.Position(ctx, ledger); err != nil {
 			return err
 		}
 
-		some := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return layout.OfSlot(slot) != ledger && !d.Blocks.choosesSlot(kind) })
-		if err := d.fenceIn(ctx, ledger, kind, some, tokens); err != nil {
+		ledgerSlots := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return layout.OfSlot(slot) != ledger && !d.Blocks.choosesSlot(kind) })
+		if err := d.fenceIn(ctx, ledger, kind, ledgerSlots, tokens); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,7 @@ func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64
 }
 
 func (d Directory) fenceIn(ctx context.Context, ledger int, kind string, slots []int, tokens map[int]uint64) error {
-	for slots := range slices.Chunk(slots, fencedAtOnce) {
+	for slots := range slices.Chunk(slots, maxClaimsPerBatch) {
 		keys := make([]commit.StateKey, len(slots))
 		for i, slot := range slots {
 			keys[i] = commit.ClaimOf(kind, slot, ledger)
@@ -54,7 +54,8 @@ func (d Directory) fenceIn(ctx context.Context, ledger int, kind string, slots [
 
 		err := d.changeIn(ctx, ledger, keys, func(claims [][]byte) error {
 			for i, claim := range claims {
-				// A slot without a claim needs none: a silo checks its lease between claim and save. A claim of this silo stays.
+				// A slot without a claim needs none: a silo checks its lease between claiming and saving. This silo's own claim
+				// is left unchanged.
 				if token := tokens[slots[i]]; len(claim) > 0 && tokenOf(claim) < token {
 					claims[i] = binary.AppendUvarint(nil, token)
 				}
@@ -82,7 +83,7 @@ func (d Directory) changeIn(ctx context.Context, ledger int, keys []commit.State
 			return err
 		}
 
-		reads, writes, err := changed(keys, before, f)
+		reads, writes, err := diffRecords(keys, before, f)
 		if len(writes) == 0 {
 			return err
 		}

@@ -10,41 +10,40 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has what a silo's coordinator does for a client that has no coordinator, such as one that comes through the
-// gateway. The ledger takes these requests for the silo's own, so the caller must first check that the ids belong to the
-// client.
+// This file contains what a silo's coordinator does for a client that has no coordinator, such as one that comes through the
+// gateway. The ledger treats these requests as the silo's own, so the caller must first check that the ids belong to the client.
 
-// Guest is a block that a silo coordinates for a client.
+// Guest is a transaction that a silo coordinates for a client.
 type Guest struct {
-	// ID is the client's, so that it can ask for the outcome even if it hears nothing more. The block never gets
-	// another. The ledger may forget the client's ids up to Answered.
+	// ID is chosen by the client, so that the client can ask for the outcome even if it gets no reply. The transaction never gets
+	// another id. The ledger may forget the client's ids up to Answered.
 	ID       wire.BlockID
 	Answered uint64
-	// ReadOnly is that of wire.Closure.
+	// ReadOnly has the same meaning as in wire.Closure.
 	ReadOnly bool
-	// Younger is by how much the block counts as younger than it is. It gives way to the blocks that begin within that time.
+	// Younger is added to the transaction's timestamp. So the transaction yields to the transactions that begin within that time.
 	Younger time.Duration
 	// Run runs the function once.
 	Run func(ctx context.Context) error
-	// Check says why the client may not have a decision submitted.
+	// Check returns an error if the client is not allowed to submit the decision.
 	Check func(ctx context.Context, d commit.Decision) error
-	// Committed is called besides that of the Config.
+	// Committed is called in addition to Config.Committed.
 	Committed func(variable wire.ID, pos uint64)
 }
 
-// AtomicFor runs a client's block.
+// AtomicFor runs a client's transaction.
 func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
-	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
+	x := &execution{Coordinator: c, closure: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), answeredUpTo: g.Answered, guest: &g}
 	x.expectsNoChange = g.ReadOnly
-	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
+	x.txn = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
 
 	return x.execute(ctx)
 }
 
-// check says why a decision must not be submitted.
+// check returns an error if a decision must not be submitted.
 func (x *execution) check(ctx context.Context, d commit.Decision) error {
 	if err := x.Check(d); err != nil || x.guest == nil {
 		return err
@@ -52,13 +51,13 @@ func (x *execution) check(ctx context.Context, d commit.Decision) error {
 	return x.guest.Check(ctx, d)
 }
 
-// RegisterFor gets a number for a client's ids. NewSeries also says where they begin.
+// RegisterFor gets a client number for a client's ids. NewSeries also returns where the ids begin.
 func (c *Coordinator) RegisterFor(ctx context.Context, owner commit.Owner) (uint64, error) {
 	before, err := c.NewSeries(ctx, owner)
 	return before.Client, err
 }
 
-// EndFor has the ledger forget a client's ids.
+// EndFor makes the ledger forget a client's ids.
 func (c *Coordinator) EndFor(ctx context.Context, number uint64) error {
 	if _, err := c.propose(ctx, commit.End{Client: number}); err != nil {
 		return fmt.Errorf("ending the number %d: %w", number, err)
@@ -66,7 +65,8 @@ func (c *Coordinator) EndFor(ctx context.Context, number uint64) error {
 	return nil
 }
 
-// OutcomeFor is Outcome for a client. Only if the id is its own may the question make the ledger forget older ones.
-func (c *Coordinator) OutcomeFor(ctx context.Context, id wire.BlockID, own bool) (wire.Outcome, error) {
-	return c.outcome(ctx, id, own)
+// OutcomeFor is Outcome on behalf of a client. The inquiry may make the ledger forget older ids only if the id is the client's
+// own.
+func (c *Coordinator) OutcomeFor(ctx context.Context, id wire.BlockID, isOwnID bool) (wire.Outcome, error) {
+	return c.outcome(ctx, id, isOwnID)
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Indexes shows the committed states of grains to the sources that index them. A nil state is one that was cleared.
+// Indexes exposes the committed states of grains to the sources that index them. A nil state means that the state was cleared.
 type Indexes struct {
 	Ledger *commit.Ledger // this silo's replica
 }
 
-// Watch calls changed with the states that each decision writes, by key, and with nil if any may have changed, until cancel
-// is called. changed must return at once and keep nothing.
-func (i Indexes) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func()) {
+// Watch calls changed with the states that each decision writes, by key, and with nil if any state may have changed, until cancel
+// is called. changed must return immediately, and must not retain its arguments.
+func (i Indexes) Watch(index *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func()) {
 	return i.Ledger.WatchWrites(func(writes []commit.Write) {
 		switch {
 		case writes == nil:
 			changed(nil)
-		case slices.ContainsFunc(writes, func(w commit.Write) bool { return indexed(x, w) }):
+		case slices.ContainsFunc(writes, func(w commit.Write) bool { return indexed(index, w) }):
 			changed(func(yield func(string, []byte) bool) {
 				for _, w := range writes {
-					if indexed(x, w) && !yield(w.Key.Grain.Key(), IndexedState(x, w)) {
+					if indexed(index, w) && !yield(w.Key.Grain.Key(), IndexedState(index, w)) {
 						return
 					}
 				}
@@ -34,11 +34,11 @@ func (i Indexes) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (
 	})
 }
 
-// Snapshot calls each with all states, as of one moment.
-func (i Indexes) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
-	err := i.Ledger.Scan(commit.OfKind(x.Grain), func(w commit.Write) bool {
-		if indexed(x, w) {
-			each(w.Key.Grain.Key(), IndexedState(x, w))
+// Snapshot calls the callback each for every state, from one consistent snapshot.
+func (i Indexes) Snapshot(ctx context.Context, index *wire.Index, each func(key string, state []byte)) error {
+	err := i.Ledger.Scan(commit.OfKind(index.Grain), func(w commit.Write) bool {
+		if indexed(index, w) {
+			each(w.Key.Grain.Key(), IndexedState(index, w))
 		}
 		return ctx.Err() == nil
 	})
@@ -46,17 +46,17 @@ func (i Indexes) Snapshot(ctx context.Context, x *wire.Index, each func(key stri
 	return cmp.Or(err, ctx.Err())
 }
 
-func indexed(x *wire.Index, w commit.Write) bool {
-	return w.Key.State == x.State && w.Key.Grain.Kind() == x.Grain
+func indexed(index *wire.Index, w commit.Write) bool {
+	return w.Key.State == index.State && w.Key.Grain.Kind() == index.Grain
 }
 
 // IndexedState returns the encoded state after a write, and nil if there is none.
-func IndexedState(x *wire.Index, w commit.Write) []byte {
+func IndexedState(index *wire.Index, w commit.Write) []byte {
 	switch {
-	case w.Delete, x.Durable && len(w.Value) == 0:
+	case w.Delete, index.Durable && len(w.Value) == 0:
 		return nil
-	case x.Durable:
-		return w.Value[1:] // see savedMark
+	case index.Durable:
+		return w.Value[1:] // see savedValuePrefix
 	case w.Value == nil:
 		return []byte{} // the zero value
 	}

@@ -10,60 +10,60 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Any client may ask what became of a silo's block, and the ids are easy to guess. The ledger aborts a block that it is
-// asked about, even one that has not begun. So before a silo appends a client's question, it calls MayInquire, which asks
-// this coordinator and the other silos whether the block has yet to return.
+// Any client may ask for the outcome of a silo's transaction, and the ids are easy to guess. The ledger aborts a transaction that
+// it is asked about, even one that has not begun. So before a silo appends a client's inquiry, it calls MayInquire, which asks
+// this coordinator and the other silos whether the transaction has yet to return.
 
-// noteInDoubt notes that a block has returned an error with its id, by which clients may now ask for the outcome.
-func (c *Coordinator) noteInDoubt(id commit.ID) {
-	if s := c.blocks.Load(); s != nil && s.client == id.Client {
+// recordInDoubt records that a transaction has returned an error with its id, by which clients may now ask for the outcome.
+func (c *Coordinator) recordInDoubt(id commit.ID) {
+	if s := c.txnSeries.Load(); s != nil && s.client == id.Client {
 		s.returnedInDoubt.Store(id.Seq, struct{}{})
 	}
 }
 
-// isOpen says whether an id is that of a block of this silo which runs, or has not begun.
+// isOpen reports whether an id belongs to a transaction of this silo that is running, or has not begun.
 func (c *Coordinator) isOpen(id commit.ID) bool {
-	s := c.blocks.Load()
+	s := c.txnSeries.Load()
 	if s == nil || s.client != id.Client {
 		return false
 	}
 
 	_, returnedInDoubt := s.returnedInDoubt.Load(id.Seq)
-	return !returnedInDoubt && !s.known.has(id.Seq)
+	return !returnedInDoubt && !s.answered.has(id.Seq)
 }
 
-// MayInquire says why a client's question about an id must stay out of the log. The error is a wire.ErrNotExecuted. Silos of
-// earlier releases do not say which of their blocks have returned.
+// MayInquire returns an error if a client's inquiry about an id must not be appended to the log. The error is a
+// wire.ErrNotExecuted. Silos of earlier releases do not report which of their transactions have returned.
 func (c *Coordinator) MayInquire(ctx context.Context, id commit.ID) error {
 	if c.Replica == nil {
 		return nil
 	}
 
-	// commit.Blocks owns the numbers of the blocks that silos begin. Only their ids need this protection.
-	if by, _ := c.Replica.Owner(id.Client); by != commit.Blocks {
+	// commit.Blocks owns the client numbers of the transactions that silos begin. Only their ids need this protection.
+	if owner, _ := c.Replica.Owner(id.Client); owner != commit.Blocks {
 		return nil
 	}
 
-	// Displaces says that the id is so far ahead that the question would make the ledger forget earlier outcomes.
-	if !c.routes() && c.Replica.Displaces(id) || c.isOpen(id) || c.isOpenElsewhere(ctx, id) {
-		return fmt.Errorf("atomic block %v is a silo's, and has not ended. Ask again later: %w", id, wire.ErrNotExecuted)
+	// Displaces reports that the id is so far ahead that the inquiry would make the ledger forget earlier outcomes.
+	if !c.usesRouter() && c.Replica.Displaces(id) || c.isOpen(id) || c.isOpenElsewhere(ctx, id) {
+		return fmt.Errorf("transaction %v belongs to a silo, and has not ended. Ask again later: %w", id, wire.ErrNotExecuted)
 	}
 
 	return nil
 }
 
-// isOpenElsewhere asks all living silos whether the id is that of a block of theirs which has not returned: see Status.
+// isOpenElsewhere asks all live silos whether the id belongs to one of their transactions that has not returned: see Status.
 func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 	if s, _ := c.seriesOf(id.Client); s != nil || c.Views == nil || c.Views.Current() == nil {
 		return false
 	}
 
-	// The asker must not be able to cut this short. A silo that does not answer may have died, which is why clients ask.
+	// The caller must not be able to cut this short. A silo that does not answer may have died, which is why clients ask.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tuning.Get().VouchTime)
 	defer cancel()
 
 	silos := c.Views.Current().Living()
-	open := make(chan bool, len(silos)) // no sender waits
+	open := make(chan bool, len(silos)) // buffered, so that no sender blocks
 	for _, m := range silos {
 		go func() {
 			n, err := c.Ask(ctx, m.Addr, commit.Attempt{ID: id, N: commit.AllAttempts})

@@ -15,7 +15,7 @@ func TestABlockMayBeAskedAboutWhenItHasReturned(t *testing.T) {
 	t.Parallel()
 
 	c, d := coordinator(t, faults{})
-	c.Silo, c.Replica, c.blocks.owner, c.Format = true, d.ledger, commit.Blocks, func() int { return ownersFormat }
+	c.Silo, c.Replica, c.txnSeries.owner, c.Format = true, d.ledger, commit.Blocks, func() int { return ownersFormat }
 	ctx := bounded(t, 10*time.Second)
 	for _, inDoubt := range []bool{false, true} {
 		var id commit.ID

@@ -18,16 +18,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// With several ledgers, a silo's coordinator hands its requests to a commit.Router, and those of clients too (Serve). So
-// clients never prepare or finish anything, and need not know where a ledger is. This file makes the routers, and gives them
-// their network: the type logs sends each commit.Request to the leader of its ledger.
+// With several ledgers, a silo's coordinator passes its requests to a commit.Router, and those of clients too (Serve). So clients
+// never prepare or finish anything, and need not know where a ledger is. This file creates the routers, and provides their
+// transport: ledgerClient sends each commit.Request to the leader of its ledger.
 
-func (c *Coordinator) router() commit.Router { return c.routerBy(c.table()) }
+func (c *Coordinator) router() commit.Router { return c.routerForMembership(c.membership()) }
 
-// routerBy returns a router. For a kind that this build lacks, the router takes the slot of a grain from the membership t.
-func (c *Coordinator) routerBy(t *view.Table) commit.Router {
+// routerForMembership returns a router. For a kind that this build lacks, the router takes the slot of a grain from the membership t.
+func (c *Coordinator) routerForMembership(t *view.Table) commit.Router {
 	ledgerOf := func(grain wire.ID) int {
-		if k, own := c.Kinds[grain.Kind()]; own {
+		if k, isHosted := c.Kinds[grain.Kind()]; isHosted {
 			return c.Leader.Ledgers.OfSlot(view.SlotIn(grain, k.Grouping()))
 		}
 		return c.Leader.Ledgers.OfSlot(t.Slot(grain))
@@ -41,14 +41,14 @@ func (c *Coordinator) routerBy(t *view.Table) commit.Router {
 	}
 }
 
-// routerOf returns a router that knows the ledger of each state that was read. It fails for a kind that neither this build
-// nor the membership knows: this silo may not have heard yet of the silo that has brought the kind.
-func (c *Coordinator) routerOf(reads []commit.Read) (commit.Router, error) {
-	t := c.table()
-	router := c.routerBy(t)
+// routerForReads returns a router that knows the ledger of each state that was read. It fails for a kind that neither this build
+// nor the membership knows: this silo may not have heard yet of the silo that has introduced the kind.
+func (c *Coordinator) routerForReads(reads []commit.Read) (commit.Router, error) {
+	t := c.membership()
+	router := c.routerForMembership(t)
 	for _, r := range reads {
 		kind := r.Key.Grain.Kind()
-		if _, own := c.Kinds[kind]; !own && c.Kinds != nil && !t.Knows(kind) && !seam.IsKind(kind) && router.LedgerOf(r.Key) != 0 {
+		if _, isHosted := c.Kinds[kind]; !isHosted && c.Kinds != nil && !t.Knows(kind) && !seam.IsKind(kind) && router.LedgerOf(r.Key) != 0 {
 			return router, fmt.Errorf("silo %s knows no silo that hosts %.100s: %w", c.Addr, kind, wire.ErrNotExecuted)
 		}
 	}
@@ -56,36 +56,36 @@ func (c *Coordinator) routerOf(reads []commit.Read) (commit.Router, error) {
 	return router, nil
 }
 
-// table returns the newest membership, or nil.
-func (c *Coordinator) table() *view.Table {
+// membership returns the newest membership, or nil.
+func (c *Coordinator) membership() *view.Table {
 	if c.Views == nil {
 		return nil
 	}
 	return c.Views.Current()
 }
 
-// routes says whether this is the coordinator of a silo in a cluster with several ledgers.
-func (c *Coordinator) routes() bool { return c.Leader.Ledgers.Count > 0 && c.Replica != nil }
+// usesRouter reports whether this is the coordinator of a silo in a cluster with several ledgers.
+func (c *Coordinator) usesRouter() bool { return c.Leader.Ledgers.Count > 0 && c.Replica != nil }
 
-// do is link.Leader.Do as if there were one ledger. Positions in the reply are those of ledger 0.
-func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.LeaderReply, error) {
-	if !c.routes() {
+// doRouted works like link.Leader.Do, as if there were one ledger. Positions in the reply are those of ledger 0.
+func (c *Coordinator) doRouted(ctx context.Context, r *link.LeaderRequest) (*link.LeaderReply, error) {
+	if !c.usesRouter() {
 		return c.Leader.Do(ctx, r)
 	}
 
 	switch r.Op {
 	case link.OpValidate:
-		router, err := c.routerOf(r.Reads)
+		router, err := c.routerForReads(r.Reads)
 		if err != nil {
 			return nil, err
 		}
 
 		if r.Cut != (commit.ID{}) {
-			cut := router.Cut(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
+			cut := router.Cut(&ledgerClient{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
 			return &link.LeaderReply{Status: link.LeaderOK, Cut: cut.Cut, Stale: cut.Stale, Since: cut.Since}, cut.Err
 		}
 
-		stale, since, err := router.Validate(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
+		stale, since, err := router.Validate(&ledgerClient{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
 		return &link.LeaderReply{Status: link.LeaderOK, Stale: stale, Since: since}, err
 	case link.OpPropose:
 		commands, err := commit.DecodeEntry(r.Entry)
@@ -98,25 +98,25 @@ func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.Lead
 	return nil, fmt.Errorf("operation %d concerns one ledger: %w", r.Op, wire.ErrDenied)
 }
 
-// route has the commands of an entry applied where they belong. Those that concern no block go to ledger 0. A decision or a
-// question must come first, and only confirmations of its client may follow it. The reply has one result for each command,
-// as that of a single ledger would.
+// route sends the commands of an entry to the ledgers where they belong. Commands that concern no transaction go to ledger 0. A
+// decision or an inquiry must come first, and only confirmations of its client may follow it. The reply has one result for each
+// command, as the reply of a single ledger would.
 func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*link.LeaderReply, error) {
-	if !slices.ContainsFunc(commands, isOfBlock) {
+	if !slices.ContainsFunc(commands, isTransactionCommand) {
 		return c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
 	}
 
 	results := slices.Repeat([]commit.Result{{Code: commit.Done}}, len(commands))
-	via := &logs{leader: c.Leader, ctx: ctx, reached: &c.reached}
+	ledgers := &ledgerClient{leader: c.Leader, ctx: ctx, seenPositions: &c.seenPositions}
 	err := fmt.Errorf("with several ledgers an entry has one decision or question, and then confirmations of the same client: %w", wire.ErrDenied)
 	switch first := commands[0].(type) {
 	case commit.Decision:
 		if confirmsOnly(commands[1:], first.Attempt.ID.Client) {
-			results[0], err = c.decideAmong(via, first, commands[1:])
+			results[0], err = c.decideAmong(ledgers, first, commands[1:])
 		}
 	case commit.Inquire:
-		if confirmsOnly(commands[1:], first.ID.Client) { // the confirmations are dropped: they come again with the next decision
-			results[0], err = c.router().Inquire(via, first)
+		if confirmsOnly(commands[1:], first.ID.Client) { // the confirmations are dropped: they are sent again with the next decision
+			results[0], err = c.router().Inquire(ledgers, first)
 		}
 	}
 
@@ -124,33 +124,34 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 		return nil, err
 	}
 
-	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: via.applied, Now: via.now}, nil
+	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: ledgers.applied, Now: ledgers.now}, nil
 }
 
-// decideAmong has a decision applied in the ledgers of its states.
-func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.Command) (commit.Result, error) {
-	router, err := c.routerOf(d.Reads)
+// decideAmong submits a decision to the ledgers of its states.
+func (c *Coordinator) decideAmong(ledgers *ledgerClient, d commit.Decision, extra []commit.Command) (commit.Result, error) {
+	router, err := c.routerForReads(d.Reads)
 	if err != nil {
 		return commit.Result{}, err
 	}
 
-	result, finish, err := router.Decide(via, d, beside...)
-	if len(finish) > 0 {
-		go c.finish(finish)
+	result, finishRequests, err := router.Decide(ledgers, d, extra...)
+	if len(finishRequests) > 0 {
+		go c.finishPrepares(finishRequests)
 	}
 
 	return result, err
 }
 
-// finish tells the ledgers that have prepared a block what its home has decided. They hold its states until then. So a
-// request whose answer is lost is sent again, for the tuning AskTime. After that, recovery (tend.go) finishes the prepare.
-func (c *Coordinator) finish(requests []commit.Request) {
+// finishPrepares tells the ledgers that have prepared a transaction what its home ledger has decided. They hold its states until
+// then. So a request whose answer is lost is sent again, for the tuning AskTime. After that, recovery (maintenance.go) finishes the
+// prepare.
+func (c *Coordinator) finishPrepares(requests []commit.Request) {
 	mutations.Pause("commit/decided-before-finish")
-	via := &logs{leader: c.Leader, ctx: c.life}
-	began := time.Now()
-	for tries := 1; ; tries++ {
+	ledgers := &ledgerClient{leader: c.Leader, ctx: c.lifetimeCtx}
+	start := time.Now()
+	for attempt := 1; ; attempt++ {
 		var lost []commit.Request
-		for i, reply := range via.Ask(requests...) {
+		for i, reply := range ledgers.Ask(requests...) {
 			if errors.Is(reply.Err, wire.ErrUnknown) {
 				mutations.Probe("commit/finish-lost")
 				lost = append(lost, requests[i])
@@ -158,13 +159,13 @@ func (c *Coordinator) finish(requests []commit.Request) {
 		}
 
 		requests = lost
-		if len(lost) == 0 || time.Since(began) > tuning.Get().AskTime || !via.Pause(tries) {
+		if len(lost) == 0 || time.Since(start) > tuning.Get().AskTime || !ledgers.Pause(attempt) {
 			return
 		}
 	}
 }
 
-func isOfBlock(c commit.Command) bool {
+func isTransactionCommand(c commit.Command) bool {
 	switch c.(type) {
 	case commit.Decision, commit.Inquire:
 		return true
@@ -181,14 +182,14 @@ func confirmsOnly(commands []commit.Command, client uint64) bool {
 
 // Serve answers a client's request in a cluster with several ledgers. The caller has checked that the client may make it.
 func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
-	if r.Op == link.OpPropose { // a block that is left half way holds states until it is recovered
-		ctx = c.life
+	if r.Op == link.OpPropose { // a transaction that is left halfway holds states until it is recovered
+		ctx = c.lifetimeCtx
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, 2*tuning.Get().AskTime)
 	defer cancel()
 
-	reply, err := c.do(ctx, r)
+	reply, err := c.doRouted(ctx, r)
 	status := link.LeaderRefused
 	switch {
 	case err == nil:
@@ -204,13 +205,13 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 	return &link.LeaderReply{Status: status, Detail: err.Error()}
 }
 
-// release lets the participants of a submitted attempt give their locks to others. If it spans ledgers they keep them until
-// its outcome is known: a successor could not be prepared before that, and a queue of successors would fail as a whole. The
-// caller calls what it returns before it tells the outcome.
-func (x *execution) release(branch *link.Branch, d commit.Decision) (now func()) {
+// releaseLocks lets the participants of a submitted attempt release their locks. If the attempt spans ledgers, they keep the
+// locks until its outcome is known: a successor could not be prepared before that, and a queue of successors would fail as a
+// whole. In that case releaseLocks returns a function, which the caller must call before it announces the outcome.
+func (x *execution) releaseLocks(branch *link.Branch, d commit.Decision) (releaseNow func()) {
 	notice := link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt}
-	if !x.spans(d) || tuning.Get().KeepLocksTime == 0 {
-		x.tell(branch, notice)
+	if !x.spansLedgers(d) || tuning.Get().KeepLocksTime == 0 {
+		x.notifyParticipants(branch, notice)
 		return nil
 	}
 
@@ -218,55 +219,55 @@ func (x *execution) release(branch *link.Branch, d commit.Decision) (now func())
 	r := x.attempts[d.Attempt]
 	x.mu.Unlock()
 
-	if r == nil { // a client has used its id for two calls, and the other has ended
-		r = &running{}
+	if r == nil { // a client has used its id for two calls, and the other call has ended
+		r = &runningAttempt{}
 	}
 
 	r.keepsLocks.Store(true)
-	tell := sync.OnceFunc(func() {
+	notify := sync.OnceFunc(func() {
 		r.keepsLocks.Store(false)
-		x.tell(branch, notice)
+		x.notifyParticipants(branch, notice)
 	})
 
-	late := time.AfterFunc(tuning.Get().KeepLocksTime, tell)
+	timer := time.AfterFunc(tuning.Get().KeepLocksTime, notify)
 	return func() {
-		late.Stop()
-		tell()
+		timer.Stop()
+		notify()
 	}
 }
 
-func (c *Coordinator) spans(d commit.Decision) bool {
+func (c *Coordinator) spansLedgers(d commit.Decision) bool {
 	return c.Leader.Ledgers.Count > 0 && c.router().Spans(d)
 }
 
-// logs implements commit.Logs for one request.
-type logs struct {
-	leader  *link.Leader
-	cut     commit.ID // the block that cuts are taken for
-	ctx     context.Context
-	copies  []commit.Check // go with the checks
-	reached *reached       // is raised by each entry; may be nil
+// ledgerClient implements commit.Logs for one request.
+type ledgerClient struct {
+	leader        *link.Leader
+	cut           commit.ID // the transaction for which cuts are taken
+	ctx           context.Context
+	copies        []commit.Check   // sent together with the checks
+	seenPositions *ledgerPositions // raised by each entry; may be nil
 
 	mu      sync.Mutex
-	applied uint64 // as the leader of ledger 0 said last
-	now     int64  // likewise
+	applied uint64 // the applied position that the leader of ledger 0 last reported
+	now     int64  // the time that the leader of ledger 0 last reported
 }
 
-// Ask sends the requests at once, and returns their replies in order. A commit.Peek at several ledgers is only a first look
-// for an outcome, which records nothing. So it gets less time.
-func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
+// Ask sends the requests concurrently, and returns their replies in order. A commit.Peek at several ledgers is only a preliminary
+// lookup of an outcome, which records nothing. So it gets a shorter timeout.
+func (l *ledgerClient) Ask(requests ...commit.Request) []commit.Reply {
 	if len(requests) == 0 {
 		return nil
 	}
 
-	within := tuning.Get().AskTime
+	timeout := tuning.Get().AskTime
 	if len(requests) > 1 && len(requests[0].Commands) > 0 {
-		if _, peeks := requests[0].Commands[0].(commit.Peek); peeks {
-			within = tuning.Get().PeekTime
+		if _, isPeek := requests[0].Commands[0].(commit.Peek); isPeek {
+			timeout = tuning.Get().PeekTime
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(l.ctx, within)
+	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
 
 	replies := make([]commit.Reply, len(requests))
@@ -284,7 +285,7 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 }
 
 // ask sends one request: an entry if it has commands, and otherwise a validation of its reads and checks.
-func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
+func (l *ledgerClient) ask(ctx context.Context, r commit.Request) commit.Reply {
 	request := &link.LeaderRequest{Op: link.OpValidate, Ledger: r.Ledger, Reads: r.Reads, Checks: r.Checks}
 	if r.Cut {
 		request.Cut = l.cut
@@ -313,8 +314,8 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 		return commit.Reply{Err: fmt.Errorf("ledger %d: %w: %w", r.Ledger, wire.ErrUnknown, err)}
 	}
 
-	if l.reached != nil {
-		raise(&l.reached[r.Ledger], reply.Applied)
+	if l.seenPositions != nil {
+		storeMax(&l.seenPositions[r.Ledger], reply.Applied)
 	}
 
 	if r.Ledger == 0 {
@@ -327,6 +328,6 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	return commit.Reply{Results: results}
 }
 
-func (l *logs) Pause(tries int) bool {
-	return backoff.Sleep(l.ctx, backoff.Doubled(time.Millisecond, tries-1, 256*time.Millisecond))
+func (l *ledgerClient) Pause(attempt int) bool {
+	return backoff.Sleep(l.ctx, backoff.Doubled(time.Millisecond, attempt-1, 256*time.Millisecond))
 }

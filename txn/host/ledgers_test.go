@@ -160,7 +160,7 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 			go o.Tend(ctx, n, o.fakeLedgers[n].ledger, func() bool { return true })
 		}
 
-		via := &logs{leader: o.Leader, ctx: ctx}
+		via := &ledgerClient{leader: o.Leader, ctx: ctx}
 		a := commit.Attempt{ID: commit.ID{Client: 1, Seq: 100}, N: 1}
 		via.send(2, []commit.Command{commit.Prepare{Home: 1, Share: commit.Decision{
 			Attempt: a, Reads: []commit.Read{{Key: o.keyIn(2)}}, Writes: []commit.Write{{Key: o.keyIn(2)}},
@@ -183,7 +183,7 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 func (o *leaderSilo) prepare(ctx context.Context, home int) commit.StateKey {
 	key := o.keyIn(2)
 	key.State = 1 + uint32(home)
-	(&logs{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: home, Share: commit.Decision{
+	(&ledgerClient{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: home, Share: commit.Decision{
 		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 100 + uint64(home)}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key}},
 	}}})
 
@@ -277,11 +277,11 @@ func TestASiloDoesNotGuessTheLedgerOfAnUnknownKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		o.Kinds = map[string]wire.Kind{}
-		_, err := o.routerOf([]commit.Read{{Key: o.keyIn(1)}})
+		_, err := o.routerForReads([]commit.Read{{Key: o.keyIn(1)}})
 		require.ErrorIs(t, err, wire.ErrNotExecuted)
 
 		o.Kinds["k"] = wire.Kind{}
-		_, err = o.routerOf([]commit.Read{{Key: o.keyIn(1)}})
+		_, err = o.routerForReads([]commit.Read{{Key: o.keyIn(1)}})
 		require.NoError(t, err)
 	})
 }

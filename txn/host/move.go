@@ -18,52 +18,52 @@ import (
 // (cluster/internal/backfill) calls Advance, empties the old provider, and calls Finish. The progress is in the kind's
 // location and enrolment: see locations.go.
 
-// Move is the provider of a kind whose states leave one provider for another.
+// Move is the provider of a kind whose states are moving from one provider to another.
 //
-// A load asks both, which fences earlier owners at both. It copies what the old one has to the new one, and then removes it
-// there. Nothing else changes the copy before that. So a value at the old provider is always the right one, and where both
-// have a value they have the same. That holds for silos that move in opposite directions too.
+// A load queries both providers, which fences earlier owners at both. It copies any value that the old provider has to the new
+// one, and then removes it from the old one. Nothing else changes the copy before that. So a value at the old provider is always
+// the current one, and if both providers have a value, it is the same. That holds for silos that move in opposite directions too.
 //
-// Silos that have only the old provider would not find what has moved. So the move begins when there is none. Until then
+// Silos that have only the old provider would not find what has moved. So the move begins when no such silo is left. Until then
 // each load asks the ledger whether it has begun.
 type Move struct {
-	p        *Providers
-	kind     string
-	from, to state.Provider
-	plan     movePlan
+	providers *Providers
+	kind      string
+	from, to  state.Provider
+	plan      movePlan
 
 	begun, done atomic.Bool
-	// creating is shared while a value may be created at the old provider.
+	// creating is read-locked while a value may be created at the old provider.
 	creating sync.RWMutex
 }
 
-// A version begins with a letter that says at which provider the value is.
+// A version begins with a letter that identifies the provider that holds the value.
 const atOld, atNew = "o", "n"
 
-func tagged(at, version string) string {
+func taggedVersion(tag, version string) string {
 	if version == "" {
 		return ""
 	}
-	return at + version
+	return tag + version
 }
 
-// hasBegun says whether the move has begun. Unless that is known, it first catches up with the ledger, so the answer is not
-// stale.
+// hasBegun reports whether the move has begun. Unless it is already known to have begun, it first catches up with the ledger, so
+// the answer is not stale.
 func (m *Move) hasBegun(ctx context.Context) (bool, error) {
 	if m.begun.Load() {
 		return true, nil
 	}
-	if err := m.p.CatchUp(ctx); err != nil {
+	if err := m.providers.CatchUp(ctx); err != nil {
 		return false, fmt.Errorf("asking whether the states of %s have begun to move: %w", m.kind, err)
 	}
 
-	m.note()
+	m.refreshStatus()
 	return m.begun.Load(), nil
 }
 
-// note sets begun and done from the location at the local replica.
-func (m *Move) note() {
-	_, location, _ := m.p.Ledger.Get(locationKeys(m.kind)[0])
+// refreshStatus sets begun and done from the location at the local replica.
+func (m *Move) refreshStatus() {
+	_, location, _ := m.providers.Ledger.Get(locationKeys(m.kind)[0])
 	switch {
 	case string(location) == locationAt(m.plan.To):
 		m.done.Store(true)
@@ -73,27 +73,27 @@ func (m *Move) note() {
 	}
 }
 
-func (m *Move) loadAt(ctx context.Context, at string, p state.Provider, by state.Owner, fields []state.Field) ([]state.Record, error) {
-	all, err := p.Load(ctx, m.p.ownerAt(p, by), fields)
-	if err == nil && len(all) != len(fields) {
-		err = fmt.Errorf("the provider returned %d records of %d fields", len(all), len(fields))
+func (m *Move) loadAt(ctx context.Context, tag string, p state.Provider, owner state.Owner, fields []state.Field) ([]state.Record, error) {
+	records, err := p.Load(ctx, m.providers.ownerAt(p, owner), fields)
+	if err == nil && len(records) != len(fields) {
+		err = fmt.Errorf("the provider returned %d records of %d fields", len(records), len(fields))
 	}
 
 	if err != nil {
 		return nil, err
 	}
 
-	for i := range all {
-		all[i].Version = tagged(at, all[i].Version)
+	for i := range records {
+		records[i].Version = taggedVersion(tag, records[i].Version)
 	}
 
-	return all, nil
+	return records, nil
 }
 
 // Load implements state.Provider.
-func (m *Move) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+func (m *Move) Load(ctx context.Context, owner state.Owner, fields []state.Field) ([]state.Record, error) {
 	if m.done.Load() {
-		return m.loadAt(ctx, atNew, m.to, by, fields)
+		return m.loadAt(ctx, atNew, m.to, owner, fields)
 	}
 
 	begun, err := m.hasBegun(ctx)
@@ -101,32 +101,33 @@ func (m *Move) Load(ctx context.Context, by state.Owner, fields []state.Field) (
 		return nil, err
 	}
 
-	old, err := m.loadAt(ctx, atOld, m.from, by, fields)
+	old, err := m.loadAt(ctx, atOld, m.from, owner, fields)
 	if err != nil || !begun {
 		return old, err
 	}
 
-	all, err := m.loadAt(ctx, atNew, m.to, by, fields)
+	records, err := m.loadAt(ctx, atNew, m.to, owner, fields)
 	for i := 0; i < len(fields) && err == nil; i++ {
 		if old[i].Version != "" {
-			all[i], err = m.moveRecord(ctx, by, fields[i], old[i], all[i].Version)
+			records[i], err = m.moveRecord(ctx, owner, fields[i], old[i], records[i].Version)
 		}
 	}
 
-	return all, err
+	return records, err
 }
 
-// moveRecord moves one record, and returns it as the new provider has it. Over is its version there before.
-func (m *Move) moveRecord(ctx context.Context, by state.Owner, f state.Field, old state.Record, over string) (state.Record, error) {
-	// A silo that stood still before its loads may have been left out of a later move.
-	host := m.p.Host // Resume fails if this silo no longer holds the slot under that token
-	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: by.Slot, Token: by.Token}); err != nil {
+// moveRecord moves one record, and returns it as the new provider has it. destVersion is the record's previous version at the new
+// provider.
+func (m *Move) moveRecord(ctx context.Context, owner state.Owner, f state.Field, old state.Record, destVersion string) (state.Record, error) {
+	// A silo that was stalled before its loads may have been left out of a later move.
+	host := m.providers.Host // Resume fails if this silo no longer holds the slot under that token
+	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: owner.Slot, Token: owner.Token}); err != nil {
 		return state.Record{}, err
 	}
 
-	version, err := m.to.Save(ctx, m.p.ownerAt(m.to, by), f, state.Record{Version: strings.TrimPrefix(over, atNew), Value: old.Value})
+	version, err := m.to.Save(ctx, m.providers.ownerAt(m.to, owner), f, state.Record{Version: strings.TrimPrefix(destVersion, atNew), Value: old.Value})
 	if err == nil {
-		_, err = m.from.Save(ctx, m.p.ownerAt(m.from, by), f, state.Record{Version: old.Version[len(atOld):]})
+		_, err = m.from.Save(ctx, m.providers.ownerAt(m.from, owner), f, state.Record{Version: old.Version[len(atOld):]})
 	}
 
 	if err != nil {
@@ -136,14 +137,14 @@ func (m *Move) moveRecord(ctx context.Context, by state.Owner, f state.Field, ol
 	return state.Record{Version: atNew + version, Value: old.Value}, nil
 }
 
-// Save implements state.Provider. A value stays at the provider where it was loaded, which the first letter of its version
-// names. A new value goes to the old provider until the move has begun, and to the new one afterwards. Advance waits for the
-// saves of the first sort, so that the backfill finds their values.
-func (m *Move) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
-	at := atNew
+// Save implements state.Provider. A value stays at the provider where it was loaded, which the first letter of its version names.
+// A new value goes to the old provider until the move has begun, and to the new one afterwards. Advance waits for the saves that
+// create values at the old provider, so that the backfill finds their values.
+func (m *Move) Save(ctx context.Context, owner state.Owner, f state.Field, r state.Record) (string, error) {
+	tag := atNew
 	switch {
 	case r.Version != "":
-		at = r.Version[:1]
+		tag = r.Version[:1]
 		r.Version = r.Version[1:]
 	case !m.done.Load():
 		m.creating.RLock()
@@ -156,25 +157,25 @@ func (m *Move) Save(ctx context.Context, by state.Owner, f state.Field, r state.
 		}
 
 		if !begun {
-			at = atOld
+			tag = atOld
 			break
 		}
 
 		unlock()
 
-		// The grain may have loaded before the move began, and so only at the old provider. This load asks both.
-		if now, err := m.Load(ctx, by, []state.Field{f}); err != nil || now[0].Version != "" {
+		// The grain may have loaded before the move began, and so only at the old provider. This load queries both providers.
+		if current, err := m.Load(ctx, owner, []state.Field{f}); err != nil || current[0].Version != "" {
 			return "", cmp.Or(err, state.ErrChanged)
 		}
 	}
 
 	p := m.to
-	if at == atOld {
+	if tag == atOld {
 		p = m.from
 	}
 
-	version, err := p.Save(ctx, m.p.ownerAt(p, by), f, r)
-	return tagged(at, version), err
+	version, err := p.Save(ctx, m.providers.ownerAt(p, owner), f, r)
+	return taggedVersion(tag, version), err
 }
 
 // From returns the old provider: a *States for the ledger.
@@ -183,9 +184,9 @@ func (m *Move) From() state.Provider { return m.from }
 // To returns the new provider.
 func (m *Move) To() state.Provider { return m.to }
 
-// others returns the addresses of the members that may use the states, and have not enrolled with this plan in their present
-// incarnation.
-func (m *Move) others(r enrolment, table *view.Table) (addrs []string) {
+// unenrolledSilos returns the addresses of the members that may use the states, and have not enrolled with this plan in their
+// current incarnation.
+func (m *Move) unenrolledSilos(r enrolment, table *view.Table) (addrs []string) {
 	for i := range table.Members {
 		member := &table.Members[i]
 		if (member.Alive() || member.Voter) && member.Hosts(m.kind) && r.Movers[member.ID] != (mover{member.Incarnation, m.plan}) {
@@ -199,26 +200,27 @@ func (m *Move) others(r enrolment, table *view.Table) (addrs []string) {
 // begin sets the location to "moving" if all silos that may use the states have the same plan. A table that is older than
 // r.View may lack such a silo, so it decides nothing.
 func (m *Move) begin(location *string, r *enrolment, table *view.Table) {
-	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.others(*r, table)) == 0 {
+	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.unenrolledSilos(*r, table)) == 0 {
 		*location = m.plan.movingLocation()
 	}
 }
 
-// Stage is how far a move is.
+// Stage describes the progress of a move.
 type Stage struct {
-	// Others are the addresses of the silos that have another Config.States, or have not said yet.
+	// Others are the addresses of the silos that have another Config.States, or have not enrolled yet.
 	Others []string
-	// Round is 0 unless all silos move values, and none creates any at the old provider. It changes when one has done so.
+	// Round is 0 unless all silos move values, and none creates values at the old provider. It changes if a silo may have created
+	// values there.
 	Round uint64
 	Done  bool
 }
 
-// Advance begins the move if it may, and says how far it is.
+// Advance begins the move if it may, and returns its progress.
 func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
-	table := m.p.table()
-	err = m.p.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
+	table := m.providers.membership()
+	err = m.providers.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
 		m.begin(location, r, table)
-		s = (Stage{Others: m.others(*r, table)})
+		s = (Stage{Others: m.unenrolledSilos(*r, table)})
 		if *location == m.plan.movingLocation() && table.Number >= r.View && len(s.Others) == 0 {
 			s.Round = r.Round
 		}
@@ -226,7 +228,7 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 		return nil
 	})
 
-	m.note()
+	m.refreshStatus()
 	if m.done.Load() {
 		return Stage{Done: true}, nil
 	}
@@ -243,9 +245,9 @@ var errOtherRound = errors.New("a silo with another state.Move has started")
 
 // Finish ends the move, after the old provider was emptied in that round.
 func (m *Move) Finish(ctx context.Context, round uint64) error {
-	defer m.note()
+	defer m.refreshStatus()
 
-	return m.p.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
+	return m.providers.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
 		if r.Round != round {
 			return errOtherRound
 		}
@@ -254,5 +256,5 @@ func (m *Move) Finish(ctx context.Context, round uint64) error {
 	})
 }
 
-// Done says whether this silo knows that the move has ended.
+// Done reports whether this silo knows that the move has ended.
 func (m *Move) Done() bool { return m.done.Load() }

@@ -8,17 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A coordinator tells the silos of an attempt's participants when the attempt is submitted, and how it has ended. The
-// participants then release their locks, and keep or drop their tentative versions. A participant that misses a notice asks:
-// see Coordinator.Status.
+// A coordinator notifies the silos of an attempt's participants when the attempt is submitted, and how it has ended. The
+// participants then release their locks, and keep or drop their tentative versions. A participant that misses a notice asks: see
+// Coordinator.Status.
 
-// tell sends a notice to every silo where the attempt was. It may be late or lost: the next attempt at a grain goes on with the
-// tentative version.
-func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
-	var room [4]string
-	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
+// notifyParticipants sends a notice to every silo that the attempt has involved. The notice may be late or lost, in which case
+// the next attempt at a grain continues with the tentative version.
+func (c *Coordinator) notifyParticipants(branch *link.Branch, n link.Notice) {
+	var buf [4]string
+	nodes := append(buf[:0], c.Addr) // the opener's silo may have been wounded without being a participant
 	branch.With(func(b *commit.Block) {
-		// Participants that have released their locks early need not hear of the submission.
+		// Participants that have released their locks early need not be notified of the submission.
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)
 	})
 
@@ -60,8 +60,8 @@ func (c *Coordinator) appendSilos(nodes []string) []string {
 	return nodes
 }
 
-// end records an attempt's outcome and tells it.
-func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
+// endAttempt records an attempt's outcome, and notifies its participants.
+func (c *Coordinator) endAttempt(branch *link.Branch, n link.Notice) {
 	answer := n.Kind
 	if len(n.Stale) > 0 { // the list is not kept: a participant that has missed the notice loads all its states again
 		answer = link.NoticeLost
@@ -72,5 +72,5 @@ func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
 	c.ended.put(n.Attempt, answer)
 	c.mu.Unlock()
 
-	c.tell(branch, n)
+	c.notifyParticipants(branch, n)
 }

@@ -3,14 +3,14 @@ package host
 import (
 	"errors"
 
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Placement lets the placement of grains follow their transactions. Safety does not depend on it.
 type Placement interface {
-	// Observe is called after each attempt. It must return at once, and must not keep the records.
+	// Observe is called after each attempt. It must return immediately, and must not retain the records.
 	Observe(Attempt)
 	// Advice explains why the transactions of a kind still abort each other, and what the application can do about it.
 	Advice(kind string) string
@@ -28,19 +28,19 @@ type Attempt struct {
 	Queued  bool // it has waited for serial execution
 }
 
-// observe shows the attempt that has just ended to Config.Placement. The ticket may be nil.
+// observe reports the attempt that has just ended to Config.Placement. The ticket may be nil.
 func observe(x *execution, ticket *serialTicket) {
 	if x.Placement == nil {
 		return
 	}
 
-	a := Attempt{Retry: x.tries > 0, Queued: ticket != nil && ticket.ready != nil}
-	a.Grain, a.InGrain = host.GrainOf(x.opener)
+	a := Attempt{Retry: x.retries > 0, Queued: ticket != nil && ticket.ready != nil}
+	a.Grain, a.InGrain = grainhost.GrainOf(x.opener)
 
-	x.blockMu.Lock()
-	defer x.blockMu.Unlock()
+	x.txnMu.Lock()
+	defer x.txnMu.Unlock()
 
-	a.Records = x.block.Records()
-	a.Wounded = errors.Is(x.block.Err(), commit.ErrWounded)
+	a.Records = x.txn.Records()
+	a.Wounded = errors.Is(x.txn.Err(), commit.ErrWounded)
 	x.Placement.Observe(a)
 }

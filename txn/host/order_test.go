@@ -52,8 +52,8 @@ func inLineup(t *testing.T, f func(t *testing.T, l *lineup)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &lineup{ledger: commit.NewLedger(commit.Config{})}
 		f(t, l)
-		require.Empty(t, l.after(2*chainFactor*tuning.Get().OrderTime))
-		require.Empty(t, l.order.awaited)
+		require.Empty(t, l.after(2*chainWaitFactor*tuning.Get().OrderTime))
+		require.Empty(t, l.order.waitersByAttempt)
 		require.Empty(t, l.order.held)
 	})
 }

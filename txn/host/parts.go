@@ -10,16 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A method may begin a transaction at a client. The ledger does not let a client say whose part a transaction is, because that
-// would let it change the outcomes of other principals. So before the client submits changes, the method's silo commits an empty
-// part of the call. From then on the call is not repeated. If the call has been retried already, that part is refused, and the
-// transaction fails.
+// A method may begin a transaction at a client. The ledger does not let a client declare which call a transaction is part of,
+// because that would let it change the outcomes of other principals. So before the client submits changes, the method's silo
+// commits an empty part of the call. From then on the call is not repeated. If the call has been retried already, that part is
+// refused, and the transaction fails.
 
-// announceChanges has the silo of the method that began x commit an empty part of its call, if the attempt needs that.
+// announceChanges makes the silo of the method that began x commit an empty part of its call, if the attempt needs that.
 func announceChanges(ctx context.Context, x *execution, branch *link.Branch) error {
-	var changes bool
-	branch.With(func(b *commit.Block) { changes = b.Changes() && b.Err() == nil })
-	if !changes || x.isAnnounced || !x.callSilo.hasOwners() {
+	var hasChanges bool
+	branch.With(func(b *commit.Block) { hasChanges = b.Changes() && b.Err() == nil })
+	if !hasChanges || x.isAnnounced || !x.callSilo.hasOwners() {
 		return nil
 	}
 
@@ -29,7 +29,7 @@ func announceChanges(ctx context.Context, x *execution, branch *link.Branch) err
 }
 
 func commitEmptyPart(ctx context.Context, c *Coordinator, call commit.Attempt) error {
-	ids, err := c.number(ctx, c.ofBlocks())
+	ids, err := c.acquireSeries(ctx, c.txnIDSource())
 	if err != nil {
 		return err
 	}
@@ -37,8 +37,8 @@ func commitEmptyPart(ctx context.Context, c *Coordinator, call commit.Attempt) e
 	id := ids.next()
 	defer c.Answer(wire.BlockID(id))
 
-	for tries := 0; ; tries++ {
-		pause(ctx, tries)
+	for attempt := 0; ; attempt++ {
+		sleepBeforeRetry(ctx, attempt)
 		r, err := c.propose(ctx, commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Call: call})
 		switch {
 		case errors.Is(err, wire.ErrUnknown) && ctx.Err() == nil: // The ledger commits a decision only once.

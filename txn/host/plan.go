@@ -6,50 +6,50 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A block with a plan names beforehand the grains that it will call. Before such an attempt runs, enter gives up the
-// opener's turn, and gets the attempt a position in the queue of each grain (commit.Lines). await then waits until the
-// attempt is first at the opener's grain, and takes the turn back. execution.attempt calls both. The messages are sent by
-// host.Planner, of grains/host.
+// A transaction with a plan declares in advance the grains that it will call. Before such an attempt runs, enterQueues releases
+// the opener's turn, and gets the attempt a position in the queue of each grain (commit.Lines). awaitQueues then waits until the
+// attempt is first at the opener's grain, and reacquires the turn. execution.attempt calls both. The messages are sent by the
+// Planner of package grains/host.
 
-// planning is what an execution keeps for a block with a plan.
+// planning is the state that an execution keeps for a transaction with a plan.
 type planning struct {
-	planner    host.Planner // nil: the block has no plan, or none that can be followed
-	planned    bool         // the attempt has its positions in the queues
-	keepsLocks bool         // no early lock release: an earlier attempt may have needed such a lock again
-	entered    time.Time    // when the attempt got its positions
+	planner    grainhost.Planner // nil if the transaction has no plan, or none that can be followed
+	planned    bool              // the attempt has its positions in the queues
+	keepsLocks bool              // disables early lock release, because an earlier attempt may have needed a released lock again
+	enteredAt  time.Time         // when the attempt got its positions
 }
 
-// mayReleaseEarly says whether the next attempt may release locks before it is submitted. That requires a leader that orders
-// decisions, and a function that does not wait for a client. With several ledgers, blocks keep their locks.
+// mayReleaseEarly reports whether the next attempt may release locks before it is submitted. That requires a leader that orders
+// decisions, and a function that does not wait for a client. With several ledgers, transactions keep their locks.
 func (x *execution) mayReleaseEarly() bool {
-	return (x.tries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
+	return (x.retries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
 }
 
-// enter gets the next attempt its positions, if it has a plan, and returns the grains that must hear how it ends. If away is
-// true, the turn is given up, and the caller must call await.
-func (x *execution) enter(ctx context.Context) (told []commit.Participant, away bool) {
+// enterQueues gets the next attempt its positions in the queues, if it has a plan, and returns the grains that must be notified
+// of its outcome. If releasedTurn is true, the caller must call awaitQueues.
+func (x *execution) enterQueues(ctx context.Context) (participants []commit.Participant, releasedTurn bool) {
 	x.planned = false
-	if x.planner == nil || x.tries >= tuning.Get().PlannedTries {
+	if x.planner == nil || x.retries >= tuning.Get().PlannedTries {
 		return nil, false
 	}
 
 	x.planner.Away()
 	var after int64
 
-	// Lines are in the order of age. If a younger attempt has gone ahead in one, the reply is Late, and its After is the
-	// time to beat.
+	// The queues are ordered by age. If a younger attempt has gone ahead in one of them, the reply is Late, and its After is the
+	// timestamp that the next request must exceed.
 	for range tuning.Get().EnterTries {
-		x.blockMu.Lock()
-		x.block.SetTime(max(x.clock.at(x.Now()), after+1))
-		by := x.block.Holder()
-		x.blockMu.Unlock()
+		x.txnMu.Lock()
+		x.txn.SetTime(max(x.clock.at(x.Now()), after+1))
+		holder := x.txn.Holder()
+		x.txnMu.Unlock()
 
-		more, reply, err := x.planner.Enter(ctx, by)
-		told = append(told, more...)
+		more, reply, err := x.planner.Enter(ctx, holder)
+		participants = append(participants, more...)
 		after = reply.After
 		x.planned = err == nil && !reply.Late
 		if x.planned || err != nil {
@@ -57,30 +57,30 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 		}
 	}
 
-	x.entered = x.Now()
-	return told, true
+	x.enteredAt = x.Now()
+	return participants, true
 }
 
-// await returns when the attempt may begin, with the turn.
-func (x *execution) await(ctx context.Context, branch *link.Branch, told []commit.Participant) error {
-	for _, p := range told {
+// awaitQueues returns when the attempt may begin, after reacquiring the turn.
+func (x *execution) awaitQueues(ctx context.Context, branch *link.Branch, participants []commit.Participant) error {
+	for _, p := range participants {
 		branch.Join(p)
 	}
 
 	if x.planned {
 		x.planner.Await(ctx, branch.Holder.Attempt)
 	} else { // others must not wait for the positions that it did get
-		x.tell(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
+		x.notifyParticipants(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
 	}
 
 	return x.planner.Back(ctx, branch.Holder)
 }
 
-// slack is how long the attempt's decision may wait for others to share its batch: a quarter of the time that it has taken.
-// Attempts that come out of a line one by one would have a batch each. Nobody but its caller waits for a planned attempt's
-// outcome.
+// slack returns how long the attempt's decision may wait for others to share its batch: a quarter of the time that the attempt
+// has taken. Otherwise attempts that leave a queue one by one would have a batch each. Only its caller waits for a planned
+// attempt's outcome.
 func (x *execution) slack(now time.Time) time.Duration {
-	slack := now.Sub(x.entered) / 4
+	slack := now.Sub(x.enteredAt) / 4
 	if !x.planned || slack < time.Millisecond || !tuning.Get().PlanSlack {
 		return 0
 	}

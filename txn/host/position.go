@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file answers how far ledger 0 has come, for callers that must see what was committed there.
+// This file reports the current position of ledger 0, for callers that must see what was committed there.
 
 // positionTimeout bounds one request for the position. It is longer than an election.
 const positionTimeout = 5 * time.Second
@@ -14,7 +14,7 @@ const positionTimeout = 5 * time.Second
 // positionRequests batches the calls of Positions.Shared. Callers that arrive during a request share the next one.
 type positionRequests struct {
 	mu      sync.Mutex
-	next    *positionRequest // has not been sent
+	next    *positionRequest // the request that has not been sent yet
 	sending bool
 }
 
@@ -29,8 +29,8 @@ type positionRequest struct {
 type Positions struct{ Blocks *Coordinator }
 
 // Shared is [Coordinator.Position] for ledger 0. Concurrent callers share their requests.
-func (of Positions) Shared(ctx context.Context) (uint64, error) {
-	request := of.Blocks.positions.join(of.Blocks)
+func (p Positions) Shared(ctx context.Context) (uint64, error) {
+	request := p.Blocks.positions.join(p.Blocks)
 
 	select {
 	case <-request.done:
@@ -56,7 +56,7 @@ func (p *positionRequests) join(c *Coordinator) *positionRequest {
 	return p.next
 }
 
-// send returns when nobody waits. Once the coordinator has stopped, its requests fail at once.
+// send sends requests until no caller is waiting. Once the coordinator has stopped, its requests fail immediately.
 func (p *positionRequests) send(c *Coordinator) {
 	for {
 		p.mu.Lock()
@@ -69,19 +69,19 @@ func (p *positionRequests) send(c *Coordinator) {
 			return
 		}
 
-		ctx, cancel := context.WithTimeout(c.life, positionTimeout)
+		ctx, cancel := context.WithTimeout(c.lifetimeCtx, positionTimeout)
 		request.position, request.err = c.Position(ctx, 0)
 		cancel()
 		close(request.done)
 	}
 }
 
-// OfCommits returns a position of ledger 0 that covers the coordinator's commits, and every commit before them. It
-// returns 0 if there are several ledgers, because a commit in another one says nothing about ledger 0.
-func (of Positions) OfCommits() uint64 {
-	if of.Blocks.routes() {
+// OfCommits returns a position of ledger 0 that covers the coordinator's commits, and every commit before them. It returns 0 if
+// there are several ledgers, because a commit in another ledger says nothing about ledger 0.
+func (p Positions) OfCommits() uint64 {
+	if p.Blocks.usesRouter() {
 		return 0
 	}
 
-	return of.Blocks.Decided()
+	return p.Blocks.Decided()
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Providers is the state.Provider that a silo's grains load from and save to. On the first use of a kind it finds out where
-// the kind's states are (locations.go): in the ledger, at a configured provider, or on the move between two. It keeps that
-// answer, forwards each load and save, and notes failures for Examine.
+// Providers is the state.Provider that a silo's grains load from and save to. On the first use of a kind it determines where the
+// kind's states are (locations.go): in the ledger, at a configured provider, or moving between two. It caches that answer,
+// forwards each load and save, and records failures for Examine.
 
-// NewProviders returns the provider of a silo, which is a *Providers. Configured is its Config.States, which may be nil.
+// NewProviders returns the provider of a silo, which is a *Providers. configured is the silo's Config.States, which may be nil.
 func NewProviders(d Directory, configured state.Provider) state.Provider {
 	return &Providers{Directory: d, configured: configured, ledger: &States{Blocks: d.Blocks, Ledger: d.Ledger, Applied: d.Applied}}
 }
@@ -31,15 +31,17 @@ type Providers struct {
 	byKind     sync.Map // string → *resolution
 }
 
-// resolution is what this incarnation of the silo has found out about a kind. That does not change while it is a member.
+// resolution caches the provider that this incarnation of the silo has determined for a kind. The provider does not change while
+// the incarnation is a member.
 type resolution struct {
-	finding chan struct{} // one: a lock, held while the ledger and the providers are asked
-	found   chan struct{} // closed when at is set
-	at      state.Provider
-	failing wire.Failing // of loads and saves
+	resolving chan struct{} // capacity one: a lock, held while the ledger and the providers are queried
+	resolved  chan struct{} // closed when provider is set
+	provider  state.Provider
+	failures  wire.Failing // the failures of loads and saves
 }
 
-// Ends returns where a Config.States keeps a kind, and where it moves it to, or nil.
+// Ends returns the provider at which a Config.States keeps a kind, and the provider to which it moves the kind, or nil if it has
+// no move.
 func Ends(configured state.Provider, kind string) (from, to state.Provider) {
 	from = providerOf(configured, kind)
 	if m, ok := from.(interface{ MoveEnds() (_, _ state.Provider) }); ok {
@@ -54,34 +56,34 @@ func providerOf(p state.Provider, kind string) state.Provider {
 	if p == nil {
 		return state.Ledger
 	}
-	if several, ok := p.(interface{ ProviderOf(string) state.Provider }); ok && several.ProviderOf(kind) != nil {
-		return providerOf(several.ProviderOf(kind), kind)
+	if composite, ok := p.(interface{ ProviderOf(string) state.Provider }); ok && composite.ProviderOf(kind) != nil {
+		return providerOf(composite.ProviderOf(kind), kind)
 	}
 
 	return p
 }
 
-// Moves says whether the silo's Config has a state.Move for a kind.
+// Moves reports whether the silo's Config has a state.Move for a kind.
 func (p *Providers) Moves(kind string) bool {
 	_, to := Ends(p.configured, kind)
 	return to != nil
 }
 
-// MovesAny says whether it has a state.Move for any kind.
+// MovesAny reports whether the silo's Config has a state.Move for any kind.
 func (p *Providers) MovesAny() bool { return movesAny(p.configured) }
 
 func movesAny(p state.Provider) bool {
-	if several, ok := p.(interface {
+	if composite, ok := p.(interface {
 		Providers() iter.Seq[state.Provider]
 	}); ok {
-		return slices.ContainsFunc(slices.Collect(several.Providers()), movesAny)
+		return slices.ContainsFunc(slices.Collect(composite.Providers()), movesAny)
 	}
 
 	_, to := Ends(p, "")
 	return to != nil
 }
 
-// Of returns the provider of a kind: a *States for the ledger, a *Move, or one of the Config.
+// Of returns the provider of a kind: a *States for the ledger, a *Move, or a provider from the Config.
 func (p *Providers) Of(ctx context.Context, kind string) (state.Provider, error) {
 	return p.resolve(ctx, kind, p.resolutionOf(kind))
 }
@@ -89,17 +91,17 @@ func (p *Providers) Of(ctx context.Context, kind string) (state.Provider, error)
 func (p *Providers) resolutionOf(kind string) *resolution {
 	known, ok := p.byKind.Load(kind)
 	if !ok {
-		known, _ = p.byKind.LoadOrStore(kind, &resolution{finding: make(chan struct{}, 1), found: make(chan struct{})})
+		known, _ = p.byKind.LoadOrStore(kind, &resolution{resolving: make(chan struct{}, 1), resolved: make(chan struct{})})
 	}
 	return known.(*resolution)
 }
 
-// resolve returns the provider of a kind. One caller at a time enrols. After a success r.finding stays taken, so nobody
-// enrols again. After a failure the next caller tries.
+// resolve returns the provider of a kind. One caller at a time enrols. After a success r.resolving stays locked, so nobody enrols
+// again. After a failure the next caller tries.
 func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (state.Provider, error) {
 	select {
-	case <-r.found:
-		return r.at, nil
+	case <-r.resolved:
+		return r.provider, nil
 	default:
 	}
 
@@ -107,82 +109,82 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 	defer cancel()
 
 	select {
-	case <-r.found:
-		return r.at, nil
+	case <-r.resolved:
+		return r.provider, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("finding where the states of %s are: %w", kind, context.Cause(ctx))
-	case r.finding <- struct{}{}:
+	case r.resolving <- struct{}{}:
 	}
 
-	at, err := p.enrol(ctx, kind)
+	provider, err := p.enrol(ctx, kind)
 	if err != nil {
-		<-r.finding
+		<-r.resolving
 		if !errors.As(err, new(*Misplaced)) {
 			err = fmt.Errorf("recording where the states of %s are: %w", kind, err)
 		}
 		return nil, err
 	}
 
-	r.at = at
-	close(r.found)
-	return at, nil
+	r.provider = provider
+	close(r.resolved)
+	return provider, nil
 }
 
-// ownerAt returns by with Forget set for the provider at. Forget lets a provider remove the record of a cleared field. The
-// backfill, which lists all records of a kind, would not find that record, and an earlier holder of the slot could still
-// save there. So it is set only for a state.Fencer, which can refuse the earlier holders of whole slots.
-func (p *Providers) ownerAt(at state.Provider, by state.Owner) state.Owner {
-	_, fences := at.(state.Fencer)
-	by.Forget = fences && p.Blocks.Deletes()
-	return by
+// ownerAt returns owner with Forget set as appropriate for the provider. Forget lets a provider remove the record of a cleared
+// field. The backfill, which lists all records of a kind, would not find that record, and an earlier holder of the slot could
+// still save there. So Forget is set only for a state.Fencer, which can refuse the earlier holders of whole slots.
+func (p *Providers) ownerAt(provider state.Provider, owner state.Owner) state.Owner {
+	_, canFence := provider.(state.Fencer)
+	owner.Forget = canFence && p.Blocks.Deletes()
+	return owner
 }
 
 // Load implements state.Provider.
-func (p *Providers) Load(ctx context.Context, by state.Owner, fields []state.Field) (all []state.Record, err error) {
-	r := p.resolutionOf(by.Grain.Kind())
-	at, err := p.resolve(ctx, by.Grain.Kind(), r)
+func (p *Providers) Load(ctx context.Context, owner state.Owner, fields []state.Field) (records []state.Record, err error) {
+	r := p.resolutionOf(owner.Grain.Kind())
+	provider, err := p.resolve(ctx, owner.Grain.Kind(), r)
 	if err == nil {
-		all, err = at.Load(ctx, p.ownerAt(at, by), fields)
+		records, err = provider.Load(ctx, p.ownerAt(provider, owner), fields)
 	}
 
-	p.note(r, at, by, err)
-	return all, err
+	p.recordResult(r, provider, owner, err)
+	return records, err
 }
 
 // Save implements state.Provider.
-func (p *Providers) Save(ctx context.Context, by state.Owner, f state.Field, record state.Record) (version string, err error) {
-	r := p.resolutionOf(by.Grain.Kind())
-	at, err := p.resolve(ctx, by.Grain.Kind(), r)
+func (p *Providers) Save(ctx context.Context, owner state.Owner, f state.Field, record state.Record) (version string, err error) {
+	r := p.resolutionOf(owner.Grain.Kind())
+	provider, err := p.resolve(ctx, owner.Grain.Kind(), r)
 	if err == nil {
-		version, err = at.Save(ctx, p.ownerAt(at, by), f, record)
+		version, err = provider.Save(ctx, p.ownerAt(provider, owner), f, record)
 	}
 
-	p.note(r, at, by, err)
+	p.recordResult(r, provider, owner, err)
 	return version, err
 }
 
-// failureLasts is how long failed loads and saves are a trouble if no other follows them.
-const failureLasts = time.Minute
+// failureWarningTTL is how long failed loads and saves remain a health warning if no other load or save follows them.
+const failureWarningTTL = time.Minute
 
-// note takes the result of a load or a save, for Examine. It ignores a caller that has left, and failures of the ledger,
-// which the cluster reports as its own problem. at is nil if resolve has failed. Without a configured provider that is the
-// ledger's failure too, unless the states are misplaced.
-func (p *Providers) note(r *resolution, at state.Provider, by state.Owner, err error) {
+// recordResult records the result of a load or a save, for Examine. It ignores cancellation by the caller, and failures of the
+// ledger, which the cluster reports separately. provider is nil if resolve has failed. Without a configured provider, that is a
+// failure of the ledger too, unless the states are misplaced.
+func (p *Providers) recordResult(r *resolution, provider state.Provider, owner state.Owner, err error) {
 	switch {
 	case err == nil, errors.Is(err, state.ErrChanged):
-		r.failing.Note(nil)
-	case at == p.ledger, at == nil && p.configured == nil && !errors.As(err, new(*Misplaced)), errors.Is(err, context.Canceled):
+		r.failures.Note(nil)
+	case provider == p.ledger, provider == nil && p.configured == nil && !errors.As(err, new(*Misplaced)), errors.Is(err, context.Canceled):
 	default:
-		r.failing.NoteFor(fmt.Errorf("%s: %w", by.Grain, err), failureLasts)
+		r.failures.NoteFor(fmt.Errorf("%s: %w", owner.Grain, err), failureWarningTTL)
 	}
 }
 
-// Examine tells of the kinds whose last loads and saves have all failed.
+// Examine reports the kinds whose last loads and saves have all failed.
 func (p *Providers) Examine(f *wire.Findings) {
 	p.byKind.Range(func(kind, r any) bool {
-		r.(*resolution).failing.Report(f, wire.Trouble{
+		r.(*resolution).failures.Report(f, wire.Trouble{
 			Area: wire.AreaProvider, Name: "states of " + kind.(string), What: "loads and saves fail",
-			Next: "See whether the storage of Config.States works, and what the cause names",
+			Next: "Check that the storage of Config.States works, and see the cause",
 		})
 		return true
 	})

@@ -11,15 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// If a grain's ledger also has its saved states, journals and reminders (commit.Router.Whole), the silo that serves the
-// grain may have no replica of that ledger. This file reads such records at the ledger's leader. Each read sees all that
-// this coordinator has committed or read in that ledger before.
+// If a grain's ledger also holds its saved states, journals and reminders (commit.Router.Whole), the silo that serves the grain
+// may have no replica of that ledger. This file reads such records at the ledger's leader. Each read sees everything that this
+// coordinator has committed or read in that ledger before.
 
-// reached has, for each ledger, the highest position that this coordinator has seen there. Each read sends it, and a leader
-// that is behind it refuses.
-type reached [1 + view.MaxLedgers]atomic.Uint64
+// ledgerPositions holds, for each ledger, the highest position that this coordinator has seen there. Each read sends it, and a
+// leader that is behind it refuses the read.
+type ledgerPositions [1 + view.MaxLedgers]atomic.Uint64
 
-// KeeperOf is the ledger of a grain's saved states, journals and reminders.
+// KeeperOf returns the ledger that stores a grain's saved states, journals and reminders.
 func (c *Coordinator) KeeperOf(grain wire.ID) int {
 	if !c.Leader.Ledgers.Whole {
 		return 0
@@ -27,11 +27,11 @@ func (c *Coordinator) KeeperOf(grain wire.ID) int {
 	return c.router().Of(grain)
 }
 
-// Read asks the leader of a ledger other than ledger 0. For r.Keys the reply may have only the first states, but at least
-// one. The leader does not confirm that it still leads, so the reply may lack what other silos have committed: see
+// Read reads records at the leader of a ledger other than ledger 0. For r.Keys the reply may contain only the first states, but
+// at least one. The leader does not confirm that it still leads, so the reply may lack what other silos have committed: see
 // LoadConfirmed.
 func (c *Coordinator) Read(ctx context.Context, ledger int, r link.ReadRequest) (link.ReadReply, error) {
-	r.Position = c.reached[ledger].Load()
+	r.Position = c.seenPositions[ledger].Load()
 	answer, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpRead, Ledger: ledger, Entry: r.Append(nil)})
 	if err != nil {
 		return link.ReadReply{}, err
@@ -42,16 +42,16 @@ func (c *Coordinator) Read(ctx context.Context, ledger int, r link.ReadRequest) 
 		err = fmt.Errorf("ledger %d has answered with %d of %d states: %w", ledger, n, len(r.Keys), wire.ErrDecode)
 	}
 
-	raise(&c.reached[ledger], reply.Position)
+	storeMax(&c.seenPositions[ledger], reply.Position)
 	return reply, err
 }
 
-// readAll returns some states of a ledger after ledger 0, in their order.
+// readAll returns the states with the given keys, in the same order, from a ledger other than ledger 0.
 func (c *Coordinator) readAll(ctx context.Context, ledger int, keys []commit.StateKey) (all []link.Stored, _ error) {
 	for len(all) < len(keys) {
-		some := keys[len(all):]
-		most := max(batchBytes/link.Stored{Key: some[0]}.Size(), 1) // the keys are about equally long
-		reply, err := c.Read(ctx, ledger, link.ReadRequest{Keys: some[:min(len(some), most)]})
+		remaining := keys[len(all):]
+		maxKeys := max(maxBatchBytes/link.Stored{Key: remaining[0]}.Size(), 1) // the keys are about equally long
+		reply, err := c.Read(ctx, ledger, link.ReadRequest{Keys: remaining[:min(len(remaining), maxKeys)]})
 		if err != nil {
 			return nil, err
 		}
@@ -62,14 +62,14 @@ func (c *Coordinator) readAll(ctx context.Context, ledger int, keys []commit.Sta
 	return all, nil
 }
 
-// choosesSlot says whether the grains of one slot of a kind may be in any ledger.
+// choosesSlot reports whether the grains of one slot of a kind may be in any ledger.
 func (c *Coordinator) choosesSlot(kind string) bool {
 	k := c.Kinds[kind].Grain()
 	return k != nil && k.ChoosesSlot()
 }
 
-// ScanSaved calls each with the saved states and journals that some slots of a kind have throughout the call, and with some
-// other records. A field other than 0 asks only for that state or journal. It is for ledgers with whole grains.
+// ScanSaved calls the callback each with the saved states and journals that some slots of a kind have throughout the call, and
+// with some other records. A field other than 0 asks only for that state or journal. It is for ledgers with whole grains.
 func (c *Coordinator) ScanSaved(ctx context.Context, kind string, field uint32, slots view.SlotSet, each func(commit.StateKey, []byte)) error {
 	if c.choosesSlot(kind) {
 		slots = view.SlotsWhere(func(int) bool { return true })
@@ -97,7 +97,7 @@ func (c *Coordinator) ScanSaved(ctx context.Context, kind string, field uint32, 
 	return nil
 }
 
-// LoadConfirmed returns a state of a ledger after ledger 0, with all changes that were answered before the call.
+// LoadConfirmed returns a state of a ledger other than ledger 0, with all changes that were acknowledged before the call.
 func (c *Coordinator) LoadConfirmed(ctx context.Context, key commit.StateKey) ([]byte, error) {
 	ledger := c.router().LedgerOf(key)
 	if _, err := c.positionAfter(ctx, ledger, commit.Read{Key: key}); err != nil {

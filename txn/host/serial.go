@@ -10,44 +10,45 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has serial execution for blocks that collide, which exported names and tunings call the lane. Before each
-// attempt, execution.queue takes a ticket, and waits until the ticket holds the coordinator's serializer. The attempt gives
-// the serializer up when it is submitted or over. It does so early if it waits for another node or a commit, or after the
+// This file implements serial execution for conflicting transactions, which exported names and tunings call the lane. Before each
+// attempt, execution.waitForSerializer takes a ticket, and waits until the ticket holds the coordinator's serializer. The attempt
+// releases the serializer when it is submitted or over. It does so early if it waits for another node or a commit, or after the
 // tuning LaneTime.
 
 // serializer lets the attempts of one coordinator run one after another, each until it is submitted. Then they do not wound
 // each other. It only decides which attempt waits: locks and validation work as without it.
 //
-// Serial execution uses one processor, so it is on only while it pays. It switches on when more than a quarter of the
-// attempts are wounded without having waited for another node or a commit. While it is on, there are no wounds to show
-// whether it is still needed. So it switches off after tuning.Values.LaneBlocks attempts, and new wounds switch it on again.
-// If more than a quarter of the attempts give it up early, it switches off at once, and stays off for a while.
+// Serial execution uses one CPU, so it is on only while it pays off. It switches on when more than a quarter of the attempts are
+// wounded without having waited for another node or a commit. While it is on, there are no wounds to show whether it is still
+// needed. So it switches off after tuning.Values.LaneBlocks attempts, and new wounds switch it on again. If more than a quarter
+// of the attempts release it early, it switches off immediately, and stays off for a while.
 type serializer struct {
-	mu      sync.Mutex
-	on      bool
-	score   int // the evidence for switching on or off: see weigh
-	left    int // while on: attempts until it switches off; while off: attempts until it may switch on
-	holder  *serialTicket
-	since   time.Time // when the holder got the serializer
-	waiting []*serialTicket
-	limit   *time.Timer // takes it from a holder after the tuning LaneTime
-	served  uint64      // attempts that have held it
+	mu        sync.Mutex
+	on        bool
+	score     int // the evidence for switching on or off: see updateScore
+	remaining int // while on: attempts until it switches off; while off: attempts until it may switch on
+	holder    *serialTicket
+	since     time.Time // when the holder got the serializer
+	waiting   []*serialTicket
+	holdTimer *time.Timer // takes the serializer from its holder after the tuning LaneTime
+	served    uint64      // the number of attempts that have held the serializer
 }
 
 const (
-	// serialWeight is how many ordinary attempts make up for one that speaks for switching.
+	// serialWeight is the number of ordinary attempts that cancel out one attempt that favors switching.
 	serialWeight = 3
-	// serialScore is the score at which the serializer switches: 16 wounds in a row switch it on.
-	serialScore = 16 * serialWeight
-	// serialPauseDivisor divides LaneBlocks to give the pause after serial execution has not paid: 512 attempts, of 4,096.
-	serialPauseDivisor = 8
+	// serialSwitchScore is the score at which the serializer switches: 16 wounds in a row switch it on.
+	serialSwitchScore = 16 * serialWeight
+	// serialCooldownDivisor divides LaneBlocks to give the cooldown after serial execution has not paid off: 512 attempts, with
+	// LaneBlocks at 4,096.
+	serialCooldownDivisor = 8
 )
 
 // serialTicket is one attempt's use of a serializer. Its fields are guarded by the serializer's mu.
 type serialTicket struct {
 	serializer *serializer
-	ready      chan struct{} // nil unless it had to wait
-	waited     bool          // for another node or a commit
+	ready      chan struct{} // nil unless the attempt had to wait for the serializer
+	waited     bool          // the attempt has waited for another node or a commit
 }
 
 func (s *serializer) isOn() bool {
@@ -56,90 +57,90 @@ func (s *serializer) isOn() bool {
 	return s.on
 }
 
-// count is how many attempts have held the serializer.
+// count returns how many attempts have held the serializer.
 func (s *serializer) count() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.served
 }
 
-// enter makes the ticket the holder, or queues it, and says whether the attempt has to wait. While the serializer is off, it
+// enter makes the ticket the holder, or queues it, and reports whether the attempt has to wait. While the serializer is off, it
 // does neither.
-func (v *serialTicket) enter() (waits bool) {
-	s := v.serializer
+func (t *serialTicket) enter() (mustWait bool) {
+	s := t.serializer
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	switch {
 	case !s.on:
 	case s.holder == nil:
-		s.give(v)
+		s.grant(t)
 	default:
-		v.ready = make(chan struct{})
-		s.waiting = append(s.waiting, v)
+		t.ready = make(chan struct{})
+		s.waiting = append(s.waiting, t)
 	}
 
-	return v.ready != nil
+	return t.ready != nil
 }
 
 // await returns when the attempt may run, or ctx has ended.
-func (v *serialTicket) await(ctx context.Context) {
-	if v.ready == nil {
+func (t *serialTicket) await(ctx context.Context) {
+	if t.ready == nil {
 		return
 	}
 
 	select {
-	case <-v.ready:
+	case <-t.ready:
 	case <-ctx.Done():
 	}
 }
 
-// Leave gives the serializer up early, because the attempt begins to wait for another node or a commit. It implements
+// Leave releases the serializer early, because the attempt begins to wait for another node or a commit. It implements
 // link.Branch.Lane.
-func (v *serialTicket) Leave() {
-	s := v.serializer
+func (t *serialTicket) Leave() {
+	s := t.serializer
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	v.waited = true
-	if s.holder == v {
-		s.next(true)
+	t.waited = true
+	if s.holder == t {
+		s.passToNext(true)
 	}
 }
 
-// end says that the attempt is submitted or over. It is called once. The ticket may be nil.
-func (v *serialTicket) end(wounded bool) {
-	if v == nil {
+// end records that the attempt is submitted or over. It is called once. The ticket may be nil.
+func (t *serialTicket) end(wounded bool) {
+	if t == nil {
 		return
 	}
 
-	s := v.serializer
+	s := t.serializer
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	switch {
-	case s.holder == v:
-		s.next(false)
-	case s.on && v.ready != nil: // it may still be queued, if its context has ended
-		s.waiting = slices.DeleteFunc(s.waiting, func(w *serialTicket) bool { return w == v })
-	case s.on: // it began while the serializer was off, or has given it up already
-	case s.left > 0: // the pause after serial execution that did not pay
-		s.left--
-	case s.weigh(wounded && !v.waited):
-		s.on, s.left = true, tuning.Get().LaneBlocks
+	case s.holder == t:
+		s.passToNext(false)
+	case s.on && t.ready != nil: // it may still be queued, if its context has ended
+		s.waiting = slices.DeleteFunc(s.waiting, func(w *serialTicket) bool { return w == t })
+	case s.on: // the attempt began while the serializer was off, or has already released it
+	case s.remaining > 0: // the cooldown after serial execution that did not pay off
+		s.remaining--
+	case s.updateScore(wounded && !t.waited):
+		s.on, s.remaining = true, tuning.Get().LaneBlocks
 	}
 }
 
-// weigh counts an attempt, and says whether the serializer has to switch on or off. forChange says that the attempt speaks
-// for switching. mu is held.
-func (s *serializer) weigh(forChange bool) bool {
-	if !forChange {
+// updateScore counts an attempt, and reports whether the serializer has to switch on or off. favorsSwitch reports that the
+// attempt is evidence for switching. mu must be held.
+func (s *serializer) updateScore(favorsSwitch bool) bool {
+	if !favorsSwitch {
 		s.score = max(s.score-1, 0)
 		return false
 	}
 
 	s.score += serialWeight
-	if s.score < serialScore {
+	if s.score < serialSwitchScore {
 		return false
 	}
 
@@ -147,90 +148,91 @@ func (s *serializer) weigh(forChange bool) bool {
 	return true
 }
 
-// give makes an attempt the holder; mu is held.
-func (s *serializer) give(v *serialTicket) {
-	s.holder = v
+// grant makes an attempt the holder. mu must be held.
+func (s *serializer) grant(t *serialTicket) {
+	s.holder = t
 	s.since = time.Now()
 	s.served++
 
-	if s.limit == nil {
-		s.limit = time.AfterFunc(tuning.Get().LaneTime, s.expire)
+	if s.holdTimer == nil {
+		s.holdTimer = time.AfterFunc(tuning.Get().LaneTime, s.expire)
 	} else {
-		s.limit.Reset(tuning.Get().LaneTime)
+		s.holdTimer.Reset(tuning.Get().LaneTime)
 	}
 
-	if v.ready != nil {
-		close(v.ready)
+	if t.ready != nil {
+		close(t.ready)
 	}
 }
 
 func (s *serializer) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.holder != nil && time.Since(s.since) >= tuning.Get().LaneTime { // else the timer was that of the holder before
-		s.next(true)
+	if s.holder != nil && time.Since(s.since) >= tuning.Get().LaneTime { // otherwise the timer was set for the previous holder
+		s.passToNext(true)
 	}
 }
 
-// next takes the serializer from its holder, and gives it to the first waiting ticket, or switches it off. mu is held.
-func (s *serializer) next(early bool) {
+// passToNext takes the serializer from its holder, and gives it to the first waiting ticket, or switches it off. mu must be held.
+func (s *serializer) passToNext(early bool) {
 	s.holder = nil
-	s.left--
+	s.remaining--
 	switch {
-	case s.weigh(early):
-		s.switchOff(tuning.Get().LaneBlocks / serialPauseDivisor)
-	case s.left <= 0:
+	case s.updateScore(early):
+		s.switchOff(tuning.Get().LaneBlocks / serialCooldownDivisor)
+	case s.remaining <= 0:
 		s.switchOff(0)
 	case len(s.waiting) > 0:
 		first := s.waiting[0]
 		s.waiting[0], s.waiting = nil, s.waiting[1:]
-		s.give(first)
+		s.grant(first)
 	}
 }
 
-// switchOff lets all waiting attempts run. The serializer stays off for so many attempts. mu is held.
+// switchOff lets all waiting attempts run. The serializer stays off for the given number of attempts. mu must be held.
 func (s *serializer) switchOff(attempts int) {
-	for _, v := range s.waiting {
-		close(v.ready)
+	for _, t := range s.waiting {
+		close(t.ready)
 	}
 
 	s.on = false
 	s.score = 0
-	s.left = attempts
+	s.remaining = attempts
 	s.waiting = nil
 }
 
-// usesSerializer says whether the block's attempts count for serial execution, and wait for it. Three kinds of block do not:
-// a plan has an order of its own, readers keep no locks, and the function of a [Guest] runs on a client.
+// usesSerializer reports whether the transaction's attempts count for serial execution, and wait for it. Three kinds of
+// transaction do not: planned ones have an order of their own, read-only ones keep no locks, and the function of a [Guest] runs
+// on a client.
 func (x *execution) usesSerializer() bool {
 	return x.Silo && x.guest == nil && x.planner == nil && !x.expectsNoChange && tuning.Get().LaneTime > 0
 }
 
-// queue returns when the next attempt may run. An error ends the block. It returns the unused ticket v, or nil if the
-// block does not use the serializer.
+// waitForSerializer returns when the next attempt may run. An error ends the transaction. It takes an unused ticket and returns
+// it, or returns nil if the transaction does not use the serializer.
 //
-// In a grain's turn it waits through Opener.Queue, which gives the turn up meanwhile if no program can notice. yields says
-// that this is a retry, for which again has left it to Queue to give the turn up.
-func (x *execution) queue(ctx context.Context, v *serialTicket) (*serialTicket, error) {
-	next, yields := x.yieldFor, !x.yieldFor.IsPlain()
+// In a grain's turn it waits through Opener.Queue, which releases the turn meanwhile if the application cannot notice that.
+// mustYield reports that this is a retry, for which prepareRetry has left it to Queue to release the turn.
+func (x *execution) waitForSerializer(ctx context.Context, ticket *serialTicket) (*serialTicket, error) {
+	next, mustYield := x.yieldFor, !x.yieldFor.IsPlain()
 	x.yieldFor = commit.Holder{}
-	if !x.usesSerializer() && !yields {
+	if !x.usesSerializer() && !mustYield {
 		return nil, nil
 	}
 
-	v.serializer = &x.serializer
-	waits := v.enter()
-	if x.opener == nil || !waits && !yields {
-		v.await(ctx)
-		return v, nil
+	ticket.serializer = &x.serializer
+	mustWait := ticket.enter()
+	if x.opener == nil || !mustWait && !mustYield {
+		ticket.await(ctx)
+		return ticket, nil
 	}
 
-	if err := x.opener.Queue(ctx, next, func() { v.await(ctx) }); err != nil {
-		v.end(false)
+	if err := x.opener.Queue(ctx, next, func() { ticket.await(ctx) }); err != nil {
+		ticket.end(false)
 		return nil, err
 	}
 
-	return v, nil
+	return ticket, nil
 }
 
 // leaveSerializer ends the attempt's ticket, unless it has ended.

@@ -49,7 +49,7 @@ func TestTheLaneIsOpenWhileItPays(t *testing.T) {
 	s.attempts(16, false, true)
 	require.False(t, s.isOn(), "too many have left it")
 
-	s.attempts(period/serialPauseDivisor, true, false)
+	s.attempts(period/serialCooldownDivisor, true, false)
 	require.False(t, s.isOn(), "it stays closed")
 	s.attempts(16, true, false)
 	require.True(t, s.isOn())

@@ -107,7 +107,7 @@ func newFollower() *follower {
 
 func TestStates(t *testing.T) {
 	t.Parallel()
-	for _, format := range []int{1, 2, commit.DeleteFormat} { // leaders of the first do not say how far they are
+	for _, format := range []int{1, 2, commit.DeleteFormat} { // leaders of the first format do not report their position
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
 			t.Parallel()
 			statetest.Run(t, func(t *testing.T) state.Provider { return newFollower().states(t, format) })
@@ -153,7 +153,7 @@ func TestStatesOfSilosThatLoseAnswers(t *testing.T) {
 	}
 }
 
-// A backfill lists the states of a slot without loading any. A silo that has stood still must not add one afterwards.
+// A backfill lists the states of a slot without loading any. A silo that was stalled must not add one afterwards.
 func TestAFenceTakesSlotsWithoutALoad(t *testing.T) {
 	t.Parallel()
 	f := newFollower()

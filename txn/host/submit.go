@@ -9,18 +9,19 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file takes an attempt whose function has succeeded to its outcome. submit makes the decision, lets the participants
-// release their locks, and sends the decision to the leader. If that first try commits, all stays on the caller's goroutine.
-// Otherwise pursue starts a goroutine that outlives the caller's context. It runs decide, which asks the ledger until the
-// outcome is known or Config.Settle is over. finish tells the participants.
+// This file takes an attempt whose function has succeeded to its outcome. submit builds the decision, lets the participants
+// release their locks, and sends the decision to the leader. If that first proposal commits, everything stays on the caller's
+// goroutine. Otherwise decideInBackground starts a goroutine that outlives the caller's context. It runs decide, which asks the
+// ledger until the outcome is known or Config.Settle has passed. finish notifies the participants.
 
-// encode is the block's value as its reply keeps it. A value that cannot be encoded leaves nothing behind.
-func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err error) {
+// encodeReply encodes the transaction's value as the reply that the ledger keeps. If encoding panics for an unexpected reason, it
+// abandons the attempt, so that nothing is left behind.
+func (x *execution) encodeReply(branch *link.Branch) (reply []byte, hasReply bool, err error) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -34,20 +35,20 @@ func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err err
 		}
 	}()
 
-	reply, has = x.cl.Encode(x.opener.Result())
-	return reply, has, nil
+	reply, hasReply = x.closure.Encode(x.opener.Result())
+	return reply, hasReply, nil
 }
 
-// submit has the attempt decided. It returns when that is known, or when ctx ends: then the block is in
-// doubt for the caller, and goes on being looked after.
-func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *link.Proposal) commit.Verdict {
+// submit submits the attempt to the ledger. It returns when the outcome is known, or when ctx ends. In the latter case the
+// transaction is in doubt for the caller, and its outcome is still determined in the background.
+func (x *execution) submit(ctx context.Context, branch *link.Branch, proposalBuf *link.Proposal) commit.Verdict {
 	var reply []byte
-	var has bool
+	var hasReply bool
 	var err error
 	if x.keepsReply {
-		reply, has, err = x.encode(branch)
+		reply, hasReply, err = x.encodeReply(branch)
 		if err != nil {
-			x.failed = err
+			x.funcErr = err
 			return x.abandon(branch, err)
 		}
 	}
@@ -60,7 +61,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *lin
 	}
 
 	var d commit.Decision
-	branch.With(func(b *commit.Block) { d, err = b.Submit(reply, has) })
+	branch.With(func(b *commit.Block) { d, err = b.Submit(reply, hasReply) })
 	if err != nil {
 		return x.abandon(branch, nil)
 	}
@@ -69,39 +70,40 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *lin
 	}
 
 	d.Checks = branch.Checks()
-	changes := len(d.Writes)+len(d.Ops) > 0
-	x.submitted = host.Ending{Committed: changes, Reply: reply, HasReply: has && changes}
-	if !changes && x.mayOnlyValidate(d) {
+	hasChanges := len(d.Writes)+len(d.Ops) > 0
+	x.submitted = grainhost.Ending{Committed: hasChanges, Reply: reply, HasReply: hasReply && hasChanges}
+	if !hasChanges && x.mayOnlyValidate(d) {
 		x.leaveSerializer(false)
-		return x.validateOnly(ctx, branch, d)
+		return x.commitByValidation(ctx, branch, d)
 	}
 
-	decision := x.completed(d)
-	if !changes && x.hasCallID {
+	decision := x.withFormatFields(d)
+	if !hasChanges && x.hasCallID {
 		decision, err = withOwnID(ctx, x.Coordinator, decision)
 		if err != nil {
 			return x.abandon(branch, err)
 		}
 	}
 
-	x.missed, x.cut = false, nil
-	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: decision}
+	x.checksInconclusive, x.cut = false, nil
+	s := submission{execution: x, branch: branch, releaseHeldLocks: x.releaseLocks(branch, d), decision: decision}
 	// A guest's decision must pass Guest.Check first, and several ledgers need the router. decide does both.
-	if x.guest == nil && !x.routes() {
-		s.send(unused)
+	if x.guest == nil && !x.usesRouter() {
+		s.send(proposalBuf)
 	}
-	// While it waits for the commit, a planned block gives its turn up. Another block tells its opener whether the next turn
-	// may begin already: only if the locks are released, and no later turn can tell the decision from a committed one.
+	// While it waits for the commit, a planned transaction releases its turn. Any other transaction tells its opener whether the
+	// next turn may already begin. That is allowed only if the locks are released, and no later turn can distinguish the decision
+	// from a committed one.
 	if x.planned {
 		x.planner.Away()
 	} else if x.opener != nil && x.planner == nil {
-		x.opener.Submitted(s.release == nil && changesOnlyStates(d))
+		x.opener.Submitted(s.releaseHeldLocks == nil && changesOnlyStates(d))
 	}
 	x.leaveSerializer(false)
 	if s.proposal != nil {
 		select {
 		case <-s.proposal.Done():
-			if r, applied, err := s.first(); err == nil && r.Code == commit.Committed {
+			if r, applied, err := s.firstResult(); err == nil && r.Code == commit.Committed {
 				var v commit.Verdict
 				branch.With(func(b *commit.Block) { v = b.Resolved(resultForAttempt(&s, r)) })
 				return s.finish(v, applied)
@@ -109,20 +111,20 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *lin
 		case <-ctx.Done():
 		}
 	}
-	return s.pursue(ctx)
+	return s.decideInBackground(ctx)
 }
 
-// changesOnlyStates says that a decision writes nothing but fields of grains, whose numbers are below wire.ReminderState.
-// Only blocks read those, and see them from the submission on. Variables, reminders, events and durable calls are seen from
-// the commit on.
+// changesOnlyStates reports whether a decision writes nothing but fields of grains, whose numbers are below wire.ReminderState.
+// Only transactions read those fields, and see them from the submission on. Variables, reminders, events and durable calls are
+// visible from the commit on.
 func changesOnlyStates(d commit.Decision) bool {
 	return len(d.Ops) == 0 && !slices.ContainsFunc(d.Writes, func(w commit.Write) bool { return w.Key.State >= wire.ReminderState })
 }
 
-// completed adds what only newer formats have, if all silos know it. With Late, the operations observe the blocks that
-// commit before this one. With Call, the ledger refuses the block if the call that it is a part of was reported as aborted,
-// or was retried.
-func (x *execution) completed(d commit.Decision) commit.Decision {
+// withFormatFields sets the fields that only newer formats have, if all silos support them. With Late, the operations observe the
+// transactions that commit before this one. With Call, the ledger refuses the transaction if the call that it is part of was
+// reported as aborted, or was retried.
+func (x *execution) withFormatFields(d commit.Decision) commit.Decision {
 	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
 	if !x.call.IsZero() && x.callSilo == nil && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
 		d.Call = x.call
@@ -130,22 +132,22 @@ func (x *execution) completed(d commit.Decision) commit.Decision {
 	return d
 }
 
-// submission is a decision on its way.
+// submission is a decision in flight.
 type submission struct {
 	*execution
-	branch   *link.Branch
-	decision commit.Decision
-	release  func() // releases the locks of a block that spans ledgers; nil if they are released already
+	branch           *link.Branch
+	decision         commit.Decision
+	releaseHeldLocks func() // releases the locks of a transaction that spans ledgers; nil if they are released already
 
-	// The first try costs no goroutine. Proposal is nil if it was not made.
+	// The first proposal needs no goroutine. proposal is nil if it was not sent.
 	proposal *link.Proposal
 	sent     time.Time
 	commands int
 }
 
-// send makes the first try, and does not wait. If Config.Check refuses the decision, it sends nothing, and decide reports
+// send sends the first proposal, and does not wait. If Config.Check refuses the decision, it sends nothing, and decide reports
 // why.
-func (s *submission) send(unused *link.Proposal) {
+func (s *submission) send(proposalBuf *link.Proposal) {
 	if s.Check(s.decision) != nil {
 		return
 	}
@@ -162,29 +164,29 @@ func (s *submission) send(unused *link.Proposal) {
 		entry[0] = max(entry[0], commit.ExactFormat)
 	}
 
-	s.proposal = s.Leader.SubmitIn(unused, &link.LeaderRequest{
-		Op: link.OpPropose, Entry: entry, Locked: readsOthers(s.decision), Slack: s.slack(s.sent),
+	s.proposal = s.Leader.SubmitIn(proposalBuf, &link.LeaderRequest{
+		Op: link.OpPropose, Entry: entry, Locked: mayReadUndecided(s.decision), Slack: s.slack(s.sent),
 	})
 }
 
-// first waits for the result of the first try.
-func (s *submission) first() (commit.Result, uint64, error) {
+// firstResult waits for the result of the first proposal.
+func (s *submission) firstResult() (commit.Result, uint64, error) {
 	reply, err := s.proposal.Result()
 	if err != nil {
 		return commit.Result{}, 0, err
 	}
-	return s.result(s.sent, reply, s.commands)
+	return s.decodeResult(s.sent, reply, s.commands)
 }
 
-// pursue runs decide on a goroutine of its own, and waits for it. If ctx ends first, the verdict is InDoubt, and decide goes
-// on.
-func (s submission) pursue(ctx context.Context) commit.Verdict {
-	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
-	s.settle.Go(func() {
+// decideInBackground runs decide on a goroutine of its own, and waits for it. If ctx ends first, the verdict is InDoubt, and
+// decide continues.
+func (s submission) decideInBackground(ctx context.Context) commit.Verdict {
+	verdict := make(chan commit.Verdict, 1) // buffered, so that the only send never blocks
+	s.settleTasks.Go(func() {
 		actor.DeepStack()
-		deadline, cancel := context.WithTimeout(s.life, s.Settle)
+		settleCtx, cancel := context.WithTimeout(s.lifetimeCtx, s.Settle)
 		defer cancel()
-		verdict <- s.decide(deadline)
+		verdict <- s.decide(settleCtx)
 	})
 
 	select {
@@ -200,31 +202,31 @@ func (s submission) pursue(ctx context.Context) commit.Verdict {
 	}
 }
 
-// decide finds the outcome of the decision, and tells the participants. It takes the result of the first try, or sends the
-// decision if there was none or no log has taken it. If an answer is lost, the decision may have committed. So from then on
-// decide sends a commit.Inquire instead, until that is answered or ctx ends.
+// decide determines the outcome of the decision, and notifies the participants. It uses the result of the first proposal, or
+// sends the decision if there was no such proposal or no log has accepted it. If an answer is lost, the decision may have
+// committed. So from then on decide sends a commit.Inquire instead, until that is answered or ctx ends.
 func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 	d := s.decision
 	var cmd commit.Command = d
-	client := d.Attempt.ID.Client // of the id that cmd is about
+	client := d.Attempt.ID.Client // the client number of the id that cmd refers to
 	var applied uint64
-	var wrong error // why the decision must not be submitted
+	var checkErr error // why the decision must not be submitted
 	if s.proposal == nil {
-		wrong = s.check(ctx, d)
+		checkErr = s.check(ctx, d)
 	}
 
-	for tries := 0; ; tries++ {
-		pause(ctx, tries)
+	for round := 0; ; round++ {
+		sleepBeforeRetry(ctx, round)
 		var r commit.Result
-		err := wrong
-		tried := wrong != nil
-		if tries == 0 && s.proposal != nil {
-			r, applied, err = s.first()
-			tried = !errors.Is(err, wire.ErrNotExecuted)
+		err := checkErr
+		hasResult := checkErr != nil
+		if round == 0 && s.proposal != nil {
+			r, applied, err = s.firstResult()
+			hasResult = !errors.Is(err, wire.ErrNotExecuted)
 		}
 
-		if !tried {
-			r, applied, err = s.append(ctx, cmd, s.confirm(client)...)
+		if !hasResult {
+			r, applied, err = s.proposeWith(ctx, cmd, s.confirmCommands(client)...)
 		}
 
 		s.branch.With(func(b *commit.Block) {
@@ -233,17 +235,18 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 				v = b.Resolved(resultForAttempt(s, r))
 			case err == nil:
 				v = b.Resolved(r)
-			case b.Phase() == commit.Submitted && (wrong != nil || errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrDenied)):
-				// The log never takes it. That is final for the block, and not lost. A question that is refused says nothing.
+			case b.Phase() == commit.Submitted && (checkErr != nil || errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrDenied)):
+				// The log will never accept the decision. That is a final failure of the transaction, and not a lost answer. In
+				// contrast, a refused inquiry says nothing about the outcome.
 				v = b.Resolved(commit.Result{Code: commit.Invalid, Attempt: b.Attempt()})
 				v.Err = err
-			case errors.Is(err, wire.ErrNotExecuted) && b.Phase() == commit.Submitted && !s.faults.doubtAll.On():
-				// No log has taken it, at no time: that is an abort, and no doubt.
+			case errors.Is(err, wire.ErrNotExecuted) && b.Phase() == commit.Submitted && !s.faults.treatUnsubmittedAsInDoubt.On():
+				// No log has ever accepted the decision, so the transaction is aborted, and not in doubt.
 				b.NotSubmitted()
 				v = b.Abandon(err)
 			case ctx.Err() != nil:
 				v = b.GiveUp(err)
-			case s.faults.loseIsAborted.On():
+			case s.faults.treatLostAsAborted.On():
 				v = b.Resolved(commit.Result{Code: commit.Refused, Attempt: b.Attempt()})
 			default:
 				v = b.Lost()
@@ -262,10 +265,10 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 	return s.finish(v, applied)
 }
 
-// finish tells the participants a verdict, and returns it.
+// finish notifies the participants of a verdict, and returns it.
 func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
-	if s.release != nil {
-		s.release()
+	if s.releaseHeldLocks != nil {
+		s.releaseHeldLocks()
 	}
 
 	n := link.Notice{Attempt: s.branch.Holder.Attempt}
@@ -279,22 +282,22 @@ func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
 		n.Kind = link.NoticeLost
 	case v.Action == commit.Answer && v.Committed:
 		n.Kind = link.NoticeCommitted
-		s.changes(s.decision, applied)
+		s.recordVariableChanges(s.decision, applied)
 	default:
 		n.Kind = link.NoticeAborted
 		n.Stale = v.Stale
 	}
-	s.end(s.branch, n)
+	s.endAttempt(s.branch, n)
 	return v
 }
 
-// changes notes at which position a decision has changed variables.
-func (x *execution) changes(d commit.Decision, pos uint64) {
+// recordVariableChanges records the position at which a decision has changed variables.
+func (x *execution) recordVariableChanges(d commit.Decision, pos uint64) {
 	if len(d.Ops) == 0 || pos == 0 {
 		return
 	}
 
-	raise(&x.changed, pos)
+	storeMax(&x.variablesChangedPos, pos)
 	for _, o := range d.Ops {
 		x.Committed(o.Variable, pos)
 		if x.guest != nil {

@@ -11,9 +11,9 @@ import (
 )
 
 // A retry of a call takes over the call's id (Coordinator.Resume), although the first execution may still be running. That
-// execution normally learns of it when it submits a decision. But a grain that has seen the retry refuses all its attempts, so
-// it may never get that far. It would then repeat them until its deadline, and keep its grain's turn from all younger
-// transactions. So an execution whose attempts keep being refused asks the ledger.
+// execution normally learns of it when it submits a decision. But a grain that has seen the retry refuses all attempts of the
+// first execution, which may therefore never get that far. It would then repeat them until its deadline, and keep its grain's
+// turn from all younger transactions. So an execution whose attempts keep being refused asks the ledger.
 
 const (
 	// takeoverAttempts is the number of attempts per inquiry. Each inquiry costs an entry in every ledger.
@@ -22,15 +22,15 @@ const (
 	takeoverTimeout = time.Second
 )
 
-// checkTakeover returns the verdict of an abandoned attempt: v, unless the ledger says that no further attempt can commit.
+// checkTakeover returns the verdict of an abandoned attempt: v, unless the ledger reports that no further attempt can commit.
 func checkTakeover(ctx context.Context, x *execution, v commit.Verdict) commit.Verdict {
-	if !x.hasCallID || x.opener == nil || !errors.Is(v.Err, wire.ErrAborted) || (x.tries+1)%takeoverAttempts != 0 {
+	if !x.hasCallID || x.opener == nil || !errors.Is(v.Err, wire.ErrAborted) || (x.retries+1)%takeoverAttempts != 0 {
 		return v
 	}
 
-	x.blockMu.Lock()
-	abandoned := x.block.Attempt()
-	x.blockMu.Unlock()
+	x.txnMu.Lock()
+	abandoned := x.txn.Attempt()
+	x.txnMu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, takeoverTimeout)
 	defer cancel()
@@ -41,9 +41,9 @@ func checkTakeover(ctx context.Context, x *execution, v commit.Verdict) commit.V
 		return v
 	}
 
-	x.blockMu.Lock()
-	defer x.blockMu.Unlock()
+	x.txnMu.Lock()
+	defer x.txnMu.Unlock()
 
-	x.block.Lost() // a forgotten outcome is in doubt, because the retry may have committed
-	return x.block.Resolved(r)
+	x.txn.Lost() // a forgotten outcome is in doubt, because the retry may have committed
+	return x.txn.Resolved(r)
 }

@@ -15,21 +15,22 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Open calls check before pebble sees the directory. Pebble would silently lose data after some kinds of damage: a broken
-// end of a log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with the marks
-// that were noted at each sync (pebblefs.go), and looks for the files that must be there.
+// Open calls check before pebble sees the directory. Pebble would silently lose data after some kinds of damage: a broken end of
+// a log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with the marks that were
+// recorded at each sync (pebblefs.go), and looks for the files that must be there.
 
-// SyncedFile holds the marks of pebble's logs and manifests. Pebble itself takes a damaged record at their end for
-// one that a crash cut short, and forgets it and, of a manifest, the tables that it names.
+// SyncedFile is the name of the file that holds the marks of pebble's logs and manifests. Pebble itself mistakes a damaged record
+// at their end for one that a crash cut short. It drops that record, and in the case of a manifest also the tables that the
+// record names.
 const SyncedFile = "synced"
 
 func isLog(name string) bool { return strings.HasSuffix(name, ".log") }
 
-// hasRecords says whether pebble writes records to a file, one after the other, which it reads up to the first that is not
-// whole. Its tables have checksums that it compares by itself.
+// hasRecords reports whether a file is a sequence of records, which pebble reads up to the first incomplete one. Tables are
+// different: they have checksums, which pebble verifies itself.
 func hasRecords(name string) bool { return isLog(name) || strings.HasPrefix(name, "MANIFEST-") }
 
-// followsLog says whether pebble makes a file only after its first log.
+// followsLog reports whether pebble creates a file only after its first log.
 func followsLog(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasPrefix(name, "OPTIONS-")
 }
@@ -40,20 +41,20 @@ func numberOf(name string) uint64 {
 	return number
 }
 
-// check finds what is damaged or missing. Pebble itself notices a missing manifest or table. Without the marker that names
-// the manifest it would begin a new database and remove the old one, and without a log it would go on as if that were empty.
-// A missing log counts only if the manifest still needs it.
+// check detects damaged and missing files. Pebble itself notices a missing manifest or table. But without the marker that names
+// the manifest, it would begin a new database and remove the old one, and without a log it would continue as if the log were
+// empty. A missing log is an error only if the manifest still needs it.
 func (d *FS) check() error {
 	names, err := d.FS.List(d.dir)
 	if err != nil {
 		return err
 	}
 
-	// Compare each marked file with its mark (d.synced). Those that are gone are judged below.
-	var lost []string
-	for _, name := range slices.Sorted(slices.Values(d.synced.All())) {
+	// Compare each marked file with its mark. The missing files are examined below.
+	var missing []string
+	for _, name := range slices.Sorted(slices.Values(d.marks.All())) {
 		if err := d.compare(name); errors.Is(err, fs.ErrNotExist) {
-			lost = append(lost, name)
+			missing = append(missing, name)
 		} else if err != nil {
 			return err
 		}
@@ -73,8 +74,8 @@ func (d *FS) check() error {
 		return errors.New("the file marker.format-version.* is missing")
 	}
 
-	lost = slices.DeleteFunc(lost, func(name string) bool { return !isLog(name) })
-	if len(lost) > 0 {
+	missing = slices.DeleteFunc(missing, func(name string) bool { return !isLog(name) })
+	if len(missing) > 0 {
 		var first uint64
 		if found.Exists {
 			first, err = d.firstLog(found.ManifestFilename)
@@ -83,16 +84,17 @@ func (d *FS) check() error {
 			}
 		}
 
-		// A log before first is no loss: pebble has removed it, and the power was cut before its mark was dropped.
-		for _, name := range lost {
+		// A log before first is not a loss: pebble has removed it, and the power was cut before its mark was dropped.
+		for _, name := range missing {
 			if numberOf(name) >= first {
 				return fmt.Errorf("%s, which holds the newest writes, is missing", name)
 			}
 		}
 	}
 
-	// Earlier releases left no marks, so a directory without any log is judged by its other files. Pebble opens in this
-	// order: a new manifest, a log, an options file. Options that are newer than the manifest show that there was a log.
+	// Earlier releases left no marks, so a directory without any log is judged by its other files. When pebble opens a database,
+	// it creates in this order: a new manifest, a log, an options file. An options file that is newer than the manifest shows
+	// that there was a log.
 	if !hasLog && numberOf(d.FS.PathBase(found.OptionsFilename)) > numberOf(d.FS.PathBase(found.ManifestFilename)) {
 		return errors.New("the files *.log, which hold the newest writes, are missing")
 	}
@@ -107,7 +109,7 @@ func (d *FS) compare(name string) error {
 		return err
 	}
 
-	mark := d.synced.Of(name)
+	mark := d.marks.Of(name)
 	h := xxh3.New()
 	n, err := io.CopyN(h, f, mark.End)
 	err = errors.Join(err, f.Close())
@@ -121,13 +123,13 @@ func (d *FS) compare(name string) error {
 	return nil
 }
 
-// A record of a manifest may begin with these two fields, in this order. The form is LevelDB's.
+// A record of a manifest may begin with these two fields, in this order. The format is LevelDB's.
 const (
 	tagComparer = 1 // a length and a name
 	tagFirstLog = 2 // a number
 )
 
-// firstLog returns the number of the oldest log whose writes are not in tables yet. Pebble does not tell it.
+// firstLog returns the number of the oldest log whose writes are not in tables yet. Pebble does not expose that number.
 func (d *FS) firstLog(manifest string) (first uint64, err error) {
 	f, err := d.FS.Open(manifest)
 	if err != nil {

@@ -11,7 +11,8 @@ func Damage(i pebble.DataCorruptionInfo) error {
 	return fmt.Errorf("%s is damaged: %w", i.Path, i.Details)
 }
 
-// Explain replaces pebble's error about a damaged file, whose text has a placeholder for the file's name. Others stay as they are.
+// Explain replaces pebble's error about a damaged file, whose text has a placeholder for the file's name. Other errors are
+// returned unchanged.
 func Explain(err error) error {
 	if i := pebble.ExtractDataCorruptionInfo(err); i != nil {
 		return Damage(*i)

@@ -14,54 +14,53 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// FS is the file system of one database: one that never fails while it is written.
+// FS is the file system of one database. It hides write failures from pebble.
 //
-// Pebble ends the process when it cannot write its log, sync the directory of a new one, or close the old
-// one (rotateWAL panics while its own mutex is unlocked, which no recover mends), and it tries a failed
-// flush again without a pause. So the first failure is noted, and from then on what
-// pebble writes is forgotten: new files are made in memory, old ones stay as they are, nothing is removed.
-// The owner acknowledges nothing any more, because it looks at [FS.Err] after pebble said that all is well;
-// and since nothing reaches the disk after the failure, what is found there when the database is opened again
-// is what was written up to some moment, and all that was acknowledged.
+// Pebble ends the process when it cannot write its log, sync the directory of a new log, or close the old log (rotateWAL panics
+// while its own mutex is unlocked, which no recover can repair). It also retries a failed flush without any delay. So FS records
+// the first failure, and from then on discards what pebble writes: new files are created in memory, old files stay as they are,
+// and nothing is removed. The owner acknowledges nothing more, because it checks [FS.Err] after pebble has reported success.
+// Nothing reaches the disk after the failure. So when the database is opened again, the disk contains what was written up to some
+// moment, which includes everything that was acknowledged.
 //
-// The last steps of pebble.Open must not fail either: it would return without stopping its background work, which then
-// panics. They rename a file and list the directory.
+// The last steps of pebble.Open, which rename a file and list the directory, must not fail either. pebble.Open would return
+// without stopping its background work, which then panics.
 //
-// Failures to read, to lock and to make the directory are pebble's to handle, and told to it.
+// Failures to read, to lock and to create the directory are returned to pebble, which handles them.
 type FS struct {
 	vfs.FS
-	on      vfs.FS // what Open was given
-	dir     string
-	memory  vfs.FS      // holds what is made after the failure
-	synced  *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
-	failure atomic.Pointer[error]
-	tell    func(error)
-	purges  atomic.Int32 // calls of Purge.Run that are under way; meanwhile no log is reused
+	inner     vfs.FS // the file system that was passed to Open
+	dir       string
+	memory    vfs.FS      // holds the files that are created after the failure
+	marks     *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
+	failure   atomic.Pointer[error]
+	onFailure func(error)
+	purges    atomic.Int32 // the running calls of Purge.Run; no log is reused while there are any
 }
 
-// Open returns the file system for the database in a directory, which must be there. It fails if a file is damaged or missing,
-// and changes nothing. Tell is told of the first failure from then on.
-func Open(on vfs.FS, dir string, tell func(error)) (*FS, error) {
-	d := &FS{FS: on, on: on, dir: dir, memory: vfs.NewMem(), synced: disk.OpenMarks(on, on.PathJoin(dir, SyncedFile)), tell: tell}
+// Open returns the file system for the database in a directory, which must exist. It fails if a file is damaged or missing, and
+// changes nothing. From then on, onFailure is called with the first failure.
+func Open(fsys vfs.FS, dir string, onFailure func(error)) (*FS, error) {
+	d := &FS{FS: fsys, inner: fsys, dir: dir, memory: vfs.NewMem(), marks: disk.OpenMarks(fsys, fsys.PathJoin(dir, SyncedFile)), onFailure: onFailure}
 	if err := d.check(); err != nil {
 		return nil, err
 	}
 
-	d.FS = lister{on, d} // The check above must see a failure.
+	d.FS = lister{fsys, d} // Set only now, because the check above must see a failure to list.
 	return d, d.memory.MkdirAll(dir, 0o755)
 }
 
-// Close is called after the database was closed.
-func (d *FS) Close() error { return d.synced.Close() }
+// Close must be called after the database has been closed.
+func (d *FS) Close() error { return d.marks.Close() }
 
-// Fail notes why nothing more becomes durable. The first reason counts.
+// Fail records an error after which nothing more becomes durable. Only the first error is kept.
 func (d *FS) Fail(err error) {
 	if d.failure.CompareAndSwap(nil, &err) {
-		d.tell(err)
+		d.onFailure(err)
 	}
 }
 
-// Err is why nothing more becomes durable, or nil.
+// Err returns the error after which nothing more becomes durable, or nil.
 func (d *FS) Err() error {
 	if err := d.failure.Load(); err != nil {
 		return *err
@@ -69,57 +68,57 @@ func (d *FS) Err() error {
 	return nil
 }
 
-// isTable says whether pebble can make a file anew if it cannot be written.
+// isTable reports whether a file is a table or a blob file, which pebble can create again if writing it fails.
 func isTable(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
 }
 
-// tablePause is the time between two tries to create a table.
-const tablePause = 100 * time.Millisecond
+// tableRetryDelay is the delay between two attempts to create a table.
+const tableRetryDelay = 100 * time.Millisecond
 
-// writes wraps a file that pebble will write from its beginning. For a log or a manifest it starts a checksum for its marks.
-func (d *FS) writes(f vfs.File, name string) *written {
-	w := &written{File: f, disk: d, name: name}
+// wrapForWriting wraps a file that pebble will write from its beginning. For a log or a manifest it starts a checksum for its marks.
+func (d *FS) wrapForWriting(f vfs.File, name string) *writableFile {
+	w := &writableFile{File: f, disk: d, name: name}
 	if base := d.FS.PathBase(name); hasRecords(base) {
 		w.log, w.sum = base, xxh3.New()
 	}
 	return w
 }
 
-// renew forgets the mark of a file that pebble writes anew, as after a crash during the creation of a database.
-func (d *FS) renew(name string) {
+// dropMark forgets the mark of a file that pebble rewrites from scratch, as after a crash during the creation of a database.
+func (d *FS) dropMark(name string) {
 	if !d.failed() {
-		if err := d.synced.Renew(d.FS.PathBase(name)); err != nil {
-			d.note("drop the mark of", name, err)
+		if err := d.marks.Renew(d.FS.PathBase(name)); err != nil {
+			d.noteFailure("drop the mark of", name, err)
 		}
 	}
 }
 
 func (d *FS) failed() bool { return d.Err() != nil }
 
-// note notes the failure of an operation.
-func (d *FS) note(what, name string, err error) {
-	d.Fail(fmt.Errorf("%s %s: %w", what, name, err))
+// noteFailure records the failure of an operation.
+func (d *FS) noteFailure(op, name string, err error) {
+	d.Fail(fmt.Errorf("%s %s: %w", op, name, err))
 }
 
 // Unwrap implements vfs.FS.
-func (d *FS) Unwrap() vfs.FS { return d.on }
+func (d *FS) Unwrap() vfs.FS { return d.inner }
 
 // Create implements vfs.FS.
 func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	d.renew(name)
+	d.dropMark(name)
 	if !d.failed() {
 		f, err := d.FS.Create(name, c)
 		if err == nil {
-			return d.writes(f, name), nil
+			return d.wrapForWriting(f, name), nil
 		}
 
 		if isTable(name) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) {
-			time.Sleep(tablePause) // too many files are open, which may pass: pebble tries again
+			time.Sleep(tableRetryDelay) // too many files are open, which may be temporary; pebble tries again
 			return nil, err
 		}
 
-		d.note("create", name, err)
+		d.noteFailure("create", name, err)
 	}
 
 	return d.memory.Create(name, c)
@@ -127,22 +126,22 @@ func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 
 // ReuseForWrite implements vfs.FS.
 func (d *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if d.purges.Load() > 0 { // the end of a reused log has old records
+	if d.purges.Load() > 0 { // the end of a reused log would contain old records
 		if err := d.Remove(old); err != nil {
-			d.note("remove", old, err)
+			d.noteFailure("remove", old, err)
 		}
 		return d.Create(name, c)
 	}
 
-	d.renew(name)
+	d.dropMark(name)
 	if !d.failed() {
-		d.synced.Drop(d.FS.PathBase(old))
+		d.marks.Drop(d.FS.PathBase(old))
 		f, err := d.FS.ReuseForWrite(old, name, c)
 		if err == nil {
-			return d.writes(f, name), nil
+			return d.wrapForWriting(f, name), nil
 		}
 
-		d.note("rename", old, err)
+		d.noteFailure("rename", old, err)
 	}
 
 	return d.memory.Create(name, c)
@@ -153,9 +152,9 @@ func (d *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOp
 	if !d.failed() {
 		f, err := d.FS.OpenReadWrite(name, c, o...)
 		if err == nil {
-			return &written{File: f, disk: d, name: name}, nil
+			return &writableFile{File: f, disk: d, name: name}, nil
 		}
-		d.note("open", name, err)
+		d.noteFailure("open", name, err)
 	}
 
 	return d.memory.OpenReadWrite(name, c, o...)
@@ -167,7 +166,7 @@ func (d *FS) OpenDir(name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &written{File: f, disk: d, name: name}, nil
+	return &writableFile{File: f, disk: d, name: name}, nil
 }
 
 // Open implements vfs.FS.
@@ -192,7 +191,7 @@ func (d *FS) Stat(name string) (vfs.FileInfo, error) {
 	return d.FS.Stat(name)
 }
 
-// Link implements vfs.FS. After a failure it works in memory, and says that it did it.
+// Link implements vfs.FS. After a failure it works in memory, and reports success.
 func (d *FS) Link(old, name string) error {
 	if d.failed() {
 		_ = d.memory.Link(old, name)
@@ -201,49 +200,49 @@ func (d *FS) Link(old, name string) error {
 	return d.FS.Link(old, name)
 }
 
-// Rename implements vfs.FS. After a failure it works in memory, and says that it did it.
+// Rename implements vfs.FS. After a failure it works in memory, and reports success.
 func (d *FS) Rename(old, name string) error {
 	if !d.failed() {
 		err := d.FS.Rename(old, name)
 		if err == nil {
 			return nil
 		}
-		d.note("rename", old, err)
+		d.noteFailure("rename", old, err)
 	}
 
 	_ = d.memory.Rename(old, name)
 	return nil
 }
 
-// lister is the file system below an FS. List is its method, so that it stays in the method set of an FS value.
+// lister is the file system that an FS embeds. List is defined on it, so that List stays in the method set of an FS value.
 type lister struct {
 	vfs.FS
 	disk *FS
 }
 
-// List notes a failure to list the database's directory, and then lists what is in memory.
+// List records a failure to list the database's directory, and in that case lists the files in memory instead.
 func (l lister) List(dir string) ([]string, error) {
 	names, err := l.FS.List(dir)
 	if err != nil && dir == l.disk.dir {
-		l.disk.note("list", dir, err)
+		l.disk.noteFailure("list", dir, err)
 		return l.disk.memory.List(dir)
 	}
 
 	return names, err
 }
 
-// Remove implements vfs.FS. After a failure it works in memory, and says that it did it.
+// Remove implements vfs.FS. After a failure it works in memory, and reports success.
 func (d *FS) Remove(name string) error {
 	if d.failed() {
 		_ = d.memory.Remove(name)
 		return nil
 	}
 
-	d.synced.Drop(d.FS.PathBase(name))
+	d.marks.Drop(d.FS.PathBase(name))
 	return d.FS.Remove(name)
 }
 
-// RemoveAll implements vfs.FS. After a failure it works in memory, and says that it did it.
+// RemoveAll implements vfs.FS. After a failure it works in memory, and reports success.
 func (d *FS) RemoveAll(name string) error {
 	if d.failed() {
 		_ = d.memory.RemoveAll(name)
@@ -252,26 +251,26 @@ func (d *FS) RemoveAll(name string) error {
 	return d.FS.RemoveAll(name)
 }
 
-// written is a file that pebble writes, or a directory that it syncs.
-type written struct {
+// writableFile is a file that pebble writes, or a directory that it syncs.
+type writableFile struct {
 	vfs.File
 	disk *FS
 	name string
 
-	log string       // its base name if it is a log or a manifest; else ""
-	sum *xxh3.Hasher // of the first end bytes; nil unless log is set
+	log string       // its base name if it is a log or a manifest, and otherwise ""
+	sum *xxh3.Hasher // the checksum of the first end bytes; nil unless log is set
 	end int64
 }
 
-// do runs an operation unless the disk has failed, and returns the error that pebble is to see. Pebble sees a failure only
-// for a table: it would read the table later, and can make it anew, in memory.
-func (f *written) do(what string, operation func() error) error {
+// do runs an operation unless the disk has failed, and returns the error that pebble should see. Pebble sees a failure only for a
+// table, because it would read the table later, and can create it again in memory.
+func (f *writableFile) do(op string, operation func() error) error {
 	if !f.disk.failed() {
 		err := operation()
 		if err == nil {
 			return nil
 		}
-		f.disk.note(what, f.name, err)
+		f.disk.noteFailure(op, f.name, err)
 	}
 
 	if isTable(f.name) {
@@ -281,7 +280,7 @@ func (f *written) do(what string, operation func() error) error {
 	return nil
 }
 
-func (f *written) Write(b []byte) (int, error) {
+func (f *writableFile) Write(b []byte) (int, error) {
 	if f.sum != nil { // hash first, because File.Write may change b
 		_, _ = f.sum.Write(b)
 		f.end += int64(len(b))
@@ -297,7 +296,7 @@ func (f *written) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (f *written) WriteAt(b []byte, offset int64) (int, error) {
+func (f *writableFile) WriteAt(b []byte, offset int64) (int, error) {
 	if err := f.do("write", func() error {
 		_, err := f.File.WriteAt(b, offset)
 		return err
@@ -308,24 +307,26 @@ func (f *written) WriteAt(b []byte, offset int64) (int, error) {
 	return len(b), nil
 }
 
-func (f *written) Sync() error { return f.do("sync", func() error { return f.mark(f.File.Sync()) }) }
-func (f *written) SyncData() error {
-	return f.do("sync", func() error { return f.mark(f.File.SyncData()) })
+func (f *writableFile) Sync() error {
+	return f.do("sync", func() error { return f.updateMark(f.File.Sync()) })
+}
+func (f *writableFile) SyncData() error {
+	return f.do("sync", func() error { return f.updateMark(f.File.SyncData()) })
 }
 
-// mark notes what is durable after a sync.
-func (f *written) mark(err error) error {
+// updateMark records how much of the file is durable after a sync. It returns err, the result of that sync.
+func (f *writableFile) updateMark(err error) error {
 	if err == nil && f.sum != nil {
-		f.disk.synced.Set(f.log, disk.Mark{End: f.end, Sum: f.sum.Sum64()})
+		f.disk.marks.Set(f.log, disk.Mark{End: f.end, Sum: f.sum.Sum64()})
 	}
 	return err
 }
 
-func (f *written) SyncTo(n int64) (full bool, err error) {
+func (f *writableFile) SyncTo(n int64) (full bool, err error) {
 	err = f.do("sync", func() (err error) {
 		full, err = f.File.SyncTo(n)
 		if full {
-			err = f.mark(err)
+			err = f.updateMark(err)
 		}
 		return err
 	})
@@ -333,19 +334,19 @@ func (f *written) SyncTo(n int64) (full bool, err error) {
 	return full, err
 }
 
-// Stat hides a failure for a log too, because pebble asks for the size of one that it reuses.
-func (f *written) Stat() (vfs.FileInfo, error) {
+// Stat hides a failure for a log too, because pebble asks for the size of a log that it reuses.
+func (f *writableFile) Stat() (vfs.FileInfo, error) {
 	info, err := f.File.Stat()
 	if err != nil && f.log != "" {
-		f.disk.note("stat", f.name, err)
+		f.disk.noteFailure("stat", f.name, err)
 		return f.disk.memory.Stat(f.disk.dir) // The size only goes into pebble's metrics.
 	}
 
 	return info, err
 }
 
-// Close closes the file whatever has failed.
-func (f *written) Close() error {
+// Close closes the file even after a failure.
+func (f *writableFile) Close() error {
 	err := f.File.Close()
 	return f.do("close", func() error { return err })
 }

@@ -17,23 +17,24 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// driver is the I/O around device.Friends, as edge.Node is around device.Machine. The node calls it through circle.Driver.
-// After each step, Act queues the messages for friends, and starts a goroutine for each request to the silo. Incoming
-// messages and answers enter through circle.Node.Step, which takes the node's lock.
+// driver does the I/O for device.Friends, as edge.Node does for device.Machine. The node calls it through circle.Driver. After
+// each step, Act queues the messages for friends, and starts a goroutine for each request to the silo. Incoming messages and
+// answers enter through circle.Node.Step, which takes the node's lock.
 //
-// device.Friends makes all decisions. It is embedded, so it supplies the methods of circle.Driver that are missing here. Its
-// Take returns what to do: Sends are messages for friends, Ended are connections whose certificate has ended, and Asks are
-// requests to the silo. A peer is another device of the same principal. Peers pass on the changes of friends, so they get a
-// link too.
+// device.Friends makes all decisions. It is embedded, so it supplies the methods of circle.Driver that are not defined here. Its
+// Take method returns the effects to carry out: Sends are messages for friends, Ended are connections whose certificate is no
+// longer valid, and Asks are requests to the silo. A peer is another device of the same principal. Peers forward the changes of
+// friends, so they get a link too.
 
-// Config bounds what friends take of a device. The zero value works.
+// Config limits the resources that friends can use on a device. The zero value works.
 type Config struct {
-	// MaxBytes bounds the changes of friends that the node keeps, apart from edge.Config.MaxPending. One principal gets a quarter.
-	// A small change counts about 800 bytes. What finds no room stays with its author. Default 32 MiB.
+	// MaxBytes limits the total size of the friends' changes that the node keeps, separately from edge.Config.MaxPending. One
+	// principal may use a quarter of it. A small change counts as about 800 bytes. Changes that do not fit stay with their
+	// author. Default 32 MiB.
 	MaxBytes int
 }
 
-// Enable returns the value for edge.Config.Friends. Several nodes may use the same.
+// Enable returns the value for edge.Config.Friends. Several nodes may share one value.
 func Enable(c Config) *edge.Friends {
 	if c.MaxBytes <= 0 {
 		c.MaxBytes = 32 << 20
@@ -49,22 +50,23 @@ func Enable(c Config) *edge.Friends {
 type driver struct {
 	*device.Friends
 	node        circle.Node
-	silo        *session.Session // the last session with a silo
+	silo        *session.Session // the most recent session with a silo
 	links       map[device.PeerID]link
-	met         device.PeerID                     // counts the connections to friends, for their ids
+	friendCount device.PeerID                     // counts the connections to friends, to assign their ids
 	credentials atomic.Pointer[grant.Credentials] // as of the last Act, for callers without the node's lock
 }
 
-// link is the session with a friend or a peer. put queues a message on it, and does not wait.
+// link is the session with a friend or a peer. enqueue queues a message on it, and does not wait.
 type link struct {
 	session *session.Session
-	put     func([]byte)
+	enqueue func([]byte)
 }
 
 const (
-	// askTime bounds a request to a silo, which gives up earlier. A megabyte takes that long over a poor link.
-	askTime = 2 * time.Minute
-	// maxMessage is more than an honest friend sends at once.
+	// requestTimeout limits a request to a silo, which itself times out earlier. A megabyte can take this long over a poor
+	// connection.
+	requestTimeout = 2 * time.Minute
+	// maxMessage is larger than any message that an honest friend sends.
 	maxMessage = 4 << 20
 )
 
@@ -76,7 +78,7 @@ func (d *driver) Act() {
 
 	for _, s := range effects.Sends {
 		if l, ok := d.links[s.To]; ok {
-			l.put(s.Message.Append(nil))
+			l.enqueue(s.Message.Append(nil))
 		}
 	}
 
@@ -87,14 +89,14 @@ func (d *driver) Act() {
 	}
 
 	for _, a := range effects.Asks {
-		go d.ask(d.silo, a, a.Request.Append(nil)) // it ends with the session
+		go d.sendRequest(d.silo, a, a.Request.Append(nil)) // the goroutine ends when the session ends, at the latest
 	}
 }
 
-// ask sends one request to the silo, and gives the answer or the error to device.Friends. An answer counts only in the
-// session in which it was asked for.
-func (d *driver) ask(s *session.Session, a *device.Ask, request []byte) {
-	ctx, cancel := context.WithTimeout(s.Context(), askTime)
+// sendRequest sends one request to the silo, and passes the answer or the error to device.Friends. It ignores the answer if the
+// session has ended in the meantime.
+func (d *driver) sendRequest(s *session.Session, a *device.Ask, request []byte) {
+	ctx, cancel := context.WithTimeout(s.Context(), requestTimeout)
 	defer cancel()
 
 	var answer friend.Answer
@@ -110,7 +112,7 @@ func (d *driver) ask(s *session.Session, a *device.Ask, request []byte) {
 	})
 }
 
-// Attach takes a session with a silo. The silo's only notification says that it has a new list of revocations.
+// Attach registers a session with a silo. The silo's only notification announces that it has a new list of revocations.
 func (d *driver) Attach(s *session.Session) {
 	d.silo = s
 	s.HandleNotify(session.ServiceFriends, func([]byte) error {
@@ -119,19 +121,21 @@ func (d *driver) Attach(s *session.Session) {
 	})
 }
 
-func (d *driver) Meet(id device.PeerID, s *session.Session) (leave func()) { return d.meet(id, s, nil) }
+func (d *driver) Meet(id device.PeerID, s *session.Session) (detach func()) {
+	return d.addLink(id, s, nil)
+}
 
-// meet passes the friend messages of a session to device.Friends. who is nil for a peer. The caller holds the node's lock,
-// and leave takes it itself.
-func (d *driver) meet(id device.PeerID, s *session.Session, who *grant.Certificate) (leave func()) {
+// addLink routes the friend messages of a session to device.Friends. cert is nil for a peer. The caller holds the node's lock,
+// and detach acquires that lock itself.
+func (d *driver) addLink(id device.PeerID, s *session.Session, cert *grant.Certificate) (detach func()) {
 	d.links[id] = link{s, d.node.Line(s)}
 	s.HandleNotify(session.ServiceFriends, func(b []byte) error {
 		message, err := friend.DecodeMessage(b)
-		var pause time.Duration
+		var delay time.Duration
 		if err == nil {
 			d.node.Step(func(*device.Machine) {
 				err = d.Receive(id, message)
-				pause = d.Pause(id, len(b))
+				delay = d.Pause(id, len(b))
 			})
 		}
 
@@ -140,14 +144,14 @@ func (d *driver) meet(id device.PeerID, s *session.Session, who *grant.Certifica
 			return err
 		}
 
-		if pause > 0 { // the connection's buffers fill, and hold the friend back
-			backoff.Sleep(s.Context(), pause)
+		if delay > 0 { // backpressure: the connection's buffers fill up, which slows the friend down
+			backoff.Sleep(s.Context(), delay)
 		}
 
 		return nil
 	})
 
-	d.Friends.Meet(id, who)
+	d.Friends.Meet(id, cert)
 	return func() {
 		d.node.Step(func(*device.Machine) {
 			delete(d.links, id)
@@ -156,17 +160,17 @@ func (d *driver) meet(id device.PeerID, s *session.Session, who *grant.Certifica
 	}
 }
 
-// firstFriend is above the ids that the node gives to its peers.
-const firstFriend device.PeerID = 1 << 63
+// firstFriendID is above the ids that the node gives to its peers.
+const firstFriendID device.PeerID = 1 << 63
 
-func (d *driver) ServeFriend(ctx context.Context, c session.Conn, who grant.Certificate) {
+func (d *driver) ServeFriend(ctx context.Context, c session.Conn, cert grant.Certificate) {
 	s := session.New(c, session.Config{MaxMessage: maxMessage})
-	var leave func()
+	var detach func()
 	d.node.Step(func(*device.Machine) {
-		d.met++
-		leave = d.meet(firstFriend+d.met, s, &who)
+		d.friendCount++
+		detach = d.addLink(firstFriendID+d.friendCount, s, &cert)
 	})
-	defer leave()
+	defer detach()
 
 	s.Start()
 	select {
@@ -184,10 +188,10 @@ func (d *driver) Admit(other circle.Driver, now time.Time) (grant.Certificate, e
 		return grant.Certificate{}, errors.New("a node has no certificate for friends. Call Share while it is online")
 	}
 
-	who, err := own.Check(theirs.Prove(own.Public), own.Public, now.UnixNano())
+	cert, err := own.Check(theirs.Prove(own.Public), own.Public, now.UnixNano())
 	if err != nil {
-		return who, fmt.Errorf("%q refuses the certificate of %q: %w", own.Principal(), theirs.Principal(), err)
+		return cert, fmt.Errorf("%q refuses the certificate of %q: %w", own.Principal(), theirs.Principal(), err)
 	}
 
-	return who, nil
+	return cert, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/makiuchi-d/gozxing/qrcode"
 )
 
-// ErrNoCode says that a picture shows no QR code that can be read.
+// ErrNoCode means that a picture shows no QR code that can be read.
 var ErrNoCode = errors.New("the picture shows no QR code: hold the camera still, with the whole code in view")
 
 // SVG returns a text as a QR code, black on white and with its margin. The picture scales to any size. It fails if the text is
@@ -36,8 +36,8 @@ func SVG(text string) (string, error) {
 		`<rect width="%[1]d" height="%[1]d" fill="#fff"/><path d="%[2]s"/></svg>`, code.GetWidth(), &squares), nil
 }
 
-// Read returns the text of the QR code in a picture, or [ErrNoCode]. The code may be turned, or seen at an angle. Some pictures of
-// a good code fail, so try each frame of a camera.
+// Read returns the text of the QR code in a picture, or [ErrNoCode]. The code may be rotated, or seen at an angle. Some pictures
+// of a valid code fail, so try each frame of a camera.
 func Read(picture image.Image) (string, error) {
 	if picture.Bounds().Empty() {
 		return "", ErrNoCode

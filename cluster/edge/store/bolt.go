@@ -14,11 +14,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// The file has one bucket. Its keys have a prefix, because bbolt has no empty key. Its values begin with a checksum.
+// The file has one bucket. Its keys have a prefix, because bbolt does not allow an empty key. Its values begin with a checksum.
 // The bucket's sequence number holds the sum of the weights of all values, so a load notices when a record is missing.
 var bucket = []byte("records")
 
-const prefix = "r"
+const keyPrefix = "r"
 
 // bolt is the native Store: one bbolt file, which Open (bolt_open.go) has checked. bbolt has no checksums on its data, so
 // this type adds them.
@@ -27,13 +27,13 @@ type bolt struct {
 
 	mu      sync.Mutex
 	db      *bbolt.DB    // nil when closed
-	release func() error // unlocks and closes the file without bbolt
+	release func() error // unlocks and closes the file without going through bbolt
 	damage  error        // the first DamagedError; all later loads and writes return it
 }
 
-// guard turns panics and memory faults in f into a DamagedError. bbolt trusts the file that it maps, so a damaged file
+// catchDamage turns panics and memory faults in f into a DamagedError. bbolt trusts the file that it maps, so a damaged file
 // causes both.
-func guard(dir string, f func() error) (err error) {
+func catchDamage(dir string, f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 
 	defer func() {
@@ -45,8 +45,8 @@ func guard(dir string, f func() error) (err error) {
 	return f()
 }
 
-// use runs f unless the store is closed or damaged, and remembers damage.
-func (s *bolt) use(f func() error) error {
+// withDB runs f unless the store is closed or damaged, and remembers damage.
+func (s *bolt) withDB(f func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -57,7 +57,7 @@ func (s *bolt) use(f func() error) error {
 		return s.damage
 	}
 
-	err := guard(s.dir, f)
+	err := catchDamage(s.dir, f)
 	if _, ok := errors.AsType[*DamagedError](err); ok {
 		s.damage = err
 	}
@@ -70,9 +70,10 @@ func (s *bolt) Load(ctx context.Context, each func(key string, value []byte) err
 		return err
 	}
 
-	// each runs afterwards: it sees nothing of a damaged store, and its own panics are not taken for damage.
+	// Call each only after all records have been read. It then sees nothing of a damaged store, and its own panics are not
+	// mistaken for damage.
 	var records []Record
-	err := s.use(func() error {
+	err := s.withDB(func() error {
 		return s.db.View(func(tx *bbolt.Tx) (err error) {
 			records, err = readAll(tx)
 			if err != nil {
@@ -101,7 +102,7 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 		}
 
 		total += weight(stored)
-		records = append(records, Record{string(key[len(prefix):]), bytes.Clone(stored[sumSize:])})
+		records = append(records, Record{string(key[len(keyPrefix):]), bytes.Clone(stored[sumSize:])})
 		return nil
 	})
 	if err == nil && total != b.Sequence() {
@@ -111,7 +112,8 @@ func readAll(tx *bbolt.Tx) (records []Record, err error) {
 	return records, err
 }
 
-// weight is what a stored value adds to the bucket's sequence: its checksum, and 1<<32 to count the record.
+// weight returns the amount that a stored value adds to the bucket's sequence number: its checksum, plus 1<<32 to count the
+// record.
 func weight(stored []byte) uint64 {
 	if stored == nil {
 		return 0
@@ -119,9 +121,9 @@ func weight(stored []byte) uint64 {
 	return 1<<32 + uint64(binary.BigEndian.Uint32(stored))
 }
 
-// Write always syncs. Without that, a power cut can damage all of a bbolt file.
+// Write always syncs. Without that, a power cut can damage the whole bbolt file.
 func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
-	return s.use(func() error {
+	return s.withDB(func() error {
 		if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 {
 			return err
 		}
@@ -135,7 +137,8 @@ func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 			return nil
 		}
 
-		// If only the last sync failed, the file shows the batch and the disk may not. A reader then gets this transaction's id.
+		// If only the last sync failed, the batch is visible in the file but may not be on disk. A reader then gets this
+		// transaction's id.
 		_ = s.db.View(func(tx *bbolt.Tx) error {
 			if tx.ID() == id {
 				err = &DamagedError{s.dir, err}
@@ -143,14 +146,14 @@ func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 			return nil
 		})
 
-		return explain("write to", s.dir, err)
+		return wrapErr("write to", s.dir, err)
 	})
 }
 
 func apply(b *bbolt.Bucket, batch []Record) (err error) {
 	total := b.Sequence()
 	for _, r := range batch {
-		key := []byte(prefix + r.Key)
+		key := []byte(keyPrefix + r.Key)
 		total -= weight(b.Get(key))
 		if r.Value == nil {
 			err = b.Delete(key)
@@ -179,7 +182,7 @@ func (s *bolt) Close() error {
 	db := s.db
 	s.db = nil
 	if s.damage != nil {
-		// After a panic bbolt may hold its own locks for ever. Then only its mapping stays behind.
+		// After a panic bbolt may hold its own locks forever, so close the file directly. Only the memory mapping is leaked.
 		return s.release()
 	}
 

@@ -20,11 +20,11 @@ import (
 
 const (
 	fileName = "edge.db"
-	lockWait = 200 * time.Millisecond // for a process that is just ending
+	lockWait = 200 * time.Millisecond // gives a process that is just exiting time to release the lock
 )
 
-// Open opens the store in a directory, and makes both if they are missing. No other account can read what it makes.
-// In a browser, dir is the name of an IndexedDB database.
+// Open opens the store in a directory, and creates both if they are missing. No other account can read what it creates. In a
+// browser, dir is the name of an IndexedDB database.
 //
 // It returns [ErrInUse], [ErrFull] or a [DamagedError].
 func Open(ctx context.Context, dir string) (Store, error) {
@@ -43,7 +43,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	}
 
 	if err == nil {
-		err = guard(dir, func() (err error) {
+		err = catchDamage(dir, func() (err error) {
 			s.db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockWait, NoStatistics: true, OpenFile: s.openFile})
 			return err
 		})
@@ -53,7 +53,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 		if s.release != nil {
 			_ = s.release()
 		}
-		return nil, explain("open", dir, err)
+		return nil, wrapErr("open", dir, err)
 	}
 
 	return s, nil
@@ -72,8 +72,8 @@ func (s *bolt) openFile(name string, flag int, mode os.FileMode) (*os.File, erro
 	return f, err
 }
 
-// create makes the file if it is missing. It writes the file under a temporary name first, so a crash leaves no partial file
-// at path.
+// create creates the file if it is missing. It writes the file under a temporary name first, so a crash leaves no partial file at
+// path.
 func create(path string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -84,28 +84,29 @@ func create(path string) error {
 		return err
 	}
 
-	draft, err := os.CreateTemp(dir, fileName+".new-")
+	tempFile, err := os.CreateTemp(dir, fileName+".new-")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(draft.Name())
+	defer os.Remove(tempFile.Name())
 
-	if err := errors.Join(draft.Close(), format(draft.Name())); err != nil {
+	if err := errors.Join(tempFile.Close(), initFile(tempFile.Name())); err != nil {
 		return err
 	}
 
-	// A link never replaces the file of a process that was faster. Some file systems have no links.
-	if os.Link(draft.Name(), path) != nil {
+	// Unlike a rename, a hard link never replaces a file that another process has created first. Some file systems have no hard
+	// links.
+	if os.Link(tempFile.Name(), path) != nil {
 		_, err = os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = os.Rename(draft.Name(), path)
+			err = os.Rename(tempFile.Name(), path)
 		}
 	}
 
 	return errors.Join(err, syncDir(dir))
 }
 
-func format(path string) error {
+func initFile(path string) error {
 	db, err := bbolt.Open(path, 0o600, nil)
 	if err != nil {
 		return err
@@ -119,7 +120,7 @@ func format(path string) error {
 	return errors.Join(err, db.Close())
 }
 
-// makeDir makes a directory and those above it, so that a power cut loses none.
+// makeDir creates a directory and its missing parents, and syncs them so that they survive a power cut.
 func makeDir(dir string) error {
 	parent := filepath.Dir(dir)
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
@@ -136,7 +137,7 @@ func makeDir(dir string) error {
 }
 
 func syncDir(dir string) error {
-	if runtime.GOOS == "windows" { // it cannot, and logs changes of directories itself
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory, and journals directory changes itself
 		return nil
 	}
 
@@ -148,8 +149,8 @@ func syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// explain wraps an error of bbolt or of the system, as ErrInUse or ErrFull where one of those fits.
-func explain(doing, dir string, err error) error {
+// wrapErr wraps an error of bbolt or of the system, and converts it to ErrInUse or ErrFull where appropriate.
+func wrapErr(action, dir string, err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok {
 		return err
 	}
@@ -157,23 +158,23 @@ func explain(doing, dir string, err error) error {
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		err = ErrInUse
-	case full(err):
+	case isDiskFull(err):
 		err = fmt.Errorf("%w (%v)", ErrFull, err)
 	}
 
-	return fmt.Errorf("%s the database %q: %w", doing, dir, err)
+	return fmt.Errorf("%s the database %q: %w", action, dir, err)
 }
 
-// full says whether an error means that the disk is full. It also compares texts, because bbolt keeps only the text of the
+// isDiskFull reports whether an error means that the disk is full. It also compares texts, because bbolt keeps only the text of the
 // error when it fails to grow the file.
-func full(err error) bool {
-	numbers := []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG}
+func isDiskFull(err error) bool {
+	errnos := []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG}
 	if runtime.GOOS == "windows" {
-		numbers = []syscall.Errno{39, 112} // ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL
+		errnos = []syscall.Errno{39, 112} // ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL
 	}
 
-	for _, number := range numbers {
-		if errors.Is(err, number) || strings.HasSuffix(err.Error(), number.Error()) {
+	for _, errno := range errnos {
+		if errors.Is(err, errno) || strings.HasSuffix(err.Error(), errno.Error()) {
 			return true
 		}
 	}

@@ -154,8 +154,8 @@ func TestAPageInUseMustNotBeFree(t *testing.T) {
 
 	require.NoError(t, db.View(func(tx *bbolt.Tx) error {
 		for at := 0; at < len(file); at += os.Getpagesize() {
-			if native.Uint16(file[at+8:]) == freelistPage {
-				native.PutUint64(file[at+pageHeader:], uint64(tx.Bucket(bucket).Root()))
+			if nativeEndian.Uint16(file[at+8:]) == freelistPage {
+				nativeEndian.PutUint64(file[at+pageHeader:], uint64(tx.Bucket(bucket).Root()))
 			}
 		}
 

@@ -13,21 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// This file opens, loads and closes the Store of a browser. Open takes a Web Lock, so that only one tab has the store, connects to
-// IndexedDB, and reads what an earlier page has left in the journal. The browser may close the connection at any time, so each
-// use of it goes through connected. Writing is in indexed_write_js.go.
+// This file opens, loads and closes the Store of a browser. Open takes a Web Lock, so that only one tab has the store, connects
+// to IndexedDB, and reads what an earlier page has left in the journal. The browser may close the connection at any time, so each
+// use of the connection goes through withConnection. Writing is in indexed_write_js.go.
 
-// The database has one object store, with binary keys. Each value is a frame: the sizes of key and value, their
-// checksum, the key, the value. So the browser can put all values end to end, and Go gets them by one copy.
+// The database has one object store, with binary keys. Each value is a frame: the sizes of key and value, their checksum, the
+// key, the value. So the browser can concatenate all values, and Go gets them with a single copy.
 const (
-	objects     = "records"
+	objectStore = "records"
 	frameHeader = 2 + 4 + sumSize
 )
 
-// The arguments of each writing transaction are converted once.
+// The arguments of each writing transaction are converted to JavaScript values only once.
 var (
-	objectsName, readWrite = js.ValueOf(objects), js.ValueOf("readwrite")
-	strict, relaxed        = js.ValueOf(map[string]any{"durability": "strict"}), js.ValueOf(map[string]any{"durability": "relaxed"})
+	objectStoreValue, readWrite = js.ValueOf(objectStore), js.ValueOf("readwrite")
+	strict, relaxed             = js.ValueOf(map[string]any{"durability": "strict"}), js.ValueOf(map[string]any{"durability": "relaxed"})
 )
 
 // indexed is the Store of a browser: an IndexedDB database, with a journal in front of it.
@@ -36,37 +36,38 @@ type indexed struct {
 	unlock func() // releases the Web Lock
 
 	recovered bool          // Open has found a journal
-	stop      func()        // ends startJournal
+	stop      func()        // cancels startJournal
 	started   chan struct{} // closed when startJournal has ended
-	// lost says that the browser has closed the connection. Safari does that to pages in the background, and all browsers do
-	// when the site's data are cleared.
-	lost atomic.Bool
-	life context.Context // ends when the browser has deleted the database
-	gone func()          // ends life
+	// connectionLost reports whether the browser has closed the connection. Safari does that to pages in the background, and all
+	// browsers do when the site's data is cleared.
+	connectionLost atomic.Bool
+	lifetime       context.Context // ends when the browser has deleted the database
+	markDeleted    func()          // cancels lifetime
 
-	opening  string      // the number of this Open: see page_js.go
-	unfollow func()      // ends followPage
-	returned atomic.Bool // the page has returned from the back/forward cache, and the lock must be taken again
+	openID       string      // the random id of this Open: see page_js.go
+	unwatchPage  func()      // removes the listener that watchPage has added
+	pageRestored atomic.Bool // the page has returned from the back/forward cache, and the lock must be taken again
 
 	mu       sync.Mutex
 	db       js.Value
-	unlisten func()   // ends the listeners that set lost
-	sizes    keySizes // tells which deletions can be one range
+	unlisten func()   // removes the listeners that set connectionLost
+	sizes    keySizes // determines which deletions can be combined into one range
 	closed   bool
-	// These callbacks get the end of each writing transaction, and send its outcome to ended. One transaction runs at a
-	// time, so ended has capacity 1. A listener for each transaction would take seven more calls of JavaScript.
+	// These callbacks are called at the end of each writing transaction, and send its outcome to ended. One transaction runs at a
+	// time, so ended has capacity 1. New listeners for each transaction would cost seven more calls into JavaScript.
 	onComplete, onAbort js.Func
 	ended               chan error
 	key, frame          reusedArray
 
-	journal journal
-	file    *journalFile // nil while the journal takes nothing
-	doubt   bool         // the last transaction has failed, and may have given the journal another epoch
-	broken  error        // refuses all writes
+	journal  journal
+	file     *journalFile // nil while the journal accepts no writes
+	inDoubt  bool         // the last transaction has failed, and may have given the journal another epoch
+	fatalErr error        // if set, all writes fail with this error
 }
 
-// Open opens the IndexedDB database of that name, and makes it if it is missing. It asks the browser not to evict the
-// site's data, and does not wait for the answer. Where it can, the store keeps a journal in a private file. Outside browsers, dir is a directory.
+// Open opens the IndexedDB database of that name, and creates it if it is missing. It asks the browser not to evict the site's
+// data, and does not wait for the answer. Where it can, the store keeps a journal in a private file. Outside browsers, dir is a
+// directory.
 //
 // A page in the back/forward cache may lose the store to another tab. When it returns, its writes fail with [ErrInUse] until it is
 // reloaded. They also do if localStorage was cleared meanwhile, or is unavailable.
@@ -85,22 +86,22 @@ func Open(ctx context.Context, dir string) (Store, error) {
 		return nil, ErrUnavailable
 	}
 
-	s.life, s.gone = context.WithCancel(context.Background())
+	s.lifetime, s.markDeleted = context.WithCancel(context.Background())
 	var err error
 	s.unlock, err = lock(ctx, lockName(dir))
 	if err != nil {
-		return nil, s.explain("open", err)
+		return nil, s.wrapErr("open", err)
 	}
 
-	s.mu.Lock() // against reconnect
+	s.mu.Lock() // excludes reconnect
 	defer s.mu.Unlock()
 
 	if err := s.connect(true); err != nil {
 		s.unlock()
-		return nil, s.explain("open", err)
+		return nil, s.wrapErr("open", err)
 	}
 
-	s.unfollow = s.followPage()
+	s.unwatchPage = s.watchPage()
 	s.ended = make(chan error, 1)
 	s.onComplete = js.FuncOf(func(js.Value, []js.Value) any {
 		s.ended <- nil
@@ -118,10 +119,10 @@ func Open(ctx context.Context, dir string) (Store, error) {
 		return nil, err
 	}
 
-	life, cancel := context.WithCancel(context.Background())
+	journalCtx, cancel := context.WithCancel(context.Background())
 	s.stop = cancel
 	s.started = make(chan struct{})
-	go s.startJournal(life)
+	go s.startJournal(journalCtx)
 
 	if storage := navigator.Get("storage"); storage.Truthy() && storage.Get("persist").Truthy() {
 		go script.Await(context.Background(), storage, "persist") // ends when the user has answered
@@ -131,18 +132,18 @@ func Open(ctx context.Context, dir string) (Store, error) {
 }
 
 // Life returns a context that ends when the browser has deleted the database.
-func (s *indexed) Life() context.Context { return s.life }
+func (s *indexed) Life() context.Context { return s.lifetime }
 
-// connect opens the database, in place of an earlier connection. Unless create is set, a missing database is ErrCleared: a
-// new one would get only the records that are written from now on.
+// connect opens the database, replacing any earlier connection. Unless create is set, it fails with ErrCleared if the database is
+// missing, because a new database would get only the records that are written from now on.
 func (s *indexed) connect(create bool) error {
-	if s.life.Err() != nil {
+	if s.lifetime.Err() != nil {
 		return ErrCleared
 	}
-	return withIndexedDB(func(factory js.Value) error { return s.connectBy(factory, create) })
+	return withIndexedDB(func(factory js.Value) error { return s.connectWith(factory, create) })
 }
 
-func (s *indexed) connectBy(factory js.Value, create bool) error {
+func (s *indexed) connectWith(factory js.Value, create bool) error {
 	var request js.Value
 	if err := script.Try(func() { request = factory.Call("open", s.name, 1) }); err != nil {
 		return err
@@ -154,12 +155,12 @@ func (s *indexed) connectBy(factory js.Value, create bool) error {
 		if missing {
 			request.Get("transaction").Call("abort")
 		} else {
-			request.Get("result").Call("createObjectStore", objects)
+			request.Get("result").Call("createObjectStore", objectStore)
 		}
 	})()
 
-	if err := outcome(request); missing {
-		s.gone()
+	if err := awaitRequest(request); missing {
+		s.markDeleted()
 		return ErrCleared
 	} else if err != nil {
 		return err
@@ -167,30 +168,30 @@ func (s *indexed) connectBy(factory js.Value, create bool) error {
 
 	s.closeConnection()
 	s.db = request.Get("result")
-	s.lost.Store(false)
+	s.connectionLost.Store(false)
 
 	db := s.db
-	lose := func(js.Value) {
-		db.Call("close") // A deletion would wait for this, and later take all that was written meanwhile.
-		s.lost.Store(true)
+	onLost := func(js.Value) {
+		db.Call("close") // Otherwise a deletion would wait for this connection, and later delete everything written meanwhile.
+		s.connectionLost.Store(true)
 		go s.reconnect()
 	}
 
-	closing, deleting := script.Listen(db, "close", lose), script.Listen(db, "versionchange", lose)
+	stopClose, stopVersionChange := script.Listen(db, "close", onLost), script.Listen(db, "versionchange", onLost)
 	s.unlisten = func() {
-		closing()
-		deleting()
+		stopClose()
+		stopVersionChange()
 	}
 
 	return nil
 }
 
-// reconnect runs when the connection is lost. It finds out whether the browser has deleted the database, so that life ends
-// even if nothing is written. It ignores other errors, which the next write meets again.
+// reconnect runs when the connection is lost. It finds out whether the browser has deleted the database, so that lifetime ends
+// even if nothing is written. It ignores other errors, which the next write encounters again.
 func (s *indexed) reconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.closed && s.lost.Load() {
+	if !s.closed && s.connectionLost.Load() {
 		_ = s.connect(false)
 	}
 }
@@ -202,35 +203,36 @@ func (s *indexed) closeConnection() {
 	}
 }
 
-// connected calls try with a connection. If the connection turns out to be lost, it connects anew and calls try once more.
-// doubt says that a try has failed in that way, so its transaction may or may not have been committed.
-func (s *indexed) connected(try func() error) (doubt bool, err error) {
+// withConnection calls attempt with an open connection. If the connection turns out to be lost, it reconnects and calls attempt
+// once more. inDoubt reports whether an attempt has failed in that way, so that its transaction may or may not have been
+// committed.
+func (s *indexed) withConnection(attempt func() error) (inDoubt bool, err error) {
 	for range 2 {
 		err = nil
-		if s.lost.Load() {
+		if s.connectionLost.Load() {
 			err = s.connect(false)
 		}
 		if err == nil {
-			err = try()
+			err = attempt()
 		}
 
 		thrown, _ := errors.AsType[*script.Error](err)
-		// Try again only after an exception of the browser that means a lost connection: lost is set, or it has one of these
-		// names.
-		if thrown == nil || !s.lost.Load() && thrown.Name != "InvalidStateError" && thrown.Name != "UnknownError" {
+		// Retry only after a browser exception that indicates a lost connection: either connectionLost is set, or the exception
+		// has one of these names.
+		if thrown == nil || !s.connectionLost.Load() && thrown.Name != "InvalidStateError" && thrown.Name != "UnknownError" {
 			break
 		}
 
-		doubt = true
-		s.lost.Store(true)
+		inDoubt = true
+		s.connectionLost.Store(true)
 	}
 
-	return doubt, err
+	return inDoubt, err
 }
 
-// outcome waits for the end of a request.
-func outcome(request js.Value) error {
-	done := make(chan error, 1) // only one of them happens
+// awaitRequest waits for an IndexedDB request to finish, and returns its error.
+func awaitRequest(request js.Value) error {
+	done := make(chan error, 1) // only one of the two events fires
 	defer script.Listen(request, "success", func(js.Value) { done <- nil })()
 	defer script.Listen(request, "error", func(js.Value) { done <- script.Thrown(request.Get("error")) })()
 	return <-done
@@ -247,7 +249,7 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 		return err
 	}
 
-	// The mark's key is a number, and IndexedDB sorts numbers before binary keys. So this range has all records, and not the
+	// The mark's key is a number, and IndexedDB sorts numbers before binary keys. So this range includes all records, but not the
 	// mark.
 	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", markKey, true))
 	if err != nil {
@@ -255,7 +257,7 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 	}
 
 	for _, r := range records {
-		s.sizes.note(r.Key)
+		s.sizes.observe(r.Key)
 	}
 
 	s.sizes.loaded = true
@@ -265,14 +267,16 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 // read returns the database's records for a key, or a range of keys.
 func (s *indexed) read(ctx context.Context, keys js.Value) ([]Record, error) {
 	var request js.Value
-	_, err := s.connected(func() error {
-		if err := script.Try(func() { request = s.db.Call("transaction", objects).Call("objectStore", objects).Call("getAll", keys) }); err != nil {
+	_, err := s.withConnection(func() error {
+		if err := script.Try(func() {
+			request = s.db.Call("transaction", objectStore).Call("objectStore", objectStore).Call("getAll", keys)
+		}); err != nil {
 			return err
 		}
-		return outcome(request) // not that of the transaction, which may end before large values are read
+		return awaitRequest(request) // do not wait for the transaction instead: it may end before large values are read
 	})
 	if err != nil {
-		return nil, s.explain("load", err)
+		return nil, s.wrapErr("load", err)
 	}
 
 	values := request.Get("result")
@@ -282,7 +286,7 @@ func (s *indexed) read(ctx context.Context, keys js.Value) ([]Record, error) {
 
 	buffer, err := script.Await(ctx, js.Global().Get("Blob").New(values), "arrayBuffer")
 	if err != nil {
-		return nil, s.explain("load", err)
+		return nil, s.wrapErr("load", err)
 	}
 
 	records, ok := readFrames(script.Bytes(buffer))
@@ -314,7 +318,7 @@ func readFrames(b []byte) (records []Record, ok bool) {
 			return nil, false
 		}
 
-		// A copy, or one value that is kept would keep them all.
+		// Copy the value, because a retained subslice would keep the whole buffer alive.
 		records = append(records, Record{string(key), append([]byte{}, value...)})
 		b = body[keySize+valueSize:]
 	}
@@ -347,12 +351,12 @@ func (s *indexed) disconnect() {
 	s.closeConnection()
 	s.onComplete.Release()
 	s.onAbort.Release()
-	s.unfollow()
+	s.unwatchPage()
 	s.unlock()
 }
 
-// explain gives an exception of the browser its type.
-func (s *indexed) explain(doing string, err error) error {
+// wrapErr converts a browser exception to the matching error of this package, and names the action that has failed.
+func (s *indexed) wrapErr(action string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -370,5 +374,5 @@ func (s *indexed) explain(doing string, err error) error {
 		}
 	}
 
-	return fmt.Errorf("%s the database %q: %w", doing, s.name, err)
+	return fmt.Errorf("%s the database %q: %w", action, s.name, err)
 }

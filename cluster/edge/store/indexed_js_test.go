@@ -117,7 +117,7 @@ func TestRoleFigures(t *testing.T) {
 func TestRoleWriter(t *testing.T) {
 	role(t)
 	const keys = 50
-	journalAge = 0
+	minJournalAge = 0
 	s := mustOpen(t, "shared")
 	if *journaled {
 		<-s.(*indexed).started
@@ -168,7 +168,7 @@ func TestRoleSmallQuota(t *testing.T) {
 	is(t, s.Write(t.Context(), batch[:1], true), nil)
 	is(t, s.Write(t.Context(), batch, true), ErrFull)
 	holds(t, s, batch[:1]...)
-	is(t, s.Write(t.Context(), []Record{{batch[0].Key, nil}}, true), nil) // deleting needs no room
+	is(t, s.Write(t.Context(), []Record{{batch[0].Key, nil}}, true), nil) // deleting needs no free space
 
 	waitForRoom()
 	is(t, s.Write(t.Context(), batch[1:], true), nil)

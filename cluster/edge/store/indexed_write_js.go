@@ -13,13 +13,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// This file writes to the Store of a browser, under indexed.mu. Write appends a batch to the journal if it can. Otherwise it makes
-// a checkpoint: one transaction of IndexedDB with the journal's records and the batch. Only deletions may use the second half of
-// the journal, and only when the database is full. So a full store can still be emptied.
+// This file writes to the Store of a browser, under indexed.mu. Write appends a batch to the journal if it can. Otherwise it
+// makes a checkpoint: one IndexedDB transaction with the journal's records and the batch. Only deletions may use the second half
+// of the journal, and only when the database is full. So a full store can still be emptied.
 
-// While a journal is in use, the database has a mark with its epoch. The mark's key is a number, which no record has. Its
-// value is a frame that a release without journals reads as the header of a store in format 2. So that release refuses the
-// store, instead of missing the journal's records.
+// While a journal is in use, the database has a mark with its epoch. The mark's key is a number, unlike the key of any record.
+// Its value is a frame that a release without journals reads as the header of a store in format 2. So that release refuses the
+// store, instead of overlooking the journal's records.
 const (
 	markKey    = 1
 	markRecord = "m"
@@ -42,7 +42,7 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 
 	file, err := loadJournalFile(ctx, s.name)
 	if err != nil {
-		return s.explain("read the write-ahead file of", err)
+		return s.wrapErr("read the write-ahead file of", err)
 	}
 
 	s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):]))
@@ -55,8 +55,8 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 }
 
 // startJournal runs on a goroutine that Open starts. It opens the journal's file, and gives it to the store once the file is
-// journalAge old. Until then, or if the file cannot be opened, each batch is a transaction. A file that an earlier page has
-// used is old enough.
+// minJournalAge old. Until then, or if the file cannot be opened, each batch is written as an IndexedDB transaction. A file that
+// an earlier page has used is old enough.
 func (s *indexed) startJournal(ctx context.Context) {
 	defer close(s.started)
 
@@ -65,15 +65,15 @@ func (s *indexed) startJournal(ctx context.Context) {
 		return
 	}
 
-	if !s.recovered && age < journalAge {
-		backoff.Sleep(ctx, journalAge-max(age, 0))
+	if !s.recovered && age < minJournalAge {
+		backoff.Sleep(ctx, minJournalAge-max(age, 0))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.file = f
-	if s.closed || s.broken != nil {
+	if s.closed || s.fatalErr != nil {
 		s.stopJournal()
 	}
 }
@@ -85,8 +85,8 @@ func (s *indexed) stopJournal() {
 	}
 }
 
-// closeJournal moves the journal's records to the database, and erases them: deleting the database must leave none behind.
-// If there is no room for them, the journal stays for the next Open.
+// closeJournal moves the journal's records to the database, and erases them from the file, so that deleting the database leaves
+// no data behind. If the database has no space for them, the journal stays for the next Open.
 func (s *indexed) closeJournal() {
 	f := s.file
 	s.file = nil
@@ -96,7 +96,7 @@ func (s *indexed) closeJournal() {
 		return
 	}
 
-	if moved || s.life.Err() != nil {
+	if moved || s.lifetime.Err() != nil {
 		_ = f.write(make([]byte, journalSize-journalStart), journalStart, false)
 	}
 
@@ -111,37 +111,37 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	switch {
 	case s.closed:
 		return ErrClosed
-	case s.broken != nil:
-		return s.broken
+	case s.fatalErr != nil:
+		return s.fatalErr
 	}
 
 	if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 && !durable {
 		return err
 	}
 
-	// failure is an error of the file, which may then have the batch or not. A checkpoint that succeeds makes that harmless,
-	// because it ends the epoch.
-	done, failure := s.append(batch, checkpointAt, durable)
-	if done {
+	// fileErr is an error from writing the file, which may or may not contain the batch afterwards. A successful checkpoint makes
+	// that harmless, because it ends the epoch.
+	appended, fileErr := s.append(batch, checkpointAt, durable)
+	if appended {
 		return nil
 	}
 
-	err := s.explain("write to", s.checkpoint(batch, durable))
-	// The database has no room for the journal's records. Deletions must still succeed, so they go to the reserved half of
-	// the file.
-	if errors.Is(err, ErrFull) && !slices.ContainsFunc(batch, isPut) && failure == nil {
-		done, failure = s.append(batch, journalSize, true)
-		if done {
-			// The deletions are durable in the journal, so this transaction may fail. It frees room in the database, which would
-			// otherwise stay full for ever.
+	err := s.wrapErr("write to", s.checkpoint(batch, durable))
+	// The database has no space for the journal's records. Deletions must still succeed, so they go to the reserved half of the
+	// file.
+	if errors.Is(err, ErrFull) && !slices.ContainsFunc(batch, isPut) && fileErr == nil {
+		appended, fileErr = s.append(batch, journalSize, true)
+		if appended {
+			// The deletions are durable in the journal, so this transaction may fail. It frees space in the database, which would
+			// otherwise stay full forever.
 			_ = s.transact(relaxed, func(objects js.Value) { s.apply(objects, slices.DeleteFunc(s.journal.records(), isPut)) })
 			return nil
 		}
 	}
 
-	if err != nil && failure != nil { // the file may have the batch
-		s.broken = &DamagedError{s.name, fmt.Errorf("%w, and then %v", failure, err)}
-		return s.broken
+	if err != nil && fileErr != nil { // the file may contain the batch
+		s.fatalErr = &DamagedError{s.name, fmt.Errorf("%w, and then %v", fileErr, err)}
+		return s.fatalErr
 	}
 
 	return err
@@ -149,54 +149,55 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 
 func isPut(r Record) bool { return r.Value != nil }
 
-// append writes a batch to the journal, if that is in use and has room below limit. A file that fails is not used again.
-func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err error) {
-	if s.file == nil || s.doubt || s.lost.Load() { // a journal counts only with its database
+// append writes a batch to the journal, if the journal is in use and the entry fits below limit. A file that fails is not used
+// again.
+func (s *indexed) append(batch []Record, limit int, sync bool) (appended bool, err error) {
+	if s.file == nil || s.inDoubt || s.connectionLost.Load() { // a journal is valid only together with its database
 		return false, nil
 	}
 
-	entry, at := s.journal.entry(batch, limit)
+	entry, offset := s.journal.encodeEntry(batch, limit)
 	if entry == nil {
 		return false, nil
 	}
 
-	switch err := s.file.write(entry, at, sync); {
-	case errors.Is(s.explain("write to", err), ErrFull): // nothing was written
+	switch err := s.file.write(entry, offset, sync); {
+	case errors.Is(s.wrapErr("write to", err), ErrFull): // nothing was written
 		return false, nil
 	case err != nil:
 		s.stopJournal()
 		return false, err
 	}
 
-	s.journal.written(entry, sync)
+	s.journal.markWritten(entry, sync)
 	return true, nil
 }
 
-// checkpoint writes the journal's records and a batch to the database, in one transaction. That transaction also stores the
-// mark of a new epoch. Or it deletes the mark, if there is no file or only deletions are written.
+// checkpoint writes the journal's records and a batch to the database, in one transaction. That transaction also stores the mark
+// of a new epoch. It deletes the mark instead if there is no file or only deletions are written.
 func (s *indexed) checkpoint(batch []Record, durable bool) error {
-	before := s.journal.records()
+	journaled := s.journal.records()
 	var epoch uint64
-	if s.file != nil && (slices.ContainsFunc(batch, isPut) || slices.ContainsFunc(before, isPut)) { // deletions must need no room
+	if s.file != nil && (slices.ContainsFunc(batch, isPut) || slices.ContainsFunc(journaled, isPut)) { // deletions must not need any space
 		epoch = max(rand.Uint64(), 1)
 	}
 
 	durability := relaxed
 
-	// With a journal the transaction must be on the disk. The next entry overwrites the old ones, and counts only with the
-	// new mark. A sync of that entry also promises that this batch is durable.
+	// With a journal the transaction must be on the disk. The next entry overwrites the old ones, and is valid only with the new
+	// mark. A sync of that entry also guarantees that this batch is durable.
 	if durable || epoch != 0 || s.journal.epoch != 0 {
 		durability = strict
 	}
 
 	err := s.transact(durability, func(objects js.Value) {
-		s.apply(objects, before)
+		s.apply(objects, journaled)
 		s.apply(objects, batch)
 
 		switch {
 		case epoch != 0:
 			objects.Call("put", script.Array(markOf(epoch)), markKey)
-		case s.journal.epoch != 0 || s.doubt: // the database has a mark, or may have one
+		case s.journal.epoch != 0 || s.inDoubt: // the database has a mark, or may have one
 			objects.Call("delete", markKey)
 		case len(batch) == 0: // a transaction without a change would sync nothing
 			objects.Call("put", 0, 0)
@@ -204,7 +205,7 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 		}
 	})
 	if err == nil {
-		s.doubt = false
+		s.inDoubt = false
 		s.journal.restart(epoch)
 	}
 
@@ -214,10 +215,10 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 // apply adds records to a transaction.
 func (s *indexed) apply(objects js.Value, records []Record) {
 	for _, r := range records {
-		s.sizes.note(r.Key)
+		s.sizes.observe(r.Key)
 	}
 
-	var room [256]byte
+	var scratch [256]byte
 	for rest := records; len(rest) > 0; {
 		r, n := rest[0], s.sizes.rangeLength(rest) // a range costs the browser as much as one key
 		switch key := s.key.fill([]byte(r.Key)); {
@@ -226,20 +227,20 @@ func (s *indexed) apply(objects js.Value, records []Record) {
 		case r.Value == nil:
 			objects.Call("delete", key)
 		default:
-			objects.Call("put", s.frame.fill(appendFrame(room[:0], r)), key)
+			objects.Call("put", s.frame.fill(appendFrame(scratch[:0], r)), key)
 		}
 
 		rest = rest[n:]
 	}
 }
 
-// transact runs one writing transaction to its end. fill must not block: the browser would commit what there is by then.
-// It may be called again, with a new connection.
+// transact runs one writing transaction to completion. fill must not block: the browser would commit the requests made so far.
+// fill may be called again, with a new connection.
 func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) error {
-	doubt, err := s.connected(func() error { return s.transactOnce(durability, fill) })
-	if doubt && err != nil && !errors.Is(err, ErrCleared) {
-		s.doubt = true
-		return fmt.Errorf("the connection to the database was lost, and it may have the records: %v", err) // so it is no ErrFull
+	inDoubt, err := s.withConnection(func() error { return s.transactOnce(durability, fill) })
+	if inDoubt && err != nil && !errors.Is(err, ErrCleared) {
+		s.inDoubt = true
+		return fmt.Errorf("the connection to the database was lost, and it may have the records: %v", err) // not wrapped, so that it does not match ErrFull
 	}
 
 	return err
@@ -248,8 +249,8 @@ func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) err
 func (s *indexed) transactOnce(durability js.Value, fill func(objects js.Value)) error {
 	var tx js.Value
 	err := script.Try(func() {
-		tx = s.db.Call("transaction", objectsName, readWrite, durability)
-		fill(tx.Call("objectStore", objectsName))
+		tx = s.db.Call("transaction", objectStoreValue, readWrite, durability)
+		fill(tx.Call("objectStore", objectStoreValue))
 		tx.Call("commit")
 	})
 	if err == nil {
@@ -265,7 +266,7 @@ func (s *indexed) transactOnce(durability js.Value, fill func(objects js.Value))
 	return err
 }
 
-// reusedArray is a Uint8Array for arguments that the browser copies before the call returns. Each new one costs Go a finalizer.
+// reusedArray is a Uint8Array for arguments that the browser copies before the call returns. Each new array costs Go a finalizer.
 type reusedArray struct {
 	array js.Value
 	size  int
@@ -274,7 +275,7 @@ type reusedArray struct {
 // maxReused is the size of the largest array that is kept.
 const maxReused = 4 << 10
 
-// fill returns an array that has exactly b: a subarray would be stored with all of its buffer.
+// fill returns an array that contains exactly b. A subarray would not do, because the browser would store its whole buffer.
 func (r *reusedArray) fill(b []byte) js.Value {
 	if len(b) > 0 && len(b) == r.size {
 		js.CopyBytesToJS(r.array, b)

@@ -10,7 +10,8 @@ import (
 )
 
 // In a browser, batches go to a journal first, which is a file of fixed size. A checkpoint moves them to the database, in one
-// transaction that also gives the journal a new epoch. Entries of another epoch do not count, so the file is never emptied.
+// transaction that also gives the journal a new epoch. Entries of another epoch are ignored, so the file never needs to be
+// truncated. The layout below gives sizes in bytes.
 //
 //	file    8 time of creation; entries
 //	entry   4 checksum of the rest  8 epoch  4 checksum of the entry before  4 bytes synced before it  4 size; records
@@ -27,8 +28,8 @@ const (
 
 var errJournal = errors.New("its write-ahead file lacks a part of what was written to it")
 
-// journal is a copy in memory of the file's entries of one epoch. It does no I/O: indexed.append writes the entries that it
-// makes. The zero value has no epoch, and takes no entries.
+// journal is an in-memory copy of the file's entries of one epoch. It does no I/O: indexed.append writes the entries that it
+// encodes. The zero value has no epoch, and accepts no entries.
 type journal struct {
 	epoch   uint64
 	entries []byte
@@ -36,23 +37,23 @@ type journal struct {
 	synced  int    // how many bytes of entries are known to be on disk
 }
 
-// entry encodes a batch as the next entry, and returns it with its offset in the file. It returns nil if the entry might end
-// beyond limit, or if there is no epoch. The entry is a part of the journal only after [journal.written].
-func (j *journal) entry(batch []Record, limit int) (entry []byte, at int) {
-	at = journalStart + len(j.entries)
-	room := limit - at - entryHeader
+// encodeEntry encodes a batch as the next entry, and returns it with its offset in the file. It returns nil if the entry might
+// end beyond limit, or if there is no epoch. The entry becomes part of the journal only after [journal.markWritten].
+func (j *journal) encodeEntry(batch []Record, limit int) (entry []byte, offset int) {
+	offset = journalStart + len(j.entries)
+	remaining := limit - offset - entryHeader
 	for _, r := range batch {
-		room -= len(r.Key) + len(r.Value) + 2*binary.MaxVarintLen32
-		if room < 0 {
+		remaining -= len(r.Key) + len(r.Value) + 2*binary.MaxVarintLen32
+		if remaining < 0 {
 			break
 		}
 	}
 
-	if j.epoch == 0 || room < 0 {
+	if j.epoch == 0 || remaining < 0 {
 		return nil, 0
 	}
 
-	j.entries = slices.Grow(j.entries, limit-at-room)
+	j.entries = slices.Grow(j.entries, limit-offset-remaining)
 	b := j.entries[len(j.entries):][:entryHeader]
 	for _, r := range batch {
 		b = append(binary.AppendUvarint(b, uint64(len(r.Key))), r.Key...)
@@ -69,11 +70,11 @@ func (j *journal) entry(batch []Record, limit int) (entry []byte, at int) {
 	binary.BigEndian.PutUint32(b[20:], uint32(len(b)-entryHeader))
 	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(b[4:]))
 
-	return b, at
+	return b, offset
 }
 
-// written notes that the file has the entry that was made last.
-func (j *journal) written(entry []byte, synced bool) {
+// markWritten records that the most recently encoded entry has been written to the file.
+func (j *journal) markWritten(entry []byte, synced bool) {
 	j.entries, j.sum = j.entries[:len(j.entries)+len(entry)], binary.BigEndian.Uint32(entry)
 	if synced {
 		j.synced = len(j.entries)
@@ -83,19 +84,19 @@ func (j *journal) written(entry []byte, synced bool) {
 // restart empties the journal after a checkpoint, and gives it the new epoch.
 func (j *journal) restart(epoch uint64) { *j = journal{epoch: epoch, entries: j.entries[:0]} }
 
-// readJournal returns the entries of an epoch, up to the first that a crash has torn. It fails if a later entry shows that
-// the torn one had been synced: then durable writes are lost.
+// readJournal returns the entries of an epoch, up to the first entry that a crash has torn. It fails if a later entry shows that
+// the torn entry had been synced: in that case durable writes have been lost.
 func readJournal(file []byte, epoch uint64) (journal, error) {
 	if len(file) != journalSize {
 		return journal{}, errJournal
 	}
 
 	j := journal{epoch: epoch}
-	all := file[journalStart:]
+	entries := file[journalStart:]
 	end := 0
 	for {
-		e := wholeEntry(all[end:], epoch)
-		if e == nil || binary.BigEndian.Uint32(e[12:]) != j.sum { // an entry from before a crash may lie behind newer ones
+		e := intactEntry(entries[end:], epoch)
+		if e == nil || binary.BigEndian.Uint32(e[12:]) != j.sum { // an entry from before a crash may follow newer entries in the file
 			break
 		}
 
@@ -103,26 +104,26 @@ func readJournal(file []byte, epoch uint64) (journal, error) {
 		j.sum = binary.BigEndian.Uint32(e)
 	}
 
-	// Search the rest of the file for a whole entry of this epoch that was written when more than end bytes were synced.
-	name := binary.BigEndian.AppendUint64(nil, epoch)
-	for rest := all[end:]; len(rest) > entryHeader; rest = rest[1:] {
-		i := bytes.Index(rest[4:], name)
+	// Search the rest of the file for an intact entry of this epoch that was written when more than end bytes were synced.
+	epochBytes := binary.BigEndian.AppendUint64(nil, epoch)
+	for rest := entries[end:]; len(rest) > entryHeader; rest = rest[1:] {
+		i := bytes.Index(rest[4:], epochBytes)
 		if i < 0 {
 			break
 		}
 
 		rest = rest[i:]
-		if e := wholeEntry(rest, epoch); e != nil && int(binary.BigEndian.Uint32(e[16:])) > end {
+		if e := intactEntry(rest, epoch); e != nil && int(binary.BigEndian.Uint32(e[16:])) > end {
 			return journal{}, errJournal
 		}
 	}
 
-	j.entries = bytes.Clone(all[:end])
+	j.entries = bytes.Clone(entries[:end])
 	return j, nil
 }
 
-// wholeEntry returns the entry that b begins with, or nil.
-func wholeEntry(b []byte, epoch uint64) []byte {
+// intactEntry returns the entry of this epoch that b begins with, or nil if there is no intact one.
+func intactEntry(b []byte, epoch uint64) []byte {
 	if len(b) < entryHeader || binary.BigEndian.Uint64(b[4:]) != epoch {
 		return nil
 	}
@@ -135,7 +136,7 @@ func wholeEntry(b []byte, epoch uint64) []byte {
 	return b[:size]
 }
 
-// records returns the last record of each key, in the order of keys. Their values lie in the journal's memory.
+// records returns the last record of each key, in key order. Their values point into the journal's memory.
 func (j *journal) records() []Record {
 	var all []Record
 	for rest := j.entries; len(rest) > 0; {
@@ -158,11 +159,11 @@ func (j *journal) records() []Record {
 	}
 
 	slices.Reverse(all)
-	sort.SliceStable(all, func(i, j int) bool { return all[i].Key < all[j].Key }) // smaller in a browser than slices.SortStableFunc
+	sort.SliceStable(all, func(i, j int) bool { return all[i].Key < all[j].Key }) // less WebAssembly code than slices.SortStableFunc
 	return slices.CompactFunc(all, func(a, b Record) bool { return a.Key == b.Key })
 }
 
-// overlay returns stored records with the journal's changes, both in the order of keys.
+// overlay returns stored with the journal's changes applied. Both stored and the result are in key order.
 func (j *journal) overlay(stored []Record) []Record {
 	newer := j.records()
 	if len(newer) == 0 {

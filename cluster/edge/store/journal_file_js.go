@@ -11,19 +11,19 @@ import (
 )
 
 // This file does the I/O of the journal. Only a Web Worker may write and sync a file, so openJournalFile starts one from
-// journal_worker.js, and each write is a message to it that waits for the answer. The store's lock keeps writes apart.
-// Reading the file at Open needs no worker.
+// journal_worker.js, and each write sends it a message and waits for the answer. The store's lock serializes the writes. Reading
+// the file at Open needs no worker.
 
 //go:embed journal_worker.js
 var workerSource string
 
-// journalAge is how old a journal's file must be before it is used. A browser syncs what a file has, but not its name, so a
-// power cut may lose a new file. Systems write such data back within about half a minute.
-var journalAge = time.Minute
+// minJournalAge is how old a journal's file must be before it is used. A browser syncs a file's contents, but not its directory
+// entry, so a power cut may lose a new file. Operating systems write such data back within about half a minute.
+var minJournalAge = time.Minute
 
-// workerTime is how long the worker may take to answer. A timeout is needed, because no event tells that the browser has
-// ended a worker.
-var workerTime = 10 * time.Second
+// workerTimeout is how long the worker may take to answer. A timeout is needed, because no event fires when the browser
+// terminates a worker.
+var workerTimeout = 10 * time.Second
 
 var errNoWorker = errors.New("the worker of the write-ahead file has failed")
 
@@ -32,7 +32,7 @@ type journalFile struct {
 	worker  js.Value
 	answers chan answer // capacity 1: an answer, or the failure of the worker
 	stop    func()      // removes the listeners
-	late    *time.Timer
+	timeout *time.Timer
 
 	request js.Value // the message of write, reused: [bytes, offset, sync]
 	entry   reusedArray
@@ -48,9 +48,9 @@ func journalName(store string) string {
 	return "martinelli-journal-" + js.Global().Call("encodeURIComponent", store).String()
 }
 
-// loadJournalFile returns what the file has. That needs no worker.
+// loadJournalFile returns the contents of the file. That needs no worker.
 func loadJournalFile(ctx context.Context, store string) (file []byte, err error) {
-	for range 5 { // the worker of the page before may still change it, once
+	for range 5 { // the previous page's worker may still modify the file once more
 		file, err = readFile(ctx, journalName(store))
 		if thrown, ok := errors.AsType[*script.Error](err); !ok || thrown.Name != "NotReadableError" {
 			break
@@ -62,7 +62,7 @@ func loadJournalFile(ctx context.Context, store string) (file []byte, err error)
 
 func readFile(ctx context.Context, name string) ([]byte, error) {
 	v := js.Global().Get("navigator").Get("storage")
-	if !v.Truthy() { // The browser had it when the file was written.
+	if !v.Truthy() { // The API was available when the file was written.
 		return nil, ErrUnavailable
 	}
 
@@ -87,7 +87,7 @@ func openJournalFile(ctx context.Context, store string) (f *journalFile, age tim
 		return nil, 0, errNoWorker
 	}
 
-	f = &journalFile{answers: make(chan answer, 1), request: js.ValueOf([]any{nil, 0, false}), late: time.NewTimer(workerTime)}
+	f = &journalFile{answers: make(chan answer, 1), request: js.ValueOf([]any{nil, 0, false}), timeout: time.NewTimer(workerTimeout)}
 	source := global.Get("Blob").New([]any{workerSource}, map[string]any{"type": "text/javascript"})
 	url := global.Get("URL").Call("createObjectURL", source)
 	defer global.Get("URL").Call("revokeObjectURL", url)
@@ -108,31 +108,31 @@ func openJournalFile(ctx context.Context, store string) (f *journalFile, age tim
 }
 
 func (f *journalFile) listen() {
-	tell := func(a answer) {
+	deliver := func(a answer) {
 		select {
 		case f.answers <- a:
 		default:
 		}
 	}
 
-	failures := script.Listen(f.worker, "error", func(js.Value) { tell(answer{err: errNoWorker}) })
-	messages := script.Listen(f.worker, "message", func(event js.Value) {
+	stopErrors := script.Listen(f.worker, "error", func(js.Value) { deliver(answer{err: errNoWorker}) })
+	stopMessages := script.Listen(f.worker, "message", func(event js.Value) {
 		if data := event.Get("data"); data.Type() == js.TypeNumber {
-			tell(answer{number: data.Float()})
+			deliver(answer{number: data.Float()})
 		} else {
-			tell(answer{err: script.Thrown(data)})
+			deliver(answer{err: script.Thrown(data)})
 		}
 	})
 
 	f.stop = func() {
-		failures()
-		messages()
+		stopErrors()
+		stopMessages()
 	}
 }
 
-func (f *journalFile) write(entry []byte, at int, sync bool) error {
+func (f *journalFile) write(entry []byte, offset int, sync bool) error {
 	f.request.SetIndex(0, f.entry.fill(entry))
-	f.request.SetIndex(1, at)
+	f.request.SetIndex(1, offset)
 	f.request.SetIndex(2, sync)
 
 	if err := script.Try(func() { f.worker.Call("postMessage", f.request) }); err != nil {
@@ -143,13 +143,13 @@ func (f *journalFile) write(entry []byte, at int, sync bool) error {
 }
 
 func (f *journalFile) await(ctx context.Context) answer {
-	f.late.Reset(workerTime)
-	defer f.late.Stop()
+	f.timeout.Reset(workerTimeout)
+	defer f.timeout.Stop()
 
 	select {
 	case a := <-f.answers:
 		return a
-	case <-f.late.C:
+	case <-f.timeout.C:
 		return answer{err: errNoWorker}
 	case <-ctx.Done():
 		return answer{err: ctx.Err()}

@@ -16,9 +16,9 @@ import (
 // openJournaled returns a store whose next small batch goes to its journal.
 func openJournaled(t *testing.T, name string) *indexed {
 	t.Helper()
-	defer func(age time.Duration) { journalAge = age }(journalAge)
+	defer func(age time.Duration) { minJournalAge = age }(minJournalAge)
 
-	journalAge = 0
+	minJournalAge = 0
 	s := mustOpen(t, name).(*indexed)
 	<-s.started
 
@@ -59,9 +59,9 @@ func await(t *testing.T, object js.Value, method string, args ...any) js.Value {
 
 func TestStoreContractWithAJournal(t *testing.T) {
 	name := place(t)
-	defer func(age time.Duration) { journalAge = age }(journalAge)
+	defer func(age time.Duration) { minJournalAge = age }(minJournalAge)
 
-	journalAge = 0
+	minJournalAge = 0
 	contract(t, func() (Store, error) {
 		s, err := Open(t.Context(), name)
 		if err == nil {
@@ -141,19 +141,19 @@ const faulty = `{
 func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
 	name := place(t)
 	source := workerSource
-	patience := workerTime
+	patience := workerTimeout
 	defer func() {
 		workerSource = source
-		workerTime = patience
+		workerTimeout = patience
 	}()
 
 	workerSource = faulty + source
 	full := js.Global().Call("eval", `() => { throw new DOMException("", "QuotaExceededError") }`)
 	for _, fault := range []string{"refused", "short", "unsynced", "hangs"} {
-		workerTime = patience
+		workerTimeout = patience
 		s := openJournaled(t, name+fault)
 		if fault == "hangs" {
-			workerTime = 100 * time.Millisecond
+			workerTimeout = 100 * time.Millisecond
 		}
 
 		s.db.Set("transaction", full)
@@ -190,7 +190,7 @@ func TestStoreErasesItsJournalWhenItCloses(t *testing.T) {
 func TestStoreRefusesWritesOnceTheSiteIsCleared(t *testing.T) {
 	s := openJournaled(t, place(t))
 	s.loseConnection(true)
-	is(t, outcome(js.Global().Get("indexedDB").Call("deleteDatabase", s.name)), nil)
+	is(t, awaitRequest(js.Global().Get("indexedDB").Call("deleteDatabase", s.name)), nil)
 
 	for range 2 { // the first has made no new database
 		is(t, s.Write(t.Context(), numbered(1, 1), true), ErrClosed)
@@ -200,7 +200,7 @@ func TestStoreRefusesWritesOnceTheSiteIsCleared(t *testing.T) {
 func TestStoreLetsItsDatabaseBeDeletedAndSaysSo(t *testing.T) {
 	s := openJournaled(t, place(t))
 	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
-	is(t, outcome(js.Global().Get("indexedDB").Call("deleteDatabase", s.name)), nil)
+	is(t, awaitRequest(js.Global().Get("indexedDB").Call("deleteDatabase", s.name)), nil)
 	<-s.Life().Done()
 	is(t, s.Write(t.Context(), numbered(1, 1), true), ErrCleared)
 	is(t, s.Close(), nil)
@@ -242,7 +242,7 @@ func TestStoreDoesNotTrustItsJournalAfterALostTransaction(t *testing.T) {
 	s := openJournaled(t, place(t))
 	all := numbered(2, checkpointAt)
 
-	mend := js.Global().Call("eval", `{
+	restore := js.Global().Call("eval", `{
 		const tx = IDBTransaction.prototype, {commit, abort} = tx;
 		tx.commit = function () { commit.call(this); throw new DOMException("Connection to Indexed Database server lost", "UnknownError") };
 		tx.abort = () => {};
@@ -250,7 +250,7 @@ func TestStoreDoesNotTrustItsJournalAfterALostTransaction(t *testing.T) {
 	}`)
 
 	err := s.Write(t.Context(), all[:1], true)
-	mend.Invoke()
+	restore.Invoke()
 	if err == nil || errors.Is(err, ErrFull) {
 		t.Fatalf("the error is %v", err)
 	}
@@ -289,7 +289,7 @@ func TestStoreIgnoresTheJournalOfADeletedDatabase(t *testing.T) {
 	s := openJournaled(t, place(t))
 	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
 	s.abandon()
-	is(t, outcome(js.Global().Get("indexedDB").Call("deleteDatabase", t.Name())), nil)
+	is(t, awaitRequest(js.Global().Get("indexedDB").Call("deleteDatabase", t.Name())), nil)
 	openJournaled(t, t.Name()).abandon()
 	holds(t, mustOpen(t, t.Name()))
 }
@@ -339,7 +339,7 @@ func TestRoleJournalInSmallQuota(t *testing.T) {
 	holds(t, s, all[:n]...)
 	stored := len(inDatabase(t, s))
 	long := Record{Key: string(make([]byte, MaxKey))}
-	is(t, s.Write(t.Context(), []Record{long, long, {all[0].Key, nil}}, true), nil) // deleting needs no room
+	is(t, s.Write(t.Context(), []Record{long, long, {all[0].Key, nil}}, true), nil) // deleting needs no free space
 	same(t, len(inDatabase(t, s)), stored-1)
 	is(t, s.Close(), nil)
 

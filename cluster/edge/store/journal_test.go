@@ -23,9 +23,9 @@ func newJournalDisk(epoch uint64) *journalDisk {
 
 // add returns the part of the file that the batch has.
 func (d *journalDisk) add(sync bool, batch ...Record) []byte {
-	entry, at := d.entry(batch, checkpointAt)
+	entry, at := d.encodeEntry(batch, checkpointAt)
 	copy(d.file[at:], entry)
-	d.written(entry, sync)
+	d.markWritten(entry, sync)
 	return d.file[at:][:len(entry)]
 }
 
@@ -138,17 +138,17 @@ func TestJournalStaysWithinItsLimit(t *testing.T) {
 	d := newJournalDisk(7)
 	batch := []Record{{"a", bytes.Repeat([]byte{1}, 1000)}}
 	for {
-		entry, at := d.entry(batch, checkpointAt)
+		entry, at := d.encodeEntry(batch, checkpointAt)
 		if entry == nil {
 			break
 		}
 
 		same(t, at+len(entry) <= checkpointAt, true)
-		d.written(entry, false)
+		d.markWritten(entry, false)
 	}
 
 	same(t, len(d.entries) > checkpointAt-1100, true)
-	entry, _ := new(journal).entry(batch, checkpointAt)
+	entry, _ := new(journal).encodeEntry(batch, checkpointAt)
 	same(t, len(entry), 0)
 }
 

@@ -1,19 +1,19 @@
 package store
 
 // keySizes lets the browser's store delete consecutive keys as one range, which costs IndexedDB as much as one key. For each
-// first byte, it has the size of all keys that have begun with that byte. If they all have one size, no key can lie between
-// two keys that differ by one in their last byte. So a range of such keys deletes no other key.
+// first byte, it records the length of the keys that begin with that byte. If they all have the same length, no key can lie
+// between two keys that differ by one in their last byte. So a range of such keys deletes no other key.
 type keySizes struct {
-	loaded bool     // Load has noted all stored keys
-	of     [256]int // 0: there was none; -1: they differ
+	loaded      bool     // Load has passed all stored keys to observe
+	byFirstByte [256]int // 0: no key has been seen; -1: the lengths differ
 }
 
-func (s *keySizes) note(key string) {
+func (s *keySizes) observe(key string) {
 	if key == "" {
 		return
 	}
 
-	if size := &s.of[key[0]]; *size == 0 {
+	if size := &s.byFirstByte[key[0]]; *size == 0 {
 		*size = len(key)
 	} else if *size != len(key) {
 		*size = -1
@@ -23,7 +23,7 @@ func (s *keySizes) note(key string) {
 // rangeLength returns how many records at the start of a batch can be deleted as one range. It returns 1 if the first record
 // must be applied by itself.
 func (s *keySizes) rangeLength(batch []Record) (n int) {
-	if first := batch[0]; !s.loaded || first.Value != nil || len(first.Key) < 2 || s.of[first.Key[0]] != len(first.Key) {
+	if first := batch[0]; !s.loaded || first.Value != nil || len(first.Key) < 2 || s.byFirstByte[first.Key[0]] != len(first.Key) {
 		return 1
 	}
 
@@ -33,8 +33,8 @@ func (s *keySizes) rangeLength(batch []Record) (n int) {
 	return n
 }
 
-// follows says whether a key differs from another by one more in its last byte.
-func follows(key, before string) bool {
+// follows reports whether key equals previous, except that its last byte is greater by one.
+func follows(key, previous string) bool {
 	last := len(key) - 1
-	return len(key) == len(before) && key[:last] == before[:last] && int(key[last]) == int(before[last])+1
+	return len(key) == len(previous) && key[:last] == previous[:last] && int(key[last]) == int(previous[last])+1
 }

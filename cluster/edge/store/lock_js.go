@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// lockWait is for a page that was reloaded: the page before it may hold the lock for a moment longer.
+// lockWait is how long to wait for the lock. After a reload, the previous page may hold it for a moment longer.
 const lockWait = time.Second
 
 func lockName(store string) string { return "martinelli store " + store }
@@ -24,9 +24,9 @@ func lock(ctx context.Context, name string) (unlock func(), err error) {
 	held := js.Global().Get("Promise").New(executor)
 	executor.Release()
 
-	granted, ended := make(chan struct{}), make(chan error, 1) // nobody may be waiting any more
+	granted, ended := make(chan struct{}), make(chan error, 1) // ended is buffered, because the caller may have stopped waiting
 	abort := js.Global().Get("AbortController").New()
-	go func() { // ends with the lock, or with the request for it
+	go func() { // ends when the lock is released, or the request fails
 		callback := js.FuncOf(func(js.Value, []js.Value) any {
 			close(granted)
 			return held
@@ -51,6 +51,6 @@ func lock(ctx context.Context, name string) (unlock func(), err error) {
 		err = ErrInUse
 	}
 	abort.Call("abort")
-	resolve.Invoke() // in case it is granted just now
+	resolve.Invoke() // in case the lock has just been granted
 	return nil, err
 }

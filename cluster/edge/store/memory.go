@@ -12,7 +12,7 @@ import (
 type Memory struct {
 	mu      sync.Mutex
 	records map[string][]byte // values are never changed in place, so copies share them
-	undo    map[string][]byte // what keys held at the last durable write, if they changed since; nil for nothing
+	undo    map[string][]byte // for keys changed since the last durable write, their values at that write; nil if absent
 	size    int
 	limit   int
 	closed  bool
@@ -123,7 +123,7 @@ func (m *Memory) Close() error {
 	return nil
 }
 
-// Crash closes the store, and loses all that was written after the last durable batch.
+// Crash closes the store, and loses everything that was written after the last durable batch.
 func (m *Memory) Crash() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -139,14 +139,14 @@ func (m *Memory) Copy() *Memory {
 	return &Memory{records: maps.Clone(m.records), undo: maps.Clone(m.undo), size: m.size, limit: m.limit}
 }
 
-// Limit has writes fail with [ErrFull] if they make the store grow beyond so many bytes. Zero lifts the limit.
+// Limit makes writes fail with [ErrFull] if they would grow the store beyond the given number of bytes. Zero removes the limit.
 func (m *Memory) Limit(bytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.limit = bytes
 }
 
-// Size returns the bytes of all keys and values.
+// Size returns the total size of all keys and values, in bytes.
 func (m *Memory) Size() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,19 +11,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// This file is for a store that a page has opened itself, and not in a worker. WebKit releases the Web Locks of a page that enters the
-// back/forward cache. When the page returns, the store takes its lock again. Another tab may have opened the store meanwhile, which
-// makes this page's memory stale. So each Open notes a random number in localStorage, and the store goes on only if its own is still there.
+// This file applies to a store that is opened in a page, not in a worker. WebKit releases the Web Locks of a page that enters the
+// back/forward cache. When the page returns, the store takes its lock again. Another tab may have opened the store meanwhile,
+// which makes this page's memory stale. So each Open stores a random id in localStorage, and the store continues only if its own
+// id is still there.
 
-// errTakenOver is the error of all writes after another tab has had the store.
+// errTakenOver is the error of all writes after another tab has opened the store.
 var errTakenOver = fmt.Errorf("another tab has opened the database while this page was away. Reload the page: %w", ErrInUse)
 
-// storageFrame is the hidden frame through which this page reaches IndexedDB, if it needs one. WebAssembly has only one thread.
+// storageFrame is the hidden frame through which this page reaches IndexedDB, if it needs one. It needs no lock, because
+// WebAssembly has only one thread.
 var storageFrame js.Value
 
-// withIndexedDB calls open with the IDBFactory to use. iOS may end WebKit's storage process while a page is in the background. IndexedDB
-// then fails for good in that document, but works in a new one. So after such an error, open is called again with that of a new frame.
-// A worker has no frames: its page replaces it (cluster/web/src/offline/storage.ts).
+// withIndexedDB calls open with the IDBFactory to use. iOS may terminate WebKit's storage process while a page is in the
+// background. IndexedDB then fails permanently in that document, but works in a new one. So after such an error, open is called
+// again with the IDBFactory of a new frame. A worker has no frames: its page replaces the whole worker instead
+// (cluster/web/src/offline/storage.ts).
 func withIndexedDB(open func(factory js.Value) error) error {
 	window, document := js.Global(), js.Global().Get("document")
 	if storageFrame.Truthy() && storageFrame.Get("isConnected").Bool() {
@@ -46,48 +49,50 @@ func withIndexedDB(open func(factory js.Value) error) error {
 	return nil
 }
 
-// followPage notes the store's number, and listens for the return of the page, until stop is called.
-func (s *indexed) followPage() (stop func()) {
+// watchPage stores the id of this Open in localStorage, and listens for the page's return from the back/forward cache, until stop
+// is called.
+func (s *indexed) watchPage() (stop func()) {
 	global := js.Global()
 	if !global.Get("document").Truthy() {
 		return func() {}
 	}
 
-	s.opening = strconv.FormatUint(rand.Uint64(), 36)
-	localStorage("setItem", s.openingKey(), s.opening)
+	s.openID = strconv.FormatUint(rand.Uint64(), 36)
+	localStorage("setItem", s.openIDKey(), s.openID)
 
 	listener := js.FuncOf(func(_ js.Value, args []js.Value) any {
 		if args[0].Get("persisted").Truthy() {
-			s.returned.Store(true)
+			s.pageRestored.Store(true)
 			go s.relockNow()
 		}
 		return nil
 	})
-	const capture = true // It then runs before the application's listeners, which may write.
+	const capture = true // The listener then runs before the application's listeners, which may write.
 	global.Call("addEventListener", "pageshow", listener, capture)
 
 	return func() {
 		global.Call("removeEventListener", "pageshow", listener, capture)
 		listener.Release()
 		if s.wasOpenedLast() {
-			localStorage("removeItem", s.openingKey())
+			localStorage("removeItem", s.openIDKey())
 		}
 	}
 }
 
-// openingKey has a hash of the store's name, because the name may be a user's, and the item may outlast the database.
-func (s *indexed) openingKey() string {
+// openIDKey returns the localStorage key of openID. It contains only a hash of the store's name, because the name may identify a
+// user, and the item may outlast the database.
+func (s *indexed) openIDKey() string {
 	return fmt.Sprintf("martinelli-store-%08x", checksum([]byte(s.name), nil))
 }
 
 func (s *indexed) wasOpenedLast() bool {
-	return localStorage("getItem", s.openingKey()).Equal(js.ValueOf(s.opening))
+	return localStorage("getItem", s.openIDKey()).Equal(js.ValueOf(s.openID))
 }
 
 // localStorage calls a method of the page's localStorage. It returns undefined if the browser refuses that.
 func localStorage(method string, args ...any) (result js.Value) {
 	_ = script.Try(func() {
-		storage := js.Global().Get("Reflect").Call("get", js.Global(), "localStorage") // The getter may throw, which Get does not survive.
+		storage := js.Global().Get("Reflect").Call("get", js.Global(), "localStorage") // The getter may throw, which js.Value.Get cannot handle.
 		if storage.Truthy() {
 			result = storage.Call(method, args...)
 		}
@@ -102,13 +107,14 @@ func (s *indexed) relockNow() {
 	s.relock()
 }
 
-// relock takes the lock again if the page has returned. If another tab has had the store, it breaks this one. The caller holds mu.
+// relock reacquires the lock if the page has returned from the back/forward cache. If another tab has opened the store meanwhile,
+// relock makes all further writes fail. The caller holds mu.
 func (s *indexed) relock() {
-	if !s.returned.Swap(false) || s.closed || s.broken != nil {
+	if !s.pageRestored.Swap(false) || s.closed || s.fatalErr != nil {
 		return
 	}
 
-	s.unlock() // Other browsers than WebKit have kept the lock.
+	s.unlock() // Browsers other than WebKit still hold the lock.
 	s.unlock = func() {}
 	unlock, err := lock(context.Background(), lockName(s.name))
 	if err == nil && s.wasOpenedLast() {
@@ -120,7 +126,7 @@ func (s *indexed) relock() {
 	}
 
 	// The other tab has taken over the journal's records. Close must neither store them again, nor erase the file.
-	s.broken = errTakenOver
+	s.fatalErr = errTakenOver
 	s.stopJournal()
 	s.journal = journal{}
 }

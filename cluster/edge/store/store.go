@@ -13,13 +13,13 @@ const (
 	MaxValue = 1 << 30
 )
 
-// A Record is one change of a store. Its key is any bytes. A nil Value deletes the key; an empty one does not.
+// A Record is one change of a store. Its key may be any bytes. A nil Value deletes the key; an empty one does not.
 type Record struct {
 	Key   string
 	Value []byte
 }
 
-// A Store keeps records for one node. Any goroutine may call its methods; they take turns.
+// A Store keeps records for one node. Any goroutine may call its methods; the calls are serialized.
 type Store interface {
 	// Load calls each with every record, in the byte order of keys, and stops at its first error.
 	// each may keep the value. It must not call the store. If Load fails, discard what each was given.
@@ -28,10 +28,9 @@ type Store interface {
 	// Write applies a batch atomically and in order, and keeps no reference to it. If durable is set, this batch and
 	// all before it are on disk when Write returns. Otherwise a crash may lose it, with all batches after it.
 	//
-	// An error means that nothing of the batch was written. So a write that has begun does not end with ctx.
-	// The exception is a [DamagedError]: a disk that fails while it syncs does not say what it kept.
-	// The store then refuses all writes. The outcome is also unknown if a browser keeps closing its connection to the database,
-	// but later writes may succeed then.
+	// An error means that none of the batch was written. So a write that has begun is not cancelled by ctx. The exception is a
+	// [DamagedError]: if a disk fails during a sync, it is unknown what it has kept. The store then refuses all writes. The
+	// outcome is also unknown if a browser keeps closing its connection to the database, but later writes may succeed then.
 	Write(ctx context.Context, batch []Record, durable bool) error
 
 	// Close lets others open the store. A second call does nothing.
@@ -39,24 +38,25 @@ type Store interface {
 }
 
 var (
-	// ErrFull says that the disk is full, or the browser's quota is used up. The store stays usable.
-	// A browser may go on counting what was deleted or refused, until it compacts its files.
+	// ErrFull means that the disk is full, or the browser's quota is used up. The store stays usable. A browser may keep counting
+	// deleted or rejected data against the quota, until it compacts its files.
 	ErrFull = errors.New("there is no room in the device's storage: free some space, then try again")
-	// ErrInUse says that the store is open already, in this or another process or tab.
+	// ErrInUse means that the store is already open, in this or another process or tab.
 	ErrInUse = errors.New("the database is open already: close the program or tab that has it, or use another directory")
-	// ErrClosed says that the store was closed.
+	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("the database is closed: open it again")
-	// ErrCleared says that the browser has deleted the database of an open store. It is an [ErrClosed]. [Open] makes a new one.
+	// ErrCleared means that the browser has deleted the database of an open store. It matches [ErrClosed]. [Open] creates a new
+	// database.
 	ErrCleared = fmt.Errorf("%w: the browser has deleted its database", ErrClosed)
-	// ErrTooLarge says that a record exceeds [MaxKey] or [MaxValue].
+	// ErrTooLarge means that a record exceeds [MaxKey] or [MaxValue].
 	ErrTooLarge = errors.New("the record is too large: use a shorter key or a smaller value")
-	// ErrUnavailable says that the browser gives this page no storage.
+	// ErrUnavailable means that the browser gives this page no storage.
 	ErrUnavailable = errors.New("this page has no IndexedDB or no Web Locks: serve it by HTTPS or from localhost, and allow it to store data")
 
 	errNoName = errors.New("the database has no name: give a directory, or in a browser a name for IndexedDB")
 )
 
-// DamagedError says that a store does not hold what was written to it.
+// DamagedError means that a store is corrupt: it does not contain what was written to it.
 type DamagedError struct {
 	Dir   string // as given to Open
 	Cause error
@@ -71,7 +71,7 @@ func (e *DamagedError) Unwrap() error { return e.Cause }
 
 var errChecksum = errors.New("a record does not match its checksum")
 
-// checkBatch says why a write must not begin.
+// checkBatch returns an error if a write must not begin, because a record is too large or ctx has ended.
 func checkBatch(ctx context.Context, batch []Record) error {
 	for _, r := range batch {
 		if len(r.Key) > MaxKey || len(r.Value) > MaxValue {
@@ -84,7 +84,7 @@ func checkBatch(ctx context.Context, batch []Record) error {
 
 const sumSize = 4
 
-// checksum covers the key too, so that a value is not taken for another key's.
+// checksum covers the key too, so that a value is not mistaken for the value of another key.
 func checksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.ChecksumIEEE(key)+uint32(len(key)), crc32.IEEETable, value)
 }

@@ -153,6 +153,6 @@ func TestMemoryIsLimited(t *testing.T) {
 	is(t, m.Write(ctx, []Record{{"a", nil}, put("c", "34")}, true), ErrFull)
 	holds(t, m, put("a", "1"), put("b", "2"))
 	m.Limit(1)
-	is(t, m.Write(ctx, []Record{{"a", nil}}, true), nil) // making room always works
+	is(t, m.Write(ctx, []Record{{"a", nil}}, true), nil) // freeing space always works
 	holds(t, m, put("b", "2"))
 }

@@ -8,5 +8,5 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unlock is needed because a mapping keeps the lock of a file that is closed.
+// unlock is needed because a memory mapping keeps a file locked even after the file is closed.
 func unlock(f *os.File) { _ = unix.Flock(int(f.Fd()), unix.LOCK_UN) }

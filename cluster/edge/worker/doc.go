@@ -12,30 +12,30 @@ package worker
 //
 // Run (run_js.go) gives the worker's script three functions: open, begin and cancel. Each request that the script begins goes to
 // service.serve (service.go) on a goroutine of its own. Package cluster/internal/front converts between JSON and variables.
-// report.go has the JSON of the node's status and errors, friends.go the requests about friends, and receipts.go keeps a
-// repeated write from being made twice.
+// report.go produces the JSON for the node's status and errors, friends.go serves the requests about friends, and receipts.go
+// keeps a retried write from being applied twice.
 //
 // # Terms
 //
 //   - The script is the TypeScript that runs in the worker, and loads this program: cluster/web/src/offline/program.ts.
-//   - A tab is one open page of the application. All tabs use one worker. When that ends with its tab, the next worker opens the
-//     same database, and the other tabs repeat their unanswered requests there.
+//   - A tab is one open page of the application. All tabs use one worker. When the worker ends together with the tab that started
+//     it, the next worker opens the same database, and the other tabs retry their unanswered requests there.
 //   - A receipt is the stored number of a tab's last write.
-//   - A problem is an error as JSON. Its fate says whether the request has had an effect.
+//   - A problem is an error as JSON. Its fate reports whether the request has had an effect.
 //   - A local view is one that the node computes from the variables that it holds. It is partial while the node lacks an input
-//     that it has asked for (partial.go).
+//     that it has requested (partial.go).
 //   - A meeting (edge.Meeting) is one side of an invitation, by which two browsers connect without a silo.
-//   - A refusal (edge.Refusal) is a change that the silos have not applied, and that the node has taken back.
+//   - A refusal (edge.Refusal) is a change that the silos have not applied, and that the node has rolled back.
 //
 // # Requests
 //
-// A front.Request has an Op. Name and Key name a variable, and Name and Group the rows of one key of a view. With the Method
-// front.QueryMethod, Body is a query of that source, whose result is a page of rows. Local asks for a local view. In a write, and in
-// hold, create, release, share and unshare, Body is an array of further requests, one for each variable, view or range.
+// A front.Request has an Op. Name and Key name a variable, and Name and Group name the rows of one key of a view. With the Method
+// front.QueryMethod, Body is a query of that source, whose result is a page of rows. Local asks for a local view. In a write, and
+// in hold, create, release, share and unshare, Body is an array of further requests, one for each variable, view or range.
 //
-// Most operations are the methods of edge.Node of the same names. These exist for the script:
+// Most operations are the methods of edge.Node of the same names. The following exist only for the script:
 //
 //	follow    signals each change of a target, until it is cancelled
-//	overtake  waits until the node shows all that the silos have of a variable now, so that a tab's value does not go back
-//	persist   waits until the database has all that reads return, so that the next worker shows nothing older
-//	tabs      lists the tabs that have a receipt; the script calls forget for each when that tab has ended
+//	overtake  waits until the node's copy of a variable includes all that the silos have now, so that a tab shows no older value
+//	persist   waits until the database contains all that reads return, so that the next worker shows nothing older
+//	tabs      lists the tabs that have a receipt; the script calls forget for each of them once it has been closed

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file serves the requests about friends: devices of other principals with which the node shares variables. "invite"
-// and "accept" make a meeting, and return its name with the text for the other device. With that name, "met" waits for the
+// This file serves the requests about friends: devices of other principals with which the node shares variables. "invite" and
+// "accept" create a meeting, and return its name with the text for the other device. With that name, "met" waits for the
 // connection, and "part" ends it.
 
 var (
@@ -47,24 +47,24 @@ func (s *service) serveFriends(ctx context.Context, r *front.Request) ([]byte, e
 	friend, err := m.Wait(ctx)
 	if err != nil {
 		delete(s.meetings, r.Key)
-		return nil, whyNotMet(err)
+		return nil, classifyMeetingError(err)
 	}
 
 	return transcode.AppendText(nil, friend), nil
 }
 
 func (s *service) share(ctx context.Context, r *front.Request) error {
-	all, err := s.holdables(r.Body)
+	handles, err := s.holdables(r.Body)
 	if err != nil {
 		return err
 	}
 
 	if r.Op == "unshare" {
-		s.node.Unshare(all...)
+		s.node.Unshare(handles...)
 		return nil
 	}
 
-	err = s.node.Share(ctx, all...)
+	err = s.node.Share(ctx, handles...)
 	if err != nil && codeOf(err) == "" && front.Explain(err).Name == front.Internal.Name {
 		return front.Refuse(notShared, "%v", err)
 	}
@@ -73,10 +73,10 @@ func (s *service) share(ctx context.Context, r *front.Request) error {
 }
 
 // registerMeeting keeps a new meeting under a name, and returns the name and the meeting's text as JSON. The name is random
-// and no counter, because a tab repeats its requests at the next worker, where a number could name another meeting.
+// rather than a counter, because a tab retries its requests at the next worker, where a number could name another meeting.
 func (s *service) registerMeeting(m *edge.Meeting, err error) ([]byte, error) {
 	if err != nil {
-		return nil, whyNotMet(err)
+		return nil, classifyMeetingError(err)
 	}
 
 	name := strconv.FormatUint(rand.Uint64(), 16)
@@ -84,8 +84,8 @@ func (s *service) registerMeeting(m *edge.Meeting, err error) ([]byte, error) {
 	return front.Object{}.Text("key", name).Text("text", m.Text()).End(), nil
 }
 
-// whyNotMet gives the error of a meeting the class by which the TypeScript client knows it.
-func whyNotMet(err error) error {
+// classifyMeetingError gives the error of a meeting the class by which the TypeScript client recognizes it.
+func classifyMeetingError(err error) error {
 	switch {
 	case errors.Is(err, edge.ErrInvitation):
 		return front.Refuse(badInvitation, "%v", err)

@@ -88,7 +88,7 @@ func TestEditorsOfFriends(t *testing.T) {
 			`{"op":"share","body":[{"name":"offline:keys:nothing"}]}`: "NotShared",
 		} {
 			_, err := ann.serve(t.Context(), []byte(request), nil)
-			require.Contains(t, string(explain(err)), `"name":"`+code+`"`, request)
+			require.Contains(t, string(errorJSON(err)), `"name":"`+code+`"`, request)
 		}
 	})
 }

@@ -79,7 +79,7 @@ func TestLocalViewsAsJSON(t *testing.T) {
 			`{"op":"hold","body":[{"name":"likes","local":true}]}`: "BadRequest",
 		} {
 			_, err := s.serve(t.Context(), []byte(request), nil)
-			require.Contains(t, string(explain(err)), `"name":"`+code+`"`, request)
+			require.Contains(t, string(errorJSON(err)), `"name":"`+code+`"`, request)
 		}
 	})
 }

@@ -6,28 +6,30 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
-// This file tells the client when a local view is partial: the node has asked for some of its inputs, and lacks them.
+// This file tells the client when a local view is partial: the node has requested some of the view's inputs, but has no copy of
+// them.
 
-// readLocal is read for a local view. It checks the inputs first, so that a value without the mark has all of them.
+// readLocal is read for a local view. It checks the inputs first, so that a value that is not marked as partial includes all of
+// them.
 func (s *service) readLocal(ctx context.Context, r *front.Request) ([]byte, error) {
 	partial := s.engine.Partial(r.Name)
 	answer, err := s.read(ctx, r)
 	return markPartial(answer, partial), err
 }
 
-// followLocal follows a local view, or a query of one. It starts again whenever the view becomes partial or complete. So the
-// client is told even if the rows stay the same, and never gets an earlier page without the mark.
+// followLocal follows a local view, or a query of one. It restarts whenever the view becomes partial or complete. So the client
+// is told even if the rows stay the same, and never gets an earlier page of rows that is not marked as partial.
 func (s *service) followLocal(ctx context.Context, r *front.Request, changed func(value []byte)) error {
 	for {
 		partial := s.engine.Partial(r.Name)
 		flipped := make(chan bool, 1)
-		during, stop := context.WithCancel(ctx)
+		followCtx, stop := context.WithCancel(ctx)
 		go func() {
-			flipped <- s.engine.AwaitPartial(during, r.Name, !partial) == nil
+			flipped <- s.engine.AwaitPartial(followCtx, r.Name, !partial) == nil
 			stop()
 		}()
 
-		err := s.followAny(during, r, func(page []byte) { changed(markPartial(page, partial)) })
+		err := s.followAny(followCtx, r, func(page []byte) { changed(markPartial(page, partial)) })
 		stop()
 		if !<-flipped || ctx.Err() != nil {
 			return err

@@ -12,22 +12,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// receipts keeps a write from being made twice when the worker is replaced. A tab numbers its writes, has one under way at a
-// time, and repeats that one at the next worker. So each write is stored together with a receipt, which has its number.
-// receipts wraps the node's store, and takes the receipts out of what the node loads.
+// receipts keeps a write from being applied twice when the worker is replaced. A tab numbers its writes, has one in flight at a
+// time, and retries that write at the next worker. So each write is stored together with a receipt, which contains its number.
+// receipts wraps the node's store, and filters the receipts out of the records that the node loads.
 //
-// The key of a receipt is embedded.Prefix and the tab's name. Its value is the write's number, in decimal. That is negative if
-// the write was sent to a silo instead of being stored.
+// The key of a receipt is embedded.Prefix followed by the tab's name. Its value is the write's number, in decimal. The number is
+// negated if the write was sent to a silo instead of being stored.
 type receipts struct {
 	store.Store
-	last map[string]int64 // by tab, as loaded. It needs no update, because a tab sends a write to each worker only once
-	used bool             // Load has found a record
+	last       map[string]int64 // by tab, as loaded. It needs no update, because a tab sends a write to each worker only once
+	hasRecords bool             // Load has found a record
 }
 
 // Load implements store.Store.
 func (r *receipts) Load(ctx context.Context, each func(key string, value []byte) error) error {
 	return r.Store.Load(ctx, func(key string, value []byte) (err error) {
-		r.used = true
+		r.hasRecords = true
 		tab, isReceipt := strings.CutPrefix(key, embedded.Prefix)
 		if !isReceipt {
 			return each(key, value)
@@ -42,8 +42,8 @@ func (r *receipts) Load(ctx context.Context, each func(key string, value []byte)
 	})
 }
 
-// life returns a context that ends when the browser has deleted the database.
-func (r *receipts) life() context.Context {
+// lifetime returns a context that ends when the browser has deleted the database.
+func (r *receipts) lifetime() context.Context {
 	if s, ok := r.Store.(interface{ Life() context.Context }); ok {
 		return s.Life()
 	}
@@ -54,8 +54,8 @@ func receipt(tab string, number int64) store.Record {
 	return store.Record{Key: embedded.Prefix + tab, Value: strconv.AppendInt(nil, number, 10)}
 }
 
-// once makes a write, unless an earlier worker has made it. If an earlier worker has sent it to a silo, its outcome is
-// unknown, and once fails. A write that changes nothing leaves no receipt.
+// once calls write, unless an earlier worker has already made that write. If an earlier worker has sent the write to a silo, its
+// outcome is unknown, and once fails. A write that changes nothing leaves no receipt.
 func (r *receipts) once(ctx context.Context, tab string, number int64, write func(context.Context) error) error {
 	switch r.last[tab] {
 	case number:
@@ -71,11 +71,11 @@ func (r *receipts) once(ctx context.Context, tab string, number int64, write fun
 }
 
 // tabs returns the names of the tabs that had a receipt when the store was opened.
-func (r *receipts) tabs() (all []string) {
+func (r *receipts) tabs() (names []string) {
 	for tab := range r.last {
-		all = append(all, tab)
+		names = append(names, tab)
 	}
-	return all
+	return names
 }
 
 // forget deletes the receipt of a tab that has ended.

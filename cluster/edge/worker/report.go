@@ -16,17 +16,17 @@ import (
 )
 
 // This file writes the JSON in which the TypeScript client gets the node's status, its pending changes, its refusals and its
-// errors. service.read calls it for the names that begin with "offline:", and each failed request ends in explain. The JSON
-// is put together with front.Object, without reflection.
+// errors. service.read calls it for the names that begin with "offline:", and each failed request goes through errorJSON. The
+// JSON is built with front.Object, without reflection.
 
-func array(elements []string) []byte { return []byte("[" + strings.Join(elements, ",") + "]") }
+func arrayJSON(elements []string) []byte { return []byte("[" + strings.Join(elements, ",") + "]") }
 
-func texts(all []string) []byte {
-	quoted := make([]string, len(all))
-	for i, text := range all {
+func stringsJSON(values []string) []byte {
+	quoted := make([]string, len(values))
+	for i, text := range values {
 		quoted[i] = string(transcode.AppendText(nil, text))
 	}
-	return array(quoted)
+	return arrayJSON(quoted)
 }
 
 // variableJSON begins an object that names a variable.
@@ -36,29 +36,29 @@ func variableJSON(variable wire.ID) front.Object {
 
 func (s *service) status() []byte {
 	status := s.node.Status()
-	if s.receipts.life().Err() != nil {
+	if s.receipts.lifetime().Err() != nil {
 		status.Storage = store.ErrCleared
 	}
 
 	o := front.Object{}.Int("pending", int64(status.Pending)).Int("refused", int64(status.Refused))
 
-	// A tab that finds the database new asks again for what it has held and shared.
-	o = o.Raw("fresh", strconv.AppendBool(nil, !s.receipts.used))
-	return o.Text("waits", status.Waits).Raw("offline", whyOffline(status.Offline)).Raw("storage", explain(status.Storage)).End()
+	// A tab that finds a new, empty database repeats its hold and share requests.
+	o = o.Raw("fresh", strconv.AppendBool(nil, !s.receipts.hasRecords))
+	return o.Text("waits", status.Waits).Raw("offline", offlineJSON(status.Offline)).Raw("storage", errorJSON(status.Storage)).End()
 }
 
 func (s *service) pending() []byte {
-	var all []string
+	var elements []string
 	for _, p := range s.node.Pending() {
-		all = append(all, string(variableJSON(p.Variable).Int("count", int64(p.Own+p.Others)).Text("waits", p.Waits).End()))
+		elements = append(elements, string(variableJSON(p.Variable).Int("count", int64(p.Own+p.Others)).Text("waits", p.Waits).End()))
 	}
-	return array(all)
+	return arrayJSON(elements)
 }
 
 func (s *service) refusals(ctx context.Context) []byte {
-	var all []string
+	var elements []string
 	for _, r := range s.node.Refused() {
-		o := variableJSON(r.Variable).Text("id", s.engine.NameOf(r)).Raw("problem", explain(r)).Raw("removes", strconv.AppendBool(nil, r.Removes))
+		o := variableJSON(r.Variable).Text("id", s.engine.NameOf(r)).Raw("problem", errorJSON(r)).Raw("removes", strconv.AppendBool(nil, r.Removes))
 		if r.Group != 0 {
 			o = o.Text("group", strconv.FormatUint(r.Group, 16))
 		}
@@ -66,18 +66,19 @@ func (s *service) refusals(ctx context.Context) []byte {
 		// A refusal is also an engine, whose reads return what the refused change wrote.
 		refused := s.data
 		refused.Engine = wire.Of(r)
-		if value, err := refused.Wrote(ctx, &front.Request{Name: r.Variable.Kind(), Key: r.Variable.Key()}); err == nil { // This build may lack it.
+		// This build may not declare the variable.
+		if value, err := refused.Wrote(ctx, &front.Request{Name: r.Variable.Kind(), Key: r.Variable.Key()}); err == nil {
 			o = o.Raw("value", value)
 		}
 
-		all = append(all, string(o.End()))
+		elements = append(elements, string(o.End()))
 	}
 
-	return array(all)
+	return arrayJSON(elements)
 }
 
-// codes name the errors that only a device has. The first that fits counts.
-var codes = []struct {
+// errorCodes maps the errors that occur only on a device to their names. The first match is used.
+var errorCodes = []struct {
 	err  error
 	code string
 }{
@@ -92,30 +93,30 @@ var codes = []struct {
 	{store.ErrUnavailable, "NoStorage"},
 }
 
-// problem returns the JSON of an error after which the request is known to have had no effect.
-func problem(code, detail string) []byte {
+// problemJSON returns the JSON of an error after which the request is known to have had no effect.
+func problemJSON(code, detail string) []byte {
 	return front.Object{}.Text("name", code).Text("detail", detail).Text("fate", front.NotRun).End()
 }
 
-// explain returns an error as JSON, and nil for nil.
-func explain(err error) []byte {
+// errorJSON returns an error as JSON, and nil for nil.
+func errorJSON(err error) []byte {
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, store.ErrCleared) { // Whatever the database has kept is gone with it, so the fate is known.
-		return problem("Cleared", "the browser has deleted the database. The node makes a new one when the silos have the changes that wait")
+	if errors.Is(err, store.ErrCleared) { // The database's contents are gone, so the outcome is known.
+		return problemJSON("Cleared", "the browser has deleted the database. The node makes a new one when the silos have the changes that wait")
 	}
 
-	// problem claims that the request had no effect, so an unknown outcome must go to front.Explain.
+	// problemJSON states that the request had no effect, so an unknown outcome must go to front.Explain.
 	if code := codeOf(err); code != "" && !errors.Is(err, wire.ErrUnknown) {
-		return problem(code, err.Error())
+		return problemJSON(code, err.Error())
 	}
 
 	return front.Explain(err).Append(nil)
 }
 
 func codeOf(err error) string {
-	for _, c := range codes {
+	for _, c := range errorCodes {
 		if errors.Is(err, c.err) {
 			return c.code
 		}
@@ -133,20 +134,20 @@ func codeOf(err error) string {
 	return ""
 }
 
-// whyOffline is explain for the reason that a node has no silo.
-func whyOffline(err error) []byte {
+// offlineJSON is like errorJSON, for the reason why a node is offline.
+func offlineJSON(err error) []byte {
 	m, mismatch := errors.AsType[*edge.Mismatch](err)
 	switch {
 	case mismatch && m.What == "principal":
-		return problem("OtherUser", fmt.Sprintf("the option user is %q, and the silo knows this login as %q. If that is the same person, "+
+		return problemJSON("OtherUser", fmt.Sprintf("the option user is %q, and the silo knows this login as %q. If that is the same person, "+
 			"put the Prefix of EdgeConfig before user. Otherwise sign in as the first, or create a client for the second", m.Stored, m.Found))
 	case mismatch && m.Earlier:
-		return problem("WentBack", "the silos have gone back in time, and may lack changes that this browser has seen. Call handBack or startOver")
+		return problemJSON("WentBack", "the silos have gone back in time, and may lack changes that this browser has seen. Call handBack or startOver")
 	case mismatch:
-		return problem("OtherCluster", "the database belongs to another cluster, or the silo was started without its data. Call startOver")
+		return problemJSON("OtherCluster", "the database belongs to another cluster, or the silo was started without its data. Call startOver")
 	case errors.Is(err, wire.ErrDenied):
-		return problem("Unauthenticated", err.Error())
+		return problemJSON("Unauthenticated", err.Error())
 	}
 
-	return explain(err)
+	return errorJSON(err)
 }

@@ -18,39 +18,38 @@ import (
 // version changes when cluster/web/src/offline/program.ts can no longer use the program of an earlier release.
 const version = 1
 
-// Run serves the worker's script, and never returns. Nothing before it in main may wait.
+// Run serves the worker's script, and never returns. Nothing before it in main may block.
 func Run(c Config) {
 	p := &program{config: c, cancels: map[int]context.CancelFunc{}}
 	js.Global().Set("martinelliNode", map[string]any{
-		"version": version, "open": exported(p.open), "begin": exported(p.begin), "cancel": exported(p.cancel),
-		"local": true, // Requests may have this field. Scripts of an earlier release ignore the mark, and still work.
+		"version": version, "open": exportFunc(p.open), "begin": exportFunc(p.begin), "cancel": exportFunc(p.cancel),
+		"local": true, // Announces support for the field Local in requests. Scripts of earlier releases ignore this, and still work.
 	})
 
 	select {}
 }
 
-// program is the state behind martinelliNode. It needs no lock: WebAssembly has one thread, and a goroutine runs until it
-// waits.
+// program is the state behind martinelliNode. It needs no lock: WebAssembly has one thread, and a goroutine runs until it blocks.
 type program struct {
 	config  Config
 	service *service
-	cancels map[int]context.CancelFunc // of the requests that run
+	cancels map[int]context.CancelFunc // by id, for the requests in progress
 }
 
-func exported(f func(args []js.Value)) js.Func {
+func exportFunc(f func(args []js.Value)) js.Func {
 	return js.FuncOf(func(_ js.Value, args []js.Value) any {
 		f(args)
 		return nil
 	})
 }
 
-// open is open(settings, token, done). It opens the database and the node.
+// open implements the JavaScript function open(settings, token, done). It opens the database and the node.
 func (p *program) open(args []js.Value) {
 	settings := args[0]
 	token := args[1]
 	done := args[2]
 
-	node := edge.Config{
+	nodeConfig := edge.Config{
 		Dir: settings.Get("store").String(), Sync: settings.Get("sync").String(), Logger: console{},
 		Keep: time.Duration(min(settings.Get("keep").Float()*1e6, 1<<62)), MaxPending: settings.Get("maxPending").Int(),
 		WebRTC: p.config.Friends != nil && js.Global().Get("RTCPeerConnection").Truthy(), // workers have none; the script supplies a stand-in
@@ -58,7 +57,7 @@ func (p *program) open(args []js.Value) {
 	}
 
 	go answer(done, func() ([]byte, error) {
-		s, err := open(context.Background(), p.config, node, settings.Get("user").String())
+		s, err := open(context.Background(), p.config, nodeConfig, settings.Get("user").String())
 		if err == nil {
 			p.service = s
 		}
@@ -66,8 +65,8 @@ func (p *program) open(args []js.Value) {
 	})
 }
 
-// begin is begin(id, request, done, changed). It serves one request in JSON, until that ends or cancel is called with its
-// id.
+// begin implements the JavaScript function begin(id, request, done, changed). It serves one JSON request, until the request
+// finishes or cancel is called with its id.
 func (p *program) begin(args []js.Value) {
 	id, request, done, changed, s := args[0].Int(), args[1].String(), args[2], args[3], p.service
 	ctx, cancel := context.WithCancel(context.Background())
@@ -86,8 +85,8 @@ func (p *program) cancel(args []js.Value) {
 	}
 }
 
-// answer runs serve, and calls done with the result or the problem. A panic fails only this request. If it crashed the
-// worker, the tab would repeat the request at the next worker.
+// answer runs serve, and calls done with the result or the problem. A panic fails only this request. If it crashed the worker,
+// the tab would retry the request at the next worker.
 func answer(done js.Value, serve func() ([]byte, error)) {
 	var result, problem []byte
 	var err error
@@ -96,7 +95,7 @@ func answer(done js.Value, serve func() ([]byte, error)) {
 			err = fmt.Errorf("%w: %v", wire.ErrPanic, v)
 		}
 		if err != nil {
-			problem = explain(err)
+			problem = errorJSON(err)
 		}
 
 		done.Invoke(string(result), string(problem))
@@ -109,14 +108,14 @@ func answer(done js.Value, serve func() ([]byte, error)) {
 func askToken(ctx context.Context, ask js.Value) (string, error) {
 	var token, failure string
 	answered := make(chan struct{})
-	var take js.Func
-	take = exported(func(args []js.Value) {
+	var callback js.Func
+	callback = exportFunc(func(args []js.Value) {
 		token, failure = args[0].String(), args[1].String()
-		take.Release()
+		callback.Release()
 		close(answered)
 	})
 
-	ask.Invoke(take)
+	ask.Invoke(callback)
 	select {
 	case <-ctx.Done():
 		return "", ctx.Err()

@@ -24,7 +24,7 @@ const (
 	pendingName  = "offline:pending"
 	refusalsName = "offline:refusals"
 	friendsName  = "offline:friends"
-	keysName     = "offline:keys:" // and the name of a family; the key is a prefix
+	keysName     = "offline:keys:" // followed by the name of a family; the request's key is a prefix
 )
 
 // service answers requests with an open node.
@@ -33,7 +33,7 @@ type service struct {
 	engine   embedded.Node
 	data     front.Data
 	receipts *receipts
-	meetings map[string]*edge.Meeting // nil without friends. Only browsers have meetings, and they have one thread
+	meetings map[string]*edge.Meeting // nil without friends. It needs no lock: only browsers have meetings, and they have one thread
 }
 
 // open opens the database that c.Dir names, and a node on it that must have the principal user.
@@ -43,24 +43,24 @@ func open(ctx context.Context, app Config, c edge.Config, user string) (*service
 		return nil, err
 	}
 
-	kept := &receipts{Store: database, last: map[string]int64{}}
+	receiptStore := &receipts{Store: database, last: map[string]int64{}}
 	c.Grains = app.Grains
 	c.Friends = app.Friends
 	c.Dir = ""
-	c.Store = kept
+	c.Store = receiptStore
 	node, err := edge.Open(context.WithValue(ctx, embedded.PrincipalKey{}, user), c)
 	if err != nil {
 		return nil, errors.Join(err, database.Close())
 	}
 
-	return newService(app, node, kept, user), nil
+	return newService(app, node, receiptStore, user), nil
 }
 
-func newService(app Config, node *edge.Node, kept *receipts, user string) *service {
-	s := &service{node: node, engine: wire.Of(node).(embedded.Node), receipts: kept}
+func newService(app Config, node *edge.Node, receiptStore *receipts, user string) *service {
+	s := &service{node: node, engine: wire.Of(node).(embedded.Node), receipts: receiptStore}
 	s.data = front.Data{Engine: s.engine, Table: transcode.New(app.Schemas...), Shapes: front.Shapes{}}
 	for _, t := range app.Types {
-		s.data.Shapes[t.name], _ = t.shape.(front.Shape) // a zero Type has none
+		s.data.Shapes[t.name], _ = t.shape.(front.Shape) // a zero Type has no shape
 	}
 
 	if app.Friends != nil {
@@ -87,7 +87,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 		}
 		return s.read(ctx, r)
 	case "tabs":
-		return texts(s.receipts.tabs()), nil
+		return stringsJSON(s.receipts.tabs()), nil
 	case "follow":
 		if s.isLocalView(r) {
 			return nil, s.followLocal(ctx, r, changed)
@@ -100,7 +100,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	case "forget":
 		err = s.receipts.forget(ctx, r.Once)
 	case "persist":
-		_ = s.engine.Persist(ctx) // The status says why copies are not stored.
+		_ = s.engine.Persist(ctx) // If copies cannot be stored, the status reports why.
 	case "hold", "create", "release":
 		err = s.hold(ctx, r)
 	case "share", "unshare", "invite", "accept", "met", "part":
@@ -128,7 +128,7 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	return nil, err
 }
 
-// connect tries to reach a silo now, and not after the pause that follows a failure. The status has the result.
+// connect tries to reach a silo immediately, without waiting for the backoff after a failure. The status reports the result.
 func (s *service) connect(ctx context.Context) { _, _ = s.node.Online(ctx) }
 
 func (s *service) parse(message []byte) (*front.Request, error) {
@@ -139,8 +139,8 @@ func (s *service) parse(message []byte) (*front.Request, error) {
 	return r, err
 }
 
-// each parses the requests in an array.
-func (s *service) each(array []byte, use func(*front.Request) error) error {
+// forEachRequest parses the requests in a JSON array, and calls use for each of them.
+func (s *service) forEachRequest(array []byte, use func(*front.Request) error) error {
 	return transcode.Elements(array, func(message []byte) error {
 		r, err := s.parse(message)
 		if err != nil {
@@ -159,12 +159,12 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 	case refusalsName:
 		return s.refusals(ctx), nil
 	case friendsName:
-		return texts(s.node.Friends()), nil
+		return stringsJSON(s.node.Friends()), nil
 	}
 
 	if keys := s.rangeOf(r); keys != nil {
 		all, err := keys.Keys(ctx)
-		return texts(all), err
+		return stringsJSON(all), err
 	}
 
 	value, err := s.data.Read(ctx, r)
@@ -184,7 +184,7 @@ func (s *service) markLocal(r *front.Request, value []byte) []byte {
 	return value
 }
 
-// isLocalView says whether a request is for a view that the node computes from what it holds.
+// isLocalView reports whether a request is for a view that the node computes from what it holds.
 func (s *service) isLocalView(r *front.Request) bool {
 	k := s.data.Table.Kind(r.Name)
 	return r.Local && k != nil && k.Is == wire.IsView
@@ -211,10 +211,10 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 	if r.Name == statusName || r.Name == pendingName || r.Name == refusalsName || r.Name == friendsName {
 		// The status also reports that the browser has deleted the database, which Node.Watch does not notice.
 		if r.Name == statusName {
-			defer context.AfterFunc(s.receipts.life(), changed)()
+			defer context.AfterFunc(s.receipts.lifetime(), changed)()
 		}
 
-		// The refusals are signalled only at first, and when their count changes.
+		// For the refusals, signal only once at the start, and then whenever their count changes.
 		refused := -1
 		for status := range s.node.Watch(ctx) {
 			if r.Name != refusalsName || status.Refused != refused {
@@ -253,8 +253,8 @@ func (s *service) follow(ctx context.Context, r *front.Request, changed func()) 
 	}
 }
 
-// followQuery passes on what read would return, at first and whenever that changes. The query keeps its rows meanwhile, so a change
-// does not cost a read of the whole source. It ends with an error.
+// followQuery calls changed with what read would return, once at the start and then whenever the result changes. The query keeps
+// its rows meanwhile, so a change does not cost a read of the whole source. It ends with an error.
 func (s *service) followQuery(ctx context.Context, r *front.Request, changed func(value []byte)) error {
 	return s.data.Watch(ctx, r, func(update front.Update) error {
 		return transcode.Members(update.JSON, func(name string, page []byte) error {
@@ -274,7 +274,7 @@ func (s *service) overtake(ctx context.Context, r *front.Request) error {
 	return s.engine.Overtake(ctx, id)
 }
 
-// write makes the edits in a JSON array. Several edits form a group, so they take effect all or none.
+// write applies the edits in a JSON array. Several edits form a group, so they take effect atomically.
 func (s *service) write(ctx context.Context, edits []byte) error {
 	count := 0
 	if err := transcode.Elements(edits, func([]byte) error {
@@ -285,7 +285,7 @@ func (s *service) write(ctx context.Context, edits []byte) error {
 	}
 
 	edit := func(ctx context.Context) error {
-		return s.each(edits, func(r *front.Request) error { return s.data.Write(ctx, r) })
+		return s.forEachRequest(edits, func(r *front.Request) error { return s.data.Write(ctx, r) })
 	}
 	if count > 1 {
 		return s.node.Group(ctx, edit)
@@ -300,10 +300,10 @@ type holdable wire.ID
 func (h holdable) ID() wire.ID { return wire.ID(h) }
 
 // holdables returns the variables, views and ranges that a JSON array of requests names.
-func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
-	err = s.each(array, func(r *front.Request) error {
+func (s *service) holdables(array []byte) (handles []edge.Holdable, err error) {
+	err = s.forEachRequest(array, func(r *front.Request) error {
 		if keys := s.rangeOf(r); keys != nil {
-			all = append(all, keys)
+			handles = append(handles, keys)
 			return nil
 		}
 
@@ -312,53 +312,53 @@ func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
 		}
 
 		id, err := s.data.Target(r)
-		all = append(all, holdable(id))
+		handles = append(handles, holdable(id))
 		return err
 	})
 
-	return all, err
+	return handles, err
 }
 
 func (s *service) hold(ctx context.Context, r *front.Request) error {
-	all, err := s.holdables(r.Body)
+	handles, err := s.holdables(r.Body)
 	switch {
 	case err != nil:
 		return err
 	case r.Op == "create":
-		return s.node.Create(ctx, all...)
+		return s.node.Create(ctx, handles...)
 	case r.Op == "hold":
-		return s.node.Hold(ctx, all...)
+		return s.node.Hold(ctx, handles...)
 	}
 
-	s.node.Release(all...)
+	s.node.Release(handles...)
 	return nil
 }
 
-// redoOrDismiss redoes or dismisses refusals. It skips those that are gone, so that tabs may repeat it.
+// redoOrDismiss redoes or dismisses refusals. It skips refusals that no longer exist, so that tabs can safely retry the request.
 func (s *service) redoOrDismiss(ctx context.Context, r *front.Request) error {
-	meant := map[string]bool{}
+	requested := map[string]bool{}
 	err := transcode.Elements(r.Body, func(json []byte) error {
 		id, err := transcode.Text(json)
-		meant[id] = true
+		requested[id] = true
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
-	var all []*edge.Refusal
+	var refusals []*edge.Refusal
 	for _, refusal := range s.node.Refused() {
-		if meant[s.engine.NameOf(refusal)] {
-			all = append(all, refusal)
+		if requested[s.engine.NameOf(refusal)] {
+			refusals = append(refusals, refusal)
 		}
 	}
 
 	if r.Op == "dismiss" {
-		s.node.Dismiss(all...)
+		s.node.Dismiss(refusals...)
 		return nil
 	}
 
-	for _, refusal := range all {
+	for _, refusal := range refusals {
 		if err := s.node.Redo(ctx, refusal); err != nil && !errors.Is(err, edge.ErrDismissed) {
 			return err
 		}
@@ -367,8 +367,8 @@ func (s *service) redoOrDismiss(ctx context.Context, r *front.Request) error {
 	return nil
 }
 
-// startOver calls Node.StartOver if the database does not match the cluster. It does nothing if the node can connect as it
-// is, because another tab may have started over already.
+// startOver calls Node.StartOver if the database does not match the cluster. It does nothing if the node can connect without it,
+// because another tab may have started over already.
 func (s *service) startOver(ctx context.Context) error {
 	_, err := s.node.Online(ctx)
 	if mismatch, ok := errors.AsType[*edge.Mismatch](err); ok && mismatch.What == "cluster" {

@@ -68,7 +68,7 @@ func TestABuildThatLacksAVariableKeepsItsChanges(t *testing.T) {
 	old, err := open(t.Context(), Config{}, edge.Config{Dir: dir}, "ann")
 	require.NoError(t, err)
 	_, err = old.serve(t.Context(), []byte(read), nil)
-	require.Contains(t, string(explain(err)), "Build it with the Go package")
+	require.Contains(t, string(errorJSON(err)), "Build it with the Go package")
 	ask(t, old, write) // a repetition
 	require.Contains(t, ask(t, old, `{"op":"read","name":%q}`, pendingName), `"count":1`)
 	ask(t, old, `{"op":"close"}`)
@@ -107,7 +107,7 @@ func TestTheStatusSaysWhetherTheDatabaseIsNew(t *testing.T) {
 }
 
 func TestAnotherUserMayOnlyLackThePrefix(t *testing.T) {
-	require.Contains(t, string(whyOffline(&edge.Mismatch{What: "principal", Stored: "ann", Found: "user:ann"})), "put the Prefix of EdgeConfig before user")
+	require.Contains(t, string(offlineJSON(&edge.Mismatch{What: "principal", Stored: "ann", Found: "user:ann"})), "put the Prefix of EdgeConfig before user")
 }
 
 func TestReceiptsKeepTheirBytes(t *testing.T) {
@@ -129,7 +129,7 @@ func TestErrorsHaveCodes(t *testing.T) {
 		`{"op":"write","id":1,"body":[{"name":"favorites","body":{"ad":[]}}]}`: "BadRequest",
 	} {
 		_, err := s.serve(t.Context(), []byte(request), nil)
-		require.Contains(t, string(explain(err)), `"name":"`+code+`"`, request)
+		require.Contains(t, string(errorJSON(err)), `"name":"`+code+`"`, request)
 	}
 
 	for code, err := range map[string]error{
@@ -138,6 +138,6 @@ func TestErrorsHaveCodes(t *testing.T) {
 		"Cleared":      fmt.Errorf("%w: %w", store.ErrCleared, wire.ErrUnknown),
 		"Unknown":      fmt.Errorf("%w: %w", edge.ErrOffline, wire.ErrUnknown),
 	} {
-		require.Contains(t, string(whyOffline(err)), `"name":"`+code+`"`)
+		require.Contains(t, string(offlineJSON(err)), `"name":"`+code+`"`)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Config is the application of a worker. The page supplies all other settings.
+// Config describes the application that a worker runs. The page supplies all other settings.
 type Config struct {
 	// Grains are as in edge.Config.
 	Grains []grains.Kind
-	// Schemas are what GrainSchema returns in each package of Grains.
+	// Schemas are the results of GrainSchema in each package of Grains.
 	Schemas []*Schema
 	// Types are the types of the variables. Each makes the program larger. A page reads other variables from a silo.
 	Types []Type
@@ -33,8 +33,8 @@ type Schema = wire.Schema
 // Type is a type of variables that a worker can read and write as JSON.
 type Type struct {
 	name string
-	// shape is a front.Shape. With that type here, each compilation of a worker's main would instantiate the generic CRDTs that it
-	// refers to, which takes most of a second.
+	// shape is a front.Shape. If the field had that type, each compilation of a worker's main would instantiate the generic CRDTs
+	// that it refers to, which takes most of a second.
 	shape any
 }
 

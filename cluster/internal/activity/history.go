@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// This file keeps the counts behind the dashboard's plots. It has no timer: the silo takes a sample whenever it looks at its health.
+// This file keeps the counts behind the dashboard's plots. It has no timer: the silo takes a sample whenever it checks its
+// health.
 
 const (
-	period, periodsKept = 10 * time.Second, 60
-	// A latency histogram has two buckets per doubling, from fastest to about a minute.
-	buckets, fastest = 42, 50 * time.Microsecond
+	period, maxPeriods = 10 * time.Second, 60
+	// A latency histogram has two buckets per doubling, from minLatency to about a minute.
+	buckets, minLatency = 42, 50 * time.Microsecond
 )
 
-// Counts are those of one silo.
+// Counts holds the counters of one silo.
 type Counts struct {
-	Calls   uint64 `json:"calls"` // of grains
+	Calls   uint64 `json:"calls"` // calls of grains
 	Commits uint64 `json:"commits"`
 	Aborts  uint64 `json:"aborts"`
 }
@@ -37,37 +38,38 @@ type history struct {
 	latency [buckets]atomic.Uint64 // since the last sample, like failed
 	failed  atomic.Uint64
 
-	sampling sync.Mutex
-	sample   func()
-	past     []Period
+	samplingMu sync.Mutex
+	sample     func()
+	past       []Period
 }
 
 // Count counts a request. It allocates nothing.
-func (l *Log) Count(took time.Duration, failed bool) {
+func (l *Log) Count(elapsed time.Duration, failed bool) {
 	if l == nil {
 		return
 	}
 
-	bucket := math.Ceil(2 * math.Log2(float64(max(took, fastest))/float64(fastest)))
+	bucket := math.Ceil(2 * math.Log2(float64(max(elapsed, minLatency))/float64(minLatency)))
 	l.latency[min(int(bucket), buckets-1)].Add(1)
 	if failed {
 		l.failed.Add(1)
 	}
 }
 
-// Sampler returns a function that adds the growth of some counters to the present period. It replaces the earlier one.
+// Sampler returns a function that adds the increase of the counters that read returns to the current period. It replaces any
+// earlier sampler.
 func (l *Log) Sampler(read func() Counts) (sample func()) {
-	before := read()
-	then := time.Now()
+	previous := read()
+	previousTime := time.Now()
 	sample = func() {
-		l.sampling.Lock()
-		defer l.sampling.Unlock()
+		l.samplingMu.Lock()
+		defer l.samplingMu.Unlock()
 
 		counts := read()
 		now := time.Now()
 		p := l.periodAt(now.Truncate(period).Unix())
-		p.Seconds += now.Sub(then).Seconds()
-		p.Calls, p.Commits, p.Aborts = p.Calls+counts.Calls-before.Calls, p.Commits+counts.Commits-before.Commits, p.Aborts+counts.Aborts-before.Aborts
+		p.Seconds += now.Sub(previousTime).Seconds()
+		p.Calls, p.Commits, p.Aborts = p.Calls+counts.Calls-previous.Calls, p.Commits+counts.Commits-previous.Commits, p.Aborts+counts.Aborts-previous.Aborts
 		p.Failures += l.failed.Swap(0)
 
 		for i := range l.latency {
@@ -76,36 +78,36 @@ func (l *Log) Sampler(read func() Counts) (sample func()) {
 			}
 		}
 
-		before = counts
-		then = now
+		previous = counts
+		previousTime = now
 	}
 
-	l.sampling.Lock()
-	defer l.sampling.Unlock()
+	l.samplingMu.Lock()
+	defer l.samplingMu.Unlock()
 
 	l.sample = sample
 	return sample
 }
 
-func (h *history) periodAt(at int64) *Period {
-	if n := len(h.past); n == 0 || h.past[n-1].At != at {
-		h.past = append(h.past[max(0, n+1-periodsKept):], Period{At: at, Latency: map[int]uint64{}})
+func (h *history) periodAt(start int64) *Period {
+	if n := len(h.past); n == 0 || h.past[n-1].At != start {
+		h.past = append(h.past[max(0, n+1-maxPeriods):], Period{At: start, Latency: map[int]uint64{}})
 	}
 	return &h.past[len(h.past)-1]
 }
 
 // periods returns a copy of the history up to now.
 func (h *history) periods() []Period {
-	h.sampling.Lock()
+	h.samplingMu.Lock()
 	sample := h.sample
-	h.sampling.Unlock()
+	h.samplingMu.Unlock()
 
 	if sample != nil {
 		sample()
 	}
 
-	h.sampling.Lock()
-	defer h.sampling.Unlock()
+	h.samplingMu.Lock()
+	defer h.samplingMu.Unlock()
 
 	all := slices.Clone(h.past)
 	for i := range all {
@@ -115,8 +117,8 @@ func (h *history) periods() []Period {
 	return all
 }
 
-// Point is what all silos have done per second in one period. The percentiles are upper bounds in seconds, and are nil without a
-// request.
+// Point is what all silos have done per second in one period. The percentiles are upper bounds in seconds, and are nil if there
+// was no request.
 type Point struct {
 	At       int64    `json:"at"`
 	Calls    float64  `json:"calls"`
@@ -128,20 +130,21 @@ type Point struct {
 	P99      *float64 `json:"p99"`
 }
 
-// Sum adds up the periods of several silos, oldest first. It leaves out the present period until that is long enough for a rate.
-func Sum(all []Period, now time.Time) []Point {
+// Sum adds up the periods of several silos, oldest first. It leaves out the current period until it is long enough to compute a
+// rate.
+func Sum(periods []Period, now time.Time) []Point {
 	byStart := map[int64][]Period{}
-	for _, p := range all {
-		if age := now.Sub(time.Unix(p.At, 0)); p.Seconds > 0 && age >= period/5 && age <= periodsKept*period {
+	for _, p := range periods {
+		if age := now.Sub(time.Unix(p.At, 0)); p.Seconds > 0 && age >= period/5 && age <= maxPeriods*period {
 			byStart[p.At] = append(byStart[p.At], p)
 		}
 	}
 
 	points := []Point{}
-	for _, at := range slices.Sorted(maps.Keys(byStart)) {
-		sum := Point{At: at}
+	for _, start := range slices.Sorted(maps.Keys(byStart)) {
+		sum := Point{At: start}
 		var latency [buckets]uint64
-		for _, p := range byStart[at] {
+		for _, p := range byStart[start] {
 			sum.Calls += float64(p.Calls) / p.Seconds
 			sum.Commits += float64(p.Commits) / p.Seconds
 			sum.Aborts += float64(p.Aborts) / p.Seconds
@@ -161,7 +164,7 @@ func Sum(all []Period, now time.Time) []Point {
 	return points
 }
 
-func percentile(histogram []uint64, share float64) *float64 {
+func percentile(histogram []uint64, quantile float64) *float64 {
 	var total, seen uint64
 	for _, n := range histogram {
 		total += n
@@ -169,8 +172,8 @@ func percentile(histogram []uint64, share float64) *float64 {
 
 	for i, n := range histogram {
 		seen += n
-		if n > 0 && float64(seen) >= share*float64(total) {
-			return new(fastest.Seconds() * math.Exp2(float64(i)/2))
+		if n > 0 && float64(seen) >= quantile*float64(total) {
+			return new(minLatency.Seconds() * math.Exp2(float64(i)/2))
 		}
 	}
 

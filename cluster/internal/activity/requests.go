@@ -1,5 +1,5 @@
-// Package activity keeps what a silo has done lately, for the dashboard: its latest requests, and its rates and latencies over the
-// last minutes. All of it is bounded, and in memory only.
+// Package activity records what a silo has done recently, for the dashboard: its latest requests, and its rates and latencies
+// over the last minutes. All of it is bounded, and in memory only.
 //
 // The entry point that serves a request adds it when it has ended. The rules add each denial as a separate entry, because they may
 // run on another silo, or for a request that no entry point logs. [Merge] joins the two.
@@ -36,16 +36,16 @@ type Request struct {
 	Rules string `json:"rules,omitempty"`
 }
 
-// The results that this package tells apart.
+// The results that this package distinguishes.
 const OK, Denied = "OK", "Denied"
 
 const (
-	// kept is how many successes a silo keeps, and how many failures. So a flood of successes pushes no failure out.
-	kept = 1000
-	// Shown bounds the requests in an answer.
+	// ringSize is how many successes a silo keeps, and separately how many failures. So a flood of successes evicts no failure.
+	ringSize = 1000
+	// Shown is the maximum number of requests in an answer.
 	Shown = 200
-	// The longest name and the longest error that an entry keeps, in bytes.
-	longestName, longestError = 256, 2048
+	// The maximum lengths of a name and of an error in an entry, in bytes.
+	maxNameBytes, maxErrorBytes = 256, 2048
 )
 
 // Log is the activity of one silo. Its methods may be called from any goroutine. A nil Log does nothing.
@@ -57,37 +57,37 @@ type Log struct {
 	successes, failures ring
 }
 
-// ring has the latest requests, in no order.
+// ring is a ring buffer of the latest requests. The slice is not sorted.
 type ring struct {
 	all  []Request
 	next int
 }
 
-func (r *ring) add(one Request) {
-	if len(r.all) < kept {
-		r.all = append(r.all, one)
+func (r *ring) add(request Request) {
+	if len(r.all) < ringSize {
+		r.all = append(r.all, request)
 		return
 	}
-	r.all[r.next], r.next = one, (r.next+1)%kept
+	r.all[r.next], r.next = request, (r.next+1)%ringSize
 }
 
-// New returns a Log. Unless it keeps requests, it only counts them.
+// New returns a Log. If keepsRequests is false, the Log only counts requests.
 func New(keepsRequests bool) *Log { return &Log{keeps: keepsRequests} }
 
-// Keeps says whether Add does anything.
+// Keeps reports whether Add does anything.
 func (l *Log) Keeps() bool { return l != nil && l.keeps }
 
-// Add keeps a request in place of the oldest. It copies the texts, which may be parts of a large message.
+// Add stores a request, and evicts the oldest if the log is full. It copies the strings, which may be parts of a large message.
 func (l *Log) Add(r Request) {
 	if !l.Keeps() {
 		return
 	}
 
 	for _, name := range []*string{&r.Op, &r.Kind, &r.Key, &r.Method, &r.Principal} {
-		*name = strings.Clone(wire.Cut(*name, longestName))
+		*name = strings.Clone(wire.Cut(*name, maxNameBytes))
 	}
 
-	r.Error = strings.Clone(wire.Cut(r.Error, longestError))
+	r.Error = strings.Clone(wire.Cut(r.Error, maxErrorBytes))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -113,12 +113,12 @@ func (l *Log) Clear() {
 
 // Query selects requests.
 type Query struct {
-	// Search has words, each of which must be part of some text of the request, in any case.
+	// Search is a list of words. Each word must occur in some text field of the request, ignoring case.
 	Search string `json:"search,omitempty"`
 	Failed bool   `json:"failed,omitempty"`
 }
 
-// Report is what one silo tells another.
+// Report is the activity that one silo sends to another.
 type Report struct {
 	Keeps    bool      `json:"keeps,omitempty"`
 	Requests []Request `json:"requests,omitempty"`
@@ -141,8 +141,9 @@ func (l *Log) Report(q *Query) *Report {
 	}
 	l.mu.Unlock()
 
-	// A denial has two entries, so twice as many are needed. They are joined first, because a word may be in only one of them.
-	all = slices.DeleteFunc(join(all), func(r Request) bool { return !r.matches(q.Search) })
+	// A denial has two entries, so twice as many entries are needed. They are joined first, because a word may be in only one of
+	// them.
+	all = slices.DeleteFunc(joinDenials(all), func(r Request) bool { return !r.matches(q.Search) })
 	return &Report{Keeps: l.keeps, Requests: all[:min(len(all), 2*Shown)]}
 }
 
@@ -153,15 +154,16 @@ func (r Request) matches(search string) bool {
 
 // Merge returns the newest of the requests of several silos, newest first.
 func Merge(all []Request) []Request {
-	all = join(all)
+	all = joinDenials(all)
 	return all[:min(len(all), Shown)]
 }
 
-// skew is how far the clocks of healthy silos may differ.
-const skew = time.Second
+// maxClockSkew is how far the clocks of healthy silos may differ.
+const maxClockSkew = time.Second
 
-// join sorts requests, newest first. It moves each denial that the rules have logged into the requests that it has ended.
-func join(all []Request) []Request {
+// joinDenials sorts requests, newest first. It moves each denial that the rules have logged into the requests that failed because
+// of that denial.
+func joinDenials(all []Request) []Request {
 	type target struct{ principal, kind, key string }
 	denials := map[target][]int{}
 	for i, r := range all {
@@ -178,30 +180,30 @@ func join(all []Request) []Request {
 			continue
 		}
 
-		for _, at := range denials[target{r.Principal, r.Kind, r.Key}] {
-			if r.wasEndedBy(&all[at]) {
-				r.Rules = cmp.Or(r.Rules, all[at].Rules)
-				joined[at] = true
+		for _, j := range denials[target{r.Principal, r.Kind, r.Key}] {
+			if r.wasEndedBy(&all[j]) {
+				r.Rules = cmp.Or(r.Rules, all[j].Rules)
+				joined[j] = true
 			}
 		}
 	}
 
-	left := []Request{}
+	remaining := []Request{}
 	for i, r := range all {
 		if !joined[i] {
-			left = append(left, r)
+			remaining = append(remaining, r)
 		}
 	}
 
-	slices.SortStableFunc(left, func(a, b Request) int { return b.At.Compare(a.At) })
-	return left
+	slices.SortStableFunc(remaining, func(a, b Request) int { return b.At.Compare(a.At) })
+	return remaining
 }
 
-// wasEndedBy says whether a denial for the same principal and key was about this request. Another silo's clock may differ.
+// wasEndedBy reports whether a denial for the same principal and key was about this request. Another silo's clock may differ.
 func (r *Request) wasEndedBy(denial *Request) bool {
 	slack := time.Duration(0)
 	if denial.Silo != r.Silo {
-		slack = skew
+		slack = maxClockSkew
 	}
 
 	after := denial.At.Sub(r.At)

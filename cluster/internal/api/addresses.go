@@ -25,24 +25,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An element such as <video> cannot send a token. So GET /addresses/{store}/{key} returns the path of a file with a signature, which
-// stands in for the caller's login in a GET or a HEAD of that file, and nowhere else. Rules and quotas then apply as to any request.
+// An element such as <video> cannot send a token. So GET /addresses/{store}/{key} returns the path of a file with a signature,
+// which replaces the caller's login in a GET or a HEAD of that file, and nowhere else. Rules and quotas then apply as to any
+// request.
 //
-// The signature is a reader, encrypted and authenticated together with the file's store and key. Silos store nothing for it, and it
-// reveals nothing of the user to logs and proxies. It ends at its expiry, and when Revoke changes the epoch of its principal.
+// The signature is a signedLogin, encrypted and authenticated together with the file's store and key. Silos store nothing for it,
+// and it reveals nothing of the user to logs and proxies. It becomes invalid at its expiry, and when Revoke changes the epoch of
+// its principal.
 
 const (
 	signatureParameter = "martinelli-signature"
 	defaultAddressTime = 10 * time.Minute
-	// maxSignature keeps an address within the 8 KiB that proxies commonly allow for a request's first line, beside the longest key.
+	// maxSignature keeps an address within the 8 KiB that proxies commonly allow for a request's first line, even with the
+	// longest key.
 	maxSignature = 4 << 10
-	// saltBytes is the length of the random beginning of a signature, from which its own key is derived.
+	// saltBytes is the length of the random prefix of a signature, from which the signature's key is derived.
 	saltBytes = 16
-	// nameHeader has the file name of downloads, in percent-encoding. An address keeps it, and passes it on to package files/internal/host.
-	// It is a header because release 0.5 ignores those that it does not know, and refuses such parameters.
+	// nameHeader holds the percent-encoded file name of downloads. An address stores the name, and passes it to package
+	// files/internal/host. It is a header because release 0.5 ignores unknown headers, but refuses unknown query parameters.
 	nameHeader = "Martinelli-File-Name"
-	// maxName is the most characters of that name.
-	maxName = 255
+	// maxFileName is the maximum length of that name, in characters.
+	maxFileName = 255
 )
 
 var (
@@ -53,7 +56,7 @@ var (
 	errRevokedAddress = front.Refuse(addressEnded, "the address was revoked. Ask for a new one")
 )
 
-// Secrets is what addresses need of a silo: see cluster/silo/internal/edges. All silos of a cluster give the same answers.
+// Secrets is what addresses need from a silo: see cluster/silo/internal/edges. All silos of a cluster give the same answers.
 type Secrets interface {
 	Key(ctx context.Context) ([]byte, error)
 	// Epoch changes when the principal is revoked. It requires a majority.
@@ -62,47 +65,49 @@ type Secrets interface {
 	OnRevoke(principal string, end func()) (stop func())
 }
 
-// reader is whom an address stands for. Silos of different releases read each other's, so keep the names of the fields.
-type reader struct {
-	Principal []byte    `json:"p"` // It need not be UTF-8, and neither need the claims.
+// signedLogin is the login that a signed address represents. Silos of different releases read each other's signatures, so do not
+// change the JSON field names.
+type signedLogin struct {
+	Principal []byte    `json:"p"` // Bytes, because the principal and the claims need not be UTF-8.
 	Claims    [][]byte  `json:"c"` // the name, the e-mail address and the roles; empty for a login without claims
 	Epoch     []byte    `json:"e"`
 	Expires   time.Time `json:"x"`
 	Filename  string    `json:"f,omitempty"`
 }
 
-func readerOf(v *gateway.Visitor, expires time.Time) reader {
-	r := reader{Principal: []byte(v.Identity().Principal), Expires: expires.UTC()}
+func newSignedLogin(v *gateway.Visitor, expires time.Time) signedLogin {
+	login := signedLogin{Principal: []byte(v.Identity().Principal), Expires: expires.UTC()}
 	if c := v.Claims(); c != nil {
 		for _, text := range append([]string{c.Name, c.Email}, c.Roles...) {
-			r.Claims = append(r.Claims, []byte(text))
+			login.Claims = append(login.Claims, []byte(text))
 		}
 	}
 
-	return r
+	return login
 }
 
-func (r reader) claims() *wire.Claims {
-	if len(r.Claims) < 2 {
+func (s signedLogin) claims() *wire.Claims {
+	if len(s.Claims) < 2 {
 		return nil
 	}
 
-	c := &wire.Claims{Name: string(r.Claims[0]), Email: string(r.Claims[1])}
-	for _, role := range r.Claims[2:] {
+	c := &wire.Claims{Name: string(s.Claims[0]), Email: string(s.Claims[1])}
+	for _, role := range s.Claims[2:] {
 		c.Roles = append(c.Roles, string(role))
 	}
 
 	return c
 }
 
-// cipherOf returns the cipher of one signature. Each has its own key, so there is no limit on how many a cluster may make.
+// cipherOf returns the cipher of one signature. Each signature has its own key, so there is no limit on how many signatures a
+// cluster may create.
 func cipherOf(key, salt []byte) (cipher.AEAD, error) {
-	own, err := hkdf.Key(sha256.New, key, salt, "", 32)
+	derivedKey, err := hkdf.Key(sha256.New, key, salt, "", 32)
 	if err != nil {
 		return nil, err
 	}
 
-	block, err := aes.NewCipher(own)
+	block, err := aes.NewCipher(derivedKey)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +117,7 @@ func cipherOf(key, salt []byte) (cipher.AEAD, error) {
 
 func signedPart(file wire.ID) []byte { return append(wire.AppendText(nil, file.Kind()), file.Key()...) }
 
-func (r reader) seal(key []byte, file wire.ID) (string, error) {
+func (s signedLogin) seal(key []byte, file wire.ID) (string, error) {
 	salt := make([]byte, saltBytes)
 	_, _ = rand.Read(salt) // It cannot fail.
 	aead, err := cipherOf(key, salt)
@@ -120,38 +125,38 @@ func (r reader) seal(key []byte, file wire.ID) (string, error) {
 		return "", err
 	}
 
-	plain, err := json.Marshal(r)
+	plain, err := json.Marshal(s)
 	return base64.RawURLEncoding.EncodeToString(aead.Seal(salt, nil, plain, signedPart(file))), err
 }
 
-func unseal(key []byte, signature string, file wire.ID) (r reader, _ error) {
+func unseal(key []byte, signature string, file wire.ID) (login signedLogin, _ error) {
 	sealed, err := base64.RawURLEncoding.DecodeString(signature)
 	if err != nil || len(sealed) < saltBytes || len(signature) > maxSignature {
-		return r, errWrongAddress
+		return login, errWrongAddress
 	}
 
 	aead, err := cipherOf(key, sealed[:saltBytes])
 	if err != nil {
-		return r, err
+		return login, err
 	}
 
 	plain, err := aead.Open(nil, nil, sealed[saltBytes:], signedPart(file))
-	if err != nil || json.Unmarshal(plain, &r) != nil {
-		return r, errWrongAddress
+	if err != nil || json.Unmarshal(plain, &login) != nil {
+		return login, errWrongAddress
 	}
 
-	return r, nil
+	return login, nil
 }
 
-func noSecrets(err error) error {
+func secretsError(err error) error {
 	return tryAgain("the addresses of files require a majority of the silos: " + wire.WithoutFate(err.Error()))
 }
 
-// address answers a request for the address of a file that the rules let the caller read.
-func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.Host, file wire.ID, escapedName string) error {
+// serveAddress answers a request for the address of a file that the rules let the caller read.
+func (c *caller) serveAddress(ctx context.Context, w http.ResponseWriter, host seam.Host, file wire.ID, escapedName string) error {
 	name, err := url.PathUnescape(escapedName)
-	if err != nil || utf8.RuneCountInString(name) > maxName {
-		return front.Wrong(nameHeader, "the file name must be percent-encoded, and have at most %d characters", maxName)
+	if err != nil || utf8.RuneCountInString(name) > maxFileName {
+		return front.Wrong(nameHeader, "the file name must be percent-encoded, and have at most %d characters", maxFileName)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
@@ -166,23 +171,23 @@ func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.H
 		return tryAgain("the silo does not serve")
 	}
 
-	r := readerOf(c.visitor, time.Now().Add(c.AddressTime))
-	r.Filename = name
+	login := newSignedLogin(c.visitor, time.Now().Add(c.AddressTime))
+	login.Filename = name
 	key, err := secrets.Key(ctx)
 	if err == nil {
-		r.Epoch, err = secrets.Epoch(ctx, string(r.Principal))
+		login.Epoch, err = secrets.Epoch(ctx, string(login.Principal))
 	}
 
 	if err != nil {
-		return noSecrets(err)
+		return secretsError(err)
 	}
 
 	// Revoke ends the visitor before it changes the epoch. So a login that was checked before a Revoke never gets the new epoch.
-	if visit := c.visitor.Context(); visit.Err() != nil {
-		return whyEnded(visit)
+	if visitorCtx := c.visitor.Context(); visitorCtx.Err() != nil {
+		return explainEnd(visitorCtx)
 	}
 
-	signature, err := r.seal(key, file)
+	signature, err := login.seal(key, file)
 	if err != nil {
 		return err
 	}
@@ -191,24 +196,24 @@ func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.H
 	}
 
 	query := url.Values{signatureParameter: {signature}}
-	last := url.PathEscape(file.Key())
-	if last == "." || last == ".." || last == "-" { // URLs lose the first two, and the third stands for the parameter.
-		query.Set("key", last)
-		last = "-"
+	segment := url.PathEscape(file.Key())
+	if segment == "." || segment == ".." || segment == "-" { // URL normalization removes "." and "..", and "-" means that the key is in the query parameter.
+		query.Set("key", segment)
+		segment = "-"
 	}
 
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(struct { // Nobody is left to tell.
+	_ = json.NewEncoder(w).Encode(struct { // A write error cannot be reported to the client.
 		Path      string  `json:"path"`
 		ExpiresIn float64 `json:"expiresIn"`
-	}{"/files/" + strings.TrimPrefix(file.Kind(), seam.Prefix) + "/" + last + "?" + query.Encode(), c.AddressTime.Seconds()})
+	}{"/files/" + strings.TrimPrefix(file.Kind(), seam.Prefix) + "/" + segment + "?" + query.Encode(), c.AddressTime.Seconds()})
 
 	return nil
 }
 
-// fileByAddress answers a request that has a signature. It never asks the function who.
-func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *route) error {
-	if err := h.routeFile(r, to); err != nil {
+// serveSignedFile answers a request that has a signature. It never calls the login function.
+func (h *handler) serveSignedFile(w http.ResponseWriter, r *http.Request, rt *route) error {
+	if err := h.routeFile(r, rt); err != nil {
 		return err
 	}
 
@@ -220,15 +225,15 @@ func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *rout
 	ctx, end := context.WithCancelCause(r.Context())
 	defer end(nil)
 
-	asking, cancel := context.WithTimeout(ctx, h.Timeout)
+	lookupCtx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 
-	key, err := secrets.Key(asking)
+	key, err := secrets.Key(lookupCtx)
 	if err != nil {
-		return noSecrets(err)
+		return secretsError(err)
 	}
 
-	signed, err := unseal(key, r.URL.Query().Get(signatureParameter), wire.NewID(to.Name, to.Key))
+	signed, err := unseal(key, r.URL.Query().Get(signatureParameter), wire.NewID(rt.Name, rt.Key))
 	if err != nil {
 		return err
 	}
@@ -237,11 +242,11 @@ func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *rout
 	}
 
 	principal := string(signed.Principal)
-	defer secrets.OnRevoke(principal, func() { end(errRevokedAddress) })() // first, so that no Revoke falls between the two
+	defer secrets.OnRevoke(principal, func() { end(errRevokedAddress) })() // before the epoch is read, so that no Revoke falls between the two steps
 
-	switch epoch, err := secrets.Epoch(asking, principal); {
+	switch epoch, err := secrets.Epoch(lookupCtx, principal); {
 	case err != nil:
-		return noSecrets(err)
+		return secretsError(err)
 	case !bytes.Equal(epoch, signed.Epoch):
 		return errRevokedAddress
 	}
@@ -254,7 +259,7 @@ func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *rout
 
 	r = r.Clone(ctx)
 	r.Header.Set(nameHeader, url.PathEscape(signed.Filename))
-	return h.caller(v).serveFile(w, r, to)
+	return h.newCaller(v).serveFile(w, r, rt)
 }
 
 type knownLoginKey struct{}
@@ -264,14 +269,15 @@ func (h *handler) visitAs(r *http.Request, login logins.Note) (_ *gateway.Visito
 	return h.withoutLogin.Visit(r.WithContext(context.WithValue(r.Context(), knownLoginKey{}, login)))
 }
 
-// knownLogin is the function who of handler.withoutLogin.
+// knownLogin is the login function of handler.withoutLogin.
 func knownLogin(r *http.Request) (string, error) {
 	login := r.Context().Value(knownLoginKey{}).(logins.Note)
 	logins.Tell(r.Context(), login)
 	return login.Principal, nil
 }
 
-// visit returns the visitor of a request. One that reads a public store without a login gets that of the empty principal.
+// visit returns the visitor of a request. A request that reads a public store without a login gets the visitor of the empty
+// principal.
 func (h *handler) visit(r *http.Request) (_ *gateway.Visitor, done func(), _ error) {
 	v, done, err := h.reception.Visit(r)
 	if refused, ok := errors.AsType[*session.Refused](err); ok && refused.Reason == session.Denied && h.readsPublicFile(r) {
@@ -280,9 +286,10 @@ func (h *handler) visit(r *http.Request) (_ *gateway.Visitor, done func(), _ err
 	return v, done, err
 }
 
-// readsPublicFile is false for a request with a token, whose client must learn that the token is refused.
+// readsPublicFile reports whether a request reads a file of a public store. It returns false for a request with a token, because
+// its client must learn that the token is refused.
 func (h *handler) readsPublicFile(r *http.Request) bool {
-	var to route
-	_, _, isFile := fileOf(r)
-	return isFile && r.Header.Get("Authorization") == "" && h.routeFile(r, &to) == nil && !writesFile(&to) && h.public[to.Name]
+	var rt route
+	_, _, isFile := splitFilePath(r)
+	return isFile && r.Header.Get("Authorization") == "" && h.routeFile(r, &rt) == nil && !writesFile(&rt) && h.public[rt.Name]
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Administrator calls grains and controls sagas by JSON, as the silo itself. No rule or quota applies, and errors hide nothing.
+// Administrator calls grains and controls sagas through JSON, with the authority of the silo itself. No rule or quota applies,
+// and errors are not concealed.
 type Administrator struct {
 	// Table has the methods and types of the silo's build.
 	Table *transcode.Table
@@ -18,18 +19,18 @@ type Administrator struct {
 	caller *caller
 }
 
-// NewAdministrator returns one that serves all kinds, through a silo's own engine.
+// NewAdministrator returns an Administrator that serves all kinds, through a silo's own engine.
 func NewAdministrator(kinds []wire.Kind, e wire.Engine, maxMessage int) *Administrator {
 	h := &handler{
 		Config: Config{MaxBody: maxMessage, Timeout: calling.DefaultTimeout}, Silo: Silo{Kinds: kinds, MaxMessage: maxMessage},
 		table: transcode.Of(kinds), served: map[servedName]bool{},
 	}
 
-	h.serve("*")
+	h.addServed("*")
 	return &Administrator{h.table, &caller{handler: h, data: front.Data{Engine: encodedCalls{e}, Table: h.table, Serves: h.serves}}}
 }
 
-// Serves says whether a method can be called.
+// Serves reports whether a method can be called.
 func (a *Administrator) Serves(kind, method string) bool {
 	return a.caller.served[servedName{kind, method}]
 }
@@ -57,12 +58,12 @@ type encodedCalls struct{ wire.Engine }
 
 func (e encodedCalls) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
 	hosted, _ := e.Hosted(to.Kind())
-	own := hosted.Grain().Method(inv.Method().Info().Number)
-	if own == nil || wire.IsAboutReminders(own) { // Those have types of the framework.
+	method := hosted.Grain().Method(inv.Method().Info().Number)
+	if method == nil || wire.IsAboutReminders(method) { // The methods for reminders use types of the framework.
 		return e.Engine.Call(ctx, to, inv)
 	}
 
-	err := e.Engine.Call(ctx, to, encodedCall{inv, own})
+	err := e.Engine.Call(ctx, to, encodedCall{inv, method})
 	if refused, ok := errors.AsType[*wire.CallError](err); err == nil || ok && refused.To == to {
 		return err
 	}
@@ -72,17 +73,17 @@ func (e encodedCalls) Call(ctx context.Context, to wire.ID, inv wire.Invocation)
 
 type encodedCall struct {
 	wire.Invocation
-	own wire.Handler
+	handler wire.Handler
 }
 
-func (c encodedCall) Method() wire.Handler { return c.own }
+func (c encodedCall) Method() wire.Handler { return c.handler }
 
 func (c encodedCall) Run(ctx context.Context, impl any) error {
-	result, err := c.own.Serve(ctx, impl, c.AppendArgs(nil), nil)
+	result, err := c.handler.Serve(ctx, impl, c.AppendArgs(nil), nil)
 	if err != nil {
-		return wire.MethodError(err, c.own.ErrorTable())
+		return wire.MethodError(err, c.handler.ErrorTable())
 	}
-	if c.Traits().OneWay { // The caller has gone on, and may be reading the result.
+	if c.Traits().OneWay { // The caller has already continued, and may be reading the result.
 		return nil
 	}
 

@@ -15,7 +15,7 @@ import (
 const (
 	// lightBody is the size up to which decoding a body costs less than asking the rules a second time.
 	lightBody = 1 << 10
-	// valueBytes is about what a write takes for each value of its JSON, while it becomes an operation.
+	// valueBytes estimates the memory that a write needs per value of its JSON, while it is converted to an operation.
 	valueBytes = 96
 )
 
@@ -55,8 +55,8 @@ func (c *caller) mayBegin(ctx context.Context, r *front.Request) error {
 	return c.visitor.MayBegin(ctx, access, r.Once)
 }
 
-// admit is called before a body is decoded. For a large one it asks the rules, and counts the memory that decoding will
-// take, until release.
+// admit is called before a body is decoded. For a large body it asks the rules, and counts the memory that decoding will take,
+// until release is called.
 func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), err error) {
 	if len(r.Body) <= lightBody {
 		return func() {}, nil

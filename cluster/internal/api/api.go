@@ -20,22 +20,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// New checks the configuration once, and expands Config.Serve into the set of kinds and methods that are served. It returns
-// no error: a handler with wrong arguments logs that, reports it as a trouble, and refuses every request. http.go has
+// New checks the configuration once, and expands Config.Serve into the set of kinds and methods that are served. It returns no
+// error: a handler with invalid arguments logs the error, reports a health warning, and refuses every request. http.go has
 // ServeHTTP.
 
-// Config says what a handler serves, and to whom. Only Serve is required.
+// Config determines what a handler serves, and to whom. Only Serve is required.
 type Config struct {
 	// Serve names the kinds that are served, such as "shop.User", "favorites", "saga:buy" or a store of files. A "*" stands for
-	// any text. Or it names one method, as hooks do: "shop.User.Purchase", "saga:buy.Start", "sales.Events". All else is not found.
+	// any text. An entry can also name one method, as hooks do: "shop.User.Purchase", "saga:buy.Start", "sales.Events".
+	// Everything else is answered with "not found".
 	Serve []string
 	// Origins are the origins whose pages may call, besides the handler's own: "https://shop.example" or
 	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.
 	Origins []string
-	// Query names the query parameters that who or your middleware reads. Other unknown ones are refused.
+	// Query names the query parameters that the login function or your middleware reads. Other unknown parameters are refused.
 	Query []string
 
-	// Prefix, RefuseAnonymous and Reserved say which principals there are, as in EdgeConfig. Give both the same.
+	// Prefix, RefuseAnonymous and Reserved define the set of principals, as in EdgeConfig. Use the same values in both
+	// configurations.
 	Prefix          string
 	RefuseAnonymous bool
 	Reserved        []string
@@ -48,13 +50,13 @@ type Config struct {
 	MaxBody int
 	// Timeout bounds a call. Default 30 seconds.
 	Timeout time.Duration
-	// KeepKeys is how long an Idempotency-Key counts. Every silo has the keys and their answers in memory. Default 24 hours.
+	// KeepKeys is how long an Idempotency-Key is retained. Every silo has the keys and their answers in memory. Default 24 hours.
 	KeepKeys time.Duration
 
-	// AddressTime is how long the signed address of a file lasts. Default 10 minutes.
+	// AddressTime is how long the signed address of a file is valid. Default 10 minutes.
 	AddressTime time.Duration
-	// Public names the stores of files that callers without a login may read, although who refuses them. Rules see them as the
-	// empty principal, so allow that with rules.Anybody.
+	// Public names the stores of files that callers without a login may read, although the login function refuses them. Rules see
+	// them as the empty principal, so allow that with rules.Anybody.
 	Public []string
 }
 
@@ -62,14 +64,14 @@ type Config struct {
 type Silo struct {
 	Kinds      []wire.Kind
 	MaxMessage int
-	Host       func() *gateway.Host // nil while the silo does not serve
+	Host       func() *gateway.Host // returns nil while the silo is not serving
 	Engine     wire.Engine          // the silo's own, for files
-	Region     func() Region        // is nil without global variables, and returns nil while the silo does not serve
-	Secrets    func() Secrets       // returns nil while the silo does not serve
+	Region     func() Region        // is nil without global variables, and returns nil while the silo is not serving
+	Secrets    func() Secrets       // returns nil while the silo is not serving
 	Logger     *slog.Logger
 	Metrics    *Metrics
 	Activity   *activity.Log // may be nil
-	// FilesOnDisk says that uploads are streamed to a directory, so that they take little memory.
+	// FilesOnDisk means that uploads are streamed to a directory, so that they take little memory.
 	FilesOnDisk bool
 }
 
@@ -77,7 +79,7 @@ type handler struct {
 	Config
 	Silo
 	reception    *gateway.Reception
-	withoutLogin *gateway.Reception // of the requests with a signed address, and of those for a public store
+	withoutLogin *gateway.Reception // for requests with a signed address, and for requests that read a public store
 	table        *transcode.Table
 	innerTable   func() *transcode.Table // for the requests of package grpcapi
 	shapes       front.Shapes
@@ -86,29 +88,29 @@ type handler struct {
 	iterators    sync.Map        // *resumableIterator by iteratorKey
 	endedBytes   atomic.Int64    // the bytes of the iterators that have ended and can still resume
 	shutdowns    sync.Map        // by *http.Server, a context that its Shutdown ends
-	broken       error           // what is wrong with the arguments of New
+	configErr    error           // what is wrong with the arguments of New
 }
 
-// servedName is a method of a kind. With the empty method it stands for anything of the kind.
+// servedName is a method of a kind. With the empty method it stands for the kind as a whole.
 type servedName struct{ kind, method string }
 
-// New returns the handler. Who is as for Silo.API.
+// New returns the handler. The parameter who is the login function, as for Silo.API.
 func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler {
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
 	c.AddressTime = cmp.Or(c.AddressTime, defaultAddressTime)
 	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{}}
 	h.innerTable = sync.OnceValue(func() *transcode.Table { return transcode.Base64Of(s.Kinds) })
-	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // No argument can be wrong.
-	h.reception, h.broken = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
+	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // These arguments are always valid.
+	h.reception, h.configErr = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
 		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,
 	})
 	if err := h.configure(); err != nil {
 		s.Logger.Error("all requests will be refused", "error", err)
-		h.broken = err
+		h.configErr = err
 	}
 
-	if h.broken != nil {
-		s.Metrics.broken.Note(h.broken)
+	if h.configErr != nil {
+		s.Metrics.configFailure.Note(h.configErr)
 	}
 
 	s.Metrics.silo.Store(&s)
@@ -116,7 +118,7 @@ func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler
 	return h
 }
 
-// sweepKeys makes the silo's incarnation remove expired idempotency keys, also if no request ever comes.
+// sweepKeys makes the silo's incarnation remove expired idempotency keys, even if no request ever arrives.
 func (s *Silo) sweepKeys() {
 	if host := s.Host(); host != nil {
 		host.Keys.Start()
@@ -132,15 +134,15 @@ func (h *handler) configure() error {
 	}
 
 	for _, pattern := range h.Serve {
-		if stores := h.serveStores(pattern); !h.serve(pattern) && !stores {
+		if stores := h.addServedStores(pattern); !h.addServed(pattern) && !stores {
 			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. %s", pattern, h.advice(pattern))
 		}
 	}
 
-	return h.publish()
+	return h.addPublicStores()
 }
 
-// advice says what to do about a pattern that names nothing. Often only its package is wrong: no kind begins with "main".
+// advice suggests what to do about a pattern that names nothing. Often only its package is wrong: no kind begins with "main".
 func (h *handler) advice(pattern string) string {
 	_, bare, _ := strings.Cut(pattern, ".")
 	for _, hosted := range h.Kinds {
@@ -150,9 +152,9 @@ func (h *handler) advice(pattern string) string {
 		}
 
 		for _, rest := range []string{bare, pattern} {
-			fits := rest == name || strings.HasPrefix(rest, name+".") || pattern == "main.*"
-			if meant := pkg + "." + rest; fits && meant != pattern {
-				return fmt.Sprintf("Did you mean %q? The lines \"kind\" in grain_gen.lock have the names", meant)
+			matches := rest == name || strings.HasPrefix(rest, name+".") || pattern == "main.*"
+			if suggestion := pkg + "." + rest; matches && suggestion != pattern {
+				return fmt.Sprintf("Did you mean %q? The lines \"kind\" in grain_gen.lock have the names", suggestion)
 			}
 		}
 	}
@@ -160,26 +162,26 @@ func (h *handler) advice(pattern string) string {
 	return "Check the name, add the Grains() of its package to Config.Grains, and run go generate"
 }
 
-// serve adds what a pattern names, and says whether that is anything.
-func (h *handler) serve(pattern string) (found bool) {
+// addServed adds the kinds and methods that a pattern names to the served set, and reports whether there are any.
+func (h *handler) addServed(pattern string) (found bool) {
 	for _, hosted := range h.Kinds {
 		k := h.table.Kind(hosted.Name())
 		if k == nil {
 			continue
 		}
 
-		whole, _ := path.Match(pattern, k.Name) // A malformed pattern names nothing.
-		some := whole
+		matchesKind, _ := path.Match(pattern, k.Name) // A malformed pattern names nothing.
+		matchesAny := matchesKind
 		if g := hosted.Grain(); g != nil {
 			for _, m := range g.Methods {
-				if m != nil && !m.Info().Reminder && (whole || pattern == k.Name+"."+m.Info().Name) {
+				if m != nil && !m.Info().Reminder && (matchesKind || pattern == k.Name+"."+m.Info().Name) {
 					h.served[servedName{k.Name, m.Info().Name}] = true
-					some = true
+					matchesAny = true
 				}
 			}
 		}
 
-		if some {
+		if matchesAny {
 			h.served[servedName{kind: k.Name}] = true
 			found = true
 		}

@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// blameArguments returns the error of a call, or status 400 if its arguments are at fault. A type that encodes itself may refuse a
-// string that fits the schema. The grain's silo cannot tell that from the arguments of another build, but this silo has made them.
+// blameArguments returns the error of a call, or status 400 if its arguments are at fault. A type that encodes itself may refuse
+// a string that fits the schema. The grain's silo cannot distinguish that from arguments of another build, but this silo can,
+// because it encoded them.
 func (c *caller) blameArguments(err error, k wire.Kind, m *transcode.Method, args []byte) error {
 	if err == nil {
 		return nil
@@ -20,8 +21,8 @@ func (c *caller) blameArguments(err error, k wire.Kind, m *transcode.Method, arg
 		return err
 	}
 
-	if bad := wire.RefusedArguments(k, m.Number, args, meter.For(c.MaxMessage)); bad != nil {
-		return front.Wrong("body", "%v", bad)
+	if invalid := wire.RefusedArguments(k, m.Number, args, meter.For(c.MaxMessage)); invalid != nil {
+		return front.Wrong("body", "%v", invalid)
 	}
 
 	return err

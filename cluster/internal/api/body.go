@@ -23,11 +23,11 @@ func (h *handler) tooLarge() error {
 }
 
 // receive reads the idempotency key and the body of a POST. The body counts as the principal's memory until release.
-func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (release func(), err error) {
+func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (release func(), err error) {
 	if keys := r.Header["Idempotency-Key"]; keys != nil {
-		// The draft of the IETF puts a key in quotes, and most clients do not.
-		to.Once = strings.Trim(keys[0], `"`)
-		if to.Once == "" || len(keys) > 1 {
+		// The IETF draft puts a key in quotes, but most clients do not.
+		rt.Once = strings.Trim(keys[0], `"`)
+		if rt.Once == "" || len(keys) > 1 {
 			return nil, front.Wrong("Idempotency-Key", "give one key that is not empty")
 		}
 	}
@@ -36,15 +36,15 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 		return nil, c.tooLarge()
 	}
 
-	if !to.keyInBody && (r.ContentLength > lightBody || r.ContentLength < 0) {
-		if err := c.mayBegin(r.Context(), &to.Request); err != nil {
+	if !rt.keyInBody && (r.ContentLength > lightBody || r.ContentLength < 0) {
+		if err := c.mayBegin(r.Context(), &rt.Request); err != nil {
 			return nil, err
 		}
 	}
 
 	held := &countedMemory{hold: c.visitor.Hold}
 
-	// Package grpcapi makes the body while it is read. The memory for that counts as the principal's too.
+	// Package grpcapi generates the body while it is read. The memory for that counts as the principal's too.
 	if inner := front.InnerOf(r.Context()); inner != nil {
 		reserve, release := c.visitor.Weigh(0)
 		defer release()
@@ -54,7 +54,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 	body, err := held.read(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), nil, int(r.ContentLength), c.MaxBody+1)
 	switch {
 	case err == nil:
-		to.Body, err = toUTF8(r.Header, body)
+		rt.Body, err = toUTF8(r.Header, body)
 	case errors.As(err, new(*http.MaxBytesError)):
 		err = c.tooLarge()
 	case !errors.Is(err, wire.ErrNotExecuted) && !errors.As(err, new(*front.Problem)): // Otherwise a quota or package grpcapi has refused it.
@@ -66,8 +66,8 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 		return nil, err
 	}
 
-	if to.keyInBody {
-		to.Key = front.InnerOf(r.Context()).Key
+	if rt.keyInBody {
+		rt.Key = front.InnerOf(r.Context()).Key
 	}
 	if len(body) > smallBody {
 		c.visitor.Pace(r.Context(), len(body))
@@ -88,31 +88,31 @@ func (c *countedMemory) release() {
 	}
 }
 
-// read appends to b until the end, or until b has most bytes. It counts room before it takes any. Expected is negative if the
-// size is not known: the room then doubles.
-func (c *countedMemory) read(r io.Reader, b []byte, expected, most int) ([]byte, error) {
-	for len(b) < most {
+// read appends to b until EOF, or until b has maxBytes bytes. It counts memory before it allocates it. If the size is not known,
+// expected is negative, and the capacity doubles each time.
+func (c *countedMemory) read(r io.Reader, b []byte, expected, maxBytes int) ([]byte, error) {
+	for len(b) < maxBytes {
 		if len(b) == cap(b) {
-			room := min(max(2*cap(b), lightBody), most)
+			capacity := min(max(2*cap(b), lightBody), maxBytes)
 
 			// One byte more lets the reader report the end without another step.
 			if expected >= len(b) {
-				room = expected + 1
+				capacity = expected + 1
 			}
 
 			// The first smallBody bytes are free.
-			if more := room - max(cap(b), smallBody); more > 0 {
-				release, err := c.hold(more)
+			if extra := capacity - max(cap(b), smallBody); extra > 0 {
+				release, err := c.hold(extra)
 				if err != nil {
 					return b, err
 				}
 				c.releases = append(c.releases, release)
 			}
 
-			b = append(make([]byte, 0, room), b...)
+			b = append(make([]byte, 0, capacity), b...)
 		}
 
-		n, err := r.Read(b[len(b):min(cap(b), most)])
+		n, err := r.Read(b[len(b):min(cap(b), maxBytes)])
 		b = b[:len(b)+n]
 		if err == io.EOF {
 			break
@@ -135,8 +135,8 @@ func toUTF8(header http.Header, body []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	switch marked := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")); {
-	case marked: // Decode reads the mark, whatever the header says.
+	switch hasBOM := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")); {
+	case hasBOM: // Decode reads the byte-order mark, whatever the header says.
 	case name == "iso-8859-1" || name == "latin1":
 		var text []byte
 		for _, b := range body {
@@ -145,7 +145,7 @@ func toUTF8(header http.Header, body []byte) ([]byte, error) {
 		return text, nil
 	case name != "" && name != "utf-8" && name != "utf8" && name != "us-ascii" && !strings.HasPrefix(name, "utf-16"):
 		return nil, front.Refuse(unsupportedMedia, "the charset %.40q is not supported. Send UTF-8", name)
-	case len(body) > 1 && body[0] == 0: // JSON begins with a character of ASCII, which tells the order of UTF-16.
+	case len(body) > 1 && body[0] == 0: // JSON begins with an ASCII character, which reveals the byte order of UTF-16.
 		body = append([]byte("\xfe\xff"), body...)
 	case len(body) > 1 && body[1] == 0:
 		body = append([]byte("\xff\xfe"), body...)
@@ -161,7 +161,7 @@ func toUTF8(header http.Header, body []byte) ([]byte, error) {
 	return []byte(text), nil
 }
 
-// charsetOf also takes the types that curl and fetch give to a body by default.
+// charsetOf returns the charset of a JSON content type. It also accepts the types that curl and fetch give to a body by default.
 func charsetOf(contentType string) (string, error) {
 	if contentType == "" || contentType == "application/json" {
 		return "", nil

@@ -16,11 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Requests by HTTP and by socket meet in caller.do, which picks the operation. Package front serves variables and views.
-// This file serves calls of grains, outcomes and observers. It has no Go types of the application: package transcode turns
-// JSON into the encoding of grains and back, and the visitor makes the call with those bytes.
+// Requests over HTTP and over sockets both reach caller.do, which picks the operation. Package front serves variables and views.
+// This file serves calls of grains, outcomes and observers. It has no Go types of the application: package transcode turns JSON
+// into the encoding of grains and back, and the visitor makes the call with those bytes.
 
-// caller serves the requests of one principal, whichever transport has brought them.
+// caller serves the requests of one principal, whichever transport delivered them.
 type caller struct {
 	*handler
 	visitor   *gateway.Visitor
@@ -29,7 +29,7 @@ type caller struct {
 	isInner   bool      // it serves a request of package grpcapi
 }
 
-func (h *handler) caller(v *gateway.Visitor) *caller {
+func (h *handler) newCaller(v *gateway.Visitor) *caller {
 	c := &caller{handler: h, visitor: v}
 	c.data = front.Data{
 		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
@@ -43,14 +43,14 @@ func (h *handler) caller(v *gateway.Visitor) *caller {
 func (h *handler) sharedCaller(v *gateway.Visitor) *caller {
 	c, ok := v.Speaker.Load().(*caller)
 	if !ok {
-		c = h.caller(v)
+		c = h.newCaller(v)
 		v.Speaker.Store(c)
 	}
 
 	return c
 }
 
-// do serves a request. It returns nil if that has no result. Only subscriptions and iterators call emit.
+// do serves a request. It returns nil if the request has no result. Only subscriptions and iterators call emit.
 func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
 	if r.Op != "write" { // front.Data.Write calls admit itself, when it is that write's turn.
 		release, err := c.admit(ctx, r)
@@ -99,7 +99,7 @@ func noMethod(kind, method string) error {
 	return front.Refuse(front.NotFound, "no method %.100q of %s is served here. Check the name, and APIConfig.Serve", method, kind)
 }
 
-// method is servedMethod, and also checks the key.
+// method is like servedMethod, but also checks the key.
 func (c *caller) method(r *front.Request) (*transcode.Kind, *transcode.Method, error) {
 	k, m, err := c.servedMethod(r)
 	if err != nil {
@@ -125,14 +125,14 @@ func (c *caller) servedMethod(r *front.Request) (*transcode.Kind, *transcode.Met
 func (c *caller) encode(t *transcode.Type, json []byte) (wire.Encoded, error) {
 	options := transcode.Options{MaxSize: c.MaxBody}
 	if c.observers != nil {
-		options.Observer = c.observer
+		options.Observer = c.lookupObserver
 	}
 	return t.FromJSON(make([]byte, 0, len(json)), json, options)
 }
 
-// bound returns a context with Config.Timeout, and with the idempotency key if there is one. Part and body are what a
-// repetition under that key must match.
-func (c *caller) bound(ctx context.Context, key, part string, body []byte) (context.Context, context.CancelFunc) {
+// requestContext returns a context with Config.Timeout, and with the idempotency key if there is one. A retry with that key must
+// have the same part and body.
+func (c *caller) requestContext(ctx context.Context, key, part string, body []byte) (context.Context, context.CancelFunc) {
 	if key != "" {
 		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, part), body...)})
 	}
@@ -141,8 +141,8 @@ func (c *caller) bound(ctx context.Context, key, part string, body []byte) (cont
 	return limit, limit.Cancel
 }
 
-// encoded is the codec for bytes that stay encoded. It does not copy a result, which is read once and at once.
-var encoded = wire.EncodedCodec(func(b []byte) ([]byte, error) { return b, nil })
+// encodedCodec is the codec for bytes that stay encoded. It does not copy a result, which is read only once, and immediately.
+var encodedCodec = wire.EncodedCodec(func(b []byte) ([]byte, error) { return b, nil })
 
 func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_ []byte, err error) {
 	k, m, err := c.method(r)
@@ -158,10 +158,10 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 	// Build the method as generated code would, with encoded bytes as its types. Of identifies the version of the interface,
 	// and table encodes the application's errors.
 	hosted, _ := c.data.Engine.Hosted(k.Name)
-	own := hosted.Grain().Method(m.Number)
+	generated := hosted.Grain().Method(m.Number)
 	defer func() { err = c.blameArguments(err, hosted, m, args) }()
 
-	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), own.Info().Of, own.ErrorTable()
+	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), generated.Info().Of, generated.ErrorTable()
 	key := r.Once
 	if m.ReadOnly {
 		key = ""
@@ -177,37 +177,37 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 			Name:    m.Name,
 			Traits:  m.Traits,
 			Of:      of,
-			Args:    encoded,
-			Element: encoded,
+			Args:    encodedCodec,
+			Element: encodedCodec,
 			Errors:  table,
 		}
 
 		return nil, c.iterate(wire.Stream(ctx, ref, method, args), k, m, table, emit)
 	}
 
-	ctx, cancel := c.bound(ctx, key, strconv.Itoa(int(m.Number)), args)
+	ctx, cancel := c.requestContext(ctx, key, strconv.Itoa(int(m.Number)), args)
 	defer cancel()
 
 	var result wire.Encoded
 
 	// Post stores the call, and does not wait for the method.
 	if m.Durable {
-		err = wire.Post(ctx, ref, &wire.Method[wire.Encoded, struct{}]{Number: m.Number, Name: m.Name, Args: encoded}, args)
+		err = wire.Post(ctx, ref, &wire.Method[wire.Encoded, struct{}]{Number: m.Number, Name: m.Name, Args: encodedCodec}, args)
 	} else {
 		method := &wire.Method[wire.Encoded, wire.Encoded]{
 			Number: m.Number,
 			Name:   m.Name,
 			Traits: m.Traits,
 			Of:     of,
-			Args:   encoded,
-			Result: encoded,
+			Args:   encodedCodec,
+			Result: encodedCodec,
 			Errors: table,
 		}
 
 		result, err = wire.Call(ctx, ref, method, args)
 	}
 
-	if _, ran := err.(front.Ran); ran { // Not explain: an error of a saga or a stream that the method returns does not refuse this request.
+	if _, ran := err.(front.Ran); ran { // Uses front.Explain, not explain: a saga or stream error that the method returns is not a refusal of this request.
 		return nil, c.withStatus(withErrorName(front.Explain(err), err, k, table), err, table)
 	}
 	if err != nil || m.Result.Class == transcode.Nothing {
@@ -219,18 +219,18 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 
 // iterate emits each element of an iterator as JSON, until the first error.
 func (c *caller) iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *transcode.Method, table *wire.ErrorTable, emit front.Emit) error {
-	begun := false
+	started := false
 	for element, err := range elements {
 		if err != nil {
 			p := explain(err)
-			if begun || p.Name == front.Internal.Name { // The method has yielded it.
+			if started || p.Name == front.Internal.Name { // The method yielded the error.
 				p = front.Explain(front.Ran{Err: err})
 			}
 			return c.withStatus(withErrorName(p, err, k, table), err, table)
 		}
 
 		json, err := resultJSON(m.Result, element)
-		begun = true
+		started = true
 		if err == nil {
 			err = emit(front.Update{JSON: front.Object{}.Raw("value", json).End()})
 		}
@@ -262,9 +262,9 @@ type observer struct {
 	ref  wire.ObserverRef
 }
 
-func (c *caller) observer(of *transcode.Kind, id string) (wire.ObserverRef, error) {
+func (c *caller) lookupObserver(kind *transcode.Kind, id string) (wire.ObserverRef, error) {
 	found, _ := c.observers.Load(id)
-	if o, ok := found.(observer); ok && of != nil && o.kind == of.Name {
+	if o, ok := found.(observer); ok && kind != nil && o.kind == kind.Name {
 		return o.ref, nil
 	}
 	return wire.ObserverRef{}, errNoObserver
@@ -281,7 +281,7 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	calls := make(chan wire.Told) // They wait in the observer's queue, which is bounded.
+	calls := make(chan wire.Told) // Unbuffered: calls wait in the observer's queue, which is bounded.
 	ref, stop, err := c.visitor.Observe(func(_ context.Context, t wire.Told) error {
 		select {
 		case calls <- t:
@@ -301,7 +301,7 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 	for err = emit(front.Update{JSON: front.Object{}.Text("ref", id).End()}); err == nil; {
 		select {
 		case t := <-calls:
-			err = tell(k, t, emit)
+			err = forwardToObserver(k, t, emit)
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -310,8 +310,8 @@ func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit)
 	return err
 }
 
-// tell passes a call on to an observer. It drops one of a method that only a later build has.
-func tell(k *transcode.Kind, t wire.Told, emit front.Emit) error {
+// forwardToObserver forwards a call to an observer. It drops a call of a method that only a later build has.
+func forwardToObserver(k *transcode.Kind, t wire.Told, emit front.Emit) error {
 	for _, m := range k.Methods {
 		if m.Number != t.Method {
 			continue

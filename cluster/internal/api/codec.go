@@ -8,11 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// Events, and the data and signals of sagas, are stored, and other builds may read them. A type with versions is stored with
-// more than the transcoded JSON has. So such a value passes through the application's own codec first. That codec is generic
-// in a type that this package cannot name, so it is called by reflection.
+// Events, and the data and signals of sagas, are stored, and other builds may read them. A type with versions is stored with more
+// data than the transcoded JSON has. So such a value passes through the application's own codec first. That codec is generic in a
+// type that this package cannot name, so it is called by reflection.
 
-// codec is the application's wire.Codec of a stored type. It alone knows the other versions of that type.
+// codec is the application's wire.Codec of a stored type. Only this codec knows the other versions of that type.
 type codec struct{ decode, append reflect.Value }
 
 func codecOf(typed any) codec {
@@ -29,9 +29,9 @@ func (c codec) recode(b []byte) ([]byte, error) {
 	return c.append.Call([]reflect.Value{reflect.ValueOf([]byte(nil)), out[0]})[0].Bytes(), nil
 }
 
-// stored returns a caller's value as Go code would store it, so that older builds can read it too.
-func (c *caller) stored(own codec, value []byte) ([]byte, error) {
-	try := func(b []byte) { own.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
+// encodeForStorage returns a caller's value as Go code would store it, so that older builds can read it too.
+func (c *caller) encodeForStorage(appCodec codec, value []byte) ([]byte, error) {
+	decode := func(b []byte) { appCodec.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
 	scale := meter.For(c.MaxMessage)
 	if c.visitor != nil { // An Administrator has no quota.
 		reserve, release := c.visitor.Weigh(len(value))
@@ -39,13 +39,13 @@ func (c *caller) stored(own codec, value []byte) ([]byte, error) {
 		scale.Reserve = reserve
 	}
 
-	if err := scale.WeighValue(value, own.decode.Type().Out(0), try); errors.Is(err, meter.ErrTooMuch) {
+	if err := scale.WeighValue(value, appCodec.decode.Type().Out(0), decode); errors.Is(err, meter.ErrTooMuch) {
 		return nil, front.Refuse(front.TooLarge, "the value is refused, because %v. Send fewer elements at a time", err)
 	} else if err != nil {
 		return nil, err
 	}
 
-	value, err := own.recode(value)
+	value, err := appCodec.recode(value)
 	if err != nil {
 		return nil, front.Wrong("body", "%v", err)
 	}

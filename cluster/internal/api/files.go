@@ -14,34 +14,34 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, has the
-// visitor ask the rules and count the quotas, and then passes it to the silo's host of files. That host moves the bytes, and
-// is reached through package seam. addresses.go has what lets a request do without a login.
+// This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, lets the visitor
+// ask the rules and count the quotas, and then passes it to the silo's host of files. That host transfers the bytes, and is
+// reached through package seam. addresses.go handles requests without a login.
 
 const (
 	fileMethods = "GET, HEAD, PUT, DELETE"
 	// principalHeader names the principal for whom a request is meant, percent-encoded. A device sends it with the files that it
 	// keeps for one user, because its token or its cookie may be another user's by now.
 	principalHeader = "Martinelli-Principal"
-	// A transfer counts as fileMemory bytes of its principal's memory. An upload adds its size, up to uploadMemory, because
-	// a bucket's client may hold so much. One to a directory adds nothing.
+	// A transfer counts as fileMemory bytes of its principal's memory. An upload adds its size, up to uploadMemory, because a
+	// bucket's client may buffer that much. An upload to a directory adds nothing.
 	fileMemory, uploadMemory = 256 << 10, 8 << 20
-	// fileWork is how many bytes of a file cost the silo as much as one of a message.
+	// fileWork is how many bytes of a file cost the silo as much as one byte of a message.
 	fileWork = 16
 )
 
-// fileOps name the requests in metrics.
+// fileOps maps HTTP methods to the names of file operations in metrics.
 var fileOps = map[string]string{http.MethodGet: "download", http.MethodHead: "download", http.MethodPut: "upload", http.MethodDelete: "remove"}
 
-// fileServer is a seam.Host. That package builds for browsers, and so cannot name the types of HTTP.
+// fileServer is the HTTP side of a seam.Host. Package seam also builds for browsers, so it cannot refer to the types of net/http.
 type fileServer interface {
 	ServeFile(http.ResponseWriter, *http.Request, seam.Request) error
 }
 
-// serveStores adds the stores that a pattern names, with or without their prefix. It says whether there are any.
-func (h *handler) serveStores(pattern string) (found bool) {
+// addServedStores adds the stores that a pattern names, with or without their prefix. It reports whether there are any.
+func (h *handler) addServedStores(pattern string) (found bool) {
 	for _, k := range h.Kinds {
-		if named, _ := path.Match(strings.TrimPrefix(pattern, seam.Prefix), strings.TrimPrefix(k.Name(), seam.Prefix)); named && k.Files() != nil {
+		if matches, _ := path.Match(strings.TrimPrefix(pattern, seam.Prefix), strings.TrimPrefix(k.Name(), seam.Prefix)); matches && k.Files() != nil {
 			h.served[servedName{kind: k.Name()}] = true
 			found = true
 		}
@@ -50,12 +50,12 @@ func (h *handler) serveStores(pattern string) (found bool) {
 	return found
 }
 
-// publish notes the stores of Config.Public. It takes no patterns, so that a new store is never public by accident.
-func (h *handler) publish() error {
+// addPublicStores records the stores of Config.Public. It accepts no patterns, so that a new store is never public by accident.
+func (h *handler) addPublicStores() error {
 	for _, name := range h.Public {
 		kind := seam.Prefix + strings.TrimPrefix(name, seam.Prefix)
 		if !h.serves(kind) {
-			return fmt.Errorf("%q in APIConfig.Public is no store of files that is served. Check the name, and add it to APIConfig.Serve", name)
+			return fmt.Errorf("%q in APIConfig.Public is not a store of files that is served. Check the name, and add it to APIConfig.Serve", name)
 		}
 		h.public[kind] = true
 	}
@@ -63,97 +63,97 @@ func (h *handler) publish() error {
 	return nil
 }
 
-// fileOf splits the path of a request for a file or its address after the first segment.
-func fileOf(r *http.Request) (root, rest string, isFile bool) {
+// splitFilePath splits the path of a request for a file or its address after the first segment.
+func splitFilePath(r *http.Request) (root, rest string, isFile bool) {
 	root, rest, found := strings.Cut(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/")
 	return root, rest, found && (root == "files" || root == "addresses")
 }
 
-// isSigned says whether a request for a file has a signature. On any other route that parameter is unknown.
+// isSigned reports whether a request for a file has a signature. On any other route that parameter is unknown.
 func isSigned(r *http.Request) bool {
-	root, _, isFile := fileOf(r)
+	root, _, isFile := splitFilePath(r)
 	return isFile && root == "files" && r.URL.Query().Has(signatureParameter)
 }
 
-func writesFile(to *route) bool { return to.Op == "upload" || to.Op == "remove" }
+func writesFile(rt *route) bool { return rt.Op == "upload" || rt.Op == "remove" }
 
-// routeFile fills in a route. The key is all that follows the store, with its slashes.
-func (h *handler) routeFile(r *http.Request, to *route) (err error) {
-	root, rest, _ := fileOf(r)
+// routeFile fills in a route. The key is everything that follows the store, including slashes.
+func (h *handler) routeFile(r *http.Request, rt *route) (err error) {
+	root, rest, _ := splitFilePath(r)
 	name, key, _ := strings.Cut(rest, "/")
 	name, _ = url.PathUnescape(name) // EscapedPath is valid.
-	to.Key, _ = url.PathUnescape(key)
-	to.Name, to.Op, to.allow = seam.Prefix+name, fileOps[r.Method], fileMethods
-	to.query, err = url.ParseQuery(r.URL.RawQuery)
+	rt.Key, _ = url.PathUnescape(key)
+	rt.Name, rt.Op, rt.allow = seam.Prefix+name, fileOps[r.Method], fileMethods
+	rt.query, err = url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return front.Wrong("query", "%v", err)
 	}
 
-	to.keyInQuery = to.Key == "-" && to.query.Has("key")
-	if to.keyInQuery {
-		to.Key = to.query.Get("key")
+	rt.keyInQuery = rt.Key == "-" && rt.query.Has("key")
+	if rt.keyInQuery {
+		rt.Key = rt.query.Get("key")
 	}
 
 	switch {
 	case root == "addresses":
-		to.Op, to.allow = "", onlyGet
+		rt.Op, rt.allow = "", onlyGet
 		if r.Method == http.MethodGet {
-			to.Op = "address"
+			rt.Op = "address"
 		}
-	case to.query.Has(signatureParameter):
-		to.allow = "GET, HEAD"
-		if writesFile(to) {
-			to.Op = ""
+	case rt.query.Has(signatureParameter):
+		rt.allow = "GET, HEAD"
+		if writesFile(rt) {
+			rt.Op = ""
 		}
-		to.query.Del(signatureParameter)
+		rt.query.Del(signatureParameter)
 	}
 
 	switch {
-	case !h.serves(to.Name):
+	case !h.serves(rt.Name):
 		return front.Refuse(front.NotFound, "no store of files %.100q is served here. Check the name, and APIConfig.Serve", name)
-	case to.Op == "":
-		return front.Refuse(methodNotAllowed, "this route takes only %s", to.allow)
+	case rt.Op == "":
+		return front.Refuse(methodNotAllowed, "this route takes only %s", rt.allow)
 	}
 
-	return h.checkQuery("files", to)
+	return h.checkQuery("files", rt)
 }
 
-// file answers and counts a request about a file, unless it returns an error.
-func (c *caller) file(w http.ResponseWriter, r *http.Request, to *route) error {
-	if err := c.routeFile(r, to); err != nil {
+// handleFile answers and counts a request about a file, unless it returns an error.
+func (c *caller) handleFile(w http.ResponseWriter, r *http.Request, rt *route) error {
+	if err := c.routeFile(r, rt); err != nil {
 		return err
 	}
 
-	if meant := r.Header.Get(principalHeader); meant != "" {
-		if principal, err := url.PathUnescape(meant); err != nil || principal != c.visitor.Identity().Principal {
+	if intended := r.Header.Get(principalHeader); intended != "" {
+		if principal, err := url.PathUnescape(intended); err != nil || principal != c.visitor.Identity().Principal {
 			return front.Refuse(unauthenticated, "the login is not that of the principal in the header %s. Sign in as that user", principalHeader)
 		}
 	}
 
-	return c.serveFile(w, r, to)
+	return c.serveFile(w, r, rt)
 }
 
-// serveFile is file for a request that is routed. Neither MaxBody nor Timeout bounds a transfer, and its login is not checked
-// again: a token or an address may expire during a long one.
-func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) error {
+// serveFile is handleFile for a request that is already routed. Neither MaxBody nor Timeout limits a transfer, and its login is
+// not checked again: a token or an address may expire during a long transfer.
+func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, rt *route) error {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 
 	endWithVisitor := func() {
-		if visit := c.visitor.Context(); visit.Err() != nil {
-			cancel(whyEnded(visit))
+		if visitorCtx := c.visitor.Context(); visitorCtx.Err() != nil {
+			cancel(explainEnd(visitorCtx))
 		}
 	}
 	defer context.AfterFunc(c.visitor.Context(), endWithVisitor)()
 
-	id := wire.NewID(to.Name, to.Key)
-	ask := func(may func(context.Context, wire.ID, bool) error) error {
+	id := wire.NewID(rt.Name, rt.Key)
+	authorize := func(check func(context.Context, wire.ID, bool) error) error {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
-		return may(ctx, id, writesFile(to))
+		return check(ctx, id, writesFile(rt))
 	}
 
-	if err := ask(c.visitor.BeginFile); err != nil {
+	if err := authorize(c.visitor.BeginFile); err != nil {
 		return err
 	}
 
@@ -162,10 +162,10 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) er
 		return err
 	}
 
-	if to.Op == "address" {
-		err = c.address(ctx, w, host, id, r.Header.Get(nameHeader))
+	if rt.Op == "address" {
+		err = c.serveAddress(ctx, w, host, id, r.Header.Get(nameHeader))
 		if err == nil {
-			c.Metrics.count(&to.Request, nil)
+			c.Metrics.count(&rt.Request, nil)
 		}
 		return err
 	}
@@ -183,7 +183,7 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) er
 
 	err = host.(fileServer).ServeFile(w, r.WithContext(ctx), seam.Request{
 		ID: id, Principal: c.visitor.Identity().Principal,
-		Allowed: func() error { return ask(c.visitor.MayUseFile) },
+		Allowed: func() error { return authorize(c.visitor.MayUseFile) },
 		Pace: func(bytes int) {
 			endWithVisitor() // The goroutine of AfterFunc may run long after Revoke has returned.
 			c.visitor.Pace(ctx, bytes/fileWork)
@@ -191,11 +191,11 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) er
 	})
 
 	switch {
-	case errors.Is(err, seam.ErrStorage): // Its text has paths and names of the provider.
-		c.Logger.Warn("the storage of files has failed", "store", to.Name, "error", err)
+	case errors.Is(err, seam.ErrStorage): // The error's text contains paths and names of the provider.
+		c.Logger.Warn("the storage of files has failed", "store", rt.Name, "error", err)
 		return tryAgain(seam.ErrStorage.Error())
 	case err == nil:
-		c.Metrics.count(&to.Request, nil)
+		c.Metrics.count(&rt.Request, nil)
 	}
 
 	return err

@@ -11,55 +11,55 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
-// This is the path of every request but a WebSocket, on the request's goroutine. ServeHTTP checks the origin, and answers
-// for CORS. respond gets the principal's visitor, routes, waits for the session token, reads the body, and calls caller.do
-// or caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context marks a request from
-// package grpcapi.
+// This is the path of every request except a WebSocket, on the request's goroutine. ServeHTTP checks the origin, and handles
+// CORS. respond gets the principal's visitor, routes, waits for the session token, reads the body, and calls caller.do or
+// caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context marks a request from package
+// grpcapi.
 
-// smallBody is the size up to which a body or an answer is not counted against the quotas: the request itself counts as
+// smallBody is the size up to which a body or an answer is not counted against the quotas: the request itself already counts that
 // much.
 const smallBody = 4 << 10
 
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if strings.TrimPrefix(r.URL.Path, "/") == "socket" {
-		h.socket(w, r)
+		h.serveSocket(w, r)
 		return
 	}
 
-	var to route
-	to.Began = time.Now()
-	err := h.admits(r)
-	if err == nil && shareWithOrigin(w, r) {
+	var rt route
+	rt.Began = time.Now()
+	err := h.checkBeforeLogin(r)
+	if err == nil && handleCORS(w, r) {
 		return
 	}
 
 	if err == nil {
-		err = h.respond(w, r, &to)
+		err = h.respond(w, r, &rt)
 	}
 
 	var p *front.Problem
 	if err != nil {
-		p = h.shown(explain(err))
-		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // to.Once may not be set yet
+		p = h.concealProblem(explain(err))
+		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // rt.Once may not be set yet
 			p = p.UnderKey()
 		}
 
-		h.Metrics.count(&to.Request, p)
-		writeProblem(w, r, p, &to)
+		h.Metrics.count(&rt.Request, p)
+		writeProblem(w, r, p, &rt)
 	}
 
-	h.note("HTTP", to.principal, &to.Request, p)
+	h.recordActivity("HTTP", rt.principal, &rt.Request, p)
 }
 
-// minLegacyKey is the length that tells a generated key from a date with a serial number.
+// minLegacyKey is the length that distinguishes a generated key from a date with a serial number.
 const minLegacyKey = 28
 
-// hasLegacyKey recognizes an idempotency key that release 2c29b50 of the TypeScript client has generated. That client needs the
-// fate of the present attempt, because after an unknown one it retries only for a limited time. Later clients need no exception.
+// hasLegacyKey recognizes an idempotency key that release 0.4 of the TypeScript client generated. That client needs the fate of
+// the current attempt, because after an unknown fate it retries only for a limited time. Later clients need no exception.
 //
-// Nothing marks such a key, so this matches all that is known: four numbers of 32 bits without leading zeros, sent by fetch.
-// Browsers send Origin with each POST, and Node.js sends Sec-Fetch-Mode.
+// Nothing marks such a key, so this function matches everything that is known about it: four 32-bit numbers without leading
+// zeros, sent by fetch. Browsers send Origin with each POST, and Node.js sends Sec-Fetch-Mode.
 func hasLegacyKey(r *http.Request) bool {
 	key := r.Header.Get("Idempotency-Key")
 	if len(key) < minLegacyKey || strings.Count(key, "-") != 3 || r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Mode") == "" {
@@ -75,11 +75,12 @@ func hasLegacyKey(r *http.Request) bool {
 	return true
 }
 
-// admits makes the checks that come before the login. Browsers send cookies also for the pages of strangers.
-func (h *handler) admits(r *http.Request) error {
+// checkBeforeLogin runs the checks that come before the login. The origin matters because browsers also send cookies with the
+// requests of other sites' pages.
+func (h *handler) checkBeforeLogin(r *http.Request) error {
 	switch {
-	case h.broken != nil:
-		return front.Refuse(front.Internal, "%v", h.broken)
+	case h.configErr != nil:
+		return front.Refuse(front.Internal, "%v", h.configErr)
 	case !h.reception.Allows(r):
 		return front.Refuse(wrongOrigin, "pages from %.200q may not call. Add that origin to APIConfig.Origins", r.Header.Get("Origin"))
 	}
@@ -87,8 +88,8 @@ func (h *handler) admits(r *http.Request) error {
 	return nil
 }
 
-// shareWithOrigin sets the headers of CORS for an origin that is allowed. It answers a preflight, and returns true then.
-func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
+// handleCORS sets the CORS headers for an allowed origin. If the request is a preflight, it answers it and returns true.
+func handleCORS(w http.ResponseWriter, r *http.Request) (answered bool) {
 	origin := r.Header.Get("Origin")
 	header := w.Header()
 	if origin == "" {
@@ -106,7 +107,7 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 	}
 
 	header.Set("Access-Control-Allow-Methods", getAndPost)
-	if _, _, isFile := fileOf(r); isFile {
+	if _, _, isFile := splitFilePath(r); isFile {
 		header.Set("Access-Control-Allow-Methods", fileMethods)
 	}
 
@@ -118,8 +119,8 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 }
 
 // respond answers and counts a request, unless it returns an error.
-func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) error {
-	if r.Method == http.MethodGet { // No cache and no script tag may take what is one principal's.
+func (h *handler) respond(w http.ResponseWriter, r *http.Request, rt *route) error {
+	if r.Method == http.MethodGet { // Neither a cache nor a script tag may obtain a principal's private data.
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 	}
@@ -134,7 +135,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	}
 
 	if isSigned(r) {
-		return h.fileByAddress(w, r, to)
+		return h.serveSignedFile(w, r, rt)
 	}
 
 	v, done, err := h.visit(r)
@@ -145,78 +146,78 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 
 	c := h.sharedCaller(v)
 	ctx := r.Context()
-	to.principal = v.Identity().Principal
+	rt.principal = v.Identity().Principal
 
 	if inner != nil {
 		if inner.Refusal != nil {
 			return inner.Refusal
 		}
 
-		c = h.caller(v)
+		c = h.newCaller(v)
 		c.isInner = true
 		c.data.Table = h.innerTable()
-		to.keyInBody = inner.KeyInBody
+		rt.keyInBody = inner.KeyInBody
 	}
 
-	if _, _, isFile := fileOf(r); isFile {
-		return c.file(w, r, to)
+	if _, _, isFile := splitFilePath(r); isFile {
+		return c.handleFile(w, r, rt)
 	}
-	if err := c.route(r, to); err != nil {
+	if err := c.route(r, rt); err != nil {
 		return err
 	}
 	if err := c.awaitToken(r); err != nil {
 		return err
 	}
 
-	if to.posts {
-		release, err := c.receive(w, r, to)
+	if rt.isPost {
+		release, err := c.receive(w, r, rt)
 		if err != nil {
 			return err
 		}
 		defer release()
 
-		to.posts = to.Op != "read" && to.Op != "watch" // A query has a body, and changes nothing.
+		rt.isPost = rt.Op != "read" && rt.Op != "watch" // A query has a body, and changes nothing.
 	}
 
-	if inner != nil && !inner.Deadline.IsZero() && !to.iterates {
+	if inner != nil && !inner.Deadline.IsZero() && !rt.iterates {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, inner.Deadline)
 		defer cancel()
 	}
 
 	switch {
-	case to.Op == "watch" || to.Op == "events" || to.iterates:
-		return c.stream(w, r, to)
-	case to.Op == "saga" && (to.Method == "result" || to.Method == startAndWait):
+	case rt.Op == "watch" || rt.Op == "events" || rt.iterates:
+		return c.stream(w, r, rt)
+	case rt.Op == "saga" && (rt.Method == "result" || rt.Method == startAndWait):
 		ctx, done = c.longLivedContext(r)
 		defer done()
 	}
 
-	if to.Once != "" {
+	if rt.Once != "" {
 		ctx = gateway.Keeping{Time: h.KeepKeys, Replayed: func() {
 			h.Metrics.replays.Add(1)
 			w.Header().Set("Idempotent-Replayed", "true")
 		}}.In(ctx)
 	}
 
-	result, err := c.do(ctx, &to.Request, nil)
+	result, err := c.do(ctx, &rt.Request, nil)
 	// A request that has failed gets a session token too, if it may have written.
-	if err == nil || to.posts && explain(err).Fate != front.NotRun {
-		c.giveToken(w, r, to.posts)
+	if err == nil || rt.isPost && explain(err).Fate != front.NotRun {
+		c.setTokenHeader(w, r, rt.isPost)
 	}
 
-	// A read can be repeated, so say why it was ended. A write keeps its own error, which has its fate.
-	if err != nil && ctx.Err() != nil && !to.posts {
-		return whyEnded(ctx)
+	// A read can be repeated, so report why it was ended. A write keeps its own error, which states its fate.
+	if err != nil && ctx.Err() != nil && !rt.isPost {
+		return explainEnd(ctx)
 	} else if err != nil {
 		return err
 	}
 
-	return c.answer(w, r, to, result)
+	return c.answer(w, r, rt, result)
 }
 
-// longLivedContext returns the context of a request that lasts. It ends when the login is no longer valid. Shutdown of the
-// HTTP server ends it too, because Shutdown would otherwise wait for the request.
+// longLivedContext returns the context of a long-lived request. It ends when the login is no longer valid. Shutdown of the HTTP
+// server ends it too, because Shutdown would otherwise wait for the request.
 func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 	ctx, cancel := c.reception.Stay(r, c.visitor, nil)
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
@@ -224,7 +225,7 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 		return ctx, cancel
 	}
 
-	// A server never forgets a function of RegisterOnShutdown. So register one for each server, and not for each request.
+	// A server never drops a function that was passed to RegisterOnShutdown. So register one per server, not one per request.
 	fresh, end := context.WithCancel(context.Background())
 	running, known := c.shutdowns.LoadOrStore(server, fresh)
 	if known {
@@ -240,10 +241,10 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 	}
 }
 
-func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, result []byte) error {
+func (c *caller) answer(w http.ResponseWriter, r *http.Request, rt *route, result []byte) error {
 	if len(result) > smallBody {
 		release, err := c.visitor.Hold(len(result))
-		if err != nil && to.posts {
+		if err != nil && rt.isPost {
 			return front.Ran{Err: err}
 		} else if err != nil {
 			return err
@@ -251,28 +252,28 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, resul
 		defer release()
 
 		c.visitor.Pace(r.Context(), len(result))
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendTime(len(result)))) // A client may never read it.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendTimeout(len(result)))) // A client may never read it.
 	}
 
-	c.Metrics.count(&to.Request, nil)
+	c.Metrics.count(&rt.Request, nil)
 	switch {
-	case to.accepted:
+	case rt.accepted:
 		w.WriteHeader(http.StatusAccepted)
 	case result == nil:
 		w.WriteHeader(http.StatusNoContent)
 	default:
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(append(result, '\n')) // Nobody is left to tell.
+		_, _ = w.Write(append(result, '\n')) // A write error cannot be reported to the client.
 	}
 
 	return nil
 }
 
-func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, to *route) {
+func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, rt *route) {
 	header := w.Header()
 	if p.Retry && r.Header.Get("Last-Event-Id") != "" { // An EventSource gives up after any status but 200.
 		header.Set("Content-Type", eventStream)
-		_, _ = w.Write(event("problem", "", p.Append(nil)))
+		_, _ = w.Write(formatEvent("problem", "", p.Append(nil)))
 		return
 	}
 
@@ -281,11 +282,11 @@ func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, to *
 	case p.Status == http.StatusUnauthorized:
 		header.Set("WWW-Authenticate", "Bearer")
 	case p.Status == http.StatusMethodNotAllowed:
-		header.Set("Allow", to.allow)
+		header.Set("Allow", rt.allow)
 	case p.Retry:
 		header.Set("Retry-After", strconv.Itoa(max(int(p.RetryAfter/time.Second), 1)))
 	}
 
 	w.WriteHeader(p.Status)
-	_, _ = w.Write(append(p.Append(nil), '\n')) // Nobody is left to tell.
+	_, _ = w.Write(append(p.Append(nil), '\n')) // A write error cannot be reported to the client.
 }

@@ -16,29 +16,29 @@ import (
 
 // A method that returns an iterator cannot be run again from the middle. So for server-sent events, the iterator runs on a
 // goroutine of its own (fill), and the silo keeps its last elements. The request's goroutine is the reader (emitFrom). Each
-// event's id has the iterator's id and a count. A client that loses its connection comes back with that id within
-// resumeTime, and gets what it has missed.
+// event's id has the iterator's id and a count. A client that loses its connection reconnects with that id within resumeTimeout,
+// and gets what it has missed.
 
 const (
-	// resumeTime is how long an iterator waits for its reader to come back.
-	resumeTime = 30 * time.Second
+	// resumeTimeout is how long an iterator waits for its reader to reconnect.
+	resumeTimeout = 30 * time.Second
 	// replayBytes bounds the elements that one iterator keeps. Each counts elementBytes more than its JSON.
 	replayBytes, elementBytes = 256 << 10, 64
 	// maxEndedBytes bounds the ended iterators that a handler keeps. No quota counts them, because few are read again.
 	maxEndedBytes = 32 << 20
 )
 
-// iteratorKey is the key of handler.iterators. It has the visitor, so that no other principal finds an iterator.
+// iteratorKey is the key of handler.iterators. It includes the visitor, so that no other principal finds an iterator.
 type iteratorKey struct {
 	visitor *gateway.Visitor
 	id      string
 }
 
-// resumableIterator is an iterator that outlives its connection. It is one element ahead of its reader at most.
+// resumableIterator is an iterator that outlives its connection. It is at most one element ahead of its reader.
 type resumableIterator struct {
 	id     string
 	expiry *time.Timer   // runs while there is no reader
-	wanted chan struct{} // one: a reader has taken all elements
+	wanted chan struct{} // capacity one: signals that a reader has consumed all elements
 
 	mu       sync.Mutex
 	readers  int
@@ -47,7 +47,7 @@ type resumableIterator struct {
 	bytes    int
 	ended    bool
 	err      error
-	changed  chan struct{} // closed, and made anew, with each element and at the end
+	changed  chan struct{} // closed and replaced with each element, and at the end
 }
 
 type keptElement struct {
@@ -60,13 +60,13 @@ var errIteratorLost = &front.Problem{
 	Detail: "this silo does not have the iterator at that position. Call again without Last-Event-ID",
 }
 
-// serveIterator emits the elements of an iterator that follow the id last. Without one it makes the call.
-func (c *caller) serveIterator(ctx context.Context, r *front.Request, last string, emit front.Emit) error {
-	if last == "" {
+// serveIterator emits the elements of an iterator that follow the event lastID. If lastID is empty, it makes the call.
+func (c *caller) serveIterator(ctx context.Context, r *front.Request, lastID string, emit front.Emit) error {
+	if lastID == "" {
 		return c.startIterator(r).emitFrom(ctx, 0, emit)
 	}
 
-	id, count, _ := strings.Cut(last, ".")
+	id, count, _ := strings.Cut(lastID, ".")
 	t, found := c.iterators.Load(iteratorKey{c.visitor, id})
 	next, err := strconv.Atoi(count)
 	if !found || err != nil {
@@ -76,10 +76,10 @@ func (c *caller) serveIterator(ctx context.Context, r *front.Request, last strin
 	return t.(*resumableIterator).emitFrom(ctx, next, emit)
 }
 
-// startIterator starts an iterator. Its goroutine ends with the visitor, or when it has had no reader for resumeTime.
+// startIterator starts an iterator. Its goroutine ends with the visitor, or when it has had no reader for resumeTimeout.
 func (c *caller) startIterator(r *front.Request) *resumableIterator {
 	ctx, cancel := context.WithCancel(c.visitor.Context())
-	t := &resumableIterator{id: rand.Text(), expiry: time.AfterFunc(resumeTime, cancel), wanted: make(chan struct{}, 1), changed: make(chan struct{})}
+	t := &resumableIterator{id: rand.Text(), expiry: time.AfterFunc(resumeTimeout, cancel), wanted: make(chan struct{}, 1), changed: make(chan struct{})}
 	name := iteratorKey{c.visitor, t.id}
 	c.iterators.Store(name, t)
 
@@ -87,26 +87,26 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 		defer cancel()
 		defer c.iterators.Delete(name)
 
-		// After its end the iterator stays until it expires, if the handler has room. The last elements may not have reached
-		// the client.
+		// After its end the iterator stays until it expires, if the handler is within maxEndedBytes. The last elements may not
+		// have reached the client.
 		kept := t.end(c.fill(ctx, r, t))
 		size := int64(kept + streamBytes)
 		defer c.endedBytes.Add(-size)
 
-		if c.endedBytes.Add(size) <= maxEndedBytes && kept > 0 { // The reader may yet miss them.
+		if c.endedBytes.Add(size) <= maxEndedBytes && kept > 0 { // The reader may still miss the kept elements.
 			<-ctx.Done()
 		}
 
-		t.change(func() { t.trim(0, 0) })
+		t.update(func() { t.trim(0, 0) })
 	}()
 
 	return t
 }
 
 // end records how the method has ended. The kept elements no longer count as the principal's memory, because a reader has
-// taken them all. It returns their size.
+// consumed them all. It returns their size.
 func (t *resumableIterator) end(err error) (bytes int) {
-	t.change(func() {
+	t.update(func() {
 		t.ended = true
 		t.err = err
 		bytes = t.bytes
@@ -134,7 +134,7 @@ func (c *caller) fill(ctx context.Context, r *front.Request, t *resumableIterato
 			return front.Ran{Err: err}
 		}
 
-		t.change(func() {
+		t.update(func() {
 			t.elements = append(t.elements, keptElement{u.JSON, release})
 			t.bytes = t.bytes + len(u.JSON) + elementBytes
 			t.trim(replayBytes, 2)
@@ -156,8 +156,8 @@ func (c *caller) fill(ctx context.Context, r *front.Request, t *resumableIterato
 	return err
 }
 
-// change calls f under mu, and wakes the readers.
-func (t *resumableIterator) change(f func()) {
+// update calls f under mu, and wakes the readers.
+func (t *resumableIterator) update(f func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f()
@@ -165,9 +165,9 @@ func (t *resumableIterator) change(f func()) {
 	t.changed = make(chan struct{})
 }
 
-// trim drops the oldest elements until the rest fits into bytes, or only least are left. The caller holds mu.
-func (t *resumableIterator) trim(bytes, least int) {
-	for ; t.bytes > bytes && len(t.elements) > least; t.first++ {
+// trim drops the oldest elements until the rest fits into maxBytes, or only minElements are left. The caller holds mu.
+func (t *resumableIterator) trim(maxBytes, minElements int) {
+	for ; t.bytes > maxBytes && len(t.elements) > minElements; t.first++ {
 		t.elements[0].release()
 		t.bytes -= len(t.elements[0].json) + elementBytes
 		t.elements[0] = keptElement{}
@@ -175,16 +175,16 @@ func (t *resumableIterator) trim(bytes, least int) {
 	}
 }
 
-// addReaders counts readers. There are two while the silo has not noticed that a connection is dead.
-func (t *resumableIterator) addReaders(more int) {
+// addReaders adjusts the number of readers. There are two while the silo has not noticed that a connection is dead.
+func (t *resumableIterator) addReaders(delta int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.readers += more
+	t.readers += delta
 	if t.readers > 0 {
 		t.expiry.Stop()
 	} else {
-		t.expiry.Reset(resumeTime)
+		t.expiry.Reset(resumeTimeout)
 	}
 }
 
@@ -193,7 +193,7 @@ func (t *resumableIterator) emitFrom(ctx context.Context, next int, emit front.E
 	defer t.addReaders(-1)
 
 	for ctx.Err() == nil {
-		json, changed, err := t.at(next)
+		json, changed, err := t.elementAt(next)
 		switch {
 		case json != nil:
 			next++
@@ -213,9 +213,9 @@ func (t *resumableIterator) emitFrom(ctx context.Context, next int, emit front.E
 	return ctx.Err()
 }
 
-// at returns element n. If that is still to come, it asks fill for it, and returns a channel to wait for. Otherwise it
-// returns how the iterator has ended, or errIteratorLost.
-func (t *resumableIterator) at(n int) (json []byte, changed <-chan struct{}, err error) {
+// elementAt returns element n. If that element has not been produced yet, it asks fill for it, and returns a channel to wait for.
+// Otherwise it returns how the iterator has ended, or errIteratorLost.
+func (t *resumableIterator) elementAt(n int) (json []byte, changed <-chan struct{}, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 

@@ -9,12 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Metrics counts for all handlers of a silo. The zero value is ready.
+// Metrics holds the counters of all handlers of a silo. The zero value is ready to use.
 type Metrics struct {
 	silo atomic.Pointer[Silo] // nil without a handler
 
-	sockets, streams, replays, slow atomic.Int64
-	broken                          wire.Failing
+	sockets, streams, replays, slowReaders atomic.Int64
+	configFailure                          wire.Failing
 
 	mu    sync.Mutex
 	ended map[requestLabels]uint64
@@ -46,13 +46,13 @@ func (m *Metrics) count(r *front.Request, p *front.Problem) {
 	m.ended[e]++
 }
 
-// Examine reports a handler that cannot work, and the figures from the first request on.
+// Examine reports a handler that cannot work, and the metrics from the first request on.
 func (m *Metrics) Examine(f *wire.Findings) {
 	if s := m.silo.Load(); s != nil { // A silo that has joined again has a new host, and nothing else tells the handler.
 		s.sweepKeys()
 	}
 
-	m.broken.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Fix the arguments of Silo.API"})
+	m.configFailure.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Fix the arguments of Silo.API"})
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -68,5 +68,5 @@ func (m *Metrics) Examine(f *wire.Findings) {
 	f.Figure("martinelli_api_sockets", "Open WebSockets of Silo.API.", float64(m.sockets.Load()))
 	f.Figure("martinelli_api_event_streams", "Open streams of server-sent events.", float64(m.streams.Load()))
 	f.Figure("martinelli_api_replays_total", "Requests that got the stored answer of their idempotency key.", float64(m.replays.Load()))
-	f.Figure("martinelli_api_slow_readers_total", "Connections that were closed because their client did not read.", float64(m.slow.Load()))
+	f.Figure("martinelli_api_slow_readers_total", "Connections that were closed because their client did not read.", float64(m.slowReaders.Load()))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file turns errors into problems, the JSON errors of the API. Package front knows the errors of variables and calls.
-// Those of logins, idempotency keys, streams, sagas and files are added here, because front also builds for browsers.
+// This file turns errors into problems, the JSON errors of the API. Package front knows the errors of variables and calls. The
+// errors of logins, idempotency keys, streams, sagas and files are added here, because front also builds for browsers.
 
 var (
 	unauthenticated  = front.Class{Name: "Unauthenticated", Status: http.StatusUnauthorized}
@@ -28,7 +28,7 @@ var (
 	unavailable      = front.Class{Name: "Unavailable", Status: http.StatusServiceUnavailable}
 )
 
-// refusals are the errors that only silos meet.
+// refusals are the errors that occur only on silos.
 var refusals = []struct {
 	err   error
 	class front.Class
@@ -67,28 +67,28 @@ func explain(err error) *front.Problem {
 	}
 }
 
-// shown returns a problem without the details that callers must not see (package conceal). P may be nil. Every problem
-// passes shown before it is sent.
-func (h *handler) shown(p *front.Problem) *front.Problem {
+// concealProblem returns a problem without the details that callers must not see (package conceal). The problem may be nil. Every
+// problem passes through concealProblem before it is sent.
+func (h *handler) concealProblem(p *front.Problem) *front.Problem {
 	if p == nil || p.Shown {
 		return p
 	}
 
-	own := *p
-	own.Detail, own.Reason = h.reception.Shown(p.Detail), h.reception.Shown(p.Reason)
-	own.GRPCStatus = conceal.Status(p.GRPCStatus, h.reception.Shown)
+	concealed := *p
+	concealed.Detail, concealed.Reason = h.reception.Shown(p.Detail), h.reception.Shown(p.Reason)
+	concealed.GRPCStatus = conceal.Status(p.GRPCStatus, h.reception.Shown)
 
-	return &own
+	return &concealed
 }
 
-func tryAgain(why string) *front.Problem {
-	p := front.Refuse(unavailable, "%s. Try again", why)
+func tryAgain(reason string) *front.Problem {
+	p := front.Refuse(unavailable, "%s. Try again", reason)
 	p.Retry = true
 	return p
 }
 
-// whyEnded explains why the silo has ended a request that lasts.
-func whyEnded(ctx context.Context) *front.Problem {
+// explainEnd explains why the silo has ended a long-lived request.
+func explainEnd(ctx context.Context) *front.Problem {
 	cause := context.Cause(ctx)
 	if cause == context.Canceled {
 		return tryAgain("the server closes the connection")
@@ -116,7 +116,7 @@ func (c *caller) withStatus(p *front.Problem, err error, table *wire.ErrorTable)
 	return p
 }
 
-// resultJSON returns what the application has made as JSON. The request is not at fault if that fails.
+// resultJSON converts a value that the application has produced to JSON. The request is not at fault if that fails.
 func resultJSON(t *transcode.Type, encoded []byte) ([]byte, error) {
 	json, err := t.ToJSON(make([]byte, 0, 64+3*len(encoded)), encoded)
 	if err != nil {

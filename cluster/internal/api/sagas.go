@@ -16,7 +16,7 @@ import (
 // This file serves the requests about one run of a saga. It uses the ordinary txn.Run through the visitor, with the saga's
 // data as encoded bytes.
 
-// startAndWait is the method of a request that is a start, and then a request for the result.
+// startAndWait is the method of a request that starts a run and then waits for its result.
 const startAndWait = "startAndWait"
 
 var errWrongRound = front.Wrong("round", "rounds count from 1. Give a positive number")
@@ -93,11 +93,11 @@ func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte,
 
 	p := explain(err)
 	if p.Fate != front.Run && ctx.Err() != nil {
-		p = whyEnded(ctx)
+		p = explainEnd(ctx)
 	}
 
-	// The run is stored, so the fate cannot be "not-run". Clients repeat a request after an unknown fate, so a permanent refusal
-	// must not have that either.
+	// The run is stored, so the fate cannot be "not-run". Clients retry a request after an unknown fate, so a permanent refusal
+	// must not have that fate either.
 	if p.Fate == front.NotRun && p.Retry {
 		p.Fate = front.Unknown
 	} else if p.Fate == front.NotRun {
@@ -110,18 +110,18 @@ func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte,
 // controlSaga starts, signals, cancels, resumes or abandons a run.
 func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode.Kind, run txn.Run[wire.Encoded]) (err error) {
 	var body wire.Encoded
-	var own any // the codec of the body
+	var appCodec any // the codec of the body
 	switch signal := k.Signal(r.Signal); {
 	case r.Method == "start":
 		body, err = c.encode(k.Value, r.Body)
-		own = c.sagaProgram(k).Codec("")
+		appCodec = c.sagaProgram(k).Codec("")
 	case r.Round < 0 || int64(int(r.Round)) != r.Round:
 		err = errWrongRound
 	case r.Method == "signal" && signal == nil:
 		err = front.Refuse(front.NotFound, "%s awaits no signal %.100q. Check the name", k.Name, r.Signal)
 	case r.Method == "signal":
 		body, err = c.encode(signal, r.Body)
-		own = c.sagaProgram(k).Codec(r.Signal)
+		appCodec = c.sagaProgram(k).Codec(r.Signal)
 	}
 
 	if err != nil {
@@ -133,11 +133,11 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 		part += fmt.Sprint("/", r.Round)
 	}
 
-	ctx, cancel := c.bound(ctx, r.Once, part, body)
+	ctx, cancel := c.requestContext(ctx, r.Once, part, body)
 	defer cancel()
 
-	if own != nil {
-		body, err = c.stored(codecOf(own), body)
+	if appCodec != nil {
+		body, err = c.encodeForStorage(codecOf(appCodec), body)
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 	return run.Abandon(ctx)
 }
 
-// sagaProgram is what the method Start of a hosted saga tells about it.
+// sagaProgram is the information about a hosted saga that the handler of its method Start provides.
 type sagaProgram interface {
 	Causes() *wire.ErrorTable
 	Codec(signal string) any

@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file publishes to a stream, and reads its events. It uses the ordinary stream.Topic through the visitor, with events
-// as encoded bytes. A reader that loses its iterator goes on from its last position, so the client does not notice.
+// This file publishes to a stream, and reads its events. It uses the ordinary stream.Topic through the visitor, with events as
+// encoded bytes. A reader that loses its iterator continues from its last position, so the client does not notice.
 
 // topic is the events of one key, encoded.
 type topic struct {
@@ -25,7 +25,7 @@ type topic struct {
 	codec codec
 }
 
-// singleKindEngine answers Hosted with one kind: the stream, declared anew for encoded events.
+// singleKindEngine answers Hosted with one kind: the stream, declared again for encoded events.
 type singleKindEngine struct {
 	wire.Engine
 	kind wire.Kind
@@ -42,8 +42,8 @@ func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 	hosted, _ := c.visitor.Hosted(k.Name)
 	t := &topic{event: k.Value, codec: codecOf(hosted.Events().Codec)}
 
-	// Declare the stream once more, with string keys and encoded events. Its codec passes each event through the
-	// application's (codec.go).
+	// Declare the stream once more, with string keys and encoded events. Its codec passes each event through the application's
+	// codec (codec.go).
 	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
 	t.Topic = family.At(wire.NewCaller(singleKindEngine{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
 	return t, front.CheckKey(k, r.Key)
@@ -60,10 +60,10 @@ func (c *caller) publish(ctx context.Context, r *front.Request) error {
 		return err
 	}
 
-	ctx, cancel := c.bound(ctx, r.Once, "", event)
+	ctx, cancel := c.requestContext(ctx, r.Once, "", event)
 	defer cancel()
 
-	event, err = c.stored(t.codec, event)
+	event, err = c.encodeForStorage(t.codec, event)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (c *caller) publish(ctx context.Context, r *front.Request) error {
 }
 
 func (t *topic) position(ctx context.Context, text string) (stream.Position, error) {
-	last, err := t.Last(ctx) // It asks the rules too, before the reader is told that it has begun.
+	last, err := t.Last(ctx) // This also asks the rules, before the reader is told that the stream has begun.
 	switch {
 	case err != nil || text == "" || text == "now":
 		return last, err
@@ -91,7 +91,7 @@ func (t *topic) position(ctx context.Context, text string) (stream.Position, err
 	return stream.Position(n), nil
 }
 
-func positionText(at stream.Position) string { return strconv.FormatUint(uint64(at), 10) }
+func positionText(position stream.Position) string { return strconv.FormatUint(uint64(position), 10) }
 
 func (c *caller) events(ctx context.Context, r *front.Request, emit front.Emit) error {
 	t, err := c.topic(r, "Events")
@@ -115,7 +115,7 @@ func (c *caller) events(ctx context.Context, r *front.Request, emit front.Emit) 
 	return err
 }
 
-// relay emits events until there is an error, and returns how far it has come.
+// relay emits events until there is an error, and returns the position that it has reached.
 func (t *topic) relay(ctx context.Context, after stream.Position, emit front.Emit) (stream.Position, error) {
 	for e, err := range t.Events(ctx, after) {
 		var json []byte
@@ -125,7 +125,7 @@ func (t *topic) relay(ctx context.Context, after stream.Position, emit front.Emi
 
 		at := positionText(e.At)
 
-		// The error is about one event. With its position, the client can go on after it.
+		// The error is about one event. With its position, the client can continue after it.
 		if err != nil && e.At != 0 {
 			p := explain(err)
 			p.At = at

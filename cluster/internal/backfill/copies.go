@@ -13,24 +13,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// An index on a field that a provider stores reads a copy of that field in the ledger. This file has the job that makes
-// those copies for the values which exist already. It converts nothing: it has each grain's record loaded, which mends the
-// copy. cluster/silo/internal/indexes describes the fields, and asks Copied whether the job is done.
+// An index on a field that a provider stores reads a copy of that field in the ledger. This file has the job that creates those
+// copies for the values which exist already. It converts nothing: it only loads each grain's record, which repairs the copy.
+// cluster/silo/internal/indexes describes the fields, and asks Copied whether the job is done.
 
-// Copying is an indexed field at a provider. Loading a record of it mends its copy in the ledger.
+// Copying is an indexed field at a provider. Loading a record of it repairs its copy in the ledger.
 type Copying struct {
 	Kind  string
 	Field state.Field
 	// Round returns the Goal.Round to work towards, or else the silos that may still save a value without a copy.
 	Round func(context.Context) (round uint64, others []string, err error)
-	// Doubt leaves the copy of a grain to the holder of its slot, which goes on trying and reports it. It takes no turn.
+	// Doubt marks the copy of a grain as in doubt, and leaves it to the holder of its slot, which keeps retrying and reports it.
+	// It needs no turn of the grain.
 	Doubt func(context.Context, state.Owner) error
 }
 
-// copiesKey names a record that backups leave out. The provider of a restored cluster may have other values than the copies.
+// copiesKey names a record that backups leave out. The provider of a restored cluster may have different values than the copies.
 func copiesKey(kind string, field uint32) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " copies ", field)), State: commit.SlotState}
 }
@@ -43,13 +44,20 @@ func Copied(ledger *commit.Ledger, kind string, field uint32) uint64 {
 
 func (s *Service) newCopying(c Copying) *job {
 	j := &job{
-		Service: s, key: copiesKey(c.Kind, c.Field.Number), now: waitFor("the silo to start"),
+		Service: s, key: copiesKey(c.Kind, c.Field.Number), currentPlan: waitFor("the silo to start"),
 		title:  link.Migration{Kind: c.Kind, Part: c.Field.Name},
 		advice: "The index has the values of the provider. siloctl status shows any that it cannot load",
 	}
 
-	records := func(at state.Provider, number uint32) *durable {
-		return &durable{Service: s, kind: c.Kind, at: at, name: c.Field.Name, field: number, has: func(record uint32) bool { return record == number }}
+	records := func(provider state.Provider, number uint32) *durableSource {
+		return &durableSource{
+			Service:  s,
+			kind:     c.Kind,
+			provider: provider,
+			name:     c.Field.Name,
+			field:    number,
+			has:      func(record uint32) bool { return record == number },
+		}
 	}
 	j.plan = func(ctx context.Context) (plan, error) {
 		round, others, err := c.Round(ctx)
@@ -57,45 +65,45 @@ func (s *Service) newCopying(c Copying) *job {
 			return waitFor("the silos without this index or without its provider: %s. Upgrade or remove them", strings.Join(others, ", ")), err
 		}
 
-		at, err := s.States.Of(ctx, c.Kind)
+		provider, err := s.States.Of(ctx, c.Kind)
 		if err != nil {
 			return plan{}, err
 		}
 
-		// A copy may be of a value that is gone.
-		all := []*durable{records(s.States.InLedger(), commit.CopyOf(c.Field.Number))}
-		if m, ok := at.(*blocks.Move); ok {
-			at = m.To()
+		// A copy may exist for a value that was deleted.
+		all := []*durableSource{records(s.States.InLedger(), commit.CopyOf(c.Field.Number))}
+		if m, ok := provider.(*txnhost.Move); ok {
+			provider = m.To()
 			if !m.Done() {
 				all = append(all, records(m.From(), c.Field.Number))
 			}
 		}
 
-		own := records(at, c.Field.Number)
+		primary := records(provider, c.Field.Number)
 
 		// Copies have no versions, so only the round counts.
 		goal := Goal{1, round}
-		return plan{goal: goal, source: copied{own, append(all, own), c, func() progress { return j.progress().towards(goal) }}}, nil
+		return plan{goal: goal, source: copySource{primary, append(all, primary), c, func() progress { return j.progress().towards(goal) }}}, nil
 	}
 
 	return j
 }
 
-// copied is the source of such a job. Its lists (all) have the grains with a value at the provider, with one at the old
-// provider of a move, or with a copy. The embedded durable does the work. It has nothing to convert, so it only loads each
+// copySource is the source of a copying job. Its lists (all) yield the grains that have a value at the provider, a value at the
+// old provider of a move, or a copy. The embedded durableSource does the work. It has nothing to convert, so it only loads each
 // record.
-type copied struct {
-	*durable
-	all      []*durable
-	of       Copying
+type copySource struct {
+	*durableSource
+	all      []*durableSource
+	copying  Copying
 	progress func() progress
 }
 
-func (c copied) isCheap() bool { return false }
+func (c copySource) isCheap() bool { return false }
 
-func (c copied) prepare(ctx context.Context, of share) error {
+func (c copySource) prepare(ctx context.Context, sh share) error {
 	for _, d := range c.all {
-		if err := d.prepare(ctx, of); err != nil {
+		if err := d.prepare(ctx, sh); err != nil {
 			return err
 		}
 	}
@@ -103,9 +111,9 @@ func (c copied) prepare(ctx context.Context, of share) error {
 	return nil
 }
 
-func (c copied) list(ctx context.Context, of share, each func(int, state.Entry)) error {
+func (c copySource) list(ctx context.Context, sh share, each func(int, state.Entry)) error {
 	for _, d := range c.all {
-		if err := d.list(ctx, of, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.of.Field.Number}) }); err != nil {
+		if err := d.list(ctx, sh, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.copying.Field.Number}) }); err != nil {
 			return err
 		}
 	}
@@ -113,32 +121,32 @@ func (c copied) list(ctx context.Context, of share, each func(int, state.Entry))
 	return nil
 }
 
-// do loads the records. If a grain fails in a slot that has failed before, do hands it to Copying.Doubt, so that the index
-// does not wait for it. It does not do so while a provider is down.
-func (c copied) do(ctx context.Context, of share, records []state.Entry) []outcome {
-	loading, cancel := context.WithTimeout(ctx, stepTime)
-	outcomes := c.durable.do(loading, of, records)
+// process loads the records. If a grain fails in a slot that has failed before, process passes it to Copying.Doubt, so that the
+// index does not wait for it. It does not do so while a provider is down.
+func (c copySource) process(ctx context.Context, sh share, records []state.Entry) []outcome {
+	loadCtx, cancel := context.WithTimeout(ctx, stepTimeout)
+	outcomes := c.durableSource.process(loadCtx, sh, records)
 	cancel()
-	ctx, cancel = context.WithTimeout(ctx, stepTime)
+	ctx, cancel = context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
 	before := sync.OnceValue(c.progress)
 	isUp := sync.OnceValue(func() bool {
-		return !slices.ContainsFunc(c.all, func(d *durable) bool {
-			p, pings := d.at.(state.Pinger)
+		return !slices.ContainsFunc(c.all, func(d *durableSource) bool {
+			p, pings := d.provider.(state.Pinger)
 			return pings && p.Ping(ctx) != nil
 		})
 	})
 
 	for i, o := range outcomes {
-		// A refusal or a fence is no failure of the grain: this silo has lost the slot.
+		// A refusal or a fence is not a failure of the grain: this silo has lost the slot.
 		if o.err == nil || errors.As(o.err, new(*view.Refusal)) || errors.Is(o.err, wire.ErrFenced) {
 			continue
 		}
 
 		grain := records[i].Grain
 		if slot := c.States.Host.Slot(grain); before().Failed[slot] > 0 && isUp() {
-			outcomes[i] = outcome{err: c.of.Doubt(ctx, state.Owner{Grain: grain, Slot: slot, Token: of.tokens[slot]})}
+			outcomes[i] = outcome{err: c.copying.Doubt(ctx, state.Owner{Grain: grain, Slot: slot, Token: sh.tokens[slot]})}
 		}
 	}
 

@@ -1,14 +1,14 @@
 // Package backfill converts the stored values that a migration has left in an older version, and moves those that are
 // still at a provider which the silos are leaving.
 //
-// Each silo goes through its own slots. It lists their values, converts a few at a time, and pauses for as long as that
-// took. About once a second it adds the slots that it has finished to a record in the ledger. So the next holder of a
-// slot goes on where a killed silo has stopped. A backfill is finished when all slots are.
+// Each silo works through its own slots. It lists their values, converts a few at a time, and pauses for as long as that took.
+// About once a second it adds the slots that it has finished to a record in the ledger. So the next holder of a slot continues
+// where a killed silo stopped. A backfill is finished when all slots are finished.
 //
-// A txn.State is replaced in the ledger, on the condition that its version is still the one that was converted. An
-// activation that has it in memory finds that out like any other conflict, and runs its block again. A grains.State and
-// the segments of a journal are replaced in a turn of their grain, which does not activate it. No grains.State is
-// written behind its grain, because the grain's next Save would fail with ErrChanged.
+// A txn.State is replaced in the ledger, on the condition that its version is still the one that was converted. An activation
+// that has it in memory detects that like any other conflict, and retries its transaction. A grains.State and the segments of a
+// journal are replaced in a turn of their grain, which does not activate it. No grains.State is written without its grain's
+// knowledge, because the grain's next Save would fail with ErrChanged.
 //
 // A silo lists the old values from its replica of a ledger, or from the provider. With several ledgers, each leader
 // lists the txn.State of its own ledger, and sends the holders their saved states in pages. One entry replaces up to
@@ -20,29 +20,29 @@
 //
 // # Terms
 //
-//   - A job is one migration, move, copy or check of expiries. Its plan says what it has to do now, or what it waits for.
+//   - A job is one migration, move, copy or check of expiries. Its plan describes what it has to do now, or what it waits for.
 //   - A [Goal] is a version and a round. The progress is the job's record in ledger 0: the slots that have reached the goal.
 //   - A source lists and converts the records of a job. It is transactional for txn.State, and durable for a provider.
 //   - A share is the slots that this silo works on together, and a pass goes through one share once.
 //   - The holder of a slot is the silo that serves it.
-//   - A record (state.Entry) is what one grain stores under one number: a state, or a segment of a journal.
-//   - A provider stores grains.State and journals. It is a database, or the ledger itself. During a move (blocks.Move) a kind
-//     has an old and a new provider, and loading a record carries it to the new one.
+//   - A record (state.Entry) is the value that one grain stores under one number: a state, or a segment of a journal.
+//   - A provider stores grains.State and journals. It is a database, or the ledger itself. During a move (txnhost.Move) a kind has
+//     an old and a new provider, and loading a record carries it to the new one.
 //   - A round ([Goal].Round) ends when a silo starts that may undo the job's work, such as one with an older build.
 //
-// Most files work through Config.States. Its Host is the silo's host of grains, whose Standing says which slots the silo holds,
-// and under which fencing tokens. Its Ledger is the silo's replica of ledger 0, and Change replaces records of that ledger by
-// compare-and-swap. Its Blocks writes to any ledger, and Of returns the provider of a kind.
+// Most files work through Config.States. Its Host is the silo's host of grains, whose Standing reports which slots the silo
+// holds, and under which fencing tokens. Its Ledger is the silo's replica of ledger 0, and Change replaces records of that ledger
+// by compare-and-swap. Its Blocks writes to any ledger, and Of returns the provider of a kind.
 //
 // # Why a finished slot has no old value
 //
 //  1. A migration gets a source only while no silo may store old values.
 //  2. Before it lists, a pass fences the earlier holders of its slots, or catches up with the ledger (source.prepare). So the
-//     list has what those silos have stored.
-//  3. A slot is finished only if each listed record was done without an error.
+//     list has everything that those silos have stored.
+//  3. A slot is finished only if each listed record was processed without an error.
 //  4. Progress counts for one goal. A new round begins with no slot finished.
 //
-// An old silo that stood still may yet commit a block afterwards. job.recheck looks for such values in the ledgers.
+// An old silo that was stalled may still commit a transaction afterwards. job.recheck looks for such values in the ledgers.
 //
 // # When it runs
 //
@@ -50,12 +50,12 @@
 // when all silos have the migration. If an older build starts, it begins again once that build is gone. With several
 // ledgers, a replica of each must host the kind, or the backfill waits.
 //
-// While the build has the migration, the silos read the whole kind again after the backfill has finished, and then less
-// often, down to once an hour. A start does not read it.
+// While the build has the migration, the silos read the whole kind again after the backfill has finished, and then less often,
+// down to once an hour. A silo's start does not trigger such a read.
 //
 // # Failures
 //
-// A value fails if its migration panics, does not return within 10 seconds, or makes a value larger than MaxMessage.
-// All other values are converted. Failed ones are tried again, after 5 minutes at most. Administrators are shown ten
-// keys with their errors, which only the memory of silos has.
+// A value fails if its migration panics, does not return within 10 seconds, or produces a value larger than MaxMessage. All other
+// values are converted. Failed values are retried, after 5 minutes at most. Administrators are shown ten keys with their errors,
+// which silos keep only in memory.
 package backfill

@@ -11,30 +11,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // This file has the source for values that a provider stores: grains.State and journals. Each silo lists the records of the
 // slots that it serves, and rewrites each in a turn of its grain. Migrations, moves, copies and checks of expiries all use
 // it, with different functions.
 
-// durable is the records of a kind at a provider, which may be the ledger. The holder of a slot sees to them.
-type durable struct {
+// durableSource is the source for the records of a kind at a provider, which may be the ledger. The holder of a slot processes
+// the slot's records.
+type durableSource struct {
 	*Service
-	kind  string
-	at    state.Provider
-	name  string // of the field
-	field uint32 // its number; 0 for several
-	has   func(record uint32) bool
-	// older and convert are nil for a move: loading a record moves it.
-	older   func(record []byte) bool
+	kind     string
+	provider state.Provider
+	name     string // the field's name
+	field    uint32 // the field's number; 0 for several fields
+	has      func(record uint32) bool
+	// isOld and convert are nil for a move: loading a record moves it.
+	isOld   func(record []byte) bool
 	convert func(record []byte) ([]byte, error)
-	// visit, if set, is called with each record in the turn of its grain, in place of older and convert.
+	// visit, if set, is called with each record in the turn of its grain, instead of older and convert.
 	visit func(ctx context.Context, grain wire.ID, record []byte) error
 }
 
-// held returns the slots of a kind that this silo holds.
-func (s *Service) held(kind string) share {
+// heldShare returns the slots of a kind that this silo holds.
+func (s *Service) heldShare(kind string) share {
 	standing := s.States.Host.Standing()
 	tokens := map[int]uint64{}
 	return share{tokens: tokens, slots: view.SlotsWhere(func(slot int) bool {
@@ -46,17 +47,17 @@ func (s *Service) held(kind string) share {
 	})}
 }
 
-func (d *durable) shares() []share { return []share{d.held(d.kind)} }
+func (d *durableSource) shares() []share { return []share{d.heldShare(d.kind)} }
 
-// prepare fences the earlier holders of the slots, so that none of them saves a value that the list would miss. A provider
-// that is no state.Fencer cannot do so.
-func (d *durable) prepare(ctx context.Context, of share) error {
-	if inLedger(d.at) {
-		return d.States.Fence(ctx, d.kind, of.tokens)
+// prepare fences the earlier holders of the slots, so that none of them saves a value that the list would miss. A provider that
+// is not a state.Fencer cannot do so.
+func (d *durableSource) prepare(ctx context.Context, sh share) error {
+	if inLedger(d.provider) {
+		return d.States.Fence(ctx, d.kind, sh.tokens)
 	}
 
-	if f, ok := d.at.(state.Fencer); ok {
-		if err := f.Fence(ctx, d.kind, of.tokens); err != nil {
+	if f, ok := d.provider.(state.Fencer); ok {
+		if err := f.Fence(ctx, d.kind, sh.tokens); err != nil {
 			return err
 		}
 	}
@@ -64,18 +65,18 @@ func (d *durable) prepare(ctx context.Context, of share) error {
 	return d.States.CatchUp(ctx) // for the slots that grains have chosen
 }
 
-// list yields only the old values if the records are in the ledger, where it sees them. A provider lists names alone, so all
-// its records are yielded, and rewrite tests each.
-func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry)) error {
+// list yields only the old values if the records are in the ledger, where it can see their values. A provider lists only names,
+// so all its records are yielded, and rewrite tests each.
+func (d *durableSource) list(ctx context.Context, sh share, each func(int, state.Entry)) error {
 	found := func(e state.Entry) {
-		if slot := d.States.Host.Slot(e.Grain); of.slots.Has(slot) {
+		if slot := d.States.Host.Slot(e.Grain); sh.slots.Has(slot) {
 			each(slot, e)
 		}
 	}
 
-	if inLedger(d.at) {
-		return d.scan(ctx, of, func(e state.Entry, record []byte) {
-			if value, held := blocks.Held(record); held && (d.older == nil || d.older(value)) {
+	if inLedger(d.provider) {
+		return d.scan(ctx, sh, func(e state.Entry, record []byte) {
+			if value, held := txnhost.Held(record); held && (d.isOld == nil || d.isOld(value)) {
 				found(e)
 			}
 		})
@@ -84,15 +85,15 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	silent := time.AfterFunc(listSilence, func() { cancel(errSilent) })
-	defer silent.Stop()
+	idleTimer := time.AfterFunc(listIdleTimeout, func() { cancel(errListIdle) })
+	defer idleTimer.Stop()
 
-	for e, err := range d.at.(state.Lister).List(ctx, d.kind) {
+	for e, err := range d.provider.(state.Lister).List(ctx, d.kind) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 
-		silent.Reset(listSilence)
+		idleTimer.Reset(listIdleTimeout)
 		if e.Grain.Kind() == d.kind && d.has(e.Field) {
 			found(e)
 		}
@@ -101,72 +102,72 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 	return context.Cause(ctx)
 }
 
-// scan calls each with the records of a share in the ledgers, and with some others.
-func (d *durable) scan(ctx context.Context, of share, each func(state.Entry, []byte)) error {
+// scan calls each with the records of a share in the ledgers, and with some other records.
+func (d *durableSource) scan(ctx context.Context, sh share, each func(state.Entry, []byte)) error {
 	// Unless Whole is set, ledger 0 has the saved states of all grains, and this silo has a replica of it.
 	if !d.Ledgers.Whole {
 		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
 	}
 
-	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, of.slots, func(key commit.StateKey, record []byte) {
+	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, sh.slots, func(key commit.StateKey, record []byte) {
 		if d.has(key.State) {
 			each(state.Entry{Grain: key.Grain, Field: key.State}, record)
 		}
 	})
 }
 
-// listSilence is for how long a provider's list may yield nothing.
-const listSilence = time.Minute
+// listIdleTimeout is how long a provider's list may yield nothing.
+const listIdleTimeout = time.Minute
 
-var errSilent = fmt.Errorf("the provider has listed nothing for %v", listSilence)
+var errListIdle = fmt.Errorf("the provider has listed nothing for %v", listIdleTimeout)
 
-func (d *durable) isCheap() bool { return inLedger(d.at) }
+func (d *durableSource) isCheap() bool { return inLedger(d.provider) }
 
-// batch is larger for the ledger, which writes the saves of one moment as one entry. A database has few connections, which
-// calls need too.
-func (d *durable) batch() int {
-	if inLedger(d.at) && d.convert != nil {
+// batchSize is larger for the ledger, which writes concurrent saves as one entry. A database has few connections, which calls
+// need too.
+func (d *durableSource) batchSize() int {
+	if inLedger(d.provider) && d.convert != nil {
 		return 128
 	}
 	return 32
 }
 
-// do works on different grains in parallel. The pass has sorted the records by their grains.
-func (d *durable) do(ctx context.Context, _ share, records []state.Entry) []outcome {
-	ctx, cancel := context.WithTimeout(ctx, 2*stepTime)
+// process works on different grains in parallel. The pass has sorted the records by their grains.
+func (d *durableSource) process(ctx context.Context, _ share, records []state.Entry) []outcome {
+	ctx, cancel := context.WithTimeout(ctx, 2*stepTimeout)
 	defer cancel()
 
 	outcomes := make([]outcome, len(records))
-	var running sync.WaitGroup
-	for from := 0; from < len(records); {
-		to := from + 1
-		for to < len(records) && records[to].Grain == records[from].Grain {
-			to++
+	var wg sync.WaitGroup
+	for start := 0; start < len(records); {
+		end := start + 1
+		for end < len(records) && records[end].Grain == records[start].Grain {
+			end++
 		}
 
-		first := from
-		running.Go(func() { // one at a time, so that a call of the grain waits for one at most
-			for i := first; i < to; i++ {
+		first := start
+		wg.Go(func() { // one record at a time, so that a call of the grain waits for at most one
+			for i := first; i < end; i++ {
 				outcomes[i] = d.rewrite(ctx, records[i])
 			}
 		})
 
-		from = to
+		start = end
 	}
 
-	running.Wait()
+	wg.Wait()
 	return outcomes
 }
 
-// rewrite does the work of one record. Host.Rewrite loads it in a turn of its grain, and saves what the function returns,
-// unless that is nil.
-func (d *durable) rewrite(ctx context.Context, e state.Entry) (o outcome) {
+// rewrite processes one record. Host.Rewrite loads it in a turn of its grain, and saves what the function returns, unless that is
+// nil.
+func (d *durableSource) rewrite(ctx context.Context, e state.Entry) (o outcome) {
 	o.err = d.States.Host.Rewrite(ctx, e.Grain, state.Field{Number: e.Field, Name: d.name}, func(record []byte) ([]byte, error) {
 		if d.visit != nil {
 			return nil, d.visit(ctx, e.Grain, record)
 		}
 
-		o.changed = d.older == nil || d.older(record)
+		o.changed = d.isOld == nil || d.isOld(record)
 		if d.convert == nil || !o.changed {
 			return nil, nil
 		}

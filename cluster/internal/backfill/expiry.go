@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // newExpiring returns the job that gives each value of a field at a provider the reminder by which it expires. The ledger
@@ -15,25 +15,25 @@ import (
 // out, so the job runs again after a restore.
 func (s *Service) newExpiring(kind string, store wire.Store) *job {
 	j := &job{
-		Service: s, now: waitFor("the silo to start"), title: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,
+		Service: s, currentPlan: waitFor("the silo to start"), title: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,
 		key: commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " expiry ", store.Number)), State: commit.SlotState},
 	}
 
 	j.plan = func(ctx context.Context) (plan, error) {
-		at, err := s.States.Of(ctx, kind)
-		if m, moves := at.(*blocks.Move); moves {
+		provider, err := s.States.Of(ctx, kind)
+		if m, moves := provider.(*txnhost.Move); moves {
 			if !m.Done() {
 				return waitFor("the move of the states to the new provider"), nil
 			}
-			at = m.To()
+			provider = m.To()
 		}
 
-		if err != nil || !canList(at) {
+		if err != nil || !canList(provider) {
 			return plan{phase: link.MigrationOnUse}, err
 		}
 
-		return plan{goal: Goal{1, 1}, source: expiring{&durable{
-			Service: s, kind: kind, at: at, name: store.Name, field: store.Number, has: store.Has,
+		return plan{goal: Goal{1, 1}, source: expirySource{&durableSource{
+			Service: s, kind: kind, provider: provider, name: store.Name, field: store.Number, has: store.Has,
 			visit: func(ctx context.Context, grain wire.ID, record []byte) error {
 				if _, end := wire.CutExpiry(record); !end.IsZero() {
 					return s.States.Host.SetExpiry(ctx, grain, store, end, false)
@@ -46,12 +46,12 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 	return j
 }
 
-// expiring is a source that is read once: its list has all values, and not only those that need work.
-type expiring struct{ *durable }
+// expirySource is a source that is read once: its list has all values, not only the values that need work.
+type expirySource struct{ *durableSource }
 
-func (expiring) isCheap() bool { return false }
+func (expirySource) isCheap() bool { return false }
 
-// CheckExpiries has the values at providers compared with their reminders again.
+// CheckExpiries makes the jobs compare the values at providers with their reminders again.
 func (s *Service) CheckExpiries(ctx context.Context) error {
 	for _, j := range s.jobs {
 		if !j.unlisted {

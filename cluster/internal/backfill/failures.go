@@ -9,31 +9,31 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// failure is a value that could not be converted. Its key and error may be personal data, so only the silo's memory has them.
+// failure is a value that could not be converted. Its key and error may be personal data, so the silo keeps them only in memory.
 // In the ledger they would be in every snapshot and backup.
 type failure struct {
 	slot       int
 	key, error string
 }
 
-// mostFailures is how many failures of a job a silo keeps.
-const mostFailures = 10
+// maxFailures is how many failures of a job a silo keeps.
+const maxFailures = 10
 
-// keepFailures replaces the failures of the slots that a pass has been through.
-func (j *job) keepFailures(n unrecorded) {
+// keepFailures replaces the failures of the slots that a pass has processed.
+func (j *job) keepFailures(pending unrecorded) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
 	all := append(slices.DeleteFunc(j.failures, func(f failure) bool {
-		_, seen := n.slots[f.slot]
+		_, seen := pending.slots[f.slot]
 		return seen
-	}), n.failures...)
+	}), pending.failures...)
 
-	j.failures = all[:min(len(all), mostFailures)]
+	j.failures = all[:min(len(all), maxFailures)]
 }
 
-// failuresIn returns the failures of the slots that are not finished in p, because another silo may have finished one. It
-// does not go by p.Failed: this replica's record may lack a failure that another silo counts already.
+// failuresIn returns the failures of the slots that are not finished in p, because another silo may have finished one. It does
+// not rely on p.Failed: this replica's record may lack a failure that another silo already counts.
 func (j *job) failuresIn(p progress) []failure {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -41,18 +41,18 @@ func (j *job) failuresIn(p progress) []failure {
 	return slices.DeleteFunc(slices.Clone(j.failures), func(f failure) bool { return finished.Has(f.slot) })
 }
 
-// Forget drops the failures of some grains from memory.
+// Forget drops the failures of the given grains from memory.
 func (s *Service) Forget(grains []wire.ID) {
 	for _, j := range s.jobs {
 		j.mu.Lock()
 		j.failures = slices.DeleteFunc(j.failures, func(f failure) bool {
-			return slices.ContainsFunc(grains, func(id wire.ID) bool { return id.Kind() == j.title.Kind && shortened(id.Key()) == f.key })
+			return slices.ContainsFunc(grains, func(id wire.ID) bool { return id.Kind() == j.title.Kind && truncate(id.Key()) == f.key })
 		})
 		j.mu.Unlock()
 	}
 }
 
-// DropStoredFailures takes the failures out of the records that 811117a and earlier releases have written.
+// DropStoredFailures removes the failures from the records that release 0.3 and earlier releases wrote.
 func (s *Service) DropStoredFailures(ctx context.Context) error {
 	var keys []commit.StateKey
 	s.States.Ledger.Records(func(w commit.Write) {

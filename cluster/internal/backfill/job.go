@@ -16,55 +16,56 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file has the life of a job. Service.Run calls two methods twice a second, on different goroutines. replan decides
-// what the job has to do now. work runs a pass (pass.go) over this silo's unfinished slots, and pauses longer after each
-// pass that finishes none. When all slots are finished, recheck keeps looking for old values that were committed late.
-// report and examine describe the job to administrators.
+// This file has the lifecycle of a job. Service.Run calls two methods twice a second, on different goroutines. replan decides
+// what the job has to do now. work runs a pass (pass.go) over this silo's unfinished slots, and backs off after each pass that
+// finishes no slot. When all slots are finished, recheck keeps looking for old values that were committed late. report and
+// examine describe the job to administrators.
 
 const (
-	// stepTime bounds each question to a ledger or a provider, the wait for a grain's turn, and a migration.
-	stepTime = 10 * time.Second
-	// firstPause and lastPause bound the time before slots are tried again. It doubles with each try that finishes none.
-	firstPause, lastPause = time.Second, 5 * time.Minute
-	// firstCheck and lastCheck bound the time between two looks at a ledger in which a backfill has finished. The block of an
-	// old silo that stood still may commit late.
-	firstCheck, lastCheck = 15 * time.Second, time.Hour
-	// checkRest is how many times longer than a look the pause after it is, at least.
-	checkRest = 20
+	// stepTimeout bounds each request to a ledger or a provider, the wait for a grain's turn, and a migration.
+	stepTimeout = 10 * time.Second
+	// minRetryDelay and maxRetryDelay bound the delay before slots are retried. It doubles with each attempt that finishes no
+	// slot.
+	minRetryDelay, maxRetryDelay = time.Second, 5 * time.Minute
+	// minCheckInterval and maxCheckInterval bound the interval between two checks of a ledger in which a backfill has finished.
+	// The transaction of an old silo that was stalled may commit late.
+	minCheckInterval, maxCheckInterval = 15 * time.Second, time.Hour
+	// checkDelayFactor is the minimum ratio of the delay after a check to the duration of that check.
+	checkDelayFactor = 20
 )
 
 // job is one migration, or the move of one kind.
 type job struct {
 	*Service
 	title link.Migration  // the fields of its report that never change
-	key   commit.StateKey // of its progress
-	// plan says what there is to do now.
+	key   commit.StateKey // the key of its progress record
+	// plan returns what the job has to do now.
 	plan func(context.Context) (plan, error)
-	// advice is for when it is done.
+	// advice is shown to administrators when the job is done.
 	advice string
-	// unlisted is set if nobody has to wait for it. It shows only as a trouble.
+	// unlisted is set if nobody has to wait for it. It shows only as a health warning.
 	unlisted bool
 
-	mu       sync.Mutex
-	now      plan
-	failures []failure
+	mu          sync.Mutex
+	currentPlan plan
+	failures    []failure
 
-	planning, passing wire.Failing
-	replanning        chan struct{} // one: a lock, held during replan
+	planFailure, passFailure wire.Failing
+	replanning               chan struct{} // capacity one: a lock, held during replan
 
 	// Only the goroutine of work uses the rest.
-	goal  Goal
-	tried view.SlotSet // the slots that are not tried again before the time again
-	again time.Time
-	pause time.Duration
-	check time.Time     // when recheck or watch looks next
-	since time.Duration // from the last check to the next
+	goal          Goal
+	attempted     view.SlotSet // the slots that are not retried before retryAt
+	retryAt       time.Time
+	retryDelay    time.Duration
+	nextCheck     time.Time     // when recheck or watch checks next
+	checkInterval time.Duration // the interval from the last check to the next
 }
 
-// plan is what a job has to do. Without a source that is nothing, and phase and detail say why.
+// plan is what a job has to do. Without a source it has nothing to do, and phase and detail give the reason.
 type plan struct {
 	phase  link.MigrationPhase
 	detail string
@@ -73,8 +74,8 @@ type plan struct {
 	source source
 	// finish is called when all slots are finished. It may be nil.
 	finish func(context.Context) error
-	// events is set in place of a source for a stream, whose events nobody converts.
-	events *events
+	// events is set instead of a source for a stream, whose events are never converted.
+	events *eventScan
 }
 
 func waitFor(format string, args ...any) plan {
@@ -85,15 +86,15 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 	name := kind.Name()
 	version := part.Version()
 	j := &job{
-		Service: s, key: Key(name, part), now: waitFor("the silo to start"),
+		Service: s, key: Key(name, part), currentPlan: waitFor("the silo to start"),
 		title:  link.Migration{Kind: name, Part: cmp.Or(part.Name, string(part.Is)), Version: version},
 		advice: fmt.Sprintf("No value is older than version %d: the migration may be removed", version),
 	}
 
 	store, ok := storeOf(kind, part)
-	var stream *events
+	var stream *eventScan
 	if kind.Events() != nil && s.Events != nil {
-		stream = &events{log: s.Events, stream: name, version: version}
+		stream = &eventScan{log: s.Events, stream: name, version: version}
 	}
 
 	j.plan = func(ctx context.Context) (plan, error) {
@@ -111,33 +112,33 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 			return plan{phase: link.MigrationOnUse, detail: detail, goal: Goal{version, round}, events: stream}, nil
 		}
 
-		p := plan{goal: Goal{version, round}, source: &transactional{s, name, store, version}}
+		p := plan{goal: Goal{version, round}, source: &transactionalSource{s, name, store, version}}
 		if !store.Durable() {
 			return p, nil
 		}
 
-		at, err := s.States.Of(ctx, name)
+		provider, err := s.States.Of(ctx, name)
 		if err != nil {
 			return plan{}, err
 		}
 
-		if m, ok := at.(*blocks.Move); ok {
+		if m, ok := provider.(*txnhost.Move); ok {
 			if !m.Done() {
 				return waitFor("the move of the states to the new provider"), nil
 			}
-			at = m.To()
+			provider = m.To()
 		}
 
-		if !canList(at) {
+		if !canList(provider) {
 			return plan{
 				phase:  link.MigrationOnUse,
-				detail: "The provider is no state.Lister, so old values are converted only when they are saved. Keep the migration",
+				detail: "The provider is not a state.Lister, so old values are converted only when they are saved. Keep the migration",
 			}, nil
 		}
 
-		p.source = &durable{
-			Service: s, kind: name, at: at, name: part.Name, field: store.Number, has: store.Has,
-			older:   func(record []byte) bool { return store.Older(record, version) },
+		p.source = &durableSource{
+			Service: s, kind: name, provider: provider, name: part.Name, field: store.Number, has: store.Has,
+			isOld:   func(record []byte) bool { return store.Older(record, version) },
 			convert: func(record []byte) ([]byte, error) { return store.Convert(record, version) },
 		}
 
@@ -161,7 +162,7 @@ func storeOf(kind wire.Kind, part wire.PartSchema) (_ wire.Store, ok bool) {
 
 func (s *Service) newMove(kind string) *job {
 	j := &job{
-		Service: s, title: link.Migration{Kind: kind}, now: waitFor("the silo to start"),
+		Service: s, title: link.Migration{Kind: kind}, currentPlan: waitFor("the silo to start"),
 		// A backup leaves the record out. A restored cluster looks at the old provider again.
 		key:    commit.StateKey{Grain: wire.NewID(RecordsKind, kind), State: commit.SlotState},
 		advice: "The old provider is no longer needed for this kind",
@@ -172,8 +173,8 @@ func (s *Service) newMove(kind string) *job {
 		return slices.ContainsFunc(stores, func(s wire.Store) bool { return s.Durable() && (s.Number == record || s.Has(record)) })
 	}
 	j.plan = func(ctx context.Context) (plan, error) {
-		at, err := s.States.Of(ctx, kind)
-		m, moves := at.(*blocks.Move)
+		provider, err := s.States.Of(ctx, kind)
+		m, moves := provider.(*txnhost.Move)
 		if err != nil || !moves {
 			return plan{phase: link.MigrationDone}, err
 		}
@@ -187,24 +188,24 @@ func (s *Service) newMove(kind string) *job {
 		case !canList(m.From()):
 			return plan{
 				phase:  link.MigrationOnUse,
-				detail: "The old provider is no state.Lister, so values move only when their grains are loaded. Keep the state.Move",
+				detail: "The old provider is not a state.Lister, so values move only when their grains are loaded. Keep the state.Move",
 			}, nil
 		}
 
-		from := &durable{Service: s, kind: kind, at: m.From(), name: "of the move", has: func(uint32) bool { return true }}
+		oldRecords := &durableSource{Service: s, kind: kind, provider: m.From(), name: "of the move", has: func(uint32) bool { return true }}
 		if inLedger(m.From()) {
-			from.has = declared
+			oldRecords.has = declared
 		}
 
-		return plan{goal: Goal{1, stage.Round}, source: from, finish: func(ctx context.Context) error { return m.Finish(ctx, stage.Round) }}, nil
+		return plan{goal: Goal{1, stage.Round}, source: oldRecords, finish: func(ctx context.Context) error { return m.Finish(ctx, stage.Round) }}, nil
 	}
 
 	return j
 }
 
 func inLedger(p state.Provider) bool {
-	_, is := p.(*blocks.States)
-	return is
+	_, ok := p.(*txnhost.States)
+	return ok
 }
 
 func canList(p state.Provider) bool {
@@ -212,9 +213,9 @@ func canList(p state.Provider) bool {
 	return lists || inLedger(p)
 }
 
-// replan makes the plan anew, and finishes the job if all slots are.
+// replan recomputes the plan, and finishes the job if all slots are finished.
 func (j *job) replan(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
 	select {
@@ -232,7 +233,7 @@ func (j *job) replan(ctx context.Context) {
 		}
 	}
 
-	j.planning.Note(err)
+	j.planFailure.Note(err)
 	if err != nil {
 		p = plan{phase: link.MigrationFailing, detail: err.Error()}
 	}
@@ -240,13 +241,13 @@ func (j *job) replan(ctx context.Context) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	j.now = p
+	j.currentPlan = p
 }
 
 func (j *job) current() (plan, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.now, j.passing.Err()
+	return j.currentPlan, j.passFailure.Err()
 }
 
 func (j *job) progress() progress {
@@ -256,10 +257,10 @@ func (j *job) progress() progress {
 
 var errOtherGoal = errors.New("the backfill has begun again")
 
-// record changes the progress towards a goal. It fails with errOtherGoal if this silo's plan has another goal by now, or
-// another silo has begun a later round. So a slow pass cannot put an old goal back.
-func (j *job) record(ctx context.Context, g Goal, change func(progress) progress) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTime)
+// updateProgress changes the progress towards a goal. It fails with errOtherGoal if this silo's plan has another goal by now, or
+// another silo has begun a later round. So a slow pass cannot restore an old goal.
+func (j *job) updateProgress(ctx context.Context, g Goal, change func(progress) progress) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
 	return j.States.Change(ctx, []commit.StateKey{j.key}, func(records [][]byte) error {
@@ -276,7 +277,7 @@ func (j *job) record(ctx context.Context, g Goal, change func(progress) progress
 	})
 }
 
-// work goes through the slots of this silo that are not finished.
+// work processes the slots of this silo that are not finished.
 func (j *job) work(ctx context.Context) {
 	p, _ := j.current()
 	if p.events != nil {
@@ -285,7 +286,7 @@ func (j *job) work(ctx context.Context) {
 	}
 
 	if p.source == nil || j.goal != p.goal {
-		j.passing.Note(nil)
+		j.passFailure.Note(nil)
 	}
 
 	if p.source == nil {
@@ -294,14 +295,14 @@ func (j *job) work(ctx context.Context) {
 
 	if j.goal != p.goal {
 		j.goal = p.goal
-		j.tried = view.SlotSet{}
-		j.pause = 0
-		j.check = time.Time{}
-		j.since = 0
+		j.attempted = view.SlotSet{}
+		j.retryDelay = 0
+		j.nextCheck = time.Time{}
+		j.checkInterval = 0
 	}
 
-	if !time.Now().Before(j.again) {
-		j.tried = view.SlotSet{}
+	if !time.Now().Before(j.retryAt) {
+		j.attempted = view.SlotSet{}
 	}
 
 	progress := j.progress().towards(p.goal)
@@ -310,100 +311,102 @@ func (j *job) work(ctx context.Context) {
 		return
 	}
 
-	// worked says that a pass has run. left says that this silo has unfinished slots, even if they wait for their next try.
+	// worked means that a pass has run. hasUnfinished means that this silo has unfinished slots, even if they wait for their next
+	// attempt.
 	finished := progress.finished()
 	worked := false
-	left := false
-	var problem error
+	hasUnfinished := false
+	var passErr error
 	for _, share := range p.source.shares() {
 		share.slots = view.SlotsWhere(func(slot int) bool {
 			open := share.slots.Has(slot) && !finished.Has(slot)
-			left = left || open
-			return open && !j.tried.Has(slot)
+			hasUnfinished = hasUnfinished || open
+			return open && !j.attempted.Has(slot)
 		})
-		if count(share.slots) == 0 {
+		if countSlots(share.slots) == 0 {
 			continue
 		}
 
-		j.tried = view.SlotsWhere(func(slot int) bool { return j.tried.Has(slot) || share.slots.Has(slot) })
+		j.attempted = view.SlotsWhere(func(slot int) bool { return j.attempted.Has(slot) || share.slots.Has(slot) })
 		worked = true
-		if err := (&pass{job: j, plan: p, share: share, keep: j.record}).run(ctx); err != nil && !errors.Is(err, errOtherGoal) {
-			problem = errors.Join(problem, err)
+		if err := (&pass{job: j, plan: p, share: share, save: j.updateProgress}).run(ctx); err != nil && !errors.Is(err, errOtherGoal) {
+			passErr = errors.Join(passErr, err)
 		}
 	}
 
-	if !left { // other silos have the slots that failed here
-		j.passing.Note(nil)
+	if !hasUnfinished { // other silos have the slots that failed here
+		j.passFailure.Note(nil)
 	}
 
 	if !worked || ctx.Err() != nil {
 		return
 	}
 
-	if count(j.progress().finished()) > count(finished) {
-		j.pause = 0
+	if countSlots(j.progress().finished()) > countSlots(finished) {
+		j.retryDelay = 0
 	}
 
-	j.pause = max(firstPause, backoff.Next(j.pause, lastPause))
-	j.again = time.Now().Add(j.pause)
-	if problem != nil {
-		j.Logger.Warn("a backfill was interrupted, and goes on after a pause", "kind", j.title.Kind, "part", j.title.Part, "error", problem, "pause", j.pause)
+	j.retryDelay = max(minRetryDelay, backoff.Next(j.retryDelay, maxRetryDelay))
+	j.retryAt = time.Now().Add(j.retryDelay)
+	if passErr != nil {
+		j.Logger.Warn("a backfill was interrupted, and continues after a delay", "kind",
+			j.title.Kind, "part", j.title.Part, "error", passErr, "pause", j.retryDelay)
 	}
 
-	j.passing.Note(problem)
+	j.passFailure.Note(passErr)
 }
 
-// recheck opens the slots of a finished migration again in which a ledger has an old value. It skips moves, which end for
-// good, and sources that are not cheap, whose lists do not tell old values from new ones. Each pause is four times the one
-// before, up to lastCheck.
-func (j *job) recheck(ctx context.Context, p plan, finished time.Time) {
+// recheck reopens the slots of a finished migration in which a ledger has an old value. It skips moves, which end permanently,
+// and sources that are not cheap, whose lists do not distinguish old values from new ones. Each interval is four times the
+// previous one, up to maxCheckInterval.
+func (j *job) recheck(ctx context.Context, p plan, finishedAt time.Time) {
 	if p.finish != nil || !p.source.isCheap() {
-		j.passing.Note(nil)
+		j.passFailure.Note(nil)
 		return
 	}
 
-	if age := time.Since(finished); j.check.IsZero() && age > firstCheck { // a start goes on with the pauses of before
-		j.since = min(age, lastCheck)
-		j.check = time.Now().Add(j.since - age%j.since) // counted from the record, or restarts would put it off for ever
+	if age := time.Since(finishedAt); j.nextCheck.IsZero() && age > minCheckInterval { // after a restart, continue with the earlier intervals
+		j.checkInterval = min(age, maxCheckInterval)
+		j.nextCheck = time.Now().Add(j.checkInterval - age%j.checkInterval) // counted from the record, or restarts would postpone the check forever
 	}
 
-	if time.Now().Before(j.check) {
+	if time.Now().Before(j.nextCheck) {
 		return
 	}
 
-	var problem error
-	defer func() { j.passing.Note(problem) }()
+	var checkErr error
+	defer func() { j.passFailure.Note(checkErr) }()
 
-	j.since = min(max(firstCheck, 4*j.since), lastCheck)
-	began := time.Now()
-	defer func() { // a look at a large kind reads the disk for long
-		j.check = time.Now().Add(max(firstCheck, j.since, checkRest*time.Since(began)))
+	j.checkInterval = min(max(minCheckInterval, 4*j.checkInterval), maxCheckInterval)
+	start := time.Now()
+	defer func() { // checking a large kind reads the disk for a long time
+		j.nextCheck = time.Now().Add(max(minCheckInterval, j.checkInterval, checkDelayFactor*time.Since(start)))
 	}()
 
 	for _, share := range p.source.shares() {
 		var found [view.Slots]bool
 		err := p.source.list(ctx, share, func(slot int, _ state.Entry) { found[slot] = true })
 		if err == nil && slices.Contains(found[:], true) {
-			j.tried = view.SlotSet{}
-			j.pause = 0
-			err = j.record(ctx, p.goal, func(was progress) progress {
-				return was.without(view.SlotsWhere(func(slot int) bool { return found[slot] }))
+			j.attempted = view.SlotSet{}
+			j.retryDelay = 0
+			err = j.updateProgress(ctx, p.goal, func(previous progress) progress {
+				return previous.without(view.SlotsWhere(func(slot int) bool { return found[slot] }))
 			})
 		}
 
 		if err != nil {
-			j.since, began, problem = 0, time.Now(), errors.Join(problem, err)
+			j.checkInterval, start, checkErr = 0, time.Now(), errors.Join(checkErr, err)
 		}
 	}
 }
 
 func (j *job) report() link.Migration {
 	m := j.title
-	p, problem := j.current()
+	p, passErr := j.current()
 	record := j.progress()
 	if p.source != nil {
 		record = record.towards(p.goal)
-		m.Percent = 100 * count(record.finished()) / view.Slots
+		m.Percent = 100 * countSlots(record.finished()) / view.Slots
 		m.Failed = record.failed()
 
 		for _, f := range j.failuresIn(record) {
@@ -425,12 +428,12 @@ func (j *job) report() link.Migration {
 	case m.Failed > 0:
 		m.Phase = link.MigrationFailing
 		m.Detail = "The values that have failed are tried again. Fix the migration, or what their errors name"
-		if problem != nil {
-			m.Detail += ". The last pass has failed too: " + problem.Error()
+		if passErr != nil {
+			m.Detail += ". The last pass has failed too: " + passErr.Error()
 		}
-	case problem != nil:
+	case passErr != nil:
 		m.Phase = link.MigrationFailing
-		m.Detail = problem.Error()
+		m.Detail = passErr.Error()
 	default:
 		m.Phase = link.MigrationRunning
 	}
@@ -438,15 +441,15 @@ func (j *job) report() link.Migration {
 	return m
 }
 
-// examine tells of the job's own errors, and of the values that have failed in the slots of this silo.
+// examine reports the job's own errors, and the values that have failed in the slots of this silo.
 func (j *job) examine(f *wire.Findings) {
-	t := wire.Trouble{
+	warning := wire.Trouble{
 		Area: wire.AreaMigration, Name: strings.TrimSuffix(j.title.Kind+"."+j.title.Part, "."),
 		What: "the backfill fails, and is tried again", Next: "See siloctl migrations, and fix what the cause names",
 	}
 
-	j.planning.Report(f, t)
-	j.passing.Report(f, t)
+	j.planFailure.Report(f, warning)
+	j.passFailure.Report(f, warning)
 	p, _ := j.current()
 	if p.source == nil {
 		return
@@ -461,19 +464,19 @@ func (j *job) examine(f *wire.Findings) {
 
 	for slot, failed := range record.Failed {
 		if holds(slot) {
-			t.Count += failed
+			warning.Count += failed
 		}
 	}
 
-	if t.Count == 0 {
+	if warning.Count == 0 {
 		return
 	}
 
-	t.What = "stored values cannot be converted or moved"
-	t.Next = "List them with siloctl migrations. Fix the migration, or what their errors name"
+	warning.What = "stored values cannot be converted or moved"
+	warning.Next = "List them with siloctl migrations. Fix the migration, or what their errors name"
 	if all := j.failuresIn(record); len(all) > 0 {
-		t.Cause = all[0].key + ": " + all[0].error
+		warning.Cause = all[0].key + ": " + all[0].error
 	}
 
-	f.Trouble(t)
+	f.Trouble(warning)
 }

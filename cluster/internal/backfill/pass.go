@@ -15,42 +15,43 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has one pass of a job over a share of slots. The pass lists the records that need work, converts them in
-// batches, slot by slot, and rests after each batch. About once a second it adds the finished slots to the job's progress.
-// If there are too many keys for memory, it divides the slots into portions, and lists again for each.
+// This file has one pass of a job over a share of slots. The pass lists the records that need work, converts them in batches,
+// slot by slot, and sleeps after each batch. About once a second it adds the finished slots to the job's progress. If there are
+// too many keys for memory, it divides the slots into portions, and lists again for each portion.
 
 const (
-	// A pass holds the keys of portionSize records at a time, or of a mostPortions-th of all. Each portion costs a list of all.
-	portionSize, mostPortions = 1 << 17, 16
-	// recordEvery is how often a pass tells the ledger what it has done.
-	recordEvery = time.Second
-	// longestRest bounds the pause after a batch.
-	longestRest = 100 * time.Millisecond
-	// failureText bounds the key and the error of a failure, in bytes.
-	failureText = 512
+	// A pass holds the keys of portionSize records at a time, or of 1/maxPortions of all records if that is more. Each portion
+	// costs a listing of all records.
+	portionSize, maxPortions = 1 << 17, 16
+	// recordInterval is how often a pass records its progress in the ledger.
+	recordInterval = time.Second
+	// maxBatchDelay limits the delay after a batch.
+	maxBatchDelay = 100 * time.Millisecond
+	// maxFailureText bounds the key and the error of a failure, in bytes.
+	maxFailureText = 512
 )
 
-// source is where the records of a job are.
+// source lists and processes the records of a job.
 type source interface {
-	// shares returns the slots that this silo sees to now.
+	// shares returns the slots that this silo is currently responsible for.
 	shares() []share
-	// prepare makes sure that a list of a share has all that anybody has stored, or still could.
-	prepare(ctx context.Context, of share) error
-	// list calls each with the records of a share that may need work. Some may come twice.
-	list(ctx context.Context, of share, each func(slot int, e state.Entry)) error
-	// isCheap says that a list is read from a ledger, and has only records that need work.
+	// prepare makes sure that a list of a share has everything that any silo has stored or still could store.
+	prepare(ctx context.Context, sh share) error
+	// list calls each with the records of a share that may need work. Some may be listed twice.
+	list(ctx context.Context, sh share, each func(slot int, e state.Entry)) error
+	// isCheap reports whether a list is read from a ledger, and has only records that need work.
 	isCheap() bool
-	// batch is how many records do takes.
-	batch() int
-	// do does the work of some records, and says what became of each.
-	do(ctx context.Context, of share, records []state.Entry) []outcome
+	// batchSize returns how many records process takes at a time.
+	batchSize() int
+	// process does the work for the given records, and returns the outcome of each.
+	process(ctx context.Context, sh share, records []state.Entry) []outcome
 }
 
-// share is slots whose records are listed together.
+// share is a set of slots whose records are listed together.
 type share struct {
-	ledger int // of transactional state
+	ledger int // the ledger's number, for transactional state
 	slots  view.SlotSet
-	tokens map[int]uint64 // of durable state, by slot
+	tokens map[int]uint64 // the fencing tokens by slot, for durable state
 }
 
 type outcome struct {
@@ -63,22 +64,22 @@ type pass struct {
 	*job
 	plan  plan
 	share share
-	// keep changes the record of the job.
-	keep func(context.Context, Goal, func(progress) progress) error
+	// save changes the job's progress record.
+	save func(context.Context, Goal, func(progress) progress) error
 
-	unrecorded unrecorded
-	recorded   time.Time
+	unrecorded   unrecorded
+	lastRecorded time.Time
 }
 
-// portion is the records of some slots.
+// portion holds the records of some slots, by slot.
 type portion map[int][]state.Entry
 
 // run lists the share once, to count the records of each slot. If their keys fit into one portion, it keeps them from that
 // list. Otherwise it lists again for each portion.
 func (p *pass) run(ctx context.Context) error {
 	p.unrecorded = unrecorded{slots: map[int]int{}}
-	p.recorded = time.Now()
-	bounded, cancel := context.WithTimeout(ctx, stepTime)
+	p.lastRecorded = time.Now()
+	bounded, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
 	if err := p.plan.source.prepare(bounded, p.share); err != nil {
@@ -101,7 +102,7 @@ func (p *pass) run(ctx context.Context) error {
 		return fmt.Errorf("listing the stored values: %w", err)
 	}
 
-	for _, slots := range divide(p.share.slots, &counts, max(portionSize, total/mostPortions)) {
+	for _, slots := range divide(p.share.slots, &counts, max(portionSize, total/maxPortions)) {
 		if total > portionSize {
 			part := p.share
 			part.slots = slots
@@ -111,7 +112,7 @@ func (p *pass) run(ctx context.Context) error {
 			}
 		}
 
-		if err := p.doPortion(ctx, slots, all); err != nil {
+		if err := p.processPortion(ctx, slots, all); err != nil {
 			return err
 		}
 	}
@@ -119,32 +120,32 @@ func (p *pass) run(ctx context.Context) error {
 	return p.recordProgress(ctx)
 }
 
-// divide divides slots into sets with at most that many records, or with one slot that has any.
-func divide(slots view.SlotSet, counts *[view.Slots]int, most int) (sets []view.SlotSet) {
-	for from := 0; from < view.Slots; {
-		to, records := from, 0
-		for ; to < view.Slots && (records == 0 || records+counts[to] <= most); to++ {
-			records += counts[to]
+// divide divides slots into sets that have at most maxRecords records, or that have only one slot with records.
+func divide(slots view.SlotSet, counts *[view.Slots]int, maxRecords int) (sets []view.SlotSet) {
+	for start := 0; start < view.Slots; {
+		end, records := start, 0
+		for ; end < view.Slots && (records == 0 || records+counts[end] <= maxRecords); end++ {
+			records += counts[end]
 		}
 
-		sets = append(sets, view.SlotsWhere(func(slot int) bool { return slot >= from && slot < to && slots.Has(slot) }))
-		from = to
+		sets = append(sets, view.SlotsWhere(func(slot int) bool { return slot >= start && slot < end && slots.Has(slot) }))
+		start = end
 	}
 
 	return sets
 }
 
-// tally is what has become of the records of a slot so far.
+// tally counts the outcomes of a slot's records so far.
 type tally struct {
-	slot, left, failed int
-	failures           []failure
-	lost               bool // another silo has it now
+	slot, remaining, failed int
+	failures                []failure
+	lost                    bool // another silo holds the slot now
 }
 
-// doPortion does the work of a portion, in the order of its slots.
-func (p *pass) doPortion(ctx context.Context, slots view.SlotSet, all portion) error {
+// processPortion processes a portion, in the order of its slots.
+func (p *pass) processPortion(ctx context.Context, slots view.SlotSet, all portion) error {
 	var batch []state.Entry
-	var of []*tally // of each record in batch
+	var tallies []*tally // the tally of each record in batch
 	for slot := range view.Slots {
 		if !slots.Has(slot) {
 			continue
@@ -159,56 +160,56 @@ func (p *pass) doPortion(ctx context.Context, slots view.SlotSet, all portion) e
 			p.unrecorded.slots[slot] = 0
 		}
 
-		t := &tally{slot: slot, left: len(records)}
+		t := &tally{slot: slot, remaining: len(records)}
 		for _, e := range records {
 			batch = append(batch, e)
-			of = append(of, t)
-			if len(batch) < p.plan.source.batch() {
+			tallies = append(tallies, t)
+			if len(batch) < p.plan.source.batchSize() {
 				continue
 			}
-			if err := p.do(ctx, batch, of); err != nil {
+			if err := p.process(ctx, batch, tallies); err != nil {
 				return err
 			}
 
 			batch = batch[:0]
-			of = of[:0]
+			tallies = tallies[:0]
 		}
 
 		delete(all, slot)
 	}
 
-	return p.do(ctx, batch, of)
+	return p.process(ctx, batch, tallies)
 }
 
-// do does the work of a batch. Then it leaves the silo to its calls for as long as that took.
-func (p *pass) do(ctx context.Context, batch []state.Entry, of []*tally) error {
+// process processes a batch. It then sleeps for as long as that took, to leave capacity for the silo's calls.
+func (p *pass) process(ctx context.Context, batch []state.Entry, tallies []*tally) error {
 	if len(batch) == 0 {
 		return nil
 	}
 
-	began := time.Now()
-	outcomes := p.plan.source.do(ctx, p.share, batch)
+	start := time.Now()
+	outcomes := p.plan.source.process(ctx, p.share, batch)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 
 	for i, o := range outcomes {
-		p.note(of[i], batch[i], o)
+		p.countOutcome(tallies[i], batch[i], o)
 	}
 
-	if !backoff.Sleep(ctx, min(time.Since(began), longestRest)) {
+	if !backoff.Sleep(ctx, min(time.Since(start), maxBatchDelay)) {
 		return ctx.Err()
 	}
-	if time.Since(p.recorded) < recordEvery {
+	if time.Since(p.lastRecorded) < recordInterval {
 		return nil
 	}
 
 	return p.recordProgress(ctx)
 }
 
-// note counts the outcome of one record. After the last record of a slot it enters the slot as unrecorded, unless the slot
-// has moved.
-func (p *pass) note(t *tally, e state.Entry, o outcome) {
+// countOutcome counts the outcome of one record. After the last record of a slot it adds the slot to the unrecorded progress,
+// unless the slot has moved.
+func (p *pass) countOutcome(t *tally, e state.Entry, o outcome) {
 	switch {
 	// The slot or the replica has left this silo, and its next holder does the work. A provider's fence counts as a failure
 	// while this silo still holds the slot.
@@ -216,17 +217,17 @@ func (p *pass) note(t *tally, e state.Entry, o outcome) {
 		t.lost = true
 	case o.err != nil:
 		t.failed++
-		if len(t.failures) < mostFailures {
-			t.failures = append(t.failures, failure{t.slot, shortened(e.Grain.Key()), shortened(o.err.Error())})
+		if len(t.failures) < maxFailures {
+			t.failures = append(t.failures, failure{t.slot, truncate(e.Grain.Key()), truncate(o.err.Error())})
 		}
 	case o.changed:
 		p.unrecorded.converted++
 	}
 
-	t.left--
-	if t.left == 0 && !t.lost {
+	t.remaining--
+	if t.remaining == 0 && !t.lost {
 		p.unrecorded.slots[t.slot] = t.failed
-		p.unrecorded.failures = append(p.unrecorded.failures, t.failures[:min(len(t.failures), mostFailures-len(p.unrecorded.failures))]...)
+		p.unrecorded.failures = append(p.unrecorded.failures, t.failures[:min(len(t.failures), maxFailures-len(p.unrecorded.failures))]...)
 	}
 }
 
@@ -235,11 +236,11 @@ func (p *pass) holds(slot int) bool {
 	return holds
 }
 
-func shortened(text string) string {
-	if len(text) <= failureText {
+func truncate(text string) string {
+	if len(text) <= maxFailureText {
 		return text
 	}
-	return text[:failureText] + " …"
+	return text[:maxFailureText] + " …"
 }
 
 // recordProgress adds what is unrecorded to the job's progress in the ledger.
@@ -251,9 +252,9 @@ func (p *pass) recordProgress(ctx context.Context) error {
 	}
 
 	p.keepFailures(p.unrecorded)
-	err := p.keep(ctx, p.plan.goal, func(was progress) progress { return was.with(p.unrecorded) })
+	err := p.save(ctx, p.plan.goal, func(previous progress) progress { return previous.with(p.unrecorded) })
 	p.unrecorded = unrecorded{slots: map[int]int{}}
-	p.recorded = time.Now()
+	p.lastRecorded = time.Now()
 
 	return err
 }

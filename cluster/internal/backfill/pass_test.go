@@ -25,7 +25,7 @@ type numbered struct {
 
 func (s *numbered) prepare(context.Context, share) error { return nil }
 
-func (s *numbered) batch() int { return 100 }
+func (s *numbered) batchSize() int { return 100 }
 
 func (s *numbered) list(_ context.Context, of share, each func(int, state.Entry)) error {
 	listed := 0
@@ -44,7 +44,7 @@ func (s *numbered) list(_ context.Context, of share, each func(int, state.Entry)
 	return nil
 }
 
-func (s *numbered) do(_ context.Context, _ share, records []state.Entry) (all []outcome) {
+func (s *numbered) process(_ context.Context, _ share, records []state.Entry) (all []outcome) {
 	for _, e := range records {
 		n, _ := strconv.Atoi(e.Grain.Key())
 		s.done[n]++
@@ -66,7 +66,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 			p := pass{
 				job: j, plan: plan{goal: goal, source: s},
 				share: share{slots: view.SlotsWhere(func(slot int) bool { return !finished.Has(slot) })},
-				keep: func(_ context.Context, _ Goal, change func(progress) progress) error {
+				save: func(_ context.Context, _ Goal, change func(progress) progress) error {
 					record = decodeProgress(change(record).encode())
 					return nil
 				},
@@ -84,7 +84,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		require.Equal(t, 1+3, s.lists)
 		require.LessOrEqual(t, s.most, portionSize)
 		require.EqualValues(t, records-2, record.Converted)
-		require.Equal(t, view.Slots-2, count(record.finished()))
+		require.Equal(t, view.Slots-2, countSlots(record.finished()))
 		require.Equal(t, []failure{{failing, "7", "no"}}, j.failuresIn(record))
 		require.Equal(t, 1, record.failed())
 		require.Zero(t, record.Reached)
@@ -95,7 +95,7 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		require.Equal(t, goal, record.Reached)
 		require.Empty(t, j.failuresIn(record))
 		require.Zero(t, record.failed())
-		require.Zero(t, count(record.towards(Goal{Version: 2, Round: 2}).finished()))
+		require.Zero(t, countSlots(record.towards(Goal{Version: 2, Round: 2}).finished()))
 	})
 }
 
@@ -105,7 +105,7 @@ func (*numbered) shares() []share { return []share{{}} }
 
 func TestAStartDoesNotReadAKindThatIsMigrated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for age, pause := range map[time.Duration]time.Duration{time.Minute: time.Minute, 48 * time.Hour: lastCheck} {
+		for age, pause := range map[time.Duration]time.Duration{time.Minute: time.Minute, 48 * time.Hour: maxCheckInterval} {
 			s := &numbered{done: make([]int, 1)}
 			started := &job{}
 			finished := time.Now().Add(-age)
@@ -125,7 +125,7 @@ func TestRestartsDoNotPutOffTheLookAtAMigratedKind(t *testing.T) {
 			for range 4 {
 				started := &job{}
 				started.recheck(t.Context(), plan{source: s}, finished)
-				time.Sleep(lastCheck / 4)
+				time.Sleep(maxCheckInterval / 4)
 				started.recheck(t.Context(), plan{source: s}, finished)
 			}
 

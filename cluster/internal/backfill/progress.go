@@ -15,7 +15,7 @@ const RecordsKind = "martinelli.backfill"
 
 // Goal is what a backfill works towards.
 type Goal struct {
-	// Version is the oldest that values may have afterwards.
+	// Version is the oldest version that values may have afterwards.
 	Version uint32 `json:"version"`
 	// Round grows whenever a silo starts that may store older values. What was done in an earlier round does not count.
 	Round uint64 `json:"round"`
@@ -43,14 +43,14 @@ type progress struct {
 	// Changed is when a silo last added to the record, in seconds since 1970.
 	Changed int64 `json:"changed,omitempty"`
 
-	// The rest is about Goal.
+	// The remaining fields refer to Goal.
 	Goal      Goal        `json:"goal"`
-	Slots     []byte      `json:"slots"` // a view.SlotSet of those that are finished
+	Slots     []byte      `json:"slots"` // a view.SlotSet of the finished slots
 	Converted int64       `json:"converted"`
-	Failed    map[int]int `json:"failed,omitempty"` // how many values, by slot
+	Failed    map[int]int `json:"failed,omitempty"` // the number of failed values, by slot
 }
 
-// decodeProgress takes a record that it cannot read for none: the backfill then begins again.
+// decodeProgress treats an unreadable record as missing: the backfill then begins again.
 func decodeProgress(record []byte) (p progress) {
 	if json.Unmarshal(record, &p) != nil {
 		return progress{}
@@ -59,7 +59,7 @@ func decodeProgress(record []byte) (p progress) {
 }
 
 func (p progress) encode() []byte {
-	b, _ := json.Marshal(p) // it has nothing that could fail
+	b, _ := json.Marshal(p) // none of its fields can fail to encode
 	return b
 }
 
@@ -83,30 +83,30 @@ func (p progress) failed() (values int) {
 	return values
 }
 
-// unrecorded is what a silo has done since it last told the ledger.
+// unrecorded is what a silo has done since it last recorded its progress in the ledger.
 type unrecorded struct {
-	slots     map[int]int // those that it has been through, with how many values have failed in each
+	slots     map[int]int // the slots that it has processed, with the number of failed values in each
 	converted int64
 	failures  []failure
 }
 
-// with returns the progress with n added. A slot with failures is not finished.
-func (p progress) with(n unrecorded) progress {
+// with returns the progress with pending added. A slot with failures is not finished.
+func (p progress) with(pending unrecorded) progress {
 	before := p.finished()
 	after := view.SlotsWhere(func(slot int) bool {
-		failed, seen := n.slots[slot]
+		failed, seen := pending.slots[slot]
 		return before.Has(slot) || seen && failed == 0
 	})
 
 	failed := map[int]int{}
 	maps.Copy(failed, p.Failed)
-	maps.Copy(failed, n.slots)
+	maps.Copy(failed, pending.slots)
 	maps.DeleteFunc(failed, func(slot, _ int) bool { return after.Has(slot) })
 	p.Slots = after[:]
 	p.Failed = failed
-	p.Converted += n.converted
+	p.Converted += pending.converted
 
-	if count(after) == view.Slots {
+	if countSlots(after) == view.Slots {
 		p.Reached = p.Goal
 	}
 
@@ -122,7 +122,7 @@ func (p progress) without(slots view.SlotSet) progress {
 	return p
 }
 
-func count(slots view.SlotSet) (n int) {
+func countSlots(slots view.SlotSet) (n int) {
 	for slot := range view.Slots {
 		if slots.Has(slot) {
 			n++

@@ -16,25 +16,25 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Config is what a silo gives its backfill.
 type Config struct {
-	// States has the silo's grains, its coordinator and its replica of ledger 0 too.
-	States *blocks.Providers
-	// Ledgers says whether there are several. Replica returns the silo's replica of one of them.
+	// States provides the silo's grains, its coordinator and its replica of ledger 0.
+	States *txnhost.Providers
+	// Ledgers describes whether there are several ledgers. Replica returns the silo's replica of one of them.
 	Ledgers view.Ledgers
 	Replica func(ledger int) (Replica, bool)
 	// Builds returns the round of a Goal for a part of a kind, and the silos that may store an older version of it.
 	Builds func(kind string, part wire.PartSchema) (round uint64, older []string, err error)
 	// Copies are the indexed fields at providers.
 	Copies []Copying
-	// IsOutside says whether the Config has a provider for a kind, beside the ledger.
+	// IsOutside reports whether the Config has a provider for a kind, other than the ledger.
 	IsOutside func(kind string) bool
 	// Events has the events of all streams. It is nil if there are no streams.
 	Events wire.EventLog
-	// Limit is the most that a value may measure, in bytes.
+	// Limit is the maximum size of a value, in bytes.
 	Limit  int
 	Logger *slog.Logger
 }
@@ -50,17 +50,17 @@ type Replica struct {
 // Service is the backfill of one incarnation of a silo. It works on one migration or move at a time.
 type Service struct {
 	Config
-	jobs []*job // those of Copies come first
+	jobs []*job // the jobs for Copies come first
 
 	mu       sync.Mutex
 	stranded []link.Migration // see findStranded
 
-	hung    sync.Map     // of the key of each record whose migration has not returned
-	running atomic.Int64 // how many they are
+	hung    sync.Map     // the key of each record whose migration has not returned
+	running atomic.Int64 // the number of keys in hung
 }
 
-// lookEvery is how often a silo looks for work.
-const lookEvery = 500 * time.Millisecond
+// pollInterval is how often a silo looks for work.
+const pollInterval = 500 * time.Millisecond
 
 // New returns a service with a job for each migration of the silo's build, and each kind that its Config moves.
 func New(c Config) *Service {
@@ -109,19 +109,19 @@ func (s *Service) Run(ctx context.Context) {
 		return
 	}
 
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 
-	beside.Go(func() { s.everyJob(ctx, s.jobs, (*job).replan) }) // a long pass must not keep a move from beginning or ending
+	wg.Go(func() { s.pollJobs(ctx, s.jobs, (*job).replan) }) // a long pass must not keep a move from beginning or ending
 	for i := range s.Copies {
-		beside.Go(func() { s.everyJob(ctx, s.jobs[i:i+1], (*job).work) }) // an index waits for it
+		wg.Go(func() { s.pollJobs(ctx, s.jobs[i:i+1], (*job).work) }) // runs separately, because an index waits for it
 	}
 
-	s.everyJob(ctx, s.jobs[len(s.Copies):], (*job).work)
+	s.pollJobs(ctx, s.jobs[len(s.Copies):], (*job).work)
 }
 
-func (s *Service) everyJob(ctx context.Context, jobs []*job, do func(*job, context.Context)) {
-	tick := time.NewTicker(lookEvery)
+func (s *Service) pollJobs(ctx context.Context, jobs []*job, do func(*job, context.Context)) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 
 	for {
@@ -132,14 +132,14 @@ func (s *Service) everyJob(ctx context.Context, jobs []*job, do func(*job, conte
 		s.States.Host.Views.Lull.Await(ctx.Done())
 		select {
 		case <-tick.C:
-			backoff.Align(tick, lookEvery)
+			backoff.Align(tick, pollInterval)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// findStranded notes the kinds that a move would concern, had the build not dropped their durable state.
+// findStranded records the kinds that a move would cover if the build had not dropped their durable state.
 func (s *Service) findStranded(ctx context.Context) {
 	if !s.States.MovesAny() {
 		return
@@ -147,13 +147,13 @@ func (s *Service) findStranded(ctx context.Context) {
 
 	var kinds []string
 	s.States.Ledger.Records(func(w commit.Write) {
-		if kind, ok := blocks.HomeOf(w); ok && s.States.Moves(kind) && len(s.States.DurableFields(kind)) == 0 {
+		if kind, ok := txnhost.HomeOf(w); ok && s.States.Moves(kind) && len(s.States.DurableFields(kind)) == 0 {
 			kinds = append(kinds, kind)
 		}
 	})
 
 	for _, kind := range kinds {
-		bounded, cancel := context.WithTimeout(ctx, stepTime)
+		bounded, cancel := context.WithTimeout(ctx, stepTimeout)
 		stranded, err := s.States.Stranded(bounded, kind)
 		cancel()
 
@@ -203,33 +203,33 @@ func (s *Service) Report() []link.Migration {
 	return all
 }
 
-// Examine tells of the jobs that fail.
+// Examine reports the jobs that fail.
 func (s *Service) Examine(f *wire.Findings) {
 	for _, j := range s.jobs {
 		j.examine(f)
 	}
 }
 
-// mostHung bounds the migrations that have not returned. It is more than a batch.
-const mostHung = 256
+// maxHung bounds the migrations that have not returned. It is more than a batch.
+const maxHung = 256
 
-// Migrate is migrate for a value that is not stored yet.
+// Migrate runs a migration for a value that is not stored yet, with the same limits as for a stored record.
 func (s *Service) Migrate(ctx context.Context, f func() ([]byte, error)) ([]byte, error) {
 	return s.migrate(ctx, &f, f)
 }
 
-// migrate runs a migration of the application for one record, and gives it up after stepTime. Each try of a migration that
-// hangs would leave a goroutine behind, so the record is not tried again before it has returned.
+// migrate runs a migration of the application for one record, and abandons it after stepTimeout. Each attempt of a migration that
+// hangs would leave a goroutine behind, so the record is not retried until the earlier attempt has returned.
 func (s *Service) migrate(ctx context.Context, key any, f func() ([]byte, error)) ([]byte, error) {
-	if s.running.Load() >= mostHung {
-		return nil, fmt.Errorf("it was not tried, because the migrations of %d other values have not returned", mostHung)
+	if s.running.Load() >= maxHung {
+		return nil, fmt.Errorf("it was not tried, because the migrations of %d other values have not returned", maxHung)
 	}
 	if _, runs := s.hung.LoadOrStore(key, true); runs {
 		return nil, errHangs
 	}
 
 	s.running.Add(1)
-	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
 	var value []byte
@@ -258,6 +258,6 @@ func (s *Service) migrate(ctx context.Context, key any, f func() ([]byte, error)
 }
 
 var (
-	errHangs  = fmt.Errorf("the migration has not returned within %v", stepTime)
+	errHangs  = fmt.Errorf("the migration has not returned within %v", stepTimeout)
 	errExited = errors.New("the migration has ended its goroutine (runtime.Goexit)")
 )

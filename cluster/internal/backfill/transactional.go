@@ -10,16 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // This file has the source for txn.State. It needs no turn of a grain. It scans a replica for old values, converts them, and
-// writes many in one entry, on the condition that their versions have not changed. After a conflict it catches up, and tries
-// each half again.
+// writes many in one entry, on the condition that their versions have not changed. After a conflict it catches up, and retries
+// each half.
 
-// transactional is the records of a txn.State. It takes the slot of a record from the hash of its key, or from its tenant
-// (//grain:group), in the same way as its ledger is chosen.
-type transactional struct {
+// transactionalSource is the source for the records of a txn.State. It takes the slot of a record from the hash of its key, or
+// from its tenant (//grain:group), in the same way as its ledger is chosen.
+type transactionalSource struct {
 	*Service
 	kind    string
 	store   wire.Store
@@ -29,17 +29,17 @@ type transactional struct {
 const (
 	// entryBytes bounds the records that share an entry. It fits a message between silos whatever their MaxMessage is.
 	entryBytes = 48 << 10
-	// recordOverhead is the most that a record adds to an entry beside its names and its value.
+	// recordOverhead is the most that a record adds to an entry besides its names and its value.
 	recordOverhead = 64
-	// aloneTries is how often a record is tried alone. A block that changes the record also converts it, so only a prepared
-	// block keeps it failing.
-	aloneTries = 3
+	// maxSingleAttempts is the number of attempts to write a record on its own. A transaction that changes the record also
+	// converts it, so only a prepared transaction keeps the write failing.
+	maxSingleAttempts = 3
 )
 
-// shares gives each of several ledgers to its leader, or to its other replicas if the leader does not host the kind.
-func (t *transactional) shares() (all []share) {
+// shares assigns each of several ledgers to its leader, or to its other replicas if the leader does not host the kind.
+func (t *transactionalSource) shares() (all []share) {
 	if t.Ledgers.Count == 0 {
-		return []share{t.held(t.kind)}
+		return []share{t.heldShare(t.kind)}
 	}
 
 	table := t.States.Host.Standing().Table()
@@ -53,28 +53,28 @@ func (t *transactional) shares() (all []share) {
 	return all
 }
 
-// replica returns the one that has a share.
-func (t *transactional) replica(of share) (Replica, error) {
-	if of.ledger == 0 {
+// replica returns the ledger replica that stores a share.
+func (t *transactionalSource) replica(sh share) (Replica, error) {
+	if sh.ledger == 0 {
 		return Replica{Ledger: t.States.Ledger, Applied: t.States.Applied}, nil
 	}
 
-	r, ok := t.Replica(of.ledger)
+	r, ok := t.Replica(sh.ledger)
 	if !ok {
-		return r, fmt.Errorf("the replica of ledger %d has left this silo: %w", of.ledger, wire.ErrFenced)
+		return r, fmt.Errorf("the replica of ledger %d has left this silo: %w", sh.ledger, wire.ErrFenced)
 	}
 
 	return r, nil
 }
 
-// prepare waits until the replica has applied all that its ledger has committed.
-func (t *transactional) prepare(ctx context.Context, of share) error {
-	r, err := t.replica(of)
+// prepare waits until the replica has applied everything that its ledger has committed.
+func (t *transactionalSource) prepare(ctx context.Context, sh share) error {
+	r, err := t.replica(sh)
 	if err != nil {
 		return err
 	}
 
-	pos, err := t.States.Blocks.Position(ctx, of.ledger)
+	pos, err := t.States.Blocks.Position(ctx, sh.ledger)
 	if err != nil {
 		return err
 	}
@@ -82,32 +82,33 @@ func (t *transactional) prepare(ctx context.Context, of share) error {
 	return r.Applied(ctx, pos)
 }
 
-func (t *transactional) list(ctx context.Context, of share, each func(int, state.Entry)) error {
-	r, err := t.replica(of)
+func (t *transactionalSource) list(ctx context.Context, sh share, each func(int, state.Entry)) error {
+	r, err := t.replica(sh)
 	if err != nil {
 		return err
 	}
 
 	grouping := t.States.Host.Kinds[t.kind].Grouping()
 	return scan(ctx, r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
-		if slot := view.SlotIn(e.Grain, grouping); of.slots.Has(slot) && t.store.Older(record, t.version) {
+		if slot := view.SlotIn(e.Grain, grouping); sh.slots.Has(slot) && t.store.Older(record, t.version) {
 			each(slot, e)
 		}
 	})
 }
 
-// scan calls each with some records of a kind, as of one moment. It holds no lock, and takes half of a processor.
+// scan calls each with the records of a kind that has selects, from one consistent snapshot. It holds no lock, and uses half of a
+// CPU.
 func scan(ctx context.Context, ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
 	const chunk = 4096
-	looked := 0
+	scanned := 0
 	since := time.Now()
 	err := ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
 		if has(w.Key.State) {
 			each(state.Entry{Grain: w.Key.Grain, Field: w.Key.State}, w.Value)
 		}
 
-		looked++
-		if looked%chunk == 0 {
+		scanned++
+		if scanned%chunk == 0 {
 			time.Sleep(min(time.Since(since), time.Millisecond))
 			since = time.Now()
 		}
@@ -118,9 +119,9 @@ func scan(ctx context.Context, ledger *commit.Ledger, kind string, has func(reco
 	return errors.Join(err, ctx.Err())
 }
 
-func (t *transactional) isCheap() bool { return true }
+func (t *transactionalSource) isCheap() bool { return true }
 
-func (t *transactional) batch() int { return 256 }
+func (t *transactionalSource) batchSize() int { return 256 }
 
 // converted is a record that is ready to be written.
 type converted struct {
@@ -129,9 +130,9 @@ type converted struct {
 	outcome *outcome
 }
 
-func (t *transactional) do(ctx context.Context, of share, records []state.Entry) []outcome {
+func (t *transactionalSource) process(ctx context.Context, sh share, records []state.Entry) []outcome {
 	outcomes := make([]outcome, len(records))
-	r, err := t.replica(of)
+	r, err := t.replica(sh)
 	var entry []converted
 	bytes := 0
 	for i, e := range records {
@@ -148,7 +149,7 @@ func (t *transactional) do(ctx context.Context, of share, records []state.Entry)
 		size := recordOverhead + 2*len(t.kind) + 2*len(e.Grain.Key()) + len(c.value)
 		bytes += size
 		if bytes > entryBytes {
-			t.write(ctx, of, r, entry, aloneTries)
+			t.write(ctx, sh, r, entry, maxSingleAttempts)
 			entry = nil
 			bytes = size
 		}
@@ -156,12 +157,12 @@ func (t *transactional) do(ctx context.Context, of share, records []state.Entry)
 		entry = append(entry, c)
 	}
 
-	t.write(ctx, of, r, entry, aloneTries)
+	t.write(ctx, sh, r, entry, maxSingleAttempts)
 	return outcomes
 }
 
-// convert brings c up to date with the replica, and says whether there is anything to write.
-func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bool {
+// convert brings c up to date with the replica, and reports whether there is anything to write.
+func (t *transactionalSource) convert(ctx context.Context, r Replica, c *converted) bool {
 	version, record, err := r.Ledger.Load(c.read.Key)
 	if err != nil {
 		c.outcome.err = err
@@ -181,10 +182,10 @@ func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bo
 	return c.outcome.err == nil
 }
 
-// write writes records in one entry, on the condition that none has changed since convert. If one has (ErrStale), the ledger
-// does not say which. So write catches up, converts the changed ones again, and tries each half. Only the tries of a single
-// record count against tries.
-func (t *transactional) write(ctx context.Context, of share, r Replica, entry []converted, tries int) {
+// write writes records in one entry, on the condition that none has changed since convert. If one has (ErrStale), the ledger does
+// not say which. So write catches up, converts the changed records again, and retries each half. Only the attempts for a single
+// record count against attempts.
+func (t *transactionalSource) write(ctx context.Context, sh share, r Replica, entry []converted, attempts int) {
 	if len(entry) == 0 {
 		return
 	}
@@ -196,26 +197,26 @@ func (t *transactional) write(ctx context.Context, of share, r Replica, entry []
 		writes[i] = commit.Write{Key: c.read.Key, Value: c.value}
 	}
 
-	bounded, cancel := context.WithTimeout(ctx, stepTime)
+	bounded, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
 	_, err := t.States.Blocks.Write(bounded, reads, writes)
 	if len(entry) == 1 {
-		tries--
+		attempts--
 	}
 
-	if errors.Is(err, blocks.ErrStale) && tries > 0 {
-		err = t.prepare(bounded, of)
+	if errors.Is(err, txnhost.ErrStale) && attempts > 0 {
+		err = t.prepare(bounded, sh)
 		if err == nil {
-			var left []converted
+			var remaining []converted
 			for _, c := range entry {
 				if t.convert(ctx, r, &c) {
-					left = append(left, c)
+					remaining = append(remaining, c)
 				}
 			}
 
-			t.write(ctx, of, r, left[:len(left)/2], tries)
-			t.write(ctx, of, r, left[len(left)/2:], tries)
+			t.write(ctx, sh, r, remaining[:len(remaining)/2], attempts)
+			t.write(ctx, sh, r, remaining[len(remaining)/2:], attempts)
 			return
 		}
 	}

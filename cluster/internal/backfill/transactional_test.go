@@ -11,7 +11,7 @@ import (
 
 func TestAStateThatWasDeletedAfterItsListingIsNotMadeAgain(t *testing.T) {
 	t.Parallel()
-	source := transactional{version: 2, store: wire.Store{Older: func(record []byte, version uint32) bool { return wire.VersionOf(record) < version }}}
+	source := transactionalSource{version: 2, store: wire.Store{Older: func(record []byte, version uint32) bool { return wire.VersionOf(record) < version }}}
 	c := converted{read: commit.Read{Key: commit.StateKey{Grain: wire.NewID("k", "gone"), State: 1}}, outcome: &outcome{}}
 	require.False(t, source.convert(t.Context(), Replica{Ledger: commit.NewLedger(commit.Config{})}, &c))
 	require.NoError(t, c.outcome.err)

@@ -1,8 +1,8 @@
-// Package builds is what a cluster remembers of the builds of its application: the schemas that have run, kind by kind,
-// and the build of each store. It decides whether a build may start, and does no I/O.
+// Package builds holds what a cluster remembers about the builds of its application: the schemas that have run, kind by kind, and
+// the build of each store. It decides whether a build may start, and does no I/O.
 //
-// The ledger holds one [Record], which each silo replaces by compare-and-swap before it joins. So of two silos that start
-// at once, the second is judged by what the first has written. Each schema is a record of its own, written once.
+// The ledger holds one [Record], which each silo replaces by compare-and-swap before it joins. So of two silos that start at
+// once, the second is checked against what the first has written. Each schema is a record of its own, written once.
 //
 // A store is the data directory of a silo, named by its view.SiloID, and a [Run] is one incarnation of that silo. A part is
 // what a kind stores under one name or number, such as a state. cluster/silo/internal/schemas reads and writes the records.
@@ -29,7 +29,7 @@ func SchemaKey(id string) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID("martinelli.schemas", id), State: wire.PlaceState}
 }
 
-// Shown is what a member has among its Versions if it enters its build in the Record. Earlier releases do not.
+// Shown is the pair that a member advertises among its Versions if it enters its build in the Record. Earlier releases do not.
 var Shown = view.Pair{Name: "schemas", Value: "1"}
 
 // Record lists the schemas that have run, and the build that each store ran last. It is stored as JSON.
@@ -41,15 +41,16 @@ type Record struct {
 	Builds map[string]map[string]string `json:"builds,omitempty"`
 }
 
-// History is what has run of one kind.
+// History records which schemas of one kind have run.
 type History struct {
 	Schemas []string `json:"schemas,omitempty"` // IDs, in the order in which they first ran
-	// Setbacks grows whenever a build starts that may write an older version than an earlier build had.
+	// Setbacks counts downgrades. It grows whenever a build starts that may write an older version than an earlier build had.
 	Setbacks uint64 `json:"setbacks,omitempty"`
-	// Everywhere says that the builds of all stores have had the kind at one time. A trial on some silos does not set it.
+	// Everywhere means that the builds of all stores have had the kind at the same time. A trial on some silos does not set it.
 	Everywhere bool `json:"everywhere,omitempty"`
-	// Since has, by PartName, the oldest version of the parts whose migrations a build has removed. No older value is
-	// left, because builds that would write one are refused from then on. A build without a schema is not refused, and clears this.
+	// Since holds, by PartName, the oldest version of the parts whose migrations a build has removed. No older value is left,
+	// because builds that would write such a value are refused from then on. A build without a schema is not refused, and clears
+	// this map.
 	Since map[string]uint32 `json:"since,omitempty"`
 }
 
@@ -70,15 +71,15 @@ func encode(v any) []byte {
 	return b
 }
 
-// Known is a Record with the schemas that it names. The zero value is that of a new cluster.
+// Known is a Record with the schemas that it names. The zero value describes a new cluster.
 type Known struct {
 	Record
 	Schemas map[string]schema.Kind `json:"schemas,omitempty"` // by ID
-	// Converted says, by kind and PartName, up to which version all values have been converted. Read leaves it empty.
+	// Converted holds, by kind and PartName, up to which version all values have been converted. Read leaves it empty.
 	Converted map[string]map[string]uint32 `json:"converted,omitempty"`
 }
 
-// PartName names a part among those of its kind, whatever it is renamed to.
+// PartName returns a name that identifies a part within its kind, and that stays the same if the part is renamed.
 func PartName(p wire.PartSchema) string {
 	switch {
 	case schema.IsState(p):
@@ -104,7 +105,7 @@ func Read(get Get) (k Known, err error) {
 	}
 
 	k.Schemas = map[string]schema.Kind{}
-	for _, id := range k.named() {
+	for _, id := range k.schemaIDs() {
 		_, value, _ := get(SchemaKey(id))
 		k.Schemas[id], err = decodeSchema(value)
 		if err != nil {
@@ -115,8 +116,8 @@ func Read(get Get) (k Known, err error) {
 	return k, nil
 }
 
-// named returns the IDs of the schemas that a record names.
-func (r Record) named() (ids []string) {
+// schemaIDs returns the IDs of the schemas that a record names.
+func (r Record) schemaIDs() (ids []string) {
 	for _, h := range r.Kinds {
 		ids = append(ids, h.Schemas...)
 	}
@@ -152,8 +153,8 @@ func (k Known) Ran(kind string) (all []schema.Kind) {
 	return all
 }
 
-// Of returns the schema of a kind in the build that a store ran last. It is nil if that build has none. Has is false if
-// the build surely lacks the kind. The table shows incarnations of earlier releases that the record does not have yet.
+// Of returns the schema of a kind in the build that a store ran last. It is nil if that build has none. The result has is false
+// if the build certainly lacks the kind. The table shows incarnations of earlier releases that the record does not have yet.
 func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema.Kind, has bool) {
 	run := k.Stores[store]
 	m, member := t.Member(store)
@@ -170,8 +171,8 @@ func (k Known) Of(store view.SiloID, kind schema.Kind, t *view.Table) (s *schema
 	return nil, has
 }
 
-// Lowest returns the lowest version of a part that any of some stores has. Stores without the part do not count. Pass
-// (*commit.Ledger).Silos for all that run or may come back.
+// Lowest returns the lowest version of a part that any of the given stores has. Stores without the part do not count. Pass
+// (*commit.Ledger).Silos for all stores that run or may come back.
 func (k Known) Lowest(kind schema.Kind, part wire.PartSchema, stores []string, t *view.Table) uint32 {
 	lowest := part.Version()
 	for _, store := range stores {
@@ -192,7 +193,7 @@ func (k Known) Lowest(kind schema.Kind, part wire.PartSchema, stores []string, t
 
 // Build is what one silo declares.
 type Build struct {
-	// Schemas has the kinds that have one, by name.
+	// Schemas holds the schema of each kind that has one, by the kind's name.
 	Schemas map[string]schema.Kind
 	// Undescribed are the kinds that store something, and whose generated code is too old to have a schema. They are sorted.
 	Undescribed []string
@@ -200,7 +201,7 @@ type Build struct {
 	ids map[string]string // as in Record.Builds
 }
 
-// New returns the build that has some kinds.
+// New returns the build that declares the given kinds.
 func New(kinds []wire.Kind) Build {
 	b := Build{Schemas: map[string]schema.Kind{}, ids: map[string]string{}}
 	for _, k := range kinds {
@@ -223,6 +224,6 @@ func (b Build) id() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func versioned(s schema.Kind) bool {
+func isVersioned(s schema.Kind) bool {
 	return slices.ContainsFunc(s.Parts, func(p wire.PartSchema) bool { return p.Version() > 1 })
 }

@@ -22,7 +22,7 @@ const (
 	Logins = "martinelli.logins"
 )
 
-// Is says whether a kind is one of these families.
+// Is reports whether a kind is one of these families.
 func Is(kind string) bool { return kind == Revocations || kind == Logins }
 
 var codec = wire.Codec[string]{

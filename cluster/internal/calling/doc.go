@@ -1,18 +1,21 @@
-// Package calling has the rules that every caller follows, be it a silo, a client by port or a client by WebSocket:
-// which calls are sent again, how one-way calls wait, and how observers are called. It knows no transport.
+// Package calling implements the rules that every caller follows, whether it is a silo, a client on the silos' port or a
+// WebSocket client: which calls are retried, how one-way calls are queued, and how observers are called. It is independent of the
+// transport.
 //
-// A call runs at most once. A try that surely did not run is sent again. A try that may have run ends the call with
-// wire.ErrUnknown, unless [Repeats] allows another. No later try hides it: see [Earlier.Judge].
+// A call runs at most once. An attempt that certainly did not run is retried. An attempt that may have run ends the call with
+// wire.ErrUnknown, unless [Repeats] allows another attempt. The error of a later attempt never hides that an earlier one may have
+// run: see [Earlier.Judge].
 //
 // # Terms
 //
-//   - A node is a silo or a client. A try is one sending of a call.
-//   - wire.Traits are the directives of the called method, such as ReadOnly, Idempotent and OneWay (nobody waits for the
-//     result).
-//   - A wire.CallError is a failure of the call itself. Any other error is one that the method has returned.
-//   - An observer is an object of a node that others call one-way. A wire.Told is one such call, and a wire.Hear makes it.
-//   - An id (wire.BlockID) names a call or a block, so that the ledger can tell its outcome. It is a number that the ledger
-//     has given to the node, and a count. A [Series] makes ids.
-//   - An id is answered when nobody will ask for its outcome any more. The ledger may then forget it.
-//   - An [Outbox] has the one-way calls of a node that are on their way. A [Backlog] has the calls that wait for one observer.
+//   - A node is a silo or a client.
+//   - wire.Traits are the directives of the called method, such as ReadOnly, Idempotent and OneWay (the caller does not wait for
+//     the result).
+//   - A wire.CallError is a failure of the call itself. Any other error was returned by the method.
+//   - An observer is an object on a node that receives one-way calls. A wire.Told is one such call, and a wire.Hear is the
+//     function that executes it.
+//   - An id (wire.BlockID) identifies a call or a transaction, so that the ledger can report its outcome. It consists of a client
+//     number, which the ledger has assigned to the node, and a sequence number. A [Series] generates ids.
+//   - An id is answered, or released, once its outcome will no longer be queried. The ledger may then forget it.
+//   - An [Outbox] tracks a node's one-way calls that are in flight. A [Backlog] is the queue of calls for one observer.
 package calling

@@ -9,19 +9,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// backlogCalls and backlogBytes are how much may wait for one observer, where it is and at each node that calls it.
+// backlogCalls and backlogBytes limit the queue of one observer, both on the observer's node and on each node that calls it.
 const backlogCalls, backlogBytes = 1024, 4 << 20
 
-// Backlog is the calls that wait for one observer. Its owner locks it.
+// Backlog is the queue of calls for one observer. Its owner is responsible for locking.
 type Backlog struct {
 	waiting []wire.Told
 	bytes   int
 }
 
-// Len is how many calls wait.
+// Len returns the number of queued calls.
 func (q *Backlog) Len() int { return len(q.waiting) }
 
-// Put adds a call. It returns false if there is no room.
+// Put queues a call. It returns false if the backlog is full.
 func (q *Backlog) Put(t wire.Told) bool {
 	if len(q.waiting) >= backlogCalls || len(q.waiting) > 0 && q.bytes+t.Size() > backlogBytes {
 		return false
@@ -30,76 +30,78 @@ func (q *Backlog) Put(t wire.Told) bool {
 	return true
 }
 
-// Take returns the first calls, of about that many bytes in all; at least one if there is any.
-func (q *Backlog) Take(bytes int) (all []wire.Told) {
+// Take removes and returns the oldest calls, up to a total of about maxBytes. It returns at least one call unless the backlog is
+// empty.
+func (q *Backlog) Take(maxBytes int) (calls []wire.Told) {
 	n, size := 0, 0
-	for n < len(q.waiting) && (n == 0 || size+q.waiting[n].Size() <= bytes) {
+	for n < len(q.waiting) && (n == 0 || size+q.waiting[n].Size() <= maxBytes) {
 		size += q.waiting[n].Size() + 64
 		q.bytes -= q.waiting[n].Size()
 		n++
 	}
 
-	all = q.waiting[:n:n]
+	calls = q.waiting[:n:n]
 	q.waiting = q.waiting[n:]
 	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
 
-	return all
+	return calls
 }
 
-// Observer calls an observer of this node, in order and one call at a time. Nobody waits for it: it may hang.
+// Observer delivers calls to an observer on this node, in order and one at a time. Nothing waits for the observer, because it may
+// hang.
 type Observer struct {
-	// End ends the context of the call that runs, and drops those that wait.
+	// End cancels the context of the running call, and drops the queued calls.
 	End context.CancelFunc
 
-	ctx  context.Context
-	hear wire.Hear
-	log  Logger
+	ctx     context.Context
+	handler wire.Hear
+	log     Logger
 
 	mu      sync.Mutex
 	backlog Backlog
-	busy    bool // a goroutine works the backlog off
+	busy    bool // a goroutine is draining the backlog
 }
 
-// NewObserver returns an observer that ends with life at the latest. Its failures go to log.
-func NewObserver(life context.Context, hear wire.Hear, log Logger) *Observer {
-	ctx, end := context.WithCancel(life)
-	return &Observer{End: end, ctx: ctx, hear: hear, log: log}
+// NewObserver returns an observer that ends, at the latest, when parent is done. Its failures are written to log.
+func NewObserver(parent context.Context, handler wire.Hear, log Logger) *Observer {
+	ctx, cancel := context.WithCancel(parent)
+	return &Observer{End: cancel, ctx: ctx, handler: handler, log: log}
 }
 
-// Tell queues a call, from any goroutine. It returns false if there is no room, and the call is dropped.
+// Tell queues a call. It may be called from any goroutine. If the backlog is full, it drops the call and returns false.
 func (o *Observer) Tell(t wire.Told) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	if !o.busy {
 		o.busy = true
-		go o.work()
+		go o.drain()
 	}
 
 	return o.backlog.Put(t)
 }
 
-// work ends when nothing waits. If the observer panics or ends the goroutine, another goroutine goes on.
-func (o *Observer) work() {
+// drain delivers calls until the backlog is empty. If the observer panics or exits the goroutine, a new goroutine takes over.
+func (o *Observer) drain() {
 	var next []wire.Told
 	defer func() {
 		if len(next) > 0 {
-			o.failed(next[0], fmt.Errorf("it panicked: %v\n%s", recover(), debug.Stack()))
-			go o.work()
+			o.logFailure(next[0], fmt.Errorf("it panicked: %v\n%s", recover(), debug.Stack()))
+			go o.drain()
 		}
 	}()
 
 	for next = o.next(); len(next) > 0; next = o.next() {
-		if err := o.hear(wire.WithValues(o.ctx, next[0].Values), next[0]); err != nil && o.ctx.Err() == nil {
-			o.failed(next[0], err)
+		if err := o.handler(wire.WithValues(o.ctx, next[0].Values), next[0]); err != nil && o.ctx.Err() == nil {
+			o.logFailure(next[0], err)
 		}
-		clear(next) // The backlog's array would keep the arguments.
+		clear(next) // The backlog's array would otherwise keep the arguments alive.
 	}
 }
 
-// next takes one call, or none.
+// next dequeues one call. It returns an empty slice if there is none.
 func (o *Observer) next() []wire.Told {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -112,6 +114,6 @@ func (o *Observer) next() []wire.Told {
 	return o.backlog.Take(0)
 }
 
-func (o *Observer) failed(t wire.Told, err error) {
+func (o *Observer) logFailure(t wire.Told, err error) {
 	o.log.Warn("an observer has failed", "method", uint64(t.Method), "error", err)
 }

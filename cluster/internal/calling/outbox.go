@@ -11,52 +11,53 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// CloseTime is how long a client that closes waits for its one-way calls.
+// CloseTime is how long a closing client waits for its one-way calls.
 const CloseTime = 5 * time.Second
 
 var (
-	// ErrStopped says that a node takes nothing more.
+	// ErrStopped means that a node accepts no more calls.
 	ErrStopped = fmt.Errorf("this node has stopped: %w", wire.ErrNotExecuted)
-	// ErrTold ends a one-way call whose caller is told what became of it. It is not counted.
+	// ErrTold ends a one-way call whose outcome is reported to its caller. The outbox does not count that outcome.
 	ErrTold = errors.New("the caller is told")
 )
 
-// Outbox bounds and counts the one-way calls that are on their way from a node. The zero value is ready, and its methods
-// may be called from any goroutine.
+// Outbox limits and counts a node's one-way calls that are in flight. The zero value is ready to use, and its methods may be
+// called from any goroutine.
 type Outbox struct {
 	mu     sync.Mutex
 	counts wire.OneWayCounts
 	bytes  int
-	idle   chan struct{} // closed when nothing is on its way; nil while nobody waits for that
+	idle   chan struct{} // closed when no call is in flight; nil while there is no waiter
 	life   context.Context
-	end    context.CancelFunc
-	over   bool
+	cancel context.CancelFunc
+	closed bool
 
-	// Deliveries are noted without mu, which the senders take. collect moves them into counts and bytes.
-	_                         [64]byte // a cache line of their own
+	// Deliveries are counted without mu, which the senders contend for. collect moves these counters into counts and bytes.
+	_                         [64]byte // padding that gives the counters their own cache line
 	delivered, deliveredBytes atomic.Int64
-	isAwaited                 atomic.Bool // idle is not nil
+	hasWaiter                 atomic.Bool // idle is not nil
 }
 
-// MaxCalls and MaxBytes are the usual bounds of an outbox, in number and in encoded arguments.
+// MaxCalls and MaxBytes are the default limits of an outbox: the number of calls, and the size of their encoded arguments.
 const MaxCalls, MaxBytes = 10_000, 64 << 20
 
-// Begin admits a call with arguments of a size, if the bounds leave room. The call's context has the deadline of ctx or
-// the default one, and not its end. The caller must cancel it, and call End.
+// Begin admits a call whose arguments take size bytes, if the limits allow it. The returned context has the deadline of ctx, or
+// the default deadline, but is not cancelled with ctx. The caller must cancel it, and call End.
 func (o *Outbox) Begin(ctx context.Context, size, maxCalls, maxBytes int) (context.Context, context.CancelFunc, error) {
 	deadline, err := o.Admit(ctx, size, maxCalls, maxBytes)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	own, cancel := context.WithDeadline(o.life, deadline)
-	return own, cancel, nil
+	callCtx, cancel := context.WithDeadline(o.life, deadline)
+	return callCtx, cancel, nil
 }
 
-// Life ends when the calls are given up. Only a call that was admitted may ask for it.
+// Life returns a context that is cancelled when the outbox abandons its calls. It may be called only for a call that was
+// admitted.
 func (o *Outbox) Life() context.Context { return o.life }
 
-// Admit is Begin for a caller that makes the context itself. It returns the deadline.
+// Admit is like Begin, for a caller that creates the context itself. It returns the deadline.
 func (o *Outbox) Admit(ctx context.Context, size, maxCalls, maxBytes int) (time.Time, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -66,11 +67,11 @@ func (o *Outbox) Admit(ctx context.Context, size, maxCalls, maxBytes int) (time.
 	return deadline, o.Reserve(size, maxCalls, maxBytes)
 }
 
-// Reserve is Admit for a caller that also chooses the deadline.
+// Reserve is like Admit, for a caller that also chooses the deadline.
 func (o *Outbox) Reserve(size, maxCalls, maxBytes int) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.over {
+	if o.closed {
 		return ErrStopped
 	}
 
@@ -85,27 +86,28 @@ func (o *Outbox) Reserve(size, maxCalls, maxBytes int) error {
 	}
 
 	if o.life == nil {
-		o.life, o.end = context.WithCancel(context.Background())
+		o.life, o.cancel = context.WithCancel(context.Background())
 	}
 	o.counts.Pending++
 	o.bytes += size
 	return nil
 }
 
-// Failed says whether the error of a call to a grain is its method's: its own, a panic, or that of a call which it has made.
-func Failed(err error, to wire.ID) bool {
+// Failed reports whether the error of a call to a grain comes from the method: the method's own error, a panic, or the error of a
+// call that the method has made.
+func Failed(err error, grain wire.ID) bool {
 	call, ok := err.(*wire.CallError)
-	return !ok || call.To != to || call.Cause == wire.ErrPanic
+	return !ok || call.To != grain || call.Cause == wire.ErrPanic
 }
 
 // End counts a call that has ended with err.
-func (o *Outbox) End(to wire.ID, size int, err error) {
+func (o *Outbox) End(grain wire.ID, size int, err error) {
 	if err == nil {
 		o.deliveredBytes.Add(int64(size))
 		o.delivered.Add(1)
 
-		// Wait sets the flag and then collects, so one of the two sees the other.
-		if o.isAwaited.Load() {
+		// Wait sets the flag and then collects, so either Wait sees this delivery or this code sees the flag.
+		if o.hasWaiter.Load() {
 			o.mu.Lock()
 			o.collect()
 			o.mu.Unlock()
@@ -116,8 +118,8 @@ func (o *Outbox) End(to wire.ID, size int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case err == ErrTold: // the caller has the error, so no count shows it
-	case Failed(err, to):
+	case err == ErrTold: // the caller receives the error, so it is not counted
+	case Failed(err, grain):
 		o.counts.Failed++
 	case errors.Is(err, wire.ErrUnknown):
 		o.counts.Unknown++
@@ -129,7 +131,7 @@ func (o *Outbox) End(to wire.ID, size int, err error) {
 	o.collect()
 }
 
-// collect gives back the room of the calls that were delivered, and ends Wait if none is left. mu is held.
+// collect frees the capacity of the delivered calls, and wakes Wait if no call is left. The caller holds mu.
 func (o *Outbox) collect() {
 	delivered := o.delivered.Swap(0)
 	o.counts.Delivered += uint64(delivered)
@@ -139,11 +141,11 @@ func (o *Outbox) collect() {
 	if o.counts.Pending == 0 && o.idle != nil {
 		close(o.idle)
 		o.idle = nil
-		o.isAwaited.Store(false)
+		o.hasWaiter.Store(false)
 	}
 }
 
-// Counts says what became of the calls so far.
+// Counts returns the outcomes of the calls so far.
 func (o *Outbox) Counts() wire.OneWayCounts {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -151,7 +153,7 @@ func (o *Outbox) Counts() wire.OneWayCounts {
 	return o.counts
 }
 
-// Wait waits until nothing is on its way, or ctx ends.
+// Wait waits until no call is in flight, or ctx is done.
 func (o *Outbox) Wait(ctx context.Context) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -159,7 +161,7 @@ func (o *Outbox) Wait(ctx context.Context) {
 	for o.counts.Pending > 0 && ctx.Err() == nil {
 		if o.idle == nil {
 			o.idle = make(chan struct{})
-			o.isAwaited.Store(true)
+			o.hasWaiter.Store(true)
 		}
 
 		idle := o.idle
@@ -175,29 +177,29 @@ func (o *Outbox) Wait(ctx context.Context) {
 	}
 }
 
-// Drain takes nothing more, waits for what is on its way until ctx ends, and gives up the rest.
+// Drain stops admitting calls, waits for the calls in flight until ctx is done, and then cancels the remaining ones.
 func (o *Outbox) Drain(ctx context.Context) {
-	giveUp := o.shut()
+	cancelCalls := o.stopAdmitting()
 	o.Wait(ctx)
-	giveUp()
+	cancelCalls()
 }
 
-// Close takes nothing more, gives up what is on its way, and waits for that until ctx ends: a method that runs
-// here may not heed its context.
+// Close stops admitting calls, cancels the calls in flight, and waits for them to end. It waits only until ctx is done, because a
+// method that runs on this node may ignore its context.
 func (o *Outbox) Close(ctx context.Context) {
-	giveUp := o.shut()
-	giveUp()
+	cancelCalls := o.stopAdmitting()
+	cancelCalls()
 	o.Wait(ctx)
 }
 
-func (o *Outbox) shut() (giveUp func()) {
+func (o *Outbox) stopAdmitting() (cancelCalls func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	o.over = true
-	if o.end == nil {
+	o.closed = true
+	if o.cancel == nil {
 		return func() {}
 	}
 
-	return o.end
+	return o.cancel
 }

@@ -22,8 +22,8 @@ var (
 )
 
 // Finished returns ErrNotBegun as the error of a call.
-func Finished(to wire.ID, inv wire.Invocation) error {
-	return &wire.CallError{To: to, Method: inv.Method().Info().Name, Cause: ErrNotBegun}
+func Finished(grain wire.ID, inv wire.Invocation) error {
+	return &wire.CallError{To: grain, Method: inv.Method().Info().Name, Cause: ErrNotBegun}
 }
 
 // Pending counts the calls and operations that are running in a transaction, so that it cannot commit without them. The zero value
@@ -44,7 +44,7 @@ func (p *Pending) Begin() bool {
 	return false
 }
 
-// End ends one piece of work, and reports whether it has ended before Close.
+// End ends one piece of work, and reports whether it ended before Close.
 func (p *Pending) End() bool {
 	state := p.state.Add(-1)
 	return state&closedBit == 0 || faults.Is(faults.Lifetime)
@@ -65,7 +65,7 @@ func (p *Pending) Run(ctx context.Context, f func(context.Context) error) (err e
 	return f(ctx)
 }
 
-// Close refuses all further work, and reports whether some is still running.
+// Close refuses all further work, and reports whether any work is still running.
 func (p *Pending) Close() (unfinished bool) {
 	state := p.state.Or(closedBit)
 	return state&^closedBit > 0 && state&closedBit == 0 && !faults.Is(faults.Unfinished)
@@ -76,30 +76,31 @@ func (p *Pending) IsClosed() bool {
 	return p.state.Load()&closedBit != 0 && !faults.Is(faults.Lifetime)
 }
 
-// maxCancelledAttempts is how many attempts in a row may lose a call to its context before the transaction fails.
+// maxCancelledAttempts is how many consecutive attempts may lose a call because its context ended before the transaction fails.
 const maxCancelledAttempts = 3
 
-// Cancellations finds the attempts of one transaction that were doomed only because the application cancelled a call, as errgroup
-// does after an error, or gave it a timeout. Another attempt would probably repeat that. The zero value is ready to use.
-type Cancellations struct{ inARow uint8 }
+// Cancellations detects the attempts of one transaction that were doomed only because the application cancelled a call, as
+// errgroup does after an error, or gave it a timeout. Another attempt would probably fail in the same way. The zero value is
+// ready to use.
+type Cancellations struct{ consecutive uint8 }
 
-// FinalError returns the error that ends the transaction although a call was lost, or nil if the usual rules for another attempt
-// apply. failure is the error of the attempt's atomic block, and lost is why the attempt cannot commit. Both may be nil.
+// FinalError returns the error that ends the transaction although a call was lost, or nil if the usual retry rules apply. failure
+// is the error of the attempt's atomic block, and lost is why the attempt cannot commit. Both may be nil.
 func (c *Cancellations) FinalError(failure, lost error) error {
 	call, ok := errors.AsType[*wire.CallError](lost)
 	if !ok || call.Ended == nil {
-		c.inARow = 0
+		c.consecutive = 0
 		return nil
 	}
 
-	// A silo may have cancelled the call itself, and a timeout may not recur. But a transient failure may also be the application's
-	// own error, joined with that of the call, and then it comes back in every attempt.
-	c.inARow = min(c.inARow+1, maxCancelledAttempts)
+	// A silo may have cancelled the call itself, and a timeout may not recur. But a transient failure may also be the
+	// application's own error, joined with the error of the call, and then it recurs in every attempt.
+	c.consecutive = min(c.consecutive+1, maxCancelledAttempts)
 
 	switch {
 	case failure != nil && !isTransient(failure):
 		return failure
-	case c.inARow < maxCancelledAttempts:
+	case c.consecutive < maxCancelledAttempts:
 		return nil
 	case failure == nil:
 		return fmt.Errorf("the context of a call of %s.%s ended before its answer, so the transaction cannot commit: %w", call.To, call.Method, ErrUnfinished)
@@ -110,11 +111,12 @@ func (c *Cancellations) FinalError(failure, lost error) error {
 	return failure
 }
 
-// AbortCause returns what dooms the attempt of a lost call to an interface, which may be nil. A timeout counts for
-// [Cancellations] only with location transparency. Other programs rely on further attempts, for example during a failover.
-func AbortCause(lost error, of *wire.Interface) error {
+// AbortCause returns the error that dooms a transaction's attempt after a call was lost. iface is the called interface, and may
+// be nil. A timeout counts for [Cancellations] only if the interface has location transparency. Other programs rely on further
+// attempts, for example during a failover.
+func AbortCause(lost error, iface *wire.Interface) error {
 	call, ok := lost.(*wire.CallError)
-	if !ok || call.Ended != context.DeadlineExceeded || of != nil && of.Transparent {
+	if !ok || call.Ended != context.DeadlineExceeded || iface != nil && iface.Transparent {
 		return lost
 	}
 

@@ -13,36 +13,37 @@ import (
 // maxRetries is how many ids a node remembers in each of the two generations of Retries.
 const maxRetries = 1 << 14
 
-// Retries binds each id that a node has returned in an error to the call that it names, so that txn.Retry repeats no other call.
-// An id that the node does not know, such as one of another process, is bound by its first retry. The zero value is ready to use,
-// and is safe for concurrent use.
+// Retries binds each id that a node has returned in an error to the call that it identifies, so that txn.Retry repeats no other
+// call. An id that the node does not know, such as an id from another process, is bound by its first retry. The zero value is
+// ready to use, and is safe for concurrent use.
 type Retries struct {
 	mu           sync.Mutex
 	newer, older map[wire.BlockID]boundCall
 }
 
-// boundCall is the call that an id names. Its grain is zero if the id is that of the node's own transaction.
+// boundCall is the call that an id identifies. Its grain is zero if the id belongs to a transaction that the node itself began.
 type boundCall struct {
 	grain  wire.ID
 	method uint32
 	name   string
-	id     wire.BlockID // under which the call was made. The application may have the id of a transaction inside the call instead
+	id     wire.BlockID // the id under which the call was made. The application may instead have the id of a transaction inside the call
 
-	// mayArrive says that a retry may still be on its way to the grain. It would take the call over from a later one.
+	// mayArrive reports whether a retry may still be in flight to the grain. Such a retry would take the call over from a later
+	// retry.
 	mayArrive bool
 
-	// Once a retry has succeeded, the id also belongs to its arguments, of which args is a checksum.
+	// Once a retry has succeeded, the id is also bound to the retry's arguments. args is their checksum.
 	succeeded bool
 	args      uint64
 }
 
-// Ledger tells what has become of an id.
+// Ledger reports the outcome of an id.
 type Ledger interface {
 	Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error)
 }
 
-// Resolve returns the id under which a call must be retried, or zero if ctx asks for no retry. After an error the call must not be
-// made: ctx is for the retry of another call, or the first call may have taken effect.
+// Resolve returns the id under which a call must be retried, or zero if ctx does not request a retry. If it returns an error, the
+// call must not be made: either ctx is for the retry of another call, or the first call may have taken effect.
 func (r *Retries) Resolve(ctx context.Context, ledger Ledger, to wire.ID, inv wire.Invocation) (wire.BlockID, error) {
 	id, retry := wire.RetryOf(ctx)
 	if !retry || !NeedsID(inv.Traits()) {
@@ -75,8 +76,9 @@ func (r *Retries) Resolve(ctx context.Context, ledger Ledger, to wire.ID, inv wi
 	return call.id, nil
 }
 
-// requireAborted returns nil if a write that a method has reported as in doubt has not taken effect, and never will. The id of the
-// method's call does not cover all such writes: a Save is no part of the call, nor is a call that the method has made through a session.
+// requireAborted returns nil if a write that a method has reported as in doubt has not taken effect, and never will. The id of
+// the method's call does not cover all such writes: a Save is not part of the call, nor is a call that the method has made
+// through a session.
 func requireAborted(ctx context.Context, ledger Ledger, to wire.ID, method string, write wire.BlockID) error {
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
@@ -96,8 +98,8 @@ func requireAborted(ctx context.Context, ledger Ledger, to wire.ID, method strin
 // NeedsID reports whether a retry of a method is made under the id of its first call. Other methods simply run again.
 func NeedsID(t wire.Traits) bool { return !t.ReadOnly && !t.OneWay && !t.Stream }
 
-// noteSuccess notes that the retry of ctx has returned nil.
-func (r *Retries) noteSuccess(ctx context.Context, inv wire.Invocation) {
+// recordSuccess records that the retry requested by ctx has succeeded.
+func (r *Retries) recordSuccess(ctx context.Context, inv wire.Invocation) {
 	id, _ := wire.RetryOf(ctx)
 	args := checksumArgs(inv)
 
@@ -110,10 +112,10 @@ func (r *Retries) noteSuccess(ctx context.Context, inv wire.Invocation) {
 	}
 }
 
-// noteFailure binds the id in the error of a call that was made under id. It reports whether the error has one, which the application
-// may then retry.
-func (r *Retries) noteFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, err error, mayArrive bool) bool {
-	given, ok := wire.IDOf(err)
+// recordFailure binds the id that err contains to a call that was made under id. It reports whether err contains an id, which the
+// application may then use for a retry.
+func (r *Retries) recordFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, err error, mayArrive bool) bool {
+	reportedID, ok := wire.IDOf(err)
 	if !ok || id.IsZero() {
 		return false
 	}
@@ -121,24 +123,24 @@ func (r *Retries) noteFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, 
 	info := inv.Method().Info()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.store(given, boundCall{grain: to, method: info.Number, name: info.Name, id: id, mayArrive: mayArrive})
+	r.store(reportedID, boundCall{grain: to, method: info.Number, name: info.Name, id: id, mayArrive: mayArrive})
 	return true
 }
 
-// TransactionFailed notes the id in the error of a transaction that the node has begun outside of any call.
+// TransactionFailed records the id in the error of a transaction that the node began outside of any call.
 func (r *Retries) TransactionFailed(err error) {
-	doubt, ok := err.(*wire.InDoubt)
+	inDoubt, ok := err.(*wire.InDoubt)
 	if !ok {
 		return
 	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.store(doubt.ID, boundCall{})
+	r.store(inDoubt.ID, boundCall{})
 }
 
-// PartFailed notes the id in the error of a call that was made as a part of another one. It is the id of a transaction, and no retry
-// could tell whether the rest of the call has committed.
+// PartFailed records the id in the error of a call that was made as part of another call. The id is treated as the id of a
+// transaction, because a retry could not determine whether the rest of the outer call has committed.
 func (r *Retries) PartFailed(err error) {
 	if id, ok := wire.IDOf(err); ok {
 		r.bind(id, boundCall{})
@@ -160,8 +162,8 @@ func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Ea
 
 	switch {
 	case err == nil && earlier == Known:
-		r.noteSuccess(ctx, inv)
-	case err != nil && r.noteFailure(to, inv, id, err, mayArrive) && !errors.Is(err, wire.ErrClientGone):
+		r.recordSuccess(ctx, inv)
+	case err != nil && r.recordFailure(to, inv, id, err, mayArrive) && !errors.Is(err, wire.ErrClientGone):
 		return err
 	}
 
@@ -172,7 +174,7 @@ func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Ea
 
 // mayBeOvertaken reports whether the retry of ctx has ended with a definite failure, although an earlier retry may still commit.
 func (r *Retries) mayBeOvertaken(ctx context.Context, to wire.ID, id wire.BlockID, err error) bool {
-	given, retry := wire.RetryOf(ctx)
+	retryID, retry := wire.RetryOf(ctx)
 	if err == nil || !retry || id.IsZero() {
 		return false
 	}
@@ -185,7 +187,7 @@ func (r *Retries) mayBeOvertaken(ctx context.Context, to wire.ID, id wire.BlockI
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	call, known := r.find(given)
+	call, known := r.find(retryID)
 
 	return !known || call.mayArrive
 }
@@ -207,7 +209,7 @@ func abortLateRetries(ctx context.Context, ledger Ledger, to wire.ID, inv wire.I
 	}
 }
 
-// bind returns the call that id names. That is call, if the id is not known yet.
+// bind returns the call to which id is bound. If id is not known yet, bind first binds it to call.
 func (r *Retries) bind(id wire.BlockID, call boundCall) boundCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -219,7 +221,7 @@ func (r *Retries) bind(id wire.BlockID, call boundCall) boundCall {
 	return call
 }
 
-// find looks an id up. r.mu is held.
+// find looks up an id. The caller holds r.mu.
 func (r *Retries) find(id wire.BlockID) (boundCall, bool) {
 	if call, known := r.newer[id]; known {
 		return call, true
@@ -229,7 +231,7 @@ func (r *Retries) find(id wire.BlockID) (boundCall, bool) {
 	return call, known
 }
 
-// store remembers an id, and forgets the older generation when the newer one is full. r.mu is held.
+// store remembers an id, and forgets the older generation when the newer one is full. The caller holds r.mu.
 func (r *Retries) store(id wire.BlockID, call boundCall) {
 	if r.newer == nil || len(r.newer) >= maxRetries {
 		r.older = r.newer

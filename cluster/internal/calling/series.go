@@ -10,55 +10,56 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Clients by WebSocket (package remote) and the visitors of Silo.API (package gateway) get their ids here. The first id
-// needs the ledger, which gives out a number; further ids count up under it. The series also tracks which ids are answered:
-// nobody will ask for their outcomes. Requests tell the ledger how far that is so (Answered), and it forgets those outcomes.
+// WebSocket clients (package remote) and the users of Silo.API (package gateway) get their ids here. The first id needs the
+// ledger, which assigns a client number. Further ids only increment the sequence number. The series also tracks which ids are
+// answered, which means that their outcomes will not be queried. Each request tells the ledger up to which sequence number that
+// is true (Answered), and the ledger forgets those outcomes.
 
 const (
-	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an
-	// unanswered id so far back is replaced.
+	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an unanswered id
+	// that far back gets a new client number.
 	window = 1 << 15
-	// registerTime is how long a call waits for a number, and for how long calls go without ids if there was none.
-	// Most grains need no ledger.
+	// registerTime is how long a call waits for a client number. If none arrives, calls are made without ids for the same
+	// duration, because most grains do not need the ledger.
 	registerTime = 2 * time.Second
 )
 
-// Registrar is a session through which a [Series] gets its numbers.
+// Registrar is a session through which a [Series] gets its client numbers.
 type Registrar interface {
 	Identity() Identity
-	// Register gets a number from the ledger, and returns the id before its first.
+	// Register gets a client number from the ledger, and returns the id that precedes the first usable id.
 	Register(context.Context) (wire.BlockID, error)
-	// Context ends with the session.
+	// Context returns a context that ends with the session.
 	Context() context.Context
 }
 
-// Identity says whose ids a session may use.
+// Identity identifies the owner of the ids that a session may use.
 type Identity struct{ Cluster, Principal string }
 
-// Series names calls and blocks. The ledger gives a number to a principal, so an id holds in every session of that
-// principal, at any silo.
+// Series generates the ids of calls and transactions. The ledger assigns a client number to a principal, so an id is valid in
+// every session of that principal, on any silo.
 type Series struct {
-	getting chan struct{} // one: held while a number is asked for
+	registering chan struct{} // capacity 1: a lock that is held while a client number is requested
 
-	mu      sync.Mutex
-	of      Identity            // to whom the number was given
-	number  uint64              // 0 for none
-	last    uint64              // the sequence number of the newest id
-	upTo    uint64              // all up to here are answered
-	beyond  map[uint64]struct{} // answered, after upTo
-	waited  time.Duration       // for a number, by callers whose time ran out
-	without time.Time           // until when calls do not wait for a number
+	mu            sync.Mutex
+	owner         Identity            // to whom the client number was assigned
+	number        uint64              // the client number; 0 for none
+	last          uint64              // the sequence number of the newest id
+	answeredUpTo  uint64              // all ids up to this sequence number are answered
+	answeredAbove map[uint64]struct{} // the answered sequence numbers above answeredUpTo
+	waited        time.Duration       // time spent waiting for a client number by callers whose context ended
+	skipUntil     time.Time           // until this time, calls do not wait for a client number
 }
 
-// NewSeries returns a series that has no number yet.
-func NewSeries() *Series { return &Series{getting: make(chan struct{}, 1)} }
+// NewSeries returns a series that has no client number yet.
+func NewSeries() *Series { return &Series{registering: make(chan struct{}, 1)} }
 
-// take returns the next id, or zero if a number is needed first.
-func (s *Series) take(n Registrar) wire.BlockID {
+// take returns the next id, or zero if a client number is needed first.
+func (s *Series) take(registrar Registrar) wire.BlockID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.number == 0 || s.of != n.Identity() || s.last >= s.upTo+window {
+	if s.number == 0 || s.owner != registrar.Identity() || s.last >= s.answeredUpTo+window {
 		return wire.BlockID{}
 	}
 
@@ -66,7 +67,7 @@ func (s *Series) take(n Registrar) wire.BlockID {
 	return wire.BlockID{Client: s.number, Seq: s.last}
 }
 
-// HasNumber says whether the ledger has given the series a number.
+// HasNumber reports whether the ledger has assigned a client number to the series.
 func (s *Series) HasNumber() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,65 +75,66 @@ func (s *Series) HasNumber() bool {
 }
 
 // Next returns a new id.
-func (s *Series) Next(ctx context.Context, n Registrar) (wire.BlockID, error) {
-	if id := s.take(n); !id.IsZero() {
+func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, error) {
+	if id := s.take(registrar); !id.IsZero() {
 		return id, nil
 	}
 
 	select {
-	case s.getting <- struct{}{}:
-		defer func() { <-s.getting }()
+	case s.registering <- struct{}{}:
+		defer func() { <-s.registering }()
 	case <-ctx.Done():
 		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", ctx.Err())
 	}
 
-	if id := s.take(n); !id.IsZero() {
+	if id := s.take(registrar); !id.IsZero() {
 		return id, nil
 	}
 
-	began := time.Now()
-	before, err := n.Register(ctx)
+	start := time.Now()
+	base, err := registrar.Register(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if err != nil {
 		if ctx.Err() != nil {
-			s.waited += time.Since(began)
+			s.waited += time.Since(start)
 		}
 		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", err)
 	}
 
 	s.waited = 0
-	s.of = n.Identity()
-	s.number = before.Client
-	s.last = before.Seq + 1
-	s.upTo = before.Seq
-	s.beyond = map[uint64]struct{}{}
+	s.owner = registrar.Identity()
+	s.number = base.Client
+	s.last = base.Seq + 1
+	s.answeredUpTo = base.Seq
+	s.answeredAbove = map[uint64]struct{}{}
 
 	return wire.BlockID{Client: s.number, Seq: s.last}, nil
 }
 
-// OfCall returns the id of a new call, or zero if the ledger does not answer. Nobody can ask about such a call.
-func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
-	id := s.take(n)
+// OfCall returns the id for a new call, or zero if the ledger does not respond. The outcome of a call without an id cannot be
+// queried.
+func (s *Series) OfCall(ctx context.Context, registrar Registrar) wire.BlockID {
+	id := s.take(registrar)
 	if !id.IsZero() {
 		return id
 	}
 
 	s.mu.Lock()
-	without := time.Now().Before(s.without)
+	skip := time.Now().Before(s.skipUntil)
 	s.mu.Unlock()
 
-	if without {
+	if skip {
 		return id
 	}
 
-	short, cancel := context.WithTimeout(ctx, registerTime)
+	registerCtx, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
 
-	id, err := s.Next(short, n)
+	id, err := s.Next(registerCtx, registrar)
 	// An ended session and an overloaded silo do not show that the ledger is down, so the next call asks again.
-	if err == nil || n.Context().Err() != nil || errors.Is(err, wire.ErrOverloaded) {
+	if err == nil || registrar.Context().Err() != nil || errors.Is(err, wire.ErrOverloaded) {
 		return id
 	}
 
@@ -140,14 +142,14 @@ func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
 	defer s.mu.Unlock()
 
 	if ctx.Err() == nil || s.waited >= registerTime { // calls with short deadlines would otherwise all fail
-		s.without = time.Now().Add(registerTime)
+		s.skipUntil = time.Now().Add(registerTime)
 	}
 
 	return id
 }
 
-// Answered returns the sequence number up to which all ids with the number of id are answered. It is 0 if the series has
-// another number by now.
+// Answered returns the sequence number up to which all ids with the client number of id are answered. It returns 0 if the series
+// has a different client number by now.
 func (s *Series) Answered(id wire.BlockID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,7 +158,7 @@ func (s *Series) Answered(id wire.BlockID) uint64 {
 		return 0
 	}
 
-	return s.upTo
+	return s.answeredUpTo
 }
 
 // Answer implements IDs.
@@ -164,17 +166,17 @@ func (s *Series) Answer(id wire.BlockID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if id.IsZero() || id.Client != s.number || id.Seq <= s.upTo || id.Seq > s.last {
+	if id.IsZero() || id.Client != s.number || id.Seq <= s.answeredUpTo || id.Seq > s.last {
 		return
 	}
 
-	s.beyond[id.Seq] = struct{}{}
+	s.answeredAbove[id.Seq] = struct{}{}
 	for {
-		if _, ok := s.beyond[s.upTo+1]; !ok {
+		if _, ok := s.answeredAbove[s.answeredUpTo+1]; !ok {
 			return
 		}
-		s.upTo++
-		delete(s.beyond, s.upTo)
+		s.answeredUpTo++
+		delete(s.answeredAbove, s.answeredUpTo)
 	}
 }
 
@@ -187,12 +189,13 @@ func (s *Series) Gone(number uint64) {
 	}
 }
 
-// End gives the number up if all its ids are answered, and returns it: the ledger may forget it. Otherwise it returns 0.
-func (s *Series) End(of Identity) (number uint64) {
+// End releases the client number if all its ids are answered, and returns it so that the ledger may forget it. Otherwise it
+// returns 0.
+func (s *Series) End(owner Identity) (number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.upTo == s.last && s.of == of {
+	if s.answeredUpTo == s.last && s.owner == owner {
 		number = s.number
 		s.number = 0
 	}

@@ -1,15 +1,19 @@
-// Package conceal decides what a session may see of an error, at every endpoint. Three things are hidden: what a
-// panic says, the addresses of silos, and the value of a counter. The silo logs the whole text, under an id that takes their place.
+// Package conceal redacts the errors that sessions see, at every endpoint. It hides three things: the value of a panic, the
+// addresses of silos, and the value of a counter. Each is replaced by an id, under which the silo logs the full text.
 //
-// It goes by texts, because errors come from other silos, from stored records, and through the application's own errors.
+// It works on the text of an error, because errors come from other silos, from stored records, and wrapped in the application's
+// own errors.
 //
-// The exact list: the value of a panic, and the element at which a view has stopped; the address of a silo, and any IP address
-// with a port; and the value of a bounded counter that has too little. A session sees that value if it has written to the
-// counter itself and may read it, or if reads have no rules or hooks. The type and the fate of the error stay. Clients at the
-// silos' port see everything.
+// In detail, it hides:
+//   - the value of a panic, and the element at which a view has stopped;
+//   - the address of a silo, and any IP address with a port;
+//   - the value of a bounded counter that is too low for an operation. A session does see that value if it wrote to the counter
+//     itself and may read it, or if reads have no rules or hooks.
 //
-// The session's silo logs at most 20 such warnings in ten seconds. The stack of a panic is in the log of the silo where it
-// happened.
+// The type of the error, and the outcome of the call that it reports, are preserved. Clients on the silos' port see everything.
+//
+// The session's silo logs at most 20 warnings about redacted errors in ten seconds. The stack of a panic is in the log of the
+// silo where it happened.
 package conceal
 
 import (
@@ -26,87 +30,87 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Filter hides things for one incarnation of a silo. Its methods may be called from any goroutine. A nil Filter hides nothing.
+// Filter redacts errors for one incarnation of a silo. Its methods may be called from any goroutine. A nil Filter hides nothing.
 type Filter struct {
 	views  *view.Holder
 	logger *slog.Logger
 	seed   maphash.Seed
-	logged [256]atomic.Uint64 // recent ids
+	logged [256]atomic.Uint64 // recently logged ids
 
-	// Counters says that every session may read every counter.
+	// Counters is true if every session may read every counter.
 	Counters bool
-	// Activity also gets the whole text of each error. It may be nil.
+	// Activity also receives the full text of each error. It may be nil.
 	Activity *activity.Log
 }
 
-// New returns a filter that hides the addresses of a membership.
+// New returns a filter that hides the addresses of the silos in the current membership.
 func New(views *view.Holder, logger *slog.Logger) *Filter {
 	return &Filter{views: views, logger: logger, seed: maphash.MakeSeed()}
 }
 
 var (
-	// What the framework says before the value of a panic. The value has no end that could be found.
+	// panics matches the text that the framework puts before the value of a panic. The end of the value cannot be detected.
 	panics    = regexp.MustCompile(`panicked(: | at the element | while it served this device)|(^|: )panic: `)
 	addresses = regexp.MustCompile(`\b(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-fA-F:.]+(%\w+)?\]):\d+\b|\[[0-9a-fA-F:.]+\]:\d+\b`)
-	// What crdt.NoRights and a replica's refusal say of a bounded counter.
+	// amounts matches the values of a bounded counter in crdt.NoRights and in a replica's refusal.
 	amounts = regexp.MustCompile(`(the counter holds|got rights to only|has rights to) \d+|(: have) \d+( transferred by)`)
 )
 
-// mostLogged bounds an error in the log, in bytes.
-const mostLogged = 4 << 10
+// maxLoggedBytes limits the length of an error in the log.
+const maxLoggedBytes = 4 << 10
 
-// redaction is the work on one error, whose parts all get the same id.
+// redaction is the state for redacting one error. All hidden parts of the error get the same id.
 type redaction struct {
 	*Filter
-	whole          string // the error's text
-	panic          string // what a method has panicked with, if that is known
+	fullText       string // the error's text
+	panicValue     string // the value with which a method panicked, if known
 	mayReadCounter bool   // the session may read the counter
-	mark           string // the placeholder; empty until something is hidden
+	replacement    string // the placeholder; empty until something is hidden
 }
 
-// placeholder returns what stands for the hidden parts. Within a minute, equal errors have one id and one line in the log.
-func (h *redaction) placeholder() string {
-	if h.mark == "" {
-		id := maphash.String(h.seed, h.whole+time.Now().Truncate(time.Minute).String())
-		h.mark = fmt.Sprintf("[see %016x in the silo's log]", id)
-		if h.logged[id%uint64(len(h.logged))].Swap(id) != id {
-			h.logger.Warn("a session sees only a part of an error", "id", fmt.Sprintf("%016x", id), "error", wire.Cut(h.whole, mostLogged))
-			h.Activity.Add(activity.Request{At: time.Now(), Op: "error", Key: fmt.Sprintf("%016x", id), Result: "Details", Error: h.whole})
+// placeholder returns the text that replaces the hidden parts. Within a minute, equal errors share one id and one log line.
+func (r *redaction) placeholder() string {
+	if r.replacement == "" {
+		id := maphash.String(r.seed, r.fullText+time.Now().Truncate(time.Minute).String())
+		r.replacement = fmt.Sprintf("[see %016x in the silo's log]", id)
+		if r.logged[id%uint64(len(r.logged))].Swap(id) != id {
+			r.logger.Warn("a session sees only a part of an error", "id", fmt.Sprintf("%016x", id), "error", wire.Cut(r.fullText, maxLoggedBytes))
+			r.Activity.Add(activity.Request{At: time.Now(), Op: "error", Key: fmt.Sprintf("%016x", id), Result: "Details", Error: r.fullText})
 		}
 	}
 
-	return h.mark
+	return r.replacement
 }
 
-// text returns a text of the error with placeholders for panics, addresses and the values of counters.
-func (h *redaction) text(text string) string {
-	// The panic of a method reads as its value, followed by this text. A known value is replaced exactly. If any such ending
-	// is left without a placeholder before it, the value's start is unknown, and the whole text is replaced.
-	method := ": " + wire.ErrPanic.Error()
-	if h.panic != "" && strings.Contains(text, h.panic+method) {
-		text = strings.ReplaceAll(text, h.panic+method, h.placeholder()+method)
+// redact returns one of the error's texts, with placeholders for panics, addresses and the values of counters.
+func (r *redaction) redact(text string) string {
+	// A method's panic appears as its value, followed by this suffix. A known value is replaced exactly. If any occurrence of the
+	// suffix is left without a placeholder before it, the start of the value is unknown, and the whole text is replaced.
+	suffix := ": " + wire.ErrPanic.Error()
+	if r.panicValue != "" && strings.Contains(text, r.panicValue+suffix) {
+		text = strings.ReplaceAll(text, r.panicValue+suffix, r.placeholder()+suffix)
 	}
 
 	switch {
-	case text == h.panic && text != "":
-		return h.placeholder()
-	case strings.Contains(text, method) && (h.mark == "" || strings.Count(text, method) > strings.Count(text, h.mark+method)):
-		return h.placeholder() + method
+	case text == r.panicValue && text != "":
+		return r.placeholder()
+	case strings.Contains(text, suffix) && (r.replacement == "" || strings.Count(text, suffix) > strings.Count(text, r.replacement+suffix)):
+		return r.placeholder() + suffix
 	case panics.MatchString(text):
-		return "code of the application has panicked " + h.placeholder()
+		return "code of the application has panicked " + r.placeholder()
 	}
 
-	if table := h.views.Current(); table != nil {
+	if table := r.views.Current(); table != nil {
 		for _, m := range table.Members {
 			if m.Addr != "" && strings.Contains(text, m.Addr) {
-				text = strings.ReplaceAll(text, m.Addr, h.placeholder())
+				text = strings.ReplaceAll(text, m.Addr, r.placeholder())
 			}
 		}
 	}
 
-	text = addresses.ReplaceAllStringFunc(text, func(string) string { return h.placeholder() })
-	if !h.mayReadCounter && !h.Counters && amounts.MatchString(text) {
-		text = amounts.ReplaceAllString(text, "$1$2 "+h.placeholder()+"$3")
+	text = addresses.ReplaceAllStringFunc(text, func(string) string { return r.placeholder() })
+	if !r.mayReadCounter && !r.Counters && amounts.MatchString(text) {
+		text = amounts.ReplaceAllString(text, "$1$2 "+r.placeholder()+"$3")
 	}
 
 	return text
@@ -117,14 +121,14 @@ func (f *Filter) Text(text string) string {
 	if f == nil || text == "" {
 		return text
 	}
-	return (&redaction{Filter: f, whole: text}).text(text)
+	return (&redaction{Filter: f, fullText: text}).redact(text)
 }
 
 // Operator returns what a session may see of the failure of a view. It hides the element, whose key the session may not read.
 func (f *Filter) Operator(e *wire.OperatorError) *wire.OperatorError {
-	if f == nil || e == nil || e.Place == (&wire.BuildError{}).Operator().Place { // that is no panic
+	if f == nil || e == nil || e.Place == (&wire.BuildError{}).Operator().Place { // a build error is not a panic
 		return e
 	}
-	mark := (&redaction{Filter: f, whole: e.Error()}).placeholder()
-	return &wire.OperatorError{Operator: e.Operator, Place: "at the silo", Panic: mark}
+	placeholder := (&redaction{Filter: f, fullText: e.Error()}).placeholder()
+	return &wire.OperatorError{Operator: e.Operator, Place: "at the silo", Panic: placeholder}
 }

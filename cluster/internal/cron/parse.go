@@ -1,8 +1,8 @@
-// Package cron reads the schedules of crontabs, and says when they are due. Spellings, and the rule for changes of the clock,
-// are those of Vixie cron: see crontab(5) and cron(8).
+// Package cron parses crontab schedules, and computes when they are due. The syntax, and the handling of clock changes such as
+// daylight saving time, follow Vixie cron: see crontab(5) and cron(8).
 //
-// Schedules are stored as texts. So a text that a release has accepted never gets another meaning, but it may get a
-// [Schedule.Doubt].
+// Schedules are stored as text. So a text that a release has accepted never changes its meaning, although it may get a warning:
+// see [Schedule.Doubt].
 package cron
 
 import (
@@ -15,35 +15,35 @@ import (
 	_ "time/tzdata" // for machines without a database of zones; ZONEINFO and the machine's own come first
 )
 
-// Schedule is a text that was read.
+// Schedule is a parsed schedule.
 type Schedule struct {
-	// Every is the period of "@every". It is 0 for all other schedules, which have [Schedule.Next].
+	// Every is the period of "@every". It is 0 for all other schedules, which use [Schedule.Next].
 	Every time.Duration
-	// Doubt says why the schedule does not tick as its author may think. It is "" if there is no such reason.
+	// Doubt is a warning that explains why the schedule may not tick as its author expects. It is "" if there is no warning.
 	Doubt string
-	// Recent is a part of the text that the first releases cannot read, "" if there is none.
+	// Recent describes a part of the text that the earliest releases cannot parse. It is "" if there is none.
 	Recent string
 
 	zone                                            *time.Location
 	seconds, minutes, hours, days, months, weekdays set
-	either                                          bool // a day is due if it is in days, or in weekdays
-	fixed                                           bool // it names times of the day, and not all minutes or hours
+	eitherDay                                       bool // a day is due if it is in days, or in weekdays
+	fixedTimes                                      bool // the schedule names specific times of day, not every minute or every hour
 }
 
-// set has a bit for each value of a field.
+// set is a bit set of the values of a field.
 type set uint64
 
 func (s set) has(n int) bool { return s>>n&1 != 0 }
 
-// lastDay stands among the days for the last of each month.
+// lastDay is the bit in Schedule.days that stands for the last day of each month.
 const lastDay = 0
 
-var words = map[string]string{
+var macros = map[string]string{
 	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
 	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }
 
-// Parse reads a schedule. Its times are UTC unless it names a zone. The error is the cause alone, without the text.
+// Parse parses a schedule. Its times are UTC unless it names a zone. The error states only the cause, and does not repeat text.
 func Parse(text string) (*Schedule, error) {
 	s := &Schedule{zone: time.UTC}
 	parts := strings.Fields(text)
@@ -65,7 +65,7 @@ func Parse(text string) (*Schedule, error) {
 
 	read := s.readFields
 	if len(parts) > 0 && parts[0][0] == '@' {
-		read = s.readWord
+		read = s.readMacro
 		if text != strings.Join(parts, " ") {
 			s.Recent = "the white space around " + parts[0]
 		}
@@ -98,14 +98,14 @@ func (s *Schedule) readZone(setting string) (err error) {
 	return nil
 }
 
-func (s *Schedule) readWord(parts []string) error {
-	switch fields, known := words[parts[0]]; {
+func (s *Schedule) readMacro(parts []string) error {
+	switch fields, known := macros[parts[0]]; {
 	case known && len(parts) == 1:
 		return s.readFields(strings.Fields(fields))
 	case known:
 		return fmt.Errorf("nothing may follow %s", parts[0])
 	case parts[0] == "@reboot":
-		return errors.New("@reboot is no time, and a cluster has no single start: use a silo.Service")
+		return errors.New("@reboot is not a time, and a cluster has no single start: use a silo.Service")
 	case parts[0] != "@every":
 		return fmt.Errorf("%s is none of @yearly, @annually, @monthly, @weekly, @daily, @midnight, @hourly and @every", parts[0])
 	}
@@ -133,7 +133,7 @@ func (s *Schedule) readFields(parts []string) error {
 		return fmt.Errorf("it has %d fields, and needs minute, hour, day of the month, month and day of the week; seconds may stand in front", len(parts))
 	}
 
-	var all [6]list
+	var all [6]fieldValues
 	for i, f := range []*field{&second, &minute, &hour, &day, &month, &weekday} {
 		for item := range strings.FieldsFuncSeq(parts[i], func(r rune) bool { return r == ',' }) {
 			if err := s.readItem(f, item, &all[i]); err != nil {
@@ -143,20 +143,20 @@ func (s *Schedule) readFields(parts []string) error {
 
 		if all[i].set == 0 {
 			s.Doubt = fmt.Sprintf("the %s has no value", f.name)
-			if f != &day && f != &weekday { // for those the other may have one
+			if f != &day && f != &weekday { // if one of the two day fields is empty, the other may still have a value
 				return errors.New(s.Doubt)
 			}
 		}
 	}
 
 	s.seconds, s.minutes, s.hours, s.days, s.months, s.weekdays = all[0].set, all[1].set, all[2].set, all[3].set, all[4].set, all[5].set
-	s.fixed = !all[1].open && !all[2].open
-	s.either = !all[3].star && !all[5].star
+	s.fixedTimes = !all[1].openEnded && !all[2].openEnded
+	s.eitherDay = !all[3].matchesAll && !all[5].matchesAll
 
-	// Vixie cron looks only at the first character of the two fields, against its own manual.
+	// Vixie cron looks only at the first character of the two day fields, contrary to its own manual.
 	const allDays, allWeek = 1<<32 - 2, 1<<7 - 1
 	vixieEither := !strings.ContainsAny(parts[3][:1]+parts[5][:1], "*?")
-	if s.either != vixieEither && (s.days&allDays != allDays || s.weekdays != allWeek) {
+	if s.eitherDay != vixieEither && (s.days&allDays != allDays || s.weekdays != allWeek) {
 		s.Doubt = fmt.Sprintf("crons disagree whether a day must match both %s and %s, or one of them: write * alone, "+
 			"or ranges such as 1-31/2, of which one must match", parts[3], parts[5])
 	}
@@ -168,7 +168,7 @@ func (s *Schedule) readFields(parts []string) error {
 type field struct {
 	name        string
 	first, last int
-	names       []string // of the values from first on
+	names       []string // the names of the values, starting at first
 }
 
 var (
@@ -180,31 +180,31 @@ var (
 	weekday = field{"day of the week", 0, 6, strings.Fields("sunday monday tuesday wednesday thursday friday saturday")}
 )
 
-// lateSunday is the Sunday that follows Saturday.
+// lateSunday is the alternative number of Sunday, which follows Saturday.
 const lateSunday = 7
 
-// list is what the items of a field say together.
-type list struct {
+// fieldValues is the union of the comma-separated items of one field.
+type fieldValues struct {
 	set
-	star bool // an item is all values
-	open bool // an item is a range without a stated end
+	matchesAll bool // one of the items matches all values
+	openEnded  bool // one of the items is a range without an explicit end
 }
 
-// readItem adds a value, or a range with its step, to a list. The error continues a sentence that names the item.
-func (s *Schedule) readItem(f *field, item string, to *list) (err error) {
+// readItem adds a value, or a range with its step, to dest. The error continues a sentence that names the item.
+func (s *Schedule) readItem(f *field, item string, dest *fieldValues) (err error) {
 	if f == &day && (item == "$" || item == "L") {
-		to.set |= 1 << lastDay
+		dest.set |= 1 << lastDay
 		s.Recent = item
 		return nil
 	}
 
-	span, by, stepped := strings.Cut(item, "/")
-	from, until, ranged := strings.Cut(span, "-")
+	span, stepText, hasStep := strings.Cut(item, "/")
+	from, until, isRange := strings.Cut(span, "-")
 	low := f.first
 	high := f.last
 	step := 1
-	if stepped {
-		step, err = strconv.Atoi(by)
+	if hasStep {
+		step, err = strconv.Atoi(stepText)
 		if err != nil || step < 1 {
 			return errors.New("needs a positive number as its step")
 		}
@@ -217,24 +217,24 @@ func (s *Schedule) readItem(f *field, item string, to *list) (err error) {
 
 	switch {
 	case from == "*" || from == "?":
-		to.open = true
-		to.star = to.star || step == 1
-		if ranged {
+		dest.openEnded = true
+		dest.matchesAll = dest.matchesAll || step == 1
+		if isRange {
 			s.Doubt = fmt.Sprintf("the %s %s would mean %s: begin the range with a number", f.name, span, from)
 		}
-	case ranged:
+	case isRange:
 		low, high, err = s.readRange(f, from, until)
-	case stepped:
+	case hasStep:
 		low, err = s.readValue(f, from)
 		low = low % (f.last + 1)
-		to.open = true
+		dest.openEnded = true
 	default:
 		low, err = s.readValue(f, from)
 		high = low
 	}
 
 	for n := low; err == nil && n <= high; n += step {
-		to.set |= 1 << (n % (f.last + 1)) // lateSunday is 0
+		dest.set |= 1 << (n % (f.last + 1)) // lateSunday wraps around to 0
 	}
 
 	return err

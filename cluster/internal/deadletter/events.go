@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// DropEvents removes the letters of a topic's events up to a position, and of its events that could not be published. The
-// deletion of a topic's events calls it, after [Store.Settle] has returned on all living silos.
+// DropEvents removes the letters for a topic's events up to a position, and for its events that could not be published. It is
+// called when a topic's events are deleted, after [Store.Settle] has returned on all live silos.
 func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) error {
 	if err := s.Fence(ctx); err != nil {
 		return err
@@ -17,10 +17,10 @@ func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) erro
 	}
 
 	var ids []string
-	s.lock()
+	s.lockAndRefresh()
 
 	for id, l := range s.byID {
-		if l.Position <= upTo && l.isOf(topic) {
+		if l.Position <= upTo && l.isEventOf(topic) {
 			ids = append(ids, id)
 		}
 	}
@@ -34,8 +34,8 @@ func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) erro
 	return err
 }
 
-// isOf says whether l is an event of the topic.
-func (l *letter) isOf(topic wire.ID) (is bool) {
+// isEventOf reports whether l is an event of the topic.
+func (l *letter) isEventOf(topic wire.ID) (matches bool) {
 	switch {
 	case l.Source != wire.FromStream || l.Stream != topic.Kind():
 		return false
@@ -43,14 +43,14 @@ func (l *letter) isOf(topic wire.ID) (is bool) {
 		return l.Grain.Key() == topic.Key()
 	}
 
-	const topicField = 1                                  // of a wire.Redelivery: a grain may subscribe to any key
-	_ = wire.EachField(l.Args, func(f wire.Field) error { // what cannot be read is of no topic
+	const topicField = 1                                  // a field of wire.Redelivery, which is needed because a grain may subscribe to any key
+	_ = wire.EachField(l.Args, func(f wire.Field) error { // arguments that cannot be decoded belong to no topic
 		if f.Number == topicField {
 			text, _ := f.Bytes()
-			is = string(text) == topic.String()
+			matches = string(text) == topic.String()
 		}
 		return nil
 	})
 
-	return is
+	return matches
 }

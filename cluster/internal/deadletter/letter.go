@@ -16,20 +16,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// recordsKind is the kind of the records. Only silos write records of such kinds under wire.PlaceState.
+// recordsKind is the grain kind in the keys of the records. Only silos write records of such kinds under wire.PlaceState.
 const recordsKind = "martinelli.deadletters"
 
 func keyOf(record int) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(recordsKind, strconv.Itoa(record)), State: wire.PlaceState}
 }
 
-// vacant is the value of a record whose letter is gone. It is not empty, so that a backup keeps the records without gaps.
+// vacant is the value of a record whose letter was removed. It is not empty, so that a backup keeps the records without gaps.
 const vacant = "\x00"
 
-// maxError bounds the text of an error, in bytes.
+// maxError limits the text of an error, in bytes.
 const maxError = 1 << 10
 
-// letter is what a record holds. It does not change, and shares the ledger's memory.
+// letter is the content of a record. It is immutable, and shares memory with the ledger.
 //
 //pb:options cast
 //pb:fields 2=Source 3=Grain.Kind 4=Grain.Key 5=Method 6=Number 7=Args 8=Values,put=.Append,get=wire.DecodeValues,type=wire.Values
@@ -38,7 +38,7 @@ type letter struct {
 	wire.Letter
 	id      string    `pb:"1"`
 	givenUp time.Time `pb:"15"`
-	retry   uint64    `pb:"16"` // names the try that an administrator has ordered; 0 for none
+	retry   uint64    `pb:"16"` // identifies the retry that an administrator has requested; 0 for none
 
 	record, size int
 }
@@ -49,16 +49,17 @@ func idOf(l *wire.Letter) string {
 	return hex.EncodeToString(sum[:10])
 }
 
-// callKey returns the parts of a durable call's key: a hash of the grain that keeps it, and its id there.
+// callKey returns the two parts of a durable call's key: a hash of the grain that stores the call, and the call's id in that
+// grain.
 func callKey(ctx context.Context) (keeper, call string) {
 	keeper, call, _ = strings.Cut(wire.CallKeyOf(ctx), "-")
 	return keeper, call
 }
 
-// wasKeptBy says whether l was a durable call that one of some grains has stored. keepers has those grains by their hashes,
-// as in callKey. The key alone does not decide, because other work may inherit a call's key. So wasKeptBy rebuilds the name
-// that package reminder gives such a letter, and compares the ids.
-func (l *letter) wasKeptBy(keepers map[string][]wire.ID) bool {
+// wasStoredBy reports whether l was a durable call that one of the grains in keepers had stored. keepers is indexed by the hashes
+// that callKey returns. The key alone is not conclusive, because other work may inherit a call's key. So wasStoredBy rebuilds the
+// name that package reminder gives such a letter, and compares the ids.
+func (l *letter) wasStoredBy(keepers map[string][]wire.ID) bool {
 	hash, call := callKey(wire.WithValues(context.Background(), l.Values))
 	return slices.ContainsFunc(keepers[hash], func(keeper wire.ID) bool {
 		named := l.Letter
@@ -67,7 +68,7 @@ func (l *letter) wasKeptBy(keepers map[string][]wire.ID) bool {
 	})
 }
 
-func shortened(text string) string {
+func truncateError(text string) string {
 	if len(text) <= maxError {
 		return text
 	}
@@ -76,7 +77,7 @@ func shortened(text string) string {
 
 func (l *letter) encode() []byte {
 	stored := *l
-	stored.Error = shortened(l.Error)
+	stored.Error = truncateError(l.Error)
 	return putLetter(nil, &stored)
 }
 
@@ -94,28 +95,30 @@ func (l *letter) compare(o *letter) int {
 	return cmp.Or(l.givenUp.Compare(o.givenUp), cmp.Compare(l.Position, o.Position), l.Due.Compare(o.Due))
 }
 
-// cursor returns a text that sorts as compare does, for pages.
+// cursor returns a pagination cursor. Cursors sort in the same order as compare.
 func (l *letter) cursor() string {
 	return fmt.Sprintf("%016x%016x%016x%s", l.givenUp.UnixNano(), l.Position, uint64(max(l.Due.UnixMicro(), 0)), l.id)
 }
 
 func (l *letter) matches(q *cluster.DeadLetterQuery) bool {
-	is := func(wanted, has string) bool { return wanted == "" || wanted == has }
-	// A name may leave out what stands before a dot.
-	ends := func(wanted, has string) bool { return is(wanted, has) || strings.HasSuffix(has, "."+wanted) }
+	equals := func(wanted, actual string) bool { return wanted == "" || wanted == actual }
+	// The query may omit any part of a name that precedes a dot.
+	hasSuffix := func(wanted, actual string) bool {
+		return equals(wanted, actual) || strings.HasSuffix(actual, "."+wanted)
+	}
 	kind := l.Grain.Kind()
-	return is(q.ID, l.id) && is(q.Source, l.Source) && ends(q.Kind, kind) && is(q.Key, l.Grain.Key()) && ends(q.Method, kind+"."+l.Method)
+	return equals(q.ID, l.id) && equals(q.Source, l.Source) && hasSuffix(q.Kind, kind) && equals(q.Key, l.Grain.Key()) && hasSuffix(q.Method, kind+"."+l.Method)
 }
 
-func (l *letter) shown() cluster.DeadLetter {
+func (l *letter) toDeadLetter() cluster.DeadLetter {
 	return cluster.DeadLetter{
 		ID: l.id, Source: l.Source, Kind: l.Grain.Kind(), Key: l.Grain.Key(), Method: l.Method, Stream: l.Stream, Position: l.Position,
 		Due: l.Due, GivenUp: l.givenUp, Tries: l.Tries, Error: l.Error, Retrying: l.retry != 0, Size: len(l.Args),
 	}
 }
 
-// Wants returns the record of a try that retries a letter, and a function that says whether a value of it still orders that try.
-// It returns no function for other tries.
+// Wants returns the key of a letter's record if b is an attempt to retry that letter, and a function that reports whether a value
+// of the record still requests that attempt. For other attempts, the function is nil.
 func Wants(b wire.Background) (commit.StateKey, func(value []byte) bool) {
 	if b.Keeper.Kind() != recordsKind {
 		return commit.StateKey{}, nil

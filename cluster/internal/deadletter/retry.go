@@ -11,18 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes the retries that an administrator has ordered with Store.Retry. One goroutine (run) wakes after each
-// change of the letters or of the membership, and starts a try for the ordered letters of the grains that this silo serves.
-// A try that succeeds vacates the record. One that fails clears the order, and stores its error.
+// This file performs the retries that an administrator has requested with Store.Retry. One goroutine (run) wakes after each
+// change of the letters or of the membership, and starts the requested retries for the grains that this silo serves. A successful
+// retry vacates the record. A failed retry clears the request, and stores its error.
 
 const (
-	// atOnce is for how many grains a silo retries letters at a time.
-	atOnce = 1024
-	// pause follows a call that no grain has taken, and a write that has failed.
-	pause = time.Second
+	// maxConcurrentGrains is the number of grains whose letters a silo retries at the same time.
+	maxConcurrentGrains = 1024
+	// retryDelay is the delay after a call that no grain has accepted, and after a failed write.
+	retryDelay = time.Second
 )
 
-var errElsewhere = errors.New("another silo has the grain now")
+var errGrainMoved = errors.New("another silo has the grain now")
 
 func (s *Store) run() {
 	for {
@@ -30,29 +30,30 @@ func (s *Store) run() {
 		case <-s.life.Done():
 			return
 		case <-s.changed:
-			s.begin()
+			s.startRetries()
 		}
 	}
 }
 
-// begin starts the retries that are this silo's. The letters of one grain go one after the other, oldest first.
-func (s *Store) begin() {
-	s.lock()
+// startRetries starts the retries for which this silo is responsible. The letters of one grain are retried one at a time, oldest
+// first.
+func (s *Store) startRetries() {
+	s.lockAndRefresh()
 	defer s.mu.Unlock()
 
-	first := map[wire.ID]*letter{}
+	oldest := map[wire.ID]*letter{}
 	for l := range s.toRetry {
 		if s.retrying[l.Grain] {
 			continue
 		}
 
-		if other := first[l.Grain]; other == nil || l.compare(other) < 0 {
-			first[l.Grain] = l
+		if other := oldest[l.Grain]; other == nil || l.compare(other) < 0 {
+			oldest[l.Grain] = l
 		}
 	}
 
-	for grain, l := range first {
-		if len(s.retrying) >= atOnce || !s.Holds(grain) {
+	for grain, l := range oldest {
+		if len(s.retrying) >= maxConcurrentGrains || !s.Holds(grain) {
 			continue
 		}
 
@@ -67,13 +68,14 @@ func (s *Store) begin() {
 	}
 }
 
-// retry makes the try of a letter, and stores its result. It leaves the order as it is if the method was not reached.
+// retry makes one attempt to deliver a letter, and stores the result. It leaves the request in place if the method was not
+// reached.
 func (s *Store) retry(l *letter) {
 	failure := s.deliver(l)
-	// The order stays if the grain has moved, this silo stops, or the call itself has failed (Untaken). A grain that fails
-	// to activate is an exception: that counts as a failed try.
-	if failure == errElsewhere || failure != nil && s.life.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
-		backoff.Sleep(s.life, pause)
+	// The request stays if the grain has moved, this silo is stopping, or the call itself has failed (Untaken). The exception is
+	// a grain that fails to activate, which counts as a failed attempt.
+	if failure == errGrainMoved || failure != nil && s.life.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
+		backoff.Sleep(s.life, retryDelay)
 		return
 	}
 
@@ -83,27 +85,28 @@ func (s *Store) retry(l *letter) {
 	}
 
 	for {
-		err := s.change(s.life, l.id, func(now letter) []byte {
+		err := s.change(s.life, l.id, func(current letter) []byte {
 			switch {
-			case now.retry != l.retry: // the order had ended, so the method may not have run
+			case current.retry != l.retry: // the request was no longer current, so the method may not have run
 				return nil
 			case failure == nil:
 				return []byte(vacant)
 			}
 
-			now.retry, now.Tries, now.Error = 0, now.Tries+1, failure.Error()
-			return now.encode()
+			current.retry, current.Tries, current.Error = 0, current.Tries+1, failure.Error()
+			return current.encode()
 		})
 
-		s.noting.Note(err)
-		if err == nil || !backoff.Sleep(s.life, pause) {
+		s.resultWrites.Note(err)
+		if err == nil || !backoff.Sleep(s.life, retryDelay) {
 			return
 		}
 	}
 }
 
-// deliver calls the letter's method. The try names the letter's record as its Keeper, and the order as its ID. The grain's
-// silo checks by those that the order still stands when the turn comes: see Wants. So a dropped letter does not run.
+// deliver calls the letter's method. The attempt carries the letter's record as its Keeper, and the retry id as its ID. When the
+// turn begins, the grain's silo uses both to check that the retry is still requested: see Wants. So a dropped letter does not
+// run.
 func (s *Store) deliver(l *letter) error {
 	var h wire.Handler
 	if k := s.Kinds[l.Grain.Kind()].Grain(); k != nil {
@@ -114,10 +117,10 @@ func (s *Store) deliver(l *letter) error {
 		return fmt.Errorf("the build of the grain's silo lacks the method %s: restore it, or finish the upgrade", l.Method)
 	}
 
-	try := wire.Background{Timeout: cmp.Or(wire.LimitsOf(h).Timeout, l.Timeout), Keeper: keyOf(l.record).Grain, ID: l.retry}
-	return l.Deliver(s.life, wire.InBackground(s.Engine, try, func() error {
+	attempt := wire.Background{Timeout: cmp.Or(wire.LimitsOf(h).Timeout, l.Timeout), Keeper: keyOf(l.record).Grain, ID: l.retry}
+	return l.Deliver(s.life, wire.InBackground(s.Engine, attempt, func() error {
 		if !s.Holds(l.Grain) {
-			return errElsewhere
+			return errGrainMoved
 		}
 		return nil
 	}), h)

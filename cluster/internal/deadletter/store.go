@@ -17,41 +17,41 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file keeps an index of all letters in memory, and changes their records. The ledger reports each write (written), and
-// lock takes those into the index before any use. All changes of letters go through swap, which is a compare-and-swap, one
-// at a time on each silo. Settle and Fence make sure that no write is still on its way, so that no letter arrives after a
-// deletion.
+// This file keeps an in-memory index of all letters, and changes their records. The ledger reports each write (onWrites), and
+// lockAndRefresh applies those writes to the index before any use. All changes of letters go through swap, which is a
+// compare-and-swap that runs one at a time on each silo. Settle and Fence ensure that no write is still in flight, so that no
+// letter arrives after a deletion.
 
-// Config is what a store needs.
+// Config holds the dependencies and limits of a Store.
 type Config struct {
 	Ledger *commit.Ledger
 	Blocks Writer
 	Views  *view.Holder
 	Kinds  map[string]wire.Kind
-	Engine wire.Engine // makes the calls of retries
-	// CatchUp waits until Ledger has all that was committed before the call.
+	Engine wire.Engine // makes the calls that retry letters
+	// CatchUp waits until Ledger has applied everything that was committed before the call.
 	CatchUp func(ctx context.Context) error
-	// Holds says whether this silo serves a grain.
+	// Holds reports whether this silo serves a grain.
 	Holds func(id wire.ID) bool
-	// Leased says whether this silo has a lease now, and so has not been removed.
+	// Leased reports whether this silo has a lease now, and so has not been removed.
 	Leased func() bool
-	// Reports is true on one silo. That one reports the letters of the whole cluster.
+	// Reports returns true on the one silo that reports the letters of the whole cluster.
 	Reports func() bool
 	Logger  *slog.Logger
-	// Room bounds the letters of the cluster. Default 16,384 letters with 64 MiB.
+	// Room is the cluster's capacity for letters. The default is 16,384 letters and 64 MiB.
 	Room Amount
 }
 
-// Writer is what a store uses of a [host.Coordinator].
+// Writer is the part of the transaction coordinator (Coordinator in package txn/host) that a Store uses.
 type Writer interface {
 	Write(context.Context, []commit.Read, []commit.Write) (commit.Attempt, error)
 	Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error
 }
 
-// Amount measures letters.
+// Amount is a number of letters and their total size.
 type Amount struct{ Letters, Bytes int }
 
 func (a *Amount) add(l *letter, sign int) {
@@ -60,43 +60,44 @@ func (a *Amount) add(l *letter, sign int) {
 }
 
 const (
-	// ticksPerGrain bounds the letters of one reminder. One that fails each second would else take the room of all others.
+	// ticksPerGrain limits the letters of one reminder. A reminder that fails every second would otherwise use up the capacity
+	// that the others need.
 	ticksPerGrain = 100
-	// The sizes of a page.
-	usualPage, largestPage = 100, 1000
+	// The default and the maximum number of letters in a page of List.
+	defaultPageSize, maxPageSize = 100, 1000
 )
 
 var errNoLease = errors.New("this silo has no lease, so it keeps no dead letter. Check that it reaches a majority of the silos")
 
-// Store runs until Stop. Its methods may be called from any goroutine.
+// Store manages the dead letters on one silo. It runs until Stop is called. Its methods may be called from any goroutine.
 type Store struct {
 	Config
 	life    context.Context
-	end     context.CancelFunc
+	cancel  context.CancelFunc
 	unwatch []func()
 	running sync.WaitGroup
 	changed chan struct{}    // capacity one: a second signal would add nothing
-	writing chan struct{}    // one: a lock that is held while the ledger is asked
-	doubted map[int]struct{} // the records whose last write has failed, and may still arrive; guarded by writing
+	writing chan struct{}    // capacity one: a lock that is held during requests to the ledger
+	inDoubt map[int]struct{} // the records whose last write has failed, but may still commit; guarded by writing
 
-	newsMu   sync.Mutex       // the ledger takes it while it is locked
-	news     map[int]struct{} // the records that were written since the last lock
-	restored bool             // all records must be read again: at first, and after a snapshot
+	dirtyMu   sync.Mutex       // the ledger takes dirtyMu while it holds its own lock
+	dirty     map[int]struct{} // the records that were written since the last lockAndRefresh
+	reloadAll bool             // all records must be read again: at the start, and after a snapshot
 
-	mu       sync.Mutex
-	records  []record // by their numbers
-	byID     map[string]*letter
-	total    Amount
-	methods  map[method]*Amount
-	ticks    map[reminder]int
-	toRetry  map[*letter]struct{} // those with an ordered retry
-	retrying map[wire.ID]bool     // the grains whose letter this silo tries now
-	noting   wire.Failing         // of the results of retries
+	mu           sync.Mutex
+	records      []record // indexed by record number
+	byID         map[string]*letter
+	total        Amount
+	methods      map[method]*Amount
+	ticks        map[reminder]int
+	toRetry      map[*letter]struct{} // the letters with a requested retry
+	retrying     map[wire.ID]bool     // the grains for which this silo is currently retrying a letter
+	resultWrites wire.Failing         // tracks failures to store the results of retries
 }
 
 type record struct {
 	version commit.Attempt
-	letter  *letter // nil if it is vacant
+	letter  *letter // nil if the record is vacant
 }
 
 type method struct{ source, kind, name string }
@@ -115,24 +116,24 @@ func Open(c Config) *Store {
 	}
 
 	s := &Store{
-		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), news: map[int]struct{}{}, doubted: map[int]struct{}{}, restored: true,
+		Config: c, changed: make(chan struct{}, 1), writing: make(chan struct{}, 1), dirty: map[int]struct{}{}, inDoubt: map[int]struct{}{}, reloadAll: true,
 		byID: map[string]*letter{}, methods: map[method]*Amount{}, ticks: map[reminder]int{}, toRetry: map[*letter]struct{}{}, retrying: map[wire.ID]bool{},
 	}
 
-	s.life, s.end = context.WithCancel(context.Background())
-	s.unwatch = []func(){c.Ledger.WatchWrites(s.written), c.Views.Subscribe(func(*view.Table) { s.wake() })}
+	s.life, s.cancel = context.WithCancel(context.Background())
+	s.unwatch = []func(){c.Ledger.WatchWrites(s.onWrites), c.Views.Subscribe(func(*view.Table) { s.wake() })}
 	s.running.Go(s.run)
 
 	return s
 }
 
-// Stop ends the retries that run. The next holders of their grains make them again.
+// Stop cancels the running retries. The silos that serve their grains next will repeat them.
 func (s *Store) Stop(context.Context) error {
 	for _, unwatch := range s.unwatch {
 		unwatch()
 	}
 
-	s.end()
+	s.cancel()
 	s.running.Wait()
 	return nil
 }
@@ -144,53 +145,53 @@ func (s *Store) wake() {
 	}
 }
 
-// written is called by the ledger under its own lock, with nil after a snapshot. It must not read the ledger, so it only
-// notes which records to read.
-func (s *Store) written(writes []commit.Write) {
+// onWrites is called by the ledger under the ledger's lock, with nil after a snapshot. It must not read the ledger, so it only
+// marks the records that need to be read.
+func (s *Store) onWrites(writes []commit.Write) {
 	if writes == nil {
-		s.newsMu.Lock()
-		s.restored = true
-		s.newsMu.Unlock()
+		s.dirtyMu.Lock()
+		s.reloadAll = true
+		s.dirtyMu.Unlock()
 		s.wake()
 	}
 
 	for i := range writes {
 		if key := &writes[i].Key; key.State == wire.PlaceState && key.Grain.Kind() == recordsKind {
 			n, _ := strconv.Atoi(key.Grain.Key())
-			s.newsMu.Lock()
-			s.news[n] = struct{}{}
-			s.newsMu.Unlock()
+			s.dirtyMu.Lock()
+			s.dirty[n] = struct{}{}
+			s.dirtyMu.Unlock()
 			s.wake()
 		}
 	}
 }
 
-// lock locks mu, and takes in what the ledger has applied.
-func (s *Store) lock() {
+// lockAndRefresh locks mu, and updates the index with the writes that the ledger has applied.
+func (s *Store) lockAndRefresh() {
 	s.mu.Lock()
-	s.newsMu.Lock()
-	news := s.news
-	restored := s.restored
-	s.news = map[int]struct{}{}
-	s.restored = false
-	s.newsMu.Unlock()
+	s.dirtyMu.Lock()
+	dirty := s.dirty
+	reloadAll := s.reloadAll
+	s.dirty = map[int]struct{}{}
+	s.reloadAll = false
+	s.dirtyMu.Unlock()
 
-	for n := 0; restored; n++ {
-		version, value, there := s.Ledger.Get(keyOf(n))
-		if !there && n >= len(s.records) {
+	for n := 0; reloadAll; n++ {
+		version, value, exists := s.Ledger.Get(keyOf(n))
+		if !exists && n >= len(s.records) {
 			break
 		}
-		s.set(n, version, value)
+		s.index(n, version, value)
 	}
 
-	for n := range news {
+	for n := range dirty {
 		version, value, _ := s.Ledger.Get(keyOf(n))
-		s.set(n, version, value)
+		s.index(n, version, value)
 	}
 }
 
-// set notes the value of a record. s.mu is held.
-func (s *Store) set(n int, version commit.Attempt, value []byte) {
+// index updates the index with the value of record n. The caller holds s.mu.
+func (s *Store) index(n int, version commit.Attempt, value []byte) {
 	for len(s.records) <= n {
 		s.records = append(s.records, record{})
 	}
@@ -210,7 +211,7 @@ func (s *Store) set(n int, version commit.Attempt, value []byte) {
 	}
 
 	l.record = n
-	if err != nil { // it stays, and can be dropped
+	if err != nil { // an unreadable letter stays in the index, so that it can be dropped
 		l.id, l.retry, l.Error = "record-"+strconv.Itoa(n), 0, "this build cannot read the letter: "+err.Error()
 	}
 
@@ -238,18 +239,18 @@ func (s *Store) count(l *letter, sign int) {
 	}
 }
 
-// hasRoom says whether a method may have another letter. It has at most as much as is free, so half of all if it is alone.
-// s.mu is held.
-func (s *Store) hasRoom(m method) bool {
-	var own Amount
+// hasCapacity reports whether a method may have another letter. A method may use at most as much capacity as is still free, which
+// is half of the total if no other method has letters. The caller holds s.mu.
+func (s *Store) hasCapacity(m method) bool {
+	var used Amount
 	if a := s.methods[m]; a != nil {
-		own = *a
+		used = *a
 	}
-	return own.Letters < s.Room.Letters-s.total.Letters && own.Bytes < s.Room.Bytes-s.total.Bytes
+	return used.Letters < s.Room.Letters-s.total.Letters && used.Bytes < s.Room.Bytes-s.total.Bytes
 }
 
-// swap writes the record that choose returns, if the ledger has not changed it meanwhile, and else asks again. Choose runs
-// while s.mu is held. It returns a nil value if there is nothing to write.
+// swap writes the record that choose returns. If the record has changed in the ledger meanwhile, swap calls choose again. choose
+// runs while s.mu is held, and returns a nil value if there is nothing to write.
 func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, err error)) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
@@ -260,12 +261,12 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 	defer s.endWriting()
 
 	for {
-		s.lock()
+		s.lockAndRefresh()
 		n, value, err := choose()
-		read := s.read(n)
+		read := s.versionRead(n)
 		reads := []commit.Read{read}
 		if n > 0 {
-			reads = append(reads, s.read(0)) // for Fence
+			reads = append(reads, s.versionRead(0)) // for Fence
 		}
 		s.mu.Unlock()
 
@@ -275,10 +276,10 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 
 		version, err := s.Blocks.Write(ctx, reads, []commit.Write{{Key: read.Key, Value: value}})
 		if err == nil {
-			delete(s.doubted, n)
-			s.lock()
+			delete(s.inDoubt, n)
+			s.lockAndRefresh()
 			if n >= len(s.records) || s.records[n].version == read.Version { // this silo's replica is behind
-				s.set(n, version, value)
+				s.index(n, version, value)
 			}
 			s.mu.Unlock()
 
@@ -286,8 +287,8 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 			return nil
 		}
 
-		if !errors.Is(err, host.ErrStale) {
-			s.doubted[n] = struct{}{}
+		if !errors.Is(err, txnhost.ErrStale) {
+			s.inDoubt[n] = struct{}{}
 			return fmt.Errorf("writing a dead letter: %w", err)
 		}
 
@@ -297,8 +298,8 @@ func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, er
 	}
 }
 
-// read returns the version of a record that this silo knows. s.mu is held.
-func (s *Store) read(n int) commit.Read {
+// versionRead returns a read of record n, at the version that this silo knows. The caller holds s.mu.
+func (s *Store) versionRead(n int) commit.Read {
 	read := commit.Read{Key: keyOf(n)}
 	if n < len(s.records) {
 		read.Version = s.records[n].version
@@ -317,29 +318,29 @@ func (s *Store) beginWriting(ctx context.Context) error {
 
 func (s *Store) endWriting() { <-s.writing }
 
-// Settle returns when each failed write of this store has arrived, or never will. It gives their records new versions, so a
-// write that is still on its way fails its compare-and-swap.
+// Settle returns once each failed write of this store has either committed or can no longer commit. It gives the records of those
+// writes new versions, so that a write that is still in flight fails its compare-and-swap.
 func (s *Store) Settle(ctx context.Context) error {
 	if err := s.beginWriting(ctx); err != nil {
 		return err
 	}
 	defer s.endWriting()
 
-	for n := range s.doubted {
+	for n := range s.inDoubt {
 		if err := s.Blocks.Swap(ctx, keyOf(n), unchanged); err != nil {
 			return fmt.Errorf("settling a dead letter: %w", err)
 		}
-		delete(s.doubted, n)
+		delete(s.inDoubt, n)
 	}
 
 	return nil
 }
 
-// Fence returns when each letter of a silo that was removed before the call has arrived, or never will. That includes the
-// earlier incarnations of a silo. Nobody can ask those to Settle.
+// Fence returns once each letter written by a silo that was removed before the call has either committed or can no longer commit.
+// That includes the earlier incarnations of a silo. Removed silos cannot be asked to call Settle.
 //
-// Such a silo has lost its lease before the first record gets its new version. So it has either read the old version, which the
-// ledger refuses, or it finds in Keep that it has no lease.
+// Such a silo has lost its lease before the first record gets its new version. So either it has read the old version, and the
+// ledger refuses its write, or it finds in Keep that it has no lease.
 func (s *Store) Fence(ctx context.Context) error {
 	if err := s.Blocks.Swap(ctx, keyOf(0), unchanged); err != nil {
 		return fmt.Errorf("stopping the dead letters of removed silos: %w", err)
@@ -347,7 +348,7 @@ func (s *Store) Fence(ctx context.Context) error {
 	return nil
 }
 
-// unchanged is a change that only gives a record a new version.
+// unchanged is a change function that keeps a record's value, so that the write only gives the record a new version.
 func unchanged(stored []byte) ([]byte, error) {
 	if len(stored) == 0 {
 		return []byte(vacant), nil
@@ -366,17 +367,17 @@ func (s *Store) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// Keep stores a letter, and returns when it is durable. It does nothing if the letter is there already. After an error, such
-// as wire.ErrNoRoom, the caller still has the work.
+// Keep stores a letter, and returns once it is durable. It does nothing if the letter already exists. After an error, such as
+// wire.ErrNoRoom, the caller is still responsible for the work.
 func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
 	l := &letter{Letter: given, id: idOf(&given), givenUp: time.Now()}
 	return s.swap(ctx, func() (int, []byte, error) {
 		switch {
 		case s.byID[l.id] != nil:
 			return 0, nil, nil
-		case !s.Leased(): // Fence requires that this is asked after the versions were read
+		case !s.Leased(): // Fence relies on this check coming after the versions were read
 			return 0, nil, errNoLease
-		case !s.hasRoom(l.method()), l.Source == wire.FromTick && s.ticks[reminder{l.Grain, l.Method}] >= ticksPerGrain:
+		case !s.hasCapacity(l.method()), l.Source == wire.FromTick && s.ticks[reminder{l.Grain, l.Method}] >= ticksPerGrain:
 			return 0, nil, wire.ErrNoRoom
 		}
 
@@ -389,16 +390,17 @@ func (s *Store) Keep(ctx context.Context, given wire.Letter) error {
 	})
 }
 
-// Has says whether this silo's replica has the letter that Keep would store.
+// Has reports whether this silo's replica has the letter that Keep would store.
 func (s *Store) Has(l wire.Letter) bool {
-	s.lock()
+	s.lockAndRefresh()
 	defer s.mu.Unlock()
 	return len(s.byID) > 0 && s.byID[idOf(&l)] != nil
 }
 
-// Of returns the ids of letters in this silo's replica: the durable calls from or to some grains, and their ticks and events.
+// Of returns the ids of the letters in this silo's replica that involve the given grains. calls are the durable calls from or to
+// those grains, and others are their ticks and events.
 func (s *Store) Of(grains []wire.ID) (calls, others []string) {
-	s.lock()
+	s.lockAndRefresh()
 	all := maps.Clone(s.byID)
 	s.mu.Unlock()
 
@@ -409,10 +411,10 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	}
 
 	for id, l := range all {
-		switch to := slices.Contains(grains, l.Grain); {
-		case to && l.Source == wire.FromCall, l.wasKeptBy(keepers):
+		switch isTarget := slices.Contains(grains, l.Grain); {
+		case isTarget && l.Source == wire.FromCall, l.wasStoredBy(keepers):
 			calls = append(calls, id)
-		case to:
+		case isTarget:
 			others = append(others, id)
 		}
 	}
@@ -420,7 +422,7 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	return calls, others
 }
 
-// TakeBack removes the letter that Keep would store.
+// TakeBack removes the letter that Keep would store for l.
 func (s *Store) TakeBack(ctx context.Context, l wire.Letter) error {
 	return s.change(ctx, idOf(&l), func(letter) []byte { return []byte(vacant) })
 }
@@ -433,15 +435,15 @@ func (s *Store) List(ctx context.Context, q cluster.DeadLetterQuery) (cluster.De
 	}
 
 	selected := map[string]*letter{}
-	s.lock()
+	s.lockAndRefresh()
 
 	for _, r := range s.records {
 		if r.letter == nil || !r.letter.matches(&q) {
 			continue
 		}
 
-		if at := r.letter.cursor(); at > q.After {
-			selected[at] = r.letter
+		if cursor := r.letter.cursor(); cursor > q.After {
+			selected[cursor] = r.letter
 		}
 
 		page.Total++
@@ -449,28 +451,28 @@ func (s *Store) List(ctx context.Context, q cluster.DeadLetterQuery) (cluster.De
 	s.mu.Unlock()
 
 	if q.Limit <= 0 {
-		q.Limit = usualPage
+		q.Limit = defaultPageSize
 	}
 
-	order := slices.Sorted(maps.Keys(selected))
-	if limit := min(q.Limit, largestPage); len(order) > limit {
-		order, page.Next = order[:limit], order[limit-1]
+	cursors := slices.Sorted(maps.Keys(selected))
+	if limit := min(q.Limit, maxPageSize); len(cursors) > limit {
+		cursors, page.Next = cursors[:limit], cursors[limit-1]
 	}
 
-	for _, at := range order {
-		shown := selected[at].shown()
+	for _, cursor := range cursors {
+		entry := selected[cursor].toDeadLetter()
 		if q.ID != "" {
-			shown.Args = slices.Clone(selected[at].Args)
+			entry.Args = slices.Clone(selected[cursor].Args)
 		}
-		page.Letters = append(page.Letters, shown)
+		page.Letters = append(page.Letters, entry)
 	}
 
 	return page, nil
 }
 
-// Retry orders one more try of each letter, and returns the ids that no letter has.
+// Retry requests one more attempt for each letter, and returns the ids that match no letter.
 func (s *Store) Retry(ctx context.Context, ids []string) (missing []string, err error) {
-	return s.each(ctx, ids, func(l letter) []byte {
+	return s.changeEach(ctx, ids, func(l letter) []byte {
 		if l.retry != 0 {
 			return nil
 		}
@@ -479,19 +481,19 @@ func (s *Store) Retry(ctx context.Context, ids []string) (missing []string, err 
 	})
 }
 
-// Drop removes letters, and returns the ids that no letter has.
+// Drop removes letters, and returns the ids that match no letter.
 func (s *Store) Drop(ctx context.Context, ids []string) (missing []string, err error) {
-	return s.each(ctx, ids, func(letter) []byte { return []byte(vacant) })
+	return s.changeEach(ctx, ids, func(letter) []byte { return []byte(vacant) })
 }
 
-// each replaces letters by what change returns, unless that is nil. It begins with the oldest.
-func (s *Store) each(ctx context.Context, ids []string, change func(letter) []byte) (missing []string, err error) {
+// changeEach replaces each letter by the result of change, unless that result is nil. It begins with the oldest letter.
+func (s *Store) changeEach(ctx context.Context, ids []string, change func(letter) []byte) (missing []string, err error) {
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
 
 	found := map[string]string{}
-	s.lock()
+	s.lockAndRefresh()
 
 	for _, id := range ids {
 		if l := s.byID[id]; l != nil {
@@ -502,8 +504,8 @@ func (s *Store) each(ctx context.Context, ids []string, change func(letter) []by
 	}
 	s.mu.Unlock()
 
-	for _, at := range slices.Sorted(maps.Keys(found)) {
-		if err := s.change(ctx, found[at], change); err != nil {
+	for _, cursor := range slices.Sorted(maps.Keys(found)) {
+		if err := s.change(ctx, found[cursor], change); err != nil {
 			return missing, err
 		}
 	}
@@ -520,9 +522,9 @@ func (s *Store) change(ctx context.Context, id string, change func(letter) []byt
 	})
 }
 
-// Examine reports the letters.
+// Examine reports health warnings and metrics about the letters.
 func (s *Store) Examine(f *wire.Findings) {
-	s.noting.Report(f, wire.Trouble{
+	s.resultWrites.Report(f, wire.Trouble{
 		Area: wire.AreaDeadLetter,
 		Name: "retries",
 		What: "the result of a retry cannot be stored",
@@ -533,7 +535,7 @@ func (s *Store) Examine(f *wire.Findings) {
 		return
 	}
 
-	s.lock()
+	s.lockAndRefresh()
 	defer s.mu.Unlock()
 
 	oldest := map[method]*letter{}
@@ -558,7 +560,7 @@ func (s *Store) Examine(f *wire.Findings) {
 			Cause: l.Grain.String() + ": " + l.Error,
 		}
 
-		if !s.hasRoom(m) {
+		if !s.hasCapacity(m) {
 			t.What += ", and there is no room for more"
 		}
 

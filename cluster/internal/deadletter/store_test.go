@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // delaying keeps its first write back, and applies the others.
@@ -45,7 +45,7 @@ func (d *delaying) Swap(ctx context.Context, key commit.StateKey, change func([]
 func (d *delaying) decide(decision commit.Decision) error {
 	d.Apply(d.Pos()+1, commit.EncodeEntry(commit.Register{}, decision))
 	if version, _, _ := d.Get(decision.Writes[0].Key); version != decision.Attempt {
-		return host.ErrStale
+		return txnhost.ErrStale
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func TestALetterInDoubtIsSettled(t *testing.T) {
 
 		require.NoError(t, s.Settle(t.Context()))
 		if !arrivesBefore {
-			require.ErrorIs(t, ledger.decide(ledger.first), host.ErrStale)
+			require.ErrorIs(t, ledger.decide(ledger.first), txnhost.ErrStale)
 		}
 
 		require.Equal(t, arrivesBefore, s.Has(letter))
@@ -98,7 +98,7 @@ func TestARemovedSiloKeepsNoLetterAfterADeletion(t *testing.T) {
 
 		leased = false
 		require.NoError(t, other.DropEvents(t.Context(), late.Grain, 1))
-		require.ErrorIs(t, ledger.decide(ledger.first), host.ErrStale)
+		require.ErrorIs(t, ledger.decide(ledger.first), txnhost.ErrStale)
 		require.ErrorIs(t, removed.Keep(t.Context(), late), errNoLease)
 		require.NoError(t, errors.Join(removed.Stop(t.Context()), other.Stop(t.Context())))
 		require.False(t, other.Has(late))

@@ -14,58 +14,63 @@ import (
 // ErrClosed is the error of reading a view after Close.
 var ErrClosed = errors.New("this node is closed")
 
-// Sources is what views are computed from. Its methods are called from any goroutine.
+// Sources provides the variables from which views are computed. Its methods are called from any goroutine.
 type Sources interface {
 	// Held returns the keys of a kind that are held here; "" stands for a single variable.
 	Held(kind string) []string
 	Puller
 }
 
-// Puller has the changes of variables.
+// Puller provides the changes of variables.
 type Puller interface {
-	// Pull advances at, which is zero at first, and never waits. Either at.Novelties are the deltas since, or at.Reset is set and
-	// state replaces all that was known. No bytes stand for an empty state.
+	// Pull advances the position at, which is initially zero, and never waits. Afterwards either at.Novelties holds the deltas
+	// since the previous position, or at.Reset is set and state replaces everything that was known. An empty slice stands for an
+	// empty state.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, held bool)
 }
 
 // Families are Sources that can hold all keys of a family.
 type Families interface {
 	Sources
-	// Whole returns 0 unless all of a kind is held. It returns another number after each time that this was not so.
+	// Whole returns 0 unless all variables of a kind are held. Otherwise it returns a generation number, which changes after each
+	// period in which they were not all held.
 	Whole(kind string) uint64
 }
 
-// Node is the device. Its methods are called from any goroutine, from New on.
+// Node is the device. Its methods are called from any goroutine, as soon as New is called.
 type Node interface {
 	Sources
-	// Still calls use with sources that do not change meanwhile. So a view has all of a group of changes, or none.
+	// Still calls use with sources that do not change during the call, so that a view sees either all changes of a group or none.
 	// The node calls Host.VariableChanged under the lock that Still takes.
 	Still(use func(Puller))
-	// Ages returns another number whenever time alone may have changed what is held. Host.VariableChanged is not told of that.
+	// Ages returns a number that changes whenever the mere passing of time may have changed the held variables. The node does not
+	// call Host.VariableChanged for such changes.
 	Ages() uint64
-	// Read reads a variable, and holds it if the node is online. Offline, one that is not held gives Config.NotHeld.
+	// Read reads a variable, and holds it if the node is online. Offline, it returns Config.NotHeld for a variable that is not
+	// held.
 	Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
 	// Keys asks a silo for the keys of a family. Offline it fails with Config.NotHeld or session.ErrOffline.
 	Keys(ctx context.Context, family string) ([]string, error)
-	// Overlay applies an operation as wire.Engine.Mutate does, in a layer over the variable that is in memory only and never handed
-	// in. If that changes the variable, Overlay calls Host.VariableChanged once, before it returns.
+	// Overlay applies an operation as wire.Engine.Mutate does, but to an in-memory layer over the variable that is never pushed.
+	// If that changes the variable, Overlay calls Host.VariableChanged once, before it returns.
 	Overlay(id wire.ID, op []byte) error
-	// DropOverlay drops that layer.
+	// DropOverlay drops the layer that Overlay has created for a variable.
 	DropOverlay(id wire.ID)
-	// Settled says whether the node is online and no change waits.
+	// Settled reports whether the node is online and has no pending changes.
 	Settled() bool
 }
 
-// Config is what a Host works with. Only Failed may be missing.
+// Config holds the dependencies of a Host. Only Failed is optional.
 type Config struct {
 	Node Node
-	// Kinds contain record.Kind() if they contain a process.
+	// Kinds must contain record.Kind() if it contains a process.
 	Kinds map[string]wire.Kind
-	// Follow is that of the node's mirror.Copies, whose Changed calls Host.ViewChanged.
+	// Follow is the Follow method of the node's mirror.Copies, whose Changed callback calls Host.ViewChanged.
 	Follow func(ctx context.Context, node string) (wire.Followed, error)
 	// NotHeld is the error of reading what the node does not hold while it is offline.
 	NotHeld error
-	// Failed is told of each run that has failed or panicked, unless it only lacked something. It must not call Close.
+	// Failed is called for each run that has failed or panicked, unless the run was only missing an input. It must not call
+	// Close.
 	Failed func(process, key string, err error)
 }
 
@@ -75,15 +80,15 @@ type Host struct {
 	sources   Sources
 	families  Families // nil on a device
 	life      context.Context
-	end       context.CancelFunc
+	cancel    context.CancelFunc
 	scheduler *scheduler
 
 	mu       sync.Mutex
-	views    map[string]*view    // that have been read; nil for one that only silos can compute
+	views    map[string]*view    // the views that have been read; nil for a view that only silos can compute
 	bySource map[wire.ID][]*view // each list only grows
 
-	locals    map[string]*localView      // that have been read
-	listeners map[string][]func(wire.ID) // of the local views, by the kind of a source; called under mu
+	locals    map[string]*localView      // the local views that have been read
+	listeners map[string][]func(wire.ID) // the callbacks of the local views, by the kind of a source; called under mu
 }
 
 // New returns a host, and starts the processes for the keys that the node holds.
@@ -104,26 +109,26 @@ func New(c Config) (*Host, error) {
 		return nil, fmt.Errorf("derive: processes need %s: %w: add record.Kind() to Config.Kinds", record.Name, wire.ErrNoSuchKind)
 	}
 
-	h.life, h.end = context.WithCancel(context.Background())
+	h.life, h.cancel = context.WithCancel(context.Background())
 	h.scheduler.start()
 	return h, nil
 }
 
-// NewViews returns a host for a node without silos. It runs no processes. lacking returns the error of a view that the node
+// NewViews returns a host for a node without silos. It runs no processes. errorFor returns the error for a view that the node
 // cannot compute.
-func NewViews(of Families, kinds map[string]wire.Kind, lacking func(view string) error) *Host {
-	h := &Host{sources: of, families: of, scheduler: &scheduler{}, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
-	h.config = Config{Kinds: kinds, Follow: func(_ context.Context, view string) (wire.Followed, error) { return nil, lacking(view) }}
-	h.life, h.end = context.WithCancel(context.Background())
+func NewViews(families Families, kinds map[string]wire.Kind, errorFor func(view string) error) *Host {
+	h := &Host{sources: families, families: families, scheduler: &scheduler{}, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
+	h.config = Config{Kinds: kinds, Follow: func(_ context.Context, view string) (wire.Followed, error) { return nil, errorFor(view) }}
+	h.life, h.cancel = context.WithCancel(context.Background())
 	return h
 }
 
-// Follow is wire.Engine.Follow. A view that is computed here shows all writes that have returned on this device.
+// Follow implements wire.Engine.Follow. A view that is computed here reflects all writes that have returned on this device.
 func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if h.life.Err() != nil {
 		return nil, ErrClosed
 	}
-	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil && h.families == nil { // the device may lack the others
+	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil && h.families == nil { // the device may not have the view's other groups
 		return h.config.Follow(ctx, node)
 	}
 
@@ -149,7 +154,7 @@ func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	return v, nil
 }
 
-// viewOf returns nil for a view that this node could not compute whatever it held.
+// viewOf returns the view with the given name, or nil if this node could not compute it regardless of which variables it held.
 func (h *Host) viewOf(node string) (*view, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -175,23 +180,24 @@ func (h *Host) viewOf(node string) (*view, error) {
 	return v, nil
 }
 
-// Needs says whether a view or a process depends on a variable. The key that a process runs for does not count. It is quick,
+// Needs reports whether a view or a process depends on a variable. The key that a process runs for does not count. It is fast,
 // and does not call the node.
 func (h *Host) Needs(id wire.ID) bool {
 	h.mu.Lock()
-	source := len(h.bySource[id]) > 0
+	isSource := len(h.bySource[id]) > 0
 	h.mu.Unlock()
-	return source || h.scheduler.needs(id)
+	return isSource || h.scheduler.needs(id)
 }
 
-// VariableChanged says that a variable has changed, has become held or is gone. It is quick, and does not call the node.
+// VariableChanged notifies the host that a variable has changed, has become held or is gone. It is fast, and does not call the
+// node.
 func (h *Host) VariableChanged(id wire.ID) {
 	h.mu.Lock()
 	for _, changed := range h.listeners[id.Kind()] {
 		changed(id)
 	}
 
-	// A source is listed under its kind alone, also if it is a family.
+	// A source is listed under its kind alone, even if it is a family.
 	views := h.bySource[wire.NewID(id.Kind(), "")]
 	for _, v := range views {
 		if v.changed != nil {
@@ -209,7 +215,7 @@ func (h *Host) VariableChanged(id wire.ID) {
 	h.scheduler.variableChanged(id, names)
 }
 
-// HoldingChanged says that Families.Whole may have changed. It is quick, and does not call the node.
+// HoldingChanged notifies the host that Families.Whole may have changed. It is fast, and does not call the node.
 func (h *Host) HoldingChanged() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -221,7 +227,8 @@ func (h *Host) HoldingChanged() {
 	}
 }
 
-// ViewChanged says that the copy of a followed view has come, changed, failed or gone. It is quick, and does not call the node.
+// ViewChanged notifies the host that the copy of a followed view has arrived, changed, failed or been dropped. It is fast, and
+// does not call the node.
 func (h *Host) ViewChanged(node string) {
 	if view, group := wire.SplitGroup(node); group != nil {
 		h.scheduler.viewChanged(view)
@@ -243,12 +250,12 @@ func (h *Host) ViewChanged(node string) {
 	h.scheduler.viewChanged(node)
 }
 
-// SettledChanged says that Node.Settled may have changed. It is quick, and does not call the node.
+// SettledChanged notifies the host that Node.Settled may have changed. It is fast, and does not call the node.
 func (h *Host) SettledChanged() { h.scheduler.settledChanged() }
 
-// Close ends all watches of views that could be computed here, and waits for the run that is under way. Do not call it under the
-// node's lock. Overlays stay as they are.
+// Close ends all watches of views that could be computed here, and waits for the run in progress. Do not call it under the node's
+// lock. Overlays are left unchanged.
 func (h *Host) Close() {
-	h.end()
+	h.cancel()
 	h.scheduler.work.Wait()
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file records what each job has read, and turns a change of a variable or a view into runs of the jobs that depend on
-// it. A changed variable queues its readers. A changed view marks them dirty, and they run in the next round. The Host's
-// callbacks come here on any goroutine, and scheduler.mu guards all of it. scheduler.go makes the runs.
+// This file records what each job has read, and turns a change of a variable or a view into runs of the jobs that depend on it. A
+// changed variable queues its readers. A changed view marks its readers dirty, and they run in the next round. The Host's
+// callbacks call this code from any goroutine, and scheduler.mu guards all its state. scheduler.go executes the runs.
 
-// ErrRestless is what Config.Failed is told when the writes of processes keep starting more runs. The process then waits for a
-// change that no process has made.
+// ErrRestless is passed to Config.Failed when the writes of processes keep triggering more runs. The process then waits for a
+// change that was not made by a process.
 var ErrRestless = errors.New("its writes keep starting more runs. Make each process write the same when it runs again")
 
-// maxDepth is how many runs may follow from one change, each started by the writes of the one before.
+// maxDepth is how many runs may follow from one change, each triggered by the writes of the previous run.
 const maxDepth = 100
 
 // process is one process on this device.
@@ -24,10 +24,10 @@ type process struct {
 	kind *wire.ProcessKind
 	jobs map[string]*job
 
-	dirty     map[*job]struct{} // wait for a round
-	lastRound time.Time         // when the last run of a round has ended
-	shared    map[string]*shared
-	renewed   time.Time // when shared values were last dropped
+	dirty           map[*job]struct{} // the jobs that wait for a round
+	lastRound       time.Time         // when the last run of a round ended
+	shared          map[string]*sharedValue
+	sharedDroppedAt time.Time // when shared values were last dropped
 }
 
 // job is one key of a process. scheduler.mu guards it.
@@ -37,22 +37,22 @@ type job struct {
 
 	queued  bool
 	inRound bool
-	depth   int  // of the next run: how many runs have led to it; 0 if something else has
+	depth   int  // of the next run: the length of the chain of runs that triggered it; 0 if something else did
 	stale   bool // the overlays may lack what a run would write now
 
-	lacking  bool      // its last run has failed because something was not held or was denied
-	failures int       // in a row
-	resting  time.Time // no run begins before
+	missingInput bool      // the last run failed because something was not held or was denied
+	failures     int       // consecutive failures
+	retryAt      time.Time // no run begins before this time
 
-	reads  map[dependency]bool         // true: it matters also while the node is settled
-	wrote  map[wire.ID]uint64          // a hash of the operations of the last run
-	output map[wire.ID]map[string]bool // its additions to the silos' record: true for written, false for doubtful
+	reads       map[dependency]bool         // true if a change triggers a run even while the node is settled
+	writeHashes map[wire.ID]uint64          // for each variable, a hash of the last run's operations
+	output      map[wire.ID]map[string]bool // the job's additions to the silos' record: true for written elements, false for doubtful ones (see turn.Outputs)
 }
 
-// dependency is something that a run has read: a variable, or by its kind alone a view or the keys of a family.
+// dependency is something that a run has read: a variable, a view, or the keys of a family. For the last two, id has only a kind.
 type dependency struct {
 	id   wire.ID
-	what uint8
+	kind uint8
 }
 
 const (
@@ -63,24 +63,24 @@ const (
 
 func viewDependency(node string) dependency { return dependency{wire.NewID(node, ""), onView} }
 
-// shared is a value that the runs of a process share.
-type shared struct {
-	done    chan struct{} // closed when value and err are there
+// sharedValue is a value that the runs of a process share.
+type sharedValue struct {
+	done    chan struct{} // closed when value and err are set
 	value   any
 	err     error
 	views   map[string]struct{}
 	changed bool // one of the views has changed since it was read
 }
 
-// add puts a job into a set of those that will run.
-func (j *job) add(to map[*job]struct{}, depth int) {
-	j.caused(depth)
-	to[j] = struct{}{}
+// addTo adds the job to a set of jobs that are waiting to run.
+func (j *job) addTo(set map[*job]struct{}, depth int) {
+	j.noteTrigger(depth)
+	set[j] = struct{}{}
 }
 
-// caused notes a reason for the next run, with its depth. The first reason sets the depth. Among several, 0 wins, because
-// then the run is no mere echo of other runs. Otherwise the greatest wins.
-func (j *job) caused(depth int) {
+// noteTrigger records the depth of a trigger for the next run. The first trigger sets the depth. Among several triggers, depth 0
+// wins, because the run is then not caused only by other runs. Otherwise the greatest depth wins.
+func (j *job) noteTrigger(depth int) {
 	if _, dirty := j.p.dirty[j]; !j.queued && !dirty || depth == 0 {
 		j.depth = depth
 	} else if j.depth > 0 {
@@ -88,17 +88,17 @@ func (j *job) caused(depth int) {
 	}
 }
 
-// renew drops the shared values that are out of date.
-func (p *process) renew(now time.Time) {
+// dropStaleShared drops the shared values that are out of date.
+func (p *process) dropStaleShared(now time.Time) {
 	for name, v := range p.shared {
 		if v.changed {
 			delete(p.shared, name)
-			p.renewed = now
+			p.sharedDroppedAt = now
 		}
 	}
 }
 
-// depend notes that j reads something. always is as in job.reads.
+// depend records that j reads d. always has the same meaning as the values of job.reads.
 func (s *scheduler) depend(j *job, d dependency, always bool) {
 	j.reads[d] = j.reads[d] || always
 	if s.readers[d] == nil {
@@ -131,30 +131,31 @@ func (s *scheduler) needs(id wire.ID) bool {
 	return false
 }
 
-// variableChanged takes a change of a variable, which may change these views, too. The change that the present run is just
-// making is held back until the run ends: see echo.
+// variableChanged handles a change of a variable, which may also change the given views. A change that the current run is making
+// is deferred until the run ends: see propagateWrites.
 func (s *scheduler) variableChanged(id wire.ID, views []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	t := s.running
-	// t.writes is the variable that the present run is writing, and t.heard says that the node has reported that write.
-	if t == nil || t.writes != id {
-		s.changed(id, views, 0)
-	} else if t.heard {
-		// Only one of the changes is the run's own, and nobody knows which.
-		s.changed(id, views, t.depth+1)
+	// t.currentWrite is the variable that the current run is writing. t.writeReported is true if the node has already reported
+	// that write.
+	if t == nil || t.currentWrite != id {
+		s.triggerReaders(id, views, 0)
+	} else if t.writeReported {
+		// Only one of the changes is the run's own, and there is no way to tell which.
+		s.triggerReaders(id, views, t.depth+1)
 	} else {
-		t.heard = true
-		t.echoes[id] = views
-		s.outdate(views)
+		t.writeReported = true
+		t.changedVariables[id] = views
+		s.invalidateShared(views)
 	}
 }
 
-// changed starts the runs that a change of a variable calls for.
-func (s *scheduler) changed(id wire.ID, views []string, depth int) {
-	if _, ours := s.of[id.Kind()]; ours {
-		s.unsure[id] = struct{}{}
+// triggerReaders schedules the runs that a change of a variable requires.
+func (s *scheduler) triggerReaders(id wire.ID, views []string, depth int) {
+	if _, hasProcesses := s.byFamily[id.Kind()]; hasProcesses {
+		s.keysToCheck[id] = struct{}{}
 		s.wake()
 	}
 
@@ -162,32 +163,32 @@ func (s *scheduler) changed(id wire.ID, views []string, depth int) {
 		for j := range s.readers[d] {
 			// The job runs again even while the node is settled if the variable is a real input, if the job may have waited
 			// for it, or if the job is running and may have read the old state.
-			if j.reads[d] || j.lacking || s.running != nil && s.running.job == j {
+			if j.reads[d] || j.missingInput || s.running != nil && s.running.job == j {
 				s.enqueue(j, depth)
 			} else {
-				j.add(s.optional, depth)
+				j.addTo(s.optional, depth)
 				s.wake()
 			}
 		}
 	}
 
 	for _, node := range views {
-		s.viewChangedAt(node, depth)
+		s.triggerViewReaders(node, depth)
 	}
 }
 
 func (s *scheduler) viewChanged(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.viewChangedAt(node, 0)
+	s.triggerViewReaders(node, 0)
 }
 
-// viewChangedAt leaves the readers of a view for the next round. A lacking job is queued at once, because it may have waited
-// for this view.
-func (s *scheduler) viewChangedAt(node string, depth int) {
-	s.outdate([]string{node})
+// triggerViewReaders schedules the readers of a view for the next round. A job with missing input is queued immediately, because
+// it may have been waiting for this view.
+func (s *scheduler) triggerViewReaders(node string, depth int) {
+	s.invalidateShared([]string{node})
 	for j := range s.readers[viewDependency(node)] {
-		if j.lacking {
+		if j.missingInput {
 			s.enqueue(j, depth)
 			continue
 		}
@@ -196,12 +197,12 @@ func (s *scheduler) viewChangedAt(node string, depth int) {
 			s.wake()
 		}
 
-		j.add(j.p.dirty, depth)
+		j.addTo(j.p.dirty, depth)
 	}
 }
 
-// outdate marks the shared values that were made of these views.
-func (s *scheduler) outdate(views []string) {
+// invalidateShared marks the shared values that were computed from these views as out of date.
+func (s *scheduler) invalidateShared(views []string) {
 	for _, node := range views {
 		for _, p := range s.processes {
 			for _, v := range p.shared {

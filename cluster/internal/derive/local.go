@@ -14,12 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has local views, which a device computes from whatever it holds. The node reports each changed variable under
-// its own lock, and the view only notes that. The next reader, or a timer, pulls those variables and runs the network
-// (network.go).
+// This file implements local views, which a device computes from whatever it holds. The node reports each changed variable under
+// its own lock, and the view only records the variable's id. The next reader, or a timer, pulls those variables and runs the
+// network (network.go).
 
-// FollowLocal is wire.Engine.Follow for a view over the variables that the device holds now. All others count as empty. It never
-// waits, and asks no silo.
+// FollowLocal is like wire.Engine.Follow, but computes the view from the variables that the device currently holds. All other
+// variables count as empty. It never waits, and does not contact a silo.
 func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, error) {
 	name, key := wire.SplitGroup(wire.Following(ctx, node))
 	v, err := h.localViewOf(name)
@@ -34,7 +34,7 @@ func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, err
 		return nil, err
 	}
 	if q := wire.QueryOf(ctx); q != nil {
-		return nil, v.plan.named(v.network.page(q))
+		return nil, v.plan.wrapError(v.network.page(q))
 	}
 
 	if key != nil && v.byKey == nil {
@@ -86,24 +86,25 @@ func (h *Host) localViewOf(node string) (*localView, error) {
 	return v, nil
 }
 
-// whyNotLocal explains a view that has no plan.
+// whyNotLocal returns an error that explains why a view has no plan.
 func whyNotLocal(kinds map[string]wire.Kind, node string) error {
 	graph := follow.GraphOf(kinds, node)
 	if graph == nil {
 		return fmt.Errorf("view %s: %w: add the Shared() of all packages that it is computed from to Config.Grains", node, wire.ErrNoSuchKind)
 	}
 
-	what := "a source that is no variable"
+	obstacle := "a source that is not a variable"
 	for _, n := range graph.Nodes() {
 		if k := kinds[n.Name].Node(); k != nil && k.Index != nil {
-			what = n.Name + ", an index of grains"
+			obstacle = n.Name + ", an index of grains"
 		}
 	}
 
-	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", node, what, wire.ErrUnsupported)
+	return fmt.Errorf("view %s reads %s, so a device cannot compute it. Read it from the silos: %w", node, obstacle, wire.ErrUnsupported)
 }
 
-// catchUpTime is how long a local view that nobody reads may lag. So what the device has released leaves the view's memory too.
+// catchUpTime is how long a local view without readers may lag. Catching up also frees the view's memory for the variables that
+// the device has released.
 const catchUpTime = time.Minute
 
 // localView is a view over what the device holds. It pulls only the variables that have changed.
@@ -113,31 +114,31 @@ type localView struct {
 	plan     *plan
 	watchers follow.Watchers
 
-	// Host.mu guards these.
-	changed map[wire.ID]struct{} // the variables that the network has not pulled yet
-	timed   bool                 // catchUp will run
+	// Host.mu guards these fields.
+	changed  map[wire.ID]struct{} // the variables that the network has not pulled yet
+	timerSet bool                 // catchUp is scheduled
 
-	mu       sync.Mutex
-	network  *network // nil at first, and after a source has failed
-	ages     uint64   // Node.Ages at the last pull
-	all      wire.Materialized
-	byKey    map[string]wire.Materialized // the same entries, by their encoded key; nil until somebody reads one key
-	frontier wire.Frontier
+	mu         sync.Mutex
+	network    *network // nil initially, and after a source has failed
+	ageVersion uint64   // Node.Ages at the last pull
+	all        wire.Materialized
+	byKey      map[string]wire.Materialized // the same entries, by their encoded key; nil until a single key is first read
+	frontier   wire.Frontier
 }
 
 // variableChanged is called under Host.mu.
 func (v *localView) variableChanged(id wire.ID) {
 	v.changed[id] = struct{}{}
 	v.watchers.Wake()
-	if !v.timed {
-		v.timed = true
+	if !v.timerSet {
+		v.timerSet = true
 		time.AfterFunc(catchUpTime, v.catchUp)
 	}
 }
 
 func (v *localView) catchUp() {
 	v.host.mu.Lock()
-	v.timed = false
+	v.timerSet = false
 	v.host.mu.Unlock()
 	_ = v.refresh() // the next reader gets the error
 }
@@ -157,12 +158,12 @@ func (v *localView) compute() error {
 	batches, err := v.pull()
 	if err != nil {
 		v.network = nil
-		return v.plan.named(err)
+		return v.plan.wrapError(err)
 	}
 
 	change, whole, err := v.network.run(batches)
 	if err != nil || len(change) == 0 && !whole {
-		return v.plan.named(err)
+		return v.plan.wrapError(err)
 	}
 
 	var born, died any
@@ -175,7 +176,7 @@ func (v *localView) compute() error {
 
 	if err != nil {
 		v.network = nil
-		return v.plan.named(err)
+		return v.plan.wrapError(err)
 	}
 
 	v.frontier.Number++
@@ -183,27 +184,28 @@ func (v *localView) compute() error {
 	return v.index(born, died)
 }
 
-// pull returns a batch for each source. All are of one moment, so they have all of a group of changes, or none.
+// pull returns a batch for each source. All batches reflect the same moment, so they contain either all changes of a group or
+// none.
 func (v *localView) pull() (batches [][]byte, err error) {
 	node := v.host.config.Node
 	var ids []wire.ID
 
-	// A new network pulls all that is held. So does one whose variables may have expired, which the node does not report. It
-	// also pulls those that it has had before (s.at), to find which are gone.
-	if ages := node.Ages(); v.network == nil || ages != v.ages {
-		v.ages = ages
+	// A new network pulls all held variables. So does a network whose variables may have expired, because the node does not
+	// report expiry. It also pulls the variables that it had before (s.tails), to find out which are gone.
+	if ageVersion := node.Ages(); v.network == nil || ageVersion != v.ageVersion {
+		v.ageVersion = ageVersion
 		if v.network == nil {
 			v.network = newNetwork(v.plan, v.host.config.Kinds)
 		}
 
 		for _, s := range v.network.sources {
-			for _, key := range slices.AppendSeq(node.Held(s.id.Kind()), maps.Keys(s.at)) {
+			for _, key := range slices.AppendSeq(node.Held(s.id.Kind()), maps.Keys(s.tails)) {
 				ids = append(ids, wire.NewID(s.id.Kind(), key))
 			}
 		}
 	}
 
-	node.Still(func(from Puller) {
+	node.Still(func(puller Puller) {
 		// The node reports changes under its lock, so none is missing here.
 		v.host.mu.Lock()
 		if len(v.changed) > 0 {
@@ -214,7 +216,7 @@ func (v *localView) pull() (batches [][]byte, err error) {
 
 		batches = make([][]byte, len(v.network.sources))
 		for i, s := range v.network.sources {
-			batches[i], err = s.pullHeld(from, ids)
+			batches[i], err = s.pullHeld(puller, ids)
 			if err != nil {
 				return
 			}
@@ -224,35 +226,36 @@ func (v *localView) pull() (batches [][]byte, err error) {
 	return batches, err
 }
 
-// pullHeld returns the change of the source's variables among ids. A variable that is not held any more becomes empty.
-func (s *source) pullHeld(from Puller, ids []wire.ID) ([]byte, error) {
+// pullHeld returns the combined change of those variables in ids that belong to the source. A variable that is no longer held
+// becomes empty.
+func (s *source) pullHeld(puller Puller, ids []wire.ID) ([]byte, error) {
 	var all [][]byte
 	for _, id := range ids {
 		if id.Kind() != s.id.Kind() {
 			continue
 		}
 
-		batches, held, err := s.pull(from, id, nil)
+		batches, held, err := s.pull(puller, id, nil)
 		if held && err == nil {
 			all = append(all, batches...)
 			continue
 		}
 
-		delete(s.at, id.Key())
+		delete(s.tails, id.Key())
 
-		// If even an empty state is refused, the key is none of the family's type. Silos leave such a variable out too.
-		gone, refused := s.feed.Replace(id.Key(), s.lattice.New().State())
-		if err != nil && refused == nil {
+		// If even an empty state is refused, the key is not valid for the family's key type. Silos omit such a variable too.
+		removal, replaceErr := s.feed.Replace(id.Key(), s.lattice.New().State())
+		if err != nil && replaceErr == nil {
 			return nil, fmt.Errorf("source %s: %w", id, err)
 		}
 
-		all = append(all, gone)
+		all = append(all, removal)
 	}
 
 	return follow.Sum(all)
 }
 
-// index applies a change of the view to byKey, if that is kept.
+// index applies a change of the view to byKey, if byKey is in use.
 func (v *localView) index(born, died any) error {
 	if v.byKey == nil {
 		return nil
@@ -273,7 +276,7 @@ func (v *localView) index(born, died any) error {
 
 		if _, _, err := rows.Apply(flow.AppendBatch(nil, items, follow.Opaque)); err != nil {
 			v.byKey = nil
-			return v.plan.named(err)
+			return v.plan.wrapError(err)
 		}
 
 		if rows.Typed().(*flow.Materialized[any]).Len() == 0 {
@@ -290,7 +293,7 @@ type localRows struct {
 	key []byte // nil for all rows
 }
 
-// copy returns the rows, and perhaps those of other keys. The caller holds mu.
+// copy returns a copy that contains the selected rows, and possibly the rows of other keys. The caller holds mu.
 func (r localRows) copy() wire.Materialized {
 	if r.key == nil || r.byKey == nil {
 		return r.all
@@ -309,18 +312,18 @@ func (r localRows) Use(use func(materialized any)) {
 	use(r.copy().Typed())
 }
 
-// Frontier implements wire.Followed. It cannot be compared with those of other nodes.
+// Frontier implements wire.Followed. The result cannot be compared with the frontiers of other nodes.
 func (r localRows) Frontier() wire.Frontier {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.frontier
 }
 
-// Watch implements wire.Followed. After the first change it tells those of all keys.
+// Watch implements wire.Followed. After the initial rows, it reports the changes of all keys.
 func (r localRows) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
 	r.mu.Lock()
-	first := r.copy().All()
+	initial := r.copy().All()
 	w := r.watchers.Add()
 	r.mu.Unlock()
-	return w.Run(ctx, first, r.host.life.Done(), r.refresh, changed)
+	return w.Run(ctx, initial, r.host.life.Done(), r.refresh, changed)
 }

@@ -13,20 +13,19 @@ import (
 // of each source variable, and has a feed turn them into a batch of added and removed elements. run pushes those batches
 // through the operators, and returns the change of the view.
 //
-// There are two sorts of failures. After an error of pull, a feed may have missed a delta, so the caller drops the whole
-// network. After an error of run the feeds are intact. So run drops only the operators, and later builds them again from the
-// feeds.
+// There are two kinds of failures. After an error of pull, a feed may have missed a delta, so the caller drops the whole network.
+// After an error of run the feeds are intact. So run drops only the operators, and later rebuilds them from the feeds.
 
-// plan is how a device computes a view.
+// plan describes how a device computes a view.
 type plan struct {
-	graph   *flow.Graph // the view and all that is before it
+	graph   *flow.Graph // the view and everything upstream of it
 	node    flow.NodeInfo
 	sources []wire.ID
 }
 
-// planOf returns nil if the view cannot be computed here: a source is an index, or is a family while families is false, or
-// kinds lack a part of the graph. Each source also needs a flow.ReplacingFeed, because a pull may replace a state and not
-// only add to it.
+// planOf returns nil if the view cannot be computed here: a source is an index, or is a family while families is false, or kinds
+// lacks a part of the graph. Each source also needs a flow.ReplacingFeed, because a pull may replace a state and not only add to
+// it.
 func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	p := &plan{graph: follow.GraphOf(kinds, node)}
 	if p.graph == nil {
@@ -53,7 +52,7 @@ func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	return p
 }
 
-func (p *plan) named(err error) error {
+func (p *plan) wrapError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -64,19 +63,19 @@ func (p *plan) named(err error) error {
 type network struct {
 	plan    *plan
 	sources []*source
-	running *flow.Network // nil at first, and after a failure
+	running *flow.Network // nil initially, and after a failure
 	failure error
 }
 
 // source is one input of a network: a single variable, or all held variables of a family.
 type source struct {
-	id      wire.ID
-	lattice wire.Lattice
-	feed    flow.ReplacingFeed
-	family  bool
-	whole   uint64                // of a family: Families.Whole at begin. Another number means that a part was not held since
-	at      map[string]*wire.Tail // by key: how far the feed has got in each variable's novelties
-	number  uint64                // of the last batch
+	id          wire.ID
+	lattice     wire.Lattice
+	feed        flow.ReplacingFeed
+	family      bool
+	generation  uint64                // for a family: Families.Whole at the time of begin. A different number means that some variable has not been held since
+	tails       map[string]*wire.Tail // by key: the feed's position in each variable's novelties
+	batchNumber uint64                // the number of the last batch
 }
 
 func newNetwork(p *plan, kinds map[string]wire.Kind) *network {
@@ -86,7 +85,7 @@ func newNetwork(p *plan, kinds map[string]wire.Kind) *network {
 		n.sources = append(n.sources, &source{
 			id:      id,
 			family:  v.Family,
-			at:      map[string]*wire.Tail{},
+			tails:   map[string]*wire.Tail{},
 			lattice: v.Lattice,
 			feed:    v.NewFeed().(flow.ReplacingFeed),
 		})
@@ -95,7 +94,7 @@ func newNetwork(p *plan, kinds map[string]wire.Kind) *network {
 	return n
 }
 
-// begin says whether all sources are held, and returns the variables of those that are families.
+// begin reports whether all sources are held, and returns the members of the sources that are families.
 func (n *network) begin(h *Host) (members []wire.ID, held bool) {
 	for _, s := range n.sources {
 		kind := s.id.Kind()
@@ -106,8 +105,8 @@ func (n *network) begin(h *Host) (members []wire.ID, held bool) {
 			continue
 		}
 
-		s.whole = h.families.Whole(kind)
-		if s.whole == 0 {
+		s.generation = h.families.Whole(kind)
+		if s.generation == 0 {
 			return nil, false
 		}
 
@@ -119,10 +118,10 @@ func (n *network) begin(h *Host) (members []wire.ID, held bool) {
 	return members, true
 }
 
-// interrupted says whether the node has let go of a part of a family since begin.
+// interrupted reports whether the node has released part of a family since begin.
 func (n *network) interrupted(f Families) bool {
 	for _, s := range n.sources {
-		if s.family && f.Whole(s.id.Kind()) != s.whole {
+		if s.family && f.Whole(s.id.Kind()) != s.generation {
 			return true
 		}
 	}
@@ -130,9 +129,9 @@ func (n *network) interrupted(f Families) bool {
 	return false
 }
 
-// pull feeds the sources what is new, and returns a batch for each. Of families it looks only at the changed variables. After an
-// error, or if a source is not held, the network is of no use any more.
-func (n *network) pull(from Puller, changed []wire.ID) (batches [][]byte, held bool, err error) {
+// pull feeds the new deltas to the sources, and returns a batch for each source. In families it looks only at the changed
+// variables. After an error, or if a source is not held, the network must be discarded.
+func (n *network) pull(puller Puller, changed []wire.ID) (batches [][]byte, held bool, err error) {
 	for _, s := range n.sources {
 		ids := changed
 		if !s.family {
@@ -145,7 +144,7 @@ func (n *network) pull(from Puller, changed []wire.ID) (batches [][]byte, held b
 				continue
 			}
 
-			parts, held, err = s.pull(from, id, parts)
+			parts, held, err = s.pull(puller, id, parts)
 			if err != nil {
 				return nil, true, fmt.Errorf("source %s: %w", id, err)
 			} else if !held {
@@ -165,18 +164,18 @@ func (n *network) pull(from Puller, changed []wire.ID) (batches [][]byte, held b
 }
 
 // pull appends the changes of one variable to batches.
-func (s *source) pull(from Puller, id wire.ID, batches [][]byte) (_ [][]byte, held bool, err error) {
-	at := s.at[id.Key()]
-	if at == nil {
-		at = &wire.Tail{}
-		s.at[id.Key()] = at
+func (s *source) pull(puller Puller, id wire.ID, batches [][]byte) (_ [][]byte, held bool, err error) {
+	tail := s.tails[id.Key()]
+	if tail == nil {
+		tail = &wire.Tail{}
+		s.tails[id.Key()] = tail
 	}
 
-	state, held := from.Pull(id, at)
-	novelties := at.Novelties
-	reset := at.Reset
-	at.Novelties = nil
-	at.Reset = false
+	state, held := puller.Pull(id, tail)
+	novelties := tail.Novelties
+	reset := tail.Reset
+	tail.Novelties = nil
+	tail.Reset = false
 
 	if !held {
 		return nil, false, nil
@@ -201,8 +200,8 @@ func (s *source) pull(from Puller, id wire.ID, batches [][]byte) (_ [][]byte, he
 	return batches, true, nil
 }
 
-// run gives the operators the batches of pull, and returns the change of the view. If whole, that is all of the view instead.
-// After a failure, the operators start again from the feeds when a source has changed.
+// run passes the batches from pull to the operators, and returns the change of the view. If whole is true, change is the entire
+// view instead. After a failure, the operators are rebuilt from the feeds as soon as a source has changed.
 func (n *network) run(batches [][]byte) (change []byte, whole bool, err error) {
 	if !slices.ContainsFunc(batches, func(b []byte) bool { return len(b) > 0 }) && (n.running != nil || n.failure != nil) {
 		return nil, false, n.failure
@@ -227,9 +226,9 @@ func (n *network) run(batches [][]byte) (change []byte, whole bool, err error) {
 		}
 
 		for i, s := range n.sources {
-			// New operators need all elements. The first pull has them. After a failure the feed's snapshot has them, with
-			// the changes of this pull. Without a limit (0), a snapshot is one batch.
-			s.number = 0
+			// New operators need all elements. The first pull returns them. After a failure they come from the feed's snapshot,
+			// which includes the changes of this pull. Without a limit (0), a snapshot is a single batch.
+			s.batchNumber = 0
 			if n.failure != nil {
 				batches[i] = slices.Concat(slices.Collect(s.feed.Snapshot(0))...)
 			}
@@ -246,8 +245,8 @@ func (n *network) push(batches [][]byte) ([]byte, error) {
 			continue
 		}
 
-		s.number++
-		if err := n.running.Push(s.id.Kind(), s.number, batches[i]); err != nil {
+		s.batchNumber++
+		if err := n.running.Push(s.id.Kind(), s.batchNumber, batches[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -267,7 +266,7 @@ func (n *network) push(batches [][]byte) ([]byte, error) {
 	return follow.Sum(changes)
 }
 
-// page answers a query. The network is running.
+// page answers a query. The network must be running.
 func (n *network) page(q *wire.Query) (err error) {
 	defer func() {
 		if p := recover(); p != nil {

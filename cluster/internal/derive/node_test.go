@@ -56,7 +56,7 @@ type kept struct {
 	novelties   [][]byte
 }
 
-// inNode runs a test on a node that is offline and holds nothing, in a time that passes at once.
+// inNode runs a test on a node that is offline and holds nothing, on a simulated clock.
 func inNode(t *testing.T, kinds []wire.Kind, test func(n *node)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

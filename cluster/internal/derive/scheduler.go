@@ -14,20 +14,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the goroutine that runs a device's processes (serve). It gives each held key of a family its jobs, picks the
-// next job (next), runs it with a turn (turn.go), and takes the result (ended). While the node is settled, runs are dry and
-// overlays expire. While it is not, runs write to overlays, and rounds rerun the jobs whose views have changed. job.go
-// queues jobs after changes.
+// This file implements the goroutine that runs a device's processes (serve). It creates the jobs for each held key of a family,
+// picks the next job (next), runs it with a turn (turn.go), and handles the result (finishRun). While the node is settled, runs
+// are dry runs and overlays expire. While it is not, runs write to overlays, and rounds rerun the jobs whose views have changed.
+// job.go queues jobs after changes.
 
 const (
-	// grace is for how long an overlay outlives the changes that it was computed from. The silos' result arrives meanwhile.
-	grace = 2 * time.Second
-	// roundsAfter is for how long a node must be unsettled before rounds begin. Online, each write unsettles it for a moment.
-	roundsAfter = time.Second
-	// runTime bounds the context of a run.
-	runTime = time.Minute
-	// The pauses after failures.
-	firstPause, longestPause = 10 * time.Millisecond, 30 * time.Second
+	// overlayGracePeriod is how long an overlay outlives the changes that it was computed from. The silos' result arrives
+	// meanwhile.
+	overlayGracePeriod = 2 * time.Second
+	// roundsDelay is how long a node must be unsettled before rounds begin. Online, each write unsettles it for a moment.
+	roundsDelay = time.Second
+	// runTimeout is the timeout of a run's context.
+	runTimeout = time.Minute
+	// The bounds of the exponential backoff after failures.
+	initialBackoff, maxBackoff = 10 * time.Millisecond, 30 * time.Second
 )
 
 // scheduler runs the processes of a device, one run at a time.
@@ -35,37 +36,37 @@ type scheduler struct {
 	host      *Host
 	node      Node
 	processes []*process
-	of        map[string][]*process // by family
+	byFamily  map[string][]*process // the processes that run for each key of a family
 	work      sync.WaitGroup
-	woken     chan struct{} // one: that there is something to do is enough
+	woken     chan struct{} // capacity 1: a single pending signal is enough
 	writing   sync.Mutex    // held during Node.Overlay
 
-	keys map[wire.ID]*wire.Tail // that have jobs; only the goroutine uses them
+	keys map[wire.ID]*wire.Tail // the keys that have jobs; used only by the serve goroutine
 
-	mu       sync.Mutex
-	settled  bool                 // as the goroutine has last seen it
-	since    time.Time            // when that began
-	caughtUp bool                 // stale jobs have been put into a round since
-	flipped  bool                 // SettledChanged was called
-	unsure   map[wire.ID]struct{} // keys that may have come or gone
-	queue    []*job
-	optional map[*job]struct{} // run only if the node is not settled: what has changed is their own output
-	paused   map[*job]struct{} // run when their rest is over
-	running  *turn
-	readers  map[dependency]map[*job]struct{}
-	overlays map[wire.ID]*overlay
+	mu               sync.Mutex
+	settled          bool                 // Node.Settled, as the serve goroutine last saw it
+	settledChangedAt time.Time            // when setSettled was last called
+	staleScheduled   bool                 // the stale jobs have been added to a round since settledChangedAt
+	settledNotified  bool                 // SettledChanged was called
+	keysToCheck      map[wire.ID]struct{} // keys that may have become held or been released
+	queue            []*job
+	optional         map[*job]struct{} // jobs that run only if the node is not settled, because only their own output has changed
+	paused           map[*job]struct{} // jobs that run when their backoff has elapsed
+	running          *turn
+	readers          map[dependency]map[*job]struct{}
+	overlays         map[wire.ID]*overlay
 }
 
 // overlay is a variable that runs have written.
 type overlay struct {
-	writers map[*job]struct{}
-	until   time.Time // zero before the node has settled
+	writers   map[*job]struct{}
+	expiresAt time.Time // zero before the node has settled
 }
 
 func newScheduler(h *Host) *scheduler {
 	s := &scheduler{
-		host: h, node: h.config.Node, of: map[string][]*process{}, woken: make(chan struct{}, 1), keys: map[wire.ID]*wire.Tail{},
-		unsure: map[wire.ID]struct{}{}, optional: map[*job]struct{}{}, paused: map[*job]struct{}{},
+		host: h, node: h.config.Node, byFamily: map[string][]*process{}, woken: make(chan struct{}, 1), keys: map[wire.ID]*wire.Tail{},
+		keysToCheck: map[wire.ID]struct{}{}, optional: map[*job]struct{}{}, paused: map[*job]struct{}{},
 		readers: map[dependency]map[*job]struct{}{}, overlays: map[wire.ID]*overlay{},
 	}
 
@@ -76,10 +77,10 @@ func newScheduler(h *Host) *scheduler {
 			continue
 		}
 
-		p := &process{name: name, kind: kind, jobs: map[string]*job{}, dirty: map[*job]struct{}{}, shared: map[string]*shared{}}
+		p := &process{name: name, kind: kind, jobs: map[string]*job{}, dirty: map[*job]struct{}{}, shared: map[string]*sharedValue{}}
 		s.processes = append(s.processes, p)
 		if kind.Of != "" {
-			s.of[kind.Of] = append(s.of[kind.Of], p)
+			s.byFamily[kind.Of] = append(s.byFamily[kind.Of], p)
 		}
 	}
 
@@ -94,10 +95,10 @@ func (s *scheduler) start() {
 
 // RunProcesses implements wire.ProcessScheduler. A direct call would link the scheduler into programs without processes.
 func (s *scheduler) RunProcesses() {
-	s.since = time.Now()
+	s.settledChangedAt = time.Now()
 	for _, p := range s.processes {
 		if p.kind.Of == "" {
-			s.runFor(p, "")
+			s.addJob(p, "")
 		}
 	}
 
@@ -114,28 +115,28 @@ func (s *scheduler) wake() {
 func (s *scheduler) settledChanged() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.flipped = true
+	s.settledNotified = true
 	s.wake()
 }
 
 func (s *scheduler) serve() {
-	for family := range s.of {
+	for family := range s.byFamily {
 		for _, key := range s.node.Held(family) {
-			s.lookAt(wire.NewID(family, key))
+			s.syncJobs(wire.NewID(family, key))
 		}
 	}
 
 	for s.host.life.Err() == nil {
 		s.mu.Lock()
-		unsure := s.unsure
-		s.unsure = map[wire.ID]struct{}{}
+		keysToCheck := s.keysToCheck
+		s.keysToCheck = map[wire.ID]struct{}{}
 		s.mu.Unlock()
 
-		for id := range unsure {
-			s.lookAt(id)
+		for id := range keysToCheck {
+			s.syncJobs(id)
 		}
 
-		t, expired, alarm := s.next()
+		t, expired, wakeAt := s.next()
 		for _, id := range expired {
 			s.node.DropOverlay(id)
 		}
@@ -145,30 +146,30 @@ func (s *scheduler) serve() {
 			continue
 		}
 
-		var rings <-chan time.Time
-		if !alarm.IsZero() {
-			rings = time.After(time.Until(alarm))
+		var timer <-chan time.Time
+		if !wakeAt.IsZero() {
+			timer = time.After(time.Until(wakeAt))
 		}
 
 		select {
 		case <-s.host.life.Done():
 		case <-s.woken:
-		case <-rings:
+		case <-timer:
 		}
 	}
 }
 
-// lookAt gives a key jobs if it is held, and takes them away if not.
-func (s *scheduler) lookAt(id wire.ID) {
-	at, known := s.keys[id]
+// syncJobs creates the jobs for a key if it is held, and removes them otherwise.
+func (s *scheduler) syncJobs(id wire.ID) {
+	tail, known := s.keys[id]
 	if !known {
-		at = &wire.Tail{}
+		tail = &wire.Tail{}
 	}
 
-	_, held := s.node.Pull(id, at)
-	at.Novelties = nil
-	at.Reset = false
-	s.keys[id] = at
+	_, held := s.node.Pull(id, tail)
+	tail.Novelties = nil
+	tail.Reset = false
+	s.keys[id] = tail
 
 	if !held {
 		delete(s.keys, id)
@@ -176,11 +177,11 @@ func (s *scheduler) lookAt(id wire.ID) {
 
 	var orphans []wire.ID
 	s.mu.Lock()
-	for _, p := range s.of[id.Kind()] {
+	for _, p := range s.byFamily[id.Kind()] {
 		j := p.jobs[id.Key()]
 		switch {
 		case held && j == nil:
-			s.runFor(p, id.Key())
+			s.addJob(p, id.Key())
 		case !held && j != nil:
 			orphans = append(orphans, s.remove(j)...)
 		}
@@ -192,17 +193,17 @@ func (s *scheduler) lookAt(id wire.ID) {
 	}
 }
 
-func (s *scheduler) runFor(p *process, key string) {
+func (s *scheduler) addJob(p *process, key string) {
 	j := &job{p: p, key: key, reads: map[dependency]bool{}, output: map[wire.ID]map[string]bool{}}
 	p.jobs[key] = j
 	s.enqueue(j, 0)
 }
 
-// remove ends a job, and returns the overlays to drop. Other jobs that have written there run again.
+// remove ends a job, and returns the overlays to drop. Other jobs that have written to those overlays run again.
 func (s *scheduler) remove(j *job) (drop []wire.ID) {
 	for id := range j.output {
 		for writer := range s.overlays[id].writers {
-			writer.add(s.optional, 0)
+			writer.addTo(s.optional, 0)
 		}
 		s.forgetOverlay(id)
 		drop = append(drop, id)
@@ -220,7 +221,7 @@ func (s *scheduler) remove(j *job) (drop []wire.ID) {
 func (s *scheduler) forgetOverlay(id wire.ID) {
 	for j := range s.overlays[id].writers {
 		delete(j.output, id)
-		delete(j.wrote, id)
+		delete(j.writeHashes, id)
 		j.stale = true
 	}
 
@@ -228,7 +229,7 @@ func (s *scheduler) forgetOverlay(id wire.ID) {
 }
 
 func (s *scheduler) enqueue(j *job, depth int) {
-	j.caused(depth)
+	j.noteTrigger(depth)
 	if !j.queued {
 		j.queued = true
 		s.queue = append(s.queue, j)
@@ -236,11 +237,12 @@ func (s *scheduler) enqueue(j *job, depth int) {
 	}
 }
 
-// next returns the next run and the overlays to drop before it. If there is no run, alarm says when to ask again; zero: never.
-func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
+// next returns the next run, and the overlays to drop before it. If there is no run, wakeAt is when to call next again, or zero
+// if no timer is needed.
+func (s *scheduler) next() (t *turn, expired []wire.ID, wakeAt time.Time) {
 	s.mu.Lock()
-	flipped := s.flipped
-	s.flipped = false
+	notified := s.settledNotified
+	s.settledNotified = false
 	s.mu.Unlock()
 
 	settled := s.node.Settled()
@@ -248,28 +250,28 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.unsure) > 0 { // a run for a key that was released would hold it again
-		s.flipped = s.flipped || flipped
+	if len(s.keysToCheck) > 0 { // a run for a key that was released would make the node hold it again
+		s.settledNotified = s.settledNotified || notified
 		s.wake()
-		return nil, nil, alarm
+		return nil, nil, wakeAt
 	}
 
-	// due says whether a time has come. If not, it sets the alarm to that time at the latest.
+	// due reports whether a time has come. If not, it ensures that wakeAt is no later than that time.
 	due := func(at time.Time) bool {
-		if at.After(now) && (alarm.IsZero() || at.Before(alarm)) {
-			alarm = at
+		if at.After(now) && (wakeAt.IsZero() || at.Before(wakeAt)) {
+			wakeAt = at
 		}
 		return !at.After(now)
 	}
 
-	// With flipped, the node may have been unsettled since the last look, and have settled again.
-	if settled != s.settled || settled && flipped {
-		s.settle(settled, now)
+	// If notified is set, the node may have become unsettled and settled again since the last check.
+	if settled != s.settled || settled && notified {
+		s.setSettled(settled, now)
 	}
 
 	if settled {
 		expired = s.expire(now, due)
-	} else if due(s.since.Add(roundsAfter)) {
+	} else if due(s.settledChangedAt.Add(roundsDelay)) {
 		s.startRounds(now, due)
 	}
 
@@ -282,7 +284,7 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 
 	clear(s.optional)
 	for j := range s.paused {
-		if due(j.resting) {
+		if due(j.retryAt) {
 			delete(s.paused, j)
 			s.enqueue(j, j.depth)
 		}
@@ -297,7 +299,7 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 			continue
 		}
 
-		if j.lacking && !due(j.resting) {
+		if j.missingInput && !due(j.retryAt) {
 			s.paused[j] = struct{}{}
 			continue
 		}
@@ -305,45 +307,45 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 		t = s.begin(j, settled)
 	}
 
-	return t, expired, alarm
+	return t, expired, wakeAt
 }
 
-// settle takes a change of Node.Settled.
-func (s *scheduler) settle(settled bool, now time.Time) {
-	wasAway := !s.settled && now.Sub(s.since) >= roundsAfter
+// setSettled handles a change of Node.Settled.
+func (s *scheduler) setSettled(settled bool, now time.Time) {
+	wasLongUnsettled := !s.settled && now.Sub(s.settledChangedAt) >= roundsDelay
 	s.settled = settled
-	s.since = now
-	s.caughtUp = false
+	s.settledChangedAt = now
+	s.staleScheduled = false
 
 	for _, p := range s.processes {
-		if !settled && now.Sub(p.renewed) >= p.kind.Round {
-			p.renew(now) // dry runs have used old values
+		if !settled && now.Sub(p.sharedDroppedAt) >= p.kind.Round {
+			p.dropStaleShared(now) // dry runs have used old values
 		}
 
 		for _, j := range p.jobs {
-			if settled && j.lacking {
+			if settled && j.missingInput {
 				s.enqueue(j, 0)
 			}
 		}
 	}
 
-	// After a long time unsettled, each overlay gets its whole grace again. The short times of online writes do not prolong
-	// it.
-	if wasAway {
+	// After the node was unsettled for a long time, each overlay gets its full grace period again. The brief unsettled periods
+	// that online writes cause do not extend it.
+	if wasLongUnsettled {
 		for _, o := range s.overlays {
-			o.until = time.Time{}
+			o.expiresAt = time.Time{}
 		}
 	}
 }
 
-// expire returns the overlays whose grace is over. The node is settled.
+// expire returns the overlays whose grace period is over. It is called only while the node is settled.
 func (s *scheduler) expire(now time.Time, due func(time.Time) bool) (expired []wire.ID) {
 	for id, o := range s.overlays {
-		if o.until.IsZero() {
-			o.until = now.Add(grace)
+		if o.expiresAt.IsZero() {
+			o.expiresAt = now.Add(overlayGracePeriod)
 		}
 
-		if due(o.until) {
+		if due(o.expiresAt) {
 			s.forgetOverlay(id)
 			expired = append(expired, id)
 		}
@@ -352,13 +354,14 @@ func (s *scheduler) expire(now time.Time, due func(time.Time) bool) (expired []w
 	return expired
 }
 
-// startRounds queues the jobs whose views have changed, of each process whose time has come. The node is not settled.
+// startRounds queues the jobs whose views have changed, for each process whose next round is due. It is called only while the
+// node is not settled.
 func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 	for _, p := range s.processes {
-		if !s.caughtUp { // the silos' result for the last dry run may never have arrived
+		if !s.staleScheduled { // the silos' result for the last dry run may never have arrived
 			for _, j := range p.jobs {
-				if j.stale && !j.lacking {
-					j.add(p.dirty, 0)
+				if j.stale && !j.missingInput {
+					j.addTo(p.dirty, 0)
 				}
 			}
 		}
@@ -367,7 +370,7 @@ func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 			continue
 		}
 
-		p.renew(now)
+		p.dropStaleShared(now)
 		for j := range p.dirty {
 			j.inRound = true
 			s.enqueue(j, j.depth)
@@ -377,15 +380,15 @@ func (s *scheduler) startRounds(now time.Time, due func(time.Time) bool) {
 		clear(p.dirty)
 	}
 
-	s.caughtUp = true
+	s.staleScheduled = true
 }
 
 // begin returns the turn of the next run of j.
 func (s *scheduler) begin(j *job, dry bool) *turn {
-	t := &turn{s: s, job: j, dry: dry, depth: j.depth, wrote: map[wire.ID]uint64{}, echoes: map[wire.ID][]string{}}
-	t.refusing = refusing{s.host.config.Kinds, "process " + j.p.name, "a process reads variables and views, and writes variables"}
+	t := &turn{s: s, job: j, dry: dry, depth: j.depth, writeHashes: map[wire.ID]uint64{}, changedVariables: map[wire.ID][]string{}}
+	t.refusingEngine = refusingEngine{s.host.config.Kinds, "process " + j.p.name, "a process reads variables and views, and writes variables"}
 	delete(s.paused, j)
-	delete(j.p.dirty, j) // a shared value that is out of date puts it back
+	delete(j.p.dirty, j) // if the run uses an outdated shared value, turn.Shared marks the job dirty again
 	s.forgetReads(j)
 
 	if j.p.kind.Of != "" {
@@ -395,7 +398,7 @@ func (s *scheduler) begin(j *job, dry bool) *turn {
 	j.stale = dry
 	if !dry {
 		for id := range j.output {
-			s.overlays[id].until = time.Time{}
+			s.overlays[id].expiresAt = time.Time{}
 		}
 	}
 
@@ -405,17 +408,17 @@ func (s *scheduler) begin(j *job, dry bool) *turn {
 
 func (s *scheduler) run(t *turn) {
 	j := t.job
-	ctx, cancel := context.WithTimeout(s.host.life, runTime)
-	err := guarded(func() error { return j.p.kind.Run(ctx, t, j.key) })
+	ctx, cancel := context.WithTimeout(s.host.life, runTimeout)
+	err := catchPanic(func() error { return j.p.kind.Run(ctx, t, j.key) })
 	cancel()
-	err = s.ended(t, err)
+	err = s.finishRun(t, err)
 	if err != nil && s.host.life.Err() == nil {
 		s.host.config.Failed(j.p.name, j.key, err)
 	}
 }
 
-// ended takes what became of a run, and returns the error to report.
-func (s *scheduler) ended(t *turn, err error) error {
+// finishRun handles the result of a run, and returns the error to report.
+func (s *scheduler) finishRun(t *turn, err error) error {
 	s.writing.Lock() // a goroutine of the run may still write
 	defer s.writing.Unlock()
 
@@ -432,18 +435,18 @@ func (s *scheduler) ended(t *turn, err error) error {
 	}
 
 	denied := errors.Is(err, wire.ErrDenied)
-	j.lacking = denied || errors.Is(err, s.host.config.NotHeld) || errors.Is(err, session.ErrOffline)
+	j.missingInput = denied || errors.Is(err, s.host.config.NotHeld) || errors.Is(err, session.ErrOffline)
 
-	// A run that has lacked a variable may run again as soon as that arrives. One that was denied must rest first.
-	if err == nil || j.lacking && !denied {
+	// A run that was missing a variable may run again as soon as the variable arrives. A run that was denied must back off first.
+	if err == nil || j.missingInput && !denied {
 		j.failures = 0
-		j.resting = time.Time{}
+		j.retryAt = time.Time{}
 	} else {
-		j.resting = now.Add(backoff.Doubled(firstPause, j.failures, longestPause))
+		j.retryAt = now.Add(backoff.Doubled(initialBackoff, j.failures, maxBackoff))
 		j.failures++
 	}
 
-	if j.lacking {
+	if j.missingInput {
 		err = nil
 		if _, dirty := j.p.dirty[j]; dirty { // the view may have arrived during the run
 			s.enqueue(j, j.depth)
@@ -452,31 +455,31 @@ func (s *scheduler) ended(t *turn, err error) error {
 		s.paused[j] = struct{}{}
 	}
 
-	if !s.echo(t) && err == nil {
+	if !s.propagateWrites(t) && err == nil {
 		err = fmt.Errorf("process %s: %w", j.p.name, ErrRestless)
 	}
 
 	return err
 }
 
-// echo starts the runs that the writes of a finished run call for. It returns false if the chain of runs has reached
+// propagateWrites schedules the runs that the writes of a finished run require. It returns false if the chain of runs has reached
 // maxDepth.
 //
-// Adding an element again, or setting a register to its value, is a change too, so processes could keep starting each other.
-// To stop that, a write starts nobody if a process has caused this run, and the run has made the same operations on the
-// variable as its last one.
-func (s *scheduler) echo(t *turn) (ok bool) {
+// Adding an element again, or setting a register to its current value, also counts as a change, so processes could trigger each
+// other forever. To prevent that, a write triggers no run if this run was itself triggered by a process, and has made the same
+// operations on the variable as the job's previous run.
+func (s *scheduler) propagateWrites(t *turn) (ok bool) {
 	ok = true
-	for id, views := range t.echoes {
-		switch last, again := t.job.wrote[id]; {
-		case t.depth > 0 && again && last == t.wrote[id]: // the same write again
+	for id, views := range t.changedVariables {
+		switch lastHash, wroteBefore := t.job.writeHashes[id]; {
+		case t.depth > 0 && wroteBefore && lastHash == t.writeHashes[id]: // the same write again
 		case t.depth >= maxDepth:
 			ok = false
 		default:
-			s.changed(id, views, t.depth+1)
+			s.triggerReaders(id, views, t.depth+1)
 		}
 	}
 
-	t.job.wrote = t.wrote
+	t.job.writeHashes = t.writeHashes
 	return ok
 }

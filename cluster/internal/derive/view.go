@@ -12,29 +12,29 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the views that Host.Follow returns if the node could compute them. Each read tries to compute the view from
-// held variables (network.go). If a source is not held, the view takes its changes from the mirror instead: the copy that
-// the node follows from a silo. No goroutine does this. The reader does, under view.mu.
+// This file implements the views that Host.Follow returns if the node could compute them. Each read tries to compute the view
+// from held variables (network.go). If a source is not held, the view takes its changes from the mirror instead, which is the
+// copy that the node follows from a silo. There is no background goroutine: the reader does the work, under view.mu.
 
-// view is a view that the node computes while it holds the sources, and follows otherwise. Either way feeds one copy, so readers
-// see a switch as one more change. It is a wire.Followed.
+// view is a view that the node computes while it holds the sources, and follows otherwise. Both modes update the same copy, so
+// readers see a switch between them as just another change. It implements wire.Followed.
 type view struct {
 	host     *Host
 	kind     *wire.NodeKind
 	plan     *plan
 	watchers follow.Watchers
-	computed atomic.Bool // there is a network
+	computed atomic.Bool // network is not nil
 
-	// changed has the variables that the network has not pulled yet. It is nil on a device. Host.mu guards it.
+	// changed holds the variables that the network has not pulled yet. It is nil on a device. Host.mu guards it.
 	changed map[wire.ID]struct{}
 
 	mu       sync.Mutex
 	copy     wire.Materialized
 	frontier wire.Frontier
-	// At most one of these feeds the copy.
+	// At most one of network and mirror updates the copy.
 	network *network
 	mirror  follow.Tapped
-	tap     *follow.Watcher // of mirror
+	tap     *follow.Watcher // watches mirror
 }
 
 func newView(h *Host, kind *wire.NodeKind, p *plan) *view {
@@ -49,7 +49,7 @@ func (v *view) Use(use func(materialized any)) {
 	use(v.copy.Typed())
 }
 
-// Frontier implements wire.Followed. That of a computed view cannot be compared with those of other nodes.
+// Frontier implements wire.Followed. The frontier of a computed view cannot be compared with the frontiers of other nodes.
 func (v *view) Frontier() wire.Frontier {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -72,7 +72,7 @@ func (v *view) Watch(ctx context.Context, changed func(born, died any, reset boo
 			return v.refresh(ctx)
 		}
 
-		_, err := v.update(mirror) // refresh would hold a view again that was released
+		_, err := v.update(mirror) // refresh would make the node hold a released view again
 		return err
 	}, changed)
 }
@@ -100,7 +100,7 @@ func (v *view) refresh(ctx context.Context) error {
 	return err
 }
 
-// update computes the view if it can, and else takes what mirror has. mirror may be nil.
+// update computes the view if it can, and otherwise applies the changes of mirror. mirror may be nil.
 func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -122,18 +122,18 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 		v.mirror, items = mirror, follow.Weigh(nil, v.kind, all, +1)
 	}
 
-	changes, at, failure := mirror.Drain(v.tap)
+	changes, frontier, failure := mirror.Drain(v.tap)
 	for _, c := range changes {
 		items = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1)
 		reset = reset || c.Reset
 	}
 
-	if err := v.show(flow.AppendBatch(nil, items, follow.Opaque), whole, reset); err != nil {
+	if err := v.apply(flow.AppendBatch(nil, items, follow.Opaque), whole, reset); err != nil {
 		v.untap()
 		return false, err
 	}
 
-	v.frontier = at
+	v.frontier = frontier
 	return false, failure
 }
 
@@ -166,15 +166,15 @@ func (v *view) compute() (computed bool, err error) {
 	batches, held, err := v.pull(changed)
 	if !held || err != nil {
 		v.setNetwork(nil)
-		return held, v.plan.named(err)
+		return held, v.plan.wrapError(err)
 	}
 
 	change, whole, err := v.network.run(batches)
 	if err != nil || len(change) == 0 && !whole {
-		return true, v.plan.named(err)
+		return true, v.plan.wrapError(err)
 	}
 
-	if err := v.show(change, whole, false); err != nil {
+	if err := v.apply(change, whole, false); err != nil {
 		v.setNetwork(nil)
 		return true, err
 	}
@@ -187,12 +187,12 @@ func (v *view) compute() (computed bool, err error) {
 	return true, nil
 }
 
-// pull calls network.pull. On a device it holds the node still meanwhile, so that all sources are of one moment.
+// pull calls network.pull. On a device it does so inside Node.Still, so that all sources reflect the same moment.
 func (v *view) pull(changed []wire.ID) (batches [][]byte, held bool, err error) {
 	if v.host.families != nil || len(v.plan.sources) == 1 {
 		return v.network.pull(v.host.sources, changed)
 	}
-	v.host.config.Node.Still(func(from Puller) { batches, held, err = v.network.pull(from, changed) })
+	v.host.config.Node.Still(func(puller Puller) { batches, held, err = v.network.pull(puller, changed) })
 	return batches, held, err
 }
 
@@ -219,8 +219,8 @@ func (v *view) setNetwork(n *network) {
 	v.computed.Store(n != nil)
 }
 
-// show applies a change to the copy, or replaces the copy if the batch is the whole view.
-func (v *view) show(batch []byte, whole, reset bool) (err error) {
+// apply applies a change to the copy, or replaces the copy if the batch is the whole view.
+func (v *view) apply(batch []byte, whole, reset bool) (err error) {
 	var born, died any
 	if whole {
 		born, died, err = v.copy.Replace([][]byte{batch})
@@ -229,7 +229,7 @@ func (v *view) show(batch []byte, whole, reset bool) (err error) {
 	}
 
 	v.watchers.Tell(born, died, whole || reset)
-	return v.plan.named(err)
+	return v.plan.wrapError(err)
 }
 
 // page answers a query if the view is computed here.
@@ -241,5 +241,5 @@ func (v *view) page(q *wire.Query) (answered bool, err error) {
 		return computed, err
 	}
 
-	return true, v.plan.named(v.network.page(q))
+	return true, v.plan.wrapError(v.network.page(q))
 }

@@ -17,47 +17,59 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file converts between the JSON of one field and the text of one CSV cell. Export calls cellOf, which guards whatever
-// a spreadsheet would run or change. Import calls Spelling.valueOf, which takes numbers, booleans and times as spreadsheets
-// of several languages write them. It refuses a cell that could mean two values.
+// This file converts between the JSON of one field and the text of one CSV cell. Export calls indexPtrOf, which guards any cell
+// that a spreadsheet would evaluate or reformat. Import calls Spelling.valueOf, which accepts numbers, booleans and times as
+// spreadsheets in several languages write them. It refuses an ambiguous cell.
 
-// A spreadsheet runs a cell that looks like a formula, and changes one that looks like a number or a date. An apostrophe before
-// it keeps it a text. A text that CSV cannot hold is an apostrophe and a string of JSON.
+// guard is the prefix that keeps a cell as text. Without it, a spreadsheet evaluates a cell that looks like a formula, and
+// reformats a cell that looks like a number or a date. A text that CSV cannot hold is written as the guard followed by a JSON
+// string.
 const guard = "'"
 
-// emptyText is the cell of an empty text, where an empty cell means something else.
+// emptyText is the cell for an empty string, in places where an empty cell means something else.
 const emptyText = guard + `""`
 
-// longestCell is how many UTF-16 code units of a cell Excel reads whole. Its limit is 32,767, and users report breaks from
-// 32,759 on. It continues a longer cell in a new row, where any character may begin a cell.
-const longestCell = 32_750
+// maxCellLength is the length, in UTF-16 code units, up to which Excel reads a cell intact. Its limit is 32,767, and users report
+// breaks from 32,759 on. Excel continues a longer cell in a new row, so any character of it may end up at the start of a cell.
+const maxCellLength = 32_750
 
 func isTooLong(cell string) bool {
-	return len(cell) > longestCell && len(utf16.Encode([]rune(cell))) > longestCell
+	return len(cell) > maxCellLength && len(utf16.Encode([]rune(cell))) > maxCellLength
 }
 
 var (
-	// namedMonth begins a text such as "March 1" or "SEPT2".
+	// namedMonth matches the start of a text such as "March 1" or "SEPT2".
 	namedMonth = regexp.MustCompile(`(?i)^(jan|feb|mar|mär|mrz|apr|may|mai|jun|jul|aug|sep|oct|okt|nov|dec|dez)[a-z]*[-./, ]*\d`)
 	// innerFormula matches a formula after a semicolon, a tab or a line end. A spreadsheet that splits at semicolons or tabs
 	// ignores quotes that follow a comma, so the formula would begin a cell there.
 	innerFormula = regexp.MustCompile(`[;\t\n][\s"]*[-=+@＝＋－＠]`)
-	// elision follows an apostrophe that is a part of a Dutch or Afrikaans name: 's-Hertogenbosch, 't Hooft, 'S-GRAVENHAGE.
+	// elision matches what follows an apostrophe that is part of a Dutch or Afrikaans name: 's-Hertogenbosch, 't Hooft,
+	// 'S-GRAVENHAGE.
 	elision = regexp.MustCompile(`^(?:s-|[stn] )\pL|^(?:S-|[STN] )\p{Lu}{2}`)
 	// jsonString matches a string in JSON.
 	jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
-	// formulaEscapes replaces the characters with which a formula begins, inside a string of JSON.
+	// formulaEscapes escapes the characters that can start a formula, inside a JSON string.
 	formulaEscapes = strings.NewReplacer("=", `\u003d`, "+", `\u002b`, "-", `\u002d`, "@", `\u0040`,
 		"＝", `\uff1d`, "＋", `\uff0b`, "－", `\uff0d`, "＠", `\uff20`)
-	// truths are what spreadsheets make of a boolean, in some of their languages.
-	truths = map[string]bool{"true": true, "wahr": true, "vrai": true, "verdadero": true, "false": false, "falsch": false, "faux": false, "falso": false}
+	// spreadsheetBooleans are the words that spreadsheets write for booleans, in some of their languages.
+	spreadsheetBooleans = map[string]bool{
+		"true":      true,
+		"wahr":      true,
+		"vrai":      true,
+		"verdadero": true,
+		"false":     false,
+		"falsch":    false,
+		"faux":      false,
+		"falso":     false,
+	}
 )
 
-// needsGuard says whether a text would not come back from a spreadsheet as it is, or would be taken for a guarded one.
+// needsGuard reports whether a text would not survive a round trip through a spreadsheet, or would be mistaken for a guarded
+// text.
 func needsGuard(text string) bool {
 	first, _ := utf8.DecodeRuneInString(text)
-	_, isTruth := truths[strings.ToLower(text)]
-	isValue := isTruth || unicode.In(first, unicode.Nd, unicode.Sc) || namedMonth.MatchString(text)
+	_, isBoolean := spreadsheetBooleans[strings.ToLower(text)]
+	isValue := isBoolean || unicode.In(first, unicode.Nd, unicode.Sc) || namedMonth.MatchString(text)
 	return isValue || strings.ContainsRune(guard+"=+-@＝＋－＠.,(#%", first) || text != strings.TrimSpace(text)
 }
 
@@ -65,7 +77,7 @@ func needsGuard(text string) bool {
 func textCell(text string) string {
 	switch {
 	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00") || innerFormula.MatchString(text) || isTooLong(text):
-		return guard + defused(transcode.AppendText(nil, text))
+		return guard + escapeFormulas(transcode.AppendText(nil, text))
 	case needsGuard(text):
 		return guard + text
 	}
@@ -73,8 +85,9 @@ func textCell(text string) string {
 	return text
 }
 
-// defused returns the same JSON without an [innerFormula]. If it is too long for Excel, no formula can begin anywhere in its strings.
-func defused(value []byte) string {
+// escapeFormulas returns equivalent JSON that contains no [innerFormula]. If the JSON is too long for Excel, it also escapes
+// every character in its strings that could start a formula.
+func escapeFormulas(value []byte) string {
 	cell := innerFormula.ReplaceAllStringFunc(string(value), func(found string) string { return strings.Replace(found, ";", `\u003b`, 1) })
 	if isTooLong(cell) {
 		return jsonString.ReplaceAllStringFunc(cell, formulaEscapes.Replace)
@@ -83,7 +96,7 @@ func defused(value []byte) string {
 }
 
 // textOf is the inverse of textCell. It refuses an apostrophe that textCell would not have written, except in an [elision].
-// In 'A17, the apostrophe may be a part of the text, or a guard that is left from a text that was edited.
+// In 'A17, for example, the apostrophe may be part of the text, or a guard that was left over when the text was edited.
 func textOf(cell string) (string, error) {
 	rest, guarded := strings.CutPrefix(cell, guard)
 	if !guarded || needsGuard(rest) {
@@ -100,7 +113,7 @@ func textOf(cell string) (string, error) {
 		"If the file is not an export, give --keep-apostrophes", cell)
 }
 
-// cellOf returns the cell of a value in JSON. typ is the type of its column.
+// indexPtrOf returns the cell for a JSON value. typ is the type of its column.
 func cellOf(typ string, value []byte) string {
 	text, err := transcode.Text(value)
 	switch isString := err == nil && typ != records.JSON; {
@@ -112,46 +125,49 @@ func cellOf(typ string, value []byte) string {
 		return guard + string(value)
 	}
 
-	return defused(value)
+	return escapeFormulas(value)
 }
 
-// safeNumber matches the numbers that come back from a spreadsheet unchanged. A spreadsheet saves a number as it shows it:
-// Excel with 11 characters, and with few digits before an exponent. Where a comma is the decimal sign, a point before three
-// digits separates thousands.
+// safeNumber matches the numbers that survive a round trip through a spreadsheet. A spreadsheet saves a number as it displays it:
+// Excel uses 11 characters, and only a few digits before an exponent. In locales with a decimal comma, a point before three
+// digits is read as a thousands separator.
 var safeNumber = regexp.MustCompile(`^(0|-?[1-9]\d{0,10}|-?\d{1,8}\.\d\d?)$`)
 
-// Spelling says how to read what a cell alone does not tell.
+// Spelling holds the locale settings that are needed to read ambiguous cells.
 type Spelling struct {
-	// Dates is "dmy" or "mdy", for 01/02/2026. If it is empty, such a date is refused. Unless strict is set,
-	// 01.02.2026 then begins with the day.
+	// Dates is "dmy" or "mdy", and decides how to read 01/02/2026. If it is empty, such a date is refused, but 01.02.2026 is read
+	// with the day first, unless strict is set.
 	Dates string
-	// Zone is that of times without an offset.
+	// Zone is the time zone of times without an offset.
 	Zone *time.Location
-	// Decimal is "." or ",", for 1.500. If it is empty, such a number is refused, unless it has the usual sign.
+	// Decimal is the decimal separator, "." or ",", and decides how to read 1.500. If it is empty, such a number is refused
+	// unless it uses defaultDecimal.
 	Decimal string
 
-	// usual is the decimal sign that goes with the separator of the cells: a point with commas, and a comma with semicolons.
-	usual string
-	// strict says that nothing is assumed from what is usual. Tables of entries are read so.
+	// defaultDecimal is the decimal separator that usually goes with the cell separator: a point with commas, and a comma with
+	// semicolons.
+	defaultDecimal string
+	// strict disables assumptions based on common conventions. It is set for tables of entries.
 	strict bool
 }
 
 var (
 	integer = regexp.MustCompile(`^\+?(-?)0*(\d+)(?:[.,]0+)?$`)
 	decimal = regexp.MustCompile(`^[+-]?(?:\d+[.,]?\d*|[.,]\d+)(?:[eE][+-]?\d+)?$`)
-	// thousands matches a number such as 1.500, whose point or comma may be the decimal sign or separate thousands.
+	// thousands matches a number such as 1.500, whose point or comma may be a decimal separator or a thousands separator.
 	thousands = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}[.,]\d{3}$`)
-	// grouped matches a number whose thousands may be separated. It captures the whole part, its last separator and the fraction.
+	// grouped matches a number that may have thousands separators. It captures the integer part, its last separator and the
+	// fraction.
 	grouped = regexp.MustCompile(`^([+-]?[1-9]\d{0,2}(?:([.,'’ \x{a0}\x{202f}])\d{3})+?)([.,]\d+)?$`)
 )
 
-// ungrouped returns a number without its separators of thousands, and leaves any other cell to its caller. It refuses a number that could
-// mean two values.
-func (s Spelling) ungrouped(cell string) (string, error) {
+// stripThousands returns a number without its thousands separators, and leaves any other cell for the caller to check. It refuses
+// an ambiguous number.
+func (s Spelling) stripThousands(cell string) (string, error) {
 	cell = strings.Replace(cell, "−", "-", 1)
-	if thousands.MatchString(cell) { // Nordic spreadsheets write U+2212
+	if thousands.MatchString(cell) { // the replacement above is for Nordic spreadsheets, which write the minus sign as U+2212
 		switch sign := cell[len(cell)-4 : len(cell)-3]; {
-		case sign == s.Decimal, s.Decimal == "" && sign == s.usual && !s.strict:
+		case sign == s.Decimal, s.Decimal == "" && sign == s.defaultDecimal && !s.strict:
 			return cell, nil
 		case s.Decimal == "":
 			return "", fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
@@ -166,7 +182,7 @@ func (s Spelling) ungrouped(cell string) (string, error) {
 	whole := parts[1]
 	separator := parts[2]
 	fraction := parts[3]
-	if len(fraction) == 4 && fraction[:1] == separator { // it is the last group
+	if len(fraction) == 4 && fraction[:1] == separator { // the supposed fraction is the last group of thousands
 		whole = cell
 		fraction = ""
 	}
@@ -180,7 +196,7 @@ func (s Spelling) ungrouped(cell string) (string, error) {
 	return whole + fraction, nil
 }
 
-// valueOf returns the JSON of a cell. An empty one is the zero value.
+// valueOf returns the JSON for a cell. An empty cell stands for the zero value.
 func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	if typ == records.Text {
 		text, err := textOf(cell)
@@ -190,35 +206,36 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	cell, guarded := strings.CutPrefix(strings.TrimSpace(cell), guard)
 	cell = strings.TrimSpace(cell)
 	if cell == "" {
-		return []byte(zeros[typ]), nil
+		return []byte(zeroValues[typ]), nil
 	}
 
-	if guarded && typ != records.Integer && strings.Contains(cell, ".") { // as export has written it, whatever separates the cells by now
+	// export wrote this cell with a decimal point, whichever cell separator the file has now
+	if guarded && typ != records.Integer && strings.Contains(cell, ".") {
 		s.Decimal = "."
 	}
 
 	switch typ {
 	case records.Integer:
-		s.strict = true // 1.000 is more likely a thousand than one, whatever is usual
-		plain, err := s.ungrouped(cell)
+		s.strict = true // 1.000 is more likely a thousand than one, whatever defaultDecimal says
+		plain, err := s.stripThousands(cell)
 		if parts := integer.FindStringSubmatch(plain); parts != nil {
 			return []byte(parts[1] + parts[2]), nil
 		}
 
-		return nil, cmp.Or(err, fmt.Errorf("%.50q is no plain integer: format the column without decimals, units and exponents", cell))
+		return nil, cmp.Or(err, fmt.Errorf("%.50q is not a plain integer: format the column without decimals, units and exponents", cell))
 	case records.Number:
-		return s.number(cell)
+		return s.parseNumber(cell)
 	case records.Boolean:
 		if value, ok := booleanOf(cell); ok {
 			return strconv.AppendBool(nil, value), nil
 		}
 		return nil, fmt.Errorf("%.50q is neither true nor false", cell)
 	case records.Time:
-		return s.time(cell)
+		return s.parseTime(cell)
 	}
 
 	if thousands.MatchString(cell) { // for a pointer or a register
-		return s.number(cell)
+		return s.parseNumber(cell)
 	}
 	if json.Valid([]byte(cell)) {
 		return []byte(cell), nil
@@ -227,11 +244,11 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		return strconv.AppendBool(nil, value), nil
 	}
 
-	return nil, fmt.Errorf(`%.50q is no JSON. A list is ["a","b"], a map {"a":1}, and a text has quotes`, cell)
+	return nil, fmt.Errorf(`%.50q is not JSON. A list is ["a","b"], a map {"a":1}, and a text has quotes`, cell)
 }
 
 func booleanOf(cell string) (value, ok bool) {
-	value, ok = truths[strings.ToLower(cell)]
+	value, ok = spreadsheetBooleans[strings.ToLower(cell)]
 	if !ok {
 		value, ok = booleans[strings.ToLower(cell)]
 	}
@@ -239,7 +256,7 @@ func booleanOf(cell string) (value, ok bool) {
 }
 
 var (
-	zeros = map[string]string{
+	zeroValues = map[string]string{
 		records.Integer: "0",
 		records.Number:  "0",
 		records.Boolean: "false",
@@ -249,17 +266,17 @@ var (
 	booleans = map[string]bool{"t": true, "yes": true, "y": true, "on": true, "1": true, "f": false, "no": false, "n": false, "off": false, "0": false}
 )
 
-func (s Spelling) number(cell string) ([]byte, error) {
+func (s Spelling) parseNumber(cell string) ([]byte, error) {
 	if cell == "NaN" || strings.TrimPrefix(cell, "-") == "Infinity" {
 		return transcode.AppendText(nil, cell), nil
 	}
 
-	plain, err := s.ungrouped(cell)
+	plain, err := s.stripThousands(cell)
 	if err != nil {
 		return nil, err
 	}
 	if !decimal.MatchString(plain) {
-		return nil, fmt.Errorf("%.50q is no plain number: format the column without units, and without separators of thousands", cell)
+		return nil, fmt.Errorf("%.50q is not a plain number: format the column without units, and without separators of thousands", cell)
 	}
 
 	x, err := strconv.ParseFloat(strings.Replace(plain, ",", ".", 1), 64)
@@ -271,26 +288,26 @@ func (s Spelling) number(cell string) ([]byte, error) {
 }
 
 var (
-	// The layouts of time.Parse. Seconds may have a fraction.
-	dates = []string{
+	// Layouts for time.Parse. Seconds may have a fraction.
+	dateLayouts = []string{
 		"2006-1-2", "2006/1/2", "2006.1.2", "2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "Jan 2 2006", "20060102",
 	}
-	clocks = []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04", " 3:04:05 PM", " 3:04 PM"}
-	zones  = []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"}
-	// eitherWay is a date that begins with the day in some countries, and with the month in others.
-	eitherWay = regexp.MustCompile(`^(\d\d?)[/.-](\d\d?)[/.-](\d{4})`)
-	farYear   = regexp.MustCompile(`^[+-]\d{6}`)
+	clockLayouts = []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04", " 3:04:05 PM", " 3:04 PM"}
+	zoneLayouts  = []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"}
+	// ambiguousDate matches a date that begins with the day in some countries, and with the month in others.
+	ambiguousDate = regexp.MustCompile(`^(\d\d?)[/.-](\d\d?)[/.-](\d{4})`)
+	extendedYear  = regexp.MustCompile(`^[+-]\d{6}`)
 )
 
-// time returns the JSON of a cell with a date or a time. It first rewrites a date that ends with the year, and then tries
-// each combination of dates, clocks and zones.
-func (s Spelling) time(cell string) ([]byte, error) {
-	if farYear.MatchString(cell) { // as export writes it
+// parseTime returns the JSON for a cell with a date or a time. It first rewrites a date that ends with the year, and then tries
+// each combination of date, clock and zone layouts.
+func (s Spelling) parseTime(cell string) ([]byte, error) {
+	if extendedYear.MatchString(cell) { // as export writes it
 		return transcode.AppendText(nil, cell), nil
 	}
 
 	text := strings.Replace(strings.ToUpper(strings.Join(strings.Fields(cell), " ")), " UTC", "Z", 1)
-	if parts := eitherWay.FindStringSubmatch(text); parts != nil {
+	if parts := ambiguousDate.FindStringSubmatch(text); parts != nil {
 		day, _ := strconv.Atoi(parts[1])
 		month, _ := strconv.Atoi(parts[2])
 		switch {
@@ -308,15 +325,15 @@ func (s Spelling) time(cell string) ([]byte, error) {
 	}
 
 	t, err := time.Parse(time.RFC3339, text)
-	for i := 0; err != nil && i < len(dates)*len(clocks)*len(zones); i++ {
-		zone := zones[i/len(dates)/len(clocks)]
-		t, err = time.Parse(dates[i%len(dates)]+clocks[i/len(dates)%len(clocks)]+zone, text)
+	for i := 0; err != nil && i < len(dateLayouts)*len(clockLayouts)*len(zoneLayouts); i++ {
+		zone := zoneLayouts[i/len(dateLayouts)/len(clockLayouts)]
+		t, err = time.Parse(dateLayouts[i%len(dateLayouts)]+clockLayouts[i/len(dateLayouts)%len(clockLayouts)]+zone, text)
 		if err == nil && zone == "" {
-			moments := s.moments(t)
-			if len(moments) != 1 {
+			instants := s.instantsAt(t)
+			if len(instants) != 1 {
 				return nil, fmt.Errorf("%.50q is skipped or repeated in %v, because the clocks change: add its offset, such as +01:00", cell, s.Zone)
 			}
-			t = moments[0]
+			t = instants[0]
 		}
 	}
 
@@ -328,19 +345,19 @@ func (s Spelling) time(cell string) ([]byte, error) {
 	return transcode.AppendText(nil, t.UTC().Format(time.RFC3339Nano)), nil
 }
 
-// moments returns the instants at which the clocks of s.Zone show a time, which is given as if it were UTC. There are none
-// or two where the clocks change.
-func (s Spelling) moments(shown time.Time) (all []time.Time) {
+// instantsAt returns the instants at which the clocks of s.Zone show wallTime, which is given as if it were UTC. Around a clock
+// change there may be none, or two.
+func (s Spelling) instantsAt(wallTime time.Time) (instants []time.Time) {
 	offsetAt := func(t time.Time) time.Duration {
 		_, seconds := t.In(s.Zone).Zone()
 		return time.Duration(seconds) * time.Second
 	}
 
-	for _, offset := range slices.Compact([]time.Duration{offsetAt(shown.AddDate(0, 0, -1)), offsetAt(shown.AddDate(0, 0, 1))}) {
-		if t := shown.Add(-offset); offsetAt(t) == offset {
-			all = append(all, t)
+	for _, offset := range slices.Compact([]time.Duration{offsetAt(wallTime.AddDate(0, 0, -1)), offsetAt(wallTime.AddDate(0, 0, 1))}) {
+		if t := wallTime.Add(-offset); offsetAt(t) == offset {
+			instants = append(instants, t)
 		}
 	}
 
-	return all
+	return instants
 }

@@ -78,7 +78,7 @@ func TestAnyTextIsAnElementOrAnOptionalField(t *testing.T) {
 
 func TestNoNumberOrDateOfAnEntryIsGuessed(t *testing.T) {
 	t.Parallel()
-	const ambiguous, wrong = "may have decimals or thousands", "is no plain"
+	const ambiguous, wrong = "may have decimals or thousands", "is not a plain"
 	for _, c := range []struct {
 		typ, cell string
 		given     Spelling

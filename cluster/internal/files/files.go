@@ -20,7 +20,7 @@ type Row struct {
 	Line int
 }
 
-// LineError says what is wrong with a line.
+// LineError is an error in one line of a file.
 type LineError struct {
 	Line int
 	Err  error
@@ -42,8 +42,8 @@ type linesWriter struct {
 }
 
 // NewLinesWriter returns a writer of JSON Lines.
-func NewLinesWriter(to io.Writer) Writer {
-	w := linesWriter{Writer: bufio.NewWriter(to)}
+func NewLinesWriter(dest io.Writer) Writer {
+	w := linesWriter{Writer: bufio.NewWriter(dest)}
 	w.encoder = json.NewEncoder(w.Writer)
 	w.encoder.SetEscapeHTML(false)
 	return w
@@ -52,10 +52,11 @@ func NewLinesWriter(to io.Writer) Writer {
 func (w linesWriter) Write(r cluster.Record) error { return w.encoder.Encode(r) }
 
 const (
-	// sampleSize is how many bytes of a file decide its format and its header. A reader of decode.Text buffers as many.
+	// sampleSize is how many bytes of a file are examined to detect its format and its header. The reader that decode.Text
+	// returns buffers that many bytes.
 	sampleSize = 64 << 10
-	// longestLine bounds a line of JSON: a value, and the rest of its record.
-	longestLine   = records.MostJSON + 1<<20
+	// maxLineBytes limits a line of JSON, which holds a value and the rest of its record.
+	maxLineBytes  = records.MostJSON + 1<<20
 	byteOrderMark = "\ufeff"
 )
 
@@ -64,10 +65,10 @@ var (
 	errNotOneObject = errors.New("JSON Lines has one whole object in each line. jq -c '.[]' makes that of an array")
 )
 
-// IsLines says whether a text is JSON Lines, or else a table.
+// IsLines reports whether text is JSON Lines rather than a table.
 func IsLines(text *bufio.Reader) bool {
 	head, _ := text.Peek(sampleSize)
-	for head = bytes.TrimSpace(head); isComment(head); head = bytes.TrimSpace(head) { // either may have them at its top
+	for head = bytes.TrimSpace(head); isComment(head); head = bytes.TrimSpace(head) { // both formats may have comments at the top
 		_, head, _ = bytes.Cut(head, []byte("\n"))
 	}
 	return len(head) == 0 || head[0] == '{' || head[0] == '['
@@ -77,14 +78,14 @@ func isComment(line []byte) bool {
 	return bytes.HasPrefix(line, []byte("#")) || bytes.HasPrefix(line, []byte("//"))
 }
 
-// ReadLines yields the records of JSON Lines. In place of a wrong line it yields a [LineError].
+// ReadLines yields the records of a JSON Lines file. For an invalid line it yields a [LineError].
 func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		lines := bufio.NewScanner(text)
 		row := Row{Line: 1}
 		lines.Split(scanLongLines())
 
-		for lines.Buffer(nil, longestLine); lines.Scan(); row.Line++ {
+		for lines.Buffer(nil, maxLineBytes); lines.Scan(); row.Line++ {
 			line := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte(byteOrderMark)))
 			if len(line) == 0 {
 				continue

@@ -113,28 +113,28 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 	t.Parallel()
 	with := func(old, now string) string { return "Members\n" + header + row + strings.Replace(row, old, now, 1) }
 	for want, file := range map[string]string{
-		`line 4: joined: "01/02/2026" may begin with the day`:      with("2026-02-13T00:00:00Z", "01/02/2026"),
-		`line 4: joined: "13.02.26" is not a valid date`:           with("2026-02-13T00:00:00Z", "13.02.26"),
-		`line 4: home.zip.code: "1.23457E+17" is no plain integer`: with("-5", "1.23457E+17"),
-		`line 4: home.zip.code: "1.000" may have decimals or`:      with("-5", "1.000"),
-		`line 4: weight: "1,500" may have decimals or thousands`:   with("1.5", `"1,500"`),
-		`line 2: weight: "1.500" may have decimals or thousands`:   "key\tweight\na\t1.500\n",
-		`line 4: name: "'A17" begins with an apostrophe`:           with("'=Zoë", "'A17"),
-		`line 4: active: "maybe"`:                                  with("true", "maybe"),
-		`line 4: it is not UTF-8`:                                  with("ö", "\xf6"),
-		`line 4: the key is empty`:                                 with("'007", ""),
-		`line 4: cell 11, "t1", has no name`:                       with("Köln", "Köln, Dom"),
-		`line 4: it has 8 cells`:                                   with("Köln,-5,", ""),
-		`line 4: bare "`:                                           with("Köln", `K"ln`),
-		`line 1: profile of a.Member has no field "nick"`:          "key,nick\n",
-		`line 1: the column "Name" is there twice`:                 "key,name,Name\n",
-		`line 4: it repeats the header`:                            with(row, header),
-		`line 1: JSON Lines has no comments`:                       "# March\n\n// all\n{\"key\":\"a\"}\n",
-		`no line is a header`:                                      row,
-		`is a workbook`:                                            "PK\x03\x04 and so on",
-		`line 3: JSON Lines has one whole object in each line`:     "{\"key\":\"a\"}\n\n{\n",
-		`line 1: the record has no "key"`:                          `{"value":1}`,
-		`line 1: json: unknown field "valeu"`:                      `{"key":"a","valeu":1}`,
+		`line 4: joined: "01/02/2026" may begin with the day`:         with("2026-02-13T00:00:00Z", "01/02/2026"),
+		`line 4: joined: "13.02.26" is not a valid date`:              with("2026-02-13T00:00:00Z", "13.02.26"),
+		`line 4: home.zip.code: "1.23457E+17" is not a plain integer`: with("-5", "1.23457E+17"),
+		`line 4: home.zip.code: "1.000" may have decimals or`:         with("-5", "1.000"),
+		`line 4: weight: "1,500" may have decimals or thousands`:      with("1.5", `"1,500"`),
+		`line 2: weight: "1.500" may have decimals or thousands`:      "key\tweight\na\t1.500\n",
+		`line 4: name: "'A17" begins with an apostrophe`:              with("'=Zoë", "'A17"),
+		`line 4: active: "maybe"`:                                     with("true", "maybe"),
+		`line 4: it is not UTF-8`:                                     with("ö", "\xf6"),
+		`line 4: the key is empty`:                                    with("'007", ""),
+		`line 4: cell 11, "t1", has no name`:                          with("Köln", "Köln, Dom"),
+		`line 4: it has 8 cells`:                                      with("Köln,-5,", ""),
+		`line 4: bare "`:                                              with("Köln", `K"ln`),
+		`line 1: profile of a.Member has no field "nick"`:             "key,nick\n",
+		`line 1: the column "Name" is there twice`:                    "key,name,Name\n",
+		`line 4: it repeats the header`:                               with(row, header),
+		`line 1: JSON Lines has no comments`:                          "# March\n\n// all\n{\"key\":\"a\"}\n",
+		`no line is a header`:                                         row,
+		`is a workbook`:                                               "PK\x03\x04 and so on",
+		`line 3: JSON Lines has one whole object in each line`:        "{\"key\":\"a\"}\n\n{\n",
+		`line 1: the record has no "key"`:                             `{"value":1}`,
+		`line 1: json: unknown field "valeu"`:                         `{"key":"a","valeu":1}`,
 	} {
 		_, err := read(file, members, Spelling{}, "")
 		require.ErrorContains(t, err, want)
@@ -232,7 +232,7 @@ func TestAnExportOfAnEarlierReleaseIsRead(t *testing.T) {
 
 func TestCellsInOtherSpellings(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ typ, dates, cell, want string }{
+	for _, c := range []struct{ typ, dateLayouts, cell, want string }{
 		{"boolean", "", "f", `=false`},
 		{"json", "", "TRUE", `=true`},
 		{"json", "", "f", `=false`},
@@ -245,7 +245,7 @@ func TestCellsInOtherSpellings(t *testing.T) {
 		{"time", "dmy", "12/31/2026", `has the month 31 with --dates dmy`},
 		{"time", "", "03.04.20261", `is not a valid date`},
 	} {
-		require.Contains(t, values("key,value\nk,"+c.cell, tableOf(" "+c.typ), Spelling{Dates: c.dates}), c.want, c.cell)
+		require.Contains(t, values("key,value\nk,"+c.cell, tableOf(" "+c.typ), Spelling{Dates: c.dateLayouts}), c.want, c.cell)
 	}
 }
 

@@ -21,50 +21,50 @@ import (
 
 // This file converts between records and the rows of a CSV file. The writer flattens a value into one column for each field,
 // named by its path, between the columns key and tag. The reader expects a file that people have edited: it searches for the
-// header and the separator, matches the names of columns loosely, and builds each value's JSON from the cells again. In a table
-// of entries, the key of a map's entry is a part of the value, and so has columns like any field.
+// header and the separator, matches the names of columns loosely, and rebuilds each value's JSON from the cells. In a table of
+// entries, the key of a map's entry is part of the value, and so has columns like any field.
 
-// Table describes a CSV file. It has one state of one kind, or else the variables or the runs of a kind.
+// Table describes a CSV file. The file contains one state of one kind of grain, or else the variables or the saga runs of a kind.
 type Table struct {
 	Kind string
-	// State has no name for variables and runs, whose value is one column. It is zero if they have no tags.
+	// State has no name for variables and runs, whose value takes a single column. It is zero if they have no tags.
 	State cluster.StoredState
-	// Entries are the columns of a table of entries; nil for any other table. Family says that its variables have keys.
+	// Entries are the columns of a table of entries, and nil for any other table. Family is true if its variables have keys.
 	Entries []cluster.EntryColumn
 	Family  bool
-	// Fields are the columns of the struct in a register. [ReadTable] accepts them in place of the column value.
+	// Fields are the columns of the struct in a register. [ReadTable] accepts them in place of the column "value".
 	Fields []cluster.Column
 }
 
-// The columns that are no part of the value. A field with such a name has valueColumn and a dot before it. In a table of
-// entries, variableColumn has the key of the record, and keyColumn that of a map's entry.
+// The names of the columns that are not part of the value. A field with one of these names is prefixed with valueColumn and a
+// dot. In a table of entries, variableColumn holds the key of the record, and keyColumn holds the key of a map entry.
 const keyColumn, eventColumn, tagColumn, valueColumn, variableColumn = "key", "event", "tag", "value", "variable"
 
 // column is a column of the value.
 type column struct {
 	cluster.EntryColumn
-	name      string // as export writes it
-	wholeName string // with valueColumn before the name of a field
+	name          string // as export writes it
+	qualifiedName string // the name of a field, prefixed with valueColumn
 }
 
 // layout is a table with its columns.
 type layout struct {
 	Table
-	all      []column
-	keyWidth int // how many of the first columns identify an entry
+	columns  []column
+	keyWidth int // how many leading columns identify an entry
 }
 
 func layoutOf(t Table) layout {
 	l := layout{Table: t}
 	for _, c := range t.Entries {
-		whole := strings.Join(c.Path, ".")
-		name := whole
+		qualified := strings.Join(c.Path, ".")
+		name := qualified
 		isKey := c.Path[0] == keyColumn
-		if !isKey && len(c.Path) > 1 && !slices.Contains([]string{keyColumn, tagColumn, valueColumn, variableColumn}, normalName(c.Path[1])) {
+		if !isKey && len(c.Path) > 1 && !slices.Contains([]string{keyColumn, tagColumn, valueColumn, variableColumn}, normalizeName(c.Path[1])) {
 			name = strings.Join(c.Path[1:], ".")
 		}
 
-		l.all = append(l.all, column{c, name, whole})
+		l.columns = append(l.columns, column{c, name, qualified})
 		if isKey || t.isSet() {
 			l.keyWidth++
 		}
@@ -83,12 +83,12 @@ func layoutOf(t Table) layout {
 
 	for _, c := range plain {
 		name := strings.Join(c.Path, ".")
-		whole := strings.Join(append([]string{valueColumn}, c.Path...), ".")
-		if slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalName(name)) {
-			name = whole
+		qualified := strings.Join(append([]string{valueColumn}, c.Path...), ".")
+		if slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalizeName(name)) {
+			name = qualified
 		}
 
-		l.all = append(l.all, column{cluster.EntryColumn{Column: c}, name, whole})
+		l.columns = append(l.columns, column{cluster.EntryColumn{Column: c}, name, qualified})
 	}
 
 	return l
@@ -115,11 +115,11 @@ func (t Table) recordKeyColumn() string {
 	return ""
 }
 
-// withoutDashes is made once, because the search for a header calls normalName for each cell of many lines.
+// withoutDashes is built once, because the search for a header calls normalizeName for each cell of many lines.
 var withoutDashes = strings.NewReplacer("_", "", "-", "")
 
-// normalName returns the name of a column in lower case, without spaces, hyphens and underscores. People often change those.
-func normalName(name string) string {
+// normalizeName returns the name of a column in lower case, without spaces, hyphens and underscores, which people often change.
+func normalizeName(name string) string {
 	return strings.ToLower(withoutDashes.Replace(strings.Join(strings.Fields(name), "")))
 }
 
@@ -128,7 +128,8 @@ type tableWriter struct {
 	out *bufio.Writer
 }
 
-// writeRow also puts a cell with a semicolon or a tab in quotes, which encoding/csv cannot. LibreOffice would split it there.
+// writeRow writes one CSV row. Unlike encoding/csv, it also quotes a cell with a semicolon or a tab, at which LibreOffice would
+// otherwise split the cell.
 func (w tableWriter) writeRow(cells []string) error {
 	for i, cell := range cells {
 		if strings.ContainsAny(cell, ",;\t\"\r\n") {
@@ -140,13 +141,13 @@ func (w tableWriter) writeRow(cells []string) error {
 	return err
 }
 
-// NewTableWriter returns a writer of the records that a table [Table.Has].
-func NewTableWriter(to io.Writer, t Table) (Writer, error) {
-	if _, err := io.WriteString(to, byteOrderMark); err != nil { // without it, Excel takes UTF-8 for another encoding
+// NewTableWriter returns a writer for the records that belong in the table: see [Table.Has].
+func NewTableWriter(dest io.Writer, t Table) (Writer, error) {
+	if _, err := io.WriteString(dest, byteOrderMark); err != nil { // without it, Excel mistakes UTF-8 for another encoding
 		return nil, err
 	}
 
-	w := tableWriter{layoutOf(t), bufio.NewWriter(to)}
+	w := tableWriter{layoutOf(t), bufio.NewWriter(dest)}
 	var header []string
 	if name := t.recordKeyColumn(); name != "" {
 		header = append(header, name)
@@ -155,7 +156,7 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 		header = append(header, eventColumn)
 	}
 
-	for _, c := range w.all {
+	for _, c := range w.columns {
 		header = append(header, textCell(c.name))
 	}
 
@@ -166,7 +167,7 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	return w, w.writeRow(header)
 }
 
-// Has says whether a record belongs into the table.
+// Has reports whether a record belongs in the table.
 func (t Table) Has(r cluster.Record) bool {
 	return r.Kind == t.Kind && (t.State.Name == "" || r.Is == t.State.Is && r.State == t.State.Name)
 }
@@ -184,14 +185,14 @@ func (w tableWriter) Write(r cluster.Record) error {
 
 	var row []string
 	if w.recordKeyColumn() != "" {
-		row = append(row, cmp.Or(textCell(r.Key), emptyText)) // an empty cell is a key that somebody has forgotten
+		row = append(row, cmp.Or(textCell(r.Key), emptyText)) // an empty cell would be read as a forgotten key
 	}
 	if w.isJournal() {
 		row = append(row, strconv.FormatUint(r.Event, 10))
 	}
 
 	first := len(row)
-	row, err := appendCells(row, w.all, 0, r.Value)
+	row, err := appendCells(row, w.columns, 0, r.Value)
 	if err != nil {
 		return err
 	}
@@ -206,13 +207,13 @@ func (w tableWriter) Write(r cluster.Record) error {
 	return w.writeRow(row)
 }
 
-// appendCells appends the cells of some columns. The first depth elements of their paths are the same, and lead to value.
+// appendCells appends the cells for columns. All their paths share the first depth elements, which lead to value.
 func appendCells(row []string, columns []column, depth int, value []byte) ([]string, error) {
 	if len(columns[0].Path) == depth {
 		return append(row, columns[0].cell(value)), nil
 	}
 
-	err := transcode.Members(value, func(name string, member []byte) (err error) { // JSON has all fields, in their order
+	err := transcode.Members(value, func(name string, member []byte) (err error) { // the JSON has all fields, in the order of the columns
 		n := 0
 		for n < len(columns) && columns[n].Path[depth] == name {
 			n++
@@ -230,7 +231,8 @@ func appendCells(row []string, columns []column, depth int, value []byte) ([]str
 	return row, err
 }
 
-// cell returns the cell of a value. An empty cell stands for a nil pointer, so a pointer to an empty text is spelled out.
+// cell returns the cell of a value. An empty cell stands for a nil pointer, so a pointer to an empty string is written as
+// emptyText.
 func (c column) cell(value []byte) string {
 	switch {
 	case !c.Optional:
@@ -244,22 +246,23 @@ func (c column) cell(value []byte) string {
 
 func (w tableWriter) Flush() error { return w.out.Flush() }
 
-// Options say how to read a table that is not quite an export.
+// Options configure how to read a table that deviates from the export format.
 type Options struct {
 	Spelling
-	// Key names the column with the keys, in place of the column key. If the value has a field of that name, the column fills it too.
+	// Key names the column that holds the keys, in place of the column "key". If the value has a field of that name, the column
+	// fills that field too.
 	Key string
 	// Ignore names columns that are not read.
 	Ignore []string
-	// Null is the text of a cell that counts as empty, such as NULL. With a guard it is that text.
+	// Null is the text of a cell that counts as empty, such as NULL. With a guard before it, it is read literally.
 	Null string
-	// KeepApostrophes says that the table has no guards, so a leading apostrophe is a part of its text.
+	// KeepApostrophes means that the table has no guards, so a leading apostrophe is part of a cell's text.
 	KeepApostrophes bool
 	// Skipped, if set, is called for each line above the header that is not empty.
 	Skipped func(line int, text string)
 }
 
-// CellError says what is wrong with a cell.
+// CellError is an error in one cell.
 type CellError struct {
 	Column string
 	Err    error
@@ -272,19 +275,19 @@ func (e *CellError) Unwrap() error { return e.Err }
 type tableReader struct {
 	layout
 	Options
-	csv      *csv.Reader
-	above    int   // lines above the header
-	width    int   // of the header, up to its last name
-	key, tag int   // the indexes of those two cells in a row; -1: none
-	cells    []int // for each of all, the index of its cell; -1: none
-	ignored  []int // the indexes of the cells that Options.Ignore names
-	header   []string
-	rows     int     // that were read
-	tallies  []tally // for each of all, what the rows so far have in it
+	csv                *csv.Reader
+	linesAboveHeader   int   // the number of lines above the header
+	width              int   // the number of cells in the header, up to its last name
+	keyIndex, tagIndex int   // the indexes of the key and tag cells in a row; -1 if absent
+	cellIndexes        []int // for each of columns, the index of its cell; -1 if absent
+	ignored            []int // the indexes of the cells that Options.Ignore names
+	header             []string
+	rowsRead           int     // the number of rows read so far
+	tallies            []tally // for each of columns, a summary of the rows so far
 }
 
-// ReadTable yields the records of a table, and in place of a wrong row a [LineError] for each of its errors. It ends early
-// after the errors of the header, and after an error that leaves the rest of the file unreadable.
+// ReadTable yields the records of a table. For an invalid row it yields a [LineError] for each of the row's errors. It stops
+// early after errors in the header, and after an error that leaves the rest of the file unreadable.
 func ReadTable(text *bufio.Reader, t Table, o Options) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		yieldErrors := func(errs []error) bool {
@@ -338,19 +341,22 @@ func isBlank(cell string) bool { return strings.TrimSpace(cell) == "" }
 
 func isFilled(cell string) bool { return !isBlank(cell) }
 
-// read returns the next row that has anything, and its line.
+// read returns the next row that is not blank, and its line number.
 func (r *tableReader) read() (cells []string, line int, err error) {
 	for !slices.ContainsFunc(cells, isFilled) {
 		cells, err = r.csv.Read()
-		if wrong, ok := errors.AsType[*csv.ParseError](err); ok {
-			return nil, 0, &LineError{r.above + wrong.StartLine, fmt.Errorf(`%w. Put the cell in quotes, and write "" for each quote in it`, wrong.Err)}
+		if parseErr, ok := errors.AsType[*csv.ParseError](err); ok {
+			return nil, 0, &LineError{
+				r.linesAboveHeader + parseErr.StartLine,
+				fmt.Errorf(`%w. Put the cell in quotes, and write "" for each quote in it`, parseErr.Err),
+			}
 		} else if err != nil {
 			return nil, 0, err
 		}
 	}
 
 	line, _ = r.csv.FieldPos(0)
-	line += r.above
+	line += r.linesAboveHeader
 	if slices.ContainsFunc(cells, func(cell string) bool { return !utf8.ValidString(cell) }) {
 		return nil, 0, &LineError{line, errNotUTF8}
 	}
@@ -358,7 +364,7 @@ func (r *tableReader) read() (cells []string, line int, err error) {
 	return cells, line, nil
 }
 
-// rowOf returns the record of a row, or all that is wrong with the row.
+// rowOf returns the record of a row, or all errors of the row.
 func (r *tableReader) rowOf(cells []string, line int) (Row, []error) {
 	if err := r.checkShape(cells); err != nil {
 		return Row{}, []error{&LineError{line, err}}
@@ -377,14 +383,14 @@ func (r *tableReader) rowOf(cells []string, line int) (Row, []error) {
 	return row, atLine(line, errs)
 }
 
-// checkShape refuses a row whose cells do not fit below the header.
+// checkShape refuses a row whose cells do not match the header.
 func (r *tableReader) checkShape(cells []string) error {
-	if len(cells) < r.width && r.tag != len(cells) || len(cells) < r.width-1 { // a new row needs no tag
+	if len(cells) < r.width && r.tagIndex != len(cells) || len(cells) < r.width-1 { // a new row needs no tag
 		return fmt.Errorf("it has %d cells, and the header has %d", len(cells), r.width)
 	}
 
 	for at, cell := range cells {
-		if isFilled(cell) && at != r.key && at != r.tag && !slices.Contains(r.cells, at) && !slices.Contains(r.ignored, at) {
+		if isFilled(cell) && at != r.keyIndex && at != r.tagIndex && !slices.Contains(r.cellIndexes, at) && !slices.Contains(r.ignored, at) {
 			return fmt.Errorf("cell %d, %.50q, has no name in the header. If a text has the separator in it, put it in quotes", at+1, cell)
 		}
 	}
@@ -412,34 +418,34 @@ func (o Options) asExported(cell string) string {
 	return cell
 }
 
-// fill sets the key, the tag and the value of a record from the cells of a row. It refuses a row that looks like no record,
-// unless the row has a tag or a guard before its key.
+// fill sets the key, the tag and the value of a record from the cells of a row. It refuses a row that does not look like a
+// record, unless the row has a tag or a guard before its key.
 func (r *tableReader) fill(record *cluster.Record, cells []string, hasNull bool) (errs []error) {
-	if r.key >= 0 && isBlank(cells[r.key]) {
+	if r.keyIndex >= 0 && isBlank(cells[r.keyIndex]) {
 		return []error{fmt.Errorf("the %s is empty", r.recordKeyColumn())}
 	}
-	if r.tag >= 0 && r.tag < len(cells) {
-		record.Tag = strings.TrimSpace(cells[r.tag])
+	if r.tagIndex >= 0 && r.tagIndex < len(cells) {
+		record.Tag = strings.TrimSpace(cells[r.tagIndex])
 	}
 
-	// The label is the cell in which people would write "Total": the key of the record, or the first one of an entry.
-	label := r.key
-	if r.Entries != nil && (r.key < 0 || isFilled(cells[r.cells[0]])) {
-		label = r.cells[0]
+	// The label is the cell in which people would write "Total": the key of the record, or the first cell of an entry.
+	label := r.keyIndex
+	if r.Entries != nil && (r.keyIndex < 0 || isFilled(cells[r.cellIndexes[0]])) {
+		label = r.cellIndexes[0]
 	}
 	text, guarded := strings.CutPrefix(cells[label], guard)
-	like := r.looksLike(text, label, cells, hasNull)
-	if like != "" && !guarded && record.Tag == "" {
-		return []error{fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", text, like)}
+	resemblance := r.classifyNonRecord(text, label, cells, hasNull)
+	if resemblance != "" && !guarded && record.Tag == "" {
+		return []error{fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", text, resemblance)}
 	}
-	if _, err := textOf(cells[label]); like != "" && err != nil { // the apostrophe only says that the row is a record
+	if _, err := textOf(cells[label]); resemblance != "" && err != nil { // the apostrophe only marks the row as a record
 		cells[label] = textCell(text)
 	}
 
 	record.Value, errs = r.value(cells)
-	if r.key >= 0 {
+	if r.keyIndex >= 0 {
 		var err error
-		record.Key, err = textOf(trimKey(cells[r.key]))
+		record.Key, err = textOf(trimKey(cells[r.keyIndex]))
 		if err != nil {
 			errs = slices.Insert(errs, 0, error(&CellError{r.recordKeyColumn(), err}))
 		}
@@ -456,24 +462,24 @@ func trimKey(cell string) string {
 		return trimmed
 	}
 
-	return guard + strings.TrimSpace(cell) // an apostrophe after a space is no guard
+	return guard + strings.TrimSpace(cell) // an apostrophe after a space is not a guard
 }
 
-// value returns the JSON of the value in a row, or an error for each wrong cell.
+// value returns the JSON of the value in a row, or an error for each invalid cell.
 func (r *tableReader) value(cells []string) (_ []byte, errs []error) {
-	if r.keyWidth > 0 && !slices.ContainsFunc(r.cells[:r.keyWidth], func(at int) bool { return isFilled(cells[at]) }) {
-		return nil, []error{&CellError{r.all[0].name, errors.New("the cell is empty, and it identifies the entry: fill it in, or remove the row")}}
+	if r.keyWidth > 0 && !slices.ContainsFunc(r.cellIndexes[:r.keyWidth], func(at int) bool { return isFilled(cells[at]) }) {
+		return nil, []error{&CellError{r.columns[0].name, errors.New("the cell is empty, and it identifies the entry: fill it in, or remove the row")}}
 	}
 
 	var value object
-	for i, c := range r.all {
-		at := r.cells[i]
+	for i, c := range r.columns {
+		at := r.cellIndexes[i]
 		if at < 0 {
 			continue
 		}
 
 		cell := cells[at]
-		if at == r.key || r.keyWidth == 1 && at == r.cells[0] {
+		if at == r.keyIndex || r.keyWidth == 1 && at == r.cellIndexes[0] {
 			cell = trimKey(cell)
 		}
 		if c.Optional && isBlank(cell) {
@@ -490,7 +496,7 @@ func (r *tableReader) value(cells []string) (_ []byte, errs []error) {
 	return value.end(), errs
 }
 
-// object makes JSON of the cells of a row, in the order of the columns.
+// object builds a JSON object from the cells of a row, in the order of the columns.
 type object struct {
 	json []byte
 	open []string // the path of the innermost object that is not closed

@@ -1,5 +1,5 @@
-// Package findings lets a silo.Service of this module report troubles and figures in its own words, while it runs. The silo
-// gives each service a context with a [Source], and the service registers its function there with [Report].
+// Package findings lets a silo.Service of this module report its own health warnings and metrics while it runs. The silo gives
+// each service a context with a [Source], and the service registers its reporting function there with [Report].
 package findings
 
 import (
@@ -9,24 +9,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Source is what one service reports. The zero value reports nothing.
+// Source holds the reporting function of one service. The zero value reports nothing.
 type Source struct {
 	examine atomic.Pointer[func(*wire.Findings)]
 }
 
 type key struct{}
 
-// In returns the context for the service.
+// In returns a context that carries s, to be passed to the service.
 func (s *Source) In(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, s) }
 
-// Examine adds what the service reports now.
+// Examine adds the service's current health warnings and metrics to f.
 func (s *Source) Examine(f *wire.Findings) {
 	if examine := s.examine.Load(); examine != nil {
 		(*examine)(f)
 	}
 }
 
-// Report has the silo call examine whenever it looks at its health. Ctx must be that of a service.
+// Report registers examine, which the silo calls whenever it checks its health. ctx must be the context of a service.
 func Report(ctx context.Context, examine func(*wire.Findings)) {
 	ctx.Value(key{}).(*Source).examine.Store(&examine)
 }

@@ -9,28 +9,29 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This is the silo's side of a request in which a device hands in the signed units of its friends. Notary.Answer calls
-// deliver. For each unit in order, take checks the signatures and the grants. prepare then checks that the ledger has
-// counted all that the unit follows, and adds the ledger's names to the dots that it has observed. enter submits a batch to
-// the ledger in the author's name. A unit for which no time is left keeps the zero Result, which is Again.
+// This file implements the silo's side of a request in which a device pushes the signed units of its friends. Notary.Answer calls
+// deliver. For each unit in order, process checks the signatures and the grants. prepare then checks that the ledger has counted
+// all changes that the unit depends on, and adds the ledger's names to the dots that the unit has observed. flush submits a batch
+// to the ledger on the author's behalf. A unit for which no time is left keeps the zero Result, whose outcome is Again.
 //
-// The silo trusts neither the author nor the carrier. The carrier may repeat, reorder or leave out units, so the ledger's
-// receipts decide: a counted unit is Done, and one that follows an uncounted change is Later. The author may name dots that
-// it has never seen, so prepare checks them against the needs (Overreaches). An error in a Refusal gives Never.
+// The silo trusts neither the author nor the carrier. The carrier may repeat, reorder or omit units, so the ledger's receipts
+// decide: the outcome is Done for a counted unit, and Later for a unit that depends on an uncounted change. The author may name
+// dots that it has never seen, so prepare checks them against the unit's needs (Overreaches). An error of type Refusal results in
+// Never.
 
-var errNeeds = errors.New("it follows a change that the silos do not have yet")
+var errMissingDependency = errors.New("it follows a change that the silos do not have yet")
 
 var errOverreach = errors.New("it removes what its author did not have when it signed")
 
-// delivery is the units of one request on their way to the ledger. Consecutive single changes of one device share one entry
-// of the ledger. A group has an entry to itself.
+// delivery is the state for submitting the units of one request to the ledger. Consecutive single changes of one device share one
+// ledger entry. A group gets its own entry.
 type delivery struct {
 	*Notary
 	judge    Judge
 	units    []Opened
 	results  []Result
-	batch    []int                                        // the units that wait for that entry
-	receipts map[commit.Tag]map[crdt.Actor]commit.Receipt // as read since the last entry
+	batch    []int                                        // the indexes of the units for the next ledger entry
+	receipts map[commit.Tag]map[crdt.Actor]commit.Receipt // a cache, cleared after each ledger entry
 }
 
 func (n *Notary) deliver(signed [][]byte) []Result {
@@ -40,60 +41,60 @@ func (n *Notary) deliver(signed [][]byte) []Result {
 	}
 
 	for i := range signed {
-		if i > 0 && n.late() {
+		if i > 0 && n.isOutOfTime() {
 			break
 		}
-		d.take(i, signed[i])
+		d.process(i, signed[i])
 	}
 
-	d.enter()
+	d.flush()
 	return d.results
 }
 
-// take gives a unit its result, or adds it to the batch.
-func (d *delivery) take(i int, signed []byte) {
-	p := &d.units[i]
+// process sets the result of a unit, or adds the unit to the batch.
+func (d *delivery) process(i int, signed []byte) {
+	unit := &d.units[i]
 	var err error
-	*p, err = Open(signed)
+	*unit, err = Open(signed)
 	if err == nil {
-		err = d.judge.Unit(p, signed, d.began)
+		err = d.judge.Unit(unit, signed, d.start)
 	}
 
 	if err != nil {
 		if errors.Is(err, grant.ErrForged) {
 			d.Forged++
 		}
-		d.results[i] = failed(Refusal{err})
+		d.results[i] = failureResult(Refusal{err})
 		return
 	}
 
-	if !d.joins(p) {
-		d.enter()
+	if !d.canJoinBatch(unit) {
+		d.flush()
 	}
 
-	if d.counted(p) {
+	if d.isCounted(unit) {
 		d.results[i].Outcome = Done
-	} else if err := d.prepare(p); err != nil {
-		d.results[i] = failed(err)
+	} else if err := d.prepare(unit); err != nil {
+		d.results[i] = failureResult(err)
 	} else {
 		d.batch = append(d.batch, i)
 	}
 }
 
-// joins says whether p can go into the same entry of the ledger as the batch: both are single changes of one device, and the
-// needs of p are counted already. If they are not, the batch may have them, so take enters the batch first.
-func (d *delivery) joins(p *Opened) bool {
+// canJoinBatch reports whether unit can go into the same ledger entry as the batch: both are single changes of one device, and
+// the needs of unit are already counted. If they are not, they may be in the batch, so process flushes the batch first.
+func (d *delivery) canJoinBatch(unit *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
 	}
 
 	first := &d.units[d.batch[0]]
-	a, b := &first.Changes[0], &p.Changes[0]
-	return first.Author.Principal == p.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.met(p)
+	a, b := &first.Changes[0], &unit.Changes[0]
+	return first.Author.Principal == unit.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.needsMet(unit)
 }
 
-// receipt returns the ledger's receipt of an alias in a variable. It is empty if there is none, and for an actor that is no
-// alias.
+// receipt returns the ledger's receipt for an alias in a variable. The receipt is empty if there is none, or if the actor is not
+// an alias.
 func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt {
 	if d.receipts[variable] == nil {
 		all := d.Silo.Receipts(variable)
@@ -106,53 +107,53 @@ func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt
 	return d.receipts[variable][alias]
 }
 
-// count returns how far the ledger has come in the sequence of a change.
-func (d *delivery) count(p *Opened, c *commit.Change) uint64 {
+// count returns how many changes the ledger has counted in the sequence of c.
+func (d *delivery) count(unit *Opened, c *commit.Change) uint64 {
 	s := d.judge.Scheme
-	return d.receipt(TagOf(s, c.Variable), Alias(s, OwnerOf(s, p.Author.Principal), c.Opening.Name)).Count
+	return d.receipt(TagOf(s, c.Variable), Alias(s, OwnerOf(s, unit.Author.Principal), c.Opening.Name)).Count
 }
 
-func (d *delivery) counted(p *Opened) bool {
-	return !slices.ContainsFunc(p.Changes, func(c commit.Change) bool { return d.count(p, &c) < c.Number })
+func (d *delivery) isCounted(unit *Opened) bool {
+	return !slices.ContainsFunc(unit.Changes, func(c commit.Change) bool { return d.count(unit, &c) < c.Number })
 }
 
-// met says whether the ledger has counted all changes that p needs. The device that hands p in may have left them out.
-func (d *delivery) met(p *Opened) bool {
-	lacks := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
-	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(p.Needs, lacks))
+// needsMet reports whether the ledger has counted all changes that unit needs. The device that pushes unit may have omitted them.
+func (d *delivery) needsMet(unit *Opened) bool {
+	isMissing := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
+	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(unit.Needs, isMissing))
 }
 
-// isNext says whether the change before the i-th of a unit is counted, or is about to be.
-func (d *delivery) isNext(p *Opened, i int) bool {
-	c := &p.Changes[i]
+// isNext reports whether the predecessor of a unit's i-th change is counted, or is about to be.
+func (d *delivery) isNext(unit *Opened, i int) bool {
+	c := &unit.Changes[i]
 	precedes := func(b commit.Change) bool { return b.Number+1 == c.Number && b.Sequence() == c.Sequence() }
-	return c.Number <= d.count(p, c)+1 || slices.ContainsFunc(p.Changes[:i], precedes) ||
+	return c.Number <= d.count(unit, c)+1 || slices.ContainsFunc(unit.Changes[:i], precedes) ||
 		slices.ContainsFunc(d.batch, func(b int) bool { return precedes(d.units[b].Changes[0]) })
 }
 
-// prepare says why p cannot go to the ledger. Otherwise it rewrites p's operations: each dot that they have observed under
-// an alias gets the ledger's name too.
-func (d *delivery) prepare(p *Opened) (err error) {
-	if !d.met(p) {
-		return errNeeds
+// prepare returns an error if unit cannot be submitted to the ledger. Otherwise it rewrites the unit's operations: each dot that
+// they have observed under an alias also gets the ledger's name.
+func (d *delivery) prepare(unit *Opened) (err error) {
+	if !d.needsMet(unit) {
+		return errMissingDependency
 	}
-	if err := d.Silo.Vet(p); err != nil {
+	if err := d.Silo.Vet(unit); err != nil {
 		return err
 	}
 
-	for i := range p.Changes {
-		if !d.isNext(p, i) {
-			return errNeeds
+	for i := range unit.Changes {
+		if !d.isNext(unit, i) {
+			return errMissingDependency
 		}
 
-		c := &p.Changes[i]
+		c := &unit.Changes[i]
 		tag := TagOf(d.judge.Scheme, c.Variable)
 		overreaches := false
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(tag, run.Actor)
-			overreaches = overreaches || Overreaches(run, Seen(p.Needs, tag, run.Actor), r)
-			_ = r.Became(run, commit.Actor, each) // the author has done without the rest
+			overreaches = overreaches || Overreaches(run, Seen(unit.Needs, tag, run.Actor), r)
+			_ = r.Became(run, commit.Actor, each) // dots that the ledger has not applied are skipped; the author has done without them
 		})
 		if err != nil {
 			return Refusal{err}
@@ -165,9 +166,9 @@ func (d *delivery) prepare(p *Opened) (err error) {
 	return nil
 }
 
-// enter hands the batch in, and sets the results of its units. A failure postpones only those units. If it failed the whole
-// request, the device would repeat the request for ever, and its own changes would wait behind it.
-func (d *delivery) enter() {
+// flush submits the batch to the ledger, and sets the results of its units. A failure postpones only those units. If it failed
+// the whole request, the device would repeat the request forever, and its own changes would be stuck behind it.
+func (d *delivery) flush() {
 	if len(d.batch) == 0 {
 		return
 	}
@@ -182,27 +183,27 @@ func (d *delivery) enter() {
 
 	for _, i := range d.batch {
 		if err != nil {
-			d.results[i] = failed(err)
+			d.results[i] = failureResult(err)
 		} else {
 			d.results[i] = d.result(&d.units[i], stopped)
 		}
 	}
 
-	if first := &d.results[d.batch[0]]; first.Outcome == Again { // or the device would ask without a pause
-		*first = failed(errNeeds)
+	if first := &d.results[d.batch[0]]; first.Outcome == Again { // otherwise the device would retry without a delay
+		*first = failureResult(errMissingDependency)
 	}
 
 	d.batch = nil
 }
 
-func (d *delivery) result(p *Opened, stopped map[commit.Sequence]error) Result {
-	if d.counted(p) {
+func (d *delivery) result(unit *Opened, stopped map[commit.Sequence]error) Result {
+	if d.isCounted(unit) {
 		return Result{Outcome: Done}
 	}
 
-	for _, c := range p.Changes {
-		if why := stopped[c.Sequence()]; why != nil {
-			return failed(why)
+	for _, c := range unit.Changes {
+		if cause := stopped[c.Sequence()]; cause != nil {
+			return failureResult(cause)
 		}
 	}
 

@@ -11,16 +11,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A Judge checks signatures, expiry and revocations, without a network. A device keeps one for all that its friends send,
-// and a silo makes one for each request with units (deliver.go). Each check goes through Faults.Passes under its own Check,
-// so that a test can switch it off. Package device makes some of the listed checks itself.
+// A Judge checks signatures, expiry and revocations, without using the network. A device keeps one Judge for everything that its
+// friends send, and a silo creates one for each request with units (deliver.go). Each check goes through Faults.Passes under its
+// own Check, so that a test can disable it. Package device performs some of the listed checks itself.
 
-// Check is one thing that is checked of what a friend says.
+// Check identifies one of the checks that are applied to a friend's messages.
 type Check uint8
 
 // The checks.
 const (
-	// The methods of Judge make the checks that have no comment.
+	// The methods of Judge perform the checks that have no comment.
 	CertificateSignature Check = iota
 	CertificateExpiry
 	CertificateRevocation
@@ -32,42 +32,42 @@ const (
 	GrantOfRevokedPrincipal
 	GrantOfRevokedVariable
 	UnitSignature
-	UnitNeeds     // the changes and the statements that a unit rests on have come
+	UnitNeeds     // the changes and the statements that a unit depends on have arrived
 	UnitAdmission // the variable's type admits the operation
 	UnitReach     // see Overreaches
 	StatementSignature
 	StatementHash
-	StatementOrder // it is later than the device's, in the same history
-	StatementCut   // its state and its receipts are of one position of the ledger
-	StatementTies  // it shows no part of a group
+	StatementOrder // a statement is later than the one that the device has, and in the same history
+	StatementCut   // a statement's state and receipts are from the same position of the ledger
+	StatementTies  // a statement does not reveal only part of a group
 	PeerBase       // a peer's base of a shared variable comes with a statement
-	LooseBase      // a base that has moved without a statement shows no changes of friends
+	LooseBase      // a base that has advanced without a statement shows no changes of friends
 	BulletinSignature
 	BulletinOrder
-	HelloKey   // the certificate of a hello is that of the connection
-	ReadGrant  // a friend hears only of what it may read
+	HelloKey   // the certificate in a hello is the connection's certificate
+	ReadGrant  // a friend is sent only what it may read
 	HelloNames // a hello hides the names of scopes
-	checks
+	numChecks
 )
 
-// Faults switch checks off, for the tests that prove that the simulator notices.
-type Faults [checks]faults.Switch
+// Faults disables individual checks, for the tests that prove that the simulator detects a missing check.
+type Faults [numChecks]faults.Switch
 
-// Passes says whether a check with that result lets something through.
+// Passes reports whether check c passes: either its result ok is true, or the check is disabled.
 func (f *Faults) Passes(c Check, ok bool) bool { return ok || f[c].On() }
 
-// Judge checks what was signed in one cluster. It is not safe for concurrent use.
+// Judge verifies the signed messages of one cluster. It is not safe for concurrent use.
 type Judge struct {
 	grant.Scheme
 	Faults
 	Authority []byte
 	Bulletin  grant.Bulletin
-	// atSilo says that the application's hooks are asked after the judge. The judge then ignores the revocation of a
+	// atSilo is true if the application's hooks are consulted after the judge. The judge then ignores the revocation of a
 	// variable, because only the hooks know which principals it was meant for.
 	atSilo bool
 
-	// verified caches the signed messages that have passed issued. Each unit repeats its author's certificate and grants,
-	// and checking a signature is costly.
+	// verified caches the signed messages that have passed isIssued. Each unit repeats its author's certificate and grants, and
+	// checking a signature is costly.
 	verified map[string]grant.Purpose
 }
 
@@ -79,8 +79,8 @@ var (
 	errMalformed = errors.New("it is not one change or one whole group")
 )
 
-// issued says whether the cluster has signed a message for the purpose p.
-func (j *Judge) issued(p grant.Purpose, signed []byte) bool {
+// isIssued reports whether the cluster has signed a message for the purpose p.
+func (j *Judge) isIssued(p grant.Purpose, signed []byte) bool {
 	if j.verified[string(signed)] == p {
 		return true
 	}
@@ -98,7 +98,7 @@ func (j *Judge) issued(p grant.Purpose, signed []byte) bool {
 
 // Certificate checks that a silo has signed a certificate, and decodes it. It may have expired or been revoked: see Admits.
 func (j *Judge) Certificate(signed []byte) (grant.Certificate, error) {
-	if !j.Passes(CertificateSignature, j.issued(grant.OfCertificate, signed)) {
+	if !j.Passes(CertificateSignature, j.isIssued(grant.OfCertificate, signed)) {
 		return grant.Certificate{}, grant.ErrForged
 	}
 	return grant.DecodeCertificate(grant.Body(signed))
@@ -116,17 +116,18 @@ func (j *Judge) Admits(c grant.Certificate, now int64) error {
 	return nil
 }
 
-// Revoked says whether the bulletin ends a certificate. One that is as new as the bulletin cannot be revoked by it.
+// Revoked reports whether the bulletin revokes a certificate. A certificate that is as new as the bulletin cannot be revoked by
+// it.
 func (j *Judge) Revoked(c grant.Certificate) bool {
 	return !j.Passes(CertificateRevocation, c.Serial >= j.Bulletin.Serial || !j.Bulletin.Revokes(grant.OfPrincipal(j.Scheme, c.Principal), c.Serial))
 }
 
-// Grants decodes the grants in all that a silo has signed for a principal. It stops at the first wrong signature. The grants
+// Grants decodes those of signedGrants that a silo has signed for principal. It stops at the first invalid signature. The grants
 // may have expired or been revoked: see Allows.
-func (j *Judge) Grants(principal string, all [][]byte) (grants []grant.Grant) {
-	for _, signed := range all {
-		if !j.Passes(GrantSignature, j.issued(grant.OfGrant, signed)) {
-			break // nobody honest sends one, so the rest is not worth the work
+func (j *Judge) Grants(principal string, signedGrants [][]byte) (grants []grant.Grant) {
+	for _, signed := range signedGrants {
+		if !j.Passes(GrantSignature, j.isIssued(grant.OfGrant, signed)) {
+			break // an honest sender never includes an invalid signature, so the rest is not worth checking
 		}
 
 		if g, err := grant.DecodeGrant(grant.Body(signed)); err == nil && j.Passes(GrantHolder, g.Principal == principal) {
@@ -141,12 +142,12 @@ func (j *Judge) Grants(principal string, all [][]byte) (grants []grant.Grant) {
 func (j *Judge) Allows(grants []grant.Grant, id wire.ID, write bool, now int64) int {
 	return slices.IndexFunc(grants, func(g grant.Grant) bool {
 		return j.Passes(GrantScope, g.Scope.Covers(id)) && j.Passes(GrantWrite, g.Write || !write) &&
-			j.Passes(GrantExpiry, now < g.Until) && j.stands(g, id)
+			j.Passes(GrantExpiry, now < g.Until) && j.isInForce(g, id)
 	})
 }
 
-// stands says whether the bulletin leaves a grant in force for a variable.
-func (j *Judge) stands(g grant.Grant, id wire.ID) bool {
+// isInForce reports whether the bulletin leaves a grant in force for a variable.
+func (j *Judge) isInForce(g grant.Grant, id wire.ID) bool {
 	if g.Serial >= j.Bulletin.Serial {
 		return true
 	}
@@ -154,38 +155,38 @@ func (j *Judge) stands(g grant.Grant, id wire.ID) bool {
 		j.Passes(GrantOfRevokedVariable, j.atSilo || !j.Bulletin.Revokes(grant.OfVariable(j.Scheme, id), g.Serial))
 }
 
-// Opened is a unit with the author that it names.
+// Opened is a decoded unit, with the certificate of the author that it claims.
 type Opened struct {
 	Unit
 	Author grant.Certificate
 }
 
-// Open decodes a signed unit, and checks only its form. What it returns shares the memory of signed.
-func Open(signed []byte) (p Opened, err error) {
+// Open decodes a signed unit, and checks only that it is well formed. The result shares memory with signed.
+func Open(signed []byte) (unit Opened, err error) {
 	if len(signed) > MaxUnit {
-		return p, wire.ErrTooLarge
+		return unit, wire.ErrTooLarge
 	}
-	if err := takeUnit(grant.Body(signed), &p.Unit); err != nil {
-		return p, err
+	if err := takeUnit(grant.Body(signed), &unit.Unit); err != nil {
+		return unit, err
 	}
-	if len(p.Changes) == 0 || len(p.Bases) != len(p.Changes) || !IsUnit(p.Changes) {
-		return p, errMalformed
+	if len(unit.Changes) == 0 || len(unit.Bases) != len(unit.Changes) || !IsUnit(unit.Changes) {
+		return unit, errMalformed
 	}
 
-	for _, c := range p.Changes {
-		if c.Refusal != 0 || c.Reason != "" || c.Opening.Device != p.Changes[0].Opening.Device || !Nameable(c.Variable) {
-			return p, errMalformed
+	for _, c := range unit.Changes {
+		if c.Refusal != 0 || c.Reason != "" || c.Opening.Device != unit.Changes[0].Opening.Device || !Nameable(c.Variable) {
+			return unit, errMalformed
 		}
 	}
 
-	p.Author, err = grant.DecodeCertificate(grant.Body(p.Certificate))
-	return p, err
+	unit.Author, err = grant.DecodeCertificate(grant.Body(unit.Certificate))
+	return unit, err
 }
 
-// Nameable says whether silos take a name of that length.
+// Nameable reports whether id is short enough for silos to accept it.
 func Nameable(id wire.ID) bool { return len(id.Kind())+len(id.Key()) <= 4<<10 }
 
-// IsUnit says whether some changes are a single one, or a whole group.
+// IsUnit reports whether changes is a single change or one complete group.
 func IsUnit(changes []commit.Change) bool {
 	for unit := range commit.Units(changes) {
 		return len(unit) == len(changes) && commit.Whole(unit)
@@ -193,24 +194,24 @@ func IsUnit(changes []commit.Change) bool {
 	return false
 }
 
-// Unit returns an error unless the author's certificate is valid, the author may write all variables of p, and the author's
-// device has signed p.
-func (j *Judge) Unit(p *Opened, signed []byte, now int64) error {
-	if _, err := j.Certificate(p.Certificate); err != nil {
+// Unit returns an error unless the author's certificate is valid, the author may write all variables of unit, and the author's
+// device has signed unit.
+func (j *Judge) Unit(unit *Opened, signed []byte, now int64) error {
+	if _, err := j.Certificate(unit.Certificate); err != nil {
 		return err
 	}
-	if err := j.Admits(p.Author, now); err != nil {
+	if err := j.Admits(unit.Author, now); err != nil {
 		return err
 	}
 
-	grants := j.Grants(p.Author.Principal, p.Grants)
-	for _, c := range p.Changes {
+	grants := j.Grants(unit.Author.Principal, unit.Grants)
+	for _, c := range unit.Changes {
 		if j.Allows(grants, c.Variable, true, now) < 0 {
 			return errNoGrant
 		}
 	}
 
-	if !j.Passes(UnitSignature, grant.Sealed(j.Scheme, p.Author.Key, grant.OfUnit, signed)) {
+	if !j.Passes(UnitSignature, grant.Sealed(j.Scheme, unit.Author.Key, grant.OfUnit, signed)) {
 		return grant.ErrForged
 	}
 
@@ -232,7 +233,8 @@ func (j *Judge) Statement(s Stated) (*Statement, error) {
 	return statement, err
 }
 
-// Learn takes a bulletin if a silo has signed it, and it follows the one that the judge has. It says whether it has.
+// Learn adopts a bulletin if a silo has signed it and it succeeds the judge's current bulletin. It reports whether the bulletin
+// was adopted.
 func (j *Judge) Learn(signed []byte) bool {
 	if !j.Passes(BulletinSignature, grant.Sealed(j.Scheme, j.Authority, grant.OfBulletin, signed)) {
 		return false

@@ -9,39 +9,40 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// These are the types of the protocol. Message goes between two devices. Request and Answer go between a device and a silo.
-// Unit and Statement are the bodies that get signed. Identity, Stated and Carried are records of a device's database. The pb
-// tags generate the codecs (format_gen.go), and their limits bound what a stranger can make a decoder allocate.
+// This file defines the types of the protocol. Message is sent between two devices. Request and Answer are sent between a device
+// and a silo. Unit and Statement are the bodies that get signed. Identity, Stated and Carried are records in a device's database.
+// The pb tags generate the codecs (format_gen.go), and their limits bound how much an untrusted sender can make a decoder
+// allocate.
 
 const (
-	// MaxScopes bounds what one device shares.
+	// MaxScopes limits the number of scopes that one device shares.
 	MaxScopes = 256
 	// MaxBatch bounds the units and the statements of a message, and the changes of a unit.
 	MaxBatch = 256
-	// BatchBytes is the size at which a message takes no more of them.
+	// BatchBytes is the size at which no more units or statements are added to a message.
 	BatchBytes = 256 << 10
-	// MaxState bounds the bytes of a shared variable with its statement, and MaxUnit those of a unit.
+	// MaxState limits the size of a shared variable with its statement, and MaxUnit limits the size of a unit. Both are in bytes.
 	MaxState, MaxUnit = 1 << 20, 512 << 10
-	// MaxNeeds bounds the needs of a unit, and MaxHaves what a device tells a friend that it has.
+	// MaxNeeds limits the needs of a unit, and MaxHaves limits the entries of the Inventory that a device sends to a friend.
 	MaxNeeds, MaxHaves = 4096, 1 << 15
 )
 
-// OwnerOf is commit.OwnerOf with the hash of s, because builds for a browser lack that function.
+// OwnerOf is like commit.OwnerOf, but uses the hash function of s, because browser builds lack commit.OwnerOf.
 func OwnerOf(s grant.Scheme, principal string) commit.Owner {
 	sum := s.Hash([]byte("clients " + principal))
 	return commit.Owner(sum[:len(commit.Owner{})])
 }
 
-// TagOf is commit.TagOf with the hash of s, because builds for a browser lack that function.
+// TagOf is like commit.TagOf, but uses the hash function of s, because browser builds lack commit.TagOf.
 func TagOf(s grant.Scheme, id wire.ID) commit.Tag {
 	sum := s.Hash(commit.Tagged(id))
 	return commit.Tag(sum[:])
 }
 
-// Alias returns the name by which friends know an opening. A device chooses the names of its openings, so it could take the
-// name of another's. It cannot choose an alias, which is a hash with the owner. Aliases are in the range of actors that
-// overlays use, and the ledger ignores that range. So no change is refused because it has observed a friend's change that
-// never arrives.
+// Alias returns the name by which friends know an opening. A device chooses the names of its openings, so it could reuse the name
+// of another device's opening. It cannot choose an alias, because that is a hash that includes the owner. Aliases are in the
+// range of actors that overlays use, and the ledger ignores that range. So no change is refused because it has observed a
+// friend's change that never arrives.
 func Alias(s grant.Scheme, owner commit.Owner, opening crdt.Actor) crdt.Actor {
 	sum := s.Hash(binary.BigEndian.AppendUint64(owner[:], uint64(opening)))
 	return crdt.FirstOverlay | crdt.Actor(binary.BigEndian.Uint64(sum[:])>>3)
@@ -54,11 +55,11 @@ type Unit struct {
 	Certificate []byte          `pb:"1"`
 	Grants      [][]byte        `pb:"2,limit=MaxScopes"`
 	Changes     []commit.Change `pb:"3,put=commit.AppendChanges,add=addChange,type=commit.Change"`
-	// Bases has, for each change, the head of the author's statement of that variable.
+	// Bases holds, for each change, the head of the author's statement of that variable.
 	Bases []grant.Point `pb:"4,limit=MaxBatch,enc=.Append,dec=grant.DecodePoint,type=grant.Point"`
 	Needs []Need        `pb:"5,limit=MaxNeeds"`
 	Past  []byte        `pb:"6"` // the author's device.Past
-	// Locators are those of the author's shares that have the variables of the needs: see Veil.
+	// Locators holds the locators of the author's shares that contain the variables of Needs: see Veil.
 	Locators [][]byte `pb:"7,limit=MaxScopes"`
 }
 
@@ -75,13 +76,13 @@ func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
 	return commit.DecodeChange(all, b)
 }
 
-// Need is a change that must take effect before a unit does.
+// Need is a dependency of a unit: a change that must take effect before the unit does.
 type Need struct {
-	Variable commit.Tag `pb:"1,omitzero,get=commit.DecodeTag"` // it may be one that friends must not know of
+	Variable commit.Tag `pb:"1,omitzero,get=commit.DecodeTag"` // a hash, because the variable may be one that friends must not know about
 	Alias    crdt.Actor `pb:"2,fixed"`
 	Number   uint64     `pb:"3"`
-	Dots     uint64     `pb:"4"` // the last one of that change
-	Locator  uint64     `pb:"5"` // which of the unit's, from 1; 0 for none
+	Dots     uint64     `pb:"4"` // the last dot of that change
+	Locator  uint64     `pb:"5"` // a 1-based index into Unit.Locators; 0 for none
 }
 
 // Seen returns the last dot of another alias that a unit with those needs can have observed in a variable.
@@ -95,37 +96,38 @@ func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 	return 0
 }
 
-// Overreaches says that run has dots after seen which the ledger has applied. run is what a unit has observed, seen is the
-// last dot that its needs cover, and r is the receipt of run's alias.
+// Overreaches reports whether run has dots after seen that the ledger has applied. run is what a unit has observed, seen is the
+// last dot that the unit's needs cover, and r is the receipt of run's alias.
 //
-// A dishonest author names such dots in advance, to remove what somebody adds later. An honest author had given up the
-// change that made them. In both cases the unit is not taken until its author signs it again with that need.
+// A dishonest author names such dots in advance, to remove what another user adds later. An honest author names them only if it
+// had discarded the change that created them. In both cases the unit is not accepted until its author signs it again with that
+// need.
 func Overreaches(run crdt.Run, seen uint64, r commit.Receipt) (applied bool) {
 	if run.To > seen {
 		run.From = max(run.From, seen+1)
-		_ = r.Became(run, commit.Actor, func(crdt.Run) { applied = true }) // the rest is not applied
+		_ = r.Became(run, commit.Actor, func(crdt.Run) { applied = true }) // the other dots have not been applied
 	}
 	return applied
 }
 
-// Statement is what a silo signs of a variable: a state, and which changes of devices that contains.
+// Statement is what a silo signs about a variable: a state, and which changes of devices that state contains.
 //
 //pb:options append=*Append decode=*DecodeStatement
 type Statement struct {
 	Variable wire.ID       `pb:"1=Kind 2=Key"`
 	Lineage  []grant.Point `pb:"3,enc=.Append,dec=grant.DecodePoint,type=grant.Point"`
 	At       int64         `pb:"4"`
-	Hash     []byte        `pb:"5"` // of the state
+	Hash     []byte        `pb:"5"` // the hash of the state
 	Receipts []Receipt     `pb:"6"` // without the reasons of refusals
 	Past     []byte        `pb:"7"` // a device.Past with the marks of the state
 	Ties     commit.Ties   `pb:"8,omitempty,enc=.Append,dec=commit.DecodeTies,type=commit.Ties"`
-	Grouped  string        `pb:"9"` // the cluster's device.Kinds, if there are ties
+	Grouped  string        `pb:"9"` // the cluster's device.Kinds, if Ties is not empty
 }
 
-// Head is the state of the ledger that the statement is of.
+// Head returns the point in the ledger's history that the statement describes.
 func (s *Statement) Head() grant.Point { return grant.Lineage(s.Lineage).Head() }
 
-// Version returns that of the statement.
+// Version returns the statement's version.
 func (s *Statement) Version() Version { return Version{s.Head().Position, s.At} }
 
 // Version orders the statements of a variable.
@@ -134,12 +136,12 @@ type Version struct {
 	At       int64
 }
 
-// After says whether v is the later one.
+// After reports whether v is later than other.
 func (v Version) After(other Version) bool {
 	return v.Position > other.Position || v.Position == other.Position && v.At > other.At
 }
 
-// Receipt is that of an opening for some variable.
+// Receipt is the ledger's receipt for one opening, identified by its alias, in one variable.
 type Receipt struct {
 	Alias          crdt.Actor `pb:"1,fixed"`
 	commit.Receipt `pb:"2,enc=.Append,dec=commit.DecodeReceipt,type=commit.Receipt"`
@@ -153,28 +155,29 @@ type Stated struct {
 	State     []byte `pb:"2"`
 }
 
-// Message is what one device says to another. Messages arrive in order.
+// Message is sent from one device to another. Messages arrive in order.
 //
 //pb:options append=*Append decode=DecodeMessage
 type Message struct {
-	// Hello comes first, and again when it has changed. It is answered with an Inventory.
+	// Hello is sent first, and again whenever it changes. It is answered with an Inventory.
 	Hello     *Hello     `pb:"1,once"`
 	Inventory *Inventory `pb:"2,once"`
 	Stated    []Stated   `pb:"3,limit=MaxBatch"`
 	Units     [][]byte   `pb:"4,limit=MaxBatch"`
-	// More says that the sender has more of both, and waits for Next.
+	// More means that the sender has more statements or units, and waits for Next.
 	More bool `pb:"5"`
 	Next bool `pb:"6"`
 }
 
-// Hello has what silos have signed for a device. It asks for all that the grants cover. Most of those are veiled: see Veil.
+// Hello contains what silos have signed for a device. It asks for everything that the grants cover. Most of the grants hide their
+// scopes: see Veil.
 type Hello struct {
 	Certificate []byte   `pb:"1"`
 	Grants      [][]byte `pb:"2,limit=MaxScopes"`
 	Bulletin    []byte   `pb:"3"`
 }
 
-// Inventory says what need not be sent. It replaces the last one.
+// Inventory lists what a device already has, and so need not be sent. It replaces the previous Inventory.
 type Inventory struct {
 	Haves []Have `pb:"1,limit=MaxHaves"`
 }
@@ -188,8 +191,8 @@ type Have struct {
 	Version  Version    `pb:"5=Position 6=At"`
 }
 
-// Request is what a device asks of a silo. With Units it asks to apply them. Otherwise, with Wants, it asks for statements.
-// Otherwise it asks for the bulletin, and with a Key also for a certificate and for grants of Scopes.
+// Request is a device's request to a silo. If it has Units, it asks to apply them. Otherwise, if it has Wants, it asks for
+// statements. Otherwise it asks for the bulletin and, if it has a Key, also for a certificate and for grants of Scopes.
 //
 //pb:options append=*Append decode=DecodeRequest
 type Request struct {
@@ -199,24 +202,24 @@ type Request struct {
 	Units  [][]byte      `pb:"4,limit=MaxBatch"`
 }
 
-// Want asks for a statement. Its state is left out if it has that hash.
+// Want asks for the statement of a variable. The answer omits the state if the state's hash equals Hash.
 type Want struct {
 	Variable wire.ID `pb:"1=Kind 2=Key"`
 	Hash     []byte  `pb:"3"`
 }
 
-// Answer answers a Request.
+// Answer is the response to a Request.
 //
 //pb:options append=*Append decode=DecodeAnswer
 type Answer struct {
 	Authority   []byte `pb:"1"`
 	Certificate []byte `pb:"2"`
 	Bulletin    []byte `pb:"3"`
-	// Results has one for each scope, want or unit.
+	// Results has one result for each scope, want or unit.
 	Results []Result `pb:"4"`
 }
 
-// Result is what became of one part of a request.
+// Result is the result of one part of a request.
 type Result struct {
 	Outcome Outcome `pb:"1"`
 	Reason  string  `pb:"2"`
@@ -225,26 +228,26 @@ type Result struct {
 	Veil    Veil    `pb:"5=Grant 6=Labels 7=Locator 8=Secret"`
 }
 
-// Outcome is the kind of a Result. The numbers travel.
+// Outcome is the kind of a Result. Its numeric values are part of the wire format.
 type Outcome uint8
 
 const (
-	// Again asks for the same request at once. There was no time or room for it.
+	// Again asks the device to repeat the request immediately, because the silo ran out of time, or of space in the answer.
 	Again Outcome = iota
-	// Done says of a unit that the ledger has counted it.
+	// Done means success. For a unit, it means that the ledger has counted the unit.
 	Done
-	// Later says that it may work after a pause.
+	// Later means that a retry may succeed after a delay.
 	Later
-	// Never says that it is refused.
+	// Never means that this part of the request is permanently refused.
 	Never
 )
 
-// Identity is what a device stores of itself.
+// Identity is what a device stores about itself.
 //
 //pb:options append=*Append decode=DecodeIdentity
 type Identity struct {
 	Seed        []byte  `pb:"1"`
-	Owner       string  `pb:"2"` // the cluster and the principal of the rest
+	Owner       string  `pb:"2"` // the cluster and the principal to which the other fields belong
 	Authority   []byte  `pb:"3"`
 	Certificate []byte  `pb:"4"`
 	Bulletin    []byte  `pb:"5"`
@@ -263,6 +266,6 @@ type Share struct {
 //pb:options append=*Append decode=DecodeCarried
 type Carried struct {
 	Signed []byte `pb:"1"`
-	Waited int    `pb:"2"` // ticks for which silos have put its author off
+	Waited int    `pb:"2"` // the number of ticks for which silos have postponed its author's units
 	Amount uint64 `pb:"3"` // the sum of the large amounts that it adds to counters, or subtracts
 }

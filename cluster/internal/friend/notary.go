@@ -14,46 +14,48 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This is the silo's side of the protocol. Package gateway makes a Notary for each request of a device, and calls Answer,
-// which may wait. A request asks for one of three things: a certificate and grants (issue), signed states of variables
-// (state), or that units be applied (deliver.go). After requestTime the Notary begins no further part. The remaining results
-// stay Again, and the device asks again.
+// This file implements the silo's side of the protocol. Package gateway creates a Notary for each request of a device, and calls
+// Answer, which may block. A request asks for one of three things: a certificate and grants (issue), signed states of variables
+// (signStatements), or that units be applied (deliver.go). After requestTimeLimit, the Notary starts no further part of the
+// request. The remaining results keep the outcome Again, and the device asks again.
 
-// Silo is what a Notary needs for one request. Its methods may wait. An error that is a Refusal is final.
+// Silo is what a Notary needs from its silo for one request. Its methods may block. An error of type Refusal is final.
 type Silo interface {
 	Now() int64
-	// CatchUp waits until Receipts has all that was committed before the call.
+	// CatchUp waits until Receipts reflects everything that was committed before the call.
 	CatchUp() error
-	// Receipts and Tap are those of the silo's commit.Ledger, and Lineage that of one of its positions.
+	// Receipts and Tap are the methods of the silo's commit.Ledger. Lineage returns the ledger's lineage as of a position.
 	Receipts(commit.Tag) []commit.Owned
-	Tap(variables []wire.ID, room int) (after uint64, end func() commit.Tapped)
+	Tap(variables []wire.ID, maxBytes int) (after uint64, end func() commit.Tapped)
 	Lineage(position uint64) grant.Lineage
 	// Grouped returns the device.Kinds that groups change.
 	Grouped() string
 
-	// Rights says whether the device may share a scope, and write it.
+	// Rights reports whether the device may share a scope, and write it.
 	Rights(grant.Scope) (write bool, err error)
 	// State returns a variable that the device may read, as of a position or later, and its marks.
 	State(id wire.ID, position uint64) (state, past []byte, err error)
-	// Advance joins deltas that the ledger has just made into what State has returned.
+	// Advance joins deltas that the ledger has just produced into a result of State.
 	Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error)
 
-	// Vet says why a unit must not be looked at further: it is too heavy, or its author has seen what the cluster has lost.
+	// Vet returns an error if a unit must not be processed further: it is too costly, or its author has seen data that the
+	// cluster has lost.
 	Vet(*Opened) error
-	// Renamed gives other names to the dots that an operation has observed.
+	// Renamed returns op with the dots that it has observed renamed.
 	Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error)
-	// Apply authorizes changes of one device as their author's, and hands in those that are allowed. It has the ledger count no
-	// refusal: the author may have made a change before them that allows them, and is to hear the verdict itself. It returns why
-	// sequences have stopped. Receipts shows the rest afterwards.
+	// Apply authorizes the changes of one device on behalf of their author, and submits the allowed ones to the ledger. It does
+	// not let the ledger count a refusal, because the author may have made an earlier change that allows them, and must receive
+	// the verdict itself. It returns the reason for each sequence that has stopped. Afterwards, Receipts shows the results for
+	// the other sequences.
 	Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error)
 }
 
-// Refusal is an error that trying again does not mend.
+// Refusal is an error that a retry cannot fix.
 type Refusal struct{ Why error }
 
 func (r Refusal) Error() string { return r.Why.Error() }
 
-func failed(err error) Result {
+func failureResult(err error) Result {
 	r := Result{Outcome: Later, Reason: err.Error()}
 	r.Reason = wire.Cut(r.Reason, commit.MaxReason)
 	if errors.As(err, new(Refusal)) {
@@ -67,31 +69,32 @@ func failed(err error) Result {
 type Notary struct {
 	Silo      Silo
 	Authority grant.Signer
-	// Bulletin is the newest. It was read before Silo is asked for any right, so a revocation that comes meanwhile ends the grant.
+	// Bulletin is the newest bulletin. It was read before Silo is asked for any permission, so a revocation that arrives in
+	// between invalidates the grant.
 	Bulletin  grant.Bulletin
 	Principal string
 	GrantTime time.Duration
 	Faults    Faults
 
-	// Forged counts the units whose signature was wrong.
+	// Forged counts the units whose signature was invalid.
 	Forged int
 
-	began int64
+	start int64
 }
 
-// requestTime is for how long a request begins further parts.
-const requestTime = int64(2 * time.Second)
+// requestTimeLimit is the time after which no further part of a request is started, in nanoseconds.
+const requestTimeLimit = int64(2 * time.Second)
 
-func (n *Notary) late() bool { return n.Silo.Now()-n.began > requestTime }
+func (n *Notary) isOutOfTime() bool { return n.Silo.Now()-n.start > requestTimeLimit }
 
-// Answer returns the answer. The silo has caught up just before.
+// Answer serves a request. The silo must have caught up with the ledger just before.
 func (n *Notary) Answer(r Request) (a Answer, err error) {
-	n.began = n.Silo.Now()
+	n.start = n.Silo.Now()
 	switch {
 	case len(r.Units) > 0:
 		a.Results = n.deliver(r.Units)
 	case len(r.Wants) > 0:
-		a.Results, err = n.state(r.Wants)
+		a.Results, err = n.signStatements(r.Wants)
 	default:
 		a = n.issue(r.Key, r.Scopes)
 	}
@@ -106,18 +109,18 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 		return a
 	}
 
-	c := grant.Certificate{Principal: n.Principal, Key: key, Serial: n.Bulletin.Serial, Until: n.began + int64(n.GrantTime)}
+	c := grant.Certificate{Principal: n.Principal, Key: key, Serial: n.Bulletin.Serial, Until: n.start + int64(n.GrantTime)}
 	a.Certificate = n.Authority.Seal(grant.OfCertificate, c.Append(nil))
 	a.Results = make([]Result, len(scopes))
 	for i, scope := range scopes {
 		if write, err := n.Silo.Rights(scope); err != nil {
-			a.Results[i] = failed(err)
+			a.Results[i] = failureResult(err)
 		} else {
 			g := grant.Grant{Principal: c.Principal, Scope: scope, Write: write, Serial: c.Serial, Until: c.Until}
-			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil)), Veil: veil(n.Authority, g)}
+			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil)), Veil: newVeil(n.Authority, g)}
 		}
 
-		if n.late() {
+		if n.isOutOfTime() {
 			break
 		}
 	}
@@ -125,78 +128,79 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 	return a
 }
 
-// reading is a variable as a replica has it.
-type reading struct {
+// replicaState is the result of reading a variable from a replica.
+type replicaState struct {
 	state, past []byte
 	hash        [32]byte
 	err         error
 }
 
-var errOvertaken = errors.New("the variable has changed too much while it was read")
+var errChangedDuringRead = errors.New("the variable has changed too much while it was read")
 
-// state makes statements that are all of one position of the ledger.
+// signStatements returns statements that all describe the same position of the ledger.
 //
 // The exact position of a replica's state is not known. But it lies between the ledger's position before the read, and its
-// position after the silo has caught up. So read records the deltas that the ledger makes in between (Silo.Tap), and
-// stateOne joins them into the state. That brings each state to the later position.
-func (n *Notary) state(wants []Want) ([]Result, error) {
-	readings, tapped, err := n.read(wants)
+// position after the silo has caught up. So read records the deltas that the ledger produces in between (Silo.Tap), and
+// signStatement joins them into the state. That brings each state to the later position.
+func (n *Notary) signStatements(wants []Want) ([]Result, error) {
+	states, tapped, err := n.read(wants)
 	if err != nil {
 		return nil, err
 	}
 
 	results := make([]Result, len(wants))
 	size := 0
-	for i := 0; i < len(readings) && size < BatchBytes; i++ {
-		results[i] = n.stateOne(wants[i], readings[i], tapped)
+	for i := 0; i < len(states) && size < BatchBytes; i++ {
+		results[i] = n.signStatement(wants[i], states[i], tapped)
 		size += len(results[i].Signed) + len(results[i].State)
 	}
 
 	return results, nil
 }
 
-// read reads as many of wants as there is time and room for, in order. tapped is what the ledger has done to them meanwhile.
-func (n *Notary) read(wants []Want) (readings []reading, tapped commit.Tapped, err error) {
+// read reads the variables of wants in order, until the time or size limit is reached. tapped holds the ledger's changes to them
+// during the read.
+func (n *Notary) read(wants []Want) (states []replicaState, tapped commit.Tapped, err error) {
 	ids := make([]wire.ID, len(wants))
 	for i, w := range wants {
 		ids[i] = w.Variable
 	}
 
 	after, end := n.Silo.Tap(ids, MaxState)
-	defer func() { tapped = end() }() // also if a hook panics
+	defer func() { tapped = end() }() // even if a hook panics
 
-	// held is the bytes of all states that were read. unknown is the bytes of those that the device lacks, and that the
+	// totalBytes is the size of all states that were read. answerBytes is the size of those that the device lacks, and that the
 	// answer will carry.
-	held, unknown := 0, 0
+	totalBytes, answerBytes := 0, 0
 	for _, w := range wants {
-		var r reading
+		var r replicaState
 		r.state, r.past, r.err = n.Silo.State(w.Variable, after)
 		r.hash = n.Authority.Hash(r.state)
 		if !bytes.Equal(r.hash[:], w.Hash) {
-			unknown += len(r.state)
+			answerBytes += len(r.state)
 		}
 
-		readings = append(readings, r)
-		held = held + len(r.state)
-		if unknown >= BatchBytes || held > MaxState || n.late() {
+		states = append(states, r)
+		totalBytes = totalBytes + len(r.state)
+		if answerBytes >= BatchBytes || totalBytes > MaxState || n.isOutOfTime() {
 			break
 		}
 	}
 
-	return readings, tapped, n.Silo.CatchUp()
+	return states, tapped, n.Silo.CatchUp()
 }
 
-// TooLarge is why a variable of so many bytes has no statement.
+// TooLarge returns the error for a variable of size bytes, which is too large to get a statement.
 func TooLarge(size int) error {
 	return Refusal{fmt.Errorf("it takes %d bytes, and a shared variable may take %d. Split it over the keys of a family", size, MaxState)}
 }
 
-// stateOne signs the statement of one variable. It leaves the state out of the result if the device has that state already.
-func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
+// signStatement signs the statement of one variable. It leaves the state out of the result if the device has that state already.
+func (n *Notary) signStatement(w Want, read replicaState, tapped commit.Tapped) Result {
 	trace := tapped.Variables[w.Variable]
 	// There is no trace if the variable's deltas were too large, or if the ledger was restored from a snapshot meanwhile.
 	if read.err != nil || trace == nil {
-		return failed(cmp.Or(read.err, errOvertaken))
+		return failureResult(cmp.Or(read.err, errChangedDuringRead))
 	}
 
 	state := read.state
@@ -206,7 +210,7 @@ func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 		var err error
 		state, past, err = n.Silo.Advance(w.Variable, state, past, trace.Deltas)
 		if err != nil {
-			return failed(err)
+			return failureResult(err)
 		}
 
 		sum = n.Authority.Hash(state)
@@ -225,7 +229,7 @@ func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 
 		r.Refusals = slices.Clone(r.Refusals)
 		for i := range r.Refusals {
-			r.Refusals[i].Reason = "" // a hook has written it for the author
+			r.Refusals[i].Reason = "" // a hook wrote the reason for the author only
 		}
 
 		s.Receipts = append(s.Receipts, Receipt{Alias(n.Authority.Scheme, r.Owner, r.Opening), r.Receipt})
@@ -234,7 +238,7 @@ func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 	slices.SortFunc(s.Receipts, func(a, b Receipt) int { return cmp.Compare(a.Alias, b.Alias) })
 	body := s.Append(nil)
 	if size := len(body) + len(state); size > MaxState {
-		return failed(TooLarge(size))
+		return failureResult(TooLarge(size))
 	}
 
 	if bytes.Equal(w.Hash, s.Hash) {

@@ -9,28 +9,28 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo calls veil for each grant that it issues, and the device stores the result in its Share. The device puts the veiled
-// grant into its Hello, and calls Unveil on the grants of the other side. It calls Overlaps to find out whether a friend's
-// group needs a change in one of its own ranges.
+// A silo calls newVeil for each grant that it issues, and the device stores the result in its Share. The device puts the veiled
+// grant, whose scope is hidden, into its Hello, and calls Unveil on the grants of the other side. It calls Overlaps to find out
+// whether a friend's group depends on a change in one of its own ranges.
 
-// Veil hides the name of a grant's scope. It lets two devices find out what both share, without telling each other the names
-// of the rest.
+// Veil hides (blinds) the name of a grant's scope. It lets two devices find out which scopes both share, without revealing the
+// names of their other scopes to each other.
 //
-// A label is a hash of a scope under the cluster's secret. A device shows its grants with labels in place of scopes. Each
-// device knows the labels of its own scopes, and of all ranges that contain them. So it recognises a grant that covers one
-// of its own scopes, and no other. If that grant is wider than its own, the other side cannot recognise the narrower one, so
-// the device shows it with its name.
+// A label is a hash of a scope, keyed with the cluster's secret. A device presents its grants with labels in place of scopes.
+// Each device knows the labels of its own scopes, and of all ranges that contain them. So it recognises a grant that covers one
+// of its own scopes, and no other. If that grant is wider than its own, the other side cannot recognise the narrower one, so the
+// device presents it with its name.
 type Veil struct {
 	// Grant is a second signed copy of the grant. Its scope has an empty kind, and the label in hex as its key.
 	Grant []byte
-	// Labels has one for each scope that around returns.
+	// Labels is the concatenation of one label for each scope that enclosingScopes returns.
 	Labels []byte
-	// Locator names the scope in a Unit. It is the scope's label, followed by a mark for each range that contains the scope.
-	// A mark is a short hash of the label under that range's Secret, so only a device with a grant for the range can check
-	// it. The labels of the ranges would not do: anybody could get grants for keys of their choice, compare labels, and
+	// Locator identifies the scope in a Unit. It is the scope's label, followed by a mark for each range that contains the scope.
+	// A mark is a short hash of the label, keyed with that range's Secret, so only a device with a grant for the range can check
+	// it. The labels of the ranges cannot be used instead: anybody could get grants for keys of their choice, compare labels, and
 	// learn the name byte by byte.
 	Locator []byte
-	// Secret comes only with a grant for a range.
+	// Secret is set only in a grant for a range.
 	Secret []byte
 }
 
@@ -40,8 +40,8 @@ const (
 	MaxOverlap = 128
 )
 
-// around returns a scope, followed by the ranges that contain it.
-func around(s grant.Scope) []grant.Scope {
+// enclosingScopes returns a scope, followed by the ranges that contain it.
+func enclosingScopes(s grant.Scope) []grant.Scope {
 	key := s.Variable.Key()
 	longest := min(len(key), MaxOverlap)
 	all := append(make([]grant.Scope, 0, longest+2), s)
@@ -52,23 +52,23 @@ func around(s grant.Scope) []grant.Scope {
 	return all
 }
 
-// veil computes the Veil of a grant. Only silos have the secret of authority.
-func veil(authority grant.Signer, g grant.Grant) (v Veil) {
+// newVeil computes the Veil of a grant. Only silos have the secret of authority.
+func newVeil(authority grant.Signer, g grant.Grant) (v Veil) {
 	secret := authority.Hash(slices.Concat([]byte("martinelli-friends/labels"), authority.Secret))
 	keyed := secret[:]
-	for i, s := range around(g.Scope) {
+	for i, s := range enclosingScopes(g.Scope) {
 		keyed = s.Append(keyed[:len(secret)])
-		sum := authority.Hash(keyed) // half of it stays unknown, so nobody can extend it, or make the range's secret
+		sum := authority.Hash(keyed) // half of the hash stays secret, which prevents length extension and the derivation of the range's secret
 		v.Labels = append(v.Labels, sum[:labelSize]...)
-		ofRange := authority.Hash(sum[:])
+		rangeSecret := authority.Hash(sum[:])
 
-		// The first scope is the grant's own. Its label begins the locator, and each range around it adds a mark.
+		// The first scope is the grant's own. Its label begins the locator, and each enclosing range adds a mark.
 		if i > 0 {
-			v.Locator = append(v.Locator, mark(authority.Scheme, ofRange[:labelSize], v.Labels[:labelSize])...)
+			v.Locator = append(v.Locator, rangeMark(authority.Scheme, rangeSecret[:labelSize], v.Labels[:labelSize])...)
 		} else {
 			v.Locator = slices.Clone(v.Labels)
 			if s.Prefix {
-				v.Secret = ofRange[:labelSize]
+				v.Secret = rangeSecret[:labelSize]
 			}
 		}
 	}
@@ -78,14 +78,14 @@ func veil(authority grant.Signer, g grant.Grant) (v Veil) {
 	return v
 }
 
-func mark(s grant.Scheme, secret, label []byte) []byte {
+func rangeMark(s grant.Scheme, secret, label []byte) []byte {
 	sum := s.Hash(slices.Concat(secret, label))
 	return sum[:markSize]
 }
 
-// Overlaps says whether a share is a range that has keys in common with the scope of a locator. Either that scope contains
-// the share, and its label is among the share's. Or the share contains that scope. The locator then has the share's mark, at
-// the index that is the length of the share's prefix.
+// Overlaps reports whether a share is a range that has keys in common with the scope of a locator. There are two cases. If that
+// scope contains the share, its label is among the share's labels. If the share contains that scope, the locator has the share's
+// mark, at the index that equals the length of the share's prefix.
 func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
 	if !s.Scope.Prefix || len(locator) < labelSize {
 		return false
@@ -99,7 +99,7 @@ func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
 	}
 
 	at := markSize * len(s.Scope.Variable.Key())
-	return at < len(marks) && bytes.HasPrefix(marks[at:], mark(scheme, s.Veil.Secret, label))
+	return at < len(marks) && bytes.HasPrefix(marks[at:], rangeMark(scheme, s.Veil.Secret, label))
 }
 
 // Unveil restores the scope of each veiled grant that covers one of shares. The other veiled grants keep their labels, and
@@ -117,7 +117,7 @@ func Unveil(grants []grant.Grant, shares []Share) {
 	}
 
 	for _, s := range shares {
-		scopes := around(s.Scope)
+		scopes := enclosingScopes(s.Scope)
 		for i := range min(len(scopes), len(s.Veil.Labels)/labelSize) {
 			if g := veiled[[labelSize]byte(s.Veil.Labels[i*labelSize:])]; g != nil {
 				g.Scope = scopes[i]

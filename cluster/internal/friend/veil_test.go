@@ -33,16 +33,16 @@ func TestAGrantIsReadOnlyWithinItsScope(t *testing.T) {
 		{under("b/"), key("a/1"), false},
 		{under(""), grant.Scope{Variable: wire.NewID("lists", "a")}, false},
 	} {
-		signed := veil(authority, grant.Grant{Principal: "alice", Scope: c.shown}).Grant
+		signed := newVeil(authority, grant.Grant{Principal: "alice", Scope: c.shown}).Grant
 		require.NotContains(t, string(signed), "cards")
 		judge := Judge{Scheme: authority.Scheme, Authority: authority.Public}
 		grants := judge.Grants("alice", [][]byte{signed})
-		Unveil(grants, []Share{{Scope: c.own, Veil: veil(authority, grant.Grant{Scope: c.own})}})
+		Unveil(grants, []Share{{Scope: c.own, Veil: newVeil(authority, grant.Grant{Scope: c.own})}})
 		require.Equal(t, c.read, grants[0].Scope == c.shown, "%+v", c)
 	}
 
-	guessed := veil(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
-	require.NotEqual(t, guessed.Labels, veil(authority, grant.Grant{}).Labels)
+	guessed := newVeil(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
+	require.NotEqual(t, guessed.Labels, newVeil(authority, grant.Grant{}).Labels)
 }
 
 func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
@@ -52,7 +52,7 @@ func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
 	share := func(name string) Share {
 		key, prefix := strings.CutSuffix(name, "*")
 		scope := grant.Scope{Variable: wire.NewID("cards", key), Prefix: prefix}
-		return Share{Scope: scope, Veil: veil(authority, grant.Grant{Scope: scope})}
+		return Share{Scope: scope, Veil: newVeil(authority, grant.Grant{Scope: scope})}
 	}
 
 	for other, overlaps := range map[string]bool{"a/*": true, "*": true, "a/1": true, "a/1*": true, "a/": true, "a": false, "b/*": false, "ab1": false} {

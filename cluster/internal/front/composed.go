@@ -12,20 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has the shape of variables that are made of other lattices: an ORMap, or a struct of lattices. It walks the
-// schema of the type, and uses the shapes of the plain types for the parts. To show a variable, it joins and shows each
-// part. To write one, it reads the state, makes a draft for each part that the body names, and sends them as one operation.
-// ormap.go has the values of ORMaps, and marshal.go the lattices for which JSON has no form.
+// This file implements the shape of variables that are composed of other lattices: an ORMap, or a struct of lattices. It walks
+// the schema of the type, and uses the shapes of the plain types for the parts. To render a variable as JSON, it joins and
+// renders each part. To write a variable, it reads the state, creates a draft for each part that the body names, and sends the
+// drafts as one operation. ormap.go handles the values of ORMaps, and marshal.go handles the lattices that have no JSON form.
 
-// composed is the shape of the variables that ORMap and Of declare. Each part looks like a variable of its type. A write
-// reads the state, and makes one draft of all its changes, as Handle.Mutate does.
+// composed is the shape of the variables that ORMap and Of declare. Each part looks like a variable of its type. A write reads
+// the state, and creates one draft of all its changes, as Handle.Mutate does.
 type composed struct{ class string }
 
 // structOfLattices is the class of a struct that is marked as a lattice.
 const structOfLattices = "lattice"
 
-// leastState is the encoding of each of these lattices when it is empty: only the version.
-func leastState() []byte { return new(crdt.Counter).Append(nil) }
+// emptyState returns the encoding that all these lattices have when they are empty, which consists only of the version.
+func emptyState() []byte { return new(crdt.Counter).Append(nil) }
 
 func (s composed) root(v *variable) *transcode.Type {
 	if s.class == "Of" {
@@ -34,8 +34,8 @@ func (s composed) root(v *variable) *transcode.Type {
 	return &transcode.Type{Lattice: s.class, Of: v.types}
 }
 
-// plainPart returns the shape of a lattice without parts, and what makes the draft of its write. Both are nil if JSON has no
-// form for it.
+// plainPart returns the shape of a lattice that has no parts, and the function that creates the draft of a write to it. Both are
+// nil if the lattice has no JSON form.
 func plainPart(class string) (Shape, func(*write) []byte) {
 	switch class {
 	case "Set":
@@ -52,31 +52,31 @@ func plainPart(class string) (Shape, func(*write) []byte) {
 		return Register, draftRegister
 	case "GSet", "BoundedCounter", "MVRegister", "EWFlag", "DWFlag", "Text", "List", "MovableList":
 		shape := AllShapes()[class]
-		return shape, shape.operation // These are drafts anyway.
+		return shape, shape.operation // The operations of these types are already drafts.
 	}
 
 	return nil, nil
 }
 
-func shownParts(t *transcode.Type) []transcode.Field {
+func visibleFields(t *transcode.Type) []transcode.Field {
 	return slices.DeleteFunc(slices.Clone(t.Fields), func(f transcode.Field) bool { return f.Name == transcode.Hidden })
 }
 
-// typeWithoutJSON names a type in a lattice for which JSON has no form, or returns "".
+// typeWithoutJSON returns the name of a type within a lattice that has no JSON form, or "" if there is none.
 func typeWithoutJSON(t *transcode.Type) (name string) {
 	if shape, _ := plainPart(t.Lattice); shape == nil && t.Lattice != structOfLattices && t.Lattice != "ORMap" {
 		return t.Name
 	}
 
-	for _, f := range shownParts(t) {
+	for _, f := range visibleFields(t) {
 		name = cmp.Or(name, typeWithoutJSON(f.Type))
 	}
 
 	return name
 }
 
-// within returns a copy of the variable whose types are those of one of its parts.
-func (v *variable) within(part *transcode.Type) *variable {
+// forPart returns a copy of the variable that has the types of one of its parts.
+func (v *variable) forPart(part *transcode.Type) *variable {
 	inner := *v
 	inner.types = part.Of
 	inner.mergesFields = part.MergesFields
@@ -89,19 +89,19 @@ func (v *variable) within(part *transcode.Type) *variable {
 }
 
 // stateOf returns the state of a field of a struct.
-func (all *fields) stateOf(f transcode.Field) []byte {
-	if state := all.take(protowire.Number(f.Number)).content(0); state != "" {
+func (fs *fields) stateOf(f transcode.Field) []byte {
+	if state := fs.take(protowire.Number(f.Number)).content(0); state != "" {
 		return []byte(state)
 	}
-	return leastState()
+	return emptyState()
 }
 
 func (s composed) open(v *variable, c *contents) joiner {
 	object := v.lattice.New()
 	root := s.root(v)
-	show := func(state []byte) ([]byte, error) { return v.show(root, state) }
+	render := func(state []byte) ([]byte, error) { return v.render(root, state) }
 	if typeWithoutJSON(root) != "" {
-		show = func([]byte) ([]byte, error) { return v.marshal(root, object) }
+		render = func([]byte) ([]byte, error) { return v.marshal(root, object) }
 	}
 
 	return func(delta []byte) error {
@@ -110,14 +110,14 @@ func (s composed) open(v *variable, c *contents) joiner {
 		}
 
 		state := object.State()
-		json, err := show(state)
+		json, err := render(state)
 		c.value, c.bytes = string(json), 2*len(state) // The state may keep removed keys, which the value does not show.
 
 		return err
 	}
 }
 
-// Show returns the join of some states of a variable as JSON. It needs only the schema of its type.
+// Show joins states of a variable, and renders the result as JSON. It needs only the schema of the variable's type.
 func Show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	switch t.Lattice {
 	case "Of":
@@ -130,17 +130,17 @@ func Show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 		return nil, Refuse(Unsupported, "it has a %s, which only the application can show", name)
 	}
 
-	return new(variable).show(t, states...)
+	return new(variable).render(t, states...)
 }
 
-// show returns the join of some states of a part as JSON.
-func (v *variable) show(t *transcode.Type, states ...[]byte) ([]byte, error) {
-	v = v.within(t)
+// render joins states of a part, and returns the result as JSON.
+func (v *variable) render(t *transcode.Type, states ...[]byte) ([]byte, error) {
+	v = v.forPart(t)
 	switch t.Lattice {
 	case structOfLattices:
-		return v.showStruct(t, states)
+		return v.renderStruct(t, states)
 	case "ORMap":
-		return v.showORMap(states)
+		return v.renderORMap(states)
 	}
 
 	c := newContents()
@@ -155,36 +155,36 @@ func (v *variable) show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	return c.all(), nil
 }
 
-func (v *variable) showORMap(states [][]byte) ([]byte, error) {
-	var all *crdt.ORMap[string, *dotStore]
+func (v *variable) renderORMap(states [][]byte) ([]byte, error) {
+	var joined *crdt.ORMap[string, *dotStore]
 	for _, state := range states {
 		switch m, err := v.orMapCodec().Decode(state); {
 		case err != nil:
 			return nil, err
-		case all == nil:
-			all = m
+		case joined == nil:
+			joined = m
 		default:
-			all.Join(m)
+			joined.Join(m)
 		}
 	}
 
-	return v.showEntries(all.Values()), nil
+	return v.renderEntries(joined.Values()), nil
 }
 
-func (v *variable) showStruct(t *transcode.Type, states [][]byte) ([]byte, error) {
+func (v *variable) renderStruct(t *transcode.Type, states [][]byte) ([]byte, error) {
 	structs := make([]fields, len(states))
 	for i, state := range states {
-		structs[i] = split(string(state))
+		structs[i] = splitFields(string(state))
 	}
 
 	var o Object
-	for _, f := range shownParts(t) {
+	for _, f := range visibleFields(t) {
 		parts := make([][]byte, len(states))
 		for i := range structs {
 			parts[i] = structs[i].stateOf(f)
 		}
 
-		json, err := v.show(f.Type, parts...)
+		json, err := v.render(f.Type, parts...)
 		if err != nil {
 			return nil, err
 		}
@@ -199,8 +199,8 @@ func (v *variable) showStruct(t *transcode.Type, states [][]byte) ([]byte, error
 	return o.End(), nil
 }
 
-// operation reads the state, and returns one draft for all parts. It expects no elements, so a socket reads the whole state
-// before it sends the ack.
+// operation reads the state, and returns one draft for all parts. It does not announce which elements to expect, so a socket
+// reads the whole state before it sends the ack.
 func (s composed) operation(w *write) []byte {
 	root := s.root(w.variable)
 	if name := typeWithoutJSON(root); name != "" {
@@ -208,23 +208,23 @@ func (s composed) operation(w *write) []byte {
 		return nil
 	}
 
-	before, unread := w.state(w.ctx)
-	if unread != nil { // The body is still read, because it may be that of a repetition.
-		before = leastState()
+	before, readErr := w.state(w.ctx)
+	if readErr != nil { // The body is still parsed, because the request may repeat an earlier one.
+		before = emptyState()
 	}
 
-	w.variable = w.within(root)
+	w.variable = w.forPart(root)
 	draft := w.draft(root, before)
-	w.unread = cmp.Or(unread, w.unread)
+	w.stateErr = cmp.Or(readErr, w.stateErr)
 
-	if draft == nil { // The idempotency key must be taken even so: in a later state a repetition might change something.
-		return leastState()
+	if draft == nil { // The idempotency key must be used up anyway, because in a later state a repeated request might change something.
+		return emptyState()
 	}
 
 	return draft
 }
 
-// draft returns the draft of a write of a part, which has that state. It may be nil if nothing changes.
+// draft returns the draft of a write to a part whose state is before. It may be nil if nothing changes.
 func (w *write) draft(t *transcode.Type, before []byte) []byte {
 	w.before = before
 	switch t.Lattice {
@@ -239,24 +239,24 @@ func (w *write) draft(t *transcode.Type, before []byte) []byte {
 }
 
 func (w *write) draftStruct(t *transcode.Type) []byte {
-	for _, name := range slices.Sorted(maps.Keys(w.members)) { // Fields go by the same other names as in any struct.
+	for _, name := range slices.Sorted(maps.Keys(w.members)) { // Fields have the same alternative names as in any other struct.
 		if at := t.FieldIndex(name); at >= 0 && w.members[t.Fields[at].Name] == nil {
 			w.members[t.Fields[at].Name] = w.members[name]
 			delete(w.members, name)
 		}
 	}
 
-	draft := leastState()
-	states := split(string(w.before))
-	for _, f := range shownParts(t) {
+	draft := emptyState()
+	states := splitFields(string(w.before))
+	for _, f := range visibleFields(t) {
 		json := w.member(f.Name)
 		if json == nil || string(json) == null {
 			continue
 		}
 
-		w.content = wire.AppendUint(w.content, 3, f.Number) // A build with more fields finds the same content.
-		w.inside(f.Name, f.Type, json, func(part *write) {
-			if change := part.draft(f.Type, states.stateOf(f)); len(change) > len(leastState()) {
+		w.content = wire.AppendUint(w.content, 3, f.Number) // Field numbers ensure that a build with more fields computes the same content.
+		w.withPart(f.Name, f.Type, json, func(part *write) {
+			if change := part.draft(f.Type, states.stateOf(f)); len(change) > len(emptyState()) {
 				draft = wire.AppendBytes(draft, protowire.Number(f.Number), change)
 			}
 		})
@@ -265,17 +265,18 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 	return draft
 }
 
-// inside calls change with a write for a part of the body, and then copies that write's errors, content and effect to w.
-func (w *write) inside(path string, t *transcode.Type, json []byte, change func(*write)) {
-	part := &write{variable: w.within(t), ctx: w.ctx, as: w.as, members: w.object(path, json)}
+// withPart calls change with a nested write for a part of the body, and then copies that write's errors, content and effect to w.
+func (w *write) withPart(path string, t *transcode.Type, json []byte, change func(*write)) {
+	part := &write{variable: w.forPart(t), ctx: w.ctx, minter: w.minter, members: w.object(path, json)}
 	change(part)
-	w.fail(below(path, part.check()))
-	w.note(string(part.content))
-	w.effect, w.unread, w.unclear = max(w.effect, part.effect), cmp.Or(w.unread, part.unread), cmp.Or(w.unclear, below(path, part.unclear))
+	w.fail(prefixErrorPath(path, part.check()))
+	w.addContent(string(part.content))
+	w.effect, w.stateErr, w.ambiguityErr = max(w.effect, part.effect), cmp.Or(w.stateErr,
+		part.stateErr), cmp.Or(w.ambiguityErr, prefixErrorPath(path, part.ambiguityErr))
 }
 
-// below puts a path before the field that an error names.
-func below(path string, err error) error {
+// prefixErrorPath prepends path to the field that an error names.
+func prefixErrorPath(path string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -289,41 +290,41 @@ func below(path string, err error) error {
 	return p
 }
 
-// These functions make the drafts of parts whose own shapes send an operation that a replica completes. Inside a composed
-// variable the change must be a draft, made here on the state that was read.
+// The following functions create the drafts for parts whose own shapes send an operation that a replica completes. Inside a
+// composed variable the change must be a draft, which is computed here from the state that was read.
 func draftSet(w *write) []byte {
 	op, _ := w.setOp()
-	return drafted(w, crdt.SetCodec(w.keyCodec()), func(s *crdt.Set[string], as *crdt.Minter) *crdt.Set[string] {
-		w.checkAmong(s.All())
-		return s.Prepare(op).Effect(as)
+	return encodeDraft(w, crdt.SetCodec(w.keyCodec()), func(s *crdt.Set[string], minter *crdt.Minter) *crdt.Set[string] {
+		w.checkPartialAmong(s.All())
+		return s.Prepare(op).Effect(minter)
 	})
 }
 
 func draftRWSet(w *write) []byte {
 	op, _ := w.setOp()
-	return drafted(w, crdt.RWSetCodec(w.keyCodec()), func(s *crdt.RWSet[string], as *crdt.Minter) *crdt.RWSet[string] {
-		w.checkAmong(s.All())
-		return s.Prepare(crdt.RWSetOp[string](op)).Effect(as)
+	return encodeDraft(w, crdt.RWSetCodec(w.keyCodec()), func(s *crdt.RWSet[string], minter *crdt.Minter) *crdt.RWSet[string] {
+		w.checkPartialAmong(s.All())
+		return s.Prepare(crdt.RWSetOp[string](op)).Effect(minter)
 	})
 }
 
 func draftMap(w *write) []byte {
 	op := w.mapOp()
 	codec := crdt.RegisterMapCodec(w.keyCodec(), verbatim)
-	return drafted(w, codec, func(m *crdt.RegisterMap[string, string], as *crdt.Minter) *crdt.RegisterMap[string, string] {
-		draft, last := crdt.EmptyState(codec), map[string]string{} // All writes of a draft have one time, so each key gets one.
+	return encodeDraft(w, codec, func(m *crdt.RegisterMap[string, string], minter *crdt.Minter) *crdt.RegisterMap[string, string] {
+		draft, last := crdt.EmptyState(codec), map[string]string{} // All writes of a draft have the same timestamp, so only the last write to each key is kept.
 		for _, set := range op.Set {
 			last[set.Key] = set.Value
 		}
 
 		for _, removal := range op.Remove {
 			if _, setAgain := last[removal.Key]; !setAgain {
-				draft.Join(m.Remove(crdt.DraftTime, as.Actor, removal.Key))
+				draft.Join(m.Remove(crdt.DraftTime, minter.Actor, removal.Key))
 			}
 		}
 
 		for key, value := range last {
-			draft.Join(m.Set(crdt.DraftTime, as.Actor, key, value))
+			draft.Join(m.Set(crdt.DraftTime, minter.Actor, key, value))
 		}
 
 		return draft
@@ -332,15 +333,15 @@ func draftMap(w *write) []byte {
 
 func draftCounter(w *write) []byte {
 	w.effect = Counts
-	return new(crdt.Counter).Add(w.as.Actor, w.integer("increment")).Append(nil)
+	return new(crdt.Counter).Add(w.minter.Actor, w.integer("increment")).Append(nil)
 }
 
 func draftGCounter(w *write) []byte {
 	w.effect = Counts
-	return new(crdt.GCounter).Add(w.as.Actor, w.amount("increment")).Append(nil)
+	return new(crdt.GCounter).Add(w.minter.Actor, w.amount("increment")).Append(nil)
 }
 
 func draftRegister(w *write) []byte {
 	codec := crdt.RegisterCodec(verbatim)
-	return codec.Append(nil, crdt.EmptyState(codec).Set(crdt.DraftTime, w.as.Actor, w.registerValue()))
+	return codec.Append(nil, crdt.EmptyState(codec).Set(crdt.DraftTime, w.minter.Actor, w.registerValue()))
 }

@@ -9,29 +9,29 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the server's side of the socket protocol of doc.go, without the socket. The transport gives each message to
-// Receive, and gets the answers through ConnConfig.Send. Each request becomes a task. Writes of a variable, and watches of
-// its value, go to that variable's queue (queue.go), and the writes of one connection run in order. Every other task gets a
-// goroutine of its own.
+// This file implements the server's side of the socket protocol in doc.go, without the socket itself. The transport passes each
+// message to Receive, and gets the responses through ConnConfig.Send. Each request becomes a task. Writes to a variable, and
+// watches of its value, go to that variable's queue (queue.go), and the writes of one connection run in order. Every other task
+// gets its own goroutine.
 
-// maxOpen bounds the requests and subscriptions of a connection.
+// maxOpen limits the open requests and subscriptions of a connection.
 const maxOpen = 1024
 
-// requestBytes is about what an open request takes in memory, besides its message.
+// requestBytes is the approximate memory that an open request uses, in addition to its message.
 const requestBytes = 8 << 10
 
-// ConnConfig is what a connection requires. Data and Send must be set.
+// ConnConfig configures a connection. Data and Send must be set.
 type ConnConfig struct {
 	Data *Data
-	// Send sends a message. One goroutine at a time calls it. It may wait, and an error ends the connection.
+	// Send sends a message. It is called by one goroutine at a time. It may block, and an error ends the connection.
 	Send func(message []byte) error
-	// Other serves all operations but those on variables and views, each on a goroutine of its own.
+	// Other serves all operations except those on variables and views, each on its own goroutine.
 	Other func(context.Context, *Request, Emit) ([]byte, error)
-	// Explain turns an error into a problem. If it returns nil, the package's function Explain does.
+	// Explain converts an error into a problem. If it returns nil, the package-level function Explain is used.
 	Explain func(error) *Problem
-	// Token gets the token of each message whose op is "token". It must not wait.
+	// Token receives the token of each message whose op is "token". It must not block.
 	Token func(token string)
-	// Ended is told of each request that has ended, and of its problem if it has one.
+	// Ended is called for each request that has ended, with its problem if it has one.
 	Ended func(*Request, *Problem)
 	// Sessions serves the requests that have session tokens. If it is nil, their tokens are ignored.
 	Sessions Sessions
@@ -39,7 +39,7 @@ type ConnConfig struct {
 
 // Sessions lets a client read its own writes of global variables after it has moved to another region.
 type Sessions interface {
-	// Await returns when this region has the writes that some tokens stand for.
+	// Await waits until this region has the writes that the session tokens stand for.
 	Await(ctx context.Context, tokens string) error
 	// Token returns the token for the answer to a request that has ended with err, or "".
 	Token(ctx context.Context, r *Request, err error) string
@@ -49,50 +49,50 @@ type Sessions interface {
 type Conn struct {
 	config  ConnConfig
 	life    context.Context
-	end     context.CancelCauseFunc
-	sending chan struct{} // one: a lock that is held during Send
+	cancel  context.CancelCauseFunc
+	sending chan struct{} // capacity 1: a lock that is held during Send
 
-	mu      sync.Mutex
-	open    map[int64]*task
-	queues  map[wire.ID]*variableQueue
-	written chan struct{} // closed when the last write has ended
+	mu            sync.Mutex
+	open          map[int64]*task
+	queues        map[wire.ID]*variableQueue
+	lastWriteDone chan struct{} // closed when the last write has ended
 }
 
 // task is a request that has not ended.
 type task struct {
 	*Request
-	ctx     context.Context
-	stop    context.CancelFunc
-	release func()
-	credit  int64         // how many updates it may send, if it has a window; Conn.mu guards it
-	granted chan struct{} // one: there is more credit
-	awaited chan error    // one: the result of Sessions.Await; nil without session tokens
+	ctx           context.Context
+	stop          context.CancelFunc
+	release       func()
+	credit        int64         // how many more updates the task may send, if it has a window; guarded by Conn.mu
+	creditAdded   chan struct{} // capacity 1: signals that credit has increased
+	sessionResult chan error    // capacity 1: the result of Sessions.Await; nil without session tokens
 }
 
 // awaitSession waits for the writes of the task's session tokens. Call it once, before the task runs.
 func (t *task) awaitSession() error {
-	if t.awaited == nil {
+	if t.sessionResult == nil {
 		return nil
 	}
-	return <-t.awaited
+	return <-t.sessionResult
 }
 
 // NewConn returns a connection that lasts until ctx ends, or until Close.
 func NewConn(ctx context.Context, config ConnConfig) *Conn {
-	c := &Conn{config: config, open: map[int64]*task{}, queues: map[wire.ID]*variableQueue{}, written: make(chan struct{})}
-	c.life, c.end = context.WithCancelCause(ctx)
+	c := &Conn{config: config, open: map[int64]*task{}, queues: map[wire.ID]*variableQueue{}, lastWriteDone: make(chan struct{})}
+	c.life, c.cancel = context.WithCancelCause(ctx)
 	c.sending = make(chan struct{}, 1)
-	close(c.written)
+	close(c.lastWriteDone)
 	return c
 }
 
 // Close ends all requests, and does not wait for them.
-func (c *Conn) Close() { c.end(nil) }
+func (c *Conn) Close() { c.cancel(nil) }
 
-// Context ends with the connection. context.Cause says why.
+// Context returns a context that ends with the connection. context.Cause returns the reason.
 func (c *Conn) Context() context.Context { return c.life }
 
-// Receive takes a message, and keeps it. It waits for nothing but Send.
+// Receive handles a message, and retains the slice. It blocks only in Send.
 func (c *Conn) Receive(message []byte) {
 	defer c.recoverPanic()
 
@@ -126,17 +126,17 @@ func (c *Conn) Refuse(r *Request, err error) {
 	c.mu.Unlock()
 
 	if r.ID <= 0 || taken {
-		c.end(err)
+		c.cancel(err)
 		return
 	}
 
 	c.answer(r, nil, "", err)
 }
 
-// recoverPanic ends the connection after a panic, so that the process goes on. Defer it.
+// recoverPanic ends the connection after a panic, so that the process keeps running. It must be deferred.
 func (c *Conn) recoverPanic() {
 	if v := recover(); v != nil {
-		c.end(fmt.Errorf("a request panicked: %v", v))
+		c.cancel(fmt.Errorf("a request panicked: %v", v))
 	}
 }
 
@@ -146,12 +146,12 @@ func (c *Conn) stopOrCredit(r *Request) {
 	defer c.mu.Unlock()
 
 	switch t := c.open[r.ID]; {
-	case t == nil: // it has ended meanwhile
+	case t == nil: // the request has already ended
 	case r.Op == "stop":
 		t.stop()
 	default:
 		t.credit += r.Window
-		signal(t.granted)
+		signal(t.creditAdded)
 	}
 }
 
@@ -162,7 +162,7 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// begin enters a request as a task, charges its memory, and starts or queues it. size is that of its message.
+// begin registers a request as a task, charges its memory, and starts or queues it. size is the size of its message.
 func (c *Conn) begin(r *Request, size int) (err error) {
 	data := c.config.Data
 	var v *variable
@@ -184,7 +184,7 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 		return fmt.Errorf("the connection has %d open requests: %w", maxOpen, wire.ErrOverloaded)
 	}
 
-	t := &task{Request: r, credit: r.Window, granted: make(chan struct{}, 1)}
+	t := &task{Request: r, credit: r.Window, creditAdded: make(chan struct{}, 1)}
 	t.release, err = data.hold(requestBytes + size)
 	if err != nil {
 		return err
@@ -192,13 +192,13 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 
 	t.ctx, t.stop = context.WithCancel(c.life)
 
-	// The wait begins now. Otherwise each write of a queue would wait for the same missing writes in turn.
+	// Start waiting now. Otherwise each write in a queue would wait for the same missing writes, one after another.
 	if r.Session != "" && c.config.Sessions != nil {
-		t.awaited = make(chan error, 1)
+		t.sessionResult = make(chan error, 1)
 		go func() {
-			defer close(t.awaited)
+			defer close(t.sessionResult)
 			defer c.recoverPanic()
-			t.awaited <- c.config.Sessions.Await(t.ctx, r.Session)
+			t.sessionResult <- c.config.Sessions.Await(t.ctx, r.Session)
 		}()
 	}
 
@@ -209,13 +209,13 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 	case r.Op == "watch":
 		c.enqueue(v, func(q *variableQueue) { q.watch(t) })
 	default:
-		// Each write waits for the one before it, also if that is in the queue of another variable.
-		before, done := c.written, make(chan struct{})
-		c.written = done
+		// Each write waits for the previous write, even if that one is in the queue of another variable.
+		previousDone, done := c.lastWriteDone, make(chan struct{})
+		c.lastWriteDone = done
 
 		c.enqueue(v, func(q *variableQueue) {
 			defer close(done)
-			<-before
+			<-previousDone
 			q.write(t)
 		})
 	}
@@ -235,7 +235,7 @@ func (c *Conn) serve(t *task) {
 		return
 	}
 
-	err = wire.ErrPanic // unless the operation returns
+	err = wire.ErrPanic // reported if the operation panics before it returns
 	emit := func(u Update) error {
 		if err := c.awaitCredit(t); err != nil {
 			return err
@@ -262,20 +262,21 @@ func (t *task) update(u Update) Object {
 	return make(Object, 0, envelope+len(u.JSON)).Int("id", t.ID).Raw("update", u.JSON)
 }
 
-// awaitCredit holds an update back until the client wants it. The sockets of browsers take all that comes.
+// awaitCredit delays an update until the client has granted credit for it. This flow control is needed because a browser's
+// WebSocket accepts everything that arrives.
 func (c *Conn) awaitCredit(t *task) error {
 	for t.Window > 0 && t.ctx.Err() == nil {
 		c.mu.Lock()
-		had := t.credit
-		t.credit = max(had-1, 0)
+		credit := t.credit
+		t.credit = max(credit-1, 0)
 		c.mu.Unlock()
 
-		if had > 0 {
+		if credit > 0 {
 			break
 		}
 
 		select {
-		case <-t.granted:
+		case <-t.creditAdded:
 		case <-t.ctx.Done():
 		}
 	}
@@ -290,7 +291,7 @@ func (c *Conn) finish(t *task, result []byte, err error) {
 	}
 
 	var token string
-	if t.awaited != nil && !subscribes {
+	if t.sessionResult != nil && !subscribes {
 		token = c.config.Sessions.Token(c.life, t.Request, err)
 	}
 
@@ -298,7 +299,7 @@ func (c *Conn) finish(t *task, result []byte, err error) {
 	c.mu.Lock()
 	delete(c.open, t.ID)
 	c.mu.Unlock()
-	defer t.release() // It bounds the answers that wait to leave.
+	defer t.release() // Releasing the memory only after sending limits the responses that wait to be sent.
 
 	c.answer(t.Request, result, token, err)
 }
@@ -348,7 +349,7 @@ func (c *Conn) send(o Object) error {
 	}
 
 	if err != nil {
-		c.end(err)
+		c.cancel(err)
 	}
 
 	return err

@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// contents is a variable as JSON, and how it has changed since the last flush. It has a value, a sequence or elements.
+// contents holds a variable as JSON, and its changes since the last flush. It has either a value, a sequence or elements.
 type contents struct {
 	value, flushed string
 
 	sequence sequenceContents
-	replaced bool // the sequence is not that of the last flush
+	replaced bool // the sequence was replaced since the last flush
 
-	counts map[string]int // of each element: several dots or encodings may look alike
-	net    map[string]int // +1 for those that have come since the last flush, and -1 for those that have gone; nil before the first
-	sum    digest
+	counts     map[string]int // a count for each element, because several dots or encodings may have the same JSON
+	netChanges map[string]int // +1 for elements added since the last flush, and -1 for removed ones; nil before the first flush
+	sum        digest
 
 	bytes   int
-	release func() // the memory that was charged
+	release func() // releases the memory that was charged
 }
 
 func newContents() contents {
@@ -27,7 +27,7 @@ func newContents() contents {
 // size estimates the memory of the contents, and of the state behind them.
 func (c *contents) size() int { return c.bytes + 2*len(c.value) }
 
-// charge counts the present size against the memory of the reader.
+// charge counts the current size against the reader's memory quota.
 func (c *contents) charge(d *Data) error {
 	c.release()
 	c.release = func() {}
@@ -46,20 +46,20 @@ func (c *contents) clear() {
 	}
 }
 
-// elementBytes is about what an element takes in memory, besides its text and its encoding.
+// elementBytes is the approximate memory that an element uses, in addition to its JSON and its encoding.
 const elementBytes = 128
 
-// add counts an element n times more. It ignores "".
+// add adds n to the count of an element. It ignores "".
 func (c *contents) add(element string, n int) {
 	if element == "" {
 		return
 	}
 
 	before := c.counts[element]
-	if c.net != nil && before <= 0 && before+n > 0 {
-		c.net[element]++
-	} else if c.net != nil && before > 0 && before+n <= 0 {
-		c.net[element]--
+	if c.netChanges != nil && before <= 0 && before+n > 0 {
+		c.netChanges[element]++
+	} else if c.netChanges != nil && before > 0 && before+n <= 0 {
+		c.netChanges[element]--
 	}
 
 	c.counts[element] += n
@@ -70,7 +70,7 @@ func (c *contents) add(element string, n int) {
 	c.bytes += n * (elementBytes + 2*len(element))
 }
 
-// all returns the value, or the elements in the order of their texts.
+// all returns the value, or an array of the elements, sorted by their JSON.
 func (c *contents) all() []byte {
 	if c.sequence != nil {
 		return c.sequence.all()
@@ -85,7 +85,8 @@ func (c *contents) all() []byte {
 // whole returns the first update of a watcher. The contents must be flushed.
 func (c *contents) whole() Update { return c.sum.whole(c.all()) }
 
-// change is what a flush has found. It has elements or splices, or says that only the whole value describes it.
+// change is the result of a flush. It has either elements or splices, or whole is set because only the whole value describes the
+// change.
 type change struct {
 	added, removed, splices []string
 	whole                   bool
@@ -107,32 +108,32 @@ func (c *contents) flush() *change {
 			return nil
 		}
 
-		return c.spliced(splices)
+		return c.spliceChange(splices)
 	case c.value != "":
 		if c.value == c.flushed {
 			return nil
 		}
 		c.flushed, c.sum = c.value, digestOf(c.value)
 		return &change{whole: true}
-	case c.net == nil:
-		c.net = map[string]int{}
+	case c.netChanges == nil:
+		c.netChanges = map[string]int{}
 		for e := range c.counts {
 			c.sum += digestOf(e)
 		}
 		return &change{whole: true}
 	}
 
-	found := netChange(c.net)
-	c.net = map[string]int{}
-	if len(found.added)+len(found.removed) == 0 {
+	diff := netChange(c.netChanges)
+	c.netChanges = map[string]int{}
+	if len(diff.added)+len(diff.removed) == 0 {
 		return nil
 	}
 
-	c.sum += digestOf(found.added...) - digestOf(found.removed...)
-	return found.encoded(c.sum)
+	c.sum += digestOf(diff.added...) - digestOf(diff.removed...)
+	return diff.withUpdate(c.sum)
 }
 
-func (c *contents) spliced(splices []string) *change {
+func (c *contents) spliceChange(splices []string) *change {
 	return &change{splices: splices, update: c.sum.update(Object{}.Raw("splices", array(splices)))}
 }
 
@@ -150,8 +151,8 @@ func netChange(net map[string]int) *change {
 	return c
 }
 
-// encoded sets the update of a change of elements. Sum is the digest of the contents after it.
-func (c *change) encoded(sum digest) *change {
+// withUpdate sets the update for a change of elements, and returns c. sum is the digest of the contents after the change.
+func (c *change) withUpdate(sum digest) *change {
 	c.update = sum.change(c.added, c.removed)
 	return c
 }

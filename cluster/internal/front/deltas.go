@@ -13,21 +13,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file serves editors: clients that have their own replica of a text or a list, and choose the ids of what they insert.
-// The server keeps nothing for an editor, and only translates deltas between JSON and their encoding. So a write may be
-// repeated at any silo or worker. A watch sends the whole state, or what the editor's sketch lacks (text.go), and then each
-// delta. doc.go has the format.
+// This file serves editors: clients that have their own replica of a text or a list, and choose the ids of what they insert. The
+// server keeps no state for an editor, and only translates deltas between JSON and their encoding. So a write may be repeated at
+// any silo or worker. A watch sends the whole state, or what the editor's sketch lacks (text.go), and then each delta. doc.go
+// describes the format.
 
 // deltasMethod is the method of an editor's watch.
 const deltasMethod = "deltas"
 
-// sketchPrefix begins the "after" of an editor that can say what it has. Its sketch follows in Base64, if it has anything.
+// sketchPrefix starts the "after" field of an editor that supports sketches. The sketch follows in Base64, unless the editor has
+// nothing yet.
 const sketchPrefix = "sketch:"
 
-// smallState is the bytes up to which a whole state is cheaper than asking for a sketch.
-const smallState = 2 << 10
+// smallStateBytes is the size up to which sending a whole state is cheaper than asking for a sketch.
+const smallStateBytes = 2 << 10
 
-// deltaFeed is the source of an editor.
+// deltaFeed is the source that an editor reads or watches.
 type deltaFeed struct {
 	*variable
 	after  string // the position of a read, or the sketch of a watch
@@ -41,27 +42,28 @@ func (s sequence[L, F]) deltas(v *variable, after string) source {
 		if err != nil {
 			return "", err
 		}
-		return shapeJSON(delta.Shape(), func(content string) string { return s.form.show(v, content) }), nil
+		return shapeJSON(delta.Shape(), func(content string) string { return s.form.render(v, content) }), nil
 	}}
 }
 
-// puller is the engine of a device.
+// puller is implemented by the engine of a device.
 type puller interface {
 	Pull(wire.ID, *wire.Tail) ([]byte, error)
 }
 
-// read returns what follows a position, and does not wait. A worker reads between two writes, so that tabs know their order.
+// read returns the deltas after a position, without waiting. A worker reads between two writes, so that browser tabs learn the
+// order of the writes.
 func (f *deltaFeed) read(context.Context) ([]byte, error) {
 	node, ok := f.Engine.(puller)
 	if !ok {
 		return nil, Wrong("method", "a silo sends deltas only in a watch")
 	}
 
-	var n copies.Answer
-	n.At.Trail, n.At.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
-	n.State, n.Err = node.Pull(f.id, &n.At)
+	var answer copies.Answer
+	answer.At.Trail, answer.At.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
+	answer.State, answer.Err = node.Pull(f.id, &answer.At)
 
-	return f.update(n)
+	return f.update(answer)
 }
 
 func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
@@ -70,24 +72,25 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 		encoded, canSketch = "", false // The JSON of a list's elements depends on the build, so no hash can stand for it.
 	}
 
-	theirs, err := base64.StdEncoding.DecodeString(encoded)
-	if err != nil || len(theirs) > 0 && (len(theirs) == saltBytes || len(theirs)%(sketchRows*cellBytes) != saltBytes) {
-		return Wrong("after", "this is no sketch. Leave it out to get the whole state")
+	editorSketch, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil || len(editorSketch) > 0 && (len(editorSketch) == saltBytes || len(editorSketch)%(sketchRows*cellBytes) != saltBytes) {
+		return Wrong("after", "this is not a sketch. Leave it out to get the whole state")
 	}
 
 	read := f.Engine.Read
 
-	// The first read brings the whole state, and later ones novelties. A state, also a later one from a replica that does
-	// not know the position, is sent whole if it is small or the editor cannot sketch. The first is also sent whole to an
-	// editor that has nothing, and is otherwise compared with the sketch. A later large state ends the watch.
-	for n, first := copies.Ask(ctx, read, f.id, new(wire.Tail), 0), true; ; n, first = copies.Await(ctx,
-		read, f.id, wire.Tail{Trail: n.At.Trail, Number: n.At.Number}), false {
+	// The first read returns the whole state, and later reads return novelties. A later read also returns a state if the replica
+	// does not know the position. Any state is sent whole if it is small or the editor does not support sketches. The first state
+	// is also sent whole to an editor that has nothing, and is otherwise compared with the sketch. A later large state ends the
+	// watch.
+	for answer, first := copies.Ask(ctx, read, f.id, new(wire.Tail), 0), true; ; answer, first = copies.Await(ctx,
+		read, f.id, wire.Tail{Trail: answer.At.Trail, Number: answer.At.Number}), false {
 		var json []byte // nil: the editor has to send a new sketch
 		switch {
-		case n.Err != nil || !canSketch || len(n.State) <= smallState || first && len(theirs) == 0:
-			json, err = f.update(n)
+		case answer.Err != nil || !canSketch || len(answer.State) <= smallStateBytes || first && len(editorSketch) == 0:
+			json, err = f.update(answer)
 		case first:
-			json, err = f.difference(n, theirs)
+			json, err = f.difference(answer, editorSketch)
 		}
 
 		if err != nil {
@@ -102,47 +105,50 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 	}
 }
 
-// difference returns the update with what a sketch lacks of a text, or nil if the sketch is too small to tell.
-func (f *deltaFeed) difference(n copies.Answer, theirs []byte) ([]byte, error) {
-	release, err := f.hold(indexBytes*len(n.State) + len(theirs))
+// difference returns an update with the parts of a text that the editor's sketch lacks, or nil if the sketch is too small to
+// determine them.
+func (f *deltaFeed) difference(answer copies.Answer, editorSketch []byte) ([]byte, error) {
+	release, err := f.hold(memoryPerEncodedByte*len(answer.State) + len(editorSketch))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 
-	text, err := crdt.DecodeText(n.State)
+	text, err := crdt.DecodeText(answer.State)
 	if err != nil {
 		return nil, err
 	}
 
-	lacking, sum, ok := sketch(theirs).lacks(text.Shape())
+	missing, sum, ok := sketch(editorSketch).missingFacts(text.Shape())
 	if !ok {
 		return nil, nil
 	}
 
-	delta := shapeJSON(lacking, func(content string) string { return textForm{}.show(f.variable, content) })
-	return Object{}.Text("at", positionOf(n)).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
+	delta := shapeJSON(missing, func(content string) string { return textForm{}.render(f.variable, content) })
+	return Object{}.Text("at", positionOf(answer)).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
 }
 
-func positionOf(n copies.Answer) string { return decimal(n.At.Trail) + "." + decimal(n.At.Number) }
+func positionOf(answer copies.Answer) string {
+	return decimal(answer.At.Trail) + "." + decimal(answer.At.Number)
+}
 
 // update returns the JSON for the result of a read. With a whole state it adds a new seed, under which the editor may write.
-func (f *deltaFeed) update(n copies.Answer) ([]byte, error) {
-	if n.Err != nil {
-		return nil, n.Err
+func (f *deltaFeed) update(answer copies.Answer) ([]byte, error) {
+	if answer.Err != nil {
+		return nil, answer.Err
 	}
 
-	release, err := f.hold(indexBytes * len(n.State))
+	release, err := f.hold(memoryPerEncodedByte * len(answer.State))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 
-	o := Object{}.Text("at", positionOf(n))
-	encoded := n.At.Novelties
-	if n.State != nil {
+	o := Object{}.Text("at", positionOf(answer))
+	encoded := answer.At.Novelties
+	if answer.State != nil {
 		o = withSeed(o, "")
-		encoded = append(encoded, n.State)
+		encoded = append(encoded, answer.State)
 		if f.Friend != "" {
 			o = o.Raw("shared", withSeed(Object{}, f.Friend).End())
 		}
@@ -159,9 +165,9 @@ func (f *deltaFeed) update(n copies.Answer) ([]byte, error) {
 	return o.Raw("deltas", array(deltas)).End(), nil
 }
 
-// withSeed adds a new seed and its writer. The writer is a hash of the seed, so only an editor that knows the seed can
-// insert under it. Friends see the seed of the edits that they get. So with a principal, the seed begins with a hash of that
-// principal, its owner, whose devices alone may use it: see crdt.Signature.
+// withSeed adds a new seed and its writer to o. The writer is a hash of the seed, so only an editor that knows the seed can
+// insert as that writer. Friends see the seed of the edits that they receive. So if principal is set, the seed is prefixed with a
+// hash of the principal, which makes it the seed's owner. Only the owner's devices may use the seed: see crdt.Signature.
 func withSeed(o Object, principal string) Object {
 	var random [8]byte
 	wire.ReadRandom(random[:])
@@ -176,7 +182,7 @@ func withSeed(o Object, principal string) Object {
 
 // signature reads the seed of a write. The ledger and friends check its owner.
 func (w *write) signature() crdt.Signature {
-	text, _ := transcode.Text(w.take("seed")) // Anything else is no number either.
+	text, _ := transcode.Text(w.take("seed")) // A value that is not a string fails below, as an invalid number.
 	if !strings.Contains(text, ".") {
 		text = "0." + text
 	}
@@ -200,12 +206,12 @@ func idText(writer crdt.Actor, counter uint64) string {
 
 func numberPair(text string) (a, b uint64, ok bool) {
 	first, second, _ := strings.Cut(text, ".")
-	a, badA := strconv.ParseUint(first, 10, 64)
-	b, badB := strconv.ParseUint(second, 10, 64)
-	return a, b, badA == nil && badB == nil
+	a, errA := strconv.ParseUint(first, 10, 64)
+	b, errB := strconv.ParseUint(second, 10, 64)
+	return a, b, errA == nil && errB == nil
 }
 
-func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
+func shapeJSON(s crdt.Shape[string], render func(content string) string) string {
 	id := func(d crdt.Dot) string { return `"` + idText(d.Actor, d.Counter) + `"` }
 	run := func(r crdt.Run) string {
 		return id(crdt.Dot{Actor: r.Actor, Counter: r.From}) + "," + decimal(r.To-r.From+1)
@@ -218,7 +224,7 @@ func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
 	for _, c := range s.Contents {
 		if !c.Moved.IsZero() {
 			moves = append(moves, "["+id(c.ID)+","+id(c.Moved)+"]")
-		} else if json := show(c.Value); json != "" {
+		} else if json := render(c.Value); json != "" {
 			contents = append(contents, "["+id(c.ID)+","+json+"]")
 		}
 	}
@@ -234,7 +240,7 @@ func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
 // signedDelta returns the operation of an editor's write. It reads no state.
 func (s sequence[L, F]) signedDelta(w *write) []byte {
 	var shape crdt.Shape[string]
-	w.inside("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.form.parse) })
+	w.withPart("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.form.parse) })
 	signature := w.signature()
 
 	if w.check() != nil {
@@ -248,7 +254,7 @@ func (s sequence[L, F]) signedDelta(w *write) []byte {
 	}
 
 	op := s.form.codec(w.variable).Append(nil, delta.Signed(signature))
-	w.note(string(op))
+	w.addContent(string(op))
 	return op
 }
 
@@ -277,7 +283,7 @@ func (w *write) deltaShape(parse func(w *write, path string, json []byte) string
 	return s
 }
 
-// tuples visits the arrays in a member, which all have one size.
+// tuples calls visit for each array in a member. Each array must have size elements.
 func (w *write) tuples(name string, size int, visit func(path string, tuple [][]byte)) {
 	w.each(name, func(path string, json []byte) {
 		var tuple [][]byte
@@ -295,7 +301,7 @@ func (w *write) tuples(name string, size int, visit func(path string, tuple [][]
 }
 
 func (w *write) dot(path string, json []byte) crdt.Dot {
-	text, _ := transcode.Text(json) // Anything else is no pair either.
+	text, _ := transcode.Text(json) // A value that is not a string fails below, as an invalid pair.
 	writer, counter, ok := numberPair(text)
 	if !ok {
 		w.fail(Wrong(path, `an id is a writer and a counter, such as "7.12"`))

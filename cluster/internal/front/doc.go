@@ -1,45 +1,51 @@
-// Package front serves variables and views as JSON, over any engine and without a transport. Silos put it behind HTTP and
-// WebSockets (package api), and a browser's worker runs it over an edge node. So it imports neither net/http nor encoding/json.
+// Package front serves variables and views as JSON, over any engine and independently of the transport. Silos expose it through
+// HTTP and WebSockets (package api), and a browser's worker runs it over an edge node. For that reason it imports neither
+// net/http nor encoding/json.
 //
-// [Data] has the operations. A [Conn] speaks the protocol of the socket. docs/http.md has the JSON forms of variables.
+// [Data] implements the operations, and [Conn] implements the WebSocket protocol. docs/http.md describes the JSON forms of
+// variables.
 //
-// A read or a watch finds its source: a variable, a view, a page or a query (front.go). The readers of a variable share a copy
-// of it (package copies): as JSON (variable.go), or as rows (query.go). A follower checks each reader's rights (follower.go).
-// A write turns its body into one encoded operation for the
-// engine (write.go). What differs between the types of variables is in their shapes (shapes.go, sequence.go, composed.go,
-// update.go).
+// A read or a watch first resolves its source: a variable, a view, a page or a query (front.go). The readers of a variable share
+// a copy of it (package copies), either as JSON (variable.go) or as rows (query.go). A follower checks each reader's permissions
+// (follower.go). A write converts its body into one encoded operation for the engine (write.go). The code that depends on a
+// variable's type is in the shapes (shapes.go, sequence.go, composed.go, update.go).
 //
 // # Terms
 //
-//   - A [Shape] is the JSON form of one type of variable. crdt.Shape is something else: the structure of a text or a list.
-//   - A draft is a change that is made here, on a copy, without a replica's id (crdt.NewDraft). A replica gives it its dots.
-//   - Novelties (wire.Tail) are the deltas that a replica has got after a position: only their new parts.
-//   - A group is the rows of one key of a view. A page is a part of those, except where it is a browser's web page.
-//   - An editor is a client with its own replica of a text or a list. See Editors, also for seed, writer and place.
-//   - A fate says whether a request that failed has run: see [Problem].
-//   - A dot is the id of one addition to a lattice: a writer and a counter. A removal names the dots that it has observed.
-//   - Elements, keys and values stay encoded, in strings, so that no Go type of the application is needed. A transcode.Type
+//   - A [Shape] is the JSON form of one type of variable. It is unrelated to crdt.Shape, which is the structure of a text or a
+//     list.
+//   - A draft is a change that is computed here, on a copy, without a replica's id (crdt.NewDraft). A replica later assigns its
+//     dots.
+//   - Novelties (wire.Tail) are the new parts of the deltas that a replica has received after a given position.
+//   - A group is the rows of one key of a view. A page is a slice of those rows. A browser's page is always called a web page.
+//   - An editor is a client with its own replica of a text or a list. The section Editors explains it, as well as seed, writer
+//     and place.
+//   - The fate of a failed request is whether it has run: see [Problem].
+//   - A dot is the id of one addition to a lattice: a writer and a counter. A removal lists the dots that it has observed.
+//   - Elements, keys and values stay encoded, in strings, so that the application's Go types are not needed. A transcode.Type
 //     describes one such type by its schema, and converts between the encoding and JSON.
 //   - A member is a field of the JSON body of a write. A splice removes and inserts at one position of a text or a list.
 //   - To charge memory is to count it against the caller's quota, through [Data].Hold, until it is released.
 //
-// # What the files share
+// # Shared types
 //
-// A variable (variable.go) is a named variable with its shape and its types. types[0] is the type of the elements or keys, and
-// types[1] that of a map's values. Its methods element and entry return JSON, or "" for what this build cannot read.
+// The type variable (variable.go) is a named variable with its shape and its types. types[0] is the type of the elements or keys,
+// and types[1] is the type of a map's values. Its methods element and entry return JSON, or "" for data that this build cannot
+// decode.
 //
-// A contents (contents.go) is the JSON of a variable: one value, a sequence, or elements with counts. A shape's open returns a
-// joiner, which keeps a contents current. Each flush of the contents returns the update for watchers.
+// The type contents (contents.go) holds the JSON of a variable: one value, a sequence, or elements with counts. A shape's open
+// method returns a joiner, which keeps the contents up to date. Each flush of the contents returns the update for watchers.
 //
-// A write (write.go) is the state of one request while a shape reads its body. Its methods take members and encode them. They
-// return no errors: fail keeps the first, and check returns it. A shape may set these fields:
+// The type write (write.go) is the state of one request while a shape parses its body. Its methods consume members and encode
+// them. They return no errors: fail records the first error, and check returns it. A shape may set these fields:
 //
-//   - before is the variable's encoded state, if the operation depends on it. as gives the dots of the draft.
-//   - unread and unclear are refusals that depend on that state: it could not be read or does not fit the edit, or a removal is
-//     ambiguous in it. Unlike an error of the body, they do not refuse the repetition of a request with an idempotency key,
-//     because the first request may be what has changed the state.
-//   - content is the body in a canonical form, which note adds to. Two requests with one key must have the same content.
-//   - effect says what making the write twice would do: see [Effect].
+//   - before is the variable's encoded state, if the operation depends on it. minter generates the dots of the draft.
+//   - stateErr and ambiguityErr are refusals that depend on that state: either it could not be read or does not fit the edit, or
+//     a removal is ambiguous in it. Unlike an error in the body, they do not reject a repeated request with an idempotency key,
+//     because the first request may be what changed the state.
+//   - content is the body in a canonical form, to which addContent appends. Two requests with the same idempotency key must have
+//     the same content.
+//   - effect describes what applying the write twice would do: see [Effect].
 //
 // # The WebSocket
 //
@@ -53,31 +59,33 @@
 //	← {"id":1,"update":{"added":["tea"],"removed":[]},"ack":2}
 //	← {"id":2,"result":null}
 //
-// A request begins with a positive id that is not in use. It ends with one result or error. once is an idempotency key, which
-// counts for ten minutes here. These are the values of op, with their fields:
+// A request begins with a positive id that is not in use. It ends with one result or error. once is an idempotency key, which on
+// a socket is valid for ten minutes. These are the values of op, with their fields:
 //
-//   - call: name, key, method, body, once. With window, an iterator sends only so many updates, until more.
-//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below. A query
-//     has the method query, and its JSON form as body. Each of its updates is a whole page, and has no ack.
-//     With "local":true, a browser's worker computes a view from what it holds. A silo answers as without it.
+//   - call: name, key, method, body, once. With window, an iterator sends at most that many updates, until the client sends the
+//     op more.
+//   - read, watch: name, and key or group. A page has size and after. An editor has a method: see below. A query has the method
+//     query, and its JSON form as body. Each of its updates is a whole page, and has no ack. With "local":true, a browser's
+//     worker computes a view from what it holds. A silo ignores that field.
 //   - write, publish: name, key, body, once.
 //   - keys: name.
 //   - events: name, key, after.
 //   - outcome: the id as key.
-//   - saga: name, key, body, signal, round, once. method is start, startAndWait, status, data, result, signal, cancel, resume
-//     or abandon.
-//   - observe: the interface as name. The first update has ref, which calls on this socket can pass. The others have method and
-//     args.
+//   - saga: name, key, body, signal, round, once. method is start, startAndWait, status, data, result, signal, cancel, resume or
+//     abandon.
+//   - observe: the interface as name. The first update has ref, which calls on this socket can pass. The later updates have
+//     method and args.
 //   - stop: the id of a request.
-//   - more: the id of a request, and a further window.
+//   - more: the id of a request, and a window of additional updates.
 //   - ping: no id. The answer is pong.
-//   - token: the silo asks for the present token. Answer within ten seconds with the same op and token.
-//   - bye: the silo closes the socket, and error says why. The fate of open requests is unknown. It does so too when it has
-//     lost its majority.
+//   - token: the silo asks for the current token. Answer within ten seconds with the same op and token.
+//   - bye: the silo closes the socket, and error says why. The fate of open requests is unknown. The silo also does this when it
+//     has lost its majority.
 //
-// The writes of a socket are made in order, and all else runs concurrently. The first update that contains a write has its id
-// as ack. So a client can show its writes at once, and drop each in that step. A watch begins with the writes that were sent
-// before it. Nothing survives a socket: send open writes again, then watches and observers.
+// The writes of a socket are applied in order, and all other requests run concurrently. The first update that contains a write
+// has the write's id as ack. So a client can show its writes optimistically, and drop each local copy when that update arrives. A
+// watch starts with a value that includes the writes that were sent before it. No state survives a socket: after reconnecting,
+// resend the open writes, and then the watches and observers.
 //
 // If the welcome has "sessions":true, the silo has global variables, and any request may have session. That field takes the
 // values of the HTTP header Martinelli-Session. The request waits for the writes of its tokens, for five seconds at most. Its
@@ -85,37 +93,36 @@
 //
 // # Editors
 //
-// An editor orders characters by the same rules as package crdt, and names what it inserts. Silos and the worker only translate
-// deltas, and keep nothing for it.
+// An editor orders characters by the same rules as package crdt, and chooses the ids of what it inserts. Silos and the worker
+// only translate deltas, and keep no state for the editor.
 //
 //	→ {"id":1,"op":"watch","name":"descriptions","key":"picnic","method":"deltas"}
 //	← {"id":1,"update":{"at":"…","seed":"81","writer":"7","deltas":[…]}}
 //	→ {"id":2,"op":"write","name":"descriptions","key":"picnic",
 //	   "body":{"seed":"81","delta":{"places":[["7.1",3,"0.0",false]],"contents":[["7.1","Buy"]]}}}
 //
-// An update with a seed has the whole state, and replaces what came before. The seed is a secret that lets the editor use the
-// ids of writer. An id is a writer and a counter, and names one code point or element. A delta that inserts under the ids of
-// another writer, or gives an id a second meaning, is a BadRequest and has no effect. A delta has four lists, with these
-// entries:
+// An update with a seed has the whole state, and replaces what came before. The seed is a secret that lets the editor use the ids
+// of writer. An id is a writer and a counter, and identifies one code point or element. A delta that inserts under the ids of
+// another writer, or gives an id a second meaning, is a BadRequest and has no effect. A delta has four lists, with these entries:
 //
 //   - places: [first id, length, parent, is a left child]. Each further id is the right child of the one before. "0.0" is the
 //     root.
 //   - contents: [first id, characters], or [id, element].
-//   - moves: [place, element]. An element shows at the greatest such place that is not deleted, or else at its own.
+//   - moves: [place, element]. An element appears at the greatest such place that is not deleted, or else at its own.
 //   - deleted: [first id, length].
 //
-// To make a deletion build on an insertion, the editor adds a place to it whose parent is in that insertion, and lists that
-// place as deleted too.
+// To make a deletion depend on an insertion, the editor adds a place to the deletion whose parent is in that insertion, and lists
+// that place as deleted too.
 //
 // # Resuming a text
 //
-// A watch of a text may have "after":"sketch:…", with a sketch in Base64 of what the client has received or saved. The sketch
-// is empty if the client has nothing. Two more updates can then come:
+// A watch of a text may have "after":"sketch:…", followed by a Base64-encoded sketch of what the client has received or saved.
+// The sketch is empty if the client has nothing. Two more kinds of updates are then possible:
 //
-//   - {"at":"…","sum":"…","deltas":[…]} has what the sketch lacks. Join that with what the sketch stood for. The XOR of all
-//     hashes must then be sum. Otherwise watch again with an empty sketch.
-//   - {"again":true} ends the watch. As a first update, it asks for a wider sketch. Later, it says that the silo has lost track
-//     of the changes, and asks for a new one.
+//   - {"at":"…","sum":"…","deltas":[…]} contains what the sketch lacks. Join it with the state that the sketch described. The XOR
+//     of all hashes must then equal sum. Otherwise, watch again with an empty sketch.
+//   - {"again":true} ends the watch. As the first update, it asks for a wider sketch. Later, it means that the silo has lost
+//     track of the changes, and asks for a new sketch.
 //
 // A sketch is an invertible Bloom lookup table of facts. A fact is one of these strings, for as many consecutive ids as
 // possible:
@@ -132,39 +139,41 @@
 //  3. spread(n) is stir(high ^ stir(low + n)). In each row from 0 to 2, the cell spread(row) % width takes the XOR with high,
 //     low and spread(3).
 //
-// # Composed variables, and lattices without a form
+// # Composed variables, and lattices without a JSON form
 //
-// A splice reads the whole variable, and its positions are those of that moment. A write of an ORMap or a struct reads the
-// whole variable first too, as Mutate does, and requires the right to. A watch of one sends the whole value each time.
+// A splice reads the whole variable, and its positions refer to the state at that moment. A write to an ORMap or a struct also
+// reads the whole variable first, as Mutate does, and so requires permission to read. A watch of an ORMap or a struct sends the
+// whole value each time.
 //
 // JSON has no form for graphs, for an application's own lattices, and for structs of another package. A variable that contains
-// one shows as its MarshalJSON writes it, with Go's names. A whole number beyond ±(2⁵³−1) becomes a string. A write gets
+// one is rendered by its MarshalJSON method, with Go's names. An integer beyond ±(2⁵³−1) becomes a string. A write gets
 // Unsupported, and so does a read if another part has the tag json:"-". Give that tag to all fields without a form, or call a
 // grain. In a struct of lattices of another package, the tag has no effect.
 //
 // # Updates of fields
 //
-// An update of a map that merges by field reads only the records that it names, so its cost does not depend on the map's size.
-// It writes each named field whatever the record has in it, and also works on a record that has outgrown MaxMessage.
-// It fails with NoRecord if one of those records does not exist. It fails with BadRequest if it names an unknown field, repeats
-// a key, or is combined with put or delete, or if the map was declared without variable.MergeFields.
+// An update of a map that merges by field reads only the records that it names, so its cost does not depend on the map's size. It
+// writes each named field regardless of its current value, and also works on a record that has outgrown MaxMessage. It fails with
+// NoRecord if one of those records does not exist. It fails with BadRequest if it names an unknown field, repeats a key, or is
+// combined with put or delete, or if the map was declared without variable.MergeFields.
 //
 // # Fields that JSON leaves out
 //
-// The cursor of a page has fields with the tag json:"-" encrypted, and only silos accept that text. Elements of a view that
-// differ only in such fields show as one, except in pages, and each watch of such a view keeps its own copy. JSON cannot write
-// a variable whose elements or keys have such a field, because it cannot tell them apart.
+// If the rows of a page have fields with the tag json:"-", the page's cursor is encrypted, and only silos accept it. Elements of
+// a view that differ only in such fields appear as one, except in pages, and each watch of such a view keeps its own copy. A
+// variable whose elements or keys have such a field cannot be written through JSON, because JSON cannot tell them apart.
 //
 // A silo also leaves out the fields that its own build does not have. Its callers get what Go code of that build gets, with
 // these differences:
 //
-//   - Elements and keys that differ only in such fields show as one, even with grains.Unknown. A removal means them all. With
-//     grains.Unknown, the replica reads the whole variable for that, and each watch of a view keeps its own copy.
-//   - With grains.Unknown, a value that is set keeps such fields of the value that it replaces. Of several in an MVRegister,
-//     that is the one that looks the same, or else any. A nested struct that an update writes keeps them too.
-//   - A removal that leaves out a field may have been read from an older silo. It gets status 400 if an element or key differs
-//     from it only there. Read again, and give all fields.
+//   - Elements and keys that differ only in such fields appear as one, even with grains.Unknown. A removal removes them all. With
+//     grains.Unknown, the replica reads the whole variable to do that, and each watch of a view keeps its own copy.
+//   - With grains.Unknown, a new value inherits such fields from the value that it replaces. If an MVRegister has several values,
+//     it inherits from the one with the same JSON, or else from any of them. A nested struct that an update writes inherits them
+//     too.
+//   - A removal that omits a field may be based on a read from an older silo. It gets status 400 if a stored element or key
+//     differs from it only in that field. Read again, and give all fields.
 //
-// The last two read the whole variable first, so change a large map of such values through a grain. If the caller may not read,
-// the missing fields are zero.
+// The last two cases read the whole variable first, so change a large map of such values through a grain. If the caller may not
+// read, the missing fields are zero.
 package front

@@ -10,32 +10,35 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file connects one request with the copy of its variable that all readers of the node share (package copies). The copy
-// knows no rights. So a follower asks the Guard before it begins, before each update that it sends, and every few seconds.
+// This file connects one request to the copy of its variable that all readers on the node share (package copies). The copy knows
+// nothing about permissions. So a follower asks the Guard before it starts, before each update that it sends, and every few
+// seconds.
 
 const (
-	// recheckEvery is how often the right to read is checked while a watch has nothing to send.
-	recheckEvery = 5 * time.Second
-	// smallRead is the size up to which a plain read decodes a state for itself, which is cheaper than starting a copy.
-	smallRead = 64 << 10
+	// recheckInterval is how often the permission to read is checked while a watch has nothing to send.
+	recheckInterval = 5 * time.Second
+	// smallReadBytes is the size up to which a plain read decodes a state itself, which is cheaper than starting a shared copy.
+	smallReadBytes = 64 << 10
 )
 
-// Guard checks the rights and quotas of a caller who shares copies of variables with other principals.
+// Guard checks the permissions and quotas of a caller who shares copies of variables with other principals.
 type Guard interface {
 	// SharedCopies returns the copies, and the name under which Data.Hold is charged for them.
 	SharedCopies() (_ *copies.Set, payer string)
-	// BeginRead calls read as one request of the caller, if the caller may read the variable. The fetched bytes count as its work.
+	// BeginRead calls read as one request of the caller, if the caller may read the variable. The fetched bytes count against the
+	// caller's quota of work.
 	BeginRead(ctx context.Context, id wire.ID, read func(context.Context) (fetched int, err error)) error
-	// MayRead asks the rules again.
+	// MayRead evaluates the rules again.
 	MayRead(context.Context, wire.ID) error
-	// WasRechecked says whether the application may have withdrawn rights to the variable in the last seconds.
+	// WasRechecked reports whether the application may have revoked permissions for the variable in the last few seconds.
 	WasRechecked(wire.ID) bool
-	// BeginWatch counts a watch until end, or refuses it.
+	// BeginWatch counts a watch against the caller's quota until end is called, or refuses the watch.
 	BeginWatch() (end func(), err error)
 }
 
-// shared returns the node's copies, or nil if the request cannot use them. It completes req with who pays.
-func (v *variable) shared(ctx context.Context, req *copies.Request) (set *copies.Set) {
+// sharedCopies returns the node's copies, or nil if the request cannot use them. It also sets the fields of req that say who is
+// charged.
+func (v *variable) sharedCopies(ctx context.Context, req *copies.Request) (set *copies.Set) {
 	req.Hold = v.Hold
 	if v.Guard == nil {
 		return copies.Of(ctx, v.Engine)
@@ -53,7 +56,7 @@ func (v *variable) beginRead(ctx context.Context, read func(context.Context) (fe
 	return err
 }
 
-// confirmRead checks the right again if it may have ended since beginRead. Call it after the data has been taken.
+// confirmRead checks the permission again if it may have been revoked since beginRead. Call it after the data has been read.
 func (v *variable) confirmRead(ctx context.Context) error {
 	if v.Guard == nil || !v.Guard.WasRechecked(v.id) {
 		return nil
@@ -61,36 +64,37 @@ func (v *variable) confirmRead(ctx context.Context) error {
 	return v.Guard.MayRead(ctx, v.id)
 }
 
-// readOnce calls one of two functions: viaCopy with a reader of the shared copy, or alone with a form of its own. It uses the
-// latter if the node shares no copies, for a deleted variable, and for a state of at most small bytes that has no copy yet.
-func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, viaCopy func(*copies.Reader) error, alone func(copies.Form) error) error {
+// readOnce calls one of two functions: viaCopy with a reader of the shared copy, or direct with a privately decoded form. It uses
+// direct if the node shares no copies, for a deleted variable, and for a state of at most maxDirectBytes that has no copy yet.
+func (v *variable) readOnce(ctx context.Context, req copies.Request, maxDirectBytes int,
+	viaCopy func(*copies.Reader) error, direct func(copies.Form) error) error {
 	var r *copies.Reader
 	var state []byte
-	set := v.shared(ctx, &req)
+	set := v.sharedCopies(ctx, &req)
 	err := v.beginRead(ctx, func(ctx context.Context) (fetched int, err error) {
 		if set == nil {
 			state, err = v.state(ctx)
 			return len(state), err
 		}
 
-		if small > 0 && !set.Has(req.Key) {
-			a := set.Ask(ctx, v.id, small)
+		if maxDirectBytes > 0 && !set.Has(req.Key) {
+			a := set.Ask(ctx, v.id, maxDirectBytes)
 			fetched = len(a.State) + a.Withheld
-			if a.Err != nil || fetched <= small {
+			if a.Err != nil || fetched <= maxDirectBytes {
 				state = a.State
 				return fetched, a.Err
 			}
 		}
 
-		var more int
-		r, more, err = set.Open(ctx, req)
-		if errors.Is(err, wire.ErrDeleted) { // Only watches fail for that.
+		var copyBytes int
+		r, copyBytes, err = set.Open(ctx, req)
+		if errors.Is(err, wire.ErrDeleted) { // Only watches fail for a deleted variable.
 			a := set.Ask(ctx, v.id, 0)
 			state = a.State
 			err = a.Err
 		}
 
-		return fetched + more, err
+		return fetched + copyBytes, err
 	})
 	if err != nil {
 		return err
@@ -106,7 +110,7 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, 
 		}
 		defer release()
 
-		err = alone(form)
+		err = direct(form)
 	}
 
 	if err != nil {
@@ -116,20 +120,20 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, 
 	return v.confirmRead(ctx)
 }
 
-// follower is the reader of a watch. One goroutine at a time may use it.
+// follower reads a shared copy for a watch. Only one goroutine at a time may use it.
 type follower struct {
 	*copies.Reader
-	of       *variable
-	ticker   *time.Ticker     // nil without a Guard
-	due      <-chan time.Time // of the ticker
-	endWatch func()
-	begun    bool // check has been called
+	variable   *variable
+	ticker     *time.Ticker     // nil without a Guard
+	ticks      <-chan time.Time // the ticker's channel
+	endWatch   func()
+	hasChecked bool // check has been called
 }
 
 // follow returns a follower of a copy that is as fresh as the replica.
 func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower, err error) {
-	f := &follower{of: v, endWatch: func() {}}
-	set := v.shared(ctx, &req)
+	f := &follower{variable: v, endWatch: func() {}}
+	set := v.sharedCopies(ctx, &req)
 	if set == nil {
 		set = copies.Private(ctx, v.Engine.Read)
 	}
@@ -150,8 +154,8 @@ func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower,
 	}
 
 	if v.Guard != nil {
-		f.ticker = time.NewTicker(recheckEvery)
-		f.due = f.ticker.C
+		f.ticker = time.NewTicker(recheckInterval)
+		f.ticks = f.ticker.C
 	}
 
 	return f, nil
@@ -169,7 +173,7 @@ func (f *follower) close() {
 func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
 	select {
 	case <-f.Woken():
-	case <-f.due:
+	case <-f.ticks:
 		return f.check(ctx)
 	case <-interrupt:
 	case <-ctx.Done():
@@ -178,17 +182,17 @@ func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
 	return ctx.Err()
 }
 
-// check returns an error if the caller may no longer read. Call it between taking a change and sending it, so that no change
-// from after the end of a right is sent. If the rules cannot be evaluated, it retries for as long as a copy would.
+// check returns an error if the caller may no longer read. Call it between reading a change and sending it, so that no change is
+// sent that was made after the permission ended. If the rules cannot be evaluated, it retries for as long as a copy would.
 func (f *follower) check(ctx context.Context) error {
-	if !f.begun || f.of.Guard == nil {
-		f.begun = true
-		return f.of.confirmRead(ctx)
+	if !f.hasChecked || f.variable.Guard == nil {
+		f.hasChecked = true
+		return f.variable.confirmRead(ctx)
 	}
 
-	for began := time.Now(); ; {
-		err := f.of.Guard.MayRead(ctx, f.of.id)
-		if !copies.IsTransient(err) || time.Since(began) > copies.Patience {
+	for start := time.Now(); ; {
+		err := f.variable.Guard.MayRead(ctx, f.variable.id)
+		if !copies.IsTransient(err) || time.Since(start) > copies.Patience {
 			return err
 		}
 		if !backoff.Sleep(ctx, copies.RetryPause) {

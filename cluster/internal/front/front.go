@@ -13,33 +13,36 @@ type Data struct {
 	Table  *transcode.Table
 	Shapes Shapes
 
-	// The rest is optional.
+	// The remaining fields are optional.
 
-	// Serves says whether a kind is served. Default: all of the table are.
+	// Serves reports whether a kind is served. By default, all kinds in Table are served.
 	Serves func(kind string) bool
-	// MaxSize bounds a value, in bytes. Default: that of the transcoder.
+	// MaxSize limits a value, in bytes. The default is the transcoder's limit.
 	MaxSize int
-	// Follow follows a view or a group, until changed returns false. Default: through Engine.
+	// Follow follows a view or a group, until changed returns false. By default, Engine is used.
 	Follow func(ctx context.Context, name string, changed func(Change) bool) error
-	// Hold counts memory until release, or refuses it.
+	// Hold charges memory to the caller until release is called, or refuses to.
 	Hold func(bytes int) (release func(), err error)
-	// Guard is set if the caller shares copies of variables with other principals. Default: it reads through the copies of Engine.
+	// Guard is set if the caller shares copies of variables with other principals. By default, reads go through the copies of
+	// Engine.
 	Guard Guard
-	// Pace counts the work of a query, as bytes that cost as much to send. It waits if others need the silo.
+	// Pace charges the work of a query, expressed as the number of bytes that would cost as much to send. It throttles the caller
+	// if others need the silo.
 	Pace func(ctx context.Context, bytes int)
-	// Admit is asked before the body of a write is decoded. It counts what that takes, until release.
+	// Admit is called before the body of a write is decoded. It charges the cost of decoding until release is called.
 	Admit func(context.Context, *Request) (release func(), err error)
-	// Sealer encrypts the cursor of a page whose rows have fields that JSON leaves out. A device has none: it holds the
-	// rows.
+	// Sealer encrypts the cursor of a page whose rows have fields that JSON omits. A device needs no Sealer, because it holds the
+	// rows anyway.
 	Sealer Sealer
-	// KeepsKeys says that Engine keeps idempotency keys: it heeds the Once of a write.
+	// KeepsKeys is true if Engine stores idempotency keys, that is, if it honours the Once of a write.
 	KeepsKeys bool
 	// Friend is the principal of a device that has friends: devices of other principals, with which it exchanges changes
 	// directly. Editors then get a second seed, for the edits that friends may see.
 	Friend string
 }
 
-// Sealer encrypts rows of views, so that only silos read them. Ok is false for what Seal has not made for that view.
+// Sealer encrypts rows of views, so that only silos can read them. Unseal returns ok == false for data that Seal has not produced
+// for that view.
 type Sealer interface {
 	Seal(view string, row []byte) ([]byte, error)
 	Unseal(view string, sealed []byte) (row []byte, ok bool, err error)
@@ -48,14 +51,14 @@ type Sealer interface {
 // Update is one message of a subscription.
 type Update struct {
 	JSON []byte
-	// Position says how far the subscription has come. That of a watch is a hash of the whole value.
+	// Position identifies how far the subscription has progressed. For a watch, it is a hash of the whole value.
 	Position string
 }
 
-// Emit sends an update. It waits while the reader is slow. An error ends the subscription.
+// Emit sends an update. It blocks while the reader is slow. An error ends the subscription.
 type Emit = func(Update) error
 
-// Kind returns a kind that is served, if it is of one of the sorts.
+// Kind returns the kind with the given name, if it is served and its wire.Sort is one of sorts.
 func (d *Data) Kind(name string, sorts ...wire.Sort) (*transcode.Kind, error) {
 	if k := d.Table.Kind(name); k != nil && (d.Serves == nil || d.Serves(name)) {
 		for _, sort := range sorts {
@@ -68,7 +71,7 @@ func (d *Data) Kind(name string, sorts ...wire.Sort) (*transcode.Kind, error) {
 	return nil, Refuse(NotFound, "no %s %.100q is served here. Check the name, and APIConfig.Serve", sorts[0], name)
 }
 
-// CheckKey says why a text is no key of a kind.
+// CheckKey returns an error if key is not a valid key of the kind.
 func CheckKey(k *transcode.Kind, key string) error {
 	if k.Key == "" && key != "" {
 		return Wrong("key", "%s has no keys. Leave the key out", k.Name)
@@ -114,10 +117,10 @@ func (d *Data) deltas(r *Request) (source, error) {
 		return s.deltas(v, r.After), nil
 	}
 
-	return nil, Wrong("method", "%s is no text and no list. Leave the method out", r.Name)
+	return nil, Wrong("method", "%s is neither a text nor a list. Leave the method out", r.Name)
 }
 
-// Target names the variable, the view or the group that a request is about.
+// Target returns the id of the variable, the view or the group that a request refers to.
 func (d *Data) Target(r *Request) (wire.ID, error) {
 	s, err := d.source(r)
 	if err != nil {
@@ -137,15 +140,15 @@ func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
 	return s.read(ctx)
 }
 
-// Wrote is Read for an engine whose state of the variable is a single change, such as one that the silos have refused. Of a
-// text or a list, it returns what that change inserts.
+// Wrote is like Read, for an engine in which the variable's state is a single change, such as a change that the silos have
+// refused. For a text or a list, it returns what that change inserts.
 func (d *Data) Wrote(ctx context.Context, r *Request) ([]byte, error) {
 	v, err := d.variable(r)
 	if err != nil {
 		return nil, err
 	}
 	if s, ok := v.shape.(sequential); ok {
-		return s.wrote(ctx, v)
+		return s.readInserted(ctx, v)
 	}
 
 	return v.read(ctx)
@@ -171,7 +174,7 @@ func (d *Data) Write(ctx context.Context, r *Request) error {
 	return err
 }
 
-// Keys returns the keys of a family that hold anything.
+// Keys returns the keys of a family whose variables are not empty.
 func (d *Data) Keys(ctx context.Context, r *Request) ([]byte, error) {
 	if _, err := d.Kind(r.Name, wire.IsVariable); err != nil {
 		return nil, err

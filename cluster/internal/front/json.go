@@ -12,7 +12,7 @@ import (
 // Object is a JSON object that is being written. The zero value has no member yet.
 type Object []byte
 
-// Raw adds a member whose value is JSON, unless that is nil.
+// Raw adds a member whose value is already JSON. It adds nothing if value is nil.
 func (o Object) Raw(name string, value []byte) Object {
 	if value == nil {
 		return o
@@ -26,15 +26,15 @@ func (o Object) Text(name, value string) Object { return transcode.AppendText(o.
 // Int adds an integer.
 func (o Object) Int(name string, n int64) Object { return transcode.AppendInteger(o.name(name), n) }
 
-// End returns the object, which must have a member.
+// End closes the object and returns its JSON. The object must have at least one member.
 func (o Object) End() []byte { return append(o, '}') }
 
 func (o Object) name(name string) Object {
-	before := byte(',')
+	separator := byte(',')
 	if len(o) == 0 {
-		before = '{'
+		separator = '{'
 	}
-	return append(transcode.AppendText(append(o, before), name), ':')
+	return append(transcode.AppendText(append(o, separator), name), ':')
 }
 
 const null = "null"
@@ -48,7 +48,7 @@ func unsigned(n uint64) []byte {
 	return transcode.AppendInteger(nil, int64(n))
 }
 
-// digest is a hash of some texts in any order. All silos compute it alike.
+// digest is an order-independent hash of a set of strings. All silos compute the same value.
 type digest uint64
 
 func digestOf(texts ...string) (sum digest) {

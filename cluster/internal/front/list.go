@@ -2,10 +2,10 @@ package front
 
 import "github.com/martinelli-go/martinelli/crdt"
 
-// This file has the sequenceForm (sequence.go) of List and MovableList: their JSON is an array, and a write has splices, and
-// for a MovableList moves. Elements stay encoded, as strings.
+// This file implements the sequenceForm (sequence.go) of List and MovableList. Their JSON is an array. A write contains splices
+// and, for a MovableList, also moves. Elements stay encoded, as strings.
 
-// listState is either type of list.
+// listState is the state of a List or a MovableList.
 type listState[L any] interface {
 	Len() int
 	Values() []string
@@ -14,10 +14,11 @@ type listState[L any] interface {
 	JoinTrace(L, func(crdt.ListChange[string])) L
 }
 
-// arrayForm shows a list as an array.
+// arrayForm renders a list as an array.
 type arrayForm[L listState[L]] struct{}
 
-// readableCodec is the codec of elements that stay encoded. Those that only another build can read have no position, as in Go.
+// readableCodec returns the codec of elements that stay encoded. Elements that only another build can decode have no position in
+// the list, as in Go.
 func (v *variable) readableCodec() crdt.Codec[string] {
 	return crdt.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) {
 		_, err := v.types[0].ToJSON(nil, b)
@@ -25,7 +26,7 @@ func (v *variable) readableCodec() crdt.Codec[string] {
 	}}
 }
 
-func (v *variable) inOrder(elements []string) []byte {
+func (v *variable) renderList(elements []string) []byte {
 	texts := make([]string, len(elements))
 	for i, e := range elements {
 		texts[i] = v.element(e)
@@ -33,15 +34,15 @@ func (v *variable) inOrder(elements []string) []byte {
 	return array(texts)
 }
 
-func (arrayForm[L]) value(v *variable, l L) []byte           { return v.inOrder(l.Values()) }
-func (arrayForm[L]) inserted(v *variable, l L) []byte        { return v.inOrder(l.Inserted()) }
-func (arrayForm[L]) show(v *variable, content string) string { return v.element(content) }
+func (arrayForm[L]) value(v *variable, l L) []byte             { return v.renderList(l.Values()) }
+func (arrayForm[L]) inserted(v *variable, l L) []byte          { return v.renderList(l.Inserted()) }
+func (arrayForm[L]) render(v *variable, content string) string { return v.element(content) }
 
 func (arrayForm[L]) parse(w *write, path string, json []byte) string { return w.encode(0, path, json) }
 
 func (arrayForm[L]) trace(v *variable, state, delta L) (splices []string) {
 	state.JoinTrace(delta, func(c crdt.ListChange[string]) {
-		splices = append(splices, spliceJSON(c.Pos, len(c.Removed), v.inOrder(c.Insert)))
+		splices = append(splices, spliceJSON(c.Pos, len(c.Removed), v.renderList(c.Insert)))
 	})
 	return splices
 }
@@ -50,13 +51,13 @@ func (arrayForm[L]) edits(w *write) (all []edit[L]) {
 	w.objects("splices", func(path string, part *write) {
 		span := part.span(path)
 		insert := part.elements("insert", true)
-		all = append(all, func(l L, as *crdt.Minter) (delta L, _ error) {
-			from, to, err := span.within(l.Len())
+		all = append(all, func(l L, minter *crdt.Minter) (delta L, _ error) {
+			from, to, err := span.resolve(l.Len())
 			if err != nil {
 				return delta, err
 			}
 
-			delta, err = l.Splice(as, from, to-from, insert...)
+			delta, err = l.Splice(minter, from, to-from, insert...)
 			return delta, editProblem(path, err)
 		})
 	})
@@ -95,8 +96,8 @@ func (f movableForm) edits(w *write) []edit[movableList] {
 			w.fail(Wrong(path, "a move requires from and to"))
 		}
 
-		all = append(all, func(l movableList, as *crdt.Minter) (movableList, error) {
-			delta, err := l.Move(as, from, to)
+		all = append(all, func(l movableList, minter *crdt.Minter) (movableList, error) {
+			delta, err := l.Move(minter, from, to)
 			return delta, editProblem(path, err)
 		})
 	})

@@ -9,29 +9,29 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// marshal shows a state for which JSON has no form, by its own MarshalJSON.
+// marshal renders a state that has no JSON form, using the state's own MarshalJSON method.
 func (v *variable) marshal(t *transcode.Type, object wire.Object) ([]byte, error) {
 	state, ok := object.(interface{ Typed() any }).Typed().(interface{ MarshalJSON() ([]byte, error) })
 	if !ok {
 		return nil, Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
 	}
-	if hidesParts(t) { // The generated MarshalJSON would show them.
+	if hasHiddenFields(t) { // The generated MarshalJSON would reveal the hidden fields.
 		return nil, Refuse(Unsupported, `JSON cannot leave fields out of variable %s, which has a %s. Give that the tag json:"-" too, or call a grain`,
 			v.id.Kind(), typeWithoutJSON(t))
 	}
 
 	json, err := state.MarshalJSON()
-	return forClients(json), err
+	return sanitizeJSON(json), err
 }
 
-// hidesParts says whether a lattice contains a struct of lattices that has a hidden field.
-func hidesParts(t *transcode.Type) bool {
-	hides := func(f transcode.Field) bool { return f.Name == transcode.Hidden || hidesParts(f.Type) }
-	return t.Class == transcode.Lattice && (slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, hidesParts))
+// hasHiddenFields reports whether a lattice contains a struct of lattices that has a hidden field.
+func hasHiddenFields(t *transcode.Type) bool {
+	hides := func(f transcode.Field) bool { return f.Name == transcode.Hidden || hasHiddenFields(f.Type) }
+	return t.Class == transcode.Lattice && (slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, hasHiddenFields))
 }
 
-// forClients quotes the integers that JavaScript would round. It drops line breaks, which would end a server-sent event.
-func forClients(json []byte) []byte {
+// sanitizeJSON quotes the integers that JavaScript would round. It also drops line breaks, which would end a server-sent event.
+func sanitizeJSON(json []byte) []byte {
 	out := make([]byte, 0, len(json))
 	for len(json) > 0 {
 		token := json[:tokenSize(json)]

@@ -9,17 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// A caller may remove an element without seeing all its fields, because another build has written more. So a removal carries a
-// mask, which tells a replica which fields the caller sees. A mask is a message with the numbers of those fields. An operation
-// has no field for it. So the list of removals repeats its first element at the end, with the mask in the field maskField. The
-// lattice's Mark returns that element with the mask of this build. grains/variable/mask.go has the replica's side.
+// A caller may remove an element without seeing all its fields, because another build has written more fields. So a removal
+// carries a mask, which tells a replica which fields the caller sees. A mask is a message with the numbers of those fields. An
+// operation has no field for the mask, so the list of removals repeats its first element at the end, with the mask in the field
+// maskField. The lattice's Mark method returns that element with the mask of this build. The replica's side is in
+// grains/variable/mask.go.
 
 const maskField = protowire.MaxValidNumber
 
-// seesUnknown is in the mask of a struct that embeds grains.Unknown.
+// seesUnknown is the encoded field that appears in the mask of a struct that embeds grains.Unknown.
 var seesUnknown = string(wire.AppendUint(nil, maskField, uint64(1)))
 
-// withMask appends the mask to a list of removed elements, if the lattice needs one. Each removal then also means the stored
+// withMask appends the mask to a list of removed elements, if the lattice needs one. Each removal then also applies to the stored
 // elements that look the same in JSON.
 func (w *write) withMask(removed []string) []string {
 	l, ok := w.lattice.(interface{ Mark(string) (string, bool) })
@@ -33,7 +34,8 @@ func (w *write) withMask(removed []string) []string {
 		return removed
 	}
 
-	// JSON never has unknown fields. Otherwise the build's own mask is better: any other makes a replica read all elements.
+	// A JSON caller never sees unknown fields, so such a mask must be replaced. In all other cases the build's own mask is
+	// better, because any other mask makes a replica read all elements.
 	if strings.Contains(mark[len(first):], seesUnknown) {
 		mark = string(wire.AppendBytes([]byte(first), maskField, maskOf(w.types[0])))
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file shows and writes ORMaps, for composed.go. The types of package crdt are generic, and here the type of a map's
-// values is known only from its schema, at run time. So dotStore wraps any of the five types of values, and the functions
-// switch on the name of the lattice. A value may be a map again.
+// This file renders and writes ORMaps, for composed.go. The types of package crdt are generic, and here the type of a map's
+// values is known only from its schema, at run time. So dotStore wraps any of the five types of values, and the functions switch
+// on the name of the lattice. A value may itself be a map.
 
-// dotStore is a crdt.DotStore whose type only the schema tells: a value of an ORMap, at any depth.
+// dotStore is a crdt.DotStore whose type is known only from the schema: a value of an ORMap, at any depth.
 type dotStore struct {
-	typed interface { // nil without dots
+	typed interface { // nil if the store has no dots
 		NumDots() int
 		Dots() iter.Seq[crdt.Dot]
 		Drop(crdt.Dot)
@@ -30,7 +30,7 @@ type (
 	mapStore   = *crdt.MapStore[string, *dotStore]
 )
 
-// storeAs returns what a store holds, or nil.
+// storeAs returns the typed store that s wraps, or nil.
 func storeAs[S crdt.DotStore[S]](s *dotStore) (typed S) {
 	if s != nil {
 		typed, _ = s.typed.(S)
@@ -56,26 +56,26 @@ func (s *dotStore) Dots() iter.Seq[crdt.Dot] {
 	return s.typed.Dots()
 }
 
-func (s *dotStore) Take(from *dotStore, d, as crdt.Dot) {
+func (s *dotStore) Take(from *dotStore, d, newDot crdt.Dot) {
 	switch from := from.typed.(type) {
 	case setStore:
-		takeDot(s, from, d, as)
+		takeDot(s, from, d, newDot)
 	case valueStore:
-		takeDot(s, from, d, as)
+		takeDot(s, from, d, newDot)
 	case *crdt.CounterStore:
-		takeDot(s, from, d, as)
+		takeDot(s, from, d, newDot)
 	case *crdt.FlagStore:
-		takeDot(s, from, d, as)
+		takeDot(s, from, d, newDot)
 	case mapStore:
-		takeDot(s, from, d, as)
+		takeDot(s, from, d, newDot)
 	}
 }
 
-func takeDot[S crdt.DotStore[S]](s *dotStore, from S, d, as crdt.Dot) {
+func takeDot[S crdt.DotStore[S]](s *dotStore, from S, d, newDot crdt.Dot) {
 	if s.typed == nil {
 		s.typed = from.New()
 	}
-	storeAs[S](s).Take(from, d, as)
+	storeAs[S](s).Take(from, d, newDot)
 }
 
 func untypedChange[S crdt.DotStore[S]](c crdt.Change[S]) crdt.Change[*dotStore] {
@@ -97,7 +97,7 @@ func (v *variable) orMapCodec() crdt.Codec[*crdt.ORMap[string, *dotStore]] {
 }
 
 func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*dotStore] {
-	v = v.within(t)
+	v = v.forPart(t)
 	switch t.Lattice {
 	case "SetStore":
 		return untypedCodec(crdt.SetStoreCodec(v.keyCodec()))
@@ -112,13 +112,13 @@ func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*dotStore] {
 	return untypedCodec(crdt.MapStoreCodec(v.keyCodec(), v.storeCodec(v.types[1])))
 }
 
-func (v *variable) showEntries(m mapStore) []byte {
+func (v *variable) renderEntries(m mapStore) []byte {
 	var entries []string
-	values := v.within(v.types[1])
+	values := v.forPart(v.types[1])
 	for key, value := range m.All() {
 		key = v.element(key)
 		if key != "" {
-			entries = append(entries, string(Object{}.Raw("key", []byte(key)).Raw("value", values.showStore(value)).End()))
+			entries = append(entries, string(Object{}.Raw("key", []byte(key)).Raw("value", values.renderStore(value)).End()))
 		}
 	}
 
@@ -126,19 +126,19 @@ func (v *variable) showEntries(m mapStore) []byte {
 	return array(entries)
 }
 
-func (v *variable) showStore(s *dotStore) []byte {
+func (v *variable) renderStore(s *dotStore) []byte {
 	switch typed := s.typed.(type) {
 	case setStore:
-		return v.distinct(typed.All())
+		return v.renderDistinct(typed.All())
 	case valueStore:
-		return v.distinct(typed.All())
+		return v.renderDistinct(typed.All())
 	case *crdt.CounterStore:
 		return transcode.AppendInteger(nil, typed.Value())
 	case *crdt.FlagStore:
 		return strconv.AppendBool(nil, typed.Enabled())
 	}
 
-	return v.showEntries(storeAs[mapStore](s))
+	return v.renderEntries(storeAs[mapStore](s))
 }
 
 // draftORMap returns the draft of a write. That is also the encoding of its crdt.ORMapOp.
@@ -153,55 +153,55 @@ func (w *write) draftORMap() []byte {
 	return codec.Append(nil, m.Apply(w.changeEntries(m.Values())))
 }
 
-// changeEntries reads the members delete and update, and returns their change of a map. A crdt.Change has new dots with
-// their values (Live), and a Context with those dots and the ones that it removes. So the changes of all keys are added up
-// by uniting both. Each is made on the state before the write.
+// changeEntries reads the members "delete" and "update", and returns the change that they make to a map. A crdt.Change has the
+// new dots with their values (Live), and a Context with those dots and the dots that it removes. So the changes of all keys are
+// combined by taking the union of both parts. Each change is computed from the state before the write.
 func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
-	all := m.Remove(w.elements("delete", false)...)
+	combined := m.Remove(w.elements("delete", false)...)
 	updated := map[string]bool{}
-	all.Live = m.New()
+	combined.Live = m.New()
 
 	if len(w.partial) > 0 {
-		w.checkAmong(maps.Keys(maps.Collect(m.All())))
+		w.checkPartialAmong(maps.Keys(maps.Collect(m.All())))
 	}
 
 	w.each("update", func(path string, json []byte) {
-		key, value := w.keyed(path, json)
+		key, value := w.parseEntry(path, json)
 		if updated[key] { // The second change would not observe the first.
 			w.fail(Wrong(path+".key", "the key comes twice. Put its changes into one entry"))
 		}
 
 		updated[key] = true
-		w.inside(path+".value", w.types[1], value, func(part *write) {
-			one := m.Update(key, func(s *dotStore) crdt.Change[*dotStore] { return part.changeStore(w.types[1], s) })
-			for run := range one.Context.Runs() {
-				all.Context.AddRun(run)
+		w.withPart(path+".value", w.types[1], value, func(part *write) {
+			keyChange := m.Update(key, func(s *dotStore) crdt.Change[*dotStore] { return part.changeStore(w.types[1], s) })
+			for run := range keyChange.Context.Runs() {
+				combined.Context.AddRun(run)
 			}
 
-			for d := range one.Live.Dots() {
-				all.Live.Take(one.Live, d, d)
+			for d := range keyChange.Live.Dots() {
+				combined.Live.Take(keyChange.Live, d, d)
 			}
 		})
 	})
 
-	return all
+	return combined
 }
 
 func (w *write) changeStore(t *transcode.Type, s *dotStore) crdt.Change[*dotStore] {
 	switch t.Lattice {
 	case "SetStore":
 		op, _ := w.setOp()
-		w.checkAmong(storeAs[setStore](s).All())
-		return untypedChange(storeAs[setStore](s).Apply(w.as, op))
+		w.checkPartialAmong(storeAs[setStore](s).All())
+		return untypedChange(storeAs[setStore](s).Apply(w.minter, op))
 	case "ValueStore":
 		values := storeAs[valueStore](s)
-		return untypedChange(values.Set(w.as, w.succeeding(w.encode(0, "set", w.assigned()), values.All())))
+		return untypedChange(values.Set(w.minter, w.inheritFromOneOf(w.encode(0, "set", w.setMember()), values.All())))
 	case "CounterStore":
 		w.effect = Counts
-		return untypedChange(storeAs[*crdt.CounterStore](s).Add(w.as, w.integer("increment")))
+		return untypedChange(storeAs[*crdt.CounterStore](s).Add(w.minter, w.integer("increment")))
 	case "FlagStore":
-		if w.enables() {
-			return untypedChange(storeAs[*crdt.FlagStore](s).Enable(w.as))
+		if w.flagValue() {
+			return untypedChange(storeAs[*crdt.FlagStore](s).Enable(w.minter))
 		}
 		return untypedChange(storeAs[*crdt.FlagStore](s).Disable())
 	}

@@ -14,41 +14,42 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file turns Go errors into the problems that clients get, with a status, a name and a fate. Explain is the entry
-// point. Refuse and Wrong make the problem of a request that is rejected before it runs.
+// This file converts Go errors into the problems that clients receive, with a status, a name and a fate (whether the request has
+// run). Explain is the entry point. Refuse and Wrong create the problem for a request that is rejected before it runs.
 
-// Problem is an error as a client gets it: see RFC 9457.
+// Problem is an error in the form that a client receives: see RFC 9457.
 type Problem struct {
 	Status       int
 	Name, Detail string
-	// Fate is "not-run", "run" or "unknown". ID names a call or a block whose outcome can be asked for.
+	// Fate is "not-run", "run" or "unknown". ID identifies a call or a transaction whose outcome can be queried.
 	Fate, ID string
-	// Field is the path of what is wrong in the request, Step is where a saga has failed, and At is the position after
-	// which a reader of events goes on.
+	// Field is the path of the invalid part of the request. Step is the step at which a saga has failed. At is the position after
+	// which a reader of events resumes.
 	Field, Step, At string
-	// Reason is the application's own sentence: that of the rule that has refused the request, or of what has made a saga fail.
+	// Reason is the application's own message, either from the rule that refused the request, or from the error that made a saga
+	// fail.
 	Reason string
 	// Data is an error struct of the application, as JSON.
 	Data []byte
 	// GRPCStatus is the encoded google.rpc.Status that the method has returned. Only package grpcapi gets it.
 	GRPCStatus []byte
-	// Retry says that sending the same request again is safe, and may help. RetryAfter is how long to wait first.
+	// Retry is true if sending the same request again is safe, and may help. RetryAfter is how long to wait first.
 	Retry      bool
 	RetryAfter time.Duration
-	// Shown says that the caller may see all of Detail.
+	// Shown is true if the caller may see all of Detail.
 	Shown bool
 
 	keyUnused bool // see KeyUnused
 }
 
-// The fates.
+// The values of Problem.Fate.
 const (
 	NotRun  = "not-run"
 	Run     = "run"
 	Unknown = "unknown"
 )
 
-// Class is a name of problems, with its HTTP status.
+// Class is a category of problems: its name and its HTTP status.
 type Class struct {
 	Name   string
 	Status int
@@ -69,7 +70,7 @@ func Refuse(c Class, format string, args ...any) *Problem {
 	return &Problem{Status: c.Status, Name: c.Name, Fate: NotRun, Detail: fmt.Sprintf(format, args...)}
 }
 
-// Wrong returns the problem of a request with a wrong field.
+// Wrong returns the problem of a request with an invalid field.
 func Wrong(field, format string, args ...any) *Problem {
 	field = fmt.Sprintf("%.100s", field)
 	p := Refuse(BadRequest, "%s: %s", field, fmt.Sprintf(format, args...))
@@ -115,9 +116,9 @@ type KeyUnused struct{ Err error }
 func (e KeyUnused) Error() string { return e.Err.Error() }
 func (e KeyUnused) Unwrap() error { return e.Err }
 
-// UnderKey returns p as the problem of an HTTP request with an idempotency key. A silo that is stopping or overloaded refuses such a
-// request without looking the key up. An earlier attempt may have run, so the fate is unknown. A permanent refusal keeps its
-// fate, because clients would repeat the request after an unknown one.
+// UnderKey returns p as the problem of an HTTP request with an idempotency key. A silo that is stopping or overloaded refuses
+// such a request without looking the key up. An earlier attempt may have run, so the fate is unknown. A permanent refusal keeps
+// its fate, because clients would repeat the request if its fate were unknown.
 func (p *Problem) UnderKey() *Problem {
 	if p.Fate != NotRun || !p.Retry || p.keyUnused {
 		return p
@@ -130,9 +131,9 @@ func (p *Problem) UnderKey() *Problem {
 	return &unknown
 }
 
-var denied = Class{"Denied", 403}
+var deniedClass = Class{"Denied", 403}
 
-// causes explain errors. The first that fits counts.
+// causes maps errors to problems. The first matching entry wins.
 var causes = []struct {
 	err   error
 	class Class
@@ -150,14 +151,14 @@ var causes = []struct {
 	{wire.ErrIncompatible, Unsupported, NotRun, false},
 	{wire.ErrUnsupported, Unsupported, NotRun, false},
 	{wire.ErrOverloaded, Class{"Overloaded", 503}, NotRun, true},
-	{wire.ErrNotExecuted, Class{"Unavailable", 503}, NotRun, true}, // before ErrDenied: a rule that could not read has not refused
-	{wire.ErrDenied, denied, NotRun, false},
+	{wire.ErrNotExecuted, Class{"Unavailable", 503}, NotRun, true}, // before ErrDenied: a rule that could not read its data has not refused the request
+	{wire.ErrDenied, deniedClass, NotRun, false},
 	{wire.ErrAborted, Class{"Aborted", 503}, NotRun, true},
 	{context.DeadlineExceeded, Class{"Unknown", 504}, Unknown, false},
 	{context.Canceled, Class{"Unknown", 504}, Unknown, false},
 }
 
-// Explain returns a new problem that says what an error means.
+// Explain returns a new problem that describes err.
 func Explain(err error) *Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return new(*p)
@@ -165,11 +166,11 @@ func Explain(err error) *Problem {
 
 	p := classify(err)
 	p.keyUnused = errors.As(err, new(KeyUnused))
-	if p.Status == denied.Status {
+	if p.Status == deniedClass.Status {
 		p.Reason = wire.DenialReason(err)
 	}
 	if call, ok := errors.AsType[*wire.CallError](err); ok && call.Cause == wire.ErrDenied && strings.Contains(call.Detail, call.To.String()) {
-		p.Detail = strings.Replace(p.Detail, call.Error(), call.Detail+": "+call.Cause.Error(), 1) // The refusal names the call.
+		p.Detail = strings.Replace(p.Detail, call.Error(), call.Detail+": "+call.Cause.Error(), 1) // The detail of the refusal already names the call.
 	}
 	if id, ok := txn.IDOf(err); ok {
 		p.ID = id.String()
@@ -188,28 +189,28 @@ func Explain(err error) *Problem {
 }
 
 func classify(err error) *Problem {
-	as := func(c Class) *Problem { return Refuse(c, "%v", err) }
-	wrong, malformed := errors.AsType[*transcode.Error](err)
-	over, overQuota := errors.AsType[*wire.OverQuota](err)
+	newProblem := func(c Class) *Problem { return Refuse(c, "%v", err) }
+	transcodeErr, malformed := errors.AsType[*transcode.Error](err)
+	quotaErr, overQuota := errors.AsType[*wire.OverQuota](err)
 	switch {
-	case errors.Is(err, wire.ErrUnknown), errors.Is(err, wire.ErrTooLarge): // causes decides, whatever else the error wraps
+	case errors.Is(err, wire.ErrUnknown), errors.Is(err, wire.ErrTooLarge): // the table causes decides, whatever else the error wraps
 	case malformed:
-		p := as(BadRequest)
-		p.Field = wrong.Field
+		p := newProblem(BadRequest)
+		p.Field = transcodeErr.Field
 		return p
 	case overQuota:
-		p := as(Class{"OverQuota", 429})
-		p.Retry, p.RetryAfter = true, over.Wait.Truncate(time.Second)+time.Second
+		p := newProblem(Class{"OverQuota", 429})
+		p.Retry, p.RetryAfter = true, quotaErr.Wait.Truncate(time.Second)+time.Second
 		return p
 	case errors.As(err, new(*crdt.NoRights)):
-		return as(Class{"NoRights", 409})
+		return newProblem(Class{"NoRights", 409})
 	case errors.As(err, new(*wire.Invalid)):
-		return as(BadRequest)
+		return newProblem(BadRequest)
 	}
 
 	for _, c := range causes {
 		if errors.Is(err, c.err) {
-			p := as(c.class)
+			p := newProblem(c.class)
 			p.Fate = c.fate
 			p.Retry = c.retry
 			return p
@@ -218,12 +219,12 @@ func classify(err error) *Problem {
 
 	// A change that no replica will ever admit is the client's fault, unless a method has made it.
 	r, inadmissible := errors.AsType[*crdt.Inadmissible](err)
-	hopeless := inadmissible && r.Fault == crdt.Hopeless || errors.As(err, new(*crdt.ForeignChange))
-	if hopeless && !errors.As(err, new(Ran)) {
-		return as(BadRequest)
+	neverAdmissible := inadmissible && r.Fault == crdt.Hopeless || errors.As(err, new(*crdt.ForeignChange))
+	if neverAdmissible && !errors.As(err, new(Ran)) {
+		return newProblem(BadRequest)
 	}
 
-	p := as(Internal)
+	p := newProblem(Internal)
 	p.Fate = Unknown
 	return p
 }

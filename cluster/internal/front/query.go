@@ -10,20 +10,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file answers queries of variables and views. Package eval compiles a query and keeps its result. This file feeds it
-// the changes of a view, or the node's shared copy of a variable. It charges their work and memory, and emits the page whenever
-// that changes. It reads the source as a read or a watch does, so the same rules are asked at the same times.
+// This file answers queries of variables and views. Package eval compiles a query and maintains its result. This file feeds it
+// the changes of a view, or the node's shared copy of a variable. It charges the work and the memory, and emits the page whenever
+// the page changes. It reads the source in the same way as a read or a watch, so the same rules are evaluated at the same times.
 
 // QueryMethod is the method of a read or a watch whose body is a query.
 const QueryMethod = "query"
 
-// lightQuery is the size up to which compiling a query costs no more than any request.
-const lightQuery = 1 << 10
+// smallQueryBytes is the size up to which compiling a query costs no more than any other request.
+const smallQueryBytes = 1 << 10
 
-// paceCompiling counts the work of compiling a request's query, if it has one. That comes before any rule is asked, and each level
-// of its conditions scans all that lies below.
+// paceCompiling charges the work of compiling a request's query, if it has one. Compiling happens before any rule is evaluated,
+// and each nesting level of the conditions scans everything below it.
 func (d *Data) paceCompiling(ctx context.Context, r *Request) {
-	if d.Pace != nil && r.Method == QueryMethod && len(r.Body) > lightQuery {
+	if d.Pace != nil && r.Method == QueryMethod && len(r.Body) > smallQueryBytes {
 		d.Pace(ctx, eval.MaxConditions*min(len(r.Body), eval.MaxBytes))
 	}
 }
@@ -34,7 +34,7 @@ type query struct {
 	compiled *eval.Query
 	result   *eval.Result
 	stale    bool   // the page may differ from the last one that was emitted
-	emitted  digest // of that page
+	emitted  digest // the digest of the last emitted page
 }
 
 func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
@@ -59,7 +59,7 @@ func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
 	}
 
 	if r.Group != nil {
-		return nil, Wrong("group", "%s is no view. Leave the group out", k.Name)
+		return nil, Wrong("group", "%s is not a view. Leave the group out", k.Name)
 	}
 
 	v, err := d.variable(r)
@@ -71,14 +71,14 @@ func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
 	return &variableQuery{query{data: d, compiled: compiled}, v}, err
 }
 
-// reset begins again with an empty source.
+// reset restarts the query with an empty source.
 func (q *query) reset() {
 	q.result = q.compiled.NewJSONResult()
 	q.stale = true
 }
 
-// apply takes a change of the source. Its work counts first, so a principal that has had its share waits before it causes more.
-// What the result grows by counts as memory meanwhile. Afterwards the caller charges the whole result.
+// apply applies a change of the source. The work is charged first, so a principal that has used up its share waits before it
+// causes more. The growth of the result is charged as memory during the call. Afterwards the caller charges the whole result.
 func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	if q.data.Pace != nil {
 		q.data.Pace(ctx, q.compiled.Work(change))
@@ -91,12 +91,12 @@ func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	growth := contents{release: func() {}}
 	defer func() { growth.release() }()
 
-	concerns, err := q.result.Apply(change, func(grown int) error {
+	affectsPage, err := q.result.Apply(change, func(grown int) error {
 		growth.bytes = grown
 		return cmp.Or(ctx.Err(), growth.charge(q.data))
 	})
 
-	q.stale = q.stale || concerns
+	q.stale = q.stale || affectsPage
 	return err
 }
 
@@ -107,28 +107,29 @@ func (q *query) emit(emit Emit) error {
 	}
 
 	json, err := q.result.JSON()
-	now := digestOf(string(json))
+	current := digestOf(string(json))
 	q.stale = false
 
-	if err != nil || now == q.emitted {
+	if err != nil || current == q.emitted {
 		return err
 	}
 
-	q.emitted = now
-	return emit(now.whole(json))
+	q.emitted = current
+	return emit(current.whole(json))
 }
 
 // variableQuery is a query of a set or a map.
 type variableQuery struct {
 	query
-	of *variable
+	variable *variable
 }
 
-func (q *variableQuery) target() wire.ID { return q.of.id }
+func (q *variableQuery) target() wire.ID { return q.variable.id }
 
-// open returns the request for the rows of the variable, and the query over them. Memory is what the query takes besides the copy.
+// open returns the request for the rows of the variable, and the live query over them. memory accounts for what the query uses in
+// addition to the copy.
 func (q *variableQuery) open(memory *contents) (copies.Request, *eval.Live) {
-	hosted, _ := q.data.Engine.Hosted(q.of.id.Kind())
+	hosted, _ := q.data.Engine.Hosted(q.variable.id.Kind())
 	live := q.compiled.NewLive(true)
 	live.Pace = q.data.Pace
 	live.Reserve = func() error {
@@ -136,11 +137,11 @@ func (q *variableQuery) open(memory *contents) (copies.Request, *eval.Live) {
 		return memory.charge(q.data)
 	}
 
-	return q.compiled.Copy(hosted.Variable(), q.of.id, true), live
+	return q.compiled.Copy(hosted.Variable(), q.variable.id, true), live
 }
 
-// settle takes the result of an update, and charges it.
-func (q *variableQuery) settle(live *eval.Live, memory *contents) error {
+// adoptResult stores the result of an update, and charges its memory.
+func (q *variableQuery) adoptResult(live *eval.Live, memory *contents) error {
 	q.result, memory.bytes = live.Result, live.Bytes()
 	return memory.charge(q.data)
 }
@@ -150,12 +151,12 @@ func (q *variableQuery) read(ctx context.Context) ([]byte, error) {
 	defer func() { memory.release() }()
 
 	req, live := q.open(&memory)
-	err := q.of.readOnce(ctx, req, 0, func(r *copies.Reader) error {
+	err := q.variable.readOnce(ctx, req, 0, func(r *copies.Reader) error {
 		_, err := live.Update(ctx, r)
 		return err
 	}, func(f copies.Form) error { return live.Scan(ctx, f) })
 	if err == nil {
-		err = q.settle(live, &memory)
+		err = q.adoptResult(live, &memory)
 	}
 
 	if err != nil {
@@ -170,7 +171,7 @@ func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
 	defer func() { memory.release() }()
 
 	req, live := q.open(&memory)
-	f, err := q.of.follow(ctx, req)
+	f, err := q.variable.follow(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -186,7 +187,7 @@ func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
 	for err == nil {
 		q.stale, err = live.Update(ctx, f.Reader)
 		if err == nil && q.stale {
-			err = q.settle(live, &memory)
+			err = q.adoptResult(live, &memory)
 			if err == nil {
 				err = q.emit(emitIfAllowed)
 			}
@@ -203,44 +204,45 @@ func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
 // viewQuery is a query of a view, or of the rows of one of its keys.
 type viewQuery struct {
 	query
-	of *view
+	view *view
 }
 
-func (q *viewQuery) target() wire.ID { return q.of.target() }
+func (q *viewQuery) target() wire.ID { return q.view.target() }
 
 // follow calls changed after each change of the view, until there is an error or changed returns false.
 func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err error)) error {
 	memory := newContents()
 	defer func() { memory.release() }()
 
-	var failed error
-	err := q.of.follow(ctx, func(c Change) (more bool) {
-		failed = q.take(ctx, c)
-		if failed != nil {
+	var failure error
+	err := q.view.follow(ctx, func(c Change) (more bool) {
+		failure = q.applyChange(ctx, c)
+		if failure != nil {
 			return false
 		}
 
 		memory.bytes = q.result.Bytes()
-		failed = memory.charge(q.data)
-		if failed == nil {
-			more, failed = changed()
+		failure = memory.charge(q.data)
+		if failure == nil {
+			more, failure = changed()
 		}
 
-		return more && failed == nil
+		return more && failure == nil
 	})
 
-	if failed != nil {
-		return failed
+	if failure != nil {
+		return failure
 	}
 
 	return err
 }
 
-// take applies a change. It refuses too large a source before it copies a row, and counts the copies while they wait for their turn.
-func (q *viewQuery) take(ctx context.Context, c Change) error {
+// applyChange applies a change. It refuses a source that is too large before it copies any row, and charges the copies while they
+// wait to be processed.
+func (q *viewQuery) applyChange(ctx context.Context, c Change) error {
 	bytes := 0
 	for _, e := range c.Born {
-		bytes += len(e) - len(q.of.first) // The key of a group is no part of a row.
+		bytes += len(e) - len(q.view.groupEntry) // The key of a group is not part of a row.
 	}
 
 	if err := eval.CheckSource(int64(len(c.Born)), int64(bytes)); err != nil {
@@ -262,8 +264,8 @@ func (q *viewQuery) take(ctx context.Context, c Change) error {
 
 func (q *viewQuery) appendRows(rows []eval.Row, elements []string, weight int64) []eval.Row {
 	for _, e := range elements {
-		// The query is of a group, whose rows are the values of the view's entries.
-		if q.of.first != nil {
+		// The query is over a group, whose rows are the values of the view's entries.
+		if q.view.groupEntry != nil {
 			e = eval.ValueOfEntry([]byte(e))
 		}
 		rows = append(rows, eval.Row{Elem: e, Weight: weight})

@@ -10,20 +10,20 @@ import (
 
 // variableQueue runs the writes and watches that one connection has for one variable, one at a time, on one goroutine.
 //
-// So no update is sent during a write, and the update after a write has the write's id as its ack. A client that shows its
-// writes before they are confirmed can drop each in that same step, and a counter never shows a write twice or not at all.
-// The watchers share one follower. The goroutine ends when it has neither jobs nor watchers.
+// As a result, no update is sent during a write, and the update after a write has the write's id as its ack. A client that shows
+// its writes optimistically can drop each local copy in the same step as it applies that update, so a counter never shows a write
+// twice or not at all. The watchers share one follower. The goroutine ends when it has neither jobs nor watchers.
 type variableQueue struct {
 	conn     *Conn
 	variable *variable
-	jobs     []func(*variableQueue) // Conn.mu guards it
-	woken    chan struct{}          // one: there is a job, or a watcher has stopped
+	jobs     []func(*variableQueue) // guarded by Conn.mu
+	woken    chan struct{}          // capacity 1: signals that there is a job, or that a watcher has stopped
 
 	watchers []*task
 	follower *watcher // nil without watchers
 }
 
-// enqueue gives a job to the queue of a variable. The caller holds mu.
+// enqueue adds a job to the queue of a variable. The caller holds mu.
 func (c *Conn) enqueue(v *variable, job func(*variableQueue)) {
 	q := c.queues[v.id]
 	if q == nil {
@@ -39,7 +39,7 @@ func (c *Conn) enqueue(v *variable, job func(*variableQueue)) {
 func (q *variableQueue) run() {
 	for job := q.next(); job != nil; job = q.next() {
 		q.do(job)
-		q.dismiss(nil)
+		q.endWatchers(nil)
 	}
 }
 
@@ -48,7 +48,7 @@ func (q *variableQueue) do(job func(*variableQueue)) {
 	job(q)
 }
 
-// next returns what to do now; nil ends the goroutine.
+// next returns the next job, or nil if the goroutine should end.
 func (q *variableQueue) next() (job func(*variableQueue)) {
 	q.conn.mu.Lock()
 	defer q.conn.mu.Unlock()
@@ -66,25 +66,25 @@ func (q *variableQueue) next() (job func(*variableQueue)) {
 	return job
 }
 
-// listen is the job while there is no other: it waits for a change of the variable, or until the queue is woken.
+// listen runs while no other job is queued. It waits for a change of the variable, or until the queue is woken.
 func (q *variableQueue) listen() {
-	_ = q.tell(q.follower.wait(q.conn.life, q.woken), 0, nil) // The watchers have got the error.
+	_ = q.notify(q.follower.wait(q.conn.life, q.woken), 0, nil) // The watchers have received the error.
 }
 
-// tell sends the watchers what has changed, or ends them with err or the error of their follower. Ack is the id of a write, or 0.
-// Whole is as in watcher.next.
-func (q *variableQueue) tell(err error, ack int64, whole *Update) error {
+// notify sends the changes to the watchers, or ends the watchers with err or with the error of their follower. ack is the id of a
+// write, or 0. whole has the same meaning as in watcher.next.
+func (q *variableQueue) notify(err error, ack int64, whole *Update) error {
 	var update Update
 	var changed bool
 	if err == nil {
 		update, changed, err = q.follower.next(q.conn.life, whole)
 	}
-	if err == nil && ack != 0 && !changed { // The update is sent even so.
+	if err == nil && ack != 0 && !changed { // An update with the ack is sent even without a change.
 		err = q.follower.check(q.conn.life)
 	}
 
 	if err != nil {
-		q.dismiss(err)
+		q.endWatchers(err)
 		return err
 	}
 
@@ -99,8 +99,8 @@ func (q *variableQueue) tell(err error, ack int64, whole *Update) error {
 	return nil
 }
 
-// dismiss ends the watchers that have stopped, or all with an error.
-func (q *variableQueue) dismiss(err error) {
+// endWatchers ends the watchers that have stopped. If err is not nil, it ends all watchers with err.
+func (q *variableQueue) endWatchers(err error) {
 	q.watchers = slices.DeleteFunc(q.watchers, func(t *task) bool {
 		ends := err != nil || t.ctx.Err() != nil
 		if ends {
@@ -121,7 +121,7 @@ func (q *variableQueue) watch(t *task) {
 	}
 
 	context.AfterFunc(t.ctx, func() { signal(q.woken) })
-	err := wire.ErrPanic // unless the watch begins or fails
+	err := wire.ErrPanic // reported if starting the watch panics
 	defer func() {
 		if err != nil {
 			q.conn.finish(t, nil, err)
@@ -136,7 +136,7 @@ func (q *variableQueue) watch(t *task) {
 	}
 
 	var whole Update
-	err = q.tell(nil, 0, &whole)
+	err = q.notify(nil, 0, &whole)
 	if err == nil { // The earlier watchers must reach the same value.
 		q.watchers = append(q.watchers, t)
 		_ = q.conn.send(t.update(whole)) // An error ends the connection.
@@ -151,16 +151,16 @@ func (q *variableQueue) write(t *task) {
 		return
 	}
 
-	if t.ctx.Err() != nil { // With an idempotency key the write would run anyway, and hold up those that are still wanted.
+	if t.ctx.Err() != nil { // With an idempotency key the write would run anyway, and delay the writes that are still wanted.
 		q.conn.finish(t, nil, errStopped)
 		return
 	}
 
-	err := wire.ErrPanic // unless the write returns
+	err := wire.ErrPanic // reported if the write panics
 	defer func() { q.conn.finish(t, nil, err) }()
 
 	err = q.variable.write(t.ctx, t.Request)
 	if err == nil && q.follower != nil {
-		_ = q.tell(q.follower.CatchUp(q.conn.life), t.ID, nil) // The watchers have got the error, and the write has succeeded.
+		_ = q.notify(q.follower.CatchUp(q.conn.life), t.ID, nil) // The watchers have received the error, and the write has succeeded.
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Request is an operation, whichever transport has brought it. doc.go says which fields each has.
+// Request is an operation, independent of the transport that delivered it. doc.go lists the fields of each operation.
 type Request struct {
 	ID                                          int64
 	Op, Name, Key, Method, Signal, After, Token string
 	// Once is the idempotency key.
 	Once string
-	// Session has the session tokens of a socket's request. Over HTTP they are in a header.
+	// Session holds the session tokens of a socket's request. Over HTTP they are in a header.
 	Session string
 	// Body and Group are JSON, or nil.
 	Body, Group           []byte
@@ -23,22 +23,23 @@ type Request struct {
 	Round int64
 	// Local asks a device to compute a view from what it holds. Silos ignore it.
 	Local bool
-	// Admitted says that a rule has been asked who may, before the body was read.
+	// Admitted is true if a rule has already authorized the caller, before the body was read.
 	Admitted bool
-	// Began is when the request arrived, if ConnConfig.Ended or its transport needs that.
+	// Began is when the request arrived. It is set only if ConnConfig.Ended or the transport needs it.
 	Began time.Time
 }
 
-// ParseRequest reads a message of a socket, and shares its memory. With an error it returns the fields that it could read.
+// ParseRequest parses a socket message. The result shares memory with message. On an error it also returns the fields that it
+// could parse.
 func ParseRequest(message []byte) (*Request, error) {
 	r := new(Request)
-	var first error
+	var firstErr error
 	err := transcode.Members(message, func(name string, value []byte) error {
-		first = cmp.Or(first, r.set(name, value))
-		return nil // The id may follow.
+		firstErr = cmp.Or(firstErr, r.set(name, value))
+		return nil // Keep parsing, because the id may follow.
 	})
 
-	return r, cmp.Or(err, first)
+	return r, cmp.Or(err, firstErr)
 }
 
 func (r *Request) set(name string, value []byte) (err error) {
@@ -98,28 +99,28 @@ func (r *Request) set(name string, value []byte) (err error) {
 // Once tells an engine that a call or a write has an idempotency key.
 type Once struct {
 	Key string
-	// Content is equal for equal requests to one target.
+	// Content is the canonical form of the request. It is equal for equal requests to the same target.
 	Content []byte
-	// Effect says what a repetition of the write would do.
+	// Effect describes what repeating the write would do.
 	Effect Effect
-	// Refusal is what the present state has against a write, or why that could not be read. It counts only if the key is new,
-	// because the first request may have passed. The operation is nil if it could not be made.
+	// Refusal is the reason why the current state rejects the write, or why that state could not be read. It applies only if the
+	// key is new, because the first request may have succeeded. The operation is nil if it could not be built.
 	Refusal error
 }
 
-// Effect says what it does to make a write twice.
+// Effect describes what happens if a write is applied twice.
 type Effect uint8
 
-// The effects, from the mildest on.
+// The effects, starting with the most harmless.
 const (
-	Settles Effect = iota // the value is the same as after one
-	Counts                // it counts twice, and an atomic block can make it
-	Spends                // it counts twice, and uses the rights of one replica
+	Settles Effect = iota // idempotent: the value is the same as after one write
+	Counts                // the write counts twice, and can be made in a transaction
+	Spends                // the write counts twice, and uses the rights of one replica
 )
 
 type onceKey struct{}
 
-// WithOnce returns the context of a request with a key, or ctx if it has none.
+// WithOnce returns a context that carries o, or ctx itself if o has no key.
 func WithOnce(ctx context.Context, o Once) context.Context {
 	if o.Key == "" {
 		return ctx
@@ -127,7 +128,7 @@ func WithOnce(ctx context.Context, o Once) context.Context {
 	return context.WithValue(ctx, onceKey{}, o)
 }
 
-// OnceOf returns what WithOnce was given, or zero.
+// OnceOf returns the value that was passed to WithOnce, or the zero value.
 func OnceOf(ctx context.Context) Once {
 	o, _ := ctx.Value(onceKey{}).(Once)
 	return o

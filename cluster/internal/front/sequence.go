@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has what texts and lists share. Their forms (text.go, list.go) have the rest. A watcher gets the value once, and
-// then splices. A write by positions reads the state, applies its edits to that copy, and sends the resulting draft.
+// This file contains the code that texts and lists share. The rest is in their forms (text.go, list.go). A watcher gets the value
+// once, and then splices. A write by positions reads the state, applies its edits to that copy, and sends the resulting draft.
 
 // sequence is the shape of texts and lists. Plain callers see a value and splices. Editors exchange deltas: see deltas.go.
 type sequence[L sequenceState[L], F sequenceForm[L]] struct{ form F }
@@ -23,17 +23,17 @@ type sequenceState[L any] interface {
 	Signed(crdt.Signature) L
 }
 
-// sequenceForm is what differs between texts and lists.
+// sequenceForm holds the behaviour that differs between texts and lists.
 type sequenceForm[L any] interface {
 	codec(*variable) crdt.Codec[L]
 	build(crdt.Shape[string]) (L, error)
-	// value returns a state as JSON, and inserted what a delta inserts.
+	// value returns a state as JSON, and inserted returns what a delta inserts.
 	value(*variable, L) []byte
 	inserted(*variable, L) []byte
-	// show returns characters or an element as JSON, and parse is its inverse.
-	show(v *variable, content string) string
+	// render returns characters or an element as JSON, and parse is its inverse.
+	render(v *variable, content string) string
 	parse(w *write, path string, json []byte) string
-	// trace joins a delta, and returns the splices that it makes.
+	// trace joins a delta, and returns the splices that it causes.
 	trace(v *variable, state, delta L) []string
 	// edits reads the members of a write.
 	edits(*write) []edit[L]
@@ -42,10 +42,10 @@ type sequenceForm[L any] interface {
 // edit changes a state, and returns the delta.
 type edit[L any] func(L, *crdt.Minter) (L, error)
 
-// sequential is what only the shapes of sequences do. A web page without a sequence links none of this code.
+// sequential is implemented only by the shapes of sequences. A web page without a sequence links none of this code.
 type sequential interface {
 	deltas(v *variable, after string) source
-	wrote(context.Context, *variable) ([]byte, error)
+	readInserted(context.Context, *variable) ([]byte, error)
 }
 
 // sequenceContents is the contents of a sequence.
@@ -58,37 +58,37 @@ type sequenceContents interface {
 // sequenceCopy is the copy of a text or a list. From the first flush on it is watched, and collects the splices of
 // each delta.
 type sequenceCopy[L sequenceState[L]] struct {
-	of      *variable
-	form    sequenceForm[L]
-	state   L
-	splices []string
-	watched bool
+	variable *variable
+	form     sequenceForm[L]
+	state    L
+	splices  []string
+	watched  bool
 }
 
-// indexBytes is about what a byte of an encoded sequence takes in memory.
-const indexBytes = 16
+// memoryPerEncodedByte is the approximate memory that a decoded sequence uses for each byte of its encoding.
+const memoryPerEncodedByte = 16
 
 func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 	codec := s.form.codec(v)
 	measured := 0
-	held := &sequenceCopy[L]{of: v, form: s.form, state: crdt.EmptyState(codec)}
+	seq := &sequenceCopy[L]{variable: v, form: s.form, state: crdt.EmptyState(codec)}
 
-	// A copy opens again after a reset. Watchers then get the whole value, because no splices lead to it.
-	c.sequence, c.replaced, c.bytes = held, c.sequence != nil, 0
+	// A copy is reopened after a reset. Watchers then get the whole value, because no splices lead to it.
+	c.sequence, c.replaced, c.bytes = seq, c.sequence != nil, 0
 	return func(b []byte) error {
 		delta, err := codec.Decode(b)
 		switch {
 		case err != nil:
 			return err
-		case held.watched:
-			held.splices = append(held.splices, s.form.trace(v, held.state, delta)...)
+		case seq.watched:
+			seq.splices = append(seq.splices, s.form.trace(v, seq.state, delta)...)
 		default:
-			held.state.Join(delta)
+			seq.state.Join(delta)
 		}
 
-		c.bytes += indexBytes * len(b)
-		if held.watched && c.bytes > measured+measured/2 { // Deltas repeat and delete, so their sum overstates the size.
-			measured = indexBytes * len(codec.Append(nil, held.state))
+		c.bytes += memoryPerEncodedByte * len(b)
+		if seq.watched && c.bytes > measured+measured/2 { // Deltas overlap and delete, so their sum overstates the size.
+			measured = memoryPerEncodedByte * len(codec.Append(nil, seq.state))
 			c.bytes = measured
 		}
 
@@ -96,7 +96,7 @@ func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 	}
 }
 
-func (c *sequenceCopy[L]) all() []byte { return c.form.value(c.of, c.state) }
+func (c *sequenceCopy[L]) all() []byte { return c.form.value(c.variable, c.state) }
 
 func (c *sequenceCopy[L]) flush() (splices []string, _ digest) {
 	splices = c.splices
@@ -109,7 +109,7 @@ func spliceJSON(at, remove int, insert []byte) string {
 	return string(Object{}.Int("at", int64(at)).Int("remove", int64(remove)).Raw("insert", insert).End())
 }
 
-func (s sequence[L, F]) wrote(ctx context.Context, v *variable) ([]byte, error) {
+func (s sequence[L, F]) readInserted(ctx context.Context, v *variable) ([]byte, error) {
 	b, err := v.state(ctx)
 	if err != nil {
 		return nil, err
@@ -127,22 +127,22 @@ func (s sequence[L, F]) operation(w *write) []byte {
 	if w.members["delta"] != nil {
 		return s.signedDelta(w)
 	}
-	return s.byPositions(w)
+	return s.positionalOp(w)
 }
 
-// byPositions makes the edits of a write, one after another, on the state that it reads.
-func (s sequence[L, F]) byPositions(w *write) []byte {
+// positionalOp reads the state, applies the edits of a write to it one after another, and returns the resulting draft.
+func (s sequence[L, F]) positionalOp(w *write) []byte {
 	codec := s.form.codec(w.variable)
 	edits := s.form.edits(w)
 	w.effect = Counts
 
-	return drafted(w, codec, func(state L, _ *crdt.Minter) L {
+	return encodeDraft(w, codec, func(state L, _ *crdt.Minter) L {
 		draft := crdt.EmptyState(codec)
-		as := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
+		minter := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
 		for _, edit := range edits {
-			delta, err := edit(state, as)
+			delta, err := edit(state, minter)
 			if err != nil {
-				w.unread = err
+				w.stateErr = err
 				return crdt.EmptyState(codec)
 			}
 
@@ -153,10 +153,10 @@ func (s sequence[L, F]) byPositions(w *write) []byte {
 	})
 }
 
-// objects visits the objects in a member.
+// objects calls visit for each object in a member.
 func (w *write) objects(name string, visit func(path string, part *write)) {
 	w.each(name, func(path string, json []byte) {
-		w.inside(path, &transcode.Type{Of: w.types}, json, func(part *write) { visit(path, part) })
+		w.withPart(path, &transcode.Type{Of: w.types}, json, func(part *write) { visit(path, part) })
 	})
 }
 
@@ -169,14 +169,14 @@ func (w *write) position(name string) int {
 	}
 
 	if missing {
-		w.note("missing")
+		w.addContent("missing")
 		return -1
 	}
 
 	return int(n)
 }
 
-// span is what a splice removes. Without a position it is at the end.
+// span is the range that a splice removes. Without a position, it is at the end of the sequence.
 type span struct {
 	path       string
 	at, remove int
@@ -186,7 +186,7 @@ func (w *write) span(path string) span {
 	return span{path, w.position("at"), max(w.position("remove"), 0)}
 }
 
-func (s span) within(length int) (from, to int, err error) {
+func (s span) resolve(length int) (from, to int, err error) {
 	from = s.at
 	if from < 0 {
 		from = length
@@ -200,7 +200,7 @@ func (s span) within(length int) (from, to int, err error) {
 	return from, to, err
 }
 
-// editProblem makes a problem of the error of an edit.
+// editProblem converts the error of an edit into a problem.
 func editProblem(path string, err error) error {
 	if err == nil {
 		return nil

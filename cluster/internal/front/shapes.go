@@ -11,15 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has the shapes of the plain types of variables: sets, maps, counters, registers and flags. Each has two halves.
-// open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents (contents.go) equal to that.
-// operation serves writes: it takes the members of the body from a write (write.go), and encodes the operation for the
-// engine.
+// This file implements the shapes of the plain types of variables: sets, maps, counters, registers and flags. Each has two
+// methods. open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents value (contents.go) in
+// sync with that state. operation serves writes: it takes the members of the body from a write (write.go), and encodes the
+// operation for the engine.
 
-// Shape is how the variables of one type look as JSON. It works on states whose elements stay encoded, so that a web page has
-// the code once for all types of elements.
+// Shape converts the variables of one type to and from JSON. It works on states whose elements stay encoded, so that a web page
+// needs only one copy of the code for all element types.
 type Shape interface {
-	// open returns what joins deltas into a new state, and keeps the contents equal to that.
+	// open returns a function that joins deltas into a new state, and keeps c in sync with that state.
 	open(v *variable, c *contents) joiner
 	// operation returns the encoded operation of a write; nil if it changes nothing.
 	operation(w *write) []byte
@@ -27,7 +27,7 @@ type Shape interface {
 
 type joiner = func(delta []byte) error
 
-// Shapes are the shapes by the names of their types. A web page links only those that it names.
+// Shapes maps the names of types to their shapes. A web page links only the shapes that it lists.
 type Shapes map[string]Shape
 
 // The shapes.
@@ -61,8 +61,8 @@ func AllShapes() Shapes {
 // verbatim is the codec of elements that stay encoded: the string is the encoding.
 var verbatim = crdt.StringCodec[string]()
 
-// joining returns a joiner that has a state of its own.
-func joining[L crdt.Lattice[L]](codec crdt.Codec[L], join func(state, delta L)) joiner {
+// newJoiner returns a joiner that has its own state.
+func newJoiner[L crdt.Lattice[L]](codec crdt.Codec[L], join func(state, delta L)) joiner {
 	state := crdt.EmptyState(codec)
 	join(state, crdt.EmptyState(codec))
 
@@ -75,9 +75,9 @@ func joining[L crdt.Lattice[L]](codec crdt.Codec[L], join func(state, delta L)) 
 	}
 }
 
-// valued is joining for a type that shows one value.
-func valued[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) []byte) joiner {
-	return joining(codec, func(state, delta L) {
+// newValueJoiner is like newJoiner, for a type whose JSON is a single value.
+func newValueJoiner[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) []byte) joiner {
+	return newJoiner(codec, func(state, delta L) {
 		state.Join(delta)
 		c.value = string(value(state))
 	})
@@ -95,26 +95,26 @@ func stateBefore[L any](w *write, codec crdt.Codec[L]) (state L, err error) {
 	return codec.Decode(w.before)
 }
 
-// drafted returns the operation of a change that depends on the state: it reads the state, and encodes the draft that change
-// returns.
-func drafted[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *crdt.Minter) L) []byte {
+// encodeDraft returns the operation of a change that depends on the state: it reads the state, and encodes the draft that the
+// function change returns.
+func encodeDraft[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *crdt.Minter) L) []byte {
 	if w.check() != nil {
 		return nil
 	}
 
 	state, err := stateBefore(w, codec)
-	w.unread = err
+	w.stateErr = err
 	if err != nil {
 		return nil
 	}
 
-	return codec.Append([]byte{}, change(state, w.as))
+	return codec.Append([]byte{}, change(state, w.minter))
 }
 
 type set struct{}
 
 func (set) open(v *variable, c *contents) joiner {
-	return joining(crdt.SetCodec(verbatim), func(state, delta *crdt.Set[string]) {
+	return newJoiner(crdt.SetCodec(verbatim), func(state, delta *crdt.Set[string]) {
 		state.JoinTrace(delta,
 			func(e string, _ crdt.Dot) { c.add(v.element(e), +1) },
 			func(e string, _ crdt.Dot) { c.add(v.element(e), -1) })
@@ -122,16 +122,16 @@ func (set) open(v *variable, c *contents) joiner {
 }
 
 func (set) operation(w *write) []byte {
-	if op, some := w.setOp(); some {
+	if op, nonEmpty := w.setOp(); nonEmpty {
 		checkPartial(w, crdt.SetCodec(verbatim), (*crdt.Set[string]).All)
 		return crdt.AppendSetOp(nil, op, verbatim)
 	}
 	return nil
 }
 
-// setOp reads the members remove and add. The removals get a mask, by which a replica also removes the elements that differ
-// only in fields that the caller cannot see (mask.go). The caller then refuses ambiguous removals (partial.go).
-func (w *write) setOp() (op crdt.SetOp[string], some bool) {
+// setOp reads the members "remove" and "add". The removals get a mask, with which a replica also removes the elements that differ
+// only in fields that the client cannot see (mask.go). The caller of setOp then refuses ambiguous removals (partial.go).
+func (w *write) setOp() (op crdt.SetOp[string], nonEmpty bool) {
 	op.Remove = w.withMask(w.elements("remove", false))
 	op.Add = w.elements("add", true)
 	return op, len(op.Add)+len(op.Remove) > 0
@@ -140,13 +140,13 @@ func (w *write) setOp() (op crdt.SetOp[string], some bool) {
 type rwSet struct{}
 
 func (rwSet) open(v *variable, c *contents) joiner {
-	return joining(crdt.RWSetCodec(verbatim), func(state, delta *crdt.RWSet[string]) {
+	return newJoiner(crdt.RWSetCodec(verbatim), func(state, delta *crdt.RWSet[string]) {
 		state.JoinTrace(delta, func(e string) { c.add(v.element(e), +1) }, func(e string) { c.add(v.element(e), -1) })
 	})
 }
 
 func (rwSet) operation(w *write) []byte {
-	if op, some := w.setOp(); some {
+	if op, nonEmpty := w.setOp(); nonEmpty {
 		checkPartial(w, crdt.RWSetCodec(verbatim), (*crdt.RWSet[string]).All)
 		return crdt.AppendRWSetOp(nil, crdt.RWSetOp[string](op), verbatim)
 	}
@@ -156,7 +156,7 @@ func (rwSet) operation(w *write) []byte {
 type gSet struct{}
 
 func (gSet) open(v *variable, c *contents) joiner {
-	return joining(crdt.GSetCodec(verbatim), func(state, delta *crdt.GSet[string]) {
+	return newJoiner(crdt.GSetCodec(verbatim), func(state, delta *crdt.GSet[string]) {
 		state.JoinTrace(delta, func(e string) { c.add(v.element(e), +1) })
 	})
 }
@@ -171,7 +171,8 @@ func (gSet) operation(w *write) []byte {
 type registerMap struct{}
 
 func (registerMap) open(v *variable, c *contents) joiner {
-	// A migration that ranges over a Go map has another result at each call. An entry must leave with the JSON that it came with.
+	// A migration that ranges over a Go map may return a different result on each call. An entry must be removed with the same
+	// JSON that it was added with, so the JSON is cached.
 	type converted struct {
 		json  string
 		count int // 2 while an entry is overwritten with the same value
@@ -199,7 +200,7 @@ func (registerMap) open(v *variable, c *contents) joiner {
 		}
 	}
 
-	return joining(v.mapCodec(v.keyCodec()), func(state, delta *crdt.RegisterMap[string, string]) {
+	return newJoiner(v.mapCodec(v.keyCodec()), func(state, delta *crdt.RegisterMap[string, string]) {
 		state.JoinTrace(delta, func(key, value string) { add(key, value, +1) }, func(key, value string) { add(key, value, -1) })
 	})
 }
@@ -223,7 +224,7 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	}
 
 	w.each("put", func(path string, json []byte) {
-		key, json := w.keyed(path, json)
+		key, json := w.parseEntry(path, json)
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
 	})
@@ -233,15 +234,14 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	})
 
 	if len(op.Set) > 0 {
-		// A new value keeps the fields of other builds that the old one has (unknown.go), unless the same write deletes its
-		// key.
-		before, _ := replaced(w, w.types[1], w.mapCodec(w.keyCodec()))
+		// A new value inherits the fields of other builds from the old value (unknown.go), unless the same write deletes its key.
+		before, _ := stateToInheritFrom(w, w.types[1], w.mapCodec(w.keyCodec()))
 		slices.Sort(deleted)
 
 		for i, set := range op.Set {
-			_, anew := slices.BinarySearch(deleted, set.Key)
-			if old, has := before.Get(set.Key); has && !anew {
-				op.Set[i].Value = succeed(w.types[1], set.Value, old)
+			_, isDeleted := slices.BinarySearch(deleted, set.Key)
+			if old, has := before.Get(set.Key); has && !isDeleted {
+				op.Set[i].Value = inheritStored(w.types[1], set.Value, old)
 			}
 		}
 	}
@@ -252,7 +252,7 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 type counter struct{}
 
 func (counter) open(_ *variable, c *contents) joiner {
-	return valued(c, crdt.CodecOf(crdt.DecodeCounter), func(n *crdt.Counter) []byte { return transcode.AppendInteger(nil, n.Value()) })
+	return newValueJoiner(c, crdt.CodecOf(crdt.DecodeCounter), func(n *crdt.Counter) []byte { return transcode.AppendInteger(nil, n.Value()) })
 }
 
 func (counter) operation(w *write) []byte {
@@ -263,7 +263,7 @@ func (counter) operation(w *write) []byte {
 type gCounter struct{}
 
 func (gCounter) open(_ *variable, c *contents) joiner {
-	return valued(c, crdt.CodecOf(crdt.DecodeGCounter), func(n *crdt.GCounter) []byte { return unsigned(n.Value()) })
+	return newValueJoiner(c, crdt.CodecOf(crdt.DecodeGCounter), func(n *crdt.GCounter) []byte { return unsigned(n.Value()) })
 }
 
 func (gCounter) operation(w *write) []byte {
@@ -274,14 +274,14 @@ func (gCounter) operation(w *write) []byte {
 type boundedCounter struct{}
 
 func (boundedCounter) open(_ *variable, c *contents) joiner {
-	return valued(c, crdt.CodecOf(crdt.DecodeBoundedCounter), func(n *crdt.BoundedCounter) []byte { return unsigned(n.Value()) })
+	return newValueJoiner(c, crdt.CodecOf(crdt.DecodeBoundedCounter), func(n *crdt.BoundedCounter) []byte { return unsigned(n.Value()) })
 }
 
 func (boundedCounter) operation(w *write) []byte {
 	w.effect = Spends
 	op := crdt.BoundedCounterOp{Inc: w.amount("increment"), Dec: w.amount("take")}
 	rights := crdt.NewBoundedCounter()
-	rights.Inc(1, op.Dec) // Made-up rights let the draft take the amount. The replica checks its real rights.
+	rights.Inc(1, op.Dec) // Fictitious rights let the draft take the amount. The replica checks its real rights.
 	draft, err := op.Effect(crdt.NewDraft().Actor, rights)
 	w.fail(err)
 
@@ -295,7 +295,7 @@ func (boundedCounter) operation(w *write) []byte {
 type register struct{}
 
 func (register) open(v *variable, c *contents) joiner {
-	return valued(c, crdt.RegisterCodec(verbatim), func(r *crdt.Register[string]) []byte {
+	return newValueJoiner(c, crdt.RegisterCodec(verbatim), func(r *crdt.Register[string]) []byte {
 		if value, set := r.Get(); set {
 			return []byte(cmp.Or(v.element(value), null))
 		}
@@ -308,10 +308,10 @@ func (register) operation(w *write) []byte {
 }
 
 func (w *write) registerValue() string {
-	value := w.encode(0, "set", w.assigned())
-	if before, ok := replaced(w, w.types[0], crdt.RegisterCodec(verbatim)); ok {
+	value := w.encode(0, "set", w.setMember())
+	if before, ok := stateToInheritFrom(w, w.types[0], crdt.RegisterCodec(verbatim)); ok {
 		old, _ := before.Get()
-		value = succeed(w.types[0], value, old)
+		value = inheritStored(w.types[0], value, old)
 	}
 
 	return value
@@ -320,11 +320,11 @@ func (w *write) registerValue() string {
 type mvRegister struct{}
 
 func (mvRegister) open(v *variable, c *contents) joiner {
-	return valued(c, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string]) []byte { return v.distinct(r.All()) })
+	return newValueJoiner(c, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string]) []byte { return v.renderDistinct(r.All()) })
 }
 
-// distinct returns some elements as an array, in the order of their texts.
-func (v *variable) distinct(elements iter.Seq[string]) []byte {
+// renderDistinct returns the distinct elements as a JSON array, sorted by their JSON.
+func (v *variable) renderDistinct(elements iter.Seq[string]) []byte {
 	var texts []string
 	for e := range elements {
 		if json := v.element(e); json != "" {
@@ -337,36 +337,36 @@ func (v *variable) distinct(elements iter.Seq[string]) []byte {
 }
 
 func (mvRegister) operation(w *write) []byte {
-	value := w.encode(0, "set", w.assigned())
-	return drafted(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], as *crdt.Minter) *crdt.MVRegister[string] {
-		return r.Set(as, w.succeeding(value, r.All()))
+	value := w.encode(0, "set", w.setMember())
+	return encodeDraft(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], minter *crdt.Minter) *crdt.MVRegister[string] {
+		return r.Set(minter, w.inheritFromOneOf(value, r.All()))
 	})
 }
 
 type ewFlag struct{}
 
 func (ewFlag) open(_ *variable, c *contents) joiner {
-	return valued(c, crdt.CodecOf(crdt.DecodeEWFlag), func(f *crdt.EWFlag) []byte { return strconv.AppendBool(nil, f.On()) })
+	return newValueJoiner(c, crdt.CodecOf(crdt.DecodeEWFlag), func(f *crdt.EWFlag) []byte { return strconv.AppendBool(nil, f.On()) })
 }
 
 func (ewFlag) operation(w *write) []byte {
 	change := func(f *crdt.EWFlag, _ *crdt.Minter) *crdt.EWFlag { return f.Disable() }
-	if w.enables() {
+	if w.flagValue() {
 		change = (*crdt.EWFlag).Enable
 	}
-	return drafted(w, crdt.CodecOf(crdt.DecodeEWFlag), change)
+	return encodeDraft(w, crdt.CodecOf(crdt.DecodeEWFlag), change)
 }
 
 type dwFlag struct{}
 
 func (dwFlag) open(_ *variable, c *contents) joiner {
-	return valued(c, crdt.CodecOf(crdt.DecodeDWFlag), func(f *crdt.DWFlag) []byte { return strconv.AppendBool(nil, f.On()) })
+	return newValueJoiner(c, crdt.CodecOf(crdt.DecodeDWFlag), func(f *crdt.DWFlag) []byte { return strconv.AppendBool(nil, f.On()) })
 }
 
 func (dwFlag) operation(w *write) []byte {
 	change := (*crdt.DWFlag).Disable
-	if w.enables() {
+	if w.flagValue() {
 		change = (*crdt.DWFlag).Enable
 	}
-	return drafted(w, crdt.CodecOf(crdt.DecodeDWFlag), change)
+	return encodeDraft(w, crdt.CodecOf(crdt.DecodeDWFlag), change)
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has the sequenceForm (sequence.go) of texts, and the sketch by which an editor that reconnects gets only what it
-// lacks. The server toggles the hash of each of its own facts in the editor's sketch. What both have cancels out, and peel
-// recovers the rest.
+// This file implements the sequenceForm (sequence.go) of texts, and the sketch through which a reconnecting editor receives only
+// what it lacks. The server toggles the hash of each of its own facts in the editor's sketch. The facts that both sides have
+// cancel out, and peel recovers the rest.
 
-// textForm shows a text as a string. Positions are UTF-16 units.
+// textForm renders a text as a string. Positions are UTF-16 units.
 type textForm struct{}
 
 func (textForm) codec(*variable) crdt.Codec[*crdt.Text] { return crdt.CodecOf(crdt.DecodeText) }
@@ -28,7 +28,7 @@ func (textForm) inserted(_ *variable, t *crdt.Text) []byte {
 	return transcode.AppendText(nil, t.Inserted())
 }
 
-func (textForm) show(_ *variable, content string) string {
+func (textForm) render(_ *variable, content string) string {
 	return string(transcode.AppendText(nil, content))
 }
 
@@ -39,7 +39,7 @@ func (textForm) parse(w *write, path string, json []byte) (text string) {
 		w.fail(editProblem(path, err))
 	}
 
-	w.note(text)
+	w.addContent(text)
 	if !utf8.ValidString(text) {
 		w.fail(Wrong(path, "the text has half of a surrogate pair. Send whole characters"))
 	}
@@ -56,21 +56,21 @@ func (textForm) trace(_ *variable, state, delta *crdt.Text) (splices []string) {
 
 func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 	if json := w.take("set"); json != nil && string(json) != null {
-		all = append(all, replacing(f.parse(w, "set", json)))
+		all = append(all, replaceTextEdit(f.parse(w, "set", json)))
 	}
 
 	w.objects("splices", func(path string, part *write) {
 		span := part.span(path)
 		insert := f.parse(part, "insert", part.take("insert"))
-		all = append(all, func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
-			from, to, outside := span.within(t.LenUTF16())
-			from, badFrom := t.FromUTF16(from)
-			to, badTo := t.FromUTF16(to)
-			if err := cmp.Or(outside, editProblem(path, cmp.Or(badFrom, badTo))); err != nil {
+		all = append(all, func(t *crdt.Text, minter *crdt.Minter) (*crdt.Text, error) {
+			from, to, rangeErr := span.resolve(t.LenUTF16())
+			from, fromErr := t.FromUTF16(from)
+			to, toErr := t.FromUTF16(to)
+			if err := cmp.Or(rangeErr, editProblem(path, cmp.Or(fromErr, toErr))); err != nil {
 				return nil, err
 			}
 
-			delta, err := t.Splice(as, from, to-from, insert)
+			delta, err := t.Splice(minter, from, to-from, insert)
 			return delta, editProblem(path, err)
 		})
 	})
@@ -78,41 +78,41 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 	return all
 }
 
-// replacing returns the edit that sets the whole text. It keeps the beginning and the end that the old and the new text have
-// in common.
-func replacing(text string) edit[*crdt.Text] {
-	return func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
+// replaceTextEdit returns the edit that sets the whole text. It keeps the common prefix and suffix of the old and the new text.
+func replaceTextEdit(text string) edit[*crdt.Text] {
+	return func(t *crdt.Text, minter *crdt.Minter) (*crdt.Text, error) {
 		old := []rune(t.Value())
-		now := []rune(text)
+		updated := []rune(text)
 		at := 0
-		for at < min(len(old), len(now)) && old[at] == now[at] {
+		for at < min(len(old), len(updated)) && old[at] == updated[at] {
 			at++
 		}
 
-		for at < min(len(old), len(now)) && old[len(old)-1] == now[len(now)-1] {
+		for at < min(len(old), len(updated)) && old[len(old)-1] == updated[len(updated)-1] {
 			old = old[:len(old)-1]
-			now = now[:len(now)-1]
+			updated = updated[:len(updated)-1]
 		}
 
-		delta, err := t.Splice(as, at, len(old)-at, string(now[at:]))
+		delta, err := t.Splice(minter, at, len(old)-at, string(updated[at:]))
 		return delta, editProblem("set", err)
 	}
 }
 
-// sketch is what an editor has of a text, in a size that depends only on how much it expects to lack: an invertible Bloom lookup
-// table (Eppstein and others, "What's the Difference?", 2011). It is a salt, and rows of cells. Each fact about the text has a
-// hash, which is in one cell of each row. doc.go has the format, and cluster/web/src/editing/sketch.ts the other side.
+// sketch summarizes what an editor has of a text, in a size that depends only on how much the editor expects to lack. It is an
+// invertible Bloom lookup table (Eppstein and others, "What's the Difference?", 2011), and consists of a salt and rows of cells.
+// Each fact about the text has a hash, which is stored in one cell of each row. doc.go describes the format, and
+// cluster/web/src/editing/sketch.ts implements the other side.
 type sketch []byte
 
 const (
 	saltBytes, cellBytes, sketchRows = 4, 12, 3
-	// factLength bounds the characters of a fact, and so what one edit makes a silo send again.
+	// factLength limits the characters of a fact, and so how much a silo resends because of one edit.
 	factLength = 64
 )
 
-// lacks returns the facts of a text that are not in the sketch, and the XOR of all its hashes. It uses the sketch up, and fails
-// if that has too few cells.
-func (s sketch) lacks(text crdt.Shape[string]) (lacking crdt.Shape[string], sum uint64, ok bool) {
+// missingFacts returns the facts of a text that are not in the sketch, and the XOR of all the text's hashes. It overwrites the
+// sketch, and fails if the sketch has too few cells.
+func (s sketch) missingFacts(text crdt.Shape[string]) (missing crdt.Shape[string], sum uint64, ok bool) {
 	text.Contents = cutFacts(text.Contents)
 	var hashes []uint64
 	add := func(fact string) {
@@ -136,21 +136,21 @@ func (s sketch) lacks(text crdt.Shape[string]) (lacking crdt.Shape[string], sum 
 	}
 
 	differing, ok := s.peel()
-	isShared := func() (shared bool) { // of the next fact
+	isShared := func() (shared bool) { // reports on the next fact at each call
 		shared = !differing[hashes[0]]
 		hashes = hashes[1:]
 		return shared
 	}
 
-	lacking.Places = without(text.Places, isShared)
-	lacking.Contents = without(text.Contents, isShared)
-	lacking.Deleted = without(text.Deleted, isShared)
+	missing.Places = filterOut(text.Places, isShared)
+	missing.Contents = filterOut(text.Contents, isShared)
+	missing.Deleted = filterOut(text.Deleted, isShared)
 
-	return lacking, sum, ok
+	return missing, sum, ok
 }
 
-// without asks once for each element, in their order.
-func without[E any](all []E, drop func() bool) (rest []E) {
+// filterOut returns the elements for which drop returns false. It calls drop once for each element, in order.
+func filterOut[E any](all []E, drop func() bool) (rest []E) {
 	for _, e := range all {
 		if !drop() {
 			rest = append(rest, e)
@@ -160,7 +160,7 @@ func without[E any](all []E, drop func() bool) (rest []E) {
 	return rest
 }
 
-// cutFacts cuts characters before each counter that is a multiple of factLength.
+// cutFacts splits runs of characters before each counter that is a multiple of factLength.
 func cutFacts(contents []crdt.Content[string]) (facts []crdt.Content[string]) {
 	for _, c := range contents {
 		from := 0
@@ -199,10 +199,11 @@ func stir(n uint32) uint32 {
 	return n ^ n>>16
 }
 
-// spread returns the n-th number that follows from a hash. The first ones choose its cells, and the next is its check.
+// spread returns the n-th number that is derived from a hash. The first sketchRows numbers choose the hash's cells, and the next
+// is its checksum.
 func spread(hash uint64, n int) uint32 { return stir(uint32(hash>>32) ^ stir(uint32(hash)+uint32(n))) }
 
-// toggle adds a hash, or takes it out. It returns where its cells begin.
+// toggle adds a hash to the sketch, or removes it. It returns the offsets of the hash's cells.
 func (s sketch) toggle(hash uint64) (cells [sketchRows]int) {
 	width := len(s) / (sketchRows * cellBytes)
 	for row := range cells {
@@ -215,20 +216,20 @@ func (s sketch) toggle(hash uint64) (cells [sketchRows]int) {
 	return cells
 }
 
-// peel takes out the hashes that are alone in a cell, and says whether that were all. It takes each only once, and no more
-// than there are cells. So it also ends for a sketch that is made up.
+// peel removes the hashes that are alone in a cell, and reports whether that emptied the sketch. It removes each hash only once,
+// and no more hashes than there are cells, so it terminates even for a forged sketch.
 func (s sketch) peel() (found map[uint64]bool, ok bool) {
-	var open []int
+	var pending []int
 	for at := saltBytes; at < len(s); at += cellBytes {
-		open = append(open, at)
+		pending = append(pending, at)
 	}
 
-	for found = map[uint64]bool{}; len(open) > 0 && len(found) < len(s)/cellBytes; open = open[1:] {
-		cell := s[open[0]:]
+	for found = map[uint64]bool{}; len(pending) > 0 && len(found) < len(s)/cellBytes; pending = pending[1:] {
+		cell := s[pending[0]:]
 		if hash := binary.BigEndian.Uint64(cell); hash != 0 && !found[hash] && binary.BigEndian.Uint32(cell[8:]) == spread(hash, sketchRows) {
 			found[hash] = true
 			cells := s.toggle(hash)
-			open = append(open, cells[:]...)
+			pending = append(pending, cells[:]...)
 		}
 	}
 

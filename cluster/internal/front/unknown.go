@@ -13,20 +13,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// A struct that embeds grains.Unknown keeps the fields that only other builds have. JSON cannot carry those. So a value that
-// a write sets inherits them from the value that it replaces. This file finds out by reflection whether a type has a
-// grains.Unknown, and merges the two encodings field by field (inherit). With an empty old value, inherit strips the fields
-// of other builds.
+// A struct that embeds grains.Unknown keeps the fields that only other builds have. JSON cannot carry those fields. So a value
+// that a write sets inherits them from the value that it replaces. This file finds out by reflection whether a type has a
+// grains.Unknown, and merges the two encodings field by field (inherit). With an empty old value, inherit strips the fields of
+// other builds.
 
-var keeping sync.Map // what keepsUnknown has found, by reflect.Type
+var keepsUnknownCache sync.Map // the results of keepsUnknown, by reflect.Type
 
-// keepsUnknown says whether a grains.Unknown is a part of a value's type. Schemas do not tell.
+// keepsUnknown reports whether a value's type contains a grains.Unknown. Schemas do not record that.
 func keepsUnknown(value any) bool {
 	t := reflect.TypeOf(value)
-	keeps, known := keeping.Load(t)
+	keeps, known := keepsUnknownCache.Load(t)
 	if !known {
 		keeps = hasUnknown(t, map[reflect.Type]bool{})
-		keeping.Store(t, keeps)
+		keepsUnknownCache.Store(t, keeps)
 	}
 
 	return keeps.(bool)
@@ -70,33 +70,34 @@ func viewKeepsUnknown(k *wire.NodeKind) bool {
 	return err != nil || keepsUnknown(none)
 }
 
-// replaced returns the state before a write that sets values. ok is false if their type keeps no fields of other builds, and
-// it then reads nothing.
-func replaced[L any](w *write, value *transcode.Type, codec crdt.Codec[L]) (state L, ok bool) {
+// stateToInheritFrom returns the state before a write that sets values. If the type of the values keeps no fields of other
+// builds, it reads nothing, and ok is false.
+func stateToInheritFrom[L any](w *write, value *transcode.Type, codec crdt.Codec[L]) (state L, ok bool) {
 	if !hasFields(value) || w.check() != nil || !w.keepsUnknown() {
 		return state, false
 	}
 
 	state, err := stateBefore(w, codec)
-	w.failUnlessBlind(err)
+	w.failUnlessNoAccess(err)
 	return state, err == nil
 }
 
-// succeeding returns a value that replaces several. It inherits from the one that looks the same, or else from any.
-func (v *variable) succeeding(value string, replaced iter.Seq[string]) string {
+// inheritFromOneOf is like inheritStored, for a value that replaces several values. It inherits from the one with the same JSON,
+// or else from any of them.
+func (v *variable) inheritFromOneOf(value string, replaced iter.Seq[string]) string {
 	old := slices.Sorted(replaced)
 	if len(old) == 0 || !v.keepsUnknown() {
 		return value
 	}
 
-	shown := v.element(value)
-	chosen := slices.IndexFunc(old, func(o string) bool { return v.element(o) == shown })
-	return succeed(v.types[0], value, old[max(chosen, 0)])
+	json := v.element(value)
+	chosen := slices.IndexFunc(old, func(o string) bool { return v.element(o) == json })
+	return inheritStored(v.types[0], value, old[max(chosen, 0)])
 }
 
-// succeed is inherit for stored values, which may have several versions. Neither a later version nor a value that cannot be read
-// passes anything on.
-func succeed(t *transcode.Type, value, old string) string {
+// inheritStored is like inherit, for stored values, which may have several versions. Nothing is inherited from a later version,
+// or from a value that cannot be decoded.
+func inheritStored(t *transcode.Type, value, old string) string {
 	own, err := t.Present([]byte(value))
 	if err != nil {
 		return value
@@ -112,7 +113,8 @@ func succeed(t *transcode.Type, value, old string) string {
 	return string(stored)
 }
 
-// keyCodec reads keys or elements without the fields of other builds. Of keys that are then equal, a map shows the last.
+// keyCodec returns a codec that decodes keys or elements without the fields of other builds. If several keys become equal as a
+// result, a map shows the last one.
 func (v *variable) keyCodec() crdt.Codec[string] {
 	if !hasFields(v.types[0]) {
 		return verbatim
@@ -124,7 +126,7 @@ func (v *variable) keyCodec() crdt.Codec[string] {
 	}
 }
 
-// hasFields says whether inherit looks into a type. Elements of slices and maps have no fixed place to inherit from.
+// hasFields reports whether inherit descends into a type. Elements of slices and maps have no fixed position to inherit from.
 func hasFields(t *transcode.Type) bool {
 	if t.Class == transcode.Pointer {
 		return t.Of[0].Class == transcode.Struct
@@ -132,7 +134,7 @@ func hasFields(t *transcode.Type) bool {
 	return t.Class == transcode.Struct || t.Class == transcode.Array && hasFields(t.Of[0])
 }
 
-// inherit returns an encoding with the fields of value that a type declares, and those of old that it does not.
+// inherit returns an encoding that takes the fields that t declares from value, and all other fields from old.
 func inherit(t *transcode.Type, value, old string) string {
 	if !hasFields(t) {
 		return value
@@ -144,35 +146,35 @@ func inherit(t *transcode.Type, value, old string) string {
 	}
 
 	var out []byte
-	own, others := split(value), split(old)
+	valueFields, oldFields := splitFields(value), splitFields(old)
 	for _, f := range declared {
 		number := protowire.Number(f.Number)
-		ours, theirs := own.take(number), others.take(number)
+		fromValue, fromOld := valueFields.take(number), oldFields.take(number)
 		switch {
 		case f.Type.Class == transcode.Struct:
-			out = wire.AppendString(out, number, inherit(f.Type, ours.content(0), theirs.content(0)))
+			out = wire.AppendString(out, number, inherit(f.Type, fromValue.content(0), fromOld.content(0)))
 		case hasFields(f.Type):
 			count := f.Type.Len
 			if f.Type.Class == transcode.Pointer {
-				count = min(1, len(ours))
+				count = min(1, len(fromValue))
 			}
 
 			for i := range count {
 				out = protowire.AppendTag(out, number, protowire.BytesType)
-				out = protowire.AppendString(out, inherit(f.Type.Of[0], ours.content(i), theirs.content(i)))
+				out = protowire.AppendString(out, inherit(f.Type.Of[0], fromValue.content(i), fromOld.content(i)))
 			}
 		default:
-			out = append(out, slices.Concat(ours...)...)
+			out = append(out, slices.Concat(fromValue...)...)
 		}
 	}
 
-	return string(append(out, slices.Concat(others...)...))
+	return string(append(out, slices.Concat(oldFields...)...))
 }
 
 // fields are the encoded fields of a protobuf message, each with its tag.
 type fields [][]byte
 
-func split(message string) (all fields) {
+func splitFields(message string) (all fields) {
 	for rest := []byte(message); ; {
 		_, _, size := protowire.ConsumeField(rest)
 		if size < 0 {
@@ -184,9 +186,9 @@ func split(message string) (all fields) {
 	}
 }
 
-// take removes the fields that have a number, and returns them.
-func (all *fields) take(number protowire.Number) (taken fields) {
-	*all = slices.DeleteFunc(*all, func(field []byte) bool {
+// take removes the fields with the given number, and returns them.
+func (fs *fields) take(number protowire.Number) (taken fields) {
+	*fs = slices.DeleteFunc(*fs, func(field []byte) bool {
 		n, _, _ := protowire.ConsumeTag(field)
 		if n == number {
 			taken = append(taken, field)
@@ -197,13 +199,13 @@ func (all *fields) take(number protowire.Number) (taken fields) {
 	return taken
 }
 
-// content returns the message in one of the fields, or "".
-func (all fields) content(i int) string {
-	if i >= len(all) {
+// content returns the message in the i-th field, or "" if there is no such field.
+func (fs fields) content(i int) string {
+	if i >= len(fs) {
 		return ""
 	}
 
-	_, _, tag := protowire.ConsumeTag(all[i])
-	message, _ := protowire.ConsumeString(all[i][tag:])
+	_, _, tag := protowire.ConsumeTag(fs[i])
+	message, _ := protowire.ConsumeString(fs[i][tag:])
 	return message
 }

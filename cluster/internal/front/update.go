@@ -9,13 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has the shape of a map that merges by field. Its writes may have the member update, which writes exactly the fields
-// that its JSON names. An update also names the record that it applies to, so that record is read first, with the caller's
-// rights.
+// This file implements the shape of a map that merges by field. Its writes may have the member "update", which writes exactly the
+// fields that its JSON names. An update also identifies the record that it applies to, so that record is read first, with the
+// caller's permissions.
 
-var noRecord = Class{"NoRecord", 404}
+var noRecordClass = Class{"NoRecord", 404}
 
-// updater is the lattice of a map.
+// updater is implemented by the lattice of a map.
 type updater interface {
 	BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string,
 		fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error)
@@ -24,7 +24,7 @@ type updater interface {
 // fieldUpdate writes some fields of one record. key and value are encoded.
 type fieldUpdate struct {
 	path, key, value string
-	fields           []uint32 // their numbers, in ascending order
+	fields           []uint32 // the field numbers, in ascending order
 }
 
 // MapCodec returns the codec of the states of a map whose keys and values stay encoded.
@@ -35,10 +35,10 @@ func MapCodec(mergesFields bool, keys crdt.Codec[string]) crdt.Codec[*crdt.Regis
 	return crdt.RegisterMapCodec(keys, verbatim)
 }
 
-// mergingMap is a shape of its own, so that a web page without such a map does not link this file.
+// mergingMap is a separate shape, so that a web page without such a map does not link this file.
 type mergingMap struct{ registerMap }
 
-// mergingShape is the shape of each variable with mergesFields.
+// mergingShape is implemented by the shape of every variable that has mergesFields set.
 type mergingShape interface {
 	stateCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]]
 }
@@ -47,7 +47,7 @@ func (mergingMap) stateCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterM
 	return crdt.MergingMapCodec(keys, verbatim)
 }
 
-// mapCodec is MapCodec for a variable that is a map. It links the codec of merging maps only if their shape is linked.
+// mapCodec is like MapCodec, for a variable that is a map. It links the codec of merging maps only if their shape is linked.
 func (v *variable) mapCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]] {
 	if v.mergesFields {
 		return v.shape.(mergingShape).stateCodec(keys)
@@ -69,11 +69,11 @@ func (m mergingMap) operation(w *write) []byte {
 	return w.updateOp(updates)
 }
 
-// updates takes the member update.
+// updates consumes the member "update", and returns its entries.
 func (w *write) updates() (all []fieldUpdate) {
 	seen := map[string]bool{}
 	w.each("update", func(path string, json []byte) {
-		key, json := w.keyed(path, json)
+		key, json := w.parseEntry(path, json)
 		u := fieldUpdate{path: path, key: key, value: w.encode(1, path+".value", json)}
 		if seen[key] {
 			w.fail(Wrong(path+".key", "the key comes twice. Give all its fields in one update"))
@@ -90,7 +90,7 @@ func (w *write) updates() (all []fieldUpdate) {
 			return nil
 		})
 
-		// The encoding omits a zero, so only the numbers tell it from an absent field.
+		// The encoding omits zero values, so only the field numbers distinguish a zero field from an absent one.
 		slices.Sort(u.fields)
 		for _, number := range u.fields {
 			w.content = wire.AppendUint(w.content, 3, number)
@@ -119,7 +119,8 @@ func (w *write) inheritingFields(all []fieldUpdate) (numbers []uint32) {
 	return numbers
 }
 
-// updateOp returns the operation of some updates, or nil if they name no field. If one finds no record, none is made.
+// updateOp returns the operation for the updates, or nil if they name no field. If the record of any update is missing, no update
+// is applied.
 func (w *write) updateOp(all []fieldUpdate) []byte {
 	if w.check() != nil {
 		return nil
@@ -131,8 +132,8 @@ func (w *write) updateOp(all []fieldUpdate) []byte {
 	}
 
 	inheriting := w.inheritingFields(all)
-	begun, before, err := w.lattice.(updater).BeginUpdates(w.ctx, w.Engine, w.id, keys, inheriting)
-	w.unread = err
+	recordUpdates, before, err := w.lattice.(updater).BeginUpdates(w.ctx, w.Engine, w.id, keys, inheriting)
+	w.stateErr = err
 
 	if err != nil {
 		return nil
@@ -140,20 +141,20 @@ func (w *write) updateOp(all []fieldUpdate) []byte {
 
 	var op crdt.RegisterMapOp[string, string]
 	for i, u := range all {
-		if begun[i].Record == (crdt.RecordID{}) {
-			p := Refuse(noRecord, "%s has no record with the key %.100s. It may have been removed. Use put to create it", w.id.Kind(), w.element(u.key))
+		if recordUpdates[i].Record == (crdt.RecordID{}) {
+			p := Refuse(noRecordClass, "%s has no record with the key %.100s. It may have been removed. Use put to create it", w.id.Kind(), w.element(u.key))
 			p.Field = u.path + ".key"
-			w.unread = p
+			w.stateErr = p
 			return nil
 		}
 
 		if len(inheriting) > 0 {
-			u.value = succeed(w.types[1], u.value, before[i])
+			u.value = inheritStored(w.types[1], u.value, before[i])
 		}
 
-		begun[i].Fields = crdt.PickFields([]byte(u.value), u.fields)
+		recordUpdates[i].Fields = crdt.PickFields([]byte(u.value), u.fields)
 		if len(u.fields) > 0 {
-			op.Update = append(op.Update, begun[i])
+			op.Update = append(op.Update, recordUpdates[i])
 		}
 	}
 

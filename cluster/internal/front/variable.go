@@ -10,7 +10,7 @@ import (
 )
 
 // This file reads and watches one variable. The node's copy of it is a jsonCopy: the variable's shape joins each delta into a
-// contents (contents.go), which has the variable as JSON. A change is encoded once, and all watchers send the same bytes.
+// contents value (contents.go), which holds the variable as JSON. A change is encoded once, and all watchers send the same bytes.
 
 // variable is one variable that a request has named.
 type variable struct {
@@ -19,7 +19,7 @@ type variable struct {
 	shape   Shape
 	lattice wire.Lattice
 	class   string            // the name of the lattice in the schema
-	types   []*transcode.Type // of its elements, or of its keys and values
+	types   []*transcode.Type // the type of its elements, or the types of its keys and values
 
 	mergesFields bool // it is a map whose records merge by field
 }
@@ -46,7 +46,8 @@ func (d *Data) variable(r *Request) (*variable, error) {
 
 func (v *variable) target() wire.ID { return v.id }
 
-// element returns an element as JSON. It is "" for one that only another build can read, which Go code does not see either.
+// element returns an element as JSON. It returns "" for an element that only another build can decode, which Go code does not see
+// either.
 func (v *variable) element(encoded string) string {
 	json, err := v.types[0].ToJSON(nil, []byte(encoded))
 	if err != nil {
@@ -55,7 +56,7 @@ func (v *variable) element(encoded string) string {
 	return string(json)
 }
 
-// entry is element for a map.
+// entry is like element, for an entry of a map.
 func (v *variable) entry(key, value string) string {
 	json, err := v.types[1].ToJSON(nil, []byte(value))
 	key = v.element(key)
@@ -73,7 +74,7 @@ func (v *variable) state(ctx context.Context) (state []byte, err error) {
 }
 
 func (v *variable) read(ctx context.Context) (json []byte, err error) {
-	err = v.readOnce(ctx, v.jsonCopy(), smallRead, func(r *copies.Reader) error {
+	err = v.readOnce(ctx, v.jsonCopy(), smallReadBytes, func(r *copies.Reader) error {
 		return r.Next(func(f copies.Form, _ []any, _ bool) { json = slices.Clone(f.(*jsonCopy).json()) })
 	}, func(f copies.Form) error {
 		json = f.(*jsonCopy).all()
@@ -110,7 +111,7 @@ func (v *variable) watch(ctx context.Context, emit Emit) error {
 // watcher is the follower of a jsonCopy.
 type watcher struct {
 	*follower
-	position string // of the last update
+	position string // the position of the last update
 }
 
 func (v *variable) newWatcher(ctx context.Context) (*watcher, error) {
@@ -121,13 +122,13 @@ func (v *variable) newWatcher(ctx context.Context) (*watcher, error) {
 	return &watcher{follower: f}, nil
 }
 
-// next returns all changes since the last call as one update, and whether a reader would notice them. The first has the whole
-// value. If whole is not nil, next also sets it to the whole value after the update. The rules are asked only for changes, and for
-// whole.
+// next returns all changes since the last call as one update, and whether a reader would notice them. The first update has the
+// whole value. If whole is not nil, next also sets it to the whole value after the update. The rules are evaluated only if
+// something has changed, or if whole is not nil.
 func (w *watcher) next(ctx context.Context, whole *Update) (update Update, changed bool, err error) {
 	err = w.Next(func(f copies.Form, changes []any, complete bool) {
 		c := f.(*jsonCopy)
-		update = c.since(changes, complete)
+		update = c.mergeChanges(changes, complete)
 		changed = (len(changes) > 0 || !complete) && update.Position != w.position
 
 		if whole != nil {
@@ -145,39 +146,39 @@ func (w *watcher) next(ctx context.Context, whole *Update) (update Update, chang
 // jsonCopy is the copies.Form of plain reads and watches. Its changes are of type *change.
 type jsonCopy struct {
 	contents
-	of      *variable
-	join    joiner
-	removed copies.Tombstones
-	cached  Update // the whole value; zero if it has changed since it was last needed
+	variable   *variable
+	join       joiner
+	tombstones copies.Tombstones
+	cached     Update // the whole value; zero if it has changed since it was last needed
 }
 
 func (v *variable) jsonCopy() copies.Request {
 	return copies.Request{Key: copies.Key{Variable: v.id, Form: "JSON"}, New: func() copies.Form {
-		of := *v
-		of.Data = nil // The copy outlives the caller.
-		return &jsonCopy{contents: newContents(), of: &of}
+		detached := *v
+		detached.Data = nil // The copy outlives the caller.
+		return &jsonCopy{contents: newContents(), variable: &detached}
 	}}
 }
 
 // Weigh implements copies.Form.
 func (c *jsonCopy) Weigh(size int, state []byte) (int, error) {
-	if _, isSequence := c.of.shape.(sequential); isSequence {
-		return indexBytes * size, nil
+	if _, isSequence := c.variable.shape.(sequential); isSequence {
+		return memoryPerEncodedByte * size, nil
 	}
-	live, removed := copies.Count(c.of.class, state)
+	live, removed := copies.Count(c.variable.class, state)
 	return 2*size + copies.EntryBytes*(live+removed), nil
 }
 
 // Join implements copies.Form.
 func (c *jsonCopy) Join(delta []byte, replace bool) error {
-	if replace || c.join == nil { // A device has taken a change back, or renamed it.
+	if replace || c.join == nil { // replace means that a device has rolled a change back, or renamed it.
 		c.clear()
-		c.join = c.of.shape.open(c.of, &c.contents)
-		c.removed = copies.Tombstones{}
+		c.join = c.variable.shape.open(c.variable, &c.contents)
+		c.tombstones = copies.Tombstones{}
 	}
 
 	c.cached = Update{}
-	c.removed.Note(c.of.class, delta)
+	c.tombstones.Note(c.variable.class, delta)
 	return c.join(delta)
 }
 
@@ -190,7 +191,7 @@ func (c *jsonCopy) Flush() (_ any, bytes int) {
 }
 
 // Bytes implements copies.Form.
-func (c *jsonCopy) Bytes() int { return c.size() + c.removed.Bytes() }
+func (c *jsonCopy) Bytes() int { return c.size() + c.tombstones.Bytes() }
 
 func (c *jsonCopy) wholeUpdate() Update {
 	if c.cached.JSON == nil {
@@ -205,9 +206,9 @@ func (c *jsonCopy) json() []byte {
 	return json[len(`{"value":`) : len(json)-len(`}`)]
 }
 
-// since returns the changes that lead to the present contents as one update.
-func (c *jsonCopy) since(changes []any, complete bool) Update {
-	if !complete || c.value != "" || slices.ContainsFunc(changes, func(one any) bool { return one.(*change).whole }) {
+// mergeChanges combines the changes that lead to the current contents into one update.
+func (c *jsonCopy) mergeChanges(changes []any, complete bool) Update {
+	if !complete || c.value != "" || slices.ContainsFunc(changes, func(item any) bool { return item.(*change).whole }) {
 		return c.wholeUpdate()
 	}
 	if len(changes) == 1 {
@@ -216,22 +217,22 @@ func (c *jsonCopy) since(changes []any, complete bool) Update {
 
 	var splices []string
 	net := map[string]int{}
-	for _, one := range changes {
-		one := one.(*change)
-		splices = append(splices, one.splices...)
+	for _, item := range changes {
+		item := item.(*change)
+		splices = append(splices, item.splices...)
 
-		for _, e := range one.added {
+		for _, e := range item.added {
 			net[e]++
 		}
 
-		for _, e := range one.removed {
+		for _, e := range item.removed {
 			net[e]--
 		}
 	}
 
 	if c.sequence != nil {
-		return c.spliced(splices).update
+		return c.spliceChange(splices).update
 	}
 
-	return netChange(net).encoded(c.sum).update
+	return netChange(net).withUpdate(c.sum).update
 }

@@ -16,9 +16,10 @@ import (
 )
 
 // This file reads and watches views: a whole view, a group (the rows of one key), or a page of a group. The engine, or
-// Data.Follow, reports the encoded elements that have come (born) and gone (died), and this file turns them into JSON.
+// Data.Follow, reports the encoded elements that were added (born) and removed (died), and this file turns them into JSON.
 
-// Change is a change of a view, with encoded elements. If Whole is set, Born replaces all. It is set in the first.
+// Change is a change of a view, with encoded elements. Born are the added elements, and Died are the removed ones. If Whole is
+// set, Born replaces all elements. Whole is set in the first change.
 type Change struct {
 	Born, Died []string
 	Whole      bool
@@ -27,11 +28,11 @@ type Change struct {
 // view is a view, or a group of one.
 type view struct {
 	*Data
-	kind  *transcode.Kind
-	first []byte // an encoded entry with the group's key and the zero value; nil for a whole view
+	kind       *transcode.Kind
+	groupEntry []byte // an encoded entry with the group's key and the zero value; nil for a whole view
 }
 
-// edgeNode is the engine of a device.
+// edgeNode is implemented by the engine of a device.
 type edgeNode interface {
 	// LocalEngine returns an engine that computes views from the variables that the node holds.
 	LocalEngine() wire.Engine
@@ -49,11 +50,11 @@ func (d *Data) view(k *transcode.Kind, r *Request) (*view, error) {
 		return v, nil
 	}
 	if k.Value.Class != transcode.Entry {
-		return nil, Wrong("group", "view %s has no groups, because its elements are no entries", k.Name)
+		return nil, Wrong("group", "view %s has no groups, because its elements are not entries", k.Name)
 	}
 
-	key, err := k.Value.Of[0].FromJSON(nil, r.Group, transcode.Options{Path: "group", MaxSize: maxGroup})
-	v.first = entry(key, zero(k.Value.Of[1]))
+	key, err := k.Value.Of[0].FromJSON(nil, r.Group, transcode.Options{Path: "group", MaxSize: maxGroupKeyBytes})
+	v.groupEntry = entry(key, zero(k.Value.Of[1]))
 	return v, err
 }
 
@@ -69,28 +70,28 @@ func zero(t *transcode.Type) []byte {
 	return entry(zero(t.Of[0]), zero(t.Of[1]))
 }
 
-// maxGroup bounds the key of a group, in bytes.
-const maxGroup = 4 << 10
+// maxGroupKeyBytes bounds the key of a group, in bytes.
+const maxGroupKeyBytes = 4 << 10
 
 func (v *view) target() wire.ID {
-	if v.first == nil {
+	if v.groupEntry == nil {
 		return wire.NewID(v.kind.Name, "")
 	}
-	return wire.NewID(wire.GroupName(v.kind.Name, wire.KeyOfEntry(v.first)), "")
+	return wire.NewID(wire.GroupName(v.kind.Name, wire.KeyOfEntry(v.groupEntry)), "")
 }
 
 func (v *view) has(element []byte) bool {
-	return v.first == nil || bytes.Equal(wire.KeyOfEntry(element), wire.KeyOfEntry(v.first))
+	return v.groupEntry == nil || bytes.Equal(wire.KeyOfEntry(element), wire.KeyOfEntry(v.groupEntry))
 }
 
-// follow calls changed until that returns false.
+// follow calls changed for each change of the view, until changed returns false.
 func (v *view) follow(ctx context.Context, changed func(Change) bool) error {
 	name := v.target().Kind()
 	if v.Follow != nil {
 		return v.Follow(ctx, name, changed)
 	}
 
-	if v.first != nil {
+	if v.groupEntry != nil {
 		ctx = wire.WithGroup(ctx, name)
 	}
 
@@ -124,23 +125,23 @@ func (v *view) follow(ctx context.Context, changed func(Change) bool) error {
 	return err
 }
 
-// show returns elements as JSON. A group shows the values of its entries.
-func (v *view) show(elements []string) ([]string, error) {
+// render returns elements as JSON. A group shows the values of its entries.
+func (v *view) render(elements []string) ([]string, error) {
 	texts := make([]string, len(elements))
 	entries := flow.EntryCodec(verbatim, verbatim)
 	for i, e := range elements {
-		of := v.kind.Value
-		if v.first != nil {
+		typ := v.kind.Value
+		if v.groupEntry != nil {
 			entry, err := entries.Decode([]byte(e))
 			if err != nil {
 				return nil, err
 			}
 
-			of = of.Of[1]
+			typ = typ.Of[1]
 			e = entry.Value
 		}
 
-		json, err := of.ToJSON(nil, []byte(e))
+		json, err := typ.ToJSON(nil, []byte(e))
 		if err != nil {
 			return nil, fmt.Errorf("an element of view %s: %v", v.kind.Name, err) // The request is not at fault.
 		}
@@ -158,27 +159,28 @@ func (v *view) read(ctx context.Context) ([]byte, error) {
 		return false
 	})
 	if err == nil {
-		all, err = v.show(all)
+		all, err = v.render(all)
 	}
 
 	slices.Sort(all)
 	return array(slices.Compact(all)), err
 }
 
-// each is follow for a function that ends it with an error.
+// each is like follow, for a callback that stops the watch by returning an error.
 func (v *view) each(ctx context.Context, changed func(Change) error) error {
-	var failed error
+	var failure error
 	err := v.follow(ctx, func(c Change) bool {
 		if c.Whole || len(c.Born)+len(c.Died) > 0 {
-			failed = changed(c)
+			failure = changed(c)
 		}
-		return failed == nil
+		return failure == nil
 	})
 
-	return cmp.Or(failed, err)
+	return cmp.Or(failure, err)
 }
 
-// FollowView calls changed when the view or the group of a request can be read, and after each change of it. It ends with an error.
+// FollowView calls changed once the view or the group of a request can be read, and after each change to it. It returns only with
+// an error.
 func (d *Data) FollowView(ctx context.Context, k *transcode.Kind, r *Request, changed func()) error {
 	v, err := d.view(k, r)
 	if err != nil {
@@ -199,7 +201,7 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 
 	var sum digest
 	return v.each(ctx, func(c Change) error {
-		added, err := v.show(c.Born)
+		added, err := v.render(c.Born)
 		if err != nil {
 			return err
 		}
@@ -210,7 +212,7 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 			return emit(sum.whole(array(added)))
 		}
 
-		removed, err := v.show(c.Died)
+		removed, err := v.render(c.Died)
 		if err != nil {
 			return err
 		}
@@ -220,13 +222,14 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 	})
 }
 
-// watchCounting is watch for elements that can look alike in JSON. They show as one, until the last has gone. That takes a copy.
+// watchCounting is like watch, for elements that can have the same JSON. Such elements appear as one, until the last of them is
+// removed. That requires keeping a copy of the view.
 func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 	shown := newContents()
 	defer func() { shown.release() }()
 
 	return v.each(ctx, func(c Change) error {
-		texts, err := v.show(slices.Concat(c.Born, c.Died))
+		texts, err := v.render(slices.Concat(c.Born, c.Died))
 		if err != nil {
 			return err
 		}
@@ -258,7 +261,8 @@ func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 	})
 }
 
-// page is a page of a group. Its cursor ("next" in JSON) is that of a dataflow.Page, unless Data.Sealer has encrypted it.
+// page is a page of a group. Its cursor ("next" in JSON) has the same format as the cursor of a dataflow.Page, unless Data.Sealer
+// has encrypted it.
 type page struct {
 	*view
 	query wire.Query
@@ -278,11 +282,11 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	case r.Size < 1 || r.Size > dataflow.MaxPage:
 		return nil, Wrong("size", "ask for 1 to %d items", dataflow.MaxPage)
 	case r.After == "":
-		return &page{v, wire.Query{From: v.first, Size: int(r.Size)}}, nil
+		return &page{v, wire.Query{From: v.groupEntry, Size: int(r.Size)}}, nil
 	}
 
-	// A cursor is a letter that says whether it is encrypted, and the last row of the page before. It comes from the client,
-	// so the row must decode, and be of this group.
+	// A cursor consists of a one-letter prefix that says whether it is encrypted, and the last row of the previous page. It comes
+	// from the client, so check that the row decodes and belongs to this group.
 	last, err := base64.RawURLEncoding.DecodeString(r.After[1:])
 	readable := strings.HasPrefix(r.After, nextPrefix)
 	if err == nil && strings.HasPrefix(r.After, sealedPrefix) {
@@ -297,7 +301,7 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	}
 
 	if err == nil {
-		_, err = v.show([]string{string(last)})
+		_, err = v.render([]string{string(last)})
 	}
 
 	if err != nil || !readable || !v.has(last) {
@@ -323,11 +327,12 @@ func (p *page) read(ctx context.Context) ([]byte, error) {
 		entries[i] = string(e)
 	}
 
-	items, err := p.show(entries)
+	items, err := p.render(entries)
 	return Object{}.Raw("items", array(items)).Int("total", int64(q.Total)).Text("next", next).End(), err
 }
 
-// next returns the cursor for the following page. It has the whole last row, because the order may depend on any field.
+// next returns the cursor for the following page. The cursor contains the whole last row, because the order may depend on any
+// field.
 func (p *page) next(q wire.Query) (_ string, err error) {
 	if !q.More || len(q.Entries) == 0 {
 		return "", nil
@@ -345,15 +350,15 @@ func (p *page) next(q wire.Query) (_ string, err error) {
 
 // watch reads the page again whenever its group has changed.
 func (p *page) watch(ctx context.Context, emit Emit) error {
-	var shown digest
+	var emitted digest
 	return p.each(ctx, func(Change) error {
 		json, err := p.read(ctx)
-		now := digestOf(string(json))
-		if err != nil || now == shown {
+		current := digestOf(string(json))
+		if err != nil || current == emitted {
 			return err
 		}
 
-		shown = now
-		return emit(now.whole(json))
+		emitted = current
+		return emit(current.whole(json))
 	})
 }

@@ -11,26 +11,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file turns the JSON body of a write into one call of the engine's Mutate. variable.write splits the body into its
-// members. The variable's shape takes the members that it knows, through the methods of write, and returns the encoded
-// operation. A member that is left over is an error. Meanwhile the write collects its content, by which an idempotency key
-// tells a repetition from another request.
+// This file converts the JSON body of a write into one call of the engine's Mutate. variable.write splits the body into its
+// members. The variable's shape consumes the members that it knows, through the methods of write, and returns the encoded
+// operation. A member that is left over is an error. Along the way, the write builds its content, a canonical form that
+// distinguishes a repeated request from a different request with the same idempotency key.
 
-// write is the state of one write while a shape reads its body. It keeps the first error.
+// write is the state of one write while a shape parses its body. It records the first error.
 type write struct {
 	*variable
 	ctx     context.Context
-	members map[string][]byte // that the shape has not taken
-	taken   []string          // the names that it has asked for
+	members map[string][]byte // the members that the shape has not consumed yet
+	taken   []string          // the names of the members that the shape has asked for
 	err     error
-	partial map[string]*partial // by their masks
+	partial map[string]*partialRemovals // the removals that omit fields, by their masks
 
-	before  []byte       // the state, once it is read
-	as      *crdt.Minter // of its draft
-	unread  error        // why a state that it requires could not be read, or does not fit a splice or an update
-	unclear error        // why a removal is not clear in that state
+	before       []byte       // the state, once it is read
+	minter       *crdt.Minter // generates the dots of the draft
+	stateErr     error        // why the required state could not be read, or does not fit a splice or an update
+	ambiguityErr error        // why a removal is ambiguous in that state
 
-	content []byte // as in Once
+	content []byte // see Once.Content
 	effect  Effect
 }
 
@@ -43,20 +43,21 @@ func (v *variable) write(ctx context.Context, r *Request) error {
 		defer release()
 	}
 
-	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft()}
+	w := &write{variable: v, ctx: ctx, minter: crdt.NewDraft()}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
 
-	// Only the engine knows whether a key has been used. So a request that may be a repetition goes there with its refusal,
-	// and gets the first request's answer if there was one. If the state was unread, it goes without an operation.
-	refusal := cmp.Or(w.unread, w.unclear)
+	// Only the engine knows whether an idempotency key has been used. So a request that may be a repetition is passed to the
+	// engine together with its refusal, and gets the first request's response if there was one. If stateErr is set, it is passed
+	// without an operation.
+	refusal := cmp.Or(w.stateErr, w.ambiguityErr)
 	mayRepeat := r.Once != "" && v.KeepsKeys
 	switch err := w.check(); {
 	case err != nil:
 		return err
 	case refusal != nil && !mayRepeat:
 		return refusal
-	case w.unread != nil:
+	case w.stateErr != nil:
 		op = nil
 	case op == nil:
 		return nil
@@ -67,7 +68,7 @@ func (v *variable) write(ctx context.Context, r *Request) error {
 
 func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
 
-// check returns what is wrong with the body, once the shape has taken its members.
+// check returns the first error in the body. Call it once the shape has consumed its members.
 func (w *write) check() error {
 	for name := range w.members {
 		w.fail(Wrong(name, "a write of %s has no such field. Use %s", w.id.Kind(), strings.Join(w.taken, " or ")))
@@ -92,7 +93,7 @@ func (w *write) object(path string, json []byte) map[string][]byte {
 	return members
 }
 
-// take removes a member from the body and returns it. Unlike member, it adds the name to the content.
+// take removes a member from the body and returns it. Unlike the method member, it also adds the name to w.content.
 func (w *write) take(name string) []byte {
 	w.content = wire.AppendString(w.content, 1, name)
 	return w.member(name)
@@ -105,22 +106,22 @@ func (w *write) member(name string) []byte {
 	return json
 }
 
-// note adds a value to the content.
-func (w *write) note(value string) { w.content = wire.AppendString(w.content, 2, "="+value) }
+// addContent appends a value to w.content.
+func (w *write) addContent(value string) { w.content = wire.AppendString(w.content, 2, "="+value) }
 
-// encode returns the encoding of an element or a key (of 0), or of a map's value (of 1).
-func (w *write) encode(of int, path string, json []byte) string {
-	b, err := w.types[of].FromJSON(nil, json, transcode.Options{Path: path, MaxSize: w.MaxSize})
+// encode converts JSON to the encoding of an element or a key (typeIndex 0), or of a map's value (typeIndex 1).
+func (w *write) encode(typeIndex int, path string, json []byte) string {
+	b, err := w.types[typeIndex].FromJSON(nil, json, transcode.Options{Path: path, MaxSize: w.MaxSize})
 	if err != nil && string(json) == null {
-		err = Wrong(path, "expected a value of the type %s, found null", w.types[of].Name)
+		err = Wrong(path, "expected a value of the type %s, found null", w.types[typeIndex].Name)
 	}
 
 	w.fail(err)
-	w.note(string(b))
+	w.addContent(string(b))
 	return string(b)
 }
 
-// each visits the elements of a member, which may be missing.
+// each calls visit for each element of an array member. The member may be absent.
 func (w *write) each(name string, visit func(path string, json []byte)) {
 	list := w.take(name)
 	i := 0
@@ -131,7 +132,7 @@ func (w *write) each(name string, visit func(path string, json []byte)) {
 	err := transcode.Elements(list, func(json []byte) error {
 		visit(name+"["+strconv.Itoa(i)+"]", json)
 		i++
-		if w.MaxSize > 0 && len(w.content) > 2*w.MaxSize { // A short text may stand for a large element.
+		if w.MaxSize > 0 && len(w.content) > 2*w.MaxSize { // Short JSON may stand for a large element.
 			w.fail(Refuse(TooLarge, "the write is too large. Send fewer elements at a time"))
 		}
 
@@ -142,12 +143,12 @@ func (w *write) each(name string, visit func(path string, json []byte)) {
 	}
 }
 
-// elements returns the encoded elements of a member. present says whether the write adds or removes them.
-func (w *write) elements(name string, present bool) (all []string) {
+// elements returns the encoded elements of a member. adding is true if the write adds them, and false if it removes them.
+func (w *write) elements(name string, adding bool) (all []string) {
 	w.each(name, func(path string, json []byte) {
 		e := w.encode(0, path, json)
-		if !present && w.err == nil {
-			w.notePartial(path, json, e)
+		if !adding && w.err == nil {
+			w.recordPartial(path, json, e)
 		}
 		all = append(all, e)
 	})
@@ -155,8 +156,8 @@ func (w *write) elements(name string, present bool) (all []string) {
 	return all
 }
 
-// keyed returns the encoded key of an entry, and the JSON of its value.
-func (w *write) keyed(path string, json []byte) (key string, value []byte) {
+// parseEntry returns the encoded key of an entry, and the JSON of its value.
+func (w *write) parseEntry(path string, json []byte) (key string, value []byte) {
 	members := w.object(path, json)
 	for name := range members {
 		if name != "key" && name != "value" {
@@ -180,7 +181,7 @@ func (w *write) integer(name string) (n int64) {
 		}
 	}
 
-	w.note(strconv.FormatInt(n, 10))
+	w.addContent(strconv.FormatInt(n, 10))
 	return n
 }
 
@@ -192,8 +193,8 @@ func (w *write) amount(name string) uint64 {
 	return uint64(max(n, 0))
 }
 
-// assigned returns the only member of a write that sets a value.
-func (w *write) assigned() []byte {
+// setMember returns the member "set", which must be the only member of the write.
+func (w *write) setMember() []byte {
 	json := w.take("set")
 	if w.check() == nil && json == nil {
 		w.fail(Wrong("set", "the field is missing"))
@@ -201,9 +202,9 @@ func (w *write) assigned() []byte {
 	return json
 }
 
-func (w *write) enables() bool {
-	json := string(w.assigned())
-	w.note(json)
+func (w *write) flagValue() bool {
+	json := string(w.setMember())
+	w.addContent(json)
 	if json != "true" && json != "false" {
 		w.fail(Wrong("set", "write true or false"))
 	}

@@ -6,27 +6,28 @@ import (
 	"time"
 )
 
-// A certificate or a grant carries the serial that the bulletin had when it was signed. A revocation takes the next serial,
-// and so ends exactly what its subject was given before. Silos sign the bulletin, and devices pass it on to their friends. A
-// Lineage lets a device tell offline whether two bulletins, or two signed states, come from the same history of the cluster.
+// A certificate or a grant carries the serial number that the bulletin had when it was signed. A revocation gets the next serial
+// number, and so invalidates exactly what its subject was issued before. Silos sign the bulletin, and devices pass it on to their
+// friends. A Lineage lets a device determine offline whether two bulletins, or two signed states, come from the same history of
+// the cluster.
 
 // MaxRevocations bounds the revocations that a bulletin lists.
 const MaxRevocations = 2048
 
-// Bulletin lists the revocations of a cluster. The ledger keeps it, without Lineage.
+// Bulletin is the revocation list of a cluster. The ledger stores it, without Lineage.
 //
 //pb:options append=Append decode=DecodeBulletin
 type Bulletin struct {
-	// Serial grows with each revocation. It is about the time of the last one.
+	// Serial grows with each revocation. It is approximately the time of the last revocation.
 	Serial int64 `pb:"1"`
-	// Floor ends the certificates and grants of all subjects that have a lesser serial. It rises when the list is full, and
-	// the oldest revocation has to go.
+	// Floor revokes, for all subjects, the certificates and grants that have a lower serial number. It rises when the list is
+	// full and the oldest revocation has to be dropped.
 	Floor       int64        `pb:"2"`
 	Revocations []Revocation `pb:"3"` // sorted by subject
 	Lineage     []Point      `pb:"4"`
 }
 
-// Revocation ends the certificates and grants of a subject that have a lesser serial.
+// Revocation invalidates those certificates and grants of a subject that have a lower serial number.
 type Revocation struct {
 	Subject Subject `pb:"1,fixed"`
 	Serial  int64   `pb:"2"`
@@ -36,7 +37,7 @@ func (b Bulletin) find(s Subject) int {
 	return sort.Search(len(b.Revocations), func(i int) bool { return b.Revocations[i].Subject >= s })
 }
 
-// Revokes says whether a certificate or a grant with that serial is revoked for the subject s.
+// Revokes reports whether a certificate or a grant with that serial is revoked for the subject s.
 func (b Bulletin) Revokes(s Subject, serial int64) bool {
 	if i := b.find(s); i < len(b.Revocations) && b.Revocations[i].Subject == s {
 		return serial < b.Revocations[i].Serial
@@ -44,17 +45,17 @@ func (b Bulletin) Revokes(s Subject, serial int64) bool {
 	return serial < b.Floor
 }
 
-// Follows says whether b has more revocations than another, and the cluster has not gone back in time between the two.
+// Follows reports whether b has later revocations than other, and the cluster has not gone back in time between the two.
 func (b Bulletin) Follows(other Bulletin) bool {
 	return b.Serial > other.Serial && Lineage(b.Lineage).Agrees(other.Lineage)
 }
 
-// Revoke returns a copy of b in which s is revoked. It leaves out revocations that are so old that all they have ended has
+// Revoke returns a copy of b in which s is revoked. It drops revocations that are so old that everything they invalidated has
 // expired.
 func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
-	const kept = int64(MaxTime + 24*time.Hour) // the clocks of devices may be behind
+	const retention = int64(MaxTime + 24*time.Hour) // the clocks of devices may be behind
 	b.Serial = max(b.Serial+1, now)
-	b.Revocations = slices.DeleteFunc(slices.Clone(b.Revocations), func(r Revocation) bool { return r.Subject == s || r.Serial < now-kept })
+	b.Revocations = slices.DeleteFunc(slices.Clone(b.Revocations), func(r Revocation) bool { return r.Subject == s || r.Serial < now-retention })
 	if len(b.Revocations) >= MaxRevocations {
 		b.Floor = b.Serial
 		for _, r := range b.Revocations {
@@ -67,8 +68,8 @@ func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 	return b
 }
 
-// Point names one state of a ledger for good. A new era begins whenever the ledger may have gone back in time; see package
-// history.
+// Point permanently identifies one state of a ledger. Era is the restore epoch: a new epoch begins whenever the ledger may have
+// gone back in time. See package history.
 //
 //pb:options append=Append decode=DecodePoint
 type Point struct {
@@ -79,11 +80,11 @@ type Point struct {
 // MaxLineage bounds the points of a Lineage.
 const MaxLineage = 32
 
-// Lineage is a state of a ledger, followed by the ends of the eras before it. With it, a device can tell without a silo whether a
-// cluster has gone back in time between two states.
+// Lineage is a state of a ledger, followed by the last points of the earlier epochs. With it, a device can determine without a
+// silo whether a cluster has gone back in time between two states.
 type Lineage []Point
 
-// Head returns that state. It is zero for an empty lineage.
+// Head returns the newest point. It is zero for an empty lineage.
 func (l Lineage) Head() Point {
 	if len(l) == 0 {
 		return Point{}
@@ -91,10 +92,10 @@ func (l Lineage) Head() Point {
 	return l[0]
 }
 
-// Has says whether a point is known to be the head, or to have led to it. The zero point has led to all.
+// Has reports whether p is known to be the head or an ancestor of the head. The zero point is an ancestor of every point.
 func (l Lineage) Has(p Point) bool {
 	return p == Point{} || slices.ContainsFunc(l, func(end Point) bool { return end.Era == p.Era && end.Position >= p.Position })
 }
 
-// Agrees says whether one of two lineages has led to the other.
+// Agrees reports whether one of the two lineages contains the head of the other.
 func (l Lineage) Agrees(other Lineage) bool { return l.Has(other.Head()) || other.Has(l.Head()) }

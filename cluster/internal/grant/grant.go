@@ -10,12 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Scheme is the cryptography. Simulators use a cheap model of it.
+// Scheme provides the cryptographic primitives. Simulators use a cheap model of them.
 type Scheme interface {
 	// Keys derives a key pair from 32 random bytes.
 	Keys(seed []byte) (secret, public []byte)
 	Sign(secret, message []byte) []byte
-	// Verify takes a key and a signature of any length.
+	// Verify must accept a key and a signature of any length.
 	Verify(public, message, signature []byte) bool
 	Hash(message []byte) [32]byte
 }
@@ -23,10 +23,11 @@ type Scheme interface {
 // The sizes of a seed or a public key, and of a signature.
 const KeySize, SignatureSize = 32, 64
 
-// MaxTime bounds the life of a certificate and of a grant. The ledger keeps the receipts of shared changes for as long.
+// MaxTime limits the lifetime of a certificate and of a grant. The ledger keeps the receipts of shared changes for the same time.
 const MaxTime = 30 * 24 * time.Hour
 
-// Purpose is signed with each message, so that none can pass for another. The numbers travel.
+// Purpose is signed together with each message, so that one type of message cannot be mistaken for another (domain separation).
+// Its numeric values are part of the wire format.
 type Purpose byte
 
 // The purposes.
@@ -39,11 +40,11 @@ const (
 	OfConnection
 )
 
-func (p Purpose) with(body []byte) []byte {
+func (p Purpose) prependTo(body []byte) []byte {
 	return slices.Concat([]byte("martinelli-friends/1"), []byte{byte(p)}, body)
 }
 
-// Why something that was signed is not believed.
+// The reasons why a signed message is rejected.
 var (
 	ErrForged  = errors.New("its signature is wrong, or is of another cluster")
 	ErrExpired = errors.New("it has expired: connect the device to a silo")
@@ -64,31 +65,31 @@ func NewSigner(s Scheme, seed []byte) Signer {
 
 // Seal appends the signature to a body.
 func (s Signer) Seal(p Purpose, body []byte) []byte {
-	return append(body, s.Sign(s.Secret, p.with(body))...)
+	return append(body, s.Sign(s.Secret, p.prependTo(body))...)
 }
 
-// Body returns the body of a signed message, without a check.
+// Body returns the body of a signed message, without verifying the signature.
 func Body(signed []byte) []byte { return signed[:max(0, len(signed)-SignatureSize)] }
 
-// Sealed says whether a message was signed with a key, for a purpose.
+// Sealed reports whether a message was signed with the given key, for the purpose p.
 func Sealed(s Scheme, public []byte, p Purpose, signed []byte) bool {
 	body := Body(signed)
-	return s.Verify(public, p.with(body), signed[len(body):])
+	return s.Verify(public, p.prependTo(body), signed[len(body):])
 }
 
-// Certificate says whose device has a key.
+// Certificate binds a device's public key to a principal.
 //
 //pb:options append=Append decode=DecodeCertificate
 type Certificate struct {
 	Principal string `pb:"1"`
 	Key       []byte `pb:"2"`
-	// Serial is the bulletin's serial when the certificate was made. A revocation with a greater serial ends the
-	// certificate.
+	// Serial is the bulletin's serial number when the certificate was issued. A revocation with a greater serial number
+	// invalidates the certificate.
 	Serial int64 `pb:"3"`
 	Until  int64 `pb:"4"`
 }
 
-// Scope is one variable, or all keys of a family that begin with that of Variable.
+// Scope is one variable or, if Prefix is set, all variables of a family whose keys begin with the key of Variable.
 //
 //pb:options append=Append decode=DecodeScope
 type Scope struct {
@@ -96,7 +97,7 @@ type Scope struct {
 	Prefix   bool    `pb:"3"`
 }
 
-// Covers says whether a variable is in the scope.
+// Covers reports whether a variable is in the scope.
 func (s Scope) Covers(id wire.ID) bool {
 	return id == s.Variable || s.Prefix && id.Kind() == s.Variable.Kind() && strings.HasPrefix(id.Key(), s.Variable.Key())
 }
@@ -112,50 +113,50 @@ type Grant struct {
 	Until     int64  `pb:"5"`
 }
 
-// Credentials are what a device proves itself with, and judges others by. They are never changed in place.
+// Credentials are what a device uses to authenticate itself, and to verify other devices. They are never changed in place.
 type Credentials struct {
 	Signer
 	Authority   []byte // the public key of the cluster
-	Certificate []byte // signed
+	Certificate []byte // the device's signed certificate
 	Bulletin    Bulletin
 }
 
-// Principal returns whose device this is.
+// Principal returns the principal that owns this device.
 func (c *Credentials) Principal() string {
-	own, _ := DecodeCertificate(Body(c.Certificate)) // a silo has made it
-	return own.Principal
+	cert, _ := DecodeCertificate(Body(c.Certificate)) // a silo has issued it, so it is well formed
+	return cert.Principal
 }
 
-// Prove shows who is at this end of a connection. The binding must be unique to the connection and to the end.
+// Prove returns a proof of the identity of this end of a connection. binding must be unique to the connection and to this end.
 func (c *Credentials) Prove(binding []byte) []byte {
-	return slices.Concat(c.Certificate, c.Sign(c.Secret, OfConnection.with(binding)))
+	return slices.Concat(c.Certificate, c.Sign(c.Secret, OfConnection.prependTo(binding)))
 }
 
-// Check verifies what Prove has returned at the other end, and returns the certificate in it. It fails if a signature is
-// wrong, or if the certificate has expired or is revoked.
+// Check verifies what Prove has returned at the other end, and returns the certificate in it. It fails if a signature is invalid,
+// or if the certificate has expired or is revoked.
 func (c *Credentials) Check(proof, binding []byte, now int64) (Certificate, error) {
 	signed := slices.Clone(Body(proof))
 	if !Sealed(c.Scheme, c.Authority, OfCertificate, signed) {
 		return Certificate{}, ErrForged
 	}
 
-	who, err := DecodeCertificate(Body(signed))
+	cert, err := DecodeCertificate(Body(signed))
 	switch {
 	case err != nil:
 		return Certificate{}, err
-	case !c.Verify(who.Key, OfConnection.with(binding), proof[len(signed):]):
+	case !c.Verify(cert.Key, OfConnection.prependTo(binding), proof[len(signed):]):
 		return Certificate{}, ErrForged
-	case now >= who.Until:
+	case now >= cert.Until:
 		return Certificate{}, ErrExpired
-	case c.Bulletin.Revokes(OfPrincipal(c.Scheme, who.Principal), who.Serial):
+	case c.Bulletin.Revokes(OfPrincipal(c.Scheme, cert.Principal), cert.Serial):
 		return Certificate{}, ErrRevoked
 	}
 
-	return who, nil
+	return cert, nil
 }
 
-// Subject is a hash that stands for a principal or a variable in the bulletin. All devices get the bulletin, so it has no
-// names.
+// Subject is a hash that stands for a principal or a variable in the bulletin. All devices receive the bulletin, so it must not
+// contain names.
 type Subject uint64
 
 // OfPrincipal returns the subject of a principal.

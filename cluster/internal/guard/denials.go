@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file adds denials to the request log, with the rules or the hook that have made them.
+// This file adds denials to the request log, together with the rules or the hook that caused them.
 
-// logs says whether a decision is a final denial, and the log is on.
-func (g *Guard) logs(ctx context.Context, err error) bool {
+// shouldLog reports whether a decision is a final denial, and the request log is enabled.
+func (g *Guard) shouldLog(ctx context.Context, err error) bool {
 	if err == nil || !g.Activity.Keeps() || rules.Undecided(err) {
 		return false
 	}
@@ -22,36 +22,36 @@ func (g *Guard) logs(ctx context.Context, err error) bool {
 
 func (g *Guard) logAccess(a wire.Access, byRules bool, err error) {
 	r := activity.Request{Op: "call", Method: a.Method, Principal: a.Principal, Rules: "Refused by a hook: Config.Authorize or Config.AuthorizeRead."}
-	about := a.Grain
+	target := a.Grain
 	if !a.Variable.IsZero() {
 		r.Op = "write"
-		about = a.Variable
+		target = a.Variable
 	}
 
 	if byRules {
 		r.Rules = g.Rules.ExplainAccess(a)
 	}
 
-	g.logDenial(r, about, err)
+	g.logDenial(r, target, err)
 }
 
 func (g *Guard) logRead(reading wire.Reading, byRules bool, err error) {
 	r := activity.Request{Op: "read", Principal: reading.Principal, Rules: "Refused by the hook Config.AuthorizeRead."}
-	about := reading.Variable
+	target := reading.Variable
 	if reading.View != "" {
-		about = wire.NewID(reading.View, "")
+		target = wire.NewID(reading.View, "")
 	}
 	if byRules {
 		r.Rules = g.Rules.ExplainRead(reading)
 	}
 
-	g.logDenial(r, about, err)
+	g.logDenial(r, target, err)
 }
 
-func (g *Guard) logDenial(r activity.Request, about wire.ID, err error) {
+func (g *Guard) logDenial(r activity.Request, target wire.ID, err error) {
 	r.At = time.Now()
-	r.Kind = about.Kind()
-	r.Key = about.Key()
+	r.Kind = target.Kind()
+	r.Key = target.Key()
 	r.Result = activity.Denied
 	r.Error = err.Error()
 	g.Activity.Add(r)

@@ -13,85 +13,85 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Guard.ask makes each decision, on the goroutine of the request. It first lets the rules and hooks read at the nearest
-// replicas. If they refuse after such a read, it catches up with the ledger and asks once more, with fresh reads. Rules and
-// hooks read through a hookEngine, which also adds the earlier changes of the same block or group to what they see.
+// Guard.decide makes each decision, on the goroutine of the request. It first lets the rules and hooks read from the nearest
+// replicas. If they refuse after such a read, it catches up with the ledger and evaluates them once more, with fresh reads. Rules
+// and hooks read through a hookEngine, which also applies the earlier changes of the same transaction or group to what they see.
 
-// Guard is the rules and hooks of one incarnation of a silo. Its exported fields do not change.
+// Guard holds the rules and hooks of one incarnation of a silo. Its exported fields must not change.
 type Guard struct {
-	// Each of these may be nil.
+	// Each of these three fields may be nil.
 	Rules     *rules.Book
 	WriteHook func(context.Context, wire.Access) error
 	ReadHook  func(context.Context, wire.Reading) error
-	// Events says that ReadHook is asked about reading events.
+	// Events is true if ReadHook also authorizes the reading of events.
 	Events bool
-	// Ranges says that ReadHook sees the prefix of a range.
+	// Ranges is true if ReadHook is given the prefix of a range.
 	Ranges bool
 
 	Engine wire.Engine
 	Kinds  map[string]wire.Kind
-	// ReadAt is that of the silo's host of variables.
+	// ReadAt is the ReadAt method of the silo's variable host.
 	ReadAt func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
-	// HighestLevel is that of the same host.
+	// HighestLevel is the HighestLevel method of the same host.
 	HighestLevel func(variable wire.ID) wire.Level
-	// CatchUp returns a position of the ledger that is not before any commit so far, when the silo has applied it.
+	// CatchUp returns a position of the ledger that covers all commits so far, once the silo has applied that position.
 	CatchUp func(context.Context) (uint64, error)
-	// Life ends with the incarnation.
+	// Life is a context that ends with the incarnation.
 	Life context.Context
-	// Activity is told of each denial. It may be nil.
+	// Activity records each denial. It may be nil.
 	Activity *activity.Log
 
-	mu     sync.Mutex
-	next   *round // has askers, and has not begun
-	asking bool   // a goroutine makes rounds
+	mu            sync.Mutex
+	nextRound     *round // a round that has waiters, and has not begun
+	runningRounds bool   // a goroutine is in runRounds
 }
 
-// round is one call of CatchUp, for all who have come before it began. So a flood of refusals costs the ledger's leader one
-// question at a time from each silo.
+// round is one call of CatchUp, shared by all callers that arrived before it began. So even a flood of refusals costs the
+// ledger's leader only one request at a time from each silo.
 type round struct {
 	done chan struct{}
 	pos  uint64
 	err  error
 }
 
-// join returns the next round that will begin, and sees to it that a goroutine makes it.
-func (g *Guard) join() *round {
+// joinRound returns the next round that will begin, and ensures that a goroutine runs it.
+func (g *Guard) joinRound() *round {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.next == nil {
-		g.next = &round{done: make(chan struct{})}
+	if g.nextRound == nil {
+		g.nextRound = &round{done: make(chan struct{})}
 	}
 
-	if !g.asking {
-		g.asking = true
-		go g.makeRounds()
+	if !g.runningRounds {
+		g.runningRounds = true
+		go g.runRounds()
 	}
 
-	return g.next
+	return g.nextRound
 }
 
-func (g *Guard) makeRounds() {
+func (g *Guard) runRounds() {
 	for {
 		g.mu.Lock()
-		r := g.next
-		g.next = nil
-		g.asking = r != nil
+		r := g.nextRound
+		g.nextRound = nil
+		g.runningRounds = r != nil
 		g.mu.Unlock()
 
 		if r == nil {
 			return
 		}
 
-		ctx, cancel := context.WithTimeout(g.Life, catchUpTime)
+		ctx, cancel := context.WithTimeout(g.Life, catchUpTimeout)
 		r.pos, r.err = g.CatchUp(ctx)
 		cancel()
 		close(r.done)
 	}
 }
 
-// Hooks returns what the silo asks in place of the application's hooks. One is nil if it would allow everything. Reading
-// events and watching a room are calls, so they come to write, which then asks ReadHook too.
+// Hooks returns the functions that the silo calls in place of the application's hooks. A function is nil if it would allow
+// everything. Reading events and watching a room are calls, so they go to write, which then calls ReadHook too.
 func (g *Guard) Hooks() (write func(context.Context, wire.Access) error, read func(context.Context, wire.Reading) error) {
 	if g.Rules != nil || g.WriteHook != nil || g.Events || g.ReadHook != nil && g.hasRooms() {
 		write = g.mayAccess
@@ -113,34 +113,34 @@ func (g *Guard) hasRooms() bool {
 	return false
 }
 
-// isReading says whether ReadHook is asked about a call too.
-func (g *Guard) isReading(k wire.Kind, method string) bool {
+// needsReadHook reports whether a call must also be authorized by ReadHook.
+func (g *Guard) needsReadHook(k wire.Kind, method string) bool {
 	return g.Events && k.Events() != nil && method == "Events" || g.ReadHook != nil && k.Presence() != nil && method == "Watch"
 }
 
 func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 	byRules := false
-	err := g.ask(ctx, access.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
+	err := g.decide(ctx, access.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
 		a.Variable = access.Variable
 		if g.Rules != nil && !a.Judged {
 			err = g.Rules.MayAccess(ctx, access)
 		}
 
 		byRules = err != nil
-		if a.Early { // hooks expect to be asked once, and about the whole request
+		if a.Early { // hooks expect to be called once, and with the whole request
 			return err
 		}
 
 		if err == nil && g.WriteHook != nil {
 			err = g.WriteHook(ctx, access)
 		}
-		if err == nil && g.isReading(a.Kind, access.Method) {
+		if err == nil && g.needsReadHook(a.Kind, access.Method) {
 			err = g.ReadHook(ctx, wire.Reading{Principal: access.Principal, Variable: access.Grain})
 		}
 
 		return err
 	})
-	if g.logs(ctx, err) {
+	if g.shouldLog(ctx, err) {
 		g.logAccess(access, byRules, err)
 	}
 
@@ -149,7 +149,7 @@ func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 
 func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
 	byRules := false
-	err := g.ask(ctx, r.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
+	err := g.decide(ctx, r.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
 		a.View = r.View
 		if g.Rules != nil {
 			err = g.Rules.MayRead(ctx, r)
@@ -157,21 +157,21 @@ func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
 
 		byRules = err != nil
 		if !byRules && g.ReadHook != nil {
-			err = g.askReadHook(ctx, r)
+			err = g.callReadHook(ctx, r)
 		}
 
 		return err
 	})
-	if g.logs(ctx, err) {
+	if g.shouldLog(ctx, err) {
 		g.logRead(r, byRules, err)
 	}
 
 	return err
 }
 
-// askReadHook asks ReadHook. Unless Ranges is set, it asks about a range as about the list of the whole family: such a hook
-// might take the prefix for the key of one variable.
-func (g *Guard) askReadHook(ctx context.Context, r wire.Reading) error {
+// callReadHook calls ReadHook. Unless Ranges is set, it presents a range as a request to list the whole family, because such a
+// hook might mistake the prefix for the key of one variable.
+func (g *Guard) callReadHook(ctx context.Context, r wire.Reading) error {
 	if isRange := r.Keys && r.Variable.Key() != ""; !isRange || g.Ranges {
 		return g.ReadHook(ctx, r)
 	}
@@ -186,9 +186,10 @@ func (g *Guard) askReadHook(ctx context.Context, r wire.Reading) error {
 
 var errNoWrite = errors.New("the principal may only read")
 
-// Grant asks the hook that gives grants to friends. A grant lasts for days, so one for reading alone is doubted like a refusal.
+// Grant calls the hook that issues grants for friends. A grant lasts for days, so a read-only result is checked again with fresh
+// reads, like a refusal.
 func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.Context) (write bool, err error)) (bool, error) {
-	err := g.ask(ctx, principal, func(ctx context.Context, _ *wire.Asked) error {
+	err := g.decide(ctx, principal, func(ctx context.Context, _ *wire.Asked) error {
 		write, err := hook(ctx)
 		if err == nil && !write {
 			return errNoWrite
@@ -204,9 +205,9 @@ func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.C
 
 var errUnsure = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)
 
-// ask calls decide with reads at the nearest replicas, which are cheap but may lag. A device gives a refused change up for
-// good. So a refusal that rests on such reads counts only if decide repeats it with fresh reads.
-func (g *Guard) ask(ctx context.Context, principal string, decide func(context.Context, *wire.Asked) error) error {
+// decide calls evaluate with reads from the nearest replicas, which are cheap but may lag. A device permanently discards a
+// refused change. So a refusal that is based on such reads counts only if evaluate repeats it with fresh reads.
+func (g *Guard) decide(ctx context.Context, principal string, evaluate func(context.Context, *wire.Asked) error) error {
 	a := wire.AskedOf(ctx)
 	if a == nil {
 		a = &wire.Asked{Origin: wire.Origin{Principal: principal, Client: true, Direct: true}}
@@ -215,10 +216,11 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 
 	a.Place = &hookEngine{Engine: g.Engine, guard: g, asked: a}
 	admits := a.Admits
-	a.Admits = nil // What the nearest replica lacks is not lost: another may have it.
-	err := decide(ctx, a)
+	a.Admits = nil // Data that the nearest replica lacks is not necessarily lost, because another replica may have it.
+	err := evaluate(ctx, a)
 
-	// The first answer stands if it allows, has read no replica, or is no refusal but a failure to decide.
+	// The first result stands if it allows the request, involved no read from a replica, or is a failure to decide rather than a
+	// refusal.
 	a.Admits = admits
 	if err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
 		return err
@@ -227,7 +229,7 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 	fresh := &hookEngine{Engine: g.Engine, guard: g, asked: a, fresh: true}
 	fresh.catchUp(ctx)
 	a.Place = fresh
-	err = decide(ctx, a)
+	err = evaluate(ctx, a)
 	if err != nil && fresh.unsure.Load() {
 		return fmt.Errorf("%w; %w", err, errUnsure)
 	}
@@ -235,24 +237,25 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 	return err
 }
 
-// catchUpTime bounds the wait for the ledger. Variables are written without it, so rules must not depend on it for long.
-const catchUpTime = time.Second
+// catchUpTimeout limits the wait for the ledger. Variables can be written without the ledger, so rules must not depend on it for
+// long.
+const catchUpTimeout = time.Second
 
-// hookEngine is the wire.HookPlace at which the rules and hooks of one decision read. It refuses writes.
+// hookEngine is the wire.HookPlace through which the rules and hooks of one decision read. It refuses writes.
 type hookEngine struct {
 	wire.Engine
 	guard *Guard
 	asked *wire.Asked
-	fresh bool // every read shows all that was committed
+	fresh bool // every read reflects everything that was committed
 
 	caughtUp sync.Once
 	pos      uint64
-	unsure   atomic.Bool // a fresh read has failed, and the nearest replica has answered in its place
+	unsure   atomic.Bool // a fresh read has failed, and the nearest replica has answered instead
 }
 
 func (p *hookEngine) catchUp(ctx context.Context) {
 	p.caughtUp.Do(func() {
-		r := p.guard.join()
+		r := p.guard.joinRound()
 		select {
 		case <-r.done:
 			if r.err == nil {
@@ -266,9 +269,9 @@ func (p *hookEngine) catchUp(ctx context.Context) {
 	})
 }
 
-// Read implements wire.Engine. It shows the variable as the request would find it: with the session's recent writes, and
-// with the earlier operations of its block, which LateLattice.With applies to a copy. Without a wire.Question in its
-// context, a read gets the whole state, and not just a replica's answer.
+// Read implements wire.Engine. It returns the variable as the request would find it: with the session's recent writes, and with
+// the earlier operations of its transaction, which LateLattice.With applies to a copy. Without a wire.Question in its context, a
+// read gets the whole state, and not just a replica's answer.
 func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	a := p.asked
 	if a.Reads != nil {
@@ -291,21 +294,21 @@ func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)
 		return p.read(ctx, id, fresh, use)
 	}
 
-	var wrong error
+	var applyErr error
 	err := p.read(wire.WithQuestion(ctx, nil), id, fresh, func(o wire.Object) { // a replica's answer would lack the changes
-		o, wrong = l.With(o, before)
-		if wrong == nil {
+		o, applyErr = l.With(o, before)
+		if applyErr == nil {
 			use(o)
 		}
 	})
 
-	return errors.Join(err, wrong)
+	return errors.Join(err, applyErr)
 }
 
-// Peek implements wire.HookPlace. It is Read without the session's recent writes and the block's earlier operations. Rules
-// use it to see which elements an operation would remove or change.
+// Peek implements wire.HookPlace. It is like Read, but without the session's recent writes and the transaction's earlier
+// operations. Rules use it to see which elements an operation would remove or change.
 func (p *hookEngine) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
-	if p.fresh && p.guard.HighestLevel(id) != wire.All { // a device may have seen what only the silo has that is down
+	if p.fresh && p.guard.HighestLevel(id) != wire.All { // a device may have seen data that only an unavailable silo has
 		p.unsure.Store(true)
 	}
 	return p.read(ctx, id, p.fresh, use)
@@ -313,8 +316,8 @@ func (p *hookEngine) Peek(ctx context.Context, id wire.ID, use func(wire.Object)
 
 type earlierKey struct{}
 
-// WithEarlier returns a context in which hooks see variables joined with some deltas: those of the earlier changes of a group.
-// The map must not change.
+// WithEarlier returns a context in which hooks see variables joined with deltas, which are the earlier changes of a group. The
+// map must not change afterwards.
 func WithEarlier(ctx context.Context, deltas map[wire.ID][][]byte) context.Context {
 	return context.WithValue(ctx, earlierKey{}, deltas)
 }
@@ -339,9 +342,9 @@ func (p *hookEngine) read(ctx context.Context, id wire.ID, fresh bool, use func(
 	return err
 }
 
-// readReplica makes a fresh read at all replicas, or at a majority if one is down, and asks for the ledger's changes up to
-// pos. If that fails, it marks the decision as unsure, and reads the nearest replica, as it does without fresh. So during an
-// outage a request may still be allowed, and is not refused for good.
+// readReplica reads a variable. A fresh read goes to all replicas, or to a majority if one is down, and requires the ledger's
+// changes up to pos. If that fails, it marks the decision as unsure, and reads from the nearest replica, as it does without
+// fresh. So during an outage a request may still be allowed, and is never refused permanently.
 func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	p.asked.Doubt.Store(true)
 	if fresh {
@@ -365,7 +368,7 @@ func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, us
 	return err
 }
 
-// Hosted implements wire.Engine, also while the silo starts.
+// Hosted implements wire.Engine. It also works while the silo is starting.
 func (p *hookEngine) Hosted(name string) (wire.Kind, bool) {
 	k, ok := p.guard.Kinds[name]
 	return k, ok

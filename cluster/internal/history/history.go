@@ -1,12 +1,12 @@
-// Package history tells whether a ledger has all that somebody has once seen of it.
+// Package history determines whether a ledger still contains everything that a client or another silo once saw in it.
 //
-// A ledger goes back in time when a backup is restored, or when silos start from copies of their directories. It then gives
-// the same positions to other entries. So its past is divided into eras with random names, and an era with a position names
-// one state for good. An era begins at each restore, and before the first entry that an incarnation of a silo appends as
-// the leader.
+// A ledger goes back in time when a backup is restored, or when silos start from copies of their directories. It then reuses the
+// same positions for different entries. So its past is divided into restore epochs with random ids (type [Era]), and an epoch
+// together with a position permanently identifies one state. An epoch begins at each restore, and before the first entry that an
+// incarnation of a silo appends as the leader.
 //
-// Whoever has seen a state keeps its [Mark], and [History.Judge] later compares that with the ledger. cluster/silo/internal/eras
-// begins the eras and asks for those verdicts.
+// Anyone who has seen a state keeps its [Mark], and [History.Judge] later compares the mark with the ledger. Package
+// cluster/silo/internal/epochs begins the epochs, and requests those verdicts.
 package history
 
 import (
@@ -22,58 +22,59 @@ import (
 // Key is where ledger 0 keeps the History.
 var Key = commit.HistoryKey
 
-// History is the past of a ledger. The zero History is that of a cluster which only earlier releases have led.
+// History is the past of a ledger. The zero History belongs to a cluster that only earlier releases have led.
 type History struct {
 	Eras    []Era     `json:"eras,omitempty"`    // oldest first
-	Dropped bool      `json:"dropped,omitempty"` // there were older eras
+	Dropped bool      `json:"dropped,omitempty"` // older epochs were dropped
 	Origins []Restore `json:"restores,omitempty"`
-	// Resumed says that the ledger may have gone back in time: it was restored, or a silo that had run before has begun an era.
+	// Resumed is true if the ledger may have gone back in time: it was restored, or a silo that had run before has begun an
+	// epoch.
 	Resumed bool `json:"resumed,omitempty"`
 }
 
-// Era is the entries after a position, up to the next era.
+// Era is a restore epoch: the entries after a position, up to the next epoch.
 type Era struct {
-	// ID is a time with random low bits. It is greater than that of the era before.
+	// ID is a timestamp with random low bits. It is greater than the ID of the previous epoch.
 	ID    uint64 `json:"id"`
 	After uint64 `json:"after"`
 }
 
-// Restore is the founding of a cluster from a backup.
+// Restore records that a cluster was bootstrapped from a backup.
 type Restore struct {
 	From     string    `json:"from"`     // the cluster that was backed up
-	Position uint64    `json:"position"` // of the backup
+	Position uint64    `json:"position"` // the ledger position of the backup
 	At       time.Time `json:"at"`
-	// Cluster is the new one, and View the version of its membership before the first silo joined.
+	// Cluster is the new cluster, and View is the version of its membership before the first silo joined.
 	Cluster string `json:"cluster"`
 	View    uint64 `json:"view"`
-	// Partial says that the backup lacks the variables of some silos.
+	// Partial is true if the backup lacks the variables of some silos.
 	Partial bool `json:"partial,omitempty"`
 }
 
-// Mark names a state of a ledger. Its Era is zero before the first.
+// Mark identifies a state of a ledger. Its Era is zero before the first epoch.
 type Mark struct{ Era, Position uint64 }
 
-// Relation is what a ledger has to do with a Mark.
+// Relation describes how a ledger relates to a Mark.
 type Relation uint8
 
 // The relations.
 const (
-	Same     Relation = iota // it has all that the mark stands for, or the mark is too old to tell
-	WentBack                 // it is of the same cluster, and lacks that
-	Restored                 // it descends from a backup of the mark's cluster
-	Stranger                 // it is of another cluster
+	Same     Relation = iota // the ledger has everything that the mark stands for, or the mark is too old to tell
+	WentBack                 // the ledger belongs to the mark's cluster, but lacks the marked state
+	Restored                 // the ledger descends from a backup of the mark's cluster
+	Stranger                 // the ledger belongs to an unrelated cluster
 )
 
-// Verdict is what Judge finds.
+// Verdict is the result of Judge.
 type Verdict struct {
 	Relation Relation
-	// Position is that of the backup, for Restored. For WentBack it is where the ledger has most likely taken another way.
+	// Position is the position of the backup, for Restored. For WentBack, it is where the ledger most likely diverged.
 	Position uint64
 }
 
 const (
-	maxEras = 1024
-	// randomBits are the low bits of an era's ID. The others count about milliseconds.
+	maxEpochs = 1024
+	// randomBits is the number of random low bits in an epoch's ID. The other bits count approximately milliseconds.
 	randomBits = 20
 )
 
@@ -92,7 +93,7 @@ func Decode(b []byte) (h History, err error) {
 // Restores lists the restores that the cluster descends from, oldest first.
 func (h History) Restores() []Restore { return h.Origins }
 
-// Founding returns the restore that has founded the cluster, or zero.
+// Founding returns the restore from which the cluster was bootstrapped, or the zero value.
 func (h History) Founding() Restore {
 	if len(h.Origins) == 0 {
 		return Restore{}
@@ -100,9 +101,9 @@ func (h History) Founding() Restore {
 	return h.Origins[len(h.Origins)-1]
 }
 
-// Sequence returns the commit.ID.Seq after which the ids of a new client number begin. A ledger that has gone back gives out
-// the same client numbers again. Sequences then begin with the time, in units that are shorter than any call, so that no id
-// repeats.
+// Sequence returns the commit.ID.Seq after which the ids of a new client number begin. A ledger that has gone back in time
+// assigns the same client numbers again. In that case sequences start at the current time, in units that are shorter than any
+// call, so that no id repeats.
 func (h History) Sequence(now time.Time) uint64 {
 	if !h.Resumed {
 		return 0
@@ -110,8 +111,8 @@ func (h History) Sequence(now time.Time) uint64 {
 	return max(uint64(max(now.UnixNano(), 0)), h.Eras[len(h.Eras)-1].ID) / 32
 }
 
-// Suffix returns what ends the ID of a new crossing of an invariant's threshold: the name of the era, if the ledger may have
-// gone back.
+// Suffix returns the suffix for the ID of a new crossing of an invariant's threshold. It contains the id of the epoch if the
+// ledger may have gone back in time, and is otherwise empty.
 func (h History) Suffix() string {
 	if !h.Resumed {
 		return ""
@@ -119,34 +120,34 @@ func (h History) Suffix() string {
 	return "/" + strconv.FormatUint(h.Eras[len(h.Eras)-1].ID, 36)
 }
 
-// Begin returns the history with one more era, which begins after a position.
+// Begin returns the history with one more epoch, which begins after the given position.
 func (h History) Begin(after uint64, now time.Time, random uint64) History {
-	at := uint64(max(now.UnixNano(), 0))>>randomBits + 1
+	timestamp := uint64(max(now.UnixNano(), 0))>>randomBits + 1
 	if len(h.Eras) > 0 {
-		at = max(at, h.Eras[len(h.Eras)-1].ID>>randomBits+1)
+		timestamp = max(timestamp, h.Eras[len(h.Eras)-1].ID>>randomBits+1)
 	}
 
-	h.Eras = append(slices.Clip(h.Eras), Era{at<<randomBits | random%(1<<randomBits), after})
-	if more := len(h.Eras) - maxEras; more > 0 {
-		h.Eras = h.Eras[more:]
+	h.Eras = append(slices.Clip(h.Eras), Era{timestamp<<randomBits | random%(1<<randomBits), after})
+	if excess := len(h.Eras) - maxEpochs; excess > 0 {
+		h.Eras = h.Eras[excess:]
 		h.Dropped = true
 	}
 
 	return h
 }
 
-// Entry returns the log entry that replaces the given version at Key by h. It must be the next entry of the log, and client
-// must be the number that the ledger gives out next. It is one entry, so that nothing stands between an era and the position
-// after which it begins.
+// Entry returns the log entry that replaces the given version at Key with h. It must be the next entry of the log, and client
+// must be the client number that the ledger assigns next. It is a single entry, so that nothing comes between an epoch and the
+// position after which it begins.
 func (h History) Entry(version commit.Attempt, client uint64) []byte {
-	value, _ := json.Marshal(h) // numbers, texts and times
+	value, _ := json.Marshal(h) // cannot fail for numbers, strings and times
 	return commit.EncodeEntry(commit.Register{}, commit.Decision{
 		Attempt: commit.Attempt{ID: commit.ID{Client: client, Seq: 1}, N: 1},
 		Reads:   []commit.Read{{Key: Key, Version: version}}, Writes: []commit.Write{{Key: Key, Value: value}},
 	}, commit.End{Client: client})
 }
 
-// Mark names the state at a position. The history must have been read at that position or later.
+// Mark returns the mark of the state at a position. The history must have been read at that position or later.
 func (h History) Mark(position uint64) Mark {
 	for _, e := range slices.Backward(h.Eras) {
 		if e.After < position {
@@ -157,10 +158,10 @@ func (h History) Mark(position uint64) Mark {
 	return Mark{Position: position}
 }
 
-// Judge compares a mark of a cluster with the ledger of the cluster own, which is at a position. A replica that is behind its
-// leader may be wrong, unless it says Same.
-func (h History) Judge(own string, position uint64, cluster string, m Mark) Verdict {
-	if cluster != own {
+// Judge compares the mark m, which comes from cluster, with the ledger of ownCluster, which is at position. On a replica that is
+// behind its leader, any verdict other than Same may be wrong.
+func (h History) Judge(ownCluster string, position uint64, cluster string, m Mark) Verdict {
+	if cluster != ownCluster {
 		for _, r := range slices.Backward(h.Origins) {
 			if r.From == cluster {
 				return Verdict{Restored, r.Position}
@@ -170,8 +171,8 @@ func (h History) Judge(own string, position uint64, cluster string, m Mark) Verd
 		return Verdict{Relation: Stranger}
 	}
 
-	// The ledger has the mark if it knows the mark's era, and that era reaches the mark's position here. An era ends where
-	// the next begins, and the last at the present position. The zero Verdict is Same.
+	// The ledger has the mark if it knows the mark's epoch, and that epoch reaches the mark's position in this ledger. An epoch
+	// ends where the next one begins, and the last epoch ends at the current position. The zero Verdict is Same.
 	next := slices.IndexFunc(h.Eras, func(e Era) bool { return e.ID > m.Era })
 	if next == 0 && h.Dropped {
 		return Verdict{}

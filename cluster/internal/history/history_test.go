@@ -24,11 +24,11 @@ func TestAMarkIsJudgedByItsEra(t *testing.T) {
 		want    Verdict
 	}{
 		"no mark":                     {"own", Mark{}, Verdict{}},
-		"before all eras":             {"own", History{}.Mark(10), Verdict{}},
-		"lost before all eras":        {"own", History{}.Mark(11), Verdict{WentBack, 10}},
+		"before all epochs":           {"own", History{}.Mark(10), Verdict{}},
+		"lost before all epochs":      {"own", History{}.Mark(11), Verdict{WentBack, 10}},
 		"the last that the copy has":  {"own", copied.Mark(20), Verdict{}},
 		"the first that it lacks":     {"own", copied.Mark(21), Verdict{WentBack, 20}},
-		"an era that it lacks":        {"own", lost.Mark(31), Verdict{WentBack, 20}},
+		"an epoch that it lacks":      {"own", lost.Mark(31), Verdict{WentBack, 20}},
 		"the same position since":     {"own", h.Mark(31), Verdict{}},
 		"now":                         {"own", h.Mark(60), Verdict{}},
 		"ahead":                       {"own", h.Mark(61), Verdict{WentBack, 60}},
@@ -45,11 +45,11 @@ func TestOldErasAreDropped(t *testing.T) {
 	h := History{}.Begin(0, time.Unix(1e9, 0), 0)
 	old := h.Mark(5)
 
-	for i := range uint64(maxEras) {
+	for i := range uint64(maxEpochs) {
 		h = h.Begin(10+i, time.Unix(1e9, 0), i)
 	}
 
-	require.Len(t, h.Eras, maxEras)
+	require.Len(t, h.Eras, maxEpochs)
 	require.Equal(t, Same, h.Judge("own", 5000, "own", old).Relation)
 }
 

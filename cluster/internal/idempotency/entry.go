@@ -13,7 +13,7 @@ import (
 // The ledger never forgets the key of a record. So entries share a fixed number of records, by the first bytes of their names.
 const (
 	recordsKind = "martinelli.idempotency"
-	records     = 1 << 16
+	numRecords  = 1 << 16
 )
 
 func keyOf(record int) commit.StateKey {
@@ -22,7 +22,7 @@ func keyOf(record int) commit.StateKey {
 
 func recordOf(name string) int { return int(name[0])<<8 | int(name[1]) }
 
-// hash returns 16 bytes. All builds must compute it alike.
+// hash returns 16 bytes. All builds must compute the same value.
 func hash(parts ...string) string {
 	b := make([]byte, 0, 256) // on the stack
 	for _, part := range parts {
@@ -40,7 +40,7 @@ type bucket struct {
 	entries []entry `pb:"1"`
 }
 
-// entry is what is known of one key.
+// entry is the stored state of one key.
 type entry struct {
 	// Hashes of the principal with the key, of the principal, and of the request.
 	name    []byte `pb:"1"`
@@ -48,7 +48,8 @@ type entry struct {
 	request []byte `pb:"3"`
 	expires int64  `pb:"4,zigzag"` // in milliseconds since 1970
 
-	// Until there is an answer: the block id that all tries share, and the last try's random number, silo and deadline.
+	// Set until there is an answer: the transaction id that all attempts share (client, seq), and the last attempt's random
+	// number (try), silo and deadline (until).
 	client      uint64 `pb:"5"`
 	seq         uint64 `pb:"6"`
 	try         uint64 `pb:"7"`
@@ -59,10 +60,10 @@ type entry struct {
 	answered bool   `pb:"11"`
 	failed   bool   `pb:"12"`
 	body     []byte `pb:"13"`
-	callee   []byte `pb:"14"` // a hash of what was called: see Erase
+	callee   []byte `pb:"14"` // a hash of the call's target: see Erase
 }
 
-// entryBytes is what an entry counts as, besides its body.
+// entryBytes is the size that is accounted for an entry, in addition to its body.
 const entryBytes = 128
 
 func (e *entry) size() int64 { return entryBytes + int64(len(e.body)) }
@@ -74,28 +75,28 @@ func (b *bucket) find(name string) *entry {
 	return nil
 }
 
-// expire removes the entries whose time is over.
-func (b *bucket) expire() (some bool) {
+// expire removes the entries that have expired, and reports whether there were any.
+func (b *bucket) expire() (removed bool) {
 	now := time.Now().UnixMilli()
 	before := len(b.entries)
 	b.entries = slices.DeleteFunc(b.entries, func(e entry) bool { return max(e.expires, e.until) <= now })
 	return len(b.entries) < before
 }
 
-// bucketBytes bounds a record, so that it fits a message.
-const bucketBytes = 512 << 10
+// maxBucketBytes limits a record, so that it fits into a message.
+const maxBucketBytes = 512 << 10
 
-// fits says whether an owner may add some bytes. A principal can choose keys that share a record, so it may have at most as
-// much as stays free.
-func (b *bucket) fits(owner string, more int64) bool {
-	own, free := more, bucketBytes-more
+// fits reports whether an owner may add extraBytes to the bucket. A principal can choose keys that share a record, so it may use
+// at most as much space as remains free.
+func (b *bucket) fits(owner string, extraBytes int64) bool {
+	ownBytes, free := extraBytes, maxBucketBytes-extraBytes
 	for i := range b.entries {
 		e := &b.entries[i]
 		free -= e.size()
 		if string(e.owner) == owner {
-			own += e.size()
+			ownBytes += e.size()
 		}
 	}
 
-	return own <= free
+	return ownBytes <= free
 }

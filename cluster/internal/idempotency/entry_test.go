@@ -21,8 +21,8 @@ func TestALostAnswerStillSaysWhetherItHasFailed(t *testing.T) {
 	done := Answer{Body: []byte("7")}
 	failed := Answer{true, wire.AppendError(nil, ErrReused, nil)}
 	for range 2 { // it is too large, and then erased
-		done = Answer{true, done.lost("it is gone")}
-		failed = Answer{true, failed.lost("it is gone")}
+		done = Answer{true, done.replacementError("it is gone")}
+		failed = Answer{true, failed.replacementError("it is gone")}
 		require.ErrorIs(t, wire.DecodeError(done.Body, nil), wire.ErrReplyLost)
 		require.NotErrorIs(t, wire.DecodeError(failed.Body, nil), wire.ErrReplyLost)
 	}
@@ -44,12 +44,12 @@ func TestAnswersAreBounded(t *testing.T) {
 
 		return !e.failed
 	}
-	require.False(t, keeps("alice", maxAnswer+1))
+	require.False(t, keeps("alice", maxAnswerBytes+1))
 
 	for range 3 {
-		require.True(t, keeps("alice", maxAnswer))
+		require.True(t, keeps("alice", maxAnswerBytes))
 	}
 
-	require.False(t, keeps("alice", maxAnswer), "one owner takes more than half of a record")
-	require.True(t, keeps("bob", maxAnswer))
+	require.False(t, keeps("alice", maxAnswerBytes), "one owner takes more than half of a record")
+	require.True(t, keeps("bob", maxAnswerBytes))
 }

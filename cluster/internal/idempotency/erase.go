@@ -8,17 +8,17 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Erase replaces the kept answers of some grains by errors. Their keys stay taken, so no request runs again.
-func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
+// Erase replaces the stored answers of the given grains with errors. Their keys stay in use, so no request runs again.
+func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
 	callees := calleesOf(grains)
 	erased := func(record []byte) []byte {
-		b, _ := decodeBucket(record) // A claim reports a record that cannot be read.
+		b, _ := decodeBucket(record) // Store.Claim reports a record that cannot be decoded.
 		for i := range b.entries {
 			if e := &b.entries[i]; len(e.body) > 0 && callees[string(e.callee)] {
-				e.failed, e.body, e.callee = true, Answer{e.failed, e.body}.lost("an administrator has erased its answer"), nil
+				e.failed, e.body, e.callee = true, Answer{e.failed, e.body}.replacementError("an administrator has erased its answer"), nil
 				record = b.append(nil)
 			}
 		}
@@ -33,8 +33,8 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 		}
 	})
 
-	for one := range slices.Chunk(keys, 1) {
-		if err := d.Change(ctx, one, func(values [][]byte) error {
+	for batch := range slices.Chunk(keys, 1) {
+		if err := d.Change(ctx, batch, func(values [][]byte) error {
 			values[0] = erased(values[0])
 			return nil
 		}); err != nil {
@@ -45,13 +45,13 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 	return nil
 }
 
-// Keeps says whether a replica has an answer of one of some grains, or a try that may still store one.
+// Keeps reports whether a replica has an answer from one of the given grains, or an attempt that may still store one.
 func Keeps(l *commit.Ledger, grains []wire.ID) (keeps bool) {
 	callees := calleesOf(grains)
 	now := time.Now().UnixMilli()
 	l.Records(func(w commit.Write) {
 		if !keeps && w.Key.Grain.Kind() == recordsKind {
-			b, _ := decodeBucket(w.Value) // A claim reports a record that cannot be read.
+			b, _ := decodeBucket(w.Value) // Store.Claim reports a record that cannot be decoded.
 			keeps = slices.ContainsFunc(b.entries, func(e entry) bool { return callees[string(e.callee)] && (len(e.body) > 0 || now < e.until) })
 		}
 	})

@@ -13,101 +13,101 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	"github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file counts the bytes that each principal's keys take, for quotas, and removes expired keys every few minutes. The
-// ledger reports each write (written), and lock takes those into the counts before any use. claim.go claims the keys.
+// This file counts the bytes that each principal's keys use, for quotas, and removes expired keys every few minutes. The ledger
+// reports each write (onWrites), and lockAndRefresh applies those writes to the counts before any use. claim.go claims the keys.
 
 const (
-	// Expired entries leave the ledger after one to two times sweepEvery.
-	sweepEvery = 5 * time.Minute
-	// One entry of the ledger sweeps so many records, or about so many bytes.
-	sweptRecords, sweptBytes = 64, 128 << 10
+	// Expired entries are removed from the ledger after one to two times sweepInterval.
+	sweepInterval = 5 * time.Minute
+	// One ledger entry sweeps at most this many records, or about this many bytes.
+	sweepBatchRecords, sweepBatchBytes = 64, 128 << 10
 )
 
-// Store is a silo's way to the keys. Its methods may be called from any goroutine.
+// Store gives a silo access to the idempotency keys. Its methods may be called from any goroutine.
 type Store struct {
-	ledger   host.Directory
-	views    *view.Holder
-	life     context.Context
-	end      context.CancelFunc
-	starting sync.Once
-	running  sync.WaitGroup
-	sweeping wire.Failing
+	ledger        txnhost.Directory
+	views         *view.Holder
+	life          context.Context
+	cancel        context.CancelFunc
+	startOnce     sync.Once
+	running       sync.WaitGroup
+	sweepFailures wire.Failing
 
-	newsMu   sync.Mutex       // the ledger takes it while it is locked
-	news     map[int]struct{} // the records that were written since the last lock
-	restored bool             // all records must be read again: at the start, and after a snapshot
+	dirtyMu   sync.Mutex       // the ledger takes dirtyMu while it holds its own lock
+	dirty     map[int]struct{} // the records that were written since the last lockAndRefresh
+	reloadAll bool             // all records must be read again: at the start, and after a snapshot
 
-	mu     sync.Mutex
-	values map[int][]byte   // of the records that have entries
-	owned  map[string]int64 // bytes, by owner
-	bytes  int64
+	mu           sync.Mutex
+	values       map[int][]byte   // the values of the records that have entries
+	bytesByOwner map[string]int64 // the size of each owner's entries
+	totalBytes   int64
 }
 
 // New returns a store that does nothing until Start.
-func New(ledger host.Directory, views *view.Holder) *Store {
-	s := &Store{ledger: ledger, views: views, news: map[int]struct{}{}, values: map[int][]byte{}, owned: map[string]int64{}}
-	s.life, s.end = context.WithCancel(context.Background())
+func New(ledger txnhost.Directory, views *view.Holder) *Store {
+	s := &Store{ledger: ledger, views: views, dirty: map[int]struct{}{}, values: map[int][]byte{}, bytesByOwner: map[string]int64{}}
+	s.life, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
 // Start begins to count and to sweep the entries. Further calls do nothing.
 func (s *Store) Start() {
-	s.starting.Do(func() {
-		unwatch := s.ledger.Ledger.WatchWrites(s.written)
-		s.written(nil)
+	s.startOnce.Do(func() {
+		unwatch := s.ledger.Ledger.WatchWrites(s.onWrites)
+		s.onWrites(nil)
 
 		s.running.Go(func() {
 			defer unwatch()
-			for backoff.Sleep(s.life, sweepEvery+rand.N(sweepEvery)) { // Silos sweep at different times.
+			for backoff.Sleep(s.life, sweepInterval+rand.N(sweepInterval)) { // Silos sweep at different times.
 				s.views.Lull.Await(s.life.Done())
-				s.sweeping.NoteFor(s.sweep(), 3*sweepEvery)
+				s.sweepFailures.NoteFor(s.sweep(), 3*sweepInterval)
 			}
 		})
 	})
 }
 
-// Context ends at Close.
+// Context returns a context that is cancelled by Close.
 func (s *Store) Context() context.Context { return s.life }
 
 // Close ends the sweeps.
 func (s *Store) Close() {
-	s.starting.Do(func() {})
-	s.end()
+	s.startOnce.Do(func() {})
+	s.cancel()
 	s.running.Wait()
 }
 
-// written is called by the ledger, with nil after a snapshot.
-func (s *Store) written(writes []commit.Write) {
-	s.newsMu.Lock()
-	defer s.newsMu.Unlock()
+// onWrites is called by the ledger, with nil after a snapshot.
+func (s *Store) onWrites(writes []commit.Write) {
+	s.dirtyMu.Lock()
+	defer s.dirtyMu.Unlock()
 
-	s.restored = s.restored || writes == nil
+	s.reloadAll = s.reloadAll || writes == nil
 	for i := range writes {
 		if key := &writes[i].Key; key.State == wire.PlaceState && key.Grain.Kind() == recordsKind {
-			n, _ := strconv.Atoi(key.Grain.Key()) // Only keyOf makes them.
-			s.news[n] = struct{}{}
+			n, _ := strconv.Atoi(key.Grain.Key()) // Only keyOf creates such keys.
+			s.dirty[n] = struct{}{}
 		}
 	}
 }
 
-// lock locks mu, and takes in what the ledger has applied.
-func (s *Store) lock() {
+// lockAndRefresh locks mu, and updates the counts with the writes that the ledger has applied.
+func (s *Store) lockAndRefresh() {
 	s.mu.Lock()
-	s.newsMu.Lock()
-	news := s.news
-	restored := s.restored
-	s.news = map[int]struct{}{}
-	s.restored = false
-	s.newsMu.Unlock()
+	s.dirtyMu.Lock()
+	dirty := s.dirty
+	reloadAll := s.reloadAll
+	s.dirty = map[int]struct{}{}
+	s.reloadAll = false
+	s.dirtyMu.Unlock()
 
-	for n := 0; restored && n < records; n++ {
+	for n := 0; reloadAll && n < numRecords; n++ {
 		s.load(n)
 	}
 
-	for n := range news {
+	for n := range dirty {
 		s.load(n)
 	}
 }
@@ -124,27 +124,27 @@ func (s *Store) load(record int) {
 }
 
 func (s *Store) count(value []byte, sign int64) {
-	b, _ := decodeBucket(value) // A claim reports a record that cannot be read.
+	b, _ := decodeBucket(value) // Store.Claim reports a record that cannot be decoded.
 	for i := range b.entries {
 		owner, size := string(b.entries[i].owner), sign*b.entries[i].size()
-		s.bytes += size
-		s.owned[owner] += size
+		s.totalBytes += size
+		s.bytesByOwner[owner] += size
 
-		if s.owned[owner] == 0 {
-			delete(s.owned, owner)
+		if s.bytesByOwner[owner] == 0 {
+			delete(s.bytesByOwner, owner)
 		}
 	}
 }
 
-func (s *Store) usage(owner string) (own, all int64) {
-	s.lock()
+func (s *Store) usage(owner string) (ownBytes, totalBytes int64) {
+	s.lockAndRefresh()
 	defer s.mu.Unlock()
-	return s.owned[owner], s.bytes
+	return s.bytesByOwner[owner], s.totalBytes
 }
 
 // sweep removes the entries that have expired.
 func (s *Store) sweep() error {
-	s.lock()
+	s.lockAndRefresh()
 	values := maps.Clone(s.values)
 	s.mu.Unlock()
 
@@ -156,7 +156,7 @@ func (s *Store) sweep() error {
 			size = size + len(value)
 		}
 
-		if len(due) == sweptRecords || size > sweptBytes {
+		if len(due) == sweepBatchRecords || size > sweepBatchBytes {
 			if err := s.expire(due); err != nil {
 				return err
 			}
@@ -185,11 +185,11 @@ func (s *Store) expire(keys []commit.StateKey) error {
 
 // Examine reports the size of the entries, and sweeps that fail.
 func (s *Store) Examine(f *wire.Findings) {
-	s.sweeping.Report(f, wire.Trouble{
+	s.sweepFailures.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "idempotency keys", What: "expired keys cannot be removed", Next: "Check that a majority of the silos is up",
 	})
 
-	if _, all := s.usage(""); all > 0 {
-		f.Figure("martinelli_api_idempotency_bytes", "Size of the cluster's idempotency keys and their answers.", float64(all))
+	if _, totalBytes := s.usage(""); totalBytes > 0 {
+		f.Figure("martinelli_api_idempotency_bytes", "Size of the cluster's idempotency keys and their answers.", float64(totalBytes))
 	}
 }

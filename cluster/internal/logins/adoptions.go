@@ -7,16 +7,19 @@ import (
 	"sync"
 )
 
-// A first login may store its principal and its claims long after it has got the offer. If the principal is erased meanwhile,
-// they must not reach a file that the erasure has already replaced. So an erasure waits for those logins.
+// A first login adopts the principal that the Directory offers it, and may store that principal and its claims long after it
+// received the offer. If the principal is erased meanwhile, they must not be written to a file that the erasure has already
+// replaced. So an erasure waits for those logins.
 
-// adoptions has a channel for each first login of this silo that has got its offer. It is closed when the login ends.
+// adoptions has a channel for each first login on this silo that has received its offer. The channel is closed when the login
+// ends.
 type adoptions struct {
 	mu      sync.Mutex
 	running map[chan struct{}]bool
 }
 
-// BeginAdoption makes AwaitAdoptions wait until end is called. Check afterwards that the offered principal is not erased.
+// BeginAdoption registers a first login, so that AwaitAdoptions waits until end is called. The caller must check afterwards that
+// the offered principal is not erased.
 func (d *Directory) BeginAdoption() (end func()) {
 	a := &d.adoptions
 	ended := make(chan struct{})

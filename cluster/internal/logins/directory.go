@@ -17,22 +17,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The names of the kinds of package login. State 1 of a subject is its principal.
+// The names of the grain kinds of package login. State 1 of a subject is its principal.
 const (
 	SubjectKind = "login.Subject"
 	UserKind    = "login.User"
 )
 
-// A principal is Prefix, and so many characters of base 32 in lower case.
+// A principal consists of Prefix, followed by Length characters of lower-case base32.
 const Prefix, Length = "user:", 26
 
-// IsPrincipal says whether a name has the form of those that package login makes.
+// IsPrincipal reports whether name has the form of the principals that package login creates.
 func IsPrincipal(name string) bool {
 	rest, ok := strings.CutPrefix(name, Prefix)
 	return ok && len(rest) == Length && strings.Trim(rest, "abcdefghijklmnopqrstuvwxyz234567") == ""
 }
 
-// Region is what a Directory needs of its silo's *regions.Regions, which describes the methods.
+// Region is the part of its silo's *regions.Regions that a Directory needs. That type documents the methods.
 type Region interface {
 	Uses(kind string) bool
 	Has(kind string) bool
@@ -44,15 +44,16 @@ type Region interface {
 
 // Directory gives a person the same principal in all linked regions. It is stored in the global family builtin.Logins.
 //
-// Each person has a sequence of derived principals. The first is an HMAC of the subject, and each further one an HMAC of the one
-// before. An erasure deletes the variable that has the principal as its key. A deletion is permanent, wins over concurrent
-// writes, and leaves only a hash. So the person's current principal is the first whose variable is not deleted, and a first login
-// needs no global write.
+// Each person has a sequence of derived principals. The first is an HMAC of the subject, and each further principal is an HMAC of
+// the previous one. An erasure deletes the variable that has the principal as its key. A deletion is permanent, wins over
+// concurrent writes, and leaves only a hash. So the person's current principal is the first one whose variable is not deleted,
+// and a first login needs no global write.
 //
-// A principal that was made in another way is published as an alias of the current derived one, and is offered in its place. A
-// region never replaces a principal that it has given out, so a person who had one in each of two regions keeps both.
+// A principal that was created in another way is published as an alias of the current derived principal, and is offered in its
+// place. A region never replaces a principal that it has issued, so a person who had a different principal in each of two regions
+// keeps both.
 //
-// The key of the HMAC is made from the regions' secret, so regions agree on it even before their first contact. It is then
+// The key of the HMAC is derived from the regions' secret, so regions agree on it even before their first contact. It is then
 // stored, and does not change with the secret.
 type Directory struct {
 	Region    Region
@@ -60,9 +61,10 @@ type Directory struct {
 	Secrets   []string
 	IsDeleted func(wire.ID) bool
 	Delete    func(context.Context, wire.ID) error
-	// IsTagDeleted is IsDeleted for the hash of a variable, a commit.Tag.
+	// IsTagDeleted is like IsDeleted, for the hash of a variable (a commit.Tag).
 	IsTagDeleted func(kind string, tag [16]byte) bool
-	// IsCurrent waits a moment until a variable shows all that this silo's ledger has applied, and says whether it does.
+	// IsCurrent waits briefly until a variable reflects everything that this silo's ledger has applied, and reports whether it
+	// does.
 	IsCurrent func(context.Context, wire.ID) bool
 	// AskRegions makes an erasure due in all regions.
 	AskRegions func(context.Context) error
@@ -71,23 +73,23 @@ type Directory struct {
 	adoptions adoptions
 }
 
-// Each element of a variable begins with one of these.
+// Each element of a variable begins with one of these tags.
 const (
-	// The variable with the empty key has these two.
-	keyTag       = "key "       // then a key of the HMAC; the least one counts
-	publishedTag = "published " // then a region, one of its ledgers, and the number of its last ledger
-	// The variable of a derived principal has these two.
-	aliasTag = "alias " // then a principal of the person; the derived one is listed only beside another
-	afterTag = "after " // then the time of the erasure of the previous principal, in seconds since 1970
-	// The variable of an alias has this one.
+	// The variable with the empty key uses these two tags.
+	keyTag       = "key "       // followed by an HMAC key; the smallest key wins
+	publishedTag = "published " // followed by a region, one of its ledgers, and the number of its last ledger
+	// The variable of a derived principal uses these two tags.
+	aliasTag           = "alias " // followed by a principal of the person; the derived principal is listed only if another one is
+	previousErasureTag = "after " // followed by the time at which the previous principal was erased, in seconds since 1970
+	// The variable of an alias uses this tag, followed by the derived principal.
 	derivedTag = "derived "
 )
 
 // entry is the elements of one variable, sorted.
 type entry []string
 
-// all returns what follows a tag.
-func (e entry) all(tag string) (values []string) {
+// valuesOf returns the rest of each element that begins with tag.
+func (e entry) valuesOf(tag string) (values []string) {
 	for _, element := range e {
 		if value, ok := strings.CutPrefix(element, tag); ok {
 			values = append(values, value)
@@ -97,9 +99,9 @@ func (e entry) all(tag string) (values []string) {
 	return values
 }
 
-// after returns the latest time of an erasure, or 0.
-func (e entry) after() (latest int64) {
-	for _, text := range e.all(afterTag) {
+// previousErasure returns the latest time at which the previous principal was erased, or 0.
+func (e entry) previousErasure() (latest int64) {
+	for _, text := range e.valuesOf(previousErasureTag) {
 		at, _ := strconv.ParseInt(text, 10, 64) // only this file writes it
 		latest = max(latest, at)
 	}
@@ -115,7 +117,7 @@ func (d *Directory) read(ctx context.Context, principal string) (entry, error) {
 	return builtin.Read(ctx, d.Place, idOf(principal))
 }
 
-// add does nothing to a deleted variable.
+// add adds an element to the variable of a principal, and removes the elements in remove. It does nothing to a deleted variable.
 func (d *Directory) add(ctx context.Context, principal, element string, remove ...string) error {
 	if err := d.Region.MayShare(builtin.Logins); err != nil {
 		return err
@@ -127,23 +129,24 @@ func (d *Directory) add(ctx context.Context, principal, element string, remove .
 	return nil
 }
 
-// InUse says whether first logins get their principals from the directory. d may be nil.
+// InUse reports whether first logins get their principals from the directory. d may be nil.
 func (d *Directory) InUse() bool { return d != nil && d.Region.Uses(builtin.Logins) }
 
-// IsErased says whether this silo knows that any region has erased a principal. It does not wait. d may be nil.
+// IsErased reports whether this silo knows that any region has erased a principal. It does not wait. d may be nil.
 func (d *Directory) IsErased(principal string) bool {
-	// An administrator can drop the whole family after a rollback. That deletes its variables, and must erase nobody.
+	// An administrator can drop the whole family after a rollback. That deletes its variables, but must not count as erasing any
+	// principal.
 	return d != nil && d.IsDeleted(idOf(principal)) && d.Region.Has(builtin.Logins)
 }
 
-// Shared is what the regions share about all logins, as of one moment.
+// Shared is a snapshot of what the regions share about all logins.
 type Shared struct {
 	*Directory
 	header entry
 	key    string // empty if there is neither a stored key nor a secret
 }
 
-// Open reads what the regions share. It waits while global variables do.
+// Open reads what the regions share. It waits for as long as global variables have to wait.
 func (d *Directory) Open(ctx context.Context) (s Shared, err error) {
 	if err := d.Region.AwaitGlobal(ctx); err != nil {
 		return s, err
@@ -151,7 +154,7 @@ func (d *Directory) Open(ctx context.Context) (s Shared, err error) {
 
 	s.Directory = d
 	s.header, err = d.read(ctx, "")
-	if keys := s.header.all(keyTag); len(keys) > 0 {
+	if keys := s.header.valuesOf(keyTag); len(keys) > 0 {
 		s.key = keys[0]
 	} else if len(d.Secrets) > 0 {
 		s.key = hex.EncodeToString(sign(slices.Min(d.Secrets), builtin.Logins))
@@ -166,31 +169,32 @@ func sign(key, text string) []byte {
 	return mac.Sum(nil)
 }
 
-// next returns the derived principal that follows another, or the first one of a subject.
-func (s Shared) next(previous string) string {
+// nextDerived returns the derived principal that follows previous, or the first derived principal if previous is a subject.
+func (s Shared) nextDerived(previous string) string {
 	return Prefix + strings.ToLower(base32.StdEncoding.EncodeToString(sign(s.key, previous))[:Length])
 }
 
-// current returns the derived principal of a subject, and its variable.
+// current returns the current derived principal of a subject, and the elements of its variable.
 func (s Shared) current(ctx context.Context, subject string) (string, entry, error) {
-	for derived := s.next(subject); ; derived = s.next(derived) {
+	for derived := s.nextDerived(subject); ; derived = s.nextDerived(derived) {
 		if e, err := s.read(ctx, derived); err != nil || !s.IsErased(derived) {
 			return derived, e, err
 		}
 	}
 }
 
-// aliases returns those of an entry that are not erased.
-func (s Shared) aliases(e entry) []string { return slices.DeleteFunc(e.all(aliasTag), s.IsErased) }
+// aliases returns the aliases in an entry that are not erased.
+func (s Shared) aliases(e entry) []string { return slices.DeleteFunc(e.valuesOf(aliasTag), s.IsErased) }
 
 var errErasureArriving = fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
 
 // Offer returns the principal for a subject that has none in this region, and the time of the person's last erasure or 0. The
 // principal is empty if the silo has no key.
 //
-// It reads at Majority. A silo learns of a deletion before its variables show the writes that came just before it, so a plain
-// read could lack the time of the erasure. It could also lack an alias whose region has already reported it as published.
-func (s Shared) Offer(ctx context.Context, subject string) (principal string, erased int64, _ error) {
+// It reads at the level Majority. A silo learns of a deletion before its variables reflect the writes that came just before it,
+// so a plain read could lack the time of the erasure. It could also lack an alias whose region has already reported it as
+// published.
+func (s Shared) Offer(ctx context.Context, subject string) (principal string, erasedAt int64, _ error) {
 	if s.key == "" {
 		return "", 0, nil
 	}
@@ -198,23 +202,25 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	principal, e, err := s.current(ctx, subject)
 
-	// A deletion can arrive before the time of its erasure: a state transfer has its own order, and a log replaces the earlier
-	// changes of a deleted variable by the deletion. Even within one entry of the ledger, deletions take effect first.
-	if err == nil && principal != s.next(subject) && e.after() == 0 {
+	// A deletion can arrive before the element with the time of its erasure: a state transfer has its own order, and a log
+	// replaces the earlier changes of a deleted variable with the deletion. Even within one entry of the ledger, deletions take
+	// effect first.
+	if err == nil && principal != s.nextDerived(subject) && e.previousErasure() == 0 {
 		if !s.Region.IsCaughtUp() || !s.IsCurrent(ctx, idOf(principal)) {
 			return "", 0, errErasureArriving
 		}
 		principal, e, err = s.current(ctx, subject) // the transfer may have ended just now
 	}
 
-	if others := slices.DeleteFunc(s.aliases(e), func(one string) bool { return one == principal }); len(others) > 0 {
+	if others := slices.DeleteFunc(s.aliases(e), func(alias string) bool { return alias == principal }); len(others) > 0 {
 		principal = others[0]
 	}
 
-	return principal, e.after(), err
+	return principal, e.previousErasure(), err
 }
 
-// Publish makes the principal that a subject has in this region known to the others. It returns the person's other principals.
+// Publish makes the principal that a subject has in this region known to the other regions. It returns the person's other
+// principals.
 func (s Shared) Publish(ctx context.Context, subject, principal string) (others []string, _ error) {
 	derived, e, err := s.current(ctx, subject)
 	aliases := s.aliases(e)
@@ -222,15 +228,16 @@ func (s Shared) Publish(ctx context.Context, subject, principal string) (others 
 		return nil, err
 	}
 	if slices.Contains(aliases, principal) {
-		return slices.DeleteFunc(aliases, func(one string) bool { return one == principal }), nil
+		return slices.DeleteFunc(aliases, func(alias string) bool { return alias == principal }), nil
 	}
 
-	// The way back comes first, so that an erasure finds each alias that is offered.
+	// Write the reference from the alias back to the derived principal first, so that an erasure finds each alias that is
+	// offered.
 	if principal != derived {
-		var own entry
-		own, err = s.read(ctx, principal)
+		var aliasEntry entry
+		aliasEntry, err = s.read(ctx, principal)
 		if err == nil {
-			stale := slices.DeleteFunc(own, func(element string) bool {
+			stale := slices.DeleteFunc(aliasEntry, func(element string) bool {
 				return !strings.HasPrefix(element, derivedTag) || element == derivedTag+derived
 			})
 			err = s.add(ctx, principal, derivedTag+derived, stale...)
@@ -247,7 +254,7 @@ func (s Shared) Publish(ctx context.Context, subject, principal string) (others 
 // derivedOf returns the derived principal of which a principal is an alias, or else the principal itself.
 func (s Shared) derivedOf(ctx context.Context, principal string) (string, error) {
 	e, err := s.read(ctx, principal)
-	if derived := e.all(derivedTag); len(derived) > 0 {
+	if derived := e.valuesOf(derivedTag); len(derived) > 0 {
 		return derived[0], err
 	}
 	return principal, err
@@ -264,8 +271,8 @@ func (s Shared) Aliases(ctx context.Context, principal string) ([]string, error)
 	return s.aliases(e), err
 }
 
-// HasEnded says whether a principal is erased, or is an alias of an erased one. The latter was published concurrently with the
-// erasure, and is erased now if the variables can be written.
+// HasEnded reports whether a principal is erased, or is an alias of an erased principal. Such an alias was published concurrently
+// with the erasure, and HasEnded erases it now if the variables can be written.
 func (s Shared) HasEnded(ctx context.Context, principal string) (bool, error) {
 	derived, err := s.derivedOf(ctx, principal)
 	if err != nil || !s.IsErased(derived) {
@@ -279,12 +286,12 @@ func (s Shared) HasEnded(ctx context.Context, principal string) (bool, error) {
 	return true, err
 }
 
-// Erase ends a principal in all regions, and the logins that the person has made up to a time. It returns the time that counts,
-// which is an earlier one if the erasure is repeated.
+// Erase erases a principal in all regions, and invalidates the logins that the person has made up to now. It returns the
+// effective time of the erasure, which is an earlier time if the erasure is repeated.
 func (s Shared) Erase(ctx context.Context, principal string, now int64) (at int64, _ error) {
 	derived, err := s.derivedOf(ctx, principal)
 	if err == nil && !s.IsErased(derived) {
-		err = s.add(ctx, s.next(derived), afterTag+strconv.FormatInt(now, 10))
+		err = s.add(ctx, s.nextDerived(derived), previousErasureTag+strconv.FormatInt(now, 10))
 		if err == nil {
 			err = s.Delete(ctx, idOf(derived))
 		}
@@ -298,12 +305,12 @@ func (s Shared) Erase(ctx context.Context, principal string, now int64) (at int6
 		return 0, err
 	}
 
-	e, err := s.read(ctx, s.next(derived))
-	return e.after(), err
+	e, err := s.read(ctx, s.nextDerived(derived))
+	return e.previousErasure(), err
 }
 
-// HasKey says whether any region has stored the key, and therefore has logins.
-func (s Shared) HasKey() bool { return len(s.header.all(keyTag)) > 0 }
+// HasKey reports whether any region has stored the key, and therefore has logins.
+func (s Shared) HasKey() bool { return len(s.header.valuesOf(keyTag)) > 0 }
 
 // StoreKey stores the key, if the silo has one.
 func (s Shared) StoreKey(ctx context.Context) error {
@@ -313,10 +320,11 @@ func (s Shared) StoreKey(ctx context.Context) error {
 	return s.add(ctx, "", keyTag+s.key)
 }
 
-// Version changes with the key, and whenever a region has published the principals of a ledger for the first time.
+// Version returns a string that changes with the key, and whenever a region has published the principals of a ledger for the
+// first time.
 func (s Shared) Version() string { return strings.Join(s.header, "\n") }
 
-// NotePublished notes that the principals in one of the ledgers 0 to last of a region are published.
+// NotePublished records that a region has published the principals in one of its ledgers, which are numbered from 0 to last.
 func (s Shared) NotePublished(ctx context.Context, region string, ledger, last int) error {
 	if element := publishedMark(region, ledger, last); !slices.Contains(s.header, element) {
 		return s.add(ctx, "", element)
@@ -328,9 +336,9 @@ func publishedMark(region string, ledger, last int) string {
 	return fmt.Sprintf("%s%s %d %d", publishedTag, region, ledger, last)
 }
 
-// HasPublished says whether a region has published the principals in all its ledgers.
+// HasPublished reports whether a region has published the principals in all its ledgers.
 func (s Shared) HasPublished(region string) bool {
-	return slices.ContainsFunc(s.header.all(publishedTag+region+" 0 "), func(text string) bool {
+	return slices.ContainsFunc(s.header.valuesOf(publishedTag+region+" 0 "), func(text string) bool {
 		last, _ := strconv.Atoi(text) // only this file writes it
 		for ledger := range last + 1 {
 			if !slices.Contains(s.header, publishedMark(region, ledger, last)) {

@@ -52,12 +52,12 @@ func (l lagging) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 func TestAnOfferHasTheTimeOfAnErasureThatHasJustArrived(t *testing.T) {
 	t.Parallel()
 	s := Shared{Directory: &Directory{Region: keeping{has: true}}, key: "key"}
-	erased := s.next("ada")
+	erased := s.nextDerived("ada")
 	s.IsDeleted = func(id wire.ID) bool { return id == idOf(erased) }
-	s.Place = wire.NewPlace(lagging{wire.Of(wire.AtPlace{}), idOf(s.next(erased)), afterTag + "17"})
+	s.Place = wire.NewPlace(lagging{wire.Of(wire.AtPlace{}), idOf(s.nextDerived(erased)), previousErasureTag + "17"})
 	principal, at, err := s.Offer(t.Context(), "ada")
 	require.NoError(t, err)
-	require.Equal(t, s.next(erased), principal)
+	require.Equal(t, s.nextDerived(erased), principal)
 	require.EqualValues(t, 17, at)
 
 	s.Place = wire.NewPlace(lagging{Engine: wire.Of(wire.AtPlace{})}) // Only the deletion has arrived.

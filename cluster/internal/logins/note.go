@@ -1,6 +1,6 @@
-// Package logins connects the function who of an application with its silo. A [Note] takes claims from that function to the
-// silo, although the function returns only a principal. A [Registry] lets the silo reach package cluster/login, which it must not
-// import.
+// Package logins connects an application's authentication function, which is called who, with its silo. A [Note] carries claims
+// from that function to the silo, although the function returns only a principal. A [Registry] lets the silo reach package
+// cluster/login, which it must not import.
 package logins
 
 import (
@@ -11,32 +11,34 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Note is what the function who tells the silo beside its results.
+// Note is what the authentication function passes to the silo in addition to its results.
 type Note struct {
-	// Principal is whom Claims describes. The note counts only if who returns this principal.
+	// Principal is the principal that Claims describes. The note applies only if the authentication function returns this
+	// principal.
 	Principal string
 	Claims    *wire.Claims
-	// Whole says that Principal is stored and shown as it is, so no prefix may be added.
+	// Whole is true if Principal is stored and shown as it is, so no prefix may be added.
 	Whole bool
 }
 
 type noteKey struct{}
 
-// Expect returns the context of a request that who is asked about, and the note that who may fill.
+// Expect returns the context for a request that is passed to the authentication function, and the note that the function may
+// fill.
 func Expect(ctx context.Context) (context.Context, *Note) {
 	n := new(Note)
 	return context.WithValue(ctx, noteKey{}, n), n
 }
 
-// Tell fills the note of ctx. There is none if the application has called who itself.
+// Tell fills the note in ctx. There is no note if the application has called the authentication function itself.
 func Tell(ctx context.Context, n Note) {
 	if expected, ok := ctx.Value(noteKey{}).(*Note); ok {
 		*expected = n
 	}
 }
 
-// Checked returns a copy of claims with sorted roles. The error says that they are too large. To leave a role out would be no
-// cure: a rule may refuse those who have it.
+// Checked returns a copy of the claims with sorted roles, or an error if they are too large. Dropping a role instead would not be
+// safe, because a rule may refuse the users who have that role.
 func Checked(c wire.Claims) (*wire.Claims, error) {
 	c.Roles = slices.Compact(slices.Sorted(slices.Values(c.Roles)))
 	size := len(c.Name) + len(c.Email)

@@ -12,20 +12,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file delays a first login while another region is publishing its principals, because the person may have one there. A
-// region that has stopped writing delays nobody: it may be cut off for long, or be new and still catching up.
+// This file delays a first login while another region is publishing its principals, because the person may already have a
+// principal there. A region that has stopped writing delays no login, because it may be partitioned for a long time, or be new
+// and still catching up.
 
-// activeFor is how long a region counts as active after its first answer, and after each of its writes.
-const activeFor = 10 * time.Second
+// activeDuration is how long a region counts as active after its first response, and after each of its writes.
+const activeDuration = 10 * time.Second
 
-// activity has what this silo has last seen of the other regions, by name.
+// activity holds the write counts that this silo last saw for the other regions, and when they changed, by region name.
 type activity struct {
 	mu      sync.Mutex
 	writes  map[string]uint64
 	changed map[string]time.Time
 }
 
-// NoteActivity returns the active regions. Call it once a second, so that a change is noticed when it happens.
+// NoteActivity samples the activity of the other regions, and returns the active ones. Call it once a second, so that a change is
+// noticed when it happens.
 func (d *Directory) NoteActivity() (active []string) {
 	a := &d.activity
 	a.mu.Lock()
@@ -38,7 +40,7 @@ func (d *Directory) NoteActivity() (active []string) {
 		if last, known := a.writes[region]; !known || last != count {
 			changed[region] = time.Now()
 		}
-		if time.Since(changed[region]) < activeFor {
+		if time.Since(changed[region]) < activeDuration {
 			active = append(active, region)
 		}
 	}
@@ -50,17 +52,17 @@ func (d *Directory) NoteActivity() (active []string) {
 	return active
 }
 
-// AwaitOffer is Open and Offer for a first login. It waits while the person's principal may still arrive.
-func (d *Directory) AwaitOffer(ctx context.Context, subject string) (s Shared, principal string, erased int64, err error) {
+// AwaitOffer calls Open and Offer for a first login. It waits while the person's principal may still arrive from another region.
+func (d *Directory) AwaitOffer(ctx context.Context, subject string) (s Shared, principal string, erasedAt int64, err error) {
 	for {
 		s, err = d.Open(ctx)
 		if err == nil {
-			principal, erased, err = s.Offer(ctx, subject)
+			principal, erasedAt, err = s.Offer(ctx, subject)
 		}
 
 		publishing := slices.DeleteFunc(d.NoteActivity(), s.HasPublished)
-		if err != nil || len(publishing) == 0 || principal != s.next(subject) { // Any other offer is an alias, or follows an erasure.
-			return s, principal, erased, err
+		if err != nil || len(publishing) == 0 || principal != s.nextDerived(subject) { // Any other offer is an alias, or follows an erasure.
+			return s, principal, erasedAt, err
 		}
 		if !backoff.Sleep(ctx, 200*time.Millisecond) {
 			return s, "", 0, fmt.Errorf("first logins wait until region %s has shared its principals. If this lasts, see siloctl status there: %w",

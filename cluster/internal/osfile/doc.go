@@ -1,7 +1,7 @@
-// Package osfile has what operating systems do differently with files: locks, and syncs of directories. It imports little,
-// so that every change is compiled for Windows.
+// Package osfile wraps the file operations that differ between operating systems: locks, and syncing directories. It has few
+// imports, so that every change can be compiled for Windows.
 //
-// On Linux it can also prove that a process has died: see [DiedHolding]. Only a free lock in /dev/shm is such a proof.
-// The lock of a directory is free in each copy of it, network file systems lose locks, and a refused connection may come
-// from a firewall.
+// On Linux it can also prove that a process has died: see [DiedHolding]. Only a released lock in /dev/shm is such a proof. A lock
+// in a directory appears free in every copy of that directory, network file systems lose locks, and a refused connection may be
+// caused by a firewall.
 package osfile

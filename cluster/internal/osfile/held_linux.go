@@ -10,11 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A process holds a name by a lock on a file in the kernel's memory. The kernel frees that lock when all threads of the process
-// have ended, and not while it is paused. The holder writes a stamp once it has the lock, and erases it before it lets go.
-// So a free lock on a stamped file proves that its holder has died. The stamp names the file itself, and fits no copy.
+// A process holds a name by locking a file in the kernel's memory (tmpfs). The kernel releases that lock when all threads of the
+// process have ended, but not while the process is paused. The holder writes a stamp into the file once it has the lock, and
+// erases the stamp before it releases the lock. So a free lock on a stamped file proves that its holder has died. The stamp
+// identifies the file itself, and is not valid for a copy.
 //
-// The descriptor is no os.File, which the garbage collector may close.
+// The descriptor is not wrapped in an os.File, because the garbage collector might close that.
 
 const heldPrefix = "/dev/shm/martinelli-"
 
@@ -23,7 +24,8 @@ var keepsHolds atomic.Bool
 // KeepHolds makes this process hold each name until it ends, even if it is released.
 func KeepHolds() { keepsHolds.Store(true) }
 
-// Hold holds a name until release is called, once, or until the process ends. Nobody may have held the name before.
+// Hold holds a name until release is called or the process ends. release must be called at most once. The name must never have
+// been held before.
 func Hold(name string) (release func(), err error) {
 	path := heldPrefix + name
 	fd, err := unix.Open(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
@@ -37,7 +39,7 @@ func Hold(name string) (release func(), err error) {
 		}
 
 		_ = unix.Unlink(path)
-		if unix.Ftruncate(fd, 0) == nil { // or else the lock stays: somebody may have opened the file already
+		if unix.Ftruncate(fd, 0) == nil { // otherwise keep the lock, because another process may already have opened the stamped file
 			_ = unix.Close(fd)
 		}
 	}
@@ -55,8 +57,8 @@ func Hold(name string) (release func(), err error) {
 	return release, nil
 }
 
-// DiedHolding says that a process of this machine and account has ended while it held the name. It says so once, and removes
-// what that process has left. False proves nothing.
+// DiedHolding reports whether a process on this machine, and of this account, has ended while it held the name. It returns true
+// only once, because it removes the file that the process has left behind. A result of false proves nothing.
 func DiedHolding(name string) bool {
 	path := heldPrefix + name
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
@@ -77,7 +79,7 @@ func DiedHolding(name string) bool {
 	return err == nil && string(found[:n]) == stamp
 }
 
-// lockForStamp locks a file, and returns what tells it from all other files of all machines.
+// lockForStamp locks a file, and returns a stamp that distinguishes it from all other files on all machines.
 func lockForStamp(fd int, name string) (string, error) {
 	var file unix.Stat_t
 	var system unix.Statfs_t

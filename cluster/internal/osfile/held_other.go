@@ -8,5 +8,5 @@ func KeepHolds() {}
 // Hold does nothing outside of Linux.
 func Hold(string) (release func(), err error) { return func() {}, nil }
 
-// DiedHolding proves nothing outside of Linux.
+// DiedHolding always returns false outside of Linux, which proves nothing.
 func DiedHolding(string) bool { return false }

@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// ErrLocked says that somebody else has the lock.
+// ErrLocked means that the lock is already held.
 var ErrLocked = errors.New("it is locked")
 
-// Lock locks a file, which it makes if there is none, until the result is closed or the process ends. A second Lock fails
-// with ErrLocked, in the same process too.
+// Lock locks a file, creating it if necessary, until the result is closed or the process ends. A second Lock fails with
+// ErrLocked, even in the same process.
 func Lock(path string) (io.Closer, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -26,6 +26,6 @@ func Lock(path string) (io.Closer, error) {
 	return held, nil
 }
 
-// SyncDir returns when the names in a directory are durable. It is not for files: sync those through the handle that wrote
-// them, because Windows refuses to sync one that is open only for reading.
+// SyncDir returns once the entries of a directory are durable. Do not use it for files. Sync a file through the handle that wrote
+// it, because Windows refuses to sync a file that is open only for reading.
 func SyncDir(dir string) error { return syncDir(dir) }

@@ -17,7 +17,8 @@ func lock(f *os.File) (io.Closer, error) {
 	return locked{f}, err
 }
 
-// locked is unlocked before it is closed. Otherwise a child process that is just starting keeps the lock until its exec.
+// locked is a locked file. Close unlocks it explicitly, because a child process that is just starting would otherwise keep the
+// lock until its exec.
 type locked struct{ file *os.File }
 
 func (l locked) Close() error {

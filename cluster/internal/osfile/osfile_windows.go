@@ -20,7 +20,7 @@ func lock(f *os.File) (io.Closer, error) {
 	return locked{f}, err
 }
 
-// locked is unlocked before it is closed. Otherwise Windows releases the lock some time later.
+// locked is a locked file. Close unlocks it explicitly, because Windows would otherwise release the lock only some time later.
 type locked struct{ file *os.File }
 
 func (l locked) Close() error {

@@ -2,39 +2,40 @@ package quota
 
 import "time"
 
-// Bucket is a token bucket that keeps only the time at which it is full again. Amounts are durations: the time that the
-// bucket needs to refill them. The zero value is full.
-type Bucket struct{ full time.Time }
+// Bucket is a token bucket that stores only the time at which it is full again. Amounts are durations: the time that the bucket
+// needs to refill them. The zero value is full.
+type Bucket struct{ fullAt time.Time }
 
 // maxCost keeps sums of times from overflowing.
 const maxCost = 10 * 365 * 24 * time.Hour
 
-// timeOf returns the time that refills n tokens, at limit tokens in each period.
-func timeOf(n, limit int64, period time.Duration) time.Duration {
+// refillTime returns the time that it takes to refill n tokens, at limit tokens per period.
+func refillTime(n, limit int64, period time.Duration) time.Duration {
 	return time.Duration(min(float64(n)*float64(period)/float64(limit), float64(maxCost)))
 }
 
 func (b *Bucket) owed(now time.Time) time.Duration {
-	if !b.full.After(now) {
+	if !b.fullAt.After(now) {
 		return 0
 	}
-	return b.full.Sub(now)
+	return b.fullAt.Sub(now)
 }
 
-// Take takes cost from a bucket that holds size, or returns how long to wait for it. A full bucket gives any cost.
+// Take takes cost from a bucket whose capacity is size, or returns how long to wait until that is possible. A full bucket allows
+// any cost.
 func (b *Bucket) Take(cost, size time.Duration, now time.Time) (wait time.Duration) {
 	owed := b.owed(now)
 	if owed > 0 && owed+cost > size {
 		return min(owed, owed+cost-size)
 	}
 
-	b.full = now.Add(owed + cost)
+	b.fullAt = now.Add(owed + cost)
 	return 0
 }
 
-// overdraw takes cost in any case, and returns how long the taker is to pause. Debts beyond most are forgiven.
-func (b *Bucket) overdraw(cost, size, most time.Duration, now time.Time) (pause time.Duration) {
-	owed := min(b.owed(now)+cost, size+most)
-	b.full = now.Add(owed)
+// overdraw takes cost even if the bucket is empty, and returns how long the caller must wait. Debt beyond maxDebt is forgiven.
+func (b *Bucket) overdraw(cost, size, maxDebt time.Duration, now time.Time) (delay time.Duration) {
+	owed := min(b.owed(now)+cost, size+maxDebt)
+	b.fullAt = now.Add(owed)
 	return max(owed-size, 0)
 }

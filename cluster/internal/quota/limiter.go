@@ -6,65 +6,65 @@ import (
 	"time"
 )
 
-// A limiter bounds how many requests of one sort (calls, blocks or reads) a paced principal runs at a time. Account.Begin
-// enters requests, and Book.mu guards it.
+// A limiter limits how many requests of one type (calls, transactions or reads) a paced principal runs concurrently.
+// Account.Begin adds requests to it, and Book.mu guards it.
 //
-// Requests that only wait, for a disk or another service, take no longer when there are more of them. Those that queue do.
-// So the limit grows while their time stays the same, and shrinks when their time grows, as in TCP Vegas (Brakmo and
+// Requests that only wait, for a disk or another service, do not get slower when there are more of them. Requests that queue do.
+// So the limit grows while their latency stays the same, and shrinks when their latency grows, as in TCP Vegas (Brakmo and
 // Peterson, 1995).
 type limiter struct {
-	places  int // without the boost
-	taken   int
-	waiting list.List // of *Place
-	boost   float64   // by how much more than 1 the places are multiplied
+	basePermits int // the number of permits without the boost
+	inUse       int
+	waiting     list.List // of *Place
+	boost       float64   // basePermits is multiplied by 1+boost
 
-	// Times are logarithms, so that a few long ones count for little.
-	usual  float64 // of a request while nothing queues
-	sum    float64 // of those that have ended in this window
-	ended  int
-	since  time.Time
-	needed bool // a request has waited in this window
+	// Latencies are stored as logarithms, so that a few outliers have little weight.
+	baseline    float64 // the latency of a request while nothing queues
+	sum         float64 // the sum of the latencies of the requests that have ended in this window
+	samples     int
+	windowStart time.Time
+	hadWaiters  bool // a request has waited in this window
 }
 
 const (
-	// A window has at least that time and so many requests.
+	// A window lasts at least windowTime, and contains at least windowRequests requests.
 	windowTime, windowRequests = 100 * time.Millisecond, 16
 	maxBoost                   = 16
 )
 
-// Place is a request's permit to run, or its position in the line for one.
+// Place is a request's permit to run, or its position in the queue for a permit.
 type Place struct {
-	// Ready is closed when the request has the place; nil if it has it at once.
+	// Ready is closed when the request gets the permit. It is nil if the request got the permit immediately.
 	Ready chan struct{}
-	// Time is the longest that it may keep the place.
+	// Time is the longest that the request may keep the permit.
 	Time time.Duration
 
-	book    *Book
-	limiter *limiter
-	queued  *list.Element
-	left    bool
+	book     *Book
+	limiter  *limiter
+	queued   *list.Element
+	released bool
 }
 
-func (l *limiter) hasRoom() bool { return float64(l.taken+1) <= float64(l.places)*(1+l.boost) }
+func (l *limiter) hasCapacity() bool { return float64(l.inUse+1) <= float64(l.basePermits)*(1+l.boost) }
 
 func (l *limiter) enter(p *Place) {
-	if l.waiting.Len() == 0 && l.hasRoom() {
-		l.taken++
+	if l.waiting.Len() == 0 && l.hasCapacity() {
+		l.inUse++
 		return
 	}
-	p.Ready, p.queued, l.needed = make(chan struct{}), l.waiting.PushBack(p), true
+	p.Ready, p.queued, l.hadWaiters = make(chan struct{}), l.waiting.PushBack(p), true
 }
 
 func (l *limiter) admit() {
-	for l.waiting.Len() > 0 && l.hasRoom() {
+	for l.waiting.Len() > 0 && l.hasCapacity() {
 		p := l.waiting.Remove(l.waiting.Front()).(*Place)
-		l.taken++
+		l.inUse++
 		p.queued = nil
 		close(p.Ready)
 	}
 }
 
-// Leave gives up the place, or the claim. It may be called more than once.
+// Leave releases the permit, or leaves the queue. It may be called more than once.
 func (p *Place) Leave() {
 	p.book.mu.Lock()
 	defer p.book.mu.Unlock()
@@ -73,60 +73,61 @@ func (p *Place) Leave() {
 
 func (p *Place) leave() {
 	switch {
-	case p.left:
+	case p.released:
 	case p.queued != nil:
 		p.limiter.waiting.Remove(p.queued)
 	default:
-		p.limiter.taken--
+		p.limiter.inUse--
 	}
 
-	p.left = true
+	p.released = true
 	p.limiter.admit()
 }
 
-// Served is Leave for a request that has run for some time. If it has waited for its Turn before, more places would not help.
-func (p *Place) Served(took time.Duration, waited bool, now time.Time) {
-	logarithm := math.Log(float64(max(took, time.Microsecond)))
+// Served is like Leave, for a request that has run with the given latency. waited is true if the request first had to wait for
+// its Turn, in which case more permits would not help.
+func (p *Place) Served(latency time.Duration, waited bool, now time.Time) {
+	logLatency := math.Log(float64(max(latency, time.Microsecond)))
 	p.book.mu.Lock()
 	defer p.book.mu.Unlock()
 
-	p.limiter.needed = p.limiter.needed && !waited
-	p.limiter.note(logarithm, now)
+	p.limiter.hadWaiters = p.limiter.hadWaiters && !waited
+	p.limiter.recordLatency(logLatency, now)
 	p.leave()
 }
 
-// note counts the logarithm of a request's time. At the end of a window it sets the boost, from how the mean compares with
-// the usual time.
-func (l *limiter) note(took float64, now time.Time) {
-	if l.ended == 0 {
-		l.since = now
+// recordLatency records the logarithm of a request's latency. At the end of a window it adjusts the boost, by comparing the mean
+// with the baseline.
+func (l *limiter) recordLatency(logLatency float64, now time.Time) {
+	if l.samples == 0 {
+		l.windowStart = now
 	}
 
-	l.sum += took
-	l.ended++
-	if l.ended < windowRequests || now.Sub(l.since) < windowTime {
+	l.sum += logLatency
+	l.samples++
+	if l.samples < windowRequests || now.Sub(l.windowStart) < windowTime {
 		return
 	}
 
-	mean, factor := l.sum/float64(l.ended), 1+l.boost
+	mean, factor := l.sum/float64(l.samples), 1+l.boost
 
-	// Without a boost, the mean is taken as the usual time, and the boost begins if a request has waited for a place. With
-	// one, the factor is halved if requests take a quarter longer than usual, and otherwise grows while requests wait.
-	switch growth := math.Exp(mean - l.usual); {
+	// Without a boost, the mean becomes the baseline, and the boost begins if a request has waited for a permit. With a boost,
+	// the factor is halved if requests take a quarter longer than the baseline, and otherwise grows while requests wait.
+	switch growth := math.Exp(mean - l.baseline); {
 	case l.boost == 0:
-		l.usual = mean
-		if l.needed {
+		l.baseline = mean
+		if l.hadWaiters {
 			factor = 1.5
 		}
-	case growth < 0.5: // these are other requests
+	case growth < 0.5: // the workload has changed
 		factor = 1
 	case growth > 1.25:
 		factor /= 2
-	case l.needed:
+	case l.hadWaiters:
 		factor *= 1.5
 	}
 
-	l.usual = min(l.usual, mean)
+	l.baseline = min(l.baseline, mean)
 	l.boost = min(max(factor, 1), maxBoost) - 1
-	l.sum, l.ended, l.needed = 0, 0, l.waiting.Len() > 0
+	l.sum, l.samples, l.hadWaiters = 0, 0, l.waiting.Len() > 0
 }

@@ -10,21 +10,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the accounts, and the limits that refuse a principal. There are three sorts of resources: those that are
-// taken and given back (Take, Give), those that the ledger counts (Fits), and those that are spent and refill with time
-// (Spend). Book.mu guards all accounts. An account that holds nothing is kept while it has debts, so that a new session does
-// not clear them.
+// This file implements the accounts, and the limits at which a principal is refused. There are three kinds of resources: those
+// that are acquired and released (Take, Give), those that the ledger counts (Fits), and those that are spent and refill over time
+// (Spend). Book.mu guards all accounts. An account that holds nothing is kept while it has debts, so that opening a new session
+// does not clear them.
 
-// Resource is something that principals take. Calls and Blocks are requests that wait or run, and Bytes is their size.
-// Readers are watches, observers, ranges and followed views. Memory is the bytes of messages, and Held the variables that
-// devices hold. Devices are those that the ledger remembers, and Stored is the bytes that it keeps for them and for
-// idempotency keys. Rate counts requests, Entries those that append to the ledger for ids and outcomes, and Written the
-// bytes of changes and events.
+// Resource is something that principals use:
+//   - Calls and Blocks are the calls and transactions that are waiting or running, and Bytes is their size.
+//   - Readers are watches, observers, ranges and followed views.
+//   - Memory is the bytes of messages.
+//   - Held is the variables that devices hold.
+//   - Devices is the devices that the ledger remembers, and Stored is the bytes that it keeps for them and for idempotency keys.
+//   - Rate counts requests, and Entries counts the requests that append to the ledger for ids and outcomes.
+//   - Written is the bytes of changes and events.
 type Resource uint8
 
 // The resources.
 const (
-	// These are taken and given back.
+	// These are acquired and released.
 	Sessions Resource = iota
 	Calls
 	Blocks
@@ -35,17 +38,18 @@ const (
 	// The ledger counts these; see Account.Fits.
 	Devices
 	Stored
-	// These are spent, and come back within a period.
+	// These are spent, and refill over a period.
 	Rate
 	Entries
 	Written
 
-	// Resources is how many there are.
+	// Resources is the number of resources.
 	Resources
 )
 
-// rules has the name of each resource's setting. Wait is the period of one that is spent, and else when to ask again.
-var rules = [Resources]struct {
+// resourceInfo holds the name of each resource's setting, and a duration. For a resource that is spent, wait is its refill
+// period. For the others, it is how long a refused caller should wait before retrying.
+var resourceInfo = [Resources]struct {
 	name string
 	wait time.Duration
 }{
@@ -63,43 +67,43 @@ var rules = [Resources]struct {
 	Written:  {"Written", 24 * time.Hour},
 }
 
-// String is the name of the resource's setting.
-func (r Resource) String() string { return rules[r].name }
+// String returns the name of the resource's setting.
+func (r Resource) String() string { return resourceInfo[r].name }
 
 // Amounts has a number for each resource.
 type Amounts [Resources]int64
 
-// maxIdle bounds the accounts that hold nothing, and are kept for what they have spent.
-const maxIdle = 1 << 14
+// maxIdleAccounts limits the accounts that hold nothing, and are kept only because of their debts.
+const maxIdleAccounts = 1 << 14
 
-// Book has the accounts of one silo. Set its fields before the first use. Its methods, and those of its accounts, may be
-// called from any goroutine.
+// Book holds the accounts of one silo. Set its fields before the first use. Its methods, and those of its accounts, may be called
+// from any goroutine.
 type Book struct {
-	// Shares is what a principal without a limit may always take. Zero: any amount.
+	// Shares is what a principal without a limit may always take. Zero means any amount.
 	Shares Amounts
-	// Spare returns how much all principals together may borrow. Of what is spent they may borrow any amount while it is
-	// positive. It is called under the book's lock.
+	// Spare returns how much all principals together may borrow. For a resource that is spent, they may borrow any amount while
+	// the result is positive. It is called under the book's lock.
 	Spare func(Resource) int64
-	// While others compete, a principal may cause at least Pace Units of work a second, and run Places requests at a time.
-	// Without a Pace nobody is paced.
+	// Under contention, a principal may still cause at least Pace Units of work per second, and run Places requests at a time. If
+	// Pace is zero, no principal is paced.
 	Pace, Places int64
-	// Busy says whether the processors have not kept up since it was last called. It is called under the lock, and may be nil.
+	// Busy reports whether the CPUs have been overloaded since it was last called. It is called under the lock, and may be nil.
 	Busy func() bool
 
-	mu        sync.Mutex
-	accounts  map[key]*Account
-	idle      list.List      // of accounts, the longest first
-	borrowed  [Devices]int64 // by all accounts, of each resource before Devices: those that are given back
-	refused   [Resources]uint64
-	requests  uint64    // of all principals so far
-	contested time.Time // for a new account
-	load      load
+	mu             sync.Mutex
+	accounts       map[key]*Account
+	idle           list.List      // the accounts that hold nothing, longest idle first
+	borrowed       [Devices]int64 // the total that all accounts have borrowed, for each resource that is acquired and released (those before Devices)
+	refused        [Resources]uint64
+	requests       uint64    // the number of requests of all principals so far
+	contendedUntil time.Time // the initial value for a new account
+	load           load
 }
 
-// key stands for a principal, whose name may be long.
+// key is a hash of a principal, whose name may be long.
 type key [16]byte
 
-// Account is what one principal has taken.
+// Account tracks the resources that one principal uses.
 type Account struct {
 	book           *Book
 	key            key
@@ -107,13 +111,13 @@ type Account struct {
 	used, borrowed [Devices]int64
 	spent          [Resources - Rate]Bucket
 	idle           *list.Element
-	reported       time.Time
+	reportedAt     time.Time
 	tokens         chan struct{}
 	pace
 }
 
-// Open takes a session for a principal, and sets its limits: zero for its share, negative for none. Give the session back when it
-// ends. The account is returned with a refusal too.
+// Open acquires a session for a principal, and sets the principal's limits: zero for its share, negative for unlimited. Release
+// the session with Give when it ends. The account is returned even if the session is refused.
 func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, *wire.OverQuota) {
 	sum := sha256.Sum256([]byte(principal))
 	k := key(sum[:len(key{})])
@@ -125,17 +129,18 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 		if b.accounts == nil {
 			b.accounts = map[key]*Account{}
 		}
-		a = &Account{book: b, key: k, pace: pace{seen: b.requests, looked: now, contested: b.contested}}
+		a = &Account{book: b, key: k, pace: pace{seenRequests: b.requests, checkedAt: now, contendedUntil: b.contendedUntil}}
 		b.accounts[k] = a
 	}
 
 	a.limits = limits
 	over := a.take(Sessions, 1)
 
-	// Drop the accounts that have held nothing for longest, until one still has debts. With too many, drop those too.
+	// Drop the accounts that have been idle longest, until one still has debts. If there are too many, drop accounts with debts
+	// too.
 	for b.idle.Len() > 0 {
 		oldest := b.idle.Front().Value.(*Account)
-		if b.idle.Len() < maxIdle && oldest.owes(now) {
+		if b.idle.Len() < maxIdleAccounts && oldest.hasDebt(now) {
 			break
 		}
 
@@ -147,14 +152,14 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 	return a, over
 }
 
-// Len returns how many accounts there are.
+// Len returns the number of accounts.
 func (b *Book) Len() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.accounts)
 }
 
-// Refused returns how many refusals there were, by the name of the setting.
+// Refused returns the number of refusals, by the name of the setting.
 func (b *Book) Refused() map[string]uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -167,18 +172,18 @@ func (b *Book) Refused() map[string]uint64 {
 	return all
 }
 
-// owes says whether a new account would have more to spend.
-func (a *Account) owes(now time.Time) bool {
+// hasDebt reports whether a new account would have more to spend than this one.
+func (a *Account) hasDebt(now time.Time) bool {
 	for _, b := range a.spent {
 		if b.owed(now) > 0 {
 			return true
 		}
 	}
 
-	return a.owesWork(now)
+	return a.hasWorkDebt(now)
 }
 
-// Take takes an amount until Give. A principal that holds nothing gets any amount.
+// Take acquires n of a resource, until Give releases it. A principal that holds none of the resource gets any amount.
 func (a *Account) Take(r Resource, n int64) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -189,34 +194,35 @@ func (a *Account) take(r Resource, n int64) *wire.OverQuota {
 	b := a.book
 	want := a.used[r] + n
 
-	// more is what the principal would borrow in addition. A strict limit refuses, and so does a spare that is used up.
-	switch more := a.beyond(r, want) - a.borrowed[r]; {
+	// extra is what the principal would have to borrow in addition. The request is refused if it exceeds a strict limit, or the
+	// spare capacity.
+	switch extra := a.borrowedPart(r, want) - a.borrowed[r]; {
 	case a.used[r] == 0: // see Take
-	case a.limits[r] > 0 && want > a.limits[r], more > 0 && b.borrowed[r]+more > b.Spare(r):
-		return a.refuse(r, rules[r].wait)
+	case a.limits[r] > 0 && want > a.limits[r], extra > 0 && b.borrowed[r]+extra > b.Spare(r):
+		return a.refuse(r, resourceInfo[r].wait)
 	}
 
-	a.use(r, want)
+	a.setUsed(r, want)
 	return nil
 }
 
-// Give gives back what Take has taken.
+// Give releases what Take has acquired.
 func (a *Account) Give(r Resource, n int64) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	a.use(r, a.used[r]-n)
+	a.setUsed(r, a.used[r]-n)
 }
 
-// beyond returns how much of an amount is borrowed.
-func (a *Account) beyond(r Resource, n int64) int64 {
+// borrowedPart returns how much of n exceeds the principal's share, and so is borrowed.
+func (a *Account) borrowedPart(r Resource, n int64) int64 {
 	if share := a.book.Shares[r]; a.limits[r] == 0 && share > 0 {
 		return max(n-share, 0)
 	}
 	return 0
 }
 
-func (a *Account) use(r Resource, n int64) {
-	b, borrowed := a.book, a.beyond(r, n)
+func (a *Account) setUsed(r Resource, n int64) {
+	b, borrowed := a.book, a.borrowedPart(r, n)
 	b.borrowed[r] += borrowed - a.borrowed[r]
 	a.used[r], a.borrowed[r] = n, borrowed
 
@@ -229,32 +235,33 @@ func (a *Account) use(r Resource, n int64) {
 	}
 }
 
-// Fits says whether a principal may have n of a resource that the ledger counts. bytes is what the ledger keeps for this
-// principal, and bytesOfAll for all. The principal may borrow beyond its share while bytesOfAll is less than the spare of
-// Stored, and bytes less than a quarter of that spare, because what is stored stays for long.
-func (a *Account) Fits(r Resource, n, bytes, bytesOfAll int64) *wire.OverQuota {
+// Fits returns a refusal unless the principal may have n of a resource that the ledger counts. bytes is what the ledger stores
+// for this principal, and totalBytes is what it stores for all principals. The principal may borrow beyond its share while
+// totalBytes is less than the spare capacity of Stored, and bytes is less than a quarter of that capacity, because stored data
+// stays for a long time.
+func (a *Account) Fits(r Resource, n, bytes, totalBytes int64) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 
-	if a.exceeds(r, n, bytes, bytesOfAll) {
-		return a.refuse(r, rules[r].wait)
+	if a.exceeds(r, n, bytes, totalBytes) {
+		return a.refuse(r, resourceInfo[r].wait)
 	}
 
 	return nil
 }
 
-// HasRoom is Fits for Stored, but counts no refusal.
-func (a *Account) HasRoom(bytes, bytesOfAll int64) bool {
+// HasRoom reports whether Fits would allow bytes of Stored. It counts no refusal.
+func (a *Account) HasRoom(bytes, totalBytes int64) bool {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	return !a.exceeds(Stored, bytes, bytes, bytesOfAll)
+	return !a.exceeds(Stored, bytes, bytes, totalBytes)
 }
 
-func (a *Account) exceeds(r Resource, n, bytes, bytesOfAll int64) bool {
-	return a.limits[r] > 0 && n > a.limits[r] || a.beyond(r, n) > 0 && max(4*bytes, bytesOfAll) >= a.book.Spare(Stored)
+func (a *Account) exceeds(r Resource, n, bytes, totalBytes int64) bool {
+	return a.limits[r] > 0 && n > a.limits[r] || a.borrowedPart(r, n) > 0 && max(4*bytes, totalBytes) >= a.book.Spare(Stored)
 }
 
-// Spend spends an amount. A principal that has spent nothing lately may spend any amount.
+// Spend spends n of a resource, or returns a refusal. A principal that has spent nothing recently may spend any amount.
 func (a *Account) Spend(r Resource, n int64, now time.Time) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -264,12 +271,12 @@ func (a *Account) Spend(r Resource, n int64, now time.Time) *wire.OverQuota {
 func (a *Account) spend(r Resource, n int64, now time.Time) *wire.OverQuota {
 	over := a.affords(r, n, now)
 	if over == nil {
-		a.owe(r, n, now)
+		a.addDebt(r, n, now)
 	}
 	return over
 }
 
-// Affords is Spend, but spends nothing. Spent follows.
+// Affords is like Spend, but only checks. Call Spent afterwards to record the amount.
 func (a *Account) Affords(r Resource, n int64, now time.Time) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -283,8 +290,8 @@ func (a *Account) affords(r Resource, n int64, now time.Time) *wire.OverQuota {
 		return nil
 	}
 
-	wait := trial.Take(cost, rules[r].wait, now)
-	// Without a strict limit, a principal that has spent its share borrows while there is a spare.
+	wait := trial.Take(cost, resourceInfo[r].wait, now)
+	// Without a strict limit, a principal that has spent its share borrows while there is spare capacity.
 	if wait == 0 || a.limits[r] == 0 && a.book.Spare(r) > 0 {
 		return nil
 	}
@@ -292,39 +299,39 @@ func (a *Account) affords(r Resource, n int64, now time.Time) *wire.OverQuota {
 	return a.refuse(r, wait)
 }
 
-// Spent counts an amount, whether the principal affords it or not.
+// Spent records an amount as spent, whether or not the principal can afford it.
 func (a *Account) Spent(r Resource, n int64, now time.Time) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	a.owe(r, n, now)
+	a.addDebt(r, n, now)
 }
 
-func (a *Account) owe(r Resource, n int64, now time.Time) {
-	cost, most := a.cost(r, n), maxCost
-	if a.limits[r] == 0 { // what is borrowed is no debt
-		most = rules[r].wait
+func (a *Account) addDebt(r Resource, n int64, now time.Time) {
+	cost, maxDebt := a.cost(r, n), maxCost
+	if a.limits[r] == 0 { // borrowed amounts do not count as debt
+		maxDebt = resourceInfo[r].wait
 	}
 	if b := &a.spent[r-Rate]; cost > 0 {
-		b.full = now.Add(min(b.owed(now)+cost, most))
+		b.fullAt = now.Add(min(b.owed(now)+cost, maxDebt))
 	}
 }
 
-// cost returns in what time an amount comes back.
+// cost returns the time that it takes to refill n of a resource.
 func (a *Account) cost(r Resource, n int64) time.Duration {
 	limit := cmp.Or(a.limits[r], a.book.Shares[r])
 	if limit <= 0 {
 		return 0
 	}
-	return timeOf(n, limit, rules[r].wait)
+	return refillTime(n, limit, resourceInfo[r].wait)
 }
 
-// Refuse counts a refusal that the caller has decided. A zero wait stands for the usual one.
+// Refuse counts a refusal that the caller has decided on. A zero wait stands for the resource's default.
 func (a *Account) Refuse(r Resource, wait time.Duration) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 
 	if wait == 0 {
-		wait = rules[r].wait
+		wait = resourceInfo[r].wait
 	}
 
 	return a.refuse(r, wait)
@@ -335,7 +342,7 @@ func (a *Account) refuse(r Resource, wait time.Duration) *wire.OverQuota {
 	return &wire.OverQuota{Quota: r.String(), Wait: (wait + time.Millisecond - 1).Truncate(time.Millisecond)}
 }
 
-// Limited says whether a limit was set for a resource, or was turned off.
+// Limited reports whether a resource has an explicit setting: either a limit, or unlimited.
 func (a *Account) Limited(r Resource) bool {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -349,7 +356,7 @@ func (a *Account) Limit(r Resource) int64 {
 	return max(a.limits[r], 0)
 }
 
-// Tokens returns a channel with room for n, which all sessions of the principal share. N is the same in each call.
+// Tokens returns a channel of capacity n, which all sessions of the principal share. n must be the same in each call.
 func (a *Account) Tokens(n int) chan struct{} {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -361,15 +368,15 @@ func (a *Account) Tokens(n int) chan struct{} {
 	return a.tokens
 }
 
-// Report says whether a refusal is worth a line in the log: one a minute is.
+// Report reports whether a refusal should be logged. It returns true at most once a minute.
 func (a *Account) Report(now time.Time) bool {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 
-	if now.Sub(a.reported) < time.Minute {
+	if now.Sub(a.reportedAt) < time.Minute {
 		return false
 	}
 
-	a.reported = now
+	a.reportedAt = now
 	return true
 }

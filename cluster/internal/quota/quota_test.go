@@ -88,13 +88,13 @@ func TestAccountsAreBounded(t *testing.T) {
 	require.Nil(t, busy.Take(Calls, 1))
 
 	busy.Give(Sessions, 1)
-	for i := range maxIdle + 100 {
+	for i := range maxIdleAccounts + 100 {
 		a := open(t, b, strconv.Itoa(i), Amounts{})
 		require.Nil(t, a.Spend(Entries, 1, noon))
 		a.Give(Sessions, 1)
 	}
 
-	require.Equal(t, maxIdle+1, b.Len())
+	require.Equal(t, maxIdleAccounts+1, b.Len())
 	again, _ := b.Open("busy", Amounts{Calls: 1}, noon.Add(time.Minute))
 	require.NotNil(t, again.Take(Calls, 1), "its call still runs")
 	require.Equal(t, 1, b.Len())
@@ -135,14 +135,14 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 		}
 
 		p.Leave()
-		return p.limiter.places
+		return p.limiter.basePermits
 	}
 	require.Zero(t, places(bob, 0))
 	require.Zero(t, bob.Work(1<<30, noon))
 
 	places(ada, 0)
-	require.Equal(t, 10, places(bob, rivalTime-1))
-	require.Zero(t, places(bob, rivalTime))
+	require.Equal(t, 10, places(bob, contentionPerRequest-1))
+	require.Zero(t, places(bob, contentionPerRequest))
 
 	for range 1000 {
 		places(ada, time.Second)
@@ -155,13 +155,13 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 	turn := bob.Work(1<<40, now)
 	require.Greater(t, turn.Wait(now), time.Minute)
 	require.False(t, bob.Sends(Unit, now).Waits(), "what the silo sends has its own queue")
-	require.Zero(t, turn.Wait(now.Add(maxRivalTime)), "the others have stopped")
+	require.Zero(t, turn.Wait(now.Add(maxContention)), "the others have stopped")
 	require.Equal(t, 50, places(more, time.Second))
 	require.Zero(t, places(free, time.Second))
 }
 
-// flood has bob ask for all that he gets for five seconds, beside rivals that each ask for so many units a second. It returns his
-// units in the last second. The silo is busy in each round in which all together have done more than its capacity.
+// flood has bob request as much as he can get for five seconds, while each rival requests the given number of units per second.
+// It returns his units in the last second. The silo is busy in each round in which all together have done more than its capacity.
 func flood(t *testing.T, capacity, rivals, each int) (units int) {
 	b := book(Amounts{}, Amounts{})
 	done := 0
@@ -236,7 +236,7 @@ func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 
 	widest := func(took func(running int) time.Duration) (most int) {
 		b := new(Book)
-		l := &limiter{places: 10}
+		l := &limiter{basePermits: 10}
 		var line []*Place
 		for now := noon; now.Before(noon.Add(5 * time.Second)); now = now.Add(time.Millisecond) {
 			for len(line) < 1000 {
@@ -244,8 +244,8 @@ func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 				l.enter(line[len(line)-1])
 			}
 
-			most = max(most, l.taken)
-			line[0].Served(took(l.taken), false, now)
+			most = max(most, l.inUse)
+			line[0].Served(took(l.inUse), false, now)
 			line = line[1:]
 		}
 
@@ -254,7 +254,7 @@ func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 			p.Leave()
 		}
 
-		require.Zero(t, l.taken+l.waiting.Len())
+		require.Zero(t, l.inUse+l.waiting.Len())
 		return most
 	}
 	require.Equal(t, 10*maxBoost, widest(func(int) time.Duration { return 5 * time.Millisecond }))

@@ -2,30 +2,31 @@ package quota
 
 import "time"
 
-// Nobody knows what a request will cost, or how much the machine has to spare. So a principal's speed follows the silo: it
-// grows while the processors keep up, and is halved while they do not. It never falls below twice the mean of the other
-// principals, so that an honest crowd is not slowed, nor below Book.Pace requests a second.
+// Neither the cost of a request nor the machine's spare capacity is known in advance. So a principal's speed adapts to the silo's
+// load: it grows while the CPUs keep up, and is halved while they do not. It never falls below twice the mean of the other
+// principals, so that a crowd of honest users is not slowed down, nor below Book.Pace requests per second.
 //
-// The queues here hold no requests, only two sums: the work that was charged (given), and the work that the speed has allowed
-// so far (done). A Turn has come when done reaches what given was at its charge. No timer runs: each charge and each Wait
-// brings the sums, the round and the speed up to date, under Book.mu.
+// The queues in this file hold no requests, only two sums: the work that was charged (charged), and the work that the speed has
+// allowed so far (done). A Turn is due when done reaches the value that charged had when the turn was issued. No timer runs: each
+// charge and each Wait updates the sums, the round and the speed, under Book.mu.
 
 const (
-	// Unit is the work of one request, in bytes that travel.
+	// Unit is the work of one request, in bytes transferred.
 	Unit = 16 << 10
-	// workBurst is for how long a principal may save up work.
+	// workBurst is how long a principal may save up unused work for a burst.
 	workBurst = 250 * time.Millisecond
-	// A principal that has not been slowed for calmTime begins with calmPace times the Pace, and gains speed faster.
-	calmTime, calmPace = 10 * time.Second, 8
+	// A principal that has not been slowed down for unthrottledTime starts at unthrottledPace times Book.Pace, and gains speed
+	// faster.
+	unthrottledTime, unthrottledPace = 10 * time.Second, 8
 )
 
-// load is a part of a Book: what all principals have done, in rounds of at least windowTime.
+// load is the part of a Book that measures the work of all principals, in rounds of at least windowTime.
 type load struct {
-	round      uint64
-	began      time.Time
-	now, last  tally
-	busy       bool // in the last round
-	lastLasted time.Duration
+	round         uint64
+	start         time.Time
+	current, last tally
+	busy          bool // the CPUs were overloaded in the last round
+	lastDuration  time.Duration
 }
 
 type tally struct {
@@ -33,30 +34,31 @@ type tally struct {
 	principals int
 }
 
-// speed is how much work a principal may cause in a second.
+// speed is how much work a principal may cause per second.
 type speed struct {
-	limit  float64
-	round  uint64  // in which it has last looked
-	work   float64 // in that round
-	waited bool    // likewise
-	slowed time.Time
+	limit    float64
+	round    uint64  // the round in which the speed was last updated
+	work     float64 // the principal's work in that round
+	waited   bool    // the principal had to wait in that round
+	slowedAt time.Time
 }
 
-// queue has work that is done in its order.
+// queue accounts for work that is done in FIFO order.
 type queue struct {
-	given, done float64 // sums of all time. Done is ahead by what is saved up
-	at          time.Time
+	charged, done float64 // running totals. done is ahead of charged by the work that is saved up
+	updatedAt     time.Time
 }
 
-// Turn is the turn of some work. The zero value has come.
+// Turn says when some work may proceed. The zero value is due immediately.
 type Turn struct {
-	account  *Account
-	queue    *queue
-	after    float64 // so much is done
-	earliest time.Time
+	account   *Account
+	queue     *queue
+	threshold float64 // the turn is due when queue.done reaches this value
+	earliest  time.Time
 }
 
-// Wait returns how long the turn is likely to take yet; zero if it has come. Ask again in between: speeds change.
+// Wait returns the estimated time until the turn is due, or zero if it is due. Call it again while waiting, because speeds
+// change.
 func (t Turn) Wait(now time.Time) time.Duration {
 	a := t.account
 	if a == nil {
@@ -67,105 +69,105 @@ func (t Turn) Wait(now time.Time) time.Duration {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 
-	if q := t.queue; q != nil && a.advance(q, now) && q.done < t.after {
+	if q := t.queue; q != nil && a.advance(q, now) && q.done < t.threshold {
 		a.speed.waited = true
-		wait = max(wait, time.Duration((t.after-q.done)/a.speed.limit*float64(time.Second))+time.Microsecond)
+		wait = max(wait, time.Duration((t.threshold-q.done)/a.speed.limit*float64(time.Second))+time.Microsecond)
 	}
 
 	return wait
 }
 
-// Waits says whether the turn had not come when it was given.
+// Waits reports whether the turn was not yet due when it was issued.
 func (t Turn) Waits() bool { return t.account != nil }
 
 // charge adds work to a queue, and returns its turn.
 func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 	paced := a.advance(q, now)
-	a.queueUp(q, work)
-	if !paced || q.given <= q.done {
+	a.addWork(q, work)
+	if !paced || q.charged <= q.done {
 		return Turn{}
 	}
 
 	a.speed.waited = true
-	return Turn{account: a, queue: q, after: q.given}
+	return Turn{account: a, queue: q, threshold: q.charged}
 }
 
-func (a *Account) queueUp(q *queue, work int64) {
-	q.given += float64(work)
+func (a *Account) addWork(q *queue, work int64) {
+	q.charged += float64(work)
 	a.speed.work += float64(work)
-	a.book.load.now.work += float64(work)
+	a.book.load.current.work += float64(work)
 }
 
-// advance does the work for which there has been time. It says whether the principal is paced.
+// advance marks as done the work that the elapsed time allows. It reports whether the principal is paced.
 func (a *Account) advance(q *queue, now time.Time) (paced bool) {
-	paced = a.competes(now)
-	if l := a.book.roll(now); a.speed.round != l.round {
+	paced = a.isPaced(now)
+	if l := a.book.advanceRound(now); a.speed.round != l.round {
 		a.speed.adapt(l, a, paced, now)
-		l.now.principals++
+		l.current.principals++
 	}
 
-	most := q.given + a.speed.limit*workBurst.Seconds()
-	if elapsed := now.Sub(q.at); !paced {
-		q.done = most
-		q.at = now
+	maxDone := q.charged + a.speed.limit*workBurst.Seconds()
+	if elapsed := now.Sub(q.updatedAt); !paced {
+		q.done = maxDone
+		q.updatedAt = now
 	} else if elapsed >= 0 {
-		q.done = min(q.done+a.speed.limit*elapsed.Seconds(), most)
-		q.at = now
+		q.done = min(q.done+a.speed.limit*elapsed.Seconds(), maxDone)
+		q.updatedAt = now
 	}
 
 	return paced
 }
 
-// roll begins a new round if it is time.
-func (b *Book) roll(now time.Time) *load {
+// advanceRound begins a new round if the current one is over.
+func (b *Book) advanceRound(now time.Time) *load {
 	l := &b.load
-	if lasted := now.Sub(l.began); lasted >= windowTime {
-		l.round, l.began, l.lastLasted, l.last, l.now = l.round+1, now, lasted, l.now, tally{}
+	if elapsed := now.Sub(l.start); elapsed >= windowTime {
+		l.round, l.start, l.lastDuration, l.last, l.current = l.round+1, now, elapsed, l.current, tally{}
 		l.busy = b.Busy != nil && b.Busy()
 	}
 
 	return l
 }
 
-// adapt sets the limit for the round that has begun, from the round before. used is the principal's own work a second in
-// that round. While the principal is not paced, the limit follows used, so pacing begins at its present speed. On a busy
-// silo the limit is halved, unless the principal has used little and has not waited. Otherwise it grows if the principal has
-// waited.
+// adapt sets the limit for the round that has just begun, based on the previous round. used is the principal's own work per
+// second in that round. While the principal is not paced, the limit follows used, so pacing begins at its current speed. On a
+// busy silo the limit is halved, unless the principal has used little and has not waited. Otherwise the limit grows if the
+// principal has waited.
 func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
 	others := l.last
-	least := float64(max(a.book.Pace, a.limits[Rate])) * Unit
+	minLimit := float64(max(a.book.Pace, a.limits[Rate])) * Unit
 	var used float64
 	if s.round == l.round-1 {
-		used = s.work / l.lastLasted.Seconds()
+		used = s.work / l.lastDuration.Seconds()
 		others = tally{others.work - s.work, others.principals - 1}
 	}
 
 	if others.principals > 0 {
-		least = max(least, 2*others.work/float64(others.principals)/l.lastLasted.Seconds())
+		minLimit = max(minLimit, 2*others.work/float64(others.principals)/l.lastDuration.Seconds())
 	}
 
-	calm := now.Sub(s.slowed) >= calmTime
+	unthrottled := now.Sub(s.slowedAt) >= unthrottledTime
 	switch {
 	case !paced:
 		s.limit = used
-	case l.busy && (used > least || s.waited):
+	case l.busy && (used > minLimit || s.waited):
 		s.limit = min(s.limit, used) / 2
-		s.slowed = now
-		calm = false
-	case s.waited && calm:
+		s.slowedAt = now
+		unthrottled = false
+	case s.waited && unthrottled:
 		s.limit *= 2
 	case s.waited:
 		s.limit *= 1.125
 	}
 
-	if calm {
-		least = max(least, calmPace*float64(a.book.Pace*Unit))
+	if unthrottled {
+		minLimit = max(minLimit, unthrottledPace*float64(a.book.Pace*Unit))
 	}
 
-	*s = speed{limit: max(s.limit, least), round: l.round, slowed: s.slowed}
+	*s = speed{limit: max(s.limit, minLimit), round: l.round, slowedAt: s.slowedAt}
 }
 
-// owesWork says whether a new account would get work done sooner.
-func (a *Account) owesWork(now time.Time) bool {
-	return now.Sub(a.speed.slowed) < calmTime || a.asked.given-a.asked.done > a.speed.limit*now.Sub(a.asked.at).Seconds()
+// hasWorkDebt reports whether a new account would get work done sooner than this one.
+func (a *Account) hasWorkDebt(now time.Time) bool {
+	return now.Sub(a.speed.slowedAt) < unthrottledTime || a.requested.charged-a.requested.done > a.speed.limit*now.Sub(a.requested.updatedAt).Seconds()
 }

@@ -2,28 +2,28 @@ package records
 
 import "time"
 
-// MostOfAccounts bounds the keys of a step by which a silo erases deleted accounts.
+// MostOfAccounts is the maximum number of keys in one step of erasing deleted accounts.
 const MostOfAccounts = 2048
 
-// MostDeletedAccounts bounds the accounts of one reply.
+// MostDeletedAccounts is the maximum number of accounts in one reply.
 const MostDeletedAccounts = 100
 
-// AccountsOrder asks for the deleted accounts that await their erasure.
+// AccountsOrder is a request for the deleted accounts that are waiting to be erased.
 type AccountsOrder struct {
 	// Principal selects one account.
 	Principal string `json:"principal,omitempty"`
-	// Delete first deletes that account, and has the next batch begin without delay.
+	// Delete first deletes the selected account, and starts the next batch without delay.
 	Delete bool `json:"delete,omitempty"`
 }
 
-// DeletedAccounts is cluster.DeletedAccounts, which describes the fields.
+// DeletedAccounts mirrors cluster.DeletedAccounts, which documents the fields.
 type DeletedAccounts struct {
 	Count       int              `json:"count"`
 	Accounts    []DeletedAccount `json:"accounts"`
 	Unconfirmed []string         `json:"unconfirmed,omitempty"`
 }
 
-// DeletedAccount is cluster.DeletedAccount, which describes the fields.
+// DeletedAccount mirrors cluster.DeletedAccount, which documents the fields.
 type DeletedAccount struct {
 	Principal string    `json:"principal"`
 	Deleted   time.Time `json:"deleted"`
@@ -32,7 +32,7 @@ type DeletedAccount struct {
 	Obstacle  string    `json:"obstacle,omitempty"`
 }
 
-// WaitsFor says in a few words why the account is not erased yet.
+// WaitsFor returns a short explanation of why the account has not been erased yet.
 func (a DeletedAccount) WaitsFor() string {
 	switch {
 	case a.Obstacle != "":

@@ -16,14 +16,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Backup reads the records of a backup from its files, in memory that does not grow with their number.
 type Backup struct {
 	Catalog  *Catalog
 	Manifest *backup.Manifest
-	// Elsewhere are the kinds whose grains.State and journals another provider than the ledger keeps.
+	// Elsewhere lists the kinds whose grains.State fields and journals are stored by a provider other than the ledger.
 	Elsewhere []string
 
 	dir   string
@@ -40,8 +40,8 @@ func OpenBackup(dir string) (_ *Backup, err error) {
 	}
 
 	b.Manifest = b.chain.Manifest
-	err = b.states(func(w commit.Write) bool {
-		if kind, elsewhere := blocks.HomeOf(w); elsewhere {
+	err = b.eachState(func(w commit.Write) bool {
+		if kind, elsewhere := txnhost.HomeOf(w); elsewhere {
 			b.Elsewhere = append(b.Elsewhere, kind)
 		} else if w.Key.Grain.Kind() == builds.Key.Grain.Kind() {
 			schemas[w.Key] = w.Value
@@ -58,12 +58,13 @@ func OpenBackup(dir string) (_ *Backup, err error) {
 	return b, err
 }
 
-// Records yields the records of the kinds that are wanted: of grains and sagas by kind and key, and then the variables.
+// Records yields the records of the wanted kinds: first those of grains and sagas, ordered by kind and key, and then the
+// variables.
 func (b *Backup) Records(wanted func(kind string) bool) iter.Seq2[Record, error] {
 	return b.records(wanted, func(id wire.ID, states [][]byte) ([]Record, error) { return b.Catalog.ShowVariable(id, states...), nil })
 }
 
-// Converted is Records, but has silos convert the values of variables.
+// Converted is like Records, but asks silos to convert the values of variables.
 func (b *Backup) Converted(ctx context.Context, ask Ask, wanted func(kind string) bool) iter.Seq2[Record, error] {
 	reader := Reader{Catalog: b.Catalog, Ask: ask}
 	return b.records(wanted, func(id wire.ID, states [][]byte) ([]Record, error) { return reader.ShowVariable(ctx, id, states...) })
@@ -72,23 +73,25 @@ func (b *Backup) Converted(ctx context.Context, ask Ask, wanted func(kind string
 func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]byte) ([]Record, error)) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		more := true
-		each := func(all []Record) bool {
+		yieldAll := func(all []Record) bool {
 			for i := 0; more && i < len(all); i++ {
 				more = yield(all[i], nil)
 			}
 			return more
 		}
 
-		err := b.states(func(w commit.Write) bool { return !wanted(w.Key.Grain.Kind()) || each(b.Catalog.Show(w.Key, w.Value)) })
+		err := b.eachState(func(w commit.Write) bool {
+			return !wanted(w.Key.Grain.Kind()) || yieldAll(b.Catalog.Show(w.Key, w.Value))
+		})
 		if err == nil && more {
-			err = b.variables(wanted, func(id wire.ID, states [][]byte) bool {
+			err = b.eachVariable(wanted, func(id wire.ID, states [][]byte) bool {
 				all, err := show(id, states)
 				if err != nil {
 					yield(Record{}, err)
 					more = false
 				}
 
-				return each(all)
+				return yieldAll(all)
 			})
 		}
 
@@ -98,7 +101,7 @@ func (b *Backup) records(wanted func(kind string) bool, show func(wire.ID, [][]b
 	}
 }
 
-// read calls f with one file.
+// read opens one file of the backup and passes it to f.
 func (b *Backup) read(name string, f func(*bufio.Reader) error) error {
 	file, err := b.chain.File(name)
 	if err != nil {
@@ -113,15 +116,15 @@ func (b *Backup) read(name string, f func(*bufio.Reader) error) error {
 	return nil
 }
 
-func (b *Backup) states(each func(commit.Write) bool) error {
-	return b.read(backup.Ledger, func(r *bufio.Reader) error { return commit.SnapshotStates(r, each) })
+func (b *Backup) eachState(visit func(commit.Write) bool) error {
+	return b.read(backup.Ledger, func(r *bufio.Reader) error { return commit.SnapshotStates(r, visit) })
 }
 
-// variables calls each once for each variable, with all its states. The file has the variables in order, and then the few
-// changes that only the ledger had. So it is read twice: first for those late changes, which stay in memory.
-func (b *Backup) variables(wanted func(kind string) bool, each func(wire.ID, [][]byte) bool) error {
+// eachVariable calls visit once for each variable, with all its states. The file contains the variables in order, followed by the
+// few changes that only the ledger had. So the file is read twice. The first pass collects those late changes in memory.
+func (b *Backup) eachVariable(wanted func(kind string) bool, visit func(wire.ID, [][]byte) bool) error {
 	late := map[wire.ID][][]byte{}
-	err := b.pieces(func(r *backup.Record, inOrder bool) bool {
+	err := b.eachVariableRecord(func(r *backup.Record, inOrder bool) bool {
 		if !inOrder && wanted(r.ID.Kind()) {
 			late[r.ID] = append(late[r.ID], r.State)
 		}
@@ -137,14 +140,14 @@ func (b *Backup) variables(wanted func(kind string) bool, each func(wire.ID, [][
 	flush := func() {
 		states = append(states, late[id]...)
 		if more && len(states) > 0 {
-			more = each(id, states)
+			more = visit(id, states)
 		}
 
 		delete(late, id)
 		states = nil
 	}
 
-	err = b.pieces(func(r *backup.Record, inOrder bool) bool {
+	err = b.eachVariableRecord(func(r *backup.Record, inOrder bool) bool {
 		if inOrder && r.ID != id {
 			flush()
 			id = r.ID
@@ -168,11 +171,12 @@ func (b *Backup) variables(wanted func(kind string) bool, each func(wire.ID, [][
 	return nil
 }
 
-// pieces calls each with the records of the file of variables. inOrder says that no record so far has gone back.
-func (b *Backup) pieces(each func(r *backup.Record, inOrder bool) bool) error {
-	return b.read(backup.Variables, func(from *bufio.Reader) error {
+// eachVariableRecord calls visit for each record in the variables file. inOrder reports whether all records so far were in sorted
+// order.
+func (b *Backup) eachVariableRecord(visit func(r *backup.Record, inOrder bool) bool) error {
+	return b.read(backup.Variables, func(reader *bufio.Reader) error {
 		for last, inOrder := (*backup.Record)(nil), true; ; {
-			r, err := backup.ReadRecord(from)
+			r, err := backup.ReadRecord(reader)
 			if errors.Is(err, io.EOF) {
 				return nil
 			}
@@ -181,7 +185,7 @@ func (b *Backup) pieces(each func(r *backup.Record, inOrder bool) bool) error {
 			}
 
 			last, inOrder = r, inOrder && (last == nil || !r.Before(last))
-			if !each(r, inOrder) {
+			if !visit(r, inOrder) {
 				return nil
 			}
 		}

@@ -15,24 +15,24 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file writes the changes that a put makes to a variable. Each change is measured before the first write, so that one
-// which can never be written is refused while the variable is still untouched. Changes that do not fit into one write are
-// halved until they do.
+// This file writes the changes that a put makes to a variable. Each change is measured before the first write, so that a change
+// that can never be written is refused while the variable is still untouched. If the changes do not fit into one write, the batch
+// is halved until it fits.
 
-// Correction is what becomes of a variable that is put.
+// Correction is the outcome of putting a variable, together with the changes to write.
 type Correction struct {
 	Outcome Outcome
-	Tag     string // of the variable before
+	Tag     string // the variable's tag before the put
 	changes []change
 }
 
-// Writes says whether the variable is to be changed.
+// Writes reports whether the variable is to be changed.
 func (c Correction) Writes() bool { return len(c.changes) > 0 }
 
 // Entries returns the index of the record of each change, if the correction is from JudgeEntries.
 func (c Correction) Entries() (all []int) {
-	for _, one := range c.changes {
-		all = append(all, one.entry)
+	for _, ch := range c.changes {
+		all = append(all, ch.entry)
 	}
 	return all
 }
@@ -43,13 +43,13 @@ type change struct {
 	value   string // the JSON of a map's value
 	removes bool
 	updates bool // value has only the fields that differ, of a record that merges by field
-	size    int  // of both encodings, in bytes
+	size    int  // the encoded size of key and value, in bytes
 	entry   int  // the index of its record, in a put of entries
 }
 
-// narrow turns the change of a stored record into an update of the fields that differ. Setting the whole record would discard the
+// narrowToChangedFields turns the change of a stored record into an update of the fields that differ. Setting the whole record would discard the
 // edits of other fields that offline devices have yet to push.
-func (c *change) narrow(stored string) {
+func (c *change) narrowToChangedFields(stored string) {
 	before := map[string]string{}
 	differing := front.Object{}
 	_ = transcode.Members([]byte(stored), func(name string, field []byte) error { // Both are JSON that this silo has written.
@@ -71,7 +71,7 @@ func (c *change) narrow(stored string) {
 }
 
 // gatherUpdates moves the updates behind the other values and before the removals, because they need writes of their own.
-func gatherUpdates(all []change) {
+func gatherUpdates(changes []change) {
 	rank := func(c change) int {
 		switch {
 		case c.removes:
@@ -83,27 +83,28 @@ func gatherUpdates(all []change) {
 		return 0
 	}
 
-	slices.SortStableFunc(all, func(a, b change) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(changes, func(a, b change) int { return rank(a) - rank(b) })
 }
 
-// writeSlack is how far the encodings in one write may exceed Config.MaxMessage. The host of variables allows half of
-// link.Overhead, of which it needs 5 KiB for the variable's name and the framing. Another KiB is left for dots and timestamps.
+// writeSlack is how far the encodings in one write may exceed Config.MaxMessage. The variable host allows half of link.Overhead,
+// of which it needs 5 KiB for the variable's name and the framing. Another KiB is left for dots and timestamps.
 const writeSlack = link.Overhead/2 - 6<<10
 
-// maxGlobalWrite bounds the encodings in one write of a global variable, whatever Config.MaxMessage is. It leaves the same room.
+// maxGlobalWrite bounds the encodings in one write of a global variable, whatever Config.MaxMessage is. It leaves the same margin
+// as writeSlack.
 const maxGlobalWrite = commit.MaxGlobalBytes - 6<<10
 
-// retryPause is the time between the attempts of a write that would leave a correction unfinished.
-const retryPause = 200 * time.Millisecond
+// retryDelay is the delay between attempts of a write whose failure would leave a correction half done.
+const retryDelay = 200 * time.Millisecond
 
-// measure sets the size of a change, and refuses one that no write can carry. own is the type of the variable.
-func (h *Hosted) measure(own *transcode.Type, c *change) error {
+// measure sets the size of a change, and refuses a change that is too large for any write. varType is the type of the variable.
+func (h *Hosted) measure(varType *transcode.Type, c *change) error {
 	for i, json := range []string{c.key, c.value} {
 		if json == "" {
 			continue
 		}
 
-		encoded, err := own.Of[i].FromJSON(nil, []byte(json), transcode.Options{MaxSize: MostJSON, MaxDepth: 4000})
+		encoded, err := varType.Of[i].FromJSON(nil, []byte(json), transcode.Options{MaxSize: MostJSON, MaxDepth: 4000})
 		if err != nil {
 			return err
 		}
@@ -123,14 +124,15 @@ func (h *Hosted) measure(own *transcode.Type, c *change) error {
 	return nil
 }
 
-// Correct makes the changes in their order, as a client of the API would, and in one write if they fit. After an error, the
-// changes before written are made, those from tried on are not, and the error is that of the write of those in between.
+// Correct applies the changes in order, as a client of the API would, and in one write if they fit. After an error, the changes
+// before index written have been applied, the changes from index tried on have not been attempted, and err is the error of the
+// write that carried the changes in between.
 func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written, tried int, err error) {
-	most := wire.MaxChangeOf(h.data.Engine) + writeSlack
+	maxBytes := wire.MaxChangeOf(h.data.Engine) + writeSlack
 	for written < len(c.changes) {
 		size := c.changes[written].size
 		updates := c.changes[written].updates
-		for tried = written + 1; tried < len(c.changes) && c.changes[tried].updates == updates && size+c.changes[tried].size <= most; tried++ {
+		for tried = written + 1; tried < len(c.changes) && c.changes[tried].updates == updates && size+c.changes[tried].size <= maxBytes; tried++ {
 			size += c.changes[tried].size
 		}
 
@@ -144,8 +146,8 @@ func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written
 		case problem.Fate != front.NotRun:
 			return written, tried, err
 		case errors.Is(err, wire.ErrTooLarge) && tried-written > 1: // the sizes leave out what the CRDT adds to each change
-			most = size/2 - 1
-		case written == 0 || !problem.Retry || !backoff.Sleep(ctx, retryPause):
+			maxBytes = size/2 - 1
+		case written == 0 || !problem.Retry || !backoff.Sleep(ctx, retryDelay):
 			return written, tried, err
 		}
 	}
@@ -155,29 +157,29 @@ func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written
 
 // bodyOf returns the body of a write of package front. Either all changes are updates, or none is.
 func bodyOf(lattice string, changes []change) []byte {
-	var come, gone [][]byte
+	var added, removed [][]byte
 	for _, c := range changes {
 		switch {
 		case c.removes:
-			gone = append(gone, []byte(c.key))
+			removed = append(removed, []byte(c.key))
 		case lattice == "Map":
-			come = append(come, front.Object{}.Raw("key", []byte(c.key)).Raw("value", []byte(c.value)).End())
+			added = append(added, front.Object{}.Raw("key", []byte(c.key)).Raw("value", []byte(c.value)).End())
 		default:
-			come = append(come, []byte(c.key))
+			added = append(added, []byte(c.key))
 		}
 	}
 
 	switch lattice {
 	case "Map":
 		if changes[0].updates {
-			return front.Object{}.Raw("update", array(come)).End()
+			return front.Object{}.Raw("update", array(added)).End()
 		}
-		return front.Object{}.Raw("put", array(come)).Raw("delete", array(gone)).End()
+		return front.Object{}.Raw("put", array(added)).Raw("delete", array(removed)).End()
 	case "Set", "RWSet":
-		return front.Object{}.Raw("add", array(come)).Raw("remove", array(gone)).End()
+		return front.Object{}.Raw("add", array(added)).Raw("remove", array(removed)).End()
 	case "GSet":
-		return front.Object{}.Raw("add", array(come)).End()
+		return front.Object{}.Raw("add", array(added)).End()
 	}
 
-	return front.Object{}.Raw("set", come[0]).End()
+	return front.Object{}.Raw("set", added[0]).End()
 }

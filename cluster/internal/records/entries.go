@@ -14,20 +14,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file treats each entry of a map, and each element of a set, as a record of its own. Such a record has the kind and the
-// key of its variable. Its value is {"key": …, "value": …} for a map, and {"value": …} for a set. Its tag names that one
-// value, so an import leaves the application's changes of other entries alone.
+// This file treats each entry of a map, and each element of a set, as a record of its own. Such a record has the kind and the key
+// of its variable. Its value is {"key": …, "value": …} for a map, and {"value": …} for a set. Its tag covers only that one value,
+// so an import leaves the application's changes to other entries alone.
 //
 // The value is always an object. An older silo expects an array for a map or a set, so it refuses the record.
 
 // EntryColumn is a column of the entries of a map or a set. Its path begins with "key" or "value".
 type EntryColumn struct {
 	Column
-	// Optional says that it is a pointer to a value of its type, so its JSON may be null.
+	// Optional reports whether the column is a pointer to its type, so that its JSON may be null.
 	Optional bool `json:"optional,omitempty"`
 }
 
-// entryTagPrefix tells the tag of an entry from that of a whole value.
+// entryTagPrefix distinguishes the tag of an entry from that of a whole value.
 const entryTagPrefix = "r"
 
 // entryTag returns the tag of a map's value or a set's element. t is the type of the variable.
@@ -35,15 +35,15 @@ func entryTag(t *transcode.Type, json string) string {
 	return entryTagPrefix + TagOf(sorted(t.Of[len(t.Of)-1], []byte(json)))[1:]
 }
 
-// entriesType returns the present type of a map or a set.
+// entriesType returns the current type of a map or a set.
 func (k *Kind) entriesType() (*transcode.Type, error) {
-	if p := k.part(isValue); p != nil && k.Schema.Is == wire.IsVariable {
+	if p := k.findPart(isValue); p != nil && k.Schema.Is == wire.IsVariable {
 		if t := p.types[p.Version()]; slices.Contains([]string{"Map", "Set", "RWSet", "GSet"}, t.Lattice) {
 			return t, nil
 		}
 	}
 
-	return nil, fmt.Errorf("%s is no map or set, so it has no entries: leave out --entries", k.Schema.Name)
+	return nil, fmt.Errorf("%s is not a map or set, so it has no entries: leave out --entries", k.Schema.Name)
 }
 
 // EntryColumns returns the columns of a map or a set.
@@ -55,14 +55,14 @@ func (k *Kind) EntryColumns() (all []EntryColumn, err error) {
 
 	for i, name := range []string{"key", "value"}[2-len(t.Of):] {
 		for _, c := range columns([]string{name}, t.Of[i]) {
-			of := t.Of[i]
+			fieldType := t.Of[i]
 			for _, field := range c.Path[1:] {
-				of = of.Fields[of.FieldIndex(field)].Type
+				fieldType = fieldType.Fields[fieldType.FieldIndex(field)].Type
 			}
 
 			column := EntryColumn{Column: c}
-			if to := pointedTo(of); to != of && to.Class != transcode.Struct {
-				column.Type = columns(nil, to)[0].Type
+			if target := pointedTo(fieldType); target != fieldType && target.Class != transcode.Struct {
+				column.Type = columns(nil, target)[0].Type
 				column.Optional = column.Type != JSON
 			}
 
@@ -73,7 +73,7 @@ func (k *Kind) EntryColumns() (all []EntryColumn, err error) {
 	return all, nil
 }
 
-// Entries splits the record of a map or a set.
+// Entries splits the record of a map or a set into one record per entry.
 func (k *Kind) Entries(r Record) (all []Record, err error) {
 	t, err := k.entriesType()
 	if err != nil {
@@ -114,11 +114,11 @@ func (k *Kind) Entries(r Record) (all []Record, err error) {
 // entry is the record of an entry, as the change that would store it.
 type entry struct {
 	change
-	lacks string // as in Encoded
+	missing string // see Encoded.Lacks
 }
 
-// readEntry is readContents for the record of an entry.
-func (k *Kind) readEntry(given, own *transcode.Type, r Record) (e entry, err error) {
+// readEntry is like readContents, for the record of one entry.
+func (k *Kind) readEntry(inputType, varType *transcode.Type, r Record) (e entry, err error) {
 	if _, err := k.entriesType(); err != nil {
 		return e, err
 	}
@@ -127,60 +127,60 @@ func (k *Kind) readEntry(given, own *transcode.Type, r Record) (e entry, err err
 	}
 
 	var c contents
-	if given.Lattice == "Map" {
+	if inputType.Lattice == "Map" {
 		key, value, err := splitEntry("value", r.Value)
 		if err != nil {
 			return e, err
 		}
 
-		e.key, err = c.rewrite(given.Of[0], own.Of[0], "key", key)
+		e.key, err = c.rewrite(inputType.Of[0], varType.Of[0], "key", key)
 		if err == nil {
-			e.value, err = c.rewrite(given.Of[1], own.Of[1], "value", value)
+			e.value, err = c.rewrite(inputType.Of[1], varType.Of[1], "value", value)
 		}
 
-		return entry{e.change, c.lacks}, err
+		return entry{e.change, c.missing}, err
 	}
 
 	err = transcode.Members(r.Value, func(name string, element []byte) (err error) {
 		if name != "value" || e.key != "" {
 			return errElement
 		}
-		e.key, err = c.rewrite(given.Of[0], own.Of[0], "value", element)
+		e.key, err = c.rewrite(inputType.Of[0], varType.Of[0], "value", element)
 		return err
 	})
 	if err == nil && e.key == "" {
 		err = errElement
 	}
 
-	return entry{e.change, c.lacks}, err
+	return entry{e.change, c.missing}, err
 }
 
 var errElement = errors.New(`an entry of a set is {"value": …}`)
 
-// JudgeEntries is Judge for entries of one variable. It returns the answer for each. The correction has one change for each that
-// is created or replaced. Only the stored values that the entries name are converted to JSON.
+// JudgeEntries is like Judge, for entries of one variable. It returns a result for each entry. The correction has one change for
+// each entry that is created or replaced. Only the stored values that the entries refer to are converted to JSON.
 func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []Done, c Correction, err error) {
-	own, err := h.entriesType()
+	varType, err := h.entriesType()
 	if err != nil {
 		return nil, c, err
 	}
 
-	own = own.Through(h.values)
-	held, err := decodeEntries(own, state)
+	varType = varType.Through(h.values)
+	encodedEntries, err := decodeEntries(varType, state)
 	if err != nil {
 		return nil, c, err
 	}
 
-	stored := map[string]string{} // encoded values by the JSON of their keys, which leaves out the fields of other builds
-	for key, value := range held {
-		if shown, err := own.Of[0].ToJSON(nil, []byte(key)); err == nil {
+	stored := map[string]string{} // encoded values by the JSON of their keys; that JSON omits the fields of other builds
+	for key, value := range encodedEntries {
+		if shown, err := varType.Of[0].ToJSON(nil, []byte(key)); err == nil {
 			stored[string(shown)] = value
 		}
 	}
 
 	all = make([]Done, len(entries))
 	for i, r := range entries {
-		e, err := h.judgeEntry(rule, own, r, stored, &all[i])
+		e, err := h.judgeEntry(rule, varType, r, stored, &all[i])
 		if err != nil {
 			all[i] = Done{Refusal: err.Error()}
 		} else if all[i].Outcome == Created || all[i].Outcome == Replaced {
@@ -193,8 +193,8 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 	return all, c, nil
 }
 
-// JudgeRemoval returns the correction that removes an entry. It is empty, and the outcome is Kept, unless the entry's tag names the
-// stored value.
+// JudgeRemoval returns the correction that removes an entry. It is empty, and the outcome is Kept, unless the entry's tag matches
+// the stored value.
 func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) {
 	checked, err := h.Encode(r)
 	if err != nil {
@@ -218,29 +218,29 @@ func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) 
 }
 
 // judgeEntry sets done to the outcome of one entry, and to the tag that it will have.
-func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map[string]string, done *Done) (e entry, err error) {
+func (h *Hosted) judgeEntry(rule Rule, varType *transcode.Type, r Record, stored map[string]string, done *Done) (e entry, err error) {
 	checked, err := h.Encode(r)
 	if err != nil {
 		return e, err
 	}
 
-	e, err = h.readEntry(h.typeOf(checked.version).Through(h.values), own, r)
+	e, err = h.readEntry(h.typeOf(checked.version).Through(h.values), varType, r)
 	if err != nil {
 		return e, err
 	}
 
-	tag := entryTag(own, cmp.Or(e.value, e.key))
+	tag := entryTag(varType, cmp.Or(e.value, e.key))
 	value, found := stored[e.key]
 	switch {
 	case !found:
 		done.Tag = Absent
-	case own.Lattice != "Map":
+	case varType.Lattice != "Map":
 		done.Tag = tag
 	default:
-		if shown, err := own.Of[1].ToJSON(nil, []byte(value)); err == nil {
-			done.Tag = entryTag(own, string(shown))
-			if rule.updatesFields(own) {
-				e.narrow(string(shown))
+		if shown, err := varType.Of[1].ToJSON(nil, []byte(value)); err == nil {
+			done.Tag = entryTag(varType, string(shown))
+			if rule.updatesFields(varType) {
+				e.narrowToChangedFields(string(shown))
 			}
 		} else { // no export has shown this value, so no record has its tag
 			done.Tag = TagOf([]byte(value))
@@ -251,12 +251,12 @@ func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map
 	if done.Outcome != Created && done.Outcome != Replaced {
 		return e, err
 	}
-	if found && !rule.DropUnknown && h.hides([]byte(value)) {
+	if found && !rule.DropUnknown && h.omitsDataOfValue([]byte(value)) {
 		return e, errHidden
 	}
 
 	done.Tag = tag
-	err = h.measure(own, &e.change)
+	err = h.measure(varType, &e.change)
 	return e, err
 }
 

@@ -11,24 +11,24 @@ import (
 
 // This file has the messages of an erasure, which the administrator's process sends to the silos. doc.go explains the steps.
 
-// MostErased bounds the keys of an erasure.
+// MostErased is the maximum number of keys in one erasure.
 const MostErased = 256
 
-// Erase asks for one step of an erasure. Each can be repeated.
+// Erase asks for one step of an erasure. Every step can safely be repeated.
 type Erase struct {
 	Step   EraseStep `json:"step"`
 	Grains []Grain   `json:"grains,omitempty"`
-	// DropCalls allows the loss of durable calls that were not made.
+	// DropCalls allows pending durable calls to be discarded.
 	DropCalls bool `json:"dropCalls,omitempty"`
-	// AwaitsRegions says that the caller waits for other regions to confirm. Those of earlier releases do not.
+	// AwaitsRegions reports whether the caller waits for other regions to confirm. Callers of earlier releases do not.
 	AwaitsRegions bool `json:"awaitsRegions,omitempty"`
-	// Ledger is the one that a StepFind searches.
+	// Ledger is the ledger that a StepFind searches.
 	Ledger int `json:"ledger,omitempty"`
-	// Found is what those steps have found of the one grain of a StepDelete.
+	// Found, in a StepDelete, lists the records of its single grain that the StepFind steps have found.
 	Found []Found `json:"found,omitempty"`
-	// Principal is that of a StepAliases or a StepEndLogin.
+	// Principal is the subject of a StepAliases or a StepEndLogin.
 	Principal string `json:"principal,omitempty"`
-	// Stores are kinds of files of which a StepPurge purges all deleted records.
+	// Stores lists the kinds of files from which a StepPurge purges all deleted records.
 	Stores []string `json:"stores,omitempty"`
 }
 
@@ -49,14 +49,14 @@ type EraseStep string
 
 // The steps, in their order.
 const (
-	StepSurvey  EraseStep = "survey"  // each silo describes itself, before and after the others
-	StepCheck   EraseStep = "check"   // the holder of a grain says whether it would delete it
+	StepSurvey  EraseStep = "survey"  // each silo describes itself, before and after the other steps
+	StepCheck   EraseStep = "check"   // the silo that serves a grain reports whether it would delete it
 	StepFind    EraseStep = "find"    // a replica of each ledger lists the records, because schemas may lack some
-	StepDelete  EraseStep = "delete"  // the holder deletes the grain
+	StepDelete  EraseStep = "delete"  // the silo that serves the grain deletes it
 	StepSweep   EraseStep = "sweep"   // any silo removes the grains from the records of silos
 	StepPurge   EraseStep = "purge"   // each silo replaces its files
-	StepRegions EraseStep = "regions" // any silo says which other regions have confirmed, if the sweep has named some
-	StepLogins  EraseStep = "logins"  // each silo of another region drops the erased logins; release 0.4 makes a survey instead
+	StepRegions EraseStep = "regions" // any silo reports which other regions have confirmed, if the sweep has named any
+	StepLogins  EraseStep = "logins"  // each silo of another region drops the erased logins; release 0.4 runs a survey instead
 )
 
 // The steps with which the deletion of an account begins.
@@ -67,31 +67,32 @@ const (
 
 // Erased answers an Erase.
 type Erased struct {
-	// Of a survey: the silo's own store, and the addresses of all that belong to the cluster, by store.
+	// Store and Stores answer a survey: the silo's own store, and the addresses of all silos of the cluster, by store.
 	Store  string            `json:"store,omitempty"`
 	Stores map[string]string `json:"stores,omitempty"`
-	// Stamp changes when the silo may have got files from another. A purge returns the one for which it holds.
+	// Stamp changes whenever the silo may have received files from another silo. A purge returns the stamp for which it is valid.
 	Stamp string `json:"stamp,omitempty"`
-	// Found has the records of each grain, in their order.
+	// Found has the records of each grain, in the order of Erase.Grains.
 	Found [][]Found `json:"found,omitempty"`
 	// Deleted counts states, segments of journals and dead letters.
 	Deleted int `json:"deleted,omitempty"`
-	// Remains says what the step cannot erase, and what to do.
+	// Remains describes what the step cannot erase, and what to do.
 	Remains []string `json:"remains,omitempty"`
 	// Regions answers a sweep and a StepRegions. It is nil unless the cluster is linked with others, or was.
 	Regions *OtherRegions `json:"regions,omitempty"`
 	// Aliases answers a StepAliases.
 	Aliases []string `json:"aliases,omitempty"`
-	// InUse answers a purge of accounts. It says by principal what has been stored since the deletion. The purge holds for the others.
+	// InUse answers a purge of accounts. It describes, by principal, what has been stored since the account's deletion. The purge
+	// is valid for all other principals.
 	InUse map[string]string `json:"inUse,omitempty"`
 }
 
-// SameStamps says whether two sets of answers, by store, have the same stores and stamps.
+// SameStamps reports whether two sets of answers, by store, have the same stores and stamps.
 func SameStamps(a, b map[string]Erased) bool {
 	return maps.EqualFunc(a, b, func(a, b Erased) bool { return a.Stamp == b.Stamp })
 }
 
-// OtherRegions is cluster.RegionErasure, which describes the fields.
+// OtherRegions mirrors cluster.RegionErasure, which documents the fields.
 type OtherRegions struct {
 	Global      bool     `json:"global"`
 	Linked      []string `json:"linked,omitempty"`
@@ -99,7 +100,7 @@ type OtherRegions struct {
 	Removed     []string `json:"removed,omitempty"`
 }
 
-// Erasable is Find for a kind whose keys are to be erased.
+// Erasable is like Find, for a kind whose keys are to be erased.
 func (c *Catalog) Erasable(name string) (*Kind, error) {
 	if k := c.kinds[name]; k != nil && k.Schema.Is == wire.IsStream {
 		if other, err := c.Find(name); err == nil {
@@ -115,17 +116,18 @@ func (c *Catalog) Erasable(name string) (*Kind, error) {
 	return c.Find(name)
 }
 
-// IsUnfinished says whether the record of a run has steps or compensations to make, or a result that its parent has yet to take.
-func IsUnfinished(run []byte) (is bool) {
+// IsUnfinished reports whether the record of a run has steps or compensations left to run, or a result that its parent has yet to
+// collect.
+func IsUnfinished(run []byte) (unfinished bool) {
 	_ = wire.EachField(run, func(f wire.Field) error { // nothing drives a run that cannot be read
 		if n, _ := f.Raw(); f.Number == 1 {
-			is = txn.Phase(n) == txn.Running || txn.Phase(n) == txn.Compensating
+			unfinished = txn.Phase(n) == txn.Running || txn.Phase(n) == txn.Compensating
 		} else if f.Number == 36 {
-			is = true
+			unfinished = true
 		}
 
 		return nil
 	})
 
-	return is
+	return unfinished
 }

@@ -17,24 +17,24 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file is the reader's side of a feed, for package cluster. Each call of Next does one of three things. It takes the
-// next cut of all ledgers (advance, feed_cut.go), copies a page of a kind that the reader lacks (copyPage), or reads again
-// the writes that did not fit into the last batch (readAgain). If no silo has the changes after the reader's position, the
-// feed copies all kinds anew.
+// This file is the reader's side of a feed, for package cluster. Each call of Next does one of three things. It takes the next
+// cut of all ledgers (advance, feed_cut.go), copies a page of a kind that the reader lacks (copyPage), or reads again the writes
+// that did not fit into the last batch (readAgain). If no silo has the changes after the reader's position, the feed copies all
+// kinds from scratch.
 
-// ErrPosition says that a text is no position of a feed.
-var ErrPosition = errors.New("no feed has given out this position: begin without one")
+// ErrPosition means that a string is not a valid position of a feed.
+var ErrPosition = errors.New("no feed has issued this position: start without a position")
 
-var errLost = errors.New("no silo has the changes after the position")
+var errChangesLost = errors.New("no silo has the changes after the position")
 
-// Change says what one record of a grain or of a saga's run holds now. Place is the number of that record.
+// Change holds the current contents of one ledger record of a grain or of a saga's run. Place is the number of that record.
 type Change struct {
 	Kind, Key string
 	Place     uint32
 	Records   []Record
 }
 
-// Batch is what package cluster describes as FeedBatch.
+// Batch mirrors cluster.FeedBatch, which documents the fields.
 type Batch struct {
 	Drop     []string
 	Why      string
@@ -43,18 +43,19 @@ type Batch struct {
 	AsOf     time.Time
 }
 
-// position is all that a reader keeps.
+// position is the only state that a reader keeps between sessions. It is stored as JSON.
 type position struct {
 	Cluster string
 	Marks   []commit.Point // by ledger
-	// Kinds are those that the reader has rows of, each with the schemas by which these were shown.
+	// Kinds maps each kind of which the reader has rows to the hash of the schemas that produced those rows.
 	Kinds map[string]string
 }
 
 // Feed follows all ledgers. Silos keep nothing for one reader.
 //
-// It copies a kind in pages of different moments, and passes on the changes in between. A page is never older than a change
-// before it, and the cut after the last page has all that any page has. So the reader then has the states of that cut.
+// A feed copies a kind in pages that are read at different times, and delivers the changes between the pages. A page is never
+// older than a change that was delivered before it, and the cut after the last page includes everything in any page. So at that
+// point the reader has exactly the states of that cut.
 //
 // A batch has only values that were read during its call of Next, because older ones may have been erased since.
 type Feed struct {
@@ -62,19 +63,19 @@ type Feed struct {
 	Provided []string
 
 	ask      Ask
-	selected []string // none: all kinds
+	selected []string // empty means all kinds
 	cluster  string
-	kinds    map[string]string // as in a position
+	kinds    map[string]string // see position.Kinds
 
-	backlogs []backlog // by ledger
-	begun    bool      // the backlogs have their starting points
-	why      string    // why all of the reader's rows are of no use; empty once the reader was told
-	outdated bool      // Catalog may be out of date
+	backlogs   []backlog // by ledger
+	begun      bool      // the backlogs have their starting points
+	dropReason string    // why the reader must drop all its rows; empty once the reader has been told
+	outdated   bool      // Catalog may be out of date
 
-	writes  []pendingWrite // of a cut or a page, not passed on yet
-	pages   []FeedRequest  // the next of each kind and ledger that is being copied
-	copyFor time.Time      // until when pages go before the next cut; zero before the first page after a cut
-	asOf    time.Time      // when the last cut began; zero if a page has followed it
+	writes    []pendingWrite // from a cut or a page, and not delivered yet
+	pages     []FeedRequest  // the next page of each kind and ledger that is being copied
+	copyUntil time.Time      // until then, pages take priority over the next cut; zero before the first page after a cut
+	asOf      time.Time      // when the last cut began; zero if a page has followed it
 }
 
 // copyTime is how long a feed copies between two cuts.
@@ -93,13 +94,13 @@ func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed
 	}
 
 	if !f.begun {
-		f.why = "this is the first copy"
+		f.dropReason = "this is the first copy"
 	} else if len(p.Marks) != len(f.backlogs) {
 		return nil, ErrPosition
 	}
 
 	for i, mark := range p.Marks {
-		f.backlogs[i] = backlog{passedOn: mark, read: mark}
+		f.backlogs[i] = backlog{delivered: mark, read: mark}
 	}
 
 	for _, name := range kinds {
@@ -117,7 +118,7 @@ func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed
 	return f, nil
 }
 
-// Kinds returns those that the feed has.
+// Kinds returns the kinds that the feed includes.
 func (f *Feed) Kinds() []*Kind {
 	return slices.DeleteFunc(f.Catalog.Kinds(), func(k *Kind) bool {
 		return k.Schema.Is == wire.IsVariable || len(f.selected) > 0 && !slices.Contains(f.selected, k.Schema.Name)
@@ -130,9 +131,9 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 	switch {
 	case len(f.writes) > 0:
 		fresh, err = f.readAgain(ctx)
-	// Pages are copied for copyTime, and then a cut comes between them. While the reader has yet to be told to drop its rows
-	// (why), the cut comes first.
-	case f.why == "" && len(f.pages) > 0 && (f.copyFor.IsZero() || time.Now().Before(f.copyFor)):
+		// Pages are copied for copyTime, and then the feed takes a cut. If the reader has yet to be told to drop its rows
+		// (dropReason), the cut comes first.
+	case f.dropReason == "" && len(f.pages) > 0 && (f.copyUntil.IsZero() || time.Now().Before(f.copyUntil)):
 		err = f.copyPage(ctx)
 	default:
 		err = f.advance(ctx)
@@ -141,8 +142,8 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		}
 	}
 
-	if errors.Is(err, errLost) {
-		f.begun, f.why, f.writes = false, errLost.Error(), nil
+	if errors.Is(err, errChangesLost) {
+		f.begun, f.dropReason, f.writes = false, errChangesLost.Error(), nil
 		err = f.advance(ctx)
 		if err == nil {
 			b.Drop, b.Why = f.planCopies()
@@ -153,7 +154,7 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		return Batch{}, err
 	}
 
-	for room := FeedPage; room > 0 && len(f.writes) > 0 && len(b.Changes) < fresh; f.writes = f.writes[1:] {
+	for bytesLeft := FeedPage; bytesLeft > 0 && len(f.writes) > 0 && len(b.Changes) < fresh; f.writes = f.writes[1:] {
 		w := f.writes[0]
 		c := Change{Kind: w.Kind, Key: string(w.Key), Place: w.Number}
 		if !w.Deleted {
@@ -161,13 +162,13 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		}
 
 		b.Changes = append(b.Changes, c)
-		room = room - w.Size()
+		bytesLeft = bytesLeft - w.Size()
 	}
 
 	b.Changes = slices.DeleteFunc(b.Changes, func(c Change) bool { return IsInternalToSaga(c.Kind, c.Place) })
 
-	// The reader gets a position only when it has exactly the states of a cut: nothing waits, and no page has followed the
-	// cut.
+	// The reader gets a position only when it has exactly the states of a cut: no write or page is pending, and no page has
+	// followed the cut.
 	if len(f.writes)+len(f.pages) == 0 && !f.asOf.IsZero() {
 		b.Position = f.position()
 		b.AsOf = f.asOf
@@ -176,7 +177,7 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 	return b, nil
 }
 
-// readAgain replaces the first writes by what a trail has of them now, and returns how many.
+// readAgain refreshes the first pending writes from a replica's trail, and returns how many it has refreshed.
 func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 	first := f.writes[0]
 	q := FeedRequest{Op: FeedRead, Ledger: first.ledger, Kinds: f.selected, After: first.after, Until: first.pos}
@@ -190,7 +191,7 @@ func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 			for ; n < len(f.writes) && f.writes[n].ledger == q.Ledger && f.writes[n].pos == e.Pos; n++ {
 				w := &f.writes[n]
 				if w.step >= len(e.Steps) || w.write >= len(e.Steps[w.step].Writes) {
-					return 0, errLost
+					return 0, errChangesLost
 				}
 				w.Stored = e.Steps[w.step].Writes[w.write]
 			}
@@ -200,7 +201,7 @@ func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 	}
 
 	if n == 0 {
-		return 0, errLost
+		return 0, errChangesLost
 	}
 
 	return n, nil
@@ -209,21 +210,21 @@ func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
 func (f *Feed) position() string {
 	p := position{Cluster: f.cluster, Kinds: f.kinds}
 	for _, b := range f.backlogs {
-		p.Marks = append(p.Marks, b.passedOn)
+		p.Marks = append(p.Marks, b.delivered)
 	}
 
-	text, _ := json.Marshal(p) // numbers and texts
+	text, _ := json.Marshal(p) // cannot fail: only numbers and strings
 	return string(text)
 }
 
-// advance takes the next cut, and puts its writes into f.writes. A backlog (feed_cut.go) has the entries of one ledger from
-// the end of the last cut (passedOn) up to read. The first reading gives the least that the cut includes. With several
-// ledgers a second one follows, which waits until all prepared blocks have ended (Settled). So it has all steps of the
-// blocks in the first.
+// advance takes the next cut, and puts its writes into f.writes. A backlog (feed_cut.go) holds the entries of one ledger from the
+// end of the last cut (backlog.delivered) up to backlog.read. The first round of reads determines the minimum extent of the cut.
+// With several ledgers a second round follows, which waits until all prepared transactions have ended (Settled). So the second
+// round includes all steps of the transactions in the first round.
 func (f *Feed) advance(ctx context.Context) error {
-	began := time.Now()
+	start := time.Now()
 	for i, b := range f.backlogs {
-		f.backlogs[i] = backlog{passedOn: b.passedOn, read: b.passedOn, leader: b.leader}
+		f.backlogs[i] = backlog{delivered: b.delivered, read: b.delivered, leader: b.leader}
 	}
 
 	if !f.begun {
@@ -238,9 +239,9 @@ func (f *Feed) advance(ctx context.Context) error {
 		return err
 	}
 
-	var least []commit.Point
+	var minPoints []commit.Point
 	for _, b := range f.backlogs {
-		least = append(least, b.read)
+		minPoints = append(minPoints, b.read)
 	}
 
 	if len(f.backlogs) > 1 {
@@ -255,9 +256,9 @@ func (f *Feed) advance(ctx context.Context) error {
 		}
 	}
 
-	f.writes = cut(f.backlogs, least)
-	f.asOf = began
-	f.copyFor = time.Time{}
+	f.writes = cut(f.backlogs, minPoints)
+	f.asOf = start
+	f.copyUntil = time.Time{}
 
 	return nil
 }
@@ -276,13 +277,13 @@ func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
 					return err
 				}
 
-				got := reply.Feed
+				page := reply.Feed
 				if q.Op == FeedBegin {
-					*b = backlog{passedOn: got.Reached}
+					*b = backlog{delivered: page.Reached}
 				}
 
-				b.entries, b.read, b.leader = append(b.entries, got.Entries...), got.Reached, got.Leader
-				q.Until = got.Until
+				b.entries, b.read, b.leader = append(b.entries, page.Entries...), page.Reached, page.Leader
+				q.Until = page.Until
 				if b.read.Pos >= q.Until {
 					return nil
 				}
@@ -293,35 +294,37 @@ func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
 	return reads.Wait()
 }
 
-// planCopies is called after each cut. It returns the kinds whose rows the reader must drop, and plans a new copy of those
-// that the feed still has.
-func (f *Feed) planCopies() (drop []string, why string) {
-	now := map[string]string{}
+// planCopies is called after each cut. It returns the kinds whose rows the reader must drop, and plans a new copy of each such
+// kind that the feed still includes.
+func (f *Feed) planCopies() (drop []string, reason string) {
+	current := map[string]string{}
 	for _, k := range f.Kinds() {
-		now[k.Schema.Name] = k.shownBy
+		current[k.Schema.Name] = k.schemaHash
 	}
 
-	all := maps.Clone(now)
+	all := maps.Clone(current)
 	maps.Copy(all, f.kinds)
-	isKept := func(kind string) bool { return f.why == "" && now[kind] != "" && now[kind] == f.kinds[kind] }
+	isKept := func(kind string) bool {
+		return f.dropReason == "" && current[kind] != "" && current[kind] == f.kinds[kind]
+	}
 	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isKept(q.From.Kind) })
-	f.writes = slices.DeleteFunc(f.writes, func(w pendingWrite) bool { return !isKept(w.Kind) }) // pages will have them
+	f.writes = slices.DeleteFunc(f.writes, func(w pendingWrite) bool { return !isKept(w.Kind) }) // the new copy will include them
 
 	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isKept)
 	for _, kind := range drop {
-		for ledger := 0; now[kind] != "" && ledger < len(f.backlogs); ledger++ {
+		for ledger := 0; current[kind] != "" && ledger < len(f.backlogs); ledger++ {
 			f.pages = append(f.pages, FeedRequest{Op: FeedCopy, Ledger: ledger, From: Stored{Kind: kind}})
 		}
 	}
 
-	why = f.why
-	if why == "" && len(drop) > 0 {
-		why = "these kinds are new, changed or gone"
+	reason = f.dropReason
+	if reason == "" && len(drop) > 0 {
+		reason = "these kinds are new, changed or gone"
 	}
 
-	f.kinds = now
-	f.why = ""
-	return drop, why
+	f.kinds = current
+	f.dropReason = ""
+	return drop, reason
 }
 
 func (f *Feed) copyPage(ctx context.Context) error {
@@ -329,8 +332,8 @@ func (f *Feed) copyPage(ctx context.Context) error {
 	b := f.backlogs[q.Ledger]
 	q.After = b.read
 
-	if f.copyFor.IsZero() {
-		f.copyFor = time.Now().Add(copyTime)
+	if f.copyUntil.IsZero() {
+		f.copyUntil = time.Now().Add(copyTime)
 	}
 
 	reply, err := f.request(ctx, b.leader, *q)
@@ -382,20 +385,20 @@ func (f *Feed) request(ctx context.Context, first string, q FeedRequest) (Reply,
 	case reply.Feed == nil:
 		err = errors.New("a silo has a release without feeds: upgrade it")
 	case f.cluster != "" && reply.Feed.Cluster != f.cluster:
-		err = otherCluster{f.cluster, reply.Feed.Cluster}
+		err = otherClusterError{f.cluster, reply.Feed.Cluster}
 	case reply.Feed.Lost:
-		err = errLost
+		err = errChangesLost
 	}
 
 	return reply, err
 }
 
-// otherCluster is a wire.ErrOtherCluster.
-type otherCluster struct{ followed, found string }
+// otherClusterError is a wire.ErrOtherCluster.
+type otherClusterError struct{ followed, found string }
 
-func (o otherCluster) Error() string {
+func (o otherClusterError) Error() string {
 	return fmt.Sprintf("the feed is of cluster %s, and the silos are of cluster %s. Check their addresses. A restored cluster needs a fresh copy",
 		o.followed, o.found)
 }
 
-func (otherCluster) Unwrap() error { return wire.ErrOtherCluster }
+func (otherClusterError) Unwrap() error { return wire.ErrOtherCluster }

@@ -6,44 +6,46 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file finds a consistent cut of several ledgers for Feed.advance. An Entry of a ledger has steps. A block within one
-// ledger is one step (StageAlone). A block that spans ledgers has a prepare in each of them, then a commit record
-// (StageConcluded), and then a finish for each prepare. Its steps have the same Block.
+// This file finds a consistent cut of several ledgers for Feed.advance. An Entry of a ledger has steps. A transaction within one
+// ledger is a single step (StageAlone). A transaction that spans ledgers has a prepare in each of them, then a commit record
+// (StageConcluded), and then a finish for each prepare. All its steps have the same Step.Block.
 //
-// Ledgers share no order, and are read at different times. So a feed reads all of them twice. The first round says how far the
-// cut reaches at least. The second has all causes of that, and the end of every prepare among them. The cut then grows until it
-// has the causes of all that it has: the commit record of each finish, and the prepares of each commit record.
+// Ledgers have no common order, and are read at different times. So a feed reads all of them twice. The first round determines
+// the minimum extent of the cut. The second round includes all causal dependencies of the first, and the end of every prepare
+// among them. The cut then grows until it is causally closed: it includes the commit record of each finish, and the prepares of
+// each commit record.
 //
-// A block belongs to the cut that has its commit record. Its finishes may lie beyond. They are taken early, which keeps the
-// order of each state, because nothing else writes a state between a prepare and its finish. A later cut reads such a finish
-// again, and skips it, because that cut lacks the commit record.
+// A transaction belongs to the cut that includes its commit record. Its finishes may lie beyond that cut. They are delivered
+// early, which preserves the order of writes to each state, because nothing else writes a state between a prepare and its finish.
+// A later cut reads such a finish again, and skips it, because that cut does not include the commit record.
 
-// backlog is what a feed has read of one ledger, and not passed on.
+// backlog holds the entries of one ledger that a feed has read but not yet delivered.
 type backlog struct {
-	passedOn, read commit.Point
-	entries        []Entry // between those two
-	leader         string
+	delivered, read commit.Point
+	entries         []Entry // between the points delivered and read
+	leader          string
 }
 
-// pendingWrite is a write that a feed has yet to pass on. If it is from a cut, it says where it can be read again.
+// pendingWrite is a write that a feed has yet to deliver. If it comes from a cut, it records where it can be read again.
 type pendingWrite struct {
 	Stored
 	ledger      int
-	after       commit.Point // its entry is the first after this that concerns the reader
+	after       commit.Point // the write's entry is the first one after this point that concerns the reader
 	pos         uint64
 	step, write int
 }
 
-// cut takes whole blocks out of the backlogs, at least up to some points, and returns their writes. Those of one state are in order.
-func cut(all []backlog, least []commit.Point) (writes []pendingWrite) {
-	before := slices.Clone(all)
-	taken, decided := closure(all, least)
-	for i := range all {
-		b := &all[i]
-		after := before[i].passedOn
-		for at, e := range b.entries {
+// cut removes whole transactions from the backlogs, at least up to minPoints, and returns their writes. The writes to each state
+// are in order.
+func cut(backlogs []backlog, minPoints []commit.Point) (writes []pendingWrite) {
+	before := slices.Clone(backlogs)
+	taken, decided := closure(backlogs, minPoints)
+	for i := range backlogs {
+		b := &backlogs[i]
+		after := before[i].delivered
+		for entryIndex, e := range b.entries {
 			for s, step := range e.Steps {
-				if step.Stage == commit.StageAlone && at < taken[i] || decided[string(step.Block)] {
+				if step.Stage == commit.StageAlone && entryIndex < taken[i] || decided[string(step.Block)] {
 					for n, w := range step.Writes {
 						writes = append(writes, pendingWrite{w, i, after, e.Pos, s, n})
 					}
@@ -59,11 +61,11 @@ func cut(all []backlog, least []commit.Point) (writes []pendingWrite) {
 	return writes
 }
 
-// closure grows the cut from least, and moves each backlog's passedOn there. It returns how many entries of each backlog the
-// cut has, and the blocks whose commit records it has.
-func closure(all []backlog, least []commit.Point) (taken []int, decided map[string]bool) {
+// closure grows the cut from minPoints until it is causally closed, and advances each backlog's delivered point to the cut. It
+// returns how many entries of each backlog the cut includes, and the transactions whose commit records it includes.
+func closure(backlogs []backlog, minPoints []commit.Point) (taken []int, decided map[string]bool) {
 	type stage struct {
-		block string
+		tx string
 		commit.Stage
 	}
 
@@ -74,8 +76,8 @@ func closure(all []backlog, least []commit.Point) (taken []int, decided map[stri
 
 	var needed []location
 	locations := map[stage][]location{}
-	for i, b := range all {
-		needed = append(needed, location{i, least[i]})
+	for i, b := range backlogs {
+		needed = append(needed, location{i, minPoints[i]})
 		for _, e := range b.entries {
 			for _, step := range e.Steps {
 				if s := (stage{string(step.Block), step.Stage}); step.Stage != commit.StageAlone {
@@ -85,25 +87,25 @@ func closure(all []backlog, least []commit.Point) (taken []int, decided map[stri
 		}
 	}
 
-	taken = make([]int, len(all))
+	taken = make([]int, len(backlogs))
 	decided = map[string]bool{}
 	for ; len(needed) > 0; needed = needed[1:] {
-		to := needed[0]
-		b := &all[to.ledger]
-		n := &taken[to.ledger]
+		target := needed[0]
+		b := &backlogs[target.ledger]
+		n := &taken[target.ledger]
 
-		if to.Pos > b.passedOn.Pos {
-			b.passedOn = to.Point
+		if target.Pos > b.delivered.Pos {
+			b.delivered = target.Point
 		}
 
-		for ; *n < len(b.entries) && b.entries[*n].Pos <= to.Pos; *n++ {
+		for ; *n < len(b.entries) && b.entries[*n].Pos <= target.Pos; *n++ {
 			for _, step := range b.entries[*n].Steps {
-				switch block := string(step.Block); step.Stage {
+				switch tx := string(step.Block); step.Stage {
 				case commit.StageConcluded:
-					decided[block] = true
-					needed = append(needed, locations[stage{block, commit.StagePrepared}]...)
+					decided[tx] = true
+					needed = append(needed, locations[stage{tx, commit.StagePrepared}]...)
 				case commit.StageFinished:
-					needed = append(needed, locations[stage{block, commit.StageConcluded}]...)
+					needed = append(needed, locations[stage{tx, commit.StageConcluded}]...)
 				}
 			}
 		}

@@ -9,15 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A ledger is written as its entries: "a" is a block within it, and "x?", "x!" and "x." prepare, conclude and finish x. The first
-// round has read up to "|".
+// A ledger is written as its entries: "a" is a transaction within it, and "x?", "x!" and "x." prepare, conclude and finish x. The
+// first round has read up to "|".
 func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 	stages := map[string]commit.Stage{"?": commit.StagePrepared, "!": commit.StageConcluded, ".": commit.StageFinished}
 	for name, c := range map[string]struct {
 		ledgers     []string
 		first, rest string
 	}{
-		"blocks within a ledger":         {[]string{"a | b", "c |"}, "a c", "b"},
+		"transactions within a ledger":   {[]string{"a | b", "c |"}, "a c", "b"},
 		"a finish brings its decision":   {[]string{"| a x! b", "x? x. |"}, "a x! x.", "b"},
 		"a decision brings its prepares": {[]string{"x! |", "| a x? b x. c"}, "x! a x.", "b c"},
 		"a prepare brings nothing":       {[]string{"| x!", "x? y? | x."}, "", "x! x."},
@@ -54,7 +54,7 @@ func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 
 			require.Equal(t, want, strings.Join(got, " "), name)
 			for i, b := range all {
-				require.EqualValues(t, len(b.entries), b.read.Pos-b.passedOn.Pos, name)
+				require.EqualValues(t, len(b.entries), b.read.Pos-b.delivered.Pos, name)
 				least[i] = b.read
 			}
 		}

@@ -15,10 +15,10 @@ type Form struct {
 	Zero json.RawMessage `json:"zero"`
 }
 
-// FormColumn is a column with what its input needs.
+// FormColumn is a column with the information that its input field needs.
 type FormColumn struct {
 	EntryColumn
-	// HasWords says that the operator "words" of queries can search it.
+	// HasWords reports whether the operator "words" of queries can search it.
 	HasWords bool `json:"hasWords,omitempty"`
 	// Example is a value with one element, if the column is a slice or a pointer to a struct.
 	Example json.RawMessage `json:"example,omitempty"`
@@ -26,7 +26,8 @@ type FormColumn struct {
 	Constants []wire.Constant `json:"constants,omitempty"`
 }
 
-// WithConstants gives constants to the column at a path, if that is a text or an integer. It changes the columns in place.
+// WithConstants sets the constants of the column at a path, if that column is a text or an integer. It changes the columns in
+// place.
 func (f Form) WithConstants(constants []wire.Constant, path ...string) Form {
 	for i, c := range f.Columns {
 		if slices.Equal(c.Path, path) && (c.Type == Text || c.Type == Integer) {
@@ -37,34 +38,35 @@ func (f Form) WithConstants(constants []wire.Constant, path ...string) Form {
 	return f
 }
 
-// Form describes the present type of a state, of a saga's data or of a signal.
+// Form describes the current type of a state, of a saga's data or of a signal.
 func (p *Part) Form() Form { return FormOf(p.Type()).WithConstants(p.Constants) }
 
 // FormOf describes a value, or the arguments of a method.
 func FormOf(t *transcode.Type) Form { return Form{Columns: formColumns(nil, t), Zero: zeroOf(t)} }
 
-// RowOf is FormOf for the rows of a set or a view, whose JSON is {"value": …}, and for those of a map, which also have a "key".
-func RowOf(of ...*transcode.Type) Form {
+// RowOf is like FormOf, for the rows of a set or a view, whose JSON is {"value": …}, and for the rows of a map, which also have a
+// "key".
+func RowOf(types ...*transcode.Type) Form {
 	f := Form{}
 	zero := map[string]json.RawMessage{}
-	for i, name := range []string{"key", "value"}[2-len(of):] {
-		f.Columns = append(f.Columns, formColumns([]string{name}, of[i])...)
-		zero[name] = zeroOf(of[i])
+	for i, name := range []string{"key", "value"}[2-len(types):] {
+		f.Columns = append(f.Columns, formColumns([]string{name}, types[i])...)
+		zero[name] = zeroOf(types[i])
 	}
 
-	f.Zero, _ = marshal(zero) // It consists of JSON.
+	f.Zero, _ = marshal(zero) // cannot fail: the values are already JSON
 	return f
 }
 
-// Type returns the present type of the part.
+// Type returns the current type of the part.
 func (p *Part) Type() *transcode.Type { return p.types[p.Version()] }
 
 // Value returns the value of a variable, the element of a view, or the data of a saga. It is nil for a grain.
 func (k *Kind) Value() *Part {
-	return k.part(func(p *Part) bool { return isValue(p) || isData(p) })
+	return k.findPart(func(p *Part) bool { return isValue(p) || isData(p) })
 }
 
-// Signals returns those that a saga has or had.
+// Signals returns the current and former signals of a saga.
 func (k *Kind) Signals() []*Part {
 	return slices.DeleteFunc(slices.Clone(k.Parts), func(p *Part) bool { return p.Is != wire.IsSignal })
 }
@@ -74,8 +76,8 @@ func formColumns(path []string, t *transcode.Type) []FormColumn {
 	if t.Class == transcode.Struct || t.Class == transcode.Entry || t.Class == transcode.Arguments {
 		for _, f := range t.Fields {
 			if f.Name != transcode.Hidden {
-				at := append(slices.Clip(path), f.Name)
-				field := Form{Columns: formColumns(at, f.Type)}.WithConstants(f.Constants, at...)
+				fieldPath := append(slices.Clip(path), f.Name)
+				field := Form{Columns: formColumns(fieldPath, f.Type)}.WithConstants(f.Constants, fieldPath...)
 				all = append(all, field.Columns...)
 			}
 		}
@@ -86,16 +88,16 @@ func formColumns(path []string, t *transcode.Type) []FormColumn {
 	}
 
 	c := FormColumn{EntryColumn: EntryColumn{Column: Column{path, JSON}}}
-	to := pointedTo(t)
-	switch to.Class {
+	target := pointedTo(t)
+	switch target.Class {
 	case transcode.Struct:
-		c.Example = zeroOf(to)
+		c.Example = zeroOf(target)
 	case transcode.Slice:
-		c.Example = array([][]byte{zeroOf(to.Of[0])})
-		c.HasWords = to.Of[0].Class == transcode.String
+		c.Example = array([][]byte{zeroOf(target.Of[0])})
+		c.HasWords = target.Of[0].Class == transcode.String
 	default:
-		c.Type, c.HasWords = columns(nil, to)[0].Type, to.Class == transcode.String
-		c.Optional = to != t && c.Type != JSON
+		c.Type, c.HasWords = columns(nil, target)[0].Type, target.Class == transcode.String
+		c.Optional = target != t && c.Type != JSON
 	}
 
 	return append(all, c)

@@ -16,11 +16,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file runs on a silo, and does what needs the application's types: it converts and shows variables, reads views and
-// queries, and puts variables. It goes through package front, as the API does. For a put, Judge computes the difference
-// between the record and the variable's state, and Correct (correction.go) writes that.
+// This file runs on a silo, and does the work that needs the application's types: it converts and shows variables, reads views
+// and queries, and puts variables. It goes through package front, as the API does. For a put, Judge computes the difference
+// between the record and the variable's state, and Correct (correction.go) writes that difference.
 
-// Hosted is a variable or a view as the build of a silo has it. It does for administrators what needs the application's code.
+// Hosted is a variable or a view as a silo's own build defines it. It performs the administrative operations that need the
+// application's code.
 type Hosted struct {
 	*Kind
 	data   front.Data
@@ -36,7 +37,7 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 		return nil
 	}
 
-	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: unhidden(s.Types)})
+	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: withHiddenFields(s.Types)})
 	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: MostJSON}}
 	h.data.Follow = h.follow
 
@@ -48,17 +49,17 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 	return h
 }
 
-// Version is that of the variable's values.
-func (h *Hosted) Version() uint32 { return h.part(isValue).Version() }
+// Version returns the current version of the variable's values.
+func (h *Hosted) Version() uint32 { return h.findPart(isValue).Version() }
 
-func (h *Hosted) typeOf(version uint32) *transcode.Type { return h.part(isValue).types[version] }
+func (h *Hosted) typeOf(version uint32) *transcode.Type { return h.findPart(isValue).types[version] }
 
-// Convert returns the join of some states of the variable as JSON. The problem is not "" if that leaves out a value.
+// Convert returns the join of the given states of the variable as JSON. problem is not empty if the JSON omits a value.
 func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err error) {
 	t := h.typeOf(h.Version())
 	if h.values != nil {
-		noting := *h.values
-		noting.Recode = func(stored []byte) ([]byte, error) {
+		recorder := *h.values
+		recorder.Recode = func(stored []byte) ([]byte, error) {
 			converted, err := h.values.Recode(stored)
 			if err != nil {
 				problem = fmt.Sprintf("the JSON leaves out what this build cannot read: %.300v", err)
@@ -66,16 +67,16 @@ func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err er
 			return converted, err
 		}
 
-		t = t.Through(&noting)
+		t = t.Through(&recorder)
 	}
 
 	shown, err = front.Show(t, states...)
 	return shown, problem, err
 }
 
-// Judge compares a record with the state of its variable. It reads both as contents (variable.go) in the present version,
-// and lets the rule (put.go) decide by their tags. If the record is to be stored, the correction has the changes that make
-// the difference.
+// Judge compares a record with the state of its variable. It parses both into the type contents (variable.go) in the current
+// version, and lets the rule (put.go) decide by their tags. If the record is to be stored, the correction has the changes that
+// turn the state into the record.
 func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err error) {
 	e, err := h.Encode(r)
 	if err != nil {
@@ -87,38 +88,38 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		return c, err
 	}
 
-	own := h.typeOf(h.Version()).Through(h.values)
-	before, err := readContents(own, own, shown)
+	varType := h.typeOf(h.Version()).Through(h.values)
+	before, err := readContents(varType, varType, shown)
 	if err != nil {
 		return c, err
 	}
 
-	after, err := readContents(h.typeOf(e.version).Through(h.values), own, r.Value)
+	after, err := readContents(h.typeOf(e.version).Through(h.values), varType, r.Value)
 	if err != nil {
 		return c, err
 	}
 
 	c.Tag = variableTag(shown)
-	c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of))
+	c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.entries, after.entries))
 	if c.Outcome != Created && c.Outcome != Replaced {
 		return c, err
 	}
 
-	c.changes, err = before.difference(own.Lattice, after)
-	if err != nil && !rule.Strict { // the file alone does not show it
+	c.changes, err = before.difference(varType.Lattice, after)
+	if err != nil && !rule.Strict { // the administrator's file alone does not reveal this error
 		return Correction{Outcome: Kept, Tag: c.Tag}, nil
 	}
 
-	if err == nil && !rule.DropUnknown && h.hidesSomething(state) {
+	if err == nil && !rule.DropUnknown && h.omitsData(state) {
 		err = errHidden
 	}
 
 	for i := 0; err == nil && i < len(c.changes); i++ {
-		one := &c.changes[i]
-		if stored, found := before.of[one.key]; found && !one.removes && rule.updatesFields(own) {
-			one.narrow(stored)
+		ch := &c.changes[i]
+		if stored, found := before.entries[ch.key]; found && !ch.removes && rule.updatesFields(varType) {
+			ch.narrowToChangedFields(stored)
 		}
-		err = h.measure(own, one)
+		err = h.measure(varType, ch)
 	}
 
 	gatherUpdates(c.changes)
@@ -128,23 +129,23 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 var errHidden = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
 	"Wait until all silos have the newest build, with a migration that works, or give --drop-unknown")
 
-// hidesSomething says whether the JSON of a state leaves out a value, or a field of one. A later version does not count.
-func (h *Hosted) hidesSomething(state []byte) (hides bool) {
+// omitsData reports whether the JSON of a state leaves out a value, or a field of a value. A later version does not count.
+func (h *Hosted) omitsData(state []byte) (hides bool) {
 	if h.values == nil {
 		return false
 	}
 
-	noting := &wire.VariableValues{Floats: true, Recode: func(stored []byte) ([]byte, error) { // Floats has each value pass through
-		hides = hides || h.hides(stored)
+	recorder := &wire.VariableValues{Floats: true, Recode: func(stored []byte) ([]byte, error) { // Floats forces every value through Recode
+		hides = hides || h.omitsDataOfValue(stored)
 		return stored, nil
 	}}
 
-	_, _ = front.Show(h.typeOf(h.Version()).Through(noting), state) // Judge has shown it before
+	_, _ = front.Show(h.typeOf(h.Version()).Through(recorder), state) // Judge has already converted this state without an error
 	return hides
 }
 
-// hides is hidesSomething for one stored value.
-func (h *Hosted) hides(stored []byte) bool {
+// omitsDataOfValue is like omitsData, for one stored value.
+func (h *Hosted) omitsDataOfValue(stored []byte) bool {
 	if h.values == nil {
 		return false
 	}
@@ -154,8 +155,8 @@ func (h *Hosted) hides(stored []byte) bool {
 		return true
 	}
 
-	of := h.typeOf(wire.VersionOf(stored)).Of
-	_, leftOut, _ := of[len(of)-1].ToJSONChecked(stored)
+	typeArgs := h.typeOf(wire.VersionOf(stored)).Of
+	_, leftOut, _ := typeArgs[len(typeArgs)-1].ToJSONChecked(stored)
 	return leftOut
 }
 
@@ -170,15 +171,15 @@ func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, e
 	return h.data.Read(ctx, h.request(key, query))
 }
 
-// Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON. build says which
-// build of the view to read. With a query, Rows returns the query's page.
+// Rows returns the view as JSON, or only the rows of key if key is not empty. A key that is not a string is given as JSON. build
+// selects the build of the view to read. With a query, Rows returns the query's page.
 func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query []byte) ([]byte, error) {
-	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
-	defer drop()
+	ctx, cancel := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
+	defer cancel()
 
 	r := h.request(key, query)
 	if h.Schema.Paged && key != "" && query == nil {
-		return h.pages(ctx, r)
+		return h.readAllPages(ctx, r)
 	}
 
 	return h.data.Read(ctx, r)
@@ -205,11 +206,11 @@ func (h *Hosted) request(key string, query []byte) *front.Request {
 	return r
 }
 
-// Watch emits the page of a query of the variable or the view, and each later one, until emit fails or ctx ends. The key and the
-// build of a view are as for Rows.
+// Watch emits the page of a query of the variable or the view, and each later version of that page, until emit fails or ctx ends.
+// The key and the build of a view are as for Rows.
 func (h *Hosted) Watch(ctx context.Context, build wire.Build, key string, query []byte, emit front.Emit) error {
-	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build))
-	defer drop()
+	ctx, cancel := context.WithCancel(wire.WithBuild(ctx, build))
+	defer cancel()
 	return h.data.Watch(ctx, h.request(key, query), emit)
 }
 
@@ -227,15 +228,15 @@ func (h *Hosted) follow(ctx context.Context, name string, changed func(front.Cha
 	}
 
 	whole := true
-	return followed.Watch(ctx, func(born, died any, _ bool) bool {
-		c := front.Change{Born: inGroup(born), Died: inGroup(died), Whole: whole}
+	return followed.Watch(ctx, func(added, removed any, _ bool) bool {
+		c := front.Change{Born: inGroup(added), Died: inGroup(removed), Whole: whole}
 		whole = false
 		return changed(c)
 	})
 }
 
-// pages returns the rows of an ordered view in their order.
-func (h *Hosted) pages(ctx context.Context, r *front.Request) ([]byte, error) {
+// readAllPages returns the rows of an ordered view in their order.
+func (h *Hosted) readAllPages(ctx context.Context, r *front.Request) ([]byte, error) {
 	var rows [][]byte
 	r.Size = dataflow.MaxPage
 

@@ -12,22 +12,23 @@ import (
 )
 
 // Matcher searches the JSON of one kind's values. It looks at strings, numbers, booleans and the keys of maps, but not at the
-// names of fields. So it also skips a key of a map that is the name of one of the kind's fields. One goroutine may use it.
+// names of fields. So it also skips a key of a map that is the name of one of the kind's fields. It is not safe for concurrent
+// use.
 type Matcher struct {
 	phrases    eval.Phrases
 	fieldNames map[string]bool
-	form       []byte // a buffer
+	normalized []byte // a reusable buffer
 }
 
-// Excerpt is a text that has a part of the search.
+// Excerpt is a piece of a value's text that contains a search phrase.
 type Excerpt struct {
 	Path string `json:"path"` // such as "addresses.0.city"
 	Text string `json:"text"`
 }
 
 const (
-	mostExcerpts   = 5
-	longestExcerpt = 240 // bytes
+	maxExcerpts     = 5
+	maxExcerptBytes = 240 // bytes
 )
 
 // NewMatcher returns nil if the search has only spaces and punctuation.
@@ -37,7 +38,7 @@ func NewMatcher(k *Kind, search string) *Matcher {
 		return nil
 	}
 
-	names := map[string]bool{"key": true, "value": true, "a": true, "b": true} // those of entries and pairs
+	names := map[string]bool{"key": true, "value": true, "a": true, "b": true} // the fields of entries and pairs
 	for _, t := range k.Schema.Types {
 		for _, f := range t.Fields {
 			names[f.JSON] = true
@@ -65,19 +66,19 @@ func addNames(names map[string]bool, structs ...reflect.Type) {
 	}
 }
 
-// Matches reports whether each part of the search is in a key or somewhere in its value.
+// Matches reports whether every search phrase occurs in the key or somewhere in its value.
 func (m *Matcher) Matches(key string, value []byte) bool {
-	m.form = eval.AppendNormalized(m.form[:0], key)
-	m.eachText(nil, value, func(_ []string, text string) { m.form = eval.AppendNormalized(m.form, text) })
+	m.normalized = eval.AppendNormalized(m.normalized[:0], key)
+	m.eachText(nil, value, func(_ []string, text string) { m.normalized = eval.AppendNormalized(m.normalized, text) })
 
-	return m.phrases.AllIn(m.form)
+	return m.phrases.AllIn(m.normalized)
 }
 
-// Excerpts returns the first texts of a value that have a part of the search.
+// Excerpts returns the first texts of a value that contain a search phrase.
 func (m *Matcher) Excerpts(value []byte) (all []Excerpt) {
 	m.eachText(nil, value, func(path []string, text string) {
-		if len(all) < mostExcerpts && m.hasPhrase(text) {
-			all = append(all, Excerpt{Path: wire.Cut(strings.Join(path, "."), longestExcerpt), Text: m.excerpt(text)})
+		if len(all) < maxExcerpts && m.hasPhrase(text) {
+			all = append(all, Excerpt{Path: wire.Cut(strings.Join(path, "."), maxExcerptBytes), Text: m.excerpt(text)})
 		}
 	})
 
@@ -85,13 +86,13 @@ func (m *Matcher) Excerpts(value []byte) (all []Excerpt) {
 }
 
 func (m *Matcher) hasPhrase(text string) bool {
-	m.form = eval.AppendNormalized(m.form[:0], text)
-	return m.phrases.AnyIn(m.form)
+	m.normalized = eval.AppendNormalized(m.normalized[:0], text)
+	return m.phrases.AnyIn(m.normalized)
 }
 
-// excerpt cuts a long text down to a window that has a phrase. If the phrase fits none, it returns the first window.
+// excerpt shortens a long text to a window that contains a phrase. If no window contains one, it returns the first window.
 func (m *Matcher) excerpt(text string) string {
-	for start := 0; start < len(text); start += longestExcerpt / 2 {
+	for start := 0; start < len(text); start += maxExcerptBytes / 2 {
 		if shown := window(text, start); m.hasPhrase(shown) {
 			return shown
 		}
@@ -102,15 +103,15 @@ func (m *Matcher) excerpt(text string) string {
 
 // window returns whole characters from about start on, with an ellipsis for each end that is cut off.
 func window(text string, start int) string {
-	boundary := func(at int) int {
-		for at < len(text) && !utf8.RuneStart(text[at]) {
-			at++
+	boundary := func(offset int) int {
+		for offset < len(text) && !utf8.RuneStart(text[offset]) {
+			offset++
 		}
 
-		return min(at, len(text))
+		return min(offset, len(text))
 	}
 
-	end := boundary(start + longestExcerpt)
+	end := boundary(start + maxExcerptBytes)
 	shown := text[boundary(start):end]
 	if start > 0 {
 		shown = "…" + shown
@@ -122,31 +123,31 @@ func window(text string, start int) string {
 	return shown
 }
 
-// eachText calls do with the texts of valid JSON. The path is valid only during the call.
-func (m *Matcher) eachText(path []string, value []byte, do func(path []string, text string)) {
+// eachText calls visit with each text in value, which must be valid JSON. The path is valid only during the call.
+func (m *Matcher) eachText(path []string, value []byte, visit func(path []string, text string)) {
 	switch value[0] {
 	case '{':
 		_ = transcode.Members(value, func(name string, member []byte) error {
 			if !m.fieldNames[name] { // It is the key of a map.
-				do(path, name)
+				visit(path, name)
 			}
-			m.eachText(append(path, name), member, do)
+			m.eachText(append(path, name), member, visit)
 
 			return nil
 		})
 	case '[':
 		n := 0
 		_ = transcode.Elements(value, func(element []byte) error {
-			m.eachText(append(path, strconv.Itoa(n)), element, do)
+			m.eachText(append(path, strconv.Itoa(n)), element, visit)
 			n++
 
 			return nil
 		})
 	case '"':
 		text, _ := transcode.Text(value)
-		do(path, text)
+		visit(path, text)
 	case 'n': // null has no text.
 	default:
-		do(path, string(value))
+		visit(path, string(value))
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Request is that of link.ServiceRecords, as JSON. Without a field it asks for the schemas. Keys travel as bytes, because they
-// need not be UTF-8.
+// Request is the JSON request of link.ServiceRecords. With no field set, it asks for the schemas. Keys travel as bytes, because
+// they need not be UTF-8.
 type Request struct {
 	Events *DeleteEvents `json:"events,omitempty"`
 
@@ -42,7 +42,7 @@ type Request struct {
 	Failing *Grains `json:"failing,omitempty"`
 }
 
-// RegionOrder changes what a region is linked with, or shares.
+// RegionOrder is a command that changes which regions a region is linked with, or which variables it shares.
 type RegionOrder struct {
 	Op   RegionOp `json:"op"`
 	Name string   `json:"name"`
@@ -51,36 +51,40 @@ type RegionOrder struct {
 // RegionOp is what a RegionOrder asks for.
 type RegionOp string
 
-// The orders have the names of their commands.
+// The operations are named after their commands.
 const (
 	RemoveRegion RegionOp = "remove-region"
 	RelinkRegion RegionOp = "relink-region"
 	DropGlobal   RegionOp = "drop-global"
 )
 
-// MostKeys bounds a page of keys, and MostPuts the states and variables of a request.
+// MostKeys is the maximum number of keys in a page, and MostPuts the maximum number of states and variables in a request.
 const MostKeys, MostPuts = 10_000, 256
 
-// MostEntries bounds the records of a request, if they are entries. It is large, because each request reads their whole variable.
+// MostEntries is the maximum number of records in a request, if they are entries. It is large, because each request reads the
+// whole variable.
 const MostEntries = 16 << 10
 
-// List asks for the first keys of a kind after one. With ledger 0 come those of a variable, and those that a provider has.
+// List asks for a page of a kind's keys, starting at From. The reply for ledger 0 also covers variables, and the keys that a
+// provider stores.
 type List struct {
 	Kind     string `json:"kind"`
 	Variable bool   `json:"variable,omitempty"`
 	Ledger   int    `json:"ledger,omitempty"`
-	// Transactional are the numbers of the states whose empty record is a zero value. In others it is no value.
+	// Transactional lists the numbers of the states for which an empty record means a zero value. For other states it means no
+	// value.
 	Transactional []uint32 `json:"transactional,omitempty"`
 	Prefix        []byte   `json:"prefix,omitempty"`
-	From          []byte   `json:"from,omitempty"` // the least key
+	From          []byte   `json:"from,omitempty"` // the smallest key to return
 	Limit         int      `json:"limit"`
-	// Scan asks for a Scanned in place of the keys. A silo that cannot make one, or has an earlier release, returns the keys.
+	// Scan asks for a Scanned in place of the keys. A silo that cannot produce a Scanned, or runs an earlier release, returns the
+	// keys.
 	Scan *ScanOptions `json:"scan,omitempty"`
 }
 
-// ScanOptions are those of a List that also asks for values.
+// ScanOptions are the options of a List that also asks for values.
 type ScanOptions struct {
-	// Durable says that the kind has or had states that a provider may keep.
+	// Durable reports whether the kind has or had states that a provider may keep.
 	Durable bool `json:"durable,omitempty"`
 	// Local asks only for the variables that this silo keeps.
 	Local bool `json:"local,omitempty"`
@@ -95,9 +99,9 @@ type Scanned struct {
 // ScannedKey is what one ledger has of a grain, or the states that replicas have of a variable.
 type ScannedKey struct {
 	Key     []byte   `json:"key"`
-	Numbers []uint32 `json:"numbers,omitempty"` // of a grain's Values
+	Numbers []uint32 `json:"numbers,omitempty"` // the state number of each of a grain's Values
 	Values  [][]byte `json:"values,omitempty"`
-	// Omitted says that the values are left out, and must be loaded.
+	// Omitted reports whether the values are left out, and must be loaded.
 	Omitted bool `json:"omitted,omitempty"`
 }
 
@@ -107,11 +111,11 @@ type Grains struct {
 	Keys [][]byte `json:"keys"`
 }
 
-// Failure is how a reminder or a durable call has failed so far.
+// Failure describes the failed attempts of a reminder or a durable call.
 type Failure struct {
 	Key []byte `json:"key"` // of the grain that stores it
 	ID  uint64 `json:"id"`  // as in wire.Reminder
-	// Attempts counts those in which the method has failed. What is as in wire.Trouble.
+	// Attempts counts the attempts in which the method has failed. What has the same meaning as in wire.Trouble.
 	Attempts int64     `json:"attempts"`
 	What     string    `json:"what"`
 	Error    string    `json:"error,omitempty"`
@@ -124,7 +128,7 @@ type Load struct {
 	Key      []byte        `json:"key"`
 	Variable bool          `json:"variable,omitempty"`
 	Group    wire.Grouping `json:"group,omitempty"`
-	// Numbers are those of the records. Durable says that a provider keeps them.
+	// Numbers are the state numbers of the records. Durable reports whether a provider keeps them.
 	Numbers []uint32 `json:"numbers,omitempty"`
 	Durable bool     `json:"durable,omitempty"`
 }
@@ -132,16 +136,16 @@ type Load struct {
 // Show asks for JSON that needs the application's code: a view, a query, or a variable with values that must be converted.
 type Show struct {
 	Kind string `json:"kind"`
-	// Key is that of the rows of a view; none for all. With a Query, it may be that of a variable.
+	// Key selects the rows of one key of a view; empty means all rows. With a Query, it may be the key of a variable.
 	Key []byte `json:"key,omitempty"`
 	// Query is the JSON of a query, whose page is then shown. The silo reads the source itself.
 	Query []byte `json:"query,omitempty"`
-	// States are those of a variable. Only a silo whose values have this Version answers.
+	// States are the states of a variable to convert. Only a silo whose values have this Version answers.
 	States  [][]byte `json:"states,omitempty"`
 	Version uint32   `json:"version"`
 }
 
-// Put asks for states or variables to be replaced, each by itself.
+// Put asks for states or variables to be replaced, each independently.
 type Put struct {
 	Rule
 	Records []Record `json:"records"`
@@ -155,28 +159,29 @@ type Reply struct {
 	Detail string           `json:"detail,omitempty"`
 	// Elsewhere is the address of a silo that can answer what this one cannot.
 	Elsewhere string `json:"elsewhere,omitempty"`
-	// Refusal says why no silo can answer.
+	// Refusal explains why no silo can answer.
 	Refusal string `json:"refusal,omitempty"`
 
 	Known   json.RawMessage `json:"known,omitempty"`   // a builds.Known
-	Ledgers int             `json:"ledgers,omitempty"` // beside ledger 0
+	Ledgers int             `json:"ledgers,omitempty"` // not counting ledger 0
 	Keys    [][]byte        `json:"keys,omitempty"`    // sorted
-	// Values are those of a Load, as the ledger would store them. A record that was never written is nil.
+	// Values answer a Load, in the form in which the ledger would store them. A record that was never written is nil.
 	Values   [][]byte         `json:"values,omitempty"`
 	Puts     []Done           `json:"puts,omitempty"`
 	Erased   *Erased          `json:"erased,omitempty"`
 	Accounts *DeletedAccounts `json:"accounts,omitempty"`
 
-	// Ordered says that a RegionOrder or a Revoke is carried out. An older silo answers as if it had been asked for the schemas.
+	// Ordered reports whether a RegionOrder or a Revoke was carried out. An older silo answers as if it had been asked for the
+	// schemas.
 	Ordered bool `json:"ordered,omitempty"`
 
-	// Shown is the JSON of a Show, and Problem says what that leaves out.
+	// Shown is the JSON that answers a Show, and Problem describes what the JSON omits.
 	Shown   []byte `json:"shown,omitempty"`
 	Problem string `json:"problem,omitempty"`
 
-	// Deleted says that the variable of a Load was deleted.
+	// Deleted reports whether the variable of a Load was deleted.
 	Deleted bool `json:"deleted,omitempty"`
-	// LedgerOnly says of a List or a Load that no provider was asked, because no silo hosts the durable states of the kind.
+	// LedgerOnly reports, for a List or a Load, that no provider was asked, because no silo hosts the durable states of the kind.
 	LedgerOnly bool `json:"ledgerOnly,omitempty"`
 	// Outside comes with Known. It has the kinds whose durable states, if they have any, are not all in the ledger.
 	Outside []string `json:"outside,omitempty"`
@@ -189,12 +194,12 @@ type Reply struct {
 	Activity *activity.Report `json:"activity,omitempty"`
 }
 
-// Done is what has become of one record of a Put. Without an outcome or a refusal it is to be sent again.
+// Done is the result for one record of a Put. If it has neither an outcome nor a refusal, the record must be sent again.
 type Done struct {
 	Outcome   Outcome `json:"outcome,omitempty"`
 	Tag       string  `json:"tag,omitempty"` // of what is stored now
 	Refusal   string  `json:"refusal,omitempty"`
-	Unknown   bool    `json:"unknown,omitempty"` // it may have been stored
+	Unknown   bool    `json:"unknown,omitempty"` // the record may have been stored
 	Elsewhere string  `json:"elsewhere,omitempty"`
 	Detail    string  `json:"detail,omitempty"`
 }

@@ -13,18 +13,18 @@ import (
 // This file walks the JSON of a value along its type, for two purposes: to sort the entries of maps, so that equal values
 // have equal JSON, and to find the fields that a put leaves out. A part is here a member or an element, and not a Part.
 
-// eachPart calls do with the members or the elements of valid JSON of a value. An element has no name. It returns false if the
-// value has neither.
-func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcode.Type, part []byte)) bool {
+// eachPart calls visit with each member or element of value, which must be valid JSON. An element has no name. eachPart returns
+// false if the value has neither members nor elements.
+func eachPart(t *transcode.Type, value []byte, visit func(name string, partType *transcode.Type, part []byte)) bool {
 	switch isObject := value[0] == '{'; {
 	case !isObject && (value[0] != '[' || len(t.Of) == 0), t.Class == transcode.ErrorValue, t.Class == transcode.Reference:
 		return false
 	case isObject:
 		_ = transcode.Members(value, func(name string, member []byte) error {
 			if t.Class == transcode.Map {
-				do(name, t.Of[1], member)
-			} else if at := t.FieldIndex(name); at >= 0 {
-				do(name, t.Fields[at].Type, member)
+				visit(name, t.Of[1], member)
+			} else if i := t.FieldIndex(name); i >= 0 {
+				visit(name, t.Fields[i].Type, member)
 			}
 
 			return nil
@@ -36,7 +36,7 @@ func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcod
 		}
 
 		_ = transcode.Elements(value, func(value []byte) error {
-			do("", element, value)
+			visit("", element, value)
 			return nil
 		})
 	}
@@ -44,7 +44,7 @@ func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcod
 	return true
 }
 
-// pointedTo returns the type whose JSON a pointer has, unless it is nil.
+// pointedTo returns the element type of a pointer, if a non-nil pointer has the same JSON as its element. Otherwise it returns t.
 func pointedTo(t *transcode.Type) *transcode.Type {
 	if t.Class == transcode.Pointer && !t.Of[0].Nullable() {
 		return t.Of[0]
@@ -52,17 +52,17 @@ func pointedTo(t *transcode.Type) *transcode.Type {
 	return t
 }
 
-// sorted returns the JSON of a value with the entries of each map in the order of their texts. Go encodes them in any order, so
+// sorted returns the JSON of a value with the entries of each map sorted by their JSON text. Go encodes them in any order, so
 // only this form is the same for equal values.
 func sorted(t *transcode.Type, value []byte) []byte {
 	var parts [][]byte
 	t = pointedTo(t)
-	if !eachPart(t, value, func(name string, of *transcode.Type, part []byte) {
-		var before []byte
+	if !eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {
+		var prefix []byte
 		if value[0] == '{' {
-			before = append(transcode.AppendText(nil, name), ':')
+			prefix = append(transcode.AppendText(nil, name), ':')
 		}
-		parts = append(parts, append(before, sorted(of, part)...))
+		parts = append(parts, append(prefix, sorted(partType, part)...))
 	}) {
 		return value
 	}
@@ -74,15 +74,15 @@ func sorted(t *transcode.Type, value []byte) []byte {
 	return slices.Concat(value[:1], bytes.Join(parts, []byte(",")), value[len(value)-1:])
 }
 
-// mostLacking is how many missing parts of a value are named.
-const mostLacking = 20
+// maxMissingPaths is the maximum number of missing parts that missingPaths lists.
+const maxMissingPaths = 20
 
-// lacks names the parts that valid JSON leaves out, or gives as null although they cannot be nil.
-func lacks(t *transcode.Type, value []byte) string {
+// missingPaths lists the parts that valid JSON omits, or sets to null although they cannot be nil.
+func missingPaths(t *transcode.Type, value []byte) string {
 	var paths []string
 	more := 0
-	eachLacking(t, value, "value", func(path string) {
-		if len(paths) < mostLacking {
+	eachMissing(t, value, "value", func(path string) {
+		if len(paths) < maxMissingPaths {
 			paths = append(paths, path)
 		} else {
 			more++
@@ -96,12 +96,12 @@ func lacks(t *transcode.Type, value []byte) string {
 	return strings.Join(paths, ", ")
 }
 
-// eachLacking calls found with the paths of those parts. at is the path of the value.
-func eachLacking(t *transcode.Type, value []byte, at string, found func(path string)) {
+// eachMissing calls found with the path of each missing part. valuePath is the path of the value itself.
+func eachMissing(t *transcode.Type, value []byte, valuePath string, found func(path string)) {
 	value = bytes.TrimSpace(value)
 	if string(value) == "null" {
 		if !t.Nullable() && t.Class != transcode.Slice && t.Class != transcode.Map && t.Class != transcode.Bytes {
-			found(at)
+			found(valuePath)
 		}
 		return
 	}
@@ -109,15 +109,15 @@ func eachLacking(t *transcode.Type, value []byte, at string, found func(path str
 	t = pointedTo(t)
 	given := map[int]bool{}
 	n := 0
-	hasParts := eachPart(t, value, func(name string, of *transcode.Type, part []byte) {
+	hasParts := eachPart(t, value, func(name string, partType *transcode.Type, part []byte) {
 		given[t.FieldIndex(name)] = true
-		eachLacking(of, part, at+"."+cmp.Or(name, strconv.Itoa(n)), found)
+		eachMissing(partType, part, valuePath+"."+cmp.Or(name, strconv.Itoa(n)), found)
 		n++
 	})
 
 	for i, f := range t.Fields {
 		if hasParts && !given[i] {
-			found(at + "." + f.Name)
+			found(valuePath + "." + f.Name)
 		}
 	}
 }

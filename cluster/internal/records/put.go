@@ -9,18 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file decides what becomes of a record that an administrator puts. Encode checks it against the schema and encodes it.
-// Rule.Judge then compares it with the stored value: a record replaces only the value that its tag names, unless the rule
-// allows more. The silo makes the write (cluster/silo/internal/operations).
+// This file decides the outcome for a record that an administrator puts. Encode checks the record against the schema and encodes
+// it. Rule.Judge then compares it with the stored value: a record replaces only a value that matches its tag, unless the rule
+// allows more. The silo performs the write (cluster/silo/internal/operations).
 
-// MostJSON bounds the JSON of one value. Silos bound its encoding.
+// MostJSON is the maximum size of one value's JSON, in bytes. Silos limit the size of its encoding.
 const MostJSON = 64 << 20
 
 // Encoded is a record as it would be stored.
 type Encoded struct {
 	Part  *Part
 	Value []byte // nil for a variable
-	// Lacks names the parts that the JSON has left out, which are zero in Value; "" if it has all.
+	// Lacks lists the parts that the JSON omits, which are zero in Value. It is empty if the JSON is complete.
 	Lacks string
 	// Entry is the JSON of an entry's key, or of a set's element, in the form that silos write; "" for other records.
 	Entry string
@@ -28,7 +28,7 @@ type Encoded struct {
 	version uint32 // of the JSON
 }
 
-// Encode says why a record cannot be stored, or returns it as it would be.
+// Encode returns a record as it would be stored, or an error if it cannot be stored.
 func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	e.Part, err = k.State(r.State)
 	if err != nil {
@@ -61,33 +61,33 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	if r.Is == IsEntry {
 		given, err := k.readEntry(t, t, r)
 		e.Entry = given.key
-		e.Lacks = given.lacks
+		e.Lacks = given.missing
 		return e, err
 	}
 
 	if isValue(p) {
 		if r.Problem != "" {
-			return e, fmt.Errorf(`the record is incomplete, so storing it could lose data. To store it all the same, remove its "problem": %.400s`, r.Problem)
+			return e, fmt.Errorf(`the record is incomplete, so storing it could lose data. To store it anyway, remove its "problem": %.400s`, r.Problem)
 		}
 
 		given, err := readContents(t, t, r.Value)
-		if err == nil && t.Lattice == "MVRegister" && len(given.of) > 1 {
+		if err == nil && t.Lattice == "MVRegister" && len(given.entries) > 1 {
 			err = errOneValue
 		}
 
-		e.Lacks = given.lacks
+		e.Lacks = given.missing
 		return e, err
 	}
 
 	e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: MostJSON, MaxDepth: 4000})
 	if err == nil {
-		e.Lacks = lacks(t, r.Value)
+		e.Lacks = missingPaths(t, r.Value)
 	}
 
 	return e, err
 }
 
-// Outcome says what has become of a record that was put.
+// Outcome is the result of putting a record.
 type Outcome string
 
 // The outcomes.
@@ -95,60 +95,60 @@ const (
 	Created   Outcome = "created"   // nothing was stored before
 	Replaced  Outcome = "replaced"  // another value was stored before
 	Unchanged Outcome = "unchanged" // this value was stored already
-	Kept      Outcome = "kept"      // the stored value is not the one that the tag names, and stays
+	Kept      Outcome = "kept"      // the stored value does not match the tag, and is not replaced
 )
 
-// Rule says which stored values a record may replace, besides the one that its tag names.
+// Rule determines which stored values a record may replace, besides the value that matches its tag.
 type Rule struct {
 	Create      bool `json:"create,omitempty"`       // store it if nothing is stored, whatever the tag
 	Overwrite   bool `json:"overwrite,omitempty"`    // store it whatever is stored
 	DropUnknown bool `json:"drop_unknown,omitempty"` // also replace a value with fields that the schema lacks
-	// Strict gives Kept, and not Unchanged, if the record's value is stored already and the tag names another. Somebody else
-	// has made the same change then.
+	// Strict returns Kept instead of Unchanged if the record's value is already stored but its tag does not match. In that case
+	// somebody else has made the same change.
 	Strict bool `json:"strict,omitempty"`
 }
 
-// updatesFields says whether a put into a variable of type t writes only the fields that differ. Only a whole record drops unknown
+// updatesFields reports whether a put into a variable of type t writes only the fields that differ. Only a whole record drops unknown
 // fields.
 func (r Rule) updatesFields(t *transcode.Type) bool { return t.MergesFields && !r.DropUnknown }
 
-// Doubted is the tag of a record that may have been stored already. No rule stores it, because the application may have changed or
-// cleared the state since. So it is Unchanged or Kept.
+// Doubted is the tag of a record that may have been stored already. No rule stores it, because the application may have changed
+// or cleared the state since. So its outcome is Unchanged or Kept.
 const Doubted = "doubted"
 
-var errDrops = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. " +
+var errDropsFields = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. " +
 	"Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
 
-// Judge says what becomes of e, whose record has the tag read. stored is the present value, and found says that there is
+// Judge decides the outcome for e, whose record carries readTag. stored is the current value, and found reports whether there is
 // one.
-func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome, error) {
-	now := Absent
+func (r Rule) Judge(e Encoded, readTag string, stored []byte, found bool) (Outcome, error) {
+	storedTag := Absent
 	if found {
-		now = TagOf(stored)
+		storedTag = TagOf(stored)
 	}
 
-	outcome, err := r.judge(e, read, now, found && e.Part.same(stored, e.Value))
+	outcome, err := r.judge(e, readTag, storedTag, found && e.Part.equalValues(stored, e.Value))
 	if outcome == Replaced && !r.DropUnknown {
-		if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut { // one that cannot be read may be repaired
-			return "", errDrops
+		if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut { // a value that cannot be read at all may be overwritten, to repair it
+			return "", errDropsFields
 		}
 	}
 
 	return outcome, err
 }
 
-// judge is Judge for a stored value that has the tag now. same says that it equals the record's value.
-func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
-	// named says that the record's tag is that of the stored value. A record without a tag names an absent value.
-	named := read == now || now == Absent && read == ""
+// judge is like Judge, for a stored value with the tag storedTag. same reports whether that value equals the record's value.
+func (r Rule) judge(e Encoded, readTag, storedTag string, same bool) (Outcome, error) {
+	// A record without a tag matches an absent value.
+	tagMatches := readTag == storedTag || storedTag == Absent && readTag == ""
 	switch {
-	case same && (named || !r.Strict):
+	case same && (tagMatches || !r.Strict):
 		return Unchanged, nil
-	case read == Doubted:
+	case readTag == Doubted:
 		return Kept, nil
-	case now == Absent && (named || r.Create || r.Overwrite):
+	case storedTag == Absent && (tagMatches || r.Create || r.Overwrite):
 		return Created, nil
-	case !named && !r.Overwrite:
+	case !tagMatches && !r.Overwrite:
 		return Kept, nil
 	case e.Lacks != "":
 		return "", fmt.Errorf("the JSON lacks %s, which would become zero: give all fields to replace a value, or all columns in a table", e.Lacks)
@@ -157,8 +157,8 @@ func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
 	return Replaced, nil
 }
 
-// same says whether two encodings are of one value.
-func (p *Part) same(a, b []byte) bool {
+// equalValues reports whether two encodings represent the same value.
+func (p *Part) equalValues(a, b []byte) bool {
 	shownA, errA := p.toJSON(a)
 	shownB, errB := p.toJSON(b)
 	return errA == nil && errB == nil && wire.VersionOf(p.asRead(a)) == wire.VersionOf(p.asRead(b)) && bytes.Equal(shownA, shownB)

@@ -11,17 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Ask has some silo answer a request, by preference the one at the address first. Order and about describe it in errors.
-type Ask func(ctx context.Context, order, about, first string, r Request) (Reply, error)
+// Ask sends a request to some silo, preferably the one at the address first. operation and subject describe the request in
+// errors.
+type Ask func(ctx context.Context, operation, subject, first string, r Request) (Reply, error)
 
 // Reader lists and shows stored values, for an administrator or for the live page.
 type Reader struct {
 	Catalog *Catalog
-	Ledgers int // beside ledger 0
+	Ledgers int // not counting ledger 0
 	Ask     Ask
 }
 
-// Keys returns a page of a kind's keys, and the first of the next page.
+// Keys returns a page of a kind's keys, and the first key of the next page.
 func (d Reader) Keys(ctx context.Context, kind, prefix, from string, limit int) (keys []string, next string, err error) {
 	k, err := d.Catalog.Find(kind)
 	if err != nil {
@@ -30,7 +31,7 @@ func (d Reader) Keys(ctx context.Context, kind, prefix, from string, limit int) 
 
 	ledgers := d.Ledgers
 	list := List{Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Prefix: []byte(prefix), From: []byte(from), Limit: limit + 1}
-	list.Transactional = numbers(k, wire.IsTxnState)
+	list.Transactional = stateNumbers(k, wire.IsTxnState)
 
 	if list.Variable {
 		ledgers = 0
@@ -56,10 +57,10 @@ func (d Reader) Keys(ctx context.Context, kind, prefix, from string, limit int) 
 	return keys, "", nil
 }
 
-// numbers returns those of the states of one sort.
-func numbers(k *Kind, is wire.Sort) (all []uint32) {
+// stateNumbers returns the numbers of the kind's states of the given sort.
+func stateNumbers(k *Kind, sort wire.Sort) (all []uint32) {
 	for _, p := range k.States() {
-		if p.Is == is {
+		if p.Is == sort {
 			all = append(all, p.Number)
 		}
 	}
@@ -67,8 +68,8 @@ func numbers(k *Kind, is wire.Sort) (all []uint32) {
 	return all
 }
 
-// segmentsAtOnce is how many records of a journal one request loads. It divides the most that a journal has.
-const segmentsAtOnce = 16
+// segmentsPerRequest is how many segments of a journal one request loads. It divides the maximum number of segments of a journal.
+const segmentsPerRequest = 16
 
 // Get yields what is stored under a key. An error is the last thing that it yields.
 func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
@@ -89,32 +90,32 @@ func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, err
 			return
 		}
 
-		g := getting{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: yield}
+		g := keyLoader{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: yield}
 		switch k.Schema.Is {
 		case wire.IsVariable:
 			g.load(ctx, Load{Variable: true})
 		case wire.IsSaga:
 			g.load(ctx, Load{Numbers: []uint32{RunState}})
 		default:
-			g.load(ctx, Load{Numbers: numbers(k, wire.IsState), Durable: true})
-			g.load(ctx, Load{Numbers: append(numbers(k, wire.IsTxnState), wire.ReminderState)})
-			for _, journal := range numbers(k, wire.IsJournal) {
+			g.load(ctx, Load{Numbers: stateNumbers(k, wire.IsState), Durable: true})
+			g.load(ctx, Load{Numbers: append(stateNumbers(k, wire.IsTxnState), wire.ReminderState)})
+			for _, journal := range stateNumbers(k, wire.IsJournal) {
 				g.loadJournal(ctx, journal)
 			}
 		}
 	}
 }
 
-// State returns what a grain has stored in one field that is no journal. With wire.ReminderState it returns the grain's reminders
-// and durable calls.
+// State returns what a grain has stored in one field that is not a journal. With wire.ReminderState it returns the grain's
+// reminders and durable calls.
 func (d Reader) State(ctx context.Context, k *Kind, key string, number uint32) (all []Record, err error) {
-	g := getting{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: func(r Record, failure error) bool {
+	g := keyLoader{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: func(r Record, failure error) bool {
 		all = append(all, r)
 		err = failure
 		return true
 	}}
 
-	g.load(ctx, Load{Numbers: []uint32{number}, Durable: slices.Contains(numbers(k, wire.IsState), number)})
+	g.load(ctx, Load{Numbers: []uint32{number}, Durable: slices.Contains(stateNumbers(k, wire.IsState), number)})
 	return all, err
 }
 
@@ -162,7 +163,7 @@ func (d Reader) Query(ctx context.Context, kind, key, query string) ([]byte, err
 			return nil, err
 		}
 
-		value := k.part(isValue)
+		value := k.findPart(isValue)
 		if k.Schema.Is != wire.IsVariable || value == nil {
 			return nil, fmt.Errorf("a query reads a set, a map or a view. Declare a view of %s, and query that", k.Schema.Name)
 		}
@@ -182,8 +183,8 @@ func (d Reader) show(ctx context.Context, s Show) (Reply, error) {
 	return reply, err
 }
 
-// getting is one Get.
-type getting struct {
+// keyLoader holds the state of one call to Get.
+type keyLoader struct {
 	Reader
 	id    wire.ID
 	group wire.Grouping
@@ -192,23 +193,23 @@ type getting struct {
 }
 
 // loadJournal loads the segments of a journal in their order, and stops after the first request in which one is missing.
-func (g *getting) loadJournal(ctx context.Context, journal uint32) {
-	var some []uint32
+func (g *keyLoader) loadJournal(ctx context.Context, journal uint32) {
+	var batch []uint32
 	for segment := range wire.SegmentsOf(journal) {
-		some = append(some, segment)
-		if len(some) < segmentsAtOnce {
+		batch = append(batch, segment)
+		if len(batch) < segmentsPerRequest {
 			continue
 		}
-		if !g.load(ctx, Load{Numbers: some, Durable: true}) {
+		if !g.load(ctx, Load{Numbers: batch, Durable: true}) {
 			return
 		}
 
-		some = nil
+		batch = nil
 	}
 }
 
-// load yields some records, and says whether all of them are stored.
-func (g *getting) load(ctx context.Context, l Load) bool {
+// load yields the requested records, and reports whether all of them exist.
+func (g *keyLoader) load(ctx context.Context, l Load) bool {
 	if g.ended || !l.Variable && len(l.Numbers) == 0 {
 		return false
 	}

@@ -17,22 +17,23 @@ type Record struct {
 	// Is is "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "entry", "view" or "run". It is
 	// "unknown" if no schema describes the value.
 	Is string `json:"is,omitempty"`
-	// State is the name of the field. Of a reminder or a durable call, it is that of the method.
+	// State is the name of the field. For a reminder or a durable call, it is the name of the method.
 	State string `json:"state,omitempty"`
-	// Event counts the events of a journal, from 1.
+	// Event is the number of a journal's event, starting at 1.
 	Event uint64 `json:"event,omitempty"`
-	// Version is that of the value's type. Each migration adds one. In a record that is put, 0 is the present version.
+	// Version is the version of the value's type. Each migration adds one. In a record that is put, 0 means the current version.
 	Version uint32 `json:"version,omitempty"`
-	// Tag names the stored value of a state, a set, a map or a register. It changes when the value does, and may change when a map is saved again.
+	// Tag identifies the stored value of a state, a set, a map or a register. It changes when the value does, and may change when
+	// a map is saved again.
 	Tag   string          `json:"tag,omitempty"`
 	Value json.RawMessage `json:"value,omitempty"`
-	// Problem says why there is no Value, or what that leaves out. Encoded then has the stored bytes, unless the record is a variable
-	// with a Value.
+	// Problem explains why there is no Value, or what the Value omits. Encoded then has the stored bytes, unless the record is a
+	// variable with a Value.
 	Problem string `json:"problem,omitempty"`
 	Encoded []byte `json:"encoded,omitempty"`
 }
 
-// What a record is, if it is no state or journal.
+// The values of Record.Is for records that are neither states nor journals.
 const (
 	IsReminder, IsCall, IsVariable, IsView, IsRun, IsUnknown = "reminder", "durable call", "variable", "view", "run", "unknown"
 	// IsEntry is one entry of a map, or one element of a set: see entries.go.
@@ -42,7 +43,7 @@ const (
 // Absent is the tag of a state that is not stored.
 const Absent = "none"
 
-// TagOf returns the tag of a stored value. It begins with a letter, so that a spreadsheet takes it for text.
+// TagOf returns the tag of a stored value. It begins with a letter, so that a spreadsheet treats it as text.
 func TagOf(value []byte) string {
 	sum := sha256.Sum256(value)
 	return "t" + hex.EncodeToString(sum[:10])
@@ -53,10 +54,10 @@ type exactText string
 
 func (t exactText) MarshalJSON() ([]byte, error) { return transcode.AppendText(nil, string(t)), nil }
 
-// UnmarshalJSON also takes a number, as people write an integer key.
+// UnmarshalJSON also accepts a number, because that is how people write an integer key.
 func (t *exactText) UnmarshalJSON(b []byte) error {
 	text, err := transcode.Text(b)
-	if _, notKey := wire.ParseInt64Key(string(b)); notKey == nil {
+	if _, parseErr := wire.ParseInt64Key(string(b)); parseErr == nil {
 		text = string(b)
 		err = nil
 	}
@@ -65,7 +66,7 @@ func (t *exactText) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// plainRecord has no methods.
+// plainRecord is a Record without its JSON methods.
 type plainRecord Record
 
 // recordJSON is the JSON of a Record. Its own fields hide those of the record.
@@ -108,8 +109,8 @@ func marshal[T any](v T) ([]byte, error) {
 	return bytes.TrimSpace(b.Bytes()), err
 }
 
-// with returns the record with a value, or else with the bytes that could not be shown.
-func (r Record) with(value []byte, err error, encoded []byte) Record {
+// withValue returns the record with a value, or else with the bytes that could not be shown.
+func (r Record) withValue(value []byte, err error, encoded []byte) Record {
 	r.Value = value
 	if err != nil {
 		r.Value = nil

@@ -125,7 +125,7 @@ func TestFieldsOfAnotherBuildAreNotLostUnasked(t *testing.T) {
 	require.Equal(t, stored.Value, shown.Encoded)
 
 	_, err = Rule{Overwrite: true}.Judge(e, TagOf(stored.Value), stored.Value, true)
-	require.ErrorIs(t, err, errDrops)
+	require.ErrorIs(t, err, errDropsFields)
 	outcome, err := Rule{DropUnknown: true}.Judge(e, TagOf(stored.Value), stored.Value, true)
 	require.NoError(t, err)
 	require.Equal(t, Replaced, outcome)

@@ -11,15 +11,15 @@ import (
 
 // This file encodes the JSON with which an administrator repairs a paused run. The run's grain checks and stores the result.
 
-// EncodeRepair encodes the new data of a run, or the new value of a signal if one is named. The JSON has the version in which
-// Get shows the value that it replaces.
+// EncodeRepair encodes the new data of a run, or the new value of a signal if signal is not empty. The JSON has the version in
+// which Get shows the value that it replaces.
 func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value []byte) ([]byte, error) {
 	k, err := d.Catalog.Find(txn.SagaPrefix + saga)
 	if err != nil {
 		return nil, err
 	}
 
-	p := k.part(isData)
+	p := k.findPart(isData)
 	if signal != "" {
 		p = k.signal(signal)
 	}
@@ -49,7 +49,7 @@ func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value
 	if err != nil {
 		return nil, err
 	}
-	if missing := lacks(t, value); missing != "" {
+	if missing := missingPaths(t, value); missing != "" {
 		return nil, fmt.Errorf("the JSON lacks %s, which would become zero. Give all fields, as siloctl get shows them", missing)
 	}
 
@@ -58,7 +58,7 @@ func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value
 
 // valueInRun returns the value of a signal from the record of a run, or its data if signal is "".
 func valueInRun(run []byte, signal string) (value []byte, found bool) {
-	found = signal == "" && len(run) > 0 // Empty data have no field.
+	found = signal == "" && len(run) > 0 // Empty data is stored without a field.
 
 	_ = wire.EachField(run, func(f wire.Field) error { // The run's grain reports a record that cannot be read.
 		if _, b := f.Raw(); f.Number == 12 && signal == "" {

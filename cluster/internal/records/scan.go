@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Item is a key that a scan has come to.
+// Item is one key that a scan yields.
 type Item struct {
 	Key string
 	// Records yields what is stored under the key, which may be nothing. It may ask silos. An error is the last thing that it yields.
@@ -46,10 +46,10 @@ type cursor struct {
 
 func (d Reader) cursors(k *Kind, prefix, from string) (all []*cursor) {
 	list := List{
-		Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Transactional: numbers(k, wire.IsTxnState),
+		Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Transactional: stateNumbers(k, wire.IsTxnState),
 		Prefix: []byte(prefix), From: []byte(from), Limit: MostKeys,
 	}
-	list.Scan = &ScanOptions{Durable: len(numbers(k, wire.IsState)) > 0 || len(numbers(k, wire.IsJournal)) > 0}
+	list.Scan = &ScanOptions{Durable: len(stateNumbers(k, wire.IsState)) > 0 || len(stateNumbers(k, wire.IsJournal)) > 0}
 
 	ledgers := d.Ledgers
 	if list.Variable {
@@ -63,9 +63,10 @@ func (d Reader) cursors(k *Kind, prefix, from string) (all []*cursor) {
 	return all
 }
 
-// advance takes the least key from the cursors that have it. It returns nothing at the end.
+// advance removes the smallest key from the cursors that have it, and returns their values for it. It returns nothing at the end
+// of the scan.
 func (d Reader) advance(ctx context.Context, cursors []*cursor) (parts []ScannedKey, _ error) {
-	var least *ScannedKey
+	var smallest *ScannedKey
 	for _, c := range cursors {
 		if len(c.Keys) == 0 && c.More {
 			if err := d.fill(ctx, c); err != nil {
@@ -73,13 +74,13 @@ func (d Reader) advance(ctx context.Context, cursors []*cursor) (parts []Scanned
 			}
 		}
 
-		if len(c.Keys) > 0 && (least == nil || bytes.Compare(c.Keys[0].Key, least.Key) < 0) {
-			least = &c.Keys[0]
+		if len(c.Keys) > 0 && (smallest == nil || bytes.Compare(c.Keys[0].Key, smallest.Key) < 0) {
+			smallest = &c.Keys[0]
 		}
 	}
 
 	for _, c := range cursors {
-		if len(c.Keys) > 0 && bytes.Equal(c.Keys[0].Key, least.Key) {
+		if len(c.Keys) > 0 && bytes.Equal(c.Keys[0].Key, smallest.Key) {
 			parts = append(parts, c.Keys[0])
 			c.Keys = c.Keys[1:]
 		}
@@ -88,9 +89,9 @@ func (d Reader) advance(ctx context.Context, cursors []*cursor) (parts []Scanned
 	return parts, nil
 }
 
-// fill gives a cursor its next page.
+// fill loads a cursor's next page.
 func (d Reader) fill(ctx context.Context, c *cursor) error {
-	c.Keys = nil // The last page is garbage now.
+	c.Keys = nil // Let the previous page be garbage collected.
 
 	reply, err := d.Ask(ctx, "list", c.next.Kind, "", Request{List: &c.next})
 	if err != nil {
@@ -113,7 +114,7 @@ func (d Reader) fill(ctx context.Context, c *cursor) error {
 	return nil
 }
 
-// KeyAfter returns the least key that is greater than another.
+// KeyAfter returns the smallest key that is greater than key.
 func KeyAfter(key string) string { return key + "\x00" }
 
 // recordsOf shows what the ledgers or the replicas have under one key.
@@ -123,7 +124,7 @@ func (d Reader) recordsOf(ctx context.Context, k *Kind, parts []ScannedKey) iter
 	return func(yield func(Record, error) bool) {
 		if slices.ContainsFunc(parts, func(p ScannedKey) bool { return p.Omitted }) {
 			for r, err := range d.Get(ctx, id.Kind(), id.Key()) {
-				if errors.Is(err, wire.ErrDeleted) || !yield(r, err) { // It may be deleted since it was listed.
+				if errors.Is(err, wire.ErrDeleted) || !yield(r, err) { // It may have been deleted since it was listed.
 					return
 				}
 			}

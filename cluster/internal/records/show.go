@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // This file turns one stored record of a grain or a saga into Records with JSON values: a state, the events of a segment of
@@ -22,7 +22,7 @@ import (
 // The numbers of the states of a saga's grains. A grain has either a run, or the queue of a rate or concurrency limit.
 const RunState, LimiterState = 1, 2
 
-// IsInternalToSaga says whether a record is a saga's limiter or reminder. Lists and feeds leave those out.
+// IsInternalToSaga reports whether a record is a saga's limiter or reminder. Lists and feeds leave those out.
 func IsInternalToSaga(kind string, number uint32) bool {
 	return strings.HasPrefix(kind, txn.SagaPrefix) && number != RunState
 }
@@ -34,13 +34,13 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 
 	// The silos' own records are not shown. They are under kinds of the framework, or under kinds that are neither grains
 	// nor sagas.
-	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
+	isInternal := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
 	switch {
-	case isOfSilos || !commit.StoredAs(key).Export:
+	case isInternal || !commit.StoredAs(key).Export:
 		return nil
 	case k != nil && k.Schema.Is == wire.IsSaga && key.State == RunState:
 		return k.showRun(r, stored)
-	case k != nil && k.Schema.Is == wire.IsSaga: // the run says when it is due
+	case k != nil && k.Schema.Is == wire.IsSaga: // the run's own record shows when it is due
 		return nil
 	case key.State == wire.ReminderState:
 		return c.showReminders(r, stored)
@@ -53,23 +53,23 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 
 	var p *Part
 	if k != nil {
-		p = k.part(func(p *Part) bool { return schema.IsState(p.PartSchema) && p.Number == number })
+		p = k.findPart(func(p *Part) bool { return schema.IsState(p.PartSchema) && p.Number == number })
 	}
 
 	if p == nil {
-		return unknown(r, fmt.Sprint("#", key.State), stored)
+		return unknownRecord(r, fmt.Sprint("#", key.State), stored)
 	}
 
 	r.Is = string(p.Is)
 	r.State = p.Name
 
-	// The value of a grains.State or a journal is wrapped in the ledger, and held is false if it was cleared. A txn.State is
+	// The value of a grains.State or a journal is wrapped in the ledger, and present is false if it was cleared. A txn.State is
 	// stored as it is.
-	value, held := blocks.Held(stored)
+	value, present := txnhost.Held(stored)
 	switch {
 	case p.Is == wire.IsTxnState:
 		value = stored
-	case !held || p.Is == wire.IsJournal && !isSegment: // a snapshot is made of the events
+	case !present || p.Is == wire.IsJournal && !isSegment: // a journal's snapshot is derived from its events
 		return nil
 	case p.Is == wire.IsJournal:
 		return p.showEvents(r, value)
@@ -81,17 +81,17 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 
 var errNoSchema = errors.New("the cluster has no schema of it: run go generate, and start a silo with that build")
 
-func unknown(r Record, state string, stored []byte) []Record {
+func unknownRecord(r Record, state string, stored []byte) []Record {
 	r.Is = IsUnknown
 	r.State = state
 	if len(stored) == 0 {
 		return nil
 	}
 
-	return []Record{r.with(nil, errNoSchema, stored)}
+	return []Record{r.withValue(nil, errNoSchema, stored)}
 }
 
-// asRead returns what the present build reads of a stored value. After a rollback, that leaves out the later version.
+// asRead returns what the current build reads of a stored value. After a rollback, that leaves out the later version.
 func (p *Part) asRead(value []byte) []byte {
 	if p == nil {
 		return value
@@ -108,7 +108,7 @@ func (p *Part) asRead(value []byte) []byte {
 	return wire.UpTo(value, p.Version())
 }
 
-// show gives a record a value, in the version that the present build reads of it.
+// show sets the record's value, in the version that the current build reads.
 func (p *Part) show(r Record, value []byte) Record {
 	r.Version = wire.VersionOf(p.asRead(value))
 	shown, leftOut, err := p.checkedJSON(value)
@@ -117,7 +117,7 @@ func (p *Part) show(r Record, value []byte) Record {
 		r.Encoded = value
 	}
 
-	return r.with(shown, err, value)
+	return r.withValue(shown, err, value)
 }
 
 func (p *Part) toJSON(value []byte) ([]byte, error) {
@@ -125,7 +125,7 @@ func (p *Part) toJSON(value []byte) ([]byte, error) {
 	return shown, err
 }
 
-// checkedJSON also says whether the value has fields that the schema lacks.
+// checkedJSON is like toJSON, but also reports whether the value has fields that the schema lacks.
 func (p *Part) checkedJSON(value []byte) (shown []byte, leftOut bool, err error) {
 	value = p.asRead(value)
 	version := wire.VersionOf(value)
@@ -144,11 +144,11 @@ func (p *Part) checkedJSON(value []byte) (shown []byte, leftOut bool, err error)
 func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
 	before, events, err := wire.SegmentEvents(segment)
 	if err != nil {
-		return []Record{r.with(nil, err, segment)}
+		return []Record{r.withValue(nil, err, segment)}
 	}
 
-	for at, e := range events {
-		r.Event = before + uint64(at) + 1
+	for i, e := range events {
+		r.Event = before + uint64(i) + 1
 		all = append(all, p.show(r, e))
 	}
 
@@ -166,7 +166,7 @@ type reminderJSON struct {
 	Tries  int       `json:"tries,omitempty"`
 	ToKind string    `json:"to_kind,omitempty"`
 	ToKey  exactText `json:"to_key,omitempty"`
-	// Arguments are by their positions, from "1" on.
+	// Arguments are keyed by position, starting at "1".
 	Arguments json.RawMessage `json:"arguments,omitempty"`
 }
 
@@ -174,27 +174,36 @@ func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
 	reminders, err := wire.ReminderCodec.Decode(stored)
 	r.Is = IsReminder
 	if err != nil {
-		return []Record{r.with(nil, err, stored)}
+		return []Record{r.withValue(nil, err, stored)}
 	}
 
-	for _, one := range reminders {
-		when := one.Schedule
-		to := r.Kind
-		v := reminderJSON{Set: one.Set.UTC(), Cron: when.Cron, Every: span(when.Period), At: when.At.UTC(), In: span(when.In), Tries: when.Tries}
+	for _, reminder := range reminders {
+		schedule := reminder.Schedule
+		targetKind := r.Kind
+		v := reminderJSON{
+			Set:   reminder.Set.UTC(),
+			Cron:  schedule.Cron,
+			Every: formatDuration(schedule.Period),
+			At:    schedule.At.UTC(),
+			In:    formatDuration(schedule.In),
+			Tries: schedule.Tries,
+		}
 		r.Is = IsReminder
-		r.State = one.Name
+		r.State = reminder.Name
 		err = nil
 
-		if !one.To.IsZero() {
-			to = one.To.Kind()
-			v.ToKind = one.To.Kind()
-			v.ToKey = exactText(one.To.Key())
+		if !reminder.To.IsZero() {
+			targetKind = reminder.To.Kind()
+			v.ToKind = reminder.To.Kind()
+			v.ToKey = exactText(reminder.To.Key())
 		}
 
-		if one.Post {
-			r.State, v.Name = one.SplitName()
-			r.Is, v.Tries = IsCall, 0 // a postponed call counts its failures there
-			v.Arguments, err = c.partOf(to, func(p *Part) bool { return !schema.IsState(p.PartSchema) && p.Number == one.Method }).toJSON(one.Args)
+		if reminder.Post {
+			r.State, v.Name = reminder.SplitName()
+			r.Is, v.Tries = IsCall, 0 // a postponed call stores its failure count in Tries
+			v.Arguments, err = c.partOf(targetKind, func(p *Part) bool {
+				return !schema.IsState(p.PartSchema) && p.Number == reminder.Method
+			}).toJSON(reminder.Args)
 		}
 
 		var shown []byte
@@ -202,13 +211,13 @@ func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
 			shown, err = marshal(v)
 		}
 
-		all = append(all, r.with(shown, err, one.Args))
+		all = append(all, r.withValue(shown, err, reminder.Args))
 	}
 
 	return all
 }
 
-func span(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
@@ -216,9 +225,9 @@ func span(d time.Duration) string {
 }
 
 // partOf returns nil if the catalog lacks the kind or the part.
-func (c *Catalog) partOf(kind string, is func(*Part) bool) *Part {
+func (c *Catalog) partOf(kind string, match func(*Part) bool) *Part {
 	if k := c.kinds[kind]; k != nil {
-		return k.part(is)
+		return k.findPart(match)
 	}
 	return nil
 }
@@ -229,7 +238,7 @@ type runJSON struct {
 	Step    string                     `json:"step,omitempty"`
 	Done    []string                   `json:"done,omitempty"`
 	Tries   uint64                     `json:"tries,omitempty"`
-	Error   string                     `json:"error,omitempty"` // of the last try
+	Error   string                     `json:"error,omitempty"` // of the last attempt
 	Failed  string                     `json:"failed,omitempty"`
 	Why     string                     `json:"why,omitempty"`
 	Started time.Time                  `json:"started,omitzero"`
@@ -251,7 +260,8 @@ type parentJSON struct {
 	Run  exactText `json:"run"`
 }
 
-// childrenJSON is the children of the present step. Running has the numbers of those that are not collected yet.
+// childrenJSON describes the children of the current step. Running has the numbers of the children whose results are not
+// collected yet.
 type childrenJSON struct {
 	Saga    string   `json:"saga"`
 	Started uint64   `json:"started"`
@@ -331,11 +341,11 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 
 		return err
 	})
-	if err == nil && run.Phase == 0 { // it is forgotten
+	if err == nil && run.Phase == 0 { // the run has been forgotten
 		return nil
 	}
 
-	part := k.part(isData)
+	part := k.findPart(isData)
 	r.Is = IsRun
 	r.Version = wire.VersionOf(part.asRead(data))
 
@@ -349,7 +359,7 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 		shown, err = marshal(run)
 	}
 
-	return []Record{r.with(shown, err, stored)}
+	return []Record{r.withValue(shown, err, stored)}
 }
 
 // showSignal reads the message SagaRequest. A finished run keeps only the names of its signals.
@@ -369,7 +379,7 @@ func (k *Kind) showSignal(run *runJSON, message []byte) error {
 
 // signal returns nil if the saga has no signal with that name.
 func (k *Kind) signal(name string) *Part {
-	return k.part(func(p *Part) bool { return p.Is == wire.IsSignal && p.Name == name })
+	return k.findPart(func(p *Part) bool { return p.Is == wire.IsSignal && p.Name == name })
 }
 
 func isData(p *Part) bool { return p.Is == wire.IsData }

@@ -14,11 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file shows variables as JSON, through package front. For a put, it reads the JSON of a set, a map or a register into
-// a contents, and lists the changes that turn the present contents into that (see Hosted.Judge).
+// This file shows variables as JSON, through package front. For a put, it parses the JSON of a set, a map or a register into the
+// type contents, and lists the changes that turn the current contents into the new ones (see Hosted.Judge).
 
-// ShowVariable returns a variable of which replicas have some states. Only a silo can convert migrated values. So all values are
-// shown in the latest version that each of them has.
+// ShowVariable returns the record of a variable, given the states of its replicas. Only a silo can convert migrated values. So
+// all values are shown in the latest version that every one of them has.
 func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 	r := Record{Kind: id.Kind(), Key: id.Key(), Is: IsVariable}
 	p := c.partOf(id.Kind(), isValue)
@@ -35,13 +35,13 @@ func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 
 	all := make([]Record, len(states)) // each state is shown by itself, because only the application's type can join them
 	for i, state := range states {
-		all[i] = r.with(nil, err, state)
+		all[i] = r.withValue(nil, err, state)
 	}
 
 	return all
 }
 
-// ShowVariable is that of the catalog, but has a silo convert the values if they need it.
+// ShowVariable is like Catalog.ShowVariable, but asks a silo to convert the values if necessary.
 func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) ([]Record, error) {
 	all := d.Catalog.ShowVariable(id, states...)
 	p := d.Catalog.partOf(id.Kind(), isValue)
@@ -61,22 +61,22 @@ func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) 
 
 func isValue(p *Part) bool { return p.Is == wire.IsValue }
 
-// showVariable shows all values in the oldest of their versions. It tries the present version, notes the version of each
-// value meanwhile, and tries again if one is older.
+// showVariable shows all values in the oldest of their versions. It tries the current version first, records the version of each
+// value along the way, and starts again if a value is older.
 func (p *Part) showVariable(states [][]byte) (shown []byte, version uint32, err error) {
 	if p == nil {
 		return nil, 0, errNoSchema
 	}
 
 	oldest := p.Version()
-	noting := &wire.VariableValues{Recode: func(stored []byte) ([]byte, error) {
+	recorder := &wire.VariableValues{Recode: func(stored []byte) ([]byte, error) {
 		oldest = min(oldest, wire.VersionOf(stored))
 		return stored, nil
 	}}
 
 	for version != oldest {
 		version = oldest
-		shown, err = front.Show(p.types[version].Through(noting), states...)
+		shown, err = front.Show(p.types[version].Through(recorder), states...)
 	}
 
 	return shown, version, err
@@ -94,7 +94,7 @@ func (p *Part) withVariable(r Record, shown []byte, version uint32) Record {
 	return r
 }
 
-// variableTag is made of the JSON, because replicas that show the same may have other states.
+// variableTag hashes the JSON, because replicas with the same JSON may have different states.
 func variableTag(shown []byte) string {
 	if string(shown) == "[]" || string(shown) == "null" {
 		return Absent
@@ -102,7 +102,7 @@ func variableTag(shown []byte) string {
 	return TagOf(shown)
 }
 
-// isCorrectable says whether the part is a variable that can be put.
+// isCorrectable reports whether the part is a variable that can be put.
 func (p *Part) isCorrectable() bool {
 	return isValue(p) && slices.Contains([]string{"Set", "RWSet", "GSet", "Map", "Register", "MVRegister"}, p.types[p.Version()].Lattice)
 }
@@ -110,16 +110,16 @@ func (p *Part) isCorrectable() bool {
 // contents is a set, a map or a register as JSON, in the form that silos write. An element of a set, or a value of a
 // multi-value register, is a key without a value. A register has its value under "".
 type contents struct {
-	of    map[string]string
-	lacks string // as in Encoded
+	entries map[string]string
+	missing string // see Encoded.Lacks
 }
 
-// readContents reads the JSON of a variable of the type given, and returns it as that of the type own.
-func readContents(given, own *transcode.Type, json []byte) (c contents, err error) {
-	c.of = map[string]string{}
-	if given.Lattice == "Register" {
-		if string(bytes.TrimSpace(json)) != "null" || given.Of[0].Nullable() {
-			c.of[""], err = c.rewrite(given.Of[0], own.Of[0], "value", json)
+// readContents parses the JSON of a variable as inputType, and returns it in the JSON form of varType.
+func readContents(inputType, varType *transcode.Type, json []byte) (c contents, err error) {
+	c.entries = map[string]string{}
+	if inputType.Lattice == "Register" {
+		if string(bytes.TrimSpace(json)) != "null" || inputType.Of[0].Nullable() {
+			c.entries[""], err = c.rewrite(inputType.Of[0], varType.Of[0], "value", json)
 		}
 		return c, err
 	}
@@ -128,14 +128,14 @@ func readContents(given, own *transcode.Type, json []byte) (c contents, err erro
 	err = transcode.Elements(json, func(element []byte) (err error) {
 		path, value := fmt.Sprintf("value[%d]", n), ""
 		n++
-		if given.Lattice == "Map" {
-			var ofValue []byte
-			element, ofValue, err = splitEntry(path, element)
+		if inputType.Lattice == "Map" {
+			var valueJSON []byte
+			element, valueJSON, err = splitEntry(path, element)
 			if err != nil {
 				return err
 			}
 
-			value, err = c.rewrite(given.Of[1], own.Of[1], path+".value", ofValue)
+			value, err = c.rewrite(inputType.Of[1], varType.Of[1], path+".value", valueJSON)
 			if err != nil {
 				return err
 			}
@@ -143,27 +143,27 @@ func readContents(given, own *transcode.Type, json []byte) (c contents, err erro
 			path += ".key"
 		}
 
-		key, err := c.rewrite(given.Of[0], own.Of[0], path, element)
-		if _, twice := c.of[key]; twice && given.Lattice == "Map" {
+		key, err := c.rewrite(inputType.Of[0], varType.Of[0], path, element)
+		if _, duplicate := c.entries[key]; duplicate && inputType.Lattice == "Map" {
 			return fmt.Errorf("%s: %.100s is there twice", path, key)
 		}
 
-		c.of[key] = value
+		c.entries[key] = value
 		return err
 	})
 
 	return c, err
 }
 
-// rewrite returns the JSON of a key, an element or a value in the form that silos write. It notes what the JSON lacks.
-func (c *contents) rewrite(given, own *transcode.Type, path string, json []byte) (string, error) {
-	encoded, err := given.FromJSON(nil, json, transcode.Options{Path: path, MaxSize: MostJSON, MaxDepth: 4000})
+// rewrite returns the JSON of a key, an element or a value in the form that silos write. It records what the JSON lacks.
+func (c *contents) rewrite(inputType, varType *transcode.Type, path string, json []byte) (string, error) {
+	encoded, err := inputType.FromJSON(nil, json, transcode.Options{Path: path, MaxSize: MostJSON, MaxDepth: 4000})
 	if err != nil {
 		return "", err
 	}
 
-	c.lacks = cmp.Or(c.lacks, lacks(given, json))
-	shown, err := own.ToJSON(nil, encoded)
+	c.missing = cmp.Or(c.missing, missingPaths(inputType, json))
+	shown, err := varType.ToJSON(nil, encoded)
 	return string(shown), err
 }
 
@@ -188,25 +188,25 @@ func splitEntry(path string, json []byte) (key, value []byte, err error) {
 
 var errOneValue = errors.New("a write of a register leaves exactly one value: give one")
 
-// difference returns the changes that turn the contents into others. It touches nothing that stays. Removals come last, so
-// a correction that stops halfway has lost nothing.
-func (c contents) difference(lattice string, to contents) (all []change, _ error) {
+// difference returns the changes that turn c into target. It does not touch unchanged entries. Removals come last, so a
+// correction that stops halfway has lost nothing.
+func (c contents) difference(lattice string, target contents) (all []change, _ error) {
 	if lattice == "Register" || lattice == "MVRegister" {
-		if len(to.of) != 1 {
+		if len(target.entries) != 1 {
 			return nil, errOneValue
 		}
-		key := slices.Collect(maps.Keys(to.of))[0]
-		return []change{{key: cmp.Or(key, to.of[key])}}, nil
+		key := slices.Collect(maps.Keys(target.entries))[0]
+		return []change{{key: cmp.Or(key, target.entries[key])}}, nil
 	}
 
-	for _, key := range slices.Sorted(maps.Keys(to.of)) {
-		if value, held := c.of[key]; !held || value != to.of[key] {
-			all = append(all, change{key: key, value: to.of[key]})
+	for _, key := range slices.Sorted(maps.Keys(target.entries)) {
+		if value, found := c.entries[key]; !found || value != target.entries[key] {
+			all = append(all, change{key: key, value: target.entries[key]})
 		}
 	}
 
-	for _, key := range slices.Sorted(maps.Keys(c.of)) {
-		if _, stays := to.of[key]; stays {
+	for _, key := range slices.Sorted(maps.Keys(c.entries)) {
+		if _, stays := target.entries[key]; stays {
 			continue
 		}
 		if lattice == "GSet" {

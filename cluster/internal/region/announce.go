@@ -1,6 +1,6 @@
 package region
 
-// Announcement returns a frame that gives the next one more time to arrive. A host sends it ahead of bytes of its own that it puts
+// Announcement returns a frame that gives the next frame more time to arrive. A host sends it before it inserts its own bytes
 // between two frames. size counts those bytes and the next frame.
 func Announcement(size int) []byte {
 	return (&frame{announces: uint64(min(size, MaxFrame))}).body(nil)

@@ -7,42 +7,44 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file decides when a new or restored region begins to serve its global variables. It waits AnswerTime for each other
-// region. One that has answered is then awaited until this region has the writes that it first told of, or until it is removed.
-// A refusal is an answer that tells of no writes yet, so the wait goes on until that region admits this one.
+// This file decides when a new or restored region begins to serve its global variables. It waits up to AnswerTime for each other
+// region to answer. Once a region has answered, this region waits until it has the writes that the other one first reported, or
+// until the other one is removed. A refusal counts as an answer that has not reported any writes yet, so the wait continues until
+// the other region admits this one.
 //
-// A region that serves never stops for this reason. Sending does not depend on it either, so two regions that wait for each
-// other both get what they wait for.
+// A region that already serves never stops for this reason. A region also sends while it waits, so two regions that wait for each
+// other do not deadlock.
 
-// AnswerTime is how long a new or restored region waits for the first answer of another.
+// AnswerTime is how long a new or restored region waits for the first answer of another region.
 const AnswerTime = 5 * time.Second
 
 // Joining is the state of a new or restored region that has not caught up with the others. The host writes it before the
 // commit.SetRegion that sets the region up, so that no replica sees the region without it.
 type Joining struct {
-	// Cluster is the id of the cluster that it is about. A backup may carry the Joining of an earlier one.
+	// Cluster is the id of the cluster that this state belongs to. A backup may carry the Joining of an earlier cluster.
 	Cluster string `json:"cluster"`
-	// WasRunning says that the cluster served its application before it became a region.
+	// WasRunning reports whether the cluster served its application before it became a region.
 	WasRunning bool `json:"was_running,omitempty"`
-	// Serves says that no region has answered in time, so this one serves what it has.
+	// Serves is set if no region has answered in time, so this region serves the data that it has.
 	Serves bool `json:"serves,omitempty"`
 	// Answers has the regions that have answered.
 	Answers []Answer `json:"answers,omitempty"`
-	// Era is that of the ledger at the last review. It stays behind under a leader whose build has no global variables.
+	// Era is the ledger's epoch at the last review. It is not updated under a leader whose build has no global variables.
 	Era uint64 `json:"era,omitempty"`
 }
 
-// Answer is what another region has first said to a joining one.
+// Answer is the first response of another region to a joining region.
 type Answer struct {
 	Region string `json:"region"`
-	// Told says that a frame has come, whose vector was Has. Until then there was only a refusal, or an announcement.
+	// Told reports whether a frame has arrived, and Has is that frame's vector. Until then there was only a refusal or an
+	// announcement.
 	Told bool          `json:"told,omitempty"`
 	Has  commit.Vector `json:"has,omitempty"`
-	// Arrived says that this region has those writes.
+	// Arrived reports whether this region has the writes in Has.
 	Arrived bool `json:"arrived,omitempty"`
 }
 
-// joining returns nil unless the Joining is about the present cluster of a region with links.
+// joining returns nil unless the Joining belongs to the current cluster of a region with links.
 func (rec Record) joining(r *commit.Region) *Joining {
 	if rec.Joining == nil || rec.Joining.Cluster != r.ID.Cluster || len(r.Others) == 0 {
 		return nil
@@ -50,19 +52,20 @@ func (rec Record) joining(r *commit.Region) *Joining {
 	return rec.Joining
 }
 
-// Waits says that the region must not serve its global variables yet.
+// Waits reports whether the region must not serve its global variables yet.
 func (rec Record) Waits(r *commit.Region) bool {
 	j := rec.joining(r)
 	return j != nil && !j.Serves
 }
 
-// Unconfirmed says that the region serves, although it has not caught up with another since it was set up or restored.
+// Unconfirmed reports whether the region serves, although it has not caught up with another region since it was set up or
+// restored.
 func (rec Record) Unconfirmed(r *commit.Region) bool {
 	j := rec.joining(r)
 	return j != nil && j.Serves
 }
 
-// Awaited names the regions that have refused a joining region, or have told it of writes that it lacks.
+// Awaited names the regions that have refused a joining region, or have reported writes that it lacks.
 func (rec Record) Awaited(r *commit.Region) (names []string) {
 	if j := rec.joining(r); j != nil {
 		for _, a := range j.Answers {
@@ -75,20 +78,20 @@ func (rec Record) Awaited(r *commit.Region) (names []string) {
 	return names
 }
 
-// review returns nil once the region has caught up, or has no other region left.
+// review returns the next state. It returns nil once the region has caught up, or has no other region left.
 func (j *Joining) review(f *Facts) *Joining {
 	next := *j
 	next.Answers = nil
 	next.Era = f.Era
-	others := linked(&f.Region)
-	waits := false
+	others := linkedRegions(&f.Region)
+	mustWait := false
 	for _, other := range others {
 		l := f.link(other.ID.Name)
 		a := Answer{Region: other.ID.Name}
 		if i := slices.IndexFunc(j.Answers, func(a Answer) bool { return a.Region == other.ID.Name }); i >= 0 {
 			a = j.Answers[i]
 		} else if !l.Answered {
-			waits = waits || l.Silence < AnswerTime
+			mustWait = mustWait || l.Silence < AnswerTime
 			continue
 		}
 
@@ -99,11 +102,11 @@ func (j *Joining) review(f *Facts) *Joining {
 
 		a.Arrived = a.Arrived || a.Told && hasArrived(a.Has, l, f.Region.Has())
 		next.Answers = append(next.Answers, a)
-		waits = waits || !a.Arrived
+		mustWait = mustWait || !a.Arrived
 	}
 
 	switch {
-	case waits:
+	case mustWait:
 	case len(next.Answers) > 0 || len(others) == 0:
 		return nil
 	default:
@@ -113,13 +116,13 @@ func (j *Joining) review(f *Facts) *Joining {
 	return &next
 }
 
-// hasArrived says whether a region has the writes that another has told of. Those that the other has lost since, by a
-// restore, do not count.
-func hasArrived(told commit.Vector, l Status, has commit.Vector) bool {
-	return !slices.ContainsFunc(told, func(s commit.Serial) bool {
+// hasArrived reports whether the vector applied includes the writes that another region has reported. Writes that the other
+// region has since lost through a restore do not count.
+func hasArrived(reported commit.Vector, l Status, applied commit.Vector) bool {
+	return !slices.ContainsFunc(reported, func(s commit.Serial) bool {
 		if l.Heard {
 			s.Number = min(s.Number, l.Has.Of(s.Origin))
 		}
-		return has.Of(s.Origin) < s.Number
+		return applied.Of(s.Origin) < s.Number
 	})
 }

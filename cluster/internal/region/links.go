@@ -17,10 +17,10 @@ import (
 // TickEvery is how often the host gives [Links] a [Tick].
 const TickEvery = 200 * time.Millisecond
 
-// Input is what happens to [Links]: [Tick], [Received], [Closed] or [Applied].
+// Input is an event for [Links]: [Tick], [Received], [Closed] or [Applied].
 type Input interface{ input() }
 
-// Tick says that time has passed.
+// Tick signals that time has passed.
 type Tick struct{}
 
 // Received is the next frame of a stream. The host gives one for each [Read].
@@ -29,21 +29,21 @@ type Received struct {
 	Frame  []byte
 }
 
-// Closed says that a stream could not be opened, or has no more frames. Err is nil if the sender has ended it. A
-// *commit.LinkError is the pause of the link.
+// Closed signals that a stream could not be opened, or has no more frames. Err is nil if the sender has ended the stream. A
+// *commit.LinkError becomes the reason for the link's pause.
 type Closed struct {
 	Stream uint64
 	Err    error
 }
 
-// Applied answers a [Propose], once. Without Err, the replica of [Config] has applied the entry.
+// Applied answers a [Propose], once. If Err is nil, the replica of [Config] has applied the entry.
 type Applied struct {
 	Ticket uint64
 	Result []byte
-	Err    error // the entry may be applied all the same
+	Err    error // the entry may have been applied despite the error
 }
 
-// Effect is what the host is to do: [Open], [Read], [Close] or [Propose].
+// Effect is an action for the host: [Open], [Read], [Close] or [Propose].
 type Effect interface{ effect() }
 
 // Open sends a request to the address of a region.
@@ -53,10 +53,10 @@ type Open struct {
 	Request []byte
 }
 
-// Read asks for one frame of a stream. The host reads no further by itself, so that the sender waits.
+// Read asks for one frame of a stream. The host reads no further by itself, which applies backpressure to the sender.
 type Read struct{ Stream uint64 }
 
-// Close gives a stream up. Inputs that still come for it do no harm.
+// Close closes a stream. Inputs that still arrive for it are harmless.
 type Close struct{ Stream uint64 }
 
 // Propose appends an entry to ledger 0. The host bounds how long that takes.
@@ -77,33 +77,33 @@ func (Propose) effect() {}
 
 // Config is what [Links] depends on.
 type Config struct {
-	// Ledger is the silo's replica of ledger 0. It says which regions there are.
+	// Ledger is the silo's replica of ledger 0. It lists the linked regions.
 	Ledger *commit.Ledger
-	// Check says why a replica of this region could not keep a delta, such as a field that some build lacks. The link pauses
-	// then, and shows the error. It must not have the key of the variable.
+	// Check returns an error if a replica of this region could not store a delta, for example because some build lacks a field.
+	// The link then pauses, and shows the error. The error must not contain the key of the variable.
 	Check func(variable wire.ID, delta []byte) error
 	Rand  *rand.Rand
 }
 
-// Links pulls from all other regions, and has the ledger do its work for regions. It is a machine.Machine. The silo that leads
-// ledger 0 runs a new one for as long as it leads, also if there is no other region yet.
+// Links pulls from all other regions, and drives the ledger's maintenance work for regions. It is a machine.Machine. The silo
+// that leads ledger 0 runs a new instance for as long as it leads, even if there is no other region yet.
 type Links struct {
 	config Config
-	all    []*link
+	links  []*link
 
-	// These are those of the present step.
+	// These fields belong to the current step.
 	now    time.Duration
 	region commit.Region
 	out    []Effect
 
 	repair Repair // of the Record, as of the last tick
 
-	tidying uint64        // the ticket of a Tidy that is under way
-	tidyAt  time.Duration // none is proposed before
-	// staged is how far the ledger's transfer of states was at stagedAt, when it last moved.
+	tidyTicket uint64        // the ticket of the Tidy in flight
+	tidyAt     time.Duration // no Tidy is proposed before this time
+	// staged is the tag that the ledger's state transfer had reached at stagedAt, when it last made progress.
 	staged   commit.Tag
 	stagedAt time.Duration
-	// confirmed is how many entries the other regions had together at confirmedAt, when that last changed.
+	// confirmed is how many entries the other regions had together at confirmedAt, when that number last changed.
 	confirmed   uint64
 	confirmedAt time.Duration
 }
@@ -114,7 +114,7 @@ func NewLinks(c Config, now time.Duration) *Links { return &Links{config: c, sta
 // Step implements machine.Machine.
 func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	m.now, m.region, m.out = now, m.config.Ledger.Region(), out
-	m.followLedger()
+	m.syncWithLedger()
 
 	switch in := in.(type) {
 	case Tick:
@@ -126,20 +126,21 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 		}
 	case Closed:
 		if l := m.find(func(l *link) bool { return l.stream == in.Stream }); l != nil {
-			l.closed(in.Err)
+			l.handleClosed(in.Err)
 		}
 	case Applied:
-		m.applied(in)
+		m.handleApplied(in)
 	}
 
-	for _, l := range m.all {
+	for _, l := range m.links {
 		l.advance()
 	}
 
-	// A Tidy has the ledger do a bounded part of its pending work. Pressed says that some of that is urgent, such as joining
-	// a transfer or bounding the log. The region is not Founded between a restore and the command that sets it up again.
-	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
-		m.tidying = m.propose(commit.Tidy{})
+	// A Tidy makes the ledger do a bounded part of its pending work. Pressed reports whether some of that work is urgent, such as
+	// joining a transfer or bounding the log. The region has Founded unset between a restore and the command that sets it up
+	// again.
+	if m.tidyTicket == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
+		m.tidyTicket = m.propose(commit.Tidy{})
 	}
 
 	out = m.out
@@ -147,16 +148,16 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	return out
 }
 
-// isTimeToTrim says whether a Tidy should take out entries that all regions have. After a long partition the log needs
-// thousands of those commands, and no block commits during one. So at most one comes at each tick, and none while another
-// region still catches up. Meanwhile each block and each confirmation trims more than it adds.
+// isTimeToTrim reports whether a Tidy should remove entries that all regions have. After a long partition the log needs thousands
+// of Tidy commands, and no transaction commits during one. So at most one is proposed per tick, and none while another region is
+// still catching up. In the meantime, each transaction and each confirmation trims more than it adds.
 func (m *Links) isTimeToTrim(in Input) bool {
 	_, ticked := in.(Tick)
-	return ticked && m.now-m.confirmedAt >= 2*reportEvery && m.region.Untidy()
+	return ticked && m.now-m.confirmedAt >= 2*reportInterval && m.region.Untidy()
 }
 
-// followLedger keeps one link for each region that is not removed, and notes when transfers and confirmations move.
-func (m *Links) followLedger() {
+// syncWithLedger keeps one link for each region that is not removed, and records when transfers and confirmations make progress.
+func (m *Links) syncWithLedger() {
 	var confirmed uint64
 	for _, other := range m.region.Others {
 		for _, serial := range other.Has {
@@ -167,10 +168,10 @@ func (m *Links) followLedger() {
 		wanted := m.region.Founded && !other.Removed
 		switch {
 		case l == nil && wanted:
-			m.all = append(m.all, &link{links: m, name: other.ID.Name, workedAt: m.now, lag: newLag(m.now, other.Has)})
+			m.links = append(m.links, &link{parent: m, name: other.ID.Name, workedAt: m.now, lag: newLag(m.now, other.Has)})
 		case l != nil && !wanted:
 			l.close()
-			m.all = slices.DeleteFunc(m.all, func(one *link) bool { return one == l })
+			m.links = slices.DeleteFunc(m.links, func(candidate *link) bool { return candidate == l })
 		}
 	}
 
@@ -185,26 +186,26 @@ func (m *Links) followLedger() {
 	}
 }
 
-func (m *Links) find(is func(*link) bool) *link {
-	if i := slices.IndexFunc(m.all, is); i >= 0 {
-		return m.all[i]
+func (m *Links) find(match func(*link) bool) *link {
+	if i := slices.IndexFunc(m.links, match); i >= 0 {
+		return m.links[i]
 	}
 	return nil
 }
 
-func (m *Links) applied(a Applied) {
+func (m *Links) handleApplied(a Applied) {
 	refusal := refusalOf(a)
-	if a.Ticket == m.tidying {
-		m.tidying = 0
+	if a.Ticket == m.tidyTicket {
+		m.tidyTicket = 0
 		if refusal != nil {
-			m.tidyAt = m.now + retryTime
+			m.tidyAt = m.now + retryDelay
 		}
 	} else if l := m.find(func(l *link) bool { return l.ticket == a.Ticket }); l != nil {
-		l.applied(refusal)
+		l.handleApplied(refusal)
 	}
 }
 
-// refusalOf returns why not all of a proposal was taken, or nil.
+// refusalOf returns the reason why a proposal was not fully accepted, or nil.
 func refusalOf(a Applied) *commit.LinkError {
 	var results []commit.Result
 	if a.Err == nil {
@@ -212,7 +213,7 @@ func refusalOf(a Applied) *commit.LinkError {
 	}
 
 	if a.Err != nil {
-		return commit.LinkUnreachable.Errorf("the ledger of this region takes no entries: %v", a.Err)
+		return commit.LinkUnreachable.Errorf("the ledger of this region does not accept entries: %v", a.Err)
 	}
 
 	for _, r := range results {
@@ -224,22 +225,22 @@ func refusalOf(a Applied) *commit.LinkError {
 	return nil
 }
 
-// mayGetStates says whether a link may ask for states now. The ledger stores those of one region at a time. So no other link
-// may be getting any, and the unfinished transfer of another region is replaced only when it has stood still for
-// statesSilence.
+// mayGetStates reports whether a link may ask for states now. The ledger stages the states of only one region at a time. So no
+// other link may be receiving states, and another region's unfinished transfer is replaced only after it has made no progress for
+// statesSilenceTimeout.
 func (m *Links) mayGetStates(l *link) bool {
-	if m.find(func(other *link) bool { return other.states && !other.isIdle() }) != nil {
+	if m.find(func(other *link) bool { return other.isTransfer && !other.isIdle() }) != nil {
 		return false
 	}
 	sender := m.region.Stage.Sender
-	return sender == "" || sender == l.name || m.now-m.stagedAt >= statesSilence
+	return sender == "" || sender == l.name || m.now-m.stagedAt >= statesSilenceTimeout
 }
 
-func (m *Links) isGone(variable wire.ID) bool {
+func (m *Links) isDeletedOrDropped(variable wire.ID) bool {
 	return m.region.IsDropped(variable.Kind()) || m.config.Ledger.IsDeleted(variable)
 }
 
-// newID names a stream or a proposal. It is random, because the ledger must tell the streams of two machines apart.
+// newID returns an id for a stream or a proposal. It is random, because the ledger must tell the streams of two machines apart.
 func (m *Links) newID() uint64 { return m.config.Rand.Uint64() | 1 }
 
 func (m *Links) propose(commands ...commit.Command) (ticket uint64) {

@@ -65,7 +65,7 @@ func TestContinuousWritesShowWithinARoundTrip(t *testing.T) {
 
 	for range 300 {
 		made = append(made, w.Now())
-		eu.do(eu.block("x", 1))
+		eu.do(eu.transaction("x", 1))
 		w.RunFor(3 * ms)
 	}
 
@@ -118,8 +118,8 @@ func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 			w := calmWorld(t, logLimit)
 			eu, us := w.two()
 			us.lacks = "sets"
-			eu.do(eu.block("", 5))
-			eu.do(eu.block("", -5))
+			eu.do(eu.transaction("", 5))
+			eu.do(eu.transaction("", -5))
 			eu.writeSome(5)
 			w.RunFor(10 * time.Second)
 
@@ -151,7 +151,7 @@ func TestANameIsTiedToItsCluster(t *testing.T) {
 	original := us.copyDisk(false)
 
 	us.replace(newDisk(), "stranger")
-	us.do(us.block("99", 1, "a"))
+	us.do(us.transaction("99", 1, "a"))
 	w.RunFor(20 * time.Second)
 	eu.requirePause(us, commit.LinkStranger, "cluster stranger is no later restore")
 	us.requirePause(eu, commit.LinkStranger, "cluster stranger is no later restore")
@@ -220,7 +220,7 @@ func TestWrongRequestsAndFramesAreRefused(t *testing.T) {
 func TestALinkStopsReadingWhileTheLedgerIsSlow(t *testing.T) {
 	w := calmWorld(t, 0)
 	eu, us := w.two()
-	eu.do(eu.block(strings.Repeat("x", 100<<10), 1, "a"))
+	eu.do(eu.transaction(strings.Repeat("x", 100<<10), 1, "a"))
 	batch, _, err := eu.leader.Export(us.leader.Region().ID, nil, 1)
 	require.NoError(t, err)
 	m := NewLinks(us.links.config, 0)
@@ -301,7 +301,7 @@ func TestClustersWithDataAreLinkedLater(t *testing.T) {
 	w.onApplied = func(c *cluster) {
 		if r := c.leader.Region(); !r.Serves() && !waited[c] {
 			waited[c] = true
-			require.Equal(t, commit.Conflict, c.result(c.block("99", 1, "a")).Code)
+			require.Equal(t, commit.Conflict, c.result(c.transaction("99", 1, "a")).Code)
 		}
 	}
 
@@ -396,12 +396,12 @@ func TestTheLargestBlockPasses(t *testing.T) {
 	w.sender = Sender{}
 	w.readEvery = 0
 	eu, us := w.two()
-	refused := eu.result(eu.block(strings.Repeat("x", commit.MaxGlobalBytes), 1, "a"))
+	refused := eu.result(eu.transaction(strings.Repeat("x", commit.MaxGlobalBytes), 1, "a"))
 	require.Equal(t, commit.Invalid, refused.Code)
 	require.Contains(t, refused.Reason, "Split the block")
 
 	for _, set := range setNames[:3] {
-		eu.do(eu.block(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, set))
+		eu.do(eu.transaction(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, set))
 	}
 
 	w.RunFor(time.Second)
@@ -414,12 +414,12 @@ func TestTheLargestBlockPassesASlowLink(t *testing.T) {
 	w.readEvery = 0
 	w.bandwidth = 50 << 10
 	eu, us := w.two()
-	eu.do(eu.block(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, "a"))
+	eu.do(eu.transaction(strings.Repeat("x", commit.MaxGlobalBytes-300), 1, "a"))
 	w.RunFor(45 * time.Second)
 	require.EqualValues(t, 1, us.counter.Value())
 
 	w.Cut(eu.node, us.node)
-	w.RunFor(silence + TickEvery)
+	w.RunFor(silenceTimeout + TickEvery)
 	us.requirePause(eu, commit.LinkUnreachable, "has sent nothing for 5s")
 }
 
@@ -428,7 +428,7 @@ func TestASenderThatIsBehindItsLogGoesOn(t *testing.T) {
 	w.bandwidth = 100 << 10
 	eu, us, asia := w.three()
 	w.RunFor(2 * time.Second)
-	eu.do(eu.block(strings.Repeat("x", 50<<10), 0, "large")) // meanwhile all get the next entry, and say so
+	eu.do(eu.transaction(strings.Repeat("x", 50<<10), 0, "large")) // meanwhile all get the next entry, and say so
 	asia.write("a")
 	w.RunFor(100 * ms)
 	us.write("a")
@@ -525,7 +525,7 @@ func TestCatchingUpCostsInProportion(t *testing.T) {
 		w.Cut(eu.node, us.node)
 
 		for range writes {
-			eu.do(eu.block("", 1))
+			eu.do(eu.transaction("", 1))
 		}
 
 		w.RunFor(10 * time.Second)
@@ -550,7 +550,7 @@ func TestTheLogOfALongCutIsTrimmedAtTicks(t *testing.T) {
 	w.Cut(eu.node, us.node)
 
 	for range 10_000 {
-		eu.do(eu.block("", 1))
+		eu.do(eu.transaction("", 1))
 	}
 
 	w.RunFor(10 * time.Second)
@@ -559,7 +559,7 @@ func TestTheLogOfALongCutIsTrimmedAtTicks(t *testing.T) {
 	require.True(t, w.RunUntil(func() bool { return eu.leader.Region().LogBytes < whole }, time.Minute))
 
 	w.RunFor(TickEvery)
-	require.NotZero(t, eu.leader.Region().LogBytes, "blocks have the ledger meanwhile")
+	require.NotZero(t, eu.leader.Region().LogBytes, "transactions use the ledger meanwhile")
 	w.RunFor(3 * time.Second)
 	require.Zero(t, eu.leader.Region().LogBytes)
 }

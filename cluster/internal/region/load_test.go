@@ -13,11 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The checker knows only blocks that add. This file has blocks that do more, and says what they must leave.
+// The checker knows only transactions that add. This file has transactions that do more, and checks what they must leave behind.
 
 var (
-	basket    = setID("basket")                        // each block adds its number, and removes others
-	latest    = wire.NewID("latest", "")               // each block writes its number
+	basket    = setID("basket")                        // each transaction adds its number, and removes others
+	latest    = wire.NewID("latest", "")               // each transaction writes its number
 	local     = wire.NewID("local", "")                // a counter that is not global
 	notes     = wire.NewID("notes", "mary-somerville") // of a family that may be dropped
 	untouched = setID("grace-hopper")                  // no operation on it has an effect
@@ -28,13 +28,13 @@ func setOp(id wire.ID, op crdt.SetOp[string], at uint64) commit.Operation {
 	return commit.Operation{Variable: id, Op: crdt.AppendSetOp(nil, op, words), At: at}
 }
 
-// writeLate prepares a block now, and commits it when other entries may have come.
+// writeLate prepares a transaction now, and commits it when other entries may have come.
 func (c *cluster) writeLate(sets ...string) {
 	random := c.Rand()
 	at := c.leader.Pos()
-	blocks := len(c.history.Blocks)
-	older := random.IntN(blocks + 1)
-	newer := blocks - 1 - random.IntN(3)
+	transactions := len(c.history.Blocks)
+	older := random.IntN(transactions + 1)
+	newer := transactions - 1 - random.IntN(3)
 	change := c.sets[basket.Key()].Prepare(crdt.SetOp[string]{Remove: []string{strconv.Itoa(older), strconv.Itoa(newer)}})
 	assign := c.latest.Prepare(crdt.RegisterOp[string]{}, int64(c.Now()+time.Duration(c.node)*time.Second)) // the clocks differ
 	version, _, _ := c.leader.Get(wallet)
@@ -65,23 +65,23 @@ func (c *cluster) writeLate(sets ...string) {
 	})
 }
 
-// checkLateWrites compares the basket and the register with the blocks of a read that was just made.
+// checkLateWrites compares the basket and the register with the transactions of a read that was just made.
 func (c *cluster) checkLateWrites(r causal.Read) error {
 	if len(c.removals) == 0 {
 		return nil
 	}
 
-	blocks := r.Blocks()
-	want := slices.Clone(blocks)
+	transactions := r.Blocks()
+	want := slices.Clone(transactions)
 	value, set := c.latest.Get()
 	last, _ := strconv.Atoi(value)
-	if set != (len(blocks) > 0) || set && !slices.Contains(blocks, last) {
-		return fmt.Errorf("%s: the register is %q beside the blocks %v", c.name, value, blocks)
+	if set != (len(transactions) > 0) || set && !slices.Contains(transactions, last) {
+		return fmt.Errorf("%s: the register is %q beside the transactions %v", c.name, value, transactions)
 	}
 
-	for _, n := range blocks {
+	for _, n := range transactions {
 		if slices.Contains(c.history.Blocks[n].Causes, last) {
-			return fmt.Errorf("%s: the register has block %d, which block %d has replaced", c.name, last, n)
+			return fmt.Errorf("%s: the register has transaction %d, which transaction %d has replaced", c.name, last, n)
 		}
 
 		for _, removed := range c.removals[n] {
@@ -94,7 +94,7 @@ func (c *cluster) checkLateWrites(r causal.Read) error {
 	got := c.numbersIn(basket.Key())
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
-		return fmt.Errorf("%s: the basket has %v, and the blocks have left %v", c.name, got, want)
+		return fmt.Errorf("%s: the basket has %v, and the transactions have left %v", c.name, got, want)
 	}
 
 	return nil

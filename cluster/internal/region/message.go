@@ -14,7 +14,7 @@ const (
 	MaxFrame = commit.MaxImport
 )
 
-// Here is how the types of the ledger travel.
+// These directives define the wire format of the ledger's types.
 //
 //pb:message Serial commit.Serial 1=Origin 2=Number 3=Era
 //pb:message RegionID commit.RegionID 1=Name,max=commit.MaxRegionName 2=Founder,max=commit.MaxRegionName 3=Cluster,max=commit.MaxRegionName 4=Since
@@ -28,22 +28,22 @@ type request struct {
 	from commit.RegionID `pb:"1"`
 	to   string          `pb:"2,max=commit.MaxRegionName"` // the region that is expected at the address
 	has  commit.Vector   `pb:"3,limit=commit.MaxOrigins"`
-	// stream, unless it is 0, allows states in place of entries. Their pieces carry it.
+	// stream, unless it is 0, allows the sender to send states instead of entries. The pieces of the transfer carry this id.
 	stream uint64 `pb:"4"`
-	// staged is how far an earlier stream of states has come.
+	// staged is the progress that an earlier stream of states has made.
 	staged commit.Transfer `pb:"5"`
 }
 
-// frame is one message of a stream. One with a refusal is the last.
+// frame is one message of a stream. A frame with a refusal is the last.
 //
 //pb:options append=*body decode=decodeFrame
 type frame struct {
-	// batch is zero beside a refusal, unless its cause is commit.LinkTrimmed.
+	// batch is zero in a frame with a refusal, unless its cause is commit.LinkTrimmed.
 	batch   commit.Import     `pb:"1,enc=appendImport,dec=commit.DecodeImport,type=commit.Import"`
 	refusal *commit.LinkError `pb:"2,once"`
 	// missing counts the entries that the receiver lacks and that have left the sender's log.
 	missing uint64 `pb:"3"`
-	// announces is the size of the next frame, if that is large. This frame has nothing else then.
+	// announces is the size of the next frame, if that frame is large. No other field is set then.
 	announces uint64 `pb:"4,max=MaxFrame"`
 }
 

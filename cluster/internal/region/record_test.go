@@ -56,7 +56,7 @@ func (c *cluster) review() {
 		c.writeRecord(next)
 	}
 
-	for _, other := range linked(&r) {
+	for _, other := range linkedRegions(&r) {
 		// What arrived before a restart is not in told, and may have been less.
 		isFirst := !slices.ContainsFunc(c.restartedAfter, func(a Answer) bool { return a.Region == other.ID.Name && a.Told })
 		if rec.Waits(&r) && !next.Waits(&r) && isFirst && !r.Has().Covers(c.told[other.ID.Name]) {
@@ -118,7 +118,7 @@ func (c *cluster) neverGets(s commit.Serial) bool {
 
 // checkEndedOrigins is for regions at rest. All must have given up on each cluster that was restored since.
 func (w *world) checkEndedOrigins() error {
-	w.RunFor(2 * silence)
+	w.RunFor(2 * silenceTimeout)
 	for _, c := range w.all {
 		for _, other := range w.all {
 			first := other.name + "-1"
@@ -319,7 +319,7 @@ func TestLostDataIsFetchedUnderFaults(t *testing.T) {
 		w.doubt = 0
 		w.RunFor(time.Second)
 
-		for end := w.Now() + 5*repairPause; w.Now() < end && len(victim.record().Repair.From) > 0; { // it may pause more than once
+		for end := w.Now() + 5*repairDelay; w.Now() < end && len(victim.record().Repair.From) > 0; { // it may pause more than once
 			w.RunFor(time.Second)
 		}
 
@@ -542,7 +542,7 @@ func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
 	require.Len(t, asia.look().Sets["b"], 40, "it has the states of eu")
 
 	w.Heal()
-	for range 3 * repairPause / time.Second { // The repairs end although the writes do not.
+	for range 3 * repairDelay / time.Second { // The repairs end although the writes do not.
 		for _, c := range w.all {
 			c.write("b")
 		}

@@ -8,22 +8,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file fetches global data that a region has lost. The ledger's vector still counts such writes, so no link would send
-// them again. The region therefore asks each other one for a transfer of states, as soon as that one has all writes that this
-// one had at the loss. Joining states twice does no harm. While such a transfer runs, its link brings no entries.
+// This file fetches global data that a region has lost. The ledger's vector still counts such writes, so no link would send them
+// again. The region therefore asks every other region for a state transfer, as soon as that region has all the writes that this
+// region had at the time of the loss. Joining states twice is harmless. While such a transfer runs, its link delivers no entries.
 //
-// Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each, and a repair
-// begins when that reaches zero.
+// Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each variable, and a
+// repair begins when the bound reaches zero.
 //
-// A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the
-// receiver what they lack. So each piece names the sender's Repair.Lost. A receiver that lacks any of those entries stores
-// them in its record before it takes the last piece, and then repairs itself too. It adopts that vector, and not its own, so
-// two regions cannot keep starting each other's repairs.
+// A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the receiver
+// what those states lack. So each piece carries the sender's Repair.Lost. A receiver that lacks any of those entries stores them
+// in its record before it accepts the last piece, and then repairs itself too. It uses the sender's Lost vector instead of its
+// own vector, so two regions cannot keep triggering each other's repairs.
 
-// repairPause is how long a link carries entries again after a repair has made no progress.
-const repairPause = time.Minute
+// repairDelay is how long a link goes back to carrying entries after a repair has made no progress.
+const repairDelay = time.Minute
 
-// missingEntry is an entry that no region ever has, because no origin is 0. It makes a transfer a repair without a new field,
+// missingEntry is an entry that no region ever has, because no origin is 0. It marks a transfer as a repair without a new field,
 // which earlier releases would refuse:
 //
 //   - As the vector of a request, it asks for states in any case. A sender of an earlier release sees a region without
@@ -33,8 +33,8 @@ var missingEntry = commit.Serial{Number: 1}
 
 func isRepair(v commit.Vector) bool { return v.Of(missingEntry.Origin) > 0 }
 
-// A piece names lost entries at the end of Import.Purged, as the reports of ended.go do. The number of each entry is in the
-// era, above markBits bits that have markLost.
+// A piece lists lost entries at the end of Import.Purged, like the reports of ended_origins.go. The field Era holds the number of the
+// entry, shifted left by markBits, with markLost in the low bits.
 const markLost, markBits = 3, 2
 
 // withLost returns the Purged of a piece whose states may lack the entries of a vector.
@@ -59,43 +59,44 @@ func lostOf(batch commit.Import) (lost commit.Vector) {
 
 // Repair is what a region knows of lost replicas.
 type Repair struct {
-	// Stores are those that kept variables at the last review. Each global variable is whole on at least Copies of them.
+	// Stores are the stores that kept variables at the last review. Each global variable is complete on at least Copies of them.
 	Stores []string `json:"stores,omitempty"`
 	Copies int      `json:"copies,omitempty"`
-	// Losses counts the times that the region may have lost data. Lost has the entries that may be missing since.
+	// Losses counts the times that the region may have lost data. Lost has the entries that may have been missing since then.
 	Losses uint64        `json:"losses,omitempty"`
 	Lost   commit.Vector `json:"lost,omitempty"`
-	// From names the regions whose states have not been fetched since.
+	// From names the regions whose states have not been fetched since the loss.
 	From []string `json:"from,omitempty"`
-	// Deferred names those that would be in From, but are removed. Each returns there if it is linked again.
+	// Deferred names the regions that would be in From, but are removed. Such a region moves back to From if it is linked again.
 	Deferred []string `json:"deferred,omitempty"`
 	// Doubtful has the entries that the states of each other region may lack. Once the ledger counts them, they are a loss.
 	Doubtful map[string]commit.Vector `json:"doubtful,omitempty"`
-	// Outage says that all replicas of a variable may be on silos that are down, while others have taken their place. The
-	// variable then reads as empty. Outages counts the times that this has begun.
+	// Outage reports whether all replicas of a variable may be on silos that are down, while others have taken their place. The
+	// variable then reads as empty. Outages counts how often such an outage has begun.
 	Outage  bool   `json:"outage,omitempty"`
 	Outages uint64 `json:"outages,omitempty"`
 }
 
-// Restored returns the Repair of a cluster that was restored from a backup with this one. A partial backup is a loss.
+// Restored returns the Repair of a cluster that was restored from a backup that contains p. A partial backup is a loss.
 func (p Repair) Restored(r *commit.Region, partial bool) Repair {
 	p.Stores = nil
 	p.Copies = 0
 	if partial {
-		return p.lose(r, r.Has())
+		return p.recordLoss(r, r.Has())
 	}
 
 	return p
 }
 
 // MayLackData reports whether a backup with this Repair may lack global data, although it names no silo as missing. A store that
-// was removed just before the backup is not named, and is recorded as a loss only later. silos is how many took part.
+// was removed just before the backup is not named, and is recorded as a loss only later. silos is the number of silos that took
+// part in the backup.
 func (p Repair) MayLackData(silos int) bool {
 	return p.Outage || len(p.Stores) > 0 && len(p.Stores)-silos >= p.Copies
 }
 
-// lose notes that the region may lack any of the writes of a vector.
-func (p Repair) lose(r *commit.Region, lost commit.Vector) Repair {
+// recordLoss records that the region may lack any of the writes in a vector.
+func (p Repair) recordLoss(r *commit.Region, lost commit.Vector) Repair {
 	if len(lost) == 0 {
 		return p
 	}
@@ -127,7 +128,7 @@ func (p Repair) fetchingFrom(r *commit.Region, names []string) Repair {
 	return p
 }
 
-// review is called while the ledger joins no states. So a transfer that a link has completed has taken effect.
+// review is called while the ledger is not joining states. So a transfer that a link has completed has taken effect.
 func (p Repair) review(f *Facts) Repair {
 	unfetched := slices.DeleteFunc(slices.Concat(p.From, p.Deferred), func(name string) bool { return f.link(name).Repaired == p.Losses })
 	p = p.fetchingFrom(&f.Region, unfetched)
@@ -143,12 +144,12 @@ func (p Repair) review(f *Facts) Repair {
 	}
 
 	if p.Copies <= 0 && len(p.Stores) > 0 {
-		p = p.lose(&f.Region, f.Region.Has())
+		p = p.recordLoss(&f.Region, f.Region.Has())
 	}
 
 	// The bound does not rise when stores are added, because nobody reports when they have all their variables.
-	if most := min(f.Replicas, len(f.Stores)); p.Copies <= 0 || p.Copies > most {
-		p.Copies = most
+	if maxCopies := min(f.Replicas, len(f.Stores)); p.Copies <= 0 || p.Copies > maxCopies {
+		p.Copies = maxCopies
 	}
 
 	p.Stores = f.Stores
@@ -161,26 +162,27 @@ func (p Repair) review(f *Facts) Repair {
 	return p
 }
 
-// reviewDoubtful records a loss for the doubtful entries that the ledger now counts, and notes those that links have brought.
+// reviewDoubtful records a loss for the doubtful entries that the ledger now counts, and adds the doubtful entries that links
+// have received.
 func (p Repair) reviewDoubtful(f *Facts) Repair {
 	has := f.Region.Has()
-	left := map[string]commit.Vector{}
+	remaining := map[string]commit.Vector{}
 	for name, doubtful := range p.Doubtful {
 		if has.Covers(doubtful) {
-			p = p.lose(&f.Region, p.Lost.With(doubtful...))
+			p = p.recordLoss(&f.Region, p.Lost.With(doubtful...))
 		} else {
-			left[name] = doubtful
+			remaining[name] = doubtful
 		}
 	}
 
 	for _, link := range f.Links {
 		if !has.Covers(link.Doubtful) {
-			left[link.Region] = link.Doubtful // Any earlier transfer of this link has been given up.
+			remaining[link.Region] = link.Doubtful // Any earlier transfer of this link has been abandoned.
 		}
 	}
 
-	p.Doubtful = left
-	if len(left) == 0 {
+	p.Doubtful = remaining
+	if len(remaining) == 0 {
 		p.Doubtful = nil
 	}
 
@@ -199,22 +201,23 @@ func (p Repair) lackedFor(receiver string) commit.Vector {
 	return nil
 }
 
-// ShowOutage says what Repair.Outage will be after the next review.
+// ShowOutage reports whether the facts indicate an outage. It is what Repair.Outage will be after the next review.
 func (f *Facts) ShowOutage() bool {
-	away := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
-	return len(away) >= f.Replicas
+	unavailable := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
+	return len(unavailable) >= f.Replicas
 }
 
 // incidents changes whenever the states that the region has just sent may lack something.
 func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
 
-// Overlooks says that the facts show a loss or an outage that the leader has yet to record. Variables may already read as empty.
+// Overlooks reports whether the facts show a loss or an outage that the leader has yet to record. Variables may already read as
+// empty.
 func (p Repair) Overlooks(f Facts) bool { return p.review(&f).incidents() != p.incidents() }
 
-// withholds returns the refusal of a region that must not send its states to another. After a loss, it waits while a third
-// region can repair it without states from it, so no two regions wait for each other. That spares the receiver a repair, and
-// one of release 0.4 would never learn what the states lack.
-func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
+// checkMaySendStates returns a refusal if the region must not send its states to the receiver. After a loss, a region withholds
+// its states for as long as a third region can repair it without needing those states, so two regions never wait for each other.
+// Withholding spares the receiver a repair. Also, a receiver of release 0.4 would never learn what the states lack.
+func (p Repair) checkMaySendStates(r *commit.Region, receiver string, forRepair bool) error {
 	if p.Outage {
 		return commit.LinkUnreachable.Errorf("region %q sends no states while all replicas of a variable may be down. "+
 			"Start its silos that are down, or remove them", r.ID.Name)
@@ -222,12 +225,12 @@ func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
 	if p.hasJoinedDoubtful(r) { // The next review records it.
 		return commit.LinkGap.Errorf("region %q has just received states that lack data", r.ID.Name)
 	}
-	if len(r.Purged)+len(p.lackedFor(to)) > commit.MaxOrigins {
+	if len(r.Purged)+len(p.lackedFor(receiver)) > commit.MaxOrigins {
 		return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched its lost data. See siloctl status there", r.ID.Name)
 	}
 
-	for _, other := range linked(r) {
-		if name := other.ID.Name; !forRepair && name != to && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
+	for _, other := range linkedRegions(r) {
+		if name := other.ID.Name; !forRepair && name != receiver && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
 			return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched lost data from region %q. See siloctl status there",
 				r.ID.Name, name)
 		}
@@ -236,21 +239,21 @@ func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
 	return nil
 }
 
-// repairing is the part of a link for repairs.
-type repairing struct {
-	asked bool          // the last stream is for a repair
-	began commit.Tag    // where the transfer stood when that stream was opened
-	at    time.Duration // none is asked for before
-	// proposed is the Repair.Losses that the proposal under way makes up for, or 0. done is that of the last such proposal
-	// that the ledger has taken.
+// repairState is the part of a link's state that concerns repairs.
+type repairState struct {
+	asked     bool          // the latest stream was opened for a repair
+	startTag  commit.Tag    // the tag that the transfer had reached when that stream was opened
+	notBefore time.Duration // no repair is requested before this time
+	// proposed is the value of Repair.Losses that the proposal in flight repairs, or 0. done is the same for the last such
+	// proposal that the ledger has accepted.
 	proposed, done uint64
 }
 
-// wantsRepair says whether the link should ask for the states of its region now.
+// wantsRepair reports whether the link should ask for the states of its region now.
 func (l *link) wantsRepair() bool {
-	m := l.links
-	return slices.Contains(m.repair.From, l.name) && l.repair.done != m.repair.Losses && m.now >= l.repair.at &&
-		l.heard && l.lag.newest.has.Covers(m.repair.Lost)
+	m := l.parent
+	return slices.Contains(m.repair.From, l.name) && l.repair.done != m.repair.Losses && m.now >= l.repair.notBefore &&
+		l.gotAnyFrame && l.lag.newest.has.Covers(m.repair.Lost)
 }
 
 // doubtful returns the entries that a batch would count without having their data, if it ends a transfer.
@@ -258,31 +261,32 @@ func (l *link) doubtful(batch commit.Import) commit.Vector {
 	if batch.Piece == nil || !batch.Piece.Last {
 		return nil
 	}
-	if lost := lostOf(batch); !l.links.region.Has().Covers(lost) {
+	if lost := lostOf(batch); !l.parent.region.Has().Covers(lost) {
 		return lost
 	}
 
 	return nil
 }
 
-// takeRepair takes a batch of a stream that was opened for a repair. A repair that cannot go on must not keep entries from
-// arriving, so the link asks again at once only if this stream has made progress.
-func (l *link) takeRepair(batch *commit.Import) {
-	l.repair.at = l.links.now + repairPause
+// receiveRepair handles a batch of a stream that was opened for a repair. A repair that is stuck must not keep entries from
+// arriving, so the link retries immediately only if this stream has made progress.
+func (l *link) receiveRepair(batch *commit.Import) {
+	l.repair.notBefore = l.parent.now + repairDelay
 	p := batch.Piece
-	if p == nil { // the sender is of an earlier release and would send its whole log, or the piece cannot be kept
+	if p == nil { // the sender runs an earlier release and would send its whole log, or the piece cannot be stored
 		l.close()
 		return
 	}
 
-	if p.Transfer.Done != l.repair.began {
-		l.repair.at = 0
+	if p.Transfer.Done != l.repair.startTag {
+		l.repair.notBefore = 0
 	}
 
 	batch.Has, p.Transfer.Start = batch.Has.With(missingEntry), p.Transfer.Start.With(missingEntry)
 }
 
-// repairedBy returns the Losses that a batch makes up for, or 0. It must end a transfer that includes all that may be lost.
+// repairedBy returns the value of Losses that a batch repairs, or 0. The batch must end a transfer that includes everything that
+// may be lost.
 func (p Repair) repairedBy(batch commit.Import) uint64 {
 	if batch.Piece == nil || !batch.Piece.Last || !batch.Piece.Transfer.Start.Covers(p.Lost) {
 		return 0

@@ -13,16 +13,17 @@ import (
 // ends, and then sends the entries that the request's vector lacks, for as long as the stream lasts. If those entries have left
 // the log, it refuses, or sends a transfer if the request allows one (its stream is not 0):
 //
-//  1. An empty piece says where the transfer begins: where the receiver has come to (request.staged), or at the start.
-//  2. Pieces carry the states of all variables, in the order of their tags. Writes go on meanwhile, so the states are of
-//     different moments. Each includes at least the entries of Transfer.Start.
+//  1. An empty piece indicates where the transfer begins: at the point that the receiver has reached (request.staged), or at the
+//     start.
+//  2. Pieces carry the states of all variables, in the order of their tags. Writes continue meanwhile, so the states are from
+//     different moments. Each state includes at least the entries of Transfer.Start.
 //  3. Further pieces carry the changes of all entries after Start. Joining a change twice does no harm. So with the last piece,
 //     the receiver has the states of exactly one vector.
 
 const (
 	// heartbeat is the longest time between two frames of entries.
 	heartbeat = time.Second
-	// defaultFrameBytes keeps the time short for which a reader of the log holds the ledger's lock.
+	// defaultFrameBytes limits how long a reader of the log holds the ledger's lock.
 	defaultFrameBytes = 128 << 10
 	// defaultPage is how many variables are read at once.
 	defaultPage = 256
@@ -35,14 +36,16 @@ type Host interface {
 	Now() time.Duration
 	// Send sends a frame at once. It waits while the receiver does not read.
 	Send(frame []byte) error
-	// Await returns after a time, or sooner if commit.Ledger.WatchRegion has called since Await last returned.
+	// Await returns after the given time, or sooner if the callback of commit.Ledger.WatchRegion has been called since Await last
+	// returned.
 	Await(time.Duration) error
 	// CatchUp returns when the ledger's replica has applied all that was committed before the call.
 	CatchUp() error
-	// States calls each with deltas whose join is the state of each variable, and returns its first error. They include all deltas of
-	// the ledger up to a position, and may include later ones. Each has at most limit bytes, except for what cannot be divided. A
-	// variable that is empty or deleted may have none. The variables come in their order. each keeps the bytes.
-	States(variables []wire.ID, pos uint64, limit int, each func(variable wire.ID, delta []byte) error) error
+	// States calls visit with deltas whose join is the state of each variable, and returns the first error of visit. The deltas
+	// include all deltas of the ledger up to pos, and may include later ones. Each delta has at most limit bytes, unless it
+	// cannot be divided. A variable that is empty or deleted may have no deltas. The variables are visited in the given order.
+	// visit keeps the bytes that it is given.
+	States(variables []wire.ID, pos uint64, limit int, visit func(variable wire.ID, delta []byte) error) error
 }
 
 // Sender is what [Serve] depends on.
@@ -52,40 +55,40 @@ type Sender struct {
 	Host   Host
 	// Caller is the region that the host has authenticated.
 	Caller string
-	// FrameBytes is about how large a frame becomes, and Page how many variables are read at once. Zeros are the defaults.
+	// FrameBytes is the approximate size of a frame, and Page is how many variables are read at once. Zero selects the default.
 	FrameBytes, Page int
 }
 
-// Serve answers one request with a stream of frames. It returns nil after the last piece of states, and otherwise only with an error.
-// If that is a *commit.LinkError, the receiver has been told.
+// Serve answers one request with a stream of frames. It returns nil after the last piece of states, and otherwise only with an
+// error. If the error is a *commit.LinkError, the receiver has been told.
 func Serve(s Sender, requestBytes []byte) error {
 	s.FrameBytes, s.Page = min(cmp.Or(s.FrameBytes, defaultFrameBytes), commit.MaxGlobalBytes/2), cmp.Or(s.Page, defaultPage)
-	a := &answer{Sender: s}
+	a := &outgoingStream{Sender: s}
 	err := a.serve(requestBytes)
 	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
-		a.last.refusal = refusal
-		return cmp.Or(s.Host.Send(a.last.body(nil)), err)
+		a.refusalFrame.refusal = refusal
+		return cmp.Or(s.Host.Send(a.refusalFrame.body(nil)), err)
 	}
 
 	return err
 }
 
-// answer is one stream at its sender.
-type answer struct {
+// outgoingStream is the sender's state for one stream.
+type outgoingStream struct {
 	Sender
 	request
-	last   frame  // what goes with a refusal
-	record Record // as of the start of the stream, or of its last frame without entries
+	refusalFrame frame  // the frame that is sent with a refusal
+	record       Record // as of the start of the stream, or of its last frame without entries
 
-	// These are for states.
+	// These fields are for a state transfer.
 	transfer commit.Transfer
 	pieces   uint64
 	changes  []commit.GlobalChange // of the next piece
 	size     int                   // the cost of changes
-	sent     time.Duration         // the time of the last piece
+	sentAt   time.Duration         // the time of the last piece
 }
 
-func (a *answer) serve(b []byte) (err error) {
+func (a *outgoingStream) serve(b []byte) (err error) {
 	a.request, err = readRequest(b)
 	if err != nil {
 		return commit.LinkInvalid.Errorf("the request cannot be read: %v. Run the same release in all regions", err)
@@ -95,8 +98,8 @@ func (a *answer) serve(b []byte) (err error) {
 	}
 
 	switch here := a.Ledger.Region(); {
-	case !here.Founded: // this is no refusal, for which a new region would wait
-		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is no region yet. "+
+	case !here.Founded: // not a refusal, because a refusal would make a new region wait
+		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is not a region yet. "+
 			"It becomes one when all its silos have a global variable", a.to)
 	case here.ID.Name != a.to:
 		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here.ID.Name)
@@ -114,12 +117,12 @@ func (a *answer) serve(b []byte) (err error) {
 
 	if isTrimmed(err) {
 		region := a.Ledger.Region()
-		a.last = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
+		a.refusalFrame = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
 		return err
 	}
 
-	// has is the vector that the receiver will have once it has taken all that was sent. Export returns the next batch after
-	// it.
+	// has is the vector that the receiver will have once it has applied everything that was sent. Export returns the next batch
+	// after it.
 	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.export(has) {
 		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
 			region := a.Ledger.Region()
@@ -135,10 +138,10 @@ func (a *answer) serve(b []byte) (err error) {
 	return err
 }
 
-// export is Ledger.Export, but holds entries back while the ledger joins the states of a transfer. The join logs their deletions
-// before the ledger's vector covers the states. A receiver would get such a deletion without learning that it lacks the writes
-// before it, such as the time of a login's erasure.
-func (a *answer) export(has commit.Vector) (_ commit.Import, next commit.Vector, _ error) {
+// export is like Ledger.Export, but holds entries back while the ledger joins the states of a transfer. The join logs their
+// deletions before the ledger's vector covers the states. A receiver would get such a deletion without learning that it lacks the
+// writes before it, such as the time of a login's erasure.
+func (a *outgoingStream) export(has commit.Vector) (_ commit.Import, next commit.Vector, _ error) {
 	batch, next, err := a.Ledger.Export(a.from, has, a.FrameBytes)
 	if err != nil || len(batch.Entries) == 0 {
 		return batch, next, err
@@ -155,15 +158,16 @@ func (a *answer) export(has commit.Vector) (_ commit.Import, next commit.Vector,
 	return batch, next, nil
 }
 
-// catchUpForNewCaller keeps a replica that lags from answering a new or restored region, which serves once it has the writes that
-// it is first told of. A replica that knows the caller's cluster has at least the writes from before that cluster began.
-func (a *answer) catchUpForNewCaller() error {
+// catchUpForNewCaller keeps a lagging replica from answering a new or restored region, because such a region starts to serve once
+// it has the writes that are first reported to it. A replica that knows the caller's cluster has at least the writes from before
+// that cluster was created.
+func (a *outgoingStream) catchUpForNewCaller() error {
 	here := a.Ledger.Region()
 	if known := here.Other(a.from.Name); known != nil && known.ID == a.from {
 		return nil
 	}
 
-	// The announcement counts as an answer, so the caller goes on waiting if this region has no majority.
+	// The announcement counts as an answer, so the caller keeps waiting if this region has no majority.
 	if err := a.Host.Send((&frame{announces: 1}).body(nil)); err != nil {
 		return err
 	}
@@ -172,9 +176,9 @@ func (a *answer) catchUpForNewCaller() error {
 }
 
 // send announces a frame that would take long on a slow link, and sends it.
-func (a *answer) send(batch commit.Import) error {
+func (a *outgoingStream) send(batch commit.Import) error {
 	b := (&frame{batch: batch}).body(nil)
-	if len(b) > 2*slowest {
+	if len(b) > 2*minBytesPerSecond {
 		if err := a.Host.Send((&frame{announces: uint64(len(b))}).body(nil)); err != nil {
 			return err
 		}
@@ -188,8 +192,9 @@ func isTrimmed(err error) bool {
 	return ok && refusal.Cause == commit.LinkTrimmed
 }
 
-// sendEntries sends a batch. With an empty one it waits, unless a heartbeat is due. It returns when the next is due.
-func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Duration, error) {
+// sendEntries sends a batch. If the batch is empty and no heartbeat is due, it waits instead. It returns the time at which the
+// next heartbeat is due.
+func (a *outgoingStream) sendEntries(batch commit.Import, due time.Duration) (time.Duration, error) {
 	now := a.Host.Now()
 	if len(batch.Entries) == 0 && now < due {
 		return due, a.Host.Await(due - now)
@@ -209,23 +214,23 @@ func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Durat
 	return now + heartbeat, err
 }
 
-// sendStates sends the states of all global variables, and then the changes that make them those of one vector.
-func (a *answer) sendStates() error {
+// sendStates sends the states of all global variables, and then the changes that bring them all to one vector.
+func (a *outgoingStream) sendStates() error {
 	if err := a.Host.CatchUp(); err != nil { // another silo may have begun the transfer
 		return err
 	}
 
 	a.record, _ = ReadRecord(a.Ledger)
 	region := a.Ledger.Region()
-	if err := a.record.Repair.withholds(&region, a.from.Name, isRepair(a.has)); err != nil {
+	if err := a.record.Repair.checkMaySendStates(&region, a.from.Name, isRepair(a.has)); err != nil {
 		return err
 	}
 
-	// In another era the ledger may lack what was sent. After an incident, what was sent may lack something.
-	era := a.Ledger.Era() + a.record.Repair.incidents()
+	// In another epoch the ledger may lack what was sent. After a loss or an outage, what was sent may be incomplete.
+	epoch := a.Ledger.Era() + a.record.Repair.incidents()
 	a.transfer = a.staged
-	if a.staged.Era != era {
-		a.transfer = commit.Transfer{Era: era, Start: region.Has()}
+	if a.staged.Era != epoch {
+		a.transfer = commit.Transfer{Era: epoch, Start: region.Has()}
 	}
 
 	if err := a.flush(); err != nil {
@@ -246,7 +251,7 @@ func (a *answer) sendStates() error {
 	}
 }
 
-func (a *answer) sendPage(page commit.GlobalPage, pos uint64) error {
+func (a *outgoingStream) sendPage(page commit.GlobalPage, pos uint64) error {
 	for _, deletion := range page.Deleted {
 		if err := a.add(deletion); err != nil {
 			return err
@@ -274,14 +279,15 @@ func (a *answer) sendPage(page commit.GlobalPage, pos uint64) error {
 	return a.flush()
 }
 
-// add puts a change into the next piece. It sends what it has before, if that is much, or if the receiver has waited for long.
-func (a *answer) add(c commit.GlobalChange) error {
+// add adds a change to the next piece. It first sends the pending changes if the piece would become too large, or if the receiver
+// has waited for a heartbeat interval.
+func (a *outgoingStream) add(c commit.GlobalChange) error {
 	if c.Size() > commit.MaxGlobalBytes {
 		return commit.LinkInvalid.Errorf("a variable %q has a part of %d bytes that cannot be divided, and a link carries %d. Remove that part",
 			c.Variable.Kind(), c.Size(), commit.MaxGlobalBytes)
 	}
 
-	if a.size > 0 && (a.size+commit.CostOf(c) > a.FrameBytes || a.Host.Now()-a.sent >= heartbeat) {
+	if a.size > 0 && (a.size+commit.CostOf(c) > a.FrameBytes || a.Host.Now()-a.sentAt >= heartbeat) {
 		if err := a.flush(); err != nil {
 			return err
 		}
@@ -292,7 +298,7 @@ func (a *answer) add(c commit.GlobalChange) error {
 }
 
 // flush sends the changes that were added.
-func (a *answer) flush() error {
+func (a *outgoingStream) flush() error {
 	batch, err := a.Ledger.ExportNothing(a.from)
 	if err != nil {
 		return err
@@ -305,19 +311,19 @@ func (a *answer) flush() error {
 	return a.sendPiece(batch)
 }
 
-func (a *answer) sendPiece(batch commit.Import) error {
+func (a *outgoingStream) sendPiece(batch commit.Import) error {
 	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
 	batch.Purged = withLost(batch.Purged, a.record.Repair.lackedFor(a.from.Name))
-	a.pieces, a.sent = a.pieces+1, a.Host.Now()
+	a.pieces, a.sentAt = a.pieces+1, a.Host.Now()
 	return a.send(batch)
 }
 
 // sendRest ends a transfer with the changes since its start.
-func (a *answer) sendRest() error {
+func (a *outgoingStream) sendRest() error {
 	if err := a.Host.CatchUp(); err != nil { // the states may be from replicas that are ahead of this one
 		return err
 	}
-	if now, _ := ReadRecord(a.Ledger); now.Repair.incidents() != a.record.Repair.incidents() {
+	if current, _ := ReadRecord(a.Ledger); current.Repair.incidents() != a.record.Repair.incidents() {
 		return commit.LinkGap.Errorf("region %q has lost replicas while it sent its states, so they are sent again", a.to)
 	}
 
@@ -327,7 +333,7 @@ func (a *answer) sendRest() error {
 			return err
 		}
 
-		if !batch.Piece.Last && has.Covers(next) && a.Host.Now()-a.sent < heartbeat { // the ledger is joining states itself
+		if !batch.Piece.Last && has.Covers(next) && a.Host.Now()-a.sentAt < heartbeat { // the ledger is joining states itself
 			err = a.Host.Await(heartbeat)
 		} else {
 			err = a.sendPiece(batch)

@@ -96,11 +96,11 @@ func (w *world) storm() (happened map[string]int, _ error) {
 
 	w.After(time.Duration(random.Int64N(int64(stormTime/2))), whenUp(restored, func() {
 		backup := restored.copyDisk(true)
-		blocks := len(w.writers)
+		transactions := len(w.writers)
 		w.After(time.Duration(random.Int64N(int64(stormTime/2))), func() {
 			if !restored.lost {
 				happened["restores"]++
-				restored.doubtBlocks(blocks)
+				restored.doubtTransactions(transactions)
 				restored.replace(backup, restored.name+"-2")
 			}
 		})

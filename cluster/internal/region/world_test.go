@@ -71,13 +71,13 @@ type packet struct {
 
 type world struct {
 	*sim.Sim[packet]
-	t       *testing.T
-	all     []*cluster
-	history causal.History
-	writers []string // of the blocks
-	blocks  uint64
-	erasers map[string]*cluster // of the deleted sets
-	// removals has what each block of writeLate has taken out of the basket.
+	t            *testing.T
+	all          []*cluster
+	history      causal.History
+	writers      []string // of the transactions
+	transactions uint64
+	erasers      map[string]*cluster // of the deleted sets
+	// removals has what each transaction of writeLate has taken out of the basket.
 	removals map[int][]int
 	wrong    error // the first fault that the history does not show
 
@@ -149,7 +149,7 @@ func newWorld(t *testing.T, s *sim.Sim[packet]) *world {
 	return w
 }
 
-// add founds a region that knows some others. Their nodes must exist before time passes.
+// add bootstraps a region that knows some others. Their nodes must exist before time passes.
 func (w *world) add(name string, others ...string) *cluster {
 	c := &cluster{world: w, node: machine.NodeID(len(w.all) + 1), name: name, id: name + "-1", others: others, families: w.declared}
 	c.disk = newDisk()
@@ -199,7 +199,7 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 		c.do(commit.Register{})
 	}
 
-	version, _, _ := c.leader.Get(commit.HistoryKey) // each run begins an era
+	version, _, _ := c.leader.Get(commit.HistoryKey) // each run begins an epoch
 	c.do(commit.Decision{
 		Attempt: c.attempt(), Late: true, Reads: []commit.Read{{Key: commit.HistoryKey, Version: version}},
 		Writes: []commit.Write{{Key: commit.HistoryKey, Value: fmt.Append(nil, c.Rand().Uint64())}},
@@ -237,8 +237,8 @@ func (c *cluster) configure() {
 }
 
 func (w *world) attempt() commit.Attempt {
-	w.blocks++
-	return commit.Attempt{ID: commit.ID{Client: 1, Seq: w.blocks}, N: 1}
+	w.transactions++
+	return commit.Attempt{ID: commit.ID{Client: 1, Seq: w.transactions}, N: 1}
 }
 
 func (c *cluster) catchUp(l *commit.Ledger) {
@@ -313,13 +313,13 @@ func (c *cluster) join(d commit.Delta) {
 	}
 }
 
-// write commits a block that adds its number to some sets, and an amount to the counter.
+// write commits a transaction that adds its number to some sets, and an amount to the counter.
 func (c *cluster) write(sets ...string) { c.writeWith(func(int, *commit.Decision) {}, sets...) }
 
-// writeWith is write for a block that does more.
+// writeWith is like write, for a transaction that does more.
 func (c *cluster) writeWith(more func(number int, d *commit.Decision), sets ...string) {
 	b := causal.Block{Sets: sets, Amount: 1 + c.Rand().Int64N(1000), Outcome: causal.Aborted}
-	newest := map[string]int{} // the earlier blocks of a writer are causes of these
+	newest := map[string]int{} // the earlier transactions of a writer are causes of this one
 	for _, n := range c.look().Blocks() {
 		newest[c.writers[n]] = n
 	}
@@ -327,7 +327,7 @@ func (c *cluster) writeWith(more func(number int, d *commit.Decision), sets ...s
 	b.Causes = slices.Sorted(maps.Values(newest))
 	number := len(c.history.Blocks)
 	c.history.Blocks, c.writers = append(c.history.Blocks, b), append(c.writers, c.id)
-	d := c.block(strconv.Itoa(number), b.Amount, sets...)
+	d := c.transaction(strconv.Itoa(number), b.Amount, sets...)
 	more(number, &d)
 
 	switch r := c.result(d); r.Code {
@@ -345,7 +345,7 @@ func (c *cluster) erase(set string) {
 	c.do(commit.Erase{Grain: setID(set), Variable: true})
 }
 
-func (c *cluster) block(element string, amount int64, sets ...string) commit.Decision {
+func (c *cluster) transaction(element string, amount int64, sets ...string) commit.Decision {
 	d := commit.Decision{Attempt: c.attempt(), Ops: []commit.Operation{{Variable: total, Op: crdt.CounterOp{N: amount}.Append(nil)}}}
 	for _, set := range sets {
 		d.Ops = append(d.Ops, commit.Operation{Variable: setID(set), Op: crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{element}}, words)})
@@ -455,8 +455,8 @@ func (c *cluster) replace(d disk, id string) {
 	c.Restart(c.node)
 }
 
-// doubtBlocks is for a region whose deletions, and whose blocks from a number on, may be lost.
-func (c *cluster) doubtBlocks(from int) {
+// doubtTransactions is for a region whose deletions, and whose transactions from a number on, may be lost.
+func (c *cluster) doubtTransactions(from int) {
 	for set, eraser := range c.erasers {
 		if eraser == c {
 			c.history.Deletions[set] = causal.InDoubt
@@ -472,7 +472,7 @@ func (c *cluster) doubtBlocks(from int) {
 
 func (c *cluster) lose() {
 	c.lost = true
-	c.doubtBlocks(0)
+	c.doubtTransactions(0)
 	c.Crash(c.node)
 }
 

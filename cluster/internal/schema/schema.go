@@ -1,4 +1,4 @@
-// Package schema says whether one build of an application can read what another has stored. It compares the schemas that
+// Package schema reports whether one build of an application can read what another has stored. It compares the schemas that
 // grainc writes, kind by kind, and does no I/O. Package builds decides from the differences whether a build may start.
 //
 // A part (wire.PartSchema) is what a kind stores under one name or number: a state, the arguments of a method, the value of a
@@ -22,14 +22,14 @@ import (
 type Kind struct {
 	wire.KindSchema
 	Types map[string]wire.TypeSchema `json:"types,omitempty"`
-	// Lineage is that of a grain's interface if it is declared in another package. The names of its methods then have no
-	// history, and mean the same as long as the lineage does.
+	// Lineage is the lineage of a grain's interface, if that is declared in another package. The names of its methods then have
+	// no history, and the methods keep their meaning as long as the lineage is unchanged.
 	Lineage uint64 `json:"lineage,omitempty"`
-	// Replicas is that of a variable, as wire.VariableKind has it.
+	// Replicas is a variable's replica count, as in wire.VariableKind.
 	Replicas int `json:"replicas,omitempty"`
-	// Global is that of a variable too.
+	// Global reports whether a variable is global.
 	Global bool `json:"global,omitempty"`
-	// Group is that of a grain, as wire.KindOptions has it.
+	// Group is a grain's grouping, as in wire.KindOptions.
 	Group wire.Grouping `json:"group,omitempty"`
 }
 
@@ -53,7 +53,7 @@ func Of(k wire.Kind) (Kind, bool) {
 	}
 
 	if g := k.Grain(); s.Is == wire.IsGrain && g != nil && g.Of != nil && !slices.ContainsFunc(s.Parts, isMethod) {
-		s.foreignMethods(g)
+		s.addForeignMethods(g)
 	}
 
 	return s, true
@@ -75,8 +75,8 @@ func (k *Kind) include(name string, types map[string]wire.TypeSchema) {
 	}
 }
 
-// foreignMethods adds the methods of an interface that another package's lock file has numbered.
-func (k *Kind) foreignMethods(g *wire.GrainKind) {
+// addForeignMethods adds the methods of an interface that another package's lock file has numbered.
+func (k *Kind) addForeignMethods(g *wire.GrainKind) {
 	k.Lineage, k.Parts = g.Of.Lineage, slices.Clone(k.Parts)
 	for _, m := range g.Methods {
 		if m == nil {
@@ -116,7 +116,7 @@ func (k Kind) ID() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// HasMoreReplicas says whether a variable is on more silos than another build has it on.
+// HasMoreReplicas reports whether this build keeps a variable on more silos than another build does.
 func (k Kind) HasMoreReplicas(other Kind) bool {
 	return k.Is == other.Is && k.replicas() > other.replicas()
 }
@@ -128,7 +128,7 @@ func (k Kind) replicas() int {
 	return cmp.Or(k.Replicas, view.DefaultReplicas)
 }
 
-// IsState says whether a part is a txn.State, a grains.State or a journal. These share their numbers.
+// IsState reports whether a part is a txn.State, a grains.State or a journal. These share their numbers.
 func IsState(p wire.PartSchema) bool {
 	return p.Is == wire.IsTxnState || p.Is == wire.IsState || p.Is == wire.IsJournal
 }
@@ -137,15 +137,15 @@ func isMethod(p wire.PartSchema) bool { return p.Is == wire.IsMethod || p.Is == 
 
 // Part returns the part that reads what another build's part has stored.
 func (k Kind) Part(other wire.PartSchema) (wire.PartSchema, bool) {
-	at := slices.IndexFunc(k.Parts, func(p wire.PartSchema) bool {
+	i := slices.IndexFunc(k.Parts, func(p wire.PartSchema) bool {
 		if other.Number == 0 {
 			return p.Is == other.Is && p.Name == other.Name
 		}
 		return p.Number == other.Number && IsState(p) == IsState(other)
 	})
-	if at < 0 {
+	if i < 0 {
 		return wire.PartSchema{}, false
 	}
 
-	return k.Parts[at], true
+	return k.Parts[i], true
 }

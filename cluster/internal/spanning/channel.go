@@ -9,25 +9,26 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file makes a reliable, ordered channel out of frames that may be lost, repeated or reordered. Each Link has one.
-// Write queues a record, and send emits frames for a window of 64 segments. take reads a frame: it drops what the peer
-// acknowledges, and returns the records that are complete. At each tick, due marks lost segments to be sent again.
+// This file builds a reliable, ordered channel from frames that may be lost, duplicated or reordered. Each Link has one channel.
+// Write queues a record, and send emits frames for a window of 64 segments. receive reads a frame: it drops the segments that the
+// peer acknowledges, and returns the records that are complete. At each tick, markDue marks lost segments for retransmission.
 
 const (
-	// MaxRecord is the most bytes that a batch or a digest may have.
+	// MaxRecord is the maximum size of a batch or a digest, in bytes.
 	MaxRecord = 64 << 20
-	// MaxFrame is the most bytes that a frame has.
+	// MaxFrame is the maximum size of a frame, in bytes.
 	MaxFrame = maxSegment + 7*binary.MaxVarintLen64
 
 	maxSegment = 32 << 10
 	window     = 64 // segments in flight: one for each bit of frame.early
-	// resendTicks is when a segment counts as lost. The peer acknowledges at its own tick, up to a period later.
+	// resendTicks is the number of ticks after which a segment counts as lost. The peer acknowledges at its own tick, up to a
+	// period later.
 	resendTicks = 2
 	stuckTicks  = 16
-	maxBacklog  = 3 * MaxRecord // a digest, a first batch, and what gathers behind them
+	maxBacklog  = 3 * MaxRecord // a digest, a first batch, and what accumulates behind them
 )
 
-// epoch names one end of a channel. A later one is greater. The zero epoch means "not known".
+// epoch identifies one end of a channel. A later epoch is greater. The zero epoch means "not known".
 type epoch struct {
 	incarnation machine.Incarnation
 	number      uint64
@@ -72,13 +73,13 @@ func decodeFrame(b []byte) (f frame, err error) {
 	}
 
 	if r.bad || f.from.number == 0 || len(f.segment) > maxSegment {
-		return frame{}, fmt.Errorf("%w: %d bytes are no frame", ErrMalformed, len(b))
+		return frame{}, fmt.Errorf("%w: %d bytes are not a frame", ErrMalformed, len(b))
 	}
 
 	return f, nil
 }
 
-// reader reads varints. After a fault it returns zeros.
+// reader reads varints. After an error it returns zeros.
 type reader struct {
 	b   []byte
 	bad bool
@@ -102,29 +103,29 @@ type segment struct {
 	entries int
 	sealed  bool   // it has been sent, so it cannot grow
 	sent    bool   // false again when it counts as lost
-	arrived bool   // but one before it has not
-	at      uint64 // the tick of the last sending
+	arrived bool   // the peer has it, but lacks an earlier segment
+	sentAt  uint64 // the tick at which it was last sent
 }
 
-// channel carries records in order and once, by selective repeat. A record is its length, its kind and its body.
-// The stream of records is cut into segments. A channel lasts for one pair of epochs. Nothing is written to it before
-// the epoch of the peer is known.
+// channel carries records in order and exactly once, by selective repeat. A record is its length, its kind and its body. The
+// stream of records is cut into segments. A channel lasts for one pair of epochs. Nothing is written to it before the epoch of
+// the peer is known.
 type channel struct {
 	mine, theirs epoch
 
-	queue    []segment
-	first    uint64 // the number of queue[0]
-	backlog  int    // bytes in queue
-	progress uint64 // the last tick at which the queue was empty or became shorter
+	queue      []segment
+	first      uint64 // the number of queue[0]
+	backlog    int    // bytes in queue
+	progressAt uint64 // the last tick at which the queue was empty or became shorter
 
-	received uint64
-	early    map[uint64][]byte
-	partial  []byte // the start of a record
-	owed     bool   // the peer lacks an acknowledgement
-	urgent   bool   // and gets it before the next tick
+	received  uint64
+	early     map[uint64][]byte
+	partial   []byte // the start of a record
+	ackOwed   bool   // an acknowledgement has yet to be sent to the peer
+	ackUrgent bool   // that acknowledgement must not wait for the next tick
 }
 
-// WriteLarge is Write of a body that may exceed MaxRecord.
+// WriteLarge is like Write, but returns ErrTooLarge if the body exceeds MaxRecord.
 func (c *channel) WriteLarge(kind byte, body []byte, entries int) error {
 	if len(body) > MaxRecord {
 		return ErrTooLarge
@@ -133,7 +134,7 @@ func (c *channel) WriteLarge(kind byte, body []byte, entries int) error {
 	return nil
 }
 
-// Write queues a record. Its entries are for statistics.
+// Write queues a record. entries is used only for statistics.
 func (c *channel) Write(kind byte, body []byte, entries int) {
 	var head [binary.MaxVarintLen64 + 1]byte
 	c.put(append(binary.AppendUvarint(head[:0], uint64(len(body)+1)), kind))
@@ -155,20 +156,21 @@ func (c *channel) put(b []byte) {
 	}
 }
 
-// due marks what is to be sent at a tick: lost segments, and the acknowledgement.
+// markDue marks what is to be sent at a tick: lost segments, and the acknowledgement.
 //
-// A large backlog may only be slow, and repeating it would clog the link. So there a segment counts as lost when a later one has
-// arrived. If the peer acknowledges nothing, the last one is repeated to find that out.
-func (c *channel) due(now uint64) {
-	c.urgent = c.owed
+// A large backlog may just be slow, and retransmitting it would clog the link. So with a large backlog, a segment counts as lost
+// only when a later segment has arrived. If the peer acknowledges nothing, the last segment of the window is retransmitted as a
+// probe.
+func (c *channel) markDue(now uint64) {
+	c.ackUrgent = c.ackOwed
 	small := c.backlog <= maxSegment
-	silent := now-c.progress >= resendTicks
+	silent := now-c.progressAt >= resendTicks
 	overtaken := false
 	last := min(window, len(c.queue)) - 1
 	for i := last; i >= 0; i-- {
 		s := &c.queue[i]
 		probe := silent && i == last
-		if now-s.at >= resendTicks && (small || overtaken || probe) {
+		if now-s.sentAt >= resendTicks && (small || overtaken || probe) {
 			s.sent = false
 		}
 
@@ -176,15 +178,15 @@ func (c *channel) due(now uint64) {
 	}
 }
 
-// stuck says whether the peer takes too little. It is called at each tick.
-func (c *channel) stuck(now uint64) bool {
+// isStuck reports whether the peer acknowledges too little. It is called at each tick.
+func (c *channel) isStuck(now uint64) bool {
 	if len(c.queue) == 0 {
-		c.progress = now
+		c.progressAt = now
 	}
-	return now-c.progress > stuckTicks || c.backlog > maxBacklog
+	return now-c.progressAt > stuckTicks || c.backlog > maxBacklog
 }
 
-// send emits a frame for each segment that may go, or one for an urgent acknowledgement.
+// send emits a frame for each segment that may be sent now, or one for an urgent acknowledgement.
 func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 	f := frame{from: c.mine, to: c.theirs, received: c.received}
 	for number := range c.early {
@@ -195,28 +197,28 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 		if s := &c.queue[i]; !s.sent && !s.arrived {
 			s.sealed = true
 			s.sent = true
-			s.at = now
+			s.sentAt = now
 			f.number = c.first + uint64(i)
 			f.segment = s.bytes
 			emit(f.encode(), s.entries)
-			c.owed = false
-			c.urgent = false
+			c.ackOwed = false
+			c.ackUrgent = false
 		}
 	}
 
-	if c.urgent {
+	if c.ackUrgent {
 		emit(f.encode(), 0)
-		c.owed = false
-		c.urgent = false
+		c.ackOwed = false
+		c.ackUrgent = false
 	}
 }
 
-// take reads a frame of the peer's current epoch, and returns the records that it completes. None is empty. Segments before
-// received are repetitions, and those after it wait in early. Each segment is acknowledged, a repeated one too, because the
-// last acknowledgement may have been lost.
-func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
+// receive reads a frame of the peer's current epoch, and returns the records that it completes. No record is empty. Segments
+// before c.received are duplicates, and later segments wait in c.early. Each segment is acknowledged, even a duplicate, because
+// the last acknowledgement may have been lost.
+func (c *channel) receive(f frame, now uint64) (records [][]byte, err error) {
 	if f.to != c.mine { // the next frame tells the peer of this epoch
-		c.owed = true
+		c.ackOwed = true
 		return nil, nil
 	}
 
@@ -224,8 +226,8 @@ func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
 		return nil, err
 	}
 
-	c.owed = true
-	c.urgent = c.urgent || len(f.segment) == maxSegment // more may wait for room in the window
+	c.ackOwed = true
+	c.ackUrgent = c.ackUrgent || len(f.segment) == maxSegment // more segments may be waiting for space in the window
 	if f.number < c.received || f.number-c.received >= window {
 		return nil, nil
 	}
@@ -244,7 +246,7 @@ func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
 		c.received++
 	}
 
-	return c.cut()
+	return c.extractRecords()
 }
 
 func (c *channel) acknowledge(f frame, now uint64) error {
@@ -259,7 +261,7 @@ func (c *channel) acknowledge(f frame, now uint64) error {
 
 	for _, s := range c.queue[:n] {
 		c.backlog -= len(s.bytes)
-		c.progress = now
+		c.progressAt = now
 	}
 
 	c.queue = slices.Delete(c.queue, 0, int(n))
@@ -274,8 +276,8 @@ func (c *channel) acknowledge(f frame, now uint64) error {
 	return nil
 }
 
-// cut takes the whole records off the start of the stream.
-func (c *channel) cut() (records [][]byte, err error) {
+// extractRecords removes the complete records from the start of the stream.
+func (c *channel) extractRecords() (records [][]byte, err error) {
 	for len(c.partial) > 0 {
 		size, head := binary.Uvarint(c.partial)
 		if head < 0 || head > 0 && (size == 0 || size > MaxRecord+1) {

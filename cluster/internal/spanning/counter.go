@@ -40,7 +40,7 @@ func RowsOf(counter []byte, from machine.NodeID) []Row {
 	return rows
 }
 
-// Merge returns the greatest row of each replica. The lists and the result are sorted by replica.
+// Merge returns the row with the greatest count for each replica. The lists and the result are sorted by replica.
 func Merge(lists [][]Row) []Row {
 	switch len(lists) {
 	case 0:
@@ -76,69 +76,69 @@ func Merge(lists [][]Row) []Row {
 //	the number of new ids, then each as its distance from the one before
 //	for each row: 4 × the ids of the table that it skips + a code
 //
-// All numbers are varints. The codes 0, 1 and 2 say that the row's count is that of the row before, minus 1, plus 0
-// or plus 1. After code 3 comes the difference itself. So a row takes one byte if replicas count at the same rate,
-// and up to three if their counts are within 8,000 of each other.
+// All numbers are varints. The codes 0, 1 and 2 mean that the row's count is the previous row's count, minus 1, plus 0 or plus 1.
+// After code 3 comes the difference itself. So a row takes one byte if replicas count at the same rate, and up to three if their
+// counts are within 8,000 of each other.
 type Packer struct{ table []crdt.Actor }
 
-const explicit = 3
+const codeExplicit = 3
 
 // Pack appends the batch of some rows, which are sorted by replica.
 func (c *Packer) Pack(b []byte, rows []Row) []byte {
-	var fresh []crdt.Actor
-	at := 0
+	var newIDs []crdt.Actor
+	index := 0
 	for _, r := range rows {
-		at = c.seek(at, r.Actor)
-		if at == len(c.table) || c.table[at] != r.Actor {
-			fresh = append(fresh, r.Actor)
+		index = c.seek(index, r.Actor)
+		if index == len(c.table) || c.table[index] != r.Actor {
+			newIDs = append(newIDs, r.Actor)
 		}
 	}
 
-	if len(fresh) > 0 {
-		c.intern(fresh)
+	if len(newIDs) > 0 {
+		c.intern(newIDs)
 	}
 
-	b = binary.AppendUvarint(slices.Grow(b, len(rows)+1), uint64(len(fresh)))
-	var before crdt.Actor
-	for _, id := range fresh {
-		b = binary.AppendUvarint(b, uint64(id-before))
-		before = id
+	b = binary.AppendUvarint(slices.Grow(b, len(rows)+1), uint64(len(newIDs)))
+	var prevID crdt.Actor
+	for _, id := range newIDs {
+		b = binary.AppendUvarint(b, uint64(id-prevID))
+		prevID = id
 	}
 
 	next := 0
 	last := uint64(0)
 	for _, r := range rows {
-		at := c.seek(next, r.Actor)
-		code := min(r.Count-last+1, explicit)
-		b = binary.AppendUvarint(b, uint64(at-next)<<2|code)
-		if code == explicit {
+		index := c.seek(next, r.Actor)
+		code := min(r.Count-last+1, codeExplicit)
+		b = binary.AppendUvarint(b, uint64(index-next)<<2|code)
+		if code == codeExplicit {
 			b = binary.AppendVarint(b, int64(r.Count-last))
 		}
 
-		next = at + 1
+		next = index + 1
 		last = r.Count
 	}
 
 	return b
 }
 
-// seek returns the first index from at on whose id is not less than id. It is mostly near.
-func (c *Packer) seek(at int, id crdt.Actor) int {
-	for end := min(at+16, len(c.table)); at < end; at++ {
-		if c.table[at] >= id {
-			return at
+// seek returns the first index from start on whose id is not less than id. The result is usually close to start.
+func (c *Packer) seek(start int, id crdt.Actor) int {
+	for end := min(start+16, len(c.table)); start < end; start++ {
+		if c.table[start] >= id {
+			return start
 		}
 	}
 
-	n, _ := slices.BinarySearch(c.table[at:], id)
-	return at + n
+	n, _ := slices.BinarySearch(c.table[start:], id)
+	return start + n
 }
 
-// intern merges sorted ids into the table, and says whether all were new.
-func (c *Packer) intern(fresh []crdt.Actor) bool {
+// intern merges sorted ids into the table, and reports whether all were new.
+func (c *Packer) intern(newIDs []crdt.Actor) bool {
 	old := c.table
-	c.table = make([]crdt.Actor, 0, len(old)+len(fresh)) // no spare room: most tables soon stop growing
-	for _, id := range fresh {
+	c.table = make([]crdt.Actor, 0, len(old)+len(newIDs)) // no spare capacity: most tables soon stop growing
+	for _, id := range newIDs {
 		for len(old) > 0 && old[0] < id {
 			c.table = append(c.table, old[0])
 			old = old[1:]
@@ -168,22 +168,22 @@ func (c *Packer) Unpack(b []byte) ([]byte, error) {
 	}
 
 	message := append(make([]byte, 0, 16*min(len(r.b), len(c.table))+len(counterHead)), counterHead...)
-	var at, count uint64
-	for ; len(r.b) > 0; at++ {
+	var index, count uint64
+	for ; len(r.b) > 0; index++ {
 		head := r.uint()
-		if code := head & 3; code == explicit {
+		if code := head & 3; code == codeExplicit {
 			count += uint64(protowire.DecodeZigZag(r.uint()))
 		} else {
 			count += code - 1
 		}
 
-		at += head >> 2
-		if r.bad || at >= uint64(len(c.table)) {
+		index += head >> 2
+		if r.bad || index >= uint64(len(c.table)) {
 			return nil, errRows
 		}
 
 		start := len(message)
-		message = protowire.AppendVarint(append(message, rowTag, 0, actorTag), uint64(c.table[at]))
+		message = protowire.AppendVarint(append(message, rowTag, 0, actorTag), uint64(c.table[index]))
 		message = protowire.AppendVarint(append(message, countTag), count)
 		message[start+1] = byte(len(message) - start - 2) // at most 22
 	}
@@ -200,17 +200,17 @@ func (c *Packer) readIDs(r *reader) error {
 		return nil
 	}
 
-	fresh := make([]crdt.Actor, n)
-	var before crdt.Actor
-	for i := range fresh {
-		fresh[i] = before + crdt.Actor(r.uint())
-		if fresh[i] <= before {
+	newIDs := make([]crdt.Actor, n)
+	var prevID crdt.Actor
+	for i := range newIDs {
+		newIDs[i] = prevID + crdt.Actor(r.uint())
+		if newIDs[i] <= prevID {
 			return errIDs
 		}
-		before = fresh[i]
+		prevID = newIDs[i]
 	}
 
-	if !c.intern(fresh) {
+	if !c.intern(newIDs) {
 		return errIDs
 	}
 

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file has a node's links to all its neighbours. Each has a channel (channel.go) and the user's own state. Net passes
-// the records that arrive to the user, except for positions, from which it builds the tree (tree.go). After an error, or if
-// a peer acknowledges too little, the link begins a new epoch, and both ends forget all about it.
+// This file has a node's links to all its neighbours. Each link has a channel (channel.go) and the user's own state. Net passes
+// the records that arrive to the user, except for positions, from which it builds the tree (tree.go). After an error, or if a
+// peer acknowledges too little, the link begins a new epoch, and both ends discard their state for it.
 
 var (
 	// ErrMalformed means that a neighbour has sent something that cannot be read.
@@ -22,30 +22,31 @@ var (
 // RecordPosition is the kind of the record with its sender's position in the tree. Greater kinds belong to the user of a [Net].
 const RecordPosition = 1
 
-// Link is what a node keeps for a neighbour. All of it ends when either side begins a new epoch.
+// Link is what a node keeps for a neighbour. All of it is discarded when either side begins a new epoch.
 type Link[S any] struct {
 	Peer  machine.NodeID
 	State S
 	channel
-	told, heard position
+	advertised, peerPosition position
 }
 
-// Open says whether the peer has answered. Nothing may be written before.
+// Open reports whether the peer has answered. Nothing may be written before.
 func (l *Link[S]) Open() bool { return l.theirs != epoch{} }
 
 // Backlog is how many bytes the peer has not acknowledged.
 func (l *Link[S]) Backlog() int { return l.backlog }
 
-// Net is the links of one node. Set its fields before the first call. Its functions are called inside its methods.
+// Net holds the links of one node. Set its fields before the first call. Its callbacks are called synchronously from its methods.
 type Net[S any] struct {
-	// Name is the node's name as a root, and the least one wins. It may change. With 0 the node builds no tree.
+	// Name is the node's name as a root, and the smallest name wins. It may change. With 0 the node builds no tree.
 	Name machine.NodeID
 	// Incarnation must be greater at each start of the node.
 	Incarnation machine.Incarnation
-	// Toll, which may be nil, is how many more hops a way to a root counts if it leads through this node.
+	// Toll, which may be nil, returns a penalty: the extra hops that count for a path to a root if it leads through this node.
 	Toll func(root machine.NodeID) uint64
 
-	// Take is given each record, once and in order. Serve writes what is due at a tick. An error of either begins the link anew.
+	// Take receives each record, once and in order. Serve writes the records that are due at a tick. An error from either resets
+	// the link.
 	Take  func(l *Link[S], kind byte, body []byte) error
 	Serve func(l *Link[S]) error
 	// Ended, which may be nil, is called before the State of a link is dropped.
@@ -66,11 +67,11 @@ func (n *Net[S]) find(peer machine.NodeID) (int, bool) {
 	return slices.BinarySearchFunc(n.links, peer, func(l *Link[S], p machine.NodeID) int { return cmp.Compare(l.Peer, p) })
 }
 
-// Up takes a new neighbour.
+// Up adds a new neighbour.
 func (n *Net[S]) Up(peer machine.NodeID) {
 	if i, ok := n.find(peer); !ok {
 		n.links = slices.Insert(n.links, i, &Link[S]{Peer: peer})
-		n.begin(n.links[i])
+		n.beginEpoch(n.links[i])
 		n.Flush(n.links[i])
 	}
 }
@@ -84,8 +85,8 @@ func (n *Net[S]) Down(peer machine.NodeID) {
 	}
 }
 
-// begin forgets all about a link. The peer does the same when it sees the new epoch.
-func (n *Net[S]) begin(l *Link[S]) {
+// beginEpoch resets a link, and starts a new epoch. The peer also resets the link when it sees the new epoch.
+func (n *Net[S]) beginEpoch(l *Link[S]) {
 	n.epochs++
 	n.reset(l, epoch{n.Incarnation, n.epochs}, epoch{})
 }
@@ -94,7 +95,7 @@ func (n *Net[S]) reset(l *Link[S], mine, theirs epoch) {
 	if n.Ended != nil {
 		n.Ended(l)
 	}
-	*l = Link[S]{Peer: l.Peer, channel: channel{mine: mine, theirs: theirs, progress: n.ticks, urgent: true}}
+	*l = Link[S]{Peer: l.Peer, channel: channel{mine: mine, theirs: theirs, progressAt: n.ticks, ackUrgent: true}}
 }
 
 // Flush sends what was written to a link, as far as its window allows.
@@ -102,7 +103,7 @@ func (n *Net[S]) Flush(l *Link[S]) {
 	l.send(n.ticks, func(frame []byte, entries int) { n.Send(l.Peer, frame, entries) })
 }
 
-// Receive takes a frame. It returns the link, which the caller flushes, or nil if the frame was of no use.
+// Receive handles a frame. It returns the link, which the caller flushes, or nil if the frame was dropped.
 func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 	i, ok := n.find(from)
 	if !ok {
@@ -121,16 +122,16 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 		return nil
 	}
 
-	moved := order > 0
-	if moved {
+	positionChanged := order > 0
+	if positionChanged {
 		n.reset(l, l.mine, f.from)
 	}
 
-	records, err := l.take(f, n.ticks)
+	records, err := l.receive(f, n.ticks)
 	for i := 0; i < len(records) && err == nil; i++ {
 		if kind, body := records[i][0], records[i][1:]; kind == RecordPosition {
-			moved = true
-			l.heard, err = decodePosition(body)
+			positionChanged = true
+			l.peerPosition, err = decodePosition(body)
 		} else {
 			err = n.Take(l, kind, body)
 		}
@@ -138,39 +139,39 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 
 	if err != nil {
 		// The answer waits for the next tick, so that two nodes that disagree do not keep each other busy.
-		n.begin(l)
+		n.beginEpoch(l)
 		n.Failed(from, err)
 		return nil
 	}
 
-	if moved {
+	if positionChanged {
 		n.chooseParent()
 	}
 
 	return l
 }
 
-// Tick says that a period has passed.
+// Tick signals that a period has passed.
 func (n *Net[S]) Tick() {
 	n.ticks++
 	for _, l := range n.links {
-		if l.stuck(n.ticks) {
-			n.begin(l)
+		if l.isStuck(n.ticks) {
+			n.beginEpoch(l)
 		}
 	}
 
-	n.tree.forget(n.ticks)
+	n.tree.expireLost(n.ticks)
 	n.chooseParent()
 
 	for _, l := range n.links {
 		if !l.Open() {
-			l.owed = true // greet it again
+			l.ackOwed = true // send the initial frame again
 		} else if err := n.Serve(l); err != nil {
-			n.begin(l)
+			n.beginEpoch(l)
 			n.Failed(l.Peer, err)
 		}
 
-		l.due(n.ticks)
+		l.markDue(n.ticks)
 		n.Flush(l)
 	}
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file builds the spanning tree. The node with the least name is the root. Each node tells its neighbours its root and
-// depth, and takes as its parent the neighbour with the least root and the shortest way there. Net calls chooseParent at
-// each tick, and when a link or a neighbour's position changes.
+// This file builds the spanning tree. The node with the smallest name is the root. Each node advertises its root and depth to its
+// neighbours. As its parent it chooses the neighbour with the smallest root and the shortest path to that root. Net calls
+// chooseParent at each tick, and when a link or a neighbour's position changes.
 
 const (
-	// maxDepth ends a rumour of a dead root at the latest. Nodes that are further from the root form another
-	// tree, and the links between the two carry batches.
+	// maxDepth bounds how long advertisements of a dead root can circulate (count to infinity). Nodes that are further from the
+	// root form another tree, and the links between the two trees carry batches.
 	maxDepth = 1024
-	// holdTicks is how long a node distrusts long ways to a root that it has lost.
+	// holdTicks is the hold-down time: how long a node distrusts long paths to a root that it has lost.
 	holdTicks = 3
 	maxLost   = 32
-	// The depth of a node with a toll is rounded up to a multiple of tollStep first. So such nodes seem equally near, and
-	// those beside the root do not get all the children.
+	// The depth of a node with a toll is rounded up to a multiple of tollStep first. So such nodes seem equally near, and those
+	// next to the root do not get all the children.
 	tollStep = 4
 )
 
-// position is what a node tells a neighbour about where it is in the tree. The zero position means "not told yet".
+// position is what a node advertises to a neighbour about where it is in the tree. The zero position means "not advertised yet".
 type position struct {
 	root  machine.NodeID
 	depth uint64
@@ -51,45 +51,47 @@ func decodePosition(b []byte) (position, error) {
 
 // tree is a node's own position.
 //
-// A neighbour that is deeper than this node has ever been may be its descendant, whose way to the root leads through
-// this node. Taking such a parent would close a loop, in which a dead root lives on. So the node gives up the root
-// instead, and accepts those ways only after the news has had time to spread. This is the feasibility condition of
-// distance-vector routing.
+// A neighbour that is deeper than this node has ever been may be its descendant, whose path to the root leads through this node.
+// Choosing such a parent would close a loop, which would keep a dead root alive. So the node gives up the root instead, and
+// accepts such paths only after the loss has had time to propagate. This is the feasibility condition of distance-vector routing.
 type tree struct {
 	root, parent machine.NodeID
 	depth        uint64
-	floor        uint64 // the least depth that the node has had under this root
+	minDepth     uint64 // the smallest depth that the node has had under this root
 	lost         []lostRoot
 }
 
 type lostRoot struct {
-	root         machine.NodeID
-	floor, until uint64
+	root            machine.NodeID
+	minDepth, until uint64
 }
 
-// feasible says whether the neighbour at p may be the parent. It must have told its position, must not be this node's child,
-// and must be no deeper than the floor under its root. The floor of a lost root still counts for holdTicks.
+// feasible reports whether the neighbour at p may be the parent. It must have advertised its position, must not be this node's
+// child, and must be no deeper than this node's minDepth under the same root. The minDepth of a lost root still applies for
+// holdTicks.
 func (t *tree) feasible(p position) bool {
-	if p.root == 0 || p.child || p.depth >= maxDepth || p.root == t.root && p.depth > t.floor {
+	if p.root == 0 || p.child || p.depth >= maxDepth || p.root == t.root && p.depth > t.minDepth {
 		return false
 	}
-	return !slices.ContainsFunc(t.lost, func(l lostRoot) bool { return l.root == p.root && p.depth > l.floor })
+	return !slices.ContainsFunc(t.lost, func(l lostRoot) bool { return l.root == p.root && p.depth > l.minDepth })
 }
 
-func (t *tree) forget(now uint64) {
+func (t *tree) expireLost(now uint64) {
 	t.lost = slices.DeleteFunc(t.lost, func(l lostRoot) bool { return l.until <= now })
 }
 
 // Root is the name of the root that this node knows.
 func (n *Net[S]) Root() machine.NodeID { return n.tree.root }
 
-// InTree says whether one end of a link is the parent of the other.
+// InTree reports whether one end of a link is the parent of the other.
 func (n *Net[S]) InTree(l *Link[S]) bool {
-	return l.heard.root != 0 && (l.Peer == n.tree.parent || l.heard.child)
+	return l.peerPosition.root != 0 && (l.Peer == n.tree.parent || l.peerPosition.child)
 }
 
-// Apart says whether the ends of a link name different roots.
-func (n *Net[S]) Apart(l *Link[S]) bool { return l.heard.root != 0 && l.heard.root != n.tree.root }
+// Apart reports whether the ends of a link name different roots.
+func (n *Net[S]) Apart(l *Link[S]) bool {
+	return l.peerPosition.root != 0 && l.peerPosition.root != n.tree.root
+}
 
 // Parent returns the link to the parent, or nil.
 func (n *Net[S]) Parent() *Link[S] {
@@ -102,7 +104,7 @@ func (n *Net[S]) Parent() *Link[S] {
 // Children counts the neighbours whose parent this node is.
 func (n *Net[S]) Children() (count uint64) {
 	for _, l := range n.links {
-		if l.heard.child {
+		if l.peerPosition.child {
 			count++
 		}
 	}
@@ -110,10 +112,10 @@ func (n *Net[S]) Children() (count uint64) {
 	return count
 }
 
-// AsNear says whether a neighbour is as near to the root as the parent.
+// AsNear reports whether a neighbour is as near to the root as the parent.
 func (n *Net[S]) AsNear(l *Link[S]) bool {
 	parent := n.Parent()
-	return parent != nil && l.heard == parent.heard
+	return parent != nil && l.peerPosition == parent.peerPosition
 }
 
 // Prefer makes a neighbour the parent, unless another one is nearer to the root.
@@ -133,9 +135,9 @@ func (n *Net[S]) chooseParent() {
 	parent := machine.NodeID(0)
 	depth := uint64(0)
 	for _, l := range n.links {
-		p := l.heard
+		p := l.peerPosition
 
-		// Of equally near neighbours, the present parent stays.
+		// Of equally near neighbours, the current parent stays.
 		nearer := p.depth+1 < depth || p.depth+1 == depth && l.Peer == t.parent
 		if (p.root < root || p.root == root && nearer) && t.feasible(p) {
 			root = p.root
@@ -148,12 +150,12 @@ func (n *Net[S]) chooseParent() {
 		depth = min(((depth+tollStep-1)/tollStep)*tollStep+n.Toll(root), maxDepth)
 	}
 
-	// The least root wins, so a greater one means that the old root is lost.
+	// The smallest root wins, so a greater root means that the old root is lost.
 	if t.root != 0 && root > t.root {
-		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, n.ticks + holdTicks})
+		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.minDepth, n.ticks + holdTicks})
 	}
-	if root != t.root || depth < t.floor {
-		t.floor = depth
+	if root != t.root || depth < t.minDepth {
+		t.minDepth = depth
 	}
 
 	t.root = root
@@ -161,8 +163,8 @@ func (n *Net[S]) chooseParent() {
 	t.depth = depth
 
 	for _, l := range n.links {
-		if p := (position{root, depth, l.Peer == parent}); p != l.told && l.Open() {
-			l.told = p
+		if p := (position{root, depth, l.Peer == parent}); p != l.advertised && l.Open() {
+			l.advertised = p
 			l.Write(RecordPosition, p.append(nil), 0)
 			n.Flush(l)
 		}

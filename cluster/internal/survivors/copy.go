@@ -25,56 +25,56 @@ type copiedTable struct {
 	path   string
 }
 
-func (c *copier) copyDir(ctx context.Context, from, to string) error {
-	entries, err := os.ReadDir(from)
+func (c *copier) copyDir(ctx context.Context, src, dest string) error {
+	entries, err := os.ReadDir(src)
 	if err != nil {
 		return err
 	}
-	if err := disk.MakeDir(disk.OS, to); err != nil {
+	if err := disk.MakeDir(disk.OS, dest); err != nil {
 		return err
 	}
 
 	for _, entry := range entries {
-		if err := c.copy(ctx, filepath.Join(from, entry.Name()), filepath.Join(to, entry.Name())); err != nil {
+		if err := c.copy(ctx, filepath.Join(src, entry.Name()), filepath.Join(dest, entry.Name())); err != nil {
 			return err
 		}
 	}
 
-	return disk.SyncDir(disk.OS, to)
+	return disk.SyncDir(disk.OS, dest)
 }
 
-func (c *copier) copy(ctx context.Context, from, to string) error {
-	info, err := os.Stat(from)
+func (c *copier) copy(ctx context.Context, src, dest string) error {
+	info, err := os.Stat(src)
 	if err != nil {
 		return err
 	}
 	if info.IsDir() {
-		return c.copyDir(ctx, from, to)
+		return c.copyDir(ctx, src, dest)
 	}
 
-	if filepath.Ext(from) == ".sst" {
+	if filepath.Ext(src) == ".sst" {
 		earlier, known := c.tables[info.Name()]
-		if known && os.SameFile(earlier.source, info) && os.Link(earlier.path, to) == nil {
+		if known && os.SameFile(earlier.source, info) && os.Link(earlier.path, dest) == nil {
 			return nil
 		}
-		c.tables[info.Name()] = copiedTable{info, to}
+		c.tables[info.Name()] = copiedTable{info, dest}
 	}
 
-	source, err := os.Open(from)
+	source, err := os.Open(src)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
 
-	target, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	target, err := os.OpenFile(dest, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 
-	return errors.Join(c.fill(ctx, target, source), target.Close())
+	return errors.Join(c.copyContents(ctx, target, source), target.Close())
 }
 
-func (c *copier) fill(ctx context.Context, target, source *os.File) error {
+func (c *copier) copyContents(ctx context.Context, target, source *os.File) error {
 	for ctx.Err() == nil {
 		n, err := io.CopyN(target, source, chunkBytes)
 		c.bytes += n

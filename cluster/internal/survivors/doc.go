@@ -4,8 +4,8 @@
 // [Open] locks and reads some survivors, and reports what they have. [Survey.Prepare] copies the most advanced replica of each
 // ledger, and the variables of all survivors, into a new data directory. Neither changes a survivor.
 //
-// Replaying a log takes the types of the application's variables. So the silo that starts with the new directory does the second
-// half (cluster/silo/internal/recovery): it turns the copies into a backup, and restores that.
+// Replaying a log requires the types of the application's variables. So the silo that starts with the new directory does the
+// second half (cluster/silo/internal/recovery): it turns the copies into a backup, and restores that.
 //
 // Everything is below the directory of a pending backup:
 //
@@ -14,6 +14,6 @@
 //	restore/survivors/files         stored files, if a single silo has kept them in its directory
 //	restore/recovery.json           the [Plan], which is written last
 //
-// A silo refuses a directory that has something there, but neither a plan nor a backup. Earlier releases know no plans. So an
-// interrupted copy or an old build cannot bootstrap an empty cluster by mistake.
+// A silo refuses a directory that has something there, but neither a plan nor a backup. Earlier releases do not know about plans.
+// So an interrupted copy or an old build cannot bootstrap an empty cluster by mistake.
 package survivors

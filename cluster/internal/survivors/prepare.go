@@ -60,7 +60,7 @@ func (c Copies) Variables(store string) string { return filepath.Join(string(c),
 // Files returns the directory with the stored files. It exists only if a survivor has kept them in its data directory.
 func (c Copies) Files() string { return filepath.Join(string(c), filesDir) }
 
-// Check returns why Prepare would refuse these arguments. It changes nothing.
+// Check returns the error with which Prepare would refuse these arguments, or nil. It changes nothing.
 func (s *Survey) Check(dataDir string, partial bool) error {
 	if slices.Contains(s.MissingLedgers, 0) {
 		return errors.New("no survivor has a usable replica of ledger 0: add another survivor, or restore a backup")
@@ -91,8 +91,8 @@ func (s *Survey) Check(dataDir string, partial bool) error {
 	return backup.CheckVacant(dataDir)
 }
 
-// Prepare makes a data directory whose silo bootstraps a new cluster from the survivors. dataDir must be new or empty. Partial
-// becomes [Plan.Partial]. Prepare calls progress with the bytes that it has copied so far, and removes them if it fails.
+// Prepare creates a data directory whose silo bootstraps a new cluster from the survivors. dataDir must be new or empty. Partial
+// becomes [Plan.Partial]. Prepare calls progress with the number of bytes copied so far. It removes the copies if it fails.
 func (s *Survey) Prepare(ctx context.Context, dataDir string, partial bool, progress func(bytes int64)) error {
 	if err := s.Check(dataDir, partial); err != nil {
 		return err
@@ -134,8 +134,8 @@ func (s *Survey) copyInto(ctx context.Context, copies Copies, progress func(byte
 	}
 
 	c := &copier{progress: progress, tables: map[string]copiedTable{}}
-	for to, from := range sources {
-		if err := c.copyDir(ctx, from, to); err != nil {
+	for dest, src := range sources {
+		if err := c.copyDir(ctx, src, dest); err != nil {
 			return err
 		}
 	}

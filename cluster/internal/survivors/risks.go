@@ -30,7 +30,7 @@ func (r *Report) LostNames() (names []string) {
 	return names
 }
 
-// Risks tells an operator what a recovery from these survivors may lose or change.
+// Risks tells an administrator what a recovery from these survivors may lose or change.
 func (r *Report) Risks() []string {
 	var risks []string
 	add := func(format string, args ...any) { risks = append(risks, fmt.Sprintf(format, args...)) }

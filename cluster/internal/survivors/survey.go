@@ -42,7 +42,7 @@ type Silo struct {
 type Survivor struct {
 	Silo
 	Dir string `json:"dir"`
-	// LastContact is the time of the last entry of the membership log, which gets one with each renewal of a lease.
+	// LastContact is the time of the last entry of the membership log, which gets an entry with each renewal of a lease.
 	LastContact time.Time `json:"last_contact,omitzero"`
 	Replicas    []Replica `json:"replicas"`
 	// Removed reports that the silo was no longer a member of the cluster.
@@ -60,7 +60,7 @@ type Replica struct {
 	Time     time.Time `json:"time,omitzero"`
 	// Chosen reports that no other survivor has a more advanced replica, so the recovery uses this one.
 	Chosen bool `json:"chosen"`
-	// Problem says why the replica cannot be used.
+	// Problem explains why the replica cannot be used.
 	Problem string `json:"problem,omitempty"`
 
 	members []string
@@ -73,7 +73,7 @@ type Report struct {
 	Survivors []Survivor `json:"survivors"`
 	// Lost are the other silos of the cluster.
 	Lost []Silo `json:"lost,omitempty"`
-	// MissingLedgers are those of which no survivor has a usable replica.
+	// MissingLedgers are the ledgers of which no survivor has a usable replica.
 	MissingLedgers []int `json:"missing_ledgers,omitempty"`
 }
 
@@ -119,7 +119,7 @@ func (s *Survey) add(dir string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s is not a data directory that a silo has run with: name the Config.DataDir of a surviving silo", dir)
 	case errors.As(err, new(*consensus.InUse)):
-		return inUse{dir, err}
+		return inUseError{dir, err}
 	case err != nil:
 		return errors.New(withoutAdvice(err))
 	}
@@ -174,15 +174,15 @@ func (s *Survey) checkStore(dir string, store *consensus.StoppedStore) error {
 	return nil
 }
 
-// inUse replaces the advice of a *consensus.InUse, which is for a silo that starts.
-type inUse struct {
+// inUseError replaces the advice of a *consensus.InUse, which is meant for a starting silo.
+type inUseError struct {
 	dir   string
 	cause error
 }
 
-func (e inUse) Error() string { return e.dir + " is in use: stop its silo first" }
+func (e inUseError) Error() string { return e.dir + " is in use: stop its silo first" }
 
-func (e inUse) Unwrap() error { return e.cause }
+func (e inUseError) Unwrap() error { return e.cause }
 
 // withoutAdvice returns the text of an error. It drops the advice of a *consensus.Damaged, which requires a running cluster.
 func withoutAdvice(err error) string {
@@ -203,7 +203,7 @@ func readReplica(dir string) Replica {
 	return Replica{Term: log.Term, Index: log.Index, Position: log.Position, Time: log.Time.UTC(), members: log.Members}
 }
 
-// choose marks the replica of a ledger that would win an election. It has every committed entry that another one has.
+// choose marks the replica of a ledger that would win an election. It has every committed entry that another replica has.
 func (s *Survey) choose(number int) {
 	var best *Replica
 	for _, survivor := range s.Survivors {
@@ -224,12 +224,12 @@ func (s *Survey) choose(number int) {
 
 	best.Chosen = true
 	if number == 0 {
-		s.noteMembers(best.members)
+		s.classifyMembers(best.members)
 	}
 }
 
-// noteMembers lists the members of the cluster that are not among the survivors, and marks the survivors that are not members.
-func (s *Survey) noteMembers(members []string) {
+// classifyMembers lists the members of the cluster that are not among the survivors, and marks the survivors that are not members.
+func (s *Survey) classifyMembers(members []string) {
 	for i, survivor := range s.Survivors {
 		s.Survivors[i].Removed = !slices.Contains(members, survivor.Store)
 	}

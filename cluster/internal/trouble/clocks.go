@@ -6,29 +6,29 @@ import (
 	"time"
 )
 
-// ClockOff is how far the clock of a silo may be off the others'.
+// ClockOff is the maximum tolerated skew between a silo's clock and the clocks of the other silos.
 const ClockOff = time.Second
 
-// ClockName is the Name of the trouble of a clock that is off by more.
+// ClockName is the Name of the warning about a clock whose skew exceeds ClockOff.
 const ClockName = "clock"
 
-// Clock is how far a silo's clock is ahead of another one, give or take Unsure.
+// Clock is how far a silo's clock is ahead of another clock, with an uncertainty of Unsure.
 type Clock struct{ Ahead, Unsure time.Duration }
 
-// Wrong says that the clock is surely more than ClockOff off.
+// Wrong reports whether the clock is certainly off by more than ClockOff.
 func (c Clock) Wrong() bool { return c.Ahead.Abs()-c.Unsure > ClockOff }
 
-// ReadClock compares what a silo's clock showed, in nanoseconds since 1970, with the caller's clock at its question and at
-// the answer.
-func ReadClock(now int64, asked, answered time.Time) (c Clock, told bool) {
+// ReadClock compares a silo's clock reading, in nanoseconds since 1970, with the caller's clock at the times of the request and
+// the reply. ok is false if the silo did not report a time.
+func ReadClock(now int64, asked, answered time.Time) (c Clock, ok bool) {
 	if now == 0 {
-		return c, false // a silo of the first release
+		return c, false // a silo of release 0.1
 	}
-	took := answered.Sub(asked)
-	return Clock{time.Unix(0, now).Sub(asked.Add(took / 2)), took / 2}, true
+	roundTrip := answered.Sub(asked)
+	return Clock{time.Unix(0, now).Sub(asked.Add(roundTrip / 2)), roundTrip / 2}, true
 }
 
-// CompareClocks finds how far the clock of each silo is ahead of the middle one of all.
+// CompareClocks returns how far the clock of each silo is ahead of the median of all clocks.
 func CompareClocks(all map[string]Clock) map[string]Clock {
 	if len(all) < 2 {
 		return nil // there is nothing to compare it with
@@ -42,11 +42,11 @@ func CompareClocks(all map[string]Clock) map[string]Clock {
 	slices.SortFunc(sorted, func(a, b Clock) int { return cmp.Compare(a.Ahead, b.Ahead) })
 	low := sorted[(len(sorted)-1)/2]
 	high := sorted[len(sorted)/2]
-	middle := Clock{low.Ahead + (high.Ahead-low.Ahead)/2, max(low.Unsure, high.Unsure)}
-	off := map[string]Clock{}
+	median := Clock{low.Ahead + (high.Ahead-low.Ahead)/2, max(low.Unsure, high.Unsure)}
+	offsets := map[string]Clock{}
 	for addr, c := range all {
-		off[addr] = Clock{c.Ahead - middle.Ahead, c.Unsure + middle.Unsure}
+		offsets[addr] = Clock{c.Ahead - median.Ahead, c.Unsure + median.Unsure}
 	}
 
-	return off
+	return offsets
 }

@@ -2,21 +2,22 @@ package trouble
 
 import "strings"
 
-// AreaNetwork is the area of a silo that gets no answers from another silo.
+// AreaNetwork is the area of warnings about a silo that gets no answers from another silo.
 const AreaNetwork = "network"
 
-// ElectionName is the Name of the trouble of a ledger that elects no leader.
+// ElectionName is the Name of the warning about a ledger that elects no leader.
 const ElectionName = "election"
 
-// CertificateName is the Name of the trouble of a certificate that expires, or cannot be read.
+// CertificateName is the Name of the warning about a certificate that expires, or cannot be read.
 const CertificateName = "certificate"
 
 const linkSeparator = " to "
 
-// LinkName is the Name of a trouble of AreaNetwork, which the silo at the address from reports about the one at to.
+// LinkName returns the Name of a warning in AreaNetwork, which the silo at the address from reports about the silo at the address
+// to.
 func LinkName(from, to string) string { return from + linkSeparator + to }
 
-// Unreached returns the address of the silo that does not answer, in a trouble of AreaNetwork.
+// Unreached returns the address of the silo that does not answer, for a warning in AreaNetwork.
 func (t Trouble) Unreached() string {
 	_, to, _ := strings.Cut(t.Name, linkSeparator)
 	return to

@@ -1,9 +1,9 @@
 package trouble
 
-// AreaRegion is the area of the troubles of linked regions.
+// AreaRegion is the area of the warnings about linked regions.
 const AreaRegion = "region"
 
-// Region is what a silo says of its region. It travels as JSON, and cluster.RegionReport describes the fields.
+// Region is what a silo reports about its region. It travels as JSON, and cluster.RegionReport describes the fields.
 type Region struct {
 	Name     string `json:"name"`
 	LogBytes uint64 `json:"log_bytes"`

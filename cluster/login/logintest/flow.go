@@ -17,10 +17,10 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// This file is the authorization code flow with PKCE. authorize shows a form and redirects with a code, and exchange gives
+// This file is the authorization code flow with PKCE. authorize shows a form and redirects with a code, and exchange issues
 // tokens for it. A code or a refresh token is a signed grant, so the provider stores only those that are revoked.
 
-// form has nothing of the request. It posts to its own address, whose query is that of the client.
+// form contains no data from the request. It posts to its own address, whose query is the client's authorization request.
 const form = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -41,12 +41,12 @@ const form = `<!doctype html>
 </form>
 `
 
-// codeTime is for how long a code is valid.
-const codeTime = time.Minute
+// codeLifetime is how long a code is valid.
+const codeLifetime = time.Minute
 
 // grant is what a code or a refresh token stands for.
 type grant struct {
-	Type, Client string // Type is the grant_type that takes it
+	Type, Client string // Type is the grant_type that accepts it
 	User         User
 	Generation   int64 // Provider.generation at the login
 	Offline      bool  // the scope had offline_access
@@ -68,14 +68,14 @@ func (p *Provider) hasEnded(g grant) bool {
 	}
 
 	outlastsSession := g.Offline && p.config.Imitate == Keycloak
-	return g.Generation < p.required.Load() || !outlastsSession && g.Generation < p.ended.Load()
+	return g.Generation < p.signInRequiredAt.Load() || !outlastsSession && g.Generation < p.sessionsEndedAt.Load()
 }
 
 func (p *Provider) seal(g grant) string {
 	return sign(jose.SigningKey{Algorithm: jose.HS256, Key: p.secret}, g)
 }
 
-// unseal returns the zero grant for a text that seal has not made.
+// unseal returns the zero grant for a text that seal has not produced.
 func (p *Provider) unseal(text string) (g grant) {
 	if signed, err := jose.ParseSignedCompact(text, []jose.SignatureAlgorithm{jose.HS256}); err == nil {
 		if payload, err := signed.Verify(p.secret); err == nil {
@@ -90,39 +90,39 @@ func (p *Provider) unseal(text string) (g grant) {
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	name := strings.TrimSpace(r.PostFormValue("name"))
-	back, err := url.Parse(query.Get("redirect_uri"))
+	redirectURL, err := url.Parse(query.Get("redirect_uri"))
 	switch refusal := p.config.Imitate.authorizationError(query); {
-	case err != nil || !isLocal(back):
+	case err != nil || !isLocal(redirectURL):
 		http.Error(w, "This login is only for pages on this machine. Open yours at localhost.", http.StatusBadRequest)
 		return
 	case query.Get("response_type") != "code" || query.Get("code_challenge_method") != "S256":
 		http.Error(w, "Use response_type=code, with code_challenge_method=S256.", http.StatusBadRequest)
 		return
 	case refusal != "":
-		redirect(w, r, back, "error", refusal)
+		redirect(w, r, redirectURL, "error", refusal)
 		return
 	case name == "":
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = io.WriteString(w, form) // Nobody is left to tell.
+		_, _ = io.WriteString(w, form) // An error means that the client has gone.
 		return
 	}
 
 	roles := strings.FieldsFunc(r.PostFormValue("roles"), func(c rune) bool { return c == ',' || unicode.IsSpace(c) })
-	redirect(w, r, back, "code", p.seal(grant{
+	redirect(w, r, redirectURL, "code", p.seal(grant{
 		Type: "authorization_code", Client: query.Get("client_id"), Generation: p.generation.Load(),
 		User:      User{Name: name, Email: r.PostFormValue("email"), Roles: roles, SignedIn: time.Now()},
-		Challenge: query.Get("code_challenge"), Nonce: query.Get("nonce"), Until: time.Now().Add(codeTime),
+		Challenge: query.Get("code_challenge"), Nonce: query.Get("nonce"), Until: time.Now().Add(codeLifetime),
 		Renewable: p.config.Imitate.issuesRefreshToken(query), Offline: hasWord(query, "scope", "offline_access"),
 	}))
 }
 
 // redirect sends the browser back with the result of an authorization request.
-func redirect(w http.ResponseWriter, r *http.Request, back *url.URL, name, value string) {
-	result := back.Query()
+func redirect(w http.ResponseWriter, r *http.Request, redirectURL *url.URL, name, value string) {
+	result := redirectURL.Query()
 	result.Set("state", r.URL.Query().Get("state"))
 	result.Set(name, value)
-	back.RawQuery = result.Encode()
-	http.Redirect(w, r, back.String(), http.StatusSeeOther)
+	redirectURL.RawQuery = result.Encode()
+	http.Redirect(w, r, redirectURL.String(), http.StatusSeeOther)
 }
 
 // isLocal reports whether a page is on this machine. RFC 6761 reserves the subdomains of localhost for that too.
@@ -135,13 +135,13 @@ func isLocal(u *url.URL) bool {
 // logout sends the browser back. The provider keeps no session that it could end.
 func (p *Provider) logout(w http.ResponseWriter, r *http.Request) {
 	param := p.config.Imitate.logoutParam()
-	switch back, err := url.Parse(r.FormValue(param)); {
+	switch redirectURL, err := url.Parse(r.FormValue(param)); {
 	case param == "":
 		http.NotFound(w, r)
-	case err != nil || !isLocal(back):
+	case err != nil || !isLocal(redirectURL):
 		http.Error(w, "Set "+param+" to a page on this machine.", http.StatusBadRequest)
 	default:
-		http.Redirect(w, r, back.String(), http.StatusSeeOther)
+		http.Redirect(w, r, redirectURL.String(), http.StatusSeeOther)
 	}
 }
 
@@ -167,10 +167,10 @@ func (p *Provider) authenticate(w http.ResponseWriter, r *http.Request) (client 
 }
 
 func refuse(w http.ResponseWriter, status int, code string) {
-	answer(w, status, map[string]string{"error": code})
+	writeJSON(w, status, map[string]string{"error": code})
 }
 
-// revoke ends a refresh token. As RFC 7009 requires, an unknown token is no error.
+// revoke ends a refresh token. As RFC 7009 requires, an unknown token is not an error.
 func (p *Provider) revoke(w http.ResponseWriter, r *http.Request) {
 	client, ok := p.authenticate(w, r)
 	token := r.PostFormValue("token")
@@ -185,7 +185,7 @@ func (p *Provider) revoke(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// exchange gives tokens for a code or a refresh token.
+// exchange issues tokens for a code or a refresh token.
 func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 	client, ok := p.authenticate(w, r)
 	if !ok {
@@ -224,5 +224,5 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 		tokens["refresh_token"] = p.seal(grant{Type: "refresh_token", Client: g.Client, User: g.User, Generation: g.Generation, Offline: g.Offline})
 	}
 
-	answer(w, http.StatusOK, tokens)
+	writeJSON(w, http.StatusOK, tokens)
 }

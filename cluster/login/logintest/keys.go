@@ -15,7 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// must is for what fails only with a key or a value that this package never makes.
+// must panics on an error. It is for calls that fail only with a key or a value that this package never creates.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -29,7 +29,7 @@ func idOf(key *ecdsa.PrivateKey) string {
 	return base64.RawURLEncoding.EncodeToString(must((&jose.JSONWebKey{Key: key}).Thumbprint(crypto.SHA256)))
 }
 
-// loadKey returns the key in a file, which it makes if there is none. Without a name it returns a new key.
+// loadKey returns the key in a file, and creates the file if there is none. Without a name it returns a new key.
 func loadKey(name string) (*ecdsa.PrivateKey, error) {
 	if name == "" {
 		return newKey(), nil

@@ -24,9 +24,9 @@ type Config struct {
 	// Issuer is the address at which the provider is served, such as "http://127.0.0.1:7100". It may have a path. Keep it the
 	// same, or all users get new principals.
 	Issuer string
-	// KeyFile keeps the key, so that logins outlast a restart. New makes the file if there is none. Default: a new key.
+	// KeyFile keeps the key, so that logins outlast a restart. New creates the file if there is none. Default: a new key.
 	KeyFile string
-	// TokenTime is for how long a token is valid. Default one hour.
+	// TokenTime is how long a token is valid. Default one hour.
 	TokenTime time.Duration
 	// Imitate selects a vendor's claims, scopes, errors and logout. Default: none.
 	Imitate Vendor
@@ -40,11 +40,11 @@ type Provider struct {
 	key    atomic.Pointer[jose.JSONWebKey] // private
 	secret []byte                          // seals codes and refresh tokens, so that the provider need not store them
 
-	generation atomic.Int64 // counts the events that end earlier logins
-	required   atomic.Int64 // the generation that the last RequireSignIn has begun
-	ended      atomic.Int64 // the same for EndSessions
-	revoked    sync.Map     // has the revoked refresh tokens as keys
-	withdrawn  sync.Map     // maps a consent to the generation that its last revocation has begun
+	generation       atomic.Int64 // counts the events that end earlier logins
+	signInRequiredAt atomic.Int64 // the generation that the last RequireSignIn has begun
+	sessionsEndedAt  atomic.Int64 // the same for EndSessions
+	revoked          sync.Map     // has the revoked refresh tokens as keys
+	withdrawn        sync.Map     // maps a consent to the generation that its last revocation has begun
 }
 
 // New returns a provider. It does not listen: serve it at Config.Issuer.
@@ -66,12 +66,12 @@ func New(c Config) (*Provider, error) {
 
 	c.TokenTime = cmp.Or(c.TokenTime, time.Hour)
 	p := &Provider{config: c, secret: must(key.Bytes())}
-	p.use(key)
+	p.useKey(key)
 
 	return p, nil
 }
 
-// User is whom a token is for. Only Name is required.
+// User is the user for whom a token is issued. Only Name is required.
 type User struct {
 	Name string
 	// Subject tells users apart. Default: Name.
@@ -83,7 +83,7 @@ type User struct {
 	Roles []string
 	// Groups belong to no particular client. They are in the claim "groups", or where the imitated [Vendor] has them.
 	Groups []string
-	// Expires is when the token does. Default: after Config.TokenTime.
+	// Expires is when the token expires. Default: after Config.TokenTime.
 	Expires time.Time
 	// SignedIn is the claim auth_time, which a renewal keeps. Default: the token has none.
 	SignedIn time.Time
@@ -129,16 +129,16 @@ func (p *Provider) LogoutToken(audience string, u User) string {
 
 // RequireSignIn makes the provider refuse all refresh tokens that it has issued so far, with the error of the imitated [Vendor].
 // ID tokens remain valid until they expire.
-func (p *Provider) RequireSignIn() { p.required.Store(p.generation.Add(1)) }
+func (p *Provider) RequireSignIn() { p.signInRequiredAt.Store(p.generation.Add(1)) }
 
 // EndSessions signs all users out, as an administrator does. It is like [Provider.RequireSignIn], except that the offline tokens of
 // [Keycloak] keep working.
-func (p *Provider) EndSessions() { p.ended.Store(p.generation.Add(1)) }
+func (p *Provider) EndSessions() { p.sessionsEndedAt.Store(p.generation.Add(1)) }
 
-// Rotate withdraws the key, and signs with a new one from now on. Config.KeyFile keeps the first.
-func (p *Provider) Rotate() { p.use(newKey()) }
+// Rotate withdraws the key, and signs with a new one from now on. Config.KeyFile keeps the first key.
+func (p *Provider) Rotate() { p.useKey(newKey()) }
 
-func (p *Provider) use(key *ecdsa.PrivateKey) {
+func (p *Provider) useKey(key *ecdsa.PrivateKey) {
 	p.key.Store(&jose.JSONWebKey{Key: key, KeyID: idOf(key), Algorithm: string(jose.ES256), Use: "sig"})
 }
 
@@ -152,9 +152,9 @@ func (m inMemory) RoundTrip(r *http.Request) (*http.Response, error) {
 		defer r.Body.Close()
 	}
 
-	answer := httptest.NewRecorder()
-	m.ServeHTTP(answer, r.Clone(r.Context()))
-	return answer.Result(), nil
+	recorder := httptest.NewRecorder()
+	m.ServeHTTP(recorder, r.Clone(r.Context()))
+	return recorder.Result(), nil
 }
 
 // ServeHTTP serves the provider, with or without http.StripPrefix.
@@ -178,9 +178,9 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			metadata["revocation_endpoint"] = base + "/revoke"
 		}
 
-		answer(w, http.StatusOK, metadata)
+		writeJSON(w, http.StatusOK, metadata)
 	case "keys":
-		answer(w, http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{p.key.Load().Public()}})
+		writeJSON(w, http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{p.key.Load().Public()}})
 	case "authorize":
 		p.authorize(w, r)
 	case "token":
@@ -194,8 +194,8 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func answer(w http.ResponseWriter, status int, value any) {
+func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(value) // Nobody is left to tell.
+	_ = json.NewEncoder(w).Encode(value) // An error means that the client has gone.
 }

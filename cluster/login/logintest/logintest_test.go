@@ -128,7 +128,7 @@ func TestTheCodeFlow(t *testing.T) {
 		require.Equal(t, refused, exchange("code_verifier", "another"))
 		require.Equal(t, refused, exchange("client_id", "bank"))
 		require.Equal(t, refused, exchange("grant_type", "refresh_token", "refresh_token", back.Get("code")))
-		time.Sleep(codeTime)
+		time.Sleep(codeLifetime)
 		require.Equal(t, refused, exchange())
 
 		refresh := []string{"grant_type", "refresh_token", "refresh_token", tokens["refresh_token"].(string)}

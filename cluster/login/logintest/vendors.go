@@ -17,8 +17,8 @@ type Vendor string
 
 const (
 	// Google requires a client secret, and refuses offline_access and prompt=login. It returns a refresh token only for
-	// access_type=offline with prompt=consent, as for a returning user. It has no roles, no auth_time and no logout endpoint.
-	// Its renewed tokens have no name. The revocation of one refresh token ends all that the user has for the client.
+	// access_type=offline with prompt=consent, as for a returning user. It has no roles, no auth_time and no logout endpoint. Its
+	// renewed tokens have no name. The revocation of one refresh token ends all refresh tokens that the user has for the client.
 	Google Vendor = "Google"
 	// Cognito refuses offline_access, and its logout endpoint requires logout_uri. Groups are in cognito:groups, and there are
 	// no roles.
@@ -79,7 +79,7 @@ func (v Vendor) authorizationError(query url.Values) string {
 	return ""
 }
 
-// issuesRefreshToken says whether an authorization request leads to a refresh token.
+// issuesRefreshToken reports whether an authorization request leads to a refresh token.
 func (v Vendor) issuesRefreshToken(query url.Values) bool {
 	switch v {
 	case Google:

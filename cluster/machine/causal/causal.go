@@ -3,12 +3,13 @@
 //
 // It is for tests, in the simulator and on real processes. It imports nothing of the module, so it shares no code with what it checks.
 //
-// Each block of a history adds its own number to some sets, and an amount to one counter. Each read returns all sets and the counter
-// atomically. So a read says which blocks it shows.
+// Each transaction of a history (a [Block]) adds its own number to some sets, and an amount to one counter. Each read returns all
+// sets and the counter atomically. So a read reveals which transactions are visible.
 //
-// A region is a cluster, and a block is a transaction that commits in one region and reaches the others later. A history passes
-// if each read shows whole blocks with all their causes, no region loses what it has shown, and all regions end equal, with
-// all that has committed. A block in doubt may be there or not, but in the end all regions must agree on it.
+// A region is a cluster. A transaction commits in one region and reaches the others later. A history passes if each read shows
+// whole transactions with all their causes, no region loses what it has shown, and all regions end in the same state, which
+// includes everything that has committed. A transaction in doubt may or may not be visible, but in the end all regions must agree
+// on it.
 package causal
 
 import (
@@ -20,30 +21,30 @@ import (
 
 // The errors of [History.Check] wrap one of these.
 var (
-	ErrPart     = errors.New("a read shows a part of a block")
+	ErrPart     = errors.New("a read shows a part of a transaction")
 	ErrOrder    = errors.New("a read shows an effect without its cause")
-	ErrInvented = errors.New("a read shows what no committed block or deletion has done")
+	ErrInvented = errors.New("a read shows what no committed transaction or deletion has done")
 	ErrBack     = errors.New("a region has gone back")
-	ErrLost     = errors.New("a committed block or deletion is lost")
+	ErrLost     = errors.New("a committed transaction or deletion is lost")
 	ErrDiverged = errors.New("the regions end unequal")
 )
 
-// Outcome is what the writer of a block has learned.
+// Outcome is what the writer of a transaction has learned.
 type Outcome uint8
 
-// The outcomes. A block that has committed in a region that was lost or restored afterwards counts as InDoubt.
+// The outcomes. A transaction that has committed in a region that was lost or restored afterwards counts as InDoubt.
 const (
 	InDoubt Outcome = iota
 	Committed
 	Aborted
 )
 
-// Block is one write.
+// Block is one transaction.
 type Block struct {
-	// Sets has those that it adds its number to. At least one of them is never deleted.
+	// Sets lists the sets to which the transaction adds its number. At least one of them is never deleted.
 	Sets   []string
 	Amount int64
-	// Causes are blocks that its region had applied before it, such as those of the writer's last read.
+	// Causes are transactions that its region had applied before it, such as those of the writer's last read.
 	Causes  []int
 	Outcome Outcome
 }
@@ -53,11 +54,11 @@ type Read struct {
 	// Reader names a region between two restores. The reads of one reader are listed in the order in which they took place.
 	Reader  string
 	Sets    map[string][]int
-	Deleted []string // sets
+	Deleted []string // the names of the deleted sets
 	Counter int64
 }
 
-// Blocks returns the numbers in all sets, sorted.
+// Blocks returns the transaction numbers in all sets, sorted.
 func (r Read) Blocks() []int {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(r.Sets))...))))
 }
@@ -69,7 +70,7 @@ type History struct {
 	// Deletions has the sets that somebody has tried to delete.
 	Deletions map[string]Outcome
 	Reads     []Read
-	// Final has a read of each region that is left, after writes have ended and the links have come to rest.
+	// Final has a read of each region that is left, after writes have ended and the links have become idle.
 	Final []Read
 }
 
@@ -97,12 +98,12 @@ func (h *History) Check() error {
 }
 
 func (h *History) checkRead(r Read) error {
-	blocks := r.Blocks()
+	transactions := r.Blocks()
 	shown := make([]bool, len(h.Blocks))
 	sum := int64(0)
-	for _, n := range blocks {
+	for _, n := range transactions {
 		if n < 0 || n >= len(h.Blocks) || h.Blocks[n].Outcome == Aborted {
-			return fmt.Errorf("%w: block %d", ErrInvented, n)
+			return fmt.Errorf("%w: transaction %d", ErrInvented, n)
 		}
 		shown[n] = true
 		sum = sum + h.Blocks[n].Amount
@@ -112,41 +113,41 @@ func (h *History) checkRead(r Read) error {
 		return err
 	}
 
-	for _, n := range blocks {
+	for _, n := range transactions {
 		for _, set := range h.Blocks[n].Sets {
 			if !slices.Contains(r.Sets[set], n) && !slices.Contains(r.Deleted, set) {
-				return fmt.Errorf("%w: set %s lacks block %d", ErrPart, set, n)
+				return fmt.Errorf("%w: set %s lacks transaction %d", ErrPart, set, n)
 			}
 		}
 
 		for _, cause := range h.Blocks[n].Causes {
 			if !shown[cause] {
-				return fmt.Errorf("%w: block %d without block %d", ErrOrder, n, cause)
+				return fmt.Errorf("%w: transaction %d without transaction %d", ErrOrder, n, cause)
 			}
 		}
 	}
 
 	if sum != r.Counter {
-		return fmt.Errorf("%w: the counter is %d, and the blocks in the sets have added %d", ErrPart, r.Counter, sum)
+		return fmt.Errorf("%w: the counter is %d, and the transactions in the sets have added %d", ErrPart, r.Counter, sum)
 	}
 
 	return nil
 }
 
-// checkSets looks for what nobody has done to a set.
+// checkSets looks for changes to a set that no transaction or deletion has made.
 func (h *History) checkSets(r Read) error {
 	for _, set := range r.Deleted {
 		if outcome, tried := h.Deletions[set]; !tried || outcome == Aborted {
 			return fmt.Errorf("%w: set %s is deleted", ErrInvented, set)
 		}
 		if len(r.Sets[set]) > 0 {
-			return fmt.Errorf("%w: the deleted set %s has blocks", ErrBack, set)
+			return fmt.Errorf("%w: the deleted set %s has transactions", ErrBack, set)
 		}
 	}
 
-	for set, blocks := range r.Sets {
-		if i := slices.IndexFunc(blocks, func(n int) bool { return !slices.Contains(h.Blocks[n].Sets, set) }); i >= 0 {
-			return fmt.Errorf("%w: set %s has block %d", ErrInvented, set, blocks[i])
+	for set, transactions := range r.Sets {
+		if i := slices.IndexFunc(transactions, func(n int) bool { return !slices.Contains(h.Blocks[n].Sets, set) }); i >= 0 {
+			return fmt.Errorf("%w: set %s has transaction %d", ErrInvented, set, transactions[i])
 		}
 	}
 
@@ -161,24 +162,24 @@ func checkProgress(before, r Read) error {
 		}
 	}
 
-	blocks := r.Blocks()
+	transactions := r.Blocks()
 	for _, n := range before.Blocks() {
-		if _, has := slices.BinarySearch(blocks, n); !has {
-			return fmt.Errorf("%w: it has shown block %d", ErrBack, n)
+		if _, has := slices.BinarySearch(transactions, n); !has {
+			return fmt.Errorf("%w: it has shown transaction %d", ErrBack, n)
 		}
 	}
 
 	return nil
 }
 
-// checkFinal relies on checkRead: reads with the same blocks and deletions are equal.
+// checkFinal relies on checkRead: reads with the same transactions and deletions are equal.
 func (h *History) checkFinal(r Read) error {
-	blocks := r.Blocks()
+	transactions := r.Blocks()
 	first := h.Final[0]
 
 	for n, b := range h.Blocks {
-		if _, has := slices.BinarySearch(blocks, n); !has && b.Outcome == Committed {
-			return fmt.Errorf("%w: block %d", ErrLost, n)
+		if _, has := slices.BinarySearch(transactions, n); !has && b.Outcome == Committed {
+			return fmt.Errorf("%w: transaction %d", ErrLost, n)
 		}
 	}
 
@@ -189,9 +190,9 @@ func (h *History) checkFinal(r Read) error {
 	}
 
 	deleted := func(r Read) []string { return slices.Sorted(slices.Values(r.Deleted)) }
-	if !slices.Equal(blocks, first.Blocks()) || !slices.Equal(deleted(r), deleted(first)) {
+	if !slices.Equal(transactions, first.Blocks()) || !slices.Equal(deleted(r), deleted(first)) {
 		return fmt.Errorf("%w: it has %v without the sets %v, and %s has %v without %v",
-			ErrDiverged, blocks, r.Deleted, first.Reader, first.Blocks(), first.Deleted)
+			ErrDiverged, transactions, r.Deleted, first.Reader, first.Blocks(), first.Deleted)
 	}
 
 	return nil

@@ -2,5 +2,5 @@
 
 package faults
 
-// Compiled says whether this build has the switches.
+// Compiled reports whether this build has the switches.
 const Compiled = false

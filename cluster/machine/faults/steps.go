@@ -13,8 +13,8 @@ type Step struct {
 
 var stepWatcher atomic.Pointer[func(Step)]
 
-// WatchSteps has watcher called for each entry that a ledger in this process applies, from any goroutine. It requires the tag
-// faults.
+// WatchSteps registers watcher to be called for each entry that a ledger in this process applies, from any goroutine. It requires
+// the tag faults.
 func WatchSteps(watcher func(Step)) { stepWatcher.Store(&watcher) }
 
 // StepWatcher returns the argument of [WatchSteps], or nil.

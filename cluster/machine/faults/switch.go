@@ -3,7 +3,7 @@ package faults
 // Switch turns one safety check off. Read it with [Switch.On] only.
 type Switch bool
 
-// On reports whether the check is to be left out. Without the build tag it is constant, so the compiler drops what depends on it.
+// On reports whether the check must be skipped. Without the build tag it is constant, so the compiler drops what depends on it.
 func (s Switch) On() bool { return Compiled && bool(s) }
 
 // Need skips a test that sets a switch, in a build that has none.

@@ -13,14 +13,14 @@
 // A scenario names its good outcomes with [Run.Reached]: "this node now has x". The lineage of an outcome is:
 //
 //   - the chain of its causes: the message that arrived, the event that sent it, the event that set that timer, and so on;
-//   - for each message on that chain, the lineage of the same fact at its sender, if the sender had it;
-//   - for each message on that chain that a timer sent, the last message that its sender had from its receiver.
+//   - for each message on that chain, the lineage of the same fact at its sender, if the sender had the fact;
+//   - for each message on that chain that a timer sent, the last message that its sender had received from its receiver.
 //
-// The messages of a set all come from the lineages of one outcome: each is an attempt to prevent it.
+// The messages of a set all come from the lineages of one outcome: each omission is an attempt to prevent that outcome.
 //
-// Lineage does not see what a node only remembers, such as a handshake long ago. [Options.Wide] takes every message
-// that happened before any outcome, and combines them freely. That leaves out only what cannot have influenced an
-// outcome, and costs many more runs.
+// Lineage does not see dependencies on state that a node merely remembers, such as the result of a handshake long ago.
+// [Options.Wide] takes every message that happened before any outcome, and combines them freely. That leaves out only the
+// messages that cannot have influenced an outcome, and costs many more runs.
 //
 // # Replay
 //
@@ -29,12 +29,12 @@
 // SIM_SEED and OMIT.
 package omit
 
-// For maintainers: Scenario.play makes one Run, which loses the messages of Run.set (run.go). Run.history is the simulator's
-// record of it. Events and messages are named by their indexes there, and sim.None is no index.
+// For maintainers: Scenario.play creates one Run, which drops the messages in Run.set (run.go). Run.history is the simulator's
+// record of that run. Events and messages are identified by their indexes in the history, and sim.None means "no index".
 //
-//   - An event has its Node, the event that was its Cause, and the Message that arrived. That is None for a timer or a write.
-//   - A message has the event By that sent it, and Past, the number of events that had begun by then.
-//   - An outcome is a fact at a node. Run.reached has the event that brought it about, and past, which counts as Past does.
-//     Run.order lists the outcomes as they were reached.
-//   - Run.exposed says of each message whether it was sent while the run was lossy. Only such a message can be omitted.
-//   - A hypothesis is a set to omit, with the outcomes that it is meant to prevent.
+//   - An event has its Node, the event that was its Cause, and the Message that arrived, which is None for a timer or a write.
+//   - A message has By, the event that sent it, and Past, the number of events that had begun when it was sent.
+//   - An outcome is a fact at a node. Run.reached maps it to the event that caused it, and to the number of events that had begun
+//     by then. Run.order lists the outcomes in the order in which they were reached.
+//   - Run.omittable records for each message whether it was sent while the run was lossy. Only such a message can be omitted.
+//   - A hypothesis is a set of messages to omit, with the outcomes that this is meant to prevent.

@@ -8,10 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
-// After a run has passed, Search asks here which messages to omit next. Both answers come from the simulator's history:
-// lineage follows the causes of one outcome backwards, and causalPast takes everything before any outcome (Options.Wide).
+// After a run has passed, Search uses this file to choose the messages to omit next. There are two strategies, and both read the
+// simulator's history: lineage follows the causes of one outcome backwards, and causalPast takes every message that precedes any
+// outcome (Options.Wide).
 
-// lineage returns the messages that brought an outcome about, as "Lineage" in doc.go says.
+// lineage returns the messages that caused an outcome, as defined under "Lineage" in doc.go.
 func (r *Run[M]) lineage(o outcome) Set {
 	h := r.history
 	found := map[int]bool{}
@@ -28,14 +29,15 @@ func (r *Run[M]) lineage(o outcome) Set {
 			found[arrived] = true
 			m := h.Messages[arrived]
 
-			// The sender had the fact before it sent the message, so the way by which it got the fact counts too.
+			// The sender had the fact before it sent the message, so the path by which it learned the fact counts too.
 			if had, ok := r.reached[outcome{m.From, o.fact}]; ok && had.past <= m.Past {
 				follow(had.event)
 			}
 
-			// A timer or a write sent the message. What its sender had last heard from the receiver may have prompted it.
+			// A timer or a write sent the message. The last message that its sender had received from the receiver may have
+			// prompted it.
 			if m.By != sim.None && h.Events[m.By].Message == sim.None {
-				if prompt := r.lastHeard(m.From, m.To, m.By); prompt != sim.None {
+				if prompt := r.lastReceived(m.From, m.To, m.By); prompt != sim.None {
 					found[prompt] = true
 				}
 			}
@@ -46,11 +48,11 @@ func (r *Run[M]) lineage(o outcome) Set {
 		follow(at.event)
 	}
 
-	return r.named(found)
+	return r.omittableSet(found)
 }
 
-// lastHeard returns the last message that a node had from another before an event.
-func (r *Run[M]) lastHeard(node, from machine.NodeID, before int) int {
+// lastReceived returns the index of the last message that node received from the node from before the given event, or sim.None.
+func (r *Run[M]) lastReceived(node, from machine.NodeID, before int) int {
 	for _, e := range slices.Backward(r.history.Events[:before]) {
 		if e.Node == node && e.Message != sim.None && r.history.Messages[e.Message].From == from {
 			return e.Message
@@ -64,13 +66,13 @@ func (r *Run[M]) lastHeard(node, from machine.NodeID, before int) int {
 func (r *Run[M]) causalPast() Set {
 	h := r.history
 	found := map[int]bool{}
-	past := map[machine.NodeID]int{} // the events of a node before this index count
+	past := map[machine.NodeID]int{} // for each node, its events before this index are in the causal past
 	for o, at := range r.reached {
 		past[o.node] = max(past[o.node], at.past)
 	}
 
-	// An arrival that counts makes the sender's events before the sending count too. Those are earlier, so one pass
-	// suffices.
+	// If an arrival is in the causal past, so are the sender's events before the message was sent. Those events are earlier in
+	// the history, so one backward pass suffices.
 	for i, e := range slices.Backward(h.Events) {
 		if e.Message != sim.None && i < past[e.Node] {
 			m := h.Messages[e.Message]
@@ -79,13 +81,13 @@ func (r *Run[M]) causalPast() Set {
 		}
 	}
 
-	return r.named(found)
+	return r.omittableSet(found)
 }
 
-// named returns those of the messages that may be omitted, in the order of sending.
-func (r *Run[M]) named(messages map[int]bool) (set Set) {
+// omittableSet returns the names of those messages that may be omitted, in the order in which they were sent.
+func (r *Run[M]) omittableSet(messages map[int]bool) (set Set) {
 	for _, i := range slices.Sorted(maps.Keys(messages)) {
-		if r.exposed[i] {
+		if r.omittable[i] {
 			set = append(set, nameOf(r.history.Messages[i]))
 		}
 	}

@@ -11,24 +11,24 @@ import (
 
 // Scenario is a simulation with an assertion.
 type Scenario[M any] struct {
-	// Config is that of the simulator. Its Type names the messages.
+	// Config configures the simulator. Its Type function provides the types in the names of messages.
 	Config sim.Config[M]
-	// Play adds the nodes, runs them, and returns an error if an assertion does not hold. A panic counts as one. It is
-	// called for each run, and must keep nothing from one to the next.
+	// Play adds the nodes, runs them, and returns an error if an assertion does not hold. A panic counts as an error. Play is
+	// called once per run, and must keep no state between runs.
 	Play func(r *Run[M]) error
 }
 
 // Run is one run of a scenario.
 type Run[M any] struct {
 	*sim.Sim[M]
-	history *sim.History[M]
-	set     Set
-	safe    bool   // messages that are sent now are never omitted
-	exposed []bool // for each message of the history: it could have been omitted
-	omitted []int  // messages of the history
-	reached map[outcome]moment
-	order   []outcome // as they were reached
-	err     error
+	history   *sim.History[M]
+	set       Set
+	safe      bool   // messages that are sent now are never omitted
+	omittable []bool // for each message in the history, whether it could have been omitted
+	omitted   []int  // the history indexes of the omitted messages
+	reached   map[outcome]moment
+	order     []outcome // the outcomes in the order in which they were reached
+	err       error
 }
 
 // outcome is a fact at a node.
@@ -39,12 +39,12 @@ type outcome struct {
 
 // moment is a point in the history.
 type moment struct {
-	event int // that ran; sim.None for the test's own code
+	event int // the event that was running; sim.None for the test's own code
 	past  int // how many events had begun
 }
 
-// Reached notes a good outcome: the node now has, or knows, the fact. Call it inside the event that brings it about.
-// Give a fact the same name on all nodes. Only the first call for a node and a fact counts.
+// Reached records a good outcome: the node now has, or knows, the fact. Call it inside the event that causes the outcome. Give a
+// fact the same name on all nodes. Only the first call for a node and a fact counts.
 func (r *Run[M]) Reached(node machine.NodeID, fact string) {
 	o := outcome{node, fact}
 	if _, known := r.reached[o]; !known {
@@ -52,23 +52,23 @@ func (r *Run[M]) Reached(node machine.NodeID, fact string) {
 	}
 }
 
-// Lossy says whether messages that are sent from now on may be omitted. At first they may. Switch it off while a
-// cluster forms, or to give a protocol time for its repairs.
+// Lossy sets whether messages that are sent from now on may be omitted. Initially they may. Switch it off while a cluster forms,
+// or to give a protocol time for its repairs.
 func (r *Run[M]) Lossy(on bool) { r.safe = !on }
 
-// omit says whether to lose a message. The simulator calls it once for each message that it adds to the history, so
-// r.exposed has the same indexes.
+// omit reports whether to drop a message. The simulator calls it once for each message that it adds to the history, so
+// r.omittable has the same indexes.
 func (r *Run[M]) omit(m sim.Sent[M]) bool {
-	r.exposed = append(r.exposed, !r.safe)
+	r.omittable = append(r.omittable, !r.safe)
 	if r.safe || !slices.Contains(r.set, nameOf(m)) {
 		return false
 	}
 
-	r.omitted = append(r.omitted, len(r.exposed)-1)
+	r.omitted = append(r.omitted, len(r.omittable)-1)
 	return true
 }
 
-// play runs the scenario without a set of messages.
+// play runs the scenario, omitting the messages in set.
 func (sc Scenario[M]) play(seed uint64, set Set) (r *Run[M]) {
 	r = &Run[M]{Sim: sim.New(seed, sc.Config), set: set, reached: map[outcome]moment{}}
 	r.history = r.Record(r.omit)
@@ -83,7 +83,8 @@ func (sc Scenario[M]) play(seed uint64, set Set) (r *Run[M]) {
 	return r
 }
 
-// lost returns the messages of the set that were sent. An omission may have the effect that another is never sent.
+// lost returns the messages of the set that were actually sent and dropped. One omission may prevent another message of the set
+// from ever being sent.
 func (r *Run[M]) lost() (set Set) {
 	for _, i := range r.omitted {
 		set = append(set, nameOf(r.history.Messages[i]))
@@ -91,8 +92,8 @@ func (r *Run[M]) lost() (set Set) {
 	return set.with()
 }
 
-// Replay runs a scenario without a set of messages. The error is a *Counterexample if the assertion fails. It is
-// another error if a message of the set is never sent: the set belongs to another seed, or to older code.
+// Replay runs a scenario with a set of messages omitted. The error is a *Counterexample if the assertion fails. It is another
+// error if a message of the set is never sent: the set belongs to another seed, or to older code.
 func Replay[M any](sc Scenario[M], seed uint64, set Set) error {
 	r := sc.play(seed, set)
 	if r.err != nil {
@@ -113,7 +114,7 @@ func Replay[M any](sc Scenario[M], seed uint64, set Set) error {
 type Counterexample struct {
 	Seed  uint64
 	Set   Set
-	Lost  []string // for each message of Set, in the order of sending: when it was sent, and what it was
+	Lost  []string // for each message of Set, in send order: its send time and its content
 	Err   error    // what the scenario returned
 	Trace string   // the last events
 }

@@ -7,15 +7,15 @@ import (
 	"slices"
 )
 
-// The search is breadth-first. It plays the scenario twice without omissions, to see that it is deterministic. Each run that
-// passes yields hypotheses with one more omitted message, taken from the lineage of its outcomes (lineage.go). The first run
-// that fails is shrunk to a smallest failing subset.
+// The search is breadth-first. It plays the scenario twice without omissions, to check that it is deterministic. Each run that
+// passes yields hypotheses with one more omitted message, taken from the lineage of its outcomes (lineage.go). The first run that
+// fails is shrunk to a smallest failing subset.
 
 // Options bound a search.
 type Options struct {
 	// Size is the largest number of messages that one run omits. Default 2.
 	Size int
-	// Runs ends the search after so many runs. Default 10,000.
+	// Runs ends the search after this many runs. Default 10,000.
 	Runs int
 	// Wide tries every message that happened before any outcome, and not only the lineages.
 	Wide bool
@@ -25,10 +25,10 @@ type Options struct {
 
 const defaultSize, defaultRuns = 2, 10_000
 
-// Result says how far a search has come.
+// Result reports the progress of a search.
 type Result struct {
-	Messages int // that the first run sent and that could have been omitted
-	Needed   int // how many of them its outcomes depended on
+	Messages int // the number of messages in the first run that could have been omitted
+	Needed   int // how many of those messages the first run's outcomes depended on
 	Runs     int
 	// Complete is the size up to which all sets that the search considers have passed.
 	Complete int
@@ -50,19 +50,19 @@ var (
 	ErrUnsteady  = errors.New("two runs of one seed differ: the scenario keeps state between runs, reads a clock, or iterates over a map")
 )
 
-// hypothesis is a set that is meant to prevent some outcomes.
+// hypothesis is a set of messages whose omission is meant to prevent some outcomes.
 type hypothesis struct {
 	set     Set
-	against []outcome
+	targets []outcome
 }
 
-// level is the hypotheses of one size, in the order in which they came up.
+// level holds the hypotheses of one size, in the order in which they were found.
 type level struct {
 	all    []*hypothesis
 	byName map[string]*hypothesis
 }
 
-func (l *level) add(set Set, against outcome) {
+func (l *level) add(set Set, target outcome) {
 	name := set.String()
 	h := l.byName[name]
 	if h == nil {
@@ -71,8 +71,8 @@ func (l *level) add(set Set, against outcome) {
 		l.byName[name] = h
 	}
 
-	if !slices.Contains(h.against, against) {
-		h.against = append(h.against, against)
+	if !slices.Contains(h.targets, target) {
+		h.targets = append(h.targets, target)
 	}
 }
 
@@ -98,8 +98,8 @@ func Search[M any](sc Scenario[M], seed uint64, o Options) (Result, error) {
 	next := &level{byName: map[string]*hypothesis{}}
 	first.extend(first.order, o.Wide, next)
 
-	for _, exposed := range first.exposed {
-		if exposed {
+	for _, omittable := range first.omittable {
+		if omittable {
 			result.Messages++
 		}
 	}
@@ -110,9 +110,9 @@ func Search[M any](sc Scenario[M], seed uint64, o Options) (Result, error) {
 	}
 
 	for size := 1; size <= o.Size; size++ {
-		now := next
+		current := next
 		next = &level{byName: map[string]*hypothesis{}}
-		for _, h := range now.all {
+		for _, h := range current.all {
 			if result.Runs >= o.Runs {
 				return result, nil
 			}
@@ -124,8 +124,8 @@ func Search[M any](sc Scenario[M], seed uint64, o Options) (Result, error) {
 				return result, nil
 			}
 
-			if size < o.Size && len(next.all) <= o.Runs { // more would never be run
-				r.extend(h.against, o.Wide, next)
+			if size < o.Size && len(next.all) <= o.Runs { // further hypotheses would never be run
+				r.extend(h.targets, o.Wide, next)
 			}
 		}
 
@@ -139,7 +139,7 @@ func Search[M any](sc Scenario[M], seed uint64, o Options) (Result, error) {
 }
 
 // extend adds the hypotheses that follow from a run that has passed.
-func (r *Run[M]) extend(against []outcome, wide bool, next *level) {
+func (r *Run[M]) extend(targets []outcome, wide bool, next *level) {
 	if wide {
 		for _, m := range r.causalPast() {
 			next.add(r.set.with(m), outcome{})
@@ -147,14 +147,14 @@ func (r *Run[M]) extend(against []outcome, wide bool, next *level) {
 		return
 	}
 
-	for _, o := range against {
+	for _, o := range targets {
 		for _, m := range r.lineage(o) {
 			next.add(r.set.with(m), o)
 		}
 	}
 }
 
-// shrink returns the run of the smallest subset that fails too.
+// shrink returns the run of the smallest subset of the failed run's omissions that also fails.
 func (sc Scenario[M]) shrink(failed *Run[M], runs *int) *Run[M] {
 	lost := failed.lost()
 	for size := 1; size < len(lost); size++ {

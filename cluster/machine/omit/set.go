@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
-// Message names the Nth message of a type from one node to another, from 1.
+// Message names the Nth message of a type from one node to another, counting from 1.
 type Message struct {
 	From, To machine.NodeID
 	Type     string // see sim.Config.Type
@@ -27,10 +27,10 @@ func (m Message) String() string {
 	return fmt.Sprintf("%v>%v/%s/%d", m.From, m.To, url.PathEscape(m.Type), m.N)
 }
 
-// Set is messages that are lost in one run.
+// Set is a set of messages that are dropped in one run.
 type Set []Message
 
-// String returns the names with commas between them. [Parse] reads that.
+// String returns the comma-separated names of the messages. [Parse] reads this format.
 func (s Set) String() string {
 	names := make([]string, len(s))
 	for i, m := range s {
@@ -39,14 +39,14 @@ func (s Set) String() string {
 	return strings.Join(names, ",")
 }
 
-// with returns a sorted copy that has more messages.
+// with returns a sorted copy of s with the given messages added.
 func (s Set) with(more ...Message) Set {
 	return slices.SortedFunc(slices.Values(slices.Concat(s, more)), func(a, b Message) int {
 		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To), cmp.Compare(a.Type, b.Type), cmp.Compare(a.N, b.N))
 	})
 }
 
-// subsets returns those of one size.
+// subsets returns all subsets of s that have the given size.
 func (s Set) subsets(size int) (all []Set) {
 	if size == 0 {
 		return []Set{nil}
@@ -61,9 +61,9 @@ func (s Set) subsets(size int) (all []Set) {
 	return all
 }
 
-var nameForm = regexp.MustCompile(`^n([1-9]\d*)>n([1-9]\d*)/([^/]*)/([1-9]\d{0,8})$`)
+var namePattern = regexp.MustCompile(`^n([1-9]\d*)>n([1-9]\d*)/([^/]*)/([1-9]\d{0,8})$`)
 
-// Parse reads what [Set.String] returns.
+// Parse parses the format that [Set.String] returns.
 func Parse(text string) (set Set, err error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
@@ -81,7 +81,7 @@ func Parse(text string) (set Set, err error) {
 }
 
 func parseName(name string) (Message, bool) {
-	part := nameForm.FindStringSubmatch(name)
+	part := namePattern.FindStringSubmatch(name)
 	if part == nil {
 		return Message{}, false
 	}

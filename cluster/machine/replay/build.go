@@ -27,7 +27,7 @@ var wrapperSource []byte
 // Build compiles the tests of a package into the file output, as "go test -c" does, and links them with the patched
 // runtime. All other packages come from the usual build cache. Flags are build flags, such as -tags or -cover, and GOFLAGS applies too.
 //
-// If the patch does not fit the version of Go or the flags, Build links Go's own runtime, and returns an error that
+// If the patch is not compatible with the version of Go or the flags, Build links Go's own runtime, and returns an error that
 // wraps [ErrNotExact] and gives the reason.
 func Build(ctx context.Context, pkg, output string, flags ...string) error {
 	dir, err := os.MkdirTemp("", "martinelli-replay-")
@@ -86,7 +86,7 @@ func compileRuntime(ctx context.Context, dir string, flags []string) (wrapper, a
 	return wrapper, archive, err
 }
 
-// toolexec returns the flag of that name. The go command knows quotes in it, but no escapes.
+// toolexec returns the -toolexec flag for a command. The go command supports quotes in this flag, but not escapes.
 func toolexec(command ...string) string {
 	return `-toolexec="` + strings.Join(command, `" "`) + `"`
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// memoryVariable holds the memory limit in MiB. Its presence also switches the patched runtime on.
+// memoryVariable is the environment variable that holds the memory limit in MiB. Its presence also enables the patched runtime.
 const memoryVariable = "MARTINELLI_REPLAY_MIB"
 
 // DefaultMemory is the memory limit of a [Command], in MiB.
@@ -42,7 +42,7 @@ func Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
 
 	cmd := exec.CommandContext(ctx, binary, args...)
 
-	// Loading and formatting another time zone takes other allocations, which would shift the schedule.
+	// Loading and formatting another time zone causes different allocations, which would shift the schedule.
 	cmd.Env = append(os.Environ(), "TZ=UTC", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="+debug, MemoryLimit(DefaultMemory))
 	cmd.Cancel = func() error {
 		if cmd.Process.Signal(syscall.SIGQUIT) != nil {

@@ -10,9 +10,9 @@
 // Its simulated clock also advances while a goroutine waits for a mutex, so that code may sleep with a lock held,
 // as it does on a slow disk.
 //
-// A seed repeats with the same code, build flags and kind of machine. It does not depend on the machine's load and time zone, nor on
-// the size of the environment and the arguments. The test may use files below os.TempDir. If it resolves symbolic links
-// there, as an incremental backup does, a replay needs the same TMPDIR. It must not use sockets, other processes,
-// or goroutines that run outside the bubble. Any additional allocation shifts the rest of the run, so a test with
-// optional output must format that output in either case.
+// A seed's run is reproducible with the same code, build flags and kind of machine. It does not depend on the machine's load and
+// time zone, nor on the size of the environment and the arguments. The test may use files below os.TempDir. If it resolves
+// symbolic links there, as an incremental backup does, a replay needs the same TMPDIR. It must not use sockets, other processes,
+// or goroutines that run outside the bubble. Any additional allocation shifts the rest of the run, so a test with optional output
+// must format that output in either case.
 package replay

@@ -8,8 +8,8 @@ const (
 	ListOnly = "list"
 	// Announcement is the format of the line that Explore prints first, with the test's name and its number of seeds.
 	Announcement = "graintest: exploring %q with %d seeds\n"
-	// NoFaults is part of a line that Explore prints if it was to inject faults, but has injected none.
+	// NoFaults is part of a line that Explore prints if it was asked to inject faults, but has injected none.
 	NoFaults = "no fault was injected: use at least two silos, and let the program take some seconds"
-	// StepsPrefix begins the line that Explore prints last in an exact process. The number of Steps follows.
+	// StepsPrefix begins the line that Explore prints last in a process that is [Exact]. The number of Steps follows.
 	StepsPrefix = "graintest: steps "
 )

@@ -6,7 +6,8 @@ import (
 	"sync"
 )
 
-// heapVariable tells the patched runtime that descriptor 3 is a file in memory, with heapFileSize bytes for its heap.
+// heapVariable is the environment variable that tells the patched runtime that file descriptor 3 is an in-memory file of
+// heapFileSize bytes for its heap.
 const heapVariable = "MARTINELLI_REPLAY_HEAP"
 
 // heapFileSize is the most memory that a [HeapPool] keeps for each process. internal/patch/replay.go.txt has the same number.

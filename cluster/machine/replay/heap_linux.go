@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// heapFile is the memory of one process at a time.
+// heapFile is an in-memory file that backs the heap of one process at a time.
 type heapFile struct {
 	*os.File
 	huge int64 // how many bytes at its start were merged into huge pages
@@ -32,8 +32,8 @@ func newHeapFile() (*heapFile, error) {
 	return &heapFile{File: file}, nil
 }
 
-// mergePages turns the used part of the file into huge pages, which a process maps and unmaps much faster. Most systems give such a
-// file only small pages by themselves. Errors are ignored: before Linux 6.1, or if memory is fragmented, the pages stay small.
+// mergePages turns the used part of the file into huge pages, which a process maps and unmaps much faster. Most systems give such
+// a file only small pages by default. Errors are ignored: before Linux 6.1, or if memory is fragmented, the pages stay small.
 func (f *heapFile) mergePages() {
 	const hugePage, blockSize = 2 << 20, 512
 

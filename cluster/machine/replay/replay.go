@@ -42,8 +42,8 @@ var heapLimit uint64
 //go:linkname heapLimitMessage runtime.replayOutOfMemory
 var heapLimitMessage string
 
-// Command switches the collector off from the start, so TestMain and a test's setup need a bound too. Under Go's own
-// runtime, the collector is that bound. A process that Command has not started is left as it is.
+// Command switches the collector off from the start, so TestMain and a test's setup need a bound too. Under Go's own runtime, the
+// collector is that bound. A process that Command has not started is not affected.
 func init() {
 	if limit, message := memoryLimit(); Exact() {
 		heapLimit = limit
@@ -65,8 +65,8 @@ var longestPauseEver time.Duration
 // Exact reports whether the process has the patched runtime, and was started by [Command].
 func Exact() bool { return begin != nil }
 
-// Test seeds the scheduler, maps, math/rand and crypto/rand, and runs f as synctest.Test does. No other test may run beside it,
-// and a later call in the process depends on the earlier ones. Unless the process is [Exact], nothing is seeded.
+// Test seeds the scheduler, maps, math/rand and crypto/rand, and runs f as synctest.Test does. No other test may run
+// concurrently, and a later call in the process depends on the earlier ones. Unless the process is [Exact], nothing is seeded.
 func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 	t.Helper()
 

@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file has what a test can observe of a simulation: the counts of messages by type and link, and the trace of the last
-// events, which a failed run prints.
+// This file holds the parts of a simulation that a test can observe: the counts of messages by type and link, and the trace of
+// the last events, which a failed run prints.
 
 // Count is a number of messages and of their bytes.
 type Count struct{ Messages, Bytes int }
@@ -21,7 +21,7 @@ func (c *Count) add(bytes int) {
 	c.Bytes += bytes
 }
 
-// Counts is what crossed the network since the start or since ResetCounts. Sent includes what was lost.
+// Counts describes the network traffic since the start or since ResetCounts. Sent includes lost messages.
 type Counts struct {
 	Sent                        Count
 	Delivered, Lost, Duplicated int
@@ -49,29 +49,29 @@ type counts struct {
 	byLink                      map[Link]*Count
 }
 
-func (c *counts) sent(l Link, typ string, bytes int) {
+func (c *counts) recordSend(l Link, typ string, bytes int) {
 	if c.byType == nil {
 		c.byType = map[string]*Count{}
 		c.byLink = map[Link]*Count{}
 	}
 
 	c.all.add(bytes)
-	t, k := c.byType[typ], c.byLink[l]
-	if t == nil {
-		t = &Count{}
-		c.byType[typ] = t
+	typeCount, linkCount := c.byType[typ], c.byLink[l]
+	if typeCount == nil {
+		typeCount = &Count{}
+		c.byType[typ] = typeCount
 	}
 
-	if k == nil {
-		k = &Count{}
-		c.byLink[l] = k
+	if linkCount == nil {
+		linkCount = &Count{}
+		c.byLink[l] = linkCount
 	}
 
-	t.add(bytes)
-	k.add(bytes)
+	typeCount.add(bytes)
+	linkCount.add(bytes)
 }
 
-// Counts returns what crossed the network.
+// Counts returns the counts of the network traffic.
 func (s *Sim[M]) Counts() Counts {
 	c := Counts{Sent: s.counts.all, Delivered: s.counts.delivered, Lost: s.counts.lost,
 		Duplicated: s.counts.duplicated, ByType: map[string]Count{}, ByLink: map[Link]Count{}}
@@ -86,47 +86,47 @@ func (s *Sim[M]) Counts() Counts {
 	return c
 }
 
-// ResetCounts begins counting anew.
+// ResetCounts sets all counts to zero.
 func (s *Sim[M]) ResetCounts() { s.counts = counts{} }
 
 // trace keeps the last events; messages are formatted only when it is printed.
 type trace[M any] struct {
-	ring   []traced[M]
-	max    int
-	total  int
-	format func(M) string
+	ring     []traceEntry[M]
+	capacity int
+	total    int
+	format   func(M) string
 }
 
-type traced[M any] struct {
-	at       time.Duration
-	what     string
-	from, to machine.NodeID
-	message  bool
-	msg      M
-	text     string
+type traceEntry[M any] struct {
+	at        time.Duration
+	action    string
+	from, to  machine.NodeID
+	isMessage bool
+	msg       M
+	text      string
 }
 
-func (t *trace[M]) add(e traced[M]) {
-	if len(t.ring) < t.max {
+func (t *trace[M]) add(e traceEntry[M]) {
+	if len(t.ring) < t.capacity {
 		t.ring = append(t.ring, e)
 	} else {
-		t.ring[t.total%t.max] = e
+		t.ring[t.total%t.capacity] = e
 	}
 
 	t.total++
 }
 
-// Trace prints the last events, oldest first.
+// Trace formats the last events, oldest first.
 func (s *Sim[M]) Trace() string {
 	var b strings.Builder
 	t := &s.trace
-	if left := t.total - len(t.ring); left > 0 {
-		fmt.Fprintf(&b, "… %d earlier events\n", left)
+	if dropped := t.total - len(t.ring); dropped > 0 {
+		fmt.Fprintf(&b, "… %d earlier events\n", dropped)
 	}
 
 	for i := range t.ring {
 		e := t.ring[(t.total+i)%len(t.ring)]
-		fmt.Fprintf(&b, "%12v %-8s", e.at, e.what)
+		fmt.Fprintf(&b, "%12v %-8s", e.at, e.action)
 		if e.from != 0 {
 			fmt.Fprintf(&b, " %v→%v", e.from, e.to)
 		} else if e.to != 0 {
@@ -136,7 +136,7 @@ func (s *Sim[M]) Trace() string {
 		if e.text != "" {
 			fmt.Fprintf(&b, " %s", e.text)
 		}
-		if e.message {
+		if e.isMessage {
 			fmt.Fprintf(&b, " %s", t.format(e.msg))
 		}
 
@@ -146,5 +146,5 @@ func (s *Sim[M]) Trace() string {
 	return b.String()
 }
 
-// Format prints a message as a trace does.
+// Format formats a message as it appears in a trace.
 func (s *Sim[M]) Format(m M) string { return s.cfg.Format(m) }

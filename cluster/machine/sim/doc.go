@@ -13,9 +13,9 @@
 //		require.True(t, s.RunUntil(equal, time.Minute), "replicas differ")
 //	})
 //
-// Everything happens on the goroutine that runs the test. The same seed and the same test give the same
-// run, event for event, as long as the nodes draw randomness from Env.Rand only, read time from Env.Now
-// only and let no iteration over a Go map decide the order of what they do.
+// Everything happens on the goroutine that runs the test. The same seed and the same test give the same run, event for event, as
+// long as the nodes draw randomness from Env.Rand only, read time from Env.Now only, and never let the iteration order of a Go
+// map decide the order of their actions.
 //
 // Links lose, duplicate and delay (and so reorder) messages, and can be cut in one or both directions. Nodes can crash,
 // with or without losing their disk, and restart as a new incarnation. They can also pause, which delays all their
@@ -28,13 +28,14 @@
 // how many seeds each Run tries.
 package sim
 
-// For maintainers: all that happens is an event in Sim.events, a heap that is ordered by time and then by insertion (queue.go).
-// Sim.schedule adds an event. Sim.Step takes the first, moves Sim.now to its time, and runs it (sim.go). An event is one of:
+// For maintainers: everything that happens is an event in Sim.events, a heap that is ordered by time and then by insertion
+// (queue.go). Sim.schedule adds an event. Sim.Step pops the first event, advances Sim.now to its time, and runs it (sim.go). An
+// event is one of:
 //
-//   - a message (event.message). It is for a node, and reaches whichever incarnation is up when it arrives;
-//   - a timer or a completed write. It is for one incarnation of a node, and is dropped if that has ended;
+//   - a message (event.isMessage). It is addressed to a node, and reaches whichever incarnation is up when it arrives;
+//   - a timer or a completed write. It belongs to one incarnation of a node, and is dropped if that incarnation has ended;
 //   - a function of the test, which has no node.
 //
-// The events of a paused node wait in node.held. Sim.order lists the nodes as they were added. Code that draws random numbers
-// or schedules events iterates over that list, and not over a map. Sim.history is nil unless the run is recorded (history.go).
-// Sim.counts and Sim.trace only observe (count.go).
+// The events of a paused node wait in node.deferred. Sim.order lists the nodes in the order in which they were added. Code that
+// draws random numbers or schedules events iterates over that list, and not over a map. Sim.history is nil unless the run is
+// recorded (history.go). Sim.counts and Sim.trace only observe the run (count.go).

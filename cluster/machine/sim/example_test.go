@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
-// A sender that repeats its message gets through when a cut link is mended.
+// A sender that repeats its message gets through when a cut link is restored.
 func Example() {
 	s := sim.New(1, sim.Config[string]{Loss: 0.1})
 	arrived := false

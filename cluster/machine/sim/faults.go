@@ -6,31 +6,31 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// Faults says how often each kind of fault is to come, as the mean time between two of it, and how long
-// each lasts. A zero time leaves the kind out.
+// Faults configures how often each kind of fault occurs, as the mean time between two faults of that kind, and how long faults
+// last. A zero duration disables that kind.
 type Faults struct {
-	Partition time.Duration // the nodes fall into two random groups
+	Partition time.Duration // the nodes are split into two random groups
 	OneWay    time.Duration // one direction of one link is cut
 	Crash     time.Duration // a node crashes and restarts with its disk
-	Wipe      time.Duration // a node crashes and restarts without
-	Pause     time.Duration // a node stands still
+	Wipe      time.Duration // a node crashes and restarts with an empty disk
+	Pause     time.Duration // a node is suspended
 	// Lasting is the mean time that a fault lasts. Default 500 ms.
 	Lasting time.Duration
 	// MaxDown bounds the nodes that are crashed or wiped at one time. Default: a minority.
 	MaxDown int
-	// MayWipe says whether a node may lose its disk now. Default: any may.
+	// MayWipe reports whether a node may lose its disk now. By default, any node may.
 	MayWipe func(machine.NodeID) bool
 }
 
-// disturbance is the state of one call of Disturb. Calm sets stopped. down has the nodes that it has crashed or wiped, until
-// their restart is due.
+// disturbance is the state of one call of Disturb. Calm sets stopped. down holds the nodes that the disturbance has crashed or
+// wiped, until their restart is due.
 type disturbance struct {
 	stopped bool
 	down    map[machine.NodeID]bool
 }
 
-// Disturb lets random faults happen during the next d. It returns at once; the faults happen as time is
-// run. Those that last longer than d end by themselves, or with Calm.
+// Disturb injects random faults during the next d of virtual time. It returns at once; the faults occur as the test advances
+// time. Faults that last beyond d end by themselves, or when Calm is called.
 func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 	if f.Lasting == 0 {
 		f.Lasting = 500 * time.Millisecond
@@ -43,7 +43,7 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 	s.faults = dist
 	end := s.now + d
 
-	// repeat causes a fault again and again, after pauses that are exponentially distributed around mean.
+	// repeat causes a fault repeatedly, at intervals that are exponentially distributed with the given mean.
 	repeat := func(mean time.Duration, fault func()) {
 		if mean == 0 {
 			return
@@ -51,7 +51,7 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 
 		var next func()
 		next = func() {
-			s.After(s.exp(mean), func() {
+			s.After(s.expDuration(mean), func() {
 				if dist.stopped || s.now >= end {
 					return
 				}
@@ -72,29 +72,29 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 		}
 
 		s.Partition(side)
-		s.After(s.exp(f.Lasting), s.Heal)
+		s.After(s.expDuration(f.Lasting), s.Heal)
 	})
 
 	repeat(f.OneWay, func() {
-		a, b := s.any(), s.any()
+		a, b := s.randomNode(), s.randomNode()
 		if a == b {
 			return
 		}
 
 		s.CutOneWay(a, b)
-		s.After(s.exp(f.Lasting), func() { s.Mend(a, b) })
+		s.After(s.expDuration(f.Lasting), func() { s.Mend(a, b) })
 	})
 
-	kill := func(how func(machine.NodeID), may func(machine.NodeID) bool) func() {
+	kill := func(crash func(machine.NodeID), allowed func(machine.NodeID) bool) func() {
 		return func() {
-			id := s.any()
-			if !s.Up(id) || len(dist.down) >= f.MaxDown || may != nil && !may(id) {
+			id := s.randomNode()
+			if !s.Up(id) || len(dist.down) >= f.MaxDown || allowed != nil && !allowed(id) {
 				return
 			}
 
-			how(id)
+			crash(id)
 			dist.down[id] = true
-			s.After(s.exp(f.Lasting), func() {
+			s.After(s.expDuration(f.Lasting), func() {
 				delete(dist.down, id)
 				s.Restart(id)
 			})
@@ -105,14 +105,14 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 	repeat(f.Wipe, kill(s.Wipe, f.MayWipe))
 
 	repeat(f.Pause, func() {
-		id := s.any()
+		id := s.randomNode()
 		s.Pause(id)
-		s.After(s.exp(f.Lasting), func() { s.Resume(id) })
+		s.After(s.expDuration(f.Lasting), func() { s.Resume(id) })
 	})
 }
 
-// Calm ends all disturbance: no more faults, links mended, every node up and running, and from now on
-// links lose and double nothing.
+// Calm ends all fault injection: no further faults occur, all links are restored, every node is up and running, and from now on
+// links neither lose nor duplicate messages.
 func (s *Sim[M]) Calm() {
 	if s.faults != nil {
 		s.faults.stopped = true
@@ -132,8 +132,8 @@ func (s *Sim[M]) Calm() {
 	}
 }
 
-func (s *Sim[M]) any() machine.NodeID { return s.order[s.rand.IntN(len(s.order))] }
+func (s *Sim[M]) randomNode() machine.NodeID { return s.order[s.rand.IntN(len(s.order))] }
 
-func (s *Sim[M]) exp(mean time.Duration) time.Duration {
+func (s *Sim[M]) expDuration(mean time.Duration) time.Duration {
 	return time.Duration(s.rand.ExpFloat64() * float64(mean))
 }

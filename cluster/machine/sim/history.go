@@ -8,34 +8,34 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// A recorded run (Sim.Record) notes each event with its cause, and each message with the event that sent it. Package omit
-// follows these links backwards, and chooses messages to lose. To keep such runs comparable, each node and each message
-// draws from a random source of its own.
+// A recorded run (Sim.Record) stores each event with its cause, and each message with the event that sent it. Package omit
+// follows these links backwards, and chooses messages to drop. To keep such runs comparable, each node and each message draws
+// from a random source of its own.
 
-// None is the index of no event and of no message.
+// None is the index that stands for no event or no message.
 const None = -1
 
-// History is what has happened in a recorded run, and why. Package omit searches it.
+// History holds the events and messages of a recorded run, with their causes. Package omit searches it.
 type History[M any] struct {
 	Events   []Event   // in the order in which they ran
 	Messages []Sent[M] // in the order in which they were sent
-	Running  int       // the event that runs now; None while the test's own code does
+	Running  int       // the event that is running now; None while the test's own code runs
 
-	omit    func(Sent[M]) bool
-	streams map[stream]int // how many messages each has had
-	nodes   map[machine.NodeID]*rand.Rand
-	source  rand.PCG
-	way     *rand.Rand // decides one message's delay, loss and duplication; send seeds its source anew for each
+	omit         func(Sent[M]) bool
+	streams      map[stream]int // the number of messages sent on each stream
+	nodes        map[machine.NodeID]*rand.Rand
+	source       rand.PCG
+	deliveryRand *rand.Rand // decides one message's delay, loss and duplication; send reseeds its source for each message
 }
 
 // Event is the arrival of a message, a timer or a completed write.
 type Event struct {
 	Node    machine.NodeID // 0 for a timer of the test
 	Cause   int            // the event that sent the message, set the timer or began the write
-	Message int            // that arrived
+	Message int            // the message that arrived, or None
 }
 
-// Sent is a message that was sent. It is the Nth of its Type on its Link, from 1.
+// Sent is a message that was sent. It is the Nth of its Type on its Link, counting from 1.
 type Sent[M any] struct {
 	Link
 	Type string
@@ -46,42 +46,43 @@ type Sent[M any] struct {
 	Body M
 }
 
-// stream is the messages of one type on one link.
+// stream identifies the messages of one type on one link.
 type stream struct {
 	Link
 	typ string
 }
 
-// Record makes the simulation keep its history, and lose each message for which omit returns true. It must be called
-// before any node is added.
+// Record makes the simulation keep its history, and drop each message for which omit returns true. It must be called before any
+// node is added.
 //
-// A recorded run differs from the plain run of its seed. Each node has its own source of randomness, and the way of
-// a message depends only on its link, its type and its number. So an omission changes only what follows from it.
+// A recorded run differs from the plain run of its seed. Each node has its own source of randomness, and the delay, loss and
+// duplication of a message depend only on its link, its type and its number. So an omission changes only the events that depend
+// on it.
 func (s *Sim[M]) Record(omit func(Sent[M]) bool) *History[M] {
 	if len(s.order) > 0 || s.events.len() > 0 {
 		panic("sim: Record must be called before anything happens")
 	}
 
 	h := &History[M]{Running: None, omit: omit, streams: map[stream]int{}, nodes: map[machine.NodeID]*rand.Rand{}}
-	h.way = rand.New(&h.source)
+	h.deliveryRand = rand.New(&h.source)
 	s.history = h
 
 	return h
 }
 
-// send notes a message. It returns its index, and the randomness of its way.
-func (h *History[M]) send(seed uint64, now time.Duration, l Link, typ string, m M) (index int, way *rand.Rand, omitted bool) {
+// send records a message. It returns the message's index, the random source that decides its delivery, and whether to omit it.
+func (h *History[M]) send(seed uint64, now time.Duration, l Link, typ string, m M) (index int, deliveryRand *rand.Rand, omitted bool) {
 	h.streams[stream{l, typ}]++
 	sent := Sent[M]{Link: l, Type: typ, N: h.streams[stream{l, typ}], At: now, By: h.Running, Past: len(h.Events), Body: m}
 	h.Messages = append(h.Messages, sent)
-	name := fnv.New64a()
-	_, _ = name.Write([]byte(typ)) // cannot fail
-	h.source.Seed(mix(seed, name.Sum64(), uint64(sent.N)), mix(uint64(l.From), uint64(l.To)))
+	typeHash := fnv.New64a()
+	_, _ = typeHash.Write([]byte(typ)) // cannot fail
+	h.source.Seed(mix(seed, typeHash.Sum64(), uint64(sent.N)), mix(uint64(l.From), uint64(l.To)))
 
-	return len(h.Messages) - 1, h.way, h.omit(sent)
+	return len(h.Messages) - 1, h.deliveryRand, h.omit(sent)
 }
 
-// mix makes one number of several, with the finalizer of SplitMix64.
+// mix hashes several numbers into one, with the finalizer of SplitMix64.
 func mix(numbers ...uint64) (x uint64) {
 	for _, n := range numbers {
 		x += n + 0x9e3779b97f4a7c15
@@ -93,7 +94,7 @@ func mix(numbers ...uint64) (x uint64) {
 	return x
 }
 
-// randOf is the source of a node's randomness.
+// randOf returns a node's source of randomness.
 func (s *Sim[M]) randOf(id machine.NodeID) *rand.Rand {
 	h := s.history
 	if h == nil {
@@ -107,7 +108,7 @@ func (s *Sim[M]) randOf(id machine.NodeID) *rand.Rand {
 	return h.nodes[id]
 }
 
-// schedule queues an event, of which the event that runs now is the cause.
+// schedule queues an event. In a recorded run, the currently running event becomes its cause.
 func (s *Sim[M]) schedule(e event[M]) {
 	if s.history != nil {
 		e.cause = int32(s.history.Running)
@@ -115,24 +116,24 @@ func (s *Sim[M]) schedule(e event[M]) {
 	s.events.push(e)
 }
 
-// begin notes that an event runs.
+// begin records that an event starts to run.
 func (h *History[M]) begin(e event[M]) {
 	if h == nil {
 		return
 	}
 
-	one := Event{Cause: int(e.cause), Message: None}
+	recorded := Event{Cause: int(e.cause), Message: None}
 	if e.node != nil {
-		one.Node = e.node.id
+		recorded.Node = e.node.id
 	}
-	if e.message {
-		one.Message = int(e.sent)
+	if e.isMessage {
+		recorded.Message = int(e.messageIndex)
 	}
 
-	h.Running, h.Events = len(h.Events), append(h.Events, one)
+	h.Running, h.Events = len(h.Events), append(h.Events, recorded)
 }
 
-// end notes that no event runs.
+// end records that no event is running.
 func (h *History[M]) end() {
 	if h != nil {
 		h.Running = None

@@ -9,49 +9,49 @@ import (
 // Link is one direction of a connection.
 type Link struct{ From, To machine.NodeID }
 
-// Quality is how one link behaves where it differs from the Config.
+// Quality overrides the Config's delay, loss and duplication for one link.
 type Quality struct {
 	MinDelay, MaxDelay time.Duration
 	Loss, Duplicate    float64
 }
 
-// linkState is how a link differs from the default. Cuts (byCut) and the partition (byPart) are kept apart, because a new
-// partition replaces the old one and leaves the cuts.
+// linkState holds how a link differs from the default. Cuts and the partition are tracked separately, because a new partition
+// replaces the old one but leaves the cuts in place.
 type linkState struct {
-	byCut   bool
-	byPart  bool
-	quality *Quality
+	cut         bool
+	partitioned bool
+	quality     *Quality
 }
 
-// SetLink gives one direction of a link a quality of its own.
+// SetLink sets the quality of one direction of a link.
 func (s *Sim[M]) SetLink(from, to machine.NodeID, q Quality) { s.link(Link{from, to}).quality = &q }
 
-// CutOneWay lets nothing pass from one node to another until Heal or Mend; the other direction stays.
+// CutOneWay drops all messages from one node to another until Heal or Mend is called. The other direction is not affected.
 func (s *Sim[M]) CutOneWay(from, to machine.NodeID) {
-	s.link(Link{from, to}).byCut = true
-	s.trace.add(traced[M]{at: s.now, what: "cut", from: from, to: to})
+	s.link(Link{from, to}).cut = true
+	s.trace.add(traceEntry[M]{at: s.now, action: "cut", from: from, to: to})
 }
 
-// Cut lets nothing pass between two nodes until Heal or Mend.
+// Cut drops all messages between two nodes until Heal or Mend is called.
 func (s *Sim[M]) Cut(a, b machine.NodeID) {
 	s.CutOneWay(a, b)
 	s.CutOneWay(b, a)
 }
 
-// Mend ends the cuts between two nodes, in both directions.
+// Mend restores the link between two nodes, in both directions.
 func (s *Sim[M]) Mend(a, b machine.NodeID) {
 	for _, l := range []Link{{a, b}, {b, a}} {
 		if st := s.links[l]; st != nil {
-			st.byCut = false
-			st.byPart = false
+			st.cut = false
+			st.partitioned = false
 		}
 	}
 
-	s.trace.add(traced[M]{at: s.now, what: "mend", from: a, to: b})
+	s.trace.add(traceEntry[M]{at: s.now, action: "mend", from: a, to: b})
 }
 
-// Partition cuts every link between nodes of different groups; nodes that are named in no group form one
-// together. It replaces the partition before it.
+// Partition cuts every link between nodes of different groups; the nodes that are not listed form one more group. It replaces the
+// previous partition.
 func (s *Sim[M]) Partition(groups ...[]machine.NodeID) {
 	group := map[machine.NodeID]int{}
 	for i, g := range groups {
@@ -61,13 +61,13 @@ func (s *Sim[M]) Partition(groups ...[]machine.NodeID) {
 	}
 
 	for _, st := range s.links {
-		st.byPart = false
+		st.partitioned = false
 	}
 
 	for _, a := range s.order {
 		for _, b := range s.order {
 			if group[a] != group[b] {
-				s.link(Link{a, b}).byPart = true
+				s.link(Link{a, b}).partitioned = true
 			}
 		}
 	}
@@ -78,8 +78,8 @@ func (s *Sim[M]) Partition(groups ...[]machine.NodeID) {
 // Heal ends all cuts and the partition.
 func (s *Sim[M]) Heal() {
 	for _, st := range s.links {
-		st.byCut = false
-		st.byPart = false
+		st.cut = false
+		st.partitioned = false
 	}
 	s.Notef("heal")
 }
@@ -94,9 +94,9 @@ func (s *Sim[M]) link(l Link) *linkState {
 	return st
 }
 
-func (s *Sim[M]) cut(l Link) bool {
+func (s *Sim[M]) isCut(l Link) bool {
 	st := s.links[l]
-	return st != nil && (st.byCut || st.byPart)
+	return st != nil && (st.cut || st.partitioned)
 }
 
 // send schedules the arrival of a message, unless it is omitted, cut or lost. Sim.run checks for a cut again when it
@@ -105,14 +105,14 @@ func (s *Sim[M]) send(from, to machine.NodeID, m M) {
 	l := Link{from, to}
 	n := s.node(to)
 	typ := s.cfg.Type(m)
-	s.counts.sent(l, typ, s.cfg.Size(m))
+	s.counts.recordSend(l, typ, s.cfg.Size(m))
 
-	// way decides the message's loss, delay and duplication. In a recorded run it is a source of this message alone.
-	way := s.rand
+	// deliveryRand decides the message's loss, delay and duplication. In a recorded run it is seeded for this message alone.
+	deliveryRand := s.rand
 	index := None
 	if s.history != nil {
 		var omitted bool
-		index, way, omitted = s.history.send(s.seed, s.now, l, typ, m)
+		index, deliveryRand, omitted = s.history.send(s.seed, s.now, l, typ, m)
 		if omitted {
 			s.drop(l, m, "omitted")
 			return
@@ -124,24 +124,38 @@ func (s *Sim[M]) send(from, to machine.NodeID, m M) {
 		q = *st.quality
 	}
 
-	if s.cut(l) {
+	if s.isCut(l) {
 		s.drop(l, m, "cut")
 		return
 	}
 
-	if q.Loss > 0 && way.Float64() < q.Loss {
+	if q.Loss > 0 && deliveryRand.Float64() < q.Loss {
 		s.drop(l, m, "lost")
 		return
 	}
 
-	s.schedule(event[M]{at: s.now + between(way, q.MinDelay, q.MaxDelay), node: n, message: true, from: from, msg: m, sent: int32(index)})
-	if q.Duplicate > 0 && way.Float64() < q.Duplicate {
+	s.schedule(event[M]{
+		at:           s.now + randomBetween(deliveryRand, q.MinDelay, q.MaxDelay),
+		node:         n,
+		isMessage:    true,
+		from:         from,
+		msg:          m,
+		messageIndex: int32(index),
+	})
+	if q.Duplicate > 0 && deliveryRand.Float64() < q.Duplicate {
 		s.counts.duplicated++
-		s.schedule(event[M]{at: s.now + between(way, q.MinDelay, 3*q.MaxDelay), node: n, message: true, from: from, msg: m, sent: int32(index)})
+		s.schedule(event[M]{
+			at:           s.now + randomBetween(deliveryRand, q.MinDelay, 3*q.MaxDelay),
+			node:         n,
+			isMessage:    true,
+			from:         from,
+			msg:          m,
+			messageIndex: int32(index),
+		})
 	}
 }
 
-func (s *Sim[M]) drop(l Link, m M, why string) {
+func (s *Sim[M]) drop(l Link, m M, reason string) {
 	s.counts.lost++
-	s.trace.add(traced[M]{at: s.now, what: "drop", from: l.From, to: l.To, msg: m, message: true, text: why})
+	s.trace.add(traceEntry[M]{at: s.now, action: "drop", from: l.From, to: l.To, msg: m, isMessage: true, text: reason})
 }

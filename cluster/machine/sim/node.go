@@ -8,14 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file is the life of a simulated node. The test adds, crashes, restarts and pauses it through Sim. Each start calls
-// the node's Boot with a new Env, through which that incarnation sends, sets timers and writes to its Disk. Timers and
+// This file implements the lifecycle of a simulated node. The test adds, crashes, restarts and pauses it through Sim. Each start
+// calls the node's Boot with a new Env, through which that incarnation sends, sets timers and writes to its Disk. Timers and
 // completed writes carry the incarnation, so Sim.run drops them after a crash.
 
 // Handler is one incarnation of a node.
 type Handler[M any] interface {
-	// Receive takes a message that arrived. The sender may keep a reference to m, and m may arrive
-	// again: it must not be changed.
+	// Receive handles a message that arrived. The sender may keep a reference to m, and m may arrive again: it must not be
+	// changed.
 	Receive(from machine.NodeID, m M)
 }
 
@@ -25,8 +25,8 @@ type HandlerFunc[M any] func(from machine.NodeID, m M)
 // Receive calls f.
 func (f HandlerFunc[M]) Receive(from machine.NodeID, m M) { f(from, m) }
 
-// Boot starts a node: it reads what env.Disk still holds, sets timers and returns what receives messages.
-// All that the former incarnation of the node had in memory must be out of its reach.
+// Boot starts a node: it reads the records that env.Disk still holds, sets timers, and returns the handler for messages. It must
+// not access anything that the node's previous incarnation had in memory.
 type Boot[M any] func(env *Env[M]) Handler[M]
 
 type node[M any] struct {
@@ -35,13 +35,14 @@ type node[M any] struct {
 	handler     Handler[M]
 	incarnation machine.Incarnation
 	up, paused  bool
-	held        []event[M] // what came while it was paused
+	deferred    []event[M] // the events that became due while the node was paused
 	disk        *Disk
-	lives       int // disks that it has had
+	diskNumber  int // how many disks the node has had
 	skew        time.Duration
 }
 
-// Env is what one incarnation of a node sees of the world. It stays valid, without effect, after that has ended.
+// Env is the environment of one incarnation of a node. After the incarnation has ended, its methods may still be called, but have
+// no effect.
 type Env[M any] struct {
 	sim         *Sim[M]
 	node        *node[M]
@@ -51,12 +52,12 @@ type Env[M any] struct {
 // ID is the node's id.
 func (e *Env[M]) ID() machine.NodeID { return e.node.id }
 
-// Incarnation names this start of the node; each restart has a greater one.
+// Incarnation identifies this start of the node; each restart has a greater one.
 func (e *Env[M]) Incarnation() machine.Incarnation { return e.incarnation }
 
-// DiskNumber counts the disks that the node has had, from 1: it changes exactly when a crash lost one. A
-// protocol that mints actors takes (ID, DiskNumber) as the store id.
-func (e *Env[M]) DiskNumber() int { return e.node.lives }
+// DiskNumber counts the disks that the node has had, from 1: it changes exactly when a crash lost the disk. A protocol that
+// generates replica ids (actors) uses (ID, DiskNumber) as the store id.
+func (e *Env[M]) DiskNumber() int { return e.node.diskNumber }
 
 // Now is the node's own clock.
 func (e *Env[M]) Now() time.Duration { return e.sim.now + e.node.skew }
@@ -64,13 +65,13 @@ func (e *Env[M]) Now() time.Duration { return e.sim.now + e.node.skew }
 // Rand is the source of all randomness.
 func (e *Env[M]) Rand() *rand.Rand { return e.sim.randOf(e.node.id) }
 
-// Disk is what of the node survives a crash.
+// Disk returns the node's storage, which survives a crash.
 func (e *Env[M]) Disk() *Disk { return e.node.disk }
 
-// Live says whether this incarnation still goes on.
+// Live reports whether this incarnation is still running.
 func (e *Env[M]) Live() bool { return e.node.up && e.node.incarnation == e.incarnation }
 
-// Send sends m, which must not be changed any more. To an unknown node it panics.
+// Send sends m, which must not be modified afterwards. It panics if the destination node is unknown.
 func (e *Env[M]) Send(to machine.NodeID, m M) {
 	if e.Live() {
 		e.sim.send(e.node.id, to, m)
@@ -94,9 +95,9 @@ func (e *Env[M]) Every(d time.Duration, f func()) {
 	})
 }
 
-// Append appends a record to the disk and calls done when it is durable; done may be nil. Records become
-// durable in the order of their appending. A crash before done loses the record, or keeps it: then
-// nobody was told. The record must not be changed any more.
+// Append appends a record to the disk and calls done when it is durable; done may be nil. Records become durable in the order in
+// which they were appended. A crash before done is called may either lose the record or keep it, and in both cases done is never
+// called. The record must not be modified afterwards.
 func (e *Env[M]) Append(record any, done func()) {
 	if !e.Live() {
 		return
@@ -104,17 +105,17 @@ func (e *Env[M]) Append(record any, done func()) {
 
 	s := e.sim
 	d := e.node.disk
-	d.pending = append(d.pending, appending{record, done})
+	d.pending = append(d.pending, pendingAppend{record, done})
 
 	// An append completes after its own delay, but not before an earlier one.
-	d.busyUntil = max(d.busyUntil, s.now) // one append need not wait for the last: syncs are grouped
-	d.busyUntil = max(d.busyUntil, s.now+between(e.Rand(), s.cfg.MinSync, s.cfg.MaxSync))
+	d.busyUntil = max(d.busyUntil, s.now) // an append need not wait for the previous one to start, because syncs are grouped
+	d.busyUntil = max(d.busyUntil, s.now+randomBetween(e.Rand(), s.cfg.MinSync, s.cfg.MaxSync))
 	s.schedule(event[M]{at: d.busyUntil, node: e.node, incarnation: e.incarnation, fn: func() {
 		if d != e.node.disk || len(d.pending) == 0 {
 			return
 		}
 
-		first := d.pending[0] // each completion takes the oldest, so that a pause changes no order
+		first := d.pending[0] // each completion takes the oldest append, so that a pause does not reorder them
 		d.pending = d.pending[1:]
 		d.records = append(d.records, first.record)
 
@@ -126,27 +127,27 @@ func (e *Env[M]) Append(record any, done func()) {
 
 // Notef writes a line into the trace.
 func (e *Env[M]) Notef(format string, args ...any) {
-	e.sim.trace.add(traced[M]{at: e.sim.now, what: "note", to: e.node.id, text: fmt.Sprintf(format, args...)})
+	e.sim.trace.add(traceEntry[M]{at: e.sim.now, action: "note", to: e.node.id, text: fmt.Sprintf(format, args...)})
 }
 
 // Disk is an append-only sequence of records.
 type Disk struct {
 	records   []any
-	pending   []appending
+	pending   []pendingAppend
 	busyUntil time.Duration
 }
 
-// appending is a record on its way to the disk.
-type appending struct {
+// pendingAppend is a record that is not durable yet.
+type pendingAppend struct {
 	record any
 	done   func()
 }
 
-// Records returns what is durable, in order. It must not be changed.
+// Records returns the durable records, in order. The caller must not modify the result.
 func (d *Disk) Records() []any { return d.records }
 
-// Replace makes records the whole content, durably and at once: a snapshot. Appends that are under way
-// are not part of it and follow it.
+// Replace atomically and durably replaces the disk's content with records, as a snapshot does. Appends that are in progress are
+// added after these records.
 func (d *Disk) Replace(records ...any) { d.records = records }
 
 // AddNode adds a node and boots it. It panics when the id is taken or zero.
@@ -155,22 +156,21 @@ func (s *Sim[M]) AddNode(id machine.NodeID, boot Boot[M]) {
 		panic(fmt.Sprintf("sim: node id %v is zero or taken", id))
 	}
 
-	s.nodes[id] = &node[M]{id: id, boot: boot, disk: &Disk{}, lives: 1}
+	s.nodes[id] = &node[M]{id: id, boot: boot, disk: &Disk{}, diskNumber: 1}
 	s.order = append(s.order, id)
 	s.Restart(id)
 }
 
-// Up says whether the node runs; a paused one does.
+// Up reports whether the node is running. A paused node counts as running.
 func (s *Sim[M]) Up(id machine.NodeID) bool { return s.node(id).up }
 
 // Incarnation is the node's current or last incarnation.
 func (s *Sim[M]) Incarnation(id machine.NodeID) machine.Incarnation { return s.node(id).incarnation }
 
-// Disk is the disk of a node, also of one that is down.
+// Disk returns the disk of a node, even if the node is down.
 func (s *Sim[M]) Disk(id machine.NodeID) *Disk { return s.node(id).disk }
 
-// Crash ends the node's incarnation and keeps its disk. Of the appends that were under way a random number, from
-// the first on, is on it.
+// Crash ends the node's incarnation and keeps its disk. A random prefix of the appends in progress survives.
 func (s *Sim[M]) Crash(id machine.NodeID) {
 	n := s.node(id)
 	if !n.up {
@@ -179,7 +179,7 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 
 	n.up = false
 	n.paused = false
-	n.held = nil
+	n.deferred = nil
 	n.handler = nil
 	kept := s.randOf(id).IntN(len(n.disk.pending) + 1)
 	records := n.disk.records
@@ -189,7 +189,7 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 
 	// The new Disk has no pending appends. Their completions belong to the old incarnation, and are dropped.
 	n.disk = &Disk{records: records}
-	s.trace.add(traced[M]{at: s.now, what: "crash", to: id})
+	s.trace.add(traceEntry[M]{at: s.now, action: "crash", to: id})
 }
 
 // Wipe ends the node's incarnation and loses its disk.
@@ -197,12 +197,11 @@ func (s *Sim[M]) Wipe(id machine.NodeID) {
 	s.Crash(id)
 	n := s.node(id)
 	n.disk = &Disk{}
-	n.lives++
-	s.trace.add(traced[M]{at: s.now, what: "wipe", to: id})
+	n.diskNumber++
+	s.trace.add(traceEntry[M]{at: s.now, action: "wipe", to: id})
 }
 
-// Restart boots a node that is down, as a new incarnation, with the disk that it has; of one that is up
-// it does nothing.
+// Restart boots a node that is down, as a new incarnation with its current disk. It does nothing if the node is up.
 func (s *Sim[M]) Restart(id machine.NodeID) {
 	n := s.node(id)
 	if n.up {
@@ -211,7 +210,7 @@ func (s *Sim[M]) Restart(id machine.NodeID) {
 
 	n.incarnation++
 	n.up = true
-	s.trace.add(traced[M]{at: s.now, what: "start", to: id, text: n.incarnation.String()})
+	s.trace.add(traceEntry[M]{at: s.now, action: "start", to: id, text: n.incarnation.String()})
 	n.handler = n.boot(&Env[M]{sim: s, node: n, incarnation: n.incarnation})
 }
 
@@ -219,11 +218,11 @@ func (s *Sim[M]) Restart(id machine.NodeID) {
 func (s *Sim[M]) Pause(id machine.NodeID) {
 	if n := s.node(id); n.up && !n.paused {
 		n.paused = true
-		s.trace.add(traced[M]{at: s.now, what: "pause", to: id})
+		s.trace.add(traceEntry[M]{at: s.now, action: "pause", to: id})
 	}
 }
 
-// Resume lets a paused node go on with what has waited, in the order of its coming.
+// Resume lets a paused node continue. The events that have waited run in their original order.
 func (s *Sim[M]) Resume(id machine.NodeID) {
 	n := s.node(id)
 	if !n.paused {
@@ -231,18 +230,18 @@ func (s *Sim[M]) Resume(id machine.NodeID) {
 	}
 
 	n.paused = false
-	s.trace.add(traced[M]{at: s.now, what: "resume", to: id})
+	s.trace.add(traceEntry[M]{at: s.now, action: "resume", to: id})
 
-	for _, e := range n.held {
+	for _, e := range n.deferred {
 		e.at = s.now
 		s.events.push(e)
 	}
 
-	n.held = nil
+	n.deferred = nil
 }
 
 // SkewClock sets by how much the node's clock differs from the simulation's.
-func (s *Sim[M]) SkewClock(id machine.NodeID, by time.Duration) { s.node(id).skew = by }
+func (s *Sim[M]) SkewClock(id machine.NodeID, skew time.Duration) { s.node(id).skew = skew }
 
 func (s *Sim[M]) node(id machine.NodeID) *node[M] {
 	n := s.nodes[id]

@@ -6,36 +6,36 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// event is a message on its way (message is set) or a function to call, for an incarnation of a node or, without
-// one, for the test.
+// event is a message in flight (isMessage is set) or a function to call. The function belongs to an incarnation of a node, or to
+// the test if node is nil.
 type event[M any] struct {
-	at          time.Duration
-	seq         uint64
-	node        *node[M]
-	incarnation machine.Incarnation
-	fn          func()
-	message     bool
-	from        machine.NodeID
-	msg         M
-	cause, sent int32 // indexes in the History, if there is one
+	at                  time.Duration
+	seq                 uint64
+	node                *node[M]
+	incarnation         machine.Incarnation
+	fn                  func()
+	isMessage           bool
+	from                machine.NodeID
+	msg                 M
+	cause, messageIndex int32 // indexes in the History, if there is one
 }
 
-// queue is a binary heap of events by time and, within one time, by the order of their coming. The
-// events stay where they are and the heap holds their indexes, so that sifting moves few bytes.
+// queue is a binary heap of events ordered by time and then by insertion. The events stay where they are and the heap holds their
+// indexes, so that sifting moves few bytes.
 type queue[M any] struct {
 	events []event[M]
 	free   []int32
-	heap   []slot
+	heap   []heapEntry
 	seq    uint64
 }
 
-type slot struct {
+type heapEntry struct {
 	at    time.Duration
 	seq   uint64
 	index int32
 }
 
-func (a slot) before(b slot) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
+func (a heapEntry) before(b heapEntry) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
 func (q *queue[M]) len() int            { return len(q.heap) }
 func (q *queue[M]) next() time.Duration { return q.heap[0].at }
@@ -53,15 +53,15 @@ func (q *queue[M]) push(e event[M]) {
 		q.events = append(q.events, e)
 	}
 
-	q.heap = append(q.heap, slot{e.at, e.seq, index})
+	q.heap = append(q.heap, heapEntry{e.at, e.seq, index})
 	for i := len(q.heap) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !q.heap[i].before(q.heap[up]) {
+		parent := (i - 1) / 2
+		if !q.heap[i].before(q.heap[parent]) {
 			break
 		}
 
-		q.heap[i], q.heap[up] = q.heap[up], q.heap[i]
-		i = up
+		q.heap[i], q.heap[parent] = q.heap[parent], q.heap[i]
+		i = parent
 	}
 }
 

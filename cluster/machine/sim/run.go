@@ -10,7 +10,7 @@ import (
 // Run calls f with a simulation for each of the given number of seeds, 1, 2, …, in parallel subtests
 // named after the seed. A subtest that fails or panics logs its seed and the last events.
 //
-// The environment decides otherwise: SIM_SEEDS=n tries n seeds, SIM_SEED=n that seed alone.
+// Environment variables override the seeds: SIM_SEEDS=n tries n seeds, SIM_SEED=n that seed alone.
 func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *Sim[M])) {
 	t.Helper()
 	for _, seed := range Seeds(t, seeds) {
@@ -21,7 +21,7 @@ func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *
 			finished := false
 			defer func() { // a panic or a FailNow passes through here, too
 				if t.Failed() || !finished && !t.Skipped() {
-					t.Logf("again with: SIM_SEED=%d go test -run '^%s$'\n%s", seed, parent(t.Name()), s.Trace())
+					t.Logf("again with: SIM_SEED=%d go test -run '^%s$'\n%s", seed, parentTestName(t.Name()), s.Trace())
 				}
 			}()
 
@@ -31,16 +31,16 @@ func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *
 	}
 }
 
-// Seeds returns the seeds that Run tries: 1 to n, unless the environment says otherwise.
+// Seeds returns the seeds that Run tries: 1 to n, unless SIM_SEED or SIM_SEEDS is set.
 func Seeds(t *testing.T, n int) (seeds []uint64) {
 	t.Helper()
 
-	if one, ok := environment(t, "SIM_SEED"); ok {
-		return []uint64{one}
+	if seed, ok := envNumber(t, "SIM_SEED"); ok {
+		return []uint64{seed}
 	}
 
-	if many, ok := environment(t, "SIM_SEEDS"); ok {
-		n = int(many)
+	if count, ok := envNumber(t, "SIM_SEEDS"); ok {
+		n = int(count)
 	}
 
 	for i := range n {
@@ -50,8 +50,8 @@ func Seeds(t *testing.T, n int) (seeds []uint64) {
 	return seeds
 }
 
-// parent is the name of the test that called Run, without the seed.
-func parent(name string) string {
+// parentTestName returns the name of the test that called Run, without the seed.
+func parentTestName(name string) string {
 	for i := len(name) - 1; i > 0; i-- {
 		if name[i] == '/' {
 			return name[:i]
@@ -61,7 +61,7 @@ func parent(name string) string {
 	return name
 }
 
-func environment(t *testing.T, name string) (uint64, bool) {
+func envNumber(t *testing.T, name string) (uint64, bool) {
 	text := os.Getenv(name)
 	if text == "" {
 		return 0, false

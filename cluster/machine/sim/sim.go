@@ -9,11 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// Config says how the network and the disks behave. Its zero value is a network that loses nothing and
-// delays each message by 1 to 10 ms, independently, so that messages overtake each other.
+// Config describes how the network and the disks behave. Its zero value is a network that loses nothing and delays each message
+// by 1 to 10 ms, independently, so that messages overtake each other.
 type Config[M any] struct {
-	// MinDelay and MaxDelay bound a message's way, uniformly. Default 1 ms and 10 ms; for a constant
-	// delay, and so messages in order, set both to the same.
+	// MinDelay and MaxDelay bound a message's delay, which is uniformly distributed. Default 1 ms and 10 ms. For a constant
+	// delay, and thus in-order delivery, set both to the same value.
 	MinDelay, MaxDelay time.Duration
 	// Loss and Duplicate are the probabilities, 0 to 1, that a message is lost or arrives twice.
 	Loss, Duplicate float64
@@ -23,11 +23,11 @@ type Config[M any] struct {
 	Size func(M) int
 	// Type names a message's type for the counts. Default: fmt's %T.
 	Type func(M) string
-	// Format prints a message in a trace. Default: fmt's %+v, cut at 160 bytes.
+	// Format formats a message in a trace. Default: fmt's %+v, truncated to 160 bytes.
 	Format func(M) string
 	// Trace is the number of last events that a failure prints. Default 200.
 	Trace int
-	// MaxEvents ends a run that never comes to rest with a panic. Default 100 million.
+	// MaxEvents is the number of events after which a run panics, which ends a run that never becomes idle. Default 100 million.
 	MaxEvents int
 }
 
@@ -64,15 +64,15 @@ func (c Config[M]) withDefaults() Config[M] {
 // Sim is one simulated cluster. It is not safe for concurrent use; nodes run inside the calls of Step,
 // RunFor and RunUntil.
 type Sim[M any] struct {
-	cfg    Config[M]
-	seed   uint64
-	rand   *rand.Rand
-	now    time.Duration
-	events queue[M]
-	ran    int
+	cfg       Config[M]
+	seed      uint64
+	rand      *rand.Rand
+	now       time.Duration
+	events    queue[M]
+	eventsRun int
 
 	nodes  map[machine.NodeID]*node[M]
-	order  []machine.NodeID // as added: the order of every iteration
+	order  []machine.NodeID // the nodes in the order in which they were added, which every iteration uses
 	links  map[Link]*linkState
 	counts counts
 	trace  trace[M]
@@ -90,11 +90,11 @@ func New[M any](seed uint64, cfg Config[M]) *Sim[M] {
 		rand:  rand.New(rand.NewPCG(seed, 0x6d617274696e656c)),
 		nodes: map[machine.NodeID]*node[M]{},
 		links: map[Link]*linkState{},
-		trace: trace[M]{ring: make([]traced[M], 0, cfg.Trace), max: cfg.Trace, format: cfg.Format},
+		trace: trace[M]{ring: make([]traceEntry[M], 0, cfg.Trace), capacity: cfg.Trace, format: cfg.Format},
 	}
 }
 
-// Seed is the seed that the run comes from.
+// Seed returns the seed that determines the run.
 func (s *Sim[M]) Seed() uint64 { return s.seed }
 
 // Now is the virtual time since the simulation began.
@@ -103,12 +103,12 @@ func (s *Sim[M]) Now() time.Duration { return s.now }
 // Rand is the test's own source of randomness; the nodes and the network share it.
 func (s *Sim[M]) Rand() *rand.Rand { return s.rand }
 
-// Nodes lists all nodes in the order in which they were added, crashed ones too.
+// Nodes lists all nodes in the order in which they were added, including crashed ones.
 func (s *Sim[M]) Nodes() []machine.NodeID { return slices.Clone(s.order) }
 
-// Notef writes a line of the test's into the trace.
+// Notef writes a line from the test into the trace.
 func (s *Sim[M]) Notef(format string, args ...any) {
-	s.trace.add(traced[M]{at: s.now, what: "note", text: fmt.Sprintf(format, args...)})
+	s.trace.add(traceEntry[M]{at: s.now, action: "note", text: fmt.Sprintf(format, args...)})
 }
 
 // After calls f once d has passed, independently of any node.
@@ -116,14 +116,14 @@ func (s *Sim[M]) After(d time.Duration, f func()) {
 	s.schedule(event[M]{at: s.now + max(d, 0), fn: f})
 }
 
-// Step runs the next event and says whether there was one.
+// Step runs the next event and reports whether there was one.
 func (s *Sim[M]) Step() bool {
 	if s.events.len() == 0 {
 		return false
 	}
 
-	s.ran++
-	if s.ran > s.cfg.MaxEvents {
+	s.eventsRun++
+	if s.eventsRun > s.cfg.MaxEvents {
 		panic(fmt.Sprintf("sim: seed %d: more than %d events at %v: the protocol does not come to rest",
 			s.seed, s.cfg.MaxEvents, s.now))
 	}
@@ -136,7 +136,7 @@ func (s *Sim[M]) Step() bool {
 	return true
 }
 
-// RunFor runs all that happens within the next d, and leaves the time at its end.
+// RunFor runs all events that are due within the next d, and advances the time by d.
 func (s *Sim[M]) RunFor(d time.Duration) {
 	end := s.now + d
 	for s.events.len() > 0 && s.events.next() <= end {
@@ -145,8 +145,8 @@ func (s *Sim[M]) RunFor(d time.Duration) {
 	s.now = end
 }
 
-// RunUntil runs until done, which it asks every 10 ms of virtual time, or until limit has passed; it
-// returns done's last answer.
+// RunUntil runs until done returns true or limit has passed. It polls done every 10 ms of virtual time, and returns its last
+// result.
 func (s *Sim[M]) RunUntil(done func() bool, limit time.Duration) bool {
 	for end := s.now + limit; s.now < end; {
 		if done() {
@@ -158,7 +158,7 @@ func (s *Sim[M]) RunUntil(done func() bool, limit time.Duration) bool {
 	return done()
 }
 
-// run carries out an event, unless the node that it was meant for is gone or has restarted.
+// run executes an event, unless the node that it was meant for is down or has restarted.
 func (s *Sim[M]) run(e event[M]) {
 	if e.node == nil {
 		s.history.begin(e)
@@ -167,38 +167,38 @@ func (s *Sim[M]) run(e event[M]) {
 	}
 
 	n := e.node
-	if e.message {
+	if e.isMessage {
 		link := Link{e.from, n.id}
 		if !n.up {
 			s.drop(link, e.msg, "to a crashed node")
 			return
 		}
 
-		if s.cut(link) {
+		if s.isCut(link) {
 			s.drop(link, e.msg, "cut on the way")
 			return
 		}
 	} else if !n.up || e.incarnation != n.incarnation {
-		return // timers and completions end with the incarnation that asked for them
+		return // timers and write completions end with the incarnation that scheduled them
 	}
 
 	if n.paused {
-		n.held = append(n.held, e)
+		n.deferred = append(n.deferred, e)
 		return
 	}
 
 	s.history.begin(e)
-	if !e.message {
+	if !e.isMessage {
 		e.fn()
 		return
 	}
 
 	s.counts.delivered++
-	s.trace.add(traced[M]{at: s.now, what: "receive", from: e.from, to: n.id, msg: e.msg, message: true})
+	s.trace.add(traceEntry[M]{at: s.now, action: "receive", from: e.from, to: n.id, msg: e.msg, isMessage: true})
 	n.handler.Receive(e.from, e.msg)
 }
 
-func between(r *rand.Rand, lo, hi time.Duration) time.Duration {
+func randomBetween(r *rand.Rand, lo, hi time.Duration) time.Duration {
 	if hi <= lo {
 		return lo
 	}

@@ -63,7 +63,7 @@ func TestGossipSurvivesFaults(t *testing.T) {
 		s.Disturb(5*time.Second, Faults{Partition: time.Second, OneWay: time.Second, Crash: time.Second, Pause: time.Second})
 		for i := range 100 {
 			s.RunFor(50 * time.Millisecond)
-			if id := s.any(); s.Up(id) {
+			if id := s.randomNode(); s.Up(id) {
 				s.nodes[id].handler.(*gossip).hear(i)
 			}
 		}
@@ -200,5 +200,5 @@ func TestTenThousandNodes(t *testing.T) {
 	}
 	require.True(t, s.RunUntil(heard, 10*time.Second))
 
-	t.Logf("%d events, %v of virtual time", s.ran, s.Now())
+	t.Logf("%d events, %v of virtual time", s.eventsRun, s.Now())
 }

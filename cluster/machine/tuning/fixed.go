@@ -5,9 +5,9 @@ package tuning
 import "errors"
 
 // Get returns the values of this process. The caller must not change them.
-func Get() *Values { return &usual }
+func Get() *Values { return &defaults }
 
-// Set takes only "" in this build.
+// Set accepts only "" in this build.
 func Set(choice string) error {
 	if choice != "" {
 		return errors.New("this build cannot change tunings: build it with -tags faults")

@@ -5,188 +5,215 @@ import "time"
 // Variable is the environment variable whose value is given to [Set] when a process starts.
 const Variable = "MARTINELLI_TUNINGS"
 
-// Values are the tunings. Each comment says what one buys, and then why it is safe.
+// Values are the tunings. Each field's comment explains what the tuning gains, and then why any value is safe.
 //
-// The tag try lists the extremes that tests use. A bool, or a field whose first extreme is 0, is a mechanism that exists for
-// speed: its zero value turns it off. The others are timeouts and limits.
+// The struct tag "try" lists the extremes that tests use. A bool, or a field whose first extreme is 0, controls an optimization:
+// its zero value turns it off. The others are timeouts and limits.
 type Values struct {
 	// Locks, plans and reads.
 
-	// PassStreak is how many attempts in a row must go well at a busy grain before attempts release its lock early, so that
-	// the next need not wait. If an attempt fails, those that read its version fail too.
+	// PassStreak is how many consecutive attempts must succeed at a busy grain before attempts release its lock early, so that
+	// the next attempt need not wait. If an attempt fails, the attempts that have read its version fail too.
 	PassStreak uint32 `try:"0 1 1000"`
-	// WorthStreak is how many early releases make up for a failure. A failure after fewer doubles the streak that a grain
-	// requires, and one after more halves it again. It only picks when to release.
+	// WorthStreak is how many early lock releases make up for one failure. A failure after fewer releases doubles the streak that
+	// a grain requires, and a failure after more halves it again. It affects only when locks are released.
 	WorthStreak uint32 `try:"1 100000"`
-	// MaxPassed bounds the attempts that have released one lock early and are not submitted. Further ones keep the lock.
+	// MaxPassed limits the attempts that have released one lock early and are not submitted yet. Further attempts keep the lock.
 	MaxPassed int `try:"1 100000"`
-	// WaryVersions is which new version of a state, after one has failed, is the first that may be read undecided. Readers
-	// wait for the outcomes of those before it. That keeps one failure from spreading for ever. The ledger validates either read.
+	// WaryVersions applies after a version of a state has failed: the Nth new version is the first that may be read before it is
+	// decided. Readers wait for the outcomes of the earlier versions, which keeps one failure from cascading forever. The ledger
+	// validates the read in both cases.
 	WaryVersions uint8 `try:"2 200"`
-	// OutcomeTime bounds a reader's wait for such outcomes, since the notice of one may be lost. What is read afterwards is
-	// validated.
+	// OutcomeTime limits a reader's wait for such outcomes, because the notification of an outcome may be lost. A read after the
+	// timeout is still validated.
 	OutcomeTime time.Duration `try:"1ms 2s"`
-	// PlannedTries is how many attempts follow a block's plan, which saves aborts. Later ones run without it and keep their
-	// age, so they cannot starve.
+	// PlannedTries is how many attempts follow a transaction's plan, which avoids aborts. Later attempts run without the plan and
+	// keep their age, so they cannot starve.
 	PlannedTries int `try:"0 1 20"`
-	// EnterTries is how often an attempt asks for positions in the grains' queues. It then runs without, under the same locks.
+	// EnterTries is how many times an attempt asks for positions in the grains' queues. It then runs without positions, under the
+	// same locks.
 	EnterTries int `try:"1 20"`
-	// EnterTime is how long a silo may take to give those positions. The attempt then runs without, too.
+	// EnterTime is how long a silo may take to assign those positions. After that, the attempt also runs without them.
 	EnterTime time.Duration `try:"100us 3s"`
 	// WoundAfter is how long an attempt without such a position waits for the outcome of a planned attempt's version. It
 	// then wounds the younger attempts that have released the lock early. A wound only aborts an attempt.
 	WoundAfter time.Duration `try:"1us 500ms"`
-	// GiveWayAfter is how much longer that attempt waits, with locks that the planned ones may need. Then it aborts itself.
-	// For a block without a plan, the time doubles with each attempt, up to OutcomeTime.
+	// GiveWayAfter is how much longer that attempt waits while it holds locks that the planned attempts may need. Then it aborts
+	// itself. For a transaction without a plan, the time doubles with each attempt, up to OutcomeTime.
 	GiveWayAfter time.Duration `try:"100us 500ms"`
-	// RetryPause is by how much the random pause between attempts grows, to let others finish. The block keeps its age.
+	// RetryPause is the step by which the random backoff between attempts grows, to let other transactions finish. The
+	// transaction keeps its age.
 	RetryPause time.Duration `try:"20us 10ms"`
-	// LaneTime is how long one attempt may keep the lane, in which blocks that collide run one after another. Locks work as ever.
+	// LaneTime is how long one attempt may hold up serial execution, in which conflicting transactions run one after another.
+	// Locks work as usual.
 	LaneTime time.Duration `try:"0 20us 200ms"`
-	// LaneBlocks is after how many attempts a silo switches the lane off, to see whether it is still needed. It also scales
-	// the pause after a lane that did not pay. It only picks who waits.
+	// LaneBlocks is the number of attempts after which a silo switches serial execution off, to see whether it is still needed.
+	// It also scales how long serial execution stays off after it did not pay off. It affects only which attempts wait.
 	LaneBlocks int `try:"8 1000000"`
-	// EarlyTurn ends the turn of a method that is one block at its submission. Whoever reads its states fails if it fails.
+	// EarlyTurn ends the turn of a method that consists of one transaction as soon as that transaction is submitted. If it fails,
+	// the attempts that have read its states fail too.
 	EarlyTurn bool
-	// AskReads spares a block that only reads an entry in the log. The leader confirms that it still leads, and validates
-	// the reads as the ledger would.
+	// AskReads lets a read-only transaction commit without a log entry. The leader confirms that it is still the leader, and
+	// validates the reads as the ledger would.
 	AskReads bool
-	// LightReads lets such a block unlock each grain when the call returns, so writers go on. Its reads are still validated.
+	// LightReads lets a read-only transaction unlock each grain when the call returns, so that writers can proceed. Its reads are
+	// still validated.
 	LightReads bool
-	// CutTries is after how many failed attempts a block that only reads gives up on cuts, and takes locks. Both ways show
-	// the states of one moment.
+	// CutTries is the number of failed attempts after which a read-only transaction gives up on snapshot reads, and takes locks.
+	// Both methods see the states of a single point in time.
 	CutTries uint8 `try:"0 2 50"`
-	// Patches makes large states travel as differences. The ledger applies one only to the version that was read.
+	// Patches sends large states as differences. The ledger applies a patch only to the version that was read.
 	Patches bool
 
-	// The way of a decision to the leader, and of its outcome back.
+	// Sending a decision to the leader, and returning its outcome.
 
-	// RegisterTime is how long a call from outside waits for the ledger to give it an id. If none comes, calls go without
-	// for as long again. A call without an id is not repeated when its outcome is in doubt.
+	// RegisterTime is how long an external call waits for the ledger to assign it an id. After a timeout, calls proceed without
+	// ids for the same duration. A call without an id is not retried when its outcome is in doubt.
 	RegisterTime time.Duration `try:"500ms 5s"`
-	// LeaderTime is how long a silo that may lead has for its answer, before another is asked. Silence counts as doubt.
+	// LeaderTime is how long a silo that may be the leader has to answer, before another silo is asked. Without an answer, the
+	// outcome is in doubt.
 	LeaderTime time.Duration `try:"1s 4s"`
-	// ShunTime is how long requests then avoid that silo, which saves more silence. It only picks whom to ask.
+	// ShunTime is how long requests then avoid that silo, which prevents further timeouts. It affects only which silo is asked.
 	ShunTime time.Duration `try:"1ms 3s"`
-	// AskPause is by how much the pause between vain requests grows, to spare the silos. It only picks when to ask.
+	// AskPause is the step by which the backoff between unsuccessful requests grows, to reduce the load on the silos. It affects
+	// only when requests are sent.
 	AskPause time.Duration `try:"500us 50ms"`
-	// GatherTime is how long entries wait while a request to the leader is unanswered, so that they travel together in the
-	// next. Each has its own outcome.
+	// GatherTime is how long entries wait while a request to the leader is unanswered, so that they are batched in the next
+	// request. Each entry has its own outcome.
 	GatherTime time.Duration `try:"0 1us 50ms"`
-	// OrderTime is how long the leader holds a decision back until another arrives, whose version the first has read. A
-	// decision that overtakes that other one is refused.
+	// OrderTime is how long the leader holds back a decision that has read the version of another decision, until that other
+	// decision arrives. A decision that overtakes its dependency is refused.
 	OrderTime time.Duration `try:"0 100us 600ms"`
-	// RingTime is how often the leader frees decisions that wait for each other. The ledger refuses those too.
+	// RingTime is how often the leader releases decisions that wait for each other in a cycle. The ledger refuses those too.
 	RingTime time.Duration `try:"500us 300ms"`
-	// TicketTime is how long the leader keeps outcomes of held decisions. A coordinator that comes later asks the ledger.
+	// TicketTime is how long the leader keeps the outcomes of decisions that were held back. After that, a coordinator must ask
+	// the ledger.
 	TicketTime time.Duration `try:"1ms 20s"`
-	// MostTickets bounds the requests that the leader has answered in part, and so its memory. Further replies wait until they are whole.
+	// MostTickets limits the requests that the leader has answered only in part, and thus its memory. Further replies wait until
+	// they are complete.
 	MostTickets int `try:"1 100000"`
-	// PlanSlack lets a planned decision wait at the leader to share a batch. That only delays it.
+	// PlanSlack lets a planned decision wait at the leader to share a batch. This only delays the decision.
 	PlanSlack bool
-	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
+	// BatchSaves lets several saves share a decision. The decision checks the version of each save, and after a conflict each
+	// save is retried alone.
 	BatchSaves bool
-	// MostTold is the largest cluster in which all silos hear of an abort whose participants are not all known, and free its
-	// locks at once. In a larger one, those participants ask.
+	// MostTold is the largest cluster size at which an abort whose participants are not all known is broadcast to all silos,
+	// which then release its locks at once. In a larger cluster, the unknown participants ask for the outcome.
 	MostTold int `try:"1 1000"`
-	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
+	// AskAfter is how long a participant waits for an attempt's outcome before it asks for it. A participant never decides an
+	// outcome itself.
 	AskAfter time.Duration `try:"50ms 2s"`
-	// VouchTime is how long silos have to say that a block is theirs and still runs. Otherwise a client's question about its
-	// outcome aborts it. A commit stays.
+	// VouchTime is how long silos have to confirm that they are still running a transaction. If none does, a client's query for
+	// the outcome aborts the transaction. A committed transaction stays committed.
 	VouchTime time.Duration `try:"10ms 2s"`
-	// OverFor is how long a silo refuses the late calls of an aborted attempt. A later one holds a lock until the silo asks.
+	// OverFor is how long a silo refuses late calls of an aborted attempt. A call that arrives even later holds a lock until the
+	// silo asks for the outcome.
 	OverFor time.Duration `try:"50ms 1m"`
 
-	// Several ledgers.
+	// Several ledgers (sharding).
 
-	// AskTime is how long the leader of one ledger may take, an election included. Silence counts as doubt, never as an abort.
+	// AskTime is how long the leader of one ledger may take to answer, including an election. A timeout leaves the outcome in
+	// doubt, and never counts as an abort.
 	AskTime time.Duration `try:"300ms 6s"`
-	// PeekTime bounds a first look for a block's outcome in all ledgers. Silence decides nothing here either.
+	// PeekTime limits the first lookup of a transaction's outcome in all ledgers. Here too, a timeout decides nothing.
 	PeekTime time.Duration `try:"10ms 2s"`
-	// KeepLocksTime is how long a submitted block that spans ledgers keeps its locks, which saves aborts. Prepares guard its states.
+	// KeepLocksTime is how long a submitted transaction that spans ledgers keeps its locks, which avoids aborts. Prepares protect
+	// its states in any case.
 	KeepLocksTime time.Duration `try:"0 1us 3s"`
-	// MaxHeld is how often a decision or a prepare is sent while other blocks' prepares reserve its states. Then the attempt
-	// aborts.
+	// MaxHeld is how many times a decision or a prepare is sent while other transactions' prepares reserve its states. Then the
+	// attempt aborts.
 	MaxHeld int `try:"1 20"`
-	// TendTime is the time between rounds of recovery, which frees the states of abandoned prepares. The coordinating ledger decides.
+	// TendTime is the interval between rounds of recovery, which frees the states of abandoned prepares. The coordinating ledger
+	// decides their outcomes.
 	TendTime time.Duration `try:"10ms 2s"`
-	// FollowTime is how often a ledger compares its clients with those of ledger 0, to free memory. Entries make the changes.
+	// FollowTime is how often a ledger compares its clients with those of ledger 0, to free memory. The changes are made by log
+	// entries.
 	FollowTime time.Duration `try:"100ms 1m"`
-	// QuietTime is how long a client is quiet before surplus outcomes may go. Whoever asks hears that they are forgotten.
+	// QuietTime is how long a client must be idle before its excess outcomes may be dropped. A query for such an outcome is told
+	// that it has been forgotten.
 	QuietTime time.Duration `try:"1s 5m"`
-	// FollowPause is the mean time between an index's questions to a ledger, so that answers are full. Each goes on from a position.
+	// FollowPause is the mean interval at which an index polls a ledger, so that the answers are full batches. Each poll resumes
+	// from a position.
 	FollowPause time.Duration `try:"100us 200ms"`
 
 	// The log.
 
-	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
+	// SendAhead lets a leader send entries while it is still syncing them. An entry has no effect before that sync has ended.
 	SendAhead bool
-	// QuestionTime is how long an idle leader tries to confirm itself by heartbeats, without a sync. Then an entry confirms it.
+	// QuestionTime is how long an idle leader tries to confirm its leadership by heartbeats, without a sync. After that, a log
+	// entry confirms it.
 	QuestionTime time.Duration `try:"0 1us 1s"`
-	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
+	// CommitLag is how late a follower may learn of a commit, which saves messages. Reads that must be current go to the leader.
 	CommitLag time.Duration `try:"5ms 200ms"`
-	// LedgerLag is the same for the ledgers beside ledger 0, whose followers no block reads.
+	// LedgerLag is the same as CommitLag for the ledgers other than ledger 0, whose followers no transaction reads.
 	LedgerLag time.Duration `try:"5ms 500ms"`
 	// TellCommits tells the followers of ledger 0 and of the membership log of a commit at once, and not after CommitLag.
 	// The leader sends the same request, only sooner.
 	TellCommits bool
 
-	// What blocks do to variables.
+	// Changes of variables by transactions.
 
-	// ConfirmTime is how often a silo syncs the deltas of blocks and reports that, so that the ledger can drop them. The
+	// ConfirmTime is how often a silo syncs the deltas of transactions and reports that, so that the ledger can drop them. The
 	// ledger keeps them until then.
 	ConfirmTime time.Duration `try:"20ms 5s"`
-	// UnloggedBytes is how much of them a replica leaves unwritten, to merge them. It writes them before every sync.
+	// UnloggedBytes is how many bytes of those deltas a replica leaves unwritten, so that it can merge them. It writes them
+	// before every sync.
 	UnloggedBytes int `try:"0 200 100000000"`
-	// UnloggedTime bounds their age, and with it the work after a crash. The ledger still has them.
+	// UnloggedTime limits the age of unwritten deltas, and thus the work after a crash. The ledger still has them.
 	UnloggedTime time.Duration `try:"1us 1m"`
-	// BesideWriters is how many variables may have unwritten deltas on a silo that also has writes outside of blocks. Such a
-	// write must wait until those deltas are written. The limit only writes them sooner.
+	// BesideWriters is how many variables may have unwritten deltas on a silo that also has writes outside of transactions. Such
+	// a write must wait until those deltas are written. The limit only causes them to be written sooner.
 	BesideWriters int `try:"1 100000"`
-	// WritersTime is how long that limit holds after a write outside of blocks. It too only picks when to write.
+	// WritersTime is how long that limit applies after a write outside of transactions. It too affects only when deltas are
+	// written.
 	WritersTime time.Duration `try:"1us 1h"`
-	// JoinLate joins a variable's unwatched deltas all at once. Whoever looks at the variable joins them first.
+	// JoinLate defers the deltas of an unwatched variable, and joins them all at once. Any access to the variable joins them
+	// first.
 	JoinLate bool
-	// MostOverlooked is how many unjoined deltas an addition to a set may overlook. Each can only leave a spare dot.
+	// MostOverlooked is how many unjoined deltas an addition to a set may ignore. Each of them can at worst leave a redundant
+	// dot.
 	MostOverlooked int `try:"1 100000"`
-	// SendLate sends deltas only to a replica that has not got them from the ledger in time. Joining twice changes nothing.
+	// SendLate sends deltas only to a replica that has not received them from the ledger in time. Joining twice changes nothing.
 	SendLate bool
-	// SpareTime is how long deltas that a replica probably has wait to share a message. They stay queued until acknowledged.
+	// SpareTime is how long deltas that a replica probably has already wait to be batched into one message. They stay queued
+	// until they are acknowledged.
 	SpareTime time.Duration `try:"0 1us 1s"`
 
-	// Moves by load, which silo.Config.BalanceEvery turns on.
+	// Load balancing, which silo.Config.BalanceEvery turns on.
 
-	// BalanceCalls is how many calls a silo counts before a round ends, so that chance matters little. Any placement is safe.
+	// BalanceCalls is how many calls a silo counts before a round ends, so that random variation matters little. Any placement is
+	// safe.
 	BalanceCalls int `try:"50 1000000"`
-	// BalanceGain is by how many percent moves must relieve the busiest silo. It too only picks when to move.
+	// BalanceGain is the percentage by which moves must reduce the load of the busiest silo. It affects only when to move.
 	BalanceGain int `try:"1 50"`
 
 	// Restarts.
 
-	// ProveCrash lets a restarted silo prove that its last incarnation is dead, so that nobody waits for it. Without proof they wait.
+	// ProveCrash lets a restarted silo prove that its previous incarnation is dead, so that the other silos need not wait for it.
+	// Without a proof, they wait.
 	ProveCrash bool
 
 	// Messages and memory.
 
-	// SeriesTime is how long a grain goes on with the events of a stream that came in one call, which saves calls. The
-	// sender keeps those that have not run.
+	// SeriesTime is how long a grain keeps processing the stream events that arrived in one call, which saves calls. The sender
+	// keeps the events that have not run.
 	SeriesTime time.Duration `try:"0 20us 1s"`
 	// KeepWorkers serves requests on goroutines whose stacks have grown. No request waits for another's handler.
 	KeepWorkers bool
-	// TrayTime is how long one-way calls to a grain may stand in line for one goroutine. Their order is not promised.
+	// TrayTime is how long one-way calls to a grain may be queued for a single goroutine. Their order is not guaranteed.
 	TrayTime time.Duration `try:"0 10us 200ms"`
 	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
 	DeepStacks bool
-	// UntoldBytes is the most that a busy process copies to or from a socket by a raw system call, which does not tell Go's
-	// scheduler. Such calls never block.
+	// UntoldBytes is the largest number of bytes that a busy process copies to or from a socket by a raw system call, which does
+	// not notify Go's scheduler. Such calls never block.
 	UntoldBytes int `try:"0 100 10000000"`
 	// StateCache is the default of silo.Config.StateCache, which saves reads of the disk. The disk has the same states.
 	StateCache int `try:"4000 400000"`
 
 	// Snapshots.
 
-	// SnapshotAfter is the default of consensus.Config.SnapshotAfter, and the most that a silo sets for a ledger. A snapshot and
-	// the log that it replaces give the same state.
+	// SnapshotAfter is the default of consensus.Config.SnapshotAfter, and the largest value that a silo sets for a ledger. A
+	// snapshot and the log that it replaces give the same state.
 	SnapshotAfter int64 `try:"262144"`
 	// TrailingLogs is the default of consensus.Config.TrailingLogs, which saves transfers. A replica that is further behind gets
 	// a snapshot.
@@ -194,39 +221,40 @@ type Values struct {
 
 	// Processes.
 
-	// BulkCatchUp is after how many jobs have caught up with their variable of a family their silo lists the family instead.
-	// Either way a job reads the same.
+	// BulkCatchUp is the number of jobs that catch up individually with their variables of a family before their silo lists the
+	// whole family instead. A job reads the same value either way.
 	BulkCatchUp int `try:"1 2"`
 
 	// Long timeouts. A short simulation would never see them expire.
 
-	// ZoneTime is how long a log waits at least for a lost zone, which saves copying it. Then it replaces its voters there, one
-	// at a time.
+	// ZoneTime is the minimum time that a log waits for a lost zone, which avoids copying the log. Then it replaces its voters in
+	// that zone, one at a time.
 	ZoneTime time.Duration `try:"2s"`
 	// UnusedTime is how long a replica of a log that neither leads nor stands for election keeps the connections that it has
 	// dialled. It dials again when it needs one.
 	UnusedTime time.Duration `try:"2s"`
-	// AntiEntropy is the default of replica.Config.AntiEntropy. It only picks how often replicas of variables compare them.
+	// AntiEntropy is the default of replica.Config.AntiEntropy. It affects only how often the replicas of variables compare their
+	// states.
 	AntiEntropy time.Duration `try:"2s"`
 	// TrailTime is how long a replica keeps the latest changes of a variable after a watcher's last request. A watcher that
 	// comes later reads the whole state.
 	TrailTime time.Duration `try:"6s"`
-	// DeletionTime is how long the feed of an index keeps a deletion at least. A follower that comes later starts over.
+	// DeletionTime is the minimum time for which the feed of an index keeps a deletion. A follower that comes later starts over.
 	DeletionTime time.Duration `try:"1s"`
 
 	// Turns. A new field comes last, so that a seed of "random" keeps the values of the others.
 
-	// LendTurn lets a method that is one transaction give up its turn while that waits, without a directive. The method has
-	// the turn back before it goes on.
+	// LendTurn lets a method that consists of one transaction give up its turn while the transaction waits, without a directive.
+	// The method reacquires the turn before it continues.
 	LendTurn bool
 
 	// Placement by transactions, which silo.Config.FixedPlacement turns off.
 
-	// AttractGain is how much time per second a move must save the busiest silo at least. Any placement is safe.
+	// AttractGain is the minimum time per second that a move must save the busiest silo. Any placement is safe.
 	AttractGain time.Duration `try:"1us 1h"`
 }
 
-var usual = Values{
+var defaults = Values{
 	PassStreak: 32, WorthStreak: 4096, MaxPassed: 1024, WaryVersions: 4, OutcomeTime: 400 * time.Millisecond,
 	PlannedTries: 3, EnterTries: 4, EnterTime: time.Second, WoundAfter: 5 * time.Millisecond, GiveWayAfter: 25 * time.Millisecond,
 	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,

@@ -25,13 +25,13 @@ func init() {
 // Get returns the values of this process. The caller must not change them.
 func Get() *Values { return current.Load() }
 
-// Set changes the values of this process, also while it works. It begins with the usual ones, and applies each word of choice:
+// Set changes the values of this process, even while it is running. It starts from the defaults, and applies each word of choice:
 //
-//	off        turns off all that exists for speed
-//	random=7   gives each field its usual value or an extreme, by that seed
+//	off        turns off all optimizations
+//	random=7   gives each field its default or an extreme, chosen by that seed
 //	MaxHeld=3  sets one field
 func Set(choice string) error {
-	values := usual
+	values := defaults
 	for word := range strings.FieldsSeq(choice) {
 		if err := apply(reflect.ValueOf(&values).Elem(), word); err != nil {
 			return fmt.Errorf("tuning %q: %w", word, err)
@@ -50,15 +50,15 @@ func apply(values reflect.Value, word string) (err error) {
 		return parse(field, text)
 	}
 
-	seed, wrong := strconv.ParseUint(text, 10, 64)
-	if word != "off" && (name != "random" || wrong != nil) {
+	seed, seedErr := strconv.ParseUint(text, 10, 64)
+	if word != "off" && (name != "random" || seedErr != nil) {
 		return fmt.Errorf("say off, random=SEED, or FIELD=VALUE for a field of %v", values.Type())
 	}
 
 	random := rand.New(rand.NewPCG(seed, 0))
-	for about, field := range values.Fields() {
+	for fieldInfo, field := range values.Fields() {
 		// A bool has no tag, and its only extreme is 0, which is false.
-		extremes := strings.Fields(cmp.Or(about.Tag.Get("try"), "0"))
+		extremes := strings.Fields(cmp.Or(fieldInfo.Tag.Get("try"), "0"))
 		if word == "off" && extremes[0] == "0" {
 			field.SetZero()
 		} else if i := random.IntN(len(extremes) + 1); word != "off" && i < len(extremes) {

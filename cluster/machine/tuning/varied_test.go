@@ -16,7 +16,7 @@ func TestChoices(t *testing.T) {
 	}
 
 	off := of("off MaxHeld=3")
-	require.Equal(t, []any{false, 0, 3, usual.AskTime}, []any{off.Patches, off.PlannedTries, off.MaxHeld, off.AskTime})
+	require.Equal(t, []any{false, 0, 3, defaults.AskTime}, []any{off.Patches, off.PlannedTries, off.MaxHeld, off.AskTime})
 
 	for seed := range 50 {
 		choice := fmt.Sprint("random=", seed)
@@ -24,9 +24,9 @@ func TestChoices(t *testing.T) {
 		require.NotEqual(t, of(choice), of(choice+"1"))
 	}
 
-	require.Equal(t, usual, of(""))
+	require.Equal(t, defaults, of(""))
 	for _, wrong := range []string{"on", "off random", "Nothing=1", "MaxHeld=3s", "AskTime=3", "CutTries=256"} {
 		require.Error(t, Set(wrong), wrong)
-		require.Equal(t, usual, *Get())
+		require.Equal(t, defaults, *Get())
 	}
 }

@@ -27,9 +27,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay/overlaytest"
 )
 
-// Mesh is simulated nodes. Set its fields before nodes are added. Nodes crash, lose their disks and restart through the simulator.
+// Mesh is a set of simulated nodes. Set its fields before nodes are added. Nodes crash, lose their disks and restart through the
+// simulator.
 type Mesh struct {
-	// Overlay has the links. Its OnStart and OnEvent belong to the Mesh.
+	// Overlay simulates the links. Its OnStart and OnEvent belong to the Mesh.
 	Overlay *overlaytest.Cluster
 	// Configure may change the configuration of a node, at each of its starts. Addresses, TLS and Overlay have no effect there.
 	Configure func(id machine.NodeID, c *mesh.Config)
@@ -59,7 +60,7 @@ func (m *Mesh) Add(contacts ...machine.NodeID) machine.NodeID { return m.Overlay
 // Grow adds n nodes, as overlaytest.Cluster.Grow does.
 func (m *Mesh) Grow(n int) { m.Overlay.Grow(n) }
 
-// Node returns the present or last incarnation of a node. Do not write to one that has crashed.
+// Node returns the current or last incarnation of a node. Do not write to one that has crashed.
 func (m *Mesh) Node(id machine.NodeID) *mesh.Node { return m.worlds[id].node }
 
 // Disk returns the store of a node, or nil if it has none. To restart from an old Copy, set that as Config.Store in Configure.
@@ -71,7 +72,7 @@ func (m *Mesh) Now() time.Time { return epoch.Add(m.Overlay.Sim.Now()) }
 // Close closes all nodes.
 func (m *Mesh) Close() {
 	for _, r := range m.worlds {
-		_ = r.node.Close() // nobody is left to take its writes, and a test may have filled its store
+		_ = r.node.Close() // no node is left to receive its writes, and a test may have filled its store
 	}
 }
 
@@ -86,7 +87,7 @@ func (m *Mesh) start(n *overlaytest.Node) {
 
 	if before := m.worlds[n.ID()]; before != nil {
 		if before.disk != nil && before.diskNumber == r.diskNumber {
-			c.Store = before.disk.Copy() // without what Close still writes
+			c.Store = before.disk.Copy() // copied first, so that it excludes what Close still writes
 		}
 		_ = before.node.Close() // it has crashed
 	}
@@ -95,7 +96,7 @@ func (m *Mesh) start(n *overlaytest.Node) {
 		m.Configure(n.ID(), &c)
 	}
 	if len(m.worlds) > 0 {
-		c.Join = "the simulator" // it is not the founder
+		c.Join = "the simulator" // marks it as not being the first node
 	}
 
 	r.disk, _ = c.Store.(*store.Memory)
@@ -122,7 +123,7 @@ type world struct {
 func (r *world) Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error) {
 	env := r.overlay.Env
 	r.event = event
-	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() { // nodes do not act in step
+	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() { // a random offset, so that nodes do not tick in lockstep
 		tick()
 		env.Every(period, tick)
 	})

@@ -62,8 +62,8 @@ func TestCellsOfANameNeverChange(t *testing.T) {
 
 	name, _ := Seed(1).Hash("barolo")
 	var cells []uint32
-	for w := (walk{name: name}); w.at < MaxCells; w.next() {
-		cells = append(cells, w.at)
+	for w := (walk{name: name}); w.index < MaxCells; w.next() {
+		cells = append(cells, w.index)
 	}
 
 	require.Equal(t, []uint32{0, 2, 3, 6, 14, 28, 91, 220, 355, 387, 888, 959, 1235, 1433, 4952, 5630, 9057, 9470, 34472}, cells)

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Type is what a guest asks for. The numbers travel.
+// Type is the type of a guest's request. The numbers are part of the wire protocol.
 type Type uint64
 
 // The requests.
@@ -23,7 +23,7 @@ const (
 	Page
 )
 
-// Carries says whether the answer to a request may have elements of the view.
+// Carries reports whether the answer to a request may have elements of the view.
 func (t Type) Carries() bool { return t == Compare || t == Piece || t == Since || t == Page }
 
 // State describes the silo's copy of a view at one moment.
@@ -34,7 +34,7 @@ type State struct {
 	Frontier wire.Frontier
 }
 
-// Message is a request, an answer or a notification. Fields that one does not need are zero.
+// Message is a request, an answer or a notification. Fields that a message does not need are zero.
 //
 //pb:options order=1-19,22-23
 type Message struct {
@@ -45,24 +45,24 @@ type Message struct {
 	// Fingerprint and Code are the guest's wire.Build.
 	Fingerprint uint64 `pb:"3"`
 	Code        uint64 `pb:"22"`
-	// Builds says that the guest takes notice of a wire.ErrIncompatible while it has a copy. Older releases do not.
+	// Builds is set if the guest heeds a wire.ErrIncompatible even while it has a copy. Older releases do not.
 	Builds bool `pb:"23"`
 	Seed   Seed `pb:"4"`
 
-	State `pb:"5=Version 6=Whole.Count 7=Whole.Sum 8=Frontier.Ingress 9=Frontier.Number"` // after Batch
-	// a change or a piece, with weights of ±1; of Page, the Query's From
+	State `pb:"5=Version 6=Whole.Count 7=Whole.Sum 8=Frontier.Ingress 9=Frontier.Number"` // the state after Batch is applied
+	// Batch is a change or a piece of a snapshot, with weights of ±1. In a Page request, it is the Query's From.
 	Batch []byte   `pb:"13"`
 	Drop  []uint64 `pb:"14,put=appendNames,add=decodeNames,type=fixed64"` // packed
-	// in one field: 8 bytes of names and 4 of checks each
+	// Cells are encoded in one field, with 8 bytes of names and 4 bytes of checksums per cell.
 	Cells   []Cell   `pb:"15,put=appendCells,add=decodeCells,type=bytes"`
-	Entries [][]byte `pb:"16,counted,limit=maxEntries"` // of a page
-	// how many cells in all; of Page, its size, and in the answer the total
+	Entries [][]byte `pb:"16,counted,limit=maxEntries"` // the entries of a page
+	// Want is the total number of cells. In a Page request it is the page size, and in the answer the total number of entries.
 	Want uint64 `pb:"10"`
-	// of a snapshot, from 0
+	// Part is the index of a piece of a snapshot, from 0.
 	Part uint64 `pb:"11"`
 
-	More    bool                `pb:"17"` // of a request for a Page, the Query's After
-	Reset   bool                `pb:"18"` // the operator has started again
+	More    bool                `pb:"17"` // in a Page request, the Query's After
+	Reset   bool                `pb:"18"` // the dataflow operator has restarted
 	Behind  bool                `pb:"19"`
 	Denied  string              `pb:"20"` // why the guest may not follow the view any more
 	Failure *wire.OperatorError `pb:"21,once,put=.Append,get=wire.DecodeOperatorError,type=wire.OperatorError"`
@@ -98,7 +98,7 @@ func appendNames(b []byte, n protowire.Number, names []uint64) []byte {
 }
 
 func decodeNames(_ []uint64, f wire.Field) ([]uint64, error) {
-	return packed(f, 8, binary.LittleEndian.Uint64)
+	return decodePacked(f, 8, binary.LittleEndian.Uint64)
 }
 
 func appendCells(b []byte, n protowire.Number, cells []Cell) []byte {
@@ -110,17 +110,17 @@ func appendCells(b []byte, n protowire.Number, cells []Cell) []byte {
 }
 
 func decodeCells(_ []Cell, f wire.Field) ([]Cell, error) {
-	return packed(f, cellSize, func(b []byte) Cell { return Cell{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])} })
+	return decodePacked(f, cellSize, func(b []byte) Cell { return Cell{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])} })
 }
 
-// packed reads a field of values that have one size.
-func packed[T any](f wire.Field, size int, read func([]byte) T) ([]T, error) {
+// decodePacked reads a field of packed values that all have the same size.
+func decodePacked[T any](f wire.Field, size int, read func([]byte) T) ([]T, error) {
 	b, err := f.Bytes()
 	if err != nil || len(b) == 0 {
 		return nil, err
 	}
 	if len(b)%size != 0 {
-		return nil, f.Errorf("%d bytes are no values of %d bytes each", len(b), size)
+		return nil, f.Errorf("%d bytes cannot be split into values of %d bytes each", len(b), size)
 	}
 
 	all := make([]T, len(b)/size)

@@ -8,14 +8,14 @@ import (
 // Coder encodes or decodes the batches of one direction of one link. A decoder gets each batch of its encoder once
 // and in order, so both may keep tables. A coder that has returned an error is not used again.
 type Coder[L any] interface {
-	// Append appends the join of the deltas, any of which may be nil, and says how many entries that has. It does
-	// not change or keep the deltas.
+	// Append appends the join of the deltas, any of which may be nil, and returns the number of entries in the join. It does not
+	// change or keep the deltas.
 	Append(b []byte, deltas []L) (_ []byte, entries int)
 	// Decode reads a batch that fills b.
 	Decode(b []byte) (L, error)
 }
 
-// Plain is a Coder that uses the type's own encoding, and keeps nothing.
+// Plain is a Coder that uses the type's own encoding, and keeps no state.
 type Plain[L crdt.Lattice[L]] struct {
 	Codec crdt.Codec[L]
 	// Entries counts the entries of a batch. Default: its Size.

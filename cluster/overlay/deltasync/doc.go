@@ -10,16 +10,16 @@
 //
 // # The tree
 //
-// The node with the lowest id is the root. Each other node takes a neighbour that is nearest to the root as its parent.
-// A link carries batches if one end is the parent of the other, or while its ends name different roots. So changes keep
-// flowing while a tree is repaired.
+// The node with the lowest id is the root. Each other node takes a neighbour that is nearest to the root as its parent. A link
+// carries batches if one end is the parent of the other, or while its ends report different roots. So changes keep flowing while
+// a tree is repaired.
 //
 // # Batches
 //
-// A node asks a neighbour for batches by sending the digest of its state. The first batch is what the digest lacks.
-// Each later one is the join of the novelties since the last, without those that came from that node (Enes, Almeida,
-// Baquero, Leitão, "Efficient Synchronization of State-based CRDTs", 2019). Batches are applied in order. So a node
-// that has a change also has everything that its writer had at that time.
+// A node asks a neighbour for batches by sending the digest of its state. The first batch contains what the digest lacks. Each
+// later one is the join of the novelties since the previous batch, except those that came from that node (Enes, Almeida, Baquero,
+// Leitão, "Efficient Synchronization of State-based CRDTs", 2019). Batches are applied in order. So a node that has a change also
+// has everything that its writer had at that time.
 //
 // A [Coder] belongs to one direction of one link, and may refer to earlier batches. [NewCounterCoder] sends each
 // replica id once, and then needs about a byte for a row. [Plain] uses the type's own encoding.
@@ -36,7 +36,7 @@ package deltasync
 //
 // # Terms
 //
-//   - A novelty is the new part of a delta: what the state did not have before the join.
-//   - A digest says what a state has, so that another node can send the rest.
+//   - A novelty is the new part of a delta: the part that the state did not have before the join.
+//   - A digest summarizes a state, so that another node can send what the state lacks.
 //   - A record is one message on a link's ordered channel. Frames carry the records.
 //   - A row is one replica's count in a grow-only counter.

@@ -13,21 +13,21 @@ import (
 // This file decides which batches cross which link. A spanning.Net owns the links and the tree. It delivers records once and
 // in order, and calls ask and serve for each link at each tick. The two directions of a link are independent.
 //
-// The receiver sends recordWant with its digest. The sender answers with recordFirst, which has what the digest lacks and
-// begins a new coder. Each later tick sends the novelties as a recordBatch. recordStop ends that, and the sender confirms
-// with recordEnd: the receiver keeps its decoder until then, for the batches that are under way.
+// The receiver sends recordWant with its digest. The sender answers with recordFirst, which has what the digest lacks and begins
+// a new coder. Each later tick sends the novelties as a recordBatch. recordStop ends the batches, and the sender confirms with
+// recordEnd: the receiver keeps its decoder until then, for the batches that are in flight.
 //
 // Novelties are dropped after each tick. A neighbour that was not served gets them with its next first batch. If a link
 // fails, both ends forget its State, and so begin again with digests.
 
 const (
-	// MaxRecord is the most bytes that a batch or a digest may have.
+	// MaxRecord is the maximum size of a batch or a digest, in bytes.
 	MaxRecord = spanning.MaxRecord
-	// MaxFrame is the most bytes that a frame has.
+	// MaxFrame is the maximum size of a frame, in bytes.
 	MaxFrame = spanning.MaxFrame
 )
 
-// Mode says what travels over which links. All nodes must have the same.
+// Mode selects which data is sent over which links. All nodes must use the same mode.
 type Mode uint8
 
 const (
@@ -47,7 +47,7 @@ type Config[L crdt.Lattice[L]] struct {
 	// State is the replica, which is not nil. The host may read and change it between steps, and reports each
 	// change by Changed.
 	State L
-	// Coder makes the coder for one direction of a link.
+	// Coder creates the coder for one direction of a link.
 	Coder func() Coder[L]
 	Mode  Mode
 }
@@ -56,18 +56,18 @@ type Config[L crdt.Lattice[L]] struct {
 type Input interface{ input() }
 
 type (
-	// Up says that Peer has become a neighbour.
+	// Up reports that Peer has become a neighbour.
 	Up struct{ Peer machine.NodeID }
-	// Down says that Peer is no neighbour any more.
+	// Down reports that Peer is no longer a neighbour.
 	Down struct{ Peer machine.NodeID }
-	// Received brings a frame. Frames of nodes that are not neighbours are ignored.
+	// Received carries a frame. Frames of nodes that are not neighbours are ignored.
 	Received struct {
 		From  machine.NodeID
 		Frame []byte
 	}
-	// Changed brings the delta of a change that the host has made to the state.
+	// Changed carries the delta of a change that the host has made to the state.
 	Changed[L any] struct{ Delta L }
-	// Tick says that a period has passed.
+	// Tick reports that a period has passed.
 	Tick struct{}
 )
 
@@ -85,10 +85,10 @@ type (
 	Send struct {
 		To    machine.NodeID
 		Frame []byte
-		// Entries is how many entries the batches have that end in this frame. It is for statistics.
+		// Entries is the number of entries in the batches that end in this frame. It is for statistics.
 		Entries int
 	}
-	// Joined says that the state has grown by Novelty, which must not be changed.
+	// Joined reports that the state has grown by Novelty, which must not be changed.
 	Joined[L any] struct{ Novelty L }
 	// Failed reports a fault on the link to Peer. The machine recovers by itself, unless the fault repeats.
 	Failed struct {
@@ -113,7 +113,7 @@ const (
 	recordWant  = spanning.RecordPosition + 1 + iota // a digest: send what it lacks, and batches from then on
 	recordStop                                       // send no more batches
 	recordFirst                                      // the first batch of a new coder
-	recordBatch                                      // a later one
+	recordBatch                                      // a later batch
 	recordEnd                                        // that coder is not used again
 )
 
@@ -124,11 +124,11 @@ type batches[L any] struct {
 	asked   bool     // this node has asked for batches
 	decoder Coder[L] // nil before the first batch
 	wanted  bool     // the peer has asked, and waits for its first batch
-	digest  []byte   // of the peer, while wanted
+	digest  []byte   // the peer's digest, while wanted is set
 	encoder Coder[L] // not nil while the peer gets batches
 }
 
-// novelty is something new that waits for the next tick.
+// novelty is a new part of the state that waits to be sent at the next tick.
 type novelty[L any] struct {
 	delta L
 	from  machine.NodeID
@@ -139,7 +139,7 @@ type Machine[L crdt.Lattice[L]] struct {
 	cfg       Config[L]
 	net       spanning.Net[batches[L]]
 	novelties []novelty[L]
-	out       []Effect // of the present step
+	out       []Effect // the effects of the current step
 }
 
 var _ machine.Machine[Input, Effect] = (*Machine[*crdt.GCounter])(nil)
@@ -190,7 +190,7 @@ func (m *Machine[L]) Step(_ time.Duration, in Input, out []Effect) []Effect {
 	return out
 }
 
-// apply takes one record from a neighbour. The spanning.Net calls it, in the order in which the records were written.
+// apply handles one record from a neighbour. The spanning.Net calls it, in the order in which the records were written.
 func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 	switch kind {
 	case recordWant:
@@ -218,9 +218,9 @@ func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 
-		if news := m.cfg.State.Join(delta); !news.IsEmpty() {
-			m.novelties = append(m.novelties, novelty[L]{news, l.Peer})
-			m.out = append(m.out, Joined[L]{news})
+		if added := m.cfg.State.Join(delta); !added.IsEmpty() {
+			m.novelties = append(m.novelties, novelty[L]{added, l.Peer})
+			m.out = append(m.out, Joined[L]{added})
 		}
 	default:
 		err = fmt.Errorf("%w: a record of kind %d", ErrMalformed, kind)

@@ -79,7 +79,7 @@ func newWorld[L crdt.Lattice[L]](t *testing.T, s *sim.Sim[[]byte], size int, mod
 	return w
 }
 
-// equal says whether all nodes that run have the join of their states.
+// equal reports whether all nodes that run have the join of their states.
 func (w *world[L]) equal() bool {
 	up := slices.DeleteFunc(w.Nodes(), func(id machine.NodeID) bool { return !w.Up(id) })
 	return !slices.ContainsFunc(up, func(id machine.NodeID) bool { return !w.nodes[id].cfg.State.Equal(w.nodes[up[0]].cfg.State) })

@@ -12,15 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// Config says where a node listens, whom it joins and how it behaves.
+// Config specifies where a node listens, which nodes it joins and how it behaves.
 type Config struct {
 	// Overlay chooses the membership and the timing.
 	Overlay overlay.Config
-	// Name tells overlays apart. Nodes with different names refuse each other.
+	// Name identifies the overlay. Nodes with different names refuse each other.
 	Name string
 
-	// Listen is the host:port where other nodes reach this one. Port 0 takes a free port.
-	// Only a client of ClientServer may leave it empty.
+	// Listen is the host:port where other nodes reach this one. Port 0 chooses a free port. Only a client of ClientServer may
+	// leave it empty.
 	Listen string
 	// Advertise is the host:port that others use to reach Listen, if it differs. The node's id is a hash of it.
 	Advertise string
@@ -38,10 +38,10 @@ type Config struct {
 	// Connections bounds the connections in both directions together. Default 8,192.
 	Connections int
 
-	// OnEvent gets the events in order, on one goroutine. It may call the node, except for Stop. While 16 MiB
-	// of events wait for it, the node reads nothing and refuses broadcasts. If that lasts, it loses its links.
+	// OnEvent gets the events in order, on one goroutine. It may call the node, except for Stop. While 16 MiB of events wait for
+	// it, the node reads nothing and refuses broadcasts. If that persists, the node loses its links.
 	OnEvent func(overlay.Event)
-	// Logger gets alerts, and contacts that cannot be reached. Default slog.Default().
+	// Logger logs alerts, and contacts that cannot be reached. Default slog.Default().
 	Logger *slog.Logger
 }
 
@@ -52,7 +52,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func wrong(field, format string, args ...any) error {
+func configError(field, format string, args ...any) error {
 	return &overlay.ConfigError{Field: field, Problem: fmt.Sprintf(format, args...)}
 }
 
@@ -63,19 +63,19 @@ func (c Config) check() error {
 
 	switch {
 	case len(c.Name) > overlay.MaxAddr:
-		return wrong("Name", "has %d bytes: use at most %d", len(c.Name), overlay.MaxAddr)
+		return configError("Name", "has %d bytes: use at most %d", len(c.Name), overlay.MaxAddr)
 	case !c.TLS.isZero() && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == ""):
-		return wrong("TLS", "lacks a file: set Cert, Key and CA")
+		return configError("TLS", "lacks a file: set Cert, Key and CA")
 	case c.Connections < 0:
-		return wrong("Connections", "must not be negative")
+		return configError("Connections", "must not be negative")
 	case c.Listen == "" && (!c.Overlay.Client || c.Advertise != ""):
-		return wrong("Listen", "is empty: set it to a host:port, such as 127.0.0.1:7100")
+		return configError("Listen", "is empty: set it to a host:port, such as 127.0.0.1:7100")
 	case c.Listen != "":
 		if err := c.checkAddr("Listen", c.Listen); err != nil {
 			return err
 		}
-		if c.Advertise == "" && anyHost(c.Listen) {
-			return wrong("Advertise", "is empty, and Listen %q stands for all addresses of this machine. Set it to the one that others reach", c.Listen)
+		if c.Advertise == "" && isUnspecifiedHost(c.Listen) {
+			return configError("Advertise", "is empty, and Listen %q stands for all addresses of this machine. Set it to the one that others reach", c.Listen)
 		}
 	}
 
@@ -105,18 +105,18 @@ func (c Config) checkAddr(field, addr string) error {
 	port, portErr := strconv.ParseUint(text, 10, 16)
 	switch {
 	case err != nil || portErr != nil || len(addr) > overlay.MaxAddr:
-		return wrong(field, "has %.80q: write one host:port, such as 10.0.0.1:7100", addr)
-	case field != "Listen" && (port == 0 || anyHost(addr)):
-		return wrong(field, "has %q, which nobody can dial: name a host and a port", addr)
-	case c.TLS.isZero() && !c.TrustNetwork && !loopback(addr):
-		return wrong("TLS", "is empty, and %q (%s) is not a loopback address: anybody on the network could read and write everything. "+
+		return configError(field, "has %.80q: write one host:port, such as 10.0.0.1:7100", addr)
+	case field != "Listen" && (port == 0 || isUnspecifiedHost(addr)):
+		return configError(field, "has %q, which nobody can dial: name a host and a port", addr)
+	case c.TLS.isZero() && !c.TrustNetwork && !isLoopback(addr):
+		return configError("TLS", "is empty, and %q (%s) is not a loopback address: anybody on the network could read and write everything. "+
 			"Set TLS, or use 127.0.0.1. If you trust everybody on the network, set TrustNetwork", addr, field)
 	}
 
 	return nil
 }
 
-func anyHost(addr string) bool {
+func isUnspecifiedHost(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	return host == "" || net.ParseIP(host).IsUnspecified()
 }

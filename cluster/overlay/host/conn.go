@@ -16,19 +16,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// This file has the TCP connections of a node. The first packet for a peer dials it (transmit), and accept takes the
-// connections of others. After the hellos (hello.go), serve starts a reader, which steps the machine with each packet, and a
-// writer, which sends what transmit has queued. When the connection that is in use for a peer breaks, the machine is told
-// that the peer is unreachable.
+// This file has the TCP connections of a node. The first packet for a peer dials it (transmit), and accept accepts incoming
+// connections. After the hellos (hello.go), serve starts a reader, which steps the machine with each packet, and a writer, which
+// sends the packets that transmit has queued. When the connection that is in use for a peer breaks, the machine is told that the
+// peer is unreachable.
 
-// After the hellos a connection carries packets, each after its length as a varint. Packets that find no room
-// are dropped, as the machine expects of a network.
+// After the hellos a connection carries packets, each prefixed with its length as a varint. Packets that do not fit into the
+// queue are dropped, as the machine expects of a network.
 const (
-	maxConnQueue = 8 << 20   // bytes that wait for one connection
-	maxNodeQueue = 256 << 20 // and for all
-	smallPacket  = 1 << 10   // such packets have a quarter more room, so that heartbeats pass
-	maxGreeting  = 256       // connections that have not said hello; half of them for one host
-	finishTime   = time.Second
+	maxConnQueue  = 8 << 20   // the bytes queued for one connection
+	maxNodeQueue  = 256 << 20 // the bytes queued for all connections
+	smallPacket   = 1 << 10   // packets up to this size may exceed the queue limits by a quarter, so that heartbeats get through
+	maxHandshakes = 256       // accepted connections that have not sent their hello yet; at most half of them from one host
+	finishTimeout = time.Second
 )
 
 // conn is a connection to a peer. If both dial at once there are two, and each end sends over its own.
@@ -37,11 +37,11 @@ type conn struct {
 	work chan struct{} // capacity 1: wakes the writer
 
 	// Guarded by Node.mu.
-	socket      net.Conn // nil while it is dialled
+	socket      net.Conn // nil while the connection is being dialled
 	incarnation machine.Incarnation
-	heard       time.Time // when the peer was last heard, on any connection
+	lastHeard   time.Time // when the peer was last heard, on any connection
 	out         []byte
-	finished    bool // the writer sends what waits, and closes
+	finished    bool // the writer sends the queued packets, and then closes the connection
 }
 
 func (c *conn) wake() {
@@ -51,13 +51,13 @@ func (c *conn) wake() {
 	}
 }
 
-// newConn returns nil if there is no room. The caller holds mu.
+// newConn registers a connection. It returns nil if the node has stopped or has reached Config.Connections. The caller holds mu.
 func (n *Node) newConn(peer overlay.Peer) *conn {
 	if n.stopped || len(n.conns) >= n.cfg.Connections {
 		return nil
 	}
 
-	c := &conn{peer: peer, work: make(chan struct{}, 1), heard: time.Now()}
+	c := &conn{peer: peer, work: make(chan struct{}, 1), lastHeard: time.Now()}
 	n.conns[c] = struct{}{}
 	return c
 }
@@ -79,14 +79,14 @@ func (n *Node) transmit(to overlay.Peer, packet []byte) {
 		n.running.Go(func() { n.connect(c) })
 	}
 
-	// room is in quarters of the limits.
-	room := 4
+	// quarters is the share of the queue limits that this packet may use, in quarters.
+	quarters := 4
 	if len(packet) <= smallPacket {
-		room = 5
+		quarters = 5
 	}
 
 	before := len(c.out)
-	if before+len(packet) <= maxConnQueue/4*room && n.queued+len(packet) <= maxNodeQueue/4*room {
+	if before+len(packet) <= maxConnQueue/4*quarters && n.queued+len(packet) <= maxNodeQueue/4*quarters {
 		c.out = append(binary.AppendUvarint(c.out, uint64(len(packet))), packet...)
 		n.queued += len(c.out) - before
 		c.wake()
@@ -102,8 +102,8 @@ func (n *Node) connect(c *conn) {
 
 	if err != nil {
 		n.cfg.Logger.Debug("a node of the overlay cannot be reached", slog.String("addr", c.peer.Addr), slog.Any("error", err))
-		backoff.Sleep(n.ctx, n.cfg.Overlay.Heartbeat/4) // so that not each packet dials
-		n.ended(c)
+		backoff.Sleep(n.ctx, n.cfg.Overlay.Heartbeat/4) // so that not every packet causes a dial
+		n.removeConn(c)
 		return
 	}
 
@@ -127,14 +127,14 @@ func (n *Node) accept() {
 		}
 
 		host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
-		if !n.countGreeting(host, 1) {
+		if !n.countHandshake(host, 1) {
 			raw.Close()
 			continue
 		}
 
 		n.running.Go(func() {
-			socket, other, err := n.greet(n.ctx, raw, raw.RemoteAddr().String(), tls.Server)
-			n.countGreeting(host, -1)
+			socket, other, err := n.handshake(n.ctx, raw, raw.RemoteAddr().String(), tls.Server)
+			n.countHandshake(host, -1)
 			if err != nil {
 				n.cfg.Logger.Debug("the overlay has refused a connection", slog.Any("error", err))
 				return
@@ -148,34 +148,34 @@ func (n *Node) accept() {
 	}
 }
 
-// countGreeting adds by to the count of connections that have not said hello. It returns false at the limit.
-func (n *Node) countGreeting(host string, by int) bool {
+// countHandshake adds delta to the count of connections that have not sent their hello. It returns false at the limit.
+func (n *Node) countHandshake(host string, delta int) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	if n.greeting[""]+by > maxGreeting || n.greeting[host]+by > maxGreeting/2 {
+	if n.handshakes[""]+delta > maxHandshakes || n.handshakes[host]+delta > maxHandshakes/2 {
 		return false
 	}
 
-	n.greeting[""] += by
-	n.greeting[host] += by
-	if n.greeting[host] == 0 {
-		delete(n.greeting, host)
+	n.handshakes[""] += delta
+	n.handshakes[host] += delta
+	if n.handshakes[host] == 0 {
+		delete(n.handshakes, host)
 	}
 
 	return true
 }
 
-// adopt takes over a connection that has been greeted. The caller holds mu.
+// adopt takes over a connection whose hellos have been exchanged. The caller holds mu.
 func (n *Node) adopt(socket net.Conn, other hello) {
 	c := n.newConn(other.peer)
 	if c == nil {
-		socket.SetDeadline(time.Now()) // TLS would write its farewell under the lock
+		socket.SetDeadline(time.Now()) // otherwise TLS could block on writing its close alert under the lock
 		socket.Close()
 		return
 	}
 
-	// The peer has restarted, so the old connection leads nowhere. A route to the same incarnation stays in use.
+	// The peer has restarted, so the old connection is dead. A route to the same incarnation stays in use.
 	if old := n.routes[c.peer.ID]; old != nil && old.socket != nil && old.incarnation != other.incarnation {
 		n.finish(old)
 	}
@@ -190,10 +190,10 @@ func (n *Node) adopt(socket net.Conn, other hello) {
 func (n *Node) serve(c *conn, socket net.Conn, other hello) {
 	c.socket = socket
 	c.incarnation = other.incarnation
-	c.heard = time.Now()
+	c.lastHeard = time.Now()
 
 	if c.finished {
-		socket.SetDeadline(time.Now().Add(finishTime))
+		socket.SetDeadline(time.Now().Add(finishTimeout))
 	}
 
 	n.running.Go(func() {
@@ -205,12 +205,12 @@ func (n *Node) serve(c *conn, socket net.Conn, other hello) {
 
 		n.read(c, socket)
 		n.mu.Lock()
-		n.lose(c)
+		n.handleBroken(c)
 		n.mu.Unlock()
 
 		<-written
 		socket.Close()
-		n.ended(c)
+		n.removeConn(c)
 	})
 }
 
@@ -226,7 +226,7 @@ func (n *Node) read(c *conn, socket net.Conn) {
 		if size <= 64<<10 {
 			packet = make([]byte, size)
 			_, err = io.ReadFull(r, packet)
-		} else { // memory is taken as the bytes come
+		} else { // allocate memory only as the bytes arrive
 			packet, err = io.ReadAll(io.LimitReader(r, int64(size)))
 		}
 
@@ -248,9 +248,9 @@ func (n *Node) receive(c *conn, packet []byte) {
 		n.changed.Wait()
 	}
 
-	c.heard = time.Now()
+	c.lastHeard = time.Now()
 	if route := n.routes[c.peer.ID]; route != nil {
-		route.heard = c.heard
+		route.lastHeard = c.lastHeard
 	} else if !c.finished {
 		n.routes[c.peer.ID] = c
 	}
@@ -283,21 +283,21 @@ func (n *Node) write(c *conn, socket net.Conn) {
 	}
 }
 
-// finish has a connection send what waits, and close. The caller holds mu.
+// finish makes a connection send its queued packets, and then close. The caller holds mu.
 func (n *Node) finish(c *conn) {
 	if n.routes[c.peer.ID] == c {
 		delete(n.routes, c.peer.ID)
 	}
 	if !c.finished && c.socket != nil {
-		c.socket.SetDeadline(time.Now().Add(finishTime))
+		c.socket.SetDeadline(time.Now().Add(finishTimeout))
 	}
 
 	c.finished = true
 	c.wake()
 }
 
-// lose finishes a connection that has broken, and tells the machine if it was in use. The caller holds mu.
-func (n *Node) lose(c *conn) {
+// handleBroken finishes a connection that has broken, and tells the machine if it was in use. The caller holds mu.
+func (n *Node) handleBroken(c *conn) {
 	inUse := n.routes[c.peer.ID] == c
 	n.finish(c)
 	if inUse {
@@ -305,23 +305,24 @@ func (n *Node) lose(c *conn) {
 	}
 }
 
-func (n *Node) ended(c *conn) {
+func (n *Node) removeConn(c *conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	n.lose(c)
+	n.handleBroken(c)
 	n.queued -= len(c.out)
 	c.out = nil
 	delete(n.conns, c)
 }
 
-// closeSilent ends the connections that nobody needs, and those that a network swallows.
+// closeSilent ends the connections whose peers have been silent for too long: unused ones, and those whose packets the network
+// drops.
 func (n *Node) closeSilent() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	for c := range n.conns {
-		if c.socket != nil && time.Since(c.heard) > 2*n.cfg.Overlay.Timeout {
+		if c.socket != nil && time.Since(c.lastHeard) > 2*n.cfg.Overlay.Timeout {
 			n.finish(c)
 		}
 	}

@@ -12,19 +12,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// The application names contacts and monitors by address, and the machine needs their ids. So for each address a goroutine
-// dials until a node says hello (resolve), and then gives that node to the machine. Start, Join and ReportTo begin these
+// The application names contacts and monitors by address, and the machine needs their ids. So for each address a goroutine dials
+// until a node sends its hello (resolve), and then gives that node to the machine. Start, Join and ReportTo start these
 // goroutines. Joined reports their errors.
 
-// contact is an address that the node was told to join. Who is there is known only when it answers.
+// contact is an address that the node was told to join. The id of the node at that address is known only when it answers.
 type contact struct {
 	cancel context.CancelFunc
-	peer   overlay.Peer // who has answered last; guarded by Node.mu
-	err    error        // of the last try; guarded by Node.mu
+	peer   overlay.Peer // the node that answered last; guarded by Node.mu
+	err    error        // the error of the last attempt; guarded by Node.mu
 }
 
-// joinAddr joins whoever answers at an address. While the node has no neighbour it asks again, because
-// the address may lead to another node by then. The caller holds mu.
+// joinAddr joins the node that answers at an address. While the node has no neighbour it asks again, because the address may lead
+// to another node by then. The caller holds mu.
 func (n *Node) joinAddr(addr string) {
 	if n.contacts[addr] != nil {
 		return
@@ -56,7 +56,8 @@ func (n *Node) reportToAddr(addr string) {
 	})
 }
 
-// Forget ends the tries to reach an address that the node was told to join. A link to the node there stays.
+// Forget stops the attempts to reach an address that the node was told to join. An existing link to the node at that address is
+// kept.
 func (n *Node) Forget(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,9 +77,9 @@ func (n *Node) forgetContacts() {
 }
 
 // resolve dials until a node answers or ctx ends, and gives the machine an input about that node. It keeps the last error in
-// last. It logs the first error, and each change between a refusal ([Foreign]) and another error.
-func (n *Node) resolve(ctx context.Context, addr string, last *error, input func(overlay.Peer) overlay.Input) {
-	for wait := n.cfg.Overlay.Heartbeat / 8; ; wait = backoff.Next(wait, 2*n.cfg.Overlay.Heartbeat) {
+// lastErr. It logs the first error, and each change between a refusal ([Foreign]) and another error.
+func (n *Node) resolve(ctx context.Context, addr string, lastErr *error, input func(overlay.Peer) overlay.Input) {
+	for delay := n.cfg.Overlay.Heartbeat / 8; ; delay = backoff.Next(delay, 2*n.cfg.Overlay.Heartbeat) {
 		socket, other, err := n.dial(ctx, addr)
 		n.mu.Lock()
 		if err == nil {
@@ -94,8 +95,8 @@ func (n *Node) resolve(ctx context.Context, addr string, last *error, input func
 			err = n.step(input(other.peer))
 		}
 
-		news := *last == nil || isForeign(err) != isForeign(*last)
-		*last = err
+		shouldLog := *lastErr == nil || isForeign(err) != isForeign(*lastErr)
+		*lastErr = err
 		n.changed.Broadcast()
 		n.mu.Unlock()
 
@@ -103,23 +104,23 @@ func (n *Node) resolve(ctx context.Context, addr string, last *error, input func
 			return
 		}
 
-		if news {
-			n.cfg.Logger.Warn("a node of the overlay cannot be reached, and is tried again", slog.String("addr", addr), slog.Any("error", err))
+		if shouldLog {
+			n.cfg.Logger.Warn("a node of the overlay cannot be reached, and will be retried", slog.String("addr", addr), slog.Any("error", err))
 		}
 
-		if !backoff.Sleep(ctx, wait) {
+		if !backoff.Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
 func isForeign(err error) bool {
-	_, is := errors.AsType[*Foreign](err)
-	return is
+	_, ok := errors.AsType[*Foreign](err)
+	return ok
 }
 
-// Joined waits until the node has a neighbour. If all contacts refuse it, it returns at once with a
-// [*Foreign]. If ctx ends, the error says why the contacts could not be reached. The node keeps trying either way.
+// Joined waits until the node has a neighbour. If all contacts refuse it, it returns at once with a [*Foreign]. If ctx ends, the
+// error explains why the contacts could not be reached. The node keeps trying either way.
 func (n *Node) Joined(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		n.mu.Lock()
@@ -132,18 +133,18 @@ func (n *Node) Joined(ctx context.Context) error {
 
 	for ; len(n.machine.Neighbours(overlay.Everybody)) == 0; n.changed.Wait() {
 		var errs []error
-		hope := false // some contact has not refused this node, and may still let it in
+		mayBeAdmitted := false // whether some contact has not refused this node, and may still admit it
 		for _, addr := range slices.Sorted(maps.Keys(n.contacts)) {
 			if err := n.contacts[addr].err; !errors.Is(err, errSelf) {
 				errs = append(errs, err)
-				hope = hope || !isForeign(err)
+				mayBeAdmitted = mayBeAdmitted || !isForeign(err)
 			}
 		}
 
 		switch {
 		case n.stopped:
 			return ErrStopped
-		case len(errs) > 0 && !hope:
+		case len(errs) > 0 && !mayBeAdmitted:
 			return fmt.Errorf("overlay: join: %w", errors.Join(errs...))
 		case ctx.Err() != nil:
 			return fmt.Errorf("overlay: the node has no neighbour yet. Check that a node runs at one of its contacts %q, or wait for one to join: %w",

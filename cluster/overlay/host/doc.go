@@ -5,8 +5,8 @@
 // however large the overlay is. Package actor is not used: it keeps a connection to every node that it has met, and its
 // libraries alone add 3 MB to a process.
 //
-// All nodes may have the same Config.Join, and start in any order. A node refuses those with another name, membership
-// or CA: see [Foreign].
+// All nodes may have the same Config.Join, and start in any order. A node refuses nodes with a different name, membership or CA:
+// see [Foreign].
 package host
 
 // For maintainers.
@@ -16,7 +16,7 @@ package host
 //
 // # Terms
 //
-//   - A hello is the first message of each end of a connection, which says who it is (hello.go).
+//   - A hello is the first message of each end of a connection, which identifies the node (hello.go).
 //   - A contact is an address that the node was told to join (contacts.go).
 //   - A route is the connection over which the node sends to a peer. A peer is any other node.
 //   - A link belongs to the machine: two neighbours that exchange heartbeats. Connections also carry packets to other nodes.

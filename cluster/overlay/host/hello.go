@@ -14,11 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// Both ends begin a connection with a hello, inside TLS if there is any: the magic, whose last byte is the
-// version of the protocol, the membership, id and incarnation, the lengths of name and address, and those two.
+// Both ends begin a connection with a hello, inside TLS if TLS is used. A hello consists of the magic string, whose last byte is
+// the protocol version; the membership, id and incarnation; the lengths of the name and the address; and then the name and the
+// address.
 const (
-	magic     = "martinelli overlay\x01"
-	helloTime = 5 * time.Second
+	magic        = "martinelli overlay\x01"
+	helloTimeout = 5 * time.Second
 )
 
 var errSelf = errors.New("the address is this node's own")
@@ -44,7 +45,7 @@ func readHello(r io.Reader, addr string) (hello, error) {
 		return hello{}, err
 	}
 	if string(head[:len(magic)]) != magic {
-		return hello{}, &Foreign{Addr: addr, Reason: "it is no overlay node of this version, or only one of the two has TLS"}
+		return hello{}, &Foreign{Addr: addr, Reason: "it is not an overlay node of this version, or only one of the two has TLS"}
 	}
 
 	fixed := head[len(magic):]
@@ -69,16 +70,18 @@ func (n *Node) dial(ctx context.Context, addr string) (net.Conn, hello, error) {
 		return nil, hello{}, err
 	}
 
-	socket, err := (&net.Dialer{Timeout: helloTime}).DialContext(ctx, "tcp", addr)
+	socket, err := (&net.Dialer{Timeout: helloTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, hello{}, err
 	}
 
-	return n.greet(ctx, socket, addr, tls.Client)
+	return n.handshake(ctx, socket, addr, tls.Client)
 }
 
-// greet exchanges hellos, and returns what to use in place of raw. It closes raw on errors. end is tls.Client or tls.Server.
-func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, end func(net.Conn, *tls.Config) *tls.Conn) (socket net.Conn, other hello, err error) {
+// handshake exchanges hellos, and returns the connection to use instead of raw. It closes raw on errors. wrapTLS is tls.Client or
+// tls.Server.
+func (n *Node) handshake(ctx context.Context, raw net.Conn, addr string,
+	wrapTLS func(net.Conn, *tls.Config) *tls.Conn) (socket net.Conn, other hello, err error) {
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
 
 	defer func() {
@@ -89,39 +92,39 @@ func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, end func(ne
 
 	socket = raw
 	if n.keys != nil {
-		socket = n.keys.secure(raw, end, n.cfg.Logger)
+		socket = n.keys.secure(raw, wrapTLS, n.cfg.Logger)
 	}
 
-	raw.SetDeadline(time.Now().Add(helloTime))
+	raw.SetDeadline(time.Now().Add(helloTimeout))
 	_, err = socket.Write(n.hello.encode())
 	if err == nil {
 		other, err = readHello(socket, addr)
 	}
 
 	if err != nil {
-		return nil, hello{}, explain(err, addr)
+		return nil, hello{}, classifyError(err, addr)
 	}
 
 	raw.SetDeadline(time.Time{})
-	return socket, other, n.hello.meet(other, addr)
+	return socket, other, n.hello.checkPeer(other, addr)
 }
 
-// explain tells a refusal from a connection that broke. Package tls reports the peer's alert as a net.OpError whose Op is
-// "remote error", so that counts as a refusal, and other OpErrors do not.
-func explain(err error, addr string) error {
+// classifyError distinguishes a refusal from a connection that broke. Package tls reports the peer's alert as a net.OpError whose
+// Op is "remote error", so that counts as a refusal, and other OpErrors do not.
+func classifyError(err error, addr string) error {
 	op, _ := errors.AsType[*net.OpError](err)
 	switch {
 	case isForeign(err):
 		return err
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || op != nil && op.Op != "remote error":
-		return fmt.Errorf("%s did not say hello: it is busy, is no overlay node, or only one of the two has TLS: %w", addr, err)
+		return fmt.Errorf("%s did not say hello: it is busy, is not an overlay node, or only one of the two has TLS: %w", addr, err)
 	}
 
 	return &Foreign{Addr: addr, Reason: "TLS failed: give both nodes certificates of the same CA", Cause: err}
 }
 
-// meet returns an error unless other is the hello of another node of the same overlay.
-func (h hello) meet(other hello, addr string) error {
+// checkPeer returns an error unless other is the hello of another node of the same overlay.
+func (h hello) checkPeer(other hello, addr string) error {
 	reason := ""
 	switch {
 	case other == h:

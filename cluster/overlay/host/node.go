@@ -15,11 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// This file runs an overlay.Machine in real time. The application's calls (do), the timer (keepTime) and the readers of the
+// This file runs an overlay.Machine in real time. The application's calls (do), the timer (runTimers) and the readers of the
 // connections (conn.go) all call step under Node.mu. step queues packets and events, and never waits. One goroutine,
-// handEvents, passes the events to Config.OnEvent outside the lock.
+// dispatchEvents, passes the events to Config.OnEvent outside the lock.
 
-// ErrStopped is the error of a node that has been stopped.
+// ErrStopped is returned by a node that has been stopped.
 var ErrStopped = errors.New("overlay: the node has stopped")
 
 const (
@@ -40,7 +40,7 @@ type Node struct {
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // all goroutines
 
-	mu         sync.Mutex // guards all below, and the fields of each conn that say so
+	mu         sync.Mutex // guards all fields below, and the fields of each conn that are marked so
 	changed    sync.Cond  // events were added or handled, a contact has answered, or the node has stopped
 	machine    *overlay.Machine
 	timer      *time.Timer
@@ -48,17 +48,17 @@ type Node struct {
 	events     []overlay.Event
 	eventBytes int
 	conns      map[*conn]struct{}
-	routes     map[machine.NodeID]*conn // over which to send to a node
-	queued     int                      // bytes, of all conns
-	greeting   map[string]int           // accepted connections without a hello, by host; "" counts all
+	routes     map[machine.NodeID]*conn // the connection over which to send to each node
+	queued     int                      // the bytes queued on all conns
+	handshakes map[string]int           // accepted connections without a hello, by host; "" counts all
 	contacts   map[string]*contact
 	stopped    bool
 }
 
 var _ overlay.Overlay = (*Node)(nil)
 
-// Start opens a node and begins to join. It does not wait for the contacts: see [Node.Joined].
-// A wrong setting is an [*overlay.ConfigError], and a taken port is [syscall.EADDRINUSE].
+// Start opens a node and begins to join. It does not wait for the contacts: see [Node.Joined]. An invalid setting returns an
+// [*overlay.ConfigError], and a port that is in use returns [syscall.EADDRINUSE].
 func Start(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
@@ -66,7 +66,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 
 	n := &Node{cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}, routes: map[machine.NodeID]*conn{},
-		greeting: map[string]int{}, contacts: map[string]*contact{}}
+		handshakes: map[string]int{}, contacts: map[string]*contact{}}
 	n.Driver, n.changed.L = n.do, &n.mu
 
 	if err := n.open(); err != nil {
@@ -78,8 +78,8 @@ func Start(cfg Config) (*Node, error) {
 
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.timer = time.NewTimer(0)
-	n.running.Go(n.keepTime)
-	n.running.Go(n.handEvents)
+	n.running.Go(n.runTimers)
+	n.running.Go(n.dispatchEvents)
 
 	if n.listener != nil {
 		n.running.Go(n.accept)
@@ -104,7 +104,7 @@ func (n *Node) open() (err error) {
 	if !cfg.TLS.isZero() {
 		n.keys = &keys{files: cfg.TLS}
 		if _, err := n.keys.current(); err != nil {
-			return wrong("TLS", "cannot be used: %v", err)
+			return configError("TLS", "cannot be used: %v", err)
 		}
 	}
 
@@ -115,7 +115,7 @@ func (n *Node) open() (err error) {
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("overlay: %s is in use by another process: stop it, or listen on another port: %w", cfg.Listen, err)
 		} else if err != nil {
-			return wrong("Listen", "cannot be used: %v", err)
+			return configError("Listen", "cannot be used: %v", err)
 		}
 
 		self = PeerAt(n.listener.Addr().String())
@@ -132,8 +132,8 @@ func (n *Node) open() (err error) {
 
 	for _, g := range cfg.Groups {
 		for _, e := range n.machine.Step(n.now(), overlay.Subscribe{Group: g}, nil) {
-			if refused, is := e.(overlay.Refused); is {
-				return wrong("Groups", "cannot be used: %v", refused.Err)
+			if refused, ok := e.(overlay.Refused); ok {
+				return configError("Groups", "cannot be used: %v", refused.Err)
 			}
 		}
 	}
@@ -141,7 +141,8 @@ func (n *Node) open() (err error) {
 	return nil
 }
 
-// nextIncarnation returns the time of a start in milliseconds. It sleeps for one, so that two starts on one port differ.
+// nextIncarnation returns the time of a start in milliseconds. It sleeps for one millisecond, so that two starts on one port
+// differ.
 func nextIncarnation(start time.Time) machine.Incarnation {
 	time.Sleep(time.Millisecond)
 	return machine.Incarnation(start.UnixMilli())
@@ -152,7 +153,7 @@ func (n *Node) now() time.Duration {
 	return time.Duration(n.started.UnixNano()) + time.Since(n.started)
 }
 
-// do takes an input of the application. It finds out who is meant where a peer has only an address.
+// do handles an input from the application. It resolves the id of a peer that is given only by its address.
 func (n *Node) do(in overlay.Input) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -238,7 +239,7 @@ func sizeOf(e overlay.Event) int {
 	return eventOverhead
 }
 
-func (n *Node) keepTime() {
+func (n *Node) runTimers() {
 	sweep := time.NewTicker(n.cfg.Overlay.Timeout / 2)
 	defer sweep.Stop()
 
@@ -254,7 +255,7 @@ func (n *Node) keepTime() {
 	}
 }
 
-func (n *Node) handEvents() {
+func (n *Node) dispatchEvents() {
 	for {
 		n.mu.Lock()
 		for len(n.events) == 0 && !n.stopped {
@@ -270,9 +271,9 @@ func (n *Node) handEvents() {
 
 		size := 0
 		for _, e := range events {
-			if a, is := e.(overlay.Alert); is && a.Ended {
+			if a, isAlert := e.(overlay.Alert); isAlert && a.Ended {
 				n.cfg.Logger.Info("a problem of the overlay has ended", slog.String("problem", a.String()))
-			} else if is {
+			} else if isAlert {
 				n.cfg.Logger.Warn("the overlay has a problem", slog.String("problem", a.String()))
 			}
 
@@ -289,8 +290,8 @@ func (n *Node) handEvents() {
 	}
 }
 
-// Stop leaves the overlay, hands over the events that wait, and releases the port. Neighbours get up to
-// a second to hear of it. Stopping twice is harmless.
+// Stop leaves the overlay, passes the queued events to OnEvent, and releases the port. Neighbours get up to a second to learn of
+// it. Stopping twice is harmless.
 func (n *Node) Stop() {
 	n.mu.Lock()
 	_ = n.step(overlay.Leave{}) // fails only at a second Stop

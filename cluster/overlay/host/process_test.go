@@ -141,7 +141,7 @@ func TestProcesses(t *testing.T) {
 		require.LessOrEqual(t, most, 20_000_000)
 	}
 
-	// A node that has just joined may know only its contact, and would be alone for good. Of six nodes that each know four,
+	// A node that has just joined may know only its contact, and would be alone permanently. Of six nodes that each know four,
 	// any four are connected.
 	for _, p := range all {
 		for end := time.Now().Add(patience); ; <-time.After(20 * time.Millisecond) {

@@ -18,13 +18,13 @@ import (
 // cannot act as one.
 const CertificateName = "overlay.martinelli"
 
-// TLS names the files with which a node shows who it is, and checks others. The zero value is no TLS. The files
-// are read for each connection, so they can be replaced without a restart. If they cannot be used then,
-// that is logged, and those before them stay in use.
+// TLS names the files with which a node authenticates itself, and verifies other nodes. The zero value means no TLS. The files
+// are read for each connection, so they can be replaced without a restart. If the new files cannot be used, the error is logged,
+// and the previous certificates stay in use.
 type TLS struct {
-	// Cert and Key are this node's certificate, with those between it and the CA, and its private key, in PEM.
+	// Cert and Key are this node's certificate, with any intermediate certificates, and its private key, in PEM.
 	Cert, Key string
-	// CA holds the certificates, in PEM, that those of all nodes derive from.
+	// CA holds the root certificates, in PEM, to which the certificates of all nodes must chain.
 	CA string
 	// Name is the DNS name that the certificate of each node must have. Default CertificateName.
 	Name string
@@ -36,13 +36,13 @@ func (t TLS) isZero() bool { return t.Cert == "" && t.Key == "" && t.CA == "" }
 type keys struct {
 	files TLS
 
-	mu     sync.Mutex
-	tried  [][]byte // the contents of the files
-	config *tls.Config
+	mu           sync.Mutex
+	lastContents [][]byte // the contents of the files when they were last read
+	config       *tls.Config
 }
 
-// current returns the configuration for either end of a connection. It returns an error once for each change
-// that makes the files unusable, together with the configuration before it.
+// current returns the configuration for either end of a connection. It returns an error once for each change that makes the files
+// unusable, together with the previous configuration.
 func (k *keys) current() (*tls.Config, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -55,11 +55,11 @@ func (k *keys) current() (*tls.Config, error) {
 		errs = append(errs, err)
 	}
 
-	if slices.EqualFunc(contents, k.tried, bytes.Equal) {
+	if slices.EqualFunc(contents, k.lastContents, bytes.Equal) {
 		return k.config, nil
 	}
 
-	k.tried = contents
+	k.lastContents = contents
 	if err := errors.Join(errs...); err != nil {
 		return k.config, err
 	}
@@ -73,12 +73,12 @@ func (k *keys) current() (*tls.Config, error) {
 }
 
 // secure wraps a connection with tls.Client or tls.Server.
-func (k *keys) secure(raw net.Conn, end func(net.Conn, *tls.Config) *tls.Conn, logger *slog.Logger) net.Conn {
+func (k *keys) secure(raw net.Conn, wrapTLS func(net.Conn, *tls.Config) *tls.Conn, logger *slog.Logger) net.Conn {
 	config, err := k.current()
 	if err != nil {
-		logger.Error("the files of TLS have changed and cannot be used: the certificates read before stay in use", slog.Any("error", err))
+		logger.Error("the TLS files have changed and cannot be used: the previous certificates stay in use", slog.Any("error", err))
 	}
-	return end(raw, config)
+	return wrapTLS(raw, config)
 }
 
 func (t TLS) parse(certPEM, keyPEM, caPEM []byte) (*tls.Config, error) {
@@ -98,11 +98,12 @@ func (t TLS) parse(certPEM, keyPEM, caPEM []byte) (*tls.Config, error) {
 
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, SessionTicketsDisabled: true,
-		// VerifyConnection verifies, in the same way at both ends: a node accepts and dials with one certificate.
+		// VerifyConnection does the verification, in the same way at both ends, because a node uses one certificate to accept and
+		// to dial.
 		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 {
-				return errors.New("no certificate was shown")
+				return errors.New("no certificate was presented")
 			}
 
 			options := x509.VerifyOptions{DNSName: name, Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
@@ -116,13 +117,14 @@ func (t TLS) parse(certPEM, keyPEM, caPEM []byte) (*tls.Config, error) {
 	}, nil
 }
 
-// loopback says whether a host:port is one that only this machine reaches.
-func loopback(addr string) bool {
+// isLoopback reports whether a host:port is reachable only from this machine.
+func isLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
-// Foreign says that the node at an address is not of this overlay, or takes this node for a stranger.
+// Foreign is the error for a node at an address that does not belong to this overlay, or that refuses this node as not belonging
+// to its own.
 type Foreign struct {
 	Addr   string
 	Reason string
@@ -130,7 +132,7 @@ type Foreign struct {
 }
 
 func (e *Foreign) Error() string {
-	text := fmt.Sprintf("%s is not of this overlay: %s", e.Addr, e.Reason)
+	text := fmt.Sprintf("%s does not belong to this overlay: %s", e.Addr, e.Reason)
 	if e.Cause != nil {
 		text += ": " + e.Cause.Error()
 	}

@@ -20,10 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// Packet is what crosses the simulated network.
+// Packet is the message type of the simulated network.
 type Packet []byte
 
-// String prints the messages of the packet.
+// String formats the messages of the packet.
 func (p Packet) String() string {
 	_, messages, err := overlay.Decode(p)
 	if err != nil {
@@ -52,7 +52,7 @@ func SimConfig() sim.Config[Packet] {
 type Node struct {
 	overlay.Driver
 	*overlay.Machine
-	// Env is the node's world, for timers of the application.
+	// Env is the node's simulated environment, for timers of the application.
 	Env *sim.Env[Packet]
 
 	onEvent  func(overlay.Event)
@@ -68,8 +68,8 @@ var (
 	_ sim.Handler[Packet] = (*Node)(nil)
 )
 
-// Start starts a node inside a [sim.Boot], which returns it as its handler. The function onEvent may be nil. It may
-// call the node, and gets the events of that call after it has returned. Start panics if cfg is wrong.
+// Start starts a node inside a [sim.Boot], which returns it as its handler. The function onEvent may be nil. It may call the
+// node, and gets the events of that call after it has returned. Start panics if cfg is invalid.
 func Start(env *sim.Env[Packet], cfg overlay.Config, onEvent func(overlay.Event)) *Node {
 	m, err := overlay.New(overlay.Peer{ID: env.ID()}, env.Incarnation(), cfg, env.Rand())
 	if err != nil {
@@ -217,10 +217,10 @@ func (c *Cluster) Grow(n int) {
 	}
 }
 
-// Node returns the present or last incarnation of a node.
+// Node returns the current or last incarnation of a node.
 func (c *Cluster) Node(id machine.NodeID) *Node { return c.nodes[id] }
 
-// Nodes lists the nodes that are up, by id.
+// Nodes lists the nodes that are up, sorted by id.
 func (c *Cluster) Nodes() []*Node {
 	var nodes []*Node
 	for _, id := range c.ids {
@@ -250,7 +250,7 @@ func (c *Cluster) Snapshot() overlay.Snapshot {
 	return s
 }
 
-// Connected says whether the nodes that are up form one component. It takes time in proportion to the links.
+// Connected reports whether the nodes that are up form one component. It takes time in proportion to the links.
 func (c *Cluster) Connected() bool {
 	for _, p := range c.Snapshot().Problems {
 		if p.Trouble != overlay.OneWay {
@@ -261,7 +261,7 @@ func (c *Cluster) Connected() bool {
 	return true
 }
 
-// Stats adds up the figures of the nodes that are up.
+// Stats adds up the statistics of the nodes that are up.
 func (c *Cluster) Stats() overlay.Stats {
 	var sum overlay.Stats
 	for _, n := range c.Nodes() {
@@ -279,8 +279,8 @@ func (c *Cluster) Stats() overlay.Stats {
 	return sum
 }
 
-// CountKinds begins to count the messages that are sent, and returns the counts, which grow from then on.
-// Their bytes are without the head of each packet. Counting decodes each packet once more.
+// CountKinds begins to count the messages that are sent, and returns the counts, which grow from then on. The byte counts exclude
+// the header of each packet. Counting decodes each packet once more.
 func (c *Cluster) CountKinds() map[overlay.Kind]sim.Count {
 	c.counts = map[overlay.Kind]sim.Count{}
 	return c.counts

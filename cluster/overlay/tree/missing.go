@@ -7,35 +7,38 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// maxDoublings bounds how the pause between two grafts grows.
+// maxDoublings limits the exponential backoff between two grafts.
 const maxDoublings = 5
 
-// Missing is the payloads that were announced and have not arrived. It says when to graft whom. ID names payloads, and N
-// neighbours. Limit must be set.
+// Missing tracks the payloads that were announced and have not arrived, and decides when to graft which neighbour. ID identifies
+// payloads, and N identifies neighbours. Limit must be set.
 type Missing[ID, N comparable] struct {
-	// Wait is the time from the first announcement to the first graft. A short one mends trees sooner, and grafts more links
+	// Wait is the time from the first announcement to the first graft. A short time repairs trees sooner, but grafts more links
 	// whose payload was only late.
 	Wait time.Duration
-	// Retry is the time until the next announcer is grafted. It doubles when all have had their turn, up to 32 times this.
+	// Retry is the time until the next announcer is grafted. It doubles after each round through all announcers, up to 32 times
+	// its initial value.
 	Retry time.Duration
-	// Tries is the number of grafts after which a payload is given up. Zero: never while it has an announcer.
+	// Tries is the number of grafts after which the node gives up on a payload. Zero means that it keeps trying while the payload
+	// has an announcer.
 	Tries int
-	// Limit is the most payloads that are waited for.
+	// Limit is the maximum number of missing payloads that are tracked.
 	Limit int
 
-	byID  map[ID]*lack[ID, N]
-	order []*lack[ID, N] // by first announcement; those without announcers are over
+	byID  map[ID]*missingPayload[ID, N]
+	order []*missingPayload[ID, N] // ordered by first announcement; entries without announcers are finished
 }
 
-// lack is one payload that is waited for.
-type lack[ID, N comparable] struct {
+// missingPayload is one payload that the node is waiting for.
+type missingPayload[ID, N comparable] struct {
 	id         ID
 	announcers []N
-	tries      int
+	attempts   int
 	due        time.Duration
 }
 
-// Announced notes that a neighbour has a payload that this node lacks. It is false, and notes nothing, at the Limit.
+// Announced records that a neighbour has a payload that this node lacks. If a new payload would exceed Limit, it records nothing
+// and returns false.
 func (m *Missing[ID, N]) Announced(now time.Duration, id ID, from N) bool {
 	l := m.byID[id]
 	if l == nil {
@@ -44,13 +47,13 @@ func (m *Missing[ID, N]) Announced(now time.Duration, id ID, from N) bool {
 		}
 
 		if m.byID == nil {
-			m.byID = map[ID]*lack[ID, N]{}
+			m.byID = map[ID]*missingPayload[ID, N]{}
 		}
 		if len(m.order) > 2*len(m.byID) {
 			m.sweep()
 		}
 
-		l = &lack[ID, N]{id: id, due: now + m.Wait}
+		l = &missingPayload[ID, N]{id: id, due: now + m.Wait}
 		m.byID[id], m.order = l, append(m.order, l)
 	}
 
@@ -58,10 +61,10 @@ func (m *Missing[ID, N]) Announced(now time.Duration, id ID, from N) bool {
 	return true
 }
 
-// Has says whether a payload is waited for.
+// Has reports whether the node is waiting for a payload.
 func (m *Missing[ID, N]) Has(id ID) bool { return m.byID[id] != nil }
 
-// Len is the number of payloads that are waited for.
+// Len returns the number of payloads that the node is waiting for.
 func (m *Missing[ID, N]) Len() int { return len(m.byID) }
 
 // Arrived ends the wait for a payload.
@@ -72,7 +75,7 @@ func (m *Missing[ID, N]) Arrived(id ID) {
 	}
 }
 
-// Withdraw takes back one announcement. A payload without announcers is given up.
+// Withdraw removes one announcement. The node gives up on a payload that has no announcers left.
 func (m *Missing[ID, N]) Withdraw(id ID, from N) {
 	if l := m.byID[id]; l != nil {
 		l.announcers = without(l.announcers, from)
@@ -82,25 +85,25 @@ func (m *Missing[ID, N]) Withdraw(id ID, from N) {
 	}
 }
 
-// Forget takes back all announcements of a neighbour.
+// Forget removes all announcements of a neighbour.
 func (m *Missing[ID, N]) Forget(n N) {
 	for _, l := range m.order {
 		m.Withdraw(l.id, n)
 	}
 }
 
-// Due calls graft for each payload whose time has come, with the announcer whose turn it is. graft must not call m. The cost
-// is a look at each payload that is waited for.
+// Due calls graft for each payload that is due, with the next announcer in round-robin order. graft must not call m. The cost is
+// linear in the number of missing payloads.
 func (m *Missing[ID, N]) Due(now time.Duration, graft func(id ID, from N)) {
 	for _, l := range m.order {
 		switch n := len(l.announcers); {
 		case n == 0 || now < l.due:
-		case m.Tries > 0 && l.tries >= m.Tries:
+		case m.Tries > 0 && l.attempts >= m.Tries:
 			m.Arrived(l.id)
 		default:
-			graft(l.id, l.announcers[l.tries%n])
-			l.due = now + backoff.Doubled(m.Retry, l.tries/n, m.Retry<<maxDoublings)
-			l.tries++
+			graft(l.id, l.announcers[l.attempts%n])
+			l.due = now + backoff.Doubled(m.Retry, l.attempts/n, m.Retry<<maxDoublings)
+			l.attempts++
 		}
 	}
 
@@ -111,5 +114,5 @@ func (m *Missing[ID, N]) sweep() {
 	if len(m.byID) == 0 {
 		m.order = nil
 	}
-	m.order = slices.DeleteFunc(m.order, func(l *lack[ID, N]) bool { return len(l.announcers) == 0 })
+	m.order = slices.DeleteFunc(m.order, func(l *missingPayload[ID, N]) bool { return len(l.announcers) == 0 })
 }

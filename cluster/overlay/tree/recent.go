@@ -1,13 +1,14 @@
 package tree
 
-// Recent is a map that forgets, for the payloads that a node has seen. It keeps two generations of at most Limit keys each.
+// Recent is a map that evicts old keys, for the payloads that a node has seen. It keeps two generations of at most Limit keys
+// each.
 type Recent[K comparable, V any] struct {
 	Limit int
 
 	young, old map[K]V
 }
 
-// Get returns the value of a key, unless it is forgotten.
+// Get returns the value of a key, unless it has been evicted.
 func (r *Recent[K, V]) Get(key K) (value V, found bool) {
 	value, found = r.young[key]
 	if !found {
@@ -16,7 +17,7 @@ func (r *Recent[K, V]) Get(key K) (value V, found bool) {
 	return value, found
 }
 
-// Put adds a key to the young generation. A full generation ages first.
+// Put adds a key to the young generation. If that generation is full, Put first calls Age.
 func (r *Recent[K, V]) Put(key K, value V) {
 	if len(r.young) >= r.Limit {
 		r.Age()

@@ -2,17 +2,18 @@ package tree
 
 import "slices"
 
-// Tree is one node's part of a tree. N names neighbours. In the zero Tree all links are eager, also those to new neighbours.
+// Tree is one node's part of a tree. N identifies neighbours. In the zero Tree all links are eager, including those to new
+// neighbours.
 type Tree[N comparable] struct {
 	pruned, grafted []N
 	parent          N
 	hasParent       bool
 }
 
-// Eager says whether a neighbour is sent payloads. If not, it is sent announcements.
+// Eager reports whether a neighbour is sent payloads. If not, it is sent announcements.
 func (t *Tree[N]) Eager(n N) bool { return !slices.Contains(t.pruned, n) }
 
-// Grafted says whether a neighbour has asked for payloads. A node that knows that the root itself sends to all its neighbours
+// Grafted reports whether a neighbour has asked for payloads. A node that knows that the root itself sends to all its neighbours
 // uses this instead of Eager, and then not even the first payload floods.
 func (t *Tree[N]) Grafted(n N) bool { return slices.Contains(t.grafted, n) }
 
@@ -22,9 +23,9 @@ func (t *Tree[N]) Prune(n N) { t.pruned, t.grafted = with(t.pruned, n), without(
 // Graft makes the link to a neighbour eager.
 func (t *Tree[N]) Graft(n N) { t.pruned, t.grafted = without(t.pruned, n), with(t.grafted, n) }
 
-// Arrived notes a payload in the tree of one root, and says whether its sender is to be pruned. The first neighbour that
-// brings a new payload becomes the parent, and the parent is never pruned. Otherwise two payloads that overtake each other
-// on two links would prune both.
+// Arrived records a payload in the tree of one root, and reports whether its sender is to be pruned. The first neighbour that
+// brings a new payload becomes the parent, and the parent is never pruned. Otherwise two payloads that overtake each other on two
+// links would prune both.
 func (t *Tree[N]) Arrived(from N, duplicate bool) (prune bool) {
 	if !t.hasParent && !duplicate {
 		t.Adopt(from)
@@ -39,7 +40,7 @@ func (t *Tree[N]) Adopt(parent N) {
 	t.hasParent = true
 }
 
-// Forget drops all about a neighbour that has left or restarted.
+// Forget drops all state about a neighbour that has left or restarted.
 func (t *Tree[N]) Forget(n N) {
 	t.pruned, t.grafted = without(t.pruned, n), without(t.grafted, n)
 	t.hasParent = t.hasParent && t.parent != n
@@ -59,7 +60,7 @@ func without[N comparable](all []N, n N) []N {
 	return all
 }
 
-// Forest is one node's part of the trees of many roots. R names a root, or a root within a group.
+// Forest is one node's part of the trees of many roots. R identifies a root, or a root within a group.
 type Forest[R, N comparable] struct {
 	trees Recent[R, *Tree[N]]
 }
@@ -70,7 +71,7 @@ func NewForest[R, N comparable](limit int) *Forest[R, N] {
 	return &Forest[R, N]{Recent[R, *Tree[N]]{Limit: limit}}
 }
 
-// Of returns the tree of a root, a new one if there is none.
+// Of returns the tree of a root, creating it if there is none.
 func (f *Forest[R, N]) Of(root R) *Tree[N] {
 	if t := f.trees.young[root]; t != nil {
 		return t
@@ -85,7 +86,7 @@ func (f *Forest[R, N]) Of(root R) *Tree[N] {
 	return t
 }
 
-// Forget drops all about a neighbour, in every tree.
+// Forget drops all state about a neighbour, in every tree.
 func (f *Forest[R, N]) Forget(n N) {
 	for _, t := range f.trees.young {
 		t.Forget(n)

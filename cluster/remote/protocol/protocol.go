@@ -6,7 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Op says what a request asks of its service. The numbers travel.
+// Op is the operation that a request asks of its service. The numbers are part of the wire format.
 type Op uint8
 
 // The operations of services that have several.
@@ -15,24 +15,24 @@ const (
 	Read   Op = 2
 	Keys   Op = 3
 
-	Register Op = 4 // ServiceLedger: a number with which the client's ids begin
+	Register Op = 4 // ServiceLedger: get the client number with which the client's ids begin
 	Outcome  Op = 5
 	End      Op = 6 // the client needs none of its ids any more
 
 	Observe Op = 7 // ServiceObservers
 	Forget  Op = 8
-	Resume  Op = 9 // the observers of an earlier session go on in this one
+	Resume  Op = 9 // the observers of an earlier session continue in this one
 
-	// Validate is a Read that is a part of its block's conflict check. Silos before format 5 refuse it.
+	// Validate is a Read that is part of its transaction's conflict check. Silos before format 5 refuse it.
 	Validate Op = 10
 	// ValidatedCall is a call under txn.Validate. Other calls have no operation.
 	ValidatedCall Op = 11
 )
 
-// Reads says whether the operation is a read. Of ServiceAtomic it says that the block may change nothing.
+// Reads reports whether the operation is a read. For ServiceAtomic, that means a read-only transaction.
 func (o Op) Reads() bool { return o == Read || o == Validate || o == Keys }
 
-// Slack is by how much the arguments of a call, or an operation, may exceed the silo's MaxMessage.
+// Slack is the number of bytes by which the arguments of a call, or an operation, may exceed the silo's MaxMessage.
 const Slack = 32 << 10
 
 // Request is any request. Each service uses some of the fields.
@@ -45,20 +45,20 @@ type Request struct {
 	To wire.ID `pb:"2=Kind,get=nameOf 3=Key"`
 	// Body is the arguments of a call, an operation, a question, or an encoded wire.Told.
 	Body []byte `pb:"4"`
-	// Block is the attempt that the request is made in, by the number that the silo gave it in this session; 0 for none.
+	// Block is the transaction attempt that the request belongs to, by the number that the silo gave it in this session, or 0.
 	Block uint64 `pb:"5"`
 
-	// ID names a call or a block. The client has the answers of all its ids up to Answered. Retry says that the call
-	// was made before.
+	// ID identifies a call or a transaction. The client knows the outcomes of all its ids up to Answered. Retry is set if the
+	// call was made before.
 	ID       wire.BlockID `pb:"6=Client 7=Seq"`
 	Answered uint64       `pb:"8"`
 	Retry    bool         `pb:"9"`
 
-	// Method is what is called. Of its traits ReadOnly, Idempotent and OneWay travel.
+	// Method is the method that is called. Of its traits, only ReadOnly, Idempotent and OneWay are sent.
 	Method wire.MethodInfo `pb:"10=Number 11=Name,get=nameOf 12=ReadOnly 13=Idempotent 14=OneWay"`
 	Values *wire.Values    `pb:"16,once,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 
-	// These are a wire.Consistency.
+	// The following fields carry a wire.Consistency.
 	Level   wire.Level   `pb:"17"`
 	Session bool         `pb:"18"`
 	Tail    bool         `pb:"19"`
@@ -67,8 +67,8 @@ type Request struct {
 	Number  uint64       `pb:"22"`
 	Once    string       `pb:"23,get=nameOf"`
 	Silo    string       `pb:"24,get=nameOf"`
-	// Only is the replica at which the first try of a write with an id may be made. Without it the silo makes no try,
-	// and names the replicas. So the client knows where to repeat the write, even if it gets no answer.
+	// Only is the replica at which the first attempt of a write with an id may be made. Without it, the silo makes no attempt,
+	// and lists the replicas. So the client knows where to repeat the write, even if it gets no answer.
 	Only string `pb:"25,get=nameOf"`
 
 	// Observer is the client's number of an observer, and Key the secret by which a later session claims it.
@@ -85,7 +85,7 @@ func DecodeRequest(b []byte) (*Request, error) {
 	return r, nil
 }
 
-// maxName bounds each name in a request but the key, in bytes. The silo has its own limit for keys.
+// maxName bounds each name in a request except the key, in bytes. The silo has its own limit for keys.
 const maxName = 1 << 10
 
 func nameOf(f wire.Field) (string, error) {
@@ -96,7 +96,7 @@ func nameOf(f wire.Field) (string, error) {
 	return string(b), err
 }
 
-// Status says what a reply holds. The numbers travel.
+// Status identifies what a reply holds. The numbers are part of the wire format.
 type Status uint8
 
 // The statuses besides 0, which is plain success or an Error.
@@ -105,7 +105,7 @@ const (
 	State       Status = 2 // Body is the state of a variable
 	Answer      Status = 3 // Body is the answer to the question
 	Choose      Status = 4 // Texts are the replicas for Request.Only
-	Failed      Status = 5 // the function of a block has returned an error, which stays with the client
+	Failed      Status = 5 // the function of a transaction has returned an error, which stays with the client
 	Gone        Status = 6 // the silo does not have the observers of that key
 )
 
@@ -124,15 +124,15 @@ func addStamp(all []wire.Stamp, f wire.Field) ([]wire.Stamp, error) { return wir
 //pb:options append=*Append order=1-2,4-99
 type Reply struct {
 	Status Status `pb:"1"`
-	// Error is what the silo says went wrong. From a client it says why an attempt must not commit.
+	// Error is the failure that the silo reports. In a reply from a client, it is the reason why an attempt must not commit.
 	Error error  `pb:"2,once,put=appendError,dec=decodeError,type=wire.Error"`
 	Body  []byte `pb:"3"`
-	// Number is a client's number, a wire.Outcome, or with Trail the position of a tail. The sequences of a client's
-	// number begin after Trail.
+	// Number is a client number, a wire.Outcome, or together with Trail the position of a tail. With a client number, the
+	// sequence numbers begin after Trail.
 	Number    uint64   `pb:"4"`
 	Trail     uint64   `pb:"5"`
 	Novelties [][]byte `pb:"6,counted"`
-	// Stamps are new to the session of a variable.
+	// Stamps are the stamps to add to the session token of a variable.
 	Stamps []wire.Stamp `pb:"7,put=wire.AppendStamps,add=addStamp,type=bytes"`
 	// Texts are keys, or replicas.
 	Texts []string `pb:"8,counted"`

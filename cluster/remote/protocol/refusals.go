@@ -22,4 +22,4 @@ func appendError(b []byte, n protowire.Number, err error) []byte {
 	return wire.AppendErrorField(b, n, err, refusals)
 }
 
-func decodeError(b []byte) (said, _ error) { return wire.DecodeError(b, refusals), nil }
+func decodeError(b []byte) (decoded, _ error) { return wire.DecodeError(b, refusals), nil }

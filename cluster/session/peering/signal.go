@@ -8,18 +8,19 @@ import (
 // NodeID names one incarnation of an edge node among its peers. It is random.
 type NodeID [16]byte
 
-// Kind says what a signal is. The numbers travel. Silos pass on kinds that they do not know, and nodes ignore them.
+// Kind is the type of a signal. The numbers are part of the wire format. Silos forward kinds that they do not know, and nodes
+// ignore them.
 type Kind uint8
 
 // The kinds.
 const (
 	Hello     Kind = 1 // the sender looks for peers
 	Offer     Kind = 2 // the body is a session description
-	Answer    Kind = 3 // so is this one's
+	Answer    Kind = 3 // the body is the session description that answers an offer
 	Candidate Kind = 4 // the body is an ICE candidate
 )
 
-// MaxSignal is the size of the largest encoded signal, in bytes. A session description has some 500.
+// MaxSignal is the size of the largest encoded signal, in bytes. A session description has about 500 bytes.
 const MaxSignal = 8 << 10
 
 // A Signal is a notification of session.ServiceSignal. Silos pass it, at most once, to those other sessions of the
@@ -27,19 +28,19 @@ const MaxSignal = 8 << 10
 type Signal struct {
 	Kind     Kind
 	From, To NodeID // a zero To means everybody
-	Attempt  uint32 // the offer that it belongs to, as its maker numbers them
+	Attempt  uint32 // the offer that it belongs to, as numbered by the node that made the offer
 	Body     string
 }
 
 const signalHeader = 1 + 16 + 16 + 4
 
-// Encode returns the signal as it travels.
+// Encode returns the wire format of the signal.
 func (s Signal) Encode() []byte {
 	b := append(append([]byte{byte(s.Kind)}, s.From[:]...), s.To[:]...)
 	return append(binary.BigEndian.AppendUint32(b, s.Attempt), s.Body...)
 }
 
-// ErrSignal says that bytes are no signal.
+// ErrSignal means that the bytes are not a valid signal.
 var ErrSignal = errors.New("a signal for peers is too short, too long or without a sender: use the same release on both sides")
 
 // DecodeSignal undoes Encode, or returns [ErrSignal].

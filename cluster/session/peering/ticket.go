@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Day counts the days of UTC since 1970.
+// Day is the number of UTC days since 1970.
 type Day uint32
 
 // DayOf returns the day of a time.
@@ -29,23 +29,23 @@ type Ticket struct {
 // Last returns the last day on which the ticket is valid.
 func (t *Ticket) Last() Day { return t.First + TicketDays - 1 }
 
-const ticketForm, ticketSize = 1, 1 + 4 + 32 + TicketDays*32
+const ticketVersion, ticketSize = 1, 1 + 4 + 32 + TicketDays*32
 
-// Encode returns the ticket as it travels and is saved.
+// Encode returns the ticket in the format in which it is sent and saved.
 func (t *Ticket) Encode() []byte {
-	b := append(binary.BigEndian.AppendUint32([]byte{ticketForm}, uint32(t.First)), t.Group[:]...)
+	b := append(binary.BigEndian.AppendUint32([]byte{ticketVersion}, uint32(t.First)), t.Group[:]...)
 	for _, seed := range t.Seeds {
 		b = append(b, seed[:]...)
 	}
 	return b
 }
 
-// ErrTicket says that bytes are no ticket.
+// ErrTicket means that the bytes are not a valid ticket.
 var ErrTicket = errors.New("the ticket for peers is damaged, or of a newer release: connect to a silo to get another")
 
 // DecodeTicket undoes Encode, or returns [ErrTicket].
 func DecodeTicket(b []byte) (*Ticket, error) {
-	if len(b) != ticketSize || b[0] != ticketForm {
+	if len(b) != ticketSize || b[0] != ticketVersion {
 		return nil, ErrTicket
 	}
 

@@ -11,20 +11,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file keeps backups in memory. It stands for backups.Backups.captureAt and package restore.
+// This file keeps backups in memory. It mirrors backups.Backups.captureAt and package restore.
 
 // Backup is the ledger and the variables of a cluster at one position.
 type Backup struct {
-	// Manifest has the cluster, and the silos that have taken part. The caller adds those that are missing.
+	// Manifest names the cluster and the silos that have taken part. The caller adds the silos that are missing.
 	backup.Manifest
 
 	ledger bytes.Buffer
-	states []variables.Delta
+	states []variablehost.Delta
 }
 
 // NewBackup captures a ledger, with the deltas that it keeps for silos.
@@ -43,12 +43,12 @@ func NewBackup(cluster string, ledger *commit.Ledger) (*Backup, error) {
 }
 
 func (b *Backup) add(id wire.ID, state []byte) error {
-	b.states = append(b.states, variables.Delta{Variable: id, Bytes: slices.Clone(state)})
+	b.states = append(b.states, variablehost.Delta{Variable: id, Bytes: slices.Clone(state)})
 
 	return nil
 }
 
-// Capture adds the variables of a silo. That must stay at the position of the backup's ledger meanwhile.
+// Capture adds the variables of a silo. The silo must stay at the position of the backup's ledger during the call.
 func (b *Backup) Capture(ctx context.Context, s *Silo) error {
 	stored, err := s.Variables.Capture(ctx)
 	if err != nil {
@@ -88,7 +88,7 @@ func (b *Backup) Ledger(kinds map[string]wire.Kind, cluster string, firstView ui
 	return ledger, ledger.Halted()
 }
 
-// Load gives the variables to the silo that bootstraps the new cluster, before that serves.
+// Load loads the variables into the silo that bootstraps the new cluster. Call it before that silo serves.
 func (b *Backup) Load(ctx context.Context, s *Silo) error {
 	for _, state := range b.states {
 		err := s.Variables.Load(state.Variable, slices.Clone(state.Bytes))

@@ -12,36 +12,37 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/regions"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file answers the requests to the leader of ledger 0. It stands for ledgers.Leaders and eras.Eras.Begin.
+// This file answers the requests to the leader of ledger 0. It mirrors ledgers.Leaders and Begin in package epochs.
 
 // Log is a silo's replica of the log of ledger 0, in place of a consensus.Group.
 type Log interface {
 	regions.Log
 
-	// Barrier returns when this replica has applied all that was committed, if it leads.
+	// Barrier waits until this replica has applied all committed entries, provided that it is the leader.
 	Barrier(ctx context.Context) error
 
 	// Append commits an entry if this replica leads, and returns its result when the replica has applied it. It passes the entry
 	// through Silo.Amend first. After a consensus.ErrNotLeader the entry is not in the log. After other errors it may be.
 	Append(ctx context.Context, entry []byte) (result []byte, err error)
 
-	// AskLeader carries a request to Silo.Lead of the leader. It answers link.LeaderElsewhere if none was reached.
+	// AskLeader carries a request to Silo.Lead of the leader. It answers link.LeaderElsewhere if no leader was reached.
 	AskLeader(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 }
 
 // leader is the state that a silo needs while it leads.
 type leader struct {
 	amend func(entries [][]byte, first int) bool
-	cuts  blocks.Cuts
+	cuts  txnhost.Cuts
 
-	beginning sync.Mutex
-	begun     bool // this incarnation has begun its era
+	epochMu    sync.Mutex
+	epochBegun bool // this incarnation has begun its epoch
 }
 
-// Amend returns an entry as the leader appends it. unapplied has the entries before it that this silo may not have applied.
+// Amend returns an entry as the leader would append it. unapplied holds the preceding entries that this silo may not have
+// applied.
 func (s *Silo) Amend(unapplied [][]byte, entry []byte) []byte {
 	entries := append(append([][]byte{}, unapplied...), entry)
 	s.leader.amend(entries, len(unapplied))
@@ -53,7 +54,7 @@ func (s *Silo) Amend(unapplied [][]byte, entry []byte) []byte {
 func (s *Silo) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
 	switch {
 	case !s.Log.IsLeader():
-		return elsewhere()
+		return notLeaderReply()
 	case r.Op == link.OpPropose:
 		return s.appendEntry(ctx, r.Entry)
 	case r.Op == link.OpValidate:
@@ -66,18 +67,18 @@ func (s *Silo) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderRepl
 	return &link.LeaderReply{Status: link.LeaderDenied, Detail: "a partial silo lacks this operation"}
 }
 
-func elsewhere() *link.LeaderReply {
+func notLeaderReply() *link.LeaderReply {
 	return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "the silo does not lead the ledger"}
 }
 
 func (s *Silo) appendEntry(ctx context.Context, entry []byte) *link.LeaderReply {
-	if !s.beginEra() {
-		return elsewhere()
+	if !s.beginEpoch() {
+		return notLeaderReply()
 	}
 
 	result, err := s.Log.Append(ctx, commit.Exactly(entry))
 	if errors.Is(err, consensus.ErrNotLeader) {
-		return elsewhere()
+		return notLeaderReply()
 	}
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderInDoubt, Detail: err.Error()}
@@ -89,32 +90,32 @@ func (s *Silo) appendEntry(ctx context.Context, entry []byte) *link.LeaderReply 
 	return reply
 }
 
-// beginEra begins the era of this incarnation if necessary, and reports whether that has begun.
-func (s *Silo) beginEra() bool {
-	s.leader.beginning.Lock()
-	defer s.leader.beginning.Unlock()
+// beginEpoch begins the epoch of this incarnation if necessary, and reports whether the epoch has begun.
+func (s *Silo) beginEpoch() bool {
+	s.leader.epochMu.Lock()
+	defer s.leader.epochMu.Unlock()
 
-	if s.leader.begun {
+	if s.leader.epochBegun {
 		return true
 	}
 	if s.Log.Barrier(s.Life.Context()) != nil {
 		return false
 	}
 
-	after := s.Ledger.Pos()
+	lastPos := s.Ledger.Pos()
 	version, _, _ := s.Ledger.Get(history.Key)
-	next := s.Eras.History().Begin(after, time.Now(), rand.Uint64())
+	next := s.Eras.History().Begin(lastPos, time.Now(), rand.Uint64())
 	next.Resumed = next.Resumed || s.Incarnation > 1
 
 	_, err := s.Log.Append(s.Life.Context(), next.Entry(version, s.Ledger.NextClient()))
-	s.leader.begun = err == nil && s.Eras.History().Mark(after+1) == next.Mark(after+1)
+	s.leader.epochBegun = err == nil && s.Eras.History().Mark(lastPos+1) == next.Mark(lastPos+1)
 
-	return s.leader.begun
+	return s.leader.epochBegun
 }
 
 func (s *Silo) validate(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
 	if s.Log.Barrier(ctx) != nil {
-		return elsewhere()
+		return notLeaderReply()
 	}
 	if r.Cut != (commit.ID{}) {
 		return s.leader.cuts.Take(s.Ledger, r, maxMessage/2)

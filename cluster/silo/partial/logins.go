@@ -14,10 +14,10 @@ const LoginsKind = builtin.Logins
 // Directory gives a person the same principal in all regions.
 type Directory = logins.Directory
 
-// SharedLogins is what a Directory has at one moment.
+// SharedLogins is the contents of a Directory at one moment.
 type SharedLogins = logins.Shared
 
-// newDirectory stands for hosts.Hosts.Directory.
+// newDirectory mirrors hosts.Hosts.Directory.
 func (s *Silo) newDirectory() *Directory {
 	return &Directory{
 		Region: s.Regions, Place: wire.NewPlace(s.Engine), Secrets: s.Regions.Settings.Secrets,
@@ -28,7 +28,7 @@ func (s *Silo) newDirectory() *Directory {
 
 func (s *Silo) isCurrent(ctx context.Context, variable wire.ID) bool {
 	pos := s.Ledger.Pos()
-	at, err := s.Variables.ReadAt(ctx, variable, pos, func(wire.Object) {})
+	readPos, err := s.Variables.ReadAt(ctx, variable, pos, func(wire.Object) {})
 
-	return err == nil && at >= pos
+	return err == nil && readPos >= pos
 }

@@ -1,9 +1,9 @@
-// Package partial, which is internal, assembles the parts of a silo that serve global variables, for simulations. Go keeps those
-// parts from importers outside of cluster/silo. It is an engine, and not for applications: see docs/stability.md.
+// Package partial, which is internal, assembles the parts of a silo that serve global variables, for simulations. Go does not let
+// packages outside cluster/silo import those parts. It is an engine, and not for applications: see docs/stability.md.
 //
-// A [Silo] has the real replica of ledger 0, host of variables, coordinator of transactions, and links between regions. It has
-// no Raft, membership, port or grains. Its user models those: it sets the views, applies the entries of the log, and carries
-// messages. Each function names the code of a whole silo that it stands for. Change both together.
+// A [Silo] has the real replica of ledger 0, variable host, transaction coordinator, and links between regions. It has no Raft,
+// membership, network port or grains. The caller models those: it sets the views, applies the entries of the log, and delivers
+// messages. Each function names the code in a full silo that it mirrors. Change both together.
 package partial
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
@@ -34,10 +34,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/stamps"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // maxMessage is the default of silo.Config.MaxMessage.
@@ -46,27 +46,27 @@ const maxMessage = 4 << 20
 // Region has the fields of silo.Region.
 type Region = regions.Settings
 
-// Config is what a [Silo] depends on.
+// Config holds the dependencies of a [Silo].
 type Config struct {
 	view.Run
 	Cluster  string
-	Founders []string             // the stores with which the cluster began; none if it was restored
+	Founders []string             // the initial members: the stores that bootstrapped the cluster; none if it was restored
 	Kinds    map[string]wire.Kind // see Kinds
 	Region   *Region
 
 	Views     *view.Holder
 	Log       Log
-	Transport variables.Transport
-	FS        vfs.FS                 // of the variables
-	Retired   func(view.Member) bool // as in variables.Config
-	Now       func() time.Time       // the clock of timestamps
+	Transport variablehost.Transport
+	FS        vfs.FS                 // the file system that stores the variables
+	Retired   func(view.Member) bool // as in variablehost.Config
+	Now       func() time.Time       // the clock for timestamps
 
-	// FrameBytes is about how large a frame for another region becomes, and Page how many variables a transfer reads at once.
-	// Zeros are the defaults.
+	// FrameBytes is the approximate size of a frame sent to another region, and Page is how many variables a transfer reads at
+	// once. Zero selects the default.
 	FrameBytes, Page int
 
 	Logger *slog.Logger
-	Fatal  func(error) // is told why the silo would stop
+	Fatal  func(error) // called with the error that would stop the silo
 }
 
 // Silo is one incarnation. It is a grains.Caller for variables and transactions. Its exported fields do not change after Open.
@@ -77,10 +77,10 @@ type Silo struct {
 	Life      *lifetime.Life
 	Health    *health.Health
 	Ledger    *commit.Ledger
-	Eras      *eras.Eras
+	Eras      *epochs.Eras
 	Builds    *versions.Builds
-	Variables *variables.Host
-	Blocks    *blocks.Coordinator
+	Variables *variablehost.Host
+	Blocks    *txnhost.Coordinator
 	Regions   *regions.Regions
 	Engine    *engine.Engine
 	Logins    *Directory
@@ -88,7 +88,7 @@ type Silo struct {
 	fsm     *ledgers.FSM
 	leader  leader
 	handler *regions.Handler
-	serves  atomic.Bool
+	serving atomic.Bool
 }
 
 // Kinds returns the kinds of a build by name, with the built-in global variables.
@@ -101,22 +101,22 @@ func Kinds(declared ...wire.Kind) map[string]wire.Kind {
 	return kinds
 }
 
-// Versions returns what a member with these kinds shows of its build.
+// Versions returns the name-value pairs that a member with these kinds advertises about its build.
 func Versions(kinds map[string]wire.Kind) []view.Pair {
 	return append(versions.OfVariables(kinds), view.FormatVersion(), builds.Shown)
 }
 
 // NewLedger returns an empty replica of ledger 0, in memory.
-func NewLedger(kinds map[string]wire.Kind, founders []string) *commit.Ledger {
+func NewLedger(kinds map[string]wire.Kind, initialMembers []string) *commit.Ledger {
 	lattices := versions.NewLattices(versions.LatticesConfig{Views: &view.Holder{}, Kinds: kinds, Ran: func(string) []schema.Kind { return nil }})
 
 	config := lattices.LedgerConfig(nil)
-	config.Silos = founders
+	config.Silos = initialMembers
 
 	return commit.NewLedger(config)
 }
 
-// Open opens the variables, and makes the other parts. It stands for cluster/silo/run_open.go and hosts.Open.
+// Open opens the variables, and creates the other parts. It mirrors cluster/silo/run_open.go and hosts.Open.
 func Open(c Config) (*Silo, error) {
 	s := &Silo{Config: c, Ledger: NewLedger(c.Kinds, c.Founders)}
 	s.Life = lifetime.New(nil, func(error) {}, c.Fatal)
@@ -124,7 +124,7 @@ func Open(c Config) (*Silo, error) {
 	s.Health = health.New(s.Life)
 
 	self := &identity.Self{ID: c.ID, Config: identity.Config{Incarnation: c.Incarnation, Views: c.Views, Log: c.Logger}}
-	s.Eras = eras.New(eras.Config{Self: self, Ledger: s.Ledger})
+	s.Eras = epochs.New(epochs.Config{Self: self, Ledger: s.Ledger})
 	s.Builds = versions.New(versions.Config{Self: self, Kinds: c.Kinds, Ledger: s.Ledger})
 	s.leader.amend = stamps.Amend(c.Kinds, s.Ledger)
 
@@ -145,7 +145,7 @@ func Open(c Config) (*Silo, error) {
 }
 
 func (s *Silo) openVariables() (err error) {
-	s.Variables, err = variables.Open(s.Life.Context(), variables.Config{
+	s.Variables, err = variablehost.Open(s.Life.Context(), variablehost.Config{
 		Self: s.ID, Incarnation: s.Incarnation, Actor: rights.ActorOf(s.ID), ActorOf: rights.ActorOf, Views: s.Views, Kinds: s.Kinds,
 		Requests: s.Transport, Replicas: s.Transport, FS: s.FS, Now: s.Now, Logger: s.Logger, Fatal: s.Life.Fail,
 		CatchUp: s.catchUp, Retired: s.Retired, Stores: s.Ledger.Silos, LedgerKeeps: s.Ledger.Keeps,
@@ -161,18 +161,18 @@ func (s *Silo) openVariables() (err error) {
 	return nil
 }
 
-// openTransactions makes the coordinator. Its link.Leader knows no other silo, so each request goes to Log.AskLeader.
+// openTransactions creates the coordinator. Its link.Leader knows no other silo, so each request goes to Log.AskLeader.
 func (s *Silo) openTransactions() {
 	toLeader := &link.Leader{
 		Peers: link.Peers{Views: &view.Holder{}}, Self: s.ID, Local: s.Log.AskLeader,
 		Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: s.ID}, true },
 	}
 
-	s.Blocks = blocks.New(blocks.Config{
+	s.Blocks = txnhost.New(txnhost.Config{
 		Addr: string(s.ID), Silo: true, Tell: func(string, link.Notice) {}, Logger: s.Logger, Now: s.Now, Format: format,
 		Committed: s.Variables.Committed, Check: s.checkDecision, Replica: s.Ledger, Leader: toLeader, Kinds: s.Kinds,
 	})
-	s.Variables.SetLeaderPosition(blocks.Positions{Blocks: s.Blocks}.Shared)
+	s.Variables.SetLeaderPosition(txnhost.Positions{Blocks: s.Blocks}.Shared)
 
 	s.Life.Opened(func(context.Context) error {
 		s.Blocks.Stop()
@@ -188,7 +188,7 @@ func (s *Silo) openRegions() {
 	})
 
 	s.handler = &regions.Handler{Secrets: s.Regions.Settings.Secrets, Serving: func() *regions.Regions {
-		if !s.serves.Load() || s.Life.Err() != nil {
+		if !s.serving.Load() || s.Life.Err() != nil {
 			return nil
 		}
 		return s.Regions
@@ -197,7 +197,7 @@ func (s *Silo) openRegions() {
 
 func format() int { return view.Format }
 
-// checkDecision stands for access.Policy.CheckDecision.
+// checkDecision mirrors access.Policy.CheckDecision.
 func (s *Silo) checkDecision(d commit.Decision) error {
 	for _, o := range d.Ops {
 		err := s.Builds.MayChange(o.Variable.Kind())
@@ -206,12 +206,12 @@ func (s *Silo) checkDecision(d commit.Decision) error {
 		}
 	}
 
-	return variables.AdmitBlock(s.Kinds, d.Ops)
+	return variablehost.AdmitBlock(s.Kinds, d.Ops)
 }
 
-// catchUp stands for that of cluster/silo/guard.go.
+// catchUp mirrors catchUp in cluster/silo/guard.go.
 func (s *Silo) catchUp(ctx context.Context) (uint64, error) {
-	if !s.serves.Load() {
+	if !s.serving.Load() {
 		return 0, errors.New("the silo does not serve yet")
 	}
 
@@ -225,7 +225,7 @@ func (s *Silo) catchUp(ctx context.Context) (uint64, error) {
 
 // Serve starts the work of an active member.
 func (s *Silo) Serve() {
-	s.serves.Store(true)
+	s.serving.Store(true)
 	s.Regions.Start()
 }
 
@@ -234,19 +234,19 @@ func (s *Silo) Close() error {
 	return s.Life.Close(context.Background(), func() bool { return false })
 }
 
-// RegionHandler answers other regions.
+// RegionHandler returns the handler for requests from other regions.
 func (s *Silo) RegionHandler() http.Handler { return s.handler }
 
 // Apply applies the next entry of the log, and returns its result. Apply and Restore are called one at a time.
 func (s *Silo) Apply(pos uint64, entry []byte) []byte { return s.fsm.Apply(pos, entry) }
 
-// Restore replaces the ledger by a snapshot.
+// Restore replaces the ledger with a snapshot.
 func (s *Silo) Restore(snapshot io.Reader) error { return s.fsm.Restore(snapshot) }
 
-// Applied returns the position up to which the variables have got the ledger's deltas.
+// Applied returns the position up to which the variables have received the ledger's deltas.
 func (s *Silo) Applied() uint64 { return s.fsm.Drained() }
 
-// Propose has the leader append one entry, and returns a position that includes it. The error also reports a refused command.
+// Propose asks the leader to append one entry, and returns a position that includes it. The error also reports a refused command.
 func (s *Silo) Propose(ctx context.Context, commands ...commit.Command) (uint64, error) {
 	reply, err := s.Blocks.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
 	if err != nil {
@@ -263,7 +263,7 @@ func (s *Silo) Propose(ctx context.Context, commands ...commit.Command) (uint64,
 	return reply.Applied, err
 }
 
-// deleter stands for hosts/delete.go.
+// deleter mirrors hosts/delete.go.
 type deleter struct{ *Silo }
 
 // DeleteVariable implements wire.VariableDeleter.

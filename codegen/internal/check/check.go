@@ -11,11 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file has Check, the first pass over a package, which grainc calls once for each target. Check reads interfaces first,
-// then implementations, lattices and package-level variables, and at last looks into function bodies for warnings. Grain
-// interfaces, their methods and keys, and the package's errors are read here; the other features have files of their own. A
-// method of checker that finds a fault reports it and goes on. Many compare len(c.problems) before and after a step to see
-// whether it failed.
+// This file contains Check, the first pass over a package, which grainc calls once for each target. Check reads interfaces first,
+// then implementations, lattices and package-level variables, and finally inspects function bodies for warnings. Grain
+// interfaces, their methods and keys, and the package's errors are read here; the other features have their own files. A checker
+// method that finds a problem reports it and continues. Many methods compare len(c.problems) before and after a step to see
+// whether the step failed.
 
 const (
 	grainsPath   = load.Module + "/grains"
@@ -32,21 +32,21 @@ type checker struct {
 	p          *load.Package
 	m          *Model
 	directives *directives
-	// problems in the order in which they were found; sorted at the end.
+	// problems are in the order in which they were found, until Check sorts them at the end.
 	problems []load.Problem
 	inits    map[types.Object]ast.Expr // the initial values of package-level variables
 	structs  map[*types.Named]*LatticeStruct
-	// faulty are the fields that isPlain has reported. incomparable says that Go cannot compare one of the reported types
-	// either, so the type-checker may have an error that repeats the report.
-	faulty       map[*types.Var]bool
-	incomparable bool
-	// unresolved is where the model uses a type that the type-checker could not resolve, if it does.
-	unresolved token.Pos
+	// reportedFields are the fields that isPlain has reported. sawIncomparable is set if Go cannot compare one of the reported
+	// types either, in which case an error of the type-checker may duplicate ours.
+	reportedFields  map[*types.Var]bool
+	sawIncomparable bool
+	// unresolvedPos is a position at which the model uses a type that the type-checker could not resolve, or NoPos.
+	unresolvedPos token.Pos
 }
 
-// Check makes the model of p, one of the program's targets. If there are problems other than warnings, do not use the model.
+// Check builds the model of p, one of the program's targets. If there are problems other than warnings, do not use the model.
 func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
-	c := &checker{program: program, p: p, inits: map[types.Object]ast.Expr{}, structs: map[*types.Named]*LatticeStruct{}, faulty: map[*types.Var]bool{}}
+	c := &checker{program: program, p: p, inits: map[types.Object]ast.Expr{}, structs: map[*types.Named]*LatticeStruct{}, reportedFields: map[*types.Var]bool{}}
 	if p.Types == nil {
 		return &Model{Package: p, Fset: program.Fset}, p.Problems
 	}
@@ -60,72 +60,72 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.directives = c.readDirectives()
 	c.m = &Model{
 		Package: p, Fset: program.Fset, Prefix: load.Prefix(p.Types),
-		Types: &Types{pkg: p.Types, names: map[string]string{}, entries: map[string]*Type{}, was: c.directives.was},
+		Types: &Types{pkg: p.Types, names: map[string]string{}, entries: map[string]*Type{}, formerName: c.directives.formerName},
 	}
 
 	c.readInits()
 	for _, t := range load.TypeNames(program.Fset, p.Types) {
-		c.iface(t)
-		c.observer(t)
+		c.readInterface(t)
+		c.readObserver(t)
 	}
 
 	for _, t := range load.TypeNames(program.Fset, p.Types) {
-		c.impl(t)
+		c.readImpl(t)
 	}
 
-	// Errors need numbers only if grains or sagas can return them. Sagas are known after variables.
+	// Errors need numbers only if grains or sagas can return them. Sagas are known only after readVariables has run.
 	if len(c.m.Interfaces) > 0 {
-		c.errors()
+		c.readErrors()
 	}
 
-	c.latticeStructs()
-	c.variables()
+	c.readLatticeStructs()
+	c.readVariables()
 	if len(c.m.Interfaces) == 0 && len(c.m.Sagas) > 0 {
-		c.errors()
+		c.readErrors()
 	}
 
-	c.migrations()
-	c.drops()
-	c.replicas()
-	c.constructors()
-	c.dependencies()
-	sagaReader{c}.sagaReferences()
+	c.readMigrations()
+	c.readDrops()
+	c.checkReplicaCounts()
+	c.readConstructors()
+	c.checkDependencies()
+	sagaReader{c}.checkSagaReferences()
 	c.m.Types.finish()
-	protoMessages(c)
-	c.fingerprints()
+	readProtoMessages(c)
+	c.fingerprintNodes()
 	c.m.checker = c
-	c.contexts()
-	c.readOnly()
-	c.goroutines()
-	c.parallelFields()
-	c.directives.unused(c)
+	c.checkAtomicContexts()
+	c.checkReadOnly()
+	c.checkGoroutines()
+	c.checkParallelFields()
+	c.directives.reportUnused(c)
 
 	// The type errors of a package that has nothing to generate are left to the compiler.
 	if !c.m.Empty() || len(c.problems) > 0 {
 		for _, e := range p.TypeErrors {
 			if !c.isReported(e) {
-				c.problems = append(c.problems, c.explained(e))
+				c.problems = append(c.problems, c.explainTypeError(e))
 			}
 		}
 	}
 
-	reportImports(c)
-	c.sort()
+	reportImportErrors(c)
+	c.sortProblems()
 	return c.m, c.problems
 }
 
-// explained adds the reason to an "undefined" error of the type-checker, where grainc knows it: the name is GetX of an
-// interface that is no grain interface, or it is private to the generated file.
-func (c *checker) explained(e load.Problem) load.Problem {
+// explainTypeError adds the cause to an "undefined" error of the type-checker, if grainc knows it: either the name is GetX for an
+// interface X that is not a grain interface, or the name is private to the generated file.
+func (c *checker) explainTypeError(e load.Problem) load.Problem {
 	name, undefined := strings.CutPrefix(e.Text, "undefined: ")
 	if !undefined {
 		return e
 	}
 
-	if of, get := strings.CutPrefix(name, "Get"); get {
-		for _, iface := range []string{of, load.Lower(of)} {
+	if ifaceName, isGetter := strings.CutPrefix(name, "Get"); isGetter {
+		for _, iface := range []string{ifaceName, load.Lower(ifaceName)} {
 			if o, ok := c.p.Types.Scope().Lookup(iface).(*types.TypeName); ok && types.IsInterface(o.Type()) {
-				e.Text += fmt.Sprintf(": %s is no grain interface: embed grains.Keyed[K] in it", iface)
+				e.Text += fmt.Sprintf(": %s is not a grain interface: embed grains.Keyed[K] in it", iface)
 				return e
 			}
 		}
@@ -139,15 +139,16 @@ func (c *checker) explained(e load.Problem) load.Problem {
 		}
 	}
 
-	if c.ownName(name) {
+	if c.isPrivateGeneratedName(name) {
 		e.Text += fmt.Sprintf(": a name of %s, which grainc does not read: do without it, or declare what you need under another name", load.GeneratedFile)
 	}
 
 	return e
 }
 
-// ownName says whether the generated file declares that name, but the stub with which package load type-checks does not.
-func (c *checker) ownName(name string) bool {
+// isPrivateGeneratedName reports whether the generated file declares name, but the stub with which package load type-checks does
+// not.
+func (c *checker) isPrivateGeneratedName(name string) bool {
 	for _, i := range c.m.Interfaces {
 		if name == load.Lower(i.Name)+"Ref" || name == i.Name+"Methods" {
 			return true
@@ -167,7 +168,7 @@ func (c *checker) report(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...)})
 }
 
-// warn reports what is most likely a mistake, but does not prevent generation.
+// warn reports a likely mistake that does not prevent generation.
 func (c *checker) warn(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...), Warning: true})
 }
@@ -178,7 +179,7 @@ func (c *checker) warnLeniently(pos token.Pos, format string, args ...any) {
 	c.problems[len(c.problems)-1].Lenient = true
 }
 
-func (c *checker) sort() {
+func (c *checker) sortProblems() {
 	slices.SortStableFunc(c.problems, func(a, b load.Problem) int {
 		if n := strings.Compare(a.Pos.Filename, b.Pos.Filename); n != 0 {
 			return n
@@ -203,7 +204,7 @@ func (c *checker) readInits() {
 					o := c.p.Info.Defs[name]
 					switch {
 					case name.Name == "_" && i < len(v.Values):
-						c.blank(name, v.Values[i])
+						c.refuseBlankName(name, v.Values[i])
 					case o != nil && i < len(v.Values):
 						c.inits[o] = v.Values[i]
 					}
@@ -213,19 +214,19 @@ func (c *checker) readInits() {
 	}
 }
 
-// blank refuses a variable, a node, a process or a store of files that is assigned to _, because generated code could not
-// name it.
-func (c *checker) blank(name *ast.Ident, value ast.Expr) {
+// refuseBlankName reports a variable, a node, a process or a file store that is assigned to _, because generated code could not
+// refer to it.
+func (c *checker) refuseBlankName(name *ast.Ident, value ast.Expr) {
 	t := c.p.Info.TypeOf(value)
 	if t != nil && (load.IsShared(t) || load.IsRule(t) || load.IsFileStore(t)) && !(sagaReader{c}).isSagaRef(value) {
 		c.report(name.Pos(), "a variable, node or process that is assigned to _ cannot be hosted: give it a name")
 	}
 }
 
-func (c *checker) show(t types.Type) string { return c.m.Types.show(t) }
+func (c *checker) typeString(t types.Type) string { return c.m.Types.typeString(t) }
 
-// iface reads one grain interface.
-func (c *checker) iface(t *types.TypeName) {
+// readInterface reads one grain interface.
+func (c *checker) readInterface(t *types.TypeName) {
 	if !types.IsInterface(t.Type()) {
 		return
 	}
@@ -241,13 +242,21 @@ func (c *checker) iface(t *types.TypeName) {
 		return
 	}
 
-	c.keys(t, key)
-	i := &Interface{Name: t.Name(), Was: c.directives.was(t.Pos()), Kind: c.kind(t), Type: t.Type(), Key: key, Pos: t.Pos(), Version: c.version(t.Pos())}
+	c.checkSingleKeyType(t, key)
+	i := &Interface{
+		Name:    t.Name(),
+		Was:     c.directives.formerName(t.Pos()),
+		Kind:    c.readKind(t),
+		Type:    t.Type(),
+		Key:     key,
+		Pos:     t.Pos(),
+		Version: c.readVersion(t.Pos()),
+	}
 	i.Reentrant = c.directives.has(t.Pos(), "//grain:", "reentrant")
-	c.keyType(t.Pos(), "the key of "+t.Name(), key)
+	c.checkKeyType(t.Pos(), "the key of "+t.Name(), key)
 
-	for _, f := range c.methods(named) {
-		if m := c.method(i, f); m != nil {
+	for _, f := range c.interfaceMethods(named) {
+		if m := c.readMethod(i, f); m != nil {
 			i.Methods = append(i.Methods, m)
 		}
 	}
@@ -260,9 +269,8 @@ func (c *checker) iface(t *types.TypeName) {
 	c.m.Interfaces = append(c.m.Interfaces, i)
 }
 
-// methods returns the methods of a grain interface: its own in the order of the source, then those of
-// embedded interfaces.
-func (c *checker) methods(named *types.Named) []*types.Func {
+// interfaceMethods returns the methods of a grain interface: its own in source order, then those of embedded interfaces.
+func (c *checker) interfaceMethods(named *types.Named) []*types.Func {
 	var all []*types.Func
 	iface := named.Underlying().(*types.Interface)
 	for f := range iface.ExplicitMethods() {
@@ -282,74 +290,75 @@ func (c *checker) methods(named *types.Named) []*types.Func {
 	return append(all, inherited...)
 }
 
-// method reads the method f of the grain interface i. It returns nil after a report.
-func (c *checker) method(i *Interface, f *types.Func) *Method {
+// readMethod reads the method f of the grain interface i. It returns nil after reporting an error.
+func (c *checker) readMethod(i *Interface, f *types.Func) *Method {
 	sig := f.Signature()
-	full := i.Name + "." + f.Name()
+	fullName := i.Name + "." + f.Name()
 	pos := f.Pos()
 	if f.Pkg() != c.p.Types {
 		pos = i.Pos // an interface of another package, whose source is not here
 	}
 
-	before := len(c.problems)
-	traits := c.traits(i, f)
-	was := c.directives.was(f.Pos())
-	limits := c.limits(f.Pos(), traits.Durable || traits.Reminder)
+	problemsBefore := len(c.problems)
+	traits := c.readTraits(i, f)
+	formerName := c.directives.formerName(f.Pos())
+	limits := c.readLimits(f.Pos(), traits.Durable || traits.Reminder)
 	ordered := isOrdered(c, f)
 	traits.OneWay = traits.OneWay || ordered
 
 	if !f.Exported() {
-		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))
+		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", fullName, load.Upper(f.Name()))
 	}
 	if f.Name() == "Key" {
 		c.report(pos, "method %s has the name of the method Key, which grainc writes for implementations and which returns the key of the "+
-			"grain: rename it, say to %sKey", full, i.Name)
+			"grain: rename it, say to %sKey", fullName, i.Name)
 	}
 
 	if grpcStream(sig) != nil {
-		return streamingMethod(c, pos, full, &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: was}, sig)
+		return readStreamingMethod(c, pos, fullName, &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: formerName}, sig)
 	}
 
 	params, results := sig.Params(), sig.Results()
 	if params.Len() == 0 || !isContext(params.At(0).Type()) {
-		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", full, f.Name())
+		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", fullName, f.Name())
 	}
 
-	element := c.iteratorElement(pos, full, results)
-	// An iterator of a wrong form has been reported. It counts as a stream, so that its results get no second report.
-	if element != nil || len(c.problems) > before && returnsIterator(results) {
+	element := c.iteratorElement(pos, fullName, results)
+	// An iterator with an invalid form has already been reported. Treat it as a stream, so that its results are not reported
+	// again.
+	if element != nil || len(c.problems) > problemsBefore && returnsIterator(results) {
 		traits.Stream = true
 	} else if results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
-		c.report(pos, "method %s must return an error last, since every call can fail: %s", full, wantResults(c, results))
+		c.report(pos, "method %s must return an error last, since every call can fail: %s", fullName, resultsFix(c, results))
 	} else if results.Len() > 2 {
-		c.report(pos, "method %s returns %d values and an error: return one struct of them and an error", full, results.Len()-1)
+		c.report(pos, "method %s returns %d values and an error: return one struct of them and an error", fullName, results.Len()-1)
 	}
 
 	if sig.Variadic() {
-		c.report(pos, "method %s is variadic: take a slice", full)
+		c.report(pos, "method %s is variadic: take a slice", fullName)
 	}
 
-	if len(c.problems) > before {
+	if len(c.problems) > problemsBefore {
 		return nil
 	}
 
-	m := &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: was}
+	m := &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: formerName}
 	for n := 1; n < params.Len(); n++ {
 		v := params.At(n)
-		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})
+		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), fullName), v.Type())})
 	}
 
 	if element != nil {
-		m.Result = c.typeOf(pos, "an element of the iterator of "+full, element)
+		m.Result = c.typeOf(pos, "an element of the iterator of "+fullName, element)
 	} else if results.Len() == 2 {
-		m.Result = c.typeOf(pos, "the result of "+full, results.At(0).Type())
+		m.Result = c.typeOf(pos, "the result of "+fullName, results.At(0).Type())
 	}
 
-	if len(c.problems) == before {
-		c.conflicts(pos, full, m)
+	if len(c.problems) == problemsBefore {
+		c.checkConflicts(pos, fullName, m)
 	}
 
-	if len(c.problems) > before {
+	if len(c.problems) > problemsBefore {
 		return nil
 	}
 
@@ -363,16 +372,16 @@ func argName(v *types.Var, n int) string {
 	return v.Name()
 }
 
-// wantResults returns the fix for a method whose last result is no error.
-func wantResults(c *checker, results *types.Tuple) string {
+// resultsFix returns the advice for a method whose last result is not an error.
+func resultsFix(c *checker, results *types.Tuple) string {
 	if results.Len() == 0 {
 		return "add the result error"
 	}
 	if results.Len() == 2 && isError(results.At(0).Type()) {
-		return fmt.Sprintf("(%s, error)", c.show(results.At(1).Type()))
+		return fmt.Sprintf("(%s, error)", c.typeString(results.At(1).Type()))
 	}
 
-	return fmt.Sprintf("(%s, error)", c.show(results.At(0).Type()))
+	return fmt.Sprintf("(%s, error)", c.typeString(results.At(0).Type()))
 }
 
 func isContext(t types.Type) bool {
@@ -382,52 +391,52 @@ func isContext(t types.Type) bool {
 
 func isError(t types.Type) bool { return types.Identical(t, types.Universe.Lookup("error").Type()) }
 
-// typeOf returns how t is encoded. If t cannot be encoded, it reports that at pos and returns nil. what names the use of t
-// in the report, such as "the result of User.Name".
-func (c *checker) typeOf(pos token.Pos, what string, t types.Type) *Type {
-	k, r := c.m.Types.Of(t)
-	if r != nil {
-		c.refuse(pos, what, r)
+// typeOf returns how t is encoded. If t cannot be encoded, it reports an error at pos and returns nil. subject describes the use
+// of t in that error, such as "the result of User.Name".
+func (c *checker) typeOf(pos token.Pos, subject string, t types.Type) *Type {
+	typ, encErr := c.m.Types.Of(t)
+	if encErr != nil {
+		c.reportEncodingError(pos, subject, encErr)
 	}
-	return k
+	return typ
 }
 
 // storedType is typeOf for values that no grain owns, such as the events of streams, the data of sagas, and errors. They must hold no
 // references to grains.
-func (c *checker) storedType(pos token.Pos, what string, t types.Type) *Type {
-	k := c.typeOf(pos, what, t)
-	if k != nil && !c.noReferences(pos, what, k) {
+func (c *checker) storedType(pos token.Pos, subject string, t types.Type) *Type {
+	typ := c.typeOf(pos, subject, t)
+	if typ != nil && !c.checkNoReferences(pos, subject, typ) {
 		return nil
 	}
-	return k
+	return typ
 }
 
-func (c *checker) refuse(pos token.Pos, what string, r *encodingError) {
-	if strings.Contains(r.text, "invalid type") {
-		c.unresolved = pos // see reportImports
+func (c *checker) reportEncodingError(pos token.Pos, subject string, encErr *encodingError) {
+	if strings.Contains(encErr.text, "invalid type") {
+		c.unresolvedPos = pos // see reportImportErrors
 		return
 	}
 
-	if r.path != "" {
-		what += ", in " + r.path
+	if encErr.path != "" {
+		subject += ", in " + encErr.path
 	}
 
-	c.report(pos, "%s: %s", what, r.text)
+	c.report(pos, "%s: %s", subject, encErr.text)
 }
 
-// keyType checks the key of a grain or family.
-func (c *checker) keyType(pos token.Pos, what string, t types.Type) {
+// checkKeyType checks the key of a grain or family.
+func (c *checker) checkKeyType(pos token.Pos, subject string, t types.Type) {
 	if hasInvalidType(t) {
-		c.unresolved = pos // see reportImports
+		c.unresolvedPos = pos // see reportImportErrors
 	}
-	if reason := notAKey(t, false); reason != "" {
+	if reason := keyTypeProblem(t, false); reason != "" {
 		c.report(pos, "%s (%s) %s: a key is a string, an int64, a [16]byte, a type made of one of them, or a struct of them with exported fields",
-			what, c.show(t), reason)
+			subject, c.typeString(t), reason)
 	}
 }
 
-// notAKey returns why t cannot be a key, or "" if it can. inside says that t is a field of a struct key.
-func notAKey(t types.Type, inside bool) string {
+// keyTypeProblem returns the reason why t cannot be a key, or "" if it can. isField is true if t is a field of a struct key.
+func keyTypeProblem(t types.Type, isField bool) string {
 	if _, ok := load.Is(t, "time", "Time"); ok {
 		return "contains a time.Time"
 	}
@@ -449,7 +458,7 @@ func notAKey(t types.Type, inside bool) string {
 			if !f.Exported() {
 				return "has the field " + f.Name() + ", which is not exported"
 			}
-			if reason := notAKey(f.Type(), true); reason != "" {
+			if reason := keyTypeProblem(f.Type(), true); reason != "" {
 				return reason + " (field " + f.Name() + ")"
 			}
 		}
@@ -461,16 +470,16 @@ func notAKey(t types.Type, inside bool) string {
 		return "has no field"
 	}
 
-	if inside {
+	if isField {
 		return "contains a " + t.String()
 	}
 
-	return "is no key"
+	return "is not a key"
 }
 
-// errors reads the exported errors that callers can still recognise after a remote call: variables Err… of type error, and
+// readErrors reads the exported errors that callers can still recognise after a remote call: variables Err… of type error, and
 // structs that implement error.
-func (c *checker) errors() {
+func (c *checker) readErrors() {
 	scope := c.p.Types.Scope()
 	errorType := types.Universe.Lookup("error").Type().Underlying().(*types.Interface)
 	for _, name := range scope.Names() {
@@ -478,7 +487,7 @@ func (c *checker) errors() {
 		switch o := o.(type) {
 		case *types.Var:
 			if o.Exported() && strings.HasPrefix(name, "Err") && isError(o.Type()) {
-				c.m.Errors = append(c.m.Errors, &ErrorDef{Name: name, Was: c.directives.was(o.Pos()), Pos: o.Pos()})
+				c.m.Errors = append(c.m.Errors, &ErrorDef{Name: name, Was: c.directives.formerName(o.Pos()), Pos: o.Pos()})
 			}
 		case *types.TypeName:
 			n, ok := o.Type().(*types.Named)
@@ -499,8 +508,8 @@ func (c *checker) errors() {
 			}
 
 			for _, form := range forms {
-				def := &ErrorDef{Name: c.show(form), Pos: o.Pos()}
-				if was := c.directives.was(o.Pos()); was != "" {
+				def := &ErrorDef{Name: c.typeString(form), Pos: o.Pos()}
+				if was := c.directives.formerName(o.Pos()); was != "" {
 					def.Was = strings.TrimSuffix(def.Name, name) + was
 				}
 

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// constants returns the exported constants of a string or integer type, or of one that t points to, in the order of their
-// declarations. It looks only into the application's own packages, because those of other modules may be loaded in part.
-// t may be nil.
-func (m *Model) constants(t *Type) (all []wire.Constant) {
+// constantsOf returns the exported constants of a string or integer type, or of such a type that t points to, in the order of
+// their declarations. It looks only into the application's own packages, because those of other modules may be only partially
+// loaded. t may be nil.
+func (m *Model) constantsOf(t *Type) (all []wire.Constant) {
 	if t != nil && t.Class == Pointer {
 		t = t.Elem
 	}
@@ -23,7 +23,7 @@ func (m *Model) constants(t *Type) (all []wire.Constant) {
 	}
 
 	named, isNamed := types.Unalias(t.Go).(*types.Named)
-	if !isNamed || !m.InModule(named.Obj().Pkg()) || isOfMartinelli(named.Obj().Pkg()) {
+	if !isNamed || !m.InModule(named.Obj().Pkg()) || isFrameworkPackage(named.Obj().Pkg()) {
 		return nil
 	}
 
@@ -47,7 +47,7 @@ func (m *Model) constants(t *Type) (all []wire.Constant) {
 			value = constant.StringVal(c.Val())
 		}
 
-		// Of several names for one value, the first counts.
+		// If several constants have the same value, the first one is used.
 		if !slices.ContainsFunc(all, func(other wire.Constant) bool { return other.Value == value }) {
 			all = append(all, wire.Constant{Name: c.Name(), Value: value})
 		}
@@ -56,9 +56,9 @@ func (m *Model) constants(t *Type) (all []wire.Constant) {
 	return all
 }
 
-// isOfMartinelli reports whether a package is one that applications import from Martinelli. A sample shares its module with those,
-// and must get the same code as it would elsewhere.
-func isOfMartinelli(p *types.Package) bool {
+// isFrameworkPackage reports whether p is a package that applications import from Martinelli. A sample application is in the same
+// module as those packages, and must get the same generated code as it would in another module.
+func isFrameworkPackage(p *types.Package) bool {
 	folder, _, _ := strings.Cut(strings.TrimPrefix(p.Path(), load.Module+"/"), "/")
 
 	return strings.HasPrefix(p.Path(), load.Module+"/") && slices.Contains([]string{"crdt", "grains", "txn"}, folder)

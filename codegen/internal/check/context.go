@@ -5,13 +5,13 @@ import (
 	"go/types"
 )
 
-// This file warns of a common mistake: the function of an atomic block passes on an outer context instead of its own
-// parameter. Check calls contexts once. It finds each call of txn.Atomic or txn.AtomicValue whose function is a literal, or
-// a variable declared with one, and inspects the calls in that literal. It does not follow calls into other functions.
+// This file warns of a common mistake: an atomic block passes on an outer context instead of its own parameter. Check calls
+// checkAtomicContexts once. It finds each call of txn.Atomic or txn.AtomicValue whose function is a literal, or a variable
+// declared with one, and inspects the calls in that literal. It does not follow calls into other functions.
 
-// contexts warns of calls inside an atomic block that get another context than the block's. Such a call is no part of the
-// block, or is refused at run time for that reason.
-func (c *checker) contexts() {
+// checkAtomicContexts warns of calls inside an atomic block that are passed a context other than the transaction's. Such a call
+// is not part of the transaction, or is rejected at run time for that reason.
+func (c *checker) checkAtomicContexts() {
 	if c.p.Info == nil {
 		return
 	}
@@ -23,13 +23,13 @@ func (c *checker) contexts() {
 				return true
 			}
 
-			to := c.beginsBlock(call)
-			if to == nil {
+			fn := c.atomicCallee(call)
+			if fn == nil {
 				return true
 			}
 
 			if lit := c.literalOf(call.Args[2]); lit != nil {
-				c.blockContexts(to.Name(), lit)
+				c.checkAtomicBlock(fn.Name(), lit)
 			}
 
 			return true
@@ -37,7 +37,8 @@ func (c *checker) contexts() {
 	}
 }
 
-// literalOf returns the function literal that an expression is, or that a variable was declared with.
+// literalOf returns e if it is a function literal. If e names a variable that was declared with a function literal, it returns
+// that literal. Otherwise it returns nil.
 func (c *checker) literalOf(e ast.Expr) *ast.FuncLit {
 	e = ast.Unparen(e)
 	if lit, ok := e.(*ast.FuncLit); ok {
@@ -91,12 +92,12 @@ func (c *checker) literalOf(e ast.Expr) *ast.FuncLit {
 	return nil
 }
 
-// blockContexts inspects lit, the function of one atomic block. It warns of a context that is a variable from outside of
-// lit, a field, context.Background() or context.TODO(). atomic is "Atomic" or "AtomicValue".
-func (c *checker) blockContexts(atomic string, lit *ast.FuncLit) {
-	own := "give the parameter of the block's function a name, and pass that"
+// checkAtomicBlock inspects the atomic block lit. It warns of each context argument that is a variable from outside lit, a field,
+// context.Background() or context.TODO(). funcName is "Atomic" or "AtomicValue".
+func (c *checker) checkAtomicBlock(funcName string, lit *ast.FuncLit) {
+	fix := "give the parameter of the atomic block a name, and pass that"
 	if params := lit.Type.Params.List; len(params) == 1 && len(params[0].Names) == 1 && params[0].Names[0].Name != "_" {
-		own = "pass " + params[0].Names[0].Name + ", which the block's function is given"
+		fix = "pass " + params[0].Names[0].Name + ", which the atomic block receives"
 	}
 
 	ast.Inspect(lit.Body, func(n ast.Node) bool {
@@ -113,15 +114,15 @@ func (c *checker) blockContexts(atomic string, lit *ast.FuncLit) {
 			switch arg := ast.Unparen(arg).(type) {
 			case *ast.Ident:
 				if o, ok := c.p.Info.Uses[arg].(*types.Var); ok && (o.Pos() < lit.Pos() || o.Pos() >= lit.End()) {
-					c.warnOfOuterContext(arg, atomic, arg.Name, own)
+					c.warnOfOuterContext(arg, funcName, arg.Name, fix)
 				}
 			case *ast.SelectorExpr:
 				if o, ok := c.p.Info.Uses[arg.Sel].(*types.Var); ok && o.IsField() || ok && o.Parent() == o.Pkg().Scope() {
-					c.warnOfOuterContext(arg, atomic, types.ExprString(arg), own)
+					c.warnOfOuterContext(arg, funcName, types.ExprString(arg), fix)
 				}
 			case *ast.CallExpr:
 				if f := callee(c.p.Info, arg); f != nil && f.Pkg() != nil && f.Pkg().Path() == "context" && (f.Name() == "Background" || f.Name() == "TODO") {
-					c.warnOfOuterContext(arg, atomic, types.ExprString(arg), own)
+					c.warnOfOuterContext(arg, funcName, types.ExprString(arg), fix)
 				}
 			}
 		}
@@ -130,6 +131,7 @@ func (c *checker) blockContexts(atomic string, lit *ast.FuncLit) {
 	})
 }
 
-func (c *checker) warnOfOuterContext(at ast.Expr, atomic, used, own string) {
-	c.warn(at.Pos(), "%s comes from outside of the block of txn.%s in which it is passed on, so what gets it is no part of the block: %s", used, atomic, own)
+func (c *checker) warnOfOuterContext(arg ast.Expr, funcName, argText, fix string) {
+	c.warn(arg.Pos(), "%s comes from outside of the atomic block of txn.%s in which it is passed on, "+
+		"so the call that receives it is not part of the transaction: %s", argText, funcName, fix)
 }

@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// This file refuses the uses of txn.Dependency whose type cannot be that of a parameter of Grains. Package load finds the uses.
+// This file rejects each use of txn.Dependency whose type cannot be a parameter type of the generated function Grains. Package
+// load finds the uses.
 
-func (c *checker) dependencies() {
+func (c *checker) checkDependencies() {
 	for _, use := range c.p.DependencyUses {
-		switch local := localPart(use.Type); {
+		switch local := localTypeName(use.Type); {
 		case local == nil:
 		case isTypeParameter(local):
 			c.report(use.Pos, "the type of this txn.Dependency depends on the type parameter %s, "+
@@ -30,9 +31,9 @@ func isTypeParameter(name *types.TypeName) bool {
 	return is
 }
 
-// localPart returns a name in t that is unknown at package level: a type parameter, or a type that a function declares. It
+// localTypeName returns a name in t that is unknown at package level: a type parameter, or a type that a function declares. It
 // returns nil if there is none.
-func localPart(t types.Type) *types.TypeName {
+func localTypeName(t types.Type) *types.TypeName {
 	var parts []types.Type
 	switch t := t.(type) {
 	case *types.TypeParam:
@@ -67,7 +68,7 @@ func localPart(t types.Type) *types.TypeName {
 	}
 
 	for _, part := range parts {
-		if local := localPart(part); local != nil {
+		if local := localTypeName(part); local != nil {
 			return local
 		}
 	}

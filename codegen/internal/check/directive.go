@@ -12,48 +12,48 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file parses the //grain: and //crdt: comments of a package. Check first calls readDirectives, which attaches each one
-// to the position of the name that it stands above. The rest of the checker then looks them up by that position, with has,
-// argument and was, which mark a directive as used. At the end, unused reports each directive that nothing has used: it is
-// unknown, has a wrong argument, or stands above the wrong thing.
+// This file parses the //grain: and //crdt: comments of a package. Check first calls readDirectives, which attaches each
+// directive to the position of the name below it. The rest of the checker then looks directives up by that position, with has,
+// withArgument and formerName, which mark a directive as used. At the end, reportUnused reports each directive that was never
+// used: it is unknown, has an invalid argument, or is above the wrong kind of declaration.
 
 // directiveSpec describes a directive that grainc knows.
 type directiveSpec struct {
 	prefix, name string
-	// arg is an example of what stands after the name, "" for nothing.
+	// arg is an example of the directive's argument, or "" if it takes none.
 	arg string
-	// belongs says, for reports, what the directive must stand directly above.
-	belongs string
+	// target describes, for error messages, the declarations that the directive may be placed above.
+	target string
 }
 
 const (
-	aMethod  = "a method of a grain interface"
-	anything = "what has a number: a method of a grain interface, a grain interface, an encoded struct, " +
+	targetMethod   = "a method of a grain interface"
+	targetNumbered = "what has a number: a method of a grain interface, a grain interface, an encoded struct, " +
 		"a struct of lattices or a field of one, a state, a subscribed method, or an error"
-	aHandler   = "a method with //grain:durable, //grain:reminder or //grain:subscribe"
-	aGrainImpl = "a struct that embeds grains.Implements"
-	aReceiver  = "a method of a struct that embeds grains.Implements"
+	targetHandler    = "a method with //grain:durable, //grain:reminder or //grain:subscribe"
+	targetImpl       = "a struct that embeds grains.Implements"
+	targetImplMethod = "a method of a struct that embeds grains.Implements"
 )
 
 var knownDirectives = []*directiveSpec{
-	{"//grain:", "readonly", "", aMethod},
+	{"//grain:", "readonly", "", targetMethod},
 	{"//grain:", "reentrant", "", "a method of a grain interface, or, for all its methods, a grain interface"},
-	{"//grain:", "oneway", "", aMethod},
-	{"//grain:", "ordered", "", aMethod},
-	{"//grain:", "idempotent", "", aMethod},
-	{"//grain:", "reminder", "", aMethod},
-	{"//grain:", "durable", "", aMethod},
+	{"//grain:", "oneway", "", targetMethod},
+	{"//grain:", "ordered", "", targetMethod},
+	{"//grain:", "idempotent", "", targetMethod},
+	{"//grain:", "reminder", "", targetMethod},
+	{"//grain:", "durable", "", targetMethod},
 	{"//grain:", "version", "2", "a grain interface"},
 	{"//grain:", "kind", "billing.Account", "a grain interface"},
-	{"//grain:", "idle", "5m", aGrainImpl},
-	{"//grain:", "worker", "8", aGrainImpl},
-	{"//grain:", "place", "label=gpu", aGrainImpl},
-	{"//grain:", "group", "Tenant", aGrainImpl},
-	{"//grain:", "subscribe", "Sales", aReceiver},
-	{"//grain:", "timeout", "2h", aHandler},
-	{"//grain:", "tries", "5", aHandler},
+	{"//grain:", "idle", "5m", targetImpl},
+	{"//grain:", "worker", "8", targetImpl},
+	{"//grain:", "place", "label=gpu", targetImpl},
+	{"//grain:", "group", "Tenant", targetImpl},
+	{"//grain:", "subscribe", "Sales", targetImplMethod},
+	{"//grain:", "timeout", "2h", targetHandler},
+	{"//grain:", "tries", "5", targetHandler},
 	{"//grain:", "indexed", "", "a txn.State or grains.State of a grain, or a field of its struct, in the package of the grain"},
-	{"//grain:", "was", "Old", anything},
+	{"//grain:", "was", "Old", targetNumbered},
 	{"//grain:", "migrate", "", "a function from the earlier version of a stored type to the present one"},
 	{"//grain:", "dropped", "variable NAME", "any place"},
 	{"//grain:", "expire", "30m", "a txn.State or grains.State of a grain"},
@@ -63,25 +63,27 @@ var knownDirectives = []*directiveSpec{
 	{"//crdt:", "lattice", "", "a struct whose fields are lattices"},
 }
 
-func (w *directiveSpec) String() string { return w.prefix + w.name }
+func (spec *directiveSpec) String() string { return spec.prefix + spec.name }
 
-// example is the directive as it could be written.
-func (w *directiveSpec) example() string { return strings.TrimSpace(w.prefix + w.name + " " + w.arg) }
+// example returns an example of the complete directive.
+func (spec *directiveSpec) example() string {
+	return strings.TrimSpace(spec.prefix + spec.name + " " + spec.arg)
+}
 
 // directives are the //grain: and //crdt: comments of a package.
 type directives struct {
 	fset *token.FileSet
-	// at holds the directives of each declared name, by the name's position.
-	at  map[token.Pos][]*directive
-	all []*directive
+	// byName holds the directives of each declared name, by the name's position.
+	byName map[token.Pos][]*directive
+	all    []*directive
 	// exportedDecls are the exported methods of interfaces, and the exported structs and their fields. A directive above one
 	// of them may be meant for grains of another package, so it may be unused here.
 	exportedDecls map[token.Pos]exportedKind
-	own           map[string]bool // files of the package
+	ownFiles      map[string]bool // the files of the checked package
 	// reported are the comments that were reported as misspelt.
 	reported map[token.Pos]bool
-	// others caches the directives in files of other packages, by file and by the line of the name.
-	others map[string]map[int][]*directive
+	// otherFiles caches the directives in files of other packages, by file and by the line of the name.
+	otherFiles map[string]map[int][]*directive
 }
 
 // exportedKind says what an entry of exportedDecls is. A field of a struct counts as exportedStruct.
@@ -92,22 +94,22 @@ const (
 	exportedStruct
 )
 
-// directive is one such comment in the source. In "//grain:idle 5m", prefix is "//grain:", text is "idle" and arg is "5m".
+// directive is one //grain: or //crdt: comment. In "//grain:idle 5m", prefix is "//grain:", word is "idle" and arg is "5m".
 type directive struct {
-	pos  token.Pos
-	name token.Pos // of what it stands above
-	// spec is nil for one that is not known.
+	pos     token.Pos
+	namePos token.Pos // the position of the declared name below the directive
+	// spec is nil for an unknown directive.
 	spec              *directiveSpec
-	prefix, text, arg string
+	prefix, word, arg string
 	used              bool
 }
 
-// directiveOf returns the directive of a comment, nil if it is none.
+// directiveOf parses a comment as a directive. It returns nil for any other comment.
 func directiveOf(line *ast.Comment) *directive {
 	for _, prefix := range []string{"//grain:", "//crdt:"} {
 		if text, ok := strings.CutPrefix(line.Text, prefix); ok {
 			name, arg, _ := strings.Cut(strings.TrimSpace(text), " ")
-			return &directive{pos: line.Pos(), prefix: prefix, text: name, spec: specOf(prefix, name), arg: strings.TrimSpace(arg)}
+			return &directive{pos: line.Pos(), prefix: prefix, word: name, spec: specOf(prefix, name), arg: strings.TrimSpace(arg)}
 		}
 	}
 
@@ -115,21 +117,21 @@ func directiveOf(line *ast.Comment) *directive {
 }
 
 func specOf(prefix, name string) *directiveSpec {
-	for _, w := range knownDirectives {
-		if w.prefix == prefix && w.name == name {
-			return w
+	for _, spec := range knownDirectives {
+		if spec.prefix == prefix && spec.name == name {
+			return spec
 		}
 	}
 
 	return nil
 }
 
-// misspelt returns the right spelling of a comment that is meant as a directive, and "" for any other comment. It recognises
-// capitals, spaces before the word, /* */ and "grains:". A comment with more or fewer words than the directive takes is
-// prose.
-func misspelt(text string) string {
+// correctSpelling returns the correct spelling of a misspelt directive, and "" for any other comment. It recognises capital
+// letters, spaces before the prefix, /* */ and "grains:". A comment with more or fewer words than the directive takes is treated
+// as prose.
+func correctSpelling(text string) string {
 	line, isLine := strings.CutPrefix(text, "//")
-	if block, is := strings.CutPrefix(text, "/*"); is {
+	if block, isBlock := strings.CutPrefix(text, "/*"); isBlock {
 		line = strings.TrimSpace(strings.TrimSuffix(block, "*/"))
 		isLine = !strings.Contains(block, "\n")
 	}
@@ -145,52 +147,54 @@ func misspelt(text string) string {
 		head = "grain"
 	}
 
-	w := specOf("//"+head+":", strings.ToLower(fields[0]))
-	if w == nil || strings.HasPrefix(text, w.String()) {
+	spec := specOf("//"+head+":", strings.ToLower(fields[0]))
+	if spec == nil || strings.HasPrefix(text, spec.String()) {
 		return ""
 	}
 
-	wants := 1
-	if w.arg != "" {
-		wants = 2
+	wantFields := 1
+	if spec.arg != "" {
+		wantFields = 2
 	}
 
-	if len(fields) != wants {
+	if len(fields) != wantFields {
 		return ""
 	}
 
-	fields[0] = w.String()
+	fields[0] = spec.String()
 	return strings.Join(fields, " ")
 }
 
 // readDirectives reads the directives of all files, and reports those that are misspelt or written twice.
 func (c *checker) readDirectives() *directives {
 	d := &directives{
-		fset: c.program.Fset, at: map[token.Pos][]*directive{}, exportedDecls: map[token.Pos]exportedKind{},
-		own: map[string]bool{}, reported: map[token.Pos]bool{},
-		others: map[string]map[int][]*directive{},
+		fset: c.program.Fset, byName: map[token.Pos][]*directive{}, exportedDecls: map[token.Pos]exportedKind{},
+		ownFiles: map[string]bool{}, reported: map[token.Pos]bool{},
+		otherFiles: map[string]map[int][]*directive{},
 	}
 
 	for _, f := range c.p.Files {
-		d.own[d.fset.Position(f.Pos()).Filename] = true
+		d.ownFiles[d.fset.Position(f.Pos()).Filename] = true
 		for _, g := range f.Comments {
 			for _, line := range g.List {
-				if right := misspelt(line.Text); right != "" {
+				if corrected := correctSpelling(line.Text); corrected != "" {
 					d.reported[line.Pos()] = true
-					c.report(line.Pos(), "%s is a plain comment to grainc: write %s", line.Text, right)
+					c.report(line.Pos(), "%s is a plain comment to grainc: write %s", line.Text, corrected)
 				}
 			}
 		}
 
 		d.read(f)
-		d.exported(f)
+		d.recordExported(f)
 	}
 
-	for _, at := range d.at {
-		for n, one := range at {
-			if one.text != "dropped" && slices.ContainsFunc(at[:n], func(o *directive) bool { return o.prefix == one.prefix && o.text == one.text }) {
-				one.used = true
-				c.report(one.pos, "%s%s is written twice: remove one", one.prefix, one.text)
+	for _, attached := range d.byName {
+		for n, current := range attached {
+			if current.word != "dropped" && slices.ContainsFunc(attached[:n], func(o *directive) bool {
+				return o.prefix == current.prefix && o.word == current.word
+			}) {
+				current.used = true
+				c.report(current.pos, "%s%s is written twice: remove one", current.prefix, current.word)
 			}
 		}
 	}
@@ -203,9 +207,9 @@ func (d *directives) read(f *ast.File) {
 	byComment := map[token.Pos]*directive{}
 	for _, g := range f.Comments {
 		for _, line := range g.List {
-			if one := directiveOf(line); one != nil {
-				byComment[line.Pos()] = one
-				d.all = append(d.all, one)
+			if parsed := directiveOf(line); parsed != nil {
+				byComment[line.Pos()] = parsed
+				d.all = append(d.all, parsed)
 			}
 		}
 	}
@@ -244,8 +248,8 @@ func (d *directives) read(f *ast.File) {
 	})
 }
 
-// exported notes what grains of other packages may embed or send.
-func (d *directives) exported(f *ast.File) {
+// recordExported records in d.exportedDecls the declarations of f that grains of other packages may embed or send.
+func (d *directives) recordExported(f *ast.File) {
 	for _, decl := range f.Decls {
 		g, ok := decl.(*ast.GenDecl)
 		if !ok {
@@ -259,13 +263,13 @@ func (d *directives) exported(f *ast.File) {
 			}
 
 			var fields *ast.FieldList
-			as := exportedMethod
+			kind := exportedMethod
 			switch u := t.Type.(type) {
 			case *ast.InterfaceType:
 				fields = u.Methods
 			case *ast.StructType:
-				as = exportedStruct
-				d.exportedDecls[t.Name.Pos()] = as
+				kind = exportedStruct
+				d.exportedDecls[t.Name.Pos()] = kind
 				fields = u.Fields
 			default:
 				continue
@@ -274,7 +278,7 @@ func (d *directives) exported(f *ast.File) {
 			for _, field := range fields.List {
 				for _, name := range field.Names {
 					if name.IsExported() {
-						d.exportedDecls[name.Pos()] = as
+						d.exportedDecls[name.Pos()] = kind
 					}
 				}
 			}
@@ -282,7 +286,7 @@ func (d *directives) exported(f *ast.File) {
 	}
 }
 
-// attach gives the directives in some comment groups to the name at that position.
+// attach attaches the directives in the comment groups to the name that is declared at the position name.
 func (d *directives) attach(byComment map[token.Pos]*directive, name token.Pos, groups ...*ast.CommentGroup) {
 	for _, g := range groups {
 		if g == nil {
@@ -290,32 +294,32 @@ func (d *directives) attach(byComment map[token.Pos]*directive, name token.Pos, 
 		}
 
 		for _, line := range g.List {
-			if one := byComment[line.Pos()]; one != nil {
-				one.name = name
-				d.at[name] = append(d.at[name], one)
+			if found := byComment[line.Pos()]; found != nil {
+				found.namePos = name
+				d.byName[name] = append(d.byName[name], found)
 			}
 		}
 	}
 }
 
-// of returns the directives above what is declared at that position, in this package or another.
-func (d *directives) of(name token.Pos) []*directive {
+// above returns the directives above the name that is declared at the given position, in this package or another.
+func (d *directives) above(name token.Pos) []*directive {
 	p := d.fset.Position(name)
-	if !p.IsValid() || d.own[p.Filename] || !filepath.IsAbs(p.Filename) || load.IsGenerated(p.Filename) {
-		return d.at[name]
+	if !p.IsValid() || d.ownFiles[p.Filename] || !filepath.IsAbs(p.Filename) || load.IsGenerated(p.Filename) {
+		return d.byName[name]
 	}
 
-	lines, known := d.others[p.Filename]
+	lines, known := d.otherFiles[p.Filename]
 	if !known {
 		lines = directivesIn(p.Filename)
-		d.others[p.Filename] = lines
+		d.otherFiles[p.Filename] = lines
 	}
 
 	return lines[p.Line]
 }
 
-// directivesIn parses a file of another package, and returns its directives by the line of the name that they stand above.
-// Export data has no comments, and its positions have no columns.
+// directivesIn parses a file of another package, and returns its directives by the line of the name below them. Export data has
+// no comments, and its positions have no columns.
 func directivesIn(file string) map[int][]*directive {
 	fset := token.NewFileSet()
 	f, _ := parser.ParseFile(fset, file, nil, parser.ParseComments|parser.SkipObjectResolution)
@@ -323,115 +327,118 @@ func directivesIn(file string) map[int][]*directive {
 		return nil
 	}
 
-	d := &directives{at: map[token.Pos][]*directive{}}
+	d := &directives{byName: map[token.Pos][]*directive{}}
 	d.read(f)
 	lines := map[int][]*directive{}
-	for name, at := range d.at {
+	for name, attached := range d.byName {
 		line := fset.Position(name).Line
-		lines[line] = append(lines[line], at...)
+		lines[line] = append(lines[line], attached...)
 	}
 
 	return lines
 }
 
-// find returns the directive of that word above what is declared at that position, nil for none.
-func (d *directives) find(name token.Pos, prefix, text string) *directive {
-	for _, one := range d.of(name) {
-		if one.spec != nil && one.prefix == prefix && one.text == text {
-			return one
+// find returns the directive with the given prefix and word above the name at the given position, or nil.
+func (d *directives) find(name token.Pos, prefix, word string) *directive {
+	for _, candidate := range d.above(name) {
+		if candidate.spec != nil && candidate.prefix == prefix && candidate.word == word {
+			return candidate
 		}
 	}
 
 	return nil
 }
 
-// was returns the old name of what is declared at that position, "" for none.
-func (d *directives) was(name token.Pos) string {
-	one := d.find(name, "//grain:", "was")
-	if one == nil || len(strings.Fields(one.arg)) != 1 {
+// formerName returns the argument of the //grain:was above the name at the given position, or "" if there is none.
+func (d *directives) formerName(name token.Pos) string {
+	found := d.find(name, "//grain:", "was")
+	if found == nil || len(strings.Fields(found.arg)) != 1 {
 		return ""
 	}
 
-	one.used = true
-	return one.arg
+	found.used = true
+	return found.arg
 }
 
-// argument returns the directive of that word, if there is one with an argument.
-func (d *directives) argument(name token.Pos, text string) *directive {
-	one := d.find(name, "//grain:", text)
-	if one == nil || one.arg == "" {
+// withArgument returns the //grain: directive with the given word and marks it as used. It returns nil if the directive is absent
+// or has no argument.
+func (d *directives) withArgument(name token.Pos, word string) *directive {
+	found := d.find(name, "//grain:", word)
+	if found == nil || found.arg == "" {
 		return nil
 	}
 
-	one.used = true
-	return one
+	found.used = true
+	return found
 }
 
-// lattice says whether what is declared at that position is marked as a lattice.
-func (d *directives) lattice(name token.Pos) bool { return d.has(name, "//crdt:", "lattice") }
+// isLattice reports whether the name at the given position is marked //crdt:lattice.
+func (d *directives) isLattice(name token.Pos) bool { return d.has(name, "//crdt:", "lattice") }
 
-// has says whether the directive stands above that name without an argument, and marks it as used if so.
-func (d *directives) has(name token.Pos, prefix, text string) bool {
-	one := d.find(name, prefix, text)
-	if one == nil || one.arg != "" {
+// has reports whether the directive is above the given name without an argument, and marks it as used if so.
+func (d *directives) has(name token.Pos, prefix, word string) bool {
+	found := d.find(name, prefix, word)
+	if found == nil || found.arg != "" {
 		return false
 	}
 
-	one.used = true
+	found.used = true
 	return true
 }
 
-// unused reports directives that mean nothing where they are.
-func (d *directives) unused(c *checker) {
-	for _, one := range d.all {
-		switch w := one.spec; {
-		case one.used || d.reported[one.pos]: // in order, or reported as misspelt
-		case w == nil:
-			c.report(one.pos, "%s%s is not known: %s", one.prefix, one.text, nearest(one.prefix, one.text))
-		case w.arg == "" && one.arg != "":
-			c.report(one.pos, "%s takes nothing after it: remove %q", w, one.arg)
-		case w.name == "was" && len(strings.Fields(one.arg)) != 1:
-			c.report(one.pos, "%s needs the old name, and nothing else: %s", w, w.example())
-		case w.arg != "" && one.arg == "":
-			c.report(one.pos, "%s needs something after it: %s", w, w.example())
-		case d.exportedDecls[one.name] == exportedMethod && (w.belongs == aMethod || w.belongs == aHandler || w.name == "reentrant" || w.name == "was"):
-		case d.exportedDecls[one.name] == exportedStruct && w.name == "was":
+// reportUnused reports the directives that have no effect where they are.
+func (d *directives) reportUnused(c *checker) {
+	for _, current := range d.all {
+		switch spec := current.spec; {
+		case current.used || d.reported[current.pos]: // valid, or already reported as misspelt
+		case spec == nil:
+			c.report(current.pos, "%s%s is not known: %s", current.prefix, current.word, suggestDirective(current.prefix, current.word))
+		case spec.arg == "" && current.arg != "":
+			c.report(current.pos, "%s takes nothing after it: remove %q", spec, current.arg)
+		case spec.name == "was" && len(strings.Fields(current.arg)) != 1:
+			c.report(current.pos, "%s needs the old name, and nothing else: %s", spec, spec.example())
+		case spec.arg != "" && current.arg == "":
+			c.report(current.pos, "%s needs something after it: %s", spec, spec.example())
+		case d.exportedDecls[current.namePos] == exportedMethod &&
+			(spec.target == targetMethod || spec.target == targetHandler || spec.name == "reentrant" || spec.name == "was"):
+		case d.exportedDecls[current.namePos] == exportedStruct && spec.name == "was":
 			// In these two cases, grains of other packages may use the directive.
 		default:
-			c.report(one.pos, "%s belongs directly above %s", w, w.belongs)
+			c.report(current.pos, "%s belongs directly above %s", spec, spec.target)
 		}
 	}
 }
 
-// nearest returns the advice for an unknown directive: the known one with the fewest edits, or all of them if none is near.
-func nearest(prefix, text string) string {
+// suggestDirective returns the advice for an unknown directive. It suggests the known directive with the smallest edit distance,
+// or lists all directives if none is close.
+func suggestDirective(prefix, word string) string {
 	var best *directiveSpec
-	least := 1 << 30
-	var all []string
-	for _, w := range knownDirectives {
-		if w.name == text {
-			return fmt.Sprintf("did you mean %s?", w.example())
+	minDistance := 1 << 30
+	var words []string
+	for _, spec := range knownDirectives {
+		if spec.name == word {
+			return fmt.Sprintf("did you mean %s?", spec.example())
 		}
-		if w.prefix != prefix {
+		if spec.prefix != prefix {
 			continue
 		}
 
-		all = append(all, w.name)
-		if n := distance(strings.ToLower(text), w.name); n < least {
-			best = w
-			least = n
+		words = append(words, spec.name)
+		if n := editDistance(strings.ToLower(word), spec.name); n < minDistance {
+			best = spec
+			minDistance = n
 		}
 	}
 
-	if 2*least > len(best.name) {
-		return "the words are " + strings.Join(all, ", ")
+	if 2*minDistance > len(best.name) {
+		return "the words are " + strings.Join(words, ", ")
 	}
 
 	return fmt.Sprintf("did you mean %s?", best.example())
 }
 
-// distance returns the Levenshtein distance of a and b.
-func distance(a, b string) int {
+// editDistance returns the Levenshtein distance of a and b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -455,7 +462,7 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// directiveList names directives for a sentence.
+// directiveList joins directive names for an error message, as in "//grain:oneway and //grain:readonly".
 func directiveList(names ...string) string {
 	for n, name := range names {
 		names[n] = fmt.Sprintf("//grain:%s", name)

@@ -12,70 +12,72 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file refuses changes that would leave stored data without a declaration, unless the package says //grain:dropped.
-// Check collects those directives (drops). Model.Number then finds what the lock file has and the source lacks: single
-// entries (reportRemoved), whole sections (reportOrphans), and the former kind of an interface (kind). At the end of the
-// file is upgrade, which prepares a lock file of format 1 for these checks.
+// This file rejects changes that would leave stored data without a declaration, unless the package has a matching
+// //grain:dropped. Check collects those directives (readDrops). Model.Number then finds what is in the lock file but no longer in
+// the source: single entries (reportRemoved), whole sections (reportOrphans), and the former kind of an interface (lockKind). The
+// file ends with upgradeLockFile, which prepares a lock file of format 1 for these checks.
 
 // droppable are the words that may follow //grain:dropped.
 var droppable = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "files", "version"}
 
-// drops reads the //grain:dropped comments, wherever they stand.
-func (c *checker) drops() {
+// readDrops reads the //grain:dropped comments, anywhere in the package.
+func (c *checker) readDrops() {
 	c.m.Drops = map[string]token.Pos{}
-	for _, one := range c.directives.all {
-		if one.spec == nil || one.text != "dropped" || one.arg == "" {
+	for _, directive := range c.directives.all {
+		if directive.spec == nil || directive.word != "dropped" || directive.arg == "" {
 			continue
 		}
 
-		one.used = true
-		if what, name, _ := strings.Cut(one.arg, " "); name != "" && slices.Contains(droppable, what) {
-			c.m.Drops[what+" "+strings.TrimSpace(name)] = one.pos
+		directive.used = true
+		if category, name, _ := strings.Cut(directive.arg, " "); name != "" && slices.Contains(droppable, category) {
+			c.m.Drops[category+" "+strings.TrimSpace(name)] = directive.pos
 			continue
 		}
 
-		c.report(one.pos, "//grain:dropped %s: write what is dropped (%s), then its name: %s", one.arg, strings.Join(droppable, ", "), one.spec.example())
+		c.report(directive.pos, "//grain:dropped %s: write what is dropped (%s), then its name: %s",
+			directive.arg, strings.Join(droppable, ", "), directive.spec.example())
 	}
 }
 
-// isDropped says whether the package has a //grain:dropped for what, such as "variable taps".
-func (n *numberer) isDropped(what string) bool {
-	_, dropped := n.m.Drops[what]
+// isDropped reports whether the package has a //grain:dropped for subject, such as "variable taps".
+func (n *numberer) isDropped(subject string) bool {
+	_, dropped := n.m.Drops[subject]
 	return dropped
 }
 
 // refuseStaleDrop reports a //grain:dropped of something that is still declared. It would hide a later removal.
-func (n *numberer) refuseStaleDrop(what string) {
-	if pos, dropped := n.m.Drops[what]; dropped {
-		n.mistake(pos, "//grain:dropped %s, but the package still declares it: remove the declaration, or this comment", what)
+func (n *numberer) refuseStaleDrop(subject string) {
+	if pos, dropped := n.m.Drops[subject]; dropped {
+		n.reportInvalid(pos, "//grain:dropped %s, but the package still declares it: remove the declaration, or this comment", subject)
 	}
 }
 
-// reportRemoved reports the entries of s that are neither declared any more nor dropped. what is their word in
-// //grain:dropped, such as "field", and of is the prefix of their names there, such as "Order.". If stores is not nil, only
-// the entries for which it is true have stored data and are reported.
-func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, what, of string, stores func(*lock.Entry) bool) {
+// reportRemoved reports the entries of s that are no longer declared and have no //grain:dropped. category is the word for such
+// an entry in //grain:dropped, such as "field", and prefix begins its name there, such as "Order.". If hasData is not nil, only
+// the entries for which it returns true have stored data and are reported.
+func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, category, prefix string, hasData func(*lock.Entry) bool) {
 	missing := s.Missing()
 	for _, e := range s.Entries {
-		name := what + " " + of + e.Name
+		name := category + " " + prefix + e.Name
 		switch {
 		case e.Retired: // an earlier build has removed it
 		case !slices.Contains(missing, e):
 			n.refuseStaleDrop(name)
-		case (stores == nil || stores(e)) && !n.isDropped(name) && !n.failedAt(e):
-			n.report(pos, "%s is gone, so %s: if it has a new name, write //grain:was %s above that; if it is not needed any more, write //grain:dropped %s",
-				name, orphaned[what], e.Name, name)
+		case (hasData == nil || hasData(e)) && !n.isDropped(name) && !n.renameFailed(e):
+			n.reportBreaksData(pos,
+				"%s is gone, so %s: if it has a new name, write //grain:was %s above that; if it is not needed any more, write //grain:dropped %s",
+				name, removalEffects[category], e.Name, name)
 		}
 	}
 }
 
-// failedAt says whether a //grain:was with the name of e was refused. That explains why e seems to be gone.
-func (n *numberer) failedAt(e *lock.Entry) bool {
+// renameFailed reports whether a //grain:was with the name of e was rejected, which explains why e seems to have been removed.
+func (n *numberer) renameFailed(e *lock.Entry) bool {
 	return slices.ContainsFunc(n.problems, func(p load.Problem) bool { return strings.Contains(p.Text, "//grain:was "+e.Name+",") })
 }
 
-// orphaned says what the removal of each thing does.
-var orphaned = map[string]string{
+// removalEffects describes the consequence of removing a declaration, by its word in //grain:dropped.
+var removalEffects = map[string]string{
 	"field":        "its stored values would not be read",
 	"state":        "its stored values would not be read",
 	"method":       "its calls that wait would not be made",
@@ -88,30 +90,30 @@ var orphaned = map[string]string{
 	"signal":       "runs that have it or wait for it would not go on",
 }
 
-// reportOrphans reports the sections of which nothing is declared any more, or marks them as dropped if the package says so.
-// It must run after all that is declared has asked for its section.
+// reportOrphans reports the sections whose declaration has been removed, or marks them as dropped if the package has a
+// //grain:dropped for them. It must run after every declaration has requested its section.
 func (n *numberer) reportOrphans() {
 	for _, s := range n.f.Unused("view ") {
 		n.f.Remove(s) // a view can be computed again
 	}
 
 	// Each of these has one section, whose title is also its name in //grain:dropped.
-	for _, what := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
-		unused := n.f.Unused(what + " ")
-		for _, title := range n.f.Titles(what + " ") {
+	for _, category := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
+		unused := n.f.Unused(category + " ")
+		for _, title := range n.f.Titles(category + " ") {
 			switch s := n.f.Peek(title); {
 			case !slices.Contains(unused, s):
 				n.refuseStaleDrop(title)
 			case s.Dropped || n.isDropped(title):
 				s.Dropped = true
 			default:
-				keep := "keep its declaration with that name"
-				if what == "variable" {
-					keep += " (dataflow.Move carries its data to another one)"
+				fix := "keep its declaration with that name"
+				if category == "variable" {
+					fix += " (dataflow.Move carries its data to another one)"
 				}
 
-				n.report(token.NoPos, "%s is gone, so %s: %s; if it is not needed any more, "+
-					"or has moved to another package with its lines of %s, write //grain:dropped %s", title, orphaned[what], keep, lock.Name, title)
+				n.reportBreaksData(token.NoPos, "%s is gone, so %s: %s; if it is not needed any more, "+
+					"or has moved to another package with its lines of %s, write //grain:dropped %s", title, removalEffects[category], fix, lock.Name, title)
 			}
 		}
 	}
@@ -120,8 +122,8 @@ func (n *numberer) reportOrphans() {
 		n.refuseStaleDrop("kind " + i.ClusterKind)
 	}
 
-	// A kind of grains has up to five sections, and one "//grain:dropped kind" covers them all. n.lost keeps it to one
-	// report for each kind.
+	// A grain kind has up to five sections, and one "//grain:dropped kind" covers them all. n.lostKinds ensures that each kind is
+	// reported only once.
 	for _, prefix := range []string{"interface ", "state ", "subscriptions ", "place ", "group "} {
 		for _, s := range n.f.Unused(prefix) {
 			kind := strings.TrimPrefix(s.Title, prefix)
@@ -130,14 +132,14 @@ func (n *numberer) reportOrphans() {
 			}
 
 			switch {
-			case s.Dropped || !stores(s) || slices.Contains(n.lost, kind): // dropped before, nothing to lose, or reported
+			case s.Dropped || !hasStoredEntries(s) || slices.Contains(n.lostKinds, kind): // dropped before, nothing to lose, or reported
 			case n.isDropped("kind " + kind):
 				s.Dropped = true
-				// the kind is still there: numberer.place or group has reported the change
+				// The kind still exists, so lockPlacement or lockGrouping has reported the change.
 			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.ClusterKind == kind }):
 			default:
-				n.lost = append(n.lost, kind)
-				n.report(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: "+
+				n.lostKinds = append(n.lostKinds, kind)
+				n.reportBreaksData(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: "+
 					"if its interface or its package has a new name, write //grain:kind %[1]s above the interface; "+
 					"if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped kind %[1]s", kind, lock.Name)
 			}
@@ -145,55 +147,56 @@ func (n *numberer) reportOrphans() {
 	}
 }
 
-// stores says whether a section of a kind stands for stored data: it has an entry that is not retired. In the section of an
-// interface, only stored calls count.
-func stores(s *lock.Section) bool {
+// hasStoredEntries reports whether a section of a kind represents stored data, that is, whether it has an entry that is not
+// retired. In the section of an interface, only stored calls count.
+func hasStoredEntries(s *lock.Section) bool {
 	isInterface := strings.HasPrefix(s.Title, "interface ")
 	return slices.ContainsFunc(s.Entries, func(e *lock.Entry) bool { return !e.Retired && (!isInterface || isStoredCall(e)) })
 }
 
-// kind locks the kind of the interface i, whose section is s. All that its grains store is stored under that name. So a new
-// kind is an error if they store anything, and a warning otherwise.
-func (n *numberer) kind(s *lock.Section, i *Interface) {
+// lockKind locks the kind of the interface i, whose section is s. All data of its grains is stored under that name. So a changed
+// kind is an error if the grains store anything, and a warning otherwise.
+func (n *numberer) lockKind(s *lock.Section, i *Interface) {
 	for _, title := range n.f.Titles("interface ") {
 		other := n.f.Peek(title)
-		if other != s && other.Kind == i.Kind && s.Kind != i.Kind && stores(other) {
-			n.report(i.Pos, "the kind %s belongs to %s, whose stored calls would reach other methods of %s: give %[3]s another kind", i.Kind, title, i.Name)
+		if other != s && other.Kind == i.Kind && s.Kind != i.Kind && hasStoredEntries(other) {
+			n.reportBreaksData(i.Pos,
+				"the kind %s belongs to %s, whose stored calls would reach other methods of %s: give %[3]s another kind", i.Kind, title, i.Name)
 		}
 	}
 
-	was := s.Kind
+	oldKind := s.Kind
 	s.Kind = i.Kind
-	if was == "" || was == i.Kind || n.isDropped("kind "+was) {
+	if oldKind == "" || oldKind == i.Kind || n.isDropped("kind "+oldKind) {
 		return
 	}
 
-	changed := fmt.Sprintf("grains of %s were of the kind %s and are now of the kind %s", i.Name, was, i.Kind)
-	fix := fmt.Sprintf("write //grain:kind %s above the interface; if those grains are not needed any more, write //grain:dropped kind %[1]s", was)
-	if !n.hasStored(s, was) {
-		n.warn(i.Pos, "%s, so builds that run would call other grains: %s", changed, fix)
+	change := fmt.Sprintf("grains of %s were of the kind %s and are now of the kind %s", i.Name, oldKind, i.Kind)
+	fix := fmt.Sprintf("write //grain:kind %s above the interface; if those grains are not needed any more, write //grain:dropped kind %[1]s", oldKind)
+	if !n.hasStored(s, oldKind) {
+		n.warn(i.Pos, "%s, so builds that run would call other grains: %s", change, fix)
 		return
 	}
 
-	n.lost = append(n.lost, was)
-	n.report(i.Pos, "%s, so what they have stored would not be found: %s", changed, fix)
+	n.lostKinds = append(n.lostKinds, oldKind)
+	n.reportBreaksData(i.Pos, "%s, so what they have stored would not be found: %s", change, fix)
 }
 
-// hasStored says whether the grains of a kind, whose interface has the section s, may have stored anything.
+// hasStored reports whether the grains of a kind, whose interface has the section s, may have stored anything.
 func (n *numberer) hasStored(s *lock.Section, kind string) bool {
-	return stores(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place ", "group "}, func(prefix string) bool {
-		of := n.f.Peek(prefix + kind)
-		return of != nil && !of.Dropped && stores(of)
+	return hasStoredEntries(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place ", "group "}, func(prefix string) bool {
+		section := n.f.Peek(prefix + kind)
+		return section != nil && !section.Dropped && hasStoredEntries(section)
 	})
 }
 
 // generatedInterface finds the kind of each interface in generated code.
 var generatedInterface = regexp.MustCompile(`(?m)^func Get(\w+)\(.*\n\treturn .*\.NewRef\(c, "([^"]+)",`)
 
-// upgrade adds the kinds of interfaces to a lock file of format 1. It takes them from previous, the code that was generated
-// with that file. Such a file also has sections of what was removed long ago. Sections that previous does not name count as
-// dropped.
-func (n *numberer) upgrade(previous string) {
+// upgradeLockFile adds the kinds of interfaces to a lock file of format 1. It takes them from previous, the code that was
+// generated with that file. Such a file also has sections for declarations that were removed long ago. Sections that previous
+// does not mention count as dropped.
+func (n *numberer) upgradeLockFile(previous string) {
 	kinds := map[string]string{}
 	for _, match := range generatedInterface.FindAllStringSubmatch(previous, -1) {
 		kinds[match[1]] = match[2]
@@ -203,7 +206,7 @@ func (n *numberer) upgrade(previous string) {
 		s := n.f.Peek(title)
 		name := strings.TrimPrefix(title, "interface ")
 		s.Kind = cmp.Or(kinds[load.Upper(name)], n.guessKind(name))
-		s.Dropped = previous != "" && kinds[load.Upper(name)] == "" && stores(s)
+		s.Dropped = previous != "" && kinds[load.Upper(name)] == "" && hasStoredEntries(s)
 	}
 
 	for _, i := range n.m.Impls {
@@ -216,10 +219,10 @@ func (n *numberer) upgrade(previous string) {
 
 	for _, title := range slices.Concat(n.f.Titles("state "), n.f.Titles("place ")) {
 		_, kind, _ := strings.Cut(title, " ")
-		n.f.Peek(title).Dropped = stores(n.f.Peek(title)) && !strings.Contains(previous, fmt.Sprintf(".NewKind(%q,", kind))
+		n.f.Peek(title).Dropped = hasStoredEntries(n.f.Peek(title)) && !strings.Contains(previous, fmt.Sprintf(".NewKind(%q,", kind))
 	}
 
-	// Generated code names sagas and signals by their Go variables, so only their number tells whether any was gone.
+	// Generated code refers to sagas and signals by their Go variables, so only their count shows whether any was removed.
 	sagas := n.f.Titles("saga ")
 	signals := n.f.Titles("signal ")
 	hosted := strings.Count(previous, ".SagaKinds(")

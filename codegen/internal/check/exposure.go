@@ -11,27 +11,28 @@ import (
 	"golang.org/x/tools/go/types/typeutil"
 )
 
-// This file is a part of the normalizer (normal.go), which writes code without its names, so that a rename does not change
-// the code's hash. But code can depend on names and methods that it never mentions, through interfaces and reflection.
-// Without them, two builds that compute different results would get one hash. So the rules here rather add too much: then a
-// harmless change gives another hash.
+// This file is part of the normalizer (normal.go), which writes code without its names, so that a rename does not change the
+// code's hash. But through interfaces and reflection, code can depend on names and methods that it never mentions. If those were
+// omitted, two builds that compute different results would get the same hash. So the rules here err on the side of including too
+// much, at the cost that a harmless change may change the hash.
 //
-// While the normalizer walks the code, noteCall and noteReference record which types reach other modules. Where the type is
-// not known, all types count. writeExposed then adds the methods and names of those types to the normal form. Those methods
-// may expose more, so normalizer.finish repeats both steps until nothing is new.
+// While the normalizer walks the code, noteCall and noteReference record which types reach other modules. Where the type is not
+// known, all types count as exposed. writeExposed then adds the methods and names of those types to the normal form. Those
+// methods may expose more, so normalizer.finish repeats both steps until nothing new is found.
 //
-// n.ours says that a package's source is a part of the form. The framework counts as another module. n.named has the named
-// types of such packages that the form has met. n.put writes text, and n.object writes a function and queues its body.
+// n.includes reports whether a package's source is part of the normal form. The framework counts as another module. n.named holds
+// the named types of included packages that have been encountered so far. n.put writes text, and n.writeObject writes a reference
+// to a function and queues its body.
 
-// exposure is what code depends on without naming it. A call through an interface runs methods of whatever is in it. A function of
-// another module that gets a value in an interface may call its exported methods, as fmt calls String, and may read the names of
-// its type and fields, as encoding/json does.
+// exposure is what code depends on without naming it. A call through an interface runs a method of whichever type the interface
+// holds. A function of another module that gets a value in an interface may call its exported methods, as fmt calls String, and
+// may read the names of its type and fields, as encoding/json does.
 type exposure struct {
-	dispatched   map[string]bool     // names of the interface methods that the code mentions; normalizer.object adds them
-	visibilities typeutil.Map        // maps named types to their visibility
-	all          visibility          // the least visibility of every type
-	inKnownCall  map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
-	written      map[exposedPart]bool
+	dispatched    map[string]bool     // names of the interface methods that the code mentions; normalizer.writeObject adds them
+	visibilities  typeutil.Map        // maps named types to their visibility
+	minVisibility visibility          // the minimum visibility, which applies to every type
+	inKnownCall   map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
+	written       map[exposedPart]bool
 }
 
 // visibility is how much of a type other modules may see.
@@ -42,10 +43,11 @@ const (
 	seesNames              // and also the names of the type and of its fields
 )
 
-// exposedPart is what writeExposed has written of normalizer.named[n]: one method, or, if method is "", its names.
+// exposedPart identifies a part of normalizer.named[typeIndex] that writeExposed has written: one method or, if method is "", the
+// names of the type and its fields.
 type exposedPart struct {
-	n      int
-	method string
+	typeIndex int
+	method    string
 }
 
 func newExposure() exposure {
@@ -55,7 +57,8 @@ func newExposure() exposure {
 // namingVerb matches the verbs of package fmt that print names: %T, %+v and %#v.
 var namingVerb = regexp.MustCompile(`%[^a-zA-Z%]*(T|[+#][^a-zA-Z%]*v)`)
 
-// visibilityOf returns what a function of another module may see of what it gets in interfaces. call is nil if it is not known.
+// visibilityOf returns how much f, a function of another module, may see of the values that it receives in interfaces. call is
+// nil if the call is not known.
 func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility {
 	switch f.Pkg().Path() {
 	case "sort", "errors", "container/heap", "container/list":
@@ -66,8 +69,8 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 		}
 
 		// The format is the parameter before the variadic one. Only a constant format is known to print no names.
-		if at := f.Signature().Params().Len() - 2; call != nil && 0 <= at && at < len(call.Args) {
-			format := n.info.Types[call.Args[at]].Value
+		if formatIndex := f.Signature().Params().Len() - 2; call != nil && 0 <= formatIndex && formatIndex < len(call.Args) {
+			format := n.info.Types[call.Args[formatIndex]].Value
 			if format != nil && format.Kind() == constant.String && !namingVerb.MatchString(constant.StringVal(format)) {
 				return seesMethods
 			}
@@ -80,7 +83,7 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 // noteCall records what a call of another module's function exposes: all its arguments, if any parameter takes an interface.
 func (n *normalizer) noteCall(call *ast.CallExpr) {
 	f := callee(n.info, call)
-	if f == nil || f.Pkg() == nil || n.ours(f.Pkg()) {
+	if f == nil || f.Pkg() == nil || n.includes(f.Pkg()) {
 		return
 	}
 
@@ -103,12 +106,12 @@ func (n *normalizer) noteCall(call *ast.CallExpr) {
 // a few known packages.
 func (n *normalizer) noteReference(id *ast.Ident, o types.Object) {
 	f, ok := o.(*types.Func)
-	if !ok || f.Pkg() == nil || n.ours(f.Pkg()) {
+	if !ok || f.Pkg() == nil || n.includes(f.Pkg()) {
 		return
 	}
 
 	if !n.inKnownCall[id] && takesInterface(f.Origin().Signature().Params()) {
-		n.all = max(n.all, n.visibilityOf(f, nil))
+		n.minVisibility = max(n.minVisibility, n.visibilityOf(f, nil))
 	}
 
 	if path := f.Pkg().Path(); !slices.Contains([]string{"cmp", "slices", "maps", "iter", flowPath}, path) {
@@ -118,7 +121,7 @@ func (n *normalizer) noteReference(id *ast.Ident, o types.Object) {
 	}
 }
 
-// takesInterface says whether a type takes values in interfaces.
+// takesInterface reports whether t is an interface, or an unnamed type that contains one.
 func takesInterface(t types.Type) bool {
 	t = types.Unalias(t)
 	if _, parameter := t.(*types.TypeParam); parameter {
@@ -128,72 +131,72 @@ func takesInterface(t types.Type) bool {
 }
 
 // expose records that another module gets values of t, and so of the types that t is made of.
-func (n *normalizer) expose(t types.Type, s visibility) {
+func (n *normalizer) expose(t types.Type, level visibility) {
 	t = types.Unalias(t)
 	if t == nil {
 		return
 	}
 
 	if types.IsInterface(t) { // or a type parameter
-		n.all = max(n.all, s)
+		n.minVisibility = max(n.minVisibility, level)
 		return
 	}
 
 	if named, ok := t.(*types.Named); ok {
-		if had, _ := n.visibilities.At(t).(visibility); had >= s {
+		if previous, _ := n.visibilities.At(t).(visibility); previous >= level {
 			return
 		}
 
-		n.visibilities.Set(t, s)
+		n.visibilities.Set(t, level)
 		for arg := range named.TypeArgs().Types() {
-			n.expose(arg, s)
+			n.expose(arg, level)
 		}
 
-		if !n.ours(named.Obj().Pkg()) {
+		if !n.includes(named.Obj().Pkg()) {
 			return
 		}
 	}
 
-	if fields, ok := t.(*types.Struct); ok && s == seesNames {
-		n.names(fields)
+	if fields, ok := t.(*types.Struct); ok && level == seesNames {
+		n.writeNames(fields)
 	}
 
 	for _, part := range componentsOf(t.Underlying()) {
-		n.expose(part, s)
+		n.expose(part, level)
 	}
 }
 
 // writeExposed writes the methods and names that the code so far depends on, and that are not written yet.
 func (n *normalizer) writeExposed() {
 	for i, t := range n.named {
-		s, _ := n.visibilities.At(t).(visibility)
-		s = max(s, n.all)
+		level, _ := n.visibilities.At(t).(visibility)
+		level = max(level, n.minVisibility)
 
-		first := func(method string) bool {
-			was := n.written[exposedPart{i, method}]
+		markWritten := func(method string) bool {
+			wasWritten := n.written[exposedPart{i, method}]
 			n.written[exposedPart{i, method}] = true
-			return !was
+			return !wasWritten
 		}
-		if s == seesNames && first("") {
+		if level == seesNames && markWritten("") {
 			n.put("\nnames %d %s.%s", i, t.Obj().Pkg().Name(), t.Obj().Name())
 			if fields, ok := t.Underlying().(*types.Struct); ok {
-				n.names(fields)
+				n.writeNames(fields)
 			}
 		}
 
 		for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
 			// A method counts if the code may call it through an interface, or if another module may. Index is the path
 			// through embedded fields.
-			if f := m.Obj(); (n.dispatched[f.Name()] || s > 0 && f.Exported()) && first(f.Name()) {
+			if f := m.Obj(); (n.dispatched[f.Name()] || level > 0 && f.Exported()) && markWritten(f.Name()) {
 				n.put("\nmethod %d %s %v", i, f.Name(), m.Index()[:len(m.Index())-1])
-				n.object(f)
+				n.writeObject(f)
 			}
 		}
 	}
 }
 
-// names writes the names and tags of the fields of a struct, and of the anonymous structs inside of it.
-func (n *normalizer) names(t types.Type) {
+// writeNames writes the names and tags of the fields of a struct, and of the anonymous structs inside of it.
+func (n *normalizer) writeNames(t types.Type) {
 	if s, ok := t.(*types.Struct); ok {
 		for i := range s.NumFields() {
 			n.put("%s %q", s.Field(i).Name(), s.Tag(i))
@@ -201,6 +204,6 @@ func (n *normalizer) names(t types.Type) {
 	}
 
 	for _, part := range componentsOf(t) {
-		n.names(types.Unalias(part))
+		n.writeNames(types.Unalias(part))
 	}
 }

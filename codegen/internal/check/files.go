@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles package-level stores of files (files.Of, files.By) in all three passes. The checker reads the
-// declaration, the numberer locks its key, and the describer adds it to the schema table.
+// This file handles package-level file stores (files.Of, files.By) in all three passes. The checker reads the declaration, the
+// numberer locks its key, and the describer adds it to the schema table.
 
 const filesPath = load.Module + "/grains/files"
 
@@ -23,10 +23,10 @@ type FileStore struct {
 	Key          types.Type
 }
 
-// fileStore reads files.Of("name", limits), or files.By[K] of that. It returns the declared name.
-func (c *checker) fileStore(v *types.Var, call *ast.CallExpr) string {
+// readFileStore reads files.Of("name", limits), or such a call wrapped in files.By[K]. It returns the declared name.
+func (c *checker) readFileStore(v *types.Var, call *ast.CallExpr) string {
 	key := types.Unalias(v.Type()).(*types.Named).TypeArgs().At(0)
-	c.keyType(v.Pos(), "the key of "+v.Name(), key)
+	c.checkKeyType(v.Pos(), "the key of "+v.Name(), key)
 	if len(call.Args) == 1 {
 		inner, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
 		if !ok {
@@ -37,29 +37,30 @@ func (c *checker) fileStore(v *types.Var, call *ast.CallExpr) string {
 		call = inner
 	}
 
-	called := c.declaredName(v, call)
-	if called != "" && !isStreamName(called) {
+	name := c.declaredName(v, call)
+	if name != "" && !isStreamName(name) {
 		c.report(call.Args[0].Pos(),
-			"the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), called)
+			"the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), name)
 	}
 
-	c.m.FileStores = append(c.m.FileStores, &FileStore{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Key: key})
-	return called
+	c.m.FileStores = append(c.m.FileStores, &FileStore{Name: v.Name(), DeclaredName: name, Pos: v.Pos(), Key: key})
+	return name
 }
 
-// fileStores locks the key type of each store.
-func (n *numberer) fileStores() {
+// lockFileStores locks the key type of each store.
+func (n *numberer) lockFileStores() {
 	for _, f := range n.m.FileStores {
 		s := n.f.Section("files " + f.DeclaredName)
-		n.key(f.Pos, s, f.Key, "declare a store with another name")
-		n.assignNumbers(s, "", []numbered{{pos: f.Pos, name: "file", shape: "bytes"}})
+		n.lockKey(f.Pos, s, f.Key, "declare a store with another name")
+		n.assignNumbers(s, "", []entrySpec{{pos: f.Pos, name: "file", shape: "bytes"}})
 	}
 }
 
-// fileStore describes a store as a grain whose one state is a seam.Record. So the tools for stored values show the records.
-func (d describer) fileStore(f *FileStore) {
+// addFileStore describes a file store as a grain whose only state is a seam.Record, so that the tools that inspect stored values
+// can show the records.
+func (d describer) addFileStore(f *FileStore) {
 	const record = "files.Record"
 	d.table.Types[record] = wire.TypeSchema{Class: "struct", Fields: fieldsOf(
 		"Name", "string", "Size", "uint64", "Sum", "string", "Type", "string", "Owner", "string", "Time", "time", "Counted", "bool")}
-	d.kind(seam.Prefix+f.DeclaredName, wire.IsGrain, f.Key, wire.PartSchema{Is: wire.IsTxnState, Number: seam.State, Name: "file", Types: []string{record}})
+	d.addKind(seam.Prefix+f.DeclaredName, wire.IsGrain, f.Key, wire.PartSchema{Is: wire.IsTxnState, Number: seam.State, Name: "file", Types: []string{record}})
 }

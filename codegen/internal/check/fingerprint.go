@@ -10,34 +10,34 @@ import (
 )
 
 // This file computes the fingerprint of a grain interface: a hash of its key, of its methods, and of how their arguments and
-// results are encoded. Model.Number calls it once everything has its number. The first fingerprint of an interface is kept
-// in the lock file as its lineage, and builds with different lineages refuse each other's calls.
+// results are encoded. Model.Number calls it once everything has its number. The first fingerprint of an interface is kept in the
+// lock file as its lineage, and builds with different lineages reject each other's calls.
 
-// rounds is how many levels of a type a fingerprint looks at. A deeper type is taken to be recursive, so its further levels
-// repeat.
-const rounds = 128
+// hashRounds is the number of nesting levels of a type that a fingerprint covers. A deeper type is assumed to be recursive, so
+// that its further levels repeat.
+const hashRounds = 128
 
-// shapes hashes types by how they are encoded: by their class and, in structs, by the numbers of fields.
-// The names of Go types and fields are not part of it, since they do not travel. Each round looks one level
-// deeper, so that recursive types need no other treatment.
-type shapes struct {
+// shapeHashes hashes types by how they are encoded: by their class and, in structs, by the numbers of fields. The names of Go
+// types and fields are not part of it, since they are not encoded. Each round looks one level deeper, so that recursive types
+// need no other treatment.
+type shapeHashes struct {
 	types []*Type
 	index map[*Type]int
 	hash  []uint64
 }
 
-// shapesOf hashes the types and all that they are made of.
-func (ts *Types) shapesOf(roots []*Type) *shapes {
-	s := &shapes{index: map[*Type]int{}}
+// hashShapes hashes the root types and all types that they contain.
+func (ts *Types) hashShapes(roots []*Type) *shapeHashes {
+	s := &shapeHashes{index: map[*Type]int{}}
 	for _, t := range roots {
 		s.add(t)
 	}
 
 	s.hash = make([]uint64, len(s.types))
 	next := make([]uint64, len(s.types))
-	for range rounds {
+	for range hashRounds {
 		for n, t := range s.types {
-			next[n] = s.level(t)
+			next[n] = s.nextHash(t)
 		}
 		s.hash, next = next, s.hash
 	}
@@ -45,7 +45,7 @@ func (ts *Types) shapesOf(roots []*Type) *shapes {
 	return s
 }
 
-func (s *shapes) add(t *Type) {
+func (s *shapeHashes) add(t *Type) {
 	if _, known := s.index[t]; known {
 		return
 	}
@@ -58,11 +58,11 @@ func (s *shapes) add(t *Type) {
 	}
 }
 
-// of is the hash of a type so far.
-func (s *shapes) of(t *Type) uint64 { return s.hash[s.index[t]] }
+// hashOf returns the hash of t after the rounds that have run so far.
+func (s *shapeHashes) hashOf(t *Type) uint64 { return s.hash[s.index[t]] }
 
-// level returns the hash of t for the next round, from the present hashes of its parts.
-func (s *shapes) level(t *Type) uint64 {
+// nextHash returns the hash of t for the next round, from the current hashes of its parts.
+func (s *shapeHashes) nextHash(t *Type) uint64 {
 	var b []byte
 	b = binary.AppendUvarint(b, uint64(t.Class))
 	b = binary.AppendVarint(b, t.Len)
@@ -75,7 +75,7 @@ func (s *shapes) level(t *Type) uint64 {
 
 	for _, part := range []*Type{t.Key, t.Elem} {
 		if part != nil {
-			b = binary.BigEndian.AppendUint64(b, s.of(part))
+			b = binary.BigEndian.AppendUint64(b, s.hashOf(part))
 		}
 	}
 
@@ -84,7 +84,7 @@ func (s *shapes) level(t *Type) uint64 {
 
 	for _, f := range fields {
 		b = binary.AppendUvarint(b, uint64(f.Number))
-		b = binary.BigEndian.AppendUint64(b, s.of(f.Type))
+		b = binary.BigEndian.AppendUint64(b, s.hashOf(f.Type))
 	}
 
 	return hash64(b)
@@ -95,15 +95,15 @@ func hash64(b []byte) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// fingerprint hashes an interface whose methods and types have their numbers: the methods by number, with
-// names, traits and the shapes of what they take and return, and the form of the key.
+// fingerprint hashes an interface whose methods and types have their numbers: the methods by number, with names, traits and the
+// shapes of their parameters and results, and the form of the key.
 func (m *Model) fingerprint(i *Interface) uint64 {
 	var roots []*Type
 	for _, method := range i.Methods {
 		roots = append(roots, method.types()...)
 	}
 
-	s := m.Types.shapesOf(roots)
+	s := m.Types.hashShapes(roots)
 	methods := slices.Clone(i.Methods)
 	slices.SortFunc(methods, func(a, b *Method) int { return int(a.Number) - int(b.Number) })
 	var b strings.Builder
@@ -116,11 +116,11 @@ func (m *Model) fingerprint(i *Interface) uint64 {
 		}
 
 		for _, p := range method.Params {
-			fmt.Fprintf(&b, " %016x", s.of(p.Type))
+			fmt.Fprintf(&b, " %016x", s.hashOf(p.Type))
 		}
 
 		if method.Result != nil {
-			fmt.Fprintf(&b, " returns %016x", s.of(method.Result))
+			fmt.Fprintf(&b, " returns %016x", s.hashOf(method.Result))
 		}
 
 		b.WriteByte('\n')

@@ -9,40 +9,42 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file refuses wrong uses of global variables. These are declared with variable.Global, and are shared by the clusters
-// of several regions. The checker refuses types that cannot be global, and dataflow rules whose effect would happen once in
-// each region. The numberer refuses a variable that becomes global or ceases to be. The checks see variable.Global in a
-// declaration, and in the package-level variables that the declaration names. Silos refuse the rest: at their start, or at
-// the write.
+// This file rejects invalid uses of global variables, which are declared with variable.Global and shared by the clusters of
+// several regions. The checker rejects types that cannot be global, and dataflow rules whose effect would happen once in each
+// region. The numberer rejects a variable that becomes global or stops being global. The checks detect variable.Global in a
+// declaration, and in the package-level variables that the declaration refers to. Silos reject the remaining cases, either at
+// startup or at the time of the write.
 
-// isGlobal says whether an expression of a package is variable.Global, has it among its options, or names a variable that has.
+// isGlobal reports whether the expression e of package p is variable.Global, has it among its options, or refers to a variable
+// whose initializer does.
 func isGlobal(program *load.Program, p *load.Package, e ast.Expr) bool {
-	return leadsToOption(program, p, e, "Global", map[*types.Var]bool{})
+	return hasOption(program, p, e, "Global", map[*types.Var]bool{})
 }
 
-// leadsToOption is isGlobal for any option that is a variable of package variable.
-func leadsToOption(program *load.Program, p *load.Package, e ast.Expr, option string, seen map[*types.Var]bool) (is bool) {
+// hasOption is isGlobal for any option that is a variable of package variable.
+func hasOption(program *load.Program, p *load.Package, e ast.Expr, option string, seen map[*types.Var]bool) (found bool) {
 	ast.Inspect(e, func(n ast.Node) bool {
 		id, _ := n.(*ast.Ident)
 		v, _ := p.Info.Uses[id].(*types.Var)
-		if is || v == nil || v.Pkg() == nil || v.Parent() != v.Pkg().Scope() || seen[v] {
-			return !is
+		if found || v == nil || v.Pkg() == nil || v.Parent() != v.Pkg().Scope() || seen[v] {
+			return !found
 		}
 
 		seen[v] = true
 		if v.Pkg().Path() == variablePath {
-			is = v.Name() == option
-		} else if home, init := initOf(program, p, v); init != nil {
-			is = leadsToOption(program, home, init, option, seen)
+			found = v.Name() == option
+		} else if pkg, init := initOf(program, p, v); init != nil {
+			found = hasOption(program, pkg, init, option, seen)
 		}
 
-		return !is
+		return !found
 	})
 
-	return is
+	return found
 }
 
-// initOf returns the value of a package-level variable that p names, and its package, or nil if its source is not known.
+// initOf returns the package and the initializer of v, a package-level variable that p refers to. Both are nil if the source is
+// not known.
 func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package, ast.Expr) {
 	if v.Pkg() != p.Types {
 		p = program.Source[v.Pkg().Path()]
@@ -69,19 +71,20 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 	return nil, nil
 }
 
-// globalType refuses a global variable whose type the ledgers of several regions cannot change: one with a bounded counter,
+// checkGlobalType rejects a global variable whose type the ledgers of several regions cannot change: one with a bounded counter,
 // or a handwritten lattice without the method Effect.
-func (c *checker) globalType(v *Variable) {
+func (c *checker) checkGlobalType(v *Variable) {
 	if hasBoundedCounter(v.Value(), map[*LatticeStruct]bool{}) {
 		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: "+
 			"remove variable.Global, and give each region its share", v.Name)
 	}
 
 	for _, l := range v.Lattices {
-		if l.isOwn() && l.Struct == nil && !hasEffect(types.Unalias(l.Go)) {
-			own := c.show(l.Go)
+		if l.isUserDefined() && l.Struct == nil && !hasEffect(types.Unalias(l.Go)) {
+			typeName := c.typeString(l.Go)
 			c.report(v.Pos, "%s cannot be global, because the ledger makes all global changes and cannot make those of %s: "+
-				"add func (%[2]s) Effect(m *crdt.Minter, own %[2]s) (%[2]s, error), which may return the receiver if its deltas need no identity", v.Name, own)
+				"add func (%[2]s) Effect(m *crdt.Minter, own %[2]s) (%[2]s, error), which may return the receiver if its deltas need no identity",
+				v.Name, typeName)
 		}
 	}
 }
@@ -96,25 +99,25 @@ func hasBoundedCounter(l *Lattice, seen map[*LatticeStruct]bool) bool {
 		return slices.ContainsFunc(l.Struct.Fields, func(f *LatticeField) bool { return hasBoundedCounter(f.Lattice, seen) })
 	}
 
-	return l.name == "BoundedCounter" && !l.isOwn() || slices.ContainsFunc(l.Args, func(a any) bool {
+	return l.name == "BoundedCounter" && !l.isUserDefined() || slices.ContainsFunc(l.Args, func(a any) bool {
 		part, _ := a.(*Lattice)
 		return hasBoundedCounter(part, seen)
 	})
 }
 
-// globalsOfRule refuses a dataflow rule that watches or writes a global variable, because its effect would happen once in
-// each region. call declares the rule v.
-func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
-	global := func(arg int) bool { return arg < len(call.Args) && isGlobal(c.program, c.p, call.Args[arg]) }
+// checkRuleGlobals rejects a dataflow rule that watches or writes a global variable, because its effect would happen once in each
+// region. call declares the rule v.
+func (c *checker) checkRuleGlobals(v *types.Var, call *ast.CallExpr) {
+	isGlobalArg := func(arg int) bool { return arg < len(call.Args) && isGlobal(c.program, c.p, call.Args[arg]) }
 	writes := false
 	switch callee(c.p.Info, call).Name() {
 	case "Invariant", "Trigger", "TriggerEach":
-		if global(1) {
+		if isGlobalArg(1) {
 			c.report(v.Pos(), "%s watches a global variable, so each region would run its action: "+
 				"act in the grain that writes the variable, or watch one that is not global", v.Name())
 		}
 	case "Bind", "Move", "MoveEach":
-		writes = global(2)
+		writes = isGlobalArg(2)
 	default:
 		writes = slices.ContainsFunc(call.Args, c.writesGlobal)
 	}
@@ -125,12 +128,12 @@ func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
 	}
 }
 
-// writesGlobal says whether an expression is a function that has a call such as Tags.On(t).Add(…) of a global variable.
+// writesGlobal reports whether an expression is a function that writes a global variable with a call such as Tags.On(t).Add(…).
 func (c *checker) writesGlobal(e ast.Expr) bool {
 	var body ast.Node
 	if lit, ok := ast.Unparen(e).(*ast.FuncLit); ok {
 		body = lit
-	} else if f := function(c.p.Info, e); f != nil && declarationOf(c.p, f) != nil {
+	} else if f := resolveFunc(c.p.Info, e); f != nil && declarationOf(c.p, f) != nil {
 		body = declarationOf(c.p, f)
 	} else {
 		return false
@@ -143,7 +146,8 @@ func (c *checker) writesGlobal(e ast.Expr) bool {
 		}
 
 		if bound, ok := method.X.(*ast.CallExpr); ok {
-			if at, ok := bound.Fun.(*ast.SelectorExpr); ok && (at.Sel.Name == "On" || at.Sel.Name == "At") && isGlobal(c.program, c.p, at.X) {
+			if accessor, ok := bound.Fun.(*ast.SelectorExpr); ok &&
+				(accessor.Sel.Name == "On" || accessor.Sel.Name == "At") && isGlobal(c.program, c.p, accessor.X) {
 				return true
 			}
 		}
@@ -152,16 +156,16 @@ func (c *checker) writesGlobal(e ast.Expr) bool {
 	return false
 }
 
-// global locks whether a variable is global.
-func (n *numberer) global(v *Variable, s *lock.Section) {
+// lockGlobal locks whether a variable is global.
+func (n *numberer) lockGlobal(v *Variable, s *lock.Section) {
 	switch {
 	case len(s.Entries) == 0 || s.Global == v.Global:
 		s.Global = v.Global
 	case v.Global:
-		n.report(v.Pos, "%s has data of one cluster alone, so it cannot become global: declare a global variable with another name, "+
+		n.reportBreaksData(v.Pos, "%s has data of one cluster alone, so it cannot become global: declare a global variable with another name, "+
 			"and copy the data in a grain (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
 	default:
-		n.report(v.Pos, "%s is global, and other regions would go on writing it: keep variable.Global in its declaration, "+
+		n.reportBreaksData(v.Pos, "%s is global, and other regions would go on writing it: keep variable.Global in its declaration, "+
 			"and declare another variable beside it (or, if nothing was ever stored, delete its section in %s)", s.Title, lock.Name)
 	}
 }

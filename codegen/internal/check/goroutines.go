@@ -15,14 +15,14 @@ import (
 // own code is still running. The search follows the turn's context through variables, function literals and the package's
 // functions. It does not see a context that is kept in a struct, or a function value whose origin is unknown.
 
-// goroutines inspects each reentrant method, and the callback of each reentrant timer.
-func (c *checker) goroutines() {
+// checkGoroutines inspects each reentrant method, and the callback of each reentrant timer.
+func (c *checker) checkGoroutines() {
 	if c.p.Info == nil {
 		return
 	}
 
 	for _, impl := range c.m.Impls {
-		reentrantMethods(c, impl)
+		checkReentrantMethods(c, impl)
 	}
 
 	for _, file := range c.p.Files {
@@ -35,12 +35,12 @@ func (c *checker) goroutines() {
 	}
 }
 
-// reentrantMethods inspects the reentrant methods of one implementation, whose interface may be another package's.
-func reentrantMethods(c *checker, impl *Impl) {
+// checkReentrantMethods inspects the reentrant methods of one implementation, whose interface may be another package's.
+func checkReentrantMethods(c *checker, impl *Impl) {
 	iface := types.Unalias(impl.Iface).(*types.Named)
 	allReentrant := c.directives.has(iface.Obj().Pos(), "//grain:", "reentrant")
 
-	for _, declared := range c.methods(iface) {
+	for _, declared := range c.interfaceMethods(iface) {
 		if !allReentrant && !c.directives.has(declared.Pos(), "//grain:", "reentrant") {
 			continue
 		}
@@ -55,12 +55,12 @@ func reentrantMethods(c *checker, impl *Impl) {
 
 // startsReentrantTimer reports whether a call is of grains.Every or grains.After, with the constant option grains.Reentrant.
 func startsReentrantTimer(c *checker, call *ast.CallExpr) bool {
-	to := callee(c.p.Info, call)
-	if len(call.Args) < 4 || !isFunction(to, grainsPath, "Every") && !isFunction(to, grainsPath, "After") {
+	fn := callee(c.p.Info, call)
+	if len(call.Args) < 4 || !isFunction(fn, grainsPath, "Every") && !isFunction(fn, grainsPath, "After") {
 		return false
 	}
 
-	reentrant := to.Pkg().Scope().Lookup("Reentrant").(*types.Const).Val()
+	reentrant := fn.Pkg().Scope().Lookup("Reentrant").(*types.Const).Val()
 	for _, option := range call.Args[3:] {
 		value := c.p.Info.Types[option].Value
 		if value != nil && value.Kind() == constant.Int && constant.Sign(constant.BinaryOp(value, token.AND, reentrant)) != 0 {
@@ -71,7 +71,7 @@ func startsReentrantTimer(c *checker, call *ast.CallExpr) bool {
 	return false
 }
 
-// isFunction reports whether f is the package-level function of that name. f may be nil.
+// isFunction reports whether f is the package-level function with the given package path and name. f may be nil.
 func isFunction(f *types.Func, path, name string) bool {
 	return f != nil && f.Pkg() != nil && f.Pkg().Path() == path && f.Name() == name && f.Signature().Recv() == nil
 }
@@ -80,15 +80,15 @@ func isFunction(f *types.Func, path, name string) bool {
 type sourceFunction struct {
 	params *types.Tuple
 	body   *ast.BlockStmt
-	// outer has what is known of the variables around a literal. It may be nil.
+	// outer holds the bindings of the variables in scope around a function literal. It may be nil.
 	outer *bindings
 }
 
-// functionOf returns the function that an expression is: a literal, a variable declared with one, a function or a method.
+// functionOf resolves e to a function. e may be a literal, a variable declared with a literal, a function or a method.
 func functionOf(c *checker, e ast.Expr) sourceFunction {
 	literal := c.literalOf(e)
 	if literal == nil {
-		return declaredFunction(c, function(c.p.Info, e))
+		return declaredFunction(c, resolveFunc(c.p.Info, e))
 	}
 
 	signature, ok := c.p.Info.TypeOf(literal).(*types.Signature)
@@ -113,13 +113,13 @@ func declaredFunction(c *checker, f *types.Func) sourceFunction {
 	return sourceFunction{params: f.Origin().Signature().Params(), body: declaration.Body}
 }
 
-// bindings has what is known of the variables of one invocation of a function.
+// bindings holds the statically known values of the variables in one invocation of a function.
 type bindings struct {
 	outer  *bindings
 	values map[*types.Var]boundValue
 }
 
-// boundValue is what is known of a value.
+// boundValue is the statically known information about a value.
 type boundValue struct {
 	isTurn   bool // it is the turn's context, or derived from it
 	function sourceFunction
@@ -144,7 +144,7 @@ type turnSearch struct {
 	visited map[invocation]bool
 }
 
-// invocation is a call of a function, as far as its search can differ.
+// invocation identifies a function call by everything that can affect the result of searching it.
 type invocation struct {
 	at, goroutine token.Pos
 	body          *ast.BlockStmt
@@ -157,8 +157,8 @@ func searchTurn(c *checker, turn string, f sourceFunction) {
 	search.invoke(token.NoPos, f, []boundValue{{isTurn: true}}, token.NoPos)
 }
 
-// invoke inspects a function that is called at a position. goroutine is where the goroutine that runs it is started, and
-// token.NoPos on the method's own.
+// invoke inspects the function f, which is called at the position at. goroutine is the position where the goroutine that runs f
+// is started, or token.NoPos if f runs on the method's own goroutine.
 func (s *turnSearch) invoke(at token.Pos, f sourceFunction, args []boundValue, goroutine token.Pos) {
 	if f.body == nil {
 		return
@@ -179,7 +179,8 @@ func (s *turnSearch) invoke(at token.Pos, f sourceFunction, args []boundValue, g
 	}
 }
 
-// walk inspects statements in the order of the source. A literal counts as running where it stands, and again wherever it is called.
+// walk inspects statements in source order. A function literal is treated as running where it is written, and again wherever it
+// is called.
 func (s *turnSearch) walk(body ast.Node, known *bindings, goroutine token.Pos) {
 	ast.Inspect(body, func(node ast.Node) bool {
 		switch node := node.(type) {
@@ -194,9 +195,9 @@ func (s *turnSearch) walk(body ast.Node, known *bindings, goroutine token.Pos) {
 				}
 			}
 		case *ast.GoStmt:
-			s.call(node.Call, known, node.Pos())
+			s.visitCall(node.Call, known, node.Pos())
 		case *ast.CallExpr:
-			return s.call(node, known, goroutine)
+			return s.visitCall(node, known, goroutine)
 		}
 
 		return true
@@ -248,8 +249,8 @@ func (s *turnSearch) mentionsTurn(e ast.Expr, known *bindings) bool {
 	return false
 }
 
-// call inspects one call, and reports whether the search goes on inside of its arguments.
-func (s *turnSearch) call(call *ast.CallExpr, known *bindings, goroutine token.Pos) bool {
+// visitCall inspects one call, and reports whether the search should continue into its arguments.
+func (s *turnSearch) visitCall(call *ast.CallExpr, known *bindings, goroutine token.Pos) bool {
 	passesTurn := false
 	passesFunction := false
 	var args []boundValue
@@ -260,15 +261,15 @@ func (s *turnSearch) call(call *ast.CallExpr, known *bindings, goroutine token.P
 		args = append(args, value)
 	}
 
-	to := callee(s.c.p.Info, call)
+	fn := callee(s.c.p.Info, call)
 	called := s.valueOf(call.Fun, nil, known).function
 	switch {
 	case called.body != nil:
 		// A literal can use the context without being given it.
-		if passesTurn || passesFunction || to == nil {
+		if passesTurn || passesFunction || fn == nil {
 			s.invoke(call.Pos(), called, args, goroutine)
 		}
-	case startsGoroutine(to):
+	case startsGoroutine(fn):
 		for _, arg := range args {
 			s.invoke(call.Pos(), arg.function, nil, call.Pos())
 		}
@@ -276,8 +277,8 @@ func (s *turnSearch) call(call *ast.CallExpr, known *bindings, goroutine token.P
 		s.warnOfGoroutine(goroutine)
 	}
 
-	// The functions of these two never give up the turn themselves.
-	return !isFunction(to, grainsPath, "Parallel") && s.c.beginsBlock(call) == nil
+	// The functions that are passed to grains.Parallel or txn.Atomic never give up the turn themselves.
+	return !isFunction(fn, grainsPath, "Parallel") && s.c.atomicCallee(call) == nil
 }
 
 // startsGoroutine reports whether f runs a function on a new goroutine. The methods are those of sync.WaitGroup, errgroup.Group
@@ -290,23 +291,24 @@ func startsGoroutine(f *types.Func) bool {
 	return isFunction(f, "time", "AfterFunc") || isFunction(f, "context", "AfterFunc")
 }
 
-// mayGiveUpTurn reports whether a call, whose function has no source here, waits for a grain or is given the means to.
+// mayGiveUpTurn reports whether a call to a function without available source waits for a grain, or is passed a grain that it
+// could wait for.
 func (s *turnSearch) mayGiveUpTurn(call *ast.CallExpr) bool {
-	to := callee(s.c.p.Info, call)
-	if isFunction(to, grainsPath, "Receive") || isFunction(to, grainsPath, "Parallel") {
+	fn := callee(s.c.p.Info, call)
+	if isFunction(fn, grainsPath, "Receive") || isFunction(fn, grainsPath, "Parallel") {
 		return true
 	}
 
 	selector, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
-	if ok && to != nil && isGrain(s.c, selector.X) {
-		return !s.c.directives.has(to.Pos(), "//grain:", "oneway") && !s.c.directives.has(to.Pos(), "//grain:", "ordered")
+	if ok && fn != nil && isGrain(s.c, selector.X) {
+		return !s.c.directives.has(fn.Pos(), "//grain:", "oneway") && !s.c.directives.has(fn.Pos(), "//grain:", "ordered")
 	}
 
-	// Of the rest of the framework, sagas and streams call grains. Transactions and variables keep the turn.
-	if to != nil && to.Pkg() != nil {
-		path := to.Pkg().Path()
+	// In the rest of the framework, only sagas and streams call grains. Transactions and variables keep the turn.
+	if fn != nil && fn.Pkg() != nil {
+		path := fn.Pkg().Path()
 		if path == txnPath || path == grainsPath || strings.HasPrefix(path, grainsPath+"/") {
-			return to.Signature().Recv() != nil && (path == txnPath || path == grainsPath+"/stream")
+			return fn.Signature().Recv() != nil && (path == txnPath || path == grainsPath+"/stream")
 		}
 	}
 

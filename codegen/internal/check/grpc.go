@@ -8,11 +8,12 @@ import (
 )
 
 // This file reads grain interfaces that embed the server interface of a gRPC service, as protoc-gen-go-grpc writes it. Unary
-// methods already have the form of a grain's. A server-streaming method becomes an iterator. The unexported method that the
-// generator adds is no method of the grain: the stub gets it from the Unimplemented struct, as the implementation does.
+// methods already have the form of grain methods. A server-streaming method becomes an iterator. The unexported method that the
+// generator adds is not a method of the grain: the stub gets it from the Unimplemented struct, as the implementation does.
 
-// isGRPC reports whether the errors of a grain interface keep their gRPC status. Earlier releases refused the unexported method
-// and the streams of a service, so those imply it. A service with neither was accepted, and changes only with the directive.
+// isGRPC reports whether the errors of a grain interface keep their gRPC status. Earlier releases rejected a service with the
+// unexported method or with streams, so either of those enables the behavior. A service with neither was accepted, so its
+// behavior changes only if it has //grain:grpc.
 func isGRPC(c *checker, i *Interface) bool {
 	streams := slices.ContainsFunc(i.Methods, func(m *Method) bool { return m.ServerStream != nil })
 	return hasGRPCDirective(c, i.Type) || streams || len(i.Unimplemented()) > 0
@@ -36,7 +37,7 @@ func hasGRPCDirective(c *checker, t types.Type) bool {
 	return false
 }
 
-// unimplementedOf returns the struct UnimplementedXServer if f is the method mustEmbedUnimplementedXServer, and else nil.
+// unimplementedOf returns the struct UnimplementedXServer if f is the method mustEmbedUnimplementedXServer, and nil otherwise.
 func unimplementedOf(f *types.Func) *types.TypeName {
 	name, ok := strings.CutPrefix(f.Name(), "mustEmbed")
 	if !ok || !strings.HasPrefix(name, "Unimplemented") {
@@ -64,21 +65,21 @@ func isUnimplemented(f *types.Var) bool {
 	return ok && s.NumFields() == 0 && f.Embedded() && strings.HasPrefix(f.Name(), "Unimplemented")
 }
 
-// lackingUnimplemented reports an implementation of a service that does not embed its Unimplemented struct.
-func lackingUnimplemented(c *checker, t *types.TypeName, of *types.Named) {
-	for f := range of.Underlying().(*types.Interface).Methods() {
+// checkEmbedsUnimplemented reports an implementation of a service that does not embed its Unimplemented struct.
+func checkEmbedsUnimplemented(c *checker, t *types.TypeName, iface *types.Named) {
+	for f := range iface.Underlying().(*types.Interface).Methods() {
 		required := unimplementedOf(f)
 		if required == nil {
 			continue
 		}
 
 		if found, _, _ := types.LookupFieldOrMethod(types.NewPointer(t.Type()), false, f.Pkg(), f.Name()); found == nil {
-			c.report(t.Pos(), "%s implements a gRPC service, whose servers must embed a struct: embed %s", t.Name(), c.show(required.Type()))
+			c.report(t.Pos(), "%s implements a gRPC service, whose servers must embed a struct: embed %s", t.Name(), c.typeString(required.Type()))
 		}
 	}
 }
 
-// grpcStream returns the last parameter of a method if that is a gRPC stream, and else nil.
+// grpcStream returns the last parameter of a method if that is a gRPC stream, and nil otherwise.
 func grpcStream(sig *types.Signature) types.Type {
 	if sig.Params().Len() == 0 {
 		return nil
@@ -99,9 +100,9 @@ func methodOf(t types.Type, name string) *types.Signature {
 	return nil
 }
 
-// streamingMethod completes m, a method with a gRPC stream. full is its name with that of the interface. It returns nil after
-// a report.
-func streamingMethod(c *checker, pos token.Pos, full string, m *Method, sig *types.Signature) *Method {
+// readStreamingMethod completes m, a method with a gRPC stream. fullName is its name, qualified by the interface. It returns nil
+// after reporting an error.
+func readStreamingMethod(c *checker, pos token.Pos, fullName string, m *Method, sig *types.Signature) *Method {
 	stream := grpcStream(sig)
 	send := methodOf(stream, "Send")
 	receive := methodOf(stream, "Recv")
@@ -109,26 +110,26 @@ func streamingMethod(c *checker, pos token.Pos, full string, m *Method, sig *typ
 	const fix = "declare the service's other methods in the grain interface instead of embedding it, and write //grain:grpc above the interface"
 	switch {
 	case receive != nil && send != nil:
-		c.report(pos, "method %s is a bidirectional stream, but a grain has only unary and server-streaming methods: %s", full, fix)
+		c.report(pos, "method %s is a bidirectional stream, but a grain has only unary and server-streaming methods: %s", fullName, fix)
 		return nil
 	case receive != nil:
-		c.report(pos, "method %s is client-streaming, but a grain has only unary and server-streaming methods: %s", full, fix)
+		c.report(pos, "method %s is client-streaming, but a grain has only unary and server-streaming methods: %s", fullName, fix)
 		return nil
 	case send == nil || send.Params().Len() != 1 || sig.Params().Len() != 2 || sig.Results().Len() != 1 || !isError(sig.Results().At(0).Type()):
-		c.report(pos, "method %s takes a gRPC stream in an unusual form: write %s(*Request, grpc.ServerStreamingServer[Response]) error", full, m.Name)
+		c.report(pos, "method %s takes a gRPC stream in an unusual form: write %s(*Request, grpc.ServerStreamingServer[Response]) error", fullName, m.Name)
 		return nil
 	}
 
-	before := len(c.problems)
+	problemsBefore := len(c.problems)
 	request := sig.Params().At(0)
 	m.Stream, m.ServerStream = true, stream
-	m.Params = []Param{{request.Name(), c.typeOf(pos, "the request of "+full, request.Type())}}
-	m.Result = c.typeOf(pos, "the response of "+full, send.Params().At(0).Type())
-	if len(c.problems) == before {
-		c.conflicts(pos, full, m)
+	m.Params = []Param{{request.Name(), c.typeOf(pos, "the request of "+fullName, request.Type())}}
+	m.Result = c.typeOf(pos, "the response of "+fullName, send.Params().At(0).Type())
+	if len(c.problems) == problemsBefore {
+		c.checkConflicts(pos, fullName, m)
 	}
 
-	if len(c.problems) > before {
+	if len(c.problems) > problemsBefore {
 		return nil
 	}
 	return m

@@ -7,33 +7,33 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// reportImports reports the errors of imported packages, if they may be why the package cannot be generated. The type-checker
+// reportImportErrors reports the errors of imported packages, if they may be why the package cannot be generated. The type-checker
 // reports an unresolved type only where it is declared, and that may be another package. Other errors there are left to the compiler.
-func reportImports(c *checker) {
+func reportImportErrors(c *checker) {
 	hasErrors := slices.ContainsFunc(c.problems, func(p load.Problem) bool { return !p.Warning })
-	if !hasErrors && !c.unresolved.IsValid() {
+	if !hasErrors && !c.unresolvedPos.IsValid() {
 		return
 	}
 
-	before := len(c.problems)
+	problemsBefore := len(c.problems)
 	for _, imported := range sourceImports(c.program, c.p.Types, map[string]bool{}) {
 		switch {
-		case imported.Unparsed: // Its type errors follow from that.
+		case imported.Unparsed: // Its type errors are a consequence of the syntax errors.
 			c.problems = append(c.problems, imported.Problems...)
 		case !hasErrors:
 			c.problems = append(c.problems, imported.TypeErrors...)
 		}
 	}
 
-	if !hasErrors && len(c.problems) == before {
-		c.report(c.unresolved, "this uses a type that cannot be resolved: run go build to see the error")
+	if !hasErrors && len(c.problems) == problemsBefore {
+		c.report(c.unresolvedPos, "this uses a type that cannot be resolved: run go build to see the error")
 	}
 }
 
 // sourceImports returns the packages of the main module that a package imports, directly or not, and that are not in seen.
-func sourceImports(program *load.Program, of *types.Package, seen map[string]bool) []*load.Package {
+func sourceImports(program *load.Program, pkg *types.Package, seen map[string]bool) []*load.Package {
 	var all []*load.Package
-	for _, imported := range of.Imports() {
+	for _, imported := range pkg.Imports() {
 		source := program.Source[imported.Path()]
 		if source == nil || seen[source.Path] {
 			continue

@@ -9,16 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file checks the keys that are in no element of a view: that of a Join, and the group of CountTogether. They are
-// compared by ==, so a pointer in one compares by address. checker.node calls innerKey for each node.
+// This file checks inner keys, which do not appear in the elements of any view: the key of a Join, and the group of
+// CountTogether. They are compared by ==, so a pointer in such a key compares by address. checker.readNode calls checkInnerKey
+// for each node.
 
-// innerKeyArgs has the positions of the arguments that compute such keys, by operator.
+// innerKeyArgs holds the positions of the arguments that compute such keys, by operator.
 var innerKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
 
-// innerKey refuses a key with a pointer if the element has one too: each decoding of an element gives its pointers other
-// addresses. Otherwise the pointer may come from elsewhere, such as a table of time zones. That works, so innerKey only warns,
-// and only if the function seems to make a new pointer.
-func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
+// checkInnerKey rejects a key with a pointer if the element has one too: each decoding of an element gives its pointers new
+// addresses. Otherwise the pointer may come from elsewhere, such as a table of time zones. That works, so checkInnerKey only
+// warns, and only if the function seems to allocate a new pointer.
+func (c *checker) checkInnerKey(view, operator string, call *ast.CallExpr) {
 	for _, i := range innerKeyArgs[operator] {
 		if i >= len(call.Args) {
 			return
@@ -38,20 +39,20 @@ func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
 		}
 
 		if len(c.pointersIn(element)) > 0 {
-			c.report(arg.Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.show(key))
+			c.report(arg.Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.typeString(key))
 			return
 		}
 
-		if made := search.find(c.p, arg); made != nil {
+		if allocation := search.find(c.p, arg); allocation != nil {
 			c.warn(arg.Pos(), "a key of %s (%s) contains %s, which has a new address in each call, so no two keys would match: "+
-				"use the value that it points to", view, c.show(key), types.ExprString(made))
+				"use the value that it points to", view, c.typeString(key), types.ExprString(allocation))
 			return
 		}
 	}
 }
 
 // pointersIn returns the types of the pointers, slices and maps that t contains. It skips the unexported fields of other
-// packages, because those of a time.Time or a netip.Addr compare well.
+// packages, because those of a time.Time or a netip.Addr compare correctly.
 func (c *checker) pointersIn(t types.Type) (all []types.Type) {
 	switch t := t.Underlying().(type) {
 	case *types.Pointer, *types.Slice, *types.Map:
@@ -69,7 +70,7 @@ func (c *checker) pointersIn(t types.Type) (all []types.Type) {
 	return all
 }
 
-// pointerSearch looks for an expression that makes a new pointer of a wanted type. It does not check that the pointer is
+// pointerSearch looks for an expression that allocates a new pointer of a wanted type. It does not check that the pointer is
 // returned.
 type pointerSearch struct {
 	program *load.Program
@@ -77,8 +78,9 @@ type pointerSearch struct {
 	seen    map[*types.Func]bool
 }
 
-// find searches n, which belongs to p, and the functions of the module that n names. It returns nil if there is none.
-func (s pointerSearch) find(p *load.Package, n ast.Node) (made ast.Expr) {
+// find searches n, which belongs to p, and the functions of the module that n refers to. It returns the allocating expression, or
+// nil if there is none.
+func (s pointerSearch) find(p *load.Package, n ast.Node) (allocation ast.Expr) {
 	for part := range ast.Preorder(n) {
 		e, _ := part.(ast.Expr)
 		if e == nil {
@@ -88,17 +90,17 @@ func (s pointerSearch) find(p *load.Package, n ast.Node) (made ast.Expr) {
 			return e
 		}
 
-		f := function(p.Info, e)
+		f := resolveFunc(p.Info, e)
 		if f == nil || f.Pkg() == nil || s.seen[f.Origin()] || s.program.Source[f.Pkg().Path()] == nil {
 			continue
 		}
 
 		s.seen[f.Origin()] = true
-		in := s.program.Source[f.Pkg().Path()]
-		if decl := declarationOf(in, f.Origin()); decl != nil {
-			made = s.find(in, decl)
-			if made != nil {
-				return made
+		pkg := s.program.Source[f.Pkg().Path()]
+		if decl := declarationOf(pkg, f.Origin()); decl != nil {
+			allocation = s.find(pkg, decl)
+			if allocation != nil {
+				return allocation
 			}
 		}
 	}
@@ -110,7 +112,7 @@ func (s pointerSearch) wants(t types.Type) bool {
 	return t != nil && slices.ContainsFunc(s.wanted, func(w types.Type) bool { return types.Identical(w, t.Underlying()) })
 }
 
-// makesPointer says whether e takes the address of a literal or of a part of a local variable, or calls new or a generic
+// makesPointer reports whether e takes the address of a literal or of a part of a local variable, or calls new or a generic
 // helper that returns a *T.
 func makesPointer(info *types.Info, e ast.Expr) bool {
 	switch e := e.(type) {
@@ -132,7 +134,7 @@ func makesPointer(info *types.Info, e ast.Expr) bool {
 	return false
 }
 
-// isLocal says whether e is a composite literal, a parameter or a local variable, or a part of one of these.
+// isLocal reports whether e is a composite literal, a parameter or a local variable, or a part of one of these.
 func isLocal(info *types.Info, e ast.Expr) bool {
 	switch e := ast.Unparen(e).(type) {
 	case *ast.CompositeLit:

@@ -11,17 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file gives fields, parameters and errors their names in JSON. Clients of the HTTP API depend on those names, so the
-// lock file keeps them, and a rename in Go does not change them. Model.Number calls these methods for each section, after
-// its entries have their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by
-// position. So parameters that change positions get a warning.
+// This file assigns JSON names to fields, parameters and errors. Clients of the HTTP API depend on those names, so the lock file
+// keeps them, and a rename in Go does not change them. Model.Number calls these methods for each section, after its entries have
+// their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by position. So parameters
+// that change positions get a warning.
 //
-// An entry of the lock file has the locked names (Entry.JSON). A field has none while the name is the default, which
-// transcode.DefaultName makes from the field's first name in Go. A method also has Params, the last names of its parameters
-// in Go, if those differ from JSON. A field with the tag "-" (transcode.Hidden) is left out of JSON, but keeps its locked
-// name. A declaration has no entry if its rename was refused, and is skipped.
+// An entry of the lock file holds the locked names (Entry.JSON). A field has none as long as its JSON name is the default, which
+// transcode.DefaultName derives from the field's original Go name. A method also has Params, the latest Go names of its
+// parameters, if those differ from the JSON names. A field with the tag "-" (transcode.Hidden) is omitted from JSON, but keeps
+// its locked name. A declaration whose rename was rejected has no entry, and is skipped.
 
-// jsonTag returns the name in a field's tag, "" for none.
+// jsonTag returns the JSON name in a field's tag, or "" if there is none.
 func jsonTag(tag string) string {
 	name, _, _ := strings.Cut(reflect.StructTag(tag).Get("json"), ",")
 	return name
@@ -31,19 +31,19 @@ func jsonTag(tag string) string {
 type jsonField struct {
 	pos  token.Pos
 	name string
-	json *string // points at the name in its tag, which jsonNames replaces with its final name
+	json *string // points at the name in its tag, which assignJSONNames replaces with its final name
 }
 
-// jsonNames names the fields of a section, which have their numbers. A tag wins over the locked name, and the locked name
-// over the default. If two fields want one name, the older one gets it.
-func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
+// assignJSONNames assigns JSON names to the fields of a section, which must already be numbered. A tag takes precedence over the
+// locked name, and the locked name over the default. If two fields would have the same name, the older field gets it.
+func (n *numberer) assignJSONNames(s *lock.Section, fields []jsonField) {
 	fields = slices.DeleteFunc(fields, func(f jsonField) bool { return s.Entry(f.name) == nil })
 	slices.SortFunc(fields, func(a, b jsonField) int { return int(s.Entry(a.name).Number) - int(s.Entry(b.name).Number) })
 	var taken []string
 	for _, f := range fields {
 		e := s.Entry(f.name)
-		usual := transcode.DefaultName(e.Name, e.Was)
-		locked := usual
+		defaultName := transcode.DefaultName(e.Name, e.Was)
+		locked := defaultName
 		if len(e.JSON) > 0 {
 			locked = e.JSON[0]
 		}
@@ -53,7 +53,7 @@ func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
 			name = tag
 		}
 
-		name = unused(name, taken)
+		name = uniqueName(name, taken)
 		if name != locked && n.servedJSON && !e.IsNew() {
 			n.warn(f.pos, "field %s of %s was %q in JSON and is now %q, so clients that read the old name will miss it: keep the name, unless there are none",
 				f.name, s.Title, locked, name)
@@ -61,7 +61,7 @@ func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
 
 		taken = append(taken, name)
 		e.JSON = nil
-		if name != usual {
+		if name != defaultName {
 			e.JSON = []string{name}
 		}
 		if tag != transcode.Hidden {
@@ -70,8 +70,9 @@ func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
 	}
 }
 
-// jsonParams names the parameters of the methods of a section. A parameter keeps its first name, wherever it moves.
-func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
+// assignJSONParams assigns JSON names to the parameters of the methods of a section. A parameter keeps its original name, even if
+// it changes position.
+func (n *numberer) assignJSONParams(s *lock.Section, methods []*Method) {
 	for _, m := range methods {
 		e := s.Entry(m.Name)
 		if e == nil {
@@ -79,11 +80,11 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 		}
 
 		var names []string
-		for at, p := range m.Params {
+		for i, p := range m.Params {
 			if p.Name == "" || p.Name == "_" {
-				p.Name = fmt.Sprint("arg", at+1)
+				p.Name = fmt.Sprint("arg", i+1)
 			}
-			names = append(names, unused(transcode.LowerCamel(p.Name), names))
+			names = append(names, uniqueName(transcode.LowerCamel(p.Name), names))
 		}
 
 		// The counts differ if no names are locked yet, or if the signature has changed, which assignNumbers has reported.
@@ -102,15 +103,15 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 	}
 }
 
-// earlierPositions returns the position that each parameter had in e. It finds a parameter by its last name in Go, or else
-// by its name in JSON. A new name gives -1.
+// earlierPositions returns the position that each parameter had in e. It finds a parameter by its latest Go name, or failing that
+// by its JSON name. The position of a new name is -1.
 func earlierPositions(e *lock.Entry, names []string) []int {
 	positions := slices.Repeat([]int{-1}, len(names))
 	for _, earlier := range [][]string{e.Params, e.JSON} {
-		for at, name := range names {
-			was := slices.Index(earlier, name)
-			if free := was < len(names) && !slices.Contains(positions, was); free && positions[at] < 0 {
-				positions[at] = was
+		for i, name := range names {
+			oldPos := slices.Index(earlier, name)
+			if free := oldPos < len(names) && !slices.Contains(positions, oldPos); free && positions[i] < 0 {
+				positions[i] = oldPos
 			}
 		}
 	}
@@ -118,9 +119,9 @@ func earlierPositions(e *lock.Entry, names []string) []int {
 	return positions
 }
 
-func someMoved(positions []int) bool {
-	for at, was := range positions {
-		if was >= 0 && was != at {
+func anyMoved(positions []int) bool {
+	for i, oldPos := range positions {
+		if oldPos >= 0 && oldPos != i {
 			return true
 		}
 	}
@@ -128,28 +129,29 @@ func someMoved(positions []int) bool {
 	return false
 }
 
-// keptNames returns the parameters' names in JSON. If no parameter has moved, all keep their locked names. Otherwise nothing
-// says which parameter a renamed one was. So it gets a name that none had, and old requests are refused.
+// keptNames returns the parameters' JSON names. If no parameter has moved, all keep their locked names. Otherwise there is no way
+// to tell which old parameter a renamed one corresponds to. So it gets a name that no parameter had before, and old requests are
+// rejected.
 func keptNames(locked, names []string, positions []int) (kept []string) {
-	if !someMoved(positions) {
+	if !anyMoved(positions) {
 		return locked
 	}
 
-	for at, was := range positions {
-		if was >= 0 {
-			kept = append(kept, locked[was])
+	for i, oldPos := range positions {
+		if oldPos >= 0 {
+			kept = append(kept, locked[oldPos])
 		} else {
-			kept = append(kept, unused(names[at], slices.Concat(locked, kept)))
+			kept = append(kept, uniqueName(names[i], slices.Concat(locked, kept)))
 		}
 	}
 
 	return kept
 }
 
-// checkPositions warns of parameters that have changed positions. It also warns if two of one shape have new names, which
-// may hide a swap.
+// checkPositions warns of parameters that have changed positions. It also warns if two parameters with the same shape have new
+// names, which may hide a swap.
 func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
-	if someMoved(positions) {
+	if anyMoved(positions) {
 		if len(s.Entry(m.Name).Arguments) == 0 { // For a stored call it is an error.
 			n.warn(m.Pos, "parameters of method %s of %s have changed places, so calls from another build, "+
 				"by gRPC or with an array would have their arguments mixed up: keep the order, unless there are none", m.Name, s.Title)
@@ -157,9 +159,9 @@ func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
 		return
 	}
 
-	renamed := map[string]string{} // by their shapes
-	for at, p := range m.Params {
-		if positions[at] >= 0 {
+	renamed := map[string]string{} // the names of renamed parameters, by shape
+	for i, p := range m.Params {
+		if positions[i] >= 0 {
 			continue
 		}
 
@@ -175,8 +177,8 @@ func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
 	}
 }
 
-// unused returns a name, with a number behind it if it is taken.
-func unused(name string, taken []string) string {
+// uniqueName returns name, with a number appended if the name is already taken.
+func uniqueName(name string, taken []string) string {
 	free := name
 	for n := 2; slices.Contains(taken, free); n++ {
 		free = fmt.Sprint(name, n)
@@ -184,8 +186,9 @@ func unused(name string, taken []string) string {
 	return free
 }
 
-// jsonErrors names each error by its package and its first name. A struct and the pointer to it share a name.
-func (n *numberer) jsonErrors(s *lock.Section) {
+// assignJSONErrors derives the JSON name of each error from its package and its original name. A struct and the pointer to it
+// share a name.
+func (n *numberer) assignJSONErrors(s *lock.Section) {
 	var taken []string
 	names := map[token.Pos]string{}
 	for _, d := range slices.SortedFunc(slices.Values(n.m.Errors), func(a, b *ErrorDef) int { return int(a.Number) - int(b.Number) }) {
@@ -200,7 +203,7 @@ func (n *numberer) jsonErrors(s *lock.Section) {
 		case names[d.Pos] != "":
 			d.JSON = names[d.Pos]
 		default:
-			d.JSON = unused(n.m.Prefix+"."+strings.TrimPrefix(d.Name, "*"), taken)
+			d.JSON = uniqueName(n.m.Prefix+"."+strings.TrimPrefix(d.Name, "*"), taken)
 		}
 
 		e.JSON, names[d.Pos], taken = []string{d.JSON}, d.JSON, append(taken, d.JSON)

@@ -14,27 +14,28 @@ import (
 // Marshaled reports whether values are encoded by the methods of their type.
 func (c Class) Marshaled() bool { return c == Text || c == Binary }
 
-// fillDeclared is fillUnderlying for a named type. If that refuses the type, its own methods encode it.
-func (ts *Types) fillDeclared(k *Type, n *types.Named) *encodingError {
-	before := len(ts.All)
-	refusal := ts.fillUnderlying(k)
+// fillDeclared is fillUnderlying for a named type. If fillUnderlying rejects the type, the type's own marshaling methods encode
+// it.
+func (ts *Types) fillDeclared(typ *Type, n *types.Named) *encodingError {
+	countBefore := len(ts.All)
+	encErr := ts.fillUnderlying(typ)
 
 	class := marshalerOf(n)
-	if refusal == nil || class == 0 || strings.Contains(refusal.text, "invalid type") {
-		return refusal
+	if encErr == nil || class == 0 || strings.Contains(encErr.text, "invalid type") {
+		return encErr
 	}
 	if _, isFloat := load.Is(n, "math/big", "Float"); isFloat {
-		return refuse("the text of a big.Float lacks its precision, so it would arrive as another number: use a big.Rat or a decimal type")
+		return encodingErrorf("the text of a big.Float lacks its precision, so it would arrive as another number: use a big.Rat or a decimal type")
 	}
 
-	// The parts that were accepted before the refusal are not encoded after all.
-	for _, part := range ts.All[before:] {
+	// The parts that were accepted before the error are not encoded after all.
+	for _, part := range ts.All[countBefore:] {
 		ts.known.Delete(part.Go)
 		delete(ts.names, part.Name)
 	}
-	ts.All = ts.All[:before]
+	ts.All = ts.All[:countBefore]
 
-	*k = Type{Go: n, Class: class, Mutable: true, Pos: k.Pos, Was: ts.was(k.Pos)}
+	*typ = Type{Go: n, Class: class, Mutable: true, Pos: typ.Pos, Was: ts.formerName(typ.Pos)}
 
 	return nil
 }
@@ -98,15 +99,15 @@ func (t *Type) marshaledPart() *Type {
 
 const notComparedByEncoding = "which encodes itself, so equal values may have different encodings: use a string with its text, or an integer"
 
-// replicated reports a type that encodes itself inside of t, and then returns nil. Replicas compare values by their encodings, and
-// queries would order a number by its text. t may be nil.
-func (c *checker) replicated(pos token.Pos, what string, t *Type) *Type {
+// checkReplicable returns t, unless t contains a type that encodes itself. In that case it reports an error and returns nil,
+// because replicas compare values by their encodings, and queries would order a number by its text. t may be nil.
+func (c *checker) checkReplicable(pos token.Pos, subject string, t *Type) *Type {
 	if t == nil {
 		return nil
 	}
 
-	if own := t.marshaledPart(); own != nil {
-		c.report(pos, "%s holds a %s, %s", what, c.show(own.Go), notComparedByEncoding)
+	if marshaled := t.marshaledPart(); marshaled != nil {
+		c.report(pos, "%s holds a %s, %s", subject, c.typeString(marshaled.Go), notComparedByEncoding)
 		return nil
 	}
 

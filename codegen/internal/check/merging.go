@@ -6,22 +6,22 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file refuses wrong uses of variable.MergeFields. Such a map is a Map to all generators, but has a class of its own in the
-// lock file and in the schema, so that builds without the option refuse its data.
+// This file rejects invalid uses of variable.MergeFields. Such a map is a Map to all generators, but has a class of its own in
+// the lock file and in the schema, so that builds without the option reject its data.
 
 const mergingMap = "MergingMap"
 
-// checkMergingType refuses the option for anything but a map of structs.
+// checkMergingType rejects the option for anything but a map of structs.
 func checkMergingType(c *checker, v *Variable) {
 	if v.Class() != "Map" {
-		c.report(v.Pos, "%s is no Map, so it cannot merge by field: remove variable.MergeFields", v.Name)
+		c.report(v.Pos, "%s is not a Map, so it cannot merge by field: remove variable.MergeFields", v.Name)
 	} else if t := v.Values(); t != nil && (t.Class != Struct || len(t.Fields) == 0) {
 		c.report(v.Pos, "the values of %s are %s, and only a struct with fields can merge by field: use such a struct, or remove variable.MergeFields",
-			v.Name, c.show(t.Go))
+			v.Name, c.typeString(t.Go))
 	}
 }
 
-// switchesMerging reports a map that gains or loses the option, and says whether it does.
+// switchesMerging reports whether a map gains or loses the option, which it also reports as an error.
 func (n *numberer) switchesMerging(v *Variable, s *lock.Section) bool {
 	locked := s.Entry("value")
 	if locked == nil || v.Class() != "Map" {
@@ -32,9 +32,9 @@ func (n *numberer) switchesMerging(v *Variable, s *lock.Section) bool {
 		lock.Name + ")"
 	switch {
 	case v.MergesFields && strings.HasPrefix(locked.Shape, "Map["):
-		n.report(v.Pos, "%s is stored with whole values, so it cannot get variable.MergeFields: %s", s.Title, fix)
+		n.reportBreaksData(v.Pos, "%s is stored with whole values, so it cannot get variable.MergeFields: %s", s.Title, fix)
 	case !v.MergesFields && strings.HasPrefix(locked.Shape, mergingMap+"["):
-		n.report(v.Pos, "%s is stored by field, so it cannot lose variable.MergeFields: keep the option, or %s", s.Title, fix)
+		n.reportBreaksData(v.Pos, "%s is stored by field, so it cannot lose variable.MergeFields: keep the option, or %s", s.Title, fix)
 	default:
 		return false
 	}

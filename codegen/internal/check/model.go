@@ -11,24 +11,24 @@ import (
 )
 
 // This file declares the model: what grainc has read of one package, as plain data. Check fills it. Model.Number adds the
-// numbers, the names in JSON, the histories and the fingerprints of interfaces. Packages emit and client read it. In all
-// these types, Name is the name in Go, Was is the former name from //grain:was, and Number is the number from the lock file.
-// Types that belong to one feature, such as Saga and Stream, are declared in that feature's file.
+// numbers, the JSON names, the histories and the fingerprints of interfaces. Packages emit and client read it. In all these
+// types, Name is the name in Go, Was is the former name from //grain:was, and Number is the number from the lock file. Types that
+// belong to one feature, such as Saga and Stream, are declared in that feature's file.
 
 // Model is what grainc knows of one package.
 type Model struct {
-	// Accepted names the methods whose changed signatures the user has accepted, like "shop.Cart.Add". HasProto says that the
-	// package is described for gRPC, which rules that out. Set both before Number.
+	// Accepted names the methods whose changed signatures the user has accepted, like "shop.Cart.Add". HasProto is true if the
+	// package is described for gRPC, in which case such changes cannot be accepted. Set both before calling Number.
 	Accepted []string
 	HasProto bool
 
-	checker *checker // the one that has made the model
+	checker *checker // the checker that built the model
 
 	Package    *load.Package
 	Fset       *token.FileSet
-	Prefix     string // of the names of kinds: "wine" in "wine.User"
+	Prefix     string // the prefix of kind names: "wine" in "wine.User"
 	Interfaces []*Interface
-	Observers  []*Interface // without a key; their kind is their name in JSON
+	Observers  []*Interface // these have no key, and their kind is their JSON name
 	Impls      []*Impl
 	Deps       []load.Dependency // parameters of Grains
 	Errors     []*ErrorDef
@@ -42,24 +42,24 @@ type Model struct {
 	Signals    []*Signal
 	Lattices   []*LatticeStruct
 	Migrations []*Migration
-	// Drops are the //grain:dropped comments, by what stands behind the word: "variable taps".
+	// Drops holds the positions of the //grain:dropped comments by their arguments, such as "variable taps".
 	Drops map[string]token.Pos
 	// Types holds every type that needs a codec, by its identity.
 	Types *Types
 }
 
-// Empty says whether there is nothing to generate.
+// Empty reports whether there is nothing to generate.
 func (m *Model) Empty() bool {
 	return len(m.Interfaces) == 0 && len(m.Observers) == 0 && len(m.Impls) == 0 && len(m.Lattices) == 0 && !m.Lists()
 }
 
-// Lists says whether the package has the functions Grains and Shared.
+// Lists reports whether the package has the functions Grains and Shared.
 func (m *Model) Lists() bool {
 	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Rooms) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0 ||
 		len(m.FileStores) > 0
 }
 
-// Described says whether the package has the function GrainSchema.
+// Described reports whether the package has the function GrainSchema.
 func (m *Model) Described() bool { return m.Lists() || len(m.Interfaces) > 0 || len(m.Observers) > 0 }
 
 // Interface is a grain interface.
@@ -71,16 +71,16 @@ type Interface struct {
 	Key     types.Type
 	Pos     token.Pos
 	Methods []*Method
-	// Reentrant says that all its methods are reentrant.
+	// Reentrant reports whether all its methods are reentrant.
 	Reentrant bool
 	Version   uint32
-	// GRPC says that the errors of its methods keep their gRPC status.
+	// GRPC reports whether the errors of its methods keep their gRPC status.
 	GRPC bool
-	// Fingerprint and Lineage are known once there are numbers.
+	// Fingerprint and Lineage are set by Model.Number.
 	Fingerprint, Lineage uint64
 }
 
-// Has says whether the interface has a method of that name.
+// Has reports whether the interface has a method of that name.
 func (i *Interface) Has(name string) bool {
 	return slices.ContainsFunc(i.Methods, func(m *Method) bool { return m.Name == name })
 }
@@ -100,7 +100,7 @@ type Method struct {
 	JSON    []string // the names of the parameters in JSON
 	// ServerStream is the type of the gRPC stream that a server-streaming method takes. It is nil for other methods.
 	ServerStream types.Type
-	// wasStored says that the method was durable or a reminder once, so that calls of it may still wait.
+	// wasStored is true if the method used to be durable or a reminder, so that stored calls of it may still be pending.
 	wasStored bool
 }
 
@@ -131,19 +131,19 @@ type Impl struct {
 	WithLedger     bool
 	Pipelined      []string // see wire.KindOptions
 	OneTransaction []string // see wire.KindOptions
-	NoReplies      []string // likewise
-	MultiStep      []string // likewise
+	NoReplies      []string // see wire.KindOptions
+	MultiStep      []string // see wire.KindOptions
 	Group          wire.Grouping
 }
 
 // State is a field of transactional state, of durable state, or a journal.
 type State struct {
 	Durable   bool          // a grains.State or a journal, as opposed to a txn.State
-	Event     *Type         // of a journal
-	Folded    types.Type    // of a journal: the type that has the method Fold
-	Fold      uint64        // of a journal: the fingerprint of that method
-	History   History       // of Type, or of a journal's Event
-	Expire    time.Duration // after its last write; 0: never
+	Event     *Type         // journals only: the type of the events
+	Folded    types.Type    // journals only: the type that has the method Fold
+	Fold      uint64        // journals only: the fingerprint of the method Fold
+	History   History       // the migrations of Type, or of a journal's Event
+	Expire    time.Duration // the TTL after the last write, or 0 for none
 	Name, Was string
 	Pos       token.Pos
 	Type      *Type
@@ -162,18 +162,18 @@ type ErrorDef struct {
 
 // Variable is a package-level variable.Var or variable.Family.
 type Variable struct {
-	Name         string // of the Go variable
-	DeclaredName string // in the cluster
+	Name         string // the name of the Go variable
+	DeclaredName string // the name in the cluster
 	Pos          token.Pos
 	Key          types.Type // nil for a single variable
-	Func         string     // the function of package variable that makes its wire.Kind, such as "SetKind"
+	Func         string     // the function of package variable that creates its wire.Kind, such as "SetKind"
 	// Codecs are the types whose codecs Func takes: of elements, keys or values.
 	Codecs []*Type
-	// Lattices are the lattices whose codecs Func takes after those.
+	// Lattices are the lattices whose codecs Func takes after those of Codecs.
 	Lattices []*Lattice
-	History  History // of Values
+	History  History // the migrations of the type that Values returns
 	Global   bool
-	// MergesFields says that a Map has variable.MergeFields.
+	// MergesFields reports whether a Map has variable.MergeFields.
 	MergesFields bool
 }
 
@@ -192,13 +192,14 @@ type Node struct {
 	Pos          token.Pos
 	Elem         *Type
 	Index        *Index // nil unless grainc generates the node for //grain:indexed
-	Paged        bool   // it is made by OrderBy or StoreBy
+	Paged        bool   // whether it is declared by OrderBy or StoreBy
 	Fingerprint  uint64
 	functions    []string // the source text of its functions and of what they call
 }
 
-// Code hashes what a variable, a node or an index computes, by its name in Go. Call it once there are numbers.
-func (m *Model) Code(name string) uint64 { return m.checker.code(name) }
+// Code returns the code hash of the variable, node or index with the given Go name: a hash of what it computes. Call it after
+// Number.
+func (m *Model) Code(name string) uint64 { return m.checker.codeHash(name) }
 
 // Rule is a package-level dataflow.Rule, such as a process or a trigger.
 type Rule struct {
@@ -228,17 +229,17 @@ const (
 	Slice
 	Array
 	Map
-	Entry // a flow.Entry that is an element of a graph; Pair alike. Key and Elem are its parts.
+	Entry // a flow.Entry that is an element of a graph; Pair is the same for flow.Pair. Key and Elem are its parts.
 	Pair
 	Ref    // a reference to a grain
 	Text   // a type that MarshalText encodes, like a String
 	Binary // a type that MarshalBinary encodes, like Bytes
 )
 
-// Number says whether values are numbers, which slices pack.
+// Number reports whether values are numbers, which slices encode in packed form.
 func (c Class) Number() bool { return c >= Bool && c <= Float64 }
 
-// Scalar says whether package wire has a ready codec.
+// Scalar reports whether package wire has a built-in codec for the class.
 func (c Class) Scalar() bool { return c >= Bool && c <= Bytes || c == Time }
 
 // Type describes how a Go type that is sent or stored is encoded.
@@ -254,7 +255,8 @@ type Type struct {
 	Unknown   string
 	Mutable   bool // a plain copy would share memory with the original
 	Recursive bool // the type contains itself
-	// Message is the full protobuf name of a Proto, if it is known. ProtoJSON says that JSON shows its fields, and not base64.
+	// Message is the full protobuf name of a Proto, if it is known. ProtoJSON reports whether JSON shows its fields, rather than
+	// base64.
 	Message   string
 	ProtoJSON bool
 	// Was is the old name of a struct.
@@ -271,7 +273,7 @@ type Field struct {
 	JSON      string // its name in JSON; before Model.Number, the name in its tag
 }
 
-// InModule says whether a package belongs to the module that code is generated for.
+// InModule reports whether a package belongs to the module that code is generated for.
 func (m *Model) InModule(p *types.Package) bool {
 	return p != nil && m.checker.program.Source[p.Path()] != nil
 }

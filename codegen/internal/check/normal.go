@@ -13,52 +13,55 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file writes Go code in a normal form: text that stays the same when the code is only renamed, moved or reformatted.
-// Only hashes of that text are used. checker.code makes one for each variable and node, so that different builds
-// can tell whether they compute the same. checker.folds makes one for each journal. A caller writes the roots with typ,
-// object and node. finish then adds all functions and package-level variables of the module that the roots lead to.
+// This file writes Go code in a normal form: text that stays the same when the code is only renamed, moved or reformatted. Only
+// hashes of that text are used. checker.codeHash computes a hash for each variable and node, so that different builds can tell
+// whether they compute the same result. checker.fingerprintFolds computes one for each journal. A caller writes the roots with
+// writeType, writeObject and writeNode. finish then adds all functions and package-level variables of the module that are
+// reachable from the roots.
 
-// normalizer writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in the
-// order in which they are met, fields go by their position and their number, and constants by their value. What other modules declare
-// keeps its name. Where the code can see names after all, they are added: see exposure.
+// normalizer writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in
+// the order in which they are encountered, fields are identified by their position and their number, and constants by their
+// value. Declarations of other modules keep their names. Where the code can observe names at run time, those names are added: see
+// exposure.
 //
 // Devices compare hashes of this form with those of silos that are generated years later. Do not change it without need.
 type normalizer struct {
 	c    *checker
 	text strings.Builder
-	info *types.Info // of the code that is being written
+	info *types.Info // the type information of the code that is being written
 
-	objects map[token.Pos]int  // functions, variables and labels, by where they are declared
+	objects map[token.Pos]int  // the numbers of functions, variables and labels, by the position of their declaration
 	pending []types.Object     // functions and package-level variables that are still to be written
-	types   typeutil.Map       // of named types and type parameters to their numbers
-	named   []*types.Named     // of the module, in the order in which they were met
+	types   typeutil.Map       // maps named types and type parameters to their numbers
+	named   []*types.Named     // the module's named types, in the order in which they were encountered
 	fields  map[*types.Var]int // the position of each field in its struct
 
 	exposure
 }
 
-func (c *checker) normalizer() *normalizer {
+func (c *checker) newNormalizer() *normalizer {
 	return &normalizer{c: c, info: c.p.Info, objects: map[token.Pos]int{}, fields: map[*types.Var]int{}, exposure: newExposure()}
 }
 
 func (n *normalizer) put(format string, args ...any) { fmt.Fprintf(&n.text, format+" ", args...) }
 
-// finish writes all that was referred to, and returns the whole form. writeExposed (exposure.go) adds the methods that may
-// be called through interfaces. Their bodies may refer to more, so both steps repeat until nothing is pending.
+// finish writes every declaration that was referred to, and returns the whole form. writeExposed (exposure.go) adds the methods
+// that may be called through interfaces. Their bodies may refer to more, so both steps repeat until nothing is pending.
 func (n *normalizer) finish() string {
 	for n.writeExposed(); len(n.pending) > 0; n.writeExposed() {
 		for len(n.pending) > 0 {
 			o := n.pending[0]
 			n.pending = n.pending[1:]
-			n.declaration(o)
+			n.writeDeclaration(o)
 		}
 	}
 
 	return n.text.String()
 }
 
-// ours says whether the source of a package is a part of the form. The framework is not, also in its own module.
-func (n *normalizer) ours(p *types.Package) bool {
+// includes reports whether the source of a package is part of the normal form. The framework's source is not, even for code in
+// the framework's own module.
+func (n *normalizer) includes(p *types.Package) bool {
 	if p == nil || n.c.program.Source[p.Path()] == nil {
 		return false
 	}
@@ -68,26 +71,26 @@ func (n *normalizer) ours(p *types.Package) bool {
 	return p == n.c.p.Types || !framework || top != "crdt" && top != "grains" && top != "txn"
 }
 
-// number returns the number of what is declared at pos, and whether it is met for the first time.
+// number returns the number of the object that is declared at pos, and whether this is its first occurrence.
 func (n *normalizer) number(pos token.Pos) (number int, first bool) {
-	number, met := n.objects[pos]
-	if !met {
+	number, seen := n.objects[pos]
+	if !seen {
 		number = len(n.objects)
 		n.objects[pos] = number
 	}
 
-	return number, !met
+	return number, !seen
 }
 
-// declaration writes a function or a package-level variable.
-func (n *normalizer) declaration(o types.Object) {
+// writeDeclaration writes a function or a package-level variable.
+func (n *normalizer) writeDeclaration(o types.Object) {
 	p := n.c.program.Source[o.Pkg().Path()]
 	n.info = p.Info
 	n.put("\ndeclare %d", n.objects[o.Pos()])
 
 	if f, ok := o.(*types.Func); ok {
 		if decl := declarationOf(p, f); decl != nil && decl.Body != nil {
-			n.function(f.Signature(), decl.Body)
+			n.writeFunction(f.Signature(), decl.Body)
 		} else {
 			n.put("%s", f.Name()) // it is generated, or not written in Go
 		}
@@ -95,28 +98,28 @@ func (n *normalizer) declaration(o types.Object) {
 		return
 	}
 
-	n.typ(o.Type())
+	n.writeType(o.Type())
 	for _, init := range p.Info.InitOrder {
 		for i, v := range init.Lhs {
 			if v == o {
 				n.put("%d", i)
-				n.node(init.Rhs)
+				n.writeNode(init.Rhs)
 			}
 		}
 	}
 }
 
-func (n *normalizer) function(sig *types.Signature, body *ast.BlockStmt) {
+func (n *normalizer) writeFunction(sig *types.Signature, body *ast.BlockStmt) {
 	if recv := sig.Recv(); recv != nil {
-		n.typ(recv.Type())
+		n.writeType(recv.Type())
 		n.number(recv.Pos())
 	}
 
 	for t := range sig.TypeParams().TypeParams() {
-		n.typ(t)
+		n.writeType(t)
 	}
 
-	n.typ(sig)
+	n.writeType(sig)
 	for _, list := range []*types.Tuple{sig.Params(), sig.Results()} {
 		for v := range list.Variables() {
 			number, _ := n.number(v.Pos())
@@ -124,19 +127,20 @@ func (n *normalizer) function(sig *types.Signature, body *ast.BlockStmt) {
 		}
 	}
 
-	n.node(body)
+	n.writeNode(body)
 }
 
-// formerNames undoes moves within the standard library, so that a new version of Go changes no code. The old names are now aliases.
+// formerNames undoes moves within the standard library, so that a new version of Go changes no code hash. The old names are now
+// aliases.
 var formerNames = strings.NewReplacer(
 	"encoding/json/jsontext.Value", "encoding/json.RawMessage",
 	"encoding/json/v2.Marshaler", "encoding/json.Marshaler",
 	"encoding/json/v2.Unmarshaler", "encoding/json.Unmarshaler",
 )
 
-// object writes a use of something that has a name. A function or a package-level variable of the module is queued for
+// writeObject writes a use of something that has a name. A function or a package-level variable of the module is queued for
 // finish.
-func (n *normalizer) object(o types.Object) {
+func (n *normalizer) writeObject(o types.Object) {
 	if f, ok := o.(*types.Func); ok {
 		if recv := f.Signature().Recv(); recv != nil && types.IsInterface(recv.Type()) {
 			n.dispatched[f.Name()] = true
@@ -145,7 +149,7 @@ func (n *normalizer) object(o types.Object) {
 		}
 
 		o = f.Origin()
-		if !n.ours(o.Pkg()) {
+		if !n.includes(o.Pkg()) {
 			n.put("%s", formerNames.Replace(f.Origin().FullName()))
 			return
 		}
@@ -154,71 +158,72 @@ func (n *normalizer) object(o types.Object) {
 	switch v, _ := o.(*types.Var); {
 	case o.Pkg() == nil:
 		n.put("%s", o.Name())
-	case !n.ours(o.Pkg()):
+	case !n.includes(o.Pkg()):
 		n.put("%s", formerNames.Replace(o.Pkg().Path()+"."+o.Name()))
 	case v != nil && v.IsField():
 		n.put("field %d", n.fields[v.Origin()])
 	default:
-		_, function := o.(*types.Func)
+		_, isFunc := o.(*types.Func)
 		number, first := n.number(o.Pos())
 		n.put("#%d", number)
 
-		if first && (function || o.Parent() == o.Pkg().Scope()) {
+		if first && (isFunc || o.Parent() == o.Pkg().Scope()) {
 			n.pending = append(n.pending, o)
 		}
 	}
 }
 
-// node writes a node of the syntax tree. A constant expression is written as its value, and a type expression as its type.
-func (n *normalizer) node(x ast.Node) {
+// writeNode writes a node of the syntax tree. A constant expression is written as its value, and a type expression as its type.
+func (n *normalizer) writeNode(x ast.Node) {
 	if e, ok := x.(ast.Expr); ok {
 		switch tv := n.info.Types[e]; {
 		case tv.Value != nil:
 			n.put("const %s", tv.Value.ExactString())
-			n.typ(tv.Type)
+			n.writeType(tv.Type)
 			return
 		case tv.IsType():
-			n.typ(tv.Type)
+			n.writeType(tv.Type)
 			return
 		}
 	}
 
 	switch x := x.(type) {
 	case *ast.ParenExpr:
-		n.node(x.X)
+		n.writeNode(x.X)
 	case *ast.Ident:
-		n.ident(x)
+		n.writeIdent(x)
 	case *ast.SelectorExpr:
 		if s := n.info.Selections[x]; s != nil {
 			// The path through embedded fields. Writing the receiver's type fills n.fields, so it must come before the
 			// field.
 			n.put("select %v", s.Index()[:len(s.Index())-1])
-			n.node(x.X)
-			n.typ(s.Recv())
+			n.writeNode(x.X)
+			n.writeType(s.Recv())
 		}
 
-		n.ident(x.Sel)
+		n.writeIdent(x.Sel)
 	case *ast.FuncLit:
 		if sig, ok := n.info.TypeOf(x).(*types.Signature); ok {
-			n.function(sig, x.Body)
+			n.writeFunction(sig, x.Body)
 		}
 	case *ast.CompositeLit:
-		n.typ(n.info.TypeOf(x))
-		n.promotedKeys(x)
-		n.parts(reflect.ValueOf(x.Elts))
+		n.writeType(n.info.TypeOf(x))
+		n.writePromotedKeys(x)
+		n.writeParts(reflect.ValueOf(x.Elts))
 	case *ast.CallExpr:
 		n.noteCall(x)
 		n.put("call %t", x.Ellipsis.IsValid())
-		n.parts(reflect.ValueOf(x).Elem())
+		n.writeParts(reflect.ValueOf(x).Elem())
 	default:
 		n.put("%T", x)
-		n.parts(reflect.ValueOf(x).Elem())
+		n.writeParts(reflect.ValueOf(x).Elem())
 	}
 }
 
-// promotedKeys writes the path through embedded fields for each key of a struct literal that names a promoted field. The key itself is
-// written as an index into the struct that declares the field. Other keys write nothing, so that their codes stay as they were.
-func (n *normalizer) promotedKeys(literal *ast.CompositeLit) {
+// writePromotedKeys writes the path through embedded fields for each key of a struct literal that names a promoted field. The key
+// itself is written as an index into the struct that declares the field. Other keys write nothing, so that their code hashes stay
+// unchanged.
+func (n *normalizer) writePromotedKeys(literal *ast.CompositeLit) {
 	fields := structOf(n.info.TypeOf(literal))
 	if fields == nil {
 		return
@@ -268,7 +273,7 @@ func structOf(t types.Type) types.Type {
 	return nil
 }
 
-func (n *normalizer) ident(id *ast.Ident) {
+func (n *normalizer) writeIdent(id *ast.Ident) {
 	o := n.info.ObjectOf(id)
 	switch {
 	case id.Name == "_":
@@ -278,15 +283,16 @@ func (n *normalizer) ident(id *ast.Ident) {
 		n.put("#%d", number)
 	default:
 		n.noteReference(id, o)
-		n.object(o)
+		n.writeObject(o)
 		for t := range n.info.Instances[id].TypeArgs.Types() {
-			n.typ(t)
+			n.writeType(t)
 		}
 	}
 }
 
-// parts writes what a piece of syntax consists of, but for positions and comments. A part that is absent leaves a mark.
-func (n *normalizer) parts(v reflect.Value) {
+// writeParts writes the children of a syntax node, except for positions and comments. An absent child is written as a
+// placeholder.
+func (n *normalizer) writeParts(v reflect.Value) {
 	switch x := v.Interface().(type) {
 	case token.Pos, *ast.CommentGroup:
 	case token.Token, bool:
@@ -299,18 +305,18 @@ func (n *normalizer) parts(v reflect.Value) {
 		if reflect.ValueOf(x).IsNil() {
 			n.put("-")
 		} else {
-			n.node(x)
+			n.writeNode(x)
 		}
 	default:
 		n.put("(")
 		switch v.Kind() {
 		case reflect.Slice:
 			for i := range v.Len() {
-				n.parts(v.Index(i))
+				n.writeParts(v.Index(i))
 			}
 		case reflect.Struct:
 			for i := range v.NumField() {
-				n.parts(v.Field(i))
+				n.writeParts(v.Field(i))
 			}
 		}
 
@@ -318,55 +324,55 @@ func (n *normalizer) parts(v reflect.Value) {
 	}
 }
 
-// typ writes a type. Two named types with the same structure get different numbers.
-func (n *normalizer) typ(t types.Type) {
+// writeType writes a type. Two named types with the same structure get different numbers.
+func (n *normalizer) writeType(t types.Type) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:
 		n.put("%s", types.Typ[t.Kind()].Name())
 	case *types.Named:
-		n.namedType(t)
+		n.writeNamedType(t)
 	case *types.TypeParam:
 		n.put("parameter %d", t.Index())
-		if n.meet(t) {
-			n.typ(t.Constraint())
+		if n.writeTypeNumber(t) {
+			n.writeType(t.Constraint())
 		}
 	case *types.Struct:
-		n.structType(t, nil)
+		n.writeStruct(t, nil)
 	case *types.Interface:
 		n.put("interface %d %d", t.NumMethods(), t.NumEmbeddeds())
 		for m := range t.Methods() {
-			n.object(m)
-			n.typ(m.Type())
+			n.writeObject(m)
+			n.writeType(m.Type())
 		}
 
 		for e := range t.EmbeddedTypes() {
-			n.typ(e)
+			n.writeType(e)
 		}
 	case *types.Union:
 		n.put("union %d", t.Len())
 		for term := range t.Terms() {
 			n.put("%t", term.Tilde())
 		}
-		n.components(t)
+		n.writeComponents(t)
 	case *types.Signature:
 		n.put("func %d %d %t", t.Params().Len(), t.Results().Len(), t.Variadic())
-		n.components(t)
+		n.writeComponents(t)
 	case *types.Array:
 		n.put("array %d", t.Len())
-		n.components(t)
+		n.writeComponents(t)
 	default:
 		n.put("%T", t)
-		n.components(t)
+		n.writeComponents(t)
 	}
 }
 
-func (n *normalizer) components(t types.Type) {
+func (n *normalizer) writeComponents(t types.Type) {
 	for _, part := range componentsOf(t) {
-		n.typ(part)
+		n.writeType(part)
 	}
 }
 
-// componentsOf returns the types that a type without a name is made of. Of an interface it returns none.
+// componentsOf returns the component types of an unnamed type. For an interface it returns none.
 func componentsOf(t types.Type) (all []types.Type) {
 	switch t := t.(type) {
 	case *types.Map:
@@ -392,34 +398,35 @@ func componentsOf(t types.Type) (all []types.Type) {
 	return all
 }
 
-// meet writes the number of a type, and says whether it is met for the first time.
-func (n *normalizer) meet(t types.Type) (first bool) {
-	number, met := n.types.At(t).(int)
-	if !met {
+// writeTypeNumber writes the number of a type, and reports whether this is its first occurrence.
+func (n *normalizer) writeTypeNumber(t types.Type) (first bool) {
+	number, seen := n.types.At(t).(int)
+	if !seen {
 		number = n.types.Len()
 		n.types.Set(t, number)
 	}
 
 	n.put("type %d", number)
-	return !met
+	return !seen
 }
 
-func (n *normalizer) namedType(t *types.Named) {
-	if !n.meet(t) {
+func (n *normalizer) writeNamedType(t *types.Named) {
+	if !n.writeTypeNumber(t) {
 		return
 	}
 
 	for arg := range t.TypeArgs().Types() {
-		n.typ(arg)
+		n.writeType(arg)
 	}
 
 	s, isStruct := t.Underlying().(*types.Struct)
 
 	// known is nil unless this package has a codec for t. It has the numbers of the fields.
 	known, _ := n.c.m.Types.known.At(t).(*Type)
-	if !n.ours(t.Obj().Pkg()) {
-		n.object(t.Obj())
-		// Of a type of another module, only what this one stores and what it may implement are a part of the form.
+	if !n.includes(t.Obj().Pkg()) {
+		n.writeObject(t.Obj())
+		// For a type of another module, the structure is part of the normal form only if this module stores it or may implement
+		// it.
 		if !types.IsInterface(t) && (known == nil || !isStruct || len(known.Fields) == 0 || isFlowType(t)) {
 			return
 		}
@@ -428,23 +435,23 @@ func (n *normalizer) namedType(t *types.Named) {
 	}
 
 	if isStruct {
-		n.structType(s, known)
+		n.writeStruct(s, known)
 	} else {
-		n.typ(t.Underlying())
+		n.writeType(t.Underlying())
 	}
 }
 
-// isFlowType says whether package flow declares a type. Whether such a type has numbers depends on what else is sent.
+// isFlowType reports whether package flow declares a type. Whether such a type has numbers depends on what else is sent.
 func isFlowType(t *types.Named) bool { return t.Obj().Pkg().Path() == flowPath }
 
-// structType writes a struct. known has the numbers of its fields, if it is stored or sent.
-func (n *normalizer) structType(s *types.Struct, known *Type) {
+// writeStruct writes a struct. known has the numbers of its fields, if it is stored or sent.
+func (n *normalizer) writeStruct(s *types.Struct, known *Type) {
 	n.put("struct %d", s.NumFields())
 	for i := range s.NumFields() {
 		f := s.Field(i)
 		n.fields[f.Origin()] = i
 		n.put("%d %t", numberOf(known, f), f.Embedded())
-		n.typ(f.Type())
+		n.writeType(f.Type())
 	}
 }
 

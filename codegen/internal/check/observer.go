@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file handles observer interfaces: interfaces that embed grains.Observer, whose methods are callbacks that nobody
-// waits for. Check calls checker.observer for each type of the package. Model.Number calls numberer.observer. An observer is
-// an Interface of the model without a key, and its methods have no results.
+// This file handles observer interfaces: interfaces that embed grains.Observer, whose methods are callbacks that nobody waits
+// for. Check calls readObserver for each type of the package. Model.Number calls numberObserver. An observer is an Interface of
+// the model without a key, and its methods have no results.
 
-// observer reads one observer interface.
-func (c *checker) observer(t *types.TypeName) {
+// readObserver reads one observer interface.
+func (c *checker) readObserver(t *types.TypeName) {
 	if !types.IsInterface(t.Type()) || !load.IsObserver(t.Type()) {
 		return
 	}
@@ -28,15 +28,15 @@ func (c *checker) observer(t *types.TypeName) {
 		return
 	}
 
-	if _, grain := load.KeyOf(t.Type()); grain {
+	if _, isGrainInterface := load.KeyOf(t.Type()); isGrainInterface {
 		c.report(t.Pos(),
 			"%s embeds both grains.Keyed and grains.Observer: a grain is called and answers, an observer is told; declare two interfaces", t.Name())
 		return
 	}
 
-	o := &Interface{Name: t.Name(), Was: c.directives.was(t.Pos()), Type: t.Type(), Pos: t.Pos()}
-	for _, f := range c.methods(named) {
-		if m := c.observerMethod(o, f); m != nil {
+	o := &Interface{Name: t.Name(), Was: c.directives.formerName(t.Pos()), Type: t.Type(), Pos: t.Pos()}
+	for _, f := range c.interfaceMethods(named) {
+		if m := c.readObserverMethod(o, f); m != nil {
 			o.Methods = append(o.Methods, m)
 		}
 	}
@@ -44,64 +44,64 @@ func (c *checker) observer(t *types.TypeName) {
 	c.m.Observers = append(c.m.Observers, o)
 }
 
-func (c *checker) observerMethod(o *Interface, f *types.Func) *Method {
-	full, pos := o.Name+"."+f.Name(), f.Pos()
+func (c *checker) readObserverMethod(o *Interface, f *types.Func) *Method {
+	fullName, pos := o.Name+"."+f.Name(), f.Pos()
 	if f.Pkg() != c.p.Types {
 		pos = o.Pos
 	}
 
-	before, sig := len(c.problems), f.Signature()
+	problemsBefore, sig := len(c.problems), f.Signature()
 	if !f.Exported() {
-		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))
+		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", fullName, load.Upper(f.Name()))
 	}
 	if f.Name() == "ObserverRef" || f.Name() == "String" || f.Name() == "IsZero" {
-		c.report(pos, "method %s has the name of something that each reference has: rename it, say to On%s", full, f.Name())
+		c.report(pos, "method %s has the name of something that each reference has: rename it, say to On%s", fullName, f.Name())
 	}
 	if sig.Params().Len() == 0 || !isContext(sig.Params().At(0).Type()) {
-		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", full, f.Name())
+		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", fullName, f.Name())
 	}
 	if sig.Results().Len() > 0 {
-		c.report(pos, "method %s returns something, and nobody waits for an observer: remove the results, errors too", full)
+		c.report(pos, "method %s returns something, and nobody waits for an observer: remove the results, errors too", fullName)
 	}
 	if sig.Variadic() {
-		c.report(pos, "method %s is variadic: take a slice", full)
+		c.report(pos, "method %s is variadic: take a slice", fullName)
 	}
 
-	if len(c.problems) > before {
+	if len(c.problems) > problemsBefore {
 		return nil
 	}
 
-	m := &Method{Name: f.Name(), Was: c.directives.was(f.Pos()), Pos: pos}
+	m := &Method{Name: f.Name(), Was: c.directives.formerName(f.Pos()), Pos: pos}
 	for n := 1; n < sig.Params().Len(); n++ {
 		v := sig.Params().At(n)
-		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})
+		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), fullName), v.Type())})
 	}
 
-	if len(c.problems) > before {
+	if len(c.problems) > problemsBefore {
 		return nil
 	}
 
 	return m
 }
 
-// observer numbers the methods of an observer interface.
-func (n *numberer) observer(o *Interface) {
+// numberObserver numbers the methods of an observer interface.
+func (n *numberer) numberObserver(o *Interface) {
 	s := n.f.Section("observer " + o.Name)
-	n.assignNumbers(s, "method "+o.Name+".", n.methods(o))
-	n.jsonParams(s, o.Methods)
+	n.assignNumbers(s, "method "+o.Name+".", n.methodSpecs(o))
+	n.assignJSONParams(s, o.Methods)
 
-	if s.Kind == "" { // Clients name the interface when they observe, so a rename keeps this.
+	if s.Kind == "" { // Clients refer to the interface by its kind when they observe, so a rename keeps the kind.
 		var taken []string
 		for _, title := range n.f.Titles("observer ") {
 			taken = append(taken, n.f.Peek(title).Kind)
 		}
-		s.Kind = unused(n.m.Prefix+"."+o.Name, taken)
+		s.Kind = uniqueName(n.m.Prefix+"."+o.Name, taken)
 	}
 
 	o.Kind = s.Kind
 }
 
-// Observer returns the observer interface that t is the generated reference to, or nil.
+// Observer returns the observer interface if t is the generated reference type of one, and nil otherwise.
 func (t *Type) Observer() *types.TypeName {
 	ref, ok := t.Go.(*types.Named)
 	if !ok || t.Class != Struct {

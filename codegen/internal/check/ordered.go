@@ -11,16 +11,16 @@ func isOrdered(c *checker, method *types.Func) bool {
 	return c.directives.has(method.Pos(), "//grain:", "ordered")
 }
 
-// orderedConflicts is conflicts for an ordered method.
-func orderedConflicts(c *checker, pos token.Pos, full string, m *Method) {
+// checkOrderedConflicts is checkConflicts for an ordered method.
+func checkOrderedConflicts(c *checker, pos token.Pos, fullName string, m *Method) {
 	if m.Result != nil {
-		c.report(pos, "method %s is //grain:ordered, so it runs when its caller has gone on: return an error alone, or remove the directive", full)
+		c.report(pos, "method %s is //grain:ordered, so it runs when its caller has gone on: return an error alone, or remove the directive", fullName)
 	}
 
 	for _, other := range m.directives() {
 		if other != "oneway" {
 			c.report(pos, "method %s is both %s: an ordered call is sent once, and runs to its end before the next begins; remove one",
-				full, directiveList("ordered", other))
+				fullName, directiveList("ordered", other))
 		}
 	}
 }

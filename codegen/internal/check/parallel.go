@@ -7,12 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file warns of functions of grains.Parallel that use the fields of a grain. They run beside each other, and in a reentrant
-// method also beside other turns. The search sees the functions that are arguments, or that are put into a slice in the same
-// declaration, and follows their calls within the package.
+// This file warns of functions passed to grains.Parallel that use the fields of a grain. They run concurrently with each other,
+// and in a reentrant method also with other turns. The search sees the functions that are arguments, or that are put into a slice
+// in the same declaration, and follows their calls within the package.
 
-// parallelFields inspects each call of grains.Parallel.
-func (c *checker) parallelFields() {
+// checkParallelFields inspects each call of grains.Parallel.
+func (c *checker) checkParallelFields() {
 	if c.p.Info == nil {
 		return
 	}
@@ -27,7 +27,7 @@ func (c *checker) parallelFields() {
 
 				search := &fieldSearch{c: c, declaration: declaration, visited: map[any]bool{}}
 				for _, arg := range call.Args[1:] {
-					search.functions(arg)
+					search.inspectFunctions(arg)
 				}
 			}
 		}
@@ -37,37 +37,37 @@ func (c *checker) parallelFields() {
 // fieldSearch is the state of the search for one call of grains.Parallel.
 type fieldSearch struct {
 	c           *checker
-	declaration ast.Decl     // that has the call
+	declaration ast.Decl     // the declaration that contains the call
 	visited     map[any]bool // variables and the bodies of functions
 }
 
-// functions inspects the function, or the slice of functions, that an expression yields.
-func (s *fieldSearch) functions(e ast.Expr) {
+// inspectFunctions inspects the function, or the slice of functions, that an expression yields.
+func (s *fieldSearch) inspectFunctions(e ast.Expr) {
 	f := functionOf(s.c, e)
 	if f.body != nil {
-		s.fields(f.body)
+		s.inspectBody(f.body)
 		return
 	}
 
 	switch e := ast.Unparen(e).(type) {
 	case *ast.Ident:
-		s.assigned(e)
+		s.inspectAssignments(e)
 	case *ast.CompositeLit:
 		for _, element := range e.Elts {
-			s.functions(element)
+			s.inspectFunctions(element)
 		}
 	case *ast.CallExpr:
 		name, _ := ast.Unparen(e.Fun).(*ast.Ident)
 		if s.c.p.Info.Uses[name] == types.Universe.Lookup("append") {
 			for _, arg := range e.Args {
-				s.functions(arg)
+				s.inspectFunctions(arg)
 			}
 		}
 	}
 }
 
-// assigned inspects what the declaration assigns to a variable, or to its elements.
-func (s *fieldSearch) assigned(name *ast.Ident) {
+// inspectAssignments inspects the values that the declaration assigns to a variable, or to its elements.
+func (s *fieldSearch) inspectAssignments(name *ast.Ident) {
 	v, ok := s.c.p.Info.Uses[name].(*types.Var)
 	if !ok || s.visited[v] {
 		return
@@ -85,14 +85,14 @@ func (s *fieldSearch) assigned(name *ast.Ident) {
 				target = element.X
 			}
 			if name, ok := target.(*ast.Ident); ok && s.c.p.Info.ObjectOf(name) == v {
-				s.functions(assignment.Rhs[i])
+				s.inspectFunctions(assignment.Rhs[i])
 			}
 		}
 	}
 }
 
-// fields warns of each use of a grain's field in a body, and in the functions that it names.
-func (s *fieldSearch) fields(body *ast.BlockStmt) {
+// inspectBody warns of each use of a grain's field in a body, and in the functions that it calls.
+func (s *fieldSearch) inspectBody(body *ast.BlockStmt) {
 	if body == nil || s.visited[body] {
 		return
 	}
@@ -101,7 +101,7 @@ func (s *fieldSearch) fields(body *ast.BlockStmt) {
 	for node := range ast.Preorder(body) {
 		switch node := node.(type) {
 		case *ast.CallExpr:
-			s.fields(functionOf(s.c, node.Fun).body)
+			s.inspectBody(functionOf(s.c, node.Fun).body)
 		case *ast.SelectorExpr:
 			if isGrainField(s.c, node) {
 				s.c.warn(node.Pos(), "a function of grains.Parallel uses the field %s, which other code of the grain may use at the same time: "+

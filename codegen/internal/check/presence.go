@@ -17,48 +17,48 @@ const presencePath = load.Module + "/grains/presence"
 
 // Room is a package-level presence.Room or presence.Family.
 type Room struct {
-	Name         string // of the Go variable
+	Name         string // the name of the Go variable
 	DeclaredName string
 	Pos          token.Pos
 	Value        *Type
 	Key          types.Type // nil for a single room
 }
 
-// room reads a Room, and returns its declared name.
-func (c *checker) room(v *types.Var, call *ast.CallExpr) string {
-	called, key, of := c.keyedDeclaration(v, call, "presence", "room", "cursors")
-	if of == nil {
+// readRoom reads a Room, and returns its declared name.
+func (c *checker) readRoom(v *types.Var, call *ast.CallExpr) string {
+	name, key, valueType := c.readKeyedDeclaration(v, call, "presence", "room", "cursors")
+	if valueType == nil {
 		return ""
 	}
 
-	value := c.replicated(v.Pos(), "the value of "+v.Name(), c.storedType(v.Pos(), "the value of "+v.Name(), of))
+	value := c.checkReplicable(v.Pos(), "the value of "+v.Name(), c.storedType(v.Pos(), "the value of "+v.Name(), valueType))
 	if value == nil {
-		return called
+		return name
 	}
 
 	if value.Class != Struct {
-		c.report(v.Pos(), "the value of %s (%s) is no struct of yours: declare one, with a field of that type", v.Name(), c.show(of))
+		c.report(v.Pos(), "the value of %s (%s) is not a struct of yours: declare one, with a field of that type", v.Name(), c.typeString(valueType))
 	}
 
-	for t := range reach([]*Type{value}) {
-		if reach(parts(t))[t] { // One value that is too deep for JSON would end the watches of all pages.
+	for t := range reachableTypes([]*Type{value}) {
+		if reachableTypes(parts(t))[t] { // A single value that is nested too deeply for JSON would end the watches of all web pages.
 			c.report(v.Pos(), "the value of %s has a type that contains itself: use a list instead", v.Name())
 			break
 		}
 	}
 
-	c.m.Rooms = append(c.m.Rooms, &Room{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value, Key: key})
-	return called
+	c.m.Rooms = append(c.m.Rooms, &Room{Name: v.Name(), DeclaredName: name, Pos: v.Pos(), Value: value, Key: key})
+	return name
 }
 
-// rooms locks keys and values, because clients of two builds may meet in a room. Nothing is stored, so a room may be removed
+// lockRooms locks keys and values, because clients of two builds may meet in a room. Nothing is stored, so a room may be removed
 // freely.
-func (n *numberer) rooms() {
+func (n *numberer) lockRooms() {
 	for _, r := range n.m.Rooms {
 		s := n.f.Section("room " + r.DeclaredName)
-		fix := another("room", r.DeclaredName)
-		n.key(r.Pos, s, r.Key, fix)
-		n.assignNumbers(s, "room "+r.DeclaredName+": its ", []numbered{{pos: r.Pos, name: "value", shape: n.m.Types.Shape(r.Value), fix: fix}})
+		fix := addAnotherFix("room", r.DeclaredName)
+		n.lockKey(r.Pos, s, r.Key, fix)
+		n.assignNumbers(s, "room "+r.DeclaredName+": its ", []entrySpec{{pos: r.Pos, name: "value", shape: n.m.Types.Shape(r.Value), fix: fix}})
 	}
 
 	for _, s := range n.f.Unused("room ") {
@@ -66,14 +66,14 @@ func (n *numberer) rooms() {
 	}
 }
 
-// room describes the grain of package presence as an interface with the application's value in it.
-func (d describer) room(r *Room) {
+// addRoom describes the grain of package presence as an interface that uses the application's value type.
+func (d describer) addRoom(r *Room) {
 	listOf := func(element string) string {
 		d.table.Types["[]"+element] = wire.TypeSchema{Class: "slice", Of: []string{element}}
 		return "[]" + element
 	}
 
-	value := d.typ(r.Value)
+	value := d.addType(r.Value)
 	peer := "presence.Peer[" + value + "]"
 	news := "presence.News[" + value + "]"
 	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("ID", "string", "Principal", "string", "Value", value)}

@@ -16,20 +16,20 @@ import (
 //
 // A shape names a message by its Go type, but the message is the same as long as its protobuf name is. So the lock file has a
 // section with the protobuf name of each such Go type. If another Go type now has a recorded name, the generated package has
-// moved, and the shapes are rewritten. The name of the Go type alone would not do: pay/v1.Money and pay/v2.Money differ.
+// moved, and the shapes are rewritten. The name of the Go type alone would not be enough: pay/v1.Money and pay/v2.Money differ.
 
 // messagesTitle is the title of that section. The name of an entry is a Go type, and its shape is the protobuf name.
 const messagesTitle = "protobuf messages"
 
-// wellKnownPath begins the Go packages of the messages that come with protobuf. They never move.
+// wellKnownPath is the import path prefix of protobuf's well-known types. They never move.
 const wellKnownPath = "google.golang.org/protobuf/"
 
-// protoMessages reads //grain:protojson, wherever it stands, and gives each message its protobuf name.
-func protoMessages(c *checker) {
+// readProtoMessages reads //grain:protojson, anywhere in the package, and gives each message its protobuf name.
+func readProtoMessages(c *checker) {
 	asJSON := false
-	for _, one := range c.directives.all {
-		if one.spec != nil && one.text == "protojson" && one.arg == "" {
-			one.used = true
+	for _, directive := range c.directives.all {
+		if directive.spec != nil && directive.word == "protojson" && directive.arg == "" {
+			directive.used = true
 			asJSON = true
 		}
 	}
@@ -47,7 +47,7 @@ func (t *Type) MessageType() *types.TypeName {
 	return types.Unalias(t.Go.(*types.Pointer).Elem()).(*types.Named).Obj()
 }
 
-// messageNames returns the protobuf names of the messages that could move, by their Go types as shapes have them.
+// messageNames returns the protobuf names of the messages that could move, keyed by their Go types as written in shapes.
 func (m *Model) messageNames() map[string]string {
 	names := map[string]string{}
 	for _, t := range m.Types.All {
@@ -59,7 +59,7 @@ func (m *Model) messageNames() map[string]string {
 	return names
 }
 
-// moveMessages rewrites the shapes of the messages that have another Go type than the lock file has recorded.
+// moveMessages rewrites the shapes of the messages whose Go type differs from the one in the lock file.
 func (n *numberer) moveMessages() {
 	s := n.f.Peek(messagesTitle)
 	if s == nil {
@@ -83,7 +83,7 @@ func (n *numberer) moveMessages() {
 		}
 	}
 
-	// The protobuf names in the section are no Go types, although they may look like one.
+	// The protobuf names in the section are not Go types, although they may look the same, so they must not be renamed.
 	names := slices.Clone(s.Entries)
 	s.Entries = nil
 	n.f.RenameWords(moved)
@@ -97,7 +97,7 @@ func (m *Model) RecordMessages(f *lock.File) {
 		return
 	}
 
-	// A message that is no longer used keeps its entry, because dropped sections may have it.
+	// A message that is no longer used keeps its entry, because dropped sections may refer to it.
 	s := f.Section(messagesTitle)
 	for _, e := range s.Entries {
 		if e.Retired {
@@ -109,7 +109,7 @@ func (m *Model) RecordMessages(f *lock.File) {
 	}
 
 	for _, goType := range slices.Sorted(maps.Keys(declared)) {
-		_, _ = s.Take(goType, declared[goType]) // Likewise.
+		_, _ = s.Take(goType, declared[goType]) // The shapes are equal here too.
 	}
 }
 
@@ -124,8 +124,8 @@ func (n *numberer) guessMoves(changed *lock.Changed) {
 	}
 
 	recorded := n.f.Peek(messagesTitle)
-	for at := range locked {
-		old, name := locked[at][1], declared[at][1]
+	for i := range locked {
+		old, name := locked[i][1], declared[i][1]
 		if old != name && path.Ext(old) == path.Ext(name) && (recorded == nil || recorded.Entry(old) == nil) {
 			n.likelyRenames[old] = name
 		}

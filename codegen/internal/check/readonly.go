@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file warns of a //grain:readonly method whose body writes a state or a variable. Check calls readOnly once. It goes
-// by the names of the framework's methods that the body mentions.
+// This file warns of a //grain:readonly method whose body writes a state or a variable. Check calls checkReadOnly once. The check
+// relies on the names of the framework's methods that the body mentions.
 
 // writeMethods are the methods of variables' handles that change a variable.
 var writeMethods = []string{
@@ -17,9 +17,9 @@ var writeMethods = []string{
 	"Mutate", "Remove", "RemoveFunc", "Set", "Splice", "Take", "TakeOnce", "Update",
 }
 
-// readOnly inspects the body of each read-only method. It does not follow calls of other functions: what those do may depend
+// checkReadOnly inspects the body of each read-only method. It does not follow calls of other functions: what those do may depend
 // on their arguments.
-func (c *checker) readOnly() {
+func (c *checker) checkReadOnly() {
 	for _, i := range c.m.Impls {
 		if i.Local == nil { // the directives are in the source of another package
 			continue
@@ -38,14 +38,14 @@ func (c *checker) readOnly() {
 			}
 
 			if decl := declarationOf(c.p, f); decl != nil && decl.Body != nil {
-				c.changes(i.Local.Name+"."+m.Name, decl.Body)
+				c.warnOfWrites(i.Local.Name+"."+m.Name, decl.Body)
 			}
 		}
 	}
 }
 
-// changes warns of each write in the body of a read-only method.
-func (c *checker) changes(method string, body *ast.BlockStmt) {
+// warnOfWrites warns of each write in the body of a read-only method.
+func (c *checker) warnOfWrites(method string, body *ast.BlockStmt) {
 	ast.Inspect(body, func(n ast.Node) bool {
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
@@ -73,7 +73,7 @@ func (c *checker) changes(method string, body *ast.BlockStmt) {
 	})
 }
 
-// isHandle says whether t is a handle: a type of package variable through which a variable is read and written.
+// isHandle reports whether t is a handle: a type of package variable through which a variable is read and written.
 func isHandle(t types.Type) bool {
 	if ptr, ok := types.Unalias(t).(*types.Pointer); ok {
 		t = ptr.Elem()

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file handles references to grains, which are values of grain interfaces. A reference is encoded as its key, with its
-// kind if that is not the declared one. It makes its calls as whoever has received it. So it may be in arguments, results and
-// a grain's own states, but in nothing that is shared.
+// This file handles references to grains, which are values of grain interfaces. A reference is encoded as its key, with its kind
+// if that is not the declared one. Calls through it are made on behalf of whoever received it. So it may be in arguments, results
+// and a grain's own states, but not in anything that is shared.
 
 // grainInterface returns the declared type of a grain interface, nil for any other type.
 func grainInterface(t types.Type) *types.Named {
@@ -56,8 +56,9 @@ func EmbeddedIn(iface types.Type) (all []*types.TypeName) {
 	return all
 }
 
-// CanImportGenerated reports whether an interface is another package's, and generated code can use what grainc writes for it
-// there. An interface can be embedded although it is not visible here, or although grainc does not run on its package.
+// CanImportGenerated reports whether an interface belongs to another package, and generated code can use the code that grainc
+// generates for it there. An interface can be embedded although it is not visible here, or although grainc does not run on its
+// package.
 func (m *Model) CanImportGenerated(name *types.TypeName) bool {
 	if name.Pkg() == m.Package.Types || !name.Exported() {
 		return false
@@ -80,21 +81,22 @@ func (m *Model) CanImportGenerated(name *types.TypeName) bool {
 	return err == nil
 }
 
-// fillReference makes k a reference to a grain.
-func (ts *Types) fillReference(k *Type) *encodingError {
-	n := grainInterface(k.Go)
+// fillReference classifies typ as a reference to a grain.
+func (ts *Types) fillReference(typ *Type) *encodingError {
+	n := grainInterface(typ.Go)
 	if n == nil || n.TypeArgs().Len() > 0 {
-		return refuse("a reference to a grain is of a declared interface without type parameters, and %s is none: declare it under a name of its own",
-			ts.show(k.Go))
+		return encodingErrorf("a reference to a grain is of a declared interface without type parameters, and %s is not one: "+
+			"declare it under a name of its own",
+			ts.typeString(typ.Go))
 	}
 
-	k.Class = Ref
-	k.Ref, _ = load.KeyOf(n)
+	typ.Class = Ref
+	typ.Ref, _ = load.KeyOf(n)
 	return nil
 }
 
-// noReferences reports a reference to a grain inside of t, and says whether there is none.
-func (c *checker) noReferences(pos token.Pos, what string, t *Type) bool {
+// checkNoReferences reports whether t is free of references to grains. If it is not, it also reports an error.
+func (c *checker) checkNoReferences(pos token.Pos, subject string, t *Type) bool {
 	found := referenceIn(t, map[*Type]bool{})
 	if found == nil {
 		return true
@@ -108,12 +110,13 @@ func (c *checker) noReferences(pos token.Pos, what string, t *Type) bool {
 	}
 	if len(parsers) > 0 {
 		c.report(pos, "%s holds a reference to a grain (%s), which only calls and states can hold, and whose key does not tell its kind: "+
-			"keep the text of its GrainID, and pass that to the function of its kind, such as %s", what, c.show(found.Go), strings.Join(parsers, " or "))
+			"keep the text of its GrainID, and pass that to the function of its kind, such as %s",
+			subject, c.typeString(found.Go), strings.Join(parsers, " or "))
 		return false
 	}
 
 	c.report(pos, "%s holds a reference to a grain (%s), which only calls and states can hold: keep its key (%s), and call %s with that",
-		what, c.show(found.Go), c.show(found.Ref), getter(c.show(found.Go)))
+		subject, c.typeString(found.Go), c.typeString(found.Ref), getterName(c.typeString(found.Go)))
 	return false
 }
 
@@ -135,5 +138,5 @@ func referenceIn(t *Type, seen map[*Type]bool) *Type {
 	return nil
 }
 
-// HoldsRef says whether there is a reference to a grain in t.
+// HoldsRef reports whether there is a reference to a grain in t.
 func (t *Type) HoldsRef() bool { return referenceIn(t, map[*Type]bool{}) != nil }

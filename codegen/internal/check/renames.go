@@ -11,27 +11,31 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file handles //grain:was above types. Model.Number calls renameSections before it gives any number. That renames the
-// sections of the lock file, and the same names inside of all locked shapes. Otherwise each field of a renamed type would
-// seem to have changed its shape. Fields and methods are renamed later, by assignNumbers.
+// This file handles //grain:was above types. Model.Number calls renameSections before it assigns any number. That renames the
+// sections of the lock file, and the same names inside all locked shapes. Otherwise each field of a renamed type would seem to
+// have changed its shape. Fields and methods are renamed later, by assignNumbers.
 //
-// The directive may stay in the source after the lock file has the new name. lock.File.RenameSections returns the renames
-// that were still due, and an error or nil for each declaration. *lock.Unknown says that the file has neither name. A title
+// The directive may stay in the source after the lock file has the new name. lock.File.RenameSections returns the renames that
+// had not been applied yet, and an error or nil for each declaration. *lock.Unknown means that the file has neither name. A title
 // is a prefix and a name, which may have a package path and type arguments: "struct Page[Order]".
 //
-// The rest of the file makes advice. guessRenames finds types that seem to be renamed without the directive, so that the
-// report of a changed shape can suggest it.
+// The rest of the file produces advice. guessRenames finds types that seem to be renamed without the directive, so that the error
+// about a changed shape can suggest it.
 
 // renameSections renames the sections of the structs, interfaces, observers and lattices that have a //grain:was. It also
 // replaces their old names in all shapes.
 func (n *numberer) renameSections() {
 	var renames []lock.Rename
-	var at []token.Pos
+	var positions []token.Pos
 	renamedTypes := map[string]string{}
 
-	// frees allows a new declaration to have the old name in the same build.
-	rename := func(prefix, name, was string, pos token.Pos, frees bool) {
-		renames, at = append(renames, lock.Rename{Name: prefix + name, Was: wasTitle(prefix, was), Frees: frees}), append(at, pos)
+	// freesName allows a new declaration to have the old name in the same build.
+	rename := func(prefix, name, formerName string, pos token.Pos, freesName bool) {
+		renames, positions = append(renames, lock.Rename{
+			Name:  prefix + name,
+			Was:   formerSectionTitle(prefix, formerName),
+			Frees: freesName,
+		}), append(positions, pos)
 	}
 
 	var earlier []*Type
@@ -39,7 +43,7 @@ func (n *numberer) renameSections() {
 		earlier = append(earlier, m.From)
 	}
 
-	migrated := reach(earlier) // a new version of a struct may take over the name of the earlier one at once
+	migrated := reachableTypes(earlier) // a new version of a struct may take over the name of the earlier one at once
 	for _, t := range n.m.Types.All {
 		if t.Class == Struct {
 			rename("struct ", n.m.Types.Title(t), oldTitle(n.m.Types.Title(t), t.Was), t.Pos, migrated[t])
@@ -50,7 +54,7 @@ func (n *numberer) renameSections() {
 	}
 
 	for _, i := range n.m.Interfaces {
-		rename("interface ", i.Name, n.interfaceWas(i), i.Pos, false)
+		rename("interface ", i.Name, n.formerInterfaceName(i), i.Pos, false)
 	}
 
 	for _, o := range n.m.Observers {
@@ -63,26 +67,26 @@ func (n *numberer) renameSections() {
 
 	// A handwritten lattice has no section, so only shapes have its name.
 	for _, l := range n.m.allLattices() {
-		if l.was != "" {
-			renamedTypes[oldTitle(l.name, l.was)] = l.name
+		if l.formerName != "" {
+			renamedTypes[oldTitle(l.name, l.formerName)] = l.name
 		}
 	}
 
-	made, errs := n.f.RenameSections(renames)
-	for k, one := range renames {
+	applied, errs := n.f.RenameSections(renames)
+	for k, r := range renames {
 		// A struct without fields has no section, but shapes call it by its name.
-		old, isStruct := strings.CutPrefix(one.Was, "struct ")
-		still := slices.ContainsFunc(renames, func(o lock.Rename) bool { return o.Name == one.Was })
-		if isStruct && errors.As(errs[k], new(*lock.Unknown)) && !still {
-			renamedTypes[old] = strings.TrimPrefix(one.Name, "struct ")
+		old, isStruct := strings.CutPrefix(r.Was, "struct ")
+		stillDeclared := slices.ContainsFunc(renames, func(o lock.Rename) bool { return o.Name == r.Was })
+		if isStruct && errors.As(errs[k], new(*lock.Unknown)) && !stillDeclared {
+			renamedTypes[old] = strings.TrimPrefix(r.Name, "struct ")
 		}
 	}
 
 	// Shapes are renamed word by word, so the type arguments are cut off.
-	for _, one := range made {
-		prefix, name, _ := strings.Cut(one.Name, " ")
-		was, _, _ := strings.Cut(strings.TrimPrefix(one.Was, prefix+" "), "[")
-		renamedTypes[was], _, _ = strings.Cut(name, "[")
+	for _, r := range applied {
+		prefix, name, _ := strings.Cut(r.Name, " ")
+		formerName, _, _ := strings.Cut(strings.TrimPrefix(r.Was, prefix+" "), "[")
+		renamedTypes[formerName], _, _ = strings.Cut(name, "[")
 	}
 
 	n.renamedTypes = renamedTypes
@@ -91,14 +95,14 @@ func (n *numberer) renameSections() {
 	for k, err := range errs {
 		// Only an interface must have had a section: a struct may never have been sent or stored.
 		if strings.HasPrefix(renames[k].Name, "interface ") || !errors.As(err, new(*lock.Unknown)) {
-			n.reportRenameError(at[k], "", renames[k].Name, err)
+			n.reportRenameError(positions[k], "", renames[k].Name, err)
 		}
 	}
 }
 
-// interfaceWas returns the old name of an interface. Stored calls go by kind and number, so an interface that is new and has
-// the kind of one that is gone takes over its numbers.
-func (n *numberer) interfaceWas(i *Interface) string {
+// formerInterfaceName returns the old name of an interface. Stored calls are identified by kind and number, so a new interface
+// that has the kind of a removed one takes over its numbers.
+func (n *numberer) formerInterfaceName(i *Interface) string {
 	if i.Was != "" || n.f.Has("interface "+i.Name) {
 		return i.Was
 	}
@@ -115,9 +119,9 @@ func (n *numberer) interfaceWas(i *Interface) string {
 }
 
 // reportRenameError reports an error of package lock about the //grain:was of name. It does nothing if err is nil.
-func (n *numberer) reportRenameError(pos token.Pos, what, name string, err error) {
-	// Titles of sections begin with what they are.
-	bare := func(title string) string { return title[strings.LastIndexByte(title, ' ')+1:] }
+func (n *numberer) reportRenameError(pos token.Pos, prefix, name string, err error) {
+	// A section title begins with a word such as "struct", which the messages omit.
+	stripPrefix := func(title string) string { return title[strings.LastIndexByte(title, ' ')+1:] }
 	var unknown *lock.Unknown
 	var kept *lock.Kept
 	var twice *lock.Twice
@@ -125,32 +129,33 @@ func (n *numberer) reportRenameError(pos token.Pos, what, name string, err error
 	var swapped *lock.Swapped
 	switch {
 	case errors.As(err, &unknown):
-		was := bare(unknown.Was)
-		n.mistake(pos, "%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead",
-			what, name, was, lock.Name, was)
+		was := stripPrefix(unknown.Was)
+		n.reportInvalid(pos,
+			"%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead",
+			prefix, name, was, lock.Name, was)
 	case errors.As(err, &kept):
-		was := bare(kept.Was)
-		n.mistake(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, "+
-			"if this %s is something new, leave it out, run grainc, and add it then", what, name, was, was, was)
+		was := stripPrefix(kept.Was)
+		n.reportInvalid(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, "+
+			"if this %s is something new, leave it out, run grainc, and add it then", prefix, name, was, was, was)
 	case errors.As(err, &twice):
-		n.mistake(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them",
-			what, name, bare(twice.Was), bare(twice.Other))
+		n.reportInvalid(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them",
+			prefix, name, stripPrefix(twice.Was), stripPrefix(twice.Other))
 	case errors.As(err, &both):
-		n.mistake(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, "+
-			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then", what, name, both.Was, lock.Name, both.Was, both.Name)
+		n.reportInvalid(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, "+
+			"and the old %s is gone, remove that first, without renaming, run grainc, and rename then", prefix, name, both.Was, lock.Name, both.Was, both.Name)
 	case errors.As(err, &swapped):
 		var names []string
-		for _, one := range swapped.Names {
-			names = append(names, bare(one))
+		for _, title := range swapped.Names {
+			names = append(names, stripPrefix(title))
 		}
 
-		n.mistake(pos, "%s%s: the //grain:was of %s go round in a ring, which reads the same before and after: "+
-			"give one of them a third name, run grainc, and rename it once more", what, name, strings.Join(names, " and "))
+		n.reportInvalid(pos, "%s%s: the //grain:was of %s form a cycle, which reads the same before and after: "+
+			"give one of them a third name, run grainc, and rename it once more", prefix, name, strings.Join(names, " and "))
 	}
 }
 
-// guessRenames returns new names by old ones. A struct or an interface that the lock file lacks counts as renamed if the
-// file has exactly one with the same entries that is no longer declared.
+// guessRenames returns a map from old names to new names. A struct or an interface that the lock file lacks counts as renamed if
+// the file has exactly one with the same entries that is no longer declared.
 func (n *numberer) guessRenames() map[string]string {
 	likelyRenames := map[string]string{}
 	find := func(prefix string, declared map[string][]string) {
@@ -162,17 +167,17 @@ func (n *numberer) guessRenames() map[string]string {
 			var candidates []string
 			for _, title := range n.f.Titles(prefix) {
 				old := strings.TrimPrefix(title, prefix)
-				if _, there := declared[old]; there {
+				if _, isDeclared := declared[old]; isDeclared {
 					continue
 				}
 
-				same := n.f.Live(title)
-				for k, line := range same {
-					same[k] = lock.RenameWords(line, map[string]string{old: name})
+				lockedLines := n.f.Live(title)
+				for k, line := range lockedLines {
+					lockedLines[k] = lock.RenameWords(line, map[string]string{old: name})
 				}
 
-				slices.Sort(same)
-				if slices.Equal(same, lines) {
+				slices.Sort(lockedLines)
+				if slices.Equal(lockedLines, lines) {
 					candidates = append(candidates, old)
 				}
 			}
@@ -209,31 +214,31 @@ func (n *numberer) guessRenames() map[string]string {
 	return likelyRenames
 }
 
-func wasTitle(prefix, was string) string {
-	if was == "" {
+func formerSectionTitle(prefix, formerName string) string {
+	if formerName == "" {
 		return ""
 	}
-	return prefix + was
+	return prefix + formerName
 }
 
-// oldTitle returns title with was as the name of its type. The package and the type arguments stay. It returns "" if was is
-// "".
-func oldTitle(title, was string) string {
-	if was == "" {
+// oldTitle returns title with the name of its type replaced by formerName. The package and the type arguments stay the same. It
+// returns "" if formerName is "".
+func oldTitle(title, formerName string) string {
+	if formerName == "" {
 		return ""
 	}
 
 	base, args := title, ""
-	if at := strings.IndexByte(title, '['); at >= 0 {
-		base = title[:at]
-		args = title[at:]
+	if i := strings.IndexByte(title, '['); i >= 0 {
+		base = title[:i]
+		args = title[i:]
 	}
 
-	return base[:strings.LastIndexByte(base, '.')+1] + was + args
+	return base[:strings.LastIndexByte(base, '.')+1] + formerName + args
 }
 
 // changeAdvice returns the advice for a shape that has changed. If likelyRenames explain the whole change, it first advises
-// to declare those renames, and then gives fix.
+// declaring those renames, and then appends fix.
 func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
 	n.guessMoves(changed)
 	if lock.RenameWords(changed.Locked, n.likelyRenames) != changed.Declared {
@@ -251,7 +256,7 @@ func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
 	return strings.Join(steps, ", ") + "; else " + fix
 }
 
-// renameAdvice says how a type keeps its numbers under another name, or in another package.
+// renameAdvice returns advice on how a type can keep its numbers under another name, or in another package.
 func renameAdvice(old, name string) string {
 	was, _, _ := strings.Cut(old, "[")
 	was = was[strings.LastIndexByte(was, '.')+1:]

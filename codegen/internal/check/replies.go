@@ -9,27 +9,27 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// The ledger stores a transaction's value with its commit, and answers txn.Retry with it. That is right only if the method goes on
-// to return that value. This file finds the methods that visibly do something else, and their names go into
-// wire.KindOptions.NoReplies. It follows calls within the module. What it cannot see, such as a transaction on another goroutine,
-// is left to the silo, which compares each kept reply with the real one.
+// The ledger stores a transaction's value with its commit, and answers txn.Retry with it. That is right only if the method then
+// returns that value. This file finds the methods that visibly do something else, and their names go into
+// wire.KindOptions.NoReplies. It follows calls within the module. Cases that it cannot see, such as a transaction on another
+// goroutine, are left to the silo, which compares each stored reply with the actual one.
 
-// replies lists in m.NoReplies the methods that do not return the result of their only writing transaction. Those that are
+// analyzeReplies lists in m.NoReplies the methods that do not return the result of their only writing transaction. Those that are
 // idempotent, and use the cluster again after such a transaction, are also in m.MultiStep.
-func (c *checker) replies(m *Impl, of *types.Named) {
+func (c *checker) analyzeReplies(m *Impl, iface *types.Named) {
 	if c.p.Info == nil {
 		return
 	}
 
 	analysis := replyAnalysis{c: c, pkg: c.p, summaries: map[*ast.BlockStmt]replySummary{}}
-	for _, declared := range c.methods(of) {
+	for _, declared := range c.interfaceMethods(iface) {
 		object, _, _ := types.LookupFieldOrMethod(types.NewPointer(m.Type), false, declared.Pkg(), declared.Name())
 		method, _ := object.(*types.Func)
 		summary, _ := analysis.summarize(method)
-		if summary.differs {
+		if summary.resultDiffers {
 			m.NoReplies = append(m.NoReplies, method.Name())
 		}
-		if summary.continues && c.directives.has(declared.Pos(), "//grain:", "idempotent") {
+		if summary.usesClusterAfter && c.directives.has(declared.Pos(), "//grain:", "idempotent") {
 			m.MultiStep = append(m.MultiStep, method.Name())
 		}
 	}
@@ -38,11 +38,11 @@ func (c *checker) replies(m *Impl, of *types.Named) {
 	slices.Sort(m.MultiStep)
 }
 
-// replySummary is what a function does with transactions, by itself or through the functions that it calls.
+// replySummary describes what a function does with transactions, by itself or through the functions that it calls.
 type replySummary struct {
-	writes    bool // it begins a transaction that may change something
-	differs   bool // after such a transaction has committed, it may return something other than that result
-	continues bool // after such a transaction has committed, it may use the cluster again
+	writes           bool // it begins a transaction that may change something
+	resultDiffers    bool // after such a transaction has committed, it may return something other than that result
+	usesClusterAfter bool // after such a transaction has committed, it may use the cluster again
 }
 
 // replyAnalysis summarizes the functions of one package. The analyses of all packages share their summaries.
@@ -55,7 +55,7 @@ type replyAnalysis struct {
 // declaration returns the source of f, and the analysis of its package. The source is nil if f is nil, belongs to the framework or
 // to another module, or is the method of an interface.
 func (a replyAnalysis) declaration(f *types.Func) (*ast.FuncDecl, replyAnalysis) {
-	if f == nil || f.Pkg() == nil || a.isOfFramework(f) {
+	if f == nil || f.Pkg() == nil || a.isFrameworkFunc(f) {
 		return nil, a
 	}
 
@@ -68,8 +68,8 @@ func (a replyAnalysis) declaration(f *types.Func) (*ast.FuncDecl, replyAnalysis)
 	return declarationOf(pkg, f.Origin()), a
 }
 
-// isOfFramework reports whether f belongs to the framework's API. f may be nil.
-func (a replyAnalysis) isOfFramework(f *types.Func) bool {
+// isFrameworkFunc reports whether f belongs to the framework's API. f may be nil.
+func (a replyAnalysis) isFrameworkFunc(f *types.Func) bool {
 	if f == nil || f.Pkg() == nil || f.Pkg().Path() == a.c.p.Path {
 		return false
 	}
@@ -80,11 +80,11 @@ func (a replyAnalysis) isOfFramework(f *types.Func) bool {
 
 // summarize returns the summary of a declared function, and whether its source is known.
 func (a replyAnalysis) summarize(f *types.Func) (summary replySummary, known bool) {
-	decl, there := a.declaration(f)
+	decl, declAnalysis := a.declaration(f)
 	if decl == nil || decl.Body == nil {
 		return replySummary{}, false
 	}
-	return there.summarizeBody(decl.Body, f.Origin().Signature()), true
+	return declAnalysis.summarizeBody(decl.Body, f.Origin().Signature()), true
 }
 
 // summarizeValue is summarize for an expression, which may also be a function literal, or a variable that is declared with one.
@@ -98,7 +98,7 @@ func (a replyAnalysis) summarizeValue(e ast.Expr) (summary replySummary, known b
 	if isFunction && literal != nil {
 		return a.summarizeBody(literal.Body, signature), true
 	}
-	return a.summarize(function(a.pkg.Info, e))
+	return a.summarize(resolveFunc(a.pkg.Info, e))
 }
 
 func (a replyAnalysis) summarizeBody(body *ast.BlockStmt, signature *types.Signature) replySummary {
@@ -117,8 +117,8 @@ func (a replyAnalysis) summarizeBody(body *ast.BlockStmt, signature *types.Signa
 			if called.writes {
 				differs, continues := a.afterSuccess(n, parents, signature.Results())
 				summary.writes = true
-				summary.differs = summary.differs || called.differs || differs
-				summary.continues = summary.continues || called.continues || continues
+				summary.resultDiffers = summary.resultDiffers || called.resultDiffers || differs
+				summary.usesClusterAfter = summary.usesClusterAfter || called.usesClusterAfter || continues
 			}
 		}
 		return true
@@ -130,22 +130,22 @@ func (a replyAnalysis) summarizeBody(body *ast.BlockStmt, signature *types.Signa
 
 func (a replyAnalysis) summarizeCall(call *ast.CallExpr) replySummary {
 	f := callee(a.pkg.Info, call)
-	if a.isOfFramework(f) {
+	if a.isFrameworkFunc(f) {
 		begins := f.Pkg().Path() == txnPath && slices.Contains([]string{"Atomic", "AtomicValue", "Planned", "PlannedValue"}, f.Name())
 		return replySummary{writes: begins && len(call.Args) > 0 && !a.onlyReads(call.Args[len(call.Args)-1])}
 	}
 
-	// If the function begins a transaction, those that it is given probably run inside of that.
+	// If the called function begins a transaction, the functions that are passed to it probably run inside that transaction.
 	summary, known := a.summarizeValue(call.Fun)
 	if summary.writes || !returnsError(a.pkg.Info, call) {
 		return summary
 	}
 
-	// Otherwise it is taken for a wrapper, which calls them and returns their results.
+	// Otherwise it is assumed to be a wrapper, which calls those functions and returns their results.
 	for _, arg := range call.Args {
 		passed, _ := a.summarizeValue(arg)
-		summary.differs = summary.differs || passed.differs || summary.writes && passed.writes
-		summary.continues = summary.continues || passed.continues || summary.writes && passed.writes
+		summary.resultDiffers = summary.resultDiffers || passed.resultDiffers || summary.writes && passed.writes
+		summary.usesClusterAfter = summary.usesClusterAfter || passed.usesClusterAfter || summary.writes && passed.writes
 		summary.writes = summary.writes || passed.writes
 	}
 
@@ -179,15 +179,15 @@ func (a replyAnalysis) isCaller(e ast.Expr) bool {
 }
 
 // onlyReads reports whether an atomic block evidently does nothing with its context but read states.
-func (a replyAnalysis) onlyReads(block ast.Expr) bool {
+func (a replyAnalysis) onlyReads(atomicBlock ast.Expr) bool {
 	var body *ast.BlockStmt
-	if literal, ok := ast.Unparen(block).(*ast.FuncLit); ok {
+	if literal, ok := ast.Unparen(atomicBlock).(*ast.FuncLit); ok {
 		body = literal.Body
-	} else if f := function(a.pkg.Info, block); isStateRead(f) {
+	} else if f := resolveFunc(a.pkg.Info, atomicBlock); isStateRead(f) {
 		return true
-	} else if decl, there := a.declaration(f); decl != nil {
+	} else if decl, declAnalysis := a.declaration(f); decl != nil {
 		body = decl.Body
-		a = there
+		a = declAnalysis
 	}
 
 	if body == nil {

@@ -10,8 +10,8 @@ import (
 // This file follows the code that runs after a transaction has succeeded, up to the return statements of its function.
 
 // afterSuccess reports whether a function may return something other than the result of a call that has succeeded, and whether it
-// may use the cluster again. parents are the nodes around the call, from the function's body inwards, and results are those of the
-// function.
+// may use the cluster again. parents are the nodes around the call, from the function's body inwards, and results are the
+// function's result parameters.
 func (a replyAnalysis) afterSuccess(call *ast.CallExpr, parents []ast.Node, results *types.Tuple) (differs, continues bool) {
 	info := a.pkg.Info
 	flow := successFlow{analysis: a, info: info, call: call, results: results}
@@ -32,40 +32,41 @@ func (a replyAnalysis) afterSuccess(call *ast.CallExpr, parents []ast.Node, resu
 
 	var child ast.Node = call
 	for _, parent := range slices.Backward(parents) {
-		returned := flow.leave(child, parent)
+		returned := flow.scanRestOfParent(child, parent)
 		if returned {
 			break
 		}
 		child = parent
 	}
-	return flow.differs || flow.continues, flow.continues
+	return flow.resultDiffers || flow.usesClusterAfter, flow.usesClusterAfter
 }
 
-// successFlow is the code after one call that has succeeded.
+// successFlow analyzes the code that runs after one call has succeeded.
 type successFlow struct {
 	analysis   replyAnalysis
 	info       *types.Info
 	call       *ast.CallExpr
-	results    *types.Tuple    // of the function that makes the call
-	assignment *ast.AssignStmt // of the call's results, or nil
-	hasValue   bool            // the call returns a value beside its error
+	results    *types.Tuple    // the results of the function that makes the call
+	assignment *ast.AssignStmt // the assignment of the call's results, or nil
+	hasValue   bool            // the call returns a value in addition to its error
 	value, err types.Object    // the variables that get the results, or nil
 
-	mayEndLoop bool // a return or a break has been seen
-	differs    bool // the function may return something other than the call's result
-	continues  bool // it may use the cluster again
+	mayEndLoop       bool // a return or a break has been seen
+	resultDiffers    bool // the function may return something other than the call's result
+	usesClusterAfter bool // it may use the cluster again
 }
 
-// leave scans what runs in parent after child. It reports whether the function has surely returned then.
-func (f *successFlow) leave(child, parent ast.Node) (returned bool) {
+// scanRestOfParent scans the code that runs in parent after child. It reports whether the function has definitely returned by
+// then.
+func (f *successFlow) scanRestOfParent(child, parent ast.Node) (returned bool) {
 	switch parent := parent.(type) {
 	case *ast.ReturnStmt:
 		isResult := slices.ContainsFunc(parent.Results, func(e ast.Expr) bool { return ast.Unparen(e) == ast.Expr(f.call) })
-		f.differs = f.differs || f.hasValue && !isResult
-		f.continues = f.continues || f.hasEffects(parent)
+		f.resultDiffers = f.resultDiffers || f.hasValue && !isResult
+		f.usesClusterAfter = f.usesClusterAfter || f.hasEffects(parent)
 		return true
 	case *ast.DeferStmt:
-		f.differs = true
+		f.resultDiffers = true
 	case *ast.BlockStmt:
 		_, isClause := child.(*ast.CaseClause)
 		_, isSelectClause := child.(*ast.CommClause)
@@ -78,21 +79,22 @@ func (f *successFlow) leave(child, parent ast.Node) (returned bool) {
 		return (child == parent.Init || child == parent.Cond) && f.scanStatement(parent)
 	case *ast.SwitchStmt:
 		return child != parent.Body && f.scanStatement(parent)
-	case *ast.ForStmt, *ast.RangeStmt: // A loop that retries a transaction ends when that succeeds. Others begin another one.
-		f.continues = f.continues || !f.mayEndLoop
+	case *ast.ForStmt, *ast.RangeStmt: // A loop that retries a transaction ends when the transaction succeeds. Any other loop begins another transaction.
+		f.usesClusterAfter = f.usesClusterAfter || !f.mayEndLoop
 		f.mayEndLoop = false
 	}
 
 	return false
 }
 
-// scanAfter scans the statements after one in a list, or all if it is not in the list. It reports whether they surely return.
+// scanAfter scans the statements of list that follow statement, or all of them if statement is not in the list. It reports
+// whether they definitely return.
 func (f *successFlow) scanAfter(statement ast.Node, list []ast.Stmt) bool {
 	at := slices.IndexFunc(list, func(s ast.Stmt) bool { return s == statement })
 	return slices.ContainsFunc(list[at+1:], f.scanStatement)
 }
 
-// scanStatement looks for anything that makes the function's result differ. It reports whether the statement surely returns.
+// scanStatement looks for anything that makes the function's result differ. It reports whether the statement definitely returns.
 func (f *successFlow) scanStatement(statement ast.Stmt) bool {
 	switch s := statement.(type) {
 	case nil:
@@ -116,7 +118,7 @@ func (f *successFlow) scanStatement(statement ast.Stmt) bool {
 	return false
 }
 
-// scanBranch scans those sides of a condition that can run after a success.
+// scanBranch scans the branches of a conditional that can run after a success.
 func (f *successFlow) scanBranch(condition ast.Expr, then []ast.Stmt, otherwise func() bool) bool {
 	f.scanNode(condition)
 	holds, known := f.evaluate(condition)
@@ -164,7 +166,7 @@ func (f *successFlow) evaluate(condition ast.Expr) (holds, known bool) {
 			return f.isNil(e.Y) == (e.Op == token.EQL), f.isError(e.X)
 		}
 
-		deciding := e.Op == token.LOR // the value with which one operand decides
+		deciding := e.Op == token.LOR // the operand value that short-circuits the operator
 		left, leftKnown := f.evaluate(e.X)
 		right, rightKnown := f.evaluate(e.Y)
 		if leftKnown && left == deciding || rightKnown && right == deciding {
@@ -179,20 +181,20 @@ func (f *successFlow) evaluate(condition ast.Expr) (holds, known bool) {
 
 // scanNode scans code without regard to its branches.
 func (f *successFlow) scanNode(root ast.Node) {
-	f.continues = f.continues || f.hasEffects(root)
+	f.usesClusterAfter = f.usesClusterAfter || f.hasEffects(root)
 	ast.Inspect(root, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncLit:
 			return false
 		case *ast.ReturnStmt:
 			f.mayEndLoop = true
-			f.differs = f.differs || !f.returnsResult(n)
+			f.resultDiffers = f.resultDiffers || !f.returnsResult(n)
 		case *ast.BranchStmt:
 			f.mayEndLoop = f.mayEndLoop || n.Tok == token.BREAK
 		case *ast.IncDecStmt:
-			f.differs = f.differs || f.mentions(n.X, f.value)
+			f.resultDiffers = f.resultDiffers || f.mentions(n.X, f.value)
 		case *ast.AssignStmt:
-			f.differs = f.differs || n != f.assignment && f.replacesResult(n)
+			f.resultDiffers = f.resultDiffers || n != f.assignment && f.replacesResult(n)
 		}
 
 		return true
@@ -217,7 +219,7 @@ func (f *successFlow) replacesResult(s *ast.AssignStmt) bool {
 	return slices.ContainsFunc(s.Lhs, func(e ast.Expr) bool { return f.mentions(rootOperand(e), f.value) || f.isError(e) && !wrapsError })
 }
 
-// rootOperand returns the variable whose field or element an expression is.
+// rootOperand strips field selections and index operations from e, and returns the variable that remains.
 func rootOperand(e ast.Expr) ast.Expr {
 	switch e := ast.Unparen(e).(type) {
 	case *ast.SelectorExpr:

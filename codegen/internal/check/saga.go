@@ -11,13 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file reads the declarations of sagas and of their signals; checker.variables calls saga for each. Unfinished runs
-// find their steps by name, so the steps of a version must not change. The checker reads their names from the source as far
-// as it can, and numberer.sagas (stored.go) locks them.
+// This file reads the declarations of sagas and of their signals; checker.readVariables calls readSaga for each. Unfinished runs
+// find their steps by name, so the steps of a version must not change. The checker reads their names from the source as far as it
+// can, and numberer.lockSagas (stored.go) locks them.
 
 // Saga is a package-level txn.SagaOf.
 type Saga struct {
-	Name         string // of the Go variable
+	Name         string // the name of the Go variable
 	DeclaredName string
 	Pos          token.Pos
 	Data         *Type
@@ -26,19 +26,19 @@ type Saga struct {
 	Versions []SagaVersion
 }
 
-// SagaVersion is the steps of one version, as the lock file has them: "(step reserve, call pay, back to reserve)".
+// SagaVersion holds the steps of one version, as the lock file records them: "(step reserve, call pay, back to reserve)".
 type SagaVersion struct {
 	Number uint64
 	Steps  string
 	Pos    token.Pos
-	// OnlyCompared says that the version is compared with the lock file, and is not added to it. Earlier releases did not read
-	// a step such as payStep.Pivot(), and their lock files must stay as they are.
+	// OnlyCompared is true if the version is compared with the lock file but not added to it. Earlier releases did not read a
+	// step such as payStep.Pivot(), and their lock files must stay as they are.
 	OnlyCompared bool
 }
 
 // Signal is a package-level txn.SignalOf.
 type Signal struct {
-	Name         string // of the Go variable
+	Name         string // the name of the Go variable
 	DeclaredName string
 	Pos          token.Pos
 	Value        *Type
@@ -70,65 +70,65 @@ func (sr sagaReader) callChain(call *ast.CallExpr) (first *ast.CallExpr, methods
 	return call, methods
 }
 
-// ofTxn returns the name of the function or method of package txn that is called, "" for anything else.
-func (sr sagaReader) ofTxn(call *ast.CallExpr) string {
+// txnCallee returns the name of the function or method of package txn that is called, "" for anything else.
+func (sr sagaReader) txnCallee(call *ast.CallExpr) string {
 	if f := callee(sr.c.p.Info, call); f != nil && f.Pkg() != nil && f.Pkg().Path() == txnPath {
 		return f.Name()
 	}
 	return ""
 }
 
-// saga reads a txn.SagaOf or a txn.SignalOf, and returns a name that is unique in the cluster.
-func (sr sagaReader) saga(v *types.Var, call *ast.CallExpr) string {
+// readSaga reads a txn.SagaOf or a txn.SignalOf, and returns a name that is unique in the cluster.
+func (sr sagaReader) readSaga(v *types.Var, call *ast.CallExpr) string {
 	first, methods := sr.callChain(call)
-	what := sr.ofTxn(first)
-	if what != "Saga" && what != "Signal" {
+	funcName := sr.txnCallee(first)
+	if funcName != "Saga" && funcName != "Signal" {
 		sr.c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
 		return ""
 	}
 
-	called := sr.c.declaredName(v, first)
-	if called == "" {
+	declaredName := sr.c.declaredName(v, first)
+	if declaredName == "" {
 		return ""
 	}
 
-	if !isStreamName(called) {
-		sr.c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), called)
+	if !isStreamName(declaredName) {
+		sr.c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), declaredName)
 	}
 
 	if args, ok := load.Is(v.Type(), txnPath, "SignalOf"); ok {
 		if value := sr.c.storedType(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
-			sr.c.m.Signals = append(sr.c.m.Signals, &Signal{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value})
+			sr.c.m.Signals = append(sr.c.m.Signals, &Signal{Name: v.Name(), DeclaredName: declaredName, Pos: v.Pos(), Value: value})
 		}
-		return "signal:" + called
+		return "signal:" + declaredName
 	}
 
 	args, _ := load.Is(v.Type(), txnPath, "SagaOf")
-	s := &Saga{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Data: sr.c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
+	s := &Saga{Name: v.Name(), DeclaredName: declaredName, Pos: v.Pos(), Data: sr.c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
 
 	// .Version(n) numbers the steps of the declaration itself. .Finishes(n, steps…) gives those of an earlier version, for
 	// its unfinished runs.
-	present := uint64(1)
+	currentVersion := uint64(1)
 	for _, m := range methods {
-		switch name := sr.ofTxn(m); {
+		switch name := sr.txnCallee(m); {
 		case len(m.Args) == 0:
 		case name == "Version":
-			present = sr.number(m.Args[0])
+			currentVersion = sr.constantUint(m.Args[0])
 		case name == "Finishes":
-			sr.sagaVersion(s, sr.number(m.Args[0]), m)
+			sr.readVersion(s, sr.constantUint(m.Args[0]), m)
 		}
 	}
 
-	sr.sagaVersion(s, present, first)
+	sr.readVersion(s, currentVersion, first)
 	if s.Data != nil {
 		sr.c.m.Sagas = append(sr.c.m.Sagas, s)
 	}
 
-	return "saga:" + called
+	return "saga:" + declaredName
 }
 
-// number returns the value of an integer constant, 0 for anything else.
-func (sr sagaReader) number(e ast.Expr) uint64 {
+// constantUint returns the value of an integer constant, 0 for anything else.
+func (sr sagaReader) constantUint(e ast.Expr) uint64 {
 	value := sr.c.p.Info.Types[e].Value
 	if value == nil {
 		return 0
@@ -138,23 +138,23 @@ func (sr sagaReader) number(e ast.Expr) uint64 {
 	return n
 }
 
-// sagaVersion adds a version to s, whose steps are the arguments of call after the first. It adds nothing if the number or a
+// readVersion adds a version to s, whose steps are the arguments of call after the first. It adds nothing if the number or a
 // step cannot be read from the source. Silos check that case: they compare the steps with those of each run.
-func (sr sagaReader) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
-	var steps []step
+func (sr sagaReader) readVersion(s *Saga, number uint64, call *ast.CallExpr) {
+	var steps []sagaStep
 	var labels []string
 	extended, loopsOrChildren := false, false
 	for _, arg := range call.Args[1:] {
-		one := sr.step(arg)
-		steps = append(steps, one)
-		labels = append(labels, sr.stepLabel(one))
-		loop := one.options["BackTo"]
+		step := sr.readStep(arg)
+		steps = append(steps, step)
+		labels = append(labels, sr.stepLabel(step))
+		loop := step.options["BackTo"]
 		if loop != nil {
 			labels = append(labels, sr.loopLabel(loop))
 		}
 
-		extended = extended || one.extends
-		loopsOrChildren = loopsOrChildren || loop != nil || one.sort == "Children"
+		extended = extended || step.extends
+		loopsOrChildren = loopsOrChildren || loop != nil || step.kind == "Children"
 	}
 
 	sr.warnOfIgnoredTimeouts(steps)
@@ -166,23 +166,23 @@ func (sr sagaReader) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 	}
 }
 
-// step is the declaration of a step, as far as it can be read.
-type step struct {
-	sort    string                   // "Step", "Call", "Await" or "Children"; "" if the step is made in another way
+// sagaStep is the declaration of a step, as far as it can be read.
+type sagaStep struct {
+	kind    string                   // "Step", "Call", "Await" or "Children"; "" if the step is created in another way
 	first   *ast.CallExpr            // the call of that function
 	options map[string]*ast.CallExpr // the last call of each method, by its name
 	extends bool                     // it adds options to a step in a package-level variable
 }
 
-// step reads the declaration of a step, and follows the package-level variables that it begins with.
-func (sr sagaReader) step(e ast.Expr) step {
-	s := step{options: map[string]*ast.CallExpr{}}
+// readStep reads the declaration of a step, and follows the package-level variables that it begins with.
+func (sr sagaReader) readStep(e ast.Expr) sagaStep {
+	s := sagaStep{options: map[string]*ast.CallExpr{}}
 	seen := map[*ast.CallExpr]bool{} // an initialization cycle is reported later
 	for call := sr.callOf(e); call != nil && !seen[call]; call = sr.callOf(e) {
 		seen[call] = true
-		name := sr.ofTxn(call)
+		name := sr.txnCallee(call)
 		if slices.Contains([]string{"Step", "Call", "Await", "Children"}, name) && len(call.Args) > 0 {
-			s.sort = name
+			s.kind = name
 			s.first = call
 			break
 		}
@@ -197,7 +197,7 @@ func (sr sagaReader) step(e ast.Expr) step {
 		}
 
 		e = ast.Unparen(method.X)
-		if _, variable := e.(*ast.Ident); variable {
+		if _, isVariable := e.(*ast.Ident); isVariable {
 			s.extends = true
 		}
 	}
@@ -205,22 +205,22 @@ func (sr sagaReader) step(e ast.Expr) step {
 	return s
 }
 
-// stepLabel returns the sort and the name of a step, such as "call pay"; "" if they cannot be read.
-func (sr sagaReader) stepLabel(s step) string {
-	if s.sort == "" {
+// stepLabel returns the kind and the name of a step, such as "call pay"; "" if they cannot be read.
+func (sr sagaReader) stepLabel(s sagaStep) string {
+	if s.kind == "" {
 		return ""
 	}
 
 	name := ""
 	subject := s.first.Args[0]
 	if named := s.options["Named"]; named != nil {
-		name = sr.firstText(named)
-	} else if s.sort == "Children" {
+		name = sr.firstStringArg(named)
+	} else if s.kind == "Children" {
 		name = sr.sagaName(sr.c.p, subject, map[*types.Var]bool{})
-	} else if f := function(sr.c.p.Info, subject); f != nil {
+	} else if f := resolveFunc(sr.c.p.Info, subject); f != nil {
 		name = f.Name()
-	} else if signal := sr.callOf(subject); signal != nil && sr.ofTxn(signal) == "Signal" {
-		name = sr.firstText(signal)
+	} else if signal := sr.callOf(subject); signal != nil && sr.txnCallee(signal) == "Signal" {
+		name = sr.firstStringArg(signal)
 	} else if _, literal := ast.Unparen(subject).(*ast.FuncLit); literal {
 		sr.c.report(subject.Pos(),
 			"a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
@@ -230,18 +230,18 @@ func (sr sagaReader) stepLabel(s step) string {
 		return ""
 	}
 
-	return strings.ToLower(s.sort) + " " + name
+	return strings.ToLower(s.kind) + " " + name
 }
 
-// loopLabel returns what follows the label of a step for its call of BackTo; "" if the target cannot be read.
+// loopLabel returns the label that follows a step's own label if the step calls BackTo, or "" if the target cannot be read.
 func (sr sagaReader) loopLabel(backTo *ast.CallExpr) string {
-	if target := sr.firstText(backTo); target != "" && isStreamName(target) {
+	if target := sr.firstStringArg(backTo); target != "" && isStreamName(target) {
 		return "back to " + target
 	}
 	return ""
 }
 
-// callOf returns the call that an expression is, or that a package-level variable was declared with.
+// callOf returns e if it is a call, or the call that initializes the package-level variable e. Otherwise it returns nil.
 func (sr sagaReader) callOf(e ast.Expr) *ast.CallExpr {
 	if id, ok := ast.Unparen(e).(*ast.Ident); ok {
 		e = sr.c.inits[sr.c.p.Info.Uses[id]]
@@ -250,8 +250,8 @@ func (sr sagaReader) callOf(e ast.Expr) *ast.CallExpr {
 	return call
 }
 
-// firstText returns the first argument of a call if that is a constant string, and else "".
-func (sr sagaReader) firstText(call *ast.CallExpr) string {
+// firstStringArg returns the first argument of a call if that is a constant string, and "" otherwise.
+func (sr sagaReader) firstStringArg(call *ast.CallExpr) string {
 	if len(call.Args) > 0 {
 		if value := sr.c.p.Info.Types[call.Args[0]].Value; value != nil && value.Kind() == constant.String {
 			return constant.StringVal(value)

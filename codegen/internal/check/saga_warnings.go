@@ -8,19 +8,19 @@ import (
 // This file warns of the options and calls in a saga that do not do what they seem to.
 
 // warnOfIgnoredTimeouts warns of each Await after a pivot whose Timeout would fail the run, which is no longer possible there.
-func (sr sagaReader) warnOfIgnoredTimeouts(steps []step) {
-	pivot := slices.IndexFunc(steps, func(s step) bool { return s.options["Pivot"] != nil })
+func (sr sagaReader) warnOfIgnoredTimeouts(steps []sagaStep) {
+	pivot := slices.IndexFunc(steps, func(s sagaStep) bool { return s.options["Pivot"] != nil })
 	if pivot < 0 {
 		return
 	}
 
 	for _, s := range steps[pivot+1:] {
 		timeout := s.options["Timeout"]
-		if s.sort != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
+		if s.kind != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
 			continue
 		}
 
-		if noLimit := sr.c.p.Info.Types[timeout.Args[0]].Value != nil && sr.number(timeout.Args[0]) == 0; !noLimit {
+		if noLimit := sr.c.p.Info.Types[timeout.Args[0]].Value != nil && sr.constantUint(timeout.Args[0]) == 0; !noLimit {
 			sr.c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, "+
 				"so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
 		}
@@ -28,10 +28,10 @@ func (sr sagaReader) warnOfIgnoredTimeouts(steps []step) {
 }
 
 // warnOfTimeoutsOfChildren warns of each Timeout on a step of Children.
-func (sr sagaReader) warnOfTimeoutsOfChildren(steps []step) {
+func (sr sagaReader) warnOfTimeoutsOfChildren(steps []sagaStep) {
 	for _, s := range steps {
 		timeout := s.options["Timeout"]
-		if s.sort != "Children" || timeout == nil || len(timeout.Args) == 0 {
+		if s.kind != "Children" || timeout == nil || len(timeout.Args) == 0 {
 			continue
 		}
 
@@ -42,13 +42,13 @@ func (sr sagaReader) warnOfTimeoutsOfChildren(steps []step) {
 
 // warnOfForeignRounds warns where a step asks for the round of a signal that no step of its version awaits. It stays silent
 // unless it can read all steps.
-func (sr sagaReader) warnOfForeignRounds(saga *Saga, steps []step) {
+func (sr sagaReader) warnOfForeignRounds(saga *Saga, steps []sagaStep) {
 	var awaited []string
 	for _, s := range steps {
-		if s.sort == "" {
+		if s.kind == "" {
 			return
 		}
-		if s.sort != "Await" {
+		if s.kind != "Await" {
 			continue
 		}
 
@@ -94,19 +94,19 @@ func (sr sagaReader) visitCalls(body *ast.BlockStmt, seen map[*ast.BlockStmt]boo
 // signalOfRound returns the name of the signal whose method Round is called, or "" for any other call.
 func (sr sagaReader) signalOfRound(call *ast.CallExpr) string {
 	method, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
-	if !ok || sr.ofTxn(call) != "Round" {
+	if !ok || sr.txnCallee(call) != "Round" {
 		return ""
 	}
 
 	return sr.signalName(method.X)
 }
 
-// signalName returns the declared name of the signal that an expression stands for, or "" if it cannot be read.
+// signalName returns the declared name of the signal that an expression refers to, or "" if it cannot be read.
 func (sr sagaReader) signalName(e ast.Expr) string {
 	declaration := sr.callOf(e)
-	if declaration == nil || sr.ofTxn(declaration) != "Signal" {
+	if declaration == nil || sr.txnCallee(declaration) != "Signal" {
 		return ""
 	}
 
-	return sr.firstText(declaration)
+	return sr.firstStringArg(declaration)
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// This file makes shapes: the texts by which the lock file describes types, such as "map[string][]Order". The numberer
-// compares the present shape of a field or a method with the locked one, to find incompatible changes. All signed integers
-// have the shape "int". Their widths are locked apart (bitsOf), because an integer may become wider.
+// This file computes shapes: the texts by which the lock file describes types, such as "map[string][]Order". The numberer
+// compares the current shape of a field or a method with the locked one, to find incompatible changes. All signed integers have
+// the shape "int". Their widths are locked separately (bitsOf), because an integer may become wider.
 
-// Shape returns how t is encoded, as text. The Go name of a scalar is no part of it, so a rename changes nothing. A struct
+// Shape returns how t is encoded, as text. The Go name of a scalar is not part of it, so a rename changes nothing. A struct
 // appears by its name, and its fields are locked in a section of their own.
 func (ts *Types) Shape(t *Type) string {
 	if t.Recursive {
@@ -19,11 +19,11 @@ func (ts *Types) Shape(t *Type) string {
 		}
 	}
 
-	return ts.unfolded(t)
+	return ts.expandedShape(t)
 }
 
-// unfolded is Shape, but shows what a recursive type is made of.
-func (ts *Types) unfolded(t *Type) string {
+// expandedShape is like Shape, but shows the structure of a recursive type rather than its name.
+func (ts *Types) expandedShape(t *Type) string {
 	switch t.Class {
 	case Bool:
 		return "bool"
@@ -85,7 +85,7 @@ func bitsOf(all ...*Type) (bits []int) {
 	return bits
 }
 
-// isNamedInLock says whether shapes show the type's name, and a section of its own shows the rest.
+// isNamedInLock reports whether shapes show the type's name, and a section of its own shows the rest.
 func (t *Type) isNamedInLock() bool {
 	_, named := t.Go.(*types.Named)
 	return t.Class == Struct || t.Recursive && named

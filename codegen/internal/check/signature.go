@@ -12,40 +12,41 @@ import (
 // the user may accept it. The method then gets a new number. Go callers send the number, so no build decodes the arguments of
 // one signature as those of the other.
 
-// methods returns the methods of an interface or an observer for assignNumbers.
-func (n *numberer) methods(i *Interface) (all []numbered) {
+// methodSpecs returns the methods of an interface or an observer for assignNumbers.
+func (n *numberer) methodSpecs(i *Interface) (specs []entrySpec) {
 	for _, m := range i.Methods {
-		all = append(all, numbered{
-			pos: m.Pos, name: m.Name, was: m.Was, shape: n.m.signature(m), bits: bitsOf(m.types()...), fix: another("method", m.Name), number: &m.Number,
+		specs = append(specs, entrySpec{
+			pos: m.Pos, name: m.Name, formerName: m.Was, shape: n.m.signature(m),
+			bits: bitsOf(m.types()...), fix: addAnotherFix("method", m.Name), number: &m.Number,
 			method: n.m.Prefix + "." + i.Name + "." + m.Name,
 		})
 	}
 
-	return all
+	return specs
 }
 
 // changeSignature handles a method whose entry, locked, is not that of a stored call. If the signature has changed, it retires
-// the entry or reports that the user must accept that. It returns false after a report.
-func (n *numberer) changeSignature(what string, one numbered, locked *lock.Entry) bool {
-	change := fmt.Sprintf("was %s and is now %s", locked.Shape, one.shape)
-	if locked.Shape == one.shape {
-		was, now, narrows := locked.Narrowed(one.bits)
+// the entry when the user has accepted the change, and reports an error otherwise. It returns false after reporting an error.
+func (n *numberer) changeSignature(prefix string, spec entrySpec, locked *lock.Entry) bool {
+	change := fmt.Sprintf("was %s and is now %s", locked.Shape, spec.shape)
+	if locked.Shape == spec.shape {
+		oldBits, newBits, narrows := locked.Narrowed(spec.bits)
 		if !narrows {
 			return true
 		}
-		change = fmt.Sprintf("had an integer of %d bits, which now has %d", was, now)
+		change = fmt.Sprintf("had an integer of %d bits, which now has %d", oldBits, newBits)
 	}
 
-	if slices.Contains(n.m.Accepted, one.method) {
+	if slices.Contains(n.m.Accepted, spec.method) {
 		locked.Retired = true
 		return true
 	}
 
-	fix := n.changeAdvice(&lock.Changed{Locked: locked.Shape, Declared: one.shape}, one.fix)
-	n.problems = append(n.problems, load.Problem{Pos: n.m.position(one.pos), Breaks: load.BreaksBuilds, Accept: one.method, Text: fmt.Sprintf(
+	fix := n.changeAdvice(&lock.Changed{Locked: locked.Shape, Declared: spec.shape}, spec.fix)
+	n.problems = append(n.problems, load.Problem{Pos: n.m.position(spec.pos), Breaks: load.BreaksBuilds, Accept: spec.method, Text: fmt.Sprintf(
 		"%s%s %s, which breaks its callers of other builds. Those in Go would get ErrNoSuchMethod, "+
 			"and those in JSON an error if their arguments no longer fit: %s, or accept that with go tool grainc -accept %s ./...",
-		what, one.name, change, fix, one.method)})
+		prefix, spec.name, change, fix, spec.method)})
 
 	return false
 }

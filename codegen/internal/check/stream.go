@@ -12,15 +12,15 @@ import (
 )
 
 // This file reads streams of published events, and the methods of grains that receive them with //grain:subscribe.
-// checker.variables calls streamDeclaration for each stream. checker.impl calls receivers, which checks that the keys and
-// the events of the stream fit the grain and the method. stored.go locks both. Methods that return an iterator are also
-// called streams; they are in traits.go.
+// checker.readVariables calls readStream for each stream. checker.readImpl calls readReceivers, which checks that the keys and
+// the events of the stream fit the grain and the method. stored.go locks both. Methods that return an iterator are also called
+// streams; they are in traits.go.
 
 const streamPath = load.Module + "/grains/stream"
 
 // Stream is a package-level stream.Stream or stream.Family.
 type Stream struct {
-	Name         string // of the Go variable
+	Name         string // the name of the Go variable
 	DeclaredName string
 	Pos          token.Pos
 	Elem         *Type
@@ -32,39 +32,39 @@ type Stream struct {
 type Receiver struct {
 	Method, Was string
 	Pos         token.Pos
-	// First is the name that the method had first. Its position in the stream is stored under it.
+	// First is the original name of the method. Its position in the stream is stored under that name.
 	First        string
 	Stream       *types.Var
-	DeclaredName string // of the stream; the name of its Go variable if it is another module's
+	DeclaredName string // the stream's declared name, or the name of its Go variable if it belongs to another module
 	Keyed        bool
 	Limits       Limits
 }
 
-// streamDeclaration reads a stream.Stream or stream.Family, and returns its declared name.
-func (c *checker) streamDeclaration(v *types.Var, call *ast.CallExpr) string {
-	called, key, of := c.keyedDeclaration(v, call, "stream", "stream", "sales")
-	if of == nil {
+// readStream reads a stream.Stream or stream.Family, and returns its declared name.
+func (c *checker) readStream(v *types.Var, call *ast.CallExpr) string {
+	name, key, eventType := c.readKeyedDeclaration(v, call, "stream", "stream", "sales")
+	if eventType == nil {
 		return ""
 	}
 
-	elem := c.storedType(v.Pos(), "an event of "+v.Name(), of)
+	elem := c.storedType(v.Pos(), "an event of "+v.Name(), eventType)
 	if elem != nil && elem.Class.Marshaled() { // The schema would describe it like a string, which is stored without a message.
-		c.report(v.Pos(), "an event of %s (%s) encodes itself: make it a field of a struct", v.Name(), c.show(of))
+		c.report(v.Pos(), "an event of %s (%s) encodes itself: make it a field of a struct", v.Name(), c.typeString(eventType))
 	} else if elem != nil {
-		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Elem: elem, Key: key})
+		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), DeclaredName: name, Pos: v.Pos(), Elem: elem, Key: key})
 	}
 
-	return called
+	return name
 }
 
-// keyedDeclaration reads pkg.Of[E]("name"), or pkg.By[K] of that, for streams and rooms. It returns the name, K or nil, and
-// E. E is nil if the declaration cannot be read. noun and example are for reports.
-func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, example string) (called string, key, of types.Type) {
+// readKeyedDeclaration reads pkg.Of[E]("name"), or such a call wrapped in pkg.By[K], for streams and rooms. It returns the name,
+// K or nil, and E. E is nil if the declaration cannot be read. noun and example are for error messages.
+func (c *checker) readKeyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, example string) (name string, key, elem types.Type) {
 	args := types.Unalias(v.Type()).(*types.Named).TypeArgs()
-	of = args.At(args.Len() - 1)
+	elem = args.At(args.Len() - 1)
 	if args.Len() > 1 {
 		key = args.At(0)
-		c.keyType(v.Pos(), "the key of "+v.Name(), key)
+		c.checkKeyType(v.Pos(), "the key of "+v.Name(), key)
 		if len(call.Args) == 1 {
 			inner, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
 			if !ok {
@@ -76,42 +76,43 @@ func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, 
 		}
 	}
 
-	called = c.declaredName(v, call)
-	if called != "" && !isStreamName(called) {
+	name = c.declaredName(v, call)
+	if name != "" && !isStreamName(name) {
 		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a %s has up to 64 letters, digits, hyphens and underscores: %s.Of[%s](%q)",
-			v.Name(), called, noun, pkg, c.show(of), example)
+			v.Name(), name, noun, pkg, c.typeString(elem), example)
 	}
 
-	return called, key, of
+	return name, key, elem
 }
 
-// isStreamName says whether name has at most 64 letters, digits, hyphens and underscores. Rooms, sagas and stores of files
-// have the same rule.
+// isStreamName reports whether name has at most 64 letters, digits, hyphens and underscores. Rooms, sagas and file stores have
+// the same rule.
 func isStreamName(name string) bool {
 	return len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 }
 
-// receivers reads the methods of an implementation that are called with events.
-func (c *checker) receivers(m *Impl, named *types.Named) {
+// readReceivers reads the methods of an implementation that are called with events.
+func (c *checker) readReceivers(m *Impl, named *types.Named) {
 	for f := range named.Methods() {
-		one := c.directives.argument(f.Pos(), "subscribe")
-		if one == nil {
+		directive := c.directives.withArgument(f.Pos(), "subscribe")
+		if directive == nil {
 			continue
 		}
 
-		// true: a subscribed method may have a timeout and a number of tries.
-		limits := c.limits(f.Pos(), true)
-		v := c.streamNamed(f, one.arg)
+		// A subscribed method is a handler, so it may limit its duration and its number of attempts.
+		limits := c.readLimits(f.Pos(), true)
+		v := c.lookupStream(f, directive.arg)
 		if v == nil {
-			c.report(one.pos,
-				"//grain:subscribe %s: there is no stream of that name: write the variable that declares one, stream.By[K](stream.Of[E](\"name\"))", one.arg)
+			c.report(directive.pos,
+				"//grain:subscribe %s: there is no stream of that name: write the variable that declares one, stream.By[K](stream.Of[E](\"name\"))",
+				directive.arg)
 			continue
 		}
 
 		args, single := load.Is(v.Type(), streamPath, "Stream")
 
-		// A stream without keys counts as having string keys. For such a stream, any grain whose key is made of a string
-		// fits.
+		// A stream without keys counts as having string keys. For such a stream, any grain whose key has the underlying type
+		// string fits.
 		key := types.Type(types.Typ[types.String])
 		if !single {
 			args, _ = load.Is(v.Type(), streamPath, "Family")
@@ -120,27 +121,29 @@ func (c *checker) receivers(m *Impl, named *types.Named) {
 		}
 
 		if !types.Identical(key, m.Key) && !(single && types.Identical(m.Key.Underlying(), key)) {
-			c.report(one.pos, "//grain:subscribe %s: its events have keys of type %s, and %s has keys of type %s, "+
-				"so none would find its grain: let the stream have the same, or call stream.Subscribe", one.arg, c.show(key), m.Name, c.show(m.Key))
+			c.report(directive.pos, "//grain:subscribe %s: its events have keys of type %s, and %s has keys of type %s, "+
+				"so none would find its grain: let the stream have the same, or call stream.Subscribe",
+				directive.arg, c.typeString(key), m.Name, c.typeString(m.Key))
 			continue
 		}
 
-		if !c.receives(f.Signature(), args[0]) {
+		if !c.isReceiverSignature(f.Signature(), args[0]) {
 			c.report(f.Pos(),
 				"method %s of %s cannot receive the events of %s: it should be func (*%s) %s(ctx context.Context, e %s, at stream.Position) error",
-				f.Name(), m.Name, one.arg, m.Name, f.Name(), c.show(args[0]))
+				f.Name(), m.Name, directive.arg, m.Name, f.Name(), c.typeString(args[0]))
 			continue
 		}
 
 		m.Receives = append(m.Receives, &Receiver{
-			Method: f.Name(), Was: c.directives.was(f.Pos()), Pos: f.Pos(), Stream: v, DeclaredName: c.streamCalled(v), Keyed: !single, Limits: limits,
+			Method: f.Name(), Was: c.directives.formerName(f.Pos()), Pos: f.Pos(), Stream: v,
+			DeclaredName: c.declaredStreamName(v), Keyed: !single, Limits: limits,
 		})
 	}
 }
 
-// streamCalled returns the declared name of a stream, which is the first constant string in its declaration. Without the
+// declaredStreamName returns the declared name of a stream, which is the first constant string in its declaration. Without the
 // source, or without such a string, it returns the name of the Go variable.
-func (c *checker) streamCalled(v *types.Var) string {
+func (c *checker) declaredStreamName(v *types.Var) string {
 	p := c.program.Source[v.Pkg().Path()]
 	if p == nil || p.Info == nil {
 		return v.Pkg().Path() + "." + v.Name()
@@ -156,8 +159,8 @@ func (c *checker) streamCalled(v *types.Var) string {
 			if value := p.Info.Types[e].Value; value != nil && value.Kind() == constant.String {
 				return constant.StringVal(value)
 			}
-			if other, ok := objectOf(p.Info, e).(*types.Var); ok && load.IsStream(other.Type()) { // v is another name of it
-				return c.streamCalled(other)
+			if other, ok := objectOf(p.Info, e).(*types.Var); ok && load.IsStream(other.Type()) { // v is an alias for that stream
+				return c.declaredStreamName(other)
 			}
 		}
 	}
@@ -170,20 +173,20 @@ func objectOf(info *types.Info, e ast.Expr) types.Object {
 	return info.Uses[id]
 }
 
-// receives says whether a method takes a context, an event and its position, and returns an error.
-func (c *checker) receives(s *types.Signature, event types.Type) bool {
+// isReceiverSignature reports whether a method takes a context, an event and its position, and returns an error.
+func (c *checker) isReceiverSignature(s *types.Signature, event types.Type) bool {
 	if s.Params().Len() != 3 || s.Results().Len() != 1 || !isPlainSignature(s) {
 		return false
 	}
-	_, at := load.Is(s.Params().At(2).Type(), streamPath, "Position")
-	return at && isContext(s.Params().At(0).Type()) && types.Identical(s.Params().At(1).Type(), event) && isError(s.Results().At(0).Type())
+	_, isPosition := load.Is(s.Params().At(2).Type(), streamPath, "Position")
+	return isPosition && isContext(s.Params().At(0).Type()) && types.Identical(s.Params().At(1).Type(), event) && isError(s.Results().At(0).Type())
 }
 
-// streamNamed finds the stream that a directive above a method names, in this package or in one that the file imports.
-func (c *checker) streamNamed(above *types.Func, name string) *types.Var {
+// lookupStream finds the stream that a directive above a method names, in this package or in one that the file imports.
+func (c *checker) lookupStream(method *types.Func, name string) *types.Var {
 	scope := c.p.Types.Scope()
-	if pkg, rest, other := strings.Cut(name, "."); other {
-		_, o := scope.Innermost(above.Pos()).LookupParent(pkg, above.Pos())
+	if pkg, rest, isQualified := strings.Cut(name, "."); isQualified {
+		_, o := scope.Innermost(method.Pos()).LookupParent(pkg, method.Pos())
 		imported, ok := o.(*types.PkgName)
 		if !ok {
 			return nil

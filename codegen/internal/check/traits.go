@@ -10,37 +10,37 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file reads the directives that take no more than a value: the traits and limits of a method, the version and the kind
-// of an interface, and the times of //grain:idle and //grain:expire. It also recognises methods that return an iterator,
-// which have the trait Stream. checker.method, checker.iface and checker.impl call it. Each function reports a wrong value,
-// and an absent directive gives the default.
+// This file reads the directives that take at most one value: the traits and limits of a method, the version and the kind of an
+// interface, and the durations of //grain:idle and //grain:expire. It also recognises methods that return an iterator, which have
+// the trait Stream. readMethod, readInterface and readImpl call these functions. Each function reports an invalid value, and an
+// absent directive yields the default.
 
-// maxIdle is the longest time that //grain:idle may say: a year.
-const maxIdle = 365 * 24 * time.Hour
+// maxIdleTime is the longest duration that //grain:idle accepts: a year.
+const maxIdleTime = 365 * 24 * time.Hour
 
-// Traits say how a method is called. Each is set by the directive of its name, but Stream: that says that the method returns
-// an iterator.
+// Traits describe how a method is called. Each is set by the directive of the same name, except for Stream, which means that the
+// method returns an iterator.
 type Traits struct{ ReadOnly, Reentrant, OneWay, Idempotent, Reminder, Durable, Stream bool }
 
 // Names lists the traits by the names of their fields in package wire.
 func (t Traits) Names() []string {
 	var all []string
-	for _, one := range []struct {
+	for _, trait := range []struct {
 		set  bool
 		name string
 	}{
 		{t.ReadOnly, "ReadOnly"}, {t.Reentrant, "Reentrant"}, {t.OneWay, "OneWay"}, {t.Idempotent,
 			"Idempotent"}, {t.Stream, "Stream"}, {t.Reminder, "Reminder"}, {t.Durable, "Durable"},
 	} {
-		if one.set {
-			all = append(all, one.name)
+		if trait.set {
+			all = append(all, trait.name)
 		}
 	}
 
 	return all
 }
 
-// directives lists the traits that directives give, by their words.
+// directives returns the names of the directives that set the traits, such as "readonly".
 func (t Traits) directives() []string {
 	t.Stream = false
 	names := t.Names()
@@ -51,9 +51,9 @@ func (t Traits) directives() []string {
 	return names
 }
 
-// traits reads the directives above a method of i. conflicts reports contradictions later, once the method's results are
+// readTraits reads the directives above a method of i. checkConflicts reports contradictions later, once the method's results are
 // known.
-func (c *checker) traits(i *Interface, f *types.Func) Traits {
+func (c *checker) readTraits(i *Interface, f *types.Func) Traits {
 	has := func(word string) bool { return c.directives.has(f.Pos(), "//grain:", word) }
 	return Traits{
 		ReadOnly: has("readonly"), Reentrant: has("reentrant") || i.Reentrant, OneWay: has("oneway"),
@@ -61,20 +61,20 @@ func (c *checker) traits(i *Interface, f *types.Func) Traits {
 	}
 }
 
-// Limits are what the directives timeout and tries say. Zero is the default.
+// Limits holds the values of //grain:timeout and //grain:tries (the maximum number of attempts). Zero means the default.
 type Limits struct {
 	Timeout time.Duration
 	Tries   int
 }
 
-// limits reads //grain:timeout and //grain:tries above a method. handler says that silos call the method by themselves: it
+// readLimits reads //grain:timeout and //grain:tries above a method. isHandler is true if silos call the method by themselves: it
 // is durable, a reminder or subscribed. Other methods must not have limits.
-func (c *checker) limits(pos token.Pos, handler bool) (l Limits) {
-	timeout := c.directives.argument(pos, "timeout")
-	tries := c.directives.argument(pos, "tries")
-	for _, one := range []*directive{timeout, tries} {
-		if one != nil && !handler {
-			c.report(one.pos, "%s belongs directly above %s: the caller's context bounds other calls", one.spec, aHandler)
+func (c *checker) readLimits(pos token.Pos, isHandler bool) (l Limits) {
+	timeout := c.directives.withArgument(pos, "timeout")
+	tries := c.directives.withArgument(pos, "tries")
+	for _, directive := range []*directive{timeout, tries} {
+		if directive != nil && !isHandler {
+			c.report(directive.pos, "%s belongs directly above %s: the caller's context bounds other calls", directive.spec, targetHandler)
 			return l
 		}
 	}
@@ -82,7 +82,7 @@ func (c *checker) limits(pos token.Pos, handler bool) (l Limits) {
 	var err error
 	if timeout != nil {
 		l.Timeout, err = time.ParseDuration(timeout.arg)
-		if err != nil || l.Timeout < time.Millisecond || l.Timeout > maxIdle {
+		if err != nil || l.Timeout < time.Millisecond || l.Timeout > maxIdleTime {
 			c.report(timeout.pos, "//grain:timeout %s: write a duration between a millisecond and a year, as 30s, 5m or 1h30m", timeout.arg)
 		}
 	}
@@ -97,7 +97,7 @@ func (c *checker) limits(pos token.Pos, handler bool) (l Limits) {
 	return l
 }
 
-// isReminder says whether silos can call a method by a schedule.
+// isReminder reports whether silos can call a method on a schedule.
 func isReminder(m *Method) bool {
 	if len(m.Params) != 1 || m.Result != nil || m.Stream || m.OneWay || m.ReadOnly {
 		return false
@@ -106,61 +106,61 @@ func isReminder(m *Method) bool {
 	return tick
 }
 
-// conflicts reports directives of a method that cannot both be meant.
-func (c *checker) conflicts(pos token.Pos, full string, m *Method) {
+// checkConflicts reports directives of a method that contradict each other or its signature.
+func (c *checker) checkConflicts(pos token.Pos, fullName string, m *Method) {
 	if m.Ordered {
-		orderedConflicts(c, pos, full, m)
+		checkOrderedConflicts(c, pos, fullName, m)
 		return
 	}
 
 	switch {
 	case m.Reminder && !isReminder(m):
-		_, name, _ := strings.Cut(full, ".")
+		_, name, _ := strings.Cut(fullName, ".")
 		c.report(pos, "method %s is //grain:reminder, and silos could not call it: it should be %s(ctx context.Context, "+
-			"t grains.Tick) error, without //grain:oneway and //grain:readonly", full, name)
+			"t grains.Tick) error, without //grain:oneway and //grain:readonly", fullName, name)
 	case m.Durable && (m.Result != nil || m.Stream || m.OneWay || m.ReadOnly || m.Reminder):
 		c.report(pos, "method %s is //grain:durable, so it runs when its caller has gone on: it returns an error alone, "+
-			"and is neither //grain:oneway nor //grain:readonly nor //grain:reminder", full)
+			"and is neither //grain:oneway nor //grain:readonly nor //grain:reminder", fullName)
 	case m.OneWay && m.Stream:
-		c.report(pos, "method %s is //grain:oneway and returns an iterator: nobody waits for it, so nobody could read it; remove the directive", full)
+		c.report(pos, "method %s is //grain:oneway and returns an iterator: nobody waits for it, so nobody could read it; remove the directive", fullName)
 	case m.OneWay && m.Result != nil:
 		c.report(pos, "method %s is //grain:oneway and returns a result (%s): nobody waits for it, so nobody would get it; "+
-			"return an error alone, or remove the directive", full, c.show(m.Result.Go))
+			"return an error alone, or remove the directive", fullName, c.typeString(m.Result.Go))
 	}
 
 	if m.OneWay && m.Idempotent {
-		c.report(pos, "method %s is both %s: what nobody waits for is sent once, and never again; remove one", full, directiveList("oneway", "idempotent"))
+		c.report(pos, "method %s is both %s: what nobody waits for is sent once, and never again; remove one", fullName, directiveList("oneway", "idempotent"))
 	}
 	if m.OneWay && m.ReadOnly {
 		c.report(pos, "method %s is both %s: what nobody waits for and what changes nothing does nothing; remove one",
-			full, directiveList("oneway", "readonly"))
+			fullName, directiveList("oneway", "readonly"))
 	}
 }
 
-// iteratorElement returns T if a method's only result is an iter.Seq2[T, error], and else nil. It reports any other form of
+// iteratorElement returns T if a method's only result is an iter.Seq2[T, error], and nil otherwise. It reports any other form of
 // iterator.
-func (c *checker) iteratorElement(pos token.Pos, full string, results *types.Tuple) types.Type {
+func (c *checker) iteratorElement(pos token.Pos, fullName string, results *types.Tuple) types.Type {
 	if !returnsIterator(results) {
 		return nil
 	}
 
-	if form := hiddenSequence(results.At(0).Type()); len(form) == 2 {
+	if yieldParams := implicitSequence(results.At(0).Type()); len(yieldParams) == 2 {
 		c.report(pos, "method %s returns %s, which is an iterator by another name: write iter.Seq2[%s, %s] itself",
-			full, c.show(results.At(0).Type()), c.show(form[0]), c.show(form[1]))
+			fullName, c.typeString(results.At(0).Type()), c.typeString(yieldParams[0]), c.typeString(yieldParams[1]))
 		return nil
 	}
 
-	args, pairs := load.Is(results.At(0).Type(), "iter", "Seq2")
+	args, isSeq2 := load.Is(results.At(0).Type(), "iter", "Seq2")
 	switch {
-	case !pairs:
-		one, _ := load.Is(results.At(0).Type(), "iter", "Seq")
+	case !isSeq2:
+		seqArgs, _ := load.Is(results.At(0).Type(), "iter", "Seq")
 		c.report(pos, "method %s returns an iter.Seq, which has no place for an error, and every call can fail: return an iter.Seq2[%s, error]",
-			full, c.show(one[0]))
+			fullName, c.typeString(seqArgs[0]))
 	case !isError(args[1]):
 		c.report(pos,
-			"method %s returns an iterator whose second values are no errors: return an iter.Seq2[T, error], where T is a struct of the two, say", full)
+			"method %s returns an iterator whose second values are not errors: return an iter.Seq2[T, error], where T is a struct of the two, say", fullName)
 	case results.Len() > 1:
-		c.report(pos, "method %s returns more than an iterator: return the %s alone, whose elements have errors", full, c.show(results.At(0).Type()))
+		c.report(pos, "method %s returns more than an iterator: return the %s alone, whose elements have errors", fullName, c.typeString(results.At(0).Type()))
 	default:
 		return args[0]
 	}
@@ -168,14 +168,14 @@ func (c *checker) iteratorElement(pos token.Pos, full string, results *types.Tup
 	return nil
 }
 
-// returnsIterator says whether the first result is an iterator of any form, allowed or not.
+// returnsIterator reports whether the first result is an iterator of any form, allowed or not.
 func returnsIterator(results *types.Tuple) bool {
-	return results.Len() > 0 && (isSequence(results.At(0).Type()) || len(hiddenSequence(results.At(0).Type())) == 2)
+	return results.Len() > 0 && (isSequence(results.At(0).Type()) || len(implicitSequence(results.At(0).Type())) == 2)
 }
 
-// hiddenSequence returns the parameter types of yield if t has the form func(yield func(…) bool), but is neither iter.Seq
+// implicitSequence returns the parameter types of yield if t has the form func(yield func(…) bool), but is neither iter.Seq
 // nor iter.Seq2. It returns nil for any other type.
-func hiddenSequence(t types.Type) (form []types.Type) {
+func implicitSequence(t types.Type) (yieldParams []types.Type) {
 	s, ok := t.Underlying().(*types.Signature)
 	if !ok || isSequence(t) || s.Params().Len() != 1 || s.Results().Len() != 0 {
 		return nil
@@ -187,10 +187,10 @@ func hiddenSequence(t types.Type) (form []types.Type) {
 	}
 
 	for v := range yield.Params().Variables() {
-		form = append(form, v.Type())
+		yieldParams = append(yieldParams, v.Type())
 	}
 
-	return form
+	return yieldParams
 }
 
 func isSequence(t types.Type) bool {
@@ -199,74 +199,75 @@ func isSequence(t types.Type) bool {
 	return seq || seq2
 }
 
-// version reads the version of an interface, 0 without one.
-func (c *checker) version(pos token.Pos) uint32 {
-	one := c.directives.argument(pos, "version")
-	if one == nil {
+// readVersion reads the version of an interface, or returns 0 if it has none.
+func (c *checker) readVersion(pos token.Pos) uint32 {
+	directive := c.directives.withArgument(pos, "version")
+	if directive == nil {
 		return 0
 	}
 
-	n, err := strconv.ParseUint(one.arg, 10, 32)
+	n, err := strconv.ParseUint(directive.arg, 10, 32)
 	if err != nil || n == 0 {
-		c.report(one.pos, "//grain:version %s: a version is a whole number from 1 on: //grain:version 2", one.arg)
+		c.report(directive.pos, "//grain:version %s: a version is a whole number from 1 on: //grain:version 2", directive.arg)
 	}
 
 	return uint32(n)
 }
 
-// kind returns the name by which silos know the grains of an interface: that in its //grain:kind, or package.Interface. The
-// interface may be another package's.
-func (c *checker) kind(of *types.TypeName) string {
-	own := load.Prefix(of.Pkg()) + "." + of.Name()
-	one := c.directives.argument(of.Pos(), "kind")
-	if one == nil {
-		return own
+// readKind returns the name by which silos know the grains of an interface: the argument of its //grain:kind, or
+// package.Interface. The interface may belong to another package.
+func (c *checker) readKind(iface *types.TypeName) string {
+	defaultKind := load.Prefix(iface.Pkg()) + "." + iface.Name()
+	directive := c.directives.withArgument(iface.Pos(), "kind")
+	if directive == nil {
+		return defaultKind
 	}
 
-	for part := range strings.SplitSeq(one.arg, ".") {
+	for part := range strings.SplitSeq(directive.arg, ".") {
 		if !token.IsIdentifier(part) {
-			c.report(one.pos, "//grain:kind %s: a kind is a name, or several with dots between them: //grain:kind %s", one.arg, own)
-			return own
+			c.report(directive.pos, "//grain:kind %s: a kind is a name, or several with dots between them: //grain:kind %s", directive.arg, defaultKind)
+			return defaultKind
 		}
 	}
 
-	return one.arg
+	return directive.arg
 }
 
-// idle reads how long grains of an implementation are kept without calls, 0 for as long as the silo says.
-func (c *checker) idle(pos token.Pos) time.Duration {
-	one := c.directives.argument(pos, "idle")
-	if one == nil {
+// readIdle reads how long grains of an implementation stay active without calls. Zero means the silo's default.
+func (c *checker) readIdle(pos token.Pos) time.Duration {
+	directive := c.directives.withArgument(pos, "idle")
+	if directive == nil {
 		return 0
 	}
 
-	d, err := time.ParseDuration(one.arg)
+	d, err := time.ParseDuration(directive.arg)
 	switch {
 	case err != nil:
-		c.report(one.pos, "//grain:idle %s: that is no duration: write one as 30s, 5m or 1h30m", one.arg)
-	case d < time.Second || d > maxIdle:
-		c.report(one.pos, "//grain:idle %s: a grain is kept for a second at least, and for a year at most: write a duration between, as 5m", one.arg)
+		c.report(directive.pos, "//grain:idle %s: that is not a duration: write one as 30s, 5m or 1h30m", directive.arg)
+	case d < time.Second || d > maxIdleTime:
+		c.report(directive.pos,
+			"//grain:idle %s: a grain is kept for a second at least, and for a year at most: write a duration between, as 5m", directive.arg)
 	}
 
 	return d
 }
 
-// expire reads how long a state is kept after its last write, 0 for ever.
-func (c *checker) expire(pos token.Pos) time.Duration {
+// readExpire reads the TTL of a state after its last write. Zero means that the state never expires.
+func (c *checker) readExpire(pos token.Pos) time.Duration {
 	const day = 24 * time.Hour
-	one := c.directives.argument(pos, "expire")
-	if one == nil {
+	directive := c.directives.withArgument(pos, "expire")
+	if directive == nil {
 		return 0
 	}
 
-	d, _ := time.ParseDuration(one.arg) // 0 after an error
-	if number, ok := strings.CutSuffix(one.arg, "d"); ok {
-		days, _ := strconv.ParseUint(number, 10, 16) // 0, or too many
+	d, _ := time.ParseDuration(directive.arg) // 0 after an error
+	if number, ok := strings.CutSuffix(directive.arg, "d"); ok {
+		days, _ := strconv.ParseUint(number, 10, 16) // after an error this is 0 or too large, and is rejected below
 		d = time.Duration(days) * day
 	}
 
 	if d < time.Second || d > 36525*day {
-		c.report(one.pos, "//grain:expire %s: write a duration between a second and 100 years, as 90s, 1h30m or 30d", one.arg)
+		c.report(directive.pos, "//grain:expire %s: write a duration between a second and 100 years, as 90s, 1h30m or 30d", directive.arg)
 	}
 
 	return d

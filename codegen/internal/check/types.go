@@ -12,240 +12,242 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file decides how each Go type is encoded, or why it cannot be. The checker calls Types.Of for every type that is sent
-// or stored. Of classifies the type and, recursively, its parts, and keeps one *Type for each, so pointers can be compared.
-// Check calls finish at the end, which marks the recursive and the mutable types. The file also gives each type a unique
-// name, from which package emit makes names such as appendSliceOfOrder.
+// This file decides how each Go type is encoded, or why it cannot be. The checker calls Types.Of for every type that is sent or
+// stored. Of classifies the type and, recursively, its parts, and keeps one *Type for each, so pointers can be compared. Check
+// calls finish at the end, which marks the recursive and the mutable types. The file also gives each type a unique name, from
+// which package emit derives names such as appendSliceOfOrder.
 
 // Types is the set of types that need codecs.
 type Types struct {
-	pkg   *types.Package
-	known typeutil.Map      // types.Type to *Type
-	names map[string]string // the generated names that are taken, each with what it stands for
-	All   []*Type
-	was   func(token.Pos) string // the old name of what is declared there
+	pkg        *types.Package
+	known      typeutil.Map      // types.Type to *Type
+	names      map[string]string // the generated names that are taken, each mapped to what it identifies
+	All        []*Type
+	formerName func(token.Pos) string // returns the old name of the declaration at a position
 	// entries are the elements of graphs, which package flow encodes.
 	entries map[string]*Type
 }
 
-// encodingError says why a type cannot be encoded, and what to do. path has the fields that lead to the part at fault.
+// encodingError explains why a type cannot be encoded, and what to do. path lists the fields that lead to the offending part.
 type encodingError struct {
 	path string
 	text string
 }
 
-func (r *encodingError) Error() string {
-	if r.path == "" {
-		return r.text
+func (e *encodingError) Error() string {
+	if e.path == "" {
+		return e.text
 	}
-	return r.path + ": " + r.text
+	return e.path + ": " + e.text
 }
 
-// in returns the error with step before its path.
-func (r *encodingError) in(step string) *encodingError {
-	if r == nil {
+// inField returns the error with step before its path.
+func (e *encodingError) inField(step string) *encodingError {
+	if e == nil {
 		return nil
 	}
-	if r.path == "" {
-		return &encodingError{step, r.text}
+	if e.path == "" {
+		return &encodingError{step, e.text}
 	}
 
-	return &encodingError{step + "." + strings.TrimPrefix(r.path, "."), r.text}
+	return &encodingError{step + "." + strings.TrimPrefix(e.path, "."), e.text}
 }
 
-func refuse(format string, args ...any) *encodingError {
+func encodingErrorf(format string, args ...any) *encodingError {
 	return &encodingError{text: fmt.Sprintf(format, args...)}
 }
 
 // Of returns the type, or why it cannot be encoded.
 func (ts *Types) Of(t types.Type) (*Type, *encodingError) {
 	t = types.Unalias(t)
-	if k, ok := ts.known.At(t).(*Type); ok {
-		return k, nil
+	if typ, ok := ts.known.At(t).(*Type); ok {
+		return typ, nil
 	}
 
-	k := &Type{Go: t, Pos: token.NoPos}
+	typ := &Type{Go: t, Pos: token.NoPos}
 
-	// Known before it is filled, so that a recursive type finds itself.
-	ts.known.Set(t, k)
-	if r := ts.fill(k); r != nil {
+	// Register the type before filling it in, so that a recursive type finds itself.
+	ts.known.Set(t, typ)
+	if encErr := ts.fill(typ); encErr != nil {
 		ts.known.Delete(t)
-		return nil, r
+		return nil, encErr
 	}
 
-	k.Name = ts.name(t)
-	ts.All = append(ts.All, k)
-	return k, nil
+	typ.Name = ts.uniqueTypeName(t)
+	ts.All = append(ts.All, typ)
+	return typ, nil
 }
 
-// fill finds out how k is encoded.
-func (ts *Types) fill(k *Type) *encodingError {
-	if n, ok := k.Go.(*types.Named); ok {
-		k.Pos = n.Obj().Pos()
+// fill determines how typ is encoded.
+func (ts *Types) fill(typ *Type) *encodingError {
+	if n, ok := typ.Go.(*types.Named); ok {
+		typ.Pos = n.Obj().Pos()
 		if n.Obj().Pkg() == nil { // error, comparable
 			if n.Obj().Name() == "error" {
-				k.Class = Error
+				typ.Class = Error
 				return nil
 			}
-		} else if r, done := ts.fillNamed(k, n); done {
-			return r
+		} else if encErr, done := ts.fillNamed(typ, n); done {
+			return encErr
 		}
 
-		return ts.fillDeclared(k, n)
+		return ts.fillDeclared(typ, n)
 	}
 
-	return ts.fillUnderlying(k)
+	return ts.fillUnderlying(typ)
 }
 
-// fillNamed handles the named types that are special or refused. Its second result is false if the underlying type decides.
-func (ts *Types) fillNamed(k *Type, n *types.Named) (*encodingError, bool) {
+// fillNamed handles the named types that are special or rejected. Its second result is false if the underlying type decides.
+func (ts *Types) fillNamed(typ *Type, n *types.Named) (*encodingError, bool) {
 	pkg := n.Obj().Pkg()
 	name := n.Obj().Name()
-	shown := ts.show(n)
+	typeName := ts.typeString(n)
 
 	if pkg.Path() == "time" && name == "Time" {
-		k.Class = Time
+		typ.Class = Time
 		return nil, true
 	}
 
 	if isUnknown(n) {
-		return refuse("a grains.Unknown keeps what is unknown of the struct that it is a field of: embed it in a struct"), true
+		return encodingErrorf("a grains.Unknown keeps what is unknown of the struct that it is a field of: embed it in a struct"), true
 	}
 	if pkg != ts.pkg && !n.Obj().Exported() {
-		return refuse("type %s of another package is not exported, so generated code cannot name it: export it, or use a type of your own", shown), true
+		return encodingErrorf("type %s of another package is not exported, so generated code cannot name it: export it, or use a type of your own",
+			typeName), true
 	}
 	if isProto(types.NewPointer(n)) {
-		return refuse("%s is a protobuf message, which must not be copied: use *%s", shown, shown), true
+		return encodingErrorf("%s is a protobuf message, which must not be copied: use *%s", typeName, typeName), true
 	}
 
 	return nil, false
 }
 
-func (ts *Types) fillUnderlying(k *Type) *encodingError {
-	shown := ts.show(k.Go)
-	switch u := k.Go.Underlying().(type) {
+func (ts *Types) fillUnderlying(typ *Type) *encodingError {
+	typeName := ts.typeString(typ.Go)
+	switch u := typ.Go.Underlying().(type) {
 	case *types.Basic:
-		return fillBasic(k, u, shown)
+		return fillBasic(typ, u, typeName)
 	case *types.Slice:
 		if types.Identical(types.Unalias(u.Elem()), types.Typ[types.Byte]) {
-			k.Class = Bytes
-			k.Mutable = true
+			typ.Class = Bytes
+			typ.Mutable = true
 			return nil
 		}
 
-		k.Class = Slice
-		k.Mutable = true
-		return ts.elem(k, u.Elem())
+		typ.Class = Slice
+		typ.Mutable = true
+		return ts.fillElem(typ, u.Elem())
 	case *types.Array:
-		k.Len = u.Len()
+		typ.Len = u.Len()
 		if types.Identical(types.Unalias(u.Elem()), types.Typ[types.Byte]) {
-			k.Class = ByteArray
+			typ.Class = ByteArray
 			return nil
 		}
 
-		k.Class = Array
-		r := ts.elem(k, u.Elem())
-		if r == nil {
-			k.Mutable = k.Elem.Mutable
+		typ.Class = Array
+		encErr := ts.fillElem(typ, u.Elem())
+		if encErr == nil {
+			typ.Mutable = typ.Elem.Mutable
 		}
 
-		return r
+		return encErr
 	case *types.Map:
-		k.Class = Map
-		k.Mutable = true
-		if what, fix := notAnElement(u.Key(), nil); what != "" {
-			return refuse("the key of %s %s: %s", shown, what, fix)
+		typ.Class = Map
+		typ.Mutable = true
+		if reason, fix := elementTypeProblem(u.Key(), nil); reason != "" {
+			return encodingErrorf("the key of %s %s: %s", typeName, reason, fix)
 		}
 
-		var r *encodingError
-		k.Key, r = ts.Of(u.Key())
-		if r != nil {
-			return r.in("[key]")
+		var encErr *encodingError
+		typ.Key, encErr = ts.Of(u.Key())
+		if encErr != nil {
+			return encErr.inField("[key]")
 		}
-		if own := k.Key.marshaledPart(); own != nil {
-			return refuse("the key of %s contains a %s, %s", shown, ts.show(own.Go), notComparedByEncoding)
+		if marshaled := typ.Key.marshaledPart(); marshaled != nil {
+			return encodingErrorf("the key of %s contains a %s, %s", typeName, ts.typeString(marshaled.Go), notComparedByEncoding)
 		}
 
-		return ts.elem(k, u.Elem())
+		return ts.fillElem(typ, u.Elem())
 	case *types.Pointer:
-		k.Mutable = true
-		if isProto(k.Go) {
-			k.Class = Proto
+		typ.Mutable = true
+		if isProto(typ.Go) {
+			typ.Class = Proto
 			return nil
 		}
 
-		k.Class = Pointer
-		return ts.elem(k, u.Elem())
+		typ.Class = Pointer
+		return ts.fillElem(typ, u.Elem())
 	case *types.Struct:
-		return ts.fillStruct(k, u, shown)
+		return ts.fillStruct(typ, u, typeName)
 	case *types.Chan:
-		return refuse("a channel (%s) cannot be sent: return an iterator, iter.Seq2[T, error], or share a variable", shown)
+		return encodingErrorf("a channel (%s) cannot be sent: return an iterator, iter.Seq2[T, error], or share a variable", typeName)
 	case *types.Signature:
-		if isSequence(k.Go) {
-			return refuse("an iterator (%s) is what a method returns, alone: return it from a method, or send a slice", shown)
+		if isSequence(typ.Go) {
+			return encodingErrorf("an iterator (%s) is what a method returns, alone: return it from a method, or send a slice", typeName)
 		}
-		return refuse("a function (%s) cannot be sent: send what it decides on as data, or call back a grain", shown)
+		return encodingErrorf("a function (%s) cannot be sent: send what it decides on as data, or call back a grain", typeName)
 	case *types.Interface:
-		if _, ok := load.KeyOf(k.Go); ok {
-			return ts.fillReference(k)
+		if _, ok := load.KeyOf(typ.Go); ok {
+			return ts.fillReference(typ)
 		}
-		return refuse("an interface (%s) has no encoding, since what is in it is not known: use a struct with a field for each case, or a protobuf message",
-			shown)
+		return encodingErrorf("an interface (%s) has no encoding, since what is in it is not known: "+
+			"use a struct with a field for each case, or a protobuf message",
+			typeName)
 	}
 
-	return refuse("%s cannot be encoded", shown)
+	return encodingErrorf("%s cannot be encoded", typeName)
 }
 
-// getter returns the name of the generated function GetX for a grain interface, as show has written it.
-func getter(shown string) string {
-	if i := strings.LastIndexByte(shown, '.'); i >= 0 {
-		return shown[:i+1] + "Get" + load.Upper(shown[i+1:])
+// getterName returns the name of the generated function GetX for a grain interface, given its name as typeString formats it.
+func getterName(typeName string) string {
+	if i := strings.LastIndexByte(typeName, '.'); i >= 0 {
+		return typeName[:i+1] + "Get" + load.Upper(typeName[i+1:])
 	}
-	return "Get" + load.Upper(shown)
+	return "Get" + load.Upper(typeName)
 }
 
-func fillBasic(k *Type, u *types.Basic, shown string) *encodingError {
+func fillBasic(typ *Type, u *types.Basic, typeName string) *encodingError {
 	switch {
 	case u.Info()&types.IsBoolean != 0:
-		k.Class = Bool
+		typ.Class = Bool
 	case u.Kind() == types.Uintptr || u.Kind() == types.UnsafePointer:
-		return refuse("%s is an address, which means nothing elsewhere: send the value", shown)
+		return encodingErrorf("%s is an address, which means nothing elsewhere: send the value", typeName)
 	case u.Info()&types.IsUnsigned != 0:
-		k.Class = Uint
+		typ.Class = Uint
 	case u.Info()&types.IsInteger != 0:
-		k.Class = Int
+		typ.Class = Int
 	case u.Kind() == types.Float32:
-		k.Class = Float32
+		typ.Class = Float32
 	case u.Kind() == types.Float64:
-		k.Class = Float64
+		typ.Class = Float64
 	case u.Kind() == types.String:
-		k.Class = String
+		typ.Class = String
 	case u.Info()&types.IsComplex != 0:
-		return refuse("complex numbers (%s) have no encoding: use a struct of two floats", shown)
+		return encodingErrorf("complex numbers (%s) have no encoding: use a struct of two floats", typeName)
 	default:
-		return refuse("%s cannot be encoded", shown)
+		return encodingErrorf("%s cannot be encoded", typeName)
 	}
 
 	return nil
 }
 
-func (ts *Types) elem(k *Type, t types.Type) *encodingError {
-	var r *encodingError
-	k.Elem, r = ts.Of(t)
-	return r
+func (ts *Types) fillElem(typ *Type, t types.Type) *encodingError {
+	var encErr *encodingError
+	typ.Elem, encErr = ts.Of(t)
+	return encErr
 }
 
-func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *encodingError {
-	k.Class = Struct
-	if _, ok := k.Go.(*types.Named); !ok && u.NumFields() > 0 {
-		return refuse("a struct without a name has no place for its numbers in the lock file: declare a type for it")
+func (ts *Types) fillStruct(typ *Type, u *types.Struct, typeName string) *encodingError {
+	typ.Class = Struct
+	if _, ok := typ.Go.(*types.Named); !ok && u.NumFields() > 0 {
+		return encodingErrorf("a struct without a name has no place for its numbers in the lock file: declare a type for it")
 	}
-	if name, ok := mustNotCopy(k.Go); ok {
-		return refuse("%s holds a %s, which must not be copied: leave it out of what is sent or stored", shown, name)
+	if name, ok := mustNotCopy(typ.Go); ok {
+		return encodingErrorf("%s holds a %s, which must not be copied: leave it out of what is sent or stored", typeName, name)
 	}
 
-	if n, ok := k.Go.(*types.Named); ok {
-		k.Was = ts.was(n.Obj().Pos())
+	if n, ok := typ.Go.(*types.Named); ok {
+		typ.Was = ts.formerName(n.Obj().Pos())
 	}
 
 	for n := range u.NumFields() {
@@ -255,37 +257,37 @@ func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *encodingErr
 		}
 
 		if isUnknown(f.Type()) && (f.Exported() || f.Pkg() == ts.pkg) {
-			if k.Unknown != "" {
-				return refuse("%s has two fields for what is unknown, %s and %s: one keeps all", shown, k.Unknown, f.Name())
+			if typ.Unknown != "" {
+				return encodingErrorf("%s has two fields for what is unknown, %s and %s: one keeps all", typeName, typ.Unknown, f.Name())
 			}
-			k.Unknown = f.Name()
+			typ.Unknown = f.Name()
 			continue
 		}
 
 		if !f.Exported() {
-			return refuse("field %s of %s is not exported, so it would be lost: export it, "+
+			return encodingErrorf("field %s of %s is not exported, so it would be lost: export it, "+
 				"or keep it out of what is sent or stored (a type with an encoding of its own needs MarshalText and UnmarshalText, "+
-				"or MarshalBinary and UnmarshalBinary)", f.Name(), shown)
+				"or MarshalBinary and UnmarshalBinary)", f.Name(), typeName)
 		}
 
-		t, r := ts.Of(f.Type())
-		if r != nil {
-			return r.in(f.Name())
+		t, encErr := ts.Of(f.Type())
+		if encErr != nil {
+			return encErr.inField(f.Name())
 		}
 
-		k.Fields = append(k.Fields, &Field{Name: f.Name(), Was: ts.was(f.Pos()), Pos: f.Pos(), Type: t, JSON: jsonTag(u.Tag(n))})
+		typ.Fields = append(typ.Fields, &Field{Name: f.Name(), Was: ts.formerName(f.Pos()), Pos: f.Pos(), Type: t, JSON: jsonTag(u.Tag(n))})
 	}
 
 	return nil
 }
 
-// isUnknown says whether t is grains.Unknown.
+// isUnknown reports whether t is grains.Unknown.
 func isUnknown(t types.Type) bool {
 	_, ok := load.Is(t, wirePath, "Unknown")
 	return ok
 }
 
-// mustNotCopy finds the locks and atomics of the standard library.
+// mustNotCopy reports whether t is a lock or an atomic of the standard library, and returns its name if so.
 func mustNotCopy(t types.Type) (string, bool) {
 	n, ok := t.(*types.Named)
 	if !ok || n.Obj().Pkg() == nil {
@@ -298,7 +300,7 @@ func mustNotCopy(t types.Type) (string, bool) {
 	return "", false
 }
 
-// isProto says whether t is a pointer to a generated protobuf message.
+// isProto reports whether t is a pointer to a generated protobuf message.
 func isProto(t types.Type) bool {
 	p, ok := t.(*types.Pointer)
 	if !ok {
@@ -334,27 +336,28 @@ func (ts *Types) Element(t types.Type) (*Type, *encodingError) {
 	}
 
 	id := types.TypeString(t, nil)
-	if k := ts.entries[id]; k != nil {
-		return k, nil
+	if typ := ts.entries[id]; typ != nil {
+		return typ, nil
 	}
 
-	key, r := ts.Element(args[0])
-	if r != nil {
-		return nil, r
+	key, encErr := ts.Element(args[0])
+	if encErr != nil {
+		return nil, encErr
 	}
 
-	elem, r := ts.Element(args[1])
-	if r != nil {
-		return nil, r
+	elem, encErr := ts.Element(args[1])
+	if encErr != nil {
+		return nil, encErr
 	}
 
-	k := &Type{Go: t, Class: class, Key: key, Elem: elem, Name: "Element" + ts.name(t)}
-	ts.entries[id] = k
-	return k, nil
+	typ := &Type{Go: t, Class: class, Key: key, Elem: elem, Name: "Element" + ts.uniqueTypeName(t)}
+	ts.entries[id] = typ
+	return typ, nil
 }
 
-// notAnElement says why t cannot be (part of) an element of a set or a key of a map, and the fix. Both are "" if it can.
-func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
+// elementTypeProblem returns the reason why t cannot be (part of) an element of a set or a key of a map, and the fix. Both are ""
+// if it can.
+func elementTypeProblem(t types.Type, seen []types.Type) (reason, fix string) {
 	t = types.Unalias(t)
 	if slices.ContainsFunc(seen, func(s types.Type) bool { return types.Identical(s, t) }) {
 		return "", ""
@@ -377,21 +380,21 @@ func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
 		return "contains a pointer, which compares by address", "use the value that it points to"
 	case *types.Interface:
 		if key, ok := load.KeyOf(t); ok {
-			return "contains a reference to a grain, which is for whom it was given to", "use its key (" + types.TypeString(key, (*types.Package).Name) + ")"
+			return "contains a reference to a grain, which is bound to its recipient", "use its key (" + types.TypeString(key, (*types.Package).Name) + ")"
 		}
 		return "contains an interface, whose values are of no known type", "use a struct or a string"
 	case *types.Chan:
 		return "contains a channel", "use a value"
 	case *types.Array:
-		return notAnElement(u.Elem(), seen)
+		return elementTypeProblem(u.Elem(), seen)
 	case *types.Struct:
 		for f := range u.Fields() {
-			what, fix := notAnElement(f.Type(), seen)
-			if what != "" && !f.Exported() && marshalerOf(t) != 0 {
+			reason, fix := elementTypeProblem(f.Type(), seen)
+			if reason != "" && !f.Exported() && marshalerOf(t) != 0 {
 				return "contains a " + types.TypeString(t, (*types.Package).Name) + ", which encodes itself", "use a string with its text"
 			}
-			if what != "" {
-				return what + " (" + f.Name() + ")", fix
+			if reason != "" {
+				return reason + " (" + f.Name() + ")", fix
 			}
 		}
 	case *types.Slice, *types.Map, *types.Signature:
@@ -401,7 +404,7 @@ func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
 	return "", ""
 }
 
-// finish finds recursive types, and what is mutable through them.
+// finish marks the recursive types, and the types that are mutable through their parts.
 func (ts *Types) finish() {
 	for _, t := range ts.All {
 		t.Recursive = reaches(t, t, map[*Type]bool{})
@@ -466,8 +469,8 @@ func parts(t *Type) []*Type {
 	return all
 }
 
-// show writes a type as the package itself would.
-func (ts *Types) show(t types.Type) string {
+// typeString formats a type as it would be written in the checked package.
+func (ts *Types) typeString(t types.Type) string {
 	if i, ok := t.(*types.Interface); ok && i.Empty() {
 		return "any"
 	}
@@ -480,13 +483,13 @@ func (ts *Types) show(t types.Type) string {
 	})
 }
 
-// name makes a name of a type that no other type in the package has.
-func (ts *Types) name(t types.Type) string {
-	return ts.free(ts.mangle(t), types.TypeString(t, nil))
+// uniqueTypeName returns a name for t that no other type in the package has.
+func (ts *Types) uniqueTypeName(t types.Type) string {
+	return ts.reserveName(ts.mangle(t), types.TypeString(t, nil))
 }
 
-// free reserves a name for the thing that id identifies: base, or base with a number if something else has that.
-func (ts *Types) free(base, id string) string {
+// reserveName reserves a name for the thing that id identifies: base, or base with a number if base is taken by something else.
+func (ts *Types) reserveName(base, id string) string {
 	name := base
 	for i := 2; ts.names[name] != "" && ts.names[name] != id; i++ {
 		name = fmt.Sprintf("%s_%d", base, i)
@@ -496,17 +499,17 @@ func (ts *Types) free(base, id string) string {
 	return name
 }
 
-// MethodName returns a name for the method m of i, which package emit puts behind "args" and "method". The results clash
-// with no other method, with no type, and with no stub of the interfaces in all. The stub of Empty is emptyRef, for example.
+// MethodName returns a name for the method m of i, which package emit appends to "args" and "method". The results clash with no
+// other method, with no type, and with no stub of the interfaces in all. The stub of Empty is emptyRef, for example.
 func (ts *Types) MethodName(all []*Interface, i *Interface, m *Method) string {
 	for _, other := range all {
-		ts.free(load.Upper(other.Name)+"Ref", "stub "+other.Name)
+		ts.reserveName(load.Upper(other.Name)+"Ref", "stub "+other.Name)
 	}
 
 	id, base := "method "+i.Name+"."+m.Name, load.Upper(i.Name)+load.Upper(m.Name)
-	free := func(name string) bool { return ts.names[name] == "" || ts.names[name] == id }
+	isFree := func(name string) bool { return ts.names[name] == "" || ts.names[name] == id }
 	name := base
-	for n := 2; !free("Args"+name) || !free("Method"+name); n++ {
+	for n := 2; !isFree("Args"+name) || !isFree("Method"+name); n++ {
 		name = fmt.Sprintf("%s_%d", base, n)
 	}
 

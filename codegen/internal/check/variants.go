@@ -9,12 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file splits a model by build constraints. Generated code must not name a declaration in a build that lacks it, such
-// as an implementation in a file with //go:build !js. So grainc calls Variants after Model.Number, and generates one file
-// for each variant. With n different constraints there are up to 2ⁿ variants: each constraint holds or fails, and a variant
-// leaves out what is declared under those that fail.
+// This file splits a model by build constraints. Generated code must not refer to a declaration in a build that lacks it, such as
+// an implementation in a file with //go:build !js. So grainc calls Variants after Model.Number, and generates one file for each
+// variant. With n different constraints there are up to 2ⁿ variants: each constraint holds or fails, and a variant leaves out
+// what is declared under those that fail.
 
-// maxConstraints bounds the different build constraints of what generated code names. Each doubles the number of files.
+// maxConstraints limits the number of different build constraints on the declarations that generated code refers to. Each one
+// doubles the number of files.
 const maxConstraints = 4
 
 // Variant is the part of a model that is declared under some build constraints.
@@ -28,11 +29,11 @@ type Variant struct {
 // generate there. The first is the whole model.
 func (m *Model) Variants() ([]Variant, []load.Problem) {
 	var all []constraint.Expr
-	at := func(c constraint.Expr) int {
+	indexOf := func(c constraint.Expr) int {
 		return slices.IndexFunc(all, func(o constraint.Expr) bool { return o.String() == c.String() })
 	}
 	m.without(func(c constraint.Expr) bool {
-		if at(c) < 0 {
+		if indexOf(c) < 0 {
 			all = append(all, c)
 		}
 		return false
@@ -47,9 +48,9 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 
 	var variants []Variant
 
-	// Bit n of failing says that all[n] does not hold.
+	// Bit n of failing means that all[n] does not hold.
 	for failing := range 1 << len(all) {
-		v := Variant{Model: m.without(func(c constraint.Expr) bool { return failing>>at(c)&1 == 1 })}
+		v := Variant{Model: m.without(func(c constraint.Expr) bool { return failing>>indexOf(c)&1 == 1 })}
 		for n, c := range all {
 			if failing>>n&1 == 1 {
 				c = load.Not(c)
@@ -65,11 +66,11 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 	return variants, nil
 }
 
-// without returns a copy of the model without what is declared under a constraint for which fails is true. It calls fails
-// for every constraint that it meets, so Variants also uses it to collect them.
+// without returns a copy of the model without what is declared under a constraint for which fails is true. It calls fails for
+// every constraint that it encounters, so Variants also uses it to collect them.
 func (m *Model) without(fails func(constraint.Expr) bool) *Model {
-	lacks := func(at ...token.Pos) (lacking bool) {
-		for _, pos := range at {
+	lacks := func(positions ...token.Pos) (lacking bool) {
+		for _, pos := range positions {
 			if c := m.Package.Constraints[pos]; c != nil && fails(c) {
 				lacking = true
 			}
@@ -79,19 +80,19 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 	}
 
 	v := *m
-	v.Interfaces = drop(m.Interfaces, func(i *Interface) bool { return lacks(i.Pos) })
-	v.Observers = drop(m.Observers, func(i *Interface) bool { return lacks(i.Pos) })
-	v.Impls = drop(m.Impls, func(i *Impl) bool { return lacks(i.names()...) })
-	v.Errors = drop(m.Errors, func(e *ErrorDef) bool { return lacks(e.Pos) })
-	v.Variables = drop(m.Variables, func(x *Variable) bool { return lacks(x.Pos) })
-	v.Streams = drop(m.Streams, func(s *Stream) bool { return lacks(s.History.names(s.Pos)...) })
-	v.Rooms = drop(m.Rooms, func(r *Room) bool { return lacks(r.Pos) })
-	v.FileStores = drop(m.FileStores, func(f *FileStore) bool { return lacks(f.Pos) })
-	v.Nodes = drop(m.Nodes, func(n *Node) bool { return lacks(n.names()...) })
-	v.Rules = drop(m.Rules, func(r *Rule) bool { return lacks(r.Pos) })
-	v.Sagas = drop(m.Sagas, func(s *Saga) bool { return lacks(s.History.names(s.Pos)...) })
-	v.Signals = drop(m.Signals, func(s *Signal) bool { return lacks(s.History.names(s.Pos)...) })
-	v.Lattices = drop(m.Lattices, func(l *LatticeStruct) bool { return lacks(l.Type.Pos()) })
+	v.Interfaces = filterOut(m.Interfaces, func(i *Interface) bool { return lacks(i.Pos) })
+	v.Observers = filterOut(m.Observers, func(i *Interface) bool { return lacks(i.Pos) })
+	v.Impls = filterOut(m.Impls, func(i *Impl) bool { return lacks(i.referencedDecls()...) })
+	v.Errors = filterOut(m.Errors, func(e *ErrorDef) bool { return lacks(e.Pos) })
+	v.Variables = filterOut(m.Variables, func(x *Variable) bool { return lacks(x.Pos) })
+	v.Streams = filterOut(m.Streams, func(s *Stream) bool { return lacks(s.History.appendFuncPositions(s.Pos)...) })
+	v.Rooms = filterOut(m.Rooms, func(r *Room) bool { return lacks(r.Pos) })
+	v.FileStores = filterOut(m.FileStores, func(f *FileStore) bool { return lacks(f.Pos) })
+	v.Nodes = filterOut(m.Nodes, func(n *Node) bool { return lacks(n.referencedDecls()...) })
+	v.Rules = filterOut(m.Rules, func(r *Rule) bool { return lacks(r.Pos) })
+	v.Sagas = filterOut(m.Sagas, func(s *Saga) bool { return lacks(s.History.appendFuncPositions(s.Pos)...) })
+	v.Signals = filterOut(m.Signals, func(s *Signal) bool { return lacks(s.History.appendFuncPositions(s.Pos)...) })
+	v.Lattices = filterOut(m.Lattices, func(l *LatticeStruct) bool { return lacks(l.Type.Pos()) })
 
 	var constructors []*types.Func
 	for _, i := range v.Impls {
@@ -100,14 +101,14 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 		}
 	}
 
-	uses := drop(m.Package.StepDependencies(), func(u load.DependencyUse) bool { return u.Constraint != nil && fails(u.Constraint) })
+	uses := filterOut(m.Package.StepDependencies(), func(u load.DependencyUse) bool { return u.Constraint != nil && fails(u.Constraint) })
 	v.Deps = load.Dependencies(constructors, uses)
 	return &v
 }
 
-// warnOfMissingMigration warns if some build has a variable, but not one of its migration functions. The generated code does
-// not compile there. Leaving the variable out instead would make devices give up their pending changes of it. It is no
-// error, because the application may never make that build.
+// warnOfMissingMigration warns if some build has a variable, but not one of its migration functions. The generated code does not
+// compile there. Leaving the variable out instead would make devices discard their pending changes to it. This is not an error,
+// because the application may never compile that build.
 func (n *numberer) warnOfMissingMigration(v *Variable) {
 	constraints := n.m.Package.Constraints
 	for _, step := range v.History.Steps {
@@ -121,55 +122,57 @@ func (n *numberer) warnOfMissingMigration(v *Variable) {
 	}
 }
 
-func drop[T any](all []T, lacks func(T) bool) []T { return slices.DeleteFunc(slices.Clone(all), lacks) }
+func filterOut[T any](all []T, lacks func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), lacks)
+}
 
-// names returns where the declarations are that the generated code of an implementation names.
-func (i *Impl) names() []token.Pos {
-	at := []token.Pos{i.Pos}
+// referencedDecls returns the positions of the declarations that the generated code of an implementation refers to.
+func (i *Impl) referencedDecls() []token.Pos {
+	positions := []token.Pos{i.Pos}
 	if i.Constructor != nil {
-		at = append(at, i.Constructor.Pos())
+		positions = append(positions, i.Constructor.Pos())
 	}
 
 	for m := range i.Iface.Underlying().(*types.Interface).Methods() {
 		if f, _, _ := types.LookupFieldOrMethod(types.NewPointer(i.Type), false, m.Pkg(), m.Name()); f != nil {
-			at = append(at, f.Pos())
+			positions = append(positions, f.Pos())
 		}
 	}
 
 	for _, r := range i.Receives {
-		at = append(at, r.Pos, r.Stream.Pos())
+		positions = append(positions, r.Pos, r.Stream.Pos())
 	}
 
 	for _, s := range i.States {
-		at = s.History.names(at...)
+		positions = s.History.appendFuncPositions(positions...)
 	}
 
-	return at
+	return positions
 }
 
-// names returns where the declarations are that the generated code of a node names. An index needs the type of its state,
-// and not the implementation.
-func (n *Node) names() (at []token.Pos) {
+// referencedDecls returns the positions of the declarations that the generated code of a node refers to. An index needs the type
+// of its state, but not the implementation.
+func (n *Node) referencedDecls() (positions []token.Pos) {
 	if n.Index == nil {
 		return []token.Pos{n.Pos}
 	}
 
-	for t := range reach([]*Type{n.Index.IndexedState.Type, n.Elem}) {
-		at = append(at, t.Pos)
+	for t := range reachableTypes([]*Type{n.Index.IndexedState.Type, n.Elem}) {
+		positions = append(positions, t.Pos)
 	}
 
-	slices.Sort(at)
-	return n.Index.IndexedState.History.names(at...)
+	slices.Sort(positions)
+	return n.Index.IndexedState.History.appendFuncPositions(positions...)
 }
 
-// names appends the positions of the migration functions to at.
-func (h History) names(at ...token.Pos) []token.Pos {
+// appendFuncPositions appends the positions of the migration functions to positions.
+func (h History) appendFuncPositions(positions ...token.Pos) []token.Pos {
 	for _, step := range h.Steps {
-		at = append(at, step.Func.Pos())
+		positions = append(positions, step.Func.Pos())
 		if step.Back != nil {
-			at = append(at, step.Back.Pos())
+			positions = append(positions, step.Back.Pos())
 		}
 	}
 
-	return at
+	return positions
 }

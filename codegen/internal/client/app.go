@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file has what the TypeScript and the OpenAPI document share. New copies the models, without what the patterns of
-// -serve leave out. The functions at the end say how a Go type appears in JSON.
+// This file contains the code that the TypeScript and OpenAPI generators share. New copies the models, omitting the declarations
+// that the patterns of -serve exclude. The functions at the end describe how a Go type appears in JSON.
 
-// App is what clients see of some packages.
+// App describes a set of packages as clients see them.
 type App struct {
 	packages []*check.Model
 	docs     map[token.Pos]string     // doc comments, by the positions of their names
@@ -26,45 +26,48 @@ type App struct {
 	protoTypes map[string]load.ProtoType // the messages and enums that appear as JSON, by their full names
 }
 
-// New describes the packages of models, which must have their numbers. serve has patterns as in silo.APIConfig.Serve.
-// Without patterns, everything is described.
+// New describes the packages of models, which must already be numbered. serve holds patterns as in silo.APIConfig.Serve. Without
+// patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
-	a := &App{docs: comments(program), source: program.Source, module: program.Module}
+	a := &App{docs: docComments(program), source: program.Source, module: program.Module}
 	f := filter{serve, make([]bool, len(serve))}
 	a.protoTypes = protoTypesOf(program, models)
 
 	for _, m := range models {
 		for _, i := range m.Impls {
-			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
-			named := slices.ContainsFunc(models, func(m *check.Model) bool { return m.Package.Types == of })
-			if !named && f.serves(i.ClusterKind, "*") {
-				return nil, fmt.Errorf("%s implements an interface of %s: name that package too", m.Package.Path, of.Path())
+			ifacePkg := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
+			isListed := slices.ContainsFunc(models, func(m *check.Model) bool { return m.Package.Types == ifacePkg })
+			if !isListed && f.serves(i.ClusterKind, "*") {
+				return nil, fmt.Errorf("%s implements an interface of %s: name that package too", m.Package.Path, ifacePkg.Path())
 			}
 		}
 
 		a.packages = append(a.packages, f.apply(*m))
 	}
 
-	if at := slices.Index(f.used, false); at >= 0 {
-		return nil, fmt.Errorf("-serve: %q matches nothing: write the name of a kind, such as wine.User, wine.User.Purchase or saga:checkout", serve[at])
+	if unusedIndex := slices.Index(f.used, false); unusedIndex >= 0 {
+		return nil, fmt.Errorf("-serve: %q matches nothing: write the name of a kind, such as wine.User, wine.User.Purchase or saga:checkout",
+			serve[unusedIndex])
 	}
 
 	return a, nil
 }
 
-// filter leaves out what an API does not serve. used says which patterns have matched, so that New can refuse the others.
+// filter removes the declarations that an API does not serve. used records which patterns have matched, so that New can reject
+// the others.
 type filter struct {
 	patterns []string
 	used     []bool
 }
 
-// serves says whether a pattern matches the whole kind, or names one of these methods of it. The method "*" stands for any.
+// serves reports whether a pattern matches the whole kind, or names one of the given methods of the kind. The method "*" matches
+// any method.
 func (f filter) serves(kind string, methods ...string) bool {
 	served := len(f.patterns) == 0
 	for n, pattern := range f.patterns {
-		whole, _ := path.Match(pattern, kind) // A malformed pattern names nothing.
-		method, isPart := strings.CutPrefix(pattern, kind+".")
-		if whole || isPart && token.IsExported(method) && (slices.Contains(methods, method) || slices.Contains(methods, "*")) {
+		matchesKind, _ := path.Match(pattern, kind) // A malformed pattern matches nothing.
+		method, hasKindPrefix := strings.CutPrefix(pattern, kind+".")
+		if matchesKind || hasKindPrefix && token.IsExported(method) && (slices.Contains(methods, method) || slices.Contains(methods, "*")) {
 			served = true
 			f.used[n] = true
 		}
@@ -73,12 +76,12 @@ func (f filter) serves(kind string, methods ...string) bool {
 	return served
 }
 
-// apply returns a copy of the model with only what is served. Reminder methods are never served.
+// apply returns a copy of the model that contains only the served declarations. Reminder methods are never served.
 func (f filter) apply(m check.Model) *check.Model {
 	var interfaces []*check.Interface
 	for _, i := range m.Interfaces {
 		served := *i
-		served.Methods = keep(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, m.Name) })
+		served.Methods = filterSlice(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, m.Name) })
 
 		// Without methods as arguments, serves asks only for a pattern that matches the whole kind.
 		if f.serves(i.Kind) || len(served.Methods) > 0 {
@@ -87,32 +90,32 @@ func (f filter) apply(m check.Model) *check.Model {
 	}
 
 	m.Interfaces = interfaces
-	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.DeclaredName) })
-	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.DeclaredName) })
-	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.DeclaredName, "*") })
-	m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return f.serves(r.DeclaredName, "*") })
-	m.FileStores = keep(m.FileStores, func(s *check.FileStore) bool { return f.serves(s.DeclaredName) || f.serves("files:"+s.DeclaredName) })
-	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.DeclaredName, "*") })
+	m.Variables = filterSlice(m.Variables, func(v *check.Variable) bool { return f.serves(v.DeclaredName) })
+	m.Nodes = filterSlice(m.Nodes, func(n *check.Node) bool { return f.serves(n.DeclaredName) })
+	m.Streams = filterSlice(m.Streams, func(s *check.Stream) bool { return f.serves(s.DeclaredName, "*") })
+	m.Rooms = filterSlice(m.Rooms, func(r *check.Room) bool { return f.serves(r.DeclaredName, "*") })
+	m.FileStores = filterSlice(m.FileStores, func(s *check.FileStore) bool { return f.serves(s.DeclaredName) || f.serves("files:"+s.DeclaredName) })
+	m.Sagas = filterSlice(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.DeclaredName, "*") })
 
 	// A struct and the pointer to it are one error.
 	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })
 	return &m
 }
 
-func keep[T any](all []T, wanted func(T) bool) []T {
+func filterSlice[T any](all []T, wanted func(T) bool) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !wanted(v) })
 }
 
-// declared says whether t gets a declaration of its own in the output, as a struct or a recursive type does. It also returns
-// its Go type.
-func declared(t *check.Type) (*types.Named, bool) {
+// asDeclaredType returns the named Go type of t, and reports whether t gets its own declaration in the output, as a struct or a
+// recursive type does.
+func asDeclaredType(t *check.Type) (*types.Named, bool) {
 	n, isNamed := t.Go.(*types.Named)
 	return n, isNamed && !isObserverRef(t) && (t.Class == check.Struct || t.Recursive)
 }
 
-// identity returns a key under which the models of several packages share one declaration of a type. It includes the fields'
-// names in JSON, because each package's lock file may have other names for the same struct.
-func identity(t *check.Type) string {
+// typeIdentity returns a key under which the models of several packages share one declaration of a type. It includes the fields'
+// names in JSON, because each package's lock file may have different names for the same struct.
+func typeIdentity(t *check.Type) string {
 	id := []string{types.TypeString(t.Go, nil)}
 	seen := map[*check.Type]bool{nil: true}
 	for queue := []*check.Type{t}; len(queue) > 0; queue = queue[1:] {
@@ -132,8 +135,8 @@ func identity(t *check.Type) string {
 }
 
 func isObserverRef(t *check.Type) bool {
-	_, bare := load.Is(t.Go, load.Module+"/grains/wire", "ObserverRef")
-	return bare || t.Observer() != nil
+	_, isUntypedRef := load.Is(t.Go, load.Module+"/grains/wire", "ObserverRef")
+	return isUntypedRef || t.Observer() != nil
 }
 
 func isNullable(t *check.Type) bool {
@@ -151,7 +154,7 @@ func members(t *check.Type) []*check.Field {
 		return []*check.Field{{JSON: "a", Type: t.Key}, {JSON: "b", Type: t.Elem}}
 	}
 
-	return keep(t.Fields, func(f *check.Field) bool { return f.JSON != transcode.Hidden })
+	return filterSlice(t.Fields, func(f *check.Field) bool { return f.JSON != transcode.Hidden })
 }
 
 // errorStruct returns the struct of an error, or nil for a sentinel.

@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// comments returns the doc comments of the module's types, variables, methods and fields, by the positions of their names.
-func comments(program *load.Program) map[token.Pos]string {
+// docComments returns the doc comments of the module's types, variables, methods and fields, by the positions of their names.
+func docComments(program *load.Program) map[token.Pos]string {
 	docs := map[token.Pos]string{}
-	note := func(names []*ast.Ident, groups ...*ast.CommentGroup) {
+	record := func(names []*ast.Ident, groups ...*ast.CommentGroup) {
 		for _, name := range names {
 			for _, g := range groups {
 				docs[name.Pos()] = cmp.Or(docs[name.Pos()], strings.TrimSpace(g.Text()))
@@ -20,23 +20,23 @@ func comments(program *load.Program) map[token.Pos]string {
 		}
 	}
 
-	var above *ast.CommentGroup // the comment of the enclosing declaration, if that declares only one thing
+	var declDoc *ast.CommentGroup // the comment of the enclosing declaration, if that declares only one thing
 	visit := func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
 			return false
 		case *ast.GenDecl:
-			above = n.Doc
+			declDoc = n.Doc
 			if len(n.Specs) > 1 {
-				above = nil
+				declDoc = nil
 			}
 		case *ast.TypeSpec:
-			note([]*ast.Ident{n.Name}, n.Doc, above, n.Comment)
+			record([]*ast.Ident{n.Name}, n.Doc, declDoc, n.Comment)
 		case *ast.ValueSpec:
-			note(n.Names, n.Doc, above, n.Comment)
+			record(n.Names, n.Doc, declDoc, n.Comment)
 			return false
 		case *ast.Field:
-			note(n.Names, n.Doc, n.Comment)
+			record(n.Names, n.Doc, n.Comment)
 		}
 
 		return true

@@ -12,15 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file gives out the names of an output. Several packages go into one file, so two declarations may want the same name.
-// The first one gets it, and the other gets its package's name as a prefix. But a new declaration may come first. So each
-// output lists the Go declaration of each name, and the next run keeps these names.
+// This file assigns the names in an output. Several packages go into one file, so two declarations may have the same name. The
+// first one gets the name, and the second gets its package's name as a prefix. But a newly added declaration may come first. So
+// each output lists the Go declaration behind each name, and the next run keeps those names.
 
-// names are those that are taken in one scope.
-type names map[string]bool
+// nameSet holds the names that are taken in one scope.
+type nameSet map[string]bool
 
-// claim returns the first candidate that is free, or else the last with a number.
-func (taken names) claim(candidates ...string) string {
+// claim reserves and returns the first free candidate. If all are taken, it appends a number to the last one.
+func (taken nameSet) claim(candidates ...string) string {
 	name := candidates[0]
 	for n := 1; taken[name]; n++ {
 		if n < len(candidates) {
@@ -34,23 +34,24 @@ func (taken names) claim(candidates ...string) string {
 	return name
 }
 
-// exports has the names in an output, by their Go declarations, such as "shop.Items". The path of a package in the
-// application's module is relative to that module.
+// exports maps Go declarations, such as "shop.Items", to their names in an output. The path of a package in the application's
+// module is relative to that module.
 type exports map[string]string
 
-// exporter gives out the names of Go declarations, while one output is written.
+// exporter assigns names to Go declarations while one output is written. kept holds the names from the previous output, and
+// assigned holds those of the current one.
 type exporter struct {
-	module      string
-	kept, given exports
+	module         string
+	kept, assigned exports
 }
 
 func (a *App) newExporter(kept exports) exporter { return exporter{a.module, kept, exports{}} }
 
-// scope returns a new scope, in which the reserved and the kept names are taken. It stops keeping a name that a later release
+// newScope returns a new scope, in which the reserved and the kept names are taken. It stops keeping a name that a later release
 // has reserved.
-func (e exporter) scope(reserved ...string) names {
+func (e exporter) newScope(reserved ...string) nameSet {
 	maps.DeleteFunc(e.kept, func(_, name string) bool { return slices.Contains(reserved, name) })
-	taken := names{}
+	taken := nameSet{}
 	for _, name := range reserved {
 		taken[name] = true
 	}
@@ -63,27 +64,27 @@ func (e exporter) scope(reserved ...string) names {
 }
 
 // export returns the kept name of a Go declaration, or else claims one of the candidates.
-func (e exporter) export(taken names, declaration string, candidates ...string) string {
-	for e.given[declaration] != "" { // a struct is declared twice if two lock files have other names for its fields
+func (e exporter) export(taken nameSet, declaration string, candidates ...string) string {
+	for e.assigned[declaration] != "" { // a struct is declared twice if two lock files have different names for its fields
 		declaration += "'"
 	}
 
-	e.given[declaration] = e.kept[declaration]
-	if e.given[declaration] == "" {
-		e.given[declaration] = taken.claim(candidates...)
+	e.assigned[declaration] = e.kept[declaration]
+	if e.assigned[declaration] == "" {
+		e.assigned[declaration] = taken.claim(candidates...)
 	}
 
-	return e.given[declaration]
+	return e.assigned[declaration]
 }
 
 // exportIn is export for a declaration of a model's package.
-func (e exporter) exportIn(taken names, m *check.Model, name string) string {
+func (e exporter) exportIn(taken nameSet, m *check.Model, name string) string {
 	return e.export(taken, e.path(m.Package.Types)+"."+name, candidates(m.Prefix, name)...)
 }
 
 // exportType is export for a declared type.
-func (e exporter) exportType(taken names, t *check.Type) string {
-	n, _ := declared(t)
+func (e exporter) exportType(taken nameSet, t *check.Type) string {
+	n, _ := asDeclaredType(t)
 	if n.TypeArgs().Len() > 0 {
 		return e.export(taken, types.TypeString(n, e.path), t.Name)
 	}
@@ -97,45 +98,46 @@ func (e exporter) path(p *types.Package) string {
 	return strings.TrimPrefix(p.Path(), e.module+"/")
 }
 
-var notInName = regexp.MustCompile(`[^\pL\p{Nd}_]`)
+var invalidNameChars = regexp.MustCompile(`[^\pL\p{Nd}_]`)
 
 // candidates returns the names for a declaration of a package: User, and then ShopUser.
 func candidates(pkg, name string) []string {
-	return []string{load.Upper(name), load.Upper(notInName.ReplaceAllString(pkg, "")) + load.Upper(name)}
+	return []string{load.Upper(name), load.Upper(invalidNameChars.ReplaceAllString(pkg, "")) + load.Upper(name)}
 }
 
-// namesToKeep returns the names that an output takes over from its previous version, which has listed some. The names of
-// declarations that are gone become free, so that a package can move. given returns the names of an output that keeps none.
+// namesToKeep returns the names that an output inherits from its previous version. listed holds the names that the previous
+// version lists. The names of removed declarations become free, so that a package can move. assignNames returns the names of an
+// output that is generated from scratch.
 //
-// Earlier releases wrote no list. Their names are given out again, to the declarations whose names in the API the previous
-// version mentions.
-func (a *App) namesToKeep(listed exports, mentions func(name string) bool, given func(*App) exports) exports {
+// Earlier releases wrote no list. In that case the names are assigned again, but only to the declarations whose API names the
+// previous version mentions.
+func (a *App) namesToKeep(listed exports, mentions func(name string) bool, assignNames func(*App) exports) exports {
 	if len(listed) == 0 {
-		listed = given(a.only(mentions))
+		listed = assignNames(a.restrictedTo(mentions))
 	}
 
-	current := given(a)
+	current := assignNames(a)
 	maps.DeleteFunc(listed, func(declaration, _ string) bool { return current[declaration] == "" })
 	return listed
 }
 
-// only returns a copy of the application with the declarations whose names in the API are wanted.
-func (a *App) only(wanted func(name string) bool) *App {
-	part := *a
-	part.packages = nil
-	for _, whole := range a.packages {
-		m := *whole
-		m.Interfaces = keep(m.Interfaces, func(i *check.Interface) bool { return wanted(i.Kind) })
-		m.Observers = keep(m.Observers, func(i *check.Interface) bool { return wanted(i.Kind) })
-		m.Variables = keep(m.Variables, func(v *check.Variable) bool { return wanted(v.DeclaredName) })
-		m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return wanted(n.DeclaredName) })
-		m.Streams = keep(m.Streams, func(s *check.Stream) bool { return wanted(s.DeclaredName) })
-		m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return wanted(r.DeclaredName) })
-		m.FileStores = keep(m.FileStores, func(s *check.FileStore) bool { return wanted(s.DeclaredName) })
-		m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return wanted(s.DeclaredName) })
-		m.Errors = keep(m.Errors, func(e *check.ErrorDef) bool { return wanted(e.JSON) })
-		part.packages = append(part.packages, &m)
+// restrictedTo returns a copy of the application that has only the declarations for whose API names wanted returns true.
+func (a *App) restrictedTo(wanted func(name string) bool) *App {
+	restricted := *a
+	restricted.packages = nil
+	for _, original := range a.packages {
+		m := *original
+		m.Interfaces = filterSlice(m.Interfaces, func(i *check.Interface) bool { return wanted(i.Kind) })
+		m.Observers = filterSlice(m.Observers, func(i *check.Interface) bool { return wanted(i.Kind) })
+		m.Variables = filterSlice(m.Variables, func(v *check.Variable) bool { return wanted(v.DeclaredName) })
+		m.Nodes = filterSlice(m.Nodes, func(n *check.Node) bool { return wanted(n.DeclaredName) })
+		m.Streams = filterSlice(m.Streams, func(s *check.Stream) bool { return wanted(s.DeclaredName) })
+		m.Rooms = filterSlice(m.Rooms, func(r *check.Room) bool { return wanted(r.DeclaredName) })
+		m.FileStores = filterSlice(m.FileStores, func(s *check.FileStore) bool { return wanted(s.DeclaredName) })
+		m.Sagas = filterSlice(m.Sagas, func(s *check.Saga) bool { return wanted(s.DeclaredName) })
+		m.Errors = filterSlice(m.Errors, func(e *check.ErrorDef) bool { return wanted(e.JSON) })
+		restricted.packages = append(restricted.packages, &m)
 	}
 
-	return &part
+	return &restricted
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file makes the OpenAPI document. App.OpenAPI starts from the fixed components in components.json, and adds the routes
-// of each package. Each grain interface, variable, view, stream, saga and store of files is a resource, with a tag and a
-// path prefix. Its requests are values of type operation, which resource.route turns into JSON. openapi_types.go makes the
-// schemas. The routes are listed here by hand, so they must follow those of Silo.API.
+// This file generates the OpenAPI document. App.OpenAPI starts from the fixed components in components.json, and adds the routes
+// of each package. Each grain interface, variable, view, stream, saga and file store is a resource, with a tag and a path prefix.
+// Its requests are values of type operation, which resource.addRoute turns into JSON. openapi_types.go generates the schemas. The
+// routes are listed here by hand, so they must match those of Silo.API.
 
-// components are those of every document.
+// components holds the fixed components that every document has.
 //
 //go:embed components.json
 var components []byte
@@ -38,19 +38,19 @@ type document struct {
 	Tags       []object          `json:"tags"`
 	Paths      map[string]object `json:"paths"`
 	Components map[string]object `json:"components"`
-	Names      exports           `json:"x-go-names,omitempty"` // of tags and schemas
+	Names      exports           `json:"x-go-names,omitempty"` // the names of tags and schemas
 
 	app                       *App
 	exporter                  exporter
-	tags, operations, schemas names
+	tags, operations, schemas nameSet
 	declared                  map[string]string // the names of types, by their identity
 }
 
 // OpenAPI returns the description of the packages' routes in OpenAPI 3.1, as JSON. It keeps the names of the tags and schemas
 // of the previous document, which is empty if there is none.
 func (a *App) OpenAPI(previous string) ([]byte, error) {
-	var before document
-	_ = json.Unmarshal([]byte(previous), &before) // without its list, names are kept as from an earlier release
+	var previousDoc document
+	_ = json.Unmarshal([]byte(previous), &previousDoc) // if there is no list of names, the document is treated like one from an earlier release
 	mentions := func(name string) bool {
 		segment := "/" + url.PathEscape(name)
 		return strings.Contains(previous, segment+"/") || strings.Contains(previous, segment+`"`) || strings.Contains(previous, "- `"+name+"`")
@@ -58,53 +58,55 @@ func (a *App) OpenAPI(previous string) ([]byte, error) {
 
 	var kept exports
 	if previous != "" {
-		kept = a.namesToKeep(before.Names, mentions, func(a *App) exports { return a.document(nil).exporter.given })
+		kept = a.namesToKeep(previousDoc.Names, mentions, func(a *App) exports { return a.newDocument(nil).exporter.assigned })
 	}
 
-	d := a.document(kept)
+	d := a.newDocument(kept)
 	content, err := json.Marshal(d)
 	if err != nil {
 		return nil, err
 	}
 
-	d.Info["version"] = fmt.Sprintf("0.0.0+%.4x", sha256.Sum256(content)) // generators make it the version of a package
-	d.Names = d.exporter.given                                            // it is no part of the API, and so not of the version
+	d.Info["version"] = fmt.Sprintf("0.0.0+%.4x", sha256.Sum256(content)) // client generators use this as the version of the generated package
+	// set after hashing, because the list is not part of the API and must not affect the version
+	d.Names = d.exporter.assigned
 	text, err := json.MarshalIndent(d, "", "  ")
 
 	return append(text, '\n'), err
 }
 
-// document describes all packages. It has no version and no Names yet.
-func (a *App) document(kept exports) *document {
+// newDocument describes all packages. It has no version and no Names yet.
+func (a *App) newDocument(kept exports) *document {
 	e := a.newExporter(kept)
 	d := &document{
 		OpenAPI: "3.1.0", Servers: []object{{"url": "/api"}}, Security: []object{{"token": []string{}}, {}}, Paths: map[string]object{},
-		app: a, exporter: e, operations: names{}, declared: map[string]string{},
+		app: a, exporter: e, operations: nameSet{}, declared: map[string]string{},
 	}
 
 	if err := json.Unmarshal(components, &d.Components); err != nil {
 		panic(err) // the file is embedded
 	}
 
-	d.schemas = e.scope(slices.Collect(maps.Keys(d.Components["schemas"]))...)
-	d.tags = e.scope()
+	d.schemas = e.newScope(slices.Collect(maps.Keys(d.Components["schemas"]))...)
+	d.tags = e.newScope()
 	var titles []string
 	for _, m := range a.packages {
 		titles = append(titles, m.Prefix)
-		d.add(m)
+		d.addPackage(m)
 	}
 
-	// Every API has this route. A client asks it after a request has ended with an atomic block in doubt.
-	outcomes := d.tagged(e.export(d.tags, "Outcome", "Outcome"), "What became of an atomic block whose fate was unknown.", "/outcomes").with("id",
+	// Every API has this route. A client queries it after a request has ended with a transaction in doubt.
+	outcomes := d.taggedResource(e.export(d.tags, "Outcome", "Outcome"),
+		"What became of an atomic block whose fate was unknown.", "/outcomes").withPathParam("id",
 		"The id of a problem.")
 	outcomes.post("", "Ask", operation{result: object{"type": "string", "enum": []string{"committed", "aborted", "forgotten"}}})
-	d.Info = object{"title": strings.Join(titles, ", "), "description": "Generated by grainc." + d.errors()}
+	d.Info = object{"title": strings.Join(titles, ", "), "description": "Generated by grainc." + d.errorList()}
 
 	return d
 }
 
-// errors lists the errors of the application, in Markdown.
-func (d *document) errors() (list string) {
+// errorList lists the errors of the application, in Markdown.
+func (d *document) errorList() (list string) {
 	for _, m := range d.app.packages {
 		for _, e := range m.Errors {
 			list += "\n- `" + e.JSON + "`"
@@ -122,48 +124,49 @@ func (d *document) errors() (list string) {
 	return " A problem may have the name of one of these errors:\n" + list
 }
 
-func (d *document) add(m *check.Model) {
+func (d *document) addPackage(m *check.Model) {
 	docs := d.app.docs
 	for _, i := range m.Interfaces {
-		r := d.resource(m, i.Name, docs[i.Pos], "/grains/"+url.PathEscape(i.Kind)).keyed(i.Key)
+		r := d.newResource(m, i.Name, docs[i.Pos], "/grains/"+url.PathEscape(i.Kind)).withKey(i.Key)
 		for _, method := range i.Methods {
-			r.post("/"+url.PathEscape(method.Name), method.Name, d.call(method))
+			r.post("/"+url.PathEscape(method.Name), method.Name, d.callOperation(method))
 		}
 	}
 
 	for _, v := range m.Variables {
-		r := d.resource(m, v.Name, docs[v.Pos], "/variables/"+url.PathEscape(v.DeclaredName))
-		r.variable(v)
-		r.variableQuery(v)
+		r := d.newResource(m, v.Name, docs[v.Pos], "/variables/"+url.PathEscape(v.DeclaredName))
+		r.addVariableRoutes(v)
+		r.addVariableQuery(v)
 	}
 
 	for _, n := range m.Nodes {
-		r := d.resource(m, n.Name, docs[n.Pos], "/views/"+url.PathEscape(n.DeclaredName))
-		r.view(n)
-		r.viewQuery(n)
+		r := d.newResource(m, n.Name, docs[n.Pos], "/views/"+url.PathEscape(n.DeclaredName))
+		r.addViewRoutes(n)
+		r.addViewQuery(n)
 	}
 
 	for _, s := range m.Streams {
-		r := d.resource(m, s.Name, docs[s.Pos], "/streams/"+url.PathEscape(s.DeclaredName)).keyed(s.Key)
+		r := d.newResource(m, s.Name, docs[s.Pos], "/streams/"+url.PathEscape(s.DeclaredName)).withKey(s.Key)
 		r.post("", "Publish", operation{body: d.schema(s.Elem)})
 		r.get("", "Events", operation{
-			params: []object{query("after", typed("string"), `A position, "start" or "now". The default is "now".`)},
-			events: record(object{"at": typed("string"), "time": moment(), "value": d.schema(s.Elem)}, "at"),
+			params: []object{queryParam("after", typed("string"), `A position, "start" or "now". The default is "now".`)},
+			events: record(object{"at": typed("string"), "time": dateTime(), "value": d.schema(s.Elem)}, "at"),
 		})
 	}
 
 	for _, s := range m.Sagas {
-		d.resource(m, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.DeclaredName)).with("id", "The id of the run.").orInQuery().saga(s, m.Signals)
+		d.newResource(m, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.DeclaredName)).withPathParam("id",
+			"The id of the run.").withKeyInQuery().addSagaRoutes(s, m.Signals)
 	}
 
 	for _, f := range m.FileStores {
-		d.fileStore(m, f)
+		d.addFileStoreRoutes(m, f)
 	}
 }
 
-// call returns the operation that calls a method of a grain.
-func (d *document) call(m *check.Method) operation {
-	o := operation{doc: d.app.docs[m.Pos], later: m.OneWay || m.Durable}
+// callOperation returns the operation that calls a method of a grain.
+func (d *document) callOperation(m *check.Method) operation {
+	o := operation{doc: d.app.docs[m.Pos], isAsync: m.OneWay || m.Durable}
 	if len(m.Params) > 0 {
 		args := object{}
 		var required []string
@@ -187,82 +190,82 @@ func (d *document) call(m *check.Method) operation {
 	return o
 }
 
-// resource is a kind, with the beginning of its paths and the parameters in that. Its methods with and keyed return changed
-// copies.
+// resource is a kind that the API serves, with the prefix of its paths and the parameters in that prefix. Its methods
+// withPathParam and withKey return modified copies.
 type resource struct {
 	*document
 	tag, path string
 	params    []object
 }
 
-// resource returns that of a declaration of a model's package.
-func (d *document) resource(m *check.Model, name, doc, path string) resource {
-	return d.tagged(d.exporter.exportIn(d.tags, m, name), doc, path)
+// newResource returns the resource for a declaration in the package of m.
+func (d *document) newResource(m *check.Model, name, doc, path string) resource {
+	return d.taggedResource(d.exporter.exportIn(d.tags, m, name), doc, path)
 }
 
-func (d *document) tagged(tag, doc, path string) resource {
+func (d *document) taggedResource(tag, doc, path string) resource {
 	r := resource{document: d, tag: tag, path: path}
 	d.Tags = append(d.Tags, described(object{"name": r.tag}, doc))
 	return r
 }
 
-// with adds a parameter to the path.
-func (r resource) with(name, doc string) resource {
+// withPathParam adds a parameter to the path.
+func (r resource) withPathParam(name, doc string) resource {
 	r.path += "/{" + name + "}"
 	r.params = []object{{"name": name, "in": "path", "required": true, "schema": typed("string"), "description": doc}}
 	return r
 }
 
-func (r resource) keyed(key types.Type) resource {
+func (r resource) withKey(key types.Type) resource {
 	if key == nil {
 		return r
 	}
-	return r.with("key", "Keys are "+emit.KeyText(key)+".").orInQuery()
+	return r.withPathParam("key", "Keys are "+emit.KeyText(key)+".").withKeyInQuery()
 }
 
-// orInQuery adds the query parameter that gives the key if the path has "-" in its position.
-func (r resource) orInQuery() resource {
+// withKeyInQuery adds the query parameter that carries the key if the path has "-" in its position.
+func (r resource) withKeyInQuery() resource {
 	r.params = append(r.params, component("parameters", "Key"))
 	return r
 }
 
-// watchable tells of server-sent events in a description only. With a second content type, generated clients would ask for
-// events in every read.
-const watchable = "With `Accept: text/event-stream` the value and its changes come as server-sent events."
+// watchableDoc documents server-sent events in the description only. If they were listed as a second content type, generated
+// clients would request events in every read.
+const watchableDoc = "With `Accept: text/event-stream` the value and its changes come as server-sent events."
 
-func (r resource) variable(v *check.Variable) {
+func (r resource) addVariableRoutes(v *check.Variable) {
 	if v.Key != nil {
 		r.get("", "Keys", operation{result: array(typed("string"))})
 	}
 
 	value, change := r.variableSchemas(v)
-	r.keyed(v.Key).get("", "Read", operation{doc: watchable, result: value})
+	r.withKey(v.Key).get("", "Read", operation{doc: watchableDoc, result: value})
 	if change != nil {
-		r.keyed(v.Key).post("", "Write", operation{body: record(change)})
+		r.withKey(v.Key).post("", "Write", operation{body: record(change)})
 	}
 }
 
 const groupDoc = "The key of one group in JSON. A string goes without quotes."
 
-func (r resource) view(n *check.Node) {
-	read := operation{doc: watchable, result: array(r.schema(n.Elem))}
+func (r resource) addViewRoutes(n *check.Node) {
+	read := operation{doc: watchableDoc, result: array(r.schema(n.Elem))}
 	if n.Elem.Class != check.Entry {
 		r.get("", "Read", read)
 		return
 	}
 
 	rows := array(r.schema(n.Elem.Elem))
-	read.params, read.result = []object{query("group", typed("string"), groupDoc+" With it the result has only the values.")}, anyOf(read.result, rows)
+	read.params, read.result = []object{queryParam("group", typed("string"), groupDoc+" With it the result has only the values.")}, anyOf(read.result, rows)
 	r.get("", "Read", read)
 
 	if n.Paged {
 		params := []object{
-			query("group", typed("string"), groupDoc), query("size", typed("integer"),
-				"The most rows."), query("after", typed("string"), "The `next` of the page before."),
+			queryParam("group", typed("string"), groupDoc), queryParam("size", typed("integer"),
+				"The most rows."), queryParam("after", typed("string"), "The `next` of the page before."),
 		}
 
 		params[0]["required"] = true
-		r.get("/page", "Page", operation{doc: watchable, params: params, result: pageOf(rows)})
+		r.get("/page", "Page", operation{doc: watchableDoc, params: params, result: pageOf(rows)})
 	}
 }
 
@@ -271,8 +274,8 @@ func pageOf(rows object) object {
 	return record(page, "items", "total", "next")
 }
 
-func (r resource) saga(s *check.Saga, signals []*check.Signal) {
-	r.post("", "Start", operation{body: r.schema(s.Data), later: true})
+func (r resource) addSagaRoutes(s *check.Saga, signals []*check.Signal) {
+	r.post("", "Start", operation{body: r.schema(s.Data), isAsync: true})
 	r.get("", "Status", operation{result: component("schemas", "SagaStatus")})
 	r.get("/data", "Data", operation{result: r.schema(s.Data)})
 	r.get("/result", "Result", operation{doc: "Waits until the run has finished.", result: r.schema(s.Data)})
@@ -287,7 +290,7 @@ func (r resource) saga(s *check.Saga, signals []*check.Signal) {
 			operation{doc: r.app.docs[signal.Pos], body: r.schema(signal.Value)})
 	}
 
-	// A round has its own route, because a further parameter would change the signatures in generated clients.
+	// A round has its own route, because an additional parameter would change the signatures in generated clients.
 	round := object{"name": "round", "in": "path", "required": true, "schema": object{"type": "integer", "minimum": 1}}
 	for _, signal := range signals {
 		r.post("/signals/"+url.PathEscape(signal.DeclaredName)+"/{round}", "Signal"+load.Upper(signal.Name)+"InRound", operation{
@@ -302,22 +305,22 @@ type operation struct {
 	doc                  string
 	params               []object
 	body, result, events object
-	later                bool // the answer comes before the work is done
-	// content and responses, by media type and by status, are for what is no JSON.
+	isAsync              bool // the response is sent before the work is done
+	// content (by media type) and responses (by status) describe bodies that are not JSON.
 	content, responses object
 }
 
-func (r resource) get(path, name string, o operation) { r.route("get", path, name, o) }
+func (r resource) get(path, name string, o operation) { r.addRoute("get", path, name, o) }
 
 func (r resource) post(path, name string, o operation) {
 	if o.events == nil {
 		o.params = append(o.params, component("parameters", "IdempotencyKey"))
 	}
-	r.route("post", path, name, o)
+	r.addRoute("post", path, name, o)
 }
 
-// session returns the header for session tokens, if the application has a global variable. Files do not take it.
-func (r resource) session() []object {
+// sessionHeader returns the header for session tokens, if the application has a global variable. File routes do not accept it.
+func (r resource) sessionHeader() []object {
 	isGlobal := func(v *check.Variable) bool { return v.Global }
 	if strings.HasPrefix(r.path, "/files/") || !slices.ContainsFunc(r.app.packages, func(m *check.Model) bool {
 		return slices.ContainsFunc(m.Variables, isGlobal)
@@ -332,19 +335,19 @@ func (r resource) session() []object {
 	}}
 }
 
-// route adds an operation to the document, under the resource's path with path behind it. The status of success follows from
-// what o returns.
-func (r resource) route(verb, path, name string, o operation) {
+// addRoute adds an operation to the document, at the resource's path followed by path. The success status depends on what o
+// returns.
+func (r resource) addRoute(verb, path, name string, o operation) {
 	status := "200"
 	response := object{"description": "OK"}
 	switch {
 	case o.events != nil:
-		// OpenAPI 3.1 has no word for the schema of one event.
+		// OpenAPI 3.1 has no keyword for the schema of one event.
 		response["content"] = object{"text/event-stream": object{"schema": typed("string"), "x-data-schema": o.events}}
 		o.params = append(o.params, component("parameters", "LastEventID"))
 	case o.result != nil:
 		response["content"] = object{"application/json": object{"schema": o.result}}
-	case o.later:
+	case o.isAsync:
 		status = "202"
 		response["description"] = "Accepted"
 	default:
@@ -352,22 +355,22 @@ func (r resource) route(verb, path, name string, o operation) {
 		response["description"] = "Done"
 	}
 
-	written := object{
+	spec := object{
 		"operationId": r.operations.claim(transcode.LowerCamel(r.tag) + name), "tags": []string{r.tag},
 		"responses": object{status: response, "default": component("responses", "Problem")},
 	}
 
-	if params := slices.Concat(r.params, o.params, r.session()); len(params) > 0 {
-		written["parameters"] = params
+	if params := slices.Concat(r.params, o.params, r.sessionHeader()); len(params) > 0 {
+		spec["parameters"] = params
 	}
 	if o.responses != nil {
-		o.responses["default"], written["responses"] = component("responses", "Problem"), o.responses
+		o.responses["default"], spec["responses"] = component("responses", "Problem"), o.responses
 	}
 	if o.body != nil {
 		o.content = object{"application/json": object{"schema": o.body}}
 	}
 	if o.content != nil {
-		written["requestBody"] = object{"required": true, "content": o.content}
+		spec["requestBody"] = object{"required": true, "content": o.content}
 	}
 
 	path = r.path + path
@@ -375,9 +378,9 @@ func (r resource) route(verb, path, name string, o operation) {
 		r.Paths[path] = object{}
 	}
 
-	r.Paths[path][verb] = described(written, o.doc)
+	r.Paths[path][verb] = described(spec, o.doc)
 }
 
-func query(name string, schema object, doc string) object {
+func queryParam(name string, schema object, doc string) object {
 	return object{"name": name, "in": "query", "schema": schema, "description": doc}
 }

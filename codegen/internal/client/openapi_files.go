@@ -6,9 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
 )
 
-// fileStore adds the routes of a store of files.
-func (d *document) fileStore(m *check.Model, f *check.FileStore) {
-	r := d.resource(m, f.Name, d.app.docs[f.Pos], "/files/"+url.PathEscape(f.DeclaredName)).keyed(f.Key)
+// addFileStoreRoutes adds the routes of a file store.
+func (d *document) addFileStoreRoutes(m *check.Model, f *check.FileStore) {
+	r := d.newResource(m, f.Name, d.app.docs[f.Pos], "/files/"+url.PathEscape(f.DeclaredName)).withKey(f.Key)
 	header := func(name, doc string) object {
 		return object{"name": name, "in": "header", "schema": typed("string"), "description": doc}
 	}
@@ -19,14 +19,14 @@ func (d *document) fileStore(m *check.Model, f *check.FileStore) {
 
 	bytes := object{"*/*": object{"schema": object{"type": "string", "format": "binary"}}}
 	stored := object{"application/json": object{"schema": record(
-		object{"size": typed("integer"), "type": typed("string"), "time": moment(), "tag": typed("string")}, "size", "type", "time", "tag")}}
+		object{"size": typed("integer"), "type": typed("string"), "time": dateTime(), "tag": typed("string")}, "size", "type", "time", "tag")}}
 
-	r.route("put", "", "Upload", operation{
+	r.addRoute("put", "", "Upload", operation{
 		doc: "Stores the body as the file of the key, with its Content-Type.", params: conditions, content: bytes,
 		responses: object{"200": object{"description": "Replaced", "content": stored}, "201": object{"description": "Created", "content": stored}},
 	})
 
-	r.route("get", "", "Download", operation{
+	r.addRoute("get", "", "Download", operation{
 		params: append([]object{header("Range", "One range, such as bytes=0-1023.")}, conditions...),
 		responses: object{
 			"200": object{"description": "The file", "content": bytes}, "206": object{"description": "The range", "content": bytes},
@@ -34,5 +34,5 @@ func (d *document) fileStore(m *check.Model, f *check.FileStore) {
 		},
 	})
 
-	r.route("delete", "", "Remove", operation{params: conditions})
+	r.addRoute("delete", "", "Remove", operation{params: conditions})
 }

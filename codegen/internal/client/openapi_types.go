@@ -6,36 +6,36 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file makes the JSON Schemas of the OpenAPI document, for Go types and for the values and changes of variables. They
+// This file generates the JSON Schemas of the OpenAPI document, for Go types and for the values and changes of variables. They
 // must describe the JSON of package transcode. A declared type becomes a component, to which other schemas refer.
 // typescript_types.go and typescript_lattices.go do the same for TypeScript.
 
 // schema returns a new JSON Schema of a type.
 func (d *document) schema(t *check.Type) object {
-	if _, ok := declared(t); ok {
+	if _, ok := asDeclaredType(t); ok {
 		return component("schemas", d.declare(t))
 	}
-	return d.unfolded(t)
+	return d.inlineSchema(t)
 }
 
-// declare makes a type a component, and returns its name.
+// declare adds a type to the components, and returns its name.
 func (d *document) declare(t *check.Type) string {
-	id := identity(t)
+	id := typeIdentity(t)
 	if d.declared[id] == "" {
 		d.declared[id] = emit.ASCII(d.exporter.exportType(d.schemas, t))
-		d.Components["schemas"][d.declared[id]] = described(d.unfolded(t), d.app.docs[t.Pos])
+		d.Components["schemas"][d.declared[id]] = described(d.inlineSchema(t), d.app.docs[t.Pos])
 	}
 
 	return d.declared[id]
 }
 
-// unfolded returns the schema of t itself, even if t is a declared type.
-func (d *document) unfolded(t *check.Type) object {
+// inlineSchema returns the schema of t itself, even if t is a declared type.
+func (d *document) inlineSchema(t *check.Type) object {
 	switch t.Class {
 	case check.Bool:
 		return typed("boolean")
 	case check.Int, check.Uint:
-		return integer(t)
+		return integerSchema(t)
 	case check.Float32, check.Float64:
 		return component("schemas", "Float")
 	case check.String:
@@ -52,13 +52,13 @@ func (d *document) unfolded(t *check.Type) object {
 	case check.Binary:
 		return described(base64(), "The binary form of a "+t.Name+".")
 	case check.Time:
-		return moment()
+		return dateTime()
 	case check.Error:
 		return orNull(component("schemas", "ErrorValue"))
 	case check.Ref:
 		return described(orNull(typed("string")), "The key of a "+t.Name+".")
 	case check.Pointer:
-		// null could stand for the pointer or for its target. So a target that may be null is put into an array of one.
+		// null could stand for the pointer or for its target. So a target that may be null is wrapped in a one-element array.
 		if isNullable(t.Elem) {
 			return orNull(fixedArray(d.schema(t.Elem), 1))
 		}
@@ -71,18 +71,18 @@ func (d *document) unfolded(t *check.Type) object {
 		if t.Key.Class == check.String || isInteger(t.Key) {
 			return object{"type": "object", "additionalProperties": d.schema(t.Elem)}
 		}
-		return array(d.members(t))
+		return array(d.objectSchema(t))
 	}
 
 	if isObserverRef(t) {
 		return described(typed("null"), "An observer can be passed only over the WebSocket.")
 	}
 
-	return d.members(t)
+	return d.objectSchema(t)
 }
 
-// members returns the schema of an object. It requires all members, because responses have them all.
-func (d *document) members(t *check.Type) object {
+// objectSchema returns the schema of an object. It requires all members, because responses have them all.
+func (d *document) objectSchema(t *check.Type) object {
 	properties := object{}
 	var required []string
 	for _, f := range members(t) {
@@ -92,7 +92,7 @@ func (d *document) members(t *check.Type) object {
 	return record(properties, required...)
 }
 
-func integer(t *check.Type) object {
+func integerSchema(t *check.Type) object {
 	_, isDuration := load.Is(t.Go, "time", "Duration")
 	switch bits := t.Bits(); {
 	case isDuration:
@@ -111,22 +111,22 @@ func integer(t *check.Type) object {
 // variableSchemas returns the schema of a variable's value, and the members of a write. change is nil if clients cannot
 // write the variable.
 func (d *document) variableSchemas(v *check.Variable) (value, change object) {
-	l := writable(v)
+	l := writableLattice(v)
 	if l == nil {
 		return object{}, nil
 	}
 
 	value, change = d.latticeSchemas(l)
 	if v.MergesFields {
-		change["update"] = d.updates(l.Args[0].(*check.Type), l.Args[1].(*check.Type))
+		change["update"] = d.updatesSchema(l.Args[0].(*check.Type), l.Args[1].(*check.Type))
 	}
 
 	return value, change
 }
 
-// updates returns the schema of the updates of a map that merges by field.
-func (d *document) updates(key, value *check.Type) object {
-	fields := d.members(value)
+// updatesSchema returns the schema of the updates of a map that merges by field.
+func (d *document) updatesSchema(key, value *check.Type) object {
+	fields := d.objectSchema(value)
 	delete(fields, "required")
 	entry := record(object{"key": d.schema(key), "value": fields}, "key", "value")
 	return described(array(entry), "Writes the given fields of existing records. It cannot be combined with put or delete.")
@@ -135,28 +135,30 @@ func (d *document) updates(key, value *check.Type) object {
 // latticeSchemas is variableSchemas for a writable lattice, or for a dot store, which is what an ORMap holds. A struct of
 // lattices has a member for each field.
 func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
-	first := func() object { return d.schema(l.Args[0].(*check.Type)) }
+	firstArgSchema := func() object { return d.schema(l.Args[0].(*check.Type)) }
 	signed := component("schemas", "Int64")
 	unsigned := component("schemas", "Uint64")
 	switch l.Class() {
 	case "Set", "RWSet", "SetStore":
-		return array(first()), object{"add": array(first()), "remove": array(first())}
+		return array(firstArgSchema()), object{"add": array(firstArgSchema()), "remove": array(firstArgSchema())}
 	case "Text":
-		return typed("string"), object{"set": typed("string"), "splices": splices(typed("string"), "UTF-16 units")}
+		return typed("string"), object{"set": typed("string"), "splices": splicesSchema(typed("string"), "UTF-16 units")}
 	case "List":
-		return array(first()), object{"splices": splices(array(first()), "elements")}
+		return array(firstArgSchema()), object{"splices": splicesSchema(array(firstArgSchema()), "elements")}
 	case "MovableList":
-		move := record(object{"from": position("The index of an element."), "to": position("Its index afterwards.")}, "from", "to")
-		return array(first()), object{"splices": splices(array(first()), "elements"), "moves": array(move)}
+		move := record(object{"from": positionSchema("The index of an element."), "to": positionSchema("Its index afterwards.")}, "from", "to")
+		return array(firstArgSchema()), object{"splices": splicesSchema(array(firstArgSchema()), "elements"), "moves": array(move)}
 	case "GSet":
-		return array(first()), object{"add": array(first())}
+		return array(firstArgSchema()), object{"add": array(firstArgSchema())}
 	case "ORMap", "MapStore":
-		entries := func(of object) object { return array(record(object{"key": first(), "value": of}, "key", "value")) }
+		entries := func(valueSchema object) object {
+			return array(record(object{"key": firstArgSchema(), "value": valueSchema}, "key", "value"))
+		}
 		value, change = d.latticeSchemas(l.Args[1].(*check.Lattice))
-		return entries(value), object{"update": entries(record(change)), "delete": array(first())}
+		return entries(value), object{"update": entries(record(change)), "delete": array(firstArgSchema())}
 	case "Map", "RegisterMap":
-		entries := array(d.members(&check.Type{Class: check.Entry, Key: l.Args[0].(*check.Type), Elem: l.Args[1].(*check.Type)}))
-		return entries, object{"put": entries, "delete": array(first())}
+		entries := array(d.objectSchema(&check.Type{Class: check.Entry, Key: l.Args[0].(*check.Type), Elem: l.Args[1].(*check.Type)}))
+		return entries, object{"put": entries, "delete": array(firstArgSchema())}
 	case "Counter", "CounterStore":
 		return signed, object{"increment": signed}
 	case "GCounter":
@@ -164,9 +166,9 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	case "BoundedCounter":
 		return unsigned, object{"increment": unsigned, "take": unsigned}
 	case "Register":
-		return orNull(first()), object{"set": first()}
+		return orNull(firstArgSchema()), object{"set": firstArgSchema()}
 	case "MVRegister", "ValueStore":
-		return array(first()), object{"set": first()}
+		return array(firstArgSchema()), object{"set": firstArgSchema()}
 	case "EWFlag", "DWFlag", "FlagStore":
 		return typed("boolean"), object{"set": typed("boolean")}
 	}
@@ -182,19 +184,19 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	return record(values, names...), changes
 }
 
-// splices returns the schema of the edits of a text or a list. unit is what their positions count.
-func splices(insert object, unit string) object {
-	at := position("How many " + unit + " come before it. The default is all.")
-	remove := position("How many " + unit + " it removes.")
+// splicesSchema returns the schema of the edits of a text or a list. unit is what their positions count.
+func splicesSchema(insert object, unit string) object {
+	at := positionSchema("How many " + unit + " come before it. The default is all.")
+	remove := positionSchema("How many " + unit + " it removes.")
 	return described(array(record(object{"at": at, "remove": remove, "insert": insert})), "They are made one after another.")
 }
 
-func position(doc string) object {
+func positionSchema(doc string) object {
 	return described(object{"type": "integer", "minimum": 0, "examples": []int{0}}, doc)
 }
 
 func typed(name string) object   { return object{"type": name} }
-func moment() object             { return object{"type": "string", "format": "date-time"} }
+func dateTime() object           { return object{"type": "string", "format": "date-time"} }
 func base64() object             { return object{"type": "string", "contentEncoding": "base64"} }
 func array(items object) object  { return object{"type": "array", "items": items} }
 func anyOf(all ...object) object { return object{"anyOf": all} }
@@ -204,7 +206,9 @@ func fixedArray(items object, length int64) object {
 	return object{"type": "array", "items": items, "minItems": length, "maxItems": length}
 }
 
-func component(sort, name string) object { return object{"$ref": "#/components/" + sort + "/" + name} }
+func component(section, name string) object {
+	return object{"$ref": "#/components/" + section + "/" + name}
+}
 
 func record(properties object, required ...string) object {
 	s := object{"type": "object", "properties": properties}

@@ -29,7 +29,8 @@ func protoTypesOf(program *load.Program, models []*check.Model) map[string]load.
 	return program.ProtoTypes(paths)
 }
 
-// plainJSON is the JSON of a scalar or of a well-known message, in TypeScript and as a JSON Schema. Its schema is only read.
+// plainJSON is the JSON of a scalar or of a well-known message, in TypeScript and as a JSON Schema. The schema is shared and must
+// not be modified.
 type plainJSON struct {
 	typescript string
 	schema     object
@@ -47,7 +48,7 @@ var (
 	floatJSON  = plainJSON{`number | "NaN" | "Infinity" | "-Infinity"`, component("schemas", "Float")}
 )
 
-// plainTypes has the scalars by their names in a .proto file, and the types with a special JSON form by their full names.
+// plainTypes holds the scalars by their names in a .proto file, and the types with a special JSON form by their full names.
 var plainTypes = map[string]plainJSON{
 	"bool": boolJSON, "string": stringJSON, "bytes": bytesJSON, "float": floatJSON, "double": floatJSON,
 	"int32": int32JSON, "sint32": int32JSON, "sfixed32": int32JSON, "uint32": uint32JSON, "fixed32": uint32JSON,
@@ -64,7 +65,7 @@ var plainTypes = map[string]plainJSON{
 	"google.protobuf.UInt64Value": uint64JSON,
 	"google.protobuf.FieldMask":   stringJSON,
 	"google.protobuf.Value":       anyJSON,
-	"google.protobuf.Timestamp":   {"string", moment()},
+	"google.protobuf.Timestamp":   {"string", dateTime()},
 	"google.protobuf.Duration":    {"string", object{"type": "string", "pattern": `^-?[0-9]+(\.[0-9]+)?s$`, "examples": []string{"1.5s"}}},
 	"google.protobuf.Empty":       {"Record<string, never>", record(object{})},
 	"google.protobuf.Struct":      {"Record<string, $.Json>", typed("object")},
@@ -73,8 +74,8 @@ var plainTypes = map[string]plainJSON{
 	"google.protobuf.Any":         {"Record<string, $.Json>", record(object{"@type": typed("string")})},
 }
 
-// plain returns the JSON of a type that needs no declaration. A type without a descriptor may be any JSON.
-func (a *App) plain(name string) (json plainJSON, ok bool) {
+// plainType returns the JSON of a type that needs no declaration. A type without a descriptor may be any JSON.
+func (a *App) plainType(name string) (json plainJSON, ok bool) {
 	if json, ok := plainTypes[name]; ok {
 		return json, true
 	}
@@ -129,7 +130,7 @@ func upperCamel(name, separator string) (joined string) {
 }
 
 // exportProto is export for a message or an enum. Its declaration is the protobuf name, so a move in Go changes nothing.
-func (e exporter) exportProto(taken names, fullName string, t load.ProtoType) string {
+func (e exporter) exportProto(taken nameSet, fullName string, t load.ProtoType) string {
 	return e.export(taken, protoIdentity(fullName), candidates(upperCamel(t.Package, "."), upperCamel(t.Name, "."))...)
 }
 
@@ -142,15 +143,15 @@ func enumNames(enum *descriptorpb.EnumDescriptorProto) (all []string) {
 	return all
 }
 
-// messageForm returns the form of a message that is JSON.
-func (s *tsFile) messageForm(t *check.Type) form {
+// messageForm returns the TypeScript form of a protobuf message that appears as JSON.
+func (s *tsFile) messageForm(t *check.Type) tsForm {
 	typ := s.protoType(t.Message) + " | null"
-	return form{typ, "$.json as $.Codec<" + typ + ">"}
+	return tsForm{typ, "$.json as $.Codec<" + typ + ">"}
 }
 
 // protoType returns the TypeScript type of a protobuf type, and declares it first if necessary.
 func (s *tsFile) protoType(fullName string) string {
-	if json, ok := s.plain(fullName); ok {
+	if json, ok := s.plainType(fullName); ok {
 		return json.typescript
 	}
 
@@ -192,9 +193,9 @@ func (s *tsFile) protoDefinition(t load.ProtoType) string {
 	return "{\n" + b.String() + "}"
 }
 
-// protoSchema returns the JSON Schema of a protobuf type, and makes it a component first if necessary.
+// protoSchema returns the JSON Schema of a protobuf type, and adds it to the components first if necessary.
 func (d *document) protoSchema(fullName string) object {
-	if json, ok := d.app.plain(fullName); ok {
+	if json, ok := d.app.plainType(fullName); ok {
 		return json.schema
 	}
 

@@ -15,27 +15,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file makes the TypeScript module. For each package, App.TypeScript prints the interfaces of grains and observers, a
-// constant for each variable, view, stream, room, store of files and saga, and the errors. Each constant is a call of the
-// runtime, which is imported as $, with codecs as its arguments. typescript_types.go gives the types and codecs, and
-// declares a struct when it is first used.
+// This file generates the TypeScript module. For each package, App.TypeScript prints the interfaces of grains and observers, a
+// constant for each variable, view, stream, room, file store and saga, and the errors. Each constant is a call of the runtime,
+// which is imported as $, with codecs as its arguments. typescript_types.go provides the types and codecs, and declares a struct
+// when it is first used.
 
-// pure lets bundlers drop a declaration that a page does not use.
+// pure lets bundlers drop a declaration that a web page does not use.
 const pure = "/* @__PURE__ */ "
 
-// keywords cannot name a parameter, though Go allows them.
+// keywords are the words that cannot name a parameter in TypeScript, although Go allows them.
 var keywords = strings.Fields(`arguments await catch class debugger delete do enum eval export extends false finally function implements in
 	instanceof let new null private protected public static super this throw true try typeof void while with yield`)
 
-// tsFile is a TypeScript file that is being written.
+// newTSFile is a TypeScript file that is being written.
 type tsFile struct {
 	*App
 	exporter   exporter
-	taken      names
+	taken      nameSet
 	interfaces map[types.Type]string // the names of grain and observer interfaces
 	declared   map[string]string     // the names of types, by their identity
 	hasUnions  bool
-	// The types come first in the file, because references use their codecs at once.
+	// The types come first in the file, because references use their codecs as soon as the module is loaded.
 	types, references strings.Builder
 }
 
@@ -46,7 +46,7 @@ var listedName = regexp.MustCompile(`(?m)^//   ([\pL\p{Nd}_]+) is (.+?)\r?$`)
 // the names of the previous module, which is empty if there is none.
 func (a *App) TypeScript(previous string) []byte {
 	listed := exports{}
-	seen := names{}
+	seen := nameSet{}
 	for _, line := range listedName.FindAllStringSubmatch(previous, -1) {
 		if name, declaration := line[1], line[2]; !seen[name] { // a merge of two branches may list a name twice
 			listed[declaration] = name
@@ -55,26 +55,27 @@ func (a *App) TypeScript(previous string) []byte {
 	}
 
 	mentions := func(name string) bool { return strings.Contains(previous, "("+quote(name)) }
-	s := a.tsFile(a.namesToKeep(listed, mentions, func(a *App) exports { return a.tsFile(nil).exporter.given }))
+	s := a.newTSFile(a.namesToKeep(listed, mentions, func(a *App) exports { return a.newTSFile(nil).exporter.assigned }))
 	list := "\n// grainc reads this list, so that each name keeps its meaning when Go declarations are added.\n"
-	for _, declaration := range slices.Sorted(maps.Keys(s.exporter.given)) {
-		list += "//   " + s.exporter.given[declaration] + " is " + declaration + "\n"
+	for _, declaration := range slices.Sorted(maps.Keys(s.exporter.assigned)) {
+		list += "//   " + s.exporter.assigned[declaration] + " is " + declaration + "\n"
 	}
 
 	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String() + list)
 }
 
-// tsFile writes the declarations of all packages. A first pass without unions gives out all other names. So a union never takes
+// newTSFile writes the declarations of all packages. A first pass without unions assigns all other names. So a union never takes
 // a name that an earlier release has given to something else, even if the previous module is missing.
-func (a *App) tsFile(kept exports) *tsFile {
+func (a *App) newTSFile(kept exports) *tsFile {
 	first := a.tsPass(kept, false).exporter
-	maps.Copy(first.given, first.kept)
-	return a.tsPass(first.given, true)
+	maps.Copy(first.assigned, first.kept)
+	return a.tsPass(first.assigned, true)
 }
 
+// tsPass writes all declarations once, with or without union types for string constants.
 func (a *App) tsPass(kept exports, hasUnions bool) *tsFile {
 	e := a.newExporter(kept)
-	taken := e.scope("AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array")
+	taken := e.newScope("AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array")
 	s := &tsFile{App: a, exporter: e, taken: taken, interfaces: map[types.Type]string{}, declared: map[string]string{}, hasUnions: hasUnions}
 	for _, m := range a.packages {
 		for _, i := range slices.Concat(m.Interfaces, m.Observers) {
@@ -83,111 +84,111 @@ func (a *App) tsPass(kept exports, hasUnions bool) *tsFile {
 	}
 
 	for _, m := range a.packages {
-		s.calls(m)
-		s.data(m)
-		s.errors(m)
+		s.declareInterfaces(m)
+		s.declareData(m)
+		s.declareErrors(m)
 	}
 
 	return s
 }
 
-// calls declares the grain interfaces and the observer interfaces of a package.
-func (s *tsFile) calls(m *check.Model) {
+// declareInterfaces declares the grain interfaces and the observer interfaces of a package.
+func (s *tsFile) declareInterfaces(m *check.Model) {
 	for _, i := range m.Interfaces {
-		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.methods(i)
+		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.declareInterface(i)
 		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n", name, key.typ, pure, quote(i.Kind), key.codec, methods)
 	}
 
 	for _, o := range m.Observers {
-		name, methods := s.interfaces[o.Type], s.methods(o)
+		name, methods := s.interfaces[o.Type], s.declareInterface(o)
 		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pure, quote(o.Kind), methods)
 	}
 }
 
-// methods declares an interface. It returns the source of a function that gives the runtime the names and codecs of its
+// declareInterface declares an interface. It returns the source of a function that gives the runtime the names and codecs of its
 // methods.
-func (s *tsFile) methods(i *check.Interface) string {
+func (s *tsFile) declareInterface(i *check.Interface) string {
 	var signatures, table strings.Builder
-	taken := names{"then": true} // await would call it
+	taken := nameSet{"then": true} // await would call a method named "then"
 	for _, m := range i.Methods {
 		name := property(taken.claim(transcode.LowerCamel(m.Name)))
 		var params, codecs []string
 		for n, p := range m.Params {
-			f := s.form(p.Type)
+			f := s.formOf(p.Type)
 			param := m.JSON[n]
 			if union := s.union(p.Type); union != "" && i.Key != nil {
 				f.typ = union + " | (string & {})"
 			}
 			if slices.Contains(keywords, param) || !token.IsIdentifier(param) {
-				param = notInName.ReplaceAllString(param, "_") + "$"
+				param = invalidNameChars.ReplaceAllString(param, "_") + "$"
 			}
 
 			params = append(params, param+": "+f.typ)
 			codecs = append(codecs, property(m.JSON[n])+": "+f.codec)
 		}
 
-		about := []string{"name: " + quote(m.Name), "params: " + braced(codecs, ", ")}
-		result := form{typ: "void"}
+		descriptor := []string{"name: " + quote(m.Name), "params: " + braced(codecs, ", ")}
+		result := tsForm{typ: "void"}
 		if m.Result != nil {
-			result = s.form(m.Result)
-			about = append(about, "result: "+result.codec)
+			result = s.formOf(m.Result)
+			descriptor = append(descriptor, "result: "+result.codec)
 		}
 
 		switch {
 		case m.Stream:
-			about = append(about, "iterator: true")
+			descriptor = append(descriptor, "iterator: true")
 			result.typ = "AsyncIterable<" + result.typ + ">"
 		case i.Key != nil: // an observer returns nothing
 			result.typ = "Promise<" + result.typ + ">"
 		}
 
 		if m.ReadOnly || m.Idempotent {
-			about = append(about, "repeatable: true")
+			descriptor = append(descriptor, "repeatable: true")
 		}
 
 		fmt.Fprintf(&signatures, "%s  %s(%s): %s;\n", s.comment("  ", m.Pos), name, strings.Join(params, ", "), result.typ)
-		fmt.Fprintf(&table, "  %s: %s,\n", name, braced(about, ", "))
+		fmt.Fprintf(&table, "  %s: %s,\n", name, braced(descriptor, ", "))
 	}
 
 	fmt.Fprintf(&s.references, "\n%sexport interface %s {\n%s}\n", s.comment("", i.Pos), s.interfaces[i.Type], &signatures)
 	return "() => ({\n" + table.String() + "})"
 }
 
-// data declares variables, views, streams, rooms, stores of files and sagas.
-func (s *tsFile) data(m *check.Model) {
+// declareData declares variables, views, streams, rooms, file stores and sagas.
+func (s *tsFile) declareData(m *check.Model) {
 	export := func(pos token.Pos, name string, key types.Type, value string) {
 		if key != nil {
-			value = call("by", keyForm(key).codec, value)
+			value = runtimeCall("by", keyForm(key).codec, value)
 		}
 		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pure, value)
 	}
 
 	for _, v := range m.Variables {
-		export(v.Pos, v.Name, v.Key, s.variable(v))
+		export(v.Pos, v.Name, v.Key, s.variableExpr(v))
 	}
 
 	for _, n := range m.Nodes {
-		export(n.Pos, n.Name, nil, s.view(n))
+		export(n.Pos, n.Name, nil, s.viewExpr(n))
 	}
 
 	for _, e := range m.Streams {
-		export(e.Pos, e.Name, e.Key, call("stream", quote(e.DeclaredName), s.form(e.Elem).codec))
+		export(e.Pos, e.Name, e.Key, runtimeCall("stream", quote(e.DeclaredName), s.formOf(e.Elem).codec))
 	}
 
 	for _, r := range m.Rooms {
-		export(r.Pos, r.Name, r.Key, call("presence", quote(r.DeclaredName), s.form(r.Value).codec))
+		export(r.Pos, r.Name, r.Key, runtimeCall("presence", quote(r.DeclaredName), s.formOf(r.Value).codec))
 	}
 
 	for _, f := range m.FileStores {
-		export(f.Pos, f.Name, f.Key, call("file", quote(f.DeclaredName)))
+		export(f.Pos, f.Name, f.Key, runtimeCall("file", quote(f.DeclaredName)))
 	}
 
 	for _, saga := range m.Sagas {
 		var signals []string
 		for _, signal := range m.Signals {
-			signals = append(signals, property(signal.DeclaredName)+": "+s.form(signal.Value).codec)
+			signals = append(signals, property(signal.DeclaredName)+": "+s.formOf(signal.Value).codec)
 		}
-		export(saga.Pos, saga.Name, nil, call("saga", quote(saga.DeclaredName), s.form(saga.Data).codec, braced(signals, ", ")))
+		export(saga.Pos, saga.Name, nil, runtimeCall("saga", quote(saga.DeclaredName), s.formOf(saga.Data).codec, braced(signals, ", ")))
 	}
 }
 
@@ -198,36 +199,37 @@ var runtimeFuncs = map[string]string{
 	"Text": "text", "List": "list", "MovableList": "movableList",
 }
 
-// variable returns the expression for a variable. One that JSON cannot write is read-only, with an untyped value. One
-// without a function in runtimeFuncs is composed: it gets one codec for its value and one for its writes.
-func (s *tsFile) variable(v *check.Variable) string {
-	maker, args := runtimeFuncs[v.Class()], []string{quote(v.DeclaredName)}
+// variableExpr returns the TypeScript expression for a variable. A variable that cannot be written through JSON is read-only,
+// with an untyped value. A variable without a function in runtimeFuncs is composed: it gets one codec for its value and one for
+// its writes.
+func (s *tsFile) variableExpr(v *check.Variable) string {
+	runtimeFunc, args := runtimeFuncs[v.Class()], []string{quote(v.DeclaredName)}
 	switch {
-	case writable(v) == nil:
-		return call("readOnly", args[0], "$.json")
-	case maker == "":
-		value, change := s.latticeCodecs(writable(v), "")
-		return call("composed", args[0], value, change)
+	case writableLattice(v) == nil:
+		return runtimeCall("readOnly", args[0], "$.json")
+	case runtimeFunc == "":
+		value, change := s.latticeCodecs(writableLattice(v), "")
+		return runtimeCall("composed", args[0], value, change)
 	case strings.HasSuffix(v.Class(), "Counter"):
-		return call(maker, args[0], "$.int")
+		return runtimeCall(runtimeFunc, args[0], "$.int")
 	case v.MergesFields:
-		maker = "recordMap"
+		runtimeFunc = "recordMap"
 	}
 
 	for _, t := range v.Codecs {
-		args = append(args, s.form(t).codec)
+		args = append(args, s.formOf(t).codec)
 	}
 
-	return call(maker, args...)
+	return runtimeCall(runtimeFunc, args...)
 }
 
-// view returns the expression for a view. One whose elements have keys can also be read by key, with group. A paged one is
-// read only by key.
-func (s *tsFile) view(n *check.Node) string {
-	byGroup := func(maker string) string {
-		return call("by", s.form(n.Elem.Key).codec, call(maker, quote(n.DeclaredName), s.form(n.Elem.Elem).codec))
+// viewExpr returns the TypeScript expression for a view. A view whose elements have keys can also be read by key, through its
+// member group. A paged view can only be read by key.
+func (s *tsFile) viewExpr(n *check.Node) string {
+	byGroup := func(runtimeFunc string) string {
+		return runtimeCall("by", s.formOf(n.Elem.Key).codec, runtimeCall(runtimeFunc, quote(n.DeclaredName), s.formOf(n.Elem.Elem).codec))
 	}
-	switch whole := call("view", quote(n.DeclaredName), s.form(n.Elem).codec); {
+	switch whole := runtimeCall("view", quote(n.DeclaredName), s.formOf(n.Elem).codec); {
 	case n.Paged:
 		return byGroup("query")
 	case n.Elem.Class == check.Entry:
@@ -237,17 +239,17 @@ func (s *tsFile) view(n *check.Node) string {
 	}
 }
 
-// errors declares errors. The constant for an error struct has the name of its type.
-func (s *tsFile) errors(m *check.Model) {
+// declareErrors declares errors. The constant for an error struct has the name of its type.
+func (s *tsFile) declareErrors(m *check.Model) {
 	for _, e := range m.Errors {
 		var name, value string
 		if t := errorStruct(e); t != nil {
-			f := s.form(t)
+			f := s.formOf(t)
 			name = f.typ
-			value = call("error", quote(e.JSON), f.codec)
+			value = runtimeCall("error", quote(e.JSON), f.codec)
 		} else {
 			name = s.exporter.exportIn(s.taken, m, e.Name)
-			value = call("error", quote(e.JSON))
+			value = runtimeCall("error", quote(e.JSON))
 		}
 
 		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pure, value)
@@ -265,24 +267,24 @@ func (s *tsFile) comment(indent string, pos token.Pos) string {
 	}
 }
 
-// call returns a call of a function of the runtime.
-func call(function string, args ...string) string {
+// runtimeCall returns a call of a function of the runtime.
+func runtimeCall(function string, args ...string) string {
 	return "$." + function + "(" + strings.Join(args, ", ") + ")"
 }
 
-func braced(all []string, between string) string {
-	if len(all) == 0 {
+func braced(items []string, separator string) string {
+	if len(items) == 0 {
 		return "{}"
 	}
-	return "{ " + strings.Join(all, between) + " }"
+	return "{ " + strings.Join(items, separator) + " }"
 }
 
 func quote(text string) string {
-	b, _ := json.Marshal(text) // a string cannot fail
+	b, _ := json.Marshal(text) // marshaling a string cannot fail
 	return string(b)
 }
 
-// property writes the name of a member. In an interface, new would begin a constructor.
+// property returns the name of a member, quoted if necessary. In an interface, an unquoted new would declare a constructor.
 func property(name string) string {
 	if name != "new" && (token.IsIdentifier(name) || token.IsKeyword(name)) {
 		return name

@@ -16,7 +16,7 @@ import (
 // That form does not suit values that a program reads, because a comparison does not narrow it.
 
 // constants returns the quoted values of the exported constants of a string type, sorted. It looks only into the application's
-// own packages, because those of other modules may be loaded in part.
+// own packages, because those of other modules may be only partially loaded.
 func (s *tsFile) constants(t *check.Type) (values []string) {
 	n, isNamed := t.Go.(*types.Named)
 	if !s.hasUnions || !isNamed || t.Class != check.String || s.source[n.Obj().Pkg().Path()] == nil {
@@ -41,7 +41,7 @@ func (s *tsFile) union(t *check.Type) string {
 		return ""
 	}
 
-	id := identity(t)
+	id := typeIdentity(t)
 	if s.declared[id] == "" {
 		s.declared[id] = s.exporter.exportType(s.taken, t)
 		fmt.Fprintf(&s.types, "\n%sexport type %s = %s;\n", s.comment("", t.Pos), s.declared[id], strings.Join(values, " | "))

@@ -10,24 +10,24 @@ import (
 )
 
 // This file prints the functions that encode, decode and copy the application's types, in the wire format of protobuf. Other
-// files call need for a type, and File later calls encoders, which empties that queue. A type T gets appendT and readT,
-// which work on the fields of a message and call each other for nested types, and cloneT if it is mutable. encodeT and
+// files call needFunctions to queue a type, and File later calls writeEncoders, which empties the queue. A type T gets appendT
+// and readT, which work on the fields of a message and call each other for nested types, and cloneT if it is mutable. encodeT and
 // decodeT wrap the first two for codecs.
 //
-// appendField and readField must mirror each other, and proto.go describes the same bytes. Signed integers are zigzag. A
-// struct is a nested message, which is left out if it is empty. A pointer that is not nil is a message in which its target
-// stands alone, and is written even if that is empty. Lists of numbers are packed, lists of strings repeat the field, and
-// other lists repeat a message for each element.
+// appendField and readField must mirror each other, and proto.go describes the same bytes. Signed integers use zigzag encoding. A
+// struct is a nested message, which is left out if it is empty. A pointer that is not nil is a message that holds its target as a
+// standalone value, and is written even if that message is empty. Lists of numbers are packed, lists of strings repeat the field,
+// and other lists repeat a message for each element.
 //
-// A nested message is appended behind its tag and one spare byte. wire.Sealed then puts the length there, and moves the
-// content if the length needs more bytes. In readT, r is a wire.Reader, which keeps the first error. r.Next returns the next
-// tag, or 0 at the end.
+// A nested message is appended after its tag and one spare byte. wire.Sealed then puts the length there, and moves the content if
+// the length needs more bytes. In readT, r is a wire.Reader, which keeps the first error. r.Next returns the next tag, or 0 at
+// the end.
 //
-// Functions of recursive types count their depth, so that a cycle or hostile input cannot overflow the stack. Beyond the
-// limit, wire.Nest panics in encoders and copiers, and wire.Deeper returns an error in decoders.
+// Functions of recursive types count their depth, so that a cycle or hostile input cannot overflow the stack. Beyond the limit,
+// wire.Nest panics in encoders and clone functions, and wire.Deeper returns an error in decoders.
 
-// need notes that t needs the functions appendT, readT and, if it is mutable, cloneT.
-func (e *emitter) need(t *check.Type) {
+// needFunctions records that t needs the functions appendT, readT and, if it is mutable, cloneT.
+func (e *emitter) needFunctions(t *check.Type) {
 	if e.functions[t] {
 		return
 	}
@@ -35,26 +35,26 @@ func (e *emitter) need(t *check.Type) {
 	e.queue = append(e.queue, t)
 }
 
-// needEncode notes that t needs encodeT, and returns that name. needDecode does the same for decodeT.
+// needEncode records that t needs encodeT, and returns that name. needDecode does the same for decodeT.
 func (e *emitter) needEncode(t *check.Type) string {
-	e.need(t)
-	e.encodes[t] = true
+	e.needFunctions(t)
+	e.needsEncode[t] = true
 	return "encode" + t.Name
 }
 
 func (e *emitter) needDecode(t *check.Type) string {
-	e.need(t)
-	e.decodes[t] = true
+	e.needFunctions(t)
+	e.needsDecode[t] = true
 	return "decode" + t.Name
 }
 
-// encoders writes the functions of all queued types, which may queue more, and valueErrorTable if any of them needs it.
-func (e *emitter) encoders() {
-	for len(e.queue) > 0 || e.valueErrors {
+// writeEncoders writes the functions of all queued types, which may queue more, and valueErrorTable if any of them needs it.
+func (e *emitter) writeEncoders() {
+	for len(e.queue) > 0 || e.needsValueErrorTable {
 		if len(e.queue) == 0 {
-			e.valueErrors = false
+			e.needsValueErrorTable = false
 			if !e.declared["valueErrorTable"] {
-				e.valueTable()
+				e.writeValueErrorTable()
 			}
 			continue
 		}
@@ -64,26 +64,26 @@ func (e *emitter) encoders() {
 
 		switch t.Class {
 		case check.Struct:
-			e.guard(t.Go)
-			e.structFunctions(t, e.typ(t.Go), false) // false: a declared struct, and not a method's arguments
+			e.writeGuard(t.Go)
+			e.writeStructFunctions(t, e.typ(t.Go), false) // false: a declared struct, and not a method's arguments
 		case check.Proto:
-			e.protoFunctions(t)
+			e.writeProtoFunctions(t)
 		case check.Text, check.Binary:
-			e.marshalerFunctions(t)
+			e.writeMarshalerFunctions(t)
 		default:
-			e.valueFunctions(t)
+			e.writeValueFunctions(t)
 		}
 	}
 }
 
-// structFunctions writes the functions of a struct, whose Go type is typ. codec says that t holds the arguments of a method.
-// It then also writes encodeT and decodeT, and returns an expression for the codec.
-func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string {
-	e.p("func append%s(b []byte, v *%s%s) []byte {", e.declareFuncs(t), typ, e.enter(t))
-	e.nest(t)
+// writeStructFunctions writes the functions of a struct, whose Go type is typ. isArgs is true if t holds the arguments of a
+// method. In that case it also writes encodeT and decodeT, and returns an expression for the codec.
+func (e *emitter) writeStructFunctions(t *check.Type, typ string, isArgs bool) string {
+	e.p("func append%s(b []byte, v *%s%s) []byte {", e.declareFuncs(t), typ, e.beginFunction(t))
+	e.writeDepthCheck(t)
 
 	for _, f := range t.Fields {
-		e.appendField(f.Number, "v."+goName(t, f, codec), f.Type)
+		e.appendField(f.Number, "v."+goName(t, f, isArgs), f.Type)
 	}
 
 	if t.Unknown != "" {
@@ -91,29 +91,29 @@ func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string 
 	}
 
 	e.p("return b\n}\n")
-	e.inside = nil
-	e.readFunction(t, typ, fieldsOf(t, codec))
+	e.currentRecursive = nil
+	e.writeReadFunction(t, typ, fieldsOf(t, isArgs))
 
 	if t.Mutable {
-		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.enter(t), typ)
-		e.nest(t)
+		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.beginFunction(t), typ)
+		e.writeDepthCheck(t)
 
 		for _, f := range t.Fields {
 			if f.Type.Mutable {
-				name := "v." + goName(t, f, codec)
-				e.p("%s = %s", name, e.cloned(f.Type, name))
+				name := "v." + goName(t, f, isArgs)
+				e.p("%s = %s", name, e.cloneExpr(f.Type, name))
 			}
 		}
 
 		e.p("return v\n}\n")
-		e.inside = nil
+		e.currentRecursive = nil
 	}
 
-	if !codec {
+	if !isArgs {
 		return ""
 	}
 
-	e.entryPoints(t, typ, true, true)
+	e.writeEntryPoints(t, typ, true, true)
 	clone := ""
 	if t.Mutable {
 		clone = ", Clone: clone" + t.Name // arguments are not recursive
@@ -122,17 +122,17 @@ func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string 
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), typ, t.Name, t.Name, clone)
 }
 
-// allEntryPoints writes the functions that encode and decode values for codecs and maps.
-func (e *emitter) allEntryPoints() {
+// writeAllEntryPoints writes the functions that encode and decode values for codecs and maps.
+func (e *emitter) writeAllEntryPoints() {
 	for _, t := range e.m.Types.All {
-		if e.encodes[t] || e.decodes[t] {
-			e.entryPoints(t, e.typ(t.Go), e.encodes[t], e.decodes[t])
+		if e.needsEncode[t] || e.needsDecode[t] {
+			e.writeEntryPoints(t, e.typ(t.Go), e.needsEncode[t], e.needsDecode[t])
 		}
 	}
 }
 
-// entryPoints writes encodeT and decodeT.
-func (e *emitter) entryPoints(t *check.Type, typ string, encode, decode bool) {
+// writeEntryPoints writes encodeT and decodeT.
+func (e *emitter) writeEntryPoints(t *check.Type, typ string, encode, decode bool) {
 	if encode {
 		v := "v"
 		if t.Class == check.Struct {
@@ -144,7 +144,7 @@ func (e *emitter) entryPoints(t *check.Type, typ string, encode, decode bool) {
 			v += ", 0"
 		}
 
-		// Without a buffer of the caller's, the value is encoded in a reused one, and the result is copied out.
+		// If the caller passes no buffer, the value is encoded into a reused one, and the result is copied out.
 		e.p("if b != nil {\nreturn append%s(b, %s)\n}", t.Name, v)
 		e.p("s := %s.NewScratch()\nreturn s.Copy(append%s(s.Bytes(), %s))\n}\n", e.wire(), t.Name, v)
 	}
@@ -171,10 +171,10 @@ func (e *emitter) declareFuncs(t *check.Type) string {
 	return t.Name
 }
 
-// goName returns a field's name in Go. In a struct of arguments that is A1, A2 and so on: there, f.Name is the parameter's
-// name, which errors show.
-func goName(t *check.Type, f *check.Field, args bool) string {
-	if !args {
+// goName returns a field's name in Go. In a struct of arguments that is A1, A2 and so on: f.Name is then the parameter's name,
+// which appears in error messages.
+func goName(t *check.Type, f *check.Field, isArgs bool) string {
+	if !isArgs {
 		return f.Name
 	}
 	return fmt.Sprintf("A%d", f.Number)
@@ -189,39 +189,39 @@ type messageField struct {
 	typ    *check.Type
 }
 
-func fieldsOf(t *check.Type, args bool) []messageField {
+func fieldsOf(t *check.Type, isArgs bool) []messageField {
 	var all []messageField
 	for _, f := range t.Fields {
 		path := f.Name
-		if !args {
+		if !isArgs {
 			path = t.Name + "." + f.Name
 		}
-		all = append(all, messageField{f.Number, "v." + goName(t, f, args), path, f.Type})
+		all = append(all, messageField{f.Number, "v." + goName(t, f, isArgs), path, f.Type})
 	}
 
 	return all
 }
 
-// valueFunctions writes the functions of a type that is no struct. Its value is field 1 of a message.
-func (e *emitter) valueFunctions(t *check.Type) {
+// writeValueFunctions writes the functions of a type that is not a struct. Its value is field 1 of a message.
+func (e *emitter) writeValueFunctions(t *check.Type) {
 	typ := e.typ(t.Go)
-	e.p("func append%s(b []byte, v %s%s) []byte {", e.declareFuncs(t), typ, e.enter(t))
-	e.nest(t)
+	e.p("func append%s(b []byte, v %s%s) []byte {", e.declareFuncs(t), typ, e.beginFunction(t))
+	e.writeDepthCheck(t)
 	e.appendField(1, "v", t)
 	e.p("return b\n}\n")
-	e.inside = nil
-	e.readFunction(t, typ, []messageField{{1, "*v", t.Name, t}})
+	e.currentRecursive = nil
+	e.writeReadFunction(t, typ, []messageField{{1, "*v", t.Name, t}})
 
 	if t.Mutable {
-		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.enter(t), typ)
-		e.nest(t)
-		e.p("return %s\n}\n", e.clonedInline(t, "v"))
-		e.inside = nil
+		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.beginFunction(t), typ)
+		e.writeDepthCheck(t)
+		e.p("return %s\n}\n", e.inlineCloneExpr(t, "v"))
+		e.currentRecursive = nil
 	}
 }
 
-// protoFunctions writes the functions of a protobuf message: nil is absent.
-func (e *emitter) protoFunctions(t *check.Type) {
+// writeProtoFunctions writes the functions of a protobuf message. A nil message is encoded as an absent field.
+func (e *emitter) writeProtoFunctions(t *check.Type) {
 	typ := e.typ(t.Go)
 	proto := e.use("google.golang.org/protobuf/proto", "proto")
 	name := e.declareFuncs(t)
@@ -237,7 +237,7 @@ func (e *emitter) protoFunctions(t *check.Type) {
 	e.p("func append%s(b []byte, v %s) []byte {", name, typ)
 	e.appendField(1, "v", t)
 	e.p("return b\n}\n")
-	e.readFunction(t, typ, []messageField{{1, "*v", name, t}})
+	e.writeReadFunction(t, typ, []messageField{{1, "*v", name, t}})
 	e.p("func clone%s(v %s) %s {\nif v == nil {\nreturn nil\n}\nreturn %s.CloneOf(v)\n}\n", name, typ, typ, proto)
 }
 
@@ -264,7 +264,7 @@ func wireType(t *check.Type) uint64 {
 
 func tag(number uint32, typ uint64) uint64 { return uint64(number)<<3 | typ }
 
-// tagBytes writes the bytes of a tag, as arguments of append.
+// tagBytes returns the bytes of a tag, as arguments of append.
 func tagBytes(number uint32, typ uint64) string {
 	var all []string
 	for _, c := range binary.AppendUvarint(nil, tag(number, typ)) {
@@ -273,48 +273,48 @@ func tagBytes(number uint32, typ uint64) string {
 	return strings.Join(all, ", ")
 }
 
-// appendField writes the statements that append v, an expression of type t, as the field number. Zero values are mostly left
-// out.
+// appendField writes the statements that append v, an expression of type t, as the field with the given number. Zero values are
+// mostly left out.
 func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 	w := e.wire()
-	h := tagBytes(number, wireType(t))
-	size := len(strings.Split(h, ","))
+	tagArgs := tagBytes(number, wireType(t))
+	tagSize := len(strings.Split(tagArgs, ","))
 
-	// message appends v, of type el, as a nested message, and fills in its length afterwards.
-	message := func(el *check.Type, v string) {
-		e.p("b = %s.Sealed(%s, len(b)+%d)", w, e.appended(el, "append(b, "+h+", 0)", v), size+1)
+	// appendMessage appends v, of type elem, as a nested message, and fills in its length afterwards.
+	appendMessage := func(elem *check.Type, v string) {
+		e.p("b = %s.Sealed(%s, len(b)+%d)", w, e.appendExpr(elem, "append(b, "+tagArgs+", 0)", v), tagSize+1)
 	}
 	switch t.Class {
 	case check.Bool:
-		e.p("if %s {\nb = append(b, %s, 1)\n}", v, h)
+		e.p("if %s {\nb = append(b, %s, 1)\n}", v, tagArgs)
 	case check.Int:
-		e.p("if %s != 0 {\nb = %s.AppendVarint(append(b, %s), %s.ZigZag(%s))\n}", v, w, h, w, v)
+		e.p("if %s != 0 {\nb = %s.AppendVarint(append(b, %s), %s.ZigZag(%s))\n}", v, w, tagArgs, w, v)
 	case check.Uint:
-		e.p("if %s != 0 {\nb = %s.AppendVarint(append(b, %s), uint64(%s))\n}", v, w, h, v)
+		e.p("if %s != 0 {\nb = %s.AppendVarint(append(b, %s), uint64(%s))\n}", v, w, tagArgs, v)
 	case check.Float32:
-		e.p("if x := %s.Bits32(%s); x != 0 {\nb = %s.Append32(append(b, %s), x)\n}", w, v, w, h)
+		e.p("if x := %s.Bits32(%s); x != 0 {\nb = %s.Append32(append(b, %s), x)\n}", w, v, w, tagArgs)
 	case check.Float64:
-		e.p("if x := %s.Bits64(%s); x != 0 {\nb = %s.Append64(append(b, %s), x)\n}", w, v, w, h)
+		e.p("if x := %s.Bits64(%s); x != 0 {\nb = %s.Append64(append(b, %s), x)\n}", w, v, w, tagArgs)
 	case check.String, check.Bytes:
-		e.p("if len(%s) > 0 {\nb = %s.AppendText(append(b, %s), %s)\n}", v, w, h, v)
+		e.p("if len(%s) > 0 {\nb = %s.AppendText(append(b, %s), %s)\n}", v, w, tagArgs, v)
 	case check.ByteArray:
-		e.p("if %s != (%s{}) {\nb = %s.AppendText(append(b, %s), %s[:])\n}", v, e.typ(t.Go), w, h, v)
+		e.p("if %s != (%s{}) {\nb = %s.AppendText(append(b, %s), %s[:])\n}", v, e.typ(t.Go), w, tagArgs, v)
 	case check.Time:
-		e.p("if !%s.IsZero() {\nb = %s.AppendMoment(append(b, %s), %s)\n}", v, w, h, v)
+		e.p("if !%s.IsZero() {\nb = %s.AppendMoment(append(b, %s), %s)\n}", v, w, tagArgs, v)
 	case check.Text, check.Binary:
 		e.p("b = %s.AppendBytes(b, %d, %s.Bytes(%s))", w, number, e.marshaler(t), v)
 	case check.Ref:
-		e.p("b = %s.Append(b, %d, %s)", e.ref(t), number, v)
+		e.p("b = %s.Append(b, %d, %s)", e.refTypeVar(t), number, v)
 	case check.Error:
-		e.p("b = %s.AppendErrorField(b, %d, %s, %s)", w, number, v, e.tableName())
+		e.p("b = %s.AppendErrorField(b, %d, %s, %s)", w, number, v, e.valueErrorTableExpr())
 	case check.Proto:
-		e.need(t)
-		e.p("if %s != nil {\nb = %s.Sealed(marshal%s(append(b, %s, 0), %s), len(b)+%d)\n}", v, w, t.Name, h, v, size+1)
+		e.needFunctions(t)
+		e.p("if %s != nil {\nb = %s.Sealed(marshal%s(append(b, %s, 0), %s), len(b)+%d)\n}", v, w, t.Name, tagArgs, v, tagSize+1)
 	case check.Struct:
-		e.p("b = %s.SealedUnlessEmpty(%s, len(b), %d)", w, e.appended(t, "append(b, "+h+", 0)", v), size+1)
+		e.p("b = %s.SealedUnlessEmpty(%s, len(b), %d)", w, e.appendExpr(t, "append(b, "+tagArgs+", 0)", v), tagSize+1)
 	case check.Pointer:
 		e.p("if %s != nil {", v)
-		message(t.Elem, "(*"+v+")")
+		appendMessage(t.Elem, "(*"+v+")")
 		e.p("}")
 	case check.Slice, check.Array:
 		slice := v
@@ -324,35 +324,35 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 
 		switch {
 		case t.Elem.Class.Number():
-			pack := fmt.Sprintf("b = %s.Sealed(%s.Pack%ss(append(b, %s, 0), %s), len(b)+%d)", w, w, scalarName(t.Elem), h, slice, size+1)
+			pack := fmt.Sprintf("b = %s.Sealed(%s.Pack%ss(append(b, %s, 0), %s), len(b)+%d)", w, w, scalarName(t.Elem), tagArgs, slice, tagSize+1)
 			if t.Class == check.Slice || t.Len == 0 {
 				pack = fmt.Sprintf("if len(%s) > 0 {\n%s\n}", v, pack)
 			}
 			e.p("%s", pack)
 		case t.Elem.Class == check.String:
-			e.p("for _, x := range %s {\nb = %s.AppendText(append(b, %s), x)\n}", v, w, h)
+			e.p("for _, x := range %s {\nb = %s.AppendText(append(b, %s), x)\n}", v, w, tagArgs)
 		case t.Elem.Class == check.Text:
-			e.p("for _, x := range %s {\nb = %s.AppendText(append(b, %s), %s.Bytes(x))\n}", v, w, h, e.marshaler(t.Elem))
+			e.p("for _, x := range %s {\nb = %s.AppendText(append(b, %s), %s.Bytes(x))\n}", v, w, tagArgs, e.marshaler(t.Elem))
 		default:
 			e.p("for i := range %s {", v)
-			message(t.Elem, v+"[i]")
+			appendMessage(t.Elem, v+"[i]")
 			e.p("}")
 		}
 	case check.Map:
-		e.p("b = %s.AppendMap(b, %d, %s, %s, %s)", w, number, v, e.put(t.Key), e.put(t.Elem))
+		e.p("b = %s.AppendMap(b, %d, %s, %s, %s)", w, number, v, e.appendFunc(t.Key), e.appendFunc(t.Elem))
 	}
 }
 
-// hasWireCodec says whether a value of t that stands alone is encoded by package wire.
+// hasWireCodec reports whether package wire encodes a standalone value of t.
 func hasWireCodec(t *check.Type) bool { return t.Class.Scalar() || t.Class == check.Ref }
 
-// appended returns an expression that appends v, a variable of type t, to b.
-func (e *emitter) appended(t *check.Type, b, v string) string {
+// appendExpr returns an expression that appends v, a variable of type t, to b.
+func (e *emitter) appendExpr(t *check.Type, b, v string) string {
 	if hasWireCodec(t) {
-		return e.put(t) + "(" + b + ", " + v + ")"
+		return e.appendFunc(t) + "(" + b + ", " + v + ")"
 	}
 
-	e.need(t)
+	e.needFunctions(t)
 	if t.Class == check.Struct {
 		if strings.HasPrefix(v, "(*") {
 			v = strings.TrimSuffix(strings.TrimPrefix(v, "(*"), ")")
@@ -361,41 +361,41 @@ func (e *emitter) appended(t *check.Type, b, v string) string {
 		}
 	}
 
-	return "append" + t.Name + "(" + b + ", " + v + e.deeper(t) + ")"
+	return "append" + t.Name + "(" + b + ", " + v + e.depthArg(t) + ")"
 }
 
-// enter begins a function that encodes or copies a value of t. For a recursive type it returns the parameter that counts the
-// depth, and else "". nest writes the statement that checks that parameter.
-func (e *emitter) enter(t *check.Type) string {
+// beginFunction begins a function that encodes or copies a value of t. For a recursive type it returns the parameter that counts
+// the depth, and "" otherwise. writeDepthCheck writes the statement that checks that parameter.
+func (e *emitter) beginFunction(t *check.Type) string {
 	if !t.Recursive {
 		return ""
 	}
-	e.inside = t
+	e.currentRecursive = t
 	return ", depth int"
 }
 
-func (e *emitter) nest(t *check.Type) {
+func (e *emitter) writeDepthCheck(t *check.Type) {
 	if t.Recursive {
 		e.p("%s.Nest(depth, %q)", e.wire(), types.TypeString(t.Go, (*types.Package).Name))
 	}
 }
 
-// deeper returns the depth argument for a call of appendT or cloneT; "" if t is not recursive.
-func (e *emitter) deeper(t *check.Type) string {
+// depthArg returns the depth argument for a call of appendT or cloneT; "" if t is not recursive.
+func (e *emitter) depthArg(t *check.Type) string {
 	switch {
 	case !t.Recursive:
 		return ""
-	case e.inside == nil:
+	case e.currentRecursive == nil:
 		return ", 0"
 	}
 
 	return ", depth+1"
 }
 
-// put returns the function that appends a value of t that stands alone.
-func (e *emitter) put(t *check.Type) string {
+// appendFunc returns the function that appends a standalone value of t.
+func (e *emitter) appendFunc(t *check.Type) string {
 	if t.Class == check.Ref {
-		return e.ref(t) + ".Put"
+		return e.refTypeVar(t) + ".Put"
 	}
 
 	if t.Class.Scalar() {
@@ -405,21 +405,21 @@ func (e *emitter) put(t *check.Type) string {
 		return fmt.Sprintf("%s.Put%s[%s]", e.wire(), scalarName(t), e.typ(t.Go))
 	}
 
-	e.need(t)
+	e.needFunctions(t)
 	switch {
 	case t.Class == check.Struct:
-		return fmt.Sprintf("func(b []byte, v %s) []byte { return append%s(b, &v%s) }", e.typ(t.Go), t.Name, e.deeper(t))
+		return fmt.Sprintf("func(b []byte, v %s) []byte { return append%s(b, &v%s) }", e.typ(t.Go), t.Name, e.depthArg(t))
 	case t.Recursive:
-		return fmt.Sprintf("func(b []byte, v %s) []byte { return append%s(b, v%s) }", e.typ(t.Go), t.Name, e.deeper(t))
+		return fmt.Sprintf("func(b []byte, v %s) []byte { return append%s(b, v%s) }", e.typ(t.Go), t.Name, e.depthArg(t))
 	}
 
 	return "append" + t.Name
 }
 
-// take returns the function that decodes a value of t that stands alone. in is the type whose readT is being written.
-func (e *emitter) take(t, in *check.Type) string {
+// decodeFunc returns the function that decodes a standalone value of t. outer is the type whose readT is being written.
+func (e *emitter) decodeFunc(t, outer *check.Type) string {
 	if t.Class == check.Ref {
-		return e.ref(t) + ".Take"
+		return e.refTypeVar(t) + ".Take"
 	}
 
 	if t.Class.Scalar() {
@@ -429,44 +429,45 @@ func (e *emitter) take(t, in *check.Type) string {
 		return fmt.Sprintf("%s.Take%s[%s]", e.wire(), scalarName(t), e.typ(t.Go))
 	}
 
-	if t.Recursive && in.Recursive {
-		e.need(t)
+	if t.Recursive && outer.Recursive {
+		e.needFunctions(t)
 		return fmt.Sprintf("func(b []byte) (v %s, err error) { return v, read%s(b, &v, depth+1) }", e.typ(t.Go), t.Name)
 	}
 
 	return e.needDecode(t)
 }
 
-// read writes the statement that reads the current field, a message that holds a t, into the variable v. in is as for take.
-func (e *emitter) read(t, in *check.Type, v string) {
+// readMessage writes the statement that reads the current field, a message that holds a t, into the variable v. outer is the type
+// whose readT is being written.
+func (e *emitter) readMessage(t, outer *check.Type, v string) {
 	if hasWireCodec(t) {
-		e.p("%s = %s.ReadMessage(&r, %s)", v, e.wire(), e.take(t, in))
+		e.p("%s = %s.ReadMessage(&r, %s)", v, e.wire(), e.decodeFunc(t, outer))
 		return
 	}
 
-	e.need(t)
+	e.needFunctions(t)
 	depth := ""
 	switch {
-	case t.Recursive && in.Recursive:
+	case t.Recursive && outer.Recursive:
 		depth = ", depth+1"
 	case t.Recursive:
 		depth = ", 0"
 	}
 
-	e.p("r.Fail(read%s(r.Message(), %s%s))", t.Name, address(v), depth)
+	e.p("r.Fail(read%s(r.Message(), %s%s))", t.Name, addressOf(v), depth)
 }
 
-// address writes the address of a variable.
-func address(v string) string {
+// addressOf returns an expression for the address of the variable v.
+func addressOf(v string) string {
 	if strings.HasPrefix(v, "*") {
 		return v[1:]
 	}
 	return "&" + v
 }
 
-// readFunction writes readT: a loop over the fields of a message, with a case for each tag. The elements of an array are
+// writeReadFunction writes readT: a loop over the fields of a message, with a case for each tag. The elements of an array are
 // collected in a slice, and copied at the end. For a recursive type, readT counts its depth.
-func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField) {
+func (e *emitter) writeReadFunction(t *check.Type, typ string, fields []messageField) {
 	w := e.wire()
 	names := e.declare("fieldsOf" + t.Name)
 	e.p("var %s = %s.Fields{", names, w)
@@ -497,7 +498,7 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 	} else {
 		e.p("if err := r.Err(); err != nil {\nreturn err\n}")
 		for i, f := range arrays {
-			fill := fmt.Sprintf("%s.At(%q, %s.FillArray(%s[:], a%d))", w, f.path, w, deref(f.target), f.number)
+			fill := fmt.Sprintf("%s.At(%q, %s.FillArray(%s[:], a%d))", w, f.path, w, indexable(f.target), f.number)
 			if i == len(arrays)-1 {
 				e.p("return %s", fill)
 			} else {
@@ -525,8 +526,8 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 	e.p("default:\nr.Skip()\n}\n}\n}\n")
 }
 
-// deref writes a variable so that an index may follow.
-func deref(v string) string {
+// indexable returns v, in parentheses if it is a dereference, so that an index expression may follow.
+func indexable(v string) string {
 	if strings.HasPrefix(v, "*") {
 		return "(" + v + ")"
 	}
@@ -541,18 +542,18 @@ func (e *emitter) readNumber(f messageField) {
 		v = e.arrayBuffer(f)
 	}
 
-	one := ""
+	readExpr := ""
 	switch t.Class {
 	case check.Int, check.Uint:
-		one = fmt.Sprintf("%s.Read%s[%s](&r)", e.wire(), scalarName(t), e.typ(t.Go))
+		readExpr = fmt.Sprintf("%s.Read%s[%s](&r)", e.wire(), scalarName(t), e.typ(t.Go))
 	default:
-		one = converted(t, e.typ(t.Go), "r."+scalarName(t)+"()")
+		readExpr = converted(t, e.typ(t.Go), "r."+scalarName(t)+"()")
 	}
 
-	e.p("%s = append(%s, %s)", v, v, one)
+	e.p("%s = append(%s, %s)", v, v, readExpr)
 }
 
-// arrayBuffer writes a check that the array f has room for another element. It returns the slice that collects the elements.
+// arrayBuffer writes a check that the array f has capacity for another element. It returns the slice that collects the elements.
 func (e *emitter) arrayBuffer(f messageField) string {
 	v := fmt.Sprintf("a%d", f.number)
 	e.p("if len(%s) >= %d {\nr.Refuse(%q)\nbreak\n}", v, f.typ.Len, fmt.Sprintf("more than %d elements", f.typ.Len))
@@ -561,7 +562,7 @@ func (e *emitter) arrayBuffer(f messageField) string {
 
 // readField writes the statements that read a field. As in protobuf, a field may occur several times: messages are then
 // merged, and lists grow.
-func (e *emitter) readField(f messageField, in *check.Type) {
+func (e *emitter) readField(f messageField, outer *check.Type) {
 	t := f.typ
 	w := e.wire()
 	v := f.target
@@ -576,29 +577,29 @@ func (e *emitter) readField(f messageField, in *check.Type) {
 	case check.Bytes:
 		e.p("%s = r.Blob()", v)
 	case check.ByteArray:
-		e.p("r.ByteArray(%s[:])", deref(v))
+		e.p("r.ByteArray(%s[:])", indexable(v))
 	case check.Time:
 		e.p("%s = r.TimePart(%s)", v, v)
 	case check.Text, check.Binary:
 		e.p("%s = %s.Read(&r)", v, e.marshaler(t))
 	case check.Ref:
-		e.p("%s = %s.ReadPart(&r, %s, %s.Take)", v, w, v, e.ref(t))
+		e.p("%s = %s.ReadPart(&r, %s, %s.Take)", v, w, v, e.refTypeVar(t))
 	case check.Error:
-		e.p("%s = %s.ReadError(&r, %s)", v, w, e.tableName())
+		e.p("%s = %s.ReadError(&r, %s)", v, w, e.valueErrorTableExpr())
 	case check.Proto:
-		e.need(t)
-		e.p("r.Fail(unmarshal%s(r.Message(), %s))", t.Name, address(v))
+		e.needFunctions(t)
+		e.p("r.Fail(unmarshal%s(r.Message(), %s))", t.Name, addressOf(v))
 	case check.Struct:
-		e.read(t, in, v)
+		e.readMessage(t, outer, v)
 	case check.Pointer:
 		e.p("if %s == nil {\n%s = new(%s)\n}", v, v, e.typ(t.Elem.Go))
 		switch {
 		case t.Elem.Class == check.Time:
 			e.p("*%s = %s.ReadTime(&r, *%s)", v, w, v)
 		case hasWireCodec(t.Elem):
-			e.p("*%s = %s.ReadPart(&r, *%s, %s)", v, w, v, e.take(t.Elem, in))
+			e.p("*%s = %s.ReadPart(&r, *%s, %s)", v, w, v, e.decodeFunc(t.Elem, outer))
 		default:
-			e.read(t.Elem, in, "*"+v)
+			e.readMessage(t.Elem, outer, "*"+v)
 		}
 	case check.Slice, check.Array:
 		if t.Class == check.Array {
@@ -614,10 +615,10 @@ func (e *emitter) readField(f messageField, in *check.Type) {
 			e.p("%s = append(%s.Room(&r, %s), %s.Read(&r))", v, w, v, e.marshaler(t.Elem))
 		default:
 			e.p("%s = %s.More(&r, %s)", v, w, v)
-			e.read(t.Elem, in, fmt.Sprintf("%s[len(%s)-1]", deref(v), v))
+			e.readMessage(t.Elem, outer, fmt.Sprintf("%s[len(%s)-1]", indexable(v), v))
 		}
 	case check.Map:
-		e.p("%s = %s.ReadMap(&r, %s, %s, %s)", v, w, v, e.take(t.Key, in), e.take(t.Elem, in))
+		e.p("%s = %s.ReadMap(&r, %s, %s, %s)", v, w, v, e.decodeFunc(t.Key, outer), e.decodeFunc(t.Elem, outer))
 	}
 }
 
@@ -629,54 +630,54 @@ func converted(t *check.Type, typ, v string) string {
 	return typ + "(" + v + ")"
 }
 
-// clone returns the function that copies a mutable t.
-func (e *emitter) clone(t *check.Type) string {
+// cloneFunc returns the function that copies a mutable t.
+func (e *emitter) cloneFunc(t *check.Type) string {
 	if t.Class == check.Time { // mutable only with location transparency, as errors are
 		return e.wire() + ".CloneTime"
 	}
 	if t.Class == check.Error {
-		return fmt.Sprintf("func(v error) error { return %s }", e.clonedInline(t, "v"))
+		return fmt.Sprintf("func(v error) error { return %s }", e.inlineCloneExpr(t, "v"))
 	}
 	if t.Class == check.Bytes {
 		return fmt.Sprintf("%s.CloneBytes[%s]", e.wire(), e.typ(t.Go))
 	}
 
-	e.need(t)
+	e.needFunctions(t)
 	if t.Recursive {
 		typ := e.typ(t.Go)
-		return fmt.Sprintf("func(v %s) %s { return clone%s(v%s) }", typ, typ, t.Name, e.deeper(t))
+		return fmt.Sprintf("func(v %s) %s { return clone%s(v%s) }", typ, typ, t.Name, e.depthArg(t))
 	}
 
 	return "clone" + t.Name
 }
 
-// cloned returns an expression for a deep copy of v. Slices, maps and pointers that are not recursive need no function of
+// cloneExpr returns an expression for a deep copy of v. Slices, maps and pointers that are not recursive need no function of
 // their own.
-func (e *emitter) cloned(t *check.Type, v string) string {
+func (e *emitter) cloneExpr(t *check.Type, v string) string {
 	switch t.Class {
 	case check.Slice, check.Map, check.Pointer, check.Error:
 		if !t.Recursive {
-			return e.clonedInline(t, v)
+			return e.inlineCloneExpr(t, v)
 		}
 	}
 
 	if t.Recursive {
-		e.need(t)
-		depth := e.deeper(t)
-		if t.Class != check.Struct { // it is encoded in place, and no deeper
+		e.needFunctions(t)
+		depth := e.depthArg(t)
+		if t.Class != check.Struct { // a non-struct is encoded in place, so it adds no nesting level
 			depth = strings.TrimSuffix(depth, "+1")
 		}
 
 		return "clone" + t.Name + "(" + v + depth + ")"
 	}
 
-	return e.clone(t) + "(" + v + ")"
+	return e.cloneFunc(t) + "(" + v + ")"
 }
 
-func (e *emitter) clonedInline(t *check.Type, v string) string {
+func (e *emitter) inlineCloneExpr(t *check.Type, v string) string {
 	elem := "nil"
 	if t.Elem != nil && t.Elem.Mutable {
-		elem = e.clone(t.Elem)
+		elem = e.cloneFunc(t.Elem)
 	}
 
 	switch t.Class {
@@ -687,7 +688,7 @@ func (e *emitter) clonedInline(t *check.Type, v string) string {
 	case check.Pointer:
 		return fmt.Sprintf("%s.ClonePointer(%s, %s)", e.wire(), v, elem)
 	case check.Array:
-		if t.Len == 0 { // the compiler cannot do with the assignment below
+		if t.Len == 0 { // the compiler cannot handle the assignment below for an empty array
 			return v
 		}
 		return fmt.Sprintf("func() (c %s) {\nfor i := range %s {\nc[i] = %s(%s[i])\n}\nreturn c\n}()", e.typ(t.Go), v, elem, v)
@@ -698,7 +699,7 @@ func (e *emitter) clonedInline(t *check.Type, v string) string {
 	case check.Time:
 		return fmt.Sprintf("%s.CloneTime(%s)", e.wire(), v)
 	case check.Error:
-		return fmt.Sprintf("%s.CloneError(%s, %s)", e.wire(), v, e.tableName())
+		return fmt.Sprintf("%s.CloneError(%s, %s)", e.wire(), v, e.valueErrorTableExpr())
 	}
 
 	return v

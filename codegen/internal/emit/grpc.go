@@ -12,25 +12,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file prints what a grain needs whose interface is a gRPC service, and the converters of //grain:protojson. Only such
-// code imports the packages grpcgrain and messagejson, so other programs link neither gRPC nor protobuf's JSON.
+// This file prints the code for grains whose interface is a gRPC service, and the converters of //grain:protojson. Only such code
+// imports the packages grpcgrain and messagejson, so other programs link neither gRPC nor protobuf's JSON.
 
 const statusTable = "grpcErrorTable"
 
 func useGRPCGrain(e *emitter) string { return e.use(grainsPath+"/grpcgrain", "grpcgrain") }
 
-// errorsOf returns the table by which the errors of an interface's methods travel, or "" if they need none.
-func errorsOf(e *emitter, i *check.Interface) string {
+// errorTableOf returns the name of the table that encodes the errors of an interface's methods, or "" if they need none.
+func errorTableOf(e *emitter, i *check.Interface) string {
 	if i.GRPC {
 		return statusTable
 	}
-	return e.methodErrors()
+	return e.methodErrorTableName()
 }
 
-// grpcErrorTable writes the table by which errors keep their gRPC status, if an interface needs it.
-func grpcErrorTable(e *emitter) {
+// writeGRPCErrorTable writes the table that lets errors keep their gRPC status, if an interface needs it.
+func writeGRPCErrorTable(e *emitter) {
 	if slices.ContainsFunc(e.m.Interfaces, func(i *check.Interface) bool { return i.GRPC }) {
-		e.p("var %s = %s.ErrorTable(%s)\n", e.declare(statusTable), useGRPCGrain(e), cmp.Or(e.methodErrors(), "nil"))
+		e.p("var %s = %s.ErrorTable(%s)\n", e.declare(statusTable), useGRPCGrain(e), cmp.Or(e.methodErrorTableName(), "nil"))
 	}
 }
 
@@ -44,22 +44,22 @@ func embeddedInStub(e *emitter, i *check.Interface) (fields string) {
 
 // stubOf returns the stub of a grain interface of this package, for the wire.Ref in the expression ref.
 func stubOf(e *emitter, iface types.Type, ref string) string {
-	at := slices.IndexFunc(e.m.Interfaces, func(i *check.Interface) bool { return types.Identical(i.Type, iface) })
-	if at >= 0 && len(e.m.Interfaces[at].Unimplemented()) > 0 {
-		ref = strings.TrimPrefix(ofRef(e.m.Interfaces[at]), "r.") + ": " + ref
+	index := slices.IndexFunc(e.m.Interfaces, func(i *check.Interface) bool { return types.Identical(i.Type, iface) })
+	if index >= 0 && len(e.m.Interfaces[index].Unimplemented()) > 0 {
+		ref = strings.TrimPrefix(stubRefExpr(e.m.Interfaces[index]), "r.") + ": " + ref
 	}
 
 	return load.Lower(types.Unalias(iface).(*types.Named).Obj().Name()) + "Ref{" + ref + "}"
 }
 
-// serverStreamStub writes the stub's method for a server-streaming method.
-func serverStreamStub(e *emitter, i *check.Interface, m *check.Method) {
-	e.p("func (r %s) %s(a1 %s, a2 %s) error {", refName(i), m.Name, e.typ(m.Params[0].Type.Go), e.typ(m.ServerStream))
-	e.p("return %s.Forward(%s.Stream(a2.Context(), %s, &%s, a1), a2)\n}\n", useGRPCGrain(e), e.wire(), ofRef(i), e.methodName(i, m))
+// writeServerStreamStub writes the stub's method for a server-streaming method.
+func writeServerStreamStub(e *emitter, i *check.Interface, m *check.Method) {
+	e.p("func (r %s) %s(a1 %s, a2 %s) error {", stubName(i), m.Name, e.typ(m.Params[0].Type.Go), e.typ(m.ServerStream))
+	e.p("return %s.Forward(%s.Stream(a2.Context(), %s, &%s, a1), a2)\n}\n", useGRPCGrain(e), e.wire(), stubRefExpr(i), e.methodName(i, m))
 }
 
-// messageConverters writes the field Messages of a schema, if the package has //grain:protojson.
-func messageConverters(e *emitter, s *wire.Schema) {
+// writeMessageConverters writes the field Messages of a schema, if the package has //grain:protojson.
+func writeMessageConverters(e *emitter, s *wire.Schema) {
 	var entries []string
 	for _, t := range e.m.Types.All {
 		name := e.m.Types.Shape(t)

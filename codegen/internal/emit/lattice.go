@@ -12,11 +12,11 @@ import (
 
 func (e *emitter) crdt() string { return e.use(crdtPath, "crdt") }
 
-// lattice writes the methods of a struct of lattices.
-func (e *emitter) lattice(l *check.LatticeStruct) {
+// writeLattice writes the methods of a struct of lattices.
+func (e *emitter) writeLattice(l *check.LatticeStruct) {
 	crdt, name := e.crdt(), load.Upper(l.Name)
 	layout := e.declare("layout" + name)
-	make := e.declare("New" + name)
+	constructor := e.declare("New" + name)
 	decode := e.declare("Decode" + name)
 	e.p("var %s = %s.NewLayout(%q,", layout, crdt, l.Name)
 
@@ -25,10 +25,10 @@ func (e *emitter) lattice(l *check.LatticeStruct) {
 	}
 
 	e.p(")\n")
-	e.guard(l.Type.Type())
+	e.writeGuard(l.Type.Type())
 	e.p("var _ %s.Lattice[*%s] = (*%s)(nil)\n", crdt, l.Name, l.Name)
-	e.p("// %s returns an empty %s, whose fields are not nil.", make, l.Name)
-	e.p("func %s() *%s { return %s.New() }\n", make, l.Name, layout)
+	e.p("// %s returns an empty %s, whose fields are not nil.", constructor, l.Name)
+	e.p("func %s() *%s { return %s.New() }\n", constructor, l.Name, layout)
 	e.p("// %s reads a %s that fills b. Other bytes give a *crdt.DecodeError.", decode, l.Name)
 	e.p("func %s(b []byte) (*%s, error) { return %s.Decode(b) }\n", decode, l.Name, layout)
 
@@ -37,9 +37,9 @@ func (e *emitter) lattice(l *check.LatticeStruct) {
 			continue
 		}
 
-		work := m.Name
-		if work == "MarshalJSON" {
-			work = "JSON"
+		layoutMethod := m.Name
+		if layoutMethod == "MarshalJSON" {
+			layoutMethod = "JSON"
 		}
 
 		doc := m.Doc
@@ -56,11 +56,11 @@ func (e *emitter) lattice(l *check.LatticeStruct) {
 		}
 
 		e.p("// %s %s", m.Name, doc)
-		e.p("func (s *%s) %s%s { return %s.%s(%s) }\n", l.Name, m.Name, m.Signature, layout, work, m.Args)
+		e.p("func (s *%s) %s%s { return %s.%s(%s) }\n", l.Name, m.Name, m.Signature, layout, layoutMethod, m.Args)
 	}
 }
 
-// latticeCodec writes the codec of a lattice, or of a dot store.
+// latticeCodec returns an expression for the codec of a lattice, or of a dot store.
 func (e *emitter) latticeCodec(l *check.Lattice) string {
 	if l.Maker == "" {
 		decoder := l.Decoder

@@ -10,13 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file prints the two lists through which an application registers a package. Shared has what clients need too:
-// variables, streams, rooms, views and sagas. Grains adds what only silos host: implementations of grains, dataflow rules
-// and stores of files. File calls lists. The second half of the file prints what these lists and the methods refer to: the
-// tables that give errors their numbers, and a variable codecT for each type that codec was asked for.
+// This file prints the two lists through which an application registers a package. Shared lists the kinds that clients need too:
+// variables, streams, rooms, views and sagas. Grains adds the kinds that only silos host: implementations of grains, dataflow
+// rules and file stores. File calls writeLists. The second half of the file prints what these lists and the methods refer to: the
+// tables that assign numbers to errors, and a variable codecT for each type that was passed to emitter.codec.
 
-// lists writes the functions Grains and Shared.
-func (e *emitter) lists() {
+// writeLists writes the functions Grains and Shared.
+func (e *emitter) writeLists() {
 	names := e.depNames()
 	shared := e.sharedWithDependencies(names)
 	var params []string
@@ -33,7 +33,7 @@ func (e *emitter) lists() {
 	} else {
 		e.p("return %s.WithSchema(%s(), append(%s,", e.wire(), e.m.SchemaFunc(), shared)
 		for _, i := range e.m.Impls {
-			e.kind(i, names)
+			e.writeKind(i, names)
 		}
 
 		for _, r := range e.m.Rules {
@@ -50,24 +50,24 @@ func (e *emitter) lists() {
 	e.declare("Shared")
 	e.p("// Shared returns its variables and operators: what clients need of it.")
 	e.p("func Shared() []%s.Kind {", e.grains())
-	others := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0 || len(e.m.Rooms) > 0
-	before, after := "return ", ""
+	hasNonSagaKinds := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0 || len(e.m.Rooms) > 0
+	prefix, suffix := "return ", ""
 	if e.m.Queried() {
-		before = fmt.Sprintf("return %s.WithSchema(%s(), ", e.wire(), e.m.SchemaFunc())
-		after = ")"
+		prefix = fmt.Sprintf("return %s.WithSchema(%s(), ", e.wire(), e.m.SchemaFunc())
+		suffix = ")"
 	}
 
 	switch {
 	case len(e.m.Sagas) > 0:
-		e.p("%s%s.Concat(", before, e.use("slices", "slices"))
-		if others {
-			e.shared("", ",")
+		e.p("%s%s.Concat(", prefix, e.use("slices", "slices"))
+		if hasNonSagaKinds {
+			e.writeSharedKinds("", ",")
 		}
 
-		e.sagas()
-		e.p(")%s", after)
-	case others:
-		e.shared(before, after)
+		e.writeSagas()
+		e.p(")%s", suffix)
+	case hasNonSagaKinds:
+		e.writeSharedKinds(prefix, suffix)
 	default:
 		e.p("return nil")
 	}
@@ -84,10 +84,9 @@ func fieldNames(t *check.Type) string {
 	return "map[uint32]string{" + strings.Join(entries, ", ") + "}"
 }
 
-// shared writes a slice literal with the kinds of variables, streams, rooms and operators, between the texts before and
-// after.
-func (e *emitter) shared(before, after string) {
-	e.p("%s[]%s.Kind{", before, e.grains())
+// writeSharedKinds writes a slice literal with the kinds of variables, streams, rooms and operators, between prefix and suffix.
+func (e *emitter) writeSharedKinds(prefix, suffix string) {
+	e.p("%s[]%s.Kind{", prefix, e.grains())
 	for _, v := range e.m.Variables {
 		args := []string{v.Name}
 		for _, c := range v.Codecs {
@@ -111,20 +110,20 @@ func (e *emitter) shared(before, after string) {
 		e.p("%s.%s(%s).WithCode(%#016x),", e.use(varPath, "variable"), kind, strings.Join(args, ", "), e.m.Code(v.Name))
 	}
 
-	e.streams()
+	e.writeStreams()
 	for _, r := range e.m.Rooms {
 		e.p("%s.Kind(%s),", r.Name, e.codec(r.Value))
 	}
 
 	for _, n := range e.m.Nodes {
 		if n.Index != nil {
-			e.indexKind(n)
+			e.writeIndexKind(n)
 			continue
 		}
 		e.p("%s.NewNode(%s, %s, %#016x).WithCode(%#016x),", e.wire(), n.Name, e.valueCodec(n.Elem, check.History{}), n.Fingerprint, e.m.Code(n.Name))
 	}
 
-	e.p("}%s", after)
+	e.p("}%s", suffix)
 }
 
 // depNames returns the names of the parameters of Grains. A name that would shadow another gets underscores.
@@ -139,7 +138,7 @@ func (e *emitter) depNames() []string {
 	var names []string
 	for _, d := range e.m.Deps {
 		name := d.Name
-		for e.taken[name] || e.m.Package.Types.Scope().Lookup(name) != nil || reserved[name] || slices.Contains(names, name) ||
+		for e.importNames[name] || e.m.Package.Types.Scope().Lookup(name) != nil || reserved[name] || slices.Contains(names, name) ||
 			name == "wire" || name == "grains" || name == "variable" || name == "flow" {
 			name += "_"
 		}
@@ -150,9 +149,9 @@ func (e *emitter) depNames() []string {
 	return names
 }
 
-// kind writes the wire.Kind of an implementation: its options, a function that makes an activation and attaches its states,
-// and its methods. names are from depNames.
-func (e *emitter) kind(i *check.Impl, names []string) {
+// writeKind writes the wire.Kind of an implementation: its options, a function that creates an activation and attaches its
+// states, and its methods. names are from depNames.
+func (e *emitter) writeKind(i *check.Impl, names []string) {
 	var options []string
 	if i.IdleAfter > 0 {
 		options = append(options, fmt.Sprintf("IdleAfter: %d /* %v */", i.IdleAfter, i.IdleAfter))
@@ -192,8 +191,8 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 		options = append(options, fmt.Sprintf("Group: %d", i.Group))
 	}
 
-	// For a grain with subscriptions, this opens a call around the kind. ends closes it.
-	ends := e.receives(i)
+	// For a grain with subscriptions, this opens a call around the kind. closing holds the text that closes the call.
+	closing := e.openSubscribed(i)
 	e.p("%s.NewKind(%q, %s.KindOptions{%s}, func(at *%s.Grain) *%s {", e.wire(), i.Kind, e.wire(), strings.Join(options, ", "), e.wire(), i.Name)
 	if i.Constructor == nil {
 		e.p("impl := new(%s)", i.Name)
@@ -210,12 +209,12 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	}
 
 	// Each call gives a field its number, name and codec: KeepJournal a journal, Keep a grains.State, and Bind a txn.State.
-	// FoldIs adds the hash of the journal's Fold, by which a silo tells whether a stored snapshot is still valid.
+	// FoldIs adds the hash of the journal's Fold, which a silo uses to tell whether a stored snapshot is still valid.
 	for _, s := range i.States {
-		codec := e.binding(s.Stored(), e.storedCodec(s.Stored(), s.History))
+		codec := e.bindingCodec(s.Stored(), e.storedCodec(s.Stored(), s.History))
 		if s.Event != nil {
 			e.p("%s.KeepJournal(at, %d, %q, &impl.%s, %s, %s, (%s).Fold)", e.wire(), s.Number,
-				s.Name, s.Name, e.binding(s.Type, e.codec(s.Type)), codec, e.typ(s.Folded))
+				s.Name, s.Name, e.bindingCodec(s.Type, e.codec(s.Type)), codec, e.typ(s.Folded))
 			e.p("%s.FoldIs(&impl.%s, %#016x)", e.wire(), s.Name, s.Fold)
 			continue
 		}
@@ -234,26 +233,26 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	}
 
 	e.p("return impl")
-	ends = e.embedding(i) + ends
+	closing = e.embeddingCall(i) + closing
 	if i.Local != nil {
-		e.p("}, %s)%s,", e.handlers(i.Local), ends)
+		e.p("}, %s)%s,", e.handlerList(i.Local), closing)
 		return
 	}
 
-	of := types.Unalias(i.Iface).(*types.Named).Obj()
-	e.p("}, %s.%sMethods()...)%s,", e.use(of.Pkg().Path(), of.Pkg().Name()), of.Name(), ends)
+	iface := types.Unalias(i.Iface).(*types.Named).Obj()
+	e.p("}, %s.%sMethods()...)%s,", e.use(iface.Pkg().Path(), iface.Pkg().Name()), iface.Name(), closing)
 }
 
-// errors writes the table of errors.
-func (e *emitter) errors() {
+// writeErrors writes the table of errors.
+func (e *emitter) writeErrors() {
 	if len(e.m.Errors) == 0 {
 		return
 	}
 	e.declare("errorTable")
-	e.errorTable("errorTable", func(*check.ErrorDef) bool { return true })
+	e.writeErrorTable("errorTable", func(*check.ErrorDef) bool { return true })
 }
 
-func (e *emitter) errorTable(name string, keep func(*check.ErrorDef) bool) {
+func (e *emitter) writeErrorTable(name string, keep func(*check.ErrorDef) bool) {
 	e.p("var %s = &%s.ErrorTable{Package: %q, Errors: []%s.ErrorEntry{", name, e.wire(), e.m.Package.Path, e.wire())
 	for _, d := range e.m.Errors {
 		switch {
@@ -268,12 +267,12 @@ func (e *emitter) errorTable(name string, keep func(*check.ErrorDef) bool) {
 	e.p("}}\n")
 }
 
-// valueTable writes the table for errors inside values. It leaves out the error structs that hold errors themselves. Their
+// writeValueErrorTable writes the table for errors inside values. It leaves out the error structs that hold errors themselves. Their
 // encoders refer to the table, so an entry for them would be an initialization cycle.
-func (e *emitter) valueTable() {
+func (e *emitter) writeValueErrorTable() {
 	e.declare("valueErrorTable")
 	e.p("// valueErrorTable is that of errors inside values.")
-	e.errorTable("valueErrorTable", func(d *check.ErrorDef) bool { return d.Type == nil || !holdsError(d.Type, map[*check.Type]bool{}) })
+	e.writeErrorTable("valueErrorTable", func(d *check.ErrorDef) bool { return d.Type == nil || !holdsError(d.Type, map[*check.Type]bool{}) })
 }
 
 func holdsError(t *check.Type, seen map[*check.Type]bool) bool {
@@ -295,16 +294,17 @@ func holdsError(t *check.Type, seen map[*check.Type]bool) bool {
 	return false
 }
 
-// tableName returns the expression for the table with which errors inside values are encoded, and notes that it is needed.
-func (e *emitter) tableName() string {
+// valueErrorTableExpr returns the expression for the table with which errors inside values are encoded, and records that it is
+// needed.
+func (e *emitter) valueErrorTableExpr() string {
 	if len(e.m.Errors) == 0 {
 		return "nil"
 	}
-	e.valueErrors = true
+	e.needsValueErrorTable = true
 	return "valueErrorTable"
 }
 
-// codec returns the name of the variable that holds the codec of t, and notes that it is needed.
+// codec returns the name of the variable that holds the codec of t, and records that it is needed.
 func (e *emitter) codec(t *check.Type) string {
 	name := "codec" + t.Name
 	if _, ok := e.codecs[name]; !ok {
@@ -324,8 +324,8 @@ func (e *emitter) codec(t *check.Type) string {
 	return name
 }
 
-// codecVariables writes the variables that hold codecs.
-func (e *emitter) codecVariables() {
+// writeCodecVariables writes the variables that hold codecs.
+func (e *emitter) writeCodecVariables() {
 	if len(e.codecs) == 0 {
 		return
 	}
@@ -355,7 +355,7 @@ func (e *emitter) codecValue(t *check.Type) string {
 		}
 		return fmt.Sprintf("%s.%s(%s, %s)", e.use(flowPath, "flow"), f, e.codec(t.Key), e.codec(t.Elem))
 	case t.Class == check.Ref:
-		return e.ref(t) + ".Codec()"
+		return e.refTypeVar(t) + ".Codec()"
 	case t.Class == check.Time && e.transparent:
 		return e.wire() + ".UTCTimeCodec()"
 	case t.Class == check.Time:
@@ -366,13 +366,13 @@ func (e *emitter) codecValue(t *check.Type) string {
 
 	clone := ""
 	if t.Mutable {
-		clone = ", Clone: " + e.clone(t)
+		clone = ", Clone: " + e.cloneFunc(t)
 	}
 
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), e.typ(t.Go), t.Name, t.Name, clone)
 }
 
-// scalarName is the part of the names of package wire's functions that says the class of a scalar.
+// scalarName returns the word for the class of a scalar in the names of package wire's functions, such as "Int" in wire.ReadInt.
 func scalarName(t *check.Type) string {
 	return map[check.Class]string{
 		check.Bool: "Bool", check.Int: "Int", check.Uint: "Uint", check.Float32: "Float32", check.Float64: "Float64",

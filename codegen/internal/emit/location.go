@@ -10,12 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file prints what location transparency needs: clone functions that give what a decoder would, functions that bound the
-// size of arguments and results, and the tables by which errors travel. grains/wire/location.go says how calls use them.
+// This file prints the code that location transparency needs: clone functions that produce the same result as encoding and
+// decoding would, functions that bound the size of arguments and results, and the tables that encode errors.
+// grains/wire/location.go explains how calls use them.
 
-// cloneLikeDecoders marks the types that hold a time or an error as mutable, so that they get clone functions. A plain copy of
-// those differs from a decoded one.
-func (e *emitter) cloneLikeDecoders() {
+// markTimesAndErrorsMutable marks the types that hold a time or an error as mutable, so that they get clone functions. A plain
+// copy of such a value differs from a decoded one.
+func (e *emitter) markTimesAndErrorsMutable() {
 	changesOnTheWire := func(t *check.Type) bool { return t.Class == check.Time || t.Class == check.Error }
 	for _, t := range e.m.Types.All {
 		if hasPart(t, changesOnTheWire, map[*check.Type]bool{}) {
@@ -37,8 +38,8 @@ func hasPart(t *check.Type, matches func(*check.Type) bool, seen map[*check.Type
 	return slices.ContainsFunc(t.Fields, func(f *check.Field) bool { return hasPart(f.Type, matches, seen) })
 }
 
-// methodErrors returns the table by which the errors of methods travel, or "" if they need none.
-func (e *emitter) methodErrors() string {
+// methodErrorTableName returns the name of the table that encodes the errors of methods, or "" if they need none.
+func (e *emitter) methodErrorTableName() string {
 	switch {
 	case e.transparent:
 		return "methodErrorTable"
@@ -49,8 +50,9 @@ func (e *emitter) methodErrors() string {
 	return ""
 }
 
-// methodErrorTable writes the table of methods with location transparency. Sagas store their errors, and keep errorTable.
-func (e *emitter) methodErrorTable() {
+// writeMethodErrorTable writes the error table for methods with location transparency. Sagas store their errors, so they keep
+// using writeErrorTable.
+func (e *emitter) writeMethodErrorTable() {
 	if !e.transparent || len(e.m.Interfaces) == 0 {
 		return
 	}
@@ -62,9 +64,10 @@ func (e *emitter) methodErrorTable() {
 	e.p("var %s = &%s.ErrorTable{Package: %q%s, Transparent: true}\n", e.declare("methodErrorTable"), e.wire(), e.m.Package.Path, entries)
 }
 
-// errorStructMethods gives each error struct the method by which it travels when a grain of another package returns it. That
-// package's setting decides, so the method is written whatever the setting is here.
-func (e *emitter) errorStructMethods() {
+// writeErrorStructMethods writes the method GrainErrorTable for each error struct, which lets the error keep its type when a
+// grain of another package returns it. The setting of that package decides whether the method is used, so it is written
+// regardless of the setting here.
+func (e *emitter) writeErrorStructMethods() {
 	written := map[*check.Type]bool{}
 	for _, d := range e.m.Errors {
 		// If both T and *T are errors, T comes first, and its method serves both.
@@ -78,7 +81,7 @@ func (e *emitter) errorStructMethods() {
 	}
 }
 
-// The most bytes that the encoder adds. A field's number has 29 bits, and a length has fewer than 35.
+// Upper bounds, in bytes, on the output of the encoder. A field's number has 29 bits, and a length has fewer than 35.
 const (
 	tagBound     = 5
 	framingBound = tagBound + 5 // a tag and a length
@@ -92,9 +95,9 @@ type operand struct {
 	typ  *check.Type
 }
 
-// sizeFields writes the fields of a wire.Method or a wire.StreamMethod that bound the sizes of m's arguments and results.
+// writeSizeFields writes the fields of a wire.Method or a wire.StreamMethod that bound the sizes of m's arguments and results.
 // argsType is the Go type of the arguments, and resultField is "Result" or "Element".
-func (e *emitter) sizeFields(m *check.Method, argsType, resultField string) {
+func (e *emitter) writeSizeFields(m *check.Method, argsType, resultField string) {
 	if !e.transparent || m.Durable { // A durable call is always encoded, and has a lower limit.
 		return
 	}
@@ -106,15 +109,15 @@ func (e *emitter) sizeFields(m *check.Method, argsType, resultField string) {
 	if len(args) == 1 {
 		args[0].expr = "v"
 	}
-	e.sizeField("ArgsSize", argsType, args)
+	e.writeSizeField("ArgsSize", argsType, args)
 
 	if m.Result != nil {
-		e.sizeField(resultField+"Size", e.typ(m.Result.Go), []operand{{"v", m.Result}})
+		e.writeSizeField(resultField+"Size", e.typ(m.Result.Go), []operand{{"v", m.Result}})
 	}
 }
 
-// sizeField writes one such field, unless the values are always small. parts make up a value v of the type goType.
-func (e *emitter) sizeField(name, goType string, parts []operand) {
+// writeSizeField writes one such field, unless the values are always small. parts make up a value v of the type goType.
+func (e *emitter) writeSizeField(name, goType string, parts []operand) {
 	total, fixed := fixedBoundOfAll(parts)
 	if fixed && total <= wire.SmallMessage {
 		return
@@ -128,8 +131,8 @@ func (e *emitter) sizeField(name, goType string, parts []operand) {
 	e.p("return %s\n},", e.boundOfAll(0, parts))
 }
 
-// fixedBound returns the most bytes that a value of t takes as a field, or as a whole message. fixed is false if that depends
-// on the value.
+// fixedBound returns the maximum number of bytes that a value of t takes as a field, or as a whole message. fixed is false if
+// that depends on the value.
 func fixedBound(t *check.Type) (bound int64, fixed bool) {
 	switch {
 	case t.Recursive:
@@ -166,7 +169,7 @@ func fixedBoundOfAll(parts []operand) (total int64, fixed bool) {
 	return total, true
 }
 
-// elementBound is fixedBound for one element of a slice or an array. Numbers are packed, with seven bits in a byte at worst.
+// elementBound is fixedBound for one element of a slice or an array. Numbers are packed, with seven bits per byte at worst.
 func elementBound(list *check.Type) (bound int64, fixed bool) {
 	if list.Elem.Class.Number() {
 		return int64(list.Elem.Bits()+6) / 7, true
@@ -211,12 +214,12 @@ func (e *emitter) contentBound(v operand) string {
 	case check.Ref:
 		return fmt.Sprintf("%s.RefSize(%s)", e.wire(), v.expr)
 	case check.Error:
-		return fmt.Sprintf("len(%s.AppendErrorField(nil, 1, %s, %s))", e.wire(), v.expr, e.tableName())
+		return fmt.Sprintf("len(%s.AppendErrorField(nil, 1, %s, %s))", e.wire(), v.expr, e.valueErrorTableExpr())
 	case check.Proto:
 		return fmt.Sprintf("%s.Size(%s)", e.use("google.golang.org/protobuf/proto", "proto"), v.expr)
 	case check.Slice:
-		if each, fixed := elementBound(t); fixed {
-			return fmt.Sprintf("%d*len(%s)", each, v.expr)
+		if bytesPerElement, fixed := elementBound(t); fixed {
+			return fmt.Sprintf("%d*len(%s)", bytesPerElement, v.expr)
 		}
 	}
 
@@ -226,25 +229,25 @@ func (e *emitter) contentBound(v operand) string {
 		e.sizeQueue = append(e.sizeQueue, t)
 	}
 
-	return name + "(" + v.expr + e.deeper(t) + ")"
+	return name + "(" + v.expr + e.depthArg(t) + ")"
 }
 
-// sizeFunctions writes the functions that contentBound has asked for.
-func (e *emitter) sizeFunctions() {
+// writeSizeFunctions writes the functions that contentBound has asked for.
+func (e *emitter) writeSizeFunctions() {
 	for len(e.sizeQueue) > 0 {
 		t := e.sizeQueue[0]
 		e.sizeQueue = e.sizeQueue[1:]
 
-		e.p("func sizeBound%s(v %s%s) (s int) {", t.Name, e.typ(t.Go), e.enter(t))
-		e.nest(t)
-		e.sizeStatements(t)
+		e.p("func sizeBound%s(v %s%s) (s int) {", t.Name, e.typ(t.Go), e.beginFunction(t))
+		e.writeDepthCheck(t)
+		e.writeSizeStatements(t)
 		e.p("}\n")
-		e.inside = nil
+		e.currentRecursive = nil
 	}
 }
 
-// sizeStatements writes the body of sizeBoundT.
-func (e *emitter) sizeStatements(t *check.Type) {
+// writeSizeStatements writes the body of sizeBoundT.
+func (e *emitter) writeSizeStatements(t *check.Type) {
 	switch t.Class {
 	case check.Struct:
 		sum := e.boundOfAll(0, fieldOperands(t))
@@ -261,12 +264,12 @@ func (e *emitter) sizeStatements(t *check.Type) {
 		e.p("for _, x := range v {\ns += %s\n}\nreturn s", e.boundOfAll(framingBound, []operand{{"x", t.Elem}}))
 
 	case check.Map:
-		e.mapSizeStatements(t)
+		e.writeMapSizeStatements(t)
 	}
 }
 
-func (e *emitter) mapSizeStatements(t *check.Type) {
-	const entryFraming = 3 * framingBound // of the entry, its key and its value
+func (e *emitter) writeMapSizeStatements(t *check.Type) {
+	const entryFraming = 3 * framingBound // the framing of the entry, of its key and of its value
 	entry := e.boundOfAll(entryFraming, []operand{{"key", t.Key}, {"x", t.Elem}})
 
 	_, fixedKey := fixedBound(t.Key)

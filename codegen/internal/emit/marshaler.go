@@ -5,19 +5,19 @@ import "github.com/martinelli-go/martinelli/codegen/internal/check"
 // This file prints the wire.Marshaler of each type that encodes itself. Encoders treat its text like a string, and its binary
 // form like a byte slice.
 
-// marshaler returns the name of the variable that holds the wire.Marshaler of t, and notes that it is needed.
+// marshaler returns the name of the variable that holds the wire.Marshaler of t, and records that it is needed.
 func (e *emitter) marshaler(t *check.Type) string {
-	e.need(t)
+	e.needFunctions(t)
 	return e.declare("marshaler" + t.Name)
 }
 
-// marshalerFunctions writes that variable, and the functions of a value that stands alone.
-func (e *emitter) marshalerFunctions(t *check.Type) {
+// writeMarshalerFunctions writes the wire.Marshaler variable of t, and the functions for a standalone value of t.
+func (e *emitter) writeMarshalerFunctions(t *check.Type) {
 	form := "Text"
 	if t.Class == check.Binary {
 		form = "Binary"
 	}
 
 	e.p("var %s = %s.Marshaler[%s]{Marshal: (*%[3]s).Marshal%[4]s, Unmarshal: (*%[3]s).Unmarshal%[4]s}\n", e.marshaler(t), e.wire(), e.typ(t.Go), form)
-	e.valueFunctions(t)
+	e.writeValueFunctions(t)
 }

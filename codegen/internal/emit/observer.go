@@ -8,10 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// observer writes the code of an observer interface L. That is the type LRef, whose methods send one-way calls; a
-// wire.ObserverMethod for each method, which dispatches them; and ObserveL, which registers an observer and returns its
-// LRef.
-func (e *emitter) observer(o *check.Interface) {
+// writeObserver writes the code of an observer interface L. It consists of the type LRef, whose methods send one-way calls; a
+// wire.ObserverMethod for each method, which dispatches them; and ObserveL, which registers an observer and returns its LRef.
+func (e *emitter) writeObserver(o *check.Interface) {
 	ref := e.declare(o.Name + "Ref")
 	observe := e.declare("Observe" + load.Upper(o.Name))
 	ctx := e.use("context", "context")
@@ -21,7 +20,7 @@ func (e *emitter) observer(o *check.Interface) {
 	var handlers []string
 	for _, m := range o.Methods {
 		params := []string{"ctx " + ctx + ".Context"}
-		uses := []string{"ctx"}
+		argExprs := []string{"ctx"}
 		codec := e.wire() + ".EmptyCodec"
 		bind := ""
 
@@ -29,7 +28,7 @@ func (e *emitter) observer(o *check.Interface) {
 		for n, p := range m.Params {
 			params = append(params, fmt.Sprintf("a%d %s", n+1, e.typ(p.Type.Go)))
 			if len(m.Params) > 1 {
-				uses = append(uses, fmt.Sprintf("args.A%d", n+1))
+				argExprs = append(argExprs, fmt.Sprintf("args.A%d", n+1))
 			}
 		}
 
@@ -38,11 +37,11 @@ func (e *emitter) observer(o *check.Interface) {
 		case 0:
 			args = "_"
 		case 1:
-			uses = append(uses, "args")
+			argExprs = append(argExprs, "args")
 			codec = e.codec(m.Params[0].Type)
-			bind = e.bind(m.Params[0].Type)
+			bind = e.needBind(m.Params[0].Type)
 		default:
-			codec, bind = e.argsStruct(m, typ)
+			codec, bind = e.writeArgsStruct(m, typ)
 		}
 
 		name := e.declare(e.methodName(o, m))
@@ -50,7 +49,7 @@ func (e *emitter) observer(o *check.Interface) {
 		e.p("func (r %s) %s(%s) error {\nreturn %s.Tell(ctx, r.ObserverRef, &%s, %s)\n}\n", ref, m.Name, strings.Join(params, ", "), e.wire(), name, value)
 		e.p("var %s = %s.ObserverMethod[%s]{", name, e.wire(), typ)
 		e.p("Number: %d, Name: %q, Args: %s,", m.Number, m.Name, codec)
-		e.p("Do: func(ctx %s.Context, impl any, %s %s) { impl.(%s).%s(%s) },", ctx, args, typ, o.Name, m.Name, strings.Join(uses, ", "))
+		e.p("Do: func(ctx %s.Context, impl any, %s %s) { impl.(%s).%s(%s) },", ctx, args, typ, o.Name, m.Name, strings.Join(argExprs, ", "))
 
 		if bind != "" {
 			e.p("BindArgs: %s,", bind)

@@ -13,11 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file prints the .proto file of grainc's flag -proto: a service for each grain interface, and a message for each type.
-// It must describe exactly the bytes that the encoders of encode.go write. Proto prints the services. These ask for
-// messages, which are printed on first use into texts, and appended to the file sorted by name.
+// This file prints the .proto file of grainc's flag -proto: a service for each grain interface, and a message for each type. It
+// must describe exactly the bytes that the encoders of encode.go write. Proto prints the services. The services request messages,
+// which are printed into protoEmitter.texts on first use, and appended to the file sorted by name.
 
-// protoHead says how another language makes a call with the messages of the file.
+// protoHead is the header comment of the generated file. It explains how another language makes a call with the file's messages.
 const protoHead = `//
 // These messages are what the encoders in grain_gen.go write and read. A call of a method is the message
 // Envelope of actor/envelope.proto in a frame, for service 5 (calls), whose payload is a CallRequest; the
@@ -54,22 +54,22 @@ var wellKnown = map[string]string{
 
 // protoEmitter is the state of Proto.
 type protoEmitter struct {
-	m       *check.Model
-	lock    *lock.File
-	pkg     string
-	imports map[string]bool
-	taken   map[string]bool          // names of messages and services
-	named   map[*check.Type]string   // of messages
-	helpers map[string]string        // names of messages that no type stands for
-	texts   map[string]*bytes.Buffer // messages by name
+	m            *check.Model
+	lock         *lock.File
+	pkg          string
+	imports      map[string]bool
+	taken        map[string]bool          // names of messages and services
+	messageNames map[*check.Type]string   // the names of messages, by type
+	helpers      map[string]string        // the names of messages that have no Go type
+	texts        map[string]*bytes.Buffer // messages by name
 }
 
-// Proto returns the file that describes a package's interfaces to other languages. The model has its numbers
-// from the lock file.
+// Proto returns the file that describes a package's interfaces to other languages. The model must already be numbered from the
+// lock file.
 func Proto(m *check.Model, numbers *lock.File) []byte {
 	e := &protoEmitter{
 		m: m, lock: numbers, pkg: ASCII(m.Prefix), imports: map[string]bool{}, taken: map[string]bool{},
-		named: map[*check.Type]string{}, helpers: map[string]string{}, texts: map[string]*bytes.Buffer{},
+		messageNames: map[*check.Type]string{}, helpers: map[string]string{}, texts: map[string]*bytes.Buffer{},
 	}
 
 	for _, i := range m.Interfaces {
@@ -77,18 +77,18 @@ func Proto(m *check.Model, numbers *lock.File) []byte {
 	}
 
 	for _, t := range m.Types.All {
-		// Declared structs come first, so that they have the names that people know.
+		// Declared structs come first, so that they keep their familiar Go names.
 		if t.Class == check.Struct && !e.taken[ASCII(t.Name)] {
-			e.named[t] = e.claim(t.Name)
+			e.messageNames[t] = e.claim(t.Name)
 		}
 	}
 
 	var services bytes.Buffer
 	for _, i := range m.Interfaces {
-		e.service(&services, i)
+		e.writeService(&services, i)
 	}
 
-	errors := e.errors()
+	errors := e.errorsComment()
 
 	var file bytes.Buffer
 	file.WriteString(Header + protoHead + "\nsyntax = \"proto3\";\n\npackage " + e.pkg + ";\n")
@@ -111,7 +111,7 @@ func Proto(m *check.Model, numbers *lock.File) []byte {
 	return file.Bytes()
 }
 
-func (e *protoEmitter) service(b *bytes.Buffer, i *check.Interface) {
+func (e *protoEmitter) writeService(b *bytes.Buffer, i *check.Interface) {
 	fmt.Fprintf(b, "\n// %s is the kind %q, with keys that are %s.\n", ASCII(i.Name), i.Kind, KeyText(i.Key))
 	fmt.Fprintf(b, "// It has fingerprint %#016x, lineage %#016x, version %d.\n", i.Fingerprint, i.Lineage, i.Version)
 	fmt.Fprintf(b, "service %s {\n", ASCII(i.Name))
@@ -135,7 +135,7 @@ func (e *protoEmitter) service(b *bytes.Buffer, i *check.Interface) {
 	b.WriteString("}\n")
 }
 
-// KeyText says how the text of a key is made.
+// KeyText describes the text form of a key, for documentation.
 func KeyText(k types.Type) string {
 	switch u := k.Underlying().(type) {
 	case *types.Basic:
@@ -171,7 +171,7 @@ func (e *protoEmitter) request(i *check.Interface, m *check.Method) string {
 		t.Fields = append(t.Fields, &check.Field{Name: field, Type: p.Type, Number: uint32(n + 1)})
 	}
 
-	e.named[t] = e.claim(name)
+	e.messageNames[t] = e.claim(name)
 	return e.message(t)
 }
 
@@ -179,7 +179,7 @@ func (e *protoEmitter) response(i *check.Interface, m *check.Method) string {
 	name := i.Name + load.Upper(m.Name) + "Response"
 	if m.Result == nil {
 		t := &check.Type{Class: check.Struct, Name: name}
-		e.named[t] = e.claim(name)
+		e.messageNames[t] = e.claim(name)
 		return e.message(t)
 	}
 
@@ -197,9 +197,9 @@ func (e *protoEmitter) valueMessage(t *check.Type, name, field string) string {
 		field = "value"
 	}
 
-	one := &check.Type{Class: check.Struct, Name: name, Fields: []*check.Field{{Name: field, Type: t, Number: 1}}}
-	e.named[one] = e.claim(name)
-	return e.message(one)
+	wrapper := &check.Type{Class: check.Struct, Name: name, Fields: []*check.Field{{Name: field, Type: t, Number: 1}}}
+	e.messageNames[wrapper] = e.claim(name)
+	return e.message(wrapper)
 }
 
 // claim returns a name that no other message has.
@@ -214,9 +214,9 @@ func (e *protoEmitter) claim(name string) string {
 	return claimed
 }
 
-// message returns the name of the message that a value of t is where it stands alone, and writes it.
+// message returns the name of the message for a standalone value of t, and writes that message on first use.
 func (e *protoEmitter) message(t *check.Type) string {
-	name := e.named[t]
+	name := e.messageNames[t]
 	if name == "" {
 		name = t.Name
 		if t.Class == check.Ref {
@@ -224,7 +224,7 @@ func (e *protoEmitter) message(t *check.Type) string {
 		}
 
 		name = e.claim(name)
-		e.named[t] = name
+		e.messageNames[t] = name
 	}
 
 	if e.texts[name] != nil {
@@ -233,23 +233,23 @@ func (e *protoEmitter) message(t *check.Type) string {
 
 	b := &bytes.Buffer{}
 
-	// It is entered before it is written, so that a recursive type finds itself.
+	// The message is registered before it is written, so that a recursive type finds itself.
 	e.texts[name] = b
 	switch t.Class {
 	case check.Ref:
 		fmt.Fprintf(b, "// %s is a reference to a grain by its key; without a key it is to none.\nmessage %s {\n  optional string key = 1;\n}\n", name, name)
 	case check.Struct:
-		e.structMessage(b, t, name)
+		e.writeStructMessage(b, t, name)
 	default:
 		fmt.Fprintf(b, "message %s {\n", name)
-		e.field(b, &check.Field{Name: "value", Type: t, Number: 1}, "value")
+		e.writeField(b, &check.Field{Name: "value", Type: t, Number: 1}, "value")
 		b.WriteString("}\n")
 	}
 
 	return name
 }
 
-func (e *protoEmitter) structMessage(b *bytes.Buffer, t *check.Type, name string) {
+func (e *protoEmitter) writeStructMessage(b *bytes.Buffer, t *check.Type, name string) {
 	fmt.Fprintf(b, "message %s {\n", name)
 
 	// Requests and responses have no Go type, and no section in the lock file. A struct reserves its removed fields'
@@ -264,22 +264,22 @@ func (e *protoEmitter) structMessage(b *bytes.Buffer, t *check.Type, name string
 	slices.SortFunc(fields, func(a, b *check.Field) int { return int(a.Number) - int(b.Number) })
 	taken := map[string]bool{}
 	for _, f := range fields {
-		name := snake(f.Name)
+		name := snakeCase(f.Name)
 
-		// Names that differ in underscores alone are one in JSON.
+		// Names that differ only in underscores would collide in JSON.
 		for n := 2; taken[strings.ReplaceAll(name, "_", "")]; n++ {
-			name = fmt.Sprintf("%s%d", snake(f.Name), n)
+			name = fmt.Sprintf("%s%d", snakeCase(f.Name), n)
 		}
 
 		taken[strings.ReplaceAll(name, "_", "")] = true
-		e.field(b, f, name)
+		e.writeField(b, f, name)
 	}
 
 	b.WriteString("}\n")
 }
 
-// field writes one field of a message.
-func (e *protoEmitter) field(b *bytes.Buffer, f *check.Field, name string) {
+// writeField writes one field of a message.
+func (e *protoEmitter) writeField(b *bytes.Buffer, f *check.Field, name string) {
 	text, comment := e.fieldType(f.Type)
 	if comment != "" {
 		comment = " // " + comment
@@ -292,7 +292,7 @@ var protoScalars = map[check.Class]string{
 	check.String: "string", check.Bytes: "bytes", check.ByteArray: "bytes", check.Text: "string", check.Binary: "bytes",
 }
 
-// fieldType returns how a field of type t is written, and what else is to be said of it.
+// fieldType returns the protobuf type of a field of type t, and an optional comment for the field.
 func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 	switch t.Class {
 	case check.ByteArray:
@@ -317,7 +317,7 @@ func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 	case check.Error:
 		return e.errorMessage(), ""
 	case check.Proto:
-		return e.foreign(t)
+		return e.foreignMessage(t)
 	case check.Pointer:
 		return e.message(t.Elem), ""
 	case check.Slice, check.Array:
@@ -337,7 +337,7 @@ func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 	return e.message(t), ""
 }
 
-// helper writes a message that is no Go type's, and returns its name.
+// helper writes a message that has no Go type, and returns its name.
 func (e *protoEmitter) helper(name, doc, fields string) string {
 	if e.helpers[name] == "" {
 		claimed := e.claim(name)
@@ -350,7 +350,7 @@ func (e *protoEmitter) helper(name, doc, fields string) string {
 	return e.helpers[name]
 }
 
-// entry returns the message of a map's keys with their values.
+// entry returns the message for one key-value pair of a map.
 func (e *protoEmitter) entry(t *check.Type) string {
 	name := "EntryOf" + t.Name
 	if e.helpers[name] == "" {
@@ -366,15 +366,15 @@ func (e *protoEmitter) entry(t *check.Type) string {
 
 func (e *protoEmitter) errorMessage() string {
 	known := e.helper("KnownError", "is an error of the package by its number, with what it holds.", "  uint64 number = 1;\n  bytes value = 2;\n")
-	block := e.helper("BlockID", "names an atomic block, or a call.", "  uint64 client = 1;\n  uint64 seq = 2;\n")
+	txID := e.helper("BlockID", "names an atomic block, or a call.", "  uint64 client = 1;\n  uint64 seq = 2;\n")
 	return e.helper("Error", "is an error: its text, and what it is or wraps, by numbers.",
 		fmt.Sprintf("  string text = 1;\n  repeated uint64 framework = 2 [packed = false];\n  repeated %s known = 3;\n  repeated %s "+
-			"in_doubt = 4;\n  repeated %s call = 5;\n", known, block, block))
+			"in_doubt = 4;\n  repeated %s call = 5;\n", known, txID, txID))
 }
 
-// foreign returns the field type for a protobuf message that is declared elsewhere. A well-known message is imported. Any
+// foreignMessage returns the field type for a protobuf message that is declared elsewhere. A well-known message is imported. Any
 // other is described as bytes, which is the same on the wire.
-func (e *protoEmitter) foreign(t *check.Type) (text, comment string) {
+func (e *protoEmitter) foreignMessage(t *check.Type) (text, comment string) {
 	o := types.Unalias(t.Go.(*types.Pointer).Elem()).(*types.Named).Obj()
 	if path := wellKnown[o.Pkg().Path()]; path != "" {
 		e.imports[path] = true
@@ -384,8 +384,8 @@ func (e *protoEmitter) foreign(t *check.Type) (text, comment string) {
 	return "bytes", "an encoded message, in Go " + o.Pkg().Name() + "." + o.Name()
 }
 
-// errors returns a comment that says which number stands for which error.
-func (e *protoEmitter) errors() string {
+// errorsComment returns a comment that lists the errors by number.
+func (e *protoEmitter) errorsComment() string {
 	if len(e.m.Errors) == 0 || len(e.m.Interfaces) == 0 {
 		return ""
 	}
@@ -404,14 +404,14 @@ func (e *protoEmitter) errors() string {
 	return b.String()
 }
 
-// snake is a name of Go in the manner of protobuf: WineID becomes wine_id.
-func snake(name string) string {
+// snakeCase converts a Go name to protobuf style: WineID becomes wine_id.
+func snakeCase(name string) string {
 	var b strings.Builder
 	s := ASCII(name)
 	upper := func(i int) bool { return 'A' <= s[i] && s[i] <= 'Z' }
 	for i := range len(s) {
-		// A word begins at a capital that follows no capital, or that a small letter follows: HTTPServer becomes
-		// http_server.
+		// A word begins at a capital that does not follow another capital, or that is followed by a lowercase letter: HTTPServer
+		// becomes http_server.
 		if upper(i) && i > 0 && s[i-1] != '_' && (!upper(i-1) || i+1 < len(s) && !upper(i+1) && s[i+1] != '_' && !('0' <= s[i+1] && s[i+1] <= '9')) {
 			b.WriteByte('_')
 		}
@@ -421,8 +421,8 @@ func snake(name string) string {
 	return strings.ToLower(b.String())
 }
 
-// ASCII makes a name fit for protobuf. Characters beyond ASCII, and a leading underscore, become their code, such as U00E4.
-// Other punctuation becomes "_".
+// ASCII converts a name to a valid protobuf identifier. Characters beyond ASCII, and a leading underscore, become their code
+// point, such as U00E4. Other punctuation becomes "_".
 func ASCII(name string) string {
 	var b strings.Builder
 	for i, r := range name {

@@ -12,12 +12,12 @@ import (
 )
 
 // This file prints the code that lets references to grains be arguments, results and states. Each interface gets a wire.RefType,
-// which encodes a reference as its key, with its kind if that is another, and the function ParseX. A received reference must make its calls through the
-// receiver's wire.Engine. So each type that contains references gets a function bindT, which walks a value and binds them.
-// bind queues such a function, and File calls binders to print them.
+// which encodes a reference as its key, with its kind if that differs from the declared kind, and the function ParseX. A received
+// reference must make its calls through the receiver's wire.Engine. So each type that contains references gets a function bindT,
+// which walks a value and binds them. needBind queues such a function, and File calls writeBinders to print them.
 
-// reference writes the wire.RefType of i and ParseX. For an exported interface it adds XRefType, for other packages.
-func (e *emitter) reference(i *check.Interface) {
+// writeRefType writes the wire.RefType of i and ParseX. For an exported interface it adds XRefType, for other packages.
+func (e *emitter) writeRefType(i *check.Interface) {
 	ref := e.declare("ref" + load.Upper(i.Name))
 	parse := e.declare("Parse" + load.Upper(i.Name))
 	e.p("var %s = %s.RefType[%s]{", ref, e.wire(), i.Name)
@@ -27,7 +27,7 @@ func (e *emitter) reference(i *check.Interface) {
 	if check := e.keyCheck(i.Key); check != "" {
 		e.p("Check: func(key string) error {\n_, err := %s\nreturn err\n},", check)
 	}
-	if others := e.ownStubs(i.Type); others != "" {
+	if others := e.localStubs(i.Type); others != "" {
 		e.p("Others: []%s.Stub{\n%s},", e.wire(), others)
 	}
 
@@ -45,19 +45,19 @@ func (e *emitter) reference(i *check.Interface) {
 	e.p("func %s() *%s.RefType[%s] { return &%s }\n", typ, e.wire(), i.Name, ref)
 }
 
-// ownStubs returns the elements of a []wire.Stub, for the package's interfaces that embed the declared one.
-func (e *emitter) ownStubs(declared types.Type) (elements string) {
+// localStubs returns the elements of a []wire.Stub, for the package's interfaces that embed the declared one.
+func (e *emitter) localStubs(declared types.Type) (elements string) {
 	for _, i := range e.m.Interfaces {
 		if check.Embeds(i.Type, declared) {
-			elements += fmt.Sprintf("{Kind: %q, Make: %s},\n", i.Kind, e.stubMaker(i.Type))
+			elements += fmt.Sprintf("{Kind: %q, Make: %s},\n", i.Kind, e.stubFactory(i.Type))
 		}
 	}
 
 	return elements
 }
 
-// stubMaker returns a function literal that makes references of a grain interface.
-func (e *emitter) stubMaker(iface types.Type) string {
+// stubFactory returns a function literal that creates references for a grain interface.
+func (e *emitter) stubFactory(iface types.Type) string {
 	name := types.Unalias(iface).(*types.Named).Obj()
 	stub := stubOf(e, iface, "r")
 	if name.Pkg() != e.m.Package.Types {
@@ -72,17 +72,17 @@ func (e *emitter) foreignRefType(name *types.TypeName) string {
 	return fmt.Sprintf("%s.%sRefType()", e.use(name.Pkg().Path(), name.Pkg().Name()), name.Name())
 }
 
-// embedding returns the call that lets the grains of an implementation be called through embedded interfaces, or "" if there are none.
-func (e *emitter) embedding(impl *check.Impl) string {
+// embeddingCall returns the call that lets the grains of an implementation be called through embedded interfaces, or "" if there are none.
+func (e *emitter) embeddingCall(impl *check.Impl) string {
 	embedded := check.EmbeddedIn(impl.Iface)
 	if len(embedded) == 0 {
 		return ""
 	}
 
-	arguments := []string{e.stubMaker(impl.Iface)}
+	arguments := []string{e.stubFactory(impl.Iface)}
 	for _, i := range e.m.Interfaces {
 		if check.Embeds(impl.Iface, i.Type) {
-			arguments = append(arguments, fmt.Sprintf("[]%s.Handler{%s}", e.wire(), e.handlers(i)))
+			arguments = append(arguments, fmt.Sprintf("[]%s.Handler{%s}", e.wire(), e.handlerList(i)))
 		}
 	}
 	for _, name := range embedded {
@@ -110,13 +110,13 @@ func (e *emitter) keyCheck(k types.Type) string {
 	return e.keyCodec(k) + ".Parse(key)"
 }
 
-// ref returns the name of the variable that holds the wire.RefType of t.
-func (e *emitter) ref(t *check.Type) string {
+// refTypeVar returns the name of the variable that holds the wire.RefType of t.
+func (e *emitter) refTypeVar(t *check.Type) string {
 	n := types.Unalias(t.Go).(*types.Named)
 	if n.Obj().Pkg() == e.m.Package.Types {
 		return "ref" + load.Upper(n.Obj().Name())
 	}
-	if name := e.foreign[n]; name != "" {
+	if name := e.foreignRefVars[n]; name != "" {
 		return name
 	}
 
@@ -125,14 +125,14 @@ func (e *emitter) ref(t *check.Type) string {
 		name = fmt.Sprintf("ref%s%d", t.Name, i)
 	}
 
-	e.foreign[n] = e.declare(name)
+	e.foreignRefVars[n] = e.declare(name)
 	return name
 }
 
-// foreignRefs writes the variables of ref for interfaces of other packages.
-func (e *emitter) foreignRefs() {
+// writeForeignRefTypes writes the variables that refTypeVar has named for the interfaces of other packages.
+func (e *emitter) writeForeignRefTypes() {
 	byName := map[string]*types.Named{}
-	for n, name := range e.foreign {
+	for n, name := range e.foreignRefVars {
 		byName[name] = n
 	}
 	names := slices.Sorted(maps.Keys(byName))
@@ -141,11 +141,11 @@ func (e *emitter) foreignRefs() {
 		declared := byName[name]
 		refType := e.foreignRefType(declared.Obj())
 
-		others := e.ownStubs(declared)
+		others := e.localStubs(declared)
 		for _, otherName := range names {
 			other := byName[otherName]
 			if other.Obj().Pkg() != declared.Obj().Pkg() && check.Embeds(other, declared) {
-				others += fmt.Sprintf("{Kind: %s.Kind, Make: %s},\n", e.foreignRefType(other.Obj()), e.stubMaker(other))
+				others += fmt.Sprintf("{Kind: %s.Kind, Make: %s},\n", e.foreignRefType(other.Obj()), e.stubFactory(other))
 			}
 		}
 		if others == "" {
@@ -153,15 +153,15 @@ func (e *emitter) foreignRefs() {
 			continue
 		}
 
-		// This package knows more kinds than the one that declares the interface.
+		// This package knows more kinds than the package that declares the interface.
 		e.p("var %s = &%s.RefType[%s]{", name, e.wire(), e.typ(declared))
 		e.p("Kind: %s.Kind,\nMake: %[1]s.Make,\nCheck: %[1]s.Check,", refType)
 		e.p("Others: append([]%s.Stub{\n%s}, %s.Others...),\n}\n", e.wire(), others, refType)
 	}
 }
 
-// bind returns the name of bindT, and queues that function. It returns "" if t contains no references.
-func (e *emitter) bind(t *check.Type) string {
+// needBind returns the name of bindT, and queues that function. It returns "" if t contains no references.
+func (e *emitter) needBind(t *check.Type) string {
 	if !t.HoldsRef() {
 		return ""
 	}
@@ -175,45 +175,46 @@ func (e *emitter) bind(t *check.Type) string {
 	return "bind" + t.Name
 }
 
-// binding returns codec, which is that of a state of type t. If t holds references, it is wrapped so that they call as the grain at.
-func (e *emitter) binding(t *check.Type, codec string) string {
+// bindingCodec returns codec, the codec of a state of type t. If t holds references, the codec is wrapped so that they make their
+// calls on behalf of the grain, which is called "at" in the generated code.
+func (e *emitter) bindingCodec(t *check.Type, codec string) string {
 	if !t.HoldsRef() {
 		return codec
 	}
 
-	return fmt.Sprintf("%s.Binding(at, %s, %s)", e.wire(), codec, e.bind(t))
+	return fmt.Sprintf("%s.Binding(at, %s, %s)", e.wire(), codec, e.needBind(t))
 }
 
-// binders writes the functions that were asked for.
-func (e *emitter) binders() {
+// writeBinders writes the functions that needBind has queued.
+func (e *emitter) writeBinders() {
 	for len(e.bindQueue) > 0 {
 		t := e.bindQueue[0]
 		e.bindQueue = e.bindQueue[1:]
-		e.binder(t, e.typ(t.Go), false)
+		e.writeBinder(t, e.typ(t.Go), false)
 	}
 }
 
-// binder writes bindT. args says that t is the struct of a method's arguments.
-func (e *emitter) binder(t *check.Type, typ string, args bool) {
+// writeBinder writes bindT. isArgs is true if t is the struct of a method's arguments.
+func (e *emitter) writeBinder(t *check.Type, typ string, isArgs bool) {
 	e.p("func bind%s(e %s.Engine, v %s) %s {", t.Name, e.wire(), typ, typ)
 	switch t.Class {
 	case check.Ref:
-		e.p("return %s.Bind(e, v)\n}\n", e.ref(t))
+		e.p("return %s.Bind(e, v)\n}\n", e.refTypeVar(t))
 		return
 	case check.Struct:
 		for _, f := range t.Fields {
-			if bind := e.bind(f.Type); bind != "" {
-				name := "v." + goName(t, f, args)
+			if bind := e.needBind(f.Type); bind != "" {
+				name := "v." + goName(t, f, isArgs)
 				e.p("%s = %s(e, %s)", name, bind, name)
 			}
 		}
 	case check.Pointer:
-		e.p("if v != nil {\n*v = %s(e, *v)\n}", e.bind(t.Elem))
+		e.p("if v != nil {\n*v = %s(e, *v)\n}", e.needBind(t.Elem))
 	case check.Slice, check.Array, check.Map:
 		if t.Class == check.Array && t.Len == 0 {
 			break
 		}
-		e.p("for i := range v {\nv[i] = %s(e, v[i])\n}", e.bind(t.Elem))
+		e.p("for i := range v {\nv[i] = %s(e, v[i])\n}", e.needBind(t.Elem))
 	}
 
 	e.p("return v\n}\n")

@@ -7,9 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// sagas writes a call of txn.SagaKinds for each saga, as arguments of the slices.Concat in Shared. Each saga gets the codecs
-// of all signals of the package, and its table of errors.
-func (e *emitter) sagas() {
+// writeSagas writes a call of txn.SagaKinds for each saga, as arguments of the slices.Concat in Shared. Each saga gets the codecs
+// of all signals of the package, and the package's table of errors.
+func (e *emitter) writeSagas() {
 	table := "nil"
 	if len(e.m.Errors) > 0 {
 		table = "errorTable"
@@ -25,12 +25,12 @@ func (e *emitter) sagas() {
 }
 
 // sharedWithDependencies returns the call of Shared in Grains, with the values for txn.Dependency if there are any. Shared
-// compiles the sagas anew in each call, so each result of Grains has its own values. names are from depNames.
+// compiles the sagas again on each call, so each result of Grains has its own values. names are from depNames.
 func (e *emitter) sharedWithDependencies(names []string) string {
 	var values []string
 	for n, d := range e.m.Deps {
 		if d.ForSteps {
-			e.taken[names[n]] = true // The parameter must not hide a package that is imported later.
+			e.importNames[names[n]] = true // The parameter must not hide a package that is imported later.
 			values = append(values, fmt.Sprintf("%s.Provide[%s](%s)", e.txn(), e.typ(d.Type), names[n]))
 		}
 	}

@@ -11,27 +11,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has two parts. The first prints the schema table, which check.Model.Schema has made, as a Go literal in the
-// function GrainSchema. Zero fields are left out: the helpers return "" for them. The second part, from storedCodec on,
-// prints the codecs of stored types that have migrations. Such a codec wraps that of the oldest version in one wire.Migrated
-// for each step.
+// This file has two parts. The first prints the schema table, which check.Model.Schema has built, as a Go literal in the function
+// GrainSchema. Zero fields are left out: the helpers return "" for them. The second part, from storedCodec on, prints the codecs
+// of stored types that have migrations. Such a codec wraps that of the oldest version in one wire.Migrated for each step.
 
-// schema writes the function that returns the package's schema table.
-func (e *emitter) schema(s *wire.Schema) {
+// writeSchema writes the function that returns the package's schema table.
+func (e *emitter) writeSchema(s *wire.Schema) {
 	w := e.wire()
-	use := "Shared does not call it, so pages do not link it."
+	usageNote := "Shared does not call it, so pages do not link it."
 	if e.m.Queried() {
-		use = "Shared calls it, because the package imports grains/query."
+		usageNote = "Shared calls it, because the package imports grains/query."
 	}
 
-	e.p("// %s describes what the package stores and sends. %s", e.declare(e.m.SchemaFunc()), use)
+	e.p("// %s describes what the package stores and sends. %s", e.declare(e.m.SchemaFunc()), usageNote)
 	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nPackage: %q,", e.m.SchemaFunc(), w, s.Package)
 	var imports []string
 	for _, p := range e.m.Imports() {
 		imports = append(imports, e.use(p.Path(), p.Name())+"."+load.SchemaFunc+"()")
 	}
 
-	if e.m.Queried() { // Package graintest learns from this what Shared has.
+	if e.m.Queried() { // Package graintest uses this entry to detect that Shared includes the schema.
 		imports = append(imports, fmt.Sprintf("{Package: %q}", load.QueryPath))
 	}
 
@@ -39,7 +38,7 @@ func (e *emitter) schema(s *wire.Schema) {
 		return !slices.ContainsFunc(e.m.Errors, func(d *check.ErrorDef) bool { return d.Number == f.Number })
 	})
 	for _, field := range []string{
-		list("Imports", "*"+w+".Schema", imports),
+		listField("Imports", "*"+w+".Schema", imports),
 		e.kindSchemas(s.Kinds),
 		e.interfaceSchemas(s.Interfaces),
 		e.fieldSchemas("Errors", errors),
@@ -49,12 +48,13 @@ func (e *emitter) schema(s *wire.Schema) {
 		}
 	}
 
-	messageConverters(e, s)
+	writeMessageConverters(e, s)
 	e.p("Types: map[string]%s.TypeSchema{", w)
 
 	for _, name := range slices.Sorted(maps.Keys(s.Types)) {
 		t := s.Types[name]
-		e.p("%q: %s,", name, literal(keyed("Class", t.Class), keyed("Len", t.Len), values("Of", t.Of), e.fieldSchemas("Fields", t.Fields)))
+		e.p("%q: %s,", name, compositeLiteral(keyedField("Class", t.Class),
+			keyedField("Len", t.Len), sliceField("Of", t.Of), e.fieldSchemas("Fields", t.Fields)))
 	}
 
 	e.p("},\n}\n}\n")
@@ -65,17 +65,17 @@ func (e *emitter) kindSchemas(kinds []wire.KindSchema) string {
 	for _, k := range kinds {
 		var parts []string
 		for _, p := range k.Parts {
-			parts = append(parts, literal(
-				keyed("Is", p.Is), keyed("Number", p.Number), keyed("Name", p.Name), values("Was", p.Was), values("Retired", p.Retired),
-				values("Types", p.Types), keyed("Back", p.Back), e.constantSchemas(p.Constants),
+			parts = append(parts, compositeLiteral(
+				keyedField("Is", p.Is), keyedField("Number", p.Number), keyedField("Name", p.Name), sliceField("Was", p.Was), sliceField("Retired", p.Retired),
+				sliceField("Types", p.Types), keyedField("Back", p.Back), e.constantSchemas(p.Constants),
 			))
 		}
 
-		all = append(all, literal(keyed("Name", k.Name), keyed("Is", k.Is), keyed("Paged", k.Paged),
-			keyed("Key", k.Key), values("KeyFields", k.KeyFields), list("Parts", e.wire()+".PartSchema", parts)))
+		all = append(all, compositeLiteral(keyedField("Name", k.Name), keyedField("Is", k.Is), keyedField("Paged", k.Paged),
+			keyedField("Key", k.Key), sliceField("KeyFields", k.KeyFields), listField("Parts", e.wire()+".PartSchema", parts)))
 	}
 
-	return list("Kinds", e.wire()+".KindSchema", all)
+	return listField("Kinds", e.wire()+".KindSchema", all)
 }
 
 func (e *emitter) interfaceSchemas(interfaces []wire.InterfaceSchema) string {
@@ -83,53 +83,53 @@ func (e *emitter) interfaceSchemas(interfaces []wire.InterfaceSchema) string {
 	for _, i := range interfaces {
 		var methods []string
 		for _, m := range i.Methods {
-			methods = append(methods, literal(keyed("Number", m.Number), keyed("Name", m.Name), values("Was", m.Was),
-				e.traits(check.Traits(m.Traits)), keyed("Result", m.Result), e.fieldSchemas("Args", m.Args)))
+			methods = append(methods, compositeLiteral(keyedField("Number", m.Number), keyedField("Name", m.Name), sliceField("Was", m.Was),
+				e.traitsField(check.Traits(m.Traits)), keyedField("Result", m.Result), e.fieldSchemas("Args", m.Args)))
 		}
 
-		all = append(all, literal(keyed("Name", i.Name), keyed("Is", i.Is), keyed("Ref", i.Ref), keyed("Key", i.Key),
-			values("KeyFields", i.KeyFields), list("Methods", e.wire()+".MethodSchema", methods)))
+		all = append(all, compositeLiteral(keyedField("Name", i.Name), keyedField("Is", i.Is), keyedField("Ref", i.Ref), keyedField("Key", i.Key),
+			sliceField("KeyFields", i.KeyFields), listField("Methods", e.wire()+".MethodSchema", methods)))
 	}
 
-	return list("Interfaces", e.wire()+".InterfaceSchema", all)
+	return listField("Interfaces", e.wire()+".InterfaceSchema", all)
 }
 
 func (e *emitter) fieldSchemas(name string, fields []wire.FieldSchema) string {
 	var all []string
 	for _, f := range fields {
-		all = append(all, literal(
-			keyed("Number", f.Number), keyed("Name", f.Name), keyed("Type", f.Type), values("Was", f.Was), values("Retired", f.Retired),
-			keyed("JSON", f.JSON), e.constantSchemas(f.Constants),
+		all = append(all, compositeLiteral(
+			keyedField("Number", f.Number), keyedField("Name", f.Name), keyedField("Type", f.Type), sliceField("Was", f.Was), sliceField("Retired", f.Retired),
+			keyedField("JSON", f.JSON), e.constantSchemas(f.Constants),
 		))
 	}
 
-	return list(name, e.wire()+".FieldSchema", all)
+	return listField(name, e.wire()+".FieldSchema", all)
 }
 
 func (e *emitter) constantSchemas(constants []wire.Constant) string {
 	var all []string
 	for _, c := range constants {
-		all = append(all, literal(keyed("Name", c.Name), keyed("Value", c.Value)))
+		all = append(all, compositeLiteral(keyedField("Name", c.Name), keyedField("Value", c.Value)))
 	}
 
-	return list("Constants", e.wire()+".Constant", all)
+	return listField("Constants", e.wire()+".Constant", all)
 }
 
-// traits writes the field Traits of a literal; "" for none.
-func (e *emitter) traits(t check.Traits) string {
+// traitsField writes the field Traits of a literal; "" for none.
+func (e *emitter) traitsField(t check.Traits) string {
 	if t == (check.Traits{}) {
 		return ""
 	}
 	return fmt.Sprintf("Traits: %s.Traits{%s: true}", e.wire(), strings.Join(t.Names(), ": true, "))
 }
 
-// literal writes a composite literal of the fields that are not "".
-func literal(fields ...string) string {
+// compositeLiteral writes a composite literal of the fields that are not "".
+func compositeLiteral(fields ...string) string {
 	return "{" + strings.Join(slices.DeleteFunc(fields, func(f string) bool { return f == "" }), ", ") + "}"
 }
 
-// keyed writes a field of a literal; "" for the zero value.
-func keyed[T ~string | ~uint32 | ~int64 | ~bool](name string, v T) string {
+// keyedField writes a field of a literal; "" for the zero value.
+func keyedField[T ~string | ~uint32 | ~int64 | ~bool](name string, v T) string {
 	if v == *new(T) {
 		return ""
 	}
@@ -140,15 +140,15 @@ func keyed[T ~string | ~uint32 | ~int64 | ~bool](name string, v T) string {
 	return fmt.Sprintf("%s: %#v", name, v)
 }
 
-func values[T string | uint32](name string, all []T) string {
+func sliceField[T string | uint32](name string, all []T) string {
 	if len(all) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s: %#v", name, all)
 }
 
-// list writes a field that is a slice of literals, one on each line unless there is only one.
-func list(name, typ string, literals []string) string {
+// listField writes a field that is a slice of literals, one on each line unless there is only one.
+func listField(name, typ string, literals []string) string {
 	switch len(literals) {
 	case 0:
 		return ""
@@ -160,7 +160,7 @@ func list(name, typ string, literals []string) string {
 }
 
 // storedCodec returns an expression for the codec of a stored type, which reads its earlier versions too. If the oldest
-// migrations were dropped, wire.Since says at which version the chain begins. Equal chains share one variable.
+// migrations were dropped, wire.Since specifies at which version the chain begins. Equal chains share one variable.
 func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	if len(h.Steps) == 0 && h.Oldest <= 1 {
 		return e.codec(t)
@@ -187,16 +187,16 @@ func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 		value = fmt.Sprintf("%s.Migrated(%d, %s, %s, %s, %s)", e.wire(), version, value, e.codec(step.To), step.Func.Name(), back)
 	}
 
-	at := slices.Index(e.migrated, value)
-	if at < 0 {
-		at, e.migrated = len(e.migrated), append(e.migrated, value)
+	index := slices.Index(e.migratedCodecExprs, value)
+	if index < 0 {
+		index, e.migratedCodecExprs = len(e.migratedCodecExprs), append(e.migratedCodecExprs, value)
 	}
 
-	return e.declare(migratedName(at))
+	return e.declare(migratedName(index))
 }
 
-// valueCodec is storedCodec for the values of a variable, and the elements of a view. wire.Converted makes all replicas
-// encode a migrated value alike. wire.WithoutNaN refuses to decode a value with a NaN.
+// valueCodec is storedCodec for the values of a variable, and the elements of a view. wire.Converted makes all replicas encode a
+// migrated value identically. wire.WithoutNaN refuses to decode a value with a NaN.
 func (e *emitter) valueCodec(t *check.Type, h check.History) string {
 	codec := e.storedCodec(t, h)
 	if len(h.Steps) > 0 {
@@ -209,11 +209,11 @@ func (e *emitter) valueCodec(t *check.Type, h check.History) string {
 	return codec
 }
 
-func migratedName(at int) string { return fmt.Sprint("migratedCodec", at+1) }
+func migratedName(index int) string { return fmt.Sprint("migratedCodec", index+1) }
 
-// migratedCodecs writes the variables of storedCodec.
-func (e *emitter) migratedCodecs() {
-	for at, value := range e.migrated {
-		e.p("var %s = %s\n", migratedName(at), value)
+// writeMigratedCodecs writes the variables that storedCodec has named.
+func (e *emitter) writeMigratedCodecs() {
+	for index, value := range e.migratedCodecExprs {
+		e.p("var %s = %s\n", migratedName(index), value)
 	}
 }

@@ -13,8 +13,8 @@ import (
 
 func (e *emitter) stream() string { return e.use(load.Module+"/grains/stream", "stream") }
 
-// streams writes the kinds of streams that grains publish to.
-func (e *emitter) streams() {
+// writeStreams writes the kinds of streams that grains publish to.
+func (e *emitter) writeStreams() {
 	for _, s := range e.m.Streams {
 		codec := ""
 		switch s.Elem.Class {
@@ -26,13 +26,13 @@ func (e *emitter) streams() {
 			codec = e.storedCodec(s.Elem, s.History)
 		}
 
-		e.p("%s.Kind%s(%s, %s),", e.stream(), by(s.Key != nil), s.Name, codec)
+		e.p("%s.Kind%s(%s, %s),", e.stream(), keyedSuffix(s.Key != nil), s.Name, codec)
 	}
 }
 
-// receives opens a call of stream.Subscribed around the kind of an implementation, if it has subscribed methods. It returns
+// openSubscribed opens a call of stream.Subscribed around the kind of an implementation, if it has subscribed methods. It returns
 // the rest of that call, with the handlers, which the caller prints after the kind.
-func (e *emitter) receives(i *check.Impl) (ends string) {
+func (e *emitter) openSubscribed(i *check.Impl) (closing string) {
 	if len(i.Receives) == 0 {
 		return ""
 	}
@@ -45,9 +45,9 @@ func (e *emitter) receives(i *check.Impl) (ends string) {
 			name = e.use(r.Stream.Pkg().Path(), r.Stream.Pkg().Name()) + "." + name
 		}
 
-		handler := fmt.Sprintf("%s.Handle%s(%s, %q, (*%s).%s)", e.stream(), by(r.Keyed), name, r.First, i.Name, r.Method)
+		handler := fmt.Sprintf("%s.Handle%s(%s, %q, (*%s).%s)", e.stream(), keyedSuffix(r.Keyed), name, r.First, i.Name, r.Method)
 		if r.Limits != (check.Limits{}) {
-			handler += ".Limited(" + e.limits(r.Limits) + ")"
+			handler += ".Limited(" + e.limitsExpr(r.Limits) + ")"
 		}
 
 		all = append(all, handler+",\n")
@@ -56,8 +56,8 @@ func (e *emitter) receives(i *check.Impl) (ends string) {
 	return ",\n" + strings.Join(all, "") + ")"
 }
 
-// limits is the expression for what the directives timeout and tries say.
-func (e *emitter) limits(l check.Limits) string {
+// limitsExpr returns the wire.Limits expression for the values of //grain:timeout and //grain:tries.
+func (e *emitter) limitsExpr(l check.Limits) string {
 	var fields []string
 	if l.Timeout != 0 {
 		fields = append(fields, fmt.Sprintf("Timeout: %d /* %v */", l.Timeout, l.Timeout))
@@ -69,7 +69,7 @@ func (e *emitter) limits(l check.Limits) string {
 	return e.wire() + ".Limits{" + strings.Join(fields, ", ") + "}"
 }
 
-func by(keyed bool) string {
+func keyedSuffix(keyed bool) string {
 	if keyed {
 		return "By"
 	}

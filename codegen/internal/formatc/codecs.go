@@ -13,14 +13,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// This file prints format_gen.go. run calls codecs once for each package. Each message gets the encoder putName and the
-// decoder takeName, and the wrappers that its options append and decode ask for. put prints the code that writes one field,
-// and take the code that reads one. Their branches are the options that doc.go explains. In the printed code, v is the
-// message, b its bytes, f the wire.Field that was read last, and c the third parameter.
+// This file prints format_gen.go. run calls codecs once for each package. Each message gets the encoder putName and the decoder
+// takeName, and the wrappers that its options append and decode request. writeFieldEncoder prints the code that writes one field,
+// and writeFieldDecoder the code that reads one. Their branches are the options that doc.go explains. In the printed code, v is
+// the message, b its bytes, f the wire.Field that was read last, and c the third parameter.
 
-// scalars has, for each kind of field, its wire type and three templates. value appends a value behind its tag. field
-// appends tag and value unless the value is zero; it is "" where package wire has no such function. read is the method of
-// wire.Field that reads the value.
+// scalars holds, for each kind of field, its wire type and three templates. value appends a value after its tag. field appends
+// tag and value unless the value is zero; it is "" where package wire has no such function. read is the method of wire.Field that
+// reads the value.
 var scalars = map[string]struct {
 	typ                protowire.Type
 	value, field, read string
@@ -42,9 +42,9 @@ var scalars = map[string]struct {
 func (s *schema) codecs() []byte {
 	for _, m := range s.messages {
 		if m.typ != nil {
-			s.wrappers(m)
-			s.encoder(m)
-			s.decoder(m)
+			s.writeWrappers(m)
+			s.writeEncoder(m)
+			s.writeDecoder(m)
 		}
 	}
 
@@ -73,7 +73,7 @@ func (s *schema) codecs() []byte {
 
 	text, err := format.Source([]byte(s.flush() + ")\n" + body))
 	if err != nil {
-		s.err = cmp.Or(s.err, fmt.Errorf("%s: an option is no Go expression: %w", s.pkg.Path(), err))
+		s.err = cmp.Or(s.err, fmt.Errorf("%s: an option is not a Go expression: %w", s.pkg.Path(), err))
 	}
 
 	return text
@@ -99,19 +99,19 @@ func call(function string, self int, args ...string) string {
 	return function + "(" + strings.Join(args, ", ") + ")"
 }
 
-// given is the type of the decoder's third parameter, if it has one.
-func (m *message) given() string { return cmp.Or(m.options["given"], m.options["with"]) }
+// decoderParamType is the type of the decoder's third parameter, if it has one.
+func (m *message) decoderParamType() string { return cmp.Or(m.options["given"], m.options["with"]) }
 
-// third returns ", text" as a third parameter or argument, with c for an empty text. It returns "" if typ is "".
-func third(typ, text string) string {
+// thirdParam returns ", text" as a third parameter or argument, using c if text is empty. It returns "" if typ is "".
+func thirdParam(typ, text string) string {
 	if typ == "" {
 		return ""
 	}
 	return ", " + cmp.Or(text, "c")
 }
 
-// wrappers prints the method of the option append, and the function of the option decode.
-func (s *schema) wrappers(m *message) {
+// writeWrappers prints the method of the option append, and the function of the option decode.
+func (s *schema) writeWrappers(m *message) {
 	t := s.goType(m.typ)
 	if name, ptr := strings.CutPrefix(m.options["append"], "*"); name != "" {
 		receiver, v := t, "&v"
@@ -143,19 +143,19 @@ func (s *schema) wrappers(m *message) {
 	}
 }
 
-// signature returns the name of a message, followed by the parameters of its encoder or decoder. with is the type of the
+// signature returns the name of a message, followed by the parameters of its encoder or decoder. paramType is the type of the
 // third parameter, or "". Type parameters must allow any type.
-func (s *schema) signature(m *message, with string) string {
+func (s *schema) signature(m *message, paramType string) string {
 	name, t := m.name, s.goType(m.typ)
-	if at := strings.Index(t, "["); at >= 0 {
-		name = name + t[at:]
+	if bracket := strings.Index(t, "["); bracket >= 0 {
+		name = name + t[bracket:]
 		t = strings.ReplaceAll(t, " any", "")
 	}
 
-	return fmt.Sprintf("%s(b []byte, v *%s%s)", name, t, third(with, "c "+with))
+	return fmt.Sprintf("%s(b []byte, v *%s%s)", name, t, thirdParam(paramType, "c "+paramType))
 }
 
-func (s *schema) encoder(m *message) {
+func (s *schema) writeEncoder(m *message) {
 	s.line("\nfunc put%s []byte {", s.signature(m, m.options["with"]))
 	if m.has("grow") {
 		s.line("b = slices.Grow(b, %s)", m.options["grow"])
@@ -163,23 +163,23 @@ func (s *schema) encoder(m *message) {
 
 	for _, f := range m.fields {
 		if f.options["write"] != "-" {
-			s.put(f)
+			s.writeFieldEncoder(f)
 		}
 	}
 
 	s.line("return b\n}")
 }
 
-// put prints the statements that append one field. It first opens the conditions and the loop that the options ask for, and
-// closes them at the end.
-func (s *schema) put(f *field) {
+// writeFieldEncoder prints the statements that append one field. It first opens the conditions and the loop that the options
+// require, and closes them at the end.
+func (s *schema) writeFieldEncoder(f *field) {
 	x, number, scalar := "v."+f.path, fmt.Sprint(f.number), scalars[f.kind()]
-	if f.id != "" {
+	if f.idExpr != "" {
 		x += "()"
 	}
 
 	depth := 0
-	within := func(needed bool, statement string) {
+	openIf := func(needed bool, statement string) {
 		if needed {
 			s.line("%s {", statement)
 			depth++
@@ -189,30 +189,30 @@ func (s *schema) put(f *field) {
 	tag := func(t protowire.Type) string {
 		return strings.ReplaceAll(fmt.Sprintf("% #x", protowire.AppendTag(nil, protowire.Number(f.number), t)), " ", ", ")
 	}
-	within(f.has("if"), "if "+f.options["if"])
-	within(f.has("has"), "if v."+f.options["has"])
-	within(f.has("omitzero"), "if "+x+" != ("+s.goType(f.typ)+"{})")
-	whole := f.has("write") || f.has("put")
-	if f.list && !whole {
-		within(true, "for i := range "+x)
+	openIf(f.has("if"), "if "+f.options["if"])
+	openIf(f.has("has"), "if v."+f.options["has"])
+	openIf(f.has("omitzero"), "if "+x+" != ("+s.goType(f.typ)+"{})")
+	isHandwritten := f.has("write") || f.has("put")
+	if f.isList && !isHandwritten {
+		openIf(true, "for i := range "+x)
 		x += "[i]"
 	}
 
-	within(f.ptr && !whole, "if "+x+" != nil")
+	openIf(f.isPointer && !isHandwritten, "if "+x+" != nil")
 	value, address := x, "&"+x
-	if f.ptr {
+	if f.isPointer {
 		value = "(*" + x + ")"
 		address = x
 	}
 
 	// Nested bytes follow their tag and one spare byte, into which wire.Sealed puts their length.
 	nested := "b = append(b, %s, 0)\nb = wire.Sealed(%s, len(b))"
-	if head := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
-		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", head)
+	if headerSize := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
+		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", headerSize)
 	}
 
-	// A zero must be written where its presence means something: in a list, behind a pointer, or with the option has.
-	switch always := (f.has("always") || f.has("has") || f.list || f.ptr) && !f.has("omitempty"); {
+	// A zero must be written where its presence means something: in a list, behind a pointer, or with the option "has".
+	switch always := (f.has("always") || f.has("has") || f.isList || f.isPointer) && !f.has("omitempty"); {
 	case f.has("write"):
 		s.line("b = %s", call(f.options["write"], 2, "b", number, "v"))
 	case f.has("put"):
@@ -221,9 +221,9 @@ func (s *schema) put(f *field) {
 		s.line(nested, tag(protowire.BytesType), call(f.options["enc"], 1, "b", value))
 	case f.kind() == "message":
 		m := s.messageOf(f)
-		s.line(nested, tag(protowire.BytesType), call("put"+m.name, 0, "b", address+third(m.options["with"], f.options["pass"])))
+		s.line(nested, tag(protowire.BytesType), call("put"+m.name, 0, "b", address+thirdParam(m.options["with"], f.options["pass"])))
 	case always || scalar.field == "":
-		within(!always && f.has("fixed"), "if "+x+" != 0")
+		openIf(!always && f.has("fixed"), "if "+x+" != 0")
 		s.line("b = "+scalar.value, "append(b, "+tag(scalar.typ)+")", value)
 	default:
 		s.line("b = "+scalar.field, f.number, x)
@@ -232,8 +232,8 @@ func (s *schema) put(f *field) {
 	s.out.WriteString(strings.Repeat("}\n", depth))
 }
 
-func (s *schema) decoder(m *message) {
-	s.line("\nfunc take%s (err error) {", s.signature(m, m.given()))
+func (s *schema) writeDecoder(m *message) {
+	s.line("\nfunc take%s (err error) {", s.signature(m, m.decoderParamType()))
 	if m.has("before") {
 		s.line("if err := %s; err != nil {\nreturn err\n}", call(m.options["before"], 0, "v", "b"))
 	}
@@ -247,7 +247,7 @@ func (s *schema) decoder(m *message) {
 	for _, f := range m.fields {
 		s.line("case %d:", f.number)
 		if f.options["read"] != "-" {
-			s.take(f)
+			s.writeFieldDecoder(f)
 		}
 	}
 
@@ -263,28 +263,28 @@ func (s *schema) decoder(m *message) {
 	s.line("return err\n}")
 }
 
-// refuse prints, if needed, a statement that returns an error when condition holds.
-func (s *schema) refuse(needed bool, condition, text string, args ...string) {
+// writeRejection prints, if needed, a statement that returns an error when condition holds.
+func (s *schema) writeRejection(needed bool, condition, text string, args ...string) {
 	if needed {
 		s.line("if %s {\nreturn f.Errorf(%q, %s)\n}", condition, text, strings.Join(args, ", "))
 	}
 }
 
-// take prints the decoder's case for one field: first the checks and the allocations, then the assignment.
-func (s *schema) take(f *field) {
+// writeFieldDecoder prints the decoder's case for one field: first the checks and the allocations, then the assignment.
+func (s *schema) writeFieldDecoder(f *field) {
 	x := "v." + f.path
 	if f.has("known") {
-		s.line("if !(%s) {\nerr = %s(f)\ncontinue\n}", f.options["known"], f.of.options["unknown"])
+		s.line("if !(%s) {\nerr = %s(f)\ncontinue\n}", f.options["known"], f.parent.options["unknown"])
 	}
 
-	s.refuse(f.has("once"), x+" != nil", "it comes twice")
+	s.writeRejection(f.has("once"), x+" != nil", "it comes twice")
 	limit, tooMany := f.options["limit"], "more than %d "+strings.ReplaceAll(f.name(), "_", " ")
 	if f.has("counted") {
 		s.line("if %s == nil {\nn := 0\n_ = wire.EachField(b, func(f wire.Field) error {\nif f.Number == %d {\nn++\n}\nreturn nil\n})", x, f.number)
-		s.refuse(limit != "", "n > "+limit, tooMany, limit)
+		s.writeRejection(limit != "", "n > "+limit, tooMany, limit)
 		s.line("%s = meter.Grow(nil, %[1]s, n)\n}", x)
 	} else {
-		s.refuse(limit != "", "len("+x+") >= "+limit, tooMany, limit)
+		s.writeRejection(limit != "", "len("+x+") >= "+limit, tooMany, limit)
 	}
 
 	if f.has("roomy") {
@@ -302,30 +302,30 @@ func (s *schema) take(f *field) {
 		s.line("err = %s", call(f.options["read"], 0, "v", "f"))
 	case f.has("add"):
 		s.line("%s, err = %s", x, call(f.options["add"], 0, x, "f"))
-	case f.id != "": // a wire.ID is made anew, from the part that was read and the other part so far
-		kind, key := s.value(f), f.id+".Key()"
+	case f.idExpr != "": // rebuild the wire.ID from the part that was just read and the current value of the other part
+		kind, key := s.writeValueDecoder(f), f.idExpr+".Key()"
 		if strings.HasSuffix(f.path, "Key") {
-			kind, key = f.id+".Kind()", kind
+			kind, key = f.idExpr+".Kind()", kind
 		}
 
-		x = f.id
+		x = f.idExpr
 		if x == "v" {
 			x = "*v"
 		}
 
 		s.line("%s = wire.NewID(%s, %s)", x, kind, key)
-	case f.list:
-		s.line("%s = append(%[1]s, %s)", x, s.value(f))
+	case f.isList:
+		s.line("%s = append(%[1]s, %s)", x, s.writeValueDecoder(f))
 	default:
-		s.line("%s = %s", x, s.value(f))
+		s.line("%s = %s", x, s.writeValueDecoder(f))
 	}
 }
 
-// value writes the statements that read one value and set err. It returns the expression of the value.
-func (s *schema) value(f *field) string {
+// writeValueDecoder writes the statements that read one value and set err. It returns the expression of the value.
+func (s *schema) writeValueDecoder(f *field) string {
 	t, kind := s.goType(f.typ), f.kind()
 	if f.has("get") {
-		if f.ptr {
+		if f.isPointer {
 			t = "*" + t
 		}
 		s.line("var x %s\nx, err = %s(f)", t, f.options["get"])
@@ -349,10 +349,10 @@ func (s *schema) value(f *field) string {
 		s.line("raw, bad := f.%s()\nif bad != nil {\nreturn bad\n}", read)
 	}
 
-	if most := f.options["max"]; read == "Bytes" {
-		s.refuse(most != "", "len(raw) > "+most, "%d bytes, of %d at most", "len(raw)", most)
+	if limit := f.options["max"]; read == "Bytes" {
+		s.writeRejection(limit != "", "len(raw) > "+limit, "%d bytes, of %d at most", "len(raw)", limit)
 	} else {
-		s.refuse(most != "", "uint64(raw) > uint64("+most+")", "%d, of %d at most", "raw", "uint64("+most+")")
+		s.writeRejection(limit != "", "uint64(raw) > uint64("+limit+")", "%d, of %d at most", "raw", "uint64("+limit+")")
 	}
 
 	switch {
@@ -361,25 +361,26 @@ func (s *schema) value(f *field) string {
 		value = "x"
 	case kind == "message":
 		m := s.messageOf(f)
-		if f.of.given() == "" && !f.has("pass") {
-			f.options["pass"] = "*new(" + m.given() + ")"
+		if f.parent.decoderParamType() == "" && !f.has("pass") {
+			f.options["pass"] = "*new(" + m.decoderParamType() + ")"
 		}
 
-		s.line("var x %s\nerr = take%s(raw, &x%s)", t, m.name, third(m.given(), f.options["pass"]))
+		s.line("var x %s\nerr = take%s(raw, &x%s)", t, m.name, thirdParam(m.decoderParamType(), f.options["pass"]))
 		value = "x"
 	case f.has("clamp"):
 		value = t + "(min(raw, uint64(" + f.options["clamp"] + ")))"
 	case kind == "array":
-		s.refuse(true, "len(raw) != len("+t+"{})", "%d bytes where %d are expected", "len(raw)", "len("+t+"{})")
+		s.writeRejection(true, "len(raw) != len("+t+"{})", "%d bytes where %d are expected", "len(raw)", "len("+t+"{})")
 	case kind == "bytes" && f.has("copy"):
 		value = "append(" + t + "{}, raw...)"
-	// A number that does not fit a narrower Go type is refused, unless cast allows the cut or max has bounded it.
+		// A number that does not fit a narrower Go type is rejected, unless the option cast allows truncation or the option max has
+		// bounded it.
 	case strings.HasSuffix(kind, "int64") && !f.has("cast") && !f.has("max"):
 		narrow := !strings.HasSuffix(f.typ.Underlying().String(), "64")
-		s.refuse(narrow, "uint64("+value+") != uint64(raw)", "%d does not fit into its type", "raw")
+		s.writeRejection(narrow, "uint64("+value+") != uint64(raw)", "%d does not fit into its type", "raw")
 	}
 
-	if f.ptr {
+	if f.isPointer {
 		return "new(" + value + ")"
 	}
 

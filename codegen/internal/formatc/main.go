@@ -19,9 +19,9 @@ import (
 	"strings"
 )
 
-// This file has the command and its loader. run takes the directories that it is given, or all that have pb tags or
-// directives. It loads each package, makes its schema, and writes, removes or with -check only compares the two generated
-// files.
+// This file contains the command and its loader. run takes the directories that it is given, or all that have pb tags or
+// directives. It loads each package, builds its schema, and writes or removes the two generated files. With -check it only
+// compares them.
 
 const (
 	module    = "github.com/martinelli-go/martinelli/"
@@ -42,7 +42,7 @@ func main() {
 
 func run(dirs []string, check bool) (err error) {
 	if len(dirs) == 0 {
-		dirs, err = marked()
+		dirs, err = findMarkedDirs()
 	}
 
 	l := &loader{token.NewFileSet(), map[string]*source{}}
@@ -75,14 +75,14 @@ func run(dirs []string, check bool) (err error) {
 	return err
 }
 
-// marked lists the directories that have tags or directives.
-func marked() (dirs []string, _ error) {
+// findMarkedDirs lists the directories that have pb tags or directives.
+func findMarkedDirs() (dirs []string, _ error) {
 	tag := regexp.MustCompile("[` ]pb:\"|\n//pb:")
 	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
 		if path == "codegen" || filepath.Base(path) == "testdata" {
 			return fs.SkipDir
 		}
-		if errors.Is(err, fs.ErrNotExist) { // a build beside this run has removed its output
+		if errors.Is(err, fs.ErrNotExist) { // a concurrent build has removed its output
 			return nil
 		}
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
@@ -114,7 +114,7 @@ type source struct {
 	files []*ast.File
 }
 
-// Import implements types.Importer. It refuses all packages outside of the module but time, so their types stay invalid.
+// Import implements types.Importer. It rejects all packages outside the module except time, so their types stay invalid.
 func (l *loader) Import(path string) (*types.Package, error) {
 	if s := l.sources[path]; s != nil {
 		return s.pkg, nil
@@ -129,8 +129,8 @@ func (l *loader) Import(path string) (*types.Package, error) {
 	return l.load(path, path)
 }
 
-func (l *loader) load(path, where string) (*types.Package, error) {
-	found, err := build.Import(where, ".", 0)
+func (l *loader) load(path, importPath string) (*types.Package, error) {
+	found, err := build.Import(importPath, ".", 0)
 	if err != nil {
 		return nil, err
 	}

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// This file prints format_gen.proto, which describes a package's messages with their Go comments. run calls description once
-// for each package. The codecs do not depend on it. It documents the formats, and golden_test.go reads the golden bytes by
-// it with the protobuf library.
+// This file prints format_gen.proto, which describes a package's messages with their Go comments. run calls description once for
+// each package. The codecs do not depend on it. It documents the formats, and golden_test.go uses it to decode the golden bytes
+// with the protobuf library.
 
 // description returns the .proto file, or nil. It is proto2, where a zero may be written and a string may hold any bytes.
 func (s *schema) description() []byte {
@@ -23,12 +23,12 @@ func (s *schema) description() []byte {
 		}
 
 		s.line("\n%smessage %s {", comment("", m.doc), m.name)
-		said := ""
+		previousDoc := ""
 		for _, f := range m.fields {
-			if f.doc != said { // the parts of one Go field share its comment
+			if f.doc != previousDoc { // the parts of one Go field share its comment
 				s.out.WriteString(comment("  ", f.doc))
 			}
-			said = f.doc
+			previousDoc = f.doc
 			s.line("%s  %s %s = %d;", comment("  ", constants(f.typ)), s.protoType(f, imports), f.name(), f.number)
 		}
 
@@ -67,7 +67,7 @@ func (s *schema) protoType(f *field, imports map[string]bool) string {
 		t = "UnixTime"
 	}
 
-	if list || f.list {
+	if list || f.isList {
 		return "repeated " + t
 	}
 

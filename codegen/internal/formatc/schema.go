@@ -13,29 +13,29 @@ import (
 	"strings"
 )
 
-// This file parses the pb tags and the //pb: directives of one package; doc.go has their syntax. newSchema first turns both
-// into one list of words for each message. A word that begins with a digit is a field, and any other is an option. parse
-// then makes the fields from those words, and resolve finds their Go types. Errors are collected in schema.err, which run
-// checks after codecs.go and proto.go have printed the schema.
+// This file parses the pb tags and the //pb: directives of one package; doc.go describes their syntax. newSchema first turns both
+// into one list of words for each message. A word that begins with a digit is a field, and any other is an option. parse then
+// builds the fields from those words, and resolve finds their Go types. Errors are collected in schema.err, which run checks
+// after codecs.go and proto.go have printed the schema.
 
 const (
-	// The known options. A field takes over the inherited ones from its message.
-	inherited      = "always copy cast loose"
-	messageOptions = inherited + " described append decode wrap order grow before check unknown vet with given"
-	fieldOptions   = inherited + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as " +
+	// The known options. A field inherits the options in inheritedOptions from its message.
+	inheritedOptions = "always copy cast loose"
+	messageOptions   = inheritedOptions + " described append decode wrap order grow before check unknown vet with given"
+	fieldOptions     = inheritedOptions + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as " +
 		"type name enc dec get put add write read"
 )
 
-// options maps the names of options to their values. An option without a value has "on".
+// options maps the names of options to their values. An option without a value maps to "on".
 type options map[string]string
 
 func (o options) has(name string) bool { return o[name] != "" }
 
-// schema is the messages of one package.
+// schema holds the messages of one package.
 type schema struct {
 	*source
 	messages []*message
-	docs     map[token.Pos]string      // of the fields of structs
+	docs     map[token.Pos]string      // the comments of struct fields, by position
 	imports  map[string]*types.Package // by name
 	inlined  map[types.Type]bool       // structs with the tag "inline" that no field holds as a message
 	out      strings.Builder
@@ -47,19 +47,19 @@ type message struct {
 	name, doc string
 	pos       token.Pos
 	typ       types.Type // nil if it is only described
-	words     []string   // of its tags and directives
-	fields    []*field   // in the order of writing
+	words     []string   // the words of its tags and directives
+	fields    []*field   // in the order in which they are written
 }
 
 // field is one numbered field of a message. path leads to it from the message's Go struct, such as "Root.Client".
 type field struct {
 	options
-	of        *message
-	number    int
-	path, doc string
-	id        string     // the wire.ID whose kind or key it is
-	typ       types.Type // without the list and the pointer
-	list, ptr bool
+	parent            *message
+	number            int
+	path, doc         string
+	idExpr            string     // the expression for the wire.ID whose kind or key this field is, or ""
+	typ               types.Type // without the list and the pointer
+	isList, isPointer bool
 }
 
 func (s *schema) fail(m *message, format string, args ...any) {
@@ -72,7 +72,7 @@ func newSchema(src *source) *schema {
 		s.imports[p.Name()] = p
 	}
 
-	structs := s.structs()
+	structs := s.structMessages()
 	var shared message
 	for _, file := range s.files {
 		for _, group := range file.Comments {
@@ -106,9 +106,9 @@ func newSchema(src *source) *schema {
 	return s
 }
 
-// structs makes a message of each struct type, and returns them by their doc comments. newSchema drops those without tags or
-// directives.
-func (s *schema) structs() map[*ast.CommentGroup]*message {
+// structMessages creates a message for each struct type, and returns the messages keyed by their doc comments. newSchema drops
+// those without tags or directives.
+func (s *schema) structMessages() map[*ast.CommentGroup]*message {
 	byDoc := map[*ast.CommentGroup]*message{}
 	for _, file := range s.files {
 		var outer *ast.CommentGroup
@@ -126,7 +126,7 @@ func (s *schema) structs() map[*ast.CommentGroup]*message {
 				if _, ok := n.Type.(*ast.StructType); ok {
 					m := &message{name: strings.ToUpper(name[:1]) + name[1:], doc: doc.Text(), pos: n.Pos()}
 					m.typ = s.lookup(m, name)
-					m.words = s.tags(m.typ, "")
+					m.words = s.tagWords(m.typ, "")
 					s.messages = append(s.messages, m)
 					byDoc[doc] = m
 				}
@@ -139,15 +139,15 @@ func (s *schema) structs() map[*ast.CommentGroup]*message {
 	return byDoc
 }
 
-// tags returns the fields of a struct as a directive would have them.
-func (s *schema) tags(t types.Type, prefix string) (words []string) {
+// tagWords returns the pb tags of a struct's fields as words, in the syntax of a directive.
+func (s *schema) tagWords(t types.Type, prefix string) (words []string) {
 	st := t.Underlying().(*types.Struct)
 	for i := range st.NumFields() {
 		path := prefix + st.Field(i).Name()
 		for _, word := range strings.Fields(reflect.StructTag(st.Tag(i)).Get("pb")) {
 			if word == "inline" {
 				s.inlined[st.Field(i).Type()] = true
-				words = append(words, s.tags(st.Field(i).Type(), path+".")...)
+				words = append(words, s.tagWords(st.Field(i).Type(), path+".")...)
 				continue
 			}
 
@@ -180,8 +180,8 @@ func (s *schema) lookup(m *message, name string) types.Type {
 	return nil
 }
 
-// set applies one word, NAME or NAME=VALUE, to o. known lists the names that are allowed.
-func (s *schema) set(m *message, o options, known, word string) {
+// setOption applies one word, NAME or NAME=VALUE, to o. known lists the names that are allowed.
+func (s *schema) setOption(m *message, o options, known, word string) {
 	name, value, _ := strings.Cut(word, "=")
 	if !slices.Contains(strings.Fields(known), name) {
 		s.fail(m, "the option %q is unknown", name)
@@ -193,7 +193,7 @@ func (s *schema) set(m *message, o options, known, word string) {
 	}
 }
 
-// parse gives m its options and its fields, the latter in the order of writing.
+// parse sets the options and the fields of m. The fields are sorted in the order in which they are written.
 func (s *schema) parse(m *message, words []string) {
 	m.options = options{}
 	var fields []string
@@ -201,25 +201,25 @@ func (s *schema) parse(m *message, words []string) {
 		if word[0] >= '0' && word[0] <= '9' {
 			fields = append(fields, word)
 		} else {
-			s.set(m, m.options, messageOptions, word)
+			s.setOption(m, m.options, messageOptions, word)
 		}
 	}
 
 	for _, word := range fields {
 		parts := strings.Split(strings.TrimSuffix(word, ","), ",")
 		number, path, _ := strings.Cut(parts[0], "=")
-		f := &field{options: options{}, of: m, path: path}
+		f := &field{options: options{}, parent: m, path: path}
 		f.number, _ = strconv.Atoi(number)
 		if f.number == 0 || slices.ContainsFunc(m.fields, func(g *field) bool { return g.number == f.number }) {
 			s.fail(m, "the number %s is invalid or taken", number)
 		}
 
-		for _, name := range strings.Fields(inherited) {
+		for _, name := range strings.Fields(inheritedOptions) {
 			f.options[name] = m.options[name]
 		}
 
 		for _, option := range parts[1:] {
-			s.set(m, f.options, fieldOptions, option)
+			s.setOption(m, f.options, fieldOptions, option)
 		}
 
 		if f.has("positive") {
@@ -233,12 +233,13 @@ func (s *schema) parse(m *message, words []string) {
 	slices.SortFunc(m.fields, func(f, g *field) int { return cmp.Or(f.rank()-g.rank(), f.number-g.number) })
 }
 
-// rank returns the index of the range in the message's option order that has the field. Fields in no range come last.
+// rank returns the index of the range that contains the field in the message's "order" option. Fields outside all ranges come
+// last.
 func (f *field) rank() int {
-	spans := strings.Split(f.of.options["order"], ",")
+	spans := strings.Split(f.parent.options["order"], ",")
 	for i, span := range spans {
 		var from, to int
-		_, _ = fmt.Sscanf(span, "%d-%d", &from, &to) // the second is optional
+		_, _ = fmt.Sscanf(span, "%d-%d", &from, &to) // the end of the range is optional
 		if from <= f.number && f.number <= max(from, to) {
 			return i
 		}
@@ -247,32 +248,32 @@ func (f *field) rank() int {
 	return len(spans)
 }
 
-// resolve follows the path of a field to its type, and notes whether that is a list, a pointer or a part of a wire.ID.
+// resolve follows the path of a field to its type, and records whether that is a list, a pointer or a part of a wire.ID.
 func (s *schema) resolve(f *field) {
-	t := cmp.Or[types.Type](f.of.typ, types.Typ[types.Invalid])
+	t := cmp.Or[types.Type](f.parent.typ, types.Typ[types.Invalid])
 	for step := range strings.SplitSeq(f.path, ".") {
 		found, _, _ := types.LookupFieldOrMethod(t, true, s.pkg, step)
 		if v, ok := found.(*types.Var); ok {
 			t = v.Type()
 			f.doc = cmp.Or(f.doc, s.docs[v.Pos()])
 		} else if types.Unalias(t).String() == module+"grains/wire.ID" && (step == "Kind" || step == "Key") {
-			t, f.id = types.Typ[types.String], strings.TrimSuffix("v."+f.path, "."+step)
+			t, f.idExpr = types.Typ[types.String], strings.TrimSuffix("v."+f.path, "."+step)
 		} else {
 			t = types.Typ[types.Invalid]
 			if !f.has("type") {
-				s.fail(f.of, "there is no field %s", f.path)
+				s.fail(f.parent, "there is no field %s", f.path)
 			}
 		}
 	}
 
 	if list, ok := t.Underlying().(*types.Slice); ok && !types.Identical(list.Elem(), types.Typ[types.Byte]) {
 		t = list.Elem()
-		f.list = true
+		f.isList = true
 	}
 
 	if ptr, ok := t.(*types.Pointer); ok {
 		t = ptr.Elem()
-		f.ptr = true
+		f.isPointer = true
 	}
 
 	f.typ, s.inlined[t] = t, false // a field holds t as a whole, so t stays a message even if it is inlined elsewhere
@@ -317,11 +318,11 @@ func (s *schema) messageOf(f *field) *message {
 		}
 	}
 
-	s.fail(f.of, "%s: no message has the type %s: declare one, or give the field a type and functions", f.path, f.typ)
-	return f.of
+	s.fail(f.parent, "%s: no message has the type %s: declare one, or give the field a type and functions", f.path, f.typ)
+	return f.parent
 }
 
-// line adds a line to the output, and flush takes all lines.
+// line adds a line to the output. flush returns the output and clears it.
 func (s *schema) line(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
 
 func (s *schema) flush() string {

@@ -15,10 +15,11 @@ import (
 )
 
 // This file finds the build constraint of each declaration in a target, from the name of its file and its //go:build line.
-// loader.check stores them in Package.Constraints. Package check splits its model by them into variants, each with a
+// loader.check stores them in Package.Constraints. Package check uses them to split its model into variants, each with a
 // generated file of its own, so that generated code compiles in every build. The names of those files are defined here too.
 
-// VariantFile is the name of the generated file for the nth way in which build constraints can hold, from 1 on.
+// VariantFile returns the name of the generated file for the nth variant, that is, the nth combination of build constraints. n
+// starts at 1.
 func VariantFile(n int) string {
 	if n == 1 {
 		return GeneratedFile
@@ -28,30 +29,30 @@ func VariantFile(n int) string {
 
 var generatedName = regexp.MustCompile(`\bgrain_gen(\.\d+)?\.go\b`)
 
-// IsGenerated says whether a path, or a text with one, names a Go file that grainc writes.
+// IsGenerated reports whether a path, or a message that contains a path, names a Go file that grainc writes.
 func IsGenerated(path string) bool { return generatedName.MatchString(path) }
 
-// constraintsOf returns the build constraints of the declarations in files, by the positions of their names. ignored are the
-// paths of the files that this build leaves out. A name that one of those declares too gets no constraint: it is taken to be
-// there in every build.
+// constraintsOf returns the build constraints of the declarations in files, by the positions of their names. ignored holds the
+// paths of the files that this build excludes. A name that an excluded file also declares gets no constraint, because it is
+// assumed to exist in every build.
 func constraintsOf(fset *token.FileSet, files []*ast.File, ignored []string) map[token.Pos]constraint.Expr {
-	elsewhere := map[string]bool{}
+	inIgnoredFile := map[string]bool{}
 	for _, name := range ignored {
 		if filepath.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") || IsGenerated(name) {
 			continue
 		}
 
-		f, _ := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution) // what is no Go declares nothing
+		f, _ := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution) // a file that is not valid Go declares nothing
 		if f != nil && len(files) > 0 && f.Name.Name == files[0].Name.Name {
-			declarations(f, func(name string, _ token.Pos) { elsewhere[name] = true })
+			forEachDeclaration(f, func(name string, _ token.Pos) { inIgnoredFile[name] = true })
 		}
 	}
 
 	all := map[token.Pos]constraint.Expr{}
 	for _, f := range files {
 		if c := constraintOf(fset.Position(f.Package).Filename, f); c != nil {
-			declarations(f, func(name string, pos token.Pos) {
-				if !elsewhere[name] {
+			forEachDeclaration(f, func(name string, pos token.Pos) {
+				if !inIgnoredFile[name] {
 					all[pos] = c
 				}
 			})
@@ -61,14 +62,15 @@ func constraintsOf(fset *token.FileSet, files []*ast.File, ignored []string) map
 	return all
 }
 
-// constraintOf returns the constraint of a file that is part of this build, by its name and its //go:build line; nil for none.
-func constraintOf(path string, f *ast.File) (all constraint.Expr) {
+// constraintOf returns the build constraint of a file that is part of this build, from its name and its //go:build line, or nil
+// if it has none.
+func constraintOf(path string, f *ast.File) (combined constraint.Expr) {
 	name, _, _ := strings.Cut(filepath.Base(path), ".")
 	for _, tag := range []string{build.Default.GOARCH, build.Default.GOOS} {
-		var has bool
-		name, has = strings.CutSuffix(name, "_"+tag)
-		if has {
-			all = And(&constraint.TagExpr{Tag: tag}, all)
+		var hasSuffix bool
+		name, hasSuffix = strings.CutSuffix(name, "_"+tag)
+		if hasSuffix {
+			combined = And(&constraint.TagExpr{Tag: tag}, combined)
 		}
 	}
 
@@ -79,16 +81,16 @@ func constraintOf(path string, f *ast.File) (all constraint.Expr) {
 			}
 
 			if c, err := constraint.Parse(line.Text); err == nil {
-				all = And(all, c)
+				combined = And(combined, c)
 			}
 		}
 	}
 
-	return all
+	return combined
 }
 
-// declarations calls do with each package-level name of a file, and with each method as Type.Method.
-func declarations(f *ast.File, do func(name string, pos token.Pos)) {
+// forEachDeclaration calls visit with each package-level name of a file, and with each method as Type.Method.
+func forEachDeclaration(f *ast.File, visit func(name string, pos token.Pos)) {
 	for _, d := range f.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
@@ -96,15 +98,15 @@ func declarations(f *ast.File, do func(name string, pos token.Pos)) {
 			if d.Recv != nil && len(d.Recv.List) > 0 {
 				name = strings.TrimPrefix(types.ExprString(d.Recv.List[0].Type), "*") + "." + name
 			}
-			do(name, d.Name.Pos())
+			visit(name, d.Name.Pos())
 		case *ast.GenDecl:
 			for _, s := range d.Specs {
 				switch s := s.(type) {
 				case *ast.TypeSpec:
-					do(s.Name.Name, s.Name.Pos())
+					visit(s.Name.Name, s.Name.Pos())
 				case *ast.ValueSpec:
 					for _, name := range s.Names {
-						do(name.Name, name.Pos())
+						visit(name.Name, name.Pos())
 					}
 				}
 			}
@@ -112,7 +114,7 @@ func declarations(f *ast.File, do func(name string, pos token.Pos)) {
 	}
 }
 
-// And returns the constraint that both hold. Nil stands for none.
+// And returns the conjunction of a and b. Nil means no constraint.
 func And(a, b constraint.Expr) constraint.Expr {
 	switch {
 	case a == nil:
@@ -124,7 +126,7 @@ func And(a, b constraint.Expr) constraint.Expr {
 	return &constraint.AndExpr{X: a, Y: b}
 }
 
-// Not returns the opposite of a constraint.
+// Not returns the negation of a constraint.
 func Not(c constraint.Expr) constraint.Expr {
 	if not, ok := c.(*constraint.NotExpr); ok {
 		return not.X // the syntax of constraints forbids !!
@@ -132,8 +134,8 @@ func Not(c constraint.Expr) constraint.Expr {
 	return &constraint.NotExpr{X: c}
 }
 
-// Implies says whether b holds in every build in which a holds. Nil stands for no constraint. It takes all tags to be
-// independent, so linux does not imply !js.
+// Implies reports whether b holds in every build in which a holds. Nil means no constraint. It treats all tags as independent, so
+// linux does not imply !js.
 func Implies(a, b constraint.Expr) bool {
 	if b == nil {
 		return true

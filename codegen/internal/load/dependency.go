@@ -11,18 +11,18 @@ import (
 	"unicode"
 )
 
-// This file finds the parameters of the generated function Grains: those of constructors, and the types that steps of sagas
-// ask txn.Dependency for. The stub and package check both use it, so they agree on that function's signature.
+// This file finds the parameters of the generated function Grains: the parameters of the grains' constructors, and the types that
+// saga steps request from txn.Dependency. The stub and package check both use it, so they agree on that function's signature.
 
 // Dependency is a parameter of the generated function Grains.
 type Dependency struct {
 	Name string
 	Type types.Type
-	// ForSteps says that txn.Dependency returns it.
+	// ForSteps is set if txn.Dependency returns the value to saga steps.
 	ForSteps bool
 }
 
-// DependencyUse is a place that names txn.Dependency.
+// DependencyUse is a reference to txn.Dependency in the source.
 type DependencyUse struct {
 	Pos  token.Pos
 	Type types.Type // the type argument
@@ -49,8 +49,9 @@ func dependencyUses(fset *token.FileSet, p *Package) (all []DependencyUse) {
 	return all
 }
 
-// Dependencies returns the parameters of Grains. Those of constructors come first. One for each type of uses follows, named after
-// the type and sorted, so that moving code does not reorder them. Parameters of one name and type are one.
+// Dependencies returns the parameters of Grains. The constructors' parameters come first. They are followed by one parameter for
+// each distinct type in uses, named after the type and sorted, so that moving code does not reorder them. Parameters with the
+// same name and type are merged.
 func Dependencies(constructors []*types.Func, uses []DependencyUse) []Dependency {
 	var all, forSteps []Dependency
 	add := func(d Dependency) {
@@ -111,8 +112,8 @@ func parameterName(t types.Type) string {
 	return string(name)
 }
 
-// StepDependencies returns the uses of txn.Dependency for which Grains has parameters. A package without a saga has nothing to
-// give the values to.
+// StepDependencies returns the uses of txn.Dependency for which Grains has parameters. It returns nil for a package without a
+// saga, because nothing there would receive the values.
 func (p *Package) StepDependencies() []DependencyUse {
 	scope := p.Types.Scope()
 	for _, name := range scope.Names() {

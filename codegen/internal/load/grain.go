@@ -11,8 +11,8 @@ import (
 // variables that declare something to the cluster. The stub (stub.go) and package check both use these functions, so they
 // agree on what gets generated code. Types are matched by package path and name.
 
-// named returns the origin's package path and name of a named type, and its type arguments.
-func named(t types.Type) (pkg, name string, args *types.TypeList) {
+// splitNamed returns the package path, the name and the type arguments of a named type, or zero values for any other type.
+func splitNamed(t types.Type) (pkg, name string, args *types.TypeList) {
 	n, ok := types.Unalias(t).(*types.Named)
 	if !ok || n.Obj().Pkg() == nil {
 		return "", "", nil
@@ -20,9 +20,9 @@ func named(t types.Type) (pkg, name string, args *types.TypeList) {
 	return n.Obj().Pkg().Path(), n.Obj().Name(), n.TypeArgs()
 }
 
-// Is says whether t is an instance of the named type of that package, and returns its type arguments.
+// Is reports whether t is an instance of the named type of that package, and returns its type arguments.
 func Is(t types.Type, pkg, name string) ([]types.Type, bool) {
-	p, n, args := named(t)
+	p, n, args := splitNamed(t)
 	if p != pkg || n != name {
 		return nil, false
 	}
@@ -67,7 +67,7 @@ func Implemented(t types.Type) (types.Type, bool) {
 	return nil, false
 }
 
-// TypeNames returns the package's own type names in the order of the source, aliases left out.
+// TypeNames returns the types that a package declares, in source order and without aliases.
 func TypeNames(fset *token.FileSet, pkg *types.Package) []*types.TypeName {
 	var found []*types.TypeName
 	for _, name := range pkg.Scope().Names() {
@@ -80,7 +80,7 @@ func TypeNames(fset *token.FileSet, pkg *types.Package) []*types.TypeName {
 	return found
 }
 
-// InSource orders positions by file name, then offset.
+// InSource compares two positions by file name, and then by offset.
 func InSource(fset *token.FileSet, a, b token.Pos) int {
 	x, y := fset.Position(a), fset.Position(b)
 	if x.Filename != y.Filename {
@@ -93,8 +93,8 @@ func InSource(fset *token.FileSet, a, b token.Pos) int {
 	return x.Offset - y.Offset
 }
 
-// Prefix returns the first part of the names of a package's kinds, "wine" in "wine.User". It is the package's name, or for a
-// command the last element of its path.
+// Prefix returns the first part of the names of a package's kinds, such as "wine" in "wine.User". It is the package's name, or
+// for a command the last element of its path.
 func Prefix(pkg *types.Package) string {
 	if pkg.Name() == "main" {
 		return path.Base(pkg.Path())
@@ -102,14 +102,14 @@ func Prefix(pkg *types.Package) string {
 	return pkg.Name()
 }
 
-// Constructor returns the function that makes an implementation, newUser for user; nil for none.
+// Constructor returns the constructor of a grain implementation, such as newUser for user, or nil if there is none.
 func Constructor(impl *types.TypeName) *types.Func {
 	name := impl.Name()
 	f, _ := impl.Pkg().Scope().Lookup("new" + Upper(name)).(*types.Func)
 	return f
 }
 
-// Upper is s with its first letter in upper case.
+// Upper returns s with its first letter in upper case.
 func Upper(s string) string {
 	if s != "" && 'a' <= s[0] && s[0] <= 'z' {
 		return string(s[0]-'a'+'A') + s[1:]
@@ -117,7 +117,7 @@ func Upper(s string) string {
 	return s
 }
 
-// Lower is s with its first letter in lower case.
+// Lower returns s with its first letter in lower case.
 func Lower(s string) string {
 	if s != "" && 'A' <= s[0] && s[0] <= 'Z' {
 		return string(s[0]-'A'+'a') + s[1:]
@@ -125,50 +125,50 @@ func Lower(s string) string {
 	return s
 }
 
-// IsShared says whether a package-level variable of that type belongs in the generated function Shared, which lists what
-// clients need too.
+// IsShared reports whether a package-level variable of that type belongs in the generated function Shared, which lists the kinds
+// that clients need too.
 func IsShared(t types.Type) bool {
-	p, n, _ := named(t)
+	p, n, _ := splitNamed(t)
 	return p == variablePath && (n == "Var" || n == "Family") || p == flowPath && n == "Node" || IsStream(t) || IsRoom(t) || IsSaga(t)
 }
 
-// IsSaga says whether a package-level variable of that type is a saga.
+// IsSaga reports whether a package-level variable of that type is a saga.
 func IsSaga(t types.Type) bool {
 	_, ok := Is(t, Module+"/txn", "SagaOf")
 	return ok
 }
 
-// IsSignal says whether a package-level variable of that type is a signal of sagas.
+// IsSignal reports whether a package-level variable of that type is a saga signal.
 func IsSignal(t types.Type) bool {
 	_, ok := Is(t, Module+"/txn", "SignalOf")
 	return ok
 }
 
-// IsStream says whether a package-level variable of that type is a stream that grains publish to.
+// IsStream reports whether a package-level variable of that type is a stream that grains publish to.
 func IsStream(t types.Type) bool {
-	p, n, _ := named(t)
+	p, n, _ := splitNamed(t)
 	return p == Module+"/grains/stream" && (n == "Stream" || n == "Family")
 }
 
-// IsRoom says whether a package-level variable of that type is a room of package presence, or a family of them.
+// IsRoom reports whether a package-level variable of that type is a room of package presence, or a family of rooms.
 func IsRoom(t types.Type) bool {
-	p, n, _ := named(t)
+	p, n, _ := splitNamed(t)
 	return p == Module+"/grains/presence" && (n == "Room" || n == "Family")
 }
 
-// IsFileStore says whether a package-level variable of that type is a store of package files.
+// IsFileStore reports whether a package-level variable of that type is a store of package files.
 func IsFileStore(t types.Type) bool {
 	_, ok := Is(t, Module+"/grains/files", "Store")
 	return ok
 }
 
-// IsRule says whether a package-level variable of that type is a dataflow.Rule, such as a process or a trigger.
+// IsRule reports whether a package-level variable of that type is a dataflow.Rule, such as a process or a trigger.
 func IsRule(t types.Type) bool {
 	_, ok := Is(t, dataflowPath, "Rule")
 	return ok
 }
 
-// HasLists says whether the generated file of a package has the functions Grains and Shared.
+// HasLists reports whether the generated file of a package has the functions Grains and Shared.
 func HasLists(pkg *types.Package) bool {
 	for _, name := range pkg.Scope().Names() {
 		switch o := pkg.Scope().Lookup(name).(type) {

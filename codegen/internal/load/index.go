@@ -8,29 +8,29 @@ import (
 	"strings"
 )
 
-// This file finds the indexes of grains. //grain:indexed above a state, or above fields of its struct, makes a dataflow
-// source with one row for each grain. Application code uses the generated names XIndex and XRow, so the stub must declare
-// them before the package can be type-checked (indexStub). Package check validates the same Index values, and package emit
-// prints the real declarations.
+// This file finds the indexes of grains. //grain:indexed above a state, or above fields of its struct, creates a dataflow source
+// with one row for each grain. Application code uses the generated names XIndex and XRow, so the stub must declare them before
+// the package can be type-checked (indexStub). Package check validates the same Index values, and package emit prints the real
+// declarations.
 
-// IndexedDirective stands above a state of a grain, or above fields of its struct, that graphs are to read.
+// IndexedDirective marks a grain's state, or fields of its struct, that dataflow graphs can read.
 const IndexedDirective = "//grain:indexed"
 
-// Index is a state of which something is marked as indexed.
+// Index is a state that is marked as indexed, either as a whole or in some of its fields.
 type Index struct {
-	// Name is what the generated names begin with: that of the interface, then that of the state.
+	// Name is the prefix of the generated names: the name of the interface, followed by the name of the state.
 	Name    string
 	State   *types.Var
-	Of      types.Type // what the state holds
+	Of      types.Type // the type of the state's value
 	Columns []Column
 }
 
-// Column is a field of a row, beside its Key.
+// Column is a field of a row, other than its Key.
 type Column struct {
 	Name  string
 	Type  types.Type
 	Field *types.Var // the marked field, or the state if that is marked as a whole
-	Time  bool       // a time.Time, which the row has as microseconds
+	Time  bool       // the field is a time.Time, which the row holds as microseconds
 }
 
 // Indexes returns the indexes of an implementation of a grain; nil for any other type.
@@ -40,22 +40,22 @@ func Indexes(p *Package, impl *types.TypeName) (all []Index) {
 		return nil
 	}
 
-	_, name, _ := named(iface)
+	_, name, _ := splitNamed(iface)
 	for f := range impl.Type().Underlying().(*types.Struct).Fields() {
-		pkg, kind, args := named(f.Type())
+		pkg, kind, args := splitNamed(f.Type())
 		if kind != "State" || pkg != grainsPath && pkg != Module+"/txn" || args.Len() != 1 {
 			continue
 		}
 
 		x := Index{Name: Upper(name) + Upper(f.Name()), State: f, Of: args.At(0)}
-		if indexed(p, f) {
-			x.Columns = append(x.Columns, column("Value", x.Of, f))
+		if isIndexed(p, f) {
+			x.Columns = append(x.Columns, newColumn("Value", x.Of, f))
 		}
 
 		if s, ok := x.Of.Underlying().(*types.Struct); ok {
 			for inner := range s.Fields() {
-				if indexed(p, inner) {
-					x.Columns = append(x.Columns, column(inner.Name(), inner.Type(), inner))
+				if isIndexed(p, inner) {
+					x.Columns = append(x.Columns, newColumn(inner.Name(), inner.Type(), inner))
 				}
 			}
 		}
@@ -68,19 +68,19 @@ func Indexes(p *Package, impl *types.TypeName) (all []Index) {
 	return all
 }
 
-func column(name string, t types.Type, f *types.Var) Column {
+func newColumn(name string, t types.Type, f *types.Var) Column {
 	if _, ok := Is(t, "time", "Time"); ok {
 		return Column{name, types.Typ[types.Int64], f, true}
 	}
 	return Column{name, t, f, false}
 }
 
-// indexed says whether a field of this package has the directive.
-func indexed(p *Package, field *types.Var) (found bool) {
+// isIndexed reports whether a field of this package has the directive.
+func isIndexed(p *Package, field *types.Var) (found bool) {
 	for _, file := range p.Files {
 		ast.Inspect(file, func(n ast.Node) bool {
 			if f, ok := n.(*ast.Field); ok && slices.ContainsFunc(f.Names, func(id *ast.Ident) bool { return id.Pos() == field.Pos() }) {
-				found = marked(f.Doc, IndexedDirective) || marked(f.Comment, IndexedDirective)
+				found = hasDirective(f.Doc, IndexedDirective) || hasDirective(f.Comment, IndexedDirective)
 			}
 			return n != nil && n.Pos() <= field.Pos() && field.Pos() < n.End()
 		})
@@ -89,9 +89,9 @@ func indexed(p *Package, field *types.Var) (found bool) {
 	return found
 }
 
-// Clash returns a column whose name the row has already, and whether there is one. Each row has a field Key, and its first
-// column is called Value if the state is marked as a whole. The other names are those of one struct's fields, so they
-// differ.
+// Clash returns a column whose name is already used in the row, and whether there is such a column. Each row has a field Key, and
+// its first column is called Value if the state is marked as a whole. The other names are the fields of one struct, so they are
+// distinct.
 func (x Index) Clash() (Column, bool) {
 	for i, c := range x.Columns {
 		if c.Name == "Key" || i > 0 && c.Name == x.Columns[0].Name {
@@ -102,23 +102,23 @@ func (x Index) Clash() (Column, bool) {
 	return Column{}, false
 }
 
-// Row returns the declaration of the type of the rows.
-func (x Index) Row(key types.Type, show func(types.Type) string) string {
+// Row returns the Go declaration of the row type.
+func (x Index) Row(key types.Type, typeString func(types.Type) string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "type %sRow struct {\nKey %s\n", x.Name, show(key))
+	fmt.Fprintf(&b, "type %sRow struct {\nKey %s\n", x.Name, typeString(key))
 
 	for _, c := range x.Columns {
 		unit := ""
 		if c.Time {
 			unit = " // as UnixMicro"
 		}
-		fmt.Fprintf(&b, "%s %s%s\n", c.Name, show(c.Type), unit)
+		fmt.Fprintf(&b, "%s %s%s\n", c.Name, typeString(c.Type), unit)
 	}
 
 	return b.String() + "}\n"
 }
 
-// indexStub declares what is generated for the indexes of an implementation.
+// indexStub returns the stub's declarations for the indexes of an implementation.
 func indexStub(p *Package, impl *types.TypeName, key types.Type, qualify types.Qualifier) string {
 	var b strings.Builder
 	scope := impl.Pkg().Scope()

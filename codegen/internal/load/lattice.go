@@ -32,7 +32,7 @@ func latticeStructs(files []*ast.File) (names []string) {
 				}
 
 				_, isStruct := t.Type.(*ast.StructType)
-				if isStruct && (marked(t.Doc, LatticeDirective) || len(g.Specs) == 1 && marked(g.Doc, LatticeDirective)) {
+				if isStruct && (hasDirective(t.Doc, LatticeDirective) || len(g.Specs) == 1 && hasDirective(g.Doc, LatticeDirective)) {
 					names = append(names, t.Name.Name)
 				}
 			}
@@ -42,7 +42,7 @@ func latticeStructs(files []*ast.File) (names []string) {
 	return names
 }
 
-func marked(doc *ast.CommentGroup, directive string) bool {
+func hasDirective(doc *ast.CommentGroup, directive string) bool {
 	if doc == nil {
 		return false
 	}
@@ -56,42 +56,42 @@ func marked(doc *ast.CommentGroup, directive string) bool {
 	return false
 }
 
-// LatticeMethod is a generated method of a struct of lattices. Signature is what follows its name. Its body calls a method
-// of crdt.Layout with Args. Doc is its comment after the name, or "" for a default.
+// LatticeMethod is a generated method of a lattice struct. Signature is the text that follows the method's name. Its body calls a
+// method of crdt.Layout with Args. Doc is the text of its doc comment after the name, or "" for a default comment.
 type LatticeMethod struct {
 	Name, Signature, Args string
 	Doc                   string
-	// Overridable says that the package may declare the method itself. It is then not generated.
+	// Overridable is set if the package may declare the method itself. It is then not generated.
 	Overridable bool
 }
 
 // LatticeMethods returns the methods of a struct called s. crdt is the name under which the file imports package crdt.
 func LatticeMethods(s, crdt string) []LatticeMethod {
-	of := func(signature string) string {
+	expand := func(signature string) string {
 		return strings.NewReplacer("$S", "*"+s, "$crdt", crdt).Replace(signature)
 	}
 	return []LatticeMethod{
-		{Name: "Join", Signature: of("(delta $S) $S"), Args: "s, delta", Doc: "joins delta into s and returns the novelty."},
-		{Name: "LessOrEqual", Signature: of("(o $S) bool"), Args: "s, o"},
-		{Name: "Equal", Signature: of("(o $S) bool"), Args: "s, o"},
-		{Name: "Clone", Signature: of("() $S"), Args: "s"},
+		{Name: "Join", Signature: expand("(delta $S) $S"), Args: "s, delta", Doc: "joins delta into s and returns the novelty."},
+		{Name: "LessOrEqual", Signature: expand("(o $S) bool"), Args: "s, o"},
+		{Name: "Equal", Signature: expand("(o $S) bool"), Args: "s, o"},
+		{Name: "Clone", Signature: expand("() $S"), Args: "s"},
 		{Name: "IsEmpty", Signature: "() bool", Args: "s", Doc: "says whether all fields are empty."},
 		{Name: "Size", Signature: "() int", Args: "s", Doc: "returns the sum of the fields' sizes."},
 		{Name: "Hash", Signature: "() uint64", Args: "s"},
 		{Name: "Digest", Signature: "() []byte", Args: "s"},
-		{Name: "Since", Signature: of("(digest []byte) ($S, error)"), Args: "s, digest", Doc: "returns what a replica with that Digest lacks."},
-		{Name: "Parts", Signature: of("() []$S"), Args: "s"},
+		{Name: "Since", Signature: expand("(digest []byte) ($S, error)"), Args: "s, digest", Doc: "returns what a replica with that Digest lacks."},
+		{Name: "Parts", Signature: expand("() []$S"), Args: "s"},
 		{Name: "String", Signature: "() string", Args: "s", Overridable: true},
 		{Name: "MarshalJSON", Signature: "() ([]byte, error)", Args: "s", Overridable: true, Doc: "is for reading, there is no way back."},
 		{Name: "Append", Signature: "(b []byte) []byte", Args: "b, s", Doc: "appends the canonical encoding."},
 		{Name: "EncodedSize", Signature: "() int", Args: "s"},
-		{Name: "Observe", Signature: of("(draft $S, now int64) $S"), Args: "s, draft, now"},
-		{Name: "Effect", Signature: of("(m *$crdt.Minter, own $S) ($S, error)"), Args: "s, m, own"},
+		{Name: "Observe", Signature: expand("(draft $S, now int64) $S"), Args: "s, draft, now"},
+		{Name: "Effect", Signature: expand("(m *$crdt.Minter, own $S) ($S, error)"), Args: "s, m, own"},
 	}
 }
 
 // latticeStub returns the methods of the marked structs, for the stub. It passes their functions to declare, which adds a
-// function unless the package has that name. qualify imports a path, and returns its name in the stub.
+// function unless the package already declares that name. qualify imports a path, and returns its name in the stub.
 func latticeStub(p *Package, firstPass *types.Package, qualify func(string) string, declare func(name, rest string)) string {
 	var b strings.Builder
 	for _, name := range latticeStructs(p.Files) {

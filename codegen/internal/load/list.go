@@ -10,11 +10,12 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// list returns the packages that match the patterns, with all their dependencies.
+// listPackages returns the packages that match the patterns, with all their dependencies.
 //
-// To report CompiledGoFiles, the go command hashes the sources of every dependency, which is a third of what grainc costs. They
-// differ from GoFiles only with cgo or SWIG. So list asks for them only if a package that is read from source may use those.
-func list(ctx context.Context, dir string, patterns []string) ([]*packages.Package, error) {
+// To report CompiledGoFiles, the go command hashes the sources of every dependency, which is a third of grainc's running time.
+// They differ from GoFiles only with cgo or SWIG. So listPackages asks for them only if a package that is read from source may
+// use cgo or SWIG.
+func listPackages(ctx context.Context, dir string, patterns []string) ([]*packages.Package, error) {
 	cfg := &packages.Config{
 		Context: ctx, Dir: dir,
 		Mode: packages.NeedName | packages.NeedFiles | packages.NeedImports | packages.NeedDeps | packages.NeedModule,
@@ -27,7 +28,7 @@ func list(ctx context.Context, dir string, patterns []string) ([]*packages.Packa
 
 	for p := range packages.Postorder(roots) {
 		p.CompiledGoFiles = p.GoFiles
-		if (fromSource(p) || slices.Contains(roots, p)) && (len(p.OtherFiles) > 0 || slices.ContainsFunc(p.GoFiles, importsC)) {
+		if (isInMainModule(p) || slices.Contains(roots, p)) && (len(p.OtherFiles) > 0 || slices.ContainsFunc(p.GoFiles, importsC)) {
 			cfg.Mode |= packages.NeedCompiledGoFiles
 			return packages.Load(cfg, patterns...)
 		}

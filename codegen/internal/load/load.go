@@ -24,13 +24,13 @@ import (
 // third time. It runs go/types itself, because go/packages would read the generated files.
 
 const (
-	// GeneratedFile is the name of what grainc writes into a package.
+	// GeneratedFile is the name of the file that grainc writes into a package.
 	GeneratedFile = "grain_gen.go"
 	// SchemaFunc is the generated function that returns a package's schema table.
 	SchemaFunc = "GrainSchema"
 	// Module is the path of the module that generated code is written against.
 	Module = "github.com/martinelli-go/martinelli"
-	// QueryPath is that of the package of queries at run time.
+	// QueryPath is the import path of the package that runs queries.
 	QueryPath = Module + "/grains/query"
 
 	grainsPath   = Module + "/grains"
@@ -39,22 +39,22 @@ const (
 	flowPath     = Module + "/crdt/flow"
 )
 
-// Problem is one thing that is wrong, and where. The text says what to do.
+// Problem is an error or a warning, with its position. Its text says how to fix it.
 type Problem struct {
 	Pos  token.Position
 	Text string
-	// Warning says that code can be generated nonetheless.
+	// Warning is set if code can be generated despite the problem.
 	Warning bool
-	// Lenient marks a warning of code that release 0.5 accepted with -strict. It fails -strict only in a package with location
+	// Lenient marks a warning about code that release 0.5 accepted with -strict. It fails -strict only in a package with location
 	// transparency.
 	Lenient bool
-	// Breaks says what a lock file protects by refusing a change.
+	// Breaks is what the change would break, if the problem is that a lock file refuses a change.
 	Breaks Breaks
 	// Accept is the name by which the user can accept the change, if there is one.
 	Accept string
 }
 
-// Breaks is what a refused change would break.
+// Breaks describes what a refused change would break.
 type Breaks int
 
 const (
@@ -82,27 +82,27 @@ func (p Problem) String() string {
 // Package is a package of the main module, type-checked from source.
 type Package struct {
 	Path, Name, Dir string
-	// Target says that the package was asked for.
+	// Target is set if the package matches the patterns that were passed to Load.
 	Target bool
 	Files  []*ast.File // without the generated one
 	// Constraints are the build constraints of the declarations that have any, by the positions of their names.
 	Constraints map[token.Pos]constraint.Expr
 	Types       *types.Package
 	Info        *types.Info
-	// DependencyUses are the places that name txn.Dependency.
+	// DependencyUses are the references to txn.Dependency.
 	DependencyUses []DependencyUse
 	Problems       []Problem
-	// Unparsed says that a file has a syntax error.
+	// Unparsed is set if a file has a syntax error.
 	Unparsed bool
-	// TypeErrors are what the type-checker said. In a package that has nothing to do with grains they
-	// are the compiler's business.
+	// TypeErrors are the errors of the type-checker. In a package that does not use grains, they are left for the compiler to
+	// report.
 	TypeErrors []Problem
 }
 
-// Program is what was loaded.
+// Program holds the loaded packages.
 type Program struct {
 	Fset *token.FileSet
-	// Targets are the packages that were asked for, sorted by path.
+	// Targets are the packages that match the patterns, sorted by path.
 	Targets []*Package
 	// Source holds every package that was type-checked from source, by path.
 	Source map[string]*Package
@@ -110,59 +110,59 @@ type Program struct {
 	Module string
 
 	listed       map[string]*packages.Package // with all dependencies, by path
-	messageNames map[string]map[string]string // see MessageName; by package path and name in Go
+	messageNames map[string]map[string]string // see MessageName; by package path, and then by Go type name
 }
 
 // loader is the state of Load.
 type loader struct {
-	ctx   context.Context
-	dir   string
-	fset  *token.FileSet
-	files map[string]string // the files of export data, by package path
+	ctx         context.Context
+	dir         string
+	fset        *token.FileSet
+	exportPaths map[string]string // the files of export data, by package path
 	// exports imports packages of other modules.
 	exports types.Importer
 	listed  map[string]*packages.Package
 	program *Program
 }
 
-// Load lists the packages that match the patterns, seen from dir, and type-checks them. What is wrong
-// with them is in their Problems; the error is about the listing itself.
+// Load lists the packages that match the patterns, relative to dir, and type-checks them. Errors in the packages are reported in
+// their Problems; the returned error is about the listing itself.
 func Load(ctx context.Context, dir string, patterns []string) (*Program, error) {
 	fset := token.NewFileSet()
 
-	// The root packages are those that match the patterns, and the one whose names the stubs use.
-	roots, err := list(ctx, dir, append(slices.Clone(patterns), grainsPath))
+	// The root packages are those that match the patterns, and package grains, whose names the stubs use.
+	roots, err := listPackages(ctx, dir, append(slices.Clone(patterns), grainsPath))
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", strings.Join(patterns, " "), err)
 	}
 
-	asked := map[string]bool{}
+	isTarget := map[string]bool{}
 	for _, p := range roots {
-		asked[p.PkgPath] = p.PkgPath != grainsPath
+		isTarget[p.PkgPath] = p.PkgPath != grainsPath
 	}
 
 	l := &loader{
 		ctx: ctx, dir: dir, fset: fset,
-		files:   map[string]string{},
-		listed:  map[string]*packages.Package{},
-		program: &Program{Fset: fset, Source: map[string]*Package{}},
+		exportPaths: map[string]string{},
+		listed:      map[string]*packages.Package{},
+		program:     &Program{Fset: fset, Source: map[string]*Package{}},
 	}
 
 	l.program.listed = l.listed
 	l.program.messageNames = map[string]map[string]string{}
-	if at := slices.IndexFunc(roots, fromSource); at >= 0 {
-		l.program.Module = roots[at].Module.Path
+	if i := slices.IndexFunc(roots, isInMainModule); i >= 0 {
+		l.program.Module = roots[i].Module.Path
 	}
 
-	l.exports = gc.ForCompiler(fset, "gc", l.exportFile)
+	l.exports = gc.ForCompiler(fset, "gc", l.openExportFile)
 	packages.Visit(roots, nil, func(p *packages.Package) { l.listed[p.PkgPath] = p })
-	if err := l.exportFiles(asked); err != nil {
+	if err := l.findExportFiles(isTarget); err != nil {
 		return nil, err
 	}
 
 	packages.Visit(roots, nil, func(p *packages.Package) {
-		if err == nil && (fromSource(p) || asked[p.PkgPath]) {
-			err = l.check(p, asked[p.PkgPath])
+		if err == nil && (isInMainModule(p) || isTarget[p.PkgPath]) {
+			err = l.check(p, isTarget[p.PkgPath])
 		}
 	})
 
@@ -180,23 +180,23 @@ func Load(ctx context.Context, dir string, patterns []string) (*Program, error) 
 	return l.program, nil
 }
 
-// exportFiles finds the export data of the packages of other modules that are imported directly; those
-// of the main module, which may not compile yet, are not built.
-func (l *loader) exportFiles(asked map[string]bool) error {
+// findExportFiles finds the export data of the directly imported packages of other modules. Packages of the main module are not
+// built, because they may not compile yet.
+func (l *loader) findExportFiles(isTarget map[string]bool) error {
 	var paths []string
 	for _, p := range l.listed {
-		if !fromSource(p) && !asked[p.PkgPath] {
+		if !isInMainModule(p) && !isTarget[p.PkgPath] {
 			continue
 		}
 
 		for _, i := range p.Imports {
-			if !fromSource(i) && !asked[i.PkgPath] && i.PkgPath != "unsafe" && len(i.CompiledGoFiles) > 0 {
+			if !isInMainModule(i) && !isTarget[i.PkgPath] && i.PkgPath != "unsafe" && len(i.CompiledGoFiles) > 0 {
 				paths = append(paths, i.PkgPath)
 			}
 		}
 	}
 
-	if p := l.listed[grainsPath]; p != nil && !fromSource(p) {
+	if p := l.listed[grainsPath]; p != nil && !isInMainModule(p) {
 		paths = append(paths, grainsPath)
 	}
 
@@ -211,7 +211,7 @@ func (l *loader) exportFiles(asked map[string]bool) error {
 func (l *loader) listExports(paths []string) error {
 	cfg := &packages.Config{Context: l.ctx, Dir: l.dir, Mode: packages.NeedName | packages.NeedExportFile}
 
-	// Directives are read from the files that the export data names. GOFLAGS must not shorten their paths.
+	// Directives are read from the files that the export data names. GOFLAGS must not trim their paths.
 	cfg.BuildFlags = []string{"-trimpath=false"}
 	found, err := packages.Load(cfg, paths...)
 	if err != nil {
@@ -219,20 +219,20 @@ func (l *loader) listExports(paths []string) error {
 	}
 
 	for _, p := range found {
-		l.files[p.PkgPath] = p.ExportFile
+		l.exportPaths[p.PkgPath] = p.ExportFile
 	}
 
 	return nil
 }
 
-func fromSource(p *packages.Package) bool { return p.Module != nil && p.Module.Main }
+func isInMainModule(p *packages.Package) bool { return p.Module != nil && p.Module.Main }
 
-// check parses and type-checks one package. Its dependencies must have been checked before. Type errors inside of the stub
-// are dropped.
+// check parses and type-checks one package. Its dependencies must have been checked before. Type errors inside the stub are
+// dropped.
 func (l *loader) check(listed *packages.Package, target bool) error {
 	p := &Package{Path: listed.PkgPath, Name: listed.Name, Target: target}
 	l.program.Source[p.Path] = p
-	l.listingErrors(listed, p)
+	l.addListErrors(listed, p)
 
 	if len(listed.CompiledGoFiles) == 0 {
 		return nil
@@ -259,7 +259,8 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 		}
 	}
 
-	// A target with such problems is not type-checked. Other packages are, as far as possible, for those that import them.
+	// A target with such problems is not type-checked. Other packages are, as far as possible, for the sake of the packages that
+	// import them.
 	if len(p.Problems) > 0 && target {
 		p.Types = types.NewPackage(p.Path, p.Name)
 		p.Info = newInfo()
@@ -270,7 +271,7 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 		p.Constraints = constraintsOf(l.fset, p.Files, listed.IgnoredFiles)
 	}
 
-	firstPass, _, _ := l.typeCheck(listed, p.Files, true) // tolerant: the generated names are still missing
+	firstPass, _, _ := l.typeCheck(listed, p.Files, true) // errors are ignored, because the generated names are still missing
 	p.Types = firstPass
 	if err := l.checkWithStub(listed, p, firstPass); err != nil || len(p.DependencyUses) == 0 {
 		return err
@@ -298,7 +299,7 @@ func (l *loader) checkWithStub(listed *packages.Package, p *Package, firstPass *
 	p.TypeErrors = nil
 	generated := false
 	for _, problem := range problems {
-		// An indented message continues the error before it, and is kept or dropped with that.
+		// An indented message continues the error before it, and is kept or dropped with that error.
 		generated = IsGenerated(problem.Pos.Filename) || generated && strings.HasPrefix(problem.Text, "\t")
 		if !generated {
 			p.TypeErrors = append(p.TypeErrors, problem)
@@ -308,13 +309,13 @@ func (l *loader) checkWithStub(listed *packages.Package, p *Package, firstPass *
 	return nil
 }
 
-// listingErrors adds the errors of go list to p.Problems. It leaves out compile errors, which the type-check reports better,
+// addListErrors adds the errors of go list to p.Problems. It leaves out compile errors, which the type-check reports better,
 // and errors about generated files.
-func (l *loader) listingErrors(listed *packages.Package, p *Package) {
+func (l *loader) addListErrors(listed *packages.Package, p *Package) {
 	for _, e := range listed.Errors {
-		compiling := e.Kind == packages.TypeError || strings.HasPrefix(e.Msg, "# ") ||
+		isCompileError := e.Kind == packages.TypeError || strings.HasPrefix(e.Msg, "# ") ||
 			strings.Contains(e.Msg, "build failed") || strings.Contains(e.Msg, "could not import")
-		if compiling || IsGenerated(e.Pos) || IsGenerated(e.Msg) {
+		if isCompileError || IsGenerated(e.Pos) || IsGenerated(e.Msg) {
 			continue
 		}
 
@@ -334,15 +335,15 @@ func newInfo() *types.Info {
 	}
 }
 
-// typeCheck returns a package even if it has errors. If tolerant is set, it skips the bodies of functions.
-func (l *loader) typeCheck(listed *packages.Package, files []*ast.File, tolerant bool) (*types.Package, *types.Info, []Problem) {
+// typeCheck returns a package even if it has errors. If skipBodies is set, it skips the bodies of functions.
+func (l *loader) typeCheck(listed *packages.Package, files []*ast.File, skipBodies bool) (*types.Package, *types.Info, []Problem) {
 	var problems []Problem
 	info := newInfo()
 
 	cfg := &types.Config{
 		Importer:         importer{l, listed},
 		Sizes:            types.SizesFor("gc", "amd64"),
-		IgnoreFuncBodies: tolerant,
+		IgnoreFuncBodies: skipBodies,
 		Error: func(err error) {
 			e, ok := err.(types.Error)
 			if !ok {
@@ -362,10 +363,10 @@ func (l *loader) typeCheck(listed *packages.Package, files []*ast.File, tolerant
 	return pkg, info, problems
 }
 
-// importer gives a package its imports.
+// importer resolves the imports of one package.
 type importer struct {
-	l  *loader
-	of *packages.Package
+	loader *loader
+	pkg    *packages.Package
 }
 
 func (i importer) Import(path string) (*types.Package, error) {
@@ -373,36 +374,36 @@ func (i importer) Import(path string) (*types.Package, error) {
 		return types.Unsafe, nil
 	}
 
-	p := i.of.Imports[path]
+	p := i.pkg.Imports[path]
 	if p == nil {
-		// An import of the stub.
-		p = i.l.listed[path]
+		// The package itself does not import it, so it is an import of the stub.
+		p = i.loader.listed[path]
 		if p == nil {
 			return nil, fmt.Errorf("package %s was not found", path)
 		}
 	}
 
-	if s, ok := i.l.program.Source[p.PkgPath]; ok {
+	if s, ok := i.loader.program.Source[p.PkgPath]; ok {
 		if s.Types == nil {
 			return nil, fmt.Errorf("package %s has no Go files", path)
 		}
 		return s.Types, nil
 	}
 
-	return i.l.exports.Import(p.PkgPath)
+	return i.loader.exports.Import(p.PkgPath)
 }
 
-// exportFile opens the export data of a package of another module, for the importer of the standard
-// library.
-func (l *loader) exportFile(path string) (io.ReadCloser, error) {
-	if _, listed := l.files[path]; !listed {
+// openExportFile opens the export data of a package of another module. It is the lookup function of the standard library's
+// importer.
+func (l *loader) openExportFile(path string) (io.ReadCloser, error) {
+	if _, listed := l.exportPaths[path]; !listed {
 		// No package of the main module imports it, but a stub does.
 		if err := l.listExports([]string{path}); err != nil {
 			return nil, err
 		}
 	}
 
-	if l.files[path] == "" {
+	if l.exportPaths[path] == "" {
 		text := "it does not compile"
 		if p := l.listed[path]; p != nil && len(p.Errors) > 0 {
 			text = p.Errors[0].Msg
@@ -410,5 +411,5 @@ func (l *loader) exportFile(path string) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("package %s cannot be used: %s", path, text)
 	}
 
-	return os.Open(l.files[path])
+	return os.Open(l.exportPaths[path])
 }

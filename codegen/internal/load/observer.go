@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// IsObserver says whether t is an interface that embeds grains.Observer, itself or through another interface.
+// IsObserver reports whether t is an interface that embeds grains.Observer, directly or through another interface.
 func IsObserver(t types.Type) bool {
 	iface, ok := t.Underlying().(*types.Interface)
 	if !ok {
@@ -22,14 +22,14 @@ func IsObserver(t types.Type) bool {
 	return false
 }
 
-// observerStub returns the part of the stub for observer interfaces. For an interface L, it has the type LRef with the
+// observerStub returns the part of the stub for observer interfaces. For an interface L, it declares the type LRef with the
 // methods of L, and the function ObserveL.
 func (l *loader) observerStub(firstPass *types.Package, qualify types.Qualifier, declare func(name, rest string)) string {
 	var b strings.Builder
 	name := func(path string) string { return qualify(types.NewPackage(path, "")) }
 	for _, t := range TypeNames(l.fset, firstPass) {
 		ref := t.Name() + "Ref"
-		if !IsObserver(t.Type()) || generic(t) || firstPass.Scope().Lookup(ref) != nil {
+		if !IsObserver(t.Type()) || isGeneric(t) || firstPass.Scope().Lookup(ref) != nil {
 			continue
 		}
 

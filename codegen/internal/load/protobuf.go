@@ -14,20 +14,20 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// This file reads the names and the descriptors of protobuf messages from the source that protoc-gen-go has written. Go types
-// do not show them, and grainc runs none of the application's code.
+// This file reads the names and the descriptors of protobuf messages from the source that protoc-gen-go has written. Go types do
+// not expose them, and grainc runs none of the application's code.
 
 // ProtoType is a protobuf message or enum.
 type ProtoType struct {
 	Package string // "pay.v1"
 	Name    string // within the package, such as "Order.Line"
-	// One of these is set.
+	// Exactly one of Message and Enum is set.
 	Message *descriptorpb.DescriptorProto
 	Enum    *descriptorpb.EnumDescriptorProto
 }
 
-// listedMessage matches a line of a generated file's list of types: (*Money)(nil), // 1: pay.v1.Money
-var listedMessage = regexp.MustCompile(`(?m)^\t\(\*(\w+)\)\(nil\),\s+// \d+: ([\w.]+)\r?$`)
+// typeListLine matches a line of a generated file's list of types: (*Money)(nil), // 1: pay.v1.Money
+var typeListLine = regexp.MustCompile(`(?m)^\t\(\*(\w+)\)\(nil\),\s+// \d+: ([\w.]+)\r?$`)
 
 // MessageName returns the full protobuf name of a Go type, such as "pay.v1.Money". It returns "" unless protoc-gen-go has
 // generated the type.
@@ -37,7 +37,7 @@ func (p *Program) MessageName(t *types.TypeName) string {
 		p.messageNames[path] = map[string]string{}
 		for _, file := range p.protobufFiles(path) {
 			text, _ := os.ReadFile(file) // The type-check has reported a file that cannot be read.
-			for _, match := range listedMessage.FindAllSubmatch(text, -1) {
+			for _, match := range typeListLine.FindAllSubmatch(text, -1) {
 				p.messageNames[path][string(match[1])] = string(match[2])
 			}
 		}
@@ -46,7 +46,7 @@ func (p *Program) MessageName(t *types.TypeName) string {
 	return p.messageNames[path][t.Name()]
 }
 
-// ProtoTypes returns the messages and enums that some Go packages declare or import, by their full names.
+// ProtoTypes returns the messages and enums that the given Go packages declare or import, by their full names.
 func (p *Program) ProtoTypes(paths []string) map[string]ProtoType {
 	all := map[string]ProtoType{}
 	seen := map[string]bool{}
@@ -86,7 +86,7 @@ func (p *Program) protobufFiles(path string) (files []string) {
 	return files
 }
 
-// addProtoTypes adds messages and enums with all that is nested in them. scope is "", or a message's name and a dot.
+// addProtoTypes adds messages and enums and their nested types to all. scope is "", or a message's name and a dot.
 func addProtoTypes(all map[string]ProtoType, pkg, scope string, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto) {
 	add := func(t ProtoType) { all[strings.TrimPrefix(pkg+"."+t.Name, ".")] = t }
 
@@ -120,7 +120,8 @@ func descriptorIn(name string) *descriptorpb.FileDescriptorProto {
 	return nil
 }
 
-// literalBytes evaluates a sum of strings or a slice of bytes. Versions of protoc-gen-go write one or the other.
+// literalBytes evaluates a concatenation of string literals, or a byte slice literal. Different versions of protoc-gen-go write
+// one or the other.
 func literalBytes(expr ast.Expr) (b []byte) {
 	for node := range ast.Preorder(expr) {
 		literal, ok := node.(*ast.BasicLit)

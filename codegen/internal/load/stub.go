@@ -11,14 +11,14 @@ import (
 	"strings"
 )
 
-// This file makes the stub: a stand-in for grain_gen.go, in memory, with which a package type-checks before its code is
-// generated. loader.check calls stub between its two type-checks. stub looks for grain interfaces, implementations and the
-// like in the result of the first, prints the declarations that application code may use, and parses that text. Their
-// signatures must match what package emit generates. Imports get names that end in "_", so they do not clash with the
-// package's own names.
+// This file builds the stub: a stand-in for grain_gen.go, in memory, with which a package type-checks before its code is
+// generated. loader.check calls stub between its two type-checks. stub looks for grain interfaces, implementations and the like
+// in the result of the first type-check, prints the declarations that application code may use, and parses that text. Their
+// signatures must match what package emit generates. Imports get names that end in "_", so they do not clash with the package's
+// own names.
 
-// stub returns the stub of p, or nil if there is nothing to generate. firstPass is p after the tolerant type-check. Names
-// that the package declares itself are left out, so that grainc can report the clash later.
+// stub returns the stub of p, or nil if there is nothing to generate. firstPass is p after the first type-check. Names that the
+// package declares itself are left out, so that grainc can report the clash later.
 func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 	imports := map[string]string{} // path to name
 	qualify := func(o *types.Package) string {
@@ -48,13 +48,14 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 
 	hasInterface := false
 	for _, t := range TypeNames(l.fset, firstPass) {
-		if k, ok := KeyOf(t.Type()); ok && types.IsInterface(t.Type()) && !generic(t) {
+		if k, ok := KeyOf(t.Type()); ok && types.IsInterface(t.Type()) && !isGeneric(t) {
 			hasInterface = true
 			declare("Get"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, %s) %s { panic(0) }", types.TypeString(k, qualify), t.Name()))
 			declare("Parse"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, string) (%s, error) { panic(0) }", t.Name()))
 
 			for m := range t.Type().Underlying().(*types.Interface).Methods() {
-				// The stub reads no directives of methods, so each that could be a reminder gets these functions.
+				// The stub does not read the directives of methods, so every method that could be a reminder gets these
+				// functions.
 				if IsTicked(m.Signature()) {
 					imports["context"] = "context_"
 					declare("Set"+t.Name()+m.Name(), fmt.Sprintf("(context_.Context, %s, grains_.Schedule) error { panic(0) }", t.Name()))
@@ -64,7 +65,7 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 		}
 
 		iface, ok := Implemented(t.Type())
-		if !ok || generic(t) {
+		if !ok || isGeneric(t) {
 			continue
 		}
 
@@ -83,7 +84,7 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 
 	if HasLists(firstPass) {
 		var params []string
-		for _, d := range dependencies(l, p) {
+		for _, d := range grainsParameters(l, p) {
 			params = append(params, types.TypeString(d.Type, qualify))
 		}
 
@@ -99,25 +100,25 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 		return nil, nil
 	}
 
-	var head strings.Builder
-	fmt.Fprintf(&head, "package %s\n", firstPass.Name())
+	var header strings.Builder
+	fmt.Fprintf(&header, "package %s\n", firstPass.Name())
 
 	for _, path := range slices.Sorted(maps.Keys(imports)) {
-		fmt.Fprintf(&head, "import %s %q\n", imports[path], path)
+		fmt.Fprintf(&header, "import %s %q\n", imports[path], path)
 	}
 
 	// This keeps the import of package grains in use.
-	head.WriteString("type _ = grains_.Kind\n")
-	text := head.String() + b.String()
+	header.WriteString("type _ = grains_.Kind\n")
+	text := header.String() + b.String()
 	f, err := parser.ParseFile(l.fset, filepath.Join(p.Dir, GeneratedFile), text, parser.SkipObjectResolution)
 	if err != nil {
-		return nil, fmt.Errorf("%s: the stub of generated code is no Go; please report this with the package: %w\n%s", p.Path, err, text)
+		return nil, fmt.Errorf("%s: the stub of generated code is not valid Go; please report this with the package: %w\n%s", p.Path, err, text)
 	}
 
 	return f, nil
 }
 
-// IsTicked says whether a method has the form of a reminder: two parameters, the second a wire.Tick, and one result.
+// IsTicked reports whether a method has the signature of a reminder: two parameters, the second a wire.Tick, and one result.
 func IsTicked(s *types.Signature) bool {
 	if s.Params().Len() != 2 || s.Results().Len() != 1 {
 		return false
@@ -126,7 +127,7 @@ func IsTicked(s *types.Signature) bool {
 	return tick
 }
 
-func generic(t *types.TypeName) bool {
+func isGeneric(t *types.TypeName) bool {
 	n, ok := t.Type().(*types.Named)
 	return ok && n.TypeParams().Len() > 0
 }
@@ -146,8 +147,8 @@ func hasMethod(t *types.TypeName, name string) bool {
 	return false
 }
 
-// dependencies returns the parameters of Grains as far as they can be told. p has the result of the latest type-check.
-func dependencies(l *loader, p *Package) []Dependency {
+// grainsParameters returns the parameters of Grains, as far as they are known. p holds the result of the latest type-check.
+func grainsParameters(l *loader, p *Package) []Dependency {
 	var constructors []*types.Func
 	for _, t := range TypeNames(l.fset, p.Types) {
 		if _, ok := Implemented(t.Type()); !ok {

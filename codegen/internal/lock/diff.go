@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// This file says how a lock file has changed since Parse, in lines that grainc prints for the developer. Parse leaves a copy
-// of each section and entry in its field was, and Diff compares with those. It is called after package check has taken all
-// numbers, also if that has failed.
+// This file describes how a lock file has changed since Parse, in lines that grainc prints for the developer. Parse keeps a copy
+// of each section and entry in its field original, and Diff compares against those copies. Diff is called after package check has
+// taken all numbers, even if that has failed.
 
-// Diff returns a line for each thing that was added, removed, renamed or refused since Parse. It returns nothing for a file
-// that was empty.
+// Diff returns a line for each section or entry that was added, removed, renamed or refused since Parse. It returns nothing for a
+// file that was empty.
 func (f *File) Diff() []string {
 	var lines []string
 	if f.IsNew() {
@@ -32,66 +32,66 @@ func (f *File) Diff() []string {
 
 func (s *Section) diff() []string {
 	var lines []string
-	say := func(format string, args ...any) { lines = append(lines, s.Title+": "+fmt.Sprintf(format, args...)) }
-	was := s.was
-	if was == nil {
-		if s.empty() {
+	report := func(format string, args ...any) { lines = append(lines, s.Title+": "+fmt.Sprintf(format, args...)) }
+	original := s.original
+	if original == nil {
+		if s.isEmpty() {
 			return nil
 		}
-		say("new")
-		was = &Section{Title: s.Title, Lineage: s.Lineage, Key: s.Key}
+		report("new")
+		original = &Section{Title: s.Title, Lineage: s.Lineage, Key: s.Key}
 	}
 
-	if was.Title != s.Title {
-		say("was called %s", was.Title)
-	}
-
-	switch {
-	case was.Lineage == s.Lineage:
-	case was.Lineage == 0:
-		say("has a lineage now, %#016x", s.Lineage)
-	default:
-		say("lineage %#016x is now %#016x: silos and callers of the two cannot talk", was.Lineage, s.Lineage)
-	}
-
-	if was.Kind != "" && was.Kind != s.Kind {
-		say("kind %s is now %s", was.Kind, s.Kind)
-	}
-	if s.Dropped && !was.Dropped {
-		say("dropped; what is stored of it stays")
-	}
-	if was.Version != s.Version {
-		say("version %d is now %d", was.Version, s.Version)
+	if original.Title != s.Title {
+		report("was called %s", original.Title)
 	}
 
 	switch {
-	case was.Key == s.Key:
-	case was.Key == "":
-		say("has its key here now, %s", s.Key)
+	case original.Lineage == s.Lineage:
+	case original.Lineage == 0:
+		report("has a lineage now, %#016x", s.Lineage)
 	default:
-		say("keys of %s cannot become %s: refused", was.Key, s.Key)
+		report("lineage %#016x is now %#016x: silos and callers of the two cannot talk", original.Lineage, s.Lineage)
+	}
+
+	if original.Kind != "" && original.Kind != s.Kind {
+		report("kind %s is now %s", original.Kind, s.Kind)
+	}
+	if s.Dropped && !original.Dropped {
+		report("dropped; what is stored of it stays")
+	}
+	if original.Version != s.Version {
+		report("version %d is now %d", original.Version, s.Version)
+	}
+
+	switch {
+	case original.Key == s.Key:
+	case original.Key == "":
+		report("has its key here now, %s", s.Key)
+	default:
+		report("keys of %s cannot become %s: refused", original.Key, s.Key)
 	}
 
 	for _, e := range s.byNumber() {
 		switch text := e.text(); {
-		case e.was == nil:
-			say("+ %s", text)
-		case e.refused != "":
-			say("%s cannot become %s: refused", e.was.text(), e.refused)
-		case s.used && !e.taken && !e.was.Retired:
-			say("- %s: removed; its number is not used again", text)
+		case e.original == nil:
+			report("+ %s", text)
+		case e.refusedShape != "":
+			report("%s cannot become %s: refused", e.original.text(), e.refusedShape)
+		case s.used && !e.taken && !e.original.Retired:
+			report("- %s: removed; its number is not used again", text)
 		default:
-			if e.was.Name != e.Name {
-				say("%d %s is now called %s", e.Number, e.was.Name, e.Name)
+			if e.original.Name != e.Name {
+				report("%d %s is now called %s", e.Number, e.original.Name, e.Name)
 			}
-			if e.was.Shape != e.Shape {
-				say("%s is now written %s", e.was.text(), e.Shape)
+			if e.original.Shape != e.Shape {
+				report("%s is now written %s", e.original.text(), e.Shape)
 			}
-			if len(e.was.JSON) > 1 && !slices.Equal(e.was.JSON, e.JSON) {
-				say("%d %s now takes (%s) in JSON", e.Number, e.Name, strings.Join(e.JSON, ", "))
+			if len(e.original.JSON) > 1 && !slices.Equal(e.original.JSON, e.JSON) {
+				report("%d %s now takes (%s) in JSON", e.Number, e.Name, strings.Join(e.JSON, ", "))
 			}
-			if was.Key != "" && e.taken { // the oldest files have neither keys nor directives
-				s.traits(e, say)
+			if original.Key != "" && e.taken { // the oldest files have neither keys nor directives
+				s.diffTraits(e, report)
 			}
 		}
 	}
@@ -99,19 +99,19 @@ func (s *Section) diff() []string {
 	return lines
 }
 
-// traits says which directives a method has no longer, and which it has now.
-func (s *Section) traits(e *Entry, say func(format string, args ...any)) {
-	had := strings.Fields(e.was.Traits)
-	has := strings.Fields(e.Traits)
-	for _, one := range had {
-		if !slices.Contains(has, one) {
-			say("%d %s is no longer %s", e.Number, e.Name, one)
+// diffTraits reports the directives that a method has lost or gained.
+func (s *Section) diffTraits(e *Entry, report func(format string, args ...any)) {
+	oldTraits := strings.Fields(e.original.Traits)
+	newTraits := strings.Fields(e.Traits)
+	for _, trait := range oldTraits {
+		if !slices.Contains(newTraits, trait) {
+			report("%d %s is no longer %s", e.Number, e.Name, trait)
 		}
 	}
 
-	for _, one := range has {
-		if !slices.Contains(had, one) {
-			say("%d %s is %s now", e.Number, e.Name, one)
+	for _, trait := range newTraits {
+		if !slices.Contains(oldTraits, trait) {
+			report("%d %s is %s now", e.Number, e.Name, trait)
 		}
 	}
 }

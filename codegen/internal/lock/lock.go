@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// This file has a lock file in memory, and gives out its numbers. The caller asks for each section that the source declares
-// (File.Section), and takes each of its entries by name (Section.Take). Both leave marks. What has no mark afterwards was
-// removed from the source: Unused and Missing list it. File.String (text.go) writes unmarked entries of a marked section as
-// retired, and unmarked sections as they were.
+// This file holds the in-memory form of a lock file, and assigns its numbers. The caller requests each section that the source
+// declares (File.Section), and takes each of its entries by name (Section.Take). Both calls mark what they return. Anything that
+// is unmarked afterwards was removed from the source, and is listed by Unused and Missing. File.String (text.go) writes unmarked
+// entries of a marked section as retired, and unmarked sections unchanged.
 
 // Name is the name of the file.
 const Name = "grain_gen.lock"
@@ -27,69 +27,70 @@ const TransparentLine = "location transparent"
 type Entry struct {
 	Number  uint32
 	Name    string
-	Shape   string // of what is encoded: a rename of a Go type leaves it as it is
+	Shape   string // describes the encoding, so renaming a Go type does not change it
 	Retired bool
-	// Traits are the directives of a method, as they stand in the file.
+	// Traits are the directives of a method, as they appear in the file.
 	Traits string
-	// Stored says that a method was durable or a reminder once, so stored calls of it may still wait.
+	// Stored is set if a method has ever been durable or a reminder, so stored calls of it may still be pending.
 	Stored bool
 	// Arguments are the names of the parameters of a method whose calls are stored.
 	Arguments []string
-	// Bits are the widths of the integers in Shape, in order; nil if all have 64.
+	// Bits are the widths of the integers in Shape, in order; nil if all have 64 bits.
 	Bits []int
-	// JSON are names in JSON: of an error, of a method's parameters, or of a field if its name there is not the default.
+	// JSON holds the JSON names: of an error, of a method's parameters, or of a field if its JSON name is not the default.
 	JSON []string
-	// Params are the names of the parameters in Go, in lower camel case; nil while they are those in JSON.
+	// Params are the Go names of the parameters, in lower camel case. It is nil while they equal the JSON names.
 	Params []string
-	// Was are the earlier names, the first one first.
+	// Was holds the earlier names, oldest first.
 	Was   []string
 	taken bool // Take was called for it
-	// was is the entry as Parse read it, nil for a new one. refused is the shape that Take was given, if that is not the
-	// locked one.
-	was     *Entry
-	refused string
+	// original is the entry as Parse read it, or nil for a new entry. refusedShape is the shape that was passed to Take, if it
+	// differs from the locked shape.
+	original     *Entry
+	refusedShape string
 }
 
-// Section holds the numbers of one thing.
+// Section holds the numbers of one declaration.
 type Section struct {
 	Title   string
 	Entries []*Entry
-	// First is the first number that is given, 0 for 1.
+	// First is the first number to assign. Zero means 1.
 	First uint32
-	// Lineage and Version are those of an interface, 0 for none.
+	// Lineage and Version are set for an interface, and are otherwise 0.
 	Lineage uint64
 	Version uint32
-	// Kind is that of an interface's grains, "" for none.
+	// Kind is the kind of an interface's grains, or "".
 	Kind string
-	// Key is the form of the keys, "" for none. KeyFields are the names of the fields of a struct key.
+	// Key is the shape of the keys, or "". KeyFields are the names of the fields of a struct key.
 	Key       string
 	KeyFields []string
-	// Global says that a variable is declared with variable.Global.
+	// Global is set if a variable is declared with variable.Global.
 	Global bool
-	// Dropped says that the package has declared this as dropped. Its data may still be stored.
+	// Dropped is set if the package has declared this section as dropped. Its data may still be stored.
 	Dropped bool
-	// KeepEmpty says that the section is written even if it has no line.
+	// KeepEmpty is set if the section is written even if it has no lines.
 	KeepEmpty bool
-	// File.Section sets both. asked says that the package declares the section. used says that its entries that are not
-	// taken count as removed; a failed Rename clears it.
-	asked, used bool
-	was         *Section // what the file said of it, without entries; nil for a new one
+	// File.Section sets both flags. declared means that the package declares the section. used means that its entries that are
+	// not taken count as removed; a failed Rename clears it.
+	declared, used bool
+	original       *Section // the section as Parse read it, without entries; nil for a new section
 }
 
 // File is a lock file.
 type File struct {
-	// Format is the format version of the text that was read. An empty text counts as the present version.
+	// Format is the format version of the text that was read. An empty text counts as the current version.
 	Format int
 	// Transparent reports whether the file has the line TransparentLine.
 	Transparent bool
-	// Offered reports whether the file has TransparentLine as a comment, which grainc adds when it tells the user of the setting.
+	// Offered reports whether the file has TransparentLine as a comment, which grainc adds when it tells the user about the
+	// setting.
 	Offered bool
 
 	sections map[string]*Section
-	removed  []string // titles
+	removed  []string // the titles of the removed sections
 }
 
-// Section returns the section of that title, which it makes if there is none. It marks the section as declared, and as no
+// Section returns the section with the given title, and creates it if there is none. It marks the section as declared, and as no
 // longer dropped.
 func (f *File) Section(title string) *Section {
 	s := f.sections[title]
@@ -98,20 +99,20 @@ func (f *File) Section(title string) *Section {
 		f.sections[title] = s
 	}
 
-	s.asked = true
+	s.declared = true
 	s.used = true
 	s.Dropped = false
 
 	return s
 }
 
-// Peek returns the section of that title without marking it; nil if there is none.
+// Peek returns the section with the given title without marking it, or nil if there is none.
 func (f *File) Peek(title string) *Section { return f.sections[title] }
 
-// Unused returns the sections with that prefix that nothing has asked for, sorted.
+// Unused returns the sections whose titles have the prefix and that File.Section was not called for, sorted by title.
 func (f *File) Unused(prefix string) (unused []*Section) {
 	for _, s := range f.sorted() {
-		if !s.asked && strings.HasPrefix(s.Title, prefix) {
+		if !s.declared && strings.HasPrefix(s.Title, prefix) {
 			unused = append(unused, s)
 		}
 	}
@@ -119,21 +120,22 @@ func (f *File) Unused(prefix string) (unused []*Section) {
 	return unused
 }
 
-// Remove takes a section out of the file.
+// Remove deletes a section from the file.
 func (f *File) Remove(s *Section) {
 	delete(f.sections, s.Title)
 	f.removed = append(f.removed, s.Title)
 }
 
-// IsNew says that the text that was read had no section.
+// IsNew reports whether the parsed text had no sections.
 func (f *File) IsNew() bool {
-	return len(f.removed) == 0 && !slices.ContainsFunc(f.sorted(), func(s *Section) bool { return s.was != nil })
+	return len(f.removed) == 0 && !slices.ContainsFunc(f.sorted(), func(s *Section) bool { return s.original != nil })
 }
 
-// Has says whether there is a section of that title.
+// Has reports whether there is a section with the given title.
 func (f *File) Has(title string) bool { return f.sections[title] != nil }
 
-// Live returns the names and shapes of a section's numbers that are not retired, sorted; nil without the section.
+// Live returns the names and shapes of a section's entries that are not retired, sorted. It returns nil if there is no such
+// section.
 func (f *File) Live(title string) (lines []string) {
 	if s := f.sections[title]; s != nil {
 		for _, e := range s.Entries {
@@ -147,10 +149,10 @@ func (f *File) Live(title string) (lines []string) {
 	return lines
 }
 
-// Titles returns the titles with that prefix of sections that hold something, sorted.
+// Titles returns the sorted titles of the non-empty sections whose titles have the prefix.
 func (f *File) Titles(prefix string) (titles []string) {
 	for _, s := range f.sorted() {
-		if !s.empty() && strings.HasPrefix(s.Title, prefix) {
+		if !s.isEmpty() && strings.HasPrefix(s.Title, prefix) {
 			titles = append(titles, s.Title)
 		}
 	}
@@ -158,8 +160,8 @@ func (f *File) Titles(prefix string) (titles []string) {
 	return titles
 }
 
-// RenameWords replaces words in all shapes, and in the type arguments of titles, all at once: the names of structs and
-// interfaces, old to new.
+// RenameWords renames types in all shapes, and in the type arguments of titles, all at once. words maps the old names of structs
+// and interfaces to their new names.
 func (f *File) RenameWords(words map[string]string) {
 	var instances []*Section
 	for _, s := range f.sorted() {
@@ -167,26 +169,26 @@ func (f *File) RenameWords(words map[string]string) {
 			e.Shape = RenameWords(e.Shape, words)
 		}
 
-		if at := strings.IndexByte(s.Title, '['); at >= 0 && strings.HasPrefix(s.Title, "struct ") {
+		if bracket := strings.IndexByte(s.Title, '['); bracket >= 0 && strings.HasPrefix(s.Title, "struct ") {
 			delete(f.sections, s.Title)
-			s.Title = s.Title[:at] + RenameWords(s.Title[at:], words)
+			s.Title = s.Title[:bracket] + RenameWords(s.Title[bracket:], words)
 			instances = append(instances, s)
 		}
 	}
 
 	for _, s := range instances {
-		if f.sections[s.Title] == nil || s.was != nil && s.was.Title != s.Title { // if two get one title, the renamed one has the data and wins
+		if f.sections[s.Title] == nil || s.original != nil && s.original.Title != s.Title { // on a title collision, the renamed section has the data and wins
 			f.sections[s.Title] = s
 		}
 	}
 }
 
-// RenameWords replaces words in a shape.
+// RenameWords replaces the type names in a shape according to words, which maps old names to new ones.
 func RenameWords(text string, words map[string]string) string {
 	var b strings.Builder
 	for i := 0; i < len(text); {
 		j := i
-		for j < len(text) && wordByte(text[j]) {
+		for j < len(text) && isWordByte(text[j]) {
 			j++
 		}
 
@@ -197,8 +199,8 @@ func RenameWords(text string, words map[string]string) string {
 		}
 
 		word := text[i:j]
-		if to, ok := words[word]; ok {
-			word = to
+		if renamed, ok := words[word]; ok {
+			word = renamed
 		}
 
 		b.WriteString(word)
@@ -208,14 +210,14 @@ func RenameWords(text string, words map[string]string) string {
 	return b.String()
 }
 
-// wordByte says whether c may be a part of a type's name. That includes its package path, so a type of another package is
-// not taken for one of this package with the same name.
-func wordByte(c byte) bool {
+// isWordByte reports whether c may be a part of a type's name. That includes its package path, so a type of another package is
+// not mistaken for one of this package with the same name.
+func isWordByte(c byte) bool {
 	return c == '_' || c == '.' || c == '/' || c == '-' || c == '~' || c >= 0x80 ||
 		'0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 }
 
-// Changed is the error of Take for a shape that is not the locked one.
+// Changed is the error that Take returns if a shape differs from the locked one.
 type Changed struct {
 	Section, Name    string
 	Number           uint32
@@ -226,18 +228,18 @@ func (e *Changed) Error() string {
 	return fmt.Sprintf("%s of %q was %s and is now %s, under the same number %d", e.Name, e.Section, e.Locked, e.Declared, e.Number)
 }
 
-// Take marks the entry of that name as declared, and returns its number. An unknown name gets a new number. The error is a
+// Take marks the entry with the given name as declared, and returns its number. An unknown name gets a new number. The error is a
 // *Changed.
 func (s *Section) Take(name, shape string) (uint32, error) {
 	e := s.Entry(name)
 	if e == nil {
-		e = &Entry{Number: s.next(), Name: name, Shape: shape}
+		e = &Entry{Number: s.nextNumber(), Name: name, Shape: shape}
 		s.Entries = append(s.Entries, e)
 	}
 
 	e.taken = true
 	if e.Shape != shape {
-		e.refused = shape
+		e.refusedShape = shape
 		return e.Number, &Changed{s.Title, name, e.Number, e.Shape, shape}
 	}
 
@@ -255,20 +257,20 @@ func (s *Section) Entry(name string) *Entry {
 	return nil
 }
 
-func (s *Section) next() uint32 {
+func (s *Section) nextNumber() uint32 {
 	var last uint32
 	for _, e := range s.Entries {
 		last = max(last, e.Number)
 	}
 
 	if last >= 19000-1 && last < 20000 {
-		return 20000 // 19000 to 19999 are protobuf's own
+		return 20000 // protobuf reserves 19000 to 19999
 	}
 
 	return max(last+1, s.First)
 }
 
-// Retired returns the numbers of the section of that title that were removed.
+// Retired returns the numbers of the removed entries in the section with the given title.
 func (f *File) Retired(title string) (numbers []uint32) {
 	s := f.sections[title]
 	if s == nil {
@@ -284,7 +286,7 @@ func (f *File) Retired(title string) (numbers []uint32) {
 	return numbers
 }
 
-// RetiredAs returns the retired numbers that have had a name.
+// RetiredAs returns the numbers of the retired entries that have ever had the given name.
 func (s *Section) RetiredAs(name string) (numbers []uint32) {
 	for _, e := range s.byNumber() {
 		if (e.Retired || !e.taken) && (e.Name == name || slices.Contains(e.Was, name)) {
@@ -295,7 +297,7 @@ func (s *Section) RetiredAs(name string) (numbers []uint32) {
 	return numbers
 }
 
-// Missing returns the numbers that were not taken and are not retired yet.
+// Missing returns the entries that were not taken and are not retired yet.
 func (s *Section) Missing() (missing []*Entry) {
 	for _, e := range s.Entries {
 		if !e.taken && !e.Retired {
@@ -306,8 +308,8 @@ func (s *Section) Missing() (missing []*Entry) {
 	return missing
 }
 
-// IsNew says that the text that was read did not have the number.
-func (e *Entry) IsNew() bool { return e.was == nil }
+// IsNew reports whether the entry was absent from the parsed text.
+func (e *Entry) IsNew() bool { return e.original == nil }
 
 func (e *Entry) text() string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s %s", e.Number, e.Name, e.Shape))
@@ -317,14 +319,14 @@ func (f *File) sorted() []*Section {
 	return slices.SortedFunc(maps.Values(f.sections), func(a, b *Section) int { return cmp.Compare(a.Title, b.Title) })
 }
 
-func (s *Section) empty() bool {
+func (s *Section) isEmpty() bool {
 	return len(s.Entries) == 0 && s.Lineage == 0 && s.Key == "" && !s.KeepEmpty
 }
 
-// Empty says whether the file holds no number.
+// Empty reports whether the file holds no number.
 func (f *File) Empty() bool {
 	for _, s := range f.sections {
-		if !s.empty() {
+		if !s.isEmpty() {
 			return false
 		}
 	}
@@ -332,7 +334,8 @@ func (f *File) Empty() bool {
 	return true
 }
 
-// Narrowed returns the first integer that has fewer bits now than the entry has locked.
+// Narrowed compares bits with the locked integer widths, and returns the old and the new width of the first integer that has
+// become narrower.
 func (e *Entry) Narrowed(bits []int) (was, now int, narrows bool) {
 	for i, now := range bits {
 		was := 64

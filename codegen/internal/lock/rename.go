@@ -6,61 +6,61 @@ import (
 	"strings"
 )
 
-// This file applies //grain:was: it moves an entry, or a whole section, from its old name to its new one, so that it keeps
-// its numbers. Package check calls it with all declarations at once, before it takes their numbers. The directive may stay
-// in the source after the lock file has the new name. So the function renames must tell a rename that is done from one that
-// is due, also in a chain. Where it cannot, it returns one of the errors below, and moves nothing.
+// This file applies //grain:was: it moves an entry, or a whole section, from its old name to its new one, so that it keeps its
+// numbers. Package check calls it with all declarations at once, before it takes their numbers. The directive may stay in the
+// source after the lock file has the new name. So planRenames must distinguish a rename that is already applied from one that is
+// pending, even in a chain of renames. Where it cannot, it returns one of the errors below, and moves nothing.
 
 // Rename is one declaration: its Name, and the old name Was from its //grain:was, or "".
 type Rename struct {
 	Name, Was string
-	// Frees allows a new declaration to have the old name at once, as the next version of a migrated struct does.
+	// Frees allows a new declaration to reuse the old name at once, as the next version of a migrated struct does.
 	Frees bool
 }
 
-// Unknown is the error of a rename from a name that the file does not have.
+// Unknown is the error for a rename from a name that the file does not have.
 type Unknown struct{ Section, Was string }
 
 func (e *Unknown) Error() string {
 	return fmt.Sprintf("the lock file has no %s in %q", e.Was, e.Section)
 }
 
-// Kept is the error of a rename whose old name is still declared, and is not renamed itself.
+// Kept is the error for a rename whose old name is still declared, and is not renamed itself.
 type Kept struct{ Was string }
 
 func (e *Kept) Error() string { return e.Was + " is there still" }
 
-// Twice is the error of a rename whose old name the declaration Other claims too.
+// Twice is the error for a rename whose old name the declaration Other also claims.
 type Twice struct{ Was, Other string }
 
 func (e *Twice) Error() string { return fmt.Sprintf("%s is what %s was called, too", e.Was, e.Other) }
 
-// Swapped is the error of renames that form a cycle. The lock file would have the same names before and after, so nothing
-// could tell whether they were made.
+// Swapped is the error for renames that form a cycle. The lock file would have the same names before and after, so nothing could
+// tell whether they were already applied.
 type Swapped struct{ Names []string }
 
 func (e *Swapped) Error() string { return strings.Join(e.Names, ", ") + " change names" }
 
-// Both is the error of a rename where both names have entries, and the old one is no longer declared. Nothing tells whether
-// the rename was made before.
+// Both is the error for a rename where both names have entries, and the old one is no longer declared. It is then impossible to
+// tell whether the rename was already applied.
 type Both struct{ Name, Was string }
 
 func (e *Both) Error() string { return fmt.Sprintf("both %s and %s are there", e.Name, e.Was) }
 
-// Rename gives the entries of old names to the new ones, all at once: if B was A and C was B, each keeps its own number. A
-// rename counts as made before if the new name has an entry that no other rename takes away. declared must be all
-// declarations of the section. The result has an error, or nil, for each: an *Unknown, a *Kept, a *Twice, a *Both or a
-// *Swapped.
+// Rename moves entries from their old names to the new ones, all at once: if B was A and C was B, each keeps its own number. A
+// rename counts as already applied if the new name has an entry that no other rename moves away. declared must hold all
+// declarations of the section. The result has one error, or nil, for each declaration: an *Unknown, a *Kept, a *Twice, a *Both or
+// a *Swapped.
 func (s *Section) Rename(declared []Rename) []error {
-	moves, errs := renames(declared, func(name string) bool { return s.Entry(name) != nil }, true)
-	from := make([]*Entry, len(moves))
+	moves, errs := planRenames(declared, func(name string) bool { return s.Entry(name) != nil }, true)
+	entries := make([]*Entry, len(moves))
 	for n, move := range moves {
-		from[n] = s.Entry(move.Was)
+		entries[n] = s.Entry(move.Was)
 	}
 
 	for n, move := range moves {
-		from[n].Name = move.Name
-		from[n].Remember(move.Was)
+		entries[n].Name = move.Name
+		entries[n].Remember(move.Was)
 	}
 
 	for n, err := range errs {
@@ -84,20 +84,19 @@ func (e *Entry) Remember(was string) {
 	}
 }
 
-// RenameSections does with sections what Section.Rename does with numbers; names are titles. It returns which
-// renames were made.
-func (f *File) RenameSections(declared []Rename) (made []Rename, errs []error) {
-	// false: a section that is no longer declared stays in the file as it is, so both titles may be there.
-	moves, errs := renames(declared, f.Has, false)
-	from := make([]*Section, len(moves))
+// RenameSections is like Section.Rename for whole sections, with titles as names. It returns the renames that it applied.
+func (f *File) RenameSections(declared []Rename) (applied []Rename, errs []error) {
+	// retire is false because a section that is no longer declared stays in the file unchanged, so both titles may exist.
+	moves, errs := planRenames(declared, f.Has, false)
+	sections := make([]*Section, len(moves))
 	for n, move := range moves {
-		from[n] = f.sections[move.Was]
+		sections[n] = f.sections[move.Was]
 		delete(f.sections, move.Was)
 	}
 
 	for n, move := range moves {
-		from[n].Title = move.Name
-		f.sections[move.Name] = from[n]
+		sections[n].Title = move.Name
+		f.sections[move.Name] = sections[n]
 	}
 
 	for n, err := range errs {
@@ -111,9 +110,9 @@ func (f *File) RenameSections(declared []Rename) (made []Rename, errs []error) {
 
 var errUnknown = fmt.Errorf("unknown")
 
-// renames returns the renames that are still to be made, and an error or nil for each declaration. locked says whether the
-// file has a name. retire says that names which are no longer declared will be retired: only then is Both an error.
-func renames(declared []Rename, locked func(string) bool, retire bool) (moves []Rename, errs []error) {
+// planRenames returns the renames that are still pending, and an error or nil for each declaration. locked reports whether the
+// file has a name. retire is set if names which are no longer declared will be retired: only then is Both an error.
+func planRenames(declared []Rename, locked func(string) bool, retire bool) (moves []Rename, errs []error) {
 	errs = make([]error, len(declared))
 	index := map[string]int{}
 	for n, d := range declared {
@@ -131,16 +130,16 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 				continue
 			}
 
-			// taken says that a pending rename takes the entry of d.Name away, and so frees that name.
-			taken := slices.ContainsFunc(declared, func(o Rename) bool { return o.Was == d.Name && pending[index[o.Name]] })
-			if !locked(d.Name) || taken {
+			// freed is set if a pending rename moves the entry of d.Name away, and so frees that name.
+			freed := slices.ContainsFunc(declared, func(o Rename) bool { return o.Was == d.Name && pending[index[o.Name]] })
+			if !locked(d.Name) || freed {
 				pending[n] = true
 				more = true
 			}
 		}
 	}
 
-	taker := map[string]string{}
+	claimedBy := map[string]string{}
 	for n, d := range declared {
 		if d.Was == "" || d.Was == d.Name {
 			continue
@@ -151,25 +150,25 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 			continue
 		}
 
-		keeper, declaredStill := index[d.Was]
+		oldNameIndex, stillDeclared := index[d.Was]
 		switch {
-		case !pending[n]: // it was made before, unless the file lacks the new name, or has both
+		case !pending[n]: // already applied, unless the file lacks the new name, or has both names
 			if !locked(d.Name) {
 				errs[n] = errUnknown
-			} else if retire && locked(d.Was) && !declaredStill {
+			} else if retire && locked(d.Was) && !stillDeclared {
 				errs[n] = &Both{d.Name, d.Was}
 			}
-		case declaredStill && !pending[keeper] && !d.Frees: // two declarations would claim the old entry
+		case stillDeclared && !pending[oldNameIndex] && !d.Frees: // two declarations would claim the old entry
 			errs[n] = &Kept{d.Was}
-		case taker[d.Was] != "":
-			errs[n] = &Twice{d.Was, taker[d.Was]}
+		case claimedBy[d.Was] != "":
+			errs[n] = &Twice{d.Was, claimedBy[d.Was]}
 		default:
-			taker[d.Was] = d.Name
+			claimedBy[d.Was] = d.Name
 			moves = append(moves, d)
 		}
 	}
 
-	// After an error nothing is moved: numbers would go astray.
+	// After an error nothing is moved, because entries could end up with the wrong numbers.
 	if slices.ContainsFunc(errs, func(err error) bool { return err != nil && err != errUnknown }) {
 		moves = nil
 	}
@@ -177,13 +176,13 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 	return moves, errs
 }
 
-// cycleOf follows the old names from declared[n]. If they lead back to it, cycleOf returns the names on the way, its own
-// first, and else nil.
+// cycleOf follows the old names from declared[n]. If they lead back to it, cycleOf returns the names in the cycle, starting with
+// its own, and otherwise nil.
 func cycleOf(declared []Rename, index map[string]int, n int) []string {
 	cycle := []string{declared[n].Name}
-	for at := n; len(cycle) <= len(declared); {
-		next, ok := index[declared[at].Was]
-		if !ok || declared[at].Was == "" {
+	for current := n; len(cycle) <= len(declared); {
+		next, ok := index[declared[current].Was]
+		if !ok || declared[current].Was == "" {
 			return nil
 		}
 		if next == n {
@@ -191,7 +190,7 @@ func cycleOf(declared []Rename, index map[string]int, n int) []string {
 		}
 
 		cycle = append(cycle, declared[next].Name)
-		at = next
+		current = next
 	}
 
 	return nil

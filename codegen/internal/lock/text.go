@@ -8,26 +8,26 @@ import (
 	"strings"
 )
 
-// This file parses and prints the text of a lock file; doc.go shows the format. grainc calls Parse before it numbers a
-// package, and String afterwards. People merge and edit the file, so Parse checks for conflict markers and for numbers given
-// twice, and its errors say how to repair the line. String sorts sections by title and entries by number, so its output is
-// stable.
+// This file parses and prints the text of a lock file; doc.go shows the format. grainc calls Parse before it numbers a package,
+// and String afterwards. People merge and edit the file, so Parse checks for conflict markers and for duplicate numbers, and its
+// errors say how to repair the line. String sorts sections by title and entries by number, so its output is stable.
 
 const (
 	header = `# Numbers that travel between silos and are stored. Written by grainc: keep this file under version
 # control. A number is never used again: what was removed stays as a retired line.
 `
-	// offer stands in place of TransparentLine in a file that does not have the setting. offeredLine is its last line.
-	offer       = "# To make local calls behave like remote calls, uncomment the next line.\n" + offeredLine
-	offeredLine = "# " + TransparentLine
-	retired     = " // retired"
-	// comment is what stands between a shape and its notes.
-	comment = " // "
-	// maxNumber is the last number that protobuf's wire format can hold.
+	// transparencyHint is written instead of TransparentLine in a file that does not have the setting. commentedTransparentLine
+	// is its last line.
+	transparencyHint         = "# To make local calls behave like remote calls, uncomment the next line.\n" + commentedTransparentLine
+	commentedTransparentLine = "# " + TransparentLine
+	retiredSuffix            = " // retired"
+	// notesSeparator separates a shape from its notes.
+	notesSeparator = " // "
+	// maxNumber is the largest field number that protobuf's wire format can hold.
 	maxNumber = 1<<29 - 1
 )
 
-// Error says what is wrong with a line of a lock file.
+// Error describes an invalid line of a lock file.
 type Error struct {
 	Line   int
 	Reason string
@@ -37,14 +37,14 @@ func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Rea
 
 // Parse reads a lock file. An empty text gives an empty File. The error is an *Error.
 func Parse(text string) (*File, error) {
-	f := &File{Format: 1, sections: map[string]*Section{}} // a text without a line "format" is of format 1
+	f := &File{Format: 1, sections: map[string]*Section{}} // a file without a "format" line has format 1
 	var section *Section
 	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
 		var err error
 		switch trimmed := strings.TrimSpace(line); {
 		case trimmed == TransparentLine:
 			f.Transparent = true
-		case trimmed == offeredLine:
+		case trimmed == commentedTransparentLine:
 			f.Offered = true
 		case strings.HasPrefix(line, "location "):
 			err = fmt.Errorf("%q is not a setting: write %q, or remove the line", trimmed, TransparentLine)
@@ -77,15 +77,15 @@ func Parse(text string) (*File, error) {
 		f.Format = Format
 	}
 
-	// Diff compares with these copies.
+	// Diff compares against these copies.
 	for _, s := range f.sections {
-		was := *s
-		s.was = &was
-		was.Entries = nil
+		original := *s
+		s.original = &original
+		original.Entries = nil
 
 		for _, e := range s.Entries {
-			was := *e
-			e.was = &was
+			original := *e
+			e.original = &original
 		}
 	}
 
@@ -105,7 +105,7 @@ func (s *Section) parse(line string) error {
 
 		n, err := strconv.ParseUint(value, 0, bits)
 		if err != nil || n == 0 {
-			return fmt.Errorf("%q is no %s: restore the line from version control", value, word)
+			return fmt.Errorf("%q is not a valid %s: restore the line from version control", value, word)
 		}
 
 		if word == "version" {
@@ -116,8 +116,8 @@ func (s *Section) parse(line string) error {
 	case "kind":
 		s.Kind = value
 	case "key":
-		form, fields, _ := strings.Cut(value, comment)
-		s.Key, s.KeyFields = form, strings.Fields(fields)
+		shape, fields, _ := strings.Cut(value, notesSeparator)
+		s.Key, s.KeyFields = shape, strings.Fields(fields)
 	case "global":
 		s.Global = true
 	case "dropped":
@@ -131,12 +131,12 @@ func (s *Section) parse(line string) error {
 
 func (s *Section) parseEntry(line string) error {
 	e := &Entry{}
-	line, e.Retired = strings.CutSuffix(line, retired)
-	line, notes, _ := strings.Cut(strings.TrimSpace(line), comment)
+	line, e.Retired = strings.CutSuffix(line, retiredSuffix)
+	line, notes, _ := strings.Cut(strings.TrimSpace(line), notesSeparator)
 	number, rest, _ := strings.Cut(line, " ")
 	n, err := strconv.ParseUint(number, 10, 32)
 	if err != nil || n == 0 || n > maxNumber {
-		return fmt.Errorf("%q is no number from 1 to %d", number, maxNumber)
+		return fmt.Errorf("%q is not a number from 1 to %d", number, maxNumber)
 	}
 
 	e.Number = uint32(n)
@@ -159,13 +159,13 @@ func (s *Section) parseEntry(line string) error {
 	return e.parseNotes(notes)
 }
 
-// parseNotes reads what follows " // " in an entry. A note without a known first word is the directives of a method. The
-// words are:
+// parseNotes reads what follows " // " in an entry. A note without a known first word holds the directives of a method. The words
+// are:
 //
-//	once     "once stored": the method was durable or a reminder, so calls of it may still wait
+//	once     "once stored": the method was durable or a reminder, so calls of it may still be pending
 //	takes    the parameters of a stored call, whose order must not change
 //	params   the names of the parameters in Go, where they differ from those in JSON
-//	was      the earlier names, the first one first
+//	was      the earlier names, oldest first
 //	json     the names in JSON
 //	bits     the widths of the integers in the shape
 func (e *Entry) parseNotes(notes string) error {
@@ -183,7 +183,7 @@ func (e *Entry) parseNotes(notes string) error {
 			for text := range strings.FieldsSeq(rest) {
 				name, err := url.PathUnescape(text)
 				if err != nil {
-					return fmt.Errorf("%q is no name in JSON: restore the line from version control", text)
+					return fmt.Errorf("%q is not a valid JSON name: restore the line from version control", text)
 				}
 				e.JSON = append(e.JSON, name)
 			}
@@ -191,7 +191,7 @@ func (e *Entry) parseNotes(notes string) error {
 			for text := range strings.FieldsSeq(rest) {
 				bits, err := strconv.Atoi(text)
 				if err != nil {
-					return fmt.Errorf("%q is no number of bits: restore the line from version control", text)
+					return fmt.Errorf("%q is not a number of bits: restore the line from version control", text)
 				}
 				e.Bits = append(e.Bits, bits)
 			}
@@ -203,8 +203,8 @@ func (e *Entry) parseNotes(notes string) error {
 	return nil
 }
 
-// String returns the text of the file: numbers that were not taken, in sections that were used, are
-// retired; sections that were not used stay as they are.
+// String returns the text of the file. In sections that were used, entries that were not taken are written as retired. Sections
+// that were not used are written unchanged.
 func (f *File) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\nformat %d\n", header, Format)
@@ -213,11 +213,11 @@ func (f *File) String() string {
 	case f.Transparent:
 		b.WriteString(TransparentLine + "\n")
 	case f.Offered:
-		b.WriteString(offer + "\n")
+		b.WriteString(transparencyHint + "\n")
 	}
 
 	for _, s := range f.sorted() {
-		if !s.empty() {
+		if !s.isEmpty() {
 			s.write(&b)
 		}
 	}
@@ -226,22 +226,22 @@ func (f *File) String() string {
 
 func (s *Section) write(b *strings.Builder) {
 	b.WriteString("\n" + s.Title + "\n")
-	line := func(has bool, format string, args ...any) {
-		if has {
+	writeLine := func(present bool, format string, args ...any) {
+		if present {
 			fmt.Fprintf(b, "\t"+format+"\n", args...)
 		}
 	}
 
-	line(s.Dropped, "dropped")
-	line(s.Global, "global")
-	line(s.Lineage != 0, "lineage %#016x", s.Lineage)
-	line(s.Version != 0, "version %d", s.Version)
-	line(s.Kind != "", "kind %s", s.Kind)
-	line(s.Key != "", "key %s", withNotes(s.Key, strings.Join(s.KeyFields, " ")))
+	writeLine(s.Dropped, "dropped")
+	writeLine(s.Global, "global")
+	writeLine(s.Lineage != 0, "lineage %#016x", s.Lineage)
+	writeLine(s.Version != 0, "version %d", s.Version)
+	writeLine(s.Kind != "", "kind %s", s.Kind)
+	writeLine(s.Key != "", "key %s", withNotes(s.Key, strings.Join(s.KeyFields, " ")))
 
 	for _, e := range s.byNumber() {
 		if e.Retired || s.used && !e.taken {
-			line(true, "%s", withNotes(e.text(), note("bits", e.Bits), note("was", e.Was))+retired)
+			writeLine(true, "%s", withNotes(e.text(), formatNote("bits", e.Bits), formatNote("was", e.Was))+retiredSuffix)
 			continue
 		}
 
@@ -250,20 +250,20 @@ func (s *Section) write(b *strings.Builder) {
 			once = "once stored"
 		}
 
-		line(true, "%s", withNotes(e.text(), e.Traits, once, note("takes", e.Arguments), note("bits", e.Bits), note("was", e.Was),
-			note("json", escaped(e.JSON)), note("params", e.Params)))
+		writeLine(true, "%s", withNotes(e.text(), e.Traits, once, formatNote("takes", e.Arguments), formatNote("bits", e.Bits), formatNote("was", e.Was),
+			formatNote("json", escapeNames(e.JSON)), formatNote("params", e.Params)))
 	}
 }
 
-// escaped escapes names, so that no space or semicolon in them ends a note. A JSON tag may hold anything.
-func escaped(names []string) (all []string) {
+// escapeNames escapes names, so that no space or semicolon in them ends a note. A JSON tag may hold anything.
+func escapeNames(names []string) (all []string) {
 	for _, name := range names {
 		all = append(all, url.PathEscape(name))
 	}
 	return all
 }
 
-func note[T any](word string, values []T) string {
+func formatNote[T any](word string, values []T) string {
 	if len(values) == 0 {
 		return ""
 	}
@@ -280,5 +280,5 @@ func withNotes(text string, notes ...string) string {
 	if len(notes) == 0 {
 		return text
 	}
-	return text + comment + strings.Join(notes, "; ")
+	return text + notesSeparator + strings.Join(notes, "; ")
 }

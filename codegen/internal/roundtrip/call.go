@@ -10,12 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file tests whole calls: through the generated stub, the encoders and the dispatch, into an implementation and back.
-// The implementations of the random packages have no logic: each method calls Do, Give or Stream. tester.call puts a
-// scriptedCall into the context, which tells those functions what to return and records what they got. It then compares both
-// sides, and checks that they share no memory. engine and activation are minimal fakes of a silo.
+// This file tests whole calls: through the generated stub, the encoders and the dispatch, into an implementation and back. The
+// implementations of the random packages have no logic: each method calls Do, Give or Stream. tester.testCall puts a scriptedCall
+// into the context, which tells those functions what to return and records their arguments. It then compares both sides, and
+// checks that they share no memory. engine and activation are minimal fakes of a silo.
 
-// engine hosts kinds, and sends every call through the encoders if it is remote. It is for one goroutine.
+// engine hosts kinds, and sends every call through the encoders if remote is set. It is not safe for concurrent use.
 type engine struct {
 	wire.Engine
 	remote bool
@@ -35,13 +35,13 @@ func newEngine(kinds []wire.Kind) *engine {
 
 // Call activates the grain if necessary, and runs the invocation c on it: directly, or if e.remote is set, through its
 // encoded form.
-func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
-	kind := e.kinds[to.Kind()].Grain()
-	impl := e.active[to]
+func (e *engine) Call(ctx context.Context, id wire.ID, c wire.Invocation) error {
+	kind := e.kinds[id.Kind()].Grain()
+	impl := e.active[id]
 	if impl == nil {
-		core := wire.NewCore(to, activation{e, wire.NewStreams(0, func() {})})
+		core := wire.NewCore(id, activation{e, wire.NewStreams(0, func() {})})
 		impl = kind.New(core.NewGrain())
-		e.active[to] = impl
+		e.active[id] = impl
 	}
 
 	e.transparent = kind.Of != nil && kind.Of.Transparent
@@ -76,7 +76,7 @@ func checkSizeBound(m wire.Handler, part string, encoded []byte) {
 	}
 }
 
-// activation is what a grain needs of its silo. Apart from streams, it does nothing.
+// activation is a fake of the services that a grain needs from its silo. Apart from streams, it does nothing.
 type activation struct {
 	*engine
 	streams *wire.Streams
@@ -119,38 +119,38 @@ func (activation) Change(_ context.Context, d wire.Draft) error {
 	return nil
 }
 
-// scriptedCall is one test call. The method records its name, its grain's key and its arguments in method, key and got. The
-// other fields say what it is to return.
+// scriptedCall is one test call. The method records its name, its grain's key and its arguments in method, key and args. The
+// other fields specify what it returns.
 type scriptedCall struct {
 	method  string
 	key     any
-	got     []any
+	args    []any
 	result  reflect.Value
-	results []reflect.Value // of a stream
+	results []reflect.Value // the elements of a stream
 	errs    []error         // one for each of results
 	err     error
 }
 
 type scriptedCallKey struct{}
 
-func (t *scriptedCall) begin(method string, key any, args []any) {
+func (t *scriptedCall) record(method string, key any, args []any) {
 	t.method = method
 	t.key = key
-	t.got = args
+	t.args = args
 }
 
-// Do is the body of a method that returns an error alone, Give that of one with a result, Stream that of a stream.
-// key is the grain's, args are all that the method got.
+// Do is the body of a method that returns only an error. (Give is for a method with a result, and Stream for a method that
+// returns a stream.) key is the grain's key, and args are all of the method's arguments.
 func Do(ctx context.Context, method string, key any, args ...any) error {
 	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
-	t.begin(method, key, args)
+	t.record(method, key, args)
 	return t.err
 }
 
 // Give is the body of a method with a result.
 func Give[R any](ctx context.Context, method string, key any, args ...any) (r R, err error) {
 	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
-	t.begin(method, key, args)
+	t.record(method, key, args)
 	if t.err == nil {
 		reflect.ValueOf(&r).Elem().Set(t.result)
 	}
@@ -161,13 +161,13 @@ func Give[R any](ctx context.Context, method string, key any, args ...any) (r R,
 // Stream is the body of a method that returns a stream.
 func Stream[R any](ctx context.Context, method string, key any, args ...any) iter.Seq2[R, error] {
 	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
-	t.begin(method, key, args)
+	t.record(method, key, args)
 
 	return func(yield func(R, error) bool) {
-		for n, one := range t.results {
+		for n, element := range t.results {
 			var r R
 			if t.errs[n] == nil {
-				reflect.ValueOf(&r).Elem().Set(one)
+				reflect.ValueOf(&r).Elem().Set(element)
 			}
 
 			if !yield(r, t.errs[n]) {
@@ -177,8 +177,8 @@ func Stream[R any](ctx context.Context, method string, key any, args ...any) ite
 	}
 }
 
-// call calls the nth method of an interface through its stub: once locally, and twice through the encoders.
-func (t *tester) call(ref Ref, n int) {
+// testCall calls the nth method of an interface through its stub: once locally, and twice through the encoders.
+func (t *tester) testCall(ref Ref, n int) {
 	iface := reflect.TypeOf(ref.Get).Out(0)
 	method := iface.Method(n)
 	if method.Name == "GrainID" {
@@ -187,122 +187,122 @@ func (t *tester) call(ref Ref, n int) {
 
 	for _, t.engine.remote = range []bool{false, true, true} {
 		get := reflect.ValueOf(ref.Get)
-		key := t.any(get.Type().In(1))
+		key := t.randomValue(get.Type().In(1))
 		stub := get.Call([]reflect.Value{reflect.ValueOf(t.caller), key})[0]
 		if t.engine.kinds[stub.Interface().(wire.Referrer).GrainID().Kind()].Grain() == nil {
 			return // it is implemented in another package
 		}
 
-		now := &scriptedCall{}
-		ctx := context.WithValue(context.Background(), scriptedCallKey{}, now)
+		script := &scriptedCall{}
+		ctx := context.WithValue(context.Background(), scriptedCallKey{}, script)
 		args := []reflect.Value{reflect.ValueOf(ctx)}
 		for p := range method.Type.NumIn() - 1 {
-			args = append(args, t.any(method.Type.In(p+1)))
+			args = append(args, t.randomValue(method.Type.In(p+1)))
 		}
 
-		outs := method.Type.NumOut()
-		stream := outs == 1 && method.Type.Out(0) != errorType
+		numResults := method.Type.NumOut()
+		isStream := numResults == 1 && method.Type.Out(0) != errorType
 		switch {
-		case stream:
-			t.stream(now, stub.Method(n).Call(args)[0])
+		case isStream:
+			t.testStream(script, stub.Method(n).Call(args)[0])
 		default:
 			if t.r.IntN(3) == 0 {
-				now.err = t.err(0)
-			} else if outs == 2 {
-				now.result = t.any(method.Type.Out(0))
+				script.err = t.randomError(0)
+			} else if numResults == 2 {
+				script.result = t.randomValue(method.Type.Out(0))
 			}
 
 			out := stub.Method(n).Call(args)
-			err, _ := out[outs-1].Interface().(error)
-			t.transfer = t.called("returned", false)
+			err, _ := out[numResults-1].Interface().(error)
+			t.transfer = t.callTransfer("returned", false)
 
-			if path := t.differentErrors(now.err, err, true); path != "" {
-				t.fail("the method returns %v, and the call %v: they differ in %s", now.err, err, path)
+			if path := t.diffErrors(script.err, err, true); path != "" {
+				t.fail("the method returns %v, and the call %v: they differ in %s", script.err, err, path)
 			}
 
-			if outs == 2 && err == nil {
-				t.same(now.result, out[0], t.called("returned", false))
-				if path := shared(now.result, out[0], 0); path != "" {
-					t.fail("the result has %s in common with the method's", path)
+			if numResults == 2 && err == nil {
+				t.requireSame(script.result, out[0], t.callTransfer("returned", false))
+				if path := sharedMemory(script.result, out[0], 0); path != "" {
+					t.fail("the result shares %s with the method's", path)
 				}
 			}
 		}
 
-		if now.method != method.Name {
-			t.fail("the call is one of %q", now.method)
+		if script.method != method.Name {
+			t.fail("the call reached method %q", script.method)
 		}
 
-		t.same(key, reflect.ValueOf(now.key), transfer{text: "taken as the key of a grain", encoded: true})
-		if len(now.got) != len(args)-1 {
-			t.fail("the method got %d arguments of %d", len(now.got), len(args)-1)
+		t.requireSame(key, reflect.ValueOf(script.key), transfer{text: "taken as the key of a grain", encoded: true})
+		if len(script.args) != len(args)-1 {
+			t.fail("the method got %d arguments of %d", len(script.args), len(args)-1)
 		}
 
 		for p, arg := range args[1:] {
 			got := reflect.New(arg.Type()).Elem()
-			if now.got[p] != nil {
-				got.Set(reflect.ValueOf(now.got[p]))
+			if script.args[p] != nil {
+				got.Set(reflect.ValueOf(script.args[p]))
 			}
 
-			t.same(arg, got, t.called("passed", true))
-			if path := shared(arg, got, 0); path != "" {
-				t.fail("argument %d of the method has %s in common with the caller's", p+1, path)
+			t.requireSame(arg, got, t.callTransfer("passed", true))
+			if path := sharedMemory(arg, got, 0); path != "" {
+				t.fail("argument %d of the method shares %s with the caller's", p+1, path)
 			}
 		}
 	}
 }
 
-// called returns the transfer for a value that went along with the present call. passed is true for an argument, and false
-// for what comes back.
-func (t *tester) called(what string, passed bool) transfer {
+// callTransfer returns the transfer for a value that is part of the current call. isArgument is true for an argument, and false
+// for a result.
+func (t *tester) callTransfer(description string, isArgument bool) transfer {
 	if t.engine.remote {
-		what += " over the wire"
+		description += " over the wire"
 	}
-	return transfer{text: what, encoded: t.engine.remote || t.engine.transparent, passed: passed}
+	return transfer{text: description, encoded: t.engine.remote || t.engine.transparent, isArgument: isArgument}
 }
 
-// stream scripts random elements and errors, reads them from the iterator seq, and compares. Sometimes it stops early.
-func (t *tester) stream(now *scriptedCall, seq reflect.Value) {
+// testStream scripts random elements and errors, reads them from the iterator seq, and compares. Sometimes it stops early.
+func (t *tester) testStream(script *scriptedCall, seq reflect.Value) {
 	element := seq.Type().In(0).In(0)
 	for range t.r.IntN(30) {
 		err := error(nil)
 		if t.r.IntN(6) == 0 {
-			err = t.err(0)
+			err = t.randomError(0)
 		}
-		now.results, now.errs = append(now.results, t.any(element)), append(now.errs, err)
+		script.results, script.errs = append(script.results, t.randomValue(element)), append(script.errs, err)
 	}
 
-	n, stop := 0, len(now.results)+1
+	n, stop := 0, len(script.results)+1
 	if t.r.IntN(3) == 0 {
 		stop = 1 + t.r.IntN(stop)
 	}
 
 	seq.Call([]reflect.Value{reflect.MakeFunc(seq.Type().In(0), func(in []reflect.Value) []reflect.Value {
 		err, _ := in[1].Interface().(error)
-		if n == len(now.results) {
+		if n == len(script.results) {
 			t.fail("the stream has another element: %v (%v)", in[0], err)
 		}
 
-		t.transfer = t.called("an element of a stream", false)
-		if path := t.differentErrors(now.errs[n], err, true); path != "" {
-			t.fail("element %d of the stream is the error %v and arrives as %v: they differ in %s", n, now.errs[n], err, path)
+		t.transfer = t.callTransfer("an element of a stream", false)
+		if path := t.diffErrors(script.errs[n], err, true); path != "" {
+			t.fail("element %d of the stream is the error %v and arrives as %v: they differ in %s", n, script.errs[n], err, path)
 		}
 		if err == nil {
-			t.same(now.results[n], in[0], t.called("an element of a stream", false))
+			t.requireSame(script.results[n], in[0], t.callTransfer("an element of a stream", false))
 		}
 
 		n++
 		return []reflect.Value{reflect.ValueOf(n < stop)}
 	})})
 
-	if n < min(stop, len(now.results)) {
+	if n < min(stop, len(script.results)) {
 		t.fail("the stream ended after %d of %d elements", n, stop)
 	}
 }
 
-// any makes a random value of a type.
-func (t *tester) any(of reflect.Type) reflect.Value {
-	t.left = 30
-	v := reflect.New(of).Elem()
+// randomValue returns a random value of a type.
+func (t *tester) randomValue(typ reflect.Type) reflect.Value {
+	t.budget = 30
+	v := reflect.New(typ).Elem()
 	t.fill(v, 0)
 	return v
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file tests the JSON form of values, which package transcode makes from the generated schema table. codecTester calls
-// inJSON for each valid encoding, and hostileInJSON for damaged ones. With a Detour, each JSON value also passes through
+// This file tests the JSON form of values, which package transcode derives from the generated schema table. codecTester calls
+// testJSON for each valid encoding, and testMalformedJSON for malformed ones. With a Detour, each JSON value also passes through
 // another process, which decodes and encodes it with generated code of its own language.
 
 // typeUse is where a type occurs: in the Args, the Result or the Element of a method.
@@ -28,45 +28,45 @@ func (p typeUse) typeIn(t *transcode.Table) *transcode.Type {
 	return m.Result
 }
 
-// inJSON fails unless an encoding comes back from JSON byte for byte: as it was written, with its members in another order, and
-// after the detour.
-func (c *codecTester) inJSON(encoded []byte) {
+// testJSON fails unless an encoding survives a round trip through JSON byte for byte: with the JSON as it was written, with its
+// members reordered, and after passing through the Detour.
+func (c *codecTester) testJSON(encoded []byte) {
 	text, err := c.json.ToJSON(nil, encoded)
 	if err != nil || !json.Valid(text) {
-		c.fail("%x is in JSON %s: %v", encoded, text, err)
+		c.fail("%x converts to the JSON %s: %v", encoded, text, err)
 	}
 
-	forms := [][]byte{text, c.shuffled(text)}
-	if c.p.Detour != nil {
-		back, err := c.p.Detour.pass(c.typeUse, text)
+	variants := [][]byte{text, c.shuffleJSON(text)}
+	if c.pkg.Detour != nil {
+		result, err := c.pkg.Detour.roundTrip(c.typeUse, text)
 		if err != nil {
 			c.fail("%s does not come back from the detour: %v", text, err)
 		}
-		forms = append(forms, back)
+		variants = append(variants, result)
 	}
 
-	for _, form := range forms {
-		back, err := c.json.FromJSON([]byte("before"), form, transcode.Options{})
-		if err != nil || string(back) != "before"+string(encoded) {
-			c.fail("%x is in JSON\n%s, and\n%s is encoded as %x: %v", encoded, text, form, back[len("before"):], err)
+	for _, variant := range variants {
+		result, err := c.json.FromJSON([]byte("before"), variant, transcode.Options{})
+		if err != nil || string(result) != "before"+string(encoded) {
+			c.fail("%x converts to the JSON\n%s, and\n%s is encoded as %x: %v", encoded, text, variant, result[len("before"):], err)
 		}
 	}
 }
 
-// shuffled returns the same JSON value with white space, and with the members of its objects in a random order.
-func (c *codecTester) shuffled(text []byte) []byte {
+// shuffleJSON returns the same JSON value with white space, and with the members of its objects in a random order.
+func (c *codecTester) shuffleJSON(text []byte) []byte {
 	var parts [][]byte
 	var err error
 	switch text[0] {
 	case '{':
 		err = transcode.Members(text, func(name string, value []byte) error {
-			parts = append(parts, fmt.Appendf(transcode.AppendText(nil, name), " :\t%s", c.shuffled(value)))
+			parts = append(parts, fmt.Appendf(transcode.AppendText(nil, name), " :\t%s", c.shuffleJSON(value)))
 			return nil
 		})
 		c.r.Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
 	case '[':
 		err = transcode.Elements(text, func(value []byte) error {
-			parts = append(parts, c.shuffled(value))
+			parts = append(parts, c.shuffleJSON(value))
 			return nil
 		})
 	default:
@@ -74,20 +74,21 @@ func (c *codecTester) shuffled(text []byte) []byte {
 	}
 
 	if err != nil {
-		c.fail("%s cannot be taken apart: %v", text, err)
+		c.fail("%s cannot be parsed: %v", text, err)
 	}
 
 	return fmt.Appendf(nil, "%c %s %c", text[0], bytes.Join(parts, []byte(" ,\r\n")), text[len(text)-1])
 }
 
-// hostileInJSON fails if arbitrary bytes are accepted and give invalid JSON.
-func (c *codecTester) hostileInJSON(b []byte) {
+// testMalformedJSON fails if arbitrary bytes are accepted and produce invalid JSON.
+func (c *codecTester) testMalformedJSON(b []byte) {
 	if text, err := c.json.ToJSON(nil, b); err == nil && !json.Valid(text) {
-		c.fail("%x is in JSON %s", b, text)
+		c.fail("%x converts to the invalid JSON %s", b, text)
 	}
 }
 
-// Detour is a program in another language. It reads lines of [kind, method, part, value], and writes each value back.
+// Detour is an external program in another language, through which values make a round trip. It reads lines of [kind, method,
+// part, value], and writes each value back.
 type Detour struct {
 	// Passed counts the values that have come back.
 	Passed int
@@ -114,11 +115,11 @@ func StartDetour(name string, args ...string) (*Detour, error) {
 	return &Detour{cmd: cmd, in: in, out: bufio.NewReader(out)}, cmd.Start()
 }
 
-// Close waits for the program's end.
+// Close closes the program's input, and waits for it to exit.
 func (d *Detour) Close() error { return errors.Join(d.in.Close(), d.cmd.Wait()) }
 
-func (d *Detour) pass(at typeUse, value []byte) ([]byte, error) {
-	if _, err := fmt.Fprintf(d.in, "[%q,%q,%q,%s]\n", at.kind, at.method, at.part, value); err != nil {
+func (d *Detour) roundTrip(use typeUse, value []byte) ([]byte, error) {
+	if _, err := fmt.Fprintf(d.in, "[%q,%q,%q,%s]\n", use.kind, use.method, use.part, value); err != nil {
 		return nil, err
 	}
 	d.Passed++

@@ -13,37 +13,37 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has Package.Run, and the tests of a single codec. Run finds the codecs by reflection, in the generated
-// wire.Method values. For each random value, codecTester.value checks that it survives encoding, that the encoding is
-// deterministic, that the decoded value does not alias its input, that unknown fields do no harm, and that a clone shares no
-// memory. It then feeds the decoder damaged bytes, which must never make it panic.
+// This file has Package.Run, and the tests of a single codec. Run finds the codecs by reflection, in the generated wire.Method
+// values. For each random value, codecTester.testValue checks that it survives encoding, that the encoding is deterministic, that
+// the decoded value does not alias its input, that unknown fields do no harm, and that a clone shares no memory. It then feeds
+// the decoder malformed bytes, which must never make it panic.
 
-// Package is what there is to try of one package, or of several that share no errors.
+// Package holds the generated code to test, from one package, or from several that share no errors.
 type Package struct {
 	Name     string
 	Handlers []wire.Handler
 	Kinds    []wire.Kind
 	Refs     []Ref
-	// Sentinels are the variables Err…. Structs has a value of each error struct, in each form (T or *T) that is an error.
+	// Sentinels are the Err… variables. Structs has a value of each error struct, in each form (T or *T) that is an error.
 	Sentinels, Structs []error
 	Schema             *wire.Schema
-	// Detour gets each value in JSON, unless it is nil.
+	// Detour, if not nil, receives each value as JSON.
 	Detour *Detour
 }
 
-// Ref is the generated functions GetX and ParseX of an interface X.
+// Ref holds the generated functions GetX and ParseX of an interface X.
 type Ref struct{ Get, Parse any }
 
 // tester is the state of Package.Run.
 type tester struct {
 	r      *rand.Rand
-	p      Package
+	pkg    Package
 	caller wire.AtCaller
 	engine *engine
 	table  *transcode.Table
 	// refs has GetX and ParseX, by the type of the interface X.
 	refs     map[reflect.Type]Ref
-	left     int      // values that fill may still make
+	budget   int      // how many more values fill may generate
 	transfer transfer // of the values that are being compared
 }
 
@@ -52,19 +52,20 @@ type failure struct{ text string }
 
 func (t *tester) fail(format string, args ...any) { panic(failure{fmt.Sprintf(format, args...)}) }
 
-// Run tests each codec of p with that many random values, and calls each method that Kinds implement. refs are those of all
-// interfaces, of imported packages too. The error says what is wrong where. Equal seeds give equal values.
+// Run tests each codec of p with the given number of random values, and calls each method that Kinds implement. refs must cover
+// all interfaces, including those of imported packages. The error describes what failed, and where. Equal seeds produce equal
+// values.
 func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
-	t := &tester{r: rand.New(rand.NewPCG(seed, 1)), p: p, engine: newEngine(p.Kinds), table: transcode.New(p.Schema), refs: map[reflect.Type]Ref{}}
+	t := &tester{r: rand.New(rand.NewPCG(seed, 1)), pkg: p, engine: newEngine(p.Kinds), table: transcode.New(p.Schema), refs: map[reflect.Type]Ref{}}
 	t.caller = wire.NewCaller(t.engine)
-	at := ""
+	subject := ""
 	defer func() {
 		switch e := recover().(type) {
 		case nil:
 		case failure:
-			err = fmt.Errorf("%s: %s: %s", p.Name, at, e.text)
+			err = fmt.Errorf("%s: %s: %s", p.Name, subject, e.text)
 		default:
-			panic(fmt.Sprintf("%s: %s: %v", p.Name, at, e))
+			panic(fmt.Sprintf("%s: %s: %v", p.Name, subject, e))
 		}
 	}()
 
@@ -86,22 +87,22 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 		m := reflect.ValueOf(h).Elem()
 		for _, part := range [][2]string{{"Args", "BindArgs"}, {"Result", "BindResult"}, {"Element", "BindElement"}} {
 			if codec := m.FieldByName(part[0]); codec.IsValid() {
-				at = fmt.Sprintf("%s of %s.%s", part[0], info.Of.Kind, info.Name)
-				t.codec(typeUse{info.Of.Kind, info.Name, part[0]}, codec, m.FieldByName(part[1]), values)
+				subject = fmt.Sprintf("%s of %s.%s", part[0], info.Of.Kind, info.Name)
+				t.testCodec(typeUse{info.Of.Kind, info.Name, part[0]}, codec, m.FieldByName(part[1]), values)
 			}
 		}
 	}
 
 	for _, ref := range p.Refs {
-		at = fmt.Sprint(reflect.TypeOf(ref.Get).Out(0))
-		t.keys(ref)
+		subject = fmt.Sprint(reflect.TypeOf(ref.Get).Out(0))
+		t.testKeys(ref)
 	}
 
 	for _, ref := range p.Refs {
 		iface := reflect.TypeOf(ref.Get).Out(0)
 		for n := range iface.NumMethod() {
-			at = fmt.Sprintf("a call of %v.%s", iface, iface.Method(n).Name)
-			t.call(ref, n)
+			subject = fmt.Sprintf("a call of %v.%s", iface, iface.Method(n).Name)
+			t.testCall(ref, n)
 		}
 	}
 
@@ -127,31 +128,32 @@ func (c *codecTester) decode(b []byte) (reflect.Value, error) {
 	return out[0], err
 }
 
-// mustDecode decodes what was encoded, and binds it.
+// mustDecode decodes b, which is the encoding of v, and binds the result.
 func (c *codecTester) mustDecode(b []byte, v reflect.Value) reflect.Value {
 	got, err := c.decode(b)
 	if err != nil {
-		c.fail("%x, which %+v is encoded as, is not decoded: %v", b, v, err)
+		c.fail("%x, which %+v is encoded as, cannot be decoded: %v", b, v, err)
 	}
-	return c.bound(got)
+	return c.bindRefs(got)
 }
 
-func (c *codecTester) bound(v reflect.Value) reflect.Value {
+func (c *codecTester) bindRefs(v reflect.Value) reflect.Value {
 	if c.bind.IsNil() {
 		return v
 	}
 	return c.bind.Call([]reflect.Value{reflect.ValueOf(c.engine), v})[0]
 }
 
-// codec tests one wire.Codec. bind is the function that binds the references in its values, and is nil if they have none.
-func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
+// testCodec tests one wire.Codec. bind is the function that binds the references in its values, and is nil if they have none.
+func (t *tester) testCodec(use typeUse, codec, bind reflect.Value, values int) {
 	c := &codecTester{
 		tester: t, append: codec.FieldByName("Append"), dec: codec.FieldByName("Decode"), clone: codec.FieldByName("Clone"), bind: bind,
-		typeUse: at, json: at.typeIn(t.table),
+		typeUse: use, json: use.typeIn(t.table),
 	}
 
 	c.typ = c.dec.Type().Out(0)
-	// A codec must have a clone exactly if its type needs one, and a bind exactly if it holds references.
+	// A codec must have a clone function if and only if its type needs one, and a bind function if and only if the type holds
+	// references.
 	if needsClone(c.typ) == c.clone.IsNil() {
 		c.fail("%v needs a clone: %v; it has one: %v", c.typ, needsClone(c.typ), !c.clone.IsNil())
 	}
@@ -159,24 +161,24 @@ func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
 		c.fail("%v holds references: %v; they are bound: %v", c.typ, t.holdsRef(c.typ, nil), !c.bind.IsNil())
 	}
 
-	c.value(reflect.Zero(c.typ))
+	c.testValue(reflect.Zero(c.typ))
 	for range values {
-		t.left = 60
+		t.budget = 60
 		v := reflect.New(c.typ).Elem()
 		t.fill(v, 0)
-		c.value(v)
+		c.testValue(v)
 	}
 
 	for range values {
-		c.hostile(t.noise())
+		c.testMalformed(t.randomFields())
 	}
 }
 
-// value tries one value.
-func (c *codecTester) value(v reflect.Value) {
+// testValue runs all checks on one value.
+func (c *codecTester) testValue(v reflect.Value) {
 	b := c.encode(nil, v)
 	got := c.mustDecode(b, v)
-	c.same(v, got, transfer{text: "decoded", encoded: true})
+	c.requireSame(v, got, transfer{text: "decoded", encoded: true})
 
 	if again := c.encode(nil, v); !bytes.Equal(b, again) {
 		c.fail("%+v is encoded as %x and as %x", v, b, again)
@@ -188,17 +190,17 @@ func (c *codecTester) value(v reflect.Value) {
 		c.fail("%+v is encoded as %x, and once decoded as %x", v, b, again)
 	}
 
-	scribbled := bytes.Clone(b)
-	got = c.mustDecode(scribbled, v)
+	overwritten := bytes.Clone(b)
+	got = c.mustDecode(overwritten, v)
 
-	for n := range scribbled {
-		scribbled[n] ^= 0xff
+	for n := range overwritten {
+		overwritten[n] ^= 0xff
 	}
 
-	c.same(v, got, transfer{text: "decoded from bytes that changed later", encoded: true})
+	c.requireSame(v, got, transfer{text: "decoded from bytes that changed later", encoded: true})
 	unknown := protowire.AppendString(protowire.AppendTag(bytes.Clone(b), 7777, protowire.BytesType), "of a newer sender")
 	got = c.mustDecode(unknown, v)
-	c.same(v, got, transfer{text: "decoded with an unknown field", encoded: true})
+	c.requireSame(v, got, transfer{text: "decoded with an unknown field", encoded: true})
 	want := b
 	if keepsUnknown(c.typ) {
 		want = unknown
@@ -207,19 +209,19 @@ func (c *codecTester) value(v reflect.Value) {
 		c.fail("%x has an unknown field, and once decoded is encoded as %x", unknown, again)
 	}
 
-	c.clones(v, b)
-	c.inJSON(b)
+	c.testClone(v, b)
+	c.testJSON(b)
 
 	for n := range 4 {
-		c.hostile(b[:len(b)*n/4])
+		c.testMalformed(b[:len(b)*n/4])
 	}
 
 	for range 6 {
-		c.hostile(c.mutate(bytes.Clone(b)))
+		c.testMalformed(c.mutate(bytes.Clone(b)))
 	}
 }
 
-// keepsUnknown says whether a struct has a field for unknown fields.
+// keepsUnknown reports whether a struct has a field for unknown fields.
 func keepsUnknown(t reflect.Type) bool {
 	if t.Kind() != reflect.Struct {
 		return false
@@ -234,7 +236,7 @@ func keepsUnknown(t reflect.Type) bool {
 	return false
 }
 
-func (c *codecTester) clones(v reflect.Value, b []byte) {
+func (c *codecTester) testClone(v reflect.Value, b []byte) {
 	if c.clone.IsNil() {
 		return
 	}
@@ -242,17 +244,17 @@ func (c *codecTester) clones(v reflect.Value, b []byte) {
 	copied := c.clone.Call([]reflect.Value{v})[0]
 
 	// A copy is what the receiver of a local call gets, and is bound in place.
-	c.same(v, c.bound(copied), transfer{text: "copied", encoded: true})
-	if path := shared(v, copied, 0); path != "" {
-		c.fail("a copy of %+v has %s in common with it", v, path)
+	c.requireSame(v, c.bindRefs(copied), transfer{text: "copied", encoded: true})
+	if path := sharedMemory(v, copied, 0); path != "" {
+		c.fail("a copy of %+v shares %s with it", v, path)
 	}
 	if again := c.encode(nil, copied); !bytes.Equal(b, again) {
 		c.fail("%+v is encoded as %x, and once copied as %x", v, b, again)
 	}
 }
 
-// hostile decodes arbitrary bytes. They must give an error and a zero value, or a value that round-trips.
-func (c *codecTester) hostile(b []byte) {
+// testMalformed decodes arbitrary bytes. They must produce an error and a zero value, or a value that round-trips.
+func (c *codecTester) testMalformed(b []byte) {
 	defer func() {
 		if e := recover(); e != nil {
 			if f, ok := e.(failure); ok {
@@ -262,11 +264,11 @@ func (c *codecTester) hostile(b []byte) {
 		}
 	}()
 
-	c.hostileInJSON(b)
+	c.testMalformedJSON(b)
 	v, err := c.decode(b)
 	if err != nil {
 		if !v.IsZero() {
-			c.fail("%x is not decoded, and gives %+v all the same", b, v)
+			c.fail("%x cannot be decoded, but still yields %+v", b, v)
 		}
 		return
 	}
@@ -281,7 +283,7 @@ func (c *codecTester) hostile(b []byte) {
 	}
 }
 
-// mutate damages b in one to three positions.
+// mutate corrupts b in one to three positions.
 func (t *tester) mutate(b []byte) []byte {
 	for range 1 + t.r.IntN(3) {
 		if len(b) == 0 {
@@ -303,8 +305,8 @@ func (t *tester) mutate(b []byte) []byte {
 	return b
 }
 
-// noise returns random bytes that look more or less like protobuf fields.
-func (t *tester) noise() (b []byte) {
+// randomFields returns random bytes that look more or less like protobuf fields.
+func (t *tester) randomFields() (b []byte) {
 	for range t.r.IntN(6) {
 		typ := protowire.Type(t.r.IntN(6))
 		b = protowire.AppendTag(b, protowire.Number(1+t.r.IntN(4)), typ)
@@ -312,19 +314,19 @@ func (t *tester) noise() (b []byte) {
 		case protowire.VarintType:
 			b = protowire.AppendVarint(b, t.r.Uint64()>>t.r.IntN(64))
 		case protowire.BytesType:
-			b = protowire.AppendBytes(b, t.noise())
+			b = protowire.AppendBytes(b, t.randomFields())
 		default:
-			b = append(b, t.bytes(t.r.IntN(9))...)
+			b = append(b, t.randomBytes(t.r.IntN(9))...)
 		}
 	}
 
 	return b
 }
 
-// keys checks that ParseX gives back a reference from the text that it prints as.
-func (t *tester) keys(ref Ref) {
+// testKeys checks that ParseX recovers a reference from its string form.
+func (t *tester) testKeys(ref Ref) {
 	for range 5 {
-		a := t.reference(ref)
+		a := t.randomRef(ref)
 		out := reflect.ValueOf(ref.Parse).Call([]reflect.Value{reflect.ValueOf(t.caller), reflect.ValueOf(idOf(a).String())})
 		if !out[1].IsNil() || out[0].Interface() != a.Interface() {
 			t.fail("%v is parsed as %v (%v)", a, out[0], out[1])
@@ -332,11 +334,11 @@ func (t *tester) keys(ref Ref) {
 	}
 }
 
-// reference makes a reference with a random key.
-func (t *tester) reference(ref Ref) reflect.Value {
+// randomRef returns a reference with a random key.
+func (t *tester) randomRef(ref Ref) reflect.Value {
 	get := reflect.ValueOf(ref.Get)
 	key := reflect.New(get.Type().In(1)).Elem()
-	t.left = max(t.left, 10)
+	t.budget = max(t.budget, 10)
 	t.fill(key, 0)
 	return get.Call([]reflect.Value{reflect.ValueOf(t.caller), key})[0]
 }

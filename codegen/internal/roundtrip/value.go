@@ -13,19 +13,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes random values of any type that grainc can encode (fill), and compares a value with what has arrived of it
-// (same, differ). The comparison follows what grainc documents, so it is not plain equality: empty slices and maps must
-// arrive as nil, encoded times in UTC, and errors with their text and identity. shared finds memory that an original and its
-// copy have in common.
+// This file generates random values of any type that grainc can encode (fill), and compares a value with the copy that has
+// arrived (requireSame, diff). The comparison follows what grainc documents, so it is not plain equality: empty slices and maps
+// must arrive as nil, encoded times in UTC, and errors with their text and identity. sharedMemory finds memory that an original
+// and its copy have in common.
 
 var (
 	timeType  = reflect.TypeFor[time.Time]()
 	errorType = reflect.TypeFor[error]()
 	refType   = reflect.TypeFor[wire.Referrer]()
 	protoType = reflect.TypeFor[*durationpb.Duration]()
-	// Fields of this type are neither filled nor compared. codecTester.value tests unknown fields.
+	// Fields of this type are neither filled nor compared. codecTester.testValue tests unknown fields.
 	unknownType = reflect.TypeFor[wire.Unknown]()
-	farZone     = time.FixedZone("far", 5*3600+1800)
+	nonUTCZone  = time.FixedZone("far", 5*3600+1800)
 )
 
 func idOf(ref reflect.Value) wire.ID { return ref.Interface().(wire.Referrer).GrainID() }
@@ -35,26 +35,28 @@ func isRef(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.Impl
 // needsClone reports whether a plain copy of a value differs from a decoded one: it shares memory, or holds a time or an error.
 // The random packages are new, so they have location transparency.
 func needsClone(t reflect.Type) bool {
-	return reaches(t, nil, func(t reflect.Type) bool {
+	return containsType(t, nil, func(t reflect.Type) bool {
 		return t.Kind() == reflect.Slice || t.Kind() == reflect.Map || t.Kind() == reflect.Pointer || t == timeType || t == errorType
 	})
 }
 
-func (t *tester) holdsRef(of reflect.Type, seen []reflect.Type) bool { return reaches(of, seen, isRef) }
-
-func holdsError(t reflect.Type, seen []reflect.Type) bool {
-	return reaches(t, seen, func(t reflect.Type) bool { return t == errorType })
+func (t *tester) holdsRef(typ reflect.Type, seen []reflect.Type) bool {
+	return containsType(typ, seen, isRef)
 }
 
-// reaches says whether does is true of t, or of a type that t is made of.
-func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) bool {
+func holdsError(t reflect.Type, seen []reflect.Type) bool {
+	return containsType(t, seen, func(t reflect.Type) bool { return t == errorType })
+}
+
+// containsType reports whether matches is true for t, or for a type that t is composed of.
+func containsType(t reflect.Type, seen []reflect.Type, matches func(reflect.Type) bool) bool {
 	for _, s := range seen {
 		if s == t {
 			return false
 		}
 	}
 
-	if does(t) {
+	if matches(t) {
 		return true
 	}
 	if t == timeType || t == unknownType {
@@ -64,14 +66,14 @@ func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) 
 	seen = append(seen, t)
 	switch t.Kind() {
 	case reflect.Pointer:
-		return t != protoType && reaches(t.Elem(), seen, does)
+		return t != protoType && containsType(t.Elem(), seen, matches)
 	case reflect.Slice, reflect.Array:
-		return reaches(t.Elem(), seen, does)
+		return containsType(t.Elem(), seen, matches)
 	case reflect.Map:
-		return reaches(t.Key(), seen, does) || reaches(t.Elem(), seen, does)
+		return containsType(t.Key(), seen, matches) || containsType(t.Elem(), seen, matches)
 	case reflect.Struct:
 		for n := range t.NumField() {
-			if reaches(t.Field(n).Type, seen, does) {
+			if containsType(t.Field(n).Type, seen, matches) {
 				return true
 			}
 		}
@@ -80,7 +82,7 @@ func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) 
 	return false
 }
 
-func (t *tester) bytes(n int) []byte {
+func (t *tester) randomBytes(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(t.r.Uint32())
@@ -88,8 +90,8 @@ func (t *tester) bytes(n int) []byte {
 	return b
 }
 
-// number is small, large, or anything.
-func (t *tester) number() uint64 {
+// randomNumber returns a number of random magnitude and sign.
+func (t *tester) randomNumber() uint64 {
 	n := t.r.Uint64() >> t.r.IntN(64)
 	if t.r.IntN(2) == 0 {
 		return -n
@@ -97,20 +99,20 @@ func (t *tester) number() uint64 {
 	return n
 }
 
-func (t *tester) text() string {
+func (t *tester) randomText() string {
 	switch t.r.IntN(4) {
 	case 0:
 		return ""
 	case 1:
-		return string(t.bytes(t.r.IntN(200)))
+		return string(t.randomBytes(t.r.IntN(200)))
 	}
 
 	return []string{"a", "a,b", `a\`, "wine/x", "ä", "7"}[t.r.IntN(6)]
 }
 
-// fill sets v to a random value. Nested ones become smaller, so that recursive types end.
+// fill sets v to a random value. Nested values become smaller, so that it terminates for recursive types.
 func (t *tester) fill(v reflect.Value, depth int) {
-	t.left--
+	t.budget--
 	if t.r.IntN(8) == 0 {
 		return
 	}
@@ -119,15 +121,15 @@ func (t *tester) fill(v reflect.Value, depth int) {
 	case v.Type() == unknownType:
 		return
 	case v.Type() == timeType:
-		v.Set(reflect.ValueOf(t.time()))
+		v.Set(reflect.ValueOf(t.randomTime()))
 		return
 	case v.Type() == errorType:
-		if err := t.err(depth); err != nil {
+		if err := t.randomError(depth); err != nil {
 			v.Set(reflect.ValueOf(err))
 		}
 		return
 	case v.Type() == protoType:
-		v.Set(reflect.ValueOf(&durationpb.Duration{Seconds: int64(t.number()), Nanos: int32(t.number())}))
+		v.Set(reflect.ValueOf(&durationpb.Duration{Seconds: int64(t.randomNumber()), Nanos: int32(t.randomNumber())}))
 		return
 	case isRef(v.Type()):
 		ref, ok := t.refs[v.Type()]
@@ -135,12 +137,12 @@ func (t *tester) fill(v reflect.Value, depth int) {
 			t.fail("no reference to a %v can be made", v.Type())
 		}
 
-		v.Set(t.reference(ref))
+		v.Set(t.randomRef(ref))
 		return
 	}
 
 	size := 0
-	if t.left > 0 && depth < 8 {
+	if t.budget > 0 && depth < 8 {
 		size = t.r.IntN(4)
 	}
 
@@ -148,13 +150,13 @@ func (t *tester) fill(v reflect.Value, depth int) {
 	case reflect.Bool:
 		v.SetBool(t.r.IntN(2) == 0)
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		v.SetInt(reflect.ValueOf(int64(t.number())).Convert(v.Type()).Int())
+		v.SetInt(reflect.ValueOf(int64(t.randomNumber())).Convert(v.Type()).Int())
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		v.SetUint(reflect.ValueOf(t.number()).Convert(v.Type()).Uint())
+		v.SetUint(reflect.ValueOf(t.randomNumber()).Convert(v.Type()).Uint())
 	case reflect.Float32, reflect.Float64:
 		v.SetFloat([]float64{0, math.Copysign(0, -1), 1.5, -2e30, math.Inf(1), math.NaN(), t.r.NormFloat64()}[t.r.IntN(7)])
 	case reflect.String:
-		v.SetString(t.text())
+		v.SetString(t.randomText())
 	case reflect.Pointer:
 		if size > 0 {
 			v.Set(reflect.New(v.Type().Elem()))
@@ -163,7 +165,7 @@ func (t *tester) fill(v reflect.Value, depth int) {
 	case reflect.Slice:
 		// Nil and empty are both tried.
 		if v.Type().Elem().Kind() == reflect.Uint8 {
-			v.SetBytes(t.bytes(t.r.IntN(150)))
+			v.SetBytes(t.randomBytes(t.r.IntN(150)))
 			return
 		}
 
@@ -193,64 +195,64 @@ func (t *tester) fill(v reflect.Value, depth int) {
 	}
 }
 
-func (t *tester) time() time.Time {
+func (t *tester) randomTime() time.Time {
 	switch t.r.IntN(5) {
 	case 0:
 		return time.Now() // with a monotonic reading
 	case 1:
-		return time.Time{}.In(farZone)
+		return time.Time{}.In(nonUTCZone)
 	case 2:
 		return time.Unix(0, 0)
 	case 3:
-		return time.Unix(int64(t.number())>>8, int64(t.r.IntN(1e9))).UTC()
+		return time.Unix(int64(t.randomNumber())>>8, int64(t.r.IntN(1e9))).UTC()
 	}
 
-	return time.Unix(t.r.Int64N(4e9), int64(t.r.IntN(1e9))).In(farZone)
+	return time.Unix(t.r.Int64N(4e9), int64(t.r.IntN(1e9))).In(nonUTCZone)
 }
 
-// err makes an error, of the package or of others.
-func (t *tester) err(depth int) error {
+// randomError returns a sentinel or an error struct of the package, or an unrelated error.
+func (t *tester) randomError(depth int) error {
 	n := t.r.IntN(3)
 	switch {
-	case n == 0 && len(t.p.Sentinels) > 0:
-		return t.p.Sentinels[t.r.IntN(len(t.p.Sentinels))]
-	case n == 1 && len(t.p.Structs) > 0 && depth < 3:
-		// Its fields are filled as if at depth 5. So they stay small, and an error among them is no struct again.
-		form := reflect.TypeOf(t.p.Structs[t.r.IntN(len(t.p.Structs))])
-		if form.Kind() == reflect.Pointer {
-			v := reflect.New(form.Elem())
+	case n == 0 && len(t.pkg.Sentinels) > 0:
+		return t.pkg.Sentinels[t.r.IntN(len(t.pkg.Sentinels))]
+	case n == 1 && len(t.pkg.Structs) > 0 && depth < 3:
+		// Its fields are filled as if at depth 5, so they stay small, and an error among them is not another error struct.
+		errType := reflect.TypeOf(t.pkg.Structs[t.r.IntN(len(t.pkg.Structs))])
+		if errType.Kind() == reflect.Pointer {
+			v := reflect.New(errType.Elem())
 			t.fill(v.Elem(), 5)
 			return v.Interface().(error)
 		}
 
-		v := reflect.New(form).Elem()
+		v := reflect.New(errType).Elem()
 		t.fill(v, 5)
 		return v.Interface().(error)
 	}
 
-	return errors.New(t.text())
+	return errors.New(t.randomText())
 }
 
-// same fails unless got is what want should have become by that transfer.
-func (t *tester) same(want, got reflect.Value, transfer transfer) {
+// requireSame fails unless got is what want should have become after the given transfer.
+func (t *tester) requireSame(want, got reflect.Value, transfer transfer) {
 	t.transfer = transfer
-	if path := t.differ(want, got, false); path != "" {
+	if path := t.diff(want, got, false); path != "" {
 		t.fail("%v differs when %s, in %s:\nwant %+v\ngot  %+v", want.Type(), transfer.text, path, want, got)
 	}
 }
 
-// transfer says what a value has gone through.
+// transfer describes what a value has gone through.
 type transfer struct {
 	text string
-	// encoded says that the value was encoded, so its times must be in UTC, and the fields of its errors are compared.
+	// encoded is set if the value was encoded, so its times must be in UTC, and the fields of its errors are compared.
 	encoded bool
-	// passed says that the value was an argument. Its references are then the receiver's, so only their IDs must be equal.
-	passed bool
+	// isArgument is set if the value was an argument. Its references are then the receiver's, so only their IDs must be equal.
+	isArgument bool
 }
 
-// differ returns the path to where two values differ, "" where they are the same. It passes inError on to differentErrors,
-// as returned.
-func (t *tester) differ(want, got reflect.Value, inError bool) string {
+// diff returns the path to the first difference between two values, or "" if they are the same. It passes inError on to
+// diffErrors, as its parameter returned.
+func (t *tester) diff(want, got reflect.Value, inError bool) string {
 	switch {
 	case want.Type() != got.Type():
 		return fmt.Sprintf("the type, %v and %v", want.Type(), got.Type())
@@ -267,7 +269,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 	case want.Type() == errorType:
 		a, _ := want.Interface().(error)
 		b, _ := got.Interface().(error)
-		return t.differentErrors(a, b, inError)
+		return t.diffErrors(a, b, inError)
 	case want.Type() == protoType:
 		if !proto.Equal(want.Interface().(proto.Message), got.Interface().(proto.Message)) || want.IsNil() != got.IsNil() {
 			return "the message"
@@ -280,7 +282,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 		if want.Interface() == got.Interface() {
 			return ""
 		}
-		if !t.transfer.passed || want.IsNil() || got.IsNil() || idOf(want) != idOf(got) {
+		if !t.transfer.isArgument || want.IsNil() || got.IsNil() || idOf(want) != idOf(got) {
 			return fmt.Sprintf("the reference, %v and %v", want, got)
 		}
 	case reflect.Float32, reflect.Float64:
@@ -295,7 +297,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 			return ""
 		}
 
-		return t.differ(want.Elem(), got.Elem(), inError)
+		return t.diff(want.Elem(), got.Elem(), inError)
 	case reflect.Slice, reflect.Array:
 		if want.Len() != got.Len() {
 			return "the length"
@@ -305,7 +307,7 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 		}
 
 		for n := range want.Len() {
-			if path := t.differ(want.Index(n), got.Index(n), inError); path != "" {
+			if path := t.diff(want.Index(n), got.Index(n), inError); path != "" {
 				return fmt.Sprintf("[%d]: %s", n, path)
 			}
 		}
@@ -321,13 +323,13 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 			if !got.MapIndex(k).IsValid() {
 				return fmt.Sprintf("key %+v", k)
 			}
-			if path := t.differ(want.MapIndex(k), got.MapIndex(k), inError); path != "" {
+			if path := t.diff(want.MapIndex(k), got.MapIndex(k), inError); path != "" {
 				return fmt.Sprintf("[%+v]: %s", k, path)
 			}
 		}
 	case reflect.Struct:
 		for n := range want.NumField() {
-			if path := t.differ(want.Field(n), got.Field(n), inError); path != "" {
+			if path := t.diff(want.Field(n), got.Field(n), inError); path != "" {
 				return want.Type().Field(n).Name + ": " + path
 			}
 		}
@@ -340,10 +342,10 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 	return ""
 }
 
-// differentErrors compares an error with what arrives of it, and returns the difference or "". returned says that a method
-// returned the error. An error inside of a value is decoded with a smaller table, and keeps only its text if its struct
-// holds errors itself.
-func (t *tester) differentErrors(want, got error, returned bool) string {
+// diffErrors compares an error with the error that has arrived, and returns the difference or "". returned is set if a method
+// returned the error. An error inside a value is decoded with a smaller table, and keeps only its text if its struct holds errors
+// itself.
+func (t *tester) diffErrors(want, got error, returned bool) string {
 	if want == nil || got == nil {
 		if (want == nil) != (got == nil) {
 			return fmt.Sprintf("an error, %v and %v", want, got)
@@ -355,34 +357,34 @@ func (t *tester) differentErrors(want, got error, returned bool) string {
 		return fmt.Sprintf("the text of an error, %q and %q", want, got)
 	}
 
-	for _, known := range t.p.Sentinels {
+	for _, known := range t.pkg.Sentinels {
 		if errors.Is(want, known) != errors.Is(got, known) {
 			return fmt.Sprintf("an error that is %v", known)
 		}
 	}
 
-	for _, s := range t.p.Structs {
-		form := reflect.TypeOf(s)
-		if reflect.TypeOf(want) != form || !returned && holdsError(form, nil) {
+	for _, s := range t.pkg.Structs {
+		errType := reflect.TypeOf(s)
+		if reflect.TypeOf(want) != errType || !returned && holdsError(errType, nil) {
 			continue
 		}
 
-		found := reflect.New(form)
+		found := reflect.New(errType)
 		if !errors.As(got, found.Interface()) {
-			return fmt.Sprintf("an error that is a %v", form)
+			return fmt.Sprintf("an error that is a %v", errType)
 		}
 		if !t.transfer.encoded {
 			return ""
 		}
 
-		return t.differ(reflect.ValueOf(want), found.Elem(), false)
+		return t.diff(reflect.ValueOf(want), found.Elem(), false)
 	}
 
 	return ""
 }
 
-// shared returns the path to memory that can be changed and that two values have in common, "" for none.
-func shared(a, b reflect.Value, depth int) string {
+// sharedMemory returns the path to mutable memory that two values share, or "" if there is none.
+func sharedMemory(a, b reflect.Value, depth int) string {
 	if depth > 20 || a.Type() == timeType || a.Type() == unknownType || a.Kind() == reflect.Interface {
 		return ""
 	}
@@ -401,23 +403,23 @@ func shared(a, b reflect.Value, depth int) string {
 	switch a.Kind() {
 	case reflect.Pointer:
 		if a.Type() != protoType {
-			return shared(a.Elem(), b.Elem(), depth+1)
+			return sharedMemory(a.Elem(), b.Elem(), depth+1)
 		}
 	case reflect.Slice, reflect.Array:
 		for n := range a.Len() {
-			if path := shared(a.Index(n), b.Index(n), depth+1); path != "" {
+			if path := sharedMemory(a.Index(n), b.Index(n), depth+1); path != "" {
 				return fmt.Sprintf("[%d] %s", n, path)
 			}
 		}
 	case reflect.Map:
 		for _, k := range a.MapKeys() {
-			if path := shared(a.MapIndex(k), b.MapIndex(k), depth+1); path != "" {
+			if path := sharedMemory(a.MapIndex(k), b.MapIndex(k), depth+1); path != "" {
 				return fmt.Sprintf("[%v] %s", k, path)
 			}
 		}
 	case reflect.Struct:
 		for n := range a.NumField() {
-			if path := shared(a.Field(n), b.Field(n), depth+1); path != "" {
+			if path := sharedMemory(a.Field(n), b.Field(n), depth+1); path != "" {
 				return a.Type().Field(n).Name + " " + path
 			}
 		}

@@ -1,5 +1,5 @@
-// Package seeds gives random histories their seeds, so that one number, rapid's, repeats a whole run: the
-// flag -rapid.seed, or RAPID_SEED in the environment. Without it each run is another.
+// Package seeds provides the seeds of random histories, so that a single number, the seed of package rapid, reproduces a whole
+// run. Set it with the flag -rapid.seed, or with RAPID_SEED in the environment. Without it, each run is different.
 package seeds
 
 import (
@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Of yields n seeds, a tenth of them under -short and in WebAssembly, which is slow. When t fails it says
-// how to run it again.
+// Of yields n seeds, or a tenth as many under -short and in WebAssembly, which is slow. If t fails, Of logs how to reproduce the
+// run.
 func Of(t testing.TB, n int) iter.Seq[uint64] {
 	t.Helper()
 	if testing.Short() || runtime.GOARCH == "wasm" {
@@ -21,7 +21,7 @@ func Of(t testing.TB, n int) iter.Seq[uint64] {
 	return UpTo(t, n)
 }
 
-// UpTo yields n seeds, for what stops at the first that serves.
+// UpTo yields n seeds, even under -short. It is for searches that stop at the first suitable seed.
 func UpTo(t testing.TB, n int) iter.Seq[uint64] {
 	t.Helper()
 

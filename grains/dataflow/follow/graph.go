@@ -1,7 +1,6 @@
-// Package follow, which is internal, is what silos, clients and devices share to keep copies of views: the readers that
-// watch a copy, the part of the graph that a view needs, and the error of an operator that has panicked. It builds for
-// the browser.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package follow, which is internal, has the code that silos, clients and devices share to keep copies of views: the readers that
+// watch a copy, the part of the graph that a view needs, and the error of an operator that has panicked. It builds for the
+// browser. It is an engine, and not for applications: see docs/stability.md.
 package follow
 
 import (
@@ -22,7 +21,8 @@ func KindOf(kinds map[string]wire.Kind, node string) (*wire.NodeKind, error) {
 	return nil, fmt.Errorf("view %s: %w: add what its package's Grains() or Shared() returns to this node's Config.Grains", node, wire.ErrNoSuchKind)
 }
 
-// GraphOf returns the graph of a node and of all that it is computed from. It returns nil if kinds lack a part of that.
+// GraphOf returns the graph of a node and of all nodes that it is computed from. It returns nil if kinds lacks any of those
+// nodes.
 func GraphOf(kinds map[string]wire.Kind, node string) *flow.Graph {
 	var nodes []flow.Bound
 	seen := map[string]bool{}
@@ -57,7 +57,7 @@ func Fingerprint(kinds map[string]wire.Kind, node string) uint64 {
 	return BuildOf(kinds, node).Fingerprint
 }
 
-// BuildOf identifies the code that computes a view. It is zero if kinds lack a part of that code.
+// BuildOf identifies the code that computes a view. It is zero if kinds lacks a part of that code.
 func BuildOf(kinds map[string]wire.Kind, node string) wire.Build {
 	graph := GraphOf(kinds, node)
 	if graph == nil {
@@ -68,7 +68,7 @@ func BuildOf(kinds map[string]wire.Kind, node string) wire.Build {
 	return wire.Build{Fingerprint: info.Fingerprint, Code: info.Code}
 }
 
-// OpaqueKind returns the kind of a view of another build, whose elements are taken as their encodings.
+// OpaqueKind returns the kind for a view of another build, whose elements are kept in encoded form.
 func OpaqueKind(node string) *wire.NodeKind {
 	return wire.BindNode(flow.Input[string](node), Opaque, 0)
 }
@@ -79,7 +79,7 @@ var Opaque = crdt.Codec[string]{
 	Decode: func(b []byte) (string, error) { return string(b), nil },
 }
 
-// Sum returns one batch that does what the batches do one after the other.
+// Sum returns one batch that has the same effect as applying the batches in order.
 func Sum(batches [][]byte) ([]byte, error) {
 	batches = slices.DeleteFunc(batches, func(b []byte) bool { return len(b) == 0 })
 	if len(batches) <= 1 {
@@ -88,11 +88,11 @@ func Sum(batches [][]byte) ([]byte, error) {
 
 	var items []flow.Weighted[string]
 	for _, b := range batches {
-		more, err := flow.DecodeBatch(b, Opaque)
+		decoded, err := flow.DecodeBatch(b, Opaque)
 		if err != nil {
 			return nil, err
 		}
-		items = append(items, more...)
+		items = append(items, decoded...)
 	}
 
 	return flow.AppendBatch(nil, items, Opaque), nil
@@ -106,7 +106,8 @@ func Weigh(items []flow.Weighted[string], kind *wire.NodeKind, elements any, wei
 	return items
 }
 
-// Panicked returns the error for readers of a node after a panic with p. A *flow.Panicked names its own node.
+// Panicked returns the error that readers of node receive after a panic with the value p. If p is a *flow.Panicked, the error
+// names the node in p instead.
 func Panicked(node flow.NodeInfo, p any) *wire.OperatorError {
 	e := &wire.OperatorError{Operator: node.Name, Place: node.Place}
 	if f, ok := p.(*flow.Panicked); ok {
@@ -123,14 +124,14 @@ func Panicked(node flow.NodeInfo, p any) *wire.OperatorError {
 	return e
 }
 
-// mostText is how many characters of an element, or of what a function panicked with, readers are told.
-const mostText = 200
+// maxTextLength is how many characters of an element or of a panic value are reported to readers.
+const maxTextLength = 200
 
-// Short formats a value for people. It cuts the text after mostText characters, so that it fits into a message.
+// Short formats a value for display. It truncates the text after maxTextLength characters, so that it fits into a message.
 func Short(v any) string {
 	text := []rune(strings.ToValidUTF8(fmt.Sprintf("%+v", v), "\uFFFD"))
-	if len(text) > mostText {
-		text = append(text[:mostText], '…')
+	if len(text) > maxTextLength {
+		text = append(text[:maxTextLength], '…')
 	}
 	return string(text)
 }

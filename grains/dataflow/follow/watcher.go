@@ -8,35 +8,36 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file takes the changes of a view's copy to the readers that watch it. The copy's owner calls Watchers.Tell, which
-// only queues the change for each Watcher. Each reader takes its changes on its own goroutine, in Watcher.Run or with Take.
-// So a slow reader delays nobody.
+// This file delivers the changes of a view's copy to the readers that watch it. The copy's owner calls Watchers.Tell, which only
+// queues the change for each Watcher. Each reader takes its changes on its own goroutine, in Watcher.Run or with Take. So a slow
+// reader does not delay the owner or other readers.
 //
-// A view is a collection of elements, and a copy is one node's replica of it. A change has the elements that were added
-// (born) and removed (died), each as a slice of the view's element type in an any. Reset says that an operator has started
-// again, so Died may have elements that nobody has removed. A frontier says which updates of its sources a copy contains.
+// A view is a collection of elements, and a copy is one node's replica of it. A change has the elements that were added (born)
+// and removed (died), each as a slice of the view's element type in an any. Reset reports that an operator has restarted, so Died
+// may have elements that nobody has removed. A frontier records which updates of its sources a copy contains.
 
 // Tapped is a copy from which another copy can be made, with exact frontiers.
 type Tapped interface {
 	// Tap returns the whole copy, as a slice of the element type, and a watcher of the changes after that.
 	Tap() (all any, w *Watcher)
-	// Drain takes the changes of w. They lead to the frontier at. err is the error that a reader of the copy would get.
+	// Drain removes and returns the queued changes of w. Applying them leads to the frontier at. err is the error that a reader
+	// of the copy would get.
 	Drain(w *Watcher) (changes []Change, at wire.Frontier, err error)
 }
 
-// Watchers are the readers that watch one copy. The zero value has none. The copy's owner calls Add and Tell under the lock of
-// the copy. No method blocks or calls anybody.
+// Watchers is the set of readers that watch one copy. The zero value is empty. The copy's owner calls Add and Tell while holding
+// the lock of the copy. No method blocks or calls back into other code.
 type Watchers struct {
-	// Of tells elements apart. It may be nil if == does.
+	// Of is the kind of the view, which is used to compare elements. It may be nil if they can be compared with ==.
 	Of *wire.NodeKind
 
 	mu  sync.Mutex
 	all map[*Watcher]struct{}
 }
 
-// Add returns a watcher of all changes from now on, until its Stop.
+// Add returns a watcher that receives all changes from now on, until its Stop is called.
 func (ws *Watchers) Add() *Watcher {
-	w := &Watcher{of: ws, wake: make(chan struct{}, 1)}
+	w := &Watcher{owner: ws, wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 
@@ -48,8 +49,8 @@ func (ws *Watchers) Add() *Watcher {
 	return w
 }
 
-// Tell gives a change to all watchers. began says that the operator has started again since the last change.
-func (ws *Watchers) Tell(born, died any, began bool) {
+// Tell queues a change for all watchers. restarted reports whether the operator has restarted since the last change.
+func (ws *Watchers) Tell(born, died any, restarted bool) {
 	if Len(born)+Len(died) == 0 {
 		return
 	}
@@ -58,35 +59,36 @@ func (ws *Watchers) Tell(born, died any, began bool) {
 	defer ws.mu.Unlock()
 
 	for w := range ws.all {
-		w.put(Change{born, died, began && Len(died) > 0})
+		w.enqueue(Change{born, died, restarted && Len(died) > 0})
 	}
 }
 
-// Wake has all watchers look at the copy again.
+// Wake wakes all watchers, so that they check the copy again.
 func (ws *Watchers) Wake() {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for w := range ws.all {
-		w.look()
+		w.notify()
 	}
 }
 
 // Stop ends the watcher.
 func (w *Watcher) Stop() {
-	w.of.mu.Lock()
-	defer w.of.mu.Unlock()
-	delete(w.of.all, w)
+	w.owner.mu.Lock()
+	defer w.owner.mu.Unlock()
+	delete(w.owner.all, w)
 }
 
-// Woken has a value when there may be changes to take, or after Wake.
+// Woken returns a channel that receives a value when there may be changes to take, or after Wake.
 func (w *Watcher) Woken() <-chan struct{} { return w.wake }
 
-// Run is wire.Followed.Watch for a reader that begins with all. It stops the watcher at its end. It calls check before each
-// wait, and ends with the error of that. Once stopped is closed, check must return an error. stopped may be nil.
-func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, check func() error, changed func(born, died any, reset bool) bool) error {
+// Run implements wire.Followed.Watch for a reader whose first change is all, the whole copy. It stops the watcher when it
+// returns. It calls check before each wait, and returns check's error if there is one. Once stopped is closed, check must return
+// an error. stopped may be nil.
+func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, check func() error, onChange func(born, died any, reset bool) bool) error {
 	defer w.Stop()
 
-	if !changed(all, nil, false) {
+	if !onChange(all, nil, false) {
 		return nil
 	}
 
@@ -95,7 +97,7 @@ func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, che
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if !changed(c.Born, c.Died, c.Reset) {
+			if !onChange(c.Born, c.Died, c.Reset) {
 				return nil
 			}
 		}
@@ -104,54 +106,54 @@ func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, che
 			return err
 		}
 
-		var ended error
+		var waitErr error
 		wire.AwaitNext(ctx, func(leaving <-chan struct{}) bool {
 			select {
 			case <-ctx.Done():
-				ended = ctx.Err()
+				waitErr = ctx.Err()
 			case <-leaving:
-				ended = wire.ErrStreamLost
+				waitErr = wire.ErrStreamLost
 			case <-stopped:
 			case <-w.wake:
 			}
 
-			return ended == wire.ErrStreamLost
+			return waitErr == wire.ErrStreamLost
 		})
 
-		if ended != nil {
-			return ended
+		if waitErr != nil {
+			return waitErr
 		}
 	}
 }
 
-// Change is a change as watchers are told it: slices of the element type.
+// Change is a change as watchers receive it. Born and Died are slices of the element type.
 type Change struct {
 	Born, Died any
 	Reset      bool
 }
 
-// Watcher has the changes that one reader has not taken yet. If the reader falls more than maxQueue changes behind, they are
-// summed into one, without the elements that came and left again. So a Watcher then holds no more than the difference
-// between two states of the view.
+// Watcher holds the changes that one reader has not taken yet. If the reader falls more than maxQueue changes behind, they are
+// summed into one change, which omits elements that were added and removed again. So a Watcher then holds no more than the
+// difference between two states of the view.
 type Watcher struct {
-	of   *Watchers
-	wake chan struct{} // one: that there is something is enough
+	owner *Watchers
+	wake  chan struct{} // capacity 1, because one pending signal is enough
 
 	mu        sync.Mutex
 	queue     []Change
-	changeSum *changeSum // replaces queue when that has overflowed
+	changeSum *changeSum // replaces queue after the queue has overflowed
 }
 
-// maxQueue changes are told one by one.
+// maxQueue is the maximum number of changes that are queued individually.
 const maxQueue = 256
 
-func (w *Watcher) put(c Change) {
+func (w *Watcher) enqueue(c Change) {
 	w.mu.Lock()
 	switch {
 	case w.changeSum != nil:
 		w.changeSum.add(c)
 	case len(w.queue) >= maxQueue:
-		w.changeSum = &changeSum{kind: w.of.Of, of: map[any]summedElement{}}
+		w.changeSum = &changeSum{kind: w.owner.Of, elements: map[any]summedElement{}}
 		for _, old := range w.queue {
 			w.changeSum.add(old)
 		}
@@ -163,17 +165,17 @@ func (w *Watcher) put(c Change) {
 	}
 	w.mu.Unlock()
 
-	w.look()
+	w.notify()
 }
 
-func (w *Watcher) look() {
+func (w *Watcher) notify() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Take returns the changes that the reader has not been told yet.
+// Take removes and returns the changes that the reader has not received yet.
 func (w *Watcher) Take() []Change {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -188,12 +190,12 @@ func (w *Watcher) Take() []Change {
 	return queue
 }
 
-// changeSum is the sum of changes: +1 for each element that came, -1 for each that left.
+// changeSum is the sum of changes: +1 for each element that was added, and -1 for each that was removed.
 type changeSum struct {
-	kind  *wire.NodeKind
-	of    map[any]summedElement // by the key of the element
-	slice reflect.Type
-	reset bool
+	kind      *wire.NodeKind
+	elements  map[any]summedElement // by the key of the element
+	sliceType reflect.Type
+	reset     bool
 }
 
 type summedElement struct {
@@ -202,18 +204,18 @@ type summedElement struct {
 }
 
 func (n *changeSum) add(c Change) {
-	n.sum(c.Born, +1)
-	n.sum(c.Died, -1)
+	n.addElements(c.Born, +1)
+	n.addElements(c.Died, -1)
 	n.reset = n.reset || c.Reset
 }
 
-func (n *changeSum) sum(elements any, by int) {
+func (n *changeSum) addElements(elements any, delta int) {
 	v := reflect.ValueOf(elements)
 	if !v.IsValid() {
 		return
 	}
 
-	n.slice = v.Type()
+	n.sliceType = v.Type()
 	for i := range v.Len() {
 		e := v.Index(i).Interface()
 		key := e
@@ -221,22 +223,22 @@ func (n *changeSum) sum(elements any, by int) {
 			key = n.kind.Bound.Key(e)
 		}
 
-		if sum := n.of[key].sum + by; sum == 0 {
-			delete(n.of, key)
+		if sum := n.elements[key].sum + delta; sum == 0 {
+			delete(n.elements, key)
 		} else {
-			n.of[key] = summedElement{e, sum}
+			n.elements[key] = summedElement{e, sum}
 		}
 	}
 }
 
 func (n *changeSum) change() Change {
-	born := reflect.MakeSlice(n.slice, 0, 0)
-	died := reflect.MakeSlice(n.slice, 0, 0)
-	for _, one := range n.of {
-		if one.sum > 0 {
-			born = reflect.Append(born, reflect.ValueOf(one.element))
+	born := reflect.MakeSlice(n.sliceType, 0, 0)
+	died := reflect.MakeSlice(n.sliceType, 0, 0)
+	for _, summed := range n.elements {
+		if summed.sum > 0 {
+			born = reflect.Append(born, reflect.ValueOf(summed.element))
 		} else {
-			died = reflect.Append(died, reflect.ValueOf(one.element))
+			died = reflect.Append(died, reflect.ValueOf(summed.element))
 		}
 	}
 

@@ -21,7 +21,7 @@ func TestSlowWatcherIsBounded(t *testing.T) {
 	}
 
 	require.Empty(t, w.queue)
-	require.Len(t, w.changeSum.of, 1)
+	require.Len(t, w.changeSum.elements, 1)
 	require.Equal(t, []Change{{[]int{100*maxQueue - 1}, []int{}, false}}, w.Take())
 
 	all.Tell([]int{5}, nil, false)

@@ -11,29 +11,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A job may have run on another silo before. This file makes it continue from there, as far as variables are concerned
-// (refresh.go does that for views). Each read and write carries the job's grant, so replicas refuse the late writes of its former
-// silo. The job's first use of a variable also asks the replica to catch up with the others. So it reads at least what the former
-// silo has read, and its writes replace those of that silo. Package variable/host has the other end.
+// A job may have run on another silo before. This file makes the job continue where that silo left off, as far as variables are
+// concerned (refresh.go does the same for views). Each read and write carries the job's grant, so replicas reject late writes
+// from the previous silo. The job's first use of a variable also asks the replica to catch up with the other replicas. The job
+// therefore reads at least what the previous silo has read, and its writes replace the writes of that silo. Package variable/host
+// implements the replica's side.
 //
-// The replica that serves a job can change too. If the job has written the variable, the new one catches up in the same way.
-// Otherwise the job could miss its own write, and its next write would not replace that one.
+// The replica that serves a job can change too. If the job has written the variable, the new replica catches up in the same way.
+// Otherwise the job could miss its own write, and its next write would not replace the missed write.
 
 const (
-	// takeoverTime is for how long after a slot has moved its jobs catch up with all replicas that are up. After that a majority
-	// suffices, so that one broken link does not stop a process. By then each replica with a lease knows the new token, and
-	// replication has spread what the former silo had read.
+	// takeoverTime is how long after the move of a slot its jobs catch up with all live replicas. After that a majority suffices,
+	// so that one broken connection does not stop a process. By then each replica with a lease knows the new token, and
+	// replication has spread what the previous silo had read.
 	takeoverTime = 30 * time.Second
 	// takeoverLeases extends takeoverTime in a cluster with long leases.
 	takeoverLeases = 4
-	// rememberedRuns is for how many runs a job remembers that it has caught up with a variable which it has not used since.
+	// rememberedRuns is the number of runs for which a job remembers that it has caught up with a variable that it has not used
+	// since.
 	rememberedRuns = 16
 )
 
-// takeovers knows which fencing tokens are recent. A token is the number of the membership version that has moved the slot. The
+// takeovers tracks which fencing tokens are recent. A token is the number of the membership version that moved the slot. The
 // scheduler's lock guards it.
 type takeovers struct {
-	settled uint64 // the tokens up to this one are older than takeoverTime
+	settled uint64 // tokens up to and including this value are older than takeoverTime
 	recent  []takeover
 }
 
@@ -42,7 +44,7 @@ type takeover struct {
 	settledAt time.Time
 }
 
-// add notes that this silo has just learned of a membership version. leaseLeft is what remains of its lease.
+// add records that this silo has just learned of a membership version. leaseLeft is the remaining time of the silo's lease.
 func (t *takeovers) add(version uint64, leaseLeft time.Duration) {
 	t.expire()
 
@@ -57,7 +59,7 @@ func (t *takeovers) expire() {
 	}
 }
 
-// level returns with how many replicas a job catches up under a token.
+// level returns the consistency level at which a job with the given token catches up.
 func (t *takeovers) level(token uint64) wire.Level {
 	t.expire()
 
@@ -68,31 +70,31 @@ func (t *takeovers) level(token uint64) wire.Level {
 	return wire.Majority
 }
 
-// subject is what a job catches up with: a variable, or the list of a family's keys. A write counts separately, because it brings
-// only the replica that serves it up to date, and not this silo's copy.
-type subject struct {
+// catchUpSubject is the data that a job catches up with: a variable, or the list of a family's keys. Writes are tracked
+// separately, because a write updates only the replica that serves it, and not this silo's copy.
+type catchUpSubject struct {
 	variable wire.ID
 	family   string
 	write    bool
 }
 
-// caughtUp has the subjects with which a job has caught up on this silo. The scheduler's lock guards it.
-type caughtUp struct {
+// catchUpState holds the subjects with which a job has caught up on this silo. The scheduler's lock guards it.
+type catchUpState struct {
 	runs    int
-	lastUse map[subject]use
+	lastUse map[catchUpSubject]subjectUse
 }
 
-// use is the last use of a subject.
-type use struct {
-	run int // the value of caughtUp.runs
+// subjectUse describes the last use of a subject.
+type subjectUse struct {
+	run int // the value of catchUpState.runs at that time
 
-	// These are set for a write.
-	replica string // a silo that has it; empty if none is known
+	// The following fields are set only for a write.
+	replica string // a silo that has the write; empty if none is known
 	at      time.Time
 }
 
-// catchUpElsewhere returns with how many replicas another replica catches up before it serves the job.
-func (u use) catchUpElsewhere() wire.Level {
+// otherReplicaLevel returns the consistency level at which any other replica must catch up before it serves the job.
+func (u subjectUse) otherReplicaLevel() wire.Level {
 	switch {
 	case u.at.IsZero():
 		return wire.One
@@ -103,70 +105,71 @@ func (u use) catchUpElsewhere() wire.Level {
 	return wire.Majority
 }
 
-// has reports whether the job need not catch up before it uses a subject. A read of a variable suffices for later writes.
-func (c *caughtUp) has(what subject) bool {
-	_, used := c.lastUse[what]
+// has reports whether the job may use a subject without catching up. A read of a variable also suffices for later writes.
+func (c *catchUpState) has(subject catchUpSubject) bool {
+	_, used := c.lastUse[subject]
 
-	what.write = false
-	_, read := c.lastUse[what]
+	subject.write = false
+	_, read := c.lastUse[subject]
 
 	return used || read
 }
 
-func (c *caughtUp) use(what subject) { c.note(what, use{}) }
+func (c *catchUpState) recordUse(subject catchUpSubject) { c.set(subject, subjectUse{}) }
 
-func (c *caughtUp) note(what subject, u use) {
+func (c *catchUpState) set(subject catchUpSubject, u subjectUse) {
 	if c.lastUse == nil {
-		c.lastUse = map[subject]use{}
+		c.lastUse = map[catchUpSubject]subjectUse{}
 	}
 
 	u.run = c.runs
-	c.lastUse[what] = u
+	c.lastUse[subject] = u
 }
 
-// wrote notes the end of a write. After an unknown outcome, any replica may lack the last write that has taken effect.
-func (c *caughtUp) wrote(what subject, replica string, err error) {
+// recordWrite records the result of a write. After an unknown outcome, any replica may lack the last write that took effect.
+func (c *catchUpState) recordWrite(subject catchUpSubject, replica string, err error) {
 	switch {
 	case err == nil:
-		c.note(what, use{replica: replica, at: time.Now()})
+		c.set(subject, subjectUse{replica: replica, at: time.Now()})
 	case errors.Is(err, wire.ErrUnknown):
-		c.note(what, use{at: time.Now()})
+		c.set(subject, subjectUse{at: time.Now()})
 	}
 }
 
-// readAt notes the replica that has served a read, and so has the job's last write, unless another write has ended since.
-func (c *caughtUp) readAt(variable wire.ID, write use) {
-	what := subject{variable: variable, write: true}
+// recordRead records the replica that has served a read, and therefore has the job's last write. It does nothing if another write
+// has finished since.
+func (c *catchUpState) recordRead(variable wire.ID, write subjectUse) {
+	subject := catchUpSubject{variable: variable, write: true}
 
-	last, hasWritten := c.lastUse[what]
+	last, hasWritten := c.lastUse[subject]
 	if hasWritten && last.at.Equal(write.at) {
-		c.note(what, write)
+		c.set(subject, write)
 	}
 }
 
-// endRun forgets what the job has stopped using.
-func (c *caughtUp) endRun() {
+// endRun forgets the subjects that the job has stopped using.
+func (c *catchUpState) endRun() {
 	c.runs++
-	maps.DeleteFunc(c.lastUse, func(_ subject, u use) bool { return c.runs-u.run > rememberedRuns })
+	maps.DeleteFunc(c.lastUse, func(_ catchUpSubject, u subjectUse) bool { return c.runs-u.run > rememberedRuns })
 }
 
-// catchesUp reports whether a job must have caught up with a subject by itself to use it. s.mu is held.
-func (s *scheduler) catchesUp(j *job, what subject) bool {
+// needsCatchUp reports whether a job must catch up with a subject individually before using it. The caller holds s.mu.
+func (s *scheduler) needsCatchUp(j *job, subject catchUpSubject) bool {
 	switch {
-	case j.p.kind.Acts: // It continues from its own record, and an action may use any number of variables.
+	case j.process.kind.Acts: // An action resumes from its own record, and may use any number of variables.
 		return false
-	case what.write: // A record is read before it is written, and tolerates late writes (outputs.go).
-		return what.variable.Kind() != record.Name
-	case what.family != "" || j.caughtUp.has(what):
+	case subject.write: // A record is read before it is written, and tolerates late writes (outputs.go).
+		return subject.variable.Kind() != record.Name
+	case subject.family != "" || j.caughtUp.has(subject):
 		return true
 	}
 
-	return !s.copySuffices(j, what.variable)
+	return !s.copySuffices(j, subject.variable)
 }
 
 // access calls do with the context for one read or write of a subject.
-func (t *turn) access(ctx context.Context, what subject, do func(context.Context) error) error {
-	s := t.s
+func (t *turn) access(ctx context.Context, subject catchUpSubject, do func(context.Context) error) error {
+	s := t.scheduler
 	j := t.job
 	process := &wire.ProcessAccess{Kind: j.grant.Kind, Slot: j.grant.Slot, Token: j.grant.Token}
 	if s.host.hooks.unfenced.On() {
@@ -174,14 +177,14 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	}
 
 	s.mu.Lock()
-	catchesUp := s.catchesUp(j, what)
-	if catchesUp && !j.caughtUp.has(what) {
+	needsCatchUp := s.needsCatchUp(j, subject)
+	if needsCatchUp && !j.caughtUp.has(subject) {
 		process.CatchUp = s.takeovers.level(j.grant.Token)
 	}
-	last, hasWritten := j.caughtUp.lastUse[subject{variable: what.variable, write: true}]
-	if hasWritten || catchesUp && what.write {
+	last, hasWritten := j.caughtUp.lastUse[catchUpSubject{variable: subject.variable, write: true}]
+	if hasWritten || needsCatchUp && subject.write {
 		process.Replica = &last.replica
-		process.CatchUpElsewhere = last.catchUpElsewhere()
+		process.CatchUpElsewhere = last.otherReplicaLevel()
 	}
 	s.mu.Unlock()
 
@@ -191,55 +194,55 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	})
 
 	var err error
-	if process.CatchUp == wire.One || what.write {
+	if process.CatchUp == wire.One || subject.write {
 		err = do(ctx)
 	} else {
-		err = t.waiting(func() error { return do(ctx) })
+		err = t.waitInterruptibly(func() error { return do(ctx) })
 	}
-	if !catchesUp && !hasWritten {
+	if !needsCatchUp && !hasWritten {
 		return err
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if what.write {
-		j.caughtUp.wrote(what, last.replica, err)
+	if subject.write {
+		j.caughtUp.recordWrite(subject, last.replica, err)
 		return err
 	}
 	if err != nil {
 		return err
 	}
 
-	if catchesUp {
-		j.caughtUp.use(what)
+	if needsCatchUp {
+		j.caughtUp.recordUse(subject)
 	}
-	j.caughtUp.readAt(what.variable, last)
+	j.caughtUp.recordRead(subject.variable, last)
 
 	return nil
 }
 
-// errMoved ends a run that would wait to catch up although its job has moved.
+// errMoved aborts a run that is about to wait for a catch-up although its job has moved.
 var errMoved = errors.New("the process has moved to another silo")
 
-// waiting calls a read that may wait for other silos. A seal cancels the run at once during that time, because the grains of the
-// slot would otherwise wait for it too.
-func (t *turn) waiting(read func() error) error {
-	s := t.s
+// waitInterruptibly calls read, which may wait for other silos. If the slot is sealed during that time, the run is cancelled
+// immediately, because the slot's grains would otherwise have to wait for it too.
+func (t *turn) waitInterruptibly(read func() error) error {
+	s := t.scheduler
 	j := t.job
 
 	s.mu.Lock()
-	gone := j.gone
-	j.waits++
+	removed := j.removed
+	j.waitingReads++
 	s.mu.Unlock()
 
 	defer func() {
 		s.mu.Lock()
-		j.waits--
+		j.waitingReads--
 		s.mu.Unlock()
 	}()
 
-	if gone {
+	if removed {
 		faults.Probe("processes/moved-before-catching-up")
 		return errMoved
 	}
@@ -247,17 +250,18 @@ func (t *turn) waiting(read func() error) error {
 	return read()
 }
 
-// read reads a variable that this silo follows. The result includes the change because of which the job runs.
+// read reads a variable that this silo follows. The result includes the change that triggered the run.
 func (t *turn) read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
-	return t.access(ctx, subject{variable: variable}, func(ctx context.Context) error { return t.engine.Read(ctx, variable, use) })
+	return t.access(ctx, catchUpSubject{variable: variable}, func(ctx context.Context) error { return t.engine.Read(ctx, variable, use) })
 }
 
 // write changes a variable under the job's grant.
 func (t *turn) write(ctx context.Context, variable wire.ID, op []byte) error {
-	return t.access(ctx, subject{variable: variable, write: true}, func(ctx context.Context) error { return t.engine.Mutate(ctx, variable, op) })
+	return t.access(ctx, catchUpSubject{variable: variable, write: true}, func(ctx context.Context) error { return t.engine.Mutate(ctx, variable, op) })
 }
 
-// recordEngine is the engine through which a run uses the record of its outputs. A read there does not make the job run again.
+// recordEngine is the engine through which a run accesses the record of its outputs. Reads through it do not become dependencies
+// of the job.
 type recordEngine struct {
 	engine
 	turn *turn
@@ -275,5 +279,5 @@ func (r recordEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) e
 	return r.turn.write(ctx, variable, op)
 }
 
-// MaxChange is for wire.MaxChangeOf.
+// MaxChange forwards to the wrapped engine, so that wire.MaxChangeOf finds its limit.
 func (r recordEngine) MaxChange() int { return wire.MaxChangeOf(r.engine) }

@@ -10,19 +10,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Most jobs read the variables of their own key. Once many have caught up one by one, the silo compares all these variables of
-// a family with the other silos in the background. Its copies then include what the former silos have read, and each read
-// includes the copy. So the remaining jobs, and those of new keys, read without catching up.
+// Most jobs read the variables of their own key. Once many jobs have caught up individually, the silo compares all such variables
+// of a family with the other silos in the background. Its copies then include what the previous silos have read, and every read
+// includes the local copy. The remaining jobs, and the jobs of new keys, can therefore read without catching up.
 
-// bulkCatchUp is the progress of one process with one family. The scheduler's lock guards it.
+// bulkCatchUp is the state of the bulk catch-up of one process with one family. The scheduler's lock guards it.
 type bulkCatchUp struct {
-	token    uint64 // the copies suffice for the jobs with fencing tokens up to this one; 0 before the first success
-	singles  int    // catch-ups since the last attempt
-	failures int    // attempts in a row; each doubles the number of singles before the next
-	running  bool
+	token      uint64 // the copies suffice for jobs with fencing tokens up to this value; 0 before the first success
+	individual int    // individual catch-ups since the last attempt
+	failures   int    // consecutive failed attempts; each doubles the number of individual catch-ups before the next attempt
+	running    bool
 }
 
-// jobKeyOf returns the key of the job to which a variable belongs, if p has one.
+// jobKeyOf returns the key of the job of p to which a variable belongs, if there is such a job.
 func (p *process) jobKeyOf(variable wire.ID) (key string, ok bool) {
 	if variable.Kind() != record.Name {
 		return variable.Key(), true
@@ -35,7 +35,7 @@ func (p *process) jobKeyOf(variable wire.ID) (key string, ok bool) {
 
 // copySuffices reports whether a job may read a variable without catching up. If not, it may start a bulk catch-up. s.mu is held.
 func (s *scheduler) copySuffices(j *job, variable wire.ID) bool {
-	p, family := j.p, variable.Kind()
+	p, family := j.process, variable.Kind()
 	if key, ok := p.jobKeyOf(variable); !ok || key != j.key {
 		return false
 	}
@@ -49,9 +49,9 @@ func (s *scheduler) copySuffices(j *job, variable wire.ID) bool {
 		return true
 	}
 
-	bulk.singles++
-	if !bulk.running && bulk.singles >= tuning.Get().BulkCatchUp<<bulk.failures {
-		bulk.running = s.host.work.TryGo(func() { s.catchUpInBulk(p, family, bulk) })
+	bulk.individual++
+	if !bulk.running && bulk.individual >= tuning.Get().BulkCatchUp<<bulk.failures {
+		bulk.running = s.host.tasks.TryGo(func() { s.catchUpInBulk(p, family, bulk) })
 	}
 
 	return false
@@ -65,7 +65,7 @@ func (s *scheduler) catchUpInBulk(p *process, family string, bulk *bulkCatchUp) 
 	defer s.mu.Unlock()
 
 	bulk.running = false
-	bulk.singles = 0
+	bulk.individual = 0
 	if succeeded {
 		bulk.token = table.Number
 		bulk.failures = 0
@@ -74,25 +74,25 @@ func (s *scheduler) catchUpInBulk(p *process, family string, bulk *bulkCatchUp) 
 	}
 }
 
-// gatherOwnKeys fetches the variables of a family whose jobs a membership places here. It reports whether it has heard from every
-// silo that a single catch-up would ask.
+// gatherOwnKeys fetches those variables of a family whose jobs the membership table places on this silo. It reports whether every
+// silo that an individual catch-up would ask has answered.
 func (s *scheduler) gatherOwnKeys(p *process, family string, table *view.Table) bool {
 	h := s.host
 
-	isJoining := func(m view.Member) bool { return m.Alive() && !m.Keeps() } // Gather asks only keepers.
+	isJoining := func(m view.Member) bool { return m.Alive() && !m.Keeps() } // Gather asks only the silos that store variables.
 	if table.IsRestarting() || slices.ContainsFunc(table.Members, isJoining) {
 		return false
 	}
 
-	ctx, cancel := context.WithTimeout(h.life, h.timing.request)
+	ctx, cancel := context.WithTimeout(h.lifetime, h.timing.request)
 	defer cancel()
 
-	unheard := h.variables.Gather(ctx, family, func(variable wire.ID) bool {
+	unanswered := h.variables.Gather(ctx, family, func(variable wire.ID) bool {
 		key, ok := p.jobKeyOf(variable)
 		row, placed := table.Of(wire.NewID(p.name, key))
 
 		return ok && placed && row.Holder.ID == h.config.Self
 	})
 
-	return unheard == 0 && ctx.Err() == nil
+	return unanswered == 0 && ctx.Err() == nil
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Copies are the copies of operator outputs that the readers on one silo or client use. A silo keeps them when it joins the
-// cluster again and makes a new Host, so that its readers go on.
+// Copies are the copies of operator outputs that the readers on one silo or client use. A silo keeps them when it rejoins the
+// cluster and creates a new Host, so that its readers are not interrupted.
 type Copies struct {
 	stopped <-chan struct{}
 	feeder  atomic.Pointer[Follower] // the Follower whose links keep the copies up to date
@@ -23,8 +23,8 @@ func NewCopies(stopped <-chan struct{}) *Copies {
 	return &Copies{stopped: stopped, all: map[string]*outputCopy{}}
 }
 
-// adopt has f feed all copies from now on.
-func (f *Follower) adopt() {
+// adoptCopies makes f the feeder of all copies.
+func (f *Follower) adoptCopies() {
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()
 
@@ -33,12 +33,12 @@ func (f *Follower) adopt() {
 	}
 
 	for _, c := range f.copies.all {
-		c.stalled(nil)
-		f.feed(f.life, c)
+		c.setUpstreamFailure(nil)
+		f.feed(f.lifetime, c)
 	}
 }
 
-// copyOf returns the copy of a node's output, and makes it if there is none.
+// copyOf returns the copy of a node's output, and creates it if necessary.
 func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*outputCopy, error) {
 	select {
 	case <-cs.stopped:
@@ -52,11 +52,11 @@ func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*outputCopy, error) 
 	c := cs.all[node]
 	if c == nil {
 		f := cs.feeder.Load()
-		life, end := context.WithCancel(f.life)
-		c = newCopy(node, kind, cs.stopped, end, func() { cs.feeder.Load().changed(node) })
+		lifetime, cancel := context.WithCancel(f.lifetime)
+		c = newCopy(node, kind, cs.stopped, cancel, func() { cs.feeder.Load().onChange(node) })
 		c.code = f.builds[node].Code
 		cs.all[node] = c
-		f.feed(life, c)
+		f.feed(lifetime, c)
 	}
 
 	return c, nil

@@ -284,7 +284,7 @@ func TestIngressWaitsForItsCopies(t *testing.T) {
 		Self: n.id, Incarnation: 2, Views: w.views, Standing: w.standing(view.Run{ID: n.id, Incarnation: 2}),
 		Now: func() time.Duration { return 0 }, Kinds: w.kinds, Variables: late, Engine: &testEngine{n},
 		Transport: &network{w, "elsewhere"}, Logger: quiet(), timing: timing{
-			coalesce: quick.coalesce, tick: quick.tick, beat: quick.beat, silence: quick.run, expire: quick.run,
+			coalesce: quick.coalesce, tick: quick.tick, heartbeat: quick.heartbeat, silence: quick.run, expire: quick.run,
 			request: quick.request, backoff: quick.backoff, run: quick.run,
 		},
 	})
@@ -292,7 +292,7 @@ func TestIngressWaitsForItsCopies(t *testing.T) {
 	require.NoError(t, h.Start(t.Context()))
 	defer func() { require.NoError(t, h.Stop(context.Background())) }()
 
-	short, cancel := context.WithTimeout(t.Context(), 10*quick.beat)
+	short, cancel := context.WithTimeout(t.Context(), 10*quick.heartbeat)
 	defer cancel()
 
 	_, err = h.Follow(short, "likes")

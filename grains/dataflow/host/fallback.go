@@ -9,118 +9,119 @@ import (
 )
 
 // This file keeps a copy up to date during a partition. A copy normally follows the placed instance of its node. While that
-// is out of reach, and if every silo holds the sources, the copy follows a local instance instead. The link to the placed
-// instance stays open, but only its frontier is kept. The copy switches back at a moment when both frontiers have the same
-// hash. Both outputs are equal then, so readers see nothing twice and miss nothing.
+// instance is unreachable, and if every silo holds the sources, the copy follows a local instance instead. The link to the placed
+// instance stays open, but only its frontier is kept. The copy switches back at a moment when both frontiers have the same hash.
+// Both outputs are equal then, so readers see nothing twice and miss nothing.
 
 // fallback decides which of two links feeds a copy. outputCopy.switching guards it.
 type fallback struct {
-	copy    *outputCopy
-	placed  *link
-	nearby  *link       // to the local instance; nil: there is none
-	leased  func() bool // whether this silo has a lease
-	standby frontiers   // of the placed instance, while the local one feeds the copy
-	drop    func()      // ends the link to the local instance; nil: there is none
+	copy           *outputCopy
+	placedLink     *link
+	localLink      *link       // the link to the local instance, or nil
+	hasLease       func() bool // reports whether this silo has a lease
+	placedFrontier frontiers   // the frontiers of the placed instance, while the local one feeds the copy
+	closeLocal     func()      // closes the link to the local instance; nil if there is no such link
 
 	placedFailure, localFailure *wire.OperatorError
 }
 
-// fallbackSink is the sink of one of the two links: that to the local instance, or that to the placed one.
+// fallbackSink is the sink of either the link to the local instance or the link to the placed instance.
 type fallbackSink struct {
 	*fallback
-	life  context.Context // of its link
-	local bool
+	lifetime context.Context // ends when the sink's link is closed
+	local    bool
 }
 
 // feed keeps a copy up to date until ctx ends. It opens the link to the placed instance. If a fallback is possible, it also
-// starts a goroutine that calls look at each heartbeat.
+// starts a goroutine that calls updateLocalLink at each heartbeat.
 func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 	c.switching.Lock()
 	defer c.switching.Unlock()
 
-	b := &fallback{copy: c, leased: f.leased}
+	b := &fallback{copy: c, hasLease: f.hasLease}
 	c.links = b
-	b.placed = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false})
-	if b.placed == nil || !f.plan.everywhere[c.node] {
+	b.placedLink = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false})
+	if b.placedLink == nil || !f.plan.everywhere[c.node] {
 		return
 	}
 
-	f.work.TryGo(func() {
-		for b.look(ctx, f); backoff.Sleep(ctx, f.timing.beat); {
+	f.tasks.TryGo(func() {
+		for b.updateLocalLink(ctx, f); backoff.Sleep(ctx, f.timing.heartbeat); {
 			f.peers.views.Lull.Await(ctx.Done())
-			b.look(ctx, f)
+			b.updateLocalLink(ctx, f)
 		}
 	})
 }
 
-// feeding returns the link that feeds the copy now. It is nil while that is being opened, or if its Follower has stopped.
-func (f *outputCopy) feeding() *link {
+// activeLink returns the link that currently feeds the copy. It returns nil while that link is being opened, or if its Follower
+// has stopped.
+func (f *outputCopy) activeLink() *link {
 	f.switching.Lock()
 	defer f.switching.Unlock()
 
 	if f.local {
-		return f.links.nearby
+		return f.links.localLink
 	}
 
-	return f.links.placed
+	return f.links.placedLink
 }
 
-// cutOff says whether the placed instance is out of reach. A silo without a lease assumes so, even if that instance is its
-// own: the majority may have started another one, which lacks this silo's writes.
-func (b *fallback) cutOff() bool { return b.placed.reach.cutOff.Load() || !b.leased() }
+// cutOff reports whether the placed instance is unreachable. A silo without a lease assumes so even if it runs that instance
+// itself, because the majority may have started another instance, which lacks this silo's writes.
+func (b *fallback) cutOff() bool { return b.placedLink.reachability.cutOff.Load() || !b.hasLease() }
 
-// look opens the link to the local instance if that is needed, and ends it if not.
-func (b *fallback) look(ctx context.Context, f *Follower) {
+// updateLocalLink opens the link to the local instance if it is needed, and closes it otherwise.
+func (b *fallback) updateLocalLink(ctx context.Context, f *Follower) {
 	b.copy.switching.Lock()
 	defer b.copy.switching.Unlock()
 
-	b.settle()
-	if b.drop == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
-		life, drop := context.WithCancel(ctx)
-		b.drop = drop
-		b.nearby = f.open(life, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, life, true})
+	b.switchBackIfEqual()
+	if b.closeLocal == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
+		lifetime, cancel := context.WithCancel(ctx)
+		b.closeLocal = cancel
+		b.localLink = f.open(lifetime, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, lifetime, true})
 	}
 }
 
-// settle switches back to the placed instance and ends the local link, if the placed one can be reached and the copy equals
-// its output.
-func (b *fallback) settle() {
+// switchBackIfEqual switches back to the placed instance and closes the local link, if the placed instance is reachable and its
+// output equals the copy.
+func (b *fallback) switchBackIfEqual() {
 	// continueAt gives the copy the frontiers of the placed instance, if their hashes are equal. If the local link has not
 	// fed the copy yet, there is nothing to compare.
-	if b.drop == nil || b.cutOff() || b.copy.local && !b.copy.continueAt(b.standby) {
+	if b.closeLocal == nil || b.cutOff() || b.copy.local && !b.copy.continueAt(b.placedFrontier) {
 		return
 	}
 
-	b.drop()
-	b.nearby = nil
+	b.closeLocal()
+	b.localLink = nil
 	b.copy.local = false
-	b.drop = nil
+	b.closeLocal = nil
 	b.localFailure = nil
-	b.showFailure()
+	b.publishFailure()
 }
 
-// showFailure gives the copy's readers the failure of the instance that feeds it. While that is the placed one, they also
-// get a failure of the local one.
-func (b *fallback) showFailure() {
+// publishFailure passes the failure of the instance that feeds the copy to the copy's readers. While the placed instance feeds
+// the copy, the readers also get a failure of the local instance.
+func (b *fallback) publishFailure() {
 	if b.copy.local {
-		b.copy.stalled(b.localFailure)
+		b.copy.setUpstreamFailure(b.localFailure)
 	} else {
-		b.copy.stalled(cmp.Or(b.placedFailure, b.localFailure))
+		b.copy.setUpstreamFailure(cmp.Or(b.placedFailure, b.localFailure))
 	}
 }
 
-// take calls apply if this sink's link feeds the copy. The first snapshot of the local instance switches the copy to the
+// applyIfActive calls apply if this sink's link feeds the copy. The first snapshot of the local instance switches the copy to the
 // local link. at is the frontier that the snapshot or change leads to.
-func (s fallbackSink) take(at frontiers, apply func(switched bool) error) (err error) {
+func (s fallbackSink) applyIfActive(at frontiers, apply func(switched bool) error) (err error) {
 	c := s.copy
 	c.switching.Lock()
 	defer c.switching.Unlock()
 
-	// Nothing is applied if the link has ended, or if it is the placed one while the local one feeds the copy. The argument
-	// of apply says that the copy changes to another instance.
-	s.settle()
+	// Nothing is applied if the link is closed, or if it is the placed link while the local link feeds the copy. The argument of
+	// apply is true if the copy is switching to another instance.
+	s.switchBackIfEqual()
 	switch {
-	case s.life.Err() != nil:
+	case s.lifetime.Err() != nil:
 		return nil
 	case s.local == c.local:
 		err = apply(false)
@@ -128,47 +129,47 @@ func (s fallbackSink) take(at frontiers, apply func(switched bool) error) (err e
 		err = apply(true)
 		if err == nil {
 			c.local = true
-			s.showFailure()
+			s.publishFailure()
 		}
 	}
 
 	// While the local link feeds the copy, only the frontier of the placed instance is kept.
 	if !s.local && err == nil {
-		s.standby = at
+		s.placedFrontier = at
 	}
 
-	s.settle()
+	s.switchBackIfEqual()
 	return err
 }
 
-func (s fallbackSink) replace(batches [][]byte, at frontiers, began bool) error {
-	return s.take(at, func(switched bool) error { return s.copy.replace(batches, at, began || switched) })
+func (s fallbackSink) replace(batches [][]byte, at frontiers, restarted bool) error {
+	return s.applyIfActive(at, func(switched bool) error { return s.copy.replace(batches, at, restarted || switched) })
 }
 
 func (s fallbackSink) change(c *change) error {
-	return s.take(c.frontier, func(bool) error { return s.copy.change(c) })
+	return s.applyIfActive(c.frontier, func(bool) error { return s.copy.change(c) })
 }
 
 func (s fallbackSink) wanted() bool { return false }
 
 func (s fallbackSink) failed(err error) {
-	if !s.local || err != nil { // only the placed instance can show that the build is back
+	if !s.local || err != nil { // only the placed instance can show that the build is available again
 		s.copy.failed(err)
 	}
 }
 
-func (s fallbackSink) stalled(why *wire.OperatorError) {
+func (s fallbackSink) setUpstreamFailure(failure *wire.OperatorError) {
 	s.copy.switching.Lock()
 	defer s.copy.switching.Unlock()
 
 	switch {
-	case s.life.Err() != nil:
+	case s.lifetime.Err() != nil:
 		return
 	case s.local:
-		s.localFailure = why
+		s.localFailure = failure
 	default:
-		s.placedFailure = why
+		s.placedFailure = failure
 	}
 
-	s.showFailure()
+	s.publishFailure()
 }

@@ -37,7 +37,7 @@ func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
 	})
 }
 
-// isLocal says whether a local instance feeds the copy of a view at p.
+// isLocal reports whether a local instance feeds the copy of a view at p.
 func isLocal(t *testing.T, p wire.Place, node string) bool {
 	followed, err := wire.Of(p).Follow(t.Context(), node)
 	require.NoError(t, err)

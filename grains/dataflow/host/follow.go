@@ -16,8 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the reading side of dataflow, which silos and clients share. A reader calls Follower.Follow. The first call
-// for a node makes an outputCopy, and opens a link that feeds it. The Follower owns all links of its silo or client,
+// This file implements the reading side of dataflow, which silos and clients share. A reader calls Follower.Follow. The first
+// call for a node creates an outputCopy, and opens a link that feeds it. The Follower owns all links of its silo or client,
 // including those of operators' inputs, and routes each notification to its link. A Host embeds a Follower.
 
 // FollowerConfig configures the Follower of a client.
@@ -25,48 +25,48 @@ type FollowerConfig struct {
 	Views     *view.Holder
 	Kinds     map[string]wire.Kind
 	Transport Transport
-	// Addr is the address to which instances send their changes. It also names the client in the log.
+	// Addr is the address to which instances send their changes. It also identifies the client in the log.
 	Addr string
-	// Limit is the most bytes of one message, as everywhere in the cluster. Default 1 MiB.
+	// Limit is the maximum size of one message in bytes, as everywhere in the cluster. Default 1 MiB.
 	Limit int
-	// Logger is told of views that cannot be followed. Default slog.Default().
+	// Logger receives warnings about views that cannot be followed. Default slog.Default().
 	Logger *slog.Logger
 }
 
-// Follower keeps the node's copies of outputs. Its methods may be called from any goroutine.
+// Follower maintains the copies of outputs on a silo or client. Its methods may be called from any goroutine.
 type Follower struct {
-	kinds  map[string]wire.Kind
-	graph  *flow.Graph           // nil where the node does not know the whole graph
-	builds map[string]wire.Build // of the graph's nodes whose code it has, including all that is upstream
-	plan   plan
-	hooks  faultSwitches
-	copies *Copies
-	peers  *peers
-	timing timing
-	limit  int // most bytes of one message
-	log    *slog.Logger
-	sender uint64      // random; tells this Follower's subscriptions from those of an earlier one at its address
-	leased func() bool // always true for a client
+	kinds    map[string]wire.Kind
+	graph    *flow.Graph           // nil on a client that does not know the whole graph
+	builds   map[string]wire.Build // by node, for the nodes whose code, including all code upstream, is in this program
+	plan     plan
+	hooks    faultSwitches
+	copies   *Copies
+	peers    *peers
+	timing   timing
+	limit    int // maximum size of one message in bytes
+	log      *slog.Logger
+	sender   uint64      // random; distinguishes this Follower's subscriptions from those of an earlier Follower at the same address
+	hasLease func() bool // always true for a client
 
-	life   context.Context
-	end    context.CancelFunc
-	work   backoff.Tasks
-	cancel func() // ends the subscription to the membership
+	lifetime       context.Context
+	cancelLifetime context.CancelFunc
+	tasks          backoff.Tasks
+	unsubscribe    func() // cancels the subscription to the membership
 
-	mu       sync.Mutex
-	stopped  bool
-	links    map[uint64]*link
-	lastLink uint64
-	changed  func(node string) // told of each change of a copy
+	mu         sync.Mutex
+	stopped    bool
+	links      map[uint64]*link
+	lastLinkID uint64
+	onChange   func(node string) // called after each change of a copy
 }
 
 // faultSwitches turn safety checks off, for the tests that prove that the checks are needed.
 type faultSwitches struct {
 	neverLocal faults.Switch // no copy falls back to a local instance
-	unfenced   faults.Switch // processes act whether their silo holds their key or not
+	unfenced   faults.Switch // processes cause side effects even if their silo does not hold their key
 }
 
-// NewFollower returns what a client follows views with, until Stop.
+// NewFollower returns the Follower of a client. It runs until Stop is called.
 func NewFollower(c FollowerConfig) *Follower {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
@@ -83,26 +83,26 @@ func NewFollower(c FollowerConfig) *Follower {
 func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
 	f := &Follower{
 		kinds: kinds, graph: graph, peers: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
-		links: map[uint64]*link{}, plan: planOf(graph, kinds), changed: func(string) {}, leased: func() bool { return true },
+		links: map[uint64]*link{}, plan: planOf(graph, kinds), onChange: func(string) {}, hasLease: func() bool { return true },
 	}
 
 	f.builds = buildsOf(graph, kinds)
-	f.life, f.end = context.WithCancel(context.Background())
-	f.copies = NewCopies(f.life.Done())
-	f.adopt()
+	f.lifetime, f.cancelLifetime = context.WithCancel(context.Background())
+	f.copies = NewCopies(f.lifetime.Done())
+	f.adoptCopies()
 
-	f.cancel = p.views.Subscribe(func(*view.Table) {
-		p.buildRefusals.keep(p.views.Current())
-		for _, l := range f.linked() {
-			l.moved()
+	f.unsubscribe = p.views.Subscribe(func(*view.Table) {
+		p.buildRefusals.prune(p.views.Current())
+		for _, l := range f.openLinks() {
+			l.resubscribeIfMoved()
 		}
 	})
 
 	return f
 }
 
-// compile makes the graph from all kinds that are nodes of it. If generated code has bound a source both as a variable and
-// as a node, only the variable's kind is used.
+// compile builds the graph from all kinds that are graph nodes. If generated code has bound a source both as a variable and as a
+// node, only the variable's kind is used.
 func compile(kinds map[string]wire.Kind) (*flow.Graph, error) {
 	var nodes []flow.Bound
 	for _, k := range kinds {
@@ -122,32 +122,32 @@ func compile(kinds map[string]wire.Kind) (*flow.Graph, error) {
 
 // buildsOf returns the build of each node among kinds. graph is nil if the kinds are not a complete graph.
 func buildsOf(graph *flow.Graph, kinds map[string]wire.Kind) map[string]wire.Build {
-	all := map[string]wire.Build{}
+	builds := map[string]wire.Build{}
 	if graph == nil {
 		for name := range kinds {
-			all[name] = follow.BuildOf(kinds, name)
+			builds[name] = follow.BuildOf(kinds, name)
 		}
-		return all
+		return builds
 	}
 
 	for _, n := range graph.Nodes() {
-		all[n.Name] = wire.Build{Fingerprint: n.Fingerprint, Code: n.Code}
+		builds[n.Name] = wire.Build{Fingerprint: n.Fingerprint, Code: n.Code}
 	}
 
-	return all
+	return builds
 }
 
-// linked returns all open links.
-func (f *Follower) linked() []*link {
+// openLinks returns all open links.
+func (f *Follower) openLinks() []*link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	all := make([]*link, 0, len(f.links))
+	links := make([]*link, 0, len(f.links))
 	for _, l := range f.links {
-		all = append(all, l)
+		links = append(links, l)
 	}
 
-	return all
+	return links
 }
 
 // open starts a link from the target to the sink s, which runs until ctx ends. It returns nil if the Follower has stopped.
@@ -159,22 +159,22 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 		return nil
 	}
 
-	f.lastLink++
+	f.lastLinkID++
 	l := &link{
-		node: t.name, build: t.build, id: f.lastLink, sender: f.sender, peers: f.peers, sink: s, timing: f.timing, log: f.log,
-		kick: make(chan struct{}, 1),
+		node: t.name, build: t.build, id: f.lastLinkID, sender: f.sender, peers: f.peers, sink: s, timing: f.timing, log: f.log,
+		wakeup: make(chan struct{}, 1),
 	}
 
-	l.current.Store(f.peers.now().UnixNano())
+	l.upToDateAt.Store(f.peers.now().UnixNano())
 	if port, ok := s.(portSink); ok {
-		l.mailbox = port.s.mailbox
+		l.mailbox = port.instance.mailbox
 	}
-	if f.plan.everywhere[siteOf(t.name).node] && !l.foreign() {
-		f.work.Go(func() { l.probe(ctx) })
+	if f.plan.everywhere[siteOf(t.name).node] && !l.isForeign() {
+		f.tasks.Go(func() { l.probe(ctx) })
 	}
 
 	f.links[l.id] = l
-	f.work.Go(func() {
+	f.tasks.Go(func() {
 		l.run(ctx)
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -184,8 +184,8 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 	return l
 }
 
-// Follow returns the copy of the node's output, which is made at the first call and kept up to date from
-// then on. ctx bounds the wait for its first snapshot.
+// Follow returns the copy of the node's output, which is created at the first call and kept up to date from then on. ctx limits
+// the wait for its first snapshot.
 func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if len(node)+overhead > f.limit {
 		return nil, fmt.Errorf("view %.40s: %w: its name does not fit in a message of %d bytes", node, wire.ErrTooLarge, f.limit)
@@ -210,12 +210,12 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 	return f.await(ctx, c)
 }
 
-// await returns a copy when it has its first snapshot.
+// await waits until a copy has its first snapshot, and returns the copy.
 func (f *Follower) await(ctx context.Context, c *outputCopy) (wire.Followed, error) {
 	for {
-		news, why := c.broken()
-		if why != nil {
-			return nil, why
+		errChanged, err := c.readError()
+		if err != nil {
+			return nil, err
 		}
 
 		select {
@@ -228,20 +228,20 @@ func (f *Follower) await(ctx context.Context, c *outputCopy) (wire.Followed, err
 		case <-c.ready:
 			return c, nil
 		case <-c.denied:
-			return nil, f.turnedAway(c)
-		case <-news:
+			return nil, f.dropDenied(c)
+		case <-errChanged:
 		case <-c.stopped:
 			return nil, ErrStopped
 		case <-ctx.Done():
-			return nil, c.late(ctx)
+			return nil, c.snapshotWaitError(ctx)
 		}
 	}
 }
 
-// turnedAway forgets the copy of an output that this node may not follow, and returns the reason. The next Follow asks
-// again, and may be allowed.
-func (f *Follower) turnedAway(c *outputCopy) error {
-	c.end()
+// dropDenied discards the copy of an output that this silo or client is not allowed to follow, and returns the reason. The next
+// Follow asks again, and may be allowed.
+func (f *Follower) dropDenied(c *outputCopy) error {
+	c.closeLink()
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()
 
@@ -249,59 +249,59 @@ func (f *Follower) turnedAway(c *outputCopy) error {
 		delete(f.copies.all, c.node)
 	}
 
-	return fmt.Errorf("view %s: %w", c.node, c.refusal())
+	return fmt.Errorf("view %s: %w", c.node, c.denialError())
 }
 
-// late is the error of a reader whose context has ended before there was a first snapshot.
-func (f *outputCopy) late(ctx context.Context) error {
+// snapshotWaitError returns the error for a reader whose context has ended before the first snapshot arrived.
+func (f *outputCopy) snapshotWaitError(ctx context.Context) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 
-	if f.trouble != nil {
-		return fmt.Errorf("view %s: waiting for its first snapshot: %w; at last: %w", f.node, context.Cause(ctx), f.trouble)
+	if f.subscribeErr != nil {
+		return fmt.Errorf("view %s: waiting for its first snapshot: %w; last error: %w", f.node, context.Cause(ctx), f.subscribeErr)
 	}
 
 	return fmt.Errorf("view %s: waiting for its first snapshot: %w", f.node, context.Cause(ctx))
 }
 
-// ServeNotify takes a notification of the silo at from. Do not give it what clients send.
+// ServeNotify handles a notification from the silo at the address from. Do not pass it messages from clients.
 func (f *Follower) ServeNotify(from string, payload []byte) {
 	m, err := decodeMessage(payload)
 	if err != nil {
-		f.log.Warn("a message about a view", "from", from, "error", err)
+		f.log.Warn("cannot decode a message about a view", "from", from, "error", err)
 		return
 	}
 
-	f.told(m)
+	f.routeToLink(m)
 }
 
-// told passes a notification from an instance to the link that it is for, through the link's mailbox.
-func (f *Follower) told(m *message) {
+// routeToLink passes a notification from an instance to the link that it is addressed to, through the link's mailbox.
+func (f *Follower) routeToLink(m *message) {
 	f.mu.Lock()
 	l := f.links[m.Subscription]
 	f.mu.Unlock()
 
 	if l != nil && siteOf(l.node).node == siteOf(m.Node).node && (m.Type == tellChange || m.Type == tellUnknown) {
 		if m.Type == tellChange {
-			l.reach.hear(m, f.peers.now())
+			l.reachability.recordMessage(m, f.peers.now())
 		}
 
 		arrived := time.Now()
 		l.mailbox.put(m, func() {
-			l.take(m)
-			l.counts.took(m, arrived)
+			l.handleNotification(m)
+			l.counts.countApplied(m, arrived)
 		})
 	}
 }
 
-// Stop ends all following.
+// Stop closes all links, and waits for their goroutines to end.
 func (f *Follower) Stop() {
 	f.mu.Lock()
 	f.stopped = true
 	f.mu.Unlock()
 
-	f.cancel()
-	f.end()
-	f.work.Close()
-	f.work.Wait()
+	f.unsubscribe()
+	f.cancelLifetime()
+	f.tasks.Close()
+	f.tasks.Wait()
 }

@@ -11,94 +11,94 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves readers whose build differs from this silo's, and that cannot go to the silo which has their build. A
-// reader with a session, such as a device, is connected to one silo. A reader of an older release asks only the owner of the
-// slot. So the silo that they ask follows the instance for them, and passes its elements on as bytes: through a private copy
-// for a session (followForeign), and through a relay for an older reader (answerOlder).
+// This file serves foreign readers: readers whose build differs from this silo's build, and that cannot contact a silo with their
+// own build. A reader with a session, such as a device, is connected to only one silo. A reader of an older release asks only the
+// owner of the slot. The silo that they ask therefore follows the instance on their behalf, and forwards its elements as bytes:
+// through a private copy for a session (followForeign), and through a relay for an older reader (answerOlderRelease).
 
-// followForeign is Follow for a reader of another build. The copy is this caller's alone, and ends with ctx.
+// followForeign is Follow for a reader of another build. The copy is private to the caller, and ends with ctx.
 func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, error) {
 	// A zero byte begins the suffix of a part or a local instance (site.go).
-	if strings.Contains(t.name, "\x00") { // it would name a site of a node that nobody was asked to authorize
+	if strings.Contains(t.name, "\x00") { // such a name would address a site of a node without an authorization check for that node
 		return nil, &wire.BuildError{View: t.name}
 	}
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, f.query(ctx, t, q)
 	}
 
-	life, end := context.WithCancel(f.life)
-	stop := context.AfterFunc(ctx, end)
-	c := newCopy(t.name, follow.OpaqueKind(t.name), life.Done(), end, func() {})
-	if f.open(life, t, foreignCopy{c}) == nil {
+	lifetime, cancel := context.WithCancel(f.lifetime)
+	stop := context.AfterFunc(ctx, cancel)
+	c := newCopy(t.name, follow.OpaqueKind(t.name), lifetime.Done(), cancel, func() {})
+	if f.open(lifetime, t, foreignCopy{c}) == nil {
 		return nil, ErrStopped
 	}
 
 	followed, err := f.await(ctx, c)
 	if err != nil {
 		stop()
-		end()
+		cancel()
 	}
 
 	return followed, err
 }
 
-// foreignCopy is the sink of a copy that followForeign has made.
+// foreignCopy is the sink of a copy that followForeign has created.
 type foreignCopy struct{ *outputCopy }
 
-// foreign says whether a link follows the instance of another build.
-func (l *link) foreign() bool {
-	_, private := l.sink.(foreignCopy)
-	return private || l.relays()
+// isForeign reports whether a link follows the instance of another build.
+func (l *link) isForeign() bool {
+	_, isPrivateCopy := l.sink.(foreignCopy)
+	return isPrivateCopy || l.feedsRelay()
 }
 
-// relays says whether a link feeds a relay.
-func (l *link) relays() bool {
+// feedsRelay reports whether a link feeds a relay.
+func (l *link) feedsRelay() bool {
 	port, ok := l.sink.(portSink)
-	return ok && port.s.relay != nil
+	return ok && port.instance.relay != nil
 }
 
-// maxInstances is the number of instances from which a silo starts no more relays. Readers can ask for any target, so relays
-// need a bound.
+// maxInstances is the number of instances at which a silo stops starting relays. Readers can request any target, so the number of
+// relays needs a limit.
 const maxInstances = 1 << 14
 
-// answerOlder answers a reader of an older release that asks the owner of a slot for an instance of another build.
-func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *message) *message {
-	if err := h.owns(t.name); err != nil {
-		return refused(err)
+// answerOlderRelease answers a reader of an older release that asks the owner of a slot for an instance of another build.
+func (h *Host) answerOlderRelease(ctx context.Context, from subscriber, t target, m *message) *message {
+	if err := h.checkOwner(t.name); err != nil {
+		return refusalFor(err)
 	}
 
 	if m.Type == askQuery {
 		answer, err := h.askPlaced(ctx, t, *m)
 		if err != nil {
-			return refused(forOlder(err))
+			return refusalFor(errorForOlderRelease(err))
 		}
 		return answer
 	}
 
 	if _, err := h.peers.locate(t); err != nil {
-		return refused(forOlder(err))
+		return refusalFor(errorForOlderRelease(err))
 	}
 
 	// The relay has a key of its own, because this silo may also run its own build of the node.
 	key := fmt.Sprintf("%s\x00for %x", t.name, t.build.Fingerprint)
 	s, err := h.instanceOf(key, func() (*operatorInstance, error) {
 		if len(h.instances) >= maxInstances {
-			return nil, errors.New("the silo passes on too many views of other builds")
+			return nil, errors.New("the silo relays too many views of other builds")
 		}
 		at := siteOf(t.name)
-		return h.begin(&operatorInstance{key: key, node: flow.NodeInfo{Name: at.node}, site: at, relay: &t})
+		return h.startInstance(&operatorInstance{key: key, node: flow.NodeInfo{Name: at.node}, site: at, relay: &t})
 	})
 	if err != nil {
-		return refused(err)
+		return refusalFor(err)
 	}
 
 	return s.subscribe(ctx, from, m)
 }
 
-// forOlder returns an error as readers of older releases are told it.
-func forOlder(err error) error {
-	if gone, ok := errors.AsType[*wire.BuildError](err); ok {
-		return gone.Operator()
+// errorForOlderRelease converts an error to the form that readers of older releases understand.
+func errorForOlderRelease(err error) error {
+	if buildErr, ok := errors.AsType[*wire.BuildError](err); ok {
+		return buildErr.Operator()
 	}
 	return err
 }

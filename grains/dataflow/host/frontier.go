@@ -10,31 +10,32 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Frontiers say how far an output has come. Each ingress numbers the updates that it takes in, and each snapshot and change
-// carries the numbers of all its sources. Two numbers can be compared only if they are from the same incarnation of an
-// ingress. This file merges the frontiers of an operator's inputs, and reduces frontiers to one value in three ways:
-// position for session tokens, hash for comparing the outputs of two instances, and combined for applications.
+// Frontiers describe the progress of an output. Each ingress numbers the updates that it ingests, and each snapshot and change
+// carries the numbers of all its sources. Two numbers can be compared only if they are from the same incarnation of an ingress.
+// This file merges the frontiers of an operator's inputs, and reduces frontiers to one value in three ways: position for session
+// tokens, hash for comparing the outputs of two instances, and combined for applications.
 
-// frontiers says for each source which of its updates an output contains.
+// frontiers records, for each source, which of its updates an output contains.
 type frontiers map[string]frontier
 
 // frontier is a wire.Frontier of one source, or of one part of it.
 type frontier struct {
-	// Ingress is the incarnation of the source's instance, and Number counts the updates that it has taken in.
+	// Ingress is the incarnation of the source's instance, and Number counts the updates that it has ingested.
 	Ingress, Number uint64
-	// Hash is that of the source's state, if Exact: all paths from the source have come equally far. Older builds send none.
+	// Hash is the hash of the source's state. It is valid if Exact is set, which means that all paths from the source have made
+	// the same progress. Older builds send no hash.
 	Hash  uint64
 	Exact bool
-	// Partial says that the source lacks variables that are out of reach, or may. Older builds do not say it.
+	// Partial is set if the source may lack variables that are unreachable. Older builds do not set it.
 	Partial bool
 }
 
-// positionKey is the one key of frontiers that names no source. An operator with several inputs keeps its position there.
+// positionKey is the only key in frontiers that is not the name of a source. An operator with several inputs stores its position
+// under this key.
 const positionKey = ""
 
-// position returns where an output is in a history that never goes back. Ingress names the history. With one input, that is
-// the history of the source. The frontiers of several inputs have no common order, so their operator begins a history of its
-// own.
+// position returns the position of an output in a monotonic history, which Ingress identifies. With one input, this is the
+// history of the source. The frontiers of several inputs have no common order, so their operator starts its own history.
 func (f frontiers) position() wire.Frontier {
 	if len(f) == 1 {
 		for _, at := range f {
@@ -46,20 +47,20 @@ func (f frontiers) position() wire.Frontier {
 		return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
 	}
 
-	return f.combined() // of an older build
+	return f.combined() // the frontiers come from an older build
 }
 
-// covers says whether a is b, or comes after it in one history.
+// covers reports whether a equals b, or comes after b in the same history.
 func covers(a, b wire.Frontier) bool { return a.Ingress == b.Ingress && a.Number >= b.Number }
 
-// hash is equal for two outputs of a node if they are computed from equal states, on whichever silos. It is 0 if it is not
-// known.
+// hash returns a value that is equal for two outputs of a node if they are computed from equal states, on any silos. It returns 0
+// if the hash is not known.
 func (f frontiers) hash() (sum uint64) {
-	for _, one := range f {
-		if !one.Exact {
+	for _, entry := range f {
+		if !entry.Exact {
 			return 0
 		}
-		sum += one.Hash
+		sum += entry.Hash
 	}
 
 	// A known hash is never 0. Without any source it is not known.
@@ -67,7 +68,8 @@ func (f frontiers) hash() (sum uint64) {
 }
 
 // merge returns the frontiers of an output whose inputs have these frontiers: for each source, the updates that all inputs
-// contain. If two inputs come from different incarnations of an ingress, the result names one of the two, with no updates.
+// contain. If two inputs come from different incarnations of an ingress, the result has one of the two incarnations, with no
+// updates.
 func merge(inputs []frontiers) frontiers {
 	if len(inputs) == 1 {
 		return inputs[0]
@@ -81,7 +83,7 @@ func merge(inputs []frontiers) frontiers {
 			case !known || old == f:
 				merged[source] = f
 			case old.Ingress == f.Ingress:
-				// Two paths from one source have not come equally far. The result has no hash, and is not Exact.
+				// Two paths from one source have made different progress. The result has no hash, and is not Exact.
 				merged[source] = frontier{Ingress: f.Ingress, Number: min(old.Number, f.Number), Partial: old.Partial || f.Partial}
 			default:
 				merged[source] = frontier{Ingress: max(old.Ingress, f.Ingress), Partial: old.Partial || f.Partial}
@@ -92,7 +94,7 @@ func merge(inputs []frontiers) frontiers {
 	return merged
 }
 
-// behind says whether f lacks, of some source, updates that g contains.
+// behind reports whether g contains updates of some source that f lacks.
 func (f frontiers) behind(g frontiers) bool {
 	for source, theirs := range g {
 		if ours := f[source]; ours.Ingress == theirs.Ingress && ours.Number < theirs.Number {
@@ -106,22 +108,22 @@ func (f frontiers) behind(g frontiers) bool {
 // combined returns f as one wire.Frontier. With several sources, Number is the sum of their numbers, and Ingress is a hash
 // of their incarnations. The sum grows with each source, so it can be compared like the frontier of a single source.
 func (f frontiers) combined() wire.Frontier {
-	var all wire.Frontier
+	var total wire.Frontier
 	for i, source := range slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(s string) bool { return s == positionKey }) {
-		one := f[source]
+		entry := f[source]
 		if i == 0 {
-			all = wire.Frontier{Ingress: one.Ingress, Number: one.Number}
+			total = wire.Frontier{Ingress: entry.Ingress, Number: entry.Number}
 			continue
 		}
 
-		all.Number += one.Number
-		all.Ingress = xxh3.HashStringSeed(source, all.Ingress^one.Ingress*0x9e3779b97f4a7c15)
+		total.Number += entry.Number
+		total.Ingress = xxh3.HashStringSeed(source, total.Ingress^entry.Ingress*0x9e3779b97f4a7c15)
 	}
 
-	return all
+	return total
 }
 
-// sourceFrontier is one of frontiers on the wire.
+// sourceFrontier is the wire format of one entry of frontiers.
 //
 //pb:options decode=decodeSourceFrontier
 type sourceFrontier struct {
@@ -136,22 +138,22 @@ func (f frontiers) append(b []byte, n protowire.Number) []byte {
 	return b
 }
 
-// maxSources bounds what a hostile message makes of a frontier.
+// maxSources limits the number of sources that a malicious message can put into a frontier.
 const maxSources = 1024
 
-func decodeFrontier(to frontiers, f wire.Field) (frontiers, error) {
-	one, err := wire.DecodeMessage(f, decodeSourceFrontier)
+func decodeFrontier(dest frontiers, f wire.Field) (frontiers, error) {
+	entry, err := wire.DecodeMessage(f, decodeSourceFrontier)
 	if err != nil {
-		return to, err
+		return dest, err
 	}
-	if len(to) >= maxSources {
-		return to, f.Errorf("more than %d sources", maxSources)
-	}
-
-	if to == nil {
-		to = frontiers{}
+	if len(dest) >= maxSources {
+		return dest, f.Errorf("more than %d sources", maxSources)
 	}
 
-	to[one.source] = one.frontier
-	return to, nil
+	if dest == nil {
+		dest = frontiers{}
+	}
+
+	dest[entry.source] = entry.frontier
+	return dest, nil
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps track of what fails in dataflow, and reports it as troubles for the silo's status (Host.Examine). It also
-// tends Host.broken, the instances that have failed: Host.tick calls tendBroken, which starts them again or forgets them.
+// This file tracks failures in dataflow, and reports them as health warnings for the silo's status (Host.Examine). It also
+// maintains Host.broken, the instances that have failed: Host.tick calls maintainBroken, which restarts or forgets them.
 
-// Examine tells of the operators, sources, copies and processes that fail here. It waits for no operator.
+// Examine reports health warnings for the operators, sources, copies and processes that are failing on this silo. It does not
+// wait for any operator.
 func (h *Host) Examine(f *wire.Findings) {
 	h.instancesMu.Lock()
 	instances := maps.Clone(h.instances)
@@ -21,17 +22,17 @@ func (h *Host) Examine(f *wire.Findings) {
 	h.instancesMu.Unlock()
 
 	for name, b := range broken {
-		if s := instances[name]; (s == nil || !s.works()) && h.concerns(name, b) {
+		if s := instances[name]; (s == nil || !s.isHealthy()) && h.shouldReport(name, b) {
 			f.Trouble(wire.Trouble{
-				Area: wire.AreaView, Name: siteOf(name).node, What: "the operator has failed, so what is computed from it stands still",
-				Next: "Fix its function, or remove the element that it fails on", Cause: fmt.Sprint(b.why), Since: b.since,
+				Area: wire.AreaView, Name: siteOf(name).node, What: "the operator has failed, so the views computed from it are not updated",
+				Next: "Fix its function, or remove the element that it fails on", Cause: fmt.Sprint(b.cause), Since: b.since,
 			})
 		}
 	}
 
 	for _, s := range instances {
-		s.unread.report(f, s.node.Name)
-		s.lacking.Report(f, wire.Trouble{
+		s.unreadable.report(f, s.node.Name)
+		s.partialFailing.Report(f, wire.Trouble{
 			Area: wire.AreaView, Name: s.node.Name,
 			What: "the source has begun without some variables: its views lack them, and processes that read those wait",
 			Next: "Start the silos that are down, or remove them",
@@ -40,23 +41,23 @@ func (h *Host) Examine(f *wire.Findings) {
 		if since := s.busySince.Load(); since != nil && time.Since(*since) > h.timing.run {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaView, Name: s.node.Name, What: "the operator has not returned from one change for over a minute",
-				Next: "See in a dump of the silo's goroutines whether its function hangs. If so, fix it and restart the silo", Since: *since,
+				Next: "Check in a goroutine dump of the silo whether its function hangs. If so, fix it and restart the silo", Since: *since,
 			})
 		}
 	}
 
-	for _, l := range h.linked() {
+	for _, l := range h.openLinks() {
 		l.failing.Report(f, wire.Trouble{
 			Area: wire.AreaView, Name: siteOf(l.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
-			Next: "See with siloctl flow where it runs, and whether that silo is reached and has the same build",
+			Next: "Check with siloctl flow where it runs, and whether that silo is reachable and has the same build",
 		})
 	}
 
 	h.scheduler.examine(f)
 }
 
-// works says that the instance has an output, and has not failed since.
-func (s *operatorInstance) works() bool { return isClosed(s.ready) && !isClosed(s.failed) }
+// isHealthy reports whether the instance has produced an output, and has not failed since.
+func (s *operatorInstance) isHealthy() bool { return isClosed(s.ready) && !isClosed(s.failed) }
 
 func isClosed(c chan struct{}) bool {
 	select {
@@ -67,53 +68,53 @@ func isClosed(c chan struct{}) bool {
 	}
 }
 
-// concerns says whether this silo should still report a failure: the instance is still placed here, or is a local one that
-// failed lately. Only its readers start a local instance again.
-func (h *Host) concerns(name string, b brokenNode) bool {
+// shouldReport reports whether this silo should still report a failure: either the instance is still placed here, or it is a
+// local instance that failed recently. A local instance is restarted only by its readers.
+func (h *Host) shouldReport(name string, b brokenNode) bool {
 	if siteOf(name).local {
-		return time.Since(b.until) < h.timing.expire
+		return time.Since(b.retryAt) < h.timing.expire
 	}
 	return h.placedHere(name) != 0
 }
 
-// noteBroken remembers a failure until the node works again. It is called with instancesMu held.
-func (h *Host) noteBroken(name string, why error, pause time.Duration) {
+// recordBroken records a failure until the node works again. The caller holds instancesMu.
+func (h *Host) recordBroken(name string, cause error, delay time.Duration) {
 	b, known := h.broken[name]
 	if !known {
 		b.since = time.Now()
 	}
 
-	b.until = time.Now().Add(pause)
-	b.why = why
+	b.retryAt = time.Now().Add(delay)
+	b.cause = cause
 	h.broken[name] = b
 }
 
-// tendBroken forgets the failures that are over. It restarts a failed instance if no reader has done so, because otherwise
-// nobody would know whether it still fails. It leaves each alone for timing.expire, or for as long as it has been failing if
-// that is longer, but for timing.run at most.
-// It returns the failures of the instances that did not work when it began. Host.tick does not end those as idle, so that
-// one which is restarted here, without a subscriber, has the time to show whether it works.
-func (h *Host) tendBroken() map[string]brokenNode {
+// maintainBroken forgets the failures that are resolved. It restarts a failed instance if no reader has done so, because
+// otherwise it would remain unknown whether the instance still fails. Before a restart it waits for timing.expire, or for as long
+// as the instance has been failing if that is longer, but at most for timing.run.
+//
+// It returns the failures of the instances that were not healthy at the start of the call. Host.tick does not stop those
+// instances as idle, so that an instance that is restarted here, without a subscriber, has time to show whether it works.
+func (h *Host) maintainBroken() map[string]brokenNode {
 	h.instancesMu.Lock()
 	if len(h.broken) == 0 {
 		h.instancesMu.Unlock()
 		return nil
 	}
-	maps.DeleteFunc(h.broken, func(name string, _ brokenNode) bool { return h.instances[name] != nil && h.instances[name].works() })
+	maps.DeleteFunc(h.broken, func(name string, _ brokenNode) bool { return h.instances[name] != nil && h.instances[name].isHealthy() })
 	broken := maps.Clone(h.broken)
 	h.instancesMu.Unlock()
 
 	for name, b := range broken {
-		switch rested := time.Since(b.until); {
-		case rested < h.timing.expire:
-		case !h.concerns(name, b):
+		switch sinceBackoff := time.Since(b.retryAt); {
+		case sinceBackoff < h.timing.expire:
+		case !h.shouldReport(name, b):
 			h.instancesMu.Lock()
 			delete(h.broken, name)
 			h.instancesMu.Unlock()
-		case rested > min(b.until.Sub(b.since), h.timing.run):
-			// as is the role in which this silo runs the instance, or 0 if that belongs elsewhere.
-			if as := h.placedHere(name); as != 0 {
-				_, _ = h.ownInstance(name, as) // it notes its error
+		case sinceBackoff > min(b.retryAt.Sub(b.since), h.timing.run):
+			if role := h.placedHere(name); role != 0 {
+				_, _ = h.ownInstance(name, role) // ownInstance records the error
 			}
 		}
 	}
@@ -123,29 +124,29 @@ func (h *Host) tendBroken() map[string]brokenNode {
 
 var errPartial = errors.New("their replicas may be out of reach")
 
-// setPartial notes whether the source lacks variables that are out of reach. The caller holds s.mu.
+// setPartial records whether the source lacks variables that are unreachable. The caller holds s.mu.
 func (s *operatorInstance) setPartial(partial bool) {
 	switch {
 	case partial == s.partial:
 	case partial:
-		s.lacking.Note(errPartial)
+		s.partialFailing.Note(errPartial)
 	default:
-		s.lacking.Note(nil)
+		s.partialFailing.Note(nil)
 	}
 
 	s.partial = partial
 }
 
-// unreadableKeys has the keys that a source leaves out, because it cannot read them.
+// unreadableKeys holds the keys that a source skips, because it cannot read them.
 type unreadableKeys struct {
 	mu    sync.Mutex
 	keys  map[string]error
 	since time.Time
 }
 
-// note records whether a key could be read. The caller holds the instance's lock, and only note changes keys, so note may
-// read keys without u.mu.
-func (u *unreadableKeys) note(key string, err error) {
+// set records the result of reading a key. The caller holds the instance's lock, and only this method changes u.keys, so it may
+// read u.keys without u.mu.
+func (u *unreadableKeys) set(key string, err error) {
 	if err == nil && len(u.keys) == 0 {
 		return
 	}
@@ -181,9 +182,9 @@ func (u *unreadableKeys) report(f *wire.Findings, source string) {
 	}
 }
 
-// noteSync records the result of a try to subscribe. An operator's own failure does not count: the operator's silo reports
-// that.
-func (l *link) noteSync(err error) {
+// recordSyncResult records the result of an attempt to subscribe. An operator's own failure does not count, because the
+// operator's silo reports it.
+func (l *link) recordSyncResult(err error) {
 	if errors.As(err, new(*wire.OperatorError)) {
 		err = nil
 	}
@@ -195,29 +196,35 @@ func (s *scheduler) examine(f *wire.Findings) {
 	defer s.mu.Unlock()
 
 	for _, p := range s.processes {
-		t := wire.Trouble{Area: wire.AreaProcess, Name: p.name, What: "its runs fail, and are tried again", Next: "Fix its function, or what the cause names"}
-
-		// The one job of a process that Stays is never in p.failing: runContinuously notes its failures in the job.
-		if j := p.jobs[""]; j != nil && p.kind.Stays {
-			j.failure.Report(f, t)
+		warning := wire.Trouble{
+			Area: wire.AreaProcess,
+			Name: p.name,
+			What: "its runs fail, and are tried again",
+			Next: "Fix its function, or what the cause names",
 		}
 
-		for j := range p.failing { // one stands for all: there may be millions
-			t.Count, t.Since, t.Cause = len(p.failing), p.failingSince, fmt.Sprint(j.failure.Err())
+		// The single job of a long-running process (ProcessKind.Stays) is never in p.failing: runContinuously records its
+		// failures in the job.
+		if j := p.jobs[""]; j != nil && p.kind.Stays {
+			j.failure.Report(f, warning)
+		}
+
+		for j := range p.failing { // report only one job, because there may be millions
+			warning.Count, warning.Since, warning.Cause = len(p.failing), p.failingSince, fmt.Sprint(j.failure.Err())
 			if j.key != "" {
-				t.Cause = j.key + ": " + t.Cause
+				warning.Cause = j.key + ": " + warning.Cause
 			}
 
-			f.Trouble(t)
+			f.Trouble(warning)
 			break
 		}
 	}
 
-	for j, began := range s.began {
-		if end := began.Add(s.host.timing.run); time.Now().After(end) {
+	for j, start := range s.runStarts {
+		if deadline := start.Add(s.host.timing.run); time.Now().After(deadline) {
 			f.Trouble(wire.Trouble{
-				Area: wire.AreaProcess, Name: j.p.name, What: "runs go on after their context has ended, and hold up their keys",
-				Next: "Make its function return when its context ends. A restart of the silo ends them", Cause: j.key, Count: 1, Since: end,
+				Area: wire.AreaProcess, Name: j.process.name, What: "runs continue after their context has ended, and block their keys",
+				Next: "Make its function return when its context ends. A restart of the silo ends them", Cause: j.key, Count: 1, Since: deadline,
 			})
 		}
 	}

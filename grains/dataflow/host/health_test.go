@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-func troublesOf(h *Host) []wire.Trouble {
+func warningsOf(h *Host) []wire.Trouble {
 	var f wire.Findings
 	h.Examine(&f)
 	return f.Troubles
@@ -32,9 +32,9 @@ func TestAnOperatorThatHangsIsATrouble(t *testing.T) {
 	_, err := dataflow.On(n.place(), likes).Len(t.Context())
 	require.NoError(t, err)
 
-	s := n.host.running(&message{Node: "likes"})
+	s := n.host.findRunning(&message{Node: "likes"})
 	hangs := func() bool {
-		for _, found := range troublesOf(n.host) {
+		for _, found := range warningsOf(n.host) {
 			if found.Name == "likes" && strings.Contains(found.What, "has not returned") {
 				return true
 			}
@@ -62,11 +62,11 @@ func TestRowsThatCannotBeReadAreATrouble(t *testing.T) {
 			return state, nil
 		}}
 
-		s := &operatorInstance{host: newWorld(t, 1, 1).at(0).host, source: &indexFeed{of: index, held: map[string]string{}}}
+		s := &operatorInstance{host: newWorld(t, 1, 1).at(0).host, source: &indexFeed{index: index, rows: map[string]string{}}}
 		after := func(key string, state []byte) []wire.Trouble {
 			s.join(key, state)
 			var f wire.Findings
-			s.unread.report(&f, "index")
+			s.unreadable.report(&f, "index")
 			return f.Troubles
 		}
 		require.Empty(t, after("ann", []byte("good")))

@@ -18,85 +18,88 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the Host: its configuration, its table of operator instances, and the handlers of requests and
-// notifications. A request to subscribe or to query starts the instance that it is for (answer). An instance opens links to
-// its inputs, whose requests start the instances upstream. One goroutine (tick) sends heartbeats and ends idle instances,
-// and a change of the membership ends those that have moved.
+// This file contains the Host: its configuration, its table of operator instances, and the handlers of requests and
+// notifications. A request to subscribe or to query starts the instance that it addresses (Host.answer). An instance opens links
+// to its inputs, whose requests start the instances upstream. One goroutine (Host.tick) sends heartbeats and stops idle
+// instances, and a membership change stops the instances that have moved.
 
-// Variables is what a silo keeps of variables. Its methods may be called from any goroutine.
+// Variables gives access to a silo's replicas of variables. Its methods may be called from any goroutine.
 type Variables interface {
 	// Watch calls f with every novelty that has become durable here, in order for each variable, until cancel is called. f
 	// must return quickly, and must not keep the bytes.
 	Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func())
 	// Follow keeps all variables of the kind on this silo from now on.
 	Follow(kind string) error
-	// FollowShare keeps a part of a family here, in place of the share that had this name.
+	// FollowShare keeps a part of a family on this silo. It replaces any earlier share with the same name.
 	FollowShare(name string, s view.Share) error
-	// ReadCopy calls use with what this silo holds of a variable.
+	// ReadCopy calls use with this silo's copy of a variable.
 	ReadCopy(id wire.ID, use func(wire.Object)) error
-	// Names is Snapshot without the states.
+	// Names is like Snapshot, but lists only the IDs.
 	Names(kind string, each func(wire.ID))
-	// Snapshot calls each with the state of every variable of the kind here. A change that comes after a Watch has begun is
-	// in the snapshot, is told by that Watch, or both.
+	// Snapshot calls each with the state of every variable of the kind here. A change that comes after a Watch has begun is in
+	// the snapshot, is reported by that Watch, or both.
 	Snapshot(kind string, each func(id wire.ID, state []byte)) error
-	// Keys returns the keys of a family that hold anything, sorted.
+	// Keys returns the keys of a family whose variables are not empty, in sorted order.
 	Keys(ctx context.Context, family string) ([]string, error)
-	// Gather returns when this silo has all that the other silos have of the matching variables of a kind. unheard is how
-	// many silos have not answered.
+	// Gather returns when this silo has everything that the other silos have of the matching variables of a kind. The result is
+	// the number of silos that have not answered.
 	Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int)
-	// Align makes this silo and the replicas that are up exchange a variable. It returns the hash of a state that all have.
-	// absent stands for the replicas that are down, and is 0 without any.
+	// Align synchronizes a variable between this silo and the live replicas. It returns the hash of a state that all of them
+	// have. absent identifies the set of replicas that are down, and is 0 if none is down.
 	Align(ctx context.Context, id wire.ID) (hash, absent uint64, err error)
 }
 
-// Config is what a Host works with.
+// Config holds the settings and dependencies of a Host.
 type Config struct {
 	Self view.SiloID
-	// Incarnation is that of the silo. It is higher than all its earlier ones.
+	// Incarnation is the silo's incarnation. It is higher than all its earlier incarnations.
 	Incarnation uint64
 	Views       *view.Holder
-	// Standing is what this silo may serve, and Now the reading of the clock that leases are measured on:
-	// processes run under it. Never nil.
+	// Standing returns the slots that this silo may serve, and Now reads the clock on which leases are measured. Processes run
+	// only as far as these allow. Neither may be nil.
 	Standing  func() *view.Standing
 	Now       func() time.Duration
 	Kinds     map[string]wire.Kind
 	Variables Variables
-	// Stores returns the store ids of the cluster's data directories. Only these silos can come back. Nil stands for all.
+	// Stores returns the store IDs of the cluster's data directories. Only these silos can rejoin. If it is nil, any silo can.
 	Stores func() []string
-	// HasData says whether a dead member may have writes that no other has. If it is nil, only those count that were seen to die.
+	// HasData reports whether a dead member may have writes that no other member has. If it is nil, only members that this silo
+	// saw crash are assumed to have such writes.
 	HasData func(view.Member) bool
-	// AwaitSpread returns when the other silos have the changes of variables that this one had before the call. It may be nil.
+	// AwaitSpread returns when the changes of variables that this silo had before the call are replicated to the other silos. It
+	// may be nil.
 	AwaitSpread func(ctx context.Context) error
-	// CrossingSuffix returns what ends the ID of a crossing that is recorded now. It may be nil.
+	// CrossingSuffix returns the suffix for the ID of a threshold crossing that an invariant records now. It may be nil.
 	CrossingSuffix func() string
-	// IsDeleted says whether a variable is deleted. It may be nil.
+	// IsDeleted reports whether a variable is deleted. It may be nil.
 	IsDeleted func(wire.ID) bool
-	// CheckID says why no variable can have a name. IsDeleted requires it.
+	// CheckID returns an error if an ID is not valid for a variable. It must be set if IsDeleted is set.
 	CheckID func(wire.ID) error
-	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
+	// Indexes feeds the sources that are grain states, and Records stores the progress of invariants.
 	Indexes Indexes
 	Records state.Provider
-	// OnDemand says which nodes with pages run only while they are queried. Its answer may change. It may be nil.
+	// OnDemand reports whether a paginated node runs only while it is queried. Its result may change. It may be nil.
 	OnDemand func(node string) bool
-	// Unready says why the pages of a node must wait. It may be nil.
+	// Unready returns an error if a node's pages cannot be served yet. It may be nil.
 	Unready func(node string) error
-	// AwaitSources returns when the variables from which a node is computed may be shown. It may be nil.
+	// AwaitSources returns when the variables from which a node is computed may be exposed to readers. It may be nil.
 	AwaitSources func(ctx context.Context, node string) error
 	// Stored answers the queries of nodes whose pages are stored. It may be nil.
 	Stored StoredPages
-	// Mailbox makes the mailbox of an instance, which lives until ctx ends. Nil: operators work where their changes arrive.
+	// Mailbox creates the mailbox of an instance, which lives until ctx ends. If it is nil, operators run on the goroutine on
+	// which their changes arrive.
 	Mailbox func(ctx context.Context) (post func(func()))
-	// Copies are those of the silo's earlier incarnations, if it keeps them.
+	// Copies are the copies from the silo's earlier incarnations, if it keeps them.
 	Copies *Copies
-	// Engine is the silo's: processes read and write through it.
+	// Engine is the silo's engine, through which processes read and write.
 	Engine    wire.Engine
 	Transport Transport
-	// Limit is the most bytes of one message. An element that is longer travels alone in a longer one.
+	// Limit is the maximum size of one message in bytes. A larger element is sent alone, in a message that exceeds the limit.
 	// Default 1 MiB.
 	Limit int
 	// Logger gets failures of operators and processes. Default slog.Default().
 	Logger *slog.Logger
-	// Lag is how long sources wait before they take in a change. It is for tests.
+	// Lag is how long sources wait before they ingest a change. It is for tests.
 	Lag time.Duration
 	// CutOff is closed when runs in sealed slots get no more time, because the silo must stop. It may be nil.
 	CutOff <-chan struct{}
@@ -108,26 +111,26 @@ type Config struct {
 // called from any goroutine.
 type Host struct {
 	*Follower
-	config       Config
-	variables    Variables
-	scheduler    *scheduler
-	started      atomic.Uint64 // how many instances have started; it makes their incarnations differ
-	deadSilos    deadSilos
-	spreadFailed atomic.Bool // see spreadBeforeLeaving
+	config            Config
+	variables         Variables
+	scheduler         *scheduler
+	startCount        atomic.Uint64 // number of instances started so far; it makes their incarnations unique
+	deadSilos         deadSilos
+	replicationFailed atomic.Bool // see replicateBeforeLeaving
 
 	instancesMu sync.Mutex // guards instances and broken
 	instances   map[string]*operatorInstance
-	broken      map[string]brokenNode // nodes whose instances have failed, and have had no output since
+	broken      map[string]brokenNode // nodes whose instances have failed, and have produced no output since
 }
 
-// brokenNode is the failure of an instance. The instance may start again after until.
+// brokenNode describes the failure of an instance. The instance may start again after retryAt.
 type brokenNode struct {
-	since time.Time // of its first failure in a row
-	until time.Time
-	why   error
+	since   time.Time // time of the first of the consecutive failures
+	retryAt time.Time
+	cause   error
 }
 
-// New returns a host that does nothing until Start. Its error is a *flow.GraphError when the kinds are no
+// New returns a host that does nothing until Start is called. It returns a *flow.GraphError if the kinds do not form a valid
 // graph.
 func New(c Config) (*Host, error) {
 	if c.Limit <= 0 {
@@ -146,13 +149,13 @@ func New(c Config) (*Host, error) {
 	}
 
 	h := &Host{config: c, variables: c.Variables, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}}
-	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueue)}
+	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueueSize)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
 
-	// Runs wait for other silos and for the disk most of the time, so it takes several per processor to keep it busy.
+	// Runs spend most of their time waiting for other silos and for the disk, so it takes several workers to keep a CPU busy.
 	h.scheduler = newScheduler(h, 8*runtime.GOMAXPROCS(0))
-	h.changed = h.scheduler.viewChanged
-	h.leased = func() bool { return c.Standing().Leased(c.Now()) }
+	h.onChange = h.scheduler.viewChanged
+	h.hasLease = func() bool { return c.Standing().Leased(c.Now()) }
 
 	if c.Copies != nil {
 		h.copies = c.Copies
@@ -165,25 +168,25 @@ func New(c Config) (*Host, error) {
 // Start begins to serve, and to run the processes of the keys that the membership gives to this silo.
 func (h *Host) Start(context.Context) error {
 	cancel := h.config.Views.Subscribe(func(v *view.Table) {
-		h.deadSilos.see(v)
+		h.deadSilos.observe(v)
 		h.endMovedInstances()
 	})
 
-	h.deadSilos.see(h.config.Views.Current())
-	h.work.Go(func() {
-		<-h.life.Done()
+	h.deadSilos.observe(h.config.Views.Current())
+	h.tasks.Go(func() {
+		<-h.lifetime.Done()
 		cancel()
 	})
 
 	h.endMovedInstances()
-	h.work.Go(h.deliverLocal)
-	h.work.Go(h.tick)
+	h.tasks.Go(h.deliverLocal)
+	h.tasks.Go(h.tick)
 
-	if len(h.plan.ordered) > 0 {
-		h.work.Go(h.findOrdered)
+	if len(h.plan.paginated) > 0 {
+		h.tasks.Go(h.probePaginated)
 	}
 
-	h.adopt()
+	h.adoptCopies()
 	return h.scheduler.start()
 }
 
@@ -194,21 +197,21 @@ func (h *Host) Stop(ctx context.Context) error {
 	h.stopped = true
 	h.mu.Unlock()
 
-	h.cancel()
-	h.end()
+	h.unsubscribe()
+	h.cancelLifetime()
 	h.scheduler.stop()
 
 	h.instancesMu.Lock()
 	for name, s := range h.instances {
-		h.work.Go(s.close) // an operator may be at work for longer than ctx lasts
+		h.tasks.Go(s.close) // an operator may stay busy beyond the end of ctx
 		delete(h.instances, name)
 	}
 	h.instancesMu.Unlock()
 
-	h.work.Close()
+	h.tasks.Close()
 	done := make(chan struct{})
 	go func() {
-		h.work.Wait()
+		h.tasks.Wait()
 		close(done)
 	}()
 
@@ -220,11 +223,11 @@ func (h *Host) Stop(ctx context.Context) error {
 	}
 }
 
-// deliverLocal takes the notifications that this silo sends to itself, until the host stops.
+// deliverLocal handles the notifications that this silo sends to itself, until the host stops.
 func (h *Host) deliverLocal() {
 	for {
 		select {
-		case <-h.life.Done():
+		case <-h.lifetime.Done():
 			return
 		case b := <-h.peers.local:
 			h.ServeNotify(h.peers.selfAddr(), b)
@@ -232,51 +235,51 @@ func (h *Host) deliverLocal() {
 	}
 }
 
-// tick does the periodic work until the host stops. It starts the nodes with pages that are placed here, restarts failed
-// instances, lets each instance send its heartbeats, and ends those that nobody needs.
+// tick does the periodic work until the host stops. It starts the paginated nodes that are placed here, restarts failed
+// instances, lets each instance send its heartbeats, and stops idle instances.
 func (h *Host) tick() {
 	t := time.NewTicker(h.timing.tick)
 	defer t.Stop()
 
 	for {
-		h.config.Views.Lull.Await(h.life.Done())
+		h.config.Views.Lull.Await(h.lifetime.Done())
 		select {
-		case <-h.life.Done():
+		case <-h.lifetime.Done():
 			return
 		case <-t.C:
 			backoff.Align(t, h.timing.tick)
 		}
 
-		for _, node := range h.plan.ordered {
-			if as := h.placedHere(node); as != 0 && !h.onDemand(node) {
-				_, _ = h.ownInstance(node, as) // it notes its error
+		for _, node := range h.plan.paginated {
+			if role := h.placedHere(node); role != 0 && !h.onDemand(node) {
+				_, _ = h.ownInstance(node, role) // ownInstance records the error
 			}
 		}
 
-		broken := h.tendBroken()
+		broken := h.maintainBroken()
 		h.instancesMu.Lock()
-		all := make([]*operatorInstance, 0, len(h.instances))
+		instances := make([]*operatorInstance, 0, len(h.instances))
 		for _, s := range h.instances {
-			all = append(all, s)
+			instances = append(instances, s)
 		}
 		h.instancesMu.Unlock()
 
-		for _, s := range all {
-			// An instance that has failed before is not ended as idle until it has shown whether it works now.
-			if _, onTrial := broken[s.key]; s.tick(h.peers.now()) && !onTrial {
+		for _, s := range instances {
+			// An instance that has failed before is not stopped as idle until it has shown whether it works now.
+			if _, failedBefore := broken[s.key]; s.tick(h.peers.now()) && !failedBefore {
 				h.endInstance(s, nil)
 			}
 		}
 	}
 }
 
-// endInstance forgets s. After a failure its node waits before it may begin again.
+// endInstance removes and closes s. After a failure, the node cannot restart until a backoff has elapsed.
 func (h *Host) endInstance(s *operatorInstance, failure error) {
 	h.instancesMu.Lock()
 	if h.instances[s.key] == s {
 		delete(h.instances, s.key)
 		if failure != nil && s.relay == nil {
-			h.noteBroken(s.key, failure, h.timing.backoff)
+			h.recordBroken(s.key, failure, h.timing.backoff)
 		}
 	}
 	h.instancesMu.Unlock()
@@ -298,10 +301,10 @@ func (h *Host) endMovedInstances() {
 	}
 }
 
-// ownInstance returns an instance of this silo's own build, and starts it if it does not run.
-func (h *Host) ownInstance(name string, as role) (*operatorInstance, error) {
-	if as != asStandIn {
-		if err := h.owns(name); err != nil {
+// ownInstance returns an instance of this silo's own build, and starts it if it is not running.
+func (h *Host) ownInstance(name string, role role) (*operatorInstance, error) {
+	if role != asStandIn {
+		if err := h.checkOwner(name); err != nil {
 			return nil, err
 		}
 	}
@@ -309,45 +312,45 @@ func (h *Host) ownInstance(name string, as role) (*operatorInstance, error) {
 	s, err := h.instanceOf(name, func() (*operatorInstance, error) {
 		at := siteOf(name)
 		info, _ := h.graph.Node(at.node)
-		s, err := h.begin(&operatorInstance{key: name, node: info, site: at})
+		s, err := h.startInstance(&operatorInstance{key: name, node: info, site: at})
 		if err != nil && !errors.Is(err, ErrStopped) {
-			h.noteBroken(name, err, 0)
+			h.recordBroken(name, err, 0)
 		}
 
 		return s, err
 	})
-	if err == nil && as == asStandIn {
+	if err == nil && role == asStandIn {
 		s.standIn.Store(true)
 	}
 
 	return s, err
 }
 
-// instanceOf returns the instance with a key. If there is none, it calls begin under instancesMu.
-func (h *Host) instanceOf(node string, begin func() (*operatorInstance, error)) (*operatorInstance, error) {
+// instanceOf returns the instance with the given key. If there is none, it calls start while holding instancesMu.
+func (h *Host) instanceOf(key string, start func() (*operatorInstance, error)) (*operatorInstance, error) {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
 
-	if h.life.Err() != nil {
+	if h.lifetime.Err() != nil {
 		return nil, ErrStopped
 	}
-	if s := h.instances[node]; s != nil {
+	if s := h.instances[key]; s != nil {
 		return s, nil
 	}
-	if b, failed := h.broken[node]; failed && time.Now().Before(b.until) {
-		return nil, fmt.Errorf("the operator failed a moment ago: %w", b.why)
+	if b, failed := h.broken[key]; failed && time.Now().Before(b.retryAt) {
+		return nil, fmt.Errorf("the operator failed a moment ago: %w", b.cause)
 	}
 
-	s, err := begin()
+	s, err := start()
 	if err == nil {
-		h.instances[node] = s
+		h.instances[key] = s
 	}
 
 	return s, err
 }
 
-// owns says why an instance is not to run on this silo; nil if it is.
-func (h *Host) owns(name string) error {
+// checkOwner returns an error if an instance must not run on this silo.
+func (h *Host) checkOwner(name string) error {
 	if siteOf(name).local {
 		return nil
 	}
@@ -360,8 +363,9 @@ func (h *Host) owns(name string) error {
 	return err
 }
 
-// running returns the instance that a message is for, nil if it does not run here. The incarnation tells relays apart.
-func (h *Host) running(m *message) *operatorInstance {
+// findRunning returns the instance that a message is addressed to, or nil if it does not run here. Relays are distinguished by
+// their incarnation.
+func (h *Host) findRunning(m *message) *operatorInstance {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
 
@@ -377,24 +381,24 @@ func (h *Host) running(m *message) *operatorInstance {
 	return own
 }
 
-// begin starts an instance whose key, node and site are set. The caller holds instancesMu, under which Follower.mu may be
+// startInstance starts an instance whose key, node and site are set. The caller holds instancesMu, under which Follower.mu may be
 // taken.
-func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
+func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err error) {
 	at := s.site
-	s.host, s.touched = h, h.peers.now()
+	s.host, s.lastUsed = h, h.peers.now()
 	s.ready = make(chan struct{})
 	s.failed = make(chan struct{})
-	s.news = make(chan struct{})
+	s.failureChanged = make(chan struct{})
 
 	s.out = publisher{
 		node: at.name(), limit: h.limit, timing: h.timing, send: h.peers.notify,
-		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.started.Add(1)) | 1, // never 0
+		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.startCount.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
 
-	s.began = time.Now()
-	s.life, s.end = context.WithCancel(h.life)
-	ctx := s.life
+	s.startedAt = time.Now()
+	s.lifetime, s.cancel = context.WithCancel(h.lifetime)
+	ctx := s.lifetime
 	if h.config.Mailbox != nil {
 		s.mailbox = &mailbox{post: h.config.Mailbox(ctx)}
 	}
@@ -402,9 +406,9 @@ func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 	// The instance that merges the parts of a split source, and a relay, have no inputs in the graph either. They run as
 	// operators that pass their input on.
 	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(at) && s.relay == nil {
-		err = s.beginIngress(ctx)
+		err = s.startIngress(ctx)
 	} else {
-		err = s.beginOperator(ctx)
+		err = s.startOperator(ctx)
 	}
 
 	if err != nil {
@@ -415,15 +419,15 @@ func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 	return s, nil
 }
 
-// beginOperator links an instance to its inputs.
-func (s *operatorInstance) beginOperator(ctx context.Context) (err error) {
+// startOperator links an instance to its inputs.
+func (s *operatorInstance) startOperator(ctx context.Context) (err error) {
 	h := s.host
-	build := s.host.graph.New
+	newOperator := s.host.graph.New
 	if s.relay != nil || h.plan.mergesParts(s.site) {
-		build = newPassThrough
+		newOperator = newPassThrough
 	}
 
-	s.op, err = build(s.node.Name)
+	s.op, err = newOperator(s.node.Name)
 	if err != nil {
 		return err
 	}
@@ -442,7 +446,7 @@ func (s *operatorInstance) beginOperator(ctx context.Context) (err error) {
 	return nil
 }
 
-// inputs yields the instances that feed s, each with the number of the operator's input.
+// inputs yields the instances that feed s, each with the index of the operator's input that it feeds.
 func (s *operatorInstance) inputs(yield func(int, target) bool) {
 	h := s.host
 	names := s.node.Inputs
@@ -456,7 +460,7 @@ func (s *operatorInstance) inputs(yield func(int, target) bool) {
 	}
 
 	for i, name := range names {
-		for _, from := range h.plan.feeding(s.site, name) {
+		for _, from := range h.plan.inputSites(s.site, name) {
 			if !yield(i, h.target(from.name())) {
 				return
 			}
@@ -464,46 +468,47 @@ func (s *operatorInstance) inputs(yield func(int, target) bool) {
 	}
 }
 
-// ServeRequest answers a request of the node at from.
+// ServeRequest answers a request from the silo or client at the address from.
 func (h *Host) ServeRequest(ctx context.Context, from string, payload []byte) ([]byte, error) {
 	m, err := decodeMessage(payload)
 	if err != nil {
-		return nil, fmt.Errorf("a request about a view: %w", err)
+		return nil, fmt.Errorf("decoding a request about a view: %w", err)
 	}
 	return h.answer(ctx, subscriber{from, m.Sender, m.Subscription}, m).append(nil), nil
 }
 
-// answer answers a request: a probe of reach, a subscription, a query, or one for the next page of a snapshot. It waits for
-// the first output of an instance that has just started.
+// answer handles a request: a reachability probe, a subscription, a query, a refresh, or a request for the next page of a
+// snapshot. If an instance has just started, answer waits for its first output.
 func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message {
 	switch m.Type {
 	case askReach:
-		s := h.running(m)
-		// The asker is cut off if the instance does not belong here, or if one of its inputs is out of reach (reach.go).
-		return &message{Type: answerCurrent, Cut: m.Role != asStandIn && h.owns(m.Node) != nil || s != nil && s.cutOff()}
+		s := h.findRunning(m)
+		// The sender is cut off if the instance does not belong here, or if one of the instance's inputs is unreachable
+		// (reachability.go).
+		return &message{Type: answerCurrent, Cut: m.Role != asStandIn && h.checkOwner(m.Node) != nil || s != nil && s.cutOff()}
 	case askSubscribe, askQuery:
-		// Shorter than the subscriber waits, so that it is told what it waits for.
+		// Time out before the subscriber does, so that it receives an error that explains the wait.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
 		defer cancel()
 
 		if t := (target{m.Node, m.Build}); !h.serves(t, h.peers.isSilo(from.addr)) {
 			// A request without a role is from an older release, which cannot look for another silo (foreign.go). Any other
-			// reader takes Lacks as the sign to ask the next one (placement.go).
+			// reader asks the next silo when it sees Lacks (placement.go).
 			if at := siteOf(t.name); m.Role == 0 && !at.local && at.name() == t.name {
-				return h.answerOlder(ctx, from, t, m)
+				return h.answerOlderRelease(ctx, from, t, m)
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
 		}
 
 		if h.config.AwaitSources != nil {
 			if err := h.config.AwaitSources(ctx, siteOf(m.Node).node); err != nil {
-				return refused(err)
+				return refusalFor(err)
 			}
 		}
 
 		if m.Type == askQuery && h.config.Unready != nil {
 			if err := h.config.Unready(siteOf(m.Node).node); err != nil {
-				return refused(err)
+				return refusalFor(err)
 			}
 		}
 
@@ -513,7 +518,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 
 		s, err := h.ownInstance(m.Node, m.Role)
 		if err != nil {
-			return refused(err)
+			return refusalFor(err)
 		}
 
 		return s.subscribe(ctx, from, m)
@@ -523,7 +528,7 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 		}
 		return h.answerRefresh(ctx, m)
 	case askPage:
-		s := h.running(m)
+		s := h.findRunning(m)
 		if s == nil {
 			return refusal("the operator has moved or ended")
 		}
@@ -533,26 +538,28 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 	return refusal(fmt.Sprintf("a request of unknown type %d", m.Type))
 }
 
-// ServeNotify takes a notification of the silo at from.
-func (h *Host) ServeNotify(from string, payload []byte) { h.notified(from, payload, true) }
+// ServeNotify handles a notification from the silo at the address from.
+func (h *Host) ServeNotify(from string, payload []byte) { h.routeNotification(from, payload, true) }
 
-// ServeClientNotify takes a notification of the client at from. A client only follows views, so a change that it sends is
-// ignored.
-func (h *Host) ServeClientNotify(from string, payload []byte) { h.notified(from, payload, false) }
+// ServeClientNotify handles a notification from the client at the address from. A client only follows views, so any change that
+// it sends is ignored.
+func (h *Host) ServeClientNotify(from string, payload []byte) {
+	h.routeNotification(from, payload, false)
+}
 
-// notified passes a subscriber's notification to its instance, and an instance's notification to its link. silo says that
-// the sender is a silo.
-func (h *Host) notified(from string, payload []byte, silo bool) {
+// routeNotification passes a subscriber's notification to its instance, and an instance's notification to its link. fromSilo is
+// true if the sender is a silo.
+func (h *Host) routeNotification(from string, payload []byte, fromSilo bool) {
 	m, err := decodeMessage(payload)
 	if err != nil {
-		h.log.Warn("a message about a view", "from", from, "error", err)
+		h.log.Warn("cannot decode a message about a view", "from", from, "error", err)
 		return
 	}
 
 	switch m.Type {
 	case tellAlive, tellGone:
-		s := h.running(m)
-		who := subscriber{from, m.Sender, m.Subscription}
+		s := h.findRunning(m)
+		sender := subscriber{from, m.Sender, m.Subscription}
 		m = &message{Type: m.Type, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation} // so that the mailbox keeps only these fields
 		var box *mailbox
 		if s != nil {
@@ -562,15 +569,15 @@ func (h *Host) notified(from string, payload []byte, silo bool) {
 		box.put(m, func() {
 			switch {
 			case m.Type == tellGone && s != nil:
-				s.gone(who)
-			case m.Type == tellAlive && (s == nil || !s.alive(who, m)):
+				s.unsubscribe(sender)
+			case m.Type == tellAlive && (s == nil || !s.markAlive(sender, m)):
 				unknown := message{Type: tellUnknown, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation}
 				h.peers.notify(from, unknown.append(nil))
 			}
 		})
 	default:
-		if silo {
-			h.told(m)
+		if fromSilo {
+			h.routeToLink(m)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 func TestStateThatCannotBeReadTakesItsRowAway(t *testing.T) {
 	t.Parallel()
 
-	feed := &indexFeed{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
+	feed := &indexFeed{rows: map[string]string{}, index: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
 		if string(state) == "of another build" {
 			return nil, wire.ErrDecode
 		}
@@ -43,7 +43,7 @@ func (s scanned) Snapshot(_ context.Context, _ *wire.Index, each func(string, []
 func TestAScanDropsDeletedStatesAndKeepsUpWithWrites(t *testing.T) {
 	t.Parallel()
 
-	feed := &indexFeed{held: map[string]string{}, of: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
+	feed := &indexFeed{rows: map[string]string{}, index: &wire.Index{Row: func(_ string, state []byte) ([]byte, error) {
 		if len(state) < 3 {
 			return nil, wire.ErrDecode
 		}
@@ -62,9 +62,9 @@ func TestAScanDropsDeletedStatesAndKeepsUpWithWrites(t *testing.T) {
 			each(fmt.Sprint(n), []byte("old"))
 		}
 		each("2", []byte("old"))
-	}}, feed, &s.unread}
+	}}, feed, &s.unreadable}
 	require.NoError(t, from.all(t.Context(), q, func(key string, state []byte) { s.join(key, state) }))
-	require.Equal(t, map[string]string{"0": "old", "1": "old", "2": "new"}, feed.held)
-	require.Empty(t, s.unread.keys)
-	require.False(t, q.missed)
+	require.Equal(t, map[string]string{"0": "old", "1": "old", "2": "new"}, feed.rows)
+	require.Empty(t, s.unreadable.keys)
+	require.False(t, q.overflowed)
 }

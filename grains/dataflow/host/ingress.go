@@ -17,55 +17,55 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// An ingress is the instance of a source. Its origin, variables or an index, puts each change into a queue. One goroutine
-// (ingress) takes the changes from there, joins them into a flow.Feed under the instance's lock, and publishes the batches
-// that result. The first output waits until the data that other silos have has arrived here. If some stays out of reach, the
-// output starts as partial: see whole.go.
+// An ingress is the instance of a source. Its origin, which is either variables or an index, puts each change into a queue. One
+// goroutine (runIngress) takes the changes from the queue, joins them into a flow.Feed under the instance's lock, and publishes
+// the resulting batches. The first output is delayed until the data of the other silos has arrived. If some data stays
+// unreachable, the output starts as partial: see partial.go.
 
-// changeQueue has the changes of a source that its ingress has not taken yet. Putting never waits for the ingress.
+// changeQueue holds the changes of a source that its ingress has not taken yet. Adding a change never waits for the ingress.
 type changeQueue struct {
 	mu    sync.Mutex
 	items []novelty
 	bytes int
-	// missed says that the queue has overflowed and dropped changes. The ingress then reads all states again.
-	missed bool
-	lag    time.Duration // Config.Lag
-	wake   chan struct{} // one: that there is something is enough
+	// overflowed is set if the queue has dropped changes. The ingress then reads all states again.
+	overflowed bool
+	lag        time.Duration // Config.Lag
+	wake       chan struct{} // capacity 1, because one pending signal is enough
 }
 
 // novelty is one queued change of a key: a delta of a variable, or the new state of an indexed grain.
 type novelty struct {
-	key     string
-	delta   []byte
-	came    time.Time // only under Config.Lag
-	deleted bool      // the variable is deleted; there is no delta
+	key      string
+	delta    []byte
+	queuedAt time.Time // set only if Config.Lag is set
+	deleted  bool      // the variable is deleted; there is no delta
 }
 
-// maxQueuedBytes of novelties wait for the ingress.
+// maxQueuedBytes limits the size of the novelties that wait for the ingress.
 const maxQueuedBytes = 16 << 20
 
 func (q *changeQueue) put(key string, delta []byte) {
 	q.putAll(func(yield func(string, []byte) bool) { yield(key, delta) })
 }
 
-// putAll queues changes that the ingress will take together. A nil all says that anything may have changed.
-func (q *changeQueue) putAll(all iter.Seq2[string, []byte]) {
+// putAll queues changes that the ingress will take together. If changes is nil, anything may have changed.
+func (q *changeQueue) putAll(changes iter.Seq2[string, []byte]) {
 	q.mu.Lock()
-	if all != nil && !q.missed {
+	if changes != nil && !q.overflowed {
 		var now time.Time
 		if q.lag > 0 {
 			now = time.Now()
 		}
 
-		for key, delta := range all {
+		for key, delta := range changes {
 			q.items = append(q.items, novelty{key, slices.Clone(delta), now, false})
 			q.bytes += len(key) + len(delta)
 		}
 	}
 
-	if all == nil || q.bytes > maxQueuedBytes {
+	if changes == nil || q.bytes > maxQueuedBytes {
 		q.items = deletions(q.items)
-		q.missed = true
+		q.overflowed = true
 	}
 	q.mu.Unlock()
 
@@ -79,35 +79,36 @@ func (q *changeQueue) signal() {
 	}
 }
 
-func (q *changeQueue) take() (items []novelty, missed bool) {
+func (q *changeQueue) take() (items []novelty, overflowed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	items = q.items
-	missed = q.missed
+	overflowed = q.overflowed
 	q.items = nil
 	q.bytes = 0
-	q.missed = false
+	q.overflowed = false
 
-	return items, missed
+	return items, overflowed
 }
 
-// isFilling says whether the queue is more than a quarter full, and has not overflowed.
+// isFilling reports whether the queue is more than a quarter full, and has not overflowed.
 func (q *changeQueue) isFilling() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !q.missed && q.bytes > maxQueuedBytes/4
+	return !q.overflowed && q.bytes > maxQueuedBytes/4
 }
 
-// takeDue is take. Under a lag it waits until the oldest novelties are due, and leaves the younger ones.
-func (q *changeQueue) takeDue(ctx context.Context) (items []novelty, missed bool) {
-	items, missed = q.take()
+// takeDue is like take. If a lag is configured, it waits until the oldest novelties are due, and leaves the newer ones in the
+// queue.
+func (q *changeQueue) takeDue(ctx context.Context) (items []novelty, overflowed bool) {
+	items, overflowed = q.take()
 	if q.lag == 0 || len(items) == 0 {
-		return items, missed
+		return items, overflowed
 	}
 
-	first := items[0].came
-	if due := slices.IndexFunc(items, func(n novelty) bool { return n.came.After(first) }); due > 0 {
+	first := items[0].queuedAt
+	if due := slices.IndexFunc(items, func(n novelty) bool { return n.queuedAt.After(first) }); due > 0 {
 		q.mu.Lock()
 		q.items = slices.Concat(items[due:], q.items)
 		items = items[:due]
@@ -116,55 +117,57 @@ func (q *changeQueue) takeDue(ctx context.Context) (items []novelty, missed bool
 	}
 
 	backoff.Sleep(ctx, time.Until(first.Add(q.lag)))
-	return items, missed
+	return items, overflowed
 }
 
 // origin is where an ingress gets its data: a variableOrigin or an indexOrigin.
 type origin interface {
 	// watch puts all changes from now on into q, until cancel is called.
 	watch(q *changeQueue) (cancel func(), err error)
-	// awaited returns the keys that exist in the cluster. An ingress has no output until it has something of each, or until
-	// no such key has come for a while. Otherwise, on a silo whose copies are still to come, a view would shrink and grow
-	// again. all is false if there may be other keys, out of reach.
-	awaited(ctx context.Context) (keys map[string]struct{}, all bool)
-	// gathered fetches what other silos have and this one lacks, which goes to the queue. What has come of a key so far may
-	// be one write, or an old copy. It returns false if something may be out of reach.
-	gathered(ctx context.Context) bool
-	// awaitWhole waits until this silo has something of all keys that there are; false if ctx has ended.
-	awaitWhole(ctx context.Context) bool
-	// catchUp is gathered for a refresh. It fails if the result may lack what another silo has shown.
+	// expectedKeys returns the keys that exist in the cluster. An ingress has no output until it has data for each key, or until
+	// no expected key has arrived for a while. Otherwise, on a silo whose copies have not arrived yet, a view would shrink and
+	// then grow again. The bool is false if there may be other keys on unreachable silos.
+	expectedKeys(ctx context.Context) (keys map[string]struct{}, all bool)
+	// fetchMissing fetches the data that other silos have and this silo lacks, which ends up in the queue. This is needed because
+	// the data received for a key so far may be a single write, or an old copy. It returns false if some data may be unreachable.
+	fetchMissing(ctx context.Context) bool
+	// awaitComplete waits until this silo has data for every existing key. It returns false if ctx has ended.
+	awaitComplete(ctx context.Context) bool
+	// catchUp is like fetchMissing, but for a refresh. It fails if the result may lack data that another silo has already
+	// exposed.
 	catchUp(ctx context.Context) error
-	// all calls join with the state of every key here.
+	// all calls join with the state of every key on this silo.
 	all(ctx context.Context, q *changeQueue, join func(key string, state []byte)) error
 }
 
-// beginIngress chooses the feed and the origin of a source, and starts the goroutine of its ingress, which runs until ctx
+// startIngress chooses the feed and the origin of a source, and starts the goroutine of its ingress, which runs until ctx
 // ends.
-func (s *operatorInstance) beginIngress(ctx context.Context) error {
+func (s *operatorInstance) startIngress(ctx context.Context) error {
 	h := s.host
 	info := s.node
 	var from origin
 	switch v, n := h.kinds[info.Source].Variable(), h.kinds[info.Name].Node(); {
 	case info.Source == "" && n != nil && n.Index != nil:
-		feed := &indexFeed{of: n.Index, held: map[string]string{}}
-		s.source, from = feed, indexOrigin{h.config.Indexes, feed, &s.unread}
+		feed := &indexFeed{index: n.Index, rows: map[string]string{}}
+		s.source, from = feed, indexOrigin{h.config.Indexes, feed, &s.unreadable}
 	case info.Source == "":
 		return fmt.Errorf("node %q (%s) is an input that no variable feeds", info.Name, info.Place)
 	case v == nil:
-		return fmt.Errorf("source %q (%s) is no variable that this silo was given: add the Shared() of its package to Config.Grains", info.Source, info.Place)
+		return fmt.Errorf("source %q (%s) is not a variable that this silo was given: add the Shared() of its package to Config.Grains",
+			info.Source, info.Place)
 	case v.NewFeed == nil:
-		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers, maps, texts and lists are",
+		return fmt.Errorf("source %q (%s) is a variable whose type is not a collection that graphs read: sets, counters, registers, maps, texts and lists are",
 			info.Source, info.Place)
 	default:
 		s.source, from = v.NewFeed(), variableOriginOf(s)
 	}
 
-	s.sourceAt(0) // the feed hashes from now on
+	s.sourceFrontiers(0) // the first call makes the feed start hashing
 	s.origin = from
 	s.drain = make(chan chan struct{})
 
-	h.work.TryGo(func() {
-		if err := s.ingress(ctx, from); err != nil && ctx.Err() == nil {
+	h.tasks.TryGo(func() {
+		if err := s.runIngress(ctx, from); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.fail(fmt.Errorf("following %s: %w", info.Name, err))
@@ -174,21 +177,22 @@ func (s *operatorInstance) beginIngress(ctx context.Context) error {
 	return nil
 }
 
-// busyBatch is the number of novelties at once from which an ingress counts as busy.
-const busyBatch = 16
+// busyThreshold is the number of novelties, taken at one time, at which an ingress counts as busy.
+const busyThreshold = 16
 
-// ingress feeds a source until ctx ends.
+// runIngress feeds a source until ctx ends.
 //
-//  1. It subscribes to changes, lists the keys of the cluster, and joins the states that are here. It subscribes first, so
-//     it misses nothing. To join a change twice does no harm.
-//  2. It joins changes until each listed key has come, or none has for timing.silence. late has the keys still to come.
-//  3. It fetches the rest from the other silos (gathered), and publishes its first output (shown).
+//  1. It subscribes to changes, lists the keys of the cluster, and joins the local states. It subscribes first, so that it misses
+//     nothing. Joining a change twice is harmless.
+//  2. It joins changes until each listed key has arrived, or until none has arrived for timing.silence. missing holds the keys
+//     that have not arrived.
+//  3. It fetches the rest from the other silos (fetched), and publishes its first output (published).
 //  4. From then on it publishes the queued changes.
 //
-// whole says that nothing seems to be out of reach. If the output began without that, completed tells when the rest is
-// here, and all states are joined again. learn joins items and, with all, the state of every key. number counts the
-// updates, for the frontier.
-func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
+// complete is true if nothing seems to be unreachable. If the output started as partial, the channel completed signals when the
+// rest has arrived, and all states are then joined again. ingest joins items and, if rescan is set, the state of every key.
+// number counts the updates, for the frontier.
+func (s *operatorInstance) runIngress(ctx context.Context, from origin) error {
 	q := &changeQueue{lag: s.host.config.Lag, wake: make(chan struct{}, 1)}
 	cancel, err := from.watch(q)
 	if err != nil {
@@ -196,27 +200,27 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 	}
 	defer cancel()
 
-	late, whole := from.awaited(ctx)
+	missing, complete := from.expectedKeys(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
 
-	patience := time.NewTimer(s.host.timing.silence)
-	defer patience.Stop()
+	silenceTimer := time.NewTimer(s.host.timing.silence)
+	defer silenceTimer.Stop()
 
 	var number uint64
-	shown := false // the first output has no subscriber, and needs no batch
-	gathered := false
-	learn := func(items []novelty, all bool) error {
+	published := false // the first output has no subscriber, and needs no batch
+	fetched := false
+	ingest := func(items []novelty, rescan bool) error {
 		var batches [][]byte
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
 		join := func(key string, delta []byte) {
-			if batch := s.join(key, delta); shown {
+			if batch := s.join(key, delta); published {
 				batches = append(batches, batch)
 			}
-			delete(late, key)
+			delete(missing, key)
 			number++
 		}
 
@@ -226,58 +230,58 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 				continue
 			}
 
-			if batch := s.drop(n.key); shown {
+			if batch := s.dropKey(n.key); published {
 				batches = append(batches, batch)
 			}
 
-			delete(late, n.key)
+			delete(missing, n.key)
 			number++
 		}
 
-		if all {
+		if rescan {
 			if err := from.all(ctx, q, join); err != nil {
 				return err
 			}
 		}
 
-		shown = len(late) == 0 && gathered
-		if shown {
-			late = nil
-			s.setPartial(!whole)
-			s.learned(batches, number)
+		published = len(missing) == 0 && fetched
+		if published {
+			missing = nil
+			s.setPartial(!complete)
+			s.publishBatches(batches, number)
 		}
 
 		return nil
 	}
 
-	var completed chan struct{} // nil until the output has begun in part; one value, when the rest is here
-	for err = learn(nil, true); err == nil; {
-		if len(late) == 0 && !gathered {
-			whole = from.gathered(ctx) && whole
-			gathered = true
+	var completed chan struct{} // nil unless the output has started as partial; receives one value when the rest has arrived
+	for err = ingest(nil, true); err == nil; {
+		if len(missing) == 0 && !fetched {
+			complete = from.fetchMissing(ctx) && complete
+			fetched = true
 			if ctx.Err() != nil {
 				return nil
 			}
 
-			err = learn(q.take())
+			err = ingest(q.take())
 			continue
 		}
 
-		if shown && !whole && completed == nil {
-			completed = s.completion(ctx, from)
+		if published && !complete && completed == nil {
+			completed = s.watchCompletion(ctx, from)
 		}
 
-		again := false
+		rejoin := false
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-patience.C:
-			whole = whole && len(late) == 0
-			clear(late) // the output begins with what there is
+		case <-silenceTimer.C:
+			complete = complete && len(missing) == 0
+			clear(missing) // the output starts with the data that has arrived
 		case <-completed:
-			whole, again = true, true // the queue may not have all of it yet
+			complete, rejoin = true, true // the queue may not contain all of the data yet
 		case drained := <-s.drain:
-			err = learn(q.take())
+			err = ingest(q.take())
 			if err == nil {
 				close(drained)
 			}
@@ -285,29 +289,29 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 		case <-q.wake:
 		}
 
-		items, missed := q.takeDue(ctx)
+		items, overflowed := q.takeDue(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 
-		awaited := len(late)
-		err = learn(items, missed || again)
-		if len(items) >= busyBatch {
+		missingBefore := len(missing)
+		err = ingest(items, overflowed || rejoin)
+		if len(items) >= busyThreshold {
 			backoff.Sleep(ctx, s.host.timing.coalesce)
 		}
-		if len(late) < awaited { // the copies are still coming
-			patience.Reset(s.host.timing.silence)
+		if len(missing) < missingBefore { // the copies are still arriving
+			silenceTimer.Reset(s.host.timing.silence)
 		}
 	}
 
 	return err
 }
 
-// sourceAt returns the frontier of a source's instance.
-func (s *operatorInstance) sourceAt(number uint64) frontiers {
+// sourceFrontiers returns the frontier of a source's instance after number updates.
+func (s *operatorInstance) sourceFrontiers(number uint64) frontiers {
 	at := frontier{Ingress: s.out.incarnation, Number: number, Partial: s.partial}
 	if feed, ok := s.source.(flow.HashedFeed); ok {
-		at.Hash, at.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the parts of a source add up
+		at.Hash, at.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the hashes of a source's parts add up to the hash of the source
 	}
 	return frontiers{s.site.name(): at}
 }
@@ -315,7 +319,7 @@ func (s *operatorInstance) sourceAt(number uint64) frontiers {
 // variableOrigin is the origin of a variable, a family, or one part of a split family. It reads this silo's replicas.
 type variableOrigin struct {
 	*operatorInstance
-	share *view.Share // nil: all keys
+	share *view.Share // nil means all keys
 }
 
 func variableOriginOf(s *operatorInstance) variableOrigin {
@@ -342,11 +346,11 @@ func (r variableOrigin) watch(q *changeQueue) (cancel func(), err error) {
 		return nil, err
 	}
 
-	stop := variables.Watch(r.has, q.putOfVariable)
+	stop := variables.Watch(r.has, q.putVariableChange)
 	return func() {
 		stop()
 		if r.share != nil {
-			_ = variables.FollowShare(name, view.Share{Kind: r.node.Source}) // it has not failed for this kind before
+			_ = variables.FollowShare(name, view.Share{Kind: r.node.Source}) // cannot fail, because it has succeeded for this kind before
 		}
 	}, nil
 }
@@ -359,53 +363,54 @@ func (r variableOrigin) all(_ context.Context, _ *changeQueue, join func(string,
 	})
 }
 
-func (r variableOrigin) awaited(ctx context.Context) (late map[string]struct{}, all bool) {
-	within := r.host.timing.request
+func (r variableOrigin) expectedKeys(ctx context.Context) (missing map[string]struct{}, complete bool) {
+	timeout := r.host.timing.request
 	if r.site.local { // some silos will not answer
-		within = r.host.timing.silence / 4
+		timeout = r.host.timing.silence / 4
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	// Keys lists only what the silos that are up have. So the list is complete only if each variable has such a replica,
-	// before and after.
-	all = r.host.reachable(r.node.Source, 0)
+	// Keys lists only the keys on live silos. The list is therefore complete only if each variable has a live replica, both
+	// before and after the call.
+	complete = r.host.reachable(r.node.Source, 0)
 	keys, err := r.host.variables.Keys(ctx, r.node.Source)
 	if err != nil {
-		r.host.log.Info("an ingress begins without knowing what there is", "source", r.node.Source, "error", err)
+		r.host.log.Info("an ingress starts without the list of existing keys", "source", r.node.Source, "error", err)
 	}
 
-	late = map[string]struct{}{}
+	missing = map[string]struct{}{}
 	for _, k := range keys {
 		if r.has(wire.NewID(r.node.Source, k)) {
-			late[k] = struct{}{}
+			missing[k] = struct{}{}
 		}
 	}
 
-	return late, all && err == nil && r.host.reachable(r.node.Source, 0)
+	return missing, complete && err == nil && r.host.reachable(r.node.Source, 0)
 }
 
 // join gives a change of a key to the feed, and returns the batch that results. The caller holds s.mu.
 func (s *operatorInstance) join(key string, delta []byte) []byte {
 	batch, err := s.source.Join(key, delta)
 	if err != nil {
-		// The replica has joined it: only a key or an element that the source does not take is refused, and
-		// it will be for ever.
-		s.host.log.Error("a source leaves out what it cannot read", "source", s.node.Name, "key", key, "error", err)
+		// The replica has already joined the delta, so the error means that the source does not accept the key or an element.
+		// That error is permanent.
+		s.host.log.Error("a source skips data that it cannot read", "source", s.node.Name, "key", key, "error", err)
 	}
 
-	// A key of an index is readable again once a later state could be read, because that replaces the earlier. A key of a
-	// variable stays listed as unreadable.
-	if _, replaces := s.source.(*indexFeed); err != nil || replaces { // a later delta does not bring what an earlier one had
-		s.unread.note(key, err)
+	// A key of an index is readable again once a later state could be read, because that state replaces the earlier one. A key of
+	// a variable stays listed as unreadable.
+	if _, replaces := s.source.(*indexFeed); err != nil || replaces { // a later delta does not repeat the content of an earlier one
+		s.unreadable.set(key, err)
 	}
 
 	return batch
 }
 
-// learned publishes the feed's batches as one change, which leads to that number of updates. The caller holds s.mu.
-func (s *operatorInstance) learned(batches [][]byte, number uint64) {
+// publishBatches publishes the feed's batches as one change, after which the frontier counts number updates. The caller holds
+// s.mu.
+func (s *operatorInstance) publishBatches(batches [][]byte, number uint64) {
 	if s.ended {
 		return
 	}
@@ -416,5 +421,5 @@ func (s *operatorInstance) learned(batches [][]byte, number uint64) {
 		return
 	}
 
-	s.emit(batch, s.sourceAt(number), false)
+	s.emit(batch, s.sourceFrontiers(number), false)
 }

@@ -15,95 +15,96 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An operatorInstance runs one node of the graph. An operator's instance has a port, with a link, for each input. A link
-// calls change or replace, which applies the operator under mu and gives the result to the publisher. The operator can
-// replace its inputs only all together. So when one input brings a snapshot, its port keeps that as pending, and the other
-// links fetch snapshots too. A source's instance has no ports: ingress.go feeds it. Host starts and ends instances.
+// An operatorInstance runs one node of the graph. An operator's instance has a port, with a link, for each input. A link calls
+// change or replace, which applies the operator under mu and passes the result to the publisher. The operator can only replace
+// all of its inputs together. So when one input delivers a snapshot, its port keeps the snapshot as pending, and the other links
+// fetch snapshots too. A source's instance has no ports: ingress.go feeds it. Host starts and stops instances.
 
 // operatorInstance is one node of the graph, a source or an operator, as it runs on this silo.
 type operatorInstance struct {
-	host    *Host
-	node    flow.NodeInfo
-	site    site
-	key     string  // in Host.instances
-	relay   *target // what it passes on for readers of another build; nil: it computes
-	mailbox *mailbox
-	began   time.Time
-	life    context.Context
-	end     context.CancelFunc
-	ready   chan struct{} // closed at the first output
-	failed  chan struct{} // closed when the instance is given up; failure says why
+	host      *Host
+	node      flow.NodeInfo
+	site      site
+	key       string  // the key in Host.instances
+	relay     *target // the target that a relay forwards for readers of another build; nil if this is not a relay
+	mailbox   *mailbox
+	startedAt time.Time
+	lifetime  context.Context
+	cancel    context.CancelFunc
+	ready     chan struct{} // closed at the first output
+	failed    chan struct{} // closed when the instance stops; failure holds the error, if any
 
 	counts  instanceCounts
-	queries atomic.Int32 // that wait for an answer
-	standIn atomic.Bool  // it was asked for in place of the owner of its slot
+	queries atomic.Int32 // number of queries that wait for an answer
+	standIn atomic.Bool  // the instance was requested here in place of the owner of its slot
 	// busySince is when a tick began to wait for mu; nil if none waits.
-	busySince atomic.Pointer[time.Time]
-	unread    unreadableKeys
-	lacking   wire.Failing // while it is partial
+	busySince      atomic.Pointer[time.Time]
+	unreadable     unreadableKeys
+	partialFailing wire.Failing // failing while the source is partial
 
 	refresher refresher
-	origin    origin             // of a source
-	drain     chan chan struct{} // the ingress closes what it receives, once it has taken in all queued changes
+	origin    origin             // set for a source
+	drain     chan chan struct{} // the ingress closes each channel that it receives here, once it has ingested all queued changes
 
-	mu      sync.Mutex
-	out     publisher
-	source  flow.Feed      // set for a source
-	partial bool           // see frontier.Partial
-	op      *flow.Operator // set for any other node
-	ports   []port
-	breaks  uint64    // how often an input has gone back, or to another history
-	touched time.Time // when somebody last subscribed or was there
-	ended   bool
-	failure error
-	news    chan struct{} // closed, and made anew, when the failure of an input has changed
+	mu             sync.Mutex
+	out            publisher
+	source         flow.Feed      // set for a source
+	partial        bool           // see frontier.Partial
+	op             *flow.Operator // set for any other node
+	ports          []port
+	regressions    uint64    // how often an input has regressed, or switched to another history
+	lastUsed       time.Time // when the instance last had a subscriber or a query
+	ended          bool
+	failure        error
+	failureChanged chan struct{} // closed and replaced when the failure of an input changes
 
 	refreshed wire.Frontier // the position of the output at the end of the last refresh
 }
 
 // port is an input of an operator, or one part of an input that is split.
 type port struct {
-	input    int // of the operator
+	input    int // index of the operator's input
 	link     *link
 	frontier frontiers
-	pending  *snapshotIn
-	failure  *wire.OperatorError // of what the input is computed from
+	pending  *pendingSnapshot
+	failure  *wire.OperatorError // the failure of an operator upstream of this input
 }
 
-// snapshotIn is a snapshot of one input, with the changes since. It waits until all other inputs have a snapshot too.
-type snapshotIn struct {
-	batches  [][]byte
-	bytes    int // of the changes
-	frontier frontiers
-	began    bool
+// pendingSnapshot is a snapshot of one input, with the changes that have arrived since. It waits until all other inputs have a
+// snapshot too.
+type pendingSnapshot struct {
+	batches   [][]byte
+	bytes     int // size of the changes
+	frontier  frontiers
+	restarted bool
 }
 
-// maxPendingBytes of changes are kept on top of a snapshot that waits for those of other inputs.
+// maxPendingBytes limits the changes that are kept on top of a snapshot while it waits for the snapshots of other inputs.
 const maxPendingBytes = 64 << 20
 
-// errAgain says that maxPendingBytes was exceeded. The link then fetches the snapshot again.
-var errAgain = errors.New("too many changes came while the other inputs' snapshots were awaited")
+// errPendingOverflow means that maxPendingBytes was exceeded. The link then fetches the snapshot again.
+var errPendingOverflow = errors.New("too many changes came while the other inputs' snapshots were awaited")
 
-// portSink is port n of an instance, as the sink of that port's link.
+// portSink is one port of an instance, in its role as the sink of that port's link.
 type portSink struct {
-	s *operatorInstance
-	n int
+	instance *operatorInstance
+	port     int
 }
 
-func (i portSink) replace(batches [][]byte, f frontiers, began bool) error {
-	return i.s.replace(i.n, batches, f, began)
+func (i portSink) replace(batches [][]byte, f frontiers, restarted bool) error {
+	return i.instance.replace(i.port, batches, f, restarted)
 }
-func (i portSink) change(c *change) error { return i.s.change(i.n, c) }
+func (i portSink) change(c *change) error { return i.instance.change(i.port, c) }
 
 func (i portSink) failed(error) {}
 
-// stalled passes the failure of an input on to the subscribers, because this output depends on it.
-func (i portSink) stalled(why *wire.OperatorError) {
-	s := i.s
+// setUpstreamFailure passes the failure of an input on to the subscribers, because this output depends on it.
+func (i portSink) setUpstreamFailure(failure *wire.OperatorError) {
+	s := i.instance
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.ports[i.n].failure = why
+	s.ports[i.port].failure = failure
 	s.out.failure = nil
 	for _, p := range s.ports {
 		if p.failure != nil {
@@ -112,39 +113,40 @@ func (i portSink) stalled(why *wire.OperatorError) {
 		}
 	}
 
-	close(s.news)
-	s.news = make(chan struct{})
+	close(s.failureChanged)
+	s.failureChanged = make(chan struct{})
 	if !s.ended {
-		s.out.beat(s.host.peers.now())
+		s.out.sendHeartbeat(s.host.peers.now())
 	}
 }
 
-// wanted asks for a snapshot if another port has one pending: the operator replaces all its inputs together.
+// wanted reports whether this port needs a snapshot because another port has one pending. The operator replaces all its inputs
+// together.
 func (i portSink) wanted() bool {
-	i.s.mu.Lock()
-	defer i.s.mu.Unlock()
-	return i.s.ports[i.n].pending == nil && i.s.anyPending()
+	i.instance.mu.Lock()
+	defer i.instance.mu.Unlock()
+	return i.instance.ports[i.port].pending == nil && i.instance.anyPending()
 }
 
 func (s *operatorInstance) anyPending() bool {
 	return slices.ContainsFunc(s.ports, func(p port) bool { return p.pending != nil })
 }
 
-// frontier returns the frontiers of the output. With several inputs it adds the instance's own position, whose history
-// changes whenever an input goes back.
+// frontier returns the frontiers of the output. With several inputs it adds the instance's own position, whose history changes
+// whenever an input regresses.
 func (s *operatorInstance) frontier() frontiers {
-	all := make([]frontiers, len(s.ports))
+	inputs := make([]frontiers, len(s.ports))
 
-	// The history is named by the incarnation and the number of breaks. Within it no input goes back, so the sum of their
-	// numbers only grows.
-	position := frontier{Ingress: s.out.incarnation + 2*s.breaks, Exact: true} // odd, so never 0
+	// The history is identified by the incarnation and the number of regressions. Within one history no input regresses, so the
+	// sum of the inputs' numbers only grows.
+	position := frontier{Ingress: s.out.incarnation + 2*s.regressions, Exact: true} // odd, so never 0
 	for i, p := range s.ports {
-		all[i] = p.frontier
+		inputs[i] = p.frontier
 		position.Number += p.frontier.position().Number
 	}
 
-	merged := merge(all)
-	if len(all) > 1 {
+	merged := merge(inputs)
+	if len(inputs) > 1 {
 		merged[positionKey] = position
 	}
 
@@ -152,16 +154,16 @@ func (s *operatorInstance) frontier() frontiers {
 }
 
 // advance sets the frontier of a port.
-func (s *operatorInstance) advance(p *port, to frontiers) {
-	if !covers(to.position(), p.frontier.position()) {
-		s.breaks++
+func (s *operatorInstance) advance(p *port, next frontiers) {
+	if !covers(next.position(), p.frontier.position()) {
+		s.regressions++
 	}
-	p.frontier = to
+	p.frontier = next
 }
 
-// replace takes the snapshot of port n. When all ports have one, the operator starts again from them, and the difference to
+// replace receives the snapshot of port n. When all ports have one, the operator starts again from them, and the difference to
 // its old output is published.
-func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began bool) error {
+func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, restarted bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -169,14 +171,14 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began b
 		return nil
 	}
 
-	s.ports[n].pending = &snapshotIn{batches: batches, frontier: f, began: began}
+	s.ports[n].pending = &pendingSnapshot{batches: batches, frontier: f, restarted: restarted}
 	inputs := make([][][]byte, s.op.Ports())
 	for _, p := range s.ports {
 		if p.pending == nil {
 			p.link.wake()
 		} else {
 			inputs[p.input] = append(inputs[p.input], p.pending.batches...)
-			began = began || p.pending.began
+			restarted = restarted || p.pending.restarted
 		}
 	}
 
@@ -184,7 +186,7 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began b
 		return nil
 	}
 
-	diff, err := s.guarded(func() ([]byte, error) { return s.op.Replace(inputs) })
+	diff, err := s.runRecovering(func() ([]byte, error) { return s.op.Replace(inputs) })
 	for i := range s.ports {
 		p := &s.ports[i]
 		if err == nil {
@@ -197,7 +199,7 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, began b
 		return err
 	}
 
-	s.emit(diff, s.frontier(), began)
+	s.emit(diff, s.frontier(), restarted)
 	return nil
 }
 
@@ -212,19 +214,19 @@ func (s *operatorInstance) change(n int, c *change) error {
 
 	p := &s.ports[n]
 
-	// This input's snapshot waits for those of the others, and the change goes on top of it.
+	// This input's snapshot is waiting for the snapshots of the other inputs, so append the change to it.
 	if in := p.pending; in != nil {
 		in.bytes += len(c.batch)
 		if in.bytes > maxPendingBytes {
 			p.pending = nil
-			return errAgain
+			return errPendingOverflow
 		}
 
 		if len(c.batch) > 0 {
 			in.batches = append(in.batches, c.batch)
 		}
 
-		in.began = in.began || c.reset
+		in.restarted = in.restarted || c.reset
 		in.frontier = c.frontier
 		return nil
 	}
@@ -232,7 +234,7 @@ func (s *operatorInstance) change(n int, c *change) error {
 	var out []byte
 	if len(c.batch) > 0 {
 		var err error
-		out, err = s.guarded(func() ([]byte, error) { return s.op.Apply(p.input, c.batch) })
+		out, err = s.runRecovering(func() ([]byte, error) { return s.op.Apply(p.input, c.batch) })
 		if err != nil {
 			return err
 		}
@@ -243,13 +245,13 @@ func (s *operatorInstance) change(n int, c *change) error {
 	return nil
 }
 
-// guarded runs the operator, and with it the application's functions. A panic ends the instance. Subscribers that still need
-// it start it again, after a pause.
-func (s *operatorInstance) guarded(do func() ([]byte, error)) (out []byte, err error) {
+// runRecovering runs the operator, and with it the application's functions. A panic stops the instance. Subscribers that still
+// need the instance restart it after a backoff.
+func (s *operatorInstance) runRecovering(do func() ([]byte, error)) (out []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = follow.Panicked(s.node, p)
-			s.host.log.Error("an operator is ended", "error", err, "stack", string(debug.Stack()))
+			s.host.log.Error("an operator panicked and was stopped", "error", err, "stack", string(debug.Stack()))
 			s.fail(err)
 		}
 	}()
@@ -271,7 +273,7 @@ func (s *operatorInstance) emit(batch []byte, f frontiers, reset bool) {
 	}
 }
 
-// fail ends the instance because of err, and tells its subscribers. The caller holds mu.
+// fail ends the instance because of err, and notifies its subscribers. The caller holds mu.
 func (s *operatorInstance) fail(err error) {
 	if s.ended {
 		return
@@ -280,19 +282,19 @@ func (s *operatorInstance) fail(err error) {
 	s.ended = true
 	s.failure = err
 	close(s.failed)
-	s.out.forget()
+	s.out.announceEnd()
 	go s.host.endInstance(s, err)
 }
 
-// subscribe answers a subscriber or a query, when there is an output.
+// subscribe answers a subscription request or a query, as soon as there is an output.
 func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *message) *message {
 	if m.Type == askQuery {
 		s.queries.Add(1)
 		defer s.queries.Add(-1)
 	}
 
-	if why := s.await(ctx); why != nil {
-		return refused(why)
+	if err := s.await(ctx); err != nil {
+		return refusalFor(err)
 	}
 
 	s.mu.Lock()
@@ -300,13 +302,13 @@ func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *me
 
 	if s.ended {
 		if s.failure != nil {
-			return refused(s.failure)
+			return refusalFor(s.failure)
 		}
-		return refusal("the operator moves")
+		return refusal("the operator is moving")
 	}
 
 	now := s.host.peers.now()
-	s.touched = now
+	s.lastUsed = now
 	if m.Type == askQuery {
 		return s.query(m)
 	}
@@ -314,32 +316,32 @@ func (s *operatorInstance) subscribe(ctx context.Context, from subscriber, m *me
 	return s.out.subscribe(from, m.Incarnation, m.To, s.snapshot, now)
 }
 
-// await waits for the first output. The error says why there is none.
+// await waits for the first output. The error explains why there is none.
 func (s *operatorInstance) await(ctx context.Context) error {
 	for {
-		select { // an output wins over a failure and over the end of ctx
+		select { // an output takes precedence over a failure and over the end of ctx
 		case <-s.ready:
 			return nil
 		default:
 		}
 
 		s.mu.Lock()
-		why := s.out.failure
-		news := s.news
+		failure := s.out.failure
+		failureChanged := s.failureChanged
 		s.mu.Unlock()
 
-		if why != nil {
-			return why
+		if failure != nil {
+			return failure
 		}
 
 		select {
-		case <-news:
+		case <-failureChanged:
 		case <-s.ready:
 		case <-s.failed:
 			// The caller finds that the instance has ended, and why.
 			return nil
 		case <-ctx.Done():
-			return errors.New("the operator has not got its inputs yet")
+			return errors.New("the operator has not received its inputs yet")
 		}
 	}
 }
@@ -357,8 +359,8 @@ func (s *operatorInstance) page(m *message) *message {
 	return s.out.page(m.Incarnation, m.To, m.Part, s.host.peers.now())
 }
 
-// alive notes that a subscriber is there; false if it is not known here.
-func (s *operatorInstance) alive(from subscriber, m *message) bool {
+// markAlive records a keepalive from a subscriber. It returns false if the subscriber is not known here.
+func (s *operatorInstance) markAlive(from subscriber, m *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -370,19 +372,19 @@ func (s *operatorInstance) alive(from subscriber, m *message) bool {
 	return true
 }
 
-func (s *operatorInstance) gone(from subscriber) {
+func (s *operatorInstance) unsubscribe(from subscriber) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.out.subscribers, from)
 }
 
-// tick sends the heartbeats that are due, and says whether nobody has needed the instance for timing.expire.
+// tick sends the heartbeats that are due, and reports whether the instance has been unused for timing.expire.
 func (s *operatorInstance) tick(now time.Time) (idle bool) {
-	if !s.mu.TryLock() { // it is at work, and the other instances must not wait for that
+	if !s.mu.TryLock() { // the instance is busy, and the other instances must not wait for it
 		if s.busySince.CompareAndSwap(nil, new(time.Now())) {
-			s.host.work.TryGo(func() {
+			s.host.tasks.TryGo(func() {
 				s.mu.Lock()
-				s.ticked(s.host.peers.now())
+				s.tickAndUnlock(s.host.peers.now())
 				s.busySince.Store(nil)
 			})
 		}
@@ -390,11 +392,11 @@ func (s *operatorInstance) tick(now time.Time) (idle bool) {
 		return false
 	}
 
-	return s.ticked(now)
+	return s.tickAndUnlock(now)
 }
 
-// ticked is tick with the lock, which it releases.
-func (s *operatorInstance) ticked(now time.Time) (idle bool) {
+// tickAndUnlock does the work of tick. The caller holds s.mu, and tickAndUnlock releases it.
+func (s *operatorInstance) tickAndUnlock(now time.Time) (idle bool) {
 	defer s.mu.Unlock()
 
 	if s.ended {
@@ -402,20 +404,20 @@ func (s *operatorInstance) ticked(now time.Time) (idle bool) {
 	}
 
 	if cutOff := s.cutOff(); cutOff != s.out.cutOff {
-		// untold has the publisher send a heartbeat now.
+		// Make the publisher send a heartbeat now.
 		s.out.cutOff = cutOff
-		s.out.untold = true
+		s.out.heartbeatDue = true
 	}
 
 	s.out.tick(now)
 
-	// A node with pages stays without subscribers, as long as it is placed here.
-	always := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
-	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || always && s.host.placedHere(s.key) != 0 {
-		s.touched = now
+	// A paginated node keeps running without subscribers, as long as it is placed here.
+	alwaysOn := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
+	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || alwaysOn && s.host.placedHere(s.key) != 0 {
+		s.lastUsed = now
 	}
 
-	return now.Sub(s.touched) > s.out.timing.expire
+	return now.Sub(s.lastUsed) > s.out.timing.expire
 }
 
 func (s *operatorInstance) close() {
@@ -426,14 +428,15 @@ func (s *operatorInstance) close() {
 	}
 	s.mu.Unlock()
 
-	s.end()
+	s.cancel()
 }
 
 func refusal(text string) *message { return &message{Type: answerRefused, Text: text} }
 
-// refused is the refusal for an error. If that is a *wire.OperatorError, the reader gets it with its type.
-func refused(why error) *message {
-	m := refusal(why.Error())
-	errors.As(why, &m.Failure)
+// refusalFor returns the refusal message for an error. If the error is a *wire.OperatorError, the reader receives it with its
+// type.
+func refusalFor(err error) *message {
+	m := refusal(err.Error())
+	errors.As(err, &m.Failure)
 	return m
 }

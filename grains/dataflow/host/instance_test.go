@@ -31,7 +31,7 @@ func twoInputs(t *testing.T) *operatorInstance {
 			instances: map[string]*operatorInstance{},
 			broken:    map[string]brokenNode{},
 		},
-		node: op.Node(), op: op, ready: make(chan struct{}), failed: make(chan struct{}), news: make(chan struct{}), end: func() {},
+		node: op.Node(), op: op, ready: make(chan struct{}), failed: make(chan struct{}), failureChanged: make(chan struct{}), cancel: func() {},
 		out: publisher{
 			node: "both", incarnation: 3, limit: 1 << 16, timing: quick, send: func(string, []byte) {},
 			subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
@@ -39,7 +39,7 @@ func twoInputs(t *testing.T) *operatorInstance {
 	}
 
 	for range 2 {
-		s.ports = append(s.ports, port{input: len(s.ports), link: &link{kick: make(chan struct{}, 1)}})
+		s.ports = append(s.ports, port{input: len(s.ports), link: &link{wakeup: make(chan struct{}, 1)}})
 	}
 
 	return s
@@ -94,7 +94,7 @@ func TestStationAwaitsAllInputs(t *testing.T) {
 	// What is gathered is bounded.
 	require.NoError(t, portSink{s, 0}.replace(nil, at(13), false))
 	s.ports[0].pending.bytes = maxPendingBytes
-	require.ErrorIs(t, portSink{s, 0}.change(&change{batch: one("e"), frontier: at(14)}), errAgain)
+	require.ErrorIs(t, portSink{s, 0}.change(&change{batch: one("e"), frontier: at(14)}), errPendingOverflow)
 	require.False(t, portSink{s, 1}.wanted())
 }
 

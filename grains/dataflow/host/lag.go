@@ -7,28 +7,28 @@ func (h *Host) Operators() map[string]int {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
 
-	all := map[string]int{}
+	counts := map[string]int{}
 	for _, s := range h.instances {
 		if s.source == nil && s.relay == nil {
-			all[s.node.Name]++
+			counts[s.node.Name]++
 		}
 	}
 
-	return all
+	return counts
 }
 
-// Lags returns, for each output that is followed here, how long ago its slowest link last had all of it. If all is well,
-// that is the time since the last heartbeat: half a second at most.
+// Lags returns, for each output that is followed here, how long ago its slowest link was last known to be up to date. In a
+// healthy cluster, this is the time since the last heartbeat: half a second at most.
 func (f *Follower) Lags() map[string]time.Duration {
-	all := map[string]time.Duration{}
+	lags := map[string]time.Duration{}
 	now := f.peers.now().UnixNano()
-	for _, l := range f.linked() { // without their locks, which are held while an operator is at work
-		if l.foreign() {
+	for _, l := range f.openLinks() { // the links' locks are not taken, because they are held while an operator is busy
+		if l.isForeign() {
 			continue
 		}
 		node := siteOf(l.node).node
-		all[node] = max(all[node], time.Duration(now-l.current.Load()))
+		lags[node] = max(lags[node], time.Duration(now-l.upToDateAt.Load()))
 	}
 
-	return all
+	return lags
 }

@@ -21,12 +21,12 @@ func TestLags(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := &peers{views: &view.Holder{}}
-		l := &link{peers: p, node: "likes", sink: willing{}, kick: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler)}
-		l.rx.snapshot(7, 5, nil)
+		l := &link{peers: p, node: "likes", sink: willing{}, wakeup: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler)}
+		l.rx.markSynced(7, 5, nil)
 		f := &Follower{peers: p, links: map[uint64]*link{1: l}}
 		tell := func(from, to uint64) {
 			time.Sleep(400 * time.Millisecond)
-			l.take(&message{Type: tellChange, Incarnation: 7, From: from, To: to, Last: true})
+			l.handleNotification(&message{Type: tellChange, Incarnation: 7, From: from, To: to, Last: true})
 		}
 
 		for range 10 {

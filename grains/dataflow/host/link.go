@@ -13,72 +13,72 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A link is the subscriber's end of a subscription. Follower.open starts one goroutine for it (run), which alternates
-// between two steps. sync finds the instance, subscribes, and applies the answer: a snapshot, or the changes that the link
-// has missed. await sends signs of life until there is a gap, a move or a long silence. Meanwhile notifications come to
-// take, on the goroutine of the mailbox or the transport. The receiver (receive.go) decides which of them are applied.
+// A link is the subscriber's end of a subscription. Follower.open starts one goroutine for it (run), which alternates between two
+// steps. sync finds the instance, subscribes, and applies the answer: a snapshot, or the changes that the link has missed. await
+// sends keepalives until there is a gap, a move or a long silence. Meanwhile the goroutine of the mailbox or the transport passes
+// notifications to handleNotification. The receiver (receive.go) decides which of them are applied.
 //
-// The receiver, l.rx, has the incarnation and the sequence number that the sink is at. sync turns rx.synced off before it
-// asks, so the receiver keeps the notifications that overtake the answer. rx.forget is for a change that the sink could not
-// apply. It sets rx.spoiled, and the next sync then asks for a whole snapshot.
+// The receiver, l.rx, holds the incarnation and the sequence number that the sink has reached. sync clears rx.synced before it
+// sends its request, so that the receiver buffers the notifications that overtake the answer. If the sink cannot apply a change,
+// rx.invalidate sets rx.invalid, and the next sync then requests a full snapshot.
 
-// sink is what a link feeds: an input of an operator, or a copy for readers. The link calls replace, change and stalled
-// under its lock.
+// sink is the consumer that a link feeds: an input of an operator, or a copy for readers. The link holds its lock while it calls
+// replace, change and setUpstreamFailure.
 type sink interface {
-	// replace takes a snapshot in place of all that came before. began says that the instance has started again, so elements
-	// may be missing that nobody has removed.
+	// replace replaces the sink's content with a snapshot. The bool is true if the instance has restarted, so elements may be
+	// missing although they were never removed.
 	replace(batches [][]byte, f frontiers, began bool) error
-	// change joins a change. After an error the link fetches a snapshot.
+	// change applies a change. After an error the link fetches a snapshot.
 	change(c *change) error
-	// wanted says that the sink needs a new snapshot, although no change is missing.
+	// wanted reports whether the sink needs a new snapshot, although no change is missing.
 	wanted() bool
-	// failed takes the result of each try to subscribe, which is nil for a success. After an error the link tries again.
+	// failed receives the result of each attempt to subscribe, which is nil for a success. After an error the link retries.
 	failed(err error)
-	// stalled says that the output has stopped following its inputs, because an operator has failed. Nil says that it
-	// follows again.
-	stalled(why *wire.OperatorError)
+	// setUpstreamFailure informs the sink that the output has stopped following its inputs, because an operator has failed. Nil
+	// means that the output follows its inputs again.
+	setUpstreamFailure(why *wire.OperatorError)
 }
 
 // link follows the output of one site for one sink, wherever the instance is, until the context of run ends.
 type link struct {
 	node       string   // the name of a site
-	mailbox    *mailbox // of the instance that it feeds; nil: messages are taken where they arrive
-	id, sender uint64   // together they name the subscription; see Follower.sender
+	mailbox    *mailbox // the mailbox of the instance that the link feeds; if nil, messages are handled on the goroutine on which they arrive
+	id, sender uint64   // together they identify the subscription; see Follower.sender
 	build      wire.Build
 	peers      *peers
 	sink       sink
 	timing     timing
 	log        *slog.Logger
-	kick       chan struct{} // one: that there is a reason to look is enough
+	wakeup     chan struct{} // capacity 1, because one pending wake-up is enough
 
-	mu      sync.Mutex
-	rx      receiver
-	heard   time.Time           // when the instance last sent something
-	failure *wire.OperatorError // what the sink was told last
+	mu        sync.Mutex
+	rx        receiver
+	lastHeard time.Time           // when the instance last sent something
+	failure   *wire.OperatorError // the failure that was last passed to the sink
 
-	reach   reach
-	counts  linkCounts
-	failing wire.Failing // while its tries to subscribe fail
+	reachability reachability
+	counts       linkCounts
+	failing      wire.Failing // failing while the attempts to subscribe fail
 
 	gap atomic.Bool // a snapshot is needed
 
-	current atomic.Int64 // when it had all that the upstream had, in nanoseconds since 1970
+	upToDateAt atomic.Int64 // when the link was last known to be up to date, in Unix nanoseconds
 
 	upstreamMu sync.Mutex         // guards at and abort; nothing else is done under it
-	at         location           // the upstream
-	abort      context.CancelFunc // cancels the present sync
+	at         location           // where the link last subscribed
+	abort      context.CancelFunc // cancels the current sync
 }
 
 func (l *link) wake() {
 	select {
-	case l.kick <- struct{}{}:
+	case l.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// moved makes the link subscribe again if its instance is now elsewhere. It is called at each change of the membership, and
+// resubscribeIfMoved makes the link subscribe again if its instance is now elsewhere. It is called at each membership change, and
 // after a failed probe.
-func (l *link) moved() {
+func (l *link) resubscribeIfMoved() {
 	owner, err := l.upstream()
 	l.upstreamMu.Lock()
 	defer l.upstreamMu.Unlock()
@@ -96,9 +96,9 @@ func (l *link) moved() {
 	l.wake()
 }
 
-// take handles a notification from the instance: a part of a change, a heartbeat, or the news that the instance does not
-// know this subscriber.
-func (l *link) take(m *message) {
+// handleNotification handles a notification from the instance: a part of a change, a heartbeat, or a notice that the instance
+// does not know this subscriber.
+func (l *link) handleNotification(m *message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -111,41 +111,41 @@ func (l *link) take(m *message) {
 	}
 
 	if m.Incarnation == l.rx.incarnation {
-		l.heard = l.peers.now()
+		l.lastHeard = l.peers.now()
 	}
 
-	l.applied(l.rx.take(m))
+	l.apply(l.rx.receive(m))
 	if m.Incarnation == l.rx.incarnation {
-		l.stalled(m.Failure)
+		l.setUpstreamFailure(m.Failure)
 	}
 
-	l.follows()
+	l.markUpToDate()
 }
 
-// follows sets l.current, if the link has the whole output and no operator upstream has failed. l.mu is held.
-func (l *link) follows() {
+// markUpToDate sets l.upToDateAt, if the link has the whole output and no operator upstream has failed. The caller holds l.mu.
+func (l *link) markUpToDate() {
 	if l.rx.synced && l.failure == nil {
-		l.current.Store(l.heard.UnixNano())
+		l.upToDateAt.Store(l.lastHeard.UnixNano())
 	}
 }
 
-// stalled tells the sink whether the output follows its inputs; l.mu is held.
-func (l *link) stalled(why *wire.OperatorError) {
-	if why == l.failure || why != nil && l.failure != nil && *why == *l.failure {
+// setUpstreamFailure passes a changed upstream failure, or nil after a recovery, to the sink. The caller holds l.mu.
+func (l *link) setUpstreamFailure(failure *wire.OperatorError) {
+	if failure == l.failure || failure != nil && l.failure != nil && *failure == *l.failure {
 		return
 	}
-	l.failure = why
-	l.sink.stalled(why)
+	l.failure = failure
+	l.sink.setUpstreamFailure(failure)
 }
 
-// applied takes a result of the receiver: it gives c to the sink, and after a gap or an error wakes run to subscribe again.
-// l.mu is held.
-func (l *link) applied(c *change, gap bool) {
+// apply handles a result of the receiver: it passes c to the sink, and after a gap or an error wakes run to subscribe again. The
+// caller holds l.mu.
+func (l *link) apply(c *change, gap bool) {
 	if c != nil {
 		if err := l.sink.change(c); err != nil {
-			l.log.Warn("a change of a view cannot be applied; its snapshot is fetched", "node", siteOf(l.node).node, "error", err)
+			l.log.Warn("cannot apply a change of a view; fetching a snapshot", "node", siteOf(l.node).node, "error", err)
 			l.rx.unsync()
-			l.rx.forget()
+			l.rx.invalidate()
 			gap = true
 		}
 	}
@@ -156,45 +156,45 @@ func (l *link) applied(c *change, gap bool) {
 	}
 }
 
-// run subscribes, and does so again when something is missing, until ctx ends.
+// run subscribes, and resubscribes whenever a change is missing, until ctx ends.
 func (l *link) run(ctx context.Context) {
-	defer l.leave()
+	defer l.unsubscribe()
 
-	pause := 5 * time.Millisecond
+	delay := 5 * time.Millisecond
 	failing := false
 	for ctx.Err() == nil {
 		err := l.sync(ctx)
-		// That silo's build lacks the instance, and the next try asks another (placement.go).
-		if errors.Is(err, errElsewhere) {
+		// That silo's build lacks the instance, and the next attempt asks another silo (placement.go).
+		if errors.Is(err, errOtherBuild) {
 			continue
 		}
 
-		if l.relays() {
-			err = forOlder(err)
+		if l.feedsRelay() {
+			err = errorForOlderRelease(err)
 		}
 
-		l.noteSync(err)
+		l.recordSyncResult(err)
 		l.sink.failed(err)
 		if err != nil {
-			// A client then asks another silo for a local instance: see peers.nearby.
-			l.reach.choice.Add(1)
-			if why := (*wire.OperatorError)(nil); errors.As(err, &why) {
+			// A client then asks another silo for a local instance: see peers.locateLocal.
+			l.reachability.seedOffset.Add(1)
+			if failure := (*wire.OperatorError)(nil); errors.As(err, &failure) {
 				l.mu.Lock()
-				l.stalled(why)
+				l.setUpstreamFailure(failure)
 				l.mu.Unlock()
 			}
 
-			if !failing && ctx.Err() == nil && pause > l.timing.backoff/4 {
+			if !failing && ctx.Err() == nil && delay > l.timing.backoff/4 {
 				failing = true
 				l.log.Warn("the output of an operator cannot be followed yet", "node", siteOf(l.node).node, "error", err)
 			}
 
-			l.sleep(ctx, pause)
-			pause = backoff.Next(pause, l.timing.backoff)
+			l.sleep(ctx, delay)
+			delay = backoff.Next(delay, l.timing.backoff)
 			continue
 		}
 
-		pause = 5 * time.Millisecond
+		delay = 5 * time.Millisecond
 		failing = false
 		l.await(ctx)
 	}
@@ -206,16 +206,16 @@ func (l *link) sleep(ctx context.Context, d time.Duration) {
 
 	select {
 	case <-ctx.Done():
-	case <-l.kick:
+	case <-l.wakeup:
 	case <-t.C:
 	}
 }
 
-// sync subscribes at the instance, and says which sequence number the link has. The instance answers that nothing is
-// missing, or with one change, or with the first page of a snapshot. sync applies that, and then the notifications that came
-// meanwhile.
+// sync subscribes to the instance, and sends the link's sequence number. The instance answers that nothing is missing, or with
+// one change, or with the first page of a snapshot. sync applies the answer, and then the notifications that arrived in the
+// meantime.
 func (l *link) sync(ctx context.Context) error {
-	l.gap.Store(false) // before the owner is looked up: one that changes then sets it again
+	l.gap.Store(false) // clear before looking up the owner, so that a later change of the owner sets it again
 	owner, err := l.upstream()
 	if err != nil {
 		return err
@@ -232,16 +232,16 @@ func (l *link) sync(ctx context.Context) error {
 
 	l.mu.Lock()
 	l.rx.unsync()
-	ask := message{Type: askSubscribe, Subscription: l.id, Sender: l.sender}
+	request := message{Type: askSubscribe, Subscription: l.id, Sender: l.sender}
 
 	// A request without an incarnation is always answered with a snapshot.
-	if !force && !l.rx.spoiled {
-		ask.Incarnation = l.rx.incarnation
-		ask.To = l.rx.seq
+	if !force && !l.rx.invalid {
+		request.Incarnation = l.rx.incarnation
+		request.To = l.rx.seq
 	}
 	l.mu.Unlock()
 
-	first, err := l.request(ctx, owner, ask)
+	first, err := l.request(ctx, owner, request)
 	if err != nil {
 		return err
 	}
@@ -250,16 +250,16 @@ func (l *link) sync(ctx context.Context) error {
 	switch first.Type {
 	case answerCurrent:
 	case answerChange:
-		if first.Incarnation != ask.Incarnation || first.From != ask.To {
-			return fmt.Errorf("silo %s answers with a change from %d, not %d", owner.Addr, first.From, ask.To)
+		if first.Incarnation != request.Incarnation || first.From != request.To {
+			return fmt.Errorf("silo %s answers with a change from %d, not %d", owner.Addr, first.From, request.To)
 		}
 	case answerPage:
-		batches, err = l.pages(ctx, owner, first)
+		batches, err = l.fetchPages(ctx, owner, first)
 		if err != nil {
 			return err
 		}
 	default:
-		return first.refusalBy(owner.Member)
+		return first.refusalError(owner.Member)
 	}
 
 	l.mu.Lock()
@@ -268,32 +268,32 @@ func (l *link) sync(ctx context.Context) error {
 	switch first.Type {
 	case answerChange:
 		if err := l.sink.change(&change{first.Incarnation, first.From, first.To, first.Batch, first.Frontier, first.Reset}); err != nil {
-			l.rx.forget()
+			l.rx.invalidate()
 			return err
 		}
 	case answerPage:
-		began := l.rx.incarnation != 0 && l.rx.incarnation != first.Incarnation
-		if err := l.sink.replace(batches, first.Frontier, began); err != nil {
+		restarted := l.rx.incarnation != 0 && l.rx.incarnation != first.Incarnation
+		if err := l.sink.replace(batches, first.Frontier, restarted); err != nil {
 			return err
 		}
 	}
 
-	l.rx.snapshot(first.Incarnation, first.To, first.Frontier)
-	l.stalled(first.Failure)
-	l.heard = l.peers.now()
+	l.rx.markSynced(first.Incarnation, first.To, first.Frontier)
+	l.setUpstreamFailure(first.Failure)
+	l.lastHeard = l.peers.now()
 
 	for {
-		c, gap := l.rx.kept()
-		l.applied(c, gap)
+		c, gap := l.rx.nextBuffered()
+		l.apply(c, gap)
 		if c == nil || !l.rx.synced {
-			l.follows()
+			l.markUpToDate()
 			return nil
 		}
 	}
 }
 
-// pages fetches the pages after the first.
-func (l *link) pages(ctx context.Context, owner location, first *message) ([][]byte, error) {
+// fetchPages fetches the pages after the first.
+func (l *link) fetchPages(ctx context.Context, owner location, first *message) ([][]byte, error) {
 	var batches [][]byte
 	for m := first; ; {
 		if len(m.Batch) > 0 {
@@ -304,17 +304,17 @@ func (l *link) pages(ctx context.Context, owner location, first *message) ([][]b
 			return batches, nil
 		}
 
-		ask := message{
+		request := message{
 			Type: askPage, Subscription: l.id, Sender: l.sender,
 			Incarnation: first.Incarnation, From: first.To, To: first.To, Part: m.Part + 1,
 		}
 
-		next, err := l.request(ctx, owner, ask)
+		next, err := l.request(ctx, owner, request)
 		if err != nil {
 			return nil, err
 		}
 		if next.Type != answerPage || next.Incarnation != first.Incarnation || next.To != first.To || next.Part != m.Part+1 {
-			return nil, fmt.Errorf("page %d of a snapshot at silo %s: %s", ask.Part, owner.Addr, next.Text)
+			return nil, fmt.Errorf("page %d of a snapshot at silo %s: %s", request.Part, owner.Addr, next.Text)
 		}
 
 		m = next
@@ -327,16 +327,15 @@ func (l *link) request(ctx context.Context, owner location, m message) (*message
 	return l.peers.ask(ctx, owner, m)
 }
 
-// await returns when the link has to subscribe again. Until then it tells the instance at each heartbeat that the subscriber
-// is alive.
+// await returns when the link has to subscribe again. Until then it sends a keepalive to the instance at each heartbeat interval.
 func (l *link) await(ctx context.Context) {
-	beat := time.NewTicker(l.timing.beat)
-	defer beat.Stop()
+	ticker := time.NewTicker(l.timing.heartbeat)
+	defer ticker.Stop()
 
 	for {
-		wanted := l.sink.wanted()
+		needsSnapshot := l.sink.wanted()
 		l.mu.Lock()
-		due := wanted || l.gap.Load() || l.peers.now().Sub(l.heard) > l.timing.silence
+		due := needsSnapshot || l.gap.Load() || l.peers.now().Sub(l.lastHeard) > l.timing.silence
 		l.mu.Unlock()
 
 		if due {
@@ -346,17 +345,17 @@ func (l *link) await(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.kick:
-		case <-l.peers.views.Lull.Tick(beat):
-			l.tell(tellAlive)
+		case <-l.wakeup:
+		case <-l.peers.views.Lull.Tick(ticker):
+			l.notify(tellAlive)
 		}
 	}
 }
 
-// tell sends tellAlive or tellGone to the instance.
-func (l *link) tell(what uint64) {
+// notify sends tellAlive or tellGone to the instance.
+func (l *link) notify(messageType uint64) {
 	l.mu.Lock()
-	m := message{Type: what, Subscription: l.id, Sender: l.sender, Incarnation: l.rx.incarnation}
+	m := message{Type: messageType, Subscription: l.id, Sender: l.sender, Incarnation: l.rx.incarnation}
 	l.mu.Unlock()
 
 	l.upstreamMu.Lock()
@@ -369,4 +368,4 @@ func (l *link) tell(what uint64) {
 	}
 }
 
-func (l *link) leave() { l.tell(tellGone) }
+func (l *link) unsubscribe() { l.notify(tellGone) }

@@ -33,9 +33,9 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	n := w.at(0)
 	extraNode := w.kinds["extra"].Node()
 	sink := &picky{outputCopy: &outputCopy{
-		ready: make(chan struct{}), changed: func() {}, copy: extraNode.Materialize(),
+		ready: make(chan struct{}), onChange: func() {}, copy: extraNode.Materialize(),
 	}}
-	l := n.host.open(n.host.life, n.host.target("extra"), sink)
+	l := n.host.open(n.host.lifetime, n.host.target("extra"), sink)
 	<-sink.ready
 
 	holds := func(want int) func() error {
@@ -70,8 +70,8 @@ func TestClientsFeedNoView(t *testing.T) {
 
 	w := newWorld(t, 1, 1)
 	h := w.at(0).host
-	sink := &outputCopy{ready: make(chan struct{}), changed: func() {}, copy: w.kinds["extra"].Node().Materialize()}
-	l := h.open(h.life, h.target("extra"), sink)
+	sink := &outputCopy{ready: make(chan struct{}), onChange: func() {}, copy: w.kinds["extra"].Node().Materialize()}
+	l := h.open(h.lifetime, h.target("extra"), sink)
 	<-sink.ready
 
 	seq := func() uint64 {

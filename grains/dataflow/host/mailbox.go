@@ -2,19 +2,20 @@ package host
 
 import "sync/atomic"
 
-// maxMailBytes bounds the messages that wait for one instance. Further ones are dropped, and the link finds the gap later.
+// maxMailBytes limits the size of the messages that wait for one instance. Further messages are dropped, and the link detects the
+// gap later.
 const maxMailBytes = 64 << 20
 
-// mailbox is where the messages for an instance wait, so that a slow operator delays no other.
+// mailbox queues the messages for an instance, so that a slow operator does not delay other operators.
 type mailbox struct {
 	post  func(func())
 	bytes atomic.Int64
 }
 
-// put queues take, the handler of m, or drops it if the mailbox is full. If b is nil, it calls take at once.
-func (b *mailbox) put(m *message, take func()) {
+// put queues handle, the handler of m, or drops it if the mailbox is full. If b is nil, it calls handle immediately.
+func (b *mailbox) put(m *message, handle func()) {
 	if b == nil {
-		take()
+		handle()
 		return
 	}
 
@@ -26,6 +27,6 @@ func (b *mailbox) put(m *message, take func()) {
 	b.bytes.Add(size)
 	b.post(func() {
 		b.bytes.Add(-size)
-		take()
+		handle()
 	})
 }

@@ -9,60 +9,61 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the protocol between links and operator instances. One struct serves all types of messages. An ask… is a
-// request of a subscriber or a query, and gets an answer…. A tell… is a notification, which may be lost. The encoding is
-// generated from the pb tags.
+// This file defines the protocol between links and operator instances. One struct serves all message types. An ask… is a request
+// from a subscriber or a query, and gets an answer…. A tell… is a notification, which may be lost. The encoding is generated from
+// the pb tags.
 
 // The types of messages.
 const (
-	askSubscribe  = iota + 1 // request: what follows the number To of Incarnation, or else a snapshot; and all later changes
-	askPage                  // request: page Part of the snapshot at To, which From repeats
-	tellChange               // a part of a change, or a heartbeat where From is To
-	tellAlive                // the subscriber is there
+	askSubscribe  = iota + 1 // request: the changes after sequence number To of Incarnation, or else a snapshot; and all later changes
+	askPage                  // request: page Part of the snapshot at To; From equals To
+	tellChange               // a part of a change, or a heartbeat if From equals To
+	tellAlive                // keepalive from the subscriber
 	tellGone                 // the subscriber has left
-	tellUnknown              // to a subscriber that the instance does not know
-	answerPage               // a page of a snapshot, Last is the last one
-	answerCurrent            // the subscriber holds everything
-	answerChange             // what the subscriber lacks, as one change
-	answerRefused            // Text says why
-	askReach                 // request: whether the instance is Cut
-	askQuery                 // request: Part entries of a group, from the entry Batch on, or after it if Last
-	answerQuery              // Entries; To is the size of the group, and Last says that none follows
-	askRefresh               // request of a silo: see refresh.go. In its answerCurrent, Incarnation and To are a position
+	tellUnknown              // sent to a subscriber that the instance does not know
+	answerPage               // a page of a snapshot; Last marks the last page
+	answerCurrent            // the subscriber is up to date
+	answerChange             // the changes that the subscriber lacks, combined into one
+	answerRefused            // Text holds the reason
+	askReach                 // request: whether the instance is cut off; see the field Cut
+	askQuery                 // request: Part entries of a group, starting at the entry Batch, or after it if Last is set
+	answerQuery              // Entries holds the page; To is the size of the group, and Last is set if no entry follows
+	askRefresh               // request from a silo: see refresh.go. In its answerCurrent, Incarnation and To are a position
 )
 
-// message is everything that hosts say to each other: few types share many fields.
+// message represents every message between hosts. The few message types share many fields.
 //
 //pb:options append=*append order=1-2,4-99
 type message struct {
 	Type         uint64     `pb:"1"`
 	Node         string     `pb:"2"`
-	Subscription uint64     `pb:"3"` // chosen by the subscriber; last on the wire, so that it can be put after the rest
-	Incarnation  uint64     `pb:"4"` // of the instance
-	From         uint64     `pb:"5"` // with To, numbers of the instance's sequence; a snapshot is at To
+	Subscription uint64     `pb:"3"` // chosen by the subscriber; encoded last, so that it can be appended to the rest
+	Incarnation  uint64     `pb:"4"` // the incarnation of the instance
+	From         uint64     `pb:"5"` // From and To are sequence numbers of the instance; a snapshot is at To
 	To           uint64     `pb:"6"`
 	Frontier     frontiers  `pb:"7,put=.append,add=decodeFrontier,limit=fewSources+len(b)/sourceBytes+1,type=[]SourceFrontier"`
-	Batch        []byte     `pb:"8"` // a part of a batch; parts put end to end are the batch
+	Batch        []byte     `pb:"8"` // a part of a batch; the concatenation of the parts is the batch
 	Part         uint64     `pb:"9"` // counts parts and pages from 0
 	Last         bool       `pb:"10"`
-	Reset        bool       `pb:"11"`                     // the batch may remove elements that nobody has removed
-	Build        wire.Build `pb:"12=Fingerprint 19=Code"` // whose instance is meant
+	Reset        bool       `pb:"11"`                     // the batch may drop elements only because an instance has restarted
+	Build        wire.Build `pb:"12=Fingerprint 19=Code"` // the build of the addressed instance
 	Text         string     `pb:"13"`
-	Sender       uint64     `pb:"14"` // random for each start of the subscriber, so that its ids are not taken for earlier ones
-	// Failure is why the output does not follow its inputs; nil: it does.
+	Sender       uint64     `pb:"14"` // random for each start of the subscriber, so that its IDs are not mistaken for earlier ones
+	// Failure is the reason why the output does not follow its inputs, or nil if it does.
 	Failure *wire.OperatorError `pb:"15,once,put=.Append,get=wire.DecodeOperatorError,type=wire.OperatorError"`
-	// Denied says, in answerRefused, that the subscriber may not follow the node.
+	// Denied is set in answerRefused if the subscriber is not allowed to follow the node.
 	Denied bool `pb:"16"`
-	// Cut says that an instance that the output is computed from is out of reach.
+	// Cut is set if an instance from which the output is computed is unreachable.
 	Cut     bool     `pb:"17"`
 	Entries [][]byte `pb:"18,roomy"`
-	// Role is that of a request.
+	// Role is the role in which a request addresses the silo.
 	Role role `pb:"20"`
-	// Lacks says, in answerRefused, that the silo's build does not have the instance.
+	// Lacks is set in answerRefused if the silo's build does not have the instance.
 	Lacks bool `pb:"21"`
 }
 
-// A frontier may have fewSources, and one more for each sourceBytes of its message. Real ones take more bytes than that.
+// A decoded frontier may have fewSources sources, plus one per sourceBytes bytes of its message. A real source takes more bytes
+// than that.
 const fewSources, sourceBytes = 4096, 24
 
 // decodeMessage reads a message, whose batch aliases b.
@@ -76,7 +77,7 @@ func decodeMessage(b []byte) (*message, error) {
 	return m, err
 }
 
-// Asked names the view that a request is about, "" for what is no request.
+// Asked returns the name of the view that a request is about, or "" if payload cannot be decoded.
 func Asked(payload []byte) string {
 	m, err := decodeMessage(payload)
 	if err != nil {
@@ -85,15 +86,15 @@ func Asked(payload []byte) string {
 	return siteOf(m.Node).node
 }
 
-// Denied is the answer to a request for a view that may not be followed.
-func Denied(why error) []byte {
-	m := refusal(why.Error())
+// Denied returns the encoded answer to a request for a view that the sender is not allowed to follow.
+func Denied(reason error) []byte {
+	m := refusal(reason.Error())
 	m.Denied = true
 	return m.append(nil)
 }
 
-// refusalBy is the error of an answer that refuses.
-func (m *message) refusalBy(silo view.Member) error {
+// refusalError returns the error for a refusal from silo.
+func (m *message) refusalError(silo view.Member) error {
 	switch {
 	case m.Failure != nil:
 		return m.Failure
@@ -104,11 +105,11 @@ func (m *message) refusalBy(silo view.Member) error {
 	return fmt.Errorf("silo %s refuses: %s", silo.Addr, m.Text)
 }
 
-// overhead is what a message measures at most besides batch, name and frontier.
+// overhead is the maximum size of a message in bytes, not counting its batch, node name and frontier.
 const overhead = 256
 
-// room is how many bytes of batch fit in one message of at most limit bytes.
-func room(limit int, node string, f frontiers) int {
+// maxBatchBytes returns how many bytes of a batch fit in one message of at most limit bytes.
+func maxBatchBytes(limit int, node string, f frontiers) int {
 	n := limit - overhead - protowire.SizeBytes(len(node)) - len(f.append(nil, 7))
 	return max(n, 1)
 }

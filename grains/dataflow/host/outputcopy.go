@@ -10,45 +10,45 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An outputCopy is what the readers of a view on one silo or client share. A link writes it, through the methods of sink.
-// Readers use it from any goroutine under the read lock, or watch it: each change is queued for the watchers while mu is
-// held, so they see the changes in order. session.go has reads with a session token, and whole.go the reads of processes.
+// An outputCopy is shared by the readers of a view on one silo or client. A link writes to it, through the methods of sink.
+// Readers use it from any goroutine under the read lock, or watch it: each change is queued for the watchers while mu is held, so
+// they see the changes in order. session.go implements reads with a session token, and partial.go the reads of processes.
 
-// ErrStopped: the node on which the view is followed has stopped.
+// ErrStopped means that the silo or client on which the view is followed has stopped.
 var ErrStopped = errors.New("the node has stopped, and follows no views")
 
-// outputCopy is this node's copy of an operator's output. It is a wire.Followed, and the sink of its link.
+// outputCopy is the copy of an operator's output on this silo or client. It is a wire.Followed, and the sink of its link.
 type outputCopy struct {
-	node    string
-	code    uint64        // see wire.Build
-	ready   chan struct{} // closed at the first snapshot
-	stopped <-chan struct{}
-	denied  chan struct{} // closed when this node may not follow the operator
-	end     func()        // ends its link
-	changed func()        // told of each change, without the lock
+	node      string
+	code      uint64        // see wire.Build
+	ready     chan struct{} // closed at the first snapshot
+	stopped   <-chan struct{}
+	denied    chan struct{} // closed if this silo or client is not allowed to follow the operator
+	closeLink func()        // closes the copy's link
+	onChange  func()        // called after each change, without the lock
 
-	switching sync.Mutex // comes before mu; see fallback.go
-	local     bool       // a local instance feeds it
-	links     *fallback  // the links that feed it now
+	switching sync.Mutex // locked before mu; see fallback.go
+	local     bool       // a local instance feeds the copy
+	links     *fallback  // the links that currently feed the copy
 
 	refresher refresher
 
-	mu       sync.RWMutex
-	copy     wire.Materialized
-	frontier frontiers
-	earlier  []wire.Frontier     // positions in other histories that the copy is known to contain; see advance
-	trouble  error               // why there is no first snapshot yet
-	failure  *wire.OperatorError // an operator that the output depends on has failed
-	orphaned *wire.BuildError    // no silo has the build of the copy
-	news     chan struct{}       // closed, and made anew, when failure or orphaned has changed
-	watchers follow.Watchers
-	fresh    freshness
+	mu               sync.RWMutex
+	copy             wire.Materialized
+	frontier         frontiers
+	earlierPositions []wire.Frontier     // positions in other histories that the copy is known to contain; see advance
+	subscribeErr     error               // the result of the last attempt to subscribe; explains why there is no first snapshot yet
+	failure          *wire.OperatorError // an operator that the output depends on has failed
+	buildErr         *wire.BuildError    // set while no silo has the build of the copy
+	errChanged       chan struct{}       // closed and replaced when failure or buildErr changes
+	watchers         follow.Watchers
+	fresh            freshness
 }
 
-func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, end, changed func()) *outputCopy {
+func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, closeLink, onChange func()) *outputCopy {
 	return &outputCopy{
-		node: node, ready: make(chan struct{}), stopped: stopped, denied: make(chan struct{}), end: end, changed: changed,
-		news: make(chan struct{}), copy: kind.Materialize(), watchers: follow.Watchers{Of: kind},
+		node: node, ready: make(chan struct{}), stopped: stopped, denied: make(chan struct{}), closeLink: closeLink, onChange: onChange,
+		errChanged: make(chan struct{}), copy: kind.Materialize(), watchers: follow.Watchers{Of: kind},
 	}
 }
 
@@ -67,16 +67,16 @@ func (f *outputCopy) Frontier() wire.Frontier {
 }
 
 // replace implements sink.
-func (f *outputCopy) replace(batches [][]byte, at frontiers, began bool) error {
+func (f *outputCopy) replace(batches [][]byte, at frontiers, restarted bool) error {
 	f.mu.Lock()
-	born, died, err := f.copy.Replace(batches)
+	added, removed, err := f.copy.Replace(batches)
 	first := false
 	if err == nil {
 		// If an ingress has another incarnation, a source has started again, even if the instance that feeds the copy has
 		// not.
-		began = began || f.frontier.combined().Ingress != at.combined().Ingress
+		restarted = restarted || f.frontier.combined().Ingress != at.combined().Ingress
 		f.advance(at)
-		f.watchers.Tell(born, died, began)
+		f.watchers.Tell(added, removed, restarted)
 
 		select {
 		case <-f.ready:
@@ -87,8 +87,8 @@ func (f *outputCopy) replace(batches [][]byte, at frontiers, began bool) error {
 	}
 	f.mu.Unlock()
 
-	if !first && follow.Len(born)+follow.Len(died) > 0 { // nobody has read what was before the first
-		f.changed()
+	if !first && follow.Len(added)+follow.Len(removed) > 0 { // nothing can have been read before the first snapshot
+		f.onChange()
 	}
 
 	return err
@@ -102,15 +102,15 @@ func (f *outputCopy) change(c *change) error {
 		f.mu.Unlock()
 		return nil
 	}
-	born, died, err := f.copy.Apply(c.batch)
+	added, removed, err := f.copy.Apply(c.batch)
 	if err == nil {
 		f.advance(c.frontier)
-		f.watchers.Tell(born, died, c.reset)
+		f.watchers.Tell(added, removed, c.reset)
 	}
 	f.mu.Unlock()
 
-	if follow.Len(born)+follow.Len(died) > 0 {
-		f.changed()
+	if follow.Len(added)+follow.Len(removed) > 0 {
+		f.onChange()
 	}
 
 	return err
@@ -124,15 +124,15 @@ func (f *outputCopy) failed(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	f.trouble = err
+	f.subscribeErr = err
 
-	// A BuildError makes the copy an orphan, and only a success ends that. Other errors change nothing.
-	if gone, is := errors.AsType[*wire.BuildError](err); (is || err == nil) && is != (f.orphaned != nil) {
-		f.orphaned = gone
-		f.announce()
+	// A BuildError is stored in buildErr, and only a success clears it. Other errors do not affect it.
+	if buildErr, isBuildErr := errors.AsType[*wire.BuildError](err); (isBuildErr || err == nil) && isBuildErr != (f.buildErr != nil) {
+		f.buildErr = buildErr
+		f.notifyErrorChanged()
 	}
 
-	// A denial ends the wait for the first snapshot. A copy that has had one stays readable.
+	// A denial ends the wait for the first snapshot. A copy that already has a snapshot stays readable.
 	if errors.Is(err, wire.ErrDenied) {
 		select {
 		case <-f.ready:
@@ -143,40 +143,40 @@ func (f *outputCopy) failed(err error) {
 	}
 }
 
-// refusal is why this node may not follow the operator.
-func (f *outputCopy) refusal() error {
+// denialError returns the reason why this silo or client is not allowed to follow the operator.
+func (f *outputCopy) denialError() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.trouble
+	return f.subscribeErr
 }
 
-// stalled implements sink.
-func (f *outputCopy) stalled(why *wire.OperatorError) {
+// setUpstreamFailure implements sink.
+func (f *outputCopy) setUpstreamFailure(failure *wire.OperatorError) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.failure = why
-	f.announce()
+	f.failure = failure
+	f.notifyErrorChanged()
 }
 
-// announce has readers look at the error of the copy again. The caller holds mu.
-func (f *outputCopy) announce() {
-	close(f.news)
-	f.news = make(chan struct{})
+// notifyErrorChanged makes readers check the copy's error again. The caller holds mu.
+func (f *outputCopy) notifyErrorChanged() {
+	close(f.errChanged)
+	f.errChanged = make(chan struct{})
 	f.watchers.Wake()
 }
 
-// broken returns the error that a reader of the copy gets, or nil. news is closed when that error changes.
-func (f *outputCopy) broken() (news <-chan struct{}, why error) {
+// readError returns the error that a reader of the copy gets, or nil. errChanged is closed when that error changes.
+func (f *outputCopy) readError() (errChanged <-chan struct{}, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.news, f.fault()
+	return f.errChanged, f.upstreamError()
 }
 
-// fault returns why the copy does not follow its sources, or nil. The caller holds mu.
-func (f *outputCopy) fault() error {
+// upstreamError returns the reason why the copy does not follow its sources, or nil. The caller holds mu.
+func (f *outputCopy) upstreamError() error {
 	switch {
-	case f.orphaned != nil:
-		return f.orphaned
+	case f.buildErr != nil:
+		return f.buildErr
 	case f.failure != nil:
 		return fmt.Errorf("view %s: %w", f.node, f.failure)
 	}
@@ -185,12 +185,12 @@ func (f *outputCopy) fault() error {
 }
 
 // Watch implements wire.Followed.
-func (f *outputCopy) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+func (f *outputCopy) Watch(ctx context.Context, changed func(added, removed any, reset bool) bool) error {
 	all, w := f.Tap()
 	return w.Run(ctx, all, f.stopped, func() error {
 		f.mu.RLock()
 		defer f.mu.RUnlock()
-		return f.unreadable()
+		return f.watchError()
 	}, changed)
 }
 
@@ -205,12 +205,12 @@ func (f *outputCopy) Tap() (all any, w *follow.Watcher) {
 func (f *outputCopy) Drain(w *follow.Watcher) ([]follow.Change, wire.Frontier, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return w.Take(), f.frontier.combined(), f.unreadable()
+	return w.Take(), f.frontier.combined(), f.watchError()
 }
 
-// unreadable is the error that ends a watch, nil if there is none. The caller holds mu.
-func (f *outputCopy) unreadable() error {
-	if err := f.fault(); err != nil {
+// watchError returns the error that ends a watch, or nil. The caller holds mu.
+func (f *outputCopy) watchError() error {
+	if err := f.upstreamError(); err != nil {
 		return err
 	}
 

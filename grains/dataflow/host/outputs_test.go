@@ -131,10 +131,10 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	result := wire.NewID("results", "u")
 	kept := wire.NewID(record.Name, record.Key("rank", "u"))
 	s := w.at(0).host.scheduler
-	grant, held := s.held(s.processes["rank"], "u")
+	grant, held := s.grantFor(s.processes["rank"], "u")
 	require.True(t, held)
 
-	mine := &turn{engine: &testEngine{w.at(0)}, s: s, job: &job{p: s.processes["rank"], key: "u", grant: grant}}
+	mine := &turn{engine: &testEngine{w.at(0)}, scheduler: s, job: &job{process: s.processes["rank"], key: "u", grant: grant}}
 	_, _, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Begun: []string{"x"}}))

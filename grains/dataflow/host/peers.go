@@ -11,55 +11,56 @@ import (
 // Transport carries messages to other nodes. Its methods may be called from any goroutine, and must not
 // call back before they return.
 type Transport interface {
-	// Request asks a silo. An error that is wire.ErrNotExecuted says that the request surely had no
+	// Request sends a request to a silo. An error that matches wire.ErrNotExecuted means that the request certainly had no
 	// effect.
 	Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error)
-	// RequestAt asks the node at an address.
+	// RequestAt sends a request to the node at an address.
 	RequestAt(ctx context.Context, addr string, payload []byte) ([]byte, error)
-	// Notify sends without waiting: at most once, in order while the connection lives.
+	// Notify sends a message without waiting. Messages are delivered at most once, and in order for as long as the connection
+	// lasts.
 	Notify(to view.SiloID, payload []byte) error
 	// NotifyAt sends to the silo or client at an address.
 	NotifyAt(addr string, payload []byte) error
 }
 
-// timing has the periods and timeouts of this package. Only tests change them.
+// timing holds the periods and timeouts of this package. Only tests change them.
 type timing struct {
-	coalesce time.Duration // a busy ingress collects changes for so long
-	tick     time.Duration // between looks at what is due
-	beat     time.Duration // between heartbeats, and signs of life of subscribers
-	silence  time.Duration // a link subscribes again after so long without a message
-	expire   time.Duration // subscribers and snapshots are forgotten, and idle instances end
-	request  time.Duration // bounds one request
-	backoff  time.Duration // the longest pause after failures
-	run      time.Duration // bounds one run of a process
+	coalesce  time.Duration // how long a busy ingress collects changes
+	tick      time.Duration // interval between checks for due work
+	heartbeat time.Duration // interval between heartbeats, and between the keepalives of subscribers
+	silence   time.Duration // time without a message after which a link resubscribes
+	expire    time.Duration // time after which unused subscribers and snapshots are dropped, and idle instances stop
+	request   time.Duration // timeout of one request
+	backoff   time.Duration // maximum delay after failures
+	run       time.Duration // timeout of one run of a process
 }
 
 var defaultTiming = timing{
-	coalesce: 2 * time.Millisecond,
-	tick:     100 * time.Millisecond,
-	beat:     500 * time.Millisecond,
-	silence:  2 * time.Second,
-	expire:   10 * time.Second,
-	request:  10 * time.Second,
-	backoff:  2 * time.Second,
-	run:      time.Minute,
+	coalesce:  2 * time.Millisecond,
+	tick:      100 * time.Millisecond,
+	heartbeat: 500 * time.Millisecond,
+	silence:   2 * time.Second,
+	expire:    10 * time.Second,
+	request:   10 * time.Second,
+	backoff:   2 * time.Second,
+	run:       time.Minute,
 }
 
-// peers sends the requests and notifications of a silo or client. Those for the silo itself bypass the network. placement.go
-// has how it finds the silo of an instance.
+// peers sends the requests and notifications of a silo or client. Messages to the silo itself bypass the network. The methods
+// that find the silo of an instance are in placement.go.
 type peers struct {
 	views         *view.Holder
 	transport     Transport
 	self          view.SiloID // "" for a client
 	serve         func(ctx context.Context, from string, payload []byte) ([]byte, error)
-	local         chan []byte // notifications to this silo itself; if it is full they are dropped, like lost ones
+	local         chan []byte // notifications to this silo itself; they are dropped if the channel is full, as if they were lost
 	buildRefusals buildRefusals
 }
 
-// localQueue is how many notifications to the node itself wait.
-const localQueue = 4096
+// localQueueSize is the capacity of the queue of notifications that a silo sends to itself.
+const localQueueSize = 4096
 
-// now is the time by which silence is measured.
+// now reads the clock by which silence is measured.
 func (p *peers) now() time.Time { return p.views.Lull.Now() }
 
 // selfAddr returns this silo's address, or "" for a client.
@@ -71,26 +72,26 @@ func (p *peers) selfAddr() string {
 	return ""
 }
 
-// isSilo says whether an address is that of a member.
+// isSilo reports whether an address belongs to a member.
 func (p *peers) isSilo(addr string) bool {
 	v := p.views.Current()
 	if v == nil {
 		return false
 	}
 
-	_, is := v.At(addr)
-	return is
+	_, found := v.At(addr)
+	return found
 }
 
-// ask makes a request of the instance at a location. The error is errElsewhere if the silo turns out not to run it.
-func (p *peers) ask(ctx context.Context, to location, request message) (*message, error) {
-	m := to.address(request)
+// ask sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
+func (p *peers) ask(ctx context.Context, dest location, request message) (*message, error) {
+	m := dest.address(request)
 	var b []byte
 	var err error
-	if to.ID == p.self {
-		b, err = p.serve(ctx, to.Addr, m.append(nil))
+	if dest.ID == p.self {
+		b, err = p.serve(ctx, dest.Addr, m.append(nil))
 	} else {
-		b, err = p.transport.Request(ctx, to.ID, m.append(nil))
+		b, err = p.transport.Request(ctx, dest.ID, m.append(nil))
 	}
 
 	if err != nil {
@@ -99,10 +100,10 @@ func (p *peers) ask(ctx context.Context, to location, request message) (*message
 
 	answer, err := decodeMessage(b)
 	if err != nil {
-		return nil, fmt.Errorf("the answer of silo %s: %w", to.Addr, err)
+		return nil, fmt.Errorf("the answer of silo %s: %w", dest.Addr, err)
 	}
 
-	return answer, p.buildRefusals.learn(to, answer)
+	return answer, p.buildRefusals.recordAnswer(dest, answer)
 }
 
 // notify sends a notification. It ignores errors: the receiver notices a lost message by the gap.

@@ -15,11 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides on which silo an instance runs: on the first that has its code. The owner of its slot comes first, and
-// then the other members, in an order that the instance's name decides. The membership does not say which silo has which
-// code. So a reader asks one after the other, and remembers which have refused: an incarnation of a silo never changes its
-// build. All readers of one build therefore meet at one instance, builds share the instances in which they agree, and a
-// cluster of one build pays nothing.
+// This file decides on which silo an instance runs: on the first silo that has its code. The owner of its slot comes first,
+// followed by the other members in an order derived from the instance's name. The membership does not record which silo has which
+// code. A reader therefore asks one silo after another, and remembers which have refused, because an incarnation of a silo never
+// changes its build. As a result, all readers of one build use the same instance, different builds share the instances whose code
+// is equal, and a cluster with a single build has no overhead.
 
 // NodeKind is the kind of the ids by which operators are placed; all silos host it.
 const NodeKind = "dataflow.node"
@@ -28,29 +28,30 @@ func instanceID(node string) wire.ID { return wire.NewID(NodeKind, node) }
 
 // target is an instance of one build.
 type target struct {
-	name  string // of a site
+	name  string // the name of a site
 	build wire.Build
 }
 
-// role says why a request is sent to this silo. Readers of older releases send none: they know only the owner of the slot.
+// role is the reason why a request is sent to this silo. Readers of older releases send none: they know only the owner of the
+// slot.
 type role uint64
 
 const (
-	asOwner   role = iota + 1 // of the slot
-	asStandIn                 // the silos before it lack the code
+	asOwner   role = iota + 1 // the silo owns the slot
+	asStandIn                 // the silos that rank before it lack the code
 )
 
-// location is the silo at which a target is asked for, and in which role.
+// location is the silo from which a target is requested, and the role in which that silo is addressed.
 type location struct {
 	view.Member
 	target // with the name that the instance has there
 	role   role
 }
 
-// same says whether both are one instance on one incarnation of a silo.
+// same reports whether s and o are the same instance on the same incarnation of a silo.
 func (s location) same(o location) bool { return s.Run == o.Run && s.name == o.name }
 
-// address makes m a message for the instance at s.
+// address returns a copy of m that is addressed to the instance at s.
 func (s location) address(m message) *message {
 	m.Node, m.Build, m.Role = s.name, s.build, s.role
 	return &m
@@ -69,7 +70,7 @@ type refusalKey struct {
 	build wire.Build
 }
 
-func (t target) on(run view.Run) refusalKey {
+func (t target) refusalKeyAt(run view.Run) refusalKey {
 	return refusalKey{run, xxh3.HashString128(t.name), t.build}
 }
 
@@ -80,14 +81,15 @@ const maxBuildRefusals = 1 << 17
 func (vs *buildRefusals) lacks(m *view.Member, t target) bool {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
-	return vs.all[t.on(m.Run)]
+	return vs.all[t.refusalKeyAt(m.Run)]
 }
 
-// errElsewhere: the silo that was asked does not run the instance. The next one can be asked at once.
-var errElsewhere = errors.New("the silo has another build")
+// errOtherBuild means that the build of the silo that was asked lacks the instance. The next silo can be asked immediately.
+var errOtherBuild = errors.New("the silo has another build")
 
-// learn notes what the answer of a silo says of its build, and returns errElsewhere if that rules the silo out.
-func (vs *buildRefusals) learn(at location, answer *message) error {
+// recordAnswer records a silo's answer if it shows that the silo's build lacks the target, and returns errOtherBuild in that
+// case.
+func (vs *buildRefusals) recordAnswer(at location, answer *message) error {
 	if answer.Type != answerRefused || answer.Failure != nil || answer.Denied || !answer.Lacks {
 		return nil
 	}
@@ -99,12 +101,12 @@ func (vs *buildRefusals) learn(at location, answer *message) error {
 		vs.all = map[refusalKey]bool{}
 	}
 
-	vs.all[at.on(at.Run)] = true
-	return errElsewhere
+	vs.all[at.refusalKeyAt(at.Run)] = true
+	return errOtherBuild
 }
 
-// keep forgets the refusals of the incarnations that have ended.
-func (vs *buildRefusals) keep(t *view.Table) {
+// prune forgets the refusals of the incarnations that have ended.
+func (vs *buildRefusals) prune(t *view.Table) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
 
@@ -127,7 +129,7 @@ func (p *peers) owner(name string) (view.Member, error) {
 	return view.Member{}, errNoOwner
 }
 
-// locate returns where to ask for a target that is not local. The error is a *wire.BuildError if all silos have refused it.
+// locate returns the location of a target that is not local. It returns a *wire.BuildError if all silos have refused the target.
 func (p *peers) locate(t target) (location, error) {
 	owner, err := p.owner(t.name)
 	if err != nil {
@@ -146,17 +148,17 @@ func (p *peers) locate(t target) (location, error) {
 	return location{}, &wire.BuildError{View: siteOf(t.name).node}
 }
 
-// nearby returns the silo that is to run a local instance for this node. A silo chooses itself. A client chooses an active
-// silo by the number choice.
-func (p *peers) nearby(t target, choice uint64) (location, error) {
-	for _, m := range ranked(p.views.Current(), choice) {
+// locateLocal returns the silo that should run a local instance for this silo or client. A silo chooses itself. A client chooses
+// an active silo, pseudo-randomly from seed.
+func (p *peers) locateLocal(t target, seed uint64) (location, error) {
+	for _, m := range ranked(p.views.Current(), seed) {
 		if m.ID == p.self || p.self == "" && m.State == view.Active && !p.buildRefusals.lacks(m, t) {
 			return location{*m, t, asStandIn}, nil
 		}
 	}
 
 	if v := p.views.Current(); v != nil {
-		if m, ok := v.Member(p.self); ok { // the membership has this silo as dead
+		if m, ok := v.Member(p.self); ok { // the membership lists this silo as dead
 			return location{m, t, asStandIn}, nil
 		}
 	}
@@ -164,11 +166,11 @@ func (p *peers) nearby(t target, choice uint64) (location, error) {
 	return location{}, errNoOwner
 }
 
-// ranked returns the living members in the order that a seed gives them, the active ones first. v may be nil.
-func ranked(v *view.Table, seed uint64) (all []*view.Member) {
+// ranked returns the live members in an order derived from seed, with the active members first. v may be nil.
+func ranked(v *view.Table, seed uint64) (members []*view.Member) {
 	for i := 0; v != nil && i < len(v.Members); i++ {
 		if v.Members[i].Alive() {
-			all = append(all, &v.Members[i])
+			members = append(members, &v.Members[i])
 		}
 	}
 
@@ -180,39 +182,39 @@ func ranked(v *view.Table, seed uint64) (all []*view.Member) {
 		return r
 	}
 
-	slices.SortFunc(all, func(a, b *view.Member) int { return cmp.Compare(rank(a), rank(b)) })
-	return all
+	slices.SortFunc(members, func(a, b *view.Member) int { return cmp.Compare(rank(a), rank(b)) })
+	return members
 }
 
-// target returns the instance of a name in this node's build.
+// target returns the target for a site name in the build of this silo or client.
 func (f *Follower) target(name string) target {
 	node := siteOf(name).node
 	b := f.builds[node]
 	if f.peers.self != "" && f.kinds[node].Variable() != nil {
-		// A silo asks for a source. A source encodes the elements as its silo knows them, and its Fingerprint does not cover
-		// their type. So a silo whose build has a Code accepts only a source with that Code. One whose build has none asks
-		// for noCode, which only a source without a Code serves.
+		// A silo is requesting a source. A source encodes the elements with the types of its own silo, and its Fingerprint does
+		// not cover those types. A silo whose build has a Code therefore accepts only a source with that Code. A silo whose build
+		// has no Code requests noCode, which only a source without a Code serves.
 		b = wire.Build{Fingerprint: cmp.Or(b.Code, b.Fingerprint), Code: cmp.Or(b.Code, noCode)}
 	}
 
 	return target{name, b}
 }
 
-// noCode stands for the code of a source that older generated code has bound.
+// noCode is the placeholder for the Code of a source that older generated code has bound.
 const noCode = 1
 
-// serves says whether this silo's build has a target. Silo says that a silo asks. Silos may ask for the parts of a family
-// that their builds split otherwise.
-func (h *Host) serves(t target, silo bool) bool {
+// serves reports whether this silo's build has a target. fromSilo is true if the request comes from a silo. Silos may request the
+// parts of a family that their builds split differently.
+func (h *Host) serves(t target, fromSilo bool) bool {
 	own, ok := h.builds[siteOf(t.name).node]
 	if t.build.Code == noCode {
 		ok = ok && own.Code == 0
 	}
-	return ok && h.plan.has(t.name, silo) && own.Serves(t.build)
+	return ok && h.plan.has(t.name, fromSilo) && own.Serves(t.build)
 }
 
-// placedHere returns the role in which this silo is to run an instance of its own build. It returns 0 if, as far as this
-// silo knows, the instance belongs elsewhere.
+// placedHere returns the role in which this silo should run an instance of its own build. It returns 0 if, as far as this silo
+// knows, the instance belongs elsewhere.
 func (h *Host) placedHere(name string) role {
 	if at, err := h.peers.locate(h.target(name)); err == nil && at.ID == h.config.Self {
 		return at.role
@@ -222,19 +224,19 @@ func (h *Host) placedHere(name string) role {
 
 func (h *Host) onDemand(node string) bool { return h.config.OnDemand != nil && h.config.OnDemand(node) }
 
-// findOrdered sends a query to the silo of each node with pages, to learn whether that silo's build has the node. It runs
-// until the host stops. Such nodes start without a reader, so nobody else would find out that this silo has to stand in.
-func (h *Host) findOrdered() {
+// probePaginated sends a query to the silo of each paginated node, to learn whether that silo's build has the node. It runs until
+// the host stops. Such nodes start without a reader, so nothing else would discover that this silo has to act as a stand-in.
+func (h *Host) probePaginated() {
 	found := map[string]view.Run{}
-	for backoff.Sleep(h.life, h.timing.beat) {
-		h.config.Views.Lull.Await(h.life.Done())
-		for _, node := range h.plan.ordered {
+	for backoff.Sleep(h.lifetime, h.timing.heartbeat) {
+		h.config.Views.Lull.Await(h.lifetime.Done())
+		for _, node := range h.plan.paginated {
 			at, err := h.peers.locate(h.target(node))
 			if err != nil || at.ID == h.config.Self || found[node] == at.Run || h.onDemand(node) {
 				continue
 			}
 
-			ctx, cancel := context.WithTimeout(h.life, h.timing.silence)
+			ctx, cancel := context.WithTimeout(h.lifetime, h.timing.silence)
 			answer, err := h.peers.ask(ctx, at, message{Type: askQuery, Part: 1})
 			cancel()
 

@@ -12,112 +12,112 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the scheduler's data (a process, and a job for each of its keys on this silo), one run of a job, and rounds.
-// A change of a variable queues a job at once. A change of a view only marks it as dirty, and a round later queues all dirty
-// jobs of the process. scheduler.go has the queue and the workers. The scheduler's lock is held in all its methods here but
-// run.
+// This file contains the scheduler's data (a process, and a job for each of its keys on this silo), the execution of one run, and
+// rounds. A change of a variable queues a job immediately. A change of a view only marks the job as dirty, and a round later
+// queues all dirty jobs of the process. scheduler.go contains the queue and the workers. All methods of scheduler in this file,
+// except run, are called with the scheduler's lock held.
 
 // process is one process on this silo. The scheduler's lock guards it.
 type process struct {
 	name string
 	kind *wire.ProcessKind
-	jobs map[string]*job // of the keys that this silo owns
+	jobs map[string]*job // by key, for the keys that this silo owns
 
 	// A round runs the jobs that are dirty. The next round begins at least kind.Round after the last of those runs has ended.
-	dirty     map[*job]struct{} // a view that the last run read has changed
-	round     map[*job]struct{} // of the round under way, not run yet; nil between rounds
+	dirty     map[*job]struct{} // jobs whose last run read a view that has changed since
+	round     map[*job]struct{} // the jobs of the current round that have not run yet; nil between rounds
 	lastRound time.Time
-	timer     bool // a timer will begin a round
+	timerSet  bool // a timer is set to start the next round
 
-	own         ownShares
+	shares      ownShares
 	bulk        map[string]*bulkCatchUp // by family
-	newestToken atomic.Uint64           // of the slots that this silo holds
+	newestToken atomic.Uint64           // the newest fencing token of the slots that this silo holds
 
-	shared  map[string]*shared // the values of dataflow.Shared, by name
-	failing map[*job]struct{}  // whose last run failed
-	// failingSince is since when failing has not been empty.
+	shared  map[string]*sharedValue // the values of dataflow.Shared, by name
+	failing map[*job]struct{}       // jobs whose last run failed
+	// failingSince is when the failing set last became non-empty.
 	failingSince time.Time
 }
 
 // job is one key of a process.
 type job struct {
-	p     *process
-	key   string
-	grant view.Grant // the slot and fencing token under which it runs
+	process *process
+	key     string
+	grant   view.Grant // the slot and fencing token under which it runs
 
 	queued, running bool
 	checkOnly       bool // queued to compare its record with outputs, and to run if they differ
-	again           bool // something changed while it ran
-	suspect         bool // its record changed while it ran
-	replaced        bool // another worker has replaced the one that runs it
-	gone            bool // the silo does not own it any more
+	rerun           bool // a dependency changed during the run
+	recordChanged   bool // the job's record changed during the run
+	replaced        bool // another worker has replaced the worker that runs the job
+	removed         bool // the silo no longer owns the job
 	cancel          context.CancelFunc
-	over            func() // is called, once, when the present run has ended; nil while nobody waits for that
+	onRunEnd        func() // called once when the current run ends; nil unless something waits for that
 	retry           *time.Timer
 	failures        int
 	failure         wire.Failing
 	lacksReplica    atomic.Bool // see turn.Align
 
-	// Only the goroutine that runs the job uses these three, without the lock.
-	outputs map[string]struct{} // its record, as the last run left it
-	doubts  doubts              // about the entries of that record
-	unsaved []byte              // see wire.Fenced.Finish
+	// Only the goroutine that runs the job uses these three fields, and it does so without the lock.
+	outputs  map[string]struct{} // the entries of the job's record, as the last run left them
+	doubtful doubtfulEntries     // the state of the doubtful entries of that record
+	unsaved  []byte              // see wire.Fenced.Finish
 
-	read  reads // what the last whole run read, and what was read since
-	fresh reads // what the present run has read so far
+	deps    dependencies // what the last successful run read, and everything that was read since
+	runDeps dependencies // what the current run has read so far
 
-	caughtUp caughtUp
-	waits    int // how many reads of the present run may be waiting to catch up; see turn.waiting
+	caughtUp     catchUpState
+	waitingReads int // how many reads of the current run may be waiting to catch up; see turn.waitInterruptibly
 }
 
-// reads are what a run depends on.
-type reads struct {
+// dependencies lists the data that a run depends on.
+type dependencies struct {
 	variables map[wire.ID]struct{}
 	concerns  map[wire.ID]wire.Concern // variables of which only some changes matter
-	families  map[string]struct{}      // whose keys were listed
+	families  map[string]struct{}      // families whose keys were listed
 	views     map[string]struct{}
-	outputs   map[wire.ID]struct{} // variables that its record names: only their deletion matters
+	outputs   map[wire.ID]struct{} // variables that appear in the job's record; only their deletion matters
 }
 
-// shared is a value that runs of a process share.
-type shared struct {
-	done    chan struct{} // closed when value and err are there
+// sharedValue is a value that the runs of a process share.
+type sharedValue struct {
+	done    chan struct{} // closed when value and err are set
 	value   any
 	err     error
 	views   map[string]struct{}
-	changed bool   // one of the views has changed since
-	token   uint64 // jobs with a fencing token up to this one may use it
+	changed bool   // one of the views has changed since it was read
+	token   uint64 // jobs with a fencing token up to this value may use the shared value
 }
 
-// Progress says how far the processes of a silo are.
+// Progress counts the jobs, runs and rounds of the processes on a silo.
 type Progress struct {
-	Keys    int // that this silo runs processes for
+	Keys    int // keys for which this silo runs processes
 	Queued  int
 	Running int
-	Dirty   int // wait for a round
-	Failing int // whose last run failed; they are tried again
-	Runs    int // that have ended since the start
-	Rounds  int // that have begun since the start
+	Dirty   int // jobs that wait for a round
+	Failing int // jobs whose last run failed, and that will be retried
+	Runs    int // runs that have ended since the host started
+	Rounds  int // rounds that have begun since the host started
 }
 
-// Progress says how far the processes of this silo are.
+// Progress returns the current counts for the processes of this silo.
 func (h *Host) Progress() Progress {
 	s := h.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	p := Progress{Queued: len(s.queue), Running: s.running, Runs: s.runs, Rounds: s.rounds}
-	for _, of := range s.processes {
-		p.Keys += len(of.jobs)
-		p.Dirty += len(of.dirty)
-		p.Failing += len(of.failing)
+	for _, process := range s.processes {
+		p.Keys += len(process.jobs)
+		p.Dirty += len(process.dirty)
+		p.Failing += len(process.failing)
 	}
 
 	return p
 }
 
-// Idle says whether no process of this silo runs or has a reason to. What is on its way here, as changes
-// of variables or views, is not known.
+// Idle reports whether no process on this silo is running or due to run. It cannot account for changes of variables or views that
+// are still in transit to this silo.
 func (h *Host) Idle() bool {
 	s := h.scheduler
 	s.mu.Lock()
@@ -145,11 +145,11 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 		}
 	}()
 
-	t := &turn{engine: s.host.config.Engine, s: s, job: j}
-	if s.host.isDeleted(wire.NewID(j.p.kind.Of, j.key)) {
+	t := &turn{engine: s.host.config.Engine, scheduler: s, job: j}
+	if s.host.isDeleted(wire.NewID(j.process.kind.Of, j.key)) {
 		return t.retire(ctx)
 	}
-	if err := j.p.kind.Run(ctx, t, j.key); err != nil {
+	if err := j.process.kind.Run(ctx, t, j.key); err != nil {
 		return err
 	}
 
@@ -159,61 +159,62 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 // runContinuously is for a process whose run does not return (ProcessKind.Stays). It runs j on a goroutine of its own, and
 // again after each failure, until the silo loses the key.
 func (s *scheduler) runContinuously(j *job) {
-	ctx, cancel := context.WithCancel(s.host.life)
+	ctx, cancel := context.WithCancel(s.host.lifetime)
 	j.running = true
 	j.cancel = cancel
 
-	s.host.work.TryGo(func() {
+	s.host.tasks.TryGo(func() {
 		defer cancel()
 
-		for logged := ""; ; {
-			began := time.Now()
+		for lastLogged := ""; ; {
+			start := time.Now()
 			err := s.run(ctx, j)
-			j.failure.NoteRun(err, time.Since(began), s.host.timing.backoff)
+			j.failure.NoteRun(err, time.Since(start), s.host.timing.backoff)
 
 			if !backoff.Sleep(ctx, s.host.timing.backoff) {
 				break
 			}
 
-			if text := fmt.Sprint(err); text != logged {
-				logged = text
-				s.host.log.Error("a process failed and is tried again", "process", j.p.name, "error", err)
+			if text := fmt.Sprint(err); text != lastLogged {
+				lastLogged = text
+				s.host.log.Error("a process failed and will be retried", "process", j.process.name, "error", err)
 			}
 		}
 
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		s.end(j)
+		s.markNotRunning(j)
 	})
 }
 
-// held returns the grant under which the silo holds a key of p, if it does. The silo may have no lease at the moment. Then
-// runs fail, and are tried again.
-func (s *scheduler) held(p *process, key string) (view.Grant, bool) {
+// grantFor returns the grant under which the silo holds a key of p, if it does. The silo may currently have no lease. In that
+// case runs fail, and are retried.
+func (s *scheduler) grantFor(p *process, key string) (view.Grant, bool) {
 	return s.host.config.Standing().Holds(wire.NewID(p.name, key))
 }
 
-// owns says whether the newest membership still gives this silo the grant of j. A sealed slot counts as owned: Seal ends its
-// jobs, and has to find the runs that are under way.
+// owns reports whether the newest membership still gives this silo the grant of j. A sealed slot counts as owned: Seal ends its
+// jobs, and has to find the runs that are in progress.
 func (s *scheduler) owns(j *job) bool {
-	row, ok := s.host.config.Standing().Table().Of(wire.NewID(j.p.name, j.key))
+	row, ok := s.host.config.Standing().Table().Of(wire.NewID(j.process.name, j.key))
 	return ok && row.Holder.ID == s.host.config.Self && row.Token == j.grant.Token
 }
 
-// startRound begins a round of p when there is reason to and the time has come, or sets a timer.
+// startRound starts a round of p if p has dirty jobs and no round is in progress. If it is too early for the next round, it sets
+// a timer instead.
 func (s *scheduler) startRound(p *process) {
 	if s.stopped || p.round != nil || len(p.dirty) == 0 {
 		return
 	}
 
 	if wait := time.Until(p.lastRound.Add(p.kind.Round)); wait > 0 {
-		if !p.timer {
-			p.timer = true
+		if !p.timerSet {
+			p.timerSet = true
 			time.AfterFunc(wait, func() {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				p.timer = false
+				p.timerSet = false
 				s.startRound(p)
 			})
 		}
@@ -237,10 +238,10 @@ func (s *scheduler) startRound(p *process) {
 	}
 }
 
-// ranInRound notes that j needs no run for the round any more.
-func (s *scheduler) ranInRound(j *job) {
-	p := j.p
-	if _, in := p.round[j]; !in {
+// finishInRound removes j from the current round, and ends the round if j was its last job.
+func (s *scheduler) finishInRound(j *job) {
+	p := j.process
+	if _, inRound := p.round[j]; !inRound {
 		return
 	}
 
@@ -253,8 +254,8 @@ func (s *scheduler) ranInRound(j *job) {
 }
 
 func (s *scheduler) markDirty(j *job) {
-	if !j.gone {
-		j.p.dirty[j] = struct{}{}
-		s.startRound(j.p)
+	if !j.removed {
+		j.process.dirty[j] = struct{}{}
+		s.startRound(j.process)
 	}
 }

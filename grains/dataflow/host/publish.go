@@ -11,61 +11,61 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A publisher is the sending end of the subscriptions to one instance; link.go has the other end. The instance calls emit
-// with each change of its output. The publisher numbers the change, splits it into messages, and sends those to all
-// subscribers without waiting. A subscriber that is new or has missed something calls subscribe, and gets recent changes or
-// a snapshot.
+// A publisher is the sending end of the subscriptions to one instance; link.go implements the other end. The instance calls emit
+// with each change of its output. The publisher numbers the change, splits it into messages, and sends them to all subscribers
+// without waiting. A subscriber that is new or has missed something calls subscribe, and gets recent changes or a snapshot.
 
-// publisher is an instance's output as a sequence of changes, with its subscribers. It buffers nothing for a single
-// subscriber. It keeps recent changes and snapshots for all of them. Its only side effect is send, and the instance's lock
-// guards it.
+// publisher represents an instance's output as a sequence of changes, and tracks its subscribers. It has no per-subscriber
+// buffers: recent changes and snapshots are shared by all subscribers. Its only side effect is calling send, and the instance's
+// lock guards it.
 type publisher struct {
 	node        string
 	incarnation uint64
-	limit       int // most bytes of one message
+	limit       int // maximum size of one message in bytes
 	timing      timing
 	send        func(addr string, payload []byte)
 
-	seq         uint64 // the number of the last change
-	frontier    frontiers
-	failure     *wire.OperatorError // of an operator upstream
-	cutOff      bool                // an instance upstream is out of reach
-	recent      []change            // the last ones up to seq, within maxRecentBytes
-	recentBytes int
-	untold      bool                     // the frontier has advanced since anything was sent
-	told        time.Time                // when something was last sent
-	subscribers map[subscriber]time.Time // when it was heard last
-	snapshots   map[uint64]*snapshot     // by the number they were taken at
+	seq          uint64 // the sequence number of the last change
+	frontier     frontiers
+	failure      *wire.OperatorError // the failure of an operator upstream
+	cutOff       bool                // an instance upstream is unreachable
+	recent       []change            // the latest changes up to seq, limited by maxRecentBytes
+	recentBytes  int
+	heartbeatDue bool                     // the frontier or cutOff has changed since the last message
+	lastSent     time.Time                // when something was last sent
+	subscribers  map[subscriber]time.Time // when each subscriber was last heard from
+	snapshots    map[uint64]*snapshot     // by the sequence number at which they were taken
 }
 
-// subscriber names one link of one Follower.
+// subscriber identifies one link of one Follower.
 type subscriber struct {
 	addr       string
 	sender, id uint64
 }
 
-// snapshot is an output at one number of the sequence, in pages.
+// snapshot is an output at one sequence number, split into pages.
 type snapshot struct {
 	pages    [][]byte
 	frontier frontiers
-	used     time.Time
+	lastUsed time.Time
 }
 
 const (
 	// maxParts bounds the messages of one change. A larger change is not sent: it is cheaper to let each subscriber fetch at
 	// its own speed than to push it to all at once.
 	maxParts = 32
-	// maxSnapshots are kept at a time; a subscriber that still fetches an older one begins again.
+	// maxSnapshots is how many snapshots are kept at a time. A subscriber that is still fetching an older one starts over.
 	maxSnapshots = 4
-	// maxRecentBytes of changes are kept, so that a lost message does not cost a snapshot of the whole output.
+	// maxRecentBytes limits the size of the recent changes. They are kept so that a lost message does not require a snapshot of
+	// the whole output.
 	maxRecentBytes = 1 << 20
 )
 
-// emit publishes batch as the next change. An empty batch only moves the frontier, which the next heartbeat tells.
+// emit publishes batch as the next change. An empty batch only advances the frontier, which the next heartbeat reports.
 func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 	p.frontier = f
 	if len(batch) == 0 {
-		p.untold = true
+		p.heartbeatDue = true
 		return
 	}
 
@@ -77,9 +77,9 @@ func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 		return
 	}
 
-	pieces := slices.Collect(flow.SplitBatch(batch, room(p.limit, p.node, f)))
+	pieces := slices.Collect(flow.SplitBatch(batch, maxBatchBytes(p.limit, p.node, f)))
 	if len(pieces) > maxParts {
-		p.beat(now) // shows the gap at once
+		p.sendHeartbeat(now) // subscribers detect the gap immediately
 		return
 	}
 
@@ -87,11 +87,11 @@ func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 		m.Batch = part
 		m.Part = uint64(i)
 		m.Last = i == len(pieces)-1
-		p.tell(&m)
+		p.broadcast(&m)
 	}
 
-	p.untold = false
-	p.told = now
+	p.heartbeatDue = false
+	p.lastSent = now
 }
 
 func (p *publisher) remember(c change) {
@@ -104,8 +104,9 @@ func (p *publisher) remember(c change) {
 	}
 }
 
-// since returns what came after seq as one change, nil when that is not kept or does not fit in a message.
-func (p *publisher) since(seq uint64) *message {
+// changesSince returns the changes after seq, combined into one. It returns nil if they are no longer kept, or do not fit in a
+// message.
+func (p *publisher) changesSince(seq uint64) *message {
 	if len(p.recent) == 0 || seq < p.recent[0].from || seq >= p.seq {
 		return nil
 	}
@@ -119,22 +120,31 @@ func (p *publisher) since(seq uint64) *message {
 
 	var err error
 	m.Batch, err = follow.Sum(batches)
-	if err != nil || len(m.Batch) > room(p.limit, p.node, p.frontier) {
+	if err != nil || len(m.Batch) > maxBatchBytes(p.limit, p.node, p.frontier) {
 		return nil
 	}
 
 	return m
 }
 
-// beat tells subscribers where the output is.
-func (p *publisher) beat(now time.Time) {
-	p.tell(&message{Type: tellChange, Node: p.node, Incarnation: p.incarnation, From: p.seq, To: p.seq, Frontier: p.frontier, Last: true, Failure: p.failure})
-	p.untold = false
-	p.told = now
+// sendHeartbeat sends the current sequence number and frontier to all subscribers.
+func (p *publisher) sendHeartbeat(now time.Time) {
+	p.broadcast(&message{
+		Type:        tellChange,
+		Node:        p.node,
+		Incarnation: p.incarnation,
+		From:        p.seq,
+		To:          p.seq,
+		Frontier:    p.frontier,
+		Last:        true,
+		Failure:     p.failure,
+	})
+	p.heartbeatDue = false
+	p.lastSent = now
 }
 
-// tell sends m to all subscribers. It encodes m once, and appends each subscriber's id as field 3, message.Subscription.
-func (p *publisher) tell(m *message) {
+// broadcast sends m to all subscribers. It encodes m once, and appends each subscriber's id as field 3, message.Subscription.
+func (p *publisher) broadcast(m *message) {
 	m.Cut = p.cutOff
 	body := m.append(nil)
 	for s := range p.subscribers {
@@ -142,46 +152,46 @@ func (p *publisher) tell(m *message) {
 	}
 }
 
-// forget lets the subscribers know that there is no output any more: they ask again, and are told why.
-func (p *publisher) forget() {
-	p.tell(&message{Type: tellUnknown, Node: p.node, Incarnation: p.incarnation})
+// announceEnd informs the subscribers that there is no longer an output. They then resubscribe, and receive the reason.
+func (p *publisher) announceEnd() {
+	p.broadcast(&message{Type: tellUnknown, Node: p.node, Incarnation: p.incarnation})
 }
 
-// tick sends heartbeats, and forgets subscribers that are silent and snapshots that nobody fetches.
+// tick sends heartbeats, and drops silent subscribers and unused snapshots.
 func (p *publisher) tick(now time.Time) {
-	maps.DeleteFunc(p.subscribers, func(_ subscriber, heard time.Time) bool { return now.Sub(heard) > p.timing.expire })
-	maps.DeleteFunc(p.snapshots, func(_ uint64, s *snapshot) bool { return now.Sub(s.used) > p.timing.expire })
-	if len(p.subscribers) > 0 && (p.untold || now.Sub(p.told) >= p.timing.beat) {
-		p.beat(now)
+	maps.DeleteFunc(p.subscribers, func(_ subscriber, lastHeard time.Time) bool { return now.Sub(lastHeard) > p.timing.expire })
+	maps.DeleteFunc(p.snapshots, func(_ uint64, s *snapshot) bool { return now.Sub(s.lastUsed) > p.timing.expire })
+	if len(p.subscribers) > 0 && (p.heartbeatDue || now.Sub(p.lastSent) >= p.timing.heartbeat) {
+		p.sendHeartbeat(now)
 	}
 }
 
-// maxSubscribers is how many an instance may have.
+// maxSubscribers is the maximum number of subscribers of one instance.
 const maxSubscribers = 1 << 16
 
-// subscribe adds s, which has the output of that incarnation up to seq, and answers it. take makes a snapshot, in batches of
-// at most limit bytes.
-func (p *publisher) subscribe(s subscriber, incarnation, seq uint64, take func(limit int) iter.Seq[[]byte], now time.Time) *message {
+// subscribe adds s, which has the output of the given incarnation up to seq, and returns the answer for it. takeSnapshot creates
+// a snapshot, in batches of at most limit bytes.
+func (p *publisher) subscribe(s subscriber, incarnation, seq uint64, takeSnapshot func(limit int) iter.Seq[[]byte], now time.Time) *message {
 	if _, known := p.subscribers[s]; !known && len(p.subscribers) >= maxSubscribers {
 		return refusal("the operator has too many subscribers")
 	}
 
 	p.subscribers[s] = now
-	m := p.current(s, incarnation, seq, take, now)
+	m := p.catchUpAnswer(s, incarnation, seq, takeSnapshot, now)
 	m.Failure = p.failure
 
 	return m
 }
 
-// current returns the cheapest answer that brings a subscriber up to date: that it lacks nothing, the changes since seq, or
-// the first page of a snapshot.
-func (p *publisher) current(s subscriber, incarnation, seq uint64, take func(limit int) iter.Seq[[]byte], now time.Time) *message {
+// catchUpAnswer returns the cheapest answer that brings a subscriber up to date: a confirmation that it lacks nothing, the
+// changes since seq, or the first page of a snapshot.
+func (p *publisher) catchUpAnswer(s subscriber, incarnation, seq uint64, takeSnapshot func(limit int) iter.Seq[[]byte], now time.Time) *message {
 	if incarnation == p.incarnation && seq == p.seq {
 		return &message{Type: answerCurrent, Incarnation: incarnation, To: seq, Frontier: p.frontier}
 	}
 
 	if incarnation == p.incarnation {
-		if m := p.since(seq); m != nil {
+		if m := p.changesSince(seq); m != nil {
 			return m
 		}
 	}
@@ -190,21 +200,21 @@ func (p *publisher) current(s subscriber, incarnation, seq uint64, take func(lim
 		for len(p.snapshots) >= maxSnapshots {
 			delete(p.snapshots, slices.Min(slices.Collect(maps.Keys(p.snapshots))))
 		}
-		limit := room(p.limit, p.node, p.frontier)
-		p.snapshots[p.seq] = &snapshot{slices.Collect(take(limit)), p.frontier, now}
+		limit := maxBatchBytes(p.limit, p.node, p.frontier)
+		p.snapshots[p.seq] = &snapshot{slices.Collect(takeSnapshot(limit)), p.frontier, now}
 	}
 
 	return p.page(p.incarnation, p.seq, 0, now)
 }
 
-// page is a page of the snapshot at seq.
+// page returns page n of the snapshot at seq.
 func (p *publisher) page(incarnation, seq, n uint64, now time.Time) *message {
 	s := p.snapshots[seq]
 	if incarnation != p.incarnation || s == nil || n > 0 && n >= uint64(len(s.pages)) {
-		return &message{Type: answerRefused, Text: "the snapshot is no longer kept: begin again"}
+		return &message{Type: answerRefused, Text: "the snapshot is no longer kept: start over"}
 	}
 
-	s.used = now
+	s.lastUsed = now
 	m := &message{Type: answerPage, Incarnation: incarnation, To: seq, Frontier: s.frontier, Part: n, Last: n+1 >= uint64(len(s.pages))}
 	if len(s.pages) > 0 {
 		m.Batch = s.pages[n]

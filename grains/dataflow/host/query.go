@@ -15,19 +15,19 @@ import (
 // A query asks for one page of the sorted rows of a key (dataflow.Group.Page). It needs no copy and no subscription. The
 // reader's Follower sends askQuery to the silo of the operator, and the instance there answers from its output.
 //
-// The messages use their fields as follows. In askQuery, Batch is the encoded entry to begin at, which includes the key.
-// Last says to begin after that entry, and Part is the size of the page. In answerQuery, To is the number of all rows of
-// the key, and Last says that none follows.
+// The messages use their fields as follows. In askQuery, Batch is the encoded entry to start at, which includes the key. If Last
+// is set, the page starts after that entry. Part is the page size. In answerQuery, To is the total number of rows of the key, and
+// Last is set if no row follows.
 
-// query has the instance of a node answer q. It asks again while the instance starts or moves.
+// query sends q to the instance of a node, and stores the answer in q. It retries while the instance is starting or moving.
 func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.run)
 	defer cancel()
 
 	node := t.name
-	ask := message{Type: askQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
-	for wait := 5 * time.Millisecond; f.life.Err() == nil; wait = backoff.Next(wait, f.timing.beat) {
-		answer, err := f.askPlaced(ctx, t, ask)
+	request := message{Type: askQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
+	for wait := 5 * time.Millisecond; f.lifetime.Err() == nil; wait = backoff.Next(wait, f.timing.heartbeat) {
+		answer, err := f.askPlaced(ctx, t, request)
 		switch {
 		case err == nil && answer.Text != "":
 			return fmt.Errorf("view %s: %s", node, answer.Text)
@@ -41,14 +41,14 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 		case errors.As(err, new(*wire.OperatorError)), errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrTooLarge):
 			return fmt.Errorf("view %s: %w", node, err)
 		case !backoff.Sleep(ctx, wait):
-			return fmt.Errorf("view %s: waiting for a page: %w; at last: %w", node, context.Cause(ctx), err)
+			return fmt.Errorf("view %s: waiting for a page: %w; last error: %w", node, context.Cause(ctx), err)
 		}
 	}
 
 	return ErrStopped
 }
 
-// AskedGroup returns the encoded key of the group that a request wants a page of, and nil for any other request.
+// AskedGroup returns the encoded key of the group from which a request asks for a page, and nil for any other request.
 func AskedGroup(payload []byte) []byte {
 	if m, err := decodeMessage(payload); err == nil && m.Type == askQuery {
 		return wire.KeyOfEntry(m.Batch)
@@ -56,8 +56,8 @@ func AskedGroup(payload []byte) []byte {
 	return nil
 }
 
-// askPlaced puts a query to the silo that runs the target.
-func (f *Follower) askPlaced(ctx context.Context, t target, ask message) (*message, error) {
+// askPlaced sends a query to the silo that runs the target.
+func (f *Follower) askPlaced(ctx context.Context, t target, request message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.request)
 	defer cancel()
 
@@ -67,21 +67,21 @@ func (f *Follower) askPlaced(ctx context.Context, t target, ask message) (*messa
 			return nil, err
 		}
 
-		answer, err := f.peers.ask(ctx, at, ask)
+		answer, err := f.peers.ask(ctx, at, request)
 		if err == nil && answer.Type != answerQuery {
-			err = answer.refusalBy(at.Member)
+			err = answer.refusalError(at.Member)
 		}
 
-		if !errors.Is(err, errElsewhere) {
+		if !errors.Is(err, errOtherBuild) {
 			return answer, err
 		}
 	}
 }
 
-// query answers askQuery. A Text in the answer says what is wrong with the question. The caller holds mu.
+// query answers askQuery. If the query is invalid, the Text of the answer explains why. The caller holds mu.
 func (s *operatorInstance) query(m *message) *message {
 	if s.out.failure != nil {
-		return refused(s.out.failure)
+		return refusalFor(s.out.failure)
 	}
 
 	answer := &message{Type: answerQuery, Last: true}
@@ -90,10 +90,10 @@ func (s *operatorInstance) query(m *message) *message {
 		return answer
 	}
 
-	left := room(s.out.limit, "", nil)
+	bytesLeft := maxBatchBytes(s.out.limit, "", nil)
 	total, err := s.op.Page(m.Batch, m.Last, func(entry []byte) bool {
-		left -= 2 + protowire.SizeBytes(len(entry))
-		if n := uint64(len(answer.Entries)); n > 0 && (n >= m.Part || left < 0) {
+		bytesLeft -= 2 + protowire.SizeBytes(len(entry))
+		if n := uint64(len(answer.Entries)); n > 0 && (n >= m.Part || bytesLeft < 0) {
 			answer.Last = false
 			return false
 		}

@@ -35,7 +35,7 @@ func TestRandomGraphsOverRandomHistories(t *testing.T) {
 					h.disturb(0.2 * h.rng.Float64())
 					for range 50 {
 						oneOf(h.rng, h.write, h.write, h.write, h.replicate, h.replicate, h.fault, h.learn)()
-						time.Sleep(oneOf(h.rng, 0, time.Millisecond, quick.tick, quick.beat, 3*quick.beat))
+						time.Sleep(oneOf(h.rng, 0, time.Millisecond, quick.tick, quick.heartbeat, 3*quick.heartbeat))
 						synctest.Wait()
 						h.read()
 					}

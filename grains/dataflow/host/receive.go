@@ -1,12 +1,11 @@
 package host
 
-// A receiver puts the notifications of one link in order. They may be lost, come twice, or come while a snapshot is being
-// fetched. Each change leads from one sequence number to the next, and a heartbeat repeats the present number. The receiver
-// lets a change through only if it starts at the number that the sink has. A later number is a gap, after which the link
-// subscribes again.
+// A receiver puts the notifications of one link in order. They may be lost, be duplicated, or arrive while a snapshot is being
+// fetched. Each change leads from one sequence number to the next, and a heartbeat repeats the current number. The receiver
+// accepts a change only if it starts at the sink's sequence number. A higher number indicates a gap, after which the link
+// resubscribes.
 
-// change is one change of an instance's output, put together from its messages. It leads from one sequence number to
-// another.
+// change is one change of an instance's output, reassembled from its messages. It leads from one sequence number to another.
 type change struct {
 	incarnation, from, to uint64
 	batch                 []byte // nil in a heartbeat
@@ -14,60 +13,60 @@ type change struct {
 	reset                 bool
 }
 
-// receiver decides which changes are applied, and when a snapshot is needed. It does no I/O: its link holds the lock and
-// sends the requests. While it is not synced, it keeps a bounded number of changes, to apply them after the snapshot.
+// receiver decides which changes are applied, and when a snapshot is needed. It does no I/O: its link holds the lock and sends
+// the requests. While it is not synced, it buffers a bounded number of changes, to apply them after the snapshot.
 type receiver struct {
-	incarnation, seq uint64 // what the sink has; 0, 0 before the first snapshot
+	incarnation, seq uint64 // the state that the sink has reached; both are 0 before the first snapshot
 	frontier         frontiers
-	spoiled          bool     // a change could not be applied, so the sink's state does not match seq
-	synced           bool     // changes are applied as they come; false while the link subscribes
-	ahead            []change // those that came while it was not synced
-	aheadBytes       int
-	parts            parts
+	invalid          bool     // a change could not be applied, so the sink's state does not match seq
+	synced           bool     // changes are applied as they arrive; false while the link is subscribing
+	buffered         []change // the changes that arrived while the receiver was not synced
+	bufferedBytes    int
+	parts            assembler
 }
 
-// These bound receiver.ahead. Beyond them the changes are dropped, and the link later finds the gap.
+// These limit receiver.buffered. If a limit is exceeded, the changes are dropped, and the link later detects the gap.
 const (
-	maxAhead      = 4096
-	maxAheadBytes = 16 << 20
+	maxBuffered      = 4096
+	maxBufferedBytes = 16 << 20
 )
 
-// take takes one message of the upstream and returns the change that is to be applied now, nil for none.
-// gap says that a snapshot is needed from now on.
-func (r *receiver) take(m *message) (apply *change, gap bool) {
-	c, whole := r.parts.add(m)
-	if !whole {
+// receive handles one message from the upstream instance, and returns the change to apply now, or nil. gap is true if a change is
+// missing, so that the link must resubscribe.
+func (r *receiver) receive(m *message) (apply *change, gap bool) {
+	c, complete := r.parts.add(m)
+	if !complete {
 		return nil, false
 	}
 
 	if !r.synced {
-		r.keep(c)
+		r.buffer(c)
 		return nil, false
 	}
 
-	return r.next(c)
+	return r.accept(c)
 }
 
-func (r *receiver) keep(c change) {
-	if len(r.ahead) >= maxAhead || r.aheadBytes+len(c.batch) > maxAheadBytes {
-		r.ahead = nil
-		r.aheadBytes = 0
+func (r *receiver) buffer(c change) {
+	if len(r.buffered) >= maxBuffered || r.bufferedBytes+len(c.batch) > maxBufferedBytes {
+		r.buffered = nil
+		r.bufferedBytes = 0
 	}
 
-	r.ahead = append(r.ahead, c)
-	r.aheadBytes += len(c.batch)
+	r.buffered = append(r.buffered, c)
+	r.bufferedBytes += len(c.batch)
 }
 
-// next decides on c while synced.
-func (r *receiver) next(c change) (apply *change, gap bool) {
+// accept decides whether c is applied. The receiver must be synced.
+func (r *receiver) accept(c change) (apply *change, gap bool) {
 	switch {
 	case c.incarnation != r.incarnation:
 		// It is from an instance that the link has left. A restarted instance would not know this subscriber.
 		return nil, false
 	case c.from == c.to && c.to == r.seq:
-		// A heartbeat at the present number. It may move the frontier.
+		// A heartbeat at the current sequence number. It may advance the frontier.
 		if c.frontier.behind(r.frontier) {
-			return nil, false // a newer heartbeat has come before this one
+			return nil, false // a newer heartbeat has overtaken this one
 		}
 		r.frontier = c.frontier
 		return &c, false
@@ -80,68 +79,69 @@ func (r *receiver) next(c change) (apply *change, gap bool) {
 		return &c, false
 	}
 
-	// Something between r.seq and c.from is missing. A change is kept, because it may follow what the link will fetch.
+	// Something between r.seq and c.from is missing. Buffer the change, because it may directly follow the data that the link
+	// will fetch.
 	r.unsync()
 	if c.from != c.to {
-		r.keep(c)
+		r.buffer(c)
 	}
 
 	return nil, true
 }
 
-// unsync says that a snapshot is asked for.
+// unsync marks the receiver as waiting for the answer to a subscription, and clears its buffer.
 func (r *receiver) unsync() {
 	r.synced = false
-	r.ahead = nil
-	r.aheadBytes = 0
+	r.buffered = nil
+	r.bufferedBytes = 0
 }
 
-// forget says that only a whole snapshot will do.
-func (r *receiver) forget() { r.spoiled = true }
+// invalidate records that only a full snapshot can repair the sink.
+func (r *receiver) invalidate() { r.invalid = true }
 
-// snapshot notes that the sink now has the output of that incarnation at that sequence number.
-func (r *receiver) snapshot(incarnation, seq uint64, f frontiers) {
+// markSynced records that the sink now has the output of the given incarnation at the given sequence number.
+func (r *receiver) markSynced(incarnation, seq uint64, f frontiers) {
 	r.incarnation = incarnation
 	r.seq = seq
 	r.frontier = f
 	r.synced = true
-	r.spoiled = false
+	r.invalid = false
 }
 
-// kept returns the next of the changes that came before the snapshot and are to be applied after it. gap is as in take.
-func (r *receiver) kept() (apply *change, gap bool) {
-	for r.synced && len(r.ahead) > 0 {
-		c := r.ahead[0]
-		r.ahead = r.ahead[1:]
-		r.aheadBytes -= len(c.batch)
-		apply, gap = r.next(c)
+// nextBuffered returns the next buffered change that must be applied after the snapshot. gap has the same meaning as in receive.
+func (r *receiver) nextBuffered() (apply *change, gap bool) {
+	for r.synced && len(r.buffered) > 0 {
+		c := r.buffered[0]
+		r.buffered = r.buffered[1:]
+		r.bufferedBytes -= len(c.batch)
+		apply, gap = r.accept(c)
 		if apply != nil || gap {
 			return apply, gap
 		}
 	}
 
-	r.ahead = nil
+	r.buffered = nil
 	return nil, false
 }
 
-// parts puts the parts of one change together.
-type parts struct {
-	of   change
-	next uint64 // part that is awaited, 0 when none is under way
+// assembler reassembles one change from its parts.
+type assembler struct {
+	partial change
+	next    uint64 // the number of the next expected part; 0 if no change is being assembled
 }
 
-// add returns the change that m completes.
-func (p *parts) add(m *message) (c change, whole bool) {
+// add adds one part, and returns the change if m completes it.
+func (p *assembler) add(m *message) (c change, complete bool) {
 	if m.Part == 0 {
-		p.of = change{m.Incarnation, m.From, m.To, m.Batch, m.Frontier, m.Reset}
+		p.partial = change{m.Incarnation, m.From, m.To, m.Batch, m.Frontier, m.Reset}
 	} else {
-		same := p.of.incarnation == m.Incarnation && p.of.from == m.From && p.of.to == m.To
-		if p.next != m.Part || !same || len(p.of.batch)+len(m.Batch) > maxAheadBytes {
-			*p = parts{} // the change after it shows the gap, or a heartbeat
+		same := p.partial.incarnation == m.Incarnation && p.partial.from == m.From && p.partial.to == m.To
+		if p.next != m.Part || !same || len(p.partial.batch)+len(m.Batch) > maxBufferedBytes {
+			*p = assembler{} // the next change or heartbeat reveals the gap
 			return change{}, false
 		}
 
-		p.of.batch = append(p.of.batch[:len(p.of.batch):len(p.of.batch)], m.Batch...)
+		p.partial.batch = append(p.partial.batch[:len(p.partial.batch):len(p.partial.batch)], m.Batch...)
 	}
 
 	if !m.Last {
@@ -149,7 +149,7 @@ func (p *parts) add(m *message) (c change, whole bool) {
 		return change{}, false
 	}
 
-	c = p.of
-	*p = parts{}
+	c = p.partial
+	*p = assembler{}
 	return c, true
 }

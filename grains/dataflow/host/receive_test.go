@@ -53,10 +53,10 @@ func TestReceiver(t *testing.T) {
 			t.Parallel()
 
 			var r receiver
-			r.snapshot(1, 5, nil)
+			r.markSynced(1, 5, nil)
 			var got []string
 			for _, m := range c.in {
-				apply, gap := r.take(m)
+				apply, gap := r.receive(m)
 				if apply != nil {
 					got = append(got, string('0'+byte(apply.to)))
 				}
@@ -76,19 +76,19 @@ func TestReceiverKeepsWhatIsAhead(t *testing.T) {
 
 	var r receiver
 	for to := uint64(3); to <= 8; to++ {
-		apply, gap := r.take(&message{Incarnation: 1, From: to - 1, To: to, Batch: []byte{1}, Last: true})
+		apply, gap := r.receive(&message{Incarnation: 1, From: to - 1, To: to, Batch: []byte{1}, Last: true})
 		require.Nil(t, apply)
 		require.False(t, gap)
 	}
 
-	r.snapshot(1, 5, nil)
+	r.markSynced(1, 5, nil)
 	for to := uint64(6); to <= 8; to++ {
-		apply, gap := r.kept()
+		apply, gap := r.nextBuffered()
 		require.False(t, gap)
 		require.Equal(t, to, apply.to)
 	}
 
-	apply, gap := r.kept()
+	apply, gap := r.nextBuffered()
 	require.Nil(t, apply)
 	require.False(t, gap)
 }
@@ -97,21 +97,21 @@ func TestReceiverIsBounded(t *testing.T) {
 	t.Parallel()
 
 	var r receiver
-	big := make([]byte, maxAheadBytes/8)
+	big := make([]byte, maxBufferedBytes/8)
 	for to := range uint64(100) {
-		r.take(&message{Incarnation: 1, From: to, To: to + 1, Batch: big, Last: true})
-		require.LessOrEqual(t, r.aheadBytes, maxAheadBytes)
+		r.receive(&message{Incarnation: 1, From: to, To: to + 1, Batch: big, Last: true})
+		require.LessOrEqual(t, r.bufferedBytes, maxBufferedBytes)
 	}
 
-	for to := range uint64(3 * maxAhead) {
-		r.take(&message{Incarnation: 1, From: to, To: to + 1, Last: true})
-		require.LessOrEqual(t, len(r.ahead), maxAhead)
+	for to := range uint64(3 * maxBuffered) {
+		r.receive(&message{Incarnation: 1, From: to, To: to + 1, Last: true})
+		require.LessOrEqual(t, len(r.buffered), maxBuffered)
 	}
 
-	var p parts
+	var p assembler
 	for n := range uint64(100) {
 		p.add(&message{Incarnation: 1, To: 1, Part: n, Batch: big})
-		require.LessOrEqual(t, len(p.of.batch), maxAheadBytes)
+		require.LessOrEqual(t, len(p.partial.batch), maxBufferedBytes)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestPublisherAndReceiver(t *testing.T) {
 				require.NoError(t, err)
 			}
 
-			r.snapshot(a.Incarnation, a.To, a.Frontier)
+			r.markSynced(a.Incarnation, a.To, a.Frontier)
 		}
 
 		apply := func(c *change) {
@@ -196,7 +196,7 @@ func TestPublisherAndReceiver(t *testing.T) {
 				wire = wire[1:]
 				m, err := decodeMessage(b)
 				require.NoError(t, err)
-				c, gap := r.take(m)
+				c, gap := r.receive(m)
 				apply(c)
 
 				if gap {
@@ -232,7 +232,7 @@ func TestPublisherAndReceiver(t *testing.T) {
 			}
 		}
 
-		p.beat(now)
+		p.sendHeartbeat(now)
 		last := wire[len(wire)-1]
 		drain()
 		wire = [][]byte{last}
@@ -265,19 +265,19 @@ func TestRecentChangesAreBounded(t *testing.T) {
 		require.Equal(t, p.seq, p.recent[len(p.recent)-1].to)
 	}
 
-	require.Nil(t, p.since(3), "not kept")
-	require.Nil(t, p.since(50), "nothing is missing")
-	require.Nil(t, p.since(51), "from a future that never was")
+	require.Nil(t, p.changesSince(3), "not kept")
+	require.Nil(t, p.changesSince(50), "nothing is missing")
+	require.Nil(t, p.changesSince(51), "from a future that never was")
 
-	m := p.since(46)
+	m := p.changesSince(46)
 	items, err := flow.DecodeBatch(m.Batch, follow.Opaque)
 	require.NoError(t, err)
 	require.Len(t, items, 4)
 	require.True(t, m.Reset)
-	require.False(t, p.since(48).Reset)
+	require.False(t, p.changesSince(48).Reset)
 
 	p.limit = maxRecentBytes / 5
-	require.Nil(t, p.since(46), "more than fits in a message")
+	require.Nil(t, p.changesSince(46), "more than fits in a message")
 }
 
 func TestPublisherForgets(t *testing.T) {
@@ -292,7 +292,7 @@ func TestPublisherForgets(t *testing.T) {
 
 	none := func(int) iter.Seq[[]byte] { return func(func([]byte) bool) {} }
 	p.subscribe(subscriber{"a", 1, 1}, 0, 0, none, start)
-	p.tick(start.Add(quick.beat))
+	p.tick(start.Add(quick.heartbeat))
 	require.Equal(t, 1, sent, "a heartbeat")
 
 	p.tick(start.Add(quick.expire + 1))

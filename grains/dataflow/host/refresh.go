@@ -15,21 +15,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A process must not read an older output of a view than it has read before. Two events could make it do so: its job moves to
-// a silo whose copy lags, or its copy goes back because an operator has restarted from older inputs. After either, the process
+// A process must not read an older output of a view than it has read before. Two events could make it do so: its job moves to a
+// silo whose copy lags, or its copy regresses because an operator has restarted from older inputs. After either, the process
 // waits for a refresh of the copy. Other readers do not wait.
 //
-// A refresh is a barrier through the graph. The copy asks its instance, each operator asks its inputs, and each ingress fetches
-// what the other silos have. Each answers with its position once it has applied the positions of its inputs. The copy then
-// includes all that the silos had when the refresh began, and therefore all that any copy had shown by then.
+// A refresh is a barrier through the graph. The copy sends a request to its instance, each operator sends requests to its inputs,
+// and each ingress fetches the data of the other silos. Each instance answers with its position once it has reached the positions
+// that its inputs returned. The copy then includes everything that the silos had when the refresh began, and therefore everything
+// that any copy had exposed by then.
 
-// errRestarted ends a refresh during which an instance upstream has moved or restarted. The next attempt follows the new one.
+// errRestarted ends a refresh during which an instance upstream has moved or restarted. The next attempt follows the new
+// instance.
 var errRestarted = errors.New("an operator has moved or restarted")
 
-// firstPoll is the first pause of those who wait for a position. It doubles up to timing.tick.
-const firstPoll = time.Millisecond / 4
+// firstPollDelay is the initial delay when polling for a position. The delay doubles up to timing.tick.
+const firstPollDelay = time.Millisecond / 4
 
-// refresher runs one refresh at a time. All who ask during a refresh share the next one.
+// refresher runs one refresh at a time. All callers that arrive during a refresh share the next one.
 type refresher struct {
 	mu      sync.Mutex
 	running bool
@@ -41,7 +43,7 @@ type refreshResult struct {
 	err  error
 }
 
-// run returns the result of a call of refresh that begins after this call has. That call continues if ctx ends.
+// run returns the result of a call of refresh that starts after run was called. The refresh continues even if ctx ends.
 func (r *refresher) run(ctx context.Context, f *Follower, refresh func() error) error {
 	r.mu.Lock()
 	if r.next == nil {
@@ -49,14 +51,14 @@ func (r *refresher) run(ctx context.Context, f *Follower, refresh func() error) 
 	}
 	result := r.next
 	if !r.running {
-		r.running = f.work.TryGo(func() { r.serve(refresh) })
+		r.running = f.tasks.TryGo(func() { r.serve(refresh) })
 	}
 	r.mu.Unlock()
 
 	select {
 	case <-result.done:
 		return result.err
-	case <-f.life.Done():
+	case <-f.lifetime.Done():
 		return ErrStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -80,24 +82,24 @@ func (r *refresher) serve(refresh func() error) {
 	}
 }
 
-// freshness says which jobs may read an outputCopy. The copy's mu guards it.
+// freshness determines which jobs may read an outputCopy. The copy's mu guards it.
 type freshness struct {
-	valid  bool   // the copy has not gone back since its last refresh
-	token  uint64 // that refresh began after the slots with tokens up to this one had moved here
-	breaks uint64 // how often the copy may have gone back
+	valid       bool   // the copy has not regressed since its last refresh
+	token       uint64 // the last refresh began after the slots with tokens up to this value had moved here
+	regressions uint64 // how often the copy may have regressed
 
 	wanted      uint64    // the highest token for which a job has waited
-	wantedSince time.Time // since when jobs have been waiting or retrying; zero after a refresh
-	lastWanted  time.Time // when a job has last done so
-	lastErr     error     // of the last refresh
+	wantedSince time.Time // when jobs started waiting or retrying; zero after a refresh
+	lastWanted  time.Time // when a job last waited or retried
+	lastErr     error     // the result of the last refresh
 }
 
 func (f *freshness) suffices(token uint64) bool { return f.valid && token <= f.token }
 
-// invalidate notes that the copy may have gone back.
+// invalidate records that the copy may have regressed.
 func (f *freshness) invalidate() {
 	f.valid = false
-	f.breaks++
+	f.regressions++
 }
 
 // followFresh is Follow for a job with a fencing token. It waits until the job may read the copy.
@@ -121,7 +123,7 @@ func (h *Host) followFresh(ctx context.Context, node string, token uint64) (wire
 // awaitFresh refreshes a copy until it suffices for a token. Once jobs have waited for timing.request, it fails without waiting,
 // so that they do not occupy the workers of other processes. Their retries keep the refresh going.
 func (h *Host) awaitFresh(ctx context.Context, c *outputCopy, token uint64) error {
-	since, mustWait := c.wantFresh(token, 2*h.timing.request)
+	since, mustWait := c.requestRefresh(token, 2*h.timing.request)
 	if !mustWait {
 		return nil
 	}
@@ -129,22 +131,23 @@ func (h *Host) awaitFresh(ctx context.Context, c *outputCopy, token uint64) erro
 	ctx, cancel := context.WithDeadline(ctx, since.Add(h.timing.request))
 	defer cancel()
 
-	for pause := firstPoll; ; pause = backoff.Next(pause, h.timing.beat) {
+	for delay := firstPollDelay; ; delay = backoff.Next(delay, h.timing.heartbeat) {
 		err := c.refresher.run(ctx, h.Follower, func() error { return h.refreshCopy(c) })
-		if _, mustWait := c.wantFresh(token, 2*h.timing.request); !mustWait {
+		if _, mustWait := c.requestRefresh(token, 2*h.timing.request); !mustWait {
 			return nil
 		}
-		if _, broken := c.broken(); broken != nil {
-			return broken
+		if _, readErr := c.readError(); readErr != nil {
+			return readErr
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return errors.Join(context.Cause(ctx), c.refreshError(err))
 		}
 	}
 }
 
-// wantFresh reports whether a job with a token must wait for a refresh, and since when jobs have been waiting.
-func (f *outputCopy) wantFresh(token uint64, patience time.Duration) (since time.Time, mustWait bool) {
+// requestRefresh reports whether a job with the given token must wait for a refresh, and when jobs started waiting. That time is
+// reset if no job has asked for longer than maxIdle.
+func (f *outputCopy) requestRefresh(token uint64, maxIdle time.Duration) (since time.Time, mustWait bool) {
 	f.mu.RLock()
 	suffices := f.fresh.suffices(token)
 	f.mu.RUnlock()
@@ -162,7 +165,7 @@ func (f *outputCopy) wantFresh(token uint64, patience time.Duration) (since time
 
 	f.fresh.wanted = max(f.fresh.wanted, token)
 	now := time.Now()
-	if f.fresh.wantedSince.IsZero() || now.Sub(f.fresh.lastWanted) > patience { // The earlier jobs have left.
+	if f.fresh.wantedSince.IsZero() || now.Sub(f.fresh.lastWanted) > maxIdle { // The earlier jobs have left.
 		f.fresh.wantedSince = now
 	}
 	f.fresh.lastWanted = now
@@ -170,7 +173,7 @@ func (f *outputCopy) wantFresh(token uint64, patience time.Duration) (since time
 	return f.fresh.wantedSince, true
 }
 
-// refreshError returns why the last refresh has failed, or else fallback.
+// refreshError returns the error of the last refresh, or fallback if there is none.
 func (f *outputCopy) refreshError(fallback error) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -197,29 +200,29 @@ func (f *Follower) refreshCopy(c *outputCopy) error {
 		c.mu.RLock()
 		defer c.mu.RUnlock()
 
-		return hasReached(c.frontier, goal), c.fresh.breaks != before.breaks
+		return hasReached(c.frontier, goal), c.fresh.regressions != before.regressions
 	}
 
-	ctx, cancel := context.WithTimeout(f.life, f.timing.run)
+	ctx, cancel := context.WithTimeout(f.lifetime, f.timing.run)
 	defer cancel()
 
-	feeding := c.feeding()
-	if feeding == nil {
+	activeLink := c.activeLink()
+	if activeLink == nil {
 		return errRestarted
 	}
 
-	goal, err := feeding.refresh(ctx, func() bool { return c.feeding() != feeding })
+	goal, err := activeLink.refresh(ctx, func() bool { return c.activeLink() != activeLink })
 	if err == nil {
 		err = awaitProgress(ctx, f.timing, func() (bool, bool) {
 			reached, restarted := progress(goal)
-			return reached, restarted || c.feeding() != feeding
+			return reached, restarted || c.activeLink() != activeLink
 		})
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if err == nil && c.fresh.breaks != before.breaks {
+	if err == nil && c.fresh.regressions != before.regressions {
 		err = errRestarted
 	}
 
@@ -240,7 +243,7 @@ func hasReached(output frontiers, goal wire.Frontier) bool {
 
 // awaitProgress polls until a position is reached. It fails if an instance upstream has restarted.
 func awaitProgress(ctx context.Context, t timing, progress func() (reached, restarted bool)) error {
-	for pause := firstPoll; ; pause = backoff.Next(pause, t.tick) {
+	for delay := firstPollDelay; ; delay = backoff.Next(delay, t.tick) {
 		reached, restarted := progress()
 
 		switch {
@@ -248,14 +251,15 @@ func awaitProgress(ctx context.Context, t timing, progress func() (reached, rest
 			return errRestarted
 		case reached:
 			return nil
-		case !backoff.Sleep(ctx, pause):
+		case !backoff.Sleep(ctx, delay):
 			return fmt.Errorf("waiting for the changes of an operator: %w", context.Cause(ctx))
 		}
 	}
 }
 
-// refresh has the link's instance catch up with its sources, and returns the position that it has reached. It gives up when the
-// link moves, or when abandoned reports true. A silo of an earlier release cannot refresh, and gives the zero position.
+// refresh makes the link's instance catch up with its sources, and returns the position that the instance has reached. It gives
+// up when the link moves, or when abandoned reports true. A silo of an earlier release cannot refresh, so the result is then the
+// zero position.
 func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontier, error) {
 	at := l.location()
 	if at.ID == "" {
@@ -288,7 +292,7 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", siteOf(l.node).node, at.Addr, err)
 	}
 	if answer.Type != answerCurrent {
-		return wire.Frontier{}, answer.refusalBy(at.Member)
+		return wire.Frontier{}, answer.refusalError(at.Member)
 	}
 
 	return wire.Frontier{Ingress: answer.Incarnation, Number: answer.To}, nil
@@ -304,28 +308,28 @@ func (l *link) location() location {
 
 // answerRefresh answers askRefresh.
 func (h *Host) answerRefresh(ctx context.Context, m *message) *message {
-	s := h.running(m)
+	s := h.findRunning(m)
 	if s == nil || s.out.incarnation != m.Incarnation {
-		return refused(errRestarted)
+		return refusalFor(errRestarted)
 	}
 
 	if err := s.refresher.run(ctx, h.Follower, s.refresh); err != nil {
-		return refused(err)
+		return refusalFor(err)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.out.untold && !s.ended { // The subscriber would otherwise learn the position only at the next heartbeat.
-		s.out.beat(h.peers.now())
+	if s.out.heartbeatDue && !s.ended { // The subscriber would otherwise learn the position only at the next heartbeat.
+		s.out.sendHeartbeat(h.peers.now())
 	}
 
 	return &message{Type: answerCurrent, Incarnation: s.refreshed.Ingress, To: s.refreshed.Number}
 }
 
-// refresh makes the output include all that the sources have now, and sets s.refreshed.
+// refresh makes the output include the current data of all sources, and sets s.refreshed.
 func (s *operatorInstance) refresh() error {
-	ctx, cancel := context.WithTimeout(s.life, s.host.timing.run)
+	ctx, cancel := context.WithTimeout(s.lifetime, s.host.timing.run)
 	defer cancel()
 
 	if s.origin != nil {
@@ -367,14 +371,14 @@ func (s *operatorInstance) refreshSource(ctx context.Context) error {
 
 func (s *operatorInstance) refreshInputs(ctx context.Context) error {
 	s.mu.Lock()
-	breaks := s.breaks
+	regressions := s.regressions
 	s.mu.Unlock()
 
 	goals := make([]wire.Frontier, len(s.ports))
-	inputs, asking := errgroup.WithContext(ctx)
+	inputs, groupCtx := errgroup.WithContext(ctx)
 	for i := range s.ports {
 		inputs.Go(func() (err error) {
-			goals[i], err = s.ports[i].link.refresh(asking, func() bool { return false })
+			goals[i], err = s.ports[i].link.refresh(groupCtx, func() bool { return false })
 			return err
 		})
 	}
@@ -386,7 +390,7 @@ func (s *operatorInstance) refreshInputs(ctx context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		if s.ended || s.breaks != breaks {
+		if s.ended || s.regressions != regressions {
 			return false, true
 		}
 		for i, goal := range goals {
@@ -401,35 +405,35 @@ func (s *operatorInstance) refreshInputs(ctx context.Context) error {
 	})
 }
 
-// catchUp fetches what the other silos have. So that a broken link stops no process, it goes on without silos that do not answer
-// in two cases: the others are surely a majority of each variable's replicas, or this ingress has run for takeoverTime. In that
-// time, replication has brought it what an earlier ingress had shown.
+// catchUp fetches the data of the other silos. So that a broken connection does not stop processes, it ignores silos that do not
+// answer in two cases: if the other silos are certainly a majority of each variable's replicas, or if this ingress has run for
+// takeoverTime. By then, replication has delivered everything that an earlier ingress had exposed.
 func (r variableOrigin) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.host.timing.request)
 	defer cancel()
 
-	isNew := time.Since(r.began) <= takeoverTime
+	isNew := time.Since(r.startedAt) <= takeoverTime
 	if isNew && r.host.config.Views.Current().IsRestarting() {
 		return errors.New("most silos are still starting")
 	}
 
 	source := r.node.Source
-	unheard := r.host.variables.Gather(ctx, source, r.has)
-	if unheard == 0 || !isNew {
+	unanswered := r.host.variables.Gather(ctx, source, r.has)
+	if unanswered == 0 || !isNew {
 		return nil
 	}
 
-	keepers := r.host.config.Views.Current().Keepers()
-	if 2*unheard < len(keepers) && r.host.reachable(source, 2*unheard) {
+	storageSilos := r.host.config.Views.Current().Keepers()
+	if 2*unanswered < len(storageSilos) && r.host.reachable(source, 2*unanswered) {
 		return nil
 	}
 
-	return fmt.Errorf("%d of the silos with variables of %s do not answer", unheard, source)
+	return fmt.Errorf("%d of the silos with variables of %s do not answer", unanswered, source)
 }
 
 func (s indexOrigin) catchUp(ctx context.Context) error {
 	if lagging, ok := s.Indexes.(LaggingIndexes); ok {
-		return lagging.CatchUp(ctx, s.of)
+		return lagging.CatchUp(ctx, s.index)
 	}
 
 	return nil

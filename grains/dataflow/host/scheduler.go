@@ -13,57 +13,58 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The scheduler runs the processes of a silo. It has a job for each key whose slot the silo holds. Changes of variables,
-// views and the membership put jobs into one queue, and a fixed number of workers (serve) run them. A job never runs twice
-// at a time: a change during its run sets job.again. Each run notes what it reads in the indexes (turn.go), and a change
-// looks there for the jobs to queue.
+// The scheduler runs the processes of a silo. It has a job for each key whose slot the silo holds. Changes of variables, views
+// and the membership put jobs into one queue, and a fixed number of workers (runWorker) run them. A job never runs concurrently
+// with itself: a change during its run sets job.rerun. Each run registers what it reads in the dependency indexes (turn.go), in
+// which a change looks up the jobs to queue.
 //
-// Two more things queue a job. A failed run sets the timer job.retry. A change of the job's record queues a check
-// (job.checkOnly), because a silo that had the key before may have written late. The check compares the record with
-// job.outputs, and queues a run if they differ. If the record changes while the job runs, job.suspect has the check follow.
+// Two more events queue a job. A failed run sets the timer job.retry. A change of the job's record queues a check
+// (job.checkOnly), because a previous owner of the key may have written late. The check compares the record with job.outputs, and
+// queues a run if they differ. If the record changes while the job runs, job.recordChanged causes a check after the run.
 
-// scheduler runs the processes of a silo. A change removes the entries of the indexes that it has matched: the job will run,
-// and that run notes again what it reads.
+// scheduler runs the processes of a silo. A change removes the index entries that it has matched, because the job will run, and
+// that run registers its dependencies again.
 type scheduler struct {
-	host    *Host
-	workers int
-	stops   []func()
+	host         *Host
+	workers      int
+	unsubscribes []func()
 
-	mu        sync.Mutex
-	work      *sync.Cond // something is in the queue, or the scheduler has stopped
-	started   bool
-	stopped   bool
-	finishing bool // no action begins any more
-	processes map[string]*process
-	of        map[string][]*process          // by family
-	keys      map[string]map[string]struct{} // of those families, that are known here
-	queue     []*job
-	running   int
-	replaced  int // how many workers have been replaced, and still run an action; see replaceWorker
-	runs      int
-	rounds    int
-	logged    map[string]bool    // processes whose failure has been logged
-	began     map[*job]time.Time // of the runs that workers are at
-	takeovers takeovers
+	mu          sync.Mutex
+	workReady   *sync.Cond // signalled when a job is queued, or when the scheduler stops
+	started     bool
+	stopped     bool
+	finishing   bool // no new action may start
+	processes   map[string]*process
+	processesOf map[string][]*process          // the processes of each family
+	keys        map[string]map[string]struct{} // the keys of those families that this silo knows
+	queue       []*job
+	running     int
+	replaced    int // how many workers have been replaced, and still run an action; see replaceWorker
+	runs        int
+	rounds      int
+	logged      map[string]bool    // processes whose failure has been logged
+	runStarts   map[*job]time.Time // the start time of each run in progress on a worker
+	takeovers   takeovers
 
-	// The indexes: the jobs that depend on each variable, family or view. See reads.
-	byVariable map[wire.ID]map[*job]struct{}
-	byConcern  map[wire.ID]map[*job]struct{} // jobs to which only some changes of the variable matter
-	byOutput   map[wire.ID]map[*job]struct{}
-	byFamily   map[string]map[*job]struct{}
-	byView     map[string]map[*job]struct{}
-	sharedBy   map[string]map[*shared]struct{} // by view
+	// The dependency indexes: the jobs that depend on each variable, family or view. See the type dependencies.
+	byVariable   map[wire.ID]map[*job]struct{}
+	byConcern    map[wire.ID]map[*job]struct{} // jobs to which only some changes of the variable matter
+	byOutput     map[wire.ID]map[*job]struct{}
+	byFamily     map[string]map[*job]struct{}
+	byView       map[string]map[*job]struct{}
+	sharedByView map[string]map[*sharedValue]struct{} // by view
 }
 
 func newScheduler(h *Host, workers int) *scheduler {
 	s := &scheduler{
-		host: h, workers: workers, processes: map[string]*process{}, of: map[string][]*process{}, keys: map[string]map[string]struct{}{},
+		host: h, workers: workers, processes: map[string]*process{}, processesOf: map[string][]*process{}, keys: map[string]map[string]struct{}{},
 		byVariable: map[wire.ID]map[*job]struct{}{}, byConcern: map[wire.ID]map[*job]struct{}{},
 		byFamily: map[string]map[*job]struct{}{}, byView: map[string]map[*job]struct{}{},
-		sharedBy: map[string]map[*shared]struct{}{}, logged: map[string]bool{}, began: map[*job]time.Time{}, byOutput: map[wire.ID]map[*job]struct{}{},
+		sharedByView: map[string]map[*sharedValue]struct{}{}, logged: map[string]bool{},
+		runStarts: map[*job]time.Time{}, byOutput: map[wire.ID]map[*job]struct{}{},
 	}
 
-	s.work = sync.NewCond(&s.mu)
+	s.workReady = sync.NewCond(&s.mu)
 	for name, k := range h.config.Kinds {
 		if k.Process() == nil {
 			continue
@@ -71,13 +72,13 @@ func newScheduler(h *Host, workers int) *scheduler {
 
 		p := &process{
 			name: name, kind: k.Process(), jobs: map[string]*job{}, dirty: map[*job]struct{}{},
-			shared: map[string]*shared{}, failing: map[*job]struct{}{}, bulk: map[string]*bulkCatchUp{},
+			shared: map[string]*sharedValue{}, failing: map[*job]struct{}{}, bulk: map[string]*bulkCatchUp{},
 		}
 
 		s.processes[name] = p
-		if of := p.kind.Of; of != "" {
-			s.of[of] = append(s.of[of], p)
-			s.keys[of] = map[string]struct{}{}
+		if family := p.kind.Of; family != "" {
+			s.processesOf[family] = append(s.processesOf[family], p)
+			s.keys[family] = map[string]struct{}{}
 		}
 	}
 
@@ -88,15 +89,15 @@ func newScheduler(h *Host, workers int) *scheduler {
 func (s *scheduler) start() error {
 	if len(s.processes) > 0 {
 		for range s.workers {
-			s.host.Follower.work.Go(s.serve)
+			s.host.Follower.tasks.Go(s.runWorker)
 		}
 
-		s.stops = append(s.stops, s.host.variables.Watch(
+		s.unsubscribes = append(s.unsubscribes, s.host.variables.Watch(
 			func(wire.ID) bool { return true },
 			func(id wire.ID, novelty []byte) {
 				if id.Kind() == record.Name {
 					s.outputsChanged(id)
-					s.noteRecord(id)
+					s.retireIfDeleted(id)
 				} else {
 					s.variableChanged(id, novelty)
 				}
@@ -113,9 +114,9 @@ func (s *scheduler) start() error {
 			s.host.variables.Names(family, func(id wire.ID) { s.variableChanged(id, nil) })
 		}
 
-		s.host.variables.Names(record.Name, s.noteRecord)
-		s.stops = append(s.stops, s.host.config.Views.Subscribe(func(*view.Table) { s.moved() }))
-		s.moved()
+		s.host.variables.Names(record.Name, s.retireIfDeleted)
+		s.unsubscribes = append(s.unsubscribes, s.host.config.Views.Subscribe(func(*view.Table) { s.membershipChanged() }))
+		s.membershipChanged()
 	}
 
 	s.mu.Lock()
@@ -126,7 +127,7 @@ func (s *scheduler) start() error {
 }
 
 func (s *scheduler) stop() {
-	for _, stop := range s.stops {
+	for _, stop := range s.unsubscribes {
 		stop()
 	}
 
@@ -142,14 +143,13 @@ func (s *scheduler) stop() {
 		}
 	}
 
-	s.work.Broadcast()
+	s.workReady.Broadcast()
 }
 
-// moved is called at each change of the membership. It makes jobs for the keys that this silo has gained, and removes those
-// of the keys that it has lost.
-func (s *scheduler) moved() {
+// membershipChanged creates jobs for the keys that this silo has gained, and removes the jobs of the keys that it has lost.
+func (s *scheduler) membershipChanged() {
 	for _, p := range s.processes {
-		s.refollow(p)
+		s.updateShares(p)
 	}
 
 	s.mu.Lock()
@@ -168,26 +168,26 @@ func (s *scheduler) moved() {
 		}
 
 		if p.kind.Of == "" {
-			s.take(p, "", false)
+			s.ensureJob(p, "", false)
 		}
 
 		for key := range s.keys[p.kind.Of] {
-			s.take(p, key, false)
+			s.ensureJob(p, key, false)
 		}
 	}
 }
 
-// take makes sure that there is a job for a key, if this silo owns the key. It queues the job if that is new, or if changed
-// is set. s.mu is held.
-func (s *scheduler) take(p *process, key string, changed bool) {
+// ensureJob creates a job for a key if there is none, and if this silo owns the key. It queues the job if the job is new, or if
+// changed is set. The caller holds s.mu.
+func (s *scheduler) ensureJob(p *process, key string, changed bool) {
 	j := p.jobs[key]
 	if j == nil {
-		g, held := s.held(p, key)
+		g, held := s.grantFor(p, key)
 		if !held {
 			return
 		}
 
-		j = &job{p: p, key: key, grant: g, read: newReads()}
+		j = &job{process: p, key: key, grant: g, deps: newDependencies()}
 		p.jobs[key] = j
 		if p.kind.Stays {
 			s.runContinuously(j)
@@ -204,8 +204,8 @@ func (s *scheduler) take(p *process, key string, changed bool) {
 
 // remove forgets a job, and cancels its run. s.mu is held.
 func (s *scheduler) remove(j *job) {
-	p := j.p
-	j.gone = true
+	p := j.process
+	j.removed = true
 	delete(p.jobs, j.key)
 	delete(p.dirty, j)
 	delete(p.failing, j)
@@ -217,23 +217,23 @@ func (s *scheduler) remove(j *job) {
 		j.cancel()
 	}
 
-	s.forget(j, j.read, newReads())
-	s.ranInRound(j)
+	s.dropDependencies(j, j.deps, newDependencies())
+	s.finishInRound(j)
 }
 
-// enqueue has a job run: soon, or again after its present run. s.mu is held.
+// enqueue schedules a run of a job. If the job is running, it runs again afterwards. The caller holds s.mu.
 func (s *scheduler) enqueue(j *job) {
 	switch {
-	case j.gone || s.stopped:
+	case j.removed || s.stopped:
 		return
-	case j.retry != nil && j.p.kind.Acts:
+	case j.retry != nil && j.process.kind.Acts:
 		// A failed action waits for its timer, however often its variable changes.
 		return
 	case j.queued:
 		j.checkOnly = false
 		return
 	case j.running:
-		j.again = true
+		j.rerun = true
 		return
 	}
 
@@ -244,12 +244,12 @@ func (s *scheduler) enqueue(j *job) {
 
 	j.queued = true
 	s.queue = append(s.queue, j)
-	s.work.Signal()
+	s.workReady.Signal()
 }
 
-// outputsChanged is called when the record of a job changes. It queues a comparison of the record with what the job's last
-// run left there. The job's own writes cause such calls too. The comparison is for late writes of a silo that ran the job
-// before.
+// outputsChanged is called when the record of a job changes. It queues a comparison of the record with what the job's last run
+// left there. The job's own writes cause such calls too. The purpose of the comparison is to detect late writes of a silo that
+// ran the job before.
 func (s *scheduler) outputsChanged(id wire.ID) {
 	name, key, _ := record.Split(id.Key())
 	s.mu.Lock()
@@ -261,9 +261,9 @@ func (s *scheduler) outputsChanged(id wire.ID) {
 	}
 
 	switch j := p.jobs[key]; {
-	case j == nil || j.gone || j.queued || s.stopped:
+	case j == nil || j.removed || j.queued || s.stopped:
 	case j.running:
-		j.suspect = true
+		j.recordChanged = true
 	case j.retry != nil:
 		// The job has failed, and its retry reads the record anyway. A comparison would take the place of that retry.
 	default:
@@ -272,20 +272,21 @@ func (s *scheduler) outputsChanged(id wire.ID) {
 	}
 }
 
-// check compares j's record with what its last run left there, without the lock.
-func (s *scheduler) check(ctx context.Context, j *job) (same bool) {
-	now, err := record.Read(ctx, s.host.config.Engine, j.p.name, j.key)
-	return err == nil && maps.Equal(now, j.outputs)
+// recordUnchanged reports whether j's record is as its last run left it. The caller does not hold the lock.
+func (s *scheduler) recordUnchanged(ctx context.Context, j *job) (same bool) {
+	entries, err := record.Read(ctx, s.host.config.Engine, j.process.name, j.key)
+	return err == nil && maps.Equal(entries, j.outputs)
 }
 
-// serve is one worker. It takes jobs from the queue until the scheduler stops, and holds s.mu except while a job runs.
-func (s *scheduler) serve() {
+// runWorker is the loop of one worker. It takes jobs from the queue until the scheduler stops, and holds s.mu except while a job
+// runs.
+func (s *scheduler) runWorker() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	for {
 		for len(s.queue) == 0 && !s.stopped {
-			s.work.Wait()
+			s.workReady.Wait()
 		}
 
 		if s.stopped {
@@ -297,35 +298,35 @@ func (s *scheduler) serve() {
 		s.queue = s.queue[1:]
 		j.queued = false
 
-		if j.gone {
+		if j.removed {
 			continue
 		}
 
-		if s.holdsBack(j) {
-			s.ranInRound(j) // the other keys must not wait for it
+		if s.mustNotStart(j) {
+			s.finishInRound(j) // the other keys must not wait for it
 			continue
 		}
 
-		ctx, cancel := context.WithTimeout(s.host.life, s.host.timing.run)
+		ctx, cancel := context.WithTimeout(s.host.lifetime, s.host.timing.run)
 		checkOnly := j.checkOnly
 		j.running = true
 		j.cancel = cancel
 		j.checkOnly = false
-		j.suspect = false
+		j.recordChanged = false
 		s.running++
-		s.began[j] = time.Now()
+		s.runStarts[j] = time.Now()
 
 		if checkOnly {
 			s.mu.Unlock()
-			same := s.check(ctx, j)
+			same := s.recordUnchanged(ctx, j)
 			cancel()
 
 			s.mu.Lock()
-			s.end(j)
-			if j.again || !same {
-				j.again = false
+			s.markNotRunning(j)
+			if j.rerun || !same {
+				j.rerun = false
 				s.enqueue(j)
-			} else if j.suspect {
+			} else if j.recordChanged {
 				s.enqueue(j)
 				j.checkOnly = j.queued
 			}
@@ -333,16 +334,16 @@ func (s *scheduler) serve() {
 			continue
 		}
 
-		j.fresh = newReads()
-		_, inRound := j.p.round[j]
+		j.runDeps = newDependencies()
+		_, inRound := j.process.round[j]
 		s.mu.Unlock()
 
 		err := s.run(ctx, j)
 		cancel()
 		s.mu.Lock()
-		s.end(j)
+		s.markNotRunning(j)
 		s.runs++
-		s.ended(j, err, inRound)
+		s.handleResult(j, err, inRound)
 
 		if j.replaced {
 			j.replaced = false
@@ -355,7 +356,7 @@ func (s *scheduler) serve() {
 // maxReplaced is how many actions may wait without taking a worker from other processes.
 const maxReplaced = 256
 
-// replaceWorker starts a new worker, because the one that runs j may wait for long in an action. The old worker ends after
+// replaceWorker starts a new worker, because the one that runs j may wait for a long time in an action. The old worker ends after
 // this run.
 func (s *scheduler) replaceWorker(j *job) {
 	s.mu.Lock()
@@ -364,39 +365,40 @@ func (s *scheduler) replaceWorker(j *job) {
 	if !j.replaced && s.replaced < maxReplaced {
 		j.replaced = true
 		s.replaced++
-		s.host.work.TryGo(s.serve)
+		s.host.tasks.TryGo(s.runWorker)
 	}
 }
 
-// end notes that j does not run any more.
-func (s *scheduler) end(j *job) {
+// markNotRunning records that j has stopped running.
+func (s *scheduler) markNotRunning(j *job) {
 	j.running = false
 	j.cancel = nil
-	if !j.p.kind.Stays {
+	if !j.process.kind.Stays {
 		s.running--
-		delete(s.began, j)
+		delete(s.runStarts, j)
 	}
 
-	if j.over != nil {
-		j.over()
-		j.over = nil
+	if j.onRunEnd != nil {
+		j.onRunEnd()
+		j.onRunEnd = nil
 	}
 }
 
-// ended takes the result of a run. After a success, the job depends only on what that run has read. After a failure, it is
-// tried again later. InRound says that the run began after the job's round did, and so counts for that round. s.mu is held.
-func (s *scheduler) ended(j *job, err error, inRound bool) {
-	if j.gone {
-		// What it read after it was removed.
-		s.forget(j, j.read, newReads())
+// handleResult handles the result of a run. After a success, the job depends only on what that run has read. After a failure, the
+// job is retried later. inRound is true if the run began after the job's round did, and therefore counts for that round. The
+// caller holds s.mu.
+func (s *scheduler) handleResult(j *job, err error, inRound bool) {
+	if j.removed {
+		// Drop the dependencies that the job registered after it was removed.
+		s.dropDependencies(j, j.deps, newDependencies())
 		return
 	}
 
-	p := j.p
+	p := j.process
 	j.failure.Note(err)
 	if err == nil {
-		s.forget(j, j.read, j.fresh)
-		j.read = j.fresh
+		s.dropDependencies(j, j.deps, j.runDeps)
+		j.deps = j.runDeps
 		j.failures = 0
 		j.caughtUp.endRun()
 		delete(p.failing, j)
@@ -409,40 +411,40 @@ func (s *scheduler) ended(j *job, err error, inRound bool) {
 	}
 
 	if inRound {
-		s.ranInRound(j)
+		s.finishInRound(j)
 	}
 
 	switch {
-	case j.again:
-		j.again = false
+	case j.rerun:
+		j.rerun = false
 		s.enqueue(j)
-	case j.suspect && err == nil && !j.queued:
+	case j.recordChanged && err == nil && !j.queued:
 		s.enqueue(j)
 		j.checkOnly = j.queued
 	}
 }
 
-// failed has j run again later. Of a streak of failures of a process the first is logged.
+// failed schedules a retry of j, with exponential backoff. Only the first of a process's consecutive failures is logged.
 func (s *scheduler) failed(j *job, err error) {
-	if !s.logged[j.p.name] {
-		s.logged[j.p.name] = true
-		s.host.log.Error("a process failed and is tried again, later each time; siloctl status counts the keys that fail",
-			"process", j.p.name, "key", j.key, "error", err)
+	if !s.logged[j.process.name] {
+		s.logged[j.process.name] = true
+		s.host.log.Error("a process failed and will be retried with backoff; siloctl status counts the keys that fail",
+			"process", j.process.name, "key", j.key, "error", err)
 	}
 
-	if len(j.p.failing) == 0 {
-		j.p.failingSince = time.Now()
+	if len(j.process.failing) == 0 {
+		j.process.failingSince = time.Now()
 	}
 
-	j.p.failing[j] = struct{}{}
-	pause := backoff.Doubled(10*time.Millisecond, j.failures, s.host.timing.backoff)
+	j.process.failing[j] = struct{}{}
+	delay := backoff.Doubled(10*time.Millisecond, j.failures, s.host.timing.backoff)
 	j.failures++
 
-	j.retry = time.AfterFunc(pause, func() {
+	j.retry = time.AfterFunc(delay, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		if j.p.kind.Acts {
+		if j.process.kind.Acts {
 			j.retry = nil
 		}
 
@@ -450,14 +452,14 @@ func (s *scheduler) failed(j *job, err error) {
 	})
 }
 
-// learned returns a state that holds only the novelty, for the wire.Concern of each job to look at. It returns nil if no job
+// noveltyState returns a state that holds only the novelty, which the wire.Concern of each job inspects. It returns nil if no job
 // has a concern for the variable, or if anything may have changed.
-func (s *scheduler) learned(id wire.ID, novelty []byte) wire.Object {
+func (s *scheduler) noveltyState(id wire.ID, novelty []byte) wire.Object {
 	s.mu.Lock()
-	concerned := len(s.byConcern[id]) > 0
+	hasConcerns := len(s.byConcern[id]) > 0
 	s.mu.Unlock()
 
-	if !concerned || novelty == nil {
+	if !hasConcerns || novelty == nil {
 		return nil
 	}
 
@@ -469,17 +471,17 @@ func (s *scheduler) learned(id wire.ID, novelty []byte) wire.Object {
 	return state
 }
 
-// variableChanged queues the jobs of the variable's own key, and those that have read the variable or listed its family. A
-// nil novelty says that anything may have changed, or that the variable is deleted.
+// variableChanged queues the jobs of the variable's own key, and the jobs that have read the variable or listed its family. A nil
+// novelty means that anything may have changed, or that the variable is deleted.
 func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
-	learned := s.learned(id, novelty)
+	state := s.noveltyState(id, novelty)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if of := s.of[id.Kind()]; len(of) > 0 {
+	if processes := s.processesOf[id.Kind()]; len(processes) > 0 {
 		s.keys[id.Kind()][id.Key()] = struct{}{}
-		for _, p := range of {
-			s.take(p, id.Key(), true)
+		for _, p := range processes {
+			s.ensureJob(p, id.Key(), true)
 		}
 
 		if novelty == nil {
@@ -504,72 +506,72 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 
 	// A concern is a job's test of whether a change matters to it.
 	for j := range s.byConcern[id] {
-		if learned == nil || j.read.concerns[id](learned) {
+		if state == nil || j.deps.concerns[id](state) {
 			s.enqueue(j)
 			delete(s.byConcern[id], j)
 		}
 	}
 }
 
-// viewChanged has what depends on the view run in the next round.
+// viewChanged marks the jobs and shared values that depend on a view, so that they are recomputed in the next round.
 func (s *scheduler) viewChanged(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for v := range s.sharedBy[name] {
+	for v := range s.sharedByView[name] {
 		v.changed = true
 	}
 
-	delete(s.sharedBy, name)
+	delete(s.sharedByView, name)
 	jobs := s.byView[name]
 	delete(s.byView, name)
 
-	of := map[*process]struct{}{}
+	affected := map[*process]struct{}{}
 	for j := range jobs {
-		if !j.gone {
-			j.p.dirty[j] = struct{}{}
-			of[j.p] = struct{}{}
+		if !j.removed {
+			j.process.dirty[j] = struct{}{}
+			affected[j.process] = struct{}{}
 		}
 	}
 
-	for p := range of {
+	for p := range affected {
 		s.startRound(p)
 	}
 }
 
-func newReads() reads {
-	return reads{map[wire.ID]struct{}{}, map[wire.ID]wire.Concern{}, map[string]struct{}{}, map[string]struct{}{}, map[wire.ID]struct{}{}}
+func newDependencies() dependencies {
+	return dependencies{map[wire.ID]struct{}{}, map[wire.ID]wire.Concern{}, map[string]struct{}{}, map[string]struct{}{}, map[wire.ID]struct{}{}}
 }
 
-// note records that the present run of j depends on something: in the job's reads, and in the scheduler's index. The run
-// calls it before it reads, so that it misses no change. s.mu is held.
-func note[K comparable, V any](s *scheduler, j *job, what K, how V, read, fresh map[K]V, index map[K]map[*job]struct{}) {
-	if j.gone {
+// addDependency records that the current run of j depends on key, both in the job's dependencies and in the scheduler's index.
+// The run calls it before it reads, so that it misses no change. The caller holds s.mu.
+func addDependency[K comparable, V any](s *scheduler, j *job, key K, value V, deps, runDeps map[K]V, index map[K]map[*job]struct{}) {
+	if j.removed {
 		return
 	}
-	read[what], fresh[what] = how, how
-	add(index, what, j)
+	deps[key], runDeps[key] = value, value
+	addToIndex(index, key, j)
 }
 
-func add[K, V comparable](index map[K]map[V]struct{}, k K, v V) {
+func addToIndex[K, V comparable](index map[K]map[V]struct{}, k K, v V) {
 	if index[k] == nil {
 		index[k] = map[V]struct{}{}
 	}
 	index[k][v] = struct{}{}
 }
 
-// forget takes j out of the indexes for all that is in old and not in now.
-func (s *scheduler) forget(j *job, old, now reads) {
-	drop(j, old.variables, now.variables, s.byVariable)
-	drop(j, old.concerns, now.concerns, s.byConcern)
-	drop(j, old.families, now.families, s.byFamily)
-	drop(j, old.outputs, now.outputs, s.byOutput)
-	drop(j, old.views, now.views, s.byView)
+// dropDependencies removes j from the indexes for every dependency that is in old and not in current.
+func (s *scheduler) dropDependencies(j *job, old, current dependencies) {
+	dropFromIndex(j, old.variables, current.variables, s.byVariable)
+	dropFromIndex(j, old.concerns, current.concerns, s.byConcern)
+	dropFromIndex(j, old.families, current.families, s.byFamily)
+	dropFromIndex(j, old.outputs, current.outputs, s.byOutput)
+	dropFromIndex(j, old.views, current.views, s.byView)
 }
 
-func drop[K comparable, V any](j *job, old, now map[K]V, index map[K]map[*job]struct{}) {
+func dropFromIndex[K comparable, V any](j *job, old, current map[K]V, index map[K]map[*job]struct{}) {
 	for k := range old {
-		if _, stays := now[k]; stays {
+		if _, kept := current[k]; kept {
 			continue
 		}
 

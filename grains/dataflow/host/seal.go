@@ -9,32 +9,34 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// sealTime is how long a run of a process may go on after its key was sealed; then its context ends.
+// sealTime is how long a run of a process may continue after its key was sealed. Then its context is cancelled.
 const sealTime = 2 * time.Second
 
-// actionTime replaces sealTime for triggers and invariants, whose actions have effects that a repetition would double.
+// actionTime replaces sealTime for triggers and invariants, because repeating their actions would duplicate side effects.
 const actionTime = 30 * time.Second
 
-// Seal gives up the keys of processes in these rows of the slot table, before the silo hands those slots to others. No new
-// run begins there. Runs that are under way end, or are cancelled after 2 seconds, and actions after 30. Those that
-// wait to catch up are cancelled at once. Operators are
-// not sealed: two instances of one do no harm.
+// Seal gives up the keys of processes in the given rows of the slot table, before the silo hands those slots over to other silos.
+// No new run starts in them. Runs in progress may finish, but are cancelled after 2 seconds, or after 30 seconds for actions.
+// Runs that are waiting to catch up are cancelled immediately. Operators are not sealed, because two instances of one operator
+// are harmless.
 //
-// Seal returns at once. It calls drained with the rows that have no run left, beginning with those that had none. These
-// calls come one at a time, on another goroutine. Each row is reported once, unless the host stops meanwhile.
+// Seal returns immediately. It calls drained with the rows that have no run left, starting with the rows that had no run to begin
+// with. These calls are made one at a time, on another goroutine. Each row is reported once, unless the host stops in the
+// meantime.
 //
-// The standing in which these rows are sealed must have been published before.
+// The caller must already have published the view.Standing in which these rows are sealed.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 	h.SealWithin(rows, h.config.CutOff, drained)
 }
 
-// SealWithin is Seal for rows whose actions have already had some of their time. It cancels them when cutOff is closed.
+// SealWithin is like Seal, for rows whose actions have already used some of their time. It cancels the actions when cutOff is
+// closed.
 func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func([]view.Row)) {
 	hasJobs := h.Progress().Keys > 0
-	left, ended := h.scheduler.seal(rows, h.config.Standing().Table(), cutOff) // Config.Views may still have an older membership
-	h.work.TryGo(func() {
+	remaining, ended := h.scheduler.seal(rows, h.config.Standing().Table(), cutOff) // Config.Views may still have an older membership
+	h.tasks.TryGo(func() {
 		var empty []view.Row
-		for i, n := range left {
+		for i, n := range remaining {
 			if n == 0 {
 				empty = append(empty, rows[i])
 			}
@@ -43,7 +45,7 @@ func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func(
 		for runs := cap(ended); ; runs-- {
 			if len(empty) > 0 {
 				if hasJobs {
-					h.spreadBeforeLeaving()
+					h.replicateBeforeLeaving()
 				}
 				drained(empty)
 			}
@@ -55,42 +57,42 @@ func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func(
 			empty = nil
 			select {
 			case i := <-ended:
-				left[i]--
-				if left[i] == 0 {
+				remaining[i]--
+				if remaining[i] == 0 {
 					empty = append(empty, rows[i])
 				}
-			case <-h.life.Done():
+			case <-h.lifetime.Done():
 				return
 			}
 		}
 	})
 }
 
-// spreadBeforeLeaving waits until the other silos have what the jobs here have read and written, if this silo is leaving. It may
-// have left before the next silo catches up (catchup.go). After one timeout it waits no more, so that a broken link delays a
-// shutdown only once.
-func (h *Host) spreadBeforeLeaving() {
+// replicateBeforeLeaving waits, if this silo is leaving, until the other silos have the data that its jobs have read and written.
+// This silo may be gone before the next owner catches up (catchup.go). After one timeout it no longer waits, so that a broken
+// connection delays a shutdown only once.
+func (h *Host) replicateBeforeLeaving() {
 	own, _ := h.config.Standing().Table().Member(h.config.Self)
-	if own.State != view.Leaving || h.config.AwaitSpread == nil || h.spreadFailed.Load() {
+	if own.State != view.Leaving || h.config.AwaitSpread == nil || h.replicationFailed.Load() {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(h.life, sealTime)
+	ctx, cancel := context.WithTimeout(h.lifetime, sealTime)
 	defer cancel()
 
 	if err := h.config.AwaitSpread(ctx); err != nil {
-		h.spreadFailed.Store(true)
+		h.replicationFailed.Store(true)
 		h.log.Warn("processes move before all silos have their latest inputs and outputs", "error", err)
 	}
 }
 
-// seal removes the jobs whose keys are in rows. left counts, for each row, the runs that are under way. ended gets the index
-// of the row whenever one of them ends. Its capacity is their number.
-func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struct{}) (left []int, ended chan int) {
+// seal removes the jobs whose keys are in rows. remaining counts the runs in progress for each row. Whenever one of these runs
+// ends, the index of its row is sent on ended, whose capacity is the total number of runs.
+func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struct{}) (remaining []int, ended chan int) {
 	index := table.IndexRows(rows)
-	left = make([]int, len(rows))
+	remaining = make([]int, len(rows))
 	var running []*job
-	var in []int
+	var rowIndexes []int
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,25 +105,25 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 			}
 
 			cancel := j.cancel
-			j.cancel = nil // it may end by itself
+			j.cancel = nil // keep remove from cancelling the run, which may still finish by itself
 			s.remove(j)
 
 			if j.running {
-				left[i]++
+				remaining[i]++
 				running = append(running, j)
-				in = append(in, i)
+				rowIndexes = append(rowIndexes, i)
 
 				switch {
-				case p.kind.Stays, j.waits > 0:
+				case p.kind.Stays, j.waitingReads > 0:
 					cancel()
 				case p.kind.HasAction():
-					s.host.work.TryGo(func() {
+					s.host.tasks.TryGo(func() {
 						defer cancel()
 
 						select {
 						case <-time.After(actionTime):
 						case <-cutOff:
-						case <-s.host.life.Done():
+						case <-s.host.lifetime.Done():
 						}
 					})
 				default:
@@ -133,16 +135,16 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 
 	ended = make(chan int, len(running))
 	for n, j := range running {
-		j.over = func() { ended <- in[n] }
+		j.onRunEnd = func() { ended <- rowIndexes[n] }
 	}
 
-	return left, ended
+	return remaining, ended
 }
 
-// holdsBack reports whether j has an action that must not begin, because the silo stops or the slot is about to move. The next
-// silo runs it then. The lock is held.
-func (s *scheduler) holdsBack(j *job) bool {
-	return j.p.kind.HasAction() && (s.finishing || s.host.config.Standing().BeginBackground(j.grant) != nil)
+// mustNotStart reports whether j has an action that must not start, because the silo is stopping or the slot is about to move.
+// The next owner then runs the action. The caller holds s.mu.
+func (s *scheduler) mustNotStart(j *job) bool {
+	return j.process.kind.HasAction() && (s.finishing || s.host.config.Standing().BeginBackground(j.grant) != nil)
 }
 
 // Acting returns the slots in which a trigger or an invariant is running.
@@ -152,18 +154,18 @@ func (h *Host) Acting() map[view.Place]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	at := map[view.Place]bool{}
-	for j := range s.began {
-		if row, ok := table.Of(wire.NewID(j.p.name, j.key)); ok && j.p.kind.HasAction() {
-			at[row.Place] = true
+	places := map[view.Place]bool{}
+	for j := range s.runStarts {
+		if row, ok := table.Of(wire.NewID(j.process.name, j.key)); ok && j.process.kind.HasAction() {
+			places[row.Place] = true
 		}
 	}
 
-	return at
+	return places
 }
 
-// FinishActions is for a silo that stops with its slots. It lets no new action begin, and waits for those under way until
-// ctx ends or the silo loses its lease.
+// FinishActions is for a silo that shuts down without handing over its slots. It prevents new actions from starting, and waits
+// for the running actions until ctx ends or the silo loses its lease.
 func (h *Host) FinishActions(ctx context.Context) {
 	h.scheduler.mu.Lock()
 	h.scheduler.finishing = true

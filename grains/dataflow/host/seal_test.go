@@ -78,12 +78,12 @@ func TestSealedKeysWaitForTheirRuns(t *testing.T) {
 	}
 
 	w.kept.Store(alone)
-	n.host.scheduler.moved()
+	n.host.scheduler.membershipChanged()
 	require.NoError(t, favorites.At(n.place(), user).Add(t.Context(), "a"))
 	require.Equal(t, user, <-begun)
 
 	w.kept.Store(keeper.Standing())
-	n.host.scheduler.moved()
+	n.host.scheduler.membershipChanged()
 	drained := make(chan []view.Row, len(rows))
 	n.host.Seal(rows, func(rows []view.Row) { drained <- rows })
 	require.False(t, slices.Contains(<-drained, rows[at]), "a run is under way there")

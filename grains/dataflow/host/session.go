@@ -12,20 +12,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes reads of a view monotonic for a reader with a session token (wire.Session). The token notes the position
-// and the hash of the last output that the reader has seen. If this copy is behind that position in the same history, the
-// read waits. If the copy is in another history, and is not known to contain what was seen, the read fails once with
-// wire.ErrReset.
+// This file makes reads of a view monotonic for a reader with a session token (wire.Session). The token records the position and
+// the hash of the last output that the reader has seen. If this copy is behind that position in the same history, the read waits.
+// If the copy is in another history, and is not known to contain what was seen, the read fails once with wire.ErrReset.
 //
-// A wire.ViewStamp is that position and hash. Session.View returns the stamp under a name, with Ingress 0 if the session
-// has none, and SawView sets it. A read does not wait for another history, because what the old one showed may be on a silo
-// that never returns.
+// A wire.ViewStamp holds that position and hash. Session.View returns the stamp stored under a name, with Ingress 0 if the
+// session has none, and SawView sets it. A read does not wait for another history, because the data of the old history may be on
+// a silo that never returns.
 
-// sessionPatience is how long a read waits for a copy that is behind its session.
-const sessionPatience = 2 * time.Second
+// sessionWaitTimeout is how long a read waits for a copy that is behind its session.
+const sessionWaitTimeout = 2 * time.Second
 
-// maxEarlier bounds outputCopy.earlier.
-const maxEarlier = 8
+// maxEarlierPositions bounds outputCopy.earlier.
+const maxEarlierPositions = 8
 
 // continueAt gives the copy the frontiers of another instance, if their hash shows that the two outputs are equal.
 func (f *outputCopy) continueAt(at frontiers) bool {
@@ -41,26 +40,26 @@ func (f *outputCopy) continueAt(at frontiers) bool {
 }
 
 // advance sets the frontiers. If the copy changes to another history with an equal output, it remembers its old position in
-// earlier, so that session tokens from there stay valid. The caller holds mu.
-func (f *outputCopy) advance(to frontiers) {
+// earlierPositions, so that session tokens from there stay valid. The caller holds mu.
+func (f *outputCopy) advance(next frontiers) {
 	switch {
-	case covers(to.position(), f.frontier.position()):
-	case to.hash() != 0 && to.hash() == f.frontier.hash():
-		f.earlier = append(f.earlier[max(0, len(f.earlier)+1-maxEarlier):], f.frontier.position())
+	case covers(next.position(), f.frontier.position()):
+	case next.hash() != 0 && next.hash() == f.frontier.hash():
+		f.earlierPositions = append(f.earlierPositions[max(0, len(f.earlierPositions)+1-maxEarlierPositions):], f.frontier.position())
 	default:
-		f.earlier = nil
+		f.earlierPositions = nil
 		f.fresh.invalidate()
 	}
 
-	f.frontier = to
+	f.frontier = next
 }
 
 // UseIn implements wire.Stamped.
 func (f *outputCopy) UseIn(ctx context.Context, s *wire.Session, use func(materialized any)) error {
-	err := f.useIn(s, use)
-	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionPatience &&
-		backoff.Sleep(ctx, wait); wait = backoff.Next(wait, sessionPatience) {
-		err = f.useIn(s, use)
+	err := f.tryUseIn(s, use)
+	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionWaitTimeout &&
+		backoff.Sleep(ctx, wait); wait = backoff.Next(wait, sessionWaitTimeout) {
+		err = f.tryUseIn(s, use)
 	}
 
 	if err != nil {
@@ -70,34 +69,35 @@ func (f *outputCopy) UseIn(ctx context.Context, s *wire.Session, use func(materi
 	return nil
 }
 
-// useIn is one try of UseIn.
-func (f *outputCopy) useIn(s *wire.Session, use func(any)) error {
+// tryUseIn is one attempt of UseIn.
+func (f *outputCopy) tryUseIn(s *wire.Session, use func(any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 
-	now := wire.ViewStamp{Frontier: f.frontier.position(), Hash: f.frontier.hash()}
+	current := wire.ViewStamp{Frontier: f.frontier.position(), Hash: f.frontier.hash()}
 	contains := func(seen wire.ViewStamp) bool {
-		enough := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
-		return seen.Ingress == 0 || enough(now.Frontier) || slices.ContainsFunc(f.earlier, enough) || seen.Hash != 0 && seen.Hash == now.Hash
+		coversSeen := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
+		return seen.Ingress == 0 || coversSeen(current.Frontier) ||
+			slices.ContainsFunc(f.earlierPositions, coversSeen) || seen.Hash != 0 && seen.Hash == current.Hash
 	}
 
-	// During an upgrade each build of a view has its own history, and a change of builds is no reset. So each code has a
-	// stamp of its own. The stamp under the bare name is checked too, for builds that share a history.
-	own := f.node
+	// During an upgrade, each build of a view has its own history, and a change of builds is not a reset. Each Code therefore has
+	// its own stamp. The stamp under the plain node name is checked too, for builds that share a history.
+	stampName := f.node
 	if f.code != 0 {
-		own += "\x00" + strconv.FormatUint(f.code, 36)
+		stampName += "\x00" + strconv.FormatUint(f.code, 36)
 	}
 
-	seen := s.View(own)
+	seen := s.View(stampName)
 	for _, stamp := range [...]wire.ViewStamp{seen, s.View(f.node)} {
-		if !contains(stamp) && stamp.Ingress == now.Ingress {
+		if !contains(stamp) && stamp.Ingress == current.Ingress {
 			return fmt.Errorf("%w: %w", wire.ErrNotExecuted, wire.ErrBehind)
 		}
 	}
 
-	// The session takes the present stamp even if the read fails with ErrReset. So that error comes once.
-	s.SawView(own, now)
-	s.SawView(f.node, now)
+	// The session receives the current stamp even if the read fails with ErrReset, so that error occurs only once.
+	s.SawView(stampName, current)
+	s.SawView(f.node, current)
 	if !contains(seen) {
 		return wire.ErrReset
 	}

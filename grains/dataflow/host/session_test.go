@@ -32,8 +32,8 @@ func TestSessionDoesNotGoBackBehindSeveralInputs(t *testing.T) {
 
 	read := func(first, second *outputCopy) error {
 		var session wire.Session
-		require.NoError(t, first.useIn(&session, func(any) {}))
-		return second.useIn(&session, func(any) {})
+		require.NoError(t, first.tryUseIn(&session, func(any) {}))
+		return second.tryUseIn(&session, func(any) {})
 	}
 
 	t.Run("one of two paths is ahead", func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestSessionGoesOnWhereAnotherIngressHadTheSameState(t *testing.T) {
 		f.advance(frontiers{"x": {Ingress: ingress, Number: number, Hash: hash, Exact: true}})
 	}
 	var early, late wire.Session
-	read := func(s *wire.Session) error { return f.useIn(s, func(any) {}) }
+	read := func(s *wire.Session) error { return f.tryUseIn(s, func(any) {}) }
 	move(1, 9, 70)
 	require.NoError(t, errors.Join(read(&early), read(&late)))
 

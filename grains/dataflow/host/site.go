@@ -12,18 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file says which instances a graph has. Most nodes have one. A split family has one for each part, and so do the map,
-// flat-map and filter operators behind it. Readers of such a node get one more instance, which merges the parts. A node
+// This file determines which instances a graph has. Most nodes have one. A split family has one per part, and so do the map,
+// flat-map and filter operators downstream of it. Readers of such a node use one more instance, which merges the parts. A node
 // whose sources are on every silo may also have local instances. Silos and clients compute the plan from their own kinds.
 
-// site names an instance. Most nodes have one, whose name is the node's.
+// site identifies an instance. Most nodes have one site, whose name is the node's name.
 type site struct {
 	node        string
-	part, parts int  // of a node that is split, from 1; 0: the whole output
-	local       bool // the silo that is asked computes it, from its own replicas
+	part, parts int  // for a split node; part counts from 1, and 0 means the whole output
+	local       bool // the silo that is asked computes the output from its own replicas
 }
 
-// name is how messages name the site. Its hash decides the slot of the instance.
+// name returns the site's name in messages. Its hash determines the slot of the instance.
 func (s site) name() string {
 	switch {
 	case s.local:
@@ -35,7 +35,7 @@ func (s site) name() string {
 	return s.node
 }
 
-// siteOf parses a name. If that is malformed, the name of the result differs from it.
+// siteOf parses a site name. If the name is malformed, the name of the resulting site differs from it.
 func siteOf(name string) site {
 	node, rest, _ := strings.Cut(name, "\x00")
 	s := site{node: node, local: rest == "local"}
@@ -47,17 +47,17 @@ func siteOf(name string) site {
 	return s
 }
 
-// share is the variables that a part of a source follows.
+// share returns the subset of variables that a part of a source follows.
 func (s site) share() view.Share {
 	return view.Share{Kind: s.node, By: s.node, Slots: view.SlotsWhere(func(slot int) bool { return slot%s.parts == s.part-1 })}
 }
 
-// plan is which instances a graph has. It is immutable.
+// plan describes which instances a graph has. It is immutable.
 type plan struct {
-	keyed      map[string]bool // of the nodes that could be split
-	parts      map[string]int  // of the nodes that are split: a family, and what is made of it element by element
+	keyed      map[string]bool // whether a node could be split
+	parts      map[string]int  // the number of parts of each split node: a family, and the element-wise operators downstream of it
 	everywhere map[string]bool // every silo holds all sources of the node
-	ordered    []string        // nodes with pages, which run without a subscriber
+	paginated  []string        // paginated nodes, which run without a subscriber
 }
 
 func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
@@ -67,8 +67,8 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 	}
 
 	for _, n := range g.Nodes() {
-		// Each node comes after its inputs. An operator is everywhere if all its inputs are, and the source of a variable if
-		// that is kept on all silos.
+		// Each node comes after its inputs. An operator is everywhere if all its inputs are, and the source of a variable is
+		// everywhere if the variable is replicated to all silos.
 		p.everywhere[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.everywhere[in] })
 		switch v := kinds[n.Source].Variable(); {
 		case v != nil:
@@ -81,39 +81,39 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 			p.keyed[n.Name] = p.keyed[n.Inputs[0]]
 			p.parts[n.Name] = p.parts[n.Inputs[0]]
 		case n.Op == flow.OpOrderBy:
-			p.ordered = append(p.ordered, n.Name)
+			p.paginated = append(p.paginated, n.Name)
 		}
 	}
 
 	return p
 }
 
-// maxSplit is the most parts that a build splits a family into.
+// maxSplit is the maximum number of parts into which a build splits a family.
 const maxSplit = 64
 
-// has says whether a name is that of a site of its node. With anySplit, the node may be split as another build does it.
+// has reports whether name is a valid site of its node. With anySplit, the node may be split differently, as in another build.
 func (p plan) has(name string, anySplit bool) bool {
 	s := siteOf(name)
 	split := s.parts == p.parts[s.node] || anySplit && p.keyed[s.node] && s.parts <= maxSplit
 	return s.name() == name && (!s.local || p.everywhere[s.node]) && (s.part == 0 || split && s.part <= s.parts)
 }
 
-// mergesParts says whether the instance at s only merges the parts of its split node, for readers.
+// mergesParts reports whether the instance at s only merges the parts of its split node, for readers.
 func (p plan) mergesParts(s site) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
 
-// feeding returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
-// local instance the local one. Any other instance reads all parts of an input that is split.
-func (p plan) feeding(s site, input string) (all []site) {
+// inputSites returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
+// local instance reads the input's local instance. Any other instance reads all parts of a split input.
+func (p plan) inputSites(s site, input string) (sites []site) {
 	s.node = input
 	if !p.mergesParts(s) {
 		return []site{s}
 	}
 
 	for i := range p.parts[input] {
-		all = append(all, site{node: input, part: i + 1, parts: p.parts[input]})
+		sites = append(sites, site{node: input, part: i + 1, parts: p.parts[input]})
 	}
 
-	return all
+	return sites
 }
 
 // newPassThrough returns an operator whose output is its input, whatever the elements are.

@@ -22,17 +22,17 @@ func TestWhatIsNoSourceIsRefusedWithTheReason(t *testing.T) {
 	set := variable.SetKind(extra, text).Variable()
 
 	_, err := compile(kinds(shout))
-	require.ErrorContains(t, err, "the variable that it reads is no source here")
+	require.ErrorContains(t, err, "the variable that it reads is not a source here")
 	_, err = compile(kinds(shout, wire.NewVariable("odd-one", wire.VariableKind{Lattice: set.Lattice})))
 	require.ErrorContains(t, err, "sets, counters, registers, maps, texts and lists are")
 
 	fed := wire.NewVariable("odd-one", wire.VariableKind{Lattice: set.Lattice, Source: wire.BindNode(from, text, 0)})
 	w := newWorld(t, 1, 1, shout, fed)
 	_, err = w.nodes["addr-0"].host.ownInstance("odd-one", asOwner)
-	require.ErrorContains(t, err, "whose type is no collection that graphs read")
+	require.ErrorContains(t, err, "whose type is not a collection that graphs read")
 
 	bound := wire.NewNode(from, text, 0)
 	w = newWorld(t, 1, 1, shout, bound)
 	_, err = w.nodes["addr-0"].host.ownInstance("odd-one", asOwner)
-	require.ErrorContains(t, err, "is no variable that this silo was given")
+	require.ErrorContains(t, err, "is not a variable that this silo was given")
 }

@@ -9,26 +9,26 @@ import (
 // This file describes the instances and links of one silo, for the silo's reports of the running graph. The exported names
 // call an operator instance a station.
 
-// Survey is the part of the graph that runs on one silo, in no order.
+// Survey describes the part of the graph that runs on one silo. Its lists are unordered.
 type Survey struct {
-	Declared int // operators in the silo's build, running or not
+	Declared int // number of operators in the silo's build, whether they run or not
 	Stations []SurveyedStation
 	Links    []SurveyedLink
 }
 
-// Site names an instance in a Survey.
+// Site identifies an instance in a Survey.
 type Site struct {
 	Node        string
-	Part, Parts int // of a node that is split, from 1; 0: the whole output
+	Part, Parts int // for a split node; Part counts from 1, and 0 means the whole output
 	Local       bool
 }
 
-// SurveyedStation is an instance that runs, or that has failed and has not begun again.
+// SurveyedStation describes an operator instance that is running, or that has failed and has not restarted.
 type SurveyedStation struct {
 	Site
 	Kind     string // the operator, "source" or "gather"
 	Code     uint64 // equal for the instances of a node that silos can share
-	Ready    bool   // it has an output
+	Ready    bool   // the instance has an output
 	Counted  bool   // Elements is known
 	Elements int64
 	Failure  error // may quote an element
@@ -36,23 +36,24 @@ type SurveyedStation struct {
 
 // SurveyedLink is an input of an instance, or of the silo's copy of an output.
 type SurveyedLink struct {
-	ID       uint64 // the same in each Survey; 0: closed, because its instance has failed
+	ID       uint64 // stable across surveys; 0 if the link is closed because its instance has failed
 	From, To Site   // To is zero for a copy
 	Silo     string // the address of From; "" if it has no owner
-	Elements int64  // how many were added or removed by changes so far
-	// Delay is how long the last change took from its arrival until it was applied. Queued says that more messages wait.
+	Elements int64  // number of elements that changes have added or removed so far
+	// Delay is how long the last change took from its arrival until it was applied. Queued is true if more messages are waiting.
 	Delay  time.Duration
 	Queued bool
-	// Behind is how long ago the link was known to have the whole output; 0 while heartbeats come in time.
+	// Behind is how long ago the link was known to have the whole output; 0 while heartbeats arrive on time.
 	Behind time.Duration
 	Cut    bool
 }
 
-// Survey describes what runs here. It takes no lock of an instance or a link: those are held while an operator works.
-func (h *Host) Survey() (all Survey) {
+// Survey describes what runs on this silo. It takes no lock of an instance or a link, because those locks are held while an
+// operator is busy.
+func (h *Host) Survey() (survey Survey) {
 	for _, n := range h.graph.Nodes() {
 		if len(n.Inputs) > 0 {
-			all.Declared++
+			survey.Declared++
 		}
 	}
 
@@ -63,84 +64,84 @@ func (h *Host) Survey() (all Survey) {
 
 	for _, s := range instances {
 		if s.relay == nil {
-			all.Stations = append(all.Stations, s.surveyed())
+			survey.Stations = append(survey.Stations, s.describe())
 		}
 	}
 
 	for name, b := range broken {
-		if instances[name] == nil && h.concerns(name, b) {
+		if instances[name] == nil && h.shouldReport(name, b) {
 			at := siteOf(name)
-			all.Stations = append(all.Stations, SurveyedStation{Site: at.surveyed(), Kind: h.kindAt(at), Code: h.codeAt(at), Failure: b.why})
-			all.Links = append(all.Links, h.closedLinks(at)...)
+			survey.Stations = append(survey.Stations, SurveyedStation{Site: at.describe(), Kind: h.kindAt(at), Code: h.codeAt(at), Failure: b.cause})
+			survey.Links = append(survey.Links, h.closedLinks(at)...)
 		}
 	}
 
-	for _, l := range h.linked() {
-		if l.foreign() {
+	for _, l := range h.openLinks() {
+		if l.isForeign() {
 			continue
 		}
 
-		one := l.surveyed()
+		described := l.describe()
 		if port, ok := l.sink.(portSink); ok {
-			if instances[port.s.site.name()] != port.s {
-				continue // the instance has just begun or ended
+			if instances[port.instance.site.name()] != port.instance {
+				continue // the instance has just started or stopped
 			}
-			one.To = port.s.site.surveyed()
+			described.To = port.instance.site.describe()
 		}
 
-		all.Links = append(all.Links, one)
+		survey.Links = append(survey.Links, described)
 	}
 
-	return all
+	return survey
 }
 
-func (s site) surveyed() Site {
+func (s site) describe() Site {
 	return Site{Node: s.node, Part: s.part, Parts: s.parts, Local: s.local}
 }
 
-func (s *operatorInstance) surveyed() SurveyedStation {
-	one := SurveyedStation{Site: s.site.surveyed(), Kind: s.host.kindAt(s.site), Code: s.host.codeAt(s.site)}
+func (s *operatorInstance) describe() SurveyedStation {
+	station := SurveyedStation{Site: s.site.describe(), Kind: s.host.kindAt(s.site), Code: s.host.codeAt(s.site)}
 	if isClosed(s.ready) {
-		one.Ready, one.Counted, one.Elements = true, s.source == nil, s.counts.elements.Load()
+		station.Ready, station.Counted, station.Elements = true, s.source == nil, s.counts.elements.Load()
 	}
-	return one
+	return station
 }
 
-func (l *link) surveyed() SurveyedLink {
+func (l *link) describe() SurveyedLink {
 	from, _ := l.upstream() // without an owner there is no address
-	one := SurveyedLink{
-		ID: l.sender + l.id, From: siteOf(l.node).surveyed(), Silo: from.Addr, Cut: l.reach.cutOff.Load(),
+	described := SurveyedLink{
+		ID: l.sender + l.id, From: siteOf(l.node).describe(), Silo: from.Addr, Cut: l.reachability.cutOff.Load(),
 		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
 		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
 	}
 
-	if age := l.peers.now().Sub(time.Unix(0, l.current.Load())); age > 2*l.timing.beat {
-		one.Behind = age
+	if age := l.peers.now().Sub(time.Unix(0, l.upToDateAt.Load())); age > 2*l.timing.heartbeat {
+		described.Behind = age
 	}
 
-	return one
+	return described
 }
 
 // closedLinks returns the inputs that a failed operator had, so that it keeps its place in the graph.
-func (h *Host) closedLinks(at site) (all []SurveyedLink) {
+func (h *Host) closedLinks(at site) (links []SurveyedLink) {
 	info, _ := h.graph.Node(at.node)
 	if h.plan.mergesParts(at) {
 		info.Inputs = []string{at.node}
 	}
 
 	for _, input := range info.Inputs {
-		for _, from := range h.plan.feeding(at, input) {
+		for _, from := range h.plan.inputSites(at, input) {
 			addr := h.peers.selfAddr()
 			if !from.local {
 				owner, _ := h.peers.locate(h.target(from.name())) // without an owner there is no address
 				addr = owner.Addr
 			}
 
-			all = append(all, SurveyedLink{From: from.surveyed(), To: at.surveyed(), Silo: addr})
+			links = append(links, SurveyedLink{From: from.describe(), To: at.describe(), Silo: addr})
 		}
 	}
 
-	return all
+	return links
 }
 
 func (h *Host) codeAt(at site) uint64 {

@@ -18,15 +18,15 @@ func TestSurveyWaitsForNoOperator(t *testing.T) {
 		require.NoError(t, favorites.At(n.place(), "ann").Add(t.Context(), "rioja"))
 		_, err := dataflow.On(n.place(), likes).Len(t.Context())
 		require.NoError(t, err)
-		time.Sleep(quick.beat / 2)
+		time.Sleep(quick.heartbeat / 2)
 		synctest.Wait()
 
-		for _, l := range n.host.linked() {
+		for _, l := range n.host.openLinks() {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 		}
 
-		s := n.host.running(&message{Node: "likes"})
+		s := n.host.findRunning(&message{Node: "likes"})
 		s.mu.Lock()
 		defer s.mu.Unlock()
 

@@ -9,31 +9,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A turn is the wire.Engine that a process's function gets for one run; scheduler.run makes it. It wraps the silo's engine.
-// Each read is noted in the scheduler's indexes, so that a change runs the job again. Each write first checks that the silo
-// still holds the key. Calls of grains and atomic blocks are refused: fenced.go has the engine for those. outputs.go,
-// doubts.go and deleted.go have more methods of turn.
+// A turn is the wire.Engine that a process's function gets for one run. scheduler.run creates it, and it wraps the silo's engine.
+// Each read is registered in the scheduler's indexes, so that a change runs the job again. Each write first checks that the silo
+// still holds the key. Grain calls and transactions are refused: turn_fenced.go has the engine for them. More methods of turn are in
+// outputs.go, outputs_doubtful.go and deletion.go.
 
 type engine = wire.Engine
 
-// turn is the engine of one run of a process: it notes what the run reads. It is a wire.Recorder and a
-// wire.Sharer.
+// turn is the engine of one run of a process: it tracks what the run reads. It is a wire.Recorder and a wire.Sharer.
 type turn struct {
 	engine
-	s       *scheduler
-	job     *job
-	run     string // names this run in the record; "" before it has put anything there
-	hasRead bool   // it has read the record of its outputs
-	version string // of the record that it has loaded: see fenced.go
+	scheduler     *scheduler
+	job           *job
+	runID         string // identifies this run in the record; "" until the run has added an entry
+	hasReadRecord bool   // the run has read the record of its outputs
+	version       string // the version of the record that the run has loaded; see turn_fenced.go
 }
 
-func (t *turn) unsupported(what string) error {
-	return fmt.Errorf("process %s %s: %w: a process reads variables and views, and writes variables", t.job.p.name, what, wire.ErrUnsupported)
+func (t *turn) unsupported(operation string) error {
+	return fmt.Errorf("process %s %s: %w: a process reads variables and views, and writes variables", t.job.process.name, operation, wire.ErrUnsupported)
 }
 
 // Call implements wire.Engine.
-func (t *turn) Call(_ context.Context, to wire.ID, _ wire.Invocation) error {
-	return t.unsupported("calls grain " + to.String())
+func (t *turn) Call(_ context.Context, grain wire.ID, _ wire.Invocation) error {
+	return t.unsupported("calls grain " + grain.String())
 }
 
 // Atomic implements wire.Engine.
@@ -43,22 +42,23 @@ func (t *turn) Atomic(context.Context, wire.Closure) error {
 
 // Mutate implements wire.Engine: a run whose key is elsewhere, or whose silo has no lease, writes nothing.
 func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
-	if err := t.may(); err != nil {
-		return fmt.Errorf("process %s writes variable %s: %w", t.job.p.name, variable, err)
+	if err := t.checkGrant(); err != nil {
+		return fmt.Errorf("process %s writes variable %s: %w", t.job.process.name, variable, err)
 	}
 
 	err := t.write(ctx, variable, op)
-	if k := t.job.p.kind; errors.Is(err, wire.ErrDeleted) && (!k.Acts || k.Progress != "") {
-		return nil // a deleted variable needs no derived value. Only an action has to know
+	if k := t.job.process.kind; errors.Is(err, wire.ErrDeleted) && (!k.Acts || k.Progress != "") {
+		return nil // a deleted variable needs no derived value, so only an action has to see the error
 	}
 
 	return err
 }
 
-// may returns an error if the run must have no more effects: the silo has lost the key's slot, or its lease.
-func (t *turn) may() error {
-	c := &t.s.host.config
-	if t.s.host.hooks.unfenced.On() {
+// checkGrant returns an error if the run must not cause any more side effects, because the silo has lost the key's slot or its
+// lease.
+func (t *turn) checkGrant() error {
+	c := &t.scheduler.host.config
+	if t.scheduler.host.hooks.unfenced.On() {
 		return nil
 	}
 	return c.Standing().Resume(c.Now(), t.job.grant)
@@ -66,36 +66,36 @@ func (t *turn) may() error {
 
 // Read implements wire.Engine.
 func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) (err error) {
-	how := wire.ConsistencyOf(ctx)
+	consistency := wire.ConsistencyOf(ctx)
 	// A read with a Tail waits for the variable's next change.
-	if how.Tail != nil {
+	if consistency.Tail != nil {
 		return t.unsupported("waits for variable " + variable.String())
 	}
 
-	t.s.mu.Lock()
+	t.scheduler.mu.Lock()
 
 	// With a concern, the job runs again only for the changes that this function accepts.
 	if c := wire.ConcernOf(ctx); c != nil {
-		note(t.s, t.job, variable, c, t.job.read.concerns, t.job.fresh.concerns, t.s.byConcern)
+		addDependency(t.scheduler, t.job, variable, c, t.job.deps.concerns, t.job.runDeps.concerns, t.scheduler.byConcern)
 	} else {
-		note(t.s, t.job, variable, struct{}{}, t.job.read.variables, t.job.fresh.variables, t.s.byVariable)
+		addDependency(t.scheduler, t.job, variable, struct{}{}, t.job.deps.variables, t.job.runDeps.variables, t.scheduler.byVariable)
 	}
-	t.s.mu.Unlock()
+	t.scheduler.mu.Unlock()
 
-	// The scheduler hears only of the variables that this silo follows.
+	// The scheduler is notified only about the variables that this silo follows.
 	if variable.Key() == t.job.key {
-		err = t.s.followOwn(t.job.p, variable.Kind())
+		err = t.scheduler.followOwn(t.job.process, variable.Kind())
 	} else {
-		err = t.s.host.variables.Follow(variable.Kind())
+		err = t.scheduler.host.variables.Follow(variable.Kind())
 	}
 
 	if err != nil {
-		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.p.name, err)
+		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.process.name, err)
 	}
 
 	// A process with an action reads the silo's own copy, unless it asks for a level.
-	if t.job.p.kind.Acts && how.Level == wire.One {
-		return t.s.host.variables.ReadCopy(variable, use)
+	if t.job.process.kind.Acts && consistency.Level == wire.One {
+		return t.scheduler.host.variables.ReadCopy(variable, use)
 	}
 
 	return t.read(ctx, variable, use)
@@ -103,23 +103,23 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 
 // Keys implements wire.Engine.
 func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
-	t.s.mu.Lock()
-	note(t.s, t.job, family, struct{}{}, t.job.read.families, t.job.fresh.families, t.s.byFamily)
-	t.s.mu.Unlock()
+	t.scheduler.mu.Lock()
+	addDependency(t.scheduler, t.job, family, struct{}{}, t.job.deps.families, t.job.runDeps.families, t.scheduler.byFamily)
+	t.scheduler.mu.Unlock()
 
-	if err := t.s.host.variables.Follow(family); err != nil {
-		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.p.name, err)
+	if err := t.scheduler.host.variables.Follow(family); err != nil {
+		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.process.name, err)
 	}
 
-	// The list could lack keys whose replicas are all down, and the process would take those for removed (whole.go).
-	reached := t.s.host.reachable(family, 0)
+	// The list could lack keys whose replicas are all down, and the process would treat them as removed (partial.go).
+	wasReachable := t.scheduler.host.reachable(family, 0)
 	var keys []string
-	err := t.access(ctx, subject{family: family}, func(ctx context.Context) (err error) {
+	err := t.access(ctx, catchUpSubject{family: family}, func(ctx context.Context) (err error) {
 		keys, err = t.engine.Keys(ctx, family)
 		return err
 	})
-	if err == nil && !(reached && t.s.host.reachable(family, 0)) {
-		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.p.name, outOfReach(family))
+	if err == nil && !(wasReachable && t.scheduler.host.reachable(family, 0)) {
+		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.process.name, unreachableError(family))
 	}
 
 	return keys, err
@@ -132,48 +132,48 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	}
 
 	var f wire.Followed
-	err := t.waiting(func() (err error) {
-		f, err = t.s.host.followFresh(ctx, node, t.job.grant.Token)
+	err := t.waitInterruptibly(func() (err error) {
+		f, err = t.scheduler.host.followFresh(ctx, node, t.job.grant.Token)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	// A change before this is in what the run will read; one after it counts.
-	t.s.mu.Lock()
-	defer t.s.mu.Unlock()
+	// The run will read every change made before this point. A later change triggers another run.
+	t.scheduler.mu.Lock()
+	defer t.scheduler.mu.Unlock()
 
-	note(t.s, t.job, node, struct{}{}, t.job.read.views, t.job.fresh.views, t.s.byView)
+	addDependency(t.scheduler, t.job, node, struct{}{}, t.job.deps.views, t.job.runDeps.views, t.scheduler.byView)
 	return f, nil
 }
 
 // Shared implements wire.Sharer.
 func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.Context, e wire.Engine) (any, error)) (any, error) {
-	p := t.job.p
-	t.s.mu.Lock()
+	p := t.job.process
+	t.scheduler.mu.Lock()
 	v := p.shared[name]
 
-	// A value from before the job has moved here may be older than what its former silo had.
+	// A value computed before the job moved here may be older than the value on its previous silo.
 	first := v == nil || v.token < t.job.grant.Token
 	if first {
-		v = &shared{done: make(chan struct{}), views: map[string]struct{}{}, token: max(p.newestToken.Load(), t.job.grant.Token)}
+		v = &sharedValue{done: make(chan struct{}), views: map[string]struct{}{}, token: max(p.newestToken.Load(), t.job.grant.Token)}
 		p.shared[name] = v
 	}
-	t.s.mu.Unlock()
+	t.scheduler.mu.Unlock()
 
 	if first {
-		// Other runs wait for the value too, so it does not depend on this run.
-		t.s.host.work.Go(func() {
-			life, cancel := context.WithTimeout(t.s.host.life, t.s.host.timing.run)
+		// Other runs wait for the value too, so its computation must not depend on this run's context.
+		t.scheduler.host.tasks.Go(func() {
+			computeCtx, cancel := context.WithTimeout(t.scheduler.host.lifetime, t.scheduler.host.timing.run)
 			defer cancel()
 			defer close(v.done)
 
-			v.value, v.err = t.s.make(life, v, name, p, value)
+			v.value, v.err = t.scheduler.computeShared(computeCtx, v, name, p, value)
 		})
 	}
 
-	err := t.waiting(func() error {
+	err := t.waitInterruptibly(func() error {
 		select {
 		case <-v.done:
 			return nil
@@ -185,8 +185,8 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 		return nil, fmt.Errorf("waiting for the shared value %q of process %s: %w", name, p.name, err)
 	}
 
-	t.s.mu.Lock()
-	defer t.s.mu.Unlock()
+	t.scheduler.mu.Lock()
+	defer t.scheduler.mu.Unlock()
 
 	if v.err != nil {
 		if p.shared[name] == v {
@@ -198,19 +198,20 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	// A view has changed since the value was computed. The run uses it anyway, and the job runs again in the next round.
 	// Otherwise the job depends on the value's views as if it had read them.
 	if v.changed {
-		t.s.markDirty(t.job)
+		t.scheduler.markDirty(t.job)
 		return v.value, nil
 	}
 
 	for view := range v.views {
-		note(t.s, t.job, view, struct{}{}, t.job.read.views, t.job.fresh.views, t.s.byView)
+		addDependency(t.scheduler, t.job, view, struct{}{}, t.job.deps.views, t.job.runDeps.views, t.scheduler.byView)
 	}
 
 	return v.value, nil
 }
 
-// make computes a shared value. A panic becomes an error.
-func (s *scheduler) make(ctx context.Context, v *shared, name string, p *process, value func(context.Context, wire.Engine) (any, error)) (_ any, err error) {
+// computeShared computes a shared value. A panic becomes an error.
+func (s *scheduler) computeShared(ctx context.Context, v *sharedValue, name string,
+	p *process, value func(context.Context, wire.Engine) (any, error)) (_ any, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("it panicked: %v\n%s", r, debug.Stack())
@@ -223,18 +224,18 @@ func (s *scheduler) make(ctx context.Context, v *shared, name string, p *process
 // sharedTurn is the engine of the function that computes a shared value. It can only read views.
 type sharedTurn struct {
 	engine
-	s    *scheduler
-	of   *shared
-	name string
+	scheduler *scheduler
+	value     *sharedValue
+	name      string
 }
 
-func (t *sharedTurn) unsupported(what string) error {
-	return fmt.Errorf("%s %s: %w: it may depend on views alone", t.name, what, wire.ErrUnsupported)
+func (t *sharedTurn) unsupported(operation string) error {
+	return fmt.Errorf("%s %s: %w: it may depend on views alone", t.name, operation, wire.ErrUnsupported)
 }
 
 // Call implements wire.Engine.
-func (t *sharedTurn) Call(_ context.Context, to wire.ID, _ wire.Invocation) error {
-	return t.unsupported("calls grain " + to.String())
+func (t *sharedTurn) Call(_ context.Context, grain wire.ID, _ wire.Invocation) error {
+	return t.unsupported("calls grain " + grain.String())
 }
 
 // Mutate implements wire.Engine.
@@ -263,15 +264,15 @@ func (t *sharedTurn) Follow(ctx context.Context, node string) (wire.Followed, er
 		return nil, t.unsupported("reads a page of " + node)
 	}
 
-	f, err := t.s.host.followFresh(ctx, node, t.of.token)
+	f, err := t.scheduler.host.followFresh(ctx, node, t.value.token)
 	if err != nil {
 		return nil, err
 	}
 
-	t.s.mu.Lock()
-	defer t.s.mu.Unlock()
+	t.scheduler.mu.Lock()
+	defer t.scheduler.mu.Unlock()
 
-	t.of.views[node] = struct{}{}
-	add(t.s.sharedBy, node, t.of)
+	t.value.views[node] = struct{}{}
+	addToIndex(t.scheduler.sharedByView, node, t.value)
 	return f, nil
 }

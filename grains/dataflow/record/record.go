@@ -1,16 +1,16 @@
-// Package record, which is internal, is the format of the hidden family in which silos note what each process has
-// written for each of its keys. After a move or a restart, or on a device, a process writes only the difference to its
-// record. Silos and devices share it.
+// Package record, which is internal, defines the format of the hidden family in which silos record what each process has written
+// for each of its keys. After a move or a restart, or on a device, a process writes only the difference to its record. Both silos
+// and devices use this package.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// A record is a set of entries. An entry has a mark (written or doubtful), the id of the run of the process that made it, a
-// variable, and an element that was written there. The record is a set, and not one value, so that the records of two silos
-// that ran the process one after the other merge in either order. Entries name their runs, so that a run removes only the
-// entries that it has seen, and never one that another run is just adding.
+// A record is a set of entries. An entry has a mark (written or doubtful), the id of the run of the process that created it, a
+// variable, and an element that was written there. The record is a set, and not one value, so that the records of two silos that
+// ran the process one after the other merge in either order. Entries identify their runs, so that a run removes only the entries
+// that it has seen, and never one that another run is just adding.
 //
-// A process records an element before it writes it, because record and output are two variables, which may arrive in
-// either order after a failure. The price is an entry for each element. A set's Assign drops an entry when it has removed
-// the element again, and no replica has it.
+// A process records an element before it writes it, because record and output are two variables, which may arrive in either order
+// after a failure. The cost is one entry per element. A set's Assign drops an entry when it has removed the element again, and no
+// replica has it.
 package record
 
 import (
@@ -30,10 +30,10 @@ const Name = "dataflow.outputs"
 // The marks of entries. An entry begins with one.
 const (
 	Written  = "+"
-	Doubtful = "~" // a write was begun, or is taken back
+	Doubtful = "~" // a write was started, or the element is being removed
 )
 
-// RunLength is how many bytes of an entry name the run.
+// RunLength is the length in bytes of the run ID in an entry.
 const RunLength = 16
 
 var (
@@ -44,16 +44,16 @@ var (
 	}
 )
 
-// Kind returns the family's kind. Nodes that run processes host it besides what they are given.
+// Kind returns the family's kind. Nodes that run processes host it in addition to the application's kinds.
 func Kind() wire.Kind { return variable.SetKindBy(family, codec) }
 
 // Key returns the key of the record of a process for one of its keys. Names of processes have no zero byte.
-func Key(process, of string) string { return process + "\x00" + of }
+func Key(process, processKey string) string { return process + "\x00" + processKey }
 
-// Split takes the key of a record apart. It returns false if Key did not make it.
-func Split(key string) (process, of string, ok bool) { return strings.Cut(key, "\x00") }
+// Split is the inverse of Key. It returns false if key is not the key of a record.
+func Split(key string) (process, processKey string, ok bool) { return strings.Cut(key, "\x00") }
 
-// Output encodes a variable and one of its elements. That is the end of an entry, after its mark and its run.
+// Output encodes a variable and one of its elements. The result is the last part of an entry, after the mark and the run ID.
 func Output(variable wire.ID, elem string) string {
 	b := wire.AppendText(wire.AppendText(nil, variable.Kind()), variable.Key())
 	return string(append(b, elem...))
@@ -68,13 +68,13 @@ func Parse(entry string) (mark, output string, ok bool) {
 }
 
 // At returns the record of a process for one of its keys.
-func At(e wire.Engine, process, of string) *variable.SetHandle[string] {
-	return family.At(wire.NewPlace(e), Key(process, of))
+func At(e wire.Engine, process, processKey string) *variable.SetHandle[string] {
+	return family.At(wire.NewPlace(e), Key(process, processKey))
 }
 
 // Read returns the entries of a record.
-func Read(ctx context.Context, e wire.Engine, process, of string) (map[string]struct{}, error) {
-	all, err := At(e, process, of).All(ctx)
+func Read(ctx context.Context, e wire.Engine, process, processKey string) (map[string]struct{}, error) {
+	all, err := At(e, process, processKey).All(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -87,16 +87,16 @@ func Read(ctx context.Context, e wire.Engine, process, of string) (map[string]st
 	return entries, nil
 }
 
-// Outputs returns the elements of one variable that the entries name, as wire.Recorder does.
+// Outputs returns the elements of one variable that appear in the entries, as wire.Recorder does.
 func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful map[string]struct{}) {
 	written = map[string]struct{}{}
 	doubtful = map[string]struct{}{}
 	prefix := Output(variable, "")
 	for entry := range entries {
 		mark, output, ok := Parse(entry)
-		elem, ours := strings.CutPrefix(output, prefix)
+		elem, matches := strings.CutPrefix(output, prefix)
 		switch {
-		case !ok || !ours:
+		case !ok || !matches:
 		case mark == Written:
 			written[elem] = struct{}{}
 		case mark == Doubtful:
@@ -107,15 +107,15 @@ func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful m
 	return written, doubtful
 }
 
-// Variables returns the variables whose elements a delta or a state of a record shows, each once. Removals show none. The error
-// is a wire.ErrDecode; nobody can then tell what the delta shows.
+// Variables returns the variables whose elements are revealed by a delta or a state of a record, without duplicates. Removals
+// reveal no elements. Any error matches wire.ErrDecode, and it is then unknown what the delta reveals.
 func Variables(delta []byte) ([]wire.ID, error) {
 	set, err := crdt.SetCodec(codec).Decode(delta)
 	if err != nil {
 		return nil, fmt.Errorf("the record of a process: %w", &wire.DecodeFailure{Err: err})
 	}
 
-	var all []wire.ID
+	var ids []wire.ID
 	seen := map[wire.ID]bool{}
 	for entry := range set.All() {
 		id, _, ok := Element(entry)
@@ -125,14 +125,14 @@ func Variables(delta []byte) ([]wire.ID, error) {
 
 		if !seen[id] {
 			seen[id] = true
-			all = append(all, id)
+			ids = append(ids, id)
 		}
 	}
 
-	return all, nil
+	return ids, nil
 }
 
-// Element returns the variable and the element that an entry names.
+// Element returns the variable and the element of an entry.
 func Element(entry string) (variable wire.ID, elem string, ok bool) {
 	_, output, _ := Parse(entry)
 	kind, rest, _ := cutText(output)
@@ -140,7 +140,7 @@ func Element(entry string) (variable wire.ID, elem string, ok bool) {
 	return wire.NewID(kind, key), elem, ok
 }
 
-// cutText takes a text with its length off the front of s.
+// cutText cuts a length-prefixed string from the front of s.
 func cutText(s string) (text, rest string, ok bool) {
 	length, n := binary.Uvarint([]byte(s[:min(len(s), binary.MaxVarintLen64)]))
 	if n <= 0 || length > uint64(len(s)-n) {

@@ -9,12 +9,12 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// For Google Cloud Storage, minio-go streams each object in one PUT. That cannot be repeated, and times out when the user's
-// upload pauses. Google supports multipart uploads, so this file makes one with the client's low-level calls.
+// For Google Cloud Storage, minio-go streams each object in one PUT. Such a request cannot be retried, and times out when the
+// user's upload pauses. Google supports multipart uploads, so this file performs one with the client's low-level calls.
 
 // putParts stores an object from parts in memory. size is negative if it is unknown. After an error, Delete removes the parts.
 func (b *Bucket) putParts(ctx context.Context, object string, content io.Reader, size int64) error {
-	source := &partReader{content: content, left: size}
+	source := &partReader{content: content, remaining: size}
 	part, err := source.next()
 	if err != nil {
 		return err
@@ -24,7 +24,7 @@ func (b *Bucket) putParts(ctx context.Context, object string, content io.Reader,
 	}
 
 	id, err := b.client.NewMultipartUpload(ctx, b.name, object, minio.PutObjectOptions{})
-	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden { // The keys may allow only whole objects.
+	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden { // The access keys may not allow multipart uploads.
 		return b.putWhole(ctx, object, io.MultiReader(bytes.NewReader(part), content), size)
 	}
 	if err != nil {
@@ -57,16 +57,16 @@ func (b *Bucket) putWhole(ctx context.Context, object string, content io.Reader,
 
 // partReader cuts content into parts, which share one buffer.
 type partReader struct {
-	content io.Reader
-	left    int64 // bytes; negative if that is unknown
-	buffer  bytes.Buffer
+	content   io.Reader
+	remaining int64 // bytes still to be read; negative if unknown
+	buffer    bytes.Buffer
 }
 
 // next returns the next part, which is empty after the last.
 func (r *partReader) next() ([]byte, error) {
 	want := int64(partSize)
-	if r.left >= 0 {
-		want = min(want, r.left)
+	if r.remaining >= 0 {
+		want = min(want, r.remaining)
 	}
 
 	r.buffer.Reset()
@@ -77,12 +77,12 @@ func (r *partReader) next() ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case r.left >= 0 && n < want:
+	case r.remaining >= 0 && n < want:
 		return nil, io.ErrUnexpectedEOF
-	case r.left >= 0:
-		r.left -= n
+	case r.remaining >= 0:
+		r.remaining -= n
 	case n < want:
-		r.left = 0
+		r.remaining = 0
 	}
 
 	return r.buffer.Bytes(), nil

@@ -9,9 +9,9 @@
 // At Google Cloud Storage, files of over 8 MiB need storage.multipartUploads.create, which the role Storage Object User has.
 // Without it, such a file is sent in one request, which is not retried.
 //
-// Without s3:ListBucket, S3 answers a request for a missing object as if access were denied. An upload holds up to 8
-// MiB of memory. An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables that by
-// default, for seven days. Several clusters can share a bucket: the names of a cluster's objects begin with its id.
+// Without s3:ListBucket, S3 answers a request for a missing object as if access were denied. An upload holds up to 8 MiB of
+// memory. An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables soft delete by default, for
+// seven days. Several clusters can share a bucket: the names of a cluster's objects begin with its id.
 package s3
 
 import (
@@ -32,7 +32,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Config says which bucket has the files.
+// Config identifies the bucket that stores the files, and how to access it.
 type Config struct {
 	// Endpoint is the address of the server, such as "https://s3.eu-west-1.amazonaws.com". Required.
 	Endpoint string
@@ -40,21 +40,21 @@ type Config struct {
 	Bucket string
 	// Prefix is a folder in the bucket. Default: none.
 	Prefix string
-	// Region is that of the bucket. Default: the server is asked, which requires s3:GetBucketLocation.
+	// Region is the bucket's region. Default: the server is asked, which requires s3:GetBucketLocation.
 	Region string
 	// AccessKey and SecretKey are required, unless Credentials is set. Nothing is taken from the environment.
 	AccessKey, SecretKey string
-	// Credentials replaces the keys, for example by those of a role: credentials.NewIAM("").
+	// Credentials replaces the access keys, for example with the credentials of a role: credentials.NewIAM("").
 	Credentials *credentials.Credentials
-	// Transport replaces that of minio-go, for example to trust a CA of your own.
+	// Transport replaces the default transport of minio-go, for example to trust a CA of your own.
 	Transport http.RoundTripper
 }
 
 const (
-	// partSize times the 10,000 parts of S3 is more than the largest file.
+	// partSize is large enough for the largest file to fit in the 10,000 parts that S3 allows.
 	partSize = 8 << 20
-	// tries is how often a request is made. With more, an outage would show late.
-	tries = 3
+	// maxAttempts is the maximum number of attempts per request. With more, an outage would be reported late.
+	maxAttempts = 3
 )
 
 // Bucket is a files.Provider, for silo.Config.Files.
@@ -64,11 +64,13 @@ type Bucket struct {
 	isGoogle     bool
 }
 
-// New checks a Config. It makes no request, so a silo starts while the server is down. siloctl status then shows that.
+// New validates a Config, and returns its Bucket. It makes no request, so a silo can start while the server is down. siloctl
+// status then reports the outage.
 func New(c Config) (*Bucket, error) {
-	at, err := url.Parse(c.Endpoint)
-	if err != nil || at.Scheme != "https" && at.Scheme != "http" || at.Host == "" || at.User != nil || strings.Trim(at.Path, "/") != "" {
-		return nil, errors.New("s3: Config.Endpoint is no address of a server. Give one without a path, such as https://s3.eu-west-1.amazonaws.com")
+	endpoint, err := url.Parse(c.Endpoint)
+	if err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http" ||
+		endpoint.Host == "" || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
+		return nil, errors.New("s3: Config.Endpoint is not the address of a server. Give one without a path, such as https://s3.eu-west-1.amazonaws.com")
 	}
 	if err := s3utils.CheckValidBucketName(c.Bucket); err != nil {
 		return nil, fmt.Errorf("s3: Config.Bucket: %w", err)
@@ -78,15 +80,15 @@ func New(c Config) (*Bucket, error) {
 	}
 
 	if c.Transport == nil {
-		c.Transport, err = minio.DefaultTransport(at.Scheme == "https")
+		c.Transport, err = minio.DefaultTransport(endpoint.Scheme == "https")
 		if err != nil {
 			return nil, fmt.Errorf("s3: %w", err)
 		}
 	}
 
-	client, err := minio.NewCore(at.Host, &minio.Options{
-		Creds: cmp.Or(c.Credentials, credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")), Secure: at.Scheme == "https",
-		Region: c.Region, Transport: uploadTimeout{c.Transport}, MaxRetries: tries,
+	client, err := minio.NewCore(endpoint.Host, &minio.Options{
+		Creds: cmp.Or(c.Credentials, credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")), Secure: endpoint.Scheme == "https",
+		Region: c.Region, Transport: uploadTimeout{c.Transport}, MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("s3: %w", err)
@@ -97,7 +99,7 @@ func New(c Config) (*Bucket, error) {
 
 func (b *Bucket) objectOf(name string) string { return path.Join(b.prefix, name) }
 
-func (b *Bucket) failed(what string, err error) error {
+func (b *Bucket) wrapError(operation string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -106,16 +108,16 @@ func (b *Bucket) failed(what string, err error) error {
 		err = fs.ErrNotExist
 	}
 
-	return fmt.Errorf("s3: %s in bucket %s: %w", what, b.name, err)
+	return fmt.Errorf("s3: %s in bucket %s: %w", operation, b.name, err)
 }
 
 // Put implements files.Provider.
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
 	if b.isGoogle && (size < 0 || size > partSize) {
-		return b.failed("storing "+name, b.putParts(ctx, b.objectOf(name), content, size))
+		return b.wrapError("storing "+name, b.putParts(ctx, b.objectOf(name), content, size))
 	}
 
-	if size >= 0 && size <= partSize { // From memory a request can be repeated, and no slow client lets it time out.
+	if size >= 0 && size <= partSize { // A request from memory can be retried, and a slow client cannot make it time out.
 		whole := make([]byte, size)
 		if _, err := io.ReadFull(content, whole); err != nil {
 			return err
@@ -123,7 +125,7 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader, size i
 		content = bytes.NewReader(whole)
 	}
 	_, err := b.client.Client.PutObject(ctx, b.name, b.objectOf(name), content, size, minio.PutObjectOptions{PartSize: partSize})
-	return b.failed("storing "+name, err)
+	return b.wrapError("storing "+name, err)
 }
 
 // Get implements files.Provider.
@@ -140,22 +142,22 @@ func (b *Bucket) Get(ctx context.Context, name string, offset int64) (io.ReadClo
 	case offset > 0 && err == nil && header.Get("Content-Range") == "": // HTTP allows a server or a proxy to ignore the range.
 		_, err = io.CopyN(io.Discard, content, offset)
 		if err != nil && err != io.EOF {
-			return nil, b.failed("reading "+name, errors.Join(err, content.Close()))
+			return nil, b.wrapError("reading "+name, errors.Join(err, content.Close()))
 		}
 		return content, nil
 	}
 
-	return content, b.failed("reading "+name, err)
+	return content, b.wrapError("reading "+name, err)
 }
 
 // Delete implements files.Provider.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	// The parts go first: an upload that completes meanwhile leaves an object.
+	// Remove the parts first, because an upload that completes in the meantime leaves an object.
 	if err := b.client.RemoveIncompleteUpload(ctx, b.name, b.objectOf(name)); err != nil {
-		return b.failed("aborting the upload of "+name, err)
+		return b.wrapError("aborting the upload of "+name, err)
 	}
 
-	err := b.failed("deleting "+name, b.client.RemoveObject(ctx, b.name, b.objectOf(name), minio.RemoveObjectOptions{}))
+	err := b.wrapError("deleting "+name, b.client.RemoveObject(ctx, b.name, b.objectOf(name), minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -166,8 +168,8 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 // KeepsDeleted implements files.Provider. A bucket whose versioning is suspended still has its earlier versions.
 func (b *Bucket) KeepsDeleted(ctx context.Context) (bool, error) {
 	versioning, err := b.client.GetBucketVersioning(ctx, b.name)
-	if minio.ToErrorResponse(err).Code == minio.NotImplemented { // The server has no versions.
+	if minio.ToErrorResponse(err).Code == minio.NotImplemented { // The server does not support versioning.
 		return false, nil
 	}
-	return versioning.Status != "", b.failed("asking about versions", err)
+	return versioning.Status != "", b.wrapError("asking about versions", err)
 }

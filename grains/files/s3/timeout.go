@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// uploadIdleTime is how long the request for one object or part may make no progress. It is half of what a silo allows the
-// whole upload, which leaves time to repeat the request.
+// uploadIdleTime is how long the request for one object or part may make no progress. It is half of what a silo allows the whole
+// upload, which leaves time to retry the request.
 const uploadIdleTime = 30 * time.Second
 
 var errStalled = errors.New("the server has stopped responding")
 
-// uploadTimeout is a transport that ends a stalled PUT, which minio-go then repeats from memory. The timeouts of net/http
-// do not cover a server that stops reading a request. Downloads need no timeout here, because the silo resumes them.
+// uploadTimeout is a transport that aborts a stalled PUT, which minio-go then retries from memory. The timeouts of net/http do
+// not cover a server that stops reading a request. Downloads need no timeout here, because the silo resumes them.
 type uploadTimeout struct{ http.RoundTripper }
 
 func (t uploadTimeout) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -48,8 +48,8 @@ func (t uploadTimeout) RoundTrip(r *http.Request) (*http.Response, error) {
 // watchedBody restarts a timer with each read.
 type watchedBody struct {
 	io.ReadCloser
-	idle   *time.Timer
-	closed func()
+	idle    *time.Timer
+	onClose func()
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
@@ -58,6 +58,6 @@ func (b watchedBody) Read(p []byte) (int, error) {
 }
 
 func (b watchedBody) Close() error {
-	defer b.closed()
+	defer b.onClose()
 	return b.ReadCloser.Close()
 }

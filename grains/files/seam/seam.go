@@ -1,6 +1,6 @@
-// Package seam, which is internal, is what package files and a silo know of each other. A silo reaches the code that
-// serves files only through a declared store, so a program without one does not link that code.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package seam, which is internal, defines the interfaces between package files and a silo. A silo reaches the code that serves
+// files only through a declared store, so a program without one does not link that code. It is an engine, and not for
+// applications: see docs/stability.md.
 package seam
 
 import (
@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Prefix begins the kind of each store. So backups find the records of a store that no build declares any more.
+// Prefix is the prefix of every store's kind. It lets backups find the records of a store that no build declares any more.
 const Prefix = "files:"
 
-// Package files describes these.
+// Package files documents these errors.
 var (
 	ErrNotFound = errors.New("there is no such file")
 	ErrTooLarge = errors.New("the file is too large")
@@ -36,17 +36,17 @@ type Provider interface {
 
 // Store is a declared store.
 type Store struct {
-	// Size and Quota are those of files.Limits, with their defaults.
+	// Size and Quota are the fields of files.Limits, with their defaults applied.
 	Size, Quota int64
-	// CheckKey says why a text is no key of the store's type.
+	// CheckKey returns an error if a string is not a valid key of the store's key type.
 	CheckKey func(string) error
-	// Problem is what is wrong with the declaration.
+	// Problem is the error in the declaration, or nil.
 	Problem error
 	// NewHost is the same for all stores. It is nil in a browser.
 	NewHost func(Silo) Host
 }
 
-// StoreOf returns nil if k is no store.
+// StoreOf returns the store that k declares, or nil if k is not a store.
 func StoreOf(k wire.Kind) *Store {
 	s, _ := k.Files().(*Store)
 	return s
@@ -57,18 +57,19 @@ type Silo struct {
 	// Life ends with the incarnation.
 	Life  context.Context
 	Kinds map[string]wire.Kind
-	// Provider takes the names of [NewName], and keeps their bytes apart from those of other clusters.
+	// Provider accepts the names that [NewName] returns, and keeps their bytes separate from those of other clusters.
 	Provider Provider
-	// Change calls f, and commits what that has set if all that it has read is current. Otherwise it calls f again. An error
-	// of f also counts only if its reads are current. After a wire.ErrUnknown the change may still commit.
+	// Change runs f as an optimistic transaction: it commits the values that f has set if everything that f has read is still
+	// current. Otherwise it calls f again. An error from f is also returned only if its reads are current. After a
+	// wire.ErrUnknown the change may still commit.
 	Change func(ctx context.Context, f func(Values) error) error
-	// Scan calls each with the values of a kind. It may show one that has just changed.
+	// Scan calls each with the values of a kind. It may return a value that has just been changed.
 	Scan func(ctx context.Context, kind string, each func(key string, value []byte)) error
-	// InUse returns those names that an upload, a download or a backup uses on any living silo.
+	// InUse returns those names that an upload, a download or a backup uses on any live silo.
 	InUse func(ctx context.Context, names []string) ([]string, error)
 }
 
-// Values are states of the ledger, during one try of a change. An absent value is empty.
+// Values gives access to the ledger's states during one attempt of a change. An absent value is empty.
 type Values interface {
 	Get(id wire.ID) ([]byte, error)
 	// Set requires a Get of the same id before it.
@@ -83,11 +84,12 @@ type Host interface {
 	Delete(ctx context.Context, id wire.ID, allows Condition) error
 	Used(ctx context.Context, kind, owner string) (int64, error)
 
-	// Erase deletes a file, and returns when the provider has deleted all bytes that its key has had.
+	// Erase deletes a file, and returns when the provider has deleted the bytes of all versions of the file.
 	Erase(ctx context.Context, id wire.ID) (existed bool, err error)
 	// InUse returns those names that an upload or a download uses on this silo.
 	InUse(names []string) []string
-	// Tidy removes the bytes of the files that this silo replaces or deletes. It returns when Life ends.
+	// Tidy is the cleanup loop that removes the bytes of the files that this silo replaces or deletes. It returns when Silo.Life
+	// ends.
 	Tidy()
 	// Sweep removes the bytes that any silo has left behind.
 	Sweep(ctx context.Context) error
@@ -103,26 +105,27 @@ type Info struct {
 	Tag   string
 }
 
-// Upload describes a file that is put.
+// Upload describes a file that is being uploaded.
 type Upload struct {
 	// Size is negative if it is unknown.
 	Size        int64
 	Type, Owner string
-	// Counted says that the quota of Owner applies. Callers without a principal share that of the empty one.
+	// Counted is true if the quota of Owner applies. Callers without a principal share the quota of the empty principal.
 	Counted bool
 	Allows  Condition
 }
 
-// Condition says whether the file with a tag may be replaced or deleted. The tag is empty if there is no file. Nil allows all.
+// Condition reports whether the file with a tag may be replaced or deleted. The tag is empty if there is no file. A nil Condition
+// allows everything.
 type Condition func(tag string) bool
 
-// Request is a request by HTTP that the rules have allowed.
+// Request is an HTTP request that the rules have allowed.
 type Request struct {
 	ID        wire.ID
 	Principal string
-	// Allowed asks the rules again.
+	// Allowed checks the rules again.
 	Allowed func() error
-	// Pace counts bytes that have moved. It waits if other principals need the silo.
+	// Pace counts transferred bytes, and throttles the transfer: it waits if other principals need the silo.
 	Pace func(bytes int)
 }
 
@@ -134,11 +137,11 @@ type Hosting interface {
 
 // HostOf returns the Host of an engine.
 func HostOf(e wire.Engine) (h Host, err error) {
-	if at, ok := e.(Hosting); ok {
-		h, err = at.FileHost()
+	if hosting, ok := e.(Hosting); ok {
+		h, err = hosting.FileHost()
 	}
 	if h == nil && err == nil {
-		err = fmt.Errorf("only a silo with the store in Config.Grains reaches files, and its grains and actions. Other programs use Silo.API, "+
+		err = fmt.Errorf("only a silo with the store in Config.Grains, and its grains and actions, can access files. Other programs use Silo.API, "+
 			"and tests Silo(0) of their cluster: %w", wire.ErrUnsupported)
 	}
 

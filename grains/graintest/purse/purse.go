@@ -1,5 +1,5 @@
-// Package purse, which is internal, has grains that pay each other, rightly and wrongly, for the tests of graintest.
-// It is an engine, and not for applications: see docs/stability.md.
+// Package purse, which is internal, has grains that pay each other, atomically and non-atomically, for the tests of graintest. It
+// is an engine, and not for applications: see docs/stability.md.
 package purse
 
 import (
@@ -12,14 +12,14 @@ import (
 
 //go:generate go tool grainc .
 
-// ErrEmpty says that there is not enough in a purse.
+// ErrEmpty means that a purse does not hold enough money.
 var ErrEmpty = errors.New("not enough money")
 
 // Purse holds money.
 type Purse interface {
 	grains.Keyed[int64]
 	Change(ctx context.Context, amount int64) error
-	// Pay moves money in one block, and PayApart in two.
+	// Pay moves money in one transaction, and PayApart in two.
 	Pay(ctx context.Context, to, amount int64) error
 	PayApart(ctx context.Context, to, amount int64) error
 	Holds(ctx context.Context) (int64, error)

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// A view's declared order is a function of the application, so it has no sort keys. In a query that keeps this order, a row's
-// key consists of the keys of the query's own fields, the encoded row, and the length of that. Two keys compare by the bytes of
+// A view's declared order is a function of the application, so it has no sort keys. In a query that keeps this order, a row's key
+// consists of the keys of the query's own fields, the encoded row, and the length of that row. Two keys compare by the bytes of
 // the fields, and then by the function. A cursor is a key as usual, so it still works after its row has left the view.
 
 // declaredOrder is the order of an OrderBy or a StoreBy. Nil stands for a query that does not keep one.
@@ -20,8 +20,8 @@ type declaredOrder struct {
 
 // setDeclared reads the member declaredOrder. In a query of a whole view, it adds the key of the group to the order's fields.
 func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
-	const at = "declaredOrder"
-	if keeps, err := boolean(at, json); !keeps {
+	const loc = "declaredOrder"
+	if keeps, err := boolean(loc, json); !keeps {
 		return err
 	}
 
@@ -32,19 +32,19 @@ func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
 
 	switch row := q.filter.row; {
 	case d.rows == nil:
-		return wrong(at, `only a view that flow.OrderBy or flow.StoreBy has declared has an order. Name fields in "order" instead`)
+		return invalidQuery(loc, `only a view that flow.OrderBy or flow.StoreBy has declared has an order. Name fields in "order" instead`)
 	case row.HidesFields():
-		return wrong(at, `a cursor would show the fields of %s that JSON leaves out. Name fields in "order" instead`, row.Name)
+		return invalidQuery(loc, `a cursor would show the fields of %s that JSON leaves out. Name fields in "order" instead`, row.Name)
 	case !grouped:
 		key := &row.Fields[0]
-		q.order = append(q.order, sorting{path: &path{steps: []*transcode.Field{key}, typ: key.Type}})
+		q.order = append(q.order, sortField{path: &path{steps: []*transcode.Field{key}, typ: key.Type}})
 	}
 
 	q.declared = d
 	return nil
 }
 
-// InDeclaredOrder says whether the query keeps a view's declared order. Its cursor then contains a whole row.
+// InDeclaredOrder reports whether the query keeps a view's declared order. Its cursor then contains a whole row.
 func (q *Query) InDeclaredOrder() bool { return q.declared != nil }
 
 const lengthBytes = 4
@@ -57,7 +57,7 @@ func (d *declaredOrder) appendRow(key, row []byte) []byte {
 	return binary.BigEndian.AppendUint32(append(key, row...), uint32(len(row)))
 }
 
-// splitKey reverses appendRow. It fails for the key of the zero cursor, and for one that a client has made up.
+// splitKey reverses appendRow. It fails for the key of the zero cursor, and for a key that a client has forged.
 func splitKey(key string) (fields, row string, ok bool) {
 	end := len(key) - lengthBytes
 	if end < 0 {
@@ -86,7 +86,7 @@ func (d *declaredOrder) compare(a, b string) (int, error) {
 	return d.rows(x, y)
 }
 
-// accepts says whether the key of a cursor has a row that the view's function can compare.
+// accepts reports whether the key of a cursor has a row that the view's function can compare.
 func (d *declaredOrder) accepts(key string) bool {
 	if d == nil {
 		return true
@@ -101,7 +101,7 @@ func (d *declaredOrder) accepts(key string) bool {
 	return err == nil
 }
 
-// work returns about how many rows are decoded to find the position of one, in a large result.
+// work estimates how many rows are decoded to find the position of one row in a large result.
 func (d *declaredOrder) work() int {
 	if d == nil {
 		return 0

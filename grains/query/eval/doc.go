@@ -1,20 +1,20 @@
-// Package eval, which is internal, answers queries that are written at run time: it filters, orders and pages encoded
-// rows.
+// Package eval, which is internal, evaluates queries that are built at run time: it filters, sorts and paginates encoded rows.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Package query runs it for Go code, and package front for JSON. It knows a row's fields only from the schema table, so it is
-// compiled once. Pages link it, so it uses neither reflection nor encoding/json. docs/queries.md has the JSON form.
+// compiled once for all row types. WebAssembly bundles link it, so it uses neither reflection nor encoding/json. docs/queries.md
+// has the JSON form.
 //
 // # How it works
 //
 // [Compile] checks a query against the type of the rows. A [Result] then takes each change of the source as rows with weights.
 // It keeps the rows that match, in their order. So a change costs O(log n), and a page O(size).
 //
-// All comparisons are those of sort keys: bytes whose order is that of the values. A value in a query is encoded like a field,
-// and so gets its key from the same code. A row's key consists of the keys of the fields in the order, and then of what breaks
-// ties. A cursor is the key of the last row.
+// All comparisons use sort keys: byte strings that sort in the same order as their values. A value in a query is encoded like a
+// field, and so gets its key from the same code. A row's key consists of the keys of the fields in the order, followed by a
+// tie-breaker. A cursor is the key of the last row.
 //
-// A key never has a field that JSON leaves out. So neither the order nor a cursor tells anything about such a field.
+// A key never includes a field that JSON leaves out. So neither the order nor a cursor reveals anything about such a field.
 //
 // query.go compiles a query, with filter.go for its conditions and path.go for the fields that it names. value.go reads encoded
 // rows, result.go and sorted.go keep the matches, and feed.go turns a variable into rows. rows.go keeps those as a copy that
@@ -26,20 +26,22 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - The source is the set, the map or the view that is queried. A row is one of its elements, in its protobuf encoding.
 //   - A weight is positive for a row that enters the source, and negative for one that leaves.
-//   - An operator is that of a condition, such as "eq".
-//   - A page is a part of a result. Where the size of code matters, it is a program for the browser.
-//   - A parameter named at is the position in the query's JSON, such as "where.and[1]", for errors.
+//   - An operator is the operator of a condition, such as "eq".
+//   - A page is a part of a result.
+//   - A parameter named loc is the location in the query's JSON, such as "where.and[1]", for errors.
 //
 // # Types and encodings
 //
-// A transcode.Type describes a Go type. Class says what it is, such as Int, Struct or Map. Of has the types inside it: the element of
-// a slice, the target of a pointer, or the key and then the value of a map. Fields are those of a struct, with their protobuf numbers.
-// A field that JSON leaves out has the Name transcode.Hidden. An Entry is a pair of key and value. A Reference names a grain, and an
-// Observer is the address and the secret of a callback. Len is the bits of a number. Lattice names the CRDT of a variable.
+// A transcode.Type describes a Go type. Class says what it is, such as Int, Struct or Map. Of has the types inside it: the
+// element of a slice, the target of a pointer, or the key and then the value of a map. Fields are those of a struct, with their
+// protobuf numbers. A field that JSON leaves out has the Name transcode.Hidden. An Entry is a pair of key and value. A Reference
+// names a grain, and an Observer is the address and the secret of a callback. Len is the width of a number in bits. Lattice names
+// the CRDT of a variable.
 //
-// A struct, an entry or a reference is a message by itself. Any other value that stands alone is field 1 of a message. An entry has
-// its key in field 1 and its value in field 2, and each stands alone there. So does the target of a pointer. Signed numbers are in
-// zigzag form. A stored value may be wrapped with its version, for migrations, and Type.Present removes that layer.
+// A struct, an entry or a reference is a message by itself. Any other standalone value is encoded as field 1 of a message. An
+// entry has its key in field 1 and its value in field 2, and each is encoded as a standalone value there. So is the target of a
+// pointer. Signed numbers are in zigzag form. A stored value may be wrapped with its version, for migrations, and Type.Present
+// removes that layer.
 //
 // # Words
 //
@@ -59,8 +61,8 @@
 // Chinese, Japanese, Thai, Lao, Khmer and Burmese have no spaces. There each letter begins a word, so a search finds any part of
 // a text.
 //
-// The tables of x/text are too large for a page. So folds.txt has the few that are needed, and
-// "go test -run TestFolds -rewrite" writes that file from x/text.
+// The tables of x/text are too large for a WebAssembly bundle. So folds.txt has the few that are needed, and "go test -run
+// TestFolds -rewrite" writes that file from x/text.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package eval

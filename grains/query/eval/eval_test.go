@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Package integration/internal/queries compares results with those of PostgreSQL.
+// Package integration/suites/queries compares results with those of PostgreSQL.
 
 // kindOf returns a view whose rows have these fields.
 func kindOf(fields ...wire.FieldSchema) *transcode.Kind {
@@ -76,12 +76,12 @@ func TestRefusals(t *testing.T) {
 		`{"declaredOrder":1}`:                                  "declaredOrder: give true or false",
 		`{"declaredOrder":true}`:                               "declaredOrder: only a view that flow.OrderBy",
 		`{"where":{"field":"next","eq":{}}}`:                   "cannot be compared or ordered",
-		`{"where":{"field":"floor","in":[1,128]}}`:             `where.in[1]: "128" is no integer from -128 to 127`,
+		`{"where":{"field":"floor","in":[1,128]}}`:             `where.in[1]: "128" is not an integer from -128 to 127`,
 		`{"where":{"field":"floor","in":1}}`:                   "where.in: expected",
 		`{"where":{"field":"floor","eq":null}}`:                "where.eq: expected a number",
 		`{"where":{"field":"title","ge":4}}`:                   `for the field "title"`,
 		`{"where":{"field":"next.floor","lt":null}}`:           "nothing is less or greater than null",
-		`{"where":{"field":"title","contains":"a"}}`:           "string is no slice",
+		`{"where":{"field":"title","contains":"a"}}`:           "string is not a slice",
 		`{"where":{"field":["title","floor"],"words":"a"}}`:    "where.field[1]: int8 has no words",
 	} {
 		_, err := Compile(usual, false, []byte(query))

@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Feed turns the state and the deltas of a set or a map into rows. They are the elements that a graph would get, so they are
-// as this build sees them. A Feed keeps a copy of the variable.
+// Feed turns the state and the deltas of a set or a map into rows. The rows are the elements that a dataflow graph would get, so
+// they are encoded as this build sees them. A Feed keeps a copy of the variable.
 type Feed struct {
 	feed   flow.Feed
 	key    string
@@ -17,11 +17,11 @@ type Feed struct {
 // NewFeed returns the feed of the variable that has a key. The kind must be one that [Compile] accepts.
 func NewFeed(k *wire.VariableKind, key string) Feed { return Feed{k.NewFeed(), key, k.Family} }
 
-// Join returns the change that a delta or a state brings.
-func (f Feed) Join(delta []byte) ([]Row, error) { return f.take(delta, false) }
+// Join merges a delta or a state, and returns the resulting change.
+func (f Feed) Join(delta []byte) ([]Row, error) { return f.merge(delta, false) }
 
-// take is Join. With replace, the delta is a state that takes the place of the copy.
-func (f Feed) take(delta []byte, replace bool) ([]Row, error) {
+// merge implements Join. If replace is set, delta is a state that replaces the copy.
+func (f Feed) merge(delta []byte, replace bool) ([]Row, error) {
 	if err := CheckSource(0, int64(len(delta))); err != nil {
 		return nil, err
 	}

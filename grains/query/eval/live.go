@@ -8,7 +8,8 @@ import (
 )
 
 // A query over a shared copy keeps only the matches of its page and some that follow, and counts the others. When removals have
-// used those up, it scans the copy again, and keeps twice as many. So it scans at most log n times, unless it falls behind.
+// used up the spare matches, it scans the copy again, and keeps twice as many. So it scans at most log n times, unless it falls
+// behind the copy's changes.
 
 const (
 	// spareRows is how many matches beyond its page a query keeps at first.
@@ -21,8 +22,8 @@ const (
 type Live struct {
 	// Result is nil until the first update.
 	*Result
-	// Pace is told of work before it is done, as [Query.Work] counts it, and may wait. Reserve is called now and then while the
-	// result grows, and its error stops the update. Both may be nil.
+	// Pace is called before work is done, with the amount as [Query.Work] estimates it, and may block. Reserve is called
+	// periodically while the result grows, and its error stops the update. Both may be nil.
 	Pace    func(ctx context.Context, work int)
 	Reserve func() error
 
@@ -31,29 +32,29 @@ type Live struct {
 	window int
 }
 
-// NewLive returns a query that has seen no rows. AsJSON is as in [Query.Copy].
+// NewLive returns a query that has seen no rows. asJSON is as in [Query.Copy].
 func (q *Query) NewLive(asJSON bool) *Live {
 	return &Live{query: q, asJSON: asJSON, window: q.size + spareRows}
 }
 
-// Update applies all changes that a reader has not taken yet, and says whether the page may have changed. It evaluates the
+// Update applies all changes that a reader has not taken yet, and reports whether the page may have changed. It evaluates the
 // query outside the lock of the copy, and stops when ctx ends.
-func (l *Live) Update(ctx context.Context, r *copies.Reader) (concerns bool, err error) {
-	for again := false; ; again = true {
+func (l *Live) Update(ctx context.Context, r *copies.Reader) (affected bool, err error) {
+	for mustRescan := false; ; mustRescan = true {
 		var all []string
 		var changes []any
-		scans := false
+		needsScan := false
 		if err := r.Next(func(f copies.Form, since []any, complete bool) {
 			changes = since
-			scans = again || !complete
-			if scans {
+			needsScan = mustRescan || !complete
+			if needsScan {
 				all = slices.Clone(f.(*rows).all)
 			}
 		}); err != nil {
 			return false, err
 		}
 
-		if scans {
+		if needsScan {
 			return true, l.scan(ctx, all)
 		}
 
@@ -70,16 +71,16 @@ func (l *Live) Update(ctx context.Context, r *copies.Reader) (concerns bool, err
 			l.Pace(ctx, l.query.Work(change))
 		}
 
-		concerns, err = l.apply(ctx, change)
+		affected, err = l.apply(ctx, change)
 		if err != nil || l.hasPage() {
-			return concerns, err
+			return affected, err
 		}
 
 		l.window *= 2
 	}
 }
 
-// Scan evaluates the query over a form that is no part of a shared copy.
+// Scan evaluates the query over a form that is not a part of a shared copy.
 func (l *Live) Scan(ctx context.Context, f copies.Form) error { return l.scan(ctx, f.(*rows).all) }
 
 func (l *Live) scan(ctx context.Context, all []string) error {
@@ -93,7 +94,7 @@ func (l *Live) scan(ctx context.Context, all []string) error {
 			l.Pace(ctx, l.query.work(len(all), bytes))
 		}
 
-		l.Result = &Result{query: l.query, merges: l.asJSON && !l.query.byKey, window: l.window}
+		l.Result = &Result{query: l.query, mergesEqualKeys: l.asJSON && !l.query.byKey, window: l.window}
 		for part := range slices.Chunk(all, scanRows) {
 			change = change[:0]
 			for _, row := range part {
@@ -105,7 +106,7 @@ func (l *Live) scan(ctx context.Context, all []string) error {
 			}
 		}
 
-		if l.hasPage() { // It fails only if many rows have the key of the cursor.
+		if l.hasPage() { // This is false only if many rows have the key of the cursor.
 			return nil
 		}
 
@@ -114,7 +115,7 @@ func (l *Live) scan(ctx context.Context, all []string) error {
 }
 
 // apply is Result.Apply for rows that the copy has checked.
-func (l *Live) apply(ctx context.Context, change []Row) (concerns bool, err error) {
+func (l *Live) apply(ctx context.Context, change []Row) (affected bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
@@ -122,10 +123,10 @@ func (l *Live) apply(ctx context.Context, change []Row) (concerns bool, err erro
 		return l.match(change, nil)
 	}
 
-	concerns, err = l.match(change, func(int) error { return l.Reserve() })
-	if err == nil && l.matchBytes >= reserveEvery {
+	affected, err = l.match(change, func(int) error { return l.Reserve() })
+	if err == nil && l.matchBytes >= reserveIntervalBytes {
 		err = l.Reserve()
 	}
 
-	return concerns, err
+	return affected, err
 }

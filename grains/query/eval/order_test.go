@@ -142,16 +142,19 @@ func TestDeclaredOrder(t *testing.T) {
 	_, err = r.Apply([]Row{row("boom", "")}, nil)
 	require.ErrorAs(t, err, new(*flow.Panicked))
 
-	later, err := group(fmt.Appendf(nil, `{%s,"after":%q}`, declared, q.next(cursor{string(q.declared.appendRow(nil, []byte(row("fire", "").Elem))), 1})))
+	later, err := group(fmt.Appendf(nil, `{%s,"after":%q}`, declared, q.encodeCursor(cursor{
+		string(q.declared.appendRow(nil, []byte(row("fire", "").Elem))),
+		1,
+	})))
 	require.NoError(t, err)
 	_, err = later.NewResult().Apply([]Row{row("fuel", "")}, nil)
 	require.ErrorAs(t, err, new(*flow.Panicked), "the order fails only between the cursor and a row")
 
 	for _, key := range []string{"", "\xff\xff\xff\xff", string(q.declared.appendRow(nil, []byte(row("boom", "").Elem)))} {
-		_, err = group(fmt.Appendf(nil, `{%s,"after":%q}`, declared, q.next(cursor{key, 1})))
+		_, err = group(fmt.Appendf(nil, `{%s,"after":%q}`, declared, q.encodeCursor(cursor{key, 1})))
 		require.ErrorContains(t, err, "Start again", "%q", key)
 	}
-	_, err = group(fmt.Appendf(nil, `{"after":%q}`, q.next(cursor{string(q.declared.appendRow(nil, []byte(a.Elem))), 1})))
+	_, err = group(fmt.Appendf(nil, `{"after":%q}`, q.encodeCursor(cursor{string(q.declared.appendRow(nil, []byte(a.Elem))), 1})))
 	require.ErrorContains(t, err, "Start again", "the cursor of another order")
 
 	k, hosted = longestFirst(titleField, wire.FieldSchema{Number: 2, Name: "Secret", Type: "string", JSON: "-"})

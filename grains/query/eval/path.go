@@ -8,25 +8,25 @@ import (
 )
 
 // A query names a field by a path such as "address.city". parsePath resolves that against the row's type when the query is
-// compiled, and path.in then finds the field in each encoded row.
+// compiled, and path.valueIn then finds the field in each encoded row.
 
 // path leads from a row to one of its fields, through structs and pointers.
 type path struct {
 	text     string
 	steps    []*transcode.Field
-	typ      *transcode.Type // of the field, without pointers
+	typ      *transcode.Type // the type of the field, without pointers
 	nullable bool            // there is a pointer on the way
 }
 
-// parsePath reads the names of fields, joined by dots. Here and below, at says where the JSON stands in the query.
-func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
+// parsePath parses the names of fields, joined by dots. Here and below, loc is the location of the JSON in the query.
+func parsePath(loc string, json []byte, row *transcode.Type) (*path, error) {
 	if json == nil {
-		return nil, wrong(at, `it is missing. Name a field, or give "" for the whole row`)
+		return nil, invalidQuery(loc, `it is missing. Name a field, or give "" for the whole row`)
 	}
 
 	text, err := transcode.Text(json)
 	if err != nil {
-		return nil, wrong(at, "%v", err)
+		return nil, invalidQuery(loc, "%v", err)
 	}
 
 	p := &path{text: text}
@@ -38,7 +38,7 @@ func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
 	for name := range strings.SplitSeq(text, ".") {
 		f := fieldNamed(p.typ, name)
 		if f == nil {
-			return nil, wrong(at, "%s has no field %.100q in this build, or JSON leaves it out. %s", p.typ.Name, name, fieldNames(p.typ))
+			return nil, invalidQuery(loc, "%s has no field %.100q in this build, or JSON leaves it out. %s", p.typ.Name, name, fieldNames(p.typ))
 		}
 
 		p.steps = append(p.steps, f)
@@ -60,23 +60,23 @@ func hasFields(t *transcode.Type) bool {
 	return t.Class == transcode.Struct || t.Class == transcode.Entry
 }
 
-// fieldNamed returns a field that JSON shows, or nil. An exact name in JSON comes first. Then comes an exact name in Go,
-// which package query writes. Last comes a looser match that FieldIndex has found.
+// fieldNamed returns a field that JSON shows, or nil. It prefers an exact JSON name, then an exact Go name, which package query
+// writes, and then a looser match that FieldIndex has found.
 func fieldNamed(t *transcode.Type, name string) *transcode.Field {
-	at := t.FieldIndex(name)
-	if at < 0 || t.Fields[at].Name != name {
+	index := t.FieldIndex(name)
+	if index < 0 || t.Fields[index].Name != name {
 		for i, f := range t.Fields {
 			if name != "" && f.GoName() == name {
-				at = i
+				index = i
 			}
 		}
 	}
 
-	if at < 0 || !hasFields(t) || t.Fields[at].Name == transcode.Hidden {
+	if index < 0 || !hasFields(t) || t.Fields[index].Name == transcode.Hidden {
 		return nil
 	}
 
-	return &t.Fields[at]
+	return &t.Fields[index]
 }
 
 func fieldNames(t *transcode.Type) string {
@@ -94,8 +94,8 @@ func fieldNames(t *transcode.Type) string {
 	return "Use one of: " + strings.Join(names, ", ")
 }
 
-// in returns the field of a row, or null if a pointer on the way is nil.
-func (p *path) in(row value) value {
+// valueIn returns the field of a row, or null if a pointer on the way is nil.
+func (p *path) valueIn(row value) value {
 	v := row.target()
 	for _, f := range p.steps {
 		if v.typ == nil {
@@ -111,9 +111,9 @@ func (p *path) in(row value) value {
 const maxNesting = 8
 
 // checkOrdered refuses a type whose values have no order that a user would expect.
-func checkOrdered(at string, t *transcode.Type) error {
+func checkOrdered(loc string, t *transcode.Type) error {
 	if !isOrdered(t, maxNesting) {
-		return wrong(at, `values of %s cannot be compared or ordered. Name a field inside, or use "contains" for a slice or a map`, t.Name)
+		return invalidQuery(loc, `values of %s cannot be compared or ordered. Name a field inside, or use "contains" for a slice or a map`, t.Name)
 	}
 	return nil
 }
@@ -135,6 +135,6 @@ func isOrdered(t *transcode.Type, depth int) bool {
 	return true
 }
 
-func wrong(at, format string, args ...any) error {
-	return &transcode.Error{Field: at, Reason: fmt.Sprintf(format, args...)}
+func invalidQuery(loc, format string, args ...any) error {
+	return &transcode.Error{Field: loc, Reason: fmt.Sprintf(format, args...)}
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Phrases is a search for parts of texts, as the dashboard makes it. Texts are normalized as for the operator "words". But a
+// Phrases is a search for parts of texts, as the dashboard uses it. Texts are normalized as for the operator "words". But a
 // search is split only at spaces, and each part may begin inside a word. So the words of an e-mail address must follow each
 // other, and the end of an id finds it.
 type Phrases []phrase
@@ -14,16 +14,16 @@ type Phrases []phrase
 // phrase has two forms that differ only if it has an optional boundary.
 type phrase struct{ joined, split []byte }
 
-// NewPhrases leaves out the parts of a search that have only punctuation.
-func NewPhrases(search string) (all Phrases) {
+// NewPhrases splits a search into phrases. It leaves out the parts that have only punctuation.
+func NewPhrases(search string) (phrases Phrases) {
 	for part := range strings.FieldsSeq(search) {
 		p := phrase{joined: phraseForm(part, false), split: phraseForm(part, true)}
 		if len(p.joined) > 0 {
-			all = append(all, p)
+			phrases = append(phrases, p)
 		}
 	}
 
-	return all
+	return phrases
 }
 
 func phraseForm(text string, splits bool) []byte {

@@ -11,15 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Compile turns the JSON of a query into a Query: a condition, an order, a size and a cursor. The order makes the sort key
-// of each row. A cursor is such a key, so it is valid only for the same order and fields, which its signature checks.
-// result.go applies a Query to rows.
+// Compile turns the JSON of a query into a Query: a condition, an order, a size and a cursor. The order determines the sort key
+// of each row. A cursor is such a key, so it is valid only for the same order and fields, which its signature checks. result.go
+// applies a Query to rows.
 
 // The limits of a query.
 const (
-	// MaxBytes bounds the JSON of its conditions, and that of its order.
+	// MaxBytes limits the JSON of a query's conditions, and separately the JSON of its order.
 	MaxBytes = 64 << 10
-	// MaxConditions counts and, or and not too, and each field of a search. So it also bounds the depth.
+	// MaxConditions also counts "and", "or" and "not", and each field of a search. So it also bounds the depth.
 	MaxConditions = 64
 	MaxValues     = 1000
 	// MaxWords counts the words of all searches together.
@@ -33,27 +33,27 @@ const (
 type Query struct {
 	filter filter
 	where  condition
-	order  []sorting // ends with what breaks ties
+	order  []sortField // ends with the tie-breaker
 	isMap  bool
-	// lattice is that of the source, if it is a variable.
+	// lattice is the CRDT of the source, if the source is a variable.
 	lattice string
-	// byKey says that the key of a map breaks ties. Otherwise the whole row does.
+	// byKey is true if the key of a map breaks ties. Otherwise the whole row does.
 	byKey bool
 	size  int
 	after cursor
 	// declared is the view's own order, if the query keeps it. It then breaks ties: see declared.go.
 	declared *declaredOrder
-	// signature is a hash of how sort keys are made. A cursor has it too.
+	// signature is a hash of how sort keys are built. A cursor has it too.
 	signature uint32
 }
 
-// sorting is one field of an order.
-type sorting struct {
+// sortField is one field of an order.
+type sortField struct {
 	*path
 	descending   bool
 	alphabetical bool // see collate.go
-	// greatestNull says that null is greater than all values. Otherwise it is less.
-	greatestNull bool
+	// nullIsGreatest is true if null is greater than all values. Otherwise it is less.
+	nullIsGreatest bool
 }
 
 // cursor is the end of a page. The zero value is before all rows.
@@ -62,14 +62,15 @@ type cursor struct {
 	rows uint32 // how many rows with that key come before it
 }
 
-// Compile checks the JSON of a query against a set, a map or a view. Grouped says that the rows are those of one key of the
+// Compile checks the JSON of a query against a set, a map or a view. grouped is true if the rows are those of one key of the
 // view. The error is a *transcode.Error, which matches wire.ErrTooLarge beyond a limit. Compile refuses a query that keeps a
 // view's declared order: see [CompileHosted].
 func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
 	return CompileHosted(k, wire.Kind{}, grouped, json)
 }
 
-// CompileHosted is [Compile] for a node that hosts the source as the kind hosted, and so has the code of a declared order.
+// CompileHosted is [Compile] for a node that hosts the source, and so has the code of a declared order. hosted is the source's
+// kind.
 func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byte) (*Query, error) {
 	q := &Query{where: func(value) bool { return true }, size: UsualSize, lattice: k.Value.Lattice}
 	if err := q.setRows(k, grouped); err != nil {
@@ -124,7 +125,7 @@ func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
 		q.filter.row = &transcode.Type{Name: "an entry of " + k.Name, Class: transcode.Entry, Of: t.Of, Fields: halves}
 		q.isMap, q.byKey = true, !t.Of[0].HidesFields()
 	default:
-		return wrong("name", "a query reads a set, a map or a view. Declare a view of %s, and query that", k.Name)
+		return invalidQuery("name", "a query reads a set, a map or a view. Declare a view of %s, and query that", k.Name)
 	}
 
 	return nil
@@ -136,52 +137,52 @@ func (q *Query) setWhere(json []byte) (err error) {
 }
 
 func (q *Query) setOrder(json []byte) error {
-	return elements("order", json, func(at string, json []byte) error {
+	return elements("order", json, func(loc string, json []byte) error {
 		if len(q.order) == MaxOrder {
-			return tooLarge(at, "an order", MaxOrder, "fields")
+			return tooLarge(loc, "an order", MaxOrder, "fields")
 		}
 
-		given, err := members(at, json, []string{"field", "descending", "alphabetical", "nulls"})
+		given, err := members(loc, json, []string{"field", "descending", "alphabetical", "nulls"})
 		if err != nil {
 			return err
 		}
 
-		p, err := parsePath(at+".field", given["field"], q.filter.row)
+		p, err := parsePath(loc+".field", given["field"], q.filter.row)
 		if err != nil {
 			return err
 		}
 
-		s := sorting{path: p}
-		s.descending, err = boolean(at+".descending", given["descending"])
+		s := sortField{path: p}
+		s.descending, err = boolean(loc+".descending", given["descending"])
 		if err != nil {
 			return err
 		}
 
-		s.alphabetical, err = boolean(at+".alphabetical", given["alphabetical"])
+		s.alphabetical, err = boolean(loc+".alphabetical", given["alphabetical"])
 		if err != nil {
 			return err
 		}
 		if s.alphabetical && p.typ.Class != transcode.String {
-			return wrong(at+".alphabetical", "%s has no alphabetical order. Name a string", p.typ.Name)
+			return invalidQuery(loc+".alphabetical", "%s has no alphabetical order. Name a string", p.typ.Name)
 		}
 
 		if nulls := given["nulls"]; nulls != nil && string(nulls) != null {
-			place, _ := transcode.Text(nulls) // Anything else is neither of the two.
-			if place != "first" && place != "last" {
-				return wrong(at+".nulls", `give "first" or "last"`)
+			placement, _ := transcode.Text(nulls) // A value that is not a string fails the next check.
+			if placement != "first" && placement != "last" {
+				return invalidQuery(loc+".nulls", `give "first" or "last"`)
 			}
-			s.greatestNull = (place == "last") != s.descending
+			s.nullIsGreatest = (placement == "last") != s.descending
 		}
 
 		q.order = append(q.order, s)
-		return checkOrdered(at+".field", p.typ)
+		return checkOrdered(loc+".field", p.typ)
 	})
 }
 
 // boolean reads an optional member, which is false by default.
-func boolean(at string, json []byte) (bool, error) {
+func boolean(loc string, json []byte) (bool, error) {
 	if text := string(json); text != "" && text != null && text != "true" && text != "false" {
-		return false, wrong(at, "give true or false")
+		return false, invalidQuery(loc, "give true or false")
 	}
 	return string(json) == "true", nil
 }
@@ -189,24 +190,25 @@ func boolean(at string, json []byte) (bool, error) {
 func (q *Query) setSize(json []byte) error {
 	size, err := transcode.Integer(json)
 	if err != nil || size < 1 || size > MaxSize {
-		return wrong("size", "ask for 1 to %d rows", MaxSize)
+		return invalidQuery("size", "ask for 1 to %d rows", MaxSize)
 	}
 
 	q.size = int(size)
 	return nil
 }
 
-// finishOrder adds what breaks ties: the key of a map, or the whole row. It then computes the signature from the numbers,
-// directions and types of the order's fields. So a cursor is refused if another order, or a build with other fields, has
-// made it. Options add to the signature only where they are set, so that earlier releases accept the other cursors.
+// finishOrder adds the tie-breaker: the key of a map, or the whole row. It then computes the signature from the numbers,
+// directions and types of the order's fields. So a cursor is refused if it comes from another order, or from a build with other
+// fields. Options add to the signature only where they are set, so that earlier releases accept the cursors of queries without
+// them.
 func (q *Query) finishOrder() {
-	ties := &path{typ: q.filter.row}
+	tieBreaker := &path{typ: q.filter.row}
 	if q.byKey {
 		key := &q.filter.row.Fields[0]
-		ties = &path{steps: []*transcode.Field{key}, typ: key.Type}
+		tieBreaker = &path{steps: []*transcode.Field{key}, typ: key.Type}
 	}
 
-	q.order = append(q.order, sorting{path: ties})
+	q.order = append(q.order, sortField{path: tieBreaker})
 	var text []byte
 	for _, s := range q.order {
 		for _, f := range s.steps {
@@ -214,8 +216,8 @@ func (q *Query) finishOrder() {
 		}
 
 		text, _ = s.typ.ToJSON(fmt.Appendf(text, "%t %d ", s.descending, s.typ.Class), nil) // The zero value shows the fields.
-		if s.alphabetical || s.greatestNull {
-			text = fmt.Appendf(text, "%t %t ", s.alphabetical, s.greatestNull)
+		if s.alphabetical || s.nullIsGreatest {
+			text = fmt.Appendf(text, "%t %t ", s.alphabetical, s.nullIsGreatest)
 		}
 	}
 
@@ -233,8 +235,8 @@ func (q *Query) finishOrder() {
 func (q *Query) appendKey(key []byte, row value, encoded []byte) []byte {
 	for _, s := range q.order {
 		begin := len(key)
-		switch v := s.in(row); {
-		case v.typ == nil && s.greatestNull:
+		switch v := s.valueIn(row); {
+		case v.typ == nil && s.nullIsGreatest:
 			key = append(key, present+1)
 		case v.typ != nil && s.alphabetical:
 			key = appendAlphabetical(append(key, present), v.bytes)
@@ -243,7 +245,7 @@ func (q *Query) appendKey(key []byte, row value, encoded []byte) []byte {
 		}
 
 		for i := begin; s.descending && i < len(key); i++ {
-			key[i] = ^key[i] // no key begins with another, so this reverses their order
+			key[i] = ^key[i] // no key is a prefix of another, so this reverses their order
 		}
 	}
 
@@ -257,7 +259,7 @@ func (q *Query) appendKey(key []byte, row value, encoded []byte) []byte {
 // A cursor's text is nextPrefix and Base64 of the signature, the count of rows, and the key.
 const nextPrefix, nextHeader = "q", 8
 
-func (q *Query) next(c cursor) string {
+func (q *Query) encodeCursor(c cursor) string {
 	header := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, q.signature), c.rows)
 	return nextPrefix + base64.RawURLEncoding.EncodeToString(append(header, c.key...))
 }
@@ -267,18 +269,18 @@ func (q *Query) setAfter(json []byte) error {
 		return nil
 	}
 
-	text, _ := transcode.Text(json) // Anything else has no prefix either.
+	text, _ := transcode.Text(json) // A value that is not a string fails the prefix check.
 	text, hasPrefix := strings.CutPrefix(text, nextPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if !hasPrefix || err != nil || len(b) < nextHeader || binary.BigEndian.Uint32(b) != q.signature || !q.declared.accepts(string(b[nextHeader:])) {
-		return wrong("after", "this is not the next of a page with this order and these fields. Start again with the first page")
+		return invalidQuery("after", "this is not the next of a page with this order and these fields. Start again with the first page")
 	}
 
 	q.after = cursor{string(b[nextHeader:]), binary.BigEndian.Uint32(b[4:])}
 	return nil
 }
 
-func tooLarge(at, what string, most int, unit string) error {
-	reason := fmt.Sprintf("%s has at most %d %s. Declare a view that does the work, and query the rows of one of its keys", what, most, unit)
-	return &transcode.Error{Field: at, Reason: reason, Cause: wire.ErrTooLarge}
+func tooLarge(loc, subject string, limit int, unit string) error {
+	reason := fmt.Sprintf("%s has at most %d %s. Declare a view that does the work, and query the rows of one of its keys", subject, limit, unit)
+	return &transcode.Error{Field: loc, Reason: reason, Cause: wire.ErrTooLarge}
 }

@@ -12,8 +12,8 @@ import (
 // source's rows and then with each change, and Page or JSON for the page that the query asks for. A Result also estimates
 // its memory and its work, so that a caller can limit them.
 //
-// The result of a Live has a window: it keeps only so many matches from the cursor on, and counts the others. That requires
-// distinct rows, which enter and leave with the weights +1 and -1.
+// The result of a Live has a window: it keeps only a limited number of matches from the cursor on, and counts the others. That
+// requires distinct rows, which enter and leave with the weights +1 and -1.
 
 // The limits of a source, and of the encoded rows of a page.
 const (
@@ -25,39 +25,41 @@ const (
 // Row is an encoded row. Its weight is positive if the row enters the source, and negative if it leaves.
 type Row = flow.Weighted[string]
 
-// Result is the answer to a query, which follows the changes of its source.
+// Result is the result of a query, which is kept up to date with the changes of its source.
 type Result struct {
-	query   *Query
-	merges  bool // rows with equal sort keys count as one
-	matches sorted
+	query           *Query
+	mergesEqualKeys bool // rows with equal sort keys count as one
+	matches         sortedMatches
 
 	sourceRows, sourceBytes int64
 	matchBytes              int
 
-	window        int    // 0: it keeps all matches
+	window        int    // how many matches are kept; 0 means all
 	before, after int    // how many matches it has not kept: before the cursor, and from bound on
 	bound         *match // all kept matches come before it; it is valid while after is not 0
 }
 
 // NewResult returns the result over an empty source.
-func (q *Query) NewResult() *Result { return &Result{query: q, matches: sorted{declared: q.declared}} }
+func (q *Query) NewResult() *Result {
+	return &Result{query: q, matches: sortedMatches{declared: q.declared}}
+}
 
 // NewJSONResult is NewResult for a reader of JSON. Rows that differ only in what JSON leaves out count as one, as in a read.
 func (q *Query) NewJSONResult() *Result {
 	r := q.NewResult()
-	r.merges = !q.byKey
+	r.mergesEqualKeys = !q.byKey
 	return r
 }
 
-// reserveEvery is by how many bytes a result grows before Apply asks for more.
-const reserveEvery = 1 << 20
+// reserveIntervalBytes is how many bytes a result may grow before Apply reserves more memory.
+const reserveIntervalBytes = 1 << 20
 
-// Apply takes a change of the source, and says whether it concerns a row that matches. If the source has become too large, it
+// Apply applies a change of the source, and reports whether it affects a row that matches. If the source has become too large, it
 // looks at no row, and the error is a wire.ErrTooLarge. After any error, the result is of no further use.
 //
-// Sort keys can be many times as large as their rows. So Apply tells reserve now and then by how many bytes the result has grown
-// in this call, and stops at its error. Reserve may be nil.
-func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bool, err error) {
+// Sort keys can be many times as large as their rows. So Apply periodically calls reserve with the number of bytes by which the
+// result has grown in this call, and stops if that returns an error. reserve may be nil.
+func (r *Result) Apply(change []Row, reserve func(grown int) error) (affected bool, err error) {
 	for _, row := range change {
 		r.sourceRows += row.Weight
 		r.sourceBytes += row.Weight * int64(len(row.Elem))
@@ -71,14 +73,14 @@ func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bo
 }
 
 // match is Apply without the limits of the source.
-func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bool, err error) {
+func (r *Result) match(change []Row, reserve func(grown int) error) (affected bool, err error) {
 	var encoded, key []byte
 	before, reserved := r.matchBytes, 0
 	for _, row := range change {
 		encoded = append(encoded[:0], row.Elem...)
-		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
+		if v := standalone(r.query.filter.row, encoded); r.query.where(v) {
 			key = r.query.appendKey(key[:0], v, encoded)
-			concerns = true
+			affected = true
 			if r.window == 0 {
 				r.addWeight(string(key), row)
 			} else {
@@ -86,7 +88,7 @@ func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bo
 			}
 		}
 
-		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveEvery {
+		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveIntervalBytes {
 			if err := reserve(grown); err != nil {
 				return false, err
 			}
@@ -94,11 +96,11 @@ func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bo
 		}
 	}
 
-	if concerns && r.query.declared != nil {
+	if affected && r.query.declared != nil {
 		r.matches.search(&match{key: r.query.after.key}) // Page repeats this search, and could not report a panic of the order.
 	}
 
-	return concerns, r.matches.failure
+	return affected, r.matches.failure
 }
 
 // CheckSource refuses a source that has too many rows or bytes.
@@ -113,7 +115,7 @@ func CheckSource(rows, bytes int64) error {
 	return nil
 }
 
-// These are about what a row takes in memory besides its bytes: in the copy of a variable, and as a match.
+// These are the approximate memory overheads of a row, in bytes: in the copy of a variable, and as a match.
 const rowOverhead, matchOverhead = 128, 96
 
 // addToWindow keeps a match if it falls into the window, and else counts it.
@@ -121,7 +123,7 @@ func (r *Result) addToWindow(key []byte, row Row) {
 	switch {
 	case string(key) < r.query.after.key:
 		r.before += int(row.Weight)
-	case r.after > 0 && (string(key) > r.bound.key || string(key) == r.bound.key && (r.merges || row.Elem >= r.bound.tie)):
+	case r.after > 0 && (string(key) > r.bound.key || string(key) == r.bound.key && (r.mergesEqualKeys || row.Elem >= r.bound.tie)):
 		r.after += int(row.Weight)
 	default:
 		r.addWeight(string(key), row)
@@ -135,7 +137,7 @@ func (r *Result) addToWindow(key []byte, row Row) {
 	}
 }
 
-// hasPage says whether the window has the whole page, and shows whether another follows.
+// hasPage reports whether the window has the whole page, and shows whether another follows.
 func (r *Result) hasPage() bool {
 	return r.after == 0 || r.matches.len > r.query.size+int(r.query.after.rows) || r.Page().Next != ""
 }
@@ -143,25 +145,25 @@ func (r *Result) hasPage() bool {
 // addWeight adds the weight of a row to its match. It inserts the match if that is new, and removes it if no weight is left.
 func (r *Result) addWeight(key string, row Row) {
 	m := &match{key: key, tie: row.Elem, row: row.Elem, weight: row.Weight}
-	if r.merges {
+	if r.mergesEqualKeys {
 		m.tie = ""
 	}
 
-	at, found := r.matches.search(m)
+	pos, found := r.matches.search(m)
 	switch {
 	case found == nil && m.weight > 0:
-		r.matches.insert(at, m)
+		r.matches.insert(pos, m)
 		r.matchBytes += r.sizeOf(m)
-	case found == nil: // a row leaves that is not among the matches
+	case found == nil: // a row that is not among the matches leaves the source
 	case found.weight+m.weight > 0:
 		found.weight += m.weight
 	default:
-		r.remove(at, found)
+		r.remove(pos, found)
 	}
 }
 
-func (r *Result) remove(at position, m *match) {
-	r.matches.remove(at)
+func (r *Result) remove(pos position, m *match) {
+	r.matches.remove(pos)
 	r.matchBytes -= r.sizeOf(m)
 }
 
@@ -179,7 +181,7 @@ func (r *Result) Bytes() int { return r.matchBytes + r.query.filter.bytes + len(
 // SourceBytes returns about how much memory a copy of the source takes.
 func (r *Result) SourceBytes() int { return int(r.sourceBytes + rowOverhead*r.sourceRows) }
 
-// Work returns about what Apply and the next page cost, as the number of bytes that cost as much to send.
+// Work estimates the cost of Apply and of the next page. The unit is the cost of sending one byte.
 func (q *Query) Work(change []Row) (work int) {
 	bytes := 0
 	for _, row := range change {
@@ -195,11 +197,11 @@ func (q *Query) work(rows, bytes int) int {
 // Page is a part of a result.
 type Page struct {
 	Rows  []string
-	Total int    // of all pages
+	Total int    // the number of rows on all pages
 	Next  string // "" on the last page
 }
 
-// Equal says whether a reader could not tell two pages apart.
+// Equal reports whether a reader could not tell two pages apart.
 func (p Page) Equal(other Page) bool {
 	return p.Total == other.Total && p.Next == other.Next && slices.Equal(p.Rows, other.Rows)
 }
@@ -215,7 +217,7 @@ func (r *Result) Page() Page {
 	bytes := 0
 	for m := range r.matches.from(start) {
 		if len(page.Rows) == r.query.size || len(page.Rows) > 0 && bytes+len(m.row) > maxPageBytes {
-			page.Next = r.query.next(last)
+			page.Next = r.query.encodeCursor(last)
 			break
 		}
 
@@ -252,7 +254,7 @@ func (r *Result) JSON() (json []byte, err error) {
 	return append(transcode.AppendText(append(json, `,"next":`...), page.Next), '}'), nil
 }
 
-// appendJSON appends that of a row. The value of a map may have the layers of a migration, which ToJSON removes only from the
+// appendJSON appends the JSON of a row. The value of a map may have the layers of a migration, which ToJSON removes only from the
 // outermost type.
 func (q *Query) appendJSON(json, row []byte) ([]byte, error) {
 	t := q.filter.row

@@ -13,14 +13,14 @@ import (
 type rows struct {
 	feed    Feed
 	lattice string
-	// merged is the path of the whole row if rows with equal sort keys count as one, and else nil.
-	merged *path
+	// mergePath is the path of the whole row if rows with equal sort keys count as one, and otherwise nil.
+	mergePath *path
 
 	all     []string
-	index   map[string]indexed // by the row, or by its sort key if such rows count as one
-	ids     []string           // the key in index of each row in all; nil if that is the row
-	count   int64              // the sum of the weights
-	bytes   int64              // of the rows, times their weights
+	index   map[string]indexEntry // by the row, or by its sort key if such rows count as one
+	ids     []string              // for each row in all, its key in index; nil if the keys are the rows themselves
+	count   int64                 // the sum of the weights
+	bytes   int64                 // the sum of the rows' sizes times their weights
 	idBytes int
 	removed copies.Tombstones
 
@@ -28,12 +28,12 @@ type rows struct {
 	change  []Row // since the last flush, if there was one
 }
 
-type indexed struct{ at, weight int32 }
+type indexEntry struct{ position, weight int32 }
 
-// indexOverhead is about what a row takes in rows.all and rows.index.
+// indexOverhead is the approximate memory, in bytes, that a row takes in rows.all and rows.index.
 const indexOverhead = 64
 
-// Copy returns the request for the copy of a variable that a query of it runs over. AsJSON is as in NewJSONResult.
+// Copy returns the request for the copy of a variable that a query of it runs over. asJSON is as in NewJSONResult.
 func (q *Query) Copy(k *wire.VariableKind, id wire.ID, asJSON bool) copies.Request {
 	name := "rows"
 	lattice := q.lattice
@@ -44,7 +44,7 @@ func (q *Query) Copy(k *wire.VariableKind, id wire.ID, asJSON bool) copies.Reque
 	}
 
 	return copies.Request{Key: copies.Key{Variable: id, Form: name}, New: func() copies.Form {
-		return &rows{feed: NewFeed(k, id.Key()), lattice: lattice, merged: merged}
+		return &rows{feed: NewFeed(k, id.Key()), lattice: lattice, mergePath: merged}
 	}}
 }
 
@@ -59,7 +59,7 @@ func (r *rows) Weigh(size int, state []byte) (int, error) {
 
 // Join implements copies.Form.
 func (r *rows) Join(delta []byte, replace bool) error {
-	change, err := r.feed.take(delta, replace)
+	change, err := r.feed.merge(delta, replace)
 	if err != nil {
 		return err
 	}
@@ -70,16 +70,16 @@ func (r *rows) Join(delta []byte, replace bool) error {
 
 	r.removed.Note(r.lattice, delta)
 	if r.index == nil {
-		r.index = make(map[string]indexed, len(change))
+		r.index = make(map[string]indexEntry, len(change))
 		r.all = make([]string, 0, len(change))
 	}
 
 	var encoded, key []byte
 	for _, row := range change {
 		id := row.Elem
-		if r.merged != nil {
+		if r.mergePath != nil {
 			encoded = append(encoded[:0], row.Elem...)
-			key = r.merged.in(alone(r.merged.typ, encoded)).appendNullable(key[:0])
+			key = r.mergePath.valueIn(standalone(r.mergePath.typ, encoded)).appendNullable(key[:0])
 			id = string(key)
 		}
 
@@ -91,21 +91,21 @@ func (r *rows) Join(delta []byte, replace bool) error {
 
 // add changes the weight of a row. The last row takes the place of one that leaves.
 func (r *rows) add(id string, row Row) {
-	e, had := r.index[id]
-	if !had && row.Weight < 0 {
+	e, exists := r.index[id]
+	if !exists && row.Weight < 0 {
 		return
 	}
 
 	r.count = r.count + row.Weight
 	r.bytes = r.bytes + row.Weight*int64(len(row.Elem))
-	if !had {
-		e.at, r.all = int32(len(r.all)), append(r.all, row.Elem)
-		if r.merged != nil {
+	if !exists {
+		e.position, r.all = int32(len(r.all)), append(r.all, row.Elem)
+		if r.mergePath != nil {
 			r.ids = append(r.ids, id)
 			r.idBytes = r.idBytes + len(id)
 		}
 
-		r.note(row.Elem, +1)
+		r.recordChange(row.Elem, +1)
 	}
 
 	e.weight += int32(row.Weight)
@@ -114,24 +114,24 @@ func (r *rows) add(id string, row Row) {
 		return
 	}
 
-	r.note(r.all[e.at], -1)
+	r.recordChange(r.all[e.position], -1)
 	last := len(r.all) - 1
 	moved := r.all[last]
-	r.all[e.at] = moved
+	r.all[e.position] = moved
 	r.all = slices.Delete(r.all, last, last+1)
 
-	if r.merged != nil {
+	if r.mergePath != nil {
 		moved = r.ids[last]
-		r.ids[e.at] = moved
+		r.ids[e.position] = moved
 		r.ids = slices.Delete(r.ids, last, last+1)
 		r.idBytes = r.idBytes - len(id)
 	}
 
-	r.index[moved] = indexed{e.at, r.index[moved].weight}
+	r.index[moved] = indexEntry{e.position, r.index[moved].weight}
 	delete(r.index, id)
 }
 
-func (r *rows) note(row string, weight int64) {
+func (r *rows) recordChange(row string, weight int64) {
 	if r.flushed {
 		r.change = append(r.change, Row{Elem: row, Weight: weight})
 	}

@@ -11,16 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file reads values inside an encoded row, and makes their sort keys. A codec has written or accepted each row, so nothing
-// here reports damage: what cannot be read is zero.
+// This file reads values inside an encoded row, and builds their sort keys. A codec has written or accepted each row, so nothing
+// here reports corruption: a value that cannot be read is zero.
 
 // value is a part of a row. The zero value is null.
 type value struct {
 	typ  *transcode.Type
-	bits uint64 // of a number
-	// bytes are the content of the field, or nil if it is absent. A list is a repeated field: it has the message around it.
+	bits uint64 // the raw bits, if the value is a number
+	// bytes is the content of the field, or nil if the field is absent. A list is a repeated field, so for a list it is the
+	// enclosing message.
 	bytes  []byte
-	number uint32 // of a list's field
+	number uint32 // the field number, if the value is a list
 }
 
 func isList(t *transcode.Type) bool {
@@ -30,9 +31,9 @@ func isList(t *transcode.Type) bool {
 // eachField calls visit with each field of a message that has the given number.
 func eachField(message []byte, number uint32, visit func(typ protowire.Type, bits uint64, content []byte)) {
 	var f wire.Field
-	for at := 0; at < len(message); {
+	for offset := 0; offset < len(message); {
 		var err error
-		at, err = f.Read(message, at)
+		offset, err = f.Read(message, offset)
 		if err != nil {
 			return
 		}
@@ -53,8 +54,8 @@ func lastField(message []byte, number uint32) (bits uint64, content []byte) {
 	return bits, content
 }
 
-// alone returns a value that stands alone in a message, as a row does. doc.go has the encodings.
-func alone(t *transcode.Type, message []byte) value {
+// standalone returns a value that is encoded as a message of its own, as a row is. doc.go describes the encodings.
+func standalone(t *transcode.Type, message []byte) value {
 	message, _ = t.Present(message)
 	if t.Class == transcode.Struct || t.Class == transcode.Entry || t.Class == transcode.Reference {
 		return value{typ: t, bytes: message}
@@ -74,7 +75,7 @@ func inField(t *transcode.Type, message []byte, number uint32) value {
 // entryPart returns the key or the value of an entry.
 func entryPart(t *transcode.Type, entry []byte, number uint32) value {
 	_, message := lastField(entry, number)
-	return alone(t, message)
+	return standalone(t, message)
 }
 
 // field returns a field of a struct or an entry.
@@ -91,7 +92,7 @@ func (v value) target() value {
 		if v.bytes == nil {
 			return value{}
 		}
-		v = alone(v.typ.Of[0], v.bytes)
+		v = standalone(v.typ.Of[0], v.bytes)
 	}
 
 	return v
@@ -109,7 +110,7 @@ func (v value) each(visit func(value)) {
 		case elem.Class == transcode.Bool || elem.Class == transcode.Int || elem.Class == transcode.Uint || elem.Class == transcode.Float:
 			eachPacked(elem, content, visit)
 		default:
-			visit(alone(elem, content))
+			visit(standalone(elem, content))
 		}
 	})
 }
@@ -135,7 +136,7 @@ func eachPacked(t *transcode.Type, packed []byte, visit func(value)) {
 	}
 }
 
-// These bytes say whether a value follows in a key. So null comes first, and a list comes before a longer one.
+// These bytes mark whether a value follows in a key. So null comes first, and a list comes before a longer one.
 const absent, present = 0, 1
 
 // appendNullable is appendKey for a value that may be null.
@@ -146,7 +147,8 @@ func (v value) appendNullable(key []byte) []byte {
 	return v.appendKey(append(key, present))
 }
 
-// appendKey appends the sort key. No key of a type begins with another, so keys can be joined, and inverted to descend.
+// appendKey appends the sort key. No key of a type is a prefix of another, so keys can be concatenated, and inverted for a
+// descending order.
 func (v value) appendKey(key []byte) []byte {
 	switch v.typ.Class {
 	case transcode.Bool, transcode.Uint:
@@ -169,7 +171,7 @@ func (v value) appendKey(key []byte) []byte {
 		if v.bytes == nil {
 			return append(key, absent)
 		}
-		return alone(v.typ.Of[0], v.bytes).appendNullable(key)
+		return standalone(v.typ.Of[0], v.bytes).appendNullable(key)
 	case transcode.Slice, transcode.Array:
 		v.each(func(elem value) { key = elem.appendNullable(key) })
 		return append(key, absent)
@@ -224,7 +226,7 @@ func (v value) appendTime(key []byte) []byte {
 	return appendSigned(appendSigned(key, protowire.DecodeZigZag(seconds)), protowire.DecodeZigZag(nanoseconds))
 }
 
-// appendEscaped ends a text with two zeros. A zero inside it is followed by a one.
+// appendEscaped appends a text, terminated by two zero bytes. A zero byte inside the text is followed by a one.
 func appendEscaped(key, text []byte) []byte {
 	for _, b := range text {
 		key = append(key, b)

@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 )
 
-// This file puts texts and searches into one form, in which a space comes before each word. A word of a search then begins a
-// word of a text if the text contains it. doc.go has the rules.
+// This file normalizes texts and searches to the same form, in which a space comes before each word. A word of a search then
+// begins a word of a text if the text contains it. doc.go has the rules.
 
-// foldLines has a line for each character that lower case alone does not fold: the character, and what stands for it.
+// foldLines has a line for each character that lower case alone does not fold: the character, and its replacement.
 //
 //go:embed folds.txt
 var foldLines string
@@ -30,10 +30,12 @@ var folds = sync.OnceValue(func() map[rune]string {
 // endOfWord keeps a word of a search from matching across a separator, or across two texts.
 const endOfWord = '\n'
 
-func separates(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !unicode.IsMark(r) }
+func isSeparator(r rune) bool {
+	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !unicode.IsMark(r)
+}
 
-// terms has the form of each word of a search. If the search has an optional boundary, split has the words that result from
-// ending a word there.
+// terms has the normalized form of each word of a search. If the search has an optional boundary (see isOptionalBoundary), split
+// has the words that result from ending a word there.
 type terms struct{ joined, split [][]byte }
 
 func searchTerms(search string) (t terms) {
@@ -74,7 +76,7 @@ func termsOf(form []byte) [][]byte {
 
 func (t terms) len() int { return max(len(t.joined), len(t.split)) }
 
-// match says whether the form of a text has all words of the search.
+// match reports whether the form of a text has all words of the search.
 func (t terms) match(form []byte) bool {
 	return containsAll(form, t.joined) || t.split != nil && containsAll(form, t.split)
 }
@@ -97,7 +99,7 @@ const (
 	noTail, vowels, tails       = 0x11A7, 21, 28
 )
 
-// appendWords appends the form of a text. A text with an optional boundary is there twice: joined, and split.
+// appendWords appends the normalized form of a text. A text with an optional boundary is appended twice: joined, and split.
 func appendWords(form, text []byte) []byte {
 	w := wordWriter{form: form}
 	w.writeText(text)
@@ -109,7 +111,7 @@ func appendWords(form, text []byte) []byte {
 	return w.form
 }
 
-// class is what a character does in a text.
+// class is the role of a character in a text.
 type class uint8
 
 const (
@@ -158,7 +160,7 @@ func (w *wordWriter) writeSyllable(n rune) {
 	}
 }
 
-// write takes a folded character.
+// write appends a character that is already folded.
 func (w *wordWriter) write(r rune) {
 	switch {
 	case r < utf8.RuneSelf:
@@ -197,9 +199,9 @@ func (w *wordWriter) write(r rune) {
 
 func classOf(r rune) class {
 	switch {
-	case !separates(r) && isUnspaced(r):
+	case !isSeparator(r) && isUnspaced(r):
 		return unspaced
-	case !separates(r):
+	case !isSeparator(r):
 		return letter
 	case 0x1F000 <= r && r <= 0x1FAFF, // with the emoji that are newer than Go's tables
 		0x2300 <= r && r <= 0x2BFF && unicode.IsSymbol(r),
@@ -234,22 +236,22 @@ func plainLetter(r rune) rune {
 
 const zeroWidthSpace, nonJoiner = 0x200B, 0x200C
 
-// isOptionalBoundary says whether people type a space, an apostrophe or nothing in place of a character. Persian has the
+// isOptionalBoundary reports whether people type a space, an apostrophe or nothing in place of a character. Persian has the
 // non-joiner inside words, Catalan the middle dot, and Ukrainian, Uzbek and Hawaiian have modifier apostrophes.
 func isOptionalBoundary(r rune) bool {
 	return r == zeroWidthSpace || r == nonJoiner || r == '·' || 0x02B9 <= r && r <= 0x02BF
 }
 
-// isIgnored says whether a character only changes how a word is laid out: it is invisible, or the tatweel that stretches Arabic.
+// isIgnored reports whether a character only changes how a word is laid out: it is invisible, or the tatweel that stretches Arabic.
 func isIgnored(r rune) bool { return r == 0x0640 || unicode.Is(unicode.Cf, r) && !isFlagTag(r) }
 
 func isSkinTone(r rune) bool { return 0x1F3FB <= r && r <= 0x1F3FF }
 
-// Two flag letters are the flag of a country. Tags after a black flag make that of a region, such as Scotland.
+// Two flag letters are the flag of a country. Tags after a black flag make the flag of a region, such as Scotland.
 func isFlagLetter(r rune) bool { return 0x1F1E6 <= r && r <= 0x1F1FF }
 func isFlagTag(r rune) bool    { return 0xE0020 <= r && r <= 0xE007F }
 
-// isAccent says whether people leave a mark out when they search. The marks of other scripts are vowels that they type.
+// isAccent reports whether people leave a mark out when they search. The marks of other scripts are vowels that they type.
 func isAccent(mark rune) bool {
 	return mark < 0x0700 || // Latin, Greek, Cyrillic, Hebrew and Arabic
 		0x0898 <= mark && mark <= 0x08FF || 0x180B <= mark && mark <= 0x180F || // more of Arabic; Mongolian variation selectors

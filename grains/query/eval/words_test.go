@@ -36,12 +36,12 @@ func foldedByText(text string) string {
 func TestFolds(t *testing.T) {
 	var lines strings.Builder
 	for r := rune(0x80); r < 0xFFF0; r++ {
-		if covered := r < 0x3190 || 0xFB00 <= r && r <= 0xFBFF || r == 0xFDF2 || r >= 0xFE70; !covered || separates(r) {
+		if covered := r < 0x3190 || 0xFB00 <= r && r <= 0xFBFF || r == 0xFDF2 || r >= 0xFE70; !covered || isSeparator(r) {
 			continue
 		}
 
 		folded := strings.Map(func(r rune) rune {
-			if separates(r) || unicode.IsMark(r) && isAccent(r) {
+			if isSeparator(r) || unicode.IsMark(r) && isAccent(r) {
 				return -1
 			}
 			return r

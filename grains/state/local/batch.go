@@ -9,10 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// This file is group commit. Save adds its record to the open batch under Store.mu, and waits. One goroutine, which runs
+// This file implements group commit. Save adds its record to the open batch under Store.mu, and waits. One goroutine, which runs
 // only while batches wait, writes them in order with one sync each. Saves that arrive during a sync share the next one.
 
-// saveBatch is the saves that share one pebble batch, and one sync.
+// saveBatch is a group of saves that share one pebble batch and one sync.
 type saveBatch struct {
 	batch   any           // see batchOf
 	written bool          // guarded by Store.mu
@@ -20,11 +20,11 @@ type saveBatch struct {
 	err     error
 }
 
-// batchOf hides a type of pebble, as dbOf does.
+// batchOf returns the pebble batch. The field hides its type for the reason given at dbOf.
 func batchOf(g *saveBatch) *pebble.Batch { return g.batch.(*pebble.Batch) }
 
-// batchBytes is the size at which a batch takes no more saves. Pebble refuses batches of 4 GiB.
-const batchBytes = 16 << 20
+// maxBatchBytes is the size at which a batch accepts no more saves. Pebble refuses batches of 4 GiB.
+const maxBatchBytes = 16 << 20
 
 // add adds a record, or its removal if there is no version.
 func (g *saveBatch) add(key []byte, version string, value []byte) error {
@@ -49,9 +49,9 @@ func (s *Store) wait(g *saveBatch) error {
 	}
 }
 
-// openBatch returns the batch that takes the next save, and starts the writing goroutine if needed. s.mu is held.
+// openBatch returns the batch to which the next save is added, and starts the writing goroutine if needed. s.mu must be held.
 func (s *Store) openBatch() *saveBatch {
-	if n := len(s.waiting); n == 0 || batchOf(s.waiting[n-1]).Len() > batchBytes {
+	if n := len(s.waiting); n == 0 || batchOf(s.waiting[n-1]).Len() > maxBatchBytes {
 		s.waiting = append(s.waiting, &saveBatch{batch: dbOf(s).NewBatch(), done: make(chan struct{})})
 	}
 
@@ -63,7 +63,7 @@ func (s *Store) openBatch() *saveBatch {
 	return s.waiting[len(s.waiting)-1]
 }
 
-// write writes batches in their order, until none waits.
+// write writes the waiting batches in order, until none is left.
 func (s *Store) write() {
 	for g := s.nextBatch(nil); g != nil; g = s.nextBatch(g) {
 		if err := errors.Join(batchOf(g).Commit(pebble.Sync), batchOf(g).Close(), s.files.Err()); err != nil {
@@ -74,9 +74,9 @@ func (s *Store) write() {
 	}
 }
 
-// nextBatch notes that a batch was written, and takes the next.
+// nextBatch marks a batch as written, and dequeues the next one. It returns nil if the queue is empty.
 func (s *Store) nextBatch(written *saveBatch) (next *saveBatch) {
-	runtime.Gosched() // grains that have been woken may save again
+	runtime.Gosched() // let the grains that were just woken add further saves
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

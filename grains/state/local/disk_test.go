@@ -217,7 +217,7 @@ func TestADamagedTableIsNamed(t *testing.T) {
 	_, loading := s.Load(t.Context(), owner(0), []state.Field{{Number: 1}})
 	require.ErrorContains(t, loading, "restore a copy")
 
-	_, _, raw := dbOf(s).Get(key(nil, owner(0), state.Field{Number: 1}))
+	_, _, raw := dbOf(s).Get(appendKey(nil, owner(0), state.Field{Number: 1}))
 	for _, text := range []string{loading.Error(), pebblefs.Line("%s", []any{raw}), fmt.Sprint(s.Ping(t.Context())), fmt.Sprint(s.Close())} {
 		require.Contains(t, text, path+" is damaged")
 		require.NotContains(t, text, "carrier")

@@ -34,14 +34,14 @@ import (
 )
 
 // The store is a pebble database with one record for each field: 16 bytes of version, and the value. Save checks the owner's
-// fencing token and the version under mu, and joins a batch (batch.go). Load first waits for the batches that have earlier
+// fencing token and the version under mu, and joins a batch (batch.go). Load first waits for the batches that contain earlier
 // saves of its fields. Fencing tokens are kept only in memory, since only one process can have the directory open.
 
-// ErrNotAlone is the error of a silo that is not the only one of its cluster.
+// ErrNotAlone is returned if the cluster has more than one silo.
 var ErrNotAlone = errors.New("package local keeps states for a cluster of one silo. Keep them in the ledger, in NATS or in PostgreSQL: " +
 	"leave Config.States empty, or use natskv.New or postgres.New")
 
-// format is the form in which pebble stores. It takes no directory back to an older form.
+// format is pebble's on-disk format version. Pebble never downgrades a directory to an older format.
 const format = pebble.FormatValueSeparation
 
 // Store is a directory with states. It implements [state.Lister] and [state.Pinger].
@@ -49,30 +49,30 @@ type Store struct {
 	dir         string
 	db          any // see dbOf
 	disk        *disk.Watched
-	files       *pebblefs.FS // on disk
-	incarnation [8]byte      // random for each Open. It begins each version, so that no version repeats
+	files       *pebblefs.FS // wraps disk
+	incarnation [8]byte      // random for each Open. It is the prefix of each version, so that no version repeats
 
-	stalled context.Context // ends when nobody waits for the disk any more
+	stalled context.Context // cancelled when the disk has stalled, which releases all waiters
 	stall   context.CancelCauseFunc
 
-	users sync.WaitGroup // added to under mu
+	users sync.WaitGroup // operations in progress. Add is called under mu
 
-	mu       sync.Mutex
-	closed   bool
-	versions uint64
-	owners   map[slot]uint64  // the greatest fencing token that has loaded there
-	recent   map[field]*saved // what was saved lately, and all that is on its way to the disk
-	waiting  []*saveBatch
-	writing  bool
+	mu          sync.Mutex
+	closed      bool
+	lastVersion uint64
+	tokens      map[slot]uint64     // the greatest fencing token that has loaded a grain of the slot
+	recent      map[field]*lastSave // recent saves, including all that are not on disk yet
+	waiting     []*saveBatch
+	writing     bool
 }
 
-// mostRecent is how many versions are remembered. The next save of such a field need not read the disk.
-const mostRecent = 64 << 10
+// maxRecent is how many versions are cached in Store.recent. The next save of such a field need not read the disk.
+const maxRecent = 64 << 10
 
-// saved is the last save of a field.
-type saved struct {
+// lastSave is the last save of a field.
+type lastSave struct {
 	version string
-	in      *saveBatch
+	batch   *saveBatch
 }
 
 type field struct {
@@ -86,20 +86,20 @@ type slot struct {
 	number int
 }
 
-// Open opens a directory, which it makes if there is none. One process at a time can have it open.
+// Open opens a directory, and creates it if it does not exist. Only one process at a time can have it open.
 func Open(dir string) (*Store, error) { return open(disk.OS, dir) }
 
-func open(on disk.FS, dir string) (_ *Store, err error) {
-	if err := disk.MakeDir(on, dir); err != nil {
+func open(fsys disk.FS, dir string) (_ *Store, err error) {
+	if err := disk.MakeDir(fsys, dir); err != nil {
 		return nil, fmt.Errorf("local: make %s: %w", dir, err)
 	}
 
-	s := &Store{dir: dir, disk: disk.Watch(on), owners: map[slot]uint64{}, recent: map[field]*saved{}}
+	s := &Store{dir: dir, disk: disk.Watch(fsys), tokens: map[slot]uint64{}, recent: map[field]*lastSave{}}
 	s.files, err = pebblefs.Open(s.disk, dir, func(error) {})
-	if err == nil { // saves and CheckDisk tell of a failure
+	if err == nil { // the callback is empty, because saves and CheckDisk report a failure
 		s.db, err = pebble.Open(dir, &pebble.Options{
-			FS: s.files, FormatMajorVersion: format, Logger: quiet{pebble.DefaultLogger, s.files},
-			EventListener: &pebble.EventListener{DataCorruption: s.damaged},
+			FS: s.files, FormatMajorVersion: format, Logger: quietLogger{pebble.DefaultLogger, s.files},
+			EventListener: &pebble.EventListener{DataCorruption: s.onCorruption},
 		})
 	}
 
@@ -117,12 +117,12 @@ func open(on disk.FS, dir string) (_ *Store, err error) {
 	return s, nil
 }
 
-// dbOf returns the database of a store. If a field or a method of Store named its type, each package that uses a Store
-// would compile pebble's generic code again.
+// dbOf returns the database of a store. If a field or a method of Store mentioned the type pebble.DB, each package that uses a
+// Store would compile pebble's generic code again.
 func dbOf(s *Store) *pebble.DB { return s.db.(*pebble.DB) }
 
-// damaged fails the store. By itself, pebble would end the process.
-func (s *Store) damaged(i pebble.DataCorruptionInfo) {
+// onCorruption marks the store as failed. By default, pebble would terminate the process.
+func (s *Store) onCorruption(i pebble.DataCorruptionInfo) {
 	s.files.Fail(fmt.Errorf("%w. Keep the directory, and restore a copy of it", pebblefs.Damage(i)))
 }
 
@@ -143,12 +143,12 @@ func (s *Store) Close() error {
 
 var errClosed = errors.New("local: the provider has been closed")
 
-// use keeps the store open until users.Done is called. A silo that has stopped may have left work behind.
-func (s *Store) use() error {
+// acquire keeps the store open until users.Done is called. A silo that has stopped may still have operations running.
+func (s *Store) acquire() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	err := s.refusal()
+	err := s.checkUsable()
 	if err == nil {
 		s.users.Add(1)
 	}
@@ -156,8 +156,8 @@ func (s *Store) use() error {
 	return err
 }
 
-// refusal says why the store serves nothing any more. s.mu is held.
-func (s *Store) refusal() error {
+// checkUsable returns an error if the store has failed or is closed. s.mu must be held.
+func (s *Store) checkUsable() error {
 	if err := s.files.Err(); err != nil {
 		return fmt.Errorf("local: %w", err)
 	}
@@ -172,40 +172,40 @@ func (s *Store) refusal() error {
 func (s *Store) Ping(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.refusal()
+	return s.checkUsable()
 }
 
 func (s *Store) close() error { return errors.Join(dbOf(s).Close(), s.files.Close(), s.files.Err()) }
 
-// CheckDisk is for the silo, which calls it periodically and says how much time has passed. It returns the directory, and an
-// error if the disk has failed or an operation has waited for the limit (*disk.Stalled). Saves fail from then on.
-// A provider of your own that wraps a Store must have this method too, or the silo goes on without its disk.
-func (s *Store) CheckDisk(passed, limit time.Duration) (dir string, err error) {
-	if longest := s.disk.Pass(passed); longest.For >= limit {
+// CheckDisk is for the silo, which calls it periodically with the time that has passed. It returns the directory, and an error if
+// the disk has failed or an operation has been waiting for limit or longer (*disk.Stalled). Saves fail from then on. A provider
+// of your own that wraps a Store must have this method too, or the silo keeps running after its disk has failed.
+func (s *Store) CheckDisk(elapsed, limit time.Duration) (dir string, err error) {
+	if longest := s.disk.Pass(elapsed); longest.For >= limit {
 		s.files.Fail(&longest)
 		s.stall(&longest)
 	}
 	return s.dir, s.files.Err()
 }
 
-// quiet is pebble's own logger without what is normal.
-type quiet struct {
+// quietLogger is pebble's default logger without the informational messages.
+type quietLogger struct {
 	pebble.Logger
 	files *pebblefs.FS
 }
 
-func (quiet) Infof(string, ...any) {}
+func (quietLogger) Infof(string, ...any) {}
 
-// Errorf is silent once the store has failed, because pebble repeats a failed merge without a pause.
-func (q quiet) Errorf(format string, args ...any) {
+// Errorf is silent once the store has failed, because pebble retries a failed compaction without any delay.
+func (q quietLogger) Errorf(format string, args ...any) {
 	if q.files.Err() == nil {
 		q.Logger.Errorf(format, args...)
 	}
 }
 
-// key is where a field is: the lengths keep names apart that have any bytes.
-func key(b []byte, by state.Owner, f state.Field) []byte {
-	return binary.BigEndian.AppendUint32(appendName(appendName(b, by.Grain.Kind()), by.Grain.Key()), f.Number)
+// appendKey appends the database key of a field to b. The names have length prefixes, because they may contain any bytes.
+func appendKey(b []byte, owner state.Owner, f state.Field) []byte {
+	return binary.BigEndian.AppendUint32(appendName(appendName(b, owner.Grain.Kind()), owner.Grain.Key()), f.Number)
 }
 
 func appendName(b []byte, name string) []byte {
@@ -215,7 +215,7 @@ func appendName(b []byte, name string) []byte {
 // List implements [state.Lister].
 func (s *Store) List(ctx context.Context, kind string) iter.Seq2[state.Entry, error] {
 	return func(yield func(state.Entry, error) bool) {
-		if err := s.use(); err != nil {
+		if err := s.acquire(); err != nil {
 			yield(state.Entry{}, err)
 			return
 		}
@@ -227,29 +227,29 @@ func (s *Store) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 	}
 }
 
-// list returns nil if each has returned false.
-func (s *Store) list(ctx context.Context, kind string, each func(state.Entry) bool) error {
+// list calls visit for each stored field of a kind. If visit returns false, list stops and returns nil.
+func (s *Store) list(ctx context.Context, kind string, visit func(state.Entry) bool) error {
 	prefix := appendName(nil, kind)
-	all, err := dbOf(s).NewIter(&pebble.IterOptions{LowerBound: prefix})
+	it, err := dbOf(s).NewIter(&pebble.IterOptions{LowerBound: prefix})
 	if err != nil {
 		return err
 	}
-	defer all.Close()
+	defer it.Close()
 
-	for all.First(); all.Valid() && bytes.HasPrefix(all.Key(), prefix) && ctx.Err() == nil; all.Next() {
-		rest := all.Key()[len(prefix):]
+	for it.First(); it.Valid() && bytes.HasPrefix(it.Key(), prefix) && ctx.Err() == nil; it.Next() {
+		rest := it.Key()[len(prefix):]
 		size, n := binary.Uvarint(rest)
 		if n <= 0 || uint64(len(rest)-n) != size+4 {
 			return errors.New("a key that this package has not written")
 		}
 
 		end := len(rest) - 4
-		if !each(state.Entry{Grain: wire.NewID(kind, string(rest[n:end])), Field: binary.BigEndian.Uint32(rest[end:])}) {
+		if !visit(state.Entry{Grain: wire.NewID(kind, string(rest[n:end])), Field: binary.BigEndian.Uint32(rest[end:])}) {
 			return nil
 		}
 	}
 
-	return errors.Join(all.Error(), ctx.Err())
+	return errors.Join(it.Error(), ctx.Err())
 }
 
 // versionSize is how many bytes of a stored record are its version.
@@ -273,74 +273,74 @@ func (s *Store) get(key []byte) (r state.Record, err error) {
 }
 
 // Load implements [state.Provider].
-func (s *Store) Load(_ context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
-	if by.Silos > 1 {
+func (s *Store) Load(_ context.Context, owner state.Owner, fields []state.Field) ([]state.Record, error) {
+	if owner.Silos > 1 {
 		return nil, ErrNotAlone
 	}
-	if err := s.use(); err != nil {
+	if err := s.acquire(); err != nil {
 		return nil, err
 	}
 	defer s.users.Done()
 
-	all := make([]state.Record, len(fields))
-	before, err := s.own(by, fields)
+	records := make([]state.Record, len(fields))
+	batches, err := s.claim(owner, fields)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, g := range before {
+	for _, g := range batches {
 		if err := s.wait(g); err != nil {
 			return nil, err
 		}
 	}
 
 	for i, f := range fields {
-		all[i], err = s.get(key(nil, by, f))
+		records[i], err = s.get(appendKey(nil, owner, f))
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	if err := s.files.Err(); err != nil { // memory may hold saves that have failed
+	if err := s.files.Err(); err != nil { // pebble's memory may still hold saves that have failed
 		return nil, fmt.Errorf("local: %w", err)
 	}
 
-	return all, nil
+	return records, nil
 }
 
-// own records the owner's fencing token for its slot, and returns the batches that have the last saves of the fields.
-func (s *Store) own(by state.Owner, fields []state.Field) (before []*saveBatch, err error) {
+// claim records the owner's fencing token for its slot, and returns the batches that contain the last saves of the fields.
+func (s *Store) claim(owner state.Owner, fields []state.Field) (batches []*saveBatch, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	at := slot{by.Grain.Kind(), by.Slot}
-	if by.Token < s.owners[at] {
+	grainSlot := slot{owner.Grain.Kind(), owner.Slot}
+	if owner.Token < s.tokens[grainSlot] {
 		return nil, state.ErrFenced
 	}
 
-	s.owners[at] = by.Token
+	s.tokens[grainSlot] = owner.Token
 	for _, f := range fields {
-		if last := s.recent[field{by.Grain, f.Number}]; last != nil {
-			before = append(before, last.in)
+		if last := s.recent[field{owner.Grain, f.Number}]; last != nil {
+			batches = append(batches, last.batch)
 		}
 	}
 
-	return before, nil
+	return batches, nil
 }
 
 // Save implements [state.Provider].
-func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
-	if by.Silos > 1 {
+func (s *Store) Save(_ context.Context, owner state.Owner, f state.Field, r state.Record) (string, error) {
+	if owner.Silos > 1 {
 		return "", ErrNotAlone
 	}
-	if err := s.use(); err != nil {
+	if err := s.acquire(); err != nil {
 		return "", err
 	}
 	defer s.users.Done()
 
-	made, err := s.enqueue(by, f, r)
+	save, err := s.enqueue(owner, f, r)
 	if err == nil {
-		err = s.wait(made.in)
+		err = s.wait(save.batch)
 	}
 
 	if err != nil {
@@ -348,14 +348,14 @@ func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.R
 	}
 
 	if r.Value == nil {
-		s.forget(field{by.Grain, f.Number}, made)
+		s.forget(field{owner.Grain, f.Number}, save)
 	}
 
-	return made.version, nil
+	return save.version, nil
 }
 
-// forget takes the name of a field out of memory, if a save that is on the disk is still its last.
-func (s *Store) forget(name field, written saved) {
+// forget removes a field from s.recent, if written, which is on disk, is still the field's last save.
+func (s *Store) forget(name field, written lastSave) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last := s.recent[name]; last != nil && *last == written {
@@ -364,47 +364,46 @@ func (s *Store) forget(name field, written saved) {
 }
 
 // enqueue checks a save, and adds it to the batch that is written next.
-func (s *Store) enqueue(by state.Owner, f state.Field, r state.Record) (made saved, err error) {
+func (s *Store) enqueue(owner state.Owner, f state.Field, r state.Record) (save lastSave, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if by.Token < s.owners[slot{by.Grain.Kind(), by.Slot}] {
-		return made, state.ErrFenced
+	if owner.Token < s.tokens[slot{owner.Grain.Kind(), owner.Slot}] {
+		return save, state.ErrFenced
 	}
 
-	name := field{by.Grain, f.Number}
-	last, known := s.recent[name]
-	if !known { // the load has brought it into pebble's cache
-		stored, err := s.get(key(nil, by, f))
+	name := field{owner.Grain, f.Number}
+	last, cached := s.recent[name]
+	if !cached { // the preceding Load has brought the record into pebble's cache
+		stored, err := s.get(appendKey(nil, owner, f))
 		if err != nil {
-			return made, err
+			return save, err
 		}
-		last = &saved{version: stored.Version}
+		last = &lastSave{version: stored.Version}
 	}
 
 	if last.version != r.Version {
-		return made, state.ErrChanged
+		return save, state.ErrChanged
 	}
 
-	made.in = s.openBatch()
+	save.batch = s.openBatch()
 	if r.Value != nil {
-		s.versions++
-		made.version = string(binary.BigEndian.AppendUint64(append(make([]byte, 0, versionSize), s.incarnation[:]...), s.versions))
+		s.lastVersion++
+		save.version = string(binary.BigEndian.AppendUint64(append(make([]byte, 0, versionSize), s.incarnation[:]...), s.lastVersion))
 	}
 
-	if err := made.in.add(key(make([]byte, 0, 128), by, f), made.version, r.Value); err != nil {
-		return made, fmt.Errorf("local: %w", err)
+	if err := save.batch.add(appendKey(make([]byte, 0, 128), owner, f), save.version, r.Value); err != nil {
+		return save, fmt.Errorf("local: %w", err)
 	}
 
-	// When recent is full, drop the saves that are on the disk. The others must stay: pebble may not show their versions
-	// yet.
-	*last = made
-	if !known {
+	// When recent is full, drop the saves that are on the disk. The others must stay: pebble may not return their versions yet.
+	*last = save
+	if !cached {
 		s.recent[name] = last
-		if len(s.recent)%mostRecent == 0 {
-			maps.DeleteFunc(s.recent, func(_ field, last *saved) bool { return last.in.written })
+		if len(s.recent)%maxRecent == 0 {
+			maps.DeleteFunc(s.recent, func(_ field, last *lastSave) bool { return last.batch.written })
 		}
 	}
 
-	return made, nil
+	return save, nil
 }

@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the provider that silos call. It opens the bucket at the first use, and again after its connection has closed
-// for good. It checks that a grain's name fits a NATS subject, and passes each operation to the provider of that connection
+// This file is the provider that silos call. It opens the bucket on first use, and again after its connection has closed
+// permanently. It checks that a grain's name fits a NATS subject, and passes each operation to the provider of that connection
 // (natskv.go, list.go).
 
-// Config says where the states are.
+// Config configures the bucket that stores the states.
 type Config struct {
-	// Bucket makes a connection, and returns the bucket. Nothing else should write there. The provider calls it at its first use,
-	// after it has failed, and whenever that connection has closed for good. One call runs at a time.
+	// Bucket opens a connection, and returns the bucket. Nothing else should write to that bucket. The provider calls Bucket on
+	// first use, after a call of it has failed, and whenever the connection has closed permanently. Only one call runs at a time.
 	Bucket func(context.Context) (jetstream.KeyValue, error)
-	// MaxControlLine is the max_control_line of the servers. It bounds the keys of grains. Default 4,096, as in NATS.
+	// MaxControlLine is the max_control_line of the servers. It limits the length of grain keys. Default 4,096, as in NATS.
 	MaxControlLine int
 }
 
@@ -34,7 +34,7 @@ func Open(c Config) state.Provider {
 	return &bucket{Config: c, opening: make(chan struct{}, 1)}
 }
 
-// New is [Open] for a bucket whose connection the program looks after. The provider fails while that is closed.
+// New is [Open] for a bucket whose connection the program manages. The provider fails while the connection is closed.
 func New(kv jetstream.KeyValue) state.Provider {
 	return Open(Config{Bucket: func(context.Context) (jetstream.KeyValue, error) { return kv, nil }})
 }
@@ -42,12 +42,13 @@ func New(kv jetstream.KeyValue) state.Provider {
 // bucket is the state.Provider that Open returns. It holds the provider of the connection that is open now.
 type bucket struct {
 	Config
-	opening chan struct{} // one: held while Bucket runs
-	open    atomic.Pointer[provider]
+	opening chan struct{} // a mutex (capacity one), held while Bucket runs
+	current atomic.Pointer[provider]
 }
 
-// use calls do with the bucket. If its connection has closed, the next use has another.
-func (b *bucket) use(ctx context.Context, do func(*provider) error) error {
+// withProvider calls do with the provider of the current connection. If that connection has closed, the next call opens a new
+// one.
+func (b *bucket) withProvider(ctx context.Context, do func(*provider) error) error {
 	p, err := b.provider(ctx)
 	if err != nil {
 		return fmt.Errorf("natskv: open the bucket: %w", err)
@@ -55,14 +56,14 @@ func (b *bucket) use(ctx context.Context, do func(*provider) error) error {
 
 	err = do(p)
 	if errors.Is(err, nats.ErrConnectionClosed) {
-		b.open.CompareAndSwap(p, nil)
+		b.current.CompareAndSwap(p, nil)
 	}
 
 	return err
 }
 
 func (b *bucket) provider(ctx context.Context) (*provider, error) {
-	if p := b.open.Load(); p != nil {
+	if p := b.current.Load(); p != nil {
 		return p, nil
 	}
 
@@ -73,7 +74,7 @@ func (b *bucket) provider(ctx context.Context) (*provider, error) {
 		return nil, ctx.Err()
 	}
 
-	if p := b.open.Load(); p != nil {
+	if p := b.current.Load(); p != nil {
 		return p, nil
 	}
 
@@ -82,42 +83,42 @@ func (b *bucket) provider(ctx context.Context) (*provider, error) {
 		return nil, err
 	}
 
-	p := &provider{kv, new(markers)}
-	b.open.Store(p)
+	p := &provider{kv, new(markerTTLCache)}
+	b.current.Store(p)
 	return p, nil
 }
 
-// useAgain is use for operations that may be repeated. If the connection turns out to be closed, it tries once more on a new
-// one.
-func (b *bucket) useAgain(ctx context.Context, do func(*provider) error) error {
-	if err := b.use(ctx, do); !errors.Is(err, nats.ErrConnectionClosed) {
+// withReconnect is like withProvider, for operations that may be repeated. If the connection turns out to be closed, it retries
+// once on a new connection.
+func (b *bucket) withReconnect(ctx context.Context, do func(*provider) error) error {
+	if err := b.withProvider(ctx, do); !errors.Is(err, nats.ErrConnectionClosed) {
 		return err
 	}
-	return b.use(ctx, do)
+	return b.withProvider(ctx, do)
 }
 
 // Load implements state.Provider.
-func (b *bucket) Load(ctx context.Context, by state.Owner, fields []state.Field) (all []state.Record, err error) {
-	err = b.useAgain(ctx, func(p *provider) (err error) {
-		err = p.fits(ctx, by.Grain, b.MaxControlLine)
+func (b *bucket) Load(ctx context.Context, owner state.Owner, fields []state.Field) (records []state.Record, err error) {
+	err = b.withReconnect(ctx, func(p *provider) (err error) {
+		err = p.checkNameLength(ctx, owner.Grain, b.MaxControlLine)
 		if err == nil {
-			all, err = p.load(ctx, by, fields)
+			records, err = p.load(ctx, owner, fields)
 		}
 		return err
 	})
 
-	return all, err
+	return records, err
 }
 
 // Save implements state.Provider.
-func (b *bucket) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (version string, err error) {
-	err = b.use(ctx, func(p *provider) (err error) {
-		// Only a first save makes a new key.
+func (b *bucket) Save(ctx context.Context, owner state.Owner, f state.Field, r state.Record) (version string, err error) {
+	err = b.withProvider(ctx, func(p *provider) (err error) {
+		// Only a first save creates a new key.
 		if r.Version == "" {
-			err = p.fits(ctx, by.Grain, b.MaxControlLine)
+			err = p.checkNameLength(ctx, owner.Grain, b.MaxControlLine)
 		}
 		if err == nil {
-			version, err = p.save(ctx, by, f, r)
+			version, err = p.save(ctx, owner, f, r)
 		}
 
 		return err
@@ -129,7 +130,7 @@ func (b *bucket) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 // List implements state.Lister.
 func (b *bucket) List(ctx context.Context, kind string) iter.Seq2[state.Entry, error] {
 	return func(yield func(state.Entry, error) bool) {
-		err := b.use(ctx, func(p *provider) error {
+		err := b.withProvider(ctx, func(p *provider) error {
 			return p.list(ctx, kind, func(e state.Entry) bool { return yield(e, nil) })
 		})
 		if err != nil {
@@ -140,8 +141,8 @@ func (b *bucket) List(ctx context.Context, kind string) iter.Seq2[state.Entry, e
 
 // Ping implements state.Pinger.
 func (b *bucket) Ping(ctx context.Context) error {
-	return b.useAgain(ctx, func(p *provider) error {
-		if _, err := p.kv.Get(ctx, noRecord); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
+	return b.withReconnect(ctx, func(p *provider) error {
+		if _, err := p.kv.Get(ctx, unusedKey); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
 			return fmt.Errorf("natskv: %w", err)
 		}
 		return nil
@@ -149,27 +150,27 @@ func (b *bucket) Ping(ctx context.Context) error {
 }
 
 const (
-	// noRecord is a key that no record has.
-	noRecord = "ping"
-	// lineOverhead is the most that a line of the protocol has besides the names of a grain and twice that of the bucket:
-	// prefixes, the number of a field, an inbox and sizes.
+	// unusedKey is a key that no record has.
+	unusedKey = "ping"
+	// lineOverhead is the maximum length of a protocol line, not counting the grain's kind and key and two copies of the bucket's
+	// name. It covers prefixes, the field number, an inbox and sizes.
 	lineOverhead = 256
 )
 
-// fits returns an error if a grain's name is too long to be stored. The name is a part of a subject, and a server closes a
-// connection that sends too long a line. line is only the configured limit, so a grain that has records already is accepted
+// checkNameLength returns an error if a grain's name is too long to be stored. The name is part of a subject, and a server closes
+// a connection that sends too long a line. maxLine is only the configured limit, so a grain that already has records is accepted
 // in any case.
-func (p provider) fits(ctx context.Context, grain wire.ID, line int) error {
-	// Names are in base64 there, which takes four bytes for three.
-	room := (line-lineOverhead-2*len(p.kv.Bucket()))/4*3 - len(grain.Kind())
-	if len(grain.Key()) <= room {
+func (p provider) checkNameLength(ctx context.Context, grain wire.ID, maxLine int) error {
+	// Names are base64-encoded in the subject, which takes four bytes for every three.
+	maxKeyLen := (maxLine-lineOverhead-2*len(p.kv.Bucket()))/4*3 - len(grain.Kind())
+	if len(grain.Key()) <= maxKeyLen {
 		return nil
 	}
 
-	// Several filters travel in the body of the request.
-	w, err := p.kv.WatchFiltered(ctx, []string{part(grain.Kind()) + "." + part(grain.Key()) + ".*", noRecord}, jetstream.MetaOnly())
+	// With several filters, they are sent in the body of the request instead of its subject.
+	w, err := p.kv.WatchFiltered(ctx, []string{encodeName(grain.Kind()) + "." + encodeName(grain.Key()) + ".*", unusedKey}, jetstream.MetaOnly())
 	if err == nil {
-		defer stop(w)
+		defer stopWatcher(w)
 
 		select {
 		// A watcher sends nil after the entries that exist. So nil first means that the grain has no record.
@@ -188,5 +189,5 @@ func (p provider) fits(ctx context.Context, grain wire.ID, line int) error {
 	}
 
 	return fmt.Errorf("natskv: a key of %s has %d bytes, and the bucket takes new ones of %d. Use a shorter key, or keep the kind at another provider: %w",
-		grain.Kind(), len(grain.Key()), room, err)
+		grain.Kind(), len(grain.Key()), maxKeyLen, err)
 }

@@ -14,7 +14,7 @@
 // set it. In any bucket a first save also reads and writes a record of its slot.
 //
 // The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
-// fails with grains.ErrTooLarge, unless the bucket has it already.
+// fails with grains.ErrTooLarge, unless the bucket already has a record of it.
 //
 // Loads and saves wait while the bucket has no leader, and retry unanswered requests, until their context ends, or for
 // 30 seconds if it has no deadline.
@@ -27,19 +27,17 @@ package natskv
 // For maintainers
 //
 // Silos call a bucket (bucket.go), which opens the connection and passes each operation to the provider of that connection.
-// natskv.go has loads and saves, slots.go the removal of empty records, list.go listing, and requests.go the retries.
+// natskv.go implements loads and saves, slots.go the removal of empty records, list.go listing, and requests.go the retries.
 //
 // Terms
 //
 //   - owner, token: the activation that loads and saves, and its fencing token. See state.Owner.
-//   - revision: the number that NATS gives to a write. A write can require the key's present revision (compare-and-swap).
-//   - empty record: one with a token and no value. It only fences earlier owners.
-//   - marker: what NATS keeps of a purged key, until the bucket's LimitMarkerTTL has passed.
-//   - mark: a key that a list writes, to learn the bucket's last revision.
+//   - revision: the number that NATS assigns to a write. A write can require the key's current revision (compare-and-swap).
+//   - empty record: a record with a token and no value. It only fences earlier owners.
+//   - marker: the tombstone that NATS keeps of a purged key, until the bucket's LimitMarkerTTL has passed.
+//   - sentinel: a key that a listing writes, to learn the bucket's last revision.
 //   - first save: a save of a field that has no value yet.
 //   - field: one stored value of a grain. It has one key in the bucket.
 //   - slot: a set of grains of one kind that all have the same token. It has a record of its own (slots.go).
 //   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
 //   - forget: to purge an empty record. state.Owner.Forget allows it once no silo's release needs those records.
-//   - unsure: said of an operation of which a write has got no answer, and may still take effect (requests.go).
-//   - 2d1121a: release 0.2.

@@ -52,7 +52,7 @@ func TestSavesThatArriveLate(t *testing.T) {
 	})
 }
 
-// Only a record with a later token stops a suspended process of 2d1121a. It may also save a segment that it has never loaded.
+// Only a record with a later token stops a suspended process of release 0.2. It may also save a segment that it has never loaded.
 func TestTheLastReleaseStaysFenced(t *testing.T) {
 	t.Parallel()
 	const grain = "kdGVzdC5HcmFpbg.kYQ."

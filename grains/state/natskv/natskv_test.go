@@ -159,7 +159,7 @@ func TestRecordsOfOthers(t *testing.T) {
 	}
 }
 
-// The owner's next save fails at once, and the grain begins anew.
+// The owner's next save fails at once, and the grain starts from scratch.
 func TestKeysThatAnOperatorHasRemoved(t *testing.T) {
 	t.Parallel()
 	js := connect(t)

@@ -10,41 +10,41 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// This file repeats single requests to the bucket while it has no leader or does not answer. The requests of one load or
-// save share a deadline, and a timeout that grows.
+// This file retries individual requests to the bucket while it has no leader or does not answer. The requests of one load or save
+// share a deadline, and a timeout that grows.
 
 const (
-	// answerWithin is how long a request waits for its answer at first. A server that has died says nothing. Each request that
-	// is not answered adds half of that, so a slow server gets through too.
-	answerWithin = time.Second
-	// longest bounds an operation whose context has no deadline.
-	longest = 30 * time.Second
+	// initialTimeout is how long the first request waits for its reply. A server that has died sends no error. Each unanswered
+	// request adds half of initialTimeout, so that requests to a slow server eventually succeed too.
+	initialTimeout = time.Second
+	// operationTimeout limits an operation whose context has no deadline.
+	operationTimeout = 30 * time.Second
 )
 
-// requests is what the requests of one operation share. A function that takes it by value keeps its own writes out of the
-// caller's unsure.
+// requests is the state that the requests of one operation share. Some functions take it by value, so that their own writes do
+// not set the caller's inDoubt.
 type requests struct {
-	ctx    context.Context
-	wait   time.Duration
-	unsure bool // a write that has got no answer may have had its effect
+	ctx     context.Context
+	timeout time.Duration
+	inDoubt bool // an unanswered write may have taken effect, or still may
 }
 
 func newRequests(ctx context.Context) (*requests, context.CancelFunc) {
-	end := func() {}
+	cancel := func() {}
 	if _, bounded := ctx.Deadline(); !bounded {
-		ctx, end = context.WithTimeout(ctx, longest)
+		ctx, cancel = context.WithTimeout(ctx, operationTimeout)
 	}
-	return &requests{ctx: ctx, wait: answerWithin}, end
+	return &requests{ctx: ctx, timeout: initialTimeout}, cancel
 }
 
-// send makes a request, and again until the bucket answers it.
+// send sends a request, and retries it until the bucket answers.
 func (q *requests) send(request func(context.Context) error) error {
 	var cause error
-	for tries := 1; ; tries++ {
-		ctx, cancel := context.WithTimeout(q.ctx, q.wait)
+	for attempt := 1; ; attempt++ {
+		ctx, cancel := context.WithTimeout(q.ctx, q.timeout)
 		err := request(ctx)
 		if ctx.Err() != nil {
-			q.wait += answerWithin / 2
+			q.timeout += initialTimeout / 2
 		}
 
 		cancel()
@@ -52,24 +52,24 @@ func (q *requests) send(request func(context.Context) error) error {
 			return err
 		}
 
-		if cause == nil || q.ctx.Err() == nil { // that the time is over says less than the error before
+		if cause == nil || q.ctx.Err() == nil { // the end of the context is less informative than the previous error
 			cause = err
 		}
 
-		if pause(q.ctx, 10*tries) != nil {
+		if backOff(q.ctx, 10*attempt) != nil {
 			return fmt.Errorf("the bucket does not answer (%w): %w", cause, q.ctx.Err())
 		}
 	}
 }
 
-// Codes of the server's errors that its client has no names for.
+// Server error codes for which the NATS client has no constants.
 const (
 	codeUnavailable jetstream.ErrorCode = 10008
 	codeNotLeader   jetstream.ErrorCode = 10009
 	codeOffline     jetstream.ErrorCode = 10118
 )
 
-// isTransient says whether a request may succeed when the bucket has a leader again.
+// isTransient reports whether a request may succeed when the bucket has a leader again.
 func isTransient(err error) bool {
 	if api, ok := errors.AsType[*jetstream.APIError](err); ok {
 		return api.ErrorCode == codeUnavailable || api.ErrorCode == codeNotLeader || api.ErrorCode == codeOffline
@@ -77,7 +77,7 @@ func isTransient(err error) bool {
 	return undelivered(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout) || errors.Is(err, nats.ErrDisconnected)
 }
 
-// undelivered says that no server has got a request.
+// undelivered reports whether err means that no server has received the request.
 func undelivered(err error) bool {
 	return errors.Is(err, nats.ErrNoResponders) || errors.Is(err, jetstream.ErrNoStreamResponse) || errors.Is(err, nats.ErrReconnectBufExceeded)
 }

@@ -20,20 +20,20 @@ package postgres
 
 // For maintainers
 //
-// postgres.go has loads, saves and lists. slots.go fences fields that have no row, long.go stores keys that do not fit the
-// index, and pooled.go sends batches through a pooler. One table has all rows. Rows with a negative field, or whose kind ends
+// postgres.go implements loads, saves and lists. slots.go fences fields that have no row, long_keys.go stores keys that do not fit the
+// index, and pooled.go sends batches through a pooler. All rows are in one table. Rows with a negative field, or whose kind ends
 // with slotSuffix, are bookkeeping.
 //
 // Terms
 //
 //   - owner, token: the activation that loads and saves, and its fencing token. See state.Owner.
-//   - epoch: a counter of the provider that grows with each failed save. The table has it as the fraction of a token.
-//   - empty row: one with a token and no value. Its version is 0, and it only fences earlier owners.
+//   - epoch: a counter of the provider that increases with each failed save. The table stores it as the fractional part of a
+//     token.
+//   - empty row: a row with a token and no value. Its version is 0, and it only fences earlier owners.
 //   - first save: a save of a field that has no value yet.
 //   - forget: to remove an empty row. See state.Owner.Forget.
 //   - field: one stored value of a grain. It has one row.
-//   - version: a number from a sequence that names a row's value. A save must name the present one.
+//   - version: a number from a sequence that identifies a row's value. A save must name the current version.
 //   - slot: a set of grains of one kind that all have the same token. It has a row of its own (slots.go).
 //   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
 //   - address: the kind, key and field of a row, and the caller's token. They are $1 to $4 of most statements.
-//   - 2d1121a: release 0.2.

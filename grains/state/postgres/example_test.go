@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state/postgres"
 )
 
-// The size of the pool bounds how many saves of a silo are under way.
+// The size of the pool bounds how many saves of a silo are in progress.
 func ExampleNew() {
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, "postgres://shop@db/shop?pool_max_conns=32")

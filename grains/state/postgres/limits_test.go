@@ -228,7 +228,7 @@ func TestLimitsOfDatabases(t *testing.T) {
 		}
 	})
 
-	// These are the table and the statements of the release 2d1121a. It takes a long key that the server can compress.
+	// These are the table and the statements of release 0.2. It takes a long key that the server can compress.
 	t.Run("the last release shares its rows", func(t *testing.T) {
 		exec := database(t, "old")
 		exec(`CREATE SEQUENCE martinelli_version; CREATE TABLE martinelli_state (kind bytea NOT NULL, key bytea NOT NULL,

@@ -11,93 +11,95 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
-// This file fences fields that have no row, so that a cleared field leaves nothing in the table. One row for each slot of a
-// kind has the fencing token instead. An owner raises that token before it relies on a missing row. A first save holds a
-// shared lock on the slot's row until it commits. So either the new owner finds the value, or the save finds the new token.
-// Each transaction takes the slot's row first.
+// This file fences fields that have no row, so that a cleared field leaves nothing in the table. One row per slot and kind stores
+// the fencing token instead. An owner raises that token before it relies on a missing row. A first save holds a shared lock on
+// the slot's row until it commits. So either the new owner finds the value, or the save finds the new token. Each transaction
+// locks the slot's row first.
 //
-// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has
-// loaded as their owner, but also new segments of their journals. So a grain of which that release has written a row keeps
-// the rows of all its fields.
+// Release 0.2 does not check slots, and a suspended 0.2 process may wake at any time. It saves only grains that it has loaded as
+// their owner, but that includes new segments of their journals. So a grain for which 0.2 has written a row is marked as legacy,
+// and keeps the rows of all its fields.
 
 const (
-	// slotSuffix follows the kind in the row of a slot, whose key is its number.
+	// slotSuffix is appended to the kind in the row of a slot. The key of that row is the slot's number.
 	slotSuffix = "\x00slot"
 
-	// claim is like the statement own in postgres.go, but takes no lock if the row is the owner's already.
-	claim = `
+	// claimSQL is like ownSQL in postgres.go, but takes no lock if the row already has the owner's token.
+	claimSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
 WHERE NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token >= $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
-	// raise is like own, but makes no row.
-	raise = `
+	// raiseSQL is like ownSQL, but creates no row.
+	raiseSQL = `
 UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND field = $3 AND token < $4::numeric`
-	// holdsSlot is a condition. $5 and $6 name the slot.
-	holdsSlot = `EXISTS (SELECT FROM martinelli_state WHERE kind = $5 AND key = $6 AND field = 0 AND token <= $4::numeric FOR SHARE)`
-	// saveFirst stores the value $7 if the slot has no later owner, and the field has no row, or an empty one of no later
-	// owner.
-	saveFirst = `
+	// holdsSlotSQL is the condition that the slot has no later owner. It takes a shared lock on the slot's row, which $5 and $6
+	// identify.
+	holdsSlotSQL = `EXISTS (SELECT FROM martinelli_state WHERE kind = $5 AND key = $6 AND field = 0 AND token <= $4::numeric FOR SHARE)`
+	// saveFirstSQL stores the value $7 if the slot has no later owner, and the field has no row, or an empty row that does not
+	// belong to a later owner.
+	saveFirstSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token, value, version)
 SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric, $7::bytea, CASE WHEN $7::bytea IS NULL THEN 0 ELSE nextval('martinelli_version') END
-WHERE ` + holdsSlot + `
+WHERE ` + holdsSlotSQL + `
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token, value = excluded.value, version = excluded.version
 WHERE s.token <= excluded.token AND s.version = 0
 RETURNING version`
-	// keep marks a grain with a row of the field -2, if 2d1121a has written a row: its tokens have no decimal places.
-	keep = `
+	// markLegacySQL marks a grain as legacy, with a row of field -2, if release 0.2 has written one of its rows. The tokens of
+	// 0.2 have no decimal places.
+	markLegacySQL = `
 INSERT INTO martinelli_state (kind, key, field, token) SELECT kind, key, -2, 0 FROM martinelli_state
 WHERE kind = $1 AND key = $2 AND field = $3 AND token > 0 AND scale(token) = 0 ON CONFLICT DO NOTHING`
-	// isKept is the condition that a grain has that mark.
-	isKept = `EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = -2)`
-	// makeKept gives a field of a marked grain an empty row, if it has none.
-	makeKept = `
+	// isLegacySQL is the condition that a grain is marked as legacy.
+	isLegacySQL = `EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = -2)`
+	// insertLegacySQL gives a field of a legacy grain an empty row, if it has none.
+	insertLegacySQL = `
 INSERT INTO martinelli_state (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
-WHERE ` + isKept + ` ON CONFLICT DO NOTHING`
-	// forget removes an empty row, unless it has a later owner or its grain is marked.
-	forget = `
-DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0 AND NOT ` + isKept
-	// shareSlot takes the lock that forgetName needs.
-	shareSlot = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
-	// forgetName removes the row with a long key (long.go), if no field of the grain has a row any more.
-	forgetName = `
-DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND ` + holdsSlot + `
+WHERE ` + isLegacySQL + ` ON CONFLICT DO NOTHING`
+	// forgetSQL removes an empty row, unless it has a later owner or its grain is marked as legacy.
+	forgetSQL = `
+DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0 AND NOT ` + isLegacySQL
+	// shareSlotSQL takes the lock that forgetNameSQL needs.
+	shareSlotSQL = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
+	// forgetNameSQL removes the row that stores a long key (long_keys.go), if no field of the grain has a row any more.
+	forgetNameSQL = `
+DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND ` + holdsSlotSQL + `
 AND NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field >= 0)`
 )
 
-func slotAt(kind string, slot int, token string) address {
+func slotAddress(kind string, slot int, token string) address {
 	return address{[]byte(kind + slotSuffix), []byte(strconv.Itoa(slot)), 0, token}
 }
 
-// claimSlot queues the statements that make sure that a slot has a row. Only with Forget do they raise its token to the
-// owner's.
-func claimSlot(b *pgx.Batch, by state.Owner, slot address) {
-	if !by.Forget {
+// claimSlot queues the statements that ensure that a slot has a row. They raise its token to the owner's only if Forget is set.
+func claimSlot(b *pgx.Batch, owner state.Owner, slot address) {
+	if !owner.Forget {
 		slot.token = "0"
 	}
 
-	b.Queue(claim, slot.with()...)
-	if len(by.Grain.Kind())+len(by.Grain.Key()) > shortName {
-		b.Queue(shareSlot, slot.kind, slot.key, slot.field)
+	b.Queue(claimSQL, slot.args()...)
+	if len(owner.Grain.Kind())+len(owner.Grain.Key()) > maxShortName {
+		b.Queue(shareSlotSQL, slot.kind, slot.key, slot.field)
 	}
 }
 
-// forgetEmpty removes the row of a field if that has no value. A long key goes with the last row of its grain.
-func forgetEmpty(b *pgx.Batch, at, slot address) {
-	b.Queue(forget, at.with()...)
-	if at.isHashed() {
-		at.field = nameField
-		b.Queue(forgetName, at.with(slot.kind, slot.key)...)
+// forgetEmpty removes the row of a field if it has no value. The row that stores a long key is removed with the last row of its
+// grain.
+func forgetEmpty(b *pgx.Batch, addr, slot address) {
+	b.Queue(forgetSQL, addr.args()...)
+	if addr.isHashed() {
+		addr.field = nameField
+		b.Queue(forgetNameSQL, addr.args(slot.kind, slot.key)...)
 	}
 }
 
-// Fence implements state.Fencer. It only raises rows that exist. In a slot without a row, each load has left rows of its
-// fields, which List yields.
+// Fence implements state.Fencer. It only raises the tokens of rows that exist. In a slot without a row, each load has left rows
+// of its fields, which List yields.
 func (p provider) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
-	const atOnce = 256 // first saves in these slots wait for the transaction
-	for slots := range slices.Chunk(slices.Sorted(maps.Keys(tokens)), atOnce) {
+	const batchSize = 256 // first saves in these slots wait for the transaction
+	for slots := range slices.Chunk(slices.Sorted(maps.Keys(tokens)), batchSize) {
 		if err := p.transact(ctx, func(b *pgx.Batch) {
 			for _, slot := range slots {
-				b.Queue(raise, slotAt(kind, slot, token(tokens[slot], p.epoch.Load())).with()...)
+				b.Queue(raiseSQL, slotAddress(kind, slot, formatToken(tokens[slot], p.epoch.Load())).args()...)
 			}
 		}); err != nil {
 			return err

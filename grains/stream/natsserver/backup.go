@@ -18,55 +18,55 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// This file adds the states and events to a backup of the cluster. The silo that takes the backup holds the ledger for a
-// moment, which pauses its changes. The backup must have states and events as of that moment. A snapshot of NATS will not
-// do: it leaves out the keys that are written while it is taken. So there are three steps. Prepare copies the states to a
-// spool file. capture, while the ledger is held, adds their last changes and notes where each stream of events ends. write
-// then sends the spool file, and the events up to those ends. copier.go copies messages, and restore.go has the format.
+// This file adds the states and events to a backup of the cluster. The silo that takes the backup briefly holds the ledger, which
+// pauses all changes to it. The backup must have the states and events as of that moment. A NATS snapshot is not sufficient: it
+// omits the keys that are written while it is taken. So there are three steps. Prepare copies the states to a spool file.
+// capture, while the ledger is held, adds their last changes and records where each stream of events ends. write then sends the
+// spool file, and the events up to those ends. copier.go copies messages, and restore.go defines the format.
 
 const (
-	bucketStream = "KV_" + bucketName
-	eventStreams = "streams_"
-	spoolPattern = "backup-*"
+	bucketStream      = "KV_" + bucketName
+	eventStreamPrefix = "streams_"
+	spoolPattern      = "backup-*"
 )
 
-// heading precedes the messages of a stream in a backup, as the JSON in an entry whose sequence is 0.
-type heading struct {
+// streamHeader precedes the messages of a stream in a backup. It is stored as JSON in an entry whose sequence is 0.
+type streamHeader struct {
 	Config server.StreamConfig `json:"config"`
 	First  uint64              `json:"first"`
 	Last   uint64              `json:"last"` // the messages of the bucket may go beyond it
 }
 
-func headingOf(info *server.StreamInfo) heading {
+func headerOf(info *server.StreamInfo) streamHeader {
 	first := max(info.State.FirstSeq, 1)
-	return heading{info.Config, first, max(info.State.LastSeq, first-1)}
+	return streamHeader{info.Config, first, max(info.State.LastSeq, first-1)}
 }
 
-// backup is one that is being taken.
+// backup is a backup in progress.
 type backup struct {
 	conn   *nats.Conn
 	js     jetstream.JetStream
 	logger *slog.Logger
 
-	mu       sync.Mutex // of the following
-	spool    *os.File   // the beginning of the backup
-	buffered *bufio.Writer
-	states   *copier   // nil while there is no bucket
-	began    time.Time // when the copy of the states began
+	mu        sync.Mutex // guards the following fields
+	spool     *os.File   // the beginning of the backup
+	buffered  *bufio.Writer
+	states    *copier   // nil while there is no bucket
+	startedAt time.Time // when the copy of the states began
 }
 
-// Prepare is for silos, which call it before they hold the ledger for a backup. They call capture while they do, and write
-// afterwards. All ends with ctx.
+// Prepare is for silos, which call it before they hold the ledger for a backup. They call capture while they hold the ledger, and
+// write afterwards. All work stops, and all resources are released, when ctx ends.
 func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error) {
-	waiting, cancel := context.WithTimeout(ctx, stalledAfter)
+	waitCtx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 
-	if _, err := s.log(waiting); err != nil {
+	if _, err := s.awaitLog(waitCtx); err != nil {
 		return nil, err
 	}
 
-	b := &backup{logger: s.at.Logger}
-	b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...)
+	b := &backup{logger: s.site.Logger}
+	b.conn, err = nats.Connect("", append(s.connectOptions(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollInterval))...)
 	if err != nil {
 		return nil, err
 	}
@@ -93,21 +93,21 @@ func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (writ
 		return nil, fmt.Errorf("natsserver: copy the states: %w", s.explain(err))
 	}
 
-	return func(held context.Context) (func(io.Writer) error, error) {
+	return func(captureCtx context.Context) (func(io.Writer) error, error) {
 		// Deletions wait while captures is above 0 (BeforeDelete), so that the events of this moment stay until they are
 		// copied.
 		s.captures.Add(1)
 		release := sync.OnceFunc(func() { s.captures.Add(-1) })
 		context.AfterFunc(ctx, release)
-		all, err := b.capture(held)
+		headers, err := b.capture(captureCtx)
 		if err != nil {
 			release()
 			return nil, fmt.Errorf("natsserver: %w", s.explain(err))
 		}
 
-		return func(to io.Writer) error {
+		return func(w io.Writer) error {
 			defer release()
-			return b.write(ctx, all, to)
+			return b.write(ctx, headers, w)
 		}, nil
 	}, nil
 }
@@ -121,29 +121,29 @@ func (b *backup) close() {
 		b.states.stop()
 	}
 	if b.spool != nil {
-		_, _ = b.spool.Close(), os.Remove(b.spool.Name()) // or else the next start removes it
+		_, _ = b.spool.Close(), os.Remove(b.spool.Name()) // if this fails, the next start removes the file
 	}
 }
 
-// info asks the leader of a stream. It returns nil if there is no such stream.
+// info queries the leader of a stream. It returns nil if there is no such stream.
 func (b *backup) info(ctx context.Context, name string) (*server.StreamInfo, error) {
-	var said server.JSApiStreamInfoResponse
-	err := askIn(ctx, answerWithin, b.conn, fmt.Sprintf(server.JSApiStreamInfoT, name), struct{}{}, &said, &said.ApiResponse)
+	var resp server.JSApiStreamInfoResponse
+	err := callAPIContext(ctx, apiTimeout, b.conn, fmt.Sprintf(server.JSApiStreamInfoT, name), struct{}{}, &resp, &resp.ApiResponse)
 	switch {
 	case server.IsNatsErr(err, server.JSStreamNotFoundErr):
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("stream %s: %w", name, err)
-	case said.Config.Replicas > 1 && (said.Cluster == nil || said.Cluster.Leader == ""):
+	case resp.Config.Replicas > 1 && (resp.Cluster == nil || resp.Cluster.Leader == ""):
 		return nil, fmt.Errorf("stream %s has no leader", name)
 	}
 
-	return said.StreamInfo, nil
+	return resp.StreamInfo, nil
 }
 
-// copyStates extends the copy of the bucket until it shows one moment. A record that is written moves to the bucket's end,
-// and leaves a gap at its old sequence. So copyStates asks for the last sequence, copies up to it, and repeats that until a
-// round has met no gap. The copy then has what each key had when that round asked.
+// copyStates extends the copy of the bucket until it is a consistent snapshot. A record that is written moves to the bucket's
+// end, and leaves a gap at its old sequence. So copyStates asks for the last sequence, copies up to it, and repeats that until a
+// round finds no gap. The copy then has the value that each key had at the start of that round.
 func (b *backup) copyStates(ctx context.Context) error {
 	for gap := true; gap; {
 		info, err := b.info(ctx, bucketStream)
@@ -152,8 +152,8 @@ func (b *backup) copyStates(ctx context.Context) error {
 		}
 
 		if b.states == nil {
-			b.began = time.Now()
-			b.states, err = b.begin(b.buffered, headingOf(info))
+			b.startedAt = time.Now()
+			b.states, err = b.beginStream(b.buffered, headerOf(info))
 			if err != nil {
 				return err
 			}
@@ -164,9 +164,9 @@ func (b *backup) copyStates(ctx context.Context) error {
 			return err
 		}
 
-		// If a key is deleted after it was copied, only its marker tells the copy. So the copy must end before markers
-		// expire.
-		if ttl := info.Config.SubjectDeleteMarkerTTL; ttl > 0 && time.Since(b.began) > ttl*5/6 { // the rest is for clocks that differ
+		// If a key is deleted after it was copied, only its marker brings the deletion into the copy. So the copy must end before
+		// markers expire.
+		if ttl := info.Config.SubjectDeleteMarkerTTL; ttl > 0 && time.Since(b.startedAt) > ttl*5/6 { // the remainder allows for clock skew
 			return fmt.Errorf("it has taken over %v, and may have missed a deletion. Back up when fewer states are saved, or keep them at another provider",
 				ttl*5/6)
 		}
@@ -175,9 +175,9 @@ func (b *backup) copyStates(ctx context.Context) error {
 	return nil
 }
 
-// capture completes the copy of the states, and then notes where the streams end. In this order, no state in the backup
-// names a position that the backup lacks.
-func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
+// capture completes the copy of the states, and then records where the streams end. In this order, no state in the backup refers
+// to a position that the backup lacks.
+func (b *backup) capture(ctx context.Context) (headers []streamHeader, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -188,7 +188,7 @@ func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
 	listing := b.js.StreamNames(ctx)
 	var names []string
 	for name := range listing.Name() {
-		if strings.HasPrefix(name, eventStreams) {
+		if strings.HasPrefix(name, eventStreamPrefix) {
 			names = append(names, name)
 		}
 	}
@@ -204,15 +204,15 @@ func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
 		}
 
 		if info != nil {
-			all = append(all, headingOf(info))
+			headers = append(headers, headerOf(info))
 		}
 	}
 
-	return all, nil
+	return headers, nil
 }
 
 // write writes the states, and the events up to where the streams ended.
-func (b *backup) write(ctx context.Context, streams []heading, to io.Writer) error {
+func (b *backup) write(ctx context.Context, streams []streamHeader, dest io.Writer) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -224,13 +224,13 @@ func (b *backup) write(ctx context.Context, streams []heading, to io.Writer) err
 		return err
 	}
 
-	w := bufio.NewWriterSize(to, 64<<10)
+	w := bufio.NewWriterSize(dest, 64<<10)
 	if _, err := io.Copy(w, io.NewSectionReader(b.spool, 0, 1<<62)); err != nil {
 		return err
 	}
 
 	for _, h := range streams {
-		t, err := b.begin(w, h)
+		t, err := b.beginStream(w, h)
 		if err == nil {
 			err = t.copyEvents(ctx, h.Last)
 		}
@@ -243,11 +243,11 @@ func (b *backup) write(ctx context.Context, streams []heading, to io.Writer) err
 	return w.Flush()
 }
 
-// begin writes the heading of a stream, and returns what copies its messages.
-func (b *backup) begin(to io.Writer, h heading) (*copier, error) {
+// beginStream writes the header of a stream, and returns a copier for its messages.
+func (b *backup) beginStream(w io.Writer, h streamHeader) (*copier, error) {
 	data, err := json.Marshal(h)
 	if err != nil {
 		return nil, err
 	}
-	return &copier{backup: b, stream: h.Config.Name, to: to, at: h.First - 1}, entry{data: data}.write(to)
+	return &copier{backup: b, stream: h.Config.Name, dest: w, lastSeq: h.First - 1}, entry{data: data}.write(w)
 }

@@ -127,7 +127,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	require.True(t, before <= sum && sum <= after, "the backup has %d saves, and was captured between %d and %d", sum, before, after)
 	require.Greater(t, x.publish(t, "new"), late)
 	require.Equal(t, first, x.reads(t, "one", "two", "new"))
-	require.Empty(t, troubles(x))
+	require.Empty(t, healthWarnings(x))
 
 	// The start was cut off, and offers the backup again.
 	x.stop(t)
@@ -162,5 +162,5 @@ func TestABackupWithoutEvents(t *testing.T) {
 	require.Greater(t, x.publish(t, "new"), last)
 
 	x.reads(t, "new")
-	require.Contains(t, troubles(x), "have begun empty")
+	require.Contains(t, healthWarnings(x), "have begun empty")
 }

@@ -27,9 +27,9 @@
 // without certificates. If another cluster gets a silo's address, the servers refuse each other and log a failed
 // handshake.
 //
-// The servers of several silos also open a loopback port each, and the last one that remains opens two more while it
-// elects itself. Only the silo may connect to these. Other programs of the machine use [Config.Listen]. For programs on
-// other machines, run servers of your own and use package natsstream.
+// The servers of several silos also open a loopback port each, and the last remaining server opens two more while it elects
+// itself. Only the silo may connect to these. Other programs on the machine use [Config.Listen]. For programs on other machines,
+// run servers of your own and use package natsstream.
 //
 // # When silos come and go
 //
@@ -49,15 +49,15 @@
 // silo has been away for five minutes after a graceful shutdown. A silo that returns afterwards publishes and reads at
 // once, and stores events again after at most six minutes.
 //
-// A silo that runs out of time logs a warning, and is not removed after silo.Config.Forget. Start it again if streams
-// have stopped. With many events, drain one silo at a time, because a drain may take ten minutes for this. Nothing is
-// handed over if fewer than three servers stay, or while the cluster has silos of release 0.5. Then drain and remove one
-// silo at a time.
+// A silo that runs out of time for this handover logs a warning, and is not removed after silo.Config.Forget. Start it again if
+// streams have stopped. With many events, drain one silo at a time, because a drain may take ten minutes for this. Nothing is
+// handed over if fewer than three servers stay, or while the cluster has silos of release 0.5. Then drain and remove one silo at
+// a time.
 //
-// After siloctl remove, the silo's server leaves the Raft group, and another silo gets copies of what it had. If half
-// of the servers or more are removed, the remaining servers resume once all of them are running. Other silos join after
-// that. siloctl drain waits until the servers have adapted to the last change, and until each stream of that silo has a
-// complete copy elsewhere. If it gives up, run the command again.
+// After siloctl remove, the silo's server leaves the Raft group, and another silo gets copies of its streams. If half of the
+// servers or more are removed, the remaining servers resume once all of them are running. Other silos join after that. siloctl
+// drain waits until the servers have adapted to the last change, and until each stream of that silo has a complete copy
+// elsewhere. If it gives up, run the command again.
 //
 // # Zones
 //
@@ -65,17 +65,17 @@
 // siloctl status names each zone whose loss would stop streams. It does not count a copy that has been away or behind
 // for ten seconds.
 //
-// Copies move one at a time, while publishing continues: when silos get zones, when a zone is added or comes back, and
-// right after a stream is made. NATS drops the old copy when the new one is complete. It also drops it if the new one
-// stalls for some seconds, or its silo dies. The stream then has two complete copies until that silo catches up or is
-// removed. A copy on a silo without a zone does not move.
+// Copies move one at a time, while publishing continues: when silos get zones, when a zone is added or comes back, and right
+// after a stream is created. NATS drops the old copy when the new one is complete. It also drops it if the new one stalls for
+// some seconds, or its silo dies. The stream then has two complete copies until that silo catches up or is removed. A copy on a
+// silo without a zone does not move.
 //
 // The leader of a stream moves to silo.Config.LeaderZone, if the stream has a copy there.
 //
-// Beginning a read requires a quorum of all the servers. So if all silos have zones, and there are three zones or more,
-// each zone has fewer voting servers than the others together. Its other silos are spares: they store no events, and
-// publish and read through the rest. A server becomes a spare when its zone has had too many for a minute. A spare
-// joins again when there is room for it, and NATS readmits it no sooner than five minutes after it has left.
+// Beginning a read requires a quorum of all the servers. So if all silos have zones, and there are three zones or more, each zone
+// has fewer voting servers than the others together. Its other silos are spares: they store no events, and publish and read
+// through the rest. A server becomes a spare when its zone has had too many for a minute. A spare joins again when its zone may
+// have another voting server, and NATS readmits it no sooner than five minutes after it has left.
 //
 // # Damaged and missing files
 //
@@ -91,46 +91,46 @@ package natsserver
 
 // For maintainers
 //
-// A silo calls Server.Open, and gets a node (natsserver.go). The node's goroutine reads from the ledger which servers should
-// run, and starts or stops this silo's server (servers.go). On the silo whose server leads the others, the same goroutine
-// removes servers and places copies (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to
-// package natsstream, and states to package natskv (states.go), both over connections inside the process.
+// A silo calls Server.Open, and gets a node (natsserver.go). The node's goroutine reads from the ledger which servers should run,
+// and starts or stops this silo's server (servers.go). On the silo whose server is the meta leader, the same goroutine removes
+// servers and places copies (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to package
+// natsstream, and states to package natskv (states.go), both over in-process connections.
 //
 // The server set
 //
-// A serverSet (servers.go), called g in the code, is changed only by compare-and-swap, with a function replace. Servers lists
-// the store ids. Three further fields name a silo while a change is under way:
+// A serverSet (servers.go), called g in the code, is changed only by compare-and-swap, with a function called replace. Its field
+// Servers lists the store ids. Three further fields name a silo while a change is in progress:
 //
-//   - From has the events in its directory of the epoch before, and copies them to the new servers. Nobody publishes until it
-//     has cleared From, and has set Moved so that all may remove the old directories.
-//   - Joining has added itself to Servers, and may have no data yet. The leader clears the field when that server has caught
-//     up, is gone, or has taken too long.
+//   - From has the events in its directory of the previous epoch, and copies them to the new servers. Nobody publishes until it
+//     has cleared From, and has set Moved so that all silos may remove the old directories.
+//   - Joining has added itself to Servers, and may have no data yet. The leader clears the field when that server has caught up,
+//     is gone, or has taken too long.
 //   - Leaving was taken out of Servers to become a spare, but still has a vote. The leader removes the vote and clears the field.
 //
 // Retiring and Retired name the servers of silos that leave in a scale-down (retire.go, handover.go).
 //
-// node.at is what the silo tells about itself and the cluster (wire.EventSite). node.local is the running server, with what the
-// node's goroutine remembers. node.serving is the same server while publishing may use it, and nil otherwise.
+// node.site is the silo's information about itself and the cluster (wire.EventSite). node.local is the running server, with the
+// state that the node's goroutine keeps about it. node.serving is the same server while publishing may use it, and nil otherwise.
 //
 // Terms
 //
 //   - server: the embedded NATS server of one silo. Its name is the silo's store id.
-//   - store: that id. It names the silo's data directory, and stays when the silo restarts.
+//   - store: that id. It identifies the silo's data directory, and does not change when the silo restarts.
 //   - members: the addresses of the cluster's silos by store id, including silos that are down.
-//   - away, gone: a silo that is down is away. One that was removed from the cluster is gone.
-//   - departed: a silo that has shut down gracefully, and has been away for longer than a restart takes.
-//   - to retire: to take the copies and the vote of a server whose silo is still a member.
+//   - gone: describes a silo that was removed from the cluster, as opposed to one that is only down.
+//   - departed: describes a silo that has shut down gracefully, and has been down for longer than a restart takes.
+//   - to retire: to take the copies and the vote away from a server whose silo is still a member.
 //   - server set: the servers that store events and vote. The silos agree on it in the ledger.
-//   - the leader of the servers: JetStream's meta leader. Each stream also has a Raft group and a leader of its own.
-//   - epoch: a generation of the servers' directories. A server that runs alone and a NATS cluster use different ones, so
-//     the events move to a new epoch when the set grows from one server or shrinks to one (move.go).
-//   - spare: a server outside the set. It runs without JetStream, and passes its silo's requests on.
+//   - meta leader, or the leader: the leader of JetStream's meta group, the Raft group of all servers. Each stream also has a
+//     Raft group and a leader of its own.
+//   - epoch: a generation of the servers' directories. A standalone server and a NATS cluster use different directories, so the
+//     events move to a new epoch when the set grows from one server or shrinks to one (move.go).
+//   - spare: a server outside the set. It runs without JetStream, and forwards its silo's requests.
 //   - copy: a replica of a stream on one server.
 //   - route: a connection between two servers.
-//   - bucket: the key-value bucket with the states of grains. NATS keeps it as a stream.
+//   - bucket: the key-value bucket with the states of grains. NATS stores it as a stream.
 //   - zone: a set of silos that may fail together.
-//   - sequence: the number that NATS gives to a message of a stream. A consumer reads messages in that order.
-//   - marker: the message that NATS keeps for a purged key of the bucket, until markerTTL has passed.
+//   - sequence: the number that NATS assigns to a message of a stream. A consumer reads messages in that order.
+//   - marker: the tombstone that NATS keeps for a purged key of the bucket, until markerTTL has passed.
 //   - block: a file N.blk with messages of a stream. Later messages are in blocks with greater numbers.
-//   - Jsz: a server's report on JetStream. Its Meta describes the Raft group of all servers.
-//   - trouble: a lasting failure that siloctl status shows.
+//   - Jsz: a server's report on JetStream. Its field Meta describes the meta group.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func init() { crowdedFor = time.Second }
+func init() { crowdedDelay = time.Second }
 
 func TestTheLastServerWithEventsIsKept(t *testing.T) {
 	t.Parallel()
@@ -16,12 +16,12 @@ func TestTheLastServerWithEventsIsKept(t *testing.T) {
 	replaced := serverSet{Servers: []string{"a", "b", "c", "d"}, Joining: "d"}
 	require.True(t, replaced.dependsOn("c", members), "a and b are removed, and d may have nothing")
 	require.False(t, replaced.dependsOn("d", members))
-	require.True(t, replaced.changes(members))
+	require.True(t, replaced.isChanging(members))
 
 	replaced.Joining = ""
 	require.False(t, replaced.dependsOn("c", members))
-	require.True(t, replaced.changes(members), "a and b still vote")
-	require.False(t, serverSet{Servers: []string{"c", "d"}}.changes(members))
+	require.True(t, replaced.isChanging(members), "a and b still vote")
+	require.False(t, serverSet{Servers: []string{"c", "d"}}.isChanging(members))
 
 	require.True(t, serverSet{Servers: []string{"c"}}.dependsOn("c", members))
 	require.False(t, serverSet{Servers: []string{"c"}}.dependsOn("d", members))
@@ -36,9 +36,9 @@ func TestASiloStaysUntilAnotherCopyIsComplete(t *testing.T) {
 		Config:  server.StreamConfig{Name: "sales"},
 		Cluster: &server.ClusterInfo{Leader: "a", Replicas: []*server.PeerInfo{other}},
 	}}
-	require.ErrorContains(t, copiedBeside("a", streams), "sales")
-	require.NoError(t, copiedBeside("b", streams))
+	require.ErrorContains(t, checkCopiedElsewhere("a", streams), "sales")
+	require.NoError(t, checkCopiedElsewhere("b", streams))
 
 	other.Current = true
-	require.NoError(t, copiedBeside("a", streams))
+	require.NoError(t, checkCopiedElsewhere("a", streams))
 }

@@ -13,7 +13,7 @@ import (
 // CloseBucket closes the connection to the bucket, as the client of NATS does after an error that it does not know.
 func (p *Server) CloseBucket() { p.newest.Load().bucket.close() }
 
-// LeadsWholeBucket says whether this silo's server leads the bucket, and so many servers have all of it.
+// LeadsWholeBucket reports whether this silo's server leads the bucket, and so many servers have all of it.
 func (p *Server) LeadsWholeBucket(copies int) bool {
 	s := p.newest.Load()
 	_, conn, err := s.bucket.connect(s)
@@ -22,7 +22,7 @@ func (p *Server) LeadsWholeBucket(copies int) bool {
 	}
 
 	js, _ := jetstream.New(conn) // only options can be wrong
-	ctx, cancel := context.WithTimeout(s.life, time.Second)
+	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
 
 	stream, err := js.Stream(ctx, "KV_"+bucketName)
@@ -31,7 +31,7 @@ func (p *Server) LeadsWholeBucket(copies int) bool {
 	}
 
 	group := stream.CachedInfo().Cluster
-	return group != nil && group.Leader == s.at.Store && len(group.Replicas) == copies-1 &&
+	return group != nil && group.Leader == s.site.Store && len(group.Replicas) == copies-1 &&
 		!slices.ContainsFunc(group.Replicas, func(r *jetstream.PeerInfo) bool { return !r.Current || r.Offline })
 }
 

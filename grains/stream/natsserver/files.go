@@ -18,42 +18,42 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// This file notices lost files of streams. NATS itself takes a missing file of messages for deleted messages. So while a
-// server runs, trackFiles keeps a list of its files in DIR.files, beside the server's directory DIR. Before the next start,
-// checkFiles looks for each listed file.
+// This file detects lost stream files. NATS itself treats the messages of a missing file as deleted. So while a server runs,
+// trackFiles keeps a list of its files in DIR.files, next to the server's directory DIR. Before the next start, checkFiles looks
+// for each listed file.
 //
-// NATS removes files too, and a crash may come before the list says so. Therefore each listed file has a hard link in
-// DIR.links while the server runs. If only the link is left, the file is put back, and NATS drops again what it does not
-// need. If both are gone, NATS has not removed the file, and the server does not start.
+// NATS removes files too, and a crash may happen before the list reflects that. Therefore each listed file has a hard link in
+// DIR.links while the server runs. If only the link is left, the file is restored, and NATS again drops what it does not need. If
+// both are gone, it was not NATS that removed the file, and the server does not start.
 
 const (
 	streamDirs = "jetstream/$G/streams/[^.]*" // a dot marks a stream that is being deleted
-	// listEvery is how often the list of a running server is renewed.
-	listEvery = 500 * time.Millisecond
-	// listLag is the most by which a file of a server that has crashed is younger than the list.
-	listLag = time.Minute
+	// listInterval is how often the file list of a running server is updated.
+	listInterval = 500 * time.Millisecond
+	// maxListLag is the maximum time by which a file of a crashed server can be newer than the list.
+	maxListLag = time.Minute
 )
 
-func listOf(dir string) string  { return dir + ".files" }
-func linksOf(dir string) string { return dir + ".links" }
+func listPath(dir string) string { return dir + ".files" }
+func linksDir(dir string) string { return dir + ".links" }
 
 // streamDir returns the directory of the stream that a listed file belongs to.
 func streamDir(name string) string { return strings.TrimSuffix(path.Dir(name), "/msgs") }
 
-func linkTo(dir, name string) string {
-	return filepath.Join(linksOf(dir), path.Base(streamDir(name))+"."+path.Base(name))
+func linkPath(dir, name string) string {
+	return filepath.Join(linksDir(dir), path.Base(streamDir(name))+"."+path.Base(name))
 }
 
-// matching returns the names below a server's directory that fit patterns for those of streams.
-func matching(dir string, patterns ...string) (all []string) {
+// globStreams returns the paths, relative to a server's directory, that match the patterns within the directories of its streams.
+func globStreams(dir string, patterns ...string) (names []string) {
 	for _, pattern := range patterns {
-		found, _ := fs.Glob(os.DirFS(dir), streamDirs+pattern) // the patterns are right
-		all = append(all, found...)
+		found, _ := fs.Glob(os.DirFS(dir), streamDirs+pattern) // the patterns are valid
+		names = append(names, found...)
 	}
-	return all
+	return names
 }
 
-func filesIn(dir string) []string { return matching(dir, "/meta.inf", "/meta.sum", "/msgs/*.blk") }
+func filesIn(dir string) []string { return globStreams(dir, "/meta.inf", "/meta.sum", "/msgs/*.blk") }
 
 func writeList(dir string, names []string) error {
 	b, err := json.Marshal(names)
@@ -61,32 +61,32 @@ func writeList(dir string, names []string) error {
 		return err
 	}
 
-	draft := listOf(dir) + ".new"
-	if err := os.WriteFile(draft, b, 0o600); err != nil {
+	tempFile := listPath(dir) + ".new"
+	if err := os.WriteFile(tempFile, b, 0o600); err != nil {
 		return err
 	}
-	if err := syncPath(draft, false); err != nil {
+	if err := syncPath(tempFile, false); err != nil {
 		return err
 	}
 
-	return os.Rename(draft, listOf(dir))
+	return os.Rename(tempFile, listPath(dir))
 }
 
-// trackFiles keeps the list of a server's files. Call what it returns when the server has stopped.
+// trackFiles maintains the list of a server's files. Call the returned function when the server has stopped.
 func (s *node) trackFiles(dir string) (stopped func()) {
 	warn := func(err error) {
-		s.at.Logger.Warn("the files of streams cannot be listed, so the next start may not notice one that is missing", slog.Any("error", err))
+		s.site.Logger.Warn("the files of streams cannot be listed, so the next start may not notice one that is missing", slog.Any("error", err))
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 
-		var before [2]string // a change may share its time with the one before it
+		var previous [2]string // the last two fingerprints, because a change may have the same modification time as the one before it
 		failed := false
-		for tick := time.Tick(listEvery); ctx.Err() == nil; {
-			if now := changesIn(dir); now != before[0] || now != before[1] {
-				before = [2]string{now, before[0]}
+		for tick := time.Tick(listInterval); ctx.Err() == nil; {
+			if current := fingerprint(dir); current != previous[0] || current != previous[1] {
+				previous = [2]string{current, previous[0]}
 				err := linkFiles(dir)
 				if err != nil && !failed {
 					warn(err)
@@ -95,7 +95,7 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 				failed = err != nil
 			}
 
-			_ = os.Chtimes(listOf(dir), time.Time{}, time.Now()) // see listLag
+			_ = os.Chtimes(listPath(dir), time.Time{}, time.Now()) // see maxListLag
 			select {
 			case <-tick:
 			case <-ctx.Done():
@@ -110,23 +110,23 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 			warn(err)
 		}
 
-		_ = os.Remove(linksOf(dir)) // unless an old list still needs links
+		_ = os.Remove(linksDir(dir)) // unless an old list still needs links
 	}
 }
 
-// awaitList waits until the list lacks the files that NATS has removed so far. A purge removes a file that it has emptied, and
-// notes that nowhere. So a crash would bring its events back.
+// awaitList waits until the list no longer contains the files that NATS has removed so far. A purge removes a file that it has
+// emptied, and records that nowhere. So after a crash the file would be restored, with its events.
 func awaitList(ctx context.Context, dir string) error {
 	listed := func() (names []string) {
-		b, _ := os.ReadFile(listOf(dir))
+		b, _ := os.ReadFile(listPath(dir))
 		_ = json.Unmarshal(b, &names) // a list that is missing or damaged names nothing
 		return names
 	}
 
 	for _, name := range listed() {
 		for !exists(filepath.Join(dir, name)) && slices.Contains(listed(), name) {
-			if !backoff.Sleep(ctx, listEvery/10) {
-				return fmt.Errorf("the list %s still has a removed file: %w", listOf(dir), ctx.Err())
+			if !backoff.Sleep(ctx, listInterval/10) {
+				return fmt.Errorf("the list %s still has a removed file: %w", listPath(dir), ctx.Err())
 			}
 		}
 	}
@@ -134,69 +134,69 @@ func awaitList(ctx context.Context, dir string) error {
 	return nil
 }
 
-// changesIn returns a text that changes when a file of a stream is made, replaced or removed.
-func changesIn(dir string) string {
-	var all []byte
-	for _, name := range matching(dir, "", "/msgs") {
+// fingerprint returns a string that changes when a file of a stream is created, replaced or removed.
+func fingerprint(dir string) string {
+	var buf []byte
+	for _, name := range globStreams(dir, "", "/msgs") {
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			all = fmt.Appendln(all, name, info.ModTime().UnixNano())
+			buf = fmt.Appendln(buf, name, info.ModTime().UnixNano())
 		}
 	}
 
-	return string(all)
+	return string(buf)
 }
 
 // linkFiles links and lists the files of a running server. The list never has a file without a link.
-func linkFiles(dir string) (failed error) {
-	if err := os.MkdirAll(linksOf(dir), 0o700); err != nil {
+func linkFiles(dir string) (linkErr error) {
+	if err := os.MkdirAll(linksDir(dir), 0o700); err != nil {
 		return err
 	}
 
 	var names []string
 	links := map[string]bool{}
 	for _, name := range filesIn(dir) {
-		switch err := relink(filepath.Join(dir, name), linkTo(dir, name)); {
+		switch err := relink(filepath.Join(dir, name), linkPath(dir, name)); {
 		case err == nil:
-			names, links[linkTo(dir, name)] = append(names, name), true
+			names, links[linkPath(dir, name)] = append(names, name), true
 		case !errors.Is(err, fs.ErrNotExist):
-			failed = err
+			linkErr = err
 		}
 	}
 
-	return errors.Join(failed, renewList(dir, names, links))
+	return errors.Join(linkErr, renewList(dir, names, links))
 }
 
 // renewList replaces the list, and removes the hard links that are not in links. If the list cannot be written, it is
 // removed: the old one would name files that have expired, and their links would keep a full disk full.
 func renewList(dir string, names []string, links map[string]bool) error {
-	failed := writeList(dir, names)
-	if failed != nil {
-		if err := os.RemoveAll(listOf(dir)); err != nil {
-			return errors.Join(failed, err)
+	writeErr := writeList(dir, names)
+	if writeErr != nil {
+		if err := os.RemoveAll(listPath(dir)); err != nil {
+			return errors.Join(writeErr, err)
 		}
 	}
 
-	all, err := os.ReadDir(linksOf(dir))
+	entries, err := os.ReadDir(linksDir(dir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return failed
+		return writeErr
 	}
 
-	for _, e := range all {
-		if link := filepath.Join(linksOf(dir), e.Name()); !links[link] {
+	for _, e := range entries {
+		if link := filepath.Join(linksDir(dir), e.Name()); !links[link] {
 			err = errors.Join(err, os.Remove(link))
 		}
 	}
 
-	return errors.Join(failed, err)
+	return errors.Join(writeErr, err)
 }
 
-// relink makes link a hard link to file, also if NATS has replaced the file since the last call.
+// relink makes link a hard link to file, even if NATS has replaced the file since the last call.
 func relink(file, link string) error {
-	is, err := os.Stat(file)
+	fileInfo, err := os.Stat(file)
 	if err != nil {
 		return err
 	}
-	if was, err := os.Stat(link); err == nil && os.SameFile(is, was) {
+	if linkInfo, err := os.Stat(link); err == nil && os.SameFile(fileInfo, linkInfo) {
 		return nil
 	}
 	if err := os.Link(file, link+".new"); err != nil {
@@ -206,19 +206,19 @@ func relink(file, link string) error {
 	return os.Rename(link+".new", link)
 }
 
-// checkFiles runs before a server starts in dir. It puts back listed files that have only their links left, or sets them
-// aside. It returns an error if a listed file is lost, and otherwise removes the list and the links. alone says that no
-// other server can supply events.
-func (s *node) checkFiles(dir string, alone bool) error {
-	var listed, missing, unfit []string
-	if list, err := os.Stat(listOf(dir)); err == nil {
+// checkFiles runs before a server starts in dir. It restores listed files of which only the links are left, or sets them aside.
+// It returns an error if a listed file is lost, and otherwise removes the list and the links. standalone means that no other
+// server can supply events.
+func (s *node) checkFiles(dir string, standalone bool) error {
+	var listed, missing, inconsistent []string
+	if list, err := os.Stat(listPath(dir)); err == nil {
 		written := list.ModTime()
 
-		// A clean stop removes the links. So the server has probably crashed, and its files may be younger than the list.
-		if exists(linksOf(dir)) {
-			written = written.Add(listLag)
+		// A clean shutdown removes the links. So the server has probably crashed, and its files may be newer than the list.
+		if exists(linksDir(dir)) {
+			written = written.Add(maxListLag)
 		}
-		if b, err := os.ReadFile(listOf(dir)); err == nil && !writtenAfter(dir, written) {
+		if b, err := os.ReadFile(listPath(dir)); err == nil && !writtenAfter(dir, written) {
 			_ = json.Unmarshal(b, &listed) // a list that is damaged names nothing
 		}
 	}
@@ -231,35 +231,35 @@ func (s *node) checkFiles(dir string, alone bool) error {
 
 		// The file is lost if its link is gone too. If its whole directory is gone, only another server could supply the
 		// stream.
-		if !exists(linkTo(dir, name)) || alone && !exists(filepath.Join(dir, path.Dir(name))) {
+		if !exists(linkPath(dir, name)) || standalone && !exists(filepath.Join(dir, path.Dir(name))) {
 			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, "+
-				"or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listOf(dir))
+				"or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listPath(dir))
 		}
 
-		if belongs(dir, name, listed, alone) {
+		if canRestore(dir, name, listed, standalone) {
 			missing = append(missing, name)
 		} else {
-			unfit = append(unfit, name)
+			inconsistent = append(inconsistent, name)
 		}
 	}
 
-	if err := s.setAside(dir, unfit); err != nil {
+	if err := s.setAside(dir, inconsistent); err != nil {
 		return fmt.Errorf("set aside files of the streams: %w", err)
 	}
 
 	for _, name := range missing {
 		file := filepath.Join(dir, name)
-		s.at.Logger.Warn("a file of the streams is missing after a crash, and is put back", slog.String("file", file))
-		index := filepath.Join(dir, streamDir(name), "msgs", "index.db") // NATS makes it anew from the files
-		if err := errors.Join(os.RemoveAll(index), os.Link(linkTo(dir, name), file), syncPath(filepath.Dir(file), true)); err != nil {
+		s.site.Logger.Warn("a file of the streams is missing after a crash, and is put back", slog.String("file", file))
+		index := filepath.Join(dir, streamDir(name), "msgs", "index.db") // NATS rebuilds it from the files
+		if err := errors.Join(os.RemoveAll(index), os.Link(linkPath(dir, name), file), syncPath(filepath.Dir(file), true)); err != nil {
 			return fmt.Errorf("put back a file of the streams: %w", err)
 		}
 	}
 
-	return errors.Join(os.RemoveAll(listOf(dir)), os.RemoveAll(linksOf(dir)))
+	return errors.Join(os.RemoveAll(listPath(dir)), os.RemoveAll(linksDir(dir)))
 }
 
-// setAside keeps files that have only their links left, and that NATS may have removed on purpose.
+// setAside moves to a separate directory the files of which only the links are left, and which NATS may have removed on purpose.
 func (s *node) setAside(dir string, names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -271,44 +271,44 @@ func (s *node) setAside(dir string, names []string) error {
 	}
 
 	for _, name := range names {
-		link := linkTo(dir, name)
+		link := linkPath(dir, name)
 		if err := os.Link(link, filepath.Join(aside, filepath.Base(link))); err != nil {
 			return err
 		}
 	}
 
-	s.at.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. "+
+	s.site.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. "+
 		"Keep them until you know that no event is lost",
 		slog.Any("files", names), slog.String("directory", aside))
 
 	return errors.Join(syncPath(aside, true), syncPath(filepath.Dir(dir), true))
 }
 
-// belongs says whether a listed file that is missing may be put back beside the files that its stream has now. It may not if
-// the stream has just left this server, was emptied, or is being fetched anew. With several servers the newest file may not
-// either: NATS cuts off the end of a copy that differs from the leader's.
-func belongs(dir, name string, listed []string, alone bool) bool {
-	all, err := os.ReadDir(filepath.Join(dir, path.Dir(name)))
+// canRestore reports whether a missing listed file may be restored next to the files that its stream has now. It may not if the
+// stream has just left this server, was emptied, or is being fetched from scratch. With several servers the newest file may not
+// be restored either: NATS truncates a copy that differs from the leader's.
+func canRestore(dir, name string, listed []string, standalone bool) bool {
+	entries, err := os.ReadDir(filepath.Join(dir, path.Dir(name)))
 	if err != nil {
 		return false
 	}
 
 	number, isBlock := blockNumber(path.Base(name))
 
-	// blocks: the directory has a block. old: one of them is in the list, so the stream was not begun anew. later: one has a
-	// greater number than the missing file, which so was not the newest.
-	blocks := false
-	old := false
-	later := false
-	for _, e := range all {
+	// hasBlocks: the directory has a block file. hasListed: one of those files is in the list, so the stream was not recreated.
+	// hasLater: one has a greater number than the missing file, which therefore was not the newest.
+	hasBlocks := false
+	hasListed := false
+	hasLater := false
+	for _, e := range entries {
 		if n, ok := blockNumber(e.Name()); ok {
-			blocks = true
-			later = later || n > number
-			old = old || slices.Contains(listed, path.Join(path.Dir(name), e.Name()))
+			hasBlocks = true
+			hasLater = hasLater || n > number
+			hasListed = hasListed || slices.Contains(listed, path.Join(path.Dir(name), e.Name()))
 		}
 	}
 
-	return !isBlock || !blocks || old && (later || alone)
+	return !isBlock || !hasBlocks || hasListed && (hasLater || standalone)
 }
 
 func blockNumber(file string) (n int, ok bool) {
@@ -322,16 +322,16 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// writtenAfter says whether a file in dir was changed after t. The list is then stale: a server of an earlier release has
+// writtenAfter reports whether a file in dir was changed after t. The list is then stale: a server of an earlier release has
 // used the directory, and has left the list as it was.
-func writtenAfter(dir string, t time.Time) (yes bool) {
+func writtenAfter(dir string, t time.Time) (changed bool) {
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {
 			info, err := e.Info()
-			yes = yes || err == nil && info.ModTime().After(t)
+			changed = changed || err == nil && info.ModTime().After(t)
 		}
 		return nil
 	})
 
-	return yes
+	return changed
 }

@@ -90,7 +90,7 @@ func (s *silo) crash(t *testing.T, stream string) (dir string) {
 	return dir
 }
 
-// After a crash each file of events is taken away in turn. It is put back. If the disk has lost it for good, it is named.
+// After a crash each file of events is taken away in turn. It is put back. If the disk has lost it permanently, it is named.
 func TestAMissingFileIsNoticedAfterACrash(t *testing.T) {
 	t.Parallel()
 

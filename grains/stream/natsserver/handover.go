@@ -12,10 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// This file is the part of a scale-down that runs on a silo that stops. The leader's part is in retire.go.
+// This file is the part of a scale-down that runs on a stopping silo. The leader's part is in retire.go.
 
-// handOverEvery is how often a silo that stops checks whether the other servers still need it.
-const handOverEvery = 100 * time.Millisecond
+// handOverInterval is how often a stopping silo checks whether the other servers still need it.
+const handOverInterval = 100 * time.Millisecond
 
 // HandOver is for silos, which call it when they begin to stop. It returns when the servers that stay can continue without this
 // one. An ordinary restart moves nothing, and waits only for copies that lag. It also returns if fewer than three servers
@@ -23,90 +23,92 @@ const handOverEvery = 100 * time.Millisecond
 func (s *node) HandOver(ctx context.Context) error {
 	s.stopping.Store(true)
 
-	answered := time.Now()
+	lastAnswer := time.Now()
 	for {
 		needed, err := s.requestRetirement(ctx)
 		switch {
 		case err == nil && !needed:
 			return nil
 		case err == nil:
-			answered = time.Now()
-		case time.Since(answered) > gracePeriod:
+			lastAnswer = time.Now()
+		case time.Since(lastAnswer) > gracePeriod:
 			return err
 		}
 
-		if !backoff.Sleep(ctx, handOverEvery) {
+		if !backoff.Sleep(ctx, handOverInterval) {
 			return errors.Join(context.Cause(ctx), err)
 		}
 	}
 }
 
-// requestRetirement reports whether this silo's server must keep running. If the servers that stay cannot continue by
-// themselves, it marks all others as retiring.
+// requestRetirement reports whether this silo's server must keep running. If the servers that stay cannot continue by themselves,
+// it marks all other servers as retiring.
 func (s *node) requestRetirement(ctx context.Context) (needed bool, err error) {
-	self := s.at.Store
+	self := s.site.Store
 	local := s.serving.Load()
-	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is alone or a spare, or it has lost its vote
+	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is standalone or a spare, or it has lost its vote
 		return false, nil
 	}
 
-	// Wait until the membership shows that this silo leaves. It then also shows all silos that began to leave earlier.
+	// Wait until the membership shows that this silo is leaving. It then also shows all silos that began to leave earlier.
 	staying, _ := s.silos()
-	if len(only(*s.servers.Load(), without(staying, []string{self}))) < minRemaining {
+	if len(intersect(*s.servers.Load(), without(staying, []string{self}))) < minRemaining {
 		return false, nil
 	}
 	if slices.Contains(staying, self) {
 		return true, nil
 	}
 
-	g, replace, err := s.openWithin(ctx)
+	g, replace, err := s.readSetContext(ctx)
 	if err != nil {
 		return true, fmt.Errorf("read the list of servers: %w", err)
 	}
-	remaining := only(g.Servers, staying)
+	remaining := intersect(g.Servers, staying)
 	if !slices.Contains(g.Servers, self) || len(remaining) < minRemaining {
 		return false, nil
 	}
 
-	streams, whole, err := s.listPeers(ctx, local)
-	if err == nil && !whole {
+	streams, allListed, err := s.listPeers(ctx, local)
+	if err == nil && !allListed {
 		err = errors.New("some streams have no leader")
 	}
 	if slices.Contains(g.Retiring, self) {
 		return true, err
 	}
 
-	lacksMajority := func(all []string) bool { return slices.Contains(all, self) && 2*len(only(all, remaining)) <= len(all) }
+	lacksMajority := func(servers []string) bool {
+		return slices.Contains(servers, self) && 2*len(intersect(servers, remaining)) <= len(servers)
+	}
 	if lacksMajority(g.Servers) || slices.ContainsFunc(streams, func(p peers) bool { return lacksMajority(p.all) }) {
 		g.Retiring = without(g.Servers, remaining)
 		return true, replace(g)
 	}
 
-	// A copy on a remaining server may still be filling, as after an earlier retirement. A stream without a leader is not listed,
-	// and may have a copy here.
+	// A copy on a remaining server may still be catching up, as after an earlier retirement. A stream without a leader is not
+	// listed, and may have a copy here.
 	isFilling := func(p peers) bool { return slices.Contains(p.all, self) && !p.isCompleteOn(remaining) }
 
 	return err != nil || slices.ContainsFunc(streams, isFilling), err
 }
 
 // listPeers returns the servers of each stream, and whether all streams have answered.
-func (s *node) listPeers(ctx context.Context, local *server.Server) (all []peers, whole bool, err error) {
+func (s *node) listPeers(ctx context.Context, local *server.Server) (result []peers, allListed bool, err error) {
 	c, err := s.connect(local, siloUser)
 	if err != nil {
 		return nil, false, err
 	}
 	defer c.Close()
 
-	// Closing the connection ends a request that waits.
+	// Closing the connection cancels a pending request.
 	stop := context.AfterFunc(ctx, c.Close)
 	defer stop()
 
-	streams, whole, err := s.list(c)
+	streams, allListed, err := s.listStreams(c)
 	for _, info := range streams {
 		if info.Cluster != nil {
-			all = append(all, peersOfStream(info))
+			result = append(result, peersOfStream(info))
 		}
 	}
 
-	return all, whole, err
+	return result, allListed, err
 }

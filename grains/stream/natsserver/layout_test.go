@@ -23,7 +23,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 		}
 
 		g := serverSet{Servers: slices.Sorted(maps.Keys(z))}
-		l := layout{zones: z, whole: true}
+		l := layout{zones: z, allListed: true}
 		for range 3 {
 			var p peers
 			for _, i := range r.Perm(len(z))[:3] {
@@ -36,7 +36,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 
 		for steps, changed := 0, true; changed; steps++ {
 			require.Less(t, steps, 100, "seed %d", seed)
-			l.servers, l.voters, l.leaving = g.Servers, peers{all: g.Servers, ready: g.Servers}, g.surplus(z, z)
+			l.servers, l.voters, l.leaving = g.Servers, peers{all: g.Servers, ready: g.Servers}, g.excessServer(z, z)
 			changed = l.mayLeave()
 			if changed {
 				g.Servers = slices.DeleteFunc(g.Servers, func(id string) bool { return id == l.leaving })
@@ -44,14 +44,14 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 			}
 
 			for _, p := range l.streams {
-				if from, to := l.better(p, g.Servers); from != "" {
+				if from, to := l.proposeMove(p, g.Servers); from != "" {
 					p.all[slices.Index(p.all, from)] = to
 					changed = true
 				}
 			}
 		}
 
-		require.True(t, g.complete(z, z), "seed %d", seed)
+		require.True(t, g.isSettled(z, z), "seed %d", seed)
 		require.Empty(t, l.zoneRisks(), "seed %d", seed)
 
 		for _, p := range l.streams {
@@ -66,10 +66,10 @@ func TestFewerThanThreeZones(t *testing.T) {
 
 	servers := []string{"a1", "a2", "a3", "b1", "none"}
 	l := layout{zones: zones{"a1": "a", "a2": "a", "a3": "a", "b1": "b"}, servers: servers, voters: peers{all: servers}}
-	require.Empty(t, serverSet{Servers: servers}.surplus(l.zones, l.zones))
+	require.Empty(t, serverSet{Servers: servers}.excessServer(l.zones, l.zones))
 
 	moves := func(copies ...string) []string {
-		from, to := l.better(peers{all: copies}, servers)
+		from, to := l.proposeMove(peers{all: copies}, servers)
 		return []string{from, to}
 	}
 	require.Equal(t, []string{"a1", "b1"}, moves("a1", "a2", "a3"))
@@ -91,8 +91,8 @@ func TestACopyThatLacksEventsDoesNotCount(t *testing.T) {
 
 	l.streams[0].lags = true
 	var said []string
-	for _, trouble := range l.zoneRisks() {
-		said = append(said, trouble.Name+": "+trouble.Cause)
+	for _, warning := range l.zoneRisks() {
+		said = append(said, warning.Name+": "+warning.Cause)
 	}
 
 	require.Equal(t, []string{"x: it has 1 of 2 complete copies of s", "y: it has 1 of 2 complete copies of s"}, said)

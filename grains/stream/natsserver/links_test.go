@@ -30,16 +30,16 @@ func linked(t *testing.T) (dir string, blocks []string) {
 // A file expires while the list cannot be written, as on a full disk. Its space is freed, and the next start is not refused.
 func TestAListThatCannotBeWrittenHoldsNothing(t *testing.T) {
 	t.Parallel()
-	s := &node{at: wire.EventSite{Logger: slog.New(slog.DiscardHandler)}}
+	s := &node{site: wire.EventSite{Logger: slog.New(slog.DiscardHandler)}}
 	for _, end := range []func(dir string){
 		func(dir string) { require.Error(t, linkFiles(dir)) }, // and then a crash
 		func(dir string) { s.trackFiles(dir)() },
 	} {
 		dir, blocks := linked(t)
-		require.NoError(t, os.Mkdir(listOf(dir)+".new", 0o700))
+		require.NoError(t, os.Mkdir(listPath(dir)+".new", 0o700))
 		require.NoError(t, os.Remove(blocks[0]))
 		end(dir)
-		require.NoFileExists(t, filepath.Join(linksOf(dir), "s.1.blk"))
+		require.NoFileExists(t, filepath.Join(linksDir(dir), "s.1.blk"))
 		require.NoError(t, s.checkFiles(dir, true))
 	}
 }
@@ -49,7 +49,7 @@ func TestAFileThatIsNotPutBackIsSetAside(t *testing.T) {
 	t.Parallel()
 	for _, whole := range []bool{false, true} {
 		var log bytes.Buffer
-		s := &node{at: wire.EventSite{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+		s := &node{site: wire.EventSite{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
 		dir, blocks := linked(t)
 		lost := blocks[1]
 		if whole {

@@ -10,31 +10,31 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// This file manages the servers as a whole, on the node's goroutine. step (servers.go) calls maintain on the silo whose
-// server is the leader. maintain compares the server set with what NATS reports, and makes the next change: it removes
-// servers, changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go).
-// electAmongRest and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
+// This file manages the servers as a whole, on the node's goroutine. step (servers.go) calls maintain on the silo whose server is
+// the meta leader. maintain compares the server set with what NATS reports, and makes the next change: it removes servers,
+// changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go). electAmongRest
+// and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
 
-// maintain removes the servers of removed silos, and has each stream stored on the right number of servers, in different
-// zones. Only the leader's silo calls it. settled says that nothing is left to do.
+// maintain removes the servers of removed silos, and ensures that each stream is stored on the right number of servers, in
+// different zones. Only the leader's silo calls it. settled reports that nothing is left to do.
 //
-// A server that is gone leaves the set in the ledger last, after NATS has dropped it and has adapted the numbers of copies.
-// So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has changed
-// a number of copies or the set, and the next step goes on.
+// A server that is gone is removed from the set in the ledger last, after NATS has dropped it and has adapted the numbers of
+// copies. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
+// changed a number of copies or the set, and the next step continues.
 func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, gone []string) (settled bool, err error) {
-	// to is what the set becomes: without the servers that are gone, and with the leaving of a spare completed.
-	to := g
-	to.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
-	to.Leaving = ""
-	to.Retiring = only(g.Retiring, to.Servers)
+	// next is the new set: without the servers that are gone, and with the change of a leaving server into a spare completed.
+	next := g
+	next.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	next.Leaving = ""
+	next.Retiring = intersect(g.Retiring, next.Servers)
 
 	if len(gone) > 0 || g.Leaving != "" {
-		if err := s.removeServers(to.Servers); err != nil {
+		if err := s.removeServers(next.Servers); err != nil {
 			return false, err
 		}
 	}
 
-	zones, leaders := s.zones(members)
+	zones, leaderZone := s.zones(members)
 	if err := s.watch(); err != nil { // a new stream may have too few copies, or have them in one zone
 		return false, err
 	}
@@ -45,12 +45,12 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 	}
 	defer c.Close()
 
-	streams, whole, err := s.list(c)
+	streams, allListed, err := s.listStreams(c)
 	if err != nil {
 		return false, err
 	}
 
-	l, err := s.layout(g, members, zones, streams, whole)
+	l, err := s.layout(g, members, zones, streams, allListed)
 	if err != nil {
 		return false, err
 	}
@@ -62,38 +62,38 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 	if changed {
 		return false, retireErr
 	}
-	if scaled, err := s.scale(c, streams, len(to.Servers)); scaled || err != nil {
+	if scaled, err := s.scale(c, streams, len(next.Servers)); scaled || err != nil {
 		return false, err
 	}
 
-	if g.Joining != "" && s.joined(g.Joining, gone) {
-		to.Joining = ""
+	if g.Joining != "" && s.isJoinOver(g.Joining, gone) {
+		next.Joining = ""
 	}
 
-	if len(to.Servers) == 1 { // which serves alone from now on
-		if !l.whole || l.moving() { // it could not open a stream that still counts on others
+	if len(next.Servers) == 1 { // the last server runs standalone from now on
+		if !l.allListed || l.moving() { // it could not open a stream that still depends on other servers
 			return false, nil
 		}
 		// The events move to a new epoch, whose server runs without a NATS cluster.
-		to.Epoch, to.From = g.Epoch+1, to.Servers[0]
+		next.Epoch, next.From = g.Epoch+1, next.Servers[0]
 	}
 
-	if len(gone) > 0 || to.Joining != g.Joining || g.Leaving != "" {
-		return false, replace(to)
+	if len(gone) > 0 || next.Joining != g.Joining || g.Leaving != "" {
+		return false, replace(next)
 	}
 	if len(g.Retiring) > 0 {
 		return false, retireErr
 	}
 
-	// A silo that is stopping may mark servers as retiring at any moment, so the leader keeps looking while one is running.
+	// A silo that is stopping may mark servers as retiring at any moment, so the leader keeps checking while one is running.
 	if s.hasLeavingServer(g) {
 		return false, nil
 	}
 
 	if l.mayLeave() {
-		to.Servers = slices.DeleteFunc(to.Servers, func(id string) bool { return id == l.leaving })
-		to.Leaving = l.leaving
-		return false, replace(to)
+		next.Servers = slices.DeleteFunc(next.Servers, func(id string) bool { return id == l.leaving })
+		next.Leaving = l.leaving
+		return false, replace(next)
 	}
 
 	spread, err := s.spread(l)
@@ -101,59 +101,59 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 		return false, err
 	}
 
-	led, err := s.preferLeaders(c, l, leaders)
-	caughtUp := len(zones) == 0 || len(s.local.lagging) == 0 // or else zoneRisks will change with time, so step must run again
-	return l.whole && spread && led && caughtUp && g.complete(members, zones), err
+	leadersPlaced, err := s.preferLeaders(c, l, leaderZone)
+	caughtUp := len(zones) == 0 || len(s.local.laggingSince) == 0 // otherwise zoneRisks will change over time, so step must run again
+	return l.allListed && spread && leadersPlaced && caughtUp && g.isSettled(members, zones), err
 }
 
-// joined says whether the joining server id need not be waited for any more: it has caught up, is gone, or has taken over
-// joinWithin.
-func (s *node) joined(id string, gone []string) bool {
-	if s.local.joining.IsZero() {
-		s.local.joining = time.Now()
+// isJoinOver reports whether the wait for the joining server id is over: it has caught up, is gone, or has taken longer than
+// joinTimeout.
+func (s *node) isJoinOver(id string, gone []string) bool {
+	if s.local.joiningSince.IsZero() {
+		s.local.joiningSince = time.Now()
 	}
 
-	there := id == s.at.Store || slices.Contains(gone, id) || time.Since(s.local.joining) > joinWithin
-	if all, err := s.local.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil {
-		there = there || slices.ContainsFunc(all.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && p.Current && !p.Offline })
+	over := id == s.site.Store || slices.Contains(gone, id) || time.Since(s.local.joiningSince) > joinTimeout
+	if info, err := s.local.Jsz(&server.JSzOptions{}); err == nil && info.Meta != nil {
+		over = over || slices.ContainsFunc(info.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && p.Current && !p.Offline })
 	}
-	if there {
-		s.local.joining = time.Time{}
+	if over {
+		s.local.joiningSince = time.Time{}
 	}
 
-	return there
+	return over
 }
 
-// electAmongRest lowers the quorum to left, the number of servers that remain when the others are gone for good. So all that
-// remain must vote for the new leader.
-func (s *node) electAmongRest(left int) error {
-	if left == s.local.quorum && time.Since(s.local.rescued) < 2*answerWithin { // each request puts the election off
+// electAmongRest lowers the quorum to remaining, the number of servers that are left after the others are permanently gone. So
+// all remaining servers must vote for the new leader.
+func (s *node) electAmongRest(remaining int) error {
+	if remaining == s.local.quorum && time.Since(s.local.lastRescue) < 2*apiTimeout { // each request postpones the election
 		return nil
 	}
 
-	if left == 1 {
+	if remaining == 1 {
 		if err := s.startCompanion(); err != nil {
 			return fmt.Errorf("go on without the other servers: %w", err)
 		}
 	}
 
-	if err := s.rescue(left); err != nil {
+	if err := s.rescue(remaining); err != nil {
 		return fmt.Errorf("go on without the other servers: %w", err)
 	}
 
-	s.local.rescued, s.local.quorum = time.Now(), left
+	s.local.lastRescue, s.local.quorum = time.Now(), remaining
 	return nil
 }
 
-// countEmptyLogs makes the vote of a new server count, if that was let in and has none of the servers' Raft log yet. NATS
-// takes such a server for one that has lost its disk, and counts its vote only after a rescue request. The majority stays
+// countEmptyLogs makes the vote of a new server count, if that server was admitted but has none of the meta group's Raft log yet.
+// NATS treats such a server as one that has lost its disk, and counts its vote only after a rescue request. The majority stays
 // the same.
 func (s *node) countEmptyLogs(majority int) error {
-	if time.Since(s.local.counted) < 2*answerWithin { // each request puts the election off
+	if time.Since(s.local.lastCountRequest) < 2*apiTimeout { // each request postpones the election
 		return nil
 	}
 
-	s.local.counted = time.Now()
+	s.local.lastCountRequest = time.Now()
 	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses
 		return err
 	}
@@ -161,7 +161,8 @@ func (s *node) countEmptyLogs(majority int) error {
 	return nil
 }
 
-// rescue tells all servers how many votes elect a leader, and returns the first answer.
+// rescue sends JetStream's rescue request, which sets on all servers how many votes elect a leader. It returns the error of the
+// first reply.
 func (s *node) rescue(votes int) error {
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
@@ -169,8 +170,8 @@ func (s *node) rescue(votes int) error {
 	}
 	defer c.Close()
 
-	var said server.JSApiMetaRescueResponse
-	return s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: votes}, &said, &said.ApiResponse)
+	var resp server.JSApiMetaRescueResponse
+	return s.callAPI(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: votes}, &resp, &resp.ApiResponse)
 }
 
 // startCompanion starts a second server in this process, which stores nothing and only connects to this silo's server. The
@@ -181,18 +182,18 @@ func (s *node) startCompanion() (err error) {
 		return nil
 	}
 
-	at := s.local.cluster
-	at.Host = "127.0.0.1"
-	at.Port = server.RANDOM_PORT
-	at.Advertise = ""
-	o := s.single("")
-	o.ServerName, o.JetStream, o.Cluster, o.Routes = s.at.Store+"-company", false, at, s.routes([]string{s.at.Store})
+	cluster := s.local.cluster
+	cluster.Host = "127.0.0.1"
+	cluster.Port = server.RANDOM_PORT
+	cluster.Advertise = ""
+	o := s.standaloneOptions("")
+	o.ServerName, o.JetStream, o.Cluster, o.Routes = s.site.Store+"-company", false, cluster, s.routes([]string{s.site.Store})
 	for _, route := range o.Routes { // behind NAT a machine may not reach the address that it advertises
 		host := s.local.cluster.Host
 		if host == "" || net.ParseIP(host).IsUnspecified() {
 			host = "127.0.0.1"
 		}
-		route.Host = join(host, s.local.cluster.Port)
+		route.Host = joinHostPort(host, s.local.cluster.Port)
 	}
 
 	o.DontListen = false
@@ -203,29 +204,29 @@ func (s *node) startCompanion() (err error) {
 	return err
 }
 
-// removeServers removes all servers from the servers' Raft group, except those whose store ids are in silos.
-func (s *node) removeServers(silos []string) error {
-	all, err := s.local.Jsz(&server.JSzOptions{})
+// removeServers removes all servers from the meta group, except those whose store ids are in keep.
+func (s *node) removeServers(keep []string) error {
+	info, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return err
 	}
-	if all.Meta == nil {
+	if info.Meta == nil {
 		return fmt.Errorf("the server does not know its group yet")
 	}
 
-	known := 1 // this one, which leads
+	known := 1 // this server, which is the leader
 	var others []*server.PeerInfo
-	for _, p := range all.Meta.Replicas {
-		if slices.Contains(silos, p.Name) {
+	for _, p := range info.Meta.Replicas {
+		if slices.Contains(keep, p.Name) {
 			known++
 		} else {
 			others = append(others, p)
 		}
 	}
 
-	// The names of servers that have been away since this one started are not known.
-	if known < len(silos) {
-		return fmt.Errorf("servers of removed silos stay until those of all others have answered: %d of %d have", known, len(silos))
+	// The names of servers that have been down since this one started are not known.
+	if known < len(keep) {
+		return fmt.Errorf("servers of removed silos stay until those of all others have answered: %d of %d have", known, len(keep))
 	}
 
 	c, err := s.connect(s.local.Server, systemUser)
@@ -234,13 +235,13 @@ func (s *node) removeServers(silos []string) error {
 	}
 	defer c.Close()
 
-	// Servers that are down go first. Otherwise those that answer could become a minority.
-	reached := reaches(s.local.Server)
+	// Servers that are down are removed first. Otherwise the reachable servers could become a minority.
+	reached := reachableFrom(s.local.Server)
 	down := slices.DeleteFunc(slices.Clone(others), func(p *server.PeerInfo) bool { return reached[p.Name] })
 	up := slices.DeleteFunc(others, func(p *server.PeerInfo) bool { return !reached[p.Name] })
 	for _, p := range slices.Concat(down, up) {
-		var said server.JSApiMetaServerRemoveResponse
-		if err := s.ask(c, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: p.Peer}, &said, &said.ApiResponse); err != nil {
+		var resp server.JSApiMetaServerRemoveResponse
+		if err := s.callAPI(c, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: p.Peer}, &resp, &resp.ApiResponse); err != nil {
 			return fmt.Errorf("remove server %s: %w", p.Name, err)
 		}
 	}
@@ -248,37 +249,37 @@ func (s *node) removeServers(silos []string) error {
 	return nil
 }
 
-// list returns what the leaders of streams say of them, and whether all have answered.
-func (s *node) list(c *nats.Conn) (all []*server.StreamInfo, whole bool, err error) {
-	var which server.JSApiStreamListRequest
+// listStreams returns the information that the leaders of the streams report, and whether all of them have answered.
+func (s *node) listStreams(c *nats.Conn) (infos []*server.StreamInfo, allListed bool, err error) {
+	var req server.JSApiStreamListRequest
 	for {
-		var said server.JSApiStreamListResponse
-		if err := s.ask(c, server.JSApiStreamList, which, &said, &said.ApiResponse); err != nil {
+		var resp server.JSApiStreamListResponse
+		if err := s.callAPI(c, server.JSApiStreamList, req, &resp, &resp.ApiResponse); err != nil {
 			return nil, false, fmt.Errorf("list the streams: %w", err)
 		}
 
-		all = append(all, said.Streams...)
-		which.Offset += said.Limit
-		if said.Limit == 0 || which.Offset >= said.Total {
-			return all, len(all) >= said.Total && len(said.Missing) == 0, nil
+		infos = append(infos, resp.Streams...)
+		req.Offset += resp.Limit
+		if resp.Limit == 0 || req.Offset >= resp.Total {
+			return infos, len(infos) >= resp.Total && len(resp.Missing) == 0, nil
 		}
 	}
 }
 
-// scale sets the number of copies of each stream. It raises the number to what the reachable servers can take, and lowers it
-// only if the set has too few servers. It says whether it has changed a stream.
+// scale sets the number of copies of each stream. It raises the number to what the reachable servers can hold, and lowers it only
+// if the set has too few servers. It reports whether it has changed a stream.
 func (s *node) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
-	most := copies(servers)
-	now := copies(min(servers, s.active(s.local.Server)))
+	maxReplicas := replicasFor(servers)
+	available := replicasFor(min(servers, s.countActive(s.local.Server)))
 	for _, info := range streams {
 		config := info.Config
-		config.Replicas = min(max(config.Replicas, now), most)
+		config.Replicas = min(max(config.Replicas, available), maxReplicas)
 		if config.Replicas == info.Config.Replicas {
 			continue
 		}
 
-		var said server.JSApiStreamUpdateResponse
-		if err := s.ask(c, fmt.Sprintf(server.JSApiStreamUpdateT, config.Name), config, &said, &said.ApiResponse); err != nil {
+		var resp server.JSApiStreamUpdateResponse
+		if err := s.callAPI(c, fmt.Sprintf(server.JSApiStreamUpdateT, config.Name), config, &resp, &resp.ApiResponse); err != nil {
 			return false, fmt.Errorf("store stream %s on %d silos: %w", config.Name, config.Replicas, err)
 		}
 

@@ -18,42 +18,42 @@ import (
 // directory, pipes a snapshot of each stream into the new servers, and waits until the copies are complete (verify.go). The
 // file ends with the helpers for requests to JetStream's API, which the whole package uses.
 
-// answerWithin is how long a server may take for an answer. One without a leader gives none.
-const answerWithin = 10 * time.Second
+// apiTimeout is how long a server may take to answer. A server without a leader does not answer at all.
+const apiTimeout = 10 * time.Second
 
-// move copies the events that this silo's server of the epoch before has to the servers of g. Nobody publishes meanwhile. It
-// can be repeated after a crash: it first removes each stream from the new servers, and the old directory stays until step
-// has noted the move in the ledger.
+// move copies the events from this silo's server of the previous epoch to the servers of g. Nobody publishes meanwhile. It can be
+// repeated after a crash: it first removes each stream from the new servers, and the old directory stays until step has recorded
+// the move in the ledger.
 func (s *node) move(g serverSet) error {
 	dir := s.dirOf(g.Epoch - 1)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-		// Nothing to move, unless the list of files says that the directory is lost.
+		// Nothing to move, unless the list of files shows that the directory is lost.
 		return s.checkFiles(dir, true)
 	}
 
 	s.setReason("events move to the servers of %d silos", len(g.Servers))
-	from, err := s.launch(s.single(dir))
+	source, err := s.launch(s.standaloneOptions(dir))
 	if err != nil {
 		return err
 	}
 
-	stopped := s.trackFiles(dir)
+	stopTracking := s.trackFiles(dir)
 	defer func() {
-		from.Shutdown()
-		from.WaitForShutdown()
-		stopped()
+		source.Shutdown()
+		source.WaitForShutdown()
+		stopTracking()
 	}()
 
-	on, err := s.copy(from, s.local.Server, func() int { return copies(s.active(s.local.Server)) })
+	wantCopies, err := s.copyStreams(source, s.local.Server, func() int { return replicasFor(s.countActive(s.local.Server)) })
 	if err != nil {
 		return err
 	}
 
-	return s.awaitCopies(from, on)
+	return s.awaitCopies(source, wantCopies)
 }
 
-// copy copies all streams of one server to another, and returns on how many servers each has to be.
-func (s *node) copy(from, to *server.Server, replicas func() int) (on map[string]int, err error) {
+// copyStreams copies all streams of one server to another, and returns the required number of copies of each stream.
+func (s *node) copyStreams(from, to *server.Server, replicas func() int) (wantCopies map[string]int, err error) {
 	source, err := s.connect(from, siloUser)
 	if err != nil {
 		return nil, err
@@ -66,39 +66,39 @@ func (s *node) copy(from, to *server.Server, replicas func() int) (on map[string
 	}
 	defer target.Close()
 
-	there, err := jetstream.New(target)
+	targetJS, err := jetstream.New(target)
 	if err != nil {
 		return nil, err
 	}
 
-	all, err := from.Jsz(&server.JSzOptions{Streams: true})
+	info, err := from.Jsz(&server.JSzOptions{Streams: true})
 	if err != nil {
 		return nil, err
 	}
 
-	on = map[string]int{}
-	for name, state := range streams(all) {
-		if err := s.remove(there, name); err != nil { // from an attempt that was cut off
+	wantCopies = map[string]int{}
+	for name, state := range streamStatesOf(info) {
+		if err := s.removeStream(targetJS, name); err != nil { // it may be left over from an interrupted attempt
 			return nil, err
 		}
 
-		on[name] = replicas()
-		if err := s.copyStream(source, target, name, on[name], within(state.Bytes)); err != nil {
+		wantCopies[name] = replicas()
+		if err := s.copyStream(source, target, name, wantCopies[name], timeoutFor(state.Bytes)); err != nil {
 			return nil, fmt.Errorf("stream %s: %w", name, err)
 		}
 	}
 
-	return on, nil
+	return wantCopies, nil
 }
 
-// within is how long a server may take for an answer before which it reads or writes so many bytes.
-func within(bytes uint64) time.Duration {
-	const perSecond = 5 << 20 // of a slow disk
-	return answerWithin + time.Duration(bytes/perSecond)*time.Second
+// timeoutFor returns how long a server may take for a reply if it must first read or write that many bytes.
+func timeoutFor(bytes uint64) time.Duration {
+	const bytesPerSecond = 5 << 20 // the throughput of a slow disk
+	return apiTimeout + time.Duration(bytes/bytesPerSecond)*time.Second
 }
 
-func (s *node) remove(js jetstream.JetStream, stream string) error {
-	ctx, cancel := context.WithTimeout(s.life, answerWithin)
+func (s *node) removeStream(js jetstream.JetStream, stream string) error {
+	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
 	defer cancel()
 
 	if err := js.DeleteStream(ctx, stream); !errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -108,18 +108,18 @@ func (s *node) remove(js jetstream.JetStream, stream string) error {
 	return nil
 }
 
-// copyStream pipes a snapshot of a stream from one server into a restore on another. Positions, times and names of events
-// stay. The servers may take the time long for the first and the last answer, and answerWithin for each chunk.
-func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long time.Duration) error {
+// copyStream pipes a snapshot of a stream from one server into a restore on another. Positions, times and names of events are
+// preserved. The servers may take longTimeout for the first and the last reply, and apiTimeout for each chunk.
+func (s *node) copyStream(source, target *nats.Conn, name string, replicas int, longTimeout time.Duration) error {
 	inbox := nats.NewInbox()
-	chunks, err := from.SubscribeSync(inbox)
+	chunks, err := source.SubscribeSync(inbox)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = chunks.Unsubscribe() }()
 
 	var backup server.JSApiStreamSnapshotResponse
-	if err := s.askWithin(long, from, fmt.Sprintf(server.JSApiStreamSnapshotT, name),
+	if err := s.callAPIWithTimeout(longTimeout, source, fmt.Sprintf(server.JSApiStreamSnapshotT, name),
 		server.JSApiStreamSnapshotRequest{DeliverSubject: inbox, CheckMsgs: true}, &backup, &backup.ApiResponse); err != nil {
 		return fmt.Errorf("back up: %w", err)
 	}
@@ -127,100 +127,100 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 	config := *backup.Config
 	config.Replicas = replicas
 	var restore server.JSApiStreamRestoreResponse
-	if err := s.ask(to, fmt.Sprintf(server.JSApiStreamRestoreT, name),
+	if err := s.callAPI(target, fmt.Sprintf(server.JSApiStreamRestoreT, name),
 		server.JSApiStreamRestoreRequest{Config: config, State: *backup.State}, &restore, &restore.ApiResponse); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 
 	for {
-		chunk, err := s.next(chunks)
+		chunk, err := s.nextMessage(chunks)
 		if err != nil {
 			return fmt.Errorf("back up: %w", err)
 		}
 
-		// An empty chunk ends both the snapshot and the restore. The snapshot's has a Status other than 204 if it has
+		// An empty chunk ends both the snapshot and the restore. The snapshot's last chunk has a Status other than 204 if it has
 		// failed.
-		end := len(chunk.Data) == 0
-		if status := chunk.Header.Get("Status"); end && status != "" && status != "204" {
+		isLast := len(chunk.Data) == 0
+		if status := chunk.Header.Get("Status"); isLast && status != "" && status != "204" {
 			return fmt.Errorf("back up: %s %s", status, chunk.Header.Get("Description"))
 		}
 
-		timeout := answerWithin
-		if end {
-			timeout = long
+		timeout := apiTimeout
+		if isLast {
+			timeout = longTimeout
 		}
 
-		reply, err := s.request(timeout, to, restore.DeliverSubject, chunk.Data)
+		reply, err := s.request(timeout, target, restore.DeliverSubject, chunk.Data)
 		if err != nil {
 			return fmt.Errorf("restore: %w", err)
 		}
 
 		if len(reply.Data) > 0 {
-			var said server.ApiResponse
-			if err := json.Unmarshal(reply.Data, &said); err != nil {
+			var resp server.ApiResponse
+			if err := json.Unmarshal(reply.Data, &resp); err != nil {
 				return err
 			}
-			if said.Error != nil {
-				return fmt.Errorf("restore: %w", said.Error)
+			if resp.Error != nil {
+				return fmt.Errorf("restore: %w", resp.Error)
 			}
 		}
 
-		if end {
+		if isLast {
 			return nil
 		}
 
-		// The answer lets the snapshot send more. Not each chunk asks for one.
+		// The reply lets the snapshot send more. Not every chunk asks for a reply.
 		if err := chunk.Respond(nil); err != nil && chunk.Reply != "" {
 			return err
 		}
 	}
 }
 
-// ask sends a request to JetStream's API, and decodes the reply into answer. said points to the part of answer that may have
-// an error.
-func (s *node) ask(c *nats.Conn, subject string, request, answer any, said *server.ApiResponse) error {
-	return s.askWithin(answerWithin, c, subject, request, answer, said)
+// callAPI sends a request to JetStream's API, and decodes the reply into response. status points to the part of response that may
+// contain an error.
+func (s *node) callAPI(c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
+	return s.callAPIWithTimeout(apiTimeout, c, subject, request, response, status)
 }
 
-func (s *node) askWithin(d time.Duration, c *nats.Conn, subject string, request, answer any, said *server.ApiResponse) error {
-	return askIn(s.life, d, c, subject, request, answer, said)
+func (s *node) callAPIWithTimeout(timeout time.Duration, c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
+	return callAPIContext(s.ctx, timeout, c, subject, request, response, status)
 }
 
-func askIn(ctx context.Context, d time.Duration, c *nats.Conn, subject string, request, answer any, said *server.ApiResponse) error {
+func callAPIContext(ctx context.Context, timeout time.Duration, c *nats.Conn, subject string, request, response any, status *server.ApiResponse) error {
 	b, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, d)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	reply, err := c.RequestWithContext(ctx, subject, b)
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(reply.Data, answer); err != nil {
+	if err := json.Unmarshal(reply.Data, response); err != nil {
 		return err
 	}
-	if said.Error != nil {
-		return said.Error
+	if status.Error != nil {
+		return status.Error
 	}
 
 	return nil
 }
 
-func (s *node) request(d time.Duration, c *nats.Conn, subject string, b []byte) (*nats.Msg, error) {
-	ctx, cancel := context.WithTimeout(s.life, d)
+func (s *node) request(timeout time.Duration, c *nats.Conn, subject string, b []byte) (*nats.Msg, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	return c.RequestWithContext(ctx, subject, b)
 }
 
-func (s *node) next(from *nats.Subscription) (*nats.Msg, error) {
-	ctx, cancel := context.WithTimeout(s.life, answerWithin)
+func (s *node) nextMessage(sub *nats.Subscription) (*nats.Msg, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
 	defer cancel()
-	return from.NextMsgWithContext(ctx)
+	return sub.NextMsgWithContext(ctx)
 }
 
-func (s *node) connect(to *server.Server, user string) (*nats.Conn, error) {
-	return nats.Connect("", nats.InProcessServer(to), nats.UserInfo(user, s.password))
+func (s *node) connect(srv *server.Server, user string) (*nats.Conn, error) {
+	return nats.Connect("", nats.InProcessServer(srv), nats.UserInfo(user, s.password))
 }

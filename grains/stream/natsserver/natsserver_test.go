@@ -217,7 +217,7 @@ func (s *silo) isOn(t *testing.T, silos int) {
 }
 
 // One silo serves alone. When others join, what it has moves to all of them. Three serve while one is away, and one that is
-// removed for good is replaced.
+// removed permanently is replaced.
 func TestSilosComeAndGo(t *testing.T) {
 	t.Parallel()
 	c := newCluster()

@@ -21,31 +21,34 @@ import (
 	"github.com/nats-io/nats-server/v2/server/archive"
 )
 
-// This file has the format of the streams in a backup, and loads one. When a silo founds a cluster from a backup, start
-// (servers.go) calls load before the first server runs. load starts a private server on a draft directory, and feeds it each
-// stream in the format of a NATS snapshot. It then syncs the draft and renames it, so a crash never leaves half a directory.
+// This file defines the format of the streams in a backup, and loads a backup. When a silo bootstraps a cluster from a backup,
+// start (servers.go) calls load before the first server runs. load starts a private server on a staging directory, and feeds it
+// each stream in the format of a NATS snapshot. It then syncs the staging directory and renames it, so a crash never leaves a
+// partial directory.
 
-// magic begins what natsserver writes into a backup. Entries follow: for each stream a heading, and its messages.
+// magic is the beginning of the data that natsserver writes into a backup. Entries follow: for each stream a streamHeader, and
+// then its messages.
 const magic = "martinelli streams 1\n"
 
-// entry is a message, or the JSON of a heading. Its numbers are varints, and its texts have their lengths before them.
+// entry is a message, or the JSON of a streamHeader. Its numbers are encoded as varints, and its byte strings have length
+// prefixes.
 type entry struct {
 	seq                   uint64
 	time                  int64 // in nanoseconds of Unix time
 	subject, header, data []byte
 }
 
-func (e entry) write(to io.Writer) error {
+func (e entry) write(w io.Writer) error {
 	b := binary.AppendVarint(binary.AppendUvarint(nil, e.seq), e.time)
 	for _, text := range [][]byte{e.subject, e.header, e.data} {
 		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
 	}
 
-	_, err := to.Write(b)
+	_, err := w.Write(b)
 	return err
 }
 
-// readEntry returns nil at the end.
+// readEntry reads the next entry. It returns nil at the end of the input.
 func readEntry(r *bufio.Reader) (e *entry, err error) {
 	e = &entry{}
 	e.seq, err = binary.ReadUvarint(r)
@@ -77,9 +80,9 @@ func readEntry(r *bufio.Reader) (e *entry, err error) {
 	return e, err
 }
 
-// Restored is for a silo that founds its cluster from a backup. It returns when the events and states are on its disk.
+// Restored is for a silo that bootstraps its cluster from a backup. It returns when the events and states are on its disk.
 func (s *node) Restored(ctx context.Context) error {
-	if s.at.Archive == nil {
+	if s.site.Archive == nil {
 		return nil
 	}
 
@@ -91,7 +94,7 @@ func (s *node) Restored(ctx context.Context) error {
 	}
 }
 
-// load makes a server's directory from the backup, if there is one. A start that was cut off may have done it already.
+// load creates a server's directory from the backup, if there is one. An interrupted start may already have done so.
 func (s *node) load(dir string) (err error) {
 	if s.archive == nil {
 		return nil
@@ -119,8 +122,8 @@ func (s *node) load(dir string) (err error) {
 	return nil
 }
 
-func (s *node) loadInto(draft, dir string) error {
-	if err := os.RemoveAll(draft); err != nil {
+func (s *node) loadInto(staging, dir string) error {
+	if err := os.RemoveAll(staging); err != nil {
 		return err
 	}
 
@@ -130,19 +133,19 @@ func (s *node) loadInto(draft, dir string) error {
 	}
 	defer file.Close()
 
-	o := s.single(draft)
-	o.SyncAlways = false // all is synced once, at the end
-	up, err := s.launch(o)
+	o := s.standaloneOptions(staging)
+	o.SyncAlways = false // everything is synced once, at the end
+	srv, err := s.launch(o)
 	if err != nil {
 		return err
 	}
 
-	err = s.loadAll(up, bufio.NewReaderSize(file, 64<<10))
-	up.Shutdown()
-	up.WaitForShutdown()
+	err = s.loadAll(srv, bufio.NewReaderSize(file, 64<<10))
+	srv.Shutdown()
+	srv.WaitForShutdown()
 
 	if err == nil {
-		err = filepath.WalkDir(draft, func(path string, e fs.DirEntry, err error) error {
+		err = filepath.WalkDir(staging, func(path string, e fs.DirEntry, err error) error {
 			if err != nil {
 				return err
 			}
@@ -151,7 +154,7 @@ func (s *node) loadInto(draft, dir string) error {
 	}
 
 	if err == nil {
-		err = os.Rename(draft, dir)
+		err = os.Rename(staging, dir)
 	}
 
 	if err != nil {
@@ -161,10 +164,10 @@ func (s *node) loadInto(draft, dir string) error {
 	return errors.Join(syncPath(s.dir, true), syncPath(filepath.Dir(s.dir), true))
 }
 
-func syncPath(path string, dir bool) error {
+func syncPath(path string, isDir bool) error {
 	flag := os.O_RDWR
-	if dir {
-		if runtime.GOOS == "windows" { // which cannot
+	if isDir {
+		if runtime.GOOS == "windows" { // Windows cannot sync a directory
 			return nil
 		}
 		flag = os.O_RDONLY
@@ -178,7 +181,7 @@ func syncPath(path string, dir bool) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
+func (s *node) loadAll(srv *server.Server, r *bufio.Reader) error {
 	head := make([]byte, len(magic))
 	if _, err := io.ReadFull(r, head); err != nil || string(head) != magic {
 		return errors.New("another provider or a later release has written them: restore with that one")
@@ -186,30 +189,30 @@ func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
 
 	e, err := readEntry(r)
 	for err == nil && e != nil {
-		var h heading
+		var h streamHeader
 		if err := json.Unmarshal(e.data, &h); err != nil {
 			return err
 		}
 
-		// The key has natsstream go on at positions that the original cluster cannot have reached.
+		// This metadata key makes natsstream continue at positions that the original cluster cannot have reached.
 		h.Config.Replicas = 1
 		h.Config.Metadata = map[string]string{"martinelli.restored": "true"}
-		from, to := io.Pipe()
+		pipeReader, pipeWriter := io.Pipe()
 		written := make(chan error, 1)
 		go func() {
 			var err error
-			// This sets e to the next heading, or nil. The loop reads e only after it has received from written.
-			e, err = s.snapshot(to, h, r)
-			to.CloseWithError(err)
+			// This sets e to the next header, or nil. The loop reads e only after it has received from written.
+			e, err = s.writeSnapshot(pipeWriter, h, r)
+			pipeWriter.CloseWithError(err)
 			written <- err
 		}()
 
-		_, err = up.GlobalAccount().RestoreStreamV2(&h.Config, from)
+		_, err = srv.GlobalAccount().RestoreStreamV2(&h.Config, pipeReader)
 		if err == nil {
-			_, err = io.Copy(io.Discard, from)
+			_, err = io.Copy(io.Discard, pipeReader)
 		}
 
-		from.CloseWithError(err)
+		pipeReader.CloseWithError(err)
 		err = cmp.Or(<-written, err)
 		if err != nil {
 			return fmt.Errorf("stream %s: %w", h.Config.Name, err)
@@ -219,10 +222,10 @@ func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
 	return err
 }
 
-// snapshot writes the messages of one stream as a snapshot of NATS has them: the stream's state, the messages, and an empty
-// entry at the end. It returns the entry that follows in r, which is the next heading (sequence 0), or nil.
-func (s *node) snapshot(to io.Writer, h heading, r *bufio.Reader) (next *entry, err error) {
-	compressed := s2.NewWriter(to, s2.WriterUncompressed(), s2.WriterConcurrency(1))
+// writeSnapshot writes the messages of one stream in the format of a NATS snapshot: the stream's state, the messages, and an
+// empty entry at the end. It returns the entry that follows in r, which is the next header (sequence 0), or nil.
+func (s *node) writeSnapshot(dest io.Writer, h streamHeader, r *bufio.Reader) (next *entry, err error) {
+	compressed := s2.NewWriter(dest, s2.WriterUncompressed(), s2.WriterConcurrency(1))
 	w := archive.NewWriter(compressed)
 	put := func(e *entry) error {
 		if h.Config.Name == bucketStream && bytes.Contains(e.header, []byte(server.JSMessageTTL+":")) {
@@ -236,7 +239,7 @@ func (s *node) snapshot(to io.Writer, h heading, r *bufio.Reader) (next *entry, 
 			_, err = w.Write(append(e.header, e.data...))
 		}
 
-		return cmp.Or(err, s.life.Err())
+		return cmp.Or(err, s.ctx.Err())
 	}
 
 	state, err := json.Marshal(server.StreamState{FirstSeq: h.First, LastSeq: h.Last})

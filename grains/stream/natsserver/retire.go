@@ -11,13 +11,13 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// This file retires the servers of silos that leave in a scale-down: the leader of the servers moves their copies, and takes
-// their votes. A silo that stops cannot know whether it will return, and retiring is too expensive for every restart. So a
-// server is marked in serverSet.Retiring in only two cases:
+// This file retires the servers of silos that leave in a scale-down: the meta leader moves their copies, and removes their votes.
+// A silo that stops cannot know whether it will return, and retiring is too expensive for every restart. So a server is marked in
+// serverSet.Retiring in only two cases:
 //
-//   - The servers that stay would be a minority of the voters, or of the copies of a stream. A silo that stops finds that out,
-//     marks all servers that do not stay, and keeps its own running until it is retired (handover.go).
-//   - Its silo has departed: it has been away for longer than a restart takes. The leader marks it.
+//   - The servers that stay would be a minority of the voters, or of the copies of a stream. A stopping silo detects that, marks
+//     all servers that do not stay, and keeps its own server running until it is retired (handover.go).
+//   - Its silo has departed: it has been down for longer than a restart takes. The leader marks the server.
 //
 // A server loses its vote only when a majority of each stream's copies is complete on the servers that remain. They then have
 // every acknowledged event. If its silo returns, it is a spare until NATS readmits it, and then joins without data.
@@ -25,15 +25,15 @@ import (
 const (
 	// minRemaining is how many servers must remain when others retire. Fewer could not store three copies.
 	minRemaining = 3
-	// readmitAfter is how long NATS refuses a server that was removed from the Raft group of the servers.
-	readmitAfter = 5 * time.Minute
+	// readmitDelay is how long NATS refuses a server that was removed from the meta group.
+	readmitDelay = 5 * time.Minute
 )
 
-// FollowSilos is for silos. The function returns the store ids of the silos that are running and are not leaving, and of those
-// that have departed. It returns none while the silo does not know them, or while the cluster has silos of release 0.5.
+// FollowSilos is for silos. The function states returns the store ids of the silos that are running and are not leaving, and of
+// those that have departed. It returns none while the silo does not know them, or while the cluster has silos of release 0.5.
 func (s *node) FollowSilos(states func() (staying, departed []string)) { s.siloStates.Store(&states) }
 
-// silos returns what the function of FollowSilos returns.
+// silos calls the function that was passed to FollowSilos, if any.
 func (s *node) silos() (staying, departed []string) {
 	states := s.siloStates.Load()
 	if states == nil {
@@ -43,8 +43,8 @@ func (s *node) silos() (staying, departed []string) {
 	return (*states)()
 }
 
-// only returns the ids that are also in others.
-func only(ids, others []string) []string {
+// intersect returns the ids that are also in others.
+func intersect(ids, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !slices.Contains(others, id) })
 }
 
@@ -61,14 +61,14 @@ func (g serverSet) isRetired(id string) bool {
 
 // awaitsReadmission reports whether a server has retired so recently that NATS would refuse it.
 func (g serverSet) awaitsReadmission(id string) bool {
-	return g.isRetired(id) && time.Since(g.Retired[id]) < readmitAfter
+	return g.isRetired(id) && time.Since(g.Retired[id]) < readmitDelay
 }
 
-// dueToRetire returns what Retiring should be. It adds the departed servers, and drops those whose silos have returned while
-// they still vote. It is empty if too few servers would remain.
+// dueToRetire returns the new value of Retiring. It adds the departed servers, and drops the servers whose silos have returned
+// while they still vote. The result is empty if too few servers would remain.
 func (g serverSet) dueToRetire(staying, departed, voters, gone []string) []string {
-	returned := only(staying, voters)
-	due := only(g.Servers, slices.Concat(without(g.Retiring, returned), departed))
+	returned := intersect(staying, voters)
+	due := intersect(g.Servers, slices.Concat(without(g.Retiring, returned), departed))
 	if len(without(g.Servers, slices.Concat(due, gone))) < minRemaining {
 		return nil
 	}
@@ -112,12 +112,12 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 	}
 
 	remaining := without(g.Servers, slices.Concat(g.Retiring, gone))
-	ready := only(remaining, l.voters.ready)
+	ready := intersect(remaining, l.voters.ready)
 	if 2*len(ready) <= len(remaining) {
 		return false, fmt.Errorf("the servers of departing silos keep their votes, because only %d of the %d others answer", len(ready), len(remaining))
 	}
-	if slices.Contains(g.Retiring, s.at.Store) {
-		return true, s.handLeadTo(ready[0])
+	if slices.Contains(g.Retiring, s.site.Store) {
+		return true, s.transferLeadership(ready[0])
 	}
 
 	secured, err := s.secureStreams(l, remaining)
@@ -131,33 +131,33 @@ func (s *node) retire(g serverSet, replace func(serverSet) error, members map[st
 	return true, replace(g.withRetired(members))
 }
 
-// isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its copies, one
-// of them with every acknowledged event. The others may be near, unless they may be new: while events keep coming, NATS reports
-// only the fastest follower as current.
+// isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its copies,
+// one of them with every acknowledged event. The other copies may be nearly current, unless a move is in progress and they may be
+// new: while events keep coming, NATS reports only the fastest follower as current.
 func (p peers) isCompleteOn(servers []string) bool {
-	current := len(only(p.ready, servers))
+	current := len(intersect(p.ready, servers))
 	usable := current
 	if !p.moving {
-		usable += len(only(p.near, servers))
+		usable += len(intersect(p.near, servers))
 	}
 
 	return current > 0 && 2*usable > len(p.all)
 }
 
 // secureStreams reports whether a majority of each stream's copies is complete on the remaining servers. It starts to move one
-// copy of each stream that has too few there. All streams move at once, because the silos that stop have only seconds.
+// copy of each stream that has too few copies there. All streams move at once, because the silos that stop have only seconds.
 func (s *node) secureStreams(l layout, remaining []string) (secured bool, err error) {
 	load := l.load()
-	secured = l.whole
+	secured = l.allListed
 	for _, p := range l.streams {
 		if p.isCompleteOn(remaining) {
 			continue
 		}
 
 		secured = false
-		kept := only(p.all, remaining)
-		targets := without(only(remaining, l.voters.ready), p.all)
-		sources := only(without(p.all, remaining), slices.Concat(p.ready, p.near))
+		kept := intersect(p.all, remaining)
+		targets := without(intersect(remaining, l.voters.ready), p.all)
+		sources := intersect(without(p.all, remaining), slices.Concat(p.ready, p.near))
 		if p.moving || 2*len(kept) > len(p.all) || len(targets) == 0 || len(sources) == 0 {
 			continue
 		}
@@ -171,8 +171,8 @@ func (s *node) secureStreams(l layout, remaining []string) (secured bool, err er
 	return secured, err
 }
 
-// handLeadTo makes another server the leader of the servers.
-func (s *node) handLeadTo(id string) error {
+// transferLeadership makes another server the meta leader.
+func (s *node) transferLeadership(id string) error {
 	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func (s *node) handLeadTo(id string) error {
 
 	var reply server.JSApiLeaderStepDownResponse
 	request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: id}}
-	if err := s.ask(c, server.JSApiLeaderStepDown, request, &reply, &reply.ApiResponse); err != nil {
+	if err := s.callAPI(c, server.JSApiLeaderStepDown, request, &reply, &reply.ApiResponse); err != nil {
 		return fmt.Errorf("hand the lead of the servers to silo %s: %w", id, err)
 	}
 
@@ -191,32 +191,32 @@ func (s *node) handLeadTo(id string) error {
 // hasLeavingServer reports whether a server of the set is still running although its silo does not stay.
 func (s *node) hasLeavingServer(g serverSet) bool {
 	staying, _ := s.silos()
-	reached := reaches(s.local.Server)
+	reached := reachableFrom(s.local.Server)
 
 	return len(staying) > 0 && slices.ContainsFunc(without(g.Servers, staying), func(id string) bool { return reached[id] })
 }
 
 // followRetirement adapts this silo's server to its own retirement, and reports whether step may continue. A silo that is
-// stopping does not restart its server: the running one still passes requests on. Any other silo discards what its retired server
+// stopping does not restart its server: the running one still forwards requests. Any other silo discards what its retired server
 // has stored, so that it joins again without data.
 func (s *node) followRetirement(g serverSet) (proceed bool) {
-	retired := g.isRetired(s.at.Store)
+	retired := g.isRetired(s.site.Store)
 	if s.stopping.Load() && s.local != nil {
-		return !retired && (!slices.Contains(g.Retiring, s.at.Store) || s.local.JetStreamIsLeader())
+		return !retired && (!slices.Contains(g.Retiring, s.site.Store) || s.local.JetStreamIsLeader())
 	}
 
 	if retired && (s.local == nil || !s.local.spare) {
 		s.stop()
-		s.forget(g.Epoch)
+		s.removeOldEpochs(g.Epoch)
 	}
 
 	return true
 }
 
-// Needs is for silos, which ask before they remove a silent store automatically. It fails while the server of that store has
-// not finished retiring, because it may have the only copies of events.
+// Needs is for silos, which call it before they automatically remove an unresponsive store. It returns an error while the server
+// of that store has not finished retiring, because it may have the only copies of events.
 func (s *node) Needs(store string) error {
-	g, _, err := s.open()
+	g, _, err := s.readSet()
 	if err != nil {
 		return fmt.Errorf("read the list of servers: %w", err)
 	}

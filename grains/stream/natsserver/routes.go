@@ -15,28 +15,28 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// This file secures and updates routes, the connections between the servers. A server keeps dialling the address of a silo
-// that is away, and a silo of another cluster may get that address. So servers name their cluster in the TLS handshake, as
-// the protocol (ALPN), and both ends compare it. Without certificates they use TLS for that alone.
+// This file secures and updates routes, the connections between the servers. A server keeps dialling the address of a silo that
+// is down, and a silo of another cluster may get that address. So servers name their cluster in the TLS handshake, as the
+// protocol (ALPN), and both ends compare it. Without certificates they use TLS only for that purpose.
 //
-// NATS's own means are not enough. A server without a password accepts any password, and streams cannot follow when their
-// NATS cluster is renamed.
+// The mechanisms of NATS itself are not enough. A server without a password accepts any password, and streams do not carry over
+// when their NATS cluster is renamed.
 
 var errOtherCluster = errors.New("the server there belongs to another cluster")
 
-// routeTLS returns what secures routes.
+// routeTLS returns the TLS configuration of routes.
 func (s *node) routeTLS() (c *tls.Config, err error) {
-	if s.at.Cert != "" {
-		c, err = actor.TLS{Cert: s.at.Cert, Key: s.at.Key, CA: s.at.CA, SiloName: s.at.SiloName}.BetweenSilos(s.at.Logger)
+	if s.site.Cert != "" {
+		c, err = actor.TLS{Cert: s.site.Cert, Key: s.site.Key, CA: s.site.CA, SiloName: s.site.SiloName}.BetweenSilos(s.site.Logger)
 	} else {
-		c, err = anonymous()
+		c, err = anonymousTLS()
 	}
 
 	if err != nil {
 		return nil, err
 	}
 
-	protocol := "martinelli/" + s.at.Cluster
+	protocol := "martinelli/" + s.site.Cluster
 	verify := c.VerifyConnection
 	c.NextProtos = []string{protocol}
 
@@ -54,8 +54,8 @@ func (s *node) routeTLS() (c *tls.Config, err error) {
 	return c, nil
 }
 
-// anonymous is TLS in which neither end proves who it is.
-func anonymous() (*tls.Config, error) {
+// anonymousTLS returns a TLS configuration in which neither end is authenticated.
+func anonymousTLS() (*tls.Config, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -73,39 +73,39 @@ func anonymous() (*tls.Config, error) {
 	}, nil
 }
 
-// knowsMembers says that the silo serves. Before that, its members and zones may be old ones.
+// knowsMembers reports whether the silo is serving. Before that, its members and zones may be out of date.
 func (s *node) knowsMembers() bool {
-	if s.at.Upgraded == nil {
+	if s.site.Upgraded == nil {
 		return true
 	}
-	_, known := s.at.Upgraded()
+	_, known := s.site.Upgraded()
 	return known
 }
 
-// redial has a spare's server dial the servers that have joined or moved since it started. Those do not dial spares.
+// redial makes a spare's server dial the servers that have joined or moved since it started. Those servers do not dial spares.
 func (s *node) redial(g serverSet) {
-	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacks) {
+	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
 		s.reroute(g, routes)
 	}
 }
 
-// reroute has this silo's server dial other routes. It keeps running, so nobody waits for an election.
+// reroute makes this silo's server dial different routes. The server keeps running, so nobody waits for an election.
 func (s *node) reroute(g serverSet, routes []*url.URL) {
 	s.local.routes = routes
 	if len(g.Servers) == 1 {
 		return
 	}
 
-	o, err := s.clustered(s.dirOf(g.Epoch), g)
+	o, err := s.clusterOptions(s.dirOf(g.Epoch), g)
 	if err == nil {
-		s.admit(o)
+		s.allowLocalClients(o)
 		o.Routes = slices.Clone(routes)
 		s.local.cluster = o.Cluster
 		err = s.local.ReloadOptions(o)
 	}
 
 	if err != nil {
-		s.at.Logger.Warn("the server of streams starts again, because it cannot change its routes", slog.Any("error", err))
+		s.site.Logger.Warn("the server of streams starts again, because it cannot change its routes", slog.Any("error", err))
 		s.stop()
 	}
 }

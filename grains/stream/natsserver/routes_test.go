@@ -110,7 +110,7 @@ func earlierServer(t *testing.T, at *silo, dials ...*silo) *server.Server {
 	return up
 }
 
-// hearing subscribes at a server, and says whether a message has come that a silo's server was given.
+// hearing subscribes at a server, and reports whether a message has come that a silo's server was given.
 func hearing(t *testing.T, at *server.Server, from *silo) (heard func() bool) {
 	listener, err := nats.Connect(at.ClientURL())
 	require.NoError(t, err)
@@ -156,7 +156,7 @@ func TestServersNameTheirClusterWhateverTheListSays(t *testing.T) {
 	require.True(t, a.names(c.site.Cluster) && b.names(c.site.Cluster))
 }
 
-// names says whether the server of a silo speaks of its cluster on a new route.
+// names reports whether the server of a silo speaks of its cluster on a new route.
 func (s *silo) names(cluster string) bool {
 	at := netip.MustParseAddrPort(s.addr)
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"martinelli/" + cluster}}
@@ -178,11 +178,11 @@ func TestASiloThatJoinsNobodyBeginsAnew(t *testing.T) {
 	a := c.join(t, "a")
 	c.start(t, a)
 	a.publish(t, "one")
-	require.Contains(t, troubles(a), "have begun empty")
+	require.Contains(t, healthWarnings(a), "have begun empty")
 	require.NoError(t, a.log.(wire.Pinger).Ping(context.Background()))
 }
 
-func troubles(s *silo) (all string) {
+func healthWarnings(s *silo) (all string) {
 	var f wire.Findings
 	s.log.(interface{ Examine(*wire.Findings) }).Examine(&f)
 

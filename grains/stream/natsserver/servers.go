@@ -24,19 +24,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps this silo's NATS server in step with the cluster's membership. The node's goroutine (run) polls, and calls
-// step unless nothing has changed. step reads the serverSet from the ledger, and changes it by compare-and-swap if this silo
-// must found or join it. It then starts or restarts the server, waits for a leader, moves events to a new epoch if needed,
-// and lets the silo use the server. If this server leads the others, step ends with maintain (maintain.go). Only that
-// goroutine uses node.local, until Close.
+// This file keeps this silo's NATS server consistent with the cluster's membership. The node's goroutine (run) polls, and calls
+// step unless nothing has changed. step reads the serverSet from the ledger, and changes it by compare-and-swap if this silo must
+// bootstrap or join the set. It then starts or restarts the server, waits for a leader, moves events to a new epoch if needed,
+// and lets the silo use the server. If this server is the meta leader, step ends with maintain (maintain.go). Only that goroutine
+// uses node.local, until Close.
 
-// serverSet says which servers keep the events. The silos agree on it in their ledger, because servers that do not know each
+// serverSet lists the servers that store the events. The silos agree on it in their ledger, because servers that do not know each
 // other yet could each elect a leader.
 type serverSet struct {
-	// Epoch grows when the events move to other servers. Each epoch has a directory of its own on each silo.
+	// Epoch increases when the events move to other servers. Each epoch has a directory of its own on each silo.
 	Epoch   int      `json:"epoch"`
 	Servers []string `json:"servers"` // the store ids of their silos. A single server runs without a NATS cluster
-	// From is the silo that has the events in its directory of the epoch before, while they move.
+	// From is the silo that has the events in its directory of the previous epoch, while they move.
 	From string `json:"from,omitempty"`
 	// Moved is the last epoch whose events are all in a later one.
 	Moved int `json:"moved,omitempty"`
@@ -46,86 +46,86 @@ type serverSet struct {
 	Leaving string `json:"leaving,omitempty"`
 	// Retiring lists the servers of the set that are to lose their copies and votes, in the order of Servers. See retire.go.
 	Retiring []string `json:"retiring,omitempty"`
-	// Retired has the times at which servers lost their votes that way. An entry does not count if its server is in Servers.
+	// Retired has the times at which servers lost their votes that way. An entry is ignored if its server is in Servers.
 	Retired map[string]time.Time `json:"retired,omitempty"`
 }
 
 var serverSetID = wire.NewID("martinelli.streams", "servers")
 
 const (
-	pollEvery     = 50 * time.Millisecond // until this silo can publish
-	maintainEvery = 500 * time.Millisecond
-	// recheckEvery is how often step runs although no silo or server has come or gone.
-	recheckEvery = time.Minute
-	// gracePeriod is how long something may fail or lag before the node warns or acts: silos that start at once get into
-	// each other's way.
+	pollInterval     = 50 * time.Millisecond // used until this silo can publish
+	maintainInterval = 500 * time.Millisecond
+	// recheckInterval is how often step runs even if no silo or server has joined or left.
+	recheckInterval = time.Minute
+	// gracePeriod is how long something may fail or lag before the node warns or acts, because silos that start at the same time
+	// interfere with each other.
 	gracePeriod = 10 * time.Second
-	// goneFor is how long a silo must be missing from the members before its server is removed. It may be a new silo, of
-	// which other silos have learnt earlier than this one.
-	goneFor = 3 * time.Second
-	// joinWithin is how long others wait for one that joins.
-	joinWithin = 30 * time.Second
+	// removalDelay is how long a silo must be missing from the members before its server is removed. It may be a new silo that
+	// other silos have learned of earlier than this one.
+	removalDelay = 3 * time.Second
+	// joinTimeout is how long the other servers wait for a joining server.
+	joinTimeout = 30 * time.Second
 )
 
-// next returns what the set has to become before the silo self can serve, and whether that differs from g. gone lists the
-// servers whose silos were removed. A spare does not join. Nor does any server join a set of which half was removed, because
-// only a leader can let it in.
+// next returns the set that is needed before the silo self can serve, and whether that differs from g. gone lists the servers
+// whose silos were removed. A spare does not join. Nor does any server join a set of which half was removed, because only a
+// leader can admit it.
 func (g serverSet) next(self string, members map[string]string, gone []string, spare bool) (serverSet, bool) {
-	all := slices.Sorted(maps.Keys(members))
+	memberIDs := slices.Sorted(maps.Keys(members))
 	staying := len(slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return members[id] == "" }))
-	to := g
+	updated := g
 	switch {
 	case len(gone) == len(g.Servers): // a new cluster, or one that was restored from a backup
-		to = serverSet{Epoch: g.Epoch + 1, Servers: all, Moved: g.Moved}
+		updated = serverSet{Epoch: g.Epoch + 1, Servers: memberIDs, Moved: g.Moved}
 	case staying == 0: // there is nobody to join
 		return g, false
-	case slices.Contains(gone, g.From): // what it had is gone with it
-		to.From = ""
+	case slices.Contains(gone, g.From): // the events that it had are lost with it
+		updated.From = ""
 	// Nothing else changes while events move.
 	case g.From != "":
 		return g, false
 	// A single server becomes a NATS cluster of all members, in a new epoch.
-	case len(g.Servers) == 1 && len(all) > 1:
-		to.Epoch = g.Epoch + 1
-		to.Servers = all
-		to.From = g.Servers[0]
-	// This silo joins, if no other change is under way and a majority of the set remains.
+	case len(g.Servers) == 1 && len(memberIDs) > 1:
+		updated.Epoch = g.Epoch + 1
+		updated.Servers = memberIDs
+		updated.From = g.Servers[0]
+		// This silo joins, if no other change is in progress and a majority of the set remains.
 	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
-		to.Servers = append(slices.Clone(g.Servers), self)
-		to.Joining = self
+		updated.Servers = append(slices.Clone(g.Servers), self)
+		updated.Joining = self
 	default:
 		return g, false
 	}
 
-	return to, true
+	return updated, true
 }
 
-// removed returns the servers whose silos have not belonged to the cluster for a while.
-func (s *node) removed(servers []string, members map[string]string) (all []string) {
+// removedServers returns the servers whose silos have not belonged to the cluster for a while.
+func (s *node) removedServers(servers []string, members map[string]string) (ids []string) {
 	for _, id := range servers {
 		if members[id] != "" {
-			delete(s.gone, id)
-		} else if s.gone[id].IsZero() {
-			s.gone[id] = time.Now()
-		} else if time.Since(s.gone[id]) > goneFor {
-			all = append(all, id)
+			delete(s.missingSince, id)
+		} else if s.missingSince[id].IsZero() {
+			s.missingSince[id] = time.Now()
+		} else if time.Since(s.missingSince[id]) > removalDelay {
+			ids = append(ids, id)
 		}
 	}
 
-	return all
+	return ids
 }
 
-// open reads the server set from the ledger. replace writes a new one, and fails if another silo has written since.
-func (s *node) open() (g serverSet, replace func(serverSet) error, err error) {
-	return s.openWithin(s.life)
+// readSet reads the server set from the ledger. replace writes a new set, and fails if another silo has written since.
+func (s *node) readSet() (g serverSet, replace func(serverSet) error, err error) {
+	return s.readSetContext(s.ctx)
 }
 
-// openWithin is open for a caller whose context may end before the node does.
-func (s *node) openWithin(parent context.Context) (g serverSet, replace func(serverSet) error, err error) {
+// readSetContext is readSet for a caller whose context may end before the node does.
+func (s *node) readSetContext(parent context.Context) (g serverSet, replace func(serverSet) error, err error) {
 	ctx, cancel := context.WithTimeout(parent, 5*time.Second)
 	defer cancel()
 
-	b, write, err := s.at.Notes.Open(ctx, serverSetID)
+	b, write, err := s.site.Notes.Open(ctx, serverSetID)
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &g)
 	}
@@ -143,39 +143,39 @@ func (s *node) openWithin(parent context.Context) (g serverSet, replace func(ser
 	}, err
 }
 
-// localServer is the NATS server that runs in this silo, with what the node's goroutine remembers about it.
+// localServer is the NATS server that runs in this silo, with the state that the node's goroutine keeps about it.
 type localServer struct {
 	*server.Server
 	serverSet
-	seen            string     // a fingerprint of silos and servers when step last found nothing to do
-	routes          []*url.URL // that it was started with
-	leaderlessSince time.Time  // since when the servers have had no leader
-	rescued         time.Time  // when electAmongRest last told the servers to go on without those that are gone
-	quorum          int        // and with how many votes
-	counted         time.Time  // when countEmptyLogs last sent its request
-	cluster         server.ClusterOpts
-	companion       *server.Server // see startCompanion
-	checked         time.Time
-	joining         time.Time // since when this server, as the leader, has waited for one that joins
-	crowded         time.Time // since when a zone has had a server too many
-	stopped         func()    // see trackFiles; nil for a spare
-	spare           bool      // it stores nothing, and passes requests on
+	settledState     string     // a fingerprint of silos and servers when step last found nothing to do
+	routes           []*url.URL // the routes that the server was given
+	leaderlessSince  time.Time  // since when the servers have had no leader
+	lastRescue       time.Time  // when electAmongRest last lowered the quorum
+	quorum           int        // the quorum that it set
+	lastCountRequest time.Time  // when countEmptyLogs last sent its request
+	cluster          server.ClusterOpts
+	companion        *server.Server // see startCompanion
+	lastCheck        time.Time
+	joiningSince     time.Time // since when this server, as the leader, has waited for a joining server
+	crowdedSince     time.Time // since when a zone has had too many servers
+	stopTracking     func()    // see trackFiles; nil for a spare
+	spare            bool      // whether the server stores nothing, and only forwards requests
 
-	watcher   *nats.Conn // see watch
-	elections atomic.Int64
-	handed    map[string]time.Time // when the lead of each stream was last handed over
-	lagging   map[string]time.Time // since when each stream has had a copy that is not ready
+	watcher      *nats.Conn // see watch
+	elections    atomic.Int64
+	lastTransfer map[string]time.Time // when the leadership of each stream was last transferred
+	laggingSince map[string]time.Time // since when each stream has had a copy that is not ready
 }
 
-func (r *localServer) lacks(route *url.URL) bool {
-	return !slices.ContainsFunc(r.routes, func(has *url.URL) bool { return has.Host == route.Host })
+func (r *localServer) lacksRoute(route *url.URL) bool {
+	return !slices.ContainsFunc(r.routes, func(known *url.URL) bool { return known.Host == route.Host })
 }
 
-// hasLeader says whether the servers have a leader that answers. A request that is sent before that gets no answer.
+// hasLeader reports whether the servers have a leader that answers. A request that is sent before that gets no answer.
 func (s *node) hasLeader() bool {
-	if !s.local.spare { // a spare has no JetStream to look at, and can only ask
-		all, err := s.local.Jsz(&server.JSzOptions{})
-		if err != nil || all.Meta == nil || all.Meta.Leader == "" {
+	if !s.local.spare { // a spare has no JetStream state to inspect, and can only send a request
+		info, err := s.local.Jsz(&server.JSzOptions{})
+		if err != nil || info.Meta == nil || info.Meta.Leader == "" {
 			return false
 		}
 		if s.serving.Load() != nil {
@@ -189,34 +189,34 @@ func (s *node) hasLeader() bool {
 	}
 	defer c.Close()
 
-	var said server.ApiResponse
-	return s.askWithin(time.Second, c, server.JSApiAccountInfo, struct{}{}, &said, &said) == nil
+	var resp server.ApiResponse
+	return s.callAPIWithTimeout(time.Second, c, server.JSApiAccountInfo, struct{}{}, &resp, &resp) == nil
 }
 
-// run is the node's goroutine. It calls step until the silo stops, and skips that while nothing has changed since all was
-// settled.
+// run is the node's goroutine. It calls step until the silo stops, and skips the call while nothing has changed since step last
+// reported that everything was settled.
 func (s *node) run() {
-	var failing time.Time // since when
-	warned := ""
-	every := pollEvery
-	for ; s.life.Err() == nil; backoff.Sleep(s.life, every) {
-		every = pollEvery
+	var failingSince time.Time // zero while step succeeds
+	lastWarning := ""
+	interval := pollInterval
+	for ; s.ctx.Err() == nil; backoff.Sleep(s.ctx, interval) {
+		interval = pollInterval
 		if s.serving.Load() != nil {
-			every = maintainEvery
+			interval = maintainInterval
 		}
 
-		members := s.at.Members()
-		if members[s.at.Store] == "" {
+		members := s.site.Members()
+		if members[s.site.Store] == "" {
 			continue
 		}
 
-		seen := ""
+		current := ""
 		if s.local != nil {
-			zones, leaders := s.zones(members)
+			zones, leaderZone := s.zones(members)
 			staying, departed := s.silos()
-			seen = fmt.Sprint(members, staying, departed, zones, leaders, s.knowsMembers(), len(s.local.ActivePeers()),
-				s.active(s.local.Server), s.local.JetStreamEnabled(), s.local.JetStreamIsLeader(), s.local.elections.Load())
-			if seen == s.local.seen && time.Since(s.local.checked) < recheckEvery {
+			current = fmt.Sprint(members, staying, departed, zones, leaderZone, s.knowsMembers(), len(s.local.ActivePeers()),
+				s.countActive(s.local.Server), s.local.JetStreamEnabled(), s.local.JetStreamIsLeader(), s.local.elections.Load())
+			if current == s.local.settledState && time.Since(s.local.lastCheck) < recheckInterval {
 				continue
 			}
 		}
@@ -224,15 +224,15 @@ func (s *node) run() {
 		settled, err := s.step(members)
 		switch {
 		case err == nil:
-			failing = time.Time{}
-			warned = ""
-			s.adapting.Note(nil)
-		case failing.IsZero():
-			failing = time.Now()
-		case time.Since(failing) > gracePeriod && err.Error() != warned && s.life.Err() == nil:
-			warned = err.Error()
-			s.adapting.Note(err)
-			s.at.Logger.Warn("the servers of streams have not adapted to the silos yet", slog.Any("error", err))
+			failingSince = time.Time{}
+			lastWarning = ""
+			s.adaptFailure.Note(nil)
+		case failingSince.IsZero():
+			failingSince = time.Now()
+		case time.Since(failingSince) > gracePeriod && err.Error() != lastWarning && s.ctx.Err() == nil:
+			lastWarning = err.Error()
+			s.adaptFailure.Note(err)
+			s.site.Logger.Warn("the servers of streams have not adapted to the silos yet", slog.Any("error", err))
 		}
 
 		if err != nil && s.serving.Load() == nil {
@@ -240,26 +240,27 @@ func (s *node) run() {
 		}
 
 		if settled && s.local != nil {
-			s.local.seen = seen
-			s.local.checked = time.Now()
+			s.local.settledState = current
+			s.local.lastCheck = time.Now()
 		}
 	}
 }
 
-// step brings this silo's server, and the whole set if this server leads, one step closer to what they should be. settled
-// says that nothing is left to do.
+// step brings this silo's server one step closer to its desired state, and the whole set too if this server is the leader.
+// settled reports that nothing is left to do.
 func (s *node) step(members map[string]string) (settled bool, err error) {
-	g, replace, err := s.open()
+	g, replace, err := s.readSet()
 	if err != nil {
 		return false, fmt.Errorf("read the list of servers: %w", err)
 	}
 
-	gone := s.removed(g.Servers, members)
+	gone := s.removedServers(g.Servers, members)
 
-	// In two cases no member has the events of the set, and next must found a new one. The set has come from a backup, and
-	// names the silos of the original cluster. Or this silo was joining, has got nothing yet, and all the others are gone.
-	restored := s.at.Restoring && s.events == nil && !slices.Contains(g.Servers, s.at.Store)
-	if restored || g.Joining == s.at.Store && len(gone) == len(g.Servers)-1 && s.hasNothing(g) {
+	// In two cases no member has the events of the set, and serverSet.next must bootstrap a new set. Either the set comes from a
+	// backup, and names the silos of the original cluster. Or this silo was joining, has received nothing yet, and all the others
+	// are gone.
+	restored := s.site.Restoring && s.events == nil && !slices.Contains(g.Servers, s.site.Store)
+	if restored || g.Joining == s.site.Store && len(gone) == len(g.Servers)-1 && s.hasNoStreams(g) {
 		gone = g.Servers
 	}
 
@@ -268,30 +269,30 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 
 	zones, _ := s.zones(members)
-	spare := g.isSpare(s.at.Store, zones)
-	unsure := zones[s.at.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a spare
-	if next, other := g.next(s.at.Store, members, gone, spare || unsure); other {
+	spare := g.isSpare(s.site.Store, zones)
+	maybeSpare := zones[s.site.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a spare
+	if next, differs := g.next(s.site.Store, members, gone, spare || maybeSpare); differs {
 		if err := replace(next); err != nil {
 			return false, err
 		}
 
 		// The events are lost with all servers, or with the one that they were moving from, and no backup replaces them.
 		if len(gone) > 0 && s.archive == nil && (len(gone) == len(g.Servers) || slices.Contains(gone, g.From)) {
-			s.beginEmpty(gone)
+			s.reportDataLoss(gone)
 		}
 
 		return false, nil
 	}
 
-	if !spare && !slices.Contains(g.Servers, s.at.Store) {
+	if !spare && !slices.Contains(g.Servers, s.site.Store) {
 		s.setReason("this silo's server joins the others when a change among them is done")
 		return false, nil
 	}
 
 	s.servers.Store(&g.Servers)
 
-	// Restart the server for a new epoch, when it becomes or ceases to be a spare, or if its JetStream does not fit that
-	// role. NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
+	// Restart the server for a new epoch, when it becomes or ceases to be a spare, or if its JetStream does not fit that role.
+	// NATS turns JetStream off in a server that was a spare, if it finds its own removal in the log.
 	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.spare != spare || len(g.Servers) > 1 && s.local.JetStreamEnabled() == spare) {
 		s.stop()
 	}
@@ -313,7 +314,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 
 	s.local.leaderlessSince = time.Time{}
-	if g.From == s.at.Store {
+	if g.From == s.site.Store {
 		if err := s.move(g); err != nil {
 			return false, fmt.Errorf("move the events to the servers of %d silos: %w", len(g.Servers), err)
 		}
@@ -331,11 +332,11 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, err
 	}
 
-	// A spare that has no vote any more needs no directory, not even that of the present epoch.
-	if spare && g.Leaving != s.at.Store {
-		s.forget(g.Epoch)
+	// A spare that has no vote any more needs no directory, not even that of the current epoch.
+	if spare && g.Leaving != s.site.Store {
+		s.removeOldEpochs(g.Epoch)
 	} else {
-		s.forget(g.Moved)
+		s.removeOldEpochs(g.Moved)
 	}
 
 	s.setReason("")
@@ -343,47 +344,48 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return true, nil
 	}
 	if !s.local.JetStreamIsLeader() {
-		return g.complete(members, zones), nil
+		return g.isSettled(members, zones), nil
 	}
 
 	return s.maintain(g, replace, members, gone)
 }
 
-// seekLeader does what this silo can do while the servers have no leader. It withdraws a new server that was never let in,
-// restarts a server whose routes are stale, lowers the quorum if half of the voters are gone, takes back its own leaving, or
-// has the vote of a new server counted.
+// seekLeader does what this silo can to help while the servers have no leader. It withdraws a new server that was never admitted,
+// restarts a server whose routes are stale, lowers the quorum if half of the voters are gone, cancels its own change into a
+// spare, or has the vote of a new server counted.
 func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []string) error {
 	if s.local.leaderlessSince.IsZero() {
 		s.local.leaderlessSince = time.Now()
 	}
 
-	self, waited, voters := s.at.Store, time.Since(s.local.leaderlessSince), len(g.Servers)
+	self, waited, voters := s.site.Store, time.Since(s.local.leaderlessSince), len(g.Servers)
 	if g.Leaving != "" {
 		voters++
 	}
 
-	left := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	remaining := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
 
-	// stranded: the servers that are left are no majority, so they can never elect a leader by themselves.
-	stranded := len(gone) > 0 && 2*len(left) <= voters
+	// stranded: the remaining servers are not a majority, so they can never elect a leader by themselves.
+	stranded := len(gone) > 0 && 2*len(remaining) <= voters
 
-	// The vote of a new server is needed if it has raised the majority, or if the majority is all that are left.
-	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(left) == voters/2+1
+	// The vote of a new server is needed if it has raised the majority, or if a majority needs all remaining servers.
+	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(remaining) == voters/2+1
 
 	// Servers add themselves at the end of the list.
-	newest := len(left) > 1 && left[len(left)-1] == self
+	newest := len(remaining) > 1 && remaining[len(remaining)-1] == self
 	switch {
 	// This server came last and has no data, and half of the others or more are gone.
-	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinWithin) && s.hasNothing(g):
-		// NATS may never have let this one in, so the others wait for its vote in vain. It joins again when they have a leader.
+	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinTimeout) && s.hasNoStreams(g):
+		// NATS may never have admitted this server, so the others wait for its vote in vain. It joins again when they have a
+		// leader.
 		s.stop()
 		g.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self })
 		g.Joining = ""
 		return replace(g)
-	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacks): // silos have moved since it started
+	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have moved since it started
 		s.stop()
 	case stranded && !s.local.spare:
-		return s.electAmongRest(len(left))
+		return s.electAmongRest(len(remaining))
 	case !stranded && g.Leaving == self && waited > gracePeriod: // the others may need its vote
 		g.Servers = append(slices.Clone(g.Servers), self)
 		g.Leaving = ""
@@ -395,40 +397,41 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 	return nil
 }
 
-// hasNothing says that this silo's server has got no stream from the others.
-func (s *node) hasNothing(g serverSet) bool {
-	all, err := os.ReadDir(filepath.Join(s.dirOf(g.Epoch), server.JetStreamStoreDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
-	return len(all) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
+// hasNoStreams reports whether this silo's server has received no stream from the others.
+func (s *node) hasNoStreams(g serverSet) bool {
+	entries, err := os.ReadDir(filepath.Join(s.dirOf(g.Epoch), server.JetStreamStoreDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
+	return len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
 }
 
-// emptied says why and when streams have begun empty.
-type emptied struct {
+// dataLoss records why and when the streams started over empty.
+type dataLoss struct {
 	cause error
 	at    time.Time
 }
 
-// beginEmpty tells administrators that the events and states are lost, together with the silos that have these store ids.
-func (s *node) beginEmpty(stores []string) {
-	cause := fmt.Errorf("the silos that had them are no members any more: %v", stores)
-	if s.at.Restoring {
+// reportDataLoss reports to administrators that the events and states are lost, together with the silos that have these store
+// ids.
+func (s *node) reportDataLoss(stores []string) {
+	cause := fmt.Errorf("the silos that had them are no longer members: %v", stores)
+	if s.site.Restoring {
 		cause = errors.New("the restored directory has none. siloctl recover does not copy them, and backups of earlier releases lack them. " +
 			"If you have restored a backup that has a file named streams, restore it again with the siloctl of this release")
 	}
 
-	s.emptied.Store(&emptied{cause, time.Now()})
-	s.at.Logger.Error("streams, and states of grains that were kept with them, begin empty", slog.Any("cause", cause))
+	s.dataLoss.Store(&dataLoss{cause, time.Now()})
+	s.site.Logger.Error("streams, and states of grains that were kept with them, begin empty", slog.Any("cause", cause))
 }
 
 func (s *node) dirOf(epoch int) string { return filepath.Join(s.dir, strconv.Itoa(epoch)) }
 
-// forget removes the directories of epochs whose events have moved.
-func (s *node) forget(moved int) {
-	all, _ := os.ReadDir(s.dir)
-	for _, e := range all {
+// removeOldEpochs removes the directories of the epochs up to and including upTo.
+func (s *node) removeOldEpochs(upTo int) {
+	entries, _ := os.ReadDir(s.dir)
+	for _, e := range entries {
 		epoch, _, _ := strings.Cut(e.Name(), ".")
-		if n, err := strconv.Atoi(epoch); err == nil && n <= moved {
+		if n, err := strconv.Atoi(epoch); err == nil && n <= upTo {
 			if err := os.RemoveAll(filepath.Join(s.dir, e.Name())); err != nil {
-				s.at.Logger.Warn("old files of streams cannot be removed", slog.Any("error", err))
+				s.site.Logger.Warn("old files of streams cannot be removed", slog.Any("error", err))
 			}
 		}
 	}
@@ -436,33 +439,33 @@ func (s *node) forget(moved int) {
 
 // start starts this silo's server.
 func (s *node) start(g serverSet) (err error) {
-	o := s.single(s.dirOf(g.Epoch))
+	o := s.standaloneOptions(s.dirOf(g.Epoch))
 	if err := s.load(o.StoreDir); err != nil {
 		return err
 	}
 
 	if len(g.Servers) > 1 {
-		o, err = s.clustered(o.StoreDir, g)
+		o, err = s.clusterOptions(o.StoreDir, g)
 		if err != nil {
 			return err
 		}
-		if err := free(join(o.Cluster.Host, o.Cluster.Port)); err != nil {
+		if err := checkPortFree(joinHostPort(o.Cluster.Host, o.Cluster.Port)); err != nil {
 			return fmt.Errorf("the servers of several silos reach each other at the port %d after the silo's: %w. "+
-				"Stop the program that uses it, or start the silo with another Listen and leave three ports free from there on", portsAfter, err)
+				"Stop the program that uses it, or start the silo with another Listen and leave three ports free from there on", routePortOffset, err)
 		}
 	}
 
-	s.admit(o)
+	s.allowLocalClients(o)
 	routes := slices.Clone(o.Routes)
 	cluster := o.Cluster
-	up, err := s.launch(o)
+	srv, err := s.launch(o)
 	if err != nil {
 		return err
 	}
 
-	s.local = &localServer{Server: up, serverSet: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
+	s.local = &localServer{Server: srv, serverSet: g, routes: routes, cluster: cluster, spare: !o.JetStream, lastTransfer: map[string]time.Time{}}
 	if !s.local.spare {
-		s.local.stopped = s.trackFiles(s.dirOf(g.Epoch))
+		s.local.stopTracking = s.trackFiles(s.dirOf(g.Epoch))
 	}
 
 	return nil
@@ -476,41 +479,41 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 		}
 	}
 
-	up, err := server.NewServer(o)
+	srv, err := server.NewServer(o)
 	if err != nil {
 		return nil, err
 	}
 
-	said := &logger{to: s.at.Logger}
-	up.SetLoggerV2(said, false, false, false)
-	up.Start()
+	serverLog := &logger{dest: s.site.Logger}
+	srv.SetLoggerV2(serverLog, false, false, false)
+	srv.Start()
 
-	if why := said.fatal.Load(); why != nil {
-		up.Shutdown()
-		return nil, fmt.Errorf("the server of NATS does not start: %v", why)
+	if fatal := serverLog.fatal.Load(); fatal != nil {
+		srv.Shutdown()
+		return nil, fmt.Errorf("the server of NATS does not start: %v", fatal)
 	}
 
-	if len(o.Routes) > 0 { // it gets from the others what it lacks
-		return up, nil
+	if len(o.Routes) > 0 { // a clustered server gets missing data from the others
+		return srv, nil
 	}
 
-	if err := checkAllOpened(up); err != nil {
-		up.Shutdown()
+	if err := checkAllOpened(srv); err != nil {
+		srv.Shutdown()
 		return nil, s.awaitRepair(err)
 	}
 
-	return up, nil
+	return srv, nil
 }
 
-// awaitRepair shows an error that only an administrator can mend, and returns it after a pause. Trying again at once would
-// not help.
+// awaitRepair reports an error that only an administrator can fix, and returns it after a delay. Retrying immediately would not
+// help.
 func (s *node) awaitRepair(err error) error {
 	s.setReason("%v", err)
-	backoff.Sleep(s.life, gracePeriod)
+	backoff.Sleep(s.ctx, gracePeriod)
 	return err
 }
 
-// stop stops this silo's server, after it has handed over what it leads.
+// stop stops this silo's server, after it has transferred the leadership of its Raft groups.
 func (s *node) stop() {
 	s.pause()
 	if s.local == nil {
@@ -527,7 +530,7 @@ func (s *node) stop() {
 	s.local.Shutdown()
 	s.local.WaitForShutdown()
 	if !s.local.spare {
-		s.local.stopped()
+		s.local.stopTracking()
 	}
 
 	if s.local.companion != nil {

@@ -84,7 +84,7 @@ func TestCompare(t *testing.T) {
 		"it was deleted again":    {[]streamStates{{}, {}}, "stream s is complete on 0 of 2 silos"},
 		"nobody answers":          {nil, "stream s is complete on 0 of 2 silos"},
 	} {
-		missing, _ := compare(old, c.there, map[string]int{"s": 2})
+		missing, _ := compareCopies(old, c.there, map[string]int{"s": 2})
 		require.Equal(t, c.missing, missing, name)
 	}
 }
@@ -98,7 +98,7 @@ func TestAServerOfSeveralLetsNobodyIn(t *testing.T) {
 	defer release()
 
 	members := map[string]string{"a": fmt.Sprint("127.0.0.1:", port), "b": fmt.Sprint("127.0.0.1:", port+3)}
-	s := &node{dir: t.TempDir(), password: "password", life: t.Context(), at: wire.EventSite{
+	s := &node{dir: t.TempDir(), password: "password", ctx: t.Context(), site: wire.EventSite{
 		Store: "a", Addr: members["a"], Listen: members["a"], Members: func() map[string]string { return members }, Logger: slog.New(slog.DiscardHandler),
 	}}
 	g := serverSet{Epoch: 1, Servers: []string{"a", "b"}}
@@ -119,7 +119,7 @@ func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 
 	ctx := t.Context()
 	quiet := slog.New(slog.DiscardHandler)
-	s := &node{dir: t.TempDir(), password: "password", life: ctx, at: wire.EventSite{Store: "a", Logger: quiet}}
+	s := &node{dir: t.TempDir(), password: "password", ctx: ctx, site: wire.EventSite{Store: "a", Logger: quiet}}
 	require.NoError(t, s.start(serverSet{Epoch: 1, Servers: []string{"a"}}))
 	defer s.stop()
 
@@ -141,15 +141,15 @@ func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 	}
 
 	publish()
-	overtaken := &copier{backup: b, stream: "s", to: io.Discard}
+	overtaken := &copier{backup: b, stream: "s", dest: io.Discard}
 	require.NoError(t, overtaken.copyEvents(ctx, 1))
 	publish()
 	require.ErrorContains(t, overtaken.copyEvents(ctx, 6), "expire faster than they are copied")
 
 	require.NoError(t, stream.DeleteMsg(ctx, 5))
-	require.NoError(t, (&copier{backup: b, stream: "s", to: io.Discard}).copyEvents(ctx, 6), "the first have expired, and an operator has deleted one")
+	require.NoError(t, (&copier{backup: b, stream: "s", dest: io.Discard}).copyEvents(ctx, 6), "the first have expired, and an operator has deleted one")
 
-	passed := &copier{backup: b, stream: "s", to: io.Discard, events: true}
+	passed := &copier{backup: b, stream: "s", dest: io.Discard, isEvents: true}
 	_, err = passed.copy(ctx, 6)
 	require.NoError(t, err)
 	passed.stop()

@@ -19,8 +19,8 @@ import (
 // This file keeps the states of grains in the embedded servers. Each operation waits until the silo's server is ready, opens
 // or creates the key-value bucket if needed, and passes the work to package natskv.
 
-// States returns a Config.States that keeps the durable state of grains in the key-value bucket "grains" of the silos'
-// own servers. A save is as durable as an event. Make one Server for each silo, and give it to the silo twice:
+// States returns a Config.States that keeps the durable state of grains in the key-value bucket "grains" of the silos' own
+// servers. A save is as durable as an event. Create one Server for each silo, and give it to the silo twice:
 //
 //	server := natsserver.New(natsserver.Config{})
 //	silo.Run(ctx, silo.Config{Streams: server, States: server.States(), …})
@@ -28,7 +28,7 @@ func (p *Server) States() state.Provider { return states{p} }
 
 const (
 	bucketName = "grains"
-	// markerTTL is how long the key of a field without a value stays. A backup learns of deletions by these markers.
+	// markerTTL is how long the key of a field without a value is kept. A backup learns of deletions from these markers.
 	markerTTL = time.Hour
 )
 
@@ -37,21 +37,21 @@ var errNoServer = errors.New("natsserver: the server of Config.States does not r
 type states struct{ *Server }
 
 // Load implements state.Provider.
-func (p states) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+func (p states) Load(ctx context.Context, owner state.Owner, fields []state.Field) ([]state.Record, error) {
 	kv, err := p.provider(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return kv.Load(ctx, by, fields)
+	return kv.Load(ctx, owner, fields)
 }
 
 // Save implements state.Provider.
-func (p states) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+func (p states) Save(ctx context.Context, owner state.Owner, f state.Field, r state.Record) (string, error) {
 	kv, err := p.provider(ctx)
 	if err != nil {
 		return "", err
 	}
-	return kv.Save(ctx, by, f, r)
+	return kv.Save(ctx, owner, f, r)
 }
 
 // List implements state.Lister.
@@ -76,29 +76,29 @@ func (p states) Fence(ctx context.Context, kind string, tokens map[int]uint64) e
 	return kv.Fence(ctx, kind, tokens)
 }
 
-// provider waits until the silo's server serves, and the servers have the bucket.
+// provider waits until the silo's server is ready, and the servers have the bucket.
 func (p states) provider(ctx context.Context) (state.Fencer, error) {
 	s := p.newest.Load()
 	if s == nil {
 		return nil, errNoServer
 	}
 
-	if _, bounded := ctx.Deadline(); !bounded {
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 3*answerWithin)
+		ctx, cancel = context.WithTimeout(ctx, 3*apiTimeout)
 		defer cancel()
 	}
 
 	var cause error
-	for wait := openWithin; ; {
-		if _, err := s.log(ctx); err != nil {
+	for timeout := openTimeout; ; {
+		if _, err := s.awaitLog(ctx); err != nil {
 			return nil, err
 		}
 
-		try, cancel := context.WithTimeout(ctx, wait)
-		kv, err := s.bucket.open(try, s)
-		if try.Err() != nil {
-			wait += openWithin / 2
+		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
+		kv, err := s.bucket.open(attemptCtx, s)
+		if attemptCtx.Err() != nil {
+			timeout += openTimeout / 2
 		}
 
 		cancel()
@@ -106,13 +106,13 @@ func (p states) provider(ctx context.Context) (state.Fencer, error) {
 			return kv, nil
 		}
 
-		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
+		if cause == nil || ctx.Err() == nil { // the end of the context is less informative than the previous error
 			cause = err
 		}
 
 		select {
-		case <-time.After(2 * pollEvery):
-		case <-s.life.Done():
+		case <-time.After(2 * pollInterval):
+		case <-s.ctx.Done():
 			return nil, fmt.Errorf("natsserver: open the bucket %q: the silo stops: %w", bucketName, cause)
 		case <-ctx.Done():
 			return nil, s.explain(fmt.Errorf("natsserver: open the bucket %q (%w): %w", bucketName, cause, ctx.Err()))
@@ -120,13 +120,13 @@ func (p states) provider(ctx context.Context) (state.Fencer, error) {
 	}
 }
 
-// openWithin is how long the first try to open the bucket takes at most. Servers without a leader do not answer.
-const openWithin = time.Second
+// openTimeout limits the first attempt to open the bucket. Servers without a leader do not answer.
+const openTimeout = time.Second
 
-// bucket is a silo's connection to the bucket. It is made at the first use, and again if it has closed for good. It follows
-// the silo from server to server.
+// bucket is a silo's connection to the bucket. It is opened on first use, and again if it has closed permanently. It follows the
+// silo from server to server.
 type bucket struct {
-	mu       sync.Mutex // is not held while a server is asked
+	mu       sync.Mutex // not held during requests to a server
 	conn     *nats.Conn
 	provider state.Fencer
 }
@@ -144,7 +144,7 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
 
 	kv, err := js.KeyValue(ctx, bucketName)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
-		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.copies(), LimitMarkerTTL: markerTTL})
+		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.initialReplicas(), LimitMarkerTTL: markerTTL})
 	} else if err == nil {
 		s.limitMarkers(ctx, js)
 	}
@@ -164,15 +164,15 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
 	return provider, nil
 }
 
-// limitMarkers gives markerTTL to a bucket that an earlier release has made. An update names all settings, so it leaves a bucket
-// alone whose number of copies is about to change. The bucket works without the limit, and the next start tries again.
+// limitMarkers sets markerTTL on a bucket that an earlier release has created. An update replaces all settings, so limitMarkers
+// skips a bucket whose number of copies is about to change. The bucket works without the limit, and the next start tries again.
 func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 	bucket, err := js.Stream(ctx, bucketStream)
 	if err == nil {
 		config := bucket.CachedInfo().Config
 		switch {
 		case config.SubjectDeleteMarkerTTL != 0:
-		case config.Replicas != copies(len(*s.servers.Load())):
+		case config.Replicas != replicasFor(len(*s.servers.Load())):
 			err = errors.New("its number of copies is about to change")
 		default:
 			config.AllowMsgTTL = true
@@ -182,7 +182,7 @@ func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 	}
 
 	if err != nil {
-		s.at.Logger.Warn("the bucket of states may keep the keys of deleted states until this silo starts again", slog.Any("error", err))
+		s.site.Logger.Warn("the bucket of states may keep the keys of deleted states until this silo starts again", slog.Any("error", err))
 	}
 }
 
@@ -191,10 +191,10 @@ func (b *bucket) connect(s *node) (_ state.Fencer, _ *nats.Conn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	err = s.life.Err()
+	err = s.ctx.Err()
 	if err == nil && (b.conn == nil || b.conn.IsClosed()) {
 		b.provider = nil
-		b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...)
+		b.conn, err = nats.Connect("", append(s.connectOptions(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollInterval))...)
 	}
 
 	return b.provider, b.conn, err

@@ -17,35 +17,35 @@ import (
 )
 
 // This file checks that servers really have the streams that they should. launch calls checkAllOpened after it has started a
-// server that is alone. move calls awaitCopies after it has copied the streams to a new epoch, before the old directory may
-// be removed. Both run on the node's goroutine.
+// standalone server. move calls awaitCopies after it has copied the streams to a new epoch, before the old directory may be
+// removed. Both run on the node's goroutine.
 
-// stalledAfter is how long copies between servers may make no progress before they begin anew.
-const stalledAfter = 30 * time.Second
+// stallTimeout is how long copying between servers may make no progress before it starts from scratch.
+const stallTimeout = 30 * time.Second
 
-// streamStates is what one server has of each stream, by name.
+// streamStates is the state of each stream on one server, by name.
 type streamStates map[string]server.StreamState
 
-func streams(of *server.JSInfo) streamStates {
-	all := streamStates{}
-	for _, account := range of.AccountDetails {
+func streamStatesOf(info *server.JSInfo) streamStates {
+	states := streamStates{}
+	for _, account := range info.AccountDetails {
 		for _, stream := range account.Streams {
-			all[stream.Name] = stream.State
+			states[stream.Name] = stream.State
 		}
 	}
 
-	return all
+	return states
 }
 
 // checkAllOpened returns an error if a server has skipped a stream that has events on its disk. NATS only warns of that.
-func checkAllOpened(up *server.Server) error {
-	all, err := up.Jsz(&server.JSzOptions{Streams: true})
+func checkAllOpened(srv *server.Server) error {
+	info, err := srv.Jsz(&server.JSzOptions{Streams: true})
 	if err != nil {
 		return err
 	}
 
-	opened := streams(all)
-	dir := filepath.Join(up.StoreDir(), server.DEFAULT_GLOBAL_ACCOUNT, "streams")
+	opened := streamStatesOf(info)
+	dir := filepath.Join(srv.StoreDir(), server.DEFAULT_GLOBAL_ACCOUNT, "streams")
 	blocks, err := fs.Glob(os.DirFS(dir), "[^.]*/msgs/*.blk") // a dot marks a stream that is being deleted
 	for _, block := range blocks {
 		name, _, _ := strings.Cut(block, "/")
@@ -61,10 +61,10 @@ func checkAllOpened(up *server.Server) error {
 	return err
 }
 
-// awaitCopies waits until each stream of the server from is complete on as many servers of the set as on says. The answer to
-// a restore is not enough: a server gives it before others have copies, and deletes the stream again if another server leads
-// by then. awaitCopies fails if the copies make no progress for stalledAfter.
-func (s *node) awaitCopies(from *server.Server, on map[string]int) error {
+// awaitCopies waits until each stream of the source server is complete on as many servers of the set as wantCopies specifies. The
+// reply to a restore is not enough: a server sends it before the others have copies, and deletes the stream again if another
+// server is the leader by then. awaitCopies fails if the copies make no progress for stallTimeout.
+func (s *node) awaitCopies(source *server.Server, wantCopies map[string]int) error {
 	var c *nats.Conn
 	if len(s.local.Servers) > 1 {
 		var err error
@@ -75,66 +75,67 @@ func (s *node) awaitCopies(from *server.Server, on map[string]int) error {
 		defer c.Close()
 	}
 
-	var most uint64
-	for progress := time.Now(); s.life.Err() == nil; backoff.Sleep(s.life, pollEvery) {
-		there, err := s.askAll(c)
+	var maxEvents uint64
+	for lastProgress := time.Now(); s.ctx.Err() == nil; backoff.Sleep(s.ctx, pollInterval) {
+		targets, err := s.queryServers(c)
 		if err != nil {
 			return err
 		}
 
-		here, err := from.Jsz(&server.JSzOptions{Streams: true}) // later: events that have expired there may have expired here
+		// query the source last: events that have expired on the targets may have expired on the source too
+		sourceInfo, err := source.Jsz(&server.JSzOptions{Streams: true})
 		if err != nil {
 			return err
 		}
 
-		missing, events := compare(streams(here), there, on)
+		missing, events := compareCopies(streamStatesOf(sourceInfo), targets, wantCopies)
 		if missing == "" {
 			return nil
 		}
 
-		if events > most {
-			most = events
-			progress = time.Now()
+		if events > maxEvents {
+			maxEvents = events
+			lastProgress = time.Now()
 		}
 
-		if time.Since(progress) > stalledAfter {
+		if time.Since(lastProgress) > stallTimeout {
 			return errors.New(missing)
 		}
 	}
 
-	return s.life.Err()
+	return s.ctx.Err()
 }
 
-// compare describes a stream of here that is complete on fewer servers of there than on asks for; missing is "" if there is
-// none. events is the sum of all copies, by which the caller sees progress.
-func compare(here streamStates, there []streamStates, on map[string]int) (missing string, events uint64) {
-	for name, want := range here {
+// compareCopies describes a stream of source that is complete on fewer of the targets than wantCopies requires; missing is "" if
+// there is none. events is the total number of messages in all copies, from which the caller detects progress.
+func compareCopies(source streamStates, targets []streamStates, wantCopies map[string]int) (missing string, events uint64) {
+	for name, want := range source {
 		complete := 0
-		for _, one := range there {
-			got, ok := one[name]
+		for _, target := range targets {
+			got, ok := target[name]
 			if ok && got.LastSeq == want.LastSeq && got.Msgs >= want.Msgs {
 				complete++
 			}
 			events += got.Msgs
 		}
 
-		if complete < max(on[name], 1) {
-			missing = fmt.Sprintf("stream %s is complete on %d of %d silos", name, complete, on[name])
+		if complete < max(wantCopies[name], 1) {
+			missing = fmt.Sprintf("stream %s is complete on %d of %d silos", name, complete, wantCopies[name])
 		}
 	}
 
 	return missing, events
 }
 
-// askAll asks all servers of the server set what they have. A server that is alone needs no connection.
-func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
-	which := server.JSzOptions{Streams: true}
+// queryServers asks all servers of the server set for the states of their streams. A standalone server needs no connection.
+func (s *node) queryServers(c *nats.Conn) (states []streamStates, err error) {
+	options := server.JSzOptions{Streams: true}
 	if c == nil {
-		own, err := s.local.Jsz(&which)
+		own, err := s.local.Jsz(&options)
 		if err != nil {
 			return nil, err
 		}
-		return []streamStates{streams(own)}, nil
+		return []streamStates{streamStatesOf(own)}, nil
 	}
 
 	inbox := nats.NewInbox()
@@ -144,7 +145,7 @@ func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
 	}
 	defer func() { _ = answers.Unsubscribe() }()
 
-	b, err := json.Marshal(which)
+	b, err := json.Marshal(options)
 	if err != nil {
 		return nil, err
 	}
@@ -152,24 +153,24 @@ func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
 		return nil, err
 	}
 
-	for len(all) < len(s.local.ActivePeers()) {
+	for len(states) < len(s.local.ActivePeers()) {
 		m, err := answers.NextMsg(time.Second)
-		if errors.Is(err, nats.ErrTimeout) { // one is away, which the caller notices
+		if errors.Is(err, nats.ErrTimeout) { // a server is down, which the caller notices
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
 
-		var said server.ServerAPIJszResponse
-		if err := json.Unmarshal(m.Data, &said); err != nil {
+		var resp server.ServerAPIJszResponse
+		if err := json.Unmarshal(m.Data, &resp); err != nil {
 			return nil, err
 		}
 
-		if said.Data != nil {
-			all = append(all, streams(said.Data))
+		if resp.Data != nil {
+			states = append(states, streamStatesOf(resp.Data))
 		}
 	}
 
-	return all, nil
+	return states, nil
 }

@@ -15,46 +15,47 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file spreads votes and copies over zones, so that streams survive the loss of any one zone. maintain calls it on the
-// silo whose server is the leader. It takes a layout of where everything is, and then moves at most one copy at a time.
+// This file spreads votes and copies over zones, so that streams survive the loss of any one zone. maintain calls it on the silo
+// whose server is the leader. It builds a layout, which describes where all votes and copies are, and then moves at most one copy
+// at a time.
 //
-// NATS could place the copies of a stream on servers with different tags. But it then refuses a stream if there are fewer
-// tags than copies, ignores servers without a tag, and never moves an existing stream. So NATS places copies as it likes,
-// and this code moves them. The only tag of a server is its name, by which a move says where to go.
+// NATS could place the copies of a stream on servers with different tags. But it then refuses a stream if there are fewer tags
+// than copies, ignores servers without a tag, and never moves an existing stream. So NATS places copies freely, and this code
+// moves them. The only tag of a server is its name, which a move uses to specify its target.
 //
-// All JetStream servers vote for their leader, without which nobody can begin to read. So a zone must have less than half of
+// All JetStream servers vote for their leader, without which nobody can begin to read. So a zone must have fewer than half of
 // them. Its other silos are spares: their servers run without JetStream.
 
-// crowdedFor is how long a zone has too many servers before one becomes a spare. NATS does not take that one back for five minutes,
-// and an administrator who takes silos away one by one may need it soon. Tests shorten it.
-var crowdedFor = time.Minute
+// crowdedDelay is how long a zone must have too many servers before one becomes a spare. NATS does not readmit that server for
+// five minutes, and an administrator who removes silos one by one may need it soon. Tests shorten the delay.
+var crowdedDelay = time.Minute
 
 func tagOf(id string) string { return "silo:" + strings.ToLower(id) }
 
 // zones maps the store ids of silos to their zones. A silo that is not in the map counts as a zone of its own.
 type zones map[string]string
 
-// zones returns those of the members that have not departed, and the one in which leaders are wanted.
-func (s *node) zones(members map[string]string) (of zones, leaders string) {
-	if s.at.Zones == nil {
+// zones returns the zones of the members that have not departed, and the preferred zone for leaders.
+func (s *node) zones(members map[string]string) (byStore zones, leaderZone string) {
+	if s.site.Zones == nil {
 		return nil, ""
 	}
 
-	of, leaders = s.at.Zones()
+	byStore, leaderZone = s.site.Zones()
 	_, departed := s.silos()
-	maps.DeleteFunc(of, func(id, _ string) bool { return members[id] == "" || slices.Contains(departed, id) })
+	maps.DeleteFunc(byStore, func(id, _ string) bool { return members[id] == "" || slices.Contains(departed, id) })
 
-	return of, leaders
+	return byStore, leaderZone
 }
 
-// in returns those of some silos that are in a zone.
+// in returns the silos of the list that are in the given zone.
 func (z zones) in(zone string, silos []string) []string {
 	return slices.DeleteFunc(slices.Clone(silos), func(id string) bool { return zone == "" || z[id] != zone })
 }
 
 // crowded returns the zone that has half of the silos or more, and how many voting servers it may have. It returns "" if
 // there are fewer than three zones, because no choice of servers then survives the loss of each zone.
-func (z zones) crowded() (zone string, most int) {
+func (z zones) crowded() (zone string, limit int) {
 	silos := map[string]int{}
 	for _, zone := range z {
 		silos[zone]++
@@ -69,29 +70,29 @@ func (z zones) crowded() (zone string, most int) {
 	return "", 0
 }
 
-// isSpare says whether a silo stays out of the server set: it is just leaving the set, it has just retired, or its zone is
-// crowded and has as many servers as it may.
+// isSpare reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired, or its zone
+// is crowded and has as many servers as it may.
 func (g serverSet) isSpare(id string, z zones) bool {
 	if g.awaitsReadmission(id) {
 		return true
 	}
 
-	zone, most := z.crowded()
-	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= most)
+	zone, limit := z.crowded()
+	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= limit)
 }
 
-// surplus returns a server that has to become a spare, or "". None does while silos are getting their zones, because NATS
-// would not take it back for five minutes.
-func (g serverSet) surplus(members map[string]string, z zones) string {
-	zone, most := z.crowded()
-	if there := z.in(zone, g.Servers); len(there) > most && len(z) == len(members) {
-		return there[len(there)-1]
+// excessServer returns a server that has to become a spare, or "". It returns "" while some silos have no zone yet, because NATS
+// would not readmit the server for five minutes.
+func (g serverSet) excessServer(members map[string]string, z zones) string {
+	zone, limit := z.crowded()
+	if inZone := z.in(zone, g.Servers); len(inZone) > limit && len(z) == len(members) {
+		return inZone[len(inZone)-1]
 	}
 	return ""
 }
 
-// complete says that no server has to join or leave.
-func (g serverSet) complete(members map[string]string, z zones) bool {
+// isSettled reports whether no server has to join or leave.
+func (g serverSet) isSettled(members map[string]string, z zones) bool {
 	spares := 0
 	for id := range members {
 		if g.isSpare(id, z) || g.isRetired(id) { // a retired server notices by itself when it may join
@@ -101,20 +102,20 @@ func (g serverSet) complete(members map[string]string, z zones) bool {
 		}
 	}
 
-	return len(g.Servers)+spares == len(members) && g.Joining == "" && g.Leaving == "" && len(g.Retiring) == 0 && g.surplus(members, z) == ""
+	return len(g.Servers)+spares == len(members) && g.Joining == "" && g.Leaving == "" && len(g.Retiring) == 0 && g.excessServer(members, z) == ""
 }
 
-// peers are the servers that have one stream, or those that vote.
+// peers describes the servers of one Raft group: those that have one stream, or the voters of the meta group.
 type peers struct {
 	stream string
 	all    []string // the leader is the last
-	ready  []string // they answer, and do not lag
-	near   []string // they are not ready, but answer and lag by little, as the slower follower of a busy stream does
+	ready  []string // the servers that answer, and do not lag
+	near   []string // servers that are not ready, but answer and lag only slightly, like the slower follower of a busy stream
 	moving bool
-	lags   bool // some have not been ready for a while, so they may lack events
+	lags   bool // whether some servers have not been ready for a while, so that they may lack events
 }
 
-// A copy is near if it has answered within nearSilence, and lacks at most nearLag entries.
+// A copy is nearly current (peers.near) if it has answered within nearSilence, and lacks at most nearLag entries.
 const (
 	nearSilence = 2 * time.Second
 	nearLag     = 1000
@@ -151,10 +152,10 @@ func peersOfStream(info *server.StreamInfo) peers {
 	return p
 }
 
-// steady says that all these servers are ready and no copy is moving, so that their Raft group can afford a change.
-func (p peers) steady() bool { return !p.moving && len(p.ready) == len(p.all) && len(p.all) > 0 }
+// isSteady reports whether all these servers are ready and no copy is moving, so that their Raft group can tolerate a change.
+func (p peers) isSteady() bool { return !p.moving && len(p.ready) == len(p.all) && len(p.all) > 0 }
 
-// complete returns the servers whose copies can be counted on. A copy that has lagged only for a moment still counts.
+// complete returns the servers whose copies can be relied on. A copy that has lagged only for a moment still counts.
 func (p peers) complete() []string {
 	if p.lags {
 		return p.ready
@@ -162,47 +163,47 @@ func (p peers) complete() []string {
 	return p.all
 }
 
-// layout is where everything is, as the leader of the servers sees it.
+// layout describes where all votes and copies are, as the meta leader sees it.
 type layout struct {
-	zones   zones
-	servers []string
-	leaving string // is to become a spare
-	voters  peers
-	streams []peers
-	whole   bool // no stream is missing
+	zones     zones
+	servers   []string
+	leaving   string // the server that is to become a spare
+	voters    peers
+	streams   []peers
+	allListed bool // whether streams has every stream
 }
 
-func (s *node) layout(g serverSet, members map[string]string, z zones, streams []*server.StreamInfo, whole bool) (layout, error) {
-	all, err := s.local.Jsz(&server.JSzOptions{})
+func (s *node) layout(g serverSet, members map[string]string, z zones, streams []*server.StreamInfo, allListed bool) (layout, error) {
+	info, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return layout{}, err
 	}
-	if all.Meta == nil {
+	if info.Meta == nil {
 		return layout{}, errors.New("the server does not know its group yet")
 	}
 
-	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.at.Store, all.Meta.Replicas), whole: whole}
-	if surplus := g.surplus(members, z); surplus == "" {
-		s.local.crowded = time.Time{}
+	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.site.Store, info.Meta.Replicas), allListed: allListed}
+	if excess := g.excessServer(members, z); excess == "" {
+		s.local.crowdedSince = time.Time{}
 	} else {
-		s.local.crowded = cmp.Or(s.local.crowded, time.Now())
-		if time.Since(s.local.crowded) > crowdedFor {
-			l.leaving = surplus
+		s.local.crowdedSince = cmp.Or(s.local.crowdedSince, time.Now())
+		if time.Since(s.local.crowdedSince) > crowdedDelay {
+			l.leaving = excess
 		}
 	}
 
-	before := s.local.lagging
-	s.local.lagging = map[string]time.Time{}
+	previous := s.local.laggingSince
+	s.local.laggingSince = map[string]time.Time{}
 	for _, info := range streams {
 		if info.Cluster == nil {
-			l.whole = false
+			l.allListed = false
 			continue
 		}
 
 		p := peersOfStream(info)
 		if len(p.ready) < len(p.all) {
-			s.local.lagging[p.stream] = cmp.Or(before[p.stream], time.Now())
-			p.lags = time.Since(s.local.lagging[p.stream]) > gracePeriod
+			s.local.laggingSince[p.stream] = cmp.Or(previous[p.stream], time.Now())
+			p.lags = time.Since(s.local.laggingSince[p.stream]) > gracePeriod
 		}
 
 		l.streams = append(l.streams, p)
@@ -211,16 +212,16 @@ func (s *node) layout(g serverSet, members map[string]string, z zones, streams [
 	return l, nil
 }
 
-// moving says that the servers of a stream change.
+// moving reports whether a copy of any stream is moving.
 func (l layout) moving() bool {
 	return slices.ContainsFunc(l.streams, func(p peers) bool { return p.moving })
 }
 
-// mayLeave says that a server is to become a spare, and that nobody needs it any more: all voters and all copies are ready,
-// and the server has no copy.
+// mayLeave reports whether a server is to become a spare, and is no longer needed: all voters and all copies are ready, and the
+// server has no copy.
 func (l layout) mayLeave() bool {
-	return l.leaving != "" && l.whole && l.voters.steady() && len(l.voters.all) == len(l.servers) &&
-		!slices.ContainsFunc(l.streams, func(p peers) bool { return !p.steady() || slices.Contains(p.all, l.leaving) })
+	return l.leaving != "" && l.allListed && l.voters.isSteady() && len(l.voters.all) == len(l.servers) &&
+		!slices.ContainsFunc(l.streams, func(p peers) bool { return !p.isSteady() || slices.Contains(p.all, l.leaving) })
 }
 
 // load returns how many copies each server has.
@@ -235,10 +236,10 @@ func (l layout) load() map[string]int {
 	return load
 }
 
-// better proposes to move a copy of stream p from one server to another of servers, whose zone has fewer of the stream's
-// other copies. Of equal targets it picks the one with the fewest streams. A copy on the server that is to become a spare
-// moves in any case. Both results are "" if there is no such move.
-func (l layout) better(p peers, servers []string) (from, to string) {
+// proposeMove proposes to move a copy of stream p to one of servers whose zone has fewer of the stream's other copies. Among
+// equal targets it picks the one with the fewest streams. A copy on the server that is to become a spare moves in any case. Both
+// results are "" if there is no such move.
+func (l layout) proposeMove(p peers, servers []string) (from, to string) {
 	load := l.load()
 	servers = slices.DeleteFunc(slices.Clone(servers), func(id string) bool {
 		return id == l.leaving || l.zones[id] == "" || slices.Contains(p.all, id) || !slices.Contains(l.servers, id)
@@ -264,13 +265,13 @@ func (l layout) better(p peers, servers []string) (from, to string) {
 	return "", ""
 }
 
-// zoneRisks returns a trouble for each zone that has half of the votes, or without which no majority of the copies of a
+// zoneRisks returns a health warning for each zone that has half of the votes, or without which no majority of the copies of a
 // stream is complete.
-func (l layout) zoneRisks() (all []wire.Trouble) {
+func (l layout) zoneRisks() (risks []wire.Trouble) {
 	for _, zone := range slices.Compact(slices.Sorted(maps.Values(l.zones))) {
 		dependsOn := func(p peers) bool {
-			there := len(l.zones.in(zone, p.complete()))
-			return there > 0 && 2*(len(p.complete())-there) <= len(p.all)
+			inZone := len(l.zones.in(zone, p.complete()))
+			return inZone > 0 && 2*(len(p.complete())-inZone) <= len(p.all)
 		}
 
 		var causes []string
@@ -283,19 +284,19 @@ func (l layout) zoneRisks() (all []wire.Trouble) {
 			causes = append(causes, fmt.Sprintf("it has %d of %d complete copies of %s", len(l.zones.in(zone, p.complete())), len(p.complete()), p.stream))
 		}
 
-		if causes != nil && len(l.zones.in(zone, l.servers)) < len(l.servers) { // a cluster in one zone knows that
-			all = append(all, wire.Trouble{
+		if causes != nil && len(l.zones.in(zone, l.servers)) < len(l.servers) { // a cluster in a single zone needs no warning
+			risks = append(risks, wire.Trouble{
 				Area: "zone", Name: zone, What: "its loss would stop streams", Cause: strings.Join(causes, ", and "),
 				Next: "Run silos in three zones, and start those that are away. Copies then move by themselves",
 			})
 		}
 	}
 
-	return all
+	return risks
 }
 
-// watch subscribes to the leader elections of streams, and counts them. Each new stream has one, so run notices new streams
-// by that count.
+// watch subscribes to the leader elections of streams, and counts them. Each new stream has an election, so run notices new
+// streams by that count.
 func (s *node) watch() error {
 	local := s.local
 	if local.watcher != nil && !local.watcher.IsClosed() {
@@ -316,7 +317,7 @@ func (s *node) watch() error {
 	return nil
 }
 
-// spread begins to move one copy of a stream to a better zone, unless a copy is moving already. It says whether all copies
+// spread begins to move one copy of a stream to a better zone, unless a copy is moving already. It reports whether all copies
 // are where they should be. NATS drops the old copy when the new one is complete, and also if the new one stalls while the
 // others are a majority.
 func (s *node) spread(l layout) (done bool, err error) {
@@ -330,14 +331,14 @@ func (s *node) spread(l layout) (done bool, err error) {
 	done = true
 	for _, p := range l.streams {
 		// A better server anywhere in the set means that work is left. The move itself waits until such a server is ready.
-		if from, _ := l.better(p, l.servers); from == "" {
+		if from, _ := l.proposeMove(p, l.servers); from == "" {
 			continue
 		}
 
 		done = false
-		if from, to := l.better(p, l.voters.ready); from != "" && p.steady() {
+		if from, to := l.proposeMove(p, l.voters.ready); from != "" && p.isSteady() {
 			err = s.moveCopy(p.stream, from, to)
-			if err == nil { // or else another stream may move
+			if err == nil { // otherwise try to move another stream
 				break
 			}
 		}
@@ -353,35 +354,35 @@ func (s *node) moveCopy(stream, from, to string) error {
 	}
 	defer c.Close()
 
-	var said server.JSApiStreamUpdateResponse
+	var resp server.JSApiStreamUpdateResponse
 	subject := fmt.Sprintf(server.JSApiServerStreamMoveT, server.DEFAULT_GLOBAL_ACCOUNT, stream)
-	if err := s.ask(c, subject, server.JSApiMetaServerStreamMoveRequest{Server: from, Tags: []string{tagOf(to)}}, &said, &said.ApiResponse); err != nil {
+	if err := s.callAPI(c, subject, server.JSApiMetaServerStreamMoveRequest{Server: from, Tags: []string{tagOf(to)}}, &resp, &resp.ApiResponse); err != nil {
 		return fmt.Errorf("move a copy of stream %s from silo %s to silo %s: %w", stream, from, to, err)
 	}
 
 	return nil
 }
 
-// preferLeaders hands the lead of each stream to a copy in zone. done says that all streams with a copy there are led from
-// there.
+// preferLeaders transfers the leadership of each stream to a copy in zone. done reports whether all streams with a copy in the
+// zone have their leader there.
 func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, err error) {
 	done = true
 	for _, p := range l.streams {
-		// Skip a stream without a copy in the zone, or whose leader, the last of all, is there already.
+		// Skip a stream without a copy in the zone, or whose leader, the last element of p.all, is there already.
 		if len(l.zones.in(zone, p.all)) == 0 || len(p.ready) > 0 && l.zones[p.all[len(p.all)-1]] == zone {
 			continue
 		}
 
 		done = false
 		candidates := l.zones.in(zone, p.ready)
-		if len(candidates) == 0 || p.moving || time.Since(s.local.handed[p.stream]) < gracePeriod {
+		if len(candidates) == 0 || p.moving || time.Since(s.local.lastTransfer[p.stream]) < gracePeriod {
 			continue
 		}
 
-		s.local.handed[p.stream] = time.Now()
-		var said server.JSApiStreamLeaderStepDownResponse
+		s.local.lastTransfer[p.stream] = time.Now()
+		var resp server.JSApiStreamLeaderStepDownResponse
 		request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: candidates[0]}}
-		if err := s.ask(c, fmt.Sprintf(server.JSApiStreamLeaderStepDownT, p.stream), request, &said, &said.ApiResponse); err != nil {
+		if err := s.callAPI(c, fmt.Sprintf(server.JSApiStreamLeaderStepDownT, p.stream), request, &resp, &resp.ApiResponse); err != nil {
 			return false, fmt.Errorf("hand the lead of stream %s to zone %s: %w", p.stream, zone, err)
 		}
 	}

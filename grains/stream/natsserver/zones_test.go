@@ -85,7 +85,7 @@ func (s *silo) awaitSpread(t *testing.T, streams int, leaders string) {
 func awaitExposed(t *testing.T, want bool, silos ...*silo) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		return want == slices.ContainsFunc(silos, func(s *silo) bool { return strings.Contains(troubles(s), "its loss would stop streams") })
+		return want == slices.ContainsFunc(silos, func(s *silo) bool { return strings.Contains(healthWarnings(s), "its loss would stop streams") })
 	}, time.Minute, 50*time.Millisecond)
 }
 
@@ -256,7 +256,7 @@ func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	stopAll(t, silos[1:]...)
 }
 
-// Two zones are lost for good. The spare begins to join when the first is removed, but nobody can let it in.
+// Two zones are lost permanently. The spare begins to join when the first is removed, but nobody can let it in.
 func TestOneVoterAndASpareAreLeft(t *testing.T) {
 	t.Parallel()
 

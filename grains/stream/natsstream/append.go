@@ -16,20 +16,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file publishes an event, on the caller's goroutine. Append sends it again and again until NATS acknowledges it,
-// refuses it for good, or ctx ends. NATS drops a repetition by the event's name, but only within its window of two minutes
-// or less. So a late try first looks for the event in the stream (find in once.go). An error says whether the event may have
-// been stored: wire.ErrUnknown or wire.ErrNotExecuted.
+// This file publishes an event, on the caller's goroutine. Append resends it until NATS acknowledges it, refuses it permanently,
+// or ctx ends. NATS drops a duplicate by the event's name, but only within its window of two minutes or less. So a late attempt
+// first looks for the event in the stream (findDuplicate in dedup.go). An error reports whether the event may have been stored: it
+// wraps wire.ErrUnknown or wire.ErrNotExecuted.
 
-// headerBytes is what headers take beside the name and the key.
+// headerBytes is the size of the headers, not counting the name and the key.
 const headerBytes = 50
 
-// originHeader says who has published an event.
+// originHeader identifies who published an event.
 const originHeader = "Martinelli-Origin"
 
 func originText(o wire.Origin) string { return base64.RawURLEncoding.EncodeToString(o.Append(nil)) }
 
-// originIn returns the origin of an event. A header that cannot be read is that of a client without a principal.
+// originIn returns the origin of an event. A header that cannot be read is treated as coming from a client without a principal.
 func originIn(h nats.Header) wire.Origin {
 	text := h.Get(originHeader)
 	if text == "" {
@@ -80,46 +80,46 @@ func setHeader(m *nats.Msg, name, text string) {
 }
 
 // Check implements wire.EventChecker.
-func (l *log) Check(to string, e wire.Event) error {
-	largest := l.payload.Load()
-	kept := stream.Retention{MaxBytes: l.MaxBytes}
-	if s := l.settingsOf(to); s != nil {
-		kept.MaxBytes = s.maxBytes
-		if s.largest > 0 {
-			largest = min(largest, s.largest)
+func (l *log) Check(name string, e wire.Event) error {
+	maxSize := l.payload.Load()
+	retention := stream.Retention{MaxBytes: l.MaxBytes}
+	if s := l.settingsOf(name); s != nil {
+		retention.MaxBytes = s.maxBytes
+		if s.maxMessageSize > 0 {
+			maxSize = min(maxSize, s.maxMessageSize)
 		}
 	}
 
 	if e.Origin.Client {
-		largest -= int64(len(originHeader) + len(": \r\n") + len(originText(e.Origin)))
+		maxSize -= int64(len(originHeader) + len(": \r\n") + len(originText(e.Origin)))
 	}
 	if e.Values != nil {
-		largest -= int64(len(valuesHeader) + len(": \r\n") + len(valuesText(e.Values)))
+		maxSize -= int64(len(valuesHeader) + len(": \r\n") + len(valuesText(e.Values)))
 	}
 
-	// First a cheap bound: encoding at most triples a text, and the headers have the ID twice and the key once. Only an
-	// event near the limit is measured exactly.
-	if room := largest - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > room {
-		room = largest - int64(headerBytes+len(plainName(e))+len(keyedName(e)))
-		if int64(len(e.Data)) > room {
+	// First a cheap bound: encoding at most triples a string, and the headers have the ID twice and the key once. Only an event
+	// near the limit is measured exactly.
+	if maxData := maxSize - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > maxData {
+		maxData = maxSize - int64(headerBytes+len(plainName(e))+len(keyedName(e)))
+		if int64(len(e.Data)) > maxData {
 			return fmt.Errorf("the event has %d bytes, and NATS takes %d. Publish less at a time, or raise its max_payload: %w",
-				len(e.Data), room, wire.ErrTooLarge)
+				len(e.Data), maxData, wire.ErrTooLarge)
 		}
 	}
 
-	return kept.Fits(len(e.Data))
+	return retention.Fits(len(e.Data))
 }
 
 // Append implements wire.EventLog.
-func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, error) {
+func (l *log) Append(ctx context.Context, name string, e wire.Event) (uint64, error) {
 	select {
-	case l.room <- struct{}{}:
-		defer func() { <-l.room }()
+	case l.appendSlots <- struct{}{}:
+		defer func() { <-l.appendSlots }()
 	case <-ctx.Done():
-		return 0, fmt.Errorf("%d events wait for NATS already: %w: %w", pending, ctx.Err(), wire.ErrNotExecuted)
+		return 0, fmt.Errorf("%d events wait for NATS already: %w: %w", maxPending, ctx.Err(), wire.ErrNotExecuted)
 	}
 
-	a := appending{log: l, to: to, Event: e}
+	a := appendOp{log: l, streamName: name, Event: e}
 
 	// An earlier Append, perhaps on another silo, may have stored the event up to Age ago.
 	if e.Age != 0 {
@@ -127,82 +127,83 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 	}
 
 	var cause error
-	for try := 0; ; try++ {
-		sequence, err := a.try(ctx)
+	for attempt := 0; ; attempt++ {
+		sequence, err := a.attempt(ctx)
 		if err == nil {
-			t, _ := l.timelineOf(to).now()
+			t, _ := l.timelineOf(name).snapshot()
 			return t.Shifts.position(sequence), nil
 		}
 
-		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
+		if cause == nil || ctx.Err() == nil { // the end of the context is less informative than the previous error
 			cause = err
 		}
 
-		fate := wire.ErrNotExecuted
-		if a.unsure {
-			fate = wire.ErrUnknown
+		outcome := wire.ErrNotExecuted
+		if a.inDoubt {
+			outcome = wire.ErrUnknown
 		}
 
 		switch {
 		case errors.Is(err, wire.ErrTooLarge) || isPermanent(err):
-			return 0, fmt.Errorf("%w: %w", err, fate)
+			return 0, fmt.Errorf("%w: %w", err, outcome)
 		case ctx.Err() != nil && errors.Is(cause, ctx.Err()):
-			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w", cause, fate)
+			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w", cause, outcome)
 		case ctx.Err() != nil:
-			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w: %w", cause, ctx.Err(), fate)
+			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w: %w", cause, ctx.Err(), outcome)
 		}
 
-		backoff.Sleep(ctx, backoff.Doubled(10*time.Millisecond, try, 500*time.Millisecond))
+		backoff.Sleep(ctx, backoff.Doubled(10*time.Millisecond, attempt, 500*time.Millisecond))
 	}
 }
 
-// appending is the state of one Append, over all its tries.
-type appending struct {
+// appendOp is the state of one Append, across all its attempts.
+type appendOp struct {
 	*log
-	to string
+	streamName string
 	wire.Event
-	since  time.Time // from when on the event may be stored; zero if it surely is not
-	unsure bool      // this Append may have stored it
+	since   time.Time // the earliest time at which the event may have been stored; zero if it certainly was not
+	inDoubt bool      // whether this Append may have stored the event
 }
 
-// try stores the event, or finds it, and returns its sequence.
-func (a *appending) try(ctx context.Context) (uint64, error) {
-	s, err := a.ensure(ctx, a.to)
+// attempt stores the event, or finds it in the stream, and returns its sequence.
+func (a *appendOp) attempt(ctx context.Context) (uint64, error) {
+	s, err := a.ensure(ctx, a.streamName)
 	if err != nil {
-		return 0, cmp.Or(a.Check(a.to, a.Event), err)
+		return 0, cmp.Or(a.Check(a.streamName, a.Event), err)
 	}
-	if err := a.Check(a.to, a.Event); err != nil {
+	if err := a.Check(a.streamName, a.Event); err != nil {
 		return 0, err
 	}
 	if a.ID == "" {
 		return a.publish(ctx, nil)
 	}
 
-	// Look after a quarter of the window already. The rest covers the event's way to this silo, and on to the server.
+	// Start looking after only a quarter of the window. The rest covers the time that the event takes to reach this silo, and
+	// then the server.
 	if !a.since.IsZero() && time.Since(a.since) > s.window/4 {
-		if at, err := a.find(ctx, a.to, a.Event, a.since.Add(-clockSlack), time.Time{}, s.window); at != 0 || err != nil {
-			return at, err
+		if sequence, err := a.findDuplicate(ctx, a.streamName, a.Event, a.since.Add(-clockSlack), time.Time{}, s.window); sequence != 0 || err != nil {
+			return sequence, err
 		}
 	}
 
-	// The framework has made the ID, and no other event has it. So the name needs no key.
+	// The framework has generated the ID, and no other event has it. So the name needs no key.
 	if a.Unique {
 		return a.publish(ctx, plainHeader(a.Event))
 	}
 
-	return a.tryNamed(ctx, s.window)
+	return a.attemptNamed(ctx, s.window)
 }
 
-// tryNamed is try for an event that the application has named. As long as a silo of an earlier release may have stored the
-// event under its plain name within the window, tryNamed looks for that first.
-func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64, error) {
+// attemptNamed makes an attempt for an event that the application has named. As long as a silo of an earlier release may have
+// stored the event under its plain name within the window, attemptNamed looks for that copy first.
+func (a *appendOp) attemptNamed(ctx context.Context, window time.Duration) (uint64, error) {
 	if until, now := a.plainUntil(), time.Now(); now.Sub(until) < window {
 		if now.Before(until) {
 			until = now
 		}
 
-		if at, err := a.find(ctx, a.to, a.Event, now.Add(-window), until, window); at != 0 || err != nil {
-			return at, err
+		if sequence, err := a.findDuplicate(ctx, a.streamName, a.Event, now.Add(-window), until, window); sequence != 0 || err != nil {
+			return sequence, err
 		}
 	}
 
@@ -210,12 +211,12 @@ func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64,
 }
 
 // publish sends the event once, and returns its sequence.
-func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64, err error) {
+func (a *appendOp) publish(ctx context.Context, h nats.Header) (sequence uint64, err error) {
 	if err := ctx.Err(); err != nil {
 		return 0, err
 	}
 
-	m := &nats.Msg{Subject: a.Prefix + "." + a.to + "." + stream.KeyToken(a.Key), Data: a.Data, Header: h}
+	m := &nats.Msg{Subject: a.Prefix + "." + a.streamName + "." + stream.KeyToken(a.Key), Data: a.Data, Header: h}
 	if a.Origin.Client {
 		setHeader(m, originHeader, originText(a.Origin))
 	}
@@ -226,7 +227,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	sent := time.Now()
 	ack, err := a.js().PublishMsgAsync(m)
 	if err != nil {
-		a.markStale(a.to) // another server may have another max_payload
+		a.markStale(a.streamName) // another server may have another max_payload
 		return 0, a.explain(err)
 	}
 
@@ -238,14 +239,14 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 		err = ctx.Err()
 	}
 
-	a.markStale(a.to)
+	a.markStale(a.streamName)
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
 		return 0, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)
-	// The event may be stored: the server is still storing one of this name, or has not answered. With any other code the
-	// server has refused it, and with ErrNoStreamResponse no stream has got it.
+		// The event may be stored: the server is still storing an event of this name, or has not answered. With any other code the
+		// server has refused it, and with ErrNoStreamResponse no stream has received it.
 	case code == codeNameInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
-		a.unsure = true
+		a.inDoubt = true
 		if a.since.IsZero() {
 			a.since = sent
 		}

@@ -12,10 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// reconnectWait is the pause before a connection is made again.
+// reconnectWait is the delay before reconnecting.
 const reconnectWait = 250 * time.Millisecond
 
-// connection is a connection to the NATS servers. It reconnects by itself, until it closes for good.
+// connection is a connection to the NATS servers. It reconnects by itself, until it closes permanently.
 type connection struct {
 	conn *nats.Conn
 	js   jetstream.JetStream
@@ -31,7 +31,7 @@ func (l *log) connect(options []nats.Option) error {
 		return fmt.Errorf("connect to NATS: %w", err)
 	}
 
-	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(2*pending), jetstream.WithPublishAsyncTimeout(ackTimeout))
+	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(2*maxPending), jetstream.WithPublishAsyncTimeout(ackTimeout))
 	if err != nil {
 		conn.Close()
 		return err
@@ -41,26 +41,26 @@ func (l *log) connect(options []nats.Option) error {
 	return nil
 }
 
-// keepConnected replaces each connection that closes for good, and closes the last when life ends. The client of NATS gives up
-// after any error of the server that it does not know.
-func (l *log) keepConnected(life context.Context, options []nats.Option) {
+// keepConnected replaces each connection that closes permanently, and closes the last one when ctx ends. The NATS client gives up
+// after any server error that it does not recognize.
+func (l *log) keepConnected(ctx context.Context, options []nats.Option) {
 	defer func() { l.conn().Close() }()
 
-	for life.Err() == nil {
+	for ctx.Err() == nil {
 		conn := l.conn()
 		if closed := conn.StatusChanged(nats.CLOSED); !conn.IsClosed() {
 			select {
 			case <-closed:
-			case <-life.Done():
+			case <-ctx.Done():
 			}
 		}
 
-		if life.Err() != nil {
+		if ctx.Err() != nil {
 			return
 		}
 
 		l.logger.Warn("the connection to the server of streams has closed, and is opened again", slog.Any("error", conn.LastError()))
-		for backoff.Sleep(life, reconnectWait) {
+		for backoff.Sleep(ctx, reconnectWait) {
 			err := l.connect(options)
 			if err == nil {
 				break

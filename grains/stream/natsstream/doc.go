@@ -35,16 +35,16 @@
 //
 // # Restores and lost events
 //
-// Positions never decrease. In a restored cluster, new events get positions far beyond any that the original can have
-// given out. The same happens when NATS has an older copy of a stream than the cluster has seen: after a restore of
-// NATS, or a crash that lost events. siloctl status names such a stream for an hour, with the positions that it lacks.
-// Stop the silos while you restore NATS, or they will recreate the streams.
+// Positions never decrease. In a restored cluster, new events get positions far beyond any that the original can have issued. The
+// same happens when NATS has an older copy of a stream than the cluster has seen: after a restore of NATS, or a crash that lost
+// events. siloctl status names such a stream for an hour, with the positions that it lacks. Stop the silos while you restore
+// NATS, or they will recreate the streams.
 //
-// Silos record the end of each stream every five seconds. If all of them are down while NATS loses less than that, they
-// notice it only for methods with //grain:subscribe, which record their newest event. The events of those seconds that
-// NATS still has may then be redelivered, with new positions.
+// Silos record the end of each stream every five seconds. If all of them are down while NATS loses only events from that
+// interval, they notice it only for methods with //grain:subscribe, which record their newest event. The events of those seconds
+// that NATS still has may then be redelivered, with new positions.
 //
-// # Connections and repetitions
+// # Connections and retries
 //
 // If a connection to NATS closes permanently, the package reconnects.
 //
@@ -59,30 +59,30 @@ package natsstream
 
 // For maintainers
 //
-// A silo opens one log (natsstream.go), directly or through package natsserver. The log appends (append.go, once.go), reads
-// (read.go, behind.go) and deletes (delete.go, deletion_note.go, holes.go). What NATS cannot tell about a stream is kept in
-// one record of the ledger, the stream's timeline (timeline.go).
+// A silo opens one log (natsstream.go), directly or through package natsserver. The log appends (append.go, dedup.go), reads
+// (read.go, stale_replica.go) and deletes (delete.go, deletion_record.go, holes.go). Information about a stream that NATS does not provide
+// is kept in one record of the ledger, the stream's timeline (timeline.go).
 //
-// Three functions ask the server. ask returns the state of a stream, and makes the stream if it is missing. get asks the
-// stream's leader for one message. reconcile is ask, and also compares the answer with the timeline, which it corrects if the
-// stream has gone back.
+// Three functions query the server. streamInfo returns the state of a stream, and creates the stream if it is missing. getMessage
+// asks the stream's leader for one message. reconcile calls streamInfo, and also compares the result with the timeline, which it
+// corrects if the stream has been rolled back.
 //
 // Terms
 //
-//   - sequence: the number that NATS gives to a message of a stream.
+//   - sequence: the number that NATS assigns to a message of a stream.
 //   - position: the number that grains see. It is the sequence plus a shift.
-//   - shift: an offset for all sequences from one on. It is added when a stream has gone back, so that no position repeats.
-//   - turn of a timeline: a generation number, which grows with each new shift or loss. It is no turn of a grain.
-//   - note: the timeline's record in the ledger, or a part of it.
+//   - shift: an offset for all sequences from a given one on. It is added when a stream has been rolled back, so that no position
+//     repeats.
+//   - generation of a timeline: its field Turn, which increases with each new shift or loss. It is unrelated to the turns of
+//     grains.
 //   - name of an event: its Nats-Msg-Id, by which NATS drops duplicates.
-//   - window: the time for which NATS remembers names.
+//   - window: the deduplication window, the time for which NATS remembers names.
 //   - hole: deleted sequences that follow an event that is kept.
-//   - mark: an element of a read that is no event. MarkPassed says that the query has no further event up to a position.
-//     MarkExpired says that the events up to there have expired while the reader was behind, and MarkExpiredBefore that they
-//     had expired before it began.
-//   - deletion note: the part of a timeline that says which missing events were deleted, and so have not expired.
+//   - mark: an element of a read that is not an event. MarkPassed means that the query has no further event up to a position.
+//     MarkExpired means that the events up to that position expired while the reader was behind, and MarkExpiredBefore that they
+//     had expired before the reader began.
+//   - deletion record: the part of a timeline that records which missing events were deleted, as opposed to expired.
 //   - consumer: a cursor on the server, through which a reader gets messages.
-//   - plain name, keyed name: an event's ID alone, and its ID with its key (once.go).
-//   - trouble: a lasting failure that siloctl status shows. A wire.Failing remembers since when some work fails.
-//   - part: one of the 16 sets into which a hash divides the keys of a stream.
-//   - 2d1121a, 811117a: releases 0.2 and 0.3.
+//   - plain name, keyed name: an event's ID alone, and its ID with its key (dedup.go).
+//   - part: a partition, one of the 16 sets into which a hash divides the keys of a stream.
+//   - wire.Failing: tracks how long some work has been failing, for a health warning.

@@ -15,12 +15,12 @@ func TestHolesAreJoinedAndBounded(t *testing.T) {
 	require.Equal(t, []hole{{9, 10}}, some.with(nil, 7).decode())
 
 	many := []hole{{9000, 9002}}
-	for i := range uint64(2 * mostHoles) {
+	for i := range uint64(2 * maxHoles) {
 		many = append(many, hole{2 * i, 2*i + 1})
 	}
 
 	kept := holes{}.with(many, 0)
-	require.Len(t, kept.decode(), mostHoles)
+	require.Len(t, kept.decode(), maxHoles)
 	require.EqualValues(t, 9000, kept.start(9002))
 	require.EqualValues(t, 9003, kept.start(9003))
 }

@@ -21,41 +21,42 @@ import (
 )
 
 // This file opens the provider, and finds or creates its JetStream streams. Each silo has one log, which all its publishers
-// and readers share. The log runs two goroutines until Close: keepNotes (timeline.go) and keepConnected (connection.go). It
+// and readers share. The log runs two goroutines until Close: checkpointLoop (timeline.go) and keepConnected (connection.go). It
 // caches the settings of each stream, and asks the server again after a failure.
 
-// Config says where the events are.
+// Config configures the NATS servers and streams that store the events.
 type Config struct {
 	// URL is nats://host:port, or tls:// in place of nats://, with a comma between the URLs of several servers.
 	URL string
-	// Options are those of the connections, for credentials and certificates for example.
+	// Options are the connection options, for example for credentials and certificates.
 	Options []nats.Option
-	// Prefix begins all subjects, so that several clusters can use one server: letters, digits, hyphens and underscores.
-	// Default "streams".
+	// Prefix is the first token of all subjects, so that several clusters can use one server: letters, digits, hyphens and
+	// underscores. Default "streams".
 	Prefix string
-	// Replicas is on how many servers an event is stored: 1, 3 or 5, and no more than there are. It counts when a stream is
-	// made; change it later with the tools of NATS. Default 1.
+	// Replicas is the number of servers on which an event is stored: 1, 3 or 5, and no more than there are servers. It applies
+	// when a stream is created; change it later with the NATS tools. Default 1.
 	Replicas int
-	// MaxAge is for how long events are kept: 100 ms or more. It counts as Replicas does. Default 7 days; negative: for good.
+	// MaxAge is how long events are kept: 100 ms or more. Like Replicas, it applies when a stream is created. Default 7 days;
+	// negative: forever.
 	MaxAge time.Duration
-	// MaxBytes bounds each stream: beyond it the oldest events expire. It is 64 KiB or more, and an event may take half of
-	// it. NATS reserves that much for each stream. A silo applies it to streams that exist too, and a negative value
-	// removes their bound. Default: new streams have none, and others keep theirs.
+	// MaxBytes limits each stream: beyond it the oldest events expire. It is 64 KiB or more, and an event may take half of it.
+	// NATS reserves that much for each stream. A silo applies it to existing streams too, and a negative value removes their
+	// limit. Default: new streams have no limit, and others keep theirs.
 	MaxBytes int64
-	// Count, if set, says in place of Replicas on how many servers events are stored, whenever a stream is made.
+	// Count, if set, overrides Replicas. It is called for the number of replicas whenever a stream is created.
 	Count func() int
 }
 
 const (
-	// pending is how many events wait for their acknowledgement; more wait to be sent.
-	pending = 8192
-	// mostReaders is how many may read one stream at a time. The server's default is 1,000.
-	mostReaders = 100_000
+	// maxPending is how many events may wait for their acknowledgement. Further events wait to be sent.
+	maxPending = 8192
+	// maxReaders is how many readers may read one stream at a time. The server's default is 1,000.
+	maxReaders = 100_000
 	// ackTimeout is how long the server may take for an answer. An event is then sent again, under the same name.
 	ackTimeout = 5 * time.Second
-	// usualPayload is the default of the server's max_payload. It is assumed until a server has answered.
-	usualPayload = 1 << 20
-	mostReplicas = 5
+	// defaultMaxPayload is the default of the server's max_payload. It is assumed until a server has answered.
+	defaultMaxPayload = 1 << 20
+	maxReplicas       = 5
 )
 
 // New returns a Config.Streams. Silos start whether or not a server answers; publishing waits for one.
@@ -71,18 +72,18 @@ func New(c Config) grains.EventProvider {
 
 type provider struct{ Config }
 
-// check says what is wrong with a Config.
+// check validates a Config.
 func (c Config) check() error {
 	if strings.Trim(c.Prefix, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") != "" {
 		return &grains.Invalid{
 			What:    "the Prefix of natsstream",
 			Value:   strconv.Quote(c.Prefix),
-			Reason:  "it has something else than letters, digits, hyphens and underscores",
+			Reason:  "it has characters other than letters, digits, hyphens and underscores",
 			Example: `"shop"`,
 		}
 	}
 
-	if c.Replicas > mostReplicas {
+	if c.Replicas > maxReplicas {
 		return &grains.Invalid{
 			What:    "the Replicas of natsstream",
 			Value:   strconv.Itoa(c.Replicas),
@@ -95,26 +96,26 @@ func (c Config) check() error {
 }
 
 // Open implements wire.EventProvider.
-func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
+func (p provider) Open(site wire.EventSite) (_ wire.EventLog, err error) {
 	if err := p.check(); err != nil {
 		return nil, err
 	}
 
 	l := &log{
-		Config: p.Config, room: make(chan struct{}, pending), logger: at.Logger, site: at, timelines: map[string]*timelineCache{},
-		known: map[string]*settings{}, waiting: map[*reader]bool{}, scans: map[string]*scan{},
+		Config: p.Config, appendSlots: make(chan struct{}, maxPending), logger: site.Logger, site: site, timelines: map[string]*timelineCache{},
+		cachedSettings: map[string]*settings{}, failingReaders: map[*reader]bool{}, scans: map[string]*scan{},
 	}
 
 	options := append([]nats.Option{
-		nats.Name("martinelli " + at.Addr), nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(reconnectWait),
-		nats.IgnoreAuthErrorAbort(), // who is let in again later goes on
-		nats.ReconnectBufSize(-1),   // what was not sent is tried again here
+		nats.Name("martinelli " + site.Addr), nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(reconnectWait),
+		nats.IgnoreAuthErrorAbort(), // keep reconnecting, because the credentials may be accepted again later
+		nats.ReconnectBufSize(-1),   // no buffering: this package retries what was not sent
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
 			l.connErrors.NoteFor(err, 2*ackTimeout)
-			at.Logger.Warn("the connection to the server of streams", slog.Any("error", err))
+			site.Logger.Warn("the connection to the server of streams", slog.Any("error", err))
 		}),
 		nats.DisconnectErrHandler(func(*nats.Conn, error) { // another server may answer next
-			for _, stream := range l.used() {
+			for _, stream := range l.usedStreams() {
 				l.markStale(stream)
 			}
 		}),
@@ -126,10 +127,10 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 		return nil, err
 	}
 
-	l.payload.Store(cmp.Or(l.conn().MaxPayload(), usualPayload))
-	l.life, l.end = context.WithCancel(context.Background())
-	l.background.Go(func() { l.keepNotes(l.life) })
-	l.background.Go(func() { l.keepConnected(l.life, options) })
+	l.payload.Store(cmp.Or(l.conn().MaxPayload(), defaultMaxPayload))
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.background.Go(func() { l.checkpointLoop(l.ctx) })
+	l.background.Go(func() { l.keepConnected(l.ctx, options) })
 
 	return l, nil
 }
@@ -139,39 +140,40 @@ type log struct {
 	Config
 	connection atomic.Pointer[connection]
 
-	room       chan struct{} // a semaphore of pending, for Append
-	logger     *slog.Logger
-	site       wire.EventSite
-	life       context.Context
-	end        context.CancelFunc
-	background sync.WaitGroup
+	appendSlots chan struct{} // a semaphore with capacity maxPending, for Append
+	logger      *slog.Logger
+	site        wire.EventSite
+	ctx         context.Context
+	cancel      context.CancelFunc
+	background  sync.WaitGroup
 	// payload is the max_payload of the last server that answered. The connection knows it too, under a lock that it holds
 	// while it dials.
 	payload atomic.Int64
-	// connErrors is what the connection has said lately. A request that it cannot send, or may not, only times out.
-	connErrors wire.Failing
-	unbounded  wire.Failing // the server has refused MaxBytes for a stream that exists
+	// connErrors has the connection's recent errors. They explain a request that the connection cannot or may not send, which
+	// merely times out.
+	connErrors      wire.Failing
+	maxBytesFailure wire.Failing // set if the server has refused MaxBytes for an existing stream
 
-	mu        sync.Mutex
-	known     map[string]*settings      // by stream
-	timelines map[string]*timelineCache // by stream
-	waiting   map[*reader]bool          // readers that have failed, and try again
-	scans     map[string]*scan          // by subject
-	serving   time.Time                 // since when the silo is known to serve
-	swept     time.Time                 // when scans were last looked through
+	mu             sync.Mutex
+	cachedSettings map[string]*settings      // by stream
+	timelines      map[string]*timelineCache // by stream
+	failingReaders map[*reader]bool          // readers that have failed, and are retrying
+	scans          map[string]*scan          // by subject
+	servingSince   time.Time                 // since when the silo is known to serve
+	lastSweep      time.Time                 // when sweep last checked the scans
 }
 
-// settings are those of a stream on the server. A value is replaced and never changed, so it can be used without the lock.
+// settings are the settings of a stream on the server. A value is replaced and never changed, so it can be used without the lock.
 type settings struct {
-	window   time.Duration // for which the server remembers names
-	maxBytes int64
-	largest  int64 // message; 0 or less for no limit
-	stale    bool  // the server has to be asked before the next event is sent
+	window         time.Duration // how long the server remembers names
+	maxBytes       int64
+	maxMessageSize int64 // the maximum message size; 0 or less for no limit
+	stale          bool  // the server has to be asked before the next event is sent
 }
 
 // Close implements wire.EventLog.
 func (l *log) Close(context.Context) error {
-	l.end()
+	l.cancel()
 	l.background.Wait()
 	return nil
 }
@@ -183,13 +185,14 @@ func (l *log) Ping(ctx context.Context) error {
 	}
 
 	l.payload.Store(l.conn().MaxPayload())
-	l.plainUntil() // so that a silo that publishes seldom notices when it began to serve
+	l.plainUntil() // so that a silo that rarely publishes still notices when it began to serve
 	return nil
 }
 
-// Examine reports streams that have lost events, the readers that wait for the server, and a MaxBytes that it has refused.
+// Examine reports streams that have lost events, the readers that wait for the server, and a MaxBytes that the server has
+// refused.
 func (l *log) Examine(f *wire.Findings) {
-	l.unbounded.Report(f, wire.Trouble{
+	l.maxBytesFailure.Report(f, wire.Trouble{
 		Area: wire.AreaProvider,
 		Name: "streams",
 		What: "NATS refuses MaxBytes, and a stream keeps its old bound",
@@ -200,7 +203,7 @@ func (l *log) Examine(f *wire.Findings) {
 	defer l.mu.Unlock()
 
 	l.examineLosses(f)
-	for r := range l.waiting {
+	for r := range l.failingReaders {
 		r.failing.Report(f, wire.Trouble{
 			Area:  wire.AreaStream,
 			Name:  r.Stream,
@@ -211,14 +214,14 @@ func (l *log) Examine(f *wire.Findings) {
 	}
 }
 
-// explain adds to an error what the connection has said.
+// explain adds the connection's most recent error to err.
 func (l *log) explain(err error) error {
-	if errors.Is(err, nats.ErrReconnectBufExceeded) { // there is no such buffer
+	if errors.Is(err, nats.ErrReconnectBufExceeded) { // the reconnect buffer is disabled
 		err = errors.New("there is no connection")
 	}
 
-	if said := l.connErrors.Err(); said != nil {
-		return fmt.Errorf("%w (%v)", err, said)
+	if connErr := l.connErrors.Err(); connErr != nil {
+		return fmt.Errorf("%w (%v)", err, connErr)
 	}
 
 	return err
@@ -239,7 +242,7 @@ func (l *log) destination(stream string, fenced bool) string {
 
 var errForeign = errors.New("it was not made by natsstream, and its messages have other subjects. Set another Config.Prefix")
 
-// Codes of the server's errors that its client has no names for.
+// Server error codes for which the NATS client has no constants.
 const (
 	codeAccountFull      jetstream.ErrorCode = 10002
 	codeTooManyConsumers jetstream.ErrorCode = 10026
@@ -256,15 +259,15 @@ const (
 	codeNameInProcess    jetstream.ErrorCode = 10158
 )
 
-// codeOf returns the code of a server's refusal, 0 for other errors.
+// codeOf returns the code of a JetStream API error, or 0 for other errors.
 func codeOf(err error) jetstream.ErrorCode {
-	if refused, ok := errors.AsType[*jetstream.APIError](err); ok {
-		return refused.ErrorCode
+	if apiErr, ok := errors.AsType[*jetstream.APIError](err); ok {
+		return apiErr.ErrorCode
 	}
 	return 0
 }
 
-// isPermanent says whether an error stays until an administrator acts.
+// isPermanent reports whether an error persists until an administrator acts.
 func isPermanent(err error) bool {
 	switch codeOf(err) {
 	case codeAccountFull, codeTooManyStreams, codeNoStorage, codeInvalidConfig, codeSubjectsOverlap, codeNotClustered, codeSealed,
@@ -275,14 +278,14 @@ func isPermanent(err error) bool {
 	return errors.Is(err, errForeign) || errors.Is(err, errOtherCluster) || errors.Is(err, nats.ErrConnectionClosed)
 }
 
-// ensure returns the settings of a stream. It asks the server unless it knows them.
+// ensure returns the settings of a stream. It queries the server unless they are cached.
 func (l *log) ensure(ctx context.Context, stream string) (*settings, error) {
 	var err error
 	switch s := l.settingsOf(stream); {
 	case l.timelineOf(stream) == nil:
 		_, err = l.reconcile(ctx, stream)
 	case s == nil || s.stale:
-		_, err = l.ask(ctx, stream)
+		_, err = l.streamInfo(ctx, stream)
 	default:
 		return s, nil
 	}
@@ -293,17 +296,18 @@ func (l *log) ensure(ctx context.Context, stream string) (*settings, error) {
 func (l *log) settingsOf(stream string) *settings {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.known[stream]
+	return l.cachedSettings[stream]
 }
 
-// ask returns what the server that leads a stream says of it. It makes the stream if it is not there.
-func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
+// streamInfo returns the information that a stream's leader reports about it. It creates the stream if it does not exist.
+func (l *log) streamInfo(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
 	subject := l.Prefix + "." + stream + "."
 	wanted := jetstream.StreamConfig{
 		// The server remembers names for two minutes, or less if MaxAge or its own limits are less.
 		Name: l.name(stream), Subjects: []string{subject + "*"}, Storage: jetstream.FileStorage, MaxAge: l.MaxAge, MaxBytes: max(l.MaxBytes, -1),
-		AllowDirect: true, MaxConsumers: mostReaders,
-		// Grains drop events by their positions. So positions must grow also if a stream is made anew after its server was lost.
+		AllowDirect: true, MaxConsumers: maxReaders,
+		// Grains drop duplicates by their positions. So positions must keep increasing even if a stream is recreated after its
+		// server was lost.
 		FirstSeq: uint64(time.Now().UnixMicro()),
 		SubjectTransform: &jetstream.SubjectTransformConfig{
 			Source: subject + "*", Destination: l.destination(stream, false),
@@ -315,16 +319,16 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 
 	s, err := l.js().Stream(ctx, wanted.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		// The id of this cluster lets silos notice a stream that another cluster has made: see isOfOtherCluster.
+		// The id of this cluster lets silos notice a stream that another cluster has created: see isOfOtherCluster.
 		wanted.Replicas = l.Count()
-		wanted.Metadata = map[string]string{makerKey: l.site.Cluster}
+		wanted.Metadata = map[string]string{creatorKey: l.site.Cluster}
 		s, err = l.js().CreateStream(ctx, wanted)
-		if codeOf(err) == codeTooManyConsumers { // the account's own limit is lower, and counts then
+		if codeOf(err) == codeTooManyConsumers { // the account's own limit is lower, and applies instead
 			wanted.MaxConsumers = -1
 			s, err = l.js().CreateStream(ctx, wanted)
 		}
 
-		// Another silo has made it meanwhile.
+		// Another silo has created the stream meanwhile.
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			s, err = l.js().Stream(ctx, wanted.Name)
 		} else if isPermanent(err) {
@@ -337,27 +341,27 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	}
 
 	info := s.CachedInfo()
-	if as := info.Config.SubjectTransform; as == nil || as.Source != wanted.SubjectTransform.Source ||
-		as.Destination != l.destination(stream, false) && as.Destination != l.destination(stream, true) {
+	if transform := info.Config.SubjectTransform; transform == nil || transform.Source != wanted.SubjectTransform.Source ||
+		transform.Destination != l.destination(stream, false) && transform.Destination != l.destination(stream, true) {
 		return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errForeign)
 	}
 
 	if k := l.timelineOf(stream); k != nil {
-		if t, _ := k.now(); l.isOfOtherCluster(t, info) {
+		if t, _ := k.snapshot(); l.isOfOtherCluster(t, info) {
 			l.markStale(stream)
 			return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errOtherCluster)
 		}
 	}
 
-	// Only once: silos with different settings, as in a rolling upgrade, do not change it to and fro.
+	// Apply MaxBytes only once, so that silos with different settings, as in a rolling upgrade, do not change it back and forth.
 	if config := info.Config; l.MaxBytes != 0 && config.MaxBytes != wanted.MaxBytes && l.settingsOf(stream) == nil {
 		config.MaxBytes = wanted.MaxBytes
 		s, err = l.js().UpdateStream(ctx, config)
 		switch {
 		case err == nil:
 			info = s.CachedInfo()
-		case isPermanent(err): // the stream works as it did
-			l.unbounded.Note(fmt.Errorf("stream %s: %w", wanted.Name, err))
+		case isPermanent(err): // the stream keeps working with its old limit
+			l.maxBytesFailure.Note(fmt.Errorf("stream %s: %w", wanted.Name, err))
 		default:
 			return nil, fmt.Errorf("stream %s of NATS: MaxBytes cannot be set: %w", wanted.Name, l.explain(err))
 		}
@@ -367,7 +371,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.known[stream] = &settings{window: info.Config.Duplicates, maxBytes: info.Config.MaxBytes, largest: int64(info.Config.MaxMsgSize)}
+	l.cachedSettings[stream] = &settings{window: info.Config.Duplicates, maxBytes: info.Config.MaxBytes, maxMessageSize: int64(info.Config.MaxMsgSize)}
 	return info, nil
 }
 
@@ -377,9 +381,9 @@ func (l *log) markStale(stream string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if s := l.known[stream]; s != nil && !s.stale {
-		again := *s
-		again.stale = true
-		l.known[stream] = &again
+	if s := l.cachedSettings[stream]; s != nil && !s.stale {
+		updated := *s
+		updated.stale = true
+		l.cachedSettings[stream] = &updated
 	}
 }

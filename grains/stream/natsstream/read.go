@@ -19,23 +19,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads a key or a part of a stream, on the goroutine that ranges over Read. A reader makes a temporary consumer
-// after its last sequence, and pulls batches from it. After a failure it makes a new one. The server skips expired events
-// silently, so the reader checks for expiry with each new consumer, and whenever it may have fallen behind. Heartbeats
-// become the mark MarkPassed. Inside, the reader counts in sequences, and turns them into positions (timeline.go) when it
-// yields.
+// This file reads a key or a part of a stream, on the goroutine that ranges over Read. A reader creates a temporary consumer
+// after its last sequence, and pulls batches from it. After a failure it creates a new one. The server skips expired events
+// silently, so the reader checks for expiry with each new consumer, and whenever it may have fallen behind. Heartbeats become the
+// mark MarkPassed. Internally, the reader counts in sequences, and turns them into positions (timeline.go) when it yields.
 
-// A reader pulls by itself. The iterators of the client of NATS bound bytes only above the largest possible message, and
-// do not tell how far the server has looked.
+// A reader sends its own pull requests. The iterators of the NATS client accept a byte limit only above the largest possible
+// message, and do not report how far the server has scanned.
 const (
-	// pullBytes and pullEvents bound what waits for a reader. The first grows while events are larger.
+	// pullBytes and pullEvents limit how much is buffered for a reader. The byte limit grows while events are larger than it.
 	pullBytes, pullEvents = 256 << 10, 512
-	// pullFor is how long a pull waits for events. Meanwhile the server sends heartbeats.
-	pullFor, heartbeat = 10 * time.Second, 2 * time.Second
-	silence            = 5 * heartbeat / 2
-	// busyLimit is less than the least MaxAge. No event expires while a reader that has had all is busy for so long.
+	// pullTimeout is how long a pull waits for events. Meanwhile the server sends heartbeats.
+	pullTimeout, heartbeat = 10 * time.Second, 2 * time.Second
+	heartbeatTimeout       = 5 * heartbeat / 2
+	// busyLimit is less than the minimum MaxAge. So no event can expire unread while a reader that has caught up is busy for this
+	// long.
 	busyLimit = 50 * time.Millisecond
-	// abandonedAfter is when the server removes the consumer of a reader that has died, or is busy.
+	// abandonedAfter is the inactivity after which the server removes the consumer of a reader that has died, or is busy.
 	abandonedAfter = 30 * time.Second
 )
 
@@ -60,44 +60,44 @@ type reader struct {
 	*log
 	wire.EventQuery
 	yield func(wire.Event, error) bool
-	// namesSince, if set, has it read events without their data, from that time of the server on.
+	// namesSince, if set, makes the reader read only the headers of events, starting at that time on the server's clock.
 	namesSince time.Time
 
 	timelineCache *timelineCache // nil for a reader of names, which yields sequences
-	turn          int
+	generation    int
 	shifts        shifts
-	deleted       deletionNote
+	deleted       deletionRecord
 	confirmation  confirmation
 
-	begun   bool // errors are retried from here on: the caller may not know the position to go on from
-	fails   int  // in a row
-	failing wire.Failing
+	started  bool // whether reading has begun. From then on errors are retried, because the caller may not know the position to resume from
+	failures int  // the number of consecutive failures
+	failing  wire.Failing
 }
 
 // run reads until ctx ends, the loop is left or the log is closed. It returns earlier if it cannot begin.
 func (r *reader) run(ctx context.Context) error {
-	defer r.note(nil)
+	defer r.recordResult(nil)
 
 	for {
 		err := r.follow(ctx)
-		if err == errStopped || ctx.Err() != nil || r.life.Err() != nil || !r.begun {
+		if err == errStopped || ctx.Err() != nil || r.ctx.Err() != nil || !r.started {
 			return err
 		}
 
-		r.note(r.explain(err))
+		r.recordResult(r.explain(err))
 
 		// Log after 8, 16, 32, … failures.
-		if r.fails >= 8 && r.fails&(r.fails-1) == 0 {
+		if r.failures >= 8 && r.failures&(r.failures-1) == 0 {
 			r.logger.Warn("a reader waits for the server of streams", slog.String("stream", r.Stream), slog.Any("error", err))
 		}
 
-		backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, r.fails, time.Second))
+		backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, r.failures, time.Second))
 	}
 }
 
-// note records the outcome of a try, so that Examine can report readers that keep failing.
-func (r *reader) note(err error) {
-	if err == nil && r.fails == 0 {
+// recordResult records the outcome of an attempt, so that Examine can report readers that keep failing.
+func (r *reader) recordResult(err error) {
+	if err == nil && r.failures == 0 {
 		return
 	}
 
@@ -105,18 +105,18 @@ func (r *reader) note(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.fails++
+	r.failures++
 	if err != nil {
-		r.waiting[r] = true
+		r.failingReaders[r] = true
 		return
 	}
 
-	r.fails = 0
-	delete(r.waiting, r)
+	r.failures = 0
+	delete(r.failingReaders, r)
 }
 
 // mark advances the reader to the sequence upTo without an event, and yields the mark m if the query asks for marks. Up to
-// deleted.Unlisted the deletion note may lack holes, so there an expiry may really be a deletion (OrDeleted).
+// deleted.Unlisted the deletion record may lack holes, so there an expiry may really be a deletion (OrDeleted).
 func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
 	r.After = upTo
@@ -127,27 +127,27 @@ func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 	return nil
 }
 
-// locate compares the stream with its timeline, and turns After into a sequence under the present shifts.
+// locate compares the stream with its timeline, and turns After into a sequence under the current shifts.
 func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if !r.namesSince.IsZero() {
-		return r.ask(ctx, r.Stream)
+		return r.streamInfo(ctx, r.Stream)
 	}
 
 	var after, delivered uint64
 	if r.After != wire.NoEvent {
 		after = r.shifts.position(r.After)
 	}
-	if r.Part != 0 { // a part's position comes from the stream, which must still have it. Other readers may be given any
+	if r.Part != 0 { // a part's position comes from the stream, which must still have it. Other readers may be given any position
 		delivered = after
 	}
 
-	c, err := r.reconcile(ctx, r.Stream, reached{r.Newest, r.NewestTime}, reached{Seq: delivered})
+	c, err := r.reconcile(ctx, r.Stream, checkpoint{r.Newest, r.NewestTime}, checkpoint{Seq: delivered})
 	if err != nil {
 		return nil, err
 	}
 
 	r.timelineCache = r.timelineOf(r.Stream)
-	r.turn = c.Turn
+	r.generation = c.Turn
 	r.shifts = c.Shifts
 	if after != 0 {
 		r.After = r.shifts.sequence(after)
@@ -157,7 +157,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	return c.StreamInfo, nil
 }
 
-// open makes a consumer that begins after the last event that was read, and returns its name.
+// open creates a consumer that begins after the last event that was read, and returns its name.
 func (r *reader) open(ctx context.Context) (string, error) {
 	info, err := r.locate(ctx)
 	if err != nil {
@@ -178,7 +178,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	case err != nil:
 	// From now on: begin after the stream's last sequence.
 	case r.After == wire.NoEvent:
-		r.begun = true
+		r.started = true
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
 	case r.After == 0 && config.HeadersOnly:
 		config.DeliverPolicy = jetstream.DeliverByStartTimePolicy
@@ -186,7 +186,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	// From the start: begin at the oldest event that is kept, without a mark.
 	case r.After == 0:
 		r.After = expired
-	case r.After < expired && r.begun:
+	case r.After < expired && r.started:
 		err = r.mark(wire.MarkExpired, expired)
 	case r.After < expired:
 		err = r.mark(wire.MarkExpiredBefore, expired)
@@ -204,32 +204,32 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
 
-	made, err := r.js().CreateOrUpdateConsumer(ctx, r.name(r.Stream), config)
+	created, err := r.js().CreateOrUpdateConsumer(ctx, r.name(r.Stream), config)
 	if err != nil {
 		return "", fmt.Errorf("stream %s of NATS: %w", r.name(r.Stream), r.explain(err))
 	}
 
-	r.confirmation = r.confirmationFor(info, made.CachedInfo().Cluster)
+	r.confirmation = r.confirmationFor(info, created.CachedInfo().Cluster)
 	return config.Name, nil
 }
 
-// remove removes a consumer. If that fails the server does it, after abandonedAfter.
-func (l *log) remove(stream, consumer string) {
+// removeConsumer deletes a consumer. If that fails, the server deletes it after abandonedAfter.
+func (l *log) removeConsumer(stream, consumer string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = l.js().DeleteConsumer(ctx, l.name(stream), consumer)
 }
 
-// consumer is a reader while it uses one consumer of the server.
+// consumer is the state of a reader while it uses one consumer on the server.
 type consumer struct {
 	*reader
-	next, inbox string // subjects: of pulls, and the beginning of those of their answers
-	answers     chan *nats.Msg
-	silent      *time.Timer
+	pullSubject, inbox string // the subject of pull requests, and the prefix of their reply subjects
+	replies            chan *nats.Msg
+	heartbeatTimer     *time.Timer
 
 	pulls     int
-	room      int    // bytes of the next pull
-	delivered uint64 // messages
+	maxBytes  int    // the byte limit of the next pull
+	delivered uint64 // the number of messages received
 	behind    bool   // events may have waited on the server, and expired
 }
 
@@ -240,17 +240,17 @@ func (r *reader) follow(ctx context.Context) error {
 		return err
 	}
 
-	r.begun = true
-	defer func() { go r.remove(r.Stream, name) }()
+	r.started = true
+	defer func() { go r.removeConsumer(r.Stream, name) }()
 
 	c := &consumer{
-		reader: r, next: jetstream.DefaultAPIPrefix + "CONSUMER.MSG.NEXT." + r.name(r.Stream) + "." + name, inbox: r.conn().NewInbox() + ".",
-		answers: make(chan *nats.Msg, pullEvents+16), // all of one pull, with its heartbeats and its end
-		silent:  time.NewTimer(silence), room: pullBytes,
+		reader: r, pullSubject: jetstream.DefaultAPIPrefix + "CONSUMER.MSG.NEXT." + r.name(r.Stream) + "." + name, inbox: r.conn().NewInbox() + ".",
+		replies:        make(chan *nats.Msg, pullEvents+16), // holds all messages of one pull, with its heartbeats and its final status
+		heartbeatTimer: time.NewTimer(heartbeatTimeout), maxBytes: pullBytes,
 	}
-	defer c.silent.Stop()
+	defer c.heartbeatTimer.Stop()
 
-	sub, err := r.conn().ChanSubscribe(c.inbox+"*", c.answers)
+	sub, err := r.conn().ChanSubscribe(c.inbox+"*", c.replies)
 	if err != nil {
 		return err
 	}
@@ -269,42 +269,42 @@ func (r *reader) follow(ctx context.Context) error {
 func (c *consumer) pull(ctx context.Context) error {
 	c.pulls++
 	reply := c.inbox + strconv.Itoa(c.pulls)
-	request := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,"expires":%d,"idle_heartbeat":%d}`, pullEvents, c.room, int64(pullFor), int64(heartbeat))
-	if err := c.conn().PublishRequest(c.next, reply, request); err != nil {
+	request := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,"expires":%d,"idle_heartbeat":%d}`, pullEvents, c.maxBytes, int64(pullTimeout), int64(heartbeat))
+	if err := c.conn().PublishRequest(c.pullSubject, reply, request); err != nil {
 		return err
 	}
 
-	check := c.behind
+	checkExpiry := c.behind
 	c.behind = false
 	var busy time.Duration
-	got := 0
+	received := 0
 	bytes := 0
 
 	largest := 0
 	defer func() {
-		c.behind = c.behind || check || busy > busyLimit
-		if got > 0 && largest < c.room/4 {
-			c.room = max(c.room/2, pullBytes)
+		c.behind = c.behind || checkExpiry || busy > busyLimit
+		if received > 0 && largest < c.maxBytes/4 {
+			c.maxBytes = max(c.maxBytes/2, pullBytes)
 		}
 	}()
 
-	for room := c.room; got < pullEvents && bytes < room; {
-		m, err := c.answer(ctx, reply)
+	for limit := c.maxBytes; received < pullEvents && bytes < limit; {
+		m, err := c.nextReply(ctx, reply)
 		if err != nil {
 			return err
 		}
 
 		e, more, err := c.decode(m)
-		if err == errFull && got == 0 {
-			c.room = 2 * c.room
+		if err == errPullFull && received == 0 {
+			c.maxBytes = 2 * c.maxBytes
 			c.behind = true
 		}
 
-		if err == errFull || err == errOver {
+		if err == errPullFull || err == errPullExpired {
 			return nil
 		}
 
-		began := time.Now()
+		start := time.Now()
 		if err == nil && e.Mark == 0 {
 			err = c.confirm(ctx, m.Subject, e.Position)
 		}
@@ -313,38 +313,38 @@ func (c *consumer) pull(ctx context.Context) error {
 			return err
 		}
 
-		c.note(nil)
+		c.recordResult(nil)
 		if m.Reply != "" {
-			got, bytes, largest, c.behind = got+1, bytes+m.Size(), max(largest, m.Size()), more
+			received, bytes, largest, c.behind = received+1, bytes+m.Size(), max(largest, m.Size()), more
 		}
 
-		if check {
-			if err := c.expiredBefore(ctx, e); err != nil {
+		if checkExpiry {
+			if err := c.reportExpiredBefore(ctx, e); err != nil {
 				return err
 			}
-			check = false
+			checkExpiry = false
 		}
 
-		if err := c.take(e); err != nil {
+		if err := c.emit(e); err != nil {
 			return err
 		}
 
-		busy += time.Since(began)
+		busy += time.Since(start)
 	}
 
 	return nil
 }
 
-// answer waits for the next answer to the pull with that subject.
-func (c *consumer) answer(ctx context.Context, reply string) (*nats.Msg, error) {
-	c.silent.Reset(silence)
+// nextReply waits for the next message in response to the pull whose reply subject is reply.
+func (c *consumer) nextReply(ctx context.Context, reply string) (*nats.Msg, error) {
+	c.heartbeatTimer.Reset(heartbeatTimeout)
 	for ctx.Err() == nil {
 		select {
-		case m := <-c.answers:
+		case m := <-c.replies:
 			if m.Reply != "" || m.Subject == reply { // events keep their own subjects
 				return m, nil
 			}
-		case <-c.silent.C:
+		case <-c.heartbeatTimer.C:
 			return nil, jetstream.ErrNoHeartbeat
 		case <-ctx.Done():
 		}
@@ -353,8 +353,8 @@ func (c *consumer) answer(ctx context.Context, reply string) (*nats.Msg, error) 
 	return nil, ctx.Err()
 }
 
-// These end a pull, and not its consumer.
-var errFull, errOver = errors.New("the next event does not fit"), errors.New("the pull is over")
+// These errors end a pull, but not its consumer.
+var errPullFull, errPullExpired = errors.New("the next event does not fit"), errors.New("the pull is over")
 
 // decode returns the event in a message, and whether the server has more. For a heartbeat it returns a MarkPassed.
 func (c *consumer) decode(m *nats.Msg) (e wire.Event, more bool, err error) {
@@ -364,18 +364,18 @@ func (c *consumer) decode(m *nats.Msg) (e wire.Event, more bool, err error) {
 		return e, false, err
 	}
 
-	about, err := m.Metadata()
+	meta, err := m.Metadata()
 	if err != nil {
 		return e, false, err
 	}
 
 	c.delivered++
-	if about.Sequence.Consumer != c.delivered {
+	if meta.Sequence.Consumer != c.delivered {
 		return e, false, errGap
 	}
 
 	key, err := stream.ParseKeyToken(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:])
-	e = wire.Event{Position: about.Sequence.Stream, Key: key, ID: nameIn(m.Header), Data: m.Data, Time: about.Timestamp, Origin: originIn(m.Header)}
+	e = wire.Event{Position: meta.Sequence.Stream, Key: key, ID: nameIn(m.Header), Data: m.Data, Time: meta.Timestamp, Origin: originIn(m.Header)}
 	e.Values = valuesIn(m.Header)
 
 	if err != nil {
@@ -384,17 +384,17 @@ func (c *consumer) decode(m *nats.Msg) (e wire.Event, more bool, err error) {
 		e = wire.Event{Position: e.Position, Mark: wire.MarkPassed}
 	}
 
-	return e, about.NumPending > 0, nil
+	return e, meta.NumPending > 0, nil
 }
 
-// status returns how far the server has looked, if the message is a heartbeat (code 100). 408 says that the pull has timed
-// out. A heartbeat also counts the consumer's deliveries, which shows if the last ones were lost.
+// status returns how far the server has scanned, if the message is a heartbeat (code 100). Code 408 means that the pull has timed
+// out. A heartbeat also counts the consumer's deliveries, which reveals whether the last ones were lost.
 func (c *consumer) status(h nats.Header) (upTo uint64, err error) {
 	switch code, text := h.Get("Status"), h.Get("Description"); {
 	case code == "408":
-		return 0, errOver
+		return 0, errPullExpired
 	case code == "409" && strings.Contains(text, "Exceeds MaxBytes"):
-		return 0, errFull
+		return 0, errPullFull
 	case code != "100":
 		return 0, fmt.Errorf("the server has refused a pull: %s %s", code, text)
 	case h.Get("Nats-Last-Consumer") != strconv.FormatUint(c.delivered, 10):
@@ -404,8 +404,8 @@ func (c *consumer) status(h nats.Header) (upTo uint64, err error) {
 	return strconv.ParseUint(h.Get("Nats-Last-Stream"), 10, 64)
 }
 
-// expiredBefore tells of events that have expired between the last one and e. The server skips them without a word.
-func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
+// reportExpiredBefore reports events that have expired between the previous event and e. The server skips them silently.
+func (c *consumer) reportExpiredBefore(ctx context.Context, e wire.Event) error {
 	skipped := e.Position
 	if e.Mark == 0 {
 		skipped--
@@ -415,12 +415,12 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 		return nil
 	}
 
-	info, err := c.ask(ctx, c.Stream)
+	info, err := c.streamInfo(ctx, c.Stream)
 	if err != nil {
 		return err
 	}
 
-	// The reader has got e, so an expiry of e or later events is no loss yet.
+	// The reader has received e, so an expiry of e or later events is not a loss yet.
 	info.State.FirstSeq = min(info.State.FirstSeq, skipped+1)
 	expired, err := c.expired(ctx, info.State)
 	if expired > c.After {
@@ -430,15 +430,15 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 	return err
 }
 
-// take yields an event or a MarkPassed.
-func (c *consumer) take(e wire.Event) error {
-	var got reached
+// emit yields an event or a MarkPassed.
+func (c *consumer) emit(e wire.Event) error {
+	var received checkpoint
 	if e.Mark == 0 {
-		got = reached{e.Position, e.Time}
+		received = checkpoint{e.Position, e.Time}
 	}
 
 	switch {
-	case c.timelineCache != nil && !c.timelineCache.saw(c.turn, got):
+	case c.timelineCache != nil && !c.timelineCache.observe(c.generation, received):
 		return errShifted
 	case e.Mark == 0:
 		c.After, e.Position = e.Position, c.shifts.position(e.Position)

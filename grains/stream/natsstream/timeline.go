@@ -17,31 +17,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps positions from repeating. A stream goes back in time when it is restored, or when its server loses what it
-// had acknowledged. NATS then gives old sequences to new events, and grains would drop those as duplicates. A stream cannot
-// skip far ahead and keep its events, so positions skip instead: a position is the sequence plus a shift.
+// This file prevents positions from repeating. A stream is rolled back when it is restored, or when its server loses events that
+// it had acknowledged. NATS then gives old sequences to new events, and grains would drop those events as duplicates. A stream
+// cannot skip far ahead and keep its events, so positions skip instead: a position is the sequence plus a shift.
 //
-// The ledger has a timeline for each stream, with its shifts and a recent sequence and time. reconcile compares that with
-// the server: before a reader makes a consumer, before a silo's first publish, before a deletion, and every noteEvery. If
-// the stream lacks that sequence, or has a later event there, all events that were stored since get a new shift. A restored
-// cluster adds a shift too.
+// The ledger has a timeline for each stream, with its shifts and a checkpoint: a recent sequence and time. reconcile compares the
+// timeline with the server: before a reader creates a consumer, before a silo's first publish, before a deletion, and every
+// checkpointInterval. If the stream lacks that sequence, or has a later event there, all events that were stored since get a new
+// shift. A restored cluster adds a shift too.
 
 const (
-	// noteEvery is how often a silo notes how far its streams have come.
-	noteEvery = 5 * time.Second
-	// deposedFor is longer than a server that was cut off believes that it leads a stream.
-	deposedFor = 20 * time.Second
+	// checkpointInterval is how often a silo records the last sequences of its streams.
+	checkpointInterval = 5 * time.Second
+	// staleLeaderTime is longer than a partitioned server continues to believe that it leads a stream.
+	staleLeaderTime = 20 * time.Second
 	// shiftSlack is added to each shift. It covers clocks that are an hour off.
 	shiftSlack = 1 << 32
-	// showLoss is for how long a loss is a trouble. The log keeps it.
-	showLoss = time.Hour
+	// lossWarningTime is how long a loss is shown as a health warning. The silo's log keeps a record of it.
+	lossWarningTime = time.Hour
 	// restoredKey is in the metadata of a stream that natsserver has loaded from a backup.
 	restoredKey = "martinelli.restored"
-	// makerKey is in the metadata of a stream, with the id of the cluster that has made it. Earlier releases set none.
-	makerKey = "martinelli.cluster"
+	// creatorKey is in the metadata of a stream, with the id of the cluster that created it. Earlier releases do not set it.
+	creatorKey = "martinelli.cluster"
 )
 
-// shift says that By is added to the sequences from From on, up to the From of the next shift.
+// shift means that By is added to the sequences from From on, up to the From of the next shift.
 type shift struct {
 	From uint64 `json:"from"`
 	By   uint64 `json:"by"`
@@ -50,8 +50,8 @@ type shift struct {
 // shifts are in the order of their sequences.
 type shifts []shift
 
-func (all shifts) position(sequence uint64) uint64 {
-	for _, s := range slices.Backward(all) {
+func (list shifts) position(sequence uint64) uint64 {
+	for _, s := range slices.Backward(list) {
 		if sequence >= s.From {
 			return sequence + s.By
 		}
@@ -61,20 +61,20 @@ func (all shifts) position(sequence uint64) uint64 {
 }
 
 // sequence returns the greatest sequence whose position is at most position.
-func (all shifts) sequence(position uint64) uint64 {
-	most := wire.NoEvent
-	for _, s := range slices.Backward(all) {
+func (list shifts) sequence(position uint64) uint64 {
+	limit := wire.NoEvent
+	for _, s := range slices.Backward(list) {
 		if position >= s.From+s.By {
-			return min(position-s.By, most)
+			return min(position-s.By, limit)
 		}
-		most = s.From - 1
+		limit = s.From - 1
 	}
 
-	return min(position, most)
+	return min(position, limit)
 }
 
-// reached says that a stream has had the sequence Seq, by Time at the latest. Time is zero if it is not known.
-type reached struct {
+// checkpoint records that a stream had reached the sequence Seq, by Time at the latest. Time is zero if it is not known.
+type checkpoint struct {
 	Seq  uint64    `json:"seq"`
 	Time time.Time `json:"time"`
 }
@@ -82,16 +82,17 @@ type reached struct {
 // timeline is the ledger's record of a stream.
 type timeline struct {
 	Cluster string `json:"cluster"`
-	// Turn is a generation number. When it grows, silos drop what they know of the stream's sequences, and readers begin anew.
-	Turn    int          `json:"turn,omitempty"`
-	Shifts  shifts       `json:"shifts,omitempty"`
-	Reached reached      `json:"reached"`
-	Deleted deletionNote `json:"deleted,omitzero"`
-	// Loss says what was missing when that was last found.
+	// Turn is the timeline's generation number. When it increases, silos drop what they know of the stream's sequences, and
+	// readers reopen their consumers.
+	Turn    int            `json:"turn,omitempty"`
+	Shifts  shifts         `json:"shifts,omitempty"`
+	Reached checkpoint     `json:"reached"`
+	Deleted deletionRecord `json:"deleted,omitzero"`
+	// Loss describes the events that were missing at the last detected loss, and Found is when it was detected.
 	Loss  string    `json:"loss,omitempty"`
 	Found time.Time `json:"found,omitzero"`
-	// Maker is the cluster that had made the stream when this one first used it. Shared is that time, if the maker was none of
-	// this cluster's originals.
+	// Maker is the cluster that had created the stream when this cluster first used it. Shared is the time of that first use, if
+	// the creator was neither this cluster nor one that it was restored from.
 	Maker  string    `json:"maker,omitempty"`
 	Shared time.Time `json:"shared,omitzero"`
 }
@@ -99,38 +100,38 @@ type timeline struct {
 var errOtherCluster = errors.New("another cluster has made it, and it is not the one that this cluster has used. " +
 	"Check that Config.URL leads to the right servers, or set another Config.Prefix")
 
-// isOfOtherCluster says whether a stream that another cluster has made has replaced the stream that t describes.
+// isOfOtherCluster reports whether a stream that another cluster has created has replaced the stream that t describes.
 func (l *log) isOfOtherCluster(t timeline, info *jetstream.StreamInfo) bool {
-	maker, own := info.Config.Metadata[makerKey], l.site.Cluster
-	return own != "" && t.Cluster == own && t.Shared.IsZero() && maker != "" && maker != own && maker != t.Maker
+	creator, own := info.Config.Metadata[creatorKey], l.site.Cluster
+	return own != "" && t.Cluster == own && t.Shared.IsZero() && creator != "" && creator != own && creator != t.Maker
 }
 
 // timelineCache is what this silo knows of a stream's timeline.
 type timelineCache struct {
 	mu sync.Mutex
 	timeline
-	seen reached // the newest event that this silo's readers have got, in this Turn
+	seen checkpoint // the newest event that this silo's readers have received, in this generation
 
-	announcing chan struct{} // one: a lock, so that the deletions of this silo do not compete for the record
+	announcing chan struct{} // a mutex (capacity one), so that the deletions of this silo do not compete for the record
 }
 
-func (k *timelineCache) now() (timeline, reached) {
+func (k *timelineCache) snapshot() (timeline, checkpoint) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.timeline, k.seen
 }
 
-// saw records an event that a reader has got. It returns false if the timeline has left the reader's turn, so that its
-// shifts are stale.
-func (k *timelineCache) saw(turn int, r reached) bool {
+// observe records an event that a reader has received. It returns false if the timeline is no longer in the reader's generation,
+// which means that the reader's shifts are stale.
+func (k *timelineCache) observe(generation int, r checkpoint) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	if turn == k.Turn && r.Seq > k.seen.Seq {
+	if generation == k.Turn && r.Seq > k.seen.Seq {
 		k.seen = r
 	}
 
-	return turn == k.Turn
+	return generation == k.Turn
 }
 
 func (l *log) timelineOf(stream string) *timelineCache {
@@ -139,15 +140,15 @@ func (l *log) timelineOf(stream string) *timelineCache {
 	return l.timelines[stream]
 }
 
-// used returns the streams that this silo has published to or read.
-func (l *log) used() []string {
+// usedStreams returns the streams that this silo has published to or read.
+func (l *log) usedStreams() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Keys(l.timelines))
 }
 
-// adopt takes in a stream's record, unless a later one is known.
-func (l *log) adopt(stream string, t timeline) {
+// cacheTimeline caches a stream's timeline, unless a later generation is already cached.
+func (l *log) cacheTimeline(stream string, t timeline) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -161,7 +162,7 @@ func (l *log) adopt(stream string, t timeline) {
 	defer k.mu.Unlock()
 
 	if t.Turn > k.Turn {
-		k.seen = reached{}
+		k.seen = checkpoint{}
 		clear(l.scans)
 	}
 
@@ -170,19 +171,19 @@ func (l *log) adopt(stream string, t timeline) {
 	}
 }
 
-// openNote returns a stream's record, and how to replace it. Without a ledger it is this silo's memory.
-func (l *log) openNote(ctx context.Context, stream string) (t timeline, replace func(timeline) error, err error) {
+// readTimeline returns a stream's timeline, and a function that replaces it. Without a ledger, it uses this silo's cache.
+func (l *log) readTimeline(ctx context.Context, stream string) (t timeline, replace func(timeline) error, err error) {
 	if l.site.Notes == nil {
 		if k := l.timelineOf(stream); k != nil {
-			t, _ = k.now()
+			t, _ = k.snapshot()
 		}
 		return t, func(timeline) error { return nil }, nil
 	}
 
-	asking, cancel := context.WithTimeout(ctx, ackTimeout)
+	openCtx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
 
-	b, write, err := l.site.Notes.Open(asking, wire.NewID("martinelli.streams", "timeline/"+l.name(stream)))
+	b, write, err := l.site.Notes.Open(openCtx, wire.NewID("martinelli.streams", "timeline/"+l.name(stream)))
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &t)
 	}
@@ -204,37 +205,37 @@ func (l *log) openNote(ctx context.Context, stream string) (t timeline, replace 
 	}, nil
 }
 
-// compared is the result of reconcile: a stream's timeline, what the server says of the stream, and how to replace the
-// timeline.
-type compared struct {
+// reconciled is the result of reconcile: a stream's timeline, the server's information about the stream, and a function that
+// replaces the timeline.
+type reconciled struct {
 	timeline
 	*jetstream.StreamInfo
 	replace func(timeline) error
 }
 
-// reconcile asks the server about a stream, and shifts its positions if it has gone back. had lists further positions that
-// the caller knows the stream to have had, those with a time first.
+// reconcile queries the server about a stream, and shifts its positions if it has been rolled back. known lists further positions
+// that the caller knows the stream to have had, those with a time first.
 //
-// It collects what the stream is known to have reached: by this silo's readers, by the ledger, and by had. It does so before
-// it asks the server. So if the stream lacks any of that, it has really gone back, or the answer is from a server that is
-// behind. To rule that out for a replicated stream, reconcile asks again for deposedFor. It then writes the new timeline by
-// compare-and-swap, and starts over if another silo was faster.
-func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c compared, err error) {
-	var doubted time.Time // since when a leader lacks a sequence
+// It collects the checkpoints that the stream is known to have reached: from this silo's readers, from the ledger, and from
+// known. It does so before it queries the server. So if the stream lacks any of them, it has really been rolled back, or the
+// reply is from a lagging server. To rule out the latter for a replicated stream, reconcile keeps querying for staleLeaderTime.
+// It then writes the new timeline by compare-and-swap, and starts over if another silo was faster.
+func (l *log) reconcile(ctx context.Context, stream string, known ...checkpoint) (c reconciled, err error) {
+	var missingSince time.Time // since when a leader has lacked a sequence
 	waited := false
-	for try, refused := 0, 0; ; try++ {
-		var own timeline
-		var seen reached
+	for attempt, conflicts := 0, 0; ; attempt++ {
+		var cached timeline
+		var seen checkpoint
 		if k := l.timelineOf(stream); k != nil {
-			own, seen = k.now()
+			cached, seen = k.snapshot()
 		}
 
-		c.timeline, c.replace, err = l.openNote(ctx, stream)
-		if err != nil { // before the server is asked, as seen is
+		c.timeline, c.replace, err = l.readTimeline(ctx, stream)
+		if err != nil { // like seen, the timeline is read before the server is queried
 			return c, err
 		}
 
-		c.StreamInfo, err = l.ask(ctx, stream)
+		c.StreamInfo, err = l.streamInfo(ctx, stream)
 		if err != nil {
 			return c, err
 		}
@@ -242,42 +243,42 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 			return c, fmt.Errorf("stream %s of NATS: %w", l.name(stream), errOtherCluster)
 		}
 
-		if own.Turn != c.Turn {
-			seen = reached{}
+		if cached.Turn != c.Turn {
+			seen = checkpoint{}
 		}
 
-		all := []reached{seen, c.Reached}
-		for _, position := range had {
-			all = append(all, reached{c.Shifts.sequence(position.Seq), position.Time})
+		checkpoints := []checkpoint{seen, c.Reached}
+		for _, position := range known {
+			checkpoints = append(checkpoints, checkpoint{c.Shifts.sequence(position.Seq), position.Time})
 		}
 
-		lacks, err := l.lacks(ctx, stream, c.StreamInfo, all...)
+		missing, err := l.firstMissing(ctx, stream, c.StreamInfo, checkpoints...)
 		if err != nil {
 			return c, err
 		}
 
-		if lacks.Seq > c.State.LastSeq && c.Config.Replicas > 1 { // the server that has answered may be behind
-			if doubted.IsZero() || c.StreamInfo.Cluster == nil || c.StreamInfo.Cluster.Leader == "" {
-				doubted = time.Now()
+		if missing.Seq > c.State.LastSeq && c.Config.Replicas > 1 { // the server that has answered may be behind
+			if missingSince.IsZero() || c.StreamInfo.Cluster == nil || c.StreamInfo.Cluster.Leader == "" {
+				missingSince = time.Now()
 			}
 
-			if time.Since(doubted) < deposedFor {
-				backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, try, time.Second))
+			if time.Since(missingSince) < staleLeaderTime {
+				backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, attempt, time.Second))
 				continue
 			}
 		}
 
-		if lacks.Seq != 0 && lacks.Time.IsZero() && !waited { // the reader of another part may know from where on the events are new
+		if missing.Seq != 0 && missing.Time.IsZero() && !waited { // the reader of another part may know where the new events begin
 			waited = backoff.Sleep(ctx, time.Second)
 			continue
 		}
 
-		next, err := l.nextTimeline(ctx, stream, c, lacks)
+		next, err := l.nextTimeline(ctx, stream, c, missing)
 		if err != nil {
 			return c, err
 		}
 
-		if len(next.Shifts) > 0 { // before the ledger has them
+		if len(next.Shifts) > 0 { // fence before the ledger has the shifts
 			if err := l.fence(ctx, stream, c.Config); err != nil {
 				return c, err
 			}
@@ -285,8 +286,8 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 
 		if next.Turn != c.Turn {
 			if err := c.replace(next); err != nil {
-				refused++
-				if refused < 3 { // another silo has been faster
+				conflicts++
+				if conflicts < 3 { // another silo has been faster
 					continue
 				}
 				return c, fmt.Errorf("note that stream %s has gone back: %w", l.name(stream), err)
@@ -298,24 +299,23 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 		}
 
 		c.timeline = next
-		l.adopt(stream, next)
+		l.cacheTimeline(stream, next)
 		return c, nil
 	}
 }
 
-// fence keeps silos of earlier releases from a stream. They take positions for sequences, and would skip all events after a
-// shift. The mark is in the stream, so it holds if all silos go back to such a release.
+// fence keeps silos of earlier releases from using a stream. They treat positions as sequences, and would skip all events after a
+// shift. The fence is stored in the stream's configuration, so it holds even if all silos are downgraded to such a release.
 //
-// The mark is another spelling of the stream's subject transform, which the release 2d1121a refuses. So it needs no new
-// format.
+// The fence is another spelling of the stream's subject transform, which release 0.2 refuses. So it needs no new format.
 func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamConfig) error {
-	as := *config.SubjectTransform
-	as.Destination = l.destination(stream, true)
-	if as == *config.SubjectTransform {
+	transform := *config.SubjectTransform
+	transform.Destination = l.destination(stream, true)
+	if transform == *config.SubjectTransform {
 		return nil
 	}
 
-	config.SubjectTransform = &as
+	config.SubjectTransform = &transform
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
 
@@ -326,58 +326,59 @@ func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamC
 	return nil
 }
 
-// lacks returns the first of all whose sequence the stream has not reached, or has given to a later event. It returns the
-// zero value if there is none.
-func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamInfo, all ...reached) (reached, error) {
-	for _, r := range slices.CompactFunc(all, func(a, b reached) bool { return a.Seq == b.Seq && a.Time.Equal(b.Time) }) {
-		switch has := info.State; {
-		case r.Seq > has.LastSeq:
+// firstMissing returns the first checkpoint whose sequence the stream has not reached, or has reused for a later event. It
+// returns the zero value if there is none.
+func (l *log) firstMissing(ctx context.Context, stream string, info *jetstream.StreamInfo, checkpoints ...checkpoint) (checkpoint, error) {
+	for _, r := range slices.CompactFunc(checkpoints, func(a, b checkpoint) bool { return a.Seq == b.Seq && a.Time.Equal(b.Time) }) {
+		switch state := info.State; {
+		case r.Seq > state.LastSeq:
 			return r, nil
 		// Nothing to compare: the time is unknown, the event is gone, or it is the last one and has that time.
-		case r.Time.IsZero(), r.Seq < has.FirstSeq, r.Seq == has.LastSeq && r.Time.Equal(has.LastTime):
+		case r.Time.IsZero(), r.Seq < state.FirstSeq, r.Seq == state.LastSeq && r.Time.Equal(state.LastTime):
 		default:
-			if m, err := l.get(ctx, stream, request{Seq: r.Seq}); err != nil || m != nil && m.Time.After(r.Time) {
+			if m, err := l.getMessage(ctx, stream, getRequest{Seq: r.Seq}); err != nil || m != nil && m.Time.After(r.Time) {
 				return r, err
 			}
 		}
 	}
 
-	return reached{}, nil
+	return checkpoint{}, nil
 }
 
-// nextTimeline returns what a stream's timeline has to become. That has a new Turn if the stream lacks a sequence, was made
-// anew, belongs to a restored cluster, or turns out to be shared. Otherwise the Turn stays, and nothing needs to be written.
+// nextTimeline returns the new timeline of a stream. It has a new generation if the stream lacks a sequence, was recreated,
+// belongs to a restored cluster, or turns out to be shared. Otherwise the generation is unchanged, and nothing needs to be
+// written.
 //
-// A new shift begins at from, the first sequence that may name another event than before. It replaces the shifts from there
-// on, and lifts from above every position that can have been given out.
-func (l *log) nextTimeline(ctx context.Context, stream string, c compared, lacks reached) (next timeline, err error) {
+// A new shift begins at start, the first sequence that may identify a different event than before. It replaces the shifts from
+// there on, and raises the position of start above every position that can have been issued.
+func (l *log) nextTimeline(ctx context.Context, stream string, c reconciled, missing checkpoint) (next timeline, err error) {
 	next = c.timeline
-	from := c.State.LastSeq + 1
+	start := c.State.LastSeq + 1
 
-	// The original of a restored cluster has gone on after the backup, and others may remember its positions.
+	// The original of a restored cluster kept running after the backup, and others may remember its positions.
 	restored := next.Cluster != l.site.Cluster && (next.Cluster != "" || c.Config.Metadata[restoredKey] != "")
 
-	// The stream was made anew. Its first sequence is the time of its making (see ask), so it needs no shift.
+	// The stream was recreated. Its first sequence is its creation time (see streamInfo), so it needs no shift.
 	lost := c.Reached.Seq != 0 && c.Config.FirstSeq > c.Reached.Seq+1
-	if maker := c.Config.Metadata[makerKey]; next.Cluster != l.site.Cluster {
-		next.Maker = maker
-		if !restored && maker != "" && maker != l.site.Cluster {
+	if creator := c.Config.Metadata[creatorKey]; next.Cluster != l.site.Cluster {
+		next.Maker = creator
+		if !restored && creator != "" && creator != l.site.Cluster {
 			next.Shared = time.Now()
 		}
 	}
 
 	switch {
-	case lacks.Seq != 0:
-		if !lacks.Time.IsZero() { // it may have taken new events already
-			from, err = l.firstAfter(ctx, stream, c.State, lacks.Time)
+	case missing.Seq != 0:
+		if !missing.Time.IsZero() { // the stream may already have accepted new events
+			start, err = l.firstAfter(ctx, stream, c.State, missing.Time)
 			if err != nil {
 				return next, err
 			}
-		} else if c.Reached.Seq != 0 { // all after that may be new
-			from = min(from, c.Reached.Seq+1)
+		} else if c.Reached.Seq != 0 { // all events after the ledger's checkpoint may be new
+			start = min(start, c.Reached.Seq+1)
 		}
 
-		next.Loss = fmt.Sprintf("it lacks the events after position %d, up to %d at least", c.Shifts.position(from-1), c.Shifts.position(lacks.Seq))
+		next.Loss = fmt.Sprintf("it lacks the events after position %d, up to %d at least", c.Shifts.position(start-1), c.Shifts.position(missing.Seq))
 		next.Found = time.Now()
 	case lost:
 		next.Loss = fmt.Sprintf("it was made anew, without the events up to position %d", c.Shifts.position(c.Reached.Seq))
@@ -386,35 +387,35 @@ func (l *log) nextTimeline(ctx context.Context, stream string, c compared, lacks
 		return next, nil
 	}
 
-	if lacks.Seq != 0 || restored {
-		// Positions grow by less than one in a microsecond. So nobody has been given one beyond these.
-		top := uint64(c.TimeStamp.UnixMicro())
-		for _, r := range []reached{lacks, c.Reached, {c.State.LastSeq, c.State.LastTime}} {
-			top = max(top, c.Shifts.position(r.Seq))
+	if missing.Seq != 0 || restored {
+		// Positions grow by less than one per microsecond. So no position beyond this bound has been issued.
+		highest := uint64(c.TimeStamp.UnixMicro())
+		for _, r := range []checkpoint{missing, c.Reached, {c.State.LastSeq, c.State.LastTime}} {
+			highest = max(highest, c.Shifts.position(r.Seq))
 			if !r.Time.IsZero() {
-				top = max(top, c.Shifts.position(r.Seq)+uint64(max(c.TimeStamp.Sub(r.Time), 0).Microseconds()))
+				highest = max(highest, c.Shifts.position(r.Seq)+uint64(max(c.TimeStamp.Sub(r.Time), 0).Microseconds()))
 			}
 		}
 
-		earlier := slices.DeleteFunc(slices.Clone(c.Shifts), func(s shift) bool { return s.From >= from })
-		next.Shifts = append(earlier, shift{from, top + shiftSlack - from})
+		earlier := slices.DeleteFunc(slices.Clone(c.Shifts), func(s shift) bool { return s.From >= start })
+		next.Shifts = append(earlier, shift{start, highest + shiftSlack - start})
 	}
 
-	if lacks.Seq != 0 || lost {
-		// The note names sequences of events that the stream no longer has.
-		next.Deleted = deletionNote{}
+	if missing.Seq != 0 || lost {
+		// The deletion record refers to sequences of events that the stream no longer has.
+		next.Deleted = deletionRecord{}
 	}
 
-	next.Cluster, next.Turn, next.Reached = l.site.Cluster, next.Turn+1, reached{from - 1, c.TimeStamp}
+	next.Cluster, next.Turn, next.Reached = l.site.Cluster, next.Turn+1, checkpoint{start - 1, c.TimeStamp}
 	return next, nil
 }
 
-// firstAfter returns the sequence from which on a stream's events were stored after a time.
-func (l *log) firstAfter(ctx context.Context, stream string, has jetstream.StreamState, t time.Time) (uint64, error) {
-	low, high := max(has.FirstSeq, 1), has.LastSeq+1
+// firstAfter returns the first sequence from which on all events of a stream were stored after t.
+func (l *log) firstAfter(ctx context.Context, stream string, state jetstream.StreamState, t time.Time) (uint64, error) {
+	low, high := max(state.FirstSeq, 1), state.LastSeq+1
 	for low < high {
 		middle := low + (high-low)/2
-		switch m, err := l.get(ctx, stream, request{Seq: middle, NextFor: l.Prefix + "." + stream + ".>"}); {
+		switch m, err := l.getMessage(ctx, stream, getRequest{Seq: middle, NextFor: l.Prefix + "." + stream + ".>"}); {
 		case err != nil:
 			return 0, err
 		case m == nil || m.Time.After(t):
@@ -427,28 +428,28 @@ func (l *log) firstAfter(ctx context.Context, stream string, has jetstream.Strea
 	return low, nil
 }
 
-// keepNotes notes how far the streams have come that this silo uses, until the log is closed.
-func (l *log) keepNotes(life context.Context) {
-	for backoff.Sleep(life, noteEvery) {
-		for _, stream := range l.used() {
-			_ = l.keepNote(life, stream) // another silo was faster, or readers and pings tell of the cause
+// checkpointLoop periodically records the last sequences of the streams that this silo uses, until the log is closed.
+func (l *log) checkpointLoop(ctx context.Context) {
+	for backoff.Sleep(ctx, checkpointInterval) {
+		for _, stream := range l.usedStreams() {
+			_ = l.writeCheckpoint(ctx, stream) // on an error, either another silo was faster, or readers and pings report the cause
 		}
 	}
 }
 
-// keepNote raises Reached to the stream's last sequence, unless that has not grown or was noted a moment ago. It also drops
-// the holes that the stream's beginning has passed.
-func (l *log) keepNote(ctx context.Context, stream string) error {
+// writeCheckpoint raises Reached to the stream's last sequence, unless that has not grown or was recorded a moment ago. It also
+// drops the holes that the stream's beginning has passed.
+func (l *log) writeCheckpoint(ctx context.Context, stream string) error {
 	c, err := l.reconcile(ctx, stream)
-	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < noteEvery/2 {
+	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < checkpointInterval/2 {
 		return err
 	}
 
 	next := c.timeline
 	next.Cluster = l.site.Cluster
-	next.Reached = reached{c.State.LastSeq, c.TimeStamp}
+	next.Reached = checkpoint{c.State.LastSeq, c.TimeStamp}
 	next.Deleted.Holes = next.Deleted.Holes.with(nil, c.State.FirstSeq)
-	last, err := l.get(ctx, stream, request{Seq: c.State.LastSeq})
+	last, err := l.getMessage(ctx, stream, getRequest{Seq: c.State.LastSeq})
 	if err != nil {
 		return err
 	}
@@ -459,7 +460,7 @@ func (l *log) keepNote(ctx context.Context, stream string) error {
 
 	err = c.replace(next)
 	if err == nil {
-		l.adopt(stream, next)
+		l.cacheTimeline(stream, next)
 	}
 
 	return err
@@ -467,11 +468,11 @@ func (l *log) keepNote(ctx context.Context, stream string) error {
 
 var errShifted = errors.New("the stream has gone back, and its positions have changed")
 
-// examineLosses reports the streams that have lately lost events, or turned out to be shared. l.mu is held.
+// examineLosses reports the streams that have recently lost events, or turned out to be shared. l.mu is held.
 func (l *log) examineLosses(f *wire.Findings) {
 	for stream, k := range l.timelines {
-		t, _ := k.now()
-		if time.Since(t.Shared) < showLoss {
+		t, _ := k.snapshot()
+		if time.Since(t.Shared) < lossWarningTime {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaStream, Name: stream,
 				What: "another cluster has made the stream, and its events are delivered here too", Cause: "cluster " + t.Maker,
@@ -479,7 +480,7 @@ func (l *log) examineLosses(f *wire.Findings) {
 			})
 		}
 
-		if time.Since(t.Found) < showLoss {
+		if time.Since(t.Found) < lossWarningTime {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaStream, Name: stream, What: "NATS has an older copy of the stream than the cluster expects", Cause: t.Loss, Since: t.Found,
 				Next: "Repair what depends on the missing events. New ones are delivered",

@@ -117,7 +117,7 @@ func (p *past) foreign(events int) {
 	}
 }
 
-func troubles(log wire.EventLog) (all string) {
+func healthWarnings(log wire.EventLog) (all string) {
 	var f wire.Findings
 	log.(interface{ Examine(*wire.Findings) }).Examine(&f)
 
@@ -136,7 +136,7 @@ func TestAStreamThatHasGoneBackSkipsNoEvent(t *testing.T) {
 	p.copy()
 	lost := fill(t, before, 3, 2)
 	p.noted(lost)
-	require.Empty(t, troubles(before), "a restart is no loss")
+	require.Empty(t, healthWarnings(before), "a restart is not a loss")
 	require.NoError(t, before.Close(t.Context()))
 
 	p.putBack()
@@ -152,7 +152,7 @@ func TestAStreamThatHasGoneBackSkipsNoEvent(t *testing.T) {
 	require.Equal(t, fresh, all[3:])
 	require.Equal(t, fresh[4].Position+1, fill(t, other, 1, 3))
 	require.Equal(t, fresh[3:], take(t, other, wire.EventQuery{Stream: "s", After: fresh[2].Position}, 2))
-	require.Contains(t, troubles(other), fmt.Sprintf("than the cluster expects: it lacks the events after position %d, up to %d", kept, lost))
+	require.Contains(t, healthWarnings(other), fmt.Sprintf("than the cluster expects: it lacks the events after position %d, up to %d", kept, lost))
 }
 
 // The server loses events that the ledger does not know of yet, as after a crash without sync_interval always.
@@ -188,7 +188,7 @@ func TestDeliveryFromBeyondAStreamsEnd(t *testing.T) {
 	defer cancel()
 
 	go func() {
-		for ctx.Err() == nil && troubles(log) == "" {
+		for ctx.Err() == nil && healthWarnings(log) == "" {
 			<-time.After(10 * time.Millisecond)
 		}
 		_, _ = log.Append(ctx, "s", wire.Event{Data: []byte("new")})
@@ -210,12 +210,12 @@ func TestPositionsSkipInARestoredCluster(t *testing.T) {
 	require.Greater(t, next, last+1<<32)
 	all := take(t, restored, wire.EventQuery{Stream: "s", After: last - 1}, 2)
 	require.Equal(t, []uint64{last, next}, []uint64{all[0].Position, all[1].Position})
-	require.Empty(t, troubles(restored))
+	require.Empty(t, healthWarnings(restored))
 
 	p.restart(func() { p.dir = t.TempDir() })
 	again := p.silo("restored")
 	require.Greater(t, fill(t, again, 1, 1), next)
-	require.Contains(t, troubles(again), "it was made anew")
+	require.Contains(t, healthWarnings(again), "it was made anew")
 }
 
 // The servers of another cluster get the address of this one's.
@@ -227,12 +227,12 @@ func TestTheStreamOfAnotherClusterIsRefused(t *testing.T) {
 	elsewhere.restart(func() {})
 	other := elsewhere.silo("other")
 	fill(t, other, 1, 1)
-	require.Empty(t, troubles(other))
+	require.Empty(t, healthWarnings(other))
 
 	// A new cluster cannot tell whether the maker is gone.
 	newcomer := (&past{t: t, server: elsewhere.server}).silo("new")
 	fill(t, newcomer, 1, 1)
-	require.Contains(t, troubles(newcomer), "another cluster has made the stream")
+	require.Contains(t, healthWarnings(newcomer), "another cluster has made the stream")
 
 	elsewhere.server.Shutdown()
 	elsewhere.server.WaitForShutdown()
@@ -289,7 +289,7 @@ func TestEarlierReleasesRefuseAStreamWhosePositionsSkip(t *testing.T) {
 
 	p.restart(func() { p.dir = t.TempDir() })
 	fill(t, p.silo("restored"), 1, 1)
-	require.False(t, p.earlierReleasesRead(), "the stream was made anew, and the shift stays")
+	require.False(t, p.earlierReleasesRead(), "the stream was recreated, and the shift stays")
 }
 
 // The ledger knows nothing of the lost events, but a subscriber has had them.

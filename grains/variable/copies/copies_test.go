@@ -246,7 +246,7 @@ func TestASlowReaderStartsAgainAndDelaysNobody(t *testing.T) {
 			word := strings.Repeat(letter, maxLogBytes/2)
 			f.add(word)
 			require.True(f, next(fast) == "["+word+"]")
-			require.LessOrEqual(f, slow.of.logBytes, maxLogBytes)
+			require.LessOrEqual(f, slow.copy.logBytes, maxLogBytes)
 		}
 
 		require.True(f, next(slow) == "="+strings.Join(f.words, " "))
@@ -276,7 +276,7 @@ func TestIdleCopiesAreFew(t *testing.T) {
 			f.open(fmt.Sprint(i), "ada").Close()
 		}
 		synctest.Wait()
-		require.Len(f, f.set.all, maxIdle)
+		require.Len(f, f.set.byKey, maxIdle)
 	})
 }
 
@@ -377,7 +377,7 @@ func TestNoReaderSeesAPartOfAnAnswer(t *testing.T) {
 		r := f.open("a", "ada")
 		synctest.Wait()
 		// The reader comes before the copy's goroutine has acted on the error.
-		require.ErrorIs(f, r.of.take(Answer{At: wire.Tail{Novelties: [][]byte{[]byte("milk panic")}}}), wire.ErrPanic)
+		require.ErrorIs(f, r.copy.applyAnswer(Answer{At: wire.Tail{Novelties: [][]byte{[]byte("milk panic")}}}), wire.ErrPanic)
 		require.Contains(f, next(r), "in a codec")
 	})
 }

@@ -1,30 +1,34 @@
 // Package copies, which is internal, keeps one decoded copy of a variable for all its readers on a node.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// Package front uses it for reads, watches and queries as JSON, and package query for queries in Go. Programs for the browser link it.
+// Package front uses it for reads, watches and queries as JSON, and package query for queries in Go. It is also linked into
+// programs for the browser.
 //
-// A [Set] has the copies of a node. A copy keeps its variable in a [Form], such as JSON or the rows of queries. One goroutine
-// per copy long-polls a replica, joins each delta into the form, and appends the resulting change to a log. A [Reader] is a
-// position in that log. The goroutine never waits for a reader: one that is too far behind starts again from the whole form.
+// A [Set] holds the copies of a node. A copy keeps its variable in a [Form], a representation such as JSON or the rows of
+// queries. One goroutine per copy long-polls a replica, joins each delta into the form, and appends the resulting change to a
+// log. A [Reader] is a position in that log. The goroutine never waits for a reader: a reader that is too far behind starts again
+// from the whole form.
 //
 // # Freshness
 //
-// [Set.Open] and [Reader.CatchUp] ask the replica for what the copy lacks, by a request that begins after the call. Readers that
-// arrive together share one request. A copy only grows, so its watchers never go back when another replica takes over. But it
-// may then have a write that the cluster has lost, so later readers get a new copy.
+// [Set.Open] and [Reader.CatchUp] ask the replica for the changes that the copy lacks, with a request that begins after the call.
+// Readers that arrive together share one request. A copy only grows, so its watchers never see an older state when another
+// replica takes over. But the copy may then contain a write that the cluster has lost, so later readers get a new copy.
 //
-// A read with a level, a session or an atomic block does not use the copies of the node: see [Of]. The package checks no rights.
+// A read with a level or a session, or in a transaction, does not use the copies of the node: see [Of]. The package checks no
+// permissions.
 //
 // # Memory
 //
-// The size of a state is estimated before it is decoded, and charged to the set and to each reader's payer. A payer is charged
-// once per copy. A state that no reader can pay for is not decoded. Payers are charged again as a copy grows, whether they read or
-// not, and a copy ends when none can pay. One payer gets at most half of a set, so that it cannot have the others refused.
+// The size of a state is estimated before it is decoded, and charged to the set and to each reader's payer, the principal whose
+// memory quota the reader uses. A payer is charged once per copy. A state that no reader can pay for is not decoded. Payers are
+// charged again as a copy grows, whether they read or not, and a copy ends when no payer can pay for it. One payer gets at most
+// half of a set's capacity, so that it cannot starve the other payers.
 //
-// A copy without readers is idle. It goes on following for a few seconds, so that the next query of a search finds it, and so
-// that it ends when its variable is deleted. Idle copies are dropped first when memory is short.
+// A copy without readers is idle. It keeps following its variable for a few seconds, so that the next query of a search finds it,
+// and so that it ends when its variable is deleted. Idle copies are dropped first when memory is short.
 //
 // # Locks
 //
-// The lock of a copy is taken before that of its set. Neither is held while waiting for a replica or a reader.
+// The lock of a copy is taken before the lock of its set. Neither is held while waiting for a replica or a reader.
 package copies

@@ -7,9 +7,11 @@ import (
 )
 
 // This file counts the entries of sets and maps in their encoding (crdt/crdt.proto), so that forms can estimate their memory
-// without decoding. A lattice is named as in the schema. Other lattices have no entries here.
+// without decoding. The parameter lattice is the type's name in the schema. Types other than sets and maps count as having no
+// entries.
 
-// EntryBytes is about what an element, an entry or a removed key takes in a decoded state, besides its encoding.
+// EntryBytes is the approximate memory that an element, an entry or a removed key takes in a decoded state, in addition to its
+// encoding.
 const EntryBytes = 128
 
 // Count returns how many entries of a state are live, and how many are tombstones. An element that several replicas have added
@@ -28,11 +30,11 @@ func Count(lattice string, state []byte) (live, removed int) {
 
 // Tombstones tracks the removed keys that a map or a remove-wins set keeps. The zero value has none.
 type Tombstones struct {
-	sizes map[uint64]int32 // by the hash of the key
+	sizes map[uint64]int32 // the size of each removed key, by its hash
 	bytes int
 }
 
-// Note takes a delta or a state that has been joined.
+// Note updates the tombstones from a delta or a state that has been joined.
 func (t *Tombstones) Note(lattice string, delta []byte) {
 	eachEntry(lattice, delta, func(key []byte, removed bool) {
 		if !removed && len(t.sizes) == 0 {
@@ -79,19 +81,19 @@ func eachEntry(lattice string, state []byte, visit func(key []byte, removed bool
 	}
 }
 
-// keyAndFlag returns the content of one field of a message, and whether another is present.
+// keyAndFlag returns the content of one field of a message, and whether another field is present.
 func keyAndFlag(message []byte, keyField, flagField int) (key []byte, flag bool) {
 	eachField(message, keyField, func(content []byte) { key = content })
 	eachField(message, flagField, func([]byte) { flag = true })
 	return key, flag
 }
 
-// eachField visits the fields that have a number. It stops at damaged bytes, which the decoder reports later.
+// eachField visits the fields with the given number. It stops at corrupt bytes, which the decoder reports later.
 func eachField(message []byte, number int, visit func(content []byte)) {
 	var f wire.Field
-	for at := 0; at < len(message); {
+	for offset := 0; offset < len(message); {
 		var err error
-		at, err = f.Read(message, at)
+		offset, err = f.Read(message, offset)
 		if err != nil {
 			return
 		}

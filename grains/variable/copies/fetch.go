@@ -14,9 +14,9 @@ import (
 // state if the replica does not know that position.
 
 const (
-	// Patience is how long a watch goes on while no replica answers.
+	// Patience is the timeout for which a watch keeps retrying while no replica answers.
 	Patience = 30 * time.Second
-	// RetryPause is the least time between two requests that bring nothing.
+	// RetryPause is the minimum interval between two requests that return nothing new.
 	RetryPause = 500 * time.Millisecond
 )
 
@@ -24,15 +24,15 @@ const (
 type Answer struct {
 	At    wire.Tail
 	State []byte
-	// Withheld is the size of a state that was larger than the reader has allowed, and else zero.
+	// Withheld is the size of a state that was not returned because it exceeds the reader's limit. Otherwise it is zero.
 	Withheld int
 	Err      error
 }
 
-// Ask reads a variable once. With a position, it reads what follows that. The engine may withhold a state of more than most
-// bytes, unless that is zero.
-func Ask(ctx context.Context, read ReadFunc, id wire.ID, after *wire.Tail, most int) (a Answer) {
-	raw := wire.RawRead{Max: most}
+// Ask reads a variable once. If after is set, it reads the changes after that position. The engine may withhold a state that is
+// larger than maxBytes, unless maxBytes is zero.
+func Ask(ctx context.Context, read ReadFunc, id wire.ID, after *wire.Tail, maxBytes int) (a Answer) {
+	raw := wire.RawRead{Max: maxBytes}
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) {
 		c.Raw = &raw
 		if after != nil {
@@ -45,35 +45,36 @@ func Ask(ctx context.Context, read ReadFunc, id wire.ID, after *wire.Tail, most 
 	return a
 }
 
-// Ask is the function Ask at the replicas that the copies of the set follow, without a position.
-func (s *Set) Ask(ctx context.Context, id wire.ID, most int) Answer {
-	return Ask(ctx, s.read, id, nil, most)
+// Ask calls the function [Ask], without a position, on the replicas that the copies of the set follow.
+func (s *Set) Ask(ctx context.Context, id wire.ID, maxBytes int) Answer {
+	return Ask(ctx, s.read, id, nil, maxBytes)
 }
 
-// IsTransient says whether a read that has failed may succeed when it is repeated.
+// IsTransient reports whether a read that has failed may succeed when it is retried.
 func IsTransient(err error) bool {
 	return errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown)
 }
 
-// Await reads until a delta or a state follows the position. It retries transient errors, for Patience since the last answer.
+// Await reads until there is a delta or a state after the given position. It retries transient errors until no replica has
+// answered for [Patience].
 func Await(ctx context.Context, read ReadFunc, id wire.ID, after wire.Tail) Answer {
-	for answered := time.Now(); ctx.Err() == nil; {
-		asked := time.Now()
+	for lastAnswer := time.Now(); ctx.Err() == nil; {
+		start := time.Now()
 		a := Ask(ctx, read, id, &after, 0)
 		if a.Err == nil && a.State == nil && len(a.At.Novelties) == 0 {
-			answered = time.Now()
-		} else if ctx.Err() == nil && (!IsTransient(a.Err) || time.Since(answered) > Patience) {
+			lastAnswer = time.Now()
+		} else if ctx.Err() == nil && (!IsTransient(a.Err) || time.Since(lastAnswer) > Patience) {
 			return a
 		}
 
-		backoff.Sleep(ctx, RetryPause-time.Since(asked))
+		backoff.Sleep(ctx, RetryPause-time.Since(start))
 	}
 
 	return Answer{Err: ctx.Err()}
 }
 
-// recoverPanic is deferred. Codecs and migrations of the application run on the goroutines of a copy, where a panic would end
-// the process.
+// recoverPanic turns a panic into an error, and must be deferred. The application's codecs and migrations run on the goroutines
+// of a copy, where a panic would crash the process.
 func recoverPanic(id wire.ID, err *error) {
 	if value := recover(); value != nil {
 		*err = fmt.Errorf("reading variable %.300v: %w: %v", id, wire.ErrPanic, value)

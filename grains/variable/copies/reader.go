@@ -7,29 +7,29 @@ import (
 
 // Reader is a position in the changes of a copy. One goroutine at a time may use it.
 type Reader struct {
-	of    *shared
+	copy  *sharedCopy
 	hold  func(bytes int) (release func(), err error)
-	woken chan struct{} // one: Next may have something new
+	woken chan struct{} // capacity one; signals that Next may have something new
 
-	// The lock of the copy guards these.
+	// The lock of the copy guards the following fields.
 	payer   *payer
-	begun   bool
-	next    uint64 // the number of the first change that it has not taken
-	fetched int    // the bytes of the states that have come since it was opened
+	started bool
+	next    uint64 // the number of the first change that the reader has not received
+	fetched int    // the total size of the states that were fetched since the reader was opened
 	err     error  // why this reader is refused
 }
 
-// payer is the charge for one copy that all readers of one principal share.
+// payer tracks the memory charged for one copy to one principal. All readers of that principal share it.
 type payer struct {
 	name    string
 	readers int
-	bytes   int // that Request.Hold has granted, until release
+	bytes   int // the amount that Request.Hold has granted, until release is called
 	release func()
-	// allotted is its part of Set.used. It includes the log, which a reader that stalls can fill.
+	// allotted is the payer's contribution to Set.used for this copy. It includes the log, which a stalled reader can fill.
 	allotted int
 }
 
-func (c *shared) add(r *Reader, name string) {
+func (c *sharedCopy) addReader(r *Reader, name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -43,11 +43,13 @@ func (c *shared) add(r *Reader, name string) {
 	c.readers[r] = struct{}{}
 }
 
+// isClose reports whether bytes is within 1/64 of charged.
 func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
 
-// charge counts a form of that size towards the payer's half of the set, and towards its quota. The caller holds the lock of the copy.
+// charge counts a form of the given size towards the payer's half of the set, and towards its quota. The caller holds the lock of
+// the copy.
 func (r *Reader) charge(bytes int) error {
-	if c := r.of; r.hold != nil {
+	if c := r.copy; r.hold != nil {
 		if err := c.set.allot(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {
 			return err
 		}
@@ -56,7 +58,8 @@ func (r *Reader) charge(bytes int) error {
 	return r.pay(bytes)
 }
 
-// pay adjusts the charge of the reader's payer, unless that is within a 64th of bytes. The caller holds the lock of the copy.
+// pay adjusts the charge of the reader's payer to bytes, unless it is already within 1/64 of that. The caller holds the lock of
+// the copy.
 func (r *Reader) pay(bytes int) error {
 	p := r.payer
 	if r.hold == nil || isClose(p.bytes, bytes) {
@@ -75,29 +78,30 @@ func (r *Reader) pay(bytes int) error {
 	return err
 }
 
-// Woken receives a value when Next may have a change or an error.
+// Woken returns a channel that receives a value when Next may have a change or an error.
 func (r *Reader) Woken() <-chan struct{} { return r.woken }
 
-// CatchUp returns when the copy has all that a read at the replica would show now.
+// CatchUp returns when the copy contains everything that a read at the replica would show now.
 func (r *Reader) CatchUp(ctx context.Context) error {
 	_, err := r.catchUp(ctx)
 	return err
 }
 
-// catchUp also says whether an error answers this call. Otherwise the copy has ended for an earlier reason, and a new one may work.
-func (r *Reader) catchUp(ctx context.Context) (asked bool, err error) {
-	c := r.of
+// catchUp implements CatchUp. requested reports whether an error is the result of this call's own request. Otherwise the copy had
+// already ended for another reason, and a new copy may work.
+func (r *Reader) catchUp(ctx context.Context) (requested bool, err error) {
+	c := r.copy
 	c.mu.Lock()
-	if c.round == nil {
-		c.round = &round{done: make(chan struct{})}
+	if c.nextCatchUp == nil {
+		c.nextCatchUp = &catchUpRequest{done: make(chan struct{})}
 	}
-	mine := c.round
+	request := c.nextCatchUp
 	c.mu.Unlock()
 
-	signal(c.wanted)
+	signal(c.catchUpWanted)
 	select {
-	case <-mine.done:
-	case <-c.over:
+	case <-request.done:
+	case <-c.done:
 	case <-ctx.Done():
 		return true, ctx.Err()
 	}
@@ -108,23 +112,23 @@ func (r *Reader) catchUp(ctx context.Context) (asked bool, err error) {
 	switch {
 	case r.err != nil:
 		return true, r.err
-	case c.round == mine: // It has never begun.
-		return false, c.ended
+	case c.nextCatchUp == request: // The request never started.
+		return false, c.endErr
 	}
 
-	return true, mine.err
+	return true, request.err
 }
 
-// Next charges the payer for the copy's present size, and calls use with the form and with the changes since the last call.
-// Complete is false in the first call, and if the log no longer has all changes. The reader must then start again from the form.
+// Next charges the payer for the copy's current size, and calls use with the form and with the changes since the last call.
+// complete is false in the first call, and if the log no longer has all changes. The reader must then start again from the form.
 //
 // Next does not call use before the copy is loaded. The copy is locked meanwhile, so use must not wait, and must not keep the form.
 func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
-	c := r.of
+	c := r.copy
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if err := cmp.Or(r.err, c.ended); err != nil || !c.loaded {
+	if err := cmp.Or(r.err, c.endErr); err != nil || !c.loaded {
 		return err
 	}
 
@@ -134,23 +138,23 @@ func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 	}
 
 	var changes []any
-	complete := r.begun && r.next >= c.first
+	complete := r.started && r.next >= c.firstInLog
 	if complete {
-		for _, e := range c.log[r.next-c.first:] {
+		for _, e := range c.log[r.next-c.firstInLog:] {
 			changes = append(changes, e.change)
 		}
 	}
 
-	r.begun = true
-	r.next = c.first + uint64(len(c.log))
+	r.started = true
+	r.next = c.firstInLog + uint64(len(c.log))
 	use(c.form, changes, complete)
 
 	return nil
 }
 
-// Close ends the reader. Call it once.
+// Close releases the reader. Call it once.
 func (r *Reader) Close() {
-	c := r.of
+	c := r.copy
 	c.mu.Lock()
 	delete(c.readers, r)
 	r.payer.readers--

@@ -12,47 +12,48 @@ import (
 )
 
 const (
-	// IdleTime is how long a copy stays after its last reader.
+	// IdleTime is how long a copy is kept after its last reader has closed.
 	IdleTime = 5 * time.Second
-	// A set keeps at most maxIdle copies without readers, because each occupies a waiting request at a replica. They take at
-	// most maxIdleBytes, unless there is only one.
+	// A set keeps at most maxIdle copies without readers, because each occupies a long-polling request at a replica. Together
+	// they take at most maxIdleBytes, unless there is only one.
 	maxIdle, maxIdleBytes = 64, 256 << 20
 	// defaultLimit bounds the bytes of all copies of a set.
 	defaultLimit = 4 << 30
 )
 
-// A Form is what a copy makes of its variable. Its methods are called under the lock of the copy.
+// A Form is the decoded representation in which a copy keeps its variable. Its methods are called under the lock of the copy.
 type Form interface {
 	// Weigh estimates the memory that decoding a state of that size takes, or refuses the state. The state is nil if it has not
 	// been fetched yet.
 	Weigh(size int, state []byte) (bytes int, err error)
-	// Join merges a delta or a state. With replace, the state takes the place of all that came before. An error ends the copy.
+	// Join merges a delta or a state. With replace, the state replaces all earlier content. An error ends the copy.
 	Join(delta []byte, replace bool) error
-	// Flush returns what has changed since the last call, and about its size. It returns nil if readers would notice nothing.
-	// All readers get the same value, so they must not change it.
+	// Flush returns what has changed since the last call, and the approximate size of that change. It returns nil if readers
+	// would notice nothing. All readers get the same value, so they must not change it.
 	Flush() (change any, bytes int)
 	// Bytes estimates the memory that the form takes.
 	Bytes() int
 }
 
-// Key names a copy. Forms with the same name must be interchangeable.
+// Key identifies a copy. Forms with the same name must be interchangeable.
 type Key struct {
 	Variable wire.ID
 	Form     string
 }
 
-// Request says which copy a reader wants, and who pays for it.
+// Request specifies which copy a reader wants, and who pays for it.
 type Request struct {
 	Key
 	// New returns an empty form. The form may outlive the reader.
 	New func() Form
-	// Hold charges memory to Payer until release, or refuses it. It must not wait. If it is nil, nobody pays.
+	// Hold charges memory to Payer until release is called, or refuses the charge. It must not block. If it is nil, nothing is
+	// charged.
 	Hold  func(bytes int) (release func(), err error)
 	Payer string
 }
 
-// Decode returns the form of a state for one read, outside any set. Like a copy, it weighs and charges the state first. The payer
-// is charged until release.
+// Decode returns the form of a state for one read, outside any set. Like a copy, it first estimates and charges the state's
+// memory. The payer is charged until release is called.
 func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 	form := req.New()
 	r := Reader{hold: req.Hold, payer: &payer{release: func() {}}}
@@ -78,36 +79,36 @@ func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 // ReadFunc is the method Read of a wire.Engine.
 type ReadFunc = func(context.Context, wire.ID, func(wire.Object)) error
 
-// Set is the copies that some readers share. Its methods may be called from any goroutine.
+// Set is a collection of copies that readers share. Its methods may be called from any goroutine.
 type Set struct {
 	read    ReadFunc
 	limit   int64
-	private bool // it has one reader, and keeps no idle copy
-	life    context.Context
-	end     context.CancelCauseFunc
+	private bool // the set has one reader, and keeps no idle copies
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
 
 	mu    sync.Mutex
-	all   map[Key]*shared // those that new readers may use
-	idle  []*shared       // the oldest first
+	byKey map[Key]*sharedCopy // the copies that new readers may use
+	idle  []*sharedCopy       // the oldest first
 	bytes int64
 	used  map[string]int64 // by payer: the bytes of the copies that it reads
 }
 
-// New returns an empty set, whose copies take at most limit bytes together, and those of one payer half of that. Zero means 4 GiB.
-// Close it after use.
+// New returns an empty set, whose copies take at most limit bytes together, and the copies of one payer at most half of that.
+// Zero means 4 GiB. Close it after use.
 func New(read ReadFunc, limit int64) *Set {
-	s := &Set{read: read, limit: cmp.Or(limit, defaultLimit), all: map[Key]*shared{}, used: map[string]int64{}}
-	s.life, s.end = context.WithCancelCause(context.Background())
+	s := &Set{read: read, limit: cmp.Or(limit, defaultLimit), byKey: map[Key]*sharedCopy{}, used: map[string]int64{}}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	return s
 }
 
 // Private returns a set for one reader, which reads under ctx. It need not be closed.
 func Private(ctx context.Context, read ReadFunc) *Set {
-	return &Set{read: read, limit: defaultLimit, private: true, life: ctx, end: func(error) {}, all: map[Key]*shared{}, used: map[string]int64{}}
+	return &Set{read: read, limit: defaultLimit, private: true, ctx: ctx, cancel: func(error) {}, byKey: map[Key]*sharedCopy{}, used: map[string]int64{}}
 }
 
 // Of returns the set that the readers of an engine share. It returns nil if the engine has none, or if ctx requires more of a
-// read than the nearest replica's present state.
+// read than the nearest replica's current state.
 func Of(ctx context.Context, e wire.Engine) *Set {
 	node, shares := e.(interface{ Copies(context.Context) *Set })
 	if !shares || wire.ConsistencyOf(ctx) != (wire.Consistency{}) || wire.BlockOf(ctx) != nil {
@@ -116,42 +117,42 @@ func Of(ctx context.Context, e wire.Engine) *Set {
 	return node.Copies(ctx)
 }
 
-// Close ends all copies, and gives their readers an error. It does not wait for them.
-func (s *Set) Close(why error) { s.end(why) }
+// Close ends all copies, and makes their readers fail with cause. It does not wait for them.
+func (s *Set) Close(cause error) { s.cancel(cause) }
 
-// Has says whether the set has a copy, or is loading it.
+// Has reports whether the set has a copy, or is loading it.
 func (s *Set) Has(key Key) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.all[key] != nil
+	return s.byKey[key] != nil
 }
 
-// Open returns a reader of a copy that is as fresh as a read at the replica. Its errors are those of such a read, of
-// Request.Hold and of the form, and a wire.ErrOverloaded if the set or the payer's half of it is full. Fetched is the size of the
-// states that it has waited for, also with an error.
+// Open returns a reader of a copy that is as fresh as a read at the replica. It returns the errors of such a read, of
+// Request.Hold and of the form, and a wire.ErrOverloaded if the set or the payer's half of it is full. fetched is the total size
+// of the states that Open has waited for. It is valid even if there is an error.
 func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ error) {
 	for mayRetire := true; ; {
-		if err := cmp.Or(ctx.Err(), context.Cause(s.life)); err != nil {
+		if err := cmp.Or(ctx.Err(), context.Cause(s.ctx)); err != nil {
 			return nil, fetched, err
 		}
 
 		r := s.attach(req, false)
-		asked, err := r.catchUp(ctx)
-		r.of.mu.Lock()
-		retired := r.of.retired && mayRetire
+		requested, err := r.catchUp(ctx)
+		r.copy.mu.Lock()
+		retired := r.copy.retired && mayRetire
 		fetched += r.fetched
-		r.of.mu.Unlock()
+		r.copy.mu.Unlock()
 
 		if err == nil && !retired {
 			return r, fetched, nil
 		}
 
 		r.Close()
-		if err != nil && asked {
+		if err != nil && requested {
 			return nil, fetched, err
 		}
 
-		mayRetire = mayRetire && !retired // Once is enough: replicas may keep changing.
+		mayRetire = mayRetire && !retired // Retry only once after a retired copy, because replicas may keep changing.
 	}
 }
 
@@ -159,29 +160,29 @@ func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ 
 // the first read is retried like the later ones.
 func (s *Set) Follow(req Request) *Reader { return s.attach(req, true) }
 
-// attach adds a reader to a copy, which it starts if there is none.
-func (s *Set) attach(req Request, patient bool) *Reader {
+// attach adds a reader to a copy, and starts the copy if there is none. For retryFirstRead, see sharedCopy.run.
+func (s *Set) attach(req Request, retryFirstRead bool) *Reader {
 	s.mu.Lock()
-	c := s.all[req.Key]
+	c := s.byKey[req.Key]
 	isNew := c == nil
 	if isNew {
-		c = newShared(s, req)
-		s.all[req.Key] = c
+		c = newSharedCopy(s, req)
+		s.byKey[req.Key] = c
 	}
 	c.users++
-	s.notIdle(c)
+	s.clearIdle(c)
 	s.mu.Unlock()
 
-	r := &Reader{of: c, hold: req.Hold, woken: make(chan struct{}, 1)}
-	c.add(r, req.Payer)
+	r := &Reader{copy: c, hold: req.Hold, woken: make(chan struct{}, 1)}
+	c.addReader(r, req.Payer)
 	if isNew {
-		go c.run(patient)
+		go c.run(retryFirstRead)
 	}
 	return r
 }
 
-// detach is called when a reader has left.
-func (s *Set) detach(c *shared) {
+// detach is called when a reader has closed.
+func (s *Set) detach(c *sharedCopy) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -190,7 +191,7 @@ func (s *Set) detach(c *shared) {
 		return
 	}
 
-	if s.private || s.all[c.key] != c {
+	if s.private || s.byKey[c.key] != c {
 		s.drop(c)
 		return
 	}
@@ -208,56 +209,58 @@ func (s *Set) detach(c *shared) {
 	s.trimIdle()
 }
 
-// trimIdle drops the oldest idle copies beyond their bounds. Here and in the next two, the caller holds mu.
+// trimIdle drops the oldest idle copies until the rest are within the limits. The caller holds mu.
 func (s *Set) trimIdle() {
 	var bytes int64
 	for _, c := range s.idle {
-		bytes += c.counted
+		bytes += c.countedBytes
 	}
 
 	for len(s.idle) > maxIdle || len(s.idle) > 1 && bytes > maxIdleBytes {
-		bytes -= s.idle[0].counted
+		bytes -= s.idle[0].countedBytes
 		s.drop(s.idle[0])
 	}
 }
 
-func (s *Set) notIdle(c *shared) {
+// clearIdle takes a copy off the idle list, and stops its expiry timer. The caller holds mu.
+func (s *Set) clearIdle(c *sharedCopy) {
 	if c.expiry != nil {
 		c.expiry.Stop()
-		c.expiry, s.idle = nil, slices.DeleteFunc(s.idle, func(other *shared) bool { return other == c })
+		c.expiry, s.idle = nil, slices.DeleteFunc(s.idle, func(other *sharedCopy) bool { return other == c })
 	}
 }
 
-// drop stops a copy, and forgets it.
-func (s *Set) drop(c *shared) {
-	if s.all[c.key] == c {
-		delete(s.all, c.key)
+// drop stops a copy, and removes it from the set. The caller holds mu.
+func (s *Set) drop(c *sharedCopy) {
+	if s.byKey[c.key] == c {
+		delete(s.byKey, c.key)
 	}
 
-	s.notIdle(c)
-	s.bytes = s.bytes - c.counted
-	c.counted = 0
+	s.clearIdle(c)
+	s.bytes = s.bytes - c.countedBytes
+	c.countedBytes = 0
 	c.stop()
 }
 
-// retire keeps new readers away from a copy.
-func (s *Set) retire(c *shared) {
+// retire prevents new readers from using a copy.
+func (s *Set) retire(c *sharedCopy) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if c.users == 0 {
 		s.drop(c)
-	} else if s.all[c.key] == c {
-		delete(s.all, c.key)
+	} else if s.byKey[c.key] == c {
+		delete(s.byKey, c.key)
 	}
 }
 
-// count sets the size of a copy. To make room it drops idle copies, and then refuses to let the copy grow.
-func (s *Set) count(c *shared, bytes int) error {
+// resize records the size of a copy. If the set is over its limit, resize drops idle copies, and if that is not enough, refuses
+// to let the copy grow.
+func (s *Set) resize(c *sharedCopy, bytes int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	growth := int64(bytes) - c.counted
+	growth := int64(bytes) - c.countedBytes
 	for growth > 0 && s.bytes+growth > s.limit && len(s.idle) > 0 && c.ctx.Err() == nil {
 		s.drop(s.idle[0])
 	}
@@ -271,12 +274,12 @@ func (s *Set) count(c *shared, bytes int) error {
 	}
 
 	s.bytes = s.bytes + growth
-	c.counted = int64(bytes)
+	c.countedBytes = int64(bytes)
 	return nil
 }
 
-// allot sets how much a copy counts towards its payer's half of the set, unless that is within a 64th of bytes. The caller holds the
-// lock of the copy.
+// allot sets the size with which a copy counts towards its payer's half of the set, unless the current size is within 1/64 of
+// bytes. The caller holds the lock of the copy.
 func (s *Set) allot(p *payer, id wire.ID, bytes int) error {
 	if isClose(p.allotted, bytes) {
 		return nil

@@ -30,13 +30,15 @@ var remarkCodec = wire.Codec[remark]{
 			case 2:
 				r.Text, err = f.String()
 			}
+
 			return err
 		})
+
 		return r, err
 	},
 }
 
-func handedIn(op []byte, times int) (changes []*commit.Change) {
+func pushed(op []byte, times int) (changes []*commit.Change) {
 	for range times {
 		changes = append(changes, &commit.Change{Op: op})
 	}
@@ -47,7 +49,8 @@ func TestAHandInGetsBoundedWork(t *testing.T) {
 	t.Parallel()
 	remarks := declare.Set[remark]("test.Remarks", declare.Replicas(1))
 	simulate(t, 2, func(t *testing.T, w *world) {
-		ctx, id := t.Context(), wire.NewID(remarks.Name, "")
+		ctx := t.Context()
+		id := wire.NewID(remarks.Name, "")
 		var all []remark
 		var others, authors crdt.SetOp[string]
 		for i := range 400 {
@@ -56,16 +59,19 @@ func TestAHandInGetsBoundedWork(t *testing.T) {
 			authors.Remove = append(authors.Remove, string(remarkCodec.Append(nil, remark{Author: fmt.Sprint(i)})))
 			others.Observed = append(others.Observed, crdt.Dot{Actor: crdt.Actor(100 + w.first(id)), Counter: uint64(i + 1)})
 		}
+
 		require.NoError(t, remarks.On(w.client()).Add(ctx, all...))
 		for i := range 2 {
-			changes := handedIn(crdt.AppendSetOp(nil, others, text), 20)
+			changes := pushed(crdt.AppendSetOp(nil, others, text), 20)
 			work, err := w.host(i).AdmitChanges(ctx, id, 1, changes)
 			require.NoError(t, err)
 			require.InDelta(t, MaxWork, work, MaxWork/2)
+
 			var causes []commit.Cause
 			for _, c := range changes {
 				causes = append(causes, c.Refusal)
 			}
+
 			require.Equal(t, []commit.Cause{commit.CauseInvalid, commit.CauseLater, 0}, slices.Compact(causes))
 		}
 
@@ -73,7 +79,7 @@ func TestAHandInGetsBoundedWork(t *testing.T) {
 		onlyAuthor := string(wire.AppendUint(nil, 1, uint64(1)))
 		authors.Remove = append(authors.Remove, string(wire.AppendString([]byte(authors.Remove[0]), protowire.MaxValidNumber, onlyAuthor)))
 		authors.Observed = others.Observed
-		changes := handedIn(crdt.AppendSetOp(nil, authors, text), 1)
+		changes := pushed(crdt.AppendSetOp(nil, authors, text), 1)
 		_, err := w.host(0).AdmitChanges(ctx, id, 1, changes)
 		require.NoError(t, err)
 		require.Zero(t, changes[0].Refusal, changes[0].Reason)
@@ -85,11 +91,11 @@ func TestARemovalDoesNotWaitForALostDotOfTheLedger(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
 		h := w.host(0)
-		_, own, err := w.kinds[theBag.Kind()].Variable().Lattice.Effect(ledger, nil, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"x"}}, text))
+		_, own, err := w.kinds[theBag.Kind()].Variable().Lattice.Effect(ledgerActor, nil, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"x"}}, text))
 		require.NoError(t, err)
 		h.cfg.LedgerKeeps = func(wire.ID) ([]byte, uint64) { return own, 7 }
-		removal := crdt.AppendSetOp(nil, crdt.SetOp[string]{Remove: []string{"x"}, Observed: []crdt.Dot{{Actor: ledger, Counter: 1}}}, text)
-		changes := handedIn(removal, 1)
+		removal := crdt.AppendSetOp(nil, crdt.SetOp[string]{Remove: []string{"x"}, Observed: []crdt.Dot{{Actor: ledgerActor, Counter: 1}}}, text)
+		changes := pushed(removal, 1)
 		_, err = h.AdmitChanges(t.Context(), theBag, 1, changes)
 		requireNotExecuted(t, err)
 		h.Applied(7)
@@ -102,10 +108,14 @@ func TestARemovalDoesNotWaitForALostDotOfTheLedger(t *testing.T) {
 // The state lacks the writes that wait for the disk, so it admits all three.
 func TestWritesThatWaitForTheDiskDoNotOverfillARow(t *testing.T) {
 	t.Parallel()
-	w, d := newWorld(t, 1, 1), &slowDisk{}
+
+	w := newWorld(t, 1, 1)
+	d := &slowDisk{}
 	w.nodes[0].fs = errorfs.Wrap(w.nodes[0].fs, d)
-	h, id := w.start(0), wire.NewID("test.Count", "a")
+	h := w.start(0)
+	id := wire.NewID("test.Count", "a")
 	require.NoError(t, h.Mutate(t.Context(), id, plus(1)))
+
 	results := make(chan error, 3)
 	func() {
 		defer close(d.hold())
@@ -114,6 +124,7 @@ func TestWritesThatWaitForTheDiskDoNotOverfillARow(t *testing.T) {
 		}
 		w.eventually("one write is refused", func() bool { return len(results) > 0 })
 	}()
+
 	require.ErrorIs(t, <-results, wire.ErrTooLarge)
 	require.NoError(t, <-results)
 	require.NoError(t, <-results)

@@ -6,10 +6,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// assemble makes a host and connects its parts. Open calls it, and then starts the goroutines. settled, past and seen come
-// from the store: the keepers with which this silo had last caught up, its history, and what its variables depend on.
+// assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last three arguments come
+// from the store: settled has the keepers with which this silo last caught up, past is its history, and seen has the states on
+// which its variables depend.
 //
-// A part uses only parts that are made before it. Two functions lead back to the host: fail and readUnloaded.
+// A part uses only parts that are created before it. Two callbacks lead back to the host: fail and readUnloaded.
 func assemble(config Config, store storeRef, settled *view.Table, past *history, seen Seen) *Host {
 	h := &Host{
 		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
@@ -18,7 +19,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 	cfg, handoverDue := &h.cfg, newSignal()
 	h.placement.Store(&placement{self: cfg.Self, history: past})
 
-	// What is in memory, and how far the store has come.
+	// The in-memory state, and the progress of the store.
 	h.table = newTable(h.readUnloaded)
 	changed := &changedKeys{cfg: cfg, placement: h.placement, due: newSignal()}
 	h.progress = &progress{cfg: cfg, queue: h.queue}
@@ -26,15 +27,16 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 		cfg: cfg, progress: h.progress, fail: h.fail,
 		trusted: make(chan struct{}), now: seen, versions: map[uint64]uint64{},
 	}
-	h.trails = &trails{cfg: cfg, lifetime: h.lifetime, table: h.table, of: map[wire.ID]*trail{}}
+	h.trails = &trails{cfg: cfg, lifetime: h.lifetime, table: h.table, byID: map[wire.ID]*trail{}}
 	h.pagedReads = &pagedReads{cfg: cfg, table: h.table}
 	h.unlogged = &unlogged{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position,
 		watchers: h.watchers, trails: h.trails, handoverDue: handoverDue,
 	}
 
-	// What keeps the replicas equal.
-	cfg.Requests, cfg.Repairs = seenTransport{cfg.Requests, h.dependencies}, seenTransport{cfg.Repairs, h.dependencies}
+	// The parts that synchronise the replicas.
+	cfg.Requests = seenTransport{cfg.Requests, h.dependencies}
+	cfg.Repairs = seenTransport{cfg.Repairs, h.dependencies}
 	h.remote = NewClient(cfg.Views, cfg.Kinds, cfg.Requests, cfg.Limit)
 	h.remote.ownZone = cfg.OwnZoneFirst
 	bulk := NewClient(cfg.Views, cfg.Kinds, timeoutTransport{cfg.Repairs}, cfg.RepairLimit)
@@ -47,7 +49,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 	h.queue.joining = &h.replicator.mu
 	h.auditor = &auditor{cfg: cfg, placement: h.placement, table: h.table, bulk: bulk, exchange: h.exchange}
 
-	// What follows the membership.
+	// The parts that react to membership changes.
 	h.fence = &fence{cfg: cfg}
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
@@ -55,12 +57,12 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 		placement: h.placement, settled: settled, keepersChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
-		cfg: cfg, placement: h.placement, table: h.table, changed: changed, transfer: newTransfer(*h.exchange, answerTime), handoverDue: handoverDue,
+		cfg: cfg, placement: h.placement, table: h.table, changed: changed, transfer: newTransfer(*h.exchange, bulkRequestTimeout), handoverDue: handoverDue,
 	}
 	h.handover.transfer.skipRefused = true
 	h.departure = &departure{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position, changed: changed,
-		transfer: newTransfer(*h.exchange, stallTime), dropped: idSet{},
+		transfer: newTransfer(*h.exchange, stallTimeout), dropped: idSet{},
 	}
 	h.catchUp = &catchUp{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position, bulk: bulk,
@@ -68,7 +70,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 	}
 	h.collector = &collector{cfg: cfg, placement: h.placement, placer: h.placer, catchUp: h.catchUp}
 
-	// What writes the store.
+	// The parts that write to the store.
 	h.unloader = &unloader{cfg: cfg, store: store, placement: h.placement, table: h.table, queue: h.queue, replicator: h.replicator}
 	h.committer = &committer{
 		cfg: cfg, store: store, table: h.table, queue: h.queue, progress: h.progress, dependencies: h.dependencies, position: h.position,
@@ -76,11 +78,11 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 		replicator: h.replicator, unloader: h.unloader, changed: changed, fail: h.fail, done: make(chan struct{}),
 	}
 
-	// What serves callers.
+	// The parts that serve callers.
 	h.sessions = &sessions{
 		cfg: cfg, lifetime: h.lifetime, table: h.table, queue: h.queue, progress: h.progress, remote: h.remote,
 		exchange: h.exchange, replicator: h.replicator, committer: h.committer,
-		to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID][]vouched{},
+		pendingByPeer: map[view.SiloID]*unvouched{}, vouchedByPeer: map[machine.NodeID][]vouched{},
 	}
 	h.admitter = &admitter{cfg: cfg, placement: h.placement, fence: h.fence}
 	h.writer = &writer{cfg: cfg, store: store, table: h.table, queue: h.queue, receipts: h.receipts, admitter: h.admitter}

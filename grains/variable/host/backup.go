@@ -13,13 +13,14 @@ import (
 
 // A backup reads a snapshot of the store. A restore queues the states of a backup like deltas.
 
-// Capture is what a host had stored at one moment. It must be released before the host is closed.
+// Capture is a snapshot of a host's store. It must be released before the host is closed.
 type Capture struct {
-	host *Host
-	at   io.Closer // a *pebble.Snapshot: see storeOf
+	host     *Host
+	snapshot io.Closer // a *pebble.Snapshot: see storeOf
 }
 
-// Capture waits until all that the host has taken so far is durable, and returns a snapshot of the store. It copies nothing.
+// Capture waits until everything that the host has accepted so far is durable, and returns a snapshot of the store. It copies no
+// data.
 func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 	if err := h.Durable(ctx); err != nil {
 		return nil, err
@@ -27,12 +28,12 @@ func (h *Host) Capture(ctx context.Context) (*Capture, error) {
 	return &Capture{h, storeOf(h.store).db.NewSnapshot()}, nil
 }
 
-// Release gives the capture back.
-func (c *Capture) Release() error { return c.at.Close() }
+// Release frees the snapshot.
+func (c *Capture) Release() error { return c.snapshot.Close() }
 
-// Each calls f with the state of every variable, in the order of their names as they are stored, with one of them in
-// memory at a time. A variable of a kind that this silo was not given comes in the pieces that are stored of it, which
-// join to its state. state is valid during the call.
+// Each calls f with the state of every variable, in the order of their stored keys, and holds only one state in memory at a time.
+// If this silo does not declare a variable's kind, f is called with each stored piece instead. Joining those pieces yields the
+// state. state is valid only during the call.
 func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 	var last wire.ID
 	var object wire.Object
@@ -40,42 +41,50 @@ func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 		if object == nil {
 			return nil
 		}
+
 		state := object.State()
 		object = nil
 		return f(last, state)
 	}
-	err := storeOf(c.host.store).each(c.at.(*pebble.Snapshot), func(id wire.ID, what byte, _ uint64, value []byte) error {
-		if what == partOwn { // of the store, which a restored cluster does not have
+
+	err := storeOf(c.host.store).each(c.snapshot.(*pebble.Snapshot), func(id wire.ID, recordType byte, _ uint64, value []byte) error {
+		if recordType == partOwn { // the own record is specific to this store, which a restored cluster does not have
 			return nil
 		}
+
 		if id != last {
 			if err := flush(); err != nil {
 				return err
 			}
 			last = id
 		}
+
 		k := c.host.cfg.Kinds[id.Kind()].Variable()
 		if k == nil || k.Lattice == nil {
 			return f(id, value)
 		}
+
 		if object == nil {
 			object = k.Lattice.New()
 		}
+
 		if _, err := object.Join(append([]byte(nil), value...)); err != nil {
 			return &StoreError{Dir: c.host.cfg.Dir, Variable: id, What: "what is stored does not decode", OtherType: true, Err: err}
 		}
+
 		return nil
 	})
+
 	return errors.Join(err, flush())
 }
 
-// Loaded returns when everything that was given to Load is durable.
+// Loaded waits until everything that was passed to Load is durable.
 func (h *Host) Loaded(ctx context.Context) error {
-	return firstOf(h.Durable(ctx), storeOf(h.store).syncPieces())
+	return firstError(h.Durable(ctx), storeOf(h.store).syncPieces())
 }
 
-// Load takes a state, or a piece of one, from a backup or from a silo that does not declare the variable. If this build
-// does not either, it keeps the piece as it is. It returns when that is queued; Loaded waits for it.
+// Load accepts a state, or a piece of one, from a backup or from a silo that does not declare the variable. If this build does
+// not declare it either, the piece is stored unchanged. Load returns once the data is queued. Call Loaded to wait for the disk.
 func (h *Host) Load(id wire.ID, state []byte) error {
 	if !h.cfg.declares(id.Kind()) {
 		if h.IsDeleted(id) {
@@ -85,13 +94,13 @@ func (h *Host) Load(id wire.ID, state []byte) error {
 		return storeOf(h.store).keepPiece(id, state)
 	}
 	k := h.cfg.Kinds[id.Kind()].Variable()
-	changes, err := check(k.Lattice, state)
+	hasChanges, err := checkDelta(k.Lattice, state)
 	if err != nil {
 		return fmt.Errorf("variable %v does not decode: %w: %s", id, err, adviceOtherType)
 	}
-	if !changes {
+	if !hasChanges {
 		return nil
 	}
-	// With noRelay the state is not sent to other replicas. Comparisons find those that lack it.
-	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: state, noRelay: true}, true)
+	// With noRelay, the state is not sent to other replicas. Background comparisons find the replicas that lack it.
+	return h.queue.put(&entry{variable: h.table.getOrCreate(id, k.Lattice), delta: state, noRelay: true}, true)
 }

@@ -22,20 +22,24 @@ func BenchmarkWrites(b *testing.B) {
 				if disk {
 					cfg.Dir = b.TempDir()
 				}
+
 				h, err := Open(b.Context(), cfg)
 				if err != nil {
 					b.Fatal(err)
 				}
 				defer h.Close()
+
 				ids := make([]wire.ID, keys)
 				for i := range ids {
 					ids[i] = wire.NewID("test.Count", fmt.Sprint(i))
 				}
+
 				op := crdt.CounterOp{N: 1}.Append(nil)
 				var n atomic.Int64
 				b.SetParallelism(32) // of two cores
 				b.ReportAllocs()
 				b.ResetTimer()
+
 				b.RunParallel(func(p *testing.PB) {
 					for p.Next() {
 						if err := h.Mutate(context.Background(), ids[n.Add(1)%int64(keys)], op); err != nil {
@@ -43,6 +47,7 @@ func BenchmarkWrites(b *testing.B) {
 						}
 					}
 				})
+
 				b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "writes/s")
 			})
 		}

@@ -15,40 +15,41 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A new replica catches up with the silos that kept variables before it, and refuses each variable until then (newcomer.go).
-// A keeperChange has the view before the change (from), the view after it (to), and a fetchState for each earlier keeper.
-// With each of those that is up (keeperChange.missing), a goroutine does this:
+// A new replica catches up with the earlier keepers, and refuses to serve each variable until it has done so (catchup_newcomer.go). A
+// keeperChange has the view before the change (from), the view after it (to), and a fetchState for each earlier keeper. For each
+// earlier keeper that is up (keeperChange.pendingSilos), a goroutine takes these steps:
 //
-//  1. compare has the silo list its hashes (shared.go). The variables that are new here and differ go into
-//     fetchState.behind, and listed is set.
-//  2. fetchAll sends their digests, many in one request (opSinceMany), and queues the deltas that come back.
-//  3. Once those are durable, noteFetched takes the variables out of behind. Only then do they count as fetched.
+//  1. compare asks the silo to list its hashes (catchup_hashes.go). The variables that are newly placed here and whose hashes differ go
+//     into fetchState.behind, and fetchState.listed is set.
+//  2. fetchAll sends the digests of those variables, many per request (opSinceMany), and queues the deltas that come back.
+//  3. Once the deltas are durable, noteFetched removes the variables from behind. Only then do they count as fetched.
 //
-// A variable that a caller waits for is fetched at once (fetchOne). Before step 1 has ended, fetchState.early notes that. A
-// state that several silos have comes from one of them: each is asked in another order, and not for variables that have
-// become equal meanwhile.
+// A variable that a caller is waiting for is fetched immediately (fetchOne). If step 1 has not ended yet, fetchState.early
+// records that. A state that several silos have is fetched from only one of them, because each silo is asked in a different
+// order, and variables that have become equal meanwhile are skipped.
 //
-// The first request names the two views (before, after) and the asker's position in the ledger (applied). The other silo
-// answers only when it has come that far (reached). So its answer has every write that it has taken under the old view.
+// The first request carries the numbers of the two views (before and after) and the requester's ledger position (applied). The
+// other silo answers only once it has reached them (checkReached). Its answer therefore includes every write that it has accepted
+// under the old view.
 
 const (
-	// catchUpPause is the time between two rounds of asking those that have not answered.
-	catchUpPause = 50 * time.Millisecond
-	// listTime is how long a silo that has not listed its hashes is asked again, before the machine compares with it too.
-	listTime = 2 * time.Second
-	// comingPause is the time between two looks at what a silo brings in pieces.
-	comingPause = 200 * time.Millisecond
-	// askedAtOnce is how many variables one request is about. It is small because writers on both silos wait while the reply
-	// is made and taken in.
-	askedAtOnce = 256
-	// askedBytes and answerBytes bound a request and its reply, unless a single variable is larger.
-	askedBytes, answerBytes = 256 << 10, 1 << 20
-	// maxWanted is how many variables that somebody waits for are asked for at once.
+	// catchUpInterval is the delay between two rounds of requests to the silos that have not answered.
+	catchUpInterval = 50 * time.Millisecond
+	// listTimeout is how long the request for a silo's hashes is retried before the machine starts comparing with that silo too.
+	listTimeout = 2 * time.Second
+	// piecesPollInterval is the delay between two checks on a variable that a silo is sending in pieces.
+	piecesPollInterval = 200 * time.Millisecond
+	// maxPerRequest is the maximum number of variables in one request. It is small because writers on both silos wait while the
+	// reply is built and processed.
+	maxPerRequest = 256
+	// maxRequestBytes and maxReplyBytes limit a request and its reply, unless a single variable is larger.
+	maxRequestBytes, maxReplyBytes = 256 << 10, 1 << 20
+	// maxWanted is the capacity of the queue of variables that callers are waiting for.
 	maxWanted = 64
 )
 
-// catchUp fetches the variables of which this silo has become a replica, and answers other silos that do so. It notes how far
-// it has come in the keeperChanges of the placement.
+// catchUp fetches the variables of which this silo has become a replica, and answers other silos that are catching up. It records
+// its progress in the keeperChanges of the placement.
 type catchUp struct {
 	cfg        *Config
 	placement  *placementPointer
@@ -60,117 +61,132 @@ type catchUp struct {
 	placer     *placer
 }
 
-// run asks the silos from which something is left to fetch, until ctx ends.
+// run fetches from all silos that still have something to fetch, until ctx ends.
 func (cu *catchUp) run(ctx context.Context) {
-	type question struct {
-		of   *keeperChange
-		silo view.SiloID
-		id   wire.ID // zero for all
+	type task struct {
+		change *keeperChange
+		silo   view.SiloID
+		id     wire.ID // zero for all variables
 	}
+
 	var (
 		mu      sync.Mutex
-		asked   = map[question]bool{}
-		answers sync.WaitGroup
+		running = map[task]bool{}
+		wg      sync.WaitGroup
 	)
-	defer answers.Wait()
-	// once runs answer on a new goroutine, unless one is at work on the same question.
-	once := func(q question, answer func()) {
+	defer wg.Wait()
+
+	// startOnce runs work on a new goroutine, unless one is already running for the same task.
+	startOnce := func(key task, work func()) {
 		mu.Lock()
 		defer mu.Unlock()
-		if asked[q] {
+
+		if running[key] {
 			return
 		}
-		asked[q] = true
-		answers.Go(func() {
-			answer()
+
+		running[key] = true
+		wg.Go(func() {
+			work()
 			mu.Lock()
 			defer mu.Unlock()
-			delete(asked, q)
+			delete(running, key)
 		})
 	}
+
 	for {
 		var retry <-chan time.Time
 		if len(cu.placement.Load().keeperChanges) > 0 {
-			retry = time.After(catchUpPause)
+			retry = time.After(catchUpInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case id := <-cu.placer.wanted:
-			once(question{id: id}, func() { cu.fetchOne(ctx, id) })
+			startOnce(task{id: id}, func() { cu.fetchOne(ctx, id) })
 		case <-cu.placer.keepersChanged:
 		case <-retry:
 		}
+
 		at := cu.placement.Load()
 		for _, kc := range at.keeperChanges {
-			for _, silo := range kc.missing(at.view, cu.cfg.Self) {
-				once(question{of: kc, silo: silo}, func() { cu.catchUpWith(ctx, kc, silo) })
+			for _, silo := range kc.pendingSilos(at.view, cu.cfg.Self) {
+				startOnce(task{change: kc, silo: silo}, func() { cu.catchUpWith(ctx, kc, silo) })
 			}
 		}
 	}
 }
 
-// catchUpWith fetches from a silo all that it can send now.
+// catchUpWith fetches everything that a silo can send at present.
 func (cu *catchUp) catchUpWith(ctx context.Context, kc *keeperChange, silo view.SiloID) {
-	pause, err := cu.fetchFrom(ctx, kc, silo)
+	delay, err := cu.fetchFrom(ctx, kc, silo)
 	if err != nil {
 		cu.cfg.Logger.Debug("variable: fetching from an earlier replica", "silo", string(silo), "error", err)
 		kc.noteLag(silo, err)
 	}
+
 	kc.noteAsked(silo)
 	cu.placer.dropCaughtUp()
-	backoff.Sleep(ctx, pause)
+	backoff.Sleep(ctx, delay)
 }
 
-// noteAsked notes that a silo was asked, so that the machine may compare with it too: see replicator.fetching. If the silo
-// has not listed its hashes, that counts only after listTime, because it may not have the view yet.
+// noteAsked records that a silo was asked, so that the machine may compare with it too: see replicator.isFetching. If the silo
+// has not listed its hashes, this takes effect only after listTimeout, because the silo may not have the view yet.
 func (kc *keeperChange) noteAsked(silo view.SiloID) {
 	kc.mu.Lock()
-	known := kc.states[silo]
-	listed := known != nil && known.listed
+	state := kc.states[silo]
+	listed := state != nil && state.listed
 	kc.mu.Unlock()
-	if listed || time.Since(kc.since) >= listTime {
+
+	if listed || time.Since(kc.start) >= listTimeout {
 		kc.asked.Store(silo, nil)
 	}
 }
 
-// fetchFrom has a silo list its hashes, unless it has done so. It then fetches the variables that are new here and differ. It
-// returns how long to wait before asking for what the silo has not sent.
-func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.SiloID) (pause time.Duration, err error) {
-	var lacks []staleVariable
+// fetchFrom asks a silo to list its hashes, unless it has already done so. It then fetches the variables that are newly placed
+// here and differ. It returns how long to wait before asking again for the variables that the silo has not sent.
+func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.SiloID) (delay time.Duration, err error) {
+	var stale []staleVariable
 	kc.mu.Lock()
-	known := kc.states[silo]
-	if known != nil && known.listed {
-		lacks = staleVariablesOf(known.behind) // what is left of the first time
+	state := kc.states[silo]
+	if state != nil && state.listed {
+		stale = staleVariablesOf(state.behind) // left over from the previous attempt
 	}
 	kc.mu.Unlock()
-	if known == nil || !known.listed {
-		lacks, err = cu.compare(ctx, kc, silo)
+
+	if state == nil || !state.listed {
+		stale, err = cu.compare(ctx, kc, silo)
 		if err == nil {
-			err = cu.queue.durable(ctx) // what is equal may be on its way to the disk
+			err = cu.queue.awaitDurable(ctx) // the local states that were found equal may not be durable yet
 		}
+
 		if err != nil {
 			return 0, err
 		}
+
 		faults.Pause("variables/catch-up-listed")
-		behind := make(map[wire.ID]uint64, len(lacks)) // filled before kc.mu is taken, because reads and writes wait for that lock
-		for _, one := range lacks {
-			behind[one.id] = one.hash
+		behind := make(map[wire.ID]uint64, len(stale)) // filled before kc.mu is taken, because reads and writes wait for that lock
+		for _, v := range stale {
+			behind[v.id] = v.hash
 		}
+
 		kc.mu.Lock()
-		if known = kc.states[silo]; known != nil {
-			for id := range known.early {
+		state = kc.states[silo]
+		if state != nil {
+			for id := range state.early {
 				faults.Probe("variables/catch-up-fetched-before-listing")
 				delete(behind, id)
 			}
 		}
-		kc.set(silo, &fetchState{listed: true, behind: behind})
+		kc.setState(silo, &fetchState{listed: true, behind: behind})
 		kc.mu.Unlock()
 	}
-	return cu.fetchAll(ctx, kc, silo, lacks)
+
+	return cu.fetchAll(ctx, kc, silo, stale)
 }
 
-// staleVariable is a variable of which another silo has more, and its hash there.
+// staleVariable is a variable of which another silo has changes that this silo lacks, together with its hash at that silo.
 type staleVariable struct {
 	id   wire.ID
 	hash uint64
@@ -182,103 +198,118 @@ func staleVariablesOf(behind map[wire.ID]uint64) []staleVariable {
 	for id, hash := range behind {
 		all = append(all, staleVariable{id, hash})
 	}
+
 	slices.SortFunc(all, func(a, b staleVariable) int { return strings.Compare(a.id.Kind(), b.id.Kind()) })
 	return all
 }
 
-// chunksOf cuts a list into chunks of one kind, and shuffles them. Within a chunk the keys keep their order, in which the
-// store takes them with the least work.
-func chunksOf(lacks []staleVariable) (chunks [][]staleVariable) {
-	longest := max(askedAtOnce, len(lacks)/16)
-	for len(lacks) > 0 {
+// chunksOf splits a list into chunks of one kind, and shuffles the chunks. Within a chunk the keys keep their order, which is the
+// cheapest order for the store to write.
+func chunksOf(stale []staleVariable) (chunks [][]staleVariable) {
+	maxLength := max(maxPerRequest, len(stale)/16)
+	for len(stale) > 0 {
 		n := 1
-		for n < min(len(lacks), longest) && lacks[n].id.Kind() == lacks[0].id.Kind() {
+		for n < min(len(stale), maxLength) && stale[n].id.Kind() == stale[0].id.Kind() {
 			n++
 		}
-		chunks, lacks = append(chunks, lacks[:n]), lacks[n:]
+
+		chunks = append(chunks, stale[:n])
+		stale = stale[n:]
 	}
+
 	rand.Shuffle(len(chunks), func(i, j int) { chunks[i], chunks[j] = chunks[j], chunks[i] })
 	return chunks
 }
 
-// set replaces the fetchState of a silo. The caller holds mu.
-func (kc *keeperChange) set(silo view.SiloID, h *fetchState) {
+// setState replaces the fetchState of a silo. The caller holds mu.
+func (kc *keeperChange) setState(silo view.SiloID, state *fetchState) {
 	if kc.states == nil {
 		kc.states = map[view.SiloID]*fetchState{}
 	}
-	kc.states[silo] = h
+	kc.states[silo] = state
 }
 
-// noteFetched notes that what a silo has of some variables is durable here.
+// noteFetched records that a silo's states of the given variables are durable here.
 func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 	kc.mu.Lock()
 	defer kc.mu.Unlock()
-	h := kc.states[silo]
-	if h == nil {
-		h = &fetchState{early: map[wire.ID]bool{}}
-		kc.set(silo, h)
+
+	state := kc.states[silo]
+	if state == nil {
+		state = &fetchState{early: map[wire.ID]bool{}}
+		kc.setState(silo, state)
 	}
+
 	delete(kc.awaited, silo)
 	for _, id := range ids {
-		if h.listed {
-			delete(h.behind, id)
+		if state.listed {
+			delete(state.behind, id)
 		} else {
-			h.early[id] = true
+			state.early[id] = true
 		}
 	}
 }
 
-// compare returns the variables that are new here and have another hash at a silo, kind by kind.
+// compare returns, grouped by kind, the variables that are newly placed here and have a different hash at the given silo.
 func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []staleVariable, _ error) {
 	err := cu.listHashes(ctx, kc, silo, func(k *wire.VariableKind, id wire.ID, hash uint64) {
-		if !cu.table.has(id, hash) && kc.gains(k, id, cu.cfg.Self) {
+		if !cu.table.hasHash(id, hash) && kc.gains(k, id, cu.cfg.Self) {
 			behind = appendDoubling(behind, staleVariable{id, hash})
 		}
 	})
+
 	return behind, err
 }
 
-// fetchAll fetches variables from a silo. It asks for the next batch while the last one goes to the disk.
-func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.SiloID, lacks []staleVariable) (pause time.Duration, err error) {
-	before := func() error { return nil } // waits until the batch before is durable
-	for _, all := range chunksOf(lacks) {
-		left := &fetchBatch{kind: all[0].id.Kind()}
-		for len(all)+len(left.ids) > 0 {
-			for len(all) > 0 && len(left.ids) < askedAtOnce {
-				if one := all[0]; cu.table.has(one.id, one.hash) {
-					left.fetched = append(left.fetched, one.id)
+// fetchAll fetches variables from a silo. It requests the next batch while the previous one is being written to disk.
+func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.SiloID, stale []staleVariable) (delay time.Duration, err error) {
+	awaitPrevious := func() error { return nil } // waits until the previous batch is durable
+	for _, chunk := range chunksOf(stale) {
+		batch := &fetchBatch{kind: chunk[0].id.Kind()}
+		for len(chunk)+len(batch.ids) > 0 {
+			for len(chunk) > 0 && len(batch.ids) < maxPerRequest {
+				if next := chunk[0]; cu.table.hasHash(next.id, next.hash) {
+					batch.fetched = append(batch.fetched, next.id)
 				} else {
-					left.ids = append(left.ids, one.id)
+					batch.ids = append(batch.ids, next.id)
 				}
-				all = all[1:]
+
+				chunk = chunk[1:]
 			}
-			if len(left.ids) > 0 {
+
+			if len(batch.ids) > 0 {
 				faults.Pause("variables/catch-up-fetches-batch")
-				if err := cu.fetch(ctx, silo, left); err != nil {
+				if err := cu.fetch(ctx, silo, batch); err != nil {
 					return 0, err
 				}
 			}
-			pause = max(pause, left.pause)
-			durable, err := cu.noteWhenDurable(ctx, kc, silo, left.fetched)
+
+			delay = max(delay, batch.retryDelay)
+			awaitBatch, err := cu.noteWhenDurable(ctx, kc, silo, batch.fetched)
 			if err == nil {
-				err = before()
+				err = awaitPrevious()
 			}
+
 			if err != nil {
 				return 0, err
 			}
-			before, left.fetched = durable, nil
+
+			awaitPrevious = awaitBatch
+			batch.fetched = nil
 		}
 	}
-	return pause, before()
+
+	return delay, awaitPrevious()
 }
 
-// noteWhenDurable returns a function that waits until all that other replicas have sent by now is durable, and then calls
+// noteWhenDurable returns a function that waits until everything that other replicas have sent so far is durable, and then calls
 // noteFetched.
 func (cu *catchUp) noteWhenDurable(ctx context.Context, kc *keeperChange, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
-	e, err := cu.queue.afterJoined()
+	e, err := cu.queue.putBulkMarker()
 	if err != nil {
 		return nil, err
 	}
+
 	return func() error {
 		err := cu.queue.wait(ctx, e)
 		if err == nil {
@@ -288,41 +319,48 @@ func (cu *catchUp) noteWhenDurable(ctx context.Context, kc *keeperChange, silo v
 	}, nil
 }
 
-// fetchBatch is variables of one kind that a silo is asked for.
+// fetchBatch is a batch of variables of one kind to request from a silo.
 type fetchBatch struct {
-	kind    string
-	ids     []wire.ID     // not answered yet
-	fetched []wire.ID     // what was missing of them is queued
-	pause   time.Duration // before the silo is asked again for the others, which it has not sent
+	kind       string
+	ids        []wire.ID     // not answered yet
+	fetched    []wire.ID     // their missing changes are queued
+	retryDelay time.Duration // how long to wait before asking again for the variables that the silo has not sent
 
-	consecutiveFrom uint64 // of the silo's placement, as of its last answer
+	consecutiveFrom uint64 // the silo's placement.consecutiveFrom, as of its last reply
 }
 
-// fetch asks a silo for what it has more of a batch's variables, and queues it. What one answer has no room for stays in
-// the batch.
+// fetch requests the missing changes of a batch's variables from a silo, and queues them. Variables that do not fit into one
+// reply stay in the batch.
 func (cu *catchUp) fetch(ctx context.Context, silo view.SiloID, b *fetchBatch) error {
-	// resumed spares the silo the checks of reached, which it has passed for opAll.
+	// With resumed, the silo skips checkReached, which it has already passed for opAll.
 	return cu.ask(ctx, silo, b, request{resumed: true})
 }
 
-// ask is fetch with a request that may name the view and the position of the ledger that the silo must have reached.
+// ask is like fetch, but r may specify the view and the ledger position that the silo must have reached.
 func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r request) error {
-	r.op, r.kind, r.items = opSinceMany, b.kind, make([]item, 0, len(b.ids))
+	r.op = opSinceMany
+	r.kind = b.kind
+	r.items = make([]item, 0, len(b.ids))
 	size := 0
 	for _, id := range b.ids {
 		i := item{key: id.Key()}
 		if v := cu.table.peek(id); v != nil {
 			i.digest = v.Digest()
 		}
-		if size += i.size(); size > askedBytes && len(r.items) > 0 {
+
+		size += i.size()
+		if size > maxRequestBytes && len(r.items) > 0 {
 			break
 		}
+
 		r.items = append(r.items, i)
 	}
+
 	answer, err := cu.bulk.ask(ctx, silo, r.append(nil))
 	if err != nil {
 		return err
 	}
+
 	b.consecutiveFrom = answer.view
 
 	items := make([]item, 0, len(r.items))
@@ -330,42 +368,50 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 		return fmt.Errorf("silo %s: %w", silo, err)
 	}
 	if n := len(items); n == 0 || n > len(r.items) {
-		return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: fmt.Errorf("an answer about %d variables, of %d", n, len(r.items))})
+		return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: fmt.Errorf("the reply covers %d variables, but %d were requested", n, len(r.items))})
 	}
+
 	b.fetched = slices.Grow(b.fetched, len(items))
 	for n, i := range items {
 		id := b.ids[n]
-		// The delta is too large, and the silo sends it in pieces. The variable stays behind, and is asked for again.
+
+		// The delta is too large, so the silo sends it in pieces. The variable stays in fetchState.behind, and is requested
+		// again.
 		if i.coming {
 			faults.Probe("variables/catch-up-in-pieces")
-			b.pause = max(b.pause, comingPause)
+			b.retryDelay = max(b.retryDelay, piecesPollInterval)
 			continue
 		}
-		if err := cu.keep(silo, id, i.delta); err != nil {
+
+		if err := cu.enqueue(silo, id, i.delta); err != nil {
 			return err
 		}
+
 		b.fetched = append(b.fetched, id)
 	}
+
 	b.ids = b.ids[len(items):]
 	return nil
 }
 
-// keep queues a delta that was fetched from another silo.
-func (cu *catchUp) keep(from view.SiloID, id wire.ID, delta []byte) error {
+// enqueue queues a delta that was fetched from another silo.
+func (cu *catchUp) enqueue(from view.SiloID, id wire.ID, delta []byte) error {
 	k, err := kindOf(cu.cfg.Kinds, id.Kind())
 	if err != nil {
 		return err
 	}
+
 	e, err := fetchedEntry(k.Lattice, delta)
 	if e == nil {
 		return err
 	}
-	e.variable = cu.table.make(id, k.Lattice)
-	e.noRelay = isReplica(cu.placement.Load().view, k, id, from) // then it tells the others itself
+
+	e.variable = cu.table.getOrCreate(id, k.Lattice)
+	e.noRelay = isReplica(cu.placement.Load().view, k, id, from) // a sender that is a replica relays the delta to the others itself
 	return cu.queue.put(e, true)
 }
 
-// fetchOne fetches one variable from its earlier replicas, or else from all keepers, because a caller waits for it.
+// fetchOne fetches a variable that a caller is waiting for, from its earlier replicas or else from all keepers.
 func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 	at := cu.placement.Load()
 	k, err := kindOf(cu.cfg.Kinds, id.Kind())
@@ -373,7 +419,7 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 		return
 	}
 	applied := cu.position.upTo.Load()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, kc := range at.keeperChanges {
 		if !kc.gains(k, id, cu.cfg.Self) {
 			continue
@@ -381,66 +427,71 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 
 		r := request{before: kc.from.Number, after: kc.to.Number, applied: applied}
 		sources, _, orphaned := kc.sources(at, kc.from.Replicas(id, k.Replicas), id)
-		if orphaned && time.Since(kc.since) >= askKeepersTime {
-			r = request{resumed: true} // a keeper has what was handed to it, even if it lags
+		if orphaned && time.Since(kc.start) >= keeperTimeout {
+			r = request{resumed: true} // even a lagging keeper has the variables that were handed over to it
 		}
 
 		for _, silo := range sources {
-			all.Go(func() {
+			wg.Go(func() {
 				faults.Pause("variables/catch-up-for-a-caller")
 				b := &fetchBatch{kind: id.Kind(), ids: []wire.ID{id}}
 				err := cu.ask(ctx, silo, b, r)
 				if err == nil && len(b.fetched) > 0 {
 					kc.noteSkippedViews(silo, b.consecutiveFrom)
 
-					var durable func() error
-					if durable, err = cu.noteWhenDurable(ctx, kc, silo, b.fetched); err == nil {
-						err = durable()
+					var wait func() error
+					wait, err = cu.noteWhenDurable(ctx, kc, silo, b.fetched)
+					if err == nil {
+						err = wait()
 					}
 				}
 				if err != nil {
 					cu.cfg.Logger.Debug("variable: fetching from an earlier replica", "variable", id.String(), "silo", string(silo), "error", err)
 					kc.noteLag(silo, err)
 
-					// A silo that is behind may ask this one in turn. Without a pause, each would wake the other at once.
-					backoff.Sleep(ctx, firstRetryPause)
+					// A lagging silo may send a request back to this one. Without a delay, the two would wake each other in a
+					// busy loop.
+					backoff.Sleep(ctx, firstRetryDelay)
 				}
 			})
 		}
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// reached says why this silo cannot answer a new replica yet; nil if it can. caughtUp says whether this silo has itself caught
-// up with what came before the asker's change. The refusal of a silo that lags is an errOtherEpoch or an errStaleReplica.
-func (cu *catchUp) reached(ctx context.Context, r request, caughtUp func(*placement) bool) error {
+// checkReached returns an error if this silo cannot answer a new replica yet. caughtUp reports whether this silo has itself
+// caught up with the changes that precede the requester's change. A silo that lags refuses with errOtherEpoch or errStaleReplica.
+func (cu *catchUp) checkReached(ctx context.Context, r request, caughtUp func(*placement) bool) error {
 	if at := cu.placement.Load(); at.view == nil || at.view.Number < r.after || !caughtUp(at) {
 		faults.Probe("variables/earlier-replica-lacks-view")
 		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", cu.cfg.Self, r.after, errOtherEpoch)
 	}
-	if !cu.position.await(ctx, r.applied) { // the asker has left out the ledger's deltas up to there
+
+	if !cu.position.await(ctx, r.applied) { // the requester has omitted the ledger's deltas up to that position
 		faults.Probe("variables/earlier-replica-lacks-commits")
 		return fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", cu.cfg.Self, r.applied, errStaleReplica)
 	}
-	return cu.queue.durable(ctx) // the writes that this silo has accepted before that view
+
+	return cu.queue.awaitDurable(ctx) // covers the writes that this silo accepted before that view
 }
 
-// serveAll answers opAll with a page of the hashes of a kind, also of variables that this silo no longer keeps.
+// serveAll answers opAll with a page of the hashes of a kind. It includes variables that this silo no longer holds.
 func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 	if !r.resumed {
-		err := cu.reached(ctx, r, func(at *placement) bool { return at.caughtUpBefore(r.before) })
+		err := cu.checkReached(ctx, r, func(at *placement) bool { return at.caughtUpBefore(r.before) })
 		if err != nil {
 			return reply{}, err
 		}
 	}
-	return hashesOf.page(cu.table, r, cu.cfg.Limit), nil
+
+	return hashListing.page(cu.table, r, cu.cfg.Limit), nil
 }
 
-// serveSinceMany answers opSinceMany with what each digest lacks, for as many variables as fit a message. A request without
-// resumed comes from fetchOne, with no opAll before it, so this silo first checks that it has come far enough.
+// serveSinceMany answers opSinceMany with the delta that each digest lacks, for as many variables as fit into a message. A
+// request without resumed comes from fetchOne and was not preceded by an opAll, so this silo calls checkReached first.
 func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
 	if !r.resumed {
-		err := cu.reached(ctx, r, func(at *placement) bool {
+		err := cu.checkReached(ctx, r, func(at *placement) bool {
 			caughtUp := true
 			for _, i := range r.items {
 				if id := wire.NewID(r.kind, i.key); !at.caughtUp(k, id, r.before) {
@@ -448,25 +499,33 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 					caughtUp = false
 				}
 			}
+
 			return caughtUp
 		})
 		if err != nil {
 			return reply{}, err
 		}
 	}
+
 	answer := reply{view: cu.placement.Load().consecutiveFrom}
 	size := 0
-	for _, asked := range r.items {
-		one, err := cu.replicator.since(from, wire.NewID(r.kind, asked.key), asked.digest)
-		i := item{key: asked.key, delta: one.body}
-		// since returns a wire.ErrNotExecuted while it sends the variable in pieces.
-		if i.coming = err != nil && notExecuted(err); err != nil && !i.coming {
+	for _, requested := range r.items {
+		result, err := cu.replicator.serveSince(from, wire.NewID(r.kind, requested.key), requested.digest)
+		i := item{key: requested.key, delta: result.body}
+
+		// serveSince returns a wire.ErrNotExecuted while it is sending the variable in pieces.
+		i.coming = err != nil && notExecuted(err)
+		if err != nil && !i.coming {
 			return reply{}, err
 		}
-		if size += i.size(); size > min(answerBytes, cu.cfg.RepairLimit-overhead) && len(answer.items) > 0 {
+
+		size += i.size()
+		if size > min(maxReplyBytes, cu.cfg.RepairLimit-messageOverhead) && len(answer.items) > 0 {
 			break
 		}
+
 		answer.items = answer.items.with(i)
 	}
+
 	return answer, nil
 }

@@ -15,6 +15,7 @@ import (
 // A shelf is a sorted map.
 func TestShelf(t *testing.T) {
 	t.Parallel()
+
 	rng := rand.New(rand.NewPCG(1, 2))
 	var s compactMap
 	want := map[string]string{}
@@ -28,11 +29,13 @@ func TestShelf(t *testing.T) {
 			s.put(name, []byte(value))
 			want[name] = value
 		}
+
 		name = fmt.Sprint(rng.IntN(1500))
 		value, ok := s.get(name)
 		has, known := want[name]
 		require.Equal(t, known, ok)
 		require.Equal(t, has, string(value))
+
 		if i%500 == 0 {
 			var names []string
 			s.each(name, func(n, v []byte) bool {
@@ -40,14 +43,17 @@ func TestShelf(t *testing.T) {
 				names = append(names, string(n))
 				return true
 			})
+
 			rest := slices.DeleteFunc(slices.Sorted(maps.Keys(want)), func(n string) bool { return n < name })
 			require.Equal(t, len(rest), len(names))
 			require.True(t, slices.Equal(rest, names))
 		}
 	}
+
 	for name := range want {
 		s.drop(name)
 	}
+
 	require.Empty(t, s.pages)
 }
 
@@ -59,12 +65,14 @@ func TestAShelfIsSmall(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
+
 	const n = 100_000
 	before := heap()
 	var s compactMap
 	for i := range n {
 		s.put(fmt.Sprintf("%08d", i*7919%n), make([]byte, 30))
 	}
+
 	each := (heap() - before) / n
 	runtime.KeepAlive(s)
 	require.Less(t, each, int64(60), "bytes for 40 of names and values")

@@ -27,10 +27,12 @@ func (o oldBuilds) Request(ctx context.Context, to view.SiloID, payload []byte) 
 	if op := payload[1]; op > opSinceMany {
 		return Refused(fmt.Errorf("request %d: %w", op, wire.ErrUnsupported)), nil
 	}
+
 	r, err := decodeRequest(payload)
 	if err != nil {
 		return nil, err
 	}
+
 	r.demands = demands{}
 	return o.wires.Request(ctx, to, r.append(nil))
 }
@@ -38,7 +40,8 @@ func (o oldBuilds) Request(ctx context.Context, to view.SiloID, payload []byte) 
 func TestOldBuildsRefuseDemandsAndNewOnesServeThem(t *testing.T) {
 	t.Parallel()
 	simulate(t, 3, func(t *testing.T, w *world) {
-		level, session := declare.WithLevel(t.Context(), wire.Majority), newSession(t)
+		level := declare.WithLevel(t.Context(), wire.Majority)
+		session := newSession(t)
 		use := func(old ...int) []error {
 			n := count.At(w.through(oldBuilds{wires{w, -1, 0}, old}), "k")
 			_, atLevel := n.Value(level)
@@ -47,11 +50,14 @@ func TestOldBuildsRefuseDemandsAndNewOnesServeThem(t *testing.T) {
 			for _, err := range n.Watch(t.Context(), nil) {
 				return append(errs, err)
 			}
+
 			panic("a watch ends with an error")
 		}
+
 		for _, err := range use(0, 1, 2) {
 			requireNotExecuted(t, err)
 		}
+
 		require.NoError(t, errors.Join(use(w.first(theCount))...))
 		w.synced()
 		require.EqualValues(t, 3, value(t, w.host(0), theCount))

@@ -14,23 +14,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The directory of a silo that leaves may never be seen again. So the silo hands all of its variables over while it is still
-// their replica, in three phases:
+// The directory of a silo that leaves may never be available again. The silo therefore hands over all its variables while it is
+// still their replica, in three phases:
 //
-//   - Copying (CopyOut). The silo serves, and sends each variable to an active replica, or else to the first active silo in
-//     the variable's order. It then keeps sending those that change.
-//   - Frozen (HandOver). Once it has applied a mark in which it leaves, the ledger gives it no delta that an active silo does
-//     not keep too. It refuses reads, writes and the handovers of other silos, and sends the last changes.
-//   - Left. The membership names other replicas, which find the variables at the silos that are up (newcomer.go).
+//   - Copying (CopyOut). The silo still serves. It sends each variable to an active replica, or else to the first active silo in
+//     the variable's ranking. It then keeps sending the variables that change.
+//   - Frozen (HandOver). Once the silo has applied a mark (ledger_marks.go) of a view in which it is leaving, every delta that it gets
+//     from the ledger is also kept by an active silo. It refuses reads, writes and the handovers of other silos, and sends the
+//     last changes.
+//   - Left. The membership assigns other replicas, which fetch the variables from the silos that are up (catchup_newcomer.go).
 //
-// Two silos never rely on each other. A silo copies only when its own view shows that it leaves, and only to silos that are
-// active in that view. Those begin to leave later. If a receiver has begun already, it hands the variable on, unless it is frozen.
+// Two silos never rely on each other. A silo copies only when its own view shows it as leaving, and only to silos that are active
+// in that view, so the receivers can only begin to leave later. If a receiver has already begun to leave, it passes the variable
+// on, or refuses it if it is frozen.
 
 const (
-	// stallTime is how long a silo that leaves goes on without progress.
-	stallTime = 10 * time.Second
-	// departurePause is the time between two looks at what a silo that leaves waits for.
-	departurePause = 20 * time.Millisecond
+	// stallTimeout is how long a leaving silo keeps trying without progress.
+	stallTimeout = 10 * time.Second
+	// departurePollInterval is the delay between two checks of a condition that a leaving silo waits for.
+	departurePollInterval = 20 * time.Millisecond
 	// spareReceivers is how many active silos that are not replicas of a variable may be asked to take it.
 	spareReceivers = 2
 )
@@ -49,34 +51,35 @@ type departure struct {
 	dropped   idSet // see Host.Dropped
 }
 
-// CopyOut copies the variables to silos that stay, while this one still serves them. It begins when the view shows that the
-// silo leaves, and returns nil when the silo holds no slot and little is left for [Host.HandOver]. It fails when ctx ends, or
-// after ten seconds without progress.
+// CopyOut copies the variables to silos that stay, while this silo still serves them. It begins when the view shows the silo as
+// leaving, and returns nil when the silo holds no slot and little is left for [Host.HandOver]. It fails when ctx ends, or after
+// ten seconds without progress.
 //
 // CopyOut, HandOver, SoleCopies and Dropped must not be called concurrently.
 func (h *Host) CopyOut(ctx context.Context) error {
-	if h.departure.isSwitchedOff() {
+	if h.departure.isDisabled() {
 		return nil
 	}
 
-	return notHandedOver(h.departure.copyOut(ctx))
+	return wrapHandoverError(h.departure.copyOut(ctx))
 }
 
-// HandOver returns nil when active silos durably have all that is here. Reads and writes go to other replicas from now on. It
-// sends only what [Host.CopyOut] or an earlier call has not sent. It fails when ctx ends, or after ten seconds without progress.
+// HandOver returns nil once all local data is durable at active silos. From this call on, reads and writes go to other replicas.
+// It sends only the changes that [Host.CopyOut] or an earlier call has not sent. It fails when ctx ends, or after ten seconds
+// without progress.
 func (h *Host) HandOver(ctx context.Context) error {
-	if h.placement.Load().view == nil || h.departure.isSwitchedOff() {
+	if h.placement.Load().view == nil || h.departure.isDisabled() {
 		return nil
 	}
 
-	return notHandedOver(h.departure.handOver(ctx))
+	return wrapHandoverError(h.departure.handOver(ctx))
 }
 
-// SoleCopies returns how many variables [Host.HandOver] has left behind that have no other active replica.
+// SoleCopies returns the number of variables that [Host.HandOver] failed to hand over, and that have no other active replica.
 func (h *Host) SoleCopies() (n int) {
 	at := h.placement.Load()
 	for id := range h.departure.transfer.pending {
-		if h.table.hash(id) != 0 && h.departure.receivers(at, h.cfg.Kinds[id.Kind()].Variable(), id).sole {
+		if h.table.hash(id) != 0 && h.departure.routeOf(at, h.cfg.Kinds[id.Kind()].Variable(), id).sole {
 			n++
 		}
 	}
@@ -84,8 +87,9 @@ func (h *Host) SoleCopies() (n int) {
 	return n
 }
 
-// Dropped calls each with the variables that [Host.HandOver] has left out, because no active silo declares their kind. That is
-// how a rolling deployment ends that drops a variable. Other silos can still store them as pieces, of at most limit bytes.
+// Dropped calls each with the variables that [Host.HandOver] has skipped because no active silo declares their kind. This happens
+// at the end of a rolling deployment that removes a variable. Other silos can still store such variables as pieces, which have at
+// most limit bytes.
 func (h *Host) Dropped(limit int, each func(id wire.ID, piece []byte) error) error {
 	for id := range h.departure.dropped {
 		v := h.table.peek(id)
@@ -108,7 +112,7 @@ func (h *Host) Dropped(limit int, each func(id wire.ID, piece []byte) error) err
 	return nil
 }
 
-func notHandedOver(err error) error {
+func wrapHandoverError(err error) error {
 	if err != nil {
 		return fmt.Errorf("variables were not handed over: %w", err)
 	}
@@ -116,8 +120,8 @@ func notHandedOver(err error) error {
 	return nil
 }
 
-// own returns this silo as its view shows it, and how many slots it holds.
-func (d *departure) own() (own view.Member, slots int) {
+// ownMember returns this silo's entry in its view, and the number of slots that it holds.
+func (d *departure) ownMember() (own view.Member, slots int) {
 	v := d.placement.Load().view
 	own, known := memberOf(v, d.cfg.Self)
 	if known {
@@ -127,9 +131,9 @@ func (d *departure) own() (own view.Member, slots int) {
 	return own, slots
 }
 
-// isSwitchedOff reports whether the fault Handover postpones the departure until the silo has left.
-func (d *departure) isSwitchedOff() bool {
-	return faults.Is(faults.Handover) && up(d.placement.Load().view, d.cfg.Self)
+// isDisabled reports whether the injected fault faults.Handover postpones the handover until the silo has left.
+func (d *departure) isDisabled() bool {
+	return faults.Is(faults.Handover) && isUp(d.placement.Load().view, d.cfg.Self)
 }
 
 func (d *departure) copyOut(ctx context.Context) error {
@@ -137,28 +141,28 @@ func (d *departure) copyOut(ctx context.Context) error {
 		return err
 	}
 
-	for before := math.MaxInt; ; {
+	for previous := math.MaxInt; ; {
 		d.collect()
 		changed := len(d.transfer.pending)
 		if err := d.flush(ctx); err != nil {
 			return err
 		}
 
-		// Another pass shortens the frozen phase only while the passes get shorter.
-		if _, slots := d.own(); slots == 0 && (changed <= askedAtOnce || changed >= before) {
+		// Another pass shortens the frozen phase only as long as the passes keep getting shorter.
+		if _, slots := d.ownMember(); slots == 0 && (changed <= maxPerRequest || changed >= previous) {
 			return nil
 		}
 
-		before = changed
-		if !backoff.Sleep(ctx, departurePause) {
+		previous = changed
+		if !backoff.Sleep(ctx, departurePollInterval) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
 func (d *departure) handOver(ctx context.Context) error {
-	// A silo that cannot follow the ledger must still have time to send the writes that it has acknowledged.
-	ledgerErr := d.awaitLedger(ctx, shareOf(ctx, 3, stallTime))
+	// A silo that cannot keep up with the ledger must still have time to send the writes that it has acknowledged.
+	ledgerErr := d.awaitLedger(ctx, shareOf(ctx, 3, stallTimeout))
 
 	d.queue.refuseWriters()
 	faults.Pause("variables/last-handover-begins")
@@ -166,16 +170,17 @@ func (d *departure) handOver(ctx context.Context) error {
 		return err
 	}
 
-	if err := d.awaitLedger(ctx, stallTime); err != nil {
+	if err := d.awaitLedger(ctx, stallTimeout); err != nil {
 		return err
 	}
 
 	return d.sendRest(ctx)
 }
 
-// sendRest sends all that the host has taken so far. A write that waits for the disk is acknowledged next, so it counts too.
+// sendRest sends everything that the host has accepted so far. That includes writes that are waiting for the disk, because they
+// are about to be acknowledged.
 func (d *departure) sendRest(ctx context.Context) error {
-	err := d.queue.durable(ctx)
+	err := d.queue.awaitDurable(ctx)
 	d.collect()
 	if err != nil {
 		return err
@@ -184,8 +189,8 @@ func (d *departure) sendRest(ctx context.Context) error {
 	return d.flush(ctx)
 }
 
-// awaitLedger waits until the ledger has given the host each delta that no active silo may keep. That is so after a mark in
-// which this silo is not active. A cluster without marks can only wait for what is committed by now.
+// awaitLedger waits until the ledger has delivered every delta that possibly no active silo keeps. That is the case after the
+// mark of a view in which this silo is not active. In a cluster without marks, it can only wait for the commits so far.
 func (d *departure) awaitLedger(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -202,7 +207,7 @@ func (d *departure) awaitLedger(ctx context.Context, limit time.Duration) error 
 			return caughtUp
 		}
 
-		own, _ := d.own()
+		own, _ := d.ownMember()
 
 		return own.State != view.Active && mark >= own.Since
 	})
@@ -213,9 +218,9 @@ func (d *departure) awaitLedger(ctx context.Context, limit time.Duration) error 
 	return nil
 }
 
-// collect makes the variables pending that have changed since the last call. The first call takes all.
+// collect marks the variables that have changed since the last call as pending. The first call marks all variables.
 func (d *departure) collect() {
-	changed, first := d.changed.takeToLeave()
+	changed, first := d.changed.takeForDeparture()
 	maps.Copy(d.transfer.pending, changed)
 
 	if first {
@@ -225,7 +230,7 @@ func (d *departure) collect() {
 
 // startOver makes all variables pending, and forgets what receivers have confirmed.
 func (d *departure) startOver() {
-	clear(d.transfer.handed)
+	clear(d.transfer.confirmed)
 	clear(d.transfer.receivers)
 
 	for id := range d.table.ids {
@@ -233,11 +238,11 @@ func (d *departure) startOver() {
 	}
 }
 
-// hasLostReceiver reports whether a silo is down that has confirmed some variables. It may have crashed for good.
+// hasLostReceiver reports whether a silo that has confirmed some variables is now down. It may never come back.
 func (d *departure) hasLostReceiver() bool {
 	now := d.placement.Load().view
 	for silo := range d.transfer.receivers {
-		if !up(now, silo) {
+		if !isUp(now, silo) {
 			return true
 		}
 	}
@@ -248,10 +253,10 @@ func (d *departure) hasLostReceiver() bool {
 // flush repeats rounds until nothing is pending, for as long as they make progress.
 func (d *departure) flush(ctx context.Context) error {
 	t := d.transfer
-	t.patience = shareOf(ctx, 3, firstPatience) // leaves time to turn to another receiver
+	t.timeout = shareOf(ctx, 3, firstTransferTimeout) // leaves time to switch to another receiver
 
-	progressed := time.Now()
-	for pause := departurePause; ; pause = backoff.Next(pause, handOverPause) {
+	lastProgress := time.Now()
+	for delay := departurePollInterval; ; delay = backoff.Next(delay, handoverRetryDelay) {
 		if d.hasLostReceiver() {
 			faults.Probe("variables/handover-loses-receiver")
 			d.startOver()
@@ -259,7 +264,7 @@ func (d *departure) flush(ctx context.Context) error {
 
 		pending := len(t.pending)
 		pieces := t.pieces.Load()
-		err := t.round(ctx, d.placement.Load(), d.receivers)
+		err := t.round(ctx, d.placement.Load(), d.routeOf)
 		if err == nil && !d.hasLostReceiver() {
 			return nil
 		}
@@ -268,20 +273,20 @@ func (d *departure) flush(ctx context.Context) error {
 		}
 
 		if len(t.pending) < pending || t.pieces.Load() > pieces {
-			progressed = time.Now()
+			lastProgress = time.Now()
 		}
-		if time.Since(progressed) >= stallTime {
-			return fmt.Errorf("%d are left, after %v without progress: %w", len(t.pending), stallTime, err)
+		if time.Since(lastProgress) >= stallTimeout {
+			return fmt.Errorf("%d are left, after %v without progress: %w", len(t.pending), stallTimeout, err)
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return fmt.Errorf("%d are left: %w: %w", len(t.pending), context.Cause(ctx), err)
 		}
 	}
 }
 
-// receivers is the route of a variable of a silo that leaves: its active replicas, and then the next active silos in its order.
-// Such a silo passes the variable on to a replica, or soon becomes one.
-func (d *departure) receivers(at *placement, k *wire.VariableKind, id wire.ID) route {
+// routeOf returns the route for a variable of a leaving silo: its active replicas, followed by the next active silos in its
+// ranking. Such a silo forwards the variable to a replica, or soon becomes a replica itself.
+func (d *departure) routeOf(at *placement, k *wire.VariableKind, id wire.ID) route {
 	if len(at.view.Members) == 1 {
 		return route{unneeded: true}
 	}
@@ -316,9 +321,9 @@ func (d *departure) receivers(at *placement, k *wire.VariableKind, id wire.ID) r
 }
 
 // pollUntil waits until a condition holds, or ctx ends.
-func pollUntil(ctx context.Context, holds func() bool) error {
-	for !holds() {
-		if !backoff.Sleep(ctx, departurePause) {
+func pollUntil(ctx context.Context, condition func() bool) error {
+	for !condition() {
+		if !backoff.Sleep(ctx, departurePollInterval) {
 			return context.Cause(ctx)
 		}
 	}
@@ -326,7 +331,7 @@ func pollUntil(ctx context.Context, holds func() bool) error {
 	return nil
 }
 
-// shareOf returns one of that many equal parts of the time that ctx has left, and at most limit.
+// shareOf returns the time that ctx has left divided by parts, but at most limit.
 func shareOf(ctx context.Context, parts int, limit time.Duration) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(limit, time.Until(deadline)/time.Duration(parts))

@@ -27,6 +27,7 @@ var fill = strings.Repeat("x", 300<<10)
 // that was acknowledged.
 func TestDiskFailsAnywhere(t *testing.T) {
 	t.Parallel()
+
 	log := func(p string) bool { return strings.HasSuffix(p, ".log") }
 	table := func(p string) bool { return strings.HasSuffix(p, ".sst") }
 	manifest := func(p string) bool { return strings.Contains(p, "MANIFEST") }
@@ -49,6 +50,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 1, 1)
 			var armed, hit atomic.Bool
 			w.nodes[0].fs = errorfs.Wrap(w.nodes[0].mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -60,8 +62,10 @@ func TestDiskFailsAnywhere(t *testing.T) {
 						}
 					}
 				}
+
 				return nil
 			}))
+
 			h := w.start(0)
 			require.NoError(t, h.Mutate(t.Context(), theBag, add("a")))
 			armed.Store(true)
@@ -72,10 +76,12 @@ func TestDiskFailsAnywhere(t *testing.T) {
 				last = i
 				err = h.Mutate(t.Context(), theBag, add(fmt.Sprintf("%03d%s", i, fill)))
 			}
+
 			require.True(t, hit.Load())
 			if !errors.Is(err, wire.ErrUnknown) {
 				require.ErrorIs(t, err, wire.ErrNotExecuted)
 			}
+
 			require.ErrorIs(t, h.Mutate(t.Context(), theBag, add("b")), wire.ErrNotExecuted)
 			require.ErrorContains(t, <-w.nodes[0].fatal, "the disk is gone")
 
@@ -83,6 +89,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 			h = w.start(0)
 			got := " " + of(t, h, theBag) + " "
 			require.Contains(t, got, " a ")
+
 			for i := range last {
 				require.Contains(t, got, fmt.Sprintf(" %03d", i), "acknowledged and lost")
 			}
@@ -97,25 +104,31 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 	for _, seed := range seeds(t, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+
 			rng := rand.New(rand.NewPCG(seed, 7))
 			left := &atomic.Int64{} // operations until one fails
 			left.Store(int64(50 + rng.IntN(400)))
-			forEver, at := rng.IntN(2) == 0, ""
+			forEver := rng.IntN(2) == 0
+			at := ""
 			w := newWorld(t, 1, seed)
 			w.nodes[0].fs = errorfs.Wrap(w.nodes[0].mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind.ReadOrWrite() == errorfs.OpIsRead || op.Kind == errorfs.OpRemove || op.Kind == errorfs.OpFilePreallocate ||
 					path.Base(op.Path) == pebblefs.SyncedFile { // marks may be lost
 					return nil
 				}
+
 				n := left.Add(-1)
 				if n == 0 {
 					at = fmt.Sprintf("operation %d of %s", op.Kind, path.Base(op.Path))
 				}
+
 				if n == 0 || n < 0 && forEver {
 					return errors.New("the disk is gone")
 				}
+
 				return nil
 			}))
+
 			h := w.start(0)
 			acknowledged := 0
 			for i := 0; ; i++ {
@@ -125,8 +138,10 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 					require.ErrorContains(t, <-w.nodes[0].fatal, "the disk is gone")
 					break
 				}
+
 				acknowledged = i + 1
 			}
+
 			w.crash(0, rng.IntN(3)*50)
 			h = w.start(0)
 			var found []bool
@@ -135,12 +150,15 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 					var i int
 					_, err := fmt.Sscanf(e[:4], "%d", &i)
 					require.NoError(t, err)
+
 					for len(found) <= i {
 						found = append(found, false)
 					}
+
 					found[i] = true
 				}
 			}
+
 			t.Logf("seed %d: %s failed after %d writes, %d are there", seed, at, acknowledged, len(found))
 			require.GreaterOrEqual(t, len(found), acknowledged, "seed %d: acknowledged and lost", seed)
 			require.NotContains(t, found, false, "seed %d: a write is there and an earlier one is not", seed)
@@ -161,6 +179,7 @@ func TestDiskFailsAtTheEnds(t *testing.T) {
 			}
 			return nil
 		}))
+
 		cfg.Dir = "variables"
 		s, err := openStore(cfg)
 		if closing {
@@ -168,10 +187,12 @@ func TestDiskFailsAtTheEnds(t *testing.T) {
 			gone.Store(true)
 			err = s.close()
 		}
+
 		var stored *StoreError
 		require.ErrorAs(t, err, &stored, "closing %v", closing)
 		require.True(t, stored.Write)
 		require.ErrorContains(t, err, "the disk is gone")
+
 		gone.Store(false)
 		s, err = openStore(cfg)
 		require.NoError(t, err, "the directory is not locked any more")
@@ -182,11 +203,14 @@ func TestDiskFailsAtTheEnds(t *testing.T) {
 // Form 24 is what the first release wrote. One that is newer keeps that release from opening the directory.
 func TestFormOfTheStore(t *testing.T) {
 	t.Parallel()
+
 	cfg := newWorld(t, 1, 1).config(0)
-	cfg.FS, cfg.Dir = vfs.NewMem(), "variables"
+	cfg.FS = vfs.NewMem()
+	cfg.Dir = "variables"
 	s, err := openStore(cfg)
 	require.NoError(t, err)
 	require.NoError(t, s.close())
+
 	files, err := cfg.FS.List("variables")
 	require.NoError(t, err)
 	var forms []string
@@ -195,25 +219,31 @@ func TestFormOfTheStore(t *testing.T) {
 			forms = append(forms, name[strings.LastIndex(name, ".")+1:])
 		}
 	}
+
 	require.Equal(t, []string{"024"}, forms)
 }
 
 // The same ten records are written again and again.
 func TestMemoryOfTheStoreIsBounded(t *testing.T) {
 	t.Parallel()
+
 	cfg := newWorld(t, 1, 1).config(0)
-	cfg.FS, cfg.Dir = vfs.NewMem(), "variables"
+	cfg.FS = vfs.NewMem()
+	cfg.Dir = "variables"
 	s, err := openStore(cfg)
 	require.NoError(t, err)
+
 	for i := range 40 << 20 / len(fill) {
 		b := s.db.NewBatch()
 		require.NoError(t, b.Set(logKey(theBag, uint64(i%10)), []byte(fill), nil))
 		require.NoError(t, s.commit(b, pebble.NoSync))
 	}
+
 	require.Eventually(t, func() bool { // tables are written beside
 		m := s.db.Metrics().MemTable
 		return m.Size+m.ZombieSize <= 4<<20
 	}, 10*time.Second, time.Millisecond)
+
 	require.NoError(t, s.close())
 }
 

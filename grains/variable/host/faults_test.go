@@ -36,20 +36,25 @@ func seeds(t *testing.T, n int) (all []uint64) {
 		require.NoError(t, err)
 		return []uint64{seed}
 	}
+
 	for range n {
 		all = append(all, rand.Uint64())
 	}
+
 	return all
 }
 
 func underFaults(t *testing.T, seed uint64) {
 	w := newWorld(t, 3, seed)
-	w.hooks.unloadAtOnce = faults.Switch(seed%2 == 0)
+	w.hooks.unloadImmediately = faults.Switch(seed%2 == 0)
 	w.limit = 64 << 10
 	w.startAll()
 	rng := rand.New(rand.NewPCG(seed, 1))
+
 	w.mu.Lock()
-	w.drop, w.double, w.swap = 0.1, 0.1, 0.1
+	w.drop = 0.1
+	w.double = 0.1
+	w.swap = 0.1
 	w.mu.Unlock()
 
 	var (
@@ -57,6 +62,7 @@ func underFaults(t *testing.T, seed uint64) {
 		sure, unsure = map[string]int64{}, map[string]int64{}
 		added        = map[string]bool{} // elements whose addition was acknowledged, and that nobody removes
 	)
+
 	ctx, stop := context.WithCancel(context.Background())
 	var writers sync.WaitGroup
 	for writer := range 6 {
@@ -67,6 +73,7 @@ func underFaults(t *testing.T, seed uint64) {
 				if h == nil {
 					continue
 				}
+
 				key := fmt.Sprint(rng.IntN(8))
 				ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 				switch rng.IntN(5) {
@@ -96,10 +103,12 @@ func underFaults(t *testing.T, seed uint64) {
 				case 4: // and leaves nothing behind
 					_ = h.Mutate(ctx, wire.NewID("test.Bags", key), remove("x", "0", "1", "2", "3", "4"))
 				}
+
 				cancel()
 			}
 		})
 	}
+
 	for range 12 {
 		pause := time.NewTimer(time.Duration(rng.IntN(100)) * time.Millisecond)
 		<-pause.C
@@ -112,17 +121,22 @@ func underFaults(t *testing.T, seed uint64) {
 		case 2:
 			w.crash(i, rng.IntN(3)*50)
 			if rng.IntN(2) == 0 { // else it is back before anybody noticed
-				w.tell(i, false)
+				w.notify(i, false)
 			}
 			w.start(i)
 		}
 	}
+
 	stop()
 	writers.Wait()
 	w.partition()
+
 	w.mu.Lock()
-	w.drop, w.double, w.swap = 0, 0, 0
+	w.drop = 0
+	w.double = 0
+	w.swap = 0
 	w.mu.Unlock()
+
 	w.synced()
 	w.equal("test.Bag", "test.Bags", "test.Count")
 	h := w.host(0)
@@ -131,9 +145,11 @@ func underFaults(t *testing.T, seed uint64) {
 		require.GreaterOrEqual(t, n, sure[key], "seed %d, counter %s: an acknowledged increment is lost", seed, key)
 		require.LessOrEqual(t, n, sure[key]+unsure[key], "seed %d, counter %s: an increment counts twice", seed, key)
 	}
+
 	elements := of(t, h, theBag) + " "
 	for e := range added {
 		require.Contains(t, " "+elements, " "+e+" ", "seed %d: an acknowledged element is lost", seed)
 	}
+
 	t.Logf("%d elements, counters %v and %v unknown", len(added), sure, unsure)
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A write of a process carries the grant of its job. The request may be delayed until another silo runs that job. A replica
-// would then give it a later timestamp than the new silo's writes, and the outdated value would win permanently. So a replica
+// A write of a process carries the grant of its job. The request may be delayed until another silo runs that job. A replica would
+// then give it a later timestamp than the new silo's writes, and the outdated value would win permanently. A replica therefore
 // admits such a write only if both of these hold:
 //
-//   - It has seen no newer token for the slot, in the membership or in a request. The new silo shows its token to the replicas
-//     that are up before it first uses the variable (process.go).
-//   - It has a lease. Otherwise the others may consider it dead, and would not have shown it the token.
+//   - It has seen no newer fencing token for the slot, in the membership or in a request. Before the new silo first uses the
+//     variable, it sends its token to the replicas that are up (process.go).
+//   - It has a lease. Otherwise the other silos may consider it dead, and would not have sent it the token.
 
 // fence refuses the writes of processes that have moved to another silo.
 type fence struct {
@@ -38,7 +38,7 @@ func withGrant(ctx context.Context, grant view.Grant) context.Context {
 	return context.WithValue(ctx, grantKey{}, grant)
 }
 
-// onView takes the tokens of a new membership version.
+// onView records the tokens of a new view.
 func (f *fence) onView(v *view.Table) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,7 +65,7 @@ func (f *fence) observe(grant view.Grant) error {
 	return nil
 }
 
-// admit returns an error if a write under a grant must not be made. Call it after the write has got its timestamp, because
+// admit returns an error if a write under a grant must not be made. Call it after the write has received its timestamp, because
 // the silo may be paused at any point.
 func (f *fence) admit(grant view.Grant) error {
 	if grant.Kind == "" || faults.Is(faults.ProcessWrites) {

@@ -18,36 +18,39 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo may follow a kind, or a share of one (view.Share: some of its keys). It then keeps copies of variables of which it
-// is no replica, for its dataflow views and processes. No write waits for these copies. Follow and FollowShare change the
-// placement, and the announcer's goroutine tells the other silos (opFollowing). From then on the machines of the replicas
-// send this silo their novelties. Gather fetches the present states at once, for a caller that cannot wait for that.
+// A silo may follow a kind, or a share of one (a view.Share, which is a subset of its keys). It then keeps copies of variables of
+// which it is not a replica, for its dataflow views and processes. No write waits for these copies. Follow and FollowShare change
+// the placement, and the announcer's goroutine informs the other silos (opFollowing). From then on, the machines of the replicas
+// send their novelties to this silo. Gather fetches the current states immediately, for a caller that cannot wait for that.
 
-// following is what a silo keeps beside the variables that it is a replica of. It is immutable.
+// following lists what a silo follows, in addition to the variables of which it is a replica. It is immutable.
 type following struct {
 	incarnation, version uint64
-	kinds                map[string]bool        // whole
-	shares               map[string]*view.Share // by any name
-	ever                 map[string]bool        // kinds of which this silo has had a share
+	kinds                map[string]bool        // the kinds that are followed entirely
+	shares               map[string]*view.Share // by an arbitrary name
+	everShared           map[string]bool        // the kinds of which this silo has ever followed a share
 }
 
-// isFollowing says whether a silo follows a variable.
+// isFollowing reports whether a silo follows a variable.
 func (p *placement) isFollowing(s view.SiloID, id wire.ID) bool {
 	f := p.follows
 	if s != p.self {
-		f = p.theirs[s]
+		f = p.peerFollows[s]
 	}
+
 	for _, share := range f.shares {
 		if share.Has(id) {
 			return true
 		}
 	}
+
 	return f.kinds[id.Kind()]
 }
 
-// request encodes what is followed. kinds lists each kind that is followed whole, or has ever had a share. shares narrows
-// the latter to their present shares. Older builds know no shares, and so send all variables of these kinds. They ignore an
-// announcement that has no more kinds than the last, so a kind stays in it with an empty share.
+// request builds the announcement of f. request.kinds lists each kind that is followed entirely or has ever had a share, and
+// request.shares narrows the latter to their current shares. Older builds ignore shares, and so send all variables of these
+// kinds. They also ignore an announcement that has no more kinds than the previous one, so a kind stays listed, with an empty
+// share.
 func (f following) request(incarnation uint64) request {
 	r := request{op: opFollowing, incarnation: incarnation, version: f.version, kinds: slices.Collect(maps.Keys(f.kinds))}
 	for _, name := range slices.Sorted(maps.Keys(f.shares)) {
@@ -55,38 +58,44 @@ func (f following) request(incarnation uint64) request {
 			r.shares = append(r.shares, *s)
 		}
 	}
-	for kind := range f.ever {
+
+	for kind := range f.everShared {
 		if f.kinds[kind] {
 			continue
 		}
+
 		r.kinds = append(r.kinds, kind)
 		if !slices.ContainsFunc(r.shares, func(s view.Share) bool { return s.Kind == kind }) {
 			r.shares = append(r.shares, view.Share{Kind: kind})
 		}
 	}
+
 	return r
 }
 
 func followingOf(r request) following {
-	// Older builds send no version, and only ever follow more.
+	// Older builds send no version. They only ever add kinds, so the number of kinds serves as the version.
 	f := following{r.incarnation, cmp.Or(r.version, uint64(len(r.kinds))), map[string]bool{}, map[string]*view.Share{}, nil}
 	for _, kind := range r.kinds {
 		f.kinds[kind] = true
 	}
+
 	for i, s := range r.shares {
 		delete(f.kinds, s.Kind)
 		f.shares[strconv.Itoa(i)] = &s
 	}
+
 	return f
 }
 
-// beyond adds to kinds each kind of which f may follow variables that g does not follow.
-func (f following) beyond(g following, kinds map[string]bool) {
+// addKindsBeyond adds to kinds each kind of which f may follow variables that g does not follow.
+func (f following) addKindsBeyond(g following, kinds map[string]bool) {
 	for kind := range f.kinds {
 		if !g.kinds[kind] {
 			kinds[kind] = true
 		}
 	}
+
 	others := slices.Collect(maps.Values(g.shares))
 	for _, s := range f.shares {
 		if !g.kinds[s.Kind] && !slices.ContainsFunc(others, func(o *view.Share) bool { return *o == *s }) {
@@ -95,63 +104,72 @@ func (f following) beyond(g following, kinds map[string]bool) {
 	}
 }
 
-// decodeShare refuses a share without its whole set of slots. So a short message cannot take much memory when it is decoded.
+// decodeShare rejects a share that lacks its complete set of slots, so that a short message cannot expand to a lot of memory.
 //
 //pb:message Share view.Share given=*slotsRead 1=Kind 2=Prefix 3=By 4=Slots,dec=c.decode
 func decodeShare(b []byte) (s view.Share, err error) {
-	var whole slotsRead
-	if err = takeShare(b, &s, &whole); err == nil && !whole {
+	var complete slotsRead
+	err = takeShare(b, &s, &complete)
+	if err == nil && !complete {
 		err = errors.New("a share without its slots")
 	}
+
 	return s, err
 }
 
-// slotsRead says that a share had a set of slots of the right size.
+// slotsRead records whether a share had a set of slots of the right size.
 type slotsRead bool
 
-func (whole *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
-	*whole = len(b) == len(slots)
+func (complete *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
+	*complete = len(b) == len(slots)
 	copy(slots[:], b)
 	return slots, nil
 }
 
-// Follow keeps all variables of a kind on this silo from now on, until the host is closed, whether the
-// view places them here or not. The copies count for no write; the first come with the next comparison.
+// Follow keeps a copy of all variables of a kind on this silo until the host is closed, whether or not the view places them here.
+// The copies do not count towards the level of any write. The first copies arrive with the next comparison.
 func (h *Host) Follow(kind string) error {
 	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placement.Load().follows.kinds[kind] {
 		return err
 	}
-	h.placer.refollow(func(f following) { f.kinds[kind] = true })
+	h.placer.updateFollowing(func(f following) { f.kinds[kind] = true })
 	return nil
 }
 
-// FollowShare is Follow for a part of a family: the keys that hash to s.Slots. It replaces the share that had this name. A
-// share without slots only removes that one.
+// FollowShare is like Follow, for the keys of a family that hash to s.Slots. It replaces the previous share with this name. A
+// share without slots only removes the previous share.
 func (h *Host) FollowShare(name string, s view.Share) error {
-	old, empty := h.placement.Load().follows.shares[name], s.Slots == view.SlotSet{}
+	old := h.placement.Load().follows.shares[name]
+	empty := s.Slots == view.SlotSet{}
 	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old == nil && empty || old != nil && *old == s {
 		return err
 	}
-	h.placer.refollow(func(f following) {
-		if f.shares[name], f.ever[s.Kind] = &s, true; empty {
+
+	h.placer.updateFollowing(func(f following) {
+		f.shares[name] = &s
+		f.everShared[s.Kind] = true
+		if empty {
 			delete(f.shares, name)
 		}
 	})
+
 	return nil
 }
 
-// Gather fetches and logs what the other silos that are up have of the matching variables of a kind, and this one lacks.
-// Watchers have been told of it when Gather returns. unheard is the number of these silos that did not answer.
-func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int) {
-	k, v := h.cfg.Kinds[kind].Variable(), h.placement.Load().view
+// Gather fetches and logs the missing changes to the matching variables of a kind, from all other silos that are up. Watchers
+// have been notified of them when Gather returns. unanswered is the number of those silos that did not answer.
+func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unanswered int) {
+	k := h.cfg.Kinds[kind].Variable()
+	v := h.placement.Load().view
 	if k == nil || v == nil {
 		return 0
 	}
+
 	var failed atomic.Int64
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, m := range v.Keepers() {
 		if m.ID != h.cfg.Self && m.Alive() {
-			asking.Go(func() {
+			wg.Go(func() {
 				if err := h.exchange.gatherFrom(ctx, m.ID, k, kind, match); err != nil {
 					h.cfg.Logger.Debug("variable: gathering", "kind", kind, "silo", string(m.ID), "error", err)
 					failed.Add(1)
@@ -159,35 +177,39 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 			})
 		}
 	}
-	asking.Wait()
-	_ = h.Durable(ctx) // for what has come by other ways; it fails only with ctx or the disk, and so did the requests then
+
+	wg.Wait()
+	_ = h.Durable(ctx) // for changes that arrived by other paths; it fails only if ctx or the disk does, and then the requests have failed too
 	return int(failed.Load())
 }
 
 func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
 	differing := map[wire.ID]uint64{}
-	withFormer := demands{level: wire.All} // for opHashes this means: also what the silo is handing over; earlier releases ignore it
-	err := x.remote.pages(ctx, silo, request{op: opHashes, kind: kind, demands: withFormer}, func(i item) {
-		if id := wire.NewID(kind, i.key); match(id) && !x.table.has(id, i.hash) {
+	withFormer := demands{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
+	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, demands: withFormer}, func(i item) {
+		if id := wire.NewID(kind, i.key); match(id) && !x.table.hasHash(id, i.hash) {
 			differing[id] = i.hash
 		}
 	})
+
 	for id, hash := range differing {
-		if err == nil && !x.table.has(id, hash) { // another silo may have brought it
+		if err == nil && !x.table.hasHash(id, hash) { // it may have arrived from another silo meanwhile
 			_, err = x.consult(ctx, target{id: id, kind: k}, silo, wire.One, x.table.hash(id))
 		}
 	}
+
 	return err
 }
 
-// refollow changes what this silo follows.
-func (pl *placer) refollow(change func(following)) {
+// updateFollowing changes what this silo follows.
+func (pl *placer) updateFollowing(change func(following)) {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
+
 	next := *pl.placement.Load()
 	old := next.follows
-	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}, ever: map[string]bool{}}
-	maps.Copy(next.follows.ever, old.ever)
+	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}, everShared: map[string]bool{}}
+	maps.Copy(next.follows.everShared, old.everShared)
 	maps.Copy(next.follows.kinds, old.kinds)
 	maps.Copy(next.follows.shares, old.shares)
 	change(next.follows)
@@ -196,39 +218,44 @@ func (pl *placer) refollow(change func(following)) {
 	pl.announce.raise()
 }
 
-// onFollowing takes what another silo says that it follows.
+// onFollowing handles another silo's announcement of what it follows.
 func (pl *placer) onFollowing(from view.SiloID, f following) {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
+
 	next := *pl.placement.Load()
-	known := next.theirs[from]
+	known := next.peerFollows[from]
 	if f.incarnation < known.incarnation || f.incarnation == known.incarnation && f.version <= known.version {
 		return
 	}
-	if next.theirs = maps.Clone(next.theirs); next.theirs == nil {
-		next.theirs = map[view.SiloID]following{}
+
+	next.peerFollows = maps.Clone(next.peerFollows)
+	if next.peerFollows == nil {
+		next.peerFollows = map[view.SiloID]following{}
 	}
-	next.theirs[from] = f
+
+	next.peerFollows[from] = f
 	pl.placement.Store(&next)
 	pl.compareFollowed(from, nodeOf(from), known, f)
 }
 
-// compareFollowed has the machine compare the kinds of which a silo now follows other variables. with is the peer to compare
-// with, or 0 for all. A kind of which the silo is a replica throughout (keepsAll) needs no comparison. The caller holds
-// replicator.mu.
-func (pl *placer) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
+// compareFollowed makes the machine compare the kinds of which a silo now follows different variables. peer is the peer to
+// compare with, or 0 for all peers. A kind needs no comparison if the silo is a replica of all its variables (keepsAll). The
+// caller holds replicator.mu.
+func (pl *placer) compareFollowed(silo view.SiloID, peer machine.NodeID, old, current following) {
 	kinds := map[string]bool{}
-	old.beyond(now, kinds)
-	now.beyond(old, kinds)
+	old.addKindsBeyond(current, kinds)
+	current.addKindsBeyond(old, kinds)
+
 	for kind := range kinds {
 		if k, err := kindOf(pl.cfg.Kinds, kind); err == nil && !pl.placement.Load().keepsAll(silo, k, kind) {
-			pl.replicator.step(replica.Replaced{Peer: with, Kind: kind})
+			pl.replicator.step(replica.Replaced{Peer: peer, Kind: kind})
 		}
 	}
 }
 
-// announceWait bounds one announcement, and is the pause before it is repeated.
-const announceWait = time.Second
+// announceTimeout limits one announcement, and is also the delay before a retry.
+const announceTimeout = time.Second
 
 // announcer tells the other silos what this one follows.
 type announcer struct {
@@ -236,62 +263,72 @@ type announcer struct {
 	placement *placementPointer
 	remote    *Client
 
-	due     signal       // the view, or what is followed, has changed
+	due     signal       // raised when the view or the follow list has changed
 	failing wire.Failing // see Host.Examine
 }
 
-// run tells each incarnation of every silo that is up what this one follows, until it has answered. It does so again when that
-// changes.
+// run announces what this silo follows to each incarnation of every silo that is up, and retries until that silo has answered. It
+// announces again whenever the follow list changes.
 func (an *announcer) run(ctx context.Context) {
-	type told struct {
+	type announcement struct {
 		incarnation uint64
 		version     uint64
 	}
+
 	var mu sync.Mutex
-	done := map[view.SiloID]told{}
-	for again := false; ; {
+	announced := map[view.SiloID]announcement{}
+	for needsRetry := false; ; {
 		var retry <-chan time.Time
-		if again {
-			retry = time.After(announceWait)
+		if needsRetry {
+			retry = time.After(announceTimeout)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-an.due:
 		case <-retry:
 		}
-		again = false
+
+		needsRetry = false
 		at := an.placement.Load()
 		if at.view == nil || at.follows.version == 0 {
 			continue
 		}
-		maps.DeleteFunc(done, func(silo view.SiloID, _ told) bool { return !up(at.view, silo) })
-		var all sync.WaitGroup
-		var failed error
+
+		maps.DeleteFunc(announced, func(silo view.SiloID, _ announcement) bool { return !isUp(at.view, silo) })
+		var wg sync.WaitGroup
+		var errs error
 		message := at.follows.request(an.cfg.Incarnation).append(nil)
 		for _, s := range at.view.Members {
-			now := told{s.Incarnation, at.follows.version}
+			latest := announcement{s.Incarnation, at.follows.version}
 			mu.Lock()
-			known := done[s.ID] == now
+			known := announced[s.ID] == latest
 			mu.Unlock()
+
 			if s.ID == an.cfg.Self || !s.Alive() || known {
 				continue
 			}
-			all.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, announceWait)
+
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 				defer cancel()
+
 				_, err := an.remote.ask(ctx, s.ID, message)
 				mu.Lock()
 				defer mu.Unlock()
+
 				if err != nil {
-					again, failed = true, errors.Join(failed, fmt.Errorf("silo %s: %w", s.Addr, err))
+					needsRetry, errs = true, errors.Join(errs, fmt.Errorf("silo %s: %w", s.Addr, err))
 					an.cfg.Logger.Debug("variable: announcing what is followed", "to", string(s.ID), "error", fmt.Sprint(err))
 					return
 				}
-				done[s.ID] = now
+
+				announced[s.ID] = latest
 			})
 		}
-		all.Wait()
-		an.failing.Note(failed)
+
+		wg.Wait()
+		an.failing.Note(errs)
 	}
 }

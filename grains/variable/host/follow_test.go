@@ -26,20 +26,24 @@ func TestASiloReceivesOnlyItsShare(t *testing.T) {
 			check := func() {
 				time.Sleep(3 * time.Second) // all rest meanwhile
 				w.synced()
+
 				for _, key := range keys {
 					id := wire.NewID(count.Name, key)
 					if s.Has(id) {
 						want[id] = w.host(0).table.hash(id)
 					}
+
 					require.Equal(t, want[id], w.host(1).table.hash(id), "step %d, %v", step, id)
 					require.Equal(t, s.Has(id), w.host(1).Hashes(count.Name)[key] != 0)
 				}
 			}
+
 			require.NoError(t, w.host(1).FollowShare("mine", s))
 			check()
 			fillCounters(t, w.on(0), len(keys))
 			check()
 		}
+
 		require.Len(t, want, len(keys))
 	}, idleAfter(time.Second))
 }
@@ -62,7 +66,8 @@ func TestAShareIsFollowedAtAnOlderBuild(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {
 		w.keep(0)
-		keys, s := fillCounters(t, w.on(0), 40), half(count.Name, 0)
+		keys := fillCounters(t, w.on(0), 40)
+		s := half(count.Name, 0)
 		w.host(0).placer.onFollowing(w.nodes[1].id, following{incarnation: 1, version: 99, kinds: map[string]bool{count.Name: true}})
 		require.NoError(t, w.host(1).FollowShare("mine", s))
 		w.synced()

@@ -22,9 +22,11 @@ func TestOnlyAProcessReadsTheCopyOfAFollowerThatIsCutOff(t *testing.T) {
 		replicas := w.views.Current().Replicas(id, 2)
 		replica := w.index(replicas[0].ID)
 		follower := 3 - replica - w.index(replicas[1].ID)
-		written, read := bags.At(w.on(replica), "k"), bags.At(w.on(follower), "k")
+		written := bags.At(w.on(replica), "k")
+		read := bags.At(w.on(follower), "k")
 		require.NoError(t, w.host(follower).Follow(bags.Name))
 		require.NoError(t, written.Add(t.Context(), "early"))
+
 		w.synced()
 		w.partition(follower)
 		require.NoError(t, written.Add(declare.WithLevel(t.Context(), wire.All), "late"))
@@ -50,22 +52,30 @@ func readsWhatWokeIt(t *testing.T, firstView uint64) {
 	hosts := w.startAll()
 	id := wire.NewID(bags.Name, "k")
 	replicas := w.views.Current().Replicas(id, 2)
-	first, second := w.index(replicas[0].ID), w.index(replicas[1].ID)
+	first := w.index(replicas[0].ID)
+	second := w.index(replicas[1].ID)
 	follower := hosts[3-first-second]
 	require.NoError(t, follower.Follow(bags.Name))
+
 	w.synced()
 	w.mu.Lock()
 	w.drop = 1
 	w.mu.Unlock()
+
 	require.NoError(t, hosts[second].Mutate(t.Context(), id, add("x")))
-	require.NoError(t, hosts[second].exchange.give(t.Context(), follower.cfg.Self, hosts[second].table.get(id)))
+	require.NoError(t, hosts[second].exchange.sendMissing(t.Context(), follower.cfg.Self, hosts[second].table.get(id)))
 
 	for _, followed := range []bool{false, true} {
-		ctx, shown := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Followed = followed }), false
+		ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Followed = followed })
+		shown := false
 		require.NoError(t, follower.Read(ctx, id, func(o wire.Object) { shown = !o.Empty() }))
 		require.Equal(t, followed, shown)
 	}
+
 	// With a level, the follower's own copy cannot stand in for a replica that refuses.
-	ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Followed, c.Level = true, wire.Majority })
+	ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) {
+		c.Followed = true
+		c.Level = wire.Majority
+	})
 	require.NoError(t, follower.Read(ctx, id, func(o wire.Object) { require.False(t, o.Empty()) }))
 }

@@ -9,6 +9,121 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// decodeNotCounted decodes the message NotCounted. Bytes alias b, unless their field is copied.
+func decodeNotCounted(b []byte) (none *NotCounted, _ error) {
+	var v NotCounted
+	if err := takeNotCounted(b, &v); err != nil {
+		return none, err
+	}
+	return &v, nil
+}
+
+func putNotCounted(b []byte, v *NotCounted) []byte {
+	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
+	b = wire.AppendString(b, 2, string(v.Variable.Key()))
+	b = wire.AppendString(b, 3, string(v.Silo))
+	return b
+}
+
+func takeNotCounted(b []byte, v *NotCounted) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Variable = wire.NewID(string(raw), v.Variable.Key())
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Silo = view.SiloID(raw)
+		}
+	}
+	return err
+}
+
+// decodeNews decodes the message News. Bytes alias b, unless their field is copied.
+func decodeNews(b []byte) (none news, _ error) {
+	var v news
+	if err := takeNews(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putNews(b []byte, v *news) []byte {
+	b = wire.AppendString(b, 1, string(v.id.Kind()))
+	b = wire.AppendString(b, 2, string(v.id.Key()))
+	b = wire.AppendBytes(b, 3, v.novelty)
+	b = wire.AppendUint(b, 4, uint64(v.serial))
+	b = wire.AppendBool(b, 5, v.ofPrefix)
+	b = wire.AppendUint(b, 6, uint64(v.prefixSerial))
+	return b
+}
+
+func takeNews(b []byte, v *news) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.id = wire.NewID(string(raw), v.id.Key())
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.id = wire.NewID(v.id.Kind(), string(raw))
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.novelty = []byte(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.serial = uint64(raw)
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.ofPrefix = bool(raw)
+		case 6:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.prefixSerial = uint64(raw)
+		}
+	}
+	return err
+}
+
 // decodeRequest decodes the message Request. Bytes alias b, unless their field is copied.
 func decodeRequest(b []byte) (none request, _ error) {
 	var v request
@@ -459,53 +574,6 @@ func takeReply(b []byte, v *reply) (err error) {
 	return err
 }
 
-// decodeNotCounted decodes the message NotCounted. Bytes alias b, unless their field is copied.
-func decodeNotCounted(b []byte) (none *NotCounted, _ error) {
-	var v NotCounted
-	if err := takeNotCounted(b, &v); err != nil {
-		return none, err
-	}
-	return &v, nil
-}
-
-func putNotCounted(b []byte, v *NotCounted) []byte {
-	b = wire.AppendString(b, 1, string(v.Variable.Kind()))
-	b = wire.AppendString(b, 2, string(v.Variable.Key()))
-	b = wire.AppendString(b, 3, string(v.Silo))
-	return b
-}
-
-func takeNotCounted(b []byte, v *NotCounted) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Variable = wire.NewID(string(raw), v.Variable.Key())
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
-		case 3:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.Silo = view.SiloID(raw)
-		}
-	}
-	return err
-}
-
 // Append appends the encoding to b.
 func (v Seen) Append(b []byte) []byte { return putSeen(b, &v) }
 
@@ -616,74 +684,6 @@ func takeLastWrite(b []byte, v *LastWrite) (err error) {
 				return bad
 			}
 			v.PositionBefore = uint64(raw)
-		}
-	}
-	return err
-}
-
-// decodeNews decodes the message News. Bytes alias b, unless their field is copied.
-func decodeNews(b []byte) (none news, _ error) {
-	var v news
-	if err := takeNews(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
-
-func putNews(b []byte, v *news) []byte {
-	b = wire.AppendString(b, 1, string(v.id.Kind()))
-	b = wire.AppendString(b, 2, string(v.id.Key()))
-	b = wire.AppendBytes(b, 3, v.novelty)
-	b = wire.AppendUint(b, 4, uint64(v.serial))
-	b = wire.AppendBool(b, 5, v.ofPrefix)
-	b = wire.AppendUint(b, 6, uint64(v.prefixSerial))
-	return b
-}
-
-func takeNews(b []byte, v *news) (err error) {
-	var f wire.Field
-	for off := 0; off < len(b) && err == nil; {
-		off, err = f.Read(b, off)
-		if err != nil {
-			return err
-		}
-		switch f.Number {
-		case 1:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.id = wire.NewID(string(raw), v.id.Key())
-		case 2:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.id = wire.NewID(v.id.Kind(), string(raw))
-		case 3:
-			raw, bad := f.Bytes()
-			if bad != nil {
-				return bad
-			}
-			v.novelty = []byte(raw)
-		case 4:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.serial = uint64(raw)
-		case 5:
-			raw, bad := f.Bool()
-			if bad != nil {
-				return bad
-			}
-			v.ofPrefix = bool(raw)
-		case 6:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.prefixSerial = uint64(raw)
 		}
 	}
 	return err

@@ -13,19 +13,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo may have the only copy of writes to a variable that it does not hold. It was a replica until the last view, it has
-// kept a delta of the ledger, or a leaving silo has handed the variable to it. The machine does not share such variables. So
-// the handover's goroutine transfers them to an active replica (transfer.go), which spreads them. The giving silo drives all of
-// this, whatever views the others have seen, and goes on after a restart. A silo that leaves does the same for all of its
-// variables (departure.go).
+// A silo may have the only copy of writes to a variable that it does not hold. That happens if it was a replica until the last
+// view, if it has kept a delta of the ledger, or if a leaving silo has handed the variable to it. The machine does not replicate
+// such variables, so the handover's goroutine transfers them to an active replica (handover_transfer.go), which passes them on to the
+// others. The sending silo drives the whole process, whichever views the other silos have seen, and resumes it after a restart. A
+// silo that leaves does the same for all its variables (departure.go).
 //
-// Only a change of the keepers or of their states requires a scan of all variables. In between, the committer notes the keys
+// Only a change of the keepers or of their states requires a scan of all variables. In between, the committer records the keys
 // that change.
 
-// handOverPause is the time between two attempts to hand over what could not be.
-const handOverPause = time.Second
+// handoverRetryDelay is the delay before a failed handover is retried.
+const handoverRetryDelay = time.Second
 
-// handover gives the replicas what only this silo may have of variables that it does not hold.
+// handover sends the variables that this silo does not hold to their replicas, because it may have the only copy of some writes.
 type handover struct {
 	cfg       *Config
 	placement *placementPointer
@@ -33,8 +33,8 @@ type handover struct {
 	changed   *changedKeys
 	transfer  *transfer
 
-	handoverDue signal                     // any variable may have to be handed over
-	handedOver  atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first. Listings use it.
+	handoverDue signal                     // raised when a scan of all variables is needed
+	handedOver  atomic.Pointer[view.Table] // the view as of which everything was handed over, or nil before the first; used by listings
 	failing     wire.Failing               // see Host.Examine
 
 	postponed bool // since the last scan, a variable had replicas that were up, but no active one
@@ -49,15 +49,15 @@ func (ho *handover) run(ctx context.Context) {
 	for {
 		changes := ho.changed.due
 		if retry != nil {
-			changes = nil // they wait for the next attempt
+			changes = nil // changed variables wait for the next attempt
 		}
 
-		scan := false
+		needsScan := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-ho.handoverDue:
-			scan = true
+			needsScan = true
 		case <-changes:
 		case <-retry:
 			faults.Probe("variables/handover-repeated")
@@ -72,42 +72,42 @@ func (ho *handover) run(ctx context.Context) {
 		at := ho.placement.Load()
 		if own, _ := memberOf(at.view, at.self); own.State != view.Active && own.State != view.Leaving {
 			ho.failing.Note(nil)
-			continue // it is about to be a replica again, and scans then
+			continue // the silo is about to become a replica again, which causes a scan
 		}
 
-		if scan {
+		if needsScan {
 			ho.scan(at)
 			scanned = at.view
 		}
 		maps.Copy(ho.transfer.pending, changed)
 
-		err := ho.transfer.round(ctx, at, ho.receivers)
+		err := ho.transfer.round(ctx, at, ho.routeOf)
 		ho.failing.Note(err)
 		if err != nil {
-			retry = time.After(handOverPause)
+			retry = time.After(handoverRetryDelay)
 		} else if scanned != nil && !ho.postponed {
 			ho.handedOver.Store(scanned)
 		}
 	}
 }
 
-// scan makes all variables pending that this silo does not hold.
+// scan marks all variables that this silo does not hold as pending.
 func (ho *handover) scan(at *placement) {
 	ho.postponed = false
 	clear(ho.transfer.receivers) // only a departure uses them
 
 	for id := range ho.table.ids {
 		if at.holds(ho.cfg.Kinds[id.Kind()].Variable(), id) {
-			delete(ho.transfer.handed, id)
+			delete(ho.transfer.confirmed, id)
 		} else {
 			ho.transfer.pending[id] = struct{}{}
 		}
 	}
 }
 
-// receivers is the route of a variable that this silo may no longer hold. Replicas that are joining or leaving get nothing.
-// Their next change of state causes another scan.
-func (ho *handover) receivers(at *placement, k *wire.VariableKind, id wire.ID) route {
+// routeOf returns the route for a variable that this silo may no longer hold. Replicas that are joining or leaving receive
+// nothing. Their next state change causes another scan.
+func (ho *handover) routeOf(at *placement, k *wire.VariableKind, id wire.ID) route {
 	if at.holds(k, id) {
 		return route{unneeded: true}
 	}
@@ -123,7 +123,8 @@ func (ho *handover) receivers(at *placement, k *wire.VariableKind, id wire.ID) r
 	return route{receivers: active}
 }
 
-// isLeaving says whether a silo leaves or has left. What it hands over is taken, even by a silo that is not a replica.
+// isLeaving reports whether a silo is leaving or has left. The variables that it hands over are accepted even by a silo that is
+// not their replica.
 func (p *placement) isLeaving(silo view.SiloID) bool {
 	m, ok := memberOf(p.view, silo)
 	return ok && m.State != view.Active
@@ -136,17 +137,18 @@ type idSet map[wire.ID]struct{}
 type changedKeys struct {
 	cfg       *Config
 	placement *placementPointer
-	due       signal // there is something to take
+	due       signal // raised when ids is not empty
 
 	mu      sync.Mutex
 	ids     idSet
-	leaving atomic.Bool // every change counts, and the departure takes them; set under mu
+	leaving atomic.Bool // every change is collected, for the departure; set under mu
 }
 
-// note adds the variables of a batch that is joined. A scan that has missed one of its deltas began after the placement
-// changed, or after the silo began to leave, so this call sees that change.
+// note adds those variables of a joined batch that must be handed over. No delta can be missed by both a scan and this call. If a
+// scan has missed one of the batch's deltas, it began after the placement changed or the silo began to leave, so this call sees
+// that change.
 func (c *changedKeys) note(batch []*entry) {
-	now := c.placement.Load()
+	current := c.placement.Load()
 	leaving := c.leaving.Load()
 
 	for _, e := range batch {
@@ -155,7 +157,7 @@ func (c *changedKeys) note(batch []*entry) {
 		}
 
 		id := e.variable.id
-		moved := e.at != nil && e.at != now && !now.holds(c.cfg.Kinds[id.Kind()].Variable(), id)
+		moved := e.at != nil && e.at != current && !current.holds(c.cfg.Kinds[id.Kind()].Variable(), id)
 		if leaving || e.handoverDue || moved {
 			c.add(id)
 		}
@@ -188,8 +190,9 @@ func (c *changedKeys) takeUnlessLeaving() (ids idSet, leaving bool) {
 	return ids, false
 }
 
-// takeToLeave returns the variables that have changed since the last call. From the first call on, all changes are collected.
-func (c *changedKeys) takeToLeave() (ids idSet, first bool) {
+// takeForDeparture returns the variables that have changed since the last call. From the first call on, all changes are
+// collected.
+func (c *changedKeys) takeForDeparture() (ids idSet, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

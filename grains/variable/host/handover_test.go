@@ -27,6 +27,7 @@ func (w *world) keep(nodes ...int) {
 			silos[i].State = view.Active
 		}
 	}
+
 	w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 }
 
@@ -50,6 +51,7 @@ func (w *world) displaced() (id wire.ID, old, stays int) {
 					stays = w.index(r.ID)
 				}
 			}
+
 			return id, old, stays
 		}
 	}
@@ -62,6 +64,7 @@ func TestWhatAFormerReplicaHoldsIsNotLost(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprint("restarted ", restarted), func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, 5, 1)
 			hosts := w.startAll()
 			id, old, stays := w.displaced()
@@ -76,15 +79,17 @@ func TestWhatAFormerReplicaHoldsIsNotLost(t *testing.T) {
 				w.close(old)
 				hosts[old] = w.start(old)
 			}
-			troubled := func() bool {
+
+			hasWarning := func() bool {
 				var f wire.Findings
 				hosts[old].Examine(&f)
 				return len(f.Troubles) > 0
 			}
-			w.eventually("the former replica says that it cannot hand over", troubled)
+
+			w.eventually("the former replica says that it cannot hand over", hasWarning)
 			w.partition()
 			w.eventually("what was acknowledged is with the replicas", func() bool {
-				return of(t, hosts[stays], id) == "a b" && of(t, hosts[4], id) == "a b" && !troubled()
+				return of(t, hosts[stays], id) == "a b" && of(t, hosts[4], id) == "a b" && !hasWarning()
 			})
 			w.synced()
 			w.equal("test.Bags")
@@ -92,10 +97,11 @@ func TestWhatAFormerReplicaHoldsIsNotLost(t *testing.T) {
 	}
 }
 
-// The ledger and the views are two logs. The new replica was ahead in the first and the former one in the second: each
-// applied what a block did while the other was the replica.
+// The ledger and the membership have separate logs. The new replica was ahead in the ledger, and the former replica in the
+// membership, so each applied a transaction's delta while the other was the replica.
 func TestWhatABlockDidDuringAMoveIsNotLost(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 5, 1)
 	hosts := w.startAll()
 	var id wire.ID
@@ -105,14 +111,17 @@ func TestWhatABlockDidDuringAMoveIsNotLost(t *testing.T) {
 		w.keep(0, 1, 2, 3, 4)
 		now := w.views.Current().Replicas(id, 1)[0].ID
 		w.keep(0, 1, 2, 3)
+
 		if now == w.nodes[4].id {
 			old = w.index(w.views.Current().Replicas(id, 1)[0].ID)
 			break
 		}
 	}
+
 	w.synced()
 	op, err := crdt.DecodeSetOp(add("a"), text)
 	require.NoError(t, err)
+
 	delta := []Delta{{id, op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}
 	for i, h := range hosts {
 		if i != old {
@@ -120,6 +129,7 @@ func TestWhatABlockDidDuringAMoveIsNotLost(t *testing.T) {
 			require.NoError(t, h.Durable(t.Context()))
 		}
 	}
+
 	w.keep(0, 1, 2, 3, 4)
 	w.synced()
 	require.NoError(t, hosts[old].ApplyAt(1, delta))
@@ -136,9 +146,11 @@ func TestTheOnlyReplicaHandsOverBeforeItsStoreIsRemoved(t *testing.T) {
 		require.NoError(t, w.host(leaves).Mutate(t.Context(), id, add("a")))
 		v := w.views.Current()
 		silos := slices.Clone(v.Members)
-		silos[leaves].State, silos[leaves].Voter = view.Dead, true
+		silos[leaves].State = view.Dead
+		silos[leaves].Voter = true
 		w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 		require.NoError(t, w.host(leaves).HandOver(t.Context()))
+
 		w.close(leaves)
 		time.Sleep(time.Minute)
 		w.die(leaves)
@@ -155,14 +167,18 @@ func TestSilosThatLeaveTogetherHandOverToOneThatStays(t *testing.T) {
 			simulate(t, 3, func(t *testing.T, w *world) {
 				id := wire.NewID("test.Lone", "k")
 				line := w.views.Current().Replicas(id, wire.Everywhere)
-				holder, heir, stays := w.index(line[0].ID), w.index(line[1].ID), w.index(line[2].ID)
+				holder := w.index(line[0].ID)
+				heir := w.index(line[1].ID)
+				stays := w.index(line[2].ID)
 				require.NoError(t, w.host(holder).Mutate(t.Context(), id, add("a")))
 				require.NoError(t, w.host(heir).HandOver(t.Context()))
 
 				v := w.views.Current()
 				silos := slices.Clone(v.Members)
-				silos[holder].State, silos[holder].Voter = view.Dead, false
-				silos[heir].State, silos[heir].Voter = seenAs, true
+				silos[holder].State = view.Dead
+				silos[holder].Voter = false
+				silos[heir].State = seenAs
+				silos[heir].Voter = true
 				w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()
@@ -183,14 +199,18 @@ func TestTheOnlyReplicaNeedsAnActiveReceiver(t *testing.T) {
 		id := wire.NewID("test.Lone", "k")
 		holder := w.index(w.views.Current().Replicas(id, 1)[0].ID)
 		require.NoError(t, w.host(holder).Mutate(t.Context(), id, add("a")))
+
 		handOverTo := func(last view.State) error {
 			v := w.views.Current()
 			silos := slices.Clone(v.Members)
-			silos[holder].State, silos[holder].Voter = view.Dead, true
-			silos[1-holder].State, silos[1-holder].Voter = last, true
+			silos[holder].State = view.Dead
+			silos[holder].Voter = true
+			silos[1-holder].State = last
+			silos[1-holder].Voter = true
 			w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
+
 			return w.host(holder).HandOver(ctx)
 		}
 		require.ErrorIs(t, handOverTo(view.Dead), context.DeadlineExceeded)
@@ -198,6 +218,7 @@ func TestTheOnlyReplicaNeedsAnActiveReceiver(t *testing.T) {
 		require.Equal(t, 1, w.host(holder).SoleCopies())
 		require.NoError(t, handOverTo(view.Active))
 		require.Zero(t, w.host(holder).SoleCopies())
+
 		w.close(holder)
 		w.die(holder)
 		w.serves(w.host(1-holder), id, "a")
@@ -212,13 +233,16 @@ func TestAHandoverTriesAllReceiversOfEachVariable(t *testing.T) {
 		for n := range 20 {
 			require.NoError(t, w.host(holder).Mutate(t.Context(), wire.NewID("test.Bags", fmt.Sprint(n)), add("a")))
 		}
+
 		require.NoError(t, w.host(holder).Mutate(t.Context(), wire.NewID("test.Count", "n"), plus(1)))
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
+
 		require.NoError(t, w.host(refuses).HandOver(ctx))
 		v := w.views.Current()
 		silos := slices.Clone(v.Members)
-		silos[holder].State, silos[holder].Voter = view.Dead, true
+		silos[holder].State = view.Dead
+		silos[holder].Voter = true
 		silos[refuses].State = view.Leaving
 		w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 		require.NoError(t, w.host(holder).HandOver(ctx))
@@ -231,14 +255,19 @@ func TestTwoReplicasDoNotHandOverToEachOther(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, w *world) {
 		id := wire.NewID("test.Bags", "k")
 		line := w.views.Current().Replicas(id, wire.Everywhere)
-		first, second, stays := w.index(line[0].ID), w.index(line[1].ID), w.index(line[2].ID)
+		first := w.index(line[0].ID)
+		second := w.index(line[1].ID)
+		stays := w.index(line[2].ID)
 		require.NoError(t, w.host(first).Mutate(t.Context(), id, add("a")))
+
 		v := w.views.Current()
 		silos := slices.Clone(v.Members)
-		silos[first].State, silos[second].State = view.Leaving, view.Leaving
+		silos[first].State = view.Leaving
+		silos[second].State = view.Leaving
 		w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
+
 		require.NoError(t, w.host(first).HandOver(ctx))
 		require.NoError(t, w.host(second).HandOver(ctx))
 
@@ -253,39 +282,49 @@ func TestTwoReplicasDoNotHandOverToEachOther(t *testing.T) {
 // What a silo that leaves has acknowledged is with others before it has gone.
 func TestALeavingSiloHandsOver(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
 	hosts := w.startAll()
 	w.synced()
+
 	w.mu.Lock()
 	w.drop = 1
 	w.mu.Unlock()
-	id, n := wire.NewID("test.Bags", "k"), wire.NewID("test.Count", "n")
+
+	id := wire.NewID("test.Bags", "k")
+	n := wire.NewID("test.Count", "n")
 	leaves := w.index(w.views.Current().Replicas(id, 2)[0].ID)
 	require.NoError(t, hosts[leaves].Mutate(t.Context(), id, add("a")))
 	require.NoError(t, hosts[leaves].Mutate(t.Context(), n, plus(5)))
-	w.tell(leaves, false)
+	w.notify(leaves, false)
 	require.NoError(t, hosts[leaves].HandOver(t.Context()))
 	require.NoError(t, hosts[leaves].Mutate(t.Context(), n, plus(2)), "it goes to another replica")
 	require.NoError(t, hosts[leaves].Mutate(t.Context(), id, add("b")))
+
 	var read string
 	require.NoError(t, hosts[leaves].Read(t.Context(), id, func(o wire.Object) { read = o.String() }))
 	require.Contains(t, read, "b", "and so do reads")
+
 	admitted := target{hosts[leaves].placement.Load(), hosts[leaves].cfg.Kinds[n.Kind()].Variable(), n}
 	_, err := hosts[leaves].writer.mutate(t.Context(), admitted, plus(100), "")
 	require.ErrorIs(t, err, wire.ErrNotExecuted, "a write that was admitted just before")
+
 	op, err := crdt.DecodeSetOp(add("b"), text)
 	require.NoError(t, err)
 	decided := []Delta{{wire.NewID("test.Bags", "decided"), op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}
 	require.NoError(t, hosts[leaves].ApplyAt(1, decided), "the ledger goes on")
 	w.close(leaves)
+
 	for i, h := range hosts {
 		if i != leaves {
 			require.Contains(t, of(t, h, id), "a")
 		}
 	}
+
 	w.mu.Lock()
 	w.drop = 0
 	w.mu.Unlock()
+
 	for i, h := range hosts {
 		if i != leaves {
 			w.eventually("the count is everywhere", func() bool { return value(t, h, n) == 7 })
@@ -294,31 +333,38 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 
 	alone := w.start(leaves)
 	require.NoError(t, alone.Mutate(t.Context(), id, add("b")))
+
 	for i := range hosts {
 		if i != leaves {
-			w.tell(i, false)
+			w.notify(i, false)
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
+
 	require.ErrorIs(t, alone.HandOver(ctx), context.DeadlineExceeded, "there is nobody")
 }
 
 // A replica shows a delta before its disk has it. A power cut there would lose what the leaving silo has acknowledged.
 func TestAHandOverWaitsForTheReceiversDisk(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 2, 1)
 	hosts := w.startAll()
 	w.synced()
 	id := wire.NewID("test.Bags", "k")
+
 	w.nodes[1].stalled.Lock()
 	resume := sync.OnceFunc(w.nodes[1].stalled.Unlock)
 	defer resume()
+
 	require.NoError(t, hosts[0].Mutate(t.Context(), id, add("a")))
 	w.eventually("the hashes are equal", func() bool { return hosts[1].table.hash(id) == hosts[0].table.hash(id) })
 
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	require.ErrorIs(t, hosts[0].HandOver(ctx), context.DeadlineExceeded)
 	resume()
 	require.NoError(t, hosts[0].HandOver(t.Context()))
@@ -330,18 +376,22 @@ func TestAHandOverWaitsForTheReceiversDisk(t *testing.T) {
 // During a step of the machine, a variable may show a delta that is not queued yet.
 func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 	t.Parallel()
+
 	id := wire.NewID("test.Bags", "k")
 	op, err := crdt.DecodeSetOp(add("a"), text)
 	require.NoError(t, err)
+
 	delta := op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)
 	for _, r := range []request{{op: opDiffer, kind: id.Kind()}, {op: opTake, kind: id.Kind(), key: id.Key(), body: delta}} {
 		w := newWorld(t, 2, 1)
 		hosts := w.startAll()
 		w.synced()
+
 		// A lock of the test's own stands for replicator.mu, which would hold up the committer too.
 		require.Same(t, &hosts[1].replicator.mu, hosts[1].queue.joining)
 		var step sync.Mutex
 		hosts[1].queue.joining = &step
+
 		step.Lock()
 		answered := make(chan error, 1)
 		go func() {
@@ -350,6 +400,7 @@ func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 		}()
 		assert.Never(t, func() bool { return len(answered) > 0 }, 50*time.Millisecond, 5*time.Millisecond, "operation %d", r.op)
 		step.Unlock()
+
 		require.NoError(t, <-answered)
 	}
 }
@@ -358,19 +409,20 @@ func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 func TestAHandOverForgetsWhatWasEqualAtAReceiverThatFails(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {
-		h, id := w.host(0), wire.NewID("test.Bags", "k")
+		h := w.host(0)
+		id := wire.NewID("test.Bags", "k")
 		require.NoError(t, h.Mutate(t.Context(), id, add("a")))
 		w.eventually("the hashes are equal", func() bool { return w.host(1).table.hash(id) == h.table.hash(id) })
 		d := h.departure
 		d.collect()
 
 		w.refuse(func(r request) bool { return r.op == opDiffer })
-		require.Error(t, d.transfer.round(t.Context(), h.placement.Load(), d.receivers))
-		require.Empty(t, d.transfer.handed)
+		require.Error(t, d.transfer.round(t.Context(), h.placement.Load(), d.routeOf))
+		require.Empty(t, d.transfer.confirmed)
 
 		w.refuse(nil)
-		require.NoError(t, d.transfer.round(t.Context(), h.placement.Load(), d.receivers))
-		require.Contains(t, d.transfer.handed, id)
+		require.NoError(t, d.transfer.round(t.Context(), h.placement.Load(), d.routeOf))
+		require.Contains(t, d.transfer.confirmed, id)
 	})
 }
 
@@ -411,7 +463,7 @@ func TestALeavingSiloCopiesInBulkAndThenOnlyWhatHasChanged(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {
 		h := w.host(0)
-		ids := w.loneOn(0, 3*askedAtOnce)
+		ids := w.loneOn(0, 3*maxPerRequest)
 		w.leave(0)
 
 		require.NoError(t, h.CopyOut(t.Context()))
@@ -513,13 +565,13 @@ func TestANewReplicaWithoutAnEarlierOneAsksAllKeepers(t *testing.T) {
 				w.die(0)
 				began := time.Now()
 				if reachable {
-					time.AfterFunc(askKeepersTime/2, func() { w.partition() })
+					time.AfterFunc(keeperTimeout/2, func() { w.partition() })
 				}
 
 				var empty bool
 				require.NoError(t, w.host(next).Read(t.Context(), id, func(o wire.Object) { empty = o.Empty() }))
 				require.Equal(t, !reachable, empty)
-				require.LessOrEqual(t, time.Since(began), askKeepersTime+maxRetryPause)
+				require.LessOrEqual(t, time.Since(began), keeperTimeout+maxRetryDelay)
 			})
 		})
 	}
@@ -541,7 +593,7 @@ func TestANewReplicaGetsWhatWasHandedToAKeeperThatLags(t *testing.T) {
 		empty := true
 		require.NoError(t, w.host(next).Read(t.Context(), id, func(o wire.Object) { empty = o.Empty() }))
 		require.False(t, empty)
-		require.LessOrEqual(t, time.Since(began), askKeepersTime+lagTime+2*maxRetryPause)
+		require.LessOrEqual(t, time.Since(began), keeperTimeout+lagTimeout+2*maxRetryDelay)
 	})
 }
 
@@ -550,7 +602,9 @@ func TestANewReplicaAsksAgainIfASiloLeavesBeforeItHasAnswered(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, w *world) {
 		id := wire.NewID("test.Lone", "k")
 		nodes := w.nodesInOrder(id)
-		newcomer, leaver, keeper := nodes[0], nodes[1], nodes[2]
+		newcomer := nodes[0]
+		leaver := nodes[1]
+		keeper := nodes[2]
 		w.keep(leaver, keeper)
 		require.NoError(t, w.host(leaver).Mutate(t.Context(), id, add("a")))
 		time.Sleep(time.Second)
@@ -558,7 +612,7 @@ func TestANewReplicaAsksAgainIfASiloLeavesBeforeItHasAnswered(t *testing.T) {
 		// The newcomer lists the keeper before the handover, and never hears from the earlier replica.
 		w.leave(leaver)
 		w.partition(leaver)
-		w.tell(newcomer, true)
+		w.notify(newcomer, true)
 		time.Sleep(time.Second)
 
 		w.mu.Lock()
@@ -585,7 +639,7 @@ func TestARestartedSiloTakesNoHandoverBeforeItHasJoined(t *testing.T) {
 		w.reopen(1)
 		require.ErrorContains(t, w.host(0).HandOver(t.Context()), "has not joined the cluster yet")
 
-		w.tell(1, true)
+		w.notify(1, true)
 		require.NoError(t, w.host(0).HandOver(t.Context()))
 	})
 }
@@ -618,7 +672,7 @@ func TestANewReplicaAsksASiloThatIsNotAKeeperAnyMore(t *testing.T) {
 		id := w.loneOn(0, 1)[0]
 		nodes := w.nodesInOrder(id)
 		w.close(nodes[1])
-		w.tell(nodes[1], false)
+		w.notify(nodes[1], false)
 
 		w.mu.Lock()
 		w.cut[[2]int{0, nodes[2]}] = true // delays the handover

@@ -2,15 +2,16 @@ package host
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// Examine reports what this silo keeps failing to send to others in the background.
+// Examine reports health warnings for data that this silo keeps failing to send to other silos in the background.
 func (h *Host) Examine(f *wire.Findings) {
-	const reach = "See whether the silos reach each other"
-	tell := func(failing *wire.Failing, what, next string) {
-		failing.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "variables", What: what, Next: next})
+	const checkNetwork = "See whether the silos reach each other"
+	warn := func(failing *wire.Failing, problem, advice string) {
+		failing.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "variables", What: problem, Next: advice})
 	}
-	tell(&h.handover.failing, "they cannot be handed over to their new replicas, and this silo may have the only copy of some writes", reach+". Keep this silo's directory meanwhile")
-	tell(&h.announcer.failing, "other silos cannot be told which of them this one follows, so its views and processes may miss changes", reach)
+	warn(&h.handover.failing, "they cannot be handed over to their new replicas, and this silo may have the only copy of some writes",
+		checkNetwork+". Keep this silo's directory meanwhile")
+	warn(&h.announcer.failing, "other silos cannot be told which of them this one follows, so its views and processes may miss changes", checkNetwork)
 	h.replicator.eachTransfer(func(failing *wire.Failing) {
-		tell(failing, "a large one cannot be brought to another replica", reach)
+		warn(failing, "a large one cannot be brought to another replica", checkNetwork)
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// tick is how often the machine is told of the passing of time.
-const tick = 50 * time.Millisecond
+// tickInterval is how often the machine's clock is advanced.
+const tickInterval = 50 * time.Millisecond
 
 var (
 	errClosed = fmt.Errorf("the silo's variables are closed: %w", wire.ErrNotExecuted)
@@ -23,10 +23,10 @@ var (
 
 // Host keeps the variables of one silo. Its methods may be called from any goroutine.
 //
-// Host routes calls and requests to its parts, which own the state. doc.go says what each part is for.
+// Host routes calls and requests to its parts, which own the state. doc.go describes each part.
 type Host struct {
 	cfg       Config
-	remote    *Client // to the other silos
+	remote    *Client // sends requests to the other silos
 	store     storeRef
 	lifetime  *lifetime
 	placement *placementPointer
@@ -63,25 +63,27 @@ type Host struct {
 	lister       *lister
 	subscribers  *subscribers
 
-	unsubscribe func() // from the views
-	closing     sync.Once
-	failing     sync.Once
+	unsubscribe func() // ends the subscription to the views
+	closeOnce   sync.Once
+	failOnce    sync.Once
 	closeErr    error
 }
 
-// Open loads what is stored and begins to serve and to synchronise. The host runs until Close; ctx bounds
-// the loading only. It costs reading everything once.
+// Open loads the store, and starts serving and synchronising. It reads the whole store once. The host runs until Close; ctx
+// applies only to the loading.
 //
-// A directory of another store gives a *ForeignStore, one that cannot be read a *StoreError.
+// The error is a *ForeignStore if the directory belongs to another store, and a *StoreError if it cannot be read.
 func Open(ctx context.Context, cfg Config) (*Host, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := openStore(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	var seen Seen
 	var past *history
 	settled, err := s.keepers()
@@ -91,34 +93,42 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	if err == nil {
 		past, err = s.history(settled)
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
+
 	h := assemble(cfg, storeRef{s}, settled, past, seen)
 	if !cfg.OnTrial {
 		h.Trust()
 	}
-	if err = h.load(ctx); err == nil {
+
+	err = h.load(ctx)
+	if err == nil {
 		err = s.beginIncarnation(h.progress, cfg.Incarnation)
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
+
 	go h.committer.run()
 	h.unsubscribe = cfg.Views.Subscribe(h.placer.onView)
 	if v := cfg.Views.Current(); v != nil {
 		h.placer.onView(v)
 	}
-	for _, loop := range []func(context.Context){h.ticks, h.announcer.run, h.handover.run, h.catchUp.run, h.collector.run, h.auditor.run} {
+
+	for _, loop := range []func(context.Context){h.runTicker, h.announcer.run, h.handover.run, h.catchUp.run, h.collector.run, h.auditor.run} {
 		h.lifetime.running.Go(func() { loop(h.lifetime.ctx) })
 	}
+
 	return h, nil
 }
 
 // fail stops the host because the store cannot be written any more.
 func (h *Host) fail(err error) {
 	h.queue.close(fmt.Errorf("%w: %w", errFailed, err))
-	h.failing.Do(func() {
+	h.failOnce.Do(func() {
 		h.cfg.Logger.Error("variable: the store has failed; nothing is served any more", "error", err)
 		if h.cfg.Fatal != nil {
 			go h.cfg.Fatal(err)
@@ -126,16 +136,17 @@ func (h *Host) fail(err error) {
 	})
 }
 
-// Halt refuses writes from now on, because the disk does not answer. Those that wait for it end with wire.ErrUnknown.
-func (h *Host) Halt(why error) {
-	h.queue.close(fmt.Errorf("%w: %w", errFailed, why))
-	h.queue.halt(why)
+// Halt refuses all further writes, because the disk is not responding. Writes that are waiting for the disk fail with
+// wire.ErrUnknown.
+func (h *Host) Halt(cause error) {
+	h.queue.close(fmt.Errorf("%w: %w", errFailed, cause))
+	h.queue.halt(cause)
 }
 
-// Close writes what is queued, and stops. Writes that come later are refused with wire.ErrNotExecuted.
+// Close writes the queued entries, and stops the host. Later writes are refused with wire.ErrNotExecuted.
 func (h *Host) Close() error {
-	h.closing.Do(func() {
-		// flush has the committer write the unlogged deltas.
+	h.closeOnce.Do(func() {
+		// flush makes the committer write the unlogged deltas.
 		_ = h.queue.put(&entry{flush: true, noSync: true}, false) // it fails if nothing can be written
 		h.queue.close(errClosed)
 		<-h.committer.done
@@ -143,26 +154,30 @@ func (h *Host) Close() error {
 		h.lifetime.end(&h.replicator.mu)
 		h.closeErr = storeOf(h.store).close()
 	})
+
 	return h.closeErr
 }
 
-// ticks does the periodic work of all parts, until ctx ends.
-func (h *Host) ticks(ctx context.Context) {
-	t := time.NewTicker(tick)
+// runTicker does the periodic work of all parts, until ctx ends.
+func (h *Host) runTicker(ctx context.Context) {
+	t := time.NewTicker(tickInterval)
 	defer t.Stop()
-	for ran := tick; ; ran += tick {
+
+	for elapsed := tickInterval; ; elapsed += tickInterval {
 		h.cfg.Views.Lull.Await(ctx.Done())
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			backoff.Align(t, tick)
+			backoff.Align(t, tickInterval)
 		}
+
 		h.pagedReads.tick()
-		if ran%time.Second == 0 {
+		if elapsed%time.Second == 0 {
 			h.unloader.checkMemory()
 			h.trails.expire(time.Now())
 		}
+
 		h.unloader.schedule()
 		h.table.packIdle(packAfter)
 		h.table.sweep()
@@ -170,21 +185,21 @@ func (h *Host) ticks(ctx context.Context) {
 	}
 }
 
-// Durable returns when all writes and deltas that the host has taken before the call are durable.
-func (h *Host) Durable(ctx context.Context) error { return h.queue.durable(ctx) }
+// Durable returns once all writes and deltas that the host has accepted before the call are durable.
+func (h *Host) Durable(ctx context.Context) error { return h.queue.awaitDurable(ctx) }
 
-// Synced says whether three things hold. This silo has caught up wherever it is a replica. All variables that it shares with
-// silos that are up were found equal. All changes since then are acknowledged by those silos, and durable here. Deltas of
-// the ledger may still wait for an fsync: Durable waits for those.
+// Synced reports whether three conditions hold. This silo has caught up with every variable of which it is a replica. All
+// variables that it shares with silos that are up were found equal. All changes since then are acknowledged by those silos, and
+// are durable here. Deltas of the ledger may still be waiting for an fsync: Durable waits for them.
 func (h *Host) Synced() bool { return h.replicator.synced() }
 
-// Kept returns how many variables this silo keeps, and what Synced says.
+// Kept returns the number of variables that this silo keeps, and the result of Synced.
 func (h *Host) Kept() (n int, synced bool) { return h.replicator.count(), h.Synced() }
 
-// Lags returns, for each other silo that is up, what it may not have yet of what this one has.
+// Lags returns, for every other silo that is up, how far it may lag behind this silo.
 func (h *Host) Lags() map[view.SiloID]replica.Lag { return h.replicator.lags() }
 
-// kindOf returns how variables of that kind are kept.
+// kindOf returns the declaration of a kind of variables.
 func kindOf(kinds map[string]wire.Kind, kind string) (*wire.VariableKind, error) {
 	k := kinds[kind].Variable()
 	if k == nil || k.Lattice == nil {
@@ -193,10 +208,10 @@ func kindOf(kinds map[string]wire.Kind, kind string) (*wire.VariableKind, error)
 	return k, nil
 }
 
-// CheckID refuses a variable whose name is too long to be kept. The error is a wire.ErrTooLarge.
+// CheckID refuses a variable whose name is too long to be stored. The error is a wire.ErrTooLarge.
 func CheckID(id wire.ID) error {
-	if n := len(id.Kind()) + len(id.Key()); n > keyLimit {
-		return fmt.Errorf("variable of kind %.100s: %w: its name has %d bytes, the limit is %d", id.Kind(), wire.ErrTooLarge, n, keyLimit)
+	if n := len(id.Kind()) + len(id.Key()); n > maxNameBytes {
+		return fmt.Errorf("variable of kind %.100s: %w: its name has %d bytes, the limit is %d", id.Kind(), wire.ErrTooLarge, n, maxNameBytes)
 	}
 	return nil
 }

@@ -33,12 +33,14 @@ func of(t testing.TB, o interface {
 	Read(context.Context, wire.ID, func(wire.Object)) error
 }, id wire.ID) string {
 	t.Helper()
+
 	var all []string
 	require.NoError(t, o.Read(t.Context(), id, func(o wire.Object) {
 		s, err := crdt.DecodeSet(o.State(), text)
 		require.NoError(t, err)
 		all = slices.Sorted(s.All())
 	}))
+
 	return strings.Join(all, " ")
 }
 
@@ -49,41 +51,50 @@ func value(t testing.TB, h *Host, id wire.ID) (n int64) {
 		require.NoError(t, err)
 		n = c.Value()
 	}))
+
 	return n
 }
 
 func TestWritesSpread(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
 	hosts := w.startAll()
 	require.NoError(t, hosts[0].Mutate(t.Context(), theBag, add("a")))
 	require.NoError(t, hosts[1].Mutate(t.Context(), theBag, add("b")))
 	w.synced()
+
 	for i, h := range hosts {
 		require.Equal(t, "a b", of(t, h, theBag), "host %d", i)
 	}
+
 	require.NoError(t, hosts[2].Mutate(t.Context(), theBag, remove("a")))
 	w.synced()
+
 	for i, h := range hosts {
 		require.Equal(t, "b", of(t, h, theBag), "host %d", i)
 	}
+
 	w.equal("test.Bag")
 }
 
 // A host that was down finds what it missed by comparing, what was removed included.
 func TestRestartCatchesUp(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
 	hosts := w.startAll()
 	for i := range 20 {
 		require.NoError(t, hosts[i%3].Mutate(t.Context(), theBag, add(fmt.Sprintf("e%02d", i))))
 	}
+
 	w.synced()
 	w.crash(2, 0)
-	w.tell(2, false)
+	w.notify(2, false)
 	require.NoError(t, hosts[0].Mutate(t.Context(), theBag, remove("e02", "e05", "e19")))
 	require.NoError(t, hosts[1].Mutate(t.Context(), theBag, add("new")))
 	require.NoError(t, hosts[1].Mutate(t.Context(), wire.NewID("test.Count", "x"), plus(7)))
+
 	w.synced()
 	again := w.start(2)
 	w.synced()
@@ -91,6 +102,7 @@ func TestRestartCatchesUp(t *testing.T) {
 	require.NotContains(t, of(t, again, theBag), "e05")
 	require.Contains(t, of(t, again, theBag), "new")
 	require.EqualValues(t, 7, value(t, again, wire.NewID("test.Count", "x")))
+
 	w.equal("test.Bag", "test.Count")
 }
 
@@ -98,6 +110,7 @@ func TestRestartCatchesUp(t *testing.T) {
 // and the second element that has it is lost.
 func TestDotsAreNotReused(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	run := func(h hooks) (elements string, counted int64) {
 		w := newWorld(t, 1, 1)
@@ -107,17 +120,19 @@ func TestDotsAreNotReused(t *testing.T) {
 		require.NoError(t, first.Mutate(t.Context(), theBag, add("a")))
 		require.NoError(t, first.Mutate(t.Context(), theBag, remove("a")))
 		require.NoError(t, first.Mutate(t.Context(), n, plus(2)))
+
 		w.crash(0, 0)
 		second := w.start(0)
 		require.NoError(t, second.Mutate(t.Context(), theBag, add("b")))
 		require.NoError(t, second.Mutate(t.Context(), n, plus(1)))
 		return of(t, second, theBag), value(t, second, n)
 	}
+
 	elements, counted := run(hooks{})
 	require.Equal(t, "b", elements)
 	require.EqualValues(t, 3, counted)
 
-	elements, counted = run(hooks{skipOwn: true})
+	elements, counted = run(hooks{skipOwnRecords: true})
 	require.Equal(t, "", elements, "without the check the element must be lost")
 	require.EqualValues(t, 2, counted)
 }
@@ -129,12 +144,17 @@ func TestNextReplica(t *testing.T) {
 	// A variable of two replicas, and a host that is neither.
 	id := wire.NewID("test.Bags", "k")
 	replicas := w.views.Current().Replicas(id, 2)
-	first, second := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == replicas[0].ID }), slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == replicas[1].ID })
+	first := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == replicas[0].ID })
+	second := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == replicas[1].ID })
 	other := 0
 	for other == first || other == second {
 		other++
 	}
-	served := func(i int) int { w.mu.Lock(); defer w.mu.Unlock(); return w.requests[i] }
+	served := func(i int) int {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.requests[i]
+	}
 	h := hosts[other]
 	require.NoError(t, h.Mutate(t.Context(), id, add("a")))
 	require.Equal(t, 1, served(first))
@@ -149,10 +169,10 @@ func TestNextReplica(t *testing.T) {
 	require.Equal(t, "a b", of(t, h, id))
 
 	w.close(first)
-	w.tell(first, false)
+	w.notify(first, false)
 	require.NoError(t, h.Mutate(t.Context(), id, add("c")), "one that is down is passed over")
 	require.Equal(t, "a b c", of(t, h, id))
-	w.tell(second, false)
+	w.notify(second, false)
 	err := h.Mutate(t.Context(), id, add("d"))
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 	require.NotErrorIs(t, err, wire.ErrUnknown)
@@ -161,17 +181,21 @@ func TestNextReplica(t *testing.T) {
 // A write that may have been made is not made again elsewhere.
 func TestUnknownIsNotRetried(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
 	hosts := w.startAll()
 	c := NewClient(w.views, kinds(), wires{w, -1, 0}, 0)
 	n := wire.NewID("test.Count", "n")
+
 	w.mu.Lock()
 	w.lose = true
 	w.mu.Unlock()
+
 	require.ErrorIs(t, c.Mutate(t.Context(), n, plus(5)), wire.ErrUnknown)
 	w.mu.Lock()
 	w.lose = false
 	w.mu.Unlock()
+
 	w.synced()
 	for _, h := range hosts {
 		require.EqualValues(t, 5, value(t, h, n))
@@ -180,8 +204,9 @@ func TestUnknownIsNotRetried(t *testing.T) {
 
 func TestClient(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
-	w.limit = 4 * overhead // a page takes little
+	w.limit = 4 * messageOverhead // a page takes little
 	hosts := w.startAll()
 	c := NewClient(w.views, kinds(), wires{w, -1, 0}, w.limit)
 	var keys []string
@@ -192,8 +217,10 @@ func TestClient(t *testing.T) {
 		prepared, _, err := c.Prepare(t.Context(), id, op, 0)
 		require.NoError(t, err)
 		require.NoError(t, c.Mutate(t.Context(), id, prepared))
+
 		keys = append(keys, key)
 	}
+
 	emptied := wire.NewID("test.Bags", "emptied")
 	require.NoError(t, c.Mutate(t.Context(), emptied, add("x")))
 	require.NoError(t, c.Mutate(t.Context(), wire.NewID("test.Bags", "full"), add("x")))
@@ -207,27 +234,33 @@ func TestClient(t *testing.T) {
 		got, err := of.Keys(t.Context(), "test.Reg")
 		require.NoError(t, err)
 		require.Equal(t, keys, got)
+
 		got, err = of.Keys(t.Context(), "test.Bags")
 		require.NoError(t, err)
 		require.Equal(t, []string{"full"}, got)
+
 		_, err = of.Keys(t.Context(), "test.None")
 		require.ErrorIs(t, err, wire.ErrNoSuchKind)
 	}
+
 	want := hosts[1].Hashes("test.Reg")
 	require.Len(t, want, len(keys))
+
 	for _, s := range w.views.Current().Members {
 		got, err := c.RemoteHashes(t.Context(), s.ID, "test.Reg")
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
+
 	require.Contains(t, str(t, c, wire.NewID("test.Reg", keys[3])), keys[3])
 	require.Equal(t, "", of(t, c, wire.NewID("test.Bags", "never")))
 
 	require.ErrorIs(t, c.Mutate(t.Context(), wire.NewID("test.None", ""), nil), wire.ErrNoSuchKind)
 	require.ErrorContains(t, c.Mutate(t.Context(), theBag, []byte("no operation")), "silo-")
 	require.ErrorIs(t, c.Mutate(t.Context(), theBag, add(strings.Repeat("x", w.limit))), wire.ErrTooLarge)
-	require.ErrorIs(t, c.Mutate(t.Context(), wire.NewID("test.Bags", strings.Repeat("x", keyLimit)), add("x")), wire.ErrTooLarge)
+	require.ErrorIs(t, c.Mutate(t.Context(), wire.NewID("test.Bags", strings.Repeat("x", maxNameBytes)), add("x")), wire.ErrTooLarge)
 	require.ErrorIs(t, hosts[0].Mutate(t.Context(), theBag, add(strings.Repeat("x", w.limit))), wire.ErrTooLarge)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, hosts[0].Mutate(ctx, theBag, add("x")), context.Canceled)
@@ -236,20 +269,24 @@ func TestClient(t *testing.T) {
 // With one replica of each variable, a silo that is up and silent may hide keys.
 func TestKeysOfSilentSilos(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
 	hosts := w.startAll()
 	for i := range 30 {
 		require.NoError(t, hosts[0].Mutate(t.Context(), wire.NewID("test.Lone", fmt.Sprint(i)), add("x")))
 		require.NoError(t, hosts[0].Mutate(t.Context(), wire.NewID("test.Bags", fmt.Sprint(i)), add("x")))
 	}
+
 	w.synced()
 	keys, err := hosts[0].Keys(t.Context(), "test.Lone")
 	require.NoError(t, err)
 	require.Len(t, keys, 30)
+
 	w.partition(2)
 	_, err = hosts[0].Keys(t.Context(), "test.Lone")
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 	require.ErrorContains(t, err, "store-2")
+
 	keys, err = hosts[0].Keys(t.Context(), "test.Bags")
 	require.NoError(t, err, "the others have all")
 	require.Len(t, keys, 30)
@@ -257,6 +294,7 @@ func TestKeysOfSilentSilos(t *testing.T) {
 
 func TestApplyIsIdempotent(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 3, 1)
 	hosts := w.startAll()
 	n := wire.NewID("test.Count", "n")
@@ -270,20 +308,23 @@ func TestApplyIsIdempotent(t *testing.T) {
 		require.NoError(t, h.Durable(t.Context()))
 		require.EqualValues(t, 2, value(t, h, n), "joined when it is durable")
 	}
-	long := wire.NewID("test.Count", strings.Repeat("x", keyLimit))
+
+	long := wire.NewID("test.Count", strings.Repeat("x", maxNameBytes))
 	require.NoError(t, hosts[0].Apply([]Delta{{n, []byte("garbage")}, {long, one}, {wire.NewID("test.Count", "m"), one}}), "what nobody can keep ends no silo")
 	require.NoError(t, hosts[0].Durable(t.Context()))
 	require.EqualValues(t, 1, value(t, hosts[0], wire.NewID("test.Count", "m")), "the rest is taken")
+
 	w.crash(0, 0)
 	require.EqualValues(t, 2, value(t, w.start(0), n))
 	w.synced()
 	w.equal("test.Count")
 }
 
-// At a start both logs are replayed side by side. What blocks did may be on no disk after a power cut, and the views
-// of that moment may not have this silo yet.
+// At startup both logs are replayed concurrently. After a power failure, the deltas of transactions may be on no disk, and the
+// views of that time may not list this silo yet.
 func TestWhatIsReplayedIsKeptWhateverOldViewsSay(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	n := wire.NewID("test.Count", "n")
 	for _, trust := range []bool{false, true} {
@@ -297,28 +338,32 @@ func TestWhatIsReplayedIsKeptWhateverOldViewsSay(t *testing.T) {
 		node.incarnation++
 		h, err := Open(t.Context(), w.config(0))
 		require.NoError(t, err)
+
 		node.host = h
 		require.NoError(t, h.Apply([]Delta{{n, crdt.CounterOp{N: 1}.Effect(900, new(crdt.CounterRow)).Append(nil)}}))
 		w.views.Set(view.Frozen(3, nil, members...))
-		w.tell(0, true)
+		w.notify(0, true)
 		require.NoError(t, h.Durable(t.Context()))
 		want := int64(1)
 		if trust {
 			want = 0
 		}
+
 		require.Equal(t, want, value(t, h, n))
 	}
 }
 
-// What a block has committed is taken whatever its size.
+// The delta of a committed transaction is accepted whatever its size.
 func TestApplyLarge(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
 	h := w.start(0)
 	op := crdt.SetOp[string]{Add: []string{strings.Repeat("x", 5<<20)}}
 	require.ErrorIs(t, h.Mutate(t.Context(), theBag, crdt.AppendSetOp(nil, op, text)), wire.ErrTooLarge)
 	require.NoError(t, h.Apply([]Delta{{theBag, op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}))
 	require.NoError(t, h.Durable(t.Context()))
+
 	w.crash(0, 0)
 	require.Len(t, of(t, w.start(0), theBag), 5<<20)
 }
@@ -327,18 +372,21 @@ func TestApplyLarge(t *testing.T) {
 // either side.
 func TestFollow(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 4, 1)
 	hosts := w.startAll()
 	const n = 40
 	for i := range n {
 		require.NoError(t, hosts[i%4].Mutate(t.Context(), wire.NewID("test.Lone", fmt.Sprint(i)), add("x")))
 	}
+
 	w.synced()
 	require.Less(t, len(hosts[3].Hashes("test.Lone")), n)
 	require.ErrorIs(t, hosts[3].Follow("test.None"), wire.ErrNoSuchKind)
 	require.NoError(t, hosts[3].Follow("test.Lone"))
 	all := func(h *Host) func() bool { return func() bool { return len(h.Hashes("test.Lone")) == n } }
 	w.eventually("the follower has all", all(hosts[3]))
+
 	var later wire.ID // one that is not at 3
 	for i := range 100 {
 		later = wire.NewID("test.Lone", fmt.Sprint(i))
@@ -346,33 +394,38 @@ func TestFollow(t *testing.T) {
 			break
 		}
 	}
+
 	require.NoError(t, hosts[0].Mutate(t.Context(), later, add("y")))
 	w.eventually("later writes come, too", func() bool { return strings.Contains(contents(hosts[3], later), "79") })
 	require.NoError(t, hosts[3].Mutate(t.Context(), later, add("z")))
 	require.Contains(t, of(t, hosts[3], later), "z", "a follower reads its own writes")
+
 	w.synced()
 	w.equal("test.Lone")
 
 	for i := range 3 {
 		w.crash(i, 0)
-		w.tell(i, false)
+		w.notify(i, false)
 		hosts[i] = w.start(i)
 	}
+
 	require.NoError(t, hosts[1].Mutate(t.Context(), later, add("afterwards")))
 	w.eventually("the others are told again", func() bool {
 		return strings.Contains(contents(hosts[3], later), fmt.Sprintf("%x", "afterwards"))
 	})
 	w.crash(3, 0)
-	w.tell(3, false)
+	w.notify(3, false)
 	again := w.start(3)
 	require.Less(t, len(again.Hashes("test.Lone")), n, "what is kept up to date by nobody does not count")
 	require.NoError(t, again.Follow("test.Lone"))
+
 	w.eventually("followed again", all(again))
 }
 
 // Whatever becomes visible is in a snapshot or told to a watcher that was there before it.
 func TestWatchAndSnapshot(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 2, 1)
 	hosts := w.startAll()
 	var writers sync.WaitGroup
@@ -383,6 +436,7 @@ func TestWatchAndSnapshot(t *testing.T) {
 				if err := hosts[i%2].Mutate(context.Background(), id, add(fmt.Sprintf("%d-%d", i, j))); err != nil {
 					t.Error(err)
 				}
+
 				if j%7 == 0 {
 					if err := hosts[i%2].Mutate(context.Background(), id, remove(fmt.Sprintf("%d-%d", i, j))); err != nil {
 						t.Error(err)
@@ -391,10 +445,12 @@ func TestWatchAndSnapshot(t *testing.T) {
 			}
 		})
 	}
+
 	type copied struct {
 		mu  sync.Mutex
 		all map[wire.ID]wire.Object
 	}
+
 	var copies []*copied
 	lattice := kinds()["test.Bags"].Variable().Lattice
 	for range 20 {
@@ -402,21 +458,27 @@ func TestWatchAndSnapshot(t *testing.T) {
 		join := func(id wire.ID, delta []byte) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
+
 			if c.all[id] == nil {
 				c.all[id] = lattice.New()
 			}
+
 			_, err := c.all[id].Join(delta)
 			require.NoError(t, err)
 		}
+
 		cancel := hosts[0].Watch(func(id wire.ID) bool { return id.Kind() == "test.Bags" }, join)
 		defer cancel()
+
 		hosts[0].Snapshot("test.Bags", join)
 		copies = append(copies, c)
 		require.NoError(t, hosts[0].Durable(t.Context()))
 	}
+
 	writers.Wait()
 	w.synced()
 	require.NoError(t, hosts[0].Durable(t.Context()))
+
 	for i, c := range copies {
 		c.mu.Lock()
 		for id, o := range c.all {
@@ -429,6 +491,7 @@ func TestWatchAndSnapshot(t *testing.T) {
 
 func TestWatchStops(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
 	h := w.start(0)
 	var heard []wire.ID
@@ -436,6 +499,7 @@ func TestWatchStops(t *testing.T) {
 	require.NoError(t, h.Mutate(t.Context(), theBag, add("a")))
 	require.NoError(t, h.Mutate(t.Context(), theBag, remove("none")))
 	require.NoError(t, h.Mutate(t.Context(), wire.NewID("test.Bags", "k"), add("a")))
+
 	cancel()
 	require.NoError(t, h.Mutate(t.Context(), theBag, add("b")))
 	require.Equal(t, []wire.ID{theBag}, heard)
@@ -445,13 +509,16 @@ func TestWatchStops(t *testing.T) {
 // variable on the silo then is served.
 func TestAViewThatTheHostWasNotToldOfYet(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
-	w.views, w.nodes[0].incarnation = &view.Holder{}, 1
+	w.views = &view.Holder{}
+	w.nodes[0].incarnation = 1
 	told, free := make(chan struct{}), make(chan struct{})
 	w.views.Subscribe(func(*view.Table) {
 		close(told)
 		<-free
 	})
+
 	h, err := Open(t.Context(), w.config(0))
 	require.NoError(t, err)
 	w.nodes[0].host = h
@@ -460,6 +527,7 @@ func TestAViewThatTheHostWasNotToldOfYet(t *testing.T) {
 		defer close(done)
 		w.views.Set(view.Frozen(1, nil, view.Member{Run: view.Run{ID: "store-0"}, State: view.Active, Voter: true, Addr: "silo-0"}))
 	}()
+
 	<-told
 	wrote := h.Mutate(t.Context(), theBag, add("a"))
 	answer, err := h.ServeRequest(t.Context(), "", request{op: opRead, kind: theBag.Kind()}.append(nil))
@@ -467,12 +535,14 @@ func TestAViewThatTheHostWasNotToldOfYet(t *testing.T) {
 	<-done
 	require.NoError(t, wrote)
 	require.NoError(t, err)
+
 	_, err = decodeReply(answer)
 	require.NoError(t, err)
 }
 
 func TestClosed(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
 	h := w.start(0)
 	require.NoError(t, h.Mutate(t.Context(), theBag, add("a")))
@@ -480,7 +550,10 @@ func TestClosed(t *testing.T) {
 	require.NoError(t, h.Close())
 	require.ErrorIs(t, h.Mutate(t.Context(), theBag, add("b")), wire.ErrNotExecuted)
 	require.ErrorIs(t, h.Durable(t.Context()), wire.ErrNotExecuted)
-	require.ErrorIs(t, h.Apply([]Delta{{theBag, []byte{}}, {wire.NewID("test.Count", ""), crdt.CounterOp{N: 1}.Effect(9, &crdt.CounterRow{}).Append(nil)}}), wire.ErrNotExecuted)
+	require.ErrorIs(t, h.Apply([]Delta{
+		{theBag, []byte{}},
+		{wire.NewID("test.Count", ""), crdt.CounterOp{N: 1}.Effect(9, &crdt.CounterRow{}).Append(nil)},
+	}), wire.ErrNotExecuted)
 }
 
 func TestConfigIsChecked(t *testing.T) {
@@ -499,9 +572,11 @@ func FuzzServeRequest(f *testing.F) {
 	f.Add(request{op: opFollowing, kinds: []string{"a"}, incarnation: 3}.append(nil))
 	f.Add(reply{items: page(nil).with(item{key: "k", hash: 7}), body: []byte("x"), more: true}.append(nil))
 	f.Add(reply{err: errors.New("x")}.append(nil))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
+
 		answer, err := h.ServeRequest(ctx, "", b)
 		require.NoError(t, err)
 		_, _ = decodeReply(answer)

@@ -41,7 +41,8 @@ func requireCounters(t *testing.T, h *Host, keys []string, want int64) {
 func TestIdleVariablesLeaveMemoryAndComeBack(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
-		h, keys := w.host(0), fillCounters(t, w.on(0), 2*unloadBatch)
+		h := w.host(0)
+		keys := fillCounters(t, w.on(0), 2*unloadBatch)
 		for second := range 25 {
 			if second < 10 {
 				require.Equal(t, len(keys), h.Active()[count.Name])
@@ -49,12 +50,14 @@ func TestIdleVariablesLeaveMemoryAndComeBack(t *testing.T) {
 			requireCounters(t, h, keys[:3], 1)
 			time.Sleep(time.Second)
 		}
+
 		require.Equal(t, 3, h.Active()[count.Name])
 
 		fillCounters(t, w.on(0), len(keys))
 		w.short.Store(true)
 		time.Sleep(4 * time.Second)
 		require.Empty(t, h.Active())
+
 		requireCounters(t, h, keys, 2)
 	}, idleAfter(10*time.Second))
 }
@@ -64,13 +67,17 @@ func TestListsShowVariablesAtRestWithoutWakingThem(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, w *world) {
 		keys := fillCounters(t, w.on(0), 900) // more than a page
 		require.NoError(t, w.host(0).Mutate(t.Context(), theBag, add("another kind")))
+
 		snapshot := func() map[wire.ID]string {
 			states := map[wire.ID]string{}
 			require.NoError(t, w.host(0).Snapshot(count.Name, func(id wire.ID, state []byte) { states[id] = string(state) }))
 			return states
 		}
-		states, hashes := snapshot(), w.host(0).Hashes(count.Name)
+
+		states := snapshot()
+		hashes := w.host(0).Hashes(count.Name)
 		time.Sleep(3 * time.Second)
+
 		for range 2 {
 			h := w.host(0)
 			requireCounters(t, h, keys[500:600], 1)
@@ -80,18 +87,26 @@ func TestListsShowVariablesAtRestWithoutWakingThem(t *testing.T) {
 			require.Equal(t, states, snapshot())
 			require.Equal(t, hashes, h.Hashes(count.Name))
 			require.Equal(t, map[string]int{count.Name: 100}, h.Active())
+
 			w.close(0)
 			w.start(0)
 		}
-	}, idleAfter(time.Second), func(w *world) { w.limit = 4 * overhead })
+	}, idleAfter(time.Second), func(w *world) { w.limit = 4 * messageOverhead })
 }
 
 func TestVariablesAtRestReachOtherReplicas(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ before, after func(*world) }{
-		"new replica": {func(w *world) { w.keep(0) }, func(w *world) { w.keep(0, 1); w.synced() }},
-		"restart":     {func(w *world) { w.kill(1) }, func(w *world) { w.kill(0); w.startAll(); w.synced() }},
-		"hand-over":   {func(w *world) { w.silent(true) }, func(w *world) { require.NoError(w.t, w.host(0).HandOver(w.t.Context())) }},
+		"new replica": {func(w *world) { w.keep(0) }, func(w *world) {
+			w.keep(0, 1)
+			w.synced()
+		}},
+		"restart": {func(w *world) { w.kill(1) }, func(w *world) {
+			w.kill(0)
+			w.startAll()
+			w.synced()
+		}},
+		"hand-over": {func(w *world) { w.silent(true) }, func(w *world) { require.NoError(w.t, w.host(0).HandOver(w.t.Context())) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 2, func(t *testing.T, w *world) {
@@ -105,7 +120,7 @@ func TestVariablesAtRestReachOtherReplicas(t *testing.T) {
 				w.rested(count.Name, 40, 1)
 				requireCounters(t, w.host(1), keys[:20], 2)
 				requireCounters(t, w.host(1), keys[20:], 1)
-			}, idleAfter(tick))
+			}, idleAfter(tickInterval))
 		})
 	}
 }
@@ -116,13 +131,15 @@ func TestWritersThatRaceWithRestLoseNothing(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, w *world) {
 		const rounds = 40
 		keys := strings.Split("abcdefgh", "")
-		time.Sleep(tick - time.Since(w.host(0).replicator.start)%tick)
+		time.Sleep(tickInterval - time.Since(w.host(0).replicator.start)%tickInterval)
+
 		var all sync.WaitGroup
 		for i := range 4 * len(keys) {
 			all.Go(func() {
-				r, n := rand.New(rand.NewPCG(uint64(i), 0)), count.At(w.on(i%2), keys[i/4])
+				r := rand.New(rand.NewPCG(uint64(i), 0))
+				n := count.At(w.on(i%2), keys[i/4])
 				for round := range int64(rounds) {
-					time.Sleep(time.Duration(r.IntN(12)) * tick)
+					time.Sleep(time.Duration(r.IntN(12)) * tickInterval)
 					assert.NoError(t, n.Add(t.Context(), 1))
 					got, err := n.Value(t.Context())
 					assert.NoError(t, err)
@@ -131,24 +148,29 @@ func TestWritersThatRaceWithRestLoseNothing(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		w.synced()
 		w.rested(count.Name, len(keys), 0, 1)
 		require.Greater(t, w.host(0).table.kinds[count.Name].moves, 100)
+
 		w.silent(true)
 		for i := range 2 {
 			w.kill(i)
 			requireCounters(t, w.start(i), keys, 4*rounds)
 		}
-	}, idleAfter(tick))
+	}, idleAfter(tickInterval))
 }
 
 func TestAStoreThatCannotBeReadNeverAnswersEmpty(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]func(context.Context, *world) error{
-		"read":   func(ctx context.Context, w *world) error { return w.host(0).Read(ctx, theBag, func(wire.Object) {}) },
-		"copy":   func(_ context.Context, w *world) error { return w.host(0).ReadCopy(theBag, func(wire.Object) {}) },
-		"client": func(ctx context.Context, w *world) error { _, err := bag.On(w.client()).Len(ctx); return err },
+		"read": func(ctx context.Context, w *world) error { return w.host(0).Read(ctx, theBag, func(wire.Object) {}) },
+		"copy": func(_ context.Context, w *world) error { return w.host(0).ReadCopy(theBag, func(wire.Object) {}) },
+		"client": func(ctx context.Context, w *world) error {
+			_, err := bag.On(w.client()).Len(ctx)
+			return err
+		},
 		"remove": func(ctx context.Context, w *world) error { return bag.On(w.client()).Remove(ctx, "a") },
 		"prepare": func(ctx context.Context, w *world) error {
 			_, _, err := w.host(0).Prepare(ctx, theBag, remove("a"), 0)
@@ -157,7 +179,7 @@ func TestAStoreThatCannotBeReadNeverAnswersEmpty(t *testing.T) {
 		"snapshot": func(_ context.Context, w *world) error { return w.host(0).Snapshot(bag.Name, func(wire.ID, []byte) {}) },
 		"apply": func(ctx context.Context, w *world) error {
 			delta := crdt.SetOp[string]{Add: []string{"b"}}.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)
-			return firstOf(w.host(0).Apply([]Delta{{theBag, delta}}), w.host(0).Durable(ctx))
+			return firstError(w.host(0).Apply([]Delta{{theBag, delta}}), w.host(0).Durable(ctx))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,10 +191,11 @@ func TestAStoreThatCannotBeReadNeverAnswersEmpty(t *testing.T) {
 				synctest.Wait()
 				unreadable.Store(true)
 				require.ErrorContains(t, use(t.Context(), w), "bad sector")
+
 				unreadable.Store(false)
 				w.kill(0)
 				require.Equal(t, "a", of(t, w.start(0), theBag))
-			}, idleAfter(tick), func(w *world) {
+			}, idleAfter(tickInterval), func(w *world) {
 				w.nodes[0].fs = errorfs.Wrap(w.nodes[0].fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 					if op.Kind == errorfs.OpFileReadAt && unreadable.Load() {
 						return errors.New("bad sector")

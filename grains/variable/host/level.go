@@ -15,57 +15,61 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches what
-// enough other replicas have and this one lacks. After a write, spread waits until enough of them have logged this replica's
-// state. Two majorities share a replica, so a read at Majority sees each write that has succeeded at Majority. demands.go
-// calls both on the request's goroutine. exchange.go does the transfers: consult fetches from one silo, and equalise gives
-// to one.
+// The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches from enough
+// other replicas the changes that this replica lacks. After a write, spread waits until enough of them have logged this replica's
+// state. Any two majorities share a replica, so a read at Majority sees every write that has succeeded at Majority. demands.go
+// calls both functions on the request's goroutine. exchange.go does the transfers: consult fetches from one silo, and equalise
+// sends to one silo.
 //
-// Majorities only intersect while the replicas stay the same. So all silos of a quorum must be in the coordinator's epoch,
-// and the coordinator begins again if that ends. It also consults the replicas of earlier epochs, as far as its history
-// requires (history.go). That finds their writes, and leaves no majority that still takes an earlier epoch for the present.
+// Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch,
+// and the coordinator starts again if that epoch ends. It also consults the replicas of earlier epochs, as far as its history
+// requires (level_history.go). That finds their writes, and ensures that no majority still believes an earlier epoch to be current.
 
 const (
-	// consultTime bounds the wait for other replicas before a read or a write.
-	consultTime = 2 * time.Second
-	// spreadTime bounds it after a write.
-	spreadTime = 10 * time.Second
+	// consultTimeout bounds the wait for other replicas before a read or a write.
+	consultTimeout = 2 * time.Second
+	// spreadTimeout bounds the wait for other replicas after a write.
+	spreadTimeout = 10 * time.Second
 )
 
-// errOtherEpoch says that the two silos of a request may not agree on the replicas.
+// errOtherEpoch means that the two silos of a request may not agree on the replicas.
 var errOtherEpoch = fmt.Errorf("the replicas are changing: %w", wire.ErrNotExecuted)
 
-// viewRange is the numbers of the first and the last view that a coordinator knows of its epoch. A request has them in before
-// and after, where earlier releases ignore them. The zero value demands nothing.
+// viewRange holds the numbers of the first and the last view of the coordinator's epoch, as far as the coordinator knows. They
+// are sent in request.before and request.after, where earlier releases ignore them. The zero value imposes no condition.
 type viewRange struct{ first, last uint64 }
 
 func (v viewRange) encode(r request) []byte {
-	r.before, r.after = v.first, v.last
+	r.before = v.first
+	r.after = v.last
 	return r.append(nil)
 }
 
-// checkEpoch refuses a request of a level, unless the coordinator's epoch shares a view with the present one here.
+// checkEpoch refuses a request that is made for a level, unless the coordinator's epoch shares a view with the current epoch
+// here.
 func (p *placement) checkEpoch(r request) error {
 	if r.after == 0 || r.op != opConsult && r.op != opTake && r.op != opDiffer {
 		return nil
 	}
-	if e := p.history.present(); r.after < e.first || r.before > e.last.Number {
+	if e := p.history.current(); r.after < e.first || r.before > e.last.Number {
 		return errOtherEpoch
 	}
+
 	return nil
 }
 
 // checkStarted fails while the membership log is replayed, and the view is from an earlier epoch than the stored history.
 func (p *placement) checkStarted() error {
-	if p.view == nil || p.view.Number < p.history.present().first {
+	if p.view == nil || p.view.Number < p.history.current().first {
 		return fmt.Errorf("silo %s is starting, and does not know the replicas yet", p.self)
 	}
 	return nil
 }
 
-// checkNotReplaced fails if other silos may have replaced all replicas of a variable, and none of the replicas knows. Writes at
-// One go on there, so the level All would miss them. Writes at Majority wait for the earlier replicas. It is not enough that
-// every silo of the view is a replica, because the silos that have replaced them may have joined in a later view.
+// checkNotReplaced fails if other silos may have replaced all replicas of a variable without any of the replicas knowing. Writes
+// at One continue at the new replicas, so the level All would miss them. Writes at Majority are not affected, because they wait
+// for the earlier replicas. The check is needed even if every silo in the view is a replica, because the replacements may have
+// joined in a later view.
 func (x *exchange) checkNotReplaced() error {
 	if x.cfg.Leased == nil || x.cfg.Leased() {
 		return nil
@@ -73,42 +77,47 @@ func (x *exchange) checkNotReplaced() error {
 	return fmt.Errorf("silo %s cannot reach a majority of the silos, which may have replaced the replicas. Try again when it can", x.cfg.Self)
 }
 
-// quorumCall is what a coordinator does with one other silo. It must make its requests through x.
+// quorumCall is the coordinator's interaction with one other silo. It must send its requests through x.
 type quorumCall func(ctx context.Context, x *exchange, silo view.SiloID) error
 
-// callInEpoch repeats a call while the other silo is in another epoch, or is still catching up. It stops when e has ended here.
+// callInEpoch retries a call while the other silo is in another epoch, or is still catching up. It stops when e has ended here.
 func (x *exchange) callInEpoch(ctx context.Context, e epoch, m view.Member, call quorumCall) error {
-	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
-		at, within := x.placement.Load(), *x
+	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
+		at := x.placement.Load()
+		inEpoch := *x
 		if !at.inEpoch(e) {
 			return errOtherEpoch
 		}
-		within.epoch = viewRange{e.first, at.view.Number}
-		err := call(ctx, &within, m.ID)
+
+		inEpoch.epoch = viewRange{e.first, at.view.Number}
+		err := call(ctx, &inEpoch, m.ID)
 		if err == nil {
 			return nil
 		}
-		if !answered(err) {
+		if !isErrorReply(err) {
 			return fmt.Errorf("%s does not answer", m.Addr)
 		}
+
 		temporary := errors.Is(err, errOtherEpoch) || errors.As(err, new(*NotCounted))
-		if !temporary || !backoff.Sleep(ctx, pause) {
+		if !temporary || !backoff.Sleep(ctx, delay) {
 			return fmt.Errorf("%s: %w", m.Addr, err)
 		}
 	}
 }
 
-// callUntil calls some silos at once. It returns those that have succeeded as soon as they are enough, and an error as soon
-// as too many have failed, or the epoch has ended. This silo counts as a success without a call.
+// callUntil calls the given silos concurrently. It returns the silos that have succeeded as soon as they are enough. It returns
+// an error as soon as too many have failed, or the epoch has ended. This silo counts as a success without a call.
 func (x *exchange) callUntil(ctx context.Context, t target, silos []view.Member, enough func([]view.SiloID) bool, call quorumCall) ([]view.SiloID, error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the calls that are left
+	ctx, cancel := context.WithCancel(ctx) // cancels the remaining calls
 	defer cancel()
+
 	type result struct {
 		silo view.SiloID
 		err  error
 	}
-	results := make(chan result, len(silos)) // one for each: nobody waits to send
-	present := t.at.history.present()
+
+	results := make(chan result, len(silos)) // one slot per silo, so that no sender blocks
+	current := t.at.history.current()
 	var succeeded, possible []view.SiloID
 	for _, m := range silos {
 		possible = append(possible, m.ID)
@@ -118,16 +127,18 @@ func (x *exchange) callUntil(ctx context.Context, t target, silos []view.Member,
 		case !m.Alive():
 			results <- result{m.ID, fmt.Errorf("%s is down", m.Addr)}
 		default:
-			go func() { results <- result{m.ID, x.callInEpoch(ctx, present, m, call)} }()
+			go func() { results <- result{m.ID, x.callInEpoch(ctx, current, m, call)} }()
 		}
 	}
+
 	var failures []string
 	for !enough(succeeded) {
 		if !enough(possible) {
 			return nil, errors.New(strings.Join(failures, "; "))
 		}
+
 		switch r := <-results; {
-		case !x.placement.Load().inEpoch(present):
+		case !x.placement.Load().inEpoch(current):
 			return nil, errOtherEpoch
 		case r.err == nil:
 			succeeded = append(succeeded, r.silo)
@@ -136,10 +147,11 @@ func (x *exchange) callUntil(ctx context.Context, t target, silos []view.Member,
 			possible = slices.DeleteFunc(possible, func(silo view.SiloID) bool { return silo == r.silo })
 		}
 	}
+
 	return succeeded, nil
 }
 
-// quorum is callUntil for as many of the present replicas as a level requires.
+// quorum calls the current replicas until as many have succeeded as the level requires.
 func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, call quorumCall) ([]view.SiloID, error) {
 	all := t.replicas()
 	required := level.Of(len(all))
@@ -147,15 +159,17 @@ func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, call 
 	if err != nil {
 		return nil, fmt.Errorf("the level requires %d of %d replicas (%w)", required, len(all), err)
 	}
+
 	return silos, nil
 }
 
-// fetchForLevel consults as many replicas as the level requires. It returns those whose states were equal to this one, or
-// none if the state here has changed meanwhile.
+// fetchForLevel consults as many replicas as the level requires. It returns the replicas whose states were equal to the local
+// state, or none if the local state has changed meanwhile.
 func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
 	if level == wire.One {
 		return nil, nil
 	}
+
 	for {
 		equal, err := x.fetchInEpoch(ctx, t, level)
 		if err == nil {
@@ -164,6 +178,7 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 		if !errors.Is(err, errOtherEpoch) {
 			return nil, fmt.Errorf("variable %v: %v: %w", t.id, err, wire.ErrNotExecuted)
 		}
+
 		t.at = x.placement.Load()
 	}
 }
@@ -173,11 +188,13 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 	if err := t.at.checkStarted(); err != nil {
 		return nil, err
 	}
+
 	if level == wire.All {
 		if err := x.checkNotReplaced(); err != nil {
 			return nil, err
 		}
 	}
+
 	var mu sync.Mutex
 	var equal []view.SiloID
 	hash := x.table.hash(t.id)
@@ -185,45 +202,54 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		same, err := x.consult(ctx, t, silo, level, hash)
 		mu.Lock()
 		defer mu.Unlock()
+
 		if same {
 			equal = append(equal, silo)
 		}
+
 		return err
 	})
 	if err == nil {
 		err = x.fetchEarlierWrites(ctx, t, consulted, func(silos []view.SiloID, base uint64) bool { return t.hasEarlierWrites(level, silos, base) })
 	}
+
 	if err != nil || x.table.hash(t.id) != hash {
 		return nil, err
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
+
 	return slices.Clone(equal), nil
 }
 
-// earlierCheck says whether this silo has the earlier writes that a caller needs, once it has consulted some silos. Those
-// include itself, and base is the highest of their baseViews.
+// earlierCheck reports whether this silo has the earlier writes that a caller needs, once it has consulted the given silos.
+// consulted includes this silo, and base is the highest of their baseViews.
 type earlierCheck func(consulted []view.SiloID, base uint64) bool
 
-// fetchEarlierWrites consults more silos, if those that were consulted may lack a write of an earlier epoch.
-func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted []view.SiloID, has earlierCheck) error {
+// fetchEarlierWrites consults more silos if the ones that were already consulted may lack a write of an earlier epoch.
+func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted []view.SiloID, hasWrites earlierCheck) error {
 	if t.isSettled() {
 		return nil
 	}
 	if err := t.at.checkStarted(); err != nil {
 		return err
 	}
+
 	stores := x.cfg.storesWithData(t.at.view)
 	suffice := func(silos []view.SiloID, base uint64) bool {
-		isLeft := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
-		return !slices.ContainsFunc(stores, isLeft) || has(silos, base)
+		isUnconsulted := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
+		return !slices.ContainsFunc(stores, isUnconsulted) || hasWrites(silos, base)
 	}
 	if suffice(append(consulted, x.cfg.Self), 0) {
 		return nil
 	}
-	// callUntil also asks whether the silos that have not answered yet can be enough. So each has the best base until then.
+
+	// callUntil also asks whether the silos that have not answered yet could be enough, so a silo is assumed to have the highest
+	// possible base until it answers.
 	var bases sync.Map // of view.SiloID to uint64
 	bases.Store(x.cfg.Self, uint64(0))
+
 	enough := func(silos []view.SiloID) bool {
 		var highest uint64
 		for _, silo := range silos {
@@ -233,27 +259,33 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 			}
 			highest = max(highest, base.(uint64))
 		}
+
 		return suffice(silos, highest)
 	}
+
 	_, err := x.callUntil(ctx, t, stores, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		answer, err := x.consultForReply(ctx, t, silo, wire.One, x.table.hash(t.id))
-		if answered(err) && errors.Is(err, wire.ErrNoSuchKind) { // its build does not have the variable
-			answer, err = reply{}, nil
+		if isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind) { // its build does not have the variable
+			answer = reply{}
+			err = nil
 		}
+
 		if err == nil {
 			bases.Store(silo, answer.version)
 		}
+
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("the earlier replicas are needed too (%w): start the silos that are down, or remove them", err)
 	}
+
 	return nil
 }
 
-// serveConsult answers opConsult. The reply's more says that the state here has another hash than the asker's. Above the
-// level One only a replica that has caught up answers, because the asker counts it towards a quorum. It refuses a stamp
-// whose state this store has lost. It first waits for the position of the ledger that the request names.
+// serveConsult answers opConsult, after waiting for the ledger position in the request. reply.more is set if the local hash
+// differs from the requester's. Above the level One, only a replica that has caught up answers, because the requester counts it
+// towards a quorum. serveConsult refuses a stamp whose state this store has lost.
 func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, error) {
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
@@ -261,45 +293,55 @@ func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, er
 	if err := h.fence.observe(r.grant); err != nil {
 		return reply{}, err
 	}
+
 	if r.level != wire.One {
-		if err := h.placer.serves(t); err != nil {
+		if err := h.placer.checkServes(t); err != nil {
 			return reply{}, err
 		}
 	}
+
 	for _, s := range r.stamps {
 		if err := h.progress.checkOwn(t, s); err != nil {
 			return reply{}, err
 		}
 	}
-	answer := reply{more: !h.table.has(t.id, r.hash)}
+
+	answer := reply{more: !h.table.hasHash(t.id, r.hash)}
 	if t.at.view != nil {
 		answer.view, answer.version = t.at.view.Number, t.baseView()
 	}
+
 	return answer, nil
 }
 
-// spread returns when the replicas of a level have logged the state here. The delta suffices for those that were equal before it.
+// spread returns once enough replicas for the level have logged the local state. Replicas that were equal before the write need
+// only its delta.
 func (x *exchange) spread(ctx context.Context, t target, level wire.Level, delta []byte, equal []view.SiloID) error {
 	if level == wire.One || x.cfg.hooks.ignoreDemands.On() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, spreadTime)
+
+	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 	defer cancel()
+
 	id := t.id
-	give := func(ctx context.Context, x *exchange, silo view.SiloID) error {
+	send := func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		if len(delta) == 0 || !slices.Contains(equal, silo) {
 			return x.equalise(ctx, silo, id.Kind(), []string{id.Key()})
 		}
 		_, err := x.remote.ask(ctx, silo, x.epoch.encode(request{op: opTake, kind: id.Kind(), key: id.Key(), body: delta}))
 		return err
 	}
-	_, err := x.quorum(ctx, t, level, give)
+
+	_, err := x.quorum(ctx, t, level, send)
 	for errors.Is(err, errOtherEpoch) {
-		// Fetching makes sure that the earlier replicas know the new epoch. Otherwise they could serve reads without the write.
+		// Fetching ensures that the earlier replicas know the new epoch. Otherwise they could serve reads without the write.
 		t.at = x.placement.Load()
-		if _, err = x.fetchInEpoch(ctx, t, level); err == nil {
-			_, err = x.quorum(ctx, t, level, give)
+		_, err = x.fetchInEpoch(ctx, t, level)
+		if err == nil {
+			_, err = x.quorum(ctx, t, level, send)
 		}
 	}
+
 	return err
 }

@@ -17,12 +17,15 @@ func TestAReadShowsAWriteIfTheirLevelsOverlap(t *testing.T) {
 			if c.write != wire.All {
 				w.partition(2)
 			}
+
 			require.NoError(t, bag.On(w.on(0)).Add(declare.WithLevel(t.Context(), c.write), "a"))
 			w.restartAfterPowerCut()
 			w.partition()
+
 			if c.read != wire.All {
 				w.kill(0)
 			}
+
 			return inBag(declare.WithLevel(t.Context(), c.read), t, w.on(2), "a")
 		})
 	}

@@ -5,10 +5,10 @@ import (
 	"sync"
 )
 
-// lifetime stops the goroutines of a host when the host closes. The goroutine that commits is not among them: it ends before.
+// lifetime stops the goroutines of a host when the host closes. The committer is not among them, because it ends earlier.
 type lifetime struct {
-	ended   chan struct{}   // closed when no more goroutines may begin
-	ctx     context.Context // ends right after that
+	ended   chan struct{}   // closed when no more goroutines may start
+	ctx     context.Context // cancelled right after ended is closed
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
@@ -19,8 +19,8 @@ func newLifetime() *lifetime {
 	return l
 }
 
-// over says whether no more goroutines may begin.
-func (l *lifetime) over() bool {
+// hasEnded reports whether no more goroutines may start.
+func (l *lifetime) hasEnded() bool {
 	select {
 	case <-l.ended:
 		return true
@@ -29,7 +29,8 @@ func (l *lifetime) over() bool {
 	}
 }
 
-// end stops the goroutines and waits for them. starting is the lock under which others call over and then start one.
+// end stops the goroutines and waits for them. starting is the lock that callers hold while they check hasEnded and start a
+// goroutine.
 func (l *lifetime) end(starting sync.Locker) {
 	starting.Lock()
 	close(l.ended)
@@ -38,12 +39,12 @@ func (l *lifetime) end(starting sync.Locker) {
 	l.running.Wait()
 }
 
-// signal wakes a goroutine that has work to do. Its capacity is 1: signals that it has not received yet count as one.
+// signal wakes a goroutine that has work to do. Its capacity is 1, so pending signals are coalesced.
 type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
 
-// raise never waits.
+// raise sends the signal without blocking.
 func (s signal) raise() {
 	select {
 	case s <- struct{}{}:

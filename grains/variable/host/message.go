@@ -11,50 +11,51 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Hosts and clients talk by requests and replies, each one message. All operations share the two types, so the meaning of a
-// field depends on the operation. The file that an operation's comment names says which fields it uses. The pb tags and
-// directives generate the encoders in format_gen.go.
+// Hosts and clients communicate through requests and replies, each of which is one message. All operations share the two types,
+// so the meaning of a field depends on the operation. The comment of an operation refers to the file that describes its fields.
+// The encoders in format_gen.go are generated from the pb tags and directives.
 
-// What a request asks for. Numbers are part of the protocol.
+// The operations of a request. Their numbers are part of the protocol.
 const (
 	opMutate    = 1
 	opPrepare   = 2
 	opRead      = 3
-	opKeys      = 4 // a page, of keys after request.key
-	opHashes    = 5 // likewise
+	opKeys      = 4 // a page of the keys after request.key
+	opHashes    = 5 // like opKeys, with hashes
 	opFollowing = 6
-	opDigest    = 7  // for a silo that hands a variable over: see handover.go
-	opTake      = 8  // likewise: what the digest lacks
-	opAll       = 9  // a page of hashes of all that is here, for a new replica: see newcomer.go
-	opSince     = 10 // likewise: what the digest lacks
-	opSinceMany = 11 // likewise, of many variables of a kind
-	opShared    = 40 // likewise: a page of hashes of the asker's share, of all kinds: see shared.go
+	opDigest    = 7  // the digest of a variable, for a silo that hands it over: see handover.go
+	opTake      = 8  // carries the delta that the digest lacks: see handover.go
+	opAll       = 9  // a page of the hashes of all variables here, for a new replica: see catchup.go
+	opSince     = 10 // the delta that a digest lacks: see replicator_large.go
+	opSinceMany = 11 // like opSince, for many variables of a kind: see catchup.go
+	opShared    = 40 // a page of the hashes of the requester's variables, of all kinds: see catchup_hashes.go
 
-	// On the wire alone: opMutate and opRead with demands, which older builds must refuse and not ignore.
+	// These appear only on the wire. They are opMutate and opRead with demands, which older builds must refuse instead of
+	// ignoring.
 	opMutateWith = 12
 	opReadWith   = 13
 
-	opConsult = 14 // what another replica has more: see level.go
-	opDiffer  = 15 // which of some variables have other hashes: see session.go
-	opVouch   = 16 // likewise: the receiver holds the states of some stamps
+	opConsult = 14 // whether another replica has a different state: see level.go
+	opDiffer  = 15 // which of the given variables have different hashes: see session.go
+	opVouch   = 16 // confirms that the receiver has the states of a range of stamps: see session.go
 	opBorrow  = 17 // see rights.go
-	opTail    = 18 // see trail.go
-	opLacks   = 19 // see subscriber.go: version names the subscriber, from the interest; pages allows a large answer
-	opNews    = 20 // likewise
+	opTail    = 18 // see watch_trail.go
+	opLacks   = 19 // see interest_subscriber.go: version is the subscriber, from is the interest's serial, and pages allows a large reply
+	opNews    = 20 // see interest_subscriber.go
 
-	opAudit    = 21 // which of some variables have other checksums: see audit.go
-	opAuditOne = 22 // likewise
-	opMend     = 23 // likewise
+	opAudit    = 21 // which of the given variables have different checksums: see audit.go
+	opAuditOne = 22 // see audit.go
+	opRepair   = 23 // see audit.go
 
-	opLost  = 24 // whether the store has lost the state of a stamp: see progress.go
-	opAdmit = 25 // changes of a device, as items; amount is the time: see admit.go
+	opLost  = 24 // whether the store has lost the state of a stamp: see rollback_progress.go
+	opAdmit = 25 // validates the changes of a device, given as items; amount is the timestamp: see admit.go
 
-	opPrefix = 26 // amount keys that begin with key, from body on; version and from as in opLacks, or 0: see prefix.go
+	opPrefix = 26 // up to amount keys with the prefix key, starting at body; version and from as in opLacks, or 0: see interest_prefix.go
 
 	opReadNow = 27 // opRead that does not wait for the region: see global.go
-	opApplied = 28 // answered when the variables show the ledger up to applied; likewise
+	opApplied = 28 // answered once the variables reflect the ledger up to applied: see global.go
 
-	opTakeMany = 29 // the states of small variables, as the deltas of items: see transfer.go
+	opTakeMany = 29 // the states of small variables, as the deltas of items: see handover_transfer.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.
@@ -68,29 +69,29 @@ type request struct {
 	kind        string   `pb:"2"`
 	key         string   `pb:"3"`
 	body        []byte   `pb:"4"` // an operation, a delta or a digest
-	incarnation uint64   `pb:"5"` // of opFollowing
+	incarnation uint64   `pb:"5"` // for opFollowing
 	kinds       []string `pb:"6,limit=maxFollowed,roomy"`
 	resumed     bool     `pb:"7"`
-	before      uint64   `pb:"8"`  // of opAll and opSinceMany: the number of the last view before the change,
-	after       uint64   `pb:"9"`  // and of the first after it; for a level, see viewRange
-	pages       bool     `pb:"11"` // of opRead: the answer may be a part of the state
-	version     uint64   `pb:"12"` // likewise: of which the reader has the first bytes, and how many
+	before      uint64   `pb:"8"`  // for opAll and opSinceMany: the number of the last view before the change
+	after       uint64   `pb:"9"`  // the number of the first view after the change; for a level, see viewRange
+	pages       bool     `pb:"11"` // for opRead: the reply may be one page of the state
+	version     uint64   `pb:"12"` // for opRead: the version of the state of which the reader already has the first from bytes
 	from        uint64   `pb:"13"`
-	question    []byte   `pb:"14"`       // of opRead: to be answered in place of sending the state
-	items       []item   `pb:"15,roomy"` // of opSinceMany: keys and digests
-	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead, opKeys, opConsult: the position of the ledger that the replica has applied first
+	question    []byte   `pb:"14"`       // for opRead: a question to answer instead of sending the state
+	items       []item   `pb:"15,roomy"` // for opSinceMany: keys and digests
+	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opConsult: the ledger position that the replica waits for first
 
 	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 36=redirected 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
-	hash    uint64       `pb:"21"`                 // of opConsult
-	actor   crdt.Actor   `pb:"22"`                 // of opBorrow: who lacks
-	amount  uint64       `pb:"23"`                 // that many rights
-	shares  []view.Share `pb:"24,dec=decodeShare"` // of opFollowing: of their kinds, no more is followed
+	hash    uint64       `pb:"21"`                 // for opConsult
+	actor   crdt.Actor   `pb:"22"`                 // for opBorrow: the actor that lacks rights
+	amount  uint64       `pb:"23"`                 // for opBorrow: how many rights it lacks
+	shares  []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these shares of their kinds are followed
 
-	summarise bool `pb:"25"` // of opLacks
-	stranger  bool `pb:"26"` // of opMutate, opPrepare and opTail: the caller is not trusted
-	emptied   bool `pb:"27"` // of opPrefix: also list the variables that were written, and hold nothing
+	summarise bool `pb:"25"` // for opLacks
+	stranger  bool `pb:"26"` // for opMutate, opPrepare and opTail: the caller is an untrusted user
+	emptied   bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
 
-	positionOnly bool `pb:"37"` // of opRead: the reply needs no state
+	positionOnly bool `pb:"37"` // for opRead: the reply needs no state
 }
 
 func (r request) append(b []byte) []byte {
@@ -100,11 +101,12 @@ func (r request) append(b []byte) []byte {
 	case r.op == opRead && r.demands.any():
 		r.op = opReadWith
 	}
-	r.applied = max(r.applied, r.required) // earlier releases wait only for this one
+
+	r.applied = max(r.applied, r.required) // earlier releases wait only for applied
 	return putRequest(b, &r)
 }
 
-// plainOp undoes what append does to an op.
+// plainOp decodes an op, and maps opMutateWith and opReadWith back to opMutate and opRead.
 func plainOp(f wire.Field) (uint64, error) {
 	op, err := f.Uint()
 	switch op {
@@ -113,6 +115,7 @@ func plainOp(f wire.Field) (uint64, error) {
 	case opReadWith:
 		op = opRead
 	}
+
 	return op, err
 }
 
@@ -122,21 +125,21 @@ func badRequest(err error) error {
 
 func addStamp(all []wire.Stamp, f wire.Field) ([]wire.Stamp, error) { return wire.DecodeStamp(f, all) }
 
-// item is one variable of many.
+// item describes one variable in a request or a reply that covers many.
 //
 //pb:options decode=decodeItem
 type item struct {
 	key    string `pb:"1"`
-	hash   uint64 `pb:"2,fixed"` // of opHashes and opAll
-	digest []byte `pb:"3"`       // asked by opSinceMany; of opAudit, a checksum
-	delta  []byte `pb:"4"`       // answered to it: what the digest lacks
-	coming bool   `pb:"5"`       // likewise: that is brought in pieces
+	hash   uint64 `pb:"2,fixed"` // for opHashes and opAll
+	digest []byte `pb:"3"`       // in an opSinceMany request; for opAudit, a checksum
+	delta  []byte `pb:"4"`       // in an opSinceMany reply: the delta that the digest lacks
+	coming bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in pieces instead
 }
 
 func (i item) size() int { return len(i.key) + len(i.digest) + len(i.delta) + 24 }
 
-// page is the items of a reply, still encoded. A reply may have tens of thousands, and decoded they take ten times the
-// memory. A received page is the whole encoded reply, and each skips its other fields.
+// page holds the items of a reply in encoded form. A reply may have tens of thousands of items, which take ten times as much
+// memory when they are decoded. A received page is the whole encoded reply, and the method each skips the other fields.
 type page []byte
 
 const itemsField = 3
@@ -155,30 +158,37 @@ func (p page) each(f func(item)) error {
 		if field.Number != itemsField {
 			return nil
 		}
+
 		i, err := wire.DecodeMessage(field, decodeItem)
 		if err == nil {
 			f(i)
 		}
+
 		return err
 	})
 	if err != nil {
 		return &wire.DecodeFailure{Err: err}
 	}
+
 	return nil
 }
 
 // reply answers a request.
 type reply struct {
-	err      error        `pb:"1,write=-,dec=decodeError,type=wire.Error"`
-	body     []byte       `pb:"2"`
-	items    page         `pb:"3,put=.append,get=page(b).whole,type=[]Item"`
-	more     bool         `pb:"4"`
-	version  uint64       `pb:"6"`                                               // of opRead: of the state of which body is a page; 0 where it is the whole state. Of opConsult: see baseView
-	answered bool         `pb:"7"`                                               // of opRead: body is the answer to the question
-	at       uint64       `pb:"5"`                                               // of opPrepare and opRead: the position of the ledger that the replica had applied; of opMutate, that of a global write
-	stamps   []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"` // for a session: one, or none if the variable is empty; for a global variable, those of the regions
-	summary  Summary      `pb:"9=Hash 10=Checksum"`                              // of opLacks and opAuditOne
-	view     uint64       `pb:"11"`                                              // of opConsult: the number of the silo's view. Of opShared and opSinceMany: see consecutiveFrom. 0 from earlier releases
+	err   error  `pb:"1,write=-,dec=decodeError,type=wire.Error"`
+	body  []byte `pb:"2"`
+	items page   `pb:"3,put=.append,get=page(b).whole,type=[]Item"`
+	more  bool   `pb:"4"`
+	// For opRead: the version of the state of which body is a page, or 0 if body is the whole state. For opConsult: see baseView.
+	version  uint64 `pb:"6"`
+	answered bool   `pb:"7"` // for opRead: body is the answer to the question
+	// For opPrepare and opRead: the ledger position that the replica had applied. For opMutate: the position of a global write.
+	at uint64 `pb:"5"`
+	// For a session: one stamp, or none if the variable is empty. For a global variable: the stamps of the regions.
+	stamps  []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"`
+	summary Summary      `pb:"9=Hash 10=Checksum"` // for opLacks and opAuditOne
+	// For opConsult: the number of the silo's view. For opShared and opSinceMany: see consecutiveFrom. Earlier releases send 0.
+	view uint64 `pb:"11"`
 }
 
 func (r reply) append(b []byte) []byte {
@@ -188,9 +198,9 @@ func (r reply) append(b []byte) []byte {
 	return putReply(b, &r)
 }
 
-func decodeError(b []byte) (said, _ error) { return wire.DecodeError(b, refusals), nil }
+func decodeError(b []byte) (decoded, _ error) { return wire.DecodeError(b, refusals), nil }
 
-// refusals are the errors of operations that keep their type on the way.
+// refusals lists the errors that keep their type when they are sent in a reply.
 //
 //pb:message NoRights crdt.NoRights decode=*decodeNoRights 1=Actor 2=Have 3=Want
 //pb:message NotEverywhere wire.NotEverywhere decode=*decodeNotEverywhere 1=Variable 2=Silos,omitempty
@@ -202,13 +212,12 @@ var refusals = &wire.ErrorTable{Errors: []wire.ErrorEntry{
 	wire.Sentinel(7, errOtherEpoch), wire.Sentinel(10, errStaleReplica),
 }}
 
-// errorReply is an error that the other side answered with.
+// errorReply is an error that the other silo has sent as its reply.
 type errorReply struct{ error }
 
 func (e *errorReply) Unwrap() error { return e.error }
 
-// decodeReply decodes a reply; its body aliases b. The error is an *errorReply if it is what the reply
-// says.
+// decodeReply decodes a reply, whose body aliases b. If the reply carries an error, it is returned as an *errorReply.
 func decodeReply(b []byte) (r reply, err error) {
 	if err := takeReply(b, &r); err != nil {
 		return reply{}, fmt.Errorf("reply of a host of variables: %w", &wire.DecodeFailure{Err: err})
@@ -216,11 +225,12 @@ func decodeReply(b []byte) (r reply, err error) {
 	if r.err != nil {
 		return reply{}, &errorReply{r.err}
 	}
+
 	return r, nil
 }
 
-// answered says whether err is what another host answered, as opposed to no answer.
-func answered(err error) bool {
+// isErrorReply reports whether err is the reply of another host, as opposed to a failure to get a reply.
+func isErrorReply(err error) bool {
 	var e *errorReply
 	return errors.As(err, &e)
 }

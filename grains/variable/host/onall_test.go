@@ -11,12 +11,13 @@ import (
 
 func TestASiloThatIsGoneLeavesVariablesOnAll(t *testing.T) {
 	t.Parallel()
+
 	onAllBeside := func(fourth view.Member) bool {
 		members := []view.Member{{State: view.Active}, {State: view.Active}, {State: view.Active}, fourth}
 		for i, id := range []view.SiloID{"a", "b", "c", "d"} {
 			members[i].ID = id
 		}
-		return (&placement{view: &view.Table{Members: members}, self: "a"}).onAll(&wire.VariableKind{})
+		return (&placement{view: &view.Table{Members: members}, self: "a"}).isOnAllSilos(&wire.VariableKind{})
 	}
 	require.True(t, onAllBeside(view.Member{State: view.Dead}))
 	require.False(t, onAllBeside(view.Member{State: view.Dead, Voter: true}))

@@ -14,19 +14,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has both ends of a read from another node: Client.read, and pagedReads.read at the replica. A reader that wants
-// to know one thing has the replica answer it (wire.Question). Otherwise it gets the state. A state that is larger than a
-// message is sent in pages, which are cut from one encoding, so a reader never sees half of a write. The hash of the
-// encoding is the state's version: it names the same bytes on all replicas. If a page has another version than the one
-// before, it is the first page of that version, and the reader begins anew.
+// This file has both sides of a read from another node: Client.read, and pagedReads.read at the replica. A reader that needs only
+// one fact sends a wire.Question, which the replica answers. Otherwise the reader gets the state. A state that is larger than a
+// message is sent in pages, which are cut from one encoding, so a reader never sees half of a write. The hash of the encoding is
+// the state's version, which identifies the same bytes on all replicas. If a page has a different version than the previous page,
+// it is the first page of that version, and the reader starts again.
 
 const (
-	// encodingsBytes bounds the encodings that are kept for readers who have not read all their pages.
-	encodingsBytes = 256 << 20
-	// encodingTime is how long an encoding waits for a reader who has not asked for the next page.
-	encodingTime = 10 * time.Second
-	// encodingBusyTime is how long a reader who has not asked for the next page counts as reading when there is no room.
-	encodingBusyTime = time.Second
+	// maxEncodingsBytes limits the total size of the encodings that are retained for readers who have not read all their pages.
+	maxEncodingsBytes = 256 << 20
+	// encodingTTL is how long an encoding is retained after the last request for one of its pages.
+	encodingTTL = 10 * time.Second
+	// encodingTTLWhenFull replaces encodingTTL when there is no space for another encoding.
+	encodingTTLWhenFull = time.Second
 )
 
 // pagedReads answers reads from other nodes. It keeps the encoding of a large state until its readers have all pages.
@@ -46,68 +46,77 @@ type stateVersion struct {
 
 // encoding is an encoded state whose pages are being read.
 type encoding struct {
-	bytes   []byte
-	readers int
-	used    time.Time
+	bytes    []byte
+	readers  int
+	lastUsed time.Time
 }
 
-// get returns the encoding of a version if it is kept.
-func (s *pagedReads) get(of stateVersion) []byte {
+// get returns the encoding of a version if it is still retained.
+func (s *pagedReads) get(key stateVersion) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.all[of]; e != nil {
-		e.used = time.Now()
+
+	if e := s.all[key]; e != nil {
+		e.lastUsed = time.Now()
 		return e.bytes
 	}
+
 	return nil
 }
 
-// keep keeps an encoding for one more reader. The error is a wire.ErrOverloaded: others read so much that there is no
-// room.
-func (s *pagedReads) keep(of stateVersion, b []byte) error {
+// retain retains an encoding for one more reader. It returns a wire.ErrOverloaded if the encodings of other readers leave no
+// space.
+func (s *pagedReads) retain(key stateVersion, b []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := s.all[of]
+
+	e := s.all[key]
 	if e == nil {
-		if s.bytes+len(b) > encodingsBytes {
-			s.expire(time.Now().Add(-encodingBusyTime))
+		if s.bytes+len(b) > maxEncodingsBytes {
+			s.expire(time.Now().Add(-encodingTTLWhenFull))
 		}
-		if s.bytes > 0 && s.bytes+len(b) > encodingsBytes {
-			return fmt.Errorf("variable %v: its state has %d bytes, and others are being read: %w", of.id, len(b), wire.ErrOverloaded)
+
+		if s.bytes > 0 && s.bytes+len(b) > maxEncodingsBytes {
+			return fmt.Errorf("variable %v: its state has %d bytes, and others are being read: %w", key.id, len(b), wire.ErrOverloaded)
 		}
+
 		if s.all == nil {
 			s.all = map[stateVersion]*encoding{}
 		}
+
 		e = &encoding{bytes: b}
-		s.all[of] = e
+		s.all[key] = e
 		s.bytes += len(b)
 	}
+
 	e.readers++
-	e.used = time.Now()
+	e.lastUsed = time.Now()
 	return nil
 }
 
-// done notes that a reader has read the last page.
-func (s *pagedReads) done(of stateVersion) {
+// release records that a reader has read the last page.
+func (s *pagedReads) release(key stateVersion) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.all[of]; e != nil {
-		if e.readers--; e.readers == 0 {
-			s.drop(of)
+
+	if e := s.all[key]; e != nil {
+		e.readers--
+		if e.readers == 0 {
+			s.drop(key)
 		}
 	}
 }
 
-func (s *pagedReads) drop(of stateVersion) {
-	s.bytes -= len(s.all[of].bytes)
-	delete(s.all, of)
+func (s *pagedReads) drop(key stateVersion) {
+	s.bytes -= len(s.all[key].bytes)
+	delete(s.all, key)
 }
 
-// expire drops what was last used before a time. The caller holds mu.
+// expire drops the encodings that were last used before the given time. The caller holds mu.
 func (s *pagedReads) expire(before time.Time) {
-	for of, e := range s.all {
-		if e.used.Before(before) {
-			s.drop(of)
+	for key, e := range s.all {
+		if e.lastUsed.Before(before) {
+			s.drop(key)
 		}
 	}
 }
@@ -116,84 +125,100 @@ func (s *pagedReads) expire(before time.Time) {
 func (s *pagedReads) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.expire(time.Now().Add(-encodingTime))
+	s.expire(time.Now().Add(-encodingTTL))
 }
 
-// read answers opRead. r.pages says that the reader takes pages. It then has the first r.from bytes of the version
-// r.version. The reply's more says that pages follow, and answered that its body is the answer to r.question and not a
-// state. A state of more than r.amount bytes is withheld, unless that is 0: the reply then has answered, and the size as version.
+// read answers opRead. If r.pages is set, the reader accepts pages, and already has the first r.from bytes of the version
+// r.version. reply.more means that more pages follow. reply.answered means that the body is the answer to r.question instead of a
+// state. If r.amount is not 0, a state of more than r.amount bytes is withheld. The reply then has answered set, and the state's
+// size in version.
 func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
 	v := s.table.get(id)
 	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
 		var answer []byte
-		asked := func(o wire.Object) { answer, ok = l.Answer(o, r.question) }
+		ask := func(o wire.Object) { answer, ok = l.Answer(o, r.question) }
 		if v != nil {
-			v.use(asked)
+			v.use(ask)
 		} else {
-			asked(l.New())
+			ask(l.New())
 		}
+
 		if ok {
-			answer, err := bounded(id, answer, s.cfg.Limit)
+			answer, err := boundedReply(id, answer, s.cfg.Limit)
 			answer.answered = true
 			return answer, err
 		}
 	}
+
 	if v == nil {
 		return reply{}, nil
 	}
-	of := stateVersion{id, r.version}
+
+	key := stateVersion{id, r.version}
 	var state []byte
 	if r.from > 0 {
-		state = s.get(of)
+		state = s.get(key)
 	}
-	limit := s.cfg.Limit - overhead
+
+	limit := s.cfg.Limit - messageOverhead
 	if state == nil {
-		if state = v.State(); r.amount > 0 && uint64(len(state)) > r.amount {
+		state = v.State()
+		if r.amount > 0 && uint64(len(state)) > r.amount {
 			return reply{answered: true, version: uint64(len(state))}, nil
 		}
 		if len(state) <= limit || !r.pages {
-			return bounded(id, state, s.cfg.Limit)
+			return boundedReply(id, state, s.cfg.Limit)
 		}
-		of.version = max(1, xxh3.Hash(state))
-		if err := s.keep(of, state); err != nil {
+
+		key.version = max(1, xxh3.Hash(state))
+		if err := s.retain(key, state); err != nil {
 			return reply{}, err
 		}
 	}
-	from := 0
-	if of.version == r.version {
-		from = int(min(r.from, uint64(len(state))))
+
+	start := 0
+	if key.version == r.version {
+		start = int(min(r.from, uint64(len(state))))
 	}
-	to := min(from+limit, len(state))
-	if to == len(state) {
-		s.done(of)
+
+	end := min(start+limit, len(state))
+	if end == len(state) {
+		s.release(key)
 	}
-	return reply{body: state[from:to], version: of.version, more: to < len(state)}, nil
+
+	return reply{body: state[start:end], version: key.version, more: end < len(state)}, nil
 }
 
-// read calls use with a copy of the object at the nearest replica, or has that replica answer the question that ctx carries.
-// The replica must hold the states of the stamps in least. If ctx has a wire.Tail, read waits for novelties instead: see
-// trail.go.
-func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness, use func(wire.Object), self view.SiloID, least ...wire.Stamp) (at uint64, err error) {
-	how := wire.ConsistencyOf(ctx)
-	d, err := demandsOf(how, id)
+// read calls use with a copy of the object at the nearest replica, or has that replica answer the question that ctx carries. The
+// replica must have the states of the stamps in minStamps. If ctx has a wire.Tail, read waits for novelties instead: see
+// watch_trail.go.
+func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness,
+	use func(wire.Object), self view.SiloID, minStamps ...wire.Stamp) (at uint64, err error) {
+	consistency := wire.ConsistencyOf(ctx)
+	d, err := demandsOf(consistency, id)
 	if err != nil {
 		return 0, err
 	}
-	d = d.with(f)
-	d.stamps = slices.Concat(d.stamps, least)
-	if how.Tail == nil {
+
+	d = d.withFreshness(f)
+	d.stamps = slices.Concat(d.stamps, minStamps)
+	if consistency.Tail == nil {
 		return c.readState(ctx, id, after, d, use, self)
 	}
-	// A position on a trail is valid at one replica. The pin sends the read of the state to the replica that has named it.
+
+	// A position on a trail is valid at only one replica. The pin sends the read of the state to the replica that has returned
+	// the position.
 	d.pin = new(string)
-	return 0, advance(how.Tail, id, func(r request) (reply, error) {
-		ctx, cancel := context.WithTimeout(ctx, 2*tailTime)
+	return 0, advanceTail(consistency.Tail, id, func(r request) (reply, error) {
+		ctx, cancel := context.WithTimeout(ctx, 2*tailTimeout)
 		defer cancel()
-		r.demands = demands{pin: d.pin}.with(f)
+
+		r.demands = demands{pin: d.pin}.withFreshness(f)
 		if r.resumed {
 			r.applied = after
 		}
-		return c.atReplica(ctx, r, self, true)
+
+		return c.sendToReplica(ctx, r, self, true)
 	}, func() error {
 		_, err := c.readState(ctx, id, after, d, use, self)
 		return err
@@ -207,69 +232,87 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	if err != nil {
 		return 0, err
 	}
+
 	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: after, pages: true, demands: d}
-	if d.now { // for Host.Export
+	if d.skipRegionWait { // for Host.Export
 		r.op = opReadNow
 	}
+
 	question := wire.QuestionOf(ctx)
 	if question != nil {
-		if r.question = question.Encode(); len(r.question) > c.limit-overhead {
+		r.question = question.Encode()
+		if len(r.question) > c.limit-messageOverhead {
 			r.question = nil
 		}
 	}
+
 	raw := wire.ConsistencyOf(ctx).Raw
 	if raw != nil && question == nil {
 		r.amount = uint64(raw.Max)
 	}
+
 	var state []byte
 	for {
-		answer, err := c.atReplica(ctx, r, self, true)
+		answer, err := c.sendToReplica(ctx, r, self, true)
 		if err != nil {
 			return 0, err
 		}
-		d.served(id, answer.stamps)
+
+		d.recordStamps(id, answer.stamps)
 		if answer.answered && r.amount > 0 {
 			raw.Withheld = int(answer.version)
 			return answer.at, nil
 		}
+
 		if answer.answered {
 			if err := question.Answered(answer.body); err != nil {
 				return 0, fmt.Errorf("variable %v: the answer of a replica: %w", id, &wire.DecodeFailure{Err: err})
 			}
 			return answer.at, nil
 		}
+
 		if r.from == 0 || answer.version != r.version {
-			at, state = answer.at, slices.Clip(answer.body)
+			at = answer.at
+			state = slices.Clip(answer.body)
 		} else {
 			state = append(state, answer.body...)
 		}
+
 		if !answer.more {
 			break
 		}
+
 		if r.amount > 0 && uint64(len(state)) > r.amount { // Earlier releases send a state of any size.
 			raw.Withheld = len(state)
 			return at, nil
 		}
+
 		if len(answer.body) == 0 {
 			return 0, fmt.Errorf("variable %v: %w", id, &wire.DecodeFailure{Err: errors.New("an empty page of its state")})
 		}
-		r.version, r.from, r.question = answer.version, uint64(len(state)), nil
+
+		r.version = answer.version
+		r.from = uint64(len(state))
+		r.question = nil
 	}
+
 	if raw != nil && len(state) > 0 {
 		use(encodedState{state: state})
 		return at, nil
 	}
+
 	object := k.Lattice.New()
 	if len(state) > 0 {
 		if _, err := object.Join(state); err != nil {
 			return 0, fmt.Errorf("variable %v: the state that a replica sent: %w", id, &wire.DecodeFailure{Err: err})
 		}
 	}
+
 	use(object)
 	return at, nil
 }
 
-// encodedState is the object for a reader with a wire.RawRead.
+// encodedState is the object that is passed to a reader with a wire.RawRead. Only its State method may be called.
 type encodedState struct {
 	wire.Object
 	state []byte

@@ -38,6 +38,7 @@ func (r *reader) Request(ctx context.Context, to view.SiloID, payload []byte) ([
 	if err == nil {
 		r.answers = append(r.answers, len(b))
 	}
+
 	return b, err
 }
 
@@ -50,7 +51,10 @@ func (r *reader) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 func (r *reader) Keys(ctx context.Context, family string) ([]string, error) {
 	return r.Client.Keys(ctx, family)
 }
-func (r *reader) Hosted(name string) (wire.Kind, bool) { k, ok := kinds()[name]; return k, ok }
+func (r *reader) Hosted(name string) (wire.Kind, bool) {
+	k, ok := kinds()[name]
+	return k, ok
+}
 
 // state reads the elements of the bag.
 func (r *reader) state() (elems []string) {
@@ -60,11 +64,17 @@ func (r *reader) state() (elems []string) {
 		require.NoError(r.w.t, err)
 		elems = slices.Sorted(s.All())
 	}))
+
 	return elems
 }
 
 // oldSilo makes of requests what the first release reads of them.
-func oldSilo(r *request) { r.pages, r.version, r.from, r.question = false, 0, 0, nil }
+func oldSilo(r *request) {
+	r.pages = false
+	r.version = 0
+	r.from = 0
+	r.question = nil
+}
 
 // fillBag adds elements to the bag whose state then has more than pages messages.
 func fillBag(t *testing.T, h *Host, pages int) (elems []string) {
@@ -74,9 +84,11 @@ func fillBag(t *testing.T, h *Host, pages int) (elems []string) {
 		for j := range 100 {
 			some = append(some, fmt.Sprintf("element %0*d", length-8, 100*i+j))
 		}
+
 		require.NoError(t, h.Mutate(t.Context(), theBag, add(some...)))
 		elems = append(elems, some...)
 	}
+
 	return elems
 }
 
@@ -84,13 +96,14 @@ func fillBag(t *testing.T, h *Host, pages int) (elems []string) {
 // none, also when another replica sends the rest. Nothing is kept of it afterwards.
 func TestALargeStateIsReadInPages(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 2, 1)
-	w.limit = 4 * overhead
+	w.limit = 4 * messageOverhead
 	hosts := w.startAll()
 	before := fillBag(t, hosts[0], 5)
 	w.synced()
 	c := newReader(w)
-	pages := len(hosts[0].table.get(theBag).State())/(w.limit-overhead) + 1
+	pages := len(hosts[0].table.get(theBag).State())/(w.limit-messageOverhead) + 1
 	require.Greater(t, pages, 5)
 	require.Equal(t, before, c.state())
 	require.Len(t, c.answers, pages)
@@ -100,25 +113,32 @@ func TestALargeStateIsReadInPages(t *testing.T) {
 	nearest := hosts[(wires{w: w}).index(first)]
 	both := []string{before[0], before[len(before)-1]} // on the first and on the last page
 	after := before[1 : len(before)-1]
+
 	asked := 0
 	c.ask = func(*request) {
-		if asked++; asked == 3 {
+		asked++
+		if asked == 3 {
 			require.NoError(t, nearest.Mutate(t.Context(), theBag, remove(both...)))
 		}
 	}
+
 	require.Equal(t, before, c.state(), "it is what the first page was of")
 	require.Len(t, c.answers, pages)
 	require.Equal(t, after, c.state())
+
 	w.synced()
 
 	asked = 0
 	c.ask = func(*request) {
-		if asked++; asked == 3 {
+		asked++
+		if asked == 3 {
 			w.close((wires{w: w}).index(first))
 		}
 	}
+
 	require.Equal(t, after, c.state())
-	require.Len(t, c.answers, len(nearest.table.get(theBag).State())/(w.limit-overhead)+1, "the other replica goes on with the same version")
+	require.Len(t, c.answers, len(nearest.table.get(theBag).State())/(w.limit-messageOverhead)+1, "the other replica goes on with the same version")
+
 	for _, h := range hosts {
 		if h != nearest {
 			require.Empty(t, h.pagedReads.all)
@@ -127,23 +147,26 @@ func TestALargeStateIsReadInPages(t *testing.T) {
 	}
 }
 
-// A reader that is sent the page of another version begins anew.
+// A reader that is sent the page of another version starts again.
 func TestAReaderBeginsAnew(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
-	w.limit = 4 * overhead
+	w.limit = 4 * messageOverhead
 	h := w.startAll()[0]
 	all := fillBag(t, h, 4)
 	c := newReader(w)
 	asked := 0
 	c.ask = func(*request) {
-		if asked++; asked == 3 { // as if the reader had paused for long
+		asked++
+		if asked == 3 { // as if the reader had paused for long
 			require.NoError(t, h.Mutate(t.Context(), theBag, remove(all[0])))
 			h.pagedReads.mu.Lock()
 			h.pagedReads.expire(time.Now())
 			h.pagedReads.mu.Unlock()
 		}
 	}
+
 	require.Equal(t, all[1:], c.state())
 	require.NoError(t, h.Mutate(t.Context(), theBag, remove(all...)))
 	require.Empty(t, c.state())
@@ -152,16 +175,19 @@ func TestAReaderBeginsAnew(t *testing.T) {
 // What is kept for readers is bounded. Those who read go on.
 func TestEncodingsAreBounded(t *testing.T) {
 	t.Parallel()
+
 	var s pagedReads
 	a, b := stateVersion{theBag, 1}, stateVersion{theBag, 2}
-	large := make([]byte, encodingsBytes+1)
-	require.NoError(t, s.keep(a, large), "one that is larger than the bound is read alone")
-	require.NoError(t, s.keep(a, large), "by several readers")
-	require.ErrorIs(t, s.keep(b, large[:1]), wire.ErrOverloaded)
-	s.all[a].used = time.Now().Add(-2 * encodingBusyTime)
-	require.NoError(t, s.keep(b, large[:1]))
+	large := make([]byte, maxEncodingsBytes+1)
+	require.NoError(t, s.retain(a, large), "one that is larger than the bound is read alone")
+	require.NoError(t, s.retain(a, large), "by several readers")
+	require.ErrorIs(t, s.retain(b, large[:1]), wire.ErrOverloaded)
+
+	s.all[a].lastUsed = time.Now().Add(-2 * encodingTTLWhenFull)
+	require.NoError(t, s.retain(b, large[:1]))
 	require.Equal(t, 1, s.bytes)
-	s.done(b)
+
+	s.release(b)
 	require.Zero(t, s.bytes)
 }
 
@@ -169,15 +195,20 @@ func TestEncodingsAreBounded(t *testing.T) {
 // message takes it, and an old client gets it.
 func TestQuestionsAreAnsweredAtTheReplica(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
-	w.limit = 4 * overhead
+	w.limit = 4 * messageOverhead
 	h := w.startAll()[0]
 	all := fillBag(t, h, 4)
 	c := newReader(w)
-	ctx, place := t.Context(), wire.NewPlace(c)
-	set, counter, prices := bag.On(place), count.At(place, "n"), labels.On(place)
+	ctx := t.Context()
+	place := wire.NewPlace(c)
+	set := bag.On(place)
+	counter := count.At(place, "n")
+	prices := labels.On(place)
 	require.NoError(t, counter.Add(ctx, -7))
 	require.NoError(t, prices.Set(ctx, "ale", "3"))
+
 	ask := func(what string, ask func() (any, error), want any) {
 		c.answers = nil
 		got, err := ask()
@@ -186,12 +217,21 @@ func TestQuestionsAreAnsweredAtTheReplica(t *testing.T) {
 		require.Len(t, c.answers, 1, what)
 		require.Less(t, c.answers[0], 20, what)
 	}
+
 	small := func() {
 		ask("a counter", func() (any, error) { return counter.Value(ctx) }, int64(-7))
 		ask("an absent counter", func() (any, error) { return count.At(place, "").Value(ctx) }, int64(0))
-		ask("a key", func() (any, error) { v, held, err := prices.Get(ctx, "ale"); return fmt.Sprintln(v, held), err }, "3 true\n")
-		ask("no key", func() (any, error) { v, held, err := prices.Get(ctx, "rum"); return fmt.Sprintln(v, held), err }, " false\n")
+		ask("a key", func() (any, error) {
+			v, held, err := prices.Get(ctx, "ale")
+			return fmt.Sprintln(v, held), err
+		}, "3 true\n")
+
+		ask("no key", func() (any, error) {
+			v, held, err := prices.Get(ctx, "rum")
+			return fmt.Sprintln(v, held), err
+		}, " false\n")
 	}
+
 	ask("an element", func() (any, error) { return set.Contains(ctx, all[7]) }, true)
 	ask("no element", func() (any, error) { return set.Contains(ctx, "x") }, false)
 	ask("length", func() (any, error) { return set.Len(ctx) }, len(all))
@@ -204,12 +244,15 @@ func TestQuestionsAreAnsweredAtTheReplica(t *testing.T) {
 	n, err := set.Len(ctx)
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
+
 	held, err := set.Contains(ctx, all[0])
 	require.NoError(t, err)
 	require.True(t, held)
+
 	v, held, err := prices.Get(ctx, "ale")
 	require.NoError(t, err)
 	require.Equal(t, "3 true\n", fmt.Sprintln(v, held))
+
 	value, err := counter.Value(ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, -7, value)

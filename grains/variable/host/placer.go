@@ -15,13 +15,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The placement (placement.go) says which silos keep which variables, and only the placer replaces it. onView is called with
-// each view of the membership. It works out what this silo has to fetch, and wakes the parts that act on a change: the
-// machine, the catchUp, the handover and the announcer. Reads and writes on this silo go through nearest, on the caller's
-// goroutine, which chooses between this replica and another.
+// The placement (placement.go) describes which silos keep which variables, and only the placer replaces it. onView is called with
+// each view of the membership. It works out what this silo has to fetch, and wakes the parts that react to a change: the machine,
+// the catchUp, the handover and the announcer. Reads and writes on this silo go through runAtNearest, which runs on the caller's
+// goroutine and chooses between this replica and another.
 
-// placer takes the views of the membership, and makes the placement from them. It also decides whether this silo serves a
-// variable. It changes the placement under replicator.mu, so that the placement stays the same during a step of the machine.
+// placer computes the placement from the views of the membership. It also decides whether this silo serves a variable. It changes
+// the placement under replicator.mu, so that the placement stays the same during a step of the machine.
 type placer struct {
 	cfg        *Config
 	lifetime   *lifetime
@@ -30,7 +30,7 @@ type placer struct {
 	fence      *fence
 
 	placement *placementPointer
-	settled   *view.Table // who kept variables when this silo had last caught up; under replicator.mu
+	settled   *view.Table // the keepers when this silo had last caught up; guarded by replicator.mu
 
 	handoverDue    signal       // to the handover: there may be something to hand over
 	announce       signal       // to the announcer: there may be something to announce
@@ -39,49 +39,62 @@ type placer struct {
 	wanted         chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxWanted
 }
 
-// onView takes a new view, perhaps again.
+// onView handles a new view. It ignores a view that it has already seen.
 func (pl *placer) onView(v *view.Table) {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
-	if pl.lifetime.over() {
+
+	if pl.lifetime.hasEnded() {
 		return
 	}
+
 	old := pl.placement.Load()
 	if old.view != nil && v.Number <= old.view.Number {
 		return
 	}
+
 	pl.fence.onView(v)
 	next := *old
-	next.view, next.theirs = v, maps.Clone(old.theirs)
+	next.view, next.peerFollows = v, maps.Clone(old.peerFollows)
 	for _, s := range v.Members {
-		if s.Incarnation > next.theirs[s.ID].incarnation {
-			delete(next.theirs, s.ID) // a new incarnation announces again what it follows
+		if s.Incarnation > next.peerFollows[s.ID].incarnation {
+			delete(next.peerFollows, s.ID) // a new incarnation announces again what it follows
 		}
 	}
+
 	next.forgetFollowers(old.view)
 	if old.view == nil || v.Number > old.view.Number+1 {
 		next.consecutiveFrom = v.Number
 	}
-	moved := old.view == nil || !old.view.SameKeepers(v)
-	if moved {
-		next.formerViews, next.since = old.formerViewsAt(time.Now()), v.Number
+
+	keepersDiffer := old.view == nil || !old.view.SameKeepers(v)
+	if keepersDiffer {
+		next.formerViews = old.formerViewsAt(time.Now())
+		next.since = v.Number
 	}
-	if moved && old.view != nil {
-		next.epochs = newest(old.epochs, epoch{old.since, onlyKeepers(old.view)}, maxEpochs)
+
+	if keepersDiffer && old.view != nil {
+		next.epochs = appendBounded(old.epochs, epoch{old.since, onlyKeepers(old.view)}, maxEpochs)
 	}
-	if next.history = old.history.with(v); next.history != old.history {
-		pl.storeHistory(next.history, !next.inEpoch(old.history.present()))
+
+	next.history = old.history.with(v)
+	if next.history != old.history {
+		pl.storeHistory(next.history, !next.inEpoch(old.history.current()))
 	}
+
 	next.stages = old.stages.with(old.view, v)
 	next.keeperChanges = pl.keeperChangesAt(old, v)
 	pl.install(&next)
-	if moved {
+
+	if keepersDiffer {
 		pl.replicator.step(replica.Replaced{})
 	}
+
 	// The handover waits for this silo and for the receivers to be active, so it also depends on the states of the keepers.
-	if moved || !sameStage(old.view, v) {
+	if keepersDiffer || !sameStage(old.view, v) {
 		pl.handoverDue.raise()
 	}
+
 	pl.replicator.onView(v)
 	pl.announce.raise()
 }
@@ -99,40 +112,45 @@ func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange
 	for i, kc := range changes {
 		if kc.mayMissHandover(old.view, v, pl.cfg.Self) {
 			faults.Probe("variables/catch-up-begins-again")
-			changes[i] = kc.again()
+			changes[i] = kc.restart()
 		}
 	}
 
 	hidden := mayHideKeepers(before, v, pl.cfg.Self)
 	if hidden || v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
-		changes = append(changes, &keeperChange{from: before, to: v, since: time.Now(), hidesKeepers: hidden})
+		changes = append(changes, &keeperChange{from: before, to: v, start: time.Now(), hidesKeepers: hidden})
 	}
-	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.missing(v, pl.cfg.Self)) == 0 })
+	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.pendingSilos(v, pl.cfg.Self)) == 0 })
 }
 
-// install makes next the present placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
+// install makes next the current placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
 func (pl *placer) install(next *placement) {
 	before := pl.placement.Load()
-	// Spreads says that the replicas are elsewhere than a build without zones computes. See Config.Zoned.
+
+	// Spreads reports whether the replicas differ from those that a build without zones would compute. See Config.Zoned.
 	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.keeperChanges) == 0) {
-		pl.cfg.Zoned(zoned) // from the first view with zones, until this silo has caught up after the last
+		pl.cfg.Zoned(zoned) // true from the first view with zones, until this silo has caught up after the last such view
 	}
+
 	pl.placement.Store(next)
 	pl.installed.raise()
 	if len(next.keeperChanges) > 0 {
 		pl.keepersChanged.raise()
 		return
 	}
+
 	// Store the keepers if a catch-up has just ended or if they have changed, but never those of an older view.
 	same := len(before.keeperChanges) == 0 && next.view.SameKeepers(pl.settled)
 	if same || next.view.Number <= pl.settled.Number {
 		return
 	}
+
 	pl.settled = next.view
-	_ = pl.queue.put(&entry{keepers: appendKeepers(nil, next.view)}, false) // or it is found again after a restart
+	_ = pl.queue.put(&entry{keepers: appendKeepers(nil, next.view)}, false) // if this fails, the change is detected again after a restart
 }
 
-// storeHistory queues a history for the store. If that fails, the older one there makes levels ask more silos after a restart.
+// storeHistory queues a history for the store. If that fails, the store keeps an older history, and levels ask more silos after a
+// restart.
 func (pl *placer) storeHistory(h *history, sync bool) {
 	_ = pl.queue.put(&entry{history: h.append(nil), noSync: !sync}, false)
 }
@@ -141,94 +159,104 @@ func (pl *placer) storeHistory(h *history, sync bool) {
 func (pl *placer) dropCaughtUp() {
 	pl.replicator.mu.Lock()
 	defer pl.replicator.mu.Unlock()
+
 	next := *pl.placement.Load()
-	done := func(kc *keeperChange) bool { return len(kc.missing(next.view, pl.cfg.Self)) == 0 }
+	done := func(kc *keeperChange) bool { return len(kc.pendingSilos(next.view, pl.cfg.Self)) == 0 }
 	if slices.ContainsFunc(next.keeperChanges, done) {
 		next.keeperChanges = slices.DeleteFunc(slices.Clone(next.keeperChanges), done)
 		pl.install(&next)
 	}
 }
 
-// replicaBy returns the placement for an operation on a variable. A new view can be read, here and elsewhere, before this
-// host has been told of it. So if the host's own view does not make this silo a replica, the newest one is taken.
-func (pl *placer) replicaBy(k *wire.VariableKind, id wire.ID) *placement {
+// placementFor returns the placement for an operation on a variable. A new view can become visible, here and on other silos,
+// before this host is notified of it. If the host's own view does not make this silo a replica, it therefore installs the newest
+// view first.
+func (pl *placer) placementFor(k *wire.VariableKind, id wire.ID) *placement {
 	at := pl.placement.Load()
 	if isReplica(at.view, k, id, pl.cfg.Self) {
 		return at
 	}
+
 	if v := pl.cfg.Views.Current(); v != nil && (at.view == nil || at.view.Number < v.Number) {
 		pl.onView(v)
 		at = pl.placement.Load()
 	}
+
 	return at
 }
 
-// serves says why this silo does not serve a variable; nil if it does.
-func (pl *placer) serves(t target) error {
-	// A frozen silo may have left. Its refusal has the caller try again, by when that has the new view.
+// checkServes returns an error if this silo does not serve a variable.
+func (pl *placer) checkServes(t target) error {
+	// A frozen silo may have left. Its refusal makes the caller retry, by which time the caller has the new view.
 	if !isReplica(t.at.view, t.kind, t.id, pl.cfg.Self) && !pl.queue.frozen.Load() {
-		return fmt.Errorf("variable %v: silo %s is no replica of it: %w", t.id, pl.cfg.Self, wire.ErrNotExecuted)
+		return fmt.Errorf("variable %v: silo %s is not a replica of it: %w", t.id, pl.cfg.Self, wire.ErrNotExecuted)
 	}
-	return pl.refusal(t.at, t.kind, t.id)
+	return pl.checkReady(t.at, t.kind, t.id)
 }
 
-// stillServes is serves by the present placement. Call it after a wait for the ledger: a silo that has ceased to be a replica
-// meanwhile may have left out the delta.
-func (pl *placer) stillServes(k *wire.VariableKind, id wire.ID) error {
-	return pl.serves(target{pl.placement.Load(), k, id})
+// checkStillServes is checkServes with the current placement. Call it after waiting for the ledger, because a silo that has
+// ceased to be a replica meanwhile may have omitted the delta.
+func (pl *placer) checkStillServes(k *wire.VariableKind, id wire.ID) error {
+	return pl.checkServes(target{pl.placement.Load(), k, id})
 }
 
-// refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If the silo has not caught up
-// with the variable yet, refusal has the catchUp fetch it at once.
-func (pl *placer) refusal(at *placement, k *wire.VariableKind, id wire.ID) error {
+// checkReady returns an error if this silo, which is a replica, does not serve a variable. If the silo has not caught up with the
+// variable yet, checkReady asks the catchUp to fetch it immediately.
+func (pl *placer) checkReady(at *placement, k *wire.VariableKind, id wire.ID) error {
 	if pl.queue.frozen.Load() { // a reader here would miss its own writes, which go elsewhere
 		return &NotCounted{id, pl.cfg.Self}
 	}
-	// math.MaxUint64 asks about all changes of the keepers.
-	if pl.cfg.hooks.countAtOnce.On() || at.caughtUp(k, id, math.MaxUint64) {
+
+	// math.MaxUint64 includes all changes of the keepers.
+	if pl.cfg.hooks.serveWithoutCatchUp.On() || at.caughtUp(k, id, math.MaxUint64) {
 		return nil
 	}
+
 	pl.want(id)
 	return &NotCounted{id, pl.cfg.Self}
 }
 
-// want has the catchUp fetch a variable at once.
+// want asks the catchUp to fetch a variable immediately.
 func (pl *placer) want(id wire.ID) {
 	select {
 	case pl.wanted <- id:
-	default: // the caller tries again
+	default: // the channel is full, and the caller will retry
 	}
 }
 
-// chosen is nearest, unless the caller has chosen another replica.
-func (pl *placer) chosen(ctx context.Context, k *wire.VariableKind, id wire.ID, f freshness, here func(*placement) error, elsewhere func() error) error {
+// runAtChosen is like runAtNearest, but always calls remote if the caller has chosen another replica.
+func (pl *placer) runAtChosen(ctx context.Context, k *wire.VariableKind, id wire.ID, f freshness, local func(*placement) error, remote func() error) error {
 	if f.replica != "" {
-		return elsewhere()
+		return remote()
 	}
 
-	return pl.nearest(ctx, k, id, here, elsewhere)
+	return pl.runAtNearest(ctx, k, id, local, remote)
 }
 
-// nearest calls here if this silo is a replica that has caught up. It calls elsewhere if not, or if here did not execute the
-// operation. It tries again while replicas refuse because they are new.
-func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, here func(*placement) error, elsewhere func() error) error {
+// runAtNearest calls local if this silo is a replica that has caught up. It calls remote otherwise, or if local did not execute
+// the operation. It retries while replicas refuse because they are new.
+func (pl *placer) runAtNearest(ctx context.Context, k *wire.VariableKind, id wire.ID, local func(*placement) error, remote func() error) error {
 	return retryWhileNew(ctx, func() error {
-		at := pl.replicaBy(k, id)
-		var refused error
+		at := pl.placementFor(k, id)
+		var localErr error
 		if isReplica(at.view, k, id, pl.cfg.Self) {
-			if refused = pl.refusal(at, k, id); refused == nil {
-				// Three refusals are not passed on. After errSilent the other replicas do not answer, and a lost session is
-				// lost there too. After errStaleReplica the caller chooses a replica.
-				refused = here(at)
-				if !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) || errors.Is(refused, errStaleReplica) {
-					return refused
+			localErr = pl.checkReady(at, k, id)
+			if localErr == nil {
+				// Three refusals are not forwarded to other replicas. After errReplicasUnresponsive they would not answer, and a
+				// lost session is lost there too. After errStaleReplica the caller chooses a replica itself.
+				localErr = local(at)
+				if !notExecuted(localErr) || errors.Is(localErr, errReplicasUnresponsive) ||
+					errors.Is(localErr, wire.ErrSessionLost) || errors.Is(localErr, errStaleReplica) {
+					return localErr
 				}
 			}
 		}
-		err := elsewhere()
-		if refused != nil && notExecuted(err) {
-			err = fmt.Errorf("%w: %w", err, refused)
+
+		err := remote()
+		if localErr != nil && notExecuted(err) {
+			err = fmt.Errorf("%w: %w", err, localErr)
 		}
+
 		return err
 	})
 }

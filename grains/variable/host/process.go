@@ -14,20 +14,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes the reads of a process inflationary: no run sees an older state than an earlier run, on any silo. Three steps
-// work together.
+// This file makes the reads of a process monotonic: no run sees an older state than an earlier run, on any silo. Three steps work
+// together.
 //
-//  1. A state that a process reads is on a replica, because the read is served there (see also followedStamp).
-//  2. When a job first uses a variable on a silo, the serving replica fetches what the other replicas have (catchUpForProcess).
-//     That includes whatever the job has read or written on its former silos.
-//  3. What a job reads at another silo is then joined into this silo's copy (readForProcess). Each later read includes that
+//  1. Every state that a process reads exists on a replica, because the read is served there (see also followedStamp).
+//  2. When a job first uses a variable on a silo, the serving replica fetches the changes of the other replicas
+//     (catchUpForProcess). They include everything that the job has read or written on its former silos.
+//  3. A state that a job reads at another silo is joined into this silo's copy (readForProcess). Every later read includes that
 //     copy, whichever replica serves it.
 
-// processFetchTime bounds the wait of a process for other silos. It allows for the two round trips of a consultation on a slow link.
-const processFetchTime = 2 * consultTime
+// processFetchTimeout bounds the wait of a process for other silos. It allows for the two round trips of a consultation on a slow link.
+const processFetchTimeout = 2 * consultTimeout
 
-// catchUpForProcess fetches a variable from other silos if a process demands it, and shows them the token of the process. The
-// error is a wire.ErrNotExecuted.
+// catchUpForProcess fetches a variable from other silos if a process demands it, and sends them the fencing token of the process.
+// The error is a wire.ErrNotExecuted.
 func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error {
 	if d.catchUp == wire.One || faults.Is(faults.ProcessInputs) {
 		return nil
@@ -63,29 +63,29 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error
 
 var errRestarting = errors.New("most silos are still starting")
 
-// fetchFromAll consults each silo that is up, and may have what a process has read or written.
+// fetchFromAll consults every silo that is up and may have changes that a process has read or written.
 func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
 	if t.at.view.IsRestarting() { // The first silo to serve gets all processes, and may be the one that has missed the most.
 		return errRestarting
 	}
 
 	replicas := t.replicas()
-	silos := living(replicas)
+	silos := liveMembers(replicas)
 
 	switch {
 	case len(silos) < wire.Majority.Of(len(replicas)): // Even a write at Majority may be left only in a follower's copy.
-		silos = living(t.at.view.Members)
+		silos = liveMembers(t.at.view.Members)
 	case !t.isSettled():
-		silos = slices.DeleteFunc(living(t.at.view.Members), func(m view.Member) bool { return !t.isOrWasReplica(m.ID) })
+		silos = slices.DeleteFunc(liveMembers(t.at.view.Members), func(m view.Member) bool { return !t.isOrWasReplica(m.ID) })
 	}
 
 	return x.fetchFrom(ctx, t, silos, len(silos))
 }
 
-// fetchFromMajority consults a majority of the replicas that are up. If only two are, it goes on when the other does not answer,
-// because one broken link must not stop a process.
+// fetchFromMajority consults a majority of the replicas that are up. If only two are, it proceeds even if the other does not
+// answer, because one broken link must not stop a process.
 func (x *exchange) fetchFromMajority(ctx context.Context, t target) error {
-	silos := living(t.replicas())
+	silos := liveMembers(t.replicas())
 
 	err := x.fetchFrom(ctx, t, silos, min(wire.Majority.Of(len(silos)), len(silos)))
 	if len(silos) <= 2 && ctx.Err() == nil && !errors.Is(err, errOtherEpoch) {
@@ -97,13 +97,13 @@ func (x *exchange) fetchFromMajority(ctx context.Context, t target) error {
 
 // fetchFrom consults silos until the required number has answered.
 func (x *exchange) fetchFrom(ctx context.Context, t target, silos []view.Member, required int) error {
-	ctx, cancel := context.WithTimeout(ctx, processFetchTime)
+	ctx, cancel := context.WithTimeout(ctx, processFetchTimeout)
 	defer cancel()
 
 	enough := func(consulted []view.SiloID) bool { return len(consulted) >= required }
 	_, err := x.callUntil(ctx, t, silos, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(t.id))
-		if answered(err) && errors.Is(err, wire.ErrNoSuchKind) { // Its build does not have the variable.
+		if isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind) { // Its build does not have the variable.
 			return nil
 		}
 
@@ -113,7 +113,7 @@ func (x *exchange) fetchFrom(ctx context.Context, t target, silos []view.Member,
 	return err
 }
 
-func living(silos []view.Member) []view.Member {
+func liveMembers(silos []view.Member) []view.Member {
 	return slices.DeleteFunc(slices.Clone(silos), func(m view.Member) bool { return !m.Alive() })
 }
 
@@ -124,17 +124,18 @@ func (t target) isOrWasReplica(silo view.SiloID) bool {
 	return isReplica(t.at.view, t.kind, t.id, silo) || slices.ContainsFunc(t.at.history.epochs, wasReplica)
 }
 
-// readForProcess reads a variable at another silo, and makes this silo's copy include what was read. served reports whether
-// the reader has been given a state, even if there is an error.
+// readForProcess reads a variable at another silo, and joins the state that was read into this silo's copy. served reports
+// whether a state was passed to use, even if there is an error.
 func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d demands, use func(wire.Object)) (at uint64, served bool, err error) {
-	how := wire.ConsistencyOf(ctx)
-	d.stamps = slices.Concat(d.stamps, h.followedStamp(how, t.id))
+	consistency := wire.ConsistencyOf(ctx)
+	d.stamps = slices.Concat(d.stamps, h.followedStamp(consistency, t.id))
 	d.pin = new(string)
 
-	// The replica may answer a question in place of sending the state. Then only it can compare the two.
+	// The replica may answer a question instead of sending the state. In that case, only the replica can compare its state with
+	// the copy.
 	sameAsCopy := false
 	compareAndUse := func(o wire.Object) {
-		sameAsCopy = how.Raw == nil && h.table.has(t.id, o.Hash())
+		sameAsCopy = consistency.Raw == nil && h.table.hasHash(t.id, o.Hash())
 		use(o)
 	}
 
@@ -146,7 +147,7 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d dem
 		return at, true, nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, processFetchTime)
+	ctx, cancel := context.WithTimeout(ctx, processFetchTimeout)
 	defer cancel()
 
 	if _, err := h.exchange.consult(ctx, t, d.pinned(), wire.One, h.table.hash(t.id)); err != nil {
@@ -156,7 +157,7 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d dem
 	return at, true, nil
 }
 
-// keysForProcess returns the keys of a family for a process whose silo follows it. listed are the keys that any silo has. A
+// keysForProcess returns the keys of a family for a process whose silo follows it. listed has the keys that any silo has. A
 // lagging silo may list a key that was emptied, so the result comes from this silo's copies, after they have caught up.
 func (h *Host) keysForProcess(ctx context.Context, family string, listed []string, catchUp wire.Level) ([]string, error) {
 	if catchUp == wire.All && h.cfg.Views.Current().IsRestarting() {
@@ -169,16 +170,16 @@ func (h *Host) keysForProcess(ctx context.Context, family string, listed []strin
 		return own, nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, spreadTime)
+	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 	defer cancel()
 
-	unheard := h.Gather(ctx, family, func(id wire.ID) bool { return catchUp != wire.One || containsSorted(missing, id.Key()) })
+	unanswered := h.Gather(ctx, family, func(id wire.ID) bool { return catchUp != wire.One || containsSorted(missing, id.Key()) })
 
 	neverArrived := func(key string) bool {
 		id := wire.NewID(family, key)
-		return h.table.has(id, 0) && !h.IsDeleted(id)
+		return h.table.hasHash(id, 0) && !h.IsDeleted(id)
 	}
-	tooFew := catchUp == wire.All && unheard > 0 || catchUp == wire.Majority && unheard > 1
+	tooFew := catchUp == wire.All && unanswered > 0 || catchUp == wire.Majority && unanswered > 1
 	if tooFew || slices.ContainsFunc(missing, neverArrived) {
 		return nil, fmt.Errorf("keys of %s: silo %s has not caught up with the other replicas yet: %w", family, h.cfg.Self, wire.ErrNotExecuted)
 	}
@@ -191,8 +192,8 @@ func containsSorted(keys []string, key string) bool {
 	return found
 }
 
-// AwaitSpread returns when the silos that are up have logged the changes that this one had shown before the call. A silo that
-// leaves calls it before it gives a process away, because nobody can catch up with it once it has left.
+// AwaitSpread returns once the silos that are up have logged all changes that were visible here before the call. A leaving silo
+// calls it before it hands over a process, because no silo can catch up with it once it has left.
 func (h *Host) AwaitSpread(ctx context.Context) error {
 	rep := h.replicator
 
@@ -203,7 +204,7 @@ func (h *Host) AwaitSpread(ctx context.Context) error {
 	}
 	rep.mu.Unlock()
 
-	for pause := time.Millisecond; ; pause = backoff.Next(pause, maxSpreadPause) {
+	for delay := time.Millisecond; ; delay = backoff.Next(delay, maxSpreadPollInterval) {
 		rep.mu.Lock()
 		marks = slices.DeleteFunc(marks, rep.machine.Delivered)
 		rep.mu.Unlock()
@@ -211,11 +212,11 @@ func (h *Host) AwaitSpread(ctx context.Context) error {
 		if len(marks) == 0 {
 			return nil
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return fmt.Errorf("%d silos have not acknowledged the latest changes of variables: %w", len(marks), context.Cause(ctx))
 		}
 	}
 }
 
-// maxSpreadPause is the longest time between two checks of AwaitSpread.
-const maxSpreadPause = 20 * time.Millisecond
+// maxSpreadPollInterval is the longest delay between two checks in AwaitSpread.
+const maxSpreadPollInterval = 20 * time.Millisecond

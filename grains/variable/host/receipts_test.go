@@ -27,6 +27,7 @@ func unanswered(t *testing.T, w *world) (repeat func() error) {
 	w.loseReplies(true)
 	requireUnknown(t, repeat())
 	w.loseReplies(false)
+
 	return repeat
 }
 
@@ -51,6 +52,7 @@ func TestARepeatedWriteCountsOnce(t *testing.T) {
 				require.NoError(t, repeat())
 				w.keep(0, 1)
 				w.synced()
+
 				return value(t, w.host(0), theCount) == 1
 			})
 		})
@@ -64,6 +66,7 @@ func TestAFormerReplicaHandsOverARepetitionWhoseFirstTryWasLost(t *testing.T) {
 		for key := 0; n == nil || w.views.Current().IsReplica(n.ID(), 0, w.nodes[0].id); key++ {
 			n = count.At(w.client(), fmt.Sprint(key))
 		}
+
 		w.keep(0)
 		w.synced()
 		var once declare.Once
@@ -72,6 +75,7 @@ func TestAFormerReplicaHandsOverARepetitionWhoseFirstTryWasLost(t *testing.T) {
 		w.keep(0, 1, 2, 3)
 		w.synced()
 		require.NoError(t, n.AddOnce(t.Context(), &once, 1))
+
 		w.eventually("it is handed over", func() bool { return value(t, w.host(1), n.ID()) == 1 })
 	})
 }
@@ -84,6 +88,7 @@ func TestConcurrentRepetitionsCountOnce(t *testing.T) {
 			ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Once = &wire.Once{ID: fmt.Sprint(i / 10)} })
 			all.Go(func() { assert.NoError(t, w.host(0).Mutate(ctx, theCount, plus(1))) })
 		}
+
 		all.Wait()
 		require.Empty(t, w.host(0).receipts.queued)
 		return value(t, w.host(0), theCount) == 20
@@ -109,7 +114,7 @@ func TestReceiptsAreKeptForTwoGenerations(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, w *world) {
 		repeats := []func() error{unanswered(t, w), unanswered(t, w)}
 		for forgotten, repeat := range repeats {
-			w.host(0).receipts.began = time.Now().Add(-receiptTime - 1)
+			w.host(0).receipts.generationStart = time.Now().Add(-generationLength - 1)
 			unanswered(t, w)
 			w.kill(0)
 			h := w.start(0)
@@ -117,9 +122,11 @@ func TestReceiptsAreKeptForTwoGenerations(t *testing.T) {
 			require.NoError(t, repeat())
 			require.EqualValues(t, forgotten, value(t, h, theCount)-before)
 		}
+
 		it, err := storeOf(w.host(0).store).db.NewIter(nil)
 		require.NoError(t, err)
 		defer it.Close()
+
 		require.True(t, it.SeekGE(receiptsFrom))
 		require.True(t, bytes.HasPrefix(it.Key(), receiptKey(2, "")), "the first generation is deleted")
 	})
@@ -143,6 +150,7 @@ func TestARefusedTakeMayBeRepeatedElsewhere(t *testing.T) {
 		var once declare.Once
 		s := seats.On(w.client())
 		require.ErrorAs(t, s.TakeOnce(t.Context(), &once, 1), new(*crdt.NoRights))
+
 		w.kill(w.first(s.ID()))
 		require.NoError(t, s.Add(t.Context(), 1))
 		w.loseReplies(true)
@@ -184,6 +192,7 @@ func TestATryThatArrivesAfterARefusalTakesNothing(t *testing.T) {
 		_, err := w.host(0).ServeRequest(t.Context(), "", first)
 		require.NoError(t, err)
 		require.NoError(t, s.TakeOnce(t.Context(), &once, 1), "it is a new take")
+
 		left, err := s.Count(t.Context())
 		require.NoError(t, err)
 		return left == 1
@@ -193,10 +202,10 @@ func TestATryThatArrivesAfterARefusalTakesNothing(t *testing.T) {
 func TestAGenerationAgesOverRestarts(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
-		w.host(0).receipts.began = time.Now().Add(-time.Hour)
+		w.host(0).receipts.generationStart = time.Now().Add(-time.Hour)
 		unanswered(t, w)
 		w.kill(0)
 		time.Sleep(time.Hour) // does not count
-		require.Equal(t, time.Hour, time.Since(w.start(0).receipts.began).Round(time.Minute))
+		require.Equal(t, time.Hour, time.Since(w.start(0).receipts.generationStart).Round(time.Minute))
 	})
 }

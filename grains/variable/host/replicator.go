@@ -15,20 +15,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The replication protocol is replica.Machine, which does no I/O. The replicator is its driver, and makes every step under
-// mu. The steps come from the committer (share), the transport (receive), Host.ticks (tick) and the placer (onView). Effects
-// must not block, so messages go into a buffer for each peer, which a goroutine (deliver) sends. A full buffer drops
-// messages, and the machine repeats them. During a step the machine calls back open, shares and fetching.
+// The replication protocol is replica.Machine, which does no I/O. The replicator drives it, and runs every step under mu. The
+// steps come from the committer (onBatch), the transport (receive), Host.runTicker (tick) and the placer (onView). Effects must
+// not block, so messages go into a buffer per peer, from which a goroutine (deliver) sends them. A full buffer drops messages,
+// and the machine resends them. During a step, the machine calls back open, shares and isFetching.
 
 const (
-	// outbox is how many messages wait for a silo's transport; the machine repeats those that are dropped.
-	outbox = 256
+	// outboxSize is how many messages may wait for a silo's transport. The machine resends those that are dropped.
+	outboxSize = 256
 	// reportLimit bounds the failures that are logged and remembered: see report.
 	reportLimit = 1 << 12
 )
 
-// replicator drives the replica.Machine, which keeps the variables here equal to those of the other silos. It gives the machine
-// messages, durable writes and ticks, and carries out its effects: it sends messages, and queues what has arrived.
+// replicator drives the replica.Machine, which keeps the local variables equal to those of the other silos. It feeds the machine
+// with messages, durable writes and ticks, and carries out its effects by sending messages and queueing received novelties.
 type replicator struct {
 	cfg          *Config
 	lifetime     *lifetime
@@ -53,20 +53,24 @@ type replicator struct {
 	reported map[report]bool
 }
 
-// init makes the machine, once the other parts are set.
+// init creates the machine, once the other fields are set.
 func (rep *replicator) init() {
-	cfg, delta := rep.cfg, rep.cfg.Limit-overhead
-	rep.start, rep.peers, rep.reported = cfg.Views.Lull.Now(), map[machine.NodeID]*peer{}, map[report]bool{}
+	cfg := rep.cfg
+	maxDelta := rep.cfg.Limit - messageOverhead
+	rep.start = cfg.Views.Lull.Now()
+	rep.peers = map[machine.NodeID]*peer{}
+	rep.reported = map[report]bool{}
+
 	rep.machine = replica.New(replica.Config{
 		Self: nodeOf(cfg.Self), Incarnation: machine.Incarnation(cfg.Incarnation),
 		Empty: func(id wire.ID) replica.Object { return cfg.Kinds[id.Kind()].Variable().Lattice.New() },
-		Open:  rep.open, Shares: rep.shares, Fetching: rep.fetching,
-		MaxDelta: cfg.RepairLimit - overhead, MaxDeltaTo: func(machine.NodeID) int { return cfg.maxWhole() },
-		MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
+		Open:  rep.open, Shares: rep.shares, Fetching: rep.isFetching,
+		MaxDelta: cfg.RepairLimit - messageOverhead, MaxDeltaTo: func(machine.NodeID) int { return cfg.maxUnsplit() },
+		MaxMessage: min(256<<10, maxDelta), MaxPage: min(128<<10, maxDelta),
 	})
 }
 
-// nodeOf is the name that machines have for a silo, the same on all.
+// nodeOf returns the id by which machines know a silo. It is the same on all silos.
 func nodeOf(s view.SiloID) machine.NodeID {
 	return machine.NodeID(max(1, xxh3.HashString(string(s))))
 }
@@ -76,13 +80,13 @@ type peer struct {
 	silo        view.SiloID
 	incarnation uint64
 	up          bool              // false once the peer is removed; a transfer in pieces then ends
-	out         chan replica.Send // capacity outbox; closed when the peer is removed
-	lacks       []*variable       // what is being sent to it in pieces, see large.go
+	out         chan replica.Send // has capacity outboxSize; closed when the peer is removed
+	transfers   []*variable       // the variables that are being sent to it in pieces: see replicator_large.go
 
-	failing wire.Failing // of those transfers
+	failing wire.Failing // tracks the failures of those transfers
 }
 
-// report names a failure that is logged only once.
+// report identifies a failure that is logged only once.
 type report struct {
 	variable wire.ID
 	peer     machine.NodeID
@@ -103,7 +107,7 @@ func (rep *replicator) step(in replica.Input) {
 		case replica.Log:
 			rep.progress.noteReceived()
 			rep.logging = append(rep.logging, e)
-			// When nothing is taken any more it is never acknowledged, and comes again after a restart.
+			// If the queue is closed, the novelty is never acknowledged, and is sent again after a restart.
 			_ = rep.queue.put(&entry{variable: rep.table.get(e.Key), delta: e.Novelty, ticket: e.Ticket, bulk: true}, false)
 		case replica.Changed:
 			rep.changed = append(rep.changed, change{e.Key, e.Novelty})
@@ -115,66 +119,73 @@ func (rep *replicator) step(in replica.Input) {
 			rep.report(e)
 		}
 	}
+
 	clear(rep.effects)
 }
 
-// age is the machine's time.
+// age returns the machine's clock.
 func (rep *replicator) age() time.Duration { return rep.cfg.Views.Lull.Now().Sub(rep.start) }
 
-// report logs what could not be done for a variable with a silo, once for each pair.
+// report logs a failure to synchronise a variable with a silo, once per pair of variable and silo.
 func (rep *replicator) report(f replica.Failed) {
 	r := report{f.Key, f.Peer}
 	if rep.table.deleted.has(f.Key) || rep.reported[r] || len(rep.reported) >= reportLimit {
 		return
 	}
+
 	rep.reported[r] = true
 	silo := rep.cfg.Self
 	if p := rep.peers[f.Peer]; p != nil {
 		silo = p.silo
 	}
+
 	rep.cfg.Logger.Error("variable: not synchronised", "variable", f.Key.String(), "with", string(silo), "error", f.Err)
 }
 
-// open returns a variable that another silo has named, and makes it if need be. The machine calls it during a step.
+// open returns a variable that another silo has referred to, and creates it if necessary. The machine calls it during a step.
 func (rep *replicator) open(id wire.ID) (replica.Object, error) {
 	k, err := kindOf(rep.cfg.Kinds, id.Kind())
 	if err != nil {
 		return nil, err
 	}
-	if err := firstOf(CheckID(id), rep.table.checkLives(id)); err != nil {
+	if err := firstError(CheckID(id), rep.table.checkNotDeleted(id)); err != nil {
 		return nil, err
 	}
-	v := rep.table.make(id, k.Lattice)
+
+	v := rep.table.getOrCreate(id, k.Lattice)
 	return v, rep.table.err()
 }
 
-// shares says whether this silo and another both keep a variable, and at least one of them is its replica. Two followers do
+// shares reports whether this silo and another both keep a variable, and at least one of them is its replica. Two followers do
 // not talk to each other.
 func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
 	p, k := rep.peers[node], rep.cfg.Kinds[id.Kind()].Variable()
 	if p == nil || k == nil || rep.table.deleted.has(id) {
 		return false
 	}
+
 	at := rep.placement.Load()
-	here, there := isReplica(at.view, k, id, rep.cfg.Self), isReplica(at.view, k, id, p.silo)
-	return here && there || here && at.isFollowing(p.silo, id) || there && at.isFollowing(rep.cfg.Self, id)
+	isLocalReplica := isReplica(at.view, k, id, rep.cfg.Self)
+	isPeerReplica := isReplica(at.view, k, id, p.silo)
+
+	return isLocalReplica && isPeerReplica || isLocalReplica && at.isFollowing(p.silo, id) || isPeerReplica && at.isFollowing(rep.cfg.Self, id)
 }
 
-// fetching says whether the catchUp is making its first try with a peer. The machine need not compare with that peer
-// meanwhile. If the try fails, the machine's comparisons bring what they can.
-func (rep *replicator) fetching(node machine.NodeID) bool {
+// isFetching reports whether the catchUp is making its first attempt with a peer. The machine need not compare with that peer
+// meanwhile. If the attempt fails, the machine's comparisons fetch what they can.
+func (rep *replicator) isFetching(node machine.NodeID) bool {
 	p, at := rep.peers[node], rep.placement.Load()
 	return p != nil && slices.ContainsFunc(at.keeperChanges, func(kc *keeperChange) bool {
 		_, asked := kc.asked.Load(p.silo)
-		return !asked && slices.Contains(kc.missing(at.view, rep.cfg.Self), p.silo)
+		return !asked && slices.Contains(kc.pendingSilos(at.view, rep.cfg.Self), p.silo)
 	})
 }
 
-// onView makes the peers those silos that are up in a view. The caller holds mu.
+// onView updates the peers to the silos that are up in a view. The caller holds mu.
 func (rep *replicator) onView(v *view.Table) {
-	// A view may also have forgotten a silo, if this one has skipped the views in which that was down.
+	// A silo may also be missing from the view altogether, if this silo has skipped the views in which it was down.
 	for _, node := range slices.Sorted(maps.Keys(rep.peers)) {
-		if !up(v, rep.peers[node].silo) {
+		if !isUp(v, rep.peers[node].silo) {
 			rep.removePeer(node)
 		}
 	}
@@ -188,18 +199,19 @@ func (rep *replicator) onView(v *view.Table) {
 	rep.dependencies.onView(v)
 }
 
-// addPeer tells the machine of an incarnation that is up, unless it knows that one already. The caller holds mu.
+// addPeer tells the machine about an incarnation that is up, unless the machine already knows it. The caller holds mu.
 func (rep *replicator) addPeer(m view.Member) {
 	node := nodeOf(m.ID)
 	p := rep.peers[node]
 
 	switch {
 	case node == nodeOf(rep.cfg.Self), p != nil && p.silo != m.ID:
-		// One in 2^64 for each pair.
-		rep.cfg.Logger.Error("variable: two stores' ids have the same hash; they are not synchronised: drain one of them (siloctl drain), remove it, and add a new silo in its place", "store", string(m.ID))
+		// The probability of this collision is one in 2^64 per pair of stores.
+		rep.cfg.Logger.Error("variable: two stores' ids have the same hash; they are not synchronised: drain one of them (siloctl drain), "+
+			"remove it, and add a new silo in its place", "store", string(m.ID))
 		return
 	case p == nil:
-		p = &peer{silo: m.ID, up: true, out: make(chan replica.Send, outbox)}
+		p = &peer{silo: m.ID, up: true, out: make(chan replica.Send, outboxSize)}
 		rep.peers[node] = p
 		rep.lifetime.running.Go(func() { rep.deliver(p) })
 	case p.incarnation == m.Incarnation:
@@ -210,8 +222,8 @@ func (rep *replicator) addPeer(m view.Member) {
 	rep.step(replica.PeerUp{ID: node, Incarnation: machine.Incarnation(m.Incarnation)})
 }
 
-// removePeer ends the goroutines of a silo that is down, and keeps nothing for it. If the silo returns, the first pass finds
-// what it has missed. The caller holds mu.
+// removePeer ends the goroutines of a silo that is down, and drops all state for it. If the silo returns, the first comparison
+// finds what it has missed. The caller holds mu.
 func (rep *replicator) removePeer(node machine.NodeID) {
 	p := rep.peers[node]
 	p.up = false
@@ -222,11 +234,11 @@ func (rep *replicator) removePeer(node machine.NodeID) {
 	maps.DeleteFunc(rep.reported, func(r report, _ bool) bool { return r.peer == node })
 }
 
-// deliver hands the messages for a silo to the transport, in their order, until the peer is removed. It ignores failures,
-// because the machine repeats what does not arrive.
+// deliver passes the messages for a silo to the transport, in their order, until the peer is removed. It ignores failures,
+// because the machine resends messages that do not arrive.
 func (rep *replicator) deliver(p *peer) {
-	var told uint64     // the version of the Seen that the silo has had by Config.Replicas
-	var began time.Time // when it last got all of that
+	var sentVersion uint64     // the version of the Seen that was last sent to the silo over Config.Replicas
+	var lastFullSend time.Time // when the complete Seen was last sent
 
 	for {
 		var m replica.Send
@@ -240,7 +252,7 @@ func (rep *replicator) deliver(p *peer) {
 		}
 
 		switch message := m.Message; {
-		case !rep.dependencies.isTrusted(): // a host on trial sends nothing
+		case !rep.dependencies.isTrusted(): // an unverified host sends nothing
 		case m.Repair && m.Stateless:
 			_ = rep.cfg.Repairs.Notify(p.silo, rep.dependencies.withPair(message, p.silo))
 		case m.Repair || len(message) > rep.cfg.Limit:
@@ -248,51 +260,56 @@ func (rep *replicator) deliver(p *peer) {
 			_ = rep.cfg.Repairs.Notify(p.silo, message)
 		case m.Stateless:
 			if rep.cfg.Replicas.Notify(p.silo, message) != nil {
-				told = 0
+				sentVersion = 0
 			}
 		default:
-			// A message has only what the Seen has gained since the last one. Messages may be lost, so all is told again
-			// at intervals, and after a failure.
-			if time.Since(began) > retellTime {
-				told = 0
-				began = time.Now()
+			// A message carries only the changes to the Seen since the previous message. Messages may be lost, so the complete
+			// Seen is sent again periodically, and after a failure.
+			if time.Since(lastFullSend) > seenResendInterval {
+				sentVersion = 0
+				lastFullSend = time.Now()
 			}
 
-			message, told = rep.dependencies.withSeen(message, told)
+			message, sentVersion = rep.dependencies.withSeen(message, sentVersion)
 			if rep.cfg.Replicas.Notify(p.silo, message) != nil {
-				told = 0
+				sentVersion = 0
 			}
 		}
 	}
 }
 
-// receive gives the machine a message of a peer.
+// receive passes a peer's message to the machine.
 func (rep *replicator) receive(from view.SiloID, incarnation uint64, payload []byte) {
 	rep.receiving.Lock()
 	defer rep.receiving.Unlock()
+
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
+
 	node := nodeOf(from)
 	if p := rep.peers[node]; p != nil && p.silo == from {
 		rep.step(replica.Received{From: node, Incarnation: machine.Incarnation(incarnation), Message: payload})
 	}
 }
 
-// share tells the machine of a batch that is durable and joined. It returns the novelties of which watchers have to be told.
-func (rep *replicator) share(batch []*entry) []change {
+// onBatch tells the machine about a batch that is durable and joined. It returns the novelties of which watchers must be
+// notified.
+func (rep *replicator) onBatch(batch []*entry) []change {
 	rep.mu.Lock()
-	now := rep.placement.Load()
+	current := rep.placement.Load()
 	for i, e := range batch {
-		if i%publishAtOnce == publishAtOnce-1 {
+		if i%publishBatchSize == publishBatchSize-1 {
 			rep.mu.Unlock()
 			rep.mu.Lock()
-			now = rep.placement.Load()
+			current = rep.placement.Load()
 		}
-		if e.handoverDue || e.at != nil && e.at != now && !now.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
-			rep.handoverDue.raise() // the variable belongs elsewhere, perhaps by a view that came after the entry was queued
+
+		if e.handoverDue || e.at != nil && e.at != current && !current.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
+			rep.handoverDue.raise() // the variable belongs elsewhere, perhaps because the view has changed since the entry was queued
 		}
+
 		switch {
-		case e.ticket != 0: // the machine has received it; one Logged answers all tickets up to its own
+		case e.ticket != 0: // the machine has received this novelty; one Logged acknowledges all tickets up to its own
 			if i+1 == len(batch) || batch[i+1].ticket == 0 {
 				for len(rep.logging) > 0 && rep.logging[0].Ticket <= e.ticket {
 					rep.logging[0], rep.logging = replica.Log{}, rep.logging[1:]
@@ -300,94 +317,111 @@ func (rep *replicator) share(batch []*entry) []change {
 				rep.step(replica.Logged{Ticket: e.ticket})
 			}
 		case e.variable == nil: // a marker, or a deleted variable
-		case e.wasUnlogged: // watchers were told, and tick reports it as Applied; Add says only that the hash has changed
+		case e.wasUnlogged: // watchers were notified, and tick reports the delta as Applied; Add only signals that the hash has changed
 			rep.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:
 			rep.machine.Add(e.variable.id, e.variable)
-			// Hash a small fetched variable now, so that the next pass need not.
-			if e.bulk && e.variable.base+e.variable.log <= logMin {
+
+			// Hash a small fetched variable now, so that the next comparison need not.
+			if e.bulk && e.variable.base+e.variable.log <= minLogBytes {
 				rep.machine.Count(e.variable.id)
 			}
-			// Local sends the novelty to the other replicas. One that is too large came from Apply, which those call too.
-			// With noRelay they have it. With noSync it is a delta of the ledger that all silos apply, which tick reports as
-			// Applied.
-			if len(e.novelty) <= rep.cfg.Limit-overhead && !e.noRelay && !e.noSync {
+
+			// Local sends the novelty to the other replicas, with three exceptions. A novelty that is too large came from Apply,
+			// which the other replicas call too. With noRelay, they already have it. With noSync, it is a delta of the ledger
+			// that all silos apply, which tick reports as Applied.
+			if len(e.novelty) <= rep.cfg.Limit-messageOverhead && !e.noRelay && !e.noSync {
 				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.fromLedger})
 			}
+
 			rep.changed = append(rep.changed, change{e.variable.id, e.novelty})
 		}
 	}
+
 	changed := rep.changed
 	rep.changed = nil
 	rep.mu.Unlock()
+
 	return changed
 }
 
-// notDurable returns the novelties of a variable that other replicas have sent, and of which watchers have not been told yet.
-// Reads show them already.
+// notDurable returns the novelties of a variable that other replicas have sent, and of which watchers have not been notified yet.
+// They are already visible to reads.
 func (rep *replicator) notDurable(id wire.ID) (novelties [][]byte) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
+
 	for _, e := range rep.logging {
 		if e.Key == id {
 			novelties = append(novelties, e.Novelty)
 		}
 	}
+
 	return novelties
 }
 
-// tick tells the machine what the ledger has applied since the last tick, and then that time has passed.
+// tick reports to the machine the deltas that the ledger has applied since the last tick, and then advances the machine's clock.
 func (rep *replicator) tick() {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
+
 	applied, omitted, due := rep.unlogged.takeApplied()
 	for kind, pos := range omitted {
 		rep.step(replica.Omitted{Kind: kind, Pos: pos})
 	}
+
 	if len(applied) > 0 {
 		rep.step(replica.Applied{Deltas: applied})
 	}
 	if due {
 		_ = rep.queue.put(&entry{flush: true, noSync: true}, false) // if the queue is closed, the ledger still has the deltas
 	}
+
 	rep.step(replica.Tick{})
 }
 
-// addStored gives the machine a variable that Open has read. No other goroutine runs yet.
+// addStored adds a variable that Open has read to the machine. No other goroutine is running yet.
 func (rep *replicator) addStored(v *variable) { rep.machine.Add(v.id, v) }
 
-// unload takes a variable out of the machine and out of memory. It is false if something of the variable is under way.
+// unload removes a variable from the machine and from memory. It returns false if a change to the variable is in flight.
 func (rep *replicator) unload(v *variable) bool {
-	v.Hash()      // which may take long
-	rep.mu.Lock() // nobody else joins anything meanwhile
+	v.Hash()      // cache the hash before taking the lock, because hashing may be slow
+	rep.mu.Lock() // prevents concurrent joins
 	defer rep.mu.Unlock()
+
 	s := summary{v.Hash(), !v.empty()}
+
 	// Rest makes the machine keep only the key and the hash. If the table then refuses, Add undoes that.
 	if !rep.machine.Rest(v.id) {
 		return false
 	}
+
 	if !rep.table.unload(v, s) {
 		rep.machine.Add(v.id, v)
 		return false
 	}
+
 	return true
 }
 
-// markDeleted takes a variable out of the machine, and notes its tag as deleted, with no step in between.
+// markDeleted removes a variable from the machine and records its tag as deleted, with no step of the machine in between.
 func (rep *replicator) markDeleted(id wire.ID, tag commit.Tag) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
-	rep.step(replica.Evicted{Key: id}) // first: the machine asks who has shared it
+	rep.step(replica.Evicted{Key: id}) // must come first, because the machine asks which peers have shared the variable
 	rep.table.deleted.add(tag)
 }
 
-// forgetDeleted takes variables out of the machine whose tags are noted already. The machine then compares all with its peers.
+// forgetDeleted removes variables whose tags are already recorded from the machine. The machine then compares all variables with
+// its peers.
 func (rep *replicator) forgetDeleted(ids []wire.ID) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
+
 	for _, id := range ids {
 		rep.step(replica.Evicted{Key: id})
 	}
+
 	rep.step(replica.Replaced{})
 }
 
@@ -398,7 +432,7 @@ func (rep *replicator) count() int {
 	return rep.machine.Len()
 }
 
-// eachTransfer calls f with the outcome of the transfers in pieces, once for each peer.
+// eachTransfer calls f once per peer, with the failure state of its transfers in pieces.
 func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
@@ -407,30 +441,32 @@ func (rep *replicator) eachTransfer(f func(*wire.Failing)) {
 	}
 }
 
-// synced is Host.Synced.
+// synced implements Host.Synced.
 func (rep *replicator) synced() bool {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
 	at := rep.placement.Load()
-	return at.view != nil && len(at.keeperChanges) == 0 && rep.unlogged.idle() && rep.queue.idle() && rep.machine.Idle()
+	return at.view != nil && len(at.keeperChanges) == 0 && rep.unlogged.isIdle() && rep.queue.isIdle() && rep.machine.Idle()
 }
 
-// lags is Host.Lags.
+// lags implements Host.Lags.
 func (rep *replicator) lags() map[view.SiloID]replica.Lag {
 	all := map[view.SiloID]replica.Lag{}
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
+
 	for node, p := range rep.peers {
 		all[p.silo] = rep.machine.Lag(node, rep.age())
 	}
+
 	return all
 }
 
-// begin runs f on a goroutine that Close waits for, unless the host is closed.
-func (rep *replicator) begin(f func()) {
+// spawn runs f on a goroutine that Close waits for, unless the host is closed.
+func (rep *replicator) spawn(f func()) {
 	rep.mu.Lock()
 	defer rep.mu.Unlock()
-	if !rep.lifetime.over() {
+	if !rep.lifetime.hasEnded() {
 		rep.lifetime.running.Go(f)
 	}
 }

@@ -15,25 +15,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A replica may take from a bounded counter only as much as it has rights to. If a write lacks some, the lender asks the
-// other silos in rounds (opBorrow), on the writer's goroutine. Each silo gives half of its own rights, or what is lacking if
-// that is more. A gift is an ordinary write: it is logged before anybody hears of it, and it arrives even if its reply is
-// lost. Request and reply both carry the state. So if a round changes nothing, nobody within reach has rights or is about to
-// get any. The last resort is the rights of stores that are gone: see reclaim.go.
+// A replica may subtract from a bounded counter only as much as it has rights to. If a write lacks rights, the lender asks the
+// other silos in rounds (opBorrow), on the writer's goroutine. Each silo gives half of its own rights, or the missing amount if
+// that is more. A gift is an ordinary write. It is logged before any other silo learns of it, and it arrives even if its reply is
+// lost. Both the request and the reply carry the state. If a round changes nothing, therefore, no reachable silo has rights or is
+// about to receive any. The last resort is the rights of departed stores: see rights_reclaim.go.
 
 const (
-	// maxBorrowTime bounds how long one write asks. Other writes may use or borrow what it was given.
+	// maxBorrowTime limits how long one write keeps borrowing. Other writes may use or borrow the rights that it was given.
 	maxBorrowTime = 3 * time.Second
-	// borrowPause is the longest pause between rounds. Pauses are random, so that one of two rivals wins.
-	borrowPause = 200 * time.Millisecond
-	// borrowTime bounds a round.
-	borrowTime = time.Second
-	// refreshTime bounds the question whether more was added elsewhere. Each refusal may wait for that long.
-	refreshTime = 250 * time.Millisecond
+	// maxBorrowDelay is the longest delay between rounds. Delays are random, so that one of two competing writes wins.
+	maxBorrowDelay = 200 * time.Millisecond
+	// borrowRoundTimeout bounds a round.
+	borrowRoundTimeout = time.Second
+	// refreshTimeout limits the check whether more was added at other replicas. Each refusal may be delayed by that long.
+	refreshTimeout = 250 * time.Millisecond
 )
 
-// lender makes the writes that may need rights: it borrows what they lack, and lends to other silos. Rights are part of the state
-// of a counter, so the lender keeps nothing itself.
+// lender performs the writes that may need rights. It borrows the rights that they lack, and lends rights to other silos. Rights
+// are part of a counter's state, so the lender has no state of its own.
 type lender struct {
 	cfg      *Config
 	table    *table
@@ -43,123 +43,141 @@ type lender struct {
 	writer   *writer
 }
 
-// mutate is writer.mutate, and borrows rights if the write lacks some.
+// mutate calls writer.mutate, and borrows rights if the write lacks some.
 func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
 	l, lends := t.kind.Lattice.(wire.LendingLattice)
 	if !lends {
 		return ln.writer.mutate(ctx, t, op, once)
 	}
-	var asked uint64 // the hash before the last round
+
+	var lastHash uint64 // the hash before the last round
 	var reclaimed bool
-	var reclaimErr error // why rights of stores that are gone have not returned
-	for began, pause := time.Now(), time.Duration(0); ; pause = max(backoff.Next(pause, borrowPause), time.Millisecond) {
+	var reclaimErr error // why the rights of departed stores were not reclaimed
+	for start, delay := time.Now(), time.Duration(0); ; delay = max(backoff.Next(delay, maxBorrowDelay), time.Millisecond) {
 		delta, err := ln.writer.mutate(ctx, t, op, once)
+
 		// lack.Want is what the write needs. lack.Have is this store's rights after all queued writes.
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
 		if !lacks || !l.Spends(op) {
 			return delta, err
 		}
-		own, all := ln.rights(l, t.id) // own differs while writes wait for the disk
-		// The whole counter seems to hold too little. On the first try, see whether other replicas know of more.
-		if all < lack.Want && pause == 0 {
+
+		own, total := ln.rights(l, t.id) // own differs from lack.Have while writes are waiting for the disk
+		// The whole counter seems to hold too little. On the first attempt, check whether other replicas know of more.
+		if total < lack.Want && delay == 0 {
 			ln.refresh(ctx, t)
-			own, all = ln.rights(l, t.id)
+			own, total = ln.rights(l, t.id)
 		}
+
 		// Borrowing is stuck if the last round has changed nothing and no write waits for the disk, or if the time is up.
-		stuck := own == lack.Have && ln.table.has(t.id, asked) || time.Since(began) > maxBorrowTime
-		// The counter holds enough, but nobody lends. Stores that are gone may have the rights.
-		if stuck && all >= lack.Want && !reclaimed {
-			if reclaimed, reclaimErr = ln.reclaim(ctx, t); reclaimed {
-				began, asked = time.Now(), 0
+		stuck := own == lack.Have && ln.table.hasHash(t.id, lastHash) || time.Since(start) > maxBorrowTime
+		// The counter holds enough, but no silo lends any rights. Departed stores may have them.
+		if stuck && total >= lack.Want && !reclaimed {
+			reclaimed, reclaimErr = ln.reclaim(ctx, t)
+			if reclaimed {
+				start = time.Now()
+				lastHash = 0
 				continue
 			}
 		}
-		if stuck || all < lack.Want {
-			return nil, &shortage{lack, all, reclaimErr}
+
+		if stuck || total < lack.Want {
+			return nil, &shortageError{lack, total, reclaimErr}
 		}
-		if backoff.Sleep(ctx, rand.N(pause+1)) {
-			asked = ln.table.hash(t.id)
+
+		if backoff.Sleep(ctx, rand.N(delay+1)) {
+			lastHash = ln.table.hash(t.id)
 			ln.borrow(ctx, t, l, lack)
 		}
 	}
 }
 
-// shortage is the refusal of a write that has tried to borrow.
-type shortage struct {
+// shortageError is the error of a write that still lacks rights after trying to borrow them.
+type shortageError struct {
 	lack       *crdt.NoRights
 	count      uint64 // the value of the counter
-	reclaimErr error  // why rights of stores that are gone were not reclaimed
+	reclaimErr error  // why the rights of departed stores were not reclaimed
 }
 
-func (e *shortage) Error() string {
+func (e *shortageError) Error() string {
 	if e.count < e.lack.Want {
 		return fmt.Sprintf("cannot take %d: the counter holds %d", e.lack.Want, e.count)
 	}
 	if e.reclaimErr != nil {
 		return fmt.Sprintf("cannot take %d: the counter holds %d, but some rights are with a store that is gone: %v", e.lack.Want, e.count, e.reclaimErr)
 	}
-	return fmt.Sprintf("cannot take %d: the counter holds %d, but this silo got rights to only %d; the rest belongs to atomic blocks, or to silos that are busy or out of reach",
+
+	return fmt.Sprintf("cannot take %d: the counter holds %d, but this silo got rights to only %d; the rest belongs to transactions, "+
+		"or to silos that are busy or out of reach",
 		e.lack.Want, e.count, e.lack.Have)
 }
 
-func (e *shortage) Unwrap() error { return e.lack }
+func (e *shortageError) Unwrap() error { return e.lack }
 
-// refresh fetches the counter from the replicas within reach, in case more was added there.
+// refresh fetches the counter from the reachable replicas, in case more was added there.
 func (ln *lender) refresh(ctx context.Context, t target) {
-	ctx, cancel := context.WithTimeout(ctx, refreshTime)
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
-	var all sync.WaitGroup
+
+	var wg sync.WaitGroup
 	for _, m := range t.replicas() {
 		if m.ID != ln.cfg.Self && m.Alive() {
-			all.Go(func() { _, _ = ln.exchange.consult(ctx, t, m.ID, wire.One, ln.table.hash(t.id)) }) // a silent one would not lend either
+			wg.Go(func() { _, _ = ln.exchange.consult(ctx, t, m.ID, wire.One, ln.table.hash(t.id)) }) // a replica that does not answer would not lend either
 		}
 	}
-	all.Wait()
+
+	wg.Wait()
 }
 
 // rights returns this store's rights to a counter, and those of all actors together.
-func (ln *lender) rights(l wire.LendingLattice, id wire.ID) (own, all uint64) {
+func (ln *lender) rights(l wire.LendingLattice, id wire.ID) (own, total uint64) {
 	if v := ln.table.get(id); v != nil {
-		v.use(func(o wire.Object) { own, all = l.Rights(o, ln.cfg.Actor) })
+		v.use(func(o wire.Object) { own, total = l.Rights(o, ln.cfg.Actor) })
 	}
-	return own, all
+	return own, total
 }
 
 // borrow asks the replicas, and if that changes nothing, the other silos, which may have been replicas.
 func (ln *lender) borrow(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights) {
 	before := ln.table.hash(t.id)
-	if ln.borrowFrom(ctx, t, l, lack, t.replicas()); ln.table.has(t.id, before) {
-		replica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
-		ln.borrowFrom(ctx, t, l, lack, slices.DeleteFunc(slices.Clone(t.at.view.Members), replica))
+	ln.borrowFrom(ctx, t, l, lack, t.replicas())
+	if ln.table.hasHash(t.id, before) {
+		isCurrentReplica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
+		ln.borrowFrom(ctx, t, l, lack, slices.DeleteFunc(slices.Clone(t.at.view.Members), isCurrentReplica))
 	}
 }
 
-// borrowFrom asks some silos at once, until the rights here suffice.
+// borrowFrom asks the given silos concurrently, until the local rights suffice.
 func (ln *lender) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights, silos []view.Member) {
-	ctx, enough := context.WithTimeout(ctx, borrowTime)
-	defer enough()
+	ctx, cancel := context.WithTimeout(ctx, borrowRoundTimeout)
+	defer cancel()
+
 	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: ln.cfg.Actor, amount: lack.Want - lack.Have}
 	if v := ln.table.get(t.id); v != nil {
 		r.body = v.State()
 	}
-	var all sync.WaitGroup
+
+	var wg sync.WaitGroup
 	for _, m := range silos {
 		if m.ID == ln.cfg.Self || !m.Alive() {
 			continue
 		}
-		all.Go(func() {
+
+		wg.Go(func() {
 			answer, err := ln.remote.ask(ctx, m.ID, r.append(nil))
 			if err == nil {
-				err = ln.exchange.take(ctx, m.ID, t.kind, t.id, answer.body)
+				err = ln.exchange.logDelta(ctx, m.ID, t.kind, t.id, answer.body)
 			}
+
 			if err != nil {
 				ln.cfg.Logger.Debug("variable: borrowing rights", "variable", t.id.String(), "from", m.Addr, "error", err)
 			} else if own, _ := ln.rights(l, t.id); own >= lack.Want {
-				enough()
+				cancel()
 			}
 		})
 	}
-	all.Wait()
+
+	wg.Wait()
 }
 
 // lend answers opBorrow with the state after the gift.
@@ -171,35 +189,43 @@ func (ln *lender) lend(ctx context.Context, from view.SiloID, t target, r reques
 	if err := ln.receive(ctx, from, t, l, r); err != nil {
 		return reply{}, err
 	}
+
 	for own, _ := ln.rights(l, t.id); own > 0; {
 		op, err := l.Gift(r.actor, min(own, max(r.amount, own/2)))
 		if err == nil {
 			_, err = ln.writer.mutate(ctx, t, op, "")
 		}
-		if lack, ok := errors.AsType[*crdt.NoRights](err); ok { // writes that wait for the disk have used some
+
+		if lack, ok := errors.AsType[*crdt.NoRights](err); ok { // writes that are waiting for the disk have used some of the rights
 			own = lack.Have
 			continue
 		}
+
 		if err != nil {
 			return reply{}, err
 		}
+
 		break
 	}
-	if err := ln.queue.durable(ctx); err != nil { // earlier gifts may wait for the disk
+
+	if err := ln.queue.awaitDurable(ctx); err != nil { // earlier gifts may still be waiting for the disk
 		return reply{}, err
 	}
 	if v := ln.table.get(t.id); v != nil {
-		return bounded(t.id, v.State(), ln.cfg.Limit)
+		return boundedReply(t.id, v.State(), ln.cfg.Limit)
 	}
+
 	return reply{}, nil
 }
 
-// receive logs a borrower's state, if the rights here are too few and that state may have a gift which has not arrived.
+// receive logs a borrower's state if the local rights are insufficient, and that state may contain a gift that has not arrived
+// here.
 func (ln *lender) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
 	own, _ := ln.rights(l, t.id)
 	if own >= r.amount || len(r.body) == 0 {
 		return nil
 	}
+
 	theirs := l.New()
 	if _, err := theirs.Join(r.body); err != nil {
 		return fmt.Errorf("variable %v: the state of a borrower: %w", t.id, err)
@@ -207,5 +233,6 @@ func (ln *lender) receive(ctx context.Context, from view.SiloID, t target, l wir
 	if granted, _ := l.Rights(theirs, ln.cfg.Actor); granted <= own {
 		return nil
 	}
-	return ln.exchange.take(ctx, from, t.kind, t.id, r.body)
+
+	return ln.exchange.logDelta(ctx, from, t.kind, t.id, r.body)
 }

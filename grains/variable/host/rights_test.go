@@ -26,6 +26,7 @@ func takeAtOnce(t *testing.T, w *world, takers int, n uint64, nodes ...int) int 
 			})
 		}
 	}
+
 	all.Wait()
 	return int(taken.Load())
 }
@@ -65,9 +66,11 @@ func TestEachSideOfAPartitionTakesItsOwnRights(t *testing.T) {
 		require.Zero(t, takeAtOnce(t, w, 1, 12, 0, 1, 2))
 		require.Equal(t, 11, takeAtOnce(t, w, 10, 1, 1, 2))
 		require.Equal(t, 5, takeAtOnce(t, w, 10, 5, 0))
+
 		for i := range 3 {
 			w.kill(i)
 		}
+
 		w.partition()
 		w.startAll()
 		require.Equal(t, 2, takeAtOnce(t, w, 10, 1, 1, 2))
@@ -101,6 +104,7 @@ func TestTakeFindsWhatWasJustAddedElsewhere(t *testing.T) {
 		w.mu.Lock()
 		w.drop = 1
 		w.mu.Unlock()
+
 		require.NoError(t, seats.On(w.on(0)).Add(t.Context(), 10))
 		require.NoError(t, seats.On(w.on(1)).Take(t.Context(), 6))
 		err := seats.On(w.on(2)).Take(t.Context(), 50)

@@ -10,30 +10,31 @@ import (
 const (
 	// scanBatch bounds the keys that Scan copies at a time, in bytes.
 	scanBatch = 16 << 10
-	// mostUnsorted is how many new variables Scan sorts by itself. Merging them into the table's list costs a look at all others.
-	mostUnsorted = 256
+	// maxScanUnsorted is the number of new variables up to which Scan sorts them itself. Merging them into the table's list takes
+	// a pass over all other variables.
+	maxScanUnsorted = 256
 )
 
-// Scan calls each with the variables of a kind that this silo keeps and that hold something, in the order of their keys, until
-// each returns false. It begins at the key from. It does not count as a use, so unloaded variables stay unloaded.
+// Scan calls each with the non-empty variables of a kind that this silo holds, in key order, until each returns false. It starts
+// at the key from. It does not count as a use, so unloaded variables stay unloaded.
 func (h *Host) Scan(kind, from string, each func(key string, state []byte) bool) error {
 	k, err := kindOf(h.cfg.Kinds, kind)
 	if err != nil {
 		return err
 	}
 
-	l := h.lister.own(keysOf, k, kind, true)
+	l := h.lister.restrictToHeld(keyListing, k, kind, true)
 	visit := func(key string) bool {
 		id := wire.NewID(kind, key)
 		v := h.table.peek(id)
-		if v == nil || v.empty() || l.keeps != nil && !l.keeps(id) {
+		if v == nil || v.empty() || l.include != nil && !l.include(id) {
 			return true
 		}
 
 		return each(key, v.State())
 	}
 
-	// Listings resume after a key, so the first key is looked up by itself.
+	// Listings resume after a key, so the first key is looked up separately.
 	for keys := []string{from}; len(keys) > 0; keys = l.keysAfter(h.table, kind, keys[len(keys)-1]) {
 		for _, key := range keys {
 			if !visit(key) {
@@ -45,7 +46,7 @@ func (h *Host) Scan(kind, from string, each func(key string, state []byte) bool)
 	return h.table.err()
 }
 
-// keysAfter returns the next batch of keys, sorted. It may include variables that the list does not show.
+// keysAfter returns the next batch of keys, sorted. It may include variables that the list would filter out.
 func (l list) keysAfter(t *table, kind, after string) (keys []string) {
 	// A resumed listing may lack the newest variables. Those include old ones that another silo has just handed over.
 	newest := t.unsortedKeys(kind, after)
@@ -63,10 +64,10 @@ func (l list) keysAfter(t *table, kind, after string) (keys []string) {
 		}
 	}
 
-	return merged(keys, newest, strings.Compare)
+	return mergeSorted(keys, newest, strings.Compare)
 }
 
-// unsortedKeys returns those keys after one that the table's sorted list lacks, in their order.
+// unsortedKeys returns, in order, the keys greater than after that are not yet in the table's sorted list.
 func (t *table) unsortedKeys(kind, after string) (keys []string) {
 	var unsorted []*variable
 	t.mu.RLock()
@@ -75,8 +76,8 @@ func (t *table) unsortedKeys(kind, after string) (keys []string) {
 	}
 	t.mu.RUnlock()
 
-	if len(unsorted) > mostUnsorted {
-		t.of(kind) // It merges them into the sorted list.
+	if len(unsorted) > maxScanUnsorted {
+		t.sortedOf(kind) // It merges them into the sorted list.
 		return nil
 	}
 

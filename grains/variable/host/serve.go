@@ -9,41 +9,46 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Other silos and clients reach a host through ServeRequest and ServeNotify. serve passes each request to the part that
-// answers it. The functions that take a payload let a silo look at a request before the host gets it.
+// Other silos and clients reach a host through ServeRequest and ServeNotify. serve passes each request to the part that answers
+// it. The functions that take a payload let a silo inspect a request before the host gets it.
 
 // ServeRequest is the handler of the transport Requests. It answers a request of another silo's host, or of a Client; for a
 // Client, from is "". A failure is encoded in the answer, so that it keeps its type. The error is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
-	// told says that the request has a Seen (seen.go). Then the reply gets one too.
-	told, err := h.dependencies.takeSeen(from, payload)
-	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // opLost is answered on trial too: it shows no variable, and devices depend on it
+	// If the request has a Seen (rollback_seen.go), the reply gets one too.
+	hasSeen, err := h.dependencies.mergeSeen(from, payload)
+	// an unverified host still answers opLost, which reveals no variable and on which devices depend
+	if err != nil && (err != errUnverified || firstOp(payload) != opLost) {
 		return Refused(err), nil
 	}
+
 	r, err := decodeRequest(payload)
 	var answer reply
 	if err == nil {
 		answer, err = h.serve(ctx, from, r)
-		err = firstOf(h.placement.Load().checkEpoch(r), err) // afterwards: a write must have been logged within the epoch
+		err = firstError(h.placement.Load().checkEpoch(r), err) // checked afterwards, because a write must have been logged within the epoch
 	}
+
 	if err == nil && r.op != opMutate {
-		err = h.table.err() // a variable that could not be read from the store has looked empty
+		err = h.table.err() // a variable that could not be read from the store appeared to be empty
 	}
 	if err == nil && (r.op == opLacks || r.op == opNews || r.op == opPrefix) {
-		err = h.cfg.mayInform(from) // last: the request may have waited
+		err = h.cfg.checkLiveMember(from) // checked last, because the request may have waited
 	}
 	if err != nil {
 		answer = reply{err: err}
 	}
+
 	b := answer.append(nil)
-	if told {
+	if hasSeen {
 		b = h.dependencies.withSeenFor(r.op, b, from)
 	}
+
 	return b, nil
 }
 
-// Written names the variable that a request would write; it is zero for requests that write none, and for
-// what is no request.
+// Written returns the variable that a request would write. The result is zero for requests that write no variable, and for
+// payloads that are not a request.
 func Written(payload []byte) wire.ID {
 	if r, err := decodeRequest(payload); err == nil && r.op == opMutate {
 		return wire.NewID(r.kind, r.key)
@@ -51,8 +56,9 @@ func Written(payload []byte) wire.ID {
 	return wire.ID{}
 }
 
-// Read names the variable that a request would read. If the request lists keys or hashes, id has only the kind, and keys is
-// set. prepares says that the request prepares a write. For writes, and for bytes that are no request, all results are zero.
+// Read returns the variable that a request would read. If the request lists keys or hashes, id has only the kind, and keys is
+// set. prepares is set if the request prepares a write. For writes, and for payloads that are not a request, all results are
+// zero.
 func Read(payload []byte) (id wire.ID, keys, prepares bool) {
 	r, err := decodeRequest(payload)
 	switch {
@@ -61,16 +67,17 @@ func Read(payload []byte) (id wire.ID, keys, prepares bool) {
 	case r.op == opKeys || r.op == opHashes:
 		return wire.NewID(r.kind, ""), true, false
 	}
+
 	return wire.NewID(r.kind, r.key), false, r.op == opPrepare
 }
 
 // Operation returns the operation of a request that writes a variable, or prepares a write.
 func Operation(payload []byte) []byte {
-	r, _ := decodeRequest(payload) // what is no request has none
+	r, _ := decodeRequest(payload) // an invalid request has no operation
 	return r.body
 }
 
-// Waits says whether a request waits for the next change of a variable. For a session its answer is small.
+// Waits reports whether a request waits for the next change of a variable. For an untrusted user's session, its reply is small.
 func Waits(payload []byte) bool {
 	r, err := decodeRequest(payload)
 	return err == nil && r.op == opTail && !r.pages
@@ -85,12 +92,15 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	if from == "" && (r.grant != view.Grant{} || r.catchUp != wire.One) {
 		return reply{}, fmt.Errorf("request %d to a host of variables: %w: only members of the cluster run processes", r.op, wire.ErrNotExecuted)
 	}
+
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix, opReadNow, opApplied, opShared:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit,
+		opAuditOne, opRepair, opLost, opAdmit, opPrefix, opReadNow, opApplied, opShared:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
 	}
+
 	switch r.op {
 	case opFollowing:
 		h.placer.onFollowing(from, followingOf(r))
@@ -102,15 +112,16 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.catchUp.serveShared(ctx, from, r)
 	case opDiffer:
 		return h.exchange.serveDiffer(ctx, r)
-	case opAudit, opAuditOne, opMend:
+	case opAudit, opAuditOne, opRepair:
 		return h.auditor.serve(ctx, r)
 	case opLost:
-		return reply{more: slices.ContainsFunc(r.stamps, h.progress.lost)}, nil
+		return reply{more: slices.ContainsFunc(r.stamps, h.progress.hasLost)}, nil
 	case opApplied:
 		return reply{}, h.awaitLedger(ctx, r.applied)
 	case opNews:
 		return h.subscribers.serveNews(ctx, r)
 	}
+
 	k, err := kindOf(h.cfg.Kinds, r.kind)
 	if err != nil {
 		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
@@ -124,6 +135,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	if r.op == opLacks {
 		return h.subscribers.serveLacks(ctx, k, r)
 	}
+
 	if r.op == opKeys {
 		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), demands{stamps: r.stamps}); err != nil {
 			return reply{}, err
@@ -132,13 +144,16 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 			return reply{}, err
 		}
 	}
+
 	if r.op == opKeys || r.op == opHashes {
-		l := keysOf
+		l := keyListing
 		if r.op == opHashes {
-			l = hashesOf
+			l = hashListing
 		}
-		// Keys include the variables that are being handed over. Hashes do only if the request says so by the level All.
-		l = h.lister.own(l, k, r.kind, r.op == opKeys || r.level == wire.All)
+
+		// Listings of keys include the variables that are being handed over. Listings of hashes do so only if the request has the
+		// level All.
+		l = h.lister.restrictToHeld(l, k, r.kind, r.op == opKeys || r.level == wire.All)
 		return l.page(h.table, r, h.cfg.Limit), nil
 	}
 
@@ -146,59 +161,66 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	if r.op == opAll || r.op == opSince || r.op == opSinceMany {
 		switch {
 		case from == "":
-			return reply{}, fmt.Errorf("variable %v: silos alone catch up with silos: %w", id, wire.ErrNotExecuted)
+			return reply{}, fmt.Errorf("variable %v: only silos may catch up with silos: %w", id, wire.ErrNotExecuted)
 		case r.op == opAll:
 			return h.catchUp.serveAll(ctx, r)
 		case r.op == opSinceMany:
 			return h.catchUp.serveSinceMany(ctx, from, k, r)
 		}
-		return h.replicator.since(from, id, r.body)
+
+		return h.replicator.serveSince(from, id, r.body)
 	}
-	at := h.placer.replicaBy(k, id)
-	// A silo gives this one a variable. That is taken if this silo holds it or is catching up with it, or if the giver
-	// leaves and may have nobody else to give it to.
-	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.isLeaving(from)) {
+
+	at := h.placer.placementFor(k, id)
+	// Another silo is sending a variable to this one. It is accepted if this silo holds the variable or is catching up with it,
+	// or if the sender is leaving and may have no other receiver.
+	if (r.op == opDigest || r.op == opTake) && from != "" && (at.accepts(k, id) || at.isLeaving(from)) {
 		if r.op == opTake {
-			return reply{}, h.exchange.take(ctx, from, k, id, r.body)
+			return reply{}, h.exchange.logDelta(ctx, from, k, id, r.body)
 		}
+
 		var digest []byte
 		if v := h.table.peek(id); v != nil {
 			digest = v.Digest()
 		}
-		return bounded(id, digest, h.cfg.RepairLimit)
+
+		return boundedReply(id, digest, h.cfg.RepairLimit)
 	}
+
 	switch t := (target{at, k, id}); r.op {
 	case opDigest, opTake:
-		return reply{}, fmt.Errorf("variable %v: it is handed over by silos alone, to its replicas: %w", id, wire.ErrNotExecuted)
+		return reply{}, fmt.Errorf("variable %v: only silos may hand it over, and only to its replicas: %w", id, wire.ErrNotExecuted)
 	case opConsult:
 		return h.serveConsult(ctx, t, r)
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
-		// An older client knows no zones, and may ask a silo that is no replica: see standin.go.
+		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_standin.go.
 		if from == "" && h.cfg.standsIn(t) {
 			return h.standIn(ctx, t, r)
 		}
 		return h.serveUser(ctx, t, r)
 	}
+
 	return reply{}, fmt.Errorf("request %d to a host of variables: %w: this silo's release does not know it", r.op, wire.ErrUnsupported)
 }
 
 // serveUser answers a read or a write of an application, if this silo serves the variable.
 func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error) {
-	// The repetition of a write is served even by a silo that has ceased to be a replica.
-	repeated := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
-	if err := h.placer.serves(t); err != nil && !repeated {
+	// A retried write is served even by a silo that has ceased to be a replica.
+	isRetry := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
+	if err := h.placer.checkServes(t); err != nil && !isRetry {
 		return reply{}, err
 	}
 	return h.answerUser(ctx, t, r)
 }
 
-// answerUser is serveUser, whether this silo is a replica or not.
+// answerUser answers a read or a write of an application, whether or not this silo is a replica.
 func (h *Host) answerUser(ctx context.Context, t target, r request) (answer reply, err error) {
 	if r.stranger {
-		ctx = context.WithValue(ctx, strangerKey{}, true)
+		ctx = context.WithValue(ctx, untrustedKey{}, true)
 	}
+
 	var position uint64
 	var stamps []wire.Stamp
 	switch r.op {
@@ -207,57 +229,66 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:
-		if r.required == 0 { // else writeAs waits
+		if r.required == 0 { // otherwise writeWithDemands waits
 			h.position.await(ctx, r.applied)
 		}
+
 		// A writer that may not read must neither learn a hash nor test a guessed one: see Config.BlindWriters.
 		h.cfg.hideHashes(r.stamps)
-		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
+		stamps, err = h.writeWithDemands(ctx, t, r.demands, r.body)
 		h.cfg.hideHashes(stamps)
+
 		if t.kind.Global {
-			position = h.remote.recent.of(t.id)
+			position = h.remote.recent.positionOf(t.id)
 		}
 	case opPrepare:
 		if err := h.requirePosition(ctx, t, r.required); err != nil {
 			return reply{}, err
 		}
+
 		var prepared []byte
-		if prepared, position, err = h.prepareHere(ctx, t.kind, t.id, r.body, r.applied); err == nil {
-			answer, err = bounded(t.id, prepared, h.cfg.Limit)
+		prepared, position, err = h.prepareHere(ctx, t.kind, t.id, r.body, r.applied)
+		if err == nil {
+			answer, err = boundedReply(t.id, prepared, h.cfg.Limit)
 		}
 	case opRead:
-		stamps, position, err = h.readAs(ctx, t, r.demands, r.applied, func() (err error) {
+		stamps, position, err = h.readWithDemands(ctx, t, r.demands, r.applied, func() (err error) {
 			if !r.positionOnly {
 				answer, err = h.pagedReads.read(t.kind, t.id, r)
 			}
 			return err
 		})
 	case opReadNow:
-		if err := h.behind(ctx, t.id, r.applied); err != nil {
+		if err := h.awaitApplied(ctx, t.id, r.applied); err != nil {
 			return reply{}, err
 		}
-		if err := h.placer.stillServes(t.kind, t.id); err != nil {
+		if err := h.placer.checkStillServes(t.kind, t.id); err != nil {
 			return reply{}, err
 		}
+
 		answer, err = h.pagedReads.read(t.kind, t.id, r)
 	}
-	answer.at, answer.stamps = position, stamps
+
+	answer.at = position
+	answer.stamps = stamps
 	return answer, err
 }
 
-// bounded returns the reply that carries body, if a message of that many bytes takes it.
-func bounded(id wire.ID, body []byte, limit int) (reply, error) {
-	if limit -= overhead; len(body) > limit {
+// boundedReply returns a reply that carries body, or an error if it does not fit into a message of limit bytes.
+func boundedReply(id wire.ID, body []byte, limit int) (reply, error) {
+	limit -= messageOverhead
+	if len(body) > limit {
 		return reply{}, fmt.Errorf("variable %v: %w: %d bytes, the limit of a message is %d: read it on a silo that is a replica, or split it",
 			id, wire.ErrTooLarge, len(body), limit)
 	}
+
 	return reply{body: body}, nil
 }
 
-// ServeNotify takes a message of another silo's host: the handler of the transport Replicas. It does not
-// block for the disk or the network, and keeps payload.
+// ServeNotify is the handler of the transport Replicas. It receives a message from another silo's host. It does not block on the
+// disk or the network, and it retains payload.
 func (h *Host) ServeNotify(from view.SiloID, incarnation uint64, payload []byte) {
-	if _, err := h.dependencies.takeSeen(from, payload); err == nil {
+	if _, err := h.dependencies.mergeSeen(from, payload); err == nil {
 		h.replicator.receive(from, incarnation, payload)
 	}
 }

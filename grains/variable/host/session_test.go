@@ -32,6 +32,7 @@ func TestASessionMovesBetweenReplicasByItsToken(t *testing.T) {
 				require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
 				require.True(t, inBag(ctx, t, w.on(0), "a"))
 			}
+
 			resumed, err := declare.ResumeSession(s.Token())
 			require.NoError(t, err)
 			return inBag(declare.WithSession(t.Context(), resumed), t, w.on(1), "a")
@@ -46,6 +47,7 @@ func TestASessionIsBehindUntilItsSiloIsBack(t *testing.T) {
 		w.silent(true)
 		require.NoError(t, bag.On(w.on(0)).Add(ctx, "a"))
 		w.kill(0)
+
 		for _, p := range []wire.Place{w.on(1), w.client()} {
 			_, unread := bag.On(p).Len(ctx)
 			for _, err := range []error{unread, bag.On(p).Add(ctx, "b")} {
@@ -53,6 +55,7 @@ func TestASessionIsBehindUntilItsSiloIsBack(t *testing.T) {
 				require.ErrorIs(t, err, declare.ErrBehind)
 			}
 		}
+
 		w.start(0)
 		require.True(t, inBag(ctx, t, w.on(1), "a"))
 		require.False(t, inBag(ctx, t, w.on(1), "b"))
@@ -65,6 +68,7 @@ func TestASessionOutlivesASiloThatHasVouched(t *testing.T) {
 		require.NoError(t, bag.On(w.on(0)).Add(newSession(t), "other"))
 		time.Sleep(wait)
 	}
+
 	for name, history := range map[string]func(*testing.T, *world){
 		"at once": func(*testing.T, *world) {},
 		"after a short cut": func(_ *testing.T, w *world) {
@@ -94,9 +98,11 @@ func TestASessionOutlivesASiloThatHasVouched(t *testing.T) {
 			simulate(t, 3, func(t *testing.T, w *world) {
 				ctx := newSession(t)
 				w.silent(true)
+
 				for i := 1; i < 3; i++ { // so that no hash equals the session's
 					require.NoError(t, bag.On(w.on(i)).Add(t.Context(), "b"))
 				}
+
 				require.NoError(t, bag.On(w.on(0)).Add(ctx, "a"))
 				history(t, w)
 				time.Sleep(2 * time.Second)
@@ -111,7 +117,8 @@ func TestASessionOutlivesASiloThatHasVouched(t *testing.T) {
 func TestVouchingDoesNotCoverANewReplica(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {
-		ctx, set := newSession(t), lone.At(w.client(), "k")
+		ctx := newSession(t)
+		set := lone.At(w.client(), "k")
 		only := w.first(set.ID())
 		require.NoError(t, set.Add(ctx, "a"))
 		require.NoError(t, bag.On(w.on(only)).Add(ctx, "a"))
@@ -132,6 +139,7 @@ func TestASessionDoesNotReadWhatWillNeverBeLogged(t *testing.T) {
 		require.NoError(t, bag.On(w.on(1)).Add(t.Context(), "a"))
 		synctest.Wait()
 		require.True(t, inBag(ctx, t, w.on(0), "a"))
+
 		w.silent(true)
 		w.close(0)
 		w.start(0)
@@ -158,12 +166,15 @@ func TestNothingGoesBackwardsInASession(t *testing.T) {
 	}
 }
 
-// monotonic runs a random history. It says whether each read showed all that its session had seen added and removed.
+// monotonic runs a random history. It reports whether each read showed all that its session had seen added and removed.
 func monotonic(t *testing.T, w *world, seed uint64) bool {
 	r := rand.New(rand.NewPCG(seed, 1))
 	w.mu.Lock()
-	w.drop, w.double, w.swap = 0.7, 0.1, 0.1
+	w.drop = 0.7
+	w.double = 0.1
+	w.swap = 0.1
 	w.mu.Unlock()
+
 	sessions := []context.Context{newSession(t), newSession(t), newSession(t)}
 	seen := []map[string]bool{{}, {}, {}} // false: it was seen to be removed
 	doomed := map[string]bool{}           // somebody has tried to remove it
@@ -174,12 +185,13 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 		if w.host(i) != nil {
 			set = bags.At(w.on(i), "k")
 		}
+
 		switch n := r.IntN(100); {
 		case n < 30 && w.host(i) == nil:
 			w.start(i)
 		case n < 2:
 			w.crash(i, r.IntN(100))
-			w.tell(i, false)
+			w.notify(i, false)
 		case n < 5:
 			w.partition(i, r.IntN(len(w.nodes)))
 		case n < 11:
@@ -193,7 +205,8 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 			}
 		case n < 55 && len(known) > 0:
 			e := slices.Sorted(maps.Keys(known))[r.IntN(len(known))]
-			if doomed[e] = true; set.Remove(ctx, e) == nil {
+			doomed[e] = true
+			if set.Remove(ctx, e) == nil {
 				known[e] = false
 			}
 		default:
@@ -202,19 +215,23 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 				requireNotExecuted(t, err)
 				continue
 			}
+
 			reads++
 			got := slices.Collect(all)
 			for e, was := range known {
-				if known[e] = slices.Contains(got, e); known[e] != was && !(was && doomed[e]) {
+				known[e] = slices.Contains(got, e)
+				if known[e] != was && !(was && doomed[e]) {
 					t.Logf("step %d, session %d: element %s went from %v to %v", step, s, e, was, known[e])
 					return false
 				}
 			}
+
 			for _, e := range got {
 				known[e] = true
 			}
 		}
 	}
+
 	require.Greater(t, reads, 50)
 	return true
 }
@@ -225,11 +242,19 @@ func TestAFailedReadLeavesTheTokenAsItWas(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, w *world) {
 		resume := make(chan struct{})
 		defer close(resume)
-		go func() { _ = w.host(1).queue.betweenBatches(func() error { <-resume; return nil }) }()
+
+		go func() {
+			_ = w.host(1).queue.betweenBatches(func() error {
+				<-resume
+				return nil
+			})
+		}()
+
 		time.Sleep(time.Second)
 		var session declare.Session
 		ctx, cancel := context.WithTimeout(declare.WithSession(t.Context(), &session), 5*time.Second)
 		defer cancel()
+
 		require.NoError(t, bag.On(w.on(0)).Add(ctx, "a"))
 		time.Sleep(time.Second)
 		before := session.Token()

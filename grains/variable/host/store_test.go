@@ -28,6 +28,7 @@ func (d *slowDisk) MaybeError(op errorfs.Op) error {
 			return <-*c
 		}
 	}
+
 	return nil
 }
 
@@ -43,6 +44,7 @@ func (d *slowDisk) hold() chan<- error {
 // stops.
 func TestDiskFails(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	run := func(h hooks) error {
 		w := newWorld(t, 3, 1)
@@ -51,45 +53,55 @@ func TestDiskFails(t *testing.T) {
 		w.nodes[0].fs = errorfs.Wrap(w.nodes[0].fs, d)
 		hosts := w.startAll()
 		require.NoError(t, hosts[0].Mutate(t.Context(), theBag, add("a")))
+
 		w.synced()
 		answers := d.hold()
 		result := make(chan error, 1)
 		go func() { result <- hosts[0].Mutate(t.Context(), theBag, add("b")) }()
-		w.eventually("the write is with the disk", func() bool { return !hosts[0].queue.idle() })
+		w.eventually("the write is with the disk", func() bool { return !hosts[0].queue.isIdle() })
 		require.NoError(t, hosts[1].Mutate(t.Context(), theBag, add("c")))
+
 		for i, h := range hosts {
 			require.NotContains(t, of(t, h, theBag), "b", "host %d", i)
 		}
+
 		answers <- errors.New("the disk is gone")
 		close(answers)
 		err := <-result
-		if h.ackNow {
+		if h.ackBeforeSync {
 			return err
 		}
+
 		require.ErrorContains(t, <-w.nodes[0].fatal, "the disk is gone")
 		for i, h := range hosts {
 			require.NotContains(t, of(t, h, theBag), "b", "host %d", i)
 		}
+
 		require.NoError(t, hosts[0].Mutate(t.Context(), theBag, add("d")), "others are asked")
 		require.ErrorIs(t, hosts[0].Durable(t.Context()), wire.ErrNotExecuted)
 		require.Equal(t, "a c d", of(t, hosts[1], theBag))
-		w.tell(1, false)
-		w.tell(2, false)
+
+		w.notify(1, false)
+		w.notify(2, false)
 		require.ErrorIs(t, hosts[0].Mutate(t.Context(), theBag, add("e")), wire.ErrNotExecuted)
+
 		return err
 	}
+
 	err := run(hooks{})
 	require.ErrorIs(t, err, wire.ErrUnknown)
 	require.ErrorContains(t, err, "the disk is gone")
+
 	var stored *StoreError
 	require.ErrorAs(t, err, &stored)
 
-	require.NoError(t, run(hooks{ackNow: true}), "without the check a lost write is acknowledged")
+	require.NoError(t, run(hooks{ackBeforeSync: true}), "without the check a lost write is acknowledged")
 }
 
 // A log is folded into its base when it is longer, and says the same.
 func TestCompaction(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 1, 1)
 	h := w.start(0)
 	count := func() (logs, bases int) {
@@ -100,10 +112,13 @@ func TestCompaction(t *testing.T) {
 			case partBase:
 				bases++
 			}
+
 			return nil
 		}))
+
 		return logs, bases
 	}
+
 	id := wire.NewID("test.Bags", "k")
 	for i := range 1000 {
 		require.NoError(t, h.Mutate(t.Context(), id, add(fmt.Sprintf("%d-%s", i, strings.Repeat("x", 20)))))
@@ -111,15 +126,18 @@ func TestCompaction(t *testing.T) {
 			require.NoError(t, h.Mutate(t.Context(), id, remove(fmt.Sprintf("%d-%s", i, strings.Repeat("x", 20)))))
 		}
 	}
+
 	logs, bases := count()
 	require.Equal(t, 1, bases)
 	require.Less(t, logs, 1000)
+
 	want := contents(h, id)
 	for _, unsynced := range []int{0, 50, 100} {
 		w.crash(0, unsynced)
 		h = w.start(0)
 		require.Equal(t, want, contents(h, id))
 	}
+
 	require.NoError(t, h.Mutate(t.Context(), id, add("after")))
 	require.Contains(t, of(t, h, id), "after")
 }
@@ -148,7 +166,7 @@ func TestStoreIsChecked(t *testing.T) {
 	w.close(0)
 
 	for name, record := range map[string][]byte{
-		"log": logKey(theBag, 77), "base": part(theBag, partBase), "name": {1, 200},
+		"log": logKey(theBag, 77), "base": recordKey(theBag, partBase), "name": {1, 200},
 	} {
 		cfg := w.config(0)
 		db, err := pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: pebbleLogger{&store{logger: cfg.Logger}}})
@@ -170,17 +188,28 @@ func TestStoreIsChecked(t *testing.T) {
 
 func TestPrefixes(t *testing.T) {
 	t.Parallel()
-	ids := []wire.ID{wire.NewID("a", ""), wire.NewID("a", "b"), wire.NewID("ab", ""), wire.NewID("", "ab"), wire.NewID("a", "bl"), wire.NewID("a", strings.Repeat("b", 200))}
+
+	ids := []wire.ID{
+		wire.NewID("a", ""),
+		wire.NewID("a", "b"),
+		wire.NewID("ab", ""),
+		wire.NewID("", "ab"),
+		wire.NewID("a", "bl"),
+		wire.NewID("a", strings.Repeat("b", 200)),
+	}
+
 	for _, a := range ids {
 		for _, b := range ids {
 			require.Equal(t, a == b, strings.HasPrefix(string(prefix(b)), string(prefix(a))), "%v, %v", a, b)
 		}
+
 		got, what, seq, err := parseKey(logKey(a, 1<<40))
 		require.NoError(t, err)
 		require.Equal(t, a, got)
 		require.EqualValues(t, partLog, what)
 		require.EqualValues(t, 1<<40, seq)
 	}
+
 	_, _, _, err := parseKey(binary.AppendUvarint([]byte{1}, 1<<60))
 	require.Error(t, err)
 }
@@ -196,18 +225,22 @@ func TestWhenDeltasOfTheLedgerAreSynced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			w := newWorld(t, c.silos, 1)
-			hosts, id := w.startAll(), wire.NewID("test.Bags", "a")
+			hosts := w.startAll()
+			id := wire.NewID("test.Bags", "a")
 			w.synced()
 			w.silent(true)
 			i := w.index(w.views.Current().Replicas(id, 2)[0].ID)
 			delta, _, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, nil, add("x"))
 			require.NoError(t, err)
 			require.NoError(t, hosts[i].ApplyAt(1, []Delta{{id, delta}}))
+
 			w.eventually("it is shown", func() bool { return hosts[i].table.hash(id) != 0 })
 			if c.confirm {
 				require.NoError(t, hosts[i].Durable(t.Context()))
 			}
+
 			want := hosts[i].table.hash(id)
 			w.crash(i, 0)
 			require.Equal(t, want, w.start(i).table.hash(id))

@@ -12,21 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The table is the index of this silo's variables. Any goroutine may use it. Its lock guards the index only; each variable
-// has its own. Lookups go through a hash map. Listings need the keys in order, but sorting at each insertion would hold up
-// writers. So new variables are appended to an unsorted list, and the next listing merges them in, outside of the table's
-// lock.
+// The table is the index of this silo's variables. Any goroutine may use it. Its lock guards the index only; each variable has
+// its own lock. Lookups go through a hash map. Listings need the keys in order, but sorting at each insertion would delay
+// writers. So new variables are appended to an unsorted list, and the next listing merges them in, outside of the table's lock.
 
-// table holds the variables of this silo by kind and key. Of an unloaded variable it has only a stub: see stubs.go.
+// table holds the variables of this silo by kind and key. For an unloaded variable, it has only a stub: see table_stubs.go.
 type table struct {
 	mu    sync.RWMutex
 	kinds map[string]*family
 
-	active  idleList                              // all that are in memory
-	emptied idleList                              // those that held nothing when they were written last
-	written idleList                              // small ones that are decoded since they were written: see packed.go
+	active  idleList                              // all variables in memory
+	emptied idleList                              // the variables that were empty after their last write
+	written idleList                              // the small variables that have been decoded since they were written: see variable_packed.go
 	fetch   func(wire.ID, wire.Lattice) *variable // reads an unloaded variable from the store
-	unread  atomic.Pointer[error]                 // see err
+	readErr atomic.Pointer[error]                 // see err
 	deleted deletedTags
 }
 
@@ -34,34 +33,35 @@ func newTable(fetch func(wire.ID, wire.Lattice) *variable) *table {
 	return &table{kinds: map[string]*family{}, active: idleList{bit: 1}, emptied: idleList{bit: 2}, written: idleList{bit: 4}, fetch: fetch}
 }
 
-// family is the variables of one kind.
+// family holds the variables of one kind.
 type family struct {
 	name     string
 	lattice  wire.Lattice
 	byKey    keymap.Map[string, *variable]
 	stubs    compactMap
-	sorted   []*variable // of byKey, by key; replaced, never changed
-	unsorted []*variable // those that are not in sorted yet, in no order; only appended to, or replaced
+	sorted   []*variable // the variables of byKey, sorted by key; replaced, never modified
+	unsorted []*variable // the variables that are not in sorted yet; only appended to, or replaced
 
-	moves   int        // counts how often variables were unloaded or loaded
-	moved   int        // moves when sorted was made
-	stale   int        // how many in sorted and unsorted are unloaded, or more
-	sorting sync.Mutex // held while sorted is replaced; it comes before table.mu
+	moves       int        // counts how often variables were unloaded or loaded
+	movesAtSort int        // the value of moves when sorted was built
+	stale       int        // an upper bound on the number of unloaded variables in sorted and unsorted
+	sorting     sync.Mutex // held while sorted is replaced; it comes before table.mu
 }
 
-// get returns a variable for use, nil if there is none here. It loads one that is unloaded.
+// get returns a variable for use, or nil if there is none here. It loads an unloaded variable.
 func (t *table) get(id wire.ID) *variable {
 	v := t.lookUp(id, true)
 	// Mark the variable as used, for all idle lists at once. Those lists choose what is packed or unloaded: see unload.go.
 	if v != nil && v.used.Load() != math.MaxUint32 {
 		v.used.Store(math.MaxUint32)
 	}
+
 	return v
 }
 
-// make is get, but makes an empty variable if there is none yet. Once err reports a failure, that variable stays outside the
-// table.
-func (t *table) make(id wire.ID, l wire.Lattice) *variable {
+// getOrCreate is like get, but creates an empty variable if there is none yet. Once err reports a failure, the new variable is
+// not added to the table.
+func (t *table) getOrCreate(id wire.ID, l wire.Lattice) *variable {
 	for {
 		if v := t.get(id); v != nil {
 			return v
@@ -72,19 +72,23 @@ func (t *table) make(id wire.ID, l wire.Lattice) *variable {
 	}
 }
 
-// add adds a variable, unless the table has one of its name. A deleted one stays outside, as if it were unloaded.
+// add adds a variable, and returns false if the table already has one with that name. A deleted variable is not added, but marked
+// as unloaded.
 func (t *table) add(v *variable) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.deleted.has(v.id) {
 		v.unloaded.Store(true)
 		return true
 	}
+
 	f := t.family(v.id.Kind(), v.lattice)
 	if f.byKey.Get(v.id.Key()) != nil || f.stubOf(v.id.Key()).hash != 0 {
 		return false
 	}
-	v.id = wire.NewID(f.name, v.id.Key()) // all of a kind share the memory of its name
+
+	v.id = wire.NewID(f.name, v.id.Key()) // all variables of a kind share one copy of its name
 	t.put(f, v)
 	return true
 }
@@ -104,57 +108,75 @@ func (t *table) put(f *family, v *variable) {
 	t.active.add(v)
 }
 
-// of returns the variables of a kind that are in memory, sorted by key. The caller must not change the list. The call takes
-// constant time, unless variables were added, loaded or unloaded since the last one. Readers and writers do not wait while
-// it sorts.
-func (t *table) of(kind string) []*variable {
+// sortedOf returns the variables of a kind that are in memory, sorted by key. The caller must not change the list. The call takes
+// constant time, unless variables were added, loaded or unloaded since the last call. Readers and writers do not wait while it
+// sorts.
+func (t *table) sortedOf(kind string) []*variable {
 	t.mu.RLock()
 	f := t.kinds[kind]
 	t.mu.RUnlock()
+
 	if f == nil {
 		return nil
 	}
+
 	f.sorting.Lock()
 	defer f.sorting.Unlock()
 	t.mu.RLock()
-	sorted, unsorted, moves, stale := f.sorted, f.unsorted, f.moves, f.stale
+	sorted := f.sorted
+	unsorted := f.unsorted
+	moves := f.moves
+	stale := f.stale
+
 	// Variables that are added during the sort come after the first n, and stay unsorted.
-	moved, n := f.moved != moves, len(unsorted)
+	moved := f.movesAtSort != moves
+	n := len(unsorted)
 	t.mu.RUnlock()
+
 	if n == 0 && !moved {
 		return sorted
 	}
+
 	if moved {
-		sorted, unsorted = stillLoaded(sorted), stillLoaded(unsorted)
+		sorted = stillLoaded(sorted)
+		unsorted = stillLoaded(unsorted)
 	}
+
 	if len(unsorted) > 0 {
-		sorted = merged(sorted, sortedByKey(unsorted), byKey)
+		sorted = mergeSorted(sorted, sortedByKey(unsorted), byKey)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f.sorted, f.unsorted, f.moved = sorted, slices.Clone(f.unsorted[n:]), moves; moved {
+
+	f.sorted, f.unsorted, f.movesAtSort = sorted, slices.Clone(f.unsorted[n:]), moves
+	if moved {
 		f.stale -= stale
 	}
+
 	return sorted
 }
 
-// after returns those of the variables of a kind whose keys come after one. What was made since the first page of a list
-// may be missing.
+// after returns the variables of a kind whose keys are greater than key. Variables that were created since the first page of a
+// listing may be missing.
 func (t *table) after(kind, key string) []*variable {
 	t.mu.RLock()
 	var all []*variable
-	if f := t.kinds[kind]; f != nil && f.moved == f.moves {
+	if f := t.kinds[kind]; f != nil && f.movesAtSort == f.moves {
 		all = f.sorted
 	}
 	t.mu.RUnlock()
-	if all == nil { // the silo was started again since the first page, or something was unloaded or loaded
-		all = t.of(kind)
+
+	if all == nil { // the silo has restarted since the first page, or a variable was unloaded or loaded
+		all = t.sortedOf(kind)
 	}
-	at, found := slices.BinarySearchFunc(all, key, func(v *variable, key string) int { return strings.Compare(v.id.Key(), key) })
+
+	index, found := slices.BinarySearchFunc(all, key, func(v *variable, key string) int { return strings.Compare(v.id.Key(), key) })
 	if found {
-		at++
+		index++
 	}
-	return all[at:]
+
+	return all[index:]
 }
 
 // Active returns how many variables of each kind are in memory.
@@ -163,12 +185,14 @@ func (h *Host) Active() map[string]int { return h.table.loaded() }
 func (t *table) loaded() map[string]int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	counts := map[string]int{}
 	for kind, f := range t.kinds {
 		if n := f.byKey.Len(); n > 0 {
 			counts[kind] = n
 		}
 	}
+
 	return counts
 }
 
@@ -181,17 +205,19 @@ func sortedByKey(all []*variable) []*variable {
 	for i := range keysort.Order(len(all), key, func(i, j int) int { return byKey(all[i], all[j]) }) {
 		sorted = append(sorted, all[i])
 	}
+
 	return sorted
 }
 
-// merged merges two sorted lists, into a new one if neither is empty. What is equal comes once.
-func merged[E any](a, b []E, compare func(a, b E) int) []E {
+// mergeSorted merges two sorted lists, into a new list if neither is empty. An element that is in both appears once.
+func mergeSorted[E any](a, b []E, compare func(a, b E) int) []E {
 	switch {
 	case len(a) == 0:
 		return b
 	case len(b) == 0:
 		return a
 	}
+
 	all := make([]E, 0, len(a)+len(b))
 	for len(a) > 0 && len(b) > 0 {
 		c := compare(a[0], b[0])
@@ -201,9 +227,11 @@ func merged[E any](a, b []E, compare func(a, b E) int) []E {
 		} else {
 			all = append(all, b[0])
 		}
+
 		if c >= 0 {
 			b = b[1:]
 		}
 	}
+
 	return append(append(all, a...), b...)
 }

@@ -15,15 +15,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// atRest says whether all variables of a kind are at rest on a host, and how many.
+// atRest reports whether all variables of a kind are at rest on a host, and how many.
 func atRest(h *Host, kind string) (n int, all bool) {
 	h.table.mu.RLock()
 	defer h.table.mu.RUnlock()
+
 	f := h.table.kinds[kind]
 	if f == nil {
 		return 0, true
 	}
-	f.stubs.each("", func(_, _ []byte) bool { n++; return true })
+
+	f.stubs.each("", func(_, _ []byte) bool {
+		n++
+		return true
+	})
+
 	return n, f.byKey.Len() == 0
 }
 
@@ -35,6 +41,7 @@ func (w *world) rested(kind string, n int, nodes ...int) {
 				return false
 			}
 		}
+
 		return true
 	})
 }
@@ -43,9 +50,10 @@ func (w *world) rested(kind string, n int, nodes ...int) {
 // has little of it, and a restart changes nothing.
 func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	t.Parallel()
+
 	const n = 300
 	w := newWorld(t, 3, 1)
-	w.limit = 4 * overhead // pages have some
+	w.limit = 4 * messageOverhead // pages have some
 	hosts := w.startAll()
 	id := func(i int) wire.ID { return wire.NewID(count.Name, fmt.Sprintf("%03d", i)) }
 	var all sync.WaitGroup
@@ -56,10 +64,12 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	w.synced()
 	want := hosts[0].Hashes(count.Name)
 	require.Len(t, want, n)
+
 	w.rested(count.Name, n, 0, 1, 2)
 	c := NewClient(w.views, kinds(), wires{w, -1, 0}, 0)
 	check := func() {
@@ -68,17 +78,21 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 			hashes, err := c.RemoteHashes(t.Context(), h.cfg.Self, count.Name)
 			require.NoError(t, err)
 			require.Equal(t, want, hashes)
+
 			keys, err := h.Keys(t.Context(), count.Name)
 			require.NoError(t, err)
 			require.Empty(t, keys)
 			require.Zero(t, value(t, h, id(i)))
+
 			states := 0
 			h.Snapshot(count.Name, func(_ wire.ID, state []byte) { states++ })
 			require.Equal(t, n, states)
+
 			kept, _ := h.Kept()
 			require.Equal(t, n, kept)
 		}
 	}
+
 	check()
 	w.rested(count.Name, n, 0, 1, 2)
 	records := 0
@@ -88,12 +102,14 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 		require.Less(t, len(value), 60)
 		return nil
 	}))
+
 	require.LessOrEqual(t, records, 2*n)
 
 	for i, unsynced := range []int{0, 50, 100} {
 		w.crash(i, unsynced)
 		hosts[i] = w.start(i)
 	}
+
 	w.synced()
 	check()
 	w.rested(count.Name, n, 0, 1, 2)
@@ -102,24 +118,29 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	require.NoError(t, hosts[1].Mutate(t.Context(), id(7), plus(5)))
 	require.NoError(t, hosts[2].Mutate(t.Context(), id(7), plus(6)))
 	w.synced()
+
 	for _, h := range hosts {
 		require.Equal(t, int64(11), value(t, h, id(7)))
 		keys, err := h.Keys(t.Context(), count.Name)
 		require.NoError(t, err)
 		require.Equal(t, []string{"007"}, keys)
 	}
+
 	w.equal(count.Name)
 }
 
-// A replica that was away does not bring back what was removed meanwhile, and rests; nor does an atomic block that is
-// applied again. If silos forgot what rests, both would.
+// A replica that was offline does not bring back elements that were removed meanwhile from a variable that is now unloaded.
+// Neither does a transaction that is applied again. Both would if silos forgot the state of unloaded variables.
 func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	run := func(forget bool) string {
 		w := newWorld(t, 3, 1)
-		w.hooks.unloadAtOnce, w.hooks.forgetUnloaded = true, faults.Switch(forget)
+		w.hooks.unloadImmediately = true
+		w.hooks.forgetUnloaded = faults.Switch(forget)
 		hosts := w.startAll()
+
 		var id wire.ID
 		for i := 0; ; i++ { // one of nodes 0 and 2
 			id = wire.NewID("test.Bags", fmt.Sprint(i))
@@ -128,22 +149,25 @@ func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 				break
 			}
 		}
+
 		op, err := crdt.DecodeSetOp(add("block"), text)
 		require.NoError(t, err)
-		block := []Delta{{id, op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}
-		require.NoError(t, hosts[0].Apply(block))
+		txnDeltas := []Delta{{id, op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}
+		require.NoError(t, hosts[0].Apply(txnDeltas))
 		require.NoError(t, hosts[0].Mutate(t.Context(), id, add("x")))
 		w.synced()
 		require.Equal(t, "block x", of(t, hosts[2], id))
+
 		w.close(2)
-		w.tell(2, false)
+		w.notify(2, false)
 		require.NoError(t, hosts[0].Mutate(t.Context(), id, remove("x", "block")))
 		w.rested(id.Kind(), 1, 0)
 
 		hosts[2] = w.start(2)
-		require.NoError(t, hosts[0].Apply(block))
+		require.NoError(t, hosts[0].Apply(txnDeltas))
 		require.NoError(t, hosts[0].Durable(t.Context()))
 		w.synced()
+
 		return of(t, hosts[0], id)
 	}
 	require.Empty(t, run(false))
@@ -153,9 +177,10 @@ func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 // Whoever has got hold of a variable that is put to rest before he writes it writes the one that takes its place.
 func TestAWriteThatMeetsRest(t *testing.T) {
 	t.Parallel()
+
 	faults.Need(t)
 	w := newWorld(t, 1, 1)
-	w.hooks.unloadAtOnce = true
+	w.hooks.unloadImmediately = true
 	h := w.startAll()[0]
 	id := wire.NewID("test.Bags", "k")
 	for i := range 50 {
@@ -163,6 +188,7 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 		held := h.table.get(id)
 		require.NoError(t, h.Mutate(t.Context(), id, remove("x")))
 		w.rested(id.Kind(), 1, 0)
+
 		if i%2 == 0 {
 			e, err := h.writer.enqueue(held, add("y"), h.placement.Load(), "", &admission{})
 			require.NoError(t, err)
@@ -173,9 +199,11 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 			require.NoError(t, h.queue.put(&entry{variable: held, delta: delta}, true))
 			require.NoError(t, h.Durable(t.Context()))
 		}
+
 		require.Equal(t, "y", of(t, h, id))
 		require.NoError(t, h.Mutate(t.Context(), id, remove("y")))
 	}
+
 	w.rested(id.Kind(), 1, 0)
 }
 
@@ -185,6 +213,7 @@ func TestAVariableAtRestIsSmall(t *testing.T) {
 	w := newWorld(t, 1, 1)
 	w.nodes[0].fs, w.nodes[0].dir = onDisk.OS, dir // a disk in memory would count
 	h := w.startAll()[0]
+
 	heap := func() int64 {
 		runtime.GC()
 		runtime.GC()
@@ -192,6 +221,7 @@ func TestAVariableAtRestIsSmall(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
+
 	const each = 3000
 	round := func(r int) int64 {
 		var all sync.WaitGroup
@@ -204,17 +234,22 @@ func TestAVariableAtRestIsSmall(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		w.rested("test.Bags", (r+1)*each, 0)
 		h.table.sweep()
+
 		return heap()
 	}
+
 	// What else there is grows now and then, by much: the database's buffers. So the middle round counts.
 	var added []int64
 	for before, r := round(0), 1; r <= 7; r++ {
 		now := round(r)
-		added, before = append(added, (now-before)/each), now
+		added = append(added, (now-before)/each)
+		before = now
 	}
+
 	slices.Sort(added)
 	require.Less(t, added[len(added)/2], int64(180), "bytes for each variable, by round: %v", added)
 }

@@ -18,6 +18,7 @@ func simulate(t *testing.T, n int, test func(*testing.T, *world), setup ...func(
 		for _, f := range setup {
 			f(w)
 		}
+
 		w.startAll()
 		w.synced()
 		test(t, w)
@@ -50,7 +51,10 @@ func (u user) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
 func (u user) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return u.at.Mutate(ctx, id, op)
 }
-func (u user) Hosted(name string) (wire.Kind, bool) { k, ok := u.kinds[name]; return k, ok }
+func (u user) Hosted(name string) (wire.Kind, bool) {
+	k, ok := u.kinds[name]
+	return k, ok
+}
 
 func (w *world) on(i int) wire.Place { return wire.NewPlace(user{kinds: w.kinds, at: w.host(i)}) }
 
@@ -68,7 +72,7 @@ func (w *world) first(id wire.ID) int {
 // kill cuts the power of a node, and the view knows.
 func (w *world) kill(i int) {
 	w.crash(i, 0)
-	w.tell(i, false)
+	w.notify(i, false)
 }
 
 func (w *world) loseReplies(on bool) {
@@ -77,7 +81,7 @@ func (w *world) loseReplies(on bool) {
 	w.lose = on
 }
 
-// inBag says whether theBag holds an element at a place.
+// inBag reports whether theBag holds an element at a place.
 func inBag(ctx context.Context, t *testing.T, p wire.Place, e string) bool {
 	t.Helper()
 	held, err := bag.On(p).Contains(ctx, e)

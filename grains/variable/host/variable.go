@@ -17,30 +17,31 @@ type variable struct {
 	lattice wire.Lattice
 
 	mu       sync.Mutex
-	decoded  wire.Object    // nil before its first use, and while it is packed: see packed.go
-	packed   []byte         // the encoded state while decoded is nil; nil: the state is empty
+	decoded  wire.Object    // nil before its first use, and while it is packed: see variable_packed.go
+	packed   []byte         // the encoded state while decoded is nil; nil if the state is empty
 	own      []byte         // this store's own record, as of the last write that is queued
-	unlogged *unloggedDelta // the newest delta of the ledger that is not in the store: see unlogged.go
-	hash     uint64         // of the object
-	unjoined int32          // how many of unlogged the object lacks, from the newest on
-	hashed   bool           // it has not changed since hash was made
-	filled   bool           // the object is known to hold something: a list of keys need not look at it
+	unlogged *unloggedDelta // the newest delta of the ledger that is not in the store: see ledger_unlogged.go
+	hash     uint64         // the cached hash of the object
+	unjoined int32          // how many of the newest unlogged deltas the object lacks
+	hashed   bool           // hash is up to date
+	nonEmpty bool           // the object is known to be non-empty, so a listing of keys need not inspect it
 
-	unloaded atomic.Bool   // it has left the table, which makes another when needed; set under mu
-	large    atomic.Bool   // more than largeBytes of it are stored
+	unloaded atomic.Bool   // the variable has left the table, which creates a new one when needed; set under mu
+	large    atomic.Bool   // its stored size exceeds largeBytes
 	listed   atomic.Uint32 // a bit for each idleList that it is in
-	used     atomic.Uint32 // likewise: it was used since it got there
+	used     atomic.Uint32 // a bit for each idleList: the variable was used since it was added to that list
 
-	// Of the goroutine that commits:
+	// Owned by the committer:
 	base        int    // bytes of the stored base
 	log         int    // bytes of the stored log
 	first, next uint64 // the log's sequence numbers: [first, next)
-	joined      []byte // own as of the last write that the object holds
-	touched     bool   // the present batch has written to its log
+	joinedOwn   []byte // the own record as of the last write that is joined into the object
+	touched     bool   // the current batch has written to its log
 	closing     bool   // its gaps are being closed before its log is rewritten
 }
 
-// largeBytes is the stored size above which a variable counts as large. It is then not hashed for each stamp, for example.
+// largeBytes is the stored size above which a variable counts as large. For example, a large variable is not hashed for each
+// stamp.
 const largeBytes = 16 << 10
 
 var _ replica.Object = (*variable)(nil)
@@ -59,29 +60,39 @@ func (v *variable) use(f func(wire.Object)) {
 	f(v.object())
 }
 
-// Join, Hash, Digest, Since, Pieces and State are those of wire.Object. Of these, only a Join that brings something new
-// unpacks a packed variable. peek decodes a temporary copy, and object keeps the variable decoded (packed.go).
+// Join, Hash, Digest, Since, Pieces and State implement the methods of wire.Object. Of these, only a Join that brings something
+// new unpacks a packed variable. peek decodes a temporary copy, and object keeps the variable decoded (variable_packed.go).
 func (v *variable) Join(delta []byte) ([]byte, error) {
 	v.lock()
 	defer v.mu.Unlock()
-	if v.packed != nil { // what it has already leaves it packed
+
+	if v.packed != nil { // a delta with nothing new leaves the variable packed
 		o := v.peek()
 		novelty, err := o.Join(delta)
 		if len(novelty) > 0 {
-			v.decoded, v.packed, v.hashed, v.filled = o, nil, false, false
+			v.decoded = o
+			v.packed = nil
+			v.hashed = false
+			v.nonEmpty = false
 		}
+
 		return novelty, err
 	}
-	v.hashed, v.filled = false, false
+
+	v.hashed = false
+	v.nonEmpty = false
 	return v.object().Join(delta)
 }
 
 func (v *variable) Hash() uint64 {
 	v.lock()
 	defer v.mu.Unlock()
+
 	if !v.hashed {
-		v.hash, v.hashed = v.object().Hash(), true
+		v.hash = v.object().Hash()
+		v.hashed = true
 	}
+
 	return v.hash
 }
 
@@ -92,14 +103,16 @@ func (v *variable) Digest() []byte {
 }
 
 func (v *variable) Since(digest []byte) ([]byte, error) {
-	if len(digest) == 0 { // an empty state's, for the machine
+	if len(digest) == 0 { // the machine uses an empty digest for an empty state
 		if v.Hash() == 0 {
 			return nil, nil
 		}
 		return v.State(), nil
 	}
+
 	v.lock()
 	defer v.mu.Unlock()
+
 	return v.peek().Since(digest)
 }
 
@@ -112,16 +125,18 @@ func (v *variable) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error) {
 func (v *variable) State() []byte {
 	v.lock()
 	defer v.mu.Unlock()
+
 	if v.packed != nil {
 		return bytes.Clone(v.packed)
 	}
+
 	return v.object().State()
 }
 
-// empty says whether a reader would see nothing.
+// empty reports whether a reader would see nothing.
 func (v *variable) empty() bool {
 	v.lock()
 	defer v.mu.Unlock()
-	v.filled = v.filled || v.decoded != nil && !v.decoded.Empty()
-	return !v.filled
+	v.nonEmpty = v.nonEmpty || v.decoded != nil && !v.decoded.Empty()
+	return !v.nonEmpty
 }

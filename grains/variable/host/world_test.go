@@ -23,7 +23,10 @@ import (
 )
 
 var (
-	text   = wire.Codec[string]{Append: func(b []byte, s string) []byte { return append(b, s...) }, Decode: func(b []byte) (string, error) { return string(b), nil }}
+	text = wire.Codec[string]{
+		Append: func(b []byte, s string) []byte { return append(b, s...) },
+		Decode: func(b []byte) (string, error) { return string(b), nil },
+	}
 	bag    = declare.Set[string]("test.Bag", declare.Everywhere)
 	bags   = declare.By[string](declare.Set[string]("test.Bags", declare.Replicas(2)))
 	lone   = declare.By[string](declare.Set[string]("test.Lone", declare.Replicas(1)))
@@ -43,6 +46,7 @@ func kinds() map[string]wire.Kind {
 	} {
 		all[k.Name()] = k
 	}
+
 	return all
 }
 
@@ -92,7 +96,16 @@ type node struct {
 }
 
 func newWorld(t testing.TB, n int, seed uint64) *world {
-	w := &world{t: t, kinds: kinds(), views: &view.Holder{}, rng: rand.New(rand.NewPCG(seed, 0)), cut: map[[2]int]bool{}, requests: map[int]int{}, asked: map[uint64]int{}}
+	w := &world{
+		t:        t,
+		kinds:    kinds(),
+		views:    &view.Holder{},
+		rng:      rand.New(rand.NewPCG(seed, 0)),
+		cut:      map[[2]int]bool{},
+		requests: map[int]int{},
+		asked:    map[uint64]int{},
+	}
+
 	var silos []view.Member
 	for i := range n {
 		w.nodes = append(w.nodes, &node{w: w, i: i, id: view.SiloID(fmt.Sprintf("store-%d", i)), held: map[int]notification{}})
@@ -101,6 +114,7 @@ func newWorld(t testing.TB, n int, seed uint64) *world {
 			Run: view.Run{ID: w.nodes[i].id}, State: view.Dead, Voter: true, Addr: fmt.Sprintf("silo-%d", i), Versions: []view.Pair{view.FormatVersion()},
 		})
 	}
+
 	w.views.Set(view.Frozen(1, nil, silos...))
 	t.Cleanup(func() {
 		for i := range w.nodes {
@@ -108,6 +122,7 @@ func newWorld(t testing.TB, n int, seed uint64) *world {
 		}
 		w.over.Store(true)
 	})
+
 	return w
 }
 
@@ -118,6 +133,7 @@ func (w *world) old(nodes ...int) {
 	for _, i := range nodes {
 		silos[i].Versions = nil
 	}
+
 	w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 }
 
@@ -125,6 +141,7 @@ func (w *world) config(i int) Config {
 	n := w.nodes[i]
 	fatal := make(chan error, 1)
 	n.fatal = fatal
+
 	return Config{
 		Self: n.id, Incarnation: n.incarnation, Actor: crdt.Actor(100 + i), Views: w.views, Kinds: w.kinds,
 		Requests: wires{w, i, n.incarnation}, Replicas: wires{w, i, n.incarnation}, Repairs: repairs{wires{w, i, n.incarnation}},
@@ -138,7 +155,7 @@ func (w *world) config(i int) Config {
 // start opens the host of a node, and then says that it is up.
 func (w *world) start(i int) *Host {
 	h := w.reopen(i)
-	w.tell(i, true)
+	w.notify(i, true)
 	return h
 }
 
@@ -147,11 +164,13 @@ func (w *world) restartAfterPowerCut() {
 	for i := range w.nodes {
 		w.crash(i, 0)
 	}
+
 	for i := range w.nodes {
 		w.reopen(i)
 	}
+
 	for i := range w.nodes {
-		w.tell(i, true)
+		w.notify(i, true)
 	}
 }
 
@@ -163,6 +182,7 @@ func (w *world) reopen(i int) *Host {
 	w.mu.Lock()
 	w.nodes[i].host = h
 	w.mu.Unlock()
+
 	return h
 }
 
@@ -170,26 +190,31 @@ func (w *world) startAll() (hosts []*Host) {
 	for i := range w.nodes {
 		hosts = append(hosts, w.start(i))
 	}
+
 	// The collectors of a new cluster must not carry the first writes of a test, nor add to its counts of requests.
 	if w.nodes[0].incarnation == 1 && len(w.cut) == 0 && !w.hooks.ignoreDemands.On() {
 		w.eventually("all histories are settled", func() bool {
-			return !slices.ContainsFunc(hosts, func(h *Host) bool { return !h.placement.Load().history.settled() })
+			return !slices.ContainsFunc(hosts, func(h *Host) bool { return !h.placement.Load().history.isSettled() })
 		})
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		clear(w.requests)
 	}
+
 	return hosts
 }
 
-// tell makes a view in which a node is up or down.
-func (w *world) tell(i int, up bool) {
+// notify makes a view in which a node is up or down.
+func (w *world) notify(i int, up bool) {
 	v := w.views.Current()
 	silos := slices.Clone(v.Members)
 	silos[i].State, silos[i].Incarnation = view.Dead, w.nodes[i].incarnation
 	if up {
 		silos[i].State = view.Active
 	}
+
 	w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 }
 
@@ -199,6 +224,7 @@ func (w *world) close(i int) {
 	h := w.nodes[i].host
 	w.nodes[i].host = nil
 	w.mu.Unlock()
+
 	if h != nil {
 		require.NoError(w.t, h.Close())
 	}
@@ -212,18 +238,22 @@ func (w *world) crash(i, unsynced int) {
 	h := n.host
 	n.host = nil
 	w.mu.Unlock()
+
 	n.off.Store(true)
 	_ = h.Close()
 	w.mu.Lock()
 	clone := n.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: w.rng})
 	w.mu.Unlock()
+
 	n.plug(clone)
 }
 
 // plug gives the node a file system, and power.
 func (n *node) plug(mem *vfs.MemFS) {
 	off := &atomic.Bool{}
-	n.mem, n.off = mem, off
+	n.mem = mem
+	n.off = off
+
 	n.fs = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {
 		case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo:
@@ -233,6 +263,7 @@ func (n *node) plug(mem *vfs.MemFS) {
 				return errors.New("no power")
 			}
 		}
+
 		return nil
 	}))
 }
@@ -246,6 +277,7 @@ func (w *world) host(i int) *Host {
 func (w *world) partition(side ...int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for a := range w.nodes {
 		for b := range w.nodes {
 			w.cut[[2]int{a, b}] = slices.Contains(side, a) != slices.Contains(side, b)
@@ -274,26 +306,34 @@ func (x wires) Request(ctx context.Context, to view.SiloID, payload []byte) ([]b
 }
 
 func (x wires) request(ctx context.Context, to view.SiloID, payload []byte, limit int) ([]byte, error) {
-	w, i := x.w, x.index(to)
+	w := x.w
+	i := x.index(to)
 	w.mu.Lock()
-	h, cut, lose, from := w.nodes[i].host, w.cut[[2]int{x.from, i}], w.lose, view.SiloID("")
+	h := w.nodes[i].host
+	cut := w.cut[[2]int{x.from, i}]
+	lose := w.lose
+	from := view.SiloID("")
 	if x.from >= 0 {
 		from = w.nodes[x.from].id
 	}
 	w.mu.Unlock()
+
 	if h == nil || cut {
 		return nil, fmt.Errorf("no connection to %s: %w", to, wire.ErrNotExecuted)
 	}
 	if limit > 0 && len(payload) > limit {
 		return nil, wire.ErrTooLarge
 	}
+
 	w.mu.Lock()
 	w.requests[i]++
 	err := w.counting(payload)
 	w.mu.Unlock()
+
 	if err != nil {
 		return nil, err
 	}
+
 	b, err := h.ServeRequest(ctx, from, slices.Clone(payload))
 	if lose {
 		return nil, fmt.Errorf("connection to %s lost", to)
@@ -301,6 +341,7 @@ func (x wires) request(ctx context.Context, to view.SiloID, payload []byte, limi
 	if limit > 0 && len(b) > limit {
 		return nil, wire.ErrTooLarge
 	}
+
 	return b, err
 }
 
@@ -320,24 +361,30 @@ func (x repairs) Notify(to view.SiloID, payload []byte) error {
 }
 
 func (x wires) notify(to view.SiloID, payload []byte, limit int) error {
-	w, i := x.w, x.index(to)
+	w := x.w
+	i := x.index(to)
 	w.mu.Lock()
-	h, me := w.nodes[i].host, w.nodes[x.from]
+	h := w.nodes[i].host
+	me := w.nodes[x.from]
+
 	if h == nil || w.cut[[2]int{x.from, i}] || w.rng.Float64() < w.drop {
 		w.mu.Unlock()
 		return nil
 	}
+
 	if limit > 0 && len(payload) > limit {
 		w.mu.Unlock()
 		w.t.Errorf("a notification of %d bytes, the limit is %d", len(payload), limit)
 		return nil
 	}
+
 	w.notified += len(payload)
 	one := notification{x.incarnation, payload}
 	messages := []notification{one}
 	if w.rng.Float64() < w.double {
 		messages = append(messages, one)
 	}
+
 	if late, ok := me.held[i]; ok {
 		messages = append(messages, late)
 		delete(me.held, i)
@@ -346,9 +393,11 @@ func (x wires) notify(to view.SiloID, payload []byte, limit int) error {
 		messages = nil
 	}
 	w.mu.Unlock()
+
 	for _, m := range messages {
 		h.ServeNotify(me.id, m.incarnation, slices.Clone(m.payload))
 	}
+
 	return nil
 }
 
@@ -373,14 +422,17 @@ func (w *world) eventually(what string, ok func() bool) {
 			w.t.Logf("%s: %v", what, d)
 		}
 	}()
+
 	var next time.Time
 	require.Eventually(w.t, func() bool {
 		began := time.Now()
 		if began.Before(next) {
 			return false
 		}
+
 		// A look at a large state holds its lock, and would starve what it waits for.
 		defer func() { next = time.Now().Add(min(8*time.Since(began), 3*time.Second)) }()
+
 		return ok()
 	}, 30*time.Second, 2*time.Millisecond, what)
 }
@@ -394,6 +446,7 @@ func (w *world) synced() {
 				return false
 			}
 		}
+
 		return true
 	})
 }
@@ -408,6 +461,7 @@ func (w *world) equal(kinds ...string) {
 			if h == nil {
 				continue
 			}
+
 			for key, got := range h.Hashes(kind) {
 				id := wire.NewID(kind, key)
 				if want, ok := hash[id]; ok {
@@ -416,12 +470,15 @@ func (w *world) equal(kinds ...string) {
 				hash[id] = got
 			}
 		}
+
 		for i := range w.nodes {
 			h := w.host(i)
 			if h == nil {
 				continue
 			}
-			hashes, k := h.Hashes(kind), h.cfg.Kinds[kind].Variable()
+
+			hashes := h.Hashes(kind)
+			k := h.cfg.Kinds[kind].Variable()
 			for id := range hash {
 				if id.Kind() == kind && h.placement.Load().holds(k, id) {
 					require.Contains(w.t, hashes, id.Key(), "%v on node %d", id, i)

@@ -11,11 +11,11 @@ import (
 
 // This is the last step of a write at its replica, after demands.go and the lender (rights.go). It runs on the writer's
 // goroutine. The writer does not change the state. It queues the delta with the variable's new own record (this store's dot
-// counter, or its row of a counter), and waits. The committer makes both durable, and only then joins the delta. So the
-// state that admits a write may lack earlier writes, but variable.own is always up to date.
+// counter, or its row of a counter), and waits. The committer makes both durable, and only then joins the delta. The state that
+// admits a write may therefore lack earlier writes, but variable.own is always up to date.
 
-// writer makes writes at this replica. It has an operation admitted, turns it into a delta with this store's dots, and queues
-// the delta. It makes a write with an id only once: see receipts.go.
+// writer performs writes at this replica. It passes an operation to the admitter, turns it into a delta with this store's dots,
+// and queues the delta. It applies a write with an idempotency id only once: see receipts.go.
 type writer struct {
 	cfg      *Config
 	store    storeRef
@@ -25,7 +25,7 @@ type writer struct {
 	admitter *admitter
 }
 
-// mutate applies an operation on this silo, and returns its delta. once is its id, if it has one.
+// mutate applies an operation on this silo, and returns its delta. once is the write's idempotency id, if it has one.
 func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
 	if err := CheckID(t.id); err != nil {
 		return nil, err
@@ -33,20 +33,23 @@ func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) (
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("variable %v: %w: %w", t.id, wire.ErrNotExecuted, err)
 	}
+
 	enqueue := w.enqueue
 	if once != "" {
 		enqueue = w.enqueueOnce
 	}
-	e, err := enqueue(w.table.make(t.id, t.kind.Lattice), op, t.at, once, w.admitter.admission(ctx, t, w.cfg.Actor))
+
+	e, err := enqueue(w.table.getOrCreate(t.id, t.kind.Lattice), op, t.at, once, w.admitter.newAdmission(ctx, t, w.cfg.Actor))
 	if err != nil {
 		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
-	if e == nil || w.cfg.hooks.ackNow.On() {
+	if e == nil || w.cfg.hooks.ackBeforeSync.On() {
 		return nil, nil
 	}
 	if err := w.queue.wait(ctx, e); err != nil {
 		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
+
 	return e.delta, nil
 }
 
@@ -55,72 +58,85 @@ func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) (
 func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, a *admission) (*entry, error) {
 	v.lock()
 	defer v.mu.Unlock()
-	if v.unloaded.Load() { // since the caller got it
+
+	if v.unloaded.Load() { // it was unloaded after the caller looked it up
 		if w.table.deleted.has(v.id) {
 			return nil, wire.ErrDeleted
 		}
-		return w.enqueue(w.table.make(v.id, v.lattice), op, at, receipt, a)
+		return w.enqueue(w.table.getOrCreate(v.id, v.lattice), op, at, receipt, a)
 	}
+
 	if err := w.table.err(); err != nil {
 		return nil, err
 	}
+
 	own := v.own
 	prepared, err := w.admitter.prepare(v.object(), op, a)
-	// a.Last is this store's last dot that the state has seen. A removal may have named dots before they were minted, and an
-	// addition with such a dot would count as removed. So Skip moves the counter past it.
-	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !w.cfg.hooks.skipOwn.On() {
+
+	// a.Last is this store's last dot that the state has seen. A removal may have referred to dots before they were minted, and
+	// an addition with such a dot would count as removed. Skip therefore moves the counter past it.
+	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !w.cfg.hooks.skipOwnRecords.On() {
 		own, err = l.Skip(w.cfg.Actor, own, a.Last)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	delta, own, err := w.effect(v.lattice, own, prepared)
 	if err != nil {
 		return nil, err
 	}
-	if limit := w.cfg.Limit - overhead; len(delta) > limit {
+	if limit := w.cfg.Limit - messageOverhead; len(delta) > limit {
 		return nil, fmt.Errorf("%w: one change of it has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(delta), limit)
 	}
-	if changes, err := check(v.lattice, delta); err != nil || !changes {
+	if hasChanges, err := checkDelta(v.lattice, delta); err != nil || !hasChanges {
 		return nil, err
 	}
+
 	e := &entry{variable: v, delta: delta, own: own, at: at, original: true, receipt: receipt, done: make(chan error, 1)}
-	e.handoverDue = !at.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // a former replica lends rights, and takes repetitions
+	e.handoverDue = !at.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // even a former replica lends rights, and accepts retries
 	if bytes.Equal(own, v.own) {
 		e.own = nil
 	}
+
 	if err := w.queue.put(e, false); err != nil {
 		return nil, err
 	}
+
 	v.own = own
 	return e, nil
 }
 
-// effect makes the delta of an admitted write. The state that has admitted it lacks the writes that wait for the disk, and
-// those may have filled this store's row of a counter. Effect would then cut the amount short, so EffectExactly is used,
-// which refuses.
+// effect computes the delta of an admitted write. The state that admitted the write lacks the writes that are waiting for the
+// disk, and those may have filled this store's row of a counter. Effect would then truncate the amount, so EffectExactly is used,
+// which refuses the write instead.
 func (w *writer) effect(l wire.Lattice, own, op []byte) (delta, newOwn []byte, err error) {
 	exact, ok := l.(wire.ExactLattice)
 	if !ok {
 		return l.Effect(w.cfg.Actor, own, op)
 	}
-	if delta, newOwn, err = exact.EffectExactly(w.cfg.Actor, own, op, nil, nil); errors.Is(err, wire.ErrTooLarge) {
+
+	delta, newOwn, err = exact.EffectExactly(w.cfg.Actor, own, op, nil, nil)
+	if errors.Is(err, wire.ErrTooLarge) {
 		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
 	}
+
 	return delta, newOwn, err
 }
 
-// check makes sure, before a delta is stored, that it can be read again, and says whether there is
-// anything in it.
-func check(l wire.Lattice, delta []byte) (changes bool, err error) {
+// checkDelta verifies that a delta can be decoded before it is stored, and reports whether it contains any change.
+func checkDelta(l wire.Lattice, delta []byte) (hasChanges bool, err error) {
 	if len(delta) == 0 {
 		return false, nil
 	}
+
 	if l, ok := l.(interface {
 		Check(delta []byte) (bool, error)
 	}); ok {
 		return l.Check(delta)
 	}
+
 	novelty, err := l.New().Join(delta)
 	return len(novelty) > 0, err
 }

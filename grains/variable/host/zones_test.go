@@ -22,6 +22,7 @@ func (w *world) inZones(zones string) {
 	for i := range silos {
 		silos[i].Versions = []view.Pair{view.FormatVersion(), view.ZoneVersion(zones[i:i+1], "")}
 	}
+
 	w.views.Set(view.Frozen(v.Number+1, nil, silos...))
 }
 
@@ -30,9 +31,11 @@ func (w *world) hostOf(m view.Member) *Host { return w.host(wires{w: w}.index(m.
 // The keepers stay the same. Replicas tell each other nothing by themselves, so a new one must ask.
 func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 6, 1)
 	w.startAll()
 	w.silent(true)
+
 	for _, zones := range []string{"aaabbb", "ababab"} {
 		var ids []wire.ID
 		for key := range 20 {
@@ -42,14 +45,17 @@ func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 			}
 			ids = append(ids, id)
 		}
+
 		w.close(5) // it hears of the change from what it has stored
 		w.inZones(zones)
 		w.start(5)
+
 		for _, id := range ids {
 			for _, m := range w.views.Current().Replicas(id, 2) {
 				w.serves(w.hostOf(m), id, "a")
 			}
 		}
+
 		w.eventually("the zones are stored", func() bool {
 			stored, err := storeOf(w.host(5).store).keepers()
 			return err == nil && stored.SameKeepers(w.views.Current())
@@ -60,25 +66,31 @@ func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
 // Of the three silos that the client knows for the variable, only the first is a replica, and that one is down.
 func TestClientsWithoutZonesAreServed(t *testing.T) {
 	t.Parallel()
+
 	w := newWorld(t, 6, 1)
 	w.startAll()
 	plain := w.views.Current()
 	w.inZones("aaabbc")
+
 	var id wire.ID
 	for key := 0; id.IsZero(); key++ {
-		if one := wire.NewID("test.Count", fmt.Sprint(key)); !slices.ContainsFunc(plain.Replicas(one, 3), func(m view.Member) bool { return m.ID > "store-2" }) {
+		if one := wire.NewID("test.Count", fmt.Sprint(key)); !slices.ContainsFunc(plain.Replicas(one, 3),
+			func(m view.Member) bool { return m.ID > "store-2" }) {
 			id = one
 		}
 	}
+
 	first := wires{w: w}.index(plain.Replicas(id, 3)[0].ID)
 	w.close(first)
-	w.tell(first, false)
+	w.notify(first, false)
+
 	w.eventually("all replicas serve, so all requests go to the same one", func() bool {
 		return !slices.ContainsFunc(w.views.Current().Living(), func(m view.Member) bool {
 			at := w.hostOf(m).placement.Load()
 			return at.view != w.views.Current() || len(at.keeperChanges) > 0
 		})
 	})
+
 	views := &view.Holder{}
 	views.Set(plain)
 	client := NewClient(views, w.kinds, wires{w, -1, 0}, 0)
@@ -88,6 +100,7 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 	for range 2 {
 		require.NoError(t, client.Mutate(wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Once = once }), id, plus(10)))
 	}
+
 	majority := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Level = wire.Majority })
 	for _, ctx := range []context.Context{t.Context(), majority} {
 		require.NoError(t, client.Read(ctx, id, func(o wire.Object) {
@@ -110,6 +123,7 @@ func TestAStandInWritesOnTheStateOfAReplica(t *testing.T) {
 			_, err := w.hostOf(other).serve(t.Context(), "", request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, demands: d})
 			return err
 		}
+
 		set := wire.NewID("test.Bags", "k")
 		first := w.hostOf(v.Replicas(set, 2)[0])
 		require.NoError(t, first.Mutate(t.Context(), set, add("a", "b")))
@@ -133,15 +147,24 @@ func TestADirectoryIsZonedUntilItHasHeardAllWithoutZones(t *testing.T) {
 		h.replicator.mu.Lock()
 		h.cfg.Zoned = zoned.Store
 		h.replicator.mu.Unlock()
+
 		after := func(change func()) bool {
 			change()
 			time.Sleep(time.Minute)
 			return zoned.Load()
 		}
 		require.False(t, after(func() { w.inZones("abcd") }), "zones change nothing")
-		require.True(t, after(func() { w.partition(0); w.inZones("aabb") }))
+		require.True(t, after(func() {
+			w.partition(0)
+			w.inZones("aabb")
+		}))
+
 		require.True(t, after(func() { w.partition() }))
-		require.True(t, after(func() { w.partition(0); w.old(3) }), "it has heard nothing yet")
+		require.True(t, after(func() {
+			w.partition(0)
+			w.old(3)
+		}), "it has heard nothing yet")
+
 		require.False(t, after(func() { w.partition() }))
 	})
 }
@@ -153,7 +176,8 @@ func TestCallersUseTheReplicaInTheirZone(t *testing.T) {
 		w.inZones("aabbcc")
 		time.Sleep(time.Minute)
 		w.silent(true)
-		v, id := w.views.Current(), wire.NewID("test.Bags", "k")
+		v := w.views.Current()
+		id := wire.NewID("test.Bags", "k")
 		replicas := v.Replicas(id, 2)
 		first, second := replicas[0], replicas[1]
 		neighbour := slices.IndexFunc(v.Members, func(m view.Member) bool { return m.Zone() == second.Zone() && m.ID != second.ID })

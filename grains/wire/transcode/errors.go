@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file converts errors that wire.AppendError has encoded. In JSON an error inside a value is an object with "message".
-// It has "name" if it is one of the package's errors, and "value" if that is a struct. If the encoding holds more than
-// these, it comes along in "encoded", so that nothing is lost when the value is sent back.
+// This file converts errors that wire.AppendError has encoded. In JSON an error inside a value is an object with "message". It
+// has "name" if it is one of the package's errors, and "value" if that error is a struct. If the encoding holds more than these,
+// it is included as "encoded", so that nothing is lost when the value is sent back.
 
 // The fields of the messages Error and NumberedError of package wire.
 const (
@@ -18,7 +18,8 @@ const (
 	entryNumber, entryPayload = 1, 2
 )
 
-// Error returns the name of the package's error in what wire.AppendError wrote, or "". A struct comes with its JSON.
+// Error returns the name of the package's error in an encoding from wire.AppendError, or "". For an error struct, it also returns
+// the JSON.
 func (k *Kind) Error(encoded []byte) (name string, value []byte) {
 	known, payload, err := knownError(k.Errors, encoded)
 	if err != nil || known == nil {
@@ -26,7 +27,7 @@ func (k *Kind) Error(encoded []byte) (name string, value []byte) {
 	}
 
 	if known.Type != nil {
-		value, _ = known.Type.ToJSON(nil, payload) // the name alone is still true
+		value, _ = known.Type.ToJSON(nil, payload) // if this fails, the name is still correct
 	}
 
 	return known.Name, value
@@ -34,16 +35,16 @@ func (k *Kind) Error(encoded []byte) (name string, value []byte) {
 
 // knownError finds one of a package's errors in an encoded error. It prefers a struct, which says more than a sentinel.
 func knownError(all []Field, encoded []byte) (known *Field, payload []byte, err *Error) {
-	err = each(encoded, errorEntry, func(_ protowire.Type, _ uint64, entry []byte) *Error {
-		number, _, err := last(entry, entryNumber, protowire.VarintType)
-		at := slices.IndexFunc(all, func(f Field) bool { return uint64(f.Number) == number })
-		if err != nil || at < 0 {
+	err = eachOccurrence(encoded, errorEntry, func(_ protowire.Type, _ uint64, entry []byte) *Error {
+		number, _, err := lastOccurrence(entry, entryNumber, protowire.VarintType)
+		i := slices.IndexFunc(all, func(f Field) bool { return uint64(f.Number) == number })
+		if err != nil || i < 0 {
 			return err
 		}
 
-		if known == nil || known.Type == nil && all[at].Type != nil {
-			known = &all[at]
-			_, payload, err = last(entry, entryPayload, protowire.BytesType)
+		if known == nil || known.Type == nil && all[i].Type != nil {
+			known = &all[i]
+			_, payload, err = lastOccurrence(entry, entryPayload, protowire.BytesType)
 		}
 
 		return err
@@ -52,17 +53,18 @@ func knownError(all []Field, encoded []byte) (known *Field, payload []byte, err 
 	return known, payload, err
 }
 
-// errorNamed returns the error that a name stands for, or nil. A struct and the pointer to it share their name.
+// errorNamed returns the error that a name refers to, or nil. A struct and the pointer to it share their name.
 func errorNamed(all []Field, name string) *Field {
-	if at := slices.IndexFunc(all, func(f Field) bool { return f.Name == name }); at >= 0 {
-		return &all[at]
+	if i := slices.IndexFunc(all, func(f Field) bool { return f.Name == name }); i >= 0 {
+		return &all[i]
 	}
 	return nil
 }
 
-// errorValue decodes an error inside a value. If text, name and value are not all of it, its encoding comes too.
+// errorValue decodes an error inside a value. If the text, name and value do not represent it completely, the encoding is
+// included too.
 func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
-	_, text, err := last(encoded, errorText, protowire.BytesType)
+	_, text, err := lastOccurrence(encoded, errorText, protowire.BytesType)
 	if err != nil {
 		return err
 	}
@@ -73,9 +75,9 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 	}
 
 	d.out = appendString(append(d.out, `{"message":`...), text)
-	untold := -1 // counts the fields of the encoding that the JSON does not show; -1 allows for the text
+	omitted := -1 // counts the encoded fields that the JSON omits; starts at -1 because the text is shown
 	_ = wire.EachField(encoded, func(wire.Field) error {
-		untold++
+		omitted++
 		return nil
 	})
 
@@ -83,16 +85,16 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 		d.out = AppendText(append(d.out, `,"name":`...), known.Name)
 		if known.Type != nil {
 			d.write(`,"value":`)
-			err = d.alone(known.Type, payload).in("value")
+			err = d.standalone(known.Type, payload).inField("value")
 		}
 
-		// The name stands for this field only if the encoder would find the same error by it.
+		// The name represents this field only if the encoder would find the same error by it.
 		if errorNamed(all, known.Name) == known {
-			untold--
+			omitted--
 		}
 	}
 
-	if err == nil && untold > 0 {
+	if err == nil && omitted > 0 {
 		d.out = appendBlob(append(d.out, `,"encoded":`...), encoded)
 	}
 
@@ -104,7 +106,7 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 // and the entry of the error with that name.
 func (e *encoder) errorValue(number uint32, all []Field) *Error {
 	var text, name, encoded []byte
-	value := scan([]byte("{}"), 1) // it is read when its type is known
+	value := newScanner([]byte("{}"), 1) // it is read when its type is known
 	err := e.object(func(member []byte) (err *Error) {
 		switch string(member) {
 		case "message":
@@ -135,7 +137,7 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 
 	known := errorNamed(all, string(name))
 	if known == nil {
-		return e.fail("the package has no error " + shown(name)).in("name")
+		return e.fail("the package has no error " + truncateInput(name)).inField("name")
 	}
 	defer e.seal(e.open(errorEntry))
 
@@ -145,10 +147,10 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 		return nil
 	}
 
-	// Go back to the member "value", now that its type is known, and then on behind the object.
+	// Go back to the member "value", now that its type is known, and then resume after the object.
 	rest := e.scanner
 	e.scanner = value
-	err = e.wrapped(entryPayload, known.Type).in("value")
+	err = e.wrapped(entryPayload, known.Type).inField("value")
 	e.scanner = rest
 
 	return err

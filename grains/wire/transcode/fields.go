@@ -2,7 +2,7 @@ package transcode
 
 // This file is for code that reads single fields of an encoding, as queries do.
 
-// GoName returns the present name in Go of a field of a struct. The halves of an entry have none.
+// GoName returns the current Go name of a struct's field. It returns "" for the two fields of an entry.
 func (f Field) GoName() string {
 	if len(f.aliases) == 0 {
 		return ""

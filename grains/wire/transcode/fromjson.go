@@ -13,16 +13,16 @@ import (
 )
 
 // This file turns JSON into the protobuf encoding of a Type, in one pass. The bytes must be exactly those that the generated
-// codec writes, because sets compare their elements by bytes. But JSON may have members in any order, and leave some out. So
-// the encoder notes the span of each field that it appends, adds the missing fields, and then puts the spans in order.
+// codec writes, because sets compare their elements by bytes. But JSON may have members in any order, and leave some out. So the
+// encoder records the span of each field that it appends, adds the missing fields, and then puts the spans in order.
 
-// Options say how JSON is read. The zero value works.
+// Options controls how JSON is read. The zero value is ready for use.
 type Options struct {
 	// MaxSize bounds the JSON, in bytes. The default is 1 MiB.
 	MaxSize int
-	// MaxDepth bounds how deep objects and arrays are nested. The default is 100.
+	// MaxDepth bounds how deeply objects and arrays are nested. The default is 100.
 	MaxDepth int
-	// Path is put before the field in errors.
+	// Path is prepended to the field's path in errors.
 	Path string
 	// Observer returns the reference for the string or number by which a client names its observer. If it is nil, only null is
 	// accepted: a reference has an address and a secret, which JSON neither shows nor sets.
@@ -30,8 +30,9 @@ type Options struct {
 }
 
 const (
-	// deepest bounds all nesting. Generated code ends at 1,000 levels of a recursive type, and each may be several here.
-	deepest = 4000
+	// depthLimit limits all nesting. Generated code stops at 1,000 levels of a recursive type, and each of those may take several
+	// levels here.
+	depthLimit = 4000
 	// maxGrowth bounds the encoding, as a multiple of MaxSize. An array that JSON leaves out is encoded in full.
 	maxGrowth = 8
 )
@@ -39,32 +40,32 @@ const (
 // FromJSON appends the encoding of a JSON value: the bytes that the generated codec writes for it. The error is an *Error.
 func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 	maxSize := cmp.Or(o.MaxSize, 1<<20)
-	e := encoder{scanner: scan(json, min(cmp.Or(o.MaxDepth, 100), deepest)), out: dst, begin: len(dst), maxSize: maxSize, observer: o.Observer}
+	e := encoder{scanner: newScanner(json, min(cmp.Or(o.MaxDepth, 100), depthLimit)), out: dst, start: len(dst), maxSize: maxSize, observer: o.Observer}
 	if len(json) > maxSize {
-		return dst, tooLarge("JSON", maxSize).in(o.Path)
+		return dst, tooLarge("JSON", maxSize).inField(o.Path)
 	}
 
-	// The value names an element or a key of a variable. Without its hidden field it would name another one.
+	// The value identifies an element or a key of a variable. Without its hidden field it would identify a different one.
 	if t.ambiguous {
-		return dst, e.fail(t.Name + ` has a field with json:"-", so JSON cannot tell its values apart. Remove the tag, or call a grain`).in(o.Path)
+		return dst, e.fail(t.Name + ` has a field with json:"-", so JSON cannot tell its values apart. Remove the tag, or call a grain`).inField(o.Path)
 	}
 
 	if t.Class == Arguments && (e.atEnd() || string(json) == "null") {
-		e.scanner = scan([]byte("{}"), 1)
+		e.scanner = newScanner([]byte("{}"), 1)
 	}
 
-	if err := e.finish(e.alone(t)); err != nil {
-		return dst, err.in(o.Path)
+	if err := e.finish(e.standalone(t)); err != nil {
+		return dst, err.inField(o.Path)
 	}
 
 	switch encoded := e.out[len(dst):]; {
 	case t.bare: // an event that is a string or bytes is stored without a message around it
 		text, err := wire.TakeString[string](encoded)
 		return append(dst, text...), err
-	case t.version > 1 || t.recode != nil: // a stored value gets its layers, or passes the application's codec
+	case t.version > 1 || t.recode != nil: // a stored value gets its layers, or passes through the application's codec
 		stored, err := t.Stored(encoded)
 		if err != nil {
-			return dst, e.wrap(err).in(o.Path)
+			return dst, e.wrap(err).inField(o.Path)
 		}
 		return append(dst, stored...), nil
 	}
@@ -80,14 +81,14 @@ func tooLarge(what string, limit int) *Error {
 type encoder struct {
 	scanner
 	out            []byte
-	begin, maxSize int
+	start, maxSize int
 	observer       func(*Kind, string) (wire.ObserverRef, error)
 }
 
 // span is a part of an encoding.
 type span struct {
-	from, to int
-	present  bool
+	start, end int
+	present    bool
 }
 
 // open begins a field whose length is not known yet, and returns where its content begins.
@@ -97,11 +98,11 @@ func (e *encoder) open(number uint32) int {
 }
 
 // seal writes the length of the field that open has begun.
-func (e *encoder) seal(at int) { e.out = wire.Sealed(e.out, at) }
+func (e *encoder) seal(start int) { e.out = wire.Sealed(e.out, start) }
 
-func (e *encoder) sealUnlessEmpty(number uint32, at int) {
-	head := protowire.SizeTag(protowire.Number(number)) + 1
-	e.out = wire.SealedUnlessEmpty(e.out, at-head, head)
+func (e *encoder) sealUnlessEmpty(number uint32, start int) {
+	headerLen := protowire.SizeTag(protowire.Number(number)) + 1
+	e.out = wire.SealedUnlessEmpty(e.out, start-headerLen, headerLen)
 }
 
 // putBytes appends a field, even an empty one.
@@ -109,8 +110,8 @@ func (e *encoder) putBytes(number uint32, b []byte) {
 	e.out = protowire.AppendBytes(protowire.AppendTag(e.out, protowire.Number(number), protowire.BytesType), b)
 }
 
-// alone encodes a value that fills a message.
-func (e *encoder) alone(t *Type) *Error {
+// standalone encodes a value as a whole message.
+func (e *encoder) standalone(t *Type) *Error {
 	switch t.Class {
 	case Struct, Entry, Arguments:
 		return e.fields(t)
@@ -125,9 +126,9 @@ func (e *encoder) alone(t *Type) *Error {
 
 // wrapped encodes a value as a message in a field, even an empty one.
 func (e *encoder) wrapped(number uint32, t *Type) *Error {
-	at := e.open(number)
-	err := e.alone(t)
-	e.seal(at)
+	start := e.open(number)
+	err := e.standalone(t)
+	e.seal(start)
 	return err
 }
 
@@ -154,15 +155,15 @@ func (e *encoder) field(number uint32, t *Type) *Error {
 	case Proto:
 		return e.protoMessage(number, t)
 	case Time:
-		moment, err := e.moment()
-		e.out = wire.AppendTime(e.out, protowire.Number(number), moment)
+		timestamp, err := e.timestamp()
+		e.out = wire.AppendTime(e.out, protowire.Number(number), timestamp)
 		return err
 	case ErrorValue:
 		return e.errorValue(number, t.Fields)
 	case Struct, Reference, Observer:
-		at := e.open(number)
-		err := e.alone(t)
-		e.sealUnlessEmpty(number, at)
+		start := e.open(number)
+		err := e.standalone(t)
+		e.sealUnlessEmpty(number, start)
 		return err
 	case Pointer:
 		if t.Of[0].Nullable() {
@@ -212,14 +213,14 @@ func (e *encoder) list(number uint32, t *Type) *Error {
 		case elem.isPacked():
 			bits, err := e.number(elem)
 			e.out = appendBits(e.out, elem, bits)
-			return err.at(n)
+			return err.atIndex(n)
 		case elem.Class == String:
 			text, err := e.text("a string")
 			e.putBytes(number, text)
-			return err.at(n)
+			return err.atIndex(n)
 		}
 
-		return e.wrapped(number, elem).at(n)
+		return e.wrapped(number, elem).atIndex(n)
 	})
 	if err == nil && t.Class == Array && count != t.Len {
 		return e.fail(wrongLength(t.Len, "elements", count))
@@ -231,15 +232,15 @@ func (e *encoder) list(number uint32, t *Type) *Error {
 // fields encodes a struct, an entry or arguments.
 func (e *encoder) fields(t *Type) *Error {
 	spans := append(make([]span, 0, 8), make([]span, len(t.Fields))...)
-	begin, next := len(e.out), 0
+	start, next := len(e.out), 0
 	read := func(n int) *Error {
 		if spans[n].present {
 			return e.fail("the field is there twice")
 		}
 
-		from := len(e.out)
+		fieldStart := len(e.out)
 		err := e.member(t, &t.Fields[n])
-		spans[n] = span{from, len(e.out), true}
+		spans[n] = span{fieldStart, len(e.out), true}
 		next = n + 1
 
 		return err
@@ -251,11 +252,11 @@ func (e *encoder) fields(t *Type) *Error {
 			if n >= len(t.Fields) {
 				return e.fail("there are too many arguments. " + expectedFields(t))
 			}
-			return read(n).in(t.Fields[n].Name)
+			return read(n).inField(t.Fields[n].Name)
 		})
 	} else {
 		err = e.object(func(name []byte) *Error {
-			if n := t.field(name, next); n >= 0 {
+			if n := t.findField(name, next); n >= 0 {
 				return read(n)
 			}
 			return e.fail("unknown field. " + expectedFields(t))
@@ -266,7 +267,7 @@ func (e *encoder) fields(t *Type) *Error {
 		return err
 	}
 
-	return e.complete(t, begin, spans)
+	return e.completeFields(t, start, spans)
 }
 
 func expectedFields(t *Type) string {
@@ -280,13 +281,13 @@ func expectedFields(t *Type) string {
 	return "Expected: " + cmp.Or(strings.Join(names, ", "), "none")
 }
 
-func (e *encoder) member(of *Type, f *Field) *Error {
+func (e *encoder) member(parent *Type, f *Field) *Error {
 	switch {
-	case of.Class == Entry:
+	case parent.Class == Entry:
 		return e.wrapped(f.Number, f.Type)
-	case of.isOneArgument():
-		return e.alone(f.Type)
-	case of.Class == Struct && e.literal("null"):
+	case parent.isOneArgument():
+		return e.standalone(f.Type)
+	case parent.Class == Struct && e.literal("null"):
 		e.zero(f.Number, f.Type)
 		return nil
 	}
@@ -294,79 +295,80 @@ func (e *encoder) member(of *Type, f *Field) *Error {
 	return e.field(f.Number, f.Type)
 }
 
-// complete adds the fields that the JSON left out, and puts all in order: sets tell their elements apart by their bytes.
-func (e *encoder) complete(t *Type, begin int, spans []span) *Error {
+// completeFields adds the fields that the JSON omitted, and puts all fields in order, because sets compare their elements by
+// their bytes.
+func (e *encoder) completeFields(t *Type, start int, spans []span) *Error {
 	for n := range spans {
 		if spans[n].present {
 			continue
 		}
 
 		f := &t.Fields[n]
-		from := len(e.out)
+		fieldStart := len(e.out)
 		if t.Requires(*f) {
-			return e.fail("the value is missing").in(f.Name)
+			return e.fail("the value is missing").inField(f.Name)
 		}
 
 		e.zero(f.Number, f.Type)
-		spans[n] = span{from, len(e.out), true}
+		spans[n] = span{fieldStart, len(e.out), true}
 	}
 
-	if (len(e.out)-e.begin)/maxGrowth > e.maxSize {
+	if (len(e.out)-e.start)/maxGrowth > e.maxSize {
 		return tooLarge("encoded value", maxGrowth*e.maxSize)
 	}
 
-	e.arrange(begin, spans)
+	e.reorder(start, spans)
 	return nil
 }
 
-// Requires says whether JSON must have one of the type's fields. A struct may gain fields, so it requires none.
+// Requires reports whether JSON must have one of the type's fields. A struct may gain fields, so it requires none.
 func (t *Type) Requires(f Field) bool {
 	return t.Class == Entry || t.Class == Arguments && !f.Type.Nullable()
 }
 
-// arrange reorders out[begin:], which the spans cover, so that their bytes come in the order of the slice.
-func (e *encoder) arrange(begin int, spans []span) {
-	at, end := begin, len(e.out)
+// reorder rearranges out[start:], which the spans cover, so that their bytes follow the order of the slice.
+func (e *encoder) reorder(start int, spans []span) {
+	offset, end := start, len(e.out)
 	for _, s := range spans {
-		if s.from == at {
-			at = s.to
+		if s.start == offset {
+			offset = s.end
 		}
 	}
 
-	if at == end {
+	if offset == end {
 		return
 	}
 
 	for _, s := range spans {
-		e.out = append(e.out, e.out[s.from:s.to]...)
+		e.out = append(e.out, e.out[s.start:s.end]...)
 	}
 
-	e.out = append(e.out[:begin], e.out[end:]...)
+	e.out = append(e.out[:start], e.out[end:]...)
 }
 
-// zero encodes the zero value as a field. That is nothing, except for arrays.
+// zero encodes the zero value as a field. That writes nothing, except for arrays.
 func (e *encoder) zero(number uint32, t *Type) {
 	switch {
 	case t.Class == Struct:
-		at := e.open(number)
-		e.zeroAlone(t)
-		e.sealUnlessEmpty(number, at)
+		start := e.open(number)
+		e.zeroStandalone(t)
+		e.sealUnlessEmpty(number, start)
 	case t.Class == Array && t.Of[0].isPacked():
-		at := e.open(number)
+		start := e.open(number)
 		for range t.Len {
 			e.out = appendBits(e.out, t.Of[0], 0)
 		}
-		e.sealUnlessEmpty(number, at)
+		e.sealUnlessEmpty(number, start)
 	case t.Class == Array:
 		for range t.Len {
-			at := e.open(number)
-			e.zeroAlone(t.Of[0])
-			e.seal(at)
+			start := e.open(number)
+			e.zeroStandalone(t.Of[0])
+			e.seal(start)
 		}
 	}
 }
 
-func (e *encoder) zeroAlone(t *Type) {
+func (e *encoder) zeroStandalone(t *Type) {
 	if t.Class != Struct {
 		e.zero(1, t)
 		return
@@ -380,17 +382,17 @@ func (e *encoder) zeroAlone(t *Type) {
 // entries encodes a map, sorted by the encoded keys.
 func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 	var spans []span
-	begin := len(e.out)
-	note := func(from int) { spans = append(spans, span{from, len(e.out), true}) }
+	start := len(e.out)
+	recordSpan := func(entryStart int) { spans = append(spans, span{entryStart, len(e.out), true}) }
 	if t.Of[0].NamesMembers() {
 		err = e.object(func(name []byte) *Error {
-			defer note(len(e.out))
+			defer recordSpan(len(e.out))
 			return e.namedEntry(number, t, name)
 		})
 	} else {
 		err = e.array(func(n int) *Error {
-			defer note(len(e.out))
-			return e.wrapped(number, t.entry).at(n)
+			defer recordSpan(len(e.out))
+			return e.wrapped(number, t.entry).atIndex(n)
 		})
 	}
 
@@ -399,7 +401,7 @@ func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 	}
 
 	// A span is the field of one entry. Its content is the entry, whose first field has the key.
-	key := func(s span) []byte { return content(content(e.out[s.from:s.to])) }
+	key := func(s span) []byte { return firstFieldBytes(firstFieldBytes(e.out[s.start:s.end])) }
 
 	// slices.SortFunc would add a copy of the sort to each program in WebAssembly.
 	sort.Slice(spans, func(i, j int) bool { return bytes.Compare(key(spans[i]), key(spans[j])) < 0 })
@@ -409,12 +411,12 @@ func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 		}
 	}
 
-	e.arrange(begin, spans)
+	e.reorder(start, spans)
 	return nil
 }
 
-// content returns the bytes of the first field of a message that the encoder wrote.
-func content(message []byte) []byte {
+// firstFieldBytes returns the bytes of the first field of a message that the encoder wrote.
+func firstFieldBytes(message []byte) []byte {
 	_, _, size := protowire.ConsumeTag(message)
 	b, _ := protowire.ConsumeBytes(message[size:])
 	return b
@@ -468,16 +470,16 @@ func (e *encoder) observerRef(t *Type) *Error {
 		return err
 	}
 
-	ref, refused := e.observer(t.To, string(id))
+	ref, observerErr := e.observer(t.To, string(id))
 
 	// An observer's type embeds a wire.ObserverRef, whose fields are Node, Run and Number.
 	embedded := t.Fields[0]
 	number := func(field int) protowire.Number { return protowire.Number(embedded.Type.Fields[field].Number) }
-	at := e.open(embedded.Number)
+	start := e.open(embedded.Number)
 	e.out = wire.AppendString(e.out, number(0), ref.Node)
 	e.out = wire.AppendUint(e.out, number(1), ref.Run)
 	e.out = wire.AppendUint(e.out, number(2), ref.Number)
-	e.sealUnlessEmpty(embedded.Number, at)
+	e.sealUnlessEmpty(embedded.Number, start)
 
-	return e.wrap(refused)
+	return e.wrap(observerErr)
 }

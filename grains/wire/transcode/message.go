@@ -29,7 +29,7 @@ func (d *decoder) protoMessage(t *Type, encoded []byte) *Error {
 
 	out, err := t.message.AppendJSON(d.out, encoded)
 	if err != nil {
-		return damaged(err.Error())
+		return decodeError(err.Error())
 	}
 
 	d.out = out

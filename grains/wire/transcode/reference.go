@@ -2,15 +2,15 @@ package transcode
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// ReferenceWithKind is a class that an administrator's tool gives the references in a schema, in place of "reference". It is never
-// stored. A reference to a grain of another kind than the declared one is then {"kind": …, "key": …} in JSON, so that an export
-// loses nothing. Clients must not have that form, because it would let them choose the kind.
+// ReferenceWithKind is a class that an administrator's tool assigns to the references in a schema, in place of "reference". It is
+// never stored. A reference to a grain whose kind differs from the declared one is then {"kind": …, "key": …} in JSON, so that an
+// export loses nothing. Clients must not have that form, because it would let them choose the kind.
 const ReferenceWithKind = "reference with kind"
 
 func (d *decoder) referenceWithKind(message []byte) *Error {
 	id, err := wire.DecodeOtherKind(message)
 	if err != nil {
-		return damaged(err.Error())
+		return decodeError(err.Error())
 	}
 
 	d.write(`{"kind":`)
@@ -26,7 +26,7 @@ func (e *encoder) referenceWithKind() *Error {
 	members := map[string]string{}
 	err := e.object(func(name []byte) *Error {
 		member := string(name)
-		if _, twice := members[member]; twice || member != "kind" && member != "key" {
+		if _, duplicate := members[member]; duplicate || member != "kind" && member != "key" {
 			return e.fail("unknown or repeated field. Expected: kind, key")
 		}
 

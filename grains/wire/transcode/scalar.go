@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// This file converts numbers, bytes and times, in both directions. A number passes as its "bits": the uint64 of its protobuf
+// This file converts numbers, bytes and times, in both directions. A number is passed as its "bits": the uint64 of its protobuf
 // field, which is zigzag for a signed integer and IEEE 754 for a float. Integers are never rounded: they are parsed digit by
 // digit, and written as strings from 2^53 on, where JavaScript would round them.
 
-// decimal is a number of JSON, taken apart.
+// decimal is a JSON number, split into its parts.
 type decimal struct {
 	negative        bool
 	whole, fraction []byte
@@ -55,14 +55,14 @@ func parseDecimal(b []byte) (d decimal, ok bool) {
 
 // magnitude returns the absolute value, if that is an integer of at most 64 bits. It never rounds.
 func (d decimal) magnitude() (n uint64, ok bool) {
-	places := len(d.whole) + d.exponent // that are left before the point
+	places := len(d.whole) + d.exponent // the digits that remain before the decimal point
 	for _, digits := range [][]byte{d.whole, d.fraction} {
 		for _, c := range digits {
 			switch digit := uint64(c - '0'); {
 			case places > 0 && n <= (math.MaxUint64-digit)/10:
 				n = n*10 + digit
 				places = places - 1
-			case places > 0 || digit != 0: // too large, or a digit behind the point that is not 0
+			case places > 0 || digit != 0: // too large, or a nonzero digit after the decimal point
 				return 0, false
 			}
 		}
@@ -122,7 +122,8 @@ func (s *scanner) integer(t *Type, text []byte) (uint64, *Error) {
 
 	switch {
 	case !isNumber || !isInteger || !fits:
-		return 0, s.fail(strconv.Quote(shown(text)) + " is no integer from " + strconv.FormatInt(least, 10) + " to " + strconv.FormatUint(greatest, 10))
+		return 0, s.fail(strconv.Quote(truncateInput(text)) + " is not an integer from " + strconv.FormatInt(least,
+			10) + " to " + strconv.FormatUint(greatest, 10))
 	case t.Class == Int:
 		return protowire.EncodeZigZag(int64(n)), nil
 	}
@@ -136,7 +137,7 @@ func (s *scanner) float(t *Type, text []byte) (uint64, *Error) {
 	f, err := strconv.ParseFloat(string(text), t.Len)
 	switch {
 	case err != nil || !isNumber && !isWord:
-		return 0, s.fail(strconv.Quote(shown(text)) + " is no number that a " + t.Name + " can hold")
+		return 0, s.fail(strconv.Quote(truncateInput(text)) + " is not a number that a " + t.Name + " can hold")
 	case t.Len == 32:
 		return uint64(math.Float32bits(float32(f))), nil
 	}
@@ -156,7 +157,7 @@ func appendBits(dst []byte, t *Type, bits uint64) []byte {
 	return protowire.AppendVarint(dst, bits)
 }
 
-// consumeBits is the opposite. The size is negative if b has no number.
+// consumeBits is the inverse of appendBits. The size is negative if b does not begin with a number.
 func consumeBits(b []byte, t *Type) (bits uint64, size int) {
 	switch t.wireType() {
 	case protowire.Fixed32Type:
@@ -219,8 +220,8 @@ func (s *scanner) blob() ([]byte, *Error) {
 		alphabet = base64.RawURLEncoding
 	}
 
-	b, bad := alphabet.AppendDecode(nil, bytes.TrimRight(text, "=\r\n"))
-	if bad != nil {
+	b, decodeErr := alphabet.AppendDecode(nil, bytes.TrimRight(text, "=\r\n"))
+	if decodeErr != nil {
 		return nil, s.fail("the string is not base64")
 	}
 
@@ -231,10 +232,11 @@ func appendBlob(dst, b []byte) []byte {
 	return append(base64.StdEncoding.AppendEncode(append(dst, '"'), b), '"')
 }
 
-// The calendar repeats after 400 years. Package time parses only years of four digits, so other years are moved by whole cycles.
+// The calendar repeats after 400 years. Package time parses only years of four digits, so other years are shifted by whole
+// cycles.
 const cycleYears, cycleSeconds = 400, 146097 * 24 * 60 * 60
 
-func (s *scanner) moment() (time.Time, *Error) {
+func (s *scanner) timestamp() (time.Time, *Error) {
 	const what = `a time with an offset, such as "2026-03-01T12:00:00Z"`
 	text, err := s.text(what)
 	if err != nil {
@@ -243,7 +245,7 @@ func (s *scanner) moment() (time.Time, *Error) {
 
 	t, ok := parseTime(text)
 	if !ok {
-		return t, s.fail("expected " + what + ", found " + strconv.Quote(shown(text)))
+		return t, s.fail("expected " + what + ", found " + strconv.Quote(truncateInput(text)))
 	}
 
 	return t, nil
@@ -273,7 +275,7 @@ func parseTime(b []byte) (_ time.Time, ok bool) {
 	} {
 		if t, err := time.ParseInLocation(layout, text, time.UTC); err == nil {
 			seconds := t.Unix() + cycles*cycleSeconds
-			// The sum has wrapped around if its sign is not that of a year so far from 2000.
+			// The sum has overflowed if its sign does not match that of a year so far from 2000.
 			overflows := cycles > 1 && seconds < 0 || cycles < -1 && seconds > 0
 			return time.Unix(seconds, int64(t.Nanosecond())), !overflows
 		}
@@ -282,10 +284,10 @@ func parseTime(b []byte) (_ time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// appendTime writes RFC 3339. A year that it cannot hold has a sign and at least six digits, as in JavaScript.
+// appendTime writes RFC 3339. A year that RFC 3339 cannot represent has a sign and at least six digits, as in JavaScript.
 func appendTime(dst []byte, t time.Time) []byte {
-	moved := time.Unix(t.Unix()%cycleSeconds, int64(t.Nanosecond())).UTC()
-	year := int64(moved.Year()) + t.Unix()/cycleSeconds*cycleYears
+	shifted := time.Unix(t.Unix()%cycleSeconds, int64(t.Nanosecond())).UTC()
+	year := int64(shifted.Year()) + t.Unix()/cycleSeconds*cycleYears
 	dst = append(dst, '"')
 	switch {
 	case year < 0:
@@ -301,5 +303,5 @@ func appendTime(dst []byte, t time.Time) []byte {
 		dst = append(dst, '0')
 	}
 
-	return append(moved.AppendFormat(strconv.AppendInt(dst, year, 10), strings.TrimPrefix(time.RFC3339Nano, "2006")), '"')
+	return append(shifted.AppendFormat(strconv.AppendInt(dst, year, 10), strings.TrimPrefix(time.RFC3339Nano, "2006")), '"')
 }

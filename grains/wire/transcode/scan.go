@@ -9,7 +9,8 @@ import (
 )
 
 // This file has the JSON syntax, without regard to types: the scanner that the encoder and envelope.go read with, and
-// appendString. Errors get their path on the way up: each level that returns one puts its own step in front, with in or at.
+// appendString. Errors get their path on the way up: each level that returns an error prepends its own step, with inField or
+// atIndex.
 
 // Error says what is wrong with JSON or with an encoding, and where.
 type Error struct {
@@ -31,8 +32,8 @@ func (e *Error) Unwrap() error { return e.Cause }
 // maxPath bounds the path of an error, in bytes. Each level of the input copies it.
 const maxPath = 256
 
-// in puts a step before the path. It keeps nil.
-func (e *Error) in(step string) *Error {
+// inField prepends a step to the path. It returns nil if e is nil.
+func (e *Error) inField(step string) *Error {
 	if e == nil || step == "" {
 		return e
 	}
@@ -49,12 +50,12 @@ func (e *Error) in(step string) *Error {
 	return e
 }
 
-// at is in for an element of an array.
-func (e *Error) at(index int) *Error {
+// atIndex is like inField, for an element of an array.
+func (e *Error) atIndex(index int) *Error {
 	if e == nil {
 		return nil
 	}
-	return e.in("[" + strconv.Itoa(index) + "]")
+	return e.inField("[" + strconv.Itoa(index) + "]")
 }
 
 func (e *Error) orNil() error {
@@ -64,11 +65,11 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// shown returns input for the text of an error, cut to 64 bytes.
-func shown(input []byte) string {
-	const most = 64
-	if len(input) > most {
-		return string([]rune(string(input[:most]))) + "…"
+// truncateInput returns input for the text of an error, truncated to 64 bytes.
+func truncateInput(input []byte) string {
+	const maxBytes = 64
+	if len(input) > maxBytes {
+		return string([]rune(string(input[:maxBytes]))) + "…"
 	}
 	return string(input)
 }
@@ -76,28 +77,28 @@ func shown(input []byte) string {
 // scanner reads the syntax of RFC 8259.
 type scanner struct {
 	json            []byte
-	at              int
+	pos             int
 	depth, maxDepth int
 }
 
-func scan(json []byte, maxDepth int) scanner {
-	return scanner{json: json, at: len(json) - len(bytes.TrimPrefix(json, []byte("\ufeff"))), maxDepth: maxDepth}
+func newScanner(json []byte, maxDepth int) scanner {
+	return scanner{json: json, pos: len(json) - len(bytes.TrimPrefix(json, []byte("\ufeff"))), maxDepth: maxDepth}
 }
 
-func (s *scanner) fail(reason string) *Error { return &Error{Offset: s.at, Reason: reason} }
+func (s *scanner) fail(reason string) *Error { return &Error{Offset: s.pos, Reason: reason} }
 
-// wrap returns the error of a callback.
+// wrap converts the error of a callback to an *Error at the current position.
 func (s *scanner) wrap(err error) *Error {
 	if err == nil {
 		return nil
 	}
-	return &Error{Offset: s.at, Reason: err.Error(), Cause: err}
+	return &Error{Offset: s.pos, Reason: err.Error(), Cause: err}
 }
 
 func (s *scanner) expected(what string) *Error {
 	var found string
 	switch c := s.peek(); {
-	case s.at == len(s.json):
+	case s.pos == len(s.json):
 		found = "the end"
 	case c == '{':
 		found = "an object"
@@ -106,7 +107,7 @@ func (s *scanner) expected(what string) *Error {
 	case c == '"':
 		found = "a string"
 	default:
-		found = strconv.Quote(shown(s.json[s.at:max(s.at+1, s.endOfWord())]))
+		found = strconv.Quote(truncateInput(s.json[s.pos:max(s.pos+1, s.endOfWord())]))
 	}
 
 	return s.fail("expected " + what + ", found " + found)
@@ -114,8 +115,8 @@ func (s *scanner) expected(what string) *Error {
 
 // peek skips white space, and returns the next byte, or 0 at the end.
 func (s *scanner) peek() byte {
-	for ; s.at < len(s.json); s.at++ {
-		if c := s.json[s.at]; c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+	for ; s.pos < len(s.json); s.pos++ {
+		if c := s.json[s.pos]; c != ' ' && c != '\n' && c != '\t' && c != '\r' {
 			return c
 		}
 	}
@@ -127,13 +128,13 @@ func (s *scanner) take(c byte) bool {
 	if s.peek() != c {
 		return false
 	}
-	s.at++
+	s.pos++
 	return true
 }
 
-func (s *scanner) atEnd() bool { return s.peek() == 0 && s.at == len(s.json) }
+func (s *scanner) atEnd() bool { return s.peek() == 0 && s.pos == len(s.json) }
 
-// finish returns the error of a value that must be all of the input.
+// finish returns err, or an error if any input remains after the value.
 func (s *scanner) finish(err *Error) *Error {
 	if err == nil && !s.atEnd() {
 		return s.expected("the end")
@@ -141,12 +142,12 @@ func (s *scanner) finish(err *Error) *Error {
 	return err
 }
 
-// endOfWord returns where the number or the literal at hand ends.
+// endOfWord returns where the current number or literal ends.
 func (s *scanner) endOfWord() int {
-	for i, c := range s.json[s.at:] {
+	for i, c := range s.json[s.pos:] {
 		isLetter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 		if !isDigit(c) && !isLetter && c != '-' && c != '+' && c != '.' {
-			return s.at + i
+			return s.pos + i
 		}
 	}
 
@@ -157,15 +158,15 @@ func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 // literal reads true, false or null, if it is next.
 func (s *scanner) literal(word string) bool {
-	if s.peek() != word[0] || string(s.json[s.at:s.endOfWord()]) != word {
+	if s.peek() != word[0] || string(s.json[s.pos:s.endOfWord()]) != word {
 		return false
 	}
-	s.at += len(word)
+	s.pos += len(word)
 	return true
 }
 
-// sequence reads an object or an array. each reads one member or element.
-func (s *scanner) sequence(what string, opening, closing byte, each func(index int) *Error) *Error {
+// sequence reads an object or an array. visit reads one member or element.
+func (s *scanner) sequence(what string, opening, closing byte, visit func(index int) *Error) *Error {
 	if !s.take(opening) {
 		return s.expected(what)
 	}
@@ -179,7 +180,7 @@ func (s *scanner) sequence(what string, opening, closing byte, each func(index i
 		if n > 0 && !s.take(',') {
 			return s.expected("a comma or " + string(rune(closing)))
 		}
-		if err := each(n); err != nil {
+		if err := visit(n); err != nil {
 			return err
 		}
 	}
@@ -188,22 +189,22 @@ func (s *scanner) sequence(what string, opening, closing byte, each func(index i
 	return nil
 }
 
-func (s *scanner) array(each func(index int) *Error) *Error {
-	return s.sequence("an array", '[', ']', each)
+func (s *scanner) array(visit func(index int) *Error) *Error {
+	return s.sequence("an array", '[', ']', visit)
 }
 
-// object reads an object. each reads the value of one member.
-func (s *scanner) object(each func(name []byte) *Error) *Error {
+// object reads an object. visit reads the value of one member.
+func (s *scanner) object(visit func(name []byte) *Error) *Error {
 	return s.sequence("an object", '{', '}', func(int) *Error {
 		name, err := s.text("a name in double quotes")
 		if err != nil {
 			return err
 		}
 		if !s.take(':') {
-			return s.expected("a colon").in(shown(name))
+			return s.expected("a colon").inField(truncateInput(name))
 		}
-		if err := each(name); err != nil {
-			return err.in(shown(name))
+		if err := visit(name); err != nil {
+			return err.inField(truncateInput(name))
 		}
 
 		return nil
@@ -212,24 +213,24 @@ func (s *scanner) object(each func(name []byte) *Error) *Error {
 
 // skip reads any value, and returns its text.
 func (s *scanner) skip() (value []byte, err *Error) {
-	inner := func() *Error {
+	skipValue := func() *Error {
 		_, err := s.skip()
 		return err
 	}
 
 	first := s.peek()
-	from := s.at
+	start := s.pos
 
 	switch {
 	case first == '{':
-		err = s.object(func([]byte) *Error { return inner() })
+		err = s.object(func([]byte) *Error { return skipValue() })
 	case first == '[':
-		err = s.array(func(n int) *Error { return inner().at(n) })
+		err = s.array(func(n int) *Error { return skipValue().atIndex(n) })
 	case !s.literal("null") && !s.literal("true") && !s.literal("false"):
 		_, err = s.numeral("a value")
 	}
 
-	return s.json[from:s.at], err
+	return s.json[start:s.pos], err
 }
 
 // numeral reads a number, or a string that may hold one.
@@ -238,12 +239,12 @@ func (s *scanner) numeral(what string) ([]byte, *Error) {
 		return s.text(what)
 	}
 
-	word := s.json[s.at:s.endOfWord()]
+	word := s.json[s.pos:s.endOfWord()]
 	if _, ok := parseDecimal(word); !ok {
 		return nil, s.expected(what)
 	}
 
-	s.at += len(word)
+	s.pos += len(word)
 	return word, nil
 }
 
@@ -254,32 +255,32 @@ func (s *scanner) text(what string) ([]byte, *Error) {
 	}
 
 	var unescaped []byte
-	for from := s.at; s.at < len(s.json); {
-		switch c := s.json[s.at]; {
+	for start := s.pos; s.pos < len(s.json); {
+		switch c := s.json[s.pos]; {
 		case c == '"':
-			rest := s.json[from:s.at]
-			s.at++
+			rest := s.json[start:s.pos]
+			s.pos++
 			if unescaped == nil {
 				return rest, nil
 			}
 
 			return append(unescaped, rest...), nil
 		case c == '\\':
-			unescaped = s.escape(append(unescaped, s.json[from:s.at]...))
+			unescaped = s.escape(append(unescaped, s.json[start:s.pos]...))
 			if unescaped == nil {
 				return nil, s.fail(`the string has a bad escape. Write a backslash as \\`)
 			}
-			from = s.at
+			start = s.pos
 		case c < ' ':
 			return nil, s.fail(`the string has a control character. Write a line break as \n`)
 		case c < utf8.RuneSelf:
-			s.at++
+			s.pos++
 		default:
-			_, size := utf8.DecodeRune(s.json[s.at:])
+			_, size := utf8.DecodeRune(s.json[s.pos:])
 			if size == 1 {
 				return nil, s.fail("the string is not UTF-8")
 			}
-			s.at += size
+			s.pos += size
 		}
 	}
 
@@ -287,17 +288,17 @@ func (s *scanner) text(what string) ([]byte, *Error) {
 }
 
 // The short escapes, and what they stand for.
-const escapes, escaped = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
+const escapeLetters, escapedChars = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
 
-// strayBytes is added to a byte of a Go string that is not UTF-8, which makes it a lone surrogate (Python's PEP 383).
-const strayBytes = 0xdc00
+// surrogateBase is added to a byte of a Go string that is not UTF-8, which makes it a lone surrogate (Python's PEP 383).
+const surrogateBase = 0xdc00
 
-// escape appends what the escape at hand stands for. It returns nil for a bad one.
+// escape appends the character that the current escape sequence stands for. It returns nil if the sequence is invalid.
 func (s *scanner) escape(dst []byte) []byte {
-	if s.at+1 < len(s.json) {
-		if n := bytes.IndexByte([]byte(escapes), s.json[s.at+1]); n >= 0 {
-			s.at += 2
-			return append(dst, escaped[n])
+	if s.pos+1 < len(s.json) {
+		if n := bytes.IndexByte([]byte(escapeLetters), s.json[s.pos+1]); n >= 0 {
+			s.pos += 2
+			return append(dst, escapedChars[n])
 		}
 	}
 
@@ -306,22 +307,22 @@ func (s *scanner) escape(dst []byte) []byte {
 		return nil
 	}
 
-	s.at += len(`\u0000`)
-	if strayBytes+0x80 <= r && r <= strayBytes+0xff {
+	s.pos += len(`\u0000`)
+	if surrogateBase+0x80 <= r && r <= surrogateBase+0xff {
 		return append(dst, byte(r))
 	}
 
 	if pair := utf16.DecodeRune(r, s.codeUnit()); pair != utf8.RuneError {
 		r = pair
-		s.at = s.at + len(`\u0000`)
+		s.pos = s.pos + len(`\u0000`)
 	}
 
 	return utf8.AppendRune(dst, r)
 }
 
-// codeUnit returns the value of the \u escape at hand, or -1.
+// codeUnit returns the value of the current \u escape, or -1.
 func (s *scanner) codeUnit() rune {
-	if digits, ok := bytes.CutPrefix(s.json[s.at:], []byte(`\u`)); ok && len(digits) >= 4 {
+	if digits, ok := bytes.CutPrefix(s.json[s.pos:], []byte(`\u`)); ok && len(digits) >= 4 {
 		if n, err := strconv.ParseUint(string(digits[:4]), 16, 16); err == nil {
 			return rune(n)
 		}
@@ -333,7 +334,7 @@ func (s *scanner) codeUnit() rune {
 func appendString(dst, text []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
-	from := 0
+	start := 0
 	for i := 0; i < len(text); i++ {
 		c := text[i]
 		if c >= utf8.RuneSelf {
@@ -345,12 +346,12 @@ func appendString(dst, text []byte) []byte {
 			continue
 		}
 
-		dst = append(dst, text[from:i]...)
-		from = i + 1
+		dst = append(dst, text[start:i]...)
+		start = i + 1
 
-		switch n := bytes.IndexByte([]byte(escaped), c); {
+		switch n := bytes.IndexByte([]byte(escapedChars), c); {
 		case n >= 0:
-			dst = append(dst, '\\', escapes[n])
+			dst = append(dst, '\\', escapeLetters[n])
 		case c < ' ':
 			dst = append(append(dst, `\u00`...), hex[c>>4], hex[c&15])
 		default:
@@ -358,5 +359,5 @@ func appendString(dst, text []byte) []byte {
 		}
 	}
 
-	return append(append(dst, text[from:]...), '"')
+	return append(append(dst, text[start:]...), '"')
 }

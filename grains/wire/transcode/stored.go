@@ -7,10 +7,10 @@ import (
 )
 
 // A variable keeps each value in the version that its writer had. Only the application's codec can convert it, and only that
-// refuses a NaN. This file lets a type call that codec.
+// codec refuses a NaN. This file lets a type call that codec.
 
 // Through returns the type of a variable whose values pass through the application's codec, in both directions. The type of the
-// values is the last of its Of. Values may be nil.
+// values is the last element of its Of. values may be nil.
 func (t *Type) Through(values *wire.VariableValues) *Type {
 	if values == nil || !values.Floats && t.version <= 1 {
 		return t
@@ -18,7 +18,7 @@ func (t *Type) Through(values *wire.VariableValues) *Type {
 	return t.withValues(func(value *Type) { value.recode = values.Recode })
 }
 
-// withValues returns a copy of a variable's type, in which that of the values is changed.
+// withValues returns a copy of a variable's type, with change applied to the type of its values.
 func (t *Type) withValues(change func(*Type)) *Type {
 	variable, value := *t, *t.Of[len(t.Of)-1]
 	change(&value)
@@ -26,8 +26,8 @@ func (t *Type) withValues(change func(*Type)) *Type {
 	return &variable
 }
 
-// Present returns the plain encoding of a stored value, which has the type's fields. A value of an earlier version gives an
-// error, unless the type comes from [Type.Through].
+// Present returns the plain encoding of a stored value in the type's current version. It returns an error for a value of an
+// earlier version, unless the type comes from [Type.Through].
 func (t *Type) Present(stored []byte) (plain []byte, err error) {
 	if t.recode != nil {
 		stored, err = t.recode(stored)
@@ -42,13 +42,13 @@ func (t *Type) Present(stored []byte) (plain []byte, err error) {
 
 	plain, err = t.layer().Decode(stored)
 	if err != nil {
-		return nil, damaged(err.Error())
+		return nil, decodeError(err.Error())
 	}
 
 	return plain, nil
 }
 
-// IsEarlier says whether a stored value has only earlier versions than the type, so that reading it runs a migration.
+// IsEarlier reports whether a stored value has only earlier versions than the type, so that reading it runs a migration.
 func (t *Type) IsEarlier(stored []byte) bool {
 	return t.version > 1 && wire.VersionOf(wire.UpTo(stored, t.version)) < t.version
 }

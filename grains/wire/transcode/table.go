@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// New and Of turn the schemas that grainc writes into a Table. Callers look up a Kind and a Method by the names in a
-// request, and get the Types that convert its arguments and its result. The resolver of type.go makes those Types.
+// New and Of turn the schemas that grainc generates into a Table. Callers look up a Kind and a Method by the names in a request,
+// and get the Types that convert its arguments and its result. The resolver of type.go creates those Types.
 
 // Table has the kinds and observer interfaces of some packages.
 type Table struct {
@@ -31,10 +31,10 @@ type Kind struct {
 	Methods   []*Method
 	// Value is a variable's lattice, a view's element, a stream's event or a saga's data.
 	Value *Type
-	// Paged says that a view is ordered. Its elements are entries of a group and a row.
+	// Paged reports whether a view is ordered. Its elements are entries of a group and a row.
 	Paged   bool
 	Signals []Field
-	// Errors are those of its package. A sentinel has no type.
+	// Errors lists the errors of the kind's package. A sentinel has no type.
 	Errors []Field
 }
 
@@ -46,10 +46,10 @@ type Method struct {
 	// Args and Result are never nil. The Result of an iterator is its element.
 	Args, Result *Type
 
-	was []string
+	formerNames []string
 }
 
-// New returns the table of some packages, and of those that they import.
+// New returns the table of some packages, and of the packages that they import.
 func New(schemas ...*wire.Schema) *Table {
 	t := &Table{byName: map[string]*Kind{}, byRef: map[string]*Kind{}}
 	for _, s := range schemas {
@@ -61,7 +61,7 @@ func New(schemas ...*wire.Schema) *Table {
 // Of returns the table of the packages of some kinds. It leaves out generated code that has no JSON names.
 func Of(kinds []wire.Kind) *Table { return tableOf(kinds, false) }
 
-// Base64Of is Of, but all protobuf messages are base64. Unlike their standard JSON, that keeps unknown fields.
+// Base64Of is like Of, but represents all protobuf messages as base64. Unlike their standard JSON, that preserves unknown fields.
 func Base64Of(kinds []wire.Kind) *Table { return tableOf(kinds, true) }
 
 func tableOf(kinds []wire.Kind, base64 bool) *Table {
@@ -108,30 +108,30 @@ func (t *Table) add(s *wire.Schema) {
 	}
 
 	for _, i := range s.Interfaces {
-		k := r.referred(i.Ref)
+		k := r.referredKind(i.Ref)
 		for _, m := range i.Methods {
 			args := &Type{Class: Arguments, Fields: r.fields(m.Args)}
 			k.Methods = append(k.Methods, &Method{m.Number, m.Name, m.Traits, args, r.typ(m.Result), m.Was})
 		}
 	}
 
-	for _, of := range s.Kinds {
-		if of.Is == wire.IsGrain || of.Is == wire.IsProcess {
+	for _, kindSchema := range s.Kinds {
+		if kindSchema.Is == wire.IsGrain || kindSchema.Is == wire.IsProcess {
 			continue
 		}
 
-		k := declare(&Kind{Name: of.Name, Is: of.Is, Key: of.Key, KeyFields: of.KeyFields, Paged: of.Paged})
-		for _, p := range of.Parts {
+		k := declare(&Kind{Name: kindSchema.Name, Is: kindSchema.Is, Key: kindSchema.Key, KeyFields: kindSchema.KeyFields, Paged: kindSchema.Paged})
+		for _, p := range kindSchema.Parts {
 			if p.Is == wire.IsSignal {
-				k.Signals = append(k.Signals, Field{Name: p.Name, Type: r.part(p)})
+				k.Signals = append(k.Signals, Field{Name: p.Name, Type: r.partType(p)})
 			} else {
-				k.Value = r.part(p)
+				k.Value = r.partType(p)
 			}
 		}
 	}
 }
 
-// Method returns the method that has or had that name, in any case. It returns nil if there is none.
+// Method returns the method that has or had that name, ignoring case. It returns nil if there is none.
 func (k *Kind) Method(name string) *Method {
 	for _, m := range k.Methods {
 		if m.Name == name {
@@ -141,11 +141,11 @@ func (k *Kind) Method(name string) *Method {
 
 	var renamed *Method
 	for _, m := range k.Methods {
-		if resembles(name, m.Name) {
+		if matchesName(name, m.Name) {
 			return m
 		}
 
-		if resembles(name, m.was...) {
+		if matchesName(name, m.formerNames...) {
 			renamed = m
 		}
 	}

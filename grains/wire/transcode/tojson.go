@@ -10,7 +10,7 @@ import (
 )
 
 // This file turns the protobuf encoding of a Type into JSON. The decoder follows the Type, and looks each field up in the
-// message. So the JSON has the fields in the type's order, with zeros for those that are absent. The bytes may be untrusted:
+// message. So the JSON has the fields in the type's order, with zeros for those that are absent. The bytes may be untrusted: the
 // depth, the size of the result and the copying of split messages are bounded.
 
 // ToJSON appends the JSON of an encoded value, on one line. It leaves out fields that the type does not have. The error is an
@@ -19,8 +19,8 @@ func (t *Type) ToJSON(dst, encoded []byte) ([]byte, error) {
 	return t.ToJSONUpTo(dst, encoded, math.MaxInt)
 }
 
-// ToJSONUpTo is ToJSON for bytes that are not trusted: two of them can stand for a large struct of zeros. It fails with a
-// wire.ErrTooLarge soon after the result has more than maxSize bytes.
+// ToJSONUpTo is like ToJSON, for untrusted input, in which two bytes can stand for a large struct of zeros. It fails with a
+// wire.ErrTooLarge soon after the result exceeds maxSize bytes.
 func (t *Type) ToJSONUpTo(dst, encoded []byte, maxSize int) ([]byte, error) {
 	d := decoder{out: dst, maxSize: maxSize}
 	if err := d.stored(t, encoded); err != nil {
@@ -29,7 +29,7 @@ func (t *Type) ToJSONUpTo(dst, encoded []byte, maxSize int) ([]byte, error) {
 	return d.out, nil
 }
 
-// ToJSONChecked is ToJSON, and says whether it has left out a field that a struct does not have.
+// ToJSONChecked is like ToJSON, and also reports whether it has omitted a field that a struct does not have.
 func (t *Type) ToJSONChecked(encoded []byte) (json []byte, leftOut bool, err error) {
 	d := decoder{maxSize: math.MaxInt}
 	err = d.stored(t, encoded)
@@ -49,8 +49,8 @@ func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 		}
 	}
 
-	d.joinable = len(encoded) + 64<<10
-	if err := d.alone(t, encoded); err != nil {
+	d.joinBudget = len(encoded) + 64<<10
+	if err := d.standalone(t, encoded); err != nil {
 		return err
 	}
 
@@ -61,34 +61,34 @@ func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 type decoder struct {
 	out            []byte
 	depth, maxSize int
-	// joinable is how many more bytes may be copied to join messages that come in parts.
-	joinable int
-	leftOut  bool
+	// joinBudget is how many more bytes may be copied to merge messages that are split into parts.
+	joinBudget int
+	leftOut    bool
 }
 
-func damaged(reason string) *Error {
+func decodeError(reason string) *Error {
 	return &Error{Reason: "cannot decode: " + reason, Cause: wire.ErrDecode}
 }
 
-func wrongWireType() *Error { return damaged("the field has another wire type") }
+func wrongWireType() *Error { return decodeError("the field has another wire type") }
 
 func (d *decoder) write(text string) { d.out = append(d.out, text...) }
 
-// comma comes before each member or element, and writes nothing before the first.
+// comma is called before each member or element, and writes a comma unless it is the first one.
 func (d *decoder) comma() {
 	if last := d.out[len(d.out)-1]; last != '{' && last != '[' {
 		d.write(",")
 	}
 }
 
-// each calls do with each field of a message that has the given number.
-func each(message []byte, number uint32, do func(typ protowire.Type, bits uint64, b []byte) *Error) *Error {
+// eachOccurrence calls do with each field of a message that has the given number.
+func eachOccurrence(message []byte, number uint32, do func(typ protowire.Type, bits uint64, b []byte) *Error) *Error {
 	var f wire.Field
-	for at := 0; at < len(message); {
+	for offset := 0; offset < len(message); {
 		var err error
-		at, err = f.Read(message, at)
+		offset, err = f.Read(message, offset)
 		if err != nil {
-			return damaged(err.Error())
+			return decodeError(err.Error())
 		}
 
 		if uint32(f.Number) == number {
@@ -102,9 +102,10 @@ func each(message []byte, number uint32, do func(typ protowire.Type, bits uint64
 	return nil
 }
 
-// last returns a number, a string or bytes. If the field is repeated, the last counts. The bytes are nil if it is absent.
-func last(message []byte, number uint32, want protowire.Type) (bits uint64, b []byte, err *Error) {
-	err = each(message, number, func(typ protowire.Type, n uint64, content []byte) *Error {
+// lastOccurrence returns the value of a number, string or bytes field. If the field is repeated, the last occurrence wins. The
+// bytes are nil if it is absent.
+func lastOccurrence(message []byte, number uint32, want protowire.Type) (bits uint64, b []byte, err *Error) {
+	err = eachOccurrence(message, number, func(typ protowire.Type, n uint64, content []byte) *Error {
 		bits = n
 		b = content
 		if typ != want {
@@ -117,10 +118,10 @@ func last(message []byte, number uint32, want protowire.Type) (bits uint64, b []
 	return bits, b, err
 }
 
-// inner returns a message in a field, or nil if it is absent. If the field is repeated, the parts are merged, as in protobuf.
-func (d *decoder) inner(message []byte, number uint32) (joined []byte, err *Error) {
+// submessage returns a message in a field, or nil if it is absent. If the field is repeated, the parts are merged, as in protobuf.
+func (d *decoder) submessage(message []byte, number uint32) (joined []byte, err *Error) {
 	parts := 0
-	err = each(message, number, func(typ protowire.Type, _ uint64, b []byte) *Error {
+	err = eachOccurrence(message, number, func(typ protowire.Type, _ uint64, b []byte) *Error {
 		parts++
 		switch {
 		case typ != protowire.BytesType:
@@ -135,20 +136,20 @@ func (d *decoder) inner(message []byte, number uint32) (joined []byte, err *Erro
 	})
 
 	if parts > 1 {
-		d.joinable -= len(joined)
-		if d.joinable < 0 {
-			return nil, damaged("too many messages come in parts")
+		d.joinBudget -= len(joined)
+		if d.joinBudget < 0 {
+			return nil, decodeError("too many messages come in parts")
 		}
 	}
 
 	return joined, err
 }
 
-// alone decodes a value that fills a message.
-func (d *decoder) alone(t *Type, message []byte) (err *Error) {
+// standalone decodes a value that is a whole message.
+func (d *decoder) standalone(t *Type, message []byte) (err *Error) {
 	d.depth++
-	if d.depth > deepest {
-		return damaged("the value is nested too deeply")
+	if d.depth > depthLimit {
+		return decodeError("the value is nested too deeply")
 	}
 
 	switch t.Class {
@@ -172,12 +173,12 @@ func (d *decoder) alone(t *Type, message []byte) (err *Error) {
 
 // reference decodes a reference to a grain. JSON has only the key, which would name another grain if the kind were left out.
 func (d *decoder) reference(t *Type, message []byte) *Error {
-	_, key, err := last(message, 1, protowire.BytesType)
+	_, key, err := lastOccurrence(message, 1, protowire.BytesType)
 	switch {
 	case err != nil && t.withKind:
 		return d.referenceWithKind(message)
 	case err != nil && wire.NamesOtherKind(message):
-		return damaged("the reference is to a grain of another kind than the declared one, which JSON cannot express. Declare the grain's own interface")
+		return decodeError("the reference is to a grain of another kind than the declared one, which JSON cannot express. Declare the grain's own interface")
 	case err != nil:
 		return err
 	case key == nil:
@@ -191,11 +192,11 @@ func (d *decoder) reference(t *Type, message []byte) *Error {
 
 // wrapped decodes a value that is a message in a field.
 func (d *decoder) wrapped(number uint32, t *Type, message []byte) *Error {
-	b, err := d.inner(message, number)
+	b, err := d.submessage(message, number)
 	if err != nil {
 		return err
 	}
-	return d.alone(t, b)
+	return d.standalone(t, b)
 }
 
 func (d *decoder) fields(t *Type, message []byte) *Error {
@@ -207,7 +208,7 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 	d.write("{")
 	for n := range t.Fields {
 		f := &t.Fields[n]
-		part := message[spans[n].from:spans[n].to]
+		part := message[spans[n].start:spans[n].end]
 		if f.Name == Hidden {
 			continue
 		}
@@ -219,13 +220,13 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 		case t.Class == Entry:
 			err = d.wrapped(f.Number, f.Type, part)
 		case t.isOneArgument():
-			err = d.alone(f.Type, message)
+			err = d.standalone(f.Type, message)
 		default:
 			err = d.field(f.Number, f.Type, part)
 		}
 
 		if err != nil {
-			return err.in(f.Name)
+			return err.inField(f.Name)
 		}
 	}
 
@@ -236,22 +237,22 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 // locate finds each field in a message, from its first occurrence to its last.
 func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 	var f wire.Field
-	for at, n := 0, 0; at < len(message); {
+	for offset, n := 0, 0; offset < len(message); {
 		var err error
-		at, err = f.Read(message, at)
+		offset, err = f.Read(message, offset)
 		if err != nil {
-			return damaged(err.Error())
+			return decodeError(err.Error())
 		}
 
 		// Only the unknown fields of structs count as left out.
 		known := t.Class != Struct
-		for range t.Fields { // from the previous one on, because most writers keep the order
+		for range t.Fields { // search from the previous field, because most writers keep the order
 			if t.Fields[n].Number == uint32(f.Number) {
 				if !spans[n].present {
-					spans[n] = span{from: f.Offset, present: true}
+					spans[n] = span{start: f.Offset, present: true}
 				}
 
-				spans[n].to = at
+				spans[n].end = offset
 				known = true
 				break
 			}
@@ -265,11 +266,11 @@ func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 	return nil
 }
 
-// field decodes a field of a message. One that is absent is zero.
+// field decodes a field of a message. An absent field is zero.
 func (d *decoder) field(number uint32, t *Type, message []byte) *Error {
 	switch t.Class {
 	case Bool, Int, Uint, Float, String, Bytes, ByteArray:
-		bits, b, err := last(message, number, t.wireType())
+		bits, b, err := lastOccurrence(message, number, t.wireType())
 		if err != nil {
 			return err
 		}
@@ -277,7 +278,7 @@ func (d *decoder) field(number uint32, t *Type, message []byte) *Error {
 	case Struct, Reference, Observer:
 		return d.wrapped(number, t, message)
 	case Time, ErrorValue, Proto, Pointer:
-		b, err := d.inner(message, number)
+		b, err := d.submessage(message, number)
 		if err != nil {
 			return err
 		}
@@ -291,7 +292,7 @@ func (d *decoder) field(number uint32, t *Type, message []byte) *Error {
 		return d.list(number, &Type{Class: Slice, Of: []*Type{t.entry}}, message)
 	}
 
-	return damaged(t.Name + " has no JSON form")
+	return decodeError(t.Name + " has no JSON form")
 }
 
 func (d *decoder) scalar(t *Type, bits uint64, b []byte) *Error {
@@ -305,13 +306,13 @@ func (d *decoder) scalar(t *Type, bits uint64, b []byte) *Error {
 	case b == nil:
 		d.out = appendBlob(d.out, make([]byte, t.Len))
 	default:
-		return damaged(wrongLength(t.Len, "bytes", len(b)))
+		return decodeError(wrongLength(t.Len, "bytes", len(b)))
 	}
 
 	return nil
 }
 
-// optional decodes a value for which an empty message differs from none.
+// optional decodes a value for which an empty message differs from an absent one.
 func (d *decoder) optional(t *Type, b []byte) *Error {
 	switch {
 	case t.Class == Time:
@@ -319,12 +320,12 @@ func (d *decoder) optional(t *Type, b []byte) *Error {
 			b = protowire.AppendBytes(protowire.AppendTag(make([]byte, 0, 24), 1, protowire.BytesType), b)
 		}
 
-		moment, err := wire.TakeTime(b)
+		timestamp, err := wire.TakeTime(b)
 		if err != nil {
-			return damaged(err.Error())
+			return decodeError(err.Error())
 		}
 
-		d.out = appendTime(d.out, moment)
+		d.out = appendTime(d.out, timestamp)
 	case b == nil:
 		d.write("null")
 	case t.Class == Proto:
@@ -336,7 +337,7 @@ func (d *decoder) optional(t *Type, b []byte) *Error {
 			d.write("[")
 			defer d.write("]")
 		}
-		return d.alone(t.Of[0], b)
+		return d.standalone(t.Of[0], b)
 	}
 
 	return nil
@@ -345,21 +346,21 @@ func (d *decoder) optional(t *Type, b []byte) *Error {
 func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
 	elem := t.Of[0]
 	count := 0
-	one := func(bits uint64, b []byte) *Error {
+	writeElement := func(bits uint64, b []byte) *Error {
 		d.comma()
 		count++
 		if elem.isPacked() || elem.Class == String {
 			return d.scalar(elem, bits, b)
 		}
 
-		return d.alone(elem, b).at(count - 1)
+		return d.standalone(elem, b).atIndex(count - 1)
 	}
 
 	d.write("[")
-	err := each(message, number, func(typ protowire.Type, bits uint64, b []byte) (err *Error) {
+	err := eachOccurrence(message, number, func(typ protowire.Type, bits uint64, b []byte) (err *Error) {
 		// The field is one element, or else many packed numbers. Decoders accept both forms of numbers.
 		if typ == elem.wireType() {
-			return one(bits, b)
+			return writeElement(bits, b)
 		}
 		if typ != protowire.BytesType {
 			return wrongWireType()
@@ -368,21 +369,21 @@ func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
 		for len(b) > 0 && err == nil {
 			bits, size := consumeBits(b, elem)
 			if size < 0 {
-				return damaged("a packed number is cut off")
+				return decodeError("a packed number is cut off")
 			}
 
 			b = b[size:]
-			err = one(bits, nil)
+			err = writeElement(bits, nil)
 		}
 
 		return err
 	})
 	if err == nil && t.Class == Array && count != 0 && count != t.Len {
-		return damaged(wrongLength(t.Len, "elements", count))
+		return decodeError(wrongLength(t.Len, "elements", count))
 	}
 
 	for err == nil && count < t.Len { // its writer did not have the array
-		err = one(0, nil)
+		err = writeElement(0, nil)
 	}
 
 	d.write("]")
@@ -394,7 +395,7 @@ func (d *decoder) members(number uint32, t *Type, message []byte) *Error {
 	d.write("{")
 	defer d.write("}")
 
-	return each(message, number, func(typ protowire.Type, _ uint64, entry []byte) *Error {
+	return eachOccurrence(message, number, func(typ protowire.Type, _ uint64, entry []byte) *Error {
 		if typ != protowire.BytesType {
 			return wrongWireType()
 		}
@@ -405,7 +406,7 @@ func (d *decoder) members(number uint32, t *Type, message []byte) *Error {
 			return err
 		}
 
-		// The name of a member must be a string, also for an integer key.
+		// The name of a member must be a string, even for an integer key.
 		if d.out[key] != '"' {
 			d.out = append(slices.Insert(d.out, key, '"'), '"')
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // A Type is a type of the schema, with the names of its parts resolved to pointers. The encoder and the decoder walk it.
-// Table.add makes all Types through a resolver, once. This file also has the rules by which a name in JSON finds its field.
+// Table.add creates all Types through a resolver, once. This file also has the rules by which a name in JSON finds its field.
 
 // Class says how a type is encoded.
 type Class uint8
@@ -48,27 +48,27 @@ type Type struct {
 	Class Class
 	// Lattice is the class that the schema gives a lattice: "Set", "lattice", "own".
 	Lattice string
-	// MergesFields says that a lattice "Map" has variable.MergeFields. The schema gives it the class "MergingMap".
+	// MergesFields reports whether a lattice "Map" has variable.MergeFields. The schema gives it the class "MergingMap".
 	MergesFields bool
-	// Len is the length of an array, or the bits of a number.
+	// Len is the length of an array, or the bit size of a number.
 	Len int
-	// Of are the types that it is made of: of a map the key, then the value.
+	// Of lists the component types. For a map, these are the key type and then the value type.
 	Of []*Type
-	// Fields are in the order of their encoding. Those of an ErrorValue are the errors of its package.
+	// Fields are in the order of their encoding. The fields of an ErrorValue are the errors of its package.
 	Fields []Field
 	// To is what a Reference or an Observer refers to, if the table has it.
 	To *Kind
 
-	entry *Type // of a map
+	entry *Type // the entry type of a map
 	// message converts a Proto to its standard JSON. It is nil for base64.
 	message wire.MessageJSON
 	// version and bare say how a kind stores the value: in the layer of a migration, or as its bytes without a message.
 	version uint32
 	bare    bool
 	recode  func([]byte) ([]byte, error) // see Through
-	// ambiguous says that the value names an element or a key of a variable, and that JSON leaves out a part of it.
+	// ambiguous is true if the value identifies an element or a key of a variable, and JSON omits a part of it.
 	ambiguous bool
-	// withKind says that a Reference may name a grain of another kind: see ReferenceWithKind.
+	// withKind is true if a Reference may name a grain of another kind: see ReferenceWithKind.
 	withKind bool
 }
 
@@ -77,16 +77,16 @@ type Field struct {
 	Number uint32
 	Name   string // in JSON, or Hidden
 	Type   *Type
-	// Constants are those of its Go type.
+	// Constants lists the constants of the field's Go type.
 	Constants []wire.Constant
 
-	aliases []string // its names in Go
+	aliases []string // its current and former names in Go
 }
 
 // Hidden is the name of a field that JSON leaves out.
 const Hidden = "-"
 
-// Nullable says whether null is one of the type's values.
+// Nullable reports whether null is one of the type's values.
 func (t *Type) Nullable() bool {
 	switch t.Class {
 	case Nothing, ErrorValue, Proto, Reference, Observer, Pointer:
@@ -95,10 +95,10 @@ func (t *Type) Nullable() bool {
 	return false
 }
 
-// NamesMembers says whether a map with such keys is an object. Any other is an array of entries.
+// NamesMembers reports whether a map with keys of this type is a JSON object. Any other map is an array of entries.
 func (t *Type) NamesMembers() bool { return t.Class == String || t.Class == Int || t.Class == Uint }
 
-// isPacked says whether lists hold such values in one field.
+// isPacked reports whether lists pack values of this type into one field.
 func (t *Type) isPacked() bool { return t.wireType() != protowire.BytesType }
 
 func (t *Type) wireType() protowire.Type {
@@ -114,47 +114,47 @@ func (t *Type) wireType() protowire.Type {
 	return protowire.BytesType
 }
 
-// isOneArgument says whether the encoding is that of the only field.
+// isOneArgument reports whether t is a list of a single argument, which is encoded as that argument alone.
 func (t *Type) isOneArgument() bool { return t.Class == Arguments && len(t.Fields) == 1 }
 
 // FieldIndex returns the index of the field that a name in JSON means, or -1.
-func (t *Type) FieldIndex(name string) int { return t.field([]byte(name), 0) }
+func (t *Type) FieldIndex(name string) int { return t.findField([]byte(name), 0) }
 
-// field is FieldIndex. Most writers keep the order, so it tries likely first.
-func (t *Type) field(name []byte, likely int) int {
+// findField implements FieldIndex. Most writers keep the order of the fields, so it tries the index likely first.
+func (t *Type) findField(name []byte, likely int) int {
 	if string(name) == Hidden {
 		return -1
 	}
 
 	for n := range t.Fields {
-		if at := (likely + n) % len(t.Fields); t.Fields[at].Name == string(name) {
-			return at
+		if i := (likely + n) % len(t.Fields); t.Fields[i].Name == string(name) {
+			return i
 		}
 	}
 
 	alias := -1
 	text := string(name)
-	for at, f := range t.Fields {
+	for i, f := range t.Fields {
 		switch {
 		case f.Name == Hidden:
-		case resembles(text, f.Name):
-			return at
-		case resembles(text, f.aliases...):
-			alias = at
+		case matchesName(text, f.Name):
+			return i
+		case matchesName(text, f.aliases...):
+			alias = i
 		}
 	}
 
 	return alias
 }
 
-// resembles says whether name is one of some others, apart from case and underscores.
-func resembles(name string, others ...string) bool {
+// matchesName reports whether name equals one of others, ignoring case and underscores.
+func matchesName(name string, others ...string) bool {
 	name = strings.ReplaceAll(name, "_", "")
 	return slices.ContainsFunc(others, func(other string) bool { return strings.EqualFold(name, strings.ReplaceAll(other, "_", "")) })
 }
 
-// LowerCamel returns a name of Go in lower camel case: ID is id, IDs is ids, HTTPPort is httpPort, and UserID is userID.
-// JSON names depend on it, so it never changes.
+// LowerCamel returns a Go name in lower camel case: ID is id, IDs is ids, HTTPPort is httpPort, and UserID is userID. JSON names
+// depend on it, so it never changes.
 func LowerCamel(name string) string {
 	runes := []rune(name)
 	capitals := 0
@@ -162,17 +162,17 @@ func LowerCamel(name string) string {
 		capitals++
 	}
 
-	isLower := func(at int) bool { return at < len(runes) && unicode.IsLower(runes[at]) }
+	isLower := func(i int) bool { return i < len(runes) && unicode.IsLower(runes[i]) }
 	if capitals > 1 && isLower(capitals) {
 		if plural := runes[capitals] == 's' && !isLower(capitals+1); !plural {
-			capitals-- // the last one begins the next word
+			capitals-- // the last capital begins the next word
 		}
 	}
 
 	return strings.ToLower(string(runes[:capitals])) + string(runes[capitals:])
 }
 
-// DefaultName returns the JSON name of a field without a tag. It comes from the first name, so a rename keeps it.
+// DefaultName returns the JSON name of a field without a tag. It comes from the field's original name, so a rename keeps it.
 func DefaultName(name string, was []string) string {
 	if len(was) > 0 {
 		name = was[0]
@@ -201,7 +201,7 @@ func (r resolver) typ(name string) *Type {
 	r.types[name] = t
 	s, composed := r.schema.Types[name]
 	if !composed {
-		r.basic(t)
+		r.resolveBasic(t)
 		return t
 	}
 
@@ -213,12 +213,12 @@ func (r resolver) typ(name string) *Type {
 	switch s.Class {
 	case "struct":
 		t.Class = Struct
-		if to := r.referred(name); to != nil || name == observerRef {
+		if to := r.referredKind(name); to != nil || name == observerRef {
 			t.Class = Observer
 			t.To = to
 		}
 	case "reference":
-		t.Class, t.To = Reference, r.referred(strings.TrimPrefix(name, "&"))
+		t.Class, t.To = Reference, r.referredKind(strings.TrimPrefix(name, "&"))
 	case ReferenceWithKind:
 		t.Class = Reference
 		t.withKind = true
@@ -236,11 +236,11 @@ func (r resolver) typ(name string) *Type {
 	case "bytes":
 		t.Class = ByteArray
 	case "map":
-		t.Class, t.entry = Map, &Type{Class: Entry, Fields: halves("key", "value", t.Of)}
+		t.Class, t.entry = Map, &Type{Class: Entry, Fields: pairFields("key", "value", t.Of)}
 	case "entry":
-		t.Class, t.Fields = Entry, halves("key", "value", t.Of)
+		t.Class, t.Fields = Entry, pairFields("key", "value", t.Of)
 	case "pair":
-		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
+		t.Class, t.Fields = Entry, pairFields("a", "b", t.Of)
 	default:
 		t.MergesFields = s.Class == "MergingMap"
 		if t.MergesFields {
@@ -263,7 +263,7 @@ func (r resolver) typ(name string) *Type {
 	return t
 }
 
-// HidesFields says whether JSON leaves out a part of a value.
+// HidesFields reports whether JSON leaves out a part of a value.
 func (t *Type) HidesFields() bool { return t.hidesFields(map[*Type]bool{}) }
 
 func (t *Type) hidesFields(seen map[*Type]bool) bool {
@@ -276,7 +276,7 @@ func (t *Type) hidesFields(seen map[*Type]bool) bool {
 	return slices.ContainsFunc(t.Of, hides) || slices.ContainsFunc(t.Fields, func(f Field) bool { return f.Name == Hidden || hides(f.Type) })
 }
 
-func (r resolver) basic(t *Type) {
+func (r resolver) resolveBasic(t *Type) {
 	word := strings.TrimRight(t.Name, "0123456789")
 	t.Len, _ = strconv.Atoi(t.Name[len(word):])
 
@@ -301,7 +301,7 @@ func (r resolver) basic(t *Type) {
 	}
 }
 
-func halves(first, second string, of []*Type) []Field {
+func pairFields(first, second string, of []*Type) []Field {
 	return []Field{{Number: 1, Name: first, Type: of[0]}, {Number: 2, Name: second, Type: of[1]}}
 }
 
@@ -316,17 +316,17 @@ func (r resolver) fields(all []wire.FieldSchema) (fields []Field) {
 	return fields
 }
 
-// referred returns the interface whose references have a type, or nil.
-func (r resolver) referred(name string) *Kind {
+// referredKind returns the interface whose references have the named type, or nil.
+func (r resolver) referredKind(name string) *Kind {
 	if !strings.Contains(name, ".") {
 		name = r.schema.Package + "." + name
 	}
 	return r.table.byRef[name]
 }
 
-// part returns the present type of what a kind stores, as a copy that also says how it is stored. An event that is a string
+// partType returns the current type of what a kind stores, as a copy that also says how it is stored. An event that is a string
 // or bytes is bare: it has no message around it.
-func (r resolver) part(p wire.PartSchema) *Type {
+func (r resolver) partType(p wire.PartSchema) *Type {
 	t := *r.typ(p.Types[len(p.Types)-1])
 	t.version, t.bare = p.Version(), p.Is == wire.IsEvent && (t.Class == String || t.Class == Bytes)
 	if t.Class == Lattice && t.version > 1 { // each value has layers of its own

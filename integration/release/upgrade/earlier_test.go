@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
 
-const advice = "upgrade to 630e351e first, or stop all silos"
+const advice = "upgrade to 0.5 first, or stop all silos"
 
 // house is a cluster of theatre processes. It has addresses for two more silos than it was bootstrapped with.
 type house struct {

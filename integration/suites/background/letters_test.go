@@ -180,7 +180,7 @@ func TestTheLogNamesTheWorkThatFails(t *testing.T) {
 			"a durable call failed",
 			"a durable call failed" + dead,
 			"a reminder's tick failed" + dead,
-			"a try to go on with a saga failed",
+			"an attempt to continue a saga failed",
 		} {
 			require.NotZero(t, said.of(message), message)
 		}

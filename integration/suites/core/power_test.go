@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
@@ -169,7 +169,7 @@ func TestAnyByteIsWrong(t *testing.T) {
 					Grains: bank.Grains(), Network: silo.NewNetwork(), Advertise: "a:100", Disk: disk, DataDir: "silo-0", Logger: slog.New(slog.DiscardHandler),
 				})
 				if err != nil {
-					require.True(t, errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*variables.StoreError)), "%s: %v", what, err)
+					require.True(t, errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*variablehost.StoreError)), "%s: %v", what, err)
 					refused.Add(1)
 					return
 				}

@@ -23,10 +23,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/decodetest"
 	"github.com/martinelli-go/martinelli/crdt/meter"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/suites/sagas"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -175,9 +175,9 @@ func ofClients() []decodetest.Decoder {
 		of("link.DecodeAdminRequest", link.DecodeAdminRequest, 0, (&link.AdminRequest{Op: link.AdminAsk, Addrs: []string{"a"}}).Append(nil)),
 		of("link.DecodeBackupRequest", link.DecodeBackupRequest, 0, (&link.BackupRequest{Leaders: []string{"a"}}).Append(nil)),
 		of("link.DecodeReportRequest", link.DecodeReportRequest, 0, link.ReportRequest{Grains: true, Of: "silo"}.Append(nil)),
-		{Name: "a request to a replica", Decode: func(b []byte) { variables.Read(b) }, Seeds: [][]byte{fields(2, 4, 6, 14, 15), fields(18), fields(24)}},
-		{Name: "a request to an operator", Decode: func(b []byte) { dataflow.Asked(b) }, Seeds: [][]byte{fields(2, 8, 15, 18)}},
-		{Name: "its frontier", Decode: func(b []byte) { dataflow.Asked(b) }, Seeds: [][]byte{fields(7), sources}, Constant: 2 << 20},
+		{Name: "a request to a replica", Decode: func(b []byte) { variablehost.Read(b) }, Seeds: [][]byte{fields(2, 4, 6, 14, 15), fields(18), fields(24)}},
+		{Name: "a request to an operator", Decode: func(b []byte) { flowhost.Asked(b) }, Seeds: [][]byte{fields(2, 8, 15, 18)}},
+		{Name: "its frontier", Decode: func(b []byte) { flowhost.Asked(b) }, Seeds: [][]byte{fields(7), sources}, Constant: 2 << 20},
 		{Name: "commit.DecodeImport", Seeds: [][]byte{imported.Append(nil)}, Decode: func(b []byte) {
 			_ = narrow.Weigh(b, func(b []byte) { _, _ = commit.DecodeImport(b) }) // as in the entry of a client. Regions prove their secret first
 		}},
@@ -340,7 +340,7 @@ func TestEachDecoderOfStrangersIsFuzzed(t *testing.T) {
 
 	call := regexp.MustCompile(`\b[a-z]+\.Decode\w*`)
 	found := 0
-	for _, pattern := range []string{"gateway/*.go", "session/*.go", "edge/lines.go", "edge/internal/peer/*.go"} {
+	for _, pattern := range []string{"gateway/*.go", "session/*.go", "edge/connections.go", "edge/internal/peer/*.go"} {
 		files, err := filepath.Glob("../../../cluster/" + pattern)
 		require.NoError(t, err)
 		require.NotEmpty(t, files, pattern)

@@ -99,7 +99,7 @@ func TestAWrongTypeInAnInterceptorIsAnError(t *testing.T) {
 
 	run(t, graintest.Config{Incoming: []grains.Interceptor{asksForText}}, func(t *testing.T, w *world) {
 		_, err := GetProbe(w, "a").Divide(w.ctx, 1, 1)
-		require.ErrorContains(t, err, "the arguments of this call are no string")
+		require.ErrorContains(t, err, "the arguments of this call are not of type string")
 		require.ErrorContains(t, err, "has type []int, and not string")
 
 		_, err = grains.Result[string](w.ctx)

@@ -60,7 +60,7 @@ func TestAllSilosOfATestShareFiles(t *testing.T) {
 		_, err = Photos.At(c.Silo(1), "first").Stat(ctx)
 		require.ErrorIs(t, err, files.ErrNotFound)
 
-		require.ErrorContains(t, GetDarkroom(c, "first").InBlock(ctx), "no part of an atomic block")
+		require.ErrorContains(t, GetDarkroom(c, "first").InBlock(ctx), "cannot be used in a transaction")
 		_, err = Photos.At(c, "second").Stat(ctx)
 		require.ErrorContains(t, err, "Silo(0)")
 		_, err = files.Of("other", files.Limits{}).At(c.Silo(1), "k").Stat(ctx)

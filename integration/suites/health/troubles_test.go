@@ -235,7 +235,7 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 			assert.WithinRange(t, got.Since, began.Add(-time.Second), began.Add(latest), name)
 			assert.Contains(t, metrics, fmt.Sprintf("martinelli_trouble_seconds{area=%q,name=%q} ", got.Area, got.Name))
 			assert.Contains(t, page, got.Next, name)
-			assert.Regexp(t, fmt.Sprintf(`a trouble lasts.* area="?%s"? name="?%s"? `, got.Area, got.Name), log)
+			assert.Regexp(t, fmt.Sprintf(`a health warning persists.* area="?%s"? name="?%s"? `, got.Area, got.Name), log)
 		}
 
 		assert.Equal(t, []string{"a:1", "b:1", "c:1"}, all["service mailer"].Silos)
@@ -259,7 +259,7 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 		require.Empty(t, w.warnings())
 		require.NotContains(t, w.metrics(), "martinelli_trouble_seconds")
 		require.NotContains(t, w.page(), "Trouble")
-		require.Contains(t, w.log(), `a trouble has ended on this silo" silo=a:1 area=service`)
+		require.Contains(t, w.log(), `a health warning has ended on this silo" silo=a:1 area=service`)
 	})
 }
 

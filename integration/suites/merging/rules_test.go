@@ -171,9 +171,9 @@ func TestWrongRulesAreRefusedAtTheStart(t *testing.T) {
 	}
 
 	for reason, r := range map[string]rules.Rule{
-		`no field "title"`:                 rules.Update(Tasks, rules.Anybody, []string{"title"}),
-		"lists no field":                   rules.Update(Tasks, rules.Anybody, nil),
-		"no map with variable.MergeFields": rules.Update(Old, rules.Anybody, []string{"Title"}),
+		`no field "title"`:                    rules.Update(Tasks, rules.Anybody, []string{"title"}),
+		"lists no field":                      rules.Update(Tasks, rules.Anybody, nil),
+		"not a map with variable.MergeFields": rules.Update(Old, rules.Anybody, []string{"Title"}),
 	} {
 		_, err := rules.NewBook([]rules.Rule{r}, kinds)
 		require.ErrorContains(t, err, reason)

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
-	"github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -43,7 +43,7 @@ func TestPagesWhileRowsChangeAndTheOperatorMoves(t *testing.T) {
 		require.NoError(t, GetOrder(c, 40).Set(t.Context(), Details{Shop: "north"}))
 		place(t, c, "north", 70, 80, 35)
 		turn(7, 35, 30)
-		owner, _ := c.View().Owner(wire.NewID(host.NodeKind, "newest"))
+		owner, _ := c.View().Owner(wire.NewID(flowhost.NodeKind, "newest"))
 		c.Kill(slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr }))
 		turn(7, 20, 10)
 		require.Empty(t, next)

@@ -269,7 +269,7 @@ func TestHooksSeeTheOperation(t *testing.T) {
 				return errors.Join(GetDesk(from, "a").Pay(ctx, "bob", 6), Likes.On(from).Add(ctx, 4))
 			}))
 			require.Subset(t, told(), []string{"{bob 6} true", "4 true"})
-			require.ErrorContains(t, GetDesk(from, "a").Note(ctx, "text"), "are no int")
+			require.ErrorContains(t, GetDesk(from, "a").Note(ctx, "text"), "are not of type int")
 
 			told()
 		}

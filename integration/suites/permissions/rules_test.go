@@ -402,11 +402,11 @@ func TestWrongRulesKeepASiloFromStarting(t *testing.T) {
 		"zero Rule":            {},
 		"not in Config.Grains": rules.Read(variable.Counter("other"), rules.Anybody),
 		"nil function":         rules.Read(Likes, nil),
-		"is no method":         rules.Call(GetDesk, func(Desk, context.Context) error { return nil }, rules.Owner),
-		"are no int64":         rules.CallWith(GetDesk, Desk.Pay, rules.Owner, below[string](1)),
-		"no stream":            rules.Publish(Likes, rules.Anybody),
-		"no saga":              rules.InBlockOf(Likes, rules.Anybody),
-		"no variable":          rules.Write(News, rules.Anybody),
+		"is not a method":      rules.Call(GetDesk, func(Desk, context.Context) error { return nil }, rules.Owner),
+		"do not match int64":   rules.CallWith(GetDesk, Desk.Pay, rules.Owner, below[string](1)),
+		"not a stream":         rules.Publish(Likes, rules.Anybody),
+		"not a saga":           rules.InBlockOf(Likes, rules.Anybody),
+		"not a variable":       rules.Write(News, rules.Anybody),
 	} {
 		_, err := silo.Start(t.Context(), silo.Config{Grains: kinds(), Streams: stream.NewMemory(), Rules: []rules.Rule{rule}})
 		require.ErrorAs(t, err, new(*silo.ConfigError))

@@ -133,7 +133,7 @@ func TestMessagesThatNoDeviceSendsEndTheSession(t *testing.T) {
 			"the most variables":    {fetch(device.MaxWants, 4000), ""},
 			"too many changes":      {push(device.MaxChanges+1, 1), "more than 512 changes"},
 			"a long key":            {push(1, 5000), "the name of a variable"},
-			"a name for every one":  {push(device.MaxChanges, 4000), "those of a hand-in"},
+			"a name for every one":  {push(device.MaxChanges, 4000), "those of a push"},
 			"too many variables":    {fetch(device.MaxWants+1, 1), "more than 256 variables"},
 			"a long kind":           {fetch(2, 5000), "the name of a variable"},
 			"too many are released": {device.Message{Release: make([]wire.ID, 1000)}, "variables to release"},

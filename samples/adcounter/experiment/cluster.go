@@ -19,7 +19,7 @@ import (
 type Cluster struct {
 	// Client books the advertisements and reads the counters.
 	Client variable.Place
-	// Silos share the phones.
+	// Silos are the silos across which the phones are distributed.
 	Silos []*silo.Silo
 }
 
@@ -33,10 +33,10 @@ func withCluster(ctx context.Context, allowance int, use func(Cluster) error) er
 	silos := make([]*silo.Silo, len(addrs))
 	defer stop(silos)
 
-	founders, founding := errgroup.WithContext(ctx)
+	starts, startCtx := errgroup.WithContext(ctx)
 	for i, addr := range addrs {
-		founders.Go(func() (err error) {
-			silos[i], err = silo.Start(founding, silo.Config{
+		starts.Go(func() (err error) {
+			silos[i], err = silo.Start(startCtx, silo.Config{
 				Grains: adcounter.Grains(), Rules: adcounter.Rules(uint64(allowance)),
 				Advertise: addr, Join: join, Network: network, Memory: silo.NewMemory(), Logger: logger,
 			})
@@ -44,7 +44,7 @@ func withCluster(ctx context.Context, allowance int, use func(Cluster) error) er
 		})
 	}
 
-	if err := founders.Wait(); err != nil {
+	if err := starts.Wait(); err != nil {
 		return err
 	}
 
@@ -56,14 +56,14 @@ func withCluster(ctx context.Context, allowance int, use func(Cluster) error) er
 	return errors.Join(use(Cluster{client, silos}), client.Close())
 }
 
-// stop ends the silos without moving anything.
+// stop stops the silos immediately, without moving their data.
 func stop(silos []*silo.Silo) {
-	over, cancel := context.WithCancel(context.Background())
+	cancelled, cancel := context.WithCancel(context.Background())
 	cancel()
 
 	for _, s := range silos {
 		if s != nil {
-			_ = s.Stop(over) // it says that it was cut short
+			_ = s.Stop(cancelled) // the error only reports that the shutdown was cut short
 		}
 	}
 }

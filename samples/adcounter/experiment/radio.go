@@ -25,15 +25,16 @@ type radio struct {
 
 	mu   sync.Mutex
 	on   bool
-	conn session.Conn // the last one
+	conn session.Conn // the most recent connection
 	loss *loss        // nil if none is planned
 }
 
-// loss is a reply that will be lost. The radio goes off in its place, because a silent loss would cost a timeout.
+// loss is the planned loss of a reply. The radio goes off instead of delivering the reply, because a silent loss would cost a
+// timeout.
 type loss struct {
 	variable []byte // frames that contain this name are requests
-	requests int    // how many the phone sends before the loss
-	tell     context.CancelCauseFunc
+	requests int    // how many requests the phone sends before the loss
+	notify   context.CancelCauseFunc
 }
 
 func (r *radio) dial(context.Context, string) (session.Conn, error) {
@@ -48,7 +49,7 @@ func (r *radio) dial(context.Context, string) (session.Conn, error) {
 	return r.conn, nil
 }
 
-// turnOn lets the phone connect, and replaces the loss that is planned.
+// turnOn lets the phone connect, and replaces the planned loss.
 func (r *radio) turnOn(l *loss) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,7 +68,7 @@ func (r *radio) cut() {
 	r.on = false
 	r.loss = nil
 	if r.conn != nil {
-		_ = r.conn.Close() // a pipe has no error
+		_ = r.conn.Close() // closing a pipe cannot fail
 	}
 
 	r.conn = nil
@@ -100,7 +101,7 @@ func (c *channel) Read(ctx context.Context) ([]byte, error) {
 	case r.conn != c:
 		return nil, errNoSignal
 	case r.loss != nil && r.loss.requests <= 0:
-		r.loss.tell(errLostReply)
+		r.loss.notify(errLostReply)
 		r.cut()
 		return nil, errLostReply
 	}

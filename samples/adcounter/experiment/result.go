@@ -9,16 +9,17 @@ import (
 type Result struct {
 	Setting Setting `json:"setting"`
 	Ordered int     `json:"ordered"`
-	// Shown is what was on the phones' pages, and Counted what the cluster has at the end.
+	// Shown is the number of impressions on the phones' pages, and Counted is the cluster's count at the end.
 	Shown   int `json:"shown"`
 	Counted int `json:"counted"`
-	// Lost is by how much counters are below what was shown, and Twice by how much they are above.
+	// Lost is the amount by which the counters fall short of what was shown, and Twice the amount by which they exceed it.
 	Lost  int `json:"lost"`
 	Twice int `json:"counted_twice"`
-	// Over is the over-delivery, and WorstOver the largest of one advertisement.
+	// Over is the over-delivery, and WorstOver the largest over-delivery of a single advertisement.
 	Over      int `json:"over"`
 	WorstOver int `json:"worst_over"`
-	// Under is the under-delivery: what an advertisement lacked when the phones had shown enough pages to fill its order.
+	// Under is the under-delivery: the impressions that an advertisement still lacked when the phones had shown enough pages to
+	// fill its order.
 	Under int `json:"under"`
 	// These are Over, its bound, and Under, in per cent of Ordered.
 	OverPercent  float64 `json:"over_percent"`
@@ -45,21 +46,21 @@ func resultOf(s Setting, campaigns []*campaign, lostReplies int) Result {
 	return r
 }
 
-// NeverShown is how many impressions were ordered, and still not shown at the end.
+// NeverShown returns how many impressions were ordered, and still not shown at the end.
 func (r Result) NeverShown() int { return r.Ordered + r.Over - r.Shown }
 
-// Check returns an error with a line for each promise that the run has broken.
+// Check returns an error with a line for each guarantee that the run has violated.
 func (r Result) Check() (err error) {
-	none := func(n int, what string) {
+	requireNone := func(n int, what string) {
 		if n > 0 {
 			err = errors.Join(err, fmt.Errorf("%d impressions were %s, with %+v", n, what, r.Setting))
 		}
 	}
 
-	none(r.Lost, "lost")
-	none(r.Twice, "counted twice")
-	none(r.WorstOver-r.Setting.Bound(), "shown beyond the bound")
-	none(r.NeverShown(), "never shown")
+	requireNone(r.Lost, "lost")
+	requireNone(r.Twice, "counted twice")
+	requireNone(r.WorstOver-r.Setting.Bound(), "shown beyond the bound")
+	requireNone(r.NeverShown(), "never shown")
 
 	return err
 }

@@ -13,33 +13,34 @@ import (
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
-// This file makes one run. book publishes the offers, play advances the logical clock, and finish reads the counters. In
-// each tick, synchronise waits for the cluster after every step, so that timing cannot change the counts. One goroutine
-// drives all phones.
+// This file performs one run. book publishes the offers, play advances the logical clock, and finish reads the counters. In each
+// tick, synchronise waits for the cluster after every step, so that timing cannot change the counts. One goroutine drives all
+// phones.
 
-// patience bounds each wait for the cluster.
-const patience = 30 * time.Second
+// waitTimeout bounds each wait for the cluster.
+const waitTimeout = 30 * time.Second
 
-// campaign is the experiment's own account of an advertisement.
+// campaign is the experiment's own record of an advertisement.
 type campaign struct {
 	offer                                adcounter.Offer
 	ordered, shown, shownInTime, counted int
-	// sent is how many impressions phones have handed in. short says that the counter has failed to show that many.
-	sent  int
-	short bool
+	// sent is the number of impressions that phones have pushed. fellShort is true if the counter has failed to reach that number
+	// in time.
+	sent      int
+	fellShort bool
 }
 
 type run struct {
 	Setting
-	cluster   variable.Place
-	random    *rand.Rand
-	campaigns []*campaign
-	users     []*user
-	lost      int // replies
+	cluster     variable.Place
+	random      *rand.Rand
+	campaigns   []*campaign
+	users       []*user
+	lostReplies int
 }
 
-// Run books advertisements, and drives phones until they have nothing left to show or to hand in. The setting must be valid,
-// and the cluster must have no other offers.
+// Run books advertisements, and drives phones until they have nothing left to show or to push. The setting must be valid, and the
+// cluster must have no other offers.
 func Run(ctx context.Context, cluster Cluster, s Setting) (_ Result, err error) {
 	r := run{Setting: s, cluster: cluster.Client, random: rand.New(rand.NewPCG(s.Seed, 0))}
 	defer func() {
@@ -54,7 +55,7 @@ func Run(ctx context.Context, cluster Cluster, s Setting) (_ Result, err error) 
 			return Result{}, err
 		}
 
-		u.phase, u.next = r.random.IntN(s.Online+s.Offline), 1+r.random.IntN(s.Period)
+		u.phase, u.nextSync = r.random.IntN(s.Online+s.Offline), 1+r.random.IntN(s.Period)
 		r.users = append(r.users, u)
 	}
 
@@ -64,7 +65,7 @@ func Run(ctx context.Context, cluster Cluster, s Setting) (_ Result, err error) 
 		}
 	}
 
-	return resultOf(s, r.campaigns, r.lost), nil
+	return resultOf(s, r.campaigns, r.lostReplies), nil
 }
 
 // book publishes the offers, and gives every phone its first copy.
@@ -89,10 +90,10 @@ func (r *run) book(ctx context.Context) error {
 }
 
 func (r *run) install(ctx context.Context, u *user) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 
-	return u.online(ctx, nil, func(ctx context.Context) error {
+	return u.callOnline(ctx, nil, func(ctx context.Context) error {
 		err := u.node.Hold(ctx, adcounter.Ads.On(u.node), adcounter.Contracts.On(u.node))
 		for _, c := range r.campaigns {
 			if err == nil {
@@ -104,9 +105,9 @@ func (r *run) install(ctx context.Context, u *user) error {
 	})
 }
 
-// play ends when all pages were empty for so long that every phone has synchronised since.
+// play advances the clock, until all pages have been empty for so long that every phone has synchronised in the meantime.
 func (r *run) play(ctx context.Context) error {
-	for tick, lastShown := 0, 0; tick <= lastShown+r.gap(); tick++ {
+	for tick, lastShown := 0, 0; tick <= lastShown+r.maxSyncGap(); tick++ {
 		if err := r.synchronise(ctx, r.due(tick)); err != nil {
 			return fmt.Errorf("tick %d: %w", tick, err)
 		}
@@ -125,17 +126,17 @@ func (r *run) play(ctx context.Context) error {
 // due returns the users who synchronise in a tick, and starts their next period.
 func (r *run) due(tick int) (due []*user) {
 	for _, u := range r.users {
-		if online := (tick+u.phase)%(r.Online+r.Offline) < r.Online; online && tick >= u.next {
+		if online := (tick+u.phase)%(r.Online+r.Offline) < r.Online; online && tick >= u.nextSync {
 			due = append(due, u)
-			u.next = tick + r.Period
+			u.nextSync = tick + r.Period
 		}
 	}
 
 	return due
 }
 
-// show has each phone show a page. It says whether any had an advertisement within its bound: one that is never
-// withdrawn must not keep the run going.
+// show makes each phone show a page. It reports whether any page had an advertisement that is still within its bound, so that an
+// advertisement that is never withdrawn cannot keep the run going.
 func (r *run) show(ctx context.Context, tick int) (shown bool, err error) {
 	for _, u := range r.users {
 		page, err := u.Show(ctx)
@@ -161,17 +162,17 @@ func (r *run) show(ctx context.Context, tick int) (shown bool, err error) {
 
 func (r *run) synchronise(ctx context.Context, users []*user) error {
 	for _, u := range users {
-		if err := r.handIn(ctx, u); err != nil {
-			return fmt.Errorf("handing in: %w", err)
+		if err := r.push(ctx, u); err != nil {
+			return fmt.Errorf("pushing: %w", err)
 		}
 	}
 
 	for _, c := range r.campaigns {
 		if c.sent >= c.ordered && c.counted < c.ordered {
-			r.arrive(ctx, c)
+			r.awaitCounter(ctx, c)
 		}
 
-		if err := r.settle(ctx, c); err != nil {
+		if err := r.awaitOffer(ctx, c); err != nil {
 			return fmt.Errorf("waiting for the offers to follow %d of %d impressions: %w", c.counted, c.ordered, err)
 		}
 	}
@@ -185,9 +186,9 @@ func (r *run) synchronise(ctx context.Context, users []*user) error {
 	return ctx.Err()
 }
 
-// handIn connects a phone, and waits until the silos have its impressions.
-func (r *run) handIn(ctx context.Context, u *user) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// push connects a phone, and waits until the silos have its impressions.
+func (r *run) push(ctx context.Context, u *user) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 
 	for c, n := range u.unsent {
@@ -195,12 +196,12 @@ func (r *run) handIn(ctx context.Context, u *user) error {
 	}
 
 	clear(u.unsent)
-	return r.overRadio(ctx, u, adcounter.Counted.Name, 1, u.node.Flush)
+	return r.retryOverRadio(ctx, u, adcounter.Counted.Name, 1, u.node.Flush)
 }
 
 // refresh waits until a phone knows of all withdrawals, fills its allowances, and disconnects it.
 func (r *run) refresh(ctx context.Context, u *user) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 
 	for _, c := range r.campaigns {
@@ -212,44 +213,45 @@ func (r *run) refresh(ctx context.Context, u *user) error {
 		}
 	}
 
-	// For each budget, a phone reads it, asks for a replica, and takes from that.
-	if err := r.overRadio(ctx, u, adcounter.Budget.Name, 3*len(r.campaigns), u.Refill); err != nil {
+	// For each budget, a phone makes three requests: it reads the budget, asks for a replica, and takes from that replica.
+	if err := r.retryOverRadio(ctx, u, adcounter.Budget.Name, 3*len(r.campaigns), u.Refill); err != nil {
 		return err
 	}
 
-	return u.offline(ctx)
+	return u.goOffline(ctx)
 }
 
-// overRadio repeats a phone's call until no reply is lost. The loss follows one of its first requests about a variable.
-func (r *run) overRadio(ctx context.Context, u *user, about string, requests int, call func(context.Context) error) error {
-	for ; ; r.lost++ {
+// retryOverRadio retries a phone's call until no reply is lost. A simulated loss occurs after one of the call's first requests
+// for the named variable.
+func (r *run) retryOverRadio(ctx context.Context, u *user, variableName string, maxRequests int, call func(context.Context) error) error {
+	for ; ; r.lostReplies++ {
 		var l *loss
 		if r.random.IntN(100) < r.Loss {
-			l = &loss{variable: []byte(about), requests: 1 + r.random.IntN(requests)}
+			l = &loss{variable: []byte(variableName), requests: 1 + r.random.IntN(maxRequests)}
 		}
 
-		if err := u.online(ctx, l, call); !errors.Is(err, errLostReply) {
+		if err := u.callOnline(ctx, l, call); !errors.Is(err, errLostReply) {
 			return err
 		}
 	}
 }
 
-// arrive waits until a counter shows what was handed in. Flush returns when the ledger has a change, and replicas follow a
-// moment later, whatever the level of a read. If they do not, the result says that impressions were lost.
-func (r *run) arrive(ctx context.Context, c *campaign) {
-	if c.short {
+// awaitCounter waits until a counter includes all impressions that were pushed. Flush returns once the ledger has a change, and
+// replicas follow a moment later, whatever the level of a read. If they do not, the result reports that impressions were lost.
+func (r *run) awaitCounter(ctx context.Context, c *campaign) {
+	if c.fellShort {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 
-	c.short = adcounter.Counted.At(r.cluster, c.offer.Contract.Ad).Await(ctx, variable.AtLeast(uint64(c.sent))) != nil
+	c.fellShort = adcounter.Counted.At(r.cluster, c.offer.Contract.Ad).Await(ctx, variable.AtLeast(uint64(c.sent))) != nil
 }
 
-// settle waits until an advertisement is on offer exactly if its counter is below its order. It only reads.
-func (r *run) settle(ctx context.Context, c *campaign) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// awaitOffer waits until an advertisement is on offer if and only if its counter is below its order. It only reads.
+func (r *run) awaitOffer(ctx context.Context, c *campaign) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 
 	for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
@@ -277,7 +279,7 @@ func (r *run) count(ctx context.Context, c *campaign) error {
 // finish reads the counters, and removes the contracts.
 func (r *run) finish(ctx context.Context) (err error) {
 	for _, c := range r.campaigns {
-		r.arrive(ctx, c)
+		r.awaitCounter(ctx, c)
 		err = errors.Join(err, r.count(ctx, c), adcounter.Contracts.On(r.cluster).Remove(ctx, c.offer.Contract))
 	}
 	return err

@@ -51,7 +51,7 @@ func TestTheBoundIsTight(t *testing.T) {
 	})
 }
 
-// The faults are planted where a silo is asked whether a phone may hand in.
+// The faults are planted where a silo is asked whether a phone may push.
 func TestCheckFindsPlantedFaults(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []struct {

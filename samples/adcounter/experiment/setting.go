@@ -7,22 +7,22 @@ import (
 
 // Setting describes a run. Times are in ticks.
 type Setting struct {
-	// Impressions has the number that is ordered, for each advertisement.
+	// Impressions is the number of impressions ordered for each advertisement.
 	Impressions []int `json:"impressions"`
 	Phones      int   `json:"phones"`
-	// Period is the time from one synchronisation of a phone to the next. A phone that is offline then makes up for it as soon
-	// as it is online.
+	// Period is the time from one synchronisation of a phone to the next. A phone that is offline when it is due synchronises as
+	// soon as it is online again.
 	Period int `json:"period"`
-	// Online and Offline are the lengths of the spells between which each phone alternates.
+	// Online and Offline are the lengths of the intervals between which each phone alternates.
 	Online  int `json:"online"`
 	Offline int `json:"offline"`
 	// Bounded selects bounded contracts. A phone holds up to Allowance impressions of each.
 	Bounded   bool `json:"bounded"`
 	Allowance int  `json:"allowance"`
-	// Loss is the share of the phones' hand-ins and refills that lose a reply, in per cent. A refill with
-	// little to do may be over before its loss.
+	// Loss is the share of the phones' pushes and refills that lose a reply, in per cent. A refill with little to do may finish
+	// before its planned loss.
 	Loss int `json:"loss"`
-	// Seed decides when each phone's periods and spells begin, and which replies are lost.
+	// Seed decides when each phone's periods and online intervals begin, and which replies are lost.
 	Seed uint64 `json:"seed"`
 }
 
@@ -33,34 +33,34 @@ func Default() Setting {
 
 // Validate returns an error with a line for each number that is out of range.
 func (s Setting) Validate() (err error) {
-	within := func(name string, n, least, most int) {
-		if n < least || n > most {
-			err = errors.Join(err, fmt.Errorf("%s is %d: it must be from %d to %d", name, n, least, most))
+	checkRange := func(name string, n, lowest, highest int) {
+		if n < lowest || n > highest {
+			err = errors.Join(err, fmt.Errorf("%s is %d: it must be from %d to %d", name, n, lowest, highest))
 		}
 	}
 
-	within("the number of advertisements", len(s.Impressions), 1, 100)
+	checkRange("the number of advertisements", len(s.Impressions), 1, 100)
 	for _, n := range s.Impressions {
-		within("impressions", n, 1, 10_000_000)
+		checkRange("impressions", n, 1, 10_000_000)
 	}
 
-	within("phones", s.Phones, 1, 10_000)
-	within("period", s.Period, 1, 10_000)
-	within("online", s.Online, 1, 10_000)
-	within("offline", s.Offline, 0, 10_000)
-	within("allowance", s.Allowance, 1, 10_000_000)
-	within("loss", s.Loss, 0, 90)
+	checkRange("phones", s.Phones, 1, 10_000)
+	checkRange("period", s.Period, 1, 10_000)
+	checkRange("online", s.Online, 1, 10_000)
+	checkRange("offline", s.Offline, 0, 10_000)
+	checkRange("allowance", s.Allowance, 1, 10_000_000)
+	checkRange("loss", s.Loss, 0, 90)
 
 	return err
 }
 
-// gap is the longest time between two synchronisations of a phone.
-func (s Setting) gap() int { return s.Period + s.Offline }
+// maxSyncGap returns the longest time between two synchronisations of a phone.
+func (s Setting) maxSyncGap() int { return s.Period + s.Offline }
 
-// Bound is the most impressions by which one advertisement can exceed its order. The README derives it.
+// Bound returns the maximum number of impressions by which one advertisement can exceed its order. The README derives it.
 func (s Setting) Bound() int {
 	if s.Bounded {
 		return 0
 	}
-	return s.Phones * s.gap()
+	return s.Phones * s.maxSyncGap()
 }

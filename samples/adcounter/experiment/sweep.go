@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Series is runs that differ in one number of their setting.
+// Series is a set of runs that differ in one parameter of their setting.
 type Series struct {
-	// Name is that of the number, and Label describes it.
+	// Name is the name of that parameter, and Label describes it.
 	Name   string  `json:"name"`
 	Label  string  `json:"label"`
 	Points []Point `json:"points"`
@@ -25,12 +25,12 @@ type Sweep []Series
 
 // Around plans a sweep. Each series goes from a quarter of the value in base to four times that value.
 func Around(base Setting) Sweep {
-	series := func(name, label string, least int, number func(*Setting) *int) Series {
+	series := func(name, label string, minValue int, parameter func(*Setting) *int) Series {
 		all := Series{Name: name, Label: label}
-		n := *number(&base)
-		for _, value := range slices.Compact([]int{max(n/4, least), max(n/2, least), n, 2 * n, 4 * n}) {
+		n := *parameter(&base)
+		for _, value := range slices.Compact([]int{max(n/4, minValue), max(n/2, minValue), n, 2 * n, 4 * n}) {
 			s := base
-			*number(&s) = value
+			*parameter(&s) = value
 			p := Point{value, Result{Setting: s}, Result{Setting: s}}
 			p.Plain.Setting.Bounded = false
 			p.Bounded.Setting.Bounded = true
@@ -47,7 +47,7 @@ func Around(base Setting) Sweep {
 	}
 }
 
-// Results returns those of all runs. Before Measure they have only their settings.
+// Results returns the results of all runs. Before Measure, they contain only their settings.
 func (s Sweep) Results() (all []*Result) {
 	for _, series := range s {
 		for i := range series.Points {
@@ -58,7 +58,7 @@ func (s Sweep) Results() (all []*Result) {
 	return all
 }
 
-// Measure makes the runs on a new cluster of three silos in memory. It calls progress after each.
+// Measure performs the runs on a new cluster of three silos in memory. It calls progress after each run.
 func (s Sweep) Measure(ctx context.Context, progress func(done int)) error {
 	allowance := 0
 	for _, r := range s.Results() {

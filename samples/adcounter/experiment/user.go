@@ -14,16 +14,16 @@ import (
 // user carries a phone. Its radio is on only while it synchronises.
 type user struct {
 	*adcounter.Phone
-	node   *edge.Node
-	radio  *radio
-	unsent map[*campaign]int // impressions since its last hand-in
-	phase  int               // of the spells online and offline
-	next   int               // the tick at which it is due to synchronise
+	node     *edge.Node
+	radio    *radio
+	unsent   map[*campaign]int // impressions since the last push
+	phase    int               // the offset into the cycle of online and offline intervals
+	nextSync int               // the tick at which it is due to synchronise
 }
 
 // newUser opens a node whose store is in memory. The caller closes it.
-func newUser(ctx context.Context, name string, at *silo.Silo, allowance int) (*user, error) {
-	r := &radio{silo: at, principal: name}
+func newUser(ctx context.Context, name string, host *silo.Silo, allowance int) (*user, error) {
+	r := &radio{silo: host, principal: name}
 	n, err := edge.Open(ctx, edge.Config{Grains: adcounter.Shared(), Sync: "wss://silo/edge", Dial: r.dial})
 	if err != nil {
 		return nil, err
@@ -32,30 +32,31 @@ func newUser(ctx context.Context, name string, at *silo.Silo, allowance int) (*u
 	return &user{Phone: adcounter.NewPhone(n, uint64(allowance)), node: n, radio: r, unsent: map[*campaign]int{}}, nil
 }
 
-// online connects, and makes a call. The error is errLostReply if l, which may be nil, has happened: the phone is then offline.
-func (u *user) online(ctx context.Context, l *loss, call func(context.Context) error) error {
-	try, cancel := context.WithCancelCause(ctx)
+// callOnline connects, and makes a call. l is a planned loss, or nil. If the loss occurs, the error is errLostReply, and the
+// phone is offline.
+func (u *user) callOnline(ctx context.Context, l *loss, call func(context.Context) error) error {
+	attemptCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	if l != nil {
-		l.tell = cancel
+		l.notify = cancel
 	}
 
 	u.radio.turnOn(l)
-	_, err := u.node.Online(try)
+	_, err := u.node.Online(attemptCtx)
 	if err == nil {
-		err = call(try)
+		err = call(attemptCtx)
 	}
 
-	if errors.Is(context.Cause(try), errLostReply) {
-		return cmp.Or(u.offline(ctx), errLostReply)
+	if errors.Is(context.Cause(attemptCtx), errLostReply) {
+		return cmp.Or(u.goOffline(ctx), errLostReply)
 	}
 
 	return err
 }
 
-// offline cuts the connection, and waits until the node has noticed.
-func (u *user) offline(ctx context.Context) error {
+// goOffline cuts the connection, and waits until the node has noticed.
+func (u *user) goOffline(ctx context.Context) error {
 	u.radio.turnOff()
 	for s := range u.node.Watch(ctx) {
 		if !s.Online() {

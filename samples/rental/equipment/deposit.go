@@ -19,7 +19,7 @@ type Payments interface {
 	Refund(ctx context.Context, key, reference string) error
 }
 
-// Order is the data of a run of Deposit. It has no name and no address, because the run may outlast the account.
+// Order is the data of a run of Deposit. It has no user name or e-mail address, because the run may outlast the account.
 type Order struct {
 	Org, Item, ID string
 	By            string // a principal
@@ -83,7 +83,7 @@ func confirm(ctx context.Context, c grains.Caller, o *Order, paid bool) error {
 	return o.setStatus(ctx, c, Confirmed)
 }
 
-// remind looks the address up when it needs it.
+// remind sends the reminder mail. It looks up the e-mail address only now, because the run does not store it.
 func remind(ctx context.Context, c grains.Caller, o *Order) error {
 	if _, isMember, err := org.Members.At(c, o.Org).Get(ctx, o.By); err != nil || !isMember {
 		return err

@@ -33,7 +33,7 @@ const (
 	Cancelled Status = "cancelled"
 )
 
-// Booking occupies an item from one time up to another, which is not included.
+// Booking occupies an item from the time From (inclusive) until To (exclusive).
 type Booking struct {
 	By       string // a principal
 	From, To time.Time
@@ -53,7 +53,7 @@ var (
 	ErrPeriod    = errors.New("a booking must end after it begins, and in the future")
 )
 
-// Desk is the counter of one organisation. Its key is the organisation's id.
+// Desk is the rental desk of one organisation. Its key is the organisation's id.
 type Desk interface {
 	grains.Keyed[string]
 	// Save adds or replaces an item. Names are unique within the organisation.

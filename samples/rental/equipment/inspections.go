@@ -17,5 +17,5 @@ var Damage = flow.SumBy("damage", flow.Each(Defects), func(d defect) string { re
 // Photos has the photos of inspections, by "ORG/PRINCIPAL/ID".
 var Photos = files.Of("photos", files.Limits{Size: 10 << 20, Quota: 1 << 30})
 
-// Album lists the photos of each organisation: the id of the item, by the key of the photo.
+// Album lists the photos of each organisation, as a map from photo key to item id.
 var Album = variable.By[string](variable.Map[string, string]("album"))

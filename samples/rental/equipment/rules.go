@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	longestKey = 200
-	maxCost    = 1_000_000 // in cents
+	maxKeyLength = 200
+	maxCost      = 1_000_000 // in cents
 )
 
-// Rules says what members may do. The server denies all else.
+// Rules returns the permissions of members. The server denies everything else.
 func Rules() []rules.Rule {
 	member := org.Has(org.Admin, org.Staff)
 	admin := org.Has(org.Admin)
@@ -43,11 +43,11 @@ func ownRange(ctx context.Context, r rules.Request[string]) (bool, error) {
 }
 
 func validDefect(_ context.Context, _ rules.Request[string], d flow.Entry[string, int32]) (bool, error) {
-	return len(d.Key) <= longestKey && d.Value >= 0 && d.Value <= maxCost, nil
+	return len(d.Key) <= maxKeyLength && d.Value >= 0 && d.Value <= maxCost, nil
 }
 
 func ownEntry(_ context.Context, r rules.Request[string], e flow.Entry[string, string]) (bool, error) {
-	return strings.HasPrefix(e.Key, r.Key+"/"+r.Principal+"/") && len(e.Key) <= longestKey && org.IsID(e.Value), nil
+	return strings.HasPrefix(e.Key, r.Key+"/"+r.Principal+"/") && len(e.Key) <= maxKeyLength && org.IsID(e.Value), nil
 }
 
 func ownPhoto(ctx context.Context, r rules.Request[string]) (bool, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Profile is what the login says about a user.
+// Profile holds a user's name and e-mail address, as reported by the login.
 type Profile struct{ Name, Email string }
 
 // Profiles has the profile of each principal.
@@ -46,7 +46,8 @@ type account struct {
 	closed txn.State[bool]
 }
 
-// whileOpen runs a transaction, unless the account is deleted. The login lasts for a moment longer than that.
+// whileOpen runs change in a transaction, unless the account is deleted. The check is needed because the user stays signed in for
+// a moment after the deletion.
 func (a *account) whileOpen(ctx context.Context, change func(context.Context) error) error {
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		if closed, err := a.closed.Read(ctx); err != nil || closed {

@@ -53,7 +53,7 @@ func (o *organisation) Invite(ctx context.Context, address string, role Role) (s
 	now := time.Now()
 	invitation := Invitation{Role: role, By: grains.OriginOf(ctx).Principal, Sent: now, Expires: now.AddDate(0, 0, 7)}
 	name, err := txn.AtomicValue(ctx, o, func(ctx context.Context) (string, error) {
-		if err := o.makeRoom(ctx); err != nil {
+		if err := o.pruneInvitations(ctx); err != nil {
 			return "", err
 		}
 		if err := Invitations.At(o, o.Key()).Set(ctx, invitationID(secret, address), invitation); err != nil {
@@ -74,12 +74,12 @@ func (o *organisation) Invite(ctx context.Context, address string, role Role) (s
 // isAddress checks the form of an e-mail address. Package net/mail would add package net to the page's offline node.
 func isAddress(text string) bool {
 	user, host, _ := strings.Cut(text, "@")
-	isOdd := func(r rune) bool { return r <= ' ' || strings.ContainsRune(`@<>,;"`, r) }
-	return user != "" && host != "" && len(text) <= 254 && !strings.ContainsFunc(user+host, isOdd)
+	isInvalid := func(r rune) bool { return r <= ' ' || strings.ContainsRune(`@<>,;"`, r) }
+	return user != "" && host != "" && len(text) <= 254 && !strings.ContainsFunc(user+host, isInvalid)
 }
 
-// makeRoom deletes the invitations that have expired, and checks that one more is allowed.
-func (o *organisation) makeRoom(ctx context.Context) error {
+// pruneInvitations deletes the invitations that have expired, and checks that one more is allowed.
+func (o *organisation) pruneInvitations(ctx context.Context) error {
 	all, err := Invitations.At(o, o.Key()).All(txn.Validate(ctx))
 	if err != nil {
 		return err
@@ -109,18 +109,18 @@ func (o *organisation) Admit(ctx context.Context, principal, address, secret str
 	id := invitationID(secret, address)
 	return txn.Atomic(ctx, o, func(ctx context.Context) error {
 		invitation, isOpen, errOpen := Invitations.At(o, o.Key()).Get(txn.Validate(ctx), id)
-		left, _, errLeft := departures.At(o, o.Key()).Get(txn.Validate(ctx), principal)
+		departedAt, _, errDeparted := departures.At(o, o.Key()).Get(txn.Validate(ctx), principal)
 		members, errMembers := o.members(ctx)
-		if err := errors.Join(errOpen, errLeft, errMembers); err != nil {
+		if err := errors.Join(errOpen, errDeparted, errMembers); err != nil {
 			return err
 		}
 
-		// Somebody who was removed must not return by a spare invitation, whether they have received it or sent it.
-		if !isOpen || time.Now().After(invitation.Expires) || invitation.Sent.Before(left) || members[invitation.By] != Admin {
+		// A removed member must not return through an unused invitation, whether they received it or sent it.
+		if !isOpen || time.Now().After(invitation.Expires) || invitation.Sent.Before(departedAt) || members[invitation.By] != Admin {
 			return ErrNotInvited
 		}
 		if err := o.Withdraw(ctx, id); err != nil || members[principal] != "" {
-			return err // A member keeps the role, or the last admin could become staff.
+			return err // An existing member keeps their role. Otherwise the last admin could become staff.
 		}
 
 		return o.add(ctx, principal, invitation.Role)

@@ -45,10 +45,10 @@ var (
 	ErrLastAdmin = errors.New("an organisation needs an admin: make another member one first")
 )
 
-// IsID says whether a page has chosen a valid id, such as a UUID. An id has no slash, because that separates the parts of keys.
+// IsID reports whether a page has chosen a valid id, such as a UUID. An id has no slash, because that separates the parts of keys.
 var IsID = regexp.MustCompile(`^[a-z0-9-]{1,64}$`).MatchString
 
-// CleanName removes surplus spaces from a name. It returns ErrInvalid if the name is empty or too long.
+// CleanName removes extra spaces from a name. It returns ErrInvalid if the name is empty or too long.
 func CleanName(name string) (string, error) {
 	name = strings.Join(strings.Fields(name), " ")
 	if name == "" || len(name) > 200 {
@@ -70,7 +70,7 @@ type Org interface {
 	Admit(ctx context.Context, principal, address, secret string) error
 	// SetRole changes the role of a member.
 	SetRole(ctx context.Context, principal string, role Role) error
-	// Remove removes a member. The organisation closes with its last one.
+	// Remove removes a member. The organisation closes when its last member is removed.
 	Remove(ctx context.Context, principal string) error
 	// EndSessions makes a user's devices drop what they may no longer read.
 	//
@@ -80,7 +80,8 @@ type Org interface {
 
 type organisation struct {
 	grains.Implements[Org]
-	// name stays after the last member has left, so that nobody founds this id again and reads the old data.
+	// name stays after the last member has left, so that nobody creates an organisation with this id again and reads the old
+	// data.
 	name txn.State[string]
 	mail Mail
 }
@@ -153,7 +154,7 @@ func (o *organisation) Remove(ctx context.Context, principal string) error {
 	return txn.Atomic(ctx, o, func(ctx context.Context) error {
 		members, err := o.members(ctx)
 		if err != nil || members[principal] == "" {
-			return err // An admin must not end the sessions of a stranger.
+			return err // An admin must not end the sessions of a non-member.
 		}
 
 		delete(members, principal)

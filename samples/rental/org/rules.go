@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
-// Rules says what users may do. The server denies all else.
+// Rules returns the permissions of users. The server denies everything else.
 func Rules() []rules.Rule {
 	member, admin := Has(Admin, Staff), Has(Admin)
 	return []rules.Rule{
@@ -33,7 +33,7 @@ func oneself(_ context.Context, r rules.Request[string], principal string) (bool
 	return principal == r.Principal, nil
 }
 
-// Has allows those who have one of the roles in the organisation whose id is the first part of the key.
+// Has allows users who have one of the roles in the organisation whose id is the first part of the key.
 func Has(roles ...Role) rules.Who[string] {
 	return func(ctx context.Context, r rules.Request[string]) (bool, error) {
 		org, _, _ := strings.Cut(r.Key, "/")
@@ -42,7 +42,7 @@ func Has(roles ...Role) rules.Who[string] {
 	}
 }
 
-// colleague allows those who share an organisation with the principal that is the key.
+// colleague allows users who share an organisation with the principal that is the key.
 func colleague(ctx context.Context, r rules.Request[string]) (bool, error) {
 	orgs, err := Memberships.At(r, r.Principal).All(ctx)
 	if err != nil {

@@ -1,2 +1,2 @@
-// Package pb is what protoc generates from wallet.proto.
+// Package pb contains the code that protoc generates from wallet.proto.
 package pb

@@ -1,4 +1,4 @@
-// Package checkout sells wine to guests, who pay by card. The payment service is outside of the cluster, so no atomic block can
+// Package checkout sells wine to guests, who pay by card. The payment service is outside of the cluster, so no transaction can
 // include it: an order is a saga. It is a package of its own because the shop's page does not need it.
 package checkout
 
@@ -28,7 +28,7 @@ type Order struct {
 	Wine          wine.WineID
 	Bottles       int64
 	Card, Address string
-	// Price is that of all bottles. The reservation sets it.
+	// Price is the total for all bottles. The reservation sets it.
 	Price wine.Money
 }
 
@@ -39,11 +39,11 @@ type Parcel struct {
 	Bottles int64
 }
 
-// Parcels are all that were shipped.
+// Parcels holds all parcels that were shipped.
 var Parcels = variable.Set[Parcel]("parcels")
 
-// Errors of an order, which is then undone. ErrNoBottle is that of package wine: a failed run keeps the identity of its own
-// package's errors.
+// Errors of an order, which is then undone. ErrNoBottle from package wine is redeclared here, because a failed run preserves the
+// identity only of errors that its own package declares.
 var (
 	ErrNoBottle  = wine.ErrNoBottle
 	ErrDeclined  = payment.ErrDeclined
@@ -79,12 +79,12 @@ func ship(ctx context.Context, c grains.Caller, o *Order) error {
 	return Parcels.On(c).Add(ctx, Parcel{txn.TryOf(ctx).Run, o.Wine, o.Bottles})
 }
 
-// Till is the way to the payment service.
+// Till lets the steps of the saga reach the payment service.
 type Till interface {
 	grains.Keyed[string]
 	// Charge charges a card at most once for each key. Error: ErrDeclined.
 	Charge(ctx context.Context, key, order, card string, amount wine.Money) error
-	// Refund undoes the charge with that key, if there is one or comes one.
+	// Refund undoes the charge with that key, whether it has been made or arrives later.
 	Refund(ctx context.Context, key string) error
 }
 

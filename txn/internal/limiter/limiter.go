@@ -1,14 +1,15 @@
 // Package limiter is internal to the framework: it decides when the runs of a saga may attempt a call that has a rate limit or a
 // concurrency limit. A [State] belongs to one step and one key. Its methods do no I/O and read no clock.
 //
-// A run asks for a permit just before each attempt. If there is no room, the run joins a queue and sleeps on disk. When there is
-// room, [State.Admit] reserves it for the first runs of the queue, and the host wakes them to ask again. Only a permit has a start
-// time, and that is at most a few seconds ahead. So reservations that an outage has delayed cannot all start at once.
+// A run asks for a permit just before each attempt. If there is no capacity, the run joins a queue and sleeps on disk. When there
+// is capacity, [State.Admit] reserves it for the first runs of the queue, and the host wakes them to ask again. Only a permit has
+// a start time, and that time is at most a few seconds ahead. So reservations that an outage has delayed cannot all start at
+// once.
 //
-// A release can be lost, and a run can end or be deleted without one. So while the queue waits for a lease, [State.Check] has the
-// host ask the runs that hold one whether they still need it.
+// A release can be lost, and a run can end or be deleted without one. So while the queue waits for a lease, [State.Check] makes
+// the host ask the runs that hold leases whether they still need them.
 //
-// The State has both ends of the queue. The host stores the middle in pages, so no operation costs more with a longer queue.
+// The State holds both ends of the queue. The host stores the middle in pages, so no operation costs more with a longer queue.
 package limiter
 
 import (
@@ -18,19 +19,19 @@ import (
 )
 
 const (
-	// PageSize is how many runs a page of the queue has, and how many can have a reservation at once.
+	// PageSize is the number of runs in a page of the queue, and the maximum number of runs that can have a reservation at once.
 	PageSize = 64
 	// horizon is how far ahead of their start time runs are woken. It hides the time that waking takes.
 	horizon = time.Second
 	// ReservationTime is how long a woken run has to ask again.
 	ReservationTime = 10 * time.Second
-	// CheckInterval is how often the run of a lease is asked about it, while others wait.
+	// CheckInterval is how often the run that holds a lease is asked whether it still needs it, while other runs wait.
 	CheckInterval = 20 * time.Second
 )
 
-// Limits are those of a step. A zero field is no limit.
+// Limits are the limits of a step. A zero field means no limit.
 type Limits struct {
-	// Interval is the least time between the start times of two permits.
+	// Interval is the minimum time between the start times of two permits.
 	Interval time.Duration
 	// Concurrency is how many runs may have a lease.
 	Concurrency int
@@ -44,7 +45,7 @@ type State struct {
 	Leases       []Lease       `pb:"2"`
 	Reservations []Reservation `pb:"3"`
 
-	// The queue has the ids of runs: Head, then the pages from FirstPage to before EndPage, and then Tail.
+	// The queue holds the ids of runs: Head, then the pages from FirstPage up to but excluding EndPage, and then Tail.
 	Head      []string `pb:"4"`
 	FirstPage uint64   `pb:"5"`
 	EndPage   uint64   `pb:"6"`
@@ -53,15 +54,15 @@ type State struct {
 
 // Lease counts an attempt for the concurrency limit, until the run releases it, it is revoked, or it expires.
 type Lease struct {
-	Run     uint64    `pb:"1,fixed"` // a hash of the id
+	Run     uint64    `pb:"1,fixed"` // a hash of the run's id
 	Expires time.Time `pb:"2"`
 
-	// Release 0.5 drops these when it stores the state.
-	ID    string    `pb:"3"` // of the run
+	// Release 0.5 drops these fields when it stores the state.
+	ID    string    `pb:"3"` // the run's id
 	Check time.Time `pb:"4"` // when the run is to be asked next
 }
 
-// Reservation keeps room for a run that is being woken.
+// Reservation reserves capacity for a run that is being woken.
 type Reservation struct {
 	Run     string    `pb:"1"`
 	Expires time.Time `pb:"2"`
@@ -69,16 +70,16 @@ type Reservation struct {
 
 // Request asks for a permit.
 type Request struct {
-	// Lead is the least time until the start. It is positive if the run has just missed the start time of a permit.
+	// Lead is the minimum time until the start. It is positive if the run has just missed the start time of a permit.
 	Lead time.Duration
-	// Lease is how long after its start time the attempt has surely ended.
+	// Lease is how long after its start time the attempt has certainly ended.
 	Lease time.Duration
 }
 
-// Permit allows one attempt. The zero value says that the run has joined the queue.
+// Permit allows one attempt. The zero value means that the run has joined the queue.
 type Permit struct {
 	Start   time.Time
-	Expires time.Time // of the lease, which it identifies; zero without a concurrency limit
+	Expires time.Time // when the lease expires, which also identifies the lease; zero without a concurrency limit
 }
 
 // Clone returns a copy that shares no memory.
@@ -96,12 +97,12 @@ func hashOf(run string) uint64 {
 
 func (s *State) hasQueue() bool { return len(s.Head)+len(s.Tail) > 0 || s.FirstPage < s.EndPage }
 
-// earliest is the first start time that the rate limit allows.
-func (s *State) earliest(l Limits) time.Time { return s.Last.Add(l.Interval) }
+// earliestStart returns the first start time that the rate limit allows.
+func (s *State) earliestStart(l Limits) time.Time { return s.Last.Add(l.Interval) }
 
-// nextStart is the start time that a run without a reservation can expect.
+// nextStart returns the start time that a run without a reservation can expect.
 func (s *State) nextStart(l Limits, now time.Time) time.Time {
-	return latest(s.earliest(l), now).Add(time.Duration(len(s.Reservations)) * l.Interval)
+	return laterTime(s.earliestStart(l), now).Add(time.Duration(len(s.Reservations)) * l.Interval)
 }
 
 func (s *State) isAtConcurrency(l Limits) bool {
@@ -113,7 +114,7 @@ func (s *State) isFull(l Limits) bool { return len(s.Reservations) >= PageSize |
 // waitsForLease reports whether the concurrency limit holds up the queue.
 func (s *State) waitsForLease(l Limits) bool { return s.hasQueue() && s.isAtConcurrency(l) }
 
-func (s *State) hasRoom(l Limits, now time.Time) bool {
+func (s *State) hasCapacity(l Limits, now time.Time) bool {
 	return !s.isFull(l) && (l.Interval == 0 || !s.nextStart(l, now).After(now.Add(horizon)))
 }
 
@@ -136,16 +137,16 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 	before := len(s.Reservations) + len(s.Leases)
 	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run })
 	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.After(now) })
-	hasTurn := len(s.Reservations)+len(s.Leases) < before || r.Lead > 0
+	hasPriority := len(s.Reservations)+len(s.Leases) < before || r.Lead > 0
 	s.expire(now)
 	earliest := now.Add(r.Lead)
 	permit := Permit{Start: earliest}
 	if l.Interval > 0 {
-		permit.Start = latest(earliest, s.earliest(l))
+		permit.Start = laterTime(earliest, s.earliestStart(l))
 	}
 
 	switch {
-	case !hasTurn && (s.hasQueue() || !s.hasRoom(l, now)):
+	case !hasPriority && (s.hasQueue() || !s.hasCapacity(l, now)):
 		s.Tail = append(s.Tail, run)
 		return Permit{}
 	case s.isFull(l) || permit.Start.After(earliest.Add(2*horizon)):
@@ -171,10 +172,10 @@ func (s *State) Release(run string, p Permit) {
 	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.Equal(p.Expires) })
 }
 
-// Check returns the leases whose runs the host must ask now. It calls Revoke for each run that has no attempt under way.
+// Check returns the leases whose runs the host must ask now. The host calls Revoke for each run that has no attempt in progress.
 //
-// Leases that are nearly due come along, so that checks are rare. A new lease never does: it could have the same expiry as its
-// run's next one, to which the answer does not apply.
+// Leases that are nearly due are included, so that checks are rare. A new lease is never included, because it could have the same
+// expiry as its run's next lease, to which the answer does not apply.
 func (s *State) Check(l Limits, now time.Time) (leases []Lease) {
 	s.expire(now)
 	if !s.waitsForLease(l) {
@@ -202,22 +203,22 @@ func (s *State) Revoke(revoked Lease, end time.Time) {
 	}
 }
 
-// Decline ends the reservation that Admit has made for a run at that time. It leaves a later one alone, which may be all that keeps
-// the run in the queue.
+// Decline ends the reservation that Admit has made for a run at that time. It leaves a later reservation alone, which may be all
+// that keeps the run in the queue.
 func (s *State) Decline(run string, admitted time.Time) {
 	expires := admitted.Add(ReservationTime)
 	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run && r.Expires.Equal(expires) })
 }
 
-// Admit reserves the room that there is for the runs of Head, and returns those. The host wakes them, and calls Decline for each
-// that no longer waits.
+// Admit reserves the available capacity for the runs in Head, and returns the admitted runs. The host wakes them, and calls
+// Decline for each run that no longer waits.
 func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	s.expire(now)
 	if len(s.Head) == 0 && s.FirstPage == s.EndPage {
-		s.Head = s.cutTail()
+		s.Head = s.popTailPage()
 	}
 
-	for ; len(s.Head) > 0 && s.hasRoom(l, now); s.Head = s.Head[1:] {
+	for ; len(s.Head) > 0 && s.hasCapacity(l, now); s.Head = s.Head[1:] {
 		// A run can be in the queue twice, for example after Resume.
 		if run := s.Head[0]; !slices.ContainsFunc(s.Reservations, func(r Reservation) bool { return r.Run == run }) {
 			runs = append(runs, run)
@@ -228,8 +229,8 @@ func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	return runs
 }
 
-// cutTail takes up to a page of runs from the front of Tail.
-func (s *State) cutTail() []string {
+// popTailPage takes up to a page of runs from the front of Tail.
+func (s *State) popTailPage() []string {
 	n := min(len(s.Tail), PageSize)
 	runs := s.Tail[:n:n]
 	s.Tail = s.Tail[n:]
@@ -245,7 +246,7 @@ func (s *State) Spill() (page uint64, runs []string) {
 
 	s.EndPage++
 
-	return s.EndPage - 1, s.cutTail()
+	return s.EndPage - 1, s.popTailPage()
 }
 
 // Refill returns the page that the host must move to Head before it calls Admit.
@@ -281,15 +282,15 @@ func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 	case s.hasQueue() && !s.isFull(l) && l.Interval == 0:
 		consider(now)
 	case s.hasQueue() && !s.isFull(l):
-		consider(s.nextStart(l, now).Add(-horizon / 2)) // Half of the horizon then has room, so several runs are woken at once.
-	case !ok && s.earliest(l).After(now):
-		consider(s.earliest(l))
+		consider(s.nextStart(l, now).Add(-horizon / 2)) // Half of the horizon is then free, so several runs are woken at once.
+	case !ok && s.earliestStart(l).After(now):
+		consider(s.earliestStart(l))
 	}
 
-	return latest(at, now), ok
+	return laterTime(at, now), ok
 }
 
-func latest(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}

@@ -1,13 +1,13 @@
-// Package backups takes the backups of package app: by a schedule, or when a person asks. None is incremental, and all are in one directory:
+// Package backups takes the backups of package app, on a schedule or on request. All are full backups, and are in one directory:
 //
-//	scheduled-20260102T030000Z  by the schedule, which deletes it in time
-//	partial-20260103T030000Z    by the schedule, while a silo or the storage of files is down. The next backup of the schedule replaces it
-//	manual-20260102T141500Z     by a person, who deletes it
-//	.unfinished                 one that is being written or deleted. After a crash, the next backup removes it
+//	scheduled-20260102T030000Z  taken by the schedule, which eventually deletes it
+//	partial-20260103T030000Z    taken by the schedule while a silo or the file storage is down; the next scheduled backup replaces it
+//	manual-20260102T141500Z     taken by a person, who must delete it
+//	.unfinished                 a backup that is being written or deleted; after a crash, the next backup removes it
 //	.lock                       held by the process that uses .unfinished
 //
-// A backup gets its name when it has been read back, and loses its name before its files go. So each name is a whole backup, and
-// the directory is the only state of the schedule.
+// A backup gets its final name after it has been read back and verified, and is renamed before its files are deleted. So each
+// final name refers to a complete backup, and the directory is the schedule's only state.
 package backups
 
 import (
@@ -26,7 +26,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 )
 
-// Operator is what backups need of a *cluster.Operator.
+// Operator is the part of a *cluster.Operator that backups need.
 type Operator interface {
 	Inspect(context.Context, cluster.Inspection) (*cluster.Report, error)
 	Backup(ctx context.Context, dir string, options cluster.BackupOptions) (*cluster.Backup, error)
@@ -36,11 +36,11 @@ type Operator interface {
 // Directory holds backups.
 type Directory struct {
 	Path string
-	// Space tells the bytes of the disk at a path. It is DiskSpace, except in tests.
+	// Space returns the free and total bytes of the disk at a path. It is DiskSpace, except in tests.
 	Space func(path string) (free, total uint64, err error)
 }
 
-// DiskSpace asks the operating system.
+// DiskSpace returns the free and total bytes of the disk at path, according to the operating system.
 func DiskSpace(path string) (free, total uint64, err error) {
 	usage, err := disk.OS.GetDiskUsage(path)
 	return usage.AvailBytes, usage.TotalBytes, err
@@ -61,11 +61,11 @@ func nameOf(kind string, taken time.Time) string {
 	return kind + taken.UTC().Format("-20060102T150405Z")
 }
 
-// TakeManual takes a backup that the schedule neither counts nor deletes, and returns its path. It also returns the path
-// with a cluster.ErrLostFile.
-func (d Directory) TakeManual(ctx context.Context, from Operator) (path string, err error) {
-	err = d.locked(func() error {
-		b, err := d.take(ctx, from, manual, cluster.BackupOptions{})
+// TakeManual takes a backup that the schedule neither counts nor deletes, and returns its path. If the error is a
+// cluster.ErrLostFile, it still returns the path.
+func (d Directory) TakeManual(ctx context.Context, admin Operator) (path string, err error) {
+	err = d.withLock(func() error {
+		b, err := d.take(ctx, admin, manual, cluster.BackupOptions{})
 		path = b.path
 		return err
 	})
@@ -73,9 +73,9 @@ func (d Directory) TakeManual(ctx context.Context, from Operator) (path string, 
 	return path, err
 }
 
-// locked runs work under the directory's lock file, so that work alone uses .unfinished. It removes .unfinished before and
+// withLock runs work under the directory's lock file, so that only work uses .unfinished. It removes .unfinished before and
 // afterwards. It returns errBusy if another backup has the lock.
-func (d Directory) locked(work func() error) error {
+func (d Directory) withLock(work func() error) error {
 	if err := os.MkdirAll(d.Path, 0o700); err != nil {
 		return err
 	}
@@ -98,26 +98,26 @@ func (d Directory) locked(work func() error) error {
 
 func (d Directory) unfinished() string { return filepath.Join(d.Path, unfinished) }
 
-// stored is a finished backup: it was verified, and has its final name.
-type stored struct {
+// finishedBackup is a finished backup: it was verified, and has its final name.
+type finishedBackup struct {
 	path  string
 	taken time.Time
 	files backup.Stored
 }
 
-func storedAt(path string, m *backup.Manifest) stored {
-	b := stored{path: path, taken: m.Taken}
+func newFinishedBackup(path string, m *backup.Manifest) finishedBackup {
+	b := finishedBackup{path: path, taken: m.Taken}
 	if m.Stored != nil {
 		b.files = *m.Stored
 	}
 	return b
 }
 
-// take writes a backup, reads it back, and names it. It returns the backup with a cluster.ErrLostFile too. The directory is
-// locked.
-func (d Directory) take(ctx context.Context, from Operator, kind string, options cluster.BackupOptions) (stored, error) {
+// take writes a backup, verifies it, and gives it its final name. If the error is a cluster.ErrLostFile, it still returns the
+// backup. The caller holds the directory's lock.
+func (d Directory) take(ctx context.Context, admin Operator, kind string, options cluster.BackupOptions) (finishedBackup, error) {
 	if err := d.checkSpace(); err != nil {
-		return stored{}, err
+		return finishedBackup{}, err
 	}
 
 	ctx, abort := context.WithCancelCause(ctx)
@@ -129,33 +129,33 @@ func (d Directory) take(ctx context.Context, from Operator, kind string, options
 		}
 	}
 
-	_, lost := from.Backup(ctx, d.unfinished(), options)
+	_, backupErr := admin.Backup(ctx, d.unfinished(), options)
 	if ctx.Err() != nil {
-		return stored{}, context.Cause(ctx)
+		return finishedBackup{}, context.Cause(ctx)
 	}
-	if lost != nil && !errors.Is(lost, cluster.ErrLostFile) {
-		return stored{}, lost
+	if backupErr != nil && !errors.Is(backupErr, cluster.ErrLostFile) {
+		return finishedBackup{}, backupErr
 	}
 
 	m, err := cluster.VerifyBackup(d.unfinished())
 	if err != nil {
-		return stored{}, err
+		return finishedBackup{}, err
 	}
 
-	b := storedAt(filepath.Join(d.Path, nameOf(kind, m.Taken)), m)
+	b := newFinishedBackup(filepath.Join(d.Path, nameOf(kind, m.Taken)), m)
 	if err := os.Rename(d.unfinished(), b.path); err != nil {
-		return stored{}, err
+		return finishedBackup{}, err
 	}
 
-	return b, cmp.Or(osfile.SyncDir(d.Path), lost)
+	return b, cmp.Or(osfile.SyncDir(d.Path), backupErr)
 }
 
-// checkSpace keeps a backup from filling a disk that the silo may share. It fails if less than a tenth of the disk and less
-// than 8 GiB are free. With so little room, a silo stops taking the changes of devices.
+// checkSpace keeps a backup from filling a disk that the silo may share. It fails if less than a tenth of the disk and less than
+// 8 GiB are free. With so little free space, a silo stops accepting the changes of devices.
 func (d Directory) checkSpace() error {
 	free, total, err := d.Space(d.Path)
 	if err != nil {
-		return nil // Some network file systems cannot tell. A write fails there when they are full.
+		return nil // Some network file systems do not report free space. Writes fail there when they are full.
 	}
 	if reserve := min(total/10, 8<<30); free < reserve {
 		return fmt.Errorf("%w: %s has %d MB free, and a backup leaves %d MB", errFull, d.Path, free/1e6, reserve/1e6)
@@ -164,15 +164,15 @@ func (d Directory) checkSpace() error {
 	return nil
 }
 
-// list returns the backups of one kind and one cluster up to a time, the newest first. Those of other clusters
-// are left out: a silo that has started on an empty disk must not delete the backups of the lost one.
-func (d Directory) list(kind, clusterID string, until time.Time) ([]stored, error) {
+// list returns the backups of one kind and one cluster up to a time, the newest first. Backups of other clusters are left out: a
+// silo that has started on an empty disk must not delete the backups of the lost cluster.
+func (d Directory) list(kind, clusterID string, until time.Time) ([]finishedBackup, error) {
 	entries, err := os.ReadDir(d.Path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
 
-	var all []stored
+	var all []finishedBackup
 	for _, entry := range slices.Backward(entries) {
 		path := filepath.Join(d.Path, entry.Name())
 		m, err := backup.Read(path)
@@ -181,16 +181,16 @@ func (d Directory) list(kind, clusterID string, until time.Time) ([]stored, erro
 		}
 
 		if m.Cluster == clusterID && !m.Taken.After(until) {
-			all = append(all, storedAt(path, m))
+			all = append(all, newFinishedBackup(path, m))
 		}
 	}
 
 	return all, nil
 }
 
-// prune deletes the backups of a kind up to newest, except the last keep of them, the bases of incremental backups, and
-// the last copies of files that newest lacks. The directory is locked.
-func (d Directory) prune(kind, clusterID string, newest stored, keep int) error {
+// prune deletes the backups of a kind up to newest, except the last keep of them, the bases of incremental backups, and the last
+// copies of files that newest lacks. The caller holds the directory's lock.
+func (d Directory) prune(kind, clusterID string, newest finishedBackup, keep int) error {
 	all, err := d.list(kind, clusterID, newest.taken)
 	if err != nil || len(all) <= keep {
 		return err
@@ -201,7 +201,7 @@ func (d Directory) prune(kind, clusterID string, newest stored, keep int) error 
 		return err
 	}
 
-	var failed error
+	var errs error
 	needed := lastCopies(all, newest.files)
 	for _, old := range all[keep:] {
 		if needed[old.path] {
@@ -213,16 +213,17 @@ func (d Directory) prune(kind, clusterID string, newest stored, keep int) error 
 			err = d.remove(old.path)
 		}
 
-		failed = errors.Join(failed, err)
+		errs = errors.Join(errs, err)
 	}
 
-	return failed
+	return errs
 }
 
-// lastCopies returns the paths of the newest backups that have the files which a backup lacks. all has the newest first.
-func lastCopies(all []stored, of backup.Stored) map[string]bool {
+// lastCopies returns the paths of the newest backups that contain the stored files that are missing from latest. all is sorted
+// newest first.
+func lastCopies(all []finishedBackup, latest backup.Stored) map[string]bool {
 	paths := map[string]bool{}
-	keepFirst := func(has func(stored) bool) (first stored) {
+	keepFirst := func(has func(finishedBackup) bool) (first finishedBackup) {
 		if i := slices.IndexFunc(all, has); i >= 0 {
 			first = all[i]
 			paths[all[i].path] = true
@@ -230,18 +231,18 @@ func lastCopies(all []stored, of backup.Stored) map[string]bool {
 		return first
 	}
 
-	if of.LeftOut { // The newest backup with files takes its place, and may lack some itself.
-		of = keepFirst(func(b stored) bool { return !b.files.LeftOut }).files
+	if latest.LeftOut { // Use the newest backup that has files instead. It may lack some files itself.
+		latest = keepFirst(func(b finishedBackup) bool { return !b.files.LeftOut }).files
 	}
 
-	for _, name := range of.Lost {
-		keepFirst(func(b stored) bool { return backup.HoldsFile(b.path, name) })
+	for _, name := range latest.Lost {
+		keepFirst(func(b finishedBackup) bool { return backup.HoldsFile(b.path, name) })
 	}
 
 	return paths
 }
 
-// remove renames a backup before it deletes the files, so that a crash leaves no partial backup under a proper name.
+// remove renames a backup before it deletes the files, so that a crash leaves no partial backup under a final name.
 func (d Directory) remove(path string) error {
 	if err := os.Rename(path, d.unfinished()); err != nil {
 		return err

@@ -17,57 +17,57 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Package app runs Schedule.Run as a service on each silo that has BACKUPS. At least once a minute it checks whether this
-// silo is the one that backs up, and whether a backup is due. It then takes one, and deletes old ones. The silo calls
-// Examine from other goroutines, to report troubles (failing background work) in its status and metrics.
+// Package app runs Schedule.Run as a service on each silo that has BACKUPS. At least once a minute it checks whether this silo is
+// the one that backs up, and whether a backup is due. It then takes one, and deletes old ones. The silo calls Examine from other
+// goroutines, to report health warnings in its status and metrics.
 
-// Label marks the silos that have a schedule. It is also the name of their service, and of its troubles.
+// Label marks the silos that have a schedule. It is also the name of their service, and of its health warnings.
 const Label = "backups"
 
 const (
-	// lookEvery is how often a schedule looks at the cluster, the directory and the clock. Each may change while it waits.
-	lookEvery = time.Minute
+	// checkInterval is how often a schedule checks the cluster, the directory and the clock. Each may change while it waits.
+	checkInterval = time.Minute
 	// takeOverAfter is how long the silo that backs up may be down before the next one does its job.
 	takeOverAfter = 5 * time.Minute
-	// firstPause and lastPause are the times between the tries of a backup that fails.
-	firstPause, lastPause = 2 * time.Second, 10 * time.Minute
+	// minRetryDelay and maxRetryDelay bound the exponential backoff between attempts of a failing backup.
+	minRetryDelay, maxRetryDelay = 2 * time.Second, 10 * time.Minute
 )
 
 // Schedule takes a backup whenever the newest one is older than Every.
 type Schedule struct {
 	Directory
 	Every   time.Duration
-	Keep    int                                     // how many scheduled backups stay
+	Keep    int                                     // how many scheduled backups are kept
 	Operate func(context.Context) (Operator, error) // connects to this silo as an administrator
 	Log     *slog.Logger
 
-	taking, pruning wire.Failing // whether the last backup, and the last deletion of old ones, have failed
-	othersDown      time.Time    // since when all silos that precede this one are down; only Run uses it
+	backupFailure, pruneFailure wire.Failing // whether the last backup, and the last deletion of old ones, have failed
+	othersDownSince             time.Time    // the time since which all silos that precede this one have been down; only Run uses it
 
 	mu   sync.Mutex
-	last stored    // zero while there is no backup, or another silo backs up
-	due  time.Time // zero while another silo backs up
+	last finishedBackup // zero while there is no backup, or another silo backs up
+	due  time.Time      // zero while another silo backs up
 }
 
 // Run follows the schedule on the silo at addr, until ctx ends.
 func (s *Schedule) Run(ctx context.Context, addr string) {
-	s.expect(stored{})
-	for pause := firstPause; ; {
+	s.scheduleNext(finishedBackup{})
+	for delay := minRetryDelay; ; {
 		wait, err := s.backUpIfDue(ctx, addr)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case errors.Is(err, errBusy):
-			wait = firstPause
+			wait = minRetryDelay
 		case err != nil:
-			s.Log.Error("a backup has failed, and is tried again after a pause", "error", err, "pause", pause)
-			s.taking.Note(err)
-			wait = pause
-			pause = backoff.Next(pause, lastPause)
+			s.Log.Error("a backup has failed, and will be retried after a delay", "error", err, "pause", delay)
+			s.backupFailure.Note(err)
+			wait = delay
+			delay = backoff.Next(delay, maxRetryDelay)
 		default:
-			s.taking.Note(nil)
-			wait = min(wait, lookEvery)
-			pause = firstPause
+			s.backupFailure.Note(nil)
+			wait = min(wait, checkInterval)
+			delay = minRetryDelay
 		}
 
 		if !backoff.Sleep(ctx, wait) {
@@ -91,26 +91,26 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 
 	if s.anotherBacksUp(report, addr) {
 		s.standBy()
-		return lookEvery, nil
+		return checkInterval, nil
 	}
 
-	all, err := s.list(scheduled, report.Cluster, time.Now()) // A backup from the future, by a wrong clock, would delay the next.
+	all, err := s.list(scheduled, report.Cluster, time.Now()) // A backup dated in the future by a wrong clock would delay the next backup.
 	if err != nil {
 		return 0, err
 	}
 
-	var last stored
+	var last finishedBackup
 	if len(all) > 0 {
 		last = all[0]
 	}
 
-	if wait := s.expect(last); wait > 0 {
+	if wait := s.scheduleNext(last); wait > 0 {
 		return wait, nil
 	}
 
-	err = s.locked(func() error {
-		if len(all) > s.Keep { // as after Keep was lowered, which may be the only way to make room
-			s.pruning.Note(s.prune(scheduled, report.Cluster, last, s.Keep))
+	err = s.withLock(func() error {
+		if len(all) > s.Keep { // for example after Keep was lowered, which may be the only way to free space
+			s.pruneFailure.Note(s.prune(scheduled, report.Cluster, last, s.Keep))
 		}
 
 		newest, err := s.take(ctx, admin, scheduled, cluster.BackupOptions{})
@@ -126,18 +126,18 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 		}
 
 		last = newest
-		s.pruning.Note(errors.Join(s.prune(scheduled, report.Cluster, newest, s.Keep), s.prune(partial, report.Cluster, newest, 0)))
+		s.pruneFailure.Note(errors.Join(s.prune(scheduled, report.Cluster, newest, s.Keep), s.prune(partial, report.Cluster, newest, 0)))
 		return nil
 	})
 
-	return s.expect(last), err
+	return s.scheduleNext(last), err
 }
 
-// errPartial says that the newest backup lacks the data of a silo, or the bytes of all files.
+// errPartial means that the newest backup lacks the data of a silo, or the bytes of all files.
 var errPartial = errors.New("only a partial backup was taken")
 
 // takePartial takes a partial backup after a complete one was refused, at most once in each interval. It deletes only earlier
-// partial ones. It always returns an error, so that the complete backup stays due. The directory is locked.
+// partial backups. It always returns an error, so that the complete backup stays due. The caller holds the directory's lock.
 func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID string, refusal error) error {
 	earlier, err := s.list(partial, clusterID, time.Now())
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 	}
 
 	if len(earlier) == 0 || time.Since(earlier[0].taken) >= s.Every {
-		if err := os.RemoveAll(s.unfinished()); err != nil { // what the refused backup has left
+		if err := os.RemoveAll(s.unfinished()); err != nil { // remove what the refused backup has left behind
 			return err
 		}
 
@@ -159,34 +159,34 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 		}
 
 		s.Log.Warn("a partial backup was taken and verified", "directory", newest.path, "cause", refusal)
-		s.pruning.Note(s.prune(partial, clusterID, newest, 1))
+		s.pruneFailure.Note(s.prune(partial, clusterID, newest, 1))
 	}
 
 	return fmt.Errorf("%w: %w", errPartial, refusal)
 }
 
-// anotherBacksUp says whether the backups are the job of a silo other than the one at addr. Only one silo takes them,
-// because two backups at a time abort each other. It is the first by address of those that have a schedule. A silo that is
-// down keeps the job for takeOverAfter, so that a restart does not scatter the backups.
+// anotherBacksUp reports whether the backups are the job of a silo other than the one at addr. Only one silo takes them, because
+// two backups at a time abort each other. Of the silos that have a schedule, it is the one with the lowest address. A silo that
+// is down keeps the job for takeOverAfter, so that a restart does not scatter the backups.
 func (s *Schedule) anotherBacksUp(r *cluster.Report, addr string) bool {
 	before := slices.DeleteFunc(slices.Clone(r.Silos), func(other cluster.SiloReport) bool {
 		_, hasSchedule := other.Labels[Label]
 		return !hasSchedule || other.Addr >= addr || other.Log == cluster.LogNone
 	})
 	if len(before) == 0 || slices.ContainsFunc(before, func(other cluster.SiloReport) bool { return other.State != "dead" }) {
-		s.othersDown = time.Time{}
+		s.othersDownSince = time.Time{}
 		return len(before) > 0
 	}
 
-	if s.othersDown.IsZero() {
-		s.othersDown = time.Now()
+	if s.othersDownSince.IsZero() {
+		s.othersDownSince = time.Now()
 	}
 
-	return time.Since(s.othersDown) < takeOverAfter
+	return time.Since(s.othersDownSince) < takeOverAfter
 }
 
-// expect notes the newest backup, which may be zero, and returns how long it is until the next is due.
-func (s *Schedule) expect(last stored) time.Duration {
+// scheduleNext records the newest backup, which may be zero, and returns how long it is until the next is due.
+func (s *Schedule) scheduleNext(last finishedBackup) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -201,44 +201,46 @@ func (s *Schedule) expect(last stored) time.Duration {
 	return time.Until(s.due)
 }
 
-// standBy notes that another silo takes the backups, so that Examine reports none as overdue here.
+// standBy records that another silo takes the backups, so that Examine reports none as overdue here.
 func (s *Schedule) standBy() {
-	s.pruning.Note(nil)
+	s.pruneFailure.Note(nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last = stored{}
+	s.last = finishedBackup{}
 	s.due = time.Time{}
 }
 
-// Examine reports the troubles of the schedule, and the age of its newest backup. It waits for no disk.
+// Examine reports the health warnings of the schedule, and the age of its newest backup. It does no disk I/O.
 func (s *Schedule) Examine(f *wire.Findings) {
-	trouble := func(what, next string) wire.Trouble {
+	warning := func(what, next string) wire.Trouble {
 		return wire.Trouble{Area: wire.AreaService, Name: Label, What: what, Next: next}
 	}
-	if err := s.taking.Err(); errors.Is(err, errFull) || errors.Is(err, syscall.ENOSPC) {
-		s.taking.Report(f, trouble("the disk has no room for a backup", "Lower BACKUP_KEEP, free some space in BACKUPS, or enlarge its disk"))
+	if err := s.backupFailure.Err(); errors.Is(err, errFull) || errors.Is(err, syscall.ENOSPC) {
+		s.backupFailure.Report(f, warning("the disk has no space for a backup", "Lower BACKUP_KEEP, free some space in BACKUPS, or enlarge its disk"))
 	} else if errors.Is(err, errPartial) && errors.Is(err, seam.ErrStorage) {
-		s.taking.Report(f, trouble("the last backup is partial, and has no files",
+		s.backupFailure.Report(f, warning("the last backup is partial, and has no files",
 			"Repair the storage of Config.Files. The complete backups are kept meanwhile"))
 	} else if errors.Is(err, errPartial) {
-		s.taking.Report(f, trouble("the last backup is partial", "Start the silos that are down, or remove them. The complete backups are kept meanwhile"))
+		s.backupFailure.Report(f,
+			warning("the last backup is partial", "Start the silos that are down, or remove them. The complete backups are kept meanwhile"))
 	} else {
-		s.taking.Report(f, trouble("the last backup has failed", "Bring all silos up, and see that this one may write to BACKUPS. Its log has the cause"))
+		s.backupFailure.Report(f, warning("the last backup has failed",
+			"Bring all silos up, and see that this one may write to BACKUPS. Its log has the cause"))
 	}
 
-	s.pruning.Report(f, trouble("old backups cannot be deleted", "See that the silo owns all that is in BACKUPS. It tries again after the next backup"))
+	s.pruneFailure.Report(f, warning("old backups cannot be deleted", "See that the silo owns all that is in BACKUPS. It tries again after the next backup"))
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if !s.due.IsZero() && time.Since(s.due) > s.Every/2 {
-		overdue := trouble("a backup is overdue", "See whether the disk of BACKUPS answers. If backups take so long, raise BACKUP_EVERY")
+		overdue := warning("a backup is overdue", "See whether the disk of BACKUPS answers. If backups take so long, raise BACKUP_EVERY")
 		overdue.Cause = fmt.Sprintf("it was due at %s", s.due.UTC().Format(time.RFC3339))
 		f.Trouble(overdue)
 	}
 
 	if lost := s.last.files.Lost; len(lost) > 0 {
-		lacking := trouble("the last backup lacks files whose bytes are lost",
+		lacking := warning("the last backup lacks files whose bytes are lost",
 			"Upload them again, delete them, or copy their bytes from an earlier backup. The log names their keys. The next backup checks again")
 		lacking.Count = len(lost)
 		lacking.Cause = s.last.path + " lists their names in backup.json"

@@ -19,7 +19,7 @@ import (
 
 const (
 	index = "index.html"
-	// assets has the files whose names change with their contents.
+	// assets is the folder of the files whose names change with their contents.
 	assets = "assets/"
 )
 
@@ -28,8 +28,8 @@ type handler struct {
 	etags map[string]string // of each file that is served, by its name
 }
 
-// New returns the handler of files that do not change. It reads each once, because embedded files have no time by which
-// browsers could tell versions apart.
+// New returns a handler for files that do not change. It hashes each file once for its ETag, because embedded files have no
+// modification time by which browsers could tell versions apart.
 func New(files fs.FS) (http.Handler, error) {
 	h := &handler{files, map[string]string{}}
 	err := fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
@@ -45,7 +45,7 @@ func New(files fs.FS) (http.Handler, error) {
 	return h, err
 }
 
-// hidden says whether a file or one of its folders begins with a dot, as .env does.
+// hidden reports whether a file or one of its folders begins with a dot, as .env does.
 func hidden(name string) bool {
 	return strings.Contains("/"+strings.TrimPrefix(name, ".well-known/"), "/.")
 }
@@ -119,7 +119,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	content := &watchedFile{ReadSeeker: f}
 	http.ServeContent(w, r, name, time.Time{}, content)
 
-	if content.failed.Load() { // Over HTTP/2, a browser would take the part for the whole file, and cache it.
+	if content.failed.Load() { // Over HTTP/2, a browser would mistake the truncated body for the whole file, and cache it.
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -138,8 +138,8 @@ func (f *watchedFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// find returns the file that answers a request. A path that is no file is taken for a client-side route, and gets
-// index.html. A missing script or picture does not, because the service worker and other caches would keep that answer.
+// find returns the file that answers a request. A path that is not a file is treated as a client-side route, and gets index.html.
+// A missing script or picture does not, because the service worker and other caches would keep that answer.
 func (h *handler) find(r *http.Request) (name string, found bool) {
 	name = strings.TrimPrefix(r.URL.Path, "/")
 	for _, file := range []string{name, path.Join(name, index)} {

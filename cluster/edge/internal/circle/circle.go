@@ -1,6 +1,6 @@
-// Package circle is the seam between an edge node and package friends. Friends are devices of other principals, with which the
-// node shares variables. Package friends implements [Driver], and the node calls only that interface. So a web page that does not
-// import friends links nothing of it.
+// Package circle is the interface between an edge node and package friends. Friends are devices of other principals, with which
+// the node shares variables. Package friends implements [Driver], and the node calls only that interface. So a web page that does
+// not import friends links none of its code.
 package circle
 
 import (
@@ -12,13 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// Option is what friends.Enable returns.
+// Option is the result of friends.Enable.
 type Option struct{ open func(Node) Driver }
 
-// NewOption returns an option that gives each node the Driver that open makes.
+// NewOption returns an option that gives each node the Driver that open creates.
 func NewOption(open func(Node) Driver) *Option { return &Option{open} }
 
-// Open makes the Driver of a node, before the node's machine loads any record. It returns nil unless NewOption has made the
+// Open creates the Driver of a node, before the node's machine loads any record. It returns nil unless NewOption created the
 // option.
 func Open(o *Option, n Node) Driver {
 	if o == nil || o.open == nil {
@@ -27,24 +27,24 @@ func Open(o *Option, n Node) Driver {
 	return o.open(n)
 }
 
-// Node is what a Driver needs of its node.
+// Node is the part of an edge node that a Driver uses.
 type Node struct {
 	// Machine is the node's state machine. The node's lock guards it.
 	Machine *device.Machine
 	// Step calls f under the node's lock, and then carries out the machine's effects.
 	Step func(f func(*device.Machine))
-	// Line returns a function that queues a notification of session.ServiceFriends on a session. That function does not
-	// wait.
+	// Line creates an outgoing queue for a session. It returns a function that queues a notification of session.ServiceFriends on
+	// that session. That function does not block.
 	Line func(*session.Session) (put func([]byte))
 	Warn func(message string, args ...any)
 }
 
-// Driver does the I/O for device.Friends, the state machine that exchanges changes with friends. Methods that device.Friends
-// has too are described there. A grant.Scope is a variable or a range of variables that may be shared.
+// Driver does the I/O for device.Friends, the state machine that exchanges changes with friends. Methods that device.Friends also
+// has are documented there. A grant.Scope is a variable or a range of variables that may be shared.
 type Driver interface {
-	// These methods are called under the node's lock. Act carries out the effects of device.Friends, and follows each Take
-	// of the node's machine. Attach takes a session with a silo, and Meet one with a peer, before the session starts. The
-	// caller of leave must not hold the lock.
+	// These methods are called under the node's lock. Act carries out the effects of device.Friends, and is called after each
+	// Take of the node's machine. Attach registers a session with a silo, and Meet a session with a peer, before the session
+	// starts. The caller of leave must not hold the lock.
 	Start()
 	Act()
 	Attach(*session.Session)

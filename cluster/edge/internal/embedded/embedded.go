@@ -1,5 +1,5 @@
-// Package embedded is what the worker of a web page needs of its edge node, beyond what applications use. Package edge implements
-// it. Package worker uses it to serve the TypeScript client.
+// Package embedded defines the interface that the worker of a web page needs from its edge node, beyond what applications use.
+// Package edge implements it. Package worker uses it to serve the TypeScript client.
 package embedded
 
 import (
@@ -10,21 +10,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Prefix begins those keys in the device's database that belong to the worker. The node does not use them.
+// Prefix is the prefix of the keys in the device's database that belong to the worker. The node does not use them.
 const Prefix = "x"
 
 // Node is implemented by the engine of an edge node.
 type Node interface {
 	wire.Engine
-	// Persist waits until the device's database has all that reads of the node return.
+	// Persist waits until the device's database contains everything that reads of the node return.
 	Persist(ctx context.Context) error
-	// Overtake waits until the node shows all that any replica of a variable has now. If a replica is out of reach, it asks a
-	// majority, and without one the nearest.
+	// Overtake waits until the node's copy of a variable includes everything that any replica has now. If a replica is
+	// unreachable, it reads from a majority, and without a majority from the nearest replica.
 	Overtake(ctx context.Context, id wire.ID) error
-	// Pull reads a variable as a read with a wire.Tail does, but does not wait for a change. It returns the encoded state,
-	// or nil if the changes since the last read went to at instead.
+	// Pull reads a variable as a read with a wire.Tail does, but does not wait for a change. It returns the encoded state, or nil
+	// if the changes since the last read were stored in the Tail instead.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, err error)
-	// Partial says whether the node has asked for an input of a local view, and lacks it.
+	// Partial reports whether the node has requested an input of a local view, but has no copy of it.
 	Partial(view string) bool
 	// AwaitPartial waits until Partial returns want. It fails when ctx ends or the node is closed.
 	AwaitPartial(ctx context.Context, view string, want bool) error
@@ -46,8 +46,8 @@ type Range interface {
 type Receipt struct {
 	// Record is stored atomically with the change.
 	Record device.Record
-	// BeforeSilo is called before the change is sent, if a silo has to make it. Record is not stored then. If BeforeSilo
-	// fails, the change is not sent.
+	// BeforeSilo is called before the change is sent, if a silo has to apply it. Record is not stored then. If BeforeSilo fails,
+	// the change is not sent.
 	BeforeSilo func() error
 }
 
@@ -55,6 +55,6 @@ type (
 	// ReceiptKey is the context key of a [Receipt].
 	ReceiptKey struct{}
 	// PrincipalKey is the key of a string in the context of edge.Open: the principal that the node must have. The node then
-	// refuses a session with a silo as any other principal, even its first session.
+	// refuses a session with a silo that reports any other principal, even its first session.
 	PrincipalKey struct{}
 )

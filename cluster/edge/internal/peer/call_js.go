@@ -8,21 +8,21 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// A call connects two browsers of one principal by WebRTC. signaller.begin starts it on a goroutine of its own, with a link
-// that is admitted already. The call trades offer, answer and ICE candidates through a silo, and then serves the data
-// channel. It needs no proof of identity, because silos pass signals only between sessions of one principal.
+// A call connects two browsers of one principal by WebRTC. signaller.begin starts it on a goroutine of its own, with a link that
+// has already been admitted. The call exchanges the offer, the answer and the ICE candidates through a silo, and then serves the
+// data channel. It needs no proof of identity, because silos relay signals only between sessions of one principal.
 
-// A call is one connection that a silo introduces, from its offer to its end.
+// A call is one connection whose signalling goes through a silo, from its offer to its end.
 type call struct {
 	*link
 	*rtc
 	via     *signaller          // carries the signals
 	attempt uint32              // numbers the offer, so that signals of an earlier attempt are ignored
-	heard   chan peering.Signal // the peer's answer and candidates
+	signals chan peering.Signal // the peer's answer and candidates
 }
 
-// run makes the connection, and serves it until it ends. offered is the peer's offer, or "" if this side makes the offer.
-func (c *call) run(offered string) {
+// run establishes the connection, and serves it until it ends. offer is the peer's offer, or "" if this side makes the offer.
+func (c *call) run(offer string) {
 	p := c.via.Peers
 	var err error
 	c.rtc, err = p.newRTC(false)
@@ -32,7 +32,7 @@ func (c *call) run(offered string) {
 	}
 	defer c.close()
 
-	if err := c.connect(offered); err != nil {
+	if err := c.connect(offer); err != nil {
 		if c.ctx.Err() == nil && c.via.ctx.Err() == nil {
 			p.report("WebRTC", fmt.Errorf("%w (%w). Browsers in different networks need ICEServers", ErrUnreachable, err))
 		}
@@ -40,24 +40,25 @@ func (c *call) run(offered string) {
 	}
 
 	p.report("WebRTC", nil)
-	p.workers.Go(func() { _ = c.exchange(c.ctx, nil) }) // later candidates may give a better path
+	p.workers.Go(func() { _ = c.exchangeSignals(c.ctx, nil) }) // later candidates may give a better path
 	p.serve(c.link, c.channel)
 	p.release(c.link)
 	trySend(p.lost, struct{}{})
 }
 
 // connect sends this side's offer or answer, and returns when the data channel is open.
-func (c *call) connect(offered string) error {
-	ctx, cancel := context.WithTimeout(c.ctx, connectWithin)
+func (c *call) connect(offer string) error {
+	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
 	defer cancel()
 
-	// Without the session the attempt is unlikely to succeed, and would keep the next session from making another.
+	// Give up when the session with the silo ends. The attempt is then unlikely to succeed, and would prevent the next session
+	// from starting another attempt.
 	defer context.AfterFunc(c.via.ctx, cancel)()
 
 	kind := peering.Offer
-	if offered != "" {
+	if offer != "" {
 		kind = peering.Answer
-		if err := c.describe(ctx, "offer", offered); err != nil {
+		if err := c.setRemoteDescription(ctx, "offer", offer); err != nil {
 			return err
 		}
 	}
@@ -67,11 +68,11 @@ func (c *call) connect(offered string) error {
 	}
 
 	c.send(kind, c.connection.Get("localDescription").Get("sdp").String())
-	return c.exchange(ctx, c.channel.opened)
+	return c.exchangeSignals(ctx, c.channel.opened)
 }
 
-// exchange passes signals both ways, until done is closed.
-func (c *call) exchange(ctx context.Context, done <-chan struct{}) error {
+// exchangeSignals sends and receives signals, until done is closed.
+func (c *call) exchangeSignals(ctx context.Context, done <-chan struct{}) error {
 	for {
 		select {
 		case <-done:
@@ -80,12 +81,12 @@ func (c *call) exchange(ctx context.Context, done <-chan struct{}) error {
 			return ctx.Err()
 		case <-c.channel.ended:
 			return errChannel
-		case candidate := <-c.found:
+		case candidate := <-c.candidates:
 			c.send(peering.Candidate, candidate)
-		case signal := <-c.heard:
-			if signal.Kind == peering.Candidate { // one that this browser cannot use does no harm
+		case signal := <-c.signals:
+			if signal.Kind == peering.Candidate { // a candidate that this browser cannot use is harmless
 				_, _ = script.Await(ctx, c.connection, "addIceCandidate", map[string]any{"candidate": signal.Body, "sdpMLineIndex": 0})
-			} else if err := c.describe(ctx, "answer", signal.Body); err != nil {
+			} else if err := c.setRemoteDescription(ctx, "answer", signal.Body); err != nil {
 				return err
 			}
 		}

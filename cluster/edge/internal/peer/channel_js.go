@@ -12,11 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// This file adds flow control to a WebRTC data channel. The browser's callbacks feed it, and a session reads and writes it.
-// A browser delivers messages whether or not anybody reads them. So a side sends at most a window of frames that the
-// other has not read. Frames are binary messages. A text message says that another batch of them was read.
+// This file adds flow control to a WebRTC data channel. The browser's callbacks feed it, and a session reads and writes it. A
+// browser delivers messages whether or not anybody reads them. So a side sends at most one window of frames that the other side
+// has not read yet. Frames are binary messages. A text message acknowledges that another batch of frames has been read.
 const (
-	// window is how many frames may be unread, and batch how many one acknowledgement covers.
+	// window is how many frames may be unread, and batch is how many frames one acknowledgement covers.
 	window, batch = 128, 32
 	maxBuffered   = 256 << 10 // bytes in the browser's send buffer, above which Write waits
 )
@@ -25,16 +25,16 @@ var errChannel = errors.New("the data channel has failed or was closed")
 
 // channel is a session.Conn over an RTCDataChannel.
 type channel struct {
-	data          js.Value
-	stops         []func()      // remove the event listeners
-	opened, ended chan struct{} // closed when the data channel has opened, and when it has ended or failed
-	closed        chan struct{} // closed by Close
-	fail, shut    func()        // close ended and closed, once each
+	data            js.Value
+	stops           []func()      // remove the event listeners
+	opened, ended   chan struct{} // closed when the data channel has opened, and when it has ended or failed
+	closed          chan struct{} // closed by Close
+	fail, closeOnce func()        // close the channels ended and closed respectively, once each
 
-	frames   chan []byte   // received and not read yet; capacity window
-	read     int           // frames read; only the reader's goroutine uses it
-	unread   atomic.Int32  // frames sent, and not known to be read
-	writable chan struct{} // wakes Write, which then checks again; capacity 1
+	frames         chan []byte   // received and not read yet; capacity window
+	readCount      int           // frames read; only the reader's goroutine uses it
+	unacknowledged atomic.Int32  // frames sent, but not acknowledged yet
+	writable       chan struct{} // wakes Write, which then checks again; capacity 1
 }
 
 func newChannel(data js.Value) *channel {
@@ -44,7 +44,7 @@ func newChannel(data js.Value) *channel {
 	}
 
 	c.fail = sync.OnceFunc(func() { close(c.ended) })
-	c.shut = sync.OnceFunc(func() {
+	c.closeOnce = sync.OnceFunc(func() {
 		close(c.closed)
 		data.Call("close")
 	})
@@ -66,9 +66,9 @@ func newChannel(data js.Value) *channel {
 // receive is the browser's callback for a message, so it must not block. A peer that exceeds the window fails the channel.
 func (c *channel) receive(message js.Value) {
 	switch {
-	case isClosed(c.ended): // nothing may follow a frame that was dropped
+	case isClosed(c.ended): // no frame may be delivered after a dropped frame
 	case message.Type() == js.TypeString:
-		c.unread.Add(-batch)
+		c.unacknowledged.Add(-batch)
 		trySend(c.writable, struct{}{})
 	case message.Get("byteLength").Int() > session.MaxFrame || len(c.frames) == window:
 		c.fail()
@@ -100,9 +100,9 @@ func (c *channel) Read(ctx context.Context) (frame []byte, _ error) {
 		frame = <-c.frames
 	}
 
-	c.read++
-	if c.read%batch == 0 {
-		_ = c.send("read") // a failure shows at the next call
+	c.readCount++
+	if c.readCount%batch == 0 {
+		_ = c.send("read") // a failure is reported by the next call
 	}
 
 	return frame, nil
@@ -113,7 +113,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 		return tooLarge(len(frame))
 	}
 
-	for c.unread.Load() >= window || c.data.Get("bufferedAmount").Int() > maxBuffered {
+	for c.unacknowledged.Load() >= window || c.data.Get("bufferedAmount").Int() > maxBuffered {
 		select {
 		case <-c.writable:
 		case <-ctx.Done():
@@ -125,7 +125,7 @@ func (c *channel) Write(ctx context.Context, frame []byte) error {
 		}
 	}
 
-	c.unread.Add(1)
+	c.unacknowledged.Add(1)
 	return c.send(script.Array(frame))
 }
 
@@ -137,11 +137,11 @@ func (c *channel) send(message any) error {
 }
 
 func (c *channel) Close() error {
-	c.shut()
+	c.closeOnce()
 	return nil
 }
 
-// release ends the channel and its listeners.
+// release ends the channel and removes its event listeners.
 func (c *channel) release() {
 	c.fail()
 	for _, stop := range c.stops {

@@ -13,29 +13,29 @@ import (
 )
 
 // This file authenticates the other browser of a meeting, once the data channel is open. The texts of the invitation prove
-// nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a sibling, and
-// a signature for a friend. Then both send their verdicts. It all runs on the meeting's goroutine.
+// nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a sibling, and a
+// signature for a friend. Then both send their verdicts. All of this runs on the meeting's goroutine.
 
-// bindingOf returns the bytes that one side signs. maker is the text of that side, and taker the text of the other. Browsers
-// make a certificate for each connection. So a proof is void on any other connection, and void if somebody has replaced the
-// texts on their way.
-func bindingOf(maker, taker Invitation) []byte {
-	return fmt.Appendf(nil, "martinelli-meeting/1 %t %x %x", maker.Reply, maker.Fingerprint, taker.Fingerprint)
+// bindingOf returns the bytes that one side signs. signer is the invitation or reply of that side, and verifier is that of the
+// other side. Browsers create a certificate for each connection. So a proof is invalid on any other connection, and also if
+// somebody has replaced the texts in transit.
+func bindingOf(signer, verifier Invitation) []byte {
+	return fmt.Appendf(nil, "martinelli-meeting/1 %t %x %x", signer.Reply, signer.Fingerprint, verifier.Fingerprint)
 }
 
-// greet finds out who is at the other end, and has both sides admit the connection.
-func (m *meeting) greet(ctx context.Context, other Invitation) (*link, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectWithin)
+// authenticate determines the identity of the other end, and has both sides admit the connection.
+func (m *meeting) authenticate(ctx context.Context, other Invitation) (*link, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
-	who, err := m.identify(ctx, bindingOf(m.own, other), bindingOf(other, m.own))
+	remote, err := m.identify(ctx, bindingOf(m.local, other), bindingOf(other, m.local))
 	if err != nil {
 		return nil, err
 	}
 
-	who.keepsOld = false // people make an invitation because an earlier connection does not work
-	l, refusal := m.admit(who)
-	verdict, err := m.swap(ctx, []byte{byte(slices.Index(verdicts, refusal))})
+	remote.keepExisting = false // users create an invitation because an earlier connection does not work
+	l, refusal := m.admit(remote)
+	verdict, err := m.exchangeFrame(ctx, []byte{byte(slices.Index(verdicts, refusal))})
 	switch {
 	case refusal != nil:
 		return nil, refusal
@@ -53,64 +53,64 @@ func (m *meeting) greet(ctx context.Context, other Invitation) (*link, error) {
 	return nil, err
 }
 
-// swap sends a frame, and returns that of the other side.
-func (m *meeting) swap(ctx context.Context, frame []byte) ([]byte, error) {
+// exchangeFrame sends a frame, and returns the other side's frame.
+func (m *meeting) exchangeFrame(ctx context.Context, frame []byte) ([]byte, error) {
 	if err := m.channel.Write(ctx, frame); err != nil {
 		return nil, err
 	}
 	return m.channel.Read(ctx)
 }
 
-// identify exchanges greetings, and returns who the other side is. This side proves the binding ours, and expects a proof of
-// theirs. The other is a sibling if one of its HMACs matches, and otherwise must prove to be a friend.
-func (m *meeting) identify(ctx context.Context, ours, theirs []byte) (_ identity, err error) {
+// identify exchanges greetings, and returns the identity of the other side. This side proves ownBinding, and expects a proof of
+// remoteBinding. The other side is a sibling if one of its HMACs matches, and must otherwise prove that it is a friend.
+func (m *meeting) identify(ctx context.Context, ownBinding, remoteBinding []byte) (_ identity, err error) {
 	ticket, _ := m.validTicket()
 	credentials := m.credentials()
 	today := m.today()
-	said := Greeting{Node: m.id[:]}
-	said.Days, err = dayMACs(ctx, ticket, today, ours)
+	sent := Greeting{Node: m.id[:]}
+	sent.Days, err = dayMACs(ctx, ticket, today, ownBinding)
 	if err != nil {
 		return identity{}, err
 	}
 
 	if credentials != nil {
-		said.Proof = credentials.Prove(ours)
+		sent.Proof = credentials.Prove(ownBinding)
 	}
 
-	frame, err := m.swap(ctx, said.Append(nil))
+	frame, err := m.exchangeFrame(ctx, sent.Append(nil))
 	if err != nil {
 		return identity{}, fmt.Errorf("%w (%w). Make a new invitation", ErrUnreachable, err)
 	}
 
-	heard, err := DecodeGreeting(frame)
-	if err != nil || len(heard.Node) != len(m.id) {
+	received, err := DecodeGreeting(frame)
+	if err != nil || len(received.Node) != len(m.id) {
 		return identity{}, session.ErrProtocol
 	}
 
-	node := peering.NodeID(heard.Node)
-	expected, err := dayMACs(ctx, ticket, today, theirs)
+	node := peering.NodeID(received.Node)
+	expected, err := dayMACs(ctx, ticket, today, remoteBinding)
 	if err != nil {
 		return identity{}, err
 	}
 
-	for back, mac := range expected { // back counts days before the last. A binding is tried once, so timing reveals nothing of use.
-		if slices.ContainsFunc(heard.Days, func(day []byte) bool { return bytes.Equal(day, mac) }) {
-			return m.sibling(node, ticket, ticket.Last()-peering.Day(back)), nil
+	for daysBeforeLast, mac := range expected { // Each binding is checked only once, so the timing of the comparison reveals nothing useful.
+		if slices.ContainsFunc(received.Days, func(day []byte) bool { return bytes.Equal(day, mac) }) {
+			return m.sibling(node, ticket, ticket.Last()-peering.Day(daysBeforeLast)), nil
 		}
 	}
 
 	switch {
-	case credentials == nil && len(heard.Proof) == 0:
+	case credentials == nil && len(received.Proof) == 0:
 		return identity{}, ErrStranger
-	case credentials == nil || len(heard.Proof) == 0:
+	case credentials == nil || len(received.Proof) == 0:
 		return identity{}, ErrNoFriend
 	}
 
-	return m.checkFriend(credentials, node, heard.Proof, theirs)
+	return m.checkFriend(credentials, node, received.Proof, remoteBinding)
 }
 
-// dayMACs returns the HMAC of a binding for each day of a ticket that is not past, the last first. The browser computes
-// them: importing Go's cryptography would make every page larger.
+// dayMACs returns the HMAC of a binding for each day of a ticket from today on, latest day first. The browser computes them:
+// importing Go's cryptography would make every page larger.
 func dayMACs(ctx context.Context, ticket *peering.Ticket, today peering.Day, binding []byte) (macs [][]byte, _ error) {
 	if ticket == nil {
 		return nil, nil

@@ -20,10 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// This file authenticates a native TCP connection, on the side that has dialled and on the side that listens (native.go).
-// The steps are TLS, an exchange of node ids, for friends their proofs (handshake_friend.go), and an exchange of verdicts.
-// Siblings authenticate within TLS, by a key that both derive from their tickets. The name of the protocol (ALPN) tells the
-// listener whether a sibling or a friend has dialled.
+// This file authenticates a native TCP connection, on both the dialling and the listening side (native.go). The steps are TLS, an
+// exchange of node ids, an exchange of proofs between friends (handshake_friend.go), and an exchange of verdicts. Siblings
+// authenticate within TLS, by a key that both derive from their tickets. The protocol name (ALPN) tells the listener whether a
+// sibling or a friend has dialled.
 
 var errSelf = errors.New("the node has dialled itself")
 
@@ -31,14 +31,15 @@ var errSelf = errors.New("the node has dialled itself")
 type role int
 
 const (
-	listens role = iota
-	dialsSibling
-	dialsFriend
+	roleListener role = iota
+	roleSiblingDialler
+	roleFriendDialler
 )
 
-// greet turns a new connection into a link, or closes it. It returns the other node's name if it has learnt that.
-func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peering.NodeID, err error) {
-	ctx, cancel := context.WithTimeout(p.life, handshakeWithin)
+// handshake authenticates a new connection and returns its link, or closes the connection if that fails. It also returns the
+// other node's name if it has learnt it.
+func (p *Peers) handshake(raw net.Conn, side role) (l *link, c session.Conn, peer peering.NodeID, err error) {
+	ctx, cancel := context.WithTimeout(p.lifetime, handshakeTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 
@@ -49,23 +50,23 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 	}()
 
 	ticket, _ := p.validTicket()
-	own := p.credentials()
-	if ticket == nil && own == nil || as == dialsFriend && own == nil {
+	credentials := p.credentials()
+	if ticket == nil && credentials == nil || side == roleFriendDialler && credentials == nil {
 		return nil, nil, peer, ErrNoTicket
 	}
 
 	keys := &dayKeys{ticket: ticket, today: p.today()}
-	friend := as == dialsFriend
-	var secured *tls.Conn
-	switch as {
-	case dialsSibling:
-		secured = tls.Client(raw, keys.config())
-	case dialsFriend:
-		secured = tls.Client(raw, friendTLS())
-	case listens:
-		secured = tls.Server(raw, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			friend = own != nil && slices.Contains(hello.SupportedProtos, friendProtocol)
-			if friend {
+	isFriend := side == roleFriendDialler
+	var tlsConn *tls.Conn
+	switch side {
+	case roleSiblingDialler:
+		tlsConn = tls.Client(raw, keys.config())
+	case roleFriendDialler:
+		tlsConn = tls.Client(raw, friendTLS())
+	case roleListener:
+		tlsConn = tls.Server(raw, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			isFriend = credentials != nil && slices.Contains(hello.SupportedProtos, friendProtocol)
+			if isFriend {
 				return friendTLS(), nil
 			}
 			return keys.config(), nil
@@ -73,9 +74,9 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 	}
 
 	// The first write runs the TLS handshake. The dialler learns only from the first read whether its certificate was accepted.
-	_, err = secured.Write(p.id[:])
+	_, err = tlsConn.Write(p.id[:])
 	if err == nil {
-		_, err = io.ReadFull(secured, peer[:])
+		_, err = io.ReadFull(tlsConn, peer[:])
 	}
 
 	if err != nil {
@@ -85,17 +86,17 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 		return nil, nil, peer, errSelf
 	}
 
-	c = &stream{raw: raw, secured: secured}
-	who := p.sibling(peer, ticket, keys.day) // TLS has proved this, unless the other is a friend
-	if friend {
-		who, err = p.proveFriends(ctx, c, secured.ConnectionState(), own, peer, as == dialsFriend)
+	c = &stream{raw: raw, tlsConn: tlsConn}
+	remote := p.sibling(peer, ticket, keys.day) // TLS has proved this identity, unless the other node is a friend
+	if isFriend {
+		remote, err = p.proveFriends(ctx, c, tlsConn.ConnectionState(), credentials, peer, side == roleFriendDialler)
 		if err != nil {
 			return nil, nil, peering.NodeID{}, err
 		}
 	}
 
-	l, err = p.agree(secured, who)
-	return l, c, who.name, err
+	l, err = p.exchangeVerdicts(tlsConn, remote)
+	return l, c, remote.name, err
 }
 
 // handshakeError turns an error of the connection into ErrStranger if a side has refused the other, or else into
@@ -104,19 +105,19 @@ func handshakeError(err error) error {
 	if errors.Is(err, ErrStranger) {
 		return err
 	}
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // an alert of TLS
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // a TLS alert
 		return fmt.Errorf("%w (%v)", ErrStranger, err)
 	}
 
 	return fmt.Errorf("%w (%w). Check that a node listens there, and has a valid ticket", ErrUnreachable, err)
 }
 
-// agree has both nodes admit the connection and exchange their verdicts. The node that leads goes first, so two nodes that
-// dial each other at once keep the same connection.
-func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
-	say := func() error {
+// exchangeVerdicts has both nodes admit the connection and tell each other the result. The node that leads goes first, so two
+// nodes that dial each other simultaneously keep the same connection.
+func (p *Peers) exchangeVerdicts(c io.ReadWriter, remote identity) (l *link, err error) {
+	sendVerdict := func() error {
 		var refusal error
-		l, refusal = p.admit(who)
+		l, refusal = p.admit(remote)
 		if _, err := c.Write([]byte{byte(slices.Index(verdicts, refusal))}); err != nil && refusal == nil {
 			return handshakeError(err)
 		}
@@ -124,7 +125,7 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 		return refusal
 	}
 
-	hear := func() error {
+	receiveVerdict := func() error {
 		var verdict [1]byte
 		if _, err := io.ReadFull(c, verdict[:]); err != nil {
 			return handshakeError(err)
@@ -136,10 +137,10 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 		return verdicts[verdict[0]]
 	}
 
-	first, second := hear, say
-	if who.keepsOld { // this node leads
-		first = say
-		second = hear
+	first, second := receiveVerdict, sendVerdict
+	if remote.keepExisting { // this node leads
+		first = sendVerdict
+		second = receiveVerdict
 	}
 
 	err = first()
@@ -153,20 +154,20 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 	return l, err
 }
 
-// dayKeys is the state of one TLS 1.3 handshake between siblings. The dialler offers the days of its ticket that are not
-// past, as names of protocols (ALPN). The listener takes the last of those days that its own ticket has, and that is not
-// past by its own clock. Both then show the Ed25519 key of that day's seed, and accept no other key.
+// dayKeys is the state of one TLS 1.3 handshake between siblings. The dialler offers the days of its ticket from today on, as
+// protocol names (ALPN). The listener chooses the latest of those days that its own ticket covers, and that has not passed by its
+// own clock. Both sides then present the Ed25519 key derived from that day's seed, and accept no other key.
 type dayKeys struct {
 	ticket *peering.Ticket
 	today  peering.Day
 
-	day peering.Day // as agreed
+	day peering.Day // the negotiated day
 	key ed25519.PrivateKey
 }
 
-func protocol(day peering.Day) string { return fmt.Sprintf("martinelli-peer/1/%d", day) }
+func protocolName(day peering.Day) string { return fmt.Sprintf("martinelli-peer/1/%d", day) }
 
-// days returns the days that this node accepts, the last first.
+// days returns the days that this node accepts, latest first.
 func (k *dayKeys) days() (days []peering.Day) {
 	if k.ticket == nil {
 		return nil
@@ -180,10 +181,10 @@ func (k *dayKeys) days() (days []peering.Day) {
 	return days
 }
 
-// choose sets day and key to the last accepted day among the offered protocols.
+// choose sets day and key to the latest accepted day among the offered protocols.
 func (k *dayKeys) choose(offered ...string) error {
 	for _, day := range k.days() {
-		if slices.Contains(offered, protocol(day)) {
+		if slices.Contains(offered, protocolName(day)) {
 			k.day, k.key = day, ed25519.NewKeyFromSeed(k.ticket.Seeds[day-k.ticket.First][:])
 			return nil
 		}
@@ -195,7 +196,8 @@ func (k *dayKeys) choose(offered ...string) error {
 func (k *dayKeys) config() *tls.Config {
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
-		// There is no authority and no name. TLS proves that the other side has its key, and verify looks at the key.
+		// There is no certificate authority and no host name. TLS proves that the other side has its private key, and verify
+		// checks the public key.
 		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, VerifyConnection: k.verify,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificateOf(k.key) },
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -207,14 +209,14 @@ func (k *dayKeys) config() *tls.Config {
 	}
 
 	for _, day := range k.days() {
-		config.NextProtos = append(config.NextProtos, protocol(day))
+		config.NextProtos = append(config.NextProtos, protocolName(day))
 	}
 
 	return config
 }
 
-// verify checks that the other side has shown the key of the agreed day. Both sides run it. The dialler does so before it
-// shows its own certificate, so verify also chooses the dialler's key.
+// verify checks that the other side has presented the key of the agreed day. Both sides run it. The dialler does so before it
+// presents its own certificate, so verify also chooses the dialler's key.
 func (k *dayKeys) verify(state tls.ConnectionState) error {
 	if k.choose(state.NegotiatedProtocol) != nil || len(state.PeerCertificates) == 0 ||
 		!k.key.Public().(ed25519.PublicKey).Equal(state.PeerCertificates[0].PublicKey) {

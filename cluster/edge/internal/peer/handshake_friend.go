@@ -13,11 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// friendProtocol is the name (ALPN) of a connection between friends. Earlier releases refuse it.
+// friendProtocol is the protocol name (ALPN) of a connection between friends. Earlier releases refuse it.
 const friendProtocol = "martinelli-friend/1"
 
-// friendTLS returns a configuration that encrypts, with a throwaway key, and authenticates nobody. proveFriends does that
-// afterwards.
+// friendTLS returns a configuration that encrypts with a throwaway key, but does not authenticate. proveFriends authenticates
+// both sides afterwards.
 func friendTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, InsecureSkipVerify: true, NextProtos: []string{friendProtocol},
@@ -31,17 +31,18 @@ func friendTLS() *tls.Config {
 	}
 }
 
-// proveFriends has each side sign a secret of this connection (RFC 9266) and its own id, so a proof is of no use on another
-// connection or from the other side. The dialler begins: a node that listens tells its principal only to devices of its cluster.
+// proveFriends has each side sign a secret of this connection (RFC 9266) and its own id, so a proof cannot be replayed on another
+// connection or by the other side. The dialler goes first, so that a listening node reveals its principal only to devices of its
+// cluster.
 func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.ConnectionState,
-	own *grant.Credentials, node peering.NodeID, dialled bool) (identity, error) {
+	credentials *grant.Credentials, node peering.NodeID, dialled bool) (identity, error) {
 	secret, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	if err != nil {
 		return identity{}, err
 	}
 
-	binding := func(of peering.NodeID) []byte { return append(of[:], secret...) }
-	prove := func() error { return c.Write(ctx, own.Prove(binding(p.id))) }
+	binding := func(signer peering.NodeID) []byte { return append(signer[:], secret...) }
+	prove := func() error { return c.Write(ctx, credentials.Prove(binding(p.id))) }
 	if dialled {
 		if err := prove(); err != nil {
 			return identity{}, handshakeError(err)
@@ -53,11 +54,11 @@ func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.Conn
 		return identity{}, fmt.Errorf("%w (the other has ended the connection)", ErrNoFriend)
 	}
 
-	who, err := p.checkFriend(own, node, proof, binding(node))
+	remote, err := p.checkFriend(credentials, node, proof, binding(node))
 	if err == nil && !dialled {
 		err = prove()
 	}
 
-	who.keepsOld = p.leads(node)
-	return who, err
+	remote.keepExisting = p.leads(node)
+	return remote, err
 }

@@ -10,30 +10,29 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file has the text that people carry from one browser to another, to connect the two without a silo. A meeting
+// This file defines the text that users transfer from one browser to another, to connect the two without a silo. A meeting
 // (meeting_js.go) shrinks its browser's WebRTC session description with Condense, and shows Invitation.Text. The other side
-// parses the pasted text with FindInvitations, and gives Invitation.Description to its browser. The reply goes back the same
-// way.
+// parses the pasted text with FindInvitations, and gives Invitation.Description to its browser. The reply goes back the same way.
 
-// ErrInvitation says that a text cannot be taken. The error says why, and what to do.
+// ErrInvitation means that a text cannot be accepted. The error's message explains why, and what to do.
 var ErrInvitation = errors.New("the invitation cannot be used")
 
-func unusable(why string) error { return fmt.Errorf("%w: %s", ErrInvitation, why) }
+func invitationError(reason string) error { return fmt.Errorf("%w: %s", ErrInvitation, reason) }
 
-// Invitation is what differs between two session descriptions of WebRTC. A whole one would make a QR code too dense for a camera.
-// It says nothing of who has made it: a [Greeting] does.
+// Invitation holds the fields of a WebRTC session description that vary. A full description would make a QR code too dense for a
+// camera. An invitation does not identify its author: a [Greeting] does.
 //
 //pb:options append=Append decode=DecodeInvitation
 type Invitation struct {
-	// ID is random. A reply has that of its invitation.
+	// ID is random. A reply has the ID of its invitation.
 	ID    uint64 `pb:"1,fixed"`
 	Reply bool   `pb:"2"`
-	// User and Password are those of ICE.
+	// User and Password are the ICE credentials.
 	User     string `pb:"3,max=256"`
 	Password string `pb:"4,max=256"`
 	// Fingerprint is the SHA-256 of the certificate for DTLS.
 	Fingerprint []byte `pb:"5"`
-	// Addresses are those of UDP, the best first. Each is a host, a space and a port.
+	// Addresses are the UDP candidates, best first. Each is a host, a space and a port.
 	Addresses []string `pb:"6,limit=maxAddresses"`
 }
 
@@ -44,35 +43,36 @@ type Greeting struct {
 	Node []byte `pb:"1"`
 	// Days has a MAC of the connection under each valid seed of the ticket, for a device of the same principal.
 	Days [][]byte `pb:"2,limit=32"`
-	// Proof is for a friend.
+	// Proof is the signature that a friend checks.
 	Proof []byte `pb:"3"`
 }
 
-// The text of an invitation is textPrefix, and then these in hexadecimal: textForm, the size in two bytes, the message, and four
-// bytes of a hash of all that. It has only digits and capitals. QR codes pack those best, and no messenger takes them for markup.
+// The text of an invitation is textPrefix, followed by these fields in hexadecimal: textVersion, the size in two bytes, the
+// message, and four bytes of a hash of the preceding fields. The text contains only digits and capital letters. QR codes encode
+// those most compactly, and no messaging app mistakes them for markup.
 const (
 	textPrefix         = "MEET"
-	textForm           = 1
+	textVersion        = 1
 	headSize, hashSize = 3, 4
 
 	maxAddresses = 10
 	maxPasted    = 64 << 10
 )
 
-// Text returns the invitation as people pass it on.
+// Text returns the invitation in the form in which users pass it on.
 func (i Invitation) Text() string {
 	message := i.Append(nil)
-	b := append(binary.BigEndian.AppendUint16([]byte{textForm}, uint16(len(message))), message...)
+	b := append(binary.BigEndian.AppendUint16([]byte{textVersion}, uint16(len(message))), message...)
 	b = binary.BigEndian.AppendUint32(b, uint32(xxh3.Hash(b)))
 	return textPrefix + strings.ToUpper(hex.EncodeToString(b))
 }
 
-// FindInvitations returns the invitations and replies in a pasted text. There may be several: a mail with a reply may quote
+// FindInvitations returns the invitations and replies in a pasted text. There may be several: an e-mail with a reply may quote
 // the invitation. It skips words around them, and characters within them that are neither letters nor digits. Case does not
 // matter. The error is an ErrInvitation.
-func FindInvitations(pasted string) (all []Invitation, _ error) {
+func FindInvitations(pasted string) (invitations []Invitation, _ error) {
 	if len(pasted) > maxPasted {
-		return nil, unusable("the text is too long. Copy only the part that begins with " + textPrefix)
+		return nil, invitationError("the text is too long. Copy only the part that begins with " + textPrefix)
 	}
 
 	plain := strings.Map(func(r rune) rune {
@@ -82,29 +82,29 @@ func FindInvitations(pasted string) (all []Invitation, _ error) {
 		return -1
 	}, strings.ToUpper(pasted))
 
-	failure := unusable("the text has none. Copy what the other device shows, from " + textPrefix + " on")
+	failure := invitationError("the text has none. Copy what the other device shows, from " + textPrefix + " on")
 	for _, digits := range strings.Split(plain, textPrefix)[1:] {
 		if !strings.HasPrefix(digits, "0") { // the word "meet" in ordinary text
 			continue
 		}
 
-		if one, err := parseInvitation(digits); err == nil {
-			all = append(all, one)
+		if invitation, err := parseInvitation(digits); err == nil {
+			invitations = append(invitations, invitation)
 		} else {
 			failure = err
 		}
 	}
 
-	if len(all) == 0 {
+	if len(invitations) == 0 {
 		return nil, failure
 	}
 
-	return all, nil
+	return invitations, nil
 }
 
 func parseInvitation(digits string) (Invitation, error) {
-	damaged := unusable("the text is cut short or was changed. Copy all of it again")
-	b, _ := hex.DecodeString(digits) // as far as it goes: words may follow
+	damaged := invitationError("the text is cut short or was changed. Copy all of it again")
+	b, _ := hex.DecodeString(digits) // decodes as much as possible, because other words may follow
 	if len(b) < headSize {
 		return Invitation{}, damaged
 	}
@@ -113,8 +113,8 @@ func parseInvitation(digits string) (Invitation, error) {
 	if len(b) < end+hashSize || binary.BigEndian.Uint32(b[end:]) != uint32(xxh3.Hash(b[:end])) {
 		return Invitation{}, damaged
 	}
-	if b[0] != textForm {
-		return Invitation{}, unusable("a newer release has made it. Update this application")
+	if b[0] != textVersion {
+		return Invitation{}, invitationError("a newer release has made it. Update this application")
 	}
 
 	i, err := DecodeInvitation(b[headSize:end])
@@ -125,14 +125,15 @@ func parseInvitation(digits string) (Invitation, error) {
 	return i, nil
 }
 
-// wellFormed says that no field can add a line to the description. A second fingerprint there would undo the greeting's proof.
+// wellFormed reports whether the fields are valid, and none of them can inject a line into the session description. A second
+// fingerprint there would defeat the greeting's proof.
 func (i Invitation) wellFormed() bool {
 	unprintable := func(r rune) bool { return r < ' ' || r > '~' }
 	return len(i.Fingerprint) == 32 && i.User != "" && i.Password != "" &&
 		!strings.ContainsFunc(i.User+i.Password+strings.Join(i.Addresses, ""), unprintable)
 }
 
-// Condense makes an invitation of a browser's session description and candidates.
+// Condense creates an invitation from a browser's session description and candidates.
 func Condense(description string, candidates []string) (i Invitation, _ error) {
 	attribute := func(name string) string {
 		_, rest, _ := strings.Cut(description, "\na="+name)
@@ -145,17 +146,17 @@ func Condense(description string, candidates []string) (i Invitation, _ error) {
 	i.Fingerprint, _ = hex.DecodeString(strings.ReplaceAll(attribute("fingerprint:sha-256"), ":", "")) // wellFormed checks its size
 
 	for _, candidate := range candidates {
-		f := strings.Fields(candidate) // foundation, component, transport, priority, host, port, "typ", type (RFC 8839, 5.1)
-		if len(f) < 8 || !strings.EqualFold(f[2], "udp") {
+		fields := strings.Fields(candidate) // foundation, component, transport, priority, host, port, "typ", type (RFC 8839, 5.1)
+		if len(fields) < 8 || !strings.EqualFold(fields[2], "udp") {
 			continue
 		}
 
-		room := maxAddresses
-		if f[7] == "host" { // these come first, and must leave room for those of STUN and TURN
-			room -= 4
+		limit := maxAddresses
+		if fields[7] == "host" { // host candidates come first, and must leave space for STUN and TURN candidates
+			limit -= 4
 		}
-		if len(i.Addresses) < room {
-			i.Addresses = append(i.Addresses, f[4]+" "+f[5])
+		if len(i.Addresses) < limit {
+			i.Addresses = append(i.Addresses, fields[4]+" "+fields[5])
 		}
 	}
 
@@ -169,10 +170,10 @@ func Condense(description string, candidates []string) (i Invitation, _ error) {
 	return i, nil
 }
 
-// Description returns the session description that the other browser is given.
+// Description returns the session description to give to the other browser.
 func (i Invitation) Description() string {
-	// The inviter begins the DTLS handshake, once it has the reply. If the invited side began, it would time out while people
-	// carry the reply over.
+	// The inviter begins the DTLS handshake, once it has the reply. If the invited side began, it would time out while the users
+	// transfer the reply.
 	setup := "active"
 	if i.Reply {
 		setup = "passive"

@@ -13,50 +13,50 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps the node at one connection for each peer. Whichever way a connection was made, its goroutine calls admit
-// for a link, then serve, then release. Two nodes may connect to each other at the same time, so the node that leads decides
-// which connection stays.
+// This file limits the node to one connection per peer. However a connection was established, its goroutine calls admit for a
+// link, then serve, then release. Two nodes may connect to each other at the same time, so the node that leads decides which
+// connection stays.
 
-// A link is the entry of one connected node in Peers.links. Its context ends when the connection must end. Whoever gets a
-// link from admit releases it.
+// A link is the entry of one connected node in Peers.links. Its context ends when the connection must end. Whoever gets a link
+// from admit must release it.
 type link struct {
 	identity
-	ctx context.Context
-	end context.CancelFunc
+	ctx    context.Context
+	cancel context.CancelFunc
 }
 
 var errLinked = errors.New("the two nodes are connected already")
 
-// leads says whether this node decides which connection to a peer counts. Exactly one of two nodes does.
+// leads reports whether this node decides which connection to a peer is kept. Exactly one of any two nodes leads.
 func (p *Peers) leads(peer peering.NodeID) bool { return bytes.Compare(p.id[:], peer[:]) < 0 }
 
-// sibling returns the identity of a device of the same principal, which was checked against the ticket by. If a link to it
-// exists, the node that leads keeps that link. The other node replaces it: the leader would not have chosen a new connection
-// if the old one worked.
-func (p *Peers) sibling(peer peering.NodeID, by *peering.Ticket, last peering.Day) identity {
-	return identity{name: peer, keepsOld: p.leads(peer), ticket: by, last: last}
+// sibling returns the identity of a device of the same principal, which was checked against ticket. If a link to that device
+// exists, the node that leads keeps the link. The other node replaces it, because the leading node would not have chosen a new
+// connection if the old one worked.
+func (p *Peers) sibling(peer peering.NodeID, ticket *peering.Ticket, lastDay peering.Day) identity {
+	return identity{name: peer, keepExisting: p.leads(peer), ticket: ticket, lastDay: lastDay}
 }
 
-// admit makes the link to a node. Its errors are among the verdicts.
-func (p *Peers) admit(who identity) (*link, error) {
+// admit creates the link to a node. Its errors are all listed in verdicts.
+func (p *Peers) admit(remote identity) (*link, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	ticketHolds := who.ticket != nil && p.ticket != nil && p.ticket.Group == who.ticket.Group
-	switch old := p.links[who.name]; {
-	case who.friend == nil && !ticketHolds: // the ticket was forgotten or replaced during the handshake
+	ticketValid := remote.ticket != nil && p.ticket != nil && p.ticket.Group == remote.ticket.Group
+	switch old := p.links[remote.name]; {
+	case remote.friend == nil && !ticketValid: // the ticket was forgotten or replaced during the handshake
 		return nil, ErrNoTicket
-	case old != nil && who.keepsOld:
+	case old != nil && remote.keepExisting:
 		return nil, errLinked
 	case old != nil:
-		old.end()
-	case !p.hasRoom(who):
+		old.cancel()
+	case !p.withinLimits(remote):
 		return nil, ErrTooMany
 	}
 
-	l := &link{identity: who}
-	l.ctx, l.end = context.WithCancel(p.life)
-	p.links[who.name] = l
+	l := &link{identity: remote}
+	l.ctx, l.cancel = context.WithCancel(p.lifetime)
+	p.links[remote.name] = l
 
 	return l, nil
 }
@@ -65,7 +65,7 @@ func (p *Peers) release(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	l.end()
+	l.cancel()
 	if p.links[l.name] == l {
 		delete(p.links, l.name)
 	}
@@ -78,16 +78,15 @@ func (p *Peers) linkTo(peer peering.NodeID) *link {
 	return p.links[peer]
 }
 
-// serve runs Config.Serve or ServeFriend. It closes the connection when the link ends, or when lasts no longer allows the
-// link.
+// serve runs Config.Serve or ServeFriend. It closes the connection when the link ends, or when isLinkValid returns false.
 func (p *Peers) serve(l *link, c session.Conn) {
-	defer l.end()
+	defer l.cancel()
 
 	p.workers.Go(func() {
-		// Poll the clock instead of setting one timer: the clock may jump, and timers stand still while a device sleeps.
-		for p.lasts(l) && backoff.Sleep(l.ctx, time.Second) {
+		// Poll the clock instead of setting one timer: the clock may jump, and timers are suspended while a device sleeps.
+		for p.isLinkValid(l) && backoff.Sleep(l.ctx, time.Second) {
 		}
-		l.end()
+		l.cancel()
 		_ = c.Close()
 	})
 

@@ -14,38 +14,38 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// This file connects two browsers without a silo. One calls Invite, and gets a text with its WebRTC offer. The other passes
-// that text to Accept, and gets a reply with its answer. The first passes the reply to Accept. On each side a meeting has a
-// goroutine, run, which exchanges the descriptions, authenticates the other side (greeting_js.go), and serves the
+// This file connects two browsers without a silo. The first browser calls Invite, and gets a text with its WebRTC offer. The
+// second passes that text to Accept, and gets a reply with its answer. The first passes the reply to Accept. On each side a
+// meeting has a goroutine, run, which exchanges the descriptions, authenticates the other side (greeting_js.go), and serves the
 // connection. Invite and Accept talk to that goroutine through the meeting's channels.
 
 const (
-	// invitationTime is how long people have to carry an invitation over, and its reply back.
-	invitationTime = 10 * time.Minute
-	// gatherWithin bounds the wait for ICEServers, which do not answer while the device is offline.
-	gatherWithin = 2 * time.Second
-	// maxWaiting bounds the meetings that have no connection yet. One more ends the oldest.
+	// invitationTTL is how long the users have to transfer an invitation, and to bring back its reply.
+	invitationTTL = 10 * time.Minute
+	// gatherTimeout limits the wait for ICEServers, which do not answer while the device is offline.
+	gatherTimeout = 2 * time.Second
+	// maxWaiting limits the meetings that have no connection yet. A further meeting cancels the oldest.
 	maxWaiting = 16
 )
 
-// A meeting is one connection by an invitation, from the invitation to its end.
+// A meeting is one connection that is set up by an invitation, from the invitation until the connection ends.
 type meeting struct {
 	*Peers
 	*rtc
-	number  uint64          // the ID of the invitation
-	invited bool            // the other side has made the invitation
-	other   chan Invitation // the other side's invitation or first reply; capacity 1
-	taken   string          // the text of what was sent to other; under mu
-	stop    func()          // ends run
+	invitationID uint64          // the ID of the invitation
+	invited      bool            // the other side has created the invitation
+	remote       chan Invitation // the other side's invitation or first reply; capacity 1
+	remoteText   string          // the text of the Invitation that was sent to remote; guarded by mu
+	stop         func()          // ends run
 
-	own       Invitation // this side's text; set before described is closed
-	described chan struct{}
-	friend    string // the other's principal, or "" for a sibling; set before decided is closed, like err
-	err       error
-	decided   chan struct{} // closed when the two are connected, or will not be
+	local      Invitation // this side's invitation or reply; set before localReady is closed
+	localReady chan struct{}
+	friend     string // the other side's principal, or "" for a sibling; like err, it is set before decided is closed
+	err        error
+	decided    chan struct{} // closed when the two sides are connected, or the attempt has failed
 }
 
-// Invite makes an invitation for one other browser.
+// Invite creates an invitation for one other browser.
 func (p *Peers) Invite(ctx context.Context) (Meeting, error) {
 	m, err := p.beginMeeting(rand.Uint64(), false)
 	if err != nil {
@@ -54,7 +54,7 @@ func (p *Peers) Invite(ctx context.Context) (Meeting, error) {
 	return m.awaitOwnText(ctx)
 }
 
-// Accept takes a text with the reply to an invitation of this node, or else with another node's invitation.
+// Accept accepts a text that contains the reply to an invitation of this node, or else another node's invitation.
 func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	found, err := FindInvitations(text)
 	if err != nil {
@@ -72,10 +72,10 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	i := found[0]
 	m := p.meetingOf(i.ID)
 	switch {
-	case m != nil && m.invited == i.Reply: // the invited side makes the reply, and the other side the invitation
-		return Meeting{}, unusable("this device has made it. Give it to the other device")
+	case m != nil && m.invited == i.Reply: // the text is this node's own: the invited side creates the reply, and the other side the invitation
+		return Meeting{}, invitationError("this device has made it. Give it to the other device")
 	case i.Reply:
-		return Meeting{}, unusable("it replies to an invitation that has ended, or is of another page. Make a new invitation")
+		return Meeting{}, invitationError("it replies to an invitation that has ended, or is of another page. Make a new invitation")
 	case m == nil:
 		m, err = p.beginMeeting(i.ID, true)
 		if err != nil {
@@ -90,12 +90,12 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	return m.awaitOwnText(ctx)
 }
 
-func (p *Peers) meetingOf(number uint64) *meeting {
+func (p *Peers) meetingOf(invitationID uint64) *meeting {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	for _, m := range p.meetings {
-		if m.number == number {
+		if m.number == invitationID {
 			return m
 		}
 	}
@@ -104,7 +104,7 @@ func (p *Peers) meetingOf(number uint64) *meeting {
 }
 
 // beginMeeting starts the goroutine of a meeting, and lists the meeting in p.meetings.
-func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error) {
+func (p *Peers) beginMeeting(invitationID uint64, invited bool) (_ *meeting, err error) {
 	if !p.config.WebRTC {
 		return nil, &ConfigError{"WebRTC", "is off, and invitations require it. Set it"}
 	}
@@ -113,8 +113,8 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 	}
 
 	m := &meeting{
-		Peers: p, number: number, invited: invited,
-		other: make(chan Invitation, 1), described: make(chan struct{}), decided: make(chan struct{}),
+		Peers: p, invitationID: invitationID, invited: invited,
+		remote: make(chan Invitation, 1), localReady: make(chan struct{}), decided: make(chan struct{}),
 	}
 
 	m.stop, err = p.spawn(m.run)
@@ -130,7 +130,7 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 		waiting[len(waiting)-maxWaiting].stop()
 	}
 
-	// run may have failed already, and would then not take the meeting off the list.
+	// run may have failed already, and would then not remove the meeting from the list.
 	if !isClosed(m.decided) {
 		p.meetings = append(p.meetings, m)
 	}
@@ -138,18 +138,19 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 	return m, nil
 }
 
-// receiveText gives the meeting the other side's text. The same again does no harm: a camera reads a code many times.
+// receiveText gives the meeting the other side's text. Receiving the same text again is harmless, because a camera reads a code
+// many times.
 func (m *meeting) receiveText(other Invitation) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	switch text := other.Text(); m.taken {
+	switch text := other.Text(); m.remoteText {
 	case "":
-		m.taken = text
-		m.other <- other
-	case text: // a repetition
+		m.remoteText = text
+		m.remote <- other
+	case text: // a duplicate
 	default:
-		return unusable("another device has taken it. Make a new invitation for each")
+		return invitationError("another device has taken it. Make a new invitation for each")
 	}
 
 	return nil
@@ -158,19 +159,19 @@ func (m *meeting) receiveText(other Invitation) error {
 // awaitOwnText waits for the text of this side.
 func (m *meeting) awaitOwnText(ctx context.Context) (Meeting, error) {
 	select {
-	case <-m.described:
+	case <-m.localReady:
 	case <-m.decided:
 		if m.err != nil {
 			return Meeting{}, m.err
 		}
 	case <-ctx.Done():
-		if !isClosed(m.described) {
+		if !isClosed(m.localReady) {
 			m.stop()
 		}
 		return Meeting{}, ctx.Err()
 	}
 
-	return m.handle(m.own.Text()), nil
+	return m.handle(m.local.Text()), nil
 }
 
 // handle returns the Meeting by which the caller waits for the connection, or ends it.
@@ -196,13 +197,13 @@ func (m *meeting) run(ctx context.Context) {
 
 	if m.err != nil {
 		if ctx.Err() != nil {
-			m.err = unusable("it was withdrawn. Make a new invitation")
+			m.err = invitationError("it was withdrawn. Make a new invitation")
 		}
 		close(m.decided)
 		return
 	}
 	defer m.release(l)
-	defer context.AfterFunc(ctx, l.end)()
+	defer context.AfterFunc(ctx, l.cancel)()
 
 	if l.friend != nil {
 		m.friend = l.friend.Principal
@@ -212,6 +213,7 @@ func (m *meeting) run(ctx context.Context) {
 	m.serve(l, m.channel)
 }
 
+// forget removes the meeting from Peers.meetings.
 func (m *meeting) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,33 +222,33 @@ func (m *meeting) forget() {
 
 // connect returns when both sides have admitted the connection.
 func (m *meeting) connect(ctx context.Context) (*link, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, invitationTime, unusable("it has expired. Make a new invitation"))
+	ctx, cancel := context.WithTimeoutCause(ctx, invitationTTL, invitationError("it has expired. Make a new invitation"))
 	defer cancel()
 
-	other, err := m.exchange(ctx)
+	other, err := m.exchangeDescriptions(ctx)
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 
-	var late <-chan time.Time // only the inviter knows when the reply has arrived
+	var timeout <-chan time.Time // only the inviter knows when the reply has arrived
 	if !m.invited {
-		late = time.After(connectWithin)
+		timeout = time.After(connectTimeout)
 	}
 
 	select {
 	case <-m.channel.opened:
-		return m.greet(ctx, other)
+		return m.authenticate(ctx, other)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	case <-m.channel.ended:
-	case <-late:
+	case <-timeout:
 	}
 
 	return nil, fmt.Errorf("%w. Keep both pages open and in one network, or set ICEServers. Then make a new invitation", ErrUnreachable)
 }
 
-// exchange gives the browser both descriptions, the invitation first.
-func (m *meeting) exchange(ctx context.Context) (other Invitation, err error) {
+// exchangeDescriptions gives the browser both session descriptions, starting with that of the invitation.
+func (m *meeting) exchangeDescriptions(ctx context.Context) (other Invitation, err error) {
 	kind := "offer"
 	if !m.invited {
 		kind = "answer"
@@ -256,14 +258,14 @@ func (m *meeting) exchange(ctx context.Context) (other Invitation, err error) {
 	}
 
 	select {
-	case other = <-m.other:
+	case other = <-m.remote:
 	case <-ctx.Done():
 		return other, ctx.Err()
 	}
 
-	err = m.describe(ctx, kind, other.Description())
+	err = m.setRemoteDescription(ctx, kind, other.Description())
 	if refused, ok := errors.AsType[*script.Error](err); ok {
-		return other, unusable("the browser refuses it (" + refused.Message + "). Make a new invitation")
+		return other, invitationError("the browser refuses it (" + refused.Message + "). Make a new invitation")
 	}
 
 	if err == nil && m.invited {
@@ -273,7 +275,7 @@ func (m *meeting) exchange(ctx context.Context) (other Invitation, err error) {
 	return other, err
 }
 
-// describeSelf makes the text of this side. It waits for the ICE candidates first, because none can be sent after the text.
+// describeSelf creates the text of this side. It waits for the ICE candidates first, because none can be sent after the text.
 func (m *meeting) describeSelf(ctx context.Context) error {
 	gathered := make(chan struct{})
 	complete := sync.OnceFunc(func() { close(gathered) })
@@ -289,19 +291,19 @@ func (m *meeting) describeSelf(ctx context.Context) error {
 
 	var candidates []string
 
-	// Wait connectWithin for the first candidate, and then gatherWithin for the others.
-	enough := time.After(connectWithin)
-	for more := true; more || len(m.found) > 0; {
+	// Wait up to connectTimeout for the first candidate, and then up to gatherTimeout for the others.
+	timeout := time.After(connectTimeout)
+	for gathering := true; gathering || len(m.candidates) > 0; {
 		select {
-		case candidate := <-m.found:
+		case candidate := <-m.candidates:
 			candidates = append(candidates, candidate)
 			if len(candidates) == 1 {
-				enough = time.After(gatherWithin)
+				timeout = time.After(gatherTimeout)
 			}
 		case <-gathered:
-			more = false
-		case <-enough:
-			more = false
+			gathering = false
+		case <-timeout:
+			gathering = false
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -312,10 +314,10 @@ func (m *meeting) describeSelf(ctx context.Context) error {
 		return err
 	}
 
-	own.ID = m.number
+	own.ID = m.invitationID
 	own.Reply = m.invited
-	m.own = own
-	close(m.described)
+	m.local = own
+	close(m.localReady)
 
 	return nil
 }

@@ -17,17 +17,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// This file makes connections outside of browsers. One goroutine accepts on Config.Listen, and one for each address keeps
-// dialling, with backoff. A dialler tries as a sibling first, and as a friend if it is refused. Each new connection goes
-// through Peers.greet (handshake.go), and is then served on the goroutine that has greeted it.
+// This file establishes connections outside browsers. One goroutine accepts on Config.Listen, and one goroutine per address keeps
+// dialling, with backoff. A dialler tries as a sibling first, and as a friend if it is refused. Each new connection goes through
+// Peers.handshake (handshake.go), and is then served on the same goroutine.
 
 const (
-	maxHandshakes   = 32 // incoming handshakes at a time
-	handshakeWithin = 5 * time.Second
+	maxHandshakes    = 32 // limit on concurrent incoming handshakes
+	handshakeTimeout = 5 * time.Second
 
-	firstRedial, lastRedial = 50 * time.Millisecond, time.Second
-	// selfRedial is the pause for an address that led to this node. Some day it may lead to another.
-	selfRedial = time.Minute
+	minRedialDelay, maxRedialDelay = 50 * time.Millisecond, time.Second
+	// selfRedialDelay is the delay before redialling an address that led to this node itself. Later it may lead to another node.
+	selfRedialDelay = time.Minute
 )
 
 // transport is the native part of Peers.
@@ -66,13 +66,13 @@ func (p *Peers) start() (err error) {
 
 		p.workers.Go(p.accept)
 		p.workers.Go(func() {
-			<-p.life.Done()
+			<-p.lifetime.Done()
 			_ = p.listener.Close()
 		})
 	}
 
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(p.config.Addrs))) {
-		p.workers.Go(func() { p.keepDialling(p.life, addr) })
+		p.workers.Go(func() { p.keepDialling(p.lifetime, addr) })
 	}
 
 	return nil
@@ -81,7 +81,7 @@ func (p *Peers) start() (err error) {
 // attach has nothing to do: native nodes need silos only for tickets.
 func (p *Peers) attach(context.Context, *session.Session, <-chan struct{}) {}
 
-// Addr returns the address at which the node listens. It is empty if it does not.
+// Addr returns the address at which the node listens. The address is empty if the node does not listen.
 func (p *Peers) Addr() string {
 	if p.listener == nil {
 		return ""
@@ -94,16 +94,16 @@ func (p *Peers) accept() {
 		raw, err := p.listener.Accept()
 		p.report("listener", err)
 		if err != nil {
-			if !backoff.Sleep(p.life, lastRedial) {
+			if !backoff.Sleep(p.lifetime, maxRedialDelay) {
 				return
 			}
 			continue
 		}
 
-		greeted := p.beginHandshake(raw)
+		handshakeDone := p.beginHandshake(raw)
 		p.workers.Go(func() {
-			l, c, _, err := p.greet(raw, listens)
-			greeted()
+			l, c, _, err := p.handshake(raw, roleListener)
+			handshakeDone()
 			if err == nil { // Only the dialler reports a failure. If the listener did, anybody could fill its log.
 				defer p.release(l)
 				p.serve(l, c)
@@ -112,8 +112,8 @@ func (p *Peers) accept() {
 	}
 }
 
-// beginHandshake lists an incoming connection until done is called. At the limit it closes the oldest one, so that callers
-// that send nothing cannot keep others out.
+// beginHandshake tracks an incoming connection until done is called. At the limit it closes the oldest one, so that diallers that
+// send nothing cannot lock others out.
 func (p *Peers) beginHandshake(raw net.Conn) (done func()) {
 	p.handshakesMu.Lock()
 	defer p.handshakesMu.Unlock()
@@ -131,10 +131,10 @@ func (p *Peers) beginHandshake(raw net.Conn) (done func()) {
 	}
 }
 
-// Dial treats an address like one of Config.Addrs, until stop is called. That ends the connection that it has made.
+// Dial treats an address like one of Config.Addrs, until stop is called. stop also closes the resulting connection.
 func (p *Peers) Dial(addr string) (stop func(), err error) {
 	if !isAddress(addr) {
-		return nil, fmt.Errorf("%q is no address of a device. Write host:port", addr)
+		return nil, fmt.Errorf("%q is not a device address. Write host:port", addr)
 	}
 
 	return p.spawn(func(ctx context.Context) {
@@ -145,32 +145,32 @@ func (p *Peers) Dial(addr string) (stop func(), err error) {
 	})
 }
 
-// keepDialling keeps a connection to the node at an address, whichever of the two has made it.
+// keepDialling maintains a connection to the node at an address, whichever of the two has dialled.
 func (p *Peers) keepDialling(ctx context.Context, addr string) {
-	var there peering.NodeID // the node that last answered at addr
-	for wait := firstRedial; p.awaitTicket(ctx); {
-		began := time.Now()
+	var remoteID peering.NodeID // the node that last answered at addr
+	for delay := minRedialDelay; p.awaitTicket(ctx); {
+		start := time.Now()
 
 		// If that node is linked already, because it has dialled this one, wait for the end of the link instead of dialling.
-		if l := p.linkTo(there); l != nil {
+		if l := p.linkTo(remoteID); l != nil {
 			select {
 			case <-l.ctx.Done():
 			case <-ctx.Done():
 			}
 		} else {
-			there = p.dial(ctx, addr)
-			if there == p.id {
-				backoff.Sleep(ctx, selfRedial)
+			remoteID = p.dial(ctx, addr)
+			if remoteID == p.id {
+				backoff.Sleep(ctx, selfRedialDelay)
 			}
 		}
 
-		// A connection that has lasted starts the backoff anew.
-		if time.Since(began) > lastRedial {
-			wait = firstRedial
+		// Reset the backoff after a connection that has lasted for a while.
+		if time.Since(start) > maxRedialDelay {
+			delay = minRedialDelay
 		}
 
-		backoff.Sleep(ctx, wait/2+rand.N(wait/2))
-		wait = backoff.Next(wait, lastRedial)
+		backoff.Sleep(ctx, delay/2+rand.N(delay/2))
+		delay = backoff.Next(delay, maxRedialDelay)
 	}
 }
 
@@ -193,7 +193,7 @@ func (p *Peers) awaitTicket(ctx context.Context) bool {
 		select {
 		case <-renewed:
 			p.report("expiry", nil)
-		case <-time.After(lastRedial): // the clock may be set right
+		case <-time.After(maxRedialDelay): // the clock may be corrected in the meantime
 		case <-ctx.Done():
 		}
 	}
@@ -201,11 +201,11 @@ func (p *Peers) awaitTicket(ctx context.Context) bool {
 	return false
 }
 
-// dial makes one connection and serves it. It returns who is at the address, if it has learnt that.
+// dial establishes one connection and serves it. It returns the name of the node at addr, if it has learnt it.
 func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
-	l, c, there, err := p.connect(ctx, addr, dialsSibling)
+	l, c, remoteID, err := p.connect(ctx, addr, roleSiblingDialler)
 	if errors.Is(err, ErrStranger) && p.credentials() != nil {
-		l, c, there, err = p.connect(ctx, addr, dialsFriend)
+		l, c, remoteID, err = p.connect(ctx, addr, roleFriendDialler)
 		if errors.Is(err, ErrStranger) {
 			err = fmt.Errorf("%w. Or %w", ErrNoFriend, err)
 		}
@@ -214,7 +214,7 @@ func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
 	switch {
 	case err == nil:
 		defer p.release(l)
-		defer context.AfterFunc(ctx, l.end)()
+		defer context.AfterFunc(ctx, l.cancel)()
 		p.report(addr, nil)
 		p.serve(l, c)
 	case errors.Is(err, errLinked), errors.Is(err, errSelf), ctx.Err() != nil:
@@ -223,13 +223,13 @@ func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
 		p.report(addr, fmt.Errorf("the peer at %s: %w", addr, err))
 	}
 
-	return there
+	return remoteID
 }
 
-func (p *Peers) connect(ctx context.Context, addr string, as role) (*link, session.Conn, peering.NodeID, error) {
-	raw, err := (&net.Dialer{Timeout: handshakeWithin}).DialContext(ctx, "tcp", addr)
+func (p *Peers) connect(ctx context.Context, addr string, side role) (*link, session.Conn, peering.NodeID, error) {
+	raw, err := (&net.Dialer{Timeout: handshakeTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, nil, peering.NodeID{}, fmt.Errorf("%w (%w). Check that it runs, and listens there", ErrUnreachable, err)
 	}
-	return p.greet(raw, as)
+	return p.handshake(raw, side)
 }

@@ -108,7 +108,7 @@ func TestFramesPassAndConnectionsAreMadeAgain(t *testing.T) {
 	passes(t, atB, atA, bytes.Repeat([]byte{7}, session.MaxFrame))
 	require.ErrorIs(t, atA.Write(t.Context(), make([]byte, session.MaxFrame+1)), wire.ErrTooLarge)
 
-	_, err := atA.Conn.(*stream).secured.Write([]byte{0x40, 0x01})
+	_, err := atA.Conn.(*stream).tlsConn.Write([]byte{0x40, 0x01})
 	require.NoError(t, err)
 	_, err = atB.Read(t.Context())
 	require.ErrorIs(t, err, session.ErrProtocol)
@@ -161,10 +161,10 @@ func TestEachSideChecksTheKey(t *testing.T) {
 
 	config := func(group byte) *tls.Config {
 		keys := &dayKeys{ticket: ticketOf(group, today), today: today}
-		require.NoError(t, keys.choose(protocol(today+6)))
+		require.NoError(t, keys.choose(protocolName(today+6)))
 		certificate, err := certificateOf(keys.key)
 		require.NoError(t, err)
-		return &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*certificate}, NextProtos: []string{protocol(today + 6)}}
+		return &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*certificate}, NextProtos: []string{protocolName(today + 6)}}
 	}
 
 	a := start(t, ticketOf(1, today), today, listening)
@@ -323,7 +323,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 		silent = append(silent, c)
 	}
 
-	require.NoError(t, silent[0].SetReadDeadline(time.Now().Add(handshakeWithin-time.Second)))
+	require.NoError(t, silent[0].SetReadDeadline(time.Now().Add(handshakeTimeout-time.Second)))
 	start(t, ticketOf(1, today), today, dialling(a))
 	next(t, a.served)
 	_, err := silent[0].Read(make([]byte, 1))

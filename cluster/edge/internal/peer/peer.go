@@ -15,32 +15,34 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// Config says how a node finds peers. Without Listen, Addrs, WebRTC and Credentials it has none, and asks for no ticket.
-// Its functions are called on goroutines of this package. They may call Forget, but not Close.
+// Config specifies how a node finds peers. Without Listen, Addrs, WebRTC and Credentials the node has no peers, and requests no
+// ticket. The functions in Config are called on goroutines of this package. They may call Forget, but not Close.
 type Config struct {
-	// Listen is the host:port at which peers may connect. Addrs are those of peers to dial; the node's own may be among
-	// them. Neither works in browsers.
+	// Listen is the host:port at which peers may connect. Addrs are the addresses of peers to dial; the node's own address may be
+	// among them. Neither works in browsers.
 	Listen string
 	Addrs  []string
-	// WebRTC connects a browser to the principal's other browsers. ICEServers are needed for peers behind other routers.
-	// Neither works natively.
+	// WebRTC connects a browser to the principal's other browsers. ICEServers are needed for peers behind other routers. Neither
+	// works outside browsers.
 	WebRTC     bool
 	ICEServers []ICEServer
 
-	// Ticket is what Save was last given.
+	// Ticket is the value that was last passed to Save.
 	Ticket []byte
-	// Save keeps a new ticket, which is a secret. Nil means that there is none any more. Calls come one at a time.
+	// Save persists a new ticket, which is a secret. Nil means that the node no longer has a ticket. Calls are never concurrent.
 	Save func(ticket []byte)
-	// Now is the time, corrected by the silos' clock. It must not call Peers. Default: time.Now.
+	// Now returns the time, corrected by the silos' clock. It must not call methods of Peers. Default: time.Now.
 	Now func() time.Time
-	// Serve is called on both sides of each connection. It must return when ctx ends, or the connection fails.
-	// The connection is closed when it returns, and then made again.
+	// Serve is called on both sides of each connection. It must return when ctx ends, or the connection fails. The connection is
+	// closed when it returns, and is then established again.
 	Serve func(ctx context.Context, c session.Conn)
-	// Credentials returns what the node shows to friends, or nil while it has none. It must not wait. Without it there are no friends.
+	// Credentials returns the credentials that the node presents to friends, or nil while it has none. It must not block. If it
+	// is not set, the node has no friends.
 	Credentials func() *grant.Credentials
 	// ServeFriend is Serve for a device of another principal. It must also return when the certificate expires or is revoked.
 	ServeFriend func(ctx context.Context, c session.Conn, who grant.Certificate)
-	// Failed is told why there is no ticket, or no connection to a peer. A failure that repeats is told once.
+	// Failed is called with the reason why there is no ticket, or no connection to a peer. A failure that repeats is reported
+	// once.
 	Failed func(error)
 }
 
@@ -50,22 +52,23 @@ type ICEServer struct {
 	Username, Credential string
 }
 
-// ConfigError says which option is wrong.
+// ConfigError reports which option is wrong.
 type ConfigError struct{ Option, Problem string }
 
 func (e *ConfigError) Error() string { return fmt.Sprintf("peers: %s %s", e.Option, e.Problem) }
 
-// MaxPeers bounds the connections of a node to the devices of its principal. It may have as many again to friends.
+// MaxPeers limits the connections of a node to the devices of its principal. The node may have the same number of connections to
+// friends in addition.
 const MaxPeers = 16
 
 var (
-	// ErrNoTicket says that the node has no ticket, or one that has expired.
+	// ErrNoTicket means that the node has no ticket, or one that has expired.
 	ErrNoTicket = errors.New("this node has no valid ticket for peers: connect it to a silo")
-	// ErrStranger says that the other node has not proved to be a peer.
+	// ErrStranger means that the other node has not proved that it is a peer.
 	ErrStranger = errors.New("the other node has no valid ticket of the same principal and cluster: connect both to a silo, as the same principal")
-	// ErrTooMany says that the node has MaxPeers connections.
+	// ErrTooMany means that the node has MaxPeers connections.
 	ErrTooMany = errors.New("this node has as many peers as it allows: stop some of them")
-	// ErrUnreachable says that there is no way to a peer. The node keeps trying.
+	// ErrUnreachable means that a peer cannot be reached over the network. The node keeps trying.
 	ErrUnreachable = errors.New("a peer cannot be reached")
 )
 
@@ -73,13 +76,13 @@ var (
 type Peers struct {
 	config    Config
 	id        peering.NodeID
-	idle      bool // Config names no way to find peers, so nothing runs
+	idle      bool // Config enables no way to find peers, so nothing runs
 	transport      // differs by platform: see native.go and signal_js.go
 
-	life    context.Context
-	end     context.CancelFunc
-	workers sync.WaitGroup // all goroutines; each ends with life
-	unsaved chan struct{}  // wakes save; capacity 1, because only the newest ticket is saved
+	lifetime context.Context
+	cancel   context.CancelFunc
+	workers  sync.WaitGroup // all goroutines; each ends when lifetime does
+	unsaved  chan struct{}  // wakes save; capacity 1, because only the newest ticket is saved
 
 	mu       sync.Mutex
 	ticket   *peering.Ticket // nil if there is none; never changed in place
@@ -89,7 +92,7 @@ type Peers struct {
 	reported map[string]string  // the last failure, by subject
 }
 
-// Start begins to look for peers. It returns a [ConfigError], or the error of listening.
+// Start starts looking for peers. It returns a [ConfigError], or the error from listening on Config.Listen.
 func Start(config Config) (*Peers, error) {
 	if config.Now == nil {
 		config.Now = time.Now
@@ -108,61 +111,61 @@ func Start(config Config) (*Peers, error) {
 		return nil, &ConfigError{"Serve", "is nil. Give the function that uses a connection"}
 	}
 
-	p.life, p.end = context.WithCancel(context.Background())
+	p.lifetime, p.cancel = context.WithCancel(context.Background())
 	if !device.PeersLinked || p.idle {
 		return p, nil
 	}
 
-	binary.BigEndian.PutUint64(p.id[:], rand.Uint64()) // the id is no secret
+	binary.BigEndian.PutUint64(p.id[:], rand.Uint64()) // the id is not secret
 	binary.BigEndian.PutUint64(p.id[8:], rand.Uint64())
-	var damage error
+	var ticketErr error
 	if len(config.Ticket) > 0 {
-		p.ticket, damage = peering.DecodeTicket(config.Ticket)
+		p.ticket, ticketErr = peering.DecodeTicket(config.Ticket)
 	}
 
 	if err := p.start(); err != nil {
-		p.end()
+		p.cancel()
 		return nil, err
 	}
 
 	p.workers.Go(func() {
-		p.report("ticket", damage)
+		p.report("ticket", ticketErr)
 		p.save()
 	})
 
 	return p, nil
 }
 
-// Attach has the node use a session with a silo, in place of any earlier one. Call it before the session starts.
-// Connections to peers outlive the session.
+// Attach makes the node use a session with a silo, in place of any earlier one. Call it before the session starts. Connections to
+// peers outlive the session.
 func (p *Peers) Attach(s *session.Session) (detach func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if !device.PeersLinked || p.idle || p.life.Err() != nil {
+	if !device.PeersLinked || p.idle || p.lifetime.Err() != nil {
 		return func() {}
 	}
 
 	p.detach()
 	ctx, cancel := context.WithCancel(s.Context())
 	p.detach = cancel
-	ticketed := make(chan struct{})
-	p.attach(ctx, s, ticketed)
+	ticketReady := make(chan struct{})
+	p.attach(ctx, s, ticketReady)
 
-	ended := make(chan struct{}, 1) // the silo says that the ticket is void; one wake-up of renew is enough
+	invalidated := make(chan struct{}, 1) // the silo has invalidated the ticket; one wake-up of renew is enough
 	s.HandleNotify(session.ServiceTicket, func([]byte) error {
 		select {
-		case ended <- struct{}{}:
+		case invalidated <- struct{}{}:
 		default:
 		}
 		return nil
 	})
 
-	p.workers.Go(func() { p.renew(ctx, s, ended, sync.OnceFunc(func() { close(ticketed) })) })
+	p.workers.Go(func() { p.renew(ctx, s, invalidated, sync.OnceFunc(func() { close(ticketReady) })) })
 	return cancel
 }
 
-// Forget drops the ticket and the connections that rest on it, and does not wait. The next Attach gets another ticket.
+// Forget drops the ticket and the connections that depend on it, and does not wait. The next Attach gets another ticket.
 func (p *Peers) Forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -174,20 +177,20 @@ func (p *Peers) Forget() {
 func (p *Peers) Close() error {
 	p.mu.Lock()
 	p.detach()
-	p.end()
+	p.cancel()
 	p.mu.Unlock()
 
 	p.workers.Wait()
 	return nil
 }
 
-// report passes a failure to Config.Failed, unless it repeats the last failure of that subject. The subject is an address,
-// or a word such as "ticket". A nil error says that the subject works again.
+// report passes a failure to Config.Failed, unless it repeats the last failure of that subject. The subject is an address, or a
+// word such as "ticket". A nil error means that the subject works again.
 func (p *Peers) report(subject string, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
-		for _, kind := range []error{ErrStranger, ErrNoFriend, ErrUnreachable} { // their details differ from try to try
+		for _, kind := range []error{ErrStranger, ErrNoFriend, ErrUnreachable} { // their details differ between attempts
 			if errors.Is(err, kind) {
 				text = kind.Error()
 			}
@@ -195,25 +198,25 @@ func (p *Peers) report(subject string, err error) {
 	}
 
 	p.mu.Lock()
-	news := p.reported[subject] != text
+	changed := p.reported[subject] != text
 	p.reported[subject] = text
 	p.mu.Unlock()
 
-	if news && err != nil && p.config.Failed != nil && p.life.Err() == nil {
+	if changed && err != nil && p.config.Failed != nil && p.lifetime.Err() == nil {
 		p.config.Failed(err)
 	}
 }
 
-// spawn runs f on a goroutine that Close waits for. Its context ends with stop, or with the node.
+// spawn runs f on a goroutine that Close waits for. The context of f ends when stop or Close is called.
 func (p *Peers) spawn(f func(context.Context)) (stop context.CancelFunc, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if err := p.life.Err(); err != nil {
+	if err := p.lifetime.Err(); err != nil {
 		return nil, err
 	}
 
-	ctx, stop := context.WithCancel(p.life)
+	ctx, stop := context.WithCancel(p.lifetime)
 	p.workers.Go(func() {
 		defer stop()
 		f(ctx)

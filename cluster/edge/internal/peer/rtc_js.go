@@ -10,24 +10,24 @@ import (
 )
 
 const (
-	connectWithin = 15 * time.Second
-	flushWithin   = time.Second // for what was written just before the end
+	connectTimeout = 15 * time.Second
+	flushTimeout   = time.Second // how long close waits for data that was written just before
 )
 
 // rtc is one RTCPeerConnection with its data channel. Calls and meetings both use it.
 type rtc struct {
 	connection js.Value
 	channel    *channel
-	found      chan string // ICE candidates of this side; they must be sent after its description
+	candidates chan string // ICE candidates of this side; they must be sent after its description
 }
 
-// newRTC makes a connection. If patient is set, the state "failed" is ignored until the channel has opened. That is for the
-// invited side of a meeting, because the inviter may begin minutes later.
-func (p *Peers) newRTC(patient bool) (*rtc, error) {
-	c := &rtc{found: make(chan string, maxSignals)}
+// newRTC creates a connection. If tolerateFailure is set, the state "failed" is ignored until the channel has opened. That is for
+// the invited side of a meeting, because the inviter may begin minutes later.
+func (p *Peers) newRTC(tolerateFailure bool) (*rtc, error) {
+	c := &rtc{candidates: make(chan string, maxSignals)}
 	err := script.Try(func() {
 		c.connection = js.Global().Get("RTCPeerConnection").New(p.options)
-		// Both sides make the same channel. It is ordered and reliable by default.
+		// Both sides create the same channel. It is ordered and reliable by default.
 		c.channel = newChannel(c.connection.Call("createDataChannel", "martinelli-peer/1", map[string]any{"negotiated": true, "id": 0}))
 	})
 	if err != nil {
@@ -36,13 +36,13 @@ func (p *Peers) newRTC(patient bool) (*rtc, error) {
 
 	c.channel.stops = append(c.channel.stops,
 		script.Listen(c.connection, "icecandidate", func(event js.Value) {
-			if found := event.Get("candidate"); found.Truthy() && found.Get("candidate").Truthy() {
-				trySend(c.found, found.Get("candidate").String())
+			if candidate := event.Get("candidate"); candidate.Truthy() && candidate.Get("candidate").Truthy() {
+				trySend(c.candidates, candidate.Get("candidate").String())
 			}
 		}),
 		script.Listen(c.connection, "connectionstatechange", func(js.Value) {
-			waits := patient && !isClosed(c.channel.opened)
-			if state := c.connection.Get("connectionState").String(); state == "closed" || state == "failed" && !waits {
+			ignoreFailure := tolerateFailure && !isClosed(c.channel.opened)
+			if state := c.connection.Get("connectionState").String(); state == "closed" || state == "failed" && !ignoreFailure {
 				c.channel.fail()
 			}
 		}))
@@ -50,8 +50,8 @@ func (p *Peers) newRTC(patient bool) (*rtc, error) {
 	return c, nil
 }
 
-// describe gives the browser the other side's session description. kind is "offer" or "answer".
-func (c *rtc) describe(ctx context.Context, kind, description string) error {
+// setRemoteDescription gives the browser the other side's session description. kind is "offer" or "answer".
+func (c *rtc) setRemoteDescription(ctx context.Context, kind, description string) error {
 	_, err := script.Await(ctx, c.connection, "setRemoteDescription", map[string]any{"type": kind, "sdp": description})
 	return err
 }
@@ -61,7 +61,7 @@ func (c *rtc) close() {
 		_ = c.channel.Close()
 		select {
 		case <-c.channel.ended:
-		case <-time.After(flushWithin):
+		case <-time.After(flushTimeout):
 		}
 	}
 

@@ -14,22 +14,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file finds the other browsers of the principal, by signals that a silo passes on. Each session with a silo has one
-// signaller, whose goroutine starts a call (call_js.go) for each peer and routes the peer's signals to that call.
+// This file finds the other browsers of the principal, by signals that a silo relays. Each session with a silo has one signaller,
+// whose goroutine starts a call (call_js.go) for each peer and routes the peer's signals to that call.
 
-// A node says hello to all when it has a session, and when it has lost a peer. It repeats that at growing intervals,
-// because signals may be lost. Of two nodes that hear of each other, the one that leads makes the offer.
-const firstHello, lastHello = 500 * time.Millisecond, 30 * time.Second
+// A node broadcasts a hello when it gets a session, and when it has lost a peer. It repeats the hello at growing intervals,
+// because signals may be lost. When two nodes discover each other, the one that leads makes the offer.
+const minHelloInterval, maxHelloInterval = 500 * time.Millisecond, 30 * time.Second
 
-// maxSignals bounds the signals that wait: for the node, and for one attempt. More are dropped.
+// maxSignals limits the queued signals, both for the node and for each attempt. Further signals are dropped.
 const maxSignals = 256
 
 // transport is the browser's part of Peers.
 type transport struct {
-	options  map[string]any // of RTCPeerConnection
-	attempts atomic.Uint32  // numbers the offers of this node
-	lost     chan struct{}  // a call has ended; capacity 1, because one hello finds all peers again
-	meetings []*meeting     // the oldest first; under mu
+	options   map[string]any // the configuration of each RTCPeerConnection
+	attempts  atomic.Uint32  // numbers the offers of this node
+	callEnded chan struct{}  // a call has ended; capacity 1, because one hello finds all peers again
+	meetings  []*meeting     // oldest first; guarded by mu
 }
 
 func checkPlatform(c Config) error {
@@ -60,7 +60,7 @@ func (p *Peers) start() error {
 		return nil
 	}
 
-	// The constructor checks the servers, and contacts none.
+	// The constructor validates the servers without contacting them.
 	if err := script.Try(func() { js.Global().Get("RTCPeerConnection").New(p.options).Call("close") }); err != nil {
 		return &ConfigError{
 			"ICEServers",
@@ -71,7 +71,7 @@ func (p *Peers) start() error {
 	return nil
 }
 
-// Addr returns the address at which the node listens. It is empty if it does not.
+// Addr returns "", because a browser cannot listen.
 func (p *Peers) Addr() string { return "" }
 
 // Dial fails: browsers have no addresses.
@@ -87,55 +87,55 @@ type signaller struct {
 	calls   map[peering.NodeID]*call // only run's goroutine uses it
 }
 
-// attach begins to look for peers once the session has given a ticket.
-func (p *Peers) attach(ctx context.Context, s *session.Session, ticketed <-chan struct{}) {
+// attach starts looking for peers once the session has provided a ticket.
+func (p *Peers) attach(ctx context.Context, s *session.Session, ticketReady <-chan struct{}) {
 	if !p.config.WebRTC {
 		return
 	}
 
-	heard := make(chan peering.Signal, maxSignals)
+	signals := make(chan peering.Signal, maxSignals)
 	s.HandleNotify(session.ServiceSignal, func(b []byte) error {
 		signal, err := peering.DecodeSignal(b)
 		if err == nil {
-			trySend(heard, signal)
+			trySend(signals, signal)
 		}
 		return err
 	})
 
 	p.workers.Go(func() {
 		select {
-		case <-ticketed:
-			(&signaller{p, ctx, s, map[peering.NodeID]*call{}}).run(heard)
+		case <-ticketReady:
+			(&signaller{p, ctx, s, map[peering.NodeID]*call{}}).run(signals)
 		case <-ctx.Done():
 		}
 	})
 }
 
-// trySend puts v into a channel unless that is full.
-func trySend[T any](to chan<- T, v T) {
+// trySend sends v on a channel, unless the channel is full.
+func trySend[T any](dest chan<- T, v T) {
 	select {
-	case to <- v:
+	case dest <- v:
 	default:
 	}
 }
 
-func (s *signaller) run(heard <-chan peering.Signal) {
+func (s *signaller) run(signals <-chan peering.Signal) {
 	hello := time.NewTimer(0)
-	wait := firstHello
+	interval := minHelloInterval
 	defer hello.Stop()
 
 	for s.ctx.Err() == nil {
 		select {
 		case <-s.ctx.Done():
-		case signal := <-heard:
-			s.hear(signal)
+		case signal := <-signals:
+			s.handleSignal(signal)
 		case <-s.lost:
-			wait = firstHello
-			hello.Reset(wait)
+			interval = minHelloInterval
+			hello.Reset(interval)
 		case <-hello.C:
 			s.send(peering.Signal{Kind: peering.Hello})
-			hello.Reset(wait)
-			wait = backoff.Next(wait, lastHello)
+			hello.Reset(interval)
+			interval = backoff.Next(interval, maxHelloInterval)
 		}
 	}
 }
@@ -147,22 +147,22 @@ func (s *signaller) send(signal peering.Signal) {
 	}
 }
 
-// hear handles one signal. At a hello from a node without a link, this node makes an offer if it leads. Otherwise it answers
-// a hello to all with a hello of its own, so that the other node makes the offer.
-func (s *signaller) hear(signal peering.Signal) {
+// handleSignal handles one signal. On a hello from a node that has no link, this node makes an offer if it leads. Otherwise it
+// answers a broadcast hello with a hello of its own, so that the other node makes the offer.
+func (s *signaller) handleSignal(signal peering.Signal) {
 	peer := signal.From
-	toAll := signal.To == peering.NodeID{}
-	if peer == s.id || !toAll && signal.To != s.id {
+	isBroadcast := signal.To == peering.NodeID{}
+	if peer == s.id || !isBroadcast && signal.To != s.id {
 		return
 	}
 
 	switch signal.Kind {
 	case peering.Hello:
 		switch {
-		case s.linkTo(peer) != nil: // connected, or a call is under way
+		case s.linkTo(peer) != nil: // already connected, or a call is in progress
 		case s.leads(peer):
 			s.begin(peer, s.attempts.Add(1), "")
-		case toAll:
+		case isBroadcast:
 			s.send(peering.Signal{Kind: peering.Hello, To: peer})
 		}
 	case peering.Offer:
@@ -171,19 +171,19 @@ func (s *signaller) hear(signal peering.Signal) {
 		}
 	case peering.Answer, peering.Candidate:
 		if c := s.calls[peer]; c != nil && c.attempt == signal.Attempt {
-			trySend(c.heard, signal)
+			trySend(c.signals, signal)
 		}
 	}
 }
 
-// begin starts an attempt to connect. It answers the peer's offer, or makes one if that is empty.
-func (s *signaller) begin(peer peering.NodeID, attempt uint32, offered string) {
+// begin starts an attempt to connect. It answers the peer's offer, or makes an offer if offer is empty.
+func (s *signaller) begin(peer peering.NodeID, attempt uint32, offer string) {
 	ticket, _ := s.validTicket()
-	if ticket == nil || s.ctx.Err() != nil { // after ctx, the ticket may be that of another principal's session
+	if ticket == nil || s.ctx.Err() != nil { // once ctx has ended, the ticket may belong to another principal's session
 		return
 	}
 
-	// The silo vouches for the peer, so there is no proof to check. The link lasts as long as this node's present ticket.
+	// The silo vouches for the peer, so there is no proof to check. The link lasts as long as this node's current ticket.
 	l, err := s.admit(s.sibling(peer, ticket, ticket.Last()))
 	if err != nil {
 		s.report("WebRTC", err)
@@ -196,10 +196,10 @@ func (s *signaller) begin(peer peering.NodeID, attempt uint32, offered string) {
 		}
 	}
 
-	c := &call{link: l, via: s, attempt: attempt, heard: make(chan peering.Signal, maxSignals)}
+	c := &call{link: l, via: s, attempt: attempt, signals: make(chan peering.Signal, maxSignals)}
 	s.calls[peer] = c
 	s.workers.Go(func() {
 		defer s.release(l)
-		c.run(offered)
+		c.run(offer)
 	})
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// stream is a session.Conn over TLS. Each frame follows its size, in two bytes.
+// stream is a session.Conn over TLS. Each frame is preceded by its size, in two bytes.
 type stream struct {
 	raw     net.Conn
-	secured io.ReadWriter
+	tlsConn io.ReadWriter
 }
 
 func (s *stream) Read(ctx context.Context) (frame []byte, err error) {
-	err = s.during(ctx, func() error {
+	err = s.runOrClose(ctx, func() error {
 		var head [2]byte
-		if _, err := io.ReadFull(s.secured, head[:]); err != nil {
+		if _, err := io.ReadFull(s.tlsConn, head[:]); err != nil {
 			return err
 		}
 
@@ -32,7 +32,7 @@ func (s *stream) Read(ctx context.Context) (frame []byte, err error) {
 		}
 
 		frame = make([]byte, size)
-		_, err := io.ReadFull(s.secured, frame)
+		_, err := io.ReadFull(s.tlsConn, frame)
 		return err
 	})
 	if err != nil {
@@ -47,14 +47,14 @@ func (s *stream) Write(ctx context.Context, frame []byte) error {
 		return tooLarge(len(frame))
 	}
 
-	return s.during(ctx, func() error {
-		_, err := s.secured.Write(append(binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(frame)), uint16(len(frame))), frame...))
+	return s.runOrClose(ctx, func() error {
+		_, err := s.tlsConn.Write(append(binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(frame)), uint16(len(frame))), frame...))
 		return err
 	})
 }
 
-// during runs f, and closes the connection if f fails or ctx ends first.
-func (s *stream) during(ctx context.Context, f func() error) error {
+// runOrClose runs f, and closes the connection if f fails or ctx ends first.
+func (s *stream) runOrClose(ctx context.Context, f func() error) error {
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
 
 	err := f()
@@ -68,7 +68,8 @@ func (s *stream) during(ctx context.Context, f func() error) error {
 	return err
 }
 
-// Close sends no alert of TLS, which could wait. Frames have sizes, so half of one is never taken for a whole.
+// Close sends no TLS alert, because that could block. Frames are length-prefixed, so a truncated frame is never mistaken for a
+// complete one.
 func (s *stream) Close() error {
 	if err := s.raw.Close(); !errors.Is(err, net.ErrClosed) {
 		return err

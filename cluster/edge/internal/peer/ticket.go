@@ -16,41 +16,41 @@ import (
 // the goroutines that wait for a ticket, and wakes save, which passes the ticket to Config.Save outside of the lock.
 
 const (
-	// A ticket changes once a day. It is asked for more often, because timers stand still while a device sleeps.
-	renewEvery   = time.Hour
-	ticketWithin = 10 * time.Second
+	// A ticket changes once a day. It is requested more often, because timers are suspended while a device sleeps.
+	renewInterval = time.Hour
+	ticketTimeout = 10 * time.Second
 )
 
-// renew fetches a ticket over a session once an hour, and at once when ended says that the silo has voided the last one. It
-// returns when ctx ends, or when the silo denies tickets or has none. It calls got after each try that leaves the node with
-// a ticket.
-func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan struct{}, got func()) {
-	const first = 250 * time.Millisecond
-	for retry := first; ; {
+// renew fetches a ticket over a session once an hour, and immediately when invalidated signals that the silo has invalidated the
+// last ticket. It returns when ctx ends, or when the silo denies or does not support tickets. It calls onTicket after each
+// attempt that leaves the node with a ticket.
+func (p *Peers) renew(ctx context.Context, s *session.Session, invalidated <-chan struct{}, onTicket func()) {
+	const minRetryDelay = 250 * time.Millisecond
+	for retryDelay := minRetryDelay; ; {
 		err := p.fetch(ctx, s)
 		if ctx.Err() != nil {
 			return
 		}
 
 		p.report("ticket", err)
-		wait := renewEvery
+		delay := renewInterval
 		switch {
 		case err == nil:
-			got()
-			retry = first
+			onTicket()
+			retryDelay = minRetryDelay
 		case errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrUnsupported):
 			return
 		default:
-			wait = retry
-			retry = backoff.Next(retry, 30*time.Second)
-			if t, _ := p.validTicket(); t != nil { // a silo without a majority gives none, but still passes signals on
-				got()
+			delay = retryDelay
+			retryDelay = backoff.Next(retryDelay, 30*time.Second)
+			if t, _ := p.validTicket(); t != nil { // a silo without a quorum issues no tickets, but still relays signals
+				onTicket()
 			}
 		}
 
 		select {
-		case <-time.After(wait):
-		case <-ended:
+		case <-time.After(delay):
+		case <-invalidated:
 		case <-ctx.Done():
 			return
 		}
@@ -59,11 +59,11 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan stru
 
 // fetch asks the silo for a ticket, and sets it. If the silo denies it, the node drops the ticket that it has.
 func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
-	bounded, cancel := context.WithTimeout(ctx, ticketWithin)
+	requestCtx, cancel := context.WithTimeout(ctx, ticketTimeout)
 	defer cancel()
 
 	var ticket *peering.Ticket
-	b, err := s.Request(bounded, session.ServiceTicket, session.Control, []byte{1}) // 1: notify this node when the ticket ends
+	b, err := s.Request(requestCtx, session.ServiceTicket, session.Control, []byte{1}) // 1: notify this node when the ticket ends
 	if err == nil {
 		ticket, err = peering.DecodeTicket(b)
 	}
@@ -71,7 +71,7 @@ func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	// Forget ends ctx under the lock, so an answer that was on its way does not undo it.
+	// Forget cancels ctx under the lock, so an answer that was in flight cannot undo Forget.
 	if ctx.Err() == nil && (err == nil || errors.Is(err, wire.ErrDenied)) {
 		p.setTicket(ticket)
 	}
@@ -89,7 +89,7 @@ func (p *Peers) setTicket(t *peering.Ticket) {
 	if old := p.ticket; t == nil || old == nil || t.Group != old.Group {
 		for name, l := range p.links {
 			if l.friend == nil {
-				l.end()
+				l.cancel()
 				delete(p.links, name)
 			}
 		}
@@ -107,7 +107,7 @@ func (p *Peers) setTicket(t *peering.Ticket) {
 	}
 }
 
-// validTicket returns the ticket; nil if there is none or it has expired. The channel is closed when it is replaced.
+// validTicket returns the ticket, or nil if there is none or it has expired. The channel is closed when the ticket is replaced.
 func (p *Peers) validTicket() (*peering.Ticket, <-chan struct{}) {
 	today := p.today()
 	p.mu.Lock()
@@ -122,11 +122,11 @@ func (p *Peers) validTicket() (*peering.Ticket, <-chan struct{}) {
 
 func (p *Peers) today() peering.Day { return peering.DayOf(p.config.Now()) }
 
-// save passes each new ticket to Config.Save, also one that comes just before Close.
+// save passes each new ticket to Config.Save, including one that arrives just before Close.
 func (p *Peers) save() {
-	for p.life.Err() == nil || len(p.unsaved) > 0 {
+	for p.lifetime.Err() == nil || len(p.unsaved) > 0 {
 		select {
-		case <-p.life.Done():
+		case <-p.lifetime.Done():
 			continue
 		case <-p.unsaved:
 		}

@@ -5,21 +5,21 @@ import (
 	"syscall/js"
 )
 
-// Error is what JavaScript threw, or rejected a promise with.
+// Error is a value that JavaScript threw, or rejected a promise with.
 type Error struct{ Name, Message string }
 
 func (e *Error) Error() string { return e.Name + ": " + e.Message }
 
 // Thrown returns the [Error] of a value that was thrown.
 func Thrown(v js.Value) error {
-	text := js.Global().Get("String")
+	toString := js.Global().Get("String")
 	if v.Type() != js.TypeObject {
-		return &Error{"Error", text.Invoke(v).String()}
+		return &Error{"Error", toString.Invoke(v).String()}
 	}
-	return &Error{text.Invoke(v.Get("name")).String(), text.Invoke(v.Get("message")).String()}
+	return &Error{toString.Invoke(v.Get("name")).String(), toString.Invoke(v.Get("message")).String()}
 }
 
-// Try runs f, and returns what JavaScript throws in it.
+// Try runs f, and returns any JavaScript exception that is thrown during f as an error.
 func Try(f func()) (err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -42,22 +42,22 @@ func Await(ctx context.Context, object js.Value, method string, args ...any) (js
 		return value, err
 	}
 
-	settled := make(chan error, 1) // nobody may be waiting any more
-	var kept, broken js.Func
+	settled := make(chan error, 1) // buffered, because the caller may have stopped waiting
+	var onFulfilled, onRejected js.Func
 	settle := func(err error) any {
-		kept.Release()
-		broken.Release()
+		onFulfilled.Release()
+		onRejected.Release()
 		settled <- err
 		return nil
 	}
 
-	kept = js.FuncOf(func(_ js.Value, args []js.Value) any {
+	onFulfilled = js.FuncOf(func(_ js.Value, args []js.Value) any {
 		value = args[0]
 		return settle(nil)
 	})
 
-	broken = js.FuncOf(func(_ js.Value, args []js.Value) any { return settle(Thrown(args[0])) })
-	promise.Call("then", kept, broken)
+	onRejected = js.FuncOf(func(_ js.Value, args []js.Value) any { return settle(Thrown(args[0])) })
+	promise.Call("then", onFulfilled, onRejected)
 
 	select {
 	case err := <-settled:

@@ -1,4 +1,4 @@
-// Package signing is the cryptography of package grant: Ed25519 and SHA-256.
+// Package signing implements the cryptography of package grant: Ed25519 and SHA-256.
 package signing
 
 import (
@@ -30,14 +30,15 @@ func (Scheme) Verify(public, message, signature []byte) bool {
 // Hash implements grant.Scheme.
 func (Scheme) Hash(message []byte) [32]byte { return sha256.Sum256(message) }
 
-// NewAuthority derives what all silos of a cluster sign with. A restored cluster has another id, and so another key.
+// NewAuthority derives the key with which all silos of a cluster sign. A restored cluster has a different id, and so a different
+// key.
 func NewAuthority(secret []byte, cluster string) grant.Signer {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("martinelli-friends/authority/" + cluster))
 	return grant.NewSigner(Scheme{}, mac.Sum(nil))
 }
 
-// Credentials returns those of a new device without a silo, for tests of connections.
+// Credentials creates the credentials of a new device without a silo, for tests of connections.
 func Credentials(authority grant.Signer, principal string, until int64) *grant.Credentials {
 	seed := make([]byte, grant.KeySize)
 	wire.ReadRandom(seed)

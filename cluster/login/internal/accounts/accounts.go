@@ -1,5 +1,6 @@
-// Package accounts has the grains of package login. A Subject leads from a person at a provider to a principal. A User has what
-// is stored about that principal, and leads back. Both are in the ledger, whatever Config.States says, so backups have them.
+// Package accounts has the grains of package login. A Subject maps a person at a provider to a principal. A User has what is
+// stored about that principal, and refers back to the Subject. Both are in the ledger, regardless of Config.States, so backups
+// have them.
 package accounts
 
 import (
@@ -25,30 +26,30 @@ const (
 	UserKind    = logins.UserKind
 )
 
-// IsPrincipal says whether a name has the form of those that SignIn makes.
+// IsPrincipal reports whether a name has the form of the principals that SignIn creates.
 func IsPrincipal(name string) bool { return logins.IsPrincipal(name) }
 
 func randomPrincipal() string { return logins.Prefix + strings.ToLower(rand.Text()[:logins.Length]) }
 
-// renewEvery is how old Record.Verified gets while the user keeps logging in. A newer time costs a write to the ledger.
-const renewEvery = time.Hour
+// renewInterval is the maximum age of Record.Verified while the user keeps logging in. A newer time costs a write to the ledger.
+const renewInterval = time.Hour
 
-// ErrErased refuses a token of a login that the person has made before the erasure of the principal.
+// ErrErased refuses a token from a sign-in that happened before the erasure of the principal.
 var ErrErased = errors.New("the user has been erased since this login. Sign in again at the provider")
 
-// Token is what a verified token has said.
+// Token holds the contents of a verified token.
 type Token struct {
 	Name, Email string
 	Roles       []string
 	// Issued is the provider's time, in seconds since 1970. It orders the tokens of one person.
 	Issued int64
-	// SignedIn is when the person has signed in, by the same clock. It is Issued if the provider does not say.
+	// SignedIn is when the person has signed in, by the same clock. It is Issued if the provider does not report it.
 	SignedIn int64
 }
 
-// Record is what is stored about a principal. It is zero for one that is erased, or was never given out.
+// Record is what is stored about a principal. It is zero for a principal that is erased, or was never issued.
 type Record struct {
-	// Subject is the key of the grain that leads here.
+	// Subject is the key of the Subject grain that maps to this principal.
 	Subject string
 	// Last is the newest token that has changed anything, and Verified when a silo saw it. If that token has no name, Last has
 	// the name of an earlier one.
@@ -61,24 +62,25 @@ type Record struct {
 //grain:kind login.Subject
 type Subject interface {
 	grains.Keyed[string]
-	// Find returns the principal, or "" if there is none or the token has news. Unlike SignIn, it costs no entry of the ledger.
+	// Find returns the principal, or "" if there is none or the token must be stored. Unlike SignIn, it costs no entry of the
+	// ledger.
 	//
 	//grain:readonly
 	Find(ctx context.Context, t Token) (string, error)
-	// SignIn returns the principal, and makes one if there is none. It notes the token at that User. Both methods may return
-	// ErrErased.
+	// SignIn returns the principal, and creates one if there is none. It stores the token at the principal's User. Both methods
+	// may return ErrErased.
 	//
 	//grain:idempotent
 	SignIn(ctx context.Context, t Token) (string, error)
-	// Forget deletes the principal, unless the person has another by now. It notes the time.
+	// Forget deletes the principal, unless the person has another principal by now. It records the time of the erasure.
 	//
 	//grain:idempotent
 	Forget(ctx context.Context, principal string) error
-	// Adopt is SignIn with the principal of an offer. If there is no principal and the offer is zero, it returns "".
+	// Adopt is like SignIn, with the principal of an offer. If there is no principal and the offer is zero, it returns "".
 	//
 	//grain:idempotent
 	Adopt(ctx context.Context, t Token, o Offer) (string, error)
-	// Drop is Forget with the time of the erasure, or 0 if that is not known yet. It deletes the record of the User too.
+	// Drop is like Forget, with the time of the erasure, or 0 if that is not known yet. It deletes the record of the User too.
 	//
 	//grain:idempotent
 	Drop(ctx context.Context, principal string, at int64, unshared bool) error
@@ -104,11 +106,11 @@ type subject struct {
 	unshared txn.State[int64]
 	// estimated equals erased if another region's erasure has arrived before its time, so that erased is the time of the arrival.
 	estimated txn.State[int64] //grain:expire 720h
-	// unsharedErasures tells when the directory has caught up with those erasures. Release 0.5 does not write it.
+	// unsharedErasures is used to tell when the directory has caught up with those erasures. Release 0.5 does not write it.
 	unsharedErasures txn.State[UnsharedErasures]
 }
 
-// principalFor returns "" if there is none, and the token may make one.
+// principalFor returns the stored principal. It returns "" if there is none, and the token may create one.
 func (s *subject) principalFor(ctx context.Context, t Token) (string, error) {
 	principal, err := s.principal.Read(ctx)
 	if err != nil || principal != "" {
@@ -209,7 +211,7 @@ func (s *subject) LastErasure(ctx context.Context) (int64, error) {
 //grain:kind login.User
 type User interface {
 	grains.Keyed[string]
-	// Note stores a token if it has news. Call it in the atomic block of the Subject.
+	// Note stores a token if it is worth a write (see Record.isOutdatedBy). Call it in the atomic block of the Subject.
 	Note(ctx context.Context, subject string, t Token) error
 	// Record returns what is stored.
 	//
@@ -243,14 +245,14 @@ func (u *user) Note(ctx context.Context, subject string, t Token) error {
 // kept in this way, because e-mail addresses and roles grant access.
 func (r Record) nameAfter(t Token) string { return cmp.Or(t.Name, r.Last.Name) }
 
-// isOutdatedBy says whether a token is worth a write. An older one never is: it may have a role that was taken away, and two
-// tokens that come in turns would cost a write each.
+// isOutdatedBy reports whether a token is worth a write. An older token never is: it may have a role that was taken away, and two
+// tokens that alternate would cost a write each.
 func (r Record) isOutdatedBy(t Token) bool {
 	if t.Issued < r.Last.Issued {
 		return false
 	}
 	differs := r.nameAfter(t) != r.Last.Name || t.Email != r.Last.Email || !slices.Equal(t.Roles, r.Last.Roles)
-	return differs && t.Issued > r.Last.Issued || time.Since(r.Verified) >= renewEvery
+	return differs && t.Issued > r.Last.Issued || time.Since(r.Verified) >= renewInterval
 }
 
 func (u *user) Record(ctx context.Context) (Record, error) {
@@ -260,7 +262,7 @@ func (u *user) Record(ctx context.Context) (Record, error) {
 	return txn.AtomicValue(ctx, u, u.record.Read)
 }
 
-// onlySilos refuses clients, whatever rules allow. One that could call SignIn would choose its own claims.
+// onlySilos refuses clients, whatever rules allow. A client that could call SignIn would choose its own claims.
 func onlySilos(ctx context.Context) error {
 	if grains.OriginOf(ctx).Client {
 		return fmt.Errorf("only silos call the grains of package login: %w", grains.ErrDenied)
@@ -268,7 +270,8 @@ func onlySilos(ctx context.Context) error {
 	return nil
 }
 
-// Principal returns that of the Subject with a key. It writes only if the token has news.
+// Principal returns the principal of the Subject with the given key. It writes only if the principal is new, or the token must be
+// stored.
 func Principal(ctx context.Context, c grains.Caller, key string, t Token) (string, error) {
 	s := GetSubject(c, key)
 	if principal, err := s.Find(ctx, t); principal != "" || err != nil {
@@ -277,7 +280,7 @@ func Principal(ctx context.Context, c grains.Caller, key string, t Token) (strin
 	return s.SignIn(ctx, t)
 }
 
-// Unlink ends the way from a person to a principal, in the ledger and in the memory of all silos. It can be repeated.
+// Unlink removes the mapping from a person to a principal, in the ledger and in the memory of all silos. It is idempotent.
 func Unlink(ctx context.Context, c grains.Caller, principal string) error {
 	r, err := GetUser(c, principal).Record(ctx)
 	if err == nil && r.Subject != "" {
@@ -288,5 +291,5 @@ func Unlink(ctx context.Context, c grains.Caller, principal string) error {
 		return err
 	}
 
-	return grains.Revoke(ctx, c, principal) // also without a record: a silo may have missed an earlier erasure
+	return grains.Revoke(ctx, c, principal) // even without a record, because a silo may have missed an earlier erasure
 }

@@ -32,7 +32,7 @@ func (s *subject) Adopt(ctx context.Context, t Token, o Offer) (string, error) {
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
 		principal, err := s.principalFor(ctx, t)
 		if err == nil && principal == "" && o.Principal != "" {
-			principal, err = s.take(ctx, t, o)
+			principal, err = s.acceptOffer(ctx, t, o)
 		}
 
 		if err != nil || principal == "" {
@@ -43,9 +43,9 @@ func (s *subject) Adopt(ctx context.Context, t Token, o Offer) (string, error) {
 	})
 }
 
-// take stores the offered principal. If the directory has missed an erasure of this region, the offer may be the erased principal,
-// so take makes a random one instead.
-func (s *subject) take(ctx context.Context, t Token, o Offer) (string, error) {
+// acceptOffer stores the offered principal. If the directory has missed an erasure of this region, the offer may be the erased
+// principal, so take creates a random principal instead.
+func (s *subject) acceptOffer(ctx context.Context, t Token, o Offer) (string, error) {
 	if o.Erased != 0 && t.SignedIn <= o.Erased {
 		return "", ErrErased
 	}
@@ -134,7 +134,7 @@ func (u *user) Delete(ctx context.Context) error {
 	return u.record.Delete(ctx)
 }
 
-// LinkedPrincipal is Principal for a region whose directory is in use.
+// LinkedPrincipal is like Principal, for a region whose directory is in use.
 func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, key string, t Token) (string, error) {
 	s := GetSubject(c, key)
 	principal, err := s.Find(ctx, t)
@@ -151,7 +151,7 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 		}
 	}
 
-	// This comes before the offer, which then cannot be one of those principals.
+	// This must come before the offer is read, so that the offer cannot be one of the principals that were erased here.
 	caughtUp, err := caughtUpTo(ctx, s, d)
 	if err != nil {
 		return "", err
@@ -220,7 +220,8 @@ func checkSignIn(ctx context.Context, shared logins.Shared, key string, t Token)
 	return err
 }
 
-// LastErasure is Subject.LastErasure with the erasures of linked regions, so that all regions report the same time. d may be nil.
+// LastErasure is like Subject.LastErasure, but includes the erasures of linked regions, so that all regions report the same time.
+// d may be nil.
 func LastErasure(ctx context.Context, c grains.Caller, d *logins.Directory, key string) (int64, error) {
 	here, err := GetSubject(c, key).LastErasure(ctx)
 	if err != nil || !d.InUse() {

@@ -11,8 +11,8 @@ import (
 )
 
 // After an erasure of which the other regions could not be told, the directory may still offer the erased principal. The region
-// therefore refuses offers for that person. Once the administrator has repeated the erasure, it must take them again. Otherwise the
-// person would get a random principal here, and the offered one in the other regions.
+// therefore refuses offers for that person. Once the administrator has repeated the erasure, the region must accept offers again.
+// Otherwise the person would get a random principal here, and the offered one in the other regions.
 
 // UnsharedErasures lists the principals of a person that this region has erased without the directory. Times are in seconds since 1970.
 type UnsharedErasures struct {

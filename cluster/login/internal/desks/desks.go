@@ -27,17 +27,17 @@ func runErrand(ctx context.Context, c grains.Caller, desk *string) error {
 	return GetDesk(c, *desk).Note(ctx, "saga")
 }
 
-// Desk tells who has called it, as "principal name email [roles]".
+// Desk reports who has called it, as "principal name email [roles]".
 type Desk interface {
 	grains.Keyed[string]
 	Caller(ctx context.Context) (string, error)
-	// Note notes the caller under a name. So do Poke and Work.
+	// Note records the caller under a name. So do Poke and Work.
 	Note(ctx context.Context, name string) error
 	//grain:oneway
 	Poke(ctx context.Context, name string) error
 	//grain:durable
 	Work(ctx context.Context, name string) error
-	// Pass calls those three at another desk, with one more value.
+	// Pass calls Note, Poke and Work at another desk, with one more value.
 	Pass(ctx context.Context, to string) error
 	Notes(ctx context.Context) (map[string]string, error)
 }

@@ -11,14 +11,16 @@ import (
 
 // World is the environment of one incarnation of a node.
 type World interface {
-	// Start returns the node's overlay. After it has returned, it calls event with the overlay's events, and tick once a period.
+	// Start returns the node's overlay. After it has returned, it calls event with the overlay's events, and tick once per
+	// period.
 	Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error)
 	// Stop ends those calls.
 	Stop()
 	Now() time.Time
 	Random() uint64
-	// Troubles says why the node has not found the others, or cannot be found.
+	// Troubles returns health warnings that explain why the node has not found the other nodes, or cannot be found.
 	Troubles() []error
-	// Simulated says that the node sends and runs processes only inside event and tick, and stores without a goroutine.
+	// Simulated reports whether the node is simulated. Such a node sends and runs processes only inside event and tick, and
+	// writes to its store without a goroutine.
 	Simulated() bool
 }

@@ -1,23 +1,23 @@
 package spread
 
-// A child of a crowded parent moves with a chance of one in moveOdds at each tick. If all moved at once, they would crowd
+// A child of an overloaded parent moves with a chance of one in moveOdds at each tick. If all moved at once, they would overload
 // the next parent.
 const moveOdds = 4
 
-// balance evens out the children of the nodes that hold fewer kinds than the root, and so forward for others. Tick calls it.
-// It tells the neighbours this node's load, which is the number of its children if it is such a node, and otherwise 0. Then
-// it may prefer as its parent a neighbour that is as near to the root, and has a load that is less by two or more.
+// balance distributes children evenly among the nodes that hold fewer kinds than the root, and therefore forward for others. Tick
+// calls it. It tells the neighbours this node's load, which is the number of its children if it is such a node, and otherwise 0.
+// It may then switch to a parent that is equally near to the root, and whose load is lower by at least two.
 func (m *Machine) balance() {
 	var load uint64
-	if m.net.Parent() != nil && m.toll(m.net.Root()) > 0 {
+	if m.net.Parent() != nil && m.pathPenalty(m.net.Root()) > 0 {
 		load = m.net.Children()
 	}
 
 	parent := m.net.Parent()
 	lightest := parent
 	for _, l := range m.net.Links() {
-		if l.State.agreed && l.State.toldLoad != load {
-			l.State.toldLoad = load
+		if l.State.agreed && l.State.sentLoad != load {
+			l.State.sentLoad = load
 			write(l, recordLoad, message{Number: load})
 		}
 

@@ -12,23 +12,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file fetches what a node lacks when the scope of a link has grown. The node sends sums of hashes (compare). The
-// neighbour answers with the hashes of the variables in the buckets that differ (offer). The node sends digests of the
-// variables that differ (ask). The neighbour queues these as owed answers, and turns them into deltas when the link has room
-// (sendOwed). Machine.take calls offer and ask as the records arrive.
+// This file fetches the data that a node lacks when the scope of a link has grown. The node sends sums of hashes (compare). The
+// neighbour answers with the hashes of the variables in the buckets that differ (sendOffers). The node sends digests of the
+// variables that differ (sendDigests). The neighbour queues these as pending answers, and turns them into deltas when the link
+// has capacity (sendPending). Machine.handleRecord calls sendOffers and sendDigests as the records arrive.
 
 const (
-	perBucket  = 8 // variables
-	maxBuckets = 1 << 20
-	sumSize    = 8
+	variablesPerBucket = 8
+	maxBuckets         = 1 << 20
+	sumSize            = 8
 )
 
-// owedAnswer is an answer that is made only when its link has room. It is either the part of a variable that a digest lacks,
-// or an echo of a barrier, which must not overtake the answers before it.
-type owedAnswer struct {
+// pendingAnswer is an answer that is computed only when its link has capacity. It is either the part of a variable that a digest
+// lacks, or an echo of a barrier, which must not overtake the answers before it.
+type pendingAnswer struct {
 	id     wire.ID
 	digest []byte
-	pieces [][]byte // that are still to be sent; nil before the first
+	pieces [][]byte // the pieces that are still to be sent; nil until they are computed
 	echo   *message
 }
 
@@ -46,19 +46,19 @@ func sumsOf(variables []*variable, buckets int) []uint64 {
 	return sums
 }
 
-// compare sends the sums of this node's variables in a scope, and so begins to fetch what the neighbour has beyond them.
+// compare sends the sums of this node's variables in a scope, which starts fetching the data that only the neighbour has.
 func (m *Machine) compare(l *link, s Scope) {
 	variables := m.inScope(s)
 	msg := message{Regions: s}
-	for _, sum := range sumsOf(variables, min(1+len(variables)/perBucket, maxBuckets)) {
+	for _, sum := range sumsOf(variables, min(1+len(variables)/variablesPerBucket, maxBuckets)) {
 		msg.Sums = binary.LittleEndian.AppendUint64(msg.Sums, sum)
 	}
 
 	write(l, recordSums, msg)
 }
 
-// offer answers a neighbour's sums.
-func (m *Machine) offer(l *link, s Scope, sums []byte) error {
+// sendOffers answers a neighbour's sums.
+func (m *Machine) sendOffers(l *link, s Scope, sums []byte) error {
 	if len(sums) == 0 || len(sums)%sumSize != 0 {
 		return fmt.Errorf("%w: sums of %d bytes", spanning.ErrMalformed, len(sums))
 	}
@@ -70,7 +70,7 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 		switch bucket := bucketOf(v.id, len(ours)); binary.LittleEndian.Uint64(sums[bucket*sumSize:]) {
 		case ours[bucket]: // the bucket is equal at both ends
 		case 0: // the neighbour has nothing there, so it gets the whole state without an offer
-			l.State.owed = append(l.State.owed, owedAnswer{id: v.id})
+			l.State.pending = append(l.State.pending, pendingAnswer{id: v.id})
 		default:
 			offers.add(item{ID: v.id, Hash: v.state.Hash()})
 		}
@@ -80,8 +80,8 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 	return nil
 }
 
-// ask answers offers with a digest of each variable that differs. An empty digest asks for the whole state.
-func (m *Machine) ask(l *link, offers []item) {
+// sendDigests answers offers with a digest of each variable that differs. An empty digest asks for the whole state.
+func (m *Machine) sendDigests(l *link, offers []item) {
 	digests := batch{link: l, kind: recordDigests}
 	for _, o := range offers {
 		switch v := m.find(o.ID); {
@@ -101,32 +101,32 @@ func (m *Machine) ask(l *link, offers []item) {
 	digests.flush()
 }
 
-// sendOwed writes the owed answers in order, while less than pieceSize waits on the link.
-func (m *Machine) sendOwed(l *link) {
+// sendPending writes the pending answers in order, while the link's backlog is less than pieceSize.
+func (m *Machine) sendPending(l *link) {
 	n := &l.State
 	deltas := batch{link: l, kind: recordDeltas}
-	for len(n.owed) > 0 && l.Backlog() < pieceSize {
-		d := &n.owed[0]
-		if d.echo != nil {
+	for len(n.pending) > 0 && l.Backlog() < pieceSize {
+		answer := &n.pending[0]
+		if answer.echo != nil {
 			deltas.flush()
-			write(l, recordEcho, *d.echo)
-		} else if d.pieces == nil {
-			d.pieces = m.lacking(n, d.id, d.digest)
+			write(l, recordEcho, *answer.echo)
+		} else if answer.pieces == nil {
+			answer.pieces = m.missingPieces(n, answer.id, answer.digest)
 		}
 
-		if len(d.pieces) > 0 {
-			deltas.addDelta(m.itemOf(n, d.id, d.pieces[0]), m.entries(d.id, d.pieces[0]))
-			d.pieces = d.pieces[1:]
+		if len(answer.pieces) > 0 {
+			deltas.addDelta(m.itemOf(n, answer.id, answer.pieces[0]), m.entries(answer.id, answer.pieces[0]))
+			answer.pieces = answer.pieces[1:]
 		}
 
-		if len(d.pieces) == 0 {
-			*d, n.owed = owedAnswer{}, n.owed[1:]
+		if len(answer.pieces) == 0 {
+			*answer, n.pending = pendingAnswer{}, n.pending[1:]
 		}
 	}
 
 	deltas.flush()
-	if len(n.owed) == 0 {
-		n.owed = nil
+	if len(n.pending) == 0 {
+		n.pending = nil
 	}
 }
 
@@ -139,7 +139,7 @@ func (m *Machine) itemOf(n *neighbour, id wire.ID, delta []byte) item {
 	return item{ID: id, Data: delta}
 }
 
-// entries weighs a delta, for statistics.
+// entries returns how many entries a delta counts as in the statistics.
 func (m *Machine) entries(id wire.ID, delta []byte) int {
 	switch {
 	case m.cfg.Kinds[id.Kind()].Counter:
@@ -151,8 +151,8 @@ func (m *Machine) entries(id wire.ID, delta []byte) int {
 	return 1
 }
 
-// lacking returns the pieces of a variable that a neighbour with that digest lacks.
-func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) [][]byte {
+// missingPieces returns the pieces of a variable that a neighbour with that digest lacks.
+func (m *Machine) missingPieces(n *neighbour, id wire.ID, digest []byte) [][]byte {
 	v := m.find(id)
 	if v == nil || !n.scope.Has(id) {
 		return nil
@@ -160,15 +160,15 @@ func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) [][]byte {
 
 	pieces, err := piecesOf(v.state, digest)
 	if err != nil {
-		n.unreadable(id, err)
+		n.warnUnreadable(id, err)
 	}
 
 	return pieces
 }
 
-// piecesOf returns what a digest lacks of a state.
+// piecesOf returns the part of a state that a digest lacks, split into pieces.
 func piecesOf(state wire.Object, digest []byte) (pieces [][]byte, err error) {
-	err = guarded(func() error {
+	err = catchPanic(func() error {
 		if len(digest) == 0 {
 			if whole := state.State(); len(whole) <= pieceSize {
 				pieces = [][]byte{whole}
@@ -187,6 +187,6 @@ func piecesOf(state wire.Object, digest []byte) (pieces [][]byte, err error) {
 	return pieces, err
 }
 
-func (n *neighbour) unreadable(id wire.ID, err error) {
-	n.trouble(id.Kind(), fmt.Errorf("this build cannot read what a neighbour has of variable %.200v: %w: run the same build on both", id, err))
+func (n *neighbour) warnUnreadable(id wire.ID, err error) {
+	n.setWarning(id.Kind(), fmt.Errorf("this build cannot read what a neighbour has of variable %.200v: %w: run the same build on both", id, err))
 }

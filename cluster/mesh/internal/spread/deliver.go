@@ -11,17 +11,18 @@ import (
 )
 
 // This file makes sure that no write is lost when a node stops holding or forwarding a variable. The node keeps the state in
-// Machine.undelivered. At each tick, sendParts sends the parts that are due towards a node that wants the variable. That
-// node joins the part (takePart), and its host stores it and calls Confirm. The receipt returns along the part's path
-// (takeReceipt). The first part is empty, and only asks for a hash. If the hashes differ, the state follows piece by piece.
+// Machine.undelivered. At each tick, sendParts sends the parts that are due towards a node that wants the variable. That node
+// joins the part (handlePart), and its host stores it and calls Confirm. The receipt returns along the part's path
+// (handleReceipt). The first part is empty, and only asks for a hash. If the hashes differ, the state follows piece by piece.
 
 const (
-	// A part without a receipt is sent again after a pause, which doubles between these numbers of ticks.
-	firstPause, longestPause = 32, 512
-	// No part is written to a link on which so many bytes wait. Parts that this node relays have more room than its own.
-	sendRoom, relayRoom = 2 * pieceSize, 4 * pieceSize
-	// strandTicks is after how long a forwarded variable without a receipt is stored.
-	strandTicks = 2 * firstPause
+	// A part without a receipt is resent with exponential backoff, between these numbers of ticks.
+	minRetryTicks, maxRetryTicks = 32, 512
+	// No part is written to a link whose backlog has reached this many bytes. Parts that this node relays have a higher limit
+	// than its own.
+	maxSendBacklog, maxRelayBacklog = 2 * pieceSize, 4 * pieceSize
+	// strandTicks is how many ticks a forwarded variable waits for a receipt before it is stored.
+	strandTicks = 2 * minRetryTicks
 )
 
 // outgoing is a variable that is being delivered. The node no longer wants or forwards it, and it may have writes that no
@@ -29,14 +30,14 @@ const (
 type outgoing struct {
 	id     wire.ID
 	state  wire.Object
-	pieces [][]byte // that have no receipt; nil while the node only asks for a hash
+	pieces [][]byte // the pieces without a receipt; nil while the node only asks for a hash
 
-	ticket     uint64 // of the part that is under way; 0 before it is sent
-	due, pause uint64 // the tick at which the part is sent again, and the present pause in ticks
-	strandAt   uint64 // the tick at which the host is to store it; 0 if that is done or not needed
+	ticket          uint64 // identifies the part in flight; 0 before it is sent
+	due, retryTicks uint64 // the tick at which the part is resent, and the current backoff in ticks
+	strandAt        uint64 // the tick at which the host is to store it; 0 if that is done or not needed
 }
 
-// A Receipt says that this node has what another one has delivered. See [Machine.Confirm].
+// A Receipt confirms that this node has received a part that another node has delivered. See [Machine.Confirm].
 type Receipt struct{ answer delivery }
 
 // Deliver keeps the state of a variable outside the interest, until nodes that want it have stored all of it.
@@ -48,11 +49,11 @@ func (m *Machine) Deliver(id wire.ID, state wire.Object) {
 	m.outbox = append(m.outbox, m.undelivered[id])
 }
 
-// handOver begins to deliver a forwarded variable, because its writers may have left. It says whether the variable may be
-// dropped. One that has not grown outside the interest since its last hand-over (relayed) needs no delivery.
+// handOver begins to deliver a forwarded variable, because its writers may have left. It reports whether the variable may be
+// dropped. A variable that has not grown outside the interest since its last handover (see variable.relayed) needs no delivery.
 //
-// An earlier delivery of the variable is replaced, so its state is joined into this one first. If that fails, the variable
-// stays.
+// An earlier delivery of the variable is replaced, so its state is joined into this one first. If that fails, the variable is
+// kept.
 func (m *Machine) handOver(v *variable) bool {
 	if !v.relayed || m.cfg.noHandingOver.On() {
 		return true
@@ -80,7 +81,7 @@ func (m *Machine) handOver(v *variable) bool {
 
 // absorb joins other into state.
 func absorb(state, other wire.Object) error {
-	return guarded(func() error {
+	return catchPanic(func() error {
 		pieces, err := piecesOf(other, nil)
 		for i := 0; i < len(pieces) && err == nil; i++ {
 			_, err = state.Join(pieces[i])
@@ -93,35 +94,36 @@ func (m *Machine) strand(p *outgoing) {
 	p.strandAt, m.out.Stranded = 0, append(m.out.Stranded, Stranded{p.id, p.state})
 }
 
-// HandOver begins to deliver all that the node has forwarded so far.
+// HandOver begins to deliver all variables that the node has forwarded so far.
 func (m *Machine) HandOver() {
-	for _, v := range m.inScope(m.known.beyond(m.interest)) {
+	for _, v := range m.inScope(m.allKinds.notCoveredBy(m.interest)) {
 		if !m.interest.Has(v.id) {
 			m.handOver(v)
 		}
 	}
 }
 
-// Leave is for a node that is about to lose its state. It delivers the variables that were entrusted to it. It takes no deliveries of
-// others any more, or two nodes that leave could confirm each other. The host must not write or set the interest afterwards.
+// Leave is for a node that is about to lose its state. It delivers the variables that the node is responsible for. The node
+// accepts no more deliveries from other nodes, because two leaving nodes could otherwise confirm each other's deliveries. The
+// host must not write or set the interest afterwards.
 func (m *Machine) Leave() {
 	m.leaving = true
-	m.stale = true
+	m.routesStale = true
 
 	for _, v := range m.inScope(m.interest) {
-		if v.entrusted {
+		if v.responsible {
 			m.Deliver(v.id, v.state)
 		}
 	}
 }
 
-// Leaving says whether Leave was called.
+// Leaving reports whether Leave was called.
 func (m *Machine) Leaving() bool { return m.leaving }
 
 // Stop prepares the node to stop. It strands the forwarded variables that have no receipt.
 func (m *Machine) Stop() {
 	m.HandOver()
-	for _, p := range m.waiting() {
+	for _, p := range m.pendingDeliveries() {
 		if p.strandAt != 0 {
 			m.strand(p)
 		}
@@ -131,26 +133,26 @@ func (m *Machine) Stop() {
 // Undelivered counts the variables that wait for a receipt.
 func (m *Machine) Undelivered() int { return len(m.undelivered) }
 
-// OldestUndelivered names the variable that has waited longest for a receipt.
+// OldestUndelivered returns the variable that has waited longest for a receipt.
 func (m *Machine) OldestUndelivered() (id wire.ID, waits bool) {
-	if all := m.waiting(); len(all) > 0 {
+	if all := m.pendingDeliveries(); len(all) > 0 {
 		return all[0].id, true
 	}
 	return id, false
 }
 
-// Abandon gives up all deliveries.
+// Abandon cancels all deliveries.
 func (m *Machine) Abandon() {
 	m.undelivered = nil
 	m.outbox = nil
 }
 
-// Delivering says whether an undelivered variable is wanted behind some link.
+// Delivering reports whether an undelivered variable is wanted by a node on the other side of some link.
 func (m *Machine) Delivering() bool {
 	for _, p := range m.undelivered {
-		// Without a tree, an interest lives on in a ring of links after its node has dropped it.
-		doubtful := m.cfg.Mode != deltasync.Tree && p.pause > firstPause
-		if !doubtful && len(m.linksWanting(p.id, nil)) > 0 {
+		// Without a tree, an interest keeps circulating in a cycle of links after its node has dropped it.
+		maybeStale := m.cfg.Mode != deltasync.Tree && p.retryTicks > minRetryTicks
+		if !maybeStale && len(m.linksWanting(p.id, nil)) > 0 {
 			return true
 		}
 	}
@@ -158,10 +160,10 @@ func (m *Machine) Delivering() bool {
 	return false
 }
 
-// updateDeliveries follows a change of the interest. It takes back the undelivered variables that are wanted again, and
+// updateDeliveries is called after the interest has changed. It restores the undelivered variables that are wanted again, and
 // begins to deliver those that were dropped.
 func (m *Machine) updateDeliveries(dropped Scope) (err error) {
-	for _, p := range m.waiting() {
+	for _, p := range m.pendingDeliveries() {
 		if !m.interest.Has(p.id) {
 			continue
 		}
@@ -171,7 +173,7 @@ func (m *Machine) updateDeliveries(dropped Scope) (err error) {
 			err = errors.Join(err, m.Adopt(p.id, p.state))
 		}
 
-		m.open(p.id).entrusted = true
+		m.findOrNew(p.id).responsible = true
 	}
 
 	for _, v := range m.inScope(dropped) {
@@ -183,10 +185,10 @@ func (m *Machine) updateDeliveries(dropped Scope) (err error) {
 	return err
 }
 
-// waiting returns the undelivered variables, oldest first.
-func (m *Machine) waiting() []*outgoing {
+// pendingDeliveries returns the undelivered variables, oldest first.
+func (m *Machine) pendingDeliveries() []*outgoing {
 	if len(m.undelivered) == 0 {
-		m.Abandon() // frees their room
+		m.Abandon() // frees the memory of the map and the slice
 	} else if len(m.outbox) > len(m.undelivered) {
 		m.outbox = slices.DeleteFunc(m.outbox, func(p *outgoing) bool { return m.undelivered[p.id] != p })
 	}
@@ -194,33 +196,34 @@ func (m *Machine) waiting() []*outgoing {
 	return m.outbox
 }
 
-// linksWanting returns the links behind which a variable is wanted, without those to the nodes of a path.
-func (m *Machine) linksWanting(id wire.ID, path []uint64) (ways []*link) {
+// linksWanting returns the links on whose other side a variable is wanted, except the links to the nodes in path.
+func (m *Machine) linksWanting(id wire.ID, path []uint64) (links []*link) {
 	for _, l := range m.net.Links() {
-		if l.State.heard.Has(id) && l.State.common.Has(id) && !slices.Contains(path, uint64(l.Peer)) {
-			ways = append(ways, l)
+		if l.State.peerInterest.Has(id) && l.State.common.Has(id) && !slices.Contains(path, uint64(l.Peer)) {
+			links = append(links, l)
 		}
 	}
 
-	return ways
+	return links
 }
 
-// routePart sends a part one hop further, and says whether it could. Chance picks the way, so a repetition can avoid a dead end.
-func (m *Machine) routePart(d delivery, room int) bool {
-	ways := slices.DeleteFunc(m.linksWanting(d.ID, d.Path), func(l *link) bool { return l.Backlog() >= room })
-	if len(ways) == 0 {
+// routePart sends a part one hop further, and reports whether it could. The link is chosen at random, so that a retry can avoid a
+// dead end.
+func (m *Machine) routePart(d delivery, maxBacklog int) bool {
+	links := slices.DeleteFunc(m.linksWanting(d.ID, d.Path), func(l *link) bool { return l.Backlog() >= maxBacklog })
+	if len(links) == 0 {
 		return false
 	}
 
 	d.Path = append(d.Path, uint64(m.cfg.Self))
-	ways[m.cfg.Random()%uint64(len(ways))].Write(recordPart, d.append(nil), 0)
+	links[m.cfg.Random()%uint64(len(links))].Write(recordPart, d.append(nil), 0)
 	return true
 }
 
-// sendParts strands the forwarded variables that have waited too long, and sends the present part of each delivery that is
-// due. A repeated part keeps its ticket, so the receipt for any of its copies counts.
+// sendParts strands the forwarded variables that have waited too long, and sends the current part of each delivery that is due. A
+// resent part keeps its ticket, so the receipt for any of its copies counts.
 func (m *Machine) sendParts() {
-	for _, p := range m.waiting() {
+	for _, p := range m.pendingDeliveries() {
 		if p.strandAt != 0 && p.strandAt <= m.ticks {
 			m.strand(p)
 		}
@@ -238,45 +241,45 @@ func (m *Machine) sendParts() {
 			part.Piece = p.pieces[0]
 		}
 
-		if m.routePart(part, sendRoom) {
-			p.pause = min(max(firstPause, 2*p.pause), longestPause)
-			p.due = m.ticks + p.pause
+		if m.routePart(part, maxSendBacklog) {
+			p.retryTicks = min(max(minRetryTicks, 2*p.retryTicks), maxRetryTicks)
+			p.due = m.ticks + p.retryTicks
 		}
 	}
 }
 
-// takeDelivery takes a part or a receipt. It passes on those that are meant for another node.
-func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
+// handleDelivery handles a part or a receipt. It forwards those that are meant for another node.
+func (m *Machine) handleDelivery(l *link, kind byte, body []byte) error {
 	switch d, err := decodeDelivery(body); {
 	case err != nil:
 		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 	// Dropped: one of the two builds cannot read the kind.
 	case !l.State.common.Has(d.ID):
 	case kind == recordPart && m.interest.Has(d.ID) && !m.leaving:
-		m.takePart(l, d)
+		m.handlePart(l, d)
 	case kind == recordPart: // for another node
-		m.routePart(d, relayRoom)
+		m.routePart(d, maxRelayBacklog)
 	case len(d.Path) > 0: // a receipt for another node
 		m.Confirm(Receipt{d})
 	default:
-		m.takeReceipt(l, d)
+		m.handleReceipt(l, d)
 	}
 
 	return nil
 }
 
-// takePart joins a part that is meant for this node, which answers for those writes from now on (entrusted). The host sends
-// the receipt when it has stored them.
-func (m *Machine) takePart(l *link, d delivery) {
-	v := m.open(d.ID)
+// handlePart joins a part that is meant for this node, which is responsible for those writes from now on. The host sends the
+// receipt when it has stored them.
+func (m *Machine) handlePart(l *link, d delivery) {
+	v := m.findOrNew(d.ID)
 
-	// The nodes on its way have not joined the piece, so it is news for that link too.
-	if err := guarded(func() error { return m.join(v, d.Piece, 0) }); err != nil {
-		l.State.unreadable(d.ID, err)
+	// The intermediate nodes have not joined the piece, so its novelty must be sent over the incoming link too.
+	if err := catchPanic(func() error { return m.join(v, d.Piece, 0) }); err != nil {
+		l.State.warnUnreadable(d.ID, err)
 		return
 	}
 
-	v.entrusted = true
+	v.responsible = true
 	d.Piece, d.Hash = nil, v.state.Hash()
 	m.out.Receipts = append(m.out.Receipts, Receipt{d})
 }
@@ -294,12 +297,12 @@ func (m *Machine) Confirm(r Receipt) {
 	}
 }
 
-// takeReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last piece. If the
-// receipt for the first, empty part has another hash, the state is cut into pieces, which sendParts sends one at a time.
-func (m *Machine) takeReceipt(l *link, d delivery) {
+// handleReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last piece. If the receipt
+// for the first, empty part has a different hash, the state is split into pieces, which sendParts sends one at a time.
+func (m *Machine) handleReceipt(l *link, d delivery) {
 	p := m.undelivered[d.ID]
 	switch {
-	// The receipt is for a part that is no longer under way.
+	// The receipt is for a part that is no longer in flight.
 	case p == nil || p.ticket == 0 || p.ticket != d.Ticket:
 		return
 	case d.Hash == p.state.Hash():
@@ -310,14 +313,14 @@ func (m *Machine) takeReceipt(l *link, d delivery) {
 		var err error
 		p.pieces, err = piecesOf(p.state, nil)
 		if err != nil {
-			l.State.unreadable(p.id, err)
+			l.State.warnUnreadable(p.id, err)
 			return
 		}
 	}
 
 	p.ticket = 0
 	p.due = 0
-	p.pause = 0
+	p.retryTicks = 0
 
 	if len(p.pieces) > 0 {
 		return

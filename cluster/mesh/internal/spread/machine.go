@@ -15,15 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the machine's state, its entry points, and the dispatch of arriving records (take). The links belong to a
-// spanning.Net, which calls back take for each record, and serve for each link at a tick. A new link first exchanges hashes
-// of the two builds, to agree on the kinds that may cross it. Each tick then sends the novelties (variables.go), the
-// interests and barriers (route.go), and the deliveries (deliver.go).
+// This file has the machine's state, its entry points, and the dispatch of incoming records. The links belong to a spanning.Net,
+// which calls handleRecord for each record, and serve for each link at a tick. The ends of a new link first exchange hashes of
+// their builds, to agree on the kinds that may cross it. Each tick then sends the novelties (variables.go), the interests and
+// barriers (route.go), and the deliveries (deliver.go).
 
 // Kind is a variable or a family that the node's build has.
 type Kind struct {
 	Lattice wire.NamingLattice
-	// Counter says that the states are those of crdt.GCounter.
+	// Counter reports whether the states are those of crdt.GCounter.
 	Counter bool
 	Schema  []byte
 }
@@ -36,31 +36,32 @@ type Config struct {
 	Kinds       map[string]Kind
 	Mode        deltasync.Mode
 	Random      func() uint64
-	// Fits says why a neighbour's schema of a kind would be misread here.
+	// Fits returns an error if this build would misread data with a neighbour's schema of a kind.
 	Fits func(kind string, schema []byte) error
-	// Entries, which may be nil, weighs a delta for statistics. That of a counter weighs its rows.
+	// Entries, which may be nil, returns how many entries a delta counts as in the statistics. A counter's delta counts as its
+	// number of rows.
 	Entries func(kind string, delta []byte) int
 
 	// These switch a mechanism off, so that tests can show that it is needed.
 	noComparing, noForwarding, noHandingOver, noDelivering faults.Switch
 }
 
-// Effects is what the host has to do.
+// Effects lists the actions that the host has to perform.
 type Effects struct {
 	Sends   []Send
 	Changes []Change
-	// Receipts are for [Machine.Confirm], once all Changes so far are stored. They may be dropped.
+	// Receipts must be passed to [Machine.Confirm] only once all Changes so far are stored. They may be dropped.
 	Receipts []Receipt
-	// Delivered names variables outside the interest of which other nodes have stored all.
+	// Delivered lists variables outside the interest that other nodes have stored completely.
 	Delivered []wire.ID
-	// Stranded are forwarded variables that no interested node has taken. The host stores them, and gives them to
+	// Stranded are forwarded variables that no interested node has received. The host stores them, and gives them to
 	// [Machine.Deliver] after each restart until they are Delivered.
 	Stranded []Stranded
-	// Failures are faults of links, which have begun anew.
+	// Failures are the errors of links that have been reset.
 	Failures []error
 }
 
-// Send is a frame for a neighbour. It may be lost, doubled or overtaken.
+// Send is a frame for a neighbour. It may be lost, duplicated or reordered.
 type Send struct {
 	To    machine.NodeID
 	Frame []byte
@@ -74,7 +75,7 @@ type Stranded struct {
 	State wire.Object
 }
 
-// Change says that a variable of the node's interest has grown.
+// Change reports that a variable of the node's interest has grown.
 type Change struct {
 	ID      wire.ID
 	Novelty []byte
@@ -84,60 +85,60 @@ type link = spanning.Link[neighbour]
 
 // neighbour is the state of a link.
 type neighbour struct {
-	greeted, agreed bool             // this node has sent the hash of its build; common is known
-	common          Scope            // the kinds that both builds read alike
-	troubles        map[string]error // by kind
+	sentBuild, agreed bool             // whether this node has sent the hash of its build; whether common is known
+	common            Scope            // the kinds that both builds read in the same way
+	warnings          map[string]error // by kind
 
-	toldWidth, width int    // how many kinds this node, and the peer, holds wholly
-	toldLoad, load   uint64 // for how many children this node, and the peer, forwards
+	sentWidth, width int    // the width that this node has announced, and the peer's width
+	sentLoad, load   uint64 // the load that this node has announced, and the peer's load
 
-	apart         int   // ticks for which the two ends have named different roots
-	used, serving bool  // the link is in this node's tree; it is in the peer's tree
-	told, heard   Scope // what this side of the link wants; what the peer's side wants
-	scope         Scope // what both want
+	splitTicks                 int   // for how many ticks the two ends have reported different roots
+	used, usedByPeer           bool  // whether the link is in this node's tree; whether it is in the peer's tree
+	sentInterest, peerInterest Scope // what this side of the link wants; what the peer's side wants
+	scope                      Scope // what both want
 
-	owed              []owedAnswer
+	pending           []pendingAnswer
 	packer, unpacker  spanning.Packer
 	echoed, confirmed uint64 // the last barrier whose echo was queued on the link; the last whose echo has ended
 }
 
 // Machine is one node. After each call, the host takes its [Effects]. It is not safe for concurrent use.
 type Machine struct {
-	cfg   Config
-	build uint64 // a hash of the kinds and their schemas
-	known Scope  // all kinds
-	net   spanning.Net[neighbour]
-	ticks uint64
-	out   Effects
+	cfg       Config
+	buildHash uint64 // a hash of the kinds and their schemas
+	allKinds  Scope  // all kinds
+	net       spanning.Net[neighbour]
+	ticks     uint64
+	out       Effects
 
-	interest Scope
-	width    int
-	stale    bool // what the links were told may be out of date
-	leaving  bool // see Leave
+	interest    Scope
+	width       int
+	routesStale bool // the interests that were sent on the links may be out of date
+	leaving     bool // see Leave
 
 	actor     crdt.Actor
 	variables map[string]map[string]*variable // by kind and key
-	news      []*variable                     // those with novelties, oldest first
+	changed   []*variable                     // the variables with unsent novelties, oldest first
 
 	undelivered map[wire.ID]*outgoing
-	outbox      []*outgoing // the same, oldest first, and some deliveries that have ended
+	outbox      []*outgoing // the same deliveries, oldest first, and some that have ended
 
-	barrier, passed uint64 // the last barrier that was asked for; the last that is passed
+	barrier, passed uint64 // the last barrier that was requested; the last barrier that was passed
 }
 
 // New returns a machine without neighbours, variables or interest.
 func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg, variables: map[string]map[string]*variable{}}
 	for _, name := range slices.Sorted(maps.Keys(cfg.Kinds)) {
-		m.known = append(m.known, Region{Kind: name})
+		m.allKinds = append(m.allKinds, Region{Kind: name})
 		m.variables[name] = map[string]*variable{}
 	}
 
 	kinds := m.describe()
-	m.build = xxh3.Hash(kinds.append(nil))
+	m.buildHash = xxh3.Hash(kinds.append(nil))
 
 	m.net = spanning.Net[neighbour]{
-		Incarnation: cfg.Incarnation, Toll: m.toll, Take: m.take, Serve: m.serve, Ended: m.ended,
+		Incarnation: cfg.Incarnation, Toll: m.pathPenalty, Take: m.handleRecord, Serve: m.serve, Ended: m.linkEnded,
 		Send: func(to machine.NodeID, frame []byte, entries int) {
 			m.out.Sends = append(m.out.Sends, Send{to, frame, entries})
 		},
@@ -157,26 +158,26 @@ func (m *Machine) Take() (e Effects) {
 	return e
 }
 
-// Up takes a new neighbour.
+// Up adds a neighbour.
 func (m *Machine) Up(peer machine.NodeID) { m.net.Up(peer) }
 
 // Down drops a neighbour.
 func (m *Machine) Down(peer machine.NodeID) { m.net.Down(peer) }
 
-// Receive takes a frame.
+// Receive handles a frame from a neighbour.
 func (m *Machine) Receive(from machine.NodeID, frame []byte) {
 	if l := m.net.Receive(from, frame); l != nil {
 		m.push(l)
 	}
 }
 
-// Tick says that a period has passed.
+// Tick tells the machine that a period has passed.
 func (m *Machine) Tick() {
 	m.ticks++
 	for _, l := range m.net.Links() {
-		l.State.apart++
+		l.State.splitTicks++
 		if !m.net.Apart(l) {
-			l.State.apart = 0
+			l.State.splitTicks = 0
 		}
 	}
 
@@ -185,7 +186,7 @@ func (m *Machine) Tick() {
 	m.net.Tick()
 }
 
-// Hurry sends what would wait for the next tick.
+// Hurry immediately sends everything that would otherwise wait for the next tick.
 func (m *Machine) Hurry() {
 	m.advance()
 	for _, l := range m.net.Links() {
@@ -196,57 +197,57 @@ func (m *Machine) Hurry() {
 }
 
 func (m *Machine) advance() {
-	m.sendNews()
+	m.sendNovelties()
 	m.route()
 	m.sendParts()
 	m.sendEchoes()
 }
 
-// push sends what waits for a link, without waiting for a tick.
+// push sends a link's pending records, without waiting for a tick.
 func (m *Machine) push(l *link) {
 	m.greet(l)
-	m.sendOwed(l)
+	m.sendPending(l)
 	m.net.Flush(l)
 }
 
 // greet tells a neighbour this node's width whenever that changes, and the hash of its build once.
 func (m *Machine) greet(l *link) {
-	if l.State.toldWidth != m.width { // first, so that a peer which has agreed knows it
-		l.State.toldWidth = m.width
+	if l.State.sentWidth != m.width { // sent first, so that the peer knows the width by the time it has agreed
+		l.State.sentWidth = m.width
 		write(l, recordWidth, message{Number: uint64(m.width)})
 	}
 
-	if !l.State.greeted {
-		l.State.greeted = true
-		write(l, recordBuild, message{Number: m.build})
+	if !l.State.sentBuild {
+		l.State.sentBuild = true
+		write(l, recordBuild, message{Number: m.buildHash})
 	}
 }
 
 func (m *Machine) serve(l *link) error {
 	m.greet(l)
-	if len(l.State.owed) == 0 {
-		m.oweStates(l)
+	if len(l.State.pending) == 0 {
+		m.queueStates(l)
 	}
 
-	m.sendOwed(l)
+	m.sendPending(l)
 	return nil
 }
 
-// oweStates queues the whole state of each variable in the link's scope. It does so only in the mode deltasync.State, where
-// sendNews sends nothing.
-func (m *Machine) oweStates(l *link) {
+// queueStates queues the whole state of each variable in the link's scope. It does so only in the mode deltasync.State, where
+// sendNovelties sends nothing.
+func (m *Machine) queueStates(l *link) {
 	if m.cfg.Mode == deltasync.State {
 		for _, v := range m.inScope(l.State.scope) {
-			l.State.owed = append(l.State.owed, owedAnswer{id: v.id})
+			l.State.pending = append(l.State.pending, pendingAnswer{id: v.id})
 		}
 	}
 }
 
-func (m *Machine) take(l *link, kind byte, body []byte) error {
+func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
 	if kind == recordPart || kind == recordReceipt {
-		return m.takeDelivery(l, kind, body)
+		return m.handleDelivery(l, kind, body)
 	}
-	if kind > recordLoad { // a kind of a later release
+	if kind > recordLoad { // a record kind from a later release
 		return nil
 	}
 
@@ -257,9 +258,9 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 
 	switch kind {
 	case recordBuild:
-		if msg.Number == m.build {
+		if msg.Number == m.buildHash {
 			l.State.agreed = true
-			l.State.common = m.known
+			l.State.common = m.allKinds
 		} else {
 			write(l, recordKinds, m.describe())
 		}
@@ -270,27 +271,27 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 	case recordKinds:
 		m.agree(l, msg.Items)
 	case recordInterest, recordUnused:
-		l.State.serving, l.State.heard, m.stale = kind == recordInterest, Union(msg.Regions), true
+		l.State.usedByPeer, l.State.peerInterest, m.routesStale = kind == recordInterest, Union(msg.Regions), true
 		m.rescope(l)
 	case recordSums:
-		return m.offer(l, Union(msg.Regions), msg.Sums)
+		return m.sendOffers(l, Union(msg.Regions), msg.Sums)
 	case recordOffers:
-		m.ask(l, msg.Items)
+		m.sendDigests(l, msg.Items)
 	case recordDigests:
 		for _, i := range msg.Items {
-			l.State.owed = append(l.State.owed, owedAnswer{id: i.ID, digest: i.Data})
+			l.State.pending = append(l.State.pending, pendingAnswer{id: i.ID, digest: i.Data})
 		}
 	case recordDeltas:
-		return m.takeDeltas(l, msg.Items)
+		return m.handleDeltas(l, msg.Items)
 	case recordEcho:
-		m.takeEcho(l, msg)
+		m.handleEcho(l, msg)
 	}
 
 	return nil
 }
 
 func (m *Machine) describe() (kinds message) {
-	for _, r := range m.known {
+	for _, r := range m.allKinds {
 		kinds.Items = append(kinds.Items, item{ID: wire.NewID(r.Kind, ""), Data: m.cfg.Kinds[r.Kind].Schema})
 	}
 	return kinds
@@ -302,10 +303,10 @@ func (m *Machine) agree(l *link, theirs []item) {
 	for _, i := range theirs {
 		kind := i.ID.Kind()
 		if m.variables[kind] == nil {
-			l.State.trouble(kind,
+			l.State.setWarning(kind,
 				fmt.Errorf("a neighbour has variable %s, which this build lacks and cannot forward: give all nodes the same Config.Grains", kind))
 		} else if err := m.cfg.Fits(kind, i.Data); err != nil {
-			l.State.trouble(kind, fmt.Errorf("variable %s is not exchanged with a neighbour of another build: %w", kind, err))
+			l.State.setWarning(kind, fmt.Errorf("variable %s is not exchanged with a neighbour of another build: %w", kind, err))
 		} else {
 			common = append(common, Region{Kind: kind})
 		}
@@ -314,18 +315,18 @@ func (m *Machine) agree(l *link, theirs []item) {
 	l.State.agreed, l.State.common = true, Union(common)
 }
 
-func (n *neighbour) trouble(kind string, err error) {
-	if n.troubles == nil {
-		n.troubles = map[string]error{}
+func (n *neighbour) setWarning(kind string, err error) {
+	if n.warnings == nil {
+		n.warnings = map[string]error{}
 	}
-	n.troubles[kind] = err
+	n.warnings[kind] = err
 }
 
-// Troubles says which kinds do not cross some link, and why.
+// Troubles returns health warnings that explain which kinds cannot be exchanged over some link, and why.
 func (m *Machine) Troubles() (all []error) {
 	byKind := map[string]error{}
 	for _, l := range m.net.Links() {
-		maps.Copy(byKind, l.State.troubles)
+		maps.Copy(byKind, l.State.warnings)
 	}
 
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {

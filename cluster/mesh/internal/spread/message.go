@@ -11,17 +11,17 @@ import (
 const (
 	recordBuild    = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
 	recordKinds                                         // Items: each kind with its schema, if the hashes differ
-	recordWidth                                         // Number: how many kinds the sender holds wholly
+	recordWidth                                         // Number: how many kinds the sender holds completely
 	recordInterest                                      // Regions: what the sender's side of the tree wants
 	recordUnused                                        // the link has left the sender's tree
 	recordSums                                          // Sums of the variables in Regions
 	recordOffers                                        // Items with hashes
 	recordDigests                                       // Items with digests
 	recordDeltas                                        // Items with deltas
-	recordEcho                                          // Number: a barrier; Left: how often it is still to be returned
+	recordEcho                                          // Number: a barrier; Left: how many more times the echo is to be returned
 	recordPart                                          // a delivery, on its way to a node that wants the variable
 	recordReceipt                                       // a delivery, on its way back
-	recordLoad                                          // Number: the sender's children, if it holds less than the root
+	recordLoad                                          // Number: the number of the sender's children, if it holds less than the root
 )
 
 //pb:options append=*append decode=decodeMessage
@@ -43,13 +43,13 @@ type item struct {
 //pb:options append=*append decode=decodeDelivery
 type delivery struct {
 	ID     wire.ID  `pb:"1=Kind 2=Key"`
-	Ticket uint64   `pb:"3,fixed"` // random: an old receipt says nothing of a later part
+	Ticket uint64   `pb:"3,fixed"` // random, so that an old receipt cannot confirm a later part
 	Path   []uint64 `pb:"4"`       // the nodes that the part has passed, and the receipt has still to pass
-	Piece  []byte   `pb:"5"`       // of the state; the first part has none
-	Hash   uint64   `pb:"6,fixed"` // in a receipt: of the receiver's state
+	Piece  []byte   `pb:"5"`       // a piece of the state; the first part has none
+	Hash   uint64   `pb:"6,fixed"` // in a receipt: the hash of the receiver's state
 }
 
-// pieceSize is about the most bytes of a record, and of a piece of a state.
+// pieceSize is the approximate maximum size of a record, and of a piece of a state, in bytes.
 const pieceSize = 256 << 10
 
 func write(l *link, kind byte, m message) { l.Write(kind, m.append(nil), 0) }

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Region is the variables of a kind whose keys begin with Key, or with Exact the one of that key.
+// Region selects the variables of a kind whose keys begin with Key. If Exact is set, it selects only the variable with that key.
 type Region struct {
 	Kind  string `pb:"1"`
 	Key   string `pb:"2"`
@@ -19,7 +19,7 @@ func (r Region) covers(o Region) bool {
 	return r == o || !r.Exact && r.Kind == o.Kind && strings.HasPrefix(o.Key, r.Key)
 }
 
-// compare puts a region right before all that it covers.
+// compare orders regions so that each comes directly before all regions that it covers.
 func (r Region) compare(o Region) int {
 	order := cmp.Or(strings.Compare(r.Kind, o.Kind), strings.Compare(r.Key, o.Key))
 	switch {
@@ -35,7 +35,7 @@ func (r Region) compare(o Region) int {
 // Scope is a set of variables: sorted regions of which none covers another. It is never changed in place.
 type Scope []Region
 
-// Union returns the scope of any regions.
+// Union returns the scope that covers all the given regions.
 func Union(lists ...[]Region) (s Scope) {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, Region.compare)
@@ -49,21 +49,21 @@ func Union(lists ...[]Region) (s Scope) {
 	return s
 }
 
-// Covers says whether all of a region is in the scope.
+// Covers reports whether all of a region is in the scope.
 func (s Scope) Covers(r Region) bool {
 	i, found := slices.BinarySearchFunc(s, r, Region.compare)
 	return found || i > 0 && s[i-1].covers(r)
 }
 
-// Has says whether a variable is in the scope.
+// Has reports whether a variable is in the scope.
 func (s Scope) Has(id wire.ID) bool { return s.Covers(Region{id.Kind(), id.Key(), true}) }
 
-// beyond returns the regions that o does not cover wholly.
-func (s Scope) beyond(o Scope) Scope { return slices.DeleteFunc(slices.Clone(s), o.Covers) }
+// notCoveredBy returns the regions of s that o does not cover completely.
+func (s Scope) notCoveredBy(o Scope) Scope { return slices.DeleteFunc(slices.Clone(s), o.Covers) }
 
-func (s Scope) within(o Scope) Scope {
+func (s Scope) coveredBy(o Scope) Scope {
 	return slices.DeleteFunc(slices.Clone(s), func(r Region) bool { return !o.Covers(r) })
 }
 
-// intersect relies on this: two regions are disjoint unless one covers the other.
-func (s Scope) intersect(o Scope) Scope { return Union(s.within(o), o.within(s)) }
+// intersect returns the intersection of s and o. It relies on two regions being disjoint unless one covers the other.
+func (s Scope) intersect(o Scope) Scope { return Union(s.coveredBy(o), o.coveredBy(s)) }

@@ -280,7 +280,7 @@ func history(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 		}
 
 		s.Calm()
-		if !s.RunUntil(w.allDelivered, 10*longestPause*period) {
+		if !s.RunUntil(w.allDelivered, 10*maxRetryTicks*period) {
 			return errors.New("a delivery does not end")
 		}
 
@@ -315,8 +315,8 @@ func TestHistories(t *testing.T) {
 	})
 }
 
-// visit has a node hand its write to a neighbour that does not want it, and leave for good. In most histories the only
-// other node that wants it is out of reach from then on, for a while.
+// visit has a node pass its write to a neighbour that does not want it, and leave permanently. In most histories the only other
+// node that wants it is out of reach from then on, for a while.
 func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 	other := Scope{{"set", "other", true}}
 	w := newWorld(t, s, change, everything, other, other, other, everything)
@@ -340,7 +340,7 @@ func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 	}
 
 	s.RunFor(100 * period)
-	require.True(t, s.RunUntil(w.allDelivered, 2*longestPause*period))
+	require.True(t, s.RunUntil(w.allDelivered, 2*maxRetryTicks*period))
 	_, forwarded := w.nodes[3].Count()
 	require.Zero(t, forwarded, "nobody behind it wants anything")
 
@@ -398,7 +398,7 @@ func TestNodesThatLeaveDoNotConfirmEachOther(t *testing.T) {
 		require.Equal(t, 2, w.nodes[1].Undelivered()+w.nodes[2].Undelivered())
 
 		w.link(2, 3, true)
-		s.RunFor(longestPause * period)
+		s.RunFor(maxRetryTicks * period)
 		require.True(t, w.allDelivered())
 		require.Equal(t, []string{"1", "2"}, w.shown(w.nodes[3], id))
 	})
@@ -536,7 +536,7 @@ func FuzzRecords(f *testing.F) {
 		w.write(n, id)
 		w.RunFor(4 * period)
 
-		if err := n.take(n.net.Links()[0], kind, body); err != nil {
+		if err := n.handleRecord(n.net.Links()[0], kind, body); err != nil {
 			require.ErrorIs(t, err, spanning.ErrMalformed)
 		}
 

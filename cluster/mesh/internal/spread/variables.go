@@ -12,22 +12,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the replicas that a node keeps, for itself or to forward them. Local writes (Write) and the neighbours'
-// deltas (takeDeltas) both go through join. That queues the novelty, and reports it to the host if the variable is in the
-// interest. At the next tick, sendNews merges the queued novelties and writes them to each link whose scope has the
-// variable.
+// This file has the replicas that a node keeps, for itself or to forward them. Local writes (Write) and the neighbours' deltas
+// (handleDeltas) both go through join. join queues the novelty, and reports it to the host if the variable is in the interest. At
+// the next tick, sendNovelties merges the queued novelties and writes them to each link whose scope has the variable.
 
 // variable is this node's replica of one variable. The machine keeps it only once something has been joined into it.
 type variable struct {
-	id        wire.ID
-	state     wire.Object
-	novelties []novelty // that wait for the next tick
-	relayed   bool      // it has grown outside the interest, and no delivery has that growth yet
-	entrusted bool      // this node has written to it, or has taken over a delivery of it
+	id          wire.ID
+	state       wire.Object
+	novelties   []novelty // the novelties that wait for the next tick
+	relayed     bool      // whether it has grown outside the interest, and no delivery includes that growth yet
+	responsible bool      // whether this node has written to it, or has accepted a delivery of it
 
-	actor  crdt.Actor // the replica id of this node's writes; 0 before the first
-	own    []byte     // the private record of actor for this variable, such as its count of dots
-	writes int
+	actor      crdt.Actor // the replica id of this node's writes; 0 before the first write
+	actorState []byte     // the private record of actor for this variable, such as its count of dots
+	writes     int
 }
 
 type novelty struct {
@@ -35,22 +34,22 @@ type novelty struct {
 	from  machine.NodeID // 0: this node
 }
 
-// gapWrites is after how many writes the gaps of this node's dots are closed. The parts of a composed type share one count
-// of dots, so each part sees gaps in it, which take room in the state. See crdt.CloseGaps.
+// gapWrites is the number of writes after which the gaps in this node's dots are closed. The parts of a composed type share one
+// dot counter, so each part sees gaps in the sequence, which take up space in the state. See crdt.CloseGaps.
 const gapWrites = 256
 
-type gapped interface {
+type gapCloser interface {
 	CloseGaps(actor crdt.Actor, own []byte) ([]byte, error)
 }
 
-// newActor draws a replica id for the variables that are first written from now on. 0 is none, and the ids from
+// newActor chooses a random replica id for the variables that are first written from now on. 0 means no id, and the ids from
 // crdt.FirstOverlay on are reserved for devices.
 func (m *Machine) newActor() { m.actor = crdt.Actor(m.cfg.Random())%(crdt.FirstOverlay-1) + 1 }
 
 func (m *Machine) find(id wire.ID) *variable { return m.variables[id.Kind()][id.Key()] }
 
-// open returns a variable, or an empty one that the machine keeps only when something is joined into it.
-func (m *Machine) open(id wire.ID) *variable {
+// findOrNew returns a variable, or an empty one that the machine keeps only when something is joined into it.
+func (m *Machine) findOrNew(id wire.ID) *variable {
 	if v := m.find(id); v != nil {
 		return v
 	}
@@ -58,7 +57,7 @@ func (m *Machine) open(id wire.ID) *variable {
 }
 
 // State returns the state of a variable of a known kind. The caller must not change it.
-func (m *Machine) State(id wire.ID) wire.Object { return m.open(id).state }
+func (m *Machine) State(id wire.ID) wire.Object { return m.findOrNew(id).state }
 
 // IDs returns the variables that the node has in a scope, sorted.
 func (m *Machine) IDs(s Scope) (ids []wire.ID) {
@@ -111,20 +110,20 @@ func (m *Machine) inScope(s Scope) (all []*variable) {
 // dropOutside forgets the variables outside a scope, and begins to deliver those that were forwarded.
 func (m *Machine) dropOutside(s Scope) {
 	written := false
-	for _, v := range m.inScope(m.known.beyond(s)) {
+	for _, v := range m.inScope(m.allKinds.notCoveredBy(s)) {
 		if !s.Has(v.id) && m.handOver(v) {
 			written = written || v.actor == m.actor
 			delete(m.variables[v.id.Kind()], v.id.Key())
 		}
 	}
 
-	if written { // the replica id's counts went with the variable, so the id would repeat dots
+	if written { // the replica id's counters were dropped with the variable, so the id would repeat dots
 		m.newActor()
 	}
 }
 
-// guarded returns a panic as an error: a lattice may be the application's own.
-func guarded(f func() error) (err error) {
+// catchPanic calls f, and converts a panic into an error, because a lattice may be the application's own code.
+func catchPanic(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("its type panicked: %v", p)
@@ -136,12 +135,12 @@ func guarded(f func() error) (err error) {
 
 // Write applies an operation to a variable of the node's interest. now is in nanoseconds since 1970.
 func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
-	v := m.open(id)
+	v := m.findOrNew(id)
 	if v.actor == 0 {
 		v.actor = m.actor
 	}
 
-	return guarded(func() error {
+	return catchPanic(func() error {
 		prepared, err := v.state.Prepare(now, op)
 		if err != nil {
 			return err
@@ -158,8 +157,8 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 			return err
 		}
 
-		v.own = own
-		v.entrusted = true
+		v.actorState = own
+		v.responsible = true
 		m.closeGaps(v)
 
 		return nil
@@ -169,23 +168,22 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 // effect turns an operation into a delta. It refuses an amount that the node's row of a counter cannot hold.
 func (v *variable) effect(l wire.Lattice, op []byte) (delta, own []byte, err error) {
 	if exact, ok := l.(wire.ExactLattice); ok {
-		return exact.EffectExactly(v.actor, v.own, op, nil, nil)
+		return exact.EffectExactly(v.actor, v.actorState, op, nil, nil)
 	}
-	return l.Effect(v.actor, v.own, op)
+	return l.Effect(v.actor, v.actorState, op)
 }
 
 func (m *Machine) closeGaps(v *variable) {
 	v.writes++
-	if g, ok := v.state.(gapped); ok && v.writes%gapWrites == 0 {
-		if delta, err := g.CloseGaps(v.actor, v.own); err == nil {
-			_ = m.join(v, delta, 0) // gaps that stay cost only room
+	if g, ok := v.state.(gapCloser); ok && v.writes%gapWrites == 0 {
+		if delta, err := g.CloseGaps(v.actor, v.actorState); err == nil {
+			_ = m.join(v, delta, 0) // gaps that remain only cost space
 		}
 	}
 }
 
-// Adopt takes over a state from the node's store, or from a delivery that is taken back. Without links there is nobody to
-// send novelties to, so a variable that the machine lacks is installed as it is. Otherwise the state is joined like a local
-// write.
+// Adopt takes over a state from the node's store, or from a delivery that is cancelled. Without links there is no node to send
+// novelties to, so a variable that the machine lacks is installed as it is. Otherwise the state is joined like a local write.
 func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
 	if m.find(id) == nil && len(m.net.Links()) == 0 {
 		m.variables[id.Kind()][id.Key()] = &variable{id: id, state: state}
@@ -198,7 +196,7 @@ func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
 	}
 
 	for piece := range pieces {
-		if err := m.join(m.open(id), piece, 0); err != nil {
+		if err := m.join(m.findOrNew(id), piece, 0); err != nil {
 			return err
 		}
 	}
@@ -212,18 +210,18 @@ func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 		return nil
 	}
 
-	news, err := v.state.Join(delta)
-	if err != nil || len(news) == 0 {
+	added, err := v.state.Join(delta)
+	if err != nil || len(added) == 0 {
 		return err
 	}
 
 	if len(v.novelties) == 0 {
-		m.variables[v.id.Kind()][v.id.Key()], m.news = v, append(m.news, v)
+		m.variables[v.id.Kind()][v.id.Key()], m.changed = v, append(m.changed, v)
 	}
 
-	v.novelties = append(v.novelties, novelty{news, from})
+	v.novelties = append(v.novelties, novelty{added, from})
 	if m.interest.Has(v.id) {
-		m.out.Changes = append(m.out.Changes, Change{v.id, news})
+		m.out.Changes = append(m.out.Changes, Change{v.id, added})
 	} else {
 		v.relayed = true
 	}
@@ -231,7 +229,7 @@ func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 	return nil
 }
 
-func (m *Machine) takeDeltas(l *link, items []item) (err error) {
+func (m *Machine) handleDeltas(l *link, items []item) (err error) {
 	for _, i := range items {
 		if len(i.Packed) > 0 { // unpack even what is no longer wanted: it may add replica ids to the unpacker's table
 			i.Data, err = l.State.unpacker.Unpack(i.Packed)
@@ -244,17 +242,17 @@ func (m *Machine) takeDeltas(l *link, items []item) (err error) {
 			continue
 		}
 
-		if err := guarded(func() error { return m.join(m.open(i.ID), i.Data, l.Peer) }); err != nil {
-			l.State.unreadable(i.ID, err)
+		if err := catchPanic(func() error { return m.join(m.findOrNew(i.ID), i.Data, l.Peer) }); err != nil {
+			l.State.warnUnreadable(i.ID, err)
 		}
 	}
 
 	return nil
 }
 
-// sendNews sends each neighbour the novelties in its scope, without those that came from it.
-func (m *Machine) sendNews() {
-	if len(m.news) == 0 {
+// sendNovelties sends each neighbour the novelties in its scope, except those that came from it.
+func (m *Machine) sendNovelties() {
+	if len(m.changed) == 0 {
 		return
 	}
 
@@ -265,7 +263,7 @@ func (m *Machine) sendNews() {
 		}
 	}
 
-	for _, v := range m.news {
+	for _, v := range m.changed {
 		wanting = wanting[:0]
 		for _, b := range all {
 			lacks := slices.ContainsFunc(v.novelties, func(n novelty) bool { return n.from != b.link.Peer })
@@ -287,21 +285,21 @@ func (m *Machine) sendNews() {
 		b.flush()
 	}
 
-	m.news = nil
+	m.changed = nil
 }
 
 // sendRows sends the novelties of a counter as packed rows. No neighbour gets the rows that came from it.
-func (v *variable) sendRows(to []*batch) {
+func (v *variable) sendRows(batches []*batch) {
 	var lists [][]spanning.Row
 	for _, n := range v.novelties {
-		if slices.ContainsFunc(to, func(b *batch) bool { return b.link.Peer != n.from }) {
+		if slices.ContainsFunc(batches, func(b *batch) bool { return b.link.Peer != n.from }) {
 			lists = append(lists, spanning.RowsOf(n.delta, n.from))
 		}
 	}
 
 	merged := spanning.Merge(lists)
 	rows := make([]spanning.Row, 0, len(merged))
-	for _, b := range to {
+	for _, b := range batches {
 		rows = rows[:0]
 		for _, r := range merged {
 			if r.From != b.link.Peer {
@@ -313,9 +311,9 @@ func (v *variable) sendRows(to []*batch) {
 	}
 }
 
-func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattice) {
-	var ofAll [][]byte // the sum of all novelties, for each neighbour from which none of them came
-	for _, b := range to {
+func (m *Machine) sendDeltas(v *variable, batches []*batch, lattice wire.NamingLattice) {
+	var mergedAll [][]byte // all novelties merged, for the neighbours from which none of them came
+	for _, b := range batches {
 		var deltas [][]byte
 		for _, n := range v.novelties {
 			if n.from != b.link.Peer {
@@ -324,12 +322,12 @@ func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattic
 		}
 
 		if len(deltas) < len(v.novelties) {
-			deltas = summed(lattice, deltas)
+			deltas = mergeDeltas(lattice, deltas)
 		} else {
-			if ofAll == nil {
-				ofAll = summed(lattice, deltas)
+			if mergedAll == nil {
+				mergedAll = mergeDeltas(lattice, deltas)
 			}
-			deltas = ofAll
+			deltas = mergedAll
 		}
 
 		for _, delta := range deltas {
@@ -338,8 +336,8 @@ func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattic
 	}
 }
 
-// summed joins deltas into few, of about pieceSize at most.
-func summed(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
+// mergeDeltas joins deltas into fewer deltas, each of at most about pieceSize.
+func mergeDeltas(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
 	for len(deltas) > 0 {
 		n := 1
 		for size := len(deltas[0]); n < len(deltas) && size+len(deltas[n]) <= pieceSize; n++ {
@@ -348,7 +346,7 @@ func summed(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
 
 		group := deltas[:n]
 		if n > 1 {
-			_ = guarded(func() error { // after an error they travel as they are
+			_ = catchPanic(func() error { // after an error the deltas are sent unmerged
 				sum, err := lattice.Sum(group)
 				if err == nil {
 					group = [][]byte{sum}

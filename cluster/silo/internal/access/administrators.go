@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Administrators tells administrators from other senders. Its fields are those of silo.Config.
+// Administrators distinguishes administrators from other senders. Its fields are those of silo.Config.
 type Administrators struct {
 	Names     []string // Config.Operators
 	TLS       actor.TLS
@@ -17,9 +17,9 @@ type Administrators struct {
 	Simulated bool // the network is in memory
 }
 
-// Include says whether a sender is an administrator. With TLS it must count as a silo, or have a certificate with a name in
-// Config.Operators. With only a secret it must know that, and so count as a silo. Without either, everybody is one if no
-// other machine can reach the address that this silo listens on.
+// Include reports whether a sender is an administrator. With TLS it must count as a silo, or have a certificate with a name in
+// Config.Operators. With only a secret it must know the secret, and so count as a silo. Without either, every sender is an
+// administrator if no other machine can reach the address that this silo listens on.
 func (o Administrators) Include(from actor.Peer) bool {
 	switch {
 	case !o.TLS.IsZero():
@@ -31,7 +31,7 @@ func (o Administrators) Include(from actor.Peer) bool {
 	return o.Simulated || actor.Loopback(o.Listen)
 }
 
-// Denial tells a sender that Include has refused how to prove that it is an administrator.
+// Denial returns the message for a sender that Include has refused. It explains how to authenticate as an administrator.
 func (o Administrators) Denial(from actor.Peer) string {
 	switch {
 	case !o.TLS.IsZero():
@@ -41,10 +41,10 @@ func (o Administrators) Denial(from actor.Peer) string {
 		return "an administrator shows the cluster's secret"
 	}
 
-	return "this silo can be reached from other machines, and has neither TLS nor a Secret by which an administrator could show to be one: give it one of them"
+	return "this silo can be reached from other machines, and has neither TLS nor a Secret by which an administrator could authenticate: give it one of them"
 }
 
-// Refused is the reply to an administrator's order that is not carried out.
+// Refused returns the reply to an administrator's command that is not executed.
 func Refused(status link.AdminStatus, format string, args ...any) *link.AdminReply {
 	return &link.AdminReply{Status: status, Detail: fmt.Sprintf(format, args...)}
 }

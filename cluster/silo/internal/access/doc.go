@@ -1,4 +1,4 @@
-// Package access says what clients, devices and administrators may do.
+// Package access decides what clients, devices and administrators may do.
 //
 // The handlers in packages requests and edges ask the [Policy] before a client or a device reads or changes something. The
 // Policy asks the hooks of silo.Config, into which package silo has folded the rules. The handlers of siloctl's requests ask
@@ -7,10 +7,9 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A client number is given out by the ledger, and begins the ids of one client's calls and blocks. Its owner is the
+//   - A client number is assigned by the ledger, and begins the ids of one client's calls and transactions. Its owner is the
 //     principal that got it.
-//   - A decision is a commit.Decision: the commit record of an atomic block, with the block's reads, writes and operations
-//     on variables.
+//   - A decision is a commit.Decision: the commit record of a transaction, with its reads, writes and operations on variables.
 //   - A session is the WebSocket connection of a device or a client. Its actor.Peer has no address.
 //   - A group of a view is the view's rows with one key.
 //

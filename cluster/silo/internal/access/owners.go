@@ -11,54 +11,54 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file keeps a principal from using the ids of another. The id of a call or a block begins with a client number, and
-// ledger 0 records which principal got each number. The handlers of clients' requests ask here, on any goroutine.
+// This file keeps a principal from using the ids of another. The id of a call or a transaction begins with a client number, and
+// ledger 0 records which principal got each number. The handlers of clients' requests call these methods, on any goroutine.
 
-// owners caches which principal may use a client number, because each call of a client is checked. A number has one owner
-// for ever, so no entry gets stale. The cache is a fixed array: small objects that outlive their clients would each pin a
-// page of the heap.
-type owners [1024]owned
+// ownerCache caches which principal may use a client number, because each call of a client is checked. A number has one owner
+// forever, so no entry becomes stale. The cache is a fixed array: small objects that outlive their clients would each pin a page
+// of the heap.
+type ownerCache [1024]ownerEntry
 
-type owned struct {
+type ownerEntry struct {
 	mu        sync.Mutex
-	set       bool
+	isSet     bool
 	client    uint64
-	principal string // the last that was allowed to use the number
+	principal string // the last principal that was allowed to use the number
 }
 
-func (o *owners) at(client uint64) *owned { return &o[client%uint64(len(o))] }
+func (o *ownerCache) entryFor(client uint64) *ownerEntry { return &o[client%uint64(len(o))] }
 
-func (o *owners) has(client uint64, principal string) bool {
-	known := o.at(client)
-	known.mu.Lock()
-	defer known.mu.Unlock()
-	return known.set && known.client == client && known.principal == principal
+func (o *ownerCache) has(client uint64, principal string) bool {
+	entry := o.entryFor(client)
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
+	return entry.isSet && entry.client == client && entry.principal == principal
 }
 
-func (o *owners) put(client uint64, principal string) {
-	known := o.at(client)
-	known.mu.Lock()
-	defer known.mu.Unlock()
+func (o *ownerCache) put(client uint64, principal string) {
+	entry := o.entryFor(client)
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
 
-	known.set = true
-	known.client = client
-	known.principal = principal
+	entry.isSet = true
+	entry.client = client
+	entry.principal = principal
 }
 
-// MayUse returns an error unless a principal may use the ids that begin with a client number. Whoever uses another's id
-// could get the reply that is kept for it, or end its block.
+// MayUse returns an error unless a principal may use the ids that begin with a client number. A client that used another
+// principal's id could get the reply that is kept for that id, or end its transaction.
 func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) error {
 	if s.owners.has(client, principal) {
 		return nil
 	}
 
-	by, err := s.ownerOf(ctx, client)
+	owner, err := s.ownerOf(ctx, client)
 	if err != nil {
 		return err
 	}
 
 	// The zero Owner stands for everybody.
-	if by != (commit.Owner{}) && by != commit.OwnerOf(principal) {
+	if owner != (commit.Owner{}) && owner != commit.OwnerOf(principal) {
 		return fmt.Errorf("the ids that begin with %d are those of another principal: %w", client, wire.ErrDenied)
 	}
 
@@ -66,48 +66,49 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 	return nil
 }
 
-// MayAsk is MayUse for a client that asks what became of a block or a call. A client may ask about any block that a silo has
-// begun, because silos begin blocks for clients. The numbers of those blocks have the owner commit.Blocks.
+// MayAsk is MayUse for a client that asks for the outcome of a transaction or a call. A client may ask about any transaction that
+// a silo has begun, because silos begin transactions for clients. The numbers of those transactions have the owner commit.Blocks.
 func (s *Policy) MayAsk(ctx context.Context, principal string, client uint64) error {
-	if by, _ := s.Ledger.Owner(client); by == commit.Blocks {
+	if owner, _ := s.Ledger.Owner(client); owner == commit.Blocks {
 		return nil
 	}
 	return s.MayUse(ctx, principal, client)
 }
 
-// ownerOf asks this silo's replica of the ledger. The client may have its number from a silo that is ahead of this one. So
-// an unknown number is waited for, and then yields an error that allows a retry. It is never denied.
+// ownerOf looks up the owner of a client number in this silo's replica of the ledger. The client may have its number from a silo
+// that is ahead of this one. So ownerOf waits for an unknown number, and then returns an error that allows a retry. It never
+// denies an unknown number.
 func (s *Policy) ownerOf(ctx context.Context, client uint64) (commit.Owner, error) {
-	ctx, cancel := context.WithTimeout(ctx, ownerTime)
+	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()
 
-	unknown := fmt.Errorf("silo %s does not know yet whose the ids are that begin with %d: %w", s.Self.Addr, client, wire.ErrNotExecuted)
-	for pause := time.Millisecond; ; pause = backoff.Next(pause, ownerTime) {
-		switch by, next := s.Ledger.Owner(client); {
+	errUnknown := fmt.Errorf("silo %s does not know yet who owns the ids that begin with %d: %w", s.Self.Addr, client, wire.ErrNotExecuted)
+	for delay := time.Millisecond; ; delay = backoff.Next(delay, ownerTimeout) {
+		switch owner, next := s.Ledger.Owner(client); {
 		case client < next:
-			return by, nil
-		case client-next > ownersBehind:
-			return commit.Owner{}, unknown
+			return owner, nil
+		case client-next > maxOwnerLag:
+			return commit.Owner{}, errUnknown
 		}
 
-		if !backoff.Sleep(ctx, pause) {
-			return commit.Owner{}, unknown
+		if !backoff.Sleep(ctx, delay) {
+			return commit.Owner{}, errUnknown
 		}
 	}
 }
 
-// ownerTime is how long ownerOf waits for this silo's replica. It does not wait at all for a number that is more than
-// ownersBehind ahead of the replica.
+// ownerTimeout is how long ownerOf waits for this silo's replica. It does not wait at all for a number that is more than
+// maxOwnerLag ahead of the replica.
 const (
-	ownerTime    = 2 * time.Second
-	ownersBehind = 1 << 16
+	ownerTimeout = 2 * time.Second
+	maxOwnerLag  = 1 << 16
 )
 
-// IsOthers says whether this silo knows that the ids of a client number are another principal's.
+// IsOthers reports whether this silo knows that the ids of a client number are another principal's.
 func (s *Policy) IsOthers(principal string, client uint64) bool {
 	if s.owners.has(client, principal) {
 		return false
 	}
-	by, _ := s.Ledger.Owner(client)
-	return by != (commit.Owner{}) && by != commit.OwnerOf(principal)
+	owner, _ := s.Ledger.Owner(client)
+	return owner != (commit.Owner{}) && owner != commit.OwnerOf(principal)
 }

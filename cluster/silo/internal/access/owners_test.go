@@ -10,11 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A silo whose ledger is far behind does not know whose a number is. It does not deny it: the block may have committed.
+// A silo whose ledger is far behind does not know who owns a number. It does not deny access, because the transaction may have
+// committed.
 func TestASiloThatLagsDeniesNothing(t *testing.T) {
 	t.Parallel()
 	s := New(Config{Self: &identity.Self{Config: identity.Config{Addr: "a:1"}}, Ledger: commit.NewLedger(commit.Config{})})
-	err := s.MayUse(t.Context(), "alice", 2*ownersBehind)
+	err := s.MayUse(t.Context(), "alice", 2*maxOwnerLag)
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 	require.NotErrorIs(t, err, wire.ErrDenied)
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The Policy is asked about all by which a client can change something: calls of grains, operations on variables, and
-// entries of the log. What a silo sends is not checked, because the silo at which it came in has done that. The exception is
-// a call that a silo forwards: the silo that runs the call checks it.
+// The Policy checks every way in which a client can change something: grain calls, operations on variables, and log entries.
+// Requests from a silo are not checked, because the silo that first received them has done that. The exception is a call that a
+// silo forwards: the silo that runs the call checks it.
 
 // Config is what [Policy] depends on.
 type Config struct {
@@ -30,10 +30,10 @@ type Config struct {
 	AuthorizeRead func(context.Context, wire.Reading) error
 }
 
-// Policy asks the hooks and the ledger about what a client wants.
+// Policy checks the requests of clients against the hooks and the ledger.
 type Policy struct {
 	Config
-	owners owners
+	owners ownerCache
 }
 
 // New returns the Policy of an incarnation. It starts nothing.
@@ -41,15 +41,15 @@ func New(c Config) *Policy {
 	return &Policy{Config: c}
 }
 
-// Denied asks Config.Authorize whether from may do a. more has the rest of the request, which hooks and rules find in their
-// context. Call it only if Authorize is set.
-func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, more *wire.Asked) error {
+// Denied asks Config.Authorize whether the sender may perform the access a. details has the rest of the request, which hooks and
+// rules find in their context. Call it only if Authorize is set.
+func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, details *wire.Asked) error {
 	a.Principal = from.Principal
-	return s.mayAccess(asking(ctx, from, more), a)
+	return s.mayAccess(hookContext(ctx, from, details), a)
 }
 
-// asking returns the context of a hook, which says who asks. A sender without an address is a session.
-func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
+// hookContext returns the context for a hook, which identifies the sender. A sender without an address is a session.
+func hookContext(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
 	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
 	if a.Origin.Session {
 		a.Claims = wire.ClaimsOf(ctx)
@@ -65,10 +65,10 @@ func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
 	return guard.ClosedVariable(a.Variable)
 }
 
-// Asked says whether Config.Authorize must be asked about what from sends.
+// Asked reports whether Config.Authorize must be asked about what from sends.
 func (s *Policy) Asked(from actor.Peer) bool { return !from.Silo && s.Authorize != nil }
 
-// ForGrains returns the hook for the host of grains, or nil without Config.Authorize.
+// ForGrains returns the hook for the grain host, or nil without Config.Authorize.
 func (s *Policy) ForGrains() func(context.Context, wire.Access) error {
 	if s.Authorize == nil {
 		return nil
@@ -76,25 +76,26 @@ func (s *Policy) ForGrains() func(context.Context, wire.Access) error {
 	return s.mayAccess
 }
 
-// DecisionDenied says why a client may not have the commit record of a block appended, or returns nil. It asks
-// Config.Authorize about each variable and each grain that the block changes.
+// DecisionDenied returns the reason why a client may not append the commit record of a transaction, or nil. It asks
+// Config.Authorize about each variable and each grain that the transaction changes.
 func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.Decision) error {
-	// Call would make the block count as an effect of some other call.
+	// The field Call would make the transaction count as an effect of some other call.
 	if !d.Call.IsZero() {
-		return fmt.Errorf("only silos say whose part a block is: %w", wire.ErrDenied)
+		return fmt.Errorf("only silos may attribute a transaction to a call: %w", wire.ErrDenied)
 	}
-	if err := ownRecordsDenied(d); err != nil {
+	if err := checkSiloRecords(d); err != nil {
 		return err
 	}
 	if err := s.CheckDecision(d); err != nil || !s.Asked(from) {
 		return err
 	}
 
-	// The blocks of a session are Judged: this silo coordinates them, and the rules have allowed each call and write when it
-	// was made. So only the hook is asked again. Before gives it the block's earlier operations on a variable.
+	// The transactions of a session are marked as Judged: this silo coordinates them, and the rules have allowed each call and
+	// write when it was made. So only the hook is asked again. Before gives the hook the transaction's earlier operations on a
+	// variable.
 	for i, o := range d.Ops {
-		more := &wire.Asked{InBlock: true, Judged: from.Addr == "", Op: o.Op, Before: operationsOn(d.Ops[:i])}
-		if err := s.Denied(ctx, from, wire.Access{Variable: o.Variable}, more); err != nil {
+		details := &wire.Asked{InBlock: true, Judged: from.Addr == "", Op: o.Op, Before: operationsOn(d.Ops[:i])}
+		if err := s.Denied(ctx, from, wire.Access{Variable: o.Variable}, details); err != nil {
 			return err
 		}
 	}
@@ -121,11 +122,11 @@ func operationsOn(all []commit.Operation) func(wire.ID) [][]byte {
 	}
 }
 
-// CheckDecision refuses, before it is in the log, what a silo could not apply: an operation on a variable, or on a field,
-// that the build of some member lacks, for example. It checks the blocks of silos too.
+// CheckDecision rejects a decision that a silo could not apply, before it is in the log. An example is an operation on a variable
+// or a field that the build of some member lacks. It checks the transactions of silos too.
 func (s *Policy) CheckDecision(d commit.Decision) error {
 	for _, o := range d.Ops {
-		if err := variables.CheckID(o.Variable); err != nil {
+		if err := variablehost.CheckID(o.Variable); err != nil {
 			return err
 		}
 		if err := s.Builds.MayChange(o.Variable.Kind()); err != nil {
@@ -136,12 +137,12 @@ func (s *Policy) CheckDecision(d commit.Decision) error {
 		}
 	}
 
-	return variables.AdmitBlock(s.Kinds, d.Ops)
+	return variablehost.AdmitBlock(s.Kinds, d.Ops)
 }
 
-// ownRecordsDenied refuses a client's block that writes the peer key or another record of the silos, whatever
+// checkSiloRecords refuses a client's transaction that writes the peer key or another record of the silos, whatever
 // Config.Authorize allows.
-func ownRecordsDenied(d commit.Decision) error {
+func checkSiloRecords(d commit.Decision) error {
 	for _, w := range d.Writes {
 		if w.Key.Grain.Kind() == ledgers.PeerKeyRecord.Grain.Kind() || ledgers.IsOwnRecord(w.Key) {
 			return fmt.Errorf("only silos write %v: %w", w.Key.Grain, wire.ErrDenied)

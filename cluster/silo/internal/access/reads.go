@@ -6,11 +6,11 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file checks all that a client can read, apart from the results of calls: variables, their keys, and views.
+// This file checks everything that a client can read, apart from the results of calls: variables, their keys, and views.
 
 // Unreadable asks Config.AuthorizeRead. It returns nil, or an error that is wire.ErrDenied.
 func (s *Policy) Unreadable(ctx context.Context, from actor.Peer, r wire.Reading) error {
@@ -27,25 +27,25 @@ func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Re
 	}
 
 	r.Principal = from.Principal
-	if err := s.AuthorizeRead(asking(ctx, from, &wire.Asked{Group: group}), r); err != nil {
+	if err := s.AuthorizeRead(hookContext(ctx, from, &wire.Asked{Group: group}), r); err != nil {
 		return wire.Denied(r, err)
 	}
 
 	return nil
 }
 
-// VariableUnreadable says why a client may not have the answer to a request for variables.
+// VariableUnreadable returns the reason why a client may not receive the response to the variable request b, or nil.
 func (s *Policy) VariableUnreadable(ctx context.Context, from actor.Peer, b []byte) error {
 	if from.Silo || s.AuthorizeRead == nil {
 		return nil
 	}
 
-	id, keys, prepares := variables.Read(b)
+	id, keys, prepares := variablehost.Read(b)
 	if id.IsZero() || prepares && s.Authorize == nil {
 		return nil
 	}
-	if prepares && s.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variables.Operation(b)}) == nil {
-		return nil // who may write a variable may learn what a write observes
+	if prepares && s.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variablehost.Operation(b)}) == nil {
+		return nil // a client that may write a variable may also learn what a write observes
 	}
 
 	return s.Unreadable(ctx, from, wire.Reading{Variable: id, Keys: keys})

@@ -1,4 +1,4 @@
-// Package address spells and compares the addresses of silos, and says where their logs are reached.
+// Package address normalizes and compares the addresses of silos, and derives the addresses of their Raft logs.
 package address
 
 import (
@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// One address can be written in many ways, and silos that found a cluster compare the lists that they were given. So
-// addresses are compared in their shortest form, in small letters. If the list names a silo in another way than its Listen
-// does, such as localhost for 127.0.0.1, the silo adopts the list's spelling.
+// One address can be written in many ways, and silos that bootstrap a cluster compare the lists that they were given. So
+// addresses are compared in their shortest form, in lower case. If the list names a silo differently from its Listen, such as
+// localhost for 127.0.0.1, the silo adopts the list's spelling.
 
-// Canonical is the one way to write a host:port. Any other text stays as it is.
+// Canonical returns the canonical form of a host:port. Any other text stays as it is.
 func Canonical(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -44,67 +44,67 @@ func AllCanonical(addrs []string) []string {
 	return out
 }
 
-// lookupTime bounds how long a name is looked up for a comparison.
-const lookupTime = time.Second
+// lookupTimeout limits the DNS lookups for one comparison.
+const lookupTimeout = time.Second
 
-// sameEnd resolves two addresses. loopback says that they surely are one port of this machine's loopback interface. perhaps
-// says that they may be one port of any machine.
-func sameEnd(a, b string) (loopback, perhaps bool) {
+// sameEndpoint resolves two addresses. sameLoopback reports whether they are certainly the same port of this machine's loopback
+// interface. maybeSame reports whether they may be the same port of any machine.
+func sameEndpoint(a, b string) (sameLoopback, maybeSame bool) {
 	hostA, portA, errA := net.SplitHostPort(a)
 	hostB, portB, errB := net.SplitHostPort(b)
 	if errA != nil || errB != nil || portA != portB {
 		return false, false
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTime)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 
 	ipsA, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", hostA)
 	ipsB, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", hostB)
 	for _, ip := range ipsA {
 		if slices.Contains(ipsB, ip) {
-			far := func(ip netip.Addr) bool { return !ip.IsLoopback() }
-			return !slices.ContainsFunc(ipsA, far) && !slices.ContainsFunc(ipsB, far), true
+			isRemote := func(ip netip.Addr) bool { return !ip.IsLoopback() }
+			return !slices.ContainsFunc(ipsA, isRemote) && !slices.ContainsFunc(ipsB, isRemote), true
 		}
 	}
 
 	return false, false
 }
 
-// Spelled returns the address own as the list spells it, or unchanged. other is an address of the list that may be own too,
-// but cannot be relied on: its name may stand for several silos, of which one is up.
-func Spelled(own string, list []string) (as, other string) {
+// Spelled returns the address own as the list spells it, or unchanged. candidate is an address of the list that may also refer to
+// own, but cannot be relied on: its name may stand for several silos, of which one is up.
+func Spelled(own string, list []string) (spelling, candidate string) {
 	if slices.Contains(list, own) {
 		return own, ""
 	}
 
 	for _, addr := range list {
-		switch loopback, perhaps := sameEnd(own, addr); {
-		case loopback:
+		switch sameLoopback, maybeSame := sameEndpoint(own, addr); {
+		case sameLoopback:
 			return addr, ""
-		case perhaps:
-			other = addr
+		case maybeSame:
+			candidate = addr
 		}
 	}
 
-	return own, other
+	return own, candidate
 }
 
 // Family keeps the addresses of own's IP version, 4 or 6, and all that are not IP addresses. A name may resolve to both
 // versions, and each silo would then be counted twice.
 func Family(own string, addrs []string) []string {
-	mine, err := netip.ParseAddrPort(own)
+	ownAddr, err := netip.ParseAddrPort(own)
 	if err != nil {
 		return addrs
 	}
 
 	return slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool {
-		its, err := netip.ParseAddrPort(addr)
-		return err == nil && its.Addr().Is4() != mine.Addr().Is4()
+		parsed, err := netip.ParseAddrPort(addr)
+		return err == nil && parsed.Addr().Is4() != ownAddr.Addr().Is4()
 	})
 }
 
-// OfLog is where the log of the silo at addr is reached: at the next port.
+// OfLog returns the address of the Raft log of the silo at addr: the next port.
 func OfLog(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -119,7 +119,7 @@ func OfLog(addr string) (string, error) {
 	return net.JoinHostPort(host, strconv.Itoa(n+1)), nil
 }
 
-// OfSilo is the address of the silo whose log is reached at addr.
+// OfSilo returns the address of the silo whose Raft log is at addr.
 func OfSilo(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 
 // This file writes the advice of the health warning about contention.
 
-// obstacle is a reason that only the leader of the membership log can see. Its numbers are sent to other silos.
+// obstacle is a reason why a kind cannot be attracted that only the leader of the membership log can see. Its numeric values are
+// sent to other silos.
 type obstacle int
 
 const (
@@ -24,19 +25,19 @@ const (
 	obstacleLoad
 )
 
-// adviceLife is how long a blocker or an obstacle is cited after it was last seen.
-const adviceLife = 10 * time.Second
+// adviceTTL is how long a blocker or an obstacle is mentioned in the advice after it was last seen.
+const adviceTTL = 10 * time.Second
 
 const (
-	placeIt  = "Put //grain:place ledger above its implementation"
-	planIt   = "If the warning remains, give each transaction a plan with txn.Planned"
-	groupIt  = "First keep the grains of each transaction in one ledger, with //grain:group: see docs/ledgers.md"
-	isPinned = "a move could end its timers, observers or streams"
+	advicePlace  = "Put //grain:place ledger above its implementation"
+	advicePlan   = "If the warning remains, give each transaction a plan with txn.Planned"
+	adviceGroup  = "First keep the grains of each transaction in one ledger, with //grain:group: see docs/ledgers.md"
+	reasonPinned = "a move could end its timers, observers or streams"
 )
 
 // Advice implements the Placement of package txn/host.
 func (s *Attractor) Advice(kind string) string {
-	why, remedy := s.hindrance(kind)
+	why, remedy := s.whyNotAttracted(kind)
 
 	sentences := []string{s.whyCommitsQueue(kind)}
 	if why != "" {
@@ -45,15 +46,15 @@ func (s *Attractor) Advice(kind string) string {
 
 	// With several ledgers, neither a directive nor a plan helps transactions that span them.
 	if s.Ledgers.Count > 0 {
-		sentences = append(sentences, groupIt, remedy)
+		sentences = append(sentences, adviceGroup, remedy)
 	} else {
-		sentences = append(sentences, remedy, planIt)
+		sentences = append(sentences, remedy, advicePlan)
 	}
 
 	return strings.Join(slices.DeleteFunc(sentences, func(sentence string) bool { return sentence == "" }), ". ")
 }
 
-// whyCommitsQueue returns what keeps the commits of a kind that is with its ledger from overlapping, or "".
+// whyCommitsQueue returns the reason why the commits of a kind that is placed with its ledger cannot overlap, or "".
 func (s *Attractor) whyCommitsQueue(kind string) string {
 	const queued = "Its grains are with their ledger, but each waits for one commit at a time, because "
 
@@ -67,8 +68,9 @@ func (s *Attractor) whyCommitsQueue(kind string) string {
 	return ""
 }
 
-// hindrance returns why a kind is not with its ledger, and what would put it there. Either may be empty.
-func (s *Attractor) hindrance(kind string) (why, remedy string) {
+// whyNotAttracted returns the reason why a kind is not placed with its ledger, and the remedy that would place it there. Either
+// may be empty.
+func (s *Attractor) whyNotAttracted(kind string) (why, remedy string) {
 	t := s.Self.Views.Current()
 	grain := s.Kinds[kind].Grain()
 	blocked := s.counter.blockerOf(kind)
@@ -81,15 +83,15 @@ func (s *Attractor) hindrance(kind string) (why, remedy string) {
 	case grainhost.HasPlacement(grain):
 		return "a directive places them", ""
 	case grain.HasOrdered():
-		return "they have an ordered method, whose queued calls one silo may have no room for", placeIt
+		return "they have an ordered method, whose queued calls one silo may have no capacity for", advicePlace
 	case !grainhost.MayMove(grain):
-		return "they have fields other than txn.State, which a move would reset", placeIt
+		return "they have fields other than txn.State, which a move would reset", advicePlace
 	case t.FixesPlacement():
 		return "a silo has Config.FixedPlacement", "Remove that setting, or put //grain:place ledger above its implementation"
 	case s.Membership.Format() < view.RelocateFormat:
 		return "a silo has an older release", "Upgrade that silo, or remove it"
 	case s.Meter.IsPinned(grain):
-		return isPinned, placeIt
+		return reasonPinned, advicePlace
 	case blocked.kind != "":
 		return "its transactions also use " + blocked.kind + ", which cannot move", "Put //grain:place ledger above both implementations"
 	case blocked.outsideGrains:
@@ -106,9 +108,9 @@ func (o obstacle) explain() (why, remedy string) {
 	case obstacleBuild:
 		return "another silo's build has other fields or directives for a kind in its transactions", "Finish the deployment"
 	case obstaclePinned:
-		return "a move could end timers, observers or streams of a kind in its transactions", placeIt
+		return "a move could end timers, observers or streams of a kind in its transactions", advicePlace
 	case obstaclePools:
-		return "too many sets of kinds are placed separately already", placeIt
+		return "too many sets of kinds are placed separately already", advicePlace
 	case obstacleHost:
 		return "the leader does not host all kinds in its transactions", "Give all silos the same kinds"
 	case obstacleMemory:
@@ -117,5 +119,5 @@ func (o obstacle) explain() (why, remedy string) {
 		return "their methods take too much time for one silo", "Move that work to other kinds"
 	}
 
-	return "no silo has measured a steady gain from that", placeIt
+	return "no silo has measured a steady gain from that", advicePlace
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Each silo takes a sample at each tick. If its load could justify a move, it tells the leader of the membership log. That
@@ -29,12 +29,12 @@ import (
 const (
 	// tickEvery is the period of a sample.
 	tickEvery = 500 * time.Millisecond
-	// assumedLimit takes the place of a memory limit on a silo that has none. It is for the kinds that may move alone.
-	assumedLimit = 512 << 20
-	// A pool takes up to poolBytes of the view that clients get in one message. Kinds get a pool of their own only while
-	// that message stays half empty, and the view has fewer than mostPools.
-	poolBytes = 20 << 10
-	mostPools = 16
+	// assumedMemoryLimit replaces the memory limit of a silo that has none. It applies only to the kinds that may move.
+	assumedMemoryLimit = 512 << 20
+	// A pool (the slot table of some kinds) takes up to poolBytes of the view, which clients get in one message. Kinds get a pool
+	// of their own only while that message stays half empty, and the view has fewer than maxPoolCount pools.
+	poolBytes    = 20 << 10
+	maxPoolCount = 16
 )
 
 // Config is what [Attractor] depends on.
@@ -48,29 +48,29 @@ type Config struct {
 	Kinds         map[string]wire.Kind
 	MaxMessage    int
 	Intercepts    bool // the silo has an Incoming interceptor
-	// Simulated is set for a silo on a network in memory. It does not read the size of the heap, so that tests repeat exactly.
+	// Simulated is set for a silo on an in-memory network. It does not read the size of the heap, so that tests repeat exactly.
 	Simulated bool
 }
 
-// Attractor is a silo's part in placement by transactions.
+// Attractor is the component of a silo that adapts the placement of grains to their transactions.
 type Attractor struct {
 	Config
 	// Meter is for the grain host.
 	Meter *grainhost.Meter
 
-	grains  *grainhost.Host
-	counter *counter
-	due     atomic.Bool // another silo has asked for a round
+	grains         *grainhost.Host
+	counter        *counter
+	roundRequested atomic.Bool // another silo has asked for a round
 
 	// Only the goroutine of tick uses these.
 	controller  *controller
-	began       time.Time // the origin of the controller's times
-	ticked      time.Time
+	startedAt   time.Time // the origin of the controller's times
+	lastTick    time.Time
 	checkedView uint64 // the last view in which a complete round has found nothing to move
 
 	mu          sync.Mutex
-	rates       map[string]usage    // of the last period; replaced, and never modified
-	obstacles   map[string]obstacle // likewise, of the last round
+	rates       map[string]usage    // of the last period; the map is replaced, and never modified
+	obstacles   map[string]obstacle // of the last round; also replaced, and never modified
 	obstaclesAt time.Time
 }
 
@@ -80,21 +80,21 @@ func New(c Config) *Attractor {
 
 	return &Attractor{
 		Config: c, Meter: meter, counter: newCounter(c.Self.Views, c.Ledgers, meter, c.Kinds),
-		controller: newController(tuning.Get().AttractGain, min(c.MaxMessage/2/poolBytes, mostPools)),
+		controller: newController(tuning.Get().AttractGain, min(c.MaxMessage/2/poolBytes, maxPoolCount)),
 	}
 }
 
 // Start serves the other silos, and ticks until the incarnation ends. The host must have the Meter.
 func (s *Attractor) Start(grains *grainhost.Host) {
 	s.grains = grains
-	s.began = time.Now()
-	s.ticked = s.began
+	s.startedAt = time.Now()
+	s.lastTick = s.startedAt
 	s.rates = s.counter.take(tickEvery)
 
 	s.Self.HandleForSilos(link.ServiceSample, s.serveSample)
 	s.Self.Node.HandleNotify(link.ServiceSampled, func(from actor.Peer, _ []byte) {
 		if from.Silo {
-			s.due.Store(true)
+			s.roundRequested.Store(true)
 		}
 	})
 
@@ -102,23 +102,23 @@ func (s *Attractor) Start(grains *grainhost.Host) {
 }
 
 // Observe implements the Placement of package txn/host.
-func (s *Attractor) Observe(a blocks.Attempt) { s.counter.Observe(a) }
+func (s *Attractor) Observe(a txnhost.Attempt) { s.counter.Observe(a) }
 
 func (s *Attractor) tick() {
 	t := s.Self.Views.Current()
-	s.controller.see(time.Since(s.began), t)
+	s.controller.recordMoves(time.Since(s.startedAt), t)
 
-	period := time.Since(s.ticked)
+	period := time.Since(s.lastTick)
 	if period < tickEvery/2 { // the tick after a late one comes early
 		return
 	}
-	s.ticked = time.Now()
+	s.lastTick = time.Now()
 
 	mayRelocate := s.Membership.IsServing() && s.Membership.Format() >= view.RelocateFormat
 	silos := len(t.Staying())
 	isOn := mayRelocate && silos > 1 && !t.FixesPlacement()
 	s.Meter.Switch(isOn)
-	wasOn := s.counter.on.Swap(isOn)
+	wasOn := s.counter.enabled.Swap(isOn)
 
 	var rates map[string]usage
 	if wasOn {
@@ -127,16 +127,16 @@ func (s *Attractor) tick() {
 
 	hasAttracted := slices.ContainsFunc(t.Relocations(), func(r view.Relocation) bool { return r.WithLedger })
 	wantsRound := isOn && s.wantsRound(rates, silos, hasAttracted)
-	wasAsked := s.due.Swap(false)
+	wasAsked := s.roundRequested.Swap(false)
 
 	switch {
 	case !mayRelocate:
 	case !s.MembershipLog.IsLeader():
 		if leader, known := s.MembershipLog.Leader(); known && wantsRound {
-			_ = s.Self.Peers.With(link.ServiceSampled).Notify(view.SiloID(leader.ID), nil) // again at the next tick
+			_ = s.Self.Peers.With(link.ServiceSampled).Notify(view.SiloID(leader.ID), nil) // on failure, the next tick sends it again
 		}
 	case wantsRound || wasAsked || hasAttracted && t.Number != s.checkedView: // a new member may have another build or setting
-		s.lead(t)
+		s.runRound(t)
 	}
 }
 
@@ -164,10 +164,10 @@ func (s *Attractor) wantsRound(rates map[string]usage, silos int, hasAttracted b
 	}
 
 	// Without calls, the grain host frees memory by itself.
-	return hasAttracted && load > 0 && s.sample().isShort()
+	return hasAttracted && load > 0 && s.sample().isLowOnMemory()
 }
 
-// sample returns the rates of the last period, with the present state of the memory.
+// sample returns the rates of the last period, with the current memory usage.
 func (s *Attractor) sample() sample {
 	s.mu.Lock()
 	result := sample{Kinds: maps.Clone(s.rates), MemoryLimit: s.grains.MemoryLimit}
@@ -183,7 +183,7 @@ func (s *Attractor) sample() sample {
 
 	switch {
 	case result.MemoryLimit <= 0:
-		result.MemoryLimit = assumedLimit
+		result.MemoryLimit = assumedMemoryLimit
 	case !s.Simulated:
 		result.Memory = grainhost.LiveHeap()
 	}
@@ -193,7 +193,7 @@ func (s *Attractor) sample() sample {
 
 // serveSample is the handler of link.ServiceSample.
 func (s *Attractor) serveSample(_ context.Context, request []byte) ([]byte, error) {
-	var q question
+	var q sampleRequest
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (s *Attractor) serveSample(_ context.Context, request []byte) ([]byte, erro
 }
 
 func (s *Attractor) setObstacles(obstacles map[string]obstacle) {
-	if len(obstacles) == 0 { // a round in which no conflict happened to be counted says nothing
+	if len(obstacles) == 0 { // a round that happened to count no conflicts carries no information
 		return
 	}
 
@@ -214,26 +214,27 @@ func (s *Attractor) setObstacles(obstacles map[string]obstacle) {
 	s.obstaclesAt = time.Now()
 }
 
-// recentObstacles returns the obstacles that a round has found within so much time.
-func (s *Attractor) recentObstacles(within time.Duration) map[string]obstacle {
+// recentObstacles returns the last obstacles that a round has found, or nil if they are older than maxAge.
+func (s *Attractor) recentObstacles(maxAge time.Duration) map[string]obstacle {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if time.Since(s.obstaclesAt) >= within {
+	if time.Since(s.obstaclesAt) >= maxAge {
 		return nil
 	}
 
 	return s.obstacles
 }
 
-func (s *Attractor) obstacleTo(kind string) obstacle { return s.recentObstacles(adviceLife)[kind] }
+func (s *Attractor) obstacleTo(kind string) obstacle { return s.recentObstacles(adviceTTL)[kind] }
 
-// lead makes a round, and proposes what the controller decides. A proposal that fails is made again in a later round.
-func (s *Attractor) lead(t *view.Table) {
+// runRound runs one round on the leader, and proposes what the controller decides. A proposal that fails is made again in a later
+// round.
+func (s *Attractor) runRound(t *view.Table) {
 	leader, _ := s.LedgerLog.Leader()
 	r := round{table: t, leader: view.SiloID(leader.ID), samples: s.collect(t)}
 
-	d := s.controller.step(time.Since(s.began), r)
+	d := s.controller.step(time.Since(s.startedAt), r)
 	s.setObstacles(d.obstacles)
 
 	if len(d.move.Kinds) == 0 {
@@ -258,12 +259,12 @@ func (s *Attractor) lead(t *view.Table) {
 	}
 }
 
-// collect asks all living silos for their samples. It leaves out those that do not answer in time.
+// collect asks all live silos for their samples. It leaves out those that do not answer in time.
 func (s *Attractor) collect(t *view.Table) map[view.SiloID]sample {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), maxGap/2)
 	defer cancel()
 
-	request, _ := json.Marshal(question{Obstacles: s.recentObstacles(maxGap)}) // names and numbers
+	request, _ := json.Marshal(sampleRequest{Obstacles: s.recentObstacles(maxGap)}) // cannot fail: it encodes only names and numbers
 
 	var mu sync.Mutex
 	samples := map[view.SiloID]sample{}

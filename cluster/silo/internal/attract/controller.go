@@ -12,18 +12,18 @@ import (
 // (cost.go). Three things keep it from moving back and forth:
 //
 //   - The other placement must be clearly better: see costs.prefers.
-//   - It must be so in several consecutive rounds.
-//   - A kind stays four times as long after each of its recent moves. Only contention cuts that short, because it costs
-//     far more than a busy leader does.
+//   - It must be better in several consecutive rounds.
+//   - After each of its recent moves, a kind must stay four times as long as before. Only contention shortens that wait, because
+//     contention costs far more than a busy leader does.
 //
-// Every silo shows the views to its controller, so a new leader of the membership log knows the recent moves.
+// Every silo passes the views to its controller, so a new leader of the membership log knows the recent moves.
 type controller struct {
 	minGain  time.Duration // per second
 	maxPools int
 
 	kinds     map[string]*history
 	view      uint64        // of the last round
-	lastRound time.Duration // its time
+	lastRound time.Duration // the time of the last round
 }
 
 // history is what the controller remembers of one kind.
@@ -32,7 +32,7 @@ type history struct {
 	moves []time.Duration // the times of its recent moves, the oldest first
 
 	prefers preference // in the last round
-	streak  int        // how many consecutive rounds have preferred that
+	streak  int        // how many consecutive rounds have had that preference
 }
 
 const (
@@ -40,11 +40,11 @@ const (
 	minStreak = 3
 	// maxGap is the longest time between rounds that count as consecutive.
 	maxGap = 2 * time.Second
-	// A kind moves at most maxMoves times within recent, unless memory or a deployment forces it to spread.
-	recent   = 10 * time.Minute
-	maxMoves = 6
-	// firstStay is how long a kind stays after its only recent move.
-	firstStay = 3 * time.Second
+	// A kind moves at most maxMoves times within recentWindow, unless memory or a deployment forces it to spread.
+	recentWindow = 10 * time.Minute
+	maxMoves     = 6
+	// initialDwellTime is how long a kind must stay in place after its only recent move.
+	initialDwellTime = 3 * time.Second
 )
 
 // decision is the result of a round.
@@ -53,7 +53,7 @@ type decision struct {
 	move view.Relocate
 	// costs are those of the kinds that move. They are zero if the load was not the reason.
 	costs costs
-	// obstacles says of each contended kind why it stays spread.
+	// obstacles records, for each contended kind, why it stays spread.
 	obstacles map[string]obstacle
 }
 
@@ -69,8 +69,8 @@ func (c *controller) historyOf(kind string) *history {
 	return c.kinds[kind]
 }
 
-// see notes the moves that a view shows.
-func (c *controller) see(now time.Duration, t *view.Table) {
+// recordMoves records the moves that a view shows.
+func (c *controller) recordMoves(now time.Duration, t *view.Table) {
 	for _, r := range t.Relocations() {
 		h := c.historyOf(r.Kind)
 		if h.since != r.Since {
@@ -80,7 +80,7 @@ func (c *controller) see(now time.Duration, t *view.Table) {
 	}
 
 	for _, h := range c.kinds {
-		for len(h.moves) > 0 && now-h.moves[0] > recent {
+		for len(h.moves) > 0 && now-h.moves[0] > recentWindow {
 			h.moves = h.moves[1:]
 		}
 	}
@@ -88,7 +88,7 @@ func (c *controller) see(now time.Duration, t *view.Table) {
 
 // step takes a round, and decides at most one move.
 func (c *controller) step(now time.Duration, r round) decision {
-	c.see(now, r.table)
+	c.recordMoves(now, r.table)
 
 	isSteady := r.isSteady()
 	if !isSteady || r.table.Number != c.view || now-c.lastRound > maxGap {
@@ -102,7 +102,7 @@ func (c *controller) step(now time.Duration, r round) decision {
 	d := decision{move: forcedMove(r), obstacles: map[string]obstacle{}}
 	if isSteady && !r.table.FixesPlacement() {
 		for _, set := range r.sets() {
-			c.judge(now, r, set, &d)
+			c.evaluateSet(now, r, set, &d)
 		}
 	}
 
@@ -112,7 +112,7 @@ func (c *controller) step(now time.Duration, r round) decision {
 	return d
 }
 
-// forcedMove spreads the attracted kinds that must not stay, whatever the load is.
+// forcedMove spreads the attracted kinds that must not stay attracted, whatever the load is.
 func forcedMove(r round) view.Relocate {
 	attracted := r.attracted()
 	excluded := slices.DeleteFunc(slices.Clone(attracted), func(kind string) bool { return !r.isExcluded(kind) })
@@ -122,23 +122,23 @@ func forcedMove(r round) view.Relocate {
 		return view.Relocate{Kinds: attracted, Motive: view.MotiveFixed}
 	case len(excluded) > 0:
 		return view.Relocate{Kinds: excluded, Motive: view.MotiveBuild}
-	case r.crowdsLeader(attracted):
+	case r.fillsLeaderMemory(attracted):
 		return view.Relocate{Kinds: attracted, Motive: view.MotiveMemory}
 	}
 
 	return view.Relocate{}
 }
 
-// judge applies the rule to a set of kinds. It moves them unless d has a move already.
-func (c *controller) judge(now time.Duration, r round, set []string, d *decision) {
+// evaluateSet applies the rule to a set of kinds. It moves them unless d has a move already.
+func (c *controller) evaluateSet(now time.Duration, r round, set []string, d *decision) {
 	predicted := r.predict(set)
-	prefers := predicted.prefers(c.minGain)
-	streak := c.extendStreak(set, prefers)
+	preferred := predicted.prefers(c.minGain)
+	streak := c.extendStreak(set, preferred)
 
-	move := view.Relocate{WithLedger: prefers == prefersAttracted, Motive: motiveFor(prefers, predicted)}
+	move := view.Relocate{WithLedger: preferred == prefersAttracted, Motive: motiveFor(preferred, predicted)}
 	for _, kind := range set {
 		isAttracted := r.table.Relocation(kind).WithLedger
-		if move.WithLedger && !r.table.WithLedger(kind) || prefers == prefersSpread && isAttracted && !r.total(kind).Pinned {
+		if move.WithLedger && !r.table.WithLedger(kind) || preferred == prefersSpread && isAttracted && !r.total(kind).Pinned {
 			move.Kinds = append(move.Kinds, kind)
 		}
 	}
@@ -147,19 +147,19 @@ func (c *controller) judge(now time.Duration, r round, set []string, d *decision
 		move.Kinds = r.withWholePools(move.Kinds)
 	}
 
-	hindrance := obstacleLoad
+	mainObstacle := obstacleLoad
 	if move.WithLedger {
-		hindrance = r.obstacleTo(move.Kinds, c.maxPools)
+		mainObstacle = r.obstacleTo(move.Kinds, c.maxPools)
 	}
-	if predicted.conflicts > 0 && hindrance != noObstacle {
+	if predicted.conflicts > 0 && mainObstacle != noObstacle {
 		for _, kind := range set {
-			d.obstacles[kind] = hindrance
+			d.obstacles[kind] = mainObstacle
 		}
 	}
 
 	mustStay := func(kind string) bool { return !c.kinds[kind].mayMove(now, move.Motive) }
-	isHindered := move.WithLedger && hindrance != noObstacle || r.total(move.Kinds...).Pinned
-	if len(move.Kinds) == 0 || len(d.move.Kinds) > 0 || streak < minStreak || isHindered || slices.ContainsFunc(move.Kinds, mustStay) {
+	isBlocked := move.WithLedger && mainObstacle != noObstacle || r.total(move.Kinds...).Pinned
+	if len(move.Kinds) == 0 || len(d.move.Kinds) > 0 || streak < minStreak || isBlocked || slices.ContainsFunc(move.Kinds, mustStay) {
 		return
 	}
 
@@ -195,8 +195,8 @@ func motiveFor(prefers preference, predicted costs) view.Motive {
 	return view.MotiveLocality
 }
 
-// mayMove reports whether the kind has stayed for long enough. After maxMoves-1 moves, the stay outlasts the recent moves. So
-// the last move of the allowance is left for contention.
+// mayMove reports whether the kind has stayed in place for long enough. After maxMoves-1 moves, the required time is longer than
+// the moves count as recent. So the last allowed move is reserved for contention.
 func (h *history) mayMove(now time.Duration, motive view.Motive) bool {
 	moves := len(h.moves)
 
@@ -207,5 +207,5 @@ func (h *history) mayMove(now time.Duration, motive view.Motive) bool {
 		return true
 	}
 
-	return now-h.moves[moves-1] >= firstStay<<(2*(moves-1))
+	return now-h.moves[moves-1] >= initialDwellTime<<(2*(moves-1))
 }

@@ -44,7 +44,7 @@ type cluster struct {
 func siloID(n int) view.SiloID { return view.SiloID(fmt.Sprint("silo-", n)) }
 
 func newCluster(t *testing.T, silos int, versions ...view.Pair) *cluster {
-	c := &cluster{t: t, registry: view.NewRegistry(), controller: newController(20*time.Millisecond, mostPools), edit: func(*round) {}}
+	c := &cluster{t: t, registry: view.NewRegistry(), controller: newController(20*time.Millisecond, maxPoolCount), edit: func(*round) {}}
 	for n := range silos {
 		c.join(n, []string{"a", "b", "c"}, versions...)
 	}
@@ -92,7 +92,7 @@ func (c *cluster) run(u usage, d time.Duration) {
 		r := round{table: c.registry.Table(), leader: siloID(0), samples: map[view.SiloID]sample{}}
 		living := r.table.Living()
 		for _, m := range living {
-			r.samples[m.ID] = sample{Kinds: map[string]usage{"a": {}, "b": {}, "c": {}}, MemoryLimit: assumedLimit}
+			r.samples[m.ID] = sample{Kinds: map[string]usage{"a": {}, "b": {}, "c": {}}, MemoryLimit: assumedMemoryLimit}
 		}
 		r.samples[living[len(living)-1].ID].Kinds["a"] = u
 		c.edit(&r)
@@ -101,7 +101,7 @@ func (c *cluster) run(u usage, d time.Duration) {
 		if len(c.last.move.Kinds) > 0 {
 			c.moves = append(c.moves, c.now)
 			c.apply(c.last.move)
-			c.controller.see(c.now, c.registry.Table())
+			c.controller.recordMoves(c.now, c.registry.Table())
 		}
 	}
 }
@@ -189,7 +189,7 @@ func editKind(r *round, silo int, kind string, edit func(*usage)) {
 
 func setMemory(r *round, share float64) {
 	s := r.samples[siloID(0)]
-	s.Memory = int64(share * assumedLimit)
+	s.Memory = int64(share * assumedMemoryLimit)
 	r.samples[siloID(0)] = s
 }
 
@@ -202,7 +202,7 @@ func TestObstacles(t *testing.T) {
 	}{
 		"a timer":       {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Pinned = true }) }, obstaclePinned},
 		"another build": {func(r *round) { delete(r.samples[siloID(1)].Kinds, "b") }, obstacleBuild},
-		"large grains":  {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Bytes = assumedLimit }) }, obstacleMemory},
+		"large grains":  {func(r *round) { editKind(r, 1, "b", func(u *usage) { u.Bytes = assumedMemoryLimit }) }, obstacleMemory},
 		"a full leader": {func(r *round) { setMemory(r, 0.7) }, obstacleMemory},
 		"slow methods": {func(r *round) {
 			editKind(r, 1, "b", func(u *usage) {
@@ -278,7 +278,7 @@ func TestForcedMovesDoNotWait(t *testing.T) {
 		view.MotiveMemory: func(c *cluster) {
 			c.edit = func(r *round) {
 				setMemory(r, 0.8)
-				editKind(r, 0, "a", func(u *usage) { u.Bytes = assumedLimit / 2 })
+				editKind(r, 0, "a", func(u *usage) { u.Bytes = assumedMemoryLimit / 2 })
 			}
 		},
 	} {
@@ -321,7 +321,7 @@ func TestNoLoadMovesAKindMoreThanSixTimesInTenMinutes(t *testing.T) {
 
 		require.Greater(t, len(c.moves), maxMoves, "seed %d", seed)
 		for i := maxMoves; i < len(c.moves); i++ {
-			require.Greater(t, c.moves[i]-c.moves[i-maxMoves], recent, "seed %d: %v", seed, c.moves)
+			require.Greater(t, c.moves[i]-c.moves[i-maxMoves], recentWindow, "seed %d: %v", seed, c.moves)
 		}
 	}
 }
@@ -364,7 +364,7 @@ func TestTheFiguresOfAMoveDoNotUndoIt(t *testing.T) {
 	c.run(purchases, minStreak*tickEvery)
 	require.Len(t, c.moves, 1)
 
-	c.run(heavy, firstStay-tickEvery)
+	c.run(heavy, initialDwellTime-tickEvery)
 	c.run(purchases, time.Minute)
 	require.Len(t, c.moves, 1)
 }

@@ -2,10 +2,10 @@ package attract
 
 import "time"
 
-// This file predicts how much time per second the busiest silo spends on a set of kinds, spread and attracted. The busiest
-// silo is taken to be the one that leads the most ledgers. The time of methods is measured. The runtime's own work is spread
-// over many goroutines, so it is counted and multiplied by these costs. They are fitted to the CPU time of silo processes under
-// the purchases and transfers of integration/bench.
+// This file predicts how much time per second the busiest silo spends on a set of kinds, both when they are spread and when they
+// are attracted. The busiest silo is assumed to be the one that leads the most ledgers. The time of methods is measured. The
+// runtime's own work is spread over many goroutines, so it is counted and multiplied by the following costs. These are fitted to
+// the CPU time of silo processes under the purchases and transfers of integration/bench.
 const (
 	// requestCost is what a grain's silo spends on a request and its reply, such as the call that begins a transaction.
 	requestCost = 25 * time.Microsecond
@@ -15,8 +15,8 @@ const (
 	forwardCost = 5 * time.Microsecond
 	// remoteCost is what both silos together spend on a grain that is not on the transaction's silo, with its notices.
 	remoteCost = 170 * time.Microsecond
-	// conflictCost is how long a conflict across silos holds up the transactions behind it: a few round trips and a pause.
-	// More silos do not shorten that.
+	// conflictCost is how long a conflict across silos holds up the transactions behind it: a few round trips and a backoff
+	// delay. More silos do not shorten that.
 	conflictCost = time.Millisecond
 	// conflictAttempts is how many attempts a conflict wastes.
 	conflictAttempts = 2
@@ -26,14 +26,15 @@ const (
 type costs struct {
 	spread, attracted time.Duration
 	conflicts         time.Duration // the part of spread that contention causes
-	// concentration is by how many times attraction multiplies the busiest silo's share of the grains.
+	// concentration is the factor by which attraction multiplies the busiest silo's share of the grains.
 	concentration float64
 }
 
-// predict returns the costs of a load that so many silos would share. The busiest silo leads that share of the ledgers.
+// predict returns the costs of the load u on the given number of silos. share is the fraction of the ledgers that the busiest
+// silo leads.
 func predict(u usage, silos int, share float64) costs {
 	perSilo := 1 / float64(silos)
-	elsewhere := 1 - perSilo
+	remoteFraction := 1 - perSilo
 
 	// The time of retries is waste, which the conflicts account for.
 	work := float64(u.Work)
@@ -46,8 +47,8 @@ func predict(u usage, silos int, share float64) costs {
 
 	work += max(u.Requests, u.Transactions) * float64(requestCost)
 	commits := u.Transactions * float64(commitCost)
-	forwards := u.Transactions * elsewhere * float64(forwardCost)
-	remote := u.Callees * elsewhere * float64(remoteCost)
+	forwards := u.Transactions * remoteFraction * float64(forwardCost)
+	remote := u.Callees * remoteFraction * float64(remoteCost)
 	conflicts := u.Conflicts*float64(conflictCost) + perSilo*wasted
 
 	return costs{
@@ -59,7 +60,7 @@ func predict(u usage, silos int, share float64) costs {
 	}
 }
 
-// preference is the placement that a round speaks for.
+// preference is the placement that a round favors.
 type preference int8
 
 const (
@@ -68,24 +69,24 @@ const (
 	prefersSpread
 )
 
-// A move must save the busiest silo leastSaving of its time. Attraction must save savingPerSilo more for each silo beyond
-// three whose grains it takes, up to mostSaving: the larger a cluster is, the more of it a wrong prediction leaves idle.
+// A move must save the busiest silo the fraction minSaving of its time. Attraction must save savingPerSilo more for each silo
+// beyond three whose grains it takes, up to maxSaving: the larger a cluster is, the more of it a wrong prediction leaves idle.
 const (
-	leastSaving   = 0.1
+	minSaving     = 0.1
 	savingPerSilo = 0.15
-	mostSaving    = 0.6
+	maxSaving     = 0.6
 )
 
 // prefers returns the placement that saves the busiest silo enough of its time, and at least minGain per second.
 func (c costs) prefers(minGain time.Duration) preference {
-	saves := func(from, to time.Duration, share float64) bool {
-		return from-to >= max(time.Duration(share*float64(from)), minGain)
+	saves := func(oldCost, newCost time.Duration, share float64) bool {
+		return oldCost-newCost >= max(time.Duration(share*float64(oldCost)), minGain)
 	}
 
 	switch {
-	case saves(c.spread, c.attracted, min(leastSaving+savingPerSilo*max(c.concentration-3, 0), mostSaving)):
+	case saves(c.spread, c.attracted, min(minSaving+savingPerSilo*max(c.concentration-3, 0), maxSaving)):
 		return prefersAttracted
-	case saves(c.attracted, c.spread, leastSaving):
+	case saves(c.attracted, c.spread, minSaving):
 		return prefersSpread
 	}
 

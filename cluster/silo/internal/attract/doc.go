@@ -7,8 +7,8 @@
 //   - usage.go counts the attempts of transactions. The grain host's Meter measures methods and memory.
 //   - cost.go predicts the load of the busiest silo for both placements.
 //   - controller.go is the state machine that decides, without I/O or a clock.
-//   - attractor.go carries samples to the leader of the membership log, and proposes its decisions as a view.Relocate.
-//   - advice.go explains to people why contended kinds do not move.
+//   - attractor.go sends samples to the leader of the membership log, and proposes its decisions as a view.Relocate.
+//   - advice.go explains to administrators why contended kinds do not move.
 //
 // # Terms
 //

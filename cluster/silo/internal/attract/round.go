@@ -11,7 +11,7 @@ import (
 // round is the input of one decision.
 type round struct {
 	table *view.Table
-	// leader leads ledger 0. It is empty if that is not known.
+	// leader is the leader of ledger 0. It is empty if that is not known.
 	leader view.SiloID
 	// samples lacks the silos that have not answered.
 	samples map[view.SiloID]sample
@@ -64,14 +64,14 @@ func (r round) isExcluded(kind string) bool {
 // total adds up the usage of kinds on all silos.
 func (r round) total(kinds ...string) (sum usage) {
 	for _, id := range slices.Sorted(maps.Keys(r.samples)) { // sums of floats depend on their order
-		sum.add(r.on(id, kinds))
+		sum.add(r.usageOn(id, kinds))
 	}
 
 	return sum
 }
 
-// on adds up the usage of kinds on one silo.
-func (r round) on(id view.SiloID, kinds []string) (sum usage) {
+// usageOn adds up the usage of kinds on one silo.
+func (r round) usageOn(id view.SiloID, kinds []string) (sum usage) {
 	for _, kind := range kinds {
 		sum.add(r.samples[id].Kinds[kind])
 	}
@@ -138,7 +138,7 @@ func (r round) attracted() (kinds []string) {
 	return kinds
 }
 
-// withWholePools returns the kinds, and the others that have last moved together with one of them.
+// withWholePools returns the kinds, and the other kinds that have last moved together with one of them.
 func (r round) withWholePools(kinds []string) []string {
 	all := slices.Clone(kinds)
 	for _, other := range r.table.CurrentRelocations() {
@@ -151,10 +151,10 @@ func (r round) withWholePools(kinds []string) []string {
 	return all
 }
 
-// crowdsLeader reports whether a leader's memory is nearly full, and the kinds take a tenth of its limit or more.
-func (r round) crowdsLeader(kinds []string) bool {
+// fillsLeaderMemory reports whether a leader's memory is nearly full, and the kinds take a tenth of its limit or more.
+func (r round) fillsLeaderMemory(kinds []string) bool {
 	for id := range r.leaders() {
-		if s := r.samples[id]; s.isShort() && r.on(id, kinds).Bytes >= s.MemoryLimit/10 {
+		if s := r.samples[id]; s.isLowOnMemory() && r.usageOn(id, kinds).Bytes >= s.MemoryLimit/10 {
 			return true
 		}
 	}
@@ -162,7 +162,7 @@ func (r round) crowdsLeader(kinds []string) bool {
 	return false
 }
 
-// obstacleTo returns what keeps spread kinds from being attracted, if the table may have so many pools.
+// obstacleTo returns what keeps spread kinds from being attracted, if the table may have at most maxPools pools.
 func (r round) obstacleTo(kinds []string, maxPools int) obstacle {
 	total := r.total(kinds...)
 	needsPool := slices.ContainsFunc(kinds, func(kind string) bool { return r.table.Relocation(kind).Since == 0 })
@@ -183,8 +183,8 @@ func (r round) obstacleTo(kinds []string, maxPools int) obstacle {
 			return obstacleHost
 		}
 
-		more := int64(leaders[id]*float64(total.Bytes)) - r.on(id, kinds).Bytes
-		if !r.samples[id].holds(more) {
+		extraBytes := int64(leaders[id]*float64(total.Bytes)) - r.usageOn(id, kinds).Bytes
+		if !r.samples[id].hasCapacityFor(extraBytes) {
 			return obstacleMemory
 		}
 	}

@@ -13,8 +13,8 @@ type sample struct {
 	MemoryLimit int64 `json:"memory_limit"`
 }
 
-// usage describes one kind on one silo. A transaction is counted for one of its kinds, and only if it would run on a single
-// silo once those are attracted. In a sample, the counts and Work are per second.
+// usage describes one kind on one silo. A transaction is counted for one of its kinds, and only if it would run on a single silo
+// once its kinds are attracted. In a sample, the counts and Work are per second.
 type usage struct {
 	Transactions float64  `json:"transactions,omitempty"`
 	Callees      float64  `json:"callees,omitempty"`   // the other grains that the first attempts have called
@@ -23,12 +23,12 @@ type usage struct {
 	Partners     []string `json:"partners,omitempty"`
 
 	Requests float64       `json:"requests,omitempty"` // calls by callers that do not move, also outside of the counted transactions
-	Work     time.Duration `json:"work,omitempty"`     // in methods, also outside of transactions
-	Bytes    int64         `json:"bytes,omitempty"`    // of the activations
+	Work     time.Duration `json:"work,omitempty"`     // time spent in methods, also outside of transactions
+	Bytes    int64         `json:"bytes,omitempty"`    // memory of the activations
 	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or streams
 }
 
-// add adds the figures of another silo or kind. It leaves Partners alone.
+// add adds the counts of another silo or kind. It does not change Partners.
 func (u *usage) add(other usage) {
 	u.Transactions += other.Transactions
 	u.Callees += other.Callees
@@ -40,8 +40,8 @@ func (u *usage) add(other usage) {
 	u.Pinned = u.Pinned || other.Pinned
 }
 
-// per converts the counts of a period into rates.
-func (u usage) per(period time.Duration) usage {
+// toRates converts the counts of a period into rates.
+func (u usage) toRates(period time.Duration) usage {
 	seconds := period.Seconds()
 
 	u.Transactions /= seconds
@@ -54,22 +54,22 @@ func (u usage) per(period time.Duration) usage {
 	return u
 }
 
-// These shares of a silo's memory limit are those at which the grain host stops and begins to deactivate grains.
+// The grain host begins to deactivate grains at the fraction highWatermark of a silo's memory limit, and stops at lowWatermark.
 const (
-	fitsBelow  = 0.65
-	shortAbove = 0.75
+	lowWatermark  = 0.65
+	highWatermark = 0.75
 )
 
-// holds reports whether the silo has room for so many more bytes.
-func (s sample) holds(bytes int64) bool {
-	return float64(s.Memory+bytes) <= fitsBelow*float64(s.MemoryLimit)
+// hasCapacityFor reports whether the silo's memory can hold the given number of additional bytes.
+func (s sample) hasCapacityFor(bytes int64) bool {
+	return float64(s.Memory+bytes) <= lowWatermark*float64(s.MemoryLimit)
 }
 
-// isShort reports whether the silo's memory is nearly full.
-func (s sample) isShort() bool { return float64(s.Memory) > shortAbove*float64(s.MemoryLimit) }
+// isLowOnMemory reports whether the silo's memory is nearly full.
+func (s sample) isLowOnMemory() bool { return float64(s.Memory) > highWatermark*float64(s.MemoryLimit) }
 
-// question asks a silo for its sample.
-type question struct {
-	// Obstacles are those that the last round has found, by kind.
+// sampleRequest asks a silo for its sample.
+type sampleRequest struct {
+	// Obstacles are the obstacles that the last round has found, by kind.
 	Obstacles map[string]obstacle `json:"obstacles,omitempty"`
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // counter counts the attempts that one silo has coordinated.
@@ -18,9 +18,9 @@ type counter struct {
 	ledgers view.Ledgers
 	meter   *grainhost.Meter
 	kinds   map[string]*countedKind // of all grains of the build; never changes
-	on      atomic.Bool
+	enabled atomic.Bool
 
-	mu sync.Mutex // guards the counts. Nothing is locked while it is held
+	mu sync.Mutex // guards the counts. No other lock is taken while it is held
 }
 
 type countedKind struct {
@@ -36,10 +36,10 @@ type countedKind struct {
 	blockedConflicts float64
 }
 
-// blocker says why a transaction would span silos even if all kinds that may move were attracted. The zero value says
-// that it would not.
+// blocker describes why a transaction would span silos even if all kinds that may move were attracted. The zero value means that
+// it would not.
 type blocker struct {
-	kind           string // that cannot move
+	kind           string // a kind that cannot move
 	outsideGrains  bool
 	severalLedgers bool
 }
@@ -57,15 +57,16 @@ func newCounter(views *view.Holder, ledgers view.Ledgers, meter *grainhost.Meter
 
 // Observe counts an attempt for the first of its kinds that may move.
 //
-// A conflict is a retry that was wounded again. Single wounds are common and cheap, and say little about hot grains. Once
-// a kind is attracted, serial execution prevents such wounds, so an attempt that has waited for it is a conflict too.
-func (c *counter) Observe(a blocks.Attempt) {
-	if !c.on.Load() {
+// A conflict is a retry that was wounded again (aborted by an older transaction, as in wound-wait). Single wounds are common and
+// cheap, and say little about hot grains. Once a kind is attracted, serial execution prevents such wounds, so an attempt that has
+// waited for serial execution is a conflict too.
+func (c *counter) Observe(a txnhost.Attempt) {
+	if !c.enabled.Load() {
 		return
 	}
 
-	var room [4]*countedKind
-	kinds, callees, blocked := c.classify(a, room[:0])
+	var buffer [4]*countedKind
+	kinds, callees, blocked := c.classify(a, buffer[:0])
 	if len(kinds) == 0 {
 		return
 	}
@@ -100,8 +101,8 @@ func (c *counter) Observe(a blocks.Attempt) {
 	}
 }
 
-// classify appends the kinds of an attempt that may move, and counts the grains that it has called.
-func (c *counter) classify(a blocks.Attempt, kinds []*countedKind) (_ []*countedKind, callees int, blocked blocker) {
+// classify appends the attempt's movable kinds to kinds, and counts the grains that it has called.
+func (c *counter) classify(a txnhost.Attempt, kinds []*countedKind) (_ []*countedKind, callees int, blocked blocker) {
 	t := c.views.Current()
 	blocked.outsideGrains = !a.InGrain
 
@@ -143,12 +144,12 @@ func (c *counter) noteBlocker(kinds []*countedKind, blocked blocker) {
 	}
 }
 
-// blockerOf returns what has lately kept the contended transactions of a kind from running on one silo.
+// blockerOf returns what has recently kept the contended transactions of a kind from running on one silo.
 func (c *counter) blockerOf(kind string) blocker {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if k := c.kinds[kind]; k != nil && time.Since(k.blockedAt) < adviceLife {
+	if k := c.kinds[kind]; k != nil && time.Since(k.blockedAt) < adviceTTL {
 		return k.blocker
 	}
 
@@ -175,7 +176,7 @@ func (c *counter) take(period time.Duration) map[string]usage {
 		work, requests := c.meter.Take(k.grain)
 		u.Work = work
 		u.Requests = float64(requests)
-		rates[name] = u.per(period)
+		rates[name] = u.toRates(period)
 	}
 
 	return rates

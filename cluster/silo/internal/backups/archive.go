@@ -9,23 +9,23 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// This file adds the events of streams to a backup, if the silos run the servers of the events themselves. Preparing them
-// may take minutes, so it happens on a goroutine before any ledger is held. The administrator's side repeats
-// link.BackupPrepare until the reply has End. captureAt later adds the events to the capture.
+// This file adds the events of streams to a backup, if the silos run the event servers themselves. Preparing them may take
+// minutes, so it happens on a goroutine before any ledger is held. The administrator's side repeats link.BackupPrepare until the
+// reply has End. captureAt later adds the events to the capture.
 
-// archiver is a log of events that silos keep themselves. One silo writes it into a backup.
+// archiver is an event log that the silos store themselves. One silo writes it into a backup.
 type archiver interface {
-	// Prepare may take minutes. Its context lasts as long as the backup. Capture is called while the ledgers are held, once
-	// for each try. Write is called afterwards, for the last capture.
+	// Prepare may take minutes. Its context lasts as long as the backup. The returned function capture is called while the
+	// ledgers are held, once per attempt. write is called afterwards, for the last capture.
 	Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error)
 }
 
 // archive is the preparation of the events for one backup.
 type archive struct {
-	id     uint64
-	cancel func()
-	idle   *time.Timer
-	done   chan struct{} // closed when capture and err are set
+	id        uint64
+	cancel    func()
+	idleTimer *time.Timer
+	done      chan struct{} // closed when capture and err are set
 
 	capture func(context.Context) (func(io.Writer) error, error)
 	err     error
@@ -47,14 +47,14 @@ func (s *Backups) prepareArchive(ctx context.Context, id uint64, reply *link.Bac
 			s.captures.forgetArchive(a)
 		}
 		return a.err
-	case <-time.After(answerTime):
+	case <-time.After(replyTimeout):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// prepare returns the archive of a backup, and begins it if need be. It ends the archive of any other backup.
+// prepare returns the archive of a backup, and begins it if necessary. It ends the archive of any other backup.
 func (b *captures) prepare(ctx context.Context, id uint64, log archiver) *archive {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -64,7 +64,7 @@ func (b *captures) prepare(ctx context.Context, id uint64, log archiver) *archiv
 	}
 
 	b.endArchive()
-	a := &archive{id: id, done: make(chan struct{}), idle: time.AfterFunc(BackupIdle, func() { b.end(id) })}
+	a := &archive{id: id, done: make(chan struct{}), idleTimer: time.AfterFunc(BackupIdle, func() { b.end(id) })}
 	ctx, a.cancel = context.WithCancel(ctx)
 	b.archive = a
 	go func() { // ends with ctx
@@ -84,26 +84,26 @@ func (b *captures) forgetArchive(a *archive) {
 	}
 }
 
-// useArchive returns the archive of a backup or nil, and keeps it for longer; mu is held.
+// useArchive returns the archive of a backup, or nil, and resets its idle timer. The caller holds mu.
 func (b *captures) useArchive(id uint64) *archive {
 	if b.archive == nil || b.archive.id != id {
 		return nil
 	}
-	b.archive.idle.Reset(BackupIdle)
+	b.archive.idleTimer.Reset(BackupIdle)
 	return b.archive
 }
 
-// endArchive frees what was prepared; mu is held.
+// endArchive frees the prepared archive. The caller holds mu.
 func (b *captures) endArchive() {
 	if a := b.archive; a != nil {
 		a.cancel()
-		a.idle.Stop()
+		a.idleTimer.Stop()
 		b.archive = nil
 	}
 }
 
 // captureArchive adds the events to a capture, if this silo has prepared them.
-func (b *captures) captureArchive(ctx context.Context, c *captured) error {
+func (b *captures) captureArchive(ctx context.Context, c *capture) error {
 	b.mu.Lock()
 	a := b.useArchive(c.id)
 	b.mu.Unlock()
@@ -119,12 +119,12 @@ func (b *captures) captureArchive(ctx context.Context, c *captured) error {
 	}
 
 	if a.err != nil {
-		return nil // the backup is partial, and goes on without them
+		return nil // the backup is partial, and continues without the events
 	}
 
 	write, err := a.capture(ctx)
 	if err == nil {
-		c.parts[link.BackupStreams] = c.writingLazily(write)
+		c.parts[link.BackupStreams] = c.newLazyPart(write)
 	}
 
 	return err

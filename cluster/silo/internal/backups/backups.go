@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -26,13 +26,13 @@ type Config struct {
 	Life           *lifetime.Life
 	Lattices       *versions.Lattices
 	Ledgers        *ledgers.Set
-	Variables      *variables.Host
+	Variables      *variablehost.Host
 	Administrators access.Administrators
 	Events         wire.EventLog // of streams; nil if there are none
 	Files          *files.Files
 }
 
-// Backups answers the steps of a backup.
+// Backups serves the steps of a backup.
 type Backups struct {
 	Config
 	captures captures
@@ -44,7 +44,7 @@ func New(c Config) *Backups {
 	return &Backups{Config: c}
 }
 
-// Close drops what is captured, and refuses further captures.
+// Close drops the current capture, and refuses further captures.
 func (s *Backups) Close(context.Context) error { return s.captures.close() }
 
 // Serve is the handler of link.ServiceBackup.
@@ -59,7 +59,7 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 		return (&link.BackupReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
 
-	reply, err := s.backUp(ctx, r)
+	reply, err := s.runStep(ctx, r)
 	if err != nil {
 		reply = &link.BackupReply{Status: link.AdminLater, Detail: err.Error()}
 	}
@@ -67,19 +67,19 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 	return reply.Append(nil), nil
 }
 
-// backUp carries out one step. The package comment lists them.
-func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.BackupReply, error) {
+// runStep executes one step. The package comment lists them.
+func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.BackupReply, error) {
 	reply := &link.BackupReply{Status: link.AdminOK}
 	switch r.Op {
 	case link.BackupPrepare:
 		return reply, s.prepareArchive(ctx, r.Backup, reply)
 	case link.BackupHold:
-		// If all silos have just restarted, none has a position that covers what was committed, or knows all members.
+		// If all silos have just restarted, no silo has a position that covers what was committed, or knows all members.
 		if !lifetime.IsClosed(s.Ledgers.LedgerLog.Ready()) || !lifetime.IsClosed(s.Ledgers.MembershipLog.Ready()) {
 			return nil, errors.New("it is still replaying the cluster's logs: back up when it has started")
 		}
 
-		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, backupHold)
+		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, holdTimeout)
 		if !ok {
 			return nil, errors.New("another backup is being taken")
 		}
@@ -100,7 +100,7 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		}
 
 		var err error
-		reply.Stayed, err = s.captures.goOn(r.Backup, upTo, held)
+		reply.Stayed, err = s.captures.confirm(r.Backup, upTo, held)
 		return reply, err
 	case link.BackupPull:
 		p := s.captures.part(r.Backup, r.Part)
@@ -108,8 +108,8 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 			return nil, errors.New("this silo has nothing for that backup any more")
 		}
 
-		pulled, err := p.answer(r)
-		return &pulled, err
+		chunk, err := p.answer(r)
+		return &chunk, err
 	case link.BackupFile:
 		return s.pullFile(r)
 	case link.BackupEnd:
@@ -119,18 +119,18 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		return reply, nil
 	}
 
-	return nil, fmt.Errorf("%d is no step of a backup that this build knows", r.Op)
+	return nil, fmt.Errorf("%d is not a step of a backup that this build knows", r.Op)
 }
 
-// captureAt lets ledger 0 go on to pos, and captures the ledgers and the variables when exactly that much is applied.
+// captureAt lets ledger 0 advance to pos, and captures the ledgers and the variables when exactly that position is applied.
 func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []string) error {
-	ctx, cancel := context.WithTimeout(ctx, backupHold)
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 
 	if !s.Ledgers.FSM.Gate.Advance(id, pos) {
-		return errLate
+		return errHoldExpired
 	}
-	if err := reach(ctx, s.Ledgers.FSM, id, pos); err != nil {
+	if err := awaitPosition(ctx, s.Ledgers.FSM, id, pos); err != nil {
 		return err
 	}
 
@@ -141,7 +141,7 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		return err
 	}
 
-	c := &captured{
+	c := &capture{
 		id: id, pos: pos, files: map[string]*part{}, lastPulls: map[string]uint64{},
 		release: func() error {
 			ledger.Release()
@@ -149,22 +149,22 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		},
 	}
 
-	// The hold may have run out while the snapshots were taken.
+	// The hold may have expired while the snapshots were taken.
 	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
-		return errors.Join(errLate, c.release())
+		return errors.Join(errHoldExpired, c.release())
 	}
 
-	// Detach removes what belongs to this cluster alone, with the owed changes. Those become a part of their own.
+	// Detach removes what belongs only to this cluster, including the owed changes. The owed changes become a part of their own.
 	ledger.Detach()
-	c.life, c.cancel = context.WithCancel(s.Life.Context())
+	c.ctx, c.cancel = context.WithCancel(s.Life.Context())
 
 	c.parts = map[link.BackupPart]*part{
-		link.BackupLedger: c.writing(ledger.Write),
-		link.BackupVariables: c.writing(func(w io.Writer) error {
-			return stored.Each(func(id wire.ID, state []byte) error { return record(w, id, state) })
+		link.BackupLedger: c.newPart(ledger.Write),
+		link.BackupVariables: c.newPart(func(w io.Writer) error {
+			return stored.Each(func(id wire.ID, state []byte) error { return writeRecord(w, id, state) })
 		}),
-		link.BackupOwed: c.writing(func(w io.Writer) error {
-			return ledger.EachOwed(func(d commit.Delta) error { return record(w, d.Variable, d.Bytes) })
+		link.BackupOwed: c.newPart(func(w io.Writer) error {
+			return ledger.EachOwed(func(d commit.Delta) error { return writeRecord(w, d.Variable, d.Bytes) })
 		}),
 	}
 
@@ -178,12 +178,12 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 	return s.captures.put(c)
 }
 
-// reach waits until a ledger that a backup holds is applied up to a position.
-func reach(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
+// awaitPosition waits until a ledger that a backup holds is applied up to a position.
+func awaitPosition(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 	for {
 		held, changed := f.Gate.Holds(id)
 		if !held {
-			return errLate
+			return errHoldExpired
 		}
 		if f.Drained() >= pos {
 			return nil
@@ -197,10 +197,11 @@ func reach(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 	}
 }
 
-// errLate says that the ledger went on before all silos had captured what they have.
-var errLate = errors.New("the silos did not stay at one position of the ledger until all had captured what they have; back up when their disks have less to do")
+// errHoldExpired means that the ledger resumed before all silos had captured their data.
+var errHoldExpired = errors.New("the silos did not stay at one position of the ledger until all had captured what they have; " +
+	"back up when their disks have less to do")
 
-func record(w io.Writer, id wire.ID, state []byte) error {
+func writeRecord(w io.Writer, id wire.ID, state []byte) error {
 	_, err := w.Write(backup.AppendRecord(nil, id, state))
 	return err
 }

@@ -10,7 +10,7 @@ import (
 func TestADroppedCaptureIsAnError(t *testing.T) {
 	t.Parallel()
 
-	stayed, err := new(captures).goOn(1, 7, true)
+	stayed, err := new(captures).confirm(1, 7, true)
 	require.False(t, stayed)
 	require.ErrorIs(t, err, errNoCapture)
 }

@@ -3,29 +3,28 @@
 // The administrator's side (siloctl backup) drives the backup with requests of link.ServiceBackup. [Backups.Serve] answers
 // each step:
 //
-//  1. Prepare: a silo that keeps the events of streams itself gets them ready (archive.go).
+//  1. Prepare: a silo that stores the events of streams itself prepares them (archive.go).
 //  2. Hold: the silo stops applying ledger 0, and the ledgers that it leads. It answers with its position.
-//  3. Capture: the silo applies ledger 0 up to the position in the request, and takes snapshots of the ledgers and its
-//     variables.
-//  4. GoOn: the silo applies entries again. Its capture counts only if the ledgers were held until this step.
-//  5. Pull and File: the administrator fetches the parts of the capture, and the bytes of files, in numbered chunks.
+//  3. Capture: the silo applies ledger 0 up to the position in the request, and takes snapshots of the ledgers and its variables.
+//  4. GoOn: the silo applies entries again. Its capture is valid only if the ledgers were held until this step.
+//  5. Pull and File: the administrator fetches the parts of the capture, and the contents of files, in numbered chunks.
 //  6. End: the silo drops the capture.
 //
-// The position of step 3 is the greatest that any silo has answered in step 2. Blocks change variables, and silos pass those
-// changes on to each other. So a silo that applied more would put changes into the variables of the others that the captured
-// ledger lacks. That is why all stay at one position until all have captured.
+// The position of step 3 is the greatest that any silo has reported in step 2. Transactions change variables, and silos replicate
+// those changes to each other. So a silo that applied more entries would put changes into the variables of other silos that the
+// captured ledger lacks. That is why all silos stay at one position until all of them have captured.
 //
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - To hold a ledger is to keep its replica from applying entries: see ledgers.Gate. A hold ends by itself after
-//     backupHold.
-//   - A ledger's FSM applies its log, and has the Gate. Hold closes the gate, Advance lets entries pass up to a position,
-//     and Open ends the hold. Drained is the position up to which the variables here have the changes of blocks.
+//   - To hold a ledger is to keep its replica from applying entries: see ledgers.Gate. A hold ends automatically after
+//     holdTimeout.
+//   - A ledger's FSM applies its log, and has the Gate. Hold closes the gate, Advance lets entries pass up to a position, and
+//     Open ends the hold. Drained is the position up to which this silo's variables have the changes of transactions.
 //   - A capture is the snapshots that one silo has taken for one backup. A part is one stream of bytes of a capture.
 //   - The archive is the events of streams in a backup.
 //   - Owed changes are changes of variables that the ledger still keeps, because a silo has not confirmed them as durable.
-//   - An outline describes bytes of a part without sending them, so that the puller asks only for those that it lacks: see
+//   - An outline describes bytes of a part without sending them, so that the puller asks only for the bytes that it lacks: see
 //     backup.Sender.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md

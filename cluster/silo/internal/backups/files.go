@@ -12,14 +12,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
-// This file lets a backup pull the bytes of stored files (package grains/files). They are not captured: each is read from
-// the provider when it is pulled, and is not removed while a capture exists.
+// This file lets a backup pull the contents of stored files (package grains/files). They are not captured: each is read from the
+// provider when it is pulled, and is not removed while a capture exists.
 
-// Capturing says whether this silo has a capture. The bytes of files stay meanwhile, because it may have their records.
+// Capturing reports whether this silo has a capture. The contents of files must not be removed meanwhile, because the capture may
+// have their records.
 func (s *Backups) Capturing() bool {
 	s.captures.mu.Lock()
 	defer s.captures.mu.Unlock()
-	return s.captures.now != nil
+	return s.captures.current != nil
 }
 
 // describeFiles completes the answer to link.BackupCapture.
@@ -33,15 +34,15 @@ func (s *Backups) describeFiles(r *link.BackupRequest, reply *link.BackupReply) 
 
 // pullFile answers link.BackupFile.
 func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
-	p := s.captures.file(r, func(ctx context.Context, to io.Writer) error {
-		switch err := s.Files.Storage.BackUp(ctx, to, r.File); {
+	p := s.captures.file(r, func(ctx context.Context, w io.Writer) error {
+		switch err := s.Files.Storage.BackUp(ctx, w, r.File); {
 		case err == nil, errors.Is(err, fs.ErrNotExist): // The puller notices missing bytes by the hash, unless the file is empty.
 			return nil
 		case errors.Is(err, files.ErrUnreadable):
 			s.Self.Log.Warn("a backup leaves out a file that cannot be read", "name", r.File, "error", err)
 			return nil
 		default:
-			// The puller recognizes the prefix. The cause is not wrapped, because a part takes any io.EOF for its end.
+			// The puller recognizes the prefix. The cause is not wrapped, because a part treats any io.EOF as its end.
 			return fmt.Errorf("%w: %v", seam.ErrStorage, err)
 		}
 	})
@@ -57,19 +58,19 @@ func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 	return &reply, err
 }
 
-// file returns the part with the bytes of a file, nil if the capture is gone. The first pull makes it.
+// file returns the part with the contents of a file, or nil if the capture is gone. The first pull creates the part.
 func (b *captures) file(r *link.BackupRequest, write func(context.Context, io.Writer) error) *part {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	c := b.now
-	if c == nil || c.id != r.Backup || !c.stayed {
+	c := b.current
+	if c == nil || c.id != r.Backup || !c.isConfirmed {
 		return nil
 	}
 
-	c.idle.Reset(BackupIdle)
+	c.idleTimer.Reset(BackupIdle)
 	if c.files[r.File] == nil && r.Seq == 1 {
-		c.files[r.File] = withEmptyEnd(c.writingLazily(func(to io.Writer) error { return write(c.life, to) }))
+		c.files[r.File] = withEmptyEnd(c.newLazyPart(func(w io.Writer) error { return write(c.ctx, w) }))
 	}
 
 	if last, ended := c.lastPulls[r.File]; ended && c.files[r.File] == nil {
@@ -96,10 +97,10 @@ func (b *captures) endFile(r *link.BackupRequest, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if b.now != nil && b.now.id == r.Backup {
-		delete(b.now.files, r.File)
+	if b.current != nil && b.current.id == r.Backup {
+		delete(b.current.files, r.File)
 		if succeeded && r.Seq > 1 {
-			b.now.lastPulls[r.File] = r.Seq
+			b.current.lastPulls[r.File] = r.Seq
 		}
 	}
 }

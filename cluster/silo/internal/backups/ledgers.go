@@ -18,11 +18,12 @@ import (
 // This file backs up a cluster with several ledgers consistently. Only its leader answers for a ledger, so the leaders are
 // captured:
 //
-//  1. Each leader notes its Raft term, and stops applying (holdLedgers).
-//  2. When all have stopped, each takes a snapshot (captureLedgers).
-//  3. Each goes on, and proves that it was held throughout and still leads in that term (releaseLedgers).
+//  1. Each leader records its Raft term, and stops applying (holdLedgers).
+//  2. When all leaders have stopped, each takes a snapshot (captureLedgers).
+//  3. Each leader resumes, and verifies that it was held throughout and still leads in that term (releaseLedgers).
 //
-// So there was a moment at which no ledger answered anything new. If one capture has an effect, the others have its causes.
+// So there was a moment at which no ledger answered anything new. If one capture contains an effect, the other captures contain
+// its causes.
 //
 // The silo from which the ledger is pulled fetches the captures of all leaders, and merges them into a single ledger. So a
 // backup does not depend on the number of ledgers. A restore divides it again.
@@ -40,7 +41,7 @@ type heldSet struct {
 	held   []heldLedger
 }
 
-func (c *heldSet) of(backup uint64) []heldLedger {
+func (c *heldSet) ledgersFor(backup uint64) []heldLedger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -59,9 +60,10 @@ func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
 
 	var held []heldLedger
 	for _, r := range s.Ledgers.All() {
-		// The term comes first: a leader that is confirmed in it has applied all that earlier leaders have answered.
+		// Read the term first: a leader that is confirmed in that term has applied everything that earlier leaders have
+		// acknowledged.
 		if lead, _ := r.Group.Leadership(); lead.Self {
-			if pos, ok := r.FSM.Gate.Hold(backup, backupHold); ok {
+			if pos, ok := r.FSM.Gate.Hold(backup, holdTimeout); ok {
 				held = append(held, heldLedger{r, lead.Term, pos})
 				numbers = append(numbers, r.Number)
 			}
@@ -76,9 +78,9 @@ func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
 	return numbers
 }
 
-// captureLedgers adds the held ledgers to a capture, and has its ledger 0 merged with those of all leaders when it is pulled.
-// Leaders are the addresses of the silos that hold ledgers 1 and up.
-func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []string) error {
+// captureLedgers adds the held ledgers to a capture, and arranges for its ledger 0 to be merged with the ledgers of all leaders
+// when it is pulled. leaders has the addresses of the silos that hold ledgers 1 and up.
+func (s *Backups) captureLedgers(ctx context.Context, c *capture, leaders []string) error {
 	if s.Ledgers.Layout.Count == 0 {
 		return nil
 	}
@@ -86,17 +88,17 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 		return fmt.Errorf("the cluster has %v: back it up with a siloctl of the silos' build", s.Ledgers.Layout)
 	}
 
-	for _, h := range s.heldSet.of(c.id) {
+	for _, h := range s.heldSet.ledgersFor(c.id) {
 		if h.Number == 0 {
 			continue
 		}
-		if err := reach(ctx, h.FSM, c.id, h.pos); err != nil {
+		if err := awaitPosition(ctx, h.FSM, c.id, h.pos); err != nil {
 			return err
 		}
 
 		faults.Pause("backups/ledger-held")
 		snapshot := h.Ledger.Snapshot()
-		c.parts[link.BackupLedgerPart(h.Number)] = c.writing(func(w io.Writer) error {
+		c.parts[link.BackupLedgerPart(h.Number)] = c.newPart(func(w io.Writer) error {
 			defer snapshot.Release()
 			return snapshot.Write(w)
 		})
@@ -106,20 +108,20 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 	return nil
 }
 
-// releaseLedgers lets the held ledgers go on. It is nil if each was held until now, and has had no other leader.
+// releaseLedgers lets the held ledgers resume. It returns nil if each ledger was held until now, and has had no other leader.
 func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, backupHold)
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 
 	var checks errgroup.Group
-	for _, h := range s.heldSet.of(backup) {
+	for _, h := range s.heldSet.ledgersFor(backup) {
 		_, held := h.FSM.Gate.Open(backup)
 		checks.Go(func() error {
 			if !held && h.Number != 0 { // the caller has opened the gate of ledger 0
-				return errLate
+				return errHoldExpired
 			}
 
-			// Barrier succeeds only at the leader, so it confirms what Leadership says.
+			// Barrier succeeds only at the leader, so it confirms what Leadership reports.
 			err := h.Group.Barrier(ctx)
 			if lead, _ := h.Group.Leadership(); err != nil || !lead.Self || lead.Term != h.term {
 				faults.Probe("backups/leader-changed")
@@ -133,7 +135,7 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 	return checks.Wait()
 }
 
-// releaseHeld lets go whatever is held for a backup.
+// releaseHeld releases all ledgers that are held for a backup.
 func (s *Backups) releaseHeld(backup uint64) {
 	c := &s.heldSet
 	c.mu.Lock()
@@ -147,15 +149,15 @@ func (s *Backups) releaseHeld(backup uint64) {
 	}
 }
 
-// mergeInto replaces the part link.BackupLedger of a capture by all ledgers in one. Ledger 0 alone stays as the part with
-// its number. The merge begins at the first pull, in scratch ledgers that no log feeds.
-func (s *Backups) mergeInto(c *captured, leaders []string) {
+// mergeInto replaces the part link.BackupLedger of a capture with a merge of all ledgers. Ledger 0 by itself remains available as
+// the part with its number. The merge begins at the first pull, in scratch ledgers that are not attached to a log.
+func (s *Backups) mergeInto(c *capture, leaders []string) {
 	c.parts[link.BackupLedgerPart(0)] = c.parts[link.BackupLedger]
-	c.parts[link.BackupLedger] = c.writingLazily(func(w io.Writer) error {
-		all := s.Ledgers.Stores.Scratch(c.life, s.Lattices.LedgerConfig(nil))
+	c.parts[link.BackupLedger] = c.newLazyPart(func(w io.Writer) error {
+		all := s.Ledgers.Stores.Scratch(c.ctx, s.Lattices.LedgerConfig(nil))
 		defer all.Close()
 
-		if err := s.merge(c.life, c, leaders, all); err != nil {
+		if err := s.merge(c.ctx, c, leaders, all); err != nil {
 			return err
 		}
 
@@ -167,9 +169,9 @@ func (s *Backups) mergeInto(c *captured, leaders []string) {
 	})
 }
 
-// merge fetches all ledgers, and makes one of them.
-func (s *Backups) merge(ctx context.Context, c *captured, leaders []string, into *commit.Ledger) error {
-	all := []*commit.Ledger{into}
+// merge fetches all ledgers, and merges them into dest.
+func (s *Backups) merge(ctx context.Context, c *capture, leaders []string, dest *commit.Ledger) error {
+	all := []*commit.Ledger{dest}
 	for i := range leaders {
 		part := s.Ledgers.Stores.Scratch(ctx, commit.Config{Number: i + 1})
 		defer part.Close()
@@ -178,29 +180,29 @@ func (s *Backups) merge(ctx context.Context, c *captured, leaders []string, into
 
 	for number, ledger := range all {
 		part := link.BackupLedgerPart(number)
-		at := s.Self.Addr
+		addr := s.Self.Addr
 		if number > 0 {
-			at = leaders[number-1]
+			addr = leaders[number-1]
 		}
 
-		pull := func(seq uint64) ([]byte, bool, error) { return s.pullFrom(ctx, at, c.id, part, seq) }
-		if own := c.parts[part]; own != nil && at == s.Self.Addr {
-			pull = own.pull
+		pull := func(seq uint64) ([]byte, bool, error) { return s.pullFrom(ctx, addr, c.id, part, seq) }
+		if local := c.parts[part]; local != nil && addr == s.Self.Addr {
+			pull = local.pull
 		}
 
-		if err := ledger.Restore(&pulled{pull: pull}); err != nil {
-			return fmt.Errorf("fetching ledger %d from silo %s: %w", number, at, err)
+		if err := ledger.Restore(&partReader{pull: pull}); err != nil {
+			return fmt.Errorf("fetching ledger %d from silo %s: %w", number, addr, err)
 		}
 	}
 
-	return into.Absorb(all[1:])
+	return dest.Absorb(all[1:])
 }
 
 // pullFrom pulls from another silo of the cluster.
 func (s *Backups) pullFrom(ctx context.Context, addr string, backup uint64, part link.BackupPart, seq uint64) (data []byte, end bool, err error) {
 	m, ok := s.Self.Views.Current().At(addr)
 	if !ok {
-		return nil, false, errors.New("it is no member")
+		return nil, false, errors.New("it is not a member")
 	}
 
 	ctx, cancel := link.Bounded(ctx)
@@ -220,28 +222,28 @@ func (s *Backups) pullFrom(ctx context.Context, addr string, backup uint64, part
 	return reply.Data, reply.End, err
 }
 
-// pulled is an io.Reader of a part of a capture.
-type pulled struct {
-	pull func(seq uint64) (data []byte, end bool, err error)
-	seq  uint64
-	rest []byte
-	end  bool
+// partReader is an io.Reader of a part of a capture.
+type partReader struct {
+	pull   func(seq uint64) (data []byte, end bool, err error)
+	seq    uint64
+	unread []byte
+	end    bool
 }
 
-func (p *pulled) Read(into []byte) (n int, err error) {
-	for len(p.rest) == 0 {
+func (p *partReader) Read(buf []byte) (n int, err error) {
+	for len(p.unread) == 0 {
 		if p.end {
 			return 0, io.EOF
 		}
 
 		p.seq++
-		p.rest, p.end, err = p.pull(p.seq)
+		p.unread, p.end, err = p.pull(p.seq)
 		if err != nil {
 			return 0, err
 		}
 	}
 
-	n = copy(into, p.rest)
-	p.rest = p.rest[n:]
+	n = copy(buf, p.unread)
+	p.unread = p.unread[n:]
 	return n, nil
 }

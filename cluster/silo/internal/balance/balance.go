@@ -22,13 +22,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The leader of the membership log ends a round in these steps (lead):
+// The leader of the membership log ends a round in these steps (runRound):
 //
-//  1. It takes the counts of all living silos. If one does not answer, the round does not count.
-//  2. The planner returns moves only if the plan from the round before would have helped in this round too. So it needs
-//     complete rounds in sequence, and is reset to its zero value after any gap.
-//  3. The holders let the slots rest (rest.go). A busy slot ends the plan.
-//  4. The leader proposes the moves to the membership log. The next view then seals the slots, which ends the rests.
+//  1. It takes the counts of all live silos. If one does not answer, the round does not count.
+//  2. The planner returns moves only if the plan from the previous round would have helped in this round too. So it needs
+//     complete rounds in a row, and is reset to its zero value after any gap.
+//  3. The holders pause the slots (pause.go). A busy slot cancels the plan.
+//  4. The leader proposes the moves to the membership log. The next view then seals the slots, which ends the pauses.
 
 // Config is what [Balancer] depends on.
 type Config struct {
@@ -42,21 +42,21 @@ type Config struct {
 	Rest func(ctx context.Context, places []view.Place) (busy []view.Place, end func())
 }
 
-// Balancer is a silo's part in moves by load.
+// Balancer is a silo's load balancing component.
 type Balancer struct {
 	Config
-	due     atomic.Bool                        // another silo has counted enough for a round, or the last round has failed
-	rate    atomic.Uint64                      // calls a second here, between the last two ticks
-	moved   atomic.Uint64                      // slots, while this silo led
-	endRest atomic.Pointer[context.CancelFunc] // ends the present rest of this silo's slots
-	failing wire.Failing
-	planner view.Planner // of tick's goroutine
-	ticked  time.Time    // likewise
+	roundDue   atomic.Bool                        // another silo has counted enough for a round, or the last round has failed
+	rate       atomic.Uint64                      // calls per second on this silo, between the last two ticks
+	movedSlots atomic.Uint64                      // the slots that have moved while this silo was the leader
+	endPause   atomic.Pointer[context.CancelFunc] // ends the current pause of this silo's slots
+	failing    wire.Failing
+	planner    view.Planner // used only by the goroutine of tick
+	lastTick   time.Time    // used only by the goroutine of tick
 
-	mu        sync.Mutex
-	calls     map[view.Place]uint64 // of this round
-	inRound   uint64                // their sum
-	sinceTick uint64                // calls since the rate was last measured
+	mu             sync.Mutex
+	calls          map[view.Place]uint64 // of this round
+	roundCalls     uint64                // the sum of calls
+	callsSinceTick uint64                // calls since the rate was last measured
 }
 
 // Start returns the Balancer of an incarnation. It does nothing if Every is zero.
@@ -67,11 +67,11 @@ func Start(c Config) *Balancer {
 	}
 
 	c.Self.HandleForSilos(link.ServiceCounts, func(context.Context, []byte) ([]byte, error) { return s.endRound().Append(nil), nil })
-	c.Self.HandleForSilos(link.ServiceRest, s.serveRest)
+	c.Self.HandleForSilos(link.ServiceRest, s.servePause)
 
 	c.Self.Node.HandleNotify(link.ServiceCounted, func(from actor.Peer, _ []byte) {
 		if from.Silo {
-			s.due.Store(true)
+			s.roundDue.Store(true)
 		}
 	})
 
@@ -79,17 +79,17 @@ func Start(c Config) *Balancer {
 	return s
 }
 
-// Rate is how many calls a second this silo has counted lately, rounded up.
+// Rate returns how many calls per second this silo has counted recently, rounded up.
 func (s *Balancer) Rate() uint64 { return s.rate.Load() }
 
-// gather adds what the host has counted to this round; mu is held.
-func (s *Balancer) gather() {
+// collectCalls adds the calls that the grain host has counted to this round. The caller holds mu.
+func (s *Balancer) collectCalls() {
 	t := s.Self.Views.Current()
 	s.Grains.TakeSlotCalls(func(kind string, slot int, calls uint64) {
 		if row, ok := t.OfSlot(kind, slot); ok {
 			s.calls[row.Place] += calls
-			s.inRound += calls
-			s.sinceTick += calls
+			s.roundCalls += calls
+			s.callsSinceTick += calls
 		}
 	})
 }
@@ -99,29 +99,29 @@ func (s *Balancer) endRound() (load view.Load) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.gather()
-	for at, calls := range s.calls {
-		load.Slots = append(load.Slots, view.SlotLoad{Pool: at.Pool, Slot: at.Slot, Calls: calls})
+	s.collectCalls()
+	for place, calls := range s.calls {
+		load.Slots = append(load.Slots, view.SlotLoad{Pool: place.Pool, Slot: place.Slot, Calls: calls})
 	}
 
 	clear(s.calls)
-	s.inRound = 0
+	s.roundCalls = 0
 	return load
 }
 
-// measure brings the rate up to date, and says whether this round has enough calls.
+// measure brings the rate up to date, and reports whether this round has enough calls.
 func (s *Balancer) measure() (enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.gather()
-	if passed := time.Since(s.ticked); passed > s.Every/2 { // the tick after a late one comes early
-		s.rate.Store(uint64(math.Ceil(float64(s.sinceTick) / passed.Seconds())))
-		s.sinceTick = 0
-		s.ticked = time.Now()
+	s.collectCalls()
+	if elapsed := time.Since(s.lastTick); elapsed > s.Every/2 { // the tick after a late one comes early
+		s.rate.Store(uint64(math.Ceil(float64(s.callsSinceTick) / elapsed.Seconds())))
+		s.callsSinceTick = 0
+		s.lastTick = time.Now()
 	}
 
-	return s.inRound >= uint64(tuning.Get().BalanceCalls)
+	return s.roundCalls >= uint64(tuning.Get().BalanceCalls)
 }
 
 // tick runs on every silo after each Config.Every. A follower tells the leader if it has counted enough. The leader then
@@ -130,67 +130,67 @@ func (s *Balancer) tick() {
 	enough := s.measure()
 	t := s.Self.Views.Current()
 	switch {
-	// Balancing requires several silos that are all active and allow it, and no slot that moves already.
+	// Balancing requires several silos that are all active and allow it, and no slot that is already moving.
 	case !t.MayBalance() || s.Membership.Format() < versions.FormatOfRests:
-		s.endRound() // nobody will ask for it
+		s.endRound() // discard the counts, which no leader will ask for
 		s.planner = view.Planner{}
 	case !s.MembershipLog.IsLeader():
 		s.planner = view.Planner{}
 		if leader, known := s.MembershipLog.Leader(); known && enough {
-			_ = s.Self.Peers.With(link.ServiceCounted).Notify(view.SiloID(leader.ID), nil) // again at the next tick
+			_ = s.Self.Peers.With(link.ServiceCounted).Notify(view.SiloID(leader.ID), nil) // on failure, the next tick sends it again
 		}
-	case enough || s.due.Load():
-		err := s.lead(t)
-		s.due.Store(err != nil)
+	case enough || s.roundDue.Load():
+		err := s.runRound(t)
+		s.roundDue.Store(err != nil)
 		s.failing.NoteFor(err, 2*(s.Every+identity.AskTimeout))
 	}
 }
 
-// lead ends the round on all silos, and moves slots if that pays.
-func (s *Balancer) lead(t *view.Table) error {
+// runRound ends the round on all silos, and moves slots if that is worthwhile.
+func (s *Balancer) runRound(t *view.Table) error {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), identity.AskTimeout)
 	defer cancel()
 
 	var mu sync.Mutex
 	var loads []view.Load
 	if err := lifetime.AtOnce(t.Living(), func(m view.Member) error {
-		load, err := s.ask(ctx, m)
+		load, err := s.fetchLoad(ctx, m)
 		mu.Lock()
 		defer mu.Unlock()
 		loads = append(loads, load)
 		return err
 	}); err != nil {
-		s.planner = view.Planner{} // a silo that is silent would seem idle
+		s.planner = view.Planner{} // a silo that does not answer would seem idle
 		return err
 	}
 
-	steer := s.planner.Round(t, loads)
-	if len(steer.Moves) == 0 {
+	plan := s.planner.Round(t, loads)
+	if len(plan.Moves) == 0 {
 		return nil
 	}
 
-	if busy, err := s.rest(ctx, t, steer.Moves); err != nil || len(busy) > 0 {
+	if busy, err := s.pauseSlots(ctx, t, plan.Moves); err != nil || len(busy) > 0 {
 		s.planner.Busy(busy)
-		s.endRests(t)
+		s.resumeSlots(t)
 		return err
 	}
 
-	result, err := s.MembershipLog.Propose(ctx, view.EncodeCommands(steer))
+	result, err := s.MembershipLog.Propose(ctx, view.EncodeCommands(plan))
 	if err != nil {
-		s.endRests(t)
+		s.resumeSlots(t)
 		return fmt.Errorf("proposing moves: %w", err)
 	}
 
 	outcomes, err := view.DecodeResult(result)
 	if slices.Contains(outcomes, view.Done) {
-		s.moved.Add(uint64(len(steer.Moves)))
-		s.Self.Log.Info("slots move to even out the load", "slots", len(steer.Moves), "membership", t.Number+1)
+		s.movedSlots.Add(uint64(len(plan.Moves)))
+		s.Self.Log.Info("slots move to even out the load", "slots", len(plan.Moves), "membership", t.Number+1)
 	}
 
 	return err
 }
 
-func (s *Balancer) ask(ctx context.Context, m view.Member) (view.Load, error) {
+func (s *Balancer) fetchLoad(ctx context.Context, m view.Member) (view.Load, error) {
 	if m.ID == s.Self.ID {
 		return s.endRound(), nil
 	}
@@ -203,24 +203,24 @@ func (s *Balancer) ask(ctx context.Context, m view.Member) (view.Load, error) {
 	return view.DecodeLoad(b)
 }
 
-// Examine tells the figures, and why slots cannot move by load.
+// Examine reports the metrics, and a health warning if load balancing cannot work.
 func (s *Balancer) Examine(f *wire.Findings) {
 	if s.Every == 0 || !s.Membership.IsServing() { // until then its view may be an old one
 		return
 	}
 
 	f.Figure("martinelli_balance_calls_per_second", "Calls here that count as load, during the last Config.BalanceEvery.", float64(s.Rate()))
-	f.Figure("martinelli_balance_moved_slots_total", "Slots that were moved by load while this silo led the membership.", float64(s.moved.Load()))
-	trouble := func(why, next string) wire.Trouble {
-		return wire.Trouble{Area: wire.AreaSilo, Name: "Config.BalanceEvery", What: "no slots move by load, because " + why, Next: next}
+	f.Figure("martinelli_balance_moved_slots_total", "Slots that were moved by load while this silo led the membership.", float64(s.movedSlots.Load()))
+	warning := func(reason, advice string) wire.Trouble {
+		return wire.Trouble{Area: wire.AreaSilo, Name: "Config.BalanceEvery", What: "no slots move by load, because " + reason, Next: advice}
 	}
-	living := s.Self.Views.Current().Living()
-	switch lacks := slices.IndexFunc(living, func(m view.Member) bool { return !m.Balances() }); {
+	live := s.Self.Views.Current().Living()
+	switch withoutSetting := slices.IndexFunc(live, func(m view.Member) bool { return !m.Balances() }); {
 	case s.Membership.Format() < versions.FormatOfRests:
-		f.Trouble(trouble("a silo has an older build", "Upgrade that silo, or remove it"))
-	case lacks >= 0:
-		f.Trouble(trouble("silo "+living[lacks].Addr+" lacks the setting", "Set it on all silos, or on none"))
+		f.Trouble(warning("a silo has an older build", "Upgrade that silo, or remove it"))
+	case withoutSetting >= 0:
+		f.Trouble(warning("silo "+live[withoutSetting].Addr+" lacks the setting", "Set it on all silos, or on none"))
 	default:
-		s.failing.Report(f, trouble("silos do not answer the leader", "Check these silos, and the network between them"))
+		s.failing.Report(f, warning("silos do not answer the leader", "Check these silos, and the network between them"))
 	}
 }

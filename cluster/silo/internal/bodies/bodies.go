@@ -1,4 +1,4 @@
-// Package bodies bounds the time of the bodies of HTTP requests.
+// Package bodies limits the time that the bodies of HTTP requests may take to arrive.
 package bodies
 
 import (
@@ -11,14 +11,14 @@ import (
 func InTime(h http.Handler, limit time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 && limit > 0 {
-			body := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), left: limit}
-			_ = body.control.SetReadDeadline(time.Now().Add(limit)) // The server reads what the handler leaves.
-			own := *r
-			own.Body, r = body, &own
+			body := &timedBody{ReadCloser: r.Body, controller: http.NewResponseController(w), remaining: limit}
+			_ = body.controller.SetReadDeadline(time.Now().Add(limit)) // The server reads whatever the handler leaves unread.
+			clone := *r
+			clone.Body, r = body, &clone
 
 			defer func() {
-				if own.MultipartForm != nil { // The server removes only the files of its own request.
-					_ = own.MultipartForm.RemoveAll()
+				if clone.MultipartForm != nil { // The server removes only the temporary files of the original request.
+					_ = clone.MultipartForm.RemoveAll()
 				}
 			}()
 		}
@@ -27,12 +27,12 @@ func InTime(h http.Handler, limit time.Duration) http.Handler {
 	})
 }
 
-// timedBody counts only the time for which its reader waits.
+// timedBody is a request body with a time budget. Only the time for which its reader waits counts against the budget.
 type timedBody struct {
 	io.ReadCloser
-	control *http.ResponseController
-	left    time.Duration
-	ended   bool
+	controller *http.ResponseController
+	remaining  time.Duration
+	ended      bool
 }
 
 func (b *timedBody) Read(p []byte) (int, error) {
@@ -40,14 +40,14 @@ func (b *timedBody) Read(p []byte) (int, error) {
 		return b.ReadCloser.Read(p)
 	}
 
-	began := time.Now()
-	_ = b.control.SetReadDeadline(began.Add(b.left)) // All connections of the server can.
+	start := time.Now()
+	_ = b.controller.SetReadDeadline(start.Add(b.remaining)) // All connections of the server support deadlines.
 	n, err := b.ReadCloser.Read(p)
-	b.left += time.Duration(n)*time.Second/1024 - time.Since(began)
+	b.remaining += time.Duration(n)*time.Second/1024 - time.Since(start)
 	b.ended = err != nil
 
 	if err == io.EOF {
-		_ = b.control.SetReadDeadline(time.Time{})
+		_ = b.controller.SetReadDeadline(time.Time{})
 	}
 
 	return n, err

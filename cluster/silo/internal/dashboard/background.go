@@ -19,8 +19,8 @@ import (
 
 // This file serves reminders, durable calls and dead letters.
 
-// reminders serves GET /reminders, which lists the groups, and GET /reminders?kind=KIND&list=LIST&after=NEXT, which has a page of
-// one group.
+// reminders serves GET /reminders, which lists the groups, and GET /reminders?kind=KIND&list=LIST&after=NEXT, which returns a
+// page of one group.
 func (q *request) reminders() (any, error) {
 	if err := q.admin.Hosts.Leaders.CatchUp(q.ctx); err != nil {
 		return nil, err
@@ -55,10 +55,10 @@ type reminderPage struct {
 	Rows []records.Record `json:"rows"`
 	// Attempts has an element for each row. It is null if the row has not failed.
 	Attempts []*attempts `json:"attempts"`
-	Next     text        `json:"next,omitempty"`
+	Next     rawString   `json:"next,omitempty"`
 }
 
-// attempts says how a reminder or a durable call has failed so far.
+// attempts describes how a reminder or a durable call has failed so far.
 type attempts struct {
 	Failed int64     `json:"failed"`
 	What   string    `json:"what,omitempty"`
@@ -68,29 +68,31 @@ type attempts struct {
 	Note string `json:"note,omitempty"`
 }
 
-// attemptsOf finds some work among the failures of its grain. unknown says why the grain's silo has not told them.
-func (q *request) attemptsOf(p records.Pending, failures []records.Failure, unknown string) *attempts {
-	at := slices.IndexFunc(failures, func(f records.Failure) bool { return f.ID == p.ID })
+// attemptsOf looks up a pending reminder or durable call among the failures of its grain. unknownReason, if set, explains why the
+// grain's silo has not reported its failures.
+func (q *request) attemptsOf(p records.Pending, failures []records.Failure, unknownReason string) *attempts {
+	i := slices.IndexFunc(failures, func(f records.Failure) bool { return f.ID == p.ID })
 	switch {
-	case at < 0 && p.Failed > 0:
+	case i < 0 && p.Failed > 0:
 		return &attempts{Failed: p.Failed, Note: "So many calls fail that this one waits on disk, without its error. The silo's log has it."}
-	case at < 0 && unknown != "":
-		return &attempts{Note: "Failures are unknown, because " + unknown + "."}
-	case at < 0:
+	case i < 0 && unknownReason != "":
+		return &attempts{Note: "Failures are unknown, because " + unknownReason + "."}
+	case i < 0:
 		return nil
 	}
 
-	f := failures[at]
-	shown := &attempts{Failed: f.Attempts, What: f.What, Next: f.Next}
+	f := failures[i]
+	result := &attempts{Failed: f.Attempts, What: f.What, Next: f.Next}
 
-	// The same error is the cause of a health warning, which requires Keys, and later that of a dead letter, which requires Changes.
+	// The same error is the cause of a health warning, which requires Keys, and later the cause of a dead letter, which requires
+	// Changes.
 	if q.Keys || q.Changes {
-		shown.Error = f.Error
+		result.Error = f.Error
 	} else {
-		shown.Note = "The error may be personal data. Set Config.Live.Keys to see it."
+		result.Note = "The error may be personal data. Set Config.Live.Keys to see it."
 	}
 
-	return shown
+	return result
 }
 
 func (q *request) remindersOfGroup() (any, error) {
@@ -102,16 +104,16 @@ func (q *request) remindersOfGroup() (any, error) {
 	page := reminderPage{Rows: []records.Record{}}
 	service := q.admin.Hosts.Reminders
 	groups, err := service.Groups(k.Schema.Name)
-	at := slices.IndexFunc(groups, func(g reminder.Group) bool { return g.List == q.query.Get("list") })
-	if at < 0 {
+	i := slices.IndexFunc(groups, func(g reminder.Group) bool { return g.List == q.query.Get("list") })
+	if i < 0 {
 		return page, err
 	}
 
-	list := commit.ListQuery{Kind: k.Schema.Name, Lists: []string{groups[at].List}, Order: math.MinInt64, Size: pageSize}
+	list := commit.ListQuery{Kind: k.Schema.Name, Lists: []string{groups[i].List}, Order: math.MinInt64, Size: pageSize}
 	if order, key, found := strings.Cut(q.query.Get("after"), " "); found {
 		list.Order, err = strconv.ParseInt(order, 10, 64)
 		if err != nil {
-			return nil, wrong(err)
+			return nil, badRequest(err)
 		}
 		list.Key = key
 	}
@@ -136,18 +138,18 @@ func (q *request) remindersOfGroup() (any, error) {
 		}
 
 		pending = append(pending, slices.DeleteFunc(found, func(p records.Pending) bool {
-			return p.State != groups[at].Method || p.Delayed != (groups[at].Is == reminder.DelayedCalls)
+			return p.State != groups[i].Method || p.Delayed != (groups[i].Is == reminder.DelayedCalls)
 		})...)
 	}
 
-	failures, unknown := q.admin.Failures(q.ctx, k.Schema.Name, slices.Collect(maps.Keys(seen)))
+	failures, unknownReasons := q.admin.Failures(q.ctx, k.Schema.Name, slices.Collect(maps.Keys(seen)))
 	for _, p := range pending {
 		page.Rows = append(page.Rows, p.Record)
-		page.Attempts = append(page.Attempts, q.attemptsOf(p, failures[p.Key], unknown[p.Key]))
+		page.Attempts = append(page.Attempts, q.attemptsOf(p, failures[p.Key], unknownReasons[p.Key]))
 	}
 
 	if members.More {
-		page.Next = text(strconv.FormatInt(list.Order, 10) + " " + list.Key)
+		page.Next = rawString(strconv.FormatInt(list.Order, 10) + " " + list.Key)
 	}
 
 	return page, nil
@@ -164,18 +166,18 @@ func (q *request) cancelReminder() (any, error) {
 	if k != nil && k.Is == wire.IsGrain && k.Method(r.State) == nil && r.State == wire.AlwaysActive {
 		q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
 		ref := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key)
-		return q.inTime(func() (any, error) { return struct{}{}, explained(wire.ClearAlwaysActive(q.ctx, ref)) })
+		return q.callWithDeadline(func() (any, error) { return struct{}{}, withStatus(wire.ClearAlwaysActive(q.ctx, ref)) })
 	}
 
 	if k == nil || k.Is != wire.IsGrain || k.Method(r.State) == nil || !k.Method(r.State).Reminder || q.Kinds[r.Kind].Grain() == nil {
-		return nil, wrongf("%.100s has no reminder %.100q in this silo's build", r.Kind, r.State)
+		return nil, badRequestf("%.100s has no reminder %.100q in this silo's build", r.Kind, r.State)
 	}
 
 	q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
 	ref := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key)
 	method := q.Kinds[r.Kind].Grain().Method(k.Method(r.State).Number)
 
-	return q.inTime(func() (any, error) { return struct{}{}, explained(wire.ClearReminder(q.ctx, ref, method)) })
+	return q.callWithDeadline(func() (any, error) { return struct{}{}, withStatus(wire.ClearReminder(q.ctx, ref, method)) })
 }
 
 // letters serves GET /letters?after=NEXT.
@@ -187,20 +189,20 @@ func (q *request) letters() (any, error) {
 
 // changeLetters serves POST /letters, with the action "retry" or "drop" for one id.
 func (q *request) changeLetters() (any, error) {
-	var o struct{ Action, ID string }
-	if err := q.decode(&o); err != nil {
+	var body struct{ Action, ID string }
+	if err := q.decode(&body); err != nil {
 		return nil, err
 	}
 
-	r, known := map[string]operations.LetterRequest{"retry": {Retry: []string{o.ID}}, "drop": {Drop: []string{o.ID}}}[o.Action]
+	r, known := map[string]operations.LetterRequest{"retry": {Retry: []string{body.ID}}, "drop": {Drop: []string{body.ID}}}[body.Action]
 	if !known {
-		return nil, wrongf("the action must be retry or drop")
+		return nil, badRequestf("the action must be retry or drop")
 	}
 
-	q.audit(o.Action, "dead letter", o.ID)
+	q.audit(body.Action, "dead letter", body.ID)
 	reply, err := q.admin.AnswerLetters(q.ctx, r)
 	if err == nil && len(reply.Missing) > 0 {
-		err = wrong(link.NoDeadLetters(reply.Missing))
+		err = badRequest(link.NoDeadLetters(reply.Missing))
 	}
 
 	return struct{}{}, err

@@ -19,8 +19,8 @@ import (
 
 // This file edits data, and calls grains.
 
-var errConflict = failure{
-	errors.New("this row exists already, or has changed since you opened it, so nothing was saved. Look at its present value, and try again"),
+var errConflict = httpError{
+	errors.New("this row exists already, or has changed since you opened it, so nothing was saved. Look at its current value, and try again"),
 	http.StatusConflict,
 }
 
@@ -49,15 +49,15 @@ func (q *request) remove() (any, error) {
 
 	var file struct{ Name string }
 	if err := json.Unmarshal(r.Value, &file); err != nil {
-		return nil, wrong(err)
+		return nil, badRequest(err)
 	}
 
-	err := q.admin.Files.Host.Delete(q.ctx, wire.NewID(r.Kind, r.Key), func(present string) bool { return present == file.Name })
+	err := q.admin.Files.Host.Delete(q.ctx, wire.NewID(r.Kind, r.Key), func(currentName string) bool { return currentName == file.Name })
 	if errors.Is(err, seam.ErrChanged) {
 		return nil, errConflict
 	}
 
-	return records.Done{Outcome: records.Replaced}, explained(err)
+	return records.Done{Outcome: records.Replaced}, withStatus(err)
 }
 
 // auditRow is audit for a row. It names the state, the key of a map's entry, or the element of a set.
@@ -83,34 +83,34 @@ func outcomeOf(d records.Done) (any, error) {
 	case d.Outcome != "":
 		return d, nil
 	case d.Refusal != "":
-		return nil, wrong(errors.New(d.Refusal))
+		return nil, badRequest(errors.New(d.Refusal))
 	case d.Unknown:
-		return nil, explained(fmt.Errorf("%s: %w", d.Detail, wire.ErrUnknown))
+		return nil, withStatus(fmt.Errorf("%s: %w", d.Detail, wire.ErrUnknown))
 	}
 
 	return nil, errors.New(cmp.Or(d.Detail, "no silo can store it now"))
 }
 
-// mostElements is how many elements of an iterator a call returns.
-const mostElements = 100
+// maxElements is the maximum number of elements that a call of an iterator returns.
+const maxElements = 100
 
-var errEnough = errors.New("that is enough")
+var errIteratorLimit = errors.New("the limit for an iterator was reached")
 
 type callResult struct {
-	// Result is null for a method without one, and an array for an iterator. IsCut says that the iterator has not ended.
+	// Result is null for a method without a result, and an array for an iterator. IsCut reports that the iterator has not ended.
 	Result json.RawMessage `json:"result"`
 	IsCut  bool            `json:"isCut,omitempty"`
 }
 
-type callOrder struct {
+type callRequest struct {
 	Kind, Method string
-	Key          text
+	Key          rawString
 	Args         json.RawMessage
 }
 
 // call serves POST /call.
 func (q *request) call() (any, error) {
-	var c callOrder
+	var c callRequest
 	if err := q.decode(&c); err != nil {
 		return nil, err
 	}
@@ -120,37 +120,37 @@ func (q *request) call() (any, error) {
 		return nil, err
 	}
 
-	return q.inTime(func() (any, error) { return q.invoke(c) })
+	return q.callWithDeadline(func() (any, error) { return q.invoke(c) })
 }
 
 // checkKey applies Config.MaxKey. What is stored under a longer key could be neither edited nor erased.
-func (q *request) checkKey(kind string, key text) error {
+func (q *request) checkKey(kind string, key rawString) error {
 	if err := grainhost.CheckKey(wire.NewID(kind, string(key)), q.admin.Hosts.Grains.MaxKey); err != nil {
-		return wrong(err)
+		return badRequest(err)
 	}
 	return nil
 }
 
-// inTime returns what a call of a grain returns, unless that outlasts the request's context. A grain of this silo may run on its
-// caller's goroutine, and may ignore the context. The goroutine then ends with the grain's turn.
-func (q *request) inTime(call func() (any, error)) (any, error) {
+// callWithDeadline returns the result of a grain call, unless the call outlasts the request's context. A grain of this silo may
+// run on its caller's goroutine, and may ignore the context. The goroutine then ends with the grain's turn.
+func (q *request) callWithDeadline(call func() (any, error)) (any, error) {
 	var answer any
-	ended := make(chan error, 1) // Nobody may be left to receive.
+	done := make(chan error, 1) // Buffered, because the receiver may have stopped waiting.
 	go func() {
 		var err error
 		answer, err = call()
-		ended <- err
+		done <- err
 	}()
 
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return answer, err
 	case <-q.ctx.Done():
-		return nil, explained(fmt.Errorf("the grain has not answered: %w: %w", q.ctx.Err(), wire.ErrUnknown))
+		return nil, withStatus(fmt.Errorf("the grain has not answered: %w: %w", q.ctx.Err(), wire.ErrUnknown))
 	}
 }
 
-func (q *request) invoke(c callOrder) (any, error) {
+func (q *request) invoke(c callRequest) (any, error) {
 	var answer callResult
 	var err error
 	elements := []json.RawMessage{}
@@ -164,13 +164,13 @@ func (q *request) invoke(c callOrder) (any, error) {
 		Method: c.Method,
 		Body:   c.Args,
 	}, func(u front.Update) error {
-		answer.IsCut = len(elements) == mostElements
+		answer.IsCut = len(elements) == maxElements
 		if answer.IsCut {
-			return errEnough
+			return errIteratorLimit
 		}
 
-		if len(elements) == 0 { // An iterator that follows something may never end.
-			time.AfterFunc(longestWait, func() { stop(errEnough) })
+		if len(elements) == 0 { // An iterator that follows changes may never end.
+			time.AfterFunc(maxWait, func() { stop(errIteratorLimit) })
 		}
 
 		var element struct{ Value json.RawMessage }
@@ -180,9 +180,9 @@ func (q *request) invoke(c callOrder) (any, error) {
 		return err
 	})
 
-	answer.IsCut = answer.IsCut || err != nil && errors.Is(context.Cause(ctx), errEnough)
+	answer.IsCut = answer.IsCut || err != nil && errors.Is(context.Cause(ctx), errIteratorLimit)
 	if err != nil && !answer.IsCut {
-		return nil, explained(err)
+		return nil, withStatus(err)
 	}
 
 	if q.Calls.Table.Kind(c.Kind).Method(c.Method).Stream {

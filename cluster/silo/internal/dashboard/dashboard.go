@@ -1,11 +1,11 @@
 // Package dashboard serves the data of the live page's views as JSON, and makes the changes that its users ask for. Package live
-// has the page, and checks who may open it before a request gets here.
+// implements the page, and checks who may open it before a request gets here.
 //
 // Everything goes through what siloctl and the API use: a records.Reader, the puts of package operations, the query engine, and
 // an api.Administrator. Reads are GET requests, whose keys are percent-encoded bytes. Changes are POST requests with JSON, whose
 // keys are escaped as docs/http.md describes it for strings that are not UTF-8. An error is plain text, with one of these statuses:
 //
-//	400  the request is wrong, and would fail again
+//	400  the request is invalid, and would fail again
 //	403  a setting is missing
 //	409  the value has changed since it was read; nothing was written
 //	422  the method has returned an error
@@ -47,18 +47,18 @@ type Config struct {
 	Kinds  map[string]wire.Kind
 	Engine wire.Engine
 	Calls  *api.Administrator
-	// Admin returns that of the silo's present incarnation.
+	// Admin returns the operations.Admin of the silo's current incarnation.
 	Admin func() (*operations.Admin, error)
 	Users Users
 	// Searches is shared by all handlers of a silo.
 	Searches *Searches
 
-	shared *singleflight.Group // lets concurrent readers share one round of requests to the silos
+	flights *singleflight.Group // lets concurrent readers share one round of requests to the silos
 }
 
-// Users describes those whom the caller lets in.
+// Users describes the users whom the caller of New admits.
 type Users struct {
-	// Who names the sender of a request, for the log. The details are pairs of names and texts.
+	// Who identifies the sender of a request, for the log. The details are alternating names and values.
 	Who func(*http.Request) (principal string, details []string)
 	// ReadOnly is the answer to a request that requires Config.Changes, if that is off.
 	ReadOnly string
@@ -71,28 +71,28 @@ const (
 	maxBody  = 16 << 20
 )
 
-// setting is what a route requires.
-type setting struct {
-	isOn    bool
+// requirement is a setting that a route requires, with the message for requests that lack it.
+type requirement struct {
+	isMet   bool
 	refusal string
 }
 
 // New returns the handler of the paths below /live/api.
 func New(c Config) http.Handler {
-	c.shared = new(singleflight.Group)
-	open := setting{isOn: true}
-	values := setting{c.Values, "Keys and values may be personal data. Set Config.Live.Values or LIVE_VALUES to see them here"}
-	requests := setting{c.Requests, "The request log is off. Set Config.Live.Requests or LIVE_REQUESTS on all silos"}
-	changes := setting{c.Changes, c.Users.ReadOnly}
-	paths := http.NewServeMux()
-	route := func(pattern string, needs setting, serve func(*request) (any, error)) {
-		paths.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, needs, serve) })
+	c.flights = new(singleflight.Group)
+	unrestricted := requirement{isMet: true}
+	values := requirement{c.Values, "Keys and values may be personal data. Set Config.Live.Values or LIVE_VALUES to see them here"}
+	requests := requirement{c.Requests, "The request log is off. Set Config.Live.Requests or LIVE_REQUESTS on all silos"}
+	changes := requirement{c.Changes, c.Users.ReadOnly}
+	mux := http.NewServeMux()
+	route := func(pattern string, required requirement, serve func(*request) (any, error)) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, required, serve) })
 	}
-	paths.HandleFunc("GET /config", func(w http.ResponseWriter, _ *http.Request) { // It also answers without a majority.
+	mux.HandleFunc("GET /config", func(w http.ResponseWriter, _ *http.Request) { // It also answers without a majority.
 		writeJSON(w, map[string]bool{"values": c.Values, "requests": c.Requests, "changes": c.Changes})
 	})
-	route("GET /history", open, (*request).history)
-	route("GET /graph", open, (*request).graph)
+	route("GET /history", unrestricted, (*request).history)
+	route("GET /graph", unrestricted, (*request).graph)
 	route("GET /requests", requests, (*request).requests)
 	route("GET /kinds", values, (*request).kinds)
 	route("GET /rows", values, (*request).rows)
@@ -112,10 +112,10 @@ func New(c Config) http.Handler {
 	route("POST /cancel-reminder", changes, (*request).cancelReminder)
 	route("POST /letters", changes, (*request).changeLetters)
 
-	return paths
+	return mux
 }
 
-// request is one request that has passed the settings.
+// request is one request that meets the requirement of its route.
 type request struct {
 	*Config
 	admin *operations.Admin
@@ -123,16 +123,16 @@ type request struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// change is the log of the change that the request makes. It is nil until audit.
-	change *slog.Logger
+	// changeLog is the logger for the change that the request makes. It is nil until audit is called.
+	changeLog *slog.Logger
 }
 
-// written is the answer of a route that has written the response itself.
-type written struct{}
+// alreadyWritten is the answer of a route that has written the response itself.
+type alreadyWritten struct{}
 
-func (c *Config) serve(w http.ResponseWriter, r *http.Request, needs setting, serve func(*request) (any, error)) {
-	if !needs.isOn {
-		http.Error(w, needs.refusal, http.StatusForbidden)
+func (c *Config) serve(w http.ResponseWriter, r *http.Request, required requirement, serve func(*request) (any, error)) {
+	if !required.isMet {
+		http.Error(w, required.refusal, http.StatusForbidden)
 		return
 	}
 
@@ -148,7 +148,7 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, needs setting, se
 	var err error
 	q.query, err = url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		err = wrong(err)
+		err = badRequest(err)
 	} else {
 		q.admin, err = c.Admin()
 		if err == nil {
@@ -159,7 +159,7 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, needs setting, se
 	q.auditOutcome(err)
 	if err != nil {
 		http.Error(w, err.Error(), statusOf(err))
-	} else if _, done := answer.(written); !done {
+	} else if _, done := answer.(alreadyWritten); !done {
 		writeJSON(w, answer)
 	}
 }
@@ -175,75 +175,76 @@ func writeJSON(w http.ResponseWriter, answer any) {
 	_, _ = w.Write(b) // It fails only if the browser has gone.
 }
 
-// failure is an error with its HTTP status. Other errors have 503.
-type failure struct {
+// httpError is an error with its HTTP status. Other errors have 503.
+type httpError struct {
 	error
 	status int
 }
 
-func wrong(err error) error { return failure{err, http.StatusBadRequest} }
+func badRequest(err error) error { return httpError{err, http.StatusBadRequest} }
 
-func wrongf(format string, args ...any) error { return wrong(fmt.Errorf(format, args...)) }
+func badRequestf(format string, args ...any) error { return badRequest(fmt.Errorf(format, args...)) }
 
 func statusOf(err error) int {
-	if f, ok := errors.AsType[failure](err); ok {
+	if f, ok := errors.AsType[httpError](err); ok {
 		return f.status
 	}
 	return http.StatusServiceUnavailable
 }
 
-// explained returns the error of a call or of a change, with the status of its fate.
-func explained(err error) error {
+// withStatus returns the error of a call or of a change, with the HTTP status for its fate: whether it has run, has not run, or
+// may have run.
+func withStatus(err error) error {
 	if err == nil {
 		return nil
 	}
 
 	switch p := front.Explain(err); {
 	case p.Fate == front.Unknown:
-		return failure{fmt.Errorf("%w. It may have taken effect, so check before you repeat it", err), http.StatusGatewayTimeout}
+		return httpError{fmt.Errorf("%w. It may have taken effect, so check before you repeat it", err), http.StatusGatewayTimeout}
 	case p.Fate == front.Run:
-		return failure{err, http.StatusUnprocessableEntity}
+		return httpError{err, http.StatusUnprocessableEntity}
 	case !p.Retry:
-		return wrong(err)
+		return badRequest(err)
 	}
 
 	return err
 }
 
-func (q *request) decode(into any) error {
+func (q *request) decode(dest any) error {
 	b, err := io.ReadAll(http.MaxBytesReader(q.w, q.r.Body, maxBody))
 	if err == nil {
-		err = json.Unmarshal(b, into)
+		err = json.Unmarshal(b, dest)
 	}
 
 	if err != nil {
-		return wrongf("the request cannot be read: %w", err)
+		return badRequestf("the request cannot be read: %w", err)
 	}
 
 	return nil
 }
 
-// longestLogged bounds each text in the log, because none has been checked yet.
-const longestLogged = 1024
+// maxLoggedLength limits each string in the log, because the strings have not been validated yet.
+const maxLoggedLength = 1024
 
-// audit logs a change before it can take effect, and returns its author. more has pairs of names and texts.
-func (q *request) audit(action, kind, key string, more ...string) actor.Peer {
+// audit logs a change before it can take effect, and returns its author. extra has alternating names and values.
+func (q *request) audit(action, kind, key string, extra ...string) actor.Peer {
 	principal, details := q.Users.Who(q.r)
 	from := actor.Peer{Addr: q.r.RemoteAddr, Principal: principal}
-	more = append(details, more...)
+	extra = append(details, extra...)
 	var attrs []any
-	for _, s := range append([]string{"action", action, "kind", kind, "key", key, "principal", from.Principal, "from", from.Addr}, more...) {
-		attrs = append(attrs, wire.Cut(s, longestLogged))
+	for _, s := range append([]string{"action", action, "kind", kind, "key", key, "principal", from.Principal, "from", from.Addr}, extra...) {
+		attrs = append(attrs, wire.Cut(s, maxLoggedLength))
 	}
 
-	q.change = q.Log.With(attrs...)
-	q.change.InfoContext(sparse.Always(q.ctx), "an administrator makes a change on the dashboard")
+	q.changeLog = q.Log.With(attrs...)
+	q.changeLog.InfoContext(sparse.Always(q.ctx), "an administrator makes a change on the dashboard")
 	return from
 }
 
 // auditOutcome logs how a change has ended. It leaves out the error, which may quote values.
 func (q *request) auditOutcome(err error) {
-	if q.change == nil {
+	if q.changeLog == nil {
 		return
 	}
 
@@ -253,7 +254,7 @@ func (q *request) auditOutcome(err error) {
 		outcome = cmp.Or(byStatus[statusOf(err)], "failed")
 	}
 
-	q.change.InfoContext(sparse.Always(q.ctx), "a change on the dashboard has ended", "outcome", outcome)
+	q.changeLog.InfoContext(sparse.Always(q.ctx), "a change on the dashboard has ended", "outcome", outcome)
 }
 
 // kind returns a grain, a variable or a saga, and a reader that knows it.
@@ -265,19 +266,19 @@ func (q *request) kind(name string) (records.Reader, *records.Kind, error) {
 
 	k, err := reader.Catalog.Find(name)
 	if err != nil {
-		err = wrong(err)
+		err = badRequest(err)
 	}
 
 	return reader, k, err
 }
 
-// text is a string whose JSON keeps bytes that are not UTF-8.
-type text string
+// rawString is a string whose JSON keeps bytes that are not UTF-8.
+type rawString string
 
-func (t text) MarshalJSON() ([]byte, error) { return transcode.AppendText(nil, string(t)), nil }
+func (t rawString) MarshalJSON() ([]byte, error) { return transcode.AppendText(nil, string(t)), nil }
 
-func (t *text) UnmarshalJSON(b []byte) error {
+func (t *rawString) UnmarshalJSON(b []byte) error {
 	s, err := transcode.Text(b)
-	*t = text(s)
+	*t = rawString(s)
 	return err
 }

@@ -21,22 +21,22 @@ import (
 // This file serves tables as CSV, in the format of siloctl export, and the contents of files.
 
 const (
-	// A table is made in memory, so that an error cannot leave half of it in the browser.
-	maxCSV     = 64 << 20
-	csvTimeout = 2 * time.Minute
-	csvPage    = 2000
+	// A table is built in memory, so that an error cannot leave half of it in the browser.
+	maxCSV      = 64 << 20
+	csvTimeout  = 2 * time.Minute
+	csvPageSize = 2000
 )
 
-var errTooLarge = wrongf("the table has more than %d MiB, or takes more than %v. Use siloctl export", maxCSV>>20, csvTimeout)
+var errTooLarge = badRequestf("the table has more than %d MiB, or takes more than %v. Use siloctl export", maxCSV>>20, csvTimeout)
 
 // boundedBuffer refuses more than maxCSV bytes.
-type boundedBuffer struct{ all bytes.Buffer }
+type boundedBuffer struct{ buf bytes.Buffer }
 
 func (b *boundedBuffer) Write(p []byte) (int, error) {
-	if b.all.Len()+len(p) > maxCSV {
+	if b.buf.Len()+len(p) > maxCSV {
 		return 0, errTooLarge
 	}
-	return b.all.Write(p)
+	return b.buf.Write(p)
 }
 
 // csv serves GET /csv?kind=KIND&key=KEY for all entries of a map, a set or a view, and GET /csv?kind=KIND&state=STATE&prefix=PREFIX
@@ -48,7 +48,7 @@ func (q *request) csv() (any, error) {
 	name := q.query.Get("kind")
 	write := q.writeRows
 	if h := records.HostedAt(q.Engine, name); h != nil && (h.Schema.Is == wire.IsView || hasEntries(h.Kind)) {
-		write = func(ctx context.Context, to *boundedBuffer) error { return q.writeEntries(ctx, to, h) }
+		write = func(ctx context.Context, dest *boundedBuffer) error { return q.writeEntries(ctx, dest, h) }
 	}
 
 	var table boundedBuffer
@@ -60,12 +60,12 @@ func (q *request) csv() (any, error) {
 
 	q.w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	q.w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": strings.ReplaceAll(name, ":", "-") + ".csv"}))
-	_, _ = table.all.WriteTo(q.w) // It fails only if the browser has gone.
+	_, _ = table.buf.WriteTo(q.w) // It fails only if the browser has gone.
 
-	return written{}, nil
+	return alreadyWritten{}, nil
 }
 
-func (q *request) writeRows(ctx context.Context, to *boundedBuffer) error {
+func (q *request) writeRows(ctx context.Context, dest *boundedBuffer) error {
 	reader, k, err := q.kind(q.query.Get("kind"))
 	if err != nil {
 		return err
@@ -77,17 +77,17 @@ func (q *request) writeRows(ctx context.Context, to *boundedBuffer) error {
 		table.State.Is = records.IsVariable
 	case k.Schema.Is == wire.IsVariable: // It has no tags.
 	case err != nil:
-		return wrong(err)
+		return badRequest(err)
 	case p.Is == wire.IsJournal:
-		return wrongf("%s is a journal. Use siloctl export", p.Name)
+		return badRequestf("%s is a journal. Use siloctl export", p.Name)
 	default:
 		table.State = cluster.StoredState{Name: p.Name, Is: string(p.Is), Version: p.Version(), Columns: p.Columns()}
 		q.query.Set("state", p.Name)
 	}
 
-	w, err := files.NewTableWriter(to, table)
+	w, err := files.NewTableWriter(dest, table)
 	for page, more := (rowPage{}), true; more && err == nil; more = page.Next != "" {
-		page, err = q.loadRows(ctx, reader, k, string(page.Next), csvPage)
+		page, err = q.loadRows(ctx, reader, k, string(page.Next), csvPageSize)
 		if err == nil {
 			err = writeAll(w, page.Rows)
 		}
@@ -96,31 +96,31 @@ func (q *request) writeRows(ctx context.Context, to *boundedBuffer) error {
 	return err
 }
 
-func (q *request) writeEntries(ctx context.Context, to *boundedBuffer, h *records.Hosted) (err error) {
+func (q *request) writeEntries(ctx context.Context, dest *boundedBuffer, h *records.Hosted) (err error) {
 	key := q.query.Get("key")
 	table := files.Table{Kind: h.Schema.Name, Family: h.Schema.Key != ""}
-	whole := records.Record{Kind: h.Schema.Name, Key: key, Value: []byte("[]")}
+	record := records.Record{Kind: h.Schema.Name, Key: key, Value: []byte("[]")}
 	if h.Schema.Is == wire.IsView {
 		for _, c := range rowForm(h, key).Columns {
 			table.Entries = append(table.Entries, c.EntryColumn)
 		}
-		whole.Value, err = h.Rows(ctx, follow.BuildOf(q.Kinds, whole.Kind), key, nil)
+		record.Value, err = h.Rows(ctx, follow.BuildOf(q.Kinds, record.Kind), key, nil)
 	} else {
 		table.State.Is = records.IsVariable
 		table.Entries, _ = h.EntryColumns() // The caller has checked it.
-		err = q.loadWhole(ctx, &whole)
+		err = q.loadRecord(ctx, &record)
 	}
 
 	if err != nil {
 		return err
 	}
 
-	rows, err := split(h, whole)
+	rows, err := splitIntoRows(h, record)
 	if err != nil {
 		return err
 	}
 
-	w, err := files.NewTableWriter(to, table)
+	w, err := files.NewTableWriter(dest, table)
 	if err != nil {
 		return err
 	}
@@ -128,31 +128,31 @@ func (q *request) writeEntries(ctx context.Context, to *boundedBuffer, h *record
 	return writeAll(w, rows)
 }
 
-// loadWhole replaces a record by what is stored under its key, if anything is.
-func (q *request) loadWhole(ctx context.Context, whole *records.Record) error {
+// loadRecord replaces a record by what is stored under its key, if anything is.
+func (q *request) loadRecord(ctx context.Context, record *records.Record) error {
 	reader, err := q.admin.Reader()
 	if err != nil {
 		return err
 	}
 
-	for r, err := range reader.Get(ctx, whole.Kind, whole.Key) {
+	for r, err := range reader.Get(ctx, record.Kind, record.Key) {
 		if err != nil {
 			return err
 		}
-		*whole = r
+		*record = r
 	}
 
 	return nil
 }
 
-// writeAll leaves out the rows that have nothing stored.
+// writeAll writes rows and flushes w. It leaves out the rows that have nothing stored.
 func writeAll(w files.Writer, rows []records.Record) error {
 	for _, r := range rows {
 		if r.Tag == records.Absent {
 			continue
 		}
 		if err := w.Write(r); err != nil {
-			return wrong(err)
+			return badRequest(err)
 		}
 	}
 
@@ -166,13 +166,13 @@ func (q *request) file() (any, error) {
 		ServeFile(http.ResponseWriter, *http.Request, seam.Request) error
 	})
 	if !ok || q.Kinds[id.Kind()].Files() == nil {
-		return nil, wrongf("this silo's build has no store %.100q", id.Kind())
+		return nil, badRequestf("this silo's build has no store %.100q", id.Kind())
 	}
 
 	err := server.ServeFile(q.w, q.r, seam.Request{ID: id, Allowed: func() error { return nil }, Pace: func(int) {}})
 	if errors.Is(err, seam.ErrNotFound) {
-		err = failure{fmt.Errorf("%.300v: %w", id, err), http.StatusNotFound}
+		err = httpError{fmt.Errorf("%.300v: %w", id, err), http.StatusNotFound}
 	}
 
-	return written{}, err
+	return alreadyWritten{}, err
 }

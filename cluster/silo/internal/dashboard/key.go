@@ -12,26 +12,27 @@ import (
 // This file finds the kinds that store something under a key, so that an id can link to its records.
 
 const (
-	// keySeparators follow an id in keys that are made of several parts: those of files, structs and others.
+	// keySeparators are the characters that may follow an id in keys that are made of several parts: those of files, structs and
+	// others.
 	keySeparators = "/,:"
 	keysPerKind   = 10
-	// mostCandidates bounds the keys that are looked at per kind. Many may begin with a short id.
-	mostCandidates = 1000
+	// maxCandidates limits the keys that are examined per kind. Many keys may begin with a short id.
+	maxCandidates = 1000
 )
 
 // keysOfKind has the keys that are an id, or begin with it and a separator.
 type keysOfKind struct {
-	Kind  string `json:"kind"`
-	Keys  []text `json:"keys"`
-	More  bool   `json:"more,omitempty"`
-	Error string `json:"error,omitempty"`
+	Kind  string      `json:"kind"`
+	Keys  []rawString `json:"keys"`
+	More  bool        `json:"more,omitempty"`
+	Error string      `json:"error,omitempty"`
 }
 
 // key serves GET /key?key=ID. It leaves out the kinds that have nothing.
 func (q *request) key() (any, error) {
 	id := q.query.Get("key")
 	if id == "" {
-		return nil, wrongf("the key is missing")
+		return nil, badRequestf("the key is missing")
 	}
 
 	reader, err := q.admin.Reader()
@@ -42,15 +43,15 @@ func (q *request) key() (any, error) {
 	kinds := reader.Catalog.Kinds()
 	found := make([]keysOfKind, len(kinds))
 
-	var listing errgroup.Group
-	listing.SetLimit(loadsAtOnce)
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentLoads)
 	for i, k := range kinds {
-		listing.Go(func() error {
+		group.Go(func() error {
 			found[i] = q.keysOf(reader, k, id)
 			return nil
 		})
 	}
-	_ = listing.Wait() // Each kind has its own error.
+	_ = group.Wait() // Each kind has its own error.
 
 	all := []keysOfKind{}
 	for _, f := range found {
@@ -64,7 +65,7 @@ func (q *request) key() (any, error) {
 
 // keysOf lists keys instead of loading the id. A load at a provider would leave a record of a grain that does not exist.
 func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keysOfKind {
-	found := keysOfKind{Kind: k.Schema.Name, Keys: []text{}}
+	found := keysOfKind{Kind: k.Schema.Name, Keys: []rawString{}}
 	if k.Schema.Is == wire.IsVariable && k.Schema.Key == "" {
 		return found
 	}
@@ -77,8 +78,8 @@ func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keys
 		}
 
 		candidates++
-		if candidates > mostCandidates {
-			found.More = true // "1:a" follows all of "10" to "19999".
+		if candidates > maxCandidates {
+			found.More = true // For example, "1:a" sorts after all of "10" to "19999".
 			break
 		}
 
@@ -91,7 +92,7 @@ func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keys
 			found.More = true
 			break
 		}
-		found.Keys = append(found.Keys, text(item.Key))
+		found.Keys = append(found.Keys, rawString(item.Key))
 	}
 
 	return found
@@ -100,7 +101,7 @@ func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keys
 // hasRecords is false for a key whose values are all cleared. A key that cannot be loaded counts: its page shows the error.
 func hasRecords(item records.Item) bool {
 	for r := range item.Records {
-		if r.Is != records.IsUnknown { // The key's page does not load those.
+		if r.Is != records.IsUnknown { // The key's page does not load unknown records.
 			return true
 		}
 	}

@@ -12,19 +12,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file describes the application, so that the page can make its tables and forms.
+// This file describes the application, so that the page can build its tables and forms.
 
-// kind is a grain, a variable, a view, a saga, or a store of files.
+// kind is a grain, a variable, a view, a saga, or a file store.
 type kind struct {
 	Name string `json:"name"`
 	Is   string `json:"is"` // "grain", "variable", "view", "saga" or "files"
 	// Key is the form of the keys: "string", or "(string int64)" for a struct. It is empty for a single variable. For a view it is
 	// "group" if the rows of one key can be selected.
 	Key string `json:"key,omitempty"`
-	// Lattice is the type of a variable, such as "Map". HasEntries says that GET /entries shows it.
+	// Lattice is the type of a variable, such as "Map". HasEntries reports whether GET /entries shows it.
 	Lattice    string `json:"lattice,omitempty"`
 	HasEntries bool   `json:"hasEntries,omitempty"`
-	// States are the tables of GET /rows. A variable without entries has one, without a name.
+	// States are the tables of GET /rows. A variable without entries has one unnamed table.
 	States  []state  `json:"states,omitempty"`
 	Methods []method `json:"methods,omitempty"`
 	// Data and Signals are those of a saga.
@@ -35,7 +35,7 @@ type kind struct {
 type state struct {
 	Name string `json:"name"`
 	Is   string `json:"is"` // "txn.State", "grains.State", "grains.Journal" or "variable"
-	// Version is that of the columns. A record with another one is not migrated yet.
+	// Version is the version of the columns. A record with a different version has not been migrated yet.
 	Version    uint32 `json:"version"`
 	IsEditable bool   `json:"isEditable"`
 	records.Form
@@ -103,9 +103,9 @@ func (q *request) describe(k *records.Kind) kind {
 		}
 	}
 
-	isOfLogins := d.Name == logins.SubjectKind || d.Name == logins.UserKind // Only package login should call those.
-	if own := q.Calls.Table.Kind(d.Name); q.Changes && !isOfLogins && own != nil && own.Is == wire.IsGrain {
-		for _, m := range own.Methods {
+	isLoginKind := d.Name == logins.SubjectKind || d.Name == logins.UserKind // Only package login should call those grains.
+	if hosted := q.Calls.Table.Kind(d.Name); q.Changes && !isLoginKind && hosted != nil && hosted.Is == wire.IsGrain {
+		for _, m := range hosted.Methods {
 			if q.Calls.Serves(d.Name, m.Name) {
 				d.Methods = append(d.Methods, method{m.Name, m.Stream, records.FormOf(m.Args)})
 			}
@@ -115,7 +115,8 @@ func (q *request) describe(k *records.Kind) kind {
 	return d
 }
 
-// showsEntries says whether GET /entries shows a variable. That needs its code, so a map or a set that this build lacks is one value.
+// showsEntries reports whether GET /entries shows a variable. That needs the variable's code, so a map or a set that this build
+// lacks is shown as a single value.
 func (q *request) showsEntries(k *records.Kind) bool {
 	return q.Kinds[k.Schema.Name].Variable() != nil && hasEntries(k)
 }

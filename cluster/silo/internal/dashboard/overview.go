@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/live"
 )
 
-// This file serves what all silos have done lately, and the graph of views.
+// This file serves the recent activity of all silos, and the graph of views.
 
 // gap is a silo whose activity is missing from an answer.
 type gap struct {
@@ -21,7 +21,8 @@ type gap struct {
 	Reason string `json:"reason"`
 }
 
-// gather asks all silos at once, and returns their reports by address. It outlasts the request, because others may share the answer.
+// gather asks all silos at once, and returns their reports by address. It outlasts the request, because other requests may share
+// the answer.
 func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap) {
 	ctx, cancel := context.WithTimeout(q.Life, live.Patience)
 	defer cancel()
@@ -29,9 +30,9 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 	reports := map[string]*activity.Report{}
 	gaps := []gap{}
 	var mu sync.Mutex
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, m := range q.admin.Self.Views.Current().Living() {
-		asking.Go(func() {
+		wg.Go(func() {
 			reply, err := q.admin.AskSilo(ctx, m.ID, r)
 			mu.Lock()
 			defer mu.Unlock()
@@ -47,14 +48,14 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 		})
 	}
 
-	asking.Wait()
+	wg.Wait()
 	slices.SortFunc(gaps, func(a, b gap) int { return cmp.Compare(a.Silo, b.Silo) })
 	return reports, gaps
 }
 
 // history serves GET /history.
 func (q *request) history() (any, error) {
-	answer, err, _ := q.shared.Do("history", q.sumHistory)
+	answer, err, _ := q.flights.Do("history", q.sumHistory)
 	return answer, err
 }
 

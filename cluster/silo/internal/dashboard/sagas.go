@@ -17,16 +17,16 @@ import (
 
 type runStatus struct {
 	txn.Status
-	ID       text   `json:"id"`
-	WaitsFor string `json:"waits_for,omitempty"`
+	ID       rawString `json:"id"`
+	WaitsFor string    `json:"waits_for,omitempty"`
 }
 
-func statusOfRun(s txn.Status) runStatus { return runStatus{s, text(s.ID), s.WaitsFor()} }
+func statusOfRun(s txn.Status) runStatus { return runStatus{s, rawString(s.ID), s.WaitsFor()} }
 
 func (q *request) saga(kind string) (txn.SagaOf[wire.Encoded], error) {
 	name, isSaga := strings.CutPrefix(kind, txn.SagaPrefix)
 	if !isSaga || q.Kinds[kind].Grain() == nil {
-		return txn.SagaOf[wire.Encoded]{}, wrongf("this silo's build has no saga %.100q", kind)
+		return txn.SagaOf[wire.Encoded]{}, badRequestf("this silo's build has no saga %.100q", kind)
 	}
 	return txn.Saga[wire.Encoded](name), nil
 }
@@ -40,7 +40,7 @@ func (q *request) runs() (any, error) {
 
 	which, known := map[string]txn.Selection{"unfinished": txn.Unfinished, "stuck": txn.Stuck, "finished": txn.Finished}[q.query.Get("which")]
 	if !known {
-		return nil, wrongf("which must be unfinished, stuck or finished")
+		return nil, badRequestf("which must be unfinished, stuck or finished")
 	}
 
 	page, err := saga.List(q.ctx, wire.NewCaller(q.Engine), which, q.query.Get("after"), pageSize)
@@ -52,16 +52,16 @@ func (q *request) runs() (any, error) {
 	return struct {
 		Runs  []runStatus `json:"runs"`
 		Total int         `json:"total"`
-		Next  text        `json:"next,omitempty"`
-	}{runs, page.Total, text(page.Next)}, err
+		Next  rawString   `json:"next,omitempty"`
+	}{runs, page.Total, rawString(page.Next)}, err
 }
 
 type runDetails struct {
 	Status runStatus `json:"status"`
-	// Steps are those of the run's version, in their order. They are missing if this silo's build lacks that version.
+	// Steps are the steps of the run's version, in their order. They are missing if this silo's build lacks that version.
 	Steps []string `json:"steps,omitempty"`
-	// Record is as siloctl get shows it. Its value has the steps that are "done", the one that has "failed", "data" and "signals".
-	// Its tag is for a repair.
+	// Record is as siloctl get shows it. Its value has the steps that are "done", the one that has "failed", "data" and
+	// "signals". A repair must send its tag.
 	Record records.Record `json:"record"`
 }
 
@@ -75,7 +75,7 @@ func (q *request) run() (any, error) {
 
 	status, err := saga.At(wire.NewCaller(q.Engine), d.Record.Key).Status(q.ctx)
 	if errors.Is(err, txn.ErrNoRun) {
-		return nil, wrong(err)
+		return nil, badRequest(err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -87,21 +87,22 @@ func (q *request) run() (any, error) {
 		}
 	}
 
-	err = q.loadWhole(q.ctx, &d.Record)
+	err = q.loadRecord(q.ctx, &d.Record)
 	d.Record.Tag = tagOfRun(d.Record)
 	return d, err
 }
 
-// tagOfRun names the values that a repair replaces, and how far the run has come. A retry that fails again does not change it.
+// tagOfRun returns a tag that identifies the values that a repair replaces, and how far the run has come. A retry that fails
+// again does not change the tag.
 func tagOfRun(r records.Record) string {
 	var run struct{ Data, Signals, Done, Rounds json.RawMessage }
 	_ = json.Unmarshal(r.Value, &run) // A run that is missing or unreadable has no values.
 	return records.TagOf(fmt.Appendf(nil, "%q", run))
 }
 
-type runOrder struct {
+type runRequest struct {
 	Kind string
-	Key  text
+	Key  rawString
 	// Action is "start", "signal", "cancel", "resume", "abandon" or "repair". A repair also resumes the run.
 	Action string
 	// Data is for start and repair. Signals has one signal to send, or those to repair.
@@ -113,36 +114,36 @@ type runOrder struct {
 
 // controlRun serves POST /run.
 func (q *request) controlRun() (any, error) {
-	var o runOrder
-	if err := q.decode(&o); err != nil {
+	var body runRequest
+	if err := q.decode(&body); err != nil {
 		return nil, err
 	}
 
-	saga, err := q.saga(o.Kind)
+	saga, err := q.saga(body.Kind)
 	if err != nil {
 		return nil, err
 	}
 
-	q.audit(o.Action, o.Kind, string(o.Key))
-	r := &front.Request{Op: "saga", Name: o.Kind, Key: string(o.Key), Method: o.Action, Body: o.Data}
+	q.audit(body.Action, body.Kind, string(body.Key))
+	r := &front.Request{Op: "saga", Name: body.Kind, Key: string(body.Key), Method: body.Action, Body: body.Data}
 	run := saga.At(wire.NewCaller(q.Engine), r.Key)
-	switch o.Action {
+	switch body.Action {
 	case "repair":
-		r.Method, err = "resume", q.repair(run, o)
+		r.Method, err = "resume", q.repair(run, body)
 	case "start":
-		if err := q.checkKey(o.Kind, o.Key); err != nil {
+		if err := q.checkKey(body.Kind, body.Key); err != nil {
 			return nil, err
 		}
 
 		_, err = run.Status(q.ctx)
 		if err == nil { // Start would succeed, and ignore the data.
-			err = wrongf("a run with this id exists already. Choose another id")
+			err = badRequestf("a run with this id exists already. Choose another id")
 		} else if errors.Is(err, txn.ErrNoRun) {
 			err = nil
 		}
 	case "signal":
-		for r.Signal, r.Body = range o.Signals {
-			r.Round, err = q.roundOf(o, r.Signal)
+		for r.Signal, r.Body = range body.Signals {
+			r.Round, err = q.roundOf(body, r.Signal)
 		}
 	}
 
@@ -151,14 +152,15 @@ func (q *request) controlRun() (any, error) {
 	}
 
 	_, err = q.Calls.Do(q.ctx, r, nil)
-	return struct{}{}, explained(err)
+	return struct{}{}, withStatus(err)
 }
 
-// roundOf returns the present round of a signal. It may differ from that of the present step, because each step counts its own.
-func (q *request) roundOf(o runOrder, signal string) (int64, error) {
-	record := records.Record{Kind: o.Kind, Key: string(o.Key)}
+// roundOf returns the current round of a signal. It may differ from the round of the current step, because each step counts its
+// own rounds.
+func (q *request) roundOf(body runRequest, signal string) (int64, error) {
+	record := records.Record{Kind: body.Kind, Key: string(body.Key)}
 	var run struct{ Rounds map[string]int64 }
-	err := q.loadWhole(q.ctx, &record)
+	err := q.loadRecord(q.ctx, &record)
 	if err == nil && record.Value != nil {
 		err = json.Unmarshal(record.Value, &run)
 	}
@@ -166,18 +168,18 @@ func (q *request) roundOf(o runOrder, signal string) (int64, error) {
 	return max(run.Rounds[signal], 1), err
 }
 
-var errRunChanged = failure{
+var errRunChanged = httpError{
 	errors.New("the run has changed since you began the repair, so nothing was saved. Close this dialog, look at the run, and try again"),
 	http.StatusConflict,
 }
 
 // repair first checks the tag and encodes all values, so that a mistake changes nothing. The check and the writes are not atomic.
-func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
-	present := records.Record{Kind: o.Kind, Key: string(o.Key)}
-	if err := q.loadWhole(q.ctx, &present); err != nil {
+func (q *request) repair(run txn.Run[wire.Encoded], body runRequest) error {
+	current := records.Record{Kind: body.Kind, Key: string(body.Key)}
+	if err := q.loadRecord(q.ctx, &current); err != nil {
 		return err
 	}
-	if o.Tag != tagOfRun(present) {
+	if body.Tag != tagOfRun(current) {
 		return errRunChanged
 	}
 
@@ -187,19 +189,19 @@ func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
 	}
 
 	values := map[string]json.RawMessage{}
-	if o.Data != nil {
-		values[""] = o.Data
+	if body.Data != nil {
+		values[""] = body.Data
 	}
 
-	for signal, value := range o.Signals {
+	for signal, value := range body.Signals {
 		values[signal] = value
 	}
 
 	encoded := map[string]wire.Encoded{}
 	for signal, value := range values {
-		encoded[signal], err = reader.EncodeRepair(q.ctx, strings.TrimPrefix(o.Kind, txn.SagaPrefix), string(o.Key), signal, value)
+		encoded[signal], err = reader.EncodeRepair(q.ctx, strings.TrimPrefix(body.Kind, txn.SagaPrefix), string(body.Key), signal, value)
 		if err != nil {
-			return wrong(err)
+			return badRequest(err)
 		}
 	}
 
@@ -211,7 +213,7 @@ func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
 		}
 
 		if errors.Is(err, txn.ErrNotPaused) || errors.Is(err, txn.ErrNoRun) {
-			return wrong(err)
+			return badRequest(err)
 		} else if err != nil {
 			return fmt.Errorf("the run is not resumed: %w", err)
 		}

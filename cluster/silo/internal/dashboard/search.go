@@ -15,35 +15,37 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file searches the values of a kind. A search is one request, and ends with it. So nothing is left when the viewer leaves.
+// This file searches the values of a kind. A search is one request, and ends with it. So no work continues when the viewer
+// leaves.
 
 const (
-	// searchesAtOnce is how many searches a silo runs. Others wait for their turn.
-	searchesAtOnce = 2
-	// A search pauses after sliceTime or sliceValues, for twice as long as it has worked, within shortestPause and longestPause.
+	// maxConcurrentSearches is how many searches a silo runs at a time. Further searches wait.
+	maxConcurrentSearches = 2
+	// A search works in time slices. It pauses after sliceTime, or after sliceValues values, for twice as long as it has worked,
+	// but for between minPause and maxPause.
 	sliceTime, sliceValues = 10 * time.Millisecond, 1000
-	shortestPause          = time.Millisecond
-	longestPause           = time.Second
+	minPause               = time.Millisecond
+	maxPause               = time.Second
 
-	longestSearch             = 1000 // bytes
-	defaultLimit, mostMatches = 100, 1000
-	hitsPerKey                = 5
-	longestShown              = 2048 // bytes of a value that is sent with its hit
+	maxSearchBytes           = 1000 // bytes
+	defaultLimit, maxMatches = 100, 1000
+	hitsPerKey               = 5
+	maxShownBytes            = 2048 // bytes of a value that is sent with its hit
 
-	// loadTimeout is for one load. It may wait for the turn of a grain that hangs.
+	// loadTimeout is for one load. A load may wait for the turn of a grain that hangs.
 	loadTimeout = 5 * time.Second
-	// mostFailures is how many keys in a row may fail to load before a search gives up.
-	mostFailures = 10
+	// maxFailures is how many keys in a row may fail to load before a search gives up.
+	maxFailures = 10
 )
 
-// Searches bounds the searches of a silo. The zero value is ready.
+// Searches limits the concurrent searches of a silo. The zero value is ready.
 type Searches struct {
-	making  sync.Once
-	running chan struct{} // has an element for each search
+	once    sync.Once
+	running chan struct{} // a semaphore, with one element for each running search
 }
 
-func (s *Searches) slots() chan struct{} {
-	s.making.Do(func() { s.running = make(chan struct{}, searchesAtOnce) })
+func (s *Searches) semaphore() chan struct{} {
+	s.once.Do(func() { s.running = make(chan struct{}, maxConcurrentSearches) })
 	return s.running
 }
 
@@ -52,20 +54,20 @@ type progress struct {
 	Waiting  bool `json:"waiting,omitempty"` // for other searches
 	Searched int  `json:"searched"`          // keys
 	// Last is the last key that was searched. It is the parameter after of a request that continues the search.
-	Last  *text  `json:"last,omitempty"`
-	Match *match `json:"match,omitempty"`
-	// Unread counts the keys with a value that could not be searched. Problem says why, for the first of them.
+	Last  *rawString `json:"last,omitempty"`
+	Match *match     `json:"match,omitempty"`
+	// Unread counts the keys with a value that could not be searched. Problem gives the reason for the first of them.
 	Unread  int    `json:"unread,omitempty"`
 	Problem string `json:"problem,omitempty"`
 	End     string `json:"end,omitempty"` // "done", "limit" or "error"
 	Error   string `json:"error,omitempty"`
 }
 
-// match is a key with the first values that match. More counts the others.
+// match is a key with the first values that match. More counts the remaining matches.
 type match struct {
-	Key  text  `json:"key"`
-	Hits []hit `json:"hits"`
-	More int   `json:"more,omitempty"`
+	Key  rawString `json:"key"`
+	Hits []hit     `json:"hits"`
+	More int       `json:"more,omitempty"`
 }
 
 // hit is a record, or an entry of a map or a set.
@@ -81,17 +83,17 @@ type searcher struct {
 	ctx     context.Context
 	w       http.ResponseWriter
 	matcher *records.Matcher
-	// hasEntries says that each element of a value is matched by itself.
+	// hasEntries reports whether each element of a value is matched separately.
 	hasEntries bool
 
 	status   progress
 	failures int // keys in a row that could not be loaded
 
-	sliceBegan time.Time
+	sliceStart time.Time
 	sliceSize  int
 }
 
-// search serves GET /search?kind=KIND&text=TEXT&after=KEY&limit=KEYS. The answer has a line of JSON for each progress.
+// search serves GET /search?kind=KIND&text=TEXT&after=KEY&limit=KEYS. The answer has a line of JSON for each progress report.
 func (q *request) search() (any, error) {
 	reader, k, err := q.kind(q.query.Get("kind"))
 	if err != nil {
@@ -102,17 +104,17 @@ func (q *request) search() (any, error) {
 	if q.query.Has("limit") {
 		limit, err = strconv.Atoi(q.query.Get("limit"))
 	}
-	if err != nil || limit < 1 || limit > mostMatches {
-		return nil, wrongf("the limit must be a number from 1 to %d", mostMatches)
+	if err != nil || limit < 1 || limit > maxMatches {
+		return nil, badRequestf("the limit must be a number from 1 to %d", maxMatches)
 	}
 
-	if len(q.query.Get("text")) > longestSearch {
-		return nil, wrongf("a search may have %d bytes", longestSearch)
+	if len(q.query.Get("text")) > maxSearchBytes {
+		return nil, badRequestf("a search may have %d bytes", maxSearchBytes)
 	}
 
 	matcher := records.NewMatcher(k, q.query.Get("text"))
 	if matcher == nil {
-		return nil, wrongf("a search needs a letter, a digit or a symbol")
+		return nil, badRequestf("a search needs a letter, a digit or a symbol")
 	}
 
 	from := ""
@@ -124,9 +126,9 @@ func (q *request) search() (any, error) {
 	q.w.Header().Set("X-Accel-Buffering", "no") // Otherwise nginx holds the progress back.
 
 	s := &searcher{ctx: q.r.Context(), w: q.w, matcher: matcher, hasEntries: hasEntries(k)}
-	running := q.Searches.slots()
-	if err := s.awaitTurn(running); err != nil {
-		return written{}, nil // The viewer has left.
+	running := q.Searches.semaphore()
+	if err := s.acquire(running); err != nil {
+		return alreadyWritten{}, nil // The viewer has left.
 	}
 	defer func() { <-running }()
 
@@ -138,26 +140,27 @@ func (q *request) search() (any, error) {
 	}
 	_ = s.send(nil) // It fails only if the viewer has left.
 
-	return written{}, nil
+	return alreadyWritten{}, nil
 }
 
-// withTimeouts bounds each request to the silos, since a search as a whole has no time limit.
+// withTimeouts adds a timeout to each request to the silos, since a search as a whole has no time limit.
 func withTimeouts(ask records.Ask) records.Ask {
 	return func(ctx context.Context, order, about, first string, r records.Request) (records.Reply, error) {
-		patience := timeout
+		limit := timeout
 		if r.Load != nil && !r.Load.Variable {
-			patience = loadTimeout
+			limit = loadTimeout
 		}
 
-		ctx, cancel := context.WithTimeout(ctx, patience)
+		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 
 		return ask(ctx, order, about, first, r)
 	}
 }
 
-// awaitTurn adds an element to running, unless it fails.
-func (s *searcher) awaitTurn(running chan<- struct{}) error {
+// acquire waits until it can add an element to the semaphore running. Meanwhile it tells the viewer, once per second, that the
+// search is waiting.
+func (s *searcher) acquire(running chan<- struct{}) error {
 	for {
 		select {
 		case running <- struct{}{}:
@@ -177,7 +180,7 @@ func (s *searcher) awaitTurn(running chan<- struct{}) error {
 
 // run searches until it has found limit keys, and returns why it has ended.
 func (s *searcher) run(reader records.Reader, k *records.Kind, from string, limit int) (end string, _ error) {
-	s.sliceBegan = time.Now()
+	s.sliceStart = time.Now()
 
 	for item, err := range reader.Scan(s.ctx, k, "", from) {
 		if err != nil {
@@ -193,7 +196,7 @@ func (s *searcher) run(reader records.Reader, k *records.Kind, from string, limi
 		}
 
 		s.status.Searched++
-		s.status.Last = new(text(item.Key))
+		s.status.Last = new(rawString(item.Key))
 		if len(found.Hits) > 0 {
 			limit--
 			if err := s.send(&found); err != nil {
@@ -201,7 +204,7 @@ func (s *searcher) run(reader records.Reader, k *records.Kind, from string, limi
 			}
 		}
 
-		if err := s.pace(); err != nil {
+		if err := s.throttle(); err != nil {
 			return "", err
 		}
 	}
@@ -209,15 +212,16 @@ func (s *searcher) run(reader records.Reader, k *records.Kind, from string, limi
 	return "done", nil
 }
 
-// searchKey counts a key that cannot be read, and goes on. It fails if many keys in a row cannot be loaded.
+// searchKey searches the values of one key. If the key cannot be read, it counts the key and continues. It fails if many keys in
+// a row cannot be loaded.
 func (s *searcher) searchKey(item records.Item) (found match, _ error) {
-	found.Key = text(item.Key)
+	found.Key = rawString(item.Key)
 
 	var problem string
-	var failure error
+	var loadErr error
 	for r, err := range item.Records {
 		if err != nil {
-			failure = err
+			loadErr = err
 			problem = err.Error()
 			break
 		}
@@ -235,11 +239,11 @@ func (s *searcher) searchKey(item records.Item) (found match, _ error) {
 	}
 
 	s.failures++
-	if failure == nil {
+	if loadErr == nil {
 		s.failures = 0
 	}
-	if s.failures == mostFailures {
-		return found, failure
+	if s.failures == maxFailures {
+		return found, loadErr
 	}
 
 	if problem != "" {
@@ -260,13 +264,13 @@ func (s *searcher) searchRecord(r records.Record, found *match) error {
 			found.More++
 		default:
 			h := hit{State: r.State, Event: r.Event, Excerpts: s.matcher.Excerpts(value)}
-			if len(value) <= longestShown {
+			if len(value) <= maxShownBytes {
 				h.Value = value
 			}
 			found.Hits = append(found.Hits, h)
 		}
 
-		return s.pace()
+		return s.throttle()
 	}
 
 	switch {
@@ -279,10 +283,10 @@ func (s *searcher) searchRecord(r records.Record, found *match) error {
 	return searchValue(r.Value)
 }
 
-// pace follows each key and each value. At the end of a slice of work, it reports the progress and pauses.
-func (s *searcher) pace() error {
+// throttle is called after each key and each value. At the end of a slice of work, it reports the progress and pauses.
+func (s *searcher) throttle() error {
 	s.sliceSize++
-	worked := time.Since(s.sliceBegan)
+	worked := time.Since(s.sliceStart)
 	if s.sliceSize < sliceValues && worked < sliceTime {
 		return nil
 	}
@@ -290,17 +294,17 @@ func (s *searcher) pace() error {
 	if err := s.send(nil); err != nil {
 		return err
 	}
-	if !backoff.Sleep(s.ctx, min(max(2*worked, shortestPause), longestPause)) {
+	if !backoff.Sleep(s.ctx, min(max(2*worked, minPause), maxPause)) {
 		return s.ctx.Err()
 	}
 
-	s.sliceBegan = time.Now()
+	s.sliceStart = time.Now()
 	s.sliceSize = 0
 
 	return nil
 }
 
-// send writes a line. A viewer that reads nothing for long has left.
+// send writes one line of progress. A viewer that reads nothing for a long time is considered to have left.
 func (s *searcher) send(found *match) error {
 	if err := s.ctx.Err(); err != nil {
 		return err
@@ -309,7 +313,8 @@ func (s *searcher) send(found *match) error {
 	line := s.status
 	line.Match = found
 
-	// A writer without deadlines has its server's limits. HTTP/2 ends a stream at its deadline even while nothing is written.
+	// If the writer does not support deadlines, its server's limits apply. HTTP/2 ends a stream at its deadline even while
+	// nothing is written.
 	control := http.NewResponseController(s.w)
 	_ = control.SetWriteDeadline(time.Now().Add(timeout))
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()

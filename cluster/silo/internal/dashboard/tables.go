@@ -19,14 +19,14 @@ import (
 
 // This file reads the two sorts of tables: rows, which are paged by key, and the entries of a map, a set or a view.
 
-// loadsAtOnce bounds the loads of one page.
-const loadsAtOnce = 8
+// maxConcurrentLoads limits the concurrent loads of one page.
+const maxConcurrentLoads = 8
 
 type rowPage struct {
-	// Rows has a record for each key. One that has nothing in the state has the tag "none", and no value. So has each key of a
-	// family of maps or sets, and of a journal.
+	// Rows has a record for each key. If a key has nothing stored in the state, its record has the tag "none" and no value. The
+	// same holds for each key of a family of maps or sets, and of a journal.
 	Rows []records.Record `json:"rows"`
-	Next text             `json:"next,omitempty"` // the from of the next page
+	Next rawString        `json:"next,omitempty"` // the parameter "from" of the next page
 }
 
 // rows serves GET /rows?kind=KIND&state=STATE&prefix=PREFIX&from=KEY.
@@ -48,23 +48,23 @@ func (q *request) loadRows(ctx context.Context, reader records.Reader, k *record
 		}
 	}
 
-	page = rowPage{Rows: make([]records.Record, len(keys)), Next: text(next)}
-	var loading errgroup.Group
-	loading.SetLimit(loadsAtOnce)
+	page = rowPage{Rows: make([]records.Record, len(keys)), Next: rawString(next)}
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentLoads)
 
 	for i, key := range keys {
 		page.Rows[i] = records.Record{Kind: k.Schema.Name, Key: key, State: q.query.Get("state"), Tag: records.Absent}
-		loading.Go(func() error { return q.load(ctx, reader, k, &page.Rows[i]) })
+		group.Go(func() error { return q.load(ctx, reader, k, &page.Rows[i]) })
 	}
 
-	return page, loading.Wait()
+	return page, group.Wait()
 }
 
 // load replaces a row by what is stored for its key and state, if anything is.
 func (q *request) load(ctx context.Context, reader records.Reader, k *records.Kind, row *records.Record) error {
 	if k.Schema.Is == wire.IsVariable && !q.showsEntries(k) {
 		for r, err := range reader.Get(ctx, row.Kind, row.Key) {
-			if errors.Is(err, wire.ErrDeleted) { // since it was listed
+			if errors.Is(err, wire.ErrDeleted) { // the variable was deleted after it was listed
 				return nil
 			} else if err != nil {
 				return err
@@ -94,7 +94,8 @@ func (q *request) load(ctx context.Context, reader records.Reader, k *records.Ki
 
 type entryPage struct {
 	records.Form
-	// Rows are records whose value is {"key": …, "value": …} for a map, and otherwise {"value": …}. Those of a view have no tag.
+	// Rows are records whose value is {"key": …, "value": …} for a map, and otherwise {"value": …}. The rows of a view have no
+	// tag.
 	Rows  []records.Record `json:"rows"`
 	Total int64            `json:"total"`
 	Next  string           `json:"next,omitempty"` // the "after" of the query for the next page
@@ -102,18 +103,18 @@ type entryPage struct {
 	Position string `json:"position"`
 }
 
-// longestWait is how long GET /entries waits for a change, and a call for further elements.
-const longestWait = 20 * time.Second
+// maxWait is how long GET /entries waits for a change, and how long a call waits for further elements of an iterator.
+const maxWait = 20 * time.Second
 
 var errChanged = errors.New("the page has changed")
 
-// entries serves GET /entries?kind=KIND&key=KEY&q=QUERY&after=POSITION. It answers once the page of the query is another than that
-// with the position, or with the same page after longestWait (long polling). The key of a view selects a group.
+// entries serves GET /entries?kind=KIND&key=KEY&q=QUERY&after=POSITION. It answers once the page of the query differs from the
+// page with that position, or with the same page after maxWait (long polling). The key of a view selects a group.
 func (q *request) entries() (any, error) {
 	name, key := q.query.Get("kind"), q.query.Get("key")
 	h := records.HostedAt(q.Engine, name)
 	if h == nil || h.Schema.Is != wire.IsView && !hasEntries(h.Kind) {
-		return nil, wrongf("this silo's build has no map, set or view %.100q", name)
+		return nil, badRequestf("this silo's build has no map, set or view %.100q", name)
 	}
 
 	ctx, cancel := context.WithCancel(q.ctx)
@@ -126,7 +127,7 @@ func (q *request) entries() (any, error) {
 			return errChanged
 		}
 
-		time.AfterFunc(longestWait, cancel)
+		time.AfterFunc(maxWait, cancel)
 		return nil
 	})
 
@@ -134,7 +135,7 @@ func (q *request) entries() (any, error) {
 	case errors.Is(err, errChanged) || latest.JSON != nil && ctx.Err() != nil:
 		return entriesOf(h, key, latest)
 	case front.Explain(err).Fate == front.NotRun:
-		return nil, explained(err)
+		return nil, withStatus(err)
 	}
 
 	return nil, err
@@ -154,7 +155,7 @@ func entriesOf(h *records.Hosted, key string, u front.Update) (page entryPage, e
 	}
 
 	page = entryPage{Form: rowForm(h, key), Total: update.Value.Total, Next: update.Value.Next, Position: u.Position}
-	rows, err := split(h, records.Record{Kind: h.Schema.Name, Key: key, Value: update.Value.Items})
+	rows, err := splitIntoRows(h, records.Record{Kind: h.Schema.Name, Key: key, Value: update.Value.Items})
 	page.Rows = append([]records.Record{}, rows...)
 
 	return page, err
@@ -172,14 +173,14 @@ func rowForm(h *records.Hosted, key string) records.Form {
 	}
 }
 
-// split returns a record for each element of a map, a set or a view.
-func split(h *records.Hosted, whole records.Record) (all []records.Record, err error) {
+// splitIntoRows returns a record for each element of a map, a set or a view.
+func splitIntoRows(h *records.Hosted, record records.Record) (all []records.Record, err error) {
 	if h.Schema.Is != wire.IsView {
-		return h.Entries(whole)
+		return h.Entries(record)
 	}
 
-	err = transcode.Elements(whole.Value, func(element []byte) error {
-		all = append(all, records.Record{Kind: whole.Kind, Key: whole.Key, Is: records.IsView, Value: fmt.Appendf(nil, `{"value":%s}`, element)})
+	err = transcode.Elements(record.Value, func(element []byte) error {
+		all = append(all, records.Record{Kind: record.Kind, Key: record.Key, Is: records.IsView, Value: fmt.Appendf(nil, `{"value":%s}`, element)})
 		return nil
 	})
 

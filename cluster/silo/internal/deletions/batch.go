@@ -18,14 +18,16 @@ import (
 )
 
 const (
-	// pollEvery is how often the silo in charge reads the queue. Retries use exponential backoff from there to longestBackoff.
-	pollEvery, longestBackoff = time.Second, time.Minute
-	// settleTime is how long an account waits at least, so that its user's last calls have ended. They could store data again.
+	// pollEvery is how often the silo in charge reads the queue. Retries use exponential backoff from that interval up to
+	// maxBackoff.
+	pollEvery, maxBackoff = time.Second, time.Minute
+	// settleTime is the minimum time that an account waits, so that its user's last calls have ended. They could store data
+	// again.
 	settleTime = time.Minute
 	// takeOverTime is how long the silo that stored a request has to end the login itself.
 	takeOverTime = 2 * time.Second
-	// longestObstacle bounds the text of a stored error, in characters.
-	longestObstacle = 300
+	// maxObstacleLength limits the text of a stored error, in characters.
+	maxObstacleLength = 300
 )
 
 // Run finishes the deletions in the queue, until the incarnation ends.
@@ -35,7 +37,7 @@ func (d *Deleter) Run() {
 	}
 
 	life := d.hosts.Life
-	pause := pollEvery
+	delay := pollEvery
 	var retryAt time.Time
 	life.Repeat(pollEvery, func() {
 		if !d.isInCharge() {
@@ -47,7 +49,7 @@ func (d *Deleter) Run() {
 			return
 		}
 
-		if !last.Includes.IsZero() { // That batch has ended, perhaps by a crash. If this write fails, the next poll repeats it.
+		if !last.Includes.IsZero() { // That batch has ended, perhaps in a crash. If this write fails, the next poll repeats it.
 			_ = d.queue.updateBatch(life.Context(), last.Began, func(b *batch) { b.Includes = time.Time{} })
 		}
 
@@ -56,40 +58,40 @@ func (d *Deleter) Run() {
 		}
 
 		if d.attempt(life.Context(), all, last) {
-			pause = pollEvery
+			delay = pollEvery
 		} else {
-			retryAt, pause = time.Now().Add(pause), backoff.Next(pause, min(longestBackoff, max(d.plan.Every, pollEvery)))
+			retryAt, delay = time.Now().Add(delay), backoff.Next(delay, min(maxBackoff, max(d.plan.Every, pollEvery)))
 		}
 	})
 }
 
-// dueOf returns the earliest time of an account's batch. A time that a wrong clock has put far into the future does not count.
-func (d *Deleter) dueOf(a account, last batch) time.Time {
+// dueTime returns the earliest time of an account's batch. A time that a wrong clock has put far into the future is ignored.
+func (d *Deleter) dueTime(a account, last batch) time.Time {
 	due := a.Deleted
 	if a.Urgent {
 		return due
 	}
 
-	for _, at := range []time.Time{a.Deleted.Add(min(settleTime, d.plan.Every)), last.Began.Add(d.plan.Every)} {
-		if at.After(due) && time.Until(at) <= 2*d.plan.Every {
-			due = at
+	for _, candidate := range []time.Time{a.Deleted.Add(min(settleTime, d.plan.Every)), last.Began.Add(d.plan.Every)} {
+		if candidate.After(due) && time.Until(candidate) <= 2*d.plan.Every {
+			due = candidate
 		}
 	}
 
 	return due
 }
 
-// attempt ends the logins that are left, and erases the accounts that are due. It says whether all of that has succeeded.
+// attempt ends the remaining logins, and erases the accounts that are due. It reports whether all of that has succeeded.
 func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 	e := &erasure{Deleter: d, last: last}
 	var due []account
 	for _, a := range all {
-		switch at := d.dueOf(a, last); {
+		switch dueAt := d.dueTime(a, last); {
 		case !a.LoginEnded && time.Since(a.Deleted).Abs() > takeOverTime:
-			soon, cancel := link.Bounded(ctx)
-			e.passes(ctx, a, d.endLogin(soon, a.Principal, false))
+			loginCtx, cancel := link.Bounded(ctx)
+			e.succeeded(ctx, a, d.endLogin(loginCtx, a.Principal, false))
 			cancel()
-		case a.LoginEnded && (at.Equal(a.Deleted) || !at.After(time.Now())):
+		case a.LoginEnded && (dueAt.Equal(a.Deleted) || !dueAt.After(time.Now())):
 			due = append(due, a)
 			if !a.Urgent {
 				e.includes = a.Deleted
@@ -107,7 +109,7 @@ func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 	}
 
 	// If one of these writes fails, the next attempt repeats it.
-	if obstacle := textOf(err); obstacle != e.last.Obstacle {
+	if obstacle := errorText(err); obstacle != e.last.Obstacle {
 		_ = d.queue.updateBatch(ctx, e.last.Began, func(b *batch) { b.Obstacle = obstacle })
 	}
 
@@ -120,11 +122,11 @@ func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 	return err == nil && !e.failed
 }
 
-func textOf(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
-	return strings.ToValidUTF8(fmt.Sprintf("%.*s", longestObstacle, err.Error()), "?")
+	return strings.ToValidUTF8(fmt.Sprintf("%.*s", maxObstacleLength, err.Error()), "?")
 }
 
 // erasure is one attempt at a batch.
@@ -135,15 +137,16 @@ type erasure struct {
 	failed   bool      // an account was left out
 }
 
-// passes says whether err is nil. Otherwise it stores err as the obstacle of that account, which holds up no other.
-func (e *erasure) passes(ctx context.Context, a account, err error) bool {
+// succeeded reports whether err is nil. Otherwise it stores err as the obstacle (the reason for the failure) of that account,
+// which does not hold up other accounts.
+func (e *erasure) succeeded(ctx context.Context, a account, err error) bool {
 	if err == nil {
 		return true
 	}
 
 	e.failed = true
-	if a.Urgent || a.Obstacle != textOf(err) { // If this write fails, the next attempt repeats it.
-		_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Urgent, a.Obstacle = false, textOf(err) })
+	if a.Urgent || a.Obstacle != errorText(err) { // If this write fails, the next attempt repeats it.
+		_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Urgent, a.Obstacle = false, errorText(err) })
 	}
 
 	return false
@@ -157,17 +160,17 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 	if _, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil {
 		return fmt.Errorf("an erasure needs every silo: %w", err)
 	}
-	due = slices.DeleteFunc(slices.Clone(due), func(a account) bool { return !e.passes(ctx, a, e.check(ctx, a)) })
+	due = slices.DeleteFunc(slices.Clone(due), func(a account) bool { return !e.succeeded(ctx, a, e.check(ctx, a)) })
 	due, err := e.deleteFiles(ctx, due)
 	if err != nil {
 		return err
 	}
 
 	batch := slices.Clone(due)
-	due = slices.DeleteFunc(due, func(a account) bool { return !e.passes(ctx, a, e.checkAliases(ctx, a, batch)) })
+	due = slices.DeleteFunc(due, func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, batch)) })
 
 	// All silos get the keys of one round in a single message.
-	perRound := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*longestPrincipal))/(1+len(e.plan.Keyed)))
+	perRound := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
 	for round := range slices.Chunk(due, perRound) {
 		deleted, err := e.deleteKeys(ctx, round)
 		if err == nil && len(deleted) > 0 {
@@ -196,7 +199,7 @@ func (e *erasure) keysOf(accounts ...account) (keys []records.Grain) {
 	return keys
 }
 
-// check says why an account cannot be erased now, such as a durable call that one of its grains has yet to make.
+// check returns the reason why an account cannot be erased now, such as a durable call that one of its grains has yet to make.
 func (e *erasure) check(ctx context.Context, a account) error {
 	for _, key := range e.keysOf(a) {
 		if _, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepCheck, Grains: []records.Grain{key}}); err != nil {
@@ -224,7 +227,7 @@ func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) 
 	return nil
 }
 
-// deleteFiles deletes the files of some accounts, and returns those of which no bytes are left.
+// deleteFiles deletes the files of some accounts, and returns the accounts that have no file contents left.
 func (e *erasure) deleteFiles(ctx context.Context, accounts []account) ([]account, error) {
 	for _, store := range e.plan.Stores {
 		var owners []string
@@ -232,46 +235,46 @@ func (e *erasure) deleteFiles(ctx context.Context, accounts []account) ([]accoun
 			owners = append(owners, a.Principal)
 		}
 
-		left, err := e.hosts.Files.DeleteOwned(ctx, store, owners)
+		errsByOwner, err := e.hosts.Files.DeleteOwned(ctx, store, owners)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", store, err)
 		}
 
-		accounts = slices.DeleteFunc(accounts, func(a account) bool { return !e.passes(ctx, a, left[a.Principal]) })
+		accounts = slices.DeleteFunc(accounts, func(a account) bool { return !e.succeeded(ctx, a, errsByOwner[a.Principal]) })
 	}
 
 	return accounts, nil
 }
 
-// deleteKeys deletes the grains and variables of some accounts, and returns those for which that has succeeded.
+// deleteKeys deletes the grains and variables of some accounts, and returns the accounts for which that has succeeded.
 func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted []account, _ error) {
 	keys := e.keysOf(accounts...)
 	found := map[[2]string][]records.Found{}
 	nameOf := func(key records.Grain) [2]string { return [2]string{key.Kind, string(key.Key)} }
 	for ledger := range 1 + e.hosts.Ledgers.Layout.Count {
-		done, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepFind, Ledger: ledger, Grains: keys})
+		result, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepFind, Ledger: ledger, Grains: keys})
 		if err != nil {
 			return nil, err
 		}
 
-		for i, some := range done.Found {
-			found[nameOf(keys[i])] = append(found[nameOf(keys[i])], some...)
+		for i, matches := range result.Found {
+			found[nameOf(keys[i])] = append(found[nameOf(keys[i])], matches...)
 		}
 	}
 
 	for _, a := range accounts {
-		var failure error
+		var firstErr error
 		for _, key := range e.keysOf(a) {
 			if _, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepDelete, Grains: []records.Grain{key}, Found: found[nameOf(key)]}); err != nil {
-				failure = cmp.Or(failure, fmt.Errorf("%s: %w", key.Kind, err))
+				firstErr = cmp.Or(firstErr, fmt.Errorf("%s: %w", key.Kind, err))
 			}
 		}
 
-		if !e.passes(ctx, a, failure) {
+		if !e.succeeded(ctx, a, firstErr) {
 			continue
 		}
 
-		if a.Obstacle != "" { // It would only hide a later obstacle.
+		if a.Obstacle != "" { // A stale obstacle would only hide a later one.
 			_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Obstacle = "" })
 			a.Obstacle = ""
 		}
@@ -302,15 +305,15 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 		return err
 	}
 
-	// A silo that has replaced its files may have received old ones from a silo that had not.
+	// A silo that has replaced its files may have received old files from a silo that had not.
 	if surveyed, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !records.SameStamps(purged, surveyed) {
 		return cmp.Or(err, errors.New("a silo has started or fetched a ledger during the last batch"))
 	}
 
-	for _, done := range purged {
+	for _, result := range purged {
 		accounts = slices.DeleteFunc(accounts, func(a account) bool {
-			why, inUse := done.InUse[a.Principal]
-			return inUse && !e.passes(ctx, a, errors.New(why))
+			reason, inUse := result.InUse[a.Principal]
+			return inUse && !e.succeeded(ctx, a, errors.New(reason))
 		})
 	}
 

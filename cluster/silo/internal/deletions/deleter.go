@@ -18,17 +18,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// longestPrincipal bounds a principal in bytes, and with it the records of the queue.
-const longestPrincipal = 256
+// maxPrincipalBytes limits the size of a principal, and therefore of the records of the queue.
+const maxPrincipalBytes = 256
 
-// Plan is silo.Accounts, with the whole names of its kinds. It is zero if the silo deletes no accounts.
+// Plan is silo.Accounts, with the full names of its kinds. It is zero if the silo deletes no accounts.
 type Plan struct {
-	// Keyed are the kinds whose key is the principal, and Stores those of files. Both are sorted.
+	// Keyed are the kinds whose key is the principal, and Stores are the file stores. Both are sorted.
 	Keyed, Stores []string
 	Every         time.Duration
 }
 
-// IsZero says whether the silo has no silo.Accounts.
+// IsZero reports whether the silo has no silo.Accounts.
 func (p Plan) IsZero() bool { return p.Every == 0 }
 
 const versionName = "accounts"
@@ -39,11 +39,11 @@ func (p Plan) Version() view.Pair {
 	return view.Pair{Name: versionName, Value: fmt.Sprintf("%08x", uint32(xxh3.HashString(kinds)))}
 }
 
-// Steps carries out the steps of an erasure. A step that reports something that it cannot erase returns that as an error.
+// Steps executes the steps of an erasure. A step that reports something that it cannot erase returns that as an error.
 type Steps interface {
-	// StepAtAny has a step made by a silo that can make it.
+	// StepAtAny runs a step on any silo that can run it.
 	StepAtAny(ctx context.Context, order records.Erase) (records.Erased, error)
-	// StepAtAll has one silo after the other make a step, and returns their answers by store.
+	// StepAtAll runs a step on all silos, one after the other, and returns their answers by store.
 	StepAtAll(ctx context.Context, order records.Erase) (map[string]records.Erased, error)
 }
 
@@ -60,15 +60,15 @@ func New(plan Plan, h *hosts.Hosts, steps Steps) *Deleter {
 	return &Deleter{plan: plan, hosts: h, steps: steps, queue: queue{h.Ledgers.Ledger, h.Blocks}}
 }
 
-// ErrNoPlan says that the silo has no silo.Accounts.
+// ErrNoPlan means that the silo has no silo.Accounts.
 var ErrNoPlan = fmt.Errorf("the silo does not know what an account consists of. Name its kinds and stores in silo.Config.Accounts: %w", wire.ErrUnsupported)
 
-// Check says why an account cannot be deleted on this silo.
+// Check returns the reason why an account cannot be deleted on this silo, or nil.
 func (d *Deleter) Check(principal string) error {
 	switch {
 	case d.plan.IsZero():
 		return ErrNoPlan
-	case principal == "" || len(principal) > longestPrincipal || !utf8.ValidString(principal):
+	case principal == "" || len(principal) > maxPrincipalBytes || !utf8.ValidString(principal):
 		return &wire.Invalid{
 			What: "the principal", Value: fmt.Sprintf("%.40q", principal),
 			Reason: "it must have 1 to 256 bytes of UTF-8", Example: "grains.OriginOf(ctx).Principal",
@@ -87,7 +87,7 @@ func (d *Deleter) Delete(ctx context.Context, principal string, urgent bool) err
 		return err
 	}
 
-	// The end of the caller's own session cancels ctx.
+	// Do not use the caller's ctx, which is cancelled when the caller's own session ends.
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithDeadline(d.hosts.Life.Context(), deadline)
 	defer cancel()
@@ -100,8 +100,8 @@ func (d *Deleter) Delete(ctx context.Context, principal string, urgent bool) err
 	return nil
 }
 
-// endLogin ends the login and the sessions of an account in the queue. In linked regions a person may have several
-// principals. The end of the login deletes that relation, so the others join the queue first.
+// endLogin ends the login and the sessions of an account in the queue. In linked regions a person may have several principals.
+// The end of the login deletes that relation, so the person's other principals join the queue first.
 func (d *Deleter) endLogin(ctx context.Context, principal string, urgent bool) error {
 	found, err := d.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: principal})
 	if err != nil {
@@ -115,14 +115,14 @@ func (d *Deleter) endLogin(ctx context.Context, principal string, urgent bool) e
 		}
 	}
 
-	for _, one := range all {
-		if _, err := d.steps.StepAtAny(ctx, records.Erase{Step: records.StepEndLogin, Principal: one}); err != nil {
+	for _, name := range all {
+		if _, err := d.steps.StepAtAny(ctx, records.Erase{Step: records.StepEndLogin, Principal: name}); err != nil {
 			return err
 		}
 	}
 
-	for _, one := range all {
-		if err := d.queue.update(ctx, one, func(a *account) {
+	for _, name := range all {
+		if err := d.queue.update(ctx, name, func(a *account) {
 			a.LoginEnded = true
 			a.Urgent = a.Urgent || urgent
 			a.Obstacle = ""
@@ -135,7 +135,7 @@ func (d *Deleter) endLogin(ctx context.Context, principal string, urgent bool) e
 }
 
 // List describes the accounts that await their erasure, oldest first.
-func (d *Deleter) List(ctx context.Context, principal string, most int) (records.DeletedAccounts, error) {
+func (d *Deleter) List(ctx context.Context, principal string, limit int) (records.DeletedAccounts, error) {
 	if err := d.hosts.Leaders.CatchUp(ctx); err != nil {
 		return records.DeletedAccounts{}, err
 	}
@@ -149,24 +149,24 @@ func (d *Deleter) List(ctx context.Context, principal string, most int) (records
 	region := d.hosts.Ledgers.Ledger.Region()
 	list.Unconfirmed = region.Unpurged()
 
-	for _, a := range all[:min(most, len(all))] {
-		one := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.obstacleOf(a, last)}
+	for _, a := range all[:min(limit, len(all))] {
+		entry := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.obstacleOf(a, last)}
 		if !a.Deleted.After(last.Includes) {
-			one.Due = last.Began
+			entry.Due = last.Began
 		} else if !d.plan.IsZero() {
-			one.Due = d.dueOf(a, last)
+			entry.Due = d.dueTime(a, last)
 		}
 
-		list.Accounts = append(list.Accounts, one)
+		list.Accounts = append(list.Accounts, entry)
 	}
 
 	return list, err
 }
 
-// obstacleOf says what has kept an account from being erased. It is empty if the account only waits for its batch.
+// obstacleOf returns what has kept an account from being erased. It is empty if the account only waits for its batch.
 func (d *Deleter) obstacleOf(a account, last batch) string {
 	switch {
-	case len(d.deleting()) == 0:
+	case len(d.deletingSilos()) == 0:
 		return "no running silo has silo.Config.Accounts. Start a build that has it"
 	case a.Obstacle != "":
 		return a.Obstacle
@@ -175,32 +175,32 @@ func (d *Deleter) obstacleOf(a account, last batch) string {
 	return last.Obstacle
 }
 
-// deleting returns the living silos that delete accounts. The first of them runs the batches.
-func (d *Deleter) deleting() []view.Member {
-	living := slices.Clone(d.hosts.Self.Views.Current().Living())
-	return slices.DeleteFunc(living, func(m view.Member) bool { return versions.Setting(m, versionName) == "" })
+// deletingSilos returns the live silos that delete accounts. The first of them runs the batches.
+func (d *Deleter) deletingSilos() []view.Member {
+	live := slices.Clone(d.hosts.Self.Views.Current().Living())
+	return slices.DeleteFunc(live, func(m view.Member) bool { return versions.Setting(m, versionName) == "" })
 }
 
 // Elsewhere returns the address of a silo that deletes accounts, if this one does not.
 func (d *Deleter) Elsewhere() string {
-	if all := d.deleting(); d.plan.IsZero() && len(all) > 0 {
+	if all := d.deletingSilos(); d.plan.IsZero() && len(all) > 0 {
 		return all[0].Addr
 	}
 	return ""
 }
 
-// checkBuilds fails during an upgrade that changes the kinds. A batch of the old build would miss the new ones.
+// checkBuilds fails during an upgrade that changes the kinds. A batch of the old build would miss the new kinds.
 func (d *Deleter) checkBuilds() error {
 	own := d.plan.Version().Value
-	if slices.ContainsFunc(d.deleting(), func(m view.Member) bool { return versions.Setting(m, versionName) != own }) {
+	if slices.ContainsFunc(d.deletingSilos(), func(m view.Member) bool { return versions.Setting(m, versionName) != own }) {
 		return errors.New("the silos name different kinds in Config.Accounts. Finish the upgrade")
 	}
 	return nil
 }
 
-// isInCharge says whether this silo reports on the queue, and works on it if it has a plan.
+// isInCharge reports whether this silo reports on the queue, and works on it if it has a plan.
 func (d *Deleter) isInCharge() bool {
-	all := d.deleting()
+	all := d.deletingSilos()
 	if len(all) == 0 { // after a rollback
 		all = d.hosts.Self.Views.Current().Living()
 	}

@@ -13,20 +13,20 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // The queue is spread over a fixed number of records, because the ledger never deletes a record of the silos. If the
 // principal were the key, it would stay permanently.
-const shards, mostPerShard = 64, 500
+const shardCount, maxPerShard = 64, 500
 
 // account is a deleted account that awaits its erasure.
 type account struct {
 	Principal string    `json:"principal"`
 	Deleted   time.Time `json:"deleted"`
-	// LoginEnded says that the first part of the deletion is done.
+	// LoginEnded reports whether the first part of the deletion is done.
 	LoginEnded bool `json:"loginEnded,omitempty"`
-	// Urgent says that an administrator waits for the next attempt, which then begins without delay.
+	// Urgent reports whether an administrator waits for the next attempt, which then begins without delay.
 	Urgent bool `json:"urgent,omitempty"`
 	// Obstacle is why the last attempt has left this account out.
 	Obstacle string `json:"obstacle,omitempty"`
@@ -50,8 +50,8 @@ func shardKey(n uint64) commit.StateKey {
 
 // queue reads this silo's replica of ledger 0, and writes through the leader.
 type queue struct {
-	ledger *commit.Ledger
-	blocks *blocks.Coordinator
+	ledger      *commit.Ledger
+	coordinator *txnhost.Coordinator
 }
 
 func decodeShard(value []byte) (all []account, err error) {
@@ -70,14 +70,14 @@ func decodeBatch(value []byte) (b batch, err error) {
 
 // read returns the accounts, oldest first, and the latest batch.
 func (q queue) read() (all []account, _ batch, _ error) {
-	for n := range uint64(shards) {
+	for n := range uint64(shardCount) {
 		_, value, _ := q.ledger.Get(shardKey(n))
-		some, err := decodeShard(value)
+		shardAccounts, err := decodeShard(value)
 		if err != nil {
 			return nil, batch{}, err
 		}
 
-		all = append(all, some...)
+		all = append(all, shardAccounts...)
 	}
 
 	slices.SortStableFunc(all, func(a, b account) int { return a.Deleted.Compare(b.Deleted) })
@@ -87,9 +87,9 @@ func (q queue) read() (all []account, _ batch, _ error) {
 	return all, last, err
 }
 
-// swap changes the shard of a principal. at is the index of its account, or -1.
-func (q queue) swap(ctx context.Context, principal string, change func(all []account, at int) ([]account, error)) error {
-	return q.blocks.Swap(ctx, shardKey(xxh3.HashString(principal)%shards), func(stored []byte) ([]byte, error) {
+// updateShard atomically changes the shard of a principal. change gets the index of the principal's account, or -1.
+func (q queue) updateShard(ctx context.Context, principal string, change func(all []account, index int) ([]account, error)) error {
+	return q.coordinator.Swap(ctx, shardKey(xxh3.HashString(principal)%shardCount), func(stored []byte) ([]byte, error) {
 		all, err := decodeShard(stored)
 		if err == nil {
 			all, err = change(all, slices.IndexFunc(all, func(a account) bool { return a.Principal == principal }))
@@ -107,11 +107,11 @@ var errFull = fmt.Errorf("too many accounts await their erasure. Check siloctl s
 
 // add adds an account, unless the queue has it.
 func (q queue) add(ctx context.Context, principal string) error {
-	return q.swap(ctx, principal, func(all []account, at int) ([]account, error) {
+	return q.updateShard(ctx, principal, func(all []account, index int) ([]account, error) {
 		switch {
-		case at >= 0:
+		case index >= 0:
 			return all, nil
-		case len(all) >= mostPerShard:
+		case len(all) >= maxPerShard:
 			return nil, errFull
 		}
 
@@ -121,9 +121,9 @@ func (q queue) add(ctx context.Context, principal string) error {
 
 // update changes an account, if the queue has it.
 func (q queue) update(ctx context.Context, principal string, change func(*account)) error {
-	return q.swap(ctx, principal, func(all []account, at int) ([]account, error) {
-		if at >= 0 {
-			change(&all[at])
+	return q.updateShard(ctx, principal, func(all []account, index int) ([]account, error) {
+		if index >= 0 {
+			change(&all[index])
 		}
 		return all, nil
 	})
@@ -131,9 +131,9 @@ func (q queue) update(ctx context.Context, principal string, change func(*accoun
 
 // remove removes an account, unless it has been erased and deleted again since it was read.
 func (q queue) remove(ctx context.Context, a account) error {
-	return q.swap(ctx, a.Principal, func(all []account, at int) ([]account, error) {
-		if at >= 0 && all[at].Deleted.Equal(a.Deleted) {
-			all = slices.Delete(all, at, at+1)
+	return q.updateShard(ctx, a.Principal, func(all []account, index int) ([]account, error) {
+		if index >= 0 && all[index].Deleted.Equal(a.Deleted) {
+			all = slices.Delete(all, index, index+1)
 		}
 		return all, nil
 	})
@@ -141,14 +141,14 @@ func (q queue) remove(ctx context.Context, a account) error {
 
 var errOvertaken = errors.New("another silo has begun a batch")
 
-// updateBatch changes the record of the latest batch. It fails with errOvertaken unless that still began at began.
-func (q queue) updateBatch(ctx context.Context, began time.Time, change func(*batch)) error {
-	return q.blocks.Swap(ctx, batchKey, func(stored []byte) ([]byte, error) {
+// updateBatch changes the record of the latest batch. It fails with errOvertaken unless the record's Began is still start.
+func (q queue) updateBatch(ctx context.Context, start time.Time, change func(*batch)) error {
+	return q.coordinator.Swap(ctx, batchKey, func(stored []byte) ([]byte, error) {
 		b, err := decodeBatch(stored)
 		if err != nil {
 			return nil, err
 		}
-		if !b.Began.Equal(began) {
+		if !b.Began.Equal(start) {
 			return nil, errOvertaken
 		}
 

@@ -12,11 +12,11 @@ import (
 
 // Dir is the data directory of a silo.
 type Dir struct {
-	Path string // empty for a silo in memory
+	Path string // empty for an in-memory silo
 	FS   disk.FS
 }
 
-// Below is the path of a name in the directory. It is empty for a silo in memory.
+// Below returns the path of a name in the directory. It is empty for an in-memory silo.
 func (d Dir) Below(name string) string {
 	if d.Path == "" {
 		return ""
@@ -26,16 +26,17 @@ func (d Dir) Below(name string) string {
 
 const probeEvery = 2 * time.Second
 
-// ProbeStreams writes a small file into the directory of Config.Streams now and then, if that may be on a disk of its own.
-// The server of the events does not write through the watched file system, so a stall of its disk would go unnoticed.
+// ProbeStreams writes a small file into the directory of Config.Streams periodically, if that directory may be on a disk of its
+// own. The event server does not write through the watched file system, so a stall of its disk would go unnoticed.
 func (d Dir) ProbeStreams(life *lifetime.Life) {
-	on := d.FS
+	fileSystem := d.FS
 	dir := d.Below("streams")
 	life.Repeat(probeEvery, func() {
-		data, err := on.Stat(d.Path)
-		streams, err2 := on.Stat(dir)
+		data, err := fileSystem.Stat(d.Path)
+		streams, err2 := fileSystem.Stat(dir)
 		if err == nil && err2 == nil && (data.DeviceID() != streams.DeviceID() || data.DeviceID() == vfs.DeviceID{}) {
-			_ = disk.Replace(on, on.PathJoin(dir, "probe"), []byte("The silo writes this to see whether the disk answers.\n")) // any answer will do
+			// the result does not matter, only that the disk responds
+			_ = disk.Replace(fileSystem, fileSystem.PathJoin(dir, "probe"), []byte("The silo writes this to see whether the disk answers.\n"))
 		}
 	})
 }

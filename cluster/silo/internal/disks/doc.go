@@ -1,13 +1,12 @@
-// Package disks watches the disks of an incarnation, and keeps the incarnation from waiting for one that has stalled.
+// Package disks watches the disks of an incarnation, and keeps the incarnation from waiting for a disk that has stalled.
 //
-// Package silo calls [Watch] before it opens anything, and passes the steps of its start and its stop through
+// Package silo calls [Watch] before it opens anything, and passes the steps of its startup and shutdown through
 // [Disks.UnlessStalled]. [Dir] is the data directory as the other parts of a silo get it.
 //
 // # Terms
 //
-// The [glossary] defines the common terms. This package also uses these:
-//   - A disk has stalled when one operation on it has taken silo.Config.DiskTimeout.
-//   - A look is one check of how long the oldest operation has been waiting.
+// The [glossary] defines the common terms. In addition, a disk has stalled when one operation on it has taken
+// silo.Config.DiskTimeout.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package disks

@@ -9,13 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 )
 
-// The signed addresses of files (package api) rest on the same records as the tickets of peers: the cluster's key, and the epoch
-// of each principal. So whatever ends a principal's tickets ends its addresses, also in a linked region.
+// The signed URLs ("addresses") of files in package api depend on the same records as peer tickets: the cluster's key, and the
+// ticket epoch of each principal. So whatever invalidates a principal's tickets also invalidates its URLs, even in a linked
+// region.
 
 // Addresses implements api.Secrets.
 type Addresses struct{ *Edges }
 
-// Key returns the key of addresses. A restored cluster has another id, and so another key: its epochs may be older than a revocation.
+// Key returns the key that signs URLs. A restored cluster has a different id, and so a different key, because its ticket epochs
+// may be older than a revocation.
 func (a Addresses) Key(ctx context.Context) ([]byte, error) {
 	key, err := a.PeerKey(ctx)
 	if err != nil {
@@ -24,7 +26,7 @@ func (a Addresses) Key(ctx context.Context) ([]byte, error) {
 	return hkdf.Key(sha256.New, key, nil, "martinelli-addresses/"+a.Self.Store.Cluster(), sha256.Size)
 }
 
-// Epoch returns the present epoch of a principal.
+// Epoch returns the current ticket epoch of a principal.
 func (a Addresses) Epoch(ctx context.Context, principal string) ([]byte, error) {
 	return a.ticketEpoch(ctx, principal)
 }
@@ -36,8 +38,9 @@ func (a Addresses) OnRevoke(principal string, end func()) (stop func()) {
 	return func() { a.transfers.running.Delete(t) }
 }
 
-// transfers are the running downloads by address. Revoke ends sessions before it changes the epoch, so a download that begins
-// between these steps has a new session and a valid address. The order that follows the change ends it.
+// transfers are the running downloads by signed URL. Revoke ends sessions before it changes the ticket epoch, so a download that
+// begins between these steps has a new session and a valid URL. The order that follows the change of the epoch ends such a
+// download.
 type transfers struct{ running sync.Map }
 
 type transfer struct {

@@ -16,15 +16,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Config is what [Edges] depends on.
@@ -35,15 +35,15 @@ type Config struct {
 	Membership *membership.Membership
 	LedgerLog  *consensus.Group // the log of ledger 0
 	Ledger     *commit.Ledger   // ledger 0
-	Eras       *eras.Eras
+	Eras       *epochs.Eras
 	Builds     *versions.Builds
-	Variables  *variables.Host
+	Variables  *variablehost.Host
 	Policy     *access.Policy
 	Hosts      *hosts.Hosts
-	Past       *eras.Past
+	Past       *epochs.Past
 	Logins     *logins.Registry
 	Activity   *activity.Log // nil without a live page
-	Simulated  bool          // the network is in memory
+	Simulated  bool          // the silo uses an in-memory network
 	HasStaff   bool          // staff sign in to the dashboard, which needs the time of each revocation
 
 	// As in silo.Config.
@@ -59,18 +59,18 @@ type Config struct {
 // Edges holds the sessions of an incarnation.
 type Edges struct {
 	Config
-	tally     friend.Tally
-	transfers transfers
+	friendStats friend.Tally
+	transfers   transfers
 
-	revoked atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
-	joining bool        // the ledger joins the states of another region; only applying uses it
-	toRelay chan []byte // encoded orders
-	early   earlyRevocations
+	revocationsPending atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
+	mergingStates      bool        // the ledger is merging the states of another region; only onApply uses this field
+	toRelay            chan []byte // encoded orders
+	early              earlyRevocations
 
-	mu     sync.Mutex
-	host   *gateway.Host // nil until the first session comes
-	closed bool
-	missed bool // a revocation or a recheck has come before the host was made
+	mu          sync.Mutex
+	host        *gateway.Host // nil until the first session arrives
+	closed      bool
+	missedOrder bool // a revocation or a recheck arrived before the host was created
 }
 
 // New returns the Edges of an incarnation. It starts nothing.
@@ -78,7 +78,7 @@ func New(c Config) *Edges {
 	return &Edges{Config: c}
 }
 
-// Host returns the host of the sessions. The first call makes it, unless Close was called before.
+// Host returns the host of the sessions. The first call creates it, unless Close was called before.
 func (s *Edges) Host() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +94,7 @@ func (s *Edges) Host() *gateway.Host {
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
 			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity, KeepWorkers: !s.Simulated,
-			Keys: idempotency.New(blocks.Directory{
+			Keys: idempotency.New(txnhost.Directory{
 				Blocks:  s.Hosts.Blocks,
 				Ledger:  s.Ledger,
 				Applied: s.LedgerLog.WaitApplied,
@@ -102,7 +102,7 @@ func (s *Edges) Host() *gateway.Host {
 			}, s.Self.Views),
 		}
 
-		if s.missed || s.Self.Incarnation > 1 { // A silo that was down has missed the orders of that time.
+		if s.missedOrder || s.Self.Incarnation > 1 { // A silo that was down has missed the orders that were sent meanwhile.
 			s.host.ReadFresh()
 		}
 	}
@@ -110,21 +110,22 @@ func (s *Edges) Host() *gateway.Host {
 	return s.host
 }
 
-// hostForOrder is Present for a revocation or a recheck. If there is no host yet, a later one learns that it has missed an order.
+// hostForOrder is like Present, for a revocation or a recheck. If there is no host yet, it records that a later host has missed
+// an order.
 func (s *Edges) hostForOrder() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.missed = s.missed || s.host == nil
+	s.missedOrder = s.missedOrder || s.host == nil
 	return s.host
 }
 
-// edgeParts returns what serves the sessions of this incarnation. It is called once, for the first of them.
+// edgeParts returns the parts that serve the sessions of this incarnation. It is called once, for the first session.
 func (s *Edges) edgeParts() []gateway.Part {
 	clients := s.edgeClients()
-	return []gateway.Part{s.holds(clients), gateway.NewViews(&s.Hosts.Engine, s.Kinds), s.PeerPart(), clients}
+	return []gateway.Part{s.newHolds(clients), gateway.NewViews(&s.Hosts.Engine, s.Kinds), s.PeerPart(), clients}
 }
 
-// edgeClients returns the part that makes the calls and blocks of sessions. It asks the Policy as for any other client.
+// edgeClients returns the part that runs the calls and transactions of sessions. It asks the Policy as for any other client.
 func (s *Edges) edgeClients() *gateway.Clients {
 	return gateway.NewClients(gateway.Silo{
 		Self: s.Self.ID, Views: s.Self.Views, Kinds: s.Kinds, MaxMessage: s.MaxMessage, MaxKey: s.MaxKey,
@@ -139,7 +140,7 @@ func (s *Edges) edgeClients() *gateway.Clients {
 	})
 }
 
-// Close ends the sessions. What they have begun may finish until ctx ends.
+// Close ends the sessions. Work that they have begun may finish until ctx ends.
 func (s *Edges) Close(ctx context.Context) {
 	s.mu.Lock()
 	host := s.host
@@ -152,14 +153,14 @@ func (s *Edges) Close(ctx context.Context) {
 	}
 }
 
-// Present returns the host; nil if no session has come.
+// Present returns the current host, or nil if no session has arrived yet.
 func (s *Edges) Present() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.host
 }
 
-// Sessions returns how many there are.
+// Sessions returns the number of sessions.
 func (s *Edges) Sessions() int {
 	if host := s.Present(); host != nil {
 		return host.Sessions()
@@ -174,7 +175,7 @@ func (s *Edges) Examine(f *wire.Findings) {
 	}
 
 	if s.Friends != nil {
-		s.tally.Examine(f)
+		s.friendStats.Examine(f)
 	}
 	if host := s.Present(); host != nil {
 		host.Keys.Examine(f)

@@ -14,28 +14,27 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file gives package gateway what it needs to serve friends: the key that signs grants, and the bulletin of revoked
-// grants. The bulletin is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are
-// told.
+// This file gives package gateway what it needs to serve friends: the key that signs grants, and the bulletin of revoked grants.
+// The bulletin is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are notified.
 
 // bulletinRecord is where the ledger keeps the grant.Bulletin. There is none before the first certificate, so a cluster without
-// friends notes no revocation.
+// friends records no revocations.
 var bulletinRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "bulletin"), State: wire.PlaceState}
 
-// friends returns nil if the silo serves none.
-func (s *Edges) friends() *gateway.FriendsConfig {
+// friendsConfig returns the gateway's configuration for friends, or nil if the silo serves no friends.
+func (s *Edges) friendsConfig() *gateway.FriendsConfig {
 	if s.Friends == nil {
 		return nil
 	}
 
 	return &gateway.FriendsConfig{
-		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.tally,
+		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.friendStats,
 		Office: s.signerAndBulletin, CatchUp: s.Past.CatchUp, Applied: s.LedgerLog.WaitApplied, Lineage: s.lineage, Logins: s.Logins,
 	}
 }
 
-// signerAndBulletin returns the cluster's signer of grants, and the present bulletin. It makes the bulletin if there is
-// none, and catches up with the ledger, so it requires a majority.
+// signerAndBulletin returns the cluster's signer of grants, and the current bulletin. It creates the bulletin if there is none,
+// and catches up with the ledger, so it requires a majority.
 func (s *Edges) signerAndBulletin(ctx context.Context) (authority grant.Signer, b grant.Bulletin, err error) {
 	key, err := s.PeerKey(ctx)
 	if err == nil && !s.hasBulletin() {
@@ -65,19 +64,19 @@ func (s *Edges) hasBulletin() bool {
 	return has
 }
 
-// lineage returns the era of a position that this silo has applied, and the ends of the eras before it, newest first. An
-// era's After is the last position of the era before it. With a lineage, a device can tell without a silo whether the
-// cluster has gone back in time between two states.
+// lineage returns the restore epoch of a position that this silo has applied, and the end positions of the earlier epochs, newest
+// first. An epoch's After is the last position of the previous epoch. With a lineage, a device can tell without a silo whether
+// the cluster has gone back in time between two states.
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
-	for _, era := range slices.Backward(s.Eras.History().Eras) {
-		if era.After < position && len(l) < grant.MaxLineage {
-			l = append(l, grant.Point{Era: era.ID, Position: position})
-			position = era.After
+	for _, epoch := range slices.Backward(s.Eras.History().Eras) {
+		if epoch.After < position && len(l) < grant.MaxLineage {
+			l = append(l, grant.Point{Era: epoch.ID, Position: position})
+			position = epoch.After
 		}
 	}
 
 	if len(l) < grant.MaxLineage {
-		l = append(l, grant.Point{Position: position}) // what came before the first era
+		l = append(l, grant.Point{Position: position}) // the entries before the first epoch
 	}
 
 	return l
@@ -93,19 +92,19 @@ func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) 
 // everySubject makes endGrants end all certificates and grants.
 const everySubject grant.Subject = 0
 
-// endGrants adds a revocation to the bulletin. noted is false if there is no bulletin, because nothing was ever granted. The
-// caller then orders tickets to be renewed, which tells the devices.
-func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, err error) {
+// endGrants adds a revocation to the bulletin. recorded is false if there is no bulletin, because nothing was ever granted. If it
+// is true, the caller orders tickets to be renewed, which notifies the devices.
+func (s *Edges) endGrants(ctx context.Context, subject grant.Subject) (recorded bool, err error) {
 	// This silo's replica may not have the bulletin yet.
 	if s.Friends != nil && !s.hasBulletin() {
 		err = s.Past.CatchUp(ctx)
 	}
 
-	noted = err == nil && s.hasBulletin()
-	if noted {
+	recorded = err == nil && s.hasBulletin()
+	if recorded {
 		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
-			b = b.Revoke(of, time.Now().UnixNano())
-			if of == everySubject {
+			b = b.Revoke(subject, time.Now().UnixNano())
+			if subject == everySubject {
 				b.Floor = b.Serial
 				b.Revocations = nil
 			}
@@ -118,18 +117,19 @@ func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, er
 		return false, fmt.Errorf("ending the grants for friends: %w", err)
 	}
 
-	return noted, nil
+	return recorded, nil
 }
 
-// EndGrants ends all grants for a variable. Devices that are online ask for new ones.
+// EndGrants ends all grants for a variable. Devices that are online ask for new grants.
 func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
 	if s.Kinds[variable.Kind()].Variable() == nil {
 		return nil
 	}
-	if noted, err := s.endGrants(ctx, grant.OfVariable(signing.Scheme{}, variable)); !noted {
+	if recorded, err := s.endGrants(ctx, grant.OfVariable(signing.Scheme{}, variable)); !recorded {
 		return err
 	}
 
-	// With the empty principal, which has no tickets, the order only sends devices the new revocations. Earlier releases know it.
+	// With the empty principal, which has no tickets, the order only sends devices the new revocations. Earlier releases know
+	// this order.
 	return s.OrderAll(ctx, orderRenewTickets, wire.ID{})
 }

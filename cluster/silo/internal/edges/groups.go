@@ -9,25 +9,25 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A group of changes must reach other devices whole. For that, each silo must know which kinds of variables groups change.
+// A group of changes must reach other devices atomically. For that, each silo must know which kinds of variables groups change.
 // Ledger 0 lists these kinds in one record. This file lets package gateway follow that record, and add to it.
 
 // groupedRecord is where the ledger keeps the device.Kinds that groups change. A cluster without groups has none.
 var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
 
-// cutsConfig returns what package gateway needs to send groups whole. Feed tells it of the record, and of what the ledger
-// applies.
+// cutsConfig returns what package gateway needs to send groups atomically. Feed notifies the gateway of the record, and of the
+// entries that the ledger applies.
 func (s *Edges) cutsConfig() gateway.CutsConfig {
 	return gateway.CutsConfig{
-		Feed:    func(tell func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, tell) },
+		Feed:    func(notify func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, notify) },
 		CatchUp: s.catchUp, Applied: s.LedgerLog.WaitApplied, Announce: s.announceGrouped,
 	}
 }
 
-// catchUp waits until the ledger here has all that is committed now. It appends nothing.
+// catchUp waits until this silo's replica of the ledger has everything that is committed now. It appends nothing.
 func (s *Edges) catchUp(ctx context.Context) error {
 	pos, err := s.Hosts.Blocks.Position(ctx, 0)
 	if err != nil {
@@ -36,7 +36,7 @@ func (s *Edges) catchUp(ctx context.Context) error {
 	return s.LedgerLog.WaitApplied(ctx, pos)
 }
 
-// announceGrouped adds a kind to the record, and waits until all living silos have applied that.
+// announceGrouped adds a kind to the record, and waits until all live silos have applied that.
 func (s *Edges) announceGrouped(ctx context.Context, kind string) error {
 	err := s.changeRecord(ctx, groupedRecord, func(kinds []byte) ([]byte, error) { return []byte(device.Kinds(kinds).With(kind)), nil })
 	if err != nil {
@@ -45,7 +45,7 @@ func (s *Edges) announceGrouped(ctx context.Context, kind string) error {
 	return s.OrderAll(ctx, orderCatchUp, wire.ID{})
 }
 
-// changeRecord replaces a record of the ledger. It calls change again if another silo was first.
+// changeRecord replaces a record of the ledger. It calls change again if another silo has changed the record first.
 func (s *Edges) changeRecord(ctx context.Context, key commit.StateKey, change func([]byte) ([]byte, error)) error {
 	for {
 		version, value, err := s.Hosts.Blocks.Load(ctx, key)
@@ -58,7 +58,7 @@ func (s *Edges) changeRecord(ctx context.Context, key commit.StateKey, change fu
 		}
 
 		_, err = s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
-		if !errors.Is(err, blocks.ErrStale) {
+		if !errors.Is(err, txnhost.ErrStale) {
 			return err
 		}
 	}

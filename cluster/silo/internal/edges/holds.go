@@ -11,14 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ErrOldSilos is why a change of a device waits during an upgrade.
+// ErrOldSilos is the reason why a device's change has to wait during an upgrade.
 var ErrOldSilos = errors.New("the ledger takes changes of devices when all silos have been upgraded")
 
-// holds returns what sends devices their variables, and hands their changes in.
-func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
+// newHolds returns the part that sends devices the variables that they hold, and commits the changes that they push.
+func (s *Edges) newHolds(clients *gateway.Clients) *gateway.Holds {
 	return gateway.NewHolds(gateway.HoldsConfig{
 		Kinds: s.Kinds, Variables: s.Variables, MaxMessage: s.MaxMessage,
-		Presence: s.presence, Counted: s.Ledger.Counted, Became: s.Ledger.Became,
+		Presence: s.variablePresence, Counted: s.Ledger.Counted, Became: s.Ledger.Became,
 		MayApply: s.Builds.MayApply,
 		MayGroup: func() error {
 			if s.Membership.Format() < versions.FormatOfGroups {
@@ -38,7 +38,7 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 			}
 			return s.Ledger.Tombstone(owner, device), s.Ledger.Halted()
 		},
-		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friends(), Cuts: s.cutsConfig(),
+		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friendsConfig(), Cuts: s.cutsConfig(),
 		Committed: func(variable wire.ID, pos uint64) {
 			s.Variables.Committed(variable, pos)
 			clients.Committed(variable, pos)

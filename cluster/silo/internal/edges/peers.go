@@ -19,11 +19,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file serves the peers of a principal: it relays their signals between silos, and keeps what their tickets are derived
-// from. That is the cluster's key and an epoch for each principal, all records of ledger 0.
+// This file serves the peers of a principal. It relays their signals between silos, and stores the secrets from which their
+// tickets are derived: the cluster's key, and a ticket epoch for each principal. All of these are records of ledger 0.
 
 // PeerPart lets edge nodes of one principal find and trust each other. Until it is called, the silo drops the signals of
 // other silos, as older releases do.
@@ -42,13 +42,13 @@ func (s *Edges) PeerPart() gateway.Part {
 func (s *Edges) RelaySignal(b []byte) {
 	for _, m := range s.Self.Views.Current().Living() {
 		if m.ID != s.Self.ID {
-			_ = s.Self.Peers.With(link.ServiceSignals).Notify(m.ID, b) // nodes try again
+			_ = s.Self.Peers.With(link.ServiceSignals).Notify(m.ID, b) // if the signal is lost, the edge nodes retry
 		}
 	}
 }
 
-// PeerKey returns the cluster's key for tickets, and makes it at the first need. It is written once, so any replica that has
-// it is right.
+// PeerKey returns the cluster's key for tickets, and creates the key on first use. The key is written once, so any replica that
+// has it is up to date.
 func (s *Edges) PeerKey(ctx context.Context) ([]byte, error) {
 	if _, key, ok := s.Ledger.Get(ledgers.PeerKeyRecord); ok {
 		return key, nil
@@ -65,18 +65,18 @@ func (s *Edges) PeerKey(ctx context.Context) ([]byte, error) {
 		key := make([]byte, 32)
 		_, _ = rand.Read(key) // it never fails
 
-		// The write has read that there is none, so the first of several wins.
+		// The write is conditional on there being no key yet, so the first of several concurrent writes wins.
 		switch _, err := s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: ledgers.PeerKeyRecord}}, []commit.Write{{Key: ledgers.PeerKeyRecord, Value: key}}); {
 		case err == nil:
 			return key, nil
-		case !errors.Is(err, blocks.ErrStale):
+		case !errors.Is(err, txnhost.ErrStale):
 			return nil, err
 		}
 	}
 }
 
-// epochRecord is where the ledger keeps what a principal's tickets are derived from besides the key. There is none until
-// they have ended once.
+// epochRecord returns the key under which the ledger stores a principal's ticket epoch, from which the principal's tickets are
+// derived together with the peer key. There is no such record until those tickets have been invalidated once.
 func epochRecord(principal string) commit.StateKey {
 	return epochRecordOf(sha256.Sum256([]byte(principal)))
 }
@@ -85,8 +85,8 @@ func epochRecordOf(hash [sha256.Size]byte) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), fmt.Sprintf("%x", hash)), State: wire.PlaceState}
 }
 
-// ticketEpoch returns the epoch of a principal. It asks the leader: a replica that is behind would give out a ticket that
-// has ended.
+// ticketEpoch returns the ticket epoch of a principal. It asks the leader: a replica that is behind would issue a ticket that has
+// been invalidated.
 func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
@@ -96,15 +96,16 @@ func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, erro
 		return epoch, err
 	}
 
-	_, common, err := s.Hosts.Blocks.Load(ctx, epochRecordOf(revocation{}.Epoch)) // It changes when all tickets end.
+	_, common, err := s.Hosts.Blocks.Load(ctx, epochRecordOf(revocation{}.Epoch)) // This epoch changes when all tickets are invalidated.
 	return slices.Concat(epoch, common), err
 }
 
-// EndTickets gives a principal other tickets, and tells its devices. The devices of a principal share their secrets, so the
-// ticket of one cannot end alone. Its certificates and grants for friends end too, and so do its addresses of files.
+// EndTickets replaces a principal's tickets, and notifies its devices. The devices of a principal share their secrets, so the
+// ticket of one device cannot be invalidated by itself. The principal's certificates, its grants for friends and its signed file
+// URLs end too.
 func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	_, key, err := s.Hosts.Blocks.Load(ctx, ledgers.PeerKeyRecord)
-	if err == nil && len(key) == 0 && !s.HasStaff { // nobody has ever had a ticket or an address
+	if err == nil && len(key) == 0 && !s.HasStaff { // no ticket or signed URL has ever been issued
 		return nil
 	}
 
@@ -127,11 +128,11 @@ func (s *Edges) replaceEpoch(ctx context.Context, record commit.StateKey) error 
 	return s.changeRecord(ctx, record, func(previous []byte) ([]byte, error) { return nextEpoch(previous), ctx.Err() })
 }
 
-// loginRefused ends the tickets of a principal. It tries until ctx ends.
+// loginRefused ends the tickets of a principal. It retries until ctx ends.
 func (s *Edges) loginRefused(ctx context.Context, principal string) {
-	for pause := time.Second; ; pause = backoff.Next(pause, time.Minute) {
-		try, cancel := link.Bounded(ctx)
-		err := s.EndTickets(try, principal)
+	for delay := time.Second; ; delay = backoff.Next(delay, time.Minute) {
+		attemptCtx, cancel := link.Bounded(ctx)
+		err := s.EndTickets(attemptCtx, principal)
 		cancel()
 
 		if err == nil || ctx.Err() != nil {
@@ -139,7 +140,7 @@ func (s *Edges) loginRefused(ctx context.Context, principal string) {
 		}
 
 		s.Self.Log.Warn("a login was refused, and its ticket for peers has not ended yet", "principal", principal, "error", err)
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return
 		}
 	}

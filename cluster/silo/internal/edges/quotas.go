@@ -8,31 +8,31 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 )
 
-// newQuotas returns the accounts of this incarnation's principals.
+// newQuotas returns the quota accounts of this incarnation's principals.
 func (s *Edges) newQuotas() *gateway.Quotas {
 	return gateway.NewQuotas(gateway.QuotasConfig{
 		Each: s.Quota, Of: s.QuotaOf, Calls: s.Hosts.Grains.Calls, CallBytes: s.Hosts.Grains.CallBytes, Ledger: s.Ledger, Logger: s.Self.Log,
-		Silos: func() int { return len(s.Self.Views.Current().Living()) }, DiskFull: (&diskGauge{dir: s.Dir}).full, Simulated: s.Simulated,
+		Silos: func() int { return len(s.Self.Views.Current().Living()) }, DiskFull: (&diskGauge{dir: s.Dir}).isNearlyFull, Simulated: s.Simulated,
 	})
 }
 
-// diskGauge says from memory whether the disk is nearly full: less than a tenth is free, and less than 8 GiB.
+// diskGauge reports, from a cached value, whether the disk is nearly full: less than a tenth is free, and less than 8 GiB.
 type diskGauge struct {
-	dir          disks.Dir
-	looked       atomic.Int64 // when, in Unix seconds
-	looks, short atomic.Bool  // a look is under way; the disk was nearly full at the last one
+	dir                  disks.Dir
+	lastCheck            atomic.Int64 // the time of the last check, in Unix seconds
+	checking, nearlyFull atomic.Bool  // a check is running; the disk was nearly full at the last check
 }
 
-// full returns the result of the last look. It begins another in the background, once a second at most.
-func (g *diskGauge) full() bool {
-	if now := time.Now().Unix(); g.dir.Path != "" && g.looked.Swap(now) != now && !g.looks.Swap(true) {
+// isNearlyFull returns the result of the last check. It starts another check in the background, at most once per second.
+func (g *diskGauge) isNearlyFull() bool {
+	if now := time.Now().Unix(); g.dir.Path != "" && g.lastCheck.Swap(now) != now && !g.checking.Swap(true) {
 		go func() {
-			defer g.looks.Store(false)
+			defer g.checking.Store(false)
 			if u, err := g.dir.FS.GetDiskUsage(g.dir.Path); err == nil {
-				g.short.Store(u.AvailBytes < min(u.TotalBytes/10, 8<<30))
+				g.nearlyFull.Store(u.AvailBytes < min(u.TotalBytes/10, 8<<30))
 			}
 		}()
 	}
 
-	return g.short.Load()
+	return g.nearlyFull.Load()
 }

@@ -20,29 +20,31 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file carries revocations and rechecks to linked regions. Each is an element of the global variable builtin.Revocations,
-// so it arrives after the writes that came before it.
+// This file sends revocations and rechecks to linked regions. Each is an element of the global variable builtin.Revocations, so
+// it arrives after the writes that came before it.
 //
 //   - While that variable cannot be written, revocations wait in a record of ledger 0. The leader sends them later.
 //   - Each silo ends its own sessions while it applies the delta, before its variables get any later write. It ends all of its
 //     sessions if it gets states in place of the deltas: from another region, or in a snapshot of its own ledger.
-//   - It also relays them to the other silos, whose ledgers may be behind: see relay.go.
-//   - Tickets and grants are stored, so the leader ends them. It reads the variable, and notes in a record what it has done.
+//   - Each silo also relays the revocations to the other silos, whose ledgers may be behind: see relay.go.
+//   - Tickets and grants are stored, so the leader ends them. It reads the variable, and stores in a record which revocations it
+//     has processed.
 //
 // The variable and both records keep only the latest revocations, and only hashes of the names. A region that may have missed
-// older ones ends all tickets and grants.
+// older revocations ends all tickets and grants.
 
-// mostRevocations is how many revocations of one origin are kept.
-const mostRevocations = 1024
+// maxRevocations is how many revocations of one origin are kept.
+const maxRevocations = 1024
 
 var (
 	revocationsID = wire.NewID(builtin.Revocations, "")
-	// Both records are sequences of encoded revocations. They have a kind that release 0.4 knows, or its erasures would fail.
+	// Both records are sequences of encoded revocations. They have a kind that release 0.4 knows, because its erasures would fail
+	// otherwise.
 	unsentRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "unsent revocations"), State: wire.PlaceState}
 	doneRecord   = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "done revocations"), State: wire.PlaceState}
 )
@@ -58,7 +60,7 @@ type revocation struct {
 	Kind, Key uint64
 	Written   wire.Written      // of a variable or a view
 	Subject   grant.Subject     // of the grants that end
-	Epoch     [sha256.Size]byte // names the epochRecord of a principal
+	Epoch     [sha256.Size]byte // identifies the epochRecord of a principal
 }
 
 var revocationBytes = binary.Size(revocation{})
@@ -75,49 +77,49 @@ func decodeRevocation(element string) (r revocation) {
 }
 
 func elementsOf(record []byte) (all []string) {
-	for one := range slices.Chunk(record, revocationBytes) {
-		all = append(all, string(one))
+	for element := range slices.Chunk(record, revocationBytes) {
+		all = append(all, string(element))
 	}
 	return all
 }
 
 func recordOf(elements []string) []byte { return []byte(strings.Join(elements, "")) }
 
-// without returns the elements of all that are not among some.
-func without(all, some []string) []string {
-	some = slices.Sorted(slices.Values(some))
-	return slices.DeleteFunc(slices.Clone(all), func(one string) bool {
-		_, found := slices.BinarySearch(some, one)
+// without returns the elements of all that are not in excluded.
+func without(all, excluded []string) []string {
+	excluded = slices.Sorted(slices.Values(excluded))
+	return slices.DeleteFunc(slices.Clone(all), func(element string) bool {
+		_, found := slices.BinarySearch(excluded, element)
 		return found
 	})
 }
 
-// TellRegions has the linked regions carry out an OrderEndSessions or an OrderRecheck. It requires a majority of this region's
+// TellRegions makes the linked regions execute an OrderEndSessions or an OrderRecheck. It requires a majority of this region's
 // silos, and waits for no other region. ctx must have a deadline.
-func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) error {
+func (s *Edges) TellRegions(ctx context.Context, order byte, subject wire.ID) error {
 	regions := s.Hosts.Regions
 	if len(regions.Linked()) == 0 {
 		return nil
 	}
 
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{} }) // The caller's level and token are for its own variables.
-	kind, _ := wire.SplitGroup(about.Kind())                                               // the whole view is rechecked
+	kind, _ := wire.SplitGroup(subject.Kind())                                             // the whole view is rechecked
 	r := revocation{
-		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(about.Key()),
-		Written: wire.WrittenOf(about), Subject: grant.OfVariable(signing.Scheme{}, about), Epoch: sha256.Sum256([]byte(about.Key())),
+		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(subject.Key()),
+		Written: wire.WrittenOf(subject), Subject: grant.OfVariable(signing.Scheme{}, subject), Epoch: sha256.Sum256([]byte(subject.Key())),
 	}
 
-	end, _ := ctx.Deadline()
-	half, cancel := context.WithTimeout(ctx, time.Until(end)/2) // leaves time to store it
+	deadline, _ := ctx.Deadline()
+	halfCtx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2) // leaves time to store the revocation if sending fails
 	defer cancel()
 
-	if s.sendUntilDone(half, r) == nil {
+	if s.sendUntilDone(halfCtx, r) == nil {
 		return nil
 	}
 
 	err := s.changeRecord(ctx, unsentRecord, func(record []byte) ([]byte, error) {
 		unsent := append(elementsOf(record), r.encode())
-		if len(unsent) > mostRevocations { // One that ends all sessions replaces the oldest two.
+		if len(unsent) > maxRevocations { // A revocation that ends all sessions replaces the two oldest.
 			unsent = slices.Replace(unsent, 0, 2, revocation{Origin: r.Origin, Time: r.Time}.encode())
 		}
 		return recordOf(unsent), nil
@@ -126,7 +128,8 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 		return fmt.Errorf("storing it for the other regions: %w", err)
 	}
 
-	// Later writes can overtake a revocation that waits in the record. That only counts as success if it cannot be sent at all.
+	// Later writes can overtake a revocation that waits in the record. So storing it only counts as success if the revocation
+	// cannot be sent at all.
 	if err := s.sendUntilDone(ctx, r); err != nil && err != errNotShared {
 		return fmt.Errorf("the other regions may get it only after later writes (%s). Try again: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
@@ -134,7 +137,8 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 	return nil
 }
 
-// errNotShared says that this region is not ready, that no other has answered yet, or that a silo's build lacks the variable.
+// errNotShared means that this region is not ready, that no other region has answered yet, or that a silo's build lacks the
+// variable.
 var errNotShared = errors.New("revocations cannot be sent yet")
 
 // sendUntilDone repeats send until it succeeds or ctx ends. It returns errNotShared at once.
@@ -149,38 +153,38 @@ func (s *Edges) sendUntilDone(ctx context.Context, r revocation) error {
 			err = s.send(ctx, []string{r.encode()})
 		}
 
-		if err == nil || !backoff.Sleep(ctx, orderAgain) {
+		if err == nil || !backoff.Sleep(ctx, orderRetryDelay) {
 			return err
 		}
 	}
 }
 
-// send adds revocations to the variable, and removes the oldest of this origin.
+// send adds revocations to the variable, and removes the oldest revocations of this origin.
 func (s *Edges) send(ctx context.Context, elements []string) error {
-	here := wire.NewPlace(&s.Hosts.Engine)
-	all, err := builtin.Read(ctx, here, revocationsID)
+	place := wire.NewPlace(&s.Hosts.Engine)
+	all, err := builtin.Read(ctx, place, revocationsID)
 	if err != nil {
 		return err
 	}
 
-	own := slices.DeleteFunc(without(all, elements), func(one string) bool { return !s.isOwn(one) })
-	return builtin.Change(ctx, here, revocationsID, elements, own[:max(0, len(own)+len(elements)-mostRevocations)])
+	own := slices.DeleteFunc(without(all, elements), func(element string) bool { return !s.isOwn(element) })
+	return builtin.Change(ctx, place, revocationsID, elements, own[:max(0, len(own)+len(elements)-maxRevocations)])
 }
 
-// isOwn says whether this cluster has made a revocation, and therefore has carried it out already.
+// isOwn reports whether this cluster has created a revocation, and has therefore already executed it.
 func (s *Edges) isOwn(element string) bool {
 	return decodeRevocation(element).Origin == uint64(s.Hosts.Regions.Actor())
 }
 
-// FollowRegions carries out the revocations of linked regions until the incarnation ends. It does not wait.
+// FollowRegions executes the revocations of linked regions until the incarnation ends. It returns immediately.
 func (s *Edges) FollowRegions() {
 	if s.Kinds[builtin.Revocations].Variable() == nil {
 		return
 	}
 
-	s.revoked.Store(true)
+	s.revocationsPending.Store(true)
 	s.startRelay()
-	s.Hosts.Ledgers.FSM.Watch(s.applying)
+	s.Hosts.Ledgers.FSM.Watch(s.onApply)
 
 	failing := new(wire.Failing)
 	s.Hosts.Health.Watch(func(f *wire.Findings) {
@@ -191,19 +195,19 @@ func (s *Edges) FollowRegions() {
 	})
 
 	s.Hosts.Life.Go(func() {
-		s.Hosts.Life.Repeat(time.Second, func() { failing.Note(s.tendRevocations(s.Hosts.Life.Context())) })
+		s.Hosts.Life.Repeat(time.Second, func() { failing.Note(s.processRevocations(s.Hosts.Life.Context())) })
 	})
 }
 
-// applying is called with the deltas of each entry of ledger 0, before the variables get them. The ledger waits meanwhile.
-func (s *Edges) applying(deltas []variables.Delta, snapshot bool) {
+// onApply is called with the deltas of each entry of ledger 0, before the variables get them. The ledger waits meanwhile.
+func (s *Edges) onApply(deltas []variablehost.Delta, snapshot bool) {
 	r := s.Ledger.Region()
 	var arrived []revocation // the zero value ends all sessions
-	if r.IsGlobal(builtin.Revocations) && (snapshot || r.Stage.Whole && !s.joining) {
+	if r.IsGlobal(builtin.Revocations) && (snapshot || r.Stage.Whole && !s.mergingStates) {
 		arrived = append(arrived, revocation{})
 	}
 
-	s.joining = r.Stage.Whole
+	s.mergingStates = r.Stage.Whole
 	for _, d := range deltas {
 		if d.Variable != revocationsID {
 			continue
@@ -223,42 +227,43 @@ func (s *Edges) applying(deltas []variables.Delta, snapshot bool) {
 		return
 	}
 
-	s.revoked.Store(true)
-	if !snapshot { // Otherwise it is this silo that was behind.
+	s.revocationsPending.Store(true)
+	if !snapshot { // With a snapshot, it is this silo that was behind, so there is nothing to relay.
 		s.relay(s.Ledger.Pos(), arrived)
 	}
 
-	s.carryOut(arrived)
+	s.executeRevocations(arrived)
 }
 
-// carryOut ends or rechecks the sessions of this silo that revocations of other regions concern.
-func (s *Edges) carryOut(revocations []revocation) {
-	all := false
+// executeRevocations ends or rechecks the sessions on this silo that revocations from other regions affect.
+func (s *Edges) executeRevocations(revocations []revocation) {
+	endAll := false
 	principals := map[uint64]bool{}
 	rechecks := map[gateway.HashedID]wire.Written{}
-	for _, one := range revocations {
-		switch one.Order {
+	for _, r := range revocations {
+		switch r.Order {
 		case OrderEndSessions:
-			principals[one.Key] = true
+			principals[r.Key] = true
 		case OrderRecheck:
-			rechecks[gateway.HashedID{Kind: one.Kind, Key: one.Key}] |= one.Written
+			rechecks[gateway.HashedID{Kind: r.Kind, Key: r.Key}] |= r.Written
 		default:
-			all = true
+			endAll = true
 		}
 	}
 
 	s.endHashed(principals)
 	switch host := s.hostForOrder(); {
 	case host == nil:
-	case all:
+	case endAll:
 		host.EndAllSessions()
 	case len(rechecks) > 0:
 		host.RecheckHashed(s.Kinds, rechecks)
 	}
 }
 
-// tendRevocations does the leader's part.
-func (s *Edges) tendRevocations(ctx context.Context) error {
+// processRevocations does the leader's periodic work: it sends the revocations that have had to wait, and ends the tickets and
+// grants that other regions have revoked. It does nothing on other silos.
+func (s *Edges) processRevocations(ctx context.Context) error {
 	if !s.LedgerLog.IsLeader() {
 		return nil
 	}
@@ -266,20 +271,20 @@ func (s *Edges) tendRevocations(ctx context.Context) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
-	unsent := s.sendUnsent(ctx)
-	if !s.Hosts.Regions.Has(builtin.Revocations) || !s.revoked.Swap(false) {
-		return unsent
+	sendErr := s.sendUnsent(ctx)
+	if !s.Hosts.Regions.Has(builtin.Revocations) || !s.revocationsPending.Swap(false) {
+		return sendErr
 	}
 
 	err := s.endForeignTickets(ctx)
 	if err != nil {
-		s.revoked.Store(true)
+		s.revocationsPending.Store(true)
 	}
 
-	return errors.Join(unsent, err)
+	return errors.Join(sendErr, err)
 }
 
-// sendUnsent sends the revocations that have had to wait, or says why it cannot.
+// sendUnsent sends the revocations that have had to wait, or returns the reason why it cannot.
 func (s *Edges) sendUnsent(ctx context.Context) error {
 	regions := s.Hosts.Regions
 	_, record, _ := s.Ledger.Get(unsentRecord)
@@ -298,7 +303,7 @@ func (s *Edges) sendUnsent(ctx context.Context) error {
 		return err
 	}
 
-	return s.changeRecord(ctx, unsentRecord, func(now []byte) ([]byte, error) { return recordOf(without(elementsOf(now), sent)), nil })
+	return s.changeRecord(ctx, unsentRecord, func(current []byte) ([]byte, error) { return recordOf(without(elementsOf(current), sent)), nil })
 }
 
 // endForeignTickets ends the tickets and grants that other regions have revoked.
@@ -306,7 +311,7 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has && !s.HasStaff { // nobody has ever had a ticket or a grant
+	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has && !s.HasStaff { // no ticket or grant has ever been issued
 		return nil
 	}
 
@@ -325,15 +330,15 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 		return s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(foreign), nil })
 	}
 
-	for some := range slices.Chunk(without(foreign, done), 32) {
-		for _, element := range some {
+	for batch := range slices.Chunk(without(foreign, done), 32) {
+		for _, element := range batch {
 			if err := s.endTicketsOf(ctx, decodeRevocation(element)); err != nil {
 				return err
 			}
 		}
 
 		trimmed := without(done, foreign)
-		done = append(without(done, trimmed), some...)
+		done = append(without(done, trimmed), batch...)
 		if err := s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(done), nil }); err != nil {
 			return err
 		}
@@ -342,13 +347,13 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	return nil
 }
 
-// mayHaveMissed says whether an origin may have removed revocations that were not done here. It removes the oldest first, and only
-// when it has mostRevocations. all is sorted.
+// mayHaveMissed reports whether an origin may have removed revocations that were not processed here. An origin removes the oldest
+// first, and only when it has maxRevocations. all is sorted.
 func mayHaveMissed(all, done []string) bool {
-	for i := 0; i+mostRevocations <= len(all); i++ {
+	for i := 0; i+maxRevocations <= len(all); i++ {
 		origin := decodeRevocation(all[i]).Origin
 		oldest := i == 0 || decodeRevocation(all[i-1]).Origin != origin
-		if oldest && decodeRevocation(all[i+mostRevocations-1]).Origin == origin && !slices.Contains(done, all[i]) {
+		if oldest && decodeRevocation(all[i+maxRevocations-1]).Origin == origin && !slices.Contains(done, all[i]) {
 			return true
 		}
 	}
@@ -359,11 +364,11 @@ func mayHaveMissed(all, done []string) bool {
 // endTicketsOf is EndTickets or EndGrants for a revocation of another region.
 func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
 	if r.Order != OrderEndSessions && r.Order != OrderRecheck {
-		r = revocation{} // Its key, subject and epoch stand for everybody.
+		r = revocation{} // The zero key, subject and epoch stand for all principals.
 	}
 
-	noted, err := s.endGrants(ctx, r.Subject)
-	if err == nil && noted {
+	recorded, err := s.endGrants(ctx, r.Subject)
+	if err == nil && recorded {
 		err = s.OrderAll(ctx, orderRenewTickets, wire.ID{})
 	}
 
@@ -374,6 +379,6 @@ func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
 		return err
 	}
 
-	// A device that has connected again in the meantime has the old ticket.
+	// A device that has reconnected in the meantime has the old ticket.
 	return s.OrderAll(ctx, orderEndHashed, wire.NewID("", strconv.FormatUint(r.Key, 10)))
 }

@@ -14,34 +14,35 @@ import (
 )
 
 // A silo that is cut off from the ledger's leader applies no revocations of other regions, but its sessions still get changes
-// from replicas on other silos. So each silo relays the revocations that it applies to all others. A silo that is behind carries
-// them out early. It then allows none of the reads that they concern until its ledger has caught up, because its hooks may not see
-// the write that has ended the right.
+// from replicas on other silos. So each silo relays the revocations that it applies to all other silos. A silo that is behind
+// executes them early. It then allows none of the reads that they affect until its ledger has caught up, because its hooks may
+// not see the write that has removed the permission.
 //
-// The ledger does not wait for the relay, or one slow silo would delay all transactions. So a change that arrives in the region
-// together with a revocation can still reach such a session first.
+// The ledger does not wait for the relay, because otherwise one slow silo would delay all transactions. So a change that arrives
+// in the region together with a revocation can still reach such a session first.
 
 const (
-	// relayQueue is how many orders may wait for the goroutine that sends them. Further ones are left to the ledger.
-	relayQueue = 256
-	// mostRelayed is how many revocations one order has.
-	mostRelayed = 256
-	// earlyWait is how long a read waits for the ledger. The session then asks again.
-	earlyWait = time.Second
+	// relayQueueSize is how many orders may wait for the goroutine that sends them. Further orders are dropped, and the other
+	// silos get those revocations from the ledger.
+	relayQueueSize = 256
+	// maxRelayed is the maximum number of revocations in one order.
+	maxRelayed = 256
+	// ledgerWaitTimeout is how long a read waits for the ledger. The session then asks again.
+	ledgerWaitTimeout = time.Second
 )
 
-// startRelay sends what relay is given, until the incarnation ends.
+// startRelay starts the goroutine that sends the orders that relay queues, until the incarnation ends.
 func (s *Edges) startRelay() {
 	life := s.Hosts.Life
-	s.toRelay = make(chan []byte, relayQueue)
+	s.toRelay = make(chan []byte, relayQueueSize)
 	life.Go(func() {
-		var sent sync.WaitGroup
-		defer sent.Wait()
+		var wg sync.WaitGroup
+		defer wg.Wait()
 
 		for {
 			select {
 			case order := <-s.toRelay:
-				sent.Go(func() {
+				wg.Go(func() {
 					ctx, cancel := link.Bounded(life.Context())
 					defer cancel()
 					_ = s.orderOthers(ctx, order) // A silo that does not answer gets no changes from this one either.
@@ -53,12 +54,12 @@ func (s *Edges) startRelay() {
 	})
 }
 
-// relay passes on the revocations of one entry of ledger 0. It does not wait.
+// relay passes on the revocations of one entry of ledger 0. It does not block.
 func (s *Edges) relay(pos uint64, revocations []revocation) {
-	for some := range slices.Chunk(revocations, mostRelayed) {
+	for batch := range slices.Chunk(revocations, maxRelayed) {
 		var record []byte
-		for _, one := range some {
-			record = append(record, one.encode()...)
+		for _, r := range batch {
+			record = append(record, r.encode()...)
 		}
 
 		select {
@@ -68,24 +69,25 @@ func (s *Edges) relay(pos uint64, revocations []revocation) {
 	}
 }
 
-// takeRelayed carries out an orderRelayed.
-func (s *Edges) takeRelayed(about wire.ID) error {
-	pos, err := strconv.ParseUint(about.Kind(), 10, 64)
+// executeRelayed executes an orderRelayed.
+func (s *Edges) executeRelayed(subject wire.ID) error {
+	pos, err := strconv.ParseUint(subject.Kind(), 10, 64)
 	if err != nil || pos <= s.Hosts.Ledgers.FSM.Drained() {
 		return err
 	}
 
 	var revocations []revocation
-	for _, element := range elementsOf([]byte(about.Key())) {
+	for _, element := range elementsOf([]byte(subject.Key())) {
 		revocations = append(revocations, decodeRevocation(element))
 	}
 
 	s.early.add(pos, revocations, s.Hosts.Ledgers.FSM.Drained())
-	s.carryOut(revocations)
+	s.executeRevocations(revocations)
 	return nil
 }
 
-// afterRelayed returns a hook that is asked only when the ledger has the relayed revocations that concern a read.
+// afterRelayed wraps a hook, so that it is called only once this silo's ledger has applied the relayed revocations that affect a
+// read.
 func (s *Edges) afterRelayed(hook func(context.Context, wire.Reading) error) func(context.Context, wire.Reading) error {
 	if hook == nil {
 		return nil
@@ -93,9 +95,9 @@ func (s *Edges) afterRelayed(hook func(context.Context, wire.Reading) error) fun
 
 	return func(ctx context.Context, r wire.Reading) error {
 		if pos := s.early.position(r, s.Hosts.Ledgers.FSM.Drained()); pos != 0 {
-			soon, cancel := context.WithTimeout(ctx, earlyWait)
+			waitCtx, cancel := context.WithTimeout(ctx, ledgerWaitTimeout)
 			defer cancel()
-			if s.LedgerLog.WaitApplied(soon, pos) != nil {
+			if s.LedgerLog.WaitApplied(waitCtx, pos) != nil {
 				return fmt.Errorf("the silo has yet to apply a revocation of another region. Try again, or at another silo: %w", wire.ErrNotExecuted)
 			}
 		}
@@ -104,15 +106,15 @@ func (s *Edges) afterRelayed(hook func(context.Context, wire.Reading) error) fun
 	}
 }
 
-// earlyRevocations has the positions in ledger 0 of the revocations that were carried out early.
+// earlyRevocations has the positions in ledger 0 of the revocations that were executed early.
 type earlyRevocations struct {
-	mu                sync.Mutex
-	latest            uint64
-	everybody, views  uint64            // A recheck of a variable concerns the views over it too.
-	principals, kinds map[uint64]uint64 // by their gateway.HashOf
+	mu                   sync.Mutex
+	latest               uint64
+	allPrincipals, views uint64            // A recheck of a variable concerns the views over it too.
+	principals, kinds    map[uint64]uint64 // by their gateway.HashOf
 }
 
-// add forgets the earlier revocations if the ledger has applied them all.
+// add records revocations that were executed early. It first forgets the earlier revocations if the ledger has applied them all.
 func (e *earlyRevocations) add(pos uint64, revocations []revocation, applied uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -123,19 +125,19 @@ func (e *earlyRevocations) add(pos uint64, revocations []revocation, applied uin
 	}
 
 	e.latest = max(e.latest, pos)
-	for _, one := range revocations {
-		switch one.Order {
+	for _, r := range revocations {
+		switch r.Order {
 		case OrderEndSessions:
-			e.principals[one.Key] = max(e.principals[one.Key], pos)
+			e.principals[r.Key] = max(e.principals[r.Key], pos)
 		case OrderRecheck:
-			e.kinds[one.Kind], e.views = max(e.kinds[one.Kind], pos), max(e.views, pos)
+			e.kinds[r.Kind], e.views = max(e.kinds[r.Kind], pos), max(e.views, pos)
 		default:
-			e.everybody = max(e.everybody, pos)
+			e.allPrincipals = max(e.allPrincipals, pos)
 		}
 	}
 }
 
-// position returns how far the ledger must be applied before a read is allowed, or 0 if it is that far.
+// position returns how far the ledger must be applied before a read is allowed, or 0 if it has already been applied that far.
 func (e *earlyRevocations) position(r wire.Reading, applied uint64) uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -144,7 +146,7 @@ func (e *earlyRevocations) position(r wire.Reading, applied uint64) uint64 {
 		return 0
 	}
 
-	pos := max(e.everybody, e.principals[gateway.HashOf(r.Principal)], e.kinds[gateway.HashOf(r.Variable.Kind())])
+	pos := max(e.allPrincipals, e.principals[gateway.HashOf(r.Principal)], e.kinds[gateway.HashOf(r.Variable.Kind())])
 	if r.View != "" {
 		pos = max(pos, e.views)
 	}

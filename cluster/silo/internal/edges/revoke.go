@@ -17,26 +17,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A principal's sessions may be on any silo. So what ends or rechecks them is an order, which OrderAll sends to all living
-// silos, and which ServeRevoke carries out on each.
+// A principal's sessions may be on any silo. So they are ended or rechecked by an order, a command that OrderAll sends to all
+// live silos, and that ServeRevoke executes on each silo.
 
-// What a request of link.ServiceRevoke orders. The numbers are sent, so keep them. A principal is sent as the key of an ID.
+// The orders that a request of link.ServiceRevoke can carry. The numbers are sent to other silos, so do not change them. A
+// principal is sent as the key of an ID.
 const (
 	OrderEndSessions  byte = iota + 1 // end the sessions of a principal
-	orderRenewTickets                 // have a principal's devices fetch a new ticket, and all devices with friends the new revocations
+	orderRenewTickets                 // make a principal's devices fetch a new ticket, and all devices with friends the new revocations
 	OrderRecheck                      // ask rules and hooks again about the sessions that read a variable
 	orderCatchUp                      // apply ledger 0 as far as it is committed now
 	orderEndHashed                    // end the sessions of the principal whose gateway.HashOf is the key, in decimal
-	orderRelayed                      // carry out the revocations in the key, unless ledger 0 is applied up to the position in the kind
+	orderRelayed                      // execute the revocations in the key, unless ledger 0 is applied up to the position in the kind
 )
 
-// orderAgain is the pause before an order is sent again.
-const orderAgain = 100 * time.Millisecond
+// orderRetryDelay is the delay before an order is sent again.
+const orderRetryDelay = 100 * time.Millisecond
 
-// OrderAll has each living silo carry out an order, and waits for that. A silo that dies meanwhile counts as done: it has
-// lost its sessions, or will before it joins again.
-func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
-	b := link.Revocation{Order: order, About: about}.Append(nil)
+// OrderAll makes each live silo execute an order, and waits for that. A silo that dies meanwhile counts as done: it has lost its
+// sessions, or will lose them before it rejoins.
+func (s *Edges) OrderAll(ctx context.Context, order byte, subject wire.ID) error {
+	b := link.Revocation{Order: order, About: subject}.Append(nil)
 	others := make(chan error, 1)
 	go func() { others <- s.orderOthers(ctx, b) }()
 	_, err := s.ServeRevoke(ctx, b)
@@ -47,26 +48,26 @@ func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
 func (s *Edges) orderOthers(ctx context.Context, b []byte) error {
 	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	failures := make([]error, len(members))
-	var sent sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, m := range members {
-		sent.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
+		wg.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
 	}
 
-	sent.Wait()
+	wg.Wait()
 	return errors.Join(failures...)
 }
 
 // orderOne repeats an order until the silo has answered or is dead, or ctx ends.
 func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
 	for {
-		try, cancel := context.WithTimeout(ctx, time.Second)
-		_, err := s.Self.Peers.With(link.ServiceRevoke).Request(try, m.ID, b)
+		attemptCtx, cancel := context.WithTimeout(ctx, time.Second)
+		_, err := s.Self.Peers.With(link.ServiceRevoke).Request(attemptCtx, m.ID, b)
 		cancel()
 
-		if now, ok := s.Self.Views.Current().Member(m.ID); err == nil || !ok || !now.Alive() {
+		if current, ok := s.Self.Views.Current().Member(m.ID); err == nil || !ok || !current.Alive() {
 			return nil
 		}
-		if !backoff.Sleep(ctx, orderAgain) {
+		if !backoff.Sleep(ctx, orderRetryDelay) {
 			return fmt.Errorf("silo %s has not answered (%s). Try again: %w: %w", m.Addr, wire.WithoutFate(err.Error()), ctx.Err(), wire.ErrUnknown)
 		}
 	}
@@ -91,7 +92,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	if err == nil && r.Order == orderRelayed {
-		return nil, s.takeRelayed(r.About)
+		return nil, s.executeRelayed(r.About)
 	}
 
 	if err == nil && r.Order == orderRenewTickets && r.About.Key() != "" {
@@ -115,18 +116,18 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// endHashed ends all that some principals have open on this silo. They are given by their gateway.HashOf.
+// endHashed ends everything that some principals have open on this silo. The principals are identified by their gateway.HashOf.
 func (s *Edges) endHashed(principals map[uint64]bool) {
 	if len(principals) == 0 {
 		return
 	}
 
-	is := func(principal string) bool { return principals[gateway.HashOf(principal)] }
-	s.Hosts.Grains.EndStreamsWhere(is) // Also without sessions here: one on another silo may read this silo's iterators.
+	isRevoked := func(principal string) bool { return principals[gateway.HashOf(principal)] }
+	s.Hosts.Grains.EndStreamsWhere(isRevoked) // Even without sessions here, because a session on another silo may read this silo's iterators.
 	s.transfers.end(principals)
 
 	for _, source := range s.Logins.Sources() {
-		source.(logins.Cache).ForgetWhere(is)
+		source.(logins.Cache).ForgetWhere(isRevoked)
 	}
 
 	if host := s.hostForOrder(); host != nil {

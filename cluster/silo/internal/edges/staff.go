@@ -12,11 +12,12 @@ import (
 )
 
 // The dashboard refuses a sign-in of staff that is older than the person's last revocation. It finds that time in the principal's
-// epoch, which every revocation replaces, also one from a linked region. Tickets and earlier releases treat an epoch as opaque bytes.
+// ticket epoch, which every revocation replaces, including a revocation from a linked region. Tickets and earlier releases treat
+// an epoch as opaque bytes.
 
 // nextEpoch returns random text, a space, and the time in seconds since 1970. That time never decreases.
 func nextEpoch(previous []byte) []byte {
-	return fmt.Appendf(nil, "%s %d", rand.Text(), latest(time.Now(), timeOfEpoch(previous)).Unix())
+	return fmt.Appendf(nil, "%s %d", rand.Text(), laterOf(time.Now(), timeOfEpoch(previous)).Unix())
 }
 
 // timeOfEpoch returns the zero time if there is no epoch, or if an earlier release has written it.
@@ -30,14 +31,14 @@ func timeOfEpoch(epoch []byte) time.Time {
 	return time.Unix(seconds, 0)
 }
 
-func latest(a, b time.Time) time.Time {
+func laterOf(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-// epochRecordsOf returns the record of a principal, and the one that stands for everybody.
+// epochRecordsOf returns the record of a principal, and the record that applies to all principals.
 func epochRecordsOf(principal string) []commit.StateKey {
 	return []commit.StateKey{epochRecord(principal), epochRecordOf(revocation{}.Epoch)}
 }
@@ -54,7 +55,7 @@ func (a Addresses) RevokedAt(ctx context.Context, principal string) (revoked tim
 		if err != nil {
 			return revoked, err
 		}
-		revoked = latest(revoked, timeOfEpoch(epoch))
+		revoked = laterOf(revoked, timeOfEpoch(epoch))
 	}
 	return revoked, nil
 }
@@ -63,7 +64,7 @@ func (a Addresses) RevokedAt(ctx context.Context, principal string) (revoked tim
 func (a Addresses) LastKnownRevocation(principal string) (revoked time.Time) {
 	for _, record := range epochRecordsOf(principal) {
 		_, epoch, _ := a.Ledger.Get(record)
-		revoked = latest(revoked, timeOfEpoch(epoch))
+		revoked = laterOf(revoked, timeOfEpoch(epoch))
 	}
 	return revoked
 }

@@ -16,18 +16,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 const (
-	// The trails of a silo share trailBytes, and each has leastTrail at least.
-	trailBytes, leastTrail = 64 << 20, 4 << 20
-	// keptMinutes is how long a trail keeps an entry, and how long it outlasts its last reader.
-	keptMinutes = 15
-	// spreadEvery is how often the other silos hear that somebody reads.
-	spreadEvery = time.Second
-	// patience is how long a request waits for the ledger. It outlasts the recovery of a prepare.
-	patience = 5 * time.Second
+	// The trails of a silo share totalTrailBytes, but each gets at least minTrailBytes.
+	totalTrailBytes, minTrailBytes = 64 << 20, 4 << 20
+	// retentionMinutes is how long a trail keeps an entry, and how long it outlasts its last reader.
+	retentionMinutes = 15
+	// notifyEvery is how often the other silos are notified that there is a reader.
+	notifyEvery = time.Second
+	// waitTimeout is how long a request waits for the ledger. It outlasts the recovery of a prepare.
+	waitTimeout = 5 * time.Second
 )
 
 // Config is what [Feeds] depends on.
@@ -35,17 +35,17 @@ type Config struct {
 	Self    *identity.Self
 	Life    *lifetime.Life
 	Ledgers *ledgers.Set
-	Blocks  *blocks.Coordinator
+	Blocks  *txnhost.Coordinator
 }
 
 // Feeds has the trails of an incarnation.
 type Feeds struct {
 	Config
 
-	mu     sync.Mutex                // before those of ledgers
-	trails map[*commit.Ledger]*trail // nil while nobody reads
-	read   time.Time                 // when somebody last read
-	spread time.Time                 // when the other silos were last told of that
+	mu           sync.Mutex                // acquired before the locks of ledgers
+	trails       map[*commit.Ledger]*trail // nil while there is no reader
+	lastRead     time.Time                 // the time of the last read
+	lastNotified time.Time                 // when the other silos were last notified of a read
 }
 
 // New returns the Feeds of an incarnation. It starts nothing.
@@ -56,7 +56,7 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 	reply := &records.FeedReply{Cluster: s.Ledgers.Cluster}
 	if q.Op == records.FeedSchemas {
 		s.Ledgers.Ledger.Records(func(w commit.Write) {
-			if kind, elsewhere := blocks.HomeOf(w); elsewhere {
+			if kind, elsewhere := txnhost.HomeOf(w); elsewhere {
 				reply.Provided = append(reply.Provided, kind)
 			}
 		})
@@ -64,20 +64,20 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 		return reply, nil
 	}
 
-	r, t := s.keep(q.Ledger)
+	r, t := s.keepTrails(q.Ledger)
 	switch {
 	case q.Op == records.FeedKeep:
 		return reply, nil
 	case r == nil:
 		return nil, fmt.Errorf("it has no replica of ledger %d", q.Ledger)
-	// Only the requests for ledger 0 are passed on. One is enough, because keep starts the trails of all ledgers.
+		// Only the requests for ledger 0 are passed on. One is enough, because keepTrails starts the trails of all ledgers.
 	case q.Ledger == 0:
-		s.tellOthers()
+		s.notifyOthers()
 	}
 
 	leader, _ := s.Self.LeaderIn(r.Group)
 	reply.Leader = leader.Addr
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 
 	switch q.Op {
@@ -91,17 +91,17 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 		return reply, copyPage(ctx, r, q, reply)
 	}
 
-	return nil, fmt.Errorf("%.50q is no step of a feed that this build knows", q.Op)
+	return nil, fmt.Errorf("%.50q is not a step of a feed that this build knows", q.Op)
 }
 
-// readTrail answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If
-// that is 0, it catches up, and tells the reader which position that was. Lost says that the trail does not pass q.After.
+// readTrail answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If that
+// is 0, it catches up, and tells the reader which position that was. The reply has Lost if the trail does not contain q.After.
 func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q records.FeedRequest, reply *records.FeedReply) (err error) {
 	reply.Until = q.Until
 	if q.Until == 0 {
 		reply.Until, err = s.catchUp(ctx, r, q.Settled)
 	} else {
-		err = reach(ctx, r, q.Until)
+		err = awaitPosition(ctx, r, q.Until)
 	}
 
 	if err != nil {
@@ -109,19 +109,19 @@ func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q r
 	}
 
 	entries, reached, ok := t.page(q.After)
-	reply.Entries = concerning(entries, q.Kinds)
+	reply.Entries = filterByKinds(entries, q.Kinds)
 	reply.Reached = reached
 	reply.Lost = !ok
 
 	return nil
 }
 
-// catchUp waits until a replica has all that is committed now, and returns its position. With settled it also waits until
+// catchUp waits until a replica has everything that is committed now, and returns its position. With settled it also waits until
 // the prepares that the replica has now are finished.
 func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, settled bool) (uint64, error) {
 	pos, err := s.Blocks.Position(ctx, r.Number)
 	if err == nil {
-		err = reach(ctx, r, pos)
+		err = awaitPosition(ctx, r, pos)
 	}
 	if err == nil && settled {
 		err = r.Ledger.AwaitPrepared(ctx)
@@ -130,8 +130,8 @@ func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, settled bool) (
 	return r.Ledger.Pos(), err
 }
 
-// reach waits until a replica has applied a position.
-func reach(ctx context.Context, r *ledgers.Replica, pos uint64) error {
+// awaitPosition waits until a replica has applied a position.
+func awaitPosition(ctx context.Context, r *ledgers.Replica, pos uint64) error {
 	if err := r.Group.WaitApplied(ctx, pos); err != nil {
 		return err
 	}
@@ -142,26 +142,25 @@ func reach(ctx context.Context, r *ledgers.Replica, pos uint64) error {
 	return nil
 }
 
-// copyPage answers records.FeedCopy with a page of the present states of one kind. It leaves out the copies that indexes
-// keep.
+// copyPage answers records.FeedCopy with a page of the current states of one kind. It leaves out the copies that indexes keep.
 func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, reply *records.FeedReply) error {
-	if err := reach(ctx, r, q.After.Pos); err != nil {
+	if err := awaitPosition(ctx, r, q.After.Pos); err != nil {
 		return err
 	}
 
 	from := q.From.StateKey()
-	within := commit.OfKind(q.From.Kind)
-	room := records.FeedPage
-	within.From = from.Grain.Key()
-	within.Sorted = true
+	scanRange := commit.OfKind(q.From.Kind)
+	remainingBytes := records.FeedPage
+	scanRange.From = from.Grain.Key()
+	scanRange.Sorted = true
 
-	return r.Ledger.Scan(within, func(w commit.Write) bool {
-		// The scan begins at the grain of q.From, so it skips that grain's earlier states. Next is the first state without
-		// room.
+	return r.Ledger.Scan(scanRange, func(w commit.Write) bool {
+		// The scan begins at the grain of q.From, so it skips that grain's earlier states. Next is the first state that does not
+		// fit into the page.
 		switch state := records.StoredOf(w); {
 		case w.Key.Compare(from) < 0, commit.IsCopy(w.Key.State):
-		case room > 0:
-			reply.States, room = append(reply.States, state), room-state.Size()
+		case remainingBytes > 0:
+			reply.States, remainingBytes = append(reply.States, state), remainingBytes-state.Size()
 		default:
 			reply.Next = &records.Stored{Kind: state.Kind, Key: state.Key, Number: state.Number}
 		}
@@ -170,17 +169,17 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 	})
 }
 
-// keep notes that somebody reads, and gives each replica a trail. It returns the replica and the trail of one ledger, or
-// nil.
-func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
+// keepTrails records that there is a reader, and gives each replica a trail. It returns the replica and the trail of one ledger,
+// or nil.
+func (s *Feeds) keepTrails(number int) (replica *ledgers.Replica, replicaTrail *trail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.read = time.Now()
+	s.lastRead = time.Now()
 	if s.trails == nil {
 		s.trails = map[*commit.Ledger]*trail{}
 		go func() { // ends with the incarnation, or after the last reader
-			for backoff.Sleep(s.Life.Context(), time.Minute) && s.age() {
+			for backoff.Sleep(s.Life.Context(), time.Minute) && s.expireEntries() {
 			}
 		}()
 	}
@@ -192,7 +191,7 @@ func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
 		}
 	}
 
-	limit := max(trailBytes/len(all), leastTrail)
+	limit := max(totalTrailBytes/len(all), minTrailBytes)
 	for _, r := range all {
 		t := s.trails[r.Ledger]
 		if t == nil {
@@ -203,15 +202,15 @@ func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
 
 		t.resize(limit)
 		if r.Number == number {
-			found = r
-			its = t
+			replica = r
+			replicaTrail = t
 		}
 	}
 
-	return found, its
+	return replica, replicaTrail
 }
 
-// Erase takes the values of some grains out of the trails, as far as the replicas have applied their deletion.
+// Erase removes the values of some grains from the trails, as far as the replicas have applied their deletion.
 func (s *Feeds) Erase(grains []wire.ID) {
 	erased := map[wire.ID]bool{}
 	for _, id := range grains {
@@ -226,14 +225,15 @@ func (s *Feeds) Erase(grains []wire.ID) {
 	}
 }
 
-// age is called once a minute. It says whether there are still trails.
-func (s *Feeds) age() bool {
+// expireEntries is called once per minute. It drops old entries, and drops the trails if there has been no reader for too long.
+// It reports whether there are still trails.
+func (s *Feeds) expireEntries() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	isRead := time.Since(s.read) < keptMinutes*time.Minute
+	isRead := time.Since(s.lastRead) < retentionMinutes*time.Minute
 	for ledger, t := range s.trails {
-		t.age(keptMinutes)
+		t.expire(retentionMinutes)
 		if !isRead {
 			ledger.SetTrail(nil)
 		}
@@ -246,26 +246,26 @@ func (s *Feeds) age() bool {
 	return isRead
 }
 
-// tellOthers has all silos keep trails.
-func (s *Feeds) tellOthers() {
+// notifyOthers makes all silos keep trails.
+func (s *Feeds) notifyOthers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if time.Since(s.spread) < spreadEvery {
+	if time.Since(s.lastNotified) < notifyEvery {
 		return
 	}
 
-	s.spread = time.Now()
-	request, _ := json.Marshal(records.Request{Feed: &records.FeedRequest{Op: records.FeedKeep}}) // numbers and texts
+	s.lastNotified = time.Now()
+	request, _ := json.Marshal(records.Request{Feed: &records.FeedRequest{Op: records.FeedKeep}}) // cannot fail: it encodes only numbers and strings
 	for _, m := range s.Self.Views.Current().Living() {
 		if m.ID == s.Self.ID {
 			continue
 		}
 
 		go func() {
-			ctx, cancel := context.WithTimeout(s.Life.Context(), patience)
+			ctx, cancel := context.WithTimeout(s.Life.Context(), waitTimeout)
 			defer cancel()
-			_, _ = s.Self.Peers.With(link.ServiceRecords).Request(ctx, m.ID, request) // it is told again
+			_, _ = s.Self.Peers.With(link.ServiceRecords).Request(ctx, m.ID, request) // on failure, a later read notifies it again
 		}()
 	}
 }

@@ -9,47 +9,47 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The ledger calls Begin and Add under its own lock, as it applies its log. Readers call page. A trail drops its oldest
-// entries when it is over its limit of bytes, or when they are too old. A reader that has missed some is told so.
+// The ledger calls Begin and Add under its own lock, as it applies its log. Readers call page. A trail drops its oldest entries
+// when it is over its size limit, or when they are too old. A reader that has missed entries is told so.
 
-// trail has the last entries of one replica. It implements commit.Trail.
+// trail is a buffer of the latest entries of one replica. It implements commit.Trail.
 type trail struct {
-	mu      sync.Mutex      // after that of the ledger
+	mu      sync.Mutex      // acquired after the ledger's lock
 	base    commit.Point    // the point before the first entry
 	entries []records.Entry // all after base; replies share their steps
 	size    int
 	limit   int
-	ages    []uint64 // the last position at each call of age
+	ticks   []uint64 // the last position at each call of expire
 }
 
-func (t *trail) Begin(at commit.Point) {
+func (t *trail) Begin(point commit.Point) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.base = at
+	t.base = point
 	t.entries = nil
 	t.size = 0
-	t.ages = nil
+	t.ticks = nil
 }
 
-func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
-	e := records.Entry{Point: at}
-	for _, from := range steps {
-		step := records.Step{Stage: from.Stage}
-		if from.Stage != commit.StageAlone {
-			step.Block = slices.Clone(from.Sum[:])
+func (t *trail) Add(point commit.Point, steps []commit.TrailStep) {
+	e := records.Entry{Point: point}
+	for _, source := range steps {
+		step := records.Step{Stage: source.Stage}
+		if source.Stage != commit.StageAlone {
+			step.Block = slices.Clone(source.Sum[:])
 		}
 
-		for _, w := range from.Writes {
+		for _, w := range source.Writes {
 			if commit.OfApplication(w.Key.State) && !commit.IsCopy(w.Key.State) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}
 
 			// A new home or a new record of builds may change the answer to FeedSchemas, so the reader is told.
-			_, isHome := blocks.HomeOf(commit.Write{Key: w.Key})
+			_, isHome := txnhost.HomeOf(commit.Write{Key: w.Key})
 			e.Schemas = e.Schemas || isHome || w.Key == builds.Key
 		}
 
@@ -63,7 +63,7 @@ func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
 	t.trim(0)
 }
 
-// trim drops the entries up to a position, and those over the limit; mu is held.
+// trim drops the entries up to a position, and those over the limit. The caller holds mu.
 func (t *trail) trim(upTo uint64) {
 	for len(t.entries) > 0 && (t.size > t.limit || t.entries[0].Pos <= upTo) {
 		t.base, t.size = t.entries[0].Point, t.size-t.entries[0].Size()
@@ -79,20 +79,20 @@ func (t *trail) resize(limit int) {
 	t.trim(0)
 }
 
-// age is called periodically. It drops the entries that the trail already had so many calls ago.
-func (t *trail) age(calls int) {
+// expire is called periodically. It drops the entries that the trail already had the given number of calls ago.
+func (t *trail) expire(calls int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.ages = append(t.ages, t.before(len(t.entries)).Pos)
-	if len(t.ages) > calls {
-		t.trim(t.ages[0])
-		t.ages = t.ages[1:]
+	t.ticks = append(t.ticks, t.pointBefore(len(t.entries)).Pos)
+	if len(t.ticks) > calls {
+		t.trim(t.ticks[0])
+		t.ticks = t.ticks[1:]
 	}
 }
 
-// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their
-// positions. It goes backward, so it meets the deletion first. It copies what it changes, because replies share the steps.
+// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their positions. It
+// iterates backward, so it sees the deletion first. It copies what it changes, because replies share the steps.
 func (t *trail) erase(grains map[wire.ID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,41 +118,41 @@ func (t *trail) erase(grains map[wire.ID]bool) {
 	}
 }
 
-// before returns the point that an entry follows; mu is held.
-func (t *trail) before(entry int) commit.Point {
-	if entry == 0 {
+// pointBefore returns the point that the entry with the given index follows. The caller holds mu.
+func (t *trail) pointBefore(index int) commit.Point {
+	if index == 0 {
 		return t.base
 	}
-	return t.entries[entry-1].Point
+	return t.entries[index-1].Point
 }
 
 func (t *trail) end() commit.Point {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.before(len(t.entries))
+	return t.pointBefore(len(t.entries))
 }
 
-// page returns the first entries after a point. It returns false if the trail does not pass that point.
+// page returns the first entries after a point. It returns false if the trail does not contain that point.
 func (t *trail) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	from := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })
-	if t.before(from) != after {
+	start := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })
+	if t.pointBefore(start) != after {
 		return nil, after, false
 	}
 
-	to := from
-	for room := records.FeedPage; room > 0 && to < len(t.entries); to++ {
-		room -= t.entries[to].Size()
+	end := start
+	for remainingBytes := records.FeedPage; remainingBytes > 0 && end < len(t.entries); end++ {
+		remainingBytes -= t.entries[end].Size()
 	}
 
-	return slices.Clone(t.entries[from:to]), t.before(to), true
+	return slices.Clone(t.entries[start:end]), t.pointBefore(end), true
 }
 
-// concerning leaves out what a reader of some kinds does not need. It needs every step of a block that spans ledgers, because
-// its own blocks may depend on that one.
-func concerning(entries []records.Entry, kinds []string) (some []records.Entry) {
+// filterByKinds leaves out what a reader of the given kinds does not need. The reader needs every step of a transaction that
+// spans ledgers, because the transactions that it follows may depend on that transaction.
+func filterByKinds(entries []records.Entry, kinds []string) (filtered []records.Entry) {
 	for _, e := range entries {
 		var steps []records.Step
 		for _, step := range e.Steps {
@@ -166,9 +166,9 @@ func concerning(entries []records.Entry, kinds []string) (some []records.Entry) 
 
 		e.Steps = steps
 		if len(steps) > 0 || e.Schemas {
-			some = append(some, e)
+			filtered = append(filtered, e)
 		}
 	}
 
-	return some
+	return filtered
 }

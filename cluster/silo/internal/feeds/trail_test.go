@@ -41,9 +41,9 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 	}
 	require.Equal(t, []int{2, 3, 4, 5}, passed())
 
-	kept.age(1)
+	kept.expire(1)
 	write()
-	kept.age(1)
+	kept.expire(1)
 	require.Equal(t, []int{5, 6}, passed())
 
 	var stored bytes.Buffer

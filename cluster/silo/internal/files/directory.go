@@ -14,40 +14,41 @@ import (
 )
 
 const (
-	// Bytes are written in pieces of writeBytes, and sent to the disk after each flushBytes. One sync of a whole large file would
-	// count as a stalled disk.
+	// Bytes are written in chunks of writeBytes, and flushed to the disk after each flushBytes. One sync of a whole large file
+	// would count as a stalled disk.
 	writeBytes, flushBytes = 256 << 10, 8 << 20
-	// Files leave a twentieth of a disk free, or mostSpare bytes if that is less. A silo ends when its logs find no room.
-	spareShare, mostSpare = 20, 1 << 30
+	// Files leave a twentieth of a disk free, or maxReserve bytes if that is less. A silo stops when there is no space left for
+	// its logs.
+	reserveDivisor, maxReserve = 20, 1 << 30
 )
 
-// Directory is a seam.Provider. Each name is the path of a file below Path. Put and Delete fail without the folder of that
-// file: its mount may have gone.
+// Directory is a seam.Provider. Each name is the path of a file below Path. Put and Delete fail if the folder of that file is
+// missing, because its mount may have gone.
 type Directory struct {
 	FS   disk.FS
 	Path string
 
-	making  sync.Mutex   // of directories, so that nobody uses one before it is durable
-	claimed atomic.Int64 // the bytes that running uploads may write before they check the disk again
+	mkdirMu  sync.Mutex   // held while a directory is created, so that it is not used before it is durable
+	reserved atomic.Int64 // the bytes that running uploads may write before they check the disk again
 }
 
 func (d *Directory) pathOf(name string) string { return d.FS.PathJoin(d.Path, name) }
 
-type makesFolder struct{}
+type createFolderKey struct{}
 
-// makingFolder lets a Directory make the cluster's folder. The permission is in a context, so that it also reaches a
-// Directory that another provider wraps.
-func makingFolder(ctx context.Context) context.Context {
-	return context.WithValue(ctx, makesFolder{}, true)
+// withCreateFolder returns a context that lets a Directory create the cluster's folder. The permission is in a context, so that
+// it also reaches a Directory that another provider wraps.
+func withCreateFolder(ctx context.Context) context.Context {
+	return context.WithValue(ctx, createFolderKey{}, true)
 }
 
-// create has a file made, and returns when its name is durable.
+// create calls write to create a file, and returns when the file's name is durable.
 func (d *Directory) create(ctx context.Context, name string, write func(path string) error) (err error) {
 	path := d.pathOf(name)
-	if ctx.Value(makesFolder{}) != nil {
-		d.making.Lock()
+	if ctx.Value(createFolderKey{}) != nil {
+		d.mkdirMu.Lock()
 		err = disk.MakeDir(d.FS, d.FS.PathDir(path))
-		d.making.Unlock()
+		d.mkdirMu.Unlock()
 	}
 
 	if err == nil {
@@ -76,7 +77,7 @@ func (d *Directory) Put(ctx context.Context, name string, content io.Reader, _ i
 func (d *Directory) fill(f disk.File, content io.Reader) error {
 	buffer := make([]byte, writeBytes)
 	for size := int64(0); ; {
-		n, err := d.writePiece(f, content, buffer)
+		n, err := d.writeChunk(f, content, buffer)
 		if err != nil {
 			return err
 		}
@@ -94,30 +95,30 @@ func (d *Directory) fill(f disk.File, content io.Reader) error {
 	}
 }
 
-var errNoRoom = errors.New("the disk is nearly full")
+var errDiskFull = errors.New("the disk is nearly full")
 
-// writePiece copies up to writeBytes, if the disk has room for them and for the pieces of all other uploads. A piece is
-// claimed before the disk is asked, and until it is written. So the claims or the disk's usage always include it.
-func (d *Directory) writePiece(f disk.File, content io.Reader, buffer []byte) (int64, error) {
-	claimed := uint64(d.claimed.Add(writeBytes))
-	defer d.claimed.Add(-writeBytes)
+// writeChunk copies up to writeBytes, if the disk has space for them and for the chunks of all other uploads. A chunk is reserved
+// from before the disk usage is read until the chunk is written. So either the reservations or the disk usage always include it.
+func (d *Directory) writeChunk(f disk.File, content io.Reader, buffer []byte) (int64, error) {
+	reserved := uint64(d.reserved.Add(writeBytes))
+	defer d.reserved.Add(-writeBytes)
 
-	if u, err := d.FS.GetDiskUsage(d.Path); err == nil && u.AvailBytes < min(u.TotalBytes/spareShare, mostSpare)+claimed {
-		return 0, fmt.Errorf("%w: %s has only %d bytes left, which files do not take. Make room", errNoRoom, d.Path, u.AvailBytes)
+	if u, err := d.FS.GetDiskUsage(d.Path); err == nil && u.AvailBytes < min(u.TotalBytes/reserveDivisor, maxReserve)+reserved {
+		return 0, fmt.Errorf("%w: %s has only %d bytes left, which files do not take. Make room", errDiskFull, d.Path, u.AvailBytes)
 	}
 
 	return io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, writeBytes), buffer)
 }
 
-// link stores the durable file at the path from under a name, by a hard link. That requires both to be on one disk.
-func (d *Directory) link(ctx context.Context, from, name string) error {
+// link stores the durable file at sourcePath under a name, by a hard link. That requires both to be on one disk.
+func (d *Directory) link(ctx context.Context, sourcePath, name string) error {
 	if !disk.IsOS(d.FS) {
 		return errors.ErrUnsupported
 	}
 
 	return d.create(ctx, name, func(path string) error {
-		_ = d.FS.Remove(path) // An earlier try may have made it. If it stays, Link fails.
-		return d.FS.Link(from, path)
+		_ = d.FS.Remove(path) // An earlier attempt may have created it. If it cannot be removed, Link fails.
+		return d.FS.Link(sourcePath, path)
 	})
 }
 
@@ -138,7 +139,7 @@ func (d *Directory) Get(_ context.Context, name string, offset int64) (io.ReadCl
 func (d *Directory) Delete(_ context.Context, name string) error {
 	path := d.pathOf(name)
 	err := d.FS.Remove(path)
-	if err == nil || errors.Is(err, fs.ErrNotExist) { // An earlier try may have ended before its sync.
+	if err == nil || errors.Is(err, fs.ErrNotExist) { // An earlier attempt may have ended before its sync.
 		err = disk.SyncDir(d.FS, d.FS.PathDir(path))
 	}
 

@@ -20,16 +20,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Version is shown by the silos that have a store.
+// Version is the pair that silos with a file store publish in the membership.
 var Version = view.Pair{Name: "files", Value: "1"}
 
 const (
 	sweepEvery = time.Minute
-	// askTime is how long another silo may take to say which names it uses, and the provider to show its marker.
-	askTime = 5 * time.Second
+	// requestTimeout is how long another silo may take to report which names it uses, and the provider to return its marker.
+	requestTimeout = 5 * time.Second
 )
 
 // Config is what [Files] depends on.
@@ -38,22 +38,22 @@ type Config struct {
 	Life     *lifetime.Life
 	Health   *health.Health
 	Kinds    map[string]wire.Kind
-	Ledger   blocks.Directory
+	Ledger   txnhost.Directory
 	Provider seam.Provider
 }
 
-// Files are those of one incarnation.
+// Files connects the file stores to one incarnation.
 type Files struct {
 	Config
 	// Host is nil if the build has no store.
 	Host seam.Host
-	// Storage has the bytes of this cluster.
+	// Storage holds the contents of this cluster's files.
 	Storage *Storage
-	// BackingUp says whether this silo has captured a backup. Set it before Serve is called.
+	// BackingUp reports whether this silo has captured a backup. Set it before Serve is called.
 	BackingUp func() bool
 }
 
-// StoreIn returns one of the stores among some kinds, nil if there is none.
+// StoreIn returns one of the stores among the kinds, or nil if there is none.
 func StoreIn(kinds map[string]wire.Kind) *seam.Store {
 	for _, k := range kinds {
 		if store := seam.StoreOf(k); store != nil {
@@ -76,20 +76,20 @@ func New(c Config) *Files {
 	return s
 }
 
-// Check returns an [*Elsewhere] if the provider is not that of the cluster's files. One that does not answer passes: the rest of
-// the application must not depend on it.
+// Check returns an [*Elsewhere] if the provider is not the one that has the cluster's files. A provider that does not answer
+// passes the check, because the rest of the application must not depend on it.
 func (s *Files) Check(ctx context.Context) error {
 	if s.Host == nil {
 		return nil
 	}
-	if elsewhere, is := errors.AsType[*Elsewhere](s.Storage.check(ctx)); is {
-		return elsewhere
+	if wrongProvider, ok := errors.AsType[*Elsewhere](s.Storage.check(ctx)); ok {
+		return wrongProvider
 	}
 
 	return nil
 }
 
-// Start begins to remove bytes that no file has, and to watch the provider.
+// Start begins to remove contents that belong to no file, and to watch the provider.
 func (s *Files) Start() {
 	if s.Host == nil {
 		return
@@ -108,16 +108,16 @@ func (s *Files) Start() {
 		Next: "See whether the servers or the disk of Config.Files work, and whether this silo reaches them",
 	}, func(ctx context.Context, _ *wire.Findings) error { return s.Storage.ping(ctx) })
 
-	sweeping := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
+	sweepFailures := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
 
-	// All silos run this loop, and the first of those with a store sweeps. Tidy removes what this silo itself replaces or
-	// deletes. Sweep removes what any silo has left behind.
+	// All silos run this loop, and the first silo with a store sweeps. Tidy removes what this silo itself replaces or deletes.
+	// Sweep removes what any silo has left behind.
 	sweep := func() {
 		var err error
-		if all := s.hosting(); len(all) > 0 && all[0].ID == s.Self.ID {
+		if all := s.hostingSilos(); len(all) > 0 && all[0].ID == s.Self.ID {
 			err = s.Host.Sweep(s.Life.Context())
 		}
-		sweeping.NoteFor(err, 3*sweepEvery)
+		sweepFailures.NoteFor(err, 3*sweepEvery)
 	}
 
 	for _, loop := range []func(){s.Host.Tidy, func() { s.Life.Repeat(sweepEvery, sweep) }} {
@@ -125,30 +125,30 @@ func (s *Files) Start() {
 	}
 }
 
-// hosting returns the living silos that have a store.
-func (s *Files) hosting() []view.Member {
-	living := slices.Clone(s.Self.Views.Current().Living())
-	return slices.DeleteFunc(living, func(m view.Member) bool { return versions.Setting(m, Version.Name) == "" })
+// hostingSilos returns the live silos that have a store.
+func (s *Files) hostingSilos() []view.Member {
+	live := slices.Clone(s.Self.Views.Current().Living())
+	return slices.DeleteFunc(live, func(m view.Member) bool { return versions.Setting(m, Version.Name) == "" })
 }
 
-// inUse is seam.Silo.InUse. It asks all silos with a store which of some names they still use, so that those bytes are not
+// inUse is seam.Silo.InUse. It asks all silos with a store which of the names they still use, so that those contents are not
 // removed.
 func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
 	var mu sync.Mutex
-	var asking errgroup.Group
+	var group errgroup.Group
 	used := s.usedHere(names)
-	for _, m := range s.hosting() {
+	for _, m := range s.hostingSilos() {
 		if m.ID == s.Self.ID {
 			continue
 		}
 
-		asking.Go(func() error {
+		group.Go(func() error {
 			answer, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: m.Addr, Silo: true}, link.ServiceFiles, []byte(strings.Join(names, " ")))
 			if err != nil {
-				return fmt.Errorf("silo %s does not say which files it reads: %w", m.Addr, err)
+				return fmt.Errorf("silo %s does not report which files it reads: %w", m.Addr, err)
 			}
 
 			mu.Lock()
@@ -159,7 +159,7 @@ func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 		})
 	}
 
-	err := asking.Wait()
+	err := group.Wait()
 	return used, err
 }
 

@@ -34,7 +34,7 @@ func (s *shrinking) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 func TestFilesLeaveRoomOnTheirDisk(t *testing.T) {
 	d := &Directory{FS: &shrinking{vfs.NewMem(), 70 << 20}, Path: "/files"}
-	require.NoError(t, d.Put(makingFolder(t.Context()), "c/small", strings.NewReader("bytes"), -1))
+	require.NoError(t, d.Put(withCreateFolder(t.Context()), "c/small", strings.NewReader("bytes"), -1))
 	require.ErrorContains(t, d.Put(t.Context(), "c/large", bytes.NewReader(make([]byte, 9<<20)), -1), "Make room")
 }
 
@@ -65,13 +65,13 @@ func TestConcurrentUploadsLeaveTheReserve(t *testing.T) {
 					on.free.Add(-int64(len(p)))
 					return len(p), nil
 				}), 3<<20)
-				assert.ErrorIs(t, d.Put(makingFolder(t.Context()), fmt.Sprint("c/", i), content, 3<<20), errNoRoom)
+				assert.ErrorIs(t, d.Put(withCreateFolder(t.Context()), fmt.Sprint("c/", i), content, 3<<20), errDiskFull)
 			})
 		}
 
 		uploads.Wait()
 		require.EqualValues(t, 20<<20, on.free.Load())
-		require.Zero(t, d.claimed.Load())
+		require.Zero(t, d.reserved.Load())
 	})
 }
 
@@ -94,7 +94,7 @@ var someName = seam.NewName([16]byte{1})
 
 func storageOn(p seam.Provider) *Storage {
 	s := &Storage{provider: p, cluster: "own"}
-	s.marked.Store(true)
+	s.markerFound.Store(true)
 	return s
 }
 
@@ -180,7 +180,7 @@ func TestAProviderThatHangsIsAbandoned(t *testing.T) {
 		require.ErrorIs(t, download(), errStalled)
 		all.Wait()
 		require.ErrorContains(t, upload(), "restart the silo")
-		require.Equal(t, idleTime+wire.Grace, time.Since(began))
+		require.Equal(t, idleTimeout+wire.Grace, time.Since(began))
 
 		close(repaired)
 		synctest.Wait()
@@ -191,9 +191,9 @@ func TestAProviderThatHangsIsAbandoned(t *testing.T) {
 
 func TestAForgedRecordNamesNoOtherFile(t *testing.T) {
 	d := &Directory{FS: vfs.NewMem(), Path: "/files"}
-	require.NoError(t, d.Put(makingFolder(t.Context()), "other/file", strings.NewReader("bytes"), -1))
+	require.NoError(t, d.Put(withCreateFolder(t.Context()), "other/file", strings.NewReader("bytes"), -1))
 	s := storageOn(d)
 	_, err := s.Get(t.Context(), "../other/file", 0)
-	require.ErrorContains(t, err, "no name of a file's bytes")
-	require.ErrorContains(t, s.Delete(t.Context(), "../other/file"), "no name of a file's bytes")
+	require.ErrorContains(t, err, "not a valid name of a file's bytes")
+	require.ErrorContains(t, s.Delete(t.Context(), "../other/file"), "not a valid name of a file's bytes")
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-var errStillRead = errors.New("a backup, a download or an upload still uses one of its files")
+var errStillInUse = errors.New("a backup, a download or an upload still uses one of its files")
 
-// DeleteOwned deletes all files of some owners in one store. It reads the records of the whole store once. left says for each
-// owner why some bytes remain, also those of files that were deleted or replaced before.
-func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) (left map[string]error, _ error) {
-	left = map[string]error{}
+// DeleteOwned deletes all files of some owners in one store. It reads the records of the whole store once. remaining has, for
+// each owner, the reason why some contents remain, including those of files that were deleted or replaced earlier.
+func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) (remaining map[string]error, _ error) {
+	remaining = map[string]error{}
 	isOwner := map[string]bool{}
 	for _, owner := range owners {
 		used, err := s.Host.Used(ctx, store, owner)
@@ -29,25 +29,25 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 	}
 
 	if len(isOwner) == 0 {
-		return left, nil
+		return remaining, nil
 	}
 
 	tags := map[string]string{}
-	var unreadable error
+	var decodeErr error
 	err := s.scan(ctx, store, func(key string, value []byte) {
 		r, err := seam.DecodeRecord(value)
-		unreadable = cmp.Or(unreadable, err)
+		decodeErr = cmp.Or(decodeErr, err)
 		if isOwner[r.Owner] {
 			tags[key] = r.Name
 		}
 	})
-	if err := cmp.Or(err, unreadable); err != nil {
+	if err := cmp.Or(err, decodeErr); err != nil {
 		return nil, err
 	}
 
 	for key, tag := range tags {
-		// Somebody else may have replaced the file since the scan.
-		err := s.Host.Delete(ctx, wire.NewID(store, key), func(present string) bool { return present == tag })
+		// Another user may have replaced the file since the scan.
+		err := s.Host.Delete(ctx, wire.NewID(store, key), func(currentName string) bool { return currentName == tag })
 		if err != nil && !errors.Is(err, seam.ErrChanged) {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 		}
 
 		if used > 0 {
-			left[owner] = fmt.Errorf("%s: %w", store, errStillRead)
+			remaining[owner] = fmt.Errorf("%s: %w", store, errStillInUse)
 		}
 	}
 
@@ -74,5 +74,5 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 			"store", store, "error", err)
 	}
 
-	return left, nil
+	return remaining, nil
 }

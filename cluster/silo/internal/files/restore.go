@@ -10,19 +10,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
-// restoreAttempts is how often a restore sends one file. The pauses between them add up to half a minute.
+// restoreAttempts is how many times a restore tries to send one file. The delays between the attempts add up to half a minute.
 const restoreAttempts = 10
 
 // Restore gives the cluster its own copy of the files of the backup in a directory. It can be repeated.
 func (s *Storage) Restore(ctx context.Context, dir string) error {
-	ctx = makingFolder(ctx)
+	ctx = withCreateFolder(ctx)
 	err := backup.EachFile(dir, func(r seam.Record, path string) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 
 		name := s.cluster + "/" + r.Name
-		if d, is := s.provider.(*Directory); is && d.link(ctx, path, name) == nil {
+		if d, ok := s.provider.(*Directory); ok && d.link(ctx, path, name) == nil {
 			return nil
 		}
 
@@ -32,7 +32,7 @@ func (s *Storage) Restore(ctx context.Context, dir string) error {
 				return final, err
 			}
 
-			err = s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
+			err = s.timeouts.run(ctx, idleTimeout, func(w *watchdog) error {
 				return s.provider.Put(w, name, watchedReader{newUpload(f), w, w}, int64(r.Size))
 			})
 
@@ -40,7 +40,7 @@ func (s *Storage) Restore(ctx context.Context, dir string) error {
 		})
 	})
 	if err != nil {
-		return fmt.Errorf("silo: founding a cluster from a backup: its files: %w", err)
+		return fmt.Errorf("silo: bootstrapping a cluster from a backup: its files: %w", err)
 	}
 
 	return nil

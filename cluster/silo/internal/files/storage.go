@@ -15,21 +15,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Storage wraps the provider of the bytes. It puts the cluster's id before each name, and checks the marker before it uses
-// the provider. So a silo with a wrong Config.Files fails, and does not take missing bytes for deleted files. Its
-// methods as a seam.Provider are in transfer.go.
+// Storage wraps the provider that stores the contents of files. It puts the cluster's id before each name, and checks the marker
+// before it uses the provider. So a silo with a wrong Config.Files fails, and does not mistake missing contents for deleted
+// files. Its methods as a seam.Provider are in transfer.go.
 
-// markerKey is the record with the whole name of the cluster's marker: a small object that is stored before the first file. A
-// provider without it is not the one that has the files. A restored cluster inherits the record, and replaces it.
-// The record's value is the name as plain text.
+// markerKey is the record with the full name of the cluster's marker: a small object that is stored before the first file. A
+// provider without it is not the one that has the files. A restored cluster inherits the record, and replaces it. The record's
+// value is the name as plain text.
 var markerKey = commit.StateKey{Grain: wire.NewID("martinelli.files", "marker"), State: wire.PlaceState}
 
 const markerText = "Silos recognise the place of their cluster's files by this marker.\n"
 
-// Elsewhere says that a provider is not the one that has the cluster's files.
+// Elsewhere is the error for a provider that is not the one that has the cluster's files.
 type Elsewhere struct{ Marker string }
 
 func (e *Elsewhere) Error() string {
@@ -39,16 +39,16 @@ func (e *Elsewhere) Error() string {
 
 // Storage is the part of a provider that belongs to one cluster. It is a seam.Provider.
 type Storage struct {
-	provider seam.Provider
-	cluster  string
-	ledger   blocks.Directory
-	marked   atomic.Bool // the last ping that was answered has found the marker
-	timeouts timeouts
+	provider    seam.Provider
+	cluster     string
+	ledger      txnhost.Directory
+	markerFound atomic.Bool // the last ping that was answered has found the marker
+	timeouts    timeouts
 }
 
 // StorageOf returns the Storage of a cluster that no longer runs, only for [Storage.BackUp]. ledger is that cluster's ledger 0.
 func StorageOf(provider seam.Provider, cluster string, ledger *commit.Ledger) (*Storage, error) {
-	s := &Storage{provider: provider, cluster: cluster, ledger: blocks.Directory{Ledger: ledger}}
+	s := &Storage{provider: provider, cluster: cluster, ledger: txnhost.Directory{Ledger: ledger}}
 	if !strings.HasPrefix(s.marker(), cluster+"/") {
 		return nil, fmt.Errorf("cluster %s had not finished restoring its files: restore its backup again", cluster)
 	}
@@ -56,13 +56,13 @@ func StorageOf(provider seam.Provider, cluster string, ledger *commit.Ledger) (*
 	return s, nil
 }
 
-// marker is empty until the cluster stores its first file.
+// marker returns the name of the marker. It is empty until the cluster stores its first file.
 func (s *Storage) marker() string {
 	_, value, _ := s.ledger.Ledger.Get(markerKey)
 	return string(value)
 }
 
-// IsUsed says whether the cluster has ever stored a file.
+// IsUsed reports whether the cluster has ever stored a file.
 func (s *Storage) IsUsed() bool { return s.marker() != "" }
 
 func (s *Storage) newName() string {
@@ -71,10 +71,10 @@ func (s *Storage) newName() string {
 	return s.cluster + "/" + seam.NewName(random)
 }
 
-// mark gives the cluster a marker, unless it has one of its own. A restored cluster has another id, so the marker that it
-// has inherited does not count. The object is stored before the ledger names it. Of several silos the first to change the
-// record wins, and the others delete their objects.
-func (s *Storage) mark(ctx context.Context) error {
+// ensureMarker gives the cluster a marker, unless it has one of its own. A restored cluster has a different id, so the marker
+// that it has inherited does not count. The object is stored before the ledger names it. If several silos race, the first to
+// change the record wins, and the others delete their objects.
+func (s *Storage) ensureMarker(ctx context.Context) error {
 	isOwn := func(marker string) bool { return strings.HasPrefix(marker, s.cluster+"/") }
 	if isOwn(s.marker()) {
 		return nil
@@ -84,7 +84,7 @@ func (s *Storage) mark(ctx context.Context) error {
 	defer cancel()
 
 	name := s.newName()
-	if err := s.provider.Put(makingFolder(ctx), name, strings.NewReader(markerText), int64(len(markerText))); err != nil {
+	if err := s.provider.Put(withCreateFolder(ctx), name, strings.NewReader(markerText), int64(len(markerText))); err != nil {
 		return err
 	}
 
@@ -106,7 +106,7 @@ func (s *Storage) mark(ctx context.Context) error {
 func (s *Storage) ping(ctx context.Context) error {
 	// A restored cluster gets its own marker here.
 	if s.IsUsed() {
-		if err := s.mark(ctx); err != nil {
+		if err := s.ensureMarker(ctx); err != nil {
 			return err
 		}
 	}
@@ -115,29 +115,29 @@ func (s *Storage) ping(ctx context.Context) error {
 	content, err := s.provider.Get(ctx, cmp.Or(marker, s.newName()), 0)
 	switch {
 	case err == nil:
-		s.marked.Store(true)
+		s.markerFound.Store(true)
 		_, err = io.Copy(io.Discard, content) // A server may send its headers and then stall.
 		return errors.Join(err, content.Close())
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case marker != "":
-		s.marked.Store(false)
+		s.markerFound.Store(false)
 		return &Elsewhere{marker}
 	}
 
 	return nil
 }
 
-// check is a ping that ends after askTime, even if the provider ignores its context.
+// check is a ping that ends after requestTimeout, even if the provider ignores its context.
 func (s *Storage) check(ctx context.Context) error {
-	return s.timeouts.run(ctx, askTime, func(w *watchdog) error { return s.ping(w) })
+	return s.timeouts.run(ctx, requestTimeout, func(w *watchdog) error { return s.ping(w) })
 }
 
-// at calls use with the provider's name for some bytes. It returns an [*Elsewhere] if the provider lacks the marker. The
-// caller has checked the name with seam.CheckName.
-func (s *Storage) at(ctx context.Context, name string, use func(name string) error) error {
-	if !s.marked.Load() {
-		if err := s.mark(ctx); err != nil {
+// withProviderName calls use with the full name that the contents have at the provider. It returns an [*Elsewhere] if the
+// provider lacks the marker. The caller has checked the name with seam.CheckName.
+func (s *Storage) withProviderName(ctx context.Context, name string, use func(name string) error) error {
+	if !s.markerFound.Load() {
+		if err := s.ensureMarker(ctx); err != nil {
 			return err
 		}
 		if err := s.ping(ctx); err != nil {

@@ -14,8 +14,8 @@ import (
 // that it waits for its own client does not count.
 
 const (
-	// maxBlocked bounds the calls that have been abandoned and still run. On a network file system that hangs, each holds a
-	// thread, and Go ends a process that has 10,000.
+	// maxBlocked limits the calls that have been abandoned and still run. On a network file system that hangs, each call holds a
+	// thread, and Go ends a process that has 10,000 threads.
 	maxBlocked = 1000
 	// stallWarningTime is how long a stall counts towards a health warning.
 	stallWarningTime = time.Minute
@@ -40,7 +40,7 @@ type watchdog struct {
 	warn, expire *time.Timer
 }
 
-// watch returns a running watchdog, which the caller must stop. A stall is noted after half of the limit, and again at the
+// watch returns a running watchdog, which the caller must stop. A stall is recorded after half of the limit, and again at the
 // limit. So the status also shows the stalls of clients that give up early.
 func (t *timeouts) watch(ctx context.Context, limit time.Duration) *watchdog {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -73,8 +73,8 @@ func (w *watchdog) stop() {
 	w.pause()
 }
 
-// explain replaces the error with which a provider has reacted to the timeout. That is usually context.Canceled, which
-// callers would take for their own cancellation.
+// explain replaces the error with which a provider has reacted to the timeout. That is usually context.Canceled, which callers
+// would mistake for their own cancellation.
 func (w *watchdog) explain(err error) error {
 	if err == nil || context.Cause(w) != errStalled || errors.Is(err, errStalled) {
 		return err
@@ -92,7 +92,7 @@ func (t *timeouts) run(ctx context.Context, limit time.Duration, f func(*watchdo
 	w := t.watch(ctx, limit)
 	defer w.stop()
 
-	result := make(chan error, 1) // so that an abandoned f can end
+	result := make(chan error, 1) // buffered, so that an abandoned f can end
 	if wire.RunOrAbandon(w, func() {
 		var err error
 		defer func() {

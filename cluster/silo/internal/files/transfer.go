@@ -13,19 +13,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
-// This file moves bytes to and from the provider. A read that breaks off or stalls resumes at its offset, which is safe
-// because a name never gets other bytes. An upload is repeated only until the provider takes its first byte: the content is
-// a stream, so from then on only the provider can resend a part.
+// This file moves bytes to and from the provider. A read that is interrupted or stalls resumes at its offset, which is safe
+// because the contents under a name never change. An upload is repeated only until the provider reads its first byte: the content
+// is a stream, so from then on only the provider can resend a part.
 
 const (
-	// A transfer fails after idleTime without progress, or after maxAttempts failures without progress.
-	idleTime, maxAttempts = time.Minute, 5
-	// backupIdleTime replaces both for a backup, which has more work to lose and no waiting user.
-	backupIdleTime = 2 * time.Minute
-	// requestIdleTime is when a read gives up one request and makes the next.
-	requestIdleTime = 20 * time.Second
+	// A transfer fails after idleTimeout without progress, or after maxAttempts failures without progress.
+	idleTimeout, maxAttempts = time.Minute, 5
+	// backupIdleTimeout replaces both for a backup, which has more work to lose and no waiting user.
+	backupIdleTimeout = 2 * time.Minute
+	// requestIdleTimeout is the time without progress after which a read abandons one request and makes the next.
+	requestIdleTimeout = 20 * time.Second
 	// A provider may buffer an upload, and shows no progress while it sends that buffer. So it gets one more second for each
-	// slowestRate bytes that it has taken, up to maxSendTime.
+	// slowestRate bytes that it has read, up to maxSendTime.
 	slowestRate, maxSendTime = 32 << 10, 4 * time.Minute
 	// The exponential backoff between attempts has these bounds.
 	firstBackoff, maxBackoff = 100 * time.Millisecond, 10 * time.Second
@@ -33,17 +33,18 @@ const (
 	readAhead = 64 << 10
 )
 
-// outcome says how retry goes on after an attempt has failed.
+// outcome determines how retry continues after an attempt has failed.
 type outcome int
 
 const (
-	failed     outcome = iota // try again after a pause
-	progressed                // try again at once, and count the attempts anew
+	failed     outcome = iota // retry after a delay
+	progressed                // retry at once, and reset the count of failures
 	final                     // give up
 )
 
-// retry calls attempt until it succeeds, fails for good, has failed so often in a row, or ctx ends. It returns the last error.
-func retry(ctx context.Context, attempts int, attempt func() (outcome, error)) error {
+// retry calls attempt until it succeeds, fails permanently, has failed maxFailures times in a row, or ctx ends. It returns the
+// last error.
+func retry(ctx context.Context, maxFailures int, attempt func() (outcome, error)) error {
 	for failures := 0; ; {
 		next, err := attempt()
 		if err == nil || next == final || isPermanent(err) || ctx.Err() != nil {
@@ -54,17 +55,17 @@ func retry(ctx context.Context, attempts int, attempt func() (outcome, error)) e
 			failures = 0
 		} else {
 			failures++
-			if failures == attempts || !backoff.Sleep(ctx, backoff.Doubled(firstBackoff, failures-1, maxBackoff)) {
+			if failures == maxFailures || !backoff.Sleep(ctx, backoff.Doubled(firstBackoff, failures-1, maxBackoff)) {
 				return err
 			}
 		}
 	}
 }
 
-// isPermanent says whether another attempt is useless, or unsafe because the last one may still write.
+// isPermanent reports whether another attempt is useless, or unsafe because the last one may still write.
 func isPermanent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.As(err, new(*Elsewhere)) ||
-		errors.Is(err, errNoRoom) || errors.Is(err, errBlocked)
+		errors.Is(err, errDiskFull) || errors.Is(err, errBlocked)
 }
 
 // Put implements seam.Provider.
@@ -73,16 +74,16 @@ func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size 
 		return err
 	}
 
-	from := newUpload(content)
-	defer from.isBegun() // After a cancellation, this waits for a read of the content that is under way.
+	source := newUpload(content)
+	defer source.isBegun() // After a cancellation, this waits for a read of the content that is in progress.
 
-	return s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
+	return s.timeouts.run(ctx, idleTimeout, func(w *watchdog) error {
 		return retry(w, maxAttempts, func() (outcome, error) {
-			attempt, end := context.WithCancel(w)
-			err := s.at(w, name, func(name string) error { return s.provider.Put(w, name, watchedReader{from, attempt, w}, size) })
-			end()
+			attempt, cancel := context.WithCancel(w)
+			err := s.withProviderName(w, name, func(name string) error { return s.provider.Put(w, name, watchedReader{source, attempt, w}, size) })
+			cancel()
 
-			if from.isBegun() {
+			if source.isBegun() {
 				return final, err
 			}
 
@@ -93,21 +94,21 @@ func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size 
 
 // upload is the content that the attempts of one upload share.
 type upload struct {
-	// turn is the lock of the other fields: the HTTP client of a provider may still read when Put has returned. It is a channel,
-	// because simulated time would stand still while somebody waits for a mutex.
-	turn    chan struct{}
-	content io.Reader
-	begun   bool
-	taken   int64
+	// lock guards the other fields, because the HTTP client of a provider may still read after Put has returned. It is a channel,
+	// because simulated time would stand still while a goroutine waits for a mutex.
+	lock      chan struct{}
+	content   io.Reader
+	begun     bool
+	bytesRead int64
 }
 
 func newUpload(content io.Reader) *upload {
-	return &upload{turn: make(chan struct{}, 1), content: content}
+	return &upload{lock: make(chan struct{}, 1), content: content}
 }
 
 func (u *upload) isBegun() bool {
-	u.turn <- struct{}{}
-	defer func() { <-u.turn }()
+	u.lock <- struct{}{}
+	defer func() { <-u.lock }()
 	return u.begun
 }
 
@@ -119,8 +120,8 @@ type watchedReader struct {
 }
 
 func (r watchedReader) Read(p []byte) (int, error) {
-	r.turn <- struct{}{}
-	defer func() { <-r.turn }()
+	r.lock <- struct{}{}
+	defer func() { <-r.lock }()
 
 	if err := context.Cause(r.attempt); err != nil {
 		return 0, err
@@ -128,8 +129,8 @@ func (r watchedReader) Read(p []byte) (int, error) {
 
 	r.watchdog.pause()
 	n, err := r.content.Read(p)
-	r.begun, r.taken = true, r.taken+int64(n)
-	r.watchdog.restart(min(time.Duration(r.taken/slowestRate)*time.Second, maxSendTime))
+	r.begun, r.bytesRead = true, r.bytesRead+int64(n)
+	r.watchdog.restart(min(time.Duration(r.bytesRead/slowestRate)*time.Second, maxSendTime))
 
 	return n, err
 }
@@ -141,11 +142,11 @@ func (s *Storage) Get(ctx context.Context, name string, offset int64) (io.ReadCl
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	from, to := io.Pipe()
-	context.AfterFunc(ctx, func() { to.CloseWithError(context.Cause(ctx)) })
-	go func() { to.CloseWithError(s.copy(ctx, to, name, offset, idleTime, maxAttempts)) }()
+	reader, writer := io.Pipe()
+	context.AfterFunc(ctx, func() { writer.CloseWithError(context.Cause(ctx)) })
+	go func() { writer.CloseWithError(s.copy(ctx, writer, name, offset, idleTimeout, maxAttempts)) }()
 
-	return download{from, cancel}, nil
+	return download{reader, cancel}, nil
 }
 
 type download struct {
@@ -158,17 +159,17 @@ func (d download) Close() error {
 	return nil
 }
 
-// ErrUnreadable says that the provider works, but keeps failing for the bytes of one name.
+// ErrUnreadable means that the provider works, but keeps failing for the contents of one file.
 var ErrUnreadable = errors.New("the storage works, but cannot read the file")
 
 // BackUp writes the bytes of a name to a backup. The error matches fs.ErrNotExist or [ErrUnreadable] if only those bytes are
-// affected. A provider that was abandoned may still write after BackUp has returned, so to should be a pipe.
-func (s *Storage) BackUp(ctx context.Context, to io.Writer, name string) error {
+// affected. A provider that was abandoned may still write after BackUp has returned, so dest should be a pipe.
+func (s *Storage) BackUp(ctx context.Context, dest io.Writer, name string) error {
 	if err := seam.CheckName(name); err != nil {
 		return err
 	}
 
-	err := s.copy(ctx, to, name, 0, backupIdleTime, math.MaxInt)
+	err := s.copy(ctx, dest, name, 0, backupIdleTimeout, math.MaxInt)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil && s.check(ctx) == nil {
 		return fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
@@ -176,16 +177,17 @@ func (s *Storage) BackUp(ctx context.Context, to io.Writer, name string) error {
 	return err
 }
 
-// copy writes the bytes of a name from an offset on. It fails after a time, or a number of attempts, without progress.
-func (s *Storage) copy(ctx context.Context, to io.Writer, name string, offset int64, limit time.Duration, attempts int) error {
+// copy writes the contents under a name to dest, starting at offset. It fails after the time limit without progress, or after the
+// given number of attempts without progress.
+func (s *Storage) copy(ctx context.Context, dest io.Writer, name string, offset int64, limit time.Duration, attempts int) error {
 	buffer := make([]byte, readAhead)
 	return s.timeouts.run(ctx, limit, func(transfer *watchdog) error {
 		return retry(transfer, attempts, func() (outcome, error) {
-			request := s.timeouts.watch(transfer, requestIdleTime)
+			request := s.timeouts.watch(transfer, requestIdleTimeout)
 			defer request.stop()
 
 			var content io.ReadCloser
-			err := s.at(request, name, func(name string) (err error) {
+			err := s.withProviderName(request, name, func(name string) (err error) {
 				content, err = s.provider.Get(request, name, offset)
 				return err
 			})
@@ -194,7 +196,7 @@ func (s *Storage) copy(ctx context.Context, to io.Writer, name string, offset in
 			}
 			defer content.Close()
 
-			watched := &watchedWriter{to: to, watchdogs: []*watchdog{transfer, request}}
+			watched := &watchedWriter{dest: dest, watchdogs: []*watchdog{transfer, request}}
 			n, err := io.CopyBuffer(watched, content, buffer)
 			offset += n
 
@@ -210,20 +212,20 @@ func (s *Storage) copy(ctx context.Context, to io.Writer, name string, offset in
 	})
 }
 
-// watchedWriter takes the bytes of one request. Each write counts as progress.
+// watchedWriter receives the bytes of one request. Each write counts as progress.
 type watchedWriter struct {
-	to        io.Writer
+	dest      io.Writer
 	watchdogs []*watchdog
 	err       error
 }
 
 func (w *watchedWriter) Write(p []byte) (n int, _ error) {
-	for _, each := range w.watchdogs {
-		each.pause()
-		defer each.restart(0)
+	for _, dog := range w.watchdogs {
+		dog.pause()
+		defer dog.restart(0)
 	}
 
-	n, w.err = w.to.Write(p)
+	n, w.err = w.dest.Write(p)
 	return n, w.err
 }
 
@@ -233,15 +235,15 @@ func (s *Storage) Delete(ctx context.Context, name string) error {
 		return err
 	}
 
-	return s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
-		return s.at(w, name, func(name string) error { return s.provider.Delete(w, name) })
+	return s.timeouts.run(ctx, idleTimeout, func(w *watchdog) error {
+		return s.withProviderName(w, name, func(name string) error { return s.provider.Delete(w, name) })
 	})
 }
 
 // KeepsDeleted implements seam.Provider.
 func (s *Storage) KeepsDeleted(ctx context.Context) (bool, error) {
 	var keeps bool
-	err := s.timeouts.run(ctx, idleTime, func(w *watchdog) (err error) {
+	err := s.timeouts.run(ctx, idleTimeout, func(w *watchdog) (err error) {
 		keeps, err = s.provider.KeepsDeleted(w)
 		return err
 	})

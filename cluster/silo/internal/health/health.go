@@ -14,50 +14,53 @@ import (
 )
 
 const (
-	// ExamineEvery is how often a silo looks at its health by itself.
+	// ExamineEvery is how often a silo checks its own health.
 	ExamineEvery = 5 * time.Second
-	// TroubleAfter is how long work fails before that is a trouble. Much fails for a moment when a silo dies.
+	// TroubleAfter is how long work must fail before it causes a health warning. Many things fail briefly when a silo dies.
 	TroubleAfter = 5 * time.Second
-	// remindEvery is how often the log repeats a trouble.
+	// remindEvery is how often the log repeats a warning.
 	remindEvery = 10 * time.Minute
-	// linesAtOnce is how many lines of one message a look at the health logs. The log would leave out more: see sparse.
-	linesAtOnce = sparse.Lines / 3
-	// causeLength bounds a cause, in characters.
-	causeLength = 500
+	// maxLinesPerCheck is how many lines with the same message one health check logs. The log would suppress further lines: see
+	// package sparse.
+	maxLinesPerCheck = sparse.Lines / 3
+	// maxCauseLength limits the length of a cause, in characters.
+	maxCauseLength = 500
 )
 
-// Health collects what the background work of an incarnation says about itself. Reports, the live page, the log and metrics
-// show it. /healthz and /readyz do not: to restart a silo, or to take it out of service, mends no handler and no database.
+// Health collects the status that the background work of an incarnation reports. Reports, the live page, the log and metrics show
+// it. /healthz and /readyz do not, because restarting a silo, or taking it out of service, fixes neither a handler nor a
+// database.
 type Health struct {
 	life *lifetime.Life
 
-	mu      sync.Mutex
-	sources []func(*wire.Findings)
-	found   map[trouble.ID]time.Time // when each present trouble was first found
+	mu        sync.Mutex
+	sources   []func(*wire.Findings)
+	firstSeen map[trouble.ID]time.Time // when each current warning was first seen
 }
 
 // New returns a Health without sources. Its polls end with life.
 func New(life *lifetime.Life) *Health { return &Health{life: life} }
 
-// Watch has examine called whenever the incarnation looks at its health, until the incarnation ends.
+// Watch registers examine to be called at each health check, until the incarnation ends.
 func (h *Health) Watch(examine func(*wire.Findings)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sources = append(h.sources, examine)
 }
 
-// Chore returns where a loop of the silo itself notes its errors. While the loop fails, that is a trouble with the given
-// name, description and advice.
-func (h *Health) Chore(name, what, next string) *wire.Failing {
+// Chore returns the wire.Failing in which a background loop of the silo itself records its errors. While the loop fails, there is
+// a health warning with the given name, description and advice.
+func (h *Health) Chore(name, description, advice string) *wire.Failing {
 	failing := new(wire.Failing)
 	h.Watch(func(f *wire.Findings) {
-		failing.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: name, What: what, Next: next})
+		failing.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: name, What: description, Next: advice})
 	})
 	return failing
 }
 
-// Examine asks all sources, and returns the troubles that have lasted for TroubleAfter, oldest first. A trouble whose source
-// does not say since when it lasts counts from the first call that found it. One that a call does not find is forgotten.
+// Examine calls all sources, and returns the health warnings that have lasted for TroubleAfter, oldest first, and the metric
+// values. If a source does not report when a warning began, the warning counts from the first call that found it. A warning that
+// a call does not find is forgotten.
 func (h *Health) Examine() ([]trouble.Trouble, []wire.Figure) {
 	h.mu.Lock()
 	sources := h.sources
@@ -72,80 +75,80 @@ func (h *Health) Examine() ([]trouble.Trouble, []wire.Figure) {
 	defer h.mu.Unlock()
 
 	now := time.Now()
-	before := h.found
-	h.found = map[trouble.ID]time.Time{}
+	previous := h.firstSeen
+	h.firstSeen = map[trouble.ID]time.Time{}
 	var all []trouble.Trouble
 	for _, t := range f.Troubles {
-		one := trouble.Trouble{Area: t.Area, Name: t.Name, What: t.What, Next: t.Next, Cause: t.Cause, Count: t.Count}
-		found := cmp.Or(before[one.ID()], now)
-		h.found[one.ID()] = found
+		warning := trouble.Trouble{Area: t.Area, Name: t.Name, What: t.What, Next: t.Next, Cause: t.Cause, Count: t.Count}
+		firstSeen := cmp.Or(previous[warning.ID()], now)
+		h.firstSeen[warning.ID()] = firstSeen
 
 		if t.Since.IsZero() || t.Since.After(now) { // a stored time may be from a clock that was ahead
-			t.Since = found
+			t.Since = firstSeen
 		}
 
 		if age := now.Sub(t.Since); age >= TroubleAfter {
-			one.Seconds = age.Seconds()
-			all = append(all, one)
+			warning.Seconds = age.Seconds()
+			all = append(all, warning)
 		}
 	}
 
 	all = trouble.Merge(all)
 	for i, t := range all {
-		if short := fmt.Sprintf("%.*s", causeLength, t.Cause); len(short) < len(t.Cause) {
-			all[i].Cause = short + "…"
+		if truncated := fmt.Sprintf("%.*s", maxCauseLength, t.Cause); len(truncated) < len(t.Cause) {
+			all[i].Cause = truncated + "…"
 		}
 	}
 
 	return all, f.Figures
 }
 
-// LogTo logs troubles until the incarnation ends.
-func (h *Health) LogTo(to *slog.Logger) {
-	log := troubleLog{Logger: to}
+// LogTo logs health warnings until the incarnation ends.
+func (h *Health) LogTo(logger *slog.Logger) {
+	log := warningLog{Logger: logger}
 	h.life.Go(func() {
 		h.life.Repeat(ExamineEvery, func() {
 			all, _ := h.Examine()
-			log.tell(all)
+			log.logChanges(all)
 		})
 	})
 }
 
-// troubleLog logs when a trouble begins and ends, and now and then in between.
-type troubleLog struct {
+// warningLog logs when a health warning begins and ends, and periodically in between.
+type warningLog struct {
 	*slog.Logger
-	said map[trouble.ID]time.Time // when each trouble was last logged; its end is still to be logged
+	lastLogged map[trouble.ID]time.Time // when each warning was last logged; its end is still to be logged
 }
 
-// tell logs the present troubles that are new, or due for a reminder, and then those that have ended. Each sort gets
-// linesAtOnce lines, and the rest waits for the next call.
-func (l *troubleLog) tell(all []trouble.Trouble) {
-	before := l.said
-	l.said = map[trouble.ID]time.Time{}
+// logChanges logs the current warnings that are new, or due for a reminder, and then those that have ended. Each of the two
+// groups gets maxLinesPerCheck lines, and the rest waits for the next call.
+func (l *warningLog) logChanges(all []trouble.Trouble) {
+	previous := l.lastLogged
+	l.lastLogged = map[trouble.ID]time.Time{}
 	lines := 0
 	for _, t := range all {
-		said := before[t.ID()]
-		delete(before, t.ID())
-		if time.Since(said) >= remindEvery && lines < linesAtOnce {
+		loggedAt := previous[t.ID()]
+		delete(previous, t.ID())
+		if time.Since(loggedAt) >= remindEvery && lines < maxLinesPerCheck {
 			lines++
-			said = time.Now()
-			l.Warn("a trouble lasts", "area", t.Area, "name", t.Name, "what", t.What, "affected",
+			loggedAt = time.Now()
+			l.Warn("a health warning persists", "area", t.Area, "name", t.Name, "what", t.What, "affected",
 				t.Count, "for", t.Age().Round(time.Second), "cause", t.Cause, "next", t.Next)
 		}
 
-		if !said.IsZero() {
-			l.said[t.ID()] = said
+		if !loggedAt.IsZero() {
+			l.lastLogged[t.ID()] = loggedAt
 		}
 	}
 
 	lines = 0
-	for id, said := range before {
+	for id, loggedAt := range previous {
 		lines++
-		if lines > linesAtOnce {
-			l.said[id] = said // for the next time
+		if lines > maxLinesPerCheck {
+			l.lastLogged[id] = loggedAt // keep it for the next call
 			continue
 		}
 
-		l.Info("a trouble has ended on this silo", "area", id.Area, "name", id.Name, "what", id.What)
+		l.Info("a health warning has ended on this silo", "area", id.Area, "name", id.Name, "what", id.What)
 	}
 }

@@ -20,7 +20,7 @@ func TestEachOfManyTroublesIsLogged(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		log := troubleLog{Logger: slog.New(sparse.New(slog.NewTextHandler(&out, nil)))}
+		log := warningLog{Logger: slog.New(sparse.New(slog.NewTextHandler(&out, nil)))}
 		var all []trouble.Trouble
 		for i := range 50 {
 			all = append(all, trouble.Trouble{Name: fmt.Sprint(i)})
@@ -28,13 +28,13 @@ func TestEachOfManyTroublesIsLogged(t *testing.T) {
 
 		for _, now := range [][]trouble.Trouble{all, nil} {
 			for range 12 {
-				log.tell(now)
+				log.logChanges(now)
 				time.Sleep(ExamineEvery)
 			}
 		}
 
 		synctest.Wait()
-		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble lasts"`))
-		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble has ended`))
+		require.Equal(t, len(all), strings.Count(out.String(), `msg="a health warning persists"`))
+		require.Equal(t, len(all), strings.Count(out.String(), `msg="a health warning has ended`))
 	})
 }

@@ -10,27 +10,27 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// pollTime is how long a poll waits for an answer.
-const pollTime = 3 * time.Second
+// pollTimeout is how long a poll waits for an answer.
+const pollTimeout = 3 * time.Second
 
-var errPollHangs = fmt.Errorf("no answer within %v, and the function ignores the end of its context", pollTime)
+var errPollHangs = fmt.Errorf("no answer within %v, and the function ignores the end of its context", pollTimeout)
 
-// Poll is Watch for a source that has to ask somebody. It is asked in the background, and its last findings count. If it
-// fails twice in a row, that is the trouble t.
-func (h *Health) Poll(every time.Duration, t wire.Trouble, ask func(context.Context, *wire.Findings) error) {
+// Poll is like Watch, for a source that has to make a remote request. The source is called in the background, and its latest
+// findings are reported. If it fails twice in a row, the given warning is reported.
+func (h *Health) Poll(interval time.Duration, warning wire.Trouble, source func(context.Context, *wire.Findings) error) {
 	var last atomic.Pointer[wire.Findings]
 	var failing wire.Failing
 	h.Watch(func(f *wire.Findings) {
-		failing.Report(f, t)
+		failing.Report(f, warning)
 		if found := last.Load(); found != nil {
 			f.Troubles, f.Figures = append(f.Troubles, found.Troubles...), append(f.Figures, found.Figures...)
 		}
 	})
 
-	once := func() (err error) {
-		ctx, cancel := context.WithTimeout(h.life.Context(), pollTime)
+	pollOnce := func() (err error) {
+		ctx, cancel := context.WithTimeout(h.life.Context(), pollTimeout)
 		defer cancel()
-		defer time.AfterFunc(pollTime+ExamineEvery, func() { failing.Note(errPollHangs) }).Stop()
+		defer time.AfterFunc(pollTimeout+ExamineEvery, func() { failing.Note(errPollHangs) }).Stop()
 
 		defer func() {
 			if p := recover(); p != nil {
@@ -39,7 +39,7 @@ func (h *Health) Poll(every time.Duration, t wire.Trouble, ask func(context.Cont
 		}()
 
 		found := new(wire.Findings)
-		err = ask(ctx, found)
+		err = source(ctx, found)
 		if err == nil {
 			last.Store(found)
 		}
@@ -49,7 +49,7 @@ func (h *Health) Poll(every time.Duration, t wire.Trouble, ask func(context.Cont
 
 	h.life.Go(func() {
 		wire.RunOrAbandon(h.life.Context(), func() {
-			h.life.Repeat(every, func() { failing.NoteFor(once(), 2*idle.Longest) })
+			h.life.Repeat(interval, func() { failing.NoteFor(pollOnce(), 2*idle.Longest) })
 		})
 	})
 }

@@ -14,21 +14,21 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file connects package backfill with the ledgers and the providers of an incarnation. The backfill must not convert a
-// value while a silo's build could not read the result, so olderBuilds names those silos.
+// This file connects package backfill with the ledgers and the providers of an incarnation. The backfill must not convert a value
+// while a silo's build could not read the result, so olderBuilds lists such silos.
 
-// openBackfill makes the service that converts and moves stored values.
+// openBackfill creates the service that converts and moves stored values.
 func (s *Hosts) openBackfill() {
 	s.Backfill = backfill.New(backfill.Config{
 		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{
 			ledger: s.Ledgers.Ledger,
 			views:  s.Self.Views,
 			kinds:  s.Kinds,
-		}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
-		Ledgers: s.Ledgers.Layout, Events: s.Events, IsOutside: func(kind string) bool { return len(blocks.Outside(s.States, kind)) > 0 },
+		}).find, Limit: s.MaxMessage, Logger: s.Self.Log,
+		Ledgers: s.Ledgers.Layout, Events: s.Events, IsOutside: func(kind string) bool { return len(txnhost.Outside(s.States, kind)) > 0 },
 		Replica: func(number int) (backfill.Replica, bool) {
 			r := s.Ledgers.Replica(number)
 			if r == nil {
@@ -54,24 +54,24 @@ func (s *Hosts) StartBackfill() {
 	})
 }
 
-// olderBuilds tells the backfill which silos it waits for.
+// olderBuilds tells the backfill which silos it must wait for.
 type olderBuilds struct {
 	ledger *commit.Ledger
 	views  *view.Holder
 	kinds  map[string]wire.Kind
 
 	mu      sync.Mutex
-	version commit.Attempt // of the record that known is made of
+	version commit.Attempt // the version of the ledger record from which known was decoded
 	known   builds.Known
 }
 
-// of is backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind. It looks at the
-// living silos, and at all stores that the ledger knows, which may come back. builds.Known is the ledger's record of what
-// each has.
+// find implements backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind. It checks
+// the live silos, and all stores that the ledger knows, because those may come back. builds.Known is the ledger's record of the
+// versions that each store has.
 //
-// round counts the kind's setbacks: the starts of builds that may write an older version than an earlier build had. Such a
-// build may undo conversions, so a backfill counts only for the round in which it ran.
-func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
+// round counts the kind's setbacks, that is, the starts of builds that may write an older version than an earlier build had. Such
+// a build may undo conversions, so a backfill is valid only for the round in which it ran.
+func (b *olderBuilds) find(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -83,7 +83,7 @@ func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older
 		b.version = version
 	}
 
-	own, _ := schema.Of(b.kinds[kind])
+	ownSchema, _ := schema.Of(b.kinds[kind])
 	table := b.views.Current()
 	stores := b.ledger.Silos()
 	for _, m := range table.Living() {
@@ -92,7 +92,7 @@ func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older
 
 	slices.Sort(stores)
 	for _, store := range slices.Compact(stores) {
-		if b.known.Lowest(own, part, []string{store}, table) >= part.Version() {
+		if b.known.Lowest(ownSchema, part, []string{store}, table) >= part.Version() {
 			continue
 		}
 
@@ -106,17 +106,17 @@ func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older
 	return b.known.Kinds[kind].Setbacks, older, nil
 }
 
-// checkStatesTime is how long a start waits for providers to show which they are. Some serve only when the silos do. Each
-// kind is checked again at its first load.
-const checkStatesTime = 2 * time.Second
+// checkStatesTimeout is how long startup waits for the providers to identify themselves. Some providers respond only once the
+// silos are serving. Each kind is checked again at its first load.
+const checkStatesTimeout = 2 * time.Second
 
-// CheckStates refuses a Config.States that lacks states which move, or have moved.
+// CheckStates returns an error if Config.States does not cover states that are moving, or have moved, to another provider.
 func (s *Hosts) CheckStates(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkStatesTime)
+	ctx, cancel := context.WithTimeout(ctx, checkStatesTimeout)
 	defer cancel()
 
 	for _, kind := range slices.Sorted(maps.Keys(s.Kinds)) {
-		var misplaced *blocks.Misplaced
+		var misplaced *txnhost.Misplaced
 		err := s.Backfill.States.Check(ctx, kind)
 		if errors.As(err, &misplaced) { // this silo's replica may be behind
 			err = s.Leaders.CatchUp(ctx)

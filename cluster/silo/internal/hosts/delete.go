@@ -10,15 +10,15 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file deletes variables of families. A deletion is an entry of ledger 0, which all silos apply. The application calls
-// it through the engine, and package operations for an erasure. FinishDeletions runs once after each start.
+// This file deletes variables of families. A deletion is an entry of ledger 0, which all silos apply. The application requests
+// deletions through the engine, and package operations requests them for an erasure. FinishDeletions runs once after each start.
 
-// CheckDeletion says why a variable cannot be deleted, or returns nil.
+// CheckDeletion returns the reason why a variable cannot be deleted, or nil.
 func (s *Hosts) CheckDeletion(id wire.ID) error {
 	switch k := s.Kinds[id.Kind()].Variable(); {
 	case k == nil:
@@ -27,15 +27,15 @@ func (s *Hosts) CheckDeletion(id wire.ID) error {
 		return fmt.Errorf("%s is a variable without keys, and could never be used again. Remove its elements: %w", id.Kind(), wire.ErrUnsupported)
 	case !s.Blocks.Deletes():
 		return fmt.Errorf("a silo has a release that cannot delete variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
-	case id.Kind() == record.Name: // its name is longer than that of its variable, which may be at the limit
+	case id.Kind() == record.Name: // a record's name is longer than its variable's, which may already be at the limit
 		return nil
 	}
 
-	return variables.CheckID(id)
+	return variablehost.CheckID(id)
 }
 
-// DeleteVariable implements wire.VariableDeleter. It returns when this silo has applied the deletion. After an error of the
-// ledger the outcome is unknown, and the deletion can be repeated.
+// DeleteVariable implements wire.VariableDeleter. It returns when this silo has applied the deletion. After a ledger error, the
+// outcome is unknown, and the deletion can be repeated.
 func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	if err := s.CheckDeletion(id); err != nil {
 		return err
@@ -86,39 +86,40 @@ func (s *Hosts) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, err
 	return keys, nil
 }
 
-// FinishDeletions repeats the deletions that a stop has interrupted. When a variable is deleted, the invariants, triggers
-// and moves of its key retire, and delete their records. If the silo stops before that, only those records still have the
-// key, and the silo that runs the process may keep none of them. So any silo that keeps one deletes the variable again,
-// which tells the key to all silos. That is repeated until the variables with the records are deleted too.
+// FinishDeletions repeats the deletions that a shutdown has interrupted. When a variable is deleted, the invariants, triggers and
+// moves for its key retire, and delete their records. If the silo stops before that, only those records still contain the key,
+// and the silo that runs the process may store none of them. So any silo that stores such a record deletes the variable again,
+// which announces the key to all silos. This is repeated until the variables that hold the records are deleted too.
 func (s *Hosts) FinishDeletions() {
 	ctx := s.Life.Context()
-	var left map[wire.ID]bool
-	for pause := 2 * time.Second; backoff.Sleep(ctx, pause); pause = backoff.Next(pause, time.Minute) {
-		if left == nil {
-			left = s.deletedWithRecords(ctx)
-			if left == nil {
+	var pending map[wire.ID]bool
+	for delay := 2 * time.Second; backoff.Sleep(ctx, delay); delay = backoff.Next(delay, time.Minute) {
+		if pending == nil {
+			pending = s.deletedWithRecords(ctx)
+			if pending == nil {
 				continue
 			}
 		}
 
-		maps.DeleteFunc(left, func(id wire.ID, _ bool) bool {
+		maps.DeleteFunc(pending, func(id wire.ID, _ bool) bool {
 			records, _ := s.Flows.RecordsOf(id)
 			return len(slices.DeleteFunc(records, s.Variables.IsDeleted)) == 0
 		})
 
-		if len(left) == 0 {
+		if len(pending) == 0 {
 			return
 		}
 
-		for id := range left {
+		for id := range pending {
 			if s.DeleteVariable(ctx, id) != nil {
-				break // until the next round
+				break // retry in the next iteration
 			}
 		}
 	}
 }
 
-// deletedWithRecords returns the deleted variables for which this silo keeps a record of a process that acts, or nil if it cannot tell.
+// deletedWithRecords returns the deleted variables for which this silo still stores a record of a process with side effects. It
+// returns nil if it cannot determine them.
 func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 	found := map[wire.ID]bool{}
 	for name, k := range s.Kinds {
@@ -126,11 +127,11 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 		if p == nil || !p.Acts || !s.Ledgers.Ledger.HasDeleted(p.Of) {
 			continue
 		}
-		if s.Leaders.CatchUp(ctx) != nil { // or an erased key could get into the log again
+		if s.Leaders.CatchUp(ctx) != nil { // otherwise an erased key could be written to the log again
 			return nil
 		}
 
-		note := func(key string) {
+		addIfDeleted := func(key string) {
 			if id := wire.NewID(p.Of, key); s.Variables.IsDeleted(id) {
 				found[id] = true
 			}
@@ -139,7 +140,7 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 		// A record is a state in a ledger, under the name of the process.
 		for _, r := range s.Ledgers.All() {
 			if r.Ledger.Scan(commit.OfKind(name), func(w commit.Write) bool {
-				note(w.Key.Grain.Key())
+				addIfDeleted(w.Key.Grain.Key())
 				return ctx.Err() == nil
 			}) != nil {
 				return nil
@@ -149,8 +150,8 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 		// A move keeps its records as variables of the hidden family record.Name, under the name p.Progress.
 		if p.Progress != "" {
 			s.Variables.Names(record.Name, func(id wire.ID) {
-				if of, key, _ := record.Split(id.Key()); of == p.Progress {
-					note(key)
+				if progress, key, _ := record.Split(id.Key()); progress == p.Progress {
+					addIfDeleted(key)
 				}
 			})
 		}

@@ -8,17 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// WatchHealth has the engines examined, and polls the providers and the sagas.
+// WatchHealth registers the engines as sources of health warnings, and polls the providers and the sagas.
 func (s *Hosts) WatchHealth() {
 	s.Health.Watch(s.Reminders.Examine)
 	s.Health.Watch(s.Letters.Examine)
 	s.Health.Watch(s.Flows.Examine)
 	s.Health.Watch(s.Variables.Examine)
 	s.Health.Watch(s.Grains.Examine)
-	s.Health.Watch(func(f *wire.Findings) { blocks.Examine(s.Blocks, f) })
+	s.Health.Watch(func(f *wire.Findings) { txnhost.Examine(s.Blocks, f) })
 	s.Health.Watch(s.Backfill.Examine)
 	s.Health.Watch(s.Backfill.States.Examine)
 
@@ -30,11 +30,11 @@ func (s *Hosts) WatchHealth() {
 	s.pollSagas()
 }
 
-// pollProviders pings the storage of events and of states. The old provider of a move is left out: it may be gone when the move
-// is done, and until then the backfill tells of it.
+// pollProviders pings the storage of events and of states. When states are moving between providers, the old provider is skipped:
+// it may be gone once the move is done, and until then the backfill reports its failures.
 func (s *Hosts) pollProviders() {
-	ping := func(p wire.Pinger, t wire.Trouble) {
-		s.Health.Poll(health.ExamineEvery, t, func(ctx context.Context, _ *wire.Findings) error { return p.Ping(ctx) })
+	ping := func(p wire.Pinger, warning wire.Trouble) {
+		s.Health.Poll(health.ExamineEvery, warning, func(ctx context.Context, _ *wire.Findings) error { return p.Ping(ctx) })
 	}
 	if p, ok := s.Events.(wire.Pinger); ok {
 		ping(p, wire.Trouble{
@@ -49,12 +49,12 @@ func (s *Hosts) pollProviders() {
 			continue
 		}
 
-		at, to := blocks.Ends(s.States, name)
-		if to != nil {
-			at = to
+		provider, target := txnhost.Ends(s.States, name)
+		if target != nil {
+			provider = target
 		}
 
-		p, ok := at.(wire.Pinger)
+		p, ok := provider.(wire.Pinger)
 		if !ok || slices.ContainsFunc(pinged, func(o wire.Pinger) bool { return samePinger(p, o) }) {
 			continue
 		}
@@ -67,19 +67,19 @@ func (s *Hosts) pollProviders() {
 	}
 }
 
-// samePinger is == that does not panic. Values that cannot be compared count as different.
+// samePinger is like ==, but does not panic. Values that cannot be compared count as different.
 func samePinger(a, b wire.Pinger) bool { return reflect.ValueOf(a).Comparable() && a == b }
 
-// pollSagas looks for runs of sagas that are stuck. For each saga, the holder of the slot of its empty key does that.
-// Each silo reports on its own limiters.
+// pollSagas looks for saga runs that are stuck. Each saga is checked by the silo that holds the slot of its empty key. Every silo
+// reports on its own limiters.
 func (s *Hosts) pollSagas() {
 	for _, runs := range s.sagas {
-		t := wire.Trouble{
+		warning := wire.Trouble{
 			Area: wire.AreaSaga, Name: runs.SagaName(), What: "its runs cannot be listed, so nobody sees those that are stuck",
 			Next: "See with siloctl status whether each ledger has a leader, and whether the silos reach each other",
 		}
 
-		s.Health.Poll(health.ExamineEvery, t, func(ctx context.Context, f *wire.Findings) error {
+		s.Health.Poll(health.ExamineEvery, warning, func(ctx context.Context, f *wire.Findings) error {
 			runs.ExamineLimits(f)
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(txn.SagaPrefix+runs.SagaName(), "")); !holds {
 				return nil

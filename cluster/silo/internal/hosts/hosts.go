@@ -22,18 +22,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/regions"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/streams"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	states "github.com/martinelli-go/martinelli/grains/state"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file makes the engines, and hands each what it needs of the others. Several need each other, so some get a pointer or
-// a closure that is filled later: s.Engine is set after grains and dataflow have its address, and s.Letters after the
-// deletions of streams are made. Life closes in reverse order, so the position of each Life.Opened decides when that engine
-// stops.
+// This file creates the engines, and gives each one its dependencies. Several engines depend on each other, so some get a pointer
+// or a closure whose target is set later: s.Engine is set after grains and dataflow have received its address, and s.Letters is
+// set after s.Deletions has been created. Life closes components in reverse order, so the position of each call of Life.Opened
+// determines when that engine stops.
 
 // Config is what [Hosts] depends on.
 type Config struct {
@@ -45,15 +45,15 @@ type Config struct {
 	Membership *membership.Membership
 	Ledgers    *ledgers.Set
 	Leaders    *ledgers.Leaders
-	Variables  *variables.Host
+	Variables  *variablehost.Host
 	Policy     *access.Policy
 	Revoker    wire.Revoker
 	Accounts   wire.AccountDeleter
-	Placement  blocks.Placement
-	Invalid    func(field, reason string) error // makes a *silo.ConfigError
+	Placement  txnhost.Placement
+	Invalid    func(field, reason string) error // creates a *silo.ConfigError
 	Streams    streams.Config
 	Limits     grainhost.Config // the limits and interceptors of grains; Open adds the rest
-	Copies     *dataflow.Copies // shared by the incarnations of a silo
+	Copies     *flowhost.Copies // shared by the incarnations of a silo
 	Lag        time.Duration    // see silo.Network.Lag
 
 	// As in silo.Config.
@@ -66,13 +66,13 @@ type Config struct {
 // Hosts are the engines of an incarnation. The fields do not change after Open.
 type Hosts struct {
 	Config
-	Engine    engine.Engine // by which the code of this silo reaches the others
+	Engine    engine.Engine // how code on this silo reaches the other engines
 	Grains    *grainhost.Host
-	Blocks    *blocks.Coordinator
-	Flows     *dataflow.Host
+	Blocks    *txnhost.Coordinator
+	Flows     *flowhost.Host
 	Pages     *indexes.Pages
 	Observers link.Observers
-	Events    wire.EventLog // of streams; nil if there are none
+	Events    wire.EventLog // the events of streams; nil if there are no streams
 	Letters   *deadletter.Store
 	Reminders *reminder.Service
 	Backfill  *backfill.Service
@@ -81,29 +81,29 @@ type Hosts struct {
 	Regions   *regions.Regions // nil without global variables and Config.Region
 	Files     *files.Files     // the silo sets it after Open
 
-	indexed *indexes.Copies
-	settler *settler
-	sagas   map[string]saga // by the names of their views
+	indexed      *indexes.Copies
+	checkpointer *checkpointer
+	sagas        map[string]saga // keyed by view name
 
-	pins          pins
-	remindersStop sync.Once
-	// finishing ends when background work in sealed slots gets no more time: see FinishBy.
-	finishing context.Context
-	cutOff    context.CancelFunc
-	// windingDown ends when slots are sealed although they have background work: see FinishBy.
-	windingDown context.Context
-	sealAll     context.CancelFunc
-	graces      graces
+	pins              pins
+	stopRemindersOnce sync.Once
+	// graceCtx is cancelled when background work in sealed slots gets no more time. See FinishBy.
+	graceCtx context.Context
+	cutOff   context.CancelFunc
+	// windDownCtx is cancelled when slots must be sealed even if they still have background work. See FinishBy.
+	windDownCtx  context.Context
+	sealAll      context.CancelFunc
+	gracePeriods gracePeriods
 }
 
 // Open starts the engines. They serve nothing until the membership gives the incarnation slots, and are closed with Life.
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
-	s.finishing, s.cutOff = context.WithCancel(s.Life.Context())
-	s.windingDown, s.sealAll = context.WithCancel(s.finishing)
+	s.graceCtx, s.cutOff = context.WithCancel(s.Life.Context())
+	s.windDownCtx, s.sealAll = context.WithCancel(s.graceCtx)
 	s.Streams.Pin, s.Streams.LostSilo = s.pins.add, s.lostSilo
 	s.openGrains()
-	s.Variables.SetLeaderPosition(blocks.Positions{Blocks: s.Blocks}.Shared)
+	s.Variables.SetLeaderPosition(txnhost.Positions{Blocks: s.Blocks}.Shared)
 
 	s.Regions = regions.Open(regions.Config{
 		Cluster: s.Self.Store.Cluster, Views: s.Self.Views, Logger: s.Self.Log, Life: s.Life, Health: s.Health, Kinds: s.Kinds,
@@ -115,7 +115,7 @@ func Open(c Config) (*Hosts, error) {
 		return nil, err
 	}
 
-	events, err := streams.Open(s.Streams, streams.Notes{Blocks: s.Blocks}) // which grains publish to until they have stopped
+	events, err := streams.Open(s.Streams, streams.Notes{Blocks: s.Blocks}) // grains publish to it until they have stopped
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,8 @@ func Open(c Config) (*Hosts, error) {
 	}
 
 	s.Engine = engine.Engine{
-		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
+		Route: s.Grains.Call, Variables: s.Variables, Flows: sagaViews{s}, Blocks: s.Blocks,
+		Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
 		Log:     events.Serve(s.Deletions),
 		Deleter: s, Revoker: s.Revoker, Accounts: s.Accounts, MaxMessage: s.MaxMessage,
 	}
@@ -138,19 +139,20 @@ func Open(c Config) (*Hosts, error) {
 	s.openLetters()
 	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})
 	s.startReminders()
-	s.settler = newSettler(s.finishing, s.Reminders)
+	s.checkpointer = newCheckpointer(s.graceCtx, s.Reminders)
 	s.Life.Opened(s.stopReminders)
 	s.openBackfill()
 
 	return s, nil
 }
 
-// openGrains starts the host of grains and the coordinator of blocks, which call each other.
+// openGrains starts the grain host and the transaction coordinator, which call each other.
 func (s *Hosts) openGrains() {
-	// An incarnation that has ended hears of no membership. Its calls would wait for a holder until their deadlines.
-	routing, end := context.WithCancelCause(context.Background())
+	// An incarnation that has ended receives no membership updates, so its calls would wait for a slot's holder until their
+	// deadlines.
+	routing, stopRouting := context.WithCancelCause(context.Background())
 	s.Life.Opened(func(context.Context) error {
-		end(fmt.Errorf("this incarnation of silo %s has ended: %w", s.Self.Addr, wire.ErrNoLease))
+		stopRouting(fmt.Errorf("this incarnation of silo %s has ended: %w", s.Self.Addr, wire.ErrNoLease))
 		return nil
 	})
 
@@ -174,30 +176,30 @@ func (s *Hosts) openGrains() {
 	c.Observers = &s.Observers
 	c.Router = router
 	c.HandOver = s.Self.Peers.With(link.ServiceHandover).Request
-	c.CutOff = s.finishing.Done()
+	c.CutOff = s.graceCtx.Done()
 	c.Authorize = s.Policy.ForGrains()
 	c.MayUse = s.Policy.MayUse
 
-	// The time of the restore, but only for a kind whose states an outside provider has.
+	// Restored returns the time of the restore, but only for a kind whose states are in an external provider.
 	c.Restored = func(kind string) time.Time {
-		if len(blocks.Outside(s.States, kind)) == 0 {
+		if len(txnhost.Outside(s.States, kind)) == 0 {
 			return time.Time{}
 		}
 		return s.Ledgers.Eras.History().Founding().At
 	}
 
 	s.Grains = grainhost.New(c)
-	s.Blocks = blocks.New(blocks.Config{
-		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,
+	s.Blocks = txnhost.New(txnhost.Config{
+		Addr: s.Self.Addr, Silo: true, Tell: s.sendNotice, Ask: s.askStatus, Views: s.Self.Views, Logger: s.Self.Log,
 		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
 		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds, Placement: s.Placement,
 	})
 
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
-	s.Grains.CommitPosition = blocks.Positions{Blocks: s.Blocks}.OfCommits
-	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
+	s.Grains.CommitPosition = txnhost.Positions{Blocks: s.Blocks}.OfCommits
+	directory := txnhost.Directory{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
 	s.Grains.Directory, router.Slot = directory, s.Grains.Slot
-	s.openIndexes(blocks.NewProviders(directory, s.States).(*blocks.Providers))
+	s.openIndexes(txnhost.NewProviders(directory, s.States).(*txnhost.Providers))
 	s.Grains.States = s.indexed
 	s.Life.Opened(func(context.Context) error {
 		s.Blocks.Stop()
@@ -206,13 +208,13 @@ func (s *Hosts) openGrains() {
 }
 
 func (s *Hosts) openFlows() (err error) {
-	s.Flows, err = dataflow.New(dataflow.Config{
+	s.Flows, err = flowhost.New(flowhost.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
-		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag, CheckID: variables.CheckID,
+		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag, CheckID: variablehost.CheckID,
 		CrossingSuffix: s.Ledgers.Eras.CrossingSuffix, OnDemand: s.Pages.Has, IsDeleted: s.Variables.IsDeleted, Stored: s.Pages, Unready: s.indexed.CheckView,
 		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData, AwaitSpread: s.Variables.AwaitSpread,
-		CutOff: s.finishing.Done(), AwaitSources: s.Regions.AwaitView,
-		Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied},
+		CutOff: s.graceCtx.Done(), AwaitSources: s.Regions.AwaitView,
+		Indexes: s.indexed.Source(), Records: &txnhost.States{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	})
 	if err != nil {

@@ -2,15 +2,15 @@ package hosts
 
 import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/indexes"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-func (s *Hosts) openIndexes(providers *blocks.Providers) {
+func (s *Hosts) openIndexes(providers *txnhost.Providers) {
 	s.indexed = indexes.NewCopies(indexes.CopiesConfig{Life: s.Life, Kinds: s.Kinds, Leaders: s.Leaders, Providers: providers, States: s.States})
 	s.Pages = indexes.NewPages(indexes.Config{Self: s.Self, Life: s.Life, Kinds: s.Kinds, Ledgers: s.Ledgers, Blocks: s.Blocks, Copies: s.indexed})
 }
 
-// StartIndexes keeps the indexes until the incarnation ends.
+// StartIndexes maintains the indexes until the incarnation ends.
 func (s *Hosts) StartIndexes() {
 	s.indexed.Start()
 	s.Health.Watch(s.indexed.Examine)

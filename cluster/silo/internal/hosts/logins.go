@@ -21,8 +21,9 @@ func (s *Hosts) Directory() *logins.Directory {
 	}
 }
 
+// isCurrent reports whether a read of the variable reflects all that this silo's replica of ledger 0 has applied.
 func (s *Hosts) isCurrent(ctx context.Context, variable wire.ID) bool {
 	pos := s.Ledgers.Ledger.Pos()
-	at, err := s.Variables.ReadAt(ctx, variable, pos, func(wire.Object) {})
-	return err == nil && at >= pos
+	readPos, err := s.Variables.ReadAt(ctx, variable, pos, func(wire.Object) {})
+	return err == nil && readPos >= pos
 }

@@ -7,22 +7,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file carries the messages about attempts of atomic blocks. The coordinator of blocks sends through tell and ask.
-// Package requests passes the notices that arrive to Told.
+// This file carries the notices, which are messages about transaction attempts. The transaction coordinator sends them through
+// sendNotice and askStatus. Package requests passes incoming notices to Told.
 
-// tell sends a notice about an attempt to the silo, or the coordinator, at addr.
-func (s *Hosts) tell(addr string, n link.Notice) {
+// sendNotice sends a notice about an attempt to the silo, or the coordinator, at addr.
+func (s *Hosts) sendNotice(addr string, n link.Notice) {
 	if addr == s.Self.Addr {
 		s.Told(addr, n)
 		return
 	}
 
 	// A receiver that misses a notice asks for the attempt's status.
-	var room [40]byte
-	_ = s.Self.Node.NotifyCopy(addr, link.ServiceBlocks, n.Append(room[:0]))
+	var buf [40]byte
+	_ = s.Self.Node.NotifyCopy(addr, link.ServiceBlocks, n.Append(buf[:0]))
 }
 
-// Told takes a notice from the node at an address.
+// Told handles a notice received from the node at the given address.
 func (s *Hosts) Told(from string, n link.Notice) {
 	if n.Kind == link.NoticeWound {
 		s.Blocks.Wounded(from, n.Attempt)
@@ -36,7 +36,7 @@ func (s *Hosts) Told(from string, n link.Notice) {
 	s.Grains.Tell(n)
 }
 
-// ask asks the coordinator at addr how far an attempt is.
-func (s *Hosts) ask(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error) {
+// askStatus asks the coordinator at addr for the status of an attempt.
+func (s *Hosts) askStatus(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error) {
 	return link.AskStatus(ctx, s.Self.Node, addr, a)
 }

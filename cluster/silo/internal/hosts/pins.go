@@ -8,28 +8,28 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Background work can be stored in one slot and run in another: an event belongs to a part of its stream, and a durable
-// call to the grain that made it. If the first slot moved during the call, its next silo would make the call again. So such
-// work pins that slot, and a move waits for the pins as it does for turns.
+// Background work can be stored in one slot and run in another: an event belongs to a partition of its stream, and a durable call
+// belongs to the grain that made it. If the storing slot moved during the call, its next holder would repeat the call. So such
+// work pins the storing slot, and a move waits for pins just as it waits for turns.
 
 // pin is work that delays the move of its slot.
 type pin struct {
-	kind  string
-	slot  int
-	leave func()      // tells the work to begin nothing new; may be nil, and may be called again
-	busy  func() bool // whether a call is under way; nil stands for yes
-	done  chan struct{}
+	kind string
+	slot int
+	stop func()      // tells the work to start nothing new; may be nil, and may be called repeatedly
+	busy func() bool // reports whether a call is in progress; nil means always busy
+	done chan struct{}
 }
 
-// pins are those of this silo. The zero value has none.
+// pins is the set of this silo's pins. The zero value is empty.
 type pins struct {
 	mu  sync.Mutex
 	all map[*pin]struct{}
 }
 
-// add pins a slot until release is called. The caller checks afterwards that the slot is not moving.
-func (p *pins) add(g view.Grant, leave func(), busy func() bool) (release func()) {
-	one := &pin{g.Kind, g.Slot, leave, busy, make(chan struct{})}
+// add pins a slot until release is called. The caller must check afterwards that the slot is not moving.
+func (p *pins) add(g view.Grant, stop func(), busy func() bool) (release func()) {
+	added := &pin{g.Kind, g.Slot, stop, busy, make(chan struct{})}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -37,12 +37,12 @@ func (p *pins) add(g view.Grant, leave func(), busy func() bool) (release func()
 		p.all = map[*pin]struct{}{}
 	}
 
-	p.all[one] = struct{}{}
+	p.all[added] = struct{}{}
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		delete(p.all, one)
-		close(one.done)
+		delete(p.all, added)
+		close(added.done)
 	}
 }
 
@@ -50,31 +50,31 @@ func (p *pins) byPlace(table *view.Table) map[view.Place][]*pin {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	at := map[view.Place][]*pin{}
-	for one := range p.all {
-		if row, ok := table.OfSlot(one.kind, one.slot); ok {
-			at[row.Place] = append(at[row.Place], one)
+	grouped := map[view.Place][]*pin{}
+	for held := range p.all {
+		if row, ok := table.OfSlot(held.kind, held.slot); ok {
+			grouped[row.Place] = append(grouped[row.Place], held)
 		}
 	}
 
-	return at
+	return grouped
 }
 
 // isHeld reports whether the pin has not been released yet.
 func (p *pin) isHeld() bool { return !lifetime.IsClosed(p.done) }
 
-// leavePins tells the work of some pins to end.
-func leavePins(pinned []*pin) {
+// stopPins tells the work behind the given pins to end.
+func stopPins(pinned []*pin) {
 	for _, p := range pinned {
-		if p.leave != nil {
-			p.leave()
+		if p.stop != nil {
+			p.stop()
 		}
 	}
 }
 
-// awaitPins tells the work of some pins to end, and waits until they are released or ctx ends.
+// awaitPins tells the work behind the given pins to end, and waits until the pins are released or ctx ends.
 func awaitPins(ctx context.Context, pinned []*pin) {
-	leavePins(pinned)
+	stopPins(pinned)
 	for _, p := range pinned {
 		select {
 		case <-p.done:
@@ -83,15 +83,15 @@ func awaitPins(ctx context.Context, pinned []*pin) {
 	}
 }
 
-// sealPins calls drained for the rows without pins before it returns. It reports each other row when its pins are released,
-// or when grace ends.
+// sealPins calls drained for the rows without pins before it returns. It calls drained for each remaining row once that row's
+// pins are released, or when grace ends.
 func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]view.Row)) {
-	at := s.pins.byPlace(s.Membership.Standing().Table())
-	var free []view.Row
+	pinsByPlace := s.pins.byPlace(s.Membership.Standing().Table())
+	var unpinned []view.Row
 	for _, r := range rows {
-		pinned := at[r.Place]
+		pinned := pinsByPlace[r.Place]
 		if len(pinned) == 0 {
-			free = append(free, r)
+			unpinned = append(unpinned, r)
 			continue
 		}
 
@@ -103,5 +103,5 @@ func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]
 		})
 	}
 
-	drained(free)
+	drained(unpinned)
 }

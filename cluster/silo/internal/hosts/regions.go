@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// CommandRegion has ledger 0 apply a command for regions.
+// CommandRegion submits a command about regions to ledger 0, which applies it.
 func (s *Hosts) CommandRegion(ctx context.Context, c commit.Command) error {
 	return regions.Command(ctx, s.Leaders.Link, c)
 }

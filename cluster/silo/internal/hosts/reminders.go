@@ -15,18 +15,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file starts the service that delivers ticks and durable calls for this silo's slots. Before a slot moves, Seal has
-// the settler record which of them were delivered, so that the next holder need not repeat them.
+// This file starts the service that delivers ticks and durable calls for this silo's slots. Before a slot moves, Seal uses the
+// checkpointer to record which of them were delivered, so that the next holder need not repeat them.
 
 // untrackedCaller makes the calls of background work. They have no id, because nobody asks for their outcome later.
 type untrackedCaller struct{ *engine.Engine }
 
-func (r untrackedCaller) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
-	actor.DeepStack() // each try has a new goroutine
-	return r.Route(ctx, to, c, wire.BlockID{}, false)
+func (r untrackedCaller) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {
+	actor.DeepStack() // each attempt runs on a new goroutine
+	return r.Route(ctx, target, c, wire.BlockID{}, false)
 }
 
-// grantOf says whether this silo serves a grain, and since when.
+// grantOf returns this silo's grant for the slot of a grain, and reports whether the silo serves that slot.
 func (s *Hosts) grantOf(id wire.ID) (view.Grant, bool) {
 	return s.Membership.Standing().HoldsSlot(id.Kind(), s.Grains.Slot(id))
 }
@@ -43,36 +43,36 @@ func (s *Hosts) startReminders() {
 	s.Grains.Work = s.Reminders
 }
 
-// stopReminders stops the service, unless Finish has done that.
+// stopReminders stops the service, unless Finish has already stopped it.
 func (s *Hosts) stopReminders(ctx context.Context) (err error) {
-	s.remindersStop.Do(func() { err = s.Reminders.Stop(ctx) })
+	s.stopRemindersOnce.Do(func() { err = s.Reminders.Stop(ctx) })
 	return err
 }
 
-// pingTime is how long a silo has to show that it still runs.
-const pingTime = 2 * time.Second
+// pingTimeout is how long a silo has to show that it is still running.
+const pingTimeout = 2 * time.Second
 
-// lostSilo says whether a grain has no silo, has another than in the membership before, or has one that does not answer.
-// The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain. So does an ID
-// without a slot, such as that of a variable or a stream.
+// lostSilo reports whether a grain has no silo, has a different silo than in the membership table before, or has a silo that does
+// not answer. The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain, and so
+// does an ID without a slot, such as the ID of a variable or a stream.
 func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bool {
-	now := s.Self.Views.Current()
+	current := s.Self.Views.Current()
 	suspects := before.Living()
 	if _, hasSlot := before.Of(id); hasSlot {
 		slot := s.Grains.Slot(id)
-		was, _ := before.OwnerOfSlot(id.Kind(), slot)
-		if is, ok := now.OwnerOfSlot(id.Kind(), slot); !ok || is.Run != was.Run {
+		oldOwner, _ := before.OwnerOfSlot(id.Kind(), slot)
+		if member, ok := current.OwnerOfSlot(id.Kind(), slot); !ok || member.Run != oldOwner.Run {
 			return true
 		}
 
-		suspects = []view.Member{was}
+		suspects = []view.Member{oldOwner}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, pingTime)
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 
 	return lifetime.AtOnce(suspects, func(m view.Member) error {
-		if is, ok := now.Has(m.Run); !ok || !is.Alive() {
+		if member, ok := current.Has(m.Run); !ok || !member.Alive() {
 			return wire.ErrNoLease
 		}
 		if m.ID == s.Self.ID {
@@ -89,29 +89,30 @@ func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bo
 }
 
 const (
-	// settleBriefly is how long a moving slot waits for the ledger while that probably has no majority.
-	settleBriefly = 20 * time.Millisecond
-	// settleAfterCutOff is how long it still waits once the silo has to leave the cluster.
-	settleAfterCutOff = time.Second
+	// shortCheckpointTimeout is how long a moving slot waits for a ledger that probably has no majority.
+	shortCheckpointTimeout = 20 * time.Millisecond
+	// checkpointTimeoutAfterCutOff is how much longer a moving slot waits for the ledger once the silo has to leave the cluster.
+	checkpointTimeoutAfterCutOff = time.Second
 )
 
-// settler records the delivered reminders of rows that are drained, before another silo gets these.
-type settler struct {
+// checkpointer records which reminders of drained rows were delivered, before another silo takes over the rows.
+type checkpointer struct {
 	reminders *reminder.Service
-	finishing context.Context
+	graceCtx  context.Context
 
-	// failedAt holds when a wait last timed out, and is a lock too. Simulated time would stand still while somebody waits for a mutex.
+	// failedAt holds the time at which a wait last timed out. The channel also serves as a lock, because simulated time would
+	// stand still while a goroutine waits for a mutex.
 	failedAt chan time.Time
 }
 
-func newSettler(finishing context.Context, reminders *reminder.Service) *settler {
-	s := &settler{reminders: reminders, finishing: finishing, failedAt: make(chan time.Time, 1)}
+func newCheckpointer(graceCtx context.Context, reminders *reminder.Service) *checkpointer {
+	s := &checkpointer{reminders: reminders, graceCtx: graceCtx, failedAt: make(chan time.Time, 1)}
 	s.failedAt <- time.Time{}
 
 	return s
 }
 
-func (s *settler) settle(table *view.Table, rows []view.Row) {
+func (s *checkpointer) checkpoint(table *view.Table, rows []view.Row) {
 	slots := map[string][]int{}
 	for _, r := range rows {
 		for _, kind := range table.Kinds(r.Pool) {
@@ -122,22 +123,22 @@ func (s *settler) settle(table *view.Table, rows []view.Row) {
 	failedAt := <-s.failedAt
 	timeout := reminder.HandoverTimeout
 	if time.Since(failedAt) < reminder.HandoverBackoff {
-		timeout = settleBriefly
+		timeout = shortCheckpointTimeout
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	stop := context.AfterFunc(s.finishing, func() {
-		backoff.Sleep(ctx, settleAfterCutOff)
+	stop := context.AfterFunc(s.graceCtx, func() {
+		backoff.Sleep(ctx, checkpointTimeoutAfterCutOff)
 		cancel()
 	})
 	defer stop()
 
-	for kind, of := range slots {
-		s.reminders.Settle(ctx, kind, of)
+	for kind, kindSlots := range slots {
+		s.reminders.Settle(ctx, kind, kindSlots)
 	}
 
-	if ctx.Err() != nil && timeout != settleBriefly {
+	if ctx.Err() != nil && timeout != shortCheckpointTimeout {
 		failedAt = time.Now()
 	}
 	s.failedAt <- failedAt

@@ -10,19 +10,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The list of a saga's runs looks like a view to its readers, but no operator computes it. The ledgers keep the runs in
-// sorted lists, and this file answers the queries from those.
+// The list of a saga's runs looks like a view to its readers, but no operator computes it. The ledgers keep the runs in sorted
+// lists, and this file answers the queries from those lists.
 
-// saga is implemented by one of the methods of a saga's kind. Package txn says what these functions do.
+// saga is implemented by one of the methods of a saga's kind. Package txn documents these functions.
 type saga interface {
 	SagaName() string
 	ExamineRuns(context.Context, wire.Engine, *wire.Findings) error
 	ExamineLimits(*wire.Findings)
 	RunsView() string
-	AnswerRuns(q *wire.Query, room int, read func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error)) error
+	AnswerRuns(q *wire.Query, maxBytes int, read func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error)) error
 }
 
-// sagasOf returns the sagas among kinds, by the names of their views.
+// sagasOf returns the sagas among kinds, keyed by view name.
 func sagasOf(kinds map[string]wire.Kind) map[string]saga {
 	all := map[string]saga{}
 	for _, k := range kinds {
@@ -40,11 +40,11 @@ func sagasOf(kinds map[string]wire.Kind) map[string]saga {
 	return all
 }
 
-// views answers the queries of sagas from the ledgers' lists, and leaves all else to the dataflow.
-type views struct{ *Hosts }
+// sagaViews answers queries about sagas from the ledgers' lists, and passes all other requests to the dataflow host.
+type sagaViews struct{ *Hosts }
 
 // Follow implements engine.Flows.
-func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (s sagaViews) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	runs, q := s.sagas[node], wire.QueryOf(ctx)
 	if runs == nil || q == nil {
 		return s.Flows.Follow(ctx, node)
@@ -54,8 +54,8 @@ func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	defer cancel()
 
 	return nil, runs.AnswerRuns(q, s.MaxMessage/2, func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error) {
-		from := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: records.RunState, Order: order, Key: id, Size: q.Size}
-		page, total, err := s.Leaders.List(ctx, from, wanted)
+		listQuery := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: records.RunState, Order: order, Key: id, Size: q.Size}
+		page, total, err := s.Leaders.List(ctx, listQuery, wanted)
 		for _, run := range page.States {
 			each(run.Key, run.Brief)
 		}

@@ -10,25 +10,25 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Seal stops the grains, the dataflow and the deliveries in rows that go to another silo. It calls drained for the rows in
-// which all three have ended, once their reminders are settled. The membership's Driver calls it.
+// Seal stops the grains, the dataflow and the deliveries in rows that are moving to another silo. It calls drained for the rows
+// in which all three have ended, once their reminders have been checkpointed. The membership's Driver calls Seal.
 func (s *Hosts) Seal(rows []view.Row, drained func([]view.Row)) {
-	all := drainedBy(3, func(rows []view.Row) {
-		s.settler.settle(s.Self.Views.Current(), rows)
+	reportDrained := drainedBy(3, func(rows []view.Row) {
+		s.checkpointer.checkpoint(s.Self.Views.Current(), rows)
 		drained(rows)
 	})
 
-	for end, rows := range s.graces.take(rows, time.Now().Add(s.Grains.FinishWithin)) {
-		grace, cancel := context.WithDeadline(s.finishing, end)
+	for deadline, rows := range s.gracePeriods.take(rows, time.Now().Add(s.Grains.FinishWithin)) {
+		grace, cancel := context.WithDeadline(s.graceCtx, deadline)
 		context.AfterFunc(grace, cancel)
 
-		s.sealPins(grace, rows, all) // first, so that the Driver's goroutine is never the last to report, which would have it settle
-		s.Grains.SealWithin(rows, grace.Done(), all)
-		s.Flows.SealWithin(rows, grace.Done(), all)
+		s.sealPins(grace, rows, reportDrained) // first, so that the Driver's goroutine never reports last, which would make it wait for the checkpoint
+		s.Grains.SealWithin(rows, grace.Done(), reportDrained)
+		s.Flows.SealWithin(rows, grace.Done(), reportDrained)
 	}
 }
 
-// drainedBy passes on the rows that have been reported as drained n times.
+// drainedBy returns a callback that passes a row on to drained once the row has been reported n times.
 func drainedBy(n int, drained func([]view.Row)) func([]view.Row) {
 	var mu sync.Mutex
 	reports := map[view.Place]int{}
@@ -49,68 +49,70 @@ func drainedBy(n int, drained func([]view.Row)) func([]view.Row) {
 	}
 }
 
-// restLooks is how often Rest looks for a moment without actions and pinned calls, and restPause the time in between.
-const restLooks, restPause = 20, 5 * time.Millisecond
+// restChecks is how many times Rest looks for a moment without actions and pinned calls. restCheckInterval is the delay between
+// two checks.
+const restChecks, restCheckInterval = 20, 5 * time.Millisecond
 
-// Rest is that of the host of grains. A slot is also busy if actions or pinned calls are under way in it all the time.
+// Rest pauses the given slots until end is called, and returns the slots that stay busy. It extends the grain host's Rest: a slot
+// also counts as busy if actions or pinned calls are in progress in it at every check.
 func (s *Hosts) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
 	working := slices.Clone(places)
-	for range restLooks {
+	for range restChecks {
 		acting := s.Flows.Acting()
 		pinned := s.pins.byPlace(s.Membership.Standing().Table())
-		working = slices.DeleteFunc(working, func(at view.Place) bool {
-			return !acting[at] && !slices.ContainsFunc(pinned[at], func(p *pin) bool { return p.busy == nil || p.busy() })
+		working = slices.DeleteFunc(working, func(place view.Place) bool {
+			return !acting[place] && !slices.ContainsFunc(pinned[place], func(p *pin) bool { return p.busy == nil || p.busy() })
 		})
-		if len(working) == 0 || !backoff.Sleep(ctx, restPause) {
+		if len(working) == 0 || !backoff.Sleep(ctx, restCheckInterval) {
 			break
 		}
 	}
-	busy, resume := s.Grains.Rest(ctx, slices.DeleteFunc(slices.Clone(places), func(at view.Place) bool { return slices.Contains(working, at) }))
+	busy, resume := s.Grains.Rest(ctx, slices.DeleteFunc(slices.Clone(places), func(place view.Place) bool { return slices.Contains(working, place) }))
 
 	return append(busy, working...), func() {
-		s.awaitSeals(places) // a call that began before the seal might be slow, and hold up its slot
+		s.awaitSeals(places) // a call that began before the seal might be slow, and delay its slot
 		resume()
 	}
 }
 
-// leaveTime is what a silo needs of its stop to leave the cluster, after its slots are drained.
-const leaveTime = 3 * time.Second
+// leaveReserve is the part of its shutdown time that a silo needs to leave the cluster, after its slots are drained.
+const leaveReserve = 3 * time.Second
 
-// sealLead is how long before the end of the grace period a silo with a deadline seals all its slots. The calls that they have
-// served until then need time to end too.
-const sealLead = 2 * time.Second
+// sealLeadTime is how long before the end of the grace period a silo with a deadline seals all its slots. The calls that the
+// slots have accepted until then also need time to finish.
+const sealLeadTime = 2 * time.Second
 
-// FinishBy has seals cut off the background work that would keep the silo from leaving the cluster by a deadline.
+// FinishBy arranges for sealing to cancel any background work that would keep the silo from leaving the cluster by the deadline.
 func (s *Hosts) FinishBy(deadline time.Time) {
-	left := time.Until(deadline)
-	grace := left - min(leaveTime, left/2)
+	remaining := time.Until(deadline)
+	grace := remaining - min(leaveReserve, remaining/2)
 
-	sealing := time.AfterFunc(grace-sealLead, s.sealAll)
-	cutting := time.AfterFunc(grace, s.cutOff)
-	context.AfterFunc(s.finishing, func() {
-		sealing.Stop()
-		cutting.Stop()
+	sealTimer := time.AfterFunc(grace-sealLeadTime, s.sealAll)
+	cutOffTimer := time.AfterFunc(grace, s.cutOff)
+	context.AfterFunc(s.graceCtx, func() {
+		sealTimer.Stop()
+		cutOffTimer.Stop()
 	})
 }
 
-// Finish is for a silo that stops although no other takes its slots. It begins no more background work, and gives what is
-// under way half of the time that ctx has left. It must come before Life ends, because the lease is not renewed afterwards.
+// Finish is for a silo that stops although no other silo takes over its slots. It starts no more background work, and gives the
+// work in progress half of the time that ctx has left. Call it before Life ends, because the lease is not renewed afterwards.
 func (s *Hosts) Finish(ctx context.Context) {
-	within := s.Grains.FinishWithin
-	if end, ok := ctx.Deadline(); ok {
-		within = min(within, time.Until(end)/2)
+	timeout := s.Grains.FinishWithin
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
 	}
 
-	patient, cancel := context.WithTimeout(ctx, within)
+	waitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	var finishing sync.WaitGroup
-	defer finishing.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 
-	finishing.Go(func() { s.Flows.FinishActions(patient) })
+	wg.Go(func() { s.Flows.FinishActions(waitCtx) })
 	for _, pinned := range s.pins.byPlace(s.Membership.Standing().Table()) {
-		finishing.Go(func() { awaitPins(patient, pinned) })
+		wg.Go(func() { awaitPins(waitCtx, pinned) })
 	}
 
-	_ = s.stopReminders(ctx) // it only logs what it cuts off
+	_ = s.stopReminders(ctx) // work that is cut off is only logged
 }

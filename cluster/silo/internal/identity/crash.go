@@ -10,17 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 )
 
-// ProveCrash sets Outlived if the process of the last incarnation has died on this machine, and lets the next incarnation
-// prove the same of this one. The proof is a file whose lock died with the process. It is outside of the data directory,
-// which may be a copy. An incarnation that was closed leaves no proof: its process lives, and may still have turns.
-func (c *Config) ProveCrash(life *lifetime.Life, last uint64) {
+// ProveCrash sets Outlived if the process of the previous incarnation has died on this machine, and lets the next incarnation
+// prove the same about this one. The proof is a file whose lock was released by the death of the process. The file is outside the
+// data directory, because the directory may be a copy. An incarnation that was closed leaves no proof: its process is still
+// alive, and may still be running turns.
+func (c *Config) ProveCrash(life *lifetime.Life, previous uint64) {
 	if !tuning.Get().ProveCrash {
 		return
 	}
 
 	name := func(incarnation uint64) string { return fmt.Sprintf("%s-%d", c.Store.ID(), incarnation) }
-	if osfile.DiedHolding(name(last)) {
-		c.Outlived = last
+	if osfile.DiedHolding(name(previous)) {
+		c.Outlived = previous
 	}
 
 	release, err := osfile.Hold(name(c.Incarnation))
@@ -29,9 +30,9 @@ func (c *Config) ProveCrash(life *lifetime.Life, last uint64) {
 		return
 	}
 
-	once := sync.OnceFunc(release)
+	releaseOnce := sync.OnceFunc(release)
 	life.Opened(func(context.Context) error {
-		once()
+		releaseOnce()
 		return nil
 	})
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 )
 
-// This file notices that a store can never be a member again. Package silo waits on Dismissed, during the start and
-// afterwards, and then ends the silo with the error of Dismissal.
+// This file detects that a store can never be a member again. Package silo waits on Dismissed, during startup and afterwards, and
+// then ends the silo with the error that Dismissal returns.
 
-// Dismissed is closed when the store is no member of the log any more, for good, or is an old copy.
+// Dismissed returns a channel that is closed when the store has been permanently removed from the log, or is an old copy.
 func (s *Self) Dismissed() <-chan struct{} { return s.dismissed }
 
-// Dismissal says why Dismissed is closed.
+// Dismissal returns the reason why Dismissed is closed.
 func (s *Self) Dismissal() error {
 	if err := s.Store.OldCopy(); err != nil {
 		return err
@@ -22,9 +22,9 @@ func (s *Self) Dismissal() error {
 }
 
 // Dismiss closes Dismissed.
-func (s *Self) Dismiss() { s.dismissing.Do(func() { close(s.dismissed) }) }
+func (s *Self) Dismiss() { s.dismissOnce.Do(func() { close(s.dismissed) }) }
 
-// watchCopy ends the incarnation where this directory turns out to be an older or second copy.
+// watchCopy ends the incarnation if this directory turns out to be an older or second copy.
 func (s *Self) watchCopy() {
 	select {
 	case <-s.Store.Outdated():
@@ -33,11 +33,11 @@ func (s *Self) watchCopy() {
 	}
 }
 
-// WatchDismissal dismisses the store when the membership log has removed it. Ledger 0 removes it afterwards, and may need
-// its vote for that. So it first waits for the ledger, for dismissalTime at most.
+// WatchDismissal dismisses the store once the membership log has removed it. Ledger 0 removes the store afterwards, and may need
+// the store's vote to do so. So WatchDismissal first waits for the ledger, for at most dismissalTimeout.
 func (s *Self) WatchDismissal(membershipLog, ledger *consensus.Group) {
 	AwaitRemoval(s.life.Context(), membershipLog)
-	bounded, cancel := context.WithTimeout(s.life.Context(), dismissalTime)
+	bounded, cancel := context.WithTimeout(s.life.Context(), dismissalTimeout)
 	defer cancel()
 
 	AwaitRemoval(bounded, ledger)
@@ -46,7 +46,7 @@ func (s *Self) WatchDismissal(membershipLog, ledger *consensus.Group) {
 	}
 }
 
-// AwaitRemoval waits until this store is no member of a group any more, or for ctx.
+// AwaitRemoval waits until this store is no longer a member of the group, or until ctx ends.
 func AwaitRemoval(ctx context.Context, group *consensus.Group) {
 	for {
 		members, changed := group.Members()
@@ -62,5 +62,6 @@ func AwaitRemoval(ctx context.Context, group *consensus.Group) {
 	}
 }
 
-// dismissalTime is longer than the ledger takes to follow: a lease, and a few looks at who votes.
-const dismissalTime = 10 * time.Second
+// dismissalTimeout is longer than the ledger needs to follow the membership log: one lease duration, plus a few checks of its
+// voters.
+const dismissalTimeout = 10 * time.Second

@@ -15,15 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file finds old copies of data directories. A copy lacks votes and entries that its store has acknowledged, so it must
-// not take part in the logs.
+// This file detects old copies of data directories. A copy lacks votes and log entries that its store has acknowledged, so it
+// must not take part in the logs.
 //
-//  1. Advance saves a new mark every two seconds, and only then tells the voters. So a power cut loses no mark that others know.
-//  2. At the beginning of each connection both silos send their consensus.Run (Introduce). It names the incarnation, and the
+//  1. Advance saves a new mark every two seconds, and only then sends it to the voters. So a power failure loses no mark that
+//     other silos know.
+//  2. At the beginning of each connection, both silos send their consensus.Run (Introduce). It names the incarnation, and the
 //     newest mark that the directory had when the incarnation began.
-//  3. Store.Meet compares that with the newest mark known of the store. If the directory lacked it, Meet refuses, and sends
-//     the known Run as the reason.
-//  4. The refused silo checks that reason (Refused). If it is true, the store is dismissed.
+//  3. Store.Meet compares that mark with the newest mark that it knows for the store. If the directory lacked the newest mark,
+//     Meet refuses the connection, and sends the known Run as the reason.
+//  4. The refused silo verifies that reason (Refused). If the reason is true, the store is dismissed.
 
 // identity implements actor.Identity. It introduces this silo's store on each connection, and checks the other side's.
 type identity struct {
@@ -33,24 +34,24 @@ type identity struct {
 
 // Introduce implements actor.Identity.
 func (i identity) Introduce() actor.Introduction {
-	run, _ := json.Marshal(introduction{i.store.Run(), view.Format}) // numbers and texts
+	run, _ := json.Marshal(introduction{i.store.Run(), view.Format}) // numbers and strings always encode
 	return actor.Introduction{Cluster: i.store.Cluster(), Store: i.store.ID(), Run: run}
 }
 
 // Meet implements actor.Identity.
 func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
-	var said introduction
-	if len(other.Run) == 0 || json.Unmarshal(other.Run, &said) != nil || said.Store != other.Store {
+	var intro introduction
+	if len(other.Run) == 0 || json.Unmarshal(other.Run, &intro) != nil || intro.Store != other.Store {
 		return nil, nil // a tool, which has no store
 	}
 
 	if other.Cluster == "" {
-		i.releases.meetApplicant(said)
-	} else if err := i.releases.meet(said); err != nil {
-		return []byte("{}"), err // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
+		i.releases.recordApplicant(intro)
+	} else if err := i.releases.checkPeer(intro); err != nil {
+		return []byte("{}"), err // the old silo reads {} as a mark that belongs to no store, and so does not mistake itself for an old copy
 	}
 
-	err = i.store.Meet(said.Run)
+	err = i.store.Meet(intro.Run)
 	if old := (*consensus.OldCopy)(nil); errors.As(err, &old) {
 		refusal, _ = json.Marshal(old.Known)
 	}
@@ -67,43 +68,43 @@ func (i identity) Refused(refusal []byte) error {
 	return i.store.Outdate(known)
 }
 
-// markEvery is how old a copy of a data directory may be that others cannot tell from the newest. A silo that is paused or cut
-// off tells nobody, which adds that time.
-const markEvery = 2 * time.Second
+// markInterval is the time between marks, and so the maximum age of a directory copy that other silos cannot distinguish from the
+// newest one. A silo that is paused or partitioned announces no marks, which adds to that age.
+const markInterval = 2 * time.Second
 
-// Advance makes a mark after each markEvery, and when the silo begins to serve, until ctx ends.
-func (s *Self) Advance(ctx context.Context, troubles *health.Health, serving <-chan struct{}) {
-	tick := time.NewTicker(markEvery)
+// Advance saves a mark every markInterval, and when the silo begins to serve, until ctx ends.
+func (s *Self) Advance(ctx context.Context, monitor *health.Health, serving <-chan struct{}) {
+	tick := time.NewTicker(markInterval)
 	defer tick.Stop()
 
-	failing := troubles.Chore("directory", "the silo cannot note how far it has come, so a copy of its directory would not be known for one",
-		"See whether its disk works and has room")
+	failing := monitor.Chore("directory", "the silo cannot record its progress, so an old copy of its directory would not be detected",
+		"See whether its disk works and has free space")
 
-	// Marks say whether the silo served when it made them. Of two copies, the one that has served later wins.
-	note := s.Store.AdvanceWaiting
-	begins := serving
+	// Each mark records whether the silo was serving at the time. Of two copies, the one that has served more recently wins.
+	saveMark := s.Store.AdvanceWaiting
+	startedServing := serving
 	for {
 		select {
 		case <-s.Views.Lull.Tick(tick):
-			backoff.Align(tick, markEvery)
-		case <-begins:
-			note = s.Store.Advance
-			begins = nil
+			backoff.Align(tick, markInterval)
+		case <-startedServing:
+			saveMark = s.Store.Advance
+			startedServing = nil
 		case <-ctx.Done():
 			return
 		}
 
-		if lifetime.IsClosed(serving) { // before that, the view may be an old one
+		if lifetime.IsClosed(serving) { // until the silo serves, its membership table may be stale
 			s.Store.SetWitnesses(witnesses(s.Views.Current().Members, s.ID))
 		}
 
-		run, err := note(time.Now())
+		run, err := saveMark(time.Now())
 		failing.Note(err)
-		s.tellMark(run, err)
+		s.announceMark(run, err)
 	}
 }
 
-// witnesses returns the silos that the next start asks. Voters come first, because only they are told of every mark.
+// witnesses returns the silos to ask at the next start. Voters come first, because only they receive every mark.
 func witnesses(members []view.Member, self view.SiloID) []string {
 	var voters, others []string
 	for _, m := range members {
@@ -119,17 +120,17 @@ func witnesses(members []view.Member, self view.SiloID) []string {
 	return append(voters, others...)
 }
 
-// tellMark tells those who vote of a mark, if it could be noted.
-func (s *Self) tellMark(run consensus.Run, err error) {
+// announceMark sends a mark to the voters. If err shows that the mark could not be saved, it logs a warning instead.
+func (s *Self) announceMark(run consensus.Run, err error) {
 	if err != nil {
-		s.Log.Warn("how far this silo has come cannot be noted: a copy of its directory would not be known for one", "error", err)
+		s.Log.Warn("cannot record this silo's progress: an old copy of its directory would not be detected", "error", err)
 		return
 	}
 
-	b, _ := json.Marshal(run) // numbers and texts
+	b, _ := json.Marshal(run) // numbers and strings always encode
 	for _, m := range s.Views.Current().Members {
 		if m.Voter && m.Alive() && m.ID != s.ID {
-			// One that is lost is followed by the next.
+			// If this mark is lost, the next one makes up for it.
 			_ = s.Node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceRun, b)
 		}
 	}
@@ -143,6 +144,6 @@ func (s *Self) Advanced(from actor.Peer, payload []byte) {
 	}
 
 	if err := s.Store.Meet(run); err != nil {
-		s.Log.Warn("a silo speaks that should have stopped", "error", err)
+		s.Log.Warn("received a message from a silo that should have stopped", "error", err)
 	}
 }

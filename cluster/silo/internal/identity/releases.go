@@ -9,13 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file keeps out silos whose release is older than the last one. They are refused in the handshake, because a silo with a
+// This file keeps out silos that are older than the previous release. They are refused in the handshake, because a silo with a
 // connection can vote, become the leader, and admit itself.
 //
-// The membership and the application for a log show format 7 for both release 0.4 and 0.5. Only the handshake tells a running
-// silo's release: from 0.5 on, a silo states its format there.
+// The membership table and the request to join a log show format 7 for both release 0.4 and 0.5. Only the handshake reveals a
+// running silo's release: from 0.5 on, a silo states its format there.
 
-// introduction is what a silo says about its incarnation when a connection begins.
+// introduction is what a silo sends about its incarnation when a connection begins.
 type introduction struct {
 	consensus.Run
 	Format int `json:"format,omitempty"` // view.Format of the silo's build; 0 up to release 0.4
@@ -31,17 +31,18 @@ type releaseCheck struct {
 	abortStart func(error) // does nothing once the start has succeeded
 	hasServed  bool
 
-	mu             sync.Mutex
-	oldApplicants  map[string]bool // the stores without a cluster whose last handshake was too old
-	metLastRelease bool            // a connection with a silo of the last release has been accepted
-	// oldMember is set if the start has found a member that is too old. It returns the address of one that still is, or "".
+	mu                 sync.Mutex
+	oldApplicants      map[string]bool // the stores without a cluster whose last handshake was too old
+	metPreviousRelease bool            // a connection with a silo of the previous release has been accepted
+	// oldMember is set if startup has found a member that is too old. It returns the address of a member that is still too old,
+	// or "".
 	oldMember func() string
 }
 
-// meet returns an error if this silo must not speak with a member of its cluster.
-func (c *releaseCheck) meet(other introduction) error {
+// checkPeer returns an error if this silo must not communicate with a member of its cluster.
+func (c *releaseCheck) checkPeer(other introduction) error {
 	if other.isTooOld() {
-		return c.tooOld(other.Addr)
+		return c.refuseTooOld(other.Addr)
 	}
 	if other.Format >= view.Format {
 		return nil
@@ -57,13 +58,13 @@ func (c *releaseCheck) meet(other introduction) error {
 		}
 	}
 
-	c.metLastRelease = true
+	c.metPreviousRelease = true
 	return nil
 }
 
-// meetApplicant records the release of a silo that has no cluster yet. It gets its connection in any case, so that it can be
-// told why it is not admitted.
-func (c *releaseCheck) meetApplicant(other introduction) {
+// recordApplicant records the release of an applicant, which is a silo that has no cluster yet. An applicant always gets its
+// connection, so that it can be told why it is not admitted.
+func (c *releaseCheck) recordApplicant(other introduction) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -78,7 +79,8 @@ func (c *releaseCheck) meetApplicant(other introduction) {
 	c.oldApplicants[other.Store] = true
 }
 
-// IsOldApplicant reports whether a store without a cluster has connected to this silo with a release before the last.
+// IsOldApplicant reports whether a store without a cluster has connected to this silo while running a release older than the
+// previous one.
 func (s *Self) IsOldApplicant(store string) bool {
 	s.releases.mu.Lock()
 	defer s.releases.mu.Unlock()
@@ -86,11 +88,11 @@ func (s *Self) IsOldApplicant(store string) bool {
 	return s.releases.oldApplicants[store]
 }
 
-// tooOld refuses the silo at addr, whose release is known to be too old.
-func (c *releaseCheck) tooOld(addr string) error { return c.refuse(&view.TooOld{Addr: addr}) }
+// refuseTooOld refuses the silo at addr, whose release is known to be too old.
+func (c *releaseCheck) refuseTooOld(addr string) error { return c.refuse(&view.TooOld{Addr: addr}) }
 
-// refuse ends this silo's first start with err, and returns err. A silo that has served goes on without the refused one, also
-// when it joins again as a new incarnation.
+// refuse aborts this silo's first start with err, and returns err. A silo that has already served continues without the refused
+// silo, even when it rejoins as a new incarnation.
 func (c *releaseCheck) refuse(err error) error {
 	if !c.hasServed {
 		c.abortStart(err)
@@ -98,10 +100,10 @@ func (c *releaseCheck) refuse(err error) error {
 	return err
 }
 
-// CheckUpgrade keeps a rolling upgrade from skipping a release: silos of the last release would let an older member back in, and
-// could elect it. If a member last ran with a release before the last, CheckUpgrade returns a *view.TooOld, unless all silos met
-// so far have this release or a later one. That is the case after a stop of all silos, and the last release is then refused too,
-// until no such member is left.
+// CheckUpgrade keeps a rolling upgrade from skipping a release: silos of the previous release would let an older member back in,
+// and could elect it. If a member last ran a release older than the previous one, CheckUpgrade returns a *view.TooOld, unless all
+// silos met so far run this release or a later one. That is the case after all silos were stopped. Silos of the previous release
+// are then refused too, until no such member is left.
 //
 // Call it after the logs have been replayed. hasCopy reports whether a store has a copy of ledger 0.
 func (s *Self) CheckUpgrade(hasCopy func(view.SiloID) bool) error {
@@ -118,17 +120,17 @@ func (c *releaseCheck) checkMembers(oldMember func() string) error {
 	defer c.mu.Unlock()
 
 	c.oldMember = oldMember
-	if c.metLastRelease {
+	if c.metPreviousRelease {
 		return &view.TooOld{Addr: addr}
 	}
 	return nil
 }
 
-// findOldMember returns the address of a member that last ran with a release before the last and may come back, or "". It
+// findOldMember returns the address of a member that last ran a release older than the previous one and may come back, or "". It
 // prefers another member to self, which makes the error clearer.
 func findOldMember(t *view.Table, self view.SiloID, hasCopy func(view.SiloID) bool) (addr string) {
 	for _, m := range t.Members {
-		isOld := m.Format() < view.Oldest || slices.Contains(m.Versions, shownByRelease04)
+		isOld := m.Format() < view.Oldest || slices.Contains(m.Versions, release04Marker)
 		mayReturn := m.Alive() || m.Voter || hasCopy(m.ID)
 		if isOld && mayReturn && (addr == "" || m.ID != self) {
 			addr = m.Addr
@@ -138,5 +140,5 @@ func findOldMember(t *view.Table, self view.SiloID, hasCopy func(view.SiloID) bo
 	return addr
 }
 
-// shownByRelease04 is the version by which the membership tells release 0.4 from 0.5.
-var shownByRelease04 = view.Pair{Name: "oldest", Value: "6"}
+// release04Marker is the version entry that distinguishes release 0.4 from 0.5 in the membership table.
+var release04Marker = view.Pair{Name: "oldest", Value: "6"}

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// These are the handshakes of release 0.4, of the last release and of this one.
+// These are the handshakes of release 0.4, of the previous release and of this one.
 var (
 	release04   = introduction{Run: consensus.Run{Store: "other", Addr: "other:1", KnowsZones: true}}
 	lastRelease = introduction{Run: release04.Run, Format: view.Oldest}
@@ -22,11 +22,11 @@ func TestOnlyAFirstStartEndsAtASiloOfRelease04(t *testing.T) {
 	for _, hasServed := range []bool{false, true} {
 		aborted := false
 		c := &releaseCheck{hasServed: hasServed, abortStart: func(error) { aborted = true }}
-		require.NoError(t, c.meet(lastRelease))
-		require.NoError(t, c.meet(thisRelease))
+		require.NoError(t, c.checkPeer(lastRelease))
+		require.NoError(t, c.checkPeer(thisRelease))
 		require.False(t, aborted)
 
-		require.Equal(t, &view.TooOld{Addr: "other:1"}, c.meet(release04))
+		require.Equal(t, &view.TooOld{Addr: "other:1"}, c.checkPeer(release04))
 		require.Equal(t, !hasServed, aborted)
 	}
 }
@@ -36,27 +36,27 @@ func TestARollingUpgradeCannotSkipARelease(t *testing.T) {
 	oldMember := func() string { return "old:1" }
 
 	starting := &releaseCheck{}
-	require.NoError(t, starting.meet(lastRelease), "the membership is not known yet")
+	require.NoError(t, starting.checkPeer(lastRelease), "the membership is not known yet")
 	require.Equal(t, &view.TooOld{Addr: "old:1"}, starting.checkMembers(oldMember))
 
 	rejoining := &releaseCheck{hasServed: true}
-	require.NoError(t, rejoining.meet(lastRelease))
+	require.NoError(t, rejoining.checkPeer(lastRelease))
 	require.NoError(t, rejoining.checkMembers(oldMember), "a stray old silo must not end one that has served")
-	require.NoError(t, rejoining.meet(lastRelease))
+	require.NoError(t, rejoining.checkPeer(lastRelease))
 }
 
 func TestTheLastReleaseIsRefusedWhileAnOlderMemberIsLeft(t *testing.T) {
 	t.Parallel()
 	oldMember := "old:1"
 	c := &releaseCheck{abortStart: func(error) {}}
-	require.NoError(t, c.meet(thisRelease))
+	require.NoError(t, c.checkPeer(thisRelease))
 	require.NoError(t, c.checkMembers(func() string { return oldMember }), "all silos were stopped")
 
-	require.ErrorAs(t, c.meet(lastRelease), new(*view.TooOld))
-	require.NoError(t, c.meet(thisRelease))
+	require.ErrorAs(t, c.checkPeer(lastRelease), new(*view.TooOld))
+	require.NoError(t, c.checkPeer(thisRelease))
 
 	oldMember = ""
-	require.NoError(t, c.meet(lastRelease))
+	require.NoError(t, c.checkPeer(lastRelease))
 }
 
 func TestOldMembersAreFoundByTheirVersions(t *testing.T) {
@@ -81,14 +81,14 @@ func TestOldMembersAreFoundByTheirVersions(t *testing.T) {
 func TestAnApplicantIsJudgedByItsLastHandshake(t *testing.T) {
 	t.Parallel()
 	s := &Self{releases: &releaseCheck{}}
-	s.releases.meetApplicant(release04)
+	s.releases.recordApplicant(release04)
 	require.True(t, s.IsOldApplicant("other"))
 
-	s.releases.meetApplicant(lastRelease)
+	s.releases.recordApplicant(lastRelease)
 	require.False(t, s.IsOldApplicant("other"))
 
 	for i := range 2 * maxOldApplicants {
-		s.releases.meetApplicant(introduction{Run: consensus.Run{Store: fmt.Sprint(i)}})
+		s.releases.recordApplicant(introduction{Run: consensus.Run{Store: fmt.Sprint(i)}})
 	}
 	require.LessOrEqual(t, len(s.releases.oldApplicants), maxOldApplicants)
 }

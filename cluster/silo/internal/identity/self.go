@@ -15,10 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Config says who an incarnation is.
+// Config identifies an incarnation.
 type Config struct {
-	Store       *consensus.Store // in which the incarnation has begun
-	Before      consensus.Run    // the last incarnation of that store; zero if there was none
+	Store       *consensus.Store // the store in which the incarnation has begun
+	Before      consensus.Run    // the previous incarnation of that store; zero if there was none
 	Incarnation uint64
 	Outlived    uint64 // the incarnation that is proven dead, or 0: see ProveCrash
 	HasServed   bool   // an earlier incarnation of this process has served
@@ -27,29 +27,29 @@ type Config struct {
 	Log         *slog.Logger
 }
 
-// Self is one incarnation of a silo among the other nodes. Its exported fields never change.
+// Self is one incarnation of a silo, as a node of the network. Its exported fields never change.
 type Self struct {
 	Config
 	ID    view.SiloID
 	Node  *actor.Node
 	Peers link.Peers
 
-	life       *lifetime.Life
-	releases   *releaseCheck
-	dismissed  chan struct{}
-	dismissing sync.Once
+	life        *lifetime.Life
+	releases    *releaseCheck
+	dismissed   chan struct{}
+	dismissOnce sync.Once
 }
 
 // Start starts a node that introduces itself as the incarnation.
-func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
+func Start(life *lifetime.Life, c Config, nodeConfig actor.Config) (*Self, error) {
 	releases := &releaseCheck{abortStart: life.Refuse, hasServed: c.HasServed}
-	port.Identity = identity{c.Store, releases}
-	port.FirstRelease = releases.tooOld
-	port.Advertise = c.Addr
-	port.Incarnation = c.Incarnation
-	port.Logger = c.Log
-	port.Silo = true
-	node, err := actor.Start(port)
+	nodeConfig.Identity = identity{c.Store, releases}
+	nodeConfig.FirstRelease = releases.refuseTooOld
+	nodeConfig.Advertise = c.Addr
+	nodeConfig.Incarnation = c.Incarnation
+	nodeConfig.Logger = c.Log
+	nodeConfig.Silo = true
+	node, err := actor.Start(nodeConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
 	return s, nil
 }
 
-// Run names the incarnation in the membership.
+// Run identifies the incarnation in the membership.
 func (s *Self) Run() view.Run { return view.Run{ID: s.ID, Incarnation: s.Incarnation} }
 
 // Cluster returns the id of the cluster that this store belongs to or is about to join, if any.
@@ -73,9 +73,9 @@ func (s *Self) Cluster() string {
 }
 
 // ErrSilosOnly refuses a request that clients must not make.
-var ErrSilosOnly = actor.Refuse("only silos may ask this, and who asks has not shown to be one")
+var ErrSilosOnly = actor.Refuse("only silos may ask this, and the caller has not proved that it is one")
 
-// ErrStarting refuses a request that has come before the silo serves.
+// ErrStarting refuses a request that arrives before the silo is serving.
 var ErrStarting = actor.Refuse("this silo is starting: try another replica, or again")
 
 // HandleForSilos serves requests that clients must not make.
@@ -88,7 +88,7 @@ func (s *Self) HandleForSilos(service actor.Service, serve func(context.Context,
 	})
 }
 
-// SiloAt is the silo that a message came from, "" for a client.
+// SiloAt returns the silo that sent a message, or "" for a client.
 func (s *Self) SiloAt(from actor.Peer) view.SiloID {
 	v := s.Views.Current()
 	if !from.Silo {
@@ -102,7 +102,7 @@ func (s *Self) SiloAt(from actor.Peer) view.SiloID {
 		return ""
 	}
 
-	silo, ok := v.At(from.Addr) // of a build that does not say which store it has
+	silo, ok := v.At(from.Addr) // the sender's build does not report its store
 	if !ok {
 		return ""
 	}
@@ -110,9 +110,9 @@ func (s *Self) SiloAt(from actor.Peer) view.SiloID {
 	return silo.ID
 }
 
-// AwaitView waits for a view with at least that number, or for ctx.
+// AwaitView waits for a membership table with at least the given number, or until ctx ends.
 func (s *Self) AwaitView(ctx context.Context, number uint64) {
-	arrived := make(chan struct{}, 1) // one: that there was any is enough
+	arrived := make(chan struct{}, 1) // capacity 1: one pending signal is enough
 	cancel := s.Views.Subscribe(func(*view.Table) {
 		select {
 		case arrived <- struct{}{}:
@@ -130,7 +130,7 @@ func (s *Self) AwaitView(ctx context.Context, number uint64) {
 	}
 }
 
-// LeaderIn is the silo that leads a group, as far as this one knows.
+// LeaderIn returns the silo that leads a group, as far as this silo knows.
 func (s *Self) LeaderIn(group *consensus.Group) (link.LeaderAt, bool) {
 	leader, ok := group.Leader()
 	if !ok {
@@ -139,32 +139,33 @@ func (s *Self) LeaderIn(group *consensus.Group) (link.LeaderAt, bool) {
 
 	addr, err := address.OfSilo(leader.Addr)
 	if err != nil {
-		s.Log.Error("the address of the ledger's leader", "error", err)
+		s.Log.Error("invalid address of the ledger's leader", "error", err)
 	}
 
 	return link.LeaderAt{ID: view.SiloID(leader.ID), Addr: addr}, true
 }
 
-// Silos ask each other before they rely on a log. One that is gone may not even refuse.
+// Silos query each other before they rely on a log. A silo that is gone may not even refuse the connection.
 const (
 	// AskedAtOnce is how many silos are asked at the same time.
 	AskedAtOnce = 16
-	// AskTimeout is how long one of them may take.
+	// AskTimeout is how long each silo may take to answer.
 	AskTimeout = time.Second
 )
 
-// answeringTime is how long a silo that has closed all else goes on answering. Others wait no longer for one that has left.
-const answeringTime = 2 * time.Second
+// drainTimeout is how long a silo keeps answering requests after it has closed everything else. Other silos wait no longer than
+// this for a silo that has left.
+const drainTimeout = 2 * time.Second
 
-// Stop closes the connections. Turns have ended by now, and the logs are closed. So a request that is still served may wait
-// for something that never comes, and is cut off after answeringTime. That is an error only if ctx has ended and the silo
-// has not left.
-func (s *Self) Stop(ctx context.Context, left bool) error {
-	answering, cancel := context.WithTimeout(ctx, answeringTime)
+// Stop closes the connections. By now, turns have ended and the logs are closed. So a request that is still being served may wait
+// for something that never happens, and is cut off after drainTimeout. That is an error only if ctx has ended and the silo has
+// not left the cluster.
+func (s *Self) Stop(ctx context.Context, hasLeft bool) error {
+	drainCtx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 
-	err := s.Node.Stop(answering)
-	if err == nil || ctx.Err() != nil && !left {
+	err := s.Node.Stop(drainCtx)
+	if err == nil || ctx.Err() != nil && !hasLeft {
 		return err
 	}
 

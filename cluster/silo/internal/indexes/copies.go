@@ -15,34 +15,36 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file is the path of a grain's loads and saves. Copies wraps the providers of states. For an indexed field, Save marks
-// the copy as in doubt, saves at the provider, and replaces the copy. Load makes the copy equal to what it has loaded.
-// copies_tend.go mends what a failure has left in doubt, and copies_roll.go says when the copies of a field are complete.
+// This file contains the load and save path of grains. Copies wraps the state providers. For an indexed field, Save marks the
+// copy as in doubt, saves the value in the provider, and replaces the copy. Load makes the copy equal to the loaded value.
+// copies_maintenance.go repairs the copies that a failure has left in doubt, and copies_registry.go determines when the copies of a field
+// are complete.
 
 // CopiesConfig is what [Copies] depends on.
 type CopiesConfig struct {
 	Life      *lifetime.Life
 	Kinds     map[string]wire.Kind
 	Leaders   *ledgers.Leaders
-	Providers *blocks.Providers
+	Providers *txnhost.Providers
 	States    state.Provider // as in silo.Config
 }
 
-// Copies is the provider of an incarnation's grains. It keeps a copy in the ledger of each indexed field that is saved
-// elsewhere, so indexes read only ledgers. A copy has the whole value, because builds differ in their rows.
+// Copies is the state provider of an incarnation's grains. For each indexed field that is saved in an external provider, it keeps
+// a copy in the ledger, so that indexes read only ledgers. A copy contains the whole value, because different builds compute
+// different rows from it.
 //
 // A copy equals the provider's value unless it is marked as in doubt.
 type Copies struct {
 	CopiesConfig
-	fields   map[field]*copied
-	saving   sync.Map // when each save that is under way began, by state.Entry
-	watches  sync.Map // has each *watch
-	enrolled atomic.Bool
-	entering chan struct{} // one: a lock, held while the incarnation enrols
-	sweeping wire.Failing
+	fields       map[field]*copiedField
+	saveStarts   sync.Map // the start time of each save in progress, keyed by state.Entry
+	watches      sync.Map // a set of *watch
+	registered   atomic.Bool
+	registerLock chan struct{} // capacity 1: a lock, held while the incarnation registers
+	sweepFailure wire.Failing
 }
 
 // field is a grains.State of a kind.
@@ -51,54 +53,54 @@ type field struct {
 	Number uint32 `json:"number"`
 }
 
-// copied is a field that this incarnation copies.
-type copied struct {
+// copiedField is a field that this incarnation copies.
+type copiedField struct {
 	field
-	name    string
-	index   *wire.Index  // of the copies
-	waiting wire.Failing // the backfill has not finished the copies
-	mending wire.Failing // a copy that is in doubt cannot be mended
+	name            string
+	index           *wire.Index  // the index over the copies
+	backfillFailure wire.Failing // the backfill has not finished the copies
+	repairFailure   wire.Failing // a copy that is in doubt cannot be repaired
 }
 
-// NewCopies starts nothing.
+// NewCopies creates a Copies. It starts no background work.
 func NewCopies(config CopiesConfig) *Copies {
-	c := &Copies{CopiesConfig: config, fields: map[field]*copied{}, entering: make(chan struct{}, 1)}
+	c := &Copies{CopiesConfig: config, fields: map[field]*copiedField{}, registerLock: make(chan struct{}, 1)}
 	for name, k := range c.Kinds {
-		if n := k.Node(); n != nil && n.Index != nil && n.Index.Durable && len(blocks.Outside(c.States, n.Index.Grain)) > 0 {
+		if n := k.Node(); n != nil && n.Index != nil && n.Index.Durable && len(txnhost.Outside(c.States, n.Index.Grain)) > 0 {
 			f := field{n.Index.Grain, n.Index.State}
 			index := *n.Index
 			index.State = commit.CopyOf(f.Number)
-			c.fields[f] = &copied{field: f, name: name[strings.LastIndex(name, ".")+1:], index: &index}
+			c.fields[f] = &copiedField{field: f, name: name[strings.LastIndex(name, ".")+1:], index: &index}
 		}
 	}
 
 	return c
 }
 
-// Load implements state.Provider. It mends the copies: after a load no earlier save can take effect.
-func (c *Copies) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
-	if err := c.enrol(ctx); err != nil {
+// Load implements state.Provider. It also repairs the copies, because no earlier save can take effect after a load.
+func (c *Copies) Load(ctx context.Context, owner state.Owner, fields []state.Field) ([]state.Record, error) {
+	if err := c.ensureRegistered(ctx); err != nil {
 		return nil, err
 	}
 
-	records, err := c.Providers.Load(ctx, by, fields)
+	records, err := c.Providers.Load(ctx, owner, fields)
 	if err != nil || len(records) != len(fields) {
 		return records, err
 	}
 
 	for i, f := range fields {
-		if c.fields[field{by.Grain.Kind(), f.Number}] == nil {
+		if c.fields[field{owner.Grain.Kind(), f.Number}] == nil {
 			continue
 		}
 
-		var now ledgers.Copy
+		var current ledgers.Copy
 		if records[i].Version != "" {
-			now.Value = append([]byte{}, records[i].Value...)
+			current.Value = append([]byte{}, records[i].Value...)
 		}
 
-		kept, err := c.open(ctx, by, f.Number)
+		copyRecord, err := c.loadCopy(ctx, owner, f.Number)
 		if err == nil {
-			err = kept.replace(ctx, now)
+			err = copyRecord.replace(ctx, current)
 		}
 
 		if err != nil {
@@ -110,32 +112,32 @@ func (c *Copies) Load(ctx context.Context, by state.Owner, fields []state.Field)
 }
 
 // Save implements state.Provider.
-func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
-	if err := c.enrol(ctx); err != nil {
+func (c *Copies) Save(ctx context.Context, owner state.Owner, f state.Field, r state.Record) (string, error) {
+	if err := c.ensureRegistered(ctx); err != nil {
 		return "", err
 	}
-	if c.fields[field{by.Grain.Kind(), f.Number}] == nil {
-		return c.Providers.Save(ctx, by, f, r)
+	if c.fields[field{owner.Grain.Kind(), f.Number}] == nil {
+		return c.Providers.Save(ctx, owner, f, r)
 	}
 
-	entry := state.Entry{Grain: by.Grain, Field: f.Number}
-	c.saving.Store(entry, time.Now())
-	defer c.saving.Delete(entry)
+	entry := state.Entry{Grain: owner.Grain, Field: f.Number}
+	c.saveStarts.Store(entry, time.Now())
+	defer c.saveStarts.Delete(entry)
 
-	kept, err := c.open(ctx, by, f.Number)
-	if err == nil { // also if it is in doubt already: a write that clears the mark may be on its way
-		err = kept.save(ctx, kept.inDoubt().Encode())
+	copyRecord, err := c.loadCopy(ctx, owner, f.Number)
+	if err == nil { // even if it is already in doubt: a write that clears the mark may be in flight
+		err = copyRecord.save(ctx, copyRecord.inDoubt().Encode())
 	}
 
 	if err != nil {
 		return "", fmt.Errorf("its index: %w", err)
 	}
 
-	version, err := c.Providers.Save(ctx, by, f, r)
+	version, err := c.Providers.Save(ctx, owner, f, r)
 	if err != nil {
 		return "", err
 	}
-	if err := kept.replace(ctx, ledgers.Copy{Value: r.Value}); err != nil {
+	if err := copyRecord.replace(ctx, ledgers.Copy{Value: r.Value}); err != nil {
 		// The cause is not wrapped, because it may say that nothing was saved.
 		return "", errors.New("the provider has the value, but its index may not show it yet: " + err.Error())
 	}
@@ -143,27 +145,27 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	return version, nil
 }
 
-// doubt marks a copy as in doubt. It is backfill.Copying.Doubt: the backfill leaves a value that it cannot load to mend. It
-// takes no turn of the grain, so it may run during a Load or a Save.
-func (c *Copies) doubt(ctx context.Context, by state.Owner, number uint32) error {
-	kept, err := c.open(ctx, by, number)
+// markInDoubt marks a copy as in doubt. It implements backfill.Copying.Doubt: the backfill leaves a value that it cannot load to
+// Copies.repair. markInDoubt does not run in a turn of the grain, so it may run concurrently with a Load or a Save.
+func (c *Copies) markInDoubt(ctx context.Context, owner state.Owner, number uint32) error {
+	copyRecord, err := c.loadCopy(ctx, owner, number)
 	if err != nil {
 		return err
 	}
-	return kept.replace(ctx, kept.inDoubt())
+	return copyRecord.replace(ctx, copyRecord.inDoubt())
 }
 
-// record is the saved state in the ledger that holds one copy. The ledger fences its owners as those of any saved state.
+// record is the saved state in the ledger that holds one copy. The ledger fences its owners like those of any other saved state.
 type record struct {
 	state.Record
 	ledger state.Provider
-	by     state.Owner
+	owner  state.Owner
 	field  state.Field
 }
 
-func (c *Copies) open(ctx context.Context, by state.Owner, number uint32) (*record, error) {
-	r := &record{ledger: c.Providers.InLedger(), by: by, field: state.Field{Number: commit.CopyOf(number), Name: "copy"}}
-	found, err := r.ledger.Load(ctx, by, []state.Field{r.field})
+func (c *Copies) loadCopy(ctx context.Context, owner state.Owner, number uint32) (*record, error) {
+	r := &record{ledger: c.Providers.InLedger(), owner: owner, field: state.Field{Number: commit.CopyOf(number), Name: "copy"}}
+	found, err := r.ledger.Load(ctx, owner, []state.Field{r.field})
 	if err != nil {
 		return nil, err
 	}
@@ -172,9 +174,9 @@ func (c *Copies) open(ctx context.Context, by state.Owner, number uint32) (*reco
 	return r, nil
 }
 
-// replace writes only what differs.
-func (r *record) replace(ctx context.Context, with ledgers.Copy) error {
-	if value := with.Encode(); !bytes.Equal(value, r.Value) {
+// replace saves the given copy, unless the record already contains it.
+func (r *record) replace(ctx context.Context, replacement ledgers.Copy) error {
+	if value := replacement.Encode(); !bytes.Equal(value, r.Value) {
 		return r.save(ctx, value)
 	}
 	return nil
@@ -184,12 +186,12 @@ func (r *record) inDoubt() ledgers.Copy {
 	return ledgers.Copy{Value: ledgers.DecodeCopy(r.Value).Value, InDoubt: true}
 }
 
-// save writes the record, unless it has changed since it was loaded. The one change that save gets over is that of
-// Copies.doubt: the same value, now in doubt. It then writes again with the new version.
+// save writes the record, unless it has changed since it was loaded. The only change that save tolerates is the one made by
+// Copies.markInDoubt: the same value, now in doubt. In that case it writes again with the new version.
 func (r *record) save(ctx context.Context, value []byte) error {
-	version, err := r.ledger.Save(ctx, r.by, r.field, state.Record{Version: r.Version, Value: value})
-	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.doubt takes no turn, and may have come between
-		if found, unread := r.ledger.Load(ctx, r.by, []state.Field{r.field}); unread == nil && bytes.Equal(found[0].Value, r.inDoubt().Encode()) {
+	version, err := r.ledger.Save(ctx, r.owner, r.field, state.Record{Version: r.Version, Value: value})
+	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.markInDoubt runs outside turns, and may have intervened
+		if found, loadErr := r.ledger.Load(ctx, r.owner, []state.Field{r.field}); loadErr == nil && bytes.Equal(found[0].Value, r.inDoubt().Encode()) {
 			r.Record = found[0]
 			return r.replace(ctx, ledgers.DecodeCopy(value))
 		}

@@ -8,17 +8,17 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file feeds the indexes that the dataflow runs in memory. It wraps the source of package ledgers. For a field at a
-// provider it reads the copies instead, unwraps their values, and fails while they are incomplete.
+// This file feeds the indexes that the dataflow runs in memory. It wraps the index source of package ledgers. For a field that is
+// stored in an external provider, it reads the copies instead, unwraps their values, and fails while the copies are incomplete.
 
-var errUncopied = errors.New("the index does not have all states of their provider yet: see siloctl migrations")
+var errCopiesIncomplete = errors.New("the index does not have all states of their provider yet: see siloctl migrations")
 
-// inLedger returns the index under which the ledgers have the states of x: that of their copies, or x itself.
+// inLedger returns the index under which the ledgers store the states of x: the index of their copies, or x itself.
 func (c *Copies) inLedger(x *wire.Index) *wire.Index {
 	if f := c.fields[field{x.Grain, x.State}]; f != nil {
 		return f.index
@@ -34,7 +34,7 @@ func valueOf(x *wire.Index, state []byte) []byte {
 	return state
 }
 
-// check says why an index of the build may lack rows.
+// check returns an error if an index of this build may be missing rows.
 func (c *Copies) check(x *wire.Index) error {
 	switch f := c.fields[field{x.Grain, x.State}]; {
 	case f != nil:
@@ -47,13 +47,13 @@ func (c *Copies) check(x *wire.Index) error {
 }
 
 func (c *Copies) checkCopies(f field) error {
-	if !c.isWhole(c.roll().of(f)) {
-		return errUncopied
+	if !c.isComplete(c.readRegistry().lookup(f)) {
+		return errCopiesIncomplete
 	}
 	return nil
 }
 
-// CheckView says why an index that a view is made of may lack rows.
+// CheckView returns an error if an index from which the view is computed may be missing rows.
 func (c *Copies) CheckView(name string) error {
 	n := c.Kinds[name].Node()
 	if n == nil {
@@ -72,13 +72,13 @@ func (c *Copies) CheckView(name string) error {
 	return nil
 }
 
-// Source returns what feeds the indexes that run in memory.
-func (c *Copies) Source() dataflow.Indexes { return source{c, c.Leaders.Indexes()} }
+// Source returns the source that feeds the indexes that run in memory.
+func (c *Copies) Source() flowhost.Indexes { return source{c, c.Leaders.Indexes()} }
 
 // source implements dataflow.Indexes.
 type source struct {
 	*Copies
-	ledgers dataflow.Indexes
+	ledgers flowhost.Indexes
 }
 
 // watch is an index that runs in memory.
@@ -87,7 +87,7 @@ type watch struct {
 	changed func(iter.Seq2[string, []byte])
 }
 
-// checkWatches has the indexes that may lack rows take a Snapshot, which fails.
+// checkWatches makes each index that may be missing rows take a Snapshot, which then fails.
 func (c *Copies) checkWatches() {
 	for key := range c.watches.Range {
 		if w := key.(*watch); c.check(w.index) != nil {
@@ -100,8 +100,8 @@ func (c *Copies) checkWatches() {
 // have changed, and the index then takes a Snapshot.
 func (s source) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func()) {
 	w := &watch{x, changed}
-	kept := s.inLedger(x)
-	if kept != x {
+	ledgerIndex := s.inLedger(x)
+	if ledgerIndex != x {
 		changed = func(copies iter.Seq2[string, []byte]) {
 			if copies == nil {
 				w.changed(nil)
@@ -109,26 +109,26 @@ func (s source) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (c
 			}
 
 			w.changed(func(yield func(string, []byte) bool) {
-				copies(func(key string, state []byte) bool { return yield(key, valueOf(kept, state)) })
+				copies(func(key string, state []byte) bool { return yield(key, valueOf(ledgerIndex, state)) })
 			})
 		}
 	}
 
 	s.watches.Store(w, true)
-	stop := s.ledgers.Watch(kept, changed)
+	stop := s.ledgers.Watch(ledgerIndex, changed)
 	return func() {
 		s.watches.Delete(w)
 		stop()
 	}
 }
 
-// Await implements dataflow.RemoteIndexes. It waits until the copies are complete, and then for the source of the ledgers.
+// Await implements dataflow.RemoteIndexes. It waits until the copies are complete, and then for the index source of the ledgers.
 func (s source) Await(ctx context.Context, x *wire.Index) error {
-	for s.check(x) == errUncopied && backoff.Sleep(ctx, followEvery) {
+	for s.check(x) == errCopiesIncomplete && backoff.Sleep(ctx, pollInterval) {
 		s.Providers.Host.Views.Lull.Await(ctx.Done())
 	}
 
-	if remote, ok := s.ledgers.(dataflow.RemoteIndexes); ok {
+	if remote, ok := s.ledgers.(flowhost.RemoteIndexes); ok {
 		return remote.Await(ctx, s.inLedger(x))
 	}
 
@@ -141,7 +141,7 @@ func (s source) CatchUp(ctx context.Context, x *wire.Index) error {
 		return err
 	}
 
-	if lagging, ok := s.ledgers.(dataflow.LaggingIndexes); ok {
+	if lagging, ok := s.ledgers.(flowhost.LaggingIndexes); ok {
 		return lagging.CatchUp(ctx, s.inLedger(x))
 	}
 
@@ -153,6 +153,6 @@ func (s source) Snapshot(ctx context.Context, x *wire.Index, each func(key strin
 	if err := s.check(x); err != nil {
 		return err
 	}
-	kept := s.inLedger(x)
-	return s.ledgers.Snapshot(ctx, kept, func(key string, state []byte) { each(key, valueOf(kept, state)) })
+	ledgerIndex := s.inLedger(x)
+	return s.ledgers.Snapshot(ctx, ledgerIndex, func(key string, state []byte) { each(key, valueOf(ledgerIndex, state)) })
 }

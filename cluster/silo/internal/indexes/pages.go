@@ -13,11 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file gives each replica on this silo a keeper for each order. Replicas come and go, so Pages compares them with its
-// keepers each second, and whenever it is asked. It also drops the rows that other builds have made.
+// This file gives each replica on this silo one indexer per stored view. Replicas come and go, so Pages reconciles its indexers
+// with them every second, and on every request. It also drops the rows that other builds have computed.
 
 // Config is what [Pages] depends on.
 type Config struct {
@@ -25,54 +25,54 @@ type Config struct {
 	Life    *lifetime.Life
 	Kinds   map[string]wire.Kind
 	Ledgers *ledgers.Set
-	Blocks  *blocks.Coordinator
+	Blocks  *txnhost.Coordinator
 	Copies  *Copies
 }
 
-// Pages keeps and reads the stored pages of an incarnation.
+// Pages maintains and reads the stored pages of an incarnation.
 type Pages struct {
 	Config
-	orders map[string]*order
-	hints  sync.Map // the hint of each ledger
-	work   sync.WaitGroup
+	storedViews map[string]*storedView
+	hints       sync.Map // maps each ledger number to its hint
+	work        sync.WaitGroup
 
-	mu      sync.Mutex
-	started bool
-	kept    map[*commit.Ledger]*replicaKeepers
+	mu       sync.Mutex
+	started  bool
+	byLedger map[*commit.Ledger]*replicaIndexers
 }
 
-// replicaKeepers is the keepers of one replica.
-type replicaKeepers struct {
+// replicaIndexers holds the indexers of one replica.
+type replicaIndexers struct {
 	*ledgers.Replica
-	keepers map[string]*keeper // by the ids of their orders
-	stop    func()
+	indexers map[string]*indexer // keyed by storedView.id
+	stop     func()
 }
 
 const (
-	// tendEvery is how often a silo looks for new replicas, and for what other builds have left.
-	tendEvery = time.Second
-	// sharedRound is how many readers wait for one round of a keeper. Further ones wait for the next.
-	sharedRound = 256
+	// maintenanceInterval is how often a silo looks for new replicas, and for rows that other builds have left behind.
+	maintenanceInterval = time.Second
+	// maxWaitingReaders is how many readers can wait for one update of an indexer. Further readers wait for the next update.
+	maxWaitingReaders = 256
 )
 
-// NewPages starts nothing.
+// NewPages creates a Pages. It starts no background work.
 func NewPages(c Config) *Pages {
-	return &Pages{Config: c, orders: ordersOf(c.Kinds, c.Copies), kept: map[*commit.Ledger]*replicaKeepers{}}
+	return &Pages{Config: c, storedViews: storedViewsOf(c.Kinds, c.Copies), byLedger: map[*commit.Ledger]*replicaIndexers{}}
 }
 
-// Has says whether a view is a flow.StoreBy.
-func (p *Pages) Has(view string) bool { return p.orders[view] != nil }
+// Has reports whether a view is a flow.StoreBy.
+func (p *Pages) Has(view string) bool { return p.storedViews[view] != nil }
 
-// Start keeps the pages until the incarnation ends. Call it when the silo serves.
+// Start maintains the pages until the incarnation ends. Call it once the silo is serving.
 func (p *Pages) Start() {
 	p.setStarted(true)
-	p.Life.Go(p.tend)
+	p.Life.Go(p.maintain)
 }
 
-func (p *Pages) tend() {
-	p.Life.Repeat(tendEvery, func() {
-		for _, at := range p.replicas() {
-			_ = at.dropOthers(p.Life.Context()) // again the next time
+func (p *Pages) maintain() {
+	p.Life.Repeat(maintenanceInterval, func() {
+		for _, replica := range p.replicas() {
+			_ = replica.dropObsoleteRows(p.Life.Context()) // after an error, the next iteration retries
 		}
 	})
 
@@ -86,8 +86,9 @@ func (p *Pages) setStarted(started bool) {
 	p.started = started
 }
 
-// replicas gives keepers to new replicas, and ends those of closed ones. It returns none before Start, and after the incarnation.
-func (p *Pages) replicas() (all []*replicaKeepers) {
+// replicas starts indexers for new replicas, stops the indexers of closed replicas, and returns the current replicas. It returns
+// nil before Start, and after the incarnation has ended.
+func (p *Pages) replicas() (all []*replicaIndexers) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -96,42 +97,44 @@ func (p *Pages) replicas() (all []*replicaKeepers) {
 	}
 
 	for _, r := range p.Ledgers.All() {
-		if p.kept[r.Ledger] == nil {
-			p.kept[r.Ledger] = p.keep(r)
+		if p.byLedger[r.Ledger] == nil {
+			p.byLedger[r.Ledger] = p.startIndexers(r)
 		}
-		all = append(all, p.kept[r.Ledger])
+		all = append(all, p.byLedger[r.Ledger])
 	}
 
-	for ledger, at := range p.kept {
-		if !slices.Contains(all, at) {
-			at.stop()
-			delete(p.kept, ledger)
+	for ledger, replica := range p.byLedger {
+		if !slices.Contains(all, replica) {
+			replica.stop()
+			delete(p.byLedger, ledger)
 		}
 	}
 
 	return all
 }
 
-func (p *Pages) keep(r *ledgers.Replica) *replicaKeepers {
+func (p *Pages) startIndexers(r *ledgers.Replica) *replicaIndexers {
 	ctx, stop := context.WithCancel(p.Life.Context())
-	at := &replicaKeepers{Replica: r, keepers: map[string]*keeper{}, stop: stop}
+	replica := &replicaIndexers{Replica: r, indexers: map[string]*indexer{}, stop: stop}
 
-	// A quiet ledger takes no snapshot by itself, and would scan again after a crash. An error costs no more than that.
+	// An idle ledger takes no snapshot by itself, so the scan would be repeated after a crash. A failed snapshot costs no more
+	// than that.
 	snapshot := func() { p.work.Go(func() { _ = r.Group.Snapshot() }) }
-	for _, o := range p.orders {
-		k := &keeper{order: o, ledger: r.Ledger, scanned: snapshot, asks: make(chan chan<- error, sharedRound)}
-		at.keepers[o.id] = k
+	for _, o := range p.storedViews {
+		k := &indexer{storedView: o, ledger: r.Ledger, onScanned: snapshot, syncRequests: make(chan chan<- error, maxWaitingReaders)}
+		replica.indexers[o.id] = k
 		p.work.Go(func() { k.run(ctx, p.Self.Views.Lull) })
 	}
 
-	return at
+	return replica
 }
 
-// dropOthers removes the rows that other builds have made: this silo's last one, or that of a leader which has sent its files.
-func (at *replicaKeepers) dropOthers(ctx context.Context) error {
-	for _, name := range at.Ledger.DerivedNames() {
-		if at.keepers[name] == nil {
-			if err := at.Ledger.DropDerived(ctx, name); err != nil {
+// dropObsoleteRows removes the rows that other builds have computed: this silo's previous build, or the build of a leader that
+// has sent its files.
+func (r *replicaIndexers) dropObsoleteRows(ctx context.Context) error {
+	for _, name := range r.Ledger.DerivedNames() {
+		if r.indexers[name] == nil {
+			if err := r.Ledger.DropDerived(ctx, name); err != nil {
 				return err
 			}
 		}
@@ -140,7 +143,7 @@ func (at *replicaKeepers) dropOthers(ctx context.Context) error {
 	return nil
 }
 
-// Settle returns when no row is left of the states that this silo's replicas have deleted.
+// Settle returns once no rows remain for the states that this silo's replicas have deleted.
 func (p *Pages) Settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 	defer cancel()
@@ -150,13 +153,13 @@ func (p *Pages) Settle(ctx context.Context) error {
 		return identity.ErrStarting
 	}
 
-	for _, at := range all {
-		if err := at.dropOthers(ctx); err != nil {
-			return fmt.Errorf("it still removes the stored pages of an earlier build: %w", err)
+	for _, replica := range all {
+		if err := replica.dropObsoleteRows(ctx); err != nil {
+			return fmt.Errorf("it is still removing the stored pages of an earlier build: %w", err)
 		}
 
-		for _, k := range at.keepers {
-			if err := k.settle(ctx); err != nil {
+		for _, k := range replica.indexers {
+			if err := k.awaitUpdate(ctx); err != nil {
 				return fmt.Errorf("the stored pages of view %s are behind the states, see siloctl status: %w", k.node.Name, err)
 			}
 		}
@@ -165,15 +168,15 @@ func (p *Pages) Settle(ctx context.Context) error {
 	return nil
 }
 
-// Examine tells of the pages that fail or are behind.
+// Examine reports health warnings for pages that fail or are behind.
 func (p *Pages) Examine(f *wire.Findings) {
-	for _, at := range p.replicas() {
-		for _, k := range at.keepers {
+	for _, replica := range p.replicas() {
+		for _, k := range replica.indexers {
 			k.examine(f)
 		}
 	}
 
-	for _, o := range p.orders {
-		o.reading.Report(f, o.trouble("its pages cannot be read", "See whether each ledger has a leader, and a replica on a silo with this build"))
+	for _, o := range p.storedViews {
+		o.readFailure.Report(f, o.warning("its pages cannot be read", "See whether each ledger has a leader, and a replica on a silo with this build"))
 	}
 }

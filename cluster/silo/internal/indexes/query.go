@@ -15,29 +15,29 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file answers a query of a stored view. Answer asks one replica of each ledger for its part of the page, and merges
-// the parts. For each ledger it first gets the leader's position. A replica answers (Serve) when its keeper has reached that
-// position, so the page shows all that was committed before the query.
+// This file answers a query of a stored view. Answer asks one replica of each ledger for its part of the page, and merges the
+// parts. For each ledger it first gets the leader's position. A replica answers (Serve) when its indexer has reached that
+// position, so the page shows everything that was committed before the query.
 
-// question is a request of link.ServicePages.
-type question struct {
-	Order  string `json:"order"` // its id
+// pageRequest is a request of link.ServicePages.
+type pageRequest struct {
+	Order  string `json:"order"` // the id of the stored view
 	Ledger int    `json:"ledger"`
-	Pos    uint64 `json:"pos"` // the page shows the ledger up to here at least
+	Pos    uint64 `json:"pos"` // the page must reflect the ledger at least up to this position
 	Group  []byte `json:"group"`
-	From   []byte `json:"-"` // the least rank and entry
+	From   []byte `json:"-"` // the smallest rank and entry to return
 	Size   int    `json:"size"`
-	Room   int    `json:"room"` // in bytes
+	Room   int    `json:"room"` // the size limit, in bytes
 }
 
-// answer is one ledger's part of a page.
-type answer struct {
-	Lacks    bool                `json:"lacks,omitempty"` // the silo has no such replica, or another build
+// pageResponse is one ledger's part of a page.
+type pageResponse struct {
+	Lacks    bool                `json:"lacks,omitempty"` // the silo has no such replica, or runs another build
 	Page     []byte              `json:"-"`               // a commit.ListPage of the group's rows
 	Total    int                 `json:"total"`
 	Unread   bool                `json:"unread,omitempty"` // the replica cannot decode some states
@@ -45,10 +45,10 @@ type answer struct {
 	Leader   view.SiloID         `json:"leader"`
 }
 
-// pack encodes a question or an answer as JSON, prefixed with its length as a varint. Its rows follow as they are, because
-// JSON would add a third.
+// pack encodes a request or a response as JSON, prefixed with its length as a varint. The rows follow as raw bytes, because JSON
+// would make them a third larger.
 func pack(head any, rows []byte) []byte {
-	b, _ := json.Marshal(head) // it has nothing that could fail
+	b, _ := json.Marshal(head) // these types always encode
 	return append(protowire.AppendBytes(nil, b), rows...)
 }
 
@@ -62,45 +62,46 @@ func unpack(b []byte, head any, rows *[]byte) error {
 	return json.Unmarshal(text, head)
 }
 
-// hint is the silo to ask first: the leader, or until some time the replica that has answered in its place.
+// hint names the silo to ask first. That is the leader or, for a limited time, the replica that has answered in the leader's
+// place.
 type hint struct {
 	silo  view.SiloID
 	until time.Time
 }
 
 const (
-	// replicaTime is how long one replica may take before the next is asked.
-	replicaTime = 2 * time.Second
-	// standInTime is for how long that next one is then asked first.
-	standInTime = 10 * time.Second
+	// replicaTimeout is how long one replica may take before the next is asked.
+	replicaTimeout = 2 * time.Second
+	// fallbackDuration is how long the replica that answered instead is then asked first.
+	fallbackDuration = 10 * time.Second
 )
 
 var (
-	errUnbuilt = errors.New("the stored pages are still being made")
-	errLacking = errors.New("no replica is on a silo with this build of the view: finish the upgrade")
+	errNotBuilt  = errors.New("the stored pages are still being built")
+	errNoReplica = errors.New("no replica is on a silo with this build of the view: finish the upgrade")
 )
 
-// Answer answers a query of a view that p has, in about room bytes.
-func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int) error {
-	o := p.orders[name]
-	ask, err := o.question(q, room)
+// Answer answers a query of a stored view (see Has). The page is limited to about maxBytes.
+func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, maxBytes int) error {
+	o := p.storedViews[name]
+	request, err := o.newRequest(q, maxBytes)
 	if err != nil {
-		return fmt.Errorf("%w: %w", dataflow.ErrStart, err)
+		return fmt.Errorf("%w: %w", flowhost.ErrStart, err)
 	}
 
-	// Copies count only if their present round is finished.
+	// Copies are valid only if their current round is finished.
 	if commit.IsCopy(o.index.State) { // this silo may not have heard of a new round
 		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
-			o.reading.NoteFor(err, longRound)
+			o.readFailure.NoteFor(err, slowThreshold)
 			return err
 		}
 	}
 
-	parts := make([]answer, 1+p.Ledgers.Layout.Count)
-	asking, ctx := errgroup.WithContext(ctx)
+	parts := make([]pageResponse, 1+p.Ledgers.Layout.Count)
+	group, ctx := errgroup.WithContext(ctx)
 	for ledger := range parts {
-		asking.Go(func() (err error) {
-			parts[ledger], err = p.askLedger(ctx, ledger, ask)
+		group.Go(func() (err error) {
+			parts[ledger], err = p.askLedger(ctx, ledger, request)
 			if err != nil {
 				return fmt.Errorf("ledger %d: %w", ledger, err)
 			}
@@ -108,17 +109,17 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int
 		})
 	}
 
-	err = asking.Wait()
-	o.reading.NoteFor(err, longRound)
+	err = group.Wait()
+	o.readFailure.NoteFor(err, slowThreshold)
 	if err != nil {
 		return err
 	}
 
-	return merge(parts, q, room)
+	return merge(parts, q, maxBytes)
 }
 
 // merge answers q from the parts of all ledgers.
-func merge(parts []answer, q *wire.Query, room int) error {
+func merge(parts []pageResponse, q *wire.Query, maxBytes int) error {
 	q.Entries = nil
 	q.Total = 0
 	var page commit.ListPage
@@ -127,16 +128,16 @@ func merge(parts []answer, q *wire.Query, room int) error {
 			return part.Panicked
 		}
 
-		one, err := commit.DecodeListPage(part.Page)
+		ledgerPage, err := commit.DecodeListPage(part.Page)
 		if err != nil {
 			return err
 		}
 
-		page.Merge(one, q.Size)
+		page.Merge(ledgerPage, q.Size)
 		q.Total += part.Total
 	}
 
-	page.Fit(room)
+	page.Fit(maxBytes)
 
 	// A ListPage serves here as a sorted list that can be merged. Key is a rank followed by an entry, and Brief is the
 	// rank's length.
@@ -149,44 +150,44 @@ func merge(parts []answer, q *wire.Query, room int) error {
 	return nil
 }
 
-// question translates a query into what each ledger is asked. q.From is an entry that names the group. With q.After, the
-// page begins behind that entry: the added zero byte makes the least key after it.
-func (o *order) question(q *wire.Query, room int) (ask question, err error) {
+// newRequest translates a query into the request that is sent to each ledger. q.From is an entry that identifies the group. With
+// q.After, the page begins after that entry: appending a zero byte gives the smallest key after it.
+func (o *storedView) newRequest(q *wire.Query, maxBytes int) (request pageRequest, err error) {
 	defer func() {
-		if p := recover(); p != nil { // at an entry that anybody may have made up
-			err = fmt.Errorf("the function of ranks has panicked: %v", p)
+		if p := recover(); p != nil { // the entry comes from the caller, and may be arbitrary
+			err = fmt.Errorf("the rank function has panicked: %v", p)
 		}
 	}()
 
 	rank, entry, err := o.Start(q.From, q.After)
-	ask = question{Order: o.id, Group: wire.KeyOfEntry(entry), Size: q.Size, Room: room}
+	request = pageRequest{Order: o.id, Group: wire.KeyOfEntry(entry), Size: q.Size, Room: maxBytes}
 	if q.After {
-		ask.From = slices.Concat(rank, entry, []byte{0})
+		request.From = slices.Concat(rank, entry, []byte{0})
 	}
 
-	return ask, err
+	return request, err
 }
 
-// askLedger finds a replica that has the pages. It asks the hinted silo, then this one, and then all that live. The hint is
-// usually the leader, because the others hear of commits later. After a failure, the replica that answers becomes the hint
-// for standInTime. The answer of a replica that cannot decode some states counts only if no other replica has a complete
-// one.
-func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer, err error) {
+// askLedger finds a replica that has the pages. It asks the hinted silo, then this silo, and then all live silos. The hint is
+// usually the leader, because the other replicas learn of commits later. After a failure, the replica that answers becomes the
+// hint for fallbackDuration. The response of a replica that cannot decode some states is used only if no other replica has a
+// complete one.
+func (p *Pages) askLedger(ctx context.Context, ledger int, q pageRequest) (a pageResponse, err error) {
 	q.Ledger = ledger
 	q.Pos, err = p.Blocks.Position(ctx, ledger)
 	if err != nil {
 		return a, err
 	}
 
-	noted, _ := p.hints.Load(ledger)
-	first, _ := noted.(hint)
-	silos := []view.SiloID{first.silo, p.Self.ID}
+	cached, _ := p.hints.Load(ledger)
+	preferred, _ := cached.(hint)
+	silos := []view.SiloID{preferred.silo, p.Self.ID}
 	for _, m := range p.Self.Views.Current().Living() {
 		silos = append(silos, m.ID)
 	}
 
 	var failure error
-	var partial *answer
+	var partial *pageResponse
 	for i, silo := range silos {
 		if silo == "" || slices.Contains(silos[:i], silo) {
 			continue
@@ -195,15 +196,15 @@ func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer
 		a, err = p.askSilo(ctx, silo, q)
 		switch {
 		case err != nil || a.Lacks:
-			p.hints.CompareAndDelete(ledger, first)
+			p.hints.CompareAndDelete(ledger, preferred)
 			failure = cmp.Or(failure, err)
 			continue
 		case a.Unread:
 			partial = new(a)
 			continue
 		case failure != nil:
-			p.hints.Store(ledger, hint{silo, time.Now().Add(standInTime)})
-		case time.Now().After(first.until):
+			p.hints.Store(ledger, hint{silo, time.Now().Add(fallbackDuration)})
+		case time.Now().After(preferred.until):
 			p.hints.Store(ledger, hint{silo: a.Leader})
 		}
 
@@ -214,15 +215,15 @@ func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer
 		return *partial, nil
 	}
 
-	return a, cmp.Or(failure, errLacking)
+	return a, cmp.Or(failure, errNoReplica)
 }
 
-func (p *Pages) askSilo(ctx context.Context, silo view.SiloID, q question) (a answer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, replicaTime)
+func (p *Pages) askSilo(ctx context.Context, silo view.SiloID, q pageRequest) (a pageResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 
 	if silo == p.Self.ID {
-		return p.answer(ctx, q)
+		return p.readLocalPage(ctx, q)
 	}
 
 	b, err := p.Self.Peers.With(link.ServicePages).Request(ctx, silo, pack(q, q.From))
@@ -235,7 +236,7 @@ func (p *Pages) askSilo(ctx context.Context, silo view.SiloID, q question) (a an
 
 // Serve is the handler of link.ServicePages.
 func (p *Pages) Serve(ctx context.Context, request []byte) ([]byte, error) {
-	var q question
+	var q pageRequest
 	if err := unpack(request, &q, &q.From); err != nil {
 		return nil, err
 	}
@@ -248,50 +249,50 @@ func (p *Pages) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	return pack(a, a.Page), nil
 }
 
-// answer reads this silo's part of a page, once the rows have reached the question's position.
-func (p *Pages) answer(ctx context.Context, q question) (answer, error) {
-	for _, at := range p.replicas() {
-		k := at.keepers[q.Order]
-		if at.Number != q.Ledger || k == nil {
+// readLocalPage reads this silo's part of a page, once the rows have reached the request's position.
+func (p *Pages) readLocalPage(ctx context.Context, q pageRequest) (pageResponse, error) {
+	for _, replica := range p.replicas() {
+		k := replica.indexers[q.Order]
+		if replica.Number != q.Ledger || k == nil {
 			continue
 		}
-		if k.ready.Load() == nil {
-			return answer{}, errUnbuilt
+		if k.derived.Load() == nil {
+			return pageResponse{}, errNotBuilt
 		}
-		if err := cmp.Or(at.Group.WaitApplied(ctx, q.Pos), k.settle(ctx)); err != nil {
-			return answer{}, fmt.Errorf("the stored pages are behind the states: %w", err)
+		if err := cmp.Or(replica.Group.WaitApplied(ctx, q.Pos), k.awaitUpdate(ctx)); err != nil {
+			return pageResponse{}, fmt.Errorf("the stored pages are behind the states: %w", err)
 		}
 		if k.ledger.Pos() < q.Pos {
-			return answer{}, errors.New("the replica has halted")
+			return pageResponse{}, errors.New("the replica has halted")
 		}
 
-		a, err := k.page(q)
-		leader, _ := p.Self.LeaderIn(at.Group)
+		a, err := k.readPage(q)
+		leader, _ := p.Self.LeaderIn(replica.Group)
 		a.Leader = leader.ID
 
 		return a, err
 	}
 
-	return answer{Lacks: true}, nil
+	return pageResponse{Lacks: true}, nil
 }
 
-// page reads the rows of one moment.
-func (k *keeper) page(q question) (a answer, err error) {
-	d := k.ready.Load()
+// readPage reads a page from a snapshot of the rows.
+func (k *indexer) readPage(q pageRequest) (a pageResponse, err error) {
+	d := k.derived.Load()
 	if d == nil {
-		return a, errUnbuilt
+		return a, errNotBuilt
 	}
 
 	var page commit.ListPage
 	err = read(d, func(r *reader) {
-		a.Total, a.Panicked, a.Unread = r.count(string(q.Group)), r.panicked(), r.first(unreadRow) != ""
+		a.Total, a.Panicked, a.Unread = r.count(string(q.Group)), r.panicked(), r.first(undecodableRow) != ""
 		prefix := keyOf(entryRow, string(q.Group))
-		room := q.Room
-		r.note(r.Scan(prefix, string(q.From), func(key, rank string) bool {
-			page.More = len(page.States) == q.Size || room < 0
+		bytesLeft := q.Room
+		r.recordErr(r.Scan(prefix, string(q.From), func(key, rank string) bool {
+			page.More = len(page.States) == q.Size || bytesLeft < 0
 			if !page.More {
 				page.States = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: rank})
-				room = room - len(key)
+				bytesLeft = bytesLeft - len(key)
 			}
 
 			return !page.More

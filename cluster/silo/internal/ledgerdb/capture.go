@@ -9,22 +9,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A capture shows the states as of one moment, while the ledger goes on. It is a snapshot of pebble, and the changes that
-// pebble did not have yet. The newest generation keeps changing, so the capture has a copy-on-write clone of its changed keys,
-// and is handed each entry that it replaces. scan.go merges the pieces.
+// A capture shows the states as of one moment, while the ledger keeps changing. It consists of a snapshot of pebble, and the
+// changes that pebble did not have yet. The newest generation is still mutable, so the capture holds a copy-on-write clone of its
+// changed keys, and receives each entry that the generation replaces. scan.go merges these pieces.
 
-// captured implements commit.Captured. The ledger is locked while it is made, so it copies nothing.
+// captured implements commit.Captured. The ledger is locked while a capture is created, so creating one copies nothing.
 type captured struct {
 	pebblePart
-	within    commit.Range
-	unwritten []unwritten // the newest first
+	keyRange  commit.Range
+	unwritten []unwrittenChanges // the newest first
 }
 
-// unwritten is the changes of one generation at the moment of a capture.
-type unwritten struct {
+// unwrittenChanges holds the changes of one generation at the moment of a capture.
+type unwrittenChanges struct {
 	*generation
 	keys     *keyTree
-	replaced map[commit.StateKey]entry // what the generation had before later changes; under the store's lock
+	replaced map[commit.StateKey]entry // the generation's entries from before later changes; guarded by the store's lock
 }
 
 // Capture implements commit.Store.
@@ -33,18 +33,18 @@ func (s *store) Capture(r commit.Range) commit.Captured {
 	defer s.mu.Unlock()
 
 	newest := s.cache[0]
-	c := &captured{pebblePart: s.pebblePart(), within: r}
-	c.unwritten = []unwritten{{newest, newest.dirty.Clone(), map[commit.StateKey]entry{}}}
+	c := &captured{pebblePart: s.pebblePart(), keyRange: r}
+	c.unwritten = []unwrittenChanges{{newest, newest.dirty.Clone(), map[commit.StateKey]entry{}}}
 	newest.captures = append(newest.captures, c)
 
 	for _, g := range s.cache[1 : 1+s.unwritten] {
-		c.unwritten = append(c.unwritten, unwritten{generation: g, keys: g.dirty})
+		c.unwritten = append(c.unwritten, unwrittenChanges{generation: g, keys: g.dirty})
 	}
 
 	return c
 }
 
-// preserve is told of a dirty entry before it changes. The store's lock is held.
+// preserve saves the old value of a dirty entry that is about to change. The caller must hold the store's lock.
 func (c *captured) preserve(k commit.StateKey, old entry) {
 	replaced := c.unwritten[0].replaced
 	if _, known := replaced[k]; !known {
@@ -52,22 +52,22 @@ func (c *captured) preserve(k commit.StateKey, old entry) {
 	}
 }
 
-// changes reads one generation in the order of the keys, and jumps over what is outside of the range.
-func (c *captured) changes(u unwritten) source[change] {
-	at := btreemap.Min[commit.StateKey]()
+// changes reads one generation in key order, and skips the keys outside the range.
+func (c *captured) changes(u unwrittenChanges) source[change] {
+	lowerBound := btreemap.Min[commit.StateKey]()
 	return func() (change, bool) {
 		for {
-			k, ok := firstKey(u.keys, at)
+			k, ok := firstKey(u.keys, lowerBound)
 			switch kind := k.Grain.Kind(); {
 			case !ok:
 				return change{}, false
-			case c.within.Kinds != nil && !c.within.Kinds(kind):
-				at = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind+zero, "")})
-			case k.Grain.Key() < c.within.From:
-				at = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind, c.within.From)})
+			case c.keyRange.Kinds != nil && !c.keyRange.Kinds(kind):
+				lowerBound = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind+zero, "")})
+			case k.Grain.Key() < c.keyRange.From:
+				lowerBound = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind, c.keyRange.From)})
 			default:
-				at = btreemap.GT(k)
-				if !c.within.Reminders || k.State == wire.ReminderState {
+				lowerBound = btreemap.GT(k)
+				if !c.keyRange.Reminders || k.State == wire.ReminderState {
 					return change{k, c.entry(u, k)}, true
 				}
 			}
@@ -85,14 +85,14 @@ func firstKey(keys *keyTree, from btreemap.LowerBound[commit.StateKey]) (first c
 	return first, ok
 }
 
-// entry returns what one of u.keys had at the moment of the capture.
-func (c *captured) entry(u unwritten, k commit.StateKey) entry {
-	if u.replaced == nil { // the generation was sealed before
+// entry returns the entry that a key from u.keys had at the moment of the capture.
+func (c *captured) entry(u unwrittenChanges, k commit.StateKey) entry {
+	if u.replaced == nil { // the generation was already sealed at the capture
 		return u.entries[k]
 	}
 
-	c.of.mu.Lock()
-	defer c.of.mu.Unlock()
+	c.store.mu.Lock()
+	defer c.store.mu.Unlock()
 
 	if old, changed := u.replaced[k]; changed {
 		return old
@@ -103,9 +103,9 @@ func (c *captured) entry(u unwritten, k commit.StateKey) entry {
 
 // Release implements commit.Captured.
 func (c *captured) Release() {
-	c.of.mu.Lock()
+	c.store.mu.Lock()
 	newest := c.unwritten[0]
 	newest.captures = slices.DeleteFunc(newest.captures, func(other *captured) bool { return other == c })
-	c.of.mu.Unlock()
+	c.store.mu.Unlock()
 	c.pebblePart.Release()
 }

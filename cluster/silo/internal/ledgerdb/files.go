@@ -17,19 +17,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has a store's use of pebble: opening it, writing a sealed generation, and taking checkpoints. Only the goroutine
-// of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy.
+// This file contains a store's pebble operations: opening it, writing a sealed generation, and taking checkpoints. Only the
+// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy.
 
 // tableFormat is part of the stored format, and silos send each other tables. A newer one requires a new view.Format.
 const tableFormat = pebble.FormatValueSeparation
 
-// openDB makes the database: an empty one, or one with the files of a checkpoint.
+// openDB creates the database: an empty one, or one with the files of a checkpoint.
 func (s *store) openDB(checkpoint string) (err error) {
-	if err := disk.MakeDir(s.on, s.dir); err != nil {
+	if err := disk.MakeDir(s.fs, s.dir); err != nil {
 		return err
 	}
 
-	s.files, err = pebblefs.Open(retryingFS{s.on}, s.dir, s.fail)
+	s.files, err = pebblefs.Open(retryingFS{s.fs}, s.dir, s.fail)
 	if err != nil {
 		return err
 	}
@@ -41,23 +41,23 @@ func (s *store) openDB(checkpoint string) (err error) {
 	}
 
 	options := &pebble.Options{
-		FS: s.files, Cache: blockCache(s.of), Logger: events{s}, FormatMajorVersion: tableFormat,
+		FS: s.files, Cache: blockCache(s.stores), Logger: pebbleLogger{s}, FormatMajorVersion: tableFormat,
 		DisableWAL:          true,
 		ErrorIfNotExists:    checkpoint != "",
-		MemTableSize:        uint64(min(max(s.of.share.Load()/5, 256<<10), 8<<20)), // pebble takes them from the cache of blocks
-		MaxManifestFileSize: 256 << 10,                                             // each checkpoint copies it
+		MemTableSize:        uint64(min(max(s.stores.generationBytes.Load()/5, 256<<10), 8<<20)), // pebble takes memtables from the block cache
+		MaxManifestFileSize: 256 << 10,                                                           // each checkpoint copies it
 		EventListener: &pebble.EventListener{
 			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.fail(pebblefs.Damage(i)) },
 			BackgroundError: s.fail,
 			FlushEnd:        func(pebble.FlushInfo) { s.flushed.Store(true) },
 		},
-		L0StopWritesThreshold: 1 << 20, // see mostUnmerged
+		L0StopWritesThreshold: 1 << 20, // see maxUnmergedTables
 	}
 
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // the other levels follow
 	options.TargetFileSizes[0] = 8 << 20
 
-	// The usual scheduler wakes ten times a second to see whether more compactions may run at once. Here only one may.
+	// The usual scheduler wakes ten times per second to check whether more compactions may run at once. Here only one may.
 	options.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	db, err := pebble.Open(s.dir, options)
 	if err == nil {
@@ -69,18 +69,18 @@ func (s *store) openDB(checkpoint string) (err error) {
 
 // link shares the tables of a checkpoint, which pebble never changes, and copies its other files.
 func (s *store) link(checkpoint string) error {
-	names, err := s.on.List(checkpoint)
+	names, err := s.fs.List(checkpoint)
 	if err != nil {
 		return err
 	}
 
 	for _, name := range names {
-		take := vfs.Copy
+		transfer := vfs.Copy
 		if strings.HasSuffix(name, ".sst") {
-			take = vfs.LinkOrCopy
+			transfer = vfs.LinkOrCopy
 		}
 
-		if err := take(s.on, s.on.PathJoin(checkpoint, name), s.on.PathJoin(s.dir, name)); err != nil {
+		if err := transfer(s.fs, s.fs.PathJoin(checkpoint, name), s.fs.PathJoin(s.dir, name)); err != nil {
 			return err
 		}
 	}
@@ -88,20 +88,21 @@ func (s *store) link(checkpoint string) error {
 	return nil
 }
 
-// events is pebble's logger.
-type events struct{ store *store }
+// pebbleLogger is pebble's logger.
+type pebbleLogger struct{ store *store }
 
-func (events) Infof(string, ...any)  {}
-func (events) Errorf(string, ...any) {} // what matters is a background error too
+func (pebbleLogger) Infof(string, ...any)  {}
+func (pebbleLogger) Errorf(string, ...any) {} // errors that matter are also reported as background errors
 
-// Fatalf returns, although pebble does not expect it to. The silo ends in order, and nothing that pebble does counts any more.
-func (e events) Fatalf(format string, args ...any) {
+// Fatalf returns, although pebble does not expect it to. The silo shuts down gracefully, and whatever pebble does afterwards is
+// ignored.
+func (e pebbleLogger) Fatalf(format string, args ...any) {
 	e.store.broken.Store(true)
 	e.store.fail(fmt.Errorf(format, args...))
 }
 
 func read(db *pebble.DB, k commit.StateKey) (e entry, err error) {
-	b, held, err := db.Get(appendKey(nil, k))
+	b, closer, err := db.Get(appendKey(nil, k))
 	if errors.Is(err, pebble.ErrNotFound) {
 		return entry{absent: true}, nil
 	}
@@ -110,26 +111,26 @@ func read(db *pebble.DB, k commit.StateKey) (e entry, err error) {
 	}
 
 	e.Value, err = decodeValue(b)
-	return e, errors.Join(err, held.Close())
+	return e, errors.Join(err, closer.Close())
 }
 
-// batchBytes is well below the size of pebble's table in memory. A larger batch would become a file by itself.
+// batchBytes is well below the size of pebble's memtable. A larger batch would become a file by itself.
 const batchBytes = 64 << 10
 
-// mostUnmerged is how many new tables a read may have to ask. Then writes wait for a merge. They do not wait inside pebble,
-// which would never return if the merge failed.
-const mostUnmerged = 20
+// maxUnmergedTables is how many uncompacted tables a read may have to consult. At that limit, writes wait for a compaction. They
+// do not wait inside pebble, which would never return if the compaction failed.
+const maxUnmergedTables = 20
 
-// awaitMerge waits while pebble has too many unmerged tables. Even without a wait it costs more than the write of a small
-// generation, so write calls it only after pebble has made a table.
-func (s *store) awaitMerge(db *pebble.DB) {
-	for db.Metrics().Levels[0].Sublevels >= mostUnmerged && s.Err() == nil {
-		time.Sleep(pause)
+// awaitCompaction waits while pebble has too many uncompacted tables. Even if it does not wait, it costs more than writing a
+// small generation, so write calls it only after pebble has created a table.
+func (s *store) awaitCompaction(db *pebble.DB) {
+	for db.Metrics().Levels[0].Sublevels >= maxUnmergedTables && s.Err() == nil {
+		time.Sleep(pollDelay)
 	}
 }
 
-// reserve is how many bytes of the disk a scratch store leaves to the logs.
-const reserve = 512 << 20
+// diskReserve is how many bytes of the disk a scratch store leaves free for the logs.
+const diskReserve = 512 << 20
 
 // changesByTable returns the changes of a sealed generation in the order of their keys in pebble.
 func (g *generation) changesByTable() []change {
@@ -145,7 +146,7 @@ func (g *generation) changesByTable() []change {
 	return all
 }
 
-// write gives pebble the changes of a generation. They are sorted, so the files that they become do not overlap.
+// write writes the changes of a generation to pebble. They are sorted, so the resulting files do not overlap.
 func (s *store) write(g *generation) error {
 	if s.db.Load() == nil {
 		if err := s.openDB(""); err != nil {
@@ -154,15 +155,15 @@ func (s *store) write(g *generation) error {
 	}
 
 	if s.scratch {
-		if room, err := s.on.GetDiskUsage(s.dir); err == nil && room.AvailBytes < reserve {
-			return fmt.Errorf("the disk of %s has no room for a copy of the ledgers: make room for twice their size", s.of.Dir)
+		if usage, err := s.fs.GetDiskUsage(s.dir); err == nil && usage.AvailBytes < diskReserve {
+			return fmt.Errorf("the disk of %s has no space for a copy of the ledgers: free up twice their size", s.stores.Dir)
 		}
 	}
 
 	db := s.db.Load()
 	changes := g.changesByTable()
 	if s.flushed.Swap(false) {
-		s.awaitMerge(db)
+		s.awaitCompaction(db)
 	}
 
 	batch := db.NewBatch()
@@ -193,34 +194,34 @@ func (s *store) write(g *generation) error {
 		}
 	}
 
-	// then is the checkpoint that waits for this generation. Pebble has no log here, so only a flush puts the changes into
-	// files.
-	if g.then == nil {
+	// A checkpoint may be waiting for this generation. Pebble's write-ahead log is disabled, so only a flush puts the changes
+	// into files.
+	if g.checkpoint == nil {
 		return nil
 	}
 	if err := cmp.Or(db.Flush(), s.Err()); err != nil {
 		return err
 	}
 
-	return db.Checkpoint(g.then.dir)
+	return db.Checkpoint(g.checkpoint.dir)
 }
 
 // checkpoint implements commit.Checkpoint.
 type checkpoint struct {
-	of    *store
+	store *store
 	dir   string
-	taken chan struct{} // closed when dir is whole, or the store has failed
+	taken chan struct{} // closed when dir is complete, or the store has failed
 }
 
 // Checkpoint implements commit.Store. It seals the newest generation, and returns at once. write takes the checkpoint after
 // that generation, and before any later one. The store stays open until Release.
 func (s *store) Checkpoint() commit.Checkpoint {
-	c := &checkpoint{of: s, dir: s.of.newDir(s.on), taken: make(chan struct{})}
+	c := &checkpoint{store: s, dir: s.stores.newDir(s.fs), taken: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.users++
-	s.cache[0].then = c
+	s.refs++
+	s.cache[0].checkpoint = c
 	s.seal()
 
 	return c
@@ -229,19 +230,19 @@ func (s *store) Checkpoint() commit.Checkpoint {
 // MoveTo implements commit.Checkpoint.
 func (c *checkpoint) MoveTo(dir string) error {
 	<-c.taken
-	if err := c.of.Err(); err != nil { // pebblefs hides failures from pebble
+	if err := c.store.Err(); err != nil { // pebblefs hides failures from pebble
 		return err
 	}
-	return c.of.on.Rename(c.dir, dir)
+	return c.store.fs.Rename(c.dir, dir)
 }
 
 // Release implements commit.Checkpoint.
 func (c *checkpoint) Release() {
 	<-c.taken
-	if c.of.enter() {
-		_ = c.of.on.RemoveAll(c.dir) // or the next start does
-		c.of.leave()
+	if c.store.beginUse() {
+		_ = c.store.fs.RemoveAll(c.dir) // if this fails, the next start removes it
+		c.store.endUse()
 	}
 
-	c.of.release()
+	c.store.release()
 }

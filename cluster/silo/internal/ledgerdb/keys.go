@@ -10,10 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A key is its table in one byte, the kind, the grain's key, and the state's number in four bytes, big-endian. Each text has
-// 00 FF for a zero byte, and ends with 00 01. So the keys of a table have the order of commit.StateKey.Compare, as backups do.
+// A key consists of its table in one byte, the kind, the grain's key, and the state's number in four bytes, big-endian. In each
+// string, a zero byte is escaped as 00 FF, and 00 01 marks the end. So the keys of a table sort in the order of
+// commit.StateKey.Compare, as in backups.
 //
-// A value is its version, as the varints client, sequence and attempt, and then its bytes.
+// A value consists of its version, encoded as three varints (client, sequence and attempt), followed by its bytes.
 const (
 	// Reminders have a table of their own, so that a silo finds them without reading other states.
 	reminderTable = 'r'
@@ -26,7 +27,7 @@ const (
 	textEnd   = "\x00\x01"
 )
 
-var errRecord = errors.New("a record is not what was written")
+var errCorruptRecord = errors.New("a record is not what was written")
 
 func tableOf(k commit.StateKey) byte {
 	if k.State == wire.ReminderState {
@@ -39,7 +40,7 @@ func appendText(b []byte, text string) []byte {
 	return append(append(b, strings.ReplaceAll(text, zero, zeroInKey)...), textEnd...)
 }
 
-// appendGrain appends what all keys of a grain in a table begin with.
+// appendGrain appends the prefix that all keys of a grain in a table share.
 func appendGrain(b []byte, table byte, kind, key string) []byte {
 	return appendText(appendText(append(b, table), kind), key)
 }
@@ -50,7 +51,7 @@ func appendKey(b []byte, k commit.StateKey) []byte {
 
 func rowKey(key string) []byte { return append([]byte{rowTable}, key...) }
 
-// afterRows returns the least key after all rows with a prefix.
+// afterRows returns the smallest key after all rows with a prefix.
 func afterRows(prefix string) []byte {
 	b := rowKey(prefix)
 	for b[len(b)-1] == 0xff {
@@ -65,7 +66,7 @@ func decodeKey(b []byte) (commit.StateKey, error) {
 	kind, rest, _ := strings.Cut(string(b[1:]), textEnd)
 	key, number, _ := strings.Cut(rest, textEnd)
 	if len(number) != 4 {
-		return commit.StateKey{}, errRecord
+		return commit.StateKey{}, errCorruptRecord
 	}
 
 	grain := wire.NewID(strings.ReplaceAll(kind, zeroInKey, zero), strings.ReplaceAll(key, zeroInKey, zero))
@@ -79,14 +80,14 @@ func appendValue(b []byte, v commit.Value) []byte {
 	return append(b, v.Bytes...)
 }
 
-// decodeValue keeps nothing of b.
+// decodeValue decodes a value. The result does not alias b.
 func decodeValue(b []byte) (v commit.Value, _ error) {
 	var version [3]uint64
 	for i := range version {
 		var n int
 		version[i], n = binary.Uvarint(b)
 		if n <= 0 {
-			return v, errRecord
+			return v, errCorruptRecord
 		}
 
 		b = b[n:]

@@ -13,33 +13,35 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A deleted state stays in pebble's files until they are merged. For an erasure, this file has those files rewritten.
-// pebblefs.Purge does the work, on three sorts of key ranges. In Gone all keys were deleted: these are the reminders and
-// states of the erased grains. In Mixed some keys live on. In Replaced a deletion has overwritten a value, which leaves no
-// tombstone to find: these are the rows with the keys of global variables.
+// A deleted state stays in pebble's files until they are compacted. For an erasure, this file has those files rewritten.
+// pebblefs.Purge does the work, on three types of key ranges:
+//   - In Gone, all keys were deleted. These are the reminders and states of the erased grains.
+//   - In Mixed, some keys are still live.
+//   - In Replaced, a deletion has overwritten a value, which leaves no tombstone to find. These are the rows with the keys of
+//     global variables.
 
-// Purge removes what was deleted of some grains from the files of all stores. Later checkpoints have nothing of it either.
-// It does the same for all deleted states of some kinds, whose other grains live on.
+// Purge removes the deleted data of the given grains from the files of all stores. Later checkpoints do not contain it either.
+// Purge does the same for all deleted states of the given kinds, whose other grains still exist.
 func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) error {
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
 	s.mu.Unlock()
 
-	// The table of rows sorts before that of reminders. A row may name a grain anywhere, so all rows count.
+	// The table of rows sorts before that of reminders. A row may name a grain anywhere, so all rows are included.
 	mixed := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}}
 	for _, kind := range kinds {
 		mixed = append(mixed, spanOf(appendText([]byte{stateTable}, kind)))
 	}
 
-	var gone []pebble.KeyRange
+	var deleted []pebble.KeyRange
 	for _, id := range grains {
 		for _, table := range []byte{reminderTable, stateTable} {
-			gone = append(gone, spanOf(appendGrain(nil, table, id.Kind(), id.Key())))
+			deleted = append(deleted, spanOf(appendGrain(nil, table, id.Kind(), id.Key())))
 		}
 	}
 
-	for _, one := range open {
-		if err := one.purge(ctx, mixed, gone); err != nil {
+	for _, opened := range open {
+		if err := opened.purge(ctx, mixed, deleted); err != nil {
 			return err
 		}
 	}
@@ -47,33 +49,33 @@ func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) e
 	return nil
 }
 
-// spanOf returns all keys with a prefix. The prefix ends with textEnd, so its last byte can be raised.
+// spanOf returns all keys with a prefix. The prefix ends with textEnd, so its last byte can be incremented.
 func spanOf(prefix []byte) pebble.KeyRange {
 	end := bytes.Clone(prefix)
 	end[len(end)-1]++
 	return pebble.KeyRange{Start: prefix, End: end}
 }
 
-func (s *store) purge(ctx context.Context, mixed, gone []pebble.KeyRange) error {
+func (s *store) purge(ctx context.Context, mixed, deleted []pebble.KeyRange) error {
 	if !s.HasFiles() {
 		return nil
 	}
 
-	// Its copy may have the erased states, and goes only when its user has finished.
+	// A scratch store may contain the erased states, and is removed only when its user has finished.
 	if s.scratch {
 		return pebblefs.ErrInUse
 	}
-	if !s.enter() {
+	if !s.beginUse() {
 		return s.Err()
 	}
-	defer s.leave()
+	defer s.endUse()
 
 	s.writeAll()
 	if s.Err() != nil {
 		return s.Err()
 	}
 
-	p := pebblefs.Purge{DB: s.db.Load(), On: s.on, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: gone}
+	p := pebblefs.Purge{DB: s.db.Load(), On: s.fs, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: deleted}
 	if s.hasRows(commit.GlobalNameRows) {
 		p.Replaced = []pebble.KeyRange{{Start: rowKey(commit.GlobalNameRows), End: afterRows(commit.GlobalNameRows)}}
 	}
@@ -88,12 +90,12 @@ func (s *store) hasRows(prefix string) (has bool) {
 	_ = rows.Scan(prefix, "", func(_, _ string) bool {
 		has = true
 		return false
-	}) // a failure ends the store
+	}) // a failure closes the store
 
 	return has
 }
 
-// writeAll returns when pebble has all changes that were made before.
+// writeAll returns once all earlier changes have been written to pebble.
 func (s *store) writeAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -26,11 +26,11 @@ func filesWith(t *testing.T, s *store, text string) (found []string) {
 	synctest.Wait()
 	var options pebble.Options
 	options.EnsureDefaults()
-	names, err := s.on.List(s.dir)
+	names, err := s.fs.List(s.dir)
 	require.NoError(t, err)
 
 	for _, name := range names {
-		b, err := disk.Read(s.on, s.on.PathJoin(s.dir, name), math.MaxInt32)
+		b, err := disk.Read(s.fs, s.fs.PathJoin(s.dir, name), math.MaxInt32)
 		require.NoError(t, err)
 		if strings.HasSuffix(name, ".sst") {
 			r, err := sstable.NewMemReader(b, options.MakeReaderOptions())
@@ -93,7 +93,7 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 	})
 }
 
-// purged is a store that notes what it is to purge.
+// purged is a store that records what it is asked to purge.
 type purged struct {
 	openStore
 	mixed []pebble.KeyRange

@@ -38,7 +38,7 @@ func entryOfUS(number uint64) commit.GlobalEntry {
 	}}
 }
 
-// grow logs so many more entries, and returns when the store writes nothing.
+// grow logs the given number of further entries, and returns once the store has finished writing.
 func grow(t *testing.T, l *commit.Ledger, s *store, entries int) {
 	region := l.Region()
 	last := region.Has().Of(us.Origin())
@@ -91,7 +91,7 @@ func TestOnlyARegionsRowsAreWrittenEarly(t *testing.T) {
 
 	stores := storesOn(t, vfs.NewMem(), 128<<20)
 	s := addStore(stores, stores.FS)
-	large := strings.Repeat("x", mostLogBytes/2)
+	large := strings.Repeat("x", maxLogBytes/2)
 	for n := range 8 {
 		s.AddRow(fmt.Sprint("list", n), large)
 		s.AddRow(commit.RegionRows, large)
@@ -135,7 +135,7 @@ func TestAPurgeSeesALogThatWasWrittenEarly(t *testing.T) {
 		stores := storesOn(t, vfs.NewMem(), 128<<20)
 		s := addStore(stores, stores.FS)
 		key := commit.RegionRows + "Lovelace"
-		s.AddRow(key, strings.Repeat("x", mostLogBytes))
+		s.AddRow(key, strings.Repeat("x", maxLogBytes))
 		s.AddRow(commit.RegionRows+"next", "")
 		synctest.Wait()
 		require.NoError(t, s.db.Load().Flush())

@@ -10,19 +10,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// retryingFS retries an open, for retryTime, while the process has too many open files. A flood of connections causes that,
-// and a failed read would end the silo.
+// retryingFS retries opening a file, for up to retryTimeout, while the process has too many open files. A flood of connections
+// can cause that, and a failed read would stop the silo.
 type retryingFS struct{ disk.FS }
 
 const (
-	pause     = 20 * time.Millisecond
-	retryTime = 30 * time.Second
+	pollDelay    = 20 * time.Millisecond
+	retryTimeout = 30 * time.Second
 )
 
 func retryOpen(open func() (disk.File, error)) (disk.File, error) {
-	for began := time.Now(); ; time.Sleep(pause) {
+	for start := time.Now(); ; time.Sleep(pollDelay) {
 		f, err := open()
-		if tooMany := errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE); !tooMany || time.Since(began) > retryTime {
+		if tooMany := errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE); !tooMany || time.Since(start) > retryTimeout {
 			return f, err
 		}
 	}

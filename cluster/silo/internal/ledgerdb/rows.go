@@ -11,29 +11,29 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here a store implements commit.Rows: sorted key-value pairs beside the states. A generation has only the rows that were
-// changed in it, in a B-tree. A read looks at the generations, newest first, and then at pebble. Rows that are only read are
-// not cached.
+// This file implements commit.Rows: sorted key-value pairs that are stored next to the states. A generation contains only the
+// rows that were changed in it, in a B-tree. A read checks the generations, newest first, and then pebble. Rows that are only
+// read are not cached.
 
 type row struct {
 	key, value string
 	absent     bool
-	fresh      bool // it was absent before this generation
+	isNew      bool // it was absent before this generation
 }
 
 type rowTree = btreemap.BTreeMap[string, row]
 
 func newRowTree() *rowTree { return btreemap.New[string, row](16, strings.Compare) }
 
-// cost is about what a row takes in a tree whose nodes are half full.
+// cost estimates the bytes that a row occupies in a tree whose nodes are half full.
 func (r row) cost() int64 { return int64(128 + len(r.key) + len(r.value)) }
 
-// mostLogBytes is how much of a region's log waits in memory, unless pebble is busy. The log grows for as long as another region is
-// cut off, and only its end is read meanwhile.
-const mostLogBytes = 1 << 20
+// maxLogBytes is how much of the region log stays in memory, unless pebble is busy. The log grows for as long as another region
+// is unreachable, and only its end is read in the meantime.
+const maxLogBytes = 1 << 20
 
-// count adds to the bytes that the generation takes for a row.
-func (g *generation) count(key string, bytes int64) {
+// addRowBytes adds the size of a row to the generation's byte counts. bytes may be negative.
+func (g *generation) addRowBytes(key string, bytes int64) {
 	g.bytes = g.bytes + bytes
 	g.rowBytes = g.rowBytes + bytes
 	if strings.HasPrefix(key, commit.RegionRows) {
@@ -43,15 +43,15 @@ func (g *generation) count(key string, bytes int64) {
 
 // Row implements commit.Rows.
 func (s *store) Row(key string) (value string, ok bool) {
-	if r, known := s.cachedRow(key); known || !s.enter() {
+	if r, known := s.cachedRow(key); known || !s.beginUse() {
 		return r.value, !r.absent
 	}
-	defer s.leave()
+	defer s.endUse()
 
-	b, held, err := s.db.Load().Get(rowKey(key))
+	b, closer, err := s.db.Load().Get(rowKey(key))
 	if err == nil {
 		value = string(b)
-		err = held.Close()
+		err = closer.Close()
 	}
 
 	if err != nil && !errors.Is(err, pebble.ErrNotFound) {
@@ -78,9 +78,9 @@ func (s *store) cachedRow(key string) (_ row, known bool) {
 // PutRow implements commit.Rows.
 func (s *store) PutRow(key, value string) { s.changeRow(row{key: key, value: value}) }
 
-// AddRow implements commit.Rows. The row is known to be new, so removing it in the same generation leaves no tombstone. Most
-// rows of due reminders leave their list at once, and each later scan would pass their tombstones.
-func (s *store) AddRow(key, value string) { s.changeRow(row{key: key, value: value, fresh: true}) }
+// AddRow implements commit.Rows. The row is known to be new, so removing it in the same generation leaves no tombstone. Most rows
+// of due reminders leave their list at once, and each later scan would have to skip their tombstones.
+func (s *store) AddRow(key, value string) { s.changeRow(row{key: key, value: value, isNew: true}) }
 
 // RemoveRow implements commit.Rows.
 func (s *store) RemoveRow(key string) { s.changeRow(row{key: key, absent: true}) }
@@ -89,31 +89,31 @@ func (s *store) changeRow(r row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !s.awaitRoom() {
+	if !s.awaitCapacity() {
 		return
 	}
 
 	newest := s.cache[0]
-	if newest.logBytes > mostLogBytes && s.unwritten == 0 {
+	if newest.logBytes > maxLogBytes && s.unwritten == 0 {
 		s.sealRows()
 	}
 
 	if _, old, had := newest.rows.Get(r.key); had {
-		newest.count(r.key, -old.cost())
-		r.fresh = old.fresh // only the first change in a generation knows what came before it
+		newest.addRowBytes(r.key, -old.cost())
+		r.isNew = old.isNew // only the first change in a generation knows what came before it
 	}
 
-	if r.absent && (r.fresh || !s.HasFiles()) { // there is nothing older to hide
+	if r.absent && (r.isNew || !s.HasFiles()) { // there is nothing older to hide
 		newest.rows.Delete(r.key)
 	} else {
 		newest.rows.ReplaceOrInsert(r.key, r)
-		newest.count(r.key, r.cost())
+		newest.addRowBytes(r.key, r.cost())
 	}
 }
 
-// writeRows gives pebble the rows of a generation, through an empty batch.
+// writeRows writes the rows of a generation to pebble. batch must be empty.
 func (s *store) writeRows(g *generation, batch *pebble.Batch) (err error) {
-	left := g.rows.Len()
+	remaining := g.rows.Len()
 	g.rows.AscendFunc(btreemap.Min[string](), btreemap.Max[string](), func(_ string, r row) bool {
 		if r.absent {
 			err = batch.Delete(rowKey(r.key), nil)
@@ -121,8 +121,8 @@ func (s *store) writeRows(g *generation, batch *pebble.Batch) (err error) {
 			err = batch.Set(rowKey(r.key), []byte(r.value), nil)
 		}
 
-		left--
-		if err == nil && (batch.Len() >= batchBytes || left == 0) {
+		remaining--
+		if err == nil && (batch.Len() >= batchBytes || remaining == 0) {
 			err = cmp.Or(batch.Commit(pebble.NoSync), s.Err())
 			batch.Reset()
 		}
@@ -154,26 +154,26 @@ func (s *store) CaptureRows() commit.CapturedRows {
 
 // Scan implements commit.CapturedRows.
 func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bool) error {
-	s := c.of
-	if !s.enter() {
+	s := c.store
+	if !s.beginUse() {
 		return s.Err()
 	}
-	defer s.leave()
+	defer s.endUse()
 
 	var sources []source[row]
 	for _, tree := range c.unwritten {
-		at := btreemap.GE(prefix + from)
+		lowerBound := btreemap.GE(prefix + from)
 		sources = append(sources, func() (row, bool) {
-			for key, r := range tree.Ascend(at, btreemap.Max[string]()) {
-				at = btreemap.GT(key)
+			for key, r := range tree.Ascend(lowerBound, btreemap.Max[string]()) {
+				lowerBound = btreemap.GT(key)
 				return r, strings.HasPrefix(key, prefix)
 			}
 			return row{}, false
 		})
 	}
 
-	if c.written != nil {
-		it, err := c.written.NewIter(&pebble.IterOptions{LowerBound: rowKey(prefix + from), UpperBound: afterRows(prefix)})
+	if c.snapshot != nil {
+		it, err := c.snapshot.NewIter(&pebble.IterOptions{LowerBound: rowKey(prefix + from), UpperBound: afterRows(prefix)})
 		if err != nil {
 			s.fail(err)
 			return s.Err()
@@ -188,7 +188,7 @@ func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bo
 	return s.Err()
 }
 
-// rows reads those that pebble has. A failure ends it, and the store.
+// rows reads the rows that are in pebble. A failure ends the source, and closes the store.
 func (c *capturedRows) rows(it *pebble.Iterator) source[row] {
 	step := it.First
 	return func() (r row, ok bool) {
@@ -204,7 +204,7 @@ func (c *capturedRows) rows(it *pebble.Iterator) source[row] {
 
 		err = cmp.Or(err, it.Error())
 		if err != nil {
-			c.of.fail(err)
+			c.store.fail(err)
 		}
 
 		return r, ok && err == nil

@@ -16,20 +16,20 @@ type change struct {
 	entry
 }
 
-// pebblePart is pebble's part of a capture. The snapshot may already have some of the unwritten changes, which does no harm:
-// they hide it.
+// pebblePart is pebble's part of a capture. The snapshot may already have some of the unwritten changes, which does no harm: the
+// changes take precedence over the snapshot.
 type pebblePart struct {
-	of      *store
-	written *pebble.Snapshot // nil if nothing is
+	store    *store
+	snapshot *pebble.Snapshot // nil if nothing has been written to pebble
 }
 
 // pebblePart takes a snapshot of pebble, and keeps the store open until Release. s.mu is held.
 func (s *store) pebblePart() pebblePart {
-	c := pebblePart{of: s}
-	s.users++
+	c := pebblePart{store: s}
+	s.refs++
 	if db := s.db.Load(); db != nil && s.Err() == nil {
-		c.written = db.NewSnapshot()
-		s.snapshots[c.written] = struct{}{}
+		c.snapshot = db.NewSnapshot()
+		s.snapshots[c.snapshot] = struct{}{}
 	}
 
 	return c
@@ -37,28 +37,28 @@ func (s *store) pebblePart() pebblePart {
 
 // Release implements commit.Captured and commit.CapturedRows.
 func (c pebblePart) Release() {
-	s := c.of
-	if c.written != nil && s.enter() { // otherwise the end of the store closes it
+	s := c.store
+	if c.snapshot != nil && s.beginUse() { // otherwise store.destroy closes the snapshot
 		s.mu.Lock()
-		delete(s.snapshots, c.written)
+		delete(s.snapshots, c.snapshot)
 		s.mu.Unlock()
-		_ = c.written.Close() // it has nothing to write
-		s.leave()
+		_ = c.snapshot.Close() // it has nothing to write
+		s.endUse()
 	}
 
 	s.release()
 }
 
-// source returns its next change, in the order of the keys.
+// source is an iterator. Each call returns the next element, in key order.
 type source[E any] func() (_ E, ok bool)
 
 // Scan implements commit.Captured.
 func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
-	s := c.of
-	if !s.enter() {
+	s := c.store
+	if !s.beginUse() {
 		return s.Err()
 	}
-	defer s.leave()
+	defer s.endUse()
 
 	byKey := func(a, b change) int { return a.key.Compare(b.key) }
 	var sources []source[change]
@@ -67,11 +67,11 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 	}
 
 	for _, table := range []byte{reminderTable, stateTable} {
-		if c.written == nil || c.within.Reminders && table != reminderTable {
+		if c.snapshot == nil || c.keyRange.Reminders && table != reminderTable {
 			continue
 		}
 
-		it, err := c.written.NewIter(&pebble.IterOptions{LowerBound: []byte{table}, UpperBound: []byte{table + 1}})
+		it, err := c.snapshot.NewIter(&pebble.IterOptions{LowerBound: []byte{table}, UpperBound: []byte{table + 1}})
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 	return s.Err()
 }
 
-// records reads a table, and jumps over what is outside of the range. A failure ends it, and the store.
+// records reads a table, and skips the keys outside the range. A failure ends the source, and closes the store.
 func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 	it.First()
 	return func() (next change, ok bool) {
@@ -96,19 +96,19 @@ func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 			}
 
 			switch kind := next.key.Grain.Kind(); {
-			case c.within.Kinds != nil && !c.within.Kinds(kind):
-				// kind+zero is the least name after kind, so this skips the whole kind.
+			case c.keyRange.Kinds != nil && !c.keyRange.Kinds(kind):
+				// kind+zero is the smallest name after kind, so this skips the whole kind.
 				it.SeekGE(appendGrain(nil, table, kind+zero, ""))
 				continue
-			case next.key.Grain.Key() < c.within.From:
-				it.SeekGE(appendGrain(nil, table, kind, c.within.From))
+			case next.key.Grain.Key() < c.keyRange.From:
+				it.SeekGE(appendGrain(nil, table, kind, c.keyRange.From))
 				continue
 			}
 
-			value, unread := it.ValueAndErr()
+			value, readErr := it.ValueAndErr()
 			next.Value, err = decodeValue(value)
-			if cmp.Or(unread, err) != nil {
-				err = cmp.Or(unread, err)
+			if cmp.Or(readErr, err) != nil {
+				err = cmp.Or(readErr, err)
 				break
 			}
 
@@ -118,7 +118,7 @@ func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 
 		err = cmp.Or(err, it.Error())
 		if err != nil {
-			c.of.fail(err)
+			c.store.fail(err)
 		}
 
 		return next, false
@@ -134,20 +134,20 @@ func merge[E any](sources []source[E], compare func(a, b E) int, yield func(E) b
 	}
 
 	for {
-		least := -1
+		smallest := -1
 		for i := range heads {
-			if more[i] && (least < 0 || compare(heads[i], heads[least]) < 0) {
-				least = i
+			if more[i] && (smallest < 0 || compare(heads[i], heads[smallest]) < 0) {
+				smallest = i
 			}
 		}
 
-		if least < 0 || !yield(heads[least]) {
+		if smallest < 0 || !yield(heads[smallest]) {
 			return
 		}
 
-		taken := heads[least]
+		yielded := heads[smallest]
 		for i, next := range sources {
-			if more[i] && (i == least || compare(heads[i], taken) == 0) {
+			if more[i] && (i == smallest || compare(heads[i], yielded) == 0) {
 				heads[i], more[i] = next()
 			}
 		}

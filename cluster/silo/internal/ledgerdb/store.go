@@ -15,50 +15,51 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// store implements commit.Store. Its cache is a few generations, and the newest takes all that is read or written. When that is
-// full it is sealed, a goroutine writes its changes, and the oldest is dropped. A store that never fills one makes no file.
+// store implements commit.Store. Its cache consists of a few generations, and everything that is read or written goes into the
+// newest. When the newest is full, it is sealed, a goroutine writes its changes, and the oldest is dropped. A store that never
+// fills a generation creates no file.
 type store struct {
-	of       *Stores
-	on       disk.FS
-	dir      string
-	scratch  bool        // see Stores.Scratch
-	hasFiles atomic.Bool // a generation was sealed, or the store began with a checkpoint
-	failure  atomic.Pointer[error]
-	flushed  atomic.Bool // pebble has made a table since write has counted them
-	broken   atomic.Bool // pebble may hold its locks for ever
-	ending   sync.Once
-	closing  sync.Once
+	stores      *Stores
+	fs          disk.FS
+	dir         string
+	scratch     bool        // see Stores.Scratch
+	hasFiles    atomic.Bool // a generation was sealed, or the store began with a checkpoint
+	failure     atomic.Pointer[error]
+	flushed     atomic.Bool // pebble has created a table since write last counted the tables
+	broken      atomic.Bool // pebble may never release its locks
+	destroyOnce sync.Once
+	closeOnce   sync.Once
 
 	files *pebblefs.FS              // set before db
 	db    atomic.Pointer[pebble.DB] // nil until the first generation is written
 
 	mu        sync.Mutex
-	changed   sync.Cond     // of unwritten, busy and failure
+	changed   sync.Cond     // signals changes of unwritten, activeOps and failure
 	cache     []*generation // the newest first
-	unwritten int           // how many after the newest pebble may lack
-	busy      int           // goroutines that use pebble
-	users     int           // the ledger, its captures and its checkpoints
+	unwritten int           // how many generations after the newest may be missing from pebble
+	activeOps int           // the number of goroutines that are using pebble
+	refs      int           // the reference count: the ledger, its captures and its checkpoints
 	snapshots map[*pebble.Snapshot]struct{}
 }
 
-// generations is how many a store keeps: one that fills, one that may be unwritten, and one for reads alone.
+// generations is how many generations a store keeps: one that is filling, one that may be unwritten, and one only for reads.
 const generations = 3
 
-// generation never changes once it is sealed, but lets go of its rows when pebble has them.
+// generation is one map of the cache. It never changes once it is sealed, except that it releases its rows when pebble has them.
 type generation struct {
-	entries map[commit.StateKey]entry
-	dirty   *keyTree // the keys of the dirty entries
-	rows    *rowTree
-	bytes   int64
-	then    *checkpoint // is taken when this generation is written, and no later one
+	entries    map[commit.StateKey]entry
+	dirty      *keyTree // the keys of the dirty entries
+	rows       *rowTree
+	bytes      int64
+	checkpoint *checkpoint // taken after this generation is written, and before any later one; may be nil
 
-	rowBytes, logBytes int64 // the parts of bytes for all rows, and for those of a region's log
+	rowBytes, logBytes int64 // the parts of bytes that all rows use, and that the region log uses
 	onlyRows           bool  // it was split off the newest, and leaves the cache when it is written
 
-	captures []*captured // those that were made while it was the newest; this list also shrinks after the seal
+	captures []*captured // the captures created while this generation was the newest; the list can shrink even after sealing
 }
 
-// entry is a state in the cache, or the knowledge that there is none.
+// entry is a state in the cache, or a record that the state does not exist.
 type entry struct {
 	commit.Value
 	absent bool
@@ -67,7 +68,7 @@ type entry struct {
 
 type keyTree = btreemap.BTreeMap[commit.StateKey, struct{}]
 
-// entryCost is about what an entry takes beside its key and value, in a map that has just grown and in the tree of keys.
+// entryCost estimates an entry's overhead in bytes, beyond its key and value, in a map that has just grown and in the key tree.
 const entryCost = 250
 
 func (g *generation) put(k commit.StateKey, e entry) {
@@ -96,8 +97,8 @@ func newGeneration() *generation {
 	return &generation{entries: map[commit.StateKey]entry{}, dirty: newKeyTree(), rows: newRowTree()}
 }
 
-func newStore(of *Stores, on disk.FS) *store {
-	s := &store{of: of, on: on, dir: of.newDir(on), cache: []*generation{newGeneration()}, users: 1, snapshots: map[*pebble.Snapshot]struct{}{}}
+func newStore(stores *Stores, fs disk.FS) *store {
+	s := &store{stores: stores, fs: fs, dir: stores.newDir(fs), cache: []*generation{newGeneration()}, refs: 1, snapshots: map[*pebble.Snapshot]struct{}{}}
 	s.changed.L = &s.mu
 	return s
 }
@@ -107,10 +108,10 @@ func (s *store) Get(k commit.StateKey) (commit.Value, bool, error) {
 	if e, known := s.cached(k); known {
 		return e.Value, !e.absent, s.Err()
 	}
-	if !s.enter() {
+	if !s.beginUse() {
 		return commit.Value{}, false, s.Err()
 	}
-	defer s.leave()
+	defer s.endUse()
 
 	e, err := read(s.db.Load(), k)
 	if err != nil {
@@ -121,7 +122,7 @@ func (s *store) Get(k commit.StateKey) (commit.Value, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.remember(k, e) // it is still current, because no Put runs beside a Get
+	s.cacheRead(k, e) // it is still current, because no Put runs concurrently with a Get
 	return e.Value, !e.absent, s.Err()
 }
 
@@ -134,7 +135,7 @@ func (s *store) cached(k commit.StateKey) (_ entry, known bool) {
 	for age, g := range s.cache {
 		if e, ok := g.entries[k]; ok {
 			if age > 0 {
-				s.remember(k, e)
+				s.cacheRead(k, e)
 			}
 			return e, true
 		}
@@ -143,8 +144,8 @@ func (s *store) cached(k commit.StateKey) (_ entry, known bool) {
 	return entry{absent: true}, s.db.Load() == nil
 }
 
-// remember keeps what was read, unless it would have to wait for room. s.mu is held.
-func (s *store) remember(k commit.StateKey, e entry) {
+// cacheRead caches an entry that was read, unless it would have to wait for capacity. s.mu is held.
+func (s *store) cacheRead(k commit.StateKey, e entry) {
 	if s.isFull() && s.unwritten == 0 {
 		s.seal()
 	}
@@ -156,8 +157,8 @@ func (s *store) remember(k commit.StateKey, e entry) {
 	}
 }
 
-// isFull says whether the newest generation has used its share of the cache. s.mu is held.
-func (s *store) isFull() bool { return s.cache[0].bytes > s.of.share.Load() }
+// isFull reports whether the newest generation has used its share of the cache. s.mu is held.
+func (s *store) isFull() bool { return s.cache[0].bytes > s.stores.generationBytes.Load() }
 
 // Put implements commit.Store.
 func (s *store) Put(k commit.StateKey, v commit.Value) { s.change(k, entry{Value: v, dirty: true}) }
@@ -165,8 +166,8 @@ func (s *store) Put(k commit.StateKey, v commit.Value) { s.change(k, entry{Value
 // Remove implements commit.Store.
 func (s *store) Remove(k commit.StateKey) { s.change(k, entry{absent: true, dirty: true}) }
 
-// awaitRoom returns when the newest generation can take a change, and false after a failure. s.mu is held.
-func (s *store) awaitRoom() bool {
+// awaitCapacity waits until the newest generation can accept a change. It returns false after a failure. s.mu is held.
+func (s *store) awaitCapacity() bool {
 	for s.isFull() && s.Err() == nil {
 		if s.unwritten == 0 {
 			s.seal()
@@ -182,7 +183,7 @@ func (s *store) change(k commit.StateKey, e entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !s.awaitRoom() {
+	if !s.awaitCapacity() {
 		return
 	}
 
@@ -195,17 +196,17 @@ func (s *store) change(k commit.StateKey, e entry) {
 	}
 }
 
-// seal begins a new generation, and has the last one written. It drops the oldest, but never one that is unwritten. s.mu is
-// held.
+// seal begins a new generation, and schedules the previous one to be written. It drops the oldest generation, but never an
+// unwritten one. s.mu is held.
 func (s *store) seal() {
 	s.cache = slices.Insert(s.cache, 0, newGeneration())
-	s.noteSealed()
+	s.scheduleWrite()
 	if keep := max(generations, 1+s.unwritten); len(s.cache) > keep {
 		s.cache = slices.Delete(s.cache, keep, len(s.cache))
 	}
 }
 
-// sealRows has the rows of the newest generation written. No state leaves the cache for that. s.mu is held.
+// sealRows schedules only the rows of the newest generation to be written. It evicts no state from the cache. s.mu is held.
 func (s *store) sealRows() {
 	newest := s.cache[0]
 	s.cache = slices.Insert(s.cache, 1, &generation{dirty: newKeyTree(), rows: newest.rows, onlyRows: true})
@@ -213,22 +214,22 @@ func (s *store) sealRows() {
 	newest.rows = newRowTree()
 	newest.rowBytes = 0
 	newest.logBytes = 0
-	s.noteSealed()
+	s.scheduleWrite()
 }
 
-// noteSealed has the generation after the newest written. s.mu is held.
-func (s *store) noteSealed() {
+// scheduleWrite schedules the second-newest generation to be written. s.mu is held.
+func (s *store) scheduleWrite() {
 	s.hasFiles.Store(true)
 	s.unwritten++
 	if s.unwritten == 1 {
-		s.busy++
+		s.activeOps++
 		go s.writeSealed()
 	}
 }
 
-// writeSealed writes generations in their order, until none is left.
+// writeSealed writes generations in order, until none is left.
 func (s *store) writeSealed() {
-	defer s.leave()
+	defer s.endUse()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -242,12 +243,12 @@ func (s *store) writeSealed() {
 			}
 		}
 
-		if g.then != nil {
-			close(g.then.taken)
+		if g.checkpoint != nil {
+			close(g.checkpoint.taken)
 		}
 
 		s.mu.Lock()
-		g.rows = newRowTree() // few are read again, and the collector would follow all
+		g.rows = newRowTree() // few rows are read again, and the garbage collector would have to scan them all
 		if g.onlyRows {
 			s.cache = slices.Delete(s.cache, s.unwritten, s.unwritten+1)
 		}
@@ -268,25 +269,26 @@ func (s *store) Err() error {
 	return nil
 }
 
-// fail does not take s.mu, because pebble calls it under its own lock.
+// fail records the store's first failure, and destroys the store. It does not take s.mu, because pebble calls it under its own
+// lock.
 func (s *store) fail(err error) {
 	if !s.scratch {
-		err = s.of.explain(s.on, err)
+		err = s.stores.classifyError(s.fs, err)
 	}
 
 	if !s.failure.CompareAndSwap(nil, &err) {
 		return
 	}
 
-	go s.end() // pebble repeats a failed merge without a pause. Stores.Close waits for this
+	go s.destroy() // pebble would retry a failed compaction without any delay. Stores.Close waits for this goroutine
 	if !s.scratch {
-		s.of.NoteDamage(err)
-		s.of.Fail(err)
+		s.stores.NoteDamage(err)
+		s.stores.Fail(err)
 	}
 }
 
-// enter keeps the database open until leave. It refuses once the store has failed or ended.
-func (s *store) enter() bool {
+// beginUse keeps the database open until endUse. It returns false once the store has failed or been destroyed.
+func (s *store) beginUse() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -294,39 +296,39 @@ func (s *store) enter() bool {
 		return false
 	}
 
-	s.busy++
+	s.activeOps++
 	return true
 }
 
-func (s *store) leave() {
+func (s *store) endUse() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.busy--
+	s.activeOps--
 	s.changed.Broadcast()
 }
 
 // Close implements commit.Store.
-func (s *store) Close() { s.closing.Do(s.release) }
+func (s *store) Close() { s.closeOnce.Do(s.release) }
 
-// release ends the store with its last user.
+// release drops a reference, and destroys the store when the last reference is gone.
 func (s *store) release() {
 	s.mu.Lock()
-	s.users--
-	last := s.users == 0
+	s.refs--
+	last := s.refs == 0
 	s.mu.Unlock()
 
 	if last {
-		s.end()
+		s.destroy()
 	}
 }
 
-// end removes the working copy. Nothing depends on that, so failures do not count.
-func (s *store) end() {
-	s.ending.Do(func() {
-		defer s.of.remove(s)
+// destroy closes and removes the working copy. Nothing depends on the removal, so its errors are ignored.
+func (s *store) destroy() {
+	s.destroyOnce.Do(func() {
+		defer s.stores.remove(s)
 
 		s.mu.Lock()
-		for s.failure.CompareAndSwap(nil, &errClosed); s.busy > 0; {
+		for s.failure.CompareAndSwap(nil, &errClosed); s.activeOps > 0; {
 			s.changed.Wait()
 		}
 		snapshots := s.snapshots
@@ -347,6 +349,6 @@ func (s *store) end() {
 		}
 
 		_ = s.files.Close()
-		_ = s.on.RemoveAll(s.dir)
+		_ = s.fs.RemoveAll(s.dir)
 	})
 }

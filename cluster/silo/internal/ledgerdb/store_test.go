@@ -208,7 +208,7 @@ func TestAFailedReadIsNeverAnAbsentState(t *testing.T) {
 		},
 		"backup": func(l *commit.Ledger) bool { return l.Snapshot().Write(new(bytes.Buffer)) != nil },
 		"decide": func(l *commit.Ledger) bool {
-			l.WatchWrites(func([]commit.Write) { t.Error("the block has committed") })
+			l.WatchWrites(func([]commit.Write) { t.Error("the transaction has committed") })
 			d := commit.Decision{Attempt: valueOf(0).Version, Reads: absent, Writes: []commit.Write{{Key: keyOf(5), Value: []byte("new")}}}
 			return l.Apply(1, commit.EncodeEntry(commit.Register{}, d)) == nil
 		},
@@ -285,11 +285,11 @@ func TestAFullDiskYieldsNoCheckpoint(t *testing.T) {
 type nearlyFull struct{ disk.FS }
 
 func (nearlyFull) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: reserve - 1}, nil
+	return vfs.DiskUsage{AvailBytes: diskReserve - 1}, nil
 }
 
 func TestAScratchLedgerFailsAlone(t *testing.T) {
 	t.Parallel()
 	l := storesOn(t, nearlyFull{vfs.NewMem()}, 4000).Scratch(t.Context(), commit.Config{})
-	require.ErrorContains(t, l.Checkpoint().MoveFiles("files"), "no room")
+	require.ErrorContains(t, l.Checkpoint().MoveFiles("files"), "no space")
 }

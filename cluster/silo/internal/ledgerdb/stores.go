@@ -18,26 +18,26 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Stores makes the store of each ledger, divides the cache among them, and closes them with the incarnation. It also leaves
-// a note of damage for the next start, which then checks all tables.
+// Stores creates the store of each ledger, divides the cache among the stores, and closes them when the incarnation ends. If it
+// finds damage, it leaves a marker file for the next start, which then checks all tables.
 
 // Config is what [Stores] depends on.
 type Config struct {
 	FS    disk.FS
-	Dir   string // of the working copies; empty for a silo in memory
+	Dir   string // the directory of the working copies; empty for an in-memory silo
 	Cache int    // bytes for all stores together
-	// Lister is that of all ledgers but scratch ones.
+	// Lister is used by all ledgers except scratch ledgers.
 	Lister commit.Lister
-	// Fail is told of the first failure of each store: a *consensus.DiskFailed or a *consensus.Damaged.
+	// Fail is called with the first failure of each store: a *consensus.DiskFailed or a *consensus.Damaged.
 	Fail func(error)
 }
 
-// Stores makes the stores of one incarnation, which share its cache.
+// Stores creates the stores of one incarnation, which share one cache.
 type Stores struct {
 	Config
-	made   atomic.Uint64 // names directories
-	share  atomic.Int64  // bytes of one generation of one store
-	noting sync.Once
+	dirCounter      atomic.Uint64 // generates directory names
+	generationBytes atomic.Int64  // the size limit of one generation of one store
+	damageOnce      sync.Once
 
 	mu     sync.Mutex
 	open   map[openStore]struct{}
@@ -45,29 +45,29 @@ type Stores struct {
 	closed bool
 }
 
-// openStore is a *store. No field or method of Stores names that type, because each package that uses Stores would compile
+// openStore is a *store. No field or method of Stores names that type, because each package that uses Stores would then compile
 // the generic code of pebble and btreemap again.
 type openStore interface {
-	purge(ctx context.Context, mixed, gone []pebble.KeyRange) error
-	end()
+	purge(ctx context.Context, mixed, deleted []pebble.KeyRange) error
+	destroy()
 }
 
 // New returns the Stores of an incarnation. It touches no file.
 func New(c Config) *Stores { return &Stores{Config: c, open: map[openStore]struct{}{}} }
 
-// Clear removes the working copies. The caller has locked the data directory.
+// Clear removes the working copies. The caller must have locked the data directory.
 func (s *Stores) Clear() error {
 	if s.Dir == "" {
 		return nil
 	}
-	if _, err := s.FS.Stat(s.Dir); err != nil { // most incarnations never make it, and a disk that fails is found by others
+	if _, err := s.FS.Stat(s.Dir); err != nil { // most incarnations never create the directory, and other code detects a failing disk
 		return nil
 	}
 
 	return s.FS.RemoveAll(s.Dir)
 }
 
-// Ledger returns an empty ledger, which has a store unless the silo is in memory. Close it.
+// Ledger returns an empty ledger, which has a store unless the silo is in memory. The caller must close it.
 func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
 	c.Lister = s.Lister
 	if s.Dir != "" {
@@ -76,90 +76,94 @@ func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
 	return commit.NewLedger(c)
 }
 
-// Scratch is [Stores.Ledger] for one that no log feeds. Its failure is its own. It also fails when ctx ends, and before it
-// would fill the disk.
+// Scratch is like [Stores.Ledger], but for a temporary ledger that no log feeds. Its failure affects only that ledger. It also
+// fails when ctx ends, and before it would fill the disk.
 func (s *Stores) Scratch(ctx context.Context, c commit.Config) *commit.Ledger {
 	if s.Dir != "" {
 		c.NewStore = func() commit.Store {
-			made := addStore(s, s.FS)
-			made.scratch = true
-			context.AfterFunc(ctx, made.end)
-			return made
+			created := addStore(s, s.FS)
+			created.scratch = true
+			context.AfterFunc(ctx, created.destroy)
+			return created
 		}
 	}
 
 	return commit.NewLedger(c)
 }
 
-// damageNote is the file that tells the next start of damage.
-func (s *Stores) damageNote() string { return s.Dir + ".damaged" }
+// damageMarkerPath returns the path of the file that tells the next start about damage.
+func (s *Stores) damageMarkerPath() string { return s.Dir + ".damaged" }
 
-// NoteDamage has the next start read all tables, if err is a *consensus.Damaged.
+// NoteDamage makes the next start read all tables, if err is a *consensus.Damaged.
 func (s *Stores) NoteDamage(err error) {
 	if s.Dir != "" && errors.As(err, new(*consensus.Damaged)) {
-		s.noting.Do(func() { _ = disk.Replace(s.FS, s.damageNote(), nil) }) // or that start finds the damage as this one did
+		// if this fails, the next start finds the damage the same way as this incarnation
+		s.damageOnce.Do(func() { _ = disk.Replace(s.FS, s.damageMarkerPath(), nil) })
 	}
 }
 
-// WasDamaged says whether an incarnation has noted damage, and none has called Checked since.
+// WasDamaged reports whether an incarnation has recorded damage, and none has called Checked since.
 func (s *Stores) WasDamaged() bool {
 	if s.Dir == "" {
 		return false
 	}
-	_, err := s.FS.Stat(s.damageNote())
+	_, err := s.FS.Stat(s.damageMarkerPath())
 	return err == nil
 }
 
-// Checked says that all ledgers have begun with tables that are whole.
-func (s *Stores) Checked() { _ = s.FS.Remove(s.damageNote()) } // or the next start checks them again
+// Checked records that all ledgers have started with intact tables.
+func (s *Stores) Checked() { _ = s.FS.Remove(s.damageMarkerPath()) } // if this fails, the next start checks them again
 
-// Open returns a store with the states of a checkpoint, which it does not change. It reads none of them.
-func (s *Stores) Open(on disk.FS, checkpoint string) (commit.Store, error) {
-	made := addStore(s, on)
-	if !made.enter() {
+// Open returns a store with the states of a checkpoint, which it does not change. It reads none of the states.
+func (s *Stores) Open(fs disk.FS, checkpoint string) (commit.Store, error) {
+	opened := addStore(s, fs)
+	if !opened.beginUse() {
 		return nil, errClosed
 	}
 
-	made.hasFiles.Store(true)
-	if err := made.openDB(checkpoint); err != nil {
-		made.fail(err)
+	opened.hasFiles.Store(true)
+	if err := opened.openDB(checkpoint); err != nil {
+		opened.fail(err)
 	}
 
-	made.leave()
-	if err := made.Err(); err != nil {
-		made.Close()
+	opened.endUse()
+	if err := opened.Err(); err != nil {
+		opened.Close()
 		return nil, err
 	}
 
-	return made, nil
+	return opened, nil
 }
 
-func addStore(s *Stores, on disk.FS) *store {
-	made := newStore(s, on)
+func addStore(s *Stores, fs disk.FS) *store {
+	created := newStore(s, fs)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.closed {
-		made.failure.Store(&errClosed)
+		created.failure.Store(&errClosed)
 	}
 
-	s.open[made] = struct{}{}
-	s.divide()
-	return made
+	s.open[created] = struct{}{}
+	s.divideCache()
+	return created
 }
 
-func (s *Stores) remove(gone openStore) {
+func (s *Stores) remove(closed openStore) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.open, gone)
-	s.divide()
+	delete(s.open, closed)
+	s.divideCache()
 }
 
-// divide gives half of the cache to the generations of all stores. Pebble's blocks get the other half, because a read
+// divideCache gives half of the cache to the generations of all stores. Pebble's block cache gets the other half, because a read
 // from disk is much slower if it must load filters and indexes too. s.mu is held.
-func (s *Stores) divide() { s.share.Store(int64(s.Cache / 2 / generations / max(1, len(s.open)))) }
+func (s *Stores) divideCache() {
+	s.generationBytes.Store(int64(s.Cache / 2 / generations / max(1, len(s.open))))
+}
 
-// LogLimit is how many bytes of a ledger's log make a snapshot due. A start applies that log, which is slower with a small cache.
+// LogLimit returns how many bytes of a ledger's log trigger a snapshot. Startup replays that log, which is slower with a small
+// cache.
 func (s *Stores) LogLimit() int64 {
 	return min(int64(max(s.Cache/8, 1<<20)), tuning.Get().SnapshotAfter)
 }
@@ -175,37 +179,37 @@ func blockCache(s *Stores) *pebble.Cache {
 	return s.blocks.(*pebble.Cache)
 }
 
-func (s *Stores) newDir(on disk.FS) string {
-	return on.PathJoin(s.Dir, strconv.FormatUint(s.made.Add(1), 10))
+func (s *Stores) newDir(fs disk.FS) string {
+	return fs.PathJoin(s.Dir, strconv.FormatUint(s.dirCounter.Add(1), 10))
 }
 
-// Close ends all stores, also those that are still captured.
+// Close destroys all stores, even those that still have captures.
 func (s *Stores) Close() {
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
-	was := s.closed
+	wasClosed := s.closed
 	s.closed = true
 	s.mu.Unlock()
 
-	if was {
+	if wasClosed {
 		return
 	}
 
-	for _, one := range open {
-		one.end()
+	for _, opened := range open {
+		opened.destroy()
 	}
 
 	if s.blocks != nil {
 		s.blocks.Unref()
-		_ = s.Clear() // or the next start does
+		_ = s.Clear() // if this fails, the next start clears the directory
 	}
 }
 
 var errClosed = errors.New("this replica of the ledger is closed")
 
-// explain says what a failure means for the data directory.
-func (s *Stores) explain(on disk.FS, err error) error {
-	dir := on.PathDir(s.Dir)
+// classifyError wraps a failure as a *consensus.DiskFailed or a *consensus.Damaged for the data directory.
+func (s *Stores) classifyError(fs disk.FS, err error) error {
+	dir := fs.PathDir(s.Dir)
 	err = consensus.DiskError(dir, fmt.Errorf("the states of the ledger: %w", err))
 	if errors.As(err, new(*consensus.DiskFailed)) {
 		return err

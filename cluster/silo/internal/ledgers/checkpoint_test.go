@@ -63,7 +63,7 @@ func host(t *testing.T, on disk.FS, network *consensus.Network, self, of int) (*
 	t.Cleanup(stores.Close)
 	own, err := consensus.OpenStore("")
 	require.NoError(t, err)
-	h.FSM = &FSM{ledger: stores.Ledger(commit.Config{}), applied: func(uint64) {}, failed: fail, stores: stores, own: own}
+	h.FSM = &FSM{ledger: stores.Ledger(commit.Config{}), onApplied: func(uint64) {}, fail: fail, stores: stores, localStore: own}
 
 	for i := range of {
 		c.Founders = append(c.Founders, consensus.Server{ID: fmt.Sprint(i), Addr: fmt.Sprint("a:", i)})
@@ -193,7 +193,7 @@ func TestAPowerCutAtEachStepOfConversionAndCheckpoints(t *testing.T) {
 		h.grow(t, 50, &on.acknowledged)
 		require.True(t, h.ledger.HasFiles())
 		require.Empty(t, sharedFiles(t, on), "an earlier release could not read them")
-		require.NoError(t, h.own.Require(versions.FormatOfCheckpoints))
+		require.NoError(t, h.localStore.Require(versions.FormatOfCheckpoints))
 
 		for range 3 {
 			h.grow(t, 25, &on.acknowledged)
@@ -228,7 +228,7 @@ func ahead(t *testing.T, network *consensus.Network, entries *atomic.Uint64) (*h
 	disks := []disk.FS{vfs.NewMem(), vfs.NewMem()}
 	both := []*hosted{mustHost(t, disks[0], network, 0, 3), mustHost(t, disks[1], network, 1, 3)}
 	i := slices.IndexFunc(both, (*hosted).IsLeader)
-	require.NoError(t, both[i].own.Require(versions.FormatOfCheckpoints))
+	require.NoError(t, both[i].localStore.Require(versions.FormatOfCheckpoints))
 
 	for range 3 {
 		both[i].grow(t, 25, entries)
@@ -252,7 +252,7 @@ func TestANewReplicaFetchesFiles(t *testing.T) {
 			leader.grow(t, 50, entries)
 			time.Sleep(time.Minute)
 			late.isRight(t, entries.Load())
-			require.Equal(t, versions.FormatOfCheckpoints, late.own.Form(), "it has not got a checkpoint")
+			require.Equal(t, versions.FormatOfCheckpoints, late.localStore.Form(), "it has not got a checkpoint")
 		})
 	}
 
@@ -308,7 +308,7 @@ func TestADamagedFileIsNotPassedOn(t *testing.T) {
 	})
 }
 
-// The replica has all that it had, or says that its directory is damaged. Its next start may do without the file.
+// The replica has everything that it had, or reports that its directory is damaged. Its next start may do without the file.
 func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 	t.Parallel()
 
@@ -316,7 +316,7 @@ func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 	entries := new(atomic.Uint64)
 	synctest.Test(t, func(t *testing.T) {
 		h := mustHost(t, whole, new(consensus.Network), 0, 1)
-		require.NoError(t, h.own.Require(versions.FormatOfCheckpoints))
+		require.NoError(t, h.localStore.Require(versions.FormatOfCheckpoints))
 		for range 3 {
 			h.grow(t, 25, entries)
 		}

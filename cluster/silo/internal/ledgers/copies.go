@@ -6,17 +6,17 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A grain's state may be stored at a provider outside of the ledgers, where an index cannot follow it. So package indexes
-// keeps a copy of each such indexed state in the ledgers, under the number commit.CopyOf(field). This file has the encoding
-// of a copy, and the two lists in which a ledger keeps them: all copies, and those in doubt.
+// A grain's state may be stored in a provider outside the ledgers, where an index cannot follow it. So package indexes keeps a
+// copy of each such indexed state in the ledgers, under the number commit.CopyOf(field). This file defines the encoding of a
+// copy, and the two lists in which a ledger keeps them: all copies, and those in doubt.
 
-// Copy is what a ledger has of an indexed field at a provider. It is saved as a byte of flags, and the value.
+// Copy is a ledger's copy of an indexed field that is stored in a provider. It is encoded as a flags byte, followed by the value.
 type Copy struct {
 	Value []byte // nil if there is none
-	// InDoubt says that the provider may have another value.
+	// InDoubt reports that the provider may have a different value.
 	InDoubt bool
 }
 
@@ -56,21 +56,22 @@ func DecodeCopy(b []byte) (c Copy) {
 	return c
 }
 
-// marksOfCopy says on which lists a stored copy is: see Lister. blocks.Held takes the copy out of its record.
+// marksOfCopy returns the lists that a stored copy belongs to: see Lister. txnhost.Held extracts the copy from its record.
 func marksOfCopy(record []byte) []commit.Mark {
-	if saved, _ := blocks.Held(record); DecodeCopy(saved).InDoubt {
+	if saved, _ := txnhost.Held(record); DecodeCopy(saved).InDoubt {
 		return []commit.Mark{{List: AllCopies}, {List: CopiesInDoubt}}
 	}
 	return []commit.Mark{{List: AllCopies}}
 }
 
-// EachCopy calls each with the keys of the grains in a list of a field's copies. A ledger that fails does not hide the others.
+// EachCopy calls each with the key of every grain in one list of a field's copies. If a ledger fails, the others are still
+// listed.
 func (s *Leaders) EachCopy(ctx context.Context, kind string, field uint32, list string, each func(key string)) (failures error) {
 	for ledger := range 1 + s.Ledgers.Layout.Count {
 		q := commit.ListQuery{Kind: kind, State: commit.CopyOf(field), Lists: []string{list}, Size: 1024}
 		for more := true; more && ctx.Err() == nil; {
-			asking, cancel := context.WithTimeout(ctx, copiesTime)
-			page, err := s.listAt(asking, ledger, q)
+			pageCtx, cancel := context.WithTimeout(ctx, copiesPageTimeout)
+			page, err := s.listAt(pageCtx, ledger, q)
 			cancel()
 
 			for _, listed := range page.States {
@@ -86,5 +87,5 @@ func (s *Leaders) EachCopy(ctx context.Context, kind string, field uint32, list 
 	return failures
 }
 
-// copiesTime bounds the wait for one page.
-const copiesTime = 5 * time.Second
+// copiesPageTimeout bounds the wait for one page.
+const copiesPageTimeout = 5 * time.Second

@@ -12,46 +12,46 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The Raft group of a ledger calls these methods, one at a time. Apply passes an entry to the commit.Ledger. Then it drains
-// the ledger: it gives the resulting changes of variables to this silo's replicas of them. If the build cannot apply an
-// entry, the FSM halts: it ignores all later entries, fails its replica of the log, and ends the silo.
+// The Raft group of a ledger calls these methods, one at a time. Apply passes an entry to the commit.Ledger. Then it drains the
+// ledger: it delivers the resulting deltas to this silo's replicas of the variables. If the build cannot apply an entry, the FSM
+// halts: it ignores all later entries, fails its replica of the log, and stops the silo.
 
 // FSM is the state machine of one ledger's Raft group. It implements consensus.FSM, consensus.Halter and consensus.Checkpointer.
 type FSM struct {
-	ledger  *commit.Ledger
-	number  int
-	apply   func(pos uint64, deltas []variables.Delta) error // what blocks did to variables at a position
-	applied func(pos uint64)                                 // all up to there was given to apply
-	failed  func(error)
-	stores  *ledgerdb.Stores
-	own     *consensus.Store // knows the cluster's format
-	// Only ledger 0 has these, and apply. No other ledger changes variables.
-	applyOwed func(pos uint64, deltas []variables.Delta) error // apply for the outbox of a snapshot that has a mark
-	applyMark func(version uint64)
-	variables *variables.Host // is told of deletions
-	fits      func() error    // says why this build must not apply what follows
-	halt      func(error)     // is told that
-	restored  func() error    // runs after a snapshot was restored
-	eras      *eras.Eras
+	ledger     *commit.Ledger
+	number     int
+	apply      func(pos uint64, deltas []variablehost.Delta) error // applies the changes that transactions made to variables at a position
+	onApplied  func(pos uint64)                                    // called when all deltas up to pos have been passed to apply
+	fail       func(error)
+	stores     *ledgerdb.Stores
+	localStore *consensus.Store // knows the cluster's format
+	// Only ledger 0 sets apply and the following fields. No other ledger changes variables.
+	applyOutbox func(pos uint64, deltas []variablehost.Delta) error // like apply, for the outbox of a snapshot that has a mark
+	applyMark   func(version uint64)
+	variables   *variablehost.Host // is notified of deletions
+	checkBuild  func() error       // returns an error if this build must not apply further entries
+	halt        func(error)        // is called with the error that halts the FSM
+	onRestored  func() error       // runs after a snapshot was restored
+	epochs      *epochs.Eras
 
-	halted error // what follows requires another build
+	halted error // set if further entries require another build
 	// stopped tells other goroutines that halted is set.
 	stopped atomic.Bool
 	Gate    Gate
-	deltas  []variables.Delta // memory for drain; apply does not keep the list
+	deltas  []variablehost.Delta // a reusable buffer for drain; apply does not retain the slice
 
-	watcher atomic.Pointer[func(deltas []variables.Delta, snapshot bool)]
+	watcher atomic.Pointer[func(deltas []variablehost.Delta, snapshot bool)]
 
 	prepares atomic.Int64  // for reports, which must not wait for a ledger whose disk has stalled
-	drained  atomic.Uint64 // up to here, what blocks did to variables is with the replicas here
+	drained  atomic.Uint64 // the local replicas of variables have all deltas up to this position
 }
 
 // FSMConfig is what the [FSM] of ledger 0 depends on.
@@ -60,33 +60,36 @@ type FSMConfig struct {
 	Ledger    *commit.Ledger
 	Stores    *ledgerdb.Stores
 	Own       *consensus.Store
-	Eras      *eras.Eras
-	Variables *variables.Host // gets what blocks did to variables
-	Fits      func() error    // says why this build must not apply what follows
-	Restored  func() error    // runs after a snapshot was restored
+	Eras      *epochs.Eras
+	Variables *variablehost.Host // receives the changes that transactions made to variables
+	Fits      func() error       // returns an error if this build must not apply further entries
+	Restored  func() error       // runs after a snapshot was restored
 }
 
 // NewFSM returns the FSM of ledger 0.
 func NewFSM(c FSMConfig) *FSM {
 	return &FSM{
-		ledger: c.Ledger, apply: c.Variables.ApplyAt, applied: c.Variables.Applied, failed: c.Life.Fail,
-		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored, stores: c.Stores, own: c.Own, variables: c.Variables, eras: c.Eras,
-		applyOwed: c.Variables.ApplyOwed, applyMark: c.Variables.ApplyMark,
+		ledger: c.Ledger, apply: c.Variables.ApplyAt, onApplied: c.Variables.Applied, fail: c.Life.Fail,
+		checkBuild: c.Fits, halt: c.Life.Halt, onRestored: c.Restored, stores: c.Stores, localStore: c.Own, variables: c.Variables, epochs: c.Eras,
+		applyOutbox: c.Variables.ApplyOwed, applyMark: c.Variables.ApplyMark,
 	}
 }
 
-// Drained is the position up to which the replicas here have what blocks did to variables.
+// Drained returns the position up to which this silo's replicas of variables have received the changes of transactions.
 func (f *FSM) Drained() uint64 { return f.drained.Load() }
 
-// Watch has watcher called with the deltas of each entry, before the replicas here get them. snapshot says that a snapshot has
-// replaced the ledger, so deltas may have been skipped. The watcher may read the ledger, and must not wait for it or keep the deltas.
-func (f *FSM) Watch(watcher func(deltas []variables.Delta, snapshot bool)) { f.watcher.Store(&watcher) }
+// Watch registers watcher, which is called with the deltas of each entry before the local replicas receive them. snapshot reports
+// that a snapshot has replaced the ledger, so deltas may have been skipped. The watcher may read the ledger, but must not wait
+// for it or retain the deltas.
+func (f *FSM) Watch(watcher func(deltas []variablehost.Delta, snapshot bool)) {
+	f.watcher.Store(&watcher)
+}
 
 // Apply implements consensus.FSM.
 func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	faults.Pause("ledgers/entry-applied")
-	f.Gate.pass(pos)
-	defer f.Gate.passed()
+	f.Gate.beforeApply(pos)
+	defer f.Gate.afterApply()
 
 	if f.halted != nil {
 		return nil
@@ -95,13 +98,13 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	watcher := faults.StepWatcher()
 	step := faults.Step{Ledger: f.number, Pos: pos}
 	if watcher != nil {
-		step.Cluster = f.own.Cluster()
+		step.Cluster = f.localStore.Cluster()
 		step.Entry = xxh3.Hash(entry)
 		step.Before = f.ledger.Hash()
 	}
 
 	result := f.ledger.Apply(pos, entry)
-	if f.halts() {
+	if f.checkHalted() {
 		return nil
 	}
 
@@ -112,14 +115,14 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 
 	f.drain(false)
 	if commit.Form(entry) >= commit.MarkFormat {
-		f.passMark()
+		f.forwardMark()
 	}
 
 	return result
 }
 
-// passMark gives the ledger's mark to the variables here. They must have got all deltas before it.
-func (f *FSM) passMark() {
+// forwardMark passes the ledger's mark to the local variables. They must already have received all deltas before the mark.
+func (f *FSM) forwardMark() {
 	if f.applyMark != nil && f.Drained() == f.ledger.Pos() {
 		f.applyMark(f.ledger.MarkedView())
 	}
@@ -128,8 +131,9 @@ func (f *FSM) passMark() {
 // Halted implements consensus.Halter.
 func (f *FSM) Halted() error { return f.halted }
 
-// halts says whether what the ledger has just applied requires another build, or its store has failed. It ends the silo then.
-func (f *FSM) halts() bool {
+// checkHalted reports whether the entry that the ledger has just applied requires another build, or the ledger's store has
+// failed. In that case it stops the silo.
+func (f *FSM) checkHalted() bool {
 	f.halted = f.ledger.Halted()
 	if unknown, ok := errors.AsType[*commit.Unknown](f.halted); ok {
 		f.halted = fmt.Errorf("the silo cannot go on with this build: %w", unknown)
@@ -137,8 +141,8 @@ func (f *FSM) halts() bool {
 			f.halted = fmt.Errorf("%w. To drop the variable, stop that silo with SIGTERM when nothing changes the variable any more, "+
 				"and then start this build", f.halted)
 		}
-	} else if f.halted == nil && f.fits != nil {
-		f.halted = f.fits()
+	} else if f.halted == nil && f.checkBuild != nil {
+		f.halted = f.checkBuild()
 	}
 
 	f.stopped.Store(f.halted != nil)
@@ -148,20 +152,20 @@ func (f *FSM) halts() bool {
 	case f.halt != nil:
 		f.halt(f.halted)
 	default:
-		f.failed(f.halted)
+		f.fail(f.halted)
 	}
 
 	return true
 }
 
-// drain hands what blocks did to variables to the replicas here.
+// drain delivers the changes that transactions made to variables to the local replicas.
 func (f *FSM) drain(snapshot bool) {
 	deltas := f.deltas[:0]
 	var unnamed []commit.Tag
 	var err error
 	f.ledger.Drain(func(d commit.Delta) {
-		// A delta without bytes says that its variable is deleted. If another region has deleted it, the ledger may know
-		// only the tag, which is a hash of the name.
+		// A delta without bytes means that its variable is deleted. If another region has deleted it, the ledger may know only
+		// the tag, which is a hash of the name.
 		if tag, ok := commit.UnnamedTag(d.Variable); ok && len(d.Bytes) == 0 {
 			unnamed = append(unnamed, tag)
 			return
@@ -172,7 +176,7 @@ func (f *FSM) drain(snapshot bool) {
 			return
 		}
 
-		deltas = append(deltas, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
+		deltas = append(deltas, variablehost.Delta{Variable: d.Variable, Bytes: d.Bytes})
 	})
 
 	if len(unnamed) > 0 {
@@ -180,13 +184,13 @@ func (f *FSM) drain(snapshot bool) {
 	}
 
 	if err != nil {
-		f.failed(fmt.Errorf("deleting a variable: %w", err))
+		f.fail(fmt.Errorf("deleting a variable: %w", err))
 		return
 	}
 
 	pos := f.ledger.Pos()
 	if err := f.deliver(f.apply, pos, deltas, snapshot); err != nil {
-		f.failed(err)
+		f.fail(err)
 		return
 	}
 
@@ -195,31 +199,32 @@ func (f *FSM) drain(snapshot bool) {
 		f.deltas = deltas
 	}
 
-	f.noteDrained(pos)
+	f.recordDrained(pos)
 }
 
-// owedBytes is about how much of a snapshot's outbox the replicas here get at once.
-const owedBytes = 4 << 20
+// outboxBatchBytes is roughly how much of a snapshot's outbox is delivered to the local replicas at a time.
+const outboxBatchBytes = 4 << 20
 
-// drainOwed is drain after a snapshot that has a mark. Its outbox may not fit into memory, so the replicas get it in parts.
-func (f *FSM) drainOwed() error {
-	var part []variables.Delta
+// drainOutbox is the variant of drain for a snapshot that has a mark. The snapshot's outbox may not fit into memory, so the
+// replicas receive it in parts.
+func (f *FSM) drainOutbox() error {
+	var part []variablehost.Delta
 	var last uint64 // the position of the last delta in part
 	var bytes int
 	var err error
 
 	f.ledger.Drain(func(d commit.Delta) {
-		// The positions that the replicas are told must rise, so they do not get an entry twice, or in two parts.
+		// The positions passed to the replicas must increase, so an entry is never delivered twice, or split across two parts.
 		if err != nil || d.Pos <= f.Drained() {
 			return
 		}
-		if bytes >= owedBytes && d.Pos > last {
-			err = f.deliver(f.applyOwed, last, part, true)
+		if bytes >= outboxBatchBytes && d.Pos > last {
+			err = f.deliver(f.applyOutbox, last, part, true)
 			part = nil
 			bytes = 0
 		}
 
-		part = append(part, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
+		part = append(part, variablehost.Delta{Variable: d.Variable, Bytes: d.Bytes})
 		bytes += len(d.Variable.Key()) + len(d.Bytes)
 		last = d.Pos
 	})
@@ -228,18 +233,18 @@ func (f *FSM) drainOwed() error {
 	}
 
 	pos := f.ledger.Pos()
-	if err := f.deliver(f.applyOwed, pos, part, true); err != nil {
+	if err := f.deliver(f.applyOutbox, pos, part, true); err != nil {
 		return err
 	}
 
-	f.noteDrained(pos)
-	f.passMark()
+	f.recordDrained(pos)
+	f.forwardMark()
 
 	return nil
 }
 
 // deliver gives the deltas of the entries up to pos to the watcher, and then to apply.
-func (f *FSM) deliver(apply func(uint64, []variables.Delta) error, pos uint64, deltas []variables.Delta, snapshot bool) error {
+func (f *FSM) deliver(apply func(uint64, []variablehost.Delta) error, pos uint64, deltas []variablehost.Delta, snapshot bool) error {
 	if watcher := f.watcher.Load(); watcher != nil {
 		(*watcher)(deltas, snapshot)
 	}
@@ -247,23 +252,23 @@ func (f *FSM) deliver(apply func(uint64, []variables.Delta) error, pos uint64, d
 		return nil
 	}
 
-	// The variables note the entry that they depend on, before they get its changes.
-	if f.eras != nil {
-		f.variables.SeeEntry(f.eras.History().Mark(pos).Era, pos)
+	// The variables record the entry that they depend on, before they receive its changes.
+	if f.epochs != nil {
+		f.variables.SeeEntry(f.epochs.History().Mark(pos).Era, pos)
 	}
 	if err := apply(pos, deltas); err != nil {
-		return fmt.Errorf("applying what an atomic block did to variables: %w", err)
+		return fmt.Errorf("applying a transaction's changes to variables: %w", err)
 	}
 
 	return nil
 }
 
-// noteDrained notes that the replicas here have got all deltas up to pos.
-func (f *FSM) noteDrained(pos uint64) {
+// recordDrained records that the local replicas have received all deltas up to pos.
+func (f *FSM) recordDrained(pos uint64) {
 	prepares, _ := f.ledger.Pending()
 	f.prepares.Store(int64(prepares))
 	f.drained.Store(pos)
-	f.applied(pos)
+	f.onApplied(pos)
 }
 
 // Snapshot implements consensus.FSM.
@@ -278,7 +283,7 @@ func (f *FSM) Snapshot() (consensus.Capture, error) {
 // Checkpoints is false while a silo may go back to an earlier release, which reads only flat snapshots: one sequence of all
 // states.
 func (f *FSM) Checkpoints() bool {
-	return f.ledger.HasFiles() && f.own.Form() >= versions.FormatOfCheckpoints
+	return f.ledger.HasFiles() && f.localStore.Form() >= versions.FormatOfCheckpoints
 }
 
 // Checkpoint implements consensus.Checkpointer.
@@ -290,12 +295,12 @@ func (f *FSM) Checkpoint() (consensus.Checkpoint, error) {
 }
 
 // RestoreCheckpoint implements consensus.Checkpointer.
-func (f *FSM) RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error {
-	if err := f.own.Require(versions.FormatOfCheckpoints); err != nil { // a new replica has not served yet
+func (f *FSM) RestoreCheckpoint(r io.Reader, fs disk.FS, dir string) error {
+	if err := f.localStore.Require(versions.FormatOfCheckpoints); err != nil { // a new replica has not served yet
 		return err
 	}
 
-	store, err := f.stores.Open(on, dir)
+	store, err := f.stores.Open(fs, dir)
 	if err != nil {
 		return err
 	}
@@ -306,13 +311,13 @@ func (f *FSM) RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error {
 // Restore implements consensus.FSM.
 func (f *FSM) Restore(r io.Reader) error { return f.afterRestore(f.ledger.Restore(r)) }
 
-// afterRestore brings the variables here up to a snapshot that has replaced the ledger. Drain does not tell the deletions in
-// a snapshot, so all deleted variables are dropped first. Drain then gives the deltas that the snapshot still keeps.
+// afterRestore updates the local variables after a snapshot has replaced the ledger. Drain does not report the deletions in a
+// snapshot, so all deleted variables are dropped first. Drain then delivers the deltas that the snapshot still contains.
 func (f *FSM) afterRestore(err error) error {
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
-	if f.halted != nil || f.halts() {
+	if f.halted != nil || f.checkHalted() {
 		return nil
 	}
 
@@ -322,8 +327,8 @@ func (f *FSM) afterRestore(err error) error {
 		}
 	}
 
-	if f.restored != nil {
-		if err := f.restored(); err != nil {
+	if f.onRestored != nil {
+		if err := f.onRestored(); err != nil {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 	}
@@ -334,8 +339,8 @@ func (f *FSM) afterRestore(err error) error {
 		return nil
 	}
 
-	if err := f.drainOwed(); err != nil {
-		f.failed(err)
+	if err := f.drainOutbox(); err != nil {
+		f.fail(err)
 	}
 
 	return nil

@@ -7,25 +7,25 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-func newFSM(t *testing.T, apply func(uint64, []variables.Delta) error) *FSM {
+func newFSM(t *testing.T, apply func(uint64, []variablehost.Delta) error) *FSM {
 	return &FSM{
 		ledger: commit.NewLedger(commit.Config{
 			Silos:  []string{"a", "b"},
 			Effect: func(_ wire.ID, own, op []byte) (delta, newOwn []byte, err error) { return op, own, nil },
 		}),
-		apply: apply, applied: func(uint64) {}, failed: func(err error) { t.Error(err) },
+		apply: apply, onApplied: func(uint64) {}, fail: func(err error) { t.Error(err) },
 	}
 }
 
-func taken(uint64, []variables.Delta) error { return nil }
+func taken(uint64, []variablehost.Delta) error { return nil }
 
-// block is the entry of a block that changes a variable and a state.
-func block(client, seq uint64) []byte {
+// txEntry returns the entry of a transaction that changes a variable and a state.
+func txEntry(client, seq uint64) []byte {
 	key := commit.StateKey{Grain: wire.NewID("k", "x"), State: 1}
 	return commit.EncodeEntry(commit.Register{}, commit.Decision{
 		Attempt: commit.Attempt{ID: commit.ID{Client: client, Seq: seq}, N: 1},
@@ -39,10 +39,10 @@ func TestRestoreReplaces(t *testing.T) {
 	t.Parallel()
 
 	from := newFSM(t, taken)
-	from.Apply(1, block(1, 1))
+	from.Apply(1, txEntry(1, 1))
 	b := saved(t, from)
 	var brought int
-	to := newFSM(t, func(_ uint64, ds []variables.Delta) error {
+	to := newFSM(t, func(_ uint64, ds []variablehost.Delta) error {
 		brought += len(ds)
 		return nil
 	})
@@ -51,7 +51,7 @@ func TestRestoreReplaces(t *testing.T) {
 	require.NoError(t, to.Restore(bytes.NewReader(b)))
 	require.Equal(t, from.ledger.Hash(), to.ledger.Hash())
 	require.Equal(t, 1, brought)
-	require.Equal(t, from.Apply(3, block(2, 1)), to.Apply(3, block(2, 1)))
+	require.Equal(t, from.Apply(3, txEntry(2, 1)), to.Apply(3, txEntry(2, 1)))
 	require.Equal(t, from.ledger.Hash(), to.ledger.Hash())
 
 	for cut := range len(b) - 1 {
@@ -69,7 +69,7 @@ func saved(t *testing.T, f consensus.FSM) []byte {
 	return b.Bytes()
 }
 
-// Bytes that are no entry change nothing, on any silo.
+// Bytes that are not a valid entry change nothing, on any silo.
 func TestHostileEntries(t *testing.T) {
 	t.Parallel()
 
@@ -83,17 +83,17 @@ func TestHostileEntries(t *testing.T) {
 	require.NotEqual(t, hash, f.ledger.Hash(), "that there was one is part of its history")
 }
 
-// What a block did counts as logged here only when the replicas here have it.
+// A transaction's changes count as logged on this silo only once the local replicas have them.
 func TestDrainedIsWhatReplicasHave(t *testing.T) {
 	t.Parallel()
 
 	var f *FSM
-	f = newFSM(t, func(uint64, []variables.Delta) error {
+	f = newFSM(t, func(uint64, []variablehost.Delta) error {
 		require.EqualValues(t, 5, f.ledger.Pos())
 		require.Zero(t, f.drained.Load(), "on its way is not logged")
 		return nil
 	})
 
-	f.Apply(5, block(1, 1))
+	f.Apply(5, txEntry(1, 1))
 	require.EqualValues(t, 5, f.drained.Load())
 }

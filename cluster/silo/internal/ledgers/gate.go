@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// Gate holds the ledger at a position while a backup captures what all silos have there. What one silo has applied
-// reaches the variables of the others, so none may be ahead of the capture. Its zero value is open.
+// Gate pauses the ledger at a position while a backup captures the data of all silos at that position. Changes that one silo has
+// applied reach the variables of the others, so no silo may be ahead of the capture. The zero value is open.
 //
-// FSM.Apply calls pass and passed around each entry, and package backups calls the exported methods. Blocks wait while the
-// gate is held, so it opens by itself after a while. A backup takes these steps on each silo:
+// FSM.Apply calls beforeApply and afterApply around each entry, and package backups calls the exported methods. Transactions wait
+// while the gate is held, so it opens by itself after a timeout. A backup takes these steps on each silo:
 //
 //  1. Hold stops the ledger, and returns the position that it has reached.
-//  2. Advance lets the ledger go on to the position that the backup has chosen for all silos.
+//  2. Advance lets the ledger continue to the position that the backup has chosen for all silos.
 //  3. The silo captures its data there, and asks Holds whether the gate has stayed closed meanwhile.
-//  4. Open lets the ledger go on.
+//  4. Open lets the ledger continue.
 type Gate struct {
-	begun atomic.Uint64 // the last position that has begun to be applied
-	held  atomic.Bool
+	lastStarted atomic.Uint64 // the last position whose application has started
+	held        atomic.Bool
 
 	mu      sync.Mutex
 	holder  uint64 // the backup that holds it
-	upTo    uint64 // what may be applied
+	upTo    uint64 // the last position that may be applied
 	changed chan struct{}
 	timer   *time.Timer
 }
 
-// pass waits until a position may be applied.
-func (g *Gate) pass(pos uint64) {
-	g.begun.Store(pos)
+// beforeApply waits until a position may be applied.
+func (g *Gate) beforeApply(pos uint64) {
+	g.lastStarted.Store(pos)
 	for g.held.Load() {
 		g.mu.Lock()
 		wait := g.changed
-		free := !g.held.Load() || pos <= g.upTo
+		mayApply := !g.held.Load() || pos <= g.upTo
 		g.mu.Unlock()
 
-		if free {
+		if mayApply {
 			return
 		}
 
@@ -44,25 +44,26 @@ func (g *Gate) pass(pos uint64) {
 	}
 }
 
-// passed says that the position has been applied.
-func (g *Gate) passed() {
+// afterApply signals that an entry has been applied.
+func (g *Gate) afterApply() {
 	if g.held.Load() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.tell()
+		g.broadcast()
 	}
 }
 
-// tell wakes who waits for a change; mu is held.
-func (g *Gate) tell() {
+// broadcast wakes the goroutines that wait for a change. g.mu is held.
+func (g *Gate) broadcast() {
 	if g.changed != nil {
 		close(g.changed)
 	}
 	g.changed = make(chan struct{})
 }
 
-// Hold lets no further entry begin for the time d, and returns the last position that has begun. ok is false while another
-// backup holds the gate. A second call returns the same position: the entry that waits at the gate stays there.
+// Hold keeps further entries from being applied for the duration d, and returns the last position that has started. ok is false
+// while another backup holds the gate. A second call returns the same position: the entry that is waiting at the gate stays
+// there.
 func (g *Gate) Hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -76,16 +77,16 @@ func (g *Gate) Hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 	}
 
 	g.holder = holder
-	if !g.held.Swap(true) { // before begun is read: an entry that begins after that sees it
-		g.upTo = g.begun.Load()
+	if !g.held.Swap(true) { // set before lastStarted is read, so that any entry that starts later sees it
+		g.upTo = g.lastStarted.Load()
 	}
 
 	g.timer = time.AfterFunc(d, func() { g.Open(holder) })
-	g.tell()
+	g.broadcast()
 	return g.upTo, true
 }
 
-// Advance lets the ledger go on to a position. It returns false if that backup does not hold the gate, or if the gate has
+// Advance lets the ledger continue to a position. It returns false if that backup does not hold the gate, or if the gate has
 // already allowed a later position.
 func (g *Gate) Advance(holder, pos uint64) bool {
 	g.mu.Lock()
@@ -96,12 +97,12 @@ func (g *Gate) Advance(holder, pos uint64) bool {
 	}
 
 	g.upTo = pos
-	g.tell()
+	g.broadcast()
 	return true
 }
 
-// Holds says whether a backup still holds the gate, and returns a channel that is closed when that or what was applied
-// changes.
+// Holds reports whether a backup still holds the gate. It also returns a channel that is closed when the gate's state changes, or
+// an entry has been applied.
 func (g *Gate) Holds(holder uint64) (bool, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -113,8 +114,8 @@ func (g *Gate) Holds(holder uint64) (bool, <-chan struct{}) {
 	return g.held.Load() && g.holder == holder, g.changed
 }
 
-// Open lets everything pass, if that backup holds the gate. It returns the last position that the gate has allowed. held is
-// false if the gate had opened before.
+// Open lets everything pass, if that backup holds the gate. It returns the last position that the gate has allowed. held is false
+// if the gate was already open.
 func (g *Gate) Open(holder uint64) (upTo uint64, held bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -125,7 +126,7 @@ func (g *Gate) Open(holder uint64) (upTo uint64, held bool) {
 
 	g.held.Store(false)
 	g.timer.Stop()
-	g.tell()
+	g.broadcast()
 
 	return g.upTo, true
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -24,7 +24,8 @@ func (o *offered) Apply(pos uint64, entry []byte) []byte {
 	return o.FSM.Apply(pos, entry)
 }
 
-// A halted ledger is outdated. An era that began at its position would tell every later start that the entries after it are lost.
+// A halted ledger is outdated. An epoch that began at its position would tell every later start that the entries after it are
+// lost.
 func TestAHaltedLedgerNeitherAnswersNorBeginsAnEra(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -38,15 +39,15 @@ func TestAHaltedLedgerNeitherAnswersNorBeginsAnEra(t *testing.T) {
 		defer func() { require.NoError(t, group.Close()) }()
 		_, err = group.AwaitLeader(t.Context())
 		require.NoError(t, err)
-		_, err = group.Propose(t.Context(), block(1, 1))
+		_, err = group.Propose(t.Context(), txEntry(1, 1))
 		require.NoError(t, err)
 
 		const laterFormat = 0xfe
 		_, proposed := group.Propose(t.Context(), []byte{laterFormat})
-		history := eras.New(eras.Config{Ledger: f.ledger, Self: &identity.Self{}})
+		history := epochs.New(epochs.Config{Ledger: f.ledger, Self: &identity.Self{}})
 		require.Error(t, history.Begin(t.Context(), group))
 		synctest.Wait()
-		require.Equal(t, 2, f.entries, "an era was appended")
+		require.Equal(t, 2, f.entries, "an epoch was appended")
 
 		require.ErrorIs(t, proposed, consensus.ErrInDoubt, "other replicas may apply the entry")
 		require.ErrorAs(t, group.Barrier(t.Context()), new(*commit.Unknown))

@@ -15,74 +15,74 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file feeds the dataflow's indexes when there are several ledgers, and no silo has all states. An index (wire.Index)
-// shows one field of all grains of a kind. For each index that runs here, one goroutine for each ledger polls that ledger's
-// leader (feed.go). It keeps the states in memory, and tells the watchers what has changed.
+// This file feeds the dataflow's indexes when there are several ledgers, so that no silo has all states. An index (wire.Index)
+// shows one field of all grains of a kind. For each index that runs on this silo, one goroutine per ledger polls that ledger's
+// leader (leader_feed.go). It keeps the states in memory, and notifies the watchers of changes.
 //
-// The dataflow calls Watch, then Await, and then Snapshot. Await returns when each ledger has told all its states once.
-// Watchers hear of no change before that, because the Snapshot has those changes.
+// The dataflow calls Watch, then Await, and then Snapshot. Await returns once each ledger has sent all its states. Watchers are
+// not notified of changes before that, because the Snapshot includes those changes.
 //
-// An index is Durable if its field is a grains.State, and not a txn.State. Older clusters keep those in ledger 0, which this
-// silo has itself. The record of such a state wraps its value, and blocks.Held unwraps it.
+// An index is Durable if its field is a grains.State, and not a txn.State. Older clusters keep such states in ledger 0, of which
+// this silo has its own replica. The record of such a state wraps its value, and txnhost.Held unwraps it.
 
-// Indexes is what feeds the indexes of this silo.
-func (s *Leaders) Indexes() dataflow.Indexes {
-	local := blocks.Indexes{Ledger: s.Ledgers.Ledger}
+// Indexes returns the source that feeds this silo's indexes.
+func (s *Leaders) Indexes() flowhost.Indexes {
+	local := txnhost.Indexes{Ledger: s.Ledgers.Ledger}
 	if s.Ledgers.Layout.Count == 0 {
 		return local
 	}
 
 	g := &remoteIndexes{
-		local:     local,
-		ledgers:   s.Ledgers.Layout.Count,
-		whole:     s.Ledgers.Layout.Whole,
-		ask:       s.askLedger,
-		idleClock: s.Self.Views.Lull,
-		copies:    map[*wire.Index]*indexCopy{},
+		local:          local,
+		ledgers:        s.Ledgers.Layout.Count,
+		durableSharded: s.Ledgers.Layout.Whole,
+		ask:            s.askLedger,
+		idleClock:      s.Self.Views.Lull,
+		copies:         map[*wire.Index]*indexCopy{},
 	}
 
 	s.Health.Watch(g.examine)
 	return g
 }
 
-// remoteIndexes feeds indexes where no silo has all of txn.State. While an index runs on this silo, it keeps a copy of the indexed
-// states, which follows the leaders of all ledgers.
+// remoteIndexes feeds indexes when no silo has all txn.State values. While an index runs on this silo, it keeps a copy of the
+// indexed states, which follows the leaders of all ledgers.
 type remoteIndexes struct {
-	local     blocks.Indexes // of grains.State, if that is in ledger 0
-	whole     bool           // grains.State is in the ledgers from 1 too: see view.Ledgers.Whole
-	ledgers   int
-	ask       func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
-	idleClock *idle.Clock
+	local          txnhost.Indexes // the source for grains.State, if those states are in ledger 0
+	durableSharded bool            // grains.State is also stored in ledgers 1 and up: see view.Ledgers.Whole
+	ledgers        int
+	ask            func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
+	idleClock      *idle.Clock
 
-	mu     sync.Mutex // before that of a copy
+	mu     sync.Mutex // lock order: before indexCopy.mu
 	copies map[*wire.Index]*indexCopy
 }
 
 type watcher = func(iter.Seq2[string, []byte])
 
-// indexCopy is the states of one index.
+// indexCopy holds the states of one index.
 type indexCopy struct {
-	stop    func()
-	follows sync.WaitGroup
-	failing []wire.Failing  // by the ledger's number less 1
-	polls   []atomic.Uint64 // likewise: how often the ledger has told all that it had
-	whole   chan struct{}   // closed when every ledger has told all that it had
+	stop      func()
+	followers sync.WaitGroup
+	failing   []wire.Failing  // indexed by ledger number minus 1
+	polls     []atomic.Uint64 // indexed likewise: the number of completed polls of the ledger
+	loaded    chan struct{}   // closed once every ledger has sent all its states
 
-	mu       sync.Mutex
-	states   []map[string][]byte // by the ledger's number less 1
-	lacking  int                 // ledgers that have yet to tell all that they have
-	watchers []*watcher
+	mu             sync.Mutex
+	states         []map[string][]byte // indexed by ledger number minus 1
+	pendingLedgers int                 // the number of ledgers that have not sent all their states yet
+	watchers       []*watcher
 }
 
 // Watch implements dataflow.Indexes.
 func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
-	if x.Durable && !g.whole {
+	if x.Durable && !g.durableSharded {
 		return g.local.Watch(x, changed)
 	}
 
@@ -93,16 +93,16 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	if c == nil {
 		ctx, stop := context.WithCancel(context.Background())
 		c = &indexCopy{
-			stop:    stop,
-			whole:   make(chan struct{}),
-			states:  make([]map[string][]byte, g.ledgers),
-			lacking: g.ledgers,
-			failing: make([]wire.Failing, g.ledgers),
+			stop:           stop,
+			loaded:         make(chan struct{}),
+			states:         make([]map[string][]byte, g.ledgers),
+			pendingLedgers: g.ledgers,
+			failing:        make([]wire.Failing, g.ledgers),
 		}
 
 		c.polls = make([]atomic.Uint64, g.ledgers)
 		for ledger := 1; ledger <= g.ledgers; ledger++ {
-			c.follows.Go(func() { g.follow(ctx, x, ledger, c) })
+			c.followers.Go(func() { g.follow(ctx, x, ledger, c) })
 		}
 
 		g.copies[x] = c
@@ -115,12 +115,12 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	return func() {
 		if g.unwatch(x, c, &changed) {
 			c.stop()
-			c.follows.Wait()
+			c.followers.Wait()
 		}
 	}
 }
 
-// unwatch says whether the watcher was the last.
+// unwatch removes a watcher, and reports whether it was the last one.
 func (g *remoteIndexes) unwatch(x *wire.Index, c *indexCopy, w *watcher) (last bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -137,7 +137,7 @@ func (g *remoteIndexes) unwatch(x *wire.Index, c *indexCopy, w *watcher) (last b
 	return true
 }
 
-// copyOf is nil unless the index is watched and follows the leaders.
+// copyOf returns the copy of an index, or nil unless the index is watched and follows the leaders.
 func (g *remoteIndexes) copyOf(x *wire.Index) *indexCopy {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -152,14 +152,14 @@ func (g *remoteIndexes) Await(ctx context.Context, x *wire.Index) error {
 	}
 
 	select {
-	case <-c.whole:
+	case <-c.loaded:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// CatchUp implements dataflow.LaggingIndexes, for the ledgers from 1.
+// CatchUp implements dataflow.LaggingIndexes, for ledgers 1 and up.
 func (g *remoteIndexes) CatchUp(ctx context.Context, x *wire.Index) error {
 	c := g.copyOf(x)
 	if c == nil {
@@ -191,8 +191,8 @@ func (g *remoteIndexes) Snapshot(ctx context.Context, x *wire.Index, each func(k
 
 	states := map[string][]byte{}
 	c.mu.Lock()
-	for _, some := range c.states {
-		maps.Copy(states, some)
+	for _, ledgerStates := range c.states {
+		maps.Copy(states, ledgerStates)
 	}
 	c.mu.Unlock()
 
@@ -217,58 +217,59 @@ func (g *remoteIndexes) examine(f *wire.Findings) {
 	}
 }
 
-// follow brings the changes of one ledger into a copy until ctx ends. It shows them only when it has all up to some moment, so a
-// block within one ledger shows whole.
+// follow applies the changes of one ledger to a copy, until ctx ends. It publishes them only once it has all changes up to some
+// moment, so a transaction within one ledger appears atomically.
 func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c *indexCopy) {
 	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
-	var at link.Cursor
-	news := map[string][]byte{}
+	var cursor link.Cursor
+	changes := map[string][]byte{}
 
-	// news collects the pages until one has no More. all says that they have every state of the ledger, and not only
-	// changes.
-	for all := true; ctx.Err() == nil; {
-		pause := tuning.Get().FollowPause
-		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: at})
+	// changes accumulates the pages until one has More unset. isSnapshot reports that they contain every state of the ledger, and
+	// not only the changed ones.
+	for isSnapshot := true; ctx.Err() == nil; {
+		delay := tuning.Get().FollowPause
+		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: cursor})
 		c.failing[ledger-1].Note(err)
 
 		if err != nil {
-			pause = time.Second
+			delay = time.Second
 		} else {
-			// The leader has begun again, and tells all states. What was collected before does not count.
-			if reply.Next.Feed != at.Feed || reply.Next.Began != at.Began {
-				news = map[string][]byte{}
-				all = true
+			// The leader has started from scratch, and is sending all states. Discard the changes collected so far.
+			if reply.Next.Feed != cursor.Feed || reply.Next.Began != cursor.Began {
+				changes = map[string][]byte{}
+				isSnapshot = true
 			}
 
 			for _, change := range reply.Changes {
-				news[change.Key] = nil
+				changes[change.Key] = nil
 				if !change.Deleted {
-					news[change.Key] = append([]byte{}, change.Value...)
+					changes[change.Key] = append([]byte{}, change.Value...)
 				}
 				if x.Durable {
-					news[change.Key], _ = blocks.Held(news[change.Key])
+					changes[change.Key], _ = txnhost.Held(changes[change.Key])
 				}
 			}
 
-			at = reply.Next
+			cursor = reply.Next
 			if reply.More {
 				continue
 			}
 
-			c.take(ledger, news, all)
+			c.merge(ledger, changes, isSnapshot)
 			c.polls[ledger-1].Add(1)
-			news = map[string][]byte{}
-			all = false
+			changes = map[string][]byte{}
+			isSnapshot = false
 		}
 
-		backoff.Sleep(ctx, pause)
+		backoff.Sleep(ctx, delay)
 		g.idleClock.Await(ctx.Done())
 	}
 }
 
-// take merges the news of one ledger into the copy, and tells the watchers what differs: a new leader tells everything
-// again. A nil state was deleted. all says that news has all states of the ledger, so any others were deleted too.
-func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
+// merge applies the changes of one ledger to the copy. It notifies the watchers only of actual differences, because a new leader
+// sends everything again. A nil state was deleted. isSnapshot reports that changes contains all states of the ledger, so any
+// other states were deleted too.
+func (c *indexCopy) merge(ledger int, changes map[string][]byte, isSnapshot bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -278,18 +279,18 @@ func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
 	}
 
 	states := c.states[ledger-1]
-	if all {
+	if isSnapshot {
 		for key := range states {
-			if _, told := news[key]; !told {
-				news[key] = nil
+			if _, included := changes[key]; !included {
+				changes[key] = nil
 			}
 		}
 	}
 
-	for key, state := range news {
+	for key, state := range changes {
 		switch old, had := states[key]; {
 		case had == (state != nil) && bytes.Equal(old, state):
-			delete(news, key)
+			delete(changes, key)
 		case state == nil:
 			delete(states, key)
 		default:
@@ -299,13 +300,13 @@ func (c *indexCopy) take(ledger int, news map[string][]byte, all bool) {
 
 	switch {
 	case first:
-		c.lacking--
-		if c.lacking == 0 {
-			close(c.whole)
+		c.pendingLedgers--
+		if c.pendingLedgers == 0 {
+			close(c.loaded)
 		}
-	case c.lacking == 0 && len(news) > 0: // watchers begin with a Snapshot after Await
+	case c.pendingLedgers == 0 && len(changes) > 0: // watchers begin with a Snapshot after Await
 		for _, changed := range c.watchers {
-			(*changed)(maps.All(news))
+			(*changed)(maps.All(changes))
 		}
 	}
 }

@@ -19,17 +19,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The Keeper has one goroutine for each ledger from 1 (hostLedger). That waits for a recall from the ledger's leader, opens
-// the replica, tends it until the leader removes it, and closes it again. govern.go has the leader's side. The files of a
-// closed replica stay, and the store may be added again. So a recall has a version of the members that includes this store,
-// and the replica ignores the removals before that version.
+// The Keeper runs one goroutine (hostLedger) for each ledger from 1 up. The goroutine waits for a recall from the ledger's
+// leader, opens the replica, runs it until the leader removes it, and closes it again. keeper_reconfigure.go contains the leader's side. The
+// files of a closed replica stay on disk, and the store may be added again. So a recall carries a version of the member list that
+// includes this store, and the replica ignores removals before that version.
 //
-// The Keeper also runs Blocks.Tend for each ledger. On a leader, that finishes the blocks over several ledgers whose
-// router, the silo that drives their two phases, has died.
+// The Keeper also runs Blocks.Tend for each ledger. On a leader, it finishes the cross-ledger transactions whose router has died.
+// The router is the silo that drives their two-phase commit.
 
 // KeeperConfig is what [Keeper] depends on.
 type KeeperConfig struct {
@@ -38,8 +38,8 @@ type KeeperConfig struct {
 	Health     *health.Health
 	Membership *membership.Membership
 	Ledgers    *Set
-	Variables  *variables.Host
-	Blocks     *blocks.Coordinator
+	Variables  *variablehost.Host
+	Blocks     *txnhost.Coordinator
 	// HandedOver reports whether a member is dead, and has handed its variables over after a mark in which it leaves.
 	HandedOver func(view.Member) bool
 }
@@ -54,7 +54,7 @@ func NewKeeper(c KeeperConfig) *Keeper {
 	return &Keeper{KeeperConfig: c}
 }
 
-// Start looks after the ledgers until the incarnation ends.
+// Start maintains the ledgers until the incarnation ends.
 func (s *Keeper) Start() {
 	s.Life.Go(func() { s.followElections(s.Life.Context(), 0, s.Ledgers.LedgerLog) })
 	s.Life.Go(func() { s.logMarks(s.Life.Context()) })
@@ -62,7 +62,7 @@ func (s *Keeper) Start() {
 		return
 	}
 
-	s.Self.Node.HandleNotify(link.ServiceRecall, s.recalled)
+	s.Self.Node.HandleNotify(link.ServiceRecall, s.handleRecall)
 	s.Life.Go(func() { s.Blocks.Tend(s.Life.Context(), 0, s.Ledgers.Ledger, s.Ledgers.LedgerLog.IsLeader) })
 
 	for number := 1; number <= s.Ledgers.Layout.Count; number++ {
@@ -76,16 +76,16 @@ func (s *Keeper) Start() {
 
 // hostLedger opens and closes the replica of a ledger, as its leader decides, until ctx ends.
 func (s *Keeper) hostLedger(ctx context.Context, number int) error {
-	at := &s.Ledgers.holders[number]
+	holder := &s.Ledgers.holders[number]
 	for {
-		if r := at.open.Load(); r != nil {
-			s.tend(ctx, r)
+		if r := holder.open.Load(); r != nil {
+			s.runReplica(ctx, r)
 			if ctx.Err() != nil {
 				return nil
 			}
 
-			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals counts only the restores of open replicas itself
-			at.open.Store(nil)
+			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals itself only counts the restores of open replicas
+			holder.open.Store(nil)
 			faults.Pause("ledgers/replica-closed")
 
 			if err := r.Group.Close(); err != nil {
@@ -94,13 +94,13 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 
 			r.Ledger.Close()
 			select {
-			case <-at.recalled: // from before the removal
+			case <-holder.recalls: // discard a recall from before the removal
 			default:
 			}
 		}
 
 		select {
-		case version := <-at.recalled:
+		case version := <-holder.recalls:
 			faults.Pause("ledgers/replica-recalled")
 			part, err := s.Self.Store.KeptPart(PartOf(number))
 			if err == nil {
@@ -119,8 +119,8 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 	}
 }
 
-// tend does the work of a replica until it has been removed, or ctx ends.
-func (s *Keeper) tend(ctx context.Context, r *Replica) {
+// runReplica does the background work of a replica until the replica has been removed, or ctx ends.
+func (s *Keeper) runReplica(ctx context.Context, r *Replica) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 
@@ -128,7 +128,7 @@ func (s *Keeper) tend(ctx context.Context, r *Replica) {
 	defer cancel()
 
 	tasks.Go(func() { s.Blocks.Tend(ctx, r.Number, r.Ledger, r.Group.IsLeader) })
-	tasks.Go(func() { s.governLedger(ctx, r) })
+	tasks.Go(func() { s.manageReplicas(ctx, r) })
 	tasks.Go(func() { s.followElections(ctx, r.Number, r.Group) })
 
 	tasks.Go(func() {
@@ -140,31 +140,32 @@ func (s *Keeper) tend(ctx context.Context, r *Replica) {
 	identity.AwaitRemoval(ctx, r.Group)
 }
 
-// strayEvery is how often a replica that waits for its addition checks that it is still needed.
-const strayEvery = 3 * time.Second
+// strayCheckInterval is how often a replica that is waiting to be added checks that it is still needed.
+const strayCheckInterval = 3 * time.Second
 
-// awaitStray says whether the leader has removed a replica before that has applied its own addition. Such a replica may know
-// no members, so nobody tells it of its removal. It counts as a stray if it is not wanted here, and hears of no leader
-// although the ledger answers. A mistake does no harm while the ledger has a leader, which recalls its silent members.
+// awaitStray reports whether the leader has removed a replica before the replica applied its own addition. Such a replica may
+// know no members, so nobody tells it of its removal. It counts as a stray if the placement does not include this silo, and it
+// hears of no leader although the ledger answers. A false positive does no harm while the ledger has a leader, because the leader
+// recalls its silent members.
 func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
-	for backoff.Sleep(ctx, strayEvery) {
+	for backoff.Sleep(ctx, strayCheckInterval) {
 		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {
 			break
 		}
 
-		isLed := func() bool {
-			_, led := r.Group.Leader()
-			return led
+		hasLeader := func() bool {
+			_, ok := r.Group.Leader()
+			return ok
 		}
-		if isLed() || !s.knowsMembers() || slices.Contains(s.wanted(r.Number), s.Self.ID) {
+		if hasLeader() || !s.hasCurrentMembership() || slices.Contains(s.placement(r.Number), s.Self.ID) {
 			continue
 		}
 
-		asking, cancel := context.WithTimeout(ctx, strayEvery)
-		_, err := s.Blocks.Position(asking, r.Number)
+		requestCtx, cancel := context.WithTimeout(ctx, strayCheckInterval)
+		_, err := s.Blocks.Position(requestCtx, r.Number)
 		cancel()
 
-		if err == nil && !isLed() {
+		if err == nil && !hasLeader() {
 			faults.Probe("ledgers/stray-replica")
 			return true
 		}
@@ -173,7 +174,7 @@ func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
 	return false
 }
 
-// followElections sends this silo's requests to each new leader of a ledger, as soon as the replica here has heard of it.
+// followElections sends this silo's requests to each new leader of a ledger, as soon as the local replica has heard of it.
 func (s *Keeper) followElections(ctx context.Context, number int, group *consensus.Group) {
 	for {
 		_, changed := group.Leadership()
@@ -189,28 +190,28 @@ func (s *Keeper) followElections(ctx context.Context, number int, group *consens
 	}
 }
 
-// recall tells a silo that it is in a version of a ledger's members, so that it opens its replica. Version 0 instead asks
-// that silo, if it leads, to add this one as a visitor, which is a temporary replica. A former replica asks for that during
-// an erasure, so that the leader's entries overwrite the log that is left on its disk.
+// recall tells a silo that it belongs to a version of a ledger's member list, so that it opens its replica. Version 0 instead
+// asks that silo, if it leads, to add this silo as a temporary non-voting replica. A former replica requests that during an
+// erasure, so that the leader's entries overwrite the log that is left on its disk.
 //
 // The message is two varints: the number of the ledger, and the version of its member list.
 func (s *Set) recall(id view.SiloID, number int, version uint64) {
 	b := protowire.AppendVarint(protowire.AppendVarint(nil, uint64(number)), version)
-	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // again until its replica answers
+	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // the caller repeats this until the replica answers
 }
 
-// recalled is the handler of link.ServiceRecall.
-func (s *Keeper) recalled(from actor.Peer, b []byte) {
+// handleRecall is the handler of link.ServiceRecall.
+func (s *Keeper) handleRecall(from actor.Peer, b []byte) {
 	number, n := protowire.ConsumeVarint(b)
 	if n < 0 || number < 1 || number > uint64(s.Ledgers.Layout.Count) || s.Self.SiloAt(from) == "" {
 		return
 	}
 
 	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 && version == 0 {
-		s.Ledgers.holders[number].visitors.add(s.Self.SiloAt(from))
+		s.Ledgers.holders[number].visitRequests.add(s.Self.SiloAt(from))
 	} else if n > 0 {
 		select {
-		case s.Ledgers.holders[number].recalled <- version:
+		case s.Ledgers.holders[number].recalls <- version:
 		default:
 		}
 	}

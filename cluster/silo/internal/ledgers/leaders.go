@@ -11,31 +11,31 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// All requests to the leader of a ledger end in Lead: those of other nodes through package requests, and this silo's own
-// through Link. A silo that does not lead the ledger answers link.LeaderElsewhere, with the leader if it knows one.
+// All requests to the leader of a ledger end up in Lead: requests from other nodes through package requests, and this silo's own
+// through Link. A silo that does not lead the ledger answers link.LeaderElsewhere, and names the leader if it knows one.
 //
-//	OpPropose      appends one entry, and answers with its result (propose.go)
+//	OpPropose      appends one entry, and answers with its result (leader_propose.go)
 //	OpProposeAll   the same for several entries; with a ticket, it asks for outcomes that were left out
-//	OpForgo        says that an attempt will have no decision, so the entries that wait for it may go on
+//	OpForgo        announces that an attempt will have no decision, so the entries that wait for it may proceed
 //	OpLoad         reads one state
-//	OpValidate     says whether what a block has read is still current, or begins a snapshot read (Cut)
-//	OpTally        returns the tallies (tallies.go); it alone is answered before this silo has compared them
-//	OpRead         reads in bulk (read.go)
-//	OpFollow       returns the changes of an indexed field (feed.go)
-//	OpList         returns a page of some lists (lists.go)
+//	OpValidate     reports whether a transaction's reads are still current, or begins a snapshot read (Cut)
+//	OpTally        returns the tallies (tallies.go); the only request answered before this silo has compared them
+//	OpRead         reads in bulk (leader_read.go)
+//	OpFollow       returns the changes of an indexed field (leader_feed.go)
+//	OpList         returns a page of some lists (leader_lists.go)
 //
-// A deposed leader may not know that it is one. So OpValidate, OpTally and OpList first confirm the leadership. The other
-// reads may be stale. OpRead and OpFollow name a position instead, which the replica must have reached.
+// A deposed leader may not know that it was deposed. So OpValidate, OpTally and OpList first confirm the leadership. The other
+// reads may be stale. OpRead and OpFollow instead name a position, which the replica must have reached.
 
 // LeadersConfig is what [Leaders] depends on.
 type LeadersConfig struct {
 	Self    *identity.Self
 	Health  *health.Health
 	Ledgers *Set
-	// Format is the newest that the cluster may write.
+	// Format returns the newest format that the cluster may write.
 	Format func() int
 
 	// As in silo.Config.
@@ -43,16 +43,16 @@ type LeadersConfig struct {
 	AcceptMixedCopies bool
 }
 
-// Leaders answers requests for the ledgers that this silo leads, and takes requests to the leaders of all.
+// Leaders answers requests for the ledgers that this silo leads, and sends requests to the leader of any ledger.
 type Leaders struct {
 	LeadersConfig
-	// Link takes requests to the leaders. The coordinator of blocks stops it.
+	// Link sends requests to the leaders. The transaction coordinator stops it.
 	Link *link.Leader
 
-	cuts       blocks.Cuts
-	tickets    tickets
-	decisions  decisionOrder // of ledger 0
-	comparison comparison
+	snapshotReads txnhost.Cuts
+	tickets       tickets
+	decisions     decisionOrder // of ledger 0
+	comparison    comparison
 }
 
 // NewLeaders returns the Leaders of an incarnation. It starts nothing.
@@ -68,12 +68,12 @@ func NewLeaders(c LeadersConfig) *Leaders {
 	return s
 }
 
-// Lead does what is asked of the leader of a ledger, if that is this silo.
+// Lead handles a request for the leader of a ledger, if this silo is that leader.
 func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
-	// one is nil for ledger 0.
-	group, ledger, order, one := s.Ledgers.LedgerLog, s.Ledgers.Ledger, &s.decisions, s.Ledgers.Replica(r.Ledger)
-	if one != nil {
-		group, ledger, order = one.Group, one.Ledger, &one.decisions
+	// replica is nil for ledger 0.
+	group, ledger, order, replica := s.Ledgers.LedgerLog, s.Ledgers.Ledger, &s.decisions, s.Ledgers.Replica(r.Ledger)
+	if replica != nil {
+		group, ledger, order = replica.Group, replica.Ledger, &replica.decisions
 	} else if r.Ledger != 0 {
 		return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "silo " + s.Self.Addr + " has no replica of the ledger"}
 	}
@@ -104,7 +104,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return elsewhere()
 		}
 
-		// TakesAll tells the asker that this silo knows OpProposeAll.
+		// TakesAll tells the caller that this silo supports OpProposeAll.
 		reply.Status = o.Status
 		reply.Result = o.Result
 		reply.Detail = o.Detail
@@ -128,13 +128,14 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		order.Forgo(r.Forgone)
 		return &link.LeaderReply{Status: link.LeaderOK}
 	case link.OpLoad:
-		// No leadership is confirmed. A stale answer only makes a block fail its commit, and the block is tried again.
+		// The leadership is not confirmed. A stale answer only makes a transaction fail its commit, and the transaction is
+		// retried.
 		if !group.IsLeader() {
 			return elsewhere()
 		}
 
 		// A snapshot read gets the value that OpValidate has kept for it.
-		if reply := s.cuts.Load(ledger, r); reply != nil {
+		if reply := s.snapshotReads.Load(ledger, r); reply != nil {
 			return r.PartOf(reply, s.MaxMessage)
 		}
 
@@ -144,19 +145,19 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		}
 
 		version, value, err := ledger.Load(r.Key)
-		if err != nil { // this replica ends
+		if err != nil { // this replica is shutting down
 			return elsewhere()
 		}
 
 		return r.PartOf(&link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}, s.MaxMessage)
 	case link.OpValidate, link.OpTally:
-		at, err := group.ReadIndex(ctx)
+		readIndex, err := group.ReadIndex(ctx)
 		if errors.Is(err, consensus.ErrNotLeader) {
 			return elsewhere()
 		}
 
 		if err == nil {
-			err = group.WaitApplied(ctx, at)
+			err = group.WaitApplied(ctx, readIndex)
 		}
 		if err == nil {
 			err = ledger.AwaitReads(ctx, r.Reads)
@@ -172,18 +173,17 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return &link.LeaderReply{Status: link.LeaderOK, Result: ledger.Tallies().Append(nil)}
 		}
 		if r.Cut != (commit.ID{}) {
-			return s.withAbsence(ledger, r, s.cuts.Take(ledger, r, s.MaxMessage/2))
+			return s.withAbsence(ledger, r, s.snapshotReads.Take(ledger, r, s.MaxMessage/2))
 		}
 
-		// Reads are of states, and Checks of variables. A check holds if no entry has changed its variable since it was read.
-		// So checks that hold now also held when the reads were validated. With a room of 0, Since returns no deltas.
+		// Reads refer to states, and Checks to variables. A check holds if no entry has changed its variable since it was read.
+		// So checks that hold now also held when the reads were validated. With a size limit of 0, Since returns no deltas.
 		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
 		if len(r.Checks) > 0 {
 			reply.Since = ledger.Since(r.Checks, 0)
 		}
 
-		// A check has failed. Send the deltas that the asker's copies of variables lack, unless the ledger has forgotten
-		// them.
+		// A check has failed. Send the deltas that the caller's copies of variables lack, unless the ledger has forgotten them.
 		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
 			reply.Since = ledger.Since(r.Copies, s.MaxMessage/2)
 			reply.Since.Changed = true
@@ -191,32 +191,32 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 
 		return s.withAbsence(ledger, r, reply)
 	case link.OpRead:
-		if one == nil || !group.IsLeader() {
+		if replica == nil || !group.IsLeader() {
 			return elsewhere()
 		}
-		return s.read(ctx, one, r.Entry)
+		return s.read(ctx, replica, r.Entry)
 	case link.OpFollow:
-		if one == nil || !group.IsLeader() {
+		if replica == nil || !group.IsLeader() {
 			return elsewhere()
 		}
-		return s.follow(ctx, one, r)
+		return s.follow(ctx, replica, r)
 	case link.OpList:
-		if one == nil {
+		if replica == nil {
 			return elsewhere()
 		}
 
-		err := group.Barrier(ctx) // a new leader may still apply its log
-		if errors.Is(err, consensus.ErrNotLeader) || one.FSM.stopped.Load() || ledger.Halted() != nil {
+		err := group.Barrier(ctx) // a new leader may still be applying its log
+		if errors.Is(err, consensus.ErrNotLeader) || replica.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
 		}
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
 
-		return s.list(one, r.Entry)
+		return s.list(replica, r.Entry)
 	}
 
-	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
+	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "unknown operation: this silo is older than the caller"}
 }
 
 // askLedger asks the leader of a ledger.
@@ -225,8 +225,8 @@ func (s *Leaders) askLedger(ctx context.Context, number int, r *link.LeaderReque
 	return s.Link.Do(ctx, r)
 }
 
-// CatchUp waits until this silo has ledger 0 as it is now. To learn the position it appends a commit.Logged of position 0,
-// which confirms nothing.
+// CatchUp waits until this silo's replica of ledger 0 is up to date. To learn the current position, it appends a commit.Logged
+// with position 0, which confirms nothing.
 func (s *Leaders) CatchUp(ctx context.Context) error {
 	reply, err := s.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: string(s.Self.ID)})})
 	if err != nil {
@@ -235,7 +235,7 @@ func (s *Leaders) CatchUp(ctx context.Context) error {
 	return s.Ledgers.LedgerLog.WaitApplied(ctx, reply.Applied)
 }
 
-// CatchUpWithMembers waits until this silo has the membership as it is now.
+// CatchUpWithMembers waits until this silo's membership table is up to date.
 func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
 	leader, ok := s.Self.LeaderIn(s.Ledgers.MembershipLog)
 	switch {
@@ -259,9 +259,9 @@ func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// withAbsence adds commit.Ledger.Absence to the answer to a link.OpValidate, if there are several ledgers. The caller then
-// asks each ledger twice, and compares. A state that is absent both times may have been written and deleted in between.
-// Absence says up to which position that may have happened.
+// withAbsence adds commit.Ledger.Absence to the answer to a link.OpValidate, if there are several ledgers. The caller then asks
+// each ledger twice, and compares. A state that is absent both times may have been written and deleted in between. Absence
+// reports up to which position that may have happened.
 func (s *Leaders) withAbsence(ledger *commit.Ledger, r *link.LeaderRequest, reply *link.LeaderReply) *link.LeaderReply {
 	if s.Ledgers.Layout.Count > 0 {
 		reply.Absence = ledger.Absence(r.Reads)

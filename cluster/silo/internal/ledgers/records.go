@@ -7,17 +7,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// ownKinds begins the kinds of the records that silos keep in the ledger.
-const ownKinds = "martinelli."
+// internalKindPrefix is the prefix of the kinds of the records that silos keep in the ledger for their own use.
+const internalKindPrefix = "martinelli."
 
-// IsOwnKind says whether a kind is that of such records, and not of an application's package with that name.
+// IsOwnKind reports whether a kind belongs to the silos' own records, and not to an application package with the same name.
 func IsOwnKind(declared map[string]wire.Kind, kind string) bool {
-	return strings.HasPrefix(kind, ownKinds) && declared[kind].Name() == ""
+	return strings.HasPrefix(kind, internalKindPrefix) && declared[kind].Name() == ""
 }
 
-// IsOwnRecord says whether a record of the ledger is one that only silos write.
+// IsOwnRecord reports whether a record of the ledger is one that only silos write.
 func IsOwnRecord(key commit.StateKey) bool {
-	return key.State == wire.PlaceState && strings.HasPrefix(key.Grain.Kind(), ownKinds)
+	return key.State == wire.PlaceState && strings.HasPrefix(key.Grain.Kind(), internalKindPrefix)
 }
 
 // PeerKeyRecord is where the ledger keeps the key from which the tickets of edge nodes are derived. No grain has its

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -20,22 +20,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here a silo hosts its replicas of ledgers 1 and up. It opens one when it founds the ledger, or when the ledger's leader
-// has added it, and closes it when it has been removed (keeper.go). The files stay: a replica that had forgotten its log
-// could vote for a second leader when it is added again.
+// In this file, a silo hosts its replicas of ledgers 1 and up. It opens a replica when it bootstraps the ledger, or when the
+// ledger's leader has added it. It closes the replica when the leader has removed it (keeper.go). The files stay on disk: a
+// replica that had forgotten its log could vote for a second leader when it is added again.
 //
-// The founders are the silos that founded the cluster. Each computes the same placement among them, so they found each
-// ledger without a message. Self.Store is the identity of the data directory. It keeps one part for each ledger that this
-// silo has ever had.
+// The initial members are the silos that bootstrapped the cluster. Each computes the same placement among them, so they bootstrap
+// each ledger without exchanging messages. Self.Store is the identity of the data directory. It keeps one part for each ledger
+// that this silo has ever had.
 
-// The numbers that name the Raft groups on their shared port: that of the membership log, and that of ledger 0. They are two
-// groups, so that the work of one does not keep the other waiting. The ledgers from 1 have the numbers after them.
+// These numbers identify the Raft groups of the membership log and of ledger 0 on their shared port. The two are separate groups,
+// so that the work of one does not delay the other. Ledgers 1 and up use the following numbers.
 const (
 	MembershipGroup byte = 1
 	LedgerGroup     byte = 2
 )
 
-// LedgerPart names the Raft group of ledger 0 in what the store remembers, and its directory.
+// LedgerPart is the name of ledger 0's Raft group in the store's records, and the name of its directory.
 const LedgerPart = "log"
 
 // Config is what [Set] depends on.
@@ -43,52 +43,52 @@ type Config struct {
 	Self          *identity.Self
 	Life          *lifetime.Life
 	Dir           disks.Dir
-	Layout        view.Ledgers     // how many ledgers there are beside ledger 0
+	Layout        view.Ledgers     // how many ledgers there are in addition to ledger 0
 	MembershipLog *consensus.Group // the log of the membership
 	LedgerLog     *consensus.Group // the log of ledger 0
 	Ledger        *commit.Ledger   // ledger 0
 	FSM           *FSM             // of ledger 0
 	Stores        *ledgerdb.Stores
-	Eras          *eras.Eras
-	Cluster       string                                  // its id
-	Common        consensus.Config                        // what is the same for all groups
-	Port          *consensus.Port                         // nil in memory
+	Eras          *epochs.Eras
+	Cluster       string                                  // the cluster's id
+	Common        consensus.Config                        // the settings that all groups share
+	Port          *consensus.Port                         // nil for an in-memory silo
 	InMemory      func(number int) *consensus.MemoryStore // stores a ledger if there is no directory
 }
 
-// Set has the Raft logs of an incarnation: the membership log, ledger 0, and this silo's replicas of the other ledgers.
+// Set holds the Raft logs of an incarnation: the membership log, ledger 0, and this silo's replicas of the other ledgers.
 type Set struct {
 	Config
-	holders []replicaHolder // by number, from 1
+	holders []replicaHolder // indexed by ledger number, from 1
 	// arrivals counts the replicas that were opened, and the restores of those that are closed.
 	arrivals atomic.Uint64
 }
 
 // Open returns a Set with ledger 0, and opens this silo's replicas of the other ledgers. They are closed with Life.
-func Open(ctx context.Context, c Config, founders []consensus.Server, seeds map[int]*consensus.Seed) (*Set, error) {
+func Open(ctx context.Context, c Config, initialMembers []consensus.Server, seeds map[int]*consensus.Seed) (*Set, error) {
 	s := &Set{Config: c, holders: make([]replicaHolder, 1+c.Layout.Count)}
-	return s, s.openLedgers(ctx, founders, seeds)
+	return s, s.openLedgers(ctx, initialMembers, seeds)
 }
 
-// replicaHolder has this silo's replica of one ledger, while there is one.
+// replicaHolder holds this silo's replica of one ledger, while there is one.
 type replicaHolder struct {
-	open     atomic.Pointer[Replica]
-	recalled chan uint64 // one: a version of the ledger's members that has this silo. The leader repeats it
-	visitors visitors
+	open          atomic.Pointer[Replica]
+	recalls       chan uint64 // capacity 1: a version of the ledger's member list that includes this silo. The leader resends it
+	visitRequests visitRequests
 }
 
 // Replica is this silo's replica of one of several ledgers.
 type Replica struct {
-	Number    int
-	Group     *consensus.Group
-	Ledger    *commit.Ledger
-	feeds     feeds
-	decisions decisionOrder
-	FSM       *FSM
-	news      news
+	Number      int
+	Group       *consensus.Group
+	Ledger      *commit.Ledger
+	feeds       feeds
+	decisions   decisionOrder
+	FSM         *FSM
+	reminderLog reminderLog
 }
 
-// Replica returns nil if this silo has none of that ledger.
+// Replica returns this silo's replica of a ledger, or nil if it has none.
 func (s *Set) Replica(number int) *Replica {
 	if number < 1 || number >= len(s.holders) {
 		return nil
@@ -96,7 +96,7 @@ func (s *Set) Replica(number int) *Replica {
 	return s.holders[number].open.Load()
 }
 
-// Replicas returns those that this silo has of ledgers 1 and up.
+// Replicas returns this silo's replicas of ledgers 1 and up.
 func (s *Set) Replicas() (all []*Replica) {
 	for number := range s.holders {
 		if r := s.Replica(number); r != nil {
@@ -112,10 +112,10 @@ func (s *Set) All() []*Replica {
 	return append(s.Replicas(), &Replica{Group: s.LedgerLog, Ledger: s.Ledger, FSM: s.FSM})
 }
 
-// PartOf names a ledger in what the store remembers, in metrics, and its directory.
+// PartOf returns the name of a ledger in the store's records and in metrics, which is also the name of its directory.
 func PartOf(number int) string { return fmt.Sprint("ledger-", number) }
 
-// Logs are the groups that this silo has a replica of, by their names in metrics.
+// Logs returns the groups of which this silo has a replica, keyed by their names in metrics.
 func (s *Set) Logs() map[string]*consensus.Group {
 	all := map[string]*consensus.Group{"membership": s.MembershipLog, "ledger": s.LedgerLog}
 	for _, r := range s.Replicas() {
@@ -131,7 +131,7 @@ func (s *Set) Members() (views, ledger consensus.Members) {
 	return views, ledger
 }
 
-// Standing says whether a store is a voter of a log, a member without a vote, or no member.
+// Standing reports whether a store is a voter of a log, a member without a vote, or not a member.
 func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 	m, member := stores.Find(string(id))
 	switch {
@@ -144,9 +144,9 @@ func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 	return link.NotInLog
 }
 
-// openLedgers opens the replicas that this silo had, and founds those that are placed on it among the founders. Seeds are
-// by number.
-func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seeds map[int]*consensus.Seed) error {
+// openLedgers opens the replicas that this silo already had, and bootstraps the ledgers that the placement among the initial
+// members assigns to it. seeds is keyed by ledger number.
+func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server, seeds map[int]*consensus.Seed) error {
 	if s.Layout.Count == 0 {
 		return nil
 	}
@@ -156,23 +156,25 @@ func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seed
 	})
 
 	var ids []view.SiloID
-	for _, f := range founders {
+	for _, f := range initialMembers {
 		ids = append(ids, view.SiloID(f.ID))
 	}
 
 	for i, placed := range s.Layout.Place(ids) {
 		number := i + 1
-		founds := slices.Contains(placed, s.Self.ID)
-		s.holders[number].recalled = make(chan uint64, 1)
+		bootstraps := slices.Contains(placed, s.Self.ID)
+		s.holders[number].recalls = make(chan uint64, 1)
 
-		if !founds && !s.Self.Store.Keeps(PartOf(number)) {
+		if !bootstraps && !s.Self.Store.Keeps(PartOf(number)) {
 			continue
 		}
 
 		part, err := s.Self.Store.KeptPart(PartOf(number))
-		if err == nil && founds {
-			first := slices.DeleteFunc(slices.Clone(founders), func(f consensus.Server) bool { return !slices.Contains(placed, view.SiloID(f.ID)) })
-			_, _, err = s.Self.Store.FoundPart(PartOf(number), first)
+		if err == nil && bootstraps {
+			initialReplicas := slices.DeleteFunc(slices.Clone(initialMembers), func(f consensus.Server) bool {
+				return !slices.Contains(placed, view.SiloID(f.ID))
+			})
+			_, _, err = s.Self.Store.FoundPart(PartOf(number), initialReplicas)
 		}
 
 		// A part that has no group yet, or was removed from its group, waits for a recall.
@@ -191,11 +193,11 @@ func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seed
 // openReplica opens the replica of a ledger, and puts it into its holder. seed is nil except after a restore.
 func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
-	r.FSM = &FSM{ledger: r.Ledger, number: r.Number, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
-	r.Ledger.Watch(wire.ReminderState, r.news.note)
+	r.FSM = &FSM{ledger: r.Ledger, number: r.Number, onApplied: r.reminderLog.applied, fail: s.Life.Fail, stores: s.Stores, localStore: s.Self.Store}
+	r.Ledger.Watch(wire.ReminderState, r.reminderLog.record)
 	c := s.Common
 
-	// Returns says that a store which was removed may be added again.
+	// Returns means that a store which was removed may be added again.
 	c.ClusterID = part.Cluster()
 	c.Identity = part
 	c.Returns = true
@@ -210,10 +212,10 @@ func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store
 	c.Group = LedgerGroup + byte(number)
 	c.Logger = s.Self.Log.With("ledger", number)
 
-	founding, _ := part.Founded()
-	for _, f := range founding.Founders {
-		at, _ := address.OfLog(f.Addr) // checked when the cluster was founded
-		c.Founders = append(c.Founders, consensus.Server{ID: f.ID, Addr: at})
+	bootstrapInfo, _ := part.Founded()
+	for _, f := range bootstrapInfo.Founders {
+		addr, _ := address.OfLog(f.Addr) // checked when the cluster was bootstrapped
+		c.Founders = append(c.Founders, consensus.Server{ID: f.ID, Addr: addr})
 	}
 
 	if s.Port != nil {
@@ -230,10 +232,10 @@ func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store
 	return nil
 }
 
-// ledgerLeader is who leads the log of the ledger, as far as this silo knows.
+// ledgerLeader returns the leader of ledger 0, as far as this silo knows.
 func (s *Set) ledgerLeader() (link.LeaderAt, bool) { return s.Self.LeaderIn(s.LedgerLog) }
 
-// leaderOf is who leads one of several ledgers, if this silo has a replica that knows.
+// leaderOf returns the leader of a ledger from 1 up, if this silo has a replica that knows it.
 func (s *Set) leaderOf(number int) (link.LeaderAt, bool) {
 	r := s.Replica(number)
 	if r == nil {

@@ -20,39 +20,39 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Several ledgers may have started from copies of different ages, for example when data directories were put back from
-// snapshots of disks. A block over two ledgers may then be committed in one and missing in the other. Tallies show that: one
-// ledger counts the blocks that it has committed, and the other counts those that it has finished or still has prepared.
+// Several ledgers may have started from copies of different ages, for example when data directories were restored from disk
+// snapshots. A transaction across two ledgers may then be committed in one and missing in the other. Tallies reveal that: one
+// ledger counts the transactions that it has committed, and the other counts those that it has finished or still has prepared.
 //
-// So a silo that has run before answers for a ledger only after it has compared that ledger's tallies with those of all
-// others that have a leader. A ledger that gets its leader later is compared by that leader. Blocks go on meanwhile, so no
-// one reading is of a single moment. commit.FindGap allows for that if it gets two readings, the second begun after the
-// first has ended.
+// So a silo that has run before answers requests for a ledger only after it has compared that ledger's tallies with those of all
+// other ledgers that have a leader. A ledger that gets its leader later is compared by that leader. Transactions continue in the
+// meantime, so no single reading is a consistent snapshot. commit.FindGap allows for that if it gets two readings, of which the
+// second began after the first had ended.
 
-// comparison is how far an incarnation has come with that.
+// comparison tracks an incarnation's progress in comparing the tallies.
 type comparison struct {
-	// needed is false for a directory that is new, or from before the ledgers counted. Other silos have compared then.
-	needed bool
-	fits   [1 + view.MaxLedgers]atomic.Bool // by the ledger's number: it has been compared, and may be answered for
-	round  singleflight.Group
+	// needed is false for a directory that is new, or that predates tallies. In that case other silos have already compared them.
+	needed   bool
+	verified [1 + view.MaxLedgers]atomic.Bool // indexed by ledger number: the ledger has been compared, so its requests may be answered
+	inFlight singleflight.Group
 }
 
-// lastComparePause is the longest time between two comparisons, while a ledger does not answer.
-const lastComparePause = 10 * time.Second
+// maxCompareDelay is the longest delay between two comparisons, while a ledger does not answer.
+const maxCompareDelay = 10 * time.Second
 
-// Compare compares until all ledgers have answered at once, or the incarnation ends.
+// Compare compares the tallies until all ledgers have answered in the same comparison, or the incarnation ends.
 func (s *Leaders) Compare() {
-	for pause := 50 * time.Millisecond; s.comparison.needed; pause = backoff.Next(pause, lastComparePause) {
-		if s.compareShared(s.Ledgers.Life.Context()) || !backoff.Sleep(s.Ledgers.Life.Context(), pause) {
+	for delay := 50 * time.Millisecond; s.comparison.needed; delay = backoff.Next(delay, maxCompareDelay) {
+		if s.compareShared(s.Ledgers.Life.Context()) || !backoff.Sleep(s.Ledgers.Life.Context(), delay) {
 			return
 		}
 		s.Self.Views.Lull.Await(s.Ledgers.Life.Done())
 	}
 }
 
-// mayAnswer says whether this silo has compared a ledger. A leader waits for one comparison.
+// mayAnswer reports whether this silo has compared a ledger. A leader waits for one comparison.
 func (s *Leaders) mayAnswer(ctx context.Context, number int, group *consensus.Group) bool {
-	if !s.comparison.needed || s.comparison.fits[number].Load() {
+	if !s.comparison.needed || s.comparison.verified[number].Load() {
 		return true
 	}
 
@@ -60,32 +60,32 @@ func (s *Leaders) mayAnswer(ctx context.Context, number int, group *consensus.Gr
 		s.compareShared(ctx)
 	}
 
-	return s.comparison.fits[number].Load()
+	return s.comparison.verified[number].Load()
 }
 
-// compareShared waits for a comparison, which all callers share. It says whether that has covered all ledgers.
+// compareShared waits for a comparison, which all callers share. It reports whether the comparison covered all ledgers.
 func (s *Leaders) compareShared(ctx context.Context) (all bool) {
 	select {
-	case done := <-s.comparison.round.DoChan("", func() (any, error) { return s.compare(), nil }):
+	case done := <-s.comparison.inFlight.DoChan("", func() (any, error) { return s.compare(), nil }):
 		return done.Val.(bool)
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// compare asks all leaders for their tallies twice, and halts the silo if one ledger lacks its part of blocks that another
-// has. Otherwise it marks the ledgers that have answered as fit. It says whether all have.
+// compare asks all leaders for their tallies twice, and halts the silo if one ledger lacks its part of transactions that another
+// has. Otherwise it marks the ledgers that have answered as verified. It reports whether all ledgers have answered.
 func (s *Leaders) compare() (all bool) {
 	numbers := make([]int, 1+s.Ledgers.Layout.Count)
 	for i := range numbers {
 		numbers[i] = i
 	}
 
-	first := s.tallies(numbers)
-	second := s.tallies(slices.Collect(maps.Keys(first)))
+	first := s.fetchTallies(numbers)
+	second := s.fetchTallies(slices.Collect(maps.Keys(first)))
 	if gap, found := commit.FindGap(first, second); found {
 		mixed := &consensus.MixedCopies{
-			Dir: s.Ledgers.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d atomic blocks that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
+			Dir: s.Ledgers.Dir.Path, Proof: fmt.Sprintf("ledger %d lacks its part of %d transactions that ledger %d has", gap.Lacks, gap.Blocks, gap.Has),
 			Advice: "Restore a backup. If there is none, see Config.AcceptMixedCopies",
 		}
 
@@ -94,24 +94,24 @@ func (s *Leaders) compare() (all bool) {
 			return false
 		}
 
-		s.Self.Log.Warn("Config.AcceptMixedCopies lets this silo serve although atomic blocks are split", "proof", mixed.Proof)
+		s.Self.Log.Warn("Config.AcceptMixedCopies lets this silo serve although transactions are split", "proof", mixed.Proof)
 	}
 
 	for number := range second {
-		s.comparison.fits[number].Store(true)
+		s.comparison.verified[number].Store(true)
 	}
 
 	return len(second) == len(numbers)
 }
 
-// tallies returns those of the ledgers whose leaders answer in time.
-func (s *Leaders) tallies(numbers []int) map[int]commit.Tallies {
+// fetchTallies returns the tallies of the ledgers whose leaders answer in time.
+func (s *Leaders) fetchTallies(numbers []int) map[int]commit.Tallies {
 	ctx, cancel := context.WithTimeout(s.Ledgers.Life.Context(), identity.AskTimeout)
 	defer cancel()
 
 	var mu sync.Mutex
 	all := map[int]commit.Tallies{}
-	_ = lifetime.AtOnce(numbers, func(number int) error { // the others are asked again
+	_ = lifetime.AtOnce(numbers, func(number int) error { // ledgers that fail are asked again later
 		reply, err := s.askLedger(ctx, number, &link.LeaderRequest{Op: link.OpTally})
 		if err != nil {
 			return err

@@ -11,48 +11,48 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// Life lasts from the start of an incarnation until it is closed.
+// Life is the lifetime of an incarnation. It lasts from the incarnation's start until Close.
 type Life struct {
 	ctx       context.Context
-	end       context.CancelFunc
+	cancel    context.CancelFunc
 	idleClock *idle.Clock
 	loops     sync.WaitGroup
 	closers   []func(context.Context) error // in the order of opening
 
-	abort   context.CancelCauseFunc
-	failed  func(error)
-	begun   atomic.Bool
-	halting sync.Once
+	abort     context.CancelCauseFunc
+	onFailure func(error)
+	started   atomic.Bool
+	haltOnce  sync.Once
 }
 
-// New begins a life. abort ends the start of the incarnation, and failed ends the silo. idleClock may be nil.
-func New(idleClock *idle.Clock, abort context.CancelCauseFunc, failed func(error)) *Life {
-	ctx, end := context.WithCancel(context.Background())
-	return &Life{ctx: ctx, end: end, idleClock: idleClock, abort: abort, failed: failed}
+// New creates a Life. abort cancels the start of the incarnation, and onFailure stops the silo. idleClock may be nil.
+func New(idleClock *idle.Clock, abort context.CancelCauseFunc, onFailure func(error)) *Life {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Life{ctx: ctx, cancel: cancel, idleClock: idleClock, abort: abort, onFailure: onFailure}
 }
 
-// Context ends with the incarnation.
+// Context returns a context that is cancelled when the incarnation ends.
 func (s *Life) Context() context.Context { return s.ctx }
 
-// Done is that of Context.
+// Done is shorthand for Context().Done().
 func (s *Life) Done() <-chan struct{} { return s.ctx.Done() }
 
-// Err is that of Context.
+// Err is shorthand for Context().Err().
 func (s *Life) Err() error { return s.ctx.Err() }
 
-// End ends Context, and waits for nothing.
-func (s *Life) End() { s.end() }
+// End cancels the Context, without waiting for anything.
+func (s *Life) End() { s.cancel() }
 
-// Go runs a loop that ends with Context. Close waits for it.
+// Go runs loop in a goroutine. The loop must end when the Context is cancelled. Close waits for it.
 func (s *Life) Go(loop func()) { s.loops.Go(loop) }
 
-// Started notes that the start has succeeded.
-func (s *Life) Started() { s.begun.Store(true) }
+// Started records that the start has succeeded.
+func (s *Life) Started() { s.started.Store(true) }
 
-// Abort ends the start with a cause. It says whether the start had succeeded before.
+// Abort ends the start with a cause. It reports whether the start had already succeeded.
 func (s *Life) Abort(cause error) (started bool) {
 	s.abort(cause)
-	return s.begun.Load()
+	return s.started.Load()
 }
 
 // Halted returns the error with which Halt has ended the context of a start, or nil.
@@ -64,35 +64,35 @@ func Halted(start context.Context) error {
 // halted is the cause with which Halt ends a start.
 type halted struct{ error }
 
-// Halt ends the silo, or its start, because it cannot go on with this build or this disk.
+// Halt ends the silo, or its start, because it cannot continue with this build or this disk.
 func (s *Life) Halt(err error) {
-	s.halting.Do(func() {
+	s.haltOnce.Do(func() {
 		if s.Abort(halted{err}) {
 			s.Fail(err)
 		}
 	})
 }
 
-// Refuse ends the start as Halt does, and does nothing once that has succeeded.
+// Refuse ends the start as Halt does, and does nothing once the start has succeeded.
 func (s *Life) Refuse(err error) { s.abort(halted{err}) }
 
-// Fail ends the silo, because it could not keep its promises if it went on. It also ends a start that is under way,
-// which might otherwise wait for the failed part for ever.
+// Fail ends the silo, because it could not keep its guarantees if it continued. It also ends a start that is in progress, which
+// might otherwise wait forever for the failed part.
 func (s *Life) Fail(err error) {
 	s.Refuse(err)
-	s.failed(err)
+	s.onFailure(err)
 }
 
 // Repeat calls f now, and then periodically until the incarnation ends.
-func (s *Life) Repeat(every time.Duration, f func()) {
-	tick := time.NewTicker(every)
+func (s *Life) Repeat(interval time.Duration, f func()) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 
 	for s.Err() == nil {
 		f()
 		select {
 		case <-tick.C:
-			backoff.Align(tick, every)
+			backoff.Align(tick, interval)
 		case <-s.Done():
 		}
 
@@ -100,20 +100,20 @@ func (s *Life) Repeat(every time.Duration, f func()) {
 	}
 }
 
-// Opened registers a function for Close. Only the goroutine of the start may call it.
+// Opened registers a function for Close. Only the goroutine that runs the start may call it.
 func (s *Life) Opened(close func(context.Context) error) {
 	s.closers = append(s.closers, close)
 }
 
-// Close ends the loops, and then closes the parts, the last opened first. The function left says whether the silo has left
-// its cluster in order. Only then do parts get time beyond the deadline: see closePart.
-func (s *Life) Close(ctx context.Context, left func() bool) error {
+// Close ends the loops, and then closes the parts in reverse order of opening. hasLeft reports whether the silo has left its
+// cluster gracefully. Only then do parts get time beyond the deadline: see closePart.
+func (s *Life) Close(ctx context.Context, hasLeft func() bool) error {
 	s.End()
 	s.loops.Wait()
 	var errs []error
-	grace := graceInAll
+	grace := totalGrace
 	for i := len(s.closers) - 1; i >= 0; i-- {
-		used, err := s.closePart(ctx, s.closers[i], min(grace, graceTime), left())
+		used, err := s.closePart(ctx, s.closers[i], min(grace, gracePerPart), hasLeft())
 		grace = grace - used
 		errs = append(errs, err)
 	}
@@ -122,27 +122,27 @@ func (s *Life) Close(ctx context.Context, left func() bool) error {
 }
 
 const (
-	// graceTime is longer than a part takes to close if it has no work.
-	graceTime = 500 * time.Millisecond
-	// graceInAll is how long all parts together are waited for after the deadline.
-	graceInAll = time.Second
+	// gracePerPart is longer than a part takes to close if it has no work.
+	gracePerPart = 500 * time.Millisecond
+	// totalGrace is the total time that Close waits for all parts after the deadline.
+	totalGrace = time.Second
 )
 
-// closePart closes one part, and says how much of its grace it has used after the deadline. A silo that has left may have
-// spent all its time on handing over. Each part then gets some grace beyond the deadline. With an expired context, even an
-// idle part would report that its work was cut off.
-func (s *Life) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration, left bool) (time.Duration, error) {
+// closePart closes one part, and returns how much of its grace it has used after the deadline. A silo that has left may have
+// spent all its time on handing over. Each part then gets some grace beyond the deadline. With an expired context, even an idle
+// part would report that its work was cut off.
+func (s *Life) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration, hasLeft bool) (time.Duration, error) {
 	deadline, ok := ctx.Deadline()
-	// No grace is needed if there is time enough. None is given if the caller has cancelled, or the silo has not left in
-	// order.
-	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !left {
+	// No grace is needed if there is enough time. None is given if the caller has cancelled, or if the silo has not left
+	// gracefully.
+	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !hasLeft {
 		return 0, part(ctx)
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
 
-	began := time.Now()
+	start := time.Now()
 	err := part(ctx)
-	return max(0, min(time.Since(began), time.Since(deadline), grace)), err
+	return max(0, min(time.Since(start), time.Since(deadline), grace)), err
 }

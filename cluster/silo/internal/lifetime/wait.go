@@ -5,19 +5,19 @@ import (
 	"sync"
 )
 
-// AtOnce does something with each of some things, all at the same time, and waits for that.
-func AtOnce[T any](all []T, do func(T) error) error {
-	errs := make([]error, len(all))
-	var doing sync.WaitGroup
-	for i, one := range all {
-		doing.Go(func() { errs[i] = do(one) })
+// AtOnce calls do concurrently for each item, waits for all calls, and returns their joined errors.
+func AtOnce[T any](items []T, do func(T) error) error {
+	errs := make([]error, len(items))
+	var wg sync.WaitGroup
+	for i, item := range items {
+		wg.Go(func() { errs[i] = do(item) })
 	}
 
-	doing.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// Signal wakes who waits on a channel with room for one.
+// Signal wakes the goroutine that waits on c, without blocking. c must have capacity 1.
 func Signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -25,7 +25,7 @@ func Signal(c chan struct{}) {
 	}
 }
 
-// IsClosed says whether a channel is closed on which nothing is sent.
+// IsClosed reports whether c is closed. Nothing may ever be sent on c.
 func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:

@@ -39,10 +39,10 @@ func (m *Membership) silences(members consensus.Members) map[view.SiloID]time.Du
 
 	now := time.Now()
 	silences := make(map[view.SiloID]time.Duration, len(members.List))
-	heard := make(map[view.SiloID]time.Time, len(members.List))
+	lastHeard := make(map[view.SiloID]time.Time, len(members.List))
 	for _, store := range members.List {
 		id := view.SiloID(store.ID)
-		last, known := m.heard[id]
+		last, known := m.lastHeard[id]
 		if !known {
 			last = now.Add(-m.registry.Absence(id).Silence())
 		}
@@ -50,35 +50,35 @@ func (m *Membership) silences(members consensus.Members) map[view.SiloID]time.Du
 			last = store.LastContact
 		}
 
-		heard[id] = last
+		lastHeard[id] = last
 		silences[id] = now.Sub(last)
 	}
-	m.heard = heard
+	m.lastHeard = lastHeard
 
 	return silences
 }
 
-// restartSilence counts the silence of a store from now.
+// restartSilence resets the silence of a store, so that it counts from now.
 func (m *Membership) restartSilence(id view.SiloID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.heard != nil { // it is nil if a new term has just begun
-		m.heard[id] = time.Now()
+	if m.lastHeard != nil { // it is nil if a new term has just begun
+		m.lastHeard[id] = time.Now()
 	}
 }
 
-// gone reports for each store whether it will not come back: it was expelled, or has been silent for Config.Forget.
-func (m *Membership) gone(members consensus.Members) map[view.SiloID]bool {
+// goneStores reports for each store whether it will not come back: it was expelled, or has been silent for Config.Forget.
+func (m *Membership) goneStores(members consensus.Members) map[view.SiloID]bool {
 	silences := m.silences(members)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	hasWaited := time.Since(m.leads) > min(m.forget/4, maxLeaderWait)
+	hasWaited := time.Since(m.leaderSince) > min(m.forgetAfter/4, maxLeaderWait)
 	gone := make(map[view.SiloID]bool, len(silences))
 	for id, silence := range silences {
-		gone[id] = m.expelled[id] || hasWaited && silence > m.forget
+		gone[id] = m.expelled[id] || hasWaited && silence > m.forgetAfter
 	}
 
 	return gone
@@ -92,7 +92,7 @@ func (d *Driver) recordAbsences(table *view.Table, members consensus.Members) {
 		return
 	}
 
-	interval := min(m.forget/20, maxRecordInterval)
+	interval := min(m.forgetAfter/20, maxRecordInterval)
 	var absences []view.Absence
 	for _, store := range members.List {
 		id := view.SiloID(store.ID)

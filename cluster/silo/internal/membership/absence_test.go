@@ -27,7 +27,7 @@ func proposedAbsences(t *testing.T, format int) []view.Effect {
 	require.NoError(t, err)
 
 	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
-	m.heard = map[view.SiloID]time.Time{other.ID: time.Now().Add(-10 * time.Minute)}
+	m.lastHeard = map[view.SiloID]time.Time{other.ID: time.Now().Add(-10 * time.Minute)}
 	m.pending = nil
 
 	driver := NewDriver(DriverConfig{Membership: m, HandedOver: func(view.Member) bool { return true }})
@@ -39,7 +39,7 @@ func proposedAbsences(t *testing.T, format int) []view.Effect {
 	return m.pending
 }
 
-// A silo of the last release may return, and could not read the entry.
+// A silo of the previous release may return, and could not read the entry.
 func TestAbsencesAreRecordedOnlyFromTheirFormatOn(t *testing.T) {
 	t.Parallel()
 	require.Empty(t, proposedAbsences(t, view.CausalFormat-1))

@@ -8,32 +8,32 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 )
 
-// clock is the clock that leases are measured on. It counts the time in which the machine was suspended, and costs no more
+// clock is the clock on which leases are measured. It includes the time during which the machine was suspended, and costs no more
 // than time.Now.
 //
-// The boot clock counts suspension, but costs a system call. time.Now reads the monotonic clock, which does not count it,
-// together with the wall clock, which does. So read compares these two. If the wall clock has moved against the monotonic
-// one by more than jump, the machine may have been suspended, or somebody has set the clock. Only then does it ask the boot
-// clock.
+// The boot clock includes suspension, but costs a system call. time.Now reads both the monotonic clock, which excludes
+// suspension, and the wall clock, which includes it. So read compares these two. If the wall clock has moved relative to the
+// monotonic clock by more than maxWallJump, the machine may have been suspended, or the clock may have been set. Only then does
+// read consult the boot clock.
 type clock struct {
 	start time.Time
 	now   func() time.Time
-	boot  func() (time.Duration, bool) // false where there is no such clock
-	last  atomic.Pointer[reading]
+	boot  func() (time.Duration, bool) // returns false on systems without a boot clock
+	last  atomic.Pointer[calibration]
 }
 
-// reading has the offsets of the other two clocks from the monotonic one, at the last look.
-type reading struct {
-	wall time.Duration // wall minus process's time
-	boot time.Duration // what is to be added to the process's time
+// calibration holds the offsets of the wall clock and the boot clock from the monotonic clock, as last measured.
+type calibration struct {
+	wall time.Duration // the wall time minus the process's monotonic time
+	boot time.Duration // the offset to add to the process's monotonic time
 }
 
-// jump is how far the wall may move against the process's time, between two readings, without a look at the
-// clock that counts suspension. What is missed is a hundredth of a lease.
-const jump = 20 * time.Millisecond
+// maxWallJump is how far the wall clock may move relative to the monotonic clock before the boot clock is consulted again. A
+// suspension that goes unnoticed is at most a hundredth of a lease.
+const maxWallJump = 20 * time.Millisecond
 
-// LeaseClock is the clock of a silo. Silos in memory are in one process, and may be in a test that has a time
-// of its own: they take the process's. During an idle period it stands still for all of them at once.
+// LeaseClock returns the clock on which a silo measures leases. In-memory silos share one process, and may run in a test with
+// simulated time, so they use the process's clock. During an idle period, that clock stands still for all of them at once.
 func LeaseClock(inMemory *idle.Clock) func() time.Duration {
 	if inMemory != nil {
 		return newClock(inMemory.Now, func() (time.Duration, bool) { return 0, false }).read
@@ -43,48 +43,48 @@ func LeaseClock(inMemory *idle.Clock) func() time.Duration {
 
 func newClock(now func() time.Time, boot func() (time.Duration, bool)) *clock {
 	c := &clock{start: now(), now: now, boot: boot}
-	c.look()
+	c.calibrate()
 	return c
 }
 
-// look takes a new reading. The monotonic clock and the boot clock must be read at one moment. Time that passes between the
-// two would count twice until the next look. The clock would go back then, and an earlier lease would last longer. So look
-// tries until both reads are within together.
-func (c *clock) look() *reading {
-	var r *reading
-	for least, tries := time.Duration(math.MaxInt64), 0; least > together && tries < lookTries; tries++ {
+// calibrate measures the offsets again. The monotonic clock and the boot clock must be read at the same moment. Time that passes
+// between the two reads would count twice until the next calibration. The clock would then go backwards, and an earlier lease
+// would last longer. So calibrate retries until both reads are within maxReadGap.
+func (c *clock) calibrate() *calibration {
+	var r *calibration
+	for smallestGap, attempts := time.Duration(math.MaxInt64), 0; smallestGap > maxReadGap && attempts < maxCalibrationAttempts; attempts++ {
 		t := c.now()
 		boot, ok := c.boot()
-		took := c.now().Sub(t)
-		if took >= least {
+		gap := c.now().Sub(t)
+		if gap >= smallestGap {
 			continue
 		}
 
-		least = took
-		passed := t.Sub(c.start)
-		r = &reading{wall: time.Duration(t.UnixNano()) - passed}
+		smallestGap = gap
+		elapsed := t.Sub(c.start)
+		r = &calibration{wall: time.Duration(t.UnixNano()) - elapsed}
 		if ok {
-			r.boot = boot - passed
+			r.boot = boot - elapsed
 		}
 	}
 
-	// Concurrent looks differ by together at most, so it does not matter which is stored last.
+	// Concurrent calibrations differ by at most maxReadGap, so it does not matter which is stored last.
 	c.last.Store(r)
 	return r
 }
 
 const (
-	together  = time.Millisecond
-	lookTries = 100 // as many interruptions in a row, each within some microseconds, are not met
+	maxReadGap             = time.Millisecond
+	maxCalibrationAttempts = 100 // this many interruptions in a row, each within a few microseconds, do not occur in practice
 )
 
 func (c *clock) read() time.Duration {
 	t := c.now()
-	passed := t.Sub(c.start)
+	elapsed := t.Sub(c.start)
 	r := c.last.Load()
-	if moved := time.Duration(t.UnixNano()) - passed - r.wall; moved > jump || moved < -jump {
-		r = c.look()
+	if drift := time.Duration(t.UnixNano()) - elapsed - r.wall; drift > maxWallJump || drift < -maxWallJump {
+		r = c.calibrate()
 	}
 
-	return passed + r.boot
+	return elapsed + r.boot
 }

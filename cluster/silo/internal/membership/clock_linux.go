@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bootTime counts the time in which the machine was suspended, as leases need it.
+// bootTime reads the boot clock, which includes the time during which the machine was suspended, as leases require.
 func bootTime() (time.Duration, bool) {
 	var t unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &t) != nil {

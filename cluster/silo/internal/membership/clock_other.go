@@ -4,6 +4,6 @@ package membership
 
 import "time"
 
-// bootTime reports that this system has no clock that counts suspension. So the leases of a suspended machine do not run
-// down.
+// bootTime reports that this system has no clock that counts suspension. So the time of a suspension does not count against a
+// lease.
 func bootTime() (time.Duration, bool) { return 0, false }

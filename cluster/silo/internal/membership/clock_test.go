@@ -66,8 +66,8 @@ func TestSuspensionCounts(t *testing.T) {
 	require.Equal(t, 3, m.looks)
 }
 
-// A process that stands still between the readings of the two clocks reads both again: the time would count
-// twice, and be taken back at the next look.
+// A process that stalls between the readings of the two clocks reads both again. Otherwise the time would count twice, and the
+// clock would go backwards at the next calibration.
 func TestStandingStillInALook(t *testing.T) {
 	t.Parallel()
 

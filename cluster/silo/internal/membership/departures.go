@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file remembers how and when silos have gone, which the view does not tell. The leaders need it to decide who votes.
+// This file records how and when silos have left, which the view does not show. The leaders need that to decide which silos vote.
 
 // loss is the moment at which a silo died or began to leave.
 type loss struct {
@@ -19,11 +19,11 @@ type loss struct {
 // settleTime is how long it may take until all silos have reacted to a loss, or have received the same signal to stop.
 const settleTime = time.Second
 
-func stays(m view.Member) bool { return m.State == view.Active || m.State == view.Joining }
+func isStaying(m view.Member) bool { return m.State == view.Active || m.State == view.Joining }
 
-// noteLeaving remembers which incarnations shut down gracefully, because the view does not say how a dead one has ended.
+// recordLeaving remembers which incarnations shut down gracefully, because the view does not show how a dead incarnation ended.
 // It must see every view; mu is held.
-func (m *Membership) noteLeaving(t *view.Table) {
+func (m *Membership) recordLeaving(t *view.Table) {
 	if t == m.views.Current() {
 		return
 	}
@@ -37,13 +37,13 @@ func (m *Membership) noteLeaving(t *view.Table) {
 
 	for _, before := range m.views.Current().Members {
 		after, _ := t.Member(before.ID)
-		if stays(before) && !stays(after) {
+		if isStaying(before) && !isStaying(after) {
 			m.lastLoss = loss{view: t.Number, at: time.Now()}
 		}
 	}
 }
 
-// Crashed reports whether a store is dead in the view, and this silo has seen no graceful shutdown of it.
+// Crashed reports whether a store is dead in the view, and this silo has not seen it shut down gracefully.
 func (m *Membership) Crashed(id view.SiloID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,7 +51,7 @@ func (m *Membership) Crashed(id view.SiloID) bool {
 	return known && !member.Alive() && !m.leaving[member.Run]
 }
 
-// isSettled is view.Electorate.Settled.
+// isSettled provides view.Electorate.Settled: it reports whether the last loss is older than settleTime.
 func (m *Membership) isSettled() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,8 +59,8 @@ func (m *Membership) isSettled() bool {
 	return time.Since(m.lastLoss.at) > settleTime
 }
 
-// MayExit is view.Electorate.MayExit. A silo that has left after the last loss has seen that loss, because the log is ordered.
-// One that left earlier may have decided to exit, unless it is still answering well after the loss.
+// MayExit implements view.Electorate.MayExit. A silo that has left after the last loss has seen that loss, because the log is
+// ordered. A silo that left earlier may have decided to exit, unless it is still answering well after the loss.
 func (m *Membership) MayExit(id view.SiloID, members consensus.Members) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,7 +74,7 @@ func (m *Membership) MayExit(id view.SiloID, members consensus.Members) bool {
 	return replica.LastContact.Before(m.lastLoss.at.Add(settleTime))
 }
 
-// StayingVoters returns the voters of a log whose silos are alive and do not leave.
+// StayingVoters returns the voters of a log whose silos are alive and are not leaving.
 func (m *Membership) StayingVoters(members consensus.Members) []consensus.Member {
 	table := m.views.Current()
 

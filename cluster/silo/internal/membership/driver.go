@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Package silo calls Driver.Run once for each incarnation. It has four goroutines. One ticks the machines, and carries out
-// their effects outside of Membership.mu. One follows the leadership of the membership log (leading). One changes who votes
-// (govern.go). One steps down if the other silos cannot reach this one (unreachable.go).
+// Package silo calls Driver.Run once for each incarnation. Run uses four goroutines. The first ticks the state machines, and
+// executes their effects outside Membership.mu. The second follows the leadership of the membership log (followLeadership). The
+// third changes which silos vote (reconfigure.go). The fourth steps down if the other silos cannot reach this one (unreachable.go).
 
 // DriverConfig is what [Driver] depends on.
 type DriverConfig struct {
@@ -32,22 +32,22 @@ type DriverConfig struct {
 	WindDown func(rows []view.Row, done func([]view.Row))
 	// Seal stops the work in rows, and calls drained for those in which it has ended.
 	Seal func(rows []view.Row, drained func([]view.Row))
-	// Departed returns the stores that the ledger still keeps changes for, and may let go.
+	// Departed returns the stores for which the ledger still keeps changes, but which it may release.
 	Departed func() []string
-	// Needed says why one of several ledgers cannot do without a store.
+	// Needed returns an error if one of several ledgers cannot do without a store.
 	Needed func(context.Context, view.SiloID) error
-	// HandedOver says whether a dead member has handed its variables over.
+	// HandedOver reports whether a dead member has handed its variables over.
 	HandedOver func(view.Member) bool
-	// Require makes builds refuse the data directory that do not know a format.
+	// Require marks the data directory, so that builds which do not know a format refuse it.
 	Require func(format int)
 }
 
-// Driver gives the machines their ticks, and carries out their effects.
+// Driver ticks the state machines, and executes their effects.
 type Driver struct {
 	DriverConfig
-	rejected   view.Run                       // the last that was logged as not let in; only Run's goroutine uses it
-	died       map[view.SiloID]time.Time      // of govern's goroutine: see noteDeaths
-	successors map[*consensus.Group]successor // likewise: see handLead
+	lastRejected view.Run                       // the last incarnation whose rejection was logged; used only by Run's goroutine
+	diedAt       map[view.SiloID]time.Time      // used only by reconfigureLoop's goroutine: see recordDeaths
+	successors   map[*consensus.Group]successor // likewise: see transferLeadership
 }
 
 // NewDriver returns the Driver of an incarnation. It starts nothing.
@@ -55,16 +55,16 @@ func NewDriver(c DriverConfig) *Driver {
 	return &Driver{DriverConfig: c, successors: map[*consensus.Group]successor{}}
 }
 
-// Run drives the machines until ctx ends.
+// Run drives the state machines until ctx ends.
 func (d *Driver) Run(ctx context.Context) {
 	m := d.Membership
 	var loops sync.WaitGroup
 	defer loops.Wait()
 
-	loops.Go(func() { d.leading(ctx) })
-	loops.Go(func() { d.govern(ctx) })
+	loops.Go(func() { d.followLeadership(ctx) })
+	loops.Go(func() { d.reconfigureLoop(ctx) })
 	loops.Go(func() { d.watchReachability(ctx) })
-	tick := time.NewTicker(m.tickEvery())
+	tick := time.NewTicker(m.tickInterval())
 	defer tick.Stop()
 
 	for {
@@ -72,46 +72,46 @@ func (d *Driver) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-m.views.Lull.Tick(tick):
-			backoff.Align(tick, m.tickEvery())
+			backoff.Align(tick, m.tickInterval())
 			m.step(view.Tick{})
 		case <-m.wake:
 		}
 
 		m.mu.Lock()
-		out := m.pending
+		effects := m.pending
 		m.pending = nil
 		m.mu.Unlock()
 
-		for _, e := range out {
-			d.carryOut(e)
+		for _, e := range effects {
+			d.execute(e)
 		}
 	}
 }
 
-// carryOut does what one machine has asked for. Ask, WindDown, Seal, Serving and Ended come from the keeper, Verdict and SendProbe
-// from the detector, and Propose and Reject from the lead.
-func (d *Driver) carryOut(e view.Effect) {
+// execute performs one effect of a state machine. Ask, WindDown, Seal, Serving and Ended come from the keeper, Verdict and
+// SendProbe from the detector, and Propose and Reject from the lead.
+func (d *Driver) execute(e view.Effect) {
 	m := d.Membership
 	switch e := e.(type) {
 	case view.Ask:
-		d.toLeader(link.ServiceAsk, view.EncodeCommands(e.Command), view.Asked(e))
+		d.sendToLeader(link.ServiceAsk, view.EncodeCommands(e.Command), view.Asked(e))
 	case view.Verdict:
-		d.toLeader(link.ServiceVote, e.Vote.Append(nil), e.Vote)
+		d.sendToLeader(link.ServiceVote, e.Vote.Append(nil), e.Vote)
 	case view.SendProbe:
 		// A probe begins with the number of this silo's view, from which the receiver learns if it is behind.
 		b := protowire.AppendVarint(nil, m.views.Current().Number)
 		_ = m.node.Notify(e.Addr, link.ServiceProbe, e.Probe.Append(b)) // a probe may be lost
 	case view.Propose:
-		// What becomes of it is seen in what is applied.
+		// The outcome shows later, in the entries that are applied.
 		_, _ = d.MembershipLog.Submit(view.EncodeCommands(e.Commands...))
 	case view.WindDown:
 		d.WindDown(e.Rows, func(rows []view.Row) { m.step(view.WoundDown{Rows: rows}) })
 	case view.Seal:
 		d.Seal(e.Rows, func(rows []view.Row) { m.step(view.Drained{Rows: rows}) })
 	case view.Reject:
-		if e.Run != d.rejected { // it asks again and again
-			d.rejected = e.Run
-			m.log.Warn("a silo is not let in", "error", e.Err)
+		if e.Run != d.lastRejected { // a rejected silo keeps asking, so log it only once
+			d.lastRejected = e.Run
+			m.log.Warn("a silo is not admitted", "error", e.Err)
 		}
 	case view.Serving:
 		close(m.serving)
@@ -124,9 +124,9 @@ func (d *Driver) carryOut(e view.Effect) {
 	}
 }
 
-// toLeader sends a payload to the leader of the membership log. If this silo leads, it steps the machines with in instead. A
-// message may be lost: the machine that wants it sends it again.
-func (d *Driver) toLeader(s actor.Service, payload []byte, in view.Input) {
+// sendToLeader sends a payload to the leader of the membership log. If this silo is the leader, it steps the state machines with
+// input instead. A message may be lost: the state machine that needs it sends it again.
+func (d *Driver) sendToLeader(service actor.Service, payload []byte, input view.Input) {
 	m := d.Membership
 	leader, ok := d.MembershipLog.Leader()
 	if !ok {
@@ -136,16 +136,16 @@ func (d *Driver) toLeader(s actor.Service, payload []byte, in view.Input) {
 	addr, err := address.OfSilo(leader.Addr)
 	switch {
 	case err != nil:
-		m.log.Error("the address of the log's leader", "error", err)
+		m.log.Error("invalid address of the log's leader", "error", err)
 	case leader.ID == string(m.self.ID):
-		m.step(in)
+		m.step(input)
 	default:
-		_ = m.node.Notify(addr, s, payload)
+		_ = m.node.Notify(addr, service, payload)
 	}
 }
 
-// leading makes a lead when this silo gains leadership, and drops it when it loses that.
-func (d *Driver) leading(ctx context.Context) {
+// followLeadership creates a view.Lead when this silo gains the leadership, and drops it when the silo loses the leadership.
+func (d *Driver) followLeadership(ctx context.Context) {
 	m := d.Membership
 	for {
 		state, changed := d.MembershipLog.Leadership()
@@ -154,12 +154,12 @@ func (d *Driver) leading(ctx context.Context) {
 		case !state.Self:
 			m.lead = nil
 		case m.lead == nil || m.term != state.Term:
-			// Each term begins with a new lead, and continues the silences of stores from the record in the log.
+			// Each term begins with a new view.Lead, and continues the silences of stores from the record in the log.
 			m.lead = view.NewLead(m.leadConfig(), m.now(), m.registry.Current())
 			m.lead.Inherit(m.ages)
 			m.term = state.Term
-			m.heard = nil
-			m.leads = time.Now()
+			m.lastHeard = nil
+			m.leaderSince = time.Now()
 		}
 		m.mu.Unlock()
 

@@ -12,10 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// FSM is what the membership log applies its entries to.
+// FSM returns the state machine to which the membership log applies its entries.
 func (m *Membership) FSM() consensus.FSM { return viewFSM{m} }
 
-// viewFSM is the state machine of the membership log: who is a member, who holds what, and who has a lease.
+// viewFSM is the state machine of the membership log: which silos are members, which slots they hold, and which of them have a
+// lease.
 type viewFSM struct{ membership *Membership }
 
 // Apply implements consensus.FSM.
@@ -36,14 +37,14 @@ func (f viewFSM) Snapshot() (consensus.Capture, error) {
 
 // Restore implements consensus.FSM.
 func (f viewFSM) Restore(r io.Reader) error {
-	b, err := io.ReadAll(io.LimitReader(r, maxViews))
+	b, err := io.ReadAll(io.LimitReader(r, maxSnapshotBytes))
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 
 	end := len(b) - 8
 	if end < 0 || binary.BigEndian.Uint64(b[end:]) != xxh3.Hash(b[:end]) {
-		return fmt.Errorf("snapshot of the membership: its %d bytes are not what was written, or more than %d", len(b), maxViews)
+		return fmt.Errorf("snapshot of the membership: its %d bytes are not what was written, or more than %d", len(b), maxSnapshotBytes)
 	}
 
 	faults.Pause("membership/snapshot-restored")
@@ -54,9 +55,9 @@ func (f viewFSM) Restore(r io.Reader) error {
 	return nil
 }
 
-// WithHash appends a hash to a snapshot of the membership, as it is stored. Without that, a truncated snapshot might look
-// like a whole one.
+// WithHash appends a hash to a snapshot of the membership, as it is stored. Without the hash, a truncated snapshot might look
+// like a complete one.
 func WithHash(b []byte) []byte { return binary.BigEndian.AppendUint64(b, xxh3.Hash(b)) }
 
-// maxViews bounds a snapshot of the views.
-const maxViews = 64 << 20
+// maxSnapshotBytes bounds the size of a snapshot of the membership.
+const maxSnapshotBytes = 64 << 20

@@ -63,7 +63,7 @@ func saved(t *testing.T, f consensus.FSM) []byte {
 	return b.Bytes()
 }
 
-// Bytes that are no entry change nothing, on any silo.
+// Bytes that are not a valid entry change nothing, on any silo.
 func TestHostileEntriesOfViews(t *testing.T) {
 	t.Parallel()
 

@@ -18,25 +18,25 @@ func stores(ids ...string) consensus.Members {
 	return m
 }
 
-// Who has led for longer than a store may be silent does not take one for gone, and remove it for good, that was
-// let in a moment ago and has not answered yet.
+// A silo that has led for longer than a store may be silent must not consider a newly admitted store gone, and remove it
+// permanently, just because that store has not answered yet.
 func TestAStoreThatWasLetInIsNotGone(t *testing.T) {
 	t.Parallel()
 	m := newViews(t).membership
-	m.forget = time.Hour
-	require.Empty(t, m.gone(stores("b")), "it does not lead")
+	m.forgetAfter = time.Hour
+	require.Empty(t, m.goneStores(stores("b")), "it does not lead")
 	m.lead = view.NewLead(view.LeadConfig{}, 0, m.registry.Current())
-	require.False(t, m.gone(stores("b"))["b"])
-	m.heard["b"] = m.heard["b"].Add(-2 * time.Hour) // so long ago
+	require.False(t, m.goneStores(stores("b"))["b"])
+	m.lastHeard["b"] = m.lastHeard["b"].Add(-2 * time.Hour) // so long ago
 
-	gone := m.gone(stores("b", "new"))
+	gone := m.goneStores(stores("b", "new"))
 	require.True(t, gone["b"])
 	require.False(t, gone["new"])
 	heard := stores("b")
 	heard.List[0].LastContact = time.Now()
-	require.False(t, m.gone(heard)["b"])
+	require.False(t, m.goneStores(heard)["b"])
 	m.expelled["b"] = true
-	require.True(t, m.gone(heard)["b"])
+	require.True(t, m.goneStores(heard)["b"])
 }
 
 // The ledger's leader removes no store that its copy of the views does not know yet.
@@ -82,7 +82,7 @@ func TestALeaderKnowsSinceWhenItLeads(t *testing.T) {
 	t.Parallel()
 
 	now := time.Now()
-	m := &Membership{leads: now}
+	m := &Membership{leaderSince: now}
 	require.False(t, m.LedAt(now.Add(time.Second)), "it does not lead")
 
 	m.lead = new(view.Lead)

@@ -15,41 +15,39 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Package silo calls Leave when the silo stops or is drained. The machines do the work: they hand each slot over, and then
+// Package silo calls Leave when the silo stops or is drained. The state machines do the work: they hand over each slot, and then
 // leave the view. Leave only waits for that, and recognises the three cases in which it cannot happen:
-//
-//  - No other silo is active, so nobody can take the slots. Leave returns when the others know that, or after togetherTime.
-//  - The silo has had no lease for longer than Times.Wait. It is cut off, and the others may remove it anyway.
-//  - Its replica of the membership log has failed, so it would never see the progress of its handover.
+//   - No other silo is active, so none can take the slots. Leave returns once the others know that, or after jointLeaveTimeout.
+//   - The silo has had no lease for longer than Times.Wait. It is cut off, and the others may remove it anyway.
+//   - Its replica of the membership log has failed, so it would never see the progress of its handover.
 
-// Leave gives everything away, and returns when the silo has left the view, when there is nobody who could
-// take anything, when the silo is cut off, when logFailed is closed, or with ctx.
+// Leave hands over all slots. It returns when the silo has left the view, when no other silo could take the slots, when the silo
+// is cut off, when logFailed is closed, or when ctx ends.
 func (m *Membership) Leave(ctx context.Context, logFailed <-chan struct{}) {
 	m.step(view.Stop{})
-	tick := time.NewTicker(m.tickEvery())
+	tick := time.NewTicker(m.tickInterval())
 	defer tick.Stop()
 
-	var together time.Time // since when no other silo has been active
+	var aloneSince time.Time // when this silo first found no other active silo
 
-	// cutOff counts the ticks in a row without a lease.
-	for cutOff := 0; ; {
+	for ticksWithoutLease := 0; ; {
 		switch {
 		case m.SomebodyElse():
-			together = time.Time{}
-		case together.IsZero():
-			together = time.Now()
+			aloneSince = time.Time{}
+		case aloneSince.IsZero():
+			aloneSince = time.Now()
 			fallthrough
 		default:
-			if time.Since(together) > togetherTime || m.allKnow(ctx) {
+			if time.Since(aloneSince) > jointLeaveTimeout || m.allKnowLeaving(ctx) {
 				return
 			}
 		}
 
 		if m.Standing().Leased(m.now()) {
-			cutOff = 0
+			ticksWithoutLease = 0
 		} else {
-			cutOff++
-			if time.Duration(cutOff)*m.tickEvery() > m.times.Wait() {
+			ticksWithoutLease++
+			if time.Duration(ticksWithoutLease)*m.tickInterval() > m.times.Wait() {
 				faults.Probe("membership/leaves-while-cut-off")
 				return
 			}
@@ -69,53 +67,54 @@ func (m *Membership) Leave(ctx context.Context, logFailed <-chan struct{}) {
 	}
 }
 
-// togetherTime is how long a silo stays, at most, until the others that leave know that nobody is left.
-const togetherTime = 2 * time.Second
+// jointLeaveTimeout is the longest time that a silo waits for the other leaving silos to learn that no active silo remains.
+const jointLeaveTimeout = 2 * time.Second
 
-// allKnow is for the case that all living silos leave. It says whether the others know that this one leaves too. If it went
-// before that, it would take its vote along, and they would wait for it until their leases have run out.
-func (m *Membership) allKnow(ctx context.Context) bool {
+// allKnowLeaving handles the case in which all live silos are leaving. It reports whether the others know that this silo is
+// leaving too. If this silo exited before that, its vote would be lost, and the others would wait for it until their leases
+// expire.
+func (m *Membership) allKnowLeaving(ctx context.Context) bool {
 	t := m.views.Current()
 	others := slices.DeleteFunc(t.Living(), func(o view.Member) bool { return o.ID == m.self.ID })
 	if len(others) == 0 {
 		return true
 	}
 
-	// First this silo's own view must show that it leaves. Then each other silo must have a view that is at least as new.
+	// First this silo's own view must show that it is leaving. Then each other silo must have a view that is at least as new.
 	if own, ok := t.Has(m.self); ok && own.State != view.Leaving {
 		return false
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, togetherTime/4)
+	ctx, cancel := context.WithTimeout(ctx, jointLeaveTimeout/4)
 	defer cancel()
 
-	var asked sync.WaitGroup
+	var requests sync.WaitGroup
 	var behind atomic.Bool
 	for _, o := range others {
-		asked.Go(func() {
+		requests.Go(func() {
 			b, err := m.node.Request(ctx, o.Addr, link.ServiceView, nil)
 			if errors.Is(err, actor.ErrNotExecuted) && ctx.Err() == nil {
-				return // it has gone
+				return // that silo has exited
 			}
 
-			if theirs, bad := view.DecodeTable(b); err != nil || bad != nil || theirs.Number < t.Number {
+			if peerTable, decodeErr := view.DecodeTable(b); err != nil || decodeErr != nil || peerTable.Number < t.Number {
 				faults.Probe("membership/all-leave-and-one-lags")
 				behind.Store(true)
 			}
 		})
 	}
 
-	asked.Wait()
+	requests.Wait()
 	return !behind.Load()
 }
 
-// HasLeft says that the silo has left the view as it wanted to.
+// HasLeft reports whether the silo has left the view gracefully.
 func (m *Membership) HasLeft() bool { return lifetime.IsClosed(m.left) }
 
-// WasRemoved says that the others have removed this incarnation.
+// WasRemoved reports whether the others have removed this incarnation.
 func (m *Membership) WasRemoved() bool { return lifetime.IsClosed(m.removed) }
 
-// SomebodyElse says whether another silo is active.
+// SomebodyElse reports whether another silo is active.
 func (m *Membership) SomebodyElse() bool {
 	return slices.ContainsFunc(m.views.Current().Members, func(o view.Member) bool { return o.State == view.Active && o.ID != m.self.ID })
 }

@@ -17,73 +17,72 @@ import (
 
 // Config is what [Membership] depends on.
 type Config struct {
-	Member   view.Member // this incarnation, as it asks to be let in
+	Member   view.Member // this incarnation, as it asks to be admitted
 	Times    view.Times
 	Detector view.DetectorConfig
-	Founders int                  // how many; 0 if this silo is none of them
-	Forget   time.Duration        // how long nothing is heard of a store before it is taken for gone
+	Founders int                  // the number of bootstrap silos; 0 if this silo is not one of them
+	Forget   time.Duration        // how long a store must be silent before it is considered gone
 	Now      func() time.Duration // see LeaseClock
 	Views    *view.Holder
 	Node     *actor.Node
 	Log      *slog.Logger
 }
 
-// Membership holds the machines of package view for one incarnation of a silo: the registry, which the log feeds,
-// the keeper and the detector of every silo, and the lead of the one that leads. Its methods may be called
-// from any goroutine; the machines are stepped under mu, and what they ask for is done by the Driver,
-// outside of it.
+// Membership holds the state machines of package view for one incarnation of a silo: the registry, which the log feeds, the
+// keeper and the detector, which every silo runs, and the lead, which only the leader runs. Its methods may be called from any
+// goroutine. The state machines are stepped under mu, and the Driver executes their effects outside it.
 type Membership struct {
-	self     view.Run
-	addr     string
-	now      func() time.Duration
-	views    *view.Holder
-	node     *actor.Node
-	log      *slog.Logger
-	times    view.Times
-	founders int // how many; 0 if this silo is none of them
-	forget   time.Duration
+	self           view.Run
+	addr           string
+	now            func() time.Duration
+	views          *view.Holder
+	node           *actor.Node
+	log            *slog.Logger
+	times          view.Times
+	bootstrapSilos int // the number of bootstrap silos; 0 if this silo is not one of them
+	forgetAfter    time.Duration
 
-	probeEvery time.Duration // the detector's Interval; zero for its default
+	probeInterval time.Duration // the detector's Interval; zero for its default
 
 	standing atomic.Pointer[view.Standing]
 
-	mu       sync.Mutex
-	registry *view.Registry
-	keeper   *view.Keeper
-	detector *view.Detector
-	ages     *view.RenewalAges
-	lead     *view.Lead                // nil while this silo does not lead
-	term     uint64                    // of lead
-	leads    time.Time                 // since when
-	heard    map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
-	expelled map[view.SiloID]bool      // by an administrator, as far as this leader was told
-	leaving  map[view.Run]bool         // the incarnations in the view that have begun a graceful shutdown
-	lastLoss loss                      // when a silo last died or began to leave
-	effects  []view.Effect             // memory for the next step
-	pending  []view.Effect             // for the Driver to carry out
-	wake     chan struct{}             // one: there is something pending
+	mu          sync.Mutex
+	registry    *view.Registry
+	keeper      *view.Keeper
+	detector    *view.Detector
+	ages        *view.RenewalAges
+	lead        *view.Lead                // nil while this silo does not lead
+	term        uint64                    // the Raft term for which lead was created
+	leaderSince time.Time                 // when this silo became the leader
+	lastHeard   map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
+	expelled    map[view.SiloID]bool      // the stores that an administrator has expelled, as far as this leader knows
+	leaving     map[view.Run]bool         // the incarnations in the view that have begun a graceful shutdown
+	lastLoss    loss                      // when a silo last died or began to leave
+	effects     []view.Effect             // a reusable buffer for the next step
+	pending     []view.Effect             // effects that the Driver has yet to execute
+	wake        chan struct{}             // capacity 1: signals that effects are pending
 
-	format format
+	format formatCache
 	silent silentVoters
 
-	absent map[string]time.Duration // of govern's goroutine: see goneFromLedger
+	missingSince map[string]time.Duration // used only by reconfigureLoop's goroutine: see goneFromLedger
 
 	serving chan struct{} // closed when the silo is active
-	left    chan struct{} // closed when the silo has left as it wanted to
+	left    chan struct{} // closed when the silo has left gracefully
 	removed chan struct{} // closed when it was removed
 }
 
-// New makes the machines, and gives Views an empty table. It fails if no view can hold the member.
+// New creates the state machines, and sets Views to an empty table. It fails if no view can hold the member.
 func New(c Config) (*Membership, error) {
 	c.Detector.Self = c.Member.Run
 	ms := &Membership{
 		self: c.Member.Run, addr: c.Member.Addr, now: c.Now, views: c.Views, node: c.Node, log: c.Log,
-		times: c.Times, founders: c.Founders, forget: c.Forget,
-		registry:   view.NewRegistry(),
-		probeEvery: c.Detector.Interval,
-		ages:       view.NewRenewalAges(c.Times),
-		detector:   view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
-		expelled:   map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
+		times: c.Times, bootstrapSilos: c.Founders, forgetAfter: c.Forget,
+		registry:      view.NewRegistry(),
+		probeInterval: c.Detector.Interval,
+		ages:          view.NewRenewalAges(c.Times),
+		detector:      view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
+		expelled:      map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
 
@@ -99,18 +98,18 @@ func New(c Config) (*Membership, error) {
 	return ms, nil
 }
 
-// Now reads the clock of leases.
+// Now reads the lease clock.
 func (m *Membership) Now() time.Duration { return m.now() }
 
-// Clock returns what Now calls, for those who read it at each call of a grain.
+// Clock returns the function that Now calls, for code that reads the clock on every grain call.
 func (m *Membership) Clock() func() time.Duration { return m.now }
 
-// Join asks the others to let this incarnation in.
+// Join asks the other silos to admit this incarnation.
 func (m *Membership) Join() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stepAll(view.Started{})
-	m.stepAll(view.Tick{}) // it asks at once
+	m.stepAll(view.Tick{}) // send the request immediately
 }
 
 // Serving is closed when the silo is active.
@@ -119,11 +118,11 @@ func (m *Membership) Serving() <-chan struct{} { return m.serving }
 // Removed is closed when the others have removed this incarnation.
 func (m *Membership) Removed() <-chan struct{} { return m.removed }
 
-// IsServing says that the others have let this incarnation in. So its directory is no old copy, which they would have
-// refused. Such a copy would give its changes of variables numbers that have been used before.
+// IsServing reports whether the other silos have admitted this incarnation. If so, its directory is not an old copy, which they
+// would have refused. Such a copy would reuse sequence numbers for its changes to variables.
 func (m *Membership) IsServing() bool { return lifetime.IsClosed(m.serving) }
 
-// Standing is what the silo may serve.
+// Standing returns what the silo may serve.
 func (m *Membership) Standing() *view.Standing { return m.standing.Load() }
 
 // apply applies an entry of the log; the result goes to whoever proposed it.
@@ -131,10 +130,10 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 	m.mu.Lock()
 	a, err := m.registry.Apply(entry)
 	if err == nil {
-		m.noteLeaving(a.Table)
+		m.recordLeaving(a.Table)
 		m.stepAll(a)
 		if own, ok := a.Table.Has(m.self); ok && own.State == view.Joining {
-			m.stepAll(view.Tick{}) // it asks for its lease, and then for slots, without waiting for a tick
+			m.stepAll(view.Tick{}) // request the lease, and then slots, without waiting for a tick
 		}
 	}
 	m.mu.Unlock()
@@ -159,7 +158,7 @@ func (m *Membership) restore(r io.Reader) error {
 	err := m.registry.Restore(r)
 	a := m.registry.Current()
 	if err == nil {
-		m.noteLeaving(a.Table)
+		m.recordLeaving(a.Table)
 		m.stepAll(a)
 	}
 	m.mu.Unlock()
@@ -171,36 +170,36 @@ func (m *Membership) restore(r io.Reader) error {
 	return err
 }
 
-// stepAll steps all machines; mu is held.
-func (m *Membership) stepAll(in view.Input) {
+// stepAll steps all state machines; mu is held.
+func (m *Membership) stepAll(input view.Input) {
 	now := m.now()
-	out := m.keeper.Step(now, in, m.effects[:0])
+	effects := m.keeper.Step(now, input, m.effects[:0])
 	m.standing.Store(m.keeper.Standing())
-	out = m.detector.Step(now, in, out)
-	out = m.ages.Step(now, in, out)
+	effects = m.detector.Step(now, input, effects)
+	effects = m.ages.Step(now, input, effects)
 	if m.lead != nil {
-		out = m.lead.Step(now, in, out)
+		effects = m.lead.Step(now, input, effects)
 	}
 
-	m.queueEffects(out)
+	m.queueEffects(effects)
 }
 
-// step steps all machines with an input; those that do not take it ignore it.
-func (m *Membership) step(in view.Input) {
+// step steps all state machines with an input. Those that do not handle the input ignore it.
+func (m *Membership) step(input view.Input) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.stepAll(in)
+	m.stepAll(input)
 }
 
-// queueEffects passes effects to the goroutine that carries them out; mu is held.
-func (m *Membership) queueEffects(out []view.Effect) {
-	if len(out) == 0 {
+// queueEffects passes effects to the goroutine that executes them; mu is held.
+func (m *Membership) queueEffects(effects []view.Effect) {
+	if len(effects) == 0 {
 		return
 	}
 
-	m.pending = append(m.pending, out...)
-	clear(out)
-	m.effects = out
+	m.pending = append(m.pending, effects...)
+	clear(effects)
+	m.effects = effects
 
 	select {
 	case m.wake <- struct{}{}:
@@ -208,23 +207,23 @@ func (m *Membership) queueEffects(out []view.Effect) {
 	}
 }
 
-// tickEvery is the time between two ticks. It is well below the gaps from which a machine concludes that this silo has stood
-// still: Times.Stall for the lead, and half the interval of probes for the detector. Those come from two settings, Lease and
-// Silence, so either may be the shorter.
-func (m *Membership) tickEvery() time.Duration {
-	every := 50 * time.Millisecond
+// tickInterval returns the time between two ticks. It is well below the gaps from which a state machine concludes that this silo
+// has stalled: Times.Stall for the lead, and half the probe interval for the detector. Those gaps come from two separate
+// settings, Lease and Silence, so either may be the shorter.
+func (m *Membership) tickInterval() time.Duration {
+	interval := 50 * time.Millisecond
 	if m.times.Stall > 0 {
-		every = m.times.Stall / 3
+		interval = m.times.Stall / 3
 	}
-	if most := m.probeEvery / 5; most > 0 {
-		every = min(every, most)
+	if limit := m.probeInterval / 5; limit > 0 {
+		interval = min(interval, limit)
 	}
 
-	return every
+	return interval
 }
 
 func (m *Membership) leadConfig() view.LeadConfig {
-	return view.LeadConfig{Times: m.times, Founders: m.founders, Format: m.formatOf}
+	return view.LeadConfig{Times: m.times, Founders: m.bootstrapSilos, Format: m.formatOf}
 }
 
 func (m *Membership) formatOf(t *view.Table) int { return t.FormatOf(m.HasCopy) }
@@ -234,27 +233,27 @@ func (m *Membership) formatOf(t *view.Table) int { return t.FormatOf(m.HasCopy) 
 func (m *Membership) Asked(from actor.Peer, payload []byte) {
 	commands, err := view.DecodeCommands(payload)
 	if err != nil || len(commands) != 1 || !from.Silo {
-		m.refuse("a request for the membership", from, err)
+		m.logRefusal("a request for the membership", from, err)
 		return
 	}
 
 	if j, ok := commands[0].(view.Join); ok && m.isExpelled(j.Member.ID) {
-		return // for good
+		return // an expelled store is never admitted again
 	}
 
-	run, addr, ok := m.author(commands[0])
+	run, addr, ok := m.senderOf(commands[0])
 	if !ok || addr != from.Addr || run.Incarnation != from.Incarnation || from.Store != "" && from.Store != string(run.ID) {
-		m.refuse("a request for the membership in another's name", from, nil)
+		m.logRefusal("a request for the membership in another's name", from, nil)
 		return
 	}
 
-	m.noteAsked(run.ID)
+	m.recordRequest(run.ID)
 	m.step(view.Asked{Command: commands[0]})
 }
 
-// author returns the incarnation that a command speaks for, and its address. ok is false for a command that silos do not
-// send.
-func (m *Membership) author(c view.Command) (run view.Run, addr string, ok bool) {
+// senderOf returns the incarnation on whose behalf a command is sent, and its address. ok is false for a command that silos do
+// not send.
+func (m *Membership) senderOf(c view.Command) (run view.Run, addr string, ok bool) {
 	switch c := c.(type) {
 	case view.Join:
 		return c.Member.Run, c.Member.Addr, true
@@ -282,8 +281,8 @@ func (m *Membership) author(c view.Command) (run view.Run, addr string, ok bool)
 // Voted is the handler of link.ServiceVote.
 func (m *Membership) Voted(from actor.Peer, payload []byte) {
 	v, err := view.DecodeVote(payload)
-	if err != nil || !m.is(from, v.By) {
-		m.refuse("a vote", from, err)
+	if err != nil || !m.isFrom(from, v.By) {
+		m.logRefusal("a vote", from, err)
 		return
 	}
 
@@ -299,7 +298,7 @@ func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	}
 
 	p, err := view.DecodeProbe(payload[n:])
-	if err != nil || !m.is(from, p.From) {
+	if err != nil || !m.isFrom(from, p.From) {
 		return // its sender is new or has ended; a new one probes again
 	}
 
@@ -313,25 +312,26 @@ func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	m.stepAll(view.Probed{Probe: p})
 }
 
-// is says whether a message came from that incarnation. from.Store is compared only if the connection has named one.
-func (m *Membership) is(from actor.Peer, run view.Run) bool {
+// isFrom reports whether a message came from the given incarnation. from.Store is compared only if the connection has named a
+// store.
+func (m *Membership) isFrom(from actor.Peer, run view.Run) bool {
 	member, ok := m.views.Current().Has(run)
 	return ok && from.Silo && member.Addr == from.Addr && run.Incarnation == from.Incarnation && (from.Store == "" || from.Store == string(run.ID))
 }
 
-func (m *Membership) refuse(what string, from actor.Peer, err error) {
+func (m *Membership) logRefusal(what string, from actor.Peer, err error) {
 	m.log.Debug("refused: "+what, "from", from.Addr, "error", err)
 }
 
-// LedAt says whether this silo leads, and has since before then.
+// LedAt reports whether this silo is the leader, and has been since before the given time.
 func (m *Membership) LedAt(then time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.lead != nil && m.leads.Before(then)
+	return m.lead != nil && m.leaderSince.Before(then)
 }
 
-// Expel has the leader remove a store for good: its incarnation, if one lives, when its lease has run out, then its
-// replica of the log. It says whether this silo leads.
+// Expel makes the leader remove a store permanently. It first removes the store's incarnation, if one is alive, once its lease
+// has expired, and then its replica of the log. Expel reports whether this silo is the leader.
 func (m *Membership) Expel(id view.SiloID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -17,21 +17,21 @@ import (
 )
 
 // Raft's heartbeats and their answers travel over connections that the leader has opened. Renewals and proposals travel over
-// those that the other silos open. So a leader that accepts no connections keeps the lead, and serves nobody. This file makes
-// it step down.
+// connections that the other silos open. So a leader that accepts no connections keeps its leadership, but serves nobody. This
+// file makes it step down.
 //
-// A voter is cut off from a leader if it answers heartbeats, but no message of it arrives. A leader is unreachable if such
-// voters are a majority by themselves, because then they can go on without it. That never holds with one or two voters. Silos
-// that are down answer no heartbeats, and silos that start or stop answer pings, so neither count.
+// A voter is cut off from a leader if it answers heartbeats, but no message from it arrives. A leader is unreachable if such
+// voters are a majority by themselves, because then they can continue without it. That never holds with one or two voters. Silos
+// that are down answer no heartbeats, and silos that start or stop answer pings, so neither kind counts.
 //
-// A healthy cluster sends no pings for this. The leader of the membership log hears renewals. The leader of a ledger relies on
-// its lease, which the failure detectors end if no silo reaches it.
+// A healthy cluster sends no pings for this. The leader of the membership log receives lease renewals. The leader of a ledger
+// relies on its lease, which the failure detectors end if no silo reaches it.
 
 const (
-	// heartbeatAge is the greatest age of the last answer to a heartbeat, for a voter that counts as running.
-	heartbeatAge = time.Second
-	// leastPatience is the shortest time for which a renewal or the answer to a ping is awaited, however short the lease is.
-	leastPatience = 2 * GovernEvery
+	// maxHeartbeatAge is how recently a voter must have answered a heartbeat to count as running.
+	maxHeartbeatAge = time.Second
+	// minSilenceTimeout is the minimum time to wait for a renewal or for the answer to a ping, however short the lease is.
+	minSilenceTimeout = 2 * GovernEvery
 )
 
 // silentVoters records the time since the last message from each watched voter. It counts rounds and reads no clock, so that
@@ -53,26 +53,27 @@ func (s *silentVoters) advance(voters map[string]consensus.Server) {
 	}
 }
 
-// heard ends the silence of a store.
-func (s *silentVoters) heard(id string) {
+// recordMessage resets the silence of a store.
+func (s *silentVoters) recordMessage(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	delete(s.silence, id)
 }
 
-func (s *silentVoters) of(id string) time.Duration {
+func (s *silentVoters) silenceOf(id string) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	return s.silence[id]
 }
 
-// cutOff returns the running voters of a log that have been silent for at least a duration, if they are a majority.
-func (s *silentVoters) cutOff(members consensus.Members, least time.Duration) []consensus.Server {
+// cutOffMajority returns the running voters of a log that have been silent for at least minSilence, if they are a majority.
+// Otherwise it returns nil.
+func (s *silentVoters) cutOffMajority(members consensus.Members, minSilence time.Duration) []consensus.Server {
 	var silent []consensus.Server
 	for _, member := range members.List {
-		if member.Voter && time.Since(member.LastContact) < heartbeatAge && s.of(member.ID) >= least {
+		if member.Voter && time.Since(member.LastContact) < maxHeartbeatAge && s.silenceOf(member.ID) >= minSilence {
 			silent = append(silent, member.Server)
 		}
 	}
@@ -84,15 +85,17 @@ func (s *silentVoters) cutOff(members consensus.Members, least time.Duration) []
 	return silent
 }
 
-// suspectAfter is the silence after which a leader pings, and removes nobody. By default, two renewals are missing then.
-func (m *Membership) suspectAfter() time.Duration { return max(m.times.Lease*2/5, leastPatience) }
+// suspectAfter returns the silence after which a leader starts pinging, and stops removing members. With the default settings,
+// two renewals have been missed by then.
+func (m *Membership) suspectAfter() time.Duration { return max(m.times.Lease*2/5, minSilenceTimeout) }
 
-// stepDownAfter is the silence after which a leader steps down. By default, its successor can still renew the leases in time.
+// stepDownAfter returns the silence after which a leader steps down. By default, its successor can still renew the leases in
+// time.
 func (m *Membership) stepDownAfter() time.Duration {
-	return m.suspectAfter() + max(m.times.Lease/5, leastPatience)
+	return m.suspectAfter() + max(m.times.Lease/5, minSilenceTimeout)
 }
 
-// watchReachability gives up the lead of all logs whenever this silo is unreachable, until ctx ends.
+// watchReachability gives up the leadership of all logs whenever this silo is unreachable, until ctx ends.
 func (d *Driver) watchReachability(ctx context.Context) {
 	if faults.Is(faults.StepDown) {
 		return
@@ -127,7 +130,7 @@ func (d *Driver) checkReachability(ctx context.Context, pings *sync.WaitGroup) {
 
 	suspected := false
 	for group, members := range watched {
-		if m.silent.cutOff(members, m.suspectAfter()) == nil {
+		if m.silent.cutOffMajority(members, m.suspectAfter()) == nil {
 			continue
 		}
 
@@ -136,7 +139,7 @@ func (d *Driver) checkReachability(ctx context.Context, pings *sync.WaitGroup) {
 			m.step(view.Unreachable{})
 		}
 
-		if cutOff := m.silent.cutOff(members, m.stepDownAfter()); cutOff != nil {
+		if cutOff := m.silent.cutOffMajority(members, m.stepDownAfter()); cutOff != nil {
 			d.stepDown(cutOff)
 			m.silent.advance(nil) // after a failure, the next attempt waits as long as the first
 			return
@@ -150,13 +153,13 @@ func (d *Driver) checkReachability(ctx context.Context, pings *sync.WaitGroup) {
 	for _, voter := range voters {
 		pings.Go(func() {
 			if d.ping(ctx, voter) {
-				m.silent.heard(voter.ID)
+				m.silent.recordMessage(voter.ID)
 			}
 		})
 	}
 }
 
-// watchedLogs returns the logs that this silo leads, with their members. While it has a lease, that leaves out the ledgers.
+// watchedLogs returns the logs that this silo leads, with their members. While the silo has a lease, the ledgers are left out.
 func (d *Driver) watchedLogs(leased bool) map[*consensus.Group]consensus.Members {
 	watched := map[*consensus.Group]consensus.Members{}
 	watch := func(group *consensus.Group) {
@@ -177,7 +180,7 @@ func (d *Driver) watchedLogs(leased bool) map[*consensus.Group]consensus.Members
 	return watched
 }
 
-// otherVoters returns the voters of some logs by their stores, without this silo.
+// otherVoters returns the voters of the given logs, keyed by store, without this silo.
 func (m *Membership) otherVoters(logs map[*consensus.Group]consensus.Members) map[string]consensus.Server {
 	voters := map[string]consensus.Server{}
 	for _, members := range logs {
@@ -191,8 +194,8 @@ func (m *Membership) otherVoters(logs map[*consensus.Group]consensus.Members) ma
 	return voters
 }
 
-// stepDown gives up the lead of all logs. It prefers a successor that is cut off, because such a silo does not hand the lead back.
-// The choice is random, so that two unreachable silos do not keep choosing each other.
+// stepDown gives up the leadership of all logs. It prefers a successor that is cut off, because such a silo does not hand the
+// leadership back. The choice is random, so that two unreachable silos do not keep choosing each other.
 func (d *Driver) stepDown(cutOff []consensus.Server) {
 	faults.Probe("membership/unreachable-leader-steps-down")
 	log := d.Membership.log
@@ -209,42 +212,43 @@ func (d *Driver) stepDown(cutOff []consensus.Server) {
 
 			// The successor may have no vote in this log.
 			if err := group.StepDown(); err != nil {
-				log.Info("the lead could not be handed over", "group", group.ClusterID(), "error", err)
+				log.Info("cannot transfer the leadership", "group", group.ClusterID(), "error", err)
 			}
 		})
 	}
 	handovers.Wait()
 }
 
-// noteAsked ends the silence of a store whose request has arrived. Without a lease that proves too little: the others may have
-// removed this silo because its answers are lost.
-func (m *Membership) noteAsked(id view.SiloID) {
+// recordRequest resets the silence of a store whose request has arrived. Without a lease, a request proves too little: the other
+// silos may have removed this silo because its answers are lost.
+func (m *Membership) recordRequest(id view.SiloID) {
 	if m.isLeased() {
-		m.silent.heard(string(id))
+		m.silent.recordMessage(string(id))
 	}
 }
 
 func (m *Membership) isLeased() bool { return m.Standing().Leased(m.now()) }
 
 // ping reports whether a replica's silo answers. All silos may have moved, so the address in the log is the second choice.
-func (d *Driver) ping(ctx context.Context, to consensus.Server) bool {
-	addr := d.Locate(to.ID)
+func (d *Driver) ping(ctx context.Context, replica consensus.Server) bool {
+	addr := d.Locate(replica.ID)
 	if addr == "" {
-		addr, _ = address.OfSilo(to.Addr) // checked when it was let in
+		addr, _ = address.OfSilo(replica.Addr) // checked when it was admitted
 	}
 
-	return d.Membership.pingAt(ctx, view.SiloID(to.ID), addr)
+	return d.Membership.pingAt(ctx, view.SiloID(replica.ID), addr)
 }
 
-// Reaches reports whether a member answers a ping. A leader asks before it hands the lead to a preferred silo, which may just have
-// stepped down because it is unreachable.
+// Reaches reports whether a member answers a ping. A leader calls it before it transfers the leadership to a preferred silo,
+// which may just have stepped down because it is unreachable.
 func (m *Membership) Reaches(ctx context.Context, id view.SiloID) bool {
 	member, known := m.views.Current().Member(id)
 
 	return known && m.pingAt(ctx, id, member.Addr)
 }
 
-// pingAt asks for a service without a handler. A silo of any release refuses that at once, even while it starts or is overloaded.
+// pingAt sends a request to a service without a handler. A silo of any release refuses that request immediately, even while it is
+// starting or overloaded.
 func (m *Membership) pingAt(ctx context.Context, id view.SiloID, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.stepDownAfter())
 	defer cancel()

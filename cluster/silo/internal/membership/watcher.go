@@ -19,77 +19,77 @@ type WatcherConfig struct {
 	MaxMessage int
 }
 
-// Watcher takes each new view: it fails the requests to silos that were removed, and logs what has changed.
+// Watcher handles each new view: it fails the requests to silos that were removed, and logs what has changed.
 type Watcher struct {
 	WatcherConfig
-	seen     *view.Table       // the view before
-	compared map[view.Run]bool // the living incarnations of others whose settings have been compared
+	previous *view.Table       // the last view that was handled
+	compared map[view.Run]bool // the live incarnations of other silos whose settings have been compared
 }
 
 // NewWatcher returns the Watcher of an incarnation. It starts nothing.
 func NewWatcher(c WatcherConfig) *Watcher {
-	return &Watcher{WatcherConfig: c, seen: c.Self.Views.Current()}
+	return &Watcher{WatcherConfig: c, previous: c.Self.Views.Current()}
 }
 
-// Moved takes a new view, on one goroutine.
+// Moved handles a new view. It is called from a single goroutine.
 func (s *Watcher) Moved(t *view.Table) {
 	// A new view ends an idle period.
 	s.Self.Views.Lull.Stir(idle.AfterChange)
-	link.FailRemoved(s.Self.Node, s.Self.Views, s.seen, t, s.Self.ID)
-	s.tellOfMembers(s.seen, t)
-	s.seen = t
+	link.FailRemoved(s.Self.Node, s.Self.Views, s.previous, t, s.Self.ID)
+	s.logMemberChanges(s.previous, t)
+	s.previous = t
 	s.Membership.CountFormat(s.LedgerLog)
 	s.compareSettings(t)
 }
 
-// tellOfMembers logs the changes between two views: which silos, including this one, now serve, leave, or are gone.
-func (s *Watcher) tellOfMembers(before, now *view.Table) {
-	then := map[view.Run]view.State{}
+// logMemberChanges logs the changes between two views: which silos, including this one, are now serving, leaving or gone.
+func (s *Watcher) logMemberChanges(before, after *view.Table) {
+	oldStates := map[view.Run]view.State{}
 	if before != nil {
 		for i := range before.Members {
-			then[before.Members[i].Run] = before.Members[i].State
+			oldStates[before.Members[i].Run] = before.Members[i].State
 		}
 	}
 
-	for i := range now.Members {
-		m := &now.Members[i]
-		was, known := then[m.Run]
-		earlier := m.ID == s.Self.ID && m.Run != s.Self.Run()
+	for i := range after.Members {
+		m := &after.Members[i]
+		oldState, known := oldStates[m.Run]
+		isPredecessor := m.ID == s.Self.ID && m.Run != s.Self.Run()
 
 		// Skip what has not changed, other silos in the first view, and earlier incarnations of this store.
-		if known && was == m.State || before == nil && m.Run != s.Self.Run() || earlier {
+		if known && oldState == m.State || before == nil && m.Run != s.Self.Run() || isPredecessor {
 			continue
 		}
 
-		says := map[view.State]string{view.Active: "serves", view.Leaving: "leaves: it gives its grains to the others"}[m.State]
+		event := map[view.State]string{view.Active: "serves", view.Leaving: "leaves: it gives its grains to the others"}[m.State]
 		if m.State == view.Dead && known {
-			says = "is gone: the others serve its grains"
-			if was != view.Leaving {
-				says = "was not heard for longer than its lease, and is removed: the others serve its grains"
+			event = "is gone: the others serve its grains"
+			if oldState != view.Leaving {
+				event = "was not heard for longer than its lease, and is removed: the others serve its grains"
 			}
 		}
 
 		if !known && before != nil {
-			// Outlived says that the new incarnation has proof that the last one has ended.
-			if last, ok := before.Member(m.ID); ok && last.Alive() && m.Outlived(last.Run) {
-				says = "has crashed and restarts: its grains do not wait for its lease"
-				if len(before.Living()) == 1 { // a silo that is alone stays a member when it stops in order, too
-					says = "restarts: its last process has ended, so its grains do not wait for its lease"
+			// Outlived reports that the new incarnation has proof that the previous one has ended.
+			if previous, ok := before.Member(m.ID); ok && previous.Alive() && m.Outlived(previous.Run) {
+				event = "has crashed and restarts: its grains do not wait for its lease"
+				if len(before.Living()) == 1 { // a lone silo also stays a member when it shuts down gracefully
+					event = "restarts: its last process has ended, so its grains do not wait for its lease"
 				}
 			}
 		}
 
 		switch {
-		case says == "":
+		case event == "":
 		case m.Run == s.Self.Run():
-			s.Self.Log.Info("this silo "+says, "membership", now.Number)
+			s.Self.Log.Info("this silo "+event, "membership", after.Number)
 		default:
-			s.Self.Log.Info("another silo "+says, "other", m.Addr, "membership", now.Number)
+			s.Self.Log.Info("another silo "+event, "other", m.Addr, "membership", after.Number)
 		}
 	}
 }
 
-// compareSettings logs if another silo has other kinds or another MaxMessage, once for each of its incarnations.
+// compareSettings logs it if another silo has different kinds or a different MaxMessage, once per incarnation of that silo.
 func (s *Watcher) compareSettings(t *view.Table) {
 	own, ok := t.Member(s.Self.ID)
 	if !ok {
@@ -109,11 +109,11 @@ func (s *Watcher) compareSettings(t *view.Table) {
 		}
 
 		if versions.Setting(m, versions.SettingKinds) != versions.Setting(own, versions.SettingKinds) {
-			s.Self.Log.Warn("another silo hosts other kinds than this one: blocks cannot change variables that one of them lacks", "other", m.Addr)
+			s.Self.Log.Warn("another silo hosts other kinds than this one: transactions cannot change variables that one of them lacks", "other", m.Addr)
 		}
-		if its := versions.Setting(m, versions.SettingMessage); its != versions.Setting(own, versions.SettingMessage) {
+		if theirLimit := versions.Setting(m, versions.SettingMessage); theirLimit != versions.Setting(own, versions.SettingMessage) {
 			s.Self.Log.Error("another silo has another Config.MaxMessage: what is larger than the lesser breaks connections; give all silos the same",
-				"other", m.Addr, "its", its, "own", s.MaxMessage)
+				"other", m.Addr, "its", theirLimit, "own", s.MaxMessage)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The log says once who serves, leaves, and is gone, and how; of those that were there before, nothing.
+// The log reports once which silos serve, leave or are gone, and how. It reports nothing about the silos that were there before.
 func TestTheLogTellsOfMembers(t *testing.T) {
 	t.Parallel()
 
@@ -44,14 +44,14 @@ func TestTheLogTellsOfMembers(t *testing.T) {
 			"another silo serves d:1"},
 		{table(5, view.Active, view.Dead, view.Dead, view.Active), ""},
 		{table(6, view.Leaving, view.Dead, view.Dead, view.Active), "this silo leaves: it gives its grains to the others"},
-		{table(7, view.Dead, view.Dead, view.Dead, view.Active), ""}, // told to the next incarnation of this silo, which is no other
+		{table(7, view.Dead, view.Dead, view.Dead, view.Active), ""}, // the next incarnation of this silo is told, and does not count as another silo
 	} {
 		if step.now.Number == 7 {
 			self.Incarnation++
 		}
 
 		out.Reset()
-		s.tellOfMembers(before, step.now)
+		s.logMemberChanges(before, step.now)
 		said := regexp.MustCompile(`(?m)^.*msg="([^"]*)"(?: other=(\S+))?.*$`).ReplaceAllString(out.String(), "$1 $2")
 		require.Equal(t, step.says, strings.ReplaceAll(strings.TrimSpace(said), " \n", "\n"), "view %d", step.now.Number)
 

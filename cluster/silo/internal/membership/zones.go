@@ -11,11 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file has two timers of the goroutine that governs the logs (govern.go). One lets a lost zone come back before its
-// voters are replaced: the view.Electorate, which decides the changes of a group, asks awaited about each dead voter. The
-// other keeps the lead from being handed over too eagerly, because blocks wait during each hand-over.
+// This file contains two timers of the goroutine that reconfigures the logs (reconfigure.go). The first gives a lost zone time to come
+// back before its voters are replaced: the view.Electorate, which decides the changes to a group, calls isAwaited for each dead
+// voter. The second keeps the leadership from being transferred too eagerly, because transactions wait during each transfer.
 
-// HandOverAgain is how long a leader waits after it has failed to hand the lead over. Blocks wait while it tries.
+// HandOverAgain is how long a leader waits after a failed leadership transfer. Transactions wait during each attempt.
 const HandOverAgain = 5 * time.Second
 
 // ZoneTime is how long a ledger waits for a lost zone before it replaces its replicas there. The ledgers wait for different
@@ -26,71 +26,71 @@ func ZoneTime(ledger int) time.Duration {
 	return shortest + time.Duration(ledger%12)*shortest/6
 }
 
-// noteDeaths remembers since when each member is dead, as far as this silo has seen. It keeps nothing in a cluster without
-// zones.
-func (d *Driver) noteDeaths() {
+// recordDeaths records when each dead member died, as far as this silo has seen. It records nothing in a cluster without zones.
+func (d *Driver) recordDeaths() {
 	var died map[view.SiloID]time.Time
 	if t := d.Membership.views.Current(); t.Zoned() {
 		died = map[view.SiloID]time.Time{}
 		for _, o := range t.Members {
 			if !o.Alive() {
-				died[o.ID] = cmp.Or(d.died[o.ID], time.Now())
+				died[o.ID] = cmp.Or(d.diedAt[o.ID], time.Now())
 			}
 		}
 	}
 
-	d.died = died
+	d.diedAt = died
 }
 
-// awaited is view.Electorate.Awaited: whether a dead store is still waited for. A death that noteDeaths has not seen yet is
-// new. The logs that all silos have wait for the shortest ZoneTime.
-func (d *Driver) awaited(id view.SiloID) bool {
-	since, seen := d.died[id]
+// isAwaited implements view.Electorate.Awaited: it reports whether the leader still waits for a dead store. A death that
+// recordDeaths has not seen yet counts as recent. The logs that all silos have wait for the shortest ZoneTime.
+func (d *Driver) isAwaited(id view.SiloID) bool {
+	since, seen := d.diedAt[id]
 	return !seen || time.Since(since) < ZoneTime(0)
 }
 
-// successor is the voter that a leader wants to hand over to.
+// successor is the voter to which a leader wants to transfer its leadership.
 type successor struct {
-	id          view.SiloID
-	since, seen time.Time // since when it has been the choice, and when it last was
-	tried       time.Time // when this silo last handed the lead to anybody
+	id                view.SiloID
+	since, lastChosen time.Time // when it first became the choice, and when it was last chosen
+	lastAttempt       time.Time // when this silo last tried to transfer the leadership to any silo
 }
 
-// handLead hands the lead of a group to e.Successor. That is e.Wanted, the silo on which the ledger's grains are placed, or
-// else a voter in the leaders' zone. Such a voter must have been the choice for HandOverAgain. So a silo that has just given
-// the lead away, to stop, does not get it back. e.Wanted need not wait, because a silo that stops has no grains. Nor does a
-// diskless leader wait: it may be one of the last two voters, and its crash would then stop the log permanently.
-func (d *Driver) handLead(ctx context.Context, group *consensus.Group, members consensus.Members, e view.Electorate) {
+// transferLeadership transfers the leadership of a group to e.Successor. That is e.Wanted, the silo on which the ledger's grains
+// are placed, or else a voter in the leaders' zone. Such a voter must have been the choice for HandOverAgain, so that a silo
+// which has just given up the leadership in order to stop does not get it back. e.Wanted need not wait, because a stopping silo
+// has no grains. A diskless leader does not wait either: it may be one of the last two voters, and its crash would then stop the
+// log permanently.
+func (d *Driver) transferLeadership(ctx context.Context, group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
-	h := d.successors[group]
+	candidate := d.successors[group]
 	now := time.Now()
 
 	if !ok {
-		d.successors[group] = successor{tried: h.tried}
+		d.successors[group] = successor{lastAttempt: candidate.lastAttempt}
 		return
 	}
 
-	// The wait begins anew for another choice, or after a gap in which handLead was not called.
-	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
-		h.id = id
-		h.since = now
+	// The wait restarts for a different choice, or after a gap in which transferLeadership was not called.
+	if candidate.id != id || now.Sub(candidate.lastChosen) > HandOverAgain/2 {
+		candidate.id = id
+		candidate.since = now
 	}
 
-	fit := id == e.Wanted || !e.Table.MayVote(e.Leader) || now.Sub(h.since) >= HandOverAgain
-	h.seen = now
-	if !fit || now.Sub(h.tried) < HandOverAgain {
-		d.successors[group] = h
+	isReady := id == e.Wanted || !e.Table.MayVote(e.Leader) || now.Sub(candidate.since) >= HandOverAgain
+	candidate.lastChosen = now
+	if !isReady || now.Sub(candidate.lastAttempt) < HandOverAgain {
+		d.successors[group] = candidate
 		return
 	}
 
-	d.successors[group] = successor{tried: now}
+	d.successors[group] = successor{lastAttempt: now}
 	if !d.Membership.Reaches(ctx, id) {
 		return
 	}
 
-	to, _ := members.Find(string(id))
+	target, _ := members.Find(string(id))
 	faults.Pause("membership/lead-handed-to-successor")
-	if err := group.HandTo(to.Server); err != nil {
-		d.Membership.log.Info("the lead could not be handed over", "group", group.ClusterID(), "to", to.ID, "error", err)
+	if err := group.HandTo(target.Server); err != nil {
+		d.Membership.log.Info("cannot transfer the leadership", "group", group.ClusterID(), "to", target.ID, "error", err)
 	}
 }

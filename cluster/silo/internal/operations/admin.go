@@ -29,13 +29,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file drains and removes silos. Orders.Serve calls it when it has checked the sender. Each order is refused if it
-// would lose data or a majority. A reply with link.AdminLater tells siloctl to ask again.
+// This file drains and removes silos. Orders.Serve calls it after checking the sender. A request is refused if it would lose data
+// or a majority. A reply with link.AdminLater tells siloctl to ask again.
 //
-// A drain makes a running silo give its slots away and stop. A removal takes a store out for good, and is refused:
-//
-//  - while its silo lives, or has the only copy of the events of streams, unless the order has Force;
-//  - if the membership log, ledger 0 or another ledger would have no majority that answers. Force does not change that.
+// A drain makes a running silo hand over its slots and stop. A removal takes a store out of the cluster permanently, and is
+// refused:
+//   - while its silo is alive, or has the only copy of the events of streams, unless the request has Force;
+//   - if the membership log, ledger 0 or another ledger would be left without a responsive majority. Force does not override
+//     that.
 
 // Config is what [Admin] depends on.
 type Config struct {
@@ -47,46 +48,47 @@ type Config struct {
 	Letters        *deadletter.Store
 	Backfill       *backfill.Service
 	Hosts          *hosts.Hosts
-	Events         wire.EventLog // of streams; nil if there are none
+	Events         wire.EventLog // the events of streams; nil if there are no streams
 	Rights         *rights.Rights
 	Files          *files.Files
 	Directory      *logins.Directory // nil without global variables
-	Activity       *activity.Log     // nil without a live page
+	Activity       *activity.Log     // nil without a dashboard (package live)
 	HasStreams     bool              // Config.Streams is set
-	Drain          func()            // has the silo leave
-	SetAside       func() []string   // lists the directories that Config.Rejoin has left
+	Drain          func()            // makes the silo leave
+	SetAside       func() []string   // lists the old directories that Config.Rejoin has left behind
 
 	// As in silo.Config.
 	Lease    time.Duration
 	Accounts deletions.Plan
 }
 
-// Admin carries out the orders that require a member of a cluster.
+// Admin executes the administrators' requests that require the silo to be a member of a cluster.
 type Admin struct {
 	Config
 	// Deleter deletes accounts.
 	Deleter *deletions.Deleter
 
-	purging   chan struct{}  // one: a lock, held while files are replaced
-	lastVisit lingeringVisit // guarded by purging
+	purgeLock chan struct{}  // capacity 1: a lock, held while files are replaced
+	lastVisit lingeringVisit // guarded by purgeLock
 	swept     commit.Vector  // the erasures of other regions for which FollowErasures has dropped the kept replies
 }
 
 // New returns the Admin of an incarnation. It starts nothing.
 func New(c Config) *Admin {
-	s := &Admin{Config: c, purging: make(chan struct{}, 1)}
+	s := &Admin{Config: c, purgeLock: make(chan struct{}, 1)}
 	s.Deleter = deletions.New(c.Accounts, c.Hosts, s)
 	return s
 }
 
-// IsRetired says that nobody needs to wait for the variables of a dead member: it has handed them over, or was removed.
+// IsRetired reports whether nobody needs to wait for the variables of a dead member, because it has handed them over or was
+// removed.
 func (s *Admin) IsRetired(m view.Member) bool {
 	stores, _ := s.Ledgers.MembershipLog.Members()
 	_, member := stores.Find(string(m.ID))
 	return !member && stores.Version != 0 || s.Rights.HasHandedOver(m)
 }
 
-// drain has this silo leave.
+// drain makes this silo leave the cluster.
 func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	table := s.Self.Views.Current()
 	own, ok := table.Has(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation})
@@ -97,16 +99,16 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 		return access.Refused(link.AdminLater, "silo %s is joining its cluster", s.Self.Addr)
 	}
 
-	if alone := hostedAlone(table, own); own.State == view.Active && len(alone) > 0 {
+	if exclusive := exclusivelyHostedKinds(table, own); own.State == view.Active && len(exclusive) > 0 {
 		return access.Refused(link.AdminAlone,
-			"no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(alone, ", "))
+			"no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(exclusive, ", "))
 	}
 	if own.State == view.Active && isOnlyPossibleVoter(table, own) {
 		return access.Refused(link.AdminAlone,
 			"no other active silo has a data directory, so none can take this silo's vote. Start one of those that have one first")
 	}
-	if no := s.keepsEvents(s.Self.ID); no != nil {
-		return no
+	if rejection := s.checkEventCopies(s.Self.ID); rejection != nil {
+		return rejection
 	}
 
 	s.Self.Log.Info("an administrator has this silo leave", "from", from.Addr, "principal", from.Principal)
@@ -114,8 +116,8 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	return &link.AdminReply{Status: link.AdminOK}
 }
 
-// isOnlyPossibleVoter reports whether other silos are active, and none of them may vote. They would stop without this silo.
-// If it is the only one with a disk, they get the votes when it leaves.
+// isOnlyPossibleVoter reports whether other silos are active, and none of them may vote. They would stop without this silo. If
+// this silo is the only one with a disk, the others get the votes when it leaves.
 func isOnlyPossibleVoter(table *view.Table, own view.Member) bool {
 	others := slices.DeleteFunc(table.Living(), func(o view.Member) bool { return o.ID == own.ID || o.State != view.Active })
 	mayVote := func(o view.Member) bool { return table.MayVote(o.ID) }
@@ -123,23 +125,23 @@ func isOnlyPossibleVoter(table *view.Table, own view.Member) bool {
 	return table.Disks() > 1 && len(others) > 0 && !slices.ContainsFunc(others, mayVote)
 }
 
-// hostedAlone lists what nobody could take from a silo: the kinds that no other active one hosts.
-func hostedAlone(table *view.Table, own view.Member) (alone []string) {
+// exclusivelyHostedKinds returns the kinds that no silo could take over from own, because no other active silo hosts them.
+func exclusivelyHostedKinds(table *view.Table, own view.Member) (kinds []string) {
 	for _, kind := range own.Kinds {
 		if !slices.ContainsFunc(table.Members, func(o view.Member) bool { return o.ID != own.ID && o.State == view.Active && o.Hosts(kind) }) {
-			alone = append(alone, kind)
+			kinds = append(kinds, kind)
 		}
 	}
 
-	return alone
+	return kinds
 }
 
-// removeStore takes a store out of the cluster for good. Only the leader of the membership log does that, and other silos
-// pass the order on. The leader only marks the store as expelled, and then removes it step by step, which the asker sees in
-// reports. A new leader does not know the mark, so it is asked again.
+// removeStore takes a store out of the cluster permanently. Only the leader of the membership log does that, so other silos
+// forward the request. The leader only marks the store as expelled, and then removes it step by step, which the caller can follow
+// in reports. A new leader does not know of the mark, so the caller asks again.
 func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	if !s.Ledgers.MembershipLog.IsLeader() {
-		return s.passOn(ctx, r)
+		return s.forwardToLeader(ctx, r)
 	}
 
 	members, _ := s.Ledgers.MembershipLog.Members()
@@ -147,29 +149,29 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	store, inLog := members.Find(string(r.Silo))
 	switch {
 	case !inView && !inLog:
-		return access.Refused(link.AdminUnknown, "no store %s is a member: it was removed, or never let in", r.Silo)
+		return access.Refused(link.AdminUnknown, "no store %s is a member: it was removed, or never admitted", r.Silo)
 	case inView && known.Alive() && !r.Force:
 		return access.Refused(link.AdminLiving, "silo %s is %s: drain it first; if it cannot be reached, "+
 			"wait until the others have found it dead, or force the removal, which cuts its calls off", known.Addr, known.State)
 	}
 
 	if !r.Force {
-		if no := s.keepsEvents(r.Silo); no != nil {
-			return no
+		if rejection := s.checkEventCopies(r.Silo); rejection != nil {
+			return rejection
 		}
 	}
 
-	data, _ := s.Ledgers.LedgerLog.Members()
-	inLedger, _ := data.Find(string(r.Silo))
+	ledgerMembers, _ := s.Ledgers.LedgerLog.Members()
+	inLedger, _ := ledgerMembers.Find(string(r.Silo))
 	if store.Voter || inLedger.Voter {
 		// A voter counts as missing if it has not answered for half a lease.
 		since := time.Now().Add(-s.Lease / 2)
-		if missing, few := minority(string(s.Self.ID), string(r.Silo), since, members, data); few {
-			return s.tooFew(missing, s.Membership.LedAt(since))
+		if missing, lacksMajority := checkMajority(string(s.Self.ID), string(r.Silo), since, members, ledgerMembers); lacksMajority {
+			return s.refuseNoMajority(missing, s.Membership.LedAt(since))
 		}
 	}
 
-	if err := s.Ledgers.Needs(ctx, r.Silo); err != nil { // it may be an election, so the administrator asks again for a while
+	if err := s.Ledgers.Needs(ctx, r.Silo); err != nil { // the cause may be an election, so siloctl retries for a while
 		return access.Refused(link.AdminLater, "%v. Start the silos that are down, and wait until siloctl status shows the ledger healthy", err)
 	}
 
@@ -178,7 +180,7 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 		if err := s.Ledgers.MembershipLog.StepDown(); err != nil {
 			return access.Refused(link.AdminLater, "silo %s leads the membership log, and cannot hand that over: %v", s.Self.Addr, err)
 		}
-		return access.Refused(link.AdminLater, "silo %s has handed over the lead of the membership log", s.Self.Addr)
+		return access.Refused(link.AdminLater, "silo %s has handed over the leadership of the membership log", s.Self.Addr)
 	}
 
 	if !s.Membership.Expel(r.Silo) {
@@ -189,11 +191,11 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	return &link.AdminReply{Status: link.AdminOK}
 }
 
-// minority says whether the membership log (views) or ledger 0 would lack a living majority without one store. It also lists
-// the voters that have been silent since a time. It runs on the leader of the membership log, which hears all members of
-// that log but may not lead the ledger. So a voter that is only in the ledger may count as missing.
-func minority(self, without string, since time.Time, views, ledger consensus.Members) (missing []string, few bool) {
-	for _, log := range []consensus.Members{views, ledger} {
+// checkMajority reports whether the membership log or ledger 0 would lack a live majority without one store. It also lists the
+// voters that have been silent since the given time. It runs on the leader of the membership log, which hears from all members of
+// that log, but may not lead the ledger. So a voter that is only in the ledger may count as missing.
+func checkMajority(self, without string, since time.Time, logMembers, ledger consensus.Members) (missing []string, lacksMajority bool) {
+	for _, log := range []consensus.Members{logMembers, ledger} {
 		voters, lost := 0, 0
 		for _, m := range log.List {
 			if !m.Voter || m.ID == without {
@@ -201,7 +203,7 @@ func minority(self, without string, since time.Time, views, ledger consensus.Mem
 			}
 
 			voters++
-			known, _ := views.Find(m.ID)
+			known, _ := logMembers.Find(m.ID)
 			if m.ID == self || m.LastContact.After(since) || known.LastContact.After(since) {
 				continue
 			}
@@ -216,16 +218,16 @@ func minority(self, without string, since time.Time, views, ledger consensus.Mem
 			}
 		}
 
-		few = few || 2*(voters-lost) <= voters
+		lacksMajority = lacksMajority || 2*(voters-lost) <= voters
 	}
 
-	return missing, few
+	return missing, lacksMajority
 }
 
-// tooFew refuses a removal after which a majority would be missing. Only the leader hears from the others, so one that
-// has not led for that long cannot say who does not answer.
-func (s *Admin) tooFew(missing []string, led bool) *link.AdminReply {
-	if !led {
+// refuseNoMajority refuses a removal that would leave no majority. Only the leader hears from the other silos, so a silo that has
+// not led for long enough cannot tell which of them do not answer.
+func (s *Admin) refuseNoMajority(missing []string, ledLongEnough bool) *link.AdminReply {
+	if !ledLongEnough {
 		return access.Refused(link.AdminLater, "silo %s has just begun to lead the membership log, and has not heard from %s yet", s.Self.Addr, orNone(missing))
 	}
 	return access.Refused(link.AdminMajority,
@@ -239,9 +241,9 @@ func orNone(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// passOn has the leader of the membership log do what is asked for. Passed marks the request, so that it is passed on only
+// forwardToLeader forwards a request to the leader of the membership log. It sets Passed, so that the request is forwarded only
 // once.
-func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminReply {
+func (s *Admin) forwardToLeader(ctx context.Context, r *link.AdminRequest) *link.AdminReply {
 	leader, ok := s.Ledgers.MembershipLog.Leader()
 	switch {
 	case r.Passed:
@@ -255,9 +257,9 @@ func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminRep
 		return access.Refused(link.AdminLater, "the address of the membership log's leader: %v", err)
 	}
 
-	passed := *r
-	passed.Passed = true
-	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmin, passed.Append(nil))
+	forwarded := *r
+	forwarded.Passed = true
+	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmin, forwarded.Append(nil))
 	if err != nil {
 		return access.Refused(link.AdminLater, "silo %s, which leads the membership log, does not answer: %v", addr, err)
 	}
@@ -270,8 +272,8 @@ func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminRep
 	return reply
 }
 
-// keepsEvents refuses an administrator's order that would take away the only copy of the events; nil if it does not.
-func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
+// checkEventCopies returns a refusal if removing a store would take away the only copy of the events, and otherwise nil.
+func (s *Admin) checkEventCopies(store view.SiloID) *link.AdminReply {
 	if !s.HasStreams {
 		return nil
 	}
@@ -287,10 +289,10 @@ func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
 		return nil
 	}
 
-	switch alone, err := keeper.KeepsAlone(string(store)); {
+	switch hasOnlyCopy, err := keeper.KeepsAlone(string(store)); {
 	case err != nil:
 		return access.Refused(link.AdminLater, "the events of streams may still need it: %v", err)
-	case alone:
+	case hasOnlyCopy:
 		return access.Refused(link.AdminAlone, "it has the only copy of the events of streams, and of states that are kept with them. "+
 			"Keep it running until they have moved to the other silos. A forced removal gives them up")
 	}
@@ -301,9 +303,9 @@ func (s *Admin) keepsEvents(store view.SiloID) *link.AdminReply {
 // ServeMigrations is the handler of link.ServiceMigrations.
 func (s *Admin) ServeMigrations(ctx context.Context, from actor.Peer, _ []byte) ([]byte, error) {
 	if s.Membership.IsServing() && s.Administrators.Include(from) {
-		soon, cancel := context.WithTimeout(ctx, identity.AskTimeout)
+		refreshCtx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 		defer cancel()
-		s.Backfill.Refresh(soon)
+		s.Backfill.Refresh(refreshCtx)
 	}
 
 	all := s.Backfill.Report()

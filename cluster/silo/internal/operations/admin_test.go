@@ -30,7 +30,7 @@ func TestNoLogLosesItsMajority(t *testing.T) {
 
 	since := now.Add(-time.Second)
 	few := func(views, ledger consensus.Members) bool {
-		_, few := minority("self", "gone", since, views, ledger)
+		_, few := checkMajority("self", "gone", since, views, ledger)
 		return few
 	}
 
@@ -46,14 +46,14 @@ func TestNoLogLosesItsMajority(t *testing.T) {
 	led.List[1].LastContact = time.Time{} // another leads the ledger
 	require.False(t, few(all, led), "the leader of the views hears it")
 
-	missing, _ := minority("self", "gone", since, log("self", "dead", "gone"), log("dead", "gone"))
+	missing, _ := checkMajority("self", "gone", since, log("self", "dead", "gone"), log("dead", "gone"))
 	require.Equal(t, []string{"dead:1"}, missing)
 }
 
-// Who has just begun to lead has heard from nobody yet, and does not call anybody missing.
+// A silo that has just become the leader has heard from no other silo yet, and does not report any as missing.
 func TestANewLeaderCallsNobodyMissing(t *testing.T) {
 	t.Parallel()
 	s := &Admin{Config: Config{Self: &identity.Self{Config: identity.Config{Addr: "a:1"}}}}
-	require.Equal(t, link.AdminLater, s.tooFew([]string{"b:1"}, false).Status)
-	require.Equal(t, link.AdminMajority, s.tooFew([]string{"b:1"}, true).Status)
+	require.Equal(t, link.AdminLater, s.refuseNoMajority([]string{"b:1"}, false).Status)
+	require.Equal(t, link.AdminMajority, s.refuseNoMajority([]string{"b:1"}, true).Status)
 }

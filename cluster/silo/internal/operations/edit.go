@@ -10,22 +10,22 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes the dashboard's edits of single records, by the same steps as the puts of siloctl.
+// This file applies the dashboard's edits of single records, with the same steps as the puts of siloctl.
 
-// Put stores a record if its tag names the stored value. It passes a grains.State on to the silo that has the grain.
+// Put stores a record if its tag matches the stored value. It forwards a grains.State to the silo that hosts the grain.
 func (s *Admin) Put(ctx context.Context, from actor.Peer, r records.Record) records.Done {
-	order := records.Put{Rule: records.Rule{Strict: true}, Records: []records.Record{r}}
-	all, err := putting{Admin: s, Rule: order.Rule, from: from}.putAll(ctx, order.Records)
+	request := records.Put{Rule: records.Rule{Strict: true}, Records: []records.Record{r}}
+	results, err := putRequest{Admin: s, Rule: request.Rule, from: from}.putAll(ctx, request.Records)
 	if err != nil {
 		return failure(err)
 	}
 
-	holder, isElsewhere := s.Self.Views.Current().At(all[0].Elsewhere)
-	if all[0].Elsewhere == "" || !isElsewhere {
-		return all[0]
+	holder, isElsewhere := s.Self.Views.Current().At(results[0].Elsewhere)
+	if results[0].Elsewhere == "" || !isElsewhere {
+		return results[0]
 	}
 
-	reply, err := s.AskSilo(ctx, holder.ID, records.Request{Put: &order})
+	reply, err := s.AskSilo(ctx, holder.ID, records.Request{Put: &request})
 	switch {
 	case err != nil:
 		return records.Done{Detail: err.Error(), Unknown: !errors.Is(err, actor.ErrNotExecuted)}
@@ -36,7 +36,7 @@ func (s *Admin) Put(ctx context.Context, from actor.Peer, r records.Record) reco
 	return reply.Puts[0]
 }
 
-// RemoveEntry removes an entry of a map or a set if its tag names the stored value.
+// RemoveEntry removes an entry of a map or a set if its tag matches the stored value.
 func (s *Admin) RemoveEntry(ctx context.Context, r records.Record) records.Done {
 	h := records.HostedAt(&s.Hosts.Engine, r.Kind)
 	if h == nil || h.Schema.Is != wire.IsVariable {

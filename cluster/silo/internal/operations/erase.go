@@ -18,37 +18,37 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file dispatches the steps of an erasure (see doc.go), and has the step that deletes what a grain has stored. The
-// files erase_*.go have the other steps, and the deletion of events, variables and stored files. Each step can be repeated.
+// This file dispatches the steps of an erasure (see doc.go), and contains the step that deletes what a grain has stored. The
+// files erase_*.go contain the other steps, and the deletion of events, variables and stored files. Each step can be repeated.
 //
-// A grain is deleted on the holder of its slot, inside Grains.Erase. That takes a turn of the grain and ends its activation,
-// so the grain saves nothing meanwhile. The state.Owner that it passes names the grain and its slot, for providers. In that
-// turn, delete:
+// A grain is deleted on the holder of its slot, inside Grains.Erase. That method takes a turn of the grain and ends its
+// activation, so the grain saves nothing in the meantime. The state.Owner that it passes identifies the grain and its slot to
+// providers. In that turn, delete:
 //
-//  1. refuses a grain that still owes durable calls, unless the order has DropCalls, or an unfinished run of a saga;
-//  2. deletes each grains.State and journal that any schema of the kind has had, at its provider;
-//  3. deletes in ledger 0 what the step find has found there (order.Found), if there are several ledgers;
-//  4. deletes the txn.State fields, the reminders and the other found states, in one block.
+//  1. refuses a grain that still has durable calls to make, unless the request has DropCalls, or that is an unfinished saga run;
+//  2. deletes each grains.State and journal that any schema of the kind has had, from its provider;
+//  3. deletes from ledger 0 what the find step found there (request.Found), if there are several ledgers;
+//  4. deletes the txn.State fields, the reminders and the other found states, in one transaction.
 
-// erasing is one step of an erasure. Erased collects its reply.
-type erasing struct {
+// erasure holds the state of one step of an erasure. Erased collects the step's reply.
+type erasure struct {
 	*Admin
 	records.Erased
-	order  records.Erase
-	grains []wire.ID
-	// families are the global ones in which another region may have erased a variable. It does not tell the keys.
+	request records.Erase
+	grains  []wire.ID
+	// families are the global families in which another region may have erased a variable. That region does not reveal the keys.
 	families []string
-	// ofAccounts says that a silo has sent the step for deleted accounts, and no administrator.
-	ofAccounts bool
+	// forAccounts reports that a silo, and not an administrator, has sent the step, for deleted accounts.
+	forAccounts bool
 }
 
-func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase, ofAccounts bool) (_ records.Erased, err error) {
-	e := &erasing{Admin: s, order: order, ofAccounts: ofAccounts}
+func (s *Admin) erase(ctx context.Context, from actor.Peer, request records.Erase, forAccounts bool) (_ records.Erased, err error) {
+	e := &erasure{Admin: s, request: request, forAccounts: forAccounts}
 	var kinds []string
-	for _, g := range order.Grains {
+	for _, g := range request.Grains {
 		id := wire.NewID(g.Kind, string(g.Key))
 		if err := grainhost.CheckKey(id, s.Hosts.Grains.MaxKey); err != nil {
 			return e.Erased, refusal{err}
@@ -61,14 +61,15 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 	}
 
 	switch {
-	case len(e.grains) > records.MostErased && !ofAccounts:
+	case len(e.grains) > records.MostErased && !forAccounts:
 		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
 	case !s.Hosts.Blocks.Deletes():
 		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
-	case ofAccounts: // The silo that has sent the step logs the whole batch.
-	case order.Step != records.StepSurvey && order.Step != records.StepCheck && order.Step != records.StepFind && order.Step != records.StepRegions:
+	case forAccounts: // The silo that has sent the step logs the whole batch.
+	case request.Step != records.StepSurvey && request.Step != records.StepCheck && request.Step != records.StepFind && request.Step != records.StepRegions:
 		slices.Sort(kinds)
-		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
+		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator erases", "step",
+			string(request.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
 			"from", from.Addr, "principal", from.Principal)
 	}
 
@@ -76,12 +77,12 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 	defer cancel()
 	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
 
-	switch order.Step {
+	switch request.Step {
 	case records.StepSurvey:
 		err = e.survey(ctx)
 	case records.StepCheck, records.StepDelete:
 		for i := 0; i < len(e.grains) && err == nil; i++ {
-			err = e.delete(ctx, e.grains[i], order.Step == records.StepCheck)
+			err = e.delete(ctx, e.grains[i], request.Step == records.StepCheck)
 		}
 	case records.StepFind: // the first step that has all keys
 		err = e.checkAliases(ctx)
@@ -110,8 +111,8 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase,
 	return e.Erased, err
 }
 
-// delete deletes all that a grain has stored, also in fields that the application has dropped.
-func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error {
+// delete deletes everything that a grain has stored, even in fields that the application has dropped.
+func (e *erasure) delete(ctx context.Context, id wire.ID, onlyCheck bool) error {
 	if e.Hosts.Kinds[id.Kind()].Variable() != nil {
 		return e.deleteVariable(ctx, id, onlyCheck)
 	}
@@ -124,19 +125,19 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {
 		return err
 	}
-	if err := e.holds(id); err != nil {
+	if err := e.checkHolder(id); err != nil {
 		return err
 	}
 
-	if k.Schema.Is == wire.IsStream { // and then the grain that publishes for the key
+	if k.Schema.Is == wire.IsStream { // delete the events, and then the grain that publishes for the key
 		if err := e.deleteEvents(ctx, id, onlyCheck); err != nil || onlyCheck {
 			return err
 		}
 	}
 
-	var outside []state.Provider
+	var external []state.Provider
 	if slices.ContainsFunc(k.States(), func(p *records.Part) bool { return p.Is != wire.IsTxnState }) {
-		outside, err = e.outside(ctx, id.Kind())
+		external, err = e.externalProviders(ctx, id.Kind())
 		if err != nil {
 			return err
 		}
@@ -149,33 +150,34 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	}
 
 	if onlyCheck {
-		return e.checkSettled(ctx, k, id, numbers)
+		return e.checkNoPendingWork(ctx, k, id, numbers)
 	}
 	if err := e.unlink(ctx, id); err != nil {
 		return err
 	}
 
-	if len(outside) > 0 {
-		e.remainsOutside("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind())
+	if len(external) > 0 {
+		e.reportExternalData("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools",
+			id.Kind())
 	}
 
-	return e.Hosts.Grains.Erase(ctx, id, func(by state.Owner) error {
-		if err := e.checkSettled(ctx, k, id, numbers); err != nil { // the grain may have run since the check
+	return e.Hosts.Grains.Erase(ctx, id, func(owner state.Owner) error {
+		if err := e.checkNoPendingWork(ctx, k, id, numbers); err != nil { // the grain may have run since the check
 			return err
 		}
 
 		for _, p := range k.States() {
 			if p.Is == wire.IsTxnState {
 				numbers = append(numbers, p.Number)
-			} else if err := e.deleteDurable(ctx, by, p); err != nil {
+			} else if err := e.deleteDurable(ctx, owner, p); err != nil {
 				return err
 			}
 		}
 
 		var saved []uint32
-		for _, f := range e.order.Found { // with fields that were dropped before there were schemas
+		for _, f := range e.request.Found { // includes fields that were dropped before schemas were recorded
 			switch {
-			// numbers has the reminders already, and the records of silos are not deleted here.
+			// numbers already includes the reminders, and the records of silos are not deleted here.
 			case f.Number == wire.ReminderState || !commit.OfApplication(f.Number):
 			case f.Ledger == 0 && e.Ledgers.Layout.Count > 0:
 				saved = append(saved, f.Number)
@@ -184,7 +186,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 			}
 		}
 
-		if err := e.deleteSaved(ctx, by, saved); err != nil {
+		if err := e.deleteSaved(ctx, owner, saved); err != nil {
 			return err
 		}
 
@@ -193,12 +195,12 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	})
 }
 
-// kindOf returns the kind of a grain with all schemas that have run, if this silo hosts it.
-func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error) {
-	switch own, err := e.hosts(id.Kind()); {
+// kindOf returns the kind of a grain, with all schemas that were ever deployed. It fails unless this silo hosts the kind.
+func (e *erasure) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error) {
+	switch isLocal, err := e.hostsKind(id.Kind()); {
 	case err != nil:
 		return nil, err
-	case !own || e.Hosts.Kinds[id.Kind()].Grain() == nil:
+	case !isLocal || e.Hosts.Kinds[id.Kind()].Grain() == nil:
 		return nil, refusal{fmt.Errorf("no silo hosts grains of the kind %.100s: start one", id.Kind())}
 	}
 
@@ -211,7 +213,7 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 		return nil, err
 	}
 
-	k, err := records.NewCatalog(known).Erasable(e.wholeName(id.Kind()))
+	k, err := records.NewCatalog(known).Erasable(e.catalogName(id.Kind()))
 	if err != nil {
 		return nil, refusal{err}
 	}
@@ -219,10 +221,10 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	return k, nil
 }
 
-// checkSettled refuses a grain that has work left. It reads the dead letters last. A failed call becomes a letter before it
-// leaves the grain's reminders, so in this order the call shows in one of the two.
-func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
-	if _, err := e.read(ctx, k, id, numbers); err != nil || e.order.DropCalls {
+// checkNoPendingWork refuses a grain that has work left. It reads the dead letters last. A failed call becomes a dead letter
+// before it leaves the grain's reminders, so in this order the call appears in at least one of the two.
+func (e *erasure) checkNoPendingWork(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
+	if _, err := e.readVersions(ctx, k, id, numbers); err != nil || e.request.DropCalls {
 		return err
 	}
 	if err := e.Backfill.States.CatchUp(ctx); err != nil {
@@ -236,23 +238,24 @@ func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID,
 	return nil
 }
 
-// owes says whether the reminders of a grain may have a durable call that is still to be made. Such a call is a reminder
-// with Post, and its To is zero if the grain calls itself. The calls of a saga's run to itself only drive it, and do not
-// count. Nor do delayed calls, which are erased like reminders: they call the erased grain, perhaps in years.
-func (e *erasing) owes(k *records.Kind, id wire.ID, reminders []byte) bool {
+// hasPendingCalls reports whether the reminders of a grain may have a durable call that is still to be made. Such a call is a
+// reminder with Post, and its To is zero if the grain calls itself. A saga run's calls to itself only drive the run, and do not
+// count. Nor do delayed calls, which are erased like reminders: they call the erased grain, perhaps years from now.
+func (e *erasure) hasPendingCalls(k *records.Kind, id wire.ID, reminders []byte) bool {
 	all, err := wire.ReminderCodec.Decode(reminders)
 	return err != nil || slices.ContainsFunc(all, func(r wire.Reminder) bool {
 		return r.Post && !r.IsDelayed() && (k.Schema.Is != wire.IsSaga || !r.To.IsZero()) && !e.Hosts.Reminders.Finished(id, r.ID)
 	})
 }
 
-// deleteSaved deletes states of a grain that are in ledger 0, in one block. The block also reads the record by which this
-// silo has claimed the grain's slot, as a save does. Without that read, the block would be routed to the grain's own ledger.
-func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uint32) error {
+// deleteSaved deletes states of a grain that are in ledger 0, in one transaction. The transaction also reads the record by which
+// this silo has claimed the grain's slot, as a save does. Without that read, the transaction would be routed to the grain's own
+// ledger.
+func (e *erasure) deleteSaved(ctx context.Context, owner state.Owner, numbers []uint32) error {
 	var reads []commit.Read
 	var writes []commit.Write
 	for _, number := range numbers {
-		key := commit.StateKey{Grain: by.Grain, State: number}
+		key := commit.StateKey{Grain: owner.Grain, State: number}
 		reply, err := e.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Key: key})
 		if err != nil {
 			return err
@@ -267,7 +270,7 @@ func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uin
 		return nil
 	}
 
-	claim := commit.StateKey{Grain: wire.NewID(by.Grain.Kind(), strconv.Itoa(by.Slot)), State: commit.SlotState}
+	claim := commit.StateKey{Grain: wire.NewID(owner.Grain.Kind(), strconv.Itoa(owner.Slot)), State: commit.SlotState}
 	version, _, err := e.Hosts.Blocks.Load(ctx, claim)
 	if err == nil {
 		_, err = e.Hosts.Blocks.Write(ctx, append(reads, commit.Read{Key: claim, Version: version}), writes)
@@ -277,16 +280,16 @@ func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uin
 	return err
 }
 
-// deleteDurable deletes a grains.State or a journal. To save nil is to delete. A journal with segments is first marked as
-// deleted, as wire.DeleteJournal does, so a failure leaves no part that would pass for the whole. The segments then go from
-// the last to the first, because a search for them ends at the first that is missing. The mark goes last.
-func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.Part) (err error) {
-	at := e.Hosts.Grains.States
+// deleteDurable deletes a grains.State or a journal. Saving nil deletes a record. A journal with segments is first marked as
+// deleted, as wire.DeleteJournal does, so a failure cannot leave a part that looks like the whole journal. The segments are then
+// deleted from last to first, because a search for them stops at the first missing one. The mark is deleted last.
+func (e *erasure) deleteDurable(ctx context.Context, owner state.Owner, p *records.Part) (err error) {
+	provider := e.Hosts.Grains.States
 	versions := map[uint32]string{}
 	load := func(number uint32) (stored bool) {
 		var all []state.Record
 		if err == nil {
-			all, err = at.Load(ctx, by, []state.Field{{Number: number, Name: p.Name}})
+			all, err = provider.Load(ctx, owner, []state.Field{{Number: number, Name: p.Name}})
 		}
 
 		stored = err == nil && all[0].Version != ""
@@ -300,12 +303,12 @@ func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.
 
 	save := func(number uint32, value []byte) {
 		if err == nil {
-			versions[number], err = at.Save(ctx, by, state.Field{Number: number, Name: p.Name}, state.Record{Version: versions[number], Value: value})
+			versions[number], err = provider.Save(ctx, owner, state.Field{Number: number, Name: p.Name}, state.Record{Version: versions[number], Value: value})
 		}
 	}
 
 	load(p.Number)
-	var segments []uint32 // and the first that is absent: a provider may have noted its key
+	var segments []uint32 // includes the first absent segment, because a provider may have recorded its key
 	if p.Is == wire.IsJournal {
 		for number := range wire.SegmentsOf(p.Number) {
 			segments = append(segments, number)
@@ -330,8 +333,9 @@ func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.
 	return err
 }
 
-// read returns the versions of those transactional states that are stored. It refuses unfinished runs and calls.
-func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) (stored []commit.Read, _ error) {
+// readVersions returns the versions of those of the given transactional states that are stored. It refuses unfinished saga runs
+// and pending durable calls.
+func (e *erasure) readVersions(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) (stored []commit.Read, _ error) {
 	for _, number := range numbers {
 		key := commit.StateKey{Grain: id, State: number}
 		switch version, value, err := e.Hosts.Blocks.Load(ctx, key); {
@@ -343,7 +347,7 @@ func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers
 		case k.Schema.Is == wire.IsSaga && number == records.LimiterState && len(value) > 0:
 			return nil,
 				refusal{errors.New("that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
-		case number == wire.ReminderState && !e.order.DropCalls && e.owes(k, id, value):
+		case number == wire.ReminderState && !e.request.DropCalls && e.hasPendingCalls(k, id, value):
 			return nil,
 				refusal{errors.New("it keeps durable calls, which may be owed to others. Wait until siloctl get shows none, or give them up with --drop-calls")}
 		case !version.IsZero():
@@ -354,10 +358,10 @@ func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers
 	return stored, nil
 }
 
-// deleteTransactional deletes states in one block. The last read waits until each ledger has finished that.
-func (e *erasing) deleteTransactional(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
+// deleteTransactional deletes states in one transaction. The final read waits until each ledger has finished that transaction.
+func (e *erasure) deleteTransactional(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
 	for {
-		reads, err := e.read(ctx, k, id, numbers)
+		reads, err := e.readVersions(ctx, k, id, numbers)
 		if len(reads) == 0 {
 			return err
 		}
@@ -370,14 +374,14 @@ func (e *erasing) deleteTransactional(ctx context.Context, k *records.Kind, id w
 		_, err = e.Hosts.Blocks.Write(ctx, reads, writes)
 		if err == nil {
 			e.Deleted += len(writes)
-		} else if !errors.Is(err, blocks.ErrStale) {
+		} else if !errors.Is(err, txnhost.ErrStale) {
 			return err
 		}
 	}
 }
 
 // propose appends a command to a ledger, and returns a position at which it is applied.
-func (e *erasing) propose(ctx context.Context, ledger int, c commit.Erase) (uint64, error) {
+func (e *erasure) propose(ctx context.Context, ledger int, c commit.Erase) (uint64, error) {
 	reply, err := e.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Ledger: ledger, Entry: commit.EncodeEntry(c)})
 	if err != nil {
 		return 0, err

@@ -16,15 +16,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file connects package deletions with the steps of an erasure. A silo sends them in place of siloctl.
+// This file connects package deletions with the steps of an erasure. For deleted accounts, a silo sends the steps instead of
+// siloctl.
 
-// orderAccounts answers an administrator.
-func (s *Admin) orderAccounts(ctx context.Context, from actor.Peer, o records.AccountsOrder) (*records.DeletedAccounts, error) {
+// handleAccounts answers an administrator's request to delete an account, or to list deleted accounts.
+func (s *Admin) handleAccounts(ctx context.Context, from actor.Peer, o records.AccountsOrder) (*records.DeletedAccounts, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
 	if other := s.Deleter.Elsewhere(); other != "" {
-		return nil, elsewhere(other)
+		return nil, redirectError(other)
 	}
 
 	if o.Delete {
@@ -42,25 +43,26 @@ func (s *Admin) orderAccounts(ctx context.Context, from actor.Peer, o records.Ac
 	return &list, err
 }
 
-// StepAtAny implements deletions.Steps. It asks this silo first, and next any silo that an answer names.
-func (s *Admin) StepAtAny(ctx context.Context, order records.Erase) (done records.Erased, err error) {
-	next := []string{s.Self.Addr}
+// StepAtAny implements deletions.Steps. It asks this silo first, and then the other live silos, preferring any silo that an
+// answer names.
+func (s *Admin) StepAtAny(ctx context.Context, request records.Erase) (done records.Erased, err error) {
+	queue := []string{s.Self.Addr}
 	for _, m := range s.Self.Views.Current().Living() {
-		next = append(next, m.Addr)
+		queue = append(queue, m.Addr)
 	}
 
-	for asked := map[string]bool{}; len(next) > 0 && ctx.Err() == nil; {
-		addr := next[0]
-		next = next[1:]
+	for asked := map[string]bool{}; len(queue) > 0 && ctx.Err() == nil; {
+		addr := queue[0]
+		queue = queue[1:]
 		if asked[addr] {
 			continue
 		}
 
 		asked[addr] = true
 		var failure error
-		done, failure = s.stepAt(ctx, addr, records.Request{ForAccounts: &order})
-		if other, isElsewhere := errors.AsType[elsewhere](failure); isElsewhere {
-			next = slices.Insert(next, 0, string(other))
+		done, failure = s.stepAt(ctx, addr, records.Request{ForAccounts: &request})
+		if other, isElsewhere := errors.AsType[redirectError](failure); isElsewhere {
+			queue = slices.Insert(queue, 0, string(other))
 			continue
 		}
 
@@ -75,51 +77,51 @@ func (s *Admin) StepAtAny(ctx context.Context, order records.Erase) (done record
 	}
 
 	if err == nil {
-		err = errors.New("no silo can make the step at the moment")
+		err = errors.New("no silo can run the step at the moment")
 	}
 
 	return done, err
 }
 
 // StepAtAll implements deletions.Steps.
-func (s *Admin) StepAtAll(ctx context.Context, order records.Erase) (map[string]records.Erased, error) {
-	return s.stepAtAll(ctx, records.Request{ForAccounts: &order})
+func (s *Admin) StepAtAll(ctx context.Context, request records.Erase) (map[string]records.Erased, error) {
+	return s.stepAtAll(ctx, records.Request{ForAccounts: &request})
 }
 
-// findAliases lists all principals of the person who has the order's principal.
-func (e *erasing) findAliases(ctx context.Context) error {
-	if !e.isLinkedLogin(wire.NewID(logins.UserKind, e.order.Principal)) {
+// findAliases lists all principals of the person who has the request's principal.
+func (e *erasure) findAliases(ctx context.Context) error {
+	if !e.isLinkedLogin(wire.NewID(logins.UserKind, e.request.Principal)) {
 		return nil
 	}
 
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	shared, err := e.openLogins(ctx)
 	if err == nil {
-		e.Aliases, err = shared.Aliases(ctx, e.order.Principal)
+		e.Aliases, err = shared.Aliases(ctx, e.request.Principal)
 	}
 
 	return err
 }
 
-// endLogin ends the login of the order's principal, if package login has made it, and its sessions.
-func (e *erasing) endLogin(ctx context.Context) error {
-	id := wire.NewID(logins.UserKind, e.order.Principal)
-	switch own, err := e.hosts(id.Kind()); {
-	case !logins.IsPrincipal(id.Key()) || !own && err == nil:
+// endLogin ends the sessions of the request's principal, and also its login if package login created it.
+func (e *erasure) endLogin(ctx context.Context) error {
+	id := wire.NewID(logins.UserKind, e.request.Principal)
+	switch isLocal, err := e.hostsKind(id.Kind()); {
+	case !logins.IsPrincipal(id.Key()) || !isLocal && err == nil:
 		return wire.Revoke(ctx, &e.Hosts.Engine, id.Key())
 	case err != nil:
 		return err
 	}
 
 	err := e.unlink(ctx, id)
-	e.Remains = nil // The step delete repeats this, and reports what remains then.
+	e.Remains = nil // The delete step repeats this, and reports what remains then.
 	return err
 }
 
-// remainsOutside reports data that stays outside of the cluster, however often the erasure is repeated. An account must not
-// wait for that, so its erasure logs a warning instead.
-func (e *erasing) remainsOutside(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); e.ofAccounts {
+// reportExternalData reports data that stays outside the cluster, however often the erasure is repeated. The deletion of an
+// account must not wait for such data, so its erasure logs a warning instead.
+func (e *erasure) reportExternalData(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); e.forAccounts {
 		e.Self.Log.Warn("the erasure of a deleted account leaves data outside of the cluster", "advice", text)
 	} else {
 		e.Remains = append(e.Remains, text)

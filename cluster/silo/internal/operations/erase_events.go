@@ -11,17 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// wholeName returns the name by which a records.Catalog finds exactly this kind. A stream needs a prefix for that.
-func (e *erasing) wholeName(kind string) string {
+// catalogName returns the name by which a records.Catalog finds exactly this kind. A stream needs a prefix for that.
+func (e *erasure) catalogName(kind string) string {
 	if e.Hosts.Kinds[kind].Events() != nil {
 		return records.StreamPrefix + kind
 	}
 	return kind
 }
 
-// deleteEvents deletes the events of one key of a stream. It also takes the key out of the stored progress of subscriptions
-// whose methods no build has any more.
-func (e *erasing) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck bool) error {
+// deleteEvents deletes the events of one key of a stream. It also removes the key from the stored progress of subscriptions whose
+// methods no build has any more.
+func (e *erasure) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck bool) error {
 	if err := e.Hosts.Deletions.Possible(); err != nil {
 		return refusal{err}
 	}
@@ -36,17 +36,17 @@ func (e *erasing) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck boo
 
 	e.Deleted += done.Events
 	e.Remains = append(e.Remains, fmt.Sprintf("the events of %s are deleted, but their bytes may stay in the files of their provider, and in the tables "+
-		"around grains that have published them in blocks. See \"Delete events\" in docs/publish.md", topic.Kind()))
+		"around grains that have published them in transactions. See \"Delete events\" in docs/publish.md", topic.Kind()))
 
-	var naming []commit.StateKey
+	var affected []commit.StateKey
 	e.Ledgers.Ledger.Records(func(w commit.Write) {
 		if w.Key.State == wire.EventState && !bytes.Equal(w.Value, stream.WithoutDeleted(w.Key.Grain, w.Value, topic, done.UpTo)) {
-			naming = append(naming, w.Key)
+			affected = append(affected, w.Key)
 		}
 	})
 
-	return e.Backfill.States.Directory.Change(ctx, naming, func(values [][]byte) error {
-		for i, key := range naming {
+	return e.Backfill.States.Directory.Change(ctx, affected, func(values [][]byte) error {
+		for i, key := range affected {
 			values[i] = stream.WithoutDeleted(key.Grain, values[i], topic, done.UpTo)
 		}
 		return nil

@@ -9,32 +9,33 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has the step find of an erasure. Schemas may lack fields that a grain has stored long ago, so a replica of each
-// ledger is scanned for the keys. siloctl passes what was found on to the step delete.
+// This file contains the find step of an erasure. Schemas may lack fields that a grain has stored long ago, so a replica of each
+// ledger is scanned for the keys. siloctl passes the results on to the delete step.
 
 // find lists the records of the grains in one ledger.
-func (e *erasing) find(ctx context.Context) error {
-	ledger, err := e.current(ctx, e.order.Ledger)
+func (e *erasure) find(ctx context.Context) error {
+	ledger, err := e.upToDateLedger(ctx, e.request.Ledger)
 	if err != nil {
 		return err
 	}
 
-	stored, err := storedOf(ledger.Scan, e.grains)
+	stored, err := findStoredStates(ledger.Scan, e.grains)
 	e.Found = make([][]records.Found, len(e.grains))
 	for _, key := range stored {
 		i := slices.Index(e.grains, key.Grain)
-		e.Found[i] = append(e.Found[i], records.Found{Ledger: e.order.Ledger, Number: key.State})
+		e.Found[i] = append(e.Found[i], records.Found{Ledger: e.request.Ledger, Number: key.State})
 	}
 
 	return err
 }
 
-// longestGap is how many unwanted states a scan passes on its way to the next key, before a new scan begins at that key.
-const longestGap = 1 << 15
+// maxScanGap is how many unwanted states a scan skips on its way to the next key, before a new scan begins at that key.
+const maxScanGap = 1 << 15
 
-// storedOf returns the states of some grains in a replica. The start of a scan holds up commits, so the keys of a kind share
-// one. Only a long gap starts another: a kind may be too large to read.
-func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []wire.ID) (stored []commit.StateKey, _ error) {
+// findStoredStates returns the keys of the states that a replica stores for the given grains. Starting a scan delays commits, so
+// the keys of a kind share one scan. But a kind may be too large to read completely, so a long gap between keys starts a new
+// scan.
+func findStoredStates(scan func(commit.Range, func(commit.Write) bool) error, grains []wire.ID) (stored []commit.StateKey, _ error) {
 	byKind := map[string][]string{}
 	for _, id := range grains {
 		byKind[id.Kind()] = append(byKind[id.Kind()], id.Key())
@@ -43,9 +44,9 @@ func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []w
 	for kind, keys := range byKind {
 		slices.Sort(keys)
 
-		// gap counts the unwanted states since the last wanted key. Only a scan that longestGap has ended is followed by
+		// gap counts the unwanted states since the last wanted key. Only a scan that maxScanGap has ended is followed by
 		// another.
-		for gap := longestGap; gap == longestGap; {
+		for gap := maxScanGap; gap == maxScanGap; {
 			r := commit.OfKind(kind)
 			r.From = keys[0]
 			r.Sorted = true
@@ -66,7 +67,7 @@ func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []w
 					gap++
 				}
 
-				return gap < longestGap
+				return gap < maxScanGap
 			})
 			if err != nil {
 				return nil, err

@@ -14,7 +14,7 @@ import (
 func TestKeysShareAScanUnlessTheyAreFarApart(t *testing.T) {
 	t.Parallel()
 
-	const end = 100 * longestGap
+	const end = 100 * maxScanGap
 	id := func(n int) wire.ID { return wire.NewID("k", fmt.Sprintf("%08d", n)) }
 	states := func(n int) []commit.StateKey {
 		return []commit.StateKey{{Grain: id(n), State: 1}, {Grain: id(n), State: 2}}
@@ -29,7 +29,7 @@ func TestKeysShareAScanUnlessTheyAreFarApart(t *testing.T) {
 	}
 
 	scans := 0
-	stored, err := storedOf(func(r commit.Range, each func(commit.Write) bool) error { // even keys have states
+	stored, err := findStoredStates(func(r commit.Range, each func(commit.Write) bool) error { // even keys have states
 		scans++
 		n, err := strconv.Atoi(r.From)
 		for n += n % 2; n <= end; n += 2 {

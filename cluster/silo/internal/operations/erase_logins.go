@@ -17,20 +17,20 @@ import (
 // others confirm that like the erasure of any global variable. Before they replace their files, they drop their own grains of
 // the login.
 
-// isLinkedLogin says whether an id is a principal that other regions may know.
-func (e *erasing) isLinkedLogin(id wire.ID) bool {
+// isLinkedLogin reports whether an id is a principal that other regions may know.
+func (e *erasure) isLinkedLogin(id wire.ID) bool {
 	return e.Directory != nil && id.Kind() == logins.UserKind && logins.IsPrincipal(id.Key()) &&
 		(len(e.Hosts.Regions.Linked()) > 0 || e.Hosts.Regions.Has(builtin.Logins))
 }
 
-// isSharedLogin says whether the erasure of an id reaches the other regions.
-func (e *erasing) isSharedLogin(id wire.ID) bool {
+// isSharedLogin reports whether the erasure of an id reaches the other regions.
+func (e *erasure) isSharedLogin(id wire.ID) bool {
 	return e.isLinkedLogin(id) && e.Hosts.Regions.MayShare(builtin.Logins) == nil
 }
 
-// checkAliases refuses an erasure that names only some of a person's principals. It could not add the others by itself: the
-// erasure deletes the relation, so a repetition, or the same command in another region, would miss their data.
-func (e *erasing) checkAliases(ctx context.Context) error {
+// checkAliases refuses an erasure that names only some of a person's principals. The erasure cannot add the others by itself: it
+// deletes the link between them, so a repetition, or the same command in another region, would miss their data.
+func (e *erasure) checkAliases(ctx context.Context) error {
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	for _, id := range e.grains {
 		if !e.isLinkedLogin(id) {
@@ -59,8 +59,9 @@ func (e *erasing) checkAliases(ctx context.Context) error {
 	return nil
 }
 
-// eraseLogin ends a login in all regions. If that is not possible now, it ends the login here and reports the rest.
-func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
+// eraseLogin ends a login in all regions. If that is not possible now, it ends the login in this region, and reports what
+// remains.
+func (e *erasure) eraseLogin(ctx context.Context, principal string) error {
 	regions := e.Hosts.Regions
 	now := time.Now().Unix()
 
@@ -69,23 +70,23 @@ func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
 		return err
 	}
 
-	if why := regions.MayShare(builtin.Logins); why != nil {
-		return e.eraseLoginHere(ctx, account{subject, principal}, now, why)
+	if reason := regions.MayShare(builtin.Logins); reason != nil {
+		return e.eraseLoginLocally(ctx, account{subject, principal}, now, reason)
 	}
 
-	atMajority := variable.WithLevel(ctx, variable.Majority)
-	shared, err := e.openLogins(atMajority)
+	majorityCtx := variable.WithLevel(ctx, variable.Majority)
+	shared, err := e.openLogins(majorityCtx)
 	if err != nil {
 		return err
 	}
 	if !shared.HasPublished(e.Ledgers.Ledger.Region().ID.Name) {
-		return e.eraseLoginHere(ctx, account{subject, principal}, now, errors.New("this region has yet to share its principals"))
+		return e.eraseLoginLocally(ctx, account{subject, principal}, now, errors.New("this region has yet to share its principals"))
 	}
 
-	var how wire.Dropping
-	how.At, err = shared.Erase(atMajority, principal, now)
+	var dropping wire.Dropping
+	dropping.At, err = shared.Erase(majorityCtx, principal, now)
 	if err == nil && subject != "" {
-		how, err = shared.PrepareDrop(ctx, subject, principal, how.At)
+		dropping, err = shared.PrepareDrop(ctx, subject, principal, dropping.At)
 	}
 	if err != nil {
 		return err
@@ -95,18 +96,19 @@ func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
 		e.Remains = append(e.Remains, fmt.Sprintf("region %s has yet to share its principals, so the person may have another there: erase that too", name))
 	}
 
-	e.Deleted += len(e.order.Found)
+	e.Deleted += len(e.request.Found)
 
-	return e.dropLogin(ctx, principal, how)
+	return e.dropLogin(ctx, principal, dropping)
 }
 
-// eraseLoginHere ends a login in this region only, and reports why.
+// eraseLoginLocally ends a login in this region only, and reports why.
 //
-// The leader of a ledger publishes the times of such erasures, but its pass may be under way, or begin before the login is dropped.
-// So this publishes the time too, both before the drop, after which a repetition would not find the subject, and after it.
-func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why error) error {
+// The leader of a ledger publishes the times of such erasures, but its pass may already be running, or may begin before the login
+// is dropped. So this method also publishes the time, both before and after the drop. After the drop, a repeated erasure would no
+// longer find the subject.
+func (e *erasure) eraseLoginLocally(ctx context.Context, a account, now int64, reason error) error {
 	e.Remains = append(e.Remains,
-		fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
+		fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", reason))
 	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A build without that variable cannot drop a login. Unlink does the rest.
 		return nil
 	}
@@ -116,7 +118,7 @@ func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why 
 		return err
 	}
 
-	e.Deleted += len(e.order.Found)
+	e.Deleted += len(e.request.Found)
 	err = e.dropLogin(ctx, a.principal, wire.Dropping{At: now, Unshared: true})
 	if err != nil {
 		return err
@@ -126,7 +128,7 @@ func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why 
 }
 
 // publishErasure publishes the time of an unshared erasure, if there is a subject and the directory can be written now.
-func publishErasure(ctx context.Context, e *erasing, subject string, at int64) error {
+func publishErasure(ctx context.Context, e *erasure, subject string, erasedAt int64) error {
 	if subject == "" || !e.Hosts.Regions.ServesNow(builtin.Logins) {
 		return nil
 	}
@@ -137,7 +139,7 @@ func publishErasure(ctx context.Context, e *erasing, subject string, at int64) e
 		return err
 	}
 
-	return shared.PublishErasure(ctx, subject, at)
+	return shared.PublishErasure(ctx, subject, erasedAt)
 }
 
 // dropErasedLogins drops the logins in this silo's ledgers that other regions have erased.

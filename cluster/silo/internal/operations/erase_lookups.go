@@ -11,11 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A wire.Lookup is a second kind whose grains point to those of a first, and may have personal data as their keys. An
-// erasure of a grain deletes those pointers too.
+// A wire.Lookup is a secondary kind whose grains point to the grains of a primary kind, and whose keys may be personal data.
+// Erasing a grain deletes those pointers too.
 
-// unlink deletes the states of other grains that name a grain, if its kind has a wire.Lookup.
-func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
+// unlink deletes the states of other grains that point to a grain, if its kind has a wire.Lookup.
+func (e *erasure) unlink(ctx context.Context, id wire.ID) error {
 	lookup := e.Hosts.Kinds[id.Kind()].Grain().Lookup
 	if lookup == nil {
 		return nil
@@ -32,7 +32,7 @@ func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
 	}
 
 	// Only a silo that hosts the kind knows of its lookup. The others purge without it, and report nothing.
-	for store, addr := range e.stores() {
+	for store, addr := range e.storeAddrs() {
 		if m, ok := e.Self.Views.Current().Member(view.SiloID(store)); !ok || !m.Hosts(id.Kind()) {
 			e.Remains = append(e.Remains,
 				fmt.Sprintf("silo %s does not host %s, so its files may keep what %s had of the key: give it a build with that kind, and erase again",
@@ -43,8 +43,9 @@ func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
 	return nil
 }
 
-// lookups returns the kinds in which unlink has deleted states. Their keys are not known any more, so a purge takes each whole.
-func (e *erasing) lookups() (kinds []string) {
+// lookupKinds returns the kinds in which unlink has deleted states. Their keys are no longer known, so a purge covers each of
+// these kinds completely.
+func (e *erasure) lookupKinds() (kinds []string) {
 	for _, id := range e.grains {
 		if k := e.Hosts.Kinds[id.Kind()].Grain(); k != nil && k.Lookup != nil && !slices.Contains(kinds, k.Lookup.Kind) {
 			kinds = append(kinds, k.Lookup.Kind)

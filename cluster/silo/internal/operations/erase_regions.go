@@ -17,42 +17,45 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The deletion of a global variable reaches other regions through their links, without its key. But their files still have
-// its bytes. So an erasure goes on like this:
+// The deletion of a global variable reaches other regions through their links, without its key. But their files still contain its
+// bytes. So an erasure continues like this:
 //
-//  1. In the step sweep, askRegions appends a commit.Purge with Ask. Each region applies that after the deletions.
-//  2. In each other region, the leader of ledger 0 finds it due (confirmErasures), and does what siloctl does here: it
-//     sweeps, has each silo purge (eraseForRegion), and checks the stamps. It knows no keys, so it purges whole families.
-//  3. That leader appends a commit.Purge with Done. The links bring this back, and describeRegions tells siloctl.
+//  1. In the sweep step, askRegions appends a commit.Purge with Ask. Each region applies that command after the deletions.
+//  2. In each other region, the leader of ledger 0 finds that an erasure is due (confirmErasures), and does what siloctl does in
+//     this region: it sweeps, makes each silo purge (eraseForRegion), and checks the stamps. It knows no keys, so it purges whole
+//     families.
+//  3. That leader appends a commit.Purge with Done. The links bring it back, and describeRegions reports it to siloctl.
 //
-// Erasures are counted by vectors, which have the number of an entry for each region. Region.Erasures has the last entries
-// that ask, and Region.Purged those that are carried out here. Nothing is due while Purged covers Erasures.
+// Erasures are tracked by version vectors, which hold one entry number per region. Region.Erasures holds the last entries that
+// requested an erasure, and Region.Purged holds the last ones that this region has carried out. Nothing is due while Purged
+// covers Erasures.
 
 const (
-	// erasuresEvery is how often the leader looks for erasures of other regions.
-	erasuresEvery = time.Second
-	// scrubTime bounds the wait until the log of the region has no deleted delta.
-	scrubTime = time.Minute
-	// purgeTime bounds the purge of one silo. After a failed one the leader waits, each time longer, up to longestPurgePause.
-	purgeTime, longestPurgePause = time.Hour, 10 * time.Minute
+	// erasurePollInterval is how often the leader looks for erasures of other regions.
+	erasurePollInterval = time.Second
+	// scrubTimeout bounds the wait until the log of the region has no deleted delta.
+	scrubTimeout = time.Minute
+	// purgeTimeout bounds the purge of one silo. After a failed purge, the leader uses exponential backoff, up to
+	// maxPurgeBackoff.
+	purgeTimeout, maxPurgeBackoff = time.Hour, 10 * time.Minute
 )
 
-// askRegions asks the other regions to replace their files, if one of the keys is of a global variable.
-func (e *erasing) askRegions(ctx context.Context) error {
+// askRegions asks the other regions to replace their files, if one of the keys belongs to a global variable.
+func (e *erasure) askRegions(ctx context.Context) error {
 	if err := e.describeRegions(ctx); err != nil || e.Regions == nil || !e.Regions.Global {
 		return err
 	}
 
 	// The siloctl of an earlier release does not wait for confirmations.
-	if len(e.Regions.Linked) > 0 && !e.order.AwaitsRegions {
+	if len(e.Regions.Linked) > 0 && !e.request.AwaitsRegions {
 		e.Remains = append(e.Remains, "other regions have not confirmed: use the siloctl of the silos' release")
 	}
 
 	return e.Hosts.CommandRegion(ctx, commit.Purge{Ask: true})
 }
 
-// describeRegions says which other regions there are, and which have yet to confirm.
-func (e *erasing) describeRegions(ctx context.Context) error {
+// describeRegions reports which other regions there are, and which have yet to confirm.
+func (e *erasure) describeRegions(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -78,34 +81,36 @@ func (e *erasing) describeRegions(ctx context.Context) error {
 	return nil
 }
 
-// awaitScrubbed waits until the region's log has no delta of a deleted variable. The ledger removes many of them in steps.
-func (e *erasing) awaitScrubbed(ctx context.Context) error {
-	for began := time.Now(); ; {
+// awaitScrubbed waits until the region's log has no delta of a deleted variable. If there are many, the ledger removes them in
+// steps.
+func (e *erasure) awaitScrubbed(ctx context.Context) error {
+	for start := time.Now(); ; {
 		if r := e.Ledgers.Ledger.Region(); !r.Scrubbing() {
 			return nil
 		}
-		if time.Since(began) > scrubTime || !backoff.Sleep(ctx, retirePause) {
+		if time.Since(start) > scrubTimeout || !backoff.Sleep(ctx, retirePollInterval) {
 			return errors.New("the log for other regions still has changes of deleted variables")
 		}
 	}
 }
 
-// eraseForRegion makes one step of another region's erasure on this silo.
+// eraseForRegion runs one step of another region's erasure on this silo.
 func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ records.Erased, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
 
-	e := &erasing{Admin: s}
+	e := &erasure{Admin: s}
 	err = e.survey(ctx)
-	if err != nil { // it brings the ledger up to date
+	if err != nil { // survey also brings the ledger up to date
 		return e.Erased, err
 	}
 	if step == records.StepLogins {
 		return e.Erased, s.dropErasedLogins(ctx)
 	}
 
-	// A record has its key, and so has the entry that deletes it. So all processes must have retired before any file is replaced.
+	// A process's record contains its key, and so does the entry that deletes the record. So all processes must have retired
+	// before any file is replaced.
 	var unretired []wire.ID
 	for _, kind := range s.Ledgers.Ledger.Region().Families {
 		if s.Ledgers.Ledger.HasDeleted(kind) {
@@ -113,13 +118,13 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 		}
 	}
 
-	if left := e.awaitRetired(ctx, unretired); len(left) > 0 {
-		process, _, _ := record.Split(left[0].Key())
+	if remaining := e.awaitRetired(ctx, unretired); len(remaining) > 0 {
+		process, _, _ := record.Split(remaining[0].Key())
 		return e.Erased, fmt.Errorf("process %s still has a record of a deleted key", process)
 	}
 
 	if step != records.StepPurge {
-		e.noteSetAside() // the purge would be in vain
+		e.reportSetAsideDirs() // a purge would be pointless while such directories exist
 		return e.Erased, nil
 	}
 
@@ -136,7 +141,7 @@ func (s *Admin) FollowErasures() {
 
 	life := s.Hosts.Life
 	failing := new(wire.Failing)
-	pause := erasuresEvery
+	delay := erasurePollInterval
 
 	s.Hosts.Health.Watch(func(f *wire.Findings) {
 		failing.Report(f, wire.Trouble{
@@ -145,52 +150,53 @@ func (s *Admin) FollowErasures() {
 		})
 	})
 
-	life.Repeat(erasuresEvery, func() {
-		began, err := s.confirmErasures(life.Context())
+	life.Repeat(erasurePollInterval, func() {
+		purgeStarted, err := s.confirmErasures(life.Context())
 		failing.Note(err)
 		if err == nil {
-			pause = erasuresEvery
-		} else if began {
-			backoff.Sleep(life.Context(), pause)
-			pause = backoff.Next(pause, longestPurgePause)
+			delay = erasurePollInterval
+		} else if purgeStarted {
+			backoff.Sleep(life.Context(), delay)
+			delay = backoff.Next(delay, maxPurgeBackoff)
 		}
 	})
 }
 
-// confirmErasures carries out the erasures that are due. began says that silos were asked to replace their files.
-func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
+// confirmErasures carries out the erasures that are due. purgeStarted reports that silos were asked to replace their files.
+func (s *Admin) confirmErasures(ctx context.Context) (purgeStarted bool, _ error) {
 	var foreign commit.Vector
 
 	prepare := func(ctx context.Context, due commit.Vector) error {
-		// The command that asked for an erasure here replaces this region's files itself, and reports on them.
+		// For an erasure that was requested in this region, the requesting command replaces the files itself, and reports on
+		// them.
 		r := s.Ledgers.Ledger.Region()
-		foreign = slices.DeleteFunc(slices.Clone(due), func(one commit.Serial) bool { return one.Origin == r.ID.Origin() })
+		foreign = slices.DeleteFunc(slices.Clone(due), func(serial commit.Serial) bool { return serial.Origin == r.ID.Origin() })
 		if r.Purged.Covers(foreign) {
 			return nil
 		}
 
-		// While a silo is down, the work of the others is in vain.
+		// While any silo is down, purging the others would be wasted work.
 		_, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
 		if err != nil {
 			return err
 		}
 
-		began = true
+		purgeStarted = true
 
 		return s.sweepAll(ctx, foreign)
 	}
 
 	err := s.Hosts.Regions.ConfirmErasures(ctx, prepare, func(ctx context.Context, _ commit.Vector) error {
-		if !began {
+		if !purgeStarted {
 			return nil
 		}
 		return s.purgeAll(ctx)
 	})
 
-	return began, err
+	return purgeStarted, err
 }
 
-// sweepAll drops the erased logins, and sweeps. Callers notice each sweep, so a repetition makes none.
+// sweepAll drops the erased logins, and runs the sweep step. Each sweep is visible to callers, so a retry does not sweep again.
 func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 	if s.swept.Covers(erasures) {
 		return nil
@@ -201,7 +207,7 @@ func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 			return err
 		}
 	}
-	if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
+	if err := (&erasure{Admin: s}).sweep(ctx); err != nil {
 		return err
 	}
 	s.swept = erasures
@@ -209,16 +215,16 @@ func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 	return nil
 }
 
-// purgeAll has all silos replace their files. A silo that has done so may get old files from one that has not. So it fails
-// if a stamp has changed by the end.
+// purgeAll makes all silos replace their files. A silo that has done so may get old files from a silo that has not. So purgeAll
+// fails if a stamp has changed by the end.
 func (s *Admin) purgeAll(ctx context.Context) error {
 	purged, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepPurge})
 	if err != nil {
 		return err
 	}
 
-	now, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
-	if err == nil && !records.SameStamps(purged, now) {
+	surveyed, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
+	if err == nil && !records.SameStamps(purged, surveyed) {
 		err = errors.New("silos have started or fetched a ledger meanwhile")
 	}
 

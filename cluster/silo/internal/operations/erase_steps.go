@@ -16,10 +16,10 @@ import (
 // This file sends the steps of the erasures that a silo drives itself: those of other regions, and those of deleted accounts.
 // A request has either ForRegion or ForAccounts.
 
-// stepAtAll has one silo after the other make a step, and returns their answers by store.
+// stepAtAll runs a step on one silo after the other, and returns their answers, keyed by store.
 func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]records.Erased, error) {
 	all := map[string]records.Erased{}
-	for store, addr := range (&erasing{Admin: s}).stores() {
+	for store, addr := range (&erasure{Admin: s}).storeAddrs() {
 		done, err := s.stepAt(ctx, addr, r)
 		switch {
 		case err != nil:
@@ -36,18 +36,18 @@ func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]re
 	return all, nil
 }
 
-// stepAt has the silo at an address make one step. The error may be a refusal, or name another silo (elsewhere).
+// stepAt runs one step on the silo at addr. The error may be a refusal, or a redirectError that names another silo.
 func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (records.Erased, error) {
 	step := r.ForRegion
-	limit := link.DefaultTimeout
+	timeout := link.DefaultTimeout
 	if r.ForAccounts != nil {
 		step = r.ForAccounts.Step
 	}
 	if step == records.StepPurge || step == records.StepLogins || step == records.StepSweep {
-		limit = purgeTime
+		timeout = purgeTimeout
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	if addr == s.Self.Addr {
@@ -58,7 +58,7 @@ func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (rec
 		return *reply.Erased, nil
 	}
 
-	request, _ := json.Marshal(r) // texts and bytes
+	request, _ := json.Marshal(r) // strings and bytes always encode
 	var reply records.Reply
 	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceRecords, request)
 	if err == nil {
@@ -69,7 +69,7 @@ func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (rec
 	case err != nil:
 		return records.Erased{}, err
 	case reply.Elsewhere != "":
-		return records.Erased{}, elsewhere(reply.Elsewhere)
+		return records.Erased{}, redirectError(reply.Elsewhere)
 	case reply.Refusal != "":
 		return records.Erased{}, refusal{errors.New(reply.Refusal)}
 	case reply.Status == link.AdminDenied || reply.Erased == nil:

@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// deleteFile deletes a file of package grains/files, with all bytes that its key has had.
-func (e *erasing) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) error {
+// deleteFile deletes a file of package grains/files, with all contents that were ever stored under its key.
+func (e *erasure) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) error {
 	if e.Files.Host == nil {
 		return errors.New("its build has no store of files: start a silo that has one")
 	}
 
-	keeps, err := e.Files.Storage.KeepsDeleted(ctx)
+	keepsVersions, err := e.Files.Storage.KeepsDeleted(ctx)
 	if err != nil {
 		return fmt.Errorf("the storage of files does not say whether it keeps versions: %w", err)
 	}
@@ -26,7 +26,7 @@ func (e *erasing) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) er
 	if existed {
 		e.Deleted++
 	}
-	if keeps {
+	if keepsVersions {
 		e.Remains = append(e.Remains,
 			fmt.Sprintf("the files of %s are deleted, but their storage keeps versions: remove the deleted versions with its tools", id.Kind()))
 	}

@@ -12,27 +12,27 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has the step sweep of an erasure. Beside the application's states, the ledgers have records of the silos that
-// may name a key or quote its data: dead letters, kept replies and so on. commit.AllStored lists all sorts of records, and
-// each that must be swept has a function here.
+// This file contains the sweep step of an erasure. Besides the application's states, the ledgers contain the silos' own records,
+// which may name a key or quote its data: dead letters, cached replies and so on. commit.AllStored lists all types of records,
+// and each type that must be swept has a function here.
 
-// sweeps has a step for each name that commit.AllStored calls Swept.
-var sweeps = map[string]func(*erasing, context.Context) error{
-	commit.TickProgress: func(e *erasing, ctx context.Context) error {
+// sweeps has a function for each type of record that commit.AllStored marks as Swept.
+var sweeps = map[string]func(*erasure, context.Context) error{
+	commit.TickProgress: func(e *erasure, ctx context.Context) error {
 		return reminder.Erase(ctx, e.Backfill.States.Directory, e.grains)
 	},
-	commit.Answers: func(e *erasing, ctx context.Context) error {
+	commit.Answers: func(e *erasure, ctx context.Context) error {
 		return idempotency.Erase(ctx, e.Backfill.States.Directory, e.grains)
 	},
-	commit.BackfillProgress: func(e *erasing, ctx context.Context) error { return e.Backfill.DropStoredFailures(ctx) },
-	commit.DeadLetters:      (*erasing).sweepLetters,
-	commit.ChosenSlots:      (*erasing).sweepSlots,
-	commit.Replies:          (*erasing).sweepReplies,
-	commit.Receipts:         (*erasing).sweepReceipts,
+	commit.BackfillProgress: func(e *erasure, ctx context.Context) error { return e.Backfill.DropStoredFailures(ctx) },
+	commit.DeadLetters:      (*erasure).sweepLetters,
+	commit.ChosenSlots:      (*erasure).sweepSlots,
+	commit.Replies:          (*erasure).sweepReplies,
+	commit.Receipts:         (*erasure).sweepReceipts,
 }
 
-// sweep removes the grains from what silos keep for themselves.
-func (e *erasing) sweep(ctx context.Context) error {
+// sweep removes the grains from the records that silos keep for themselves.
+func (e *erasure) sweep(ctx context.Context) error {
 	if err := e.Backfill.States.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -55,11 +55,11 @@ func (e *erasing) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweepLetters drops the dead letters of the grains' ticks and events. Those of durable calls may be owed to others, and go
-// only with DropCalls.
-func (e *erasing) sweepLetters(ctx context.Context) error {
+// sweepLetters drops the dead letters of the grains' ticks and events. Dead letters of durable calls may be owed to other grains,
+// and are dropped only with DropCalls.
+func (e *erasure) sweepLetters(ctx context.Context) error {
 	calls, letters := e.Letters.Of(e.grains)
-	if e.order.DropCalls { // otherwise they are new, and the purge reports them
+	if e.request.DropCalls { // otherwise they are new, and the purge reports them
 		letters = append(letters, calls...)
 	}
 
@@ -68,9 +68,9 @@ func (e *erasing) sweepLetters(ctx context.Context) error {
 	return err
 }
 
-// sweepSlots moves the record of the slot that was chosen for each grain under a hash of its name. If the record were
-// deleted, a silo that is behind could serve the grain beside another.
-func (e *erasing) sweepSlots(ctx context.Context) error {
+// sweepSlots rekeys the record of each grain's chosen slot by a hash of the grain's name. If the record were deleted instead, a
+// lagging silo could serve the grain at the same time as another silo.
+func (e *erasure) sweepSlots(ctx context.Context) error {
 	for _, id := range e.grains {
 		if _, err := e.propose(ctx, 0, commit.Erase{Grain: id}); err != nil {
 			return err
@@ -80,8 +80,8 @@ func (e *erasing) sweepSlots(ctx context.Context) error {
 	return nil
 }
 
-// sweepReplies drops all replies that the ledgers keep for repeated calls, because nobody knows whose data they have.
-func (e *erasing) sweepReplies(ctx context.Context) error {
+// sweepReplies drops all replies that the ledgers keep for repeated calls, because nobody knows whose data they contain.
+func (e *erasure) sweepReplies(ctx context.Context) error {
 	for ledger := range 1 + e.Ledgers.Layout.Count {
 		if _, err := e.propose(ctx, ledger, commit.Erase{Replies: true}); err != nil {
 			return err
@@ -91,9 +91,9 @@ func (e *erasing) sweepReplies(ctx context.Context) error {
 	return nil
 }
 
-// sweepReceipts takes the texts out of the receipts of denied changes, because nobody knows whom they name. One entry does
-// some receipts. Its reply, if it has one, says where the next goes on.
-func (e *erasing) sweepReceipts(ctx context.Context) error {
+// sweepReceipts removes the reason texts from the receipts of denied changes, because nobody knows whom they name. Each log entry
+// processes a batch of receipts. Its reply, if it has one, tells where the next entry continues.
+func (e *erasure) sweepReceipts(ctx context.Context) error {
 	if e.Membership.Format() < commit.ReasonsFormat {
 		e.Remains = append(e.Remains, "the reasons of changes that were denied may name the person: finish the upgrade, and erase again")
 		return nil
@@ -117,10 +117,10 @@ func (e *erasing) sweepReceipts(ctx context.Context) error {
 	return nil
 }
 
-// checkDeclared reports the records of silos that commit.AllStored does not list. This build cannot sweep those. The step
-// purge calls it.
-func (e *erasing) checkDeclared(all []*ledgers.Replica) {
-	for _, r := range all {
+// checkDeclared reports the records of silos that commit.AllStored does not list. This build cannot sweep them. The purge step
+// calls it.
+func (e *erasure) checkDeclared(replicas []*ledgers.Replica) {
+	for _, r := range replicas {
 		r.Ledger.Records(func(w commit.Write) {
 			if kind := w.Key.Grain.Kind(); !commit.IsDeclared(w.Key, !ledgers.IsOwnKind(e.Hosts.Kinds, kind)) {
 				text := fmt.Sprintf("the ledger has records of %.100s, which this build does not know: erase again with the build that wrote them", kind)

@@ -12,14 +12,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file erases variables. Processes keep records of their own, in variables of the kind record.Name, which may have the
-// key or elements of an erased variable. So both the deletion and the purge wait for the processes to drop those.
+// This file erases variables. Processes keep records of their own, in variables of the kind record.Name, which may contain the
+// key or elements of an erased variable. So both the deletion and the purge wait for the processes to drop those records.
 
-// An erasure waits for the processes of a key for retireTime, and looks at them after each retirePause.
-const retireTime, retirePause = 5 * time.Second, 20 * time.Millisecond
+// An erasure waits up to retireTimeout for the processes of a key, and checks them every retirePollInterval.
+const retireTimeout, retirePollInterval = 5 * time.Second, 20 * time.Millisecond
 
 // deleteVariable deletes a variable, and waits until the processes of its key have deleted their records.
-func (e *erasing) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool) error {
+func (e *erasure) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool) error {
 	if err := e.Hosts.CheckDeletion(id); err != nil {
 		return refusal{err}
 	}
@@ -27,7 +27,7 @@ func (e *erasing) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool
 		return nil
 	}
 
-	// The read only serves the count of what was deleted. An empty variable has the hash 0.
+	// The read is only needed to count what was deleted. An empty variable has the hash 0.
 	_ = e.Hosts.Variables.Read(ctx, id, func(o wire.Object) { // it is deleted even if no replica is up
 		if o.Hash() != 0 {
 			e.Deleted++
@@ -38,30 +38,30 @@ func (e *erasing) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool
 		return err
 	}
 
-	left, _ := e.Hosts.Flows.RecordsOf(id)
-	if len(e.awaitRetired(ctx, left)) > 0 {
+	remaining, _ := e.Hosts.Flows.RecordsOf(id)
+	if len(e.awaitRetired(ctx, remaining)) > 0 {
 		return errors.New("it is deleted, but a process still has a record of its key. Look at siloctl status, and erase again")
 	}
 
 	return nil
 }
 
-// awaitRetired waits until processes have deleted some of their records, and returns those that are left.
-func (e *erasing) awaitRetired(ctx context.Context, records []wire.ID) []wire.ID {
-	for began := time.Now(); ; {
+// awaitRetired waits until the processes have deleted the given records, and returns the records that remain after retireTimeout.
+func (e *erasure) awaitRetired(ctx context.Context, records []wire.ID) []wire.ID {
+	for start := time.Now(); ; {
 		records = slices.DeleteFunc(records, e.Hosts.Variables.IsDeleted)
-		if len(records) == 0 || time.Since(began) > retireTime || !backoff.Sleep(ctx, retirePause) {
+		if len(records) == 0 || time.Since(start) > retireTimeout || !backoff.Sleep(ctx, retirePollInterval) {
 			return records
 		}
 	}
 }
 
-// purgeVariables replaces the files of this silo's variables. The processes of an erased key have stored states under that
-// key too. So it adds their ids to e.grains, which the purge of the ledgers takes next.
-func (e *erasing) purgeVariables(ctx context.Context) error {
+// purgeVariables replaces the files of this silo's variables. The processes of an erased key have stored states under that key
+// too. So purgeVariables adds their ids to e.grains, which the purge of the ledgers uses next.
+func (e *erasure) purgeVariables(ctx context.Context) error {
 	var all []wire.ID
 	for _, id := range e.grains {
-		if e.Hosts.Kinds[id.Kind()].Variable() != nil || e.Ledgers.Ledger.IsDeleted(id) { // this build may lack it
+		if e.Hosts.Kinds[id.Kind()].Variable() != nil || e.Ledgers.Ledger.IsDeleted(id) { // this build may not declare the variable
 			records, owners := e.Hosts.Flows.RecordsOf(id)
 			all = append(append(all, id), records...)
 			e.grains = append(e.grains, owners...)
@@ -74,27 +74,27 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 
 	// The keys of these families are not known, so all their deleted variables are purged.
 	families := slices.Concat(e.families, e.Ledgers.Ledger.Region().Dropped)
-	return e.Hosts.Variables.Purge(ctx, all, record.Name, families...) // nothing says which records have named the variables once
+	return e.Hosts.Variables.Purge(ctx, all, record.Name, families...) // there is no way to tell which records once named the variables
 }
 
-// awaitWriters waits until no record on this silo has elements of some variables. Any process may have assigned to them,
-// also one of another key. It reports the processes that still keep elements after retireTime.
-func (e *erasing) awaitWriters(ctx context.Context, erased []wire.ID) {
-	var left []wire.ID
-	e.Hosts.Variables.Names(record.Name, func(id wire.ID) { left = append(left, id) })
+// awaitWriters waits until no record on this silo contains elements of the erased variables. Any process may have assigned to
+// them, even a process of another key. It reports the processes that still keep elements after retireTimeout.
+func (e *erasure) awaitWriters(ctx context.Context, erased []wire.ID) {
+	var remaining []wire.ID
+	e.Hosts.Variables.Names(record.Name, func(id wire.ID) { remaining = append(remaining, id) })
 
 	isClean := func(id wire.ID) bool {
 		var named []wire.ID
-		err := e.Hosts.Variables.ReadCopy(id, func(o wire.Object) { named, _ = record.Variables(o.State()) }) // that of a move names none
+		err := e.Hosts.Variables.ReadCopy(id, func(o wire.Object) { named, _ = record.Variables(o.State()) }) // the record of a move names no variables
 		return err == nil && !slices.ContainsFunc(named, func(v wire.ID) bool { return slices.Contains(erased, v) })
 	}
 
-	left = slices.DeleteFunc(left, isClean)
-	for began := time.Now(); len(left) > 0 && time.Since(began) < retireTime && backoff.Sleep(ctx, retirePause); {
-		left = slices.DeleteFunc(left, isClean)
+	remaining = slices.DeleteFunc(remaining, isClean)
+	for start := time.Now(); len(remaining) > 0 && time.Since(start) < retireTimeout && backoff.Sleep(ctx, retirePollInterval); {
+		remaining = slices.DeleteFunc(remaining, isClean)
 	}
 
-	for _, id := range left {
+	for _, id := range remaining {
 		process, _, _ := record.Split(id.Key())
 		text := fmt.Sprintf("process %s still has a record of what it assigned to one of the variables: look at siloctl status, and erase again", process)
 		if !slices.Contains(e.Remains, text) {

@@ -2,27 +2,28 @@ package operations
 
 import "time"
 
-// A purge fetches the ledgers that have moved away from this silo, which changes its stamp. If each purge fetched them anew, two
-// overlapping erasures could make each other start over without end. So the silo stays a visitor for a while after a purge.
+// A purge fetches temporary replicas of the ledgers that have moved away from this silo (ledgers.Set.Visit), which changes the
+// silo's stamp. If each purge fetched them again, two overlapping erasures could make each other start over forever. So the silo
+// keeps the temporary replicas for a while after a purge.
 
-// shortestLinger and longestLinger bound that time.
-const shortestLinger, longestLinger = 30 * time.Second, time.Hour
+// minLinger and maxLinger bound that time.
+const minLinger, maxLinger = 30 * time.Second, time.Hour
 
-// lingeringVisit is the visit of the last purge. The zero value is none.
+// lingeringVisit keeps the temporary replicas of the last purge open. The zero value keeps none.
 type lingeringVisit struct {
 	end             func()
 	purgedAt, until time.Time
 }
 
-// replace ends the visit, and keeps a newer one instead. While purges repeat, the newer one lasts for twice their interval, so
-// that it is still there for the next.
+// replace ends the current visit, and keeps a newer one instead. While purges repeat, the newer one lasts for twice their
+// interval, so that it is still there for the next purge.
 func (v *lingeringVisit) replace(end func()) {
 	now := time.Now()
-	linger := shortestLinger
+	linger := minLinger
 	if v.end != nil {
 		v.end()
-		if interval := now.Sub(v.purgedAt); interval < longestLinger {
-			linger = min(max(linger, 2*interval, v.until.Sub(now)), longestLinger)
+		if interval := now.Sub(v.purgedAt); interval < maxLinger {
+			linger = min(max(linger, 2*interval, v.until.Sub(now)), maxLinger)
 		}
 	}
 

@@ -12,7 +12,7 @@ import (
 func TestAVisitOutlastsTheIntervalOfRepeatedPurges(t *testing.T) {
 	t.Parallel()
 	for interval, want := range map[time.Duration]time.Duration{
-		time.Second: shortestLinger, 10 * time.Minute: 20 * time.Minute, 50 * time.Minute: longestLinger, 2 * time.Hour: shortestLinger,
+		time.Second: minLinger, 10 * time.Minute: 20 * time.Minute, 50 * time.Minute: maxLinger, 2 * time.Hour: minLinger,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var v lingeringVisit

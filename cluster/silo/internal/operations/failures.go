@@ -11,14 +11,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file tells how reminders and durable calls fail. Only the silo that has the slot of their grain knows that, in memory.
+// This file reports the failures of reminders and durable calls. Only the silo that holds the slot of their grain knows of them,
+// in memory.
 
 const (
-	failuresPatience = 2 * time.Second
-	longestFailure   = 2048 // bytes of an error
+	failuresTimeout = 2 * time.Second
+	maxFailureBytes = 2048 // the size limit of an error message
 )
 
-// Failures returns the failing work of some grains, by key. unknown says for the other keys why their silos have not told it.
+// Failures returns the failing background work of the given grains, by key. For keys whose silo has not reported, unknown holds
+// the reason.
 func (s *Admin) Failures(ctx context.Context, kind string, keys []string) (failures map[string][]records.Failure, unknown map[string]string) {
 	failures = map[string][]records.Failure{}
 	unknown = map[string]string{}
@@ -34,14 +36,14 @@ func (s *Admin) Failures(ctx context.Context, kind string, keys []string) (failu
 		bySilo[holder.ID] = append(bySilo[holder.ID], []byte(key))
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, failuresPatience)
+	ctx, cancel := context.WithTimeout(ctx, failuresTimeout)
 	defer cancel()
 
 	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for id, theirs := range bySilo {
-		asking.Go(func() {
-			found, reason := s.askForFailures(ctx, id, records.Grains{Kind: kind, Keys: theirs})
+	var wg sync.WaitGroup
+	for id, siloKeys := range bySilo {
+		wg.Go(func() {
+			found, reason := s.askForFailures(ctx, id, records.Grains{Kind: kind, Keys: siloKeys})
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -49,12 +51,12 @@ func (s *Admin) Failures(ctx context.Context, kind string, keys []string) (failu
 			for _, f := range found {
 				failures[string(f.Key)] = append(failures[string(f.Key)], f)
 			}
-			for _, key := range theirs {
+			for _, key := range siloKeys {
 				unknown[string(key)] = reason
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 
 	return failures, unknown
 }
@@ -67,21 +69,21 @@ func (s *Admin) askForFailures(ctx context.Context, id view.SiloID, grains recor
 		return nil, "its silo does not answer"
 	case reply.Status != link.AdminOK:
 		return nil, "its silo has refused to tell them: " + reply.Detail
-	case reply.Known != nil: // It has taken the request for one that asks for the schemas.
+	case reply.Known != nil: // The silo has mistaken the request for a request for the schemas.
 		return nil, "its silo has an earlier release"
 	}
 
 	return reply.Failures, ""
 }
 
-func (s *Admin) failuresHere(grains records.Grains) (all []records.Failure) {
+func (s *Admin) localFailures(grains records.Grains) (all []records.Failure) {
 	for _, key := range grains.Keys {
 		for _, f := range s.Hosts.Reminders.Failures(wire.NewID(grains.Kind, string(key))) {
-			told := records.Failure{Key: key, ID: f.ID, Attempts: f.Attempts, What: f.What, Next: f.Next}
+			reported := records.Failure{Key: key, ID: f.ID, Attempts: f.Attempts, What: f.What, Next: f.Next}
 			if f.Err != nil {
-				told.Error = wire.Cut(f.Err.Error(), longestFailure)
+				reported.Error = wire.Cut(f.Err.Error(), maxFailureBytes)
 			}
-			all = append(all, told)
+			all = append(all, reported)
 		}
 	}
 

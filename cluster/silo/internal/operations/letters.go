@@ -35,7 +35,7 @@ func (s *Admin) AnswerLetters(ctx context.Context, r LetterRequest) (reply Lette
 // ServeLetters is the handler of link.ServiceDeadLetters.
 func (s *Admin) ServeLetters(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 	if !s.Administrators.Include(from) {
-		s.Self.Log.Warn("refused: dead letters for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		s.Self.Log.Warn("refused: dead letters for somebody who has not proved to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(LetterReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
 	}
 

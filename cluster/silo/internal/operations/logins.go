@@ -21,36 +21,36 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file keeps the logins of this region in step with the logins.Directory. The leader of each ledger goes through the
-// subjects in it. It publishes the principals that other regions could not derive, drops those that another region has erased,
-// and reports the people who have several. It does so when it begins to lead, when another region has published or erased
-// something, and once a day.
+// This file keeps the logins of this region in sync with the logins.Directory. The leader of each ledger makes a pass over the
+// subjects in that ledger. It publishes the principals that other regions could not derive, drops the principals that another
+// region has erased, and reports the people who have several principals. It does so when it becomes the leader, when another
+// region has published or erased something, and once a day.
 
 const (
-	// loginsPage is how many subjects one scan reads, and loginsAtOnce how many are handled in parallel.
-	loginsPage, loginsAtOnce = 4096, 32
-	loginsEvery              = 24 * time.Hour
+	// loginPageSize is how many subjects one scan reads, and maxConcurrentLogins how many are handled in parallel.
+	loginPageSize, maxConcurrentLogins = 4096, 32
+	loginPassInterval                  = 24 * time.Hour
 )
 
 // account is the key of a subject, and its principal in this region.
 type account struct{ subject, principal string }
 
-// loginsPass is the outcome of going through the subjects of one ledger.
+// loginsPass is the outcome of one pass over the subjects of one ledger.
 type loginsPass struct {
-	version string // of what it has compared them with; empty while the first pass runs
-	at      time.Time
-	doubles int    // counts the people with several principals
-	example string // has those of one
+	version    string // the version of the shared data that the subjects were compared with; empty during the first pass
+	finishedAt time.Time
+	duplicates int    // counts the people with several principals
+	example    string // the principals of one such person
 }
 
 // loginSharing is the state of ShareLogins.
 type loginSharing struct {
 	*Admin
 	mu     sync.Mutex
-	passes map[int]loginsPass // by the number of a ledger that this silo leads
+	passes map[int]loginsPass // keyed by the number of each ledger that this silo leads
 }
 
-// ShareLogins works until the incarnation ends.
+// ShareLogins keeps this region's logins in sync with the other regions, until the incarnation ends.
 func (s *Admin) ShareLogins() {
 	if s.Directory == nil {
 		return
@@ -59,10 +59,11 @@ func (s *Admin) ShareLogins() {
 	sharing := &loginSharing{Admin: s, passes: map[int]loginsPass{}}
 	s.Hosts.Health.Watch(sharing.examine)
 	failing := s.Hosts.Health.Chore("logins", "principals are not exchanged with the other regions", "See the cause, and whether the ledgers have leaders")
-	s.Hosts.Life.Repeat(time.Second, func() { failing.Note(sharing.tend(s.Hosts.Life.Context())) })
+	s.Hosts.Life.Repeat(time.Second, func() { failing.Note(sharing.share(s.Hosts.Life.Context())) })
 }
 
-func (s *loginSharing) tend(ctx context.Context) error {
+// share makes a pass over each ledger that this silo leads, if one is due.
+func (s *loginSharing) share(ctx context.Context) error {
 	s.Directory.NoteActivity()
 	regions := s.Hosts.Regions
 	var led []*ledgers.Replica
@@ -101,7 +102,7 @@ func (s *loginSharing) tend(ctx context.Context) error {
 		s.passes[r.Number] = last
 		s.mu.Unlock()
 
-		if last.version == version && time.Since(last.at) < loginsEvery {
+		if last.version == version && time.Since(last.finishedAt) < loginPassInterval {
 			continue
 		}
 
@@ -118,7 +119,7 @@ func (s *loginSharing) tend(ctx context.Context) error {
 		}
 
 		pass.version = version
-		pass.at = time.Now()
+		pass.finishedAt = time.Now()
 		s.mu.Lock()
 		s.passes[r.Number] = pass
 		s.mu.Unlock()
@@ -142,7 +143,7 @@ func (s *loginSharing) publish(ctx context.Context, shared logins.Shared, ledger
 			mu.Lock()
 			defer mu.Unlock()
 
-			pass.doubles = pass.doubles + 1
+			pass.duplicates = pass.duplicates + 1
 			pass.example = all
 		}
 
@@ -166,25 +167,26 @@ func (s *loginSharing) examine(f *wire.Findings) {
 	var sum loginsPass
 	var publishing bool
 	for _, pass := range s.passes {
-		sum.doubles, sum.example, publishing = sum.doubles+pass.doubles, max(sum.example, pass.example), publishing || pass.version == ""
+		sum.duplicates, sum.example, publishing = sum.duplicates+pass.duplicates, max(sum.example, pass.example), publishing || pass.version == ""
 	}
 
 	if publishing {
 		f.Trouble(wire.Trouble{
 			Area: trouble.AreaRegion, Name: "logins", What: "the principals of this region are being shared with the others",
-			Next: "That passes by itself. Until then, do not route this region's users to another",
+			Next: "This resolves by itself. Until then, do not route this region's users to another",
 		})
 	}
 
-	if sum.doubles > 0 {
+	if sum.duplicates > 0 {
 		f.Trouble(wire.Trouble{
-			Area: trouble.AreaRegion, Name: "principals", What: "people have different principals in different regions", Count: sum.doubles, Cause: sum.example,
+			Area: trouble.AreaRegion, Name: "principals",
+			What: "people have different principals in different regions", Count: sum.duplicates, Cause: sum.example,
 			Next: "Each keeps both, and the silo's log lists them. Route such a person to one region, and name both principals in an erasure",
 		})
 	}
 }
 
-// openLogins bounds the wait for the directory.
+// openLogins opens the directory of logins, with a timeout.
 func (s *Admin) openLogins(ctx context.Context) (logins.Shared, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
@@ -193,7 +195,7 @@ func (s *Admin) openLogins(ctx context.Context) (logins.Shared, error) {
 
 // eachAccount calls each for the subjects in this silo's replica of a ledger, several at a time.
 func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.Context, account) error) error {
-	ledger, err := s.current(ctx, number)
+	ledger, err := s.upToDateLedger(ctx, number)
 	if err != nil {
 		return err
 	}
@@ -205,14 +207,14 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 			if principal, _ := wire.StringCodec[string]().Decode(w.Value); w.Key.State == 1 && logins.IsPrincipal(principal) {
 				page = append(page, account{strings.Clone(w.Key.Grain.Key()), strings.Clone(principal)})
 			}
-			return len(page) < loginsPage
+			return len(page) < loginPageSize
 		}); err != nil {
 			return err
 		}
 
-		for some := range slices.Chunk(page, loginsAtOnce) {
-			soon, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
-			err := cmp.Or(lifetime.AtOnce(some, func(a account) error { return each(soon, a) }), ctx.Err())
+		for chunk := range slices.Chunk(page, maxConcurrentLogins) {
+			chunkCtx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
+			err := cmp.Or(lifetime.AtOnce(chunk, func(a account) error { return each(chunkCtx, a) }), ctx.Err())
 			cancel()
 
 			if err != nil {
@@ -220,7 +222,7 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 			}
 		}
 
-		if len(page) < loginsPage {
+		if len(page) < loginPageSize {
 			return nil
 		}
 
@@ -228,30 +230,30 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 	}
 }
 
-// dropIfEnded deletes what this region has stored of a login that another region has erased.
+// dropIfEnded deletes this region's data about a login that another region has erased.
 func (s *Admin) dropIfEnded(ctx context.Context, shared logins.Shared, a account) (bool, error) {
 	ended, err := shared.HasEnded(ctx, a.principal)
 	if !ended || err != nil {
 		return false, err
 	}
 
-	how, err := shared.PrepareDrop(ctx, a.subject, a.principal, 0)
+	dropping, err := shared.PrepareDrop(ctx, a.subject, a.principal, 0)
 	if err != nil {
 		return false, err
 	}
 
-	return true, s.dropLogin(ctx, a.principal, how)
+	return true, s.dropLogin(ctx, a.principal, dropping)
 }
 
 var errNoLogins = errors.New("the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
 
-func (s *Admin) dropLogin(ctx context.Context, principal string, how wire.Dropping) error {
+func (s *Admin) dropLogin(ctx context.Context, principal string, dropping wire.Dropping) error {
 	k := s.Hosts.Kinds[logins.UserKind].Grain()
 	if k == nil || k.Lookup == nil {
 		return errNoLogins
 	}
 
-	return k.Lookup.Drop(ctx, wire.NewCaller(&s.Hosts.Engine), principal, how)
+	return k.Lookup.Drop(ctx, wire.NewCaller(&s.Hosts.Engine), principal, dropping)
 }
 
 // subjectOf returns the subject that has a principal in this region, or "".

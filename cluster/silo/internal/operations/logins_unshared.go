@@ -10,13 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// unsharedState is the state of a subject that has the time of an erasure of which the other regions could not be told.
+// unsharedState is the number of the subject's state that holds the time of an erasure which could not be shared with the other
+// regions.
 const unsharedState = 3
 
-// publishErasures publishes those times for the subjects of one ledger. Call it after their principals are published, so that
-// a concurrent erasure shows in one of the two.
+// publishErasures publishes the times of unshared erasures for the subjects of one ledger. Call it after their principals are
+// published, so that a concurrent erasure is seen by at least one of the two steps.
 func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared, number int) error {
-	ledger, err := s.current(ctx, number)
+	ledger, err := s.upToDateLedger(ctx, number)
 	if err != nil {
 		return err
 	}
@@ -32,9 +33,9 @@ func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared
 		return err
 	}
 
-	for subject, at := range times {
-		soon, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
-		err := shared.PublishErasure(soon, subject, at)
+	for subject, erasedAt := range times {
+		publishCtx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
+		err := shared.PublishErasure(publishCtx, subject, erasedAt)
 		cancel()
 
 		if err != nil {

@@ -6,19 +6,20 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/bootstrap"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 )
 
 // OrdersConfig is what [Orders] depends on.
 type OrdersConfig struct {
 	Self           *identity.Self
-	Joiner         *founding.Joiner
+	Joiner         *bootstrap.Joiner
 	Administrators access.Administrators
 	Admin          func() *Admin // returns nil until the silo is a member of a cluster
 }
 
-// Orders takes the orders of administrators. It passes those that found a cluster to the Joiner, and the others to the Admin.
+// Orders receives the requests of administrators. It passes requests that bootstrap a cluster to the Joiner, and all others to
+// the Admin.
 type Orders struct {
 	OrdersConfig
 }
@@ -36,14 +37,14 @@ func (s *Orders) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]
 	}
 
 	if !s.Administrators.Include(from) {
-		s.Self.Log.Warn("refused: an order by somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		s.Self.Log.Warn("refused: an order by somebody who has not proved to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return (&link.AdminReply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)}).Append(nil), nil
 	}
 
 	return s.administer(ctx, from, r).Append(nil), nil
 }
 
-// administer carries out an order whose sender has been checked.
+// administer executes a request whose sender has been checked.
 func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	switch r.Op {
 	case link.AdminInit:
@@ -57,7 +58,7 @@ func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminR
 
 	admin := s.Admin()
 	if admin == nil {
-		return access.Refused(link.AdminLater, "silo %s is no member of a cluster yet", s.Self.Addr)
+		return access.Refused(link.AdminLater, "silo %s is not a member of a cluster yet", s.Self.Addr)
 	}
 	if r.Op == link.AdminDrain {
 		return admin.drain(from, r)

@@ -19,42 +19,43 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // This file replaces stored states for an administrator (records.Put). Each value passes through the application's own codec
-// first. A record has the tag of the value that the administrator has read. The request's rule (Rule.Judge) compares that
-// with the stored value, so a put overwrites no later change unless the rule allows it. The outcomes Created and Replaced
-// write. Unchanged (the value is stored already) and Kept (another value stays) do not. A txn.State is written like a block,
-// on any silo. A grains.State is replaced on the silo that holds its grain. put_variable.go does the same for variables.
+// first. A record carries the tag of the value that the administrator has read. The request's rule (Rule.Judge) compares that tag
+// with the stored value, so a put overwrites no later change unless the rule allows it. The outcomes Created and Replaced write.
+// Unchanged (the value is stored already) and Kept (another value stays) do not. A txn.State is written like a transaction, on
+// any silo. A grains.State is replaced on the silo that holds its grain. put_variable.go does the same for variables.
 
-// putsAtOnce is how many records of a request are under way together. A database has few connections, which calls need too.
-const putsAtOnce = 32
+// maxConcurrentPuts is how many records of a request are written concurrently. A database has few connections, and grain calls
+// need them too.
+const maxConcurrentPuts = 32
 
-// notStored are the errors after which a write has not happened.
-var notStored = []error{wire.ErrNotExecuted, wire.ErrAborted, wire.ErrFenced, blocks.ErrStale, state.ErrFenced, state.ErrChanged}
+// notStoredErrors are the errors that guarantee that a write has not happened.
+var notStoredErrors = []error{wire.ErrNotExecuted, wire.ErrAborted, wire.ErrFenced, txnhost.ErrStale, state.ErrFenced, state.ErrChanged}
 
-// putting is one request of an administrator to replace states.
-type putting struct {
+// putRequest is one request of an administrator to replace states.
+type putRequest struct {
 	*Admin
 	records.Rule
 	from actor.Peer
-	// checkOnly says that the outcomes are only decided, and nothing is written.
+	// checkOnly means that the outcomes are only decided, and nothing is written.
 	checkOnly bool
 }
 
-// target is a kind as this silo's own build has it.
+// target is a kind as this silo's own build declares it.
 type target struct {
 	*records.Kind
 	stores   []wire.Store
-	variable *records.Hosted // in place of the others
-	err      error           // why this silo takes no record of it
+	variable *records.Hosted // set instead of the fields above, for a variable
+	err      error           // why this silo accepts no record of the kind
 }
 
-func (p putting) putAll(ctx context.Context, given []records.Record) ([]records.Done, error) {
-	targets, entries := map[string]*target{}, map[[2]string][]int{} // the indexes of entries, by their variables
+func (p putRequest) putAll(ctx context.Context, input []records.Record) ([]records.Done, error) {
+	targets, entries := map[string]*target{}, map[[2]string][]int{} // entries holds the indexes of the entry records, keyed by their variable
 	var others []int
-	for i, r := range given {
+	for i, r := range input {
 		if targets[r.Kind] == nil {
 			targets[r.Kind] = p.targetOf(r.Kind)
 		}
@@ -66,20 +67,20 @@ func (p putting) putAll(ctx context.Context, given []records.Record) ([]records.
 		}
 	}
 
-	if len(others)+len(entries) > records.MostPuts || len(given) > records.MostEntries {
+	if len(others)+len(entries) > records.MostPuts || len(input) > records.MostEntries {
 		return nil, refusal{fmt.Errorf("a request may put %d records, or %d entries", records.MostPuts, records.MostEntries)}
 	}
 
-	all := make([]records.Done, len(given))
-	var running errgroup.Group
-	running.SetLimit(putsAtOnce)
+	results := make([]records.Done, len(input))
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentPuts)
 
 	for _, i := range others {
-		running.Go(func() (err error) {
-			all[i], err = p.put(ctx, targets[given[i].Kind], given[i])
+		group.Go(func() (err error) {
+			results[i], err = p.put(ctx, targets[input[i].Kind], input[i])
 			if err != nil {
 				// decide sets these outcomes before the write.
-				all[i] = failedPut(err, !p.checkOnly && (all[i].Outcome == records.Created || all[i].Outcome == records.Replaced))
+				results[i] = failedPut(err, !p.checkOnly && (results[i].Outcome == records.Created || results[i].Outcome == records.Replaced))
 			}
 
 			return nil
@@ -87,19 +88,20 @@ func (p putting) putAll(ctx context.Context, given []records.Record) ([]records.
 	}
 
 	for variable, indexes := range entries {
-		running.Go(func() error {
-			p.putEntries(ctx, targets[variable[0]].variable, given, indexes, all)
+		group.Go(func() error {
+			p.putEntries(ctx, targets[variable[0]].variable, input, indexes, results)
 			return nil
 		})
 	}
 
-	return all, running.Wait()
+	return results, group.Wait()
 }
 
-// failedPut is the answer after an error. If the write was tried, the value may be stored, unless the error says it is not.
-func failedPut(err error, tried bool) records.Done {
+// failedPut returns the result for an error. If the write was attempted, the value may have been stored, unless the error rules
+// that out.
+func failedPut(err error, attempted bool) records.Done {
 	done := failure(err)
-	done.Unknown = tried && !slices.ContainsFunc(notStored, func(sure error) bool { return errors.Is(err, sure) })
+	done.Unknown = attempted && !slices.ContainsFunc(notStoredErrors, func(known error) bool { return errors.Is(err, known) })
 	return done
 }
 
@@ -111,13 +113,13 @@ func (s *Admin) targetOf(kind string) *target {
 		return &target{variable: h}
 	}
 
-	own, err := s.hosts(kind)
+	isLocal, err := s.hostsKind(kind)
 	if err != nil {
 		return &target{err: err}
 	}
 
 	described, ok := schema.Of(s.Hosts.Kinds[kind])
-	if !own || !ok || described.Is != wire.IsGrain {
+	if !isLocal || !ok || described.Is != wire.IsGrain {
 		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema, and this one has no such variable: "+
 			"start one, or finish the upgrade", kind)}}
 	}
@@ -125,37 +127,37 @@ func (s *Admin) targetOf(kind string) *target {
 	return &target{Kind: records.NewKind(described), stores: s.Hosts.Kinds[kind].Grain().Stores()}
 }
 
-func (p putting) put(ctx context.Context, to *target, r records.Record) (done records.Done, err error) {
-	if to.err != nil {
-		return done, to.err
+func (p putRequest) put(ctx context.Context, dest *target, r records.Record) (done records.Done, err error) {
+	if dest.err != nil {
+		return done, dest.err
 	}
-	if to.variable != nil {
-		return p.putVariable(ctx, to.variable, r)
+	if dest.variable != nil {
+		return p.putVariable(ctx, dest.variable, r)
 	}
 
 	id := wire.NewID(r.Kind, r.Key)
-	e, err := p.encode(ctx, to, id, r)
+	e, err := p.encode(ctx, dest, id, r)
 	if err != nil {
 		return done, refusal{err}
 	}
 
-	// decide returns what to store in place of a value, or nil. It logs the order before that can take effect.
+	// decide returns the value to store in place of the stored one, or nil. It logs the request before the write can take effect.
 	decide := func(stored []byte, found bool) ([]byte, error) {
 		done.Tag = records.Absent
 		if found {
 			done.Tag = records.TagOf(stored)
 		}
 
-		var wrong error
-		done.Outcome, wrong = p.Judge(e, r.Tag, stored, found)
-		if wrong != nil {
-			return nil, refusal{wrong}
+		var judgeErr error
+		done.Outcome, judgeErr = p.Judge(e, r.Tag, stored, found)
+		if judgeErr != nil {
+			return nil, refusal{judgeErr}
 		}
 		if p.checkOnly || done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil
 		}
 
-		value, err := p.withExpiry(ctx, id, to.storeOf(e.Part), e.Value, stored, found)
+		value, err := p.withExpiry(ctx, id, dest.storeOf(e.Part), e.Value, stored, found)
 		if err != nil {
 			done.Outcome = ""
 			return nil, err
@@ -171,10 +173,10 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 
 	if e.Part.Is == wire.IsTxnState {
 		err = p.putTransactional(ctx, commit.StateKey{Grain: id, State: e.Part.Number}, decide)
-	} else if p.checkOnly && p.isUnplaced(id) { // Replace would record a slot, which the grain's first call is to choose
+	} else if p.checkOnly && p.isUnplaced(id) { // Replace would record a slot, which the grain's first call should choose
 		_, err = decide(nil, false)
 	} else {
-		err = p.holds(id)
+		err = p.checkHolder(id)
 		if err == nil {
 			err = p.Hosts.Grains.Replace(ctx, id, state.Field{Number: e.Part.Number, Name: e.Part.Name}, decide)
 		}
@@ -183,7 +185,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 	return done, err
 }
 
-// isUnplaced says whether a grain has yet to choose its slot. It then has no state, except one from before //grain:place.
+// isUnplaced reports whether a grain has yet to choose its slot. It then has no state, except one from before //grain:place.
 func (s *Admin) isUnplaced(id wire.ID) bool {
 	if !s.Hosts.Kinds[id.Kind()].Grain().ChoosesSlot() {
 		return false
@@ -196,35 +198,35 @@ func (t *target) storeOf(p *records.Part) wire.Store {
 	return t.stores[slices.IndexFunc(t.stores, func(s wire.Store) bool { return s.Number == p.Number })]
 }
 
-// withExpiry returns a value as it is to be stored. If its field expires, a new state gets the whole time of the field, and
-// a replaced one keeps the time that it has left. A grains.State has its end appended to the value.
-func (p putting) withExpiry(ctx context.Context, id wire.ID, s wire.Store, value, stored []byte, found bool) (_ []byte, err error) {
-	_, end := wire.CutExpiry(stored)
+// withExpiry returns a value in the form in which it is to be stored. If its field has a TTL, a new state gets the full TTL, and
+// a replaced state keeps its remaining time. A grains.State has its expiry time appended to the value.
+func (p putRequest) withExpiry(ctx context.Context, id wire.ID, s wire.Store, value, stored []byte, found bool) (_ []byte, err error) {
+	_, expiry := wire.CutExpiry(stored)
 	if !found && s.Expires > 0 {
-		end = time.Now().Add(s.Expires)
-		err = p.Hosts.Grains.SetExpiry(ctx, id, s, end, true)
+		expiry = time.Now().Add(s.Expires)
+		err = p.Hosts.Grains.SetExpiry(ctx, id, s, expiry, true)
 	}
 
 	if s.Durable() {
-		value = wire.AppendExpiry(slices.Clip(value), end)
+		value = wire.AppendExpiry(slices.Clip(value), expiry)
 	}
 
 	return value, err
 }
 
-// encode passes a value through the application's own codec. So the value is stored as this build would store it: in the
-// present version, and with what older builds need if its migration has a way back.
-func (p putting) encode(ctx context.Context, to *target, id wire.ID, r records.Record) (e records.Encoded, err error) {
+// encode passes a value through the application's own codec. So the value is stored as this build would store it: in the current
+// version, and with what older builds need if its migration is reversible.
+func (p putRequest) encode(ctx context.Context, dest *target, id wire.ID, r records.Record) (e records.Encoded, err error) {
 	if err := grainhost.CheckKey(id, p.Hosts.Grains.MaxKey); err != nil {
 		return e, err
 	}
 
-	e, err = to.Encode(r)
+	e, err = dest.Encode(r)
 	if err != nil {
 		return e, err
 	}
 
-	store := to.storeOf(e.Part)
+	store := dest.storeOf(e.Part)
 	given := e.Value
 	version := e.Part.Version()
 	converted, err := p.Backfill.Migrate(ctx, func() ([]byte, error) { return store.Convert(given, version) })
@@ -233,8 +235,9 @@ func (p putting) encode(ctx context.Context, to *target, id wire.ID, r records.R
 	return e, err
 }
 
-// putTransactional writes like a block. So a block that has read the old value fails, and its grain loads the new one.
-func (p putting) putTransactional(ctx context.Context, key commit.StateKey, decide func([]byte, bool) ([]byte, error)) error {
+// putTransactional writes a txn.State as a transaction would. So a transaction that has read the old value fails, and its grain
+// loads the new value.
+func (p putRequest) putTransactional(ctx context.Context, key commit.StateKey, decide func([]byte, bool) ([]byte, error)) error {
 	for {
 		version, stored, err := p.Hosts.Blocks.Load(ctx, key)
 		if err != nil {
@@ -247,7 +250,7 @@ func (p putting) putTransactional(ctx context.Context, key commit.StateKey, deci
 		}
 
 		_, err = p.Hosts.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
-		if !errors.Is(err, blocks.ErrStale) || ctx.Err() != nil {
+		if !errors.Is(err, txnhost.ErrStale) || ctx.Err() != nil {
 			return err
 		}
 	}

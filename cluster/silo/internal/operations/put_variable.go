@@ -36,8 +36,8 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 	return reply, err
 }
 
-// putVariable writes the difference between a variable and a record. It logs the order before that can take effect.
-func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.Record) (done records.Done, err error) {
+// putVariable writes the difference between a variable and a record. It logs the request before the write can take effect.
+func (p putRequest) putVariable(ctx context.Context, h *records.Hosted, r records.Record) (done records.Done, err error) {
 	id := wire.NewID(r.Kind, r.Key)
 	if err := h.CheckKey(r.Key); err != nil {
 		return done, refusal{err}
@@ -72,33 +72,33 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 	if err == nil {
 		done.Tag, err = h.Tag(after)
 	}
-	if err != nil { // the write is made, so no error may say that it is not
+	if err != nil { // the write has happened, so no error may suggest otherwise
 		done.Tag = ""
 	}
 
 	return done, nil
 }
 
-// putEntries puts the records of given at some indexes, and sets their answers in all. They are entries of one variable,
-// which is read once.
-func (p putting) putEntries(ctx context.Context, h *records.Hosted, given []records.Record, indexes []int, all []records.Done) {
+// putEntries puts the records of input at the given indexes, and stores their outcomes in results. The records are entries of one
+// variable, which is read only once.
+func (p putRequest) putEntries(ctx context.Context, h *records.Hosted, input []records.Record, indexes []int, results []records.Done) {
 	entries := make([]records.Record, len(indexes))
-	for at, i := range indexes {
-		entries[at] = given[i]
+	for entryIndex, i := range indexes {
+		entries[entryIndex] = input[i]
 	}
 
 	done, err := p.correctEntries(ctx, h, entries)
-	for at, i := range indexes {
+	for entryIndex, i := range indexes {
 		if err != nil {
-			all[i] = failure(err)
+			results[i] = failure(err)
 		} else {
-			all[i] = done[at]
+			results[i] = done[entryIndex]
 		}
 	}
 }
 
 // correctEntries returns an error only if it has written nothing.
-func (p putting) correctEntries(ctx context.Context, h *records.Hosted, entries []records.Record) ([]records.Done, error) {
+func (p putRequest) correctEntries(ctx context.Context, h *records.Hosted, entries []records.Record) ([]records.Done, error) {
 	id := wire.NewID(entries[0].Kind, entries[0].Key)
 	if err := h.CheckKey(id.Key()); err != nil {
 		return nil, refusal{err}
@@ -129,7 +129,7 @@ func (p putting) correctEntries(ctx context.Context, h *records.Hosted, entries 
 	return done, nil
 }
 
-// refusalIfFinal returns a refusal if a write has surely not happened, and another attempt would not help.
+// refusalIfFinal returns a refusal if a write has certainly not happened, and another attempt would not help.
 func refusalIfFinal(err error) error {
 	if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
 		return refusal{err}

@@ -17,19 +17,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file is the handler of link.ServiceRecords, whose requests and replies are JSON. answerRecords dispatches them.
-// Listing keys and loading values is done here, and the other requests in their own files. A failure is one of three: a
-// refusal, the address of a silo that can answer, or an error after which the asker tries again.
+// This file is the handler of link.ServiceRecords, whose requests and replies are JSON. answerRecords dispatches them. Listing
+// keys and loading values is done here, and the other requests in their own files. There are three types of failure: a refusal,
+// the address of a silo that can answer, or an error after which the caller retries.
 
-// elsewhere is the error of a request that only the silo at an address can answer.
-type elsewhere string
+// redirectError is the error for a request that only another silo can answer. Its value is that silo's address.
+type redirectError string
 
-func (e elsewhere) Error() string { return "silo " + string(e) + " has the grain" }
+func (e redirectError) Error() string { return "silo " + string(e) + " has the grain" }
 
-// refusal is an error that every silo would return, also later.
+// refusal is a permanent error: every silo would return it, now and later.
 type refusal struct{ error }
 
 // ServeRecords is the handler of link.ServiceRecords.
@@ -42,8 +42,9 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 		}
 	}
 
-	// Any silo may send Events, ForRegion, ForAccounts and History. The request is then cut down to that field, so it can order nothing else.
-	if r.Events != nil { // applications delete events, also in a cluster that has no administrators
+	// Any silo may send Events, ForRegion, ForAccounts and History. The request is then reduced to that field, so it can request
+	// nothing else.
+	if r.Events != nil { // applications delete events, even in a cluster that has no administrators
 		r = records.Request{Events: r.Events}
 	} else if r.ForRegion != "" && from.Silo {
 		r = records.Request{ForRegion: r.ForRegion}
@@ -52,7 +53,7 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 	} else if r.History && from.Silo {
 		r = records.Request{History: true}
 	} else if !isAdmin {
-		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
+		s.Self.Log.Warn("refused: stored values for somebody who has not proved to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
 	}
 
@@ -66,12 +67,12 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 	return json.Marshal(reply)
 }
 
-// failure tells the administrator whether and where to ask again.
+// failure converts an error into a result that tells the administrator whether and where to retry.
 func failure(err error) records.Done {
-	if errors.As(err, new(refusal)) || errors.As(err, new(*blocks.Misplaced)) || errors.Is(err, wire.ErrTooLarge) {
+	if errors.As(err, new(refusal)) || errors.As(err, new(*txnhost.Misplaced)) || errors.Is(err, wire.ErrTooLarge) {
 		return records.Done{Refusal: err.Error()}
 	}
-	addr, _ := errors.AsType[elsewhere](err)
+	addr, _ := errors.AsType[redirectError](err)
 	return records.Done{Detail: err.Error(), Elsewhere: string(addr)}
 }
 
@@ -88,7 +89,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Events != nil:
 		reply.Awaited, err = s.Hosts.Deletions.Answer(ctx, *r.Events)
 	case r.Failing != nil:
-		reply.Failures = s.failuresHere(*r.Failing)
+		reply.Failures = s.localFailures(*r.Failing)
 	case r.List != nil:
 		reply.Scanned, err = s.scan(ctx, *r.List)
 		if reply.Scanned == nil && err == nil {
@@ -103,9 +104,9 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Show != nil:
 		return s.show(ctx, *r.Show)
 	case r.Put != nil:
-		reply.Puts, err = putting{s, r.Put.Rule, from, false}.putAll(ctx, r.Put.Records)
+		reply.Puts, err = putRequest{s, r.Put.Rule, from, false}.putAll(ctx, r.Put.Records)
 	case r.Check != nil:
-		reply.Puts, err = putting{s, r.Check.Rule, from, true}.putAll(ctx, r.Check.Records)
+		reply.Puts, err = putRequest{s, r.Check.Rule, from, true}.putAll(ctx, r.Check.Records)
 	case r.Erase != nil:
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.erase(ctx, from, *r.Erase, false)
@@ -113,7 +114,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.erase(ctx, from, *r.ForAccounts, true)
 	case r.Accounts != nil:
-		reply.Accounts, err = s.orderAccounts(ctx, from, *r.Accounts)
+		reply.Accounts, err = s.handleAccounts(ctx, from, *r.Accounts)
 	case r.Revoke != "":
 		reply.Ordered = true
 		err = s.revoke(ctx, from, r.Revoke)
@@ -124,7 +125,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Activity = s.Activity.Report(r.Requests)
 	case r.Region != nil:
 		reply.Ordered = true
-		err = s.orderRegion(ctx, from, *r.Region)
+		err = s.changeRegion(ctx, from, *r.Region)
 	default:
 		// A request without a field asks for the schemas, and so does a feed's FeedSchemas.
 		reply.Ledgers = s.Ledgers.Layout.Count
@@ -153,26 +154,26 @@ func (s *Admin) schemas(ctx context.Context) (encoded []byte, outside []string, 
 	return known.Encode(), outside, err
 }
 
-// holds returns an [elsewhere] unless this silo has the slot of a grain.
-func (s *Admin) holds(id wire.ID) error {
+// checkHolder returns a [redirectError] if another silo holds the slot of a grain, and nil if this silo does.
+func (s *Admin) checkHolder(id wire.ID) error {
 	switch holder, ok := s.Membership.Standing().Table().OwnerOfSlot(id.Kind(), s.Hosts.Grains.Slot(id)); {
 	case !ok:
 		return fmt.Errorf("no silo has %.300v at the moment", id)
 	case holder.ID != s.Self.ID:
-		return elsewhere(holder.Addr)
+		return redirectError(holder.Addr)
 	}
 
 	return nil
 }
 
-// hosts says whether this silo hosts a kind. If only others do, the error names one.
-func (s *Admin) hosts(kind string) (bool, error) {
+// hostsKind reports whether this silo hosts a kind. If only other silos do, the error is a redirectError that names one of them.
+func (s *Admin) hostsKind(kind string) (bool, error) {
 	var other error
 	for _, m := range s.Membership.Standing().Table().Living() {
 		if m.Hosts(kind) && m.ID == s.Self.ID {
 			return true, nil
 		} else if m.Hosts(kind) {
-			other = elsewhere(m.Addr)
+			other = redirectError(m.Addr)
 		}
 	}
 
@@ -182,43 +183,43 @@ func (s *Admin) hosts(kind string) (bool, error) {
 // providers returns the providers other than the ledger that may have the durable states of a kind. It returns none for a
 // kind that no silo hosts.
 func (s *Admin) providers(ctx context.Context, kind string) ([]state.Provider, error) {
-	if own, err := s.hosts(kind); !own || len(s.Backfill.States.DurableFields(kind)) == 0 {
+	if isLocal, err := s.hostsKind(kind); !isLocal || len(s.Backfill.States.DurableFields(kind)) == 0 {
 		return nil, err
 	}
-	return s.outside(ctx, kind)
+	return s.externalProviders(ctx, kind)
 }
 
-// lacksProvider says that this silo cannot know the providers of a kind: it does not host the kind, or the kind has no
+// lacksProvider reports whether this silo cannot know the providers of a kind: it does not host the kind, or the kind has no
 // durable field.
 func (s *Admin) lacksProvider(kind string) bool {
-	own, _ := s.hosts(kind)
-	return !own || len(s.Backfill.States.DurableFields(kind)) == 0
+	isLocal, _ := s.hostsKind(kind)
+	return !isLocal || len(s.Backfill.States.DurableFields(kind)) == 0
 }
 
-// outside is providers for a kind that this silo hosts, and that has or had durable states. While the states move from one
-// provider to another (blocks.Move), both count.
-func (s *Admin) outside(ctx context.Context, kind string) ([]state.Provider, error) {
-	at, err := s.Backfill.States.Of(ctx, kind)
-	found := []state.Provider{at}
-	if move, ok := at.(*blocks.Move); ok {
+// externalProviders is like providers, for a kind that this silo hosts and that has or had durable states. While the states are
+// moving from one provider to another (txnhost.Move), it returns both.
+func (s *Admin) externalProviders(ctx context.Context, kind string) ([]state.Provider, error) {
+	provider, err := s.Backfill.States.Of(ctx, kind)
+	found := []state.Provider{provider}
+	if move, ok := provider.(*txnhost.Move); ok {
 		found = []state.Provider{move.From(), move.To()}
 	}
 
 	return slices.DeleteFunc(found, func(p state.Provider) bool {
-		_, ledger := p.(*blocks.States)
-		return ledger || p == state.Ledger
+		_, isLedger := p.(*txnhost.States)
+		return isLedger || p == state.Ledger
 	}), err
 }
 
-// page collects the least keys that a list asks for, in bounded memory.
-type page struct {
+// keyPage collects the smallest keys that a list asks for, in bounded memory.
+type keyPage struct {
 	records.List
 	keys []string
-	full bool // no key after the last of keys counts
+	full bool // Limit keys have been collected, so any key after the last one is ignored
 }
 
-// add takes keys in any order. It collects up to twice Limit of them, and then sorts and cuts.
-func (p *page) add(key string) {
+// add accepts keys in any order. It collects up to twice Limit of them, and then sorts and truncates.
+func (p *keyPage) add(key string) {
 	beyond := p.full && key >= p.keys[p.Limit-1]
 	if beyond || key < string(p.From) || !strings.HasPrefix(key, string(p.Prefix)) {
 		return
@@ -230,7 +231,7 @@ func (p *page) add(key string) {
 	}
 }
 
-func (p *page) sort() {
+func (p *keyPage) sort() {
 	slices.Sort(p.keys)
 	p.keys = slices.Compact(p.keys)
 	p.full = len(p.keys) >= p.Limit
@@ -239,11 +240,11 @@ func (p *page) sort() {
 	}
 }
 
-// list returns the least keys of a kind from l.From on. The asker sends one request for each ledger. The one for ledger 0
-// also gets the keys at providers.
+// list returns the smallest keys of a kind, starting at l.From. The caller sends one request per ledger. The request for ledger 0
+// also returns the keys in external providers.
 func (s *Admin) list(ctx context.Context, l records.List) (keys [][]byte, err error) {
 	l.Limit = min(max(l.Limit, 1), records.MostKeys+1)
-	p := &page{List: l}
+	p := &keyPage{List: l}
 	if l.Variable {
 		err = s.listVariables(ctx, p)
 	} else {
@@ -261,7 +262,7 @@ func (s *Admin) list(ctx context.Context, l records.List) (keys [][]byte, err er
 	return keys, err
 }
 
-func (s *Admin) listVariables(ctx context.Context, p *page) error {
+func (s *Admin) listVariables(ctx context.Context, p *keyPage) error {
 	keys, err := s.Hosts.Engine.Keys(ctx, p.Kind)
 	for _, key := range keys {
 		p.add(key)
@@ -269,8 +270,8 @@ func (s *Admin) listVariables(ctx context.Context, p *page) error {
 	return err
 }
 
-// current returns this silo's replica of a ledger, once it has all that was committed before.
-func (s *Admin) current(ctx context.Context, number int) (*commit.Ledger, error) {
+// upToDateLedger returns this silo's replica of a ledger, once it has everything that was committed before the call.
+func (s *Admin) upToDateLedger(ctx context.Context, number int) (*commit.Ledger, error) {
 	ledger := s.Ledgers.Ledger
 	group := s.Ledgers.LedgerLog
 	if r := s.Ledgers.Replica(number); r != nil {
@@ -282,17 +283,17 @@ func (s *Admin) current(ctx context.Context, number int) (*commit.Ledger, error)
 
 	pos, err := s.Hosts.Blocks.Position(ctx, number)
 	if err == nil {
-		waits, cancel := context.WithTimeout(ctx, s.Lease) // a replica that has moved away gets no entries
+		waitCtx, cancel := context.WithTimeout(ctx, s.Lease) // a replica that has moved away gets no entries
 		defer cancel()
-		err = group.WaitApplied(waits, pos)
+		err = group.WaitApplied(waitCtx, pos)
 	}
 
 	return ledger, err
 }
 
-// listLedger reads a page from a replica, which goes on applying entries meanwhile.
-func (s *Admin) listLedger(ctx context.Context, p *page) error {
-	ledger, err := s.current(ctx, p.Ledger)
+// listLedger reads a page from a replica, which keeps applying entries meanwhile.
+func (s *Admin) listLedger(ctx context.Context, p *keyPage) error {
+	ledger, err := s.upToDateLedger(ctx, p.Ledger)
 	if err != nil {
 		return err
 	}
@@ -309,7 +310,7 @@ func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	})
 }
 
-// isListed reports whether a record of the ledger counts for a list.
+// isListed reports whether a record of the ledger belongs in a list.
 func isListed(l records.List, w commit.Write) bool {
 	// An empty record is a zero value in a txn.State, and no value in other states.
 	hasValue := len(w.Value) > 0 || slices.Contains(l.Transactional, w.Key.State)
@@ -317,16 +318,16 @@ func isListed(l records.List, w commit.Write) bool {
 	return hasValue && !records.IsInternalToSaga(l.Kind, w.Key.State)
 }
 
-func (s *Admin) listProviders(ctx context.Context, p *page) error {
+func (s *Admin) listProviders(ctx context.Context, p *keyPage) error {
 	all, err := s.providers(ctx, p.Kind)
 	if err != nil {
 		return err
 	}
 
-	for _, at := range all {
-		lister, ok := at.(state.Lister)
+	for _, provider := range all {
+		lister, ok := provider.(state.Lister)
 		if !ok {
-			return refusal{fmt.Errorf("the provider of %s cannot list its states, because it is no state.Lister. Get a grain by its key", p.Kind)}
+			return refusal{fmt.Errorf("the provider of %s cannot list its states, because it is not a state.Lister. Get a grain by its key", p.Kind)}
 		}
 
 		for e, err := range lister.List(ctx, p.Kind) {
@@ -353,18 +354,18 @@ func (s *Admin) loadVariable(ctx context.Context, id wire.ID) (reply records.Rep
 	return reply, err
 }
 
-// mostLoaded bounds the records of one request.
-const mostLoaded = 2048
+// maxLoadedRecords bounds the number of records that one request may load.
+const maxLoadedRecords = 2048
 
 func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err error) {
 	id := wire.NewID(l.Kind, string(l.Key))
-	if len(l.Numbers) > mostLoaded {
-		return nil, refusal{fmt.Errorf("a request may load %d records", mostLoaded)}
+	if len(l.Numbers) > maxLoadedRecords {
+		return nil, refusal{fmt.Errorf("a request may load %d records", maxLoadedRecords)}
 	}
 
-	var outside []state.Provider
+	var external []state.Provider
 	if l.Durable {
-		outside, err = s.providers(ctx, l.Kind)
+		external, err = s.providers(ctx, l.Kind)
 		if err != nil {
 			return nil, err
 		}
@@ -381,8 +382,8 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 			ledger = s.Ledgers.Layout.OfSlot(view.SlotIn(id, l.Group))
 		}
 
-		if len(outside) > 0 {
-			values[i], err = s.loadOutside(ctx, key)
+		if len(external) > 0 {
+			values[i], err = s.loadFromProvider(ctx, key)
 		} else {
 			values[i], err = s.loadAtLeader(ctx, ledger, key)
 		}
@@ -391,7 +392,7 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 	return values, err
 }
 
-// loadAtLeader takes no turn, so it also shows a grain that hangs.
+// loadAtLeader reads a state from the leader of a ledger. It takes no turn, so it also works for a grain that hangs.
 func (s *Admin) loadAtLeader(ctx context.Context, ledger int, key commit.StateKey) ([]byte, error) {
 	reply, err := s.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Ledger: ledger, Key: key})
 	if err != nil || reply.Version.IsZero() {
@@ -400,13 +401,13 @@ func (s *Admin) loadAtLeader(ctx context.Context, ledger int, key commit.StateKe
 	return append([]byte{}, reply.Value...), nil
 }
 
-// loadOutside reads a state at a provider. A load there fences the earlier owner of the state, so it must not run beside the
-// grain. Rewrite takes a turn of the grain, and saves nothing because the function returns nil.
-func (s *Admin) loadOutside(ctx context.Context, key commit.StateKey) (stored []byte, err error) {
-	err = cmp.Or(s.holds(key.Grain), ctx.Err())
+// loadFromProvider reads a state from an external provider. A load there fences the earlier owner of the state, so it must not
+// run concurrently with the grain. Rewrite takes a turn of the grain, and saves nothing because the function returns nil.
+func (s *Admin) loadFromProvider(ctx context.Context, key commit.StateKey) (stored []byte, err error) {
+	err = cmp.Or(s.checkHolder(key.Grain), ctx.Err())
 	if err == nil {
 		err = s.Hosts.Grains.Rewrite(ctx, key.Grain, state.Field{Number: key.State}, func(value []byte) ([]byte, error) {
-			stored = blocks.Holding(value)
+			stored = txnhost.Holding(value)
 			return nil, nil
 		})
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// orderRegion removes another region, takes that back, or drops a global variable.
-func (s *Admin) orderRegion(ctx context.Context, from actor.Peer, o records.RegionOrder) error {
+// changeRegion removes another region, undoes such a removal, or drops a global variable.
+func (s *Admin) changeRegion(ctx context.Context, from actor.Peer, o records.RegionOrder) error {
 	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -21,9 +21,9 @@ func (s *Admin) orderRegion(ctx context.Context, from actor.Peer, o records.Regi
 	var c commit.Command
 	switch {
 	case s.Hosts.Regions == nil || r.ID.Cluster == "":
-		return refusal{errors.New("the cluster is no region. Its silos need Config.Region, and must have had a global variable")}
+		return refusal{errors.New("the cluster is not a region. Its silos need Config.Region, and must have had a global variable")}
 	case !r.Founded:
-		return errors.New("the restored cluster is no region yet")
+		return errors.New("the restored cluster is not a region yet")
 	case o.Op == records.RemoveRegion || o.Op == records.RelinkRegion:
 		if r.Other(o.Name) == nil {
 			return refusal{fmt.Errorf("region %q knows no other region of that name. The command siloctl status lists them", r.ID.Name)}

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// revoke is Silo.Revoke for an administrator.
+// revoke does the same as Silo.Revoke, on behalf of an administrator.
 func (s *Admin) revoke(ctx context.Context, from actor.Peer, principal string) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()

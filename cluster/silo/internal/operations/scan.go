@@ -15,19 +15,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file answers the lists that also ask for values. It reads them at replicas, without a grain's turn.
+// This file answers the list requests that also ask for values. It reads the values from replicas, without taking a grain's turn.
 
 const (
-	// A page takes no further key when it has scanKeys keys or scanBytes bytes.
-	scanKeys, scanBytes = 1024, 256 << 10
-	// mostScanned bounds the bytes of one key's values. Larger ones are left to a load, which takes a journal in parts, but
-	// brings a variable into memory.
-	mostScanned = 8 << 20
-	// scanPatience is how long a silo may take for a page of its variables.
-	scanPatience = 5 * time.Second
+	// A page accepts no further key once it has maxPageKeys keys or maxPageBytes bytes.
+	maxPageKeys, maxPageBytes = 1024, 256 << 10
+	// maxKeyBytes bounds the total size of one key's values. Larger values must be fetched with a load request, which reads a
+	// journal in parts, but brings a whole variable into memory.
+	maxKeyBytes = 8 << 20
+	// scanTimeout is how long a silo may take for a page of its variables.
+	scanTimeout = 5 * time.Second
 )
 
-// scan returns nil if the list does not ask for values, or if only keys can be listed.
+// scan returns a page of keys with their values. It returns nil if the request does not ask for values, or if only keys can be
+// listed.
 func (s *Admin) scan(ctx context.Context, l records.List) (*records.Scanned, error) {
 	switch {
 	case l.Scan == nil:
@@ -45,7 +46,7 @@ func (s *Admin) scan(ctx context.Context, l records.List) (*records.Scanned, err
 
 // checkHosted fails if no silo can ask the provider of a kind. A list would then have only the keys that are in the ledger.
 func (s *Admin) checkHosted(kind string) error {
-	isHere, err := s.hosts(kind)
+	isHere, err := s.hostsKind(kind)
 	if isHere || err != nil { // The error names another silo that hosts it.
 		return nil
 	}
@@ -57,16 +58,16 @@ func (s *Admin) checkHosted(kind string) error {
 type scanPage struct {
 	records.Scanned
 	size     int
-	lastSize int // of the last key's values
+	lastSize int // the size of the last key's values
 }
 
-// open makes a key the last one of the page. It reports false if the page is full.
-func (p *scanPage) open(key string) bool {
+// startKey makes a key the last one of the page. It reports false if the page is full.
+func (p *scanPage) startKey(key string) bool {
 	if len(p.Keys) > 0 && string(p.last().Key) == key {
 		return true
 	}
 
-	if len(p.Keys) >= scanKeys || p.size >= scanBytes {
+	if len(p.Keys) >= maxPageKeys || p.size >= maxPageBytes {
 		p.More = true
 		return false
 	}
@@ -86,7 +87,7 @@ func (p *scanPage) add(value []byte) {
 	p.size += len(value)
 	p.lastSize += len(value)
 
-	if p.lastSize > mostScanned {
+	if p.lastSize > maxKeyBytes {
 		*last = records.ScannedKey{Key: last.Key, Omitted: true}
 		return
 	}
@@ -95,7 +96,7 @@ func (p *scanPage) add(value []byte) {
 }
 
 func (s *Admin) scanLedger(ctx context.Context, l records.List) (*records.Scanned, error) {
-	ledger, err := s.current(ctx, l.Ledger)
+	ledger, err := s.upToDateLedger(ctx, l.Ledger)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +114,7 @@ func (s *Admin) scanLedger(ctx context.Context, l records.List) (*records.Scanne
 			return false
 		case !isListed(l, w):
 			return true
-		case !page.open(key):
+		case !page.startKey(key):
 			return false
 		}
 
@@ -131,7 +132,7 @@ func (s *Admin) scanOwnVariables(l records.List) (*records.Scanned, error) {
 
 	var page scanPage
 	err := s.Hosts.Variables.Scan(l.Kind, max(string(l.From), prefix), func(key string, state []byte) bool {
-		if !strings.HasPrefix(key, prefix) || !page.open(key) {
+		if !strings.HasPrefix(key, prefix) || !page.startKey(key) {
 			return false
 		}
 
@@ -143,7 +144,8 @@ func (s *Admin) scanOwnVariables(l records.List) (*records.Scanned, error) {
 	return &page.Scanned, err
 }
 
-// scanVariables asks each silo for its own variables. It returns nil if one has an earlier release, or takes no such orders.
+// scanVariables asks each silo for its own variables. It returns nil if one has an earlier release, or does not accept such
+// requests.
 func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Scanned, error) {
 	kind := s.Hosts.Kinds[l.Kind].Variable()
 	if kind == nil {
@@ -161,22 +163,22 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 	replies := make([]records.Reply, len(keepers))
 	answered := make([]bool, len(keepers))
 
-	patient, cancel := context.WithTimeout(ctx, scanPatience)
+	scanCtx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
 
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, m := range keepers {
 		if !m.Alive() {
 			continue
 		}
 
-		asking.Go(func() {
-			reply, err := s.AskSilo(patient, m.ID, records.Request{List: &l})
+		wg.Go(func() {
+			reply, err := s.AskSilo(scanCtx, m.ID, records.Request{List: &l})
 			replies[i] = reply
 			answered[i] = err == nil && reply.Status != link.AdminLater
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 
 	var pages []*records.Scanned
 	var silent []string // They are down, or their build lacks the kind.
@@ -188,7 +190,7 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 		}
 	}
 
-	// This comes first, because a list of keys leaves out the silos that are down without an error.
+	// Check this first, because the fallback to a list of keys silently omits the silos that are down.
 	if len(silent) >= len(members.Replicas(wire.NewID(l.Kind, ""), kind.Replicas)) {
 		return nil, refusal{fmt.Errorf("%s cannot be read on %s, which may have all replicas of some keys", l.Kind, strings.Join(silent, ", "))}
 	}
@@ -197,16 +199,16 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 	}
 
 	merged := mergeReplicas(pages)
-	for i, one := range merged.Keys {
-		if s.Ledgers.Ledger.IsDeleted(wire.NewID(l.Kind, string(one.Key))) {
-			merged.Keys[i] = records.ScannedKey{Key: one.Key}
+	for i, key := range merged.Keys {
+		if s.Ledgers.Ledger.IsDeleted(wire.NewID(l.Kind, string(key.Key))) {
+			merged.Keys[i] = records.ScannedKey{Key: key.Key}
 		}
 	}
 
 	return merged, nil
 }
 
-// mergeReplicas returns the different states of each variable. It ends where the shortest of the unfinished pages does.
+// mergeReplicas returns the distinct states of each variable. The result ends where the shortest of the unfinished pages ends.
 func mergeReplicas(pages []*records.Scanned) *records.Scanned {
 	merged := new(records.Scanned)
 
@@ -225,21 +227,21 @@ func mergeReplicas(pages []*records.Scanned) *records.Scanned {
 	}
 
 	slices.SortFunc(all, func(a, b records.ScannedKey) int { return bytes.Compare(a.Key, b.Key) })
-	for _, one := range all {
-		if merged.More && bytes.Compare(one.Key, end) > 0 {
+	for _, key := range all {
+		if merged.More && bytes.Compare(key.Key, end) > 0 {
 			break
 		}
 
-		if len(merged.Keys) == 0 || !bytes.Equal(merged.Keys[len(merged.Keys)-1].Key, one.Key) {
-			merged.Keys = append(merged.Keys, one)
+		if len(merged.Keys) == 0 || !bytes.Equal(merged.Keys[len(merged.Keys)-1].Key, key.Key) {
+			merged.Keys = append(merged.Keys, key)
 			continue
 		}
 
-		same := &merged.Keys[len(merged.Keys)-1]
-		same.Omitted = same.Omitted || one.Omitted
-		for _, state := range one.Values {
-			if !slices.ContainsFunc(same.Values, func(other []byte) bool { return bytes.Equal(other, state) }) {
-				same.Values = append(same.Values, state)
+		existing := &merged.Keys[len(merged.Keys)-1]
+		existing.Omitted = existing.Omitted || key.Omitted
+		for _, state := range key.Values {
+			if !slices.ContainsFunc(existing.Values, func(other []byte) bool { return bytes.Equal(other, state) }) {
+				existing.Values = append(existing.Values, state)
 			}
 		}
 	}

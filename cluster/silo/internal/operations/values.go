@@ -17,14 +17,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file shows stored values on the live page. It uses the same records.Reader as siloctl, with this silo as the first to
-// ask.
+// This file shows stored values on the dashboard (package live). It uses the same records.Reader as siloctl, and asks this silo
+// first.
 
-// Values implements live.Values. It returns the Admin of the silo's present incarnation.
+// Values implements live.Values. It returns the Admin of the silo's current incarnation.
 type Values func() (*Admin, error)
 
-// An answer has so many keys or records at most. It takes no further record after shownBytes.
-const shown, shownBytes = 100, 1 << 20
+// A reply has at most maxShown keys or records. No further record is added once it has maxShownBytes.
+const maxShown, maxShownBytes = 100, 1 << 20
 
 func (v Values) reader() (records.Reader, error) {
 	s, err := v()
@@ -40,8 +40,8 @@ func (s *Admin) Reader() (records.Reader, error) {
 	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Ledgers.Layout.Count, Ask: s.askSilos}, err
 }
 
-// CatalogWithConstants returns the kinds that the cluster has now. Stored schemas lack constants, so those of this build take
-// the place of equal ones.
+// CatalogWithConstants returns the kinds that the cluster has now. Stored schemas lack constants, so this build's schemas replace
+// the stored schemas with the same id.
 func (s *Admin) CatalogWithConstants() (*records.Catalog, error) {
 	known, err := builds.Read(s.Ledgers.Ledger.Get)
 	if err != nil {
@@ -80,7 +80,7 @@ func (v Values) Keys(ctx context.Context, kind, prefix, from string) (live.KeyPa
 		return live.KeyPage{}, err
 	}
 
-	keys, next, err := r.Keys(ctx, kind, prefix, from, shown)
+	keys, next, err := r.Keys(ctx, kind, prefix, from, maxShown)
 	page := live.KeyPage{Keys: []string{}, Next: url.QueryEscape(next)}
 	for _, key := range keys {
 		page.Keys = append(page.Keys, url.QueryEscape(key))
@@ -92,14 +92,14 @@ func (v Values) Keys(ctx context.Context, kind, prefix, from string) (live.KeyPa
 // Records implements live.Values.
 func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.RecordPage, error) {
 	page := live.RecordPage{Records: []json.RawMessage{}}
-	room := shownBytes
+	bytesLeft := maxShownBytes
 	r, err := v.reader()
 	if err != nil {
 		return page, err
 	}
 
 	for record, err := range r.Get(ctx, kind, key) {
-		page.More = len(page.Records) == shown || room <= 0
+		page.More = len(page.Records) == maxShown || bytesLeft <= 0
 		if page.More || err != nil {
 			return page, asBadQuery(err)
 		}
@@ -115,7 +115,7 @@ func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.R
 		}
 
 		page.Records = append(page.Records, text)
-		room = room - len(text)
+		bytesLeft = bytesLeft - len(text)
 	}
 
 	return page, nil
@@ -123,7 +123,7 @@ func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.R
 
 var errUnanswered = errors.New("no silo can answer: see whether a majority is up")
 
-// asBadQuery marks the errors that the same question would always get.
+// asBadQuery wraps the errors that the same query would always get in a live.BadQuery.
 func asBadQuery(err error) error {
 	if err == nil || errors.Is(err, errUnanswered) {
 		return err
@@ -131,8 +131,8 @@ func asBadQuery(err error) error {
 	return live.BadQuery{Cause: err}
 }
 
-// askSilos is a records.Ask that tries this silo, and then each of the others. If this silo names the one that has the
-// grain, that one comes first. A refusal ends the search, because each silo would return it.
+// askSilos is a records.Ask that tries this silo, and then each of the others. If this silo names the silo that has the grain,
+// that silo is asked next. A refusal ends the search, because each silo would return it.
 func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request) (records.Reply, error) {
 	reply, err := s.answerRecords(ctx, actor.Peer{}, r)
 	if err == nil || failure(err).Refusal != "" {

@@ -11,14 +11,15 @@ import (
 )
 
 // The survivors' logs of several ledgers end at different moments. So one ledger may have its part of a transaction that another
-// knows nothing of. Such a ledger is ahead, and goes back to the entry before that part. This may put a third ledger ahead, so it
-// is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing Surveys 2002).
+// knows nothing of. Such a ledger is ahead, and is rolled back to the entry before that part. This may put a third ledger ahead,
+// so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing
+// Surveys 2002).
 //
 // A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never heard
 // of. The hashes in the tallies show that from format 8 on. For earlier transactions, see parts.go.
 
-// cut takes ledgers back until none is ahead.
-func (r *recovery) cut(ctx context.Context) error {
+// rollBackToConsistentCut rolls ledgers back until none is ahead.
+func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
 	for {
 		tallies := r.tallies()
 		number, found := r.firstAhead(tallies)
@@ -26,7 +27,7 @@ func (r *recovery) cut(ctx context.Context) error {
 			return nil
 		}
 
-		possible, err := r.takeBack(ctx, number, tallies)
+		possible, err := r.rollBack(ctx, number, tallies)
 		if err != nil {
 			return err
 		}
@@ -36,7 +37,7 @@ func (r *recovery) cut(ctx context.Context) error {
 	}
 }
 
-// tallies returns those of all ledgers that are not missing, by number.
+// tallies returns the tallies of all ledgers that are not missing, keyed by ledger number.
 func (r *recovery) tallies() map[int]commit.Tallies {
 	all := map[int]commit.Tallies{}
 	for number, ledger := range r.ledgers {
@@ -48,8 +49,8 @@ func (r *recovery) tallies() map[int]commit.Tallies {
 	return all
 }
 
-// takeBack replays a ledger up to its last state that is not ahead of the others. It reports false if the log has none.
-func (r *recovery) takeBack(ctx context.Context, number int, others map[int]commit.Tallies) (possible bool, _ error) {
+// rollBack replays a ledger up to its last state that is not ahead of the others. It reports false if the log has no such state.
+func (r *recovery) rollBack(ctx context.Context, number int, others map[int]commit.Tallies) (possible bool, _ error) {
 	end := r.ledgers[number].Pos()
 	unmatched := r.firstUnmatched(number)
 
@@ -73,7 +74,7 @@ func (r *recovery) takeBack(ctx context.Context, number int, others map[int]comm
 	return true, r.replay(ctx, number, last, func(l *commit.Ledger) bool { return l.Pos() >= last })
 }
 
-// giveUpCut handles a ledger that cannot go back far enough. If the plan accepts that, all ledgers keep all their entries.
+// giveUpCut handles a ledger that cannot be rolled back far enough. If the plan accepts that, all ledgers keep all their entries.
 func (r *recovery) giveUpCut(ctx context.Context, ahead int) error {
 	err := r.inconsistent(fmt.Sprintf("ledger %d has parts of transactions that another ledger lacks, and no snapshot from before them", ahead))
 	if err != nil {
@@ -100,7 +101,7 @@ func (r *recovery) firstAhead(tallies map[int]commit.Tallies) (number int, found
 	return 0, false
 }
 
-// isAhead reports whether the ledger with the tallies own has its part of a transaction that one of the others lacks.
+// isAhead reports whether a ledger, whose tallies are own, has its part of a transaction that one of the other ledgers lacks.
 func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
 	for _, ours := range own.All {
 		if slices.ContainsFunc(ours.Decided, func(sum uint64) bool { return r.aborted[sum] }) {

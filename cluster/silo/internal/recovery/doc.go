@@ -3,9 +3,9 @@
 // directory, which the silo then restores like any other:
 //
 //  1. It replays each ledger from a snapshot, with the application's types (replay.go).
-//  2. With several ledgers, it takes back those that are ahead of others, so that no transaction is partially applied (cut.go).
+//  2. With several ledgers, it rolls back those that are ahead of others, so that no transaction is partially applied (cut.go).
 //  3. It merges the ledgers as a backup does. A prepared transaction commits if its coordinating ledger has committed it.
-//  4. It writes the variables of all survivors, and what the replay has done to variables, without the deleted ones.
+//  4. It writes the variables of all survivors, and the deltas that the replay has produced, without the deleted variables.
 //  5. It fetches the stored files, writes the manifest, and removes the copies.
 //
 // A start that is interrupted before the manifest is written begins again with step 1.
@@ -13,6 +13,6 @@
 // # Variables that are ahead of the log
 //
 // Replicas of variables pass the changes of transactions on to each other. So a survivor may have changes of an entry that its
-// log lacks. They cannot be taken out, and the ledger would use their dots again, which would hide new changes. Run refuses such
-// survivors, unless the plan accepts a partial result.
+// log lacks. Those changes cannot be removed, and the ledger would reuse their dots, which would hide new changes. Run refuses
+// such survivors, unless the plan accepts a partial result.
 package recovery

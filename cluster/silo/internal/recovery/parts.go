@@ -9,32 +9,32 @@ import (
 )
 
 // A log may end with entries of a deposed leader, which the old cluster has discarded. Then each of two ledgers may have its part
-// of a transaction that the other lacks. Before format 8 the tallies only count, so they would take one transaction for the other.
-// So recovery also compares the transactions that the logs name.
+// of a transaction that the other lacks. Before format 8 the tallies only count, so they would mistake one transaction for the
+// other. So recovery also compares the transactions that the logs name.
 //
-// It cannot compare those that are only in a snapshot, or whose outcomes the other ledger has forgotten. Only the hashes of
-// format 8 cover those.
+// It cannot compare transactions that are only in a snapshot, or whose outcomes the other ledger has forgotten. Only the hashes
+// of format 8 cover them.
 
 // part is what one ledger has committed of a transaction that it shares with another.
 type part struct {
 	position uint64
 	attempt  commit.Attempt
 	other    int  // the number of the other ledger
-	isHome   bool // this ledger has decided, and the other is a participant
+	isHome   bool // this ledger is the home (the coordinating ledger), and the other is a participant
 }
 
-// isMissingIn reports whether the other ledger surely lacks its part of the transaction.
+// isMissingIn reports whether the other ledger certainly lacks its part of the transaction.
 func (p part) isMissingIn(other *commit.Ledger) bool {
-	memory := commit.Recall(other, p.attempt)
+	outcome := commit.Recall(other, p.attempt)
 	if p.isHome {
-		return memory == commit.Done
+		return outcome == commit.Done
 	}
 
-	return memory != commit.Committed && memory != commit.Forgotten
+	return outcome != commit.Committed && outcome != commit.Forgotten
 }
 
-// firstUnmatched returns the position at which a ledger first has a part of a transaction that another ledger surely lacks.
-// It returns math.MaxUint64 if there is none.
+// firstUnmatched returns the position at which a ledger first has a part of a transaction that another ledger certainly lacks. It
+// returns math.MaxUint64 if there is none.
 func (r *recovery) firstUnmatched(number int) uint64 {
 	for _, p := range r.parts[number] {
 		if p.other < len(r.ledgers) && !r.isMissing(p.other) && p.isMissingIn(r.ledgers[p.other]) {
@@ -45,9 +45,9 @@ func (r *recovery) firstUnmatched(number int) uint64 {
 	return math.MaxUint64
 }
 
-// applyAndNote applies an entry, and records the parts that it commits and the prepared transactions that it aborts.
-func (p *replayer) applyAndNote(position uint64, entry []byte) {
-	commands, _ := commit.DecodeEntry(entry) // Apply judges an invalid entry
+// applyAndRecord applies an entry, and records the parts that it commits and the prepared transactions that it aborts.
+func (p *replayer) applyAndRecord(position uint64, entry []byte) {
+	commands, _ := commit.DecodeEntry(entry) // Apply handles an invalid entry
 	homes := homesOfPrepares(p.ledger, commands)
 	results, _ := commit.DecodeResults(p.ledger.Apply(position, entry))
 	if len(results) != len(commands) { // the entry is invalid, or the ledger has halted
@@ -58,32 +58,33 @@ func (p *replayer) applyAndNote(position uint64, entry []byte) {
 		switch c := command.(type) {
 		case commit.Conclude:
 			if results[i].Code == commit.Committed {
-				p.noteCommit(position, c)
+				p.recordCommit(position, c)
 			}
 		case commit.Finish:
-			// Without a prepare, it is a late copy, and says nothing.
-			if home, isPrepared := homes[startOf(c.Sum)]; isPrepared {
-				p.noteFinish(position, c, home)
+			// Without a prepare, the command is a late duplicate, and carries no information.
+			if home, isPrepared := homes[sumPrefix(c.Sum)]; isPrepared {
+				p.recordFinish(position, c, home)
 			}
 		}
 	}
 }
 
-func (p *replayer) noteCommit(position uint64, c commit.Conclude) {
+func (p *replayer) recordCommit(position uint64, c commit.Conclude) {
 	for _, participant := range c.Participants {
 		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Share.Attempt, other: participant, isHome: true})
 	}
 }
 
-func (p *replayer) noteFinish(position uint64, c commit.Finish, home int) {
+func (p *replayer) recordFinish(position uint64, c commit.Finish, home int) {
 	if c.Commit {
 		p.parts[p.number] = append(p.parts[p.number], part{position: position, attempt: c.Attempt, other: home})
 	} else {
-		p.aborted[startOf(c.Sum)] = true
+		p.aborted[sumPrefix(c.Sum)] = true
 	}
 }
 
-// homesOfPrepares returns the home of each prepare that a ledger holds, by its sum. It returns nil if no command finishes one.
+// homesOfPrepares returns the home (the coordinating ledger) of each prepare that a ledger holds, keyed by the prepare's
+// checksum. It returns nil if no command finishes a prepare.
 func homesOfPrepares(ledger *commit.Ledger, commands []commit.Command) map[uint64]int {
 	finishes := func(c commit.Command) bool {
 		_, ok := c.(commit.Finish)
@@ -103,5 +104,5 @@ func homesOfPrepares(ledger *commit.Ledger, commands []commit.Command) map[uint6
 	return homes
 }
 
-// startOf returns a sum as a commit.Tally has it.
-func startOf(sum commit.Sum) uint64 { return binary.BigEndian.Uint64(sum[:]) }
+// sumPrefix returns the first eight bytes of a checksum, which is the form that a commit.Tally stores.
+func sumPrefix(sum commit.Sum) uint64 { return binary.BigEndian.Uint64(sum[:]) }

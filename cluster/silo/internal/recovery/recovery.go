@@ -25,7 +25,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -50,9 +50,9 @@ type recovery struct {
 	plan    *survivors.Plan
 	copies  survivors.Copies
 	stores  *ledgerdb.Stores
-	ledgers []*commit.Ledger // by number; a missing ledger is empty
-	aborted map[uint64]bool  // the transactions that a participant has aborted, by their sums as in a commit.Tally
-	parts   map[int][]part   // what each log has of transactions that span ledgers, in its order
+	ledgers []*commit.Ledger // indexed by ledger number; a missing ledger is empty
+	aborted map[uint64]bool  // the transactions that a participant has aborted, keyed by sumPrefix
+	parts   map[int][]part   // each ledger's parts of cross-ledger transactions, in log order
 
 	nextProgress time.Time
 }
@@ -96,7 +96,7 @@ func Run(ctx context.Context, c Config) error {
 func newRecovery(c Config, plan *survivors.Plan) *recovery {
 	return &recovery{
 		Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), aborted: map[uint64]bool{}, parts: map[int][]part{},
-		nextProgress: time.Now().Add(progressEvery),
+		nextProgress: time.Now().Add(progressInterval),
 	}
 }
 
@@ -105,8 +105,8 @@ func hasCopies(dataDir string) bool {
 	return dataDir != "" && err == nil
 }
 
-// WithholdRights is restore.Config.Amend. If the backup stems from a recovery, it withholds the rights to bounded counters of
-// the lost silos, because nobody knows what they have taken. cluster is the id of the new cluster.
+// WithholdRights implements restore.Config.Amend. If the backup comes from a recovery, it withholds the lost silos' rights to
+// bounded counters, because nobody knows how much of them those silos have used. cluster is the id of the new cluster.
 func WithholdRights(dataDir string, ledger *commit.Ledger, cluster string) error {
 	plan, err := survivors.ReadPlan(dataDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -139,7 +139,7 @@ func (r *recovery) makeBackup(ctx context.Context) error {
 	if err := r.replayAll(ctx); err != nil {
 		return err
 	}
-	if err := r.cut(ctx); err != nil {
+	if err := r.rollBackToConsistentCut(ctx); err != nil {
 		return err
 	}
 
@@ -159,7 +159,7 @@ func (r *recovery) write(ctx context.Context, ledger *commit.Ledger) error {
 	}
 
 	r.Log.Info("recovery: collecting the variables")
-	if err := w.Write(backup.Variables, func(to io.Writer) error { return r.writeVariables(ctx, ledger, to) }); err != nil {
+	if err := w.Write(backup.Variables, func(dest io.Writer) error { return r.writeVariables(ctx, ledger, dest) }); err != nil {
 		return err
 	}
 
@@ -186,7 +186,7 @@ func (r *recovery) write(ctx context.Context, ledger *commit.Ledger) error {
 }
 
 // writeVariables writes the pieces of all variables. A restore joins them, so their order and repetitions do not matter.
-func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, to io.Writer) error {
+func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, dest io.Writer) error {
 	var pieces int
 	keep := func(id wire.ID, piece []byte) error {
 		if ctx.Err() != nil {
@@ -197,14 +197,14 @@ func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, to
 		}
 
 		pieces++
-		r.progress("recovery: collecting the variables", "pieces", pieces)
-		_, err := to.Write(backup.AppendRecord(nil, id, piece))
+		r.logProgress("recovery: collecting the variables", "pieces", pieces)
+		_, err := dest.Write(backup.AppendRecord(nil, id, piece))
 
 		return err
 	}
 
 	for _, survivor := range r.plan.Survivors {
-		seen, err := variables.ReadStopped(r.copies.Variables(survivor.Store), rights.ActorOf(view.SiloID(survivor.Store)), r.Log, keep)
+		seen, err := variablehost.ReadStopped(r.copies.Variables(survivor.Store), rights.ActorOf(view.SiloID(survivor.Store)), r.Log, keep)
 		if err != nil {
 			return fmt.Errorf("the variables of %s: %w", survivor.Dir, err)
 		}
@@ -216,7 +216,7 @@ func (r *recovery) writeVariables(ctx context.Context, ledger *commit.Ledger, to
 	return r.eachDelta(keep)
 }
 
-// eachDelta calls each with what the last replay of ledger 0 has done to variables.
+// eachDelta calls each with the deltas that the last replay of ledger 0 has produced.
 func (r *recovery) eachDelta(each func(id wire.ID, delta []byte) error) error {
 	f, err := os.Open(r.deltasPath())
 	if err != nil {
@@ -240,7 +240,7 @@ func (r *recovery) eachDelta(each func(id wire.ID, delta []byte) error) error {
 }
 
 // checkSeen refuses variables that may depend on an entry which the ledger lacks.
-func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor, seen variables.Seen) error {
+func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor, seen variablehost.Seen) error {
 	_, value, _ := ledger.Get(history.Key)
 	past, err := history.Decode(value)
 	if err != nil {
@@ -256,7 +256,8 @@ func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor,
 		"New transactions could lose their changes to those variables", survivor.Dir, seen.Position, verdict.Position))
 }
 
-// inconsistent returns the error for survivors that do not fit together. If the plan accepts that, it only logs the reason.
+// inconsistent returns the error for survivors that are inconsistent with each other. If the plan accepts that, it only logs the
+// reason.
 func (r *recovery) inconsistent(reason string) error {
 	if r.plan.Partial {
 		r.Log.Warn("recovery: transactions may be partially applied", "reason", reason)
@@ -288,8 +289,8 @@ func (r *recovery) writeFiles(ctx context.Context, ledger *commit.Ledger, w *bac
 	}
 
 	r.Log.Info("recovery: copying the stored files")
-	stored, err := w.WriteFiles(false, func(name string, to io.Writer) error {
-		err := storage.BackUp(ctx, to, name)
+	stored, err := w.WriteFiles(false, func(name string, dest io.Writer) error {
+		err := storage.BackUp(ctx, dest, name)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, files.ErrUnreadable) {
 			return backup.ErrLostFile
 		}
@@ -306,12 +307,12 @@ func (r *recovery) writeFiles(ctx context.Context, ledger *commit.Ledger, w *bac
 	return stored, err
 }
 
-// progressEvery is how often a long step logs its progress.
-const progressEvery = 5 * time.Second
+// progressInterval is how often a long step logs its progress.
+const progressInterval = 5 * time.Second
 
-func (r *recovery) progress(message string, args ...any) {
+func (r *recovery) logProgress(message string, args ...any) {
 	if now := time.Now(); now.After(r.nextProgress) {
-		r.nextProgress = now.Add(progressEvery)
+		r.nextProgress = now.Add(progressInterval)
 		r.Log.Info(message, args...)
 	}
 }

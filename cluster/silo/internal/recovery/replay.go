@@ -31,7 +31,8 @@ func (r *recovery) replayAll(ctx context.Context) error {
 			continue
 		}
 
-		// Ledger 0 is never a participant. The others start from their oldest snapshots, so that applyAndNote sees all that it can.
+		// Ledger 0 is never a participant. The others start from their oldest snapshots, so that applyAndRecord sees as many
+		// entries as possible.
 		var from uint64
 		if number == 0 {
 			from = math.MaxUint64
@@ -47,7 +48,7 @@ func (r *recovery) replayAll(ctx context.Context) error {
 }
 
 // replay replaces a ledger by a replay of its log, from the newest snapshot whose position is at most from, or else from the
-// oldest. It ends at the first state for which stop returns true. Stop may be nil.
+// oldest. It ends at the first state for which stop returns true. The function stop may be nil.
 func (r *recovery) replay(ctx context.Context, number int, from uint64, stop func(*commit.Ledger) bool) error {
 	log, err := consensus.ReadStoppedLog(r.copies.Ledger(number))
 	if err != nil {
@@ -55,7 +56,7 @@ func (r *recovery) replay(ctx context.Context, number int, from uint64, stop fun
 	}
 	defer log.Close()
 
-	p := &replayer{recovery: r, number: number, end: log.Position, stop: stop, notes: r.ledgers[number] == nil && len(r.ledgers) > 1}
+	p := &replayer{recovery: r, number: number, end: log.Position, stop: stop, recordsParts: r.ledgers[number] == nil && len(r.ledgers) > 1}
 	if err := p.open(); err != nil {
 		return err
 	}
@@ -76,17 +77,18 @@ func (r *recovery) replay(ctx context.Context, number int, from uint64, stop fun
 	return nil
 }
 
-// deltasPath is the file with what the last replay of ledger 0 has done to variables. No survivor may have stored that yet.
+// deltasPath returns the path of the file with the deltas that the last replay of ledger 0 has produced. It is possible that no
+// survivor has stored those deltas yet.
 func (r *recovery) deltasPath() string { return filepath.Join(string(r.copies), "deltas") }
 
 // replayer implements consensus.Replayer for a new ledger.
 type replayer struct {
 	*recovery
-	number int
-	end    uint64 // the last position of the log
-	stop   func(*commit.Ledger) bool
-	ledger *commit.Ledger
-	notes  bool // this is the first replay of one of several ledgers
+	number       int
+	end          uint64 // the last position of the log
+	stop         func(*commit.Ledger) bool
+	ledger       *commit.Ledger
+	recordsParts bool // this is the first replay of one of several ledgers
 
 	// Only for ledger 0.
 	judge  *schemas.Judge
@@ -106,7 +108,7 @@ func (p *replayer) open() (err error) {
 	}
 	p.deltas = bufio.NewWriter(p.file)
 
-	// A build that does not fit the data could apply an entry differently than the old cluster did.
+	// A build that is incompatible with the data could apply an entry differently than the old cluster did.
 	p.judge = schemas.New(schemas.Config{Log: p.Log, Build: p.Build, AcceptSchemas: p.AcceptSchemas})
 	lattices := versions.NewLattices(versions.LatticesConfig{Views: p.Views, Kinds: p.Kinds, Ran: p.judge.Ran})
 	p.ledger = p.stores.Ledger(lattices.LedgerConfig(nil))
@@ -129,7 +131,7 @@ func (p *replayer) Restore(state io.Reader, files string) error {
 		return err
 	}
 
-	return p.advanced()
+	return p.afterChange()
 }
 
 func (p *replayer) restore(state io.Reader, files string) error {
@@ -150,18 +152,18 @@ func (p *replayer) restore(state io.Reader, files string) error {
 
 // Apply implements consensus.Replayer.
 func (p *replayer) Apply(position uint64, entry []byte) error {
-	if p.notes {
-		p.applyAndNote(position, entry)
+	if p.recordsParts {
+		p.applyAndRecord(position, entry)
 	} else {
 		p.ledger.Apply(position, entry)
 	}
-	p.progress("recovery: replaying a ledger", "ledger", p.number, "position", position, "of", p.end)
+	p.logProgress("recovery: replaying a ledger", "ledger", p.number, "position", position, "of", p.end)
 
-	return p.advanced()
+	return p.afterChange()
 }
 
-// advanced runs after each change of the ledger.
-func (p *replayer) advanced() error {
+// afterChange runs after each change of the ledger.
+func (p *replayer) afterChange() error {
 	if err := p.ledger.Halted(); err != nil {
 		return fmt.Errorf("%w. Start the silo with the build that the survivors last ran", err)
 	}
@@ -170,7 +172,7 @@ func (p *replayer) advanced() error {
 		if err := p.judge.ByLedger(p.ledger); err != nil {
 			return err
 		}
-		p.ledger.Drain(p.keepDelta)
+		p.ledger.Drain(p.saveDelta)
 	}
 
 	if p.stop != nil && p.stop(p.ledger) {
@@ -180,8 +182,9 @@ func (p *replayer) advanced() error {
 	return nil
 }
 
-// keepDelta ignores a delta without bytes, which announces a deletion. The ledger remembers those.
-func (p *replayer) keepDelta(d commit.Delta) {
+// saveDelta appends a delta to the file of deltas. It ignores a delta without bytes, which announces a deletion, because the
+// ledger remembers deletions.
+func (p *replayer) saveDelta(d commit.Delta) {
 	if len(d.Bytes) > 0 {
 		_, _ = p.deltas.Write(backup.AppendRecord(nil, d.Variable, d.Bytes)) // Flush returns the error
 	}

@@ -14,38 +14,41 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file says when the variables of package builtin may be used. Release 0.4 reports a family of the ledger that its build
-// lacks, and a family is never removed. So the ledger takes a built-in one only when it is needed: that of logins if the
-// application has them, that of revocations at the first one, and either if a linked region has taken it.
+// This file determines when the variables of package builtin may be used. Release 0.4 reports any family in the ledger that its
+// build lacks, and a family is never removed. So the ledger registers a built-in variable as global only when it is needed: the
+// logins variable if the application has logins, the revocations variable at the first revocation, and either one if a linked
+// region has registered it.
 
-// isWanted says whether the ledger is to take a kind as global without being asked.
+// isWanted reports whether the ledger should register a kind as global without an explicit request.
 func (s *Regions) isWanted(r *commit.Region, kind string) bool {
 	return !builtin.Is(kind) || kind == builtin.Logins && s.Kinds[logins.UserKind].Grain() != nil && s.isUpgraded(r, kind)
 }
 
-// isUpgraded says that some linked region has answered, and that all those have a built-in variable.
+// isUpgraded reports whether at least one linked region has answered, and all that have answered declare a built-in variable.
 func (s *Regions) isUpgraded(r *commit.Region, kind string) bool {
-	return len(s.older(r, kind)) == 0 && slices.ContainsFunc(r.Others, hasAnswered)
+	return len(s.olderRegions(r, kind)) == 0 && slices.ContainsFunc(r.Others, hasAnswered)
 }
 
 func hasAnswered(other commit.LinkedRegion) bool { return other.ID.Cluster != "" }
 
-// Begin has the ledger take a built-in variable, unless a silo or a region lacks it. MayShare then says so.
+// Begin makes the ledger register a built-in variable as global, unless a silo or a region lacks it. MayShare then returns the
+// reason.
 func (s *Regions) Begin(ctx context.Context, kind string) error {
 	if !s.isUpgraded(&s.state.Load().Region, kind) {
 		return nil
 	}
-	return s.take(ctx, kind)
+	return s.ensureGlobal(ctx, kind)
 }
 
-// take is Begin, whatever the other regions have. It returns when this silo's state has the variable.
-func (s *Regions) take(ctx context.Context, kind string) error {
+// ensureGlobal is like Begin, but ignores what the other regions declare. It returns once this silo's cached state includes the
+// variable.
+func (s *Regions) ensureGlobal(ctx context.Context, kind string) error {
 	st := s.state.Load()
 	if st.IsGlobal(kind) || st.IsDropped(kind) || !st.Founded || !builtin.Is(kind) || s.mayBecomeGlobal(kind) != nil {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, proposalTime)
+	ctx, cancel := context.WithTimeout(ctx, proposalTimeout)
 	defer cancel()
 
 	entry := commit.EncodeEntry(commit.SetRegion{Cluster: st.ID.Cluster, Families: []string{kind}})
@@ -59,14 +62,14 @@ func (s *Regions) take(ctx context.Context, kind string) error {
 	}
 
 	if err != nil {
-		return fmt.Errorf("the ledger of this region has not taken the variable %s: %w", kind, err)
+		return fmt.Errorf("the ledger of this region has not registered the variable %s: %w", kind, err)
 	}
 
 	return nil
 }
 
-// Linked returns the names of the other regions that are not removed. It includes those of the settings that the ledger has yet
-// to take. It returns nil on a nil Regions, and in a build without global variables.
+// Linked returns the names of the other regions that are not removed. It includes the regions in the settings that the ledger has
+// not recorded yet. It returns nil on a nil Regions, and in a build without global variables.
 func (s *Regions) Linked() (names []string) {
 	if s == nil || len(s.global) == 0 {
 		return nil
@@ -89,26 +92,26 @@ func (s *Regions) Linked() (names []string) {
 	return names
 }
 
-// Has says whether the ledger keeps a built-in variable.
+// Has reports whether the ledger has registered a built-in variable as global, and has not dropped it.
 func (s *Regions) Has(kind string) bool {
-	r := s.Ledger.Region() // The state may lag behind the deletions of a drop.
+	r := s.Ledger.Region() // The cached state may lag behind the deletions of a drop.
 	return r.IsGlobal(kind) && !r.IsDropped(kind)
 }
 
-// MayShare says why a built-in variable must not be written now. A region that has never answered is no obstacle, or adding
-// one would stop revocations between the others.
+// MayShare returns an error if a built-in variable must not be written now. A region that has never answered is not an obstacle.
+// Otherwise adding a region would stop revocations between the others.
 func (s *Regions) MayShare(kind string) error {
 	if err := s.Builds.Everywhere(kind); err != nil {
 		return fmt.Errorf("a silo of this region has an earlier release: %w", err)
 	}
 
 	st := s.state.Load()
-	old := s.older(&st.Region, kind)
+	outdated := s.olderRegions(&st.Region, kind)
 	switch {
 	case st.IsDropped(kind):
 		return versions.Dropped(kind)
-	case len(old) > 0:
-		return fmt.Errorf("region %s has an earlier release", strings.Join(old, ", "))
+	case len(outdated) > 0:
+		return fmt.Errorf("region %s has an earlier release", strings.Join(outdated, ", "))
 	case !st.IsGlobal(kind):
 		return errors.New("no other region has answered yet")
 	}
@@ -116,8 +119,8 @@ func (s *Regions) MayShare(kind string) error {
 	return nil
 }
 
-// AwaitGlobal waits for as long as a use of the application's global variables would. A new region has the built-in variables of
-// the others by then, although its ledger may not have known their kinds at the call.
+// AwaitGlobal waits for as long as a use of the application's global variables would. By then, a new region has the built-in
+// variables of the other regions, although its ledger may not have known their kinds at the time of the call.
 func (s *Regions) AwaitGlobal(ctx context.Context) error {
 	st := s.state.Load()
 	i := slices.IndexFunc(s.global, func(kind string) bool { return !builtin.Is(kind) && !st.IsDropped(kind) })
@@ -129,24 +132,25 @@ func (s *Regions) AwaitGlobal(ctx context.Context) error {
 	return err
 }
 
-// ServesNow says whether a write of a built-in variable may be made, and would not wait for another region.
+// ServesNow reports whether a write of a built-in variable may be made, and would not wait for another region.
 func (s *Regions) ServesNow(kind string) bool {
 	st := s.state.Load()
 	return st.Founded && !st.record.Waits(&st.Region) && s.MayShare(kind) == nil
 }
 
-// older names the regions that have answered, and lack a built-in variable.
-func (s *Regions) older(r *commit.Region, kind string) []string {
+// olderRegions returns the names of the regions that have answered, but lack a built-in variable.
+func (s *Regions) olderRegions(r *commit.Region, kind string) []string {
 	return slices.DeleteFunc(s.Lacking(kind), func(name string) bool {
 		other := r.Other(name)
 		return other == nil || !hasAnswered(*other)
 	})
 }
 
-// Uses says whether all silos have a built-in variable, and the ledger keeps it or can be expected to after the first contact.
+// Uses reports whether all silos declare a built-in variable, and the ledger has registered it or can be expected to after the
+// first contact with another region.
 func (s *Regions) Uses(kind string) bool {
 	st := s.state.Load()
-	return s.Builds.Everywhere(kind) == nil && !st.IsDropped(kind) && (st.IsGlobal(kind) || len(s.Linked()) > 0 && len(s.older(&st.Region, kind)) == 0)
+	return s.Builds.Everywhere(kind) == nil && !st.IsDropped(kind) && (st.IsGlobal(kind) || len(s.Linked()) > 0 && len(s.olderRegions(&st.Region, kind)) == 0)
 }
 
 // Writes counts the global writes of each region that has answered. It is empty while one of them lacks a built-in variable.
@@ -166,9 +170,9 @@ func (s *Regions) Writes(kind string) map[string]uint64 {
 	return writes
 }
 
-// IsCaughtUp says whether this region has all writes that the others have reported.
+// IsCaughtUp reports whether this region has all writes that the others have reported.
 func (s *Regions) IsCaughtUp() bool {
-	r := s.Ledger.Region() // The state may lag behind the deletions of a transfer.
+	r := s.Ledger.Region() // The cached state may lag behind the deletions of a transfer.
 	has := r.Has()
 	return r.Stage.Sender == "" && !slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool { return !has.Covers(other.Has) })
 }

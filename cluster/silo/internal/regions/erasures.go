@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Command has ledger 0 apply a command for regions. It needs no Regions, which a silo without global variables lacks.
+// Command submits a command about regions to ledger 0, which applies it. It is a plain function, because a silo without global
+// variables has no Regions.
 func Command(ctx context.Context, leader *link.Leader, c commit.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
 	defer cancel()
@@ -27,7 +28,7 @@ func Command(ctx context.Context, leader *link.Leader, c commit.Command) error {
 	return err
 }
 
-// AskRegions makes an erasure due in all regions. Each confirms it only when it has the earlier writes of this one.
+// AskRegions makes an erasure due in all regions. Each region confirms it only once it has the earlier writes of this region.
 func (s *Regions) AskRegions(ctx context.Context) error {
 	return Command(ctx, s.Blocks.Leader, commit.Purge{Ask: true})
 }
@@ -35,15 +36,16 @@ func (s *Regions) AskRegions(ctx context.Context) error {
 // ErasureStep is a part of the work for the erasures that are due.
 type ErasureStep func(ctx context.Context, due commit.Vector) error
 
-// ConfirmErasures carries out the erasures that are due, and then confirms those. One that arrives meanwhile stays due. It does
-// nothing unless this silo leads.
+// ConfirmErasures carries out the erasures that are due, and then confirms them. An erasure that arrives in the meantime stays
+// due. ConfirmErasures does nothing unless this silo leads.
 //
-// The step prepare may call AskRegions. The confirmation includes that request, so that no region takes it for the last word.
+// The prepare step may call AskRegions. The confirmation then includes that request, so that no region mistakes the confirmation
+// for the end of the erasure.
 func (s *Regions) ConfirmErasures(ctx context.Context, prepare, purge ErasureStep) error {
 	r := s.Ledger.Region()
 	due := r.Erasures()
 
-	// Founded is false in a restored cluster that is no region yet. A purge during scrubbing would leave deleted deltas
+	// Founded is false in a restored cluster that is not a region yet. A purge during scrubbing would leave deleted deltas
 	// behind.
 	if !s.Log.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
 		return nil
@@ -62,7 +64,7 @@ func (s *Regions) ConfirmErasures(ctx context.Context, prepare, purge ErasureSte
 		return nil
 	}
 
-	own := slices.DeleteFunc(r.Erasures(), func(one commit.Serial) bool { return one.Origin != r.ID.Origin() })
+	own := slices.DeleteFunc(r.Erasures(), func(serial commit.Serial) bool { return serial.Origin != r.ID.Origin() })
 	due = due.With(own...)
 
 	err = purge(ctx, due)

@@ -18,16 +18,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The leader of ledger 0 fetches the writes of the other regions. region.Links is the state machine for that, and does no
-// I/O. A puller steps it on one goroutine, and carries out its effects:
+// The leader of ledger 0 fetches the writes of the other regions. region.Links is the state machine for that, and does no I/O. A
+// puller steps it on one goroutine, and executes its effects:
 //
 //	Open      begins an HTTP stream to a region; its end comes back as the input Closed
 //	Read      asks a stream for one frame, which comes back as Received
 //	Close     ends a stream
 //	Propose   appends an entry to ledger 0; its outcome comes back as Applied
 //
-// A stream is read only on request, so a slow ledger holds the sender back. Two silos may both believe that they lead. That
-// does no harm: each frame says what it builds on, and the ledger checks that. secret.go has the greeting and the frames.
+// A stream is read only on request, so a slow ledger applies backpressure to the sender. Two silos may both believe that they
+// lead. That does no harm: each frame states which writes it builds on, and the ledger checks that. handshake.go defines the
+// handshake and the frames.
 
 // pullWhileLeading runs a new puller whenever this silo begins to lead ledger 0, until the incarnation ends.
 func (s *Regions) pullWhileLeading() {
@@ -50,7 +51,7 @@ type puller struct {
 
 // stream is one request to another region.
 type stream struct {
-	reads chan struct{} // one: Links asks for one frame at a time
+	reads chan struct{} // capacity 1: Links asks for one frame at a time
 	close context.CancelFunc
 }
 
@@ -62,34 +63,34 @@ func (p *puller) run() {
 	defer cancel()
 
 	idleClock := p.Views.Lull
-	began := idleClock.Now()
+	start := idleClock.Now()
 	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	links := region.NewLinks(region.Config{Ledger: p.Ledger, Check: p.checkDelta, Rand: random}, 0)
 	tick := time.NewTicker(region.TickEvery)
 	defer tick.Stop()
 
-	for in := region.Input(region.Tick{}); p.Log.IsLeader(); {
-		for _, e := range links.Step(idleClock.Now().Sub(began), in, nil) {
-			p.do(e)
+	for input := region.Input(region.Tick{}); p.Log.IsLeader(); {
+		for _, e := range links.Step(idleClock.Now().Sub(start), input, nil) {
+			p.execute(e)
 		}
 
-		if _, ticked := in.(region.Tick); ticked {
+		if _, ticked := input.(region.Tick); ticked {
 			status := links.Status()
 			p.status.Store(&status)
 		}
 
 		select {
-		case in = <-p.inputs:
+		case input = <-p.inputs:
 		case <-idleClock.Tick(tick):
-			in = region.Tick{}
+			input = region.Tick{}
 		case <-p.ctx.Done():
 			return
 		}
 	}
 }
 
-// checkDelta is region.Config.Check. It refuses a delta that is malformed, or that the build of some silo cannot apply.
-// Replicas would leave out such a delta silently. It also refuses one that some silo might misread.
+// checkDelta implements region.Config.Check. It refuses a delta that is malformed, or that the build of some silo cannot apply,
+// because replicas would silently skip such a delta. It also refuses a delta that some silo might misread.
 func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
 	if err := s.Builds.Misreads(variable.Kind()); err != nil {
 		return err
@@ -101,13 +102,13 @@ func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
 	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayJoin(variable, delta))
 }
 
-func (p *puller) do(e region.Effect) {
+func (p *puller) execute(e region.Effect) {
 	switch e := e.(type) {
 	case region.Open:
 		ctx, cancel := context.WithCancel(p.ctx)
-		one := &stream{make(chan struct{}, 1), cancel}
-		p.open[e.Stream] = one
-		p.tasks.Go(func() { p.tell(region.Closed{Stream: e.Stream, Err: p.pull(ctx, e, one.reads)}) })
+		opened := &stream{make(chan struct{}, 1), cancel}
+		p.open[e.Stream] = opened
+		p.tasks.Go(func() { p.sendInput(region.Closed{Stream: e.Stream, Err: p.pull(ctx, e, opened.reads)}) })
 	case region.Read:
 		p.open[e.Stream].reads <- struct{}{}
 	case region.Close:
@@ -116,19 +117,19 @@ func (p *puller) do(e region.Effect) {
 	case region.Propose:
 		p.tasks.Go(func() {
 			result, err := p.propose(p.ctx, e.Entry)
-			p.tell(region.Applied{Ticket: e.Ticket, Result: result, Err: err})
+			p.sendInput(region.Applied{Ticket: e.Ticket, Result: result, Err: err})
 		})
 	}
 }
 
-func (p *puller) tell(in region.Input) {
+func (p *puller) sendInput(input region.Input) {
 	select {
-	case p.inputs <- in:
+	case p.inputs <- input:
 	case <-p.ctx.Done():
 	}
 }
 
-// pull opens a stream, and tells a frame for each read. It returns nil if the sender has ended the stream.
+// pull opens a stream, and delivers one frame for each read request. It returns nil if the sender has ended the stream.
 func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{}) error {
 	address := p.Settings.Addresses[e.Region]
 	secrets := p.Settings.Secrets
@@ -142,9 +143,9 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	}
 
 	complaints := p.complaintsAbout(e.Region)
-	g := newGreeting(p.Settings.Name, e.Request, append([]string{wantsNotes}, complaints...)...)
+	g := newHandshake(p.Settings.Name, e.Request, append([]string{wantsControl}, complaints...)...)
 	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
-	request.Close = true // the next try gets a new connection, and perhaps another silo
+	request.Close = true // the next attempt gets a new connection, and perhaps another silo
 	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
 	if err != nil {
 		return err
@@ -155,8 +156,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return refusalOf(e.Region, response)
 	}
 
-	frames, err := g.answered(response.Header.Get(header), secrets)
-	notes := &noteReader{Regions: p.Regions, sender: e.Region}
+	frames, err := g.parseResponse(response.Header.Get(header), secrets)
+	reader := &controlReader{Regions: p.Regions, sender: e.Region}
 	for err == nil {
 		select {
 		case <-reads:
@@ -164,15 +165,16 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 			return ctx.Err()
 		}
 
-		// Only a request carries complaints. A transfer is not interrupted for them, because it would repeat a variable.
+		// Only a request carries complaints. A transfer is not interrupted for them, because it would then have to resend a
+		// variable.
 		if !slices.Equal(complaints, p.complaintsAbout(e.Region)) && p.state.Load().Stage.Sender != e.Region {
 			return commit.LinkGap.Errorf("the stream is opened again with other options")
 		}
 
 		var frame []byte
-		frame, err = notes.nextFrame(ctx, frames, response.Body)
+		frame, err = reader.nextFrame(ctx, frames, response.Body)
 		if err == nil {
-			p.tell(region.Received{Stream: e.Stream, Frame: frame})
+			p.sendInput(region.Received{Stream: e.Stream, Frame: frame})
 		}
 	}
 
@@ -186,9 +188,9 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	return err
 }
 
-// refusalOf explains an answer that is no stream. Anybody may have written its text.
+// refusalOf returns the error for a response that is not a stream. The response's text is untrusted.
 func refusalOf(name string, response *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // the status says enough
+	text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // if the read fails, the status is enough
 	err := fmt.Errorf("its address answers with status %d, %q", response.StatusCode, bytes.TrimSpace(text))
 	if response.StatusCode == http.StatusForbidden {
 		return commit.LinkStranger.Errorf("region %q refuses this one: %v. Check that both have a secret in common, and that their clocks are synchronized",

@@ -20,19 +20,19 @@ import (
 
 // This file writes the region.Record, and answers the readiness probe from it. The decisions are in package region.
 //
-// A load balancer that goes by that probe keeps other regions from a region that is not ready. Two such regions still cannot
-// wait for each other: a region is not ready from its very start, and it only waits for one that has answered, and so is
-// ready for good.
+// A load balancer that uses that probe keeps other regions away from a region that is not ready. Even so, two such regions cannot
+// wait for each other: a region is unready only from its very start, and it waits only for a region that has answered, which is
+// therefore permanently ready.
 
 const (
-	// newFor is how long after its bootstrap a cluster counts as new.
-	newFor = time.Minute
-	// unreviewedFor is how long a leader may leave the record of a waiting region alone. After that it counts as one whose
-	// build has no global variables.
-	unreviewedFor = 15 * time.Second
+	// newClusterAge is how long after its bootstrap a cluster counts as new.
+	newClusterAge = time.Minute
+	// reviewTimeout is how long a leader may leave the record of a waiting region unreviewed. After that, the leader is assumed
+	// to run a build without global variables.
+	reviewTimeout = 15 * time.Second
 )
 
-// beginJoining notes that the region is new or restored, if a command is about to set it up. A cluster without global writes
+// beginJoining records that the region is new or restored, if a command is about to set it up. A cluster without global writes
 // that gets its first links is new too.
 func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
 	begins := !r.Founded || len(r.Others)+len(r.Has()) == 0
@@ -50,24 +50,24 @@ func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
 	return s.writeRecord(rec, version)
 }
 
-// isNew says that the cluster has just been bootstrapped, or was restored and is no region yet.
+// isNew reports whether the cluster has just been bootstrapped, or was restored and is not a region yet.
 func (s *Regions) isNew(r *commit.Region) bool {
-	eras := s.History().Eras // the id of an era is about the time of its start
-	return r.ID.Cluster != "" && !r.Founded || len(eras) == 0 || time.Since(time.Unix(0, int64(eras[0].ID))) < newFor
+	epochs := s.History().Eras // the id of an epoch is approximately its start time
+	return r.ID.Cluster != "" && !r.Founded || len(epochs) == 0 || time.Since(time.Unix(0, int64(epochs[0].ID))) < newClusterAge
 }
 
 func (s *Regions) writeRecord(rec region.Record, version commit.Attempt) error {
-	ctx, cancel := context.WithTimeout(s.Life.Context(), proposalTime)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), proposalTimeout)
 	defer cancel()
 	_, err := s.Blocks.Write(ctx, []commit.Read{{Key: region.RecordKey, Version: version}}, []commit.Write{{Key: region.RecordKey, Value: rec.Encode()}})
 	return err
 }
 
-// keepRecord reviews the record while this silo runs the links, until the incarnation ends.
+// maintainRecord reviews the record while this silo runs the links, until the incarnation ends.
 //
-// A leader whose build has no global variables serves without a review, and would leave the other silos waiting for as long as it leads.
-// They notice that by the era in the record, and then serve too.
-func (s *Regions) keepRecord() {
+// A leader whose build has no global variables serves without a review, and would leave the other silos waiting for as long as it
+// leads. They notice that by the epoch in the record, and then serve too.
+func (s *Regions) maintainRecord() {
 	failing := s.Health.Chore("region-record", "the ledger does not take the record of the region, so a new region stays unready and lost data is not fetched",
 		"See the cause, and whether the ledger has a leader")
 	reviewed := time.Now()
@@ -77,7 +77,7 @@ func (s *Regions) keepRecord() {
 			reviewed, err = time.Now(), s.review(*links)
 		} else if !s.isUnreviewed() {
 			reviewed = time.Now()
-		} else if time.Since(reviewed) >= unreviewedFor {
+		} else if time.Since(reviewed) >= reviewTimeout {
 			err = s.stopWaiting()
 		}
 
@@ -85,11 +85,11 @@ func (s *Regions) keepRecord() {
 	})
 }
 
-// isUnreviewed says that the region waits, and that the present leader of the ledger has not reviewed that.
+// isUnreviewed reports whether the region is waiting, and the current leader of the ledger has not reviewed the record.
 func (s *Regions) isUnreviewed() bool {
 	st := s.state.Load()
-	_, led := s.Log.Leader()
-	return led && st.Serves() && st.record.Waits(&st.Region) && st.record.Joining.Era != s.Ledger.Era()
+	_, hasLeader := s.Log.Leader()
+	return hasLeader && st.Serves() && st.record.Waits(&st.Region) && st.record.Joining.Era != s.Ledger.Era()
 }
 
 func (s *Regions) stopWaiting() error {
@@ -102,15 +102,15 @@ func (s *Regions) stopWaiting() error {
 	return s.writeRecord(rec, version)
 }
 
-// facts returns what the record depends on. links is nil on a silo that does not run them.
+// facts returns the inputs from which the record is computed. links is nil on a silo that does not run the links.
 func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts {
 	ledger := s.Ledger
-	f := region.Facts{Links: links, Replicas: s.leastReplicas(), Era: ledger.Era()}
+	f := region.Facts{Links: links, Replicas: s.minReplicas(), Era: ledger.Era()}
 	for _, m := range members.Keepers() {
 		f.Keepers = append(f.Keepers, string(m.ID))
 	}
 
-	// A store has not left while variables are placed on it. A repair would send their states there.
+	// A store does not count as having left while variables are placed on it. A repair would send their states there.
 	f.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(ledger.Silos(), f.Keepers))))
 	f.HandedOver = func(store string) bool {
 		m, known := members.Member(view.SiloID(store))
@@ -121,7 +121,7 @@ func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts
 	return f
 }
 
-// review writes the record anew if the facts have changed it.
+// review rewrites the record if the facts have changed it.
 func (s *Regions) review(links []region.Status) error {
 	f := s.facts(links, s.Views.Current())
 	rec, version := region.ReadRecord(s.Ledger)
@@ -132,20 +132,20 @@ func (s *Regions) review(links []region.Status) error {
 	return nil
 }
 
-// leastReplicas returns the least number of replicas that this build declares for a global variable.
-func (s *Regions) leastReplicas() int {
-	least := math.MaxInt
+// minReplicas returns the smallest number of replicas that this build declares for a global variable.
+func (s *Regions) minReplicas() int {
+	smallest := math.MaxInt
 	for _, kind := range s.global {
 		if n := s.Kinds[kind].Variable().Replicas; n != wire.Everywhere {
-			least = min(least, cmp.Or(n, view.DefaultReplicas))
+			smallest = min(smallest, cmp.Or(n, view.DefaultReplicas))
 		}
 	}
 
-	return least
+	return smallest
 }
 
-// Unready says why no users should be sent to this region yet. s may be nil. A cluster that was running before it became a
-// region stays ready, because its application would otherwise be down. Only its global variables wait.
+// Unready returns an error if no users should be sent to this region yet. s may be nil. A cluster that was running before it
+// became a region stays ready, because its application would otherwise be down. Only its global variables wait.
 func (s *Regions) Unready() error {
 	if s == nil {
 		return nil
@@ -156,13 +156,13 @@ func (s *Regions) Unready() error {
 	case !st.Founded && len(s.global) > 0 && s.hasAddresses() && s.isNew(&st.Region):
 		return errors.New("the region is being set up")
 	case st.record.Waits(&st.Region) && !st.record.Joining.WasRunning:
-		return fmt.Errorf("the region is new or restored, and has not caught up with the others. %s", waitsFor(st))
+		return fmt.Errorf("the region is new or restored, and has not caught up with the others. %s", describeWait(st))
 	}
 
 	return nil
 }
 
-// hasAddresses says whether the settings name another region.
+// hasAddresses reports whether the settings name another region.
 func (s *Regions) hasAddresses() bool {
 	for name := range s.Settings.Addresses {
 		if name != s.Settings.Name {
@@ -173,8 +173,8 @@ func (s *Regions) hasAddresses() bool {
 	return false
 }
 
-// waitsFor says what a joining region waits for, and what to do about it.
-func waitsFor(st *state) string {
+// describeWait describes what a joining region waits for, and what to do about it.
+func describeWait(st *state) string {
 	awaited := st.record.Awaited(&st.Region)
 	if len(awaited) == 0 {
 		return fmt.Sprintf("It waits up to %v for their answers", region.AnswerTime)

@@ -22,24 +22,24 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file makes and starts the Regions. The ledger, and not the Config, says which variables are global and which regions
-// are linked. So the leader of ledger 0 compares its own settings and build with the ledger periodically, and proposes what
-// is missing.
+// This file creates and starts the Regions. The ledger, and not the Config, determines which variables are global and which
+// regions are linked. So the leader of ledger 0 compares its own settings and build with the ledger periodically, and proposes
+// what is missing.
 
 const (
-	// ledgerTime bounds a question to the ledger's leader, and proposalTime an entry.
-	ledgerTime, proposalTime = 3 * time.Second, 15 * time.Second
-	// refusedPause is the time after which settings that the ledger has not taken are proposed again.
-	refusedPause = 3 * time.Second
+	// leaderRequestTimeout bounds a request to the ledger's leader, and proposalTimeout bounds the proposal of an entry.
+	leaderRequestTimeout, proposalTimeout = 3 * time.Second, 15 * time.Second
+	// configureRetryDelay is the delay before settings that the ledger has not accepted are proposed again.
+	configureRetryDelay = 3 * time.Second
 )
 
-// Settings are those of silo.Region, which describes the fields.
+// Settings mirrors silo.Region, which documents the fields.
 type Settings struct {
 	Name      string
 	Addresses map[string]string
@@ -50,25 +50,25 @@ type Settings struct {
 
 // Config is what [Regions] depends on.
 type Config struct {
-	Cluster   func() string // returns its id
+	Cluster   func() string // returns the cluster's id
 	Views     *view.Holder
 	Logger    *slog.Logger
 	Life      *lifetime.Life
 	Health    *health.Health
 	Kinds     map[string]wire.Kind
 	Builds    *versions.Builds
-	Format    func() int // the newest that the cluster may write
-	Variables *variables.Host
-	Blocks    *blocks.Coordinator
+	Format    func() int // returns the newest format that the cluster may write
+	Variables *variablehost.Host
+	Blocks    *txnhost.Coordinator
 	Settings  *Settings // nil without links
 
-	// These are of ledger 0. Lead answers a request if this silo leads it.
+	// These fields belong to ledger 0. Lead answers a request if this silo leads it.
 	Ledger  *commit.Ledger
 	Log     Log
 	History func() history.History
 	Lead    func(context.Context, *link.LeaderRequest) *link.LeaderReply
 
-	// FrameBytes and Page are those of region.Sender. Only simulations set them, so that little data needs many frames.
+	// FrameBytes and Page are passed to region.Sender. Only simulations set them, so that even a little data needs many frames.
 	FrameBytes, Page int
 }
 
@@ -79,23 +79,23 @@ type Log interface {
 	WaitApplied(ctx context.Context, position uint64) error
 }
 
-// Regions serves the global variables of an incarnation. Start and Report do nothing on a nil one.
+// Regions serves the global variables of an incarnation. Start and Report do nothing on a nil Regions.
 type Regions struct {
 	Config
-	global []string // the kinds of this build, sorted
+	global []string // the kinds of this build's global variables, sorted
 
-	state  atomic.Pointer[state]
-	shown  atomic.Pointer[shown]
-	status atomic.Pointer[[]region.Status] // nil unless this silo leads
+	state   atomic.Pointer[state]
+	visible atomic.Pointer[visibleWrites]
+	status  atomic.Pointer[[]region.Status] // nil unless this silo leads
 
-	// serving is held for reading by each answer, except while that sends. So none uses the ledger after the incarnation has
-	// closed it.
+	// serving is read-locked by each responder, except while the responder is sending. So no responder uses the ledger after the
+	// incarnation has closed it.
 	serving sync.RWMutex
 	streams sync.Map // the nonces of the requests that are being answered, as keys
 	watches watches
 }
 
-// Open returns nil if there are neither global variables nor settings. It starts nothing.
+// Open creates the Regions, or returns nil if there are neither global variables nor settings. It starts no background work.
 func Open(c Config) *Regions {
 	s := &Regions{Config: c}
 	for _, name := range slices.Sorted(maps.Keys(c.Kinds)) {
@@ -109,11 +109,11 @@ func Open(c Config) *Regions {
 	}
 
 	s.Settings = cmp.Or(c.Settings, &Settings{})
-	s.watches = watches{senders: map[string]senderWatch{}, told: map[complaint]time.Time{}}
+	s.watches = watches{senders: map[string]senderWatch{}, received: map[complaint]time.Time{}}
 	s.state.Store(&state{replaced: make(chan struct{})})
 	c.Variables.SetRegion(s)
 
-	// At the close, wait until the answers to other regions have stopped using the ledger.
+	// On close, wait until the responses to other regions have stopped using the ledger.
 	c.Life.Opened(func(context.Context) error {
 		s.serving.Lock()
 		defer s.serving.Unlock()
@@ -123,10 +123,11 @@ func Open(c Config) *Regions {
 	return s
 }
 
-// Check refuses a build, or settings, that contradict the ledger. The settings may be nil. Invalid makes a *silo.ConfigError.
+// Check refuses a build, or settings, that contradict the ledger. The settings may be nil. The function invalid creates a
+// *silo.ConfigError.
 func Check(r commit.Region, kinds map[string]wire.Kind, settings *Settings, invalid func(field, reason string) error) error {
 	if settings != nil && r.ID.Name != "" && settings.Name != r.ID.Name {
-		return invalid("Region.Name", fmt.Sprintf("is %q, and the cluster is region %q. Keep that name, or found a new cluster", settings.Name, r.ID.Name))
+		return invalid("Region.Name", fmt.Sprintf("is %q, and the cluster is region %q. Keep that name, or bootstrap a new cluster", settings.Name, r.ID.Name))
 	}
 
 	for _, kind := range r.Families {
@@ -138,7 +139,7 @@ func Check(r commit.Region, kinds map[string]wire.Kind, settings *Settings, inva
 	return nil
 }
 
-// Start works until the incarnation ends. The silo serves by then.
+// Start starts the background work, which runs until the incarnation ends. Call it once the silo is serving.
 func (s *Regions) Start() {
 	if s == nil {
 		return
@@ -150,7 +151,7 @@ func (s *Regions) Start() {
 	s.Health.Watch(s.examineWatches)
 	s.Health.Watch(s.examineSchemas)
 	s.Life.Go(s.followLedger)
-	s.Life.Go(s.keepRecord)
+	s.Life.Go(s.maintainRecord)
 	s.Life.Go(s.pullWhileLeading)
 
 	s.Life.Go(func() {
@@ -158,14 +159,14 @@ func (s *Regions) Start() {
 			err := s.configure()
 			failing.Note(err)
 			if err != nil {
-				backoff.Sleep(s.Life.Context(), refusedPause)
+				backoff.Sleep(s.Life.Context(), configureRetryDelay)
 			}
 		})
 	})
 }
 
-// configure has the ledger take what this silo's settings and build add to its region, if this silo leads. That also makes a
-// restored cluster a region again.
+// configure records in the ledger whatever this silo's settings and build add to its region, if this silo leads. That also makes
+// a restored cluster a region again.
 func (s *Regions) configure() error {
 	if !s.Log.IsLeader() {
 		return nil
@@ -191,7 +192,7 @@ func (s *Regions) configure() error {
 	}
 
 	differs := !r.Founded || len(c.Families)+len(c.Others) > 0
-	if c.Name != "" { // only a silo with settings has a name, and only that one sets the bound
+	if c.Name != "" { // only a silo with settings has a name, and only such a silo sets the log limit
 		c.LogLimit = uint64(cmp.Or(s.Settings.LogBytes, commit.DefaultLogLimit))
 		differs = differs || c.Name != r.ID.Name || c.LogLimit != r.LogLimit
 	}
@@ -216,7 +217,8 @@ func (s *Regions) configure() error {
 	return err
 }
 
-// mayBecomeGlobal says why the ledger may not take a kind as global now. A replica would skip the deltas of one that it lacks.
+// mayBecomeGlobal returns an error if the ledger may not register a kind as global now. A replica would skip the deltas of a kind
+// that its build lacks.
 func (s *Regions) mayBecomeGlobal(kind string) error {
 	if s.Format() < commit.RegionFormat {
 		return fmt.Errorf("a silo has a release without global variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
@@ -224,9 +226,10 @@ func (s *Regions) mayBecomeGlobal(kind string) error {
 	return s.Builds.Everywhere(kind)
 }
 
-// propose appends an entry if this silo leads, and returns its result. No message has to carry the entry.
+// propose appends an entry if this silo leads, and returns its result. The entry is handed to the local leader, so it need not
+// fit into a message.
 func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposalTime)
+	ctx, cancel := context.WithTimeout(ctx, proposalTimeout)
 	defer cancel()
 
 	reply := s.Lead(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
@@ -237,9 +240,9 @@ func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
 	return reply.Result, nil
 }
 
-// CatchUp implements variables.Region. It appends nothing.
+// CatchUp implements variablehost.Region. It appends nothing.
 func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, leaderRequestTimeout)
 	defer cancel()
 
 	pos, err := s.Blocks.Position(ctx, 0)

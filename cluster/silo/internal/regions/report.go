@@ -14,22 +14,26 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file turns the state of the links into a report for siloctl, and into troubles. The puller (pull.go) publishes a
-// region.Status for each link at each tick. In it, Pause says why nothing arrives, and is nil while the link works. Two
-// causes of a pause may pass by themselves. LinkUnreachable: the other region does not answer. LinkTrimmed: its log does not
-// go back far enough, so a transfer follows. States says that a transfer is under way, and Stuck that several streams in a
-// row have ended at the same point of it. Silence is the time since the last frame.
+// This file turns the state of the links into a report for siloctl, and into health warnings. The puller (pull.go) publishes a
+// region.Status for each link at each tick. It has these fields:
+//   - Pause is the reason why nothing arrives, and is nil while the link works. Two causes may resolve by themselves:
+//     LinkUnreachable means that the other region does not answer, and LinkTrimmed means that its log does not go back far
+//     enough, so a transfer follows.
+//   - States reports that a transfer is in progress.
+//   - Stuck reports that several streams in a row have ended at the same point of a transfer.
+//   - Silence is the time since the last frame.
 
-// logNearlyFull is the share of its bound from which the log is a trouble.
+// logNearlyFull is the fraction of its size limit at which the log causes a health warning.
 const logNearlyFull = 0.8
 
-// condition is how a link stands. Unless it works or is removed, what says what is wrong, and next what to do.
-type condition struct {
+// linkCondition describes the state of a link. Unless the link works or is removed, the field what describes the problem, and the
+// field next gives advice.
+type linkCondition struct {
 	region.Status
 	state, what, next string
 }
 
-// Report describes the region, or returns nil without links. Only the leader of ledger 0 knows how the links stand.
+// Report describes the region, or returns nil without links. Only the leader of ledger 0 knows the state of the links.
 func (s *Regions) Report() *trouble.Region {
 	if s == nil {
 		return nil
@@ -37,7 +41,7 @@ func (s *Regions) Report() *trouble.Region {
 
 	st := s.state.Load()
 	r := &st.Region
-	out := &trouble.Region{Name: cmp.Or(s.Settings.Name, r.ID.Name), LogBytes: r.LogBytes, LogLimit: r.LogLimit}
+	report := &trouble.Region{Name: cmp.Or(s.Settings.Name, r.ID.Name), LogBytes: r.LogBytes, LogLimit: r.LogLimit}
 	unpurged := r.Unpurged()
 	for _, c := range s.conditions(st) {
 		l := trouble.Link{
@@ -53,18 +57,18 @@ func (s *Regions) Report() *trouble.Region {
 			l.Problem = fmt.Sprintf("%s %s: %s. %s", trouble.AreaRegion, c.Region, c.what, c.next)
 		}
 
-		out.Links = append(out.Links, l)
+		report.Links = append(report.Links, l)
 	}
 
-	if len(out.Links) == 0 {
+	if len(report.Links) == 0 {
 		return nil
 	}
 
-	return out
+	return report
 }
 
-// conditions has one for each other region that the ledger or the settings name, sorted by name.
-func (s *Regions) conditions(st *state) (all []condition) {
+// conditions returns the condition of the link to each other region that the ledger or the settings name, sorted by name.
+func (s *Regions) conditions(st *state) (all []linkCondition) {
 	r := &st.Region
 	names := slices.Collect(maps.Keys(s.Settings.Addresses))
 	for _, other := range r.Others {
@@ -78,8 +82,8 @@ func (s *Regions) conditions(st *state) (all []condition) {
 	}
 
 	for _, name := range slices.Compact(names) {
-		c := condition{Status: region.Status{Region: name}}
-		at := slices.IndexFunc(running, func(one region.Status) bool { return one.Region == name })
+		c := linkCondition{Status: region.Status{Region: name}}
+		i := slices.IndexFunc(running, func(linkStatus region.Status) bool { return linkStatus.Region == name })
 		switch other := r.Other(name); {
 		case name == s.Settings.Name:
 			continue
@@ -89,15 +93,15 @@ func (s *Regions) conditions(st *state) (all []condition) {
 			c.next = "It begins when the leader of the ledger has its address, and all silos have a build with a global variable"
 		case other.Removed:
 			c.state = trouble.LinkRemoved
-		case at < 0:
+		case i < 0:
 			c.state = trouble.LinkUnknown
 			c.what = "no silo runs its link"
 			c.next = "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
 		default:
-			c.Status = running[at]
-			c.state, c.what, c.next = judge(c.Status)
+			c.Status = running[i]
+			c.state, c.what, c.next = describeLink(c.Status)
 			if c.state == trouble.LinkWorks || c.state == trouble.LinkCatchingUp {
-				c.noteLack(st)
+				c.markCatchingUp(st)
 			}
 		}
 
@@ -107,23 +111,24 @@ func (s *Regions) conditions(st *state) (all []condition) {
 	return all
 }
 
-// noteLack describes a link that runs, while this region lacks data that the other one has.
-func (c *condition) noteLack(st *state) {
+// markCatchingUp marks a running link as catching up if this region lacks data that the other region has.
+func (c *linkCondition) markCatchingUp(st *state) {
 	switch {
 	case slices.Contains(st.record.Repair.From, c.Region):
 		c.state = trouble.LinkCatchingUp
 		c.what = "this region may have lost replicas of global variables, and fetches its states to repair them"
-		c.next = "That passes by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
+		c.next = "This resolves by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
 	case c.state == trouble.LinkCatchingUp:
 	case slices.Contains(st.record.Awaited(&st.Region), c.Region), c.Behind > 0 && (!c.CaughtUp || c.Lag >= health.TroubleAfter || st.record.Waits(&st.Region)):
 		c.state = trouble.LinkCatchingUp
 		c.what = "this region fetches writes that it lacks"
-		c.next = "That passes by itself. If it lasts, check the bandwidth between the regions"
+		c.next = "This resolves by itself. If it lasts, check the bandwidth between the regions"
 	}
 }
 
-// judge describes a link that runs. Proxies end streams now and then, so a link that is back within seconds works.
-func judge(l region.Status) (state, what, next string) {
+// describeLink describes a running link. Proxies end streams from time to time, so a link that reconnects within seconds counts
+// as working.
+func describeLink(l region.Status) (state, what, next string) {
 	var cause commit.LinkCause
 	if l.Pause != nil {
 		cause = l.Pause.Cause
@@ -139,15 +144,15 @@ func judge(l region.Status) (state, what, next string) {
 		return trouble.LinkPaused, "each stream ends before a part of its states has passed",
 			"Let the proxies and load balancers before that region keep an answer open for longer, until this region has caught up"
 	case l.States || cause == commit.LinkTrimmed:
-		return trouble.LinkCatchingUp, "this region fetches its states", "That passes by itself. If it begins again and again, raise Region.LogBytes there"
+		return trouble.LinkCatchingUp, "this region fetches its states", "This resolves by itself. If it begins again and again, raise Region.LogBytes there"
 	case !l.Heard:
-		return trouble.LinkConnecting, "it has not answered yet", "That passes within seconds"
+		return trouble.LinkConnecting, "it has not answered yet", "This resolves within seconds"
 	}
 
 	return trouble.LinkWorks, "", ""
 }
 
-// examine finds the troubles of the region, if this silo leads ledger 0.
+// examine reports the health warnings of the region, if this silo leads ledger 0.
 func (s *Regions) examine(f *wire.Findings) {
 	if !s.Log.IsLeader() {
 		return
@@ -160,23 +165,23 @@ func (s *Regions) examine(f *wire.Findings) {
 	}
 	switch {
 	case st.record.Waits(r):
-		report(r.ID.Name, "this region is new or restored, and serves no global variable until it has caught up", waitsFor(st), time.Time{})
+		report(r.ID.Name, "this region is new or restored, and serves no global variable until it has caught up", describeWait(st), time.Time{})
 	case st.record.Unconfirmed(r):
 		report(r.ID.Name, "this region is new or restored, and serves global variables that may be empty or outdated, because no other region answered in time",
-			"That passes when it has caught up with another region. If there is none, run siloctl remove-region", time.Time{})
+			"This resolves when it has caught up with another region. If there is none, run siloctl remove-region", time.Time{})
 	}
 
 	for _, c := range s.conditions(st) {
-		// With a zero time, a trouble counts from when it was first found.
+		// With a zero time, a health warning counts from when it was first found.
 		switch c.state {
 		case trouble.LinkConnecting, trouble.LinkCatchingUp:
 			report(c.Region, c.what, c.next, time.Time{})
 		case trouble.LinkSilent, trouble.LinkPaused:
-			lasts := max(c.PausedFor, c.Silence)
+			duration := max(c.PausedFor, c.Silence)
 			if c.Stuck { // such a link is never paused for long
-				lasts = max(c.Lag, health.TroubleAfter)
+				duration = max(c.Lag, health.TroubleAfter)
 			}
-			report(c.Region, c.what, c.next, time.Now().Add(-lasts))
+			report(c.Region, c.what, c.next, time.Now().Add(-duration))
 		}
 	}
 

@@ -15,20 +15,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file is the sender's side of a link. Any silo can answer, from its own replica of ledger 0. ServeHTTP checks the
-// secret (secret.go), and then lets region.Serve write frames until the request, the HTTP server or the incarnation ends.
-// region.Serve does no I/O itself, and calls an answer for that.
+// This file is the sender's side of a link. Any silo can answer, from its own replica of ledger 0. ServeHTTP checks the secret
+// (handshake.go), and then lets region.Serve write frames until the request, the HTTP server or the incarnation ends. region.Serve
+// does no I/O itself, and uses a responder for that.
 //
-// An answer holds Regions.serving for reading while it may use the ledger, and the close of the incarnation waits for that
-// lock. write releases the lock while it sends. So after each send the answer must check that its context has not ended.
+// A responder holds a read lock on Regions.serving while it may use the ledger, and closing the incarnation waits for that lock.
+// write releases the lock while it sends. So after each send, the responder must check that its context has not ended.
 
 const (
 	binaryType = "application/octet-stream"
-	// bodyTime bounds reading a request, and sendTime writing a frame, beside the time for its size.
-	bodyTime, sendTime = 10 * time.Second, time.Minute
+	// bodyTimeout bounds reading a request. sendTimeout bounds writing a frame, in addition to the time allowed for its size.
+	bodyTimeout, sendTimeout = 10 * time.Second, time.Minute
 )
 
-// Handler answers other regions, through all incarnations of a silo.
+// Handler answers other regions, across all incarnations of a silo.
 type Handler struct {
 	Secrets []string
 	// Serving returns nil while the silo does not serve.
@@ -37,11 +37,11 @@ type Handler struct {
 	servers sync.Map // for each *http.Server, a context that ends at its Shutdown
 }
 
-// ServeHTTP implements http.Handler. A caller without a secret costs some hashes of its header.
+// ServeHTTP implements http.Handler. A caller without a secret costs only a few hashes of its header.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	g, answerHeader, frames, err := admit(r.Header.Get(header), h.Secrets)
+	g, responseHeader, frames, err := admit(r.Header.Get(header), h.Secrets)
 	if err != nil {
-		w.Header().Set("Connection", "close") // or the server would read the body
+		w.Header().Set("Connection", "close") // otherwise the server would read the body
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
@@ -52,23 +52,24 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	// Whoever has recorded a request could send it again. This allows one stream for it at a time on this silo.
+	// An attacker who has recorded a request could replay it. This check allows only one stream per request at a time on this
+	// silo.
 	if _, repeated := s.streams.LoadOrStore(g.nonce, nil); repeated {
 		http.Error(w, "the request is being answered already", http.StatusConflict)
 		return
 	}
 	defer s.streams.Delete(g.nonce)
 
-	control := http.NewResponseController(w) // a writer without deadlines does without
-	_ = control.SetReadDeadline(time.Now().Add(bodyTime))
+	controller := http.NewResponseController(w) // if the writer does not support deadlines, none apply
+	_ = controller.SetReadDeadline(time.Now().Add(bodyTimeout))
 	request, err := io.ReadAll(http.MaxBytesReader(w, r.Body, region.MaxRequest))
 	if err != nil || sumOf(request) != g.sum {
 		http.Error(w, "the body is not that of the header", http.StatusBadRequest)
 		return
 	}
 
-	_ = control.SetReadDeadline(time.Time{})
-	w.Header().Set(header, answerHeader)
+	_ = controller.SetReadDeadline(time.Time{})
+	w.Header().Set(header, responseHeader)
 	w.Header().Set("Content-Type", binaryType)
 	w.Header().Set("Cache-Control", "no-store, no-transform")
 	w.Header().Set("X-Accel-Buffering", "no") // for nginx
@@ -82,9 +83,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.serving.RUnlock()
 
 	if s.Life.Err() == nil {
-		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Views.Lull.Now()}
-		if g.has(wantsNotes) {
-			a.notes = &noteWriter{caller: g}
+		a := &responder{Regions: s, ctx: ctx, w: w, controller: controller, frames: frames, seen: s.state.Load(), start: s.Views.Lull.Now()}
+		if g.has(wantsControl) {
+			a.controlWriter = &controlWriter{caller: g}
 		}
 
 		err = region.Serve(region.Sender{Ledger: s.Ledger, Host: a, Caller: g.from, FrameBytes: s.FrameBytes, Page: s.Page}, request)
@@ -92,50 +93,51 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// shutdownOf returns a context that ends when the request's server is shut down. That would wait for a stream for ever.
+// shutdownOf returns a context that ends when the request's server is shut down. Otherwise Shutdown would wait forever for a
+// stream.
 func (h *Handler) shutdownOf(r *http.Request) context.Context {
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {
 		return context.Background()
 	}
 
-	fresh, end := context.WithCancel(context.Background())
-	running, known := h.servers.LoadOrStore(server, fresh)
+	ctx, cancel := context.WithCancel(context.Background())
+	running, known := h.servers.LoadOrStore(server, ctx)
 	if known {
-		end()
+		cancel()
 	} else {
-		server.RegisterOnShutdown(end)
+		server.RegisterOnShutdown(cancel)
 	}
 
 	return running.(context.Context)
 }
 
-// answer is the region.Host of one stream.
-type answer struct {
+// responder is the region.Host of one stream.
+type responder struct {
 	*Regions
-	ctx     context.Context
-	w       io.Writer
-	control *http.ResponseController
-	frames  *frames
-	notes   *noteWriter // nil if the caller reads none
-	seen    *state      // when Await last returned
-	began   time.Time
+	ctx           context.Context
+	w             io.Writer
+	controller    *http.ResponseController
+	frames        *frameCipher
+	controlWriter *controlWriter // nil if the caller reads no control messages
+	seen          *state         // the state when Await last returned
+	start         time.Time
 }
 
 // Now implements region.Host.
-func (a *answer) Now() time.Duration { return a.Views.Lull.Now().Sub(a.began) }
+func (a *responder) Now() time.Duration { return a.Views.Lull.Now().Sub(a.start) }
 
 // Send implements region.Host.
-func (a *answer) Send(frame []byte) error {
+func (a *responder) Send(frame []byte) error {
 	var sealed []byte
-	if a.notes != nil {
-		notes, err := a.notes.due(a.Regions, a.Now(), frame)
+	if a.controlWriter != nil {
+		messages, err := a.controlWriter.due(a.Regions, a.Now(), frame)
 		if err != nil {
 			return err
 		}
 
-		for _, note := range notes {
-			sealed = a.frames.seal(sealed, note)
+		for _, message := range messages {
+			sealed = a.frames.seal(sealed, message)
 		}
 	}
 
@@ -146,20 +148,20 @@ func (a *answer) Send(frame []byte) error {
 	return a.ctx.Err() // the ledger may have been closed meanwhile
 }
 
-func (a *answer) write(sealed []byte) error {
+func (a *responder) write(sealed []byte) error {
 	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
 	defer a.serving.RLock()
 
-	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime + region.TimeFor(uint64(len(sealed)))))
+	_ = a.controller.SetWriteDeadline(time.Now().Add(sendTimeout + region.TimeFor(uint64(len(sealed)))))
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(a.ctx, func() { // Write does not see the context
-		_ = a.control.SetWriteDeadline(time.Now())
+		_ = a.controller.SetWriteDeadline(time.Now())
 		close(interrupted)
 	})
 
 	defer func() {
 		if stop() {
-			_ = a.control.SetWriteDeadline(time.Time{})
+			_ = a.controller.SetWriteDeadline(time.Time{})
 		} else {
 			<-interrupted // the writer must not be used after the handler has returned
 		}
@@ -167,14 +169,14 @@ func (a *answer) write(sealed []byte) error {
 
 	_, err := a.w.Write(sealed)
 	if err == nil {
-		err = a.control.Flush()
+		err = a.controller.Flush()
 	}
 
 	return err
 }
 
 // Await implements region.Host. It returns when the ledger's region has changed since the last return, or after d.
-func (a *answer) Await(d time.Duration) error {
+func (a *responder) Await(d time.Duration) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
 
@@ -189,17 +191,17 @@ func (a *answer) Await(d time.Duration) error {
 }
 
 // CatchUp implements region.Host.
-func (a *answer) CatchUp() error {
+func (a *responder) CatchUp() error {
 	_, err := a.Regions.CatchUp(a.ctx)
 	return err
 }
 
 // States implements region.Host. It reads the variables for a transfer. Its errors go to the other region, so they name no
 // key.
-func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
+func (a *responder) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
 	var checked *view.Table
 	for _, id := range variables {
-		ctx, cancel := context.WithTimeout(a.ctx, sendTime)
+		ctx, cancel := context.WithTimeout(a.ctx, sendTimeout)
 		deltas, err := a.Variables.Export(ctx, id, pos, limit)
 		cancel()
 
@@ -207,13 +209,13 @@ func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wi
 			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. "+
 				"Give all its silos a build that has it, or run siloctl drop-global",
 				a.Settings.Name, id.Kind())
-		} else if err != nil { // its text has the key
+		} else if err != nil { // the error's text contains the key
 			return cmp.Or[error](a.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, "+
 				"so it cannot send states. See siloctl status there, and start its silos that are down",
 				a.Settings.Name, id.Kind()))
 		}
 
-		// region.Serve goes by the record, which follows a change of the members only at the leader's next review.
+		// region.Serve relies on the record, which reflects a change of the members only after the leader's next review.
 		if members := a.Views.Current(); members != checked {
 			if rec, _ := region.ReadRecord(a.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
 				return commit.LinkUnreachable.Errorf("region %q sends no states, "+

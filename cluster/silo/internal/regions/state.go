@@ -17,16 +17,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Each use of a global variable first calls Await, on its own goroutine. Await waits while a new or restored region has
-// not caught up, while the ledger joins the states of a transfer, and while the region lacks writes that the caller's session
-// token has seen. It reads a state: an immutable copy of what ledger 0 says of the region, which followLedger replaces after
-// each change.
+// Each use of a global variable first calls Await, on its own goroutine. Await waits while a new or restored region has not
+// caught up, while the ledger merges the states of a transfer, and while the region lacks writes that the caller's session token
+// has seen. It reads a state: an immutable copy of the region's data in ledger 0, which followLedger replaces after each change.
 
 const (
 	// defaultWait bounds the wait of a caller without a deadline.
 	defaultWait = 10 * time.Second
-	// answerTime is the least that a wait leaves of its caller's time. The caller may ask each replica in turn.
-	answerTime = 100 * time.Millisecond
+	// replyReserve is the minimum part of its caller's time that a wait leaves unused. The caller may ask each replica in turn.
+	replyReserve = 100 * time.Millisecond
 )
 
 var (
@@ -39,16 +38,16 @@ var (
 		wire.ErrNotExecuted, wire.ErrBehind)
 )
 
-// state is what the ledger has said of its region lately. Readers use it without the ledger's lock. It is never changed.
+// state is a recent, immutable snapshot of the region's data in the ledger. Readers use it without the ledger's lock.
 type state struct {
 	commit.Region
-	record   region.Record
-	pos      uint64        // the ledger said it here, or before
-	opened   uint64        // the position since which the region serves
-	replaced chan struct{} // closed when there is a newer state
+	record       region.Record
+	pos          uint64        // the snapshot was taken at this position, or earlier
+	servingSince uint64        // the position since which the region serves
+	replaced     chan struct{} // closed when there is a newer state
 }
 
-// isOpen says that global variables may be used.
+// isOpen reports whether global variables may be used.
 func (st *state) isOpen() bool { return st.Serves() && !st.record.Waits(&st.Region) }
 
 // readState reads the ledger. The record is written before a region is set up, so it is read after the region.
@@ -73,10 +72,10 @@ func (s *Regions) followLedger() {
 	for {
 		old, next := s.state.Load(), s.readState()
 
-		// opened follows the position while the region does not serve, and stands still afterwards.
-		next.opened = old.opened
+		// servingSince follows the position while the region does not serve, and stays fixed afterwards.
+		next.servingSince = old.servingSince
 		if !old.isOpen() {
-			next.opened = next.pos
+			next.servingSince = next.pos
 		}
 
 		s.state.Store(next)
@@ -90,43 +89,44 @@ func (s *Regions) followLedger() {
 	}
 }
 
-// Await implements variables.Region. The empty kind stands for no particular variable. The caller's replica must have
-// applied ledger 0 up to pos before it answers. For a caller with stamps, that is a position that has their writes. For
-// others it is where the region began to serve, so that they see all of a transfer.
+// Await implements variablehost.Region. The empty kind stands for no particular variable. The caller's replica must have applied
+// ledger 0 up to pos before it answers. For a caller with stamps, that is a position that includes the stamps' writes. For other
+// callers, it is the position at which the region began to serve, so that they see all of a transfer.
 func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, _ error) {
 	wanted := vectorOf(seen)
-	var late <-chan time.Time
+	var timeout <-chan time.Time
 	for {
 		st := s.state.Load()
-		why := s.obstacle(st, kind, wanted)
+		reason := s.checkUsable(st, kind, wanted)
 		switch {
-		case why == nil && len(wanted) > 0:
+		case reason == nil && len(wanted) > 0:
 			return st.pos, nil
-		case why == nil:
-			return st.opened, nil
-		case why == wire.ErrSessionLost || errors.Is(why, wire.ErrDeleted):
-			return 0, why
-		case late == nil:
-			late = time.After(longestWait(ctx))
+		case reason == nil:
+			return st.servingSince, nil
+		case reason == wire.ErrSessionLost || errors.Is(reason, wire.ErrDeleted):
+			return 0, reason
+		case timeout == nil:
+			timeout = time.After(maxWait(ctx))
 		}
 
-		if s.hasLostOwn(ctx, st, wanted) {
+		if s.hasLostOwnWrites(ctx, st, wanted) {
 			return 0, wire.ErrSessionLost
 		}
 
 		select {
 		case <-st.replaced:
 			continue
-		case <-late:
+		case <-timeout:
 		case <-ctx.Done():
 		case <-s.Life.Done():
 		}
 
-		return 0, why
+		return 0, reason
 	}
 }
 
-// vectorOf returns the stamps that are of regions. Such a stamp has the origin in its field Silo, and the era in View.
+// vectorOf converts the stamps that belong to regions into a vector. Such a stamp has the origin in its field Silo, and the epoch
+// in View.
 func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	for _, stamp := range seen {
 		if stamp.OfRegion() {
@@ -137,14 +137,15 @@ func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	return v
 }
 
-// shown caches the last success of AwaitEverywhere: in that view, all silos that are up show the writes of has.
-type shown struct {
+// visibleWrites caches the last success of AwaitEverywhere: in that membership view, the writes in has are visible on all live
+// silos.
+type visibleWrites struct {
 	view uint64
 	has  commit.Vector
 }
 
-// AwaitEverywhere returns when the variables of all silos that are up show the writes of some stamps. So any later use of a global
-// variable sees them, also one by a grain. The error is a wire.ErrBehind.
+// AwaitEverywhere returns when the variables of all silos that are up reflect the writes of some stamps. So any later use of a
+// global variable sees them, even a use by a grain. The error is a wire.ErrBehind.
 func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error {
 	wanted := vectorOf(seen)
 	if _, err := s.Await(ctx, "", seen); err != nil || len(wanted) == 0 {
@@ -153,7 +154,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 
 	for st := s.state.Load(); ; {
 		v := s.Views.Current()
-		if known := s.shown.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
+		if known := s.visible.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
 			return nil
 		}
 		if f := s.facts(nil, v); f.ShowOutage() { // The leader records it a moment later.
@@ -162,29 +163,29 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 
 		err := s.Variables.AwaitSilos(ctx, v, st.pos)
 		if err == nil {
-			s.shown.Store(&shown{v.Number, st.Has()})
+			s.visible.Store(&visibleWrites{v.Number, st.Has()})
 			return nil
 		}
 
-		if !backoff.Sleep(ctx, answerTime) {
+		if !backoff.Sleep(ctx, replyReserve) {
 			return fmt.Errorf("a silo has not confirmed the writes of the token (%s): %w", wire.WithoutFate(err.Error()), wire.ErrBehind)
 		}
 	}
 }
 
-// longestWait leaves time for an answer, so that a caller on another node learns that nothing was done.
-func longestWait(ctx context.Context) time.Duration {
+// maxWait returns how long to wait. It leaves time for a reply, so that a caller on another node learns that nothing was done.
+func maxWait(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
-		left := time.Until(deadline)
-		return left - max(left/10, answerTime)
+		remaining := time.Until(deadline)
+		return remaining - max(remaining/10, replyReserve)
 	}
 	return defaultWait
 }
 
-// obstacle says why a use of a global variable has to wait, or can never be served.
-func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
+// checkUsable returns the reason why a use of a global variable has to wait or can never be served, or nil.
+func (s *Regions) checkUsable(st *state, kind string, wanted commit.Vector) error {
 	switch {
-	// Contradicts: the ledger has other writes under the same numbers, because a ledger has gone back in time.
+	// Contradicts means that the ledger has different writes under the same numbers, because a ledger has been rolled back.
 	case len(wanted) > 0 && (st.Contradicts(wanted) != nil || region.NeverGets(&st.Region, wanted)):
 		return wire.ErrSessionLost
 	case len(wanted) > 0 && !st.Has().Covers(wanted):
@@ -195,7 +196,7 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 		return nil
 	case st.IsDropped(kind):
 		return versions.Dropped(kind)
-	case !st.IsGlobal(kind) && s.mayBecomeGlobal(kind) != nil: // it is empty, and writes are refused, until the upgrade has ended
+	case !st.IsGlobal(kind) && s.mayBecomeGlobal(kind) != nil: // the variable is empty, and writes are refused, until the upgrade has finished
 		return nil
 	case !st.IsGlobal(kind) || !st.Founded:
 		return errNoRegion
@@ -208,9 +209,9 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 	return nil
 }
 
-// hasLostOwn says that a token has writes of this very cluster which its ledger lacks, because the silos have started from
-// copies of their directories. It asks the leader, because this silo's replica may only be behind.
-func (s *Regions) hasLostOwn(ctx context.Context, st *state, wanted commit.Vector) bool {
+// hasLostOwnWrites reports whether a token has writes of this very cluster that its ledger lacks, because the silos have started
+// from copies of their directories. It asks the leader, because this silo's replica may merely be behind.
+func (s *Regions) hasLostOwnWrites(ctx context.Context, st *state, wanted commit.Vector) bool {
 	own := st.ID.Origin()
 	if !st.Founded || wanted.Of(own) <= st.Has().Of(own) {
 		return false
@@ -221,7 +222,7 @@ func (s *Regions) hasLostOwn(ctx context.Context, st *state, wanted commit.Vecto
 	return err == nil && wanted.Of(own) > r.Has().Of(own)
 }
 
-// AwaitView returns when a view may be read. One that is computed from a global variable waits while the region is new or
+// AwaitView returns when a view may be read. A view that is computed from a global variable waits while the region is new or
 // restored, and has not caught up. s may be nil.
 func (s *Regions) AwaitView(ctx context.Context, name string) error {
 	if s == nil {
@@ -264,18 +265,18 @@ func (s *Regions) MayDelete(ctx context.Context, kind string) error {
 	return err
 }
 
-// Actor implements variables.Region.
+// Actor implements variablehost.Region.
 func (s *Regions) Actor() crdt.Actor { return s.state.Load().ID.Origin() }
 
-// Stamps implements variables.Region.
+// Stamps implements variablehost.Region.
 func (s *Regions) Stamps(ctx context.Context) (all []wire.Stamp, _ error) {
 	if _, err := s.CatchUp(ctx); err != nil {
 		return nil, err
 	}
 
 	r := s.Ledger.Region()
-	for _, one := range r.Has() {
-		all = append(all, wire.RegionStamp(uint64(one.Origin), one.Number, one.Era))
+	for _, serial := range r.Has() {
+		all = append(all, wire.RegionStamp(uint64(serial.Origin), serial.Number, serial.Era))
 	}
 
 	return all, nil

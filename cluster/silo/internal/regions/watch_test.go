@@ -22,18 +22,22 @@ func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 		status    func(step uint64) senderStatus
 		complains bool
 	}{
-		"it stands still":          {statusEvery, func(uint64) senderStatus { return having(1) }, true},
-		"it falls further behind":  {statusEvery, having, false},
-		"each frame takes minutes": {statusEvery, func(step uint64) senderStatus { return having(1 + step/20) }, false},
+		"it stands still":          {statusInterval, func(uint64) senderStatus { return having(1) }, true},
+		"it falls further behind":  {statusInterval, having, false},
+		"each frame takes minutes": {statusInterval, func(step uint64) senderStatus { return having(1 + step/20) }, false},
 		"it is heard between cuts": {2 * time.Minute, func(uint64) senderStatus { return having(1) }, false},
-		"it has removed this one":  {statusEvery, func(uint64) senderStatus { return senderStatus{} }, false},
-		"it has never fetched":     {statusEvery, func(uint64) senderStatus { return senderStatus{Linked: true} }, true},
+		"it has removed this one":  {statusInterval, func(uint64) senderStatus { return senderStatus{} }, false},
+		"it has never fetched":     {statusInterval, func(uint64) senderStatus { return senderStatus{Linked: true} }, true},
 		"it gets a long transfer": {
-			statusEvery,
+			statusInterval,
 			func(uint64) senderStatus { return senderStatus{Linked: true, Fetches: id.Cluster, InTransfer: true} },
 			false,
 		},
-		"it gets another's states": {statusEvery, func(uint64) senderStatus { return senderStatus{Linked: true, Fetches: "second", InTransfer: true} }, true},
+		"it gets another's states": {
+			statusInterval,
+			func(uint64) senderStatus { return senderStatus{Linked: true, Fetches: "second", InTransfer: true} },
+			true,
+		},
 	} {
 		var w senderWatch
 		complained := false
@@ -41,7 +45,7 @@ func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 		for step := uint64(1); time.Duration(step)*c.every < 20*time.Minute; step++ {
 			now := began.Add(time.Duration(step) * c.every)
 			own := commit.Region{ID: id, Origins: []commit.Origin{{ID: id.Origin(), Number: 100 * step}}}
-			w.hear(now, now, c.status(step), &own)
+			w.update(now, now, c.status(step), &own)
 			complained = complained || len(w.complaints(now)) > 0
 		}
 

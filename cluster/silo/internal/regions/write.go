@@ -15,30 +15,29 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The id of a write (variable.Once) is committed with the write, so no two tries both count. The ids are spread over records of
-// ledger 0 by their hashes. For each id a record has eight bytes of the hash, and the minute since 1970 in which the id expires, in
-// four bytes. Both are big-endian. A write drops the expired ids of its record. All silos go by the clock of the
-// ledger's leader, so one with a wrong clock shortens nothing.
+// The id of a write (variable.Once) is committed together with the write, so two attempts never both take effect. The ids are
+// spread over records of ledger 0 by their hashes. For each id, a record has eight bytes of the hash, and four bytes for the
+// minute since 1970 in which the id expires. Both are big-endian. A write drops the expired ids of its record. All silos use the
+// clock of the ledger's leader, so a silo with a wrong clock cannot expire ids early.
 
 const (
 	idsKind   = "martinelli.global-writes"
 	idRecords = 1 << 14
 	idBytes   = 12
-	// mostIDs bounds the ids of one record. All records together take some thousands of writes a second.
-	mostIDs = 2048
-	// idTime is longer than a write may be repeated, by more than requests take and clocks differ.
-	idTime = wire.OnceTime + 15*time.Minute
+	// maxIDsPerRecord bounds the ids of one record. All records together can handle a few thousand writes per second.
+	maxIDsPerRecord = 2048
+	// idTTL exceeds the time during which a write may be repeated, by more than the duration of requests and the skew of clocks.
+	idTTL = wire.OnceTime + 15*time.Minute
 )
 
 var errManyIDs = fmt.Errorf("too many writes with a Once were made in the last hour. Try again with a new one: %w", wire.ErrOverloaded)
 
-// Write implements variables.Region. It commits the operation, and the id once if there is one, in one entry. The record of
-// ids is read from this silo's replica, which may lag, but the entry commits only if that version is current. Otherwise the
-// error is ErrStale, and nothing has happened. Write then catches up, looks for the id again, and prepares the operation
-// anew.
+// Write implements variablehost.Region. It commits the operation, and its id (once) if there is one, in one entry. The record of ids
+// is read from this silo's replica, which may lag, but the entry commits only if that version is current. Otherwise the error is
+// ErrStale, and nothing has happened. Write then catches up, looks for the id again, and prepares the operation from scratch.
 func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit.Operation, error)) (pos uint64, _ error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
@@ -47,7 +46,7 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 		var reads []commit.Read
 		var writes []commit.Write
 		if once != "" {
-			now, err := blocks.LeaderTime(ctx, s.Blocks)
+			now, err := txnhost.LeaderTime(ctx, s.Blocks)
 			if err != nil {
 				return 0, err
 			}
@@ -59,7 +58,7 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 			if had {
 				return s.Ledger.Pos(), nil
 			}
-			if len(ids) > mostIDs*idBytes {
+			if len(ids) > maxIDsPerRecord*idBytes {
 				return 0, errManyIDs
 			}
 
@@ -72,7 +71,7 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 			err = s.Blocks.Operate(ctx, op, reads, writes)
 		}
 
-		if !errors.Is(err, blocks.ErrStale) {
+		if !errors.Is(err, txnhost.ErrStale) {
 			return s.Blocks.Decided(), err
 		}
 		if _, err := s.CatchUp(ctx); err != nil {
@@ -81,7 +80,8 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 	}
 }
 
-// withID returns a record with one more id and without the expired ones, unless it had that id.
+// withID returns the record with the id added, and with the expired ids removed. If the record already contains the id, it only
+// reports had.
 func withID(record []byte, hash uint64, now time.Time) (next []byte, had bool) {
 	minute := func(t time.Time) uint32 { return uint32(t.Unix() / 60) }
 	added := binary.BigEndian.AppendUint64(nil, hash)
@@ -95,5 +95,5 @@ func withID(record []byte, hash uint64, now time.Time) (next []byte, had bool) {
 		}
 	}
 
-	return binary.BigEndian.AppendUint32(append(next, added...), minute(now.Add(idTime))), false
+	return binary.BigEndian.AppendUint32(append(next, added...), minute(now.Add(idTTL))), false
 }

@@ -27,17 +27,17 @@ func (s *Reporter) examineCertificates(f *wire.Findings) {
 }
 
 // examineExpiry adds the metric of one certificate, with the given label, and its health warning.
-func examineExpiry(f *wire.Findings, label, noun string, e actor.Expiry, remedy string) {
-	if e.At.IsZero() {
+func examineExpiry(f *wire.Findings, label, noun string, expiry actor.Expiry, remedy string) {
+	if expiry.At.IsZero() {
 		return
 	}
 
 	f.Figure("martinelli_certificate_expiry_seconds", "Time until the silo's certificate (silo) or its CA (ca) expires. It is negative afterwards.",
-		time.Until(e.At).Seconds(), "certificate", label)
+		time.Until(expiry.At).Seconds(), "certificate", label)
 
-	if e.Due() {
+	if expiry.Due() {
 		f.Trouble(wire.Trouble{
-			Area: wire.AreaSilo, Name: trouble.CertificateName, What: noun + " " + e.String(), Since: e.WarnFrom,
+			Area: wire.AreaSilo, Name: trouble.CertificateName, What: noun + " " + expiry.String(), Since: expiry.WarnFrom,
 			Next: remedy + ", which needs no restart. With an expired certificate, open connections go on, but new ones fail",
 		})
 	}

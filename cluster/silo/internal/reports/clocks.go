@@ -12,35 +12,35 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// ClocksEvery is how often a silo compares its clock, and clocksAsked with how many others.
-const ClocksEvery, clocksAsked = 15 * time.Second, 6
+// ClocksEvery is how often a silo compares its clock with those of other silos, and maxClockPeers is how many silos it asks.
+const ClocksEvery, maxClockPeers = 15 * time.Second, 6
 
-// pollClocks has package health compare the silo's clock with those of some others, each ClocksEvery. WatchHealth calls it
-// once. The measure is the distance from the median of all clocks that were read, with this silo's own.
+// pollClocks registers a health check that compares the silo's clock with those of a few other silos, once per ClocksEvery.
+// WatchHealth calls it once. The skew is the distance from the median of all clocks that were read, including this silo's own.
 func (s *Reporter) pollClocks() {
 	// Simulated silos run in one process. Their clocks differ only if a test has set Config.Ahead.
 	if s.Simulated && s.Ahead == nil {
 		return
 	}
 
-	t := wire.Trouble{Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clocks cannot be compared", Next: "See whether the silos reach each other"}
-	s.Health.Poll(ClocksEvery, t, func(ctx context.Context, f *wire.Findings) error {
+	warning := wire.Trouble{Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clocks cannot be compared", Next: "See whether the silos reach each other"}
+	s.Health.Poll(ClocksEvery, warning, func(ctx context.Context, f *wire.Findings) error {
 		own, compared := trouble.CompareClocks(s.readClocks(ctx))[s.Self.Addr]
-		if !compared { // no other silo has told its time
+		if !compared { // no other silo has reported its time
 			return nil
 		}
 
 		f.Figure("martinelli_clock_ahead_seconds", "How far the silo's clock is ahead of the middle one of the silos around it.", own.Ahead.Seconds())
 		if own.Wrong() {
-			way := "ahead"
+			direction := "ahead"
 			if own.Ahead < 0 {
-				way = "behind"
+				direction = "behind"
 			}
 
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clock is more than a second off the other silos' clocks",
 				Next:  "Set it, and keep it right with NTP: reminders tick by it, and of two values of a register the one with the later time counts",
-				Cause: fmt.Sprintf("the clock of %s is %.1f s %s", s.Self.Addr, math.Abs(own.Ahead.Seconds()), way),
+				Cause: fmt.Sprintf("the clock of %s is %.1f s %s", s.Self.Addr, math.Abs(own.Ahead.Seconds()), direction),
 			})
 		}
 
@@ -48,19 +48,19 @@ func (s *Reporter) pollClocks() {
 	})
 }
 
-// readClocks returns the clocks of this silo and of those that answer. A silent silo is reported elsewhere.
+// readClocks returns the clocks of this silo and of the silos that answer. An unresponsive silo is reported elsewhere.
 func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 	var mu sync.Mutex
-	var asks sync.WaitGroup
-	all := map[string]trouble.Clock{s.Self.Addr: {}}
+	var wg sync.WaitGroup
+	clocks := map[string]trouble.Clock{s.Self.Addr: {}}
 
-	// The silos that follow this one in the order of ids.
+	// Ask the silos that follow this one in the order of ids.
 	others := neighbours(s.Self.Views.Current(), s.Self.ID)
-	for _, m := range others[:min(len(others), clocksAsked)] {
-		asks.Go(func() {
-			asked := s.timeOfDay()
+	for _, m := range others[:min(len(others), maxClockPeers)] {
+		wg.Go(func() {
+			sentAt := s.timeOfDay()
 			b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, m.ID, link.ReportRequest{Clock: true}.Append(nil))
-			answered := s.timeOfDay()
+			answeredAt := s.timeOfDay()
 
 			if err != nil {
 				return
@@ -71,20 +71,20 @@ func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 				return
 			}
 
-			// ReadClock allows for the round trip. A silo of an earlier release tells no time.
-			if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
+			// ReadClock compensates for the round trip. A silo of an earlier release does not report its time.
+			if clock, ok := trouble.ReadClock(r.Now, sentAt, answeredAt); ok {
 				mu.Lock()
 				defer mu.Unlock()
-				all[m.Addr] = clock
+				clocks[m.Addr] = clock
 			}
 		})
 	}
 
-	asks.Wait()
-	return all
+	wg.Wait()
+	return clocks
 }
 
-// timeOfDay is the clock that silos compare.
+// timeOfDay returns the wall-clock time that silos compare, including any simulated skew.
 func (s *Reporter) timeOfDay() time.Time {
 	if s.Ahead != nil {
 		return time.Now().Add(s.Ahead(s.Self.Addr))

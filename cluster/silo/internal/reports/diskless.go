@@ -6,7 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// examineDiskless warns of silos without a data directory among silos that have one. Only the membership's leader reports that.
+// examineDiskless warns if some silos have no data directory while others have one. Only the leader of the membership log raises
+// this warning.
 func (s *Reporter) examineDiskless(f *wire.Findings) {
 	if !s.Ledgers.MembershipLog.IsLeader() {
 		return

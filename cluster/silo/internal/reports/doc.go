@@ -1,25 +1,25 @@
-// Package reports describes an incarnation to siloctl, to Prometheus and to the live page. It changes nothing.
+// Package reports describes the state of an incarnation to siloctl, to Prometheus and to the live page. It is read-only.
 //
-// A [Reporter] reads the other parts when somebody asks: Serve answers link.ServiceReport (report.go), Measure answers a
-// scrape (metrics.go), and LiveFigures answers the live page (live.go). It also finds the troubles that concern several
-// silos: broken links (network.go), stalled disks (health.go), zones (zones.go) and clocks (clocks.go). certificates.go
-// warns of certificates that expire.
+// A [Reporter] reads the silo's other components on demand: Serve answers link.ServiceReport (report.go), Measure answers a
+// Prometheus scrape (metrics.go), and LiveFigures answers the live page (live.go). It also raises the health warnings that
+// concern several silos: broken links (network.go), stalled disks (health.go), zones (zones.go) and clock skew (clocks.go).
+// certificates.go warns about expiring certificates.
 //
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A figure is a measured value.
+//   - A figure, in exported names, is the value of a metric.
 //   - A station is one running instance of a dataflow operator. A link carries an operator's output to a station or a view,
 //     unless it is called a link between silos or regions.
-//   - A survey is a look at all grains, or all stations, of this silo.
-//   - A probe is a request that the live page has one silo send to another, to see whether they reach each other.
-//   - Undeclared data is stored for a kind that the build does not have.
-//   - A kind is the declared name of a type of grains, or of a variable.
-//   - An output is what one dataflow operator produces. Surveys name it by its Node.
-//   - A member is living unless the view has it as dead. The keepers are the members that variables are kept on: those that
-//     serve or leave, and those whose stores still vote.
-//   - A log is a Raft group: the membership log or a ledger. Only its leader knows which replicas answer and are up to date.
-//   - The level Majority makes a read or a write of a variable wait for most of that variable's replicas.
+//   - A survey is a scan of all grains, or all stations, of this silo.
+//   - A probe is a request that one silo sends to another while a live page is open, to test whether they can reach each other.
+//   - Undeclared data is data that is stored for a kind that the build does not have.
+//   - A kind is the declared name of a grain type or of a variable.
+//   - An output is what one dataflow operator produces. Surveys identify it by its Node.
+//   - A member is live unless the view marks it as dead. view.Table.Keepers returns the members that store variables: those that
+//     are serving or leaving, and those whose stores still vote.
+//   - A log is a Raft group: the membership log or a ledger. Only its leader knows which replicas respond and are up to date.
+//   - The consistency level Majority makes a read or a write of a variable wait for a majority of that variable's replicas.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package reports

@@ -9,15 +9,15 @@ func (s *Reporter) reportGraph(r *link.ReportFlow, isAdmin bool) {
 	r.Declared = survey.Declared
 
 	for _, x := range survey.Stations {
-		one := link.ReportStation{
+		station := link.ReportStation{
 			Site: link.ReportSite(x.Site), Kind: x.Kind, Code: x.Code,
 			Ready: x.Ready, Counted: x.Counted, Elements: uint64(x.Elements), Failed: x.Failure != nil,
 		}
-		if one.Failed && isAdmin {
-			one.Failure = x.Failure.Error()
+		if station.Failed && isAdmin {
+			station.Failure = x.Failure.Error()
 		}
 
-		r.Stations = append(r.Stations, one)
+		r.Stations = append(r.Stations, station)
 	}
 
 	for _, l := range survey.Links {

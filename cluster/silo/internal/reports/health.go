@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// WatchHealth looks for troubles among the silos: broken links, a ledger without a leader, stalled disks, zones that must
-// not fail, and clocks that differ.
+// WatchHealth registers the health checks that concern several silos: broken links, a ledger without a leader, stalled disks,
+// zones whose loss would cause an outage, and clock skew.
 func (s *Reporter) WatchHealth() {
 	s.Health.Watch(s.examineCertificates)
 	s.Health.Watch(s.examineDisks)
@@ -28,7 +28,7 @@ func (s *Reporter) WatchHealth() {
 // examineLedger reports that ledger 0 has no leader although the membership log has one. The logs elect their leaders
 // separately, so all silos may keep their leases while nothing commits.
 func (s *Reporter) examineLedger(f *wire.Findings) {
-	if _, led := s.Ledgers.LedgerLog.Leader(); !led && s.Ledgers.MembershipLog.IsLeader() {
+	if _, hasLeader := s.Ledgers.LedgerLog.Leader(); !hasLeader && s.Ledgers.MembershipLog.IsLeader() {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSilo, Name: trouble.ElectionName, What: "the ledger has no known leader, so transactions cannot commit",
 			Next: "Start the silos that are down, and check that all silos reach each other at the port after their own",
@@ -36,14 +36,14 @@ func (s *Reporter) examineLedger(f *wire.Findings) {
 	}
 }
 
-// Unready says why the incarnation does not serve grains, and is nil if it does.
+// Unready returns the reason why the incarnation is not serving grains, or nil if it is serving.
 func (s *Reporter) Unready() error {
-	own, member := s.Self.Views.Current().Has(s.Self.Run())
+	self, isMember := s.Self.Views.Current().Has(s.Self.Run())
 	switch {
-	case !member || own.State == view.Dead:
+	case !isMember || self.State == view.Dead:
 		return errors.New("the other silos have removed this one, because they had not heard from it for too long: it joins again")
-	case own.State != view.Active:
-		return fmt.Errorf("the silo is %s", own.State)
+	case self.State != view.Active:
+		return fmt.Errorf("the silo is %s", self.State)
 	case !s.Membership.Standing().Leased(s.Membership.Now()):
 		return errors.New("the silo has lost its lease, and serves no grains: it has not heard from a majority of the silos for too long")
 	}
@@ -51,17 +51,18 @@ func (s *Reporter) Unready() error {
 	return s.Hosts.Regions.Unready()
 }
 
-// troublesToSend are those that fit into a message beside the rest of a report.
-func (s *Reporter) troublesToSend() []trouble.Trouble {
-	all, _ := s.Health.Examine()
-	return s.fitted(all)
+// warningsToSend returns the health warnings that fit into a message together with the rest of a report.
+func (s *Reporter) warningsToSend() []trouble.Trouble {
+	current, _ := s.Health.Examine()
+	return s.limitWarnings(current)
 }
 
-func (s *Reporter) fitted(all []trouble.Trouble) []trouble.Trouble {
+// limitWarnings truncates a list of health warnings to its share of one message.
+func (s *Reporter) limitWarnings(all []trouble.Trouble) []trouble.Trouble {
 	return trouble.Fit(all, s.MaxMessage/4+link.Overhead/16)
 }
 
-// stallNotice is the last message of another silo that has ended because of its disk.
+// stallNotice is the last message from another silo, which has terminated because its disk stalled.
 type stallNotice struct {
 	from  actor.Peer
 	cause string
@@ -75,21 +76,22 @@ func (s *Reporter) HeardOfStall(from actor.Peer, cause []byte) {
 	}
 }
 
-// examineDisks tells of another silo's stalled disk until that silo runs again, or has been removed.
+// examineDisks warns about another silo's stalled disk until that silo runs again or has been removed.
 func (s *Reporter) examineDisks(f *wire.Findings) {
 	for id, value := range s.stalled.Range {
 		id := id.(view.SiloID)
 		notice := value.(*stallNotice)
 		stores, _ := s.Ledgers.MembershipLog.Members()
-		now, _ := s.Self.Views.Current().Member(id)
-		if _, member := stores.Find(string(id)); !member || now.Incarnation > notice.from.Incarnation {
+		current, _ := s.Self.Views.Current().Member(id)
+		if _, isMember := stores.Find(string(id)); !isMember || current.Incarnation > notice.from.Incarnation {
 			s.stalled.CompareAndDelete(id, notice)
 			continue
 		}
 
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", notice.from.Addr),
-			// A trouble shows only when it has lasted for TroubleAfter. This one is dated back, so that it shows at once.
+			// A health warning is shown only once it has lasted for TroubleAfter. This warning is backdated, so that it is shown
+			// immediately.
 			Next: "Fix the disk, and start that silo again with the same DataDir", Cause: notice.cause, Since: notice.at.Add(-health.TroubleAfter),
 		})
 	}

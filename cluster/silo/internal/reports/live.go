@@ -11,33 +11,33 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/live"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file collects one silo's figures for the live page. The silo with an open page asks every member for them once a
-// second.
+// This file collects one silo's statistics for the live page. The silo that serves an open page requests them from every member
+// once per second.
 
-// LiveState is what the incarnations of a silo keep for live pages. The zero value is ready.
+// LiveState is the state for live pages that a silo keeps across its incarnations. The zero value is ready to use.
 type LiveState struct {
 	probes   probes
-	received received
+	elements elementCounter
 }
 
-// reportLive answers the live page of another silo. If the request names a third silo, which the asker does not reach, it
-// passes the request on.
-func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, q link.ReportRequest) ([]byte, error) {
+// reportLive answers a request from another silo's live page. If the request names a third silo, which the sender cannot reach,
+// reportLive forwards the request to that silo.
+func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, request link.ReportRequest) ([]byte, error) {
 	if !from.Silo {
 		return nil, identity.ErrSilosOnly
 	}
 
-	q.Keys = q.Keys && s.Administrators.Include(from)
-	if of := q.Of; of != "" && of != s.Self.ID {
-		q.Of = "" // it is passed on once
-		return s.Self.Peers.With(link.ServiceReport).Request(ctx, of, q.Append(nil))
+	request.Keys = request.Keys && s.Administrators.Include(from)
+	if target := request.Of; target != "" && target != s.Self.ID {
+		request.Of = "" // forward at most once
+		return s.Self.Peers.With(link.ServiceReport).Request(ctx, target, request.Append(nil))
 	}
 
-	figures, err := s.LiveFigures(q.Keys).Encode(s.MaxMessage + link.Overhead/2)
+	figures, err := s.LiveFigures(request.Keys).Encode(s.MaxMessage + link.Overhead/2)
 	if err != nil {
 		return nil, err
 	}
@@ -46,16 +46,16 @@ func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, q link.Repor
 }
 
 const (
-	hotTold = 10 // how many of the busiest grains the page gets
-	// surveyedUpTo is the number of grains up to which a live page has the silo look at each of them, once a second.
-	surveyedUpTo = 50_000
+	maxHotGrains = 10 // how many of the busiest grains the page receives
+	// maxSurveyedGrains is the maximum number of grains for which the silo scans all of them for a live page, once per second.
+	maxSurveyedGrains = 50_000
 )
 
-// LiveFigures are those of the metrics that the live page shows. Asking for them has the silo probe the others. Unless keys
-// is set, the keys of grains are hidden, because they may be personal data.
-func (s *Reporter) LiveFigures(keys bool) *live.Figures {
+// LiveFigures returns the metrics that the live page shows. Calling it also makes the silo probe the other silos. Unless withKeys
+// is set, grain keys are hidden, because they may be personal data.
+func (s *Reporter) LiveFigures(withKeys bool) *live.Figures {
 	load := s.Hosts.Grains.Stats()
-	blocks := s.Record.BlockCounts()
+	transactions := s.Record.BlockCounts()
 	now := s.Membership.Now()
 	members, ledger := s.Ledgers.MembershipLog.Stats().Leadership, s.Ledgers.LedgerLog.Stats().Leadership
 	f := &live.Figures{
@@ -63,14 +63,14 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 		Leads: members.Self, LeadsLedger: ledger.Self, KnowsLeader: members.Leader.ID != "", KnowsLedger: ledger.Leader.ID != "",
 		Grains: s.Hosts.Grains.Len(), Waiting: int(load.Waiting), Calls: s.Hosts.Grains.Arrived(),
 		Refused:   load.Refused.Grain + load.Refused.Calls + load.Refused.Bytes + s.Self.Node.Refused(),
-		Committed: blocks.Committed, Aborted: blocks.Aborted, Unknown: blocks.Unknown, Retries: blocks.Again,
-		Peers: s.LiveState.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(),
+		Committed: transactions.Committed, Aborted: transactions.Aborted, Unknown: transactions.Unknown, Retries: transactions.Again,
+		Peers: s.LiveState.probes.runRound(s.Life.Context(), s.Self), Outputs: s.outputs(),
 	}
 
-	troubles, figures := s.Health.Examine()
-	f.Troubles = s.fitted(troubles)
-	if at := slices.IndexFunc(figures, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); at >= 0 {
-		f.BackupAge = &figures[at].Value
+	healthWarnings, figures := s.Health.Examine()
+	f.Troubles = s.limitWarnings(healthWarnings)
+	if i := slices.IndexFunc(figures, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); i >= 0 {
+		f.BackupAge = &figures[i].Value
 	}
 
 	for _, r := range s.Self.Views.Current().CurrentRelocations() {
@@ -90,13 +90,13 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 	}
 
 	hot := s.Hosts.Grains.Hot()
-	for _, g := range hot[:min(len(hot), hotTold)] {
-		f.Hot = append(f.Hot, live.HotGrain{Grain: live.Grain{Kind: g.ID.Kind(), Key: shortened(g.ID.Key())}, Calls: g.Calls})
+	for _, g := range hot[:min(len(hot), maxHotGrains)] {
+		f.Hot = append(f.Hot, live.HotGrain{Grain: live.Grain{Kind: g.ID.Kind(), Key: truncate(g.ID.Key())}, Calls: g.Calls})
 	}
 
-	if f.Grains <= surveyedUpTo {
+	if f.Grains <= maxSurveyedGrains {
 		for _, t := range s.Hosts.Grains.Survey(1).Turns {
-			f.Longest = &live.Turn{Grain: live.Grain{Kind: t.Kind, Key: shortened(t.Key)}, Method: t.Method, Seconds: t.For.Seconds()}
+			f.Longest = &live.Turn{Grain: live.Grain{Kind: t.Kind, Key: truncate(t.Key)}, Method: t.Method, Seconds: t.For.Seconds()}
 		}
 	}
 
@@ -106,56 +106,57 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 		}
 	}
 
-	if !keys {
+	if !withKeys {
 		f.HideKeys()
 	}
 
 	return f
 }
 
-// shortened bounds a text of the user's.
-func shortened(text string) string {
+// truncate truncates user-supplied text to 200 characters.
+func truncate(text string) string {
 	if short := fmt.Sprintf("%.200s", text); len(short) < len(text) {
 		return short + "…"
 	}
 	return text
 }
 
-// outputs describes the outputs that this silo computes or follows.
+// outputs describes the dataflow outputs that this silo computes or subscribes to.
 func (s *Reporter) outputs() []live.Output {
-	survey, elements := s.LiveState.received.survey(s.Hosts.Flows)
+	survey, elements := s.LiveState.elements.survey(s.Hosts.Flows)
 	byName := map[string]live.Output{}
-	change := func(name string, do func(*live.Output)) {
+	update := func(name string, apply func(*live.Output)) {
 		o := byName[name]
 		o.Name = name
 		o.Elements = elements[name]
-		do(&o)
+		apply(&o)
 		byName[name] = o
 	}
 
 	for _, x := range survey.Stations {
-		change(x.Node, func(o *live.Output) {
-			// An output may have several stations. One of the kind "gather" names it only if there is no other.
+		update(x.Node, func(o *live.Output) {
+			// An output may have several stations. A "gather" station supplies the operator's name only if there is no other
+			// station.
 			if o.Operator == "" || x.Kind != "gather" {
 				o.Operator = x.Kind
 			}
 			if x.Failure != nil {
-				o.Failed, o.Failure = true, shortened(x.Failure.Error())
+				o.Failed, o.Failure = true, truncate(x.Failure.Error())
 			}
 		})
 	}
 
 	for _, l := range survey.Links {
-		change(l.From.Node, func(o *live.Output) {
+		update(l.From.Node, func(o *live.Output) {
 			o.Cut = o.Cut || l.Cut
-			if l.Queued { // else the delay is that of a change long ago
+			if l.Queued { // otherwise the delay belongs to an old change
 				o.Delay = max(o.Delay, l.Delay.Seconds())
 			}
 		})
 	}
 
 	for name, lag := range s.Hosts.Flows.Lags() {
-		change(name, func(o *live.Output) { o.Lag = lag.Seconds() })
+		update(name, func(o *live.Output) { o.Lag = lag.Seconds() })
 	}
 
 	all := slices.Collect(maps.Values(byName))
@@ -163,15 +164,16 @@ func (s *Reporter) outputs() []live.Output {
 	return all
 }
 
-// received counts the elements that the dataflow's links have brought, by output. Each link has a count of its own, and
-// links come and go, so this adds up their increases. What a link brings between the last survey and its end is not counted.
-type received struct {
+// elementCounter counts the elements that have arrived over dataflow links, per output. Each link has its own count, and links
+// come and go, so elementCounter sums their increases. Elements that arrive between the last survey and the end of a link are not
+// counted.
+type elementCounter struct {
 	mu       sync.Mutex
 	byLink   map[uint64]int64
 	byOutput map[string]uint64
 }
 
-func (r *received) survey(flows *dataflow.Host) (dataflow.Survey, map[string]uint64) {
+func (r *elementCounter) survey(flows *flowhost.Host) (flowhost.Survey, map[string]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -180,11 +182,11 @@ func (r *received) survey(flows *dataflow.Host) (dataflow.Survey, map[string]uin
 	}
 
 	survey := flows.Survey()
-	before := r.byLink
+	previous := r.byLink
 	r.byLink = map[uint64]int64{}
 	for _, l := range survey.Links {
 		r.byLink[l.ID] = l.Elements
-		r.byOutput[l.From.Node] += uint64(max(l.Elements-before[l.ID], 0))
+		r.byOutput[l.From.Node] += uint64(max(l.Elements-previous[l.ID], 0))
 	}
 
 	return survey, maps.Clone(r.byOutput)

@@ -17,24 +17,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has most metrics of a silo, with their help texts. Package silo calls Measure for each scrape, and the values
-// are read from the other parts then. Background work adds its own metrics through package health (measureHealth).
+// This file defines most of a silo's metrics, with their help texts. Package silo calls Measure for each scrape, which reads the
+// values from the other components. Background work adds its own metrics through package health (measureHealth).
 
-// Sink takes figures one by one. Labels are names, each followed by its value.
+// Sink receives metric values one at a time. Labels are alternating names and values.
 type Sink interface {
 	Gauge(name, help string, value float64, labels ...string)
 	Counter(name, help string, value uint64, labels ...string)
 }
 
-// Truth is the value of a gauge that says yes or no.
-func Truth(is bool) float64 {
-	if is {
+// Truth converts a boolean to the value of a gauge: 1 or 0.
+func Truth(b bool) float64 {
+	if b {
 		return 1
 	}
 	return 0
 }
 
-// Measure tells the figures of an incarnation that serves.
+// Measure writes the metrics of a serving incarnation to out.
 func (s *Reporter) Measure(out Sink) {
 	out.Gauge("martinelli_info", "The silo's address, its cluster, its store and the version of Martinelli in its build, with the value 1.", 1,
 		"address", s.Self.Addr, "cluster_id", s.Self.Cluster(), "store", string(s.Self.ID), "version", versions.Module())
@@ -48,18 +48,19 @@ func (s *Reporter) Measure(out Sink) {
 	s.measureRegion(out)
 	s.measureVariables(out)
 	s.measureMigrations(out)
-	due := s.Hosts.Reminders.Backlog()
-	out.Gauge("martinelli_reminders", "Reminders that this silo has in memory: those that are nearly due, or whose ticks fail.", float64(due.Reminders))
-	out.Gauge("martinelli_durable_calls_pending", "Durable calls that this silo makes and that have not succeeded yet.", float64(due.Calls+due.Sleeping))
-	out.Gauge("martinelli_durable_calls_in_memory", "Pending durable calls that this silo has in memory.", float64(due.Calls))
-	out.Gauge("martinelli_background_overdue_seconds", "How long the oldest tick or durable call here has been due.", due.Overdue.Seconds())
-	b := s.Record.BlockCounts()
-	const blocks = "Finished transactions that began on this silo, by outcome. Those with the outcome unknown may have committed."
-	out.Counter("martinelli_blocks_total", blocks, b.Committed, "outcome", "committed")
-	out.Counter("martinelli_blocks_total", blocks, b.Aborted, "outcome", "aborted")
-	out.Counter("martinelli_blocks_total", blocks, b.Unknown, "outcome", "unknown")
-	out.Counter("martinelli_block_retries_total", "Retries of transactions, for example after conflicts or failovers.", b.Again)
-	out.Counter("martinelli_block_lane_total", "Transaction attempts that ran serially because of conflicts.", b.InLane)
+	backlog := s.Hosts.Reminders.Backlog()
+	out.Gauge("martinelli_reminders", "Reminders that this silo has in memory: those that are nearly due, or whose ticks fail.", float64(backlog.Reminders))
+	out.Gauge("martinelli_durable_calls_pending",
+		"Durable calls that this silo makes and that have not succeeded yet.", float64(backlog.Calls+backlog.Sleeping))
+	out.Gauge("martinelli_durable_calls_in_memory", "Pending durable calls that this silo has in memory.", float64(backlog.Calls))
+	out.Gauge("martinelli_background_overdue_seconds", "How long the oldest tick or durable call here has been due.", backlog.Overdue.Seconds())
+	counts := s.Record.BlockCounts()
+	const transactionsHelp = "Finished transactions that began on this silo, by outcome. Those with the outcome unknown may have committed."
+	out.Counter("martinelli_blocks_total", transactionsHelp, counts.Committed, "outcome", "committed")
+	out.Counter("martinelli_blocks_total", transactionsHelp, counts.Aborted, "outcome", "aborted")
+	out.Counter("martinelli_blocks_total", transactionsHelp, counts.Unknown, "outcome", "unknown")
+	out.Counter("martinelli_block_retries_total", "Retries of transactions, for example after conflicts or failovers.", counts.Again)
+	out.Counter("martinelli_block_lane_total", "Transaction attempts that ran serially because of conflicts.", counts.InLane)
 	s.measureFlows(out)
 	s.measureHealth(out)
 }
@@ -102,13 +103,13 @@ func (s *Reporter) measureCalls(out Sink) {
 	out.Gauge("martinelli_turn_longest_seconds",
 		"How long the longest call that runs here has been running. The command siloctl grains names it.", longest.Seconds())
 	out.Gauge("martinelli_call_arguments_bytes", "Size of the arguments of calls from other nodes that run or wait here.", float64(load.Bytes))
-	const refused = "Calls that were not executed, by reason: the queue of the grain was full, too many calls or bytes were at the silo, " +
+	const refusedHelp = "Calls that were not executed, by reason: the queue of the grain was full, too many calls or bytes were at the silo, " +
 		"too many requests came over one connection, or the deadline had passed."
 	for reason, n := range map[string]uint64{
 		"grain": load.Refused.Grain, "silo": load.Refused.Calls, "bytes": load.Refused.Bytes,
 		"connection": s.Self.Node.Refused(), "expired": load.Refused.Expired,
 	} {
-		out.Counter("martinelli_calls_refused_total", refused, n, "reason", reason)
+		out.Counter("martinelli_calls_refused_total", refusedHelp, n, "reason", reason)
 	}
 
 	for kind, n := range survey.Kinds {
@@ -129,18 +130,18 @@ func (s *Reporter) measureCalls(out Sink) {
 		out.Counter("martinelli_deactivations_total", "Deactivations of grains that did not move to another silo, by reason.", n, "reason", reason)
 	}
 
-	one := s.Hosts.Grains.OneWay()
-	out.Gauge("martinelli_oneway_pending", "One-way calls that are on their way, or wait for their turn here.", float64(one.Pending))
-	s.measureOneWay(out, one)
+	oneWay := s.Hosts.Grains.OneWay()
+	out.Gauge("martinelli_oneway_pending", "One-way calls that are on their way, or wait for their turn here.", float64(oneWay.Pending))
+	s.measureOneWay(out, oneWay)
 	out.Counter("martinelli_messages_dropped_total",
 		"Messages from other nodes that were lost, because there was no room for them or no receiver. They are repaired or sent again.", s.Self.Node.Dropped())
 }
 
-func (s *Reporter) measureOneWay(out Sink, one grains.OneWayCounts) {
-	for became, n := range map[string]uint64{
-		"delivered": one.Delivered, "failed": one.Failed, "undelivered": one.Undelivered, "unknown": one.Unknown, "refused": one.Refused,
+func (s *Reporter) measureOneWay(out Sink, counts grains.OneWayCounts) {
+	for outcome, n := range map[string]uint64{
+		"delivered": counts.Delivered, "failed": counts.Failed, "undelivered": counts.Undelivered, "unknown": counts.Unknown, "refused": counts.Refused,
 	} {
-		out.Counter("martinelli_oneway_calls_total", "One-way calls, by outcome.", n, "became", became)
+		out.Counter("martinelli_oneway_calls_total", "One-way calls, by outcome.", n, "became", outcome)
 	}
 }
 
@@ -150,8 +151,8 @@ func (s *Reporter) measureMembership(out Sink) {
 	out.Gauge("martinelli_membership_version", "Version of the membership that the silo knows.", float64(v.Number))
 	out.Gauge("martinelli_slots", "Slots of the key space that the silo holds.", float64(held))
 	out.Gauge("martinelli_slots_moving", "Slots that are moving from this silo to others.", float64(moving))
-	left := s.Membership.Standing().Left(s.Membership.Now())
-	out.Gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", left.Seconds())
+	remaining := s.Membership.Standing().Left(s.Membership.Now())
+	out.Gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", remaining.Seconds())
 
 	for name, log := range s.Ledgers.Logs() {
 		stats := log.Stats()
@@ -165,8 +166,8 @@ func (s *Reporter) measureMembership(out Sink) {
 	}
 }
 
-// measureSilos reports the silos that are down, since those cannot do that themselves. As in siloctl status, a silo that has
-// handed over its variables and its votes is not missed.
+// measureSilos reports the silos that are down, since they cannot report that themselves. As in siloctl status, a silo that has
+// handed over its variables and its votes does not count as down.
 func (s *Reporter) measureSilos(out Sink) {
 	v := s.Self.Views.Current()
 	stores, ledger := s.Ledgers.Members()
@@ -176,12 +177,12 @@ func (s *Reporter) measureSilos(out Sink) {
 		m, known := v.Member(view.SiloID(store.ID))
 		addr := m.Addr
 		if !known {
-			addr, _ = address.OfSilo(store.Addr) // checked when it was admitted
+			addr, _ = address.OfSilo(store.Addr) // the address was validated when the store was admitted
 		}
 
 		running := known && m.Alive()
-		missed := store.Voter || known && !s.HandedOver(m)
-		down[addr] = down[addr] || !running && missed
+		needed := store.Voter || known && !s.HandedOver(m)
+		down[addr] = down[addr] || !running && needed
 	}
 
 	for addr, isDown := range down {
@@ -189,7 +190,7 @@ func (s *Reporter) measureSilos(out Sink) {
 	}
 }
 
-// measureLedgers tells what the figures of the logs lack.
+// measureLedgers adds the metrics of sharded ledgers that the per-log metrics do not cover.
 func (s *Reporter) measureLedgers(out Sink) {
 	if s.Ledgers.Layout.Count == 0 {
 		return
@@ -218,24 +219,24 @@ func (s *Reporter) measureLedgers(out Sink) {
 }
 
 func (s *Reporter) measureLinks(out Sink) {
-	told := map[string]bool{s.Self.Addr: true} // a store that has died and its successor may have one address
+	reported := map[string]bool{s.Self.Addr: true} // a dead store and its successor may have the same address
 	for _, m := range s.Self.Views.Current().Members {
-		if !m.Alive() || told[m.Addr] {
+		if !m.Alive() || reported[m.Addr] {
 			continue
 		}
 
-		told[m.Addr] = true
-		t := s.Self.Node.Received(m.Addr)
+		reported[m.Addr] = true
+		traffic := s.Self.Node.Received(m.Addr)
 		out.Counter("martinelli_received_messages_total",
-			"Messages that have arrived from another silo, apart from those of the Raft logs.", t.Messages, "from", m.Addr)
+			"Messages that have arrived from another silo, apart from those of the Raft logs.", traffic.Messages, "from", m.Addr)
 		out.Counter("martinelli_received_bytes_total",
-			"Size of the payloads that have arrived from another silo, apart from those of the Raft logs.", t.Bytes, "from", m.Addr)
+			"Size of the payloads that have arrived from another silo, apart from those of the Raft logs.", traffic.Bytes, "from", m.Addr)
 	}
 }
 
 func (s *Reporter) measureVariables(out Sink) {
-	kept, synced := s.Variables.Kept()
-	out.Gauge("martinelli_variables", "Variables that the silo keeps.", float64(kept))
+	count, synced := s.Variables.Kept()
+	out.Gauge("martinelli_variables", "Variables that the silo keeps.", float64(count))
 
 	for kind, n := range s.Variables.Active() {
 		out.Gauge("martinelli_variables_active", "Variables that are in memory here, by kind.", float64(n), "kind", kind)
@@ -244,18 +245,19 @@ func (s *Reporter) measureVariables(out Sink) {
 	out.Gauge("martinelli_variables_synced", "Whether the variables here are the same as on all silos that are up and keep them too: 1 or 0.", Truth(synced))
 	v := s.Self.Views.Current()
 	for id, lag := range s.Variables.Lags() {
-		to := string(id)
+		peer := string(id)
 		if m, ok := v.Member(id); ok {
-			to = m.Addr
+			peer = m.Addr
 		}
 
-		out.Gauge("martinelli_replication_pending_changes", "Changes of variables that another silo has not acknowledged yet.", float64(lag.Changes), "to", to)
+		out.Gauge("martinelli_replication_pending_changes",
+			"Changes of variables that another silo has not acknowledged yet.", float64(lag.Changes), "to", peer)
 		out.Gauge("martinelli_replication_pending_bytes",
-			"Size of the changes of variables that another silo has not acknowledged yet.", float64(lag.Bytes), "to", to)
+			"Size of the changes of variables that another silo has not acknowledged yet.", float64(lag.Bytes), "to", peer)
 		out.Gauge("martinelli_replication_differing_variables",
-			"Variables that are known to differ from those of another silo, or may, and are being compared.", float64(lag.Variables), "to", to)
+			"Variables that are known to differ from those of another silo, or may, and are being compared.", float64(lag.Variables), "to", peer)
 		out.Gauge("martinelli_replication_lag_seconds",
-			"For how long another silo has not acknowledged any of the changes that wait for it.", lag.Silent.Seconds(), "to", to)
+			"For how long another silo has not acknowledged any of the changes that wait for it.", lag.Silent.Seconds(), "to", peer)
 	}
 }
 
@@ -287,31 +289,31 @@ func (s *Reporter) measureQuotas(out Sink) {
 	}
 }
 
-// measureHealth tells the troubles, and the figures of background work.
+// measureHealth writes the metrics of health warnings and of background work.
 func (s *Reporter) measureHealth(out Sink) {
 	all, figures := s.Health.Examine()
 	out.Gauge("martinelli_troubles",
 		"Health warnings here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
 
-	told := map[[2]string]bool{}
+	reported := map[[2]string]bool{}
 	for _, t := range all {
-		// Prometheus takes one value for each set of labels, so only the first trouble of an area and name is told.
-		if of := [2]string{t.Area, t.Name}; !told[of] {
-			told[of] = true
+		// Prometheus accepts one value per label set, so only the first warning with a given area and name is reported.
+		if key := [2]string{t.Area, t.Name}; !reported[key] {
+			reported[key] = true
 			out.Gauge("martinelli_trouble_seconds", "How long the oldest health warning of this area and name has lasted here.",
 				t.Seconds, "area", t.Area, "name", t.Name)
 		}
 	}
 
-	order := func(a, b wire.Figure) int {
+	compare := func(a, b wire.Figure) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.Labels, b.Labels))
 	}
-	slices.SortFunc(figures, order)
+	slices.SortFunc(figures, compare)
 
-	// Several sources may tell a figure with the same name and labels. Those are added up, and told once.
+	// Several sources may report a metric with the same name and labels. Such values are summed and reported once.
 	for i, f := range figures {
 		switch {
-		case i+1 < len(figures) && order(f, figures[i+1]) == 0:
+		case i+1 < len(figures) && compare(f, figures[i+1]) == 0:
 			figures[i+1].Value += f.Value
 		case strings.HasSuffix(f.Name, "_total"):
 			out.Counter(f.Name, f.Help, uint64(f.Value), f.Labels...)
@@ -320,7 +322,7 @@ func (s *Reporter) measureHealth(out Sink) {
 		}
 
 		if i+1 < len(figures) && figures[i+1].Name == f.Name {
-			figures[i+1].Help = f.Help // Prometheus takes one help text for a name
+			figures[i+1].Help = f.Help // Prometheus accepts only one help text per name
 		}
 	}
 }

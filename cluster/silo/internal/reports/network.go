@@ -18,29 +18,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file finds broken links between silos. The failure detector cannot do that: it watches only three neighbours, and
-// is satisfied if any other silo reaches them. But calls always travel directly, so each silo pings every other one in
-// turn. A ping needs both directions, so both silos report a link that is broken in only one.
+// This file detects broken links between silos. The failure detector cannot do that: it watches only three neighbours, and is
+// satisfied if any other silo reaches them. Calls, however, always travel directly, so each silo pings every other silo in turn.
+// A ping needs both directions, so both silos report a link that is broken in only one direction.
 //
-// The Raft logs have their own port, which only their leaders need to reach. There, the heartbeats serve as pings.
+// The Raft logs have their own port, which only their leaders need to reach. On that port, the heartbeats serve as pings.
 //
 // Silence is counted in rounds, so that neither a pause of this process nor a test's idle period adds to it.
 
 const (
-	// linkRound is the time between two rounds. A silo that does not answer is pinged in each, so a repair shows quickly.
+	// linkRound is the time between two rounds. A silo that does not answer is pinged in every round, so a repair is noticed
+	// quickly.
 	linkRound = time.Second
-	// roundsPerPing is the least number of rounds between two pings of a silo that answers.
+	// roundsPerPing is the minimum number of rounds between two pings of a silo that answers.
 	roundsPerPing = 4
 	// pingsPerRound limits the pings of silos that answer, so that their number does not grow with the cluster. With up to
 	// 30 silos, each link is tested within 15 rounds.
 	pingsPerRound = 2
-	// brokenAfter is the number of silent rounds after which a link is reported. A dead silo is usually removed sooner.
-	brokenAfter = 10
+	// brokenAfterRounds is the number of silent rounds after which a link is reported. A dead silo is usually removed sooner.
+	brokenAfterRounds = 10
 	// pingTimeout is how long an answer may take. A slower link counts as broken.
 	pingTimeout = 3 * time.Second
 )
 
-// links has the state of this silo's links to the others.
+// links holds the state of this silo's links to the others.
 type links struct {
 	mu    sync.Mutex
 	peers map[view.Run]*peerLink
@@ -50,12 +51,12 @@ type links struct {
 type peerLink struct {
 	id         view.SiloID
 	addr       string
-	rounds     int   // since the last ping, or since this link was first checked
+	rounds     int   // rounds since the last ping, or since this link was first checked
 	unanswered int   // pings since the last answer
-	err        error // of the last ping that failed
+	err        error // the error of the last failed ping
 
-	logContact time.Time // see Reporter.logContacts
-	logSilent  int       // consecutive rounds in which logContact has not changed
+	logContact      time.Time // see Reporter.logContacts
+	silentLogRounds int       // consecutive rounds in which logContact has not changed
 }
 
 // watchLinks checks the links until the incarnation ends.
@@ -69,29 +70,29 @@ func (s *Reporter) checkLinks() {
 	contacts := s.logContacts()
 	s.links.mu.Lock()
 	defer s.links.mu.Unlock()
-	before := s.links.peers
-	s.links.peers = make(map[view.Run]*peerLink, len(before))
+	previous := s.links.peers
+	s.links.peers = make(map[view.Run]*peerLink, len(previous))
 
 	var due []*peerLink
 	for _, m := range rotateAfter(s.Self.Views.Current().Members, s.Self.ID) {
 		// A silo that cannot reach the membership's leader is removed, and cannot join again. If it still answers
 		// heartbeats, it is running, and the leader reports the link.
-		contact, follows := contacts[m.ID]
-		running := m.Alive() || follows && time.Since(contact) < pingTimeout
+		contact, isFollower := contacts[m.ID]
+		running := m.Alive() || isFollower && time.Since(contact) < pingTimeout
 		if m.ID == s.Self.ID || !running {
 			continue
 		}
-		p := before[m.Run]
+		p := previous[m.Run]
 		if p == nil {
 			p = &peerLink{id: m.ID, addr: m.Addr}
 		}
 		s.links.peers[m.Run] = p
 
-		if follows && contact.Equal(p.logContact) {
-			p.logSilent++
+		if isFollower && contact.Equal(p.logContact) {
+			p.silentLogRounds++
 		} else {
 			p.logContact = contact
-			p.logSilent = 0
+			p.silentLogRounds = 0
 		}
 
 		p.rounds++
@@ -109,17 +110,18 @@ func (s *Reporter) checkLinks() {
 	}
 }
 
-// rotateAfter rotates the members so that they begin after a silo. So the silos do not all ping the same one in a round.
+// rotateAfter rotates the members so that the list begins after self. This keeps the silos from all pinging the same silo in a
+// round.
 func rotateAfter(members []view.Member, self view.SiloID) []view.Member {
 	next := slices.IndexFunc(members, func(m view.Member) bool { return m.ID == self }) + 1
 	return slices.Concat(members[next:], members[:next])
 }
 
-// startPing sends a ping, and does not wait for its answer. s.links.mu is held.
+// startPing sends a ping, and does not wait for its answer. The caller holds s.links.mu.
 func (s *Reporter) startPing(p *peerLink) {
 	p.rounds = 0
 	p.unanswered++
-	s.Life.Go(func() { s.links.note(p, s.ping(p.id)) })
+	s.Life.Go(func() { s.links.recordPing(p, s.ping(p.id)) })
 }
 
 // logContacts returns when each follower last answered a heartbeat, if this silo leads the membership log or ledger 0. If it
@@ -143,14 +145,14 @@ func (s *Reporter) logContacts() map[view.SiloID]time.Time {
 	return contacts
 }
 
-// ping tests both channels that calls depend on, since each has its own connections. The services have no handlers, so a
-// silo of any release refuses them at once, even while it starts or is overloaded. That refusal is the answer.
-func (s *Reporter) ping(to view.SiloID) error {
+// ping tests both channels that calls depend on, since each has its own connections. The echo services have no handlers, so a
+// silo of any release refuses them at once, even while it starts or is overloaded. That refusal counts as a successful ping.
+func (s *Reporter) ping(dest view.SiloID) error {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), pingTimeout)
 	defer cancel()
 
 	for _, service := range []actor.Service{link.ServiceControlEcho, link.ServiceEcho} {
-		_, err := s.Self.Peers.With(service).Request(ctx, to, nil)
+		_, err := s.Self.Peers.With(service).Request(ctx, dest, nil)
 
 		// A full queue of calls means overload, because the control channel has just answered.
 		overloaded := service == link.ServiceEcho && errors.As(err, new(*actor.LimitReached))
@@ -162,8 +164,8 @@ func (s *Reporter) ping(to view.SiloID) error {
 	return nil
 }
 
-// note records the result of a ping.
-func (l *links) note(p *peerLink, err error) {
+// recordPing records the result of a ping.
+func (l *links) recordPing(p *peerLink, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -181,23 +183,23 @@ func (s *Reporter) examineLinks(f *wire.Findings) {
 	defer s.links.mu.Unlock()
 
 	for _, p := range s.links.peers {
-		t := wire.Trouble{
+		warning := wire.Trouble{
 			Area: trouble.AreaNetwork, Name: trouble.LinkName(s.Self.Addr, p.addr),
 			Next: "Check that the other silo runs. Check firewalls and routes in both directions, for both ports. If that takes long, " +
 				"and the other silos are a majority, stop one of the two",
-			Since: time.Now().Add(-linkRound * time.Duration(max(p.unanswered, p.logSilent))),
+			Since: time.Now().Add(-linkRound * time.Duration(max(p.unanswered, p.silentLogRounds))),
 		}
 
 		switch {
-		case p.unanswered >= brokenAfter:
-			t.What = "requests get no answer, so calls between these silos fail"
-			t.Cause = fmt.Sprint(p.err)
-		case p.logSilent >= brokenAfter:
-			t.What = "Raft heartbeats get no answer at the port after the silo's own"
+		case p.unanswered >= brokenAfterRounds:
+			warning.What = "requests get no answer, so calls between these silos fail"
+			warning.Cause = fmt.Sprint(p.err)
+		case p.silentLogRounds >= brokenAfterRounds:
+			warning.What = "Raft heartbeats get no answer at the port after the silo's own"
 		default:
 			continue
 		}
 
-		f.Trouble(t)
+		f.Trouble(warning)
 	}
 }

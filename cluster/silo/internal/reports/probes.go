@@ -16,109 +16,109 @@ import (
 )
 
 const (
-	probeEvery = 700 * time.Millisecond // at most, however many pages are open
-	// probedOnEachSide bounds the cost in large clusters: a silo probes its nearest neighbours in the order of ids.
-	probedOnEachSide = 32
+	probeInterval = 700 * time.Millisecond // the minimum interval between rounds, however many pages are open
+	// maxProbesPerSide bounds the cost in large clusters: a silo probes its nearest neighbours in the order of ids.
+	maxProbesPerSide = 32
 )
 
-// probes find out which links work, while a live page is open. A probe is a request that every build answers. If it
-// gets no answer, one direction is broken at least. What still arrives from the peer tells which.
+// probes tests which links work, while a live page is open. A probe is a request that every build answers. If it gets no answer,
+// at least one direction is broken. Whether messages still arrive from the peer shows which direction that is.
 type probes struct {
-	mu    sync.Mutex
-	last  time.Time // round
-	own   uint64    // the incarnation that made it
-	peers map[view.Run]*probed
+	mu          sync.Mutex
+	lastRound   time.Time // when the last round of probes was sent
+	incarnation uint64    // the incarnation that ran the last round
+	peers       map[view.Run]*probeResult
 }
 
-// probed is what the probes have found of one other silo.
-type probed struct {
-	unanswered time.Time // since the first probe after the last answer; zero if there was none
-	roundTrip  time.Duration
-	messages   uint64 // that had arrived at the last round
-	quiet      int    // rounds in a row in which no message has arrived
+// probeResult is what the probes have found out about one other silo.
+type probeResult struct {
+	unansweredSince time.Time // the time of the first probe after the last answer; zero if there was no such probe
+	roundTrip       time.Duration
+	messages        uint64 // how many messages had arrived from the peer by the last round
+	quietRounds     int    // consecutive rounds in which no message has arrived
 }
 
-// round sends probes, unless it has just done so. It returns what earlier ones have found, by the ids of the peers.
-func (p *probes) round(ctx context.Context, s *identity.Self) map[string]live.Peer {
+// runRound sends probes, unless it has just done so. It returns the results of earlier probes, by peer id.
+func (p *probes) runRound(ctx context.Context, self *identity.Self) map[string]live.Peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	now := time.Now()
-	before := p.peers
-	due := now.Sub(p.last) >= probeEvery
+	previous := p.peers
+	due := now.Sub(p.lastRound) >= probeInterval
 
-	// Findings are dropped if no page has asked for long, or if an earlier incarnation has made them.
-	if now.Sub(p.last) > live.Unwatched || p.own != s.Incarnation {
-		before = nil
+	// Discard the results if no page has asked for a long time, or if they come from an earlier incarnation.
+	if now.Sub(p.lastRound) > live.Unwatched || p.incarnation != self.Incarnation {
+		previous = nil
 	}
 	if due {
-		p.last = now
+		p.lastRound = now
 	}
 
-	p.own = s.Incarnation
-	p.peers = map[view.Run]*probed{}
+	p.incarnation = self.Incarnation
+	p.peers = map[view.Run]*probeResult{}
 	found := map[string]live.Peer{}
-	for _, m := range neighbours(s.Views.Current(), s.ID) {
-		x, traffic := before[m.Run], s.Node.Received(m.Addr)
-		if x == nil {
-			x = &probed{}
+	for _, m := range neighbours(self.Views.Current(), self.ID) {
+		result, traffic := previous[m.Run], self.Node.Received(m.Addr)
+		if result == nil {
+			result = &probeResult{}
 		}
 
-		p.peers[m.Run] = x
-		one := live.Peer{Messages: traffic.Messages, Bytes: traffic.Bytes, RoundTrip: x.roundTrip.Seconds()}
-		if !x.unanswered.IsZero() {
-			one.Unanswered = now.Sub(x.unanswered).Seconds()
+		p.peers[m.Run] = result
+		peer := live.Peer{Messages: traffic.Messages, Bytes: traffic.Bytes, RoundTrip: result.roundTrip.Seconds()}
+		if !result.unansweredSince.IsZero() {
+			peer.Unanswered = now.Sub(result.unansweredSince).Seconds()
 		}
 
 		if due {
-			x.begin(now, traffic.Messages)
-			go p.probe(ctx, s, m.ID, x) // it ends with the incarnation, or after live.Patience
+			result.recordProbe(now, traffic.Messages)
+			go p.probe(ctx, self, m.ID, result) // the goroutine ends with the incarnation, or after live.Patience
 		}
 
-		one.Quiet = x.quiet
-		found[string(m.ID)] = one
+		peer.Quiet = result.quietRounds
+		found[string(m.ID)] = peer
 	}
 
 	return found
 }
 
-// begin notes that a probe is sent. messages is how many have arrived from the peer so far.
-func (x *probed) begin(now time.Time, messages uint64) {
-	x.quiet++
+// recordProbe records that a probe is being sent. messages is the number of messages that have arrived from the peer so far.
+func (x *probeResult) recordProbe(now time.Time, messages uint64) {
+	x.quietRounds++
 	if messages != x.messages && messages > 0 {
-		x.quiet = 0
+		x.quietRounds = 0
 	}
 
 	x.messages = messages
-	if x.unanswered.IsZero() {
-		x.unanswered = now
+	if x.unansweredSince.IsZero() {
+		x.unansweredSince = now
 	}
 }
 
-// probe asks for a view that is newer than any, to which the answer is empty.
-func (p *probes) probe(ctx context.Context, s *identity.Self, to view.SiloID, x *probed) {
+// probe requests a view newer than any that can exist, so the answer is always empty.
+func (p *probes) probe(ctx context.Context, self *identity.Self, dest view.SiloID, result *probeResult) {
 	ctx, cancel := context.WithTimeout(ctx, live.Patience)
 	defer cancel()
 
-	began := time.Now()
-	if _, err := s.Peers.With(link.ServiceView).Request(ctx, to, protowire.AppendVarint(nil, math.MaxUint64)); err != nil {
-		return // x stays unanswered
+	start := time.Now()
+	if _, err := self.Peers.With(link.ServiceView).Request(ctx, dest, protowire.AppendVarint(nil, math.MaxUint64)); err != nil {
+		return // the probe stays unanswered
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	x.unanswered, x.roundTrip = time.Time{}, max(time.Since(began), time.Microsecond)
+	result.unansweredSince, result.roundTrip = time.Time{}, max(time.Since(start), time.Microsecond)
 }
 
-// neighbours returns the living members that a silo probes. They probe it too. The members form a ring in the order of their
-// ids, and the result begins after self.
+// neighbours returns the live members that a silo probes, and that probe it in return. The members form a ring in the order of
+// their ids, and the result begins after self.
 func neighbours(t *view.Table, self view.SiloID) []view.Member {
 	ring := slices.DeleteFunc(slices.Clone(t.Members), func(m view.Member) bool { return !m.Alive() && m.ID != self })
-	at := slices.IndexFunc(ring, func(m view.Member) bool { return m.ID == self })
-	others := slices.Concat(ring[at+1:], ring[:max(at, 0)])
-	if len(others) > 2*probedOnEachSide {
-		others = slices.Delete(others, probedOnEachSide, len(others)-probedOnEachSide)
+	index := slices.IndexFunc(ring, func(m view.Member) bool { return m.ID == self })
+	others := slices.Concat(ring[index+1:], ring[:max(index, 0)])
+	if len(others) > 2*maxProbesPerSide {
+		others = slices.Delete(others, maxProbesPerSide, len(others)-maxProbesPerSide)
 	}
 
 	return others

@@ -11,21 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// leaderTime is how long a scrape waits for the leader of ledger 0.
-const leaderTime = time.Second
+// leaderTimeout is how long a scrape waits for the leader of ledger 0.
+const leaderTimeout = time.Second
 
-// catchUpTime is how long a report waits until that leader has confirmed that its ledger is current.
-const catchUpTime = leaderTime / 2
+// catchUpTimeout is how long a report waits for the leader of ledger 0 to confirm that its ledger is current.
+const catchUpTimeout = leaderTimeout / 2
 
-// measureRegion tells the figures of the links from other regions. Each silo tells the same.
+// measureRegion writes the metrics of the links from other regions. All silos report the same values.
 func (s *Reporter) measureRegion(out Sink) {
 	r := s.Hosts.Regions.Report()
 	if r == nil {
 		return
 	}
 
-	if told := s.regionAtLeader(); told != nil {
-		r = told
+	if fromLeader := s.regionAtLeader(); fromLeader != nil {
+		r = fromLeader
 	} else {
 		s.confirmErasures(s.Life.Context(), r)
 	}
@@ -54,36 +54,37 @@ func (s *Reporter) measureRegion(out Sink) {
 	}
 }
 
-// regionAtLeader asks the silo that runs the links. It returns nil if that is this one, or does not answer.
+// regionAtLeader fetches the region's report from the leader of ledger 0, which runs the links. It returns nil if this silo is
+// the leader, or if the leader does not answer.
 func (s *Reporter) regionAtLeader() *trouble.Region {
-	now, _ := s.Ledgers.LedgerLog.Leadership()
-	if now.Self || now.Leader.ID == "" {
+	leadership, _ := s.Ledgers.LedgerLog.Leadership()
+	if leadership.Self || leadership.Leader.ID == "" {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(s.Life.Context(), leaderTime)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), leaderTimeout)
 	defer cancel()
 
-	b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, view.SiloID(now.Leader.ID), link.ReportRequest{}.Append(nil))
+	b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, view.SiloID(leadership.Leader.ID), link.ReportRequest{}.Append(nil))
 	if err != nil {
 		return nil
 	}
 
-	var told trouble.Region
-	if r, err := link.DecodeReport(b); err != nil || json.Unmarshal(r.Region, &told) != nil {
+	var report trouble.Region
+	if r, err := link.DecodeReport(b); err != nil || json.Unmarshal(r.Region, &report) != nil {
 		return nil
 	}
 
-	return &told
+	return &report
 }
 
-// confirmErasures updates which erasures are due, or marks that as unknown. Administrators wait for that answer, and a silo
-// that lags or is starting would report a due erasure as complete.
+// confirmErasures updates which links have an erasure due, or marks their erasure state as unknown. Administrators wait for this
+// information, and a silo that lags or is starting would otherwise report a pending erasure as complete.
 func (s *Reporter) confirmErasures(ctx context.Context, r *trouble.Region) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 
-	_, err := s.Ledgers.LedgerLog.ReadIndex(ctx) // It fails at once unless this silo leads.
+	_, err := s.Ledgers.LedgerLog.ReadIndex(ctx) // ReadIndex fails immediately unless this silo is the leader.
 	isCurrent := err == nil
 
 	state := s.Ledgers.Ledger.Region()

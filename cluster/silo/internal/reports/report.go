@@ -25,11 +25,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/schemas"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Config is what [Reporter] depends on.
+// Config holds the dependencies of a [Reporter].
 type Config struct {
 	Self           *identity.Self
 	Life           *lifetime.Life
@@ -39,13 +39,13 @@ type Config struct {
 	Judge          *schemas.Judge
 	Membership     *membership.Membership
 	Ledgers        *ledgers.Set
-	Variables      *variables.Host
+	Variables      *variablehost.Host
 	Administrators access.Administrators
 	Hosts          *hosts.Hosts
 	Record         *schemas.Record
 	Edges          *edges.Edges
 	Simulated      bool                            // the network is in memory
-	Ahead          func(addr string) time.Duration // how wrong a simulated clock is; may be nil
+	Ahead          func(addr string) time.Duration // the skew of a simulated silo's clock; may be nil
 	LiveState      *LiveState
 	CallRate       func() uint64
 	HandedOver     func(view.Member) bool
@@ -56,12 +56,12 @@ type Config struct {
 	Zone       string
 }
 
-// Reporter reads the figures of the other parts.
+// Reporter collects status and metrics from the silo's other components.
 type Reporter struct {
 	Config
 	undeclaredCount undeclaredCount
 	links           links
-	stalled         sync.Map // a *stallNotice for each view.SiloID that has sent any
+	stalled         sync.Map // maps each view.SiloID that has reported a stalled disk to its *stallNotice
 }
 
 // New returns the Reporter of an incarnation. It starts nothing.
@@ -69,29 +69,29 @@ func New(c Config) *Reporter {
 	return &Reporter{Config: c}
 }
 
-// Serve is the handler of link.ServiceReport. A request with Live or Clock gets only that. Any other gets this silo's
-// account of the cluster, and Grains, Schema and Flow each add a section. Those who are no administrators get a report too,
-// without the keys of grains and the causes of failures.
+// Serve is the handler of link.ServiceReport. A request with Live or Clock set receives only that information. Any other request
+// receives this silo's description of the cluster, to which Grains, Schema and Flow each add a section. Callers that are not
+// administrators receive a report too, but without grain keys and the causes of failures.
 func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
-	q, err := link.DecodeReportRequest(payload)
+	request, err := link.DecodeReportRequest(payload)
 	if err != nil {
 		return nil, err
 	}
-	if q.Live {
-		return s.reportLive(ctx, from, q)
+	if request.Live {
+		return s.reportLive(ctx, from, request)
 	}
-	if q.Clock {
+	if request.Clock {
 		return (&link.Report{Silo: s.Self.ID, ReportFigures: link.ReportFigures{Now: s.timeOfDay().UnixNano()}}).Append(nil), nil
 	}
 
-	f, _ := s.Self.Store.Founded() // a store that answers here belongs to a cluster
+	bootstrapInfo, _ := s.Self.Store.Founded() // a store that answers here belongs to a cluster
 	stats := s.Ledgers.MembershipLog.Stats()
-	decides, _ := s.Ledgers.LedgerLog.Leadership() // who leads the ledger
+	ledgerLeadership, _ := s.Ledgers.LedgerLog.Leadership()
 	v := s.Self.Views.Current()
 	r := &link.Report{
-		Silo: s.Self.ID, Cluster: f.ClusterID, Version: versions.Module(), View: v.Number, Slots: view.Slots * v.Pools(),
+		Silo: s.Self.ID, Cluster: bootstrapInfo.ClusterID, Version: versions.Module(), View: v.Number, Slots: view.Slots * v.Pools(),
 		Leader: view.SiloID(stats.Leadership.Leader.ID), Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied,
-		Ledger: view.SiloID(decides.Leader.ID), LeadsLedger: decides.Self, LedgerTerm: decides.Term,
+		Ledger: view.SiloID(ledgerLeadership.Leader.ID), LeadsLedger: ledgerLeadership.Self, LedgerTerm: ledgerLeadership.Term,
 	}
 
 	r.Incarnation, r.CallRate = s.Self.Run().Incarnation, s.CallRate()
@@ -108,7 +108,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	for _, m := range v.Members {
 		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
-			continue // it left, and is remembered only so that it cannot come back as it was
+			continue // the member has left, and is remembered only so that it cannot rejoin unchanged
 		}
 
 		held, moving := v.Held(m.Run)
@@ -126,7 +126,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 			continue
 		}
 
-		addr, _ := address.OfSilo(store.Addr) // checked when it was let in
+		addr, _ := address.OfSilo(store.Addr) // the address was validated when the store was admitted
 		r.Members = append(r.Members, link.ReportMember{ID: id, Addr: addr, Log: max(ledgers.Standing(stores, id), ledgers.Standing(ledger, id))})
 	}
 
@@ -134,12 +134,12 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		r.Suspects = append(r.Suspects, link.ReportSuspect{ID: x.Run.ID, Votes: x.Votes, Silent: x.Silent, Condemned: x.Condemned})
 	}
 
-	if q.Grains || q.Flow {
+	if request.Grains || request.Flow {
 		r.Flow = &link.ReportFlow{}
 	}
 
-	if q.Grains {
-		survey := s.Hosts.Grains.Survey(turnsTold)
+	if request.Grains {
+		survey := s.Hosts.Grains.Survey(maxReportedTurns)
 		r.Kinds = kindCounts(survey.Kinds)
 		r.Flow.Variables, r.Flow.Operators = kindCounts(s.Variables.Active()), kindCounts(s.Hosts.Flows.Operators())
 
@@ -158,7 +158,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		}
 	}
 
-	if all := s.troublesToSend(); len(all) > 0 {
+	if all := s.warningsToSend(); len(all) > 0 {
 		if !s.Administrators.Include(from) {
 			trouble.HideCauses(all)
 		}
@@ -171,20 +171,20 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 
 	if region := s.Hosts.Regions.Report(); region != nil {
 		s.confirmErasures(ctx, region)
-		r.Region, _ = json.Marshal(region) // texts and finite numbers
+		r.Region, _ = json.Marshal(region) // cannot fail: only strings and finite numbers
 	}
 
-	if q.Schema {
+	if request.Schema {
 		r.Schema = s.reportSchema(ctx)
 	}
 
-	if q.Flow {
-		room := s.MaxMessage - len(r.Append(nil))
+	if request.Flow {
+		maxBytes := s.MaxMessage - len(r.Append(nil))
 		s.reportGraph(r.Flow, s.Administrators.Include(from))
-		r.Flow.Trim(room)
+		r.Flow.Trim(maxBytes)
 	}
 
-	r.Now = s.timeOfDay().UnixNano() // last, so that it is the time of the answer
+	r.Now = s.timeOfDay().UnixNano() // set last, so that it is the time of the answer
 	return r.Append(nil), nil
 }
 
@@ -205,5 +205,5 @@ func kindCounts(counts map[string]int) (all []link.KindCount) {
 	return all
 }
 
-// turnsTold is how many of the longest turns a report has.
-const turnsTold = 10
+// maxReportedTurns is how many of the longest-running turns a report includes.
+const maxReportedTurns = 10

@@ -19,92 +19,92 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file answers siloctl schema: which silos run which schema of each kind, and how much data is stored for kinds that no
-// living silo declares. Counting that data reads all of it, so the count runs in the background and is cached.
+// This file answers siloctl schema: which silos run which schema of each kind, and how much data is stored for kinds that no live
+// silo declares. Counting that data reads all of it, so the count runs in the background and is cached.
 
 const (
-	// countLife is how long a count of undeclared data is used while the membership stays the same. A count reads all such
-	// data, and nothing changes it.
-	countLife = time.Minute
-	// countWait is how long a report waits for a count.
-	countWait = time.Second
+	// countTTL is how long a count of undeclared data is cached while the membership stays the same. Counting reads all such
+	// data, and nothing modifies that data.
+	countTTL = time.Minute
+	// countTimeout is how long a report waits for a count.
+	countTimeout = time.Second
 )
 
-// undeclaredCount is the last count of what this silo stores of kinds that it does not declare.
+// undeclaredCount caches the last count of the data that this silo stores for kinds that it does not declare.
 type undeclaredCount struct {
-	mu     sync.Mutex
-	view   uint64
-	began  time.Time
-	done   chan struct{} // closed when that count has ended
-	counts []link.ReportUndeclared
+	mu         sync.Mutex
+	viewNumber uint64
+	startedAt  time.Time
+	done       chan struct{} // closed when the count has finished
+	counts     []link.ReportUndeclared
 }
 
 // reportSchema returns the encoding of a link.ReportSchema.
 func (s *Reporter) reportSchema(ctx context.Context) []byte {
-	// k is this silo's copy of the cluster's record: the schemas that have run of each kind, and the last build of each
-	// store.
-	k, _ := s.Judge.Kept()
+	// known is this silo's copy of the cluster's record of builds: the schemas that have run for each kind, and the last build of
+	// each store.
+	known, _ := s.Judge.Kept()
 	t := s.Self.Views.Current()
 	var r link.ReportSchema
-	for _, name := range slices.Sorted(maps.Keys(k.Kinds)) {
-		kind := link.ReportKind{Name: name, Schemas: len(k.Kinds[name].Schemas)}
-		if ran := k.Ran(name); len(ran) > 0 {
-			kind.Is = string(ran[len(ran)-1].Is)
+	for _, name := range slices.Sorted(maps.Keys(known.Kinds)) {
+		kind := link.ReportKind{Name: name, Schemas: len(known.Kinds[name].Schemas)}
+		if schemasRun := known.Ran(name); len(schemasRun) > 0 {
+			kind.Is = string(schemasRun[len(schemasRun)-1].Is)
 		}
 
-		is := wire.Sort(kind.Is)
-		if is == "" && s.Kinds[name].Grain() != nil {
-			is = wire.IsGrain
+		kindSort := wire.Sort(kind.Is)
+		if kindSort == "" && s.Kinds[name].Grain() != nil {
+			kindSort = wire.IsGrain
 		}
 
-		kind.Running = declaring(k, t, name, is)
+		kind.Running = declaringSilos(known, t, name, kindSort)
 		r.Kinds = append(r.Kinds, kind)
 	}
 
 	counts, counting := s.undeclared(ctx, t)
 
-	// The counts are of the kinds that this build lacks. Those that another living silo may declare are left out.
+	// The counts cover the kinds that this build lacks. Omit the kinds that another live silo may declare.
 	for _, u := range counts {
-		is := wire.IsGrain
+		kindSort := wire.IsGrain
 		if u.Variables > 0 {
-			is = wire.IsVariable
+			kindSort = wire.IsVariable
 		}
-		if len(declaring(k, t, u.Kind, is)) == 0 {
+		if len(declaringSilos(known, t, u.Kind, kindSort)) == 0 {
 			r.Undeclared = append(r.Undeclared, u)
 		}
 	}
 
 	r.Counting = counting
-	b, _ := json.Marshal(r) // numbers and texts
+	b, _ := json.Marshal(r) // cannot fail: only numbers and strings
 	return b
 }
 
-// declaring returns the addresses of the living members that may declare a kind, by the IDs of their schemas. The empty ID
-// has those whose builds may have the kind, but have no schema of it.
-func declaring(k builds.Known, t *view.Table, name string, is wire.Sort) map[string][]string {
-	all := map[string][]string{}
+// declaringSilos returns the addresses of the live members that may declare a kind, grouped by the IDs of their schemas. The
+// empty ID groups the members whose builds may have the kind, but have no schema for it.
+func declaringSilos(known builds.Known, t *view.Table, name string, kindSort wire.Sort) map[string][]string {
+	addrs := map[string][]string{}
 	for _, m := range t.Living() {
-		if of, has := k.Of(m.ID, schema.Kind{KindSchema: wire.KindSchema{Name: name, Is: is}}, t); of != nil {
-			all[of.ID()] = append(all[of.ID()], m.Addr)
-		} else if has {
-			all[""] = append(all[""], m.Addr)
+		if kindSchema, mayHave := known.Of(m.ID, schema.Kind{KindSchema: wire.KindSchema{Name: name, Is: kindSort}}, t); kindSchema != nil {
+			addrs[kindSchema.ID()] = append(addrs[kindSchema.ID()], m.Addr)
+		} else if mayHave {
+			addrs[""] = append(addrs[""], m.Addr)
 		}
 	}
 
-	return all
+	return addrs
 }
 
-// undeclared returns the newest count. Counting says that a newer one is under way.
+// undeclared returns the most recent count of undeclared data. counting reports whether a newer count is in progress.
 func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link.ReportUndeclared, counting bool) {
 	c := &s.undeclaredCount
 	c.mu.Lock()
-	if c.done == nil || lifetime.IsClosed(c.done) && (c.view != t.Number || time.Since(c.began) > countLife) {
+	if c.done == nil || lifetime.IsClosed(c.done) && (c.viewNumber != t.Number || time.Since(c.startedAt) > countTTL) {
 		done := make(chan struct{})
-		c.view = t.Number
-		c.began = time.Now()
+		c.viewNumber = t.Number
+		c.startedAt = time.Now()
 		c.done = done
 
-		go func() { // it ends by itself
+		go func() { // the goroutine ends when the count is finished
 			defer close(done)
 			counts := s.countUndeclared(t)
 			c.mu.Lock()
@@ -118,7 +118,7 @@ func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link
 
 	select {
 	case <-done:
-	case <-time.After(countWait):
+	case <-time.After(countTimeout):
 	case <-ctx.Done():
 	}
 
@@ -142,7 +142,7 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 			u := counts[kind]
 			switch {
 			case w.Key.State == wire.ReminderState:
-				set, _ := wire.ReminderCodec.Decode(w.Value) // what cannot be read is not counted
+				set, _ := wire.ReminderCodec.Decode(w.Value) // a value that cannot be decoded is not counted
 				u.Reminders += len(set)
 			case len(w.Value) > 0:
 				u.States++
@@ -151,7 +151,7 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 			counts[kind] = u
 			return true
 		})
-		if err != nil { // the replica has ended, and others count
+		if err != nil { // this replica has shut down; other replicas count the ledger
 			continue
 		}
 
@@ -172,8 +172,8 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 	return all
 }
 
-// countVariables adds the undeclared variables of this silo to counts. Firsts counts those whose first living replica is
-// here, so that its sum over all silos counts each variable once.
+// countVariables adds this silo's undeclared variables to counts. Firsts counts the variables whose first live replica is on this
+// silo, so that its sum over all silos counts each variable once.
 func (s *Reporter) countVariables(t *view.Table, counts map[string]link.ReportUndeclared) {
 	var last wire.ID
 	_ = s.Variables.Undeclared(func(id wire.ID, _ []byte) error { // it fails only if the silo stops

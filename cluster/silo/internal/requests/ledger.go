@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file takes the requests for the leaders of the ledgers. A client proposes the entries of its own atomic blocks, so
-// each of its commands is checked here first: its size, its format, the owner of its id, and Config.Authorize. With several
-// ledgers, this silo then routes a client's request to the ledgers that it concerns.
+// This file handles requests to the leaders of the ledgers. A client proposes the entries of its own transactions, so each of its
+// commands is first checked here: its size, its format, the owner of its id, and Config.Authorize. With several ledgers, this
+// silo then routes a client's request to the ledgers that the request concerns.
 
 // serveLeader is the handler of link.ServicePropose.
 func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
@@ -26,19 +26,19 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 	}
 
 	if !from.Silo {
-		// These operations read stored states, or steer the ledger. A client may only propose and validate.
+		// These operations read stored states, or control the ledger. A client may only propose and validate.
 		if r.Op == link.OpLoad || r.Op == link.OpFollow || r.Op == link.OpForgo || r.Op == link.OpList || r.Op == link.OpRead || r.Op == link.OpTally {
 			return nil, identity.ErrSilosOnly
 		}
 
-		// The reply to a validation may have deltas of these variables, so the client must be allowed to read them.
+		// The reply to a validation may contain deltas of these variables, so the client must be allowed to read them.
 		for _, c := range r.Copies {
 			if err := s.Policy.Unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
 				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
 			}
 		}
 
-		if r.Cut != (commit.ID{}) { // it replaces the snapshot read of that block, which must be the client's own
+		if r.Cut != (commit.ID{}) { // the request replaces that transaction's snapshot read, so the transaction must be the client's own
 			if err := s.Policy.MayUse(ctx, from.Principal, r.Cut.Client); err != nil {
 				return ledgers.NotAdmitted(err).Append(nil), nil
 			}
@@ -52,38 +52,40 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 		}
 
 		r.Ledger = 0
-		if s.Ledgers.Layout.Count > 0 { // this silo finds the ledgers that it concerns
+		if s.Ledgers.Layout.Count > 0 { // this silo routes the request to the ledgers that it concerns
 			reply := s.Hosts.Blocks.Serve(ctx, r)
 			reply.TakesAll = false // so the client sends no OpProposeAll
 			return reply.Append(nil), nil
 		}
 
-		// Each entry is admitted by itself. A request with a ticket appends nothing, and only asks for outcomes.
+		// Each entry is admitted separately. A request with a ticket appends nothing, and only asks for outcomes.
 		if r.Op == link.OpProposeAll && r.Ticket == 0 {
 			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
 			return s.Leaders.ProposeForClient(ctx, r.Proposals, admit).Append(nil), nil
 		}
 	}
 
-	// With Pass, the asker cannot reach the leader, and has this silo forward the request. The leader may not know OpProposeAll.
+	// Pass means that the sender cannot reach the leader, and asks this silo to forward the request. OpProposeAll is not
+	// forwarded, because the leader may not support it.
 	r.Pass = r.Pass && r.Op != link.OpProposeAll
 	return s.Self.Peers.With(link.ServicePropose).PassOn(ctx, r, s.Leaders.Lead(ctx, r)).Append(nil), nil
 }
 
-// admitEntry returns the entry that is appended for a client, or why none may be. A client may send five commands:
+// admitEntry returns the entry to append on behalf of a client, or an error if the client's entry is not allowed. A client may
+// send five commands:
 //
-//	Register   asks for a client number; this silo writes the principal into it as the owner, whatever it had
-//	Decision   commits a block
-//	Inquire    asks for the outcome of a block, and aborts it if it has none
-//	Confirm    lets the ledger forget the client's outcomes up to a sequence
+//	Register   requests a client number; this silo overwrites the command's owner with the client's principal
+//	Decision   commits a transaction
+//	Inquire    asks for the outcome of a transaction, and aborts the transaction if it has none
+//	Confirm    lets the ledger forget the client's outcomes up to a sequence number
 //	End        lets the ledger forget the client
 //
-// All but Register name a client number, which must be the principal's. Otherwise a client could get another's replies, or
-// end its blocks. Inquire may also name a block that a silo has begun.
+// All commands except Register name a client number, which must belong to the principal. Otherwise a client could obtain another
+// client's replies, or abort its transactions. Inquire may also name a transaction that a silo has started.
 func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) ([]byte, error) {
-	// A small entry may decode to much memory, so that is bounded first.
+	// Decoding a small entry may allocate a lot of memory, so check that allocation against the limit first.
 	if err := meter.For(s.MaxMessage).Weigh(entry, func(b []byte) { _, _ = commit.DecodeEntry(b) }); err != nil {
-		return nil, fmt.Errorf("the entry is refused, because %v. Split the block: %w: %w", err, wire.ErrTooLarge, wire.ErrNotExecuted)
+		return nil, fmt.Errorf("the entry is refused, because %v. Split the transaction: %w: %w", err, wire.ErrTooLarge, wire.ErrNotExecuted)
 	}
 
 	commands, err := commit.DecodeEntry(entry)
@@ -94,10 +96,10 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", form, wire.ErrNotExecuted)
 	}
 
-	registers := false
+	hasRegister := false
 	for i, c := range commands {
 		var client uint64
-		may := s.Policy.MayUse
+		authorize := s.Policy.MayUse
 		switch c := c.(type) {
 		case commit.Register:
 			c.Owner = (commit.Owner{})
@@ -106,24 +108,24 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 			}
 
 			commands[i] = c
-			registers = true
+			hasRegister = true
 		case commit.Decision:
 			client = c.Attempt.ID.Client
 			err = s.Policy.DecisionDenied(ctx, from, c)
 		case commit.Inquire:
 			client = c.ID.Client
-			may = s.Policy.MayAsk
+			authorize = s.Policy.MayAsk
 			err = s.Hosts.Blocks.MayInquire(ctx, c.ID)
 		case commit.Confirm:
 			client = c.Client
 		case commit.End:
 			client = c.Client
 		default:
-			return nil, fmt.Errorf("only silos say what they have logged, and who has left: %w", wire.ErrDenied)
+			return nil, fmt.Errorf("only silos may report what they have logged, and which silos have left: %w", wire.ErrDenied)
 		}
 
 		if err == nil && client != 0 {
-			err = may(ctx, from.Principal, client)
+			err = authorize(ctx, from.Principal, client)
 		}
 
 		if err != nil {
@@ -131,7 +133,7 @@ func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) 
 		}
 	}
 
-	if registers {
+	if hasRegister {
 		entry = commit.EncodeEntry(commands...)
 	}
 

@@ -11,19 +11,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Config is what [Server] depends on.
+// Config holds the dependencies of a [Server].
 type Config struct {
 	Self       *identity.Self
 	Membership *membership.Membership
 	Ledgers    *ledgers.Set
 	Leaders    *ledgers.Leaders
-	Variables  *variables.Host
+	Variables  *variablehost.Host
 	Policy     *access.Policy
 	Hosts      *hosts.Hosts
 
@@ -31,7 +31,7 @@ type Config struct {
 	MaxMessage int
 }
 
-// Server has the handlers for calls, variables, dataflow, atomic blocks and the membership.
+// Server provides the handlers for calls, variables, dataflow, transactions and the membership.
 type Server struct {
 	Config
 	viewWaiters atomic.Int64 // see awaitViewAfter
@@ -42,7 +42,7 @@ func New(c Config) *Server {
 	return &Server{Config: c}
 }
 
-// Handle gives the handlers to the node.
+// Handle registers the handlers with the node.
 func (s *Server) Handle() {
 	s.Self.Node.Handle(link.ServicePropose, s.serveLeader)
 	s.Self.Node.Handle(link.ServiceView, s.serveView)
@@ -54,7 +54,7 @@ func (s *Server) Handle() {
 	s.Self.HandleForSilos(link.ServiceLoad, s.Hosts.Grains.ServeLoad)
 	s.Self.HandleForSilos(link.ServiceObservers, s.Hosts.Observers.Serve)
 	s.Self.HandleForSilos(link.ServiceKnown, s.Hosts.ServeKnown)
-	s.Self.Node.HandleNotifyAtOnce(link.ServiceBlocks, s.notice)
+	s.Self.Node.HandleNotifyAtOnce(link.ServiceBlocks, s.serveNotice)
 	s.Self.Node.Handle(link.ServiceStatus, s.serveStatus)
 	s.Self.Node.Handle(link.ServicePlans, s.servePlan)
 	s.Self.Node.Handle(link.ServiceVariables, s.serveVariables)
@@ -97,24 +97,24 @@ func servePrincipal(_ context.Context, from actor.Peer, _ []byte) ([]byte, error
 	return []byte(from.Principal), nil
 }
 
-// serveVariables is the handler of link.ServiceVariables. variables.Written names the variable that a request writes, and is
-// zero for a read. No write is taken before the silo serves, because its directory may yet turn out to be an old copy. A
-// client's writes and reads must pass the Policy.
+// serveVariables is the handler of link.ServiceVariables. variablehost.Written returns the variable that a request writes, or zero
+// for a read. No write is accepted before the silo is serving, because its data directory may still turn out to be an old copy. A
+// client's writes and reads must be allowed by the Policy.
 func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
-	if !s.Membership.IsServing() && !variables.Written(b).IsZero() {
+	if !s.Membership.IsServing() && !variablehost.Written(b).IsZero() {
 		return nil, identity.ErrStarting
 	}
 
 	if s.Policy.Asked(from) {
-		if id := variables.Written(b); !id.IsZero() {
-			if err := s.Policy.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{Op: variables.Operation(b)}); err != nil {
-				return variables.Refused(err), nil
+		if id := variablehost.Written(b); !id.IsZero() {
+			if err := s.Policy.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{Op: variablehost.Operation(b)}); err != nil {
+				return variablehost.Refused(err), nil
 			}
 		}
 	}
 
 	if err := s.Policy.VariableUnreadable(ctx, from, b); err != nil {
-		return variables.Refused(err), nil
+		return variablehost.Refused(err), nil
 	}
 
 	return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
@@ -123,36 +123,38 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 // serveSnapshots is the handler of link.ServiceSnapshots, which reads the views of the dataflow. A client must be allowed to
 // read the view, or the rows of the one key that it asks for.
 func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
-	if view := dataflow.Asked(b); view != "" && !from.Silo {
-		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, dataflow.AskedGroup(b)); err != nil {
-			return dataflow.Denied(err), nil
+	if view := flowhost.Asked(b); view != "" && !from.Silo {
+		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, flowhost.AskedGroup(b)); err != nil {
+			return flowhost.Denied(err), nil
 		}
 	}
 
 	return s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
 }
 
-// notice is the handler of link.ServiceBlocks. It must not wait: the reader of a connection calls it.
-func (s *Server) notice(from actor.Peer, payload []byte) {
+// serveNotice is the handler of link.ServiceBlocks. It must not block, because it runs on the goroutine that reads the
+// connection.
+func (s *Server) serveNotice(from actor.Peer, payload []byte) {
 	n, err := link.DecodeNotice(payload)
 	if err != nil {
-		s.Self.Log.Warn("a notice about an atomic block", "error", err)
+		s.Self.Log.Warn("cannot decode a notice about a transaction", "error", err)
 		return
 	}
 
-	// The ids of attempts are no secrets. So a client may send notices only about attempts that it coordinates, and no wounds.
+	// Attempt ids are not secret, so a client may send notices only about attempts that it coordinates, and may never send a
+	// wound.
 	if !from.Silo && s.Policy.IsOthers(from.Principal, n.Attempt.ID.Client) {
-		s.Self.Log.Debug("refused: a notice about another principal's atomic block", "from", from.Addr)
+		s.Self.Log.Debug("refused: a notice about another principal's transaction", "from", from.Addr)
 		return
 	}
 
 	if !from.Silo && (n.Kind == link.NoticeWound || !s.Hosts.Grains.Coordinates(from.Addr, n.Attempt)) {
-		if n.Kind == link.NoticeAborted { // its call may still be on its way here
+		if n.Kind == link.NoticeAborted { // the attempt's call may still be on its way to this silo
 			s.Hosts.Grains.Over(from.Addr, n.Attempt)
 			return
 		}
 
-		s.Self.Log.Debug("refused: a notice about somebody else's atomic block", "from", from.Addr)
+		s.Self.Log.Debug("refused: a notice about another node's transaction", "from", from.Addr)
 		return
 	}
 

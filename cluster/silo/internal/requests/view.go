@@ -11,7 +11,7 @@ import (
 )
 
 // maxViewWaiters bounds the requests that wait for the next view. They count towards actor.Config.InFlight of the control
-// channel, and must leave room for other requests there. Further clients are answered at once, and poll.
+// channel, and must leave capacity for other requests there. Further clients are answered at once, and poll.
 const maxViewWaiters = 4096
 
 // serveView is the handler of link.ServiceView. It answers with the newest view, or with nothing if the request has the

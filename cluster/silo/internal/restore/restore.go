@@ -25,25 +25,26 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A silo whose data directory was made by siloctl restore founds a new cluster by itself, with the backup in it: the
-// ledger begins with the backup's, and the variables are loaded before anybody can join or call. A start that was cut
-// off is completed by the next one: what was loaded before is loaded again, which does no harm.
+// A silo whose data directory was created by siloctl restore bootstraps a new cluster on its own, from the backup in that
+// directory. The ledger starts from the backup's ledger, and the variables are loaded before any node can join or make a call. If
+// a start is interrupted, the next start completes it: data that was already loaded is loaded again, which is harmless.
 
-// Config is what [Restore] depends on.
+// Config holds the dependencies of a [Restore].
 type Config struct {
 	Log      *slog.Logger
 	Views    *view.Holder
 	Dir      disks.Dir
-	Layout   view.Ledgers // how many ledgers there are beside ledger 0
+	Layout   view.Ledgers // how many ledgers there are besides ledger 0
 	Lattices *versions.Lattices
 	Stores   *ledgerdb.Stores
-	Invalid  func(field, reason string) error // makes a *silo.ConfigError
-	// Amend may apply further entries to the backup's ledger, before the cluster with that id begins with it.
+	Invalid  func(field, reason string) error // creates a *silo.ConfigError
+	// Amend may apply further entries to the backup's ledger before the new cluster, whose id it is given, starts from that
+	// ledger.
 	Amend func(ledger *commit.Ledger, cluster string) error
 }
 
@@ -51,7 +52,7 @@ type Config struct {
 type Restore struct {
 	Config
 	restoring atomic.Bool
-	seeded    []*commit.Ledger // what the seeds are written from
+	seeded    []*commit.Ledger // the ledgers that the seeds are written from
 }
 
 // New returns the Restore of an incarnation. It starts nothing.
@@ -59,10 +60,11 @@ func New(c Config) *Restore {
 	return &Restore{Config: c}
 }
 
-// Active says that a cluster is being founded from the backup: from Seeds until End. Nobody joins it meanwhile.
+// Active reports whether a cluster is being bootstrapped from the backup, which lasts from Seeds until End. No silo can join
+// during that time.
 func (s *Restore) Active() bool { return s.restoring.Load() }
 
-// End notes that the incarnation has started.
+// End marks the restore as complete once the incarnation has started.
 func (s *Restore) End() {
 	for _, l := range s.seeded {
 		l.Close()
@@ -71,7 +73,7 @@ func (s *Restore) End() {
 	s.restoring.Store(false)
 }
 
-// Pending says whether the data directory has a backup to found a cluster with.
+// Pending reports whether the data directory contains a backup to bootstrap a cluster from.
 func (s *Restore) Pending() bool {
 	if s.Dir.Path == "" {
 		return false
@@ -80,7 +82,7 @@ func (s *Restore) Pending() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// RemoveRest removes what a crash during Finish has left of the backup. No erasure would find those files.
+// RemoveRest removes the remains of the backup after a crash during Finish. An erasure would not find those files.
 func (s *Restore) RemoveRest() error {
 	if s.Dir.Path == "" || s.Pending() {
 		return nil
@@ -104,7 +106,7 @@ func (s *Restore) Ledger() (*commit.Ledger, error) {
 	return ledger, errors.Join(err, f.Close())
 }
 
-// Seeds are the ledgers of the backup by number, if there is one to restore.
+// Seeds returns the seed of each ledger by number, or nil if there is no backup to restore.
 func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 	if !s.Pending() {
 		return nil, nil
@@ -113,26 +115,26 @@ func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 	s.restoring.Store(true)
 	ledger, err := s.restoredLedger(cluster)
 	if err != nil {
-		return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
+		return nil, fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
 
 	return s.split(ledger)
 }
 
-// Client numbers begin the ids of blocks and calls. A restore leaves out SkippedClients of them, which the old cluster may give
-// out, and up to spreadClients more, so that clusters from one backup do not share any.
-const SkippedClients, spreadClients = 1 << 40, 1 << 44
+// Client numbers are the first part of the ids of transactions and calls. A restore skips SkippedClients of them, which the old
+// cluster may still allocate, and up to clientSpread more, so that clusters restored from the same backup do not share any.
+const SkippedClients, clientSpread = 1 << 40, 1 << 44
 
-// restoredLedger returns the ledger of the backup, with one more entry. That begins a new era, and adds this restore to the
-// history. By the history, the new cluster can tell that a device or a session has seen more than the backup has.
+// restoredLedger returns the ledger of the backup with one additional entry, which begins a new epoch and adds this restore to
+// the history. The history lets the new cluster detect that a device or a session has seen more than the backup contains.
 func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	dir := backup.Pending(s.Dir.Path)
-	m, err := backup.Verify(dir)
+	manifest, err := backup.Verify(dir)
 	if err != nil {
 		return nil, err
 	}
 
-	s.Log.Info("founding a new cluster from a backup", "of", m.Cluster, "taken", m.Taken, "position", m.Position)
+	s.Log.Info("bootstrapping a new cluster from a backup", "of", manifest.Cluster, "taken", manifest.Taken, "position", manifest.Position)
 	f, err := os.Open(filepath.Join(dir, backup.Ledger))
 	if err != nil {
 		return nil, err
@@ -149,49 +151,49 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 		return nil, err
 	}
 
-	// The number must not be random or depend on the time: a start that was cut off may have seeded some ledgers with it.
-	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%spreadClients)
-	pos := max(m.Position, ledger.Pos())
+	// The number must not be random or depend on the time: an interrupted start may have seeded some ledgers with it.
+	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%clientSpread)
+	pos := max(manifest.Position, ledger.Pos())
 	now := time.Now()
-	partial := IsPartial(m, ledger, h)
+	partial := IsPartial(manifest, ledger, h)
 	h = h.Begin(pos, now, rand.Uint64())
 	h.Resumed = true // the ledger may have gone back in time
 	h.Origins = append(h.Origins, history.Restore{
-		From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: partial,
+		From: manifest.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: partial,
 	})
 	ledger.Apply(pos+1, h.Entry(version, ledger.NextClient()))
 
-	// The entry writes the history like a block. An unchanged version shows that the ledger has refused it.
+	// The entry writes the history in the same way as a transaction. An unchanged version means that the ledger has refused it.
 	if written, _, _ := ledger.Get(history.Key); written == version {
-		return nil, errors.New("its ledger does not take the record of the restore")
+		return nil, errors.New("its ledger does not accept the record of the restore")
 	}
 
 	return ledger, s.Amend(ledger, cluster)
 }
 
 // IsPartial reports whether a backup may lack variables, so that a restored region must fetch them from the others. ledger and
-// past are those of the backup.
+// past are the backup's ledger and history.
 func IsPartial(m *backup.Manifest, ledger *commit.Ledger, past history.History) bool {
 	record, _ := region.ReadRecord(ledger)
 
-	// A restored region records its loss when it is set up, and a backup may come before that.
+	// A restored region records its data loss when it is set up, and the backup may have been taken before that.
 	inherited := past.Founding().Partial && ledger.Region().ID.Cluster != m.Cluster
 
 	return len(m.Missing) > 0 || inherited || record.Repair.MayLackData(len(m.Silos))
 }
 
-// SeedViews is the membership that the new cluster begins with: nobody, and a number. The old cluster may have gone on after
-// the backup, and may have kept states of grains elsewhere (Config.States). The new cluster's views must have greater
-// numbers than all of the old one's. So they are counted from the time on, in milliseconds: no cluster makes a thousand
-// views a second.
+// SeedViews returns the initial membership of the new cluster, which has a view number but no members. The old cluster may have
+// kept running after the backup, and may have stored grain states elsewhere (Config.States). The new cluster's view numbers must
+// be greater than all of the old cluster's. They therefore start at the current time in milliseconds: no cluster creates a
+// thousand views per second.
 func (s *Restore) SeedViews() *consensus.Seed {
 	m, err := backup.Read(backup.Pending(s.Dir.Path))
 	if s.Dir.Path == "" || err != nil {
-		return nil // Seeds says what is wrong
+		return nil // Seeds reports the error
 	}
 
 	now := time.Now()
-	if m.Taken.After(now) { // this machine's clock is late
+	if m.Taken.After(now) { // this machine's clock is behind
 		now = m.Taken
 	}
 
@@ -202,7 +204,7 @@ func (s *Restore) SeedViews() *consensus.Seed {
 }
 
 // LoadVariables loads the backup's variables.
-func (s *Restore) LoadVariables(ctx context.Context, into *variables.Host) error {
+func (s *Restore) LoadVariables(ctx context.Context, dest *variablehost.Host) error {
 	if !s.Active() {
 		return nil
 	}
@@ -210,14 +212,14 @@ func (s *Restore) LoadVariables(ctx context.Context, into *variables.Host) error
 	dir := backup.Pending(s.Dir.Path)
 	f, err := os.Open(filepath.Join(dir, backup.Variables))
 	if err != nil {
-		return fmt.Errorf("silo: founding a cluster from a backup: %w", err)
+		return fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
 
 	for r := bufio.NewReaderSize(f, 1<<20); err == nil && ctx.Err() == nil; {
-		var one *backup.Record
-		one, err = backup.ReadRecord(r)
+		var record *backup.Record
+		record, err = backup.ReadRecord(r)
 		if err == nil {
-			err = into.Load(one.ID, one.State)
+			err = dest.Load(record.ID, record.State)
 		}
 	}
 
@@ -227,17 +229,17 @@ func (s *Restore) LoadVariables(ctx context.Context, into *variables.Host) error
 
 	err = errors.Join(err, f.Close(), ctx.Err())
 	if err == nil {
-		err = into.Loaded(ctx)
+		err = dest.Loaded(ctx)
 	}
 
 	if err != nil {
-		return fmt.Errorf("silo: founding a cluster from a backup: its variables: %w", err)
+		return fmt.Errorf("silo: bootstrapping a cluster from a backup: its variables: %w", err)
 	}
 
 	return nil
 }
 
-// Archive returns what opens the events in the backup. It is nil if this start restores none.
+// Archive returns a function that opens the backup's stream events. It returns nil if this start restores no events.
 func (s *Restore) Archive() func() (io.ReadCloser, error) {
 	dir := backup.Pending(s.Dir.Path)
 	if !s.Active() {
@@ -250,22 +252,23 @@ func (s *Restore) Archive() func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return os.Open(filepath.Join(dir, backup.Streams)) }
 }
 
-// CheckArchive refuses to restore events that the silo's provider cannot take, before any grain misses them.
+// CheckArchive returns an error if the backup has events that the silo's provider cannot restore, so that no grain runs without
+// them.
 func (s *Restore) CheckArchive(events wire.EventLog) error {
-	if _, takes := events.(restorer); s.Archive() != nil && !takes {
+	if _, canRestore := events.(restorer); s.Archive() != nil && !canRestore {
 		return s.Invalid("Streams",
 			"is not what the backup was taken with: it has events and states of the silos' own NATS servers. Set it to natsserver.New(…)")
 	}
 	return nil
 }
 
-// restorer is a log of events that takes part in the founding of a cluster from a backup.
+// restorer is an event log that takes part in bootstrapping a cluster from a backup.
 type restorer interface {
 	// Restored returns when the log does not need the backup any more.
 	Restored(ctx context.Context) error
 }
 
-// Finish removes the backup from the data directory when all of it is durable.
+// Finish removes the backup from the data directory once all restored data is durable.
 func (s *Restore) Finish(ctx context.Context, events wire.EventLog) error {
 	if !s.Active() {
 		return nil
@@ -273,7 +276,7 @@ func (s *Restore) Finish(ctx context.Context, events wire.EventLog) error {
 
 	if log, ok := events.(restorer); ok {
 		if err := log.Restored(ctx); err != nil {
-			return fmt.Errorf("silo: founding a cluster from a backup: its events: %w", err)
+			return fmt.Errorf("silo: bootstrapping a cluster from a backup: its events: %w", err)
 		}
 	}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// split divides the ledger of a backup, and returns what each ledger begins with, by number.
+// split divides the ledger of a backup among the cluster's ledgers, and returns the seed of each ledger by number.
 func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) {
 	seed := func(l *commit.Ledger) *consensus.Seed {
 		s.seeded = append(s.seeded, l)
@@ -26,24 +26,24 @@ func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) 
 	if s.Layout.Count > 0 {
 		known, err := builds.Read(ledger.Get)
 		if err != nil {
-			return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
+			return nil, fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 		}
 
-		of := s.ledgerOfStates(known)
+		ledgerOf := s.ledgerOfStates(known)
 		for number := 1; number <= s.Layout.Count; number++ {
-			seeds[number] = seed(ledger.Part(number, of))
+			seeds[number] = seed(ledger.Part(number, ledgerOf))
 		}
 
-		ledger.Shed(of)
+		ledger.Shed(ledgerOf)
 	}
 
 	seeds[0] = seed(ledger)
 	return seeds, ledger.Halted()
 }
 
-// ledgerOfStates returns the function that says to which ledger each state of a single ledger belongs.
+// ledgerOfStates returns a function that maps each state of an unsharded ledger to the number of the ledger that it belongs in.
 func (s *Restore) ledgerOfStates(known builds.Known) func(commit.StateKey) int {
-	groupings := map[string]wire.Grouping{} // by the backup, because only other silos may have a kind
+	groupings := map[string]wire.Grouping{} // taken from the backup, because a kind may exist only on other silos
 	for name := range known.Kinds {
 		if ran := known.Ran(name); len(ran) > 0 {
 			groupings[name] = ran[0].Group

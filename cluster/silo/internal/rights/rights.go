@@ -20,7 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/epochs"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -29,21 +29,21 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The rights to bounded counters that a store had go to a successor when the store is gone. Ledger 0 names one, for good.
+// When a store leaves the cluster, its rights to bounded counters go to a successor. Ledger 0 records the successor permanently.
 //
-// A silo that is cut off goes on taking, and does not learn that it was removed. Nothing that others see at its address proves
-// that it has ended. So its rights are held back, unless its last incarnation has handed its writes over, an administrator
-// says that it does not run, or it is of the cluster before a restore. While one store is held back, all are: it may have
-// borrowed from the others unseen.
+// A partitioned silo keeps decrementing counters, and does not learn that it was removed. Nothing that other silos observe at its
+// address proves that it has stopped. Its rights are therefore withheld, unless its last incarnation has handed its writes over,
+// an administrator confirms that it is not running, or it belongs to the cluster from before a restore. While the rights of one
+// store are withheld, so are those of all departed stores, because that store may have borrowed from the others unnoticed.
 //
-// A replica that lacks rights writes a transfer in the name of the store that is gone: all that this store had left goes to
-// the silo that ledger 0 names. Transfers join by their maximum, so the transfer counts once. Ledger 0 also lists the
-// stores that are held back, because the membership forgets them.
+// A replica that lacks rights writes a transfer on behalf of the departed store: all remaining rights of that store go to the
+// successor that ledger 0 names. Transfers are joined by taking their maximum, so the transfer counts only once. Ledger 0 also
+// lists the stores whose rights are withheld, because the membership forgets them.
 
-// Config is what [Rights] depends on.
+// Config holds the dependencies of [Rights].
 type Config struct {
 	Self       *identity.Self
 	Life       *lifetime.Life
@@ -51,76 +51,77 @@ type Config struct {
 	Membership *membership.Membership
 	LedgerLog  *consensus.Group // the log of ledger 0
 	Ledger     *commit.Ledger   // ledger 0
-	Eras       *eras.Eras
+	Eras       *epochs.Eras
 	Leaders    *ledgers.Leaders
-	Blocks     *blocks.Coordinator
+	Blocks     *txnhost.Coordinator
 }
 
-// Rights is what an incarnation knows of stores that go.
+// Rights tracks the rights of departed stores for one incarnation.
 type Rights struct {
 	Config
 
-	notedHandover, notedStranded atomic.Bool // the ledger has that outcome of this incarnation's handover
+	handoverRecorded, strandedRecorded atomic.Bool // whether the ledger has recorded that outcome of this incarnation's handover
 
-	mu      sync.Mutex
-	settled map[string]bool         // of stores that the ledger has not let go yet; false while RecordDeparture runs
-	missed  map[crdt.Actor]struct{} // the stores whose held-back rights a write here has lacked
+	mu                sync.Mutex
+	departureRecorded map[string]bool         // departed stores that the ledger has not released yet; false while RecordDeparture runs
+	needed            map[crdt.Actor]struct{} // the stores whose withheld rights a write on this silo has needed
 }
 
 // New returns the Rights of an incarnation. It starts nothing.
 func New(c Config) *Rights {
-	return &Rights{Config: c, settled: map[string]bool{}, missed: map[crdt.Actor]struct{}{}}
+	return &Rights{Config: c, departureRecorded: map[string]bool{}, needed: map[crdt.Actor]struct{}{}}
 }
 
-// ActorOf is the actor of a store, apart from the ledger's.
+// ActorOf returns the CRDT actor of a store. It never collides with the ledger's actor.
 func ActorOf(id view.SiloID) crdt.Actor { return crdt.Actor(xxh3.HashString(string(id))) | StoreActors }
 
-// StoreActors is the bit that the actors of stores have.
+// StoreActors is the bit that is set in the actors of all stores.
 const StoreActors crdt.Actor = 1 << 63
 
 // record is what ledger 0 keeps about the rights of one store.
 type record struct {
-	// Rested is an incarnation that takes nothing any more, and has brought all that it took to other replicas.
+	// Rested is an incarnation that has handed over: it no longer decrements counters, and has replicated all its decrements to
+	// other replicas.
 	Rested uint64 `json:"rested,omitempty"`
 	// Stranded is an incarnation whose handover has failed: see stranded.go. Release 0.5 ignores it.
 	Stranded uint64 `json:"stranded,omitempty"`
-	// Free says that the store is gone, and takes nothing any more. Hold names a store that is gone, and may
-	// still take. Heir is the successor.
-	Free bool       `json:"free,omitempty"`
-	Hold heldStore  `json:"hold,omitzero"`
-	Heir crdt.Actor `json:"heir,omitempty"`
+	// Free means that the store has departed, and no longer decrements counters. Hold identifies a store that has departed, but
+	// may still decrement them. Heir is the successor.
+	Free bool          `json:"free,omitempty"`
+	Hold withheldStore `json:"hold,omitzero"`
+	Heir crdt.Actor    `json:"heir,omitempty"`
 }
 
-// heldStore names a store that was removed from a cluster, and may still run.
-type heldStore struct {
+// withheldStore identifies a store that was removed from a cluster, and whose silo may still be running.
+type withheldStore struct {
 	Cluster string `json:"cluster"`
-	Store   string `json:"store"` // its id, or its actor if nobody remembers that
+	Store   string `json:"store"` // the store's id, or its actor if the id is no longer known
 	Addr    string `json:"addr"`
 }
 
-func (h heldStore) Error() string {
+func (h withheldStore) Error() string {
 	return fmt.Sprintf("store %s was removed, but its silo at %s may still run and take. Make sure that it has stopped, then run siloctl return-rights %[1]s",
 		h.Store, cmp.Or(h.Addr, "an unknown address"))
 }
 
-func recordKey(of crdt.Actor) commit.StateKey {
-	return commit.StateKey{Grain: wire.NewID("martinelli.rights", strconv.FormatUint(uint64(of), 16)), State: wire.PlaceState}
+func recordKey(owner crdt.Actor) commit.StateKey {
+	return commit.StateKey{Grain: wire.NewID("martinelli.rights", strconv.FormatUint(uint64(owner), 16)), State: wire.PlaceState}
 }
 
-func decodeRecord(value []byte) (e record, err error) {
+func decodeRecord(value []byte) (rec record, err error) {
 	if len(value) > 0 {
-		err = json.Unmarshal(value, &e)
+		err = json.Unmarshal(value, &rec)
 	}
-	return e, err
+	return rec, err
 }
 
-// record reads a record from this silo's replica.
-func (s *Rights) record(of crdt.Actor) (record, error) {
-	_, value, _ := s.Ledger.Get(recordKey(of))
+// readRecord reads a record from this silo's replica.
+func (s *Rights) readRecord(owner crdt.Actor) (record, error) {
+	_, value, _ := s.Ledger.Get(recordKey(owner))
 	return decodeRecord(value)
 }
 
-// memberOf returns what the membership remembers of a store.
+// memberOf returns the membership's entry for the store with the given actor.
 func (s *Rights) memberOf(a crdt.Actor) (view.Member, bool) {
 	for _, m := range s.Self.Views.Current().Members {
 		if ActorOf(m.ID) == a {
@@ -131,37 +132,39 @@ func (s *Rights) memberOf(a crdt.Actor) (view.Member, bool) {
 	return view.Member{}, false
 }
 
-// held says why the rights of a store that is no member must not return. It is nil if they may. They may if the record says
-// Free, or if the store's last incarnation has rested. If the membership has forgotten the store, the record's Hold decides:
-// a store that this cluster has removed is held back. In a restored cluster any other is of the backup, and is free.
-func (s *Rights) held(of crdt.Actor) error {
-	e, err := s.record(of)
-	if err != nil || e.Free {
+// checkWithheld returns an error that explains why the rights of a departed store are withheld, or nil if they may be reclaimed.
+// They may be reclaimed if the record has Free set, or if the store's last incarnation has handed over. If the membership has
+// forgotten the store, the record's Hold decides: the rights of a store that this cluster has removed are withheld. In a restored
+// cluster, any other store comes from the backup, and its rights are free.
+func (s *Rights) checkWithheld(owner crdt.Actor) error {
+	rec, err := s.readRecord(owner)
+	if err != nil || rec.Free {
 		return err
 	}
 
-	if m, member := s.memberOf(of); member {
-		if e.Rested == m.Incarnation {
+	if m, isMember := s.memberOf(owner); isMember {
+		if rec.Rested == m.Incarnation {
 			return nil
 		}
-		return heldStore{Store: string(m.ID), Addr: m.Addr}
+		return withheldStore{Store: string(m.ID), Addr: m.Addr}
 	}
 
 	switch {
-	case e.Hold.Cluster == s.Self.Store.Cluster():
-		return e.Hold
-	case s.Eras.History().Founding().From != "": // it is of the backup
+	case rec.Hold.Cluster == s.Self.Store.Cluster():
+		return rec.Hold
+	case s.Eras.History().Founding().From != "": // the store comes from the backup
 		return nil
 	}
 
-	return heldStore{Store: strconv.FormatUint(uint64(of), 10)} // an earlier release has removed it
+	return withheldStore{Store: strconv.FormatUint(uint64(owner), 10)} // an earlier release removed the store
 }
 
-// heldKey is where the ledger lists the stores that were held back when they went. The membership forgets them.
-var heldKey = commit.StateKey{Grain: wire.NewID("martinelli.rights", "held"), State: wire.PlaceState}
+// withheldKey is where the ledger lists the stores whose rights were withheld when they departed. The membership forgets them.
+var withheldKey = commit.StateKey{Grain: wire.NewID("martinelli.rights", "held"), State: wire.PlaceState}
 
-// gone returns the stores of the list at heldKey, and those that the membership remembers as gone.
-func (s *Rights) gone(list []byte) (all []crdt.Actor, err error) {
+// departedActors returns the actors in list, which is the value at withheldKey, and those of the members that the ledger no
+// longer lists.
+func (s *Rights) departedActors(list []byte) (all []crdt.Actor, err error) {
 	if len(list) > 0 {
 		err = json.Unmarshal(list, &all)
 	}
@@ -176,45 +179,46 @@ func (s *Rights) gone(list []byte) (all []crdt.Actor, err error) {
 	return all, err
 }
 
-// listHeld adds a store to the list at heldKey, with those that an earlier release has removed. It drops those that are free.
-func (s *Rights) listHeld(ctx context.Context, of crdt.Actor) error {
-	version, value, err := s.Blocks.Load(ctx, heldKey)
+// addToWithheldList adds a store to the list at withheldKey, together with the stores that an earlier release has removed. It
+// drops the stores whose rights are free.
+func (s *Rights) addToWithheldList(ctx context.Context, owner crdt.Actor) error {
+	version, value, err := s.Blocks.Load(ctx, withheldKey)
 	if err != nil {
 		return err
 	}
 
-	all, err := s.gone(value)
+	actors, err := s.departedActors(value)
 	if err != nil {
 		return err
 	}
 
-	all = slices.DeleteFunc(append(all, of), func(a crdt.Actor) bool {
-		e, _ := s.record(a)
-		m, member := s.memberOf(a)
-		joins := member && m.Alive() && a != of // the ledger is yet to hear of it
-		return e.Free || joins
+	actors = slices.DeleteFunc(append(actors, owner), func(a crdt.Actor) bool {
+		rec, _ := s.readRecord(a)
+		m, isMember := s.memberOf(a)
+		isJoining := isMember && m.Alive() && a != owner // the ledger does not know about this member yet
+		return rec.Free || isJoining
 	})
 
-	slices.Sort(all)
-	value, _ = json.Marshal(slices.Compact(all)) // numbers
-	_, err = s.Blocks.Write(ctx, []commit.Read{{Key: heldKey, Version: version}}, []commit.Write{{Key: heldKey, Value: value}})
+	slices.Sort(actors)
+	value, _ = json.Marshal(slices.Compact(actors)) // cannot fail: only numbers
+	_, err = s.Blocks.Write(ctx, []commit.Read{{Key: withheldKey, Version: version}}, []commit.Write{{Key: withheldKey, Value: value}})
 
 	return err
 }
 
-// anyHeld returns the error of held for a store, or for any other that is gone. It notes the store that is held back, for
-// Examine.
-func (s *Rights) anyHeld(of crdt.Actor) error {
-	_, list, _ := s.Ledger.Get(heldKey)
-	gone, err := s.gone(list)
+// checkAnyWithheld calls checkWithheld for the given store and for every other departed store, and returns the first error. It
+// remembers the store that caused the error, for Examine.
+func (s *Rights) checkAnyWithheld(owner crdt.Actor) error {
+	_, list, _ := s.Ledger.Get(withheldKey)
+	departed, err := s.departedActors(list)
 	if err != nil {
 		return err
 	}
 
-	for _, one := range append([]crdt.Actor{of}, slices.DeleteFunc(gone, s.keepsVariables)...) {
-		if err := s.held(one); err != nil {
+	for _, candidate := range append([]crdt.Actor{owner}, slices.DeleteFunc(departed, s.isListedStore)...) {
+		if err := s.checkWithheld(candidate); err != nil {
 			s.mu.Lock()
-			s.missed[one] = struct{}{}
+			s.needed[candidate] = struct{}{}
 			s.mu.Unlock()
 			return err
 		}
@@ -223,28 +227,28 @@ func (s *Rights) anyHeld(of crdt.Actor) error {
 	return nil
 }
 
-// changeRecord changes a record, and returns it.
-func (s *Rights) changeRecord(ctx context.Context, of crdt.Actor, change func(*record)) (record, error) {
-	key := recordKey(of)
+// changeRecord applies change to a store's record, commits the result, and returns it.
+func (s *Rights) changeRecord(ctx context.Context, owner crdt.Actor, change func(*record)) (record, error) {
+	key := recordKey(owner)
 	version, value, err := s.Blocks.Load(ctx, key)
 	if err != nil {
 		return record{}, err
 	}
 
-	e, err := decodeRecord(value)
+	rec, err := decodeRecord(value)
 	if err != nil {
 		return record{}, err
 	}
 
-	change(&e)
-	value, _ = json.Marshal(e) // numbers and texts
+	change(&rec)
+	value, _ = json.Marshal(rec) // cannot fail: only numbers and strings
 
-	// It is written even if nothing has changed: what was loaded may be old.
+	// Write the record even if nothing has changed, because the loaded value may be stale.
 	_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
-	return e, err
+	return rec, err
 }
 
-// hasBoundedCounter says whether the build has a bounded counter.
+// hasBoundedCounter reports whether the build has a bounded counter.
 func (s *Rights) hasBoundedCounter() bool {
 	for _, k := range s.Kinds {
 		if v := k.Variable(); v != nil {
@@ -257,40 +261,40 @@ func (s *Rights) hasBoundedCounter() bool {
 	return false
 }
 
-// keepsVariables says whether an actor is that of a store of the cluster, as far as this silo knows.
-func (s *Rights) keepsVariables(a crdt.Actor) bool {
+// isListedStore reports whether an actor belongs to a store that this silo's replica of ledger 0 lists as part of the cluster.
+func (s *Rights) isListedStore(a crdt.Actor) bool {
 	return slices.ContainsFunc(s.Ledger.Silos(), func(store string) bool { return ActorOf(view.SiloID(store)) == a })
 }
 
-// SuccessorOf returns who gets the rights of an actor. It is zero unless that is a store which is gone. The first silo to
-// ask becomes the successor.
-func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, error) {
-	if of&StoreActors == 0 || s.keepsVariables(of) {
+// SuccessorOf returns the actor that receives the rights of owner. It returns zero unless owner is a departed store. The first
+// silo to ask becomes the successor.
+func (s *Rights) SuccessorOf(ctx context.Context, owner crdt.Actor) (crdt.Actor, error) {
+	if owner&StoreActors == 0 || s.isListedStore(owner) {
 		return 0, nil
 	}
 
-	// The store may have joined a moment ago, or have run again since it rested.
+	// The store may have joined a moment ago, or may have run again since it handed over.
 	if err := cmp.Or(s.Leaders.CatchUp(ctx), s.Leaders.CatchUpWithMembers(ctx)); err != nil {
 		return 0, fmt.Errorf("returning them requires a majority of the silos: %w", err)
 	}
 
 	// A store that the ledger does not list cannot become a successor.
-	if s.keepsVariables(of) || !s.keepsVariables(ActorOf(s.Self.ID)) {
+	if s.isListedStore(owner) || !s.isListedStore(ActorOf(s.Self.ID)) {
 		return 0, nil
 	}
-	if err := s.anyHeld(of); err != nil {
+	if err := s.checkAnyWithheld(owner); err != nil {
 		return 0, err
 	}
 
-	e, err := s.record(of)
+	rec, err := s.readRecord(owner)
 
 	// The write commits only if the record is unchanged, and keeps an earlier Heir. So all silos get the same successor.
-	for err == nil && e.Heir == 0 {
-		e, err = s.changeRecord(ctx, of, func(e *record) { e.Free, e.Heir = true, cmp.Or(e.Heir, ActorOf(s.Self.ID)) })
-		if errors.Is(err, blocks.ErrStale) { // another write has asked at the same time, and may have named the successor
+	for err == nil && rec.Heir == 0 {
+		rec, err = s.changeRecord(ctx, owner, func(rec *record) { rec.Free, rec.Heir = true, cmp.Or(rec.Heir, ActorOf(s.Self.ID)) })
+		if errors.Is(err, txnhost.ErrStale) { // another write has asked at the same time, and may have named the successor
 			err = s.Leaders.CatchUp(ctx)
 			if err == nil {
-				e, err = s.record(of)
+				rec, err = s.readRecord(owner)
 			}
 		}
 	}
@@ -299,46 +303,48 @@ func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, er
 		return 0, fmt.Errorf("naming their successor: %w", err)
 	}
 
-	return e.Heir, nil
+	return rec.Heir, nil
 }
 
-// Examine tells of rights that are held back, once a write here has lacked them, and of stranded stores.
+// Examine warns about withheld rights, once a write on this silo has needed them, and about stranded stores.
 func (s *Rights) Examine(f *wire.Findings) {
 	s.examineStranded(f)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for of := range s.missed {
-		why := s.held(of)
-		if why == nil || s.keepsVariables(of) {
-			delete(s.missed, of)
+	for owner := range s.needed {
+		cause := s.checkWithheld(owner)
+		if cause == nil || s.isListedStore(owner) {
+			delete(s.needed, owner)
 			continue
 		}
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSilo, Name: "rights", What: "rights to bounded counters are held back, because the silo of a removed store may still run", Count: 1,
-			Next: "Make sure that the silo has stopped, then run siloctl return-rights with the store's id", Cause: why.Error(),
+			Next: "Make sure that the silo has stopped, then run siloctl return-rights with the store's id", Cause: cause.Error(),
 		})
 	}
 }
 
-// notePause is the time between two attempts of noteOwn.
-const notePause = 100 * time.Millisecond
+// retryDelay is the delay between two attempts of recordHandoverOutcome.
+const retryDelay = 100 * time.Millisecond
 
-// NoteHandedOver notes that this incarnation has handed its writes over, and retries until ctx ends. If that fails, it counts
-// as crashed: its rights wait for an administrator, and levels and backups need its store until that is removed.
+// NoteHandedOver records in the ledger that this incarnation has handed its writes over, and retries until ctx ends. If it fails,
+// the incarnation counts as crashed: its rights are withheld until an administrator frees them, and consistency levels and
+// backups need its store until the store is removed.
 func (s *Rights) NoteHandedOver(ctx context.Context) error {
-	return s.noteOwn(ctx, &s.notedHandover, func(e *record) { e.Rested = s.Self.Incarnation })
+	return s.recordHandoverOutcome(ctx, &s.handoverRecorded, func(rec *record) { rec.Rested = s.Self.Incarnation })
 }
 
 // HasNotedHandover reports whether NoteHandedOver has written its record.
-func (s *Rights) HasNotedHandover() bool { return s.notedHandover.Load() }
+func (s *Rights) HasNotedHandover() bool { return s.handoverRecorded.Load() }
 
-// noteOwn changes this store's record unless noted is set, and then sets that. It retries while another silo is active.
-func (s *Rights) noteOwn(ctx context.Context, noted *atomic.Bool, change func(*record)) error {
-	for !noted.Load() && s.Membership.SomebodyElse() {
+// recordHandoverOutcome applies change to this store's record and then sets recorded, unless recorded is already set. It retries
+// while another silo is active.
+func (s *Rights) recordHandoverOutcome(ctx context.Context, recorded *atomic.Bool, change func(*record)) error {
+	for !recorded.Load() && s.Membership.SomebodyElse() {
 		_, err := s.changeRecord(ctx, ActorOf(s.Self.ID), change)
-		noted.Store(err == nil)
-		if err == nil || !backoff.Sleep(ctx, notePause) {
+		recorded.Store(err == nil)
+		if err == nil || !backoff.Sleep(ctx, retryDelay) {
 			return err
 		}
 	}
@@ -346,42 +352,42 @@ func (s *Rights) noteOwn(ctx context.Context, noted *atomic.Bool, change func(*r
 	return nil
 }
 
-// HasHandedOver says whether a member is dead, and its last incarnation has handed its writes over.
+// HasHandedOver reports whether a member is dead, and its last incarnation has handed its writes over.
 func (s *Rights) HasHandedOver(m view.Member) bool { return HasHandedOver(s.Ledger, m) }
 
-// HasHandedOver is [Rights.HasHandedOver] by a replica of ledger 0.
+// HasHandedOver is like [Rights.HasHandedOver], but reads the given replica of ledger 0.
 func HasHandedOver(ledger *commit.Ledger, m view.Member) bool {
 	if m.Alive() {
 		return false
 	}
 
 	_, value, _ := ledger.Get(recordKey(ActorOf(m.ID)))
-	e, err := decodeRecord(value)
-	return err == nil && e.Rested == m.Incarnation
+	rec, err := decodeRecord(value)
+	return err == nil && rec.Rested == m.Incarnation
 }
 
-// Departed returns the stores that are no members any more, and that ledger 0 may let go now. Its leader asks periodically.
-// With bounded counters, a store is returned only after RecordDeparture, which Departed starts.
+// Departed returns the stores that are no longer members, and that ledger 0 may now release. The leader of ledger 0 calls it
+// periodically. With bounded counters, a store is returned only after RecordDeparture has finished, which Departed starts.
 func (s *Rights) Departed() (stores []string) {
 	members, _ := s.LedgerLog.Members()
-	gone := slices.DeleteFunc(s.Ledger.Silos(), func(store string) bool {
-		_, member := members.Find(store)
-		return member
+	departed := slices.DeleteFunc(s.Ledger.Silos(), func(store string) bool {
+		_, isMember := members.Find(store)
+		return isMember
 	})
-	if len(gone) > 0 && s.Eras.Begun() && !s.hasBoundedCounter() {
-		return gone
+	if len(departed) > 0 && s.Eras.Begun() && !s.hasBoundedCounter() {
+		return departed
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	maps.DeleteFunc(s.settled, func(store string, _ bool) bool { return !slices.Contains(gone, store) })
-	for _, store := range gone {
-		settled, known := s.settled[store]
-		if settled {
+	maps.DeleteFunc(s.departureRecorded, func(store string, _ bool) bool { return !slices.Contains(departed, store) })
+	for _, store := range departed {
+		recorded, known := s.departureRecorded[store]
+		if recorded {
 			stores = append(stores, store)
 		} else if !known {
-			s.settled[store] = false
+			s.departureRecorded[store] = false
 			s.Life.Go(func() { s.RecordDeparture(view.SiloID(store)) })
 		}
 	}
@@ -389,14 +395,14 @@ func (s *Rights) Departed() (stores []string) {
 	return stores
 }
 
-// departureTime bounds one try of RecordDeparture.
-const departureTime = 30 * time.Second
+// departureTimeout bounds one attempt of RecordDeparture.
+const departureTimeout = 30 * time.Second
 
-// RecordDeparture records whether a store that has gone may still take. Only the membership knows the store's last
-// incarnation, and will forget it. So the record gets Free now if that incarnation has rested. Hold and the list at heldKey
-// keep the store's name. Departed returns the store only after that has succeeded.
+// RecordDeparture records whether a departed store may still decrement counters. Only the membership knows the store's last
+// incarnation, and will eventually forget it, so Free is set now if that incarnation has handed over. Hold and the list at
+// withheldKey preserve the store's name. Departed returns the store only after RecordDeparture has succeeded.
 func (s *Rights) RecordDeparture(store view.SiloID) {
-	ctx, cancel := context.WithTimeout(s.Life.Context(), departureTime)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), departureTimeout)
 	defer cancel()
 
 	err := s.Eras.Begin(ctx, s.LedgerLog)
@@ -406,25 +412,25 @@ func (s *Rights) RecordDeparture(store view.SiloID) {
 
 	if err == nil && s.hasBoundedCounter() {
 		last, known := s.Self.Views.Current().Member(store)
-		_, err = s.changeRecord(ctx, ActorOf(store), func(e *record) {
-			e.Free, e.Hold = e.Free || known && e.Rested == last.Incarnation, heldStore{s.Self.Store.Cluster(), string(store), last.Addr}
+		_, err = s.changeRecord(ctx, ActorOf(store), func(rec *record) {
+			rec.Free, rec.Hold = rec.Free || known && rec.Rested == last.Incarnation, withheldStore{s.Self.Store.Cluster(), string(store), last.Addr}
 		})
 	}
 
 	if err == nil && s.hasBoundedCounter() {
-		err = s.listHeld(ctx, ActorOf(store))
+		err = s.addToWithheldList(ctx, ActorOf(store))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.settled[string(store)] = true
+	s.departureRecorded[string(store)] = true
 	if err != nil {
-		delete(s.settled, string(store)) // the next look begins again
+		delete(s.departureRecorded, string(store)) // the next call of Departed starts another attempt
 	}
 }
 
-// Return frees the rights of a removed store, on an administrator's word that its silo does not run.
+// Return frees the rights of a removed store, after an administrator has confirmed that its silo is not running.
 func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID) *link.AdminReply {
 	if !s.Membership.IsServing() {
 		return access.Refused(link.AdminLater, "silo %s is joining its cluster", s.Self.Addr)
@@ -433,31 +439,33 @@ func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID)
 		return access.Refused(link.AdminLater, "%v", err)
 	}
 
-	of := ActorOf(store)
+	owner := ActorOf(store)
 
-	// The ledger may list a store that never became a member. It lets the store go only after RecordDeparture.
-	listed := s.keepsVariables(of)
+	// The ledger may list a store that never became a member. It releases the store only after RecordDeparture.
+	listed := s.isListedStore(owner)
 
-	// A store whose id nobody remembers is named by the number of its actor: see held.
+	// A store whose id is no longer known is identified by the number of its actor: see checkWithheld.
 	if n, err := strconv.ParseUint(string(store), 10, 64); err == nil && crdt.Actor(n)&StoreActors != 0 {
-		of = crdt.Actor(n)
-	} else if e, _ := s.record(of); e == (record{}) && !listed {
+		owner = crdt.Actor(n)
+	} else if rec, _ := s.readRecord(owner); rec == (record{}) && !listed {
 		if _, known := s.Self.Views.Current().Member(store); !known {
 			return access.Refused(link.AdminUnknown, "no rights of a store %s are held back: name it by the id that siloctl status shows", store)
 		}
 	}
 
-	if s.keepsVariables(of) {
-		if members, _ := s.LedgerLog.Members(); !slices.ContainsFunc(members.List, func(m consensus.Member) bool { return ActorOf(view.SiloID(m.ID)) == of }) {
+	if s.isListedStore(owner) {
+		if members, _ := s.LedgerLog.Members(); !slices.ContainsFunc(members.List, func(m consensus.Member) bool {
+			return ActorOf(view.SiloID(m.ID)) == owner
+		}) {
 			return access.Refused(link.AdminLater, "store %s is being removed", store)
 		}
 		return access.Refused(link.AdminLiving, "store %s still belongs to the cluster: remove it first", store)
 	}
 
-	if _, err := s.changeRecord(ctx, of, func(e *record) { e.Free = true }); err != nil {
+	if _, err := s.changeRecord(ctx, owner, func(rec *record) { rec.Free = true }); err != nil {
 		return access.Refused(link.AdminLater, "%v", err)
 	}
 
-	s.Self.Log.Info("an administrator has the rights of a store returned", "store", string(store), "from", from.Addr, "principal", from.Principal)
+	s.Self.Log.Info("an administrator has freed the rights of a store", "store", string(store), "from", from.Addr, "principal", from.Principal)
 	return &link.AdminReply{Status: link.AdminOK}
 }

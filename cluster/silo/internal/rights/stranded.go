@@ -9,21 +9,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A store is stranded if its silo has stopped with writes to variables that may be nowhere else. It stays so until a later
-// handover of the store succeeds. Only an administrator removes a stranded store.
+// A store is stranded if its silo has stopped with writes to variables that may exist nowhere else. It remains stranded until a
+// later handover of the store succeeds. Only an administrator removes a stranded store.
 
-// NoteStranded notes that the handover of this incarnation has failed, and retries until ctx ends.
+// NoteStranded records in the ledger that the handover of this incarnation has failed, and retries until ctx ends.
 func (s *Rights) NoteStranded(ctx context.Context) error {
-	return s.noteOwn(ctx, &s.notedStranded, func(e *record) { e.Stranded = s.Self.Incarnation })
+	return s.recordHandoverOutcome(ctx, &s.strandedRecorded, func(rec *record) { rec.Stranded = s.Self.Incarnation })
 }
 
 // HasNotedStranded reports whether NoteStranded has written its record.
-func (s *Rights) HasNotedStranded() bool { return s.notedStranded.Load() }
+func (s *Rights) HasNotedStranded() bool { return s.strandedRecorded.Load() }
 
 // IsStranded reports whether a store is stranded.
 func (s *Rights) IsStranded(store view.SiloID) bool {
-	e, _ := s.record(ActorOf(store))
-	return e.Stranded > e.Rested
+	rec, _ := s.readRecord(ActorOf(store))
+	return rec.Stranded > rec.Rested
 }
 
 // CheckStranded returns an error if a store is stranded.

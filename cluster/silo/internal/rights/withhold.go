@@ -11,16 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Withhold has a recovered cluster hold back the rights of the stores that were lost, and of those that the old cluster held
-// back. A restore alone would free them. lost has the address of each lost store. No log may feed the ledger yet.
+// Withhold makes a recovered cluster withhold the rights of the stores that were lost, and the rights that the old cluster was
+// withholding. A restore alone would free them. lost maps each lost store to its address. The ledger must not be applying a log
+// yet.
 func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[view.SiloID]string) error {
-	holds, err := heldBy(ledger, oldCluster)
+	holds, err := withheldBy(ledger, oldCluster)
 	if err != nil {
 		return err
 	}
 
 	for store, addr := range lost {
-		holds[ActorOf(store)] = heldStore{Store: string(store), Addr: addr}
+		holds[ActorOf(store)] = withheldStore{Store: string(store), Addr: addr}
 	}
 	if len(holds) == 0 {
 		return nil
@@ -30,13 +31,13 @@ func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[vie
 	decision := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: client, Seq: 1}, N: 1}}
 	put := func(key commit.StateKey, value any) {
 		version, _, _ := ledger.Get(key)
-		encoded, _ := json.Marshal(value) // numbers and texts
+		encoded, _ := json.Marshal(value) // cannot fail: only numbers and strings
 		decision.Reads = append(decision.Reads, commit.Read{Key: key, Version: version})
 		decision.Writes = append(decision.Writes, commit.Write{Key: key, Value: encoded})
 	}
 
 	actors := slices.Sorted(maps.Keys(holds))
-	put(heldKey, actors)
+	put(withheldKey, actors)
 	for _, actor := range actors {
 		hold := holds[actor]
 		hold.Cluster = newCluster
@@ -47,32 +48,32 @@ func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[vie
 	slices.SortFunc(decision.Writes, func(a, b commit.Write) int { return a.Key.Compare(b.Key) })
 	ledger.Apply(ledger.Pos()+1, commit.EncodeEntry(commit.Register{}, decision, commit.End{Client: client}))
 
-	if version, _, _ := ledger.Get(heldKey); version != decision.Attempt {
+	if version, _, _ := ledger.Get(withheldKey); version != decision.Attempt {
 		return errors.New("the ledger has refused the record of the withheld rights")
 	}
 
 	return nil
 }
 
-// heldBy returns the stores whose rights a cluster was holding back.
-func heldBy(ledger *commit.Ledger, cluster string) (map[crdt.Actor]heldStore, error) {
+// withheldBy returns the stores whose rights a cluster was withholding.
+func withheldBy(ledger *commit.Ledger, cluster string) (map[crdt.Actor]withheldStore, error) {
 	var listed []crdt.Actor
-	if _, list, _ := ledger.Get(heldKey); len(list) > 0 {
+	if _, list, _ := ledger.Get(withheldKey); len(list) > 0 {
 		if err := json.Unmarshal(list, &listed); err != nil {
 			return nil, err
 		}
 	}
 
-	holds := map[crdt.Actor]heldStore{}
+	holds := map[crdt.Actor]withheldStore{}
 	for _, actor := range listed {
 		_, value, _ := ledger.Get(recordKey(actor))
-		e, err := decodeRecord(value)
+		rec, err := decodeRecord(value)
 		if err != nil {
 			return nil, err
 		}
 
-		if !e.Free && e.Hold.Cluster == cluster {
-			holds[actor] = e.Hold
+		if !rec.Free && rec.Hold.Cluster == cluster {
+			holds[actor] = rec.Hold
 		}
 	}
 

@@ -15,17 +15,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A silo that is new, or was away, asks others for their copies of the schemas before it opens its logs. Nothing depends
-// on an answer: the ledger has the last word. But a silo that is refused now has stored nothing, and joined nothing.
+// A silo that is new, or has been down, asks other silos for their copies of the schemas before it opens its logs. Correctness
+// does not depend on an answer, because the ledger makes the final decision. The benefit is that a silo that is refused at this
+// point has not stored anything or joined the cluster.
 
-// ExchangeConfig is what [Exchange] depends on.
+// ExchangeConfig holds the dependencies of an [Exchange].
 type ExchangeConfig struct {
 	Self    *identity.Self
 	Judge   *Judge
-	Serving func() bool // is asked only after the incarnation has entered the record
+	Serving func() bool // called only after the incarnation has registered in the record
 }
 
-// Exchange asks other silos for their copies, and answers them.
+// Exchange requests other silos' copies of the schemas, and answers their requests.
 type Exchange struct {
 	ExchangeConfig
 }
@@ -37,22 +38,22 @@ func NewExchange(c ExchangeConfig) *Exchange {
 
 // copyRequest asks for a page of a silo's copy. It travels as JSON, like the answer.
 type copyRequest struct {
-	Serial uint64 `json:"serial"` // of the asker's own copy
+	Serial uint64 `json:"serial"` // the serial number of the requester's own copy
 	Sum    uint64 `json:"sum"`    // the hash of that copy
-	From   int    `json:"from"`   // a position in the encoding
+	From   int    `json:"from"`   // an offset into the encoded copy
 }
 
-// copyAnswer has no page if the asker's copy is the same, or newer.
+// copyAnswer is the response to a copyRequest. It has no page if the requester's copy is the same, or newer.
 type copyAnswer struct {
-	Serves view.SiloID `json:"serves"` // the silo's store, if it serves
+	Serves view.SiloID `json:"serves"` // the responding silo's store, if that silo is serving
 	Serial uint64      `json:"serial"`
 	Sum    uint64      `json:"sum"`
 	Size   int         `json:"size"`
 	Page   []byte      `json:"page"`
 }
 
-// copyPage fits any Config.MaxMessage.
-const copyPage = link.Overhead / 2
+// copyPageSize is the size of a page in bytes. It fits any Config.MaxMessage.
+const copyPageSize = link.Overhead / 2
 
 // Serve is the handler of link.ServiceSchemas.
 func (s *Exchange) Serve(_ context.Context, payload []byte) ([]byte, error) {
@@ -61,20 +62,20 @@ func (s *Exchange) Serve(_ context.Context, payload []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	k, file := s.Judge.Kept()
-	a := copyAnswer{Serial: k.Serial, Sum: xxh3.Hash(file), Size: len(file)}
-	if s.Judge.entered.Load() && s.Serving() {
-		a.Serves = s.Self.ID
+	known, file := s.Judge.Kept()
+	answer := copyAnswer{Serial: known.Serial, Sum: xxh3.Hash(file), Size: len(file)}
+	if s.Judge.registered.Load() && s.Serving() {
+		answer.Serves = s.Self.ID
 	}
-	if a.Serial >= r.Serial && a.Sum != r.Sum && r.From >= 0 && r.From < len(file) {
-		a.Page = file[r.From:min(r.From+copyPage, len(file))]
+	if answer.Serial >= r.Serial && answer.Sum != r.Sum && r.From >= 0 && r.From < len(file) {
+		answer.Page = file[r.From:min(r.From+copyPageSize, len(file))]
 	}
 
-	return json.Marshal(a)
+	return json.Marshal(answer)
 }
 
-func (s *Exchange) askCopy(ctx context.Context, addr string, r copyRequest) (a copyAnswer, err error) {
-	b, _ := json.Marshal(r) // numbers
+func (s *Exchange) requestPage(ctx context.Context, addr string, r copyRequest) (a copyAnswer, err error) {
+	b, _ := json.Marshal(r) // cannot fail: only numbers
 	b, err = s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceSchemas, b)
 	if err != nil {
 		return a, err
@@ -83,7 +84,8 @@ func (s *Exchange) askCopy(ctx context.Context, addr string, r copyRequest) (a c
 	return a, json.Unmarshal(b, &a)
 }
 
-// JudgeByOthers judges the build by the newest copy that some silos have, and by the builds of those that serve.
+// JudgeByOthers checks the build against the newest copy that the silos at addrs have, and against the builds of those silos that
+// are serving.
 func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 	if len(s.Judge.Build.Schemas) == 0 {
 		return nil
@@ -92,45 +94,46 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
 
-	k, file := s.Judge.Kept()
-	request := copyRequest{Serial: k.Serial, Sum: xxh3.Hash(file)}
+	known, file := s.Judge.Kept()
+	request := copyRequest{Serial: known.Serial, Sum: xxh3.Hash(file)}
 	answers := make([]copyAnswer, len(addrs))
 
 	var (
-		asks    sync.WaitGroup
-		mu      sync.Mutex
-		current bool
+		wg        sync.WaitGroup
+		mu        sync.Mutex
+		isCurrent bool
 	)
 
 	for i, addr := range addrs {
-		asks.Go(func() {
-			a, err := s.askCopy(ctx, addr, request)
+		wg.Go(func() {
+			a, err := s.requestPage(ctx, addr, request)
 			theirs := builds.Known{}
 			if err == nil && len(a.Page) > 0 {
-				theirs, err = s.pullCopy(ctx, addr, request, a)
+				theirs, err = s.fetchRemainingPages(ctx, addr, request, a)
 			}
 
-			if err != nil { // it is down
+			if err != nil { // the silo is down
 				return
 			}
 
 			mu.Lock()
 			defer mu.Unlock()
 
-			// Take the newest copy, and of equal ones that of a silo that serves. Only such a copy is current: it knows how
-			// far the backfills have come. An answer without a page has the same copy as this silo.
+			// Take the newest copy. Among equal copies, prefer that of a serving silo. Only such a copy is current, meaning that
+			// it knows the progress of the backfills. An answer without a page means that the other silo has the same copy as
+			// this one.
 			answers[i] = a
-			if a.Serial > k.Serial || a.Serial == k.Serial && a.Serves != "" {
-				current = a.Serves != ""
+			if a.Serial > known.Serial || a.Serial == known.Serial && a.Serves != "" {
+				isCurrent = a.Serves != ""
 				if len(a.Page) > 0 {
-					k = theirs
+					known = theirs
 				}
 			}
 		})
 	}
 
-	asks.Wait()
-	if err := s.Judge.judge(k, current); err != nil {
+	wg.Wait()
+	if err := s.Judge.check(known, isCurrent); err != nil {
 		return err
 	}
 
@@ -142,15 +145,15 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 	}
 
 	// This silo has no view yet, so the table is empty.
-	return s.Judge.judgeBeside(s.Self.Store, k, &view.Table{}, serving)
+	return s.Judge.checkAlongside(s.Self.Store, known, &view.Table{}, serving)
 }
 
-// pullCopy fetches the pages that follow the first.
-func (s *Exchange) pullCopy(ctx context.Context, addr string, r copyRequest, first copyAnswer) (builds.Known, error) {
+// fetchRemainingPages fetches the pages that follow the first.
+func (s *Exchange) fetchRemainingPages(ctx context.Context, addr string, r copyRequest, first copyAnswer) (builds.Known, error) {
 	file := first.Page
-	for len(file) < min(first.Size, copyLimit) {
+	for len(file) < min(first.Size, maxCopyBytes) {
 		r.From = len(file)
-		a, err := s.askCopy(ctx, addr, r)
+		a, err := s.requestPage(ctx, addr, r)
 		if err != nil {
 			return builds.Known{}, err
 		}

@@ -24,14 +24,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A build is judged by the schemas of the cluster four times, each time before it could touch what they describe:
+// A build is checked against the cluster's schemas four times, each time before it could touch the data that they describe:
 //
-//  1. by the copy in its directory, or by the backup there, before anything is opened (here);
-//  2. by the copies of other silos, before the logs and the variables are opened (exchange.go);
-//  3. by each newer record that its replica of the ledger applies, which precedes all data of that schema (here);
-//  4. by the newest record, when it enters itself there, before it joins (record.go).
+//  1. against the copy in its data directory, or the backup there, before anything is opened (this file);
+//  2. against the copies of other silos, before the logs and the variables are opened (exchange.go);
+//  3. against each newer record that its replica of the ledger applies, which precedes all data of that schema (this file);
+//  4. against the newest record, when it registers itself there, before it joins (record.go).
 
-// Misfit says that a build does not fit. Applications get it as a silo.WrongBuild, which describes the fields.
+// Misfit is the error for a build that is incompatible with the cluster's data. Applications receive it as a silo.WrongBuild,
+// which documents the fields.
 type Misfit struct {
 	Kinds       []string
 	Differences []string
@@ -39,13 +40,13 @@ type Misfit struct {
 }
 
 func (e *Misfit) Error() string {
-	const most = 10
-	told := e.Differences
-	if len(told) > most {
-		told = append(told[:most:most], fmt.Sprintf("and %d more", len(told)-most))
+	const limit = 10
+	shown := e.Differences
+	if len(shown) > limit {
+		shown = append(shown[:limit:limit], fmt.Sprintf("and %d more", len(shown)-limit))
 	}
 
-	return fmt.Sprintf("silo: this build does not fit the cluster's data: %s. The data is unchanged. %s", strings.Join(told, "; "), e.Advice)
+	return fmt.Sprintf("silo: this build does not fit the cluster's data: %s. The data is unchanged. %s", strings.Join(shown, "; "), e.Advice)
 }
 
 const (
@@ -54,16 +55,17 @@ const (
 	adviceUnconverted = "Go back to the previous build, or put the migration back. " +
 		"Remove it when siloctl says that the backfill has finished. If it says \"on use\", and no old value is left, name the kind in Config.AcceptSchemas"
 	adviceGoForward = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
-	adviceRegroup   = "Keep //grain:group as it was. To place the grains anew, declare another kind, and move their states with siloctl export and import"
-	adviceLinked    = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. " +
+	adviceRegroup   = "Keep //grain:group as it was. To change the placement of the grains, declare another kind, " +
+		"and move their states with siloctl export and import"
+	adviceLinked = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. " +
 		"If this build is to replace that of the other region, name the kind in Config.AcceptSchemas"
-	adviceBeside = "Stop all silos before you start this build, " +
+	adviceMixedBuilds = "Stop all silos before you start this build, " +
 		"or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
 )
 
-func wrongBuild(all []schema.Difference, advice string) *Misfit {
+func newMisfit(differences []schema.Difference, advice string) *Misfit {
 	e := &Misfit{Advice: advice}
-	for _, d := range all {
+	for _, d := range differences {
 		e.Kinds, e.Differences = append(e.Kinds, d.Kind), append(e.Differences, d.Text)
 	}
 
@@ -72,7 +74,7 @@ func wrongBuild(all []schema.Difference, advice string) *Misfit {
 	return e
 }
 
-// Config is what [Judge] depends on.
+// Config holds the dependencies of a [Judge].
 type Config struct {
 	Log    *slog.Logger
 	Dir    disks.Dir
@@ -86,16 +88,16 @@ type Config struct {
 // Judge checks the build of an incarnation against the cluster's schemas, and keeps the silo's copy of them.
 type Judge struct {
 	Config
-	judged  atomic.Uint64 // the serial number of the newest record that the build was judged by
-	entered atomic.Bool   // Record.Enter has succeeded
-	written atomic.Bool   // the ledger has replaced the record
-	changed chan struct{} // one: the copy may be out of date
+	checkedSerial atomic.Uint64 // the serial number of the newest record that the build was checked against
+	registered    atomic.Bool   // Record.Enter has succeeded
+	recordWritten atomic.Bool   // the ledger has replaced the record
+	changed       chan struct{} // capacity 1: signals that the copy may be out of date
 
 	applied atomic.Pointer[builds.Known] // the record at the position of this silo's replica of the ledger
 
 	mu   sync.Mutex
 	copy builds.Known
-	file []byte // its encoding
+	file []byte // the encoding of copy
 }
 
 // New returns the Judge of an incarnation. It starts nothing.
@@ -103,15 +105,16 @@ func New(c Config) *Judge {
 	return &Judge{Config: c, changed: make(chan struct{}, 1)}
 }
 
-// Kept returns the copy, and its encoding.
+// Kept returns the silo's copy of the cluster's schemas, and its encoding.
 func (s *Judge) Kept() (builds.Known, []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.copy, s.file
 }
 
-// Ran returns the schemas of a kind that have run, some of them twice. They include those of all builds that have made the
-// entries which the ledger has applied, or applies next. The copy alone would not do: it lags, and a new silo has none.
+// Ran returns the schemas of a kind that have run, possibly with duplicates. They include the schemas of all builds that created
+// the entries which the ledger has applied, or applies next. The silo's copy alone is not enough: it lags, and a new silo has
+// none.
 func (s *Judge) Ran(kind string) []schema.Kind {
 	known, _ := s.Kept()
 	all := known.Ran(kind)
@@ -122,86 +125,86 @@ func (s *Judge) Ran(kind string) []schema.Kind {
 	return all
 }
 
-// judge refuses a build that does not fit. Current says that k knows how far each backfill has come. Otherwise a
-// removed migration is left to a later judgement.
-func (s *Judge) judge(k builds.Known, current bool) error {
-	s.judged.Store(max(s.judged.Load(), k.Serial))
-	refused := k.Judge(s.Build, s.AcceptSchemas).Refused
+// check returns an error if the build is incompatible with known. isCurrent means that known has the progress of each backfill.
+// Otherwise a removed migration is left to a later check.
+func (s *Judge) check(known builds.Known, isCurrent bool) error {
+	s.checkedSerial.Store(max(s.checkedSerial.Load(), known.Serial))
+	refused := known.Judge(s.Build, s.AcceptSchemas).Refused
 
-	// others are the differences that no backfill can mend. They refuse the build even if k is not current.
+	// others are the differences that no backfill can fix. They cause the build to be refused even if known is not current.
 	others := slices.DeleteFunc(slices.Clone(refused), func(d schema.Difference) bool { return d.Class == schema.Unconverted })
 	switch {
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class == schema.Regroups }):
-		return wrongBuild(others, adviceRegroup)
+		return newMisfit(others, adviceRegroup)
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class != schema.TooNew }):
-		return wrongBuild(others, adviceGoBack)
+		return newMisfit(others, adviceGoBack)
 	case len(others) > 0:
-		return wrongBuild(others, adviceGoForward)
-	case len(refused) > 0 && current:
-		return wrongBuild(refused, adviceUnconverted)
+		return newMisfit(others, adviceGoForward)
+	case len(refused) > 0 && isCurrent:
+		return newMisfit(refused, adviceUnconverted)
 	}
 
 	return nil
 }
 
-// ByDirectory reads the copy in the directory, and judges by that.
+// ByDirectory reads the copy in the data directory, and checks the build against it.
 func (s *Judge) ByDirectory() error {
-	k, file, err := s.readCopy()
+	known, file, err := s.readCopy()
 	if err != nil {
-		s.Log.Warn("this silo's copy of the cluster's schemas cannot be read, and is made again from the ledger", "error", err)
+		s.Log.Warn("this silo's copy of the cluster's schemas cannot be read, and is rebuilt from the ledger", "error", err)
 		return nil
 	}
 
-	s.copy = k
+	s.copy = known
 	s.file = file
-	return s.judge(k, len(k.Stores) == 1) // alone, it has missed nothing
+	return s.check(known, len(known.Stores) == 1) // the copy of a cluster's only silo is always current
 }
 
-// ByBackup judges by the ledger of a backup that is to be restored.
+// ByBackup checks the build against the ledger of a backup that is about to be restored.
 func (s *Judge) ByBackup(ledger *commit.Ledger) error {
-	k, err := builds.Read(ledger.Get)
+	known, err := builds.Read(ledger.Get)
 	if err != nil {
-		return fmt.Errorf("silo: founding a cluster from a backup: %w", err)
+		return fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
-	return s.judge(withConverted(k, ledger), true)
+	return s.check(withConverted(known, ledger), true)
 }
 
 const (
-	// copyFile is where a data directory has its copy of the cluster's schemas.
+	// copyFile is the file in a data directory that holds the copy of the cluster's schemas.
 	copyFile = "schemas.json"
-	// copyLimit bounds what is read as a copy.
-	copyLimit = 256 << 20
+	// maxCopyBytes is the maximum size of a copy that is read.
+	maxCopyBytes = 256 << 20
 )
 
-// readCopy returns nothing if there is no copy.
-func (s *Judge) readCopy() (k builds.Known, file []byte, err error) {
+// readCopy reads the silo's stored copy. It returns zero values if there is none.
+func (s *Judge) readCopy() (known builds.Known, file []byte, err error) {
 	file = *s.Memory
 	if s.Dir.Path != "" {
-		file, err = disk.Read(s.Dir.FS, s.Dir.Below(copyFile), copyLimit)
+		file, err = disk.Read(s.Dir.FS, s.Dir.Below(copyFile), maxCopyBytes)
 		if errors.Is(err, fs.ErrNotExist) {
-			return k, nil, nil
+			return known, nil, nil
 		}
 
 		if err == nil {
-			file, err = disk.WithoutSum(file, "\x00") // it always has a checksum
+			file, err = disk.WithoutSum(file, "\x00") // this file always has a checksum
 		}
 	}
 
 	if err != nil || len(file) == 0 {
-		return k, nil, err
+		return known, nil, err
 	}
 
-	k, err = builds.Decode(file)
-	return k, file, err
+	known, err = builds.Decode(file)
+	return known, file, err
 }
 
-// keepCopy replaces the copy, unless that is newer.
-func (s *Judge) keepCopy(k builds.Known) error {
-	file := append(k.Encode(), '\n')
+// saveCopy replaces the silo's copy with known, unless the existing copy is newer.
+func (s *Judge) saveCopy(known builds.Known) error {
+	file := append(known.Encode(), '\n')
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if k.Serial < s.copy.Serial || bytes.Equal(file, s.file) {
+	if known.Serial < s.copy.Serial || bytes.Equal(file, s.file) {
 		return nil
 	}
 
@@ -211,19 +214,20 @@ func (s *Judge) keepCopy(k builds.Known) error {
 		return fmt.Errorf("writing the copy of the cluster's schemas: %w", consensus.DiskError(s.Dir.Path, err))
 	}
 
-	s.copy = k
+	s.copy = known
 	s.file = file
 	return nil
 }
 
-// NoteWrites hears of each decision of ledger 0, and of a restore by nil. The ledger is locked meanwhile, so it only sets
-// signals: written for ByLedger, and changed for Record.Tend. Tend decodes all schemas each time, so only what the copy
-// has sets changed: the record of builds, and the progress of the backfills.
+// NoteWrites is called with the writes of each decision of ledger 0, and with nil after a restore. The ledger is locked during
+// the call, so NoteWrites only sets signals: recordWritten for ByLedger, and changed for Record.Tend. Tend decodes all schemas
+// each time it wakes, so changed is signalled only for data that is part of the copy: the record of builds, and the progress of
+// the backfills.
 func (s *Judge) NoteWrites(writes []commit.Write) {
 	for i := range writes {
 		switch key := &writes[i].Key; {
 		case *key == builds.Key:
-			s.written.Store(true)
+			s.recordWritten.Store(true)
 			lifetime.Signal(s.changed)
 		case key.State == wire.PlaceState && key.Grain.Kind() == backfill.RecordsKind:
 			lifetime.Signal(s.changed)
@@ -231,40 +235,40 @@ func (s *Judge) NoteWrites(writes []commit.Write) {
 	}
 
 	if writes == nil {
-		s.written.Store(true)
+		s.recordWritten.Store(true)
 		lifetime.Signal(s.changed)
 	}
 }
 
-// ByLedger runs after each entry of ledger 0, and keeps the record for [Judge.Ran]. Until the incarnation has entered the record,
-// it also judges by each newer one. After an error the next entry must not be applied.
+// ByLedger runs after each entry of ledger 0, and caches the record for [Judge.Ran]. Until the incarnation has registered, it
+// also checks the build against each newer record. After an error, the next entry must not be applied.
 func (s *Judge) ByLedger(ledger *commit.Ledger) error {
-	if !s.written.Swap(false) {
+	if !s.recordWritten.Swap(false) {
 		return nil
 	}
 
-	k, err := builds.Read(ledger.Get)
+	known, err := builds.Read(ledger.Get)
 	if err == nil {
-		s.applied.Store(&k)
+		s.applied.Store(&known)
 	}
 
-	if s.entered.Load() { // Record.Tend judges from then on, and reports the error.
+	if s.registered.Load() { // From then on, Record.Tend checks the build and reports any error.
 		return nil
 	}
-	if err != nil || k.Serial <= s.judged.Load() { // the log is replayed
+	if err != nil || known.Serial <= s.checkedSerial.Load() { // the log is being replayed
 		return err
 	}
 
-	return s.judge(k, false)
+	return s.check(known, false)
 }
 
-// judgeBeside refuses a build that writes what the builds of some stores cannot read.
-func (s *Judge) judgeBeside(own *consensus.Store, k builds.Known, t *view.Table, stores []view.SiloID) error {
+// checkAlongside returns an error if this build writes data that the build of one of the given stores cannot read.
+func (s *Judge) checkAlongside(ownStore *consensus.Store, known builds.Known, t *view.Table, stores []view.SiloID) error {
 	for _, id := range stores {
-		if all := k.Beside(id, t, s.Build, s.AcceptSchemas); len(all) > 0 {
+		if differences := known.Beside(id, t, s.Build, s.AcceptSchemas); len(differences) > 0 {
 			m, _ := t.Member(id)
-			e := wrongBuild(all, adviceBeside)
-			e.Differences[len(all)-1] += fmt.Sprintf(" (silo %s)", cmp.Or(m.Addr, own.Where(string(id)), string(id)))
+			e := newMisfit(differences, adviceMixedBuilds)
+			e.Differences[len(differences)-1] += fmt.Sprintf(" (silo %s)", cmp.Or(m.Addr, ownStore.Where(string(id)), string(id)))
 			return e
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Tend decodes all schemas when it wakes, and some records of the silos are written for each request.
+// Tend decodes all schemas when it wakes, and some of the silos' own records are written for each request.
 func TestOnlyWhatTheCopyHasWakesTend(t *testing.T) {
 	t.Parallel()
 
@@ -39,7 +39,7 @@ func TestRanHasTheRecordThatTheLedgerHasJustApplied(t *testing.T) {
 	for _, entered := range []bool{false, true} {
 		j := New(Config{})
 		ledger := commit.NewLedger(commit.Config{})
-		j.entered.Store(entered)
+		j.registered.Store(entered)
 		ledger.WatchWrites(j.NoteWrites)
 
 		ledger.Apply(1, commit.EncodeEntry(commit.Register{}, commit.Decision{

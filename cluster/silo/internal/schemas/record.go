@@ -20,16 +20,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file writes the cluster's record of its builds. Package silo calls Enter during the start, before the silo joins.
-// Enter judges the build by the newest record, and replaces the record only if its version is unchanged. So of two builds
-// that start at once, the second is judged by a record that has the first. Tend then follows the record while the silo runs.
+// This file writes the cluster's record of its builds. Package silo calls Enter during startup, before the silo joins. Enter
+// checks the build against the newest record, and replaces the record only if its version is unchanged. So if two builds start at
+// the same time, the second is checked against a record that includes the first. Tend then follows the record while the silo
+// runs.
 
-// RecordConfig is what [Record] depends on.
+// RecordConfig holds the dependencies of a [Record].
 type RecordConfig struct {
 	Self      *identity.Self
 	Life      *lifetime.Life
@@ -37,10 +38,10 @@ type RecordConfig struct {
 	Judge     *Judge
 	Ledger    *commit.Ledger // ledger 0
 	Leaders   *ledgers.Leaders
-	Variables *variables.Host
-	Blocks    *blocks.Coordinator
+	Variables *variablehost.Host
+	Blocks    *txnhost.Coordinator
 	Warned    *sync.Once // shared by the incarnations of a silo
-	// Linked returns why a build would misread the global variables of a linked region.
+	// Linked returns the differences that would make a build misread the global variables of a linked region.
 	Linked func(builds.Known, builds.Build) []schema.Difference
 
 	// As in silo.Config.
@@ -48,10 +49,10 @@ type RecordConfig struct {
 	Silence time.Duration
 }
 
-// Record enters an incarnation in the cluster's record of its builds, and follows that record.
+// Record registers an incarnation in the cluster's record of its builds, and follows changes to that record.
 type Record struct {
 	RecordConfig
-	writes blocks.Counts // that entering took; read only after Judge.entered
+	enterCounts txnhost.Counts // the transactions that Enter ran; read only after Judge.registered is set
 }
 
 // NewRecord returns the Record of an incarnation. It starts nothing.
@@ -61,79 +62,81 @@ func NewRecord(c RecordConfig) *Record {
 
 // Enter writes this incarnation and its schemas into the cluster's record, unless the build is refused.
 //
-// After all silos were stopped, the membership still has their last incarnations as living. The leader removes them within two
-// leases. So a build that cannot run beside a member waits for longer than that before it gives up.
+// After all silos were stopped, the membership still lists their last incarnations as live. The leader removes them within two
+// leases, so a build that cannot run alongside a member waits longer than that before it gives up.
 func (s *Record) Enter(ctx context.Context) error {
-	var beside *Misfit
-	var patience time.Time
+	var conflict *Misfit
+	var deadline time.Time
 	for {
-		late := !patience.IsZero() && time.Now().After(patience)
-		err := s.tryToEnter(ctx, late)
-		wrong, refused := errors.AsType[*Misfit](err)
+		pastDeadline := !deadline.IsZero() && time.Now().After(deadline)
+		err := s.tryToEnter(ctx, pastDeadline)
+		misfit, refused := errors.AsType[*Misfit](err)
 		switch {
 		case err == nil:
-			s.writes = s.Blocks.Counts()
-			s.Judge.entered.Store(true)
+			s.enterCounts = s.Blocks.Counts()
+			s.Judge.registered.Store(true)
 			return nil
-		// A misfit with the data is final. One with another silo's build is final only after the wait.
-		case refused && (wrong.Advice != adviceBeside || late), errors.As(err, new(*copyFailed)):
+			// An incompatibility with the data is final. An incompatibility with another silo's build is final only after the
+			// deadline.
+		case refused && (misfit.Advice != adviceMixedBuilds || pastDeadline), errors.As(err, new(*copyWriteError)):
 			return err
 		case refused:
-			beside = wrong
-			if patience.IsZero() {
-				patience = time.Now().Add(4*s.Lease + s.Silence)
+			conflict = misfit
+			if deadline.IsZero() {
+				deadline = time.Now().Add(4*s.Lease + s.Silence)
 			}
-		case errors.Is(err, blocks.ErrStale) && ctx.Err() == nil: // another silo was first
+		case errors.Is(err, txnhost.ErrStale) && ctx.Err() == nil: // another silo wrote the record first
 			continue
 		}
 
 		select {
-		case <-time.After(enterPause):
+		case <-time.After(enterRetryDelay):
 		case <-s.Self.Dismissed():
 			return fmt.Errorf("silo: %w", s.Self.Dismissal())
 		case <-ctx.Done():
-			if beside != nil {
-				return beside
+			if conflict != nil {
+				return conflict
 			}
 			return fmt.Errorf("silo: entering this build in the ledger: %w (%w)", err, context.Cause(ctx))
 		}
 	}
 }
 
-// BlockCounts leaves out the writes of Enter, which are no blocks of the application.
-func (s *Record) BlockCounts() blocks.Counts {
-	if !s.Judge.entered.Load() {
-		return blocks.Counts{}
+// BlockCounts returns the silo's transaction counts, without the writes of Enter, which are not transactions of the application.
+func (s *Record) BlockCounts() txnhost.Counts {
+	if !s.Judge.registered.Load() {
+		return txnhost.Counts{}
 	}
 
-	all, own := s.Blocks.Counts(), s.writes
-	return blocks.Counts{
+	all, own := s.Blocks.Counts(), s.enterCounts
+	return txnhost.Counts{
 		Committed: all.Committed - own.Committed, Aborted: all.Aborted - own.Aborted, Unknown: all.Unknown - own.Unknown, Again: all.Again - own.Again,
 		InLane: all.InLane - own.InLane,
 	}
 }
 
-// copyFailed is a failure of the disk, which another try does not mend.
-type copyFailed struct{ error }
+// copyWriteError is a disk failure while writing the copy. Retrying does not fix it.
+type copyWriteError struct{ error }
 
-func (e *copyFailed) Unwrap() error { return e.error }
+func (e *copyWriteError) Unwrap() error { return e.error }
 
-// enterTime bounds one try, and enterPause is the time between two.
-const enterTime, enterPause = 5 * time.Second, 100 * time.Millisecond
+// enterTimeout bounds one attempt to register, and enterRetryDelay is the delay between attempts.
+const enterTimeout, enterRetryDelay = 5 * time.Second, 100 * time.Millisecond
 
-// tryToEnter judges the build by the newest record, and replaces that if nobody else has. Late says that incarnations which have
-// not joined by now are taken for dead: if one joins after all, it finds the new schemas and stops.
-func (s *Record) tryToEnter(ctx context.Context, late bool) error {
-	ctx, cancel := context.WithTimeout(ctx, enterTime)
+// tryToEnter checks the build against the newest record, and replaces the record unless another silo has changed it. pastDeadline
+// means that incarnations which have not joined by now are presumed dead: if one of them joins after all, it finds the new
+// schemas and stops.
+func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
+	ctx, cancel := context.WithTimeout(ctx, enterTimeout)
 	defer cancel()
 
 	if err := s.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
 
-	version, k, err := s.known()
-	// The view must be current only if the judgement may depend on which silos run.
-	if err == nil && (k.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
+	version, known, err := s.readKnown()
+	// The view must be current only if the result may depend on which silos run.
+	if err == nil && (known.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
 
@@ -143,72 +146,72 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 
 	t := s.Self.Views.Current()
 	stores := s.Ledger.Silos()
-	if all := s.Judge.Build.Regroups(t); len(all) > 0 {
-		return wrongBuild(all, adviceRegroup)
+	if differences := s.Judge.Build.Regroups(t); len(differences) > 0 {
+		return newMisfit(differences, adviceRegroup)
 	}
 
-	// Silos of earlier releases are noticed in a write of their own, which stays if this build is refused. ErrStale then makes
-	// Enter try again at once.
-	if next, noticed := k.Notice(t, stores); noticed {
-		return cmp.Or(s.writeKnown(ctx, version, next), blocks.ErrStale)
+	// Silos of earlier releases are registered in a separate write, which persists even if this build is refused. ErrStale then
+	// makes Enter retry immediately.
+	if next, changed := known.Notice(t, stores); changed {
+		return cmp.Or(s.writeKnown(ctx, version, next), txnhost.ErrStale)
 	}
 
 	var running []view.SiloID
-	for _, id := range slices.Sorted(maps.Keys(k.Stores)) {
+	for _, id := range slices.Sorted(maps.Keys(known.Stores)) {
 		m, _ := t.Member(id)
-		entered := k.Stores[id].Incarnation
+		registered := known.Stores[id].Incarnation
 
-		// entered is the store's incarnation in the record, and m its incarnation in the view. If the record is ahead, that
-		// silo is about to join. An incarnation that has joined and not entered does not count. It serves nothing yet, and
-		// this build is in the record by which it will be judged.
-		joins, serves := m.Incarnation < entered && !late, m.Incarnation == entered && m.Alive()
-		if id != s.Self.ID && slices.Contains(stores, string(id)) && (joins || serves) {
+		// registered is the store's incarnation in the record, and m is its incarnation in the view. If the record is ahead, that
+		// silo is about to join. An incarnation that has joined but not registered does not count: it serves nothing yet, and it
+		// will be checked against a record that includes this build.
+		isJoining, isServing := m.Incarnation < registered && !pastDeadline, m.Incarnation == registered && m.Alive()
+		if id != s.Self.ID && slices.Contains(stores, string(id)) && (isJoining || isServing) {
 			running = append(running, id)
 		}
 	}
 
-	if err := cmp.Or(s.Judge.judge(k, true), s.Judge.judgeBeside(s.Self.Store, k, t, running)); err != nil {
+	if err := cmp.Or(s.Judge.check(known, true), s.Judge.checkAlongside(s.Self.Store, known, t, running)); err != nil {
 		return err
 	}
-	if all := s.Linked(k, s.Judge.Build); len(all) > 0 {
-		return wrongBuild(all, adviceLinked)
+	if differences := s.Linked(known, s.Judge.Build); len(differences) > 0 {
+		return newMisfit(differences, adviceLinked)
 	}
 
-	next := k.Enter(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation}, s.Judge.Build, stores)
+	next := known.Enter(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation}, s.Judge.Build, stores)
 	if err := s.writeKnown(ctx, version, next); err != nil {
 		return err
 	}
-	if err := s.Judge.keepCopy(withConverted(next, s.Ledger)); err != nil {
-		return &copyFailed{fmt.Errorf("silo: %w", err)}
+	if err := s.Judge.saveCopy(withConverted(next, s.Ledger)); err != nil {
+		return &copyWriteError{fmt.Errorf("silo: %w", err)}
 	}
 
-	s.Warned.Do(func() { s.warn(k) })
+	s.Warned.Do(func() { s.warn(known) })
 	return nil
 }
 
-// known reads the record from this silo's replica. The version is not newer than what was read.
-func (s *Record) known() (commit.Attempt, builds.Known, error) {
+// readKnown reads the record from this silo's replica. The returned version is never newer than the returned record.
+func (s *Record) readKnown() (commit.Attempt, builds.Known, error) {
 	version, _, _ := s.Ledger.Get(builds.Key)
 	k, err := builds.Read(s.Ledger.Get)
 	return version, withConverted(k, s.Ledger), err
 }
 
-// withConverted adds how far the backfills have come.
+// withConverted returns k with the progress of the backfills filled in.
 func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 	k.Converted = map[string]map[string]uint32{}
-	for kind, h := range k.Kinds {
-		for _, ran := range k.Ran(kind) {
-			for _, p := range ran.Parts {
+	for kind, history := range k.Kinds {
+		for _, kindSchema := range k.Ran(kind) {
+			for _, p := range kindSchema.Parts {
 				if p.Version() == 1 || p.Number != 0 && !schema.IsState(p) { // stored calls have no backfill
 					continue
 				}
 
-				// Round is the number of setbacks for which that backfill ran.
-				if reached := backfill.Converted(ledger, kind, p); reached.Version > 0 && reached.Round == h.Setbacks {
+				// Round is the kind's rollback count (Setbacks) that the backfill ran for.
+				if progress := backfill.Converted(ledger, kind, p); progress.Version > 0 && progress.Round == history.Setbacks {
 					if k.Converted[kind] == nil {
 						k.Converted[kind] = map[string]uint32{}
 					}
-					k.Converted[kind][builds.PartName(p)] = reached.Version
+					k.Converted[kind][builds.PartName(p)] = progress.Version
 				}
 			}
 		}
@@ -217,11 +220,11 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 	return k
 }
 
-// schemasAtOnce is how many bytes of schemas go into one entry, unless a single one has more.
-const schemasAtOnce = link.Overhead / 2
+// maxSchemaBytesPerEntry is the maximum size of the schemas in one ledger entry, unless a single schema is larger.
+const maxSchemaBytesPerEntry = link.Overhead / 2
 
-// writeKnown writes the schemas that the ledger lacks, and then the record, if the ledger still has it in the given version.
-func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k builds.Known) error {
+// writeKnown writes the schemas that the ledger lacks, and then the record, provided that the record still has the given version.
+func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, known builds.Known) error {
 	var reads []commit.Read
 	var writes []commit.Write
 	size := 0
@@ -234,7 +237,7 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k build
 	}
 
 	add := func(key commit.StateKey, version commit.Attempt, value []byte) (err error) {
-		if size > 0 && size+len(value) > schemasAtOnce {
+		if size > 0 && size+len(value) > maxSchemaBytesPerEntry {
 			err = flush()
 		}
 
@@ -243,25 +246,25 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k build
 		return err
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(k.Schemas)) {
-		if _, _, there := s.Ledger.Get(builds.SchemaKey(id)); !there {
-			if err := add(builds.SchemaKey(id), commit.Attempt{}, k.Schemas[id].Encode()); err != nil {
+	for _, id := range slices.Sorted(maps.Keys(known.Schemas)) {
+		if _, _, exists := s.Ledger.Get(builds.SchemaKey(id)); !exists {
+			if err := add(builds.SchemaKey(id), commit.Attempt{}, known.Schemas[id].Encode()); err != nil {
 				return err
 			}
 		}
 	}
 
-	if err := add(builds.Key, version, k.Record.Encode()); err != nil {
+	if err := add(builds.Key, version, known.Record.Encode()); err != nil {
 		return err
 	}
 
 	return flush()
 }
 
-// Tend keeps the copy up to date, and enters the incarnations of earlier releases, until the incarnation ends.
+// Tend keeps the silo's copy up to date, and registers the incarnations of earlier releases, until the incarnation ends.
 func (s *Record) Tend() {
 	defer s.Self.Views.Subscribe(func(t *view.Table) {
-		// A member without builds.Shown is of an earlier release.
+		// A member without builds.Shown runs an earlier release.
 		if slices.ContainsFunc(t.Members, func(m view.Member) bool { return m.Alive() && !slices.Contains(m.Versions, builds.Shown) }) {
 			lifetime.Signal(s.Judge.changed)
 		}
@@ -269,74 +272,74 @@ func (s *Record) Tend() {
 
 	failing := s.Health.Chore("schemas", "the silo cannot follow the cluster's record of its builds",
 		"See whether the ledger has a leader, and whether this silo's disk works")
-	var again <-chan time.Time
+	var retry <-chan time.Time
 	for ended := false; !ended; {
 		select {
 		case <-s.Judge.changed:
-		case <-again:
+		case <-retry:
 		case <-s.Life.Done():
-			ended = true // after a last look
+			ended = true // exit after one last pass
 		}
 
-		again = nil
+		retry = nil
 		err := s.followRecord()
 		failing.Note(err)
 
 		if err != nil {
-			again = time.After(time.Second)
+			retry = time.After(time.Second)
 		}
 	}
 }
 
-// followRecord stores the newest record as the copy. It halts the silo if another build writes a version that this one
-// cannot read. It also notices silos of earlier releases.
+// followRecord stores the newest record as the copy. It halts the silo if another build writes a version that this one cannot
+// read. It also registers silos of earlier releases.
 func (s *Record) followRecord() error {
-	version, k, err := s.known()
-	if kept, _ := s.Judge.Kept(); err != nil || k.Serial < kept.Serial {
+	version, known, err := s.readKnown()
+	if saved, _ := s.Judge.Kept(); err != nil || known.Serial < saved.Serial {
 		return err
 	}
-	if err := s.Judge.keepCopy(k); err != nil || s.Life.Err() != nil {
+	if err := s.Judge.saveCopy(known); err != nil || s.Life.Err() != nil {
 		return err
 	}
 
-	refused := k.Judge(s.Judge.Build, s.Judge.AcceptSchemas).Refused
+	refused := known.Judge(s.Judge.Build, s.Judge.AcceptSchemas).Refused
 	tooNew := slices.DeleteFunc(refused, func(d schema.Difference) bool {
-		// An administrator who has accepted the kind has also struck this build's schema from the record.
-		return d.Class != schema.TooNew || !slices.Contains(k.Kinds[d.Kind].Schemas, s.Judge.Build.Schemas[d.Kind].ID())
+		// An administrator who has accepted the kind has thereby also removed this build's schema from the record.
+		return d.Class != schema.TooNew || !slices.Contains(known.Kinds[d.Kind].Schemas, s.Judge.Build.Schemas[d.Kind].ID())
 	})
 	if len(tooNew) > 0 {
-		s.Life.Halt(wrongBuild(tooNew, adviceGoForward))
+		s.Life.Halt(newMisfit(tooNew, adviceGoForward))
 	}
 
-	next, noticed := k.Notice(s.Self.Views.Current(), s.Ledger.Silos())
-	if !noticed {
+	next, changed := known.Notice(s.Self.Views.Current(), s.Ledger.Silos())
+	if !changed {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(s.Life.Context(), enterTime)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), enterTimeout)
 	defer cancel()
 
 	return s.writeKnown(ctx, version, next)
 }
 
-// warn says in one line in what the build differs from those before it, and yet may start.
-func (s *Record) warn(k builds.Known) {
-	v := k.Judge(s.Judge.Build, s.Judge.AcceptSchemas)
-	stored, _ := s.Variables.UndeclaredKinds() // a store that cannot be read ends the silo by itself
-	lacks := slices.Compact(slices.Sorted(slices.Values(append(v.Lacks, stored...))))
+// warn logs one line about the differences between this build and earlier builds that do not prevent it from starting.
+func (s *Record) warn(known builds.Known) {
+	verdict := known.Judge(s.Judge.Build, s.Judge.AcceptSchemas)
+	stored, _ := s.Variables.UndeclaredKinds() // an unreadable store terminates the silo anyway
+	missing := slices.Compact(slices.Sorted(slices.Values(append(verdict.Lacks, stored...))))
 
 	var sentences []string
-	say := func(names []string, format string) {
+	add := func(names []string, format string) {
 		if len(names) > 0 {
 			sentences = append(sentences, fmt.Sprintf(format, strings.Join(names, ", ")))
 		}
 	}
 
-	say(lacks, "this build does not declare %s: their data is kept, and siloctl schema lists it")
-	say(s.Judge.Build.Undescribed, "the generated code of %s has no schema, so changes of their types are not checked: run go generate")
-	say(s.Judge.AcceptSchemas, "Config.AcceptSchemas switches the check of %s off: remove it when all silos have this build")
+	add(missing, "this build does not declare %s: their data is kept, and siloctl schema lists it")
+	add(s.Judge.Build.Undescribed, "the generated code of %s has no schema, so changes of their types are not checked: run go generate")
+	add(s.Judge.AcceptSchemas, "Config.AcceptSchemas switches the check of %s off: remove it when all silos have this build")
 
-	for _, d := range append(v.Accepted, v.Warned...) {
+	for _, d := range append(verdict.Accepted, verdict.Warned...) {
 		sentences = append(sentences, d.Text)
 	}
 

@@ -1,4 +1,4 @@
-// Package sparse bounds how often a silo's log repeats a message.
+// Package sparse rate-limits repeated messages in a silo's log.
 package sparse
 
 import (
@@ -8,54 +8,54 @@ import (
 	"time"
 )
 
-// Handler passes on to another handler what is logged, but of each message no more than Lines in sparseTime. It says
-// then how many were left out. Otherwise whoever reaches a silo could fill its log.
+// Handler forwards records to another handler, but at most Lines records with the same message per rateWindow. At the end of that
+// period it logs how many were suppressed. Otherwise anyone who can reach a silo could flood its log.
 type Handler struct {
 	slog.Handler
-	seen *seenLines // shared with the handlers that WithAttrs and WithGroup derive
+	seen *lineCounts // shared with the handlers that WithAttrs and WithGroup derive
 }
 
 const (
-	// Lines is how often one message is logged within sparseTime.
+	// Lines is the maximum number of times that one message is logged per rateWindow.
 	Lines      = 20
-	sparseTime = 10 * time.Second
-	// sparseTexts is how many messages are told apart.
-	sparseTexts = 1024
+	rateWindow = 10 * time.Second
+	// maxMessages is the maximum number of distinct messages that are counted separately.
+	maxMessages = 1024
 )
 
-// seenLines counts the lines of the last sparseTime by their messages.
-type seenLines struct {
+// lineCounts counts the lines of the current rateWindow, by message.
+type lineCounts struct {
 	mu    sync.Mutex
 	lines map[string]int
 }
 
-// New returns a handler that passes lines on to another.
-func New(to slog.Handler) *Handler {
-	return &Handler{to, &seenLines{lines: map[string]int{}}}
+// New returns a Handler that forwards records to next.
+func New(next slog.Handler) *Handler {
+	return &Handler{next, &lineCounts{lines: map[string]int{}}}
 }
 
-type always struct{}
+type alwaysKey struct{}
 
-// Always returns a context whose lines are never left out. It is for what only administrators can cause.
-func Always(ctx context.Context) context.Context { return context.WithValue(ctx, always{}, true) }
+// Always returns a context whose log records are never suppressed. It is meant for events that only administrators can cause.
+func Always(ctx context.Context) context.Context { return context.WithValue(ctx, alwaysKey{}, true) }
 
 // Handle implements slog.Handler.
 func (s *Handler) Handle(ctx context.Context, r slog.Record) error {
-	if ctx.Value(always{}) != nil {
+	if ctx.Value(alwaysKey{}) != nil {
 		return s.Handler.Handle(ctx, r)
 	}
 
 	text := r.Message
 	s.seen.mu.Lock()
-	if s.seen.lines[text] == 0 && len(s.seen.lines) >= sparseTexts {
-		text = "" // all others together
+	if s.seen.lines[text] == 0 && len(s.seen.lines) >= maxMessages {
+		text = "" // all further messages share one counter
 	}
 	s.seen.lines[text]++
 	n := s.seen.lines[text]
 	s.seen.mu.Unlock()
 
 	if n == 1 {
-		time.AfterFunc(sparseTime, func() { s.sum(text, r.Level) })
+		time.AfterFunc(rateWindow, func() { s.logSuppressed(text, r.Level) })
 	}
 
 	if n > Lines {
@@ -65,16 +65,16 @@ func (s *Handler) Handle(ctx context.Context, r slog.Record) error {
 	return s.Handler.Handle(ctx, r)
 }
 
-// sum says how many lines of a message were left out, and begins to count anew.
-func (s *Handler) sum(text string, level slog.Level) {
+// logSuppressed logs how many lines with a message were suppressed, and resets the message's count.
+func (s *Handler) logSuppressed(text string, level slog.Level) {
 	s.seen.mu.Lock()
-	left := s.seen.lines[text] - Lines
+	suppressed := s.seen.lines[text] - Lines
 	delete(s.seen.lines, text)
 	s.seen.mu.Unlock()
 
-	if left > 0 {
+	if suppressed > 0 {
 		r := slog.NewRecord(time.Now(), level, "lines of the log were left out", 0)
-		r.Add("like", text, "count", left)
+		r.Add("like", text, "count", suppressed)
 		_ = s.Handler.Handle(context.Background(), r)
 	}
 }

@@ -54,17 +54,17 @@ func TestTheLogIsBounded(t *testing.T) {
 			require.Equal(t, Lines, count("refused"))
 			require.Equal(t, 1, count("this silo serves"))
 
-			time.Sleep(sparseTime + time.Second)
+			time.Sleep(rateWindow + time.Second)
 			synctest.Wait()
 			require.Equal(t, 1, count("like=refused count=980"))
 			require.Equal(t, 1, count("left out"))
 		}
 
 		logged = ""
-		for i := range 100 * sparseTexts {
+		for i := range 100 * maxMessages {
 			log.Warn(fmt.Sprint("refused ", i))
 		}
 
-		require.Less(t, count("refused"), sparseTexts+Lines+1)
+		require.Less(t, count("refused"), maxMessages+Lines+1)
 	})
 }

@@ -8,8 +8,8 @@
 //
 // The gate verifies the bearer token of each request, finds the person in the [Roster], and asks the ledger when that person was
 // last revoked. It keeps no sessions, so any silo can answer any request. It accepts no cookie, and ignores the sender's address,
-// so another site or a proxy has nothing to borrow.
+// so another site or a proxy has no ambient authority to exploit.
 //
-// A reader is kept from changes twice. The gate refuses every method but GET and HEAD, and passes the rest to a dashboard that has
-// changes turned off.
+// Two layers keep a reader from making changes. The gate refuses every method except GET and HEAD, and passes the remaining
+// requests to a dashboard that has changes turned off.
 package staff

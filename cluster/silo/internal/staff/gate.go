@@ -25,7 +25,7 @@ type Identity struct {
 	SignedIn time.Time
 }
 
-// Login is a *login.Login, which a silo must not import.
+// Login is implemented by *login.Login, whose package a silo must not import.
 type Login interface {
 	http.Handler
 	Identify(*http.Request) (Identity, error)
@@ -33,7 +33,7 @@ type Login interface {
 
 // Revocations tells the gate about Silo.Revoke. A principal that was never revoked has the zero time.
 type Revocations interface {
-	// RevokedAt requires a majority.
+	// RevokedAt returns when the principal was last revoked. It requires a majority.
 	RevokedAt(ctx context.Context, principal string) (time.Time, error)
 	// LastKnownRevocation reads this silo's replica, which may be behind.
 	LastKnownRevocation(principal string) time.Time
@@ -41,18 +41,18 @@ type Revocations interface {
 	OnRevoke(principal string, end func()) (stop func())
 }
 
-// Config is what the handler depends on.
+// Config holds the dependencies of the handler.
 type Config struct {
 	Roster Roster
 	Login  Login
 	Log    *slog.Logger
-	// Revocations returns those of the silo's present incarnation, or says why there is none.
+	// Revocations returns the Revocations of the silo's current incarnation, or an error if there is no incarnation.
 	Revocations func() (Revocations, error)
 	// ForReaders and ForEditors serve the dashboard at /live/, without and with changes.
 	ForReaders, ForEditors http.Handler
 }
 
-// New returns the handler of the staff's host.
+// New returns the HTTP handler for the host name that the staff uses.
 func New(c Config) http.Handler {
 	paths := http.NewServeMux()
 	for path, file := range live.StaffFiles() {
@@ -71,11 +71,11 @@ const (
 	// sessionPath tells the page who has signed in. The page polls it, and closes its views when it is refused.
 	sessionPath = "/session"
 
-	// These bound the wait for the ledger.
+	// These timeouts bound the wait for the ledger.
 	ledgerTimeout, overviewTimeout = 10 * time.Second, time.Second
 )
 
-// overviewPaths show no stored values, and also answer without a majority, which is when operators need them most.
+// overviewPaths show no stored values, and also answer without a majority, which is when administrators need them most.
 var overviewPaths = []string{sessionPath, "/state.json", "/api/config", "/api/history", "/api/graph"}
 
 // downloadPaths are the reads that are logged.
@@ -85,7 +85,7 @@ var errRevoked = errors.New("your sign-in has been revoked. Sign in again")
 
 type gate struct{ Config }
 
-// serve is the only way from the staff's host to the dashboard.
+// serve is the only entry point from the staff's host to the dashboard.
 func (g gate) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 
@@ -99,7 +99,7 @@ func (g gate) serve(w http.ResponseWriter, r *http.Request) {
 	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
 	case granted == noAccess:
-		http.Error(w, notStaff(person), http.StatusForbidden)
+		http.Error(w, notStaffMessage(person), http.StatusForbidden)
 		return
 	case granted == readAccess && !isRead:
 		http.Error(w, ReadOnly, http.StatusForbidden)
@@ -112,7 +112,8 @@ func (g gate) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	// Revoke stores its time first, and notifies the silos afterwards. Subscribing before the check therefore misses none.
+	// Revoke stores its time first, and notifies the silos afterwards. Subscribing before the check therefore misses no
+	// revocation.
 	ctx, cancel := context.WithCancelCause(context.WithValue(r.Context(), identityKey{}, person))
 	defer cancel(nil)
 	stop := revocations.OnRevoke(person.Principal, func() { cancel(errRevoked) })
@@ -174,8 +175,8 @@ func (g gate) route(w http.ResponseWriter, r *http.Request, person Identity, gra
 	}
 }
 
-// longestLogged bounds each text in the log.
-const longestLogged = 1024
+// maxLoggedLength is the maximum length of each string in the log.
+const maxLoggedLength = 1024
 
 func (g gate) logDownload(r *http.Request) {
 	principal, details := Author(r)
@@ -183,14 +184,14 @@ func (g gate) logDownload(r *http.Request) {
 
 	var attrs []any
 	for _, text := range append([]string{"kind", query.Get("kind"), "key", query.Get("key"), "principal", principal, "from", r.RemoteAddr}, details...) {
-		attrs = append(attrs, wire.Cut(text, longestLogged))
+		attrs = append(attrs, wire.Cut(text, maxLoggedLength))
 	}
 	g.Log.InfoContext(sparse.Always(r.Context()), "a member of staff requests a download from the dashboard", attrs...)
 }
 
 type identityKey struct{}
 
-// Author returns who has sent a request that has passed the gate. The details are pairs of names and texts for the log.
+// Author returns who has sent a request that has passed the gate. The details are key-value pairs for the log.
 func Author(r *http.Request) (principal string, details []string) {
 	person, _ := r.Context().Value(identityKey{}).(Identity)
 	return person.Principal, []string{"name", person.Claims.Name, "email", person.Claims.Email}
@@ -200,8 +201,9 @@ func nameOf(person Identity) string {
 	return cmp.Or(person.Claims.Email, person.Claims.Name, person.Principal)
 }
 
-// notStaff repeats what the person's own token says, so that an administrator sees what is missing. It does not reveal the roster.
-func notStaff(person Identity) string {
+// notStaffMessage returns a message that repeats what the person's own token says, so that an administrator sees what is missing.
+// It does not reveal the roster.
+func notStaffMessage(person Identity) string {
 	return fmt.Sprintf("Your account may not use the dashboard. Ask an administrator to add you to its readers or editors, and sign in again. "+
 		"Your principal is %s, your verified e-mail address is %s, and your roles are: %s",
 		person.Principal, cmp.Or(person.Claims.Email, "missing"), cmp.Or(strings.Join(person.Claims.Roles, ", "), "none"))

@@ -104,7 +104,8 @@ func (r Roster) hasDomainOf(email string) bool {
 	})
 }
 
-// lowerASCII leaves other letters alone. Unicode case folding would equate different addresses: it maps the Kelvin sign to k.
+// lowerASCII converts only ASCII letters to lower case. Unicode case folding would equate different addresses: it maps the Kelvin
+// sign to k.
 func lowerASCII(text string) string {
 	lower := []byte(text)
 	for i, c := range lower {

@@ -7,7 +7,7 @@ import (
 	"net/http"
 )
 
-// revocableWriter passes nothing on once its request has been revoked, even if the route ignores the request's context.
+// revocableWriter writes nothing more once its request has been revoked, even if the route ignores the request's context.
 type revocableWriter struct {
 	http.ResponseWriter
 	ctx context.Context

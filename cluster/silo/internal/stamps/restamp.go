@@ -7,31 +7,32 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file rewrites the operations of one transaction on one variable.
+// This file rewrites the operations of one transaction on one variable. A draft is such an operation, as a replica has prepared
+// it.
 
 // restamping and admitting are implemented by the types of package variable. Only registers and maps implement restamping.
 type (
-	restamping interface {
+	restamper interface {
 		Restamp(ops [][]byte, at int64) error
 	}
-	admitting interface {
+	admitter interface {
 		Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
 	}
 )
 
-// admit compares a prepared operation with a state, and returns it as s has changed it.
+// admit compares a prepared operation with a state, and returns the operation as modified according to s.
 func admit(state wire.Object, op []byte, s *crdt.Stamps) ([]byte, error) {
-	o, ok := state.(admitting)
+	o, ok := state.(admitter)
 	if !ok {
 		return op, nil
 	}
 	return o.Admit(op, &crdt.Admission{Handed: true, Stamps: s})
 }
 
-// restamp gives the last write to each register and key the timestamp at, and replaces the operations in the slice. The earlier
-// writes keep their timestamps. If they got the same one, the ledger would raise the last write above it.
+// restamp sets the timestamp of the last write to each register and key to at, and replaces the operations in the slice. The
+// earlier writes keep their timestamps. If they had the same timestamp, the ledger would raise the last write above it.
 func restamp(lattice wire.Lattice, ops [][]byte, at int64) error {
-	if l, ok := lattice.(restamping); ok {
+	if l, ok := lattice.(restamper); ok {
 		return l.Restamp(ops, at)
 	}
 
@@ -52,7 +53,7 @@ func restampDrafts(lattice wire.Lattice, drafts [][]byte, at int64) (err error) 
 			return err
 		}
 
-		// Each trial has an actor of its own, which no replica has, so that the dots of two deltas differ.
+		// Each simulated effect uses its own actor, which no replica has, so that the dots of two deltas differ.
 		delta, _, err := lattice.Effect(crdt.FirstOverlay+crdt.Actor(i), nil, draft)
 		if err == nil && len(delta) > 0 {
 			_, err = later.Join(delta)
@@ -66,8 +67,8 @@ func restampDrafts(lattice wire.Lattice, drafts [][]byte, at int64) (err error) 
 	return nil
 }
 
-// renameDrafts keeps the references between drafts valid. A draft that removes what an earlier one has added names that one by a
-// hash of its bytes (wire.ChangeNames), and these have changed.
+// renameDrafts keeps the references between drafts valid. A draft that removes what an earlier draft has added refers to that
+// draft by a hash of its bytes (wire.ChangeNames), and restamping has changed those bytes.
 func renameDrafts(lattice wire.Lattice, original, drafts [][]byte) (err error) {
 	var oldNames, newNames wire.ChangeNames
 	empty := lattice.New()

@@ -42,12 +42,12 @@ type batch struct {
 
 // unapplied is what the entries that were visited so far will do to one variable.
 type unapplied struct {
-	newest   int64       // no write of their decisions gets a greater timestamp
+	newest   int64       // an upper bound on the timestamps of the writes in their decisions
 	imported [][]byte    // deltas of other regions that are not joined into state yet
 	state    wire.Object // nil until a transaction needs it
 }
 
-func (b *batch) of(variable wire.ID) *unapplied {
+func (b *batch) unappliedFor(variable wire.ID) *unapplied {
 	u := b.unapplied[variable]
 	if u == nil {
 		u = &unapplied{}
@@ -57,7 +57,7 @@ func (b *batch) of(variable wire.ID) *unapplied {
 	return u
 }
 
-// amend rewrites the transactions in the entries from first on, and says whether there was one.
+// amend rewrites the transactions in the entries from index first onwards, and reports whether there was one.
 func (b *batch) amend(entries [][]byte, first int) (changed bool) {
 	for i, entry := range entries {
 		if p := commit.PreviewOf(entry, b.global); !p.Imports && !p.Operates {
@@ -67,14 +67,14 @@ func (b *batch) amend(entries [][]byte, first int) (changed bool) {
 		commands, _ := commit.DecodeEntry(entry) // the ledger refuses an entry that cannot be decoded
 		rewritten := false
 		for _, c := range commands {
-			if in, ok := c.(commit.Import); ok {
-				b.noteImport(in)
+			if imported, ok := c.(commit.Import); ok {
+				b.noteImport(imported)
 				continue
 			}
 
-			// An operation that cannot be read stays as it is. The ledger refuses it, and tells its sender why.
+			// An operation that cannot be read stays as it is. The ledger refuses it, and reports the reason to its sender.
 			d := commit.ShareOf(c)
-			if done, err := b.stamp(d.Ops, i >= first && d.Late); done && err == nil {
+			if stamped, err := b.stamp(d.Ops, i >= first && d.Late); stamped && err == nil {
 				rewritten = true
 			}
 		}
@@ -93,22 +93,23 @@ func (b *batch) noteImport(in commit.Import) {
 	for _, e := range in.Entries {
 		for _, c := range e.Changes {
 			if len(c.Delta) > 0 {
-				u := b.of(c.Variable)
+				u := b.unappliedFor(c.Variable)
 				u.imported = append(u.imported, c.Delta)
 			}
 		}
 	}
 }
 
-var errPanics = errors.New("an operation makes its type panic")
+var errPanicked = errors.New("an operation makes its type panic")
 
-// stamp notes which timestamps the operations of one decision can get. If rewrite is set and they have several last-writer-wins
-// writes, it also gives these one timestamp, and returns true. After an error the operations are as they were.
+// stamp records which timestamps the operations of one decision can get. If rewrite is set and the operations contain several
+// last-writer-wins writes, it also gives those writes one timestamp, and returns true. After an error, the operations are
+// unchanged.
 func (b *batch) stamp(ops []commit.Operation, rewrite bool) (done bool, err error) {
 	defer func() {
-		if recover() != nil { // a type of the application must not end the leader
+		if recover() != nil { // a panic in an application's type must not crash the leader
 			done = false
-			err = errPanics
+			err = errPanicked
 		}
 	}()
 
@@ -127,26 +128,26 @@ func (b *batch) stamp(ops []commit.Operation, rewrite bool) (done bool, err erro
 		}
 	}
 
-	// The ledger raises a write to at most one above the write before it. So at is above all writes that a later one of this
-	// transaction replaces. Only an update of a record that the transaction has created is raised above at.
+	// The ledger raises a write to at most one above the preceding write. So timestamp is greater than that of every write that a
+	// later write of this transaction replaces. Only an update of a record that the transaction has created is raised above it.
 	if newest >= math.MaxInt64-writes-2 {
-		return false, nil // no such timestamp is left
+		return false, nil // the timestamp would overflow
 	}
 
-	at := newest + writes
+	timestamp := newest + writes
 	for variable := range stamped {
-		b.of(variable).newest = at + 1
+		b.unappliedFor(variable).newest = timestamp + 1
 	}
 
 	if !rewrite || writes < 2 {
 		return false, nil
 	}
 
-	return true, b.restamp(ops, stamped, at)
+	return true, b.restamp(ops, stamped, timestamp)
 }
 
-// visit counts the last-writer-wins writes of an operation on a global variable. It also finds a timestamp that is at least as
-// great as theirs, and as those of the writes that the ledger will compare them with.
+// visit counts the last-writer-wins writes of an operation on a global variable. It also finds an upper bound on their
+// timestamps, and on the timestamps of the writes that the ledger will compare them with.
 func (b *batch) visit(o commit.Operation) (found crdt.Stamps, err error) {
 	lattice := b.global[o.Variable.Kind()]
 	if lattice == nil {
@@ -156,10 +157,10 @@ func (b *batch) visit(o commit.Operation) (found crdt.Stamps, err error) {
 		return found, err
 	}
 
-	u := b.of(o.Variable)
-	held := crdt.Stamps{Newest: u.newest}
+	u := b.unappliedFor(o.Variable)
+	existing := crdt.Stamps{Newest: u.newest}
 	compare := func(state wire.Object) error {
-		_, err := admit(state, o.Op, &held)
+		_, err := admit(state, o.Op, &existing)
 		return err
 	}
 
@@ -168,11 +169,11 @@ func (b *batch) visit(o commit.Operation) (found crdt.Stamps, err error) {
 	}
 
 	err = errors.Join(err, b.ledger.Recent(o.Variable, compare))
-	found.Newest = max(found.Newest, held.Newest)
+	found.Newest = max(found.Newest, existing.Newest)
 	return found, err
 }
 
-// joinImported brings state up to date, and says whether there is one.
+// joinImported joins the imported deltas into state, and reports whether there is a state.
 func (u *unapplied) joinImported(lattice wire.Lattice) bool {
 	for _, delta := range u.imported {
 		if u.state == nil {
@@ -185,25 +186,25 @@ func (u *unapplied) joinImported(lattice wire.Lattice) bool {
 	return u.state != nil
 }
 
-// restamp gives the timestamp at to the writes of some variables.
+// restamp sets the timestamp of the writes to the given variables to at.
 func (b *batch) restamp(ops []commit.Operation, variables map[wire.ID]bool, at int64) error {
-	each := make(map[wire.ID][][]byte, len(variables))
+	byVariable := make(map[wire.ID][][]byte, len(variables))
 	for _, o := range ops {
 		if variables[o.Variable] {
-			each[o.Variable] = append(each[o.Variable], o.Op)
+			byVariable[o.Variable] = append(byVariable[o.Variable], o.Op)
 		}
 	}
 
-	for variable, its := range each {
-		if err := restamp(b.global[variable.Kind()], its, at); err != nil {
+	for variable, variableOps := range byVariable {
+		if err := restamp(b.global[variable.Kind()], variableOps, at); err != nil {
 			return err
 		}
 	}
 
 	for i, o := range ops {
-		if rest := each[o.Variable]; len(rest) > 0 {
+		if rest := byVariable[o.Variable]; len(rest) > 0 {
 			ops[i].Op = rest[0]
-			each[o.Variable] = rest[1:]
+			byVariable[o.Variable] = rest[1:]
 		}
 	}
 

@@ -26,52 +26,52 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Delete runs on any silo, and has four steps. First, the leader of each ledger waits until the events that blocks have
-// committed for the key are published. Second, the provider deletes the key's events. Third, all silos tell their
-// subscribers, which may have some in memory. Last, the dead letters of those events are dropped. Answer is each silo's part
-// of the first and the third.
+// Delete runs on any silo, and has four steps. First, the leader of each ledger waits until the events that transactions have
+// committed for the key are published. Second, the provider deletes the key's events. Third, all silos notify their subscribers,
+// which may have some of the events in memory. Last, the dead letters of those events are dropped. Answer is each silo's part of
+// the first and third steps.
 
-// askWithin bounds one round of requests. A silo may die meanwhile.
-const askWithin = 10 * time.Second
+// roundTimeout bounds one round of requests, because a silo may die during the round.
+const roundTimeout = 10 * time.Second
 
-// Deletions deletes the events of keys. It follows their way, so that none slips past it: the ledgers, the log, the memory of
-// subscribers, and the dead letters. It keeps no record, which would name the key.
+// Deletions deletes the events of keys. It follows the path that events take, so that no event escapes: the ledgers, the log, the
+// memory of subscribers, and the dead letters. It keeps no record of a deletion, because a record would contain the key.
 type Deletions struct {
-	of      *Streams
-	ledgers *ledgers.Set
-	leaders *ledgers.Leaders
-	letters func() *deadletter.Store
-	keeping chan struct{} // one: a lock, held while the letter of an event is written
+	owner       *Streams
+	ledgers     *ledgers.Set
+	leaders     *ledgers.Leaders
+	deadLetters func() *deadletter.Store
+	letterLock  chan struct{} // capacity 1: a lock that is held while an event's dead letter is written
 
-	// lately has when events were last deleted, by a hash of their key.
-	lately [256]atomic.Pointer[time.Time]
+	// lastDeleted holds when events were last deleted, indexed by a hash of their key.
+	lastDeleted [256]atomic.Pointer[time.Time]
 
-	mu       sync.Mutex // before those of watchers
+	mu       sync.Mutex // acquired before any lock that a watcher takes
 	watchers map[wire.EventQuery]map[*watcher]struct{}
 }
 
-// embedded is a log whose servers run in the silos.
-type embedded interface {
+// embeddedDeleter is an event log whose servers run inside the silos.
+type embeddedDeleter interface {
 	BeforeDelete() error
 	AfterDelete(context.Context) error
 }
 
 type watcher = func(key string, upTo uint64)
 
-// NewDeletions starts nothing. Letters is first called when the silo serves.
-func (s *Streams) NewDeletions(set *ledgers.Set, leaders *ledgers.Leaders, letters func() *deadletter.Store) *Deletions {
+// NewDeletions returns the Deletions of an incarnation. It starts nothing. deadLetters is first called once the silo is serving.
+func (s *Streams) NewDeletions(set *ledgers.Set, leaders *ledgers.Leaders, deadLetters func() *deadletter.Store) *Deletions {
 	return &Deletions{
-		of: s, ledgers: set, leaders: leaders, letters: letters, keeping: make(chan struct{}, 1),
+		owner: s, ledgers: set, leaders: leaders, deadLetters: deadLetters, letterLock: make(chan struct{}, 1),
 		watchers: map[wire.EventQuery]map[*watcher]struct{}{},
 	}
 }
 
-// Possible says why no events can be deleted, or returns nil.
+// Possible returns nil if events can be deleted, and otherwise an error that explains why not.
 func (d *Deletions) Possible() error {
-	if _, ok := d.of.Events.(stream.Deleter); !ok {
+	if _, ok := d.owner.Events.(stream.Deleter); !ok {
 		return fmt.Errorf("the log of Config.Streams cannot delete events. Make it a stream.Deleter: %w", wire.ErrUnsupported)
 	}
-	if !d.of.notes.Blocks.Deletes() {
+	if !d.owner.notes.Blocks.Deletes() {
 		return fmt.Errorf("a silo has a release that cannot delete events. Finish the upgrade: %w", wire.ErrUnsupported)
 	}
 
@@ -79,43 +79,43 @@ func (d *Deletions) Possible() error {
 }
 
 // Delete implements stream.Deleter for the whole cluster.
-func (d *Deletions) Delete(ctx context.Context, from, key string) (done stream.Deleted, err error) {
+func (d *Deletions) Delete(ctx context.Context, streamName, key string) (deleted stream.Deleted, err error) {
 	if err := d.Possible(); err != nil {
-		return done, err
+		return deleted, err
 	}
 
-	order := records.DeleteEvents{Topic: records.Grain{Kind: from, Key: []byte(key)}}
-	if err := d.insist(ctx, order); err != nil {
-		return done, fmt.Errorf("waiting for the silos: %w", err)
+	request := records.DeleteEvents{Topic: records.Grain{Kind: streamName, Key: []byte(key)}}
+	if err := d.askAllWithRetry(ctx, request); err != nil {
+		return deleted, fmt.Errorf("waiting for the silos: %w", err)
 	}
 
-	done, err = d.of.Events.(stream.Deleter).Delete(ctx, from, key)
+	deleted, err = d.owner.Events.(stream.Deleter).Delete(ctx, streamName, key)
 	if err != nil {
-		return done, err
+		return deleted, err
 	}
 
-	order.Done = true
-	order.UpTo = done.UpTo
-	if err := d.insist(ctx, order); err != nil {
-		return done, fmt.Errorf("telling the subscribers: %w", err)
+	request.Done = true
+	request.UpTo = deleted.UpTo
+	if err := d.askAllWithRetry(ctx, request); err != nil {
+		return deleted, fmt.Errorf("telling the subscribers: %w", err)
 	}
 
-	return done, d.letters().DropEvents(ctx, wire.NewID(from, key), done.UpTo)
+	return deleted, d.deadLetters().DropEvents(ctx, wire.NewID(streamName, key), deleted.UpTo)
 }
 
-// insist asks all silos until all have answered.
-func (d *Deletions) insist(ctx context.Context, order records.DeleteEvents) (cause error) {
-	for try := 0; d.of.Life.Err() == nil; try++ {
-		err := d.askAll(ctx, order)
+// askAllWithRetry sends a request to all silos, and retries until all have answered.
+func (d *Deletions) askAllWithRetry(ctx context.Context, request records.DeleteEvents) (cause error) {
+	for attempt := 0; d.owner.Life.Err() == nil; attempt++ {
+		err := d.askAll(ctx, request)
 		if err == nil {
 			return nil
 		}
 
-		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
+		if cause == nil || ctx.Err() == nil { // the previous error is more informative than the expiry of ctx
 			cause = err
 		}
 
-		if !backoff.Sleep(ctx, backoff.Doubled(50*time.Millisecond, try, time.Second)) {
+		if !backoff.Sleep(ctx, backoff.Doubled(50*time.Millisecond, attempt, time.Second)) {
 			return fmt.Errorf("%s. See siloctl status, and delete again: %w", wire.WithoutFate(cause.Error()), ctx.Err())
 		}
 	}
@@ -123,26 +123,26 @@ func (d *Deletions) insist(ctx context.Context, order records.DeleteEvents) (cau
 	return errors.New("this incarnation of the silo has ended. Delete again")
 }
 
-// askAll sends an order to all living silos once. Before the deletion, each answers with the ledgers that it leads and has
-// waited for, and no ledger may be missing.
-func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// askAll sends a request to all live silos once. In the step before the deletion, each silo answers with the ledgers that it
+// leads and has waited for, and the answers must cover every ledger.
+func (d *Deletions) askAll(ctx context.Context, request records.DeleteEvents) error {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 
 	if err := d.leaders.CatchUpWithMembers(ctx); err != nil {
 		return err
 	}
 
-	members := d.of.Membership.Standing().Table().Living()
+	members := d.owner.Membership.Standing().Table().Living()
 	awaited := make([][]int, len(members))
-	asking, ctx := errgroup.WithContext(ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	for i, m := range members {
-		asking.Go(func() (err error) {
-			if m.State == view.Joining { // it has no slots
+		group.Go(func() (err error) {
+			if m.State == view.Joining { // a joining silo has no slots
 				return nil
 			}
 
-			awaited[i], err = d.ask(ctx, m.ID, order)
+			awaited[i], err = d.ask(ctx, m.ID, request)
 			if err != nil {
 				return fmt.Errorf("silo %s: %w", m.Addr, err)
 			}
@@ -151,7 +151,7 @@ func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) erro
 		})
 	}
 
-	if err := asking.Wait(); err != nil || order.Done {
+	if err := group.Wait(); err != nil || request.Done {
 		return err
 	}
 
@@ -165,14 +165,14 @@ func (d *Deletions) askAll(ctx context.Context, order records.DeleteEvents) erro
 	return nil
 }
 
-func (d *Deletions) ask(ctx context.Context, silo view.SiloID, order records.DeleteEvents) (awaited []int, _ error) {
-	if silo == d.of.Self.ID {
-		return d.Answer(ctx, order)
+func (d *Deletions) ask(ctx context.Context, silo view.SiloID, deletion records.DeleteEvents) (awaited []int, _ error) {
+	if silo == d.owner.Self.ID {
+		return d.Answer(ctx, deletion)
 	}
 
-	request, _ := json.Marshal(records.Request{Events: &order}) // numbers and texts
+	request, _ := json.Marshal(records.Request{Events: &deletion}) // cannot fail: only numbers and strings
 	var reply records.Reply
-	b, err := d.of.Self.Peers.With(link.ServiceRecords).Request(ctx, silo, request)
+	b, err := d.owner.Self.Peers.With(link.ServiceRecords).Request(ctx, silo, request)
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}
@@ -183,53 +183,53 @@ func (d *Deletions) ask(ctx context.Context, silo view.SiloID, order records.Del
 	return reply.Awaited, err
 }
 
-// Answer does this silo's part of a deletion. Without order.Done, it waits for the ledgers that it leads, and returns their
-// numbers. With Done, the log has deleted the key's events up to the position order.UpTo. The silo then tells its
-// subscribers, and waits until no dead letter of theirs is still being written.
-func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awaited []int, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin-time.Second) // so that the asker learns why
+// Answer performs this silo's part of a deletion. If request.Done is false, it waits for the ledgers that this silo leads, and
+// returns their numbers. If Done is true, the log has deleted the key's events up to the position request.UpTo. The silo then
+// notifies its subscribers, and waits until none of their dead letters is still being written.
+func (d *Deletions) Answer(ctx context.Context, request records.DeleteEvents) (awaited []int, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout-time.Second) // time out first, so that the requester learns the cause
 	defer cancel()
 
-	topic := wire.NewID(order.Topic.Kind, string(order.Topic.Key))
-	server, inSilo := d.of.Events.(embedded)
-	if order.Done {
-		d.tell(topic, order.UpTo)
-		if inSilo {
+	topic := wire.NewID(request.Topic.Kind, string(request.Topic.Key))
+	server, isEmbedded := d.owner.Events.(embeddedDeleter)
+	if request.Done {
+		d.notifyWatchers(topic, request.UpTo)
+		if isEmbedded {
 			if err := server.AfterDelete(ctx); err != nil {
 				return nil, err
 			}
 		}
 
-		return nil, d.alone(ctx, func() error { return d.letters().Settle(ctx) }) // a letter may be on its way
+		return nil, d.withLetterLock(ctx, func() error { return d.deadLetters().Settle(ctx) }) // a dead letter may still be in flight
 	}
 
 	for _, r := range d.ledgers.All() {
 		if !r.Group.IsLeader() {
 			continue
 		}
-		if err := d.awaitBlocks(ctx, r, topic); err != nil {
+		if err := d.awaitCommittedEvents(ctx, r, topic); err != nil {
 			return nil, err
 		}
 
 		awaited = append(awaited, r.Number)
 	}
 
-	if inSilo {
+	if isEmbedded {
 		return awaited, server.BeforeDelete()
 	}
 
 	return awaited, nil
 }
 
-// awaitBlocks waits until the events of a topic that blocks have committed in a ledger so far have left it. The ledger keeps
-// them as durable calls until they are published.
-func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic wire.ID) error {
-	pos, err := d.of.notes.Blocks.Position(ctx, r.Number)
+// awaitCommittedEvents waits until the events of a topic that transactions have committed in a ledger so far have left that
+// ledger. The ledger keeps them as durable calls until they are published.
+func (d *Deletions) awaitCommittedEvents(ctx context.Context, r *ledgers.Replica, topic wire.ID) error {
+	pos, err := d.owner.notes.Blocks.Position(ctx, r.Number)
 	if err == nil {
 		err = r.Group.WaitApplied(ctx, pos)
 	}
 	if err == nil {
-		// A block over several ledgers may have committed in another, and be only prepared here.
+		// A transaction that spans several ledgers may have committed in another ledger, and be only prepared in this one.
 		err = r.Ledger.AwaitPrepared(ctx)
 	}
 	if err == nil && r.Number != 0 {
@@ -248,11 +248,11 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 
 	// A grain of any kind may have published the events.
 	kinds := map[string]bool{}
-	for kind := range known.Kinds { // their silos may be away
+	for kind := range known.Kinds { // the silos that have these kinds may be down
 		kinds[kind] = true
 	}
 
-	for _, m := range d.of.Self.Views.Current().Members {
+	for _, m := range d.owner.Self.Views.Current().Members {
 		for _, kind := range m.Kinds {
 			kinds[kind] = true
 		}
@@ -261,7 +261,7 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 	return reminder.AwaitCalls(ctx, r.Ledger, maps.Keys(kinds), topic)
 }
 
-// WatchDeletions has f told of each deletion in the key or the part that a query selects, one at a time.
+// WatchDeletions calls f for each deletion in the key or the part that a query selects. The calls are made one at a time.
 func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -282,20 +282,21 @@ func (d *Deletions) WatchDeletions(q wire.EventQuery, f watcher) (cancel func())
 	}
 }
 
-// DeletedLately says whether a series of a key's events may have been sent before they were deleted. It may err towards yes.
+// DeletedLately reports whether a series of a key's events may have been sent before they were deleted. False positives are
+// possible.
 func (d *Deletions) DeletedLately(key string) bool {
-	at := d.lastOf(key).Load()
-	return at != nil && time.Since(*at) < time.Minute // a try looks for a silo for half as long
+	deletedAt := d.lastDeletion(key).Load()
+	return deletedAt != nil && time.Since(*deletedAt) < time.Minute // a delivery attempt looks for a silo for half as long
 }
 
 var keySeed = maphash.MakeSeed()
 
-func (d *Deletions) lastOf(key string) *atomic.Pointer[time.Time] {
-	return &d.lately[maphash.String(keySeed, key)%uint64(len(d.lately))]
+func (d *Deletions) lastDeletion(key string) *atomic.Pointer[time.Time] {
+	return &d.lastDeleted[maphash.String(keySeed, key)%uint64(len(d.lastDeleted))]
 }
 
-func (d *Deletions) tell(topic wire.ID, upTo uint64) {
-	d.lastOf(topic.Key()).Store(new(time.Now()))
+func (d *Deletions) notifyWatchers(topic wire.ID, upTo uint64) {
+	d.lastDeletion(topic.Key()).Store(new(time.Now()))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -306,24 +307,24 @@ func (d *Deletions) tell(topic wire.ID, upTo uint64) {
 	}
 }
 
-// GiveUp keeps the letter of an event that was not deleted. It checks and writes under the lock keeping, which Answer takes
-// after it has told the subscribers. So either deleted sees the deletion, or the letter is stored before Delete drops the
-// letters.
+// GiveUp stores the dead letter of an event, unless the event was deleted. It checks and writes while holding letterLock, which
+// Answer takes after it has notified the subscribers. So either the deleted function sees the deletion, or the dead letter is
+// stored before Delete drops the dead letters.
 func (d *Deletions) GiveUp(ctx context.Context, l wire.Letter, deleted func() bool) error {
-	return d.alone(ctx, func() error {
+	return d.withLetterLock(ctx, func() error {
 		if deleted() {
 			return nil
 		}
-		return d.letters().Keep(ctx, l)
+		return d.deadLetters().Keep(ctx, l)
 	})
 }
 
-// alone calls do under the lock keeping, unless ctx ends first.
-func (d *Deletions) alone(ctx context.Context, do func() error) error {
+// withLetterLock calls fn while holding letterLock, unless ctx ends first.
+func (d *Deletions) withLetterLock(ctx context.Context, fn func() error) error {
 	select {
-	case d.keeping <- struct{}{}:
-		defer func() { <-d.keeping }()
-		return do()
+	case d.letterLock <- struct{}{}:
+		defer func() { <-d.letterLock }()
+		return fn()
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for another dead letter: %w", context.Cause(ctx))
 	}

@@ -1,4 +1,4 @@
-// Package streams opens the log of events for an incarnation, and delivers events to grains.
+// Package streams opens the event log for an incarnation, and delivers events to grains.
 //
 // Package hosts calls [Open], which opens the provider of silo.Config.Streams. [Streams.Serve] wraps the provider's log for
 // grains (log.go), and [Streams.Deliver] starts the subscriptions. [Deletions] deletes the events of a key in the whole
@@ -7,13 +7,13 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - The log is the provider's log of events, a wire.EventLog, unless it is called that of a ledger.
-//   - A topic is a stream with one key. A part is one of the partitions among which a stream's keys are divided.
+//   - The log is the provider's event log, a wire.EventLog, unless it is called the log of a ledger.
+//   - A topic is a stream together with one key. A part is one of the partitions among which a stream's keys are divided.
 //   - Notes are small records in the ledger, in which providers and subscriptions keep their progress.
-//   - A letter is a dead letter: here, an event whose delivery was given up.
-//   - A position is the number of an event in its stream. A mark is an element of a read that is no event: wire.MarkPassed
-//     says that the query has no more events up to its position.
-//   - A series is several events of one key that travel to a grain in one call.
+//   - A dead letter (wire.Letter) is, in this package, an event whose delivery was abandoned.
+//   - A position is the number of an event in its stream. A mark is an element of a read that is not an event: wire.MarkPassed
+//     means that the query has no more events up to its position.
+//   - A series is a batch of events with the same key that travels to a grain in one call.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package streams

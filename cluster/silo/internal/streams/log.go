@@ -13,90 +13,92 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file wraps the provider's log for the grains of this silo. Append checks the size of an event, and counts successes
-// and failures for each stream. A failure is a trouble until a publish succeeds, or until watch finds that the stream has
-// recovered.
+// This file wraps the provider's log for the grains of this silo. Append checks the size of an event, and counts successes and
+// failures for each stream. A failure raises a health warning, which lasts until a publish succeeds, or until watch finds that
+// the stream has recovered.
 
-// eventService is the provider's log as grains use it. It checks the silo's limit and counts, on every path.
+// eventService is the provider's log as grains use it. On every path it enforces the silo's size limit and counts the publishes.
 type eventService struct {
 	wire.EventLog
 	*Deletions
-	of            *Streams
-	streams       map[string]*publishing // it does not change
+	owner         *Streams
+	streams       map[string]*publishStats // immutable after construction
 	subscriptions wire.Subscriptions
-	failure       chan struct{} // one: that a publish has failed is enough
+	failureSignal chan struct{} // capacity 1: signals that at least one publish has failed
 }
 
-// publishing is what became of the events of one stream.
-type publishing struct {
-	stored, failed atomic.Int64
-	noted          atomic.Int64 // failures that were not the caller's
-	failing        wire.Failing
-	asked          *answer // the first answer since the last failure; only watch uses it
+// publishStats tracks the outcomes of the publishes to one stream.
+type publishStats struct {
+	stored, failed   atomic.Int64
+	providerFailures atomic.Int64 // failures that were not the caller's fault
+	failing          wire.Failing
+	baseline         *probeResult // the first probe result since the last failure; only watch uses it
 }
 
-// answer is what a stream says when it is asked for its last position.
-type answer struct {
-	given  bool
-	last   uint64
-	at     time.Time
-	failed int64 // publishes until then
+// probeResult is the result of asking a stream for its last position.
+type probeResult struct {
+	answered     bool
+	lastPosition uint64
+	at           time.Time
+	failures     int64 // the stream's count of failures at that time
 }
 
-// recovered takes the next answer, and says whether it ends the failure. It does if the stream was silent, and answers
-// again. A stream that has always answered may still refuse events, so an answer alone proves nothing. But a short outage
-// shows only in publishes that time out. It is over when none has timed out for a while, and the stream grows.
-func (p *publishing) recovered(now answer) bool {
-	now.at, now.failed = time.Now(), p.noted.Load()
+// recovered processes the next probe result, and reports whether the stream has recovered. A stream has recovered if it was
+// unresponsive and now answers again. A stream that has always answered may still refuse events, so an answer alone proves
+// nothing. However, a short outage shows up only as publishes that time out. Such an outage is over when no publish has timed out
+// for a while, and the stream has grown.
+func (p *publishStats) recovered(current probeResult) bool {
+	current.at, current.failures = time.Now(), p.providerFailures.Load()
 
-	// If the stream has begun or ceased to answer, or another publish has failed, the comparison begins anew.
-	before := p.asked
-	if before == nil || before.given != now.given || before.failed != now.failed {
-		p.asked = &now
-		return before != nil && !before.given && now.given
+	// If the stream has started or stopped answering, or another publish has failed, this result becomes the new baseline.
+	previous := p.baseline
+	if previous == nil || previous.answered != current.answered || previous.failures != current.failures {
+		p.baseline = &current
+		return previous != nil && !previous.answered && current.answered
 	}
 
-	hasGrown, timedOut := now.last > before.last, errors.Is(p.failing.Err(), context.DeadlineExceeded)
-	return hasGrown && timedOut && now.at.Sub(before.at) >= timedOutLately
+	hasGrown, timedOut := current.lastPosition > previous.lastPosition, errors.Is(p.failing.Err(), context.DeadlineExceeded)
+	return hasGrown && timedOut && current.at.Sub(previous.at) >= timeoutFailureTTL
 }
 
 const (
-	// failedLately is for how long a stream counts as failing when nobody publishes again, although it answers.
-	failedLately = 2 * time.Minute
-	// timedOutLately is the same for a stream that takes the events of others. It is longer than the usual deadline of a call.
-	timedOutLately = 35 * time.Second
-	// askFailingEvery is how often a stream that fails is asked, and how long it may take to answer.
-	askFailingEvery = 2 * time.Second
+	// failureTTL is how long a stream that answers still counts as failing, if nobody publishes to it again.
+	failureTTL = 2 * time.Minute
+	// timeoutFailureTTL is the same for a stream whose publishes timed out, but which accepts events from other publishers. It is
+	// longer than the usual deadline of a call.
+	timeoutFailureTTL = 35 * time.Second
+	// probeInterval is how often a failing stream is probed, and also the timeout of a probe.
+	probeInterval = 2 * time.Second
 )
 
 func (s *Streams) newEventService(d *Deletions) *eventService {
-	e := &eventService{EventLog: s.Events, of: s, Deletions: d, streams: map[string]*publishing{}, failure: make(chan struct{}, 1)}
+	e := &eventService{EventLog: s.Events, owner: s, Deletions: d, streams: map[string]*publishStats{}, failureSignal: make(chan struct{}, 1)}
 	for name, k := range s.Kinds {
 		if k.Events() != nil {
-			e.streams[name] = &publishing{}
+			e.streams[name] = &publishStats{}
 		}
 	}
 
 	return e
 }
 
-// PinPart delays the move of a part's slot until release is called. A seal calls leave.
+// PinPart delays the move of a part's slot until release is called. leave is called when the slot is sealed for a move.
 func (s *eventService) PinPart(part wire.ID, leave func(), busy func() bool) (release func()) {
-	g, _ := s.of.Membership.Standing().Holds(part)
-	return s.of.Pin(g, leave, busy)
+	g, _ := s.owner.Membership.Standing().Holds(part)
+	return s.owner.Pin(g, leave, busy)
 }
 
-// WatchSilos returns a function that says whether a grain has lost its silo since.
+// WatchSilos returns a function that reports whether a grain has lost its silo since WatchSilos was called.
 func (s *eventService) WatchSilos(ctx context.Context) func(wire.ID) bool {
-	before := s.of.Self.Views.Current()
-	return func(id wire.ID) bool { return s.of.LostSilo(ctx, id, before) }
+	before := s.owner.Self.Views.Current()
+	return func(id wire.ID) bool { return s.owner.LostSilo(ctx, id, before) }
 }
 
 // Check implements wire.EventChecker.
 func (s *eventService) Check(stream string, e wire.Event) error {
-	if most := s.MaxMessage(); len(e.Data) > most {
+	if limit := s.MaxMessage(); len(e.Data) > limit {
 		return fmt.Errorf("the event has %d bytes, and the limit is %d. Publish less at a time, or raise Config.MaxMessage: %w",
-			len(e.Data), most, wire.ErrTooLarge)
+			len(e.Data), limit, wire.ErrTooLarge)
 	}
 	if log, ok := s.EventLog.(wire.EventChecker); ok {
 		return log.Check(stream, e)
@@ -107,8 +109,8 @@ func (s *eventService) Check(stream string, e wire.Event) error {
 
 // Append implements wire.EventLog.
 func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) (position uint64, err error) {
-	// The origin says who has begun the request. It stays Direct only if the stream's own grain publishes, which does so in a
-	// client's place.
+	// The origin identifies who started the request. It stays Direct only if the stream's own grain publishes, which it does on
+	// behalf of a client.
 	e.Origin = wire.OriginOf(ctx)
 	e.Origin.Direct = e.Origin.Direct && wire.TurnOf(ctx).Kind() == stream
 	e.Values = wire.ValuesOf(ctx).ForEvent()
@@ -127,12 +129,12 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 		p.failing.Note(nil)
 	default:
 		p.failed.Add(1)
-		if !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these are the caller's
-			p.noted.Add(1)
-			p.failing.NoteFor(err, failedLately)
+		if !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these errors are the caller's fault
+			p.providerFailures.Add(1)
+			p.failing.NoteFor(err, failureTTL)
 
 			select {
-			case s.failure <- struct{}{}:
+			case s.failureSignal <- struct{}{}:
 			default:
 			}
 		}
@@ -141,66 +143,67 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 	return position, err
 }
 
-// watch ends the failure of a stream that has recovered, until ctx ends.
+// watch probes failing streams, and clears the failure of a stream that has recovered. It runs until ctx ends.
 func (s *eventService) watch(ctx context.Context) {
 	for failing := false; ; {
-		failure := s.failure
-		var again <-chan time.Time
+		failure := s.failureSignal
+		var nextProbe <-chan time.Time
 		if failing {
 			failure = nil
-			again = time.After(askFailingEvery)
+			nextProbe = time.After(probeInterval)
 		}
 
 		select {
 		case <-failure:
-		case <-again:
+		case <-nextProbe:
 		case <-ctx.Done():
 			return
 		}
 
-		var asks sync.WaitGroup
+		var wg sync.WaitGroup
 		failing = false
 		for name, p := range s.streams {
 			if p.failing.Err() == nil {
-				p.asked = nil
+				p.baseline = nil
 				continue
 			}
 
 			failing = true
-			asks.Go(func() {
-				if p.recovered(s.askLast(ctx, name)) {
+			wg.Go(func() {
+				if p.recovered(s.probeLastPosition(ctx, name)) {
 					p.failing.Note(nil)
 				}
 			})
 		}
 
-		asks.Wait()
+		wg.Wait()
 	}
 }
 
-// askLast asks a stream for its last position. A read after wire.NoEvent, with marks, yields that as its first element.
-func (s *eventService) askLast(ctx context.Context, stream string) answer {
-	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
+// probeLastPosition asks a stream for its last position. A read after wire.NoEvent, with marks, yields that position as its first
+// element.
+func (s *eventService) probeLastPosition(ctx context.Context, stream string) probeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeInterval)
 	defer cancel()
 
 	for e, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
 		if err != nil {
 			break
 		}
-		return answer{given: true, last: e.Position}
+		return probeResult{answered: true, lastPosition: e.Position}
 	}
 
-	return answer{}
+	return probeResult{}
 }
 
-// Read implements wire.EventLog. A provider supports marks if it is a wire.EventChecker. For any other, Read makes up the
-// first mark that a read after wire.NoEvent expects.
+// Read implements wire.EventLog. A provider supports marks if it is a wire.EventChecker. For any other provider, Read synthesizes
+// the first mark that a read after wire.NoEvent expects.
 func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
-	if _, marks := s.EventLog.(wire.EventChecker); marks || !q.Marks || q.After != wire.NoEvent {
+	if _, supportsMarks := s.EventLog.(wire.EventChecker); supportsMarks || !q.Marks || q.After != wire.NoEvent {
 		return s.EventLog.Read(ctx, q)
 	}
 
-	return func(yield func(wire.Event, error) bool) { // an application's own provider may not tell its last position
+	return func(yield func(wire.Event, error) bool) { // an application's own provider may not report its last position
 		q.Marks = false
 		if yield(wire.Event{Position: wire.NoEvent, Mark: wire.MarkPassed}, nil) {
 			s.EventLog.Read(ctx, q)(yield)
@@ -209,19 +212,19 @@ func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wi
 }
 
 // MaxMessage implements wire.EventService.
-func (s *eventService) MaxMessage() int { return s.of.MaxMessage }
+func (s *eventService) MaxMessage() int { return s.owner.MaxMessage }
 
 // Subscriptions implements wire.EventService.
 func (s *eventService) Subscriptions() *wire.Subscriptions { return &s.subscriptions }
 
 // Notes implements wire.EventService.
-func (s *eventService) Notes() wire.EventNotes { return s.of.notes }
+func (s *eventService) Notes() wire.EventNotes { return s.owner.notes }
 
 // Life implements wire.EventService.
-func (s *eventService) Life() context.Context { return s.of.Life.Context() }
+func (s *eventService) Life() context.Context { return s.owner.Life.Context() }
 
 // Logger implements wire.EventService.
-func (s *eventService) Logger() *slog.Logger { return s.of.Self.Log }
+func (s *eventService) Logger() *slog.Logger { return s.owner.Self.Log }
 
 func (s *eventService) examine(f *wire.Findings) {
 	for name, p := range s.streams {

@@ -19,8 +19,8 @@ type embeddedLog interface {
 const (
 	// maxHandOverTime bounds the handover of a silo that has no deadline, as in a drain.
 	maxHandOverTime = 10 * time.Minute
-	// closingTime is the part of a deadline that is reserved for shutting the silo down after the handover.
-	closingTime = 2 * time.Second
+	// shutdownReserve is the part of a deadline that is reserved for shutting the silo down after the handover.
+	shutdownReserve = 2 * time.Second
 )
 
 // followSilos gives an embedded log access to the states of the silos.
@@ -60,11 +60,11 @@ func (s *Streams) BeginHandOver(ctx context.Context) (finish func()) {
 	limit := maxHandOverTime
 	if deadline, ok := ctx.Deadline(); ok {
 		available := time.Until(deadline)
-		limit = min(limit, max(available-closingTime, available/2))
+		limit = min(limit, max(available-shutdownReserve, available/2))
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 
-	result := make(chan error, 1) // one: the goroutine ends before finish is called
+	result := make(chan error, 1) // capacity 1: the goroutine can exit before finish is called
 	go func() { result <- log.HandOver(ctx) }()
 
 	return func() {

@@ -18,10 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Config is what [Streams] depends on.
+// Config holds the dependencies of [Streams].
 type Config struct {
 	Self       *identity.Self
 	Life       *lifetime.Life
@@ -31,11 +31,11 @@ type Config struct {
 	Restore    *restore.Restore
 	Membership *membership.Membership
 	LedgerLog  *consensus.Group                 // the log of ledger 0
-	Invalid    func(field, reason string) error // makes a *silo.ConfigError
+	Invalid    func(field, reason string) error // creates a *silo.ConfigError
 	Provider   wire.EventProvider               // nil if the silo keeps no events
 	// Pin delays the move of a slot until release is called. Package hosts sets it.
 	Pin func(g view.Grant, leave func(), busy func() bool) (release func())
-	// LostSilo says whether a grain has lost the silo that it had in the membership before. Package hosts sets it.
+	// LostSilo reports whether a grain has lost the silo that hosted it in the view before. Package hosts sets it.
 	LostSilo func(ctx context.Context, id wire.ID, before *view.Table) bool
 
 	// As in silo.Config.
@@ -54,20 +54,20 @@ type Streams struct {
 	notes  Notes
 }
 
-// Open opens the log of events, which is closed with Life.
+// Open opens the event log, which is closed when Life ends.
 func Open(c Config, notes Notes) (*Streams, error) {
 	s := &Streams{Config: c, notes: notes}
 	return s, s.openEvents()
 }
 
-// upgraded is wire.EventSite.Upgraded: whether no silo runs a release with the older layout of events. That is unknown
-// during the start, and true once the silo serves.
-func (s *Streams) upgraded() (yes, known bool) {
+// upgraded implements wire.EventSite.Upgraded. It reports whether no silo runs a release with the older layout of events. The
+// answer is unknown during startup, and true once the silo is serving.
+func (s *Streams) upgraded() (upgraded, known bool) {
 	serving := s.Membership.IsServing()
 	return serving, serving
 }
 
-// openEvents opens the log of events.
+// openEvents opens the provider's event log.
 func (s *Streams) openEvents() (err error) {
 	if s.Provider == nil {
 		return nil
@@ -88,7 +88,7 @@ func (s *Streams) openEvents() (err error) {
 	return nil
 }
 
-// Serve returns the log as grains use it, nil if there is none.
+// Serve returns the log as grains use it, or nil if there is no log.
 func (s *Streams) Serve(d *Deletions) wire.EventLog {
 	if s.Events == nil {
 		return nil
@@ -101,15 +101,15 @@ func (s *Streams) Serve(d *Deletions) wire.EventLog {
 	return service
 }
 
-// Deliver begins to bring events to the grains that are subscribed.
-func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
+// Deliver starts delivering events to the subscribed grains.
+func (s *Streams) Deliver(log wire.EventLog, engine wire.Engine) {
 	if s.Events == nil {
 		return
 	}
 
 	host := wire.EventHost{
-		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(by), Notes: s.notes, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
-		// Whether this silo holds the slot of an id and may begin deliveries there, and with which fencing token.
+		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(engine), Notes: s.notes, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
+		// Holds reports whether this silo holds the slot of an id and may start deliveries there, and returns the fencing token.
 		Holds: func(id wire.ID) (uint64, bool) {
 			standing := s.Membership.Standing()
 			g, ok := standing.Holds(id)
@@ -122,7 +122,8 @@ func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
 		if g := k.Grain(); g != nil && g.Delivery != nil {
 			stop := g.Delivery.Start(host)
 			s.Life.Opened(func(ctx context.Context) error {
-				// Without a majority a method may wait for ever, and what stops later needs time too. Its event comes again.
+				// Without a majority, a grain's method may wait forever, and the components that stop later need time too. The
+				// interrupted event is delivered again.
 				ctx, cancel := context.WithTimeout(ctx, s.Lease)
 				defer cancel()
 				stop(ctx)
@@ -132,7 +133,7 @@ func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
 	}
 }
 
-// addresses returns those of the cluster's silos, by the ids of their stores. It is empty until ledger 0 has been replayed.
+// addresses returns the addresses of the cluster's silos, by store id. The result is empty until ledger 0 has been replayed.
 func (s *Streams) addresses() map[string]string {
 	all := map[string]string{}
 	select {
@@ -150,7 +151,7 @@ func (s *Streams) addresses() map[string]string {
 
 	if t := s.Self.Views.Current(); t != nil {
 		for _, m := range t.Members {
-			if m.Alive() { // a dead one may have been removed, or have moved
+			if m.Alive() { // a dead member may have been removed, or have moved
 				all[string(m.ID)] = m.Addr
 			}
 		}
@@ -159,23 +160,23 @@ func (s *Streams) addresses() map[string]string {
 	return all
 }
 
-// zonesOfStores is wire.EventSite.Zones.
-func (s *Streams) zonesOfStores() (of map[string]string, leaders string) {
-	of = map[string]string{}
+// zonesOfStores implements wire.EventSite.Zones.
+func (s *Streams) zonesOfStores() (zones map[string]string, leaderZone string) {
+	zones = map[string]string{}
 	if t := s.Self.Views.Current(); t != nil {
 		for _, m := range t.Members {
-			of[string(m.ID)] = m.Zone()
+			zones[string(m.ID)] = m.Zone()
 		}
-		leaders = t.LeaderZone()
+		leaderZone = t.LeaderZone()
 	}
 
-	of[string(s.Self.ID)] = s.Zone // the view may lack this incarnation
-	maps.DeleteFunc(of, func(_, zone string) bool { return zone == "" })
-	return of, leaders
+	zones[string(s.Self.ID)] = s.Zone // the view may lack this incarnation
+	maps.DeleteFunc(zones, func(_, zone string) bool { return zone == "" })
+	return zones, leaderZone
 }
 
-// Notes are records in the ledger.
-type Notes struct{ Blocks *blocks.Coordinator }
+// Notes stores the progress of providers and subscriptions as records in the ledger.
+type Notes struct{ Blocks *txnhost.Coordinator }
 
 // Open implements wire.EventNotes. It returns a note, and a function that replaces it. Replacing fails if somebody else has
 // written the note meanwhile.

@@ -13,19 +13,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// HandOver gives each undeclared variable of a silo that leaves to the first active silo in the variable's order, since all of
-// its replicas may be leaving too. It does the same for the variables that only this silo's build still declares.
-// It retries until ctx ends.
+// HandOver transfers each undeclared variable of a leaving silo to the first active silo in the variable's replica order, since
+// all of its replicas may be leaving too. It does the same for the variables that only this silo's build still declares. It
+// retries until ctx ends.
 func (s *Offers) HandOver(ctx context.Context) error {
-	for pause := firstOfferPause; ; pause = backoff.Next(pause, lastOfferPause) {
+	for delay := minBackoff; ; delay = backoff.Next(delay, maxBackoff) {
 		err := s.offerToActiveSilos(ctx)
-		if err == nil || !backoff.Sleep(ctx, pause) {
+		if err == nil || !backoff.Sleep(ctx, delay) {
 			return err
 		}
 	}
 }
 
-// pendingOffer has the pieces that are collected for one silo.
+// pendingOffer holds the pieces that have been collected for one silo.
 type pendingOffer struct {
 	records []backup.Record
 	size    int
@@ -35,7 +35,7 @@ func (s *Offers) offerToActiveSilos(ctx context.Context) error {
 	table := s.Self.Views.Current()
 	isReceiver := func(m view.Member) bool { return m.State == view.Active && m.ID != s.Self.ID }
 	if table == nil || !slices.ContainsFunc(table.Keepers(), isReceiver) {
-		return nil // the whole cluster stops
+		return nil // the whole cluster is stopping
 	}
 
 	pending := map[view.SiloID]pendingOffer{}
@@ -46,23 +46,23 @@ func (s *Offers) offerToActiveSilos(ctx context.Context) error {
 			return fmt.Errorf("no silo that could take %s is up", id)
 		}
 
-		to := order[first].ID
-		batch := pending[to]
+		dest := order[first].ID
+		batch := pending[dest]
 		batch.records = append(batch.records, backup.Record{ID: id, State: bytes.Clone(piece)})
 		batch.size += len(id.Kind()) + len(id.Key()) + len(piece)
-		if batch.size < offerBytes {
-			pending[to] = batch
+		if batch.size < maxOfferBytes {
+			pending[dest] = batch
 			return ctx.Err()
 		}
 
-		delete(pending, to)
+		delete(pending, dest)
 
-		return s.offer(ctx, to, batch.records)
+		return s.offer(ctx, dest, batch.records)
 	}
 
-	err := errors.Join(s.Variables.Undeclared(add), s.Variables.Dropped(offerBytes, add))
-	for to, batch := range pending {
-		err = errors.Join(err, s.offer(ctx, to, batch.records))
+	err := errors.Join(s.Variables.Undeclared(add), s.Variables.Dropped(maxOfferBytes, add))
+	for dest, batch := range pending {
+		err = errors.Join(err, s.offer(ctx, dest, batch.records))
 	}
 
 	return err

@@ -18,47 +18,48 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Replicas cannot compare a variable whose type they do not have. So whenever the silos that keep variables change, each
-// offers its pieces of undeclared variables to their replicas, and sends those that are missing there. The data then
-// outlives the silos that had it when it was dropped. A receiver that declares the kind joins the pieces.
+// Replicas cannot compare a variable whose type they do not have. So whenever the set of silos that store variables changes, each
+// silo offers its pieces of undeclared variables to the replicas of those variables, and sends the pieces that are missing there.
+// The data then outlives the silos that stored it when its declaration was removed. A receiver that declares the kind joins the
+// pieces.
 
-// A request of link.ServiceUndeclared is one of these bytes, and records of variables as a backup has them.
+// A request to link.ServiceUndeclared is one of these bytes, followed by variable records in the format of a backup.
 const (
 	offerPieces = 1 // each record has the hash of a piece; the answer has a byte for each, which is 1 if it is wanted
-	keepPieces  = 2 // each record has a piece; the answer comes when all are durable
+	storePieces = 2 // each record has a piece; the answer comes when all are durable
 )
 
 const (
-	// offerBytes is how many bytes of pieces are offered at a time, unless a single one has more.
-	offerBytes = 1 << 20
-	// offerTime bounds one offer and its transfer.
-	offerTime = time.Minute
-	// firstOfferPause and lastOfferPause bound the time between two tries.
-	firstOfferPause, lastOfferPause = 250 * time.Millisecond, 30 * time.Second
+	// maxOfferBytes is how many bytes of pieces are offered at a time, unless a single piece is larger.
+	maxOfferBytes = 1 << 20
+	// offerTimeout bounds one offer and its transfer.
+	offerTimeout = time.Minute
+	// minBackoff and maxBackoff bound the exponential backoff between attempts.
+	minBackoff, maxBackoff = 250 * time.Millisecond, 30 * time.Second
 )
 
-// Config is what [Offers] depends on.
+// Config holds the dependencies of [Offers].
 type Config struct {
 	Self      *identity.Self
 	Life      *lifetime.Life
 	Health    *health.Health
 	Kinds     map[string]wire.Kind
 	Ledger    *commit.Ledger // ledger 0
-	Variables *variables.Host
+	Variables *variablehost.Host
 }
 
-// Offers brings undeclared variables to their replicas. It remembers who has been offered everything.
+// Offers copies undeclared variables to their replicas. It remembers which silos have been offered everything.
 type Offers struct {
 	Config
 
 	mu      sync.Mutex        // held during a pass
-	keepers *view.Table       // the view whose keepers done is about
-	done    map[view.Run]bool // the incarnations that have been offered everything
+	table   *view.Table       // the view that offered is valid for
+	offered map[view.Run]bool // the incarnations that have been offered everything
 	failing wire.Failing
 }
 
@@ -76,77 +77,78 @@ func (s *Offers) Spread() {
 		})
 	})
 
-	moved := make(chan struct{}, 1) // one: the newest view counts
-	defer s.Self.Views.Subscribe(func(*view.Table) { lifetime.Signal(moved) })()
+	viewChanged := make(chan struct{}, 1) // capacity 1: only the newest view matters
+	defer s.Self.Views.Subscribe(func(*view.Table) { lifetime.Signal(viewChanged) })()
 
 	for {
 		s.OfferUntilDone(s.Life.Context())
 		select {
-		case <-moved:
+		case <-viewChanged:
 		case <-s.Life.Done():
 			return
 		}
 	}
 }
 
-// OfferUntilDone returns when the living replicas of all undeclared variables have what is here, or when ctx ends.
+// OfferUntilDone returns when the live replicas of all undeclared variables have this silo's pieces, or when ctx ends.
 func (s *Offers) OfferUntilDone(ctx context.Context) {
-	for pause := firstOfferPause; ; pause = backoff.Next(pause, lastOfferPause) {
+	for delay := minBackoff; ; delay = backoff.Next(delay, maxBackoff) {
 		err := s.offerAll(ctx)
 		s.failing.Note(err)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
-// offerAll makes one pass for the silos that have not had one.
+// offerAll offers all pieces to each silo that has not been offered them yet.
 func (s *Offers) offerAll(ctx context.Context) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	t := s.Self.Views.Current()
-	// With other keepers a variable may have other replicas, so each silo is offered everything again.
-	if s.keepers == nil || !t.SameKeepers(s.keepers) {
-		s.keepers = t
-		s.done = map[view.Run]bool{}
+	// If the silos that store variables have changed, a variable may have other replicas, so each silo is offered everything
+	// again.
+	if s.table == nil || !t.SameKeepers(s.table) {
+		s.table = t
+		s.offered = map[view.Run]bool{}
 	}
 
 	for _, m := range t.Keepers() {
-		if m.ID == s.Self.ID || m.State != view.Active || s.done[m.Run] {
+		if m.ID == s.Self.ID || m.State != view.Active || s.offered[m.Run] {
 			continue
 		}
 
-		if failed := s.offerTo(ctx, t, m.ID); failed != nil {
-			err = errors.Join(err, fmt.Errorf("silo %s: %w", m.Addr, failed))
+		if offerErr := s.offerTo(ctx, t, m.ID); offerErr != nil {
+			err = errors.Join(err, fmt.Errorf("silo %s: %w", m.Addr, offerErr))
 			continue
 		}
 
-		s.done[m.Run] = true
+		s.offered[m.Run] = true
 	}
 
 	return err
 }
 
-// offerTo brings a silo the pieces of the variables that it is a replica of.
-func (s *Offers) offerTo(ctx context.Context, t *view.Table, to view.SiloID) error {
+// offerTo sends a silo the pieces of the variables that it is a replica of.
+func (s *Offers) offerTo(ctx context.Context, t *view.Table, dest view.SiloID) error {
 	var batch []backup.Record
-	var failed error // a batch that does not arrive keeps no other back
+	var firstErr error // one failed batch does not stop the remaining batches
 	size := 0
 	err := s.Variables.Undeclared(func(id wire.ID, piece []byte) error {
-		if !t.IsReplica(id, view.DefaultReplicas, to) {
+		if !t.IsReplica(id, view.DefaultReplicas, dest) {
 			return ctx.Err()
 		}
 
 		batch = append(batch, backup.Record{ID: id, State: bytes.Clone(piece)})
 		size += len(id.Kind()) + len(id.Key()) + len(piece)
-		if size >= offerBytes {
-			if err := s.offer(ctx, to, batch); failed == nil {
-				failed = err
-			} else if err != nil { // the silo is out of reach
+		if size >= maxOfferBytes {
+			if err := s.offer(ctx, dest, batch); firstErr == nil {
+				firstErr = err
+			} else if err != nil { // a second failure means that the silo is unreachable
 				return err
 			}
 
@@ -157,23 +159,24 @@ func (s *Offers) offerTo(ctx context.Context, t *view.Table, to view.SiloID) err
 		return nil
 	})
 	if err == nil && len(batch) > 0 {
-		err = s.offer(ctx, to, batch)
+		err = s.offer(ctx, dest, batch)
 	}
 
-	return errors.Join(failed, err)
+	return errors.Join(firstErr, err)
 }
 
-func (s *Offers) offer(ctx context.Context, to view.SiloID, batch []backup.Record) error {
-	ctx, cancel := context.WithTimeout(ctx, offerTime)
+// offer sends the hashes of a batch of pieces to dest, and then the pieces that dest wants.
+func (s *Offers) offer(ctx context.Context, dest view.SiloID, batch []backup.Record) error {
+	ctx, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
 
 	peers := s.Self.Peers.With(link.ServiceUndeclared)
 	request := []byte{offerPieces}
 	for _, r := range batch {
-		request = backup.AppendRecord(request, r.ID, binary.BigEndian.AppendUint64(nil, variables.PieceHash(r.State)))
+		request = backup.AppendRecord(request, r.ID, binary.BigEndian.AppendUint64(nil, variablehost.PieceHash(r.State)))
 	}
 
-	wanted, err := peers.Request(ctx, to, request)
+	wanted, err := peers.Request(ctx, dest, request)
 	if err != nil {
 		return err
 	}
@@ -181,7 +184,7 @@ func (s *Offers) offer(ctx context.Context, to view.SiloID, batch []backup.Recor
 		return fmt.Errorf("its answer is about %d pieces of %d", len(wanted), len(batch))
 	}
 
-	request = []byte{keepPieces}
+	request = []byte{storePieces}
 	for i, r := range batch {
 		if wanted[i] == 1 {
 			request = backup.AppendRecord(request, r.ID, r.State)
@@ -189,41 +192,41 @@ func (s *Offers) offer(ctx context.Context, to view.SiloID, batch []backup.Recor
 	}
 
 	if len(request) > 1 {
-		_, err = peers.Request(ctx, to, request)
+		_, err = peers.Request(ctx, dest, request)
 	}
 
 	return err
 }
 
 // Serve is the handler of link.ServiceUndeclared. Variables.Load stores a piece, and Loaded waits until all are durable. The
-// pieces of one variable are adjacent in an offer, so the hashes of those that are here are read once for each variable.
+// pieces of one variable are adjacent in an offer, so the hashes of the local pieces are read only once per variable.
 func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err error) {
-	if len(request) == 0 || request[0] != offerPieces && request[0] != keepPieces {
+	if len(request) == 0 || request[0] != offerPieces && request[0] != storePieces {
 		return nil, errors.New("this silo does not know that request about undeclared variables")
 	}
 
 	var last wire.ID
-	var has map[uint64]bool
+	var localHashes map[uint64]bool
 	for records := bufio.NewReader(bytes.NewReader(request[1:])); ; {
 		r, err := backup.ReadRecord(records)
 		switch {
-		case errors.Is(err, io.EOF) && request[0] == keepPieces:
+		case errors.Is(err, io.EOF) && request[0] == storePieces:
 			return nil, s.Variables.Loaded(ctx)
 		case errors.Is(err, io.EOF):
 			return wanted, nil
 		case err != nil:
-		case request[0] == keepPieces:
+		case request[0] == storePieces:
 			err = s.Variables.Load(r.ID, r.State)
 		case len(r.State) != 8:
 			err = fmt.Errorf("the hash of a piece has %d bytes", len(r.State))
 		default:
 			if r.ID != last {
 				last = r.ID
-				has, err = s.Variables.Pieces(r.ID)
+				localHashes, err = s.Variables.Pieces(r.ID)
 			}
 
 			wanted = append(wanted, 1)
-			if has[binary.BigEndian.Uint64(r.State)] {
+			if localHashes[binary.BigEndian.Uint64(r.State)] {
 				wanted[len(wanted)-1] = 0
 			}
 		}
@@ -234,20 +237,20 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 	}
 }
 
-// KeepOwed stores what a snapshot of the ledger still owes to undeclared variables. The ledger forgets it soon. The FSM of
-// ledger 0 calls it after it has restored a snapshot.
+// KeepOwed stores the changes of undeclared variables that a ledger snapshot still keeps for silos, because the ledger soon
+// forgets them. The FSM of ledger 0 calls it after restoring a snapshot.
 func (s *Offers) KeepOwed() error {
-	kept := false
+	stored := false
 	err := s.Ledger.EachOwed(0, func(d commit.Delta) error {
 		if s.Kinds[d.Variable.Kind()].Variable() != nil {
 			return nil
 		}
 
-		kept = true
+		stored = true
 
 		return s.Variables.Load(d.Variable, d.Bytes)
 	})
-	if err != nil || !kept {
+	if err != nil || !stored {
 		return err
 	}
 

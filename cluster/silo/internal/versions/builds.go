@@ -13,26 +13,26 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	flowhost "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Every silo applies the entry of a block by itself. So blocks may change a variable only once the builds of all silos have
-// it. Each member lists short hashes of its variables' names in its versions, and Builds compares these lists.
+// Every silo applies a transaction's entry independently, so transactions may change a variable only once the builds of all silos
+// have that variable. Each member lists short hashes of its variables' names in its versions, and Builds compares these lists.
 
 const (
-	// settingVariables is the name of the versions that list variables, before a number.
+	// settingVariables is the prefix of the numbered name-value pairs that list a member's variables.
 	settingVariables = "variables-"
-	// hashesInPair is how many hashes of names fit one.
+	// hashesInPair is how many name hashes fit into one pair.
 	hashesInPair = 32
-	// maxVariablePairs leaves room for other versions. Members with more variables show none of them, and are compared
-	// by the hash of all kinds, as those of the first release are.
+	// maxVariablePairs leaves capacity for other pairs. A member with more variables lists none of them, and is compared by the
+	// hash of all its kinds, like a member of the first release.
 	maxVariablePairs = 48
 )
 
-// OfVariables lists the variables among kinds.
+// OfVariables returns the name-value pairs that advertise the variables among kinds.
 func OfVariables(kinds map[string]wire.Kind) []view.Pair {
 	hashes := []string{}
 	for name, k := range kinds {
@@ -54,7 +54,7 @@ func OfVariables(kinds map[string]wire.Kind) []view.Pair {
 	return pairs
 }
 
-// Config is what [Builds] depends on.
+// Config holds the dependencies of [Builds].
 type Config struct {
 	Self   *identity.Self
 	Kinds  map[string]wire.Kind
@@ -64,39 +64,39 @@ type Config struct {
 	AcceptSchemas []string
 }
 
-// Builds says which variables and fields all members have, and how the builds of linked regions differ from theirs.
+// Builds determines which variables and fields all members have, and how the builds of linked regions differ from theirs.
 type Builds struct {
 	Config
 
-	mu      sync.Mutex
-	number  uint64              // of the view that lacking is about
-	lacking map[string][]string // by kind, the addresses of silos; nil for a kind that all have
+	mu         sync.Mutex
+	viewNumber uint64              // the number of the view that lacking is valid for
+	lacking    map[string][]string // by kind, the addresses of the silos that lack it; nil for a kind that all silos have
 
 	schemaWrites atomic.Uint64 // counts the ledger's writes of schemas and profiles
-	linked       atomic.Pointer[linked]
+	cache        atomic.Pointer[regionCache]
 }
 
 // New returns the Builds of an incarnation. It starts nothing.
 func New(c Config) *Builds {
 	s := &Builds{Config: c}
-	c.Ledger.WatchWrites(s.noteWrites) // the ledger ends with the incarnation too
+	c.Ledger.WatchWrites(s.countSchemaWrites) // no need to unsubscribe: the ledger ends with the incarnation too
 	return s
 }
 
-// check says who lacks a variable that a block would change. The error is a *wire.NotEverywhere.
-func (s *Builds) check(t *view.Table, kind string) error {
+// checkVariable returns a *wire.NotEverywhere that names the silos that lack a variable, or nil if all silos have it.
+func (s *Builds) checkVariable(t *view.Table, kind string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.lacking == nil || s.number != t.Number {
-		s.number = t.Number
+	if s.lacking == nil || s.viewNumber != t.Number {
+		s.viewNumber = t.Number
 		s.lacking = map[string][]string{}
 	}
 
 	silos, ok := s.lacking[kind]
 	if !ok {
 		for i := range t.Members {
-			if m := &t.Members[i]; (m.Alive() || m.Voter) && !s.has(m, kind) {
+			if m := &t.Members[i]; (m.Alive() || m.Voter) && !s.hasVariable(m, kind) {
 				silos = append(silos, m.Addr)
 			}
 		}
@@ -111,9 +111,10 @@ func (s *Builds) check(t *view.Table, kind string) error {
 	return &wire.NotEverywhere{Variable: kind, Silos: silos}
 }
 
-// has says whether the build of a member surely has a variable. The member's list of hashes decides. A member without a list
-// is judged by guess, and failing that by whether blocks have changed the variable before.
-func (s *Builds) has(m *view.Member, kind string) bool {
+// hasVariable reports whether the build of a member is certain to have a variable. The member's list of hashes decides. For a
+// member without a list, inferVariable decides. If that is inconclusive, the result is whether transactions have changed the
+// variable before.
+func (s *Builds) hasVariable(m *view.Member, kind string) bool {
 	hash := view.ShortHash(kind)
 	listed := false
 	for _, p := range m.Versions {
@@ -132,19 +133,19 @@ func (s *Builds) has(m *view.Member, kind string) bool {
 	if listed {
 		return false
 	}
-	if has, known := s.guess(m, kind); known {
+	if has, known := s.inferVariable(m, kind); known {
 		return has
 	}
 
-	return s.Ledger.Changed(kind) // by blocks that this member has decided too
+	return s.Ledger.Changed(kind) // this member has applied those transactions too
 }
 
-// guess says whether a member that lists no variables has one. Such a member shows the hash of all its kinds, and the names
-// of its grains and processes. guess adds this build's other kinds to those names, leaves out up to two, and compares the
-// hashes. known is false if no try fits.
-func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
+// inferVariable reports whether a member that does not list its variables has the given variable. Such a member advertises the
+// hash of all its kinds, and the names of its grains and processes. inferVariable adds this build's other kinds to those names,
+// leaves out up to two of them, and compares the hashes. known is false if no combination matches.
+func (s *Builds) inferVariable(m *view.Member, kind string) (has, known bool) {
 	want := Setting(*m, SettingKinds)
-	names := slices.DeleteFunc(slices.Clone(m.Kinds), func(k string) bool { return k == dataflow.NodeKind })
+	names := slices.DeleteFunc(slices.Clone(m.Kinds), func(k string) bool { return k == flowhost.NodeKind })
 	others := slices.DeleteFunc(KindNames(s.Kinds), func(name string) bool {
 		k, ok := s.Kinds[name]
 		return ok && (k.Grain() != nil || k.Process() != nil)
@@ -165,17 +166,17 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 		return true, true
 	}
 
-	for i, one := range others {
-		if matches(one) {
-			return one != kind, true
+	for i, first := range others {
+		if matches(first) {
+			return first != kind, true
 		}
-		if len(others) > guessPairs {
+		if len(others) > maxKindsForPairSearch {
 			continue
 		}
 
-		for _, two := range others[:i] {
-			if matches(one, two) {
-				return one != kind && two != kind, true
+		for _, second := range others[:i] {
+			if matches(first, second) {
+				return first != kind && second != kind, true
 			}
 		}
 	}
@@ -183,12 +184,11 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 	return false, false
 }
 
-// guessPairs is the number of variables and views up to which guess also tries to leave out two.
-const guessPairs = 100
+// maxKindsForPairSearch is the maximum number of variables and views for which inferVariable also tries leaving out two of them.
+const maxKindsForPairSearch = 100
 
-// KindNames returns the names whose hash a member shows. Each saga once had three views. Silos of release 0.5 still count their
-// names, and the hashes of one application must be equal in both releases. For that reason the built-in
-// global variables do not count.
+// KindNames returns the names whose hash a member advertises. The hash of one application must be the same as in release 0.5,
+// whose silos count the names of three views per saga. For the same reason, the built-in global variables do not count.
 func KindNames(kinds map[string]wire.Kind) (names []string) {
 	for name, k := range kinds {
 		if builtin.Is(name) {
@@ -204,16 +204,16 @@ func KindNames(kinds map[string]wire.Kind) (names []string) {
 	return names
 }
 
-// KindsHash is the same for the same names.
+// KindsHash returns a hash of names that does not depend on their order. It sorts names in place.
 func KindsHash(names []string) string {
 	slices.Sort(names)
 	return strconv.FormatUint(xxh3.HashString(strings.Join(names, "\n")), 16)
 }
 
 // Everywhere returns a *wire.NotEverywhere if the build of a member lacks a variable.
-func (s *Builds) Everywhere(kind string) error { return s.check(s.Self.Views.Current(), kind) }
+func (s *Builds) Everywhere(kind string) error { return s.checkVariable(s.Self.Views.Current(), kind) }
 
-// Anywhere says whether the build of a living member may have a variable.
+// Anywhere reports whether the build of a live member may have a variable.
 func (s *Builds) Anywhere(kind string) bool {
 	if s.Kinds[kind].Variable() != nil {
 		return true
@@ -222,8 +222,8 @@ func (s *Builds) Anywhere(kind string) bool {
 	return slices.ContainsFunc(s.Self.Views.Current().Members, func(m view.Member) bool { return m.Alive() && s.MayHave(&m, own, kind) })
 }
 
-// MayChange says whether blocks may change a variable now. The ledger would apply an early write of a global variable as a local
-// one, and the variable could then never become global.
+// MayChange returns nil if transactions may change a variable now. The ledger would apply a premature write to a global variable
+// as a local write, and the variable could then never become global.
 func (s *Builds) MayChange(kind string) error {
 	err := s.Everywhere(kind)
 	if k := s.Kinds[kind].Variable(); err != nil || k == nil || !k.Global {
@@ -241,15 +241,15 @@ func (s *Builds) MayChange(kind string) error {
 	return nil
 }
 
-// Dropped is the error of any use of a global variable that an administrator has dropped.
+// Dropped returns the error for any use of a global variable that an administrator has dropped.
 func Dropped(kind string) error {
 	return fmt.Errorf("the global variable %s was dropped in all regions. Declare one with another name: %w", kind, wire.ErrDeleted)
 }
 
-// MayHave says whether a member may have a variable that this build lacks. own is the hash of this build's kinds.
+// MayHave reports whether a member may have a variable that this build lacks. own is the hash of this build's kinds.
 func (s *Builds) MayHave(m *view.Member, own, kind string) bool {
-	if Setting(*m, settingVariables+"00") == "" { // it does not list its variables
+	if Setting(*m, settingVariables+"00") == "" { // the member does not list its variables
 		return Setting(*m, SettingKinds) != own
 	}
-	return s.has(m, kind)
+	return s.hasVariable(m, kind)
 }

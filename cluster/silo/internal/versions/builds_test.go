@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A client that coordinates a block passes only this check.
+// A client that coordinates a transaction passes only this check.
 func TestAGlobalVariableIsChangedOnlyWhileTheLedgerHasItAsSuch(t *testing.T) {
 	t.Parallel()
 

@@ -1,4 +1,5 @@
-// Package versions reads what members show of their builds, and says what the ledger may take while the builds differ.
+// Package versions reads what members advertise about their builds, and decides what the ledger may accept while the builds
+// differ.
 //
 // Package silo lists this build's variables and fields when it joins ([OfVariables], [OfFields]). Before a change of a
 // variable is proposed, [Builds] checks that all members could apply it. When ledger 0 applies one, [Lattices] computes its
@@ -7,14 +8,13 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - 811117a, in this package's comments, is release 0.3.
-//   - The versions of a member are the name-value pairs that it shows in the membership: view.Member.Versions. A setting is
-//     one of them.
+//   - The versions of a member are the name-value pairs that it advertises in the membership: view.Member.Versions. A setting is
+//     one of these pairs.
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
-//     names such a field by its numbers.
-//   - The form of an entry is the lowest format that can read it.
-//   - A kind is the declared name of a type of grains, a variable, a view or a process.
-//   - A member counts in comparisons while it lives or its store votes. A dead voter is expected back, with the build that
+//     identifies such a field by its field numbers.
+//   - The form of an entry (commit.Form) is the lowest format that can read it.
+//   - A kind is the declared name of a grain type, a variable, a view or a process.
+//   - A member counts in comparisons while it is live or its store votes. A dead voter is expected to return with the build that
 //     it had.
 //   - A global variable is one that several linked clusters, the regions, share. Ledger 0 lists which kinds are global.
 //

@@ -11,20 +11,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Only a build that has a field of a struct of lattices can apply a change of it. So the ledger takes such a change when all
-// silos have the field. Members list their fields in their versions. Nothing is known of those that list none.
+// Only a build that has a field of a struct of lattices can apply a change to that field. So the ledger accepts such a change
+// only when all silos have the field. Members list their fields in their versions. Nothing is known about members that list none.
 
 const (
-	// settingFields is the name of the versions that list fields, before a number.
+	// settingFields is the prefix of the numbered name-value pairs that list a member's fields.
 	settingFields = "fields-"
-	// settingAllFields has one hash of all fields, if they take more than maxFieldPairs.
+	// settingAllFields is the pair that holds a single hash of all fields, if listing them would need more than maxFieldPairs.
 	settingAllFields = settingFields + "all"
 	maxFieldPairs    = 3
 )
 
 func fieldHash(kind, path string) string { return view.ShortHash(kind + "\n" + path) }
 
-// OfFields lists the fields of the variables among kinds.
+// OfFields returns the name-value pairs that advertise the fields of the variables among kinds.
 func OfFields(kinds map[string]wire.Kind) (pairs []view.Pair) {
 	var hashes []string
 	for name, k := range kinds {
@@ -56,7 +56,8 @@ func buildLattice(k wire.Kind) (wire.BuildLattice, bool) {
 	return l, ok && len(l.Fields()) > 0
 }
 
-// fieldList is the fields that a member shows.
+// fieldList is the fields that a member advertises: either the concatenated hashes of the fields, or a single hash of all of
+// them.
 type fieldList struct{ hashes, all string }
 
 func fieldsOf(m *view.Member) (l fieldList) {
@@ -81,12 +82,12 @@ func (l fieldList) has(hash string) bool {
 	return false
 }
 
-// fieldsDiffer says whether members show different fields.
+// fieldsDiffer reports whether members advertise different fields.
 func fieldsDiffer(t *view.Table) bool {
 	var first fieldList
 	for i := range t.Members {
 		switch l := fieldsOf(&t.Members[i]); {
-		// Skip the members that list no fields, and those that do not count.
+		// Skip the members that list no fields, and those that are neither live nor voters.
 		case l == fieldList{} || !t.Members[i].Alive() && !t.Members[i].Voter:
 		case first == fieldList{}:
 			first = l
@@ -98,20 +99,21 @@ func fieldsDiffer(t *view.Table) bool {
 	return false
 }
 
-// withField returns whether a member surely has a field, and the members that may lack it.
-func withField(t *view.Table, kind, path string) (had bool, lacking []string) {
+// findField reports whether at least one member is certain to have a field, and returns the addresses of the members that may
+// lack it.
+func findField(t *view.Table, kind, path string) (found bool, lacking []string) {
 	for i := range t.Members {
 		m := &t.Members[i]
 		switch l := fieldsOf(m); {
 		case l == fieldList{} || !m.Alive() && !m.Voter:
 		case l.has(fieldHash(kind, path)):
-			had = true
+			found = true
 		default:
 			lacking = append(lacking, m.Addr)
 		}
 	}
 
-	return had, lacking
+	return found, lacking
 }
 
 // sharedFields returns the fields of a variable that this build has, and that no member is known to lack.
@@ -129,7 +131,8 @@ func sharedFields(t *view.Table, k wire.Kind) []string {
 	})
 }
 
-// MayApply says whether the ledger may take an operation that is made in this cluster. The error is a *wire.NotEverywhere.
+// MayApply returns nil if the ledger may accept an operation that originates in this cluster, and otherwise a
+// *wire.NotEverywhere.
 func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	k := s.Kinds[variable.Kind()]
 	l, ok := buildLattice(k)
@@ -145,7 +148,7 @@ func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	return s.checkRegions(variable, changed)
 }
 
-// MayJoin is [Builds.MayApply] for a delta that another region has made. The builds of further regions do not matter.
+// MayJoin is like [Builds.MayApply], for a delta from another region. The builds of further regions do not matter.
 func (s *Builds) MayJoin(variable wire.ID, delta []byte) error {
 	l, ok := buildLattice(s.Kinds[variable.Kind()])
 	if !ok {
@@ -168,11 +171,11 @@ func (s *Builds) checkMembers(variable wire.ID, l wire.BuildLattice, changed []s
 		return nil
 	}
 
-	// folded: a member has too many fields to list them, and shows only one hash of all.
-	folded := slices.ContainsFunc(t.Members, func(m view.Member) bool { return fieldsOf(&m).all != "" })
+	// hasSummary is set if a member has too many fields to list, and advertises only a single hash of all of them.
+	hasSummary := slices.ContainsFunc(t.Members, func(m view.Member) bool { return fieldsOf(&m).all != "" })
 	for _, path := range changed {
-		// A member that shows only one hash counts as lacking the field. So while members differ, no field may change.
-		if had, lacking := withField(t, variable.Kind(), path); (had || folded) && len(lacking) > 0 {
+		// A member that advertises only a single hash counts as lacking the field. So while members differ, no field may change.
+		if found, lacking := findField(t, variable.Kind(), path); (found || hasSummary) && len(lacking) > 0 {
 			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: lacking}
 		}
 	}
@@ -184,11 +187,11 @@ func fieldName(variable wire.ID, path string) string {
 	return fmt.Sprintf("%s (field %s)", variable.Kind(), path[1:])
 }
 
-// hasField says whether a struct of lattices in a schema has the number that a path ends with.
+// hasField reports whether a struct of lattices in a schema has the number that a path ends with.
 func hasField(k schema.Kind, path string) bool {
 	for _, t := range k.Types {
-		ends := func(f wire.FieldSchema) bool { return strings.HasSuffix(path, fmt.Sprint("/", f.Number)) }
-		if t.Class == "lattice" && slices.ContainsFunc(t.Fields, ends) {
+		endsPath := func(f wire.FieldSchema) bool { return strings.HasSuffix(path, fmt.Sprint("/", f.Number)) }
+		if t.Class == "lattice" && slices.ContainsFunc(t.Fields, endsPath) {
 			return true
 		}
 	}
@@ -196,21 +199,21 @@ func hasField(k schema.Kind, path string) bool {
 	return false
 }
 
-// lackedField returns an error that stops the ledger at a change of a field that this build lacks and another has had,
-// because that build has applied the change. A field that no build has had is refused by all, and stops nothing. t is nil
-// until the first view has arrived.
-func lackedField(t *view.Table, ran func(kind string) []schema.Kind, variable wire.ID, own, changed []string) error {
+// checkMissingFields returns an error that halts the ledger if a change touches a field that this build lacks and another build
+// has had, because that build has applied the change. A change to a field that no build has had is refused by all builds, and
+// does not halt the ledger. t is nil until the first view has arrived.
+func checkMissingFields(t *view.Table, ran func(kind string) []schema.Kind, variable wire.ID, ownFields, changed []string) error {
 	for _, path := range changed {
-		if slices.Contains(own, path) {
+		if slices.Contains(ownFields, path) {
 			continue
 		}
 
-		had := slices.ContainsFunc(ran(variable.Kind()), func(k schema.Kind) bool { return hasField(k, path) })
-		if !had && t != nil {
-			had, _ = withField(t, variable.Kind(), path)
+		existed := slices.ContainsFunc(ran(variable.Kind()), func(k schema.Kind) bool { return hasField(k, path) })
+		if !existed && t != nil {
+			existed, _ = findField(t, variable.Kind(), path)
 		}
 
-		if had {
+		if existed {
 			return &commit.Unknown{Variable: fieldName(variable, path)}
 		}
 	}

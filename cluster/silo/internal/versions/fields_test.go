@@ -23,14 +23,14 @@ func TestALedgerStopsAtAFieldThatOnlyOthersHave(t *testing.T) {
 	cards := wire.NewID("cards", "ada")
 	own := []string{"/2"}
 	none := func(string) []schema.Kind { return nil }
-	require.NoError(t, lackedField(table, none, cards, own, []string{"/2"}))
-	require.Equal(t, &commit.Unknown{Variable: "cards (field 3)"}, lackedField(table, none, cards, own, []string{"/2", "/3"}))
-	require.NoError(t, lackedField(table, none, cards, own, []string{"/9"}), "an invented field would stop every silo")
+	require.NoError(t, checkMissingFields(table, none, cards, own, []string{"/2"}))
+	require.Equal(t, &commit.Unknown{Variable: "cards (field 3)"}, checkMissingFields(table, none, cards, own, []string{"/2", "/3"}))
+	require.NoError(t, checkMissingFields(table, none, cards, own, []string{"/9"}), "an invented field would stop every silo")
 
 	// A silo that has gone back replays its log before it has a view.
 	later := func(string) []schema.Kind {
 		return []schema.Kind{{Types: map[string]wire.TypeSchema{"*Card": {Class: "lattice", Fields: []wire.FieldSchema{{Number: 2}, {Number: 3}}}}}}
 	}
-	require.Equal(t, &commit.Unknown{Variable: "cards (field 3)"}, lackedField(nil, later, cards, own, []string{"/3"}))
-	require.NoError(t, lackedField(nil, later, cards, own, []string{"/9"}))
+	require.Equal(t, &commit.Unknown{Variable: "cards (field 3)"}, checkMissingFields(nil, later, cards, own, []string{"/3"}))
+	require.NoError(t, checkMissingFields(nil, later, cards, own, []string{"/9"}))
 }

@@ -16,24 +16,24 @@ import (
 // build's lattices. The ledger calls them as it applies its log. A variable or a field that the build lacks yields a
 // *commit.Unknown, which halts the ledger.
 //
-// An effect turns an operation into a delta. It must be deterministic, because each replica of the ledger computes it. own is
-// what the ledger remembers of the variable, and newOwn replaces that. The functions are:
+// An effect turns an operation into a delta. It must be deterministic, because each replica of the ledger computes it. own is the
+// state that the ledger keeps for the variable, and newOwn replaces it. The functions are:
 //
-//	Effect        for an operation of a block
-//	EffectAfter   the same, where the operation also observes past: what other blocks have changed since it was prepared
-//	EffectAs      for the change of a device
-//	Exact         returns a lattice that replaces those three, and counts an amount in full or refuses it; nil if there is none
-//	CanJoin       says whether this build can keep a delta of another region
+//	Effect        computes the effect of a transaction's operation
+//	EffectAfter   the same, but the operation also observes past: what other transactions have changed since it was prepared
+//	EffectAs      computes the effect of a device's change
+//	Exact         returns a lattice that replaces those three, and applies an amount in full or refuses it; nil if there is none
+//	CanJoin       checks that this build can store a delta from another region
 //	Object        returns an empty state
 
-// LatticesConfig is what [Lattices] depends on.
+// LatticesConfig holds the dependencies of [Lattices].
 type LatticesConfig struct {
 	Views *view.Holder
 	Kinds map[string]wire.Kind
 	Ran   func(kind string) []schema.Kind // the schemas of a kind that have run in the cluster
 }
 
-// Lattices applies operations on variables for ledger 0. It stops the ledger at one that requires another build.
+// Lattices applies operations on variables for ledger 0. It halts the ledger at an operation that requires another build.
 type Lattices struct {
 	LatticesConfig
 	changedVariables atomic.Bool
@@ -44,15 +44,15 @@ func NewLattices(c LatticesConfig) *Lattices {
 	return &Lattices{LatticesConfig: c}
 }
 
-// Used says that the ledger has applied an operation on a variable in this incarnation.
+// Used reports whether the ledger has applied an operation on a variable in this incarnation.
 func (s *Lattices) Used() bool { return s.changedVariables.Load() }
 
-// ledgerActor is the ledger's name as a replica of CRDTs. The dots of what atomic blocks do to variables have it. A dot is
-// the unique id of one change.
+// ledgerActor is the ledger's name as a CRDT replica. It appears in the dots of the changes that transactions make to variables.
+// A dot is the unique id of one change.
 const ledgerActor = commit.Actor
 
-// lattice returns the CRDT type of a variable. If this build lacks the variable, other builds may have it, so the ledger
-// cannot go on.
+// lattice returns the CRDT type of a variable. If this build lacks the variable, other builds may have it, so the ledger cannot
+// continue.
 func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
 	k := s.Kinds[variable.Kind()].Variable()
 	if k == nil || k.Lattice == nil {
@@ -66,10 +66,10 @@ func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
 	return k.Lattice, nil
 }
 
-// latticeFor is lattice, and also fails if the operation changes a field that this build lacks and another has had.
+// latticeFor is like lattice, but also fails if the operation changes a field that this build lacks and another build has had.
 func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error) {
 	if l, ok := buildLattice(s.Kinds[variable.Kind()]); ok {
-		if err := lackedField(s.Views.Current(), s.Ran, variable, l.Fields(), l.Changes(op)); err != nil {
+		if err := checkMissingFields(s.Views.Current(), s.Ran, variable, l.Fields(), l.Changes(op)); err != nil {
 			return nil, err
 		}
 	}
@@ -77,9 +77,10 @@ func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error)
 	return s.lattice(variable)
 }
 
-// LedgerConfig returns the configuration of ledger 0. It is the same on all silos with the same kinds, except for the
-// founders. A silo that has joined need not know those: its first snapshot says for which stores the ledger keeps changes.
-func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
+// LedgerConfig returns the configuration of ledger 0. It is the same on all silos with the same kinds, except for the initial
+// members. A silo that has joined later need not know them: its first snapshot lists the stores for which the ledger keeps
+// changes.
+func (s *Lattices) LedgerConfig(initialMembers []consensus.Server) commit.Config {
 	config := commit.Config{
 		Effect: func(variable wire.ID, own, op []byte) (delta, newOwn []byte, err error) {
 			l, err := s.latticeFor(variable, op)
@@ -124,8 +125,8 @@ func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
 		Object: func(variable wire.ID) wire.Object { return s.Kinds[variable.Kind()].Variable().Lattice.New() },
 	}
 
-	for _, f := range founders {
-		config.Silos = append(config.Silos, f.ID)
+	for _, member := range initialMembers {
+		config.Silos = append(config.Silos, member.ID)
 	}
 
 	return config

@@ -13,20 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file compares the builds of this cluster with those of the linked regions. Ledger 0 has the last Profile of each, so
-// the answers are the same on all silos, and hold through a cut and a restart. Package regions carries the profiles, and writes
-// those records. A region that has been removed does not count. Nothing is known of one that runs release 0.4.
+// This file compares the builds of this cluster with those of the linked regions. Ledger 0 stores the last Profile of each
+// region, so the answers are the same on all silos, and survive a network partition and a restart. Package regions transmits the
+// profiles, and writes those records. A region that has been removed does not count. Nothing is known about a region that runs
+// release 0.4.
 
-// linked is what Builds has derived from one state of the records and one view. It is never changed.
-type linked struct {
+// regionCache is what Builds has derived from one state of the records and one view. It is immutable.
+type regionCache struct {
 	writes uint64 // the value of Builds.schemaWrites before the records were read
 	view   *view.Table
 	id     commit.RegionID
 
 	others map[string]storedProfile
-	// These decode all schemas of the cluster, so they are computed at their first use.
-	own       func() ([]byte, error)
-	conflicts func() (map[string][]schema.Difference, error) // by region
+	// These functions decode all schemas of the cluster, so their results are computed on first use.
+	ownProfile func() ([]byte, error)
+	conflicts  func() (map[string][]schema.Difference, error) // by region
 }
 
 type storedProfile struct {
@@ -34,35 +35,36 @@ type storedProfile struct {
 	encoded []byte
 }
 
-// noteWrites is told of each decision of ledger 0, and of a restore by nil.
-func (s *Builds) noteWrites(writes []commit.Write) {
+// countSchemaWrites is called with the writes of each decision of ledger 0, and with nil after a restore.
+func (s *Builds) countSchemaWrites(writes []commit.Write) {
 	if writes == nil || slices.ContainsFunc(writes, func(w commit.Write) bool { return w.Key.Grain.Kind() == builds.Key.Grain.Kind() }) {
 		s.schemaWrites.Add(1)
 	}
 }
 
-// linkedTo returns what is derived from the present records and view.
-func (s *Builds) linkedTo(r *commit.Region) *linked {
+// currentCache returns the cache for the current records and view, and rebuilds it if it is stale.
+func (s *Builds) currentCache(r *commit.Region) *regionCache {
 	writes := s.schemaWrites.Load()
 	t := s.Self.Views.Current()
-	if l := s.linked.Load(); l != nil && l.writes == writes && l.view == t && l.id == r.ID {
+	if l := s.cache.Load(); l != nil && l.writes == writes && l.view == t && l.id == r.ID {
 		return l
 	}
 
-	l := &linked{writes: writes, view: t, id: r.ID, others: s.readProfiles()}
-	l.own = sync.OnceValues(func() ([]byte, error) { return s.describe(l) })
-	l.conflicts = sync.OnceValues(func() (map[string][]schema.Difference, error) { return s.compare(l) })
-	s.linked.Store(l)
+	l := &regionCache{writes: writes, view: t, id: r.ID, others: s.readProfiles()}
+	l.ownProfile = sync.OnceValues(func() ([]byte, error) { return s.encodeProfile(l) })
+	l.conflicts = sync.OnceValues(func() (map[string][]schema.Difference, error) { return s.findConflicts(l) })
+	s.cache.Store(l)
 
 	return l
 }
 
-// readProfiles includes the removed regions, because linking one again writes no record.
+// readProfiles returns the stored profiles by region name. It includes the removed regions, because linking a region again writes
+// no record.
 func (s *Builds) readProfiles() map[string]storedProfile {
 	all := map[string]storedProfile{}
 	for _, other := range s.Ledger.Region().Others {
 		_, encoded, _ := s.Ledger.Get(ProfileKey(other.ID.Name))
-		if p, err := DecodeProfile(encoded); err == nil { // only what can be decoded is stored
+		if p, err := DecodeProfile(encoded); err == nil { // only profiles that can be decoded are ever stored
 			all[other.ID.Name] = storedProfile{p, encoded}
 		}
 	}
@@ -70,8 +72,8 @@ func (s *Builds) readProfiles() map[string]storedProfile {
 	return all
 }
 
-// describe returns the encoded profile of this region.
-func (s *Builds) describe(l *linked) ([]byte, error) {
+// encodeProfile returns the encoded profile of this region.
+func (s *Builds) encodeProfile(l *regionCache) ([]byte, error) {
 	known, err := builds.Read(s.Ledger.Get)
 	if err != nil {
 		return nil, err
@@ -79,7 +81,7 @@ func (s *Builds) describe(l *linked) ([]byte, error) {
 
 	p := Profile{ID: l.id, Serial: known.Serial + l.view.Number, Declared: map[string][]string{}, Schemas: map[string][]schema.Kind{}}
 	for name, k := range s.Kinds {
-		if v := k.Variable(); v != nil && v.Global && s.check(l.view, name) == nil {
+		if v := k.Variable(); v != nil && v.Global && s.checkVariable(l.view, name) == nil {
 			p.Declared[name] = sharedFields(l.view, k)
 		}
 	}
@@ -93,8 +95,8 @@ func (s *Builds) describe(l *linked) ([]byte, error) {
 	return p.Encode(), nil
 }
 
-// compare finds, for each other region, what the build of any member would misread.
-func (s *Builds) compare(l *linked) (map[string][]schema.Difference, error) {
+// findConflicts finds, for each other region, what the build of any member would misread.
+func (s *Builds) findConflicts(l *regionCache) (map[string][]schema.Difference, error) {
 	known, err := builds.Read(s.Ledger.Get)
 	if err != nil {
 		return nil, err
@@ -110,9 +112,9 @@ func (s *Builds) compare(l *linked) (map[string][]schema.Difference, error) {
 	slices.Sort(running)
 	found := map[string][]schema.Difference{}
 	for _, id := range slices.Compact(running) {
-		if now, described := known.Schemas[id]; described && !slices.Contains(s.AcceptSchemas, now.Name) {
+		if current, described := known.Schemas[id]; described && !slices.Contains(s.AcceptSchemas, current.Name) {
 			for name, p := range l.others {
-				found[name] = append(found[name], p.conflicts(now)...)
+				found[name] = append(found[name], p.conflicts(current)...)
 			}
 		}
 	}
@@ -120,11 +122,11 @@ func (s *Builds) compare(l *linked) (map[string][]schema.Difference, error) {
 	return found, nil
 }
 
-// Profiles returns the encoded profile of this region, and then those that it has of the others. Each call returns the same
-// slices until a profile may have changed. Only a silo that serves may call it.
+// Profiles returns the encoded profile of this region, followed by the stored profiles of the other regions. Each call returns
+// the same slices until a profile may have changed. Only a serving silo may call it.
 func (s *Builds) Profiles(r *commit.Region) ([][]byte, error) {
-	l := s.linkedTo(r)
-	own, err := l.own()
+	l := s.currentCache(r)
+	own, err := l.ownProfile()
 	all := [][]byte{own}
 	for _, other := range r.Others {
 		if p, ok := l.others[other.ID.Name]; ok && !other.Removed {
@@ -135,11 +137,11 @@ func (s *Builds) Profiles(r *commit.Region) ([][]byte, error) {
 	return all, err
 }
 
-// Conflicts returns the differences by which the build of a member would misread the global variables of a linked region. Only a
-// silo that serves may call it.
+// Conflicts returns the differences that would make the build of a member misread the global variables of a linked region. Only a
+// serving silo may call it.
 func (s *Builds) Conflicts() (all []schema.Difference, _ error) {
 	r := s.Ledger.Region()
-	byRegion, err := s.linkedTo(&r).conflicts()
+	byRegion, err := s.currentCache(&r).conflicts()
 	for _, other := range r.Others {
 		for _, d := range byRegion[other.ID.Name] {
 			if !other.Removed && !r.IsDropped(d.Kind) {
@@ -151,18 +153,19 @@ func (s *Builds) Conflicts() (all []schema.Difference, _ error) {
 	return all, err
 }
 
-// Misreads says why this region must not take a change of a global variable. A change does not tell which build has made it, and
-// any region may forward it. So a conflict with one region stops the variable's changes on all links.
+// Misreads returns an error if this region must not accept changes to a global variable. A change does not identify the build
+// that made it, and any region may forward it. So a conflict with one region stops the variable's changes on all links.
 func (s *Builds) Misreads(kind string) error {
 	all, err := s.Conflicts()
-	if at := slices.IndexFunc(all, func(d schema.Difference) bool { return d.Kind == kind }); at >= 0 {
-		return errors.New(all[at].Text)
+	if i := slices.IndexFunc(all, func(d schema.Difference) bool { return d.Kind == kind }); i >= 0 {
+		return errors.New(all[i].Text)
 	}
 	return err
 }
 
-// NewConflicts returns the conflicts that a build would add by its start. It would misread what the links have already brought.
-// A conflict that the last build of some silo has too is left out, so that silos can restart while that one is being resolved.
+// NewConflicts returns the conflicts that starting a build would add. Such a build would misread data that has already arrived
+// over the links. A conflict that the last build of some silo also has is left out, so that silos can restart while it is being
+// resolved.
 func (s *Builds) NewConflicts(known builds.Known, b builds.Build) (added []schema.Difference) {
 	r := s.Ledger.Region()
 	profiles := s.readProfiles()
@@ -189,7 +192,7 @@ func (s *Builds) NewConflicts(known builds.Known, b builds.Build) (added []schem
 
 // declaredBy returns Profile.Declared of a region, or nil if that is not known. After siloctl relink-region, the stored profile
 // may be that of another cluster.
-func (l *linked) declaredBy(other commit.LinkedRegion) map[string][]string {
+func (l *regionCache) declaredBy(other commit.LinkedRegion) map[string][]string {
 	if p := l.others[other.ID.Name]; p.ID.Founder == other.ID.Founder {
 		return p.Declared
 	}
@@ -199,7 +202,7 @@ func (l *linked) declaredBy(other commit.LinkedRegion) map[string][]string {
 // RegionsLacking returns the sorted names of the linked regions that are not known to declare a global variable on all their silos.
 func (s *Builds) RegionsLacking(kind string) (names []string) {
 	r := s.Ledger.Region()
-	l := s.linkedTo(&r)
+	l := s.currentCache(&r)
 	for _, other := range r.Others {
 		if _, has := l.declaredBy(other)[kind]; !has && !other.Removed {
 			names = append(names, other.ID.Name)
@@ -214,7 +217,7 @@ func (s *Builds) RegionsLacking(kind string) (names []string) {
 // and stay paused if the build with the field were rolled back. The error is a *wire.NotEverywhere.
 func (s *Builds) checkRegions(variable wire.ID, changed []string) error {
 	r := s.Ledger.Region()
-	l := s.linkedTo(&r)
+	l := s.currentCache(&r)
 	for _, path := range changed {
 		var lacking []string
 		for _, other := range r.Others {

@@ -12,13 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// What must be the same on all silos is in the versions that a member shows.
+// These settings must be the same on all silos. Each member advertises them in its versions.
 const (
 	SettingKinds   = "kinds"
 	SettingMessage = "max-message"
 )
 
-// Setting is the value of a version that a member shows, or empty.
+// Setting returns the value that a member advertises under a name, or "" if there is none.
 func Setting(m view.Member, name string) string {
 	for _, p := range m.Versions {
 		if p.Name == name {
@@ -32,26 +32,26 @@ func Setting(m view.Member, name string) string {
 // FormatOfOwners is the view.Format from which the ledger knows which principal owns each client number.
 const FormatOfOwners = 3
 
-// FormatOfDevices is the format from which the ledger takes changes of devices.
+// FormatOfDevices is the format from which the ledger accepts changes from devices.
 const FormatOfDevices = 4
 
-// FormatOfChecks is the first form of entries with checks and patches.
+// FormatOfChecks is the first format of entries with checks and patches.
 const FormatOfChecks = 5
 
-// FormatOfGroups is the form of hand-ins that have a group of changes.
+// FormatOfGroups is the format of device pushes that contain a group of changes.
 const FormatOfGroups = 6
 
 // FormatOfCheckpoints is the format from which the snapshots of ledgers may have files.
 const FormatOfCheckpoints = 6
 
-// FormatOfTrials is that of the builds that note on what their variables depend: see eras/trial.go.
+// FormatOfTrials is the format from which builds record which writes their variables depend on: see Trial in package epochs.
 const FormatOfTrials = 7
 
-// FormatOfRests is that of the builds that let slots rest before they move by load.
+// FormatOfRests is the format from which builds pause slots before they move them to balance load.
 const FormatOfRests = 7
 
-// HasEarlierRelease says that the last incarnation of a member that lives or votes was of a release before 811117a. Such an
-// incarnation has stopped, but its release may get the directories back.
+// HasEarlierRelease reports whether the last incarnation of a live or voting member ran a release before 0.3. Such an incarnation
+// has stopped, but its release may be started on the data directories again.
 func HasEarlierRelease(t *view.Table) bool {
 	return slices.ContainsFunc(t.Members, func(m view.Member) bool {
 		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, builds.Shown)
@@ -66,13 +66,13 @@ var Module = sync.OnceValue(func() string {
 		return "unknown"
 	}
 
-	of := func(m *debug.Module) bool {
+	isMartinelli := func(m *debug.Module) bool {
 		return m.Path != "" && strings.HasPrefix(reflect.TypeFor[Builds]().PkgPath(), m.Path+"/")
 	}
-	if i := slices.IndexFunc(info.Deps, of); i >= 0 {
+	if i := slices.IndexFunc(info.Deps, isMartinelli); i >= 0 {
 		return cmp.Or(info.Deps[i].Version, "unknown")
 	}
-	if of(&info.Main) {
+	if isMartinelli(&info.Main) {
 		return cmp.Or(info.Main.Version, "(devel)")
 	}
 

@@ -1,4 +1,4 @@
-// A user of the application that `martinelli new` makes. TestInWebKit of integration/firsthour builds and serves it.
+// A user of the application that `martinelli new` makes. TestInWebKit of integration/release/firsthour builds and serves it.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";

@@ -11,9 +11,10 @@ import (
 
 const stopSignal = syscall.SIGTERM
 
-// Group holds programs, and all that they start. They are killed when this program ends.
+// Group holds programs, and all their descendants. They are killed when this program ends.
 //
-// It is a process group whose leader waits for the end of a pipe. The system closes that pipe however this program ends.
+// It is a process group whose leader waits for EOF on a pipe, and then kills the group. The operating system closes that pipe no
+// matter how this program exits.
 type Group struct {
 	leader *exec.Cmd
 	pipe   io.Closer
@@ -36,7 +37,7 @@ func (g *Group) add(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: g.leader.Process.Pid}
 }
 
-// Close kills what is left of the group.
+// Close kills the remaining members of the group.
 func (g *Group) Close() {
 	_ = g.pipe.Close()
 	_ = g.leader.Wait() // it kills itself too

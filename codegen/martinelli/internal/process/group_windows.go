@@ -9,11 +9,12 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-const stopSignal = syscall.SIGKILL // Windows has no other
+const stopSignal = syscall.SIGKILL // Windows has no other signal that stops a process
 
-// Group holds programs, and all that they start. They are killed when this program ends.
+// Group holds programs, and all their descendants. They are killed when this program ends.
 //
-// It is a job that this program belongs to. Children inherit it, and the system closes it however this program ends.
+// It is a job object that this program belongs to. Children inherit it, and the operating system closes it no matter how this
+// program exits.
 type Group struct{}
 
 // NewGroup returns an empty group.

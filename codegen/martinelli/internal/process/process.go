@@ -14,10 +14,10 @@ type Process struct {
 	ended chan struct{}
 }
 
-// Start starts cmd in the group. It cannot read from the terminal, and gets no signal from there.
+// Start starts cmd in the group. It cannot read from the terminal, and receives no signals from it.
 func (g *Group) Start(cmd *exec.Cmd) (*Process, error) {
 	g.add(cmd)
-	cmd.WaitDelay = time.Second // a program that it has started may keep its output open
+	cmd.WaitDelay = time.Second // a child of the program may keep its output open
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -25,34 +25,34 @@ func (g *Group) Start(cmd *exec.Cmd) (*Process, error) {
 	p := &Process{cmd: cmd, ended: make(chan struct{})}
 	go func() {
 		defer close(p.ended)
-		_ = cmd.Wait() // State tells how it has ended
+		_ = cmd.Wait() // State reports how it exited
 	}()
 
 	return p, nil
 }
 
-// Ended is closed when the program has ended, and all its output is written.
+// Ended returns a channel that is closed when the program has exited, and all its output has been written.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// State waits until the program has ended, and says how.
+// State waits until the program has exited, and returns its exit state.
 func (p *Process) State() *os.ProcessState {
 	<-p.ended
 	return p.cmd.ProcessState
 }
 
-// Stop asks the program to end, kills it if it takes longer than patience, and waits for it.
-func (p *Process) Stop(patience time.Duration) {
-	_ = p.cmd.Process.Signal(stopSignal) // it may have ended
+// Stop asks the program to exit, kills it if that takes longer than timeout, and waits for it.
+func (p *Process) Stop(timeout time.Duration) {
+	_ = p.cmd.Process.Signal(stopSignal) // it may have exited already
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		_ = p.cmd.Process.Kill()
 		<-p.ended
 	}
 }
 
-// WhenGoEnds calls f when the "go tool" or "go run" that has started this program ends first. The go command cannot pass
-// SIGKILL on to its child. WhenGoEnds does nothing if the program was started in another way.
+// WhenGoEnds calls f when the "go tool" or "go run" that has started this program exits before this program. The go command
+// cannot pass SIGKILL on to its child. WhenGoEnds does nothing if the program was started in another way.
 func WhenGoEnds(f func()) {
 	// The go command runs a program from its cache, or from a temporary directory.
 	self, _ := os.Executable()

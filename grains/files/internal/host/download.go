@@ -15,23 +15,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Open marks the name of a file's bytes as used before the ledger confirms the record, so no silo removes the bytes while
-// the reader is open. The reader streams them from the provider. If it has read from offset 0 without a jump, it checks the
-// record's hash before it returns the last bytes.
+// Open marks the name of a file's bytes as in use before the ledger confirms the record, so that no silo removes the bytes while
+// the reader is open. The reader streams the bytes from the provider. If it has read from offset 0 without seeking, it verifies
+// the record's hash before it returns the last bytes.
 
-// reader reads the bytes of one record. It asks the provider only when it is read.
+// reader reads the bytes of one record. It contacts the provider only on the first Read.
 type reader struct {
 	*Host
 	ctx    context.Context
 	cancel context.CancelFunc
-	done   func() // ends the use of the name
+	done   func() // marks the name as no longer in use
 	id     wire.ID
 	record seam.Record
 
 	offset int64
-	body   io.ReadCloser // at offset, or nil
-	hash   *xxh3.Hasher  // of all before offset; nil after a jump
-	err    error         // of all further reads
+	body   io.ReadCloser // the provider's response, positioned at offset; may be nil
+	hash   *xxh3.Hasher  // the hash of all bytes before offset; nil after a seek
+	err    error         // returned by all further reads
 }
 
 // Open implements seam.Host.
@@ -46,10 +46,10 @@ func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.In
 func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error) {
 	done := func() {}
 
-	// The block may run several times, and only the name of its last try stays in use.
+	// The transaction may run several times, and only the name from its last attempt stays in use.
 	record, err := h.find(ctx, id, func(r seam.Record) {
 		done()
-		done = h.use(r.Name)
+		done = h.markInUse(r.Name)
 	})
 	if err != nil {
 		done()
@@ -57,20 +57,21 @@ func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error)
 	}
 
 	r := &reader{Host: h, done: done, id: id, record: record}
-	r.ctx, r.cancel = h.whileSiloLives(ctx)
+	r.ctx, r.cancel = h.withSiloLifetime(ctx)
 	context.AfterFunc(r.ctx, done)
 
 	return r, infoOf(record), nil
 }
 
-// recheck reads and rewinds a file whose bytes this silo has found to be wrong, and fails unless they were repaired. Clients
-// resume a failed download with a range, whose hash cannot be checked. They would get the rest of the wrong bytes.
+// recheck reads and rewinds a file that this silo has found to be corrupt, and fails unless the file was repaired. This is needed
+// because clients resume a failed download with a range request, whose hash cannot be checked. They would otherwise get the rest
+// of the corrupt bytes.
 func (r *reader) recheck(pace func(bytes int)) error {
 	if _, found := r.corrupt.Load(r.record.Name); !found {
 		return nil
 	}
 
-	for buffer := make([]byte, sentAtOnce); r.offset < int64(r.record.Size); {
+	for buffer := make([]byte, maxWriteBytes); r.offset < int64(r.record.Size); {
 		n, err := r.Read(buffer)
 		pace(n)
 		if err != nil {
@@ -84,20 +85,20 @@ func (r *reader) recheck(pace func(bytes int)) error {
 }
 
 func (r *reader) Read(p []byte) (int, error) {
-	left := int64(r.record.Size) - r.offset
+	remaining := int64(r.record.Size) - r.offset
 	r.err = cmp.Or(r.err, context.Cause(r.ctx))
 	if r.err != nil {
 		return 0, r.err
-	} else if left <= 0 {
+	} else if remaining <= 0 {
 		return 0, io.EOF
 	}
 
-	n, err := r.read(p[:min(int64(len(p)), left)])
+	n, err := r.read(p[:min(int64(len(p)), remaining)])
 	if r.hash != nil {
 		_, _ = r.hash.Write(p[:n]) // It cannot fail.
 	}
 
-	switch isLast := int64(n) == left; {
+	switch isLast := int64(n) == remaining; {
 	// The bytes are damaged: their hash is wrong, they end early, or the provider has none.
 	case isLast && r.hash != nil && sumOf(r.hash) != r.record.Sum, !isLast && err == io.EOF, errors.Is(err, fs.ErrNotExist):
 		r.damaged.Store(&damage{r.id, time.Now()})
@@ -106,7 +107,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		}
 		r.err = fmt.Errorf("%s: %w. Upload it again", fileLabel(r.id), seam.ErrDamaged)
 	case !isLast && err != nil:
-		r.err = r.failed(r.ctx, err)
+		r.err = r.providerError(r.ctx, err)
 	default:
 		r.offset += int64(n)
 		r.downloaded.Add(int64(n))
@@ -116,8 +117,8 @@ func (r *reader) Read(p []byte) (int, error) {
 	return 0, r.err
 }
 
-// read reads from the provider's response, which it opens at r.offset if there is none. The silo's provider resumes a
-// response that breaks off, so its errors are final.
+// read reads from the provider's response, which it opens at r.offset if there is none. The silo's provider resumes a response
+// that is interrupted, so its errors are final.
 func (r *reader) read(p []byte) (int, error) {
 	if r.body != nil {
 		return r.body.Read(p)

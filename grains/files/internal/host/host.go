@@ -12,36 +12,36 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the Host, the requests that move no bytes (Stat, Delete, Used), and the count of the names that uploads and
-// downloads use on this silo. Before a silo removes bytes, it asks all silos for that count through InUse (sweep.go). Only
-// an upload that has failed removes its own bytes without asking. Any goroutine may call a Host.
+// This file contains the Host, the requests that transfer no bytes (Stat, Delete, Used), and the reference counts of the names
+// that uploads and downloads use on this silo. Before a silo removes bytes, it asks all silos through InUse whether the name is
+// in use (sweep.go). Only a failed upload removes its own bytes without asking. Any goroutine may call a Host.
 
 const (
-	// maxKey bounds the text of a key, in bytes.
+	// maxKey is the maximum length of a key's text form, in bytes.
 	maxKey = 1 << 10
-	// troubleTime is how long a failed transfer counts as a trouble.
-	troubleTime = 5 * time.Minute
+	// warningTime is how long a failed transfer is reported as a health warning.
+	warningTime = 5 * time.Minute
 )
 
 // Host implements seam.Host.
 type Host struct {
 	silo seam.Silo
-	// released queues the names whose bytes Tidy is to remove. When it is full, further names are left to the sweep.
+	// released queues the names whose bytes Tidy should remove. When it is full, further names are left to the sweep.
 	released chan removal
 
 	mu   sync.Mutex
 	uses map[string]int // how many uploads and downloads use each name
 
-	corrupt              sync.Map // the names whose bytes were wrong or too few; see reader.recheck
+	corrupt              sync.Map // the names whose bytes had a wrong hash or were truncated; see reader.recheck
 	failing              wire.Failing
 	damaged              atomic.Pointer[damage]
 	uploaded, downloaded atomic.Int64 // bytes
 }
 
-// damage is the last file whose bytes were missing or wrong.
+// damage identifies the last file whose bytes were missing or corrupt.
 type damage struct {
-	id    wire.ID
-	found time.Time
+	id      wire.ID
+	foundAt time.Time
 }
 
 // New returns a Host. It starts nothing.
@@ -49,19 +49,20 @@ func New(s seam.Silo) seam.Host {
 	return &Host{silo: s, released: make(chan removal, 4096), uses: map[string]int{}}
 }
 
-// storeOf returns the store of a file, unless the file cannot be used under ctx.
+// storeOf returns the store of a file. It returns an error if the ID is invalid, or if ctx is inside a transaction.
 func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 	store := seam.StoreOf(h.silo.Kinds[id.Kind()])
 	switch {
 	case store == nil:
 		return nil, fmt.Errorf("%s: %w. Run go generate, and add the Grains() of its package to Config.Grains", id.Kind(), wire.ErrNoSuchKind)
 	case wire.BlockOf(ctx) != nil:
-		return nil, fmt.Errorf("a file is no part of an atomic block. Use it before or after the block, or in a durable method: %w", wire.ErrUnsupported)
+		return nil, fmt.Errorf("a file cannot be used in a transaction. Use it before or after the transaction, or in a durable method: %w",
+			wire.ErrUnsupported)
 	case id.Key() == "" || len(id.Key()) > maxKey:
 		return nil, &wire.Invalid{
 			What:    "the key of a file",
 			Value:   fmt.Sprintf("%d bytes long", len(id.Key())),
-			Reason:  "it has 1 to 1,024 bytes",
+			Reason:  "it must have 1 to 1,024 bytes",
 			Example: "portrait",
 		}
 	}
@@ -73,8 +74,8 @@ func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 	return store, nil
 }
 
-// use keeps the bytes of a name from being removed until done is called. done may be called more than once.
-func (h *Host) use(name string) (done func()) {
+// markInUse prevents the removal of a name's bytes until done is called. done may be called more than once.
+func (h *Host) markInUse(name string) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -104,25 +105,26 @@ func (h *Host) InUse(names []string) (used []string) {
 	return used
 }
 
-// whileSiloLives returns a context that also ends with the silo's incarnation. A transfer must end then, because other silos
+// withSiloLifetime returns a context that also ends with the silo's incarnation. A transfer must end then, because other silos
 // no longer ask that incarnation which names it uses.
-func (h *Host) whileSiloLives(ctx context.Context) (context.Context, context.CancelFunc) {
+func (h *Host) withSiloLifetime(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	unlink := context.AfterFunc(h.silo.Life, func() { cancel(errStopped) })
+	stopWatching := context.AfterFunc(h.silo.Life, func() { cancel(errStopped) })
 	return ctx, func() {
-		unlink()
+		stopWatching()
 		cancel(nil)
 	}
 }
 
-var errStopped = fmt.Errorf("the silo stops, or joins its cluster again. Try again: %w", wire.ErrNotExecuted)
+var errStopped = fmt.Errorf("the silo is stopping, or is rejoining its cluster. Try again: %w", wire.ErrNotExecuted)
 
-// failed explains an error of the provider.
-func (h *Host) failed(ctx context.Context, err error) error {
+// providerError records a provider's error for the health warnings, and wraps it in seam.ErrStorage. If ctx has ended, it returns
+// the cause of that instead.
+func (h *Host) providerError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	h.failing.NoteFor(err, troubleTime)
+	h.failing.NoteFor(err, warningTime)
 	return fmt.Errorf("%w: %w", seam.ErrStorage, err)
 }
 
@@ -132,9 +134,9 @@ func (h *Host) Stat(ctx context.Context, id wire.ID) (seam.Info, error) {
 	return infoOf(r), err
 }
 
-// find returns the present record of a file. It calls seen with the record of each try, before the ledger confirms that the
-// record is current.
-func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r seam.Record, err error) {
+// find returns the current record of a file. It calls onRead with the record that each attempt reads, before the ledger confirms
+// that the record is current.
+func (h *Host) find(ctx context.Context, id wire.ID, onRead func(seam.Record)) (r seam.Record, err error) {
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return r, err
 	}
@@ -145,7 +147,7 @@ func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r 
 			return fmt.Errorf("%s: %w", fileLabel(id), seam.ErrNotFound)
 		}
 
-		seen(r)
+		onRead(r)
 		return nil
 	})
 
@@ -154,7 +156,7 @@ func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r 
 
 // Delete implements seam.Host.
 func (h *Host) Delete(ctx context.Context, id wire.ID, allows seam.Condition) error {
-	return h.deleteIf(ctx, id, onTag(allows))
+	return h.deleteIf(ctx, id, tagCondition(allows))
 }
 
 func (h *Host) deleteIf(ctx context.Context, id wire.ID, allows condition) error {
@@ -164,7 +166,7 @@ func (h *Host) deleteIf(ctx context.Context, id wire.ID, allows condition) error
 
 	old, err := h.delete(ctx, id, allows)
 	if err == nil {
-		h.tidy(ctx, old)
+		h.queueRemoval(ctx, old)
 	}
 
 	return err
@@ -198,10 +200,10 @@ func (h *Host) Used(ctx context.Context, kind, owner string) (used int64, err er
 func (h *Host) Examine(f *wire.Findings) {
 	h.failing.Report(f, wire.Trouble{
 		Area: wire.AreaProvider, Name: "files", What: "uploads or downloads have failed at the storage of files",
-		Next: "See whether its disk has room, and whether this silo may read and write there",
+		Next: "Check whether its disk has free space, and whether this silo may read and write there",
 	})
 
-	if d := h.damaged.Load(); d != nil && time.Since(d.found) < troubleTime {
+	if d := h.damaged.Load(); d != nil && time.Since(d.foundAt) < warningTime {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaProvider, Name: "files", What: "the bytes of a file are missing or damaged", Cause: fileLabel(d.id),
 			Next: "Upload the file again, delete it, or copy its bytes from a backup",

@@ -22,7 +22,7 @@ import (
 )
 
 // world is a ledger and a provider, for one goroutine. Its silos never hear that a name is in use, as if they were cut off.
-// The tests in integration/internal/albums have real silos.
+// The tests in integration/suites/filestorage have real silos.
 type world struct {
 	store  *seam.Store
 	values ledger
@@ -30,7 +30,7 @@ type world struct {
 	// stored is called after each Put, and committed after each change, whose error it gives.
 	stored    func()
 	committed func() error
-	// unfinished is until when scans show nothing, as if the blocks were only prepared.
+	// unfinished is the time until which scans return nothing, as if the transactions were only prepared.
 	unfinished time.Time
 	deleting   sync.Mutex // the host deletes several objects at once, each with a change
 }
@@ -106,7 +106,7 @@ func put(t *testing.T, h seam.Host) error {
 }
 
 func TestNoRecordNamesBytesThatASweepHasTaken(t *testing.T) {
-	for _, pause := range []time.Duration{0, 2 * lateTime} { // the note is abandoned, or gone
+	for _, pause := range []time.Duration{0, 2 * lateWriteWindow} { // the note is abandoned, or gone
 		synctest.Test(t, func(t *testing.T) {
 			w, h := newWorld(t)
 			w.stored = func() {

@@ -15,12 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// cluster/internal/api calls ServeFile on the request's goroutine, after the rules have allowed the request. This file
-// serves PUT and DELETE, and http_get.go serves downloads. An upload may take any time, so requestBody replaces the server's
-// timeouts by a limit on silence. It also asks the rules again after the last byte.
+// cluster/internal/api calls ServeFile on the request's goroutine, after the rules have allowed the request. This file serves PUT
+// and DELETE, and http_get.go serves downloads. An upload may take arbitrarily long, so requestBody replaces the server's
+// timeouts with an idle timeout. It also checks the rules again after the last byte.
 
-// stallTime is how long a client may send or take nothing. No other time bounds a transfer.
-const stallTime = time.Minute
+// idleTimeout is how long a client may go without sending or receiving anything. A transfer has no other time limit.
+const idleTimeout = time.Minute
 
 // ServeFile answers a GET, a HEAD, a PUT or a DELETE. It has written nothing if it returns an error.
 func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request) error {
@@ -43,9 +43,9 @@ func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request)
 
 func etagOf(tag string) string { return `"` + tag + `"` }
 
-// conditionOf reads If-Match, If-Unmodified-Since and If-None-Match, as RFC 9110 has them in section 13.1.
+// conditionOf reads If-Match, If-Unmodified-Since and If-None-Match, as specified in RFC 9110, section 13.1.
 func conditionOf(header http.Header) condition {
-	lists := func(field string, etags ...string) bool {
+	headerLists := func(field string, etags ...string) bool {
 		for listed := range strings.SplitSeq(strings.Join(header[field], ","), ",") {
 			if slices.Contains(etags, strings.TrimSpace(listed)) {
 				return true
@@ -55,31 +55,32 @@ func conditionOf(header http.Header) condition {
 		return false
 	}
 
-	since, noDate := http.ParseTime(header.Get("If-Unmodified-Since"))
+	since, dateErr := http.ParseTime(header.Get("If-Unmodified-Since"))
 	return func(r seam.Record) bool {
 		tag := r.Name
-		matches := noDate != nil || !r.Time.Truncate(time.Second).After(since)
+		matches := dateErr != nil || !r.Time.Truncate(time.Second).After(since)
 		if header["If-Match"] != nil {
-			matches = tag != "" && lists("If-Match", "*", etagOf(tag))
+			matches = tag != "" && headerLists("If-Match", "*", etagOf(tag))
 		}
 
-		return matches && (tag == "" || !lists("If-None-Match", "*", etagOf(tag), "W/"+etagOf(tag)))
+		return matches && (tag == "" || !headerLists("If-None-Match", "*", etagOf(tag), "W/"+etagOf(tag)))
 	}
 }
 
-// checkHeader makes a PUT a question: would an upload of so many bytes be accepted? A server closes the connection when it refuses
-// a large body, and many clients then lose the answer.
+// checkHeader turns a PUT into a dry run, which checks whether an upload of the given size would be accepted. This is useful
+// because a server closes the connection when it refuses a large body, and many clients then lose the response.
 const checkHeader = "Martinelli-Check-Size"
 
-// serveCheck stores nothing, and ignores conditions. Clients send one that fails, because release 0.4 ignores the header.
+// serveCheck serves a dry run. It stores nothing, and ignores preconditions. Clients send a precondition that always fails,
+// because release 0.4 ignores checkHeader.
 func (h *Host) serveCheck(w http.ResponseWriter, r *http.Request, q seam.Request) error {
 	size, err := strconv.ParseInt(r.Header.Get(checkHeader), 10, 64)
 	if err != nil || size < 0 {
-		return &wire.Invalid{What: "the header " + checkHeader, Value: "wrong", Reason: "it is no number of bytes", Example: "1048576"}
+		return &wire.Invalid{What: "the header " + checkHeader, Value: "wrong", Reason: "it is not a number of bytes", Example: "1048576"}
 	}
 
-	described := seam.Upload{Size: size, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true}
-	u, err := h.newUpload(r.Context(), q.ID, described, onTag(nil))
+	params := seam.Upload{Size: size, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true}
+	u, err := h.newUpload(r.Context(), q.ID, params, tagCondition(nil))
 	if err != nil {
 		return err
 	}
@@ -100,13 +101,13 @@ func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) 
 		}
 	}
 
-	body := &requestBody{Request: q, from: r.Body, control: http.NewResponseController(w)}
+	body := &requestBody{Request: q, source: r.Body, control: http.NewResponseController(w)}
 	ctx, stop := body.watch(r.Context())
 	info, replaced, err := h.put(ctx, q.ID, body, seam.Upload{
 		Size: r.ContentLength, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true,
 	}, conditionOf(r.Header))
 	stop()
-	_ = body.control.SetWriteDeadline(time.Now().Add(stallTime)) // The server's WriteTimeout may have passed.
+	_ = body.control.SetWriteDeadline(time.Now().Add(idleTimeout)) // The server's WriteTimeout may have passed.
 
 	if err != nil {
 		return err
@@ -118,7 +119,7 @@ func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) 
 		w.WriteHeader(http.StatusCreated)
 	}
 
-	_ = json.NewEncoder(w).Encode(struct { // Nobody is left to tell.
+	_ = json.NewEncoder(w).Encode(struct { // It is too late to report an error to the client.
 		Size int64     `json:"size"`
 		Type string    `json:"type"`
 		Time time.Time `json:"time"`
@@ -128,39 +129,41 @@ func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) 
 	return nil
 }
 
-// requestBody is the content of an upload. Errors of its deadlines are ignored: a server without them has its own limits.
+// requestBody is the content of an upload. Errors from setting deadlines are ignored, because a server without deadline support
+// has its own limits.
 type requestBody struct {
 	seam.Request
-	from    io.Reader
-	control *http.ResponseController
-	ctx     context.Context
-	stalled *time.Timer // runs during a read
+	source    io.Reader
+	control   *http.ResponseController
+	ctx       context.Context
+	idleTimer *time.Timer // runs during a read
 }
 
-// watch returns the context of the upload. Its end interrupts a read. Call stop before the handler returns.
+// watch returns the context of the upload. When that context ends, a pending read is interrupted. Call stop before the handler
+// returns.
 func (b *requestBody) watch(request context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(request)
 
-	// A timer limits the silence. A read deadline would not do, because silo.Serve replaces it by a later one.
-	b.ctx, b.stalled = ctx, time.AfterFunc(stallTime, func() { cancel(brokenOff(errors.New("nothing has come for a minute"))) })
-	b.stalled.Stop()
+	// A timer enforces the idle timeout. A read deadline would not work, because silo.Serve replaces it with a later one.
+	b.ctx, b.idleTimer = ctx, time.AfterFunc(idleTimeout, func() { cancel(incompleteBodyError(errors.New("no data has arrived for a minute"))) })
+	b.idleTimer.Stop()
 	interrupted := make(chan struct{})
-	unlink := context.AfterFunc(ctx, func() {
+	stopWatching := context.AfterFunc(ctx, func() {
 		defer close(interrupted)
 		_ = b.control.SetReadDeadline(time.Now())
 	})
 
 	return ctx, func() {
 		// If the interruption has begun, wait for it: the connection must not be used after the handler has returned.
-		if !unlink() {
+		if !stopWatching() {
 			<-interrupted
 		}
 		cancel(nil)
 	}
 }
 
-func brokenOff(why error) error {
-	return &wire.Invalid{What: "the body", Value: "incomplete", Reason: why.Error(), Example: "the whole file"}
+func incompleteBodyError(cause error) error {
+	return &wire.Invalid{What: "the body", Value: "incomplete", Reason: cause.Error(), Example: "the whole file"}
 }
 
 func (b *requestBody) Read(p []byte) (int, error) {
@@ -169,20 +172,20 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		return 0, context.Cause(b.ctx)
 	}
 
-	b.stalled.Reset(stallTime)
-	n, err := b.from.Read(p)
-	b.stalled.Stop()
+	b.idleTimer.Reset(idleTimeout)
+	n, err := b.source.Read(p)
+	b.idleTimer.Stop()
 	b.Pace(n) // may wait, if other principals need the silo
 
 	switch {
 	case err == io.EOF:
-		if refusal := b.Allowed(); refusal != nil { // A right may have ended during the upload.
+		if refusal := b.Allowed(); refusal != nil { // A permission may have been revoked during the upload.
 			return 0, refusal
 		}
 	case err != nil && b.ctx.Err() != nil:
 		err = context.Cause(b.ctx)
 	case err != nil:
-		err = brokenOff(err)
+		err = incompleteBodyError(err)
 	}
 
 	return n, err

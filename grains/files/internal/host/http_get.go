@@ -14,10 +14,11 @@ import (
 )
 
 // This file serves GET and HEAD of a file, for ServeFile. http.ServeContent handles ranges and conditions. The uploader has
-// chosen the bytes and their media type, so headerOf makes sure that a browser does not run them.
+// chosen the bytes and their media type, so headerOf makes sure that a browser does not execute them.
 
-// dispositions has the media types that no browser runs as a page, a script or a style. All others are sent as plain bytes. A
-// header would not be enough: a page can make a blob: address of a download, which has its type and the page's origin.
+// dispositions lists the media types that no browser executes as a page, a script or a style sheet. All other types are sent as
+// application/octet-stream. A security header would not be enough, because a page can create a blob: URL from a download, which
+// has the download's type and the page's origin.
 var dispositions = map[string]string{
 	"image/png": "inline", "image/jpeg": "inline", "image/gif": "inline", "image/webp": "inline", "image/avif": "inline",
 
@@ -27,8 +28,8 @@ var dispositions = map[string]string{
 	"text/plain": "attachment", "text/csv": "attachment", "image/heic": "attachment",
 }
 
-// sentAtOnce is the most bytes of one write.
-const sentAtOnce = 256 << 10
+// maxWriteBytes is the maximum size of one write to the response.
+const maxWriteBytes = 256 << 10
 
 func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) error {
 	content, info, err := h.open(r.Context(), q.ID)
@@ -49,22 +50,22 @@ func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) 
 	}
 
 	// The buffer has one byte more than a small file, because io.CopyBuffer refuses an empty one.
-	to := &response{Request: q, to: w, header: headerOf(filenameOf(r, q.ID.Key()), info), buffer: make([]byte, min(info.Size+1, sentAtOnce))}
-	http.ServeContent(to, r, "", info.Time, content)
-	if to.failure != nil && !to.begun {
-		return to.failure
+	out := &response{Request: q, writer: w, header: headerOf(filenameOf(r, q.ID.Key()), info), buffer: make([]byte, min(info.Size+1, maxWriteBytes))}
+	http.ServeContent(out, r, "", info.Time, content)
+	if out.failure != nil && !out.headerSent {
+		return out.failure
 	}
 
-	to.begin()
-	if to.failure != nil {
+	out.sendHeader()
+	if out.failure != nil {
 		abort(w, r)
 	}
 
 	return nil
 }
 
-// abort ends a response that has begun, so that the client sees an error. Returning from the handler would not do: browsers
-// accept a short body over HTTP/2, and middleware that compresses removes the Content-Length.
+// abort ends a response that has begun, so that the client sees an error. Returning from the handler would not be enough:
+// browsers accept a short body over HTTP/2, and middleware that compresses removes the Content-Length.
 func abort(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.Flush() // Without the status, a proxy would repeat the request.
@@ -76,8 +77,8 @@ func abort(w http.ResponseWriter, r *http.Request) {
 }
 
 func headerOf(name string, info seam.Info) http.Header {
-	base, parameters, _ := mime.ParseMediaType(info.Type) // An unreadable type is an unknown one.
-	sent := plainBytes
+	base, parameters, _ := mime.ParseMediaType(info.Type) // An invalid type is treated as unknown.
+	sent := defaultMediaType
 	if dispositions[base] != "" {
 		// A browser splits the header at a comma, and takes the last type.
 		maps.DeleteFunc(parameters, func(_, value string) bool { return strings.Contains(value, ",") })
@@ -90,42 +91,43 @@ func headerOf(name string, info seam.Info) http.Header {
 		"Content-Disposition":     {mime.FormatMediaType(cmp.Or(dispositions[base], "attachment"), filename)},
 		"Content-Security-Policy": {"default-src 'none'; sandbox"},
 		"X-Content-Type-Options":  {"nosniff"},
-		"Cache-Control":           {"private, no-cache"}, // The rules are asked before each use of a copy.
+		"Cache-Control":           {"private, no-cache"}, // The rules are checked before each use of a cached copy.
 		"Etag":                    {etagOf(info.Tag)},
 		// Some proxies hide an aborted response, and those that compress drop the Content-Length. So clients check this size.
 		"Martinelli-File-Size": {strconv.FormatInt(info.Size, 10)},
 	}
 }
 
-// response holds back status and header until the first bytes were read. So a failure of the provider has its own status.
+// response delays the status and the header until the first bytes have been read, so that a provider failure can still get its
+// own status code.
 type response struct {
 	seam.Request
-	to     http.ResponseWriter
+	writer http.ResponseWriter
 	header http.Header
 	buffer []byte
 
-	status  int
-	begun   bool
-	failure error
+	status     int
+	headerSent bool
+	failure    error
 }
 
 func (r *response) Header() http.Header { return r.header }
 
 func (r *response) WriteHeader(status int) { r.status = status }
 
-func (r *response) begin() {
-	if !r.begun {
-		r.begun = true
-		maps.Copy(r.to.Header(), r.header)
-		r.to.WriteHeader(r.status)
+func (r *response) sendHeader() {
+	if !r.headerSent {
+		r.headerSent = true
+		maps.Copy(r.writer.Header(), r.header)
+		r.writer.WriteHeader(r.status)
 	}
 }
 
 func (r *response) Write(p []byte) (int, error) {
-	r.begin()
+	r.sendHeader()
 	r.Pace(len(p))
-	_ = http.NewResponseController(r.to).SetWriteDeadline(time.Now().Add(stallTime)) // A server without deadlines has its own limits.
-	return r.to.Write(p)
+	_ = http.NewResponseController(r.writer).SetWriteDeadline(time.Now().Add(idleTimeout)) // A server without deadlines has its own limits.
+	return r.writer.Write(p)
 }
 
 // ReadFrom is how http.ServeContent sends the content. ServeContent drops the error, so ReadFrom keeps it in r.failure.

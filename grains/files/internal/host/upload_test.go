@@ -20,7 +20,7 @@ func TestMediaTypesAsBrowsersWriteThem(t *testing.T) {
 		"image/png;a\r\nSet-Cookie: b":      "",
 		";base64":                           "",
 	} {
-		got, err := normalType(given)
+		got, err := normalizeType(given)
 		require.Equal(t, want, got, given)
 		require.Equal(t, want == "", err != nil, given)
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads and writes the records, notes, accounts and checksums in the ledger, inside Host.change. That runs a
-// function as an atomic block, perhaps several times. All writes of notes go through setNote, which keeps the owner's
-// account and the file's checksum in step with them.
+// This file reads and writes the records, notes, accounts and checksums in the ledger, inside Host.change. That method runs a
+// function as a transaction, possibly several times. All writes of notes go through setNote, which keeps the owner's account and
+// the file's checksum consistent with them.
 
-// leastCharge is what a small file counts as. So a quota also bounds the number of records.
-const leastCharge = 4 << 10
+// minCharge is the minimum size that a file counts as, so that a quota also limits the number of records.
+const minCharge = 4 << 10
 
-func chargeOf(size int64) int64 { return max(size, leastCharge) }
+func chargeOf(size int64) int64 { return max(size, minCharge) }
 
 func hashOf(kind, text string) string {
 	sum := sha256.Sum256([]byte(kind + "/" + text))
@@ -30,13 +30,15 @@ func hashOf(kind, text string) string {
 // accountOf returns the key of an owner's account in a store.
 func accountOf(kind, owner string) string { return hashOf(kind, owner) }
 
-// fileOf returns the File of a note. That is also the key of the file's checksum, which no owner's account has.
+// fileOf returns the value of Note.File for a file. It is also the key of the file's checksum, and never equals the key of an
+// owner's account.
 func fileOf(id wire.ID) string { return hashOf("notes of "+id.Kind(), id.Key()) }
 
 // checksumTerm returns what the note of a name adds to the checksum of its file.
 func checksumTerm(name string) int64 { return 1 + int64(xxh3.HashString(name)>>32) }
 
-// values decodes the values of one try of a change. After an error all of them read as absent, and the try fails.
+// values decodes the ledger's values during one attempt of a transaction. After an error all values read as absent, and the
+// attempt fails.
 type values struct {
 	seam.Values
 	err error
@@ -57,37 +59,38 @@ func (v *values) get(id wire.ID) (value []byte) {
 	return value
 }
 
-// record returns one without a Name if there is no file.
+// record returns the record of a file. Its Name is empty if there is no file.
 func (v *values) record(id wire.ID) seam.Record {
 	r, err := seam.DecodeRecord(v.get(id))
 	v.err = cmp.Or(v.err, err)
 	return r
 }
 
-// condition says whether a file may be replaced or deleted. Its record has no Name if there is no file. Nil allows all.
+// condition reports whether a file may be replaced or deleted. The record has no Name if there is no file. A nil condition allows
+// everything.
 type condition func(seam.Record) bool
 
-func onTag(allows seam.Condition) condition {
+func tagCondition(allows seam.Condition) condition {
 	return func(r seam.Record) bool { return allows == nil || allows(r.Name) }
 }
 
-// replaceable is record, with an error unless the condition holds.
+// replaceable returns the record of a file, and an error if the condition does not hold for it.
 func (v *values) replaceable(id wire.ID, allows condition) (seam.Record, error) {
 	r := v.record(id)
 	if allows != nil && !allows(r) {
-		return r, fmt.Errorf("%s: %w. Look at it again", fileLabel(id), seam.ErrChanged)
+		return r, fmt.Errorf("%s: %w. Check its current version", fileLabel(id), seam.ErrChanged)
 	}
 	return r, nil
 }
 
-// note returns one without a File if there is none.
+// note returns the note of a name. Its File is empty if there is no note.
 func (v *values) note(name string) seam.Note {
 	n, err := seam.DecodeNote(v.get(wire.NewID(seam.NotesKind, name)))
 	v.err = cmp.Or(v.err, err)
 	return n
 }
 
-// setNote deletes the note if n is zero. It adjusts the checksum and the account.
+// setNote stores a note, or deletes it if n is zero. It adjusts the checksum and the account.
 func (v *values) setNote(name string, n seam.Note) {
 	old := v.note(name)
 	v.charge(old.File, -checksumTerm(name))
@@ -103,7 +106,7 @@ func (v *values) used(account string) int64 {
 	return used
 }
 
-// charge adds to an account or a checksum. The empty key is that of files without a quota.
+// charge adds to an account or a checksum. It ignores the empty key, which files without a quota have.
 func (v *values) charge(account string, bytes int64) {
 	if account == "" || bytes == 0 {
 		return
@@ -117,7 +120,7 @@ func (v *values) charge(account string, bytes int64) {
 	v.Set(wire.NewID(seam.AccountsKind, account), value)
 }
 
-// release gives the bytes of a record a note, which takes over their charge. The caller replaces the record.
+// release creates a note for the bytes of a record, and moves their quota charge to the note. The caller replaces the record.
 func (v *values) release(id wire.ID, r seam.Record) {
 	n := seam.Note{File: fileOf(id), Released: true}
 	if r.Counted {
@@ -125,7 +128,7 @@ func (v *values) release(id wire.ID, r seam.Record) {
 		n.Reserved = uint64(chargeOf(int64(r.Size)))
 	}
 
-	// This takes off the record's charge, and setNote adds the same for the note.
+	// Subtract the record's charge. setNote adds the same amount for the note.
 	v.charge(n.Account, -int64(n.Reserved))
 	v.setNote(r.Name, n)
 }

@@ -40,11 +40,12 @@ func parcels(t *testing.T) protoreflect.MessageDescriptor {
 	}
 
 	const (
-		sint, uint, text = descriptorpb.FieldDescriptorProto_TYPE_SINT64, descriptorpb.FieldDescriptorProto_TYPE_UINT64, descriptorpb.FieldDescriptorProto_TYPE_STRING
-		double, float    = descriptorpb.FieldDescriptorProto_TYPE_DOUBLE, descriptorpb.FieldDescriptorProto_TYPE_FLOAT
-		boolean, sub     = descriptorpb.FieldDescriptorProto_TYPE_BOOL, descriptorpb.FieldDescriptorProto_TYPE_MESSAGE
-		signed           = descriptorpb.FieldDescriptorProto_TYPE_INT64
-		signedShort      = descriptorpb.FieldDescriptorProto_TYPE_INT32
+		sint, uint    = descriptorpb.FieldDescriptorProto_TYPE_SINT64, descriptorpb.FieldDescriptorProto_TYPE_UINT64
+		text          = descriptorpb.FieldDescriptorProto_TYPE_STRING
+		double, float = descriptorpb.FieldDescriptorProto_TYPE_DOUBLE, descriptorpb.FieldDescriptorProto_TYPE_FLOAT
+		boolean, sub  = descriptorpb.FieldDescriptorProto_TYPE_BOOL, descriptorpb.FieldDescriptorProto_TYPE_MESSAGE
+		signed        = descriptorpb.FieldDescriptorProto_TYPE_INT64
+		signedShort   = descriptorpb.FieldDescriptorProto_TYPE_INT32
 	)
 
 	key := one("key", 1, text, "") // an empty one is a key, too

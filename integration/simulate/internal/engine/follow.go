@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -99,11 +99,11 @@ func (p *process) restoreLedger() {
 }
 
 // drain gives the host the new deltas and the mark of this process's ledger.
-func (p *process) drain(apply func(pos uint64, deltas []host.Delta) error) {
-	var deltas []host.Delta
+func (p *process) drain(apply func(pos uint64, deltas []variablehost.Delta) error) {
+	var deltas []variablehost.Delta
 	p.ledger.Drain(func(d commit.Delta) {
 		if d.Pos > p.applied.Load() {
-			deltas = append(deltas, host.Delta{Variable: d.Variable, Bytes: d.Bytes})
+			deltas = append(deltas, variablehost.Delta{Variable: d.Variable, Bytes: d.Bytes})
 		}
 	})
 

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
-	"github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -19,7 +19,7 @@ type process struct {
 	view.Run
 	w       *world
 	machine *machine
-	host    *host.Host
+	host    *variablehost.Host
 	views   *view.Holder
 	ledger  *commit.Ledger
 	network *network
@@ -50,7 +50,7 @@ func (m *machine) open(incarnation uint64) *process {
 	w.Note("* %v starts", p.Run)
 
 	var err error
-	p.host, err = host.Open(p.life, host.Config{
+	p.host, err = variablehost.Open(p.life, variablehost.Config{
 		Self: m.id, Incarnation: incarnation, Actor: m.actor, ActorOf: func(id view.SiloID) crdt.Actor { return w.machine(id).actor },
 		Views: p.views, Kinds: w.kinds, Requests: p.network, Replicas: p.network, FS: m.files(),
 		CatchUp: p.catchUp, LedgerKeeps: p.ledger.Keeps, Retired: p.isRetired, Heir: w.heirOf, Stores: p.ledger.Silos,

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // superviseClient runs one client after another, each at a new address, until the cluster ends.
@@ -28,7 +28,7 @@ func (c *cluster) superviseClient() {
 // startClient models cluster.Connect.
 func (c *cluster) startClient(name string) *node {
 	n := c.startNode(name, name, false)
-	n.coordinator = blocks.New(blocks.Config{
+	n.coordinator = txnhost.New(txnhost.Config{
 		Addr: n.addr, Views: n.views, Format: n.format, Ask: n.askStatus, Logger: c.w.Logger(name), Settle: c.w.settleTime(),
 		Leader: &link.Leader{Peers: n.peers.With(link.ServicePropose), Ledgers: c.layout},
 		Tell: func(addr string, notice link.Notice) {

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // maxMessage is the default of silo.Config.MaxMessage.
@@ -28,7 +28,7 @@ type node struct {
 	actor       *actor.Node
 	peers       link.Peers
 	views       *view.Holder
-	coordinator *blocks.Coordinator
+	coordinator *txnhost.Coordinator
 	entryPoint  engine.Door
 	caller      grains.Caller
 

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // replica applies the log of a group to a real ledger. It models Replica and FSM of package cluster/silo/internal/ledgers.
@@ -17,7 +17,7 @@ type replica struct {
 	silo   *silo
 	group  *group
 	ledger *commit.Ledger
-	order  blocks.Order[*proposal]
+	order  txnhost.Order[*proposal]
 
 	life  context.Context
 	close context.CancelFunc
@@ -54,7 +54,7 @@ func (r *replica) believedTerm() *term {
 
 func (r *replica) leads() bool { return r.believedTerm() != nil }
 
-// Queue implements blocks.Log.
+// Queue implements txnhost.Log.
 func (r *replica) Queue(proposals []*proposal) {
 	r.silo.c.logs.Lock()
 	defer r.silo.c.logs.Unlock()

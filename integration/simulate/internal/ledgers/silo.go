@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
+	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // silo is one incarnation. It connects the engines as the packages hosts and requests of cluster/silo/internal do.
@@ -22,11 +22,11 @@ type silo struct {
 	*node
 	run       view.Run
 	standing  atomic.Pointer[view.Standing]
-	grains    *host.Host
+	grains    *grainhost.Host
 	leaders   *link.Leader
 	replicas  []atomic.Pointer[replica] // by the number of the ledger; nil where it has none
 	variables *variables
-	cuts      blocks.Cuts
+	cuts      txnhost.Cuts
 
 	joined  atomic.Bool
 	leaving atomic.Bool
@@ -69,19 +69,19 @@ func (s *silo) openEngines() {
 		Peers: s.peers.With(link.ServicePropose), Self: s.run.ID, Local: s.lead, Ledgers: s.c.layout,
 		Hint: func() (link.LeaderAt, bool) { return s.leaderOf(0) }, HintOf: s.leaderOf,
 	}
-	s.grains = host.New(host.Config{
+	s.grains = grainhost.New(grainhost.Config{
 		Self: s.run.ID, Addr: s.addr, Views: s.views, Standing: s.standing.Load, Now: func() time.Duration { return time.Since(began) },
 		Kinds: w.kinds, Format: s.format, Engine: e, Prepare: e.Prepare, Limit: maxMessage, MemoryLimit: -1, Logger: logger,
 		Router:      &link.Router{Peers: s.peers.With(link.ServiceCalls), Refresh: s.awaitView, Leased: s.runs, Barred: s.barred},
 		Schedulable: func(wire.Schedule) error { return nil },
 	})
-	s.coordinator = blocks.New(blocks.Config{
+	s.coordinator = txnhost.New(txnhost.Config{
 		Addr: s.addr, Silo: true, Tell: s.tell, Ask: s.askStatus, Views: s.views, Format: s.format, Logger: logger,
 		Replica: s.replicas[0].Load().ledger, Leader: s.leaders, Kinds: w.kinds, Settle: w.settleTime(),
 	})
 
 	s.grains.Blocks = s.coordinator
-	s.grains.CommitPosition = blocks.Positions{Blocks: s.coordinator}.OfCommits
+	s.grains.CommitPosition = txnhost.Positions{Blocks: s.coordinator}.OfCommits
 	e.Route = s.grains.Call
 	e.Blocks = s.coordinator
 	s.entryPoint.Open(e)
@@ -175,7 +175,7 @@ func (s *silo) serveCall(ctx context.Context, from actor.Peer, payload []byte) (
 		return s.grains.Serve(ctx, payload)
 	}
 
-	return s.grains.ServeClient(ctx, host.Client{Addr: from.Addr}, payload)
+	return s.grains.ServeClient(ctx, grainhost.Client{Addr: from.Addr}, payload)
 }
 
 func (s *silo) serveNotice(from actor.Peer, payload []byte) {

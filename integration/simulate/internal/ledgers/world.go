@@ -109,7 +109,7 @@ func (w *world) run(favouredPoint string) {
 	w.check()
 }
 
-// settleTime is blocks.Config.Settle. The default is longer than any outage here.
+// settleTime is txnhost.Config.Settle. The default is longer than any outage here.
 func (w *world) settleTime() time.Duration {
 	if w.plan.On("short-timeouts") {
 		return time.Second

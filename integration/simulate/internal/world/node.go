@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/grains/variable/host"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
 // node is a machine with a disk, and a supervisor that restarts its silo.
@@ -182,7 +182,7 @@ func (n *node) afterFailure(p *process, err error) order {
 		n.w.failures.note()
 	}
 
-	ofVariables := errors.As(err, new(*host.StoreError))
+	ofVariables := errors.As(err, new(*variablehost.StoreError))
 	switch {
 	case errors.Is(err, silo.ErrLeft):
 		if n.leaving.Load() {

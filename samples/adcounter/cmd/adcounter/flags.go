@@ -31,11 +31,11 @@ func (o *options) flags() *flag.FlagSet {
 	f.IntVar(&o.Online, "online", o.Online, "ticks for which a phone stays online")
 	f.IntVar(&o.Offline, "offline", o.Offline, "ticks for which it then stays offline")
 	f.IntVar(&o.Allowance, "allowance", o.Allowance, "impressions of a bounded contract that a phone holds")
-	f.IntVar(&o.Loss, "loss", o.Loss, "per cent of the hand-ins and refills that lose a reply")
+	f.IntVar(&o.Loss, "loss", o.Loss, "per cent of the pushes and refills that lose a reply")
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "seed of the phones' schedules and of the losses")
 	f.StringVar(&o.out, "out", "adcounter-plots", "directory for the plots")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of tables")
-	f.IntVar(&o.mesh, "mesh", 0, "make one run without silos, with so many phones as processes; only --impressions applies")
+	f.IntVar(&o.mesh, "mesh", 0, "make one run without silos, with this many phones as processes; only --impressions applies")
 	f.StringVar(&o.node, "node", "", "be one of those phones, and join this address")
 
 	return f
@@ -69,7 +69,7 @@ A phone shows each advertisement once in a tick. All numbers are whole numbers.
 	})
 }
 
-// numbers is a flag with a list.
+// numbers is a flag whose value is a comma-separated list of integers.
 type numbers []int
 
 func (l *numbers) String() string {

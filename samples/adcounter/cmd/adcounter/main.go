@@ -2,7 +2,7 @@
 // phones and their time offline. It prints tables and writes plots; adcounter --help lists the flags. With --mesh it
 // runs the phones as processes on a mesh without silos.
 //
-// It exits 0 if all runs kept their promises, 1 if one did not or could not be made, and 2 for a wrong argument.
+// It exits with 0 if all runs met their guarantees, 1 if a run did not or could not be completed, and 2 for an invalid argument.
 package main
 
 import (
@@ -68,12 +68,12 @@ func measure(ctx context.Context, o options, stdout, stderr io.Writer) error {
 		return err
 	}
 
-	var broken error
+	var violations error
 	for _, r := range sweep.Results() {
-		broken = errors.Join(broken, r.Check())
+		violations = errors.Join(violations, r.Check())
 	}
 
 	plots, err := writePlots(o.out, sweep)
-	r := report{broken == nil, o.Setting, sweep, plots}
-	return errors.Join(broken, err, r.print(stdout, o.json))
+	r := report{violations == nil, o.Setting, sweep, plots}
+	return errors.Join(violations, err, r.print(stdout, o.json))
 }

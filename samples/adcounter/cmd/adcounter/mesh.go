@@ -42,8 +42,8 @@ func measureMesh(ctx context.Context, o options, stdout io.Writer) error {
 	return table.Flush()
 }
 
-func percent(impressions uint64, of crowd.Ad) float64 {
-	return 100 * float64(impressions) / float64(of.Ordered)
+func percent(impressions uint64, ad crowd.Ad) float64 {
+	return 100 * float64(impressions) / float64(ad.Ordered)
 }
 
 var adColors = []color.Color{orange, blue, color.RGBA{0x00, 0x9e, 0x73, 0xff}, color.RGBA{0xcc, 0x79, 0xa7, 0xff}}
@@ -79,7 +79,7 @@ func writeMeshPlots(o options, samples []crowd.Sample) (files []string, err erro
 
 		p.X.Min = 0
 		p.X.Tick.Marker = plot.TickerFunc(roundTicks)
-		p.Y.Min, p.Y.Max = 0, 1.25*max(1, p.Y.Max) // the legend needs room
+		p.Y.Min, p.Y.Max = 0, 1.25*max(1, p.Y.Max) // leave space for the legend
 		files, err = saveBoth(files, p, filepath.Join(o.out, m.name))
 		if err != nil {
 			return files, err

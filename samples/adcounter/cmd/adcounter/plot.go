@@ -54,7 +54,7 @@ func writePlots(dir string, sweep experiment.Sweep) (files []string, err error) 
 	return files, nil
 }
 
-// saveBoth writes a plot as SVG and as PNG, and appends those files.
+// saveBoth writes a plot as SVG and as PNG, and appends the names of both files to files.
 func saveBoth(files []string, p *plot.Plot, name string) ([]string, error) {
 	for _, format := range []string{"svg", "png"} {
 		if err := save(p, format, name+"."+format); err != nil {
@@ -133,7 +133,7 @@ func plotOf(s experiment.Series) (*plot.Plot, error) {
 	p.X.Min = 0
 	p.X.Max = 1.03 * p.X.Max
 	height := p.Y.Max - p.Y.Min
-	p.Y.Min, p.Y.Max = p.Y.Min-height/10, p.Y.Max+height/4 // the legend needs room
+	p.Y.Min, p.Y.Max = p.Y.Min-height/10, p.Y.Max+height/4 // leave space for the legend
 
 	return p, nil
 }
@@ -149,8 +149,8 @@ func roundTicks(low, high float64) (ticks []plot.Tick) {
 	}
 
 	for i := int(math.Ceil(low / step)); float64(i)*step <= high; i++ {
-		at := float64(i) * step
-		ticks = append(ticks, plot.Tick{Value: at, Label: fmt.Sprintf("%.6g", at)})
+		value := float64(i) * step
+		ticks = append(ticks, plot.Tick{Value: value, Label: fmt.Sprintf("%.6g", value)})
 	}
 
 	return ticks

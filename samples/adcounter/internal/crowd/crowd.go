@@ -23,7 +23,7 @@ type Ad struct {
 	ID      adcounter.AdID `json:"id"`
 	Ordered uint64         `json:"ordered"`
 	Shown   uint64         `json:"shown"`
-	// Counted is the count of the phone that knows least, and Showing is how many phones still show the advertisement.
+	// Counted is the lowest count of any phone, and Showing is how many phones still show the advertisement.
 	Counted uint64 `json:"counted"`
 	Showing int    `json:"showing"`
 }
@@ -35,7 +35,7 @@ type Sample struct {
 	Sent    int     `json:"sent_bytes"`
 }
 
-func (s Sample) over() bool {
+func (s Sample) isFinished() bool {
 	return !slices.ContainsFunc(s.Ads, func(ad Ad) bool { return ad.Showing > 0 || ad.Shown < ad.Ordered || ad.Counted != ad.Shown })
 }
 
@@ -46,8 +46,8 @@ type phone struct {
 
 var errLate = errors.New("the phones have not counted all impressions and withdrawn all advertisements in time")
 
-// Run returns when every phone has counted all impressions and has withdrawn all advertisements. It starts this program
-// for each phone, with the arguments --node and an address. That must call [Serve].
+// Run returns when every phone has counted all impressions and has withdrawn all advertisements. It starts this program for each
+// phone, with the arguments --node and an address. The program must then call [Serve].
 func Run(ctx context.Context, size int, orders []int) (samples []Sample, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute+4*tick*time.Duration(slices.Max(orders)/size), errLate)
 	var processes []*exec.Cmd
@@ -77,7 +77,7 @@ func Run(ctx context.Context, size int, orders []int) (samples []Sample, err err
 		processes = append(processes, process)
 	}
 
-	s, err := tap(phones, nil) // they answer when they have joined
+	s, err := tap(phones, nil) // phones answer once they have joined
 	if err != nil {
 		return nil, err
 	}
@@ -89,9 +89,9 @@ func Run(ctx context.Context, size int, orders []int) (samples []Sample, err err
 	}
 
 	err = errors.Join(err, advertiser.Sync(ctx), advertiser.Close())
-	for began := time.Now(); err == nil && !s.over(); backoff.Sleep(ctx, tick) {
+	for start := time.Now(); err == nil && !s.isFinished(); backoff.Sleep(ctx, tick) {
 		s, err = tap(phones, s.Ads)
-		s.Seconds = time.Since(began).Seconds()
+		s.Seconds = time.Since(start).Seconds()
 		samples = append(samples, s)
 	}
 
@@ -120,16 +120,16 @@ func (p *phone) start(ctx context.Context, join string) (*exec.Cmd, error) {
 	return process, process.Start()
 }
 
-// tap has each phone show a page.
-func tap(phones []phone, before []Ad) (s Sample, err error) {
-	for _, ad := range before {
+// tap makes each phone show a page.
+func tap(phones []phone, previous []Ad) (s Sample, err error) {
+	for _, ad := range previous {
 		ad.Counted = math.MaxUint64
 		ad.Showing = 0
 		s.Ads = append(s.Ads, ad)
 	}
 
 	for _, p := range phones {
-		fmt.Fprintln(p.taps) // one that has ended gives no answer
+		fmt.Fprintln(p.taps) // a phone that has exited gives no answer, which is detected below
 	}
 
 	for number, p := range phones {

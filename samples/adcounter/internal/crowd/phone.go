@@ -18,20 +18,20 @@ func open(ctx context.Context, join string) (*mesh.Node, error) {
 	return mesh.Open(ctx, mesh.Config{Name: "adcounter", Grains: adcounter.Grains(), Listen: "127.0.0.1:0", Join: join, Period: tick})
 }
 
-// answer is what a phone says after a page.
+// answer is the report that a phone sends after it has shown a page.
 type answer struct {
 	Page    []adcounter.Offer
 	Counted map[adcounter.AdID]uint64
 	Sent    int
 }
 
-// Serve is one phone. It joins the mesh at an address. Then it shows a page for each line of taps, and answers in JSON.
+// Serve runs one phone. It joins the mesh at an address. Then it shows a page for each line of taps, and answers in JSON.
 func Serve(ctx context.Context, join string, taps io.Reader, answers io.Writer) error {
 	node, err := open(ctx, join)
 	if err != nil {
 		return err
 	}
-	defer node.Close() // the counts end with the demo
+	defer node.Close() // the counts are not kept after the demo
 
 	if err := node.Sync(ctx); err != nil {
 		return err

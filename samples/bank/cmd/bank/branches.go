@@ -20,57 +20,57 @@ import (
 	"github.com/martinelli-go/martinelli/samples/bank"
 )
 
-// This file has the cluster of "bank live": several silos in one process, on a network in memory, with simulated customers.
-// The variable and the views give the live page some dataflow to show. tour (live.go) injects the faults.
+// This file has the cluster of "bank live": several silos in one process, on an in-memory network, with simulated customers. The
+// variable and the views give the live page some dataflow to show. tour (live.go) injects the faults.
 
 //go:generate go tool grainc .
 
 var (
 	// Regulars are the customers that each shop has at present.
 	Regulars = variable.By[string](variable.Set[string]("regulars"))
-	// Custom counts them.
+	// Custom counts the regulars of each shop.
 	Custom = flow.CountBy("custom", flow.Each(Regulars), func(e flow.Entry[string, string]) string { return e.Key })
-	// Crowded are the shops that have many.
+	// Crowded lists the shops that have many regulars.
 	Crowded = flow.Filter("crowded", Custom, func(e flow.Entry[string, int64]) bool { return e.Value >= 10 })
 )
 
 // branches is a bank on silos in this process, with customers who keep it busy.
 type branches struct {
-	network *silo.Network
-	configs []silo.Config
-	silos   []atomic.Pointer[silo.Silo] // nil while one is dead
-	shops   []string                    // the first gets three quarters of all payments
-	leave   context.CancelFunc
-	inside  sync.WaitGroup
+	network       *silo.Network
+	configs       []silo.Config
+	silos         []atomic.Pointer[silo.Silo] // nil while a silo is down
+	shops         []string                    // the first gets three quarters of all payments
+	stopCustomers context.CancelFunc
+	customers     sync.WaitGroup
 }
 
 func nameOf(i int) string { return fmt.Sprintf("silo-%d:7000", i+1) }
 
-// openBranches starts silos and customers. Close ends them.
+// openBranches starts silos and customers. close stops them.
 func openBranches(ctx context.Context, n int, shops ...string) (*branches, error) {
 	b := &branches{network: silo.NewNetwork(), silos: make([]atomic.Pointer[silo.Silo], n), shops: append(shops, "bakery", "grocer", "florist")}
-	var founders []string
+	var bootstrapSilos []string
 	for i := range min(n, 5) {
-		founders = append(founders, nameOf(i))
+		bootstrapSilos = append(bootstrapSilos, nameOf(i))
 	}
 
 	for i := range n {
 		b.configs = append(b.configs, silo.Config{
-			Grains: slices.Concat(bank.Grains(), Grains()), Advertise: nameOf(i), Join: strings.Join(founders, ","),
+			Grains: slices.Concat(bank.Grains(), Grains()), Advertise: nameOf(i), Join: strings.Join(bootstrapSilos, ","),
 			Network: b.network, Memory: silo.NewMemory(), Logger: slog.New(slog.DiscardHandler),
 			Live: silo.Live{Loopback: true, Keys: true, Values: true},
 		})
 	}
 
-	open, leave := context.WithCancel(ctx)
-	b.leave = leave
-	if err := b.mend(ctx); err != nil {
+	customerCtx, stopCustomers := context.WithCancel(ctx)
+	b.stopCustomers = stopCustomers
+	if err := b.repair(ctx); err != nil {
 		b.close()
 		return nil, err
 	}
 
 	for i := range n {
-		b.inside.Go(func() { b.serve(open, i) })
+		b.customers.Go(func() { b.serve(customerCtx, i) })
 	}
 
 	return b, nil
@@ -78,16 +78,16 @@ func openBranches(ctx context.Context, n int, shops ...string) (*branches, error
 
 func (b *branches) silo(i int) *silo.Silo { return b.silos[i].Load() }
 
-// serve lets customers come to a silo: about a hundred a second to all silos together.
+// serve sends customers to a silo, at about a hundred per second across all silos.
 func (b *branches) serve(ctx context.Context, i int) {
 	for sleep(ctx, rand.N(time.Duration(len(b.silos))*20*time.Millisecond)) {
 		if s := b.silo(i); s != nil {
-			b.inside.Go(func() { b.visit(ctx, s) })
+			b.customers.Go(func() { b.visit(ctx, s) })
 		}
 	}
 }
 
-// visit is what one customer does. Some have no money, and faults make calls fail: the page shows both.
+// visit simulates one customer. Some customers have no money, and faults make calls fail: the page shows both.
 func (b *branches) visit(ctx context.Context, s *silo.Silo) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -124,14 +124,14 @@ func (b *branches) cutOff(i int) {
 func (b *branches) kill(i int) {
 	if s := b.silos[i].Swap(nil); s != nil {
 		b.network.Kill(nameOf(i))
-		over, cancel := context.WithCancel(context.Background())
+		cancelled, cancel := context.WithCancel(context.Background())
 		cancel()
-		_ = s.Stop(over) // it was cut short on purpose
+		_ = s.Stop(cancelled) // the shutdown is cut short on purpose
 	}
 }
 
-// mend heals the network, and starts the silos that do not run.
-func (b *branches) mend(ctx context.Context) error {
+// repair heals the network, and starts the silos that are not running.
+func (b *branches) repair(ctx context.Context) error {
 	var starts errgroup.Group
 	for i := range b.silos {
 		for other := range b.silos {
@@ -152,8 +152,8 @@ func (b *branches) mend(ctx context.Context) error {
 }
 
 func (b *branches) close() {
-	b.leave()
-	b.inside.Wait()
+	b.stopCustomers()
+	b.customers.Wait()
 	var kills sync.WaitGroup
 	for i := range b.silos {
 		kills.Go(func() { b.kill(i) })

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// A step of the tour is a fault, and lasts long enough to be looked at.
+// Each step of the tour is a fault, which lasts long enough to be observed, followed by a calm period.
 const faultTime, calmTime = 20 * time.Second, 15 * time.Second
 
 // showLive runs a busy bank on several silos, and serves their live page.
@@ -61,12 +61,12 @@ func showLive(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-// tour lets one fault after the other happen, until ctx ends.
+// tour injects one fault after another, until ctx ends.
 func tour(ctx context.Context, b *branches, out io.Writer) error {
 	last := len(b.silos) - 1
 	steps := []struct {
-		says string
-		do   func()
+		description string
+		do          func()
 	}{
 		{"messages from " + nameOf(1) + " to " + nameOf(2) + " are lost", func() { b.drop(1, 2) }},
 		{nameOf(last) + " is killed", func() { b.kill(last) }},
@@ -75,13 +75,13 @@ func tour(ctx context.Context, b *branches, out io.Writer) error {
 
 	for i := 0; sleep(ctx, calmTime); i++ {
 		step := steps[i%len(steps)]
-		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), step.says)
+		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), step.description)
 		step.do()
 
 		if !sleep(ctx, faultTime) {
 			break
 		}
-		if err := b.mend(ctx); err != nil {
+		if err := b.repair(ctx); err != nil {
 			return err
 		}
 

@@ -92,8 +92,8 @@ func TestThePageNamesEachFault(t *testing.T) {
 		b.drop(from, to)
 		leadsWith(t, b, fmt.Sprintf("One-way link: messages from %s do not reach %s.", nameOf(from), nameOf(to)))
 		shows(t, b, "variables that diverge", func(s *live.Snapshot) bool { return len(s.Diverged) > 0 })
-		b.leave() // the rest needs no load
-		require.NoError(t, b.mend(t.Context()))
+		b.stopCustomers() // the rest needs no load
+		require.NoError(t, b.repair(t.Context()))
 		shows(t, b, "that the link works", func(s *live.Snapshot) bool {
 			return !slices.ContainsFunc(s.Links, func(l live.Link) bool { return l.Fault != "" })
 		})

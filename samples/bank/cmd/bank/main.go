@@ -1,4 +1,4 @@
-// Command bank serves the accounts of package samples/bank, and asks such a server.
+// Command bank serves the accounts of package samples/bank, and is also the client of such a server.
 //
 //	bank serve [--data DIR]            a silo; without DIR it keeps nothing
 //	bank deposit ACCOUNT AMOUNT
@@ -45,7 +45,7 @@ One fault after the other happens to them, unless you say --calm.
 
 const defaultAddr, defaultPage = "127.0.0.1:7410", "127.0.0.1:7480"
 
-// errUsage is the error of arguments that no command has.
+// errUsage is the error for arguments that match no command.
 var errUsage = errors.New("no such command")
 
 func main() {
@@ -99,7 +99,7 @@ func run(ctx context.Context, addr string, args []string, out io.Writer) error {
 	}
 	defer c.Close()
 
-	return ask(ctx, c, args, out)
+	return runCommand(ctx, c, args, out)
 }
 
 func serve(ctx context.Context, addr, dir string, out io.Writer) error {
@@ -115,29 +115,29 @@ func serve(ctx context.Context, addr, dir string, out io.Writer) error {
 
 	fmt.Fprintln(out, "the bank serves at", addr)
 	<-ctx.Done()
-	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 
-	return s.Stop(within)
+	return s.Stop(stopCtx)
 }
 
-// ask does what one command says.
-func ask(ctx context.Context, c grains.Caller, args []string, out io.Writer) error {
+// runCommand runs one client command.
+func runCommand(ctx context.Context, c grains.Caller, args []string, out io.Writer) error {
 	switch args[0] {
 	case "deposit":
-		amount, err := cents(args[2])
+		amount, err := parseCents(args[2])
 		if err != nil {
 			return err
 		}
 		return bank.GetAccount(c, args[1]).Deposit(ctx, amount)
 	case "pay":
-		amount, err := cents(args[3])
+		amount, err := parseCents(args[3])
 		if err != nil {
 			return err
 		}
 		return bank.GetAccount(c, args[1]).Pay(ctx, args[2], amount)
 	case "order":
-		return order(ctx, c, args[1], bank.Order{From: args[2], To: args[3]}, args[4], args[5])
+		return setOrder(ctx, c, args[1], bank.Order{From: args[2], To: args[3]}, args[4], args[5])
 	}
 
 	s, err := bank.GetAccount(c, args[1]).Statement(ctx)
@@ -151,23 +151,23 @@ func ask(ctx context.Context, c grains.Caller, args []string, out io.Writer) err
 	t.AppendHeader(table.Row{"time", "with", "amount"})
 
 	for _, e := range s.Last {
-		t.AppendRow(table.Row{e.At.Local().Format(time.DateTime), e.With, text(e.Amount)})
+		t.AppendRow(table.Row{e.At.Local().Format(time.DateTime), e.With, formatCents(e.Amount)})
 	}
 
-	t.AppendFooter(table.Row{"", "balance", text(s.Balance)})
+	t.AppendFooter(table.Row{"", "balance", formatCents(s.Balance)})
 	t.Render()
 	return nil
 }
 
-func order(ctx context.Context, c grains.Caller, name string, o bank.Order, amount, when string) (err error) {
-	o.Amount, err = cents(amount)
+func setOrder(ctx context.Context, c grains.Caller, name string, o bank.Order, amount, when string) (err error) {
+	o.Amount, err = parseCents(amount)
 	if err != nil {
 		return err
 	}
 
-	to := bank.GetStandingOrder(c, name)
+	standingOrder := bank.GetStandingOrder(c, name)
 	if when == "never" {
-		return bank.ClearStandingOrderPay(ctx, to)
+		return bank.ClearStandingOrderPay(ctx, standingOrder)
 	}
 
 	schedule := grains.Cron(when)
@@ -175,15 +175,15 @@ func order(ctx context.Context, c grains.Caller, name string, o bank.Order, amou
 		schedule = grains.Each(period)
 	}
 
-	if err := to.Set(ctx, o); err != nil {
+	if err := standingOrder.Set(ctx, o); err != nil {
 		return err
 	}
 
-	return bank.SetStandingOrderPay(ctx, to, schedule)
+	return bank.SetStandingOrderPay(ctx, standingOrder, schedule)
 }
 
-// cents reads an amount: 12, 12.5, 12.50 or 12,50.
-func cents(s string) (bank.Cents, error) {
+// parseCents parses an amount: 12, 12.5, 12.50 or 12,50.
+func parseCents(s string) (bank.Cents, error) {
 	whole, part, _ := strings.Cut(strings.Replace(strings.TrimSpace(s), ",", ".", 1), ".")
 	if len(part) <= 2 {
 		if n, err := strconv.ParseUint(whole+part+"00"[:2-len(part)], 10, 62); err == nil && whole != "" {
@@ -191,10 +191,10 @@ func cents(s string) (bank.Cents, error) {
 		}
 	}
 
-	return 0, fmt.Errorf("%q is no amount: write 12 or 12.50", s)
+	return 0, fmt.Errorf("%q is not an amount: write 12 or 12.50", s)
 }
 
-func text(c bank.Cents) string {
+func formatCents(c bank.Cents) string {
 	sign := ""
 	if c < 0 {
 		sign = "-"

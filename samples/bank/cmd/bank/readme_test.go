@@ -55,7 +55,7 @@ func TestTheReadme(t *testing.T) {
 				return paid() >= 2
 			}, 20*time.Second, 100*time.Millisecond)
 
-			require.Contains(t, shown, text(bank.Cents(1250+500*paid())))
+			require.Contains(t, shown, formatCents(bank.Cents(1250+500*paid())))
 		}
 	}
 }
@@ -63,13 +63,13 @@ func TestTheReadme(t *testing.T) {
 func TestAmounts(t *testing.T) {
 	t.Parallel()
 	for s, want := range map[string]bank.Cents{"12": 1200, "12.5": 1250, "12,50": 1250, " 0.01 ": 1} {
-		got, err := cents(s)
+		got, err := parseCents(s)
 		require.NoError(t, err, s)
 		require.Equal(t, want, got, s)
 	}
 
 	for _, s := range []string{"", ".", "-1", "1.234", "1e3", "1.000,50", "99999999999999999999"} {
-		_, err := cents(s)
-		require.ErrorContains(t, err, "is no amount", s)
+		_, err := parseCents(s)
+		require.ErrorContains(t, err, "is not an amount", s)
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func main() {
-	at := flag.String("http", "127.0.0.1:8080", "the `address` of the page. There is no login, so keep it on this machine")
+	addr := flag.String("http", "127.0.0.1:8080", "the `address` of the page. There is no login, so keep it on this machine")
 	data := flag.String("data", "bin/board-data", "the `directory` that keeps the boards")
 	page := flag.String("page", "samples/board/web/dist", "the `directory` of the built page")
 	flag.Parse()
@@ -30,7 +30,7 @@ func main() {
 	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := serve(ctx, *at, *data, *page)
+	err := serve(ctx, *addr, *data, *page)
 	stop()
 
 	if err != nil {
@@ -39,36 +39,36 @@ func main() {
 	}
 }
 
-func serve(ctx context.Context, at, data, page string) error {
+func serve(ctx context.Context, addr, data, page string) error {
 	if _, err := os.Stat(filepath.Join(page, "index.html")); err != nil {
 		return fmt.Errorf("%w. Run make board-page", err)
 	}
 
-	l, err := net.Listen("tcp", at)
+	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return fmt.Errorf("%w. Choose another address with --http", err)
 	}
 	defer l.Close()
 
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: board.Grains(playMoney{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}, DataDir: data,
+		Grains: board.Grains(fakePayments{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}, DataDir: data,
 	})
 	if err != nil {
 		return err
 	}
 
 	server := &http.Server{Handler: newSite(s, page), ReadHeaderTimeout: 10 * time.Second}
-	ended := make(chan error, 1) // one: the only one that is sent
-	go func() { ended <- server.Serve(l) }()
+	serveErr := make(chan error, 1) // buffered for the single result of Serve
+	go func() { serveErr <- server.Serve(l) }()
 	fmt.Printf("open http://%s\n", l.Addr())
 
 	select {
-	case err = <-ended:
+	case err = <-serveErr:
 	case <-ctx.Done():
 	}
 
-	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 
-	return errors.Join(err, server.Close(), s.Stop(within))
+	return errors.Join(err, server.Close(), s.Stop(stopCtx))
 }

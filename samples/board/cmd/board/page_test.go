@@ -26,7 +26,7 @@ func TestBoardInChromium(t *testing.T) {
 	const built = "../../web/dist"
 	require.DirExists(t, built, "run make board-page")
 
-	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(playMoney{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}})
+	c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: board.Grains(fakePayments{}), Rules: board.Rules(), Friends: &silo.Friends{Grant: grant}})
 	ada := &person{name: "ada", silo: c.Silo(0), hasMouse: true}
 	bob := &person{name: "bob", silo: c.Silo(1)}
 	ada.signsIn(t, built)
@@ -278,7 +278,7 @@ func meetWithoutSilos(ada, bob *person) {
 	ada.notices("#sync", "changes wait")
 	ada.shoots("board-friends")
 
-	bob.cut(false) // he hands in her changes too
+	bob.cut(false) // he pushes her changes too
 	bob.sees("#sync", "All saved")
 	ada.sees("#sync", "Offline")
 	_, key, _ := strings.Cut(bob.address(), "#")

@@ -9,13 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/samples/board"
 )
 
-// who takes the token for the user's name. A real server checks a login here.
+// who authenticates a request by treating the bearer token as the user's name. A real server would verify a login here.
 func who(r *http.Request) (string, error) {
 	name := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return name, board.CheckName(name)
 }
 
-// newSite serves the page that is built in dir, and all that it calls.
+// newSite serves the built page from dir, and the endpoints that the page calls.
 func newSite(s *silo.Silo, dir string) http.Handler {
 	api := s.API(who, silo.APIConfig{Serve: []string{
 		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "offers", "candidates", "plans", "inbox", "open-cards",
@@ -42,16 +42,16 @@ func newSite(s *silo.Silo, dir string) http.Handler {
 	return mux
 }
 
-// grant says what the devices of two users may exchange without the silo.
+// grant decides which variables the devices of two users may exchange without the silo.
 func grant(ctx context.Context, s silo.Sharing) (write bool, err error) {
 	return board.MayEdit(ctx, s.Principal, s.Variable.Key())
 }
 
-// playMoney is a payment service that takes nothing. It declines all cards but 4242.
-type playMoney struct{}
+// fakePayments is a fake payment service that charges nothing. It declines all cards except 4242.
+type fakePayments struct{}
 
 // Charge implements board.Payments.
-func (playMoney) Charge(_ context.Context, _, token string, _ int64) error {
+func (fakePayments) Charge(_ context.Context, _, token string, _ int64) error {
 	if token != "4242" {
 		return board.ErrDeclined
 	}
@@ -59,4 +59,4 @@ func (playMoney) Charge(_ context.Context, _, token string, _ int64) error {
 }
 
 // Refund implements board.Payments.
-func (playMoney) Refund(context.Context, string) error { return nil }
+func (fakePayments) Refund(context.Context, string) error { return nil }

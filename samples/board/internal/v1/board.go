@@ -1,5 +1,5 @@
-// Package board is the first version of the task board. It has cards and members, and no plans or viewers.
-// The lock file of the second version has grown out of this one. A test upgrades a cluster from here.
+// Package board is the first version of the task board. It has cards and members, and no plans or viewers. The lock file of the
+// second version is derived from this version's lock file. A test upgrades a cluster from this version.
 package board
 
 import (
@@ -20,7 +20,7 @@ type Role string
 // Membership is a board in a user's list.
 type Membership struct{ Name string }
 
-// Item is a card, or the end of a column.
+// Item is an element of Layout: a card, or the marker that ends a column.
 type Item struct {
 	ID     string
 	Column bool
@@ -37,13 +37,13 @@ var (
 // Team is what a board stores.
 type Team struct {
 	Name    string
-	Members []string // the owner is the first
+	Members []string // the first member is the owner
 }
 
 // Board keeps the members of a board.
 type Board interface {
 	grains.Keyed[string]
-	// Found makes the caller the owner of a new board.
+	// Found creates a board, and makes the caller its owner.
 	Found(ctx context.Context, name string) error
 	// Invite adds an editor.
 	Invite(ctx context.Context, user string) error

@@ -31,10 +31,10 @@ const usage = `usage: chat serve [--silo ADDR] [--join SILOS] [--data DIR] [--ht
 Run "chat serve --help" or "chat web --help" for what the flags mean.
 `
 
-// errUsage is the error of arguments that no command has.
+// errUsage means that the arguments name no known command.
 var errUsage = errors.New("no such command")
 
-const stopWithin = 10 * time.Second
+const stopTimeout = 10 * time.Second
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -58,12 +58,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 
 	flags := flag.NewFlagSet("chat "+args[0], flag.ContinueOnError)
-	at := flags.String("http", "127.0.0.1:8080", "the `address` of the page; \"\" for none")
+	addr := flags.String("http", "127.0.0.1:8080", "the `address` of the page; \"\" for none")
 	const ownSilo = "127.0.0.1:7420"
 	switch args[0] {
 	case "serve":
 		c := silo.Config{Grains: chat.Grains(), Streams: natsserver.New(natsserver.Config{}), Secret: os.Getenv("CHAT_SECRET")}
-		if c.Secret != "" { // without one, every program on this machine can claim to be a silo
+		if c.Secret != "" { // without a secret, every program on this machine can claim to be a silo
 			c.Rules = chat.Rules()
 		}
 
@@ -79,7 +79,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return errors.New("the React page talks to the silo itself, so it needs the rules. Set CHAT_SECRET")
 		}
 
-		return serve(ctx, c, *at, *react, out)
+		return serve(ctx, c, *addr, *react, out)
 	case "web":
 		silos := flags.String("silos", ownSilo, "the `addresses` of silos, with a comma between them")
 		if err := parse(flags, args[1:]); err != nil {
@@ -91,7 +91,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return fmt.Errorf("%w\nStart a silo with: chat serve", err)
 		}
 
-		return errors.Join(show(ctx, *at, newSite(c), out), c.Close())
+		return errors.Join(servePage(ctx, *addr, newSite(c), out), c.Close())
 	}
 
 	return errUsage
@@ -109,7 +109,7 @@ func parse(flags *flag.FlagSet, args []string) error {
 }
 
 // serve runs a silo, and its page.
-func serve(ctx context.Context, c silo.Config, at, react string, out io.Writer) error {
+func serve(ctx context.Context, c silo.Config, addr, react string, out io.Writer) error {
 	s, err := silo.Start(ctx, c)
 	if err != nil {
 		return err
@@ -117,44 +117,44 @@ func serve(ctx context.Context, c silo.Config, at, react string, out io.Writer) 
 
 	fmt.Fprintln(out, "the silo serves at", c.Listen)
 	switch {
-	case at == "":
+	case addr == "":
 		<-ctx.Done()
 	case react != "":
-		err = show(ctx, at, newReactSite(s, react), out)
+		err = servePage(ctx, addr, newReactSite(s, react), out)
 	default:
-		err = show(ctx, at, newSite(s), out)
+		err = servePage(ctx, addr, newSite(s), out)
 	}
 
-	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 
-	return errors.Join(err, s.Stop(within))
+	return errors.Join(err, s.Stop(stopCtx))
 }
 
-// show serves a page until ctx ends.
-func show(ctx context.Context, at string, page http.Handler, out io.Writer) error {
-	l, err := net.Listen("tcp", cmp.Or(at, "127.0.0.1:0"))
+// servePage serves a page until ctx ends.
+func servePage(ctx context.Context, addr string, page http.Handler, out io.Writer) error {
+	l, err := net.Listen("tcp", cmp.Or(addr, "127.0.0.1:0"))
 	if err != nil {
 		return err
 	}
 
 	server := &http.Server{
 		Handler: page, ReadHeaderTimeout: 10 * time.Second,
-		BaseContext: func(net.Listener) context.Context { return ctx }, // whose end ends the pages' connections
+		BaseContext: func(net.Listener) context.Context { return ctx }, // cancelling ctx closes the pages' connections
 	}
 
-	ended := make(chan error, 1) // one: the only one that is sent
-	go func() { ended <- server.Serve(l) }()
+	serveErr := make(chan error, 1) // buffered for the single result of Serve
+	go func() { serveErr <- server.Serve(l) }()
 	fmt.Fprintf(out, "open http://%s\n", l.Addr())
 
 	select {
-	case err := <-ended:
+	case err := <-serveErr:
 		return err
 	case <-ctx.Done():
 	}
 
-	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 
-	return server.Shutdown(within)
+	return server.Shutdown(stopCtx)
 }

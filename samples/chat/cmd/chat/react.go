@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
-// who takes the token for the user's name. A real server checks a login here.
+// who authenticates a request by treating the bearer token as the user's name. A real server would verify a login here.
 func who(r *http.Request) (string, error) {
 	return url.PathUnescape(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 }
 
-// newReactSite serves the page that is built in dir, and all that it calls.
+// newReactSite serves the built page from dir, and the endpoints that the page calls.
 func newReactSite(s *silo.Silo, dir string) http.Handler {
 	api := s.API(who, silo.APIConfig{Serve: []string{"chat.Room", "chat", "rooms", "likes"}})
 	mux := http.NewServeMux()

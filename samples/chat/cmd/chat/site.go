@@ -18,20 +18,20 @@ import (
 )
 
 // This file serves the plain page, whose browser does not talk to a silo itself. For each open page, a visit registers an
-// observer with the room, and passes the messages on as server-sent events. Calls of observers can be lost. So each one
-// names the position of the message before it, and the visit fills a gap from the stream.
+// observer with the room, and passes the messages on as server-sent events. Calls of observers can be lost. So each call carries
+// the position of the previous message, and the visit fills a gap from the stream.
 
 //go:embed page
 var files embed.FS
 
-// site is the page, and what it asks for.
+// site serves the page and its requests.
 type site struct{ silos grains.Caller }
 
 func newSite(silos grains.Caller) http.Handler {
 	s := site{silos}
 	page, err := fs.Sub(files, "page")
 	if err != nil {
-		panic(err) // the name is that of the directive
+		panic(err) // cannot happen: the name matches the go:embed directive
 	}
 
 	mux := http.NewServeMux()
@@ -39,7 +39,7 @@ func newSite(silos grains.Caller) http.Handler {
 	mux.HandleFunc("GET /rooms/{room}/messages", s.follow)
 	mux.HandleFunc("POST /rooms/{room}/messages", s.say)
 
-	// Pages of other sites cannot speak here in a visitor's name.
+	// Reject cross-origin requests, so that other sites cannot post in a visitor's name.
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", "default-src 'self'")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -47,7 +47,7 @@ func newSite(silos grains.Caller) http.Handler {
 	}))
 }
 
-// say posts a message: the fields who and text of a form.
+// say posts a message from the form fields who and text.
 func (s site) say(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
 	if err := r.ParseForm(); err != nil {
@@ -71,8 +71,8 @@ func (s site) say(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// follow sends the messages of a room as server-sent events: the last ones, or those after the one that the browser names,
-// and all that come.
+// follow sends the messages of a room as server-sent events. It starts with the most recent ones, or with those after the
+// browser's Last-Event-ID, and continues with all new messages.
 func (s site) follow(w http.ResponseWriter, r *http.Request) {
 	name := chat.RoomName(r.PathValue("room"))
 	if err := name.Check(); err != nil {
@@ -80,7 +80,7 @@ func (s site) follow(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	v := visit{site: s, room: name, to: w, flush: http.NewResponseController(w).Flush, said: make(chan said, 64)} // more than come at once
+	v := visit{site: s, room: name, out: w, flush: http.NewResponseController(w).Flush, incoming: make(chan notification, 64)} // absorbs bursts
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		seen, err := strconv.ParseUint(last, 10, 64)
 		if err != nil {
@@ -94,29 +94,29 @@ func (s site) follow(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	if err := v.run(r.Context()); err != nil && r.Context().Err() == nil {
-		slog.Warn("a page has to connect again", slog.Any("error", err)) // browsers do by themselves
+		slog.Warn("a page has to connect again", slog.Any("error", err)) // browsers reconnect automatically
 	}
 }
 
-// visit is one page that is open. It is a Guest of the room.
+// visit is the connection of one open page. It is a Guest of the room.
 type visit struct {
 	site
-	room  chat.RoomName
-	to    http.ResponseWriter
-	flush func() error
-	said  chan said
-	seen  stream.Position // the page has everything up to there
+	room     chat.RoomName
+	out      http.ResponseWriter
+	flush    func() error
+	incoming chan notification
+	seen     stream.Position // the page has all messages up to this position
 }
 
-type said struct {
+type notification struct {
 	chat.Message
 	at, after stream.Position
 }
 
-// Said implements chat.Guest. What a slow page has no room for is read from the stream later.
+// Said implements chat.Guest. If a slow page's buffer is full, the message is dropped here and read from the stream later.
 func (v *visit) Said(_ context.Context, m chat.Message, at, after stream.Position) {
 	select {
-	case v.said <- said{m, at, after}:
+	case v.incoming <- notification{m, at, after}:
 	default:
 	}
 }
@@ -127,7 +127,7 @@ func (v *visit) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer stop() // the room forgets the guest then
+	defer stop() // makes the room forget the guest
 
 	for {
 		past, err := room.Enter(ctx, ref)
@@ -145,9 +145,9 @@ func (v *visit) run(ctx context.Context) error {
 	}
 }
 
-// catchUp sends what the page lacks up to a position.
-func (v *visit) catchUp(ctx context.Context, to stream.Position) error {
-	if v.seen >= to {
+// catchUp sends the messages that the page is missing, up to the position target.
+func (v *visit) catchUp(ctx context.Context, target stream.Position) error {
+	if v.seen >= target {
 		return v.flush()
 	}
 
@@ -158,7 +158,7 @@ func (v *visit) catchUp(ctx context.Context, to stream.Position) error {
 		if err := v.send(e.Value, e.At); err != nil {
 			return err
 		}
-		if e.At >= to {
+		if e.At >= target {
 			break
 		}
 	}
@@ -166,18 +166,18 @@ func (v *visit) catchUp(ctx context.Context, to stream.Position) error {
 	return nil
 }
 
-// listen sends what is said, until it is time to enter again.
+// listen forwards new messages until it is time to renew the subscription with Enter.
 func (v *visit) listen(ctx context.Context) error {
-	again := time.NewTimer(chat.Stay / 2)
-	defer again.Stop()
+	renew := time.NewTimer(chat.Stay / 2)
+	defer renew.Stop()
 
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-again.C:
+		case <-renew.C:
 			return nil
-		case m := <-v.said:
+		case m := <-v.incoming:
 			var err error
 			switch {
 			case m.at <= v.seen:
@@ -199,7 +199,7 @@ func (v *visit) send(m chat.Message, at stream.Position) error {
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintf(v.to, "id: %d\ndata: %s\n\n", at, b); err != nil {
+	if _, err := fmt.Fprintf(v.out, "id: %d\ndata: %s\n\n", at, b); err != nil {
 		return err
 	}
 

@@ -1,5 +1,6 @@
-// Command demo runs the server of samples/comments in three regions on this machine. All regions write comments and answers, while
-// one is cut off and comes back. The demo checks each page that it reads, and draws how far the regions lag behind each other.
+// Command demo runs the server of samples/comments in three regions on this machine. All regions write comments and replies,
+// while one is cut off and comes back. The demo checks each page that it reads, and plots how far the regions lag behind each
+// other.
 package main
 
 import (
@@ -21,15 +22,15 @@ import (
 const (
 	// cutOff is the region that loses its links.
 	cutOff = "asia"
-	// Each region writes and reads once in each round.
-	round = 200 * time.Millisecond
-	// patience bounds the start of the regions, and the wait until they agree.
-	patience = 30 * time.Second
+	// Each region writes and reads once per round.
+	roundInterval = 200 * time.Millisecond
+	// timeout is the timeout for starting the regions, for a call, and for the wait until the regions agree.
+	timeout = 30 * time.Second
 )
 
 var (
-	names   = []string{"eu", "us", cutOff}
-	remarks = []string{"Cherries and leather.", "Too young?", "Good with lamb.", "Decant it."}
+	regionNames = []string{"eu", "us", cutOff}
+	remarks     = []string{"Cherries and leather.", "Too young?", "Good with lamb.", "Decant it."}
 )
 
 func main() {
@@ -50,14 +51,14 @@ func main() {
 	}
 }
 
-// demo is what has been written and seen so far.
+// demo records what has been written and read so far.
 type demo struct {
-	*world
-	began   time.Time
-	rounds  int
-	written map[string][]write       // by region, the oldest first
-	pages   map[string]comments.Page // the latest of each region
-	lags    lags
+	*deployment
+	startTime time.Time
+	rounds    int
+	written   map[string][]write       // by region, the oldest first
+	pages     map[string]comments.Page // the latest page of each region
+	lags      lags
 }
 
 // write is a comment that its region has acknowledged.
@@ -67,28 +68,28 @@ type write struct {
 }
 
 func run(ctx context.Context, server, plot string, cut time.Duration) error {
-	fmt.Println("Starting three regions:", strings.Join(names, ", "))
+	fmt.Println("Starting three regions:", strings.Join(regionNames, ", "))
 	w, err := start(ctx, server)
 	if err != nil {
 		return err
 	}
 	defer w.close()
 
-	d := &demo{world: w, began: time.Now(), written: map[string][]write{}, pages: map[string]comments.Page{}}
+	d := &demo{deployment: w, startTime: time.Now(), written: map[string][]write{}, pages: map[string]comments.Page{}}
 
-	if err := d.play(ctx, "Each region comments on a Rioja, and answers the others.", 3*time.Second); err != nil {
+	if err := d.runPhase(ctx, "Each region comments on a Rioja, and answers the others.", 3*time.Second); err != nil {
 		return err
 	}
 
 	w.cut()
-	d.lags.cut = time.Since(d.began)
-	if err := d.play(ctx, cutOff+" is cut off. Both sides go on writing.", cut); err != nil {
+	d.lags.cut = time.Since(d.startTime)
+	if err := d.runPhase(ctx, cutOff+" is cut off. Both sides go on writing.", cut); err != nil {
 		return err
 	}
 
 	w.heal()
-	d.lags.healed = time.Since(d.began)
-	if err := d.play(ctx, "The links are back.", 4*time.Second); err != nil {
+	d.lags.healed = time.Since(d.startTime)
+	if err := d.runPhase(ctx, "The links are back.", 4*time.Second); err != nil {
 		return err
 	}
 	if err := d.awaitAgreement(ctx); err != nil {
@@ -105,13 +106,13 @@ func run(ctx context.Context, server, plot string, cut time.Duration) error {
 	return nil
 }
 
-// play makes rounds for a time, and prints a line each second.
-func (d *demo) play(ctx context.Context, title string, during time.Duration) error {
-	fmt.Printf("\n%s\n%6s %6s %6s %6s   greatest lag\n", title, "count:", names[0], names[1], names[2])
-	tick := time.NewTicker(round)
+// runPhase runs rounds for the given duration, and prints one line per second.
+func (d *demo) runPhase(ctx context.Context, title string, duration time.Duration) error {
+	fmt.Printf("\n%s\n%6s %6s %6s %6s   greatest lag\n", title, "count:", regionNames[0], regionNames[1], regionNames[2])
+	tick := time.NewTicker(roundInterval)
 	defer tick.Stop()
 
-	for end := time.Now().Add(during); time.Now().Before(end); <-tick.C {
+	for end := time.Now().Add(duration); time.Now().Before(end); <-tick.C {
 		if err := d.write(ctx); err != nil {
 			return err
 		}
@@ -119,11 +120,11 @@ func (d *demo) play(ctx context.Context, title string, during time.Duration) err
 			return err
 		}
 
-		lag := d.lags.add(time.Since(d.began), d.lag)
+		lag := d.lags.add(time.Since(d.startTime), d.lag)
 		d.rounds++
-		if d.rounds%int(time.Second/round) == 0 {
-			fmt.Printf("%4.0f s", time.Since(d.began).Seconds())
-			for _, name := range names {
+		if d.rounds%int(time.Second/roundInterval) == 0 {
+			fmt.Printf("%4.0f s", time.Since(d.startTime).Seconds())
+			for _, name := range regionNames {
 				fmt.Printf(" %6d", d.pages[name].Count)
 			}
 			fmt.Printf("   %5.2f s %s\n", lag.Seconds(), strings.Repeat("█", min(40, int(4*lag.Seconds()))))
@@ -133,9 +134,9 @@ func (d *demo) play(ctx context.Context, title string, during time.Duration) err
 	return nil
 }
 
-// write adds a comment in each region. In every other round that answers the newest one from elsewhere.
+// write adds a comment in each region. In every other round, it is a reply to the newest comment from another region.
 func (d *demo) write(ctx context.Context) error {
-	for _, name := range names {
+	for _, name := range regionNames {
 		var answers, id string
 		for _, c := range d.pages[name].Comments {
 			if d.rounds%2 == 1 && !strings.HasPrefix(c.Text, name) {
@@ -154,9 +155,9 @@ func (d *demo) write(ctx context.Context) error {
 	return nil
 }
 
-// read fetches the page of each region, and checks that it is whole.
+// read fetches the page of each region, and checks that it is consistent.
 func (d *demo) read(ctx context.Context) error {
-	for _, name := range names {
+	for _, name := range regionNames {
 		var page comments.Page
 		if err := d.call(ctx, name, "Page", struct{}{}, &page); err != nil {
 			return err
@@ -166,7 +167,7 @@ func (d *demo) read(ctx context.Context) error {
 		}
 
 		for _, c := range page.Comments {
-			if c.Answers != "" && !shows(page, c.Answers) {
+			if c.Answers != "" && !hasComment(page, c.Answers) {
 				return fmt.Errorf("%s shows the answer %s without its comment", name, c.ID)
 			}
 		}
@@ -177,14 +178,14 @@ func (d *demo) read(ctx context.Context) error {
 	return nil
 }
 
-func shows(page comments.Page, id string) bool {
+func hasComment(page comments.Page, id string) bool {
 	return slices.ContainsFunc(page.Comments, func(c comments.Comment) bool { return c.ID == id })
 }
 
-// lag is the age of the oldest comment of one region that the page of another lacks.
+// lag returns the age of the oldest comment written in the region from that is missing on the page of the region to.
 func (d *demo) lag(from, to string) time.Duration {
 	for _, w := range d.written[from] {
-		if !shows(d.pages[to], w.id) {
+		if !hasComment(d.pages[to], w.id) {
 			return time.Since(w.at)
 		}
 	}
@@ -192,14 +193,14 @@ func (d *demo) lag(from, to string) time.Duration {
 	return 0
 }
 
-// awaitAgreement reads until all regions show one page, which has all that was written.
+// awaitAgreement polls until all regions show the same page, with all comments that were written.
 func (d *demo) awaitAgreement(ctx context.Context) error {
 	differs := func(name string) bool {
-		return !reflect.DeepEqual(d.pages[name], d.pages[cutOff]) || len(d.pages[name].Comments) != d.rounds*len(names)
+		return !reflect.DeepEqual(d.pages[name], d.pages[cutOff]) || len(d.pages[name].Comments) != d.rounds*len(regionNames)
 	}
-	for end := time.Now().Add(patience); slices.ContainsFunc(names, differs); time.Sleep(round) {
+	for end := time.Now().Add(timeout); slices.ContainsFunc(regionNames, differs); time.Sleep(roundInterval) {
 		if time.Now().After(end) {
-			return fmt.Errorf("the regions still differ after %v", patience)
+			return fmt.Errorf("the regions still differ after %v", timeout)
 		}
 		if err := d.read(ctx); err != nil {
 			return err

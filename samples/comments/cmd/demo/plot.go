@@ -9,7 +9,7 @@ import (
 	"gonum.org/v1/plot/vg"
 )
 
-// curves are the links that the plot shows. Dashes let a curve show through an equal one.
+// curves are the links that the plot shows. Dashes keep overlapping curves visible.
 var curves = [...]struct {
 	from, to string
 	color    color.Color
@@ -26,7 +26,7 @@ type lags struct {
 	cut, healed time.Duration
 }
 
-// add notes a point of each curve, and returns the greatest lag.
+// add records a point of each curve, and returns the greatest lag.
 func (l *lags) add(at time.Duration, lag func(from, to string) time.Duration) (greatest time.Duration) {
 	for i, c := range curves {
 		behind := lag(c.from, c.to)
@@ -37,7 +37,7 @@ func (l *lags) add(at time.Duration, lag func(from, to string) time.Duration) (g
 	return greatest
 }
 
-// draw writes the plot in the format that the file's name says.
+// draw writes the plot in the format of the file's extension.
 func (l *lags) draw(file string) error {
 	p := plot.New()
 	p.Title.Text = "Lag between regions"

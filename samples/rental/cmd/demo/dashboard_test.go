@@ -52,7 +52,7 @@ func TestDashboardInChromium(t *testing.T) {
 	sam.types("[type=search][aria-label=Search]", "7341")
 	sam.waits(`document.querySelectorAll("tbody tr").length == 1`)
 	sam.follows("Edit")
-	sam.replaces("dialog [name=deposit]", fmt.Sprint(failing, "\n"))
+	sam.replaces("dialog [name=deposit]", fmt.Sprint(failingCents, "\n"))
 	ada.sees("Deposit: €66.00")
 	sam.shoots("dashboard-data")
 

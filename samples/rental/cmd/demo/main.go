@@ -1,4 +1,4 @@
-// Command demo runs the server of samples/rental, beside imitations of its login and of its provider of payments and mail.
+// Command demo runs the server of samples/rental, together with fakes of its login provider and its payment and mail provider.
 // "make demo-rental" builds and runs both.
 package main
 

@@ -12,36 +12,36 @@ import (
 )
 
 // The provider declines one amount, and cannot process another. Both are in cents.
-const declined, failing = 1300, 6600
+const declinedCents, failingCents = 1300, 6600
 
-// provider prints what it is asked. It moves no money, and sends no mail.
+// provider is a fake that prints the requests it receives. It moves no money, and sends no mail.
 type provider struct{ site, secret string }
 
 func (p provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var asked struct {
+	var request struct {
 		Reference, To, Subject, Path string
 		Cents                        int32
 	}
 
-	if err := json.NewDecoder(r.Body).Decode(&asked); err != nil {
+	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 
 	switch r.URL.Path {
 	case "/mail":
-		fmt.Printf("mail to %q: %q %s\n", asked.To, asked.Subject, p.site+asked.Path)
+		fmt.Printf("mail to %q: %q %s\n", request.To, request.Subject, p.site+request.Path)
 	case "/refund":
-		fmt.Printf("refund for %q\n", asked.Reference)
+		fmt.Printf("refund for %q\n", request.Reference)
 	case "/charge":
-		fmt.Printf("charge of %d cents for %q\n", asked.Cents, asked.Reference)
-		if asked.Cents == failing {
+		fmt.Printf("charge of %d cents for %q\n", request.Cents, request.Reference)
+		if request.Cents == failingCents {
 			http.Error(w, "this amount always fails", http.StatusServiceUnavailable)
 			return
 		}
 
 		for range 2 { // Real providers also repeat events, and may send them before their response.
-			if err := p.report(r.Context(), asked.Reference, asked.Cents != declined); err != nil {
+			if err := p.report(r.Context(), request.Reference, request.Cents != declinedCents); err != nil {
 				http.Error(w, err.Error(), http.StatusBadGateway)
 				return
 			}

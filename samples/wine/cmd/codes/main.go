@@ -13,7 +13,7 @@ import (
 
 func main() {
 	js.Global().Set("codes", map[string]any{"svg": js.FuncOf(svg), "read": js.FuncOf(read)})
-	select {} // the page calls back
+	select {} // keep running, because the page calls back into the program
 }
 
 func svg(_ js.Value, args []js.Value) any {
@@ -21,7 +21,7 @@ func svg(_ js.Value, args []js.Value) any {
 	return picture
 }
 
-// read takes an ImageData.
+// read decodes the QR code in an ImageData.
 func read(_ js.Value, args []js.Value) any {
 	picture := image.NewRGBA(image.Rect(0, 0, args[0].Get("width").Int(), args[0].Get("height").Int()))
 	js.CopyBytesToGo(picture.Pix, args[0].Get("data"))

@@ -17,10 +17,11 @@ import (
 // This file gives the page's script its functions. Each wraps a method of shopper.Shopper for syscall/js, and turns its
 // error into an object whose kind the script can test.
 
-// actWithin bounds an action.
-const actWithin = time.Minute
+// actionTimeout is the time limit of an action.
+const actionTimeout = time.Minute
 
-// actions returns what the script can do. All but jpeg return a promise, which is rejected with a failure.
+// actions returns the functions that the script can call. All except jpeg return a promise, which is rejected with the result of
+// failure.
 func actions(s *shopper.Shopper) map[string]any {
 	return map[string]any{
 		"addFavorite": action(func(ctx context.Context, id js.Value) error {
@@ -65,7 +66,7 @@ func actions(s *shopper.Shopper) map[string]any {
 	}
 }
 
-// meeting is an edge.Meeting for the script.
+// meeting converts an edge.Meeting to an object for the script.
 func meeting(m *edge.Meeting, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -86,13 +87,14 @@ func action(f func(context.Context, js.Value) error) js.Func {
 	return query(func(ctx context.Context, arg js.Value) (any, error) { return nil, f(ctx, arg) })
 }
 
-// query makes a function of one argument that returns a promise. f runs on a goroutine, because a callback must not wait.
+// query wraps f as a JavaScript function of one argument that returns a promise. f runs on its own goroutine, because a callback
+// must not block.
 func query(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
 	return js.FuncOf(func(_ js.Value, args []js.Value) any {
 		arg := append(args, js.Undefined())[0]
 		promise := js.Global().Get("Promise").Call("withResolvers")
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), actWithin)
+			ctx, cancel := context.WithTimeout(context.Background(), actionTimeout)
 			defer cancel()
 
 			if result, err := f(ctx, arg); err != nil {
@@ -106,8 +108,8 @@ func query(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
 	})
 }
 
-// kinds names the errors for which the script has words of its own. The first that fits counts.
-var kinds = []struct {
+// errorKinds names the errors for which the script has its own messages. The first match wins.
+var errorKinds = []struct {
 	name string
 	err  error
 }{
@@ -115,7 +117,7 @@ var kinds = []struct {
 	{"inUse", edge.ErrInUse}, {"noMoney", wine.ErrNoMoney}, {"noBottle", wine.ErrNoBottle},
 }
 
-// failure is an error for the script: its kind and its message. Nil becomes null.
+// failure converts an error to an object for the script, with its kind and its message. Nil becomes null.
 func failure(err error) any {
 	if err == nil {
 		return nil
@@ -135,7 +137,7 @@ func failure(err error) any {
 		return f
 	}
 
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if errors.Is(err, k.err) {
 			f["kind"] = k.name
 			break

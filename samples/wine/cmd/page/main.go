@@ -18,8 +18,8 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/shopper"
 )
 
-// drawEvery is the least time between two drawings.
-const drawEvery = 30 * time.Millisecond
+// drawInterval is the minimum time between two redraws.
+const drawInterval = 30 * time.Millisecond
 
 func main() {
 	ctx, page := context.Background(), js.Global().Get("page")
@@ -31,20 +31,21 @@ func main() {
 	}
 
 	page.Call("start", actions(s))
-	page.Call("draw", drawing(s.State(ctx)))
+	page.Call("draw", stateToJS(s.State(ctx)))
 	js.Global().Set("firstOutput", js.Global().Get("performance").Call("now"))
 
 	for range s.Changed() {
-		page.Call("draw", drawing(s.State(ctx)))
-		time.Sleep(drawEvery)
+		page.Call("draw", stateToJS(s.State(ctx)))
+		time.Sleep(drawInterval)
 	}
 }
 
-// open tries for a moment, because a page that is being reloaded may not have let go of its store yet.
+// open opens the shopper. It retries for up to a second, because a page that is being reloaded may not have released its store
+// yet.
 func open(ctx context.Context, user wine.UserID) (*shopper.Shopper, error) {
-	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+	for start := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		s, err := shopper.Open(ctx, user, edge.Config{Dir: "wine-" + string(user), Sync: "/edge", WebRTC: true, Logger: console{}})
-		if !errors.Is(err, edge.ErrInUse) || time.Since(begin) > time.Second {
+		if !errors.Is(err, edge.ErrInUse) || time.Since(start) > time.Second {
 			return s, err
 		}
 	}

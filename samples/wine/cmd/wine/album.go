@@ -12,16 +12,16 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
-// This file has the demonstration's steps with photographs: it uploads them, waits for their verdicts, and removes some. At
-// the end checkAll verifies the stored pictures and the favourites that follow from them. photos.go makes the pictures.
+// This file has the demonstration's steps with photographs: it uploads them, waits for their verdicts, and removes some. At the
+// end checkAll verifies the stored pictures and the favourites that follow from them. photos.go generates the pictures.
 
-// album is all uploads of a run, and what became of them.
+// album holds all uploads of a run, with their outcomes.
 type album []*upload
 
-// upload sends each picture to its user's grain, and notes the verdicts of the process classify.
+// upload sends each picture to its user's grain, and records the verdicts of the process classify.
 func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
-	err := each(ctx, a, func(ctx context.Context, u *upload) error {
-		return u.failed(repeated(ctx, func(ctx context.Context) error {
+	err := forEach(ctx, a, func(ctx context.Context, u *upload) error {
+		return u.wrapError(retry(ctx, func(ctx context.Context) error {
 			m, err := wine.GetUser(c, wine.UserID(u.user)).Upload(ctx, u.jpeg)
 			u.id = m.Photo
 			return err
@@ -31,12 +31,12 @@ func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
 		return err
 	}
 
-	return each(ctx, a, func(ctx context.Context, u *upload) error {
+	return forEach(ctx, a, func(ctx context.Context, u *upload) error {
 		defer s.add(1)
 
-		return u.failed(settled(ctx, "its verdict", func(ctx context.Context) (string, error) {
-			v, held, err := wine.Verdicts.At(c, wine.UserID(u.user)).Get(ctx, u.id)
-			if !held {
+		return u.wrapError(pollUntilSettled(ctx, "its verdict", func(ctx context.Context) (string, error) {
+			v, found, err := wine.Verdicts.At(c, wine.UserID(u.user)).Get(ctx, u.id)
+			if !found {
 				return "there is none", err
 			}
 
@@ -53,14 +53,14 @@ func (a album) retract(ctx context.Context, c grains.Caller) error {
 		u.dismissed = i%10 == 5 && u.verdict.Known
 	}
 
-	return each(ctx, a, func(ctx context.Context, u *upload) error {
+	return forEach(ctx, a, func(ctx context.Context, u *upload) error {
 		user := wine.GetUser(c, wine.UserID(u.user))
-		return u.failed(repeated(ctx, func(ctx context.Context) error {
+		return u.wrapError(retry(ctx, func(ctx context.Context) error {
 			switch {
 			case u.dismissed:
 				return user.RemoveFavorite(ctx, u.verdict.Wine)
 			case u.removed:
-				// An earlier try may have removed it.
+				// An earlier attempt may have removed it.
 				if err := user.RemovePhoto(ctx, u.id); !errors.Is(err, wine.ErrNoPhoto) {
 					return err
 				}
@@ -71,7 +71,7 @@ func (a album) retract(ctx context.Context, c grains.Caller) error {
 	})
 }
 
-// favorites returns what each user should like, if the ratings are given after retract.
+// favorites returns each user's expected favourites, assuming that the ratings are loaded after retract.
 func (a album) favorites(rated map[string][]string) map[string][]string {
 	all := maps.Clone(rated)
 	for _, u := range a {
@@ -90,8 +90,8 @@ func (a album) favorites(rated map[string][]string) map[string][]string {
 
 // checkPictures fetches every photograph.
 func (a album) checkPictures(ctx context.Context, c grains.Caller) error {
-	return each(ctx, a, func(ctx context.Context, u *upload) error {
-		return u.failed(repeated(ctx, func(ctx context.Context) error {
+	return forEach(ctx, a, func(ctx context.Context, u *upload) error {
+		return u.wrapError(retry(ctx, func(ctx context.Context) error {
 			jpeg, err := wine.GetUser(c, wine.UserID(u.user)).Photo(ctx, u.id)
 			switch {
 			case u.removed && errors.Is(err, wine.ErrNoPhoto):
@@ -111,17 +111,17 @@ func (a album) checkPictures(ctx context.Context, c grains.Caller) error {
 
 // checkFavorites compares the favourites of each user who has uploaded a photograph.
 func (a album) checkFavorites(ctx context.Context, c grains.Caller, want map[string][]string) error {
-	return each(ctx, a, func(ctx context.Context, u *upload) error {
-		return repeated(ctx, func(ctx context.Context) error {
+	return forEach(ctx, a, func(ctx context.Context, u *upload) error {
+		return retry(ctx, func(ctx context.Context) error {
 			liked, err := wine.Favorites.At(c, wine.UserID(u.user)).All(ctx)
 			if err != nil {
 				return fmt.Errorf("favourites of %s: %w", u.user, err)
 			}
 
-			have := slices.Sorted(liked)
-			should := slices.Sorted(slices.Values(want[u.user]))
-			if !slices.EqualFunc(have, should, func(a wine.WineID, b string) bool { return string(a) == b }) {
-				return fmt.Errorf("user %s likes %v, it should be %v", u.user, have, should)
+			actual := slices.Sorted(liked)
+			expected := slices.Sorted(slices.Values(want[u.user]))
+			if !slices.EqualFunc(actual, expected, func(a wine.WineID, b string) bool { return string(a) == b }) {
+				return fmt.Errorf("user %s likes %v, it should be %v", u.user, actual, expected)
 			}
 
 			return nil

@@ -14,10 +14,10 @@ import (
 )
 
 // This file has the last step of the demonstration. It waits until views, recommendations and replicas have settled. Then it
-// reads all wallets, shelves and orders, and checks that the killed silo has lost or doubled no money and no bottle.
+// reads all wallets, shelves and orders, and checks that killing a silo has neither lost nor duplicated any money or bottles.
 
-// books is what wallets, cellars and orders say when all is over.
-type books struct {
+// finalState holds the wallets, shelves, orders, recommendations and parcels at the end of the run.
+type finalState struct {
 	wallets map[wine.UserID]wine.Wallet
 	shelves map[wine.WineID]wine.Shelf
 	orders  map[wine.UserID][]wine.Order // sorted by id
@@ -25,11 +25,11 @@ type books struct {
 	parcels []checkout.Parcel
 }
 
-// checkAll waits until everything has come to rest, and compares it with what it should be. The error is
-// of what prevents checking; what differs goes into the report.
+// checkAll waits until the cluster has converged, and compares its state with the expected state. Differences go into the report.
+// An error means that the checks could not be made.
 func (d *demo) checkAll(ctx context.Context) error {
-	want := d.settled.after(d.market.bought())
-	s := d.progress.begins("check", len(want.recs))
+	want := d.expected.after(d.market.bought())
+	s := d.progress.startStep("check", len(want.recs))
 	d.report.check("views equal a recomputation from scratch", settleViews(ctx, d.client, want))
 	_, err := settleRecs(ctx, d.client, want, s)
 	d.report.check("recommendations equal a recomputation from scratch", err)
@@ -43,27 +43,27 @@ func (d *demo) checkAll(ctx context.Context) error {
 	d.report.ReplicasEqual = err == nil
 	d.report.check("photographs can be fetched, unless they were removed", d.album.checkPictures(ctx, d.client))
 	d.report.check("favourites follow photographs, ratings and removals", d.album.checkFavorites(ctx, d.client, want.favorites))
-	b, err := d.readBooks(ctx)
+	b, err := d.readFinalState(ctx)
 	if err != nil {
 		return err
 	}
 
-	d.report.check("nothing that was bought is recommended", b.neverAgain())
-	d.report.check("no money is made or lost", b.money(d.market))
-	d.report.check("no bottle is made or lost", b.bottles(d.market))
-	d.report.check("each order has one debit and one bottle", b.matched(d.market))
-	d.report.check("nobody is charged for what was not acknowledged, nor twice", b.acknowledged(d.market))
+	d.report.check("nothing that was bought is recommended", b.checkRecs())
+	d.report.check("no money is made or lost", b.checkMoney(d.market))
+	d.report.check("no bottle is made or lost", b.checkBottles(d.market))
+	d.report.check("each order has one debit and one bottle", b.checkOrders(d.market))
+	d.report.check("nobody is charged for what was not acknowledged, nor twice", b.checkAcks(d.market))
 	d.checkGuests(ctx, b.parcels)
-	s.ends("%d variables on each silo", variables)
+	s.finish("%d variables on each silo", variables)
 
 	return nil
 }
 
-func (d *demo) readBooks(ctx context.Context) (*books, error) {
-	b := &books{map[wine.UserID]wine.Wallet{}, map[wine.WineID]wine.Shelf{}, map[wine.UserID][]wine.Order{}, map[wine.UserID][]wine.WineID{}, nil}
+func (d *demo) readFinalState(ctx context.Context) (*finalState, error) {
+	b := &finalState{map[wine.UserID]wine.Wallet{}, map[wine.WineID]wine.Shelf{}, map[wine.UserID][]wine.Order{}, map[wine.UserID][]wine.WineID{}, nil}
 	var mu sync.Mutex
-	accounts := each(ctx, d.market.accounts, func(ctx context.Context, a *account) error {
-		return repeated(ctx, func(ctx context.Context) error {
+	accounts := forEach(ctx, d.market.accounts, func(ctx context.Context, a *account) error {
+		return retry(ctx, func(ctx context.Context) error {
 			wallet, err := wine.GetUser(d.client, a.user).Balance(ctx)
 			if err != nil {
 				return fmt.Errorf("balance of %s: %w", a.user, err)
@@ -84,14 +84,14 @@ func (d *demo) readBooks(ctx context.Context) (*books, error) {
 
 			b.recs[a.user] = slices.Collect(recs)
 			b.wallets[a.user] = wallet
-			b.orders[a.user] = sorted(slices.Collect(orders))
+			b.orders[a.user] = sortOrders(slices.Collect(orders))
 
 			return nil
 		})
 	})
 
-	cellars := each(ctx, slices.Collect(maps.Keys(d.market.stock)), func(ctx context.Context, id wine.WineID) error {
-		return repeated(ctx, func(ctx context.Context) error {
+	cellars := forEach(ctx, slices.Collect(maps.Keys(d.market.stock)), func(ctx context.Context, id wine.WineID) error {
+		return retry(ctx, func(ctx context.Context) error {
 			shelf, err := wine.GetCellar(d.client, id).Shelf(ctx)
 			if err != nil {
 				return fmt.Errorf("shelf of %s: %w", id, err)
@@ -105,7 +105,7 @@ func (d *demo) readBooks(ctx context.Context) (*books, error) {
 		})
 	})
 
-	parcels := repeated(ctx, func(ctx context.Context) error {
+	parcels := retry(ctx, func(ctx context.Context) error {
 		all, err := checkout.Parcels.On(d.client).All(ctx)
 		if err != nil {
 			return fmt.Errorf("parcels: %w", err)
@@ -118,20 +118,20 @@ func (d *demo) readBooks(ctx context.Context) (*books, error) {
 	return b, errors.Join(accounts, cellars, parcels)
 }
 
-func sorted(orders []wine.Order) []wine.Order {
+func sortOrders(orders []wine.Order) []wine.Order {
 	slices.SortFunc(orders, func(a, b wine.Order) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Wine, b.Wine)) })
 	return orders
 }
 
-// wrong makes one error of many lines.
-func wrong(lines []string) error {
+// joinProblems combines the descriptions of problems into one error. It returns nil if there are none.
+func joinProblems(lines []string) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	return errors.New(firstOf(lines))
+	return errors.New(summarize(lines))
 }
 
-func (b *books) money(m *market) error {
+func (b *finalState) checkMoney(m *market) error {
 	var lines []string
 	var deposited, left, paid wine.Money
 	for _, a := range m.accounts {
@@ -152,22 +152,22 @@ func (b *books) money(m *market) error {
 		lines = append(lines, fmt.Sprintf("of %d that was deposited %d is left and %d was paid", deposited, left, paid))
 	}
 
-	return wrong(lines)
+	return joinProblems(lines)
 }
 
-func (b *books) bottles(m *market) error {
+func (b *finalState) checkBottles(m *market) error {
 	var lines []string
-	for id, put := range m.stock {
-		if s := b.shelves[id]; s.Bottles < 0 || s.Bottles+s.Sold != put || s.Price != m.prices[id] {
-			lines = append(lines, fmt.Sprintf("the cellar of %s has %d bottles and sold %d of %d", id, s.Bottles, s.Sold, put))
+	for id, stocked := range m.stock {
+		if s := b.shelves[id]; s.Bottles < 0 || s.Bottles+s.Sold != stocked || s.Price != m.prices[id] {
+			lines = append(lines, fmt.Sprintf("the cellar of %s has %d bottles and sold %d of %d", id, s.Bottles, s.Sold, stocked))
 		}
 	}
 
-	return wrong(lines)
+	return joinProblems(lines)
 }
 
-// matched pairs orders with debits, which are numbered as the orders are, and with bottles.
-func (b *books) matched(m *market) error {
+// checkOrders matches each order with its debit, which has the same number, and with a sold bottle.
+func (b *finalState) checkOrders(m *market) error {
 	var lines []string
 	sold := map[wine.WineID]int64{}
 	for _, p := range b.parcels {
@@ -205,23 +205,24 @@ func (b *books) matched(m *market) error {
 		}
 	}
 
-	return wrong(lines)
+	return joinProblems(lines)
 }
 
-// acknowledged compares the orders with those that buyers were told of.
-func (b *books) acknowledged(m *market) error {
+// checkAcks compares the stored orders with the orders that were acknowledged to the buyers.
+func (b *finalState) checkAcks(m *market) error {
 	var lines []string
 	for _, a := range m.accounts {
-		told := sorted(slices.Clone(a.orders))
-		if !slices.Equal(b.orders[a.user], told) {
-			lines = append(lines, fmt.Sprintf("%s has the orders %v and was told of %v", a.user, b.orders[a.user], told))
+		acknowledged := sortOrders(slices.Clone(a.orders))
+		if !slices.Equal(b.orders[a.user], acknowledged) {
+			lines = append(lines, fmt.Sprintf("%s has the orders %v and was told of %v", a.user, b.orders[a.user], acknowledged))
 		}
 	}
 
-	return wrong(lines)
+	return joinProblems(lines)
 }
 
-func (b *books) neverAgain() error {
+// checkRecs checks that no user is still recommended a wine that they have bought.
+func (b *finalState) checkRecs() error {
 	var lines []string
 	for user, orders := range b.orders {
 		for _, o := range orders {
@@ -231,5 +232,5 @@ func (b *books) neverAgain() error {
 		}
 	}
 
-	return wrong(lines)
+	return joinProblems(lines)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // day is a day's business in which all is right: ann bought two bottles, bob none.
-func day() (*market, *books) {
+func day() (*market, *finalState) {
 	first := wine.Order{ID: "ann#1", Wine: "rioja", Price: 10}
 	second := wine.Order{ID: "ann#2", Wine: "barolo", Price: 30}
 	return &market{
@@ -24,7 +24,7 @@ func day() (*market, *books) {
 		},
 		stock:  map[wine.WineID]int64{"rioja": 3, "barolo": 1},
 		prices: map[wine.WineID]wine.Money{"rioja": 10, "barolo": 30},
-	}, &books{
+	}, &finalState{
 		wallets: map[wine.UserID]wine.Wallet{"ann": {Balance: 60, Spent: 40, Orders: 2}, "bob": {Balance: 5}},
 		shelves: map[wine.WineID]wine.Shelf{"rioja": {Bottles: 2, Sold: 1, Price: 10}, "barolo": {Sold: 1, Price: 30}},
 		orders:  map[wine.UserID][]wine.Order{"ann": {first, second}, "bob": nil},
@@ -32,9 +32,9 @@ func day() (*market, *books) {
 	}
 }
 
-func (b *books) check(m *market) map[string]error {
+func (b *finalState) check(m *market) map[string]error {
 	return map[string]error{
-		"money": b.money(m), "bottles": b.bottles(m), "matched": b.matched(m), "acknowledged": b.acknowledged(m), "never again": b.neverAgain(),
+		"money": b.checkMoney(m), "bottles": b.checkBottles(m), "matched": b.checkOrders(m), "acknowledged": b.checkAcks(m), "never again": b.checkRecs(),
 	}
 }
 
@@ -49,29 +49,29 @@ func TestChecksPassWhereAllIsRight(t *testing.T) {
 func TestChecksFindWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		spoil func(m *market, b *books)
+		spoil func(m *market, b *finalState)
 		found []string // by these checks, and no others
 	}{
-		"charged twice": {func(_ *market, b *books) { b.wallets["ann"] = wine.Wallet{Balance: 30, Spent: 70, Orders: 3} }, []string{"money", "matched"}},
-		"money lost":    {func(_ *market, b *books) { b.wallets["bob"] = wine.Wallet{Balance: 4} }, []string{"money"}},
-		"overdrawn":     {func(_ *market, b *books) { b.wallets["bob"] = wine.Wallet{Balance: -5, Spent: 10} }, []string{"money", "matched"}},
-		"bottle lost":   {func(_ *market, b *books) { b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 1, Price: 10} }, []string{"bottles"}},
+		"charged twice": {func(_ *market, b *finalState) { b.wallets["ann"] = wine.Wallet{Balance: 30, Spent: 70, Orders: 3} }, []string{"money", "matched"}},
+		"money lost":    {func(_ *market, b *finalState) { b.wallets["bob"] = wine.Wallet{Balance: 4} }, []string{"money"}},
+		"overdrawn":     {func(_ *market, b *finalState) { b.wallets["bob"] = wine.Wallet{Balance: -5, Spent: 10} }, []string{"money", "matched"}},
+		"bottle lost":   {func(_ *market, b *finalState) { b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 1, Price: 10} }, []string{"bottles"}},
 		"bottle sold without order": {
-			func(_ *market, b *books) { b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 2, Price: 10} }, []string{"matched"},
+			func(_ *market, b *finalState) { b.shelves["rioja"] = wine.Shelf{Bottles: 1, Sold: 2, Price: 10} }, []string{"matched"},
 		},
 		"order lost": {
-			func(_ *market, b *books) { b.orders["ann"] = b.orders["ann"][:1] }, []string{"money", "matched", "acknowledged"},
+			func(_ *market, b *finalState) { b.orders["ann"] = b.orders["ann"][:1] }, []string{"money", "matched", "acknowledged"},
 		},
 		"order under another's number": {
-			func(m *market, b *books) {
+			func(m *market, b *finalState) {
 				b.orders["ann"][1].ID = "ann#1"
-				sorted(b.orders["ann"])
+				sortOrders(b.orders["ann"])
 				m.accounts[0].orders[0].ID = "ann#1"
 			}, []string{"matched"},
 		},
-		"order that nobody was told of": {func(m *market, _ *books) { m.accounts[0].orders = m.accounts[0].orders[:1] }, []string{"acknowledged"}},
-		"another price":                 {func(m *market, _ *books) { m.prices["rioja"] = 11 }, []string{"bottles", "matched"}},
-		"bought and recommended":        {func(_ *market, b *books) { b.recs["ann"] = []wine.WineID{"barolo"} }, []string{"never again"}},
+		"order that nobody was told of": {func(m *market, _ *finalState) { m.accounts[0].orders = m.accounts[0].orders[:1] }, []string{"acknowledged"}},
+		"another price":                 {func(m *market, _ *finalState) { m.prices["rioja"] = 11 }, []string{"bottles", "matched"}},
+		"bought and recommended":        {func(_ *market, b *finalState) { b.recs["ann"] = []wine.WineID{"barolo"} }, []string{"never again"}},
 	} {
 		m, b := day()
 		c.spoil(m, b)
@@ -118,7 +118,7 @@ func TestASlowFailoverWarnsBeforeItFails(t *testing.T) {
 	} {
 		died := time.Unix(100, 0)
 		r := &report{}
-		r.bought(&market{times: []time.Time{died, died.Add(outage)}}, died, 0)
+		r.recordPurchases(&market{times: []time.Time{died, died.Add(outage)}}, died, 0)
 		require.Equal(t, want.ok, r.ok(), outage)
 
 		var text, asJSON bytes.Buffer

@@ -36,18 +36,18 @@ type demo struct {
 	guests   *guests
 	payments *payment.Server
 	album    album
-	// settled is what everything should be after all ratings and photographs, and before the first purchase.
-	settled *expectation
+	// expected is the expected state after all ratings and photographs, and before the first purchase.
+	expected *expectation
 }
 
 // demonstrate runs the demonstration and prints its report. The error is errReported if a check failed.
 func demonstrate(ctx context.Context, o demoOptions, stdout, stderr io.Writer) (err error) {
-	shown := stdout
+	progressOut := stdout
 	if o.json {
-		shown = stderr
+		progressOut = stderr
 	}
 
-	d := &demo{options: o, progress: newProgress(shown)}
+	d := &demo{options: o, progress: newProgress(progressOut)}
 	d.in, err = d.load()
 	if err != nil {
 		d.progress.close()
@@ -66,7 +66,7 @@ func demonstrate(ctx context.Context, o demoOptions, stdout, stderr io.Writer) (
 		return errors.Join(err, os.RemoveAll(d.dir))
 	}
 
-	d.report = &report{Data: d.in.dir, Seed: o.seed, Dir: d.dir, bars: d.in.real() && o.users == 0}
+	d.report = &report{Data: d.in.dir, Seed: o.seed, Dir: d.dir, hasThresholds: d.in.isRealData() && o.users == 0}
 	if err := d.drive(ctx); err != nil {
 		if ctx.Err() != nil {
 			err = errors.New("it was interrupted by a signal; start it again")
@@ -76,7 +76,7 @@ func demonstrate(ctx context.Context, o demoOptions, stdout, stderr io.Writer) (
 
 	d.progress.close()
 	d.report.Steps = d.progress.steps
-	d.report.Seconds = time.Since(d.progress.begin).Seconds()
+	d.report.Seconds = time.Since(d.progress.start).Seconds()
 
 	if d.report.ok() && !o.keep {
 		d.report.Dir = ""
@@ -96,7 +96,7 @@ func demonstrate(ctx context.Context, o demoOptions, stdout, stderr io.Writer) (
 }
 
 func (d *demo) load() (*input, error) {
-	s := d.progress.begins("read the catalogue", 1)
+	s := d.progress.startStep("read the catalogue", 1)
 	dir := dataDir(d.options.data)
 	if dir != builtin {
 		abs, err := filepath.Abs(dir)
@@ -108,19 +108,19 @@ func (d *demo) load() (*input, error) {
 
 	in, err := load(dir, d.options.seed, d.options.users)
 	if err == nil {
-		s.ends("%d wines, %d users, seed %d, from %s", len(in.catalogue.Wines), len(in.users), d.options.seed, in.dir)
+		s.finish("%d wines, %d users, seed %d, from %s", len(in.catalogue.Wines), len(in.users), d.options.seed, in.dir)
 	}
 
 	return in, err
 }
 
-// drive starts the silos, takes them through everything, and stops them.
+// drive starts the silos, runs all steps, and stops the silos.
 func (d *demo) drive(ctx context.Context) (err error) {
 	defer func() {
-		err = errors.Join(err, d.fleet.died())
-		s := d.progress.begins("stop the silos", 1)
+		err = errors.Join(err, d.fleet.checkAlive())
+		s := d.progress.startStep("stop the silos", 1)
 		err = errors.Join(err, d.fleet.stop())
-		s.ends("none is left")
+		s.finish("none is left")
 	}()
 
 	payments, url, stopPayments, err := servePayments(d.options.seed)
@@ -130,7 +130,7 @@ func (d *demo) drive(ctx context.Context) (err error) {
 	defer stopPayments()
 
 	d.payments, d.fleet.args = payments, append(d.fleet.args, "--payments", url)
-	s := d.progress.begins("start three silos", 1)
+	s := d.progress.startStep("start three silos", 1)
 	if err := d.fleet.startAll(ctx); err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (d *demo) drive(ctx context.Context) (err error) {
 	}
 	defer disconnect()
 
-	s.ends("%s; logs in %s", d.fleet.list(), d.dir)
+	s.finish("%s; logs in %s", d.fleet.list(), d.dir)
 
 	// Photographs come first. Later, their favourites would cost one more round of recommendations for all users.
 	for _, part := range []func(context.Context) error{d.photographs, d.measure, d.rateRest, d.buy, d.checkAll} {
@@ -160,7 +160,7 @@ func (d *demo) connect(ctx context.Context) (disconnect func(), err error) {
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
 	client, err := cluster.Connect(ctx, cluster.Config{
@@ -177,9 +177,9 @@ func (d *demo) connect(ctx context.Context) (disconnect func(), err error) {
 	}, nil
 }
 
-// rate loads ratings, all of a user in one call.
+// rate loads ratings, with one call per user.
 func (d *demo) rate(ctx context.Context, name string, ratings map[string][]wine.Rating) error {
-	s := d.progress.begins(name, len(ratings))
+	s := d.progress.startStep(name, len(ratings))
 	users := make([]string, 0, len(ratings))
 	n := 0
 	for _, user := range d.in.users {
@@ -189,11 +189,11 @@ func (d *demo) rate(ctx context.Context, name string, ratings map[string][]wine.
 		}
 	}
 
-	err := each(ctx, users, func(ctx context.Context, user string) error {
+	err := forEach(ctx, users, func(ctx context.Context, user string) error {
 		defer s.add(1)
 
-		// A rating that is given twice is given once, so the call may be repeated whatever became of it.
-		err := repeated(ctx, func(ctx context.Context) error {
+		// Rating is idempotent, so the call may be retried whatever its outcome was.
+		err := retry(ctx, func(ctx context.Context) error {
 			return wine.GetUser(d.client, wine.UserID(user)).Rate(ctx, ratings[user])
 		})
 		if err != nil {
@@ -203,29 +203,29 @@ func (d *demo) rate(ctx context.Context, name string, ratings map[string][]wine.
 		return nil
 	})
 	if err == nil {
-		s.ends("%d ratings by %d users", n, len(users))
+		s.finish("%d ratings by %d users", n, len(users))
 	}
 
 	return err
 }
 
-// settle waits until the views and the recommendations have followed.
+// settle waits until the views and the recommendations have caught up.
 func (d *demo) settle(ctx context.Context, name string, want *expectation) (map[string][]string, error) {
-	s := d.progress.begins(name, len(want.recs))
+	s := d.progress.startStep(name, len(want.recs))
 	if err := settleViews(ctx, d.client, want); err != nil {
 		return nil, err
 	}
 
-	views := time.Since(s.begin)
+	views := time.Since(s.start)
 	recs, err := settleRecs(ctx, d.client, want, s)
 	if err == nil {
-		s.ends("%d wines, %d pairs after %.1f s; %d users' recommendations", len(want.likes), len(want.together), views.Seconds(), len(recs))
+		s.finish("%d wines, %d pairs after %.1f s; %d users' recommendations", len(want.likes), len(want.together), views.Seconds(), len(recs))
 	}
 
 	return recs, err
 }
 
-// measure loads all ratings but those that are held out, and measures how many of those are recommended.
+// measure loads all ratings except the held-out ones, and measures how many held-out wines are recommended.
 func (d *demo) measure(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
 	go func() { expected <- expect(d.album.favorites(d.in.kept), nil) }() // while the cluster computes the same
@@ -243,12 +243,12 @@ func (d *demo) measure(ctx context.Context) error {
 	popular := walk.HitRate(d.in.kept, d.in.held, func(_ string, favorites []string) []string {
 		return want.graph.Popular(favorites, nil, wine.Recommended)
 	})
-	d.report.measured(hits, popular)
+	d.report.recordHitRates(hits, popular)
 
 	return nil
 }
 
-// rateRest loads what was held out; views and recommendations follow.
+// rateRest loads the held-out ratings, and waits for the views and recommendations to catch up.
 func (d *demo) rateRest(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
 	go func() { expected <- expect(d.album.favorites(d.in.favorites), nil) }()
@@ -256,8 +256,8 @@ func (d *demo) rateRest(ctx context.Context) error {
 		return err
 	}
 
-	d.settled = <-expected
-	_, err := d.settle(ctx, "recommend again", d.settled)
+	d.expected = <-expected
+	_, err := d.settle(ctx, "recommend again", d.expected)
 	return err
 }
 
@@ -268,39 +268,39 @@ func (d *demo) photographs(ctx context.Context) (err error) {
 		return err
 	}
 
-	s := d.progress.begins("upload photographs", len(d.album))
+	s := d.progress.startStep("upload photographs", len(d.album))
 	if err := d.album.upload(ctx, d.client, s); err != nil {
 		return err
 	}
 
-	d.report.photographed(d.album.result())
+	d.report.recordPhotos(d.album.result())
 	if err := d.album.retract(ctx, d.client); err != nil {
 		return err
 	}
 
-	s.ends("%d kept and classified; every tenth removed again", len(d.album))
+	s.finish("%d kept and classified; every tenth removed again", len(d.album))
 	return nil
 }
 
-// buy makes the purchases, kills a silo a third of the way, and starts it again after two thirds. Guests order meanwhile.
+// buy makes the purchases, kills a silo after a third of them, and starts it again after two thirds. Guests order meanwhile.
 func (d *demo) buy(ctx context.Context) error {
 	m := newMarket(d.in, d.client, d.options.seed, d.options.buyers, d.options.purchases)
 	d.market = m
-	s := d.progress.begins("fill cellars and wallets", len(m.stock)+len(m.accounts))
+	s := d.progress.startStep("fill cellars and wallets", len(m.stock)+len(m.accounts))
 	if err := m.open(ctx, s); err != nil {
 		return err
 	}
 
-	s.ends("%d cellars, %d accounts", len(m.stock), len(m.accounts))
+	s.finish("%d cellars, %d accounts", len(m.stock), len(m.accounts))
 
 	d.guests = newGuests(m, d.options.seed)
-	m.afterEach = func(purchases int) { d.guests.follow(ctx, purchases) }
+	m.afterEach = func(purchases int) { d.guests.startDueOrder(ctx, purchases) }
 	victim := rand.New(rand.NewPCG(d.options.seed, 0x6b696c6c)).IntN(silos)
 	killed := make(chan error, 1)
 	restarted := make(chan error, 1)
-	var died, back time.Time
+	var killedAt, restartedAt time.Time
 	m.atThird = func() {
-		died, d.report.Guests.AtKill = time.Now(), int(d.guests.underWay.Load())
+		killedAt, d.report.Guests.AtKill = time.Now(), int(d.guests.inFlight.Load())
 		killed <- d.fleet.kill(victim)
 	}
 
@@ -310,23 +310,23 @@ func (d *demo) buy(ctx context.Context) error {
 			err = d.fleet.start(ctx, victim)
 		}
 
-		back = time.Now()
+		restartedAt = time.Now()
 		restarted <- err
 	}
 
-	m.progress = d.progress.begins("purchases, and a silo killed", m.total)
+	m.progress = d.progress.startStep("purchases, and a silo killed", m.total)
 	if err := m.run(ctx); err != nil {
 		return err
 	}
 
-	took := time.Since(m.progress.begin)
+	elapsed := time.Since(m.progress.start)
 	if err := <-restarted; err != nil {
 		return err
 	}
 
-	d.report.bought(m, died, victim)
-	m.progress.ends("%d done, %d refused, %.0f a second; silo %d was away %.1f s",
-		m.counts.Done, m.counts.refused(), float64(m.total)/took.Seconds(), victim+1, back.Sub(died).Seconds())
+	d.report.recordPurchases(m, killedAt, victim)
+	m.progress.finish("%d done, %d refused, %.0f a second; silo %d was away %.1f s",
+		m.counts.Done, m.counts.refused(), float64(m.total)/elapsed.Seconds(), victim+1, restartedAt.Sub(killedAt).Seconds())
 
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/samples/browser"
 )
 
-// device is the page in a browser with a profile of its own. Its methods do what a customer does, and look at what is shown.
-// After the first error they do nothing; the devices of a story share that error.
+// device is the page in a browser with a profile of its own. Its methods perform a customer's actions, and check what the page
+// shows. After the first error they do nothing; the devices of a story share that error.
 type device struct {
 	name    string
 	browser *browser.Browser
@@ -49,9 +49,9 @@ func (d *device) open(ctx context.Context, dir, url string, width, height int) {
 	})
 }
 
-// quoted returns a value as JavaScript writes it.
+// quoted returns a value as a JavaScript literal.
 func quoted(v any) []byte {
-	b, _ := json.Marshal(v) // strings, numbers, and slices of them
+	b, _ := json.Marshal(v) // cannot fail for strings, numbers, and slices of them
 	return b
 }
 
@@ -60,8 +60,8 @@ func (d *device) await(ctx context.Context, format string, args ...any) {
 	d.do(func() error { return d.page.Wait(ctx, fmt.Sprintf(format, args...)) })
 }
 
-// says waits until an element is shown, and has a text.
-func (d *device) says(ctx context.Context, selector, text string) {
+// awaitText waits until an element is visible and contains text.
+func (d *device) awaitText(ctx context.Context, selector, text string) {
 	d.await(ctx, "(e => e.checkVisibility() && e.innerText.includes(%s))(document.querySelector(%s))", quoted(text), quoted(selector))
 }
 
@@ -88,8 +88,8 @@ func (d *device) rows(ctx context.Context, list string) (ids []string) {
 	return ids
 }
 
-// lists waits until a list has exactly these ids.
-func (d *device) lists(ctx context.Context, list string, ids []string) {
+// awaitRows waits until a list has exactly these ids.
+func (d *device) awaitRows(ctx context.Context, list string, ids []string) {
 	d.await(ctx, "%s.join() == %s.join()", rowsOf(list), quoted(append([]string{}, slices.Sorted(slices.Values(ids))...)))
 }
 
@@ -100,7 +100,7 @@ func (d *device) addFavorite(ctx context.Context, id, title string) {
 	d.eval(ctx, `$("search").value = ""; $("search").dispatchEvent(new Event("input"))`, nil)
 }
 
-// reload loads the page again, and returns after how many milliseconds it has drawn what is stored.
+// reload reloads the page, and returns how many milliseconds it took to draw the stored data.
 func (d *device) reload(ctx context.Context) (firstOutput float64) {
 	d.do(func() error { return d.page.Reload(ctx) })
 	return d.firstOutput(ctx)

@@ -8,18 +8,16 @@
 //
 // See the flags with wine -h, wine edge -h and wine silo -h.
 //
-// This command drives and checks the sample. For the use of Martinelli, read package samples/wine, and here silo.go,
-// web.go and purchases.go. The demonstration begins in demo.go, and "wine edge" in edge.go.
+// This command drives and checks the sample. To see how to use Martinelli, read package samples/wine, and silo.go, web.go and
+// purchases.go in this package. The demonstration begins in demo.go, and "wine edge" in edge.go.
 //
 // # Terms
 //
 //   - fleet: the three silo processes.
 //   - expectation: what the views and recommendations should be, computed without the cluster.
-//   - settle: to poll until the cluster shows what is expected.
+//   - settle: to poll until the cluster has converged to the expected state.
 //   - held out: favourites that are loaded late, to measure how many of them are recommended (the hit rate).
 //   - album: the photographs that the demonstration uploads.
 //   - market: the driver of the purchases from wallets. Guests order by card instead, through a saga.
-//   - books: the wallets, shelves, orders and parcels at the end.
-//   - story: a script for browsers, made of scenes. The stage is the shop with the browsers of one story.
-//   - bar: a figure that the demonstration must reach.
+//   - story: a scenario for browsers, made of scenes. The stage is the shop with the browsers of one story.
 package main

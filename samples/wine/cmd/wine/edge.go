@@ -21,21 +21,21 @@ import (
 )
 
 // This file has "wine edge". It builds the page, starts three silos that serve it, and loads ratings, bottles and money.
-// Then headless browsers play the stories of friends.go and story.go. With --serve you use your own browser instead.
+// Then headless browsers play the stories of story_friends.go and story_devices.go. With --serve you use your own browser instead.
 
 const (
-	// pocketMoney is what the customer of the page has at first.
-	pocketMoney wine.Money = 200_00
-	// stocked is how many bottles there are of each wine.
-	stocked = 12
+	// initialBalance is the money that the page's customer starts with.
+	initialBalance wine.Money = 200_00
+	// bottlesPerWine is the initial stock of each wine.
+	bottlesPerWine = 12
 )
 
-// webShop is the demonstration's silos when they serve the page, with one customer who has money.
+// webShop is the demonstration in the mode in which the silos serve the page. One customer has money.
 type webShop struct {
 	*demo
 	wines    []site.Wine
 	customer wine.UserID
-	graph    *walk.Graph // of all favourites, before the customer changes any
+	graph    *walk.Graph // built from all favourites, before the customer changes any
 }
 
 // runEdge opens the shop for browsers, and plays the story or lets a person play.
@@ -44,8 +44,8 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 		return fmt.Errorf("%w; or use your own browser, with --serve", err)
 	}
 
-	// Lines and no bars, because --serve goes on printing.
-	w := &webShop{demo: &demo{options: demoOptions{data: o.data, seed: o.seed, users: o.users}, progress: &progress{out: stdout, begin: time.Now()}}}
+	// Print plain lines instead of progress bars, because --serve keeps printing.
+	w := &webShop{demo: &demo{options: demoOptions{data: o.data, seed: o.seed, users: o.users}, progress: &progress{out: stdout, start: time.Now()}}}
 	w.in, err = w.load()
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	}
 
 	if w.fleet != nil {
-		err = errors.Join(err, w.fleet.died(), w.fleet.stop())
+		err = errors.Join(err, w.fleet.checkAlive(), w.fleet.stop())
 	}
 
 	switch {
@@ -78,13 +78,13 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	}
 
 	if err == nil && !o.serve {
-		fmt.Fprintf(stdout, "ok in %.0f s; screenshots are in %s\n", time.Since(w.progress.begin).Seconds(), o.shots)
+		fmt.Fprintf(stdout, "ok in %.0f s; screenshots are in %s\n", time.Since(w.progress.start).Seconds(), o.shots)
 	}
 
 	return err
 }
 
-// playStories begins with the friends, because the other story changes what everybody is recommended.
+// playStories begins with the story "friends", because the other story changes what everybody is recommended.
 func (w *webShop) playStories(ctx context.Context, o edgeOptions) (err error) {
 	if o.story != "devices" {
 		err = playFriends(ctx, w, filepath.Join(o.shots, "friends"))
@@ -100,7 +100,7 @@ func (w *webShop) siteDir() string { return filepath.Join(w.dir, "site") }
 
 // url is the address of the page at the i-th silo. It fills in the login form.
 func (w *webShop) url(i int, customer wine.UserID) string {
-	return fmt.Sprintf("http://%s/?customer=%s", w.fleet.webs[i], customer)
+	return fmt.Sprintf("http://%s/?customer=%s", w.fleet.webAddrs[i], customer)
 }
 
 // open builds the page, starts the silos, and loads ratings, bottles and money.
@@ -113,7 +113,7 @@ func (w *webShop) open(ctx context.Context) (err error) {
 		return err
 	}
 
-	s := w.progress.begins("build the page", 1)
+	s := w.progress.startStep("build the page", 1)
 	for _, entry := range w.in.catalogue.Wines {
 		w.wines = append(w.wines, site.Wine{
 			ID: wine.WineID(entry.ID), Name: entry.Name, Winery: entry.Winery, Type: entry.Type, Country: entry.Country, Price: priceOf(entry.ID),
@@ -124,9 +124,9 @@ func (w *webShop) open(ctx context.Context) (err error) {
 		return err
 	}
 
-	s.ends("in %s", w.siteDir())
+	s.finish("in %s", w.siteDir())
 
-	s = w.progress.begins("start three silos", 1)
+	s = w.progress.startStep("start three silos", 1)
 	if err := w.start(ctx); err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (w *webShop) open(ctx context.Context) (err error) {
 	}
 	defer disconnect()
 
-	s.ends("pages at %v", w.fleet.webs)
+	s.finish("pages at %v", w.fleet.webAddrs)
 
 	if err := w.stock(ctx); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (w *webShop) open(ctx context.Context) (err error) {
 		return err
 	}
 
-	s = w.progress.begins("count what is liked", 1)
+	s = w.progress.startStep("count what is liked", 1)
 	want := expectFor([]string{string(w.customer)}, w.in.favorites, nil)
 	w.graph = want.graph
 
@@ -166,7 +166,7 @@ func (w *webShop) open(ctx context.Context) (err error) {
 		return err
 	}
 
-	s.ends("%d wines, %d pairs", len(want.likes), len(want.together))
+	s.finish("%d wines, %d pairs", len(want.likes), len(want.together))
 	return nil
 }
 
@@ -175,7 +175,7 @@ func (w *webShop) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := f.pickWebs(); err != nil {
+	if err := f.pickWebPorts(); err != nil {
 		return err
 	}
 
@@ -186,15 +186,15 @@ func (w *webShop) start(ctx context.Context) error {
 
 // stock fills the cellars and the customer's wallet.
 func (w *webShop) stock(ctx context.Context) error {
-	s := w.progress.begins("fill cellars and the wallet", len(w.wines))
-	err := each(ctx, w.wines, func(ctx context.Context, entry site.Wine) error {
-		return wine.GetCellar(w.client, entry.ID).Put(ctx, stocked, entry.Price)
+	s := w.progress.startStep("fill cellars and the wallet", len(w.wines))
+	err := forEach(ctx, w.wines, func(ctx context.Context, entry site.Wine) error {
+		return wine.GetCellar(w.client, entry.ID).Put(ctx, bottlesPerWine, entry.Price)
 	})
 	if err == nil {
-		err = wine.GetUser(w.client, w.customer).Deposit(ctx, pocketMoney)
+		err = wine.GetUser(w.client, w.customer).Deposit(ctx, initialBalance)
 	}
 	if err == nil {
-		s.ends("%d cellars; customer %s", len(w.wines), w.customer)
+		s.finish("%d cellars; customer %s", len(w.wines), w.customer)
 	}
 
 	return err
@@ -227,7 +227,7 @@ func (w *webShop) serve(ctx context.Context, stdin io.Reader, stdout io.Writer) 
 
 	fmt.Fprintf(stdout, "\n%s and %s share a list, and %s does not. Each needs a browser profile of their own.\n", alice, bob, carol)
 	entered := make(chan struct{})
-	go func() { // it ends with stdin, or with the process
+	go func() { // ends when stdin or the process ends
 		for lines := bufio.NewScanner(stdin); lines.Scan(); {
 			entered <- struct{}{}
 		}
@@ -245,7 +245,7 @@ func (w *webShop) serve(ctx context.Context, stdin io.Reader, stdout io.Writer) 
 		select {
 		case <-entered:
 		case <-ctx.Done():
-			return w.fleet.stop() // the silos have got the signal too, and have not died
+			return w.fleet.stop() // the silos have received the signal too, so their exit is not a crash
 		}
 
 		if err := toggle(); err != nil && ctx.Err() == nil {

@@ -16,7 +16,7 @@ import (
 // pair is two wines that are liked together.
 type pair = flow.Pair[wine.WineID, wine.WineID]
 
-// expectation is what everything that is derived must come to, computed from scratch in plain Go.
+// expectation holds the expected values of all derived data, computed from scratch in plain Go.
 type expectation struct {
 	favorites map[string][]string
 	likes     map[wine.WineID]int64
@@ -25,12 +25,12 @@ type expectation struct {
 	recs      map[string][]string // by user, best first
 }
 
-// expect computes it for favourites, and what each user has bought.
+// expect computes the expectation from each user's favourites and purchases.
 func expect(favorites, bought map[string][]string) *expectation {
 	return expectFor(slices.Collect(maps.Keys(favorites)), favorites, bought)
 }
 
-// expectFor is expect with the recommendations of only some users.
+// expectFor is like expect, but computes recommendations only for the given users.
 func expectFor(users []string, favorites, bought map[string][]string) *expectation {
 	likes, together := walk.Count(favorites)
 	e := &expectation{
@@ -52,13 +52,13 @@ func expectFor(users []string, favorites, bought map[string][]string) *expectati
 	return e
 }
 
-// recommend computes the recommendations of users, on all processors.
+// recommend computes the recommendations of users, on all CPUs.
 func (e *expectation) recommend(users []string, bought map[string][]string) map[string][]string {
 	recs := make(map[string][]string, len(users))
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for part := range slices.Chunk(users, len(users)/runtime.NumCPU()+1) {
-		all.Go(func() {
+		wg.Go(func() {
 			for _, user := range part {
 				best := e.graph.Recommend(e.favorites[user], bought[user], wine.Recommended)
 				mu.Lock()
@@ -68,11 +68,11 @@ func (e *expectation) recommend(users []string, bought map[string][]string) map[
 		})
 	}
 
-	all.Wait()
+	wg.Wait()
 	return recs
 }
 
-// after is the expectation when users have bought what bought says, and nothing else has changed.
+// after returns the expectation after the given purchases, assuming that nothing else has changed.
 func (e *expectation) after(bought map[string][]string) *expectation {
 	next := *e
 	next.recs = maps.Clone(e.recs)
@@ -80,7 +80,7 @@ func (e *expectation) after(bought map[string][]string) *expectation {
 	return &next
 }
 
-// differences says how two maps differ, "" if they do not: how much, and the first few.
+// differences describes how two maps differ, with the number of differences and the first few. It returns "" if they are equal.
 func differences[K comparable, V comparable](got, want map[K]V) string {
 	var lines []string
 	for k, v := range want {
@@ -97,20 +97,20 @@ func differences[K comparable, V comparable](got, want map[K]V) string {
 		}
 	}
 
-	return firstOf(lines)
+	return summarize(lines)
 }
 
-// firstOf shows a few of many lines.
-func firstOf(lines []string) string {
+// summarize joins the first few lines, and adds the total number if there are more.
+func summarize(lines []string) string {
 	if len(lines) == 0 {
 		return ""
 	}
 
 	slices.Sort(lines)
-	const show = 3
-	if len(lines) <= show {
+	const maxShown = 3
+	if len(lines) <= maxShown {
 		return strings.Join(lines, "; ")
 	}
 
-	return fmt.Sprintf("%d differ: %s; …", len(lines), strings.Join(lines[:show], "; "))
+	return fmt.Sprintf("%d differ: %s; …", len(lines), strings.Join(lines[:maxShown], "; "))
 }

@@ -22,20 +22,20 @@ import (
 
 const (
 	silos = 3
-	// startWithin is how long silos may take to found their cluster, or one to come back.
-	startWithin = 30 * time.Second
-	// stopWithin is how long a silo may take to stop.
-	stopWithin = 10 * time.Second
+	// startTimeout is how long the silos may take to bootstrap their cluster, or one silo to restart.
+	startTimeout = 30 * time.Second
+	// stopTimeout is how long a silo may take to stop.
+	stopTimeout = 10 * time.Second
 )
 
-// fleet is the silo processes.
+// fleet manages the silo processes.
 type fleet struct {
-	dir   string // has a directory and a log for each
-	addrs []string
-	args  []string // of every silo
-	env   []string // of every silo, besides that of this process
-	webs  []string // where each serves the page; nil if they do not
-	procs []*process
+	dir      string // contains a data directory and a log for each silo
+	addrs    []string
+	args     []string // arguments for every silo
+	env      []string // environment for every silo, in addition to that of this process
+	webAddrs []string // where each silo serves the page; nil if they do not
+	procs    []*process
 }
 
 // process is one run of one silo.
@@ -47,23 +47,23 @@ type process struct {
 	err    error
 }
 
-// newFleet picks the ports.
+// newFleet picks the ports and returns a fleet. It starts no silos.
 func newFleet(dir string, port int, args ...string) (*fleet, error) {
 	addrs, err := pickPorts(port)
 	return &fleet{dir: dir, addrs: addrs, args: args, procs: make([]*process, silos)}, err
 }
 
-// pickWebs picks the ports at which the silos serve the page.
-func (f *fleet) pickWebs() (err error) {
+// pickWebPorts picks the ports at which the silos serve the page.
+func (f *fleet) pickWebPorts() (err error) {
 	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
 	for {
-		f.webs, err = pickPorts(0)
+		f.webAddrs, err = pickPorts(0)
 		if err != nil {
 			return err
 		}
 
 		// The silos do not listen yet, so their ports seem free.
-		if apart := port(f.webs[0]) - port(f.addrs[0]); max(apart, -apart) >= 2*silos {
+		if distance := port(f.webAddrs[0]) - port(f.addrs[0]); max(distance, -distance) >= 2*silos {
 			return nil
 		}
 	}
@@ -71,9 +71,9 @@ func (f *fleet) pickWebs() (err error) {
 
 func (f *fleet) list() string { return strings.Join(f.addrs, ",") }
 
-func (f *fleet) logOf(i int) string { return filepath.Join(f.dir, fmt.Sprintf("silo-%d.log", i+1)) }
+func (f *fleet) logPath(i int) string { return filepath.Join(f.dir, fmt.Sprintf("silo-%d.log", i+1)) }
 
-// startAll starts all silos, and returns when they serve.
+// startAll starts all silos, and returns when they are serving.
 func (f *fleet) startAll(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range f.addrs {
@@ -82,7 +82,7 @@ func (f *fleet) startAll(ctx context.Context) error {
 	return g.Wait()
 }
 
-// start starts the i-th silo and returns when it serves.
+// start starts the i-th silo and returns when it is serving.
 func (f *fleet) start(ctx context.Context, i int) error {
 	exe, err := os.Executable()
 	if err != nil {
@@ -90,7 +90,7 @@ func (f *fleet) start(ctx context.Context, i int) error {
 	}
 
 	p := &process{exited: make(chan struct{})}
-	p.log, err = os.OpenFile(f.logOf(i), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	p.log, err = os.OpenFile(f.logPath(i), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -100,8 +100,8 @@ func (f *fleet) start(ctx context.Context, i int) error {
 		"--dir", filepath.Join(f.dir, fmt.Sprintf("silo-%d", i+1)),
 	}, f.args...)
 
-	if f.webs != nil {
-		args = append(args, "--web", f.webs[i])
+	if f.webAddrs != nil {
+		args = append(args, "--web", f.webAddrs[i])
 	}
 
 	p.cmd = exec.Command(exe, args...)
@@ -122,29 +122,29 @@ func (f *fleet) start(ctx context.Context, i int) error {
 	}
 
 	f.procs[i] = p
-	serves := make(chan struct{})
-	go p.watch(stdout, serves)
-	limit := time.NewTimer(startWithin)
-	defer limit.Stop()
+	ready := make(chan struct{})
+	go p.watch(stdout, ready)
+	timer := time.NewTimer(startTimeout)
+	defer timer.Stop()
 
 	select {
-	case <-serves:
+	case <-ready:
 		return nil
 	case <-p.exited:
 		f.procs[i] = nil
-		return fmt.Errorf("silo %d (%s) did not start: %w\n%s", i+1, f.addrs[i], p.err, tail(f.logOf(i)))
-	case <-limit.C:
-		return fmt.Errorf("silo %d (%s) did not serve within %v\n%s", i+1, f.addrs[i], startWithin, tail(f.logOf(i)))
+		return fmt.Errorf("silo %d (%s) did not start: %w\n%s", i+1, f.addrs[i], p.err, tail(f.logPath(i)))
+	case <-timer.C:
+		return fmt.Errorf("silo %d (%s) did not serve within %v\n%s", i+1, f.addrs[i], startTimeout, tail(f.logPath(i)))
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// watch closes serves at the process's first line, and exited at its end.
-func (p *process) watch(stdout io.Reader, serves chan<- struct{}) {
+// watch closes ready when the process prints that it is serving, and p.exited when the process exits.
+func (p *process) watch(stdout io.Reader, ready chan<- struct{}) {
 	lines := bufio.NewScanner(stdout)
 	if lines.Scan() && strings.HasPrefix(lines.Text(), serving) {
-		close(serves)
+		close(ready)
 	}
 
 	_, _ = io.Copy(io.Discard, stdout)
@@ -157,7 +157,7 @@ func (p *process) watch(stdout io.Reader, serves chan<- struct{}) {
 	close(p.exited)
 }
 
-// kill ends the i-th silo as a power cut would, SIGKILL, and returns when it is gone.
+// kill kills the i-th silo with SIGKILL, and returns when it has exited.
 func (f *fleet) kill(i int) error {
 	p := f.procs[i]
 	f.procs[i] = nil
@@ -170,7 +170,7 @@ func (f *fleet) kill(i int) error {
 	return nil
 }
 
-// stop stops what runs; a silo that does not stop in time is killed, which is an error.
+// stop shuts down all running silos. A silo that does not stop in time is killed, and reported as an error.
 func (f *fleet) stop() error {
 	var errs []error
 	for _, p := range f.procs {
@@ -179,8 +179,8 @@ func (f *fleet) stop() error {
 		}
 	}
 
-	limit := time.NewTimer(stopWithin + time.Second)
-	defer limit.Stop()
+	timer := time.NewTimer(stopTimeout + time.Second)
+	defer timer.Stop()
 
 	for i, p := range f.procs {
 		if p == nil {
@@ -189,11 +189,11 @@ func (f *fleet) stop() error {
 
 		select {
 		case <-p.exited:
-		case <-limit.C:
-			errs = append(errs, fmt.Errorf("silo %d did not stop within %v; its log is %s", i+1, stopWithin, f.logOf(i)))
-			_ = p.cmd.Process.Kill() // it has exited meanwhile, or is now
+		case <-timer.C:
+			errs = append(errs, fmt.Errorf("silo %d did not stop within %v; its log is %s", i+1, stopTimeout, f.logPath(i)))
+			_ = p.cmd.Process.Kill() // fails only if the process has already exited
 			<-p.exited
-			limit.Reset(0) // the others are not waited for either
+			timer.Reset(0) // do not wait for the others either
 		}
 
 		f.procs[i] = nil
@@ -202,8 +202,8 @@ func (f *fleet) stop() error {
 	return errors.Join(errs...)
 }
 
-// died returns an error that names the silos which are gone without having been killed.
-func (f *fleet) died() error {
+// checkAlive returns an error that names the silos which have exited unexpectedly.
+func (f *fleet) checkAlive() error {
 	var errs []error
 	for i, p := range f.procs {
 		if p == nil {
@@ -212,7 +212,7 @@ func (f *fleet) died() error {
 
 		select {
 		case <-p.exited:
-			errs = append(errs, fmt.Errorf("silo %d died: %w\n%s", i+1, p.err, tail(f.logOf(i))))
+			errs = append(errs, fmt.Errorf("silo %d died: %w\n%s", i+1, p.err, tail(f.logPath(i))))
 		default:
 		}
 	}
@@ -220,7 +220,7 @@ func (f *fleet) died() error {
 	return errors.Join(errs...)
 }
 
-// tail is the end of a log, for error messages.
+// tail returns the end of a log, for error messages.
 func tail(file string) string {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -231,7 +231,7 @@ func tail(file string) string {
 	return fmt.Sprintf("the end of %s:\n%s", file, bytes.Join(lines[max(0, len(lines)-10):], []byte("\n")))
 }
 
-// PortTaken says that a silo could not have the port that follows from --port.
+// PortTaken is the error for a port that a silo needs because of --port, but that is already in use.
 type PortTaken struct {
 	Port, Silo, Base int
 	Cause            error
@@ -244,21 +244,21 @@ func (e *PortTaken) Error() string {
 
 func (e *PortTaken) Unwrap() error { return e.Cause }
 
-// pickPorts returns an address for each silo, whose port and the one after it are free: the six from base
-// on, or any for base 0.
+// pickPorts returns an address for each silo, such that its port and the next one are free. It uses the six ports starting at
+// base, or random ones if base is 0.
 func pickPorts(base int) ([]string, error) {
 	if base > 0 {
 		return portsFrom(base)
 	}
 
-	// The system gives ports above these to connections and to who listens on port 0. One of those could be taken
-	// while a killed silo is away.
+	// Stay below the ephemeral ports, which the system assigns to outgoing connections and to listeners on port 0. An ephemeral
+	// port could be taken while a killed silo is down.
 	const lowest, highest = 20000, 32000
-	for tries := 1; ; tries++ {
+	for attempts := 1; ; attempts++ {
 		addrs, err := portsFrom(lowest + rand.IntN(highest-lowest))
 		if err == nil {
 			return addrs, nil
-		} else if tries == 100 {
+		} else if attempts == 100 {
 			return nil, fmt.Errorf("no %d free ports in a row between %d and %d on 127.0.0.1: give --port", 2*silos, lowest, highest)
 		}
 	}
@@ -266,18 +266,18 @@ func pickPorts(base int) ([]string, error) {
 
 func portsFrom(base int) (addrs []string, err error) {
 	for port := base; port < base+2*silos; port++ {
-		l, err := net.Listen("tcp", local(port))
+		l, err := net.Listen("tcp", loopbackAddr(port))
 		if err != nil {
 			return nil, &PortTaken{Port: port, Silo: (port-base)/2 + 1, Base: base, Cause: err}
 		}
 		defer l.Close()
 
 		if (port-base)%2 == 0 {
-			addrs = append(addrs, local(port))
+			addrs = append(addrs, loopbackAddr(port))
 		}
 	}
 
 	return addrs, nil
 }
 
-func local(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+func loopbackAddr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

@@ -25,33 +25,33 @@ import (
 // it checks that each order was either charged once and shipped, or undone.
 
 const (
-	// perGuest is how many purchases there are for each order of a guest.
-	perGuest = 20
+	// purchasesPerGuestOrder is how many purchases there are for each order of a guest.
+	purchasesPerGuestOrder = 20
 	// faultyPayments is the share of its requests that the payment service mishandles.
 	faultyPayments = 0.25
-	// orderWithin bounds the wait for one order.
-	orderWithin = 2 * time.Minute
+	// orderTimeout bounds the wait for one order.
+	orderTimeout = 2 * time.Minute
 )
 
 // servePayments starts the payment service on a free port of this machine.
 func servePayments(seed uint64) (_ *payment.Server, url string, stop func() error, err error) {
-	l, err := net.Listen("tcp", local(0))
+	l, err := net.Listen("tcp", loopbackAddr(0))
 	if err != nil {
 		return nil, "", nil, fmt.Errorf("start the payment service: %w", err)
 	}
 
 	service := payment.NewServer(seed, faultyPayments)
 	server := &http.Server{Handler: service, ReadTimeout: 10 * time.Second}
-	go func() { _ = server.Serve(l) }() // until stop; orders fail their checks if it ends earlier
+	go func() { _ = server.Serve(l) }() // runs until stop is called; if it ends earlier, the orders fail their checks
 
 	return service, "http://" + l.Addr().String(), server.Close, nil
 }
 
-// guestOrder is one run of the saga, and what its guest was told.
+// guestOrder is one run of the saga, with the result that its guest received.
 type guestOrder struct {
 	checkout.Order
-	id     string
-	failed *txn.Failure // nil if it was shipped
+	id      string
+	failure *txn.Failure // nil if it was shipped
 }
 
 // guests order by card, from the cellars of the market, while its purchases go on.
@@ -59,24 +59,24 @@ type guests struct {
 	c        grains.Caller
 	orders   []*guestOrder
 	group    errgroup.Group
-	underWay atomic.Int64
+	inFlight atomic.Int64
 }
 
-// guestCounts is how their orders ended.
+// guestCounts counts the guests' orders by outcome.
 type guestCounts struct {
 	Shipped  int `json:"shipped"`
 	Refunded int `json:"refunded"`
 	Unpaid   int `json:"unpaid"`  // undone, and never charged
-	AtKill   int `json:"at_kill"` // under way when the silo was killed
+	AtKill   int `json:"at_kill"` // in progress when the silo was killed
 	Faults   int `json:"faults"`  // requests that the payment service refused, or did not answer in time
 }
 
-// newGuests decides what is ordered. Four of ten orders are bound to fail, each in another way.
+// newGuests decides what is ordered. Four in ten orders are designed to fail, each in a different way.
 func newGuests(m *market, seed uint64) *guests {
 	rng := rand.New(rand.NewPCG(seed, 0x6775657374))
 	wines := slices.Sorted(maps.Keys(m.stock))
 	g := &guests{c: m.c}
-	for n := range max(1, m.total/perGuest) {
+	for n := range max(1, m.total/purchasesPerGuestOrder) {
 		o := checkout.Order{Wine: wines[rng.IntN(len(wines))], Bottles: 1 + rng.Int64N(3), Card: "good", Address: "Via Roma 1"}
 		switch n % 10 {
 		case 1:
@@ -95,16 +95,17 @@ func newGuests(m *market, seed uint64) *guests {
 	return g
 }
 
-// follow starts the order that is due after so many purchases. All start in the first half, around the kill.
-func (g *guests) follow(ctx context.Context, purchases int) {
-	n := (purchases - 1) / (perGuest / 2)
-	if (purchases-1)%(perGuest/2) != 0 || n >= len(g.orders) {
+// startDueOrder starts the order that is due after the given number of purchases, if any. All orders start in the first half of
+// the purchases, around the time of the kill.
+func (g *guests) startDueOrder(ctx context.Context, purchases int) {
+	n := (purchases - 1) / (purchasesPerGuestOrder / 2)
+	if (purchases-1)%(purchasesPerGuestOrder/2) != 0 || n >= len(g.orders) {
 		return
 	}
 
-	g.underWay.Add(1)
+	g.inFlight.Add(1)
 	g.group.Go(func() error {
-		defer g.underWay.Add(-1)
+		defer g.inFlight.Add(-1)
 		if err := g.order(ctx, g.orders[n]); err != nil {
 			return fmt.Errorf("%s: %w", g.orders[n].id, err)
 		}
@@ -113,18 +114,18 @@ func (g *guests) follow(ctx context.Context, purchases int) {
 }
 
 func (g *guests) order(ctx context.Context, o *guestOrder) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, orderWithin)
+	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
 
 	run := checkout.Buy.At(g.c, o.id)
 
 	// The id makes it one order, however often it is started.
-	if err := repeated(ctx, func(ctx context.Context) error { return run.Start(ctx, o.Order) }); err != nil {
+	if err := retry(ctx, func(ctx context.Context) error { return run.Start(ctx, o.Order) }); err != nil {
 		return err
 	}
 
 	_, err = run.Wait(ctx)
-	if errors.As(err, &o.failed) {
+	if errors.As(err, &o.failure) {
 		return nil
 	}
 
@@ -134,7 +135,7 @@ func (g *guests) order(ctx context.Context, o *guestOrder) (err error) {
 // shipped returns the parcels that guests were promised.
 func (g *guests) shipped() (parcels []checkout.Parcel) {
 	for _, o := range g.orders {
-		if o.failed == nil {
+		if o.failure == nil {
 			parcels = append(parcels, checkout.Parcel{Order: o.id, Wine: o.Wine, Bottles: o.Bottles})
 		}
 	}
@@ -142,7 +143,7 @@ func (g *guests) shipped() (parcels []checkout.Parcel) {
 	return parcels
 }
 
-// parcelsMatch compares them with those that the shop has sent.
+// parcelsMatch compares the promised parcels with those that the shop has sent.
 func (g *guests) parcelsMatch(sent []checkout.Parcel) error {
 	var lines []string
 	promised := g.shipped()
@@ -158,21 +159,21 @@ func (g *guests) parcelsMatch(sent []checkout.Parcel) error {
 		}
 	}
 
-	return wrong(lines)
+	return joinProblems(lines)
 }
 
-// chargesMatch compares the orders with the books of the payment service, and counts them.
+// chargesMatch compares the orders with the charges that the payment service has recorded, and counts the orders by outcome.
 func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]wine.Money) (counts guestCounts, err error) {
 	var lines []string
-	of := map[string][]payment.Charge{}
+	byOrder := map[string][]payment.Charge{}
 	for _, c := range charges {
-		of[c.Order] = append(of[c.Order], c)
+		byOrder[c.Order] = append(byOrder[c.Order], c)
 	}
 
 	for _, o := range g.orders {
-		want := payment.Charge{Order: o.id, Card: o.Card, Cents: o.Bottles * int64(prices[o.Wine]), Refunded: o.failed != nil}
-		switch got := of[o.id]; {
-		case len(got) == 0 && o.failed != nil:
+		want := payment.Charge{Order: o.id, Card: o.Card, Cents: o.Bottles * int64(prices[o.Wine]), Refunded: o.failure != nil}
+		switch got := byOrder[o.id]; {
+		case len(got) == 0 && o.failure != nil:
 			counts.Unpaid++
 		case len(got) != 1 || got[0] != want:
 			lines = append(lines, fmt.Sprintf("%s has the charges %+v, and should have %+v", o.id, got, want))
@@ -182,14 +183,14 @@ func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]w
 			counts.Shipped++
 		}
 
-		delete(of, o.id)
+		delete(byOrder, o.id)
 	}
 
-	for id := range of {
+	for id := range byOrder {
 		lines = append(lines, fmt.Sprintf("%s was charged, and nobody has ordered it", id))
 	}
 
-	return counts, wrong(lines)
+	return counts, joinProblems(lines)
 }
 
 // checkGuests compares the finished orders with parcels and charges.
@@ -202,7 +203,7 @@ func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 	d.report.check("each guest is charged exactly once, or refunded", err)
 	d.report.check("guests get a parcel exactly if they have paid", d.guests.parcelsMatch(sent))
 
-	d.report.check("no saga is left unfinished", settled(ctx, "the sagas", func(ctx context.Context) (string, error) {
+	d.report.check("no saga is left unfinished", pollUntilSettled(ctx, "the sagas", func(ctx context.Context) (string, error) {
 		page, err := checkout.Buy.List(ctx, d.client, txn.Unfinished, "", 1)
 		if err != nil || page.Total == 0 {
 			return "", err
@@ -210,7 +211,7 @@ func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
 		return fmt.Sprintf("%d are unfinished, the first is %+v", page.Total, page.Runs[0]), nil
 	}))
 
-	if d.market.total >= manyTries {
+	if d.market.total >= manyPurchases {
 		d.report.require("some sagas meet the kill, some ship, some refund", counts.AtKill > 0 && counts.Shipped > 0 && counts.Refunded > 0, "%+v", counts)
 	}
 }

@@ -42,8 +42,8 @@ func TestChecksOfGuestsFindWhatIsWrong(t *testing.T) {
 
 	m, b := day()
 	b.parcels = []checkout.Parcel{parcel}
-	require.Error(t, b.matched(m), "its bottles are still in the cellar")
+	require.Error(t, b.checkOrders(m), "its bottles are still in the cellar")
 
 	b.shelves["rioja"] = wine.Shelf{Sold: 3, Price: 10}
-	require.NoError(t, b.matched(m))
+	require.NoError(t, b.checkOrders(m))
 }

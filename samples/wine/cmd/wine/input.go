@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// beside is where the X-Wines data set is looked for, relative to the module or the working
+	// defaultDataDir is where the X-Wines data set is looked for, relative to the module or the working
 	// directory.
-	beside = "../shared/data/xwines"
-	// builtin as a directory stands for the catalogue that needs none.
+	defaultDataDir = "../shared/data/xwines"
+	// builtin is the value of --data that selects the built-in catalogue, which needs no directory.
 	builtin = "builtin"
 
 	dataUsage = "`directory` with the tables wines.csv and ratings.csv (or .csv.gz) and photos, as X-Wines has them, or " +
 		builtin + " for the catalogue that comes with the program (default: " +
-		beside + " if it is there, otherwise " + builtin + ")"
+		defaultDataDir + " if it is there, otherwise " + builtin + ")"
 )
 
 // dataDir resolves --data to a directory or to builtin.
@@ -31,8 +31,8 @@ func dataDir(flag string) string {
 		return flag
 	}
 
-	for _, from := range []string{moduleDir(), "."} {
-		dir := filepath.Join(from, filepath.FromSlash(beside))
+	for _, base := range []string{moduleDir(), "."} {
+		dir := filepath.Join(base, filepath.FromSlash(defaultDataDir))
 		if info, err := os.Stat(dir); err == nil && info.IsDir() {
 			return dir
 		}
@@ -41,10 +41,10 @@ func dataDir(flag string) string {
 	return builtin
 }
 
-// moduleDir is the nearest directory upwards that has a go.mod, or the working directory.
+// moduleDir returns the nearest enclosing directory that has a go.mod, or else the working directory.
 func moduleDir() string {
-	from, err := os.Getwd()
-	for dir := from; err == nil; dir = filepath.Dir(dir) {
+	workDir, err := os.Getwd()
+	for dir := workDir; err == nil; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
 			return dir
 		}
@@ -63,9 +63,9 @@ func loadCatalogue(dir string, seed uint64) (*catalogue.Catalogue, error) {
 	return catalogue.Load(dir)
 }
 
-// photographs splits the wines that have a photograph into those of the silos' catalogue, four of five,
-// and the rest, which they have never seen.
-func photographs(c *catalogue.Catalogue, seed uint64) (known, unseen []string) {
+// splitPhotographs splits the wines that have a photograph into those that the silos know (four in five) and those that they have
+// never seen.
+func splitPhotographs(c *catalogue.Catalogue, seed uint64) (known, unseen []string) {
 	wines := c.Photographed()
 	rng := rand.New(rand.NewPCG(seed, 0x70686f746f))
 	rng.Shuffle(len(wines), func(i, j int) { wines[i], wines[j] = wines[j], wines[i] })
@@ -76,9 +76,9 @@ func photographs(c *catalogue.Catalogue, seed uint64) (known, unseen []string) {
 	return wines[:n], wines[n:]
 }
 
-// labels indexes the photographs that the silos know.
-func labels(c *catalogue.Catalogue, seed uint64) (*label.Index, error) {
-	known, _ := photographs(c, seed)
+// indexLabels indexes the photographs that the silos know.
+func indexLabels(c *catalogue.Catalogue, seed uint64) (*label.Index, error) {
+	known, _ := splitPhotographs(c, seed)
 	photos := make(map[string][]byte, len(known))
 	for _, id := range known {
 		photo, err := c.Photo(id)
@@ -95,18 +95,18 @@ func labels(c *catalogue.Catalogue, seed uint64) (*label.Index, error) {
 type input struct {
 	dir       string
 	catalogue *catalogue.Catalogue
-	users     []string            // sorted; those who have ratings
+	users     []string            // the users who have ratings, sorted
 	favorites map[string][]string // by user
 	// kept and held split favorites for the hit rate.
 	kept, held map[string][]string
-	// first are the ratings that are loaded before the measurement, rest those of what is held out.
+	// first holds the ratings that are loaded before the measurement, and rest holds the held-out ratings.
 	first, rest map[string][]wine.Rating
 }
 
-func (in *input) real() bool { return in.dir != builtin }
+func (in *input) isRealData() bool { return in.dir != builtin }
 
-// load reads the catalogue; of more than users users it takes as many, all for 0.
-func load(dir string, seed uint64, users int) (*input, error) {
+// load reads the catalogue. It keeps at most maxUsers users, or all of them if maxUsers is 0.
+func load(dir string, seed uint64, maxUsers int) (*input, error) {
 	c, err := loadCatalogue(dir, seed)
 	if err != nil {
 		return nil, err
@@ -115,8 +115,8 @@ func load(dir string, seed uint64, users int) (*input, error) {
 	in := &input{dir: dir, catalogue: c, favorites: c.Favorites(), first: map[string][]wine.Rating{}, rest: map[string][]wine.Rating{}}
 	ratings := c.RatingsByUser()
 	in.users = slices.Sorted(maps.Keys(ratings))
-	if users > 0 && users < len(in.users) {
-		in.users = in.users[:users]
+	if maxUsers > 0 && maxUsers < len(in.users) {
+		in.users = in.users[:maxUsers]
 		maps.DeleteFunc(in.favorites, func(user string, _ []string) bool {
 			_, taken := slices.BinarySearch(in.users, user)
 			return !taken

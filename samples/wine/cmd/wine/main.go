@@ -26,14 +26,14 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run is main with its surroundings passed in.
+// run is main with its arguments and standard streams passed in. It returns the exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == "silo" {
 		o, code := parseSilo(args[1:], stderr)
 		if o == nil {
 			return code
 		}
-		return said(stderr, runSilo(ctx, *o, stdin, stdout, stderr))
+		return exitCode(stderr, runSilo(ctx, *o, stdin, stdout, stderr))
 	}
 
 	if len(args) > 0 && args[0] == "edge" {
@@ -41,7 +41,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		if o == nil {
 			return code
 		}
-		return said(stderr, runEdge(ctx, *o, stdin, stdout))
+		return exitCode(stderr, runEdge(ctx, *o, stdin, stdout))
 	}
 
 	o, code := parseDemo(args, stderr)
@@ -49,13 +49,14 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		return code
 	}
 
-	return said(stderr, demonstrate(ctx, *o, stdout, stderr))
+	return exitCode(stderr, demonstrate(ctx, *o, stdout, stderr))
 }
 
-// errReported is the error of a run that has already said what went wrong.
+// errReported is returned by a run that has already printed what went wrong.
 var errReported = errors.New("reported")
 
-func said(stderr io.Writer, err error) int {
+// exitCode prints err, unless it has been reported already, and returns the matching exit code.
+func exitCode(stderr io.Writer, err error) int {
 	switch {
 	case err == nil:
 		return exitOK
@@ -95,10 +96,10 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 		return nil, code
 	}
 
-	for name, wrong := range map[string]bool{
+	for name, invalid := range map[string]bool{
 		"port": o.port < 0 || o.port > 65530, "users": o.users < 0, "buyers": o.buyers < 1, "purchases": o.purchases < 1,
 	} {
-		if wrong {
+		if invalid {
 			fmt.Fprintf(stderr, "wine: --%s %s is out of range\n", name, f.Lookup(name).Value)
 			f.Usage()
 			return nil, exitUsage
@@ -195,14 +196,14 @@ func newFlags(name, usage string, stderr io.Writer) *flag.FlagSet {
 	return f
 }
 
-// parse reports what is wrong with the arguments; then, or after -h, ok is false.
+// parse parses the arguments and prints any error. After an error or -h, ok is false and code is the exit code.
 func parse(f *flag.FlagSet, args []string, stderr io.Writer) (code int, ok bool) {
 	err := f.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK, false
 	case err != nil:
-		return exitUsage, false // which Parse has reported, with the usage
+		return exitUsage, false // Parse has already printed the error and the usage
 	case f.NArg() > 0:
 		fmt.Fprintf(stderr, "%s: unexpected argument %q\n", f.Name(), f.Arg(0))
 		f.Usage()

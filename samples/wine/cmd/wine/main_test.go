@@ -65,7 +65,7 @@ func TestHelpIsNoError(t *testing.T) {
 	t.Parallel()
 	code, _, stderr := try(t, "-h")
 	require.Equal(t, exitOK, code)
-	require.Contains(t, stderr, beside)
+	require.Contains(t, stderr, defaultDataDir)
 }
 
 func TestDataDirectoryThatIsNotThere(t *testing.T) {
@@ -124,9 +124,9 @@ func TestPortInUseSaysWhichAndWhichFlag(t *testing.T) {
 	require.Contains(t, stderr, "port "+strconv.Itoa(port))
 	require.Contains(t, stderr, "--port")
 
-	code, _, stderr = try(t, "silo", "--data", builtin, "--listen", local(port))
+	code, _, stderr = try(t, "silo", "--data", builtin, "--listen", loopbackAddr(port))
 	require.Equal(t, exitFailed, code)
-	require.Contains(t, stderr, "--listen "+local(port))
+	require.Contains(t, stderr, "--listen "+loopbackAddr(port))
 	require.Contains(t, stderr, "in use")
 }
 
@@ -138,7 +138,7 @@ func TestLogPortInUseSaysWhichFlag(t *testing.T) {
 	require.NoError(t, err)
 	port, err := strconv.Atoi(text)
 	require.NoError(t, err)
-	l, err := net.Listen("tcp", local(port+1))
+	l, err := net.Listen("tcp", loopbackAddr(port+1))
 	require.NoError(t, err)
 	defer l.Close()
 
@@ -173,7 +173,7 @@ func TestPortsComeInFreePairs(t *testing.T) {
 		require.NoError(t, err)
 
 		for _, p := range []int{port, port + 1} {
-			l, err := net.Listen("tcp", local(p))
+			l, err := net.Listen("tcp", loopbackAddr(p))
 			require.NoError(t, err)
 			l.Close()
 		}

@@ -9,15 +9,15 @@ import (
 // This file connects two browsers of a story without a silo. One shows an invitation and the other a reply. The script
 // carries each across as a person would: as a pasted message, or as a QR code in front of a simulated camera.
 
-// meet connects two browsers. carry takes what one shows to the other.
+// meet connects two browsers. carry transfers the invitation or the reply from one browser to the other.
 func meet(ctx context.Context, inviter, invited *device, carry func(ctx context.Context, from, to *device)) {
 	inviter.click(ctx, "#invite")
 	carry(ctx, inviter, invited)
 	carry(ctx, invited, inviter)
-	connected(ctx, inviter, invited)
+	awaitConnected(ctx, inviter, invited)
 }
 
-func connected(ctx context.Context, all ...*device) {
+func awaitConnected(ctx context.Context, all ...*device) {
 	for _, d := range all {
 		var problem string
 		d.await(ctx, `$("offer").hidden`)
@@ -29,7 +29,7 @@ func connected(ctx context.Context, all ...*device) {
 	}
 }
 
-// byMessage pastes the text, with the words and the line breaks of a message.
+// byMessage pastes the text into the other browser, with the extra words and line breaks that a chat message would have.
 func byMessage(ctx context.Context, from, to *device) {
 	var text string
 	from.await(ctx, `$("offer-text").value`)
@@ -39,7 +39,7 @@ func byMessage(ctx context.Context, from, to *device) {
 	to.click(ctx, "#connect")
 }
 
-// camera stands in for the camera of a page. It films a part of a screenshot, with an unsteady hand.
+// camera is a script that fakes the page's camera. It films part of a screenshot, with a random rotation as if hand-held.
 const camera = `void (navigator.mediaDevices.getUserMedia = async () => {
 	const screen = await createImageBitmap(new Blob([Uint8Array.from(atob(%s), c => c.charCodeAt())]));
 	const [x, y] = %s, canvas = element("canvas", {width: 640, height: 480}), lens = canvas.getContext("2d");
@@ -55,14 +55,14 @@ const camera = `void (navigator.mediaDevices.getUserMedia = async () => {
 // byCamera scans the QR code from the other's screen.
 func byCamera(ctx context.Context, from, to *device) {
 	var screen []byte
-	var middle []float64
+	var center []float64
 	from.await(ctx, `$("code").naturalWidth`)
-	from.eval(ctx, `(r => [r.x + r.width / 2, r.y + r.height / 2])($("code").getBoundingClientRect())`, &middle)
+	from.eval(ctx, `(r => [r.x + r.width / 2, r.y + r.height / 2])($("code").getBoundingClientRect())`, &center)
 	from.do(func() (err error) {
 		screen, err = from.page.Screenshot(ctx)
 		return err
 	})
 
-	to.eval(ctx, fmt.Sprintf(camera, quoted(screen), quoted(middle)), nil)
+	to.eval(ctx, fmt.Sprintf(camera, quoted(screen), quoted(center)), nil)
 	to.click(ctx, "#scan")
 }

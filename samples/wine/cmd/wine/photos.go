@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 )
 
-// photoResult is how uploads were answered.
+// photoResult counts the verdicts of the uploads.
 type photoResult struct {
-	Named   int `json:"named"`   // known labels that were named right
+	Named   int `json:"named"`   // known labels that were identified correctly
 	Known   int `json:"known"`   // known labels that were uploaded
-	Unknown int `json:"unknown"` // others that were answered as unknown
-	Others  int `json:"others"`  // others that were uploaded
+	Unknown int `json:"unknown"` // other pictures that were reported as unknown
+	Others  int `json:"others"`  // other pictures that were uploaded
 }
 
 // upload is a picture, the wine that it shows, and what became of it.
@@ -28,21 +28,20 @@ type upload struct {
 	dismissed bool // the user has removed the favourite that came from it
 }
 
-// failed adds to an error whose photograph it is about. Nil stays nil.
-func (u *upload) failed(err error) error {
+// wrapError adds the photograph and its user to an error. It returns nil if err is nil.
+func (u *upload) wrapError(err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("photograph %.8s of user %s: %w", wine.PhotoIDOf(u.jpeg), u.user, err)
 }
 
-// uploads makes the pictures: every photograph as a phone would have taken it, and three that show no
-// label.
+// uploads generates the pictures: every photograph, distorted as if taken with a phone, and three pictures that show no label.
 func (in *input) uploads(seed uint64) (album, error) {
 	var all album
 	owner := func() string { return in.users[len(all)*7919%len(in.users)] }
 	source := func() *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(len(all)))) }
-	known, unseen := photographs(in.catalogue, seed)
+	known, unseen := splitPhotographs(in.catalogue, seed)
 	for _, part := range []struct {
 		wines []string
 		named bool

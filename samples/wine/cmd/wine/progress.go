@@ -12,11 +12,11 @@ import (
 	"golang.org/x/term"
 )
 
-// progress shows how far the demonstration is: bars on a terminal, a line for each step elsewhere.
+// progress shows the progress of the demonstration: as bars on a terminal, and otherwise as one line per step.
 type progress struct {
 	out   io.Writer
-	bars  *mpb.Progress // nil when out is no terminal
-	begin time.Time
+	bars  *mpb.Progress // nil when out is not a terminal
+	start time.Time
 	steps []stepTime
 }
 
@@ -31,7 +31,7 @@ type stepTime struct {
 type step struct {
 	p     *progress
 	name  string
-	begin time.Time
+	start time.Time
 	total int
 	done  atomic.Int64
 	bar   *mpb.Bar
@@ -39,22 +39,22 @@ type step struct {
 }
 
 func newProgress(out io.Writer) *progress {
-	p := &progress{out: out, begin: time.Now()}
-	if f, ok := out.(*os.File); ok && hasRoom(f) {
+	p := &progress{out: out, start: time.Now()}
+	if f, ok := out.(*os.File); ok && isUsableTerminal(f) {
 		p.bars = mpb.New(mpb.WithOutput(out), mpb.WithWidth(40), mpb.WithRefreshRate(100*time.Millisecond))
 	}
 	return p
 }
 
-// hasRoom says whether f is a terminal that shows anything; some say that they have no lines.
-func hasRoom(f *os.File) bool {
+// isUsableTerminal reports whether f is a terminal that can show output. Some terminals report a height of zero lines.
+func isUsableTerminal(f *os.File) bool {
 	_, lines, err := term.GetSize(int(f.Fd()))
 	return err == nil && lines > 0
 }
 
-// begins shows a step of total parts. Steps follow each other.
-func (p *progress) begins(name string, total int) *step {
-	s := &step{p: p, name: name, begin: time.Now(), total: max(total, 1)}
+// startStep starts a step that consists of total parts. Steps must not overlap.
+func (p *progress) startStep(name string, total int) *step {
+	s := &step{p: p, name: name, start: time.Now(), total: max(total, 1)}
 	if p.bars != nil {
 		s.bar = p.bars.AddBar(int64(s.total),
 			mpb.PrependDecorators(decor.Name(fmt.Sprintf("%-34s", name))),
@@ -63,28 +63,28 @@ func (p *progress) begins(name string, total int) *step {
 					if end := s.end.Load(); end != nil {
 						return fmt.Sprintf(" %5.1fs  %s", end.Seconds, end.Note)
 					}
-					return fmt.Sprintf(" %5.1fs", time.Since(s.begin).Seconds())
+					return fmt.Sprintf(" %5.1fs", time.Since(s.start).Seconds())
 				})))
 	}
 
 	return s
 }
 
-// add notes n more parts; it may be called from any goroutine.
-func (s *step) add(n int) { s.at(int(s.done.Add(int64(n)))) }
+// add records that n more parts are done. It may be called from any goroutine.
+func (s *step) add(n int) { s.setDone(int(s.done.Add(int64(n)))) }
 
-// at notes that so many parts are done.
-func (s *step) at(n int) {
+// setDone records that n parts are done in total.
+func (s *step) setDone(n int) {
 	s.done.Store(int64(n))
 	if s.bar != nil {
-		s.bar.SetCurrent(int64(min(n, s.total-1))) // the last part is ends
+		s.bar.SetCurrent(int64(min(n, s.total-1))) // only finish completes the bar
 	}
 }
 
-// ends ends the step with what there is to say about it.
-func (s *step) ends(format string, args ...any) {
+// finish ends the step, with a note about its result.
+func (s *step) finish(format string, args ...any) {
 	now := time.Now()
-	end := stepTime{s.name, fmt.Sprintf(format, args...), now.Sub(s.begin).Seconds()}
+	end := stepTime{s.name, fmt.Sprintf(format, args...), now.Sub(s.start).Seconds()}
 	s.p.steps = append(s.p.steps, end)
 
 	if s.bar != nil {
@@ -93,10 +93,10 @@ func (s *step) ends(format string, args ...any) {
 		return
 	}
 
-	fmt.Fprintf(s.p.out, "%6.1fs  %-34s %6.1fs  %s\n", now.Sub(s.p.begin).Seconds(), end.Name, end.Seconds, end.Note)
+	fmt.Fprintf(s.p.out, "%6.1fs  %-34s %6.1fs  %s\n", now.Sub(s.p.start).Seconds(), end.Name, end.Seconds, end.Note)
 }
 
-// close leaves the terminal to others.
+// close stops drawing the bars, so that other output can use the terminal.
 func (p *progress) close() {
 	if p.bars != nil {
 		p.bars.Shutdown()

@@ -16,54 +16,54 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file makes purchases from many goroutines while a silo is killed. It shows what a client does with a block in doubt.
-// txn.IDOf returns the block's id from the error. The client then asks txn.Outcome, or repeats the call under txn.Retry,
+// This file makes purchases from many goroutines while a silo is killed. It shows what a client does with a transaction in doubt.
+// txn.IDOf returns the transaction's id from the error. The client then asks txn.Outcome, or repeats the call under txn.Retry,
 // which never buys twice. resolve picks one of the two at random, so that both are used.
 
 const (
-	// purchaseTryWithin bounds one try of a purchase.
-	purchaseTryWithin = 2 * time.Second
-	// purchaseWithin bounds a purchase with all its tries and questions.
-	purchaseWithin = 30 * time.Second
-	// perAccount is about how many purchases each account makes.
-	perAccount = 10
+	// purchaseAttemptTimeout is the time limit for one attempt of a purchase.
+	purchaseAttemptTimeout = 2 * time.Second
+	// purchaseTimeout is the time limit for a purchase, including all attempts and outcome queries.
+	purchaseTimeout = 30 * time.Second
+	// purchasesPerAccount is about how many purchases each account makes.
+	purchasesPerAccount = 10
 )
 
-// account is a customer who buys, and what the driver knows of that.
+// account is a customer who buys, with the driver's record of the purchases.
 type account struct {
 	user      wine.UserID
 	deposited wine.Money
 	rng       *rand.Rand
-	orders    []wine.Order // that were acknowledged
+	orders    []wine.Order // the orders that were acknowledged
 	bought    map[wine.WineID]bool
-	gone      map[wine.WineID]bool // that there was no bottle of
+	soldOut   map[wine.WineID]bool // the wines for which a purchase found no bottle
 }
 
 // market is the driver of the purchases.
 type market struct {
 	c        grains.Caller
 	accounts []*account
-	stock    map[wine.WineID]int64 // put into each cellar
+	stock    map[wine.WineID]int64 // the initial number of bottles in each cellar
 	prices   map[wine.WineID]wine.Money
 	total    int
 	buyers   int
 
-	// atThird and atTwoThirds are called once, when so much is done, from goroutines of their own; the
-	// purchases go on.
+	// atThird and atTwoThirds are each called once, when that share of the purchases is complete. They run on their own
+	// goroutines while the purchases continue.
 	atThird, atTwoThirds func()
-	// afterEach is told how many purchases were answered, and must not wait.
+	// afterEach is called with the number of completed purchases, and must not block.
 	afterEach func(purchases int)
 	progress  *step
 
-	mu       sync.Mutex
-	begun    int
-	ended    int
-	resolved resolutions
-	counts   purchaseCounts
-	times    []time.Time // of each purchase that was done
+	mu        sync.Mutex
+	started   int
+	completed int
+	resolved  resolutions
+	counts    purchaseCounts
+	times     []time.Time // when each successful purchase completed
 }
 
-// purchaseCounts is how purchases ended.
+// purchaseCounts counts the purchases by outcome.
 type purchaseCounts struct {
 	Done     int `json:"done"`
 	NoMoney  int `json:"no_money"`
@@ -72,14 +72,14 @@ type purchaseCounts struct {
 
 func (c purchaseCounts) refused() int { return c.NoMoney + c.NoBottle }
 
-// resolutions is how purchases of unknown fate were cleared up.
+// resolutions counts how purchases in doubt were resolved.
 type resolutions struct {
-	ByOutcome int `json:"by_outcome"` // txn.Outcome said
-	ByRetry   int `json:"by_retry"`   // txn.Retry was answered
+	ByOutcome int `json:"by_outcome"` // resolved by txn.Outcome
+	ByRetry   int `json:"by_retry"`   // resolved by repeating the call under txn.Retry
 }
 
-// newMarket decides who buys, with what money, and what there is to buy: most wines are in stock and most
-// wallets full, one of sixteen accounts and one of twenty cellars is nearly empty.
+// newMarket chooses the buyers, their balances and the stock. Most wines are well stocked and most wallets are full, but one in
+// sixteen accounts and one in twenty cellars is nearly empty.
 func newMarket(in *input, c grains.Caller, seed uint64, buyers, total int) *market {
 	rng := rand.New(rand.NewPCG(seed, 0x6d61726b6574))
 	m := &market{
@@ -100,10 +100,10 @@ func newMarket(in *input, c grains.Caller, seed uint64, buyers, total int) *mark
 	users := slices.DeleteFunc(slices.Clone(in.users), func(user string) bool { return len(in.favorites[user]) == 0 })
 	rng.Shuffle(len(users), func(i, j int) { users[i], users[j] = users[j], users[i] })
 
-	for i, user := range users[:min(len(users), max(buyers, total/perAccount))] {
+	for i, user := range users[:min(len(users), max(buyers, total/purchasesPerAccount))] {
 		a := &account{
-			user: wine.UserID(user), rng: rand.New(rand.NewPCG(seed, uint64(i))), bought: map[wine.WineID]bool{}, gone: map[wine.WineID]bool{},
-			deposited: 4000 * perAccount * 2,
+			user: wine.UserID(user), rng: rand.New(rand.NewPCG(seed, uint64(i))), bought: map[wine.WineID]bool{}, soldOut: map[wine.WineID]bool{},
+			deposited: 4000 * purchasesPerAccount * 2,
 		}
 
 		if i%16 == 3 {
@@ -116,7 +116,7 @@ func newMarket(in *input, c grains.Caller, seed uint64, buyers, total int) *mark
 	return m
 }
 
-// open fills cellars and wallets. Each call begins a block, so that it can be repeated under its id.
+// open fills the cellars and wallets. Each call is a transaction, so it can be retried under its id.
 func (m *market) open(ctx context.Context, s *step) error {
 	type fill func(ctx context.Context) error
 	var fills []fill
@@ -128,55 +128,56 @@ func (m *market) open(ctx context.Context, s *step) error {
 		fills = append(fills, func(ctx context.Context) error { return wine.GetUser(m.c, a.user).Deposit(ctx, a.deposited) })
 	}
 
-	return each(ctx, fills, func(ctx context.Context, f fill) error {
+	return forEach(ctx, fills, func(ctx context.Context, f fill) error {
 		defer s.add(1)
-		return once(ctx, f)
+		return callOnce(ctx, f)
 	})
 }
 
-// once makes a call that begins a block until it is answered, under the same id once its fate is unknown.
-func once(ctx context.Context, call func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, purchaseWithin)
+// callOnce retries a transactional call until it gets a definite result. Once the outcome is in doubt, it retries under the same
+// transaction id, so that the call takes effect at most once.
+func callOnce(ctx context.Context, call func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, purchaseTimeout)
 	defer cancel()
 
-	under := ctx
+	retryCtx := ctx
 	for {
-		try, cancel := context.WithTimeout(under, purchaseTryWithin)
-		err := call(try)
+		attemptCtx, cancel := context.WithTimeout(retryCtx, purchaseAttemptTimeout)
+		err := call(attemptCtx)
 		cancel()
 
-		if !passing(err) {
+		if !isTransient(err) {
 			return err
 		}
 
-		if id, unknown := txn.IDOf(err); unknown {
-			under = txn.Retry(ctx, id)
+		if id, inDoubt := txn.IDOf(err); inDoubt {
+			retryCtx = txn.Retry(ctx, id)
 		}
 
-		if pause(ctx, 20*time.Millisecond) != nil {
+		if sleep(ctx, 20*time.Millisecond) != nil {
 			return err
 		}
 	}
 }
 
-// run lets the buyers buy, until as many purchases are answered as there are to be.
+// run runs the buyers until the total number of purchases is complete.
 func (m *market) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for n := range m.buyers {
 		g.Go(func() error {
-			for turn := 0; ; turn++ {
-				// Buyers have accounts of their own: number n, n + buyers, and so on.
-				mine := (len(m.accounts) - n + m.buyers - 1) / m.buyers
-				if mine <= 0 || !m.next() {
+			for round := 0; ; round++ {
+				// Each buyer has its own accounts: numbers n, n + buyers, and so on.
+				ownAccounts := (len(m.accounts) - n + m.buyers - 1) / m.buyers
+				if ownAccounts <= 0 || !m.next() {
 					return nil
 				}
 
-				a := m.accounts[n+turn%mine*m.buyers]
+				a := m.accounts[n+round%ownAccounts*m.buyers]
 				if err := m.buy(ctx, a); err != nil {
 					return fmt.Errorf("purchase of %s: %w", a.user, err)
 				}
 
-				m.answered()
+				m.recordCompletion()
 			}
 		})
 	}
@@ -184,28 +185,28 @@ func (m *market) run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// next takes one of the purchases that are to be made.
+// next claims one of the remaining purchases, and reports whether there was one.
 func (m *market) next() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.begun == m.total {
+	if m.started == m.total {
 		return false
 	}
 
-	m.begun++
+	m.started++
 	return true
 }
 
-func (m *market) answered() {
+func (m *market) recordCompletion() {
 	m.progress.add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.ended++
-	m.afterEach(m.ended)
+	m.completed++
+	m.afterEach(m.completed)
 
-	switch m.ended {
+	switch m.completed {
 	case max(1, m.total/3):
 		go m.atThird()
 	case max(2, m.total*2/3):
@@ -213,9 +214,9 @@ func (m *market) answered() {
 	}
 }
 
-// buy makes one purchase of a wine that is recommended, and follows it until its fate is known.
+// buy purchases one recommended wine, and waits until the outcome is known.
 func (m *market) buy(ctx context.Context, a *account) error {
-	ctx, cancel := context.WithTimeout(ctx, purchaseWithin)
+	ctx, cancel := context.WithTimeout(ctx, purchaseTimeout)
 	defer cancel()
 
 	id, err := m.choose(ctx, a)
@@ -237,7 +238,7 @@ func (m *market) buy(ctx context.Context, a *account) error {
 		m.counts.NoMoney++
 	case errors.Is(err, wine.ErrNoBottle):
 		m.counts.NoBottle++
-		a.gone[id] = true
+		a.soldOut[id] = true
 	default:
 		return err
 	}
@@ -245,12 +246,12 @@ func (m *market) buy(ctx context.Context, a *account) error {
 	return nil
 }
 
-// choose picks one of the account's recommendations, rather one that there was a bottle of; it waits for one that was not bought, because the
-// replica that answers may not have heard of the last purchase yet.
+// choose picks one of the account's recommendations, preferring wines that were not sold out. It waits for a wine that the
+// account has not bought yet, because the replica that answers may not have seen the last purchase.
 func (m *market) choose(ctx context.Context, a *account) (wine.WineID, error) {
 	for {
 		var recs []wine.WineID
-		err := repeated(ctx, func(ctx context.Context) error {
+		err := retry(ctx, func(ctx context.Context) error {
 			all, err := wine.Recs.At(m.c, a.user).All(ctx)
 			if err == nil {
 				recs = slices.Collect(all)
@@ -262,40 +263,40 @@ func (m *market) choose(ctx context.Context, a *account) (wine.WineID, error) {
 		}
 
 		recs = slices.DeleteFunc(recs, func(id wine.WineID) bool { return a.bought[id] })
-		left := slices.DeleteFunc(slices.Clone(recs), func(id wine.WineID) bool { return a.gone[id] })
-		if len(left) == 0 {
-			left = recs // there may be a bottle now
+		candidates := slices.DeleteFunc(slices.Clone(recs), func(id wine.WineID) bool { return a.soldOut[id] })
+		if len(candidates) == 0 {
+			candidates = recs // a bottle may be available again
 		}
 
-		if len(left) > 0 {
-			return left[a.rng.IntN(len(left))], nil
+		if len(candidates) > 0 {
+			return candidates[a.rng.IntN(len(candidates))], nil
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return "", fmt.Errorf("nothing is recommended that was not bought: %w", err)
 		}
 	}
 }
 
-// purchase buys the wine: nil error and the order, or that of the shop. A call that was not executed is
-// made again; one whose fate is unknown is cleared up, in one of two ways.
+// purchase buys the wine, and returns the order or the shop's error. It retries a call that was not executed, and uses resolve
+// for a call whose outcome is in doubt.
 func (m *market) purchase(ctx context.Context, a *account, id wine.WineID) (wine.Order, error) {
 	call := func(ctx context.Context) (wine.Order, error) {
-		ctx, cancel := context.WithTimeout(ctx, purchaseTryWithin)
+		ctx, cancel := context.WithTimeout(ctx, purchaseAttemptTimeout)
 		defer cancel()
 		return wine.GetUser(m.c, a.user).Purchase(ctx, id)
 	}
 
 	order, err := call(ctx)
-	for passing(err) {
-		if block, unknown := txn.IDOf(err); unknown {
-			var clear bool
-			order, clear, err = m.resolve(ctx, a, block, call, err)
-			if clear {
+	for isTransient(err) {
+		if txID, inDoubt := txn.IDOf(err); inDoubt {
+			var final bool
+			order, final, err = m.resolve(ctx, a, txID, call, err)
+			if final {
 				return order, err
 			}
 		}
 
-		if pause(ctx, 20*time.Millisecond) != nil {
+		if sleep(ctx, 20*time.Millisecond) != nil {
 			return order, err
 		}
 
@@ -305,71 +306,71 @@ func (m *market) purchase(ctx context.Context, a *account, id wine.WineID) (wine
 	return order, err
 }
 
-// resolve finds out what became of a purchase whose fate was unknown. clear is false if it was aborted, or
-// not executed under its id: buying again is safe then.
-func (m *market) resolve(ctx context.Context, a *account, block txn.ID,
-	call func(context.Context) (wine.Order, error), unknown error) (order wine.Order, clear bool, err error) {
-	asks := a.rng.IntN(2) == 0
-	for err = unknown; ; {
-		if pause(ctx, 20*time.Millisecond) != nil {
+// resolve determines the outcome of a purchase that is in doubt. final is false if the transaction was aborted, or was not
+// executed under its id. It is then safe to buy again.
+func (m *market) resolve(ctx context.Context, a *account, txID txn.ID,
+	call func(context.Context) (wine.Order, error), inDoubtErr error) (order wine.Order, final bool, err error) {
+	useOutcome := a.rng.IntN(2) == 0
+	for err = inDoubtErr; ; {
+		if sleep(ctx, 20*time.Millisecond) != nil {
 			return order, true, fmt.Errorf("not cleared up in time: %w", err)
 		}
 
-		if asks {
+		if useOutcome {
 			var result txn.Result
-			result, err = m.outcome(ctx, block)
+			result, err = m.outcome(ctx, txID)
 			switch {
-			case err != nil && passing(err):
+			case err != nil && isTransient(err):
 				continue
 			case err != nil:
 				return order, true, err
 			case result == txn.Aborted:
-				m.clearedUp(func(r *resolutions) { r.ByOutcome++ })
-				return order, false, unknown
+				m.countResolution(func(r *resolutions) { r.ByOutcome++ })
+				return order, false, inDoubtErr
 			case result != txn.Committed:
-				return order, true, fmt.Errorf("its outcome is %v: %w", result, unknown)
+				return order, true, fmt.Errorf("its outcome is %v: %w", result, inDoubtErr)
 			}
 
-			m.clearedUp(func(r *resolutions) { r.ByOutcome++ })
-			asks = false
-			order, err = m.replyOf(ctx, block, call)
+			m.countResolution(func(r *resolutions) { r.ByOutcome++ })
+			useOutcome = false
+			order, err = m.replyOf(ctx, txID, call)
 
 			return order, true, err
 		}
 
-		order, err = call(txn.Retry(ctx, block))
-		if passing(err) && !errors.Is(err, txn.ErrAborted) {
+		order, err = call(txn.Retry(ctx, txID))
+		if isTransient(err) && !errors.Is(err, txn.ErrAborted) {
 			continue
 		}
 
-		m.clearedUp(func(r *resolutions) { r.ByRetry++ })
+		m.countResolution(func(r *resolutions) { r.ByRetry++ })
 		return order, !errors.Is(err, txn.ErrAborted), err
 	}
 }
 
-func (m *market) outcome(ctx context.Context, block txn.ID) (txn.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, purchaseTryWithin)
+func (m *market) outcome(ctx context.Context, txID txn.ID) (txn.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, purchaseAttemptTimeout)
 	defer cancel()
-	return txn.Outcome(ctx, m.c, block)
+	return txn.Outcome(ctx, m.c, txID)
 }
 
 // replyOf gets the order of a purchase that is known to be committed.
-func (m *market) replyOf(ctx context.Context, block txn.ID, call func(context.Context) (wine.Order, error)) (order wine.Order, err error) {
-	err = repeated(ctx, func(ctx context.Context) error {
-		order, err = call(txn.Retry(ctx, block))
+func (m *market) replyOf(ctx context.Context, txID txn.ID, call func(context.Context) (wine.Order, error)) (order wine.Order, err error) {
+	err = retry(ctx, func(ctx context.Context) error {
+		order, err = call(txn.Retry(ctx, txID))
 		return err
 	})
 	return order, err
 }
 
-func (m *market) clearedUp(count func(*resolutions)) {
+func (m *market) countResolution(count func(*resolutions)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	count(&m.resolved)
 }
 
-// outage is the longest time after from in which no purchase was done.
-func (m *market) outage(from time.Time) time.Duration {
+// outage returns the longest interval after since without a successful purchase.
+func (m *market) outage(since time.Time) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -377,16 +378,16 @@ func (m *market) outage(from time.Time) time.Duration {
 	slices.SortFunc(times, time.Time.Compare)
 	var longest time.Duration
 	for _, t := range times {
-		if t.After(from) {
-			longest = max(longest, t.Sub(from))
-			from = t
+		if t.After(since) {
+			longest = max(longest, t.Sub(since))
+			since = t
 		}
 	}
 
 	return longest
 }
 
-// bought is what every account has bought, as the driver knows it.
+// bought returns the wines that each account has bought, according to the driver's records.
 func (m *market) bought() map[string][]string {
 	all := map[string][]string{}
 	for _, a := range m.accounts {

@@ -12,25 +12,25 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
-// Bars that a run on the real data has to reach; maxOutage holds on any.
+// Thresholds that a run on the real data must meet. maxOutage applies to all runs.
 const (
-	minLift    = 1.7  // hit rate over popularity's
-	minNamed   = 0.9  // of the known labels
-	minUnknown = 0.8  // of the rest
-	slowOutage = 5.0  // seconds; a longer outage gives a warning, because a busy machine can cause it
-	maxOutage  = 15.0 // seconds
-	manyTries  = 1000 // purchases from which on some of each kind must fail
+	minLift       = 1.7  // the hit rate divided by that of recommending the most popular wines
+	minNamed      = 0.9  // the share of known labels that must be identified
+	minUnknown    = 0.8  // the share of other pictures that must be reported as unknown
+	slowOutage    = 5.0  // seconds; a longer outage gives a warning, because a busy machine can cause it
+	maxOutage     = 15.0 // seconds
+	manyPurchases = 1000 // with at least this many purchases, each kind of failure must occur
 )
 
-// report is what a run found. With --json it is what is printed.
+// report holds the results of a run. With --json it is printed as JSON.
 type report struct {
-	OK      bool       `json:"ok"`
-	Data    string     `json:"data"`
-	Seed    uint64     `json:"seed"`
-	Dir     string     `json:"dir,omitempty"` // of the silos' data and logs, if it was kept
-	Seconds float64    `json:"seconds"`
-	Steps   []stepTime `json:"steps"`
-	Checks  []checked  `json:"checks"`
+	OK      bool          `json:"ok"`
+	Data    string        `json:"data"`
+	Seed    uint64        `json:"seed"`
+	Dir     string        `json:"dir,omitempty"` // the directory with the silos' data and logs, if it was kept
+	Seconds float64       `json:"seconds"`
+	Steps   []stepTime    `json:"steps"`
+	Checks  []checkResult `json:"checks"`
 	// Warnings do not fail the run.
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -40,33 +40,33 @@ type report struct {
 	Photos     photoResult    `json:"photos"`
 	Purchases  purchaseCounts `json:"purchases"`
 	Guests     guestCounts    `json:"guests"`
-	// InDoubt is how purchases of unknown fate were cleared up.
+	// InDoubt counts how purchases in doubt were resolved.
 	InDoubt resolutions `json:"in_doubt"`
-	Killed  int         `json:"killed_silo"` // from 1
+	Killed  int         `json:"killed_silo"` // counted from 1
 	// Outage is the longest time without a purchase after the kill, in seconds.
 	Outage        float64 `json:"outage_seconds"`
 	ReplicasEqual bool    `json:"replicas_equal"`
 
-	bars bool // hit rates and photographs have bars to reach
+	hasThresholds bool // whether hit rates and photographs must meet their thresholds
 }
 
-// checked is the outcome of one check.
-type checked struct {
+// checkResult is the outcome of one check.
+type checkResult struct {
 	What  string `json:"what"`
 	OK    bool   `json:"ok"`
 	Wrong string `json:"wrong,omitempty"`
 }
 
-// check notes that what holds, if err is nil.
+// check records the result of the check named what. The check has passed if err is nil.
 func (r *report) check(what string, err error) {
-	c := checked{What: what, OK: err == nil}
+	c := checkResult{What: what, OK: err == nil}
 	if err != nil {
 		c.Wrong = err.Error()
 	}
 	r.Checks = append(r.Checks, c)
 }
 
-// require notes whether what holds.
+// require records the result of the check named what, with the formatted message if it has failed.
 func (r *report) require(what string, holds bool, format string, args ...any) {
 	var err error
 	if !holds {
@@ -75,17 +75,17 @@ func (r *report) require(what string, holds bool, format string, args ...any) {
 	r.check(what, err)
 }
 
-func (r *report) measured(hits, popular walk.Rate) {
+func (r *report) recordHitRates(hits, popular walk.Rate) {
 	r.HitRate, r.Popularity, r.HeldOut = hits.Value(), popular.Value(), hits.Held
-	if r.bars {
+	if r.hasThresholds {
 		r.require(fmt.Sprintf("hit rate at least %.1f times popularity's", minLift), r.HitRate >= minLift*r.Popularity,
 			"%.4f against %.4f", r.HitRate, r.Popularity)
 	}
 }
 
-func (r *report) photographed(p photoResult) {
+func (r *report) recordPhotos(p photoResult) {
 	r.Photos = p
-	if r.bars {
+	if r.hasThresholds {
 		r.require(fmt.Sprintf("at least %.0f %% of known labels are named", 100*minNamed), float64(p.Named) >= minNamed*float64(p.Known),
 			"%d of %d", p.Named, p.Known)
 		r.require(fmt.Sprintf("at least %.0f %% of the rest are answered unknown", 100*minUnknown), float64(p.Unknown) >= minUnknown*float64(p.Others),
@@ -93,8 +93,8 @@ func (r *report) photographed(p photoResult) {
 	}
 }
 
-func (r *report) bought(m *market, died time.Time, victim int) {
-	r.Purchases, r.InDoubt, r.Killed, r.Outage = m.counts, m.resolved, victim+1, m.outage(died).Seconds()
+func (r *report) recordPurchases(m *market, killedAt time.Time, victim int) {
+	r.Purchases, r.InDoubt, r.Killed, r.Outage = m.counts, m.resolved, victim+1, m.outage(killedAt).Seconds()
 	answered := m.counts.Done + m.counts.refused()
 	r.require("every purchase is answered", answered == m.total, "%d of %d", answered, m.total)
 	r.require(fmt.Sprintf("purchases go on within %.0f s after the kill", maxOutage),
@@ -103,7 +103,7 @@ func (r *report) bought(m *market, died time.Time, victim int) {
 	if r.Outage > slowOutage && r.Outage <= maxOutage {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("purchases resumed after %.2f s, which is more than %.0f s. Is this machine busy?", r.Outage, slowOutage))
 	}
-	if m.total >= manyTries {
+	if m.total >= manyPurchases {
 		r.require("some purchases fail for lack of money, some for lack of bottles", m.counts.NoMoney > 0 && m.counts.NoBottle > 0,
 			"%d and %d", m.counts.NoMoney, m.counts.NoBottle)
 	}
@@ -119,7 +119,7 @@ func (r *report) ok() bool {
 	return len(r.Checks) > 0
 }
 
-// line is the outcome in one line.
+// line returns the outcome as one line.
 func (r *report) line() string {
 	figures := fmt.Sprintf("hit@10=%.4f popularity@10=%.4f photos=%d/%d unknown=%d/%d purchases=%d aborted=%d indoubt-resolved=%d "+
 		"shipped=%d refunded=%d outage=%.2fs replicas-equal=%t",

@@ -20,21 +20,21 @@ import (
 )
 
 // This file has the helpers that retry and wait. Views, processes and replicas follow a write with a delay. So the functions
-// named settle… poll the cluster until it shows what expect.go has computed, or the time is over.
+// named settle… poll the cluster until it shows what expect.go has computed, or until they time out.
 
 const (
-	// settleWithin is how long what is derived may take to follow what it is derived from.
-	settleWithin = 45 * time.Second
-	// pollEvery is the pause between two looks.
-	pollEvery = 100 * time.Millisecond
-	// atOnce is how many calls are in flight where nothing else is said.
-	atOnce = 64
-	// tryWithin bounds one try of a call that may be repeated.
-	tryWithin = 5 * time.Second
+	// settleTimeout is how long derived data may take to catch up with its sources.
+	settleTimeout = 45 * time.Second
+	// pollInterval is the delay between two polls.
+	pollInterval = 100 * time.Millisecond
+	// maxConcurrentCalls is the default limit on calls in flight.
+	maxConcurrentCalls = 64
+	// attemptTimeout is the time limit for one attempt of a call that may be retried.
+	attemptTimeout = 5 * time.Second
 )
 
-// pause waits for d, or returns why ctx ended.
-func pause(ctx context.Context, d time.Duration) error {
+// sleep waits for d. If ctx ends first, it returns the cause.
+func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 
@@ -46,32 +46,32 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// repeated makes a call that may be made more than once, until it is answered or ctx ends.
-func repeated(ctx context.Context, call func(ctx context.Context) error) error {
-	for wait := 20 * time.Millisecond; ; wait = min(2*wait, 500*time.Millisecond) {
-		try, cancel := context.WithTimeout(ctx, tryWithin)
-		err := call(try)
+// retry repeats an idempotent call with exponential backoff, until it returns no transient error or ctx ends.
+func retry(ctx context.Context, call func(ctx context.Context) error) error {
+	for delay := 20 * time.Millisecond; ; delay = min(2*delay, 500*time.Millisecond) {
+		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		err := call(attemptCtx)
 		cancel()
 
-		if !passing(err) || ctx.Err() != nil {
+		if !isTransient(err) || ctx.Err() != nil {
 			return err
 		}
-		if pause(ctx, wait) != nil {
+		if sleep(ctx, delay) != nil {
 			return err
 		}
 	}
 }
 
-// passing reports whether err is transient, so that another try may succeed.
-func passing(err error) bool {
+// isTransient reports whether err is transient, so that another attempt may succeed.
+func isTransient(err error) bool {
 	return errors.Is(err, grains.ErrNotExecuted) || errors.Is(err, grains.ErrUnknown) || errors.Is(err, txn.ErrAborted) ||
 		errors.Is(err, context.DeadlineExceeded)
 }
 
-// each calls f for all items, some at once, and returns the first error.
-func each[T any](ctx context.Context, items []T, f func(ctx context.Context, item T) error) error {
+// forEach calls f concurrently for all items, up to maxConcurrentCalls at a time, and returns the first error.
+func forEach[T any](ctx context.Context, items []T, f func(ctx context.Context, item T) error) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(atOnce)
+	g.SetLimit(maxConcurrentCalls)
 
 	for _, item := range items {
 		if ctx.Err() != nil {
@@ -83,9 +83,9 @@ func each[T any](ctx context.Context, items []T, f func(ctx context.Context, ite
 	return g.Wait()
 }
 
-// settleViews waits until the views are what they should be; the error says what still differs.
+// settleViews waits until the views match the expectation. The error describes what still differs.
 func settleViews(ctx context.Context, c grains.Caller, want *expectation) error {
-	return settled(ctx, "the views", func(ctx context.Context) (string, error) { return compareViews(ctx, c, want) })
+	return pollUntilSettled(ctx, "the views", func(ctx context.Context) (string, error) { return compareViews(ctx, c, want) })
 }
 
 func compareViews(ctx context.Context, c grains.Caller, want *expectation) (string, error) {
@@ -118,10 +118,10 @@ func compareView[K comparable](ctx context.Context, c grains.Caller, n flow.Node
 	return differences(got, want), nil
 }
 
-// settled polls until differs says "", or settleWithin is over. An error may pass, too: of a silo that is
-// coming back, say.
-func settled(ctx context.Context, what string, differs func(ctx context.Context) (string, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+// pollUntilSettled polls until differs returns "", or settleTimeout expires. It also keeps polling after an error, which may be
+// transient, as when a silo is restarting.
+func pollUntilSettled(ctx context.Context, what string, differs func(ctx context.Context) (string, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 
 	for {
@@ -129,84 +129,83 @@ func settled(ctx context.Context, what string, differs func(ctx context.Context)
 		if err == nil && diff == "" {
 			return nil
 		}
-		if pause(ctx, pollEvery) != nil {
-			return errors.Join(fmt.Errorf("%s did not settle within %v: %s", what, settleWithin, diff), err)
+		if sleep(ctx, pollInterval) != nil {
+			return errors.Join(fmt.Errorf("%s did not settle within %v: %s", what, settleTimeout, diff), err)
 		}
 	}
 }
 
-// settleRecs waits until the cluster recommends what it should to every user, and returns what it
-// recommends; the error says what still differs.
+// settleRecs waits until every user's recommendations match the expectation, and returns them. The error describes what still
+// differs.
 func settleRecs(ctx context.Context, c grains.Caller, want *expectation, s *step) (map[string][]string, error) {
 	waiting := slices.Sorted(maps.Keys(want.recs))
 	rand.New(rand.NewPCG(1, 1)).Shuffle(len(waiting), func(i, j int) { waiting[i], waiting[j] = waiting[j], waiting[i] })
 	got := make(map[string][]string, len(waiting))
-	err := settled(ctx, "the recommendations", func(ctx context.Context) (string, error) {
-		// A few are asked first: there is no point in asking ten thousand before the round is over.
-		var differ []string
-		for _, part := range [][]string{waiting[:min(atOnce, len(waiting))], waiting[min(atOnce, len(waiting)):]} {
+	err := pollUntilSettled(ctx, "the recommendations", func(ctx context.Context) (string, error) {
+		// Check a few users first. There is no point in reading ten thousand before the round of recommendations has finished.
+		var diffs []string
+		for _, part := range [][]string{waiting[:min(maxConcurrentCalls, len(waiting))], waiting[min(maxConcurrentCalls, len(waiting)):]} {
 			diff, err := readRecs(ctx, c, part, want, got)
 			if err != nil {
 				return "", err
 			}
 
-			differ = append(differ, diff...)
+			diffs = append(diffs, diff...)
 			if len(diff) > 0 {
 				break
 			}
 		}
 
 		waiting = slices.DeleteFunc(waiting, func(user string) bool { return got[user] != nil })
-		s.at(len(got))
-		return firstOf(differ), nil
+		s.setDone(len(got))
+		return summarize(diffs), nil
 	})
 
 	return got, err
 }
 
-// readRecs notes in got what is recommended to those users for whom it is what it should be, and returns
-// how it differs for the rest.
-func readRecs(ctx context.Context, c grains.Caller, users []string, want *expectation, got map[string][]string) (differ []string, err error) {
+// readRecs reads the recommendations of users. It stores those that match the expectation in got, and returns descriptions of the
+// others.
+func readRecs(ctx context.Context, c grains.Caller, users []string, want *expectation, got map[string][]string) (diffs []string, err error) {
 	var mu sync.Mutex
-	err = each(ctx, users, func(ctx context.Context, user string) error {
+	err = forEach(ctx, users, func(ctx context.Context, user string) error {
 		recs, err := wine.Recs.At(c, wine.UserID(user)).All(ctx)
 		if err != nil {
 			return err
 		}
 
-		have := make([]string, 0, wine.Recommended)
+		actual := make([]string, 0, wine.Recommended)
 		for id := range recs {
-			have = append(have, string(id))
+			actual = append(actual, string(id))
 		}
 
-		slices.Sort(have)
-		should := slices.Sorted(slices.Values(want.recs[user]))
+		slices.Sort(actual)
+		expected := slices.Sorted(slices.Values(want.recs[user]))
 		mu.Lock()
 		defer mu.Unlock()
 
-		if slices.Equal(have, should) {
-			got[user] = have
+		if slices.Equal(actual, expected) {
+			got[user] = actual
 		} else {
-			differ = append(differ, fmt.Sprintf("user %s is recommended %v, it should be %v", user, have, should))
+			diffs = append(diffs, fmt.Sprintf("user %s is recommended %v, it should be %v", user, actual, expected))
 		}
 
 		return nil
 	})
 
-	return differ, err
+	return diffs, err
 }
 
-// settleReplicas waits until all silos hold the same variables with the same contents, and returns how
-// many variables those are.
+// settleReplicas waits until all silos hold the same variables with the same contents, and returns the number of variables.
 func settleReplicas(ctx context.Context, audit auditor) (variables int, err error) {
-	err = settled(ctx, "the replicas", func(ctx context.Context) (diff string, err error) {
+	err = pollUntilSettled(ctx, "the replicas", func(ctx context.Context) (diff string, err error) {
 		variables, diff, err = compareReplicas(ctx, audit)
 		return diff, err
 	})
 	return variables, err
 }
 
-// auditor is what a client has to tell of replicas: hashes by silo, kind and key.
+// auditor is the part of a client that returns the hashes of the replicas, by silo, kind and key.
 type auditor interface {
 	Audit(ctx context.Context) (map[string]map[string]map[string]uint64, error)
 }

@@ -16,17 +16,17 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/payment"
 )
 
-// serving is what a silo prints when it serves.
+// serving is the word that a silo prints when it is ready.
 const serving = "serving"
 
-// runSilo is one silo, until ctx ends or, for a child, standard input does.
+// runSilo runs one silo until ctx ends or, with --child, until standard input ends.
 func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr io.Writer) error {
 	c, err := loadCatalogue(dataDir(o.data), o.seed)
 	if err != nil {
 		return err
 	}
 
-	index, err := labels(c, o.seed)
+	index, err := indexLabels(c, o.seed)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 
 	if o.child {
 		go func() {
-			_, _ = io.Copy(io.Discard, stdin) // the end is what matters, not how it came
+			_, _ = io.Copy(io.Discard, stdin) // an error counts as the end of input too
 			stop()
 		}()
 	}
@@ -81,8 +81,8 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 		}
 	}
 
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 
-	return errors.Join(err, s.Stop(bounded))
+	return errors.Join(err, s.Stop(stopCtx))
 }

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// sceneWithin bounds each scene of a story. One starts three browsers, which is slow on a busy machine.
-const sceneWithin = 2 * time.Minute
+// sceneTimeout is the time limit for each scene of a story. One scene starts three browsers, which is slow on a busy machine.
+const sceneTimeout = 2 * time.Minute
 
 // stage is the shop with the browsers of one story.
 type stage struct {
 	*webShop
 	devices []*device
-	err     error // the first, of any device
+	err     error // the first error of any device
 }
 
 type scene struct {
@@ -37,49 +37,49 @@ func (s *stage) play(ctx context.Context, shots string, scenes []scene) error {
 		return err
 	}
 
-	defer s.all(func(d *device) {
+	defer s.forEachDevice(func(d *device) {
 		if d.browser != nil {
 			d.browser.Close()
 		}
 	})
 
 	for i, scene := range scenes {
-		step := s.progress.begins(scene.name, 1)
-		bounded, cancel := context.WithTimeout(ctx, sceneWithin)
-		note := scene.play(bounded)
+		step := s.progress.startStep(scene.name, 1)
+		sceneCtx, cancel := context.WithTimeout(ctx, sceneTimeout)
+		note := scene.play(sceneCtx)
 		cancel()
 		name := filepath.Join(shots, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(scene.name, " ", "-")))
-		if err := errors.Join(s.err, s.look(ctx, name)); err != nil {
+		if err := errors.Join(s.err, s.capture(ctx, name)); err != nil {
 			return fmt.Errorf("%s: %w", scene.name, err)
 		}
 
-		step.ends("%s", note)
+		step.finish("%s", note)
 	}
 
 	return nil
 }
 
-// look saves a screenshot and the console of each device, also after a failure. Errors in a console fail the story.
-func (s *stage) look(ctx context.Context, name string) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, sceneWithin)
+// capture saves a screenshot and the console of each device, even after a failure. Errors in a console fail the story.
+func (s *stage) capture(ctx context.Context, name string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, sceneTimeout)
 	defer cancel()
 
-	s.all(func(d *device) {
+	s.forEachDevice(func(d *device) {
 		if d.page == nil {
 			return
 		}
 
 		console := []byte(strings.Join(d.page.Console(), "\n"))
 		err = errors.Join(err, d.screenshot(ctx, name+"-"+d.name+".png"), os.WriteFile(filepath.Join(s.dir, d.name+".log"), console, 0o600))
-		if said := d.page.Errors(); len(said) > 0 {
-			err = errors.Join(err, fmt.Errorf("the console of %q has errors: %q", d.name, said))
+		if consoleErrors := d.page.Errors(); len(consoleErrors) > 0 {
+			err = errors.Join(err, fmt.Errorf("the console of %q has errors: %q", d.name, consoleErrors))
 		}
 	})
 
 	return err
 }
 
-func (s *stage) all(f func(*device)) {
+func (s *stage) forEachDevice(f func(*device)) {
 	for _, d := range s.devices {
 		f(d)
 	}

@@ -37,7 +37,7 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 	}
 
 	c.Friends = &silo.Friends{}
-	sold := wine.OnlyWines(func(id wine.WineID) bool {
+	checkWines := wine.OnlyWines(func(id wine.WineID) bool {
 		_, ok := wines.Wine(string(id))
 		return ok
 	})
@@ -54,7 +54,7 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 			c.Logger.Info(uploadLogged, "customer", call.Principal)
 		}
 
-		return sold(ctx, call)
+		return checkWines(ctx, call)
 	}
 
 	c.AuthorizeRead = func(ctx context.Context, r grains.Reading) error {
@@ -67,13 +67,13 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 	return nil
 }
 
-// isShop says whether a request is the shop's own: it has come to the silos' port, without a certificate or with the shop's.
+// isShop reports whether a request is the shop's own: it has come to the silos' port, without a certificate or with the shop's.
 func isShop(ctx context.Context, principal string) bool {
 	return !grains.OriginOf(ctx).Session && (principal == "" || principal == shopName)
 }
 
-// customers are the sessions of the page. A customer's principal is the key of their data, so it gets no Prefix. They begin no
-// atomic blocks: User does.
+// customers configures the sessions of the page. A customer's principal is the key of their data, so there is no Prefix.
+// Customers do not begin transactions themselves: the User grain does.
 var customers = silo.EdgeConfig{RefuseAnonymous: true, Reserved: []string{shopName}, NoBlocks: true}
 
 // serveWeb serves the page and its edge nodes until stop is called.

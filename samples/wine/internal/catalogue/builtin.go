@@ -32,7 +32,7 @@ func Builtin(seed uint64) *Catalogue {
 		})
 	}
 
-	c.finish()
+	c.buildIndex()
 	for i, w := range c.Wines {
 		c.photos[w.ID] = photo{jpeg: drawLabel(w, rand.New(rand.NewPCG(seed, uint64(i))))}
 	}
@@ -41,8 +41,8 @@ func Builtin(seed uint64) *Catalogue {
 	return c
 }
 
-// taste numbers the cluster of those who prefer such a wine.
-func taste(w builtinWine) int {
+// tasteCluster returns the number of the cluster of users who prefer this kind of wine.
+func tasteCluster(w builtinWine) int {
 	switch {
 	case w.kind == "Sparkling":
 		return 0
@@ -62,21 +62,21 @@ func taste(w builtinWine) int {
 func (c *Catalogue) inventRatings(rng *rand.Rand) {
 	clusters := make(map[int][]int)
 	for i, w := range builtinWines {
-		clusters[taste(w)] = append(clusters[taste(w)], i)
+		clusters[tasteCluster(w)] = append(clusters[tasteCluster(w)], i)
 	}
 
 	start := time.Date(2019, time.January, 1, 0, 0, 0, 0, time.UTC)
 	for u := range builtinUsers {
-		own := rng.IntN(len(clusters))
+		ownCluster := rng.IntN(len(clusters))
 		rated := make(map[int]bool)
 		for range ratingsMin + rng.IntN(ratingsSpread) {
-			from := own
+			cluster := ownCluster
 			if rng.Float64() >= ownTaste {
-				from = rng.IntN(len(clusters))
+				cluster = rng.IntN(len(clusters))
 			}
 
 			// The square makes the first wines of a cluster the popular ones.
-			wines := clusters[from]
+			wines := clusters[cluster]
 			x := rng.Float64()
 			i := wines[int(x*x*float64(len(wines)))]
 			if rated[i] {
@@ -87,7 +87,7 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 			c.Ratings = append(c.Ratings, Rating{
 				User:  fmt.Sprintf("u%04d", u+1),
 				Wine:  c.Wines[i].ID,
-				Stars: invent(rng, from == own),
+				Stars: randomStars(rng, cluster == ownCluster),
 				Date:  start.Add(time.Duration(rng.IntN(3*365*24)) * time.Hour),
 			})
 		}
@@ -96,10 +96,10 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 	slices.SortStableFunc(c.Ratings, func(a, b Rating) int { return a.Date.Compare(b.Date) })
 }
 
-// invent draws a rating: around 4.2 stars for one's own taste, 3.2 otherwise.
-func invent(rng *rand.Rand, own bool) float64 {
+// randomStars returns a random rating: around 4.2 stars for a wine from the user's own cluster, and 3.2 otherwise.
+func randomStars(rng *rand.Rand, isOwnTaste bool) float64 {
 	mean := 3.2
-	if own {
+	if isOwnTaste {
 		mean = 4.2
 	}
 

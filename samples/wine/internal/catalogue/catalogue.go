@@ -23,7 +23,7 @@ type Wine struct {
 	Elaborated string // how it is made, such as "Varietal/100%"
 }
 
-// Title is how a label would name the wine: winery and name.
+// Title returns the name as a label would show it: the winery, then the wine.
 func (w Wine) Title() string {
 	if w.Winery == "" {
 		return w.Name
@@ -35,21 +35,21 @@ func (w Wine) Title() string {
 type Rating struct {
 	User string
 	Wine string
-	// Stars is 1 to 5 in halves.
+	// Stars is from 1 to 5, in steps of 0.5.
 	Stars float64
 	Date  time.Time
 }
 
-// FavoriteStars is the rating from which a wine counts as a favourite.
+// FavoriteStars is the lowest rating that makes a wine a favourite.
 const FavoriteStars = 4.0
 
 // Favorite reports whether the user likes the wine.
 func (r Rating) Favorite() bool { return r.Stars >= FavoriteStars }
 
-// A Catalogue is what was loaded. It is read-only: its methods may be called
-// from any number of goroutines, its slices must not be changed.
+// A Catalogue holds the loaded wines, ratings and photographs. It is read-only: its methods are safe for concurrent use, and its
+// slices must not be changed.
 type Catalogue struct {
-	Wines   []Wine   // by id
+	Wines   []Wine   // sorted by id
 	Ratings []Rating // in the order of the source
 
 	byID   map[string]int
@@ -76,9 +76,8 @@ func (c *Catalogue) Photographed() []string {
 	return slices.Sorted(maps.Keys(c.photos))
 }
 
-// Photo returns the photograph of the wine as a JPEG. The error is a
-// [*NoPhotoError] when there is none, otherwise what reading the file reported.
-// Each call reads the file; the caller owns the bytes.
+// Photo returns the photograph of the wine as a JPEG. The error is a [*NoPhotoError] if there is no photograph, and otherwise the
+// error from reading the file. Each call reads the file; the caller owns the bytes.
 func (c *Catalogue) Photo(wine string) ([]byte, error) {
 	p, ok := c.photos[wine]
 	if !ok {
@@ -112,32 +111,32 @@ func (c *Catalogue) Photos() (map[string][]byte, error) {
 
 // RatingsByUser groups the ratings, each user's in the order of the source.
 func (c *Catalogue) RatingsByUser() map[string][]Rating {
-	by := make(map[string][]Rating)
+	byUser := make(map[string][]Rating)
 	for _, r := range c.Ratings {
-		by[r.User] = append(by[r.User], r)
+		byUser[r.User] = append(byUser[r.User], r)
 	}
-	return by
+	return byUser
 }
 
 // Favorites returns, for each user who has any, the wines rated
 // [FavoriteStars] or more, sorted.
 func (c *Catalogue) Favorites() map[string][]string {
-	by := make(map[string][]string)
+	byUser := make(map[string][]string)
 	for _, r := range c.Ratings {
 		if r.Favorite() {
-			by[r.User] = append(by[r.User], r.Wine)
+			byUser[r.User] = append(byUser[r.User], r.Wine)
 		}
 	}
 
-	for _, wines := range by {
+	for _, wines := range byUser {
 		slices.Sort(wines)
 	}
 
-	return by
+	return byUser
 }
 
-// finish sorts the wines and indexes them.
-func (c *Catalogue) finish() {
+// buildIndex sorts the wines and indexes them.
+func (c *Catalogue) buildIndex() {
 	slices.SortFunc(c.Wines, func(a, b Wine) int {
 		switch {
 		case a.ID < b.ID:

@@ -40,7 +40,7 @@ func zip(t *testing.T, s string) []byte {
 	return b.Bytes()
 }
 
-func write(t *testing.T, wines string, ratings []byte) string {
+func drawText(t *testing.T, wines string, ratings []byte) string {
 	t.Helper()
 
 	dir := t.TempDir()
@@ -54,7 +54,7 @@ func write(t *testing.T, wines string, ratings []byte) string {
 func TestLoad(t *testing.T) {
 	t.Parallel()
 
-	c, err := catalogue.Load(write(t, goodWines, zip(t, goodRatings)))
+	c, err := catalogue.Load(drawText(t, goodWines, zip(t, goodRatings)))
 	require.NoError(t, err)
 	require.Len(t, c.Wines, 2)
 	require.Len(t, c.Ratings, 3)
@@ -91,14 +91,14 @@ func TestDirectoryNotThere(t *testing.T) {
 	require.ErrorContains(t, err, "run with the built-in catalogue: --data builtin")
 
 	for name, missing := range map[string]string{"wines.csv": "wines.csv", "ratings.csv.gz": "ratings.csv", "photos": "photos"} {
-		dir := write(t, goodWines, zip(t, goodRatings))
+		dir := drawText(t, goodWines, zip(t, goodRatings))
 		require.NoError(t, os.RemoveAll(filepath.Join(dir, name)))
 		_, err := catalogue.Load(dir)
 		require.ErrorAs(t, err, &dirErr)
 		require.Equal(t, missing, dirErr.Missing)
 		require.ErrorIs(t, err, os.ErrNotExist)
 	}
-	dir := write(t, goodWines, zip(t, goodRatings))
+	dir := drawText(t, goodWines, zip(t, goodRatings))
 	_, err = catalogue.Load(filepath.Join(dir, "wines.csv"))
 	require.ErrorContains(t, err, "not a directory")
 
@@ -144,7 +144,7 @@ func TestBadRows(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			got, err := catalogue.Load(write(t, c.wines, zip(t, c.ratings)))
+			got, err := catalogue.Load(drawText(t, c.wines, zip(t, c.ratings)))
 			require.Nil(t, got)
 			var row *table.Error
 			require.ErrorAs(t, err, &row)
@@ -161,15 +161,15 @@ func TestBadRows(t *testing.T) {
 func TestCutFiles(t *testing.T) {
 	t.Parallel()
 
-	whole, err := catalogue.Load(write(t, goodWines, zip(t, goodRatings)))
+	whole, err := catalogue.Load(drawText(t, goodWines, zip(t, goodRatings)))
 	require.NoError(t, err)
 	packed := zip(t, goodRatings)
 	for n := range packed {
-		_, err := catalogue.Load(write(t, goodWines, packed[:n]))
+		_, err := catalogue.Load(drawText(t, goodWines, packed[:n]))
 		require.ErrorAs(t, err, new(*table.GzipError), "%d bytes", n)
 	}
 
-	dir := write(t, goodWines, packed)
+	dir := drawText(t, goodWines, packed)
 	require.NoError(t, os.Remove(filepath.Join(dir, "ratings.csv.gz")))
 	loaded := 0
 	first := strings.Index(goodRatings, "2,bo") - 1 // before it nothing tells how dates are written
@@ -213,7 +213,7 @@ func TestDamagedGzip(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			got, err := catalogue.Load(write(t, goodWines, bytes))
+			got, err := catalogue.Load(drawText(t, goodWines, bytes))
 			require.Nil(t, got)
 			var damaged *table.GzipError
 			require.ErrorAs(t, err, &damaged, "%v", err)
@@ -226,7 +226,7 @@ func TestDamagedGzip(t *testing.T) {
 func TestGarbledFilesAreRefusedOrWhole(t *testing.T) {
 	t.Parallel()
 
-	dir := write(t, goodWines, zip(t, goodRatings))
+	dir := drawText(t, goodWines, zip(t, goodRatings))
 	garble := func(t *rapid.T, data []byte) []byte {
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			at := rapid.IntRange(0, len(data)-1).Draw(t, "at")

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Size of a drawn label, the same as of the photographs.
+// The size of a drawn label, which is the same as that of the photographs.
 const (
 	labelWidth, labelHeight = 240, 320
 	labelQuality            = 90
@@ -29,24 +29,24 @@ const (
 // of strokes, winery and name. rng decides the layout, so that no two look alike.
 func drawLabel(w Wine, rng *rand.Rand) []byte {
 	img := image.NewRGBA(image.Rect(0, 0, labelWidth, labelHeight))
-	fill(img, img.Bounds(), tone(rng, 40, 120))
+	fill(img, img.Bounds(), randomColor(rng, 40, 120))
 	glass := image.Rect(14+rng.IntN(16), 0, labelWidth-14-rng.IntN(16), labelHeight)
-	fill(img, glass, tone(rng, 5, 60))
-	fill(img, image.Rect(glass.Min.X+8, 0, glass.Min.X+14, labelHeight), tone(rng, 90, 140)) // a reflection
+	fill(img, glass, randomColor(rng, 5, 60))
+	fill(img, image.Rect(glass.Min.X+8, 0, glass.Min.X+14, labelHeight), randomColor(rng, 90, 140)) // a reflection
 
-	paper := tone(rng, 185, 250)
-	ink := tone(rng, 0, 90)
-	second := tone(rng, 0, 90)
+	paper := randomColor(rng, 185, 250)
+	ink := randomColor(rng, 0, 90)
+	second := randomColor(rng, 0, 90)
 	if rng.IntN(4) == 0 {
-		paper = tone(rng, 30, 100)
-		ink = tone(rng, 190, 255)
-		second = tone(rng, 190, 255)
+		paper = randomColor(rng, 30, 100)
+		ink = randomColor(rng, 190, 255)
+		second = randomColor(rng, 190, 255)
 	}
 	top := 30 + rng.IntN(60)
 	label := image.Rect(glass.Min.X+4, top, glass.Max.X-4, min(labelHeight-10, top+190+rng.IntN(60)))
 	fill(img, label, paper)
-	pattern(img, label.Inset(2), rng, paper)
-	frame(img, label.Inset(5+rng.IntN(4)), 1+rng.IntN(4), ink)
+	drawPattern(img, label.Inset(2), rng, paper)
+	drawFrame(img, label.Inset(5+rng.IntN(4)), 1+rng.IntN(4), ink)
 
 	emblem := image.Pt((label.Min.X+label.Max.X)/2+rng.IntN(41)-20, label.Min.Y+45+rng.IntN(30))
 	textTop := label.Min.Y + 105
@@ -54,21 +54,21 @@ func drawLabel(w Wine, rng *rand.Rand) []byte {
 		emblem.Y = label.Max.Y - 50
 		textTop = label.Min.Y + 20
 	}
-	drawEmblem(img, emblem, rng, ink, tone(rng, 60, 200))
-	write(img, label, textTop, 1+rng.Float64()*0.6, ink, w.Winery)
-	write(img, label, textTop+34, 1.2+rng.Float64()*0.8, second, w.Name)
-	write(img, label, textTop+68, 1, ink, w.Country+" "+w.Type)
+	drawEmblem(img, emblem, rng, ink, randomColor(rng, 60, 200))
+	drawText(img, label, textTop, 1+rng.Float64()*0.6, ink, w.Winery)
+	drawText(img, label, textTop+34, 1.2+rng.Float64()*0.8, second, w.Name)
+	drawText(img, label, textTop+68, 1, ink, w.Country+" "+w.Type)
 
 	var buf bytes.Buffer
-	// Encoding an RGBA picture of this size into memory has no way to fail.
+	// Encoding an RGBA picture of this size into memory cannot fail.
 	if err := jpeg.Encode(&buf, img, &jpeg.Options{Quality: labelQuality}); err != nil {
 		panic(err)
 	}
 	return buf.Bytes()
 }
 
-// tone draws a colour whose channels are in [lo, hi).
-func tone(rng *rand.Rand, lo, hi int) color.RGBA {
+// randomColor returns a random colour whose channels are in [lo, hi).
+func randomColor(rng *rand.Rand, lo, hi int) color.RGBA {
 	c := func() uint8 { return uint8(lo + rng.IntN(hi-lo)) }
 	return color.RGBA{c(), c(), c(), 255}
 }
@@ -77,18 +77,18 @@ func fill(img draw.Image, r image.Rectangle, c color.Color) {
 	draw.Draw(img, r, image.NewUniform(c), image.Point{}, draw.Src)
 }
 
-// pattern paints a few large ellipses in tints of the paper, nowhere regular.
-func pattern(img *image.RGBA, r image.Rectangle, rng *rand.Rand, paper color.RGBA) {
-	shade := func(v uint8, by int) uint8 {
+// drawPattern paints a few large ellipses at random positions, in tints of the paper colour.
+func drawPattern(img *image.RGBA, r image.Rectangle, rng *rand.Rand, paper color.RGBA) {
+	shade := func(v uint8, delta int) uint8 {
 		if v > 128 {
-			return uint8(int(v) - by)
+			return uint8(int(v) - delta)
 		}
-		return uint8(int(v) + by)
+		return uint8(int(v) + delta)
 	}
 
 	for range 5 + rng.IntN(4) {
-		by := 30 + rng.IntN(90)
-		tint := color.RGBA{shade(paper.R, by), shade(paper.G, by), shade(paper.B, by), 255}
+		delta := 30 + rng.IntN(90)
+		tint := color.RGBA{shade(paper.R, delta), shade(paper.G, delta), shade(paper.B, delta), 255}
 		cx := float64(r.Min.X + rng.IntN(r.Dx()))
 		cy := float64(r.Min.Y + rng.IntN(r.Dy()))
 		sin, cos := math.Sincos(rng.Float64() * math.Pi)
@@ -104,7 +104,7 @@ func pattern(img *image.RGBA, r image.Rectangle, rng *rand.Rand, paper color.RGB
 	}
 }
 
-func frame(img draw.Image, r image.Rectangle, width int, c color.Color) {
+func drawFrame(img draw.Image, r image.Rectangle, width int, c color.Color) {
 	for _, side := range []image.Rectangle{
 		{r.Min, image.Pt(r.Max.X, r.Min.Y+width)},
 		{image.Pt(r.Min.X, r.Max.Y-width), r.Max},
@@ -117,38 +117,38 @@ func frame(img draw.Image, r image.Rectangle, width int, c color.Color) {
 
 // drawEmblem paints a star-like figure: r(φ) = R·(1 + a·cos(kφ+θ)) with a ring
 // and a few dots.
-func drawEmblem(img *image.RGBA, at image.Point, rng *rand.Rand, ink, accent color.RGBA) {
+func drawEmblem(img *image.RGBA, center image.Point, rng *rand.Rand, ink, accent color.RGBA) {
 	radius := 18 + 18*rng.Float64()
 	points := float64(2 + rng.IntN(7))
 	bulge := 0.2 + 0.5*rng.Float64()
-	turn := rng.Float64() * 2 * math.Pi
+	rotation := rng.Float64() * 2 * math.Pi
 	squeeze := 0.7 + 0.6*rng.Float64()
 	hollow := rng.Float64() * 0.8
 	for y := -45; y <= 45; y++ {
 		for x := -60; x <= 60; x++ {
 			r := math.Hypot(float64(x)*squeeze, float64(y))
 			phi := math.Atan2(float64(y), float64(x))
-			edge := radius * (1 + bulge*math.Cos(points*phi+turn)) / (1 + bulge/2)
+			edge := radius * (1 + bulge*math.Cos(points*phi+rotation)) / (1 + bulge/2)
 			switch {
 			case r > edge:
 			case r > edge*hollow:
-				img.SetRGBA(at.X+x, at.Y+y, ink)
+				img.SetRGBA(center.X+x, center.Y+y, ink)
 			default:
-				img.SetRGBA(at.X+x, at.Y+y, accent)
+				img.SetRGBA(center.X+x, center.Y+y, accent)
 			}
 		}
 	}
 
 	for range 3 + rng.IntN(5) {
-		p := at.Add(image.Pt(rng.IntN(120)-60, rng.IntN(70)-35))
+		p := center.Add(image.Pt(rng.IntN(120)-60, rng.IntN(70)-35))
 		fill(img, image.Rectangle{p, p.Add(image.Pt(3+rng.IntN(9), 3+rng.IntN(9)))}, accent)
 	}
 }
 
-// write centres the text in the label, scaled down if it would not fit.
-func write(img *image.RGBA, label image.Rectangle, top int, scale float64, ink color.Color, text string) {
+// drawText centres the text in the label, scaled down if it would not fit.
+func drawText(img *image.RGBA, label image.Rectangle, top int, scale float64, ink color.Color, text string) {
 	face := basicfont.Face7x13
-	text = plainLetters(text)
+	text = removeAccents(text)
 	width := font.MeasureString(face, text).Ceil()
 	if width == 0 {
 		return
@@ -164,8 +164,8 @@ func write(img *image.RGBA, label image.Rectangle, top int, scale float64, ink c
 	draw.BiLinear.Scale(img, image.Rect(x, top, x+w, top+h), small, small.Bounds(), draw.Over, nil)
 }
 
-// plainLetters takes off accents: the bitmap font has none.
-func plainLetters(s string) string {
+// removeAccents removes accents, because the bitmap font has none.
+func removeAccents(s string) string {
 	plain, _, err := transform.String(transform.Chain(norm.NFD, runes.Remove(runes.In(unicode.Mn))), s)
 	if err != nil {
 		return strings.ToValidUTF8(s, "")

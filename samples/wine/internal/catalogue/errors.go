@@ -5,14 +5,14 @@ import (
 	"fmt"
 )
 
-// Faults that a [*table.Error] wraps, besides those of package table.
+// Errors that a [*table.Error] wraps, besides those of package table.
 var (
 	ErrRange       = errors.New("rating outside 1 to 5 in halves")
 	ErrUnknownWine = errors.New("no such wine in the table of wines")
 	ErrTwice       = errors.New("occurs twice")
 )
 
-// A DirError says that a directory does not hold a catalogue.
+// A DirError reports that a directory does not hold a catalogue.
 type DirError struct {
 	Dir     string
 	Missing string // what was looked for; empty when it is the directory itself
@@ -32,7 +32,7 @@ func (e *DirError) Error() string {
 
 func (e *DirError) Unwrap() error { return e.Err }
 
-// A NoPhotoError says that the catalogue has no photograph of a wine.
+// A NoPhotoError reports that the catalogue has no photograph of a wine.
 type NoPhotoError struct{ Wine string }
 
 func (e *NoPhotoError) Error() string {

@@ -12,22 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/table"
 )
 
-// What a data directory has: two tables and a folder.
+// A data directory contains two tables and a folder.
 const (
 	winesTable   = "wines"
 	ratingsTable = "ratings"
 	photosDir    = "photos"
 )
 
-// Load reads the catalogue in dir. The error is a [*DirError] when the directory
-// or a file is not there, a [*table.Error] for a table that cannot be read in
-// just one way, or a row that is garbled or contradicts the rest, a
-// [*table.GzipError] for damaged compression; each says what to do. Photographs
-// are listed, not read. 150,000 ratings take about 0.4 s.
+// Load reads the catalogue in dir. The error is a [*DirError] if the directory or a file is missing, a [*table.Error] for an
+// ambiguous table or for a row that is malformed or contradicts the others, or a [*table.GzipError] for damaged compression. Each
+// error says what to do. Photographs are listed, not read. Loading 150,000 ratings takes about 0.4 s.
 func Load(dir string) (*Catalogue, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return nil, &DirError{Dir: dir, Err: plain(err)}
+		return nil, &DirError{Dir: dir, Err: withoutPath(err)}
 	}
 	if !info.IsDir() {
 		return nil, &DirError{Dir: dir, Err: errors.New("not a directory")}
@@ -38,7 +36,7 @@ func Load(dir string) (*Catalogue, error) {
 		return nil, err
 	}
 
-	c.finish()
+	c.buildIndex()
 	if err := c.loadRatings(dir); err != nil {
 		return nil, err
 	}
@@ -49,19 +47,19 @@ func Load(dir string) (*Catalogue, error) {
 	return c, nil
 }
 
-// plain strips the path from a file error: the message around it names it.
-func plain(err error) error {
+// withoutPath strips the path from a file error, because the wrapping error already names it.
+func withoutPath(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err
 	}
 	return err
 }
 
-// open reads a table; that it is not there is a fault of the directory.
+// open reads a table. A missing table is reported as a DirError.
 func open(dir, name string, need ...string) (*table.Table, error) {
 	t, err := table.Open(dir, name, need...)
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
-		err = &DirError{Dir: dir, Missing: name + ".csv", Err: plain(err)}
+		err = &DirError{Dir: dir, Missing: name + ".csv", Err: withoutPath(err)}
 	}
 	return t, err
 }
@@ -85,7 +83,7 @@ func (c *Catalogue) loadWines(dir string) error {
 			Country:    row.Text("Country"),
 			Region:     row.Text("RegionName"),
 			Winery:     row.Text("WineryName"),
-			Grapes:     list(row.Text("Grapes")),
+			Grapes:     parseList(row.Text("Grapes")),
 			Body:       row.Text("Body"),
 			Acidity:    row.Text("Acidity"),
 			Elaborated: row.Text("Elaborate"),
@@ -120,8 +118,8 @@ func (c *Catalogue) loadWines(dir string) error {
 
 const orRemove = "or remove the row if it has units or notes"
 
-// list reads "['a', 'b']", as the data set writes lists.
-func list(s string) []string {
+// parseList parses a list in the data set's notation, such as "['a', 'b']".
+func parseList(s string) []string {
 	s = strings.TrimSuffix(strings.TrimPrefix(s, "["), "]")
 	if s == "" {
 		return nil
@@ -146,13 +144,13 @@ func (c *Catalogue) loadRatings(dir string) error {
 
 	type opinion struct{ user, wine string }
 	seen := make(map[opinion]int)
-	users := make(map[string]string) // one string a user, not one a rating
+	users := make(map[string]string) // interns user ids, so that there is one string per user instead of one per rating
 	for row, err := range t.Rows() {
 		if err != nil {
 			return err
 		}
 
-		r, err := c.rating(row, users)
+		r, err := c.parseRating(row, users)
 		if err != nil {
 			return err
 		}
@@ -169,7 +167,7 @@ func (c *Catalogue) loadRatings(dir string) error {
 	return nil
 }
 
-func (c *Catalogue) rating(row table.Row, users map[string]string) (Rating, error) {
+func (c *Catalogue) parseRating(row table.Row, users map[string]string) (Rating, error) {
 	id := row.Key("WineID")
 	if id == "" {
 		return Rating{}, row.Fault("WineID", table.ErrValue, "say which wine was rated, "+orRemove)
@@ -208,13 +206,12 @@ func (c *Catalogue) rating(row table.Row, users map[string]string) (Rating, erro
 	return Rating{User: user, Wine: c.Wines[i].ID, Stars: stars, Date: date}, nil
 }
 
-// findPhotos lists photos/*.jpg. A directory without photographs is in order;
-// one of a wine that is not in the catalogue is not.
+// findPhotos lists photos/*.jpg. An empty folder is valid, but a photograph of a wine that is not in the catalogue is an error.
 func (c *Catalogue) findPhotos(dir string) error {
 	path := filepath.Join(dir, photosDir)
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return &DirError{Dir: dir, Missing: photosDir, Err: plain(err)}
+		return &DirError{Dir: dir, Missing: photosDir, Err: withoutPath(err)}
 	}
 
 	for _, e := range entries {

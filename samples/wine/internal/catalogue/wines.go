@@ -2,7 +2,7 @@ package catalogue
 
 type builtinWine struct{ winery, name, country, kind string }
 
-// builtinWines are real wines; the order is part of their ids.
+// builtinWines are real wines; their ids depend on their order.
 var builtinWines = []builtinWine{
 	{"Château Margaux", "Margaux", "France", "Red"},
 	{"Château Latour", "Pauillac", "France", "Red"},

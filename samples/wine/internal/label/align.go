@@ -6,43 +6,41 @@ import "math"
 // Gauss-Newton steps: equations sums the normal equations for a general affine map, project reduces them to the warp's five
 // parameters, and solve solves them. correlation then scores the result.
 
-// A warp maps a point of the upload to a point of the known photograph, both
-// measured from the centre with the height as 1, so that it holds at any
-// resolution: scaled by sx and sy, turned, shifted. These five are what turning
-// and cropping make; a general affine map has a sixth, shear, which labels with
-// few upright lines leave open.
+// A warp maps a point of the upload to a point of the known photograph: it scales by sx and sy, rotates, and shifts. Coordinates
+// are measured from the centre, with the height as 1, so that a warp is valid at any resolution. Rotating and cropping produce
+// exactly these five parameters. A general affine map has a sixth, shear, which is poorly determined for labels with few vertical
+// lines.
 type warp struct {
-	turn   float64 // radians
-	sx, sy float64 // the part of the width and of the height that the upload shows
+	angle  float64 // radians
+	sx, sy float64 // the fraction of the width and of the height that the upload shows
 	dx, dy float64
 }
 
-func turned(degrees, sx, sy, dx, dy float64) warp {
-	return warp{turn: degrees * math.Pi / 180, sx: sx, sy: sy, dx: dx, dy: dy}
+func newWarp(degrees, sx, sy, dx, dy float64) warp {
+	return warp{angle: degrees * math.Pi / 180, sx: sx, sy: sy, dx: dx, dy: dy}
 }
 
 // affine is the warp as (u,v) → (a·u+b·v+dx, c·u+d·v+dy).
 type affine struct{ a, b, dx, c, d, dy float64 }
 
 func (w warp) affine() affine {
-	sin, cos := math.Sincos(w.turn)
+	sin, cos := math.Sincos(w.angle)
 	return affine{a: cos * w.sx, b: -sin * w.sy, dx: w.dx, c: sin * w.sx, d: cos * w.sy, dy: w.dy}
 }
 
-// plausible reports whether a hand-held camera makes that warp. The bounds leave
-// room around ±8° and crops of up to 10 % a side; without them the refinement
-// finds, for a picture of something else, the distortion that fits best.
+// plausible reports whether a hand-held camera could produce the warp. The bounds leave a margin around ±8° and crops of up to 10
+// % per side. Without them, the refinement would distort an unrelated picture until it fits as well as possible.
 func (w warp) plausible() bool {
-	const turn, shift = 13 * math.Pi / 180, 0.12
+	const maxAngle, maxShift = 13 * math.Pi / 180, 0.12
 	return w.sx > 0.7 && w.sx < 1.15 && w.sy > 0.7 && w.sy < 1.15 &&
-		math.Abs(w.turn) < turn && math.Abs(w.dx) < shift && math.Abs(w.dy) < shift
+		math.Abs(w.angle) < maxAngle && math.Abs(w.dx) < maxShift && math.Abs(w.dy) < maxShift
 }
 
-// A level is a normalised picture at one resolution, with its gradients beside
-// each value if it is to be aligned with.
+// A level is a normalised picture at one resolution. For a known photograph, it also stores the gradients next to each value, for
+// the alignment.
 type level struct {
 	p   plane
-	gxy [][3]float32 // value, and what it grows by to the right and downwards
+	gxy [][3]float32 // the value, and its horizontal and vertical gradients
 }
 
 func newLevel(p plane) level { return level{p: p} }
@@ -84,12 +82,12 @@ func (l *level) at(x, y float32) (p, gx, gy float32) {
 		w00*a[2] + w01*b[2] + w10*c[2] + w11*d[2]
 }
 
-// maxStep bounds one step of the refinement, as a part of the height: a linear
-// prediction from further away is not to be trusted.
+// maxStep limits one step of the refinement, as a fraction of the height, because the linear approximation is unreliable over
+// larger distances.
 const maxStep = 0.06
 
-// The least squares have seven unknowns: the five of the warp, gain and offset.
-// Their equations are summed up for the six of an affine map, gain and offset.
+// The least-squares problem has seven unknowns: the five of the warp, gain and offset. Its equations are summed up for the six of
+// an affine map, gain and offset.
 const unknowns, affineUnknowns = 7, 8
 
 // refine improves the warp of upload onto known by at most rounds Gauss-Newton
@@ -117,7 +115,7 @@ func refine(upload, known level, w warp, rounds int) (warp, bool) {
 			}
 		}
 
-		w.turn += step[0]
+		w.angle += step[0]
 		w.sx, w.sy = w.sx+step[1], w.sy+step[2]
 		w.dx, w.dy = w.dx+step[3], w.dy+step[4]
 
@@ -136,7 +134,7 @@ func refine(upload, known level, w warp, rounds int) (warp, bool) {
 // the derivatives of the affine map.
 func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
 	affineRight [affineUnknowns]float64) (normal [unknowns][unknowns]float64, right [unknowns]float64) {
-	sin, cos := math.Sincos(w.turn)
+	sin, cos := math.Sincos(w.angle)
 	derivative := [unknowns][affineUnknowns]float64{ // of a, b, dx, c, d, dy, gain, offset
 		{-sin * w.sx, -cos * w.sy, 0, cos * w.sx, -sin * w.sy, 0, 0, 0},
 		{cos, 0, 0, sin, 0, 0, 0, 0},
@@ -168,17 +166,16 @@ func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
 //
 //	upload(u,v) = gain·known(w(u,v)) + ∇known·J·gain·step + offset
 //
-// over the points that both pictures have. Their unknowns are gain·step (six),
-// gain and offset; only the upper half of the matrix is set. v is the same along
-// a row, so it is multiplied in once a row.
+// over the points that both pictures have. Their unknowns are gain·step (six), gain and offset; only the upper half of the matrix
+// is set. v is the same along a row, so it is multiplied in once per row.
 func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineUnknowns]float64, right [affineUnknowns]float64) {
 	scale := float64(p.h)
 	cx, cy := float64(p.w-1)/2, float64(p.h-1)/2
 	maxX, maxY := float64(p.w-1), float64(p.h-1)
 	for y := range p.h {
 		v := (float64(y) - cy) / scale
-		var xx, xxu, xxuu, xy, xyu, xyuu, yy, yyu, yyuu float64 // gradients with each other
-		var xk, xku, yk, yku, sx, sxu, sy, syu float64          // with the value and with 1
+		var xx, xxu, xxuu, xy, xyu, xyuu, yy, yyu, yyuu float64 // products of the gradients with each other
+		var xk, xku, yk, yku, sx, sxu, sy, syu float64          // products of the gradients with the value and with 1
 		var kk, sk, n, xq, xqu, yq, yqu, kq, sq float64
 		for x, value := range p.v[y*p.w : (y+1)*p.w] {
 			u := (float64(x) - cx) / scale
@@ -245,7 +242,7 @@ func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineU
 	return normal, right
 }
 
-// solve is Cholesky's method; a is symmetric, only its upper half is given.
+// solve solves a·x = b by Cholesky decomposition. a is symmetric, and only its upper half is given.
 func solve(a *[unknowns][unknowns]float64, b [unknowns]float64) ([unknowns]float64, bool) {
 	for i := range unknowns {
 		a[i][i] = a[i][i]*1.0001 + 1e-9
@@ -289,10 +286,10 @@ func solve(a *[unknowns][unknowns]float64, b [unknowns]float64) ([unknowns]float
 	return b, true
 }
 
-// correlation of the upload with the known photograph under the warp, -1 to 1,
-// over the part that both show.
-func correlation(upload, known plane, by warp) float64 {
-	w := by.affine()
+// correlation returns the correlation, from -1 to 1, of the upload with the known photograph under the warp, over the area that
+// both show.
+func correlation(upload, known plane, mapping warp) float64 {
+	w := mapping.affine()
 	scale := float64(upload.h)
 	cx, cy := float64(upload.w-1)/2, float64(upload.h-1)/2
 	var n, sq, sk, sqq, skk, sqk float64

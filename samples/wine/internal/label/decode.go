@@ -12,11 +12,11 @@ import (
 // Limits on an upload, checked before it is decoded.
 const (
 	MaxBytes  = 4 << 20 // of the file
-	MaxPixels = 4 << 20 // width times height; decoding takes up to 20 bytes for each
-	// maxScans bounds the passes of a progressive JPEG: each costs time in
-	// proportion to the pixels, and no bytes to speak of. Cameras make about ten.
+	MaxPixels = 4 << 20 // width times height; decoding takes up to 20 bytes per pixel
+	// maxScans limits the scans of a progressive JPEG. Each scan takes time in proportion to the number of pixels, but adds
+	// almost no bytes to the file. Cameras produce about ten.
 	maxScans = 64
-	// minSide is the least width and height that can be compared.
+	// minSide is the minimum width and height that can be compared.
 	minSide = 32
 )
 
@@ -26,11 +26,11 @@ var (
 	ErrSize    = errors.New("picture of unacceptable size")
 )
 
-// A NotJPEGError says what was uploaded instead of a JPEG. It matches [ErrNotJPEG].
+// A NotJPEGError describes what was uploaded instead of a JPEG. It matches [ErrNotJPEG].
 type NotJPEGError struct {
 	Format string // as detected from the first bytes, such as "image/png"
 	Head   []byte // the first bytes, at most 8
-	Err    error  // what the decoder said; nil if it was not asked
+	Err    error  // the decoder's error; nil if decoding was not attempted
 }
 
 func (e *NotJPEGError) Error() string {
@@ -49,12 +49,11 @@ func (e *NotJPEGError) Is(target error) bool { return target == ErrNotJPEG }
 
 func (e *NotJPEGError) Unwrap() error { return e.Err }
 
-// A SizeError says that a picture is too large to be decoded, or too small to be
-// compared. It matches [ErrSize].
+// A SizeError reports that a picture is too large to be decoded, or too small to be compared. It matches [ErrSize].
 type SizeError struct {
 	Bytes         int
-	Width, Height int // 0 when the bytes alone were too many
-	Scans         int // of a progressive JPEG, when they are too many
+	Width, Height int // 0 if the file size alone exceeded the limit
+	Scans         int // the scans of a progressive JPEG, if there are too many
 }
 
 func (e *SizeError) Error() string {
@@ -73,7 +72,7 @@ func (e *SizeError) Error() string {
 // Is reports whether target is [ErrSize].
 func (e *SizeError) Is(target error) bool { return target == ErrSize }
 
-// decode reads a JPEG from a stranger.
+// decode decodes an untrusted JPEG.
 func decode(data []byte) (image.Image, error) {
 	head := bytes.Clone(data[:min(8, len(data))])
 	if !bytes.HasPrefix(data, []byte{0xff, 0xd8}) {

@@ -14,21 +14,20 @@ import (
 	"golang.org/x/image/math/fixed"
 )
 
-// What [Disturb] does to a picture, at most.
+// The limits of the distortions that [Disturb] applies.
 const (
-	maxTurn       = 8    // degrees, to either side
+	maxRotation   = 8    // degrees, to either side
 	maxCrop       = 0.10 // of the width or height, on each side
 	minBrightness = 0.6
 	maxBrightness = 1.4
-	noiseSigma    = 8 // of 255
+	noiseSigma    = 8 // on a scale of 0 to 255
 	quality       = 60
 )
 
-// Disturb makes of a photograph what a phone would have taken: turned by up to
-// ±8° about its centre, cropped by 0 to 10 % on each side, brightness times 0.6 to
-// 1.4, Gaussian noise of σ = 8 of 255 in every channel, JPEG of quality 60. What
-// the turn brings in from outside repeats the border. rng decides; the same
-// state gives the same bytes. Errors are those of [Index.Match].
+// Disturb distorts a photograph as if it had been taken with a phone. It rotates the picture by up to ±8° about its centre, crops
+// 0 to 10 % on each side, multiplies the brightness by 0.6 to 1.4, adds Gaussian noise of σ = 8 out of 255 to every channel, and
+// encodes it with JPEG quality 60. Areas that the rotation exposes repeat the border pixels. The same state of rng gives the same
+// bytes. The errors are the same as for [Index.Match].
 func Disturb(photo []byte, rng *rand.Rand) ([]byte, error) {
 	img, err := decode(photo)
 	if err != nil {
@@ -38,11 +37,11 @@ func Disturb(photo []byte, rng *rand.Rand) ([]byte, error) {
 	src := image.NewRGBA(image.Rect(0, 0, img.Bounds().Dx(), img.Bounds().Dy()))
 	draw.Draw(src, src.Bounds(), img, img.Bounds().Min, draw.Src)
 
-	angle := uniform(rng, -maxTurn, maxTurn)
+	angle := uniform(rng, -maxRotation, maxRotation)
 	w, h := src.Rect.Dx(), src.Rect.Dy()
 	crop := func(size int) int { return int(math.Round(uniform(rng, 0, maxCrop) * float64(size))) }
 	window := image.Rect(crop(w), crop(h), w-crop(w), h-crop(h))
-	out := turn(src, angle, window)
+	out := rotate(src, angle, window)
 	brightness := uniform(rng, minBrightness, maxBrightness)
 	for i := range out.Pix {
 		if i%4 != 3 {
@@ -57,8 +56,8 @@ func uniform(rng *rand.Rand, lo, hi float64) float64 { return lo + rng.Float64()
 
 func clamp(v float64) uint8 { return uint8(min(max(math.Round(v), 0), 255)) }
 
-// turn rotates src about its centre and cuts out the window.
-func turn(src *image.RGBA, degrees float64, window image.Rectangle) *image.RGBA {
+// rotate rotates src about its centre and cuts out the window.
+func rotate(src *image.RGBA, degrees float64, window image.Rectangle) *image.RGBA {
 	out := image.NewRGBA(image.Rect(0, 0, window.Dx(), window.Dy()))
 	sin, cos := math.Sincos(degrees * math.Pi / 180)
 	w, h := src.Rect.Dx(), src.Rect.Dy()
@@ -71,22 +70,22 @@ func turn(src *image.RGBA, degrees float64, window image.Rectangle) *image.RGBA 
 			sy := min(max(sin*dx+cos*dy+cy, 0), float64(h-1))
 			x0, y0 := min(int(sx), w-2), min(int(sy), h-2)
 			fx, fy := sx-float64(x0), sy-float64(y0)
-			at := y0*src.Stride + 4*x0
-			to := y*out.Stride + 4*x
+			srcOffset := y0*src.Stride + 4*x0
+			destOffset := y*out.Stride + 4*x
 			for c := range 3 {
-				top := float64(src.Pix[at+c])*(1-fx) + float64(src.Pix[at+4+c])*fx
-				bottom := float64(src.Pix[at+src.Stride+c])*(1-fx) + float64(src.Pix[at+src.Stride+4+c])*fx
-				out.Pix[to+c] = clamp(top*(1-fy) + bottom*fy)
+				top := float64(src.Pix[srcOffset+c])*(1-fx) + float64(src.Pix[srcOffset+4+c])*fx
+				bottom := float64(src.Pix[srcOffset+src.Stride+c])*(1-fx) + float64(src.Pix[srcOffset+src.Stride+4+c])*fx
+				out.Pix[destOffset+c] = clamp(top*(1-fy) + bottom*fy)
 			}
 
-			out.Pix[to+3] = 255
+			out.Pix[destOffset+3] = 255
 		}
 	}
 
 	return out
 }
 
-// encode cannot fail: the picture is small and the writer is memory.
+// encode cannot fail: the picture is small and is written to memory.
 func encode(img image.Image, quality int) []byte {
 	var b bytes.Buffer
 	if err := jpeg.Encode(&b, img, &jpeg.Options{Quality: quality}); err != nil {
@@ -98,7 +97,7 @@ func encode(img image.Image, quality int) []byte {
 // Size of the pictures below.
 const shotWidth, shotHeight = 240, 320
 
-// Noise is a JPEG of random grey values.
+// Noise returns a JPEG of random grey values.
 func Noise(rng *rand.Rand) []byte {
 	img := image.NewGray(image.Rect(0, 0, shotWidth, shotHeight))
 	for i := range img.Pix {
@@ -107,7 +106,7 @@ func Noise(rng *rand.Rand) []byte {
 	return encode(img, quality)
 }
 
-// Gradient is a JPEG that passes from one colour to another in a random direction.
+// Gradient returns a JPEG that fades from one colour to another in a random direction.
 func Gradient(rng *rand.Rand) []byte {
 	img := image.NewRGBA(image.Rect(0, 0, shotWidth, shotHeight))
 	sin, cos := math.Sincos(rng.Float64() * 2 * math.Pi)
@@ -127,7 +126,7 @@ func Gradient(rng *rand.Rand) []byte {
 	return encode(img, quality)
 }
 
-// Text is a JPEG of a page of random words in lines.
+// Text returns a JPEG of a page of random words in lines.
 func Text(rng *rand.Rand) []byte {
 	img := image.NewGray(image.Rect(0, 0, shotWidth, shotHeight))
 	draw.Draw(img, img.Bounds(), image.White, image.Point{}, draw.Src)

@@ -10,43 +10,40 @@ import (
 	"sync"
 )
 
-// Sizes of the pictures that are compared: fine, half of it, and rough.
+// The sizes at which pictures are compared: fine, half of fine, and rough.
 const (
 	fineWidth, fineHeight   = 60, 80
 	roughWidth, roughHeight = 20, 26
-	// Of the roughly best, roughly is how many are aligned at half size, and of
-	// these exactly is how many at full size.
-	roughly, exactly = 12, 4
-	// starts is how many views of a wine the alignment starts from at most: from
-	// a view that is a little off it may run into a neighbouring line of text.
-	starts = 4
+	// The best halfSizeCandidates wines of the rough comparison are aligned at half size. The best fullSizeCandidates of those
+	// are then aligned at full size.
+	halfSizeCandidates, fullSizeCandidates = 12, 4
+	// maxStartViews is the maximum number of views of a wine from which the alignment starts. From a view that is slightly off,
+	// it may converge on a neighbouring line of text.
+	maxStartViews = 4
 	// Radius of the surroundings that a value is compared with.
 	fineRadius, middleRadius = 5, 4
-	// smoothing of the half-size picture: passes. Blur widens the range from
-	// which the alignment finds its way.
-	smoothing = 2
-	// certain is the correlation at which no other start and no other wine can do
-	// better.
-	certain = 0.8
+	// smoothingPasses is how often the half-size picture is blurred. Blurring widens the range from which the alignment
+	// converges.
+	smoothingPasses = 2
+	// certainScore is the correlation above which the search stops, because no other start and no other wine can do better.
+	certainScore = 0.8
 )
 
-// Threshold is the correlation from which a label counts as known. Of
-// known labels, disturbed, photographs reached 0.81 and more, drawn ones 0.68;
-// pictures of other bottles and of no bottle stayed below 0.64.
+// Threshold is the lowest correlation at which a label counts as known. Distorted pictures of known labels reached at least 0.81
+// for photographs, and 0.68 for drawn labels. Pictures of other bottles, or of no bottle, stayed below 0.64.
 const Threshold = 0.65
 
-// A Match is the answer to an upload.
+// A Match is the result of recognising an upload.
 type Match struct {
 	Wine  string  // the best of the known wines; empty only if none was plausible
 	Score float64 // correlation with its photograph, 0 to 1
 	Known bool    // whether the score reaches [Threshold]
 }
 
-// An Index holds the known labels. It is read-only after [New], and safe for
-// concurrent use. It takes about 250 kB a label.
+// An Index holds the known labels. It is read-only after [New], and safe for concurrent use. It takes about 250 kB per label.
 type Index struct {
 	wines []string // sorted
-	known []entry  // by the same number
+	known []entry  // parallel to wines
 }
 
 type entry struct {
@@ -62,7 +59,7 @@ var views = func() []warp {
 			for _, sy := range []float64{0.85, 0.95} {
 				for _, dx := range []float64{-0.015, 0.015} {
 					for _, dy := range []float64{-0.02, 0.02} {
-						out = append(out, turned(degrees, sx, sy, dx, dy))
+						out = append(out, newWarp(degrees, sx, sy, dx, dy))
 					}
 				}
 			}
@@ -72,9 +69,8 @@ var views = func() []warp {
 	return out
 }()
 
-// New indexes one photograph a wine. The error names the wine whose photograph
-// cannot be used and wraps a [*NotJPEGError] or [*SizeError]. Cost: about 3 ms a
-// photograph, spread over the processors.
+// New indexes one photograph per wine. An error names the wine whose photograph cannot be used, and wraps a [*NotJPEGError] or
+// [*SizeError]. It takes about 3 ms per photograph, spread over all CPUs.
 func New(photos map[string][]byte) (*Index, error) {
 	x := &Index{wines: slices.Sorted(maps.Keys(photos))}
 	x.known = make([]entry, len(x.wines))
@@ -109,15 +105,15 @@ func New(photos map[string][]byte) (*Index, error) {
 func (x *Index) Wines() int { return len(x.wines) }
 
 func newEntry(photo []byte) (entry, error) {
-	small, err := Reduce(photo)
+	thumbnail, err := Reduce(photo)
 	if err != nil {
 		return entry{}, err
 	}
 
-	g := small.plane()
+	g := thumbnail.plane()
 	e := entry{fine: newKnownLevel(fineNormal(g)), middle: newKnownLevel(middleNormal(g))}
 	for _, w := range views {
-		e.rough = append(e.rough, e.look(w))
+		e.rough = append(e.rough, e.roughVector(w))
 	}
 
 	return e, nil
@@ -126,15 +122,15 @@ func newEntry(photo []byte) (entry, error) {
 func fineNormal(g plane) plane { return g.normalized(fineRadius) }
 func middleNormal(g plane) plane {
 	p := g.half().normalized(middleRadius)
-	for range smoothing {
+	for range smoothingPasses {
 		p = p.smoothed()
 	}
 	return p
 }
 
-// look samples what an upload with that warp shows, roughly.
-func (e *entry) look(by warp) []float32 {
-	w := by.affine()
+// roughVector samples, at the rough size, what an upload with the given warp would show.
+func (e *entry) roughVector(mapping warp) []float32 {
+	w := mapping.affine()
 	p := e.middle.p
 	scale := float64(p.h)
 	cx, cy := float64(p.w-1)/2, float64(p.h-1)/2
@@ -147,11 +143,11 @@ func (e *entry) look(by warp) []float32 {
 		}
 	}
 
-	return unit(out)
+	return normalizeVector(out)
 }
 
-// unit subtracts the mean and scales to length 1.
-func unit(v []float32) []float32 {
+// normalizeVector subtracts the mean and scales to length 1.
+func normalizeVector(v []float32) []float32 {
 	var sum, squares float64
 	for _, x := range v {
 		sum += float64(x)
@@ -173,37 +169,35 @@ func unit(v []float32) []float32 {
 	return v
 }
 
-// Match says which of the known wines the JPEG shows. The error is a
-// [*NotJPEGError] or a [*SizeError]; that no wine was recognised is not an
-// error. Cost for 80 labels: 6 ms when one is recognised,
-// 25 ms when none is.
+// Match reports which of the known wines the JPEG shows. The error is a [*NotJPEGError] or a [*SizeError]; it is not an error if
+// no wine is recognised. Cost for 80 labels: 6 ms when one is recognised, 25 ms when none is.
 func (x *Index) Match(jpeg []byte) (Match, error) {
-	small, err := Reduce(jpeg)
+	thumbnail, err := Reduce(jpeg)
 	if err != nil {
 		return Match{}, err
 	}
-	return x.Recognize(small)
+	return x.Recognize(thumbnail)
 }
 
 // Recognize is [Index.Match] for a picture that [Reduce] has reduced. The error
 // is [ErrSize] if the thumbnail has the wrong length.
-func (x *Index) Recognize(small Thumbnail) (Match, error) {
-	if err := small.check(); err != nil {
+func (x *Index) Recognize(thumbnail Thumbnail) (Match, error) {
+	if err := thumbnail.check(); err != nil {
 		return Match{}, err
 	}
 
-	g := small.plane()
+	g := thumbnail.plane()
 	middle := newLevel(middleNormal(g))
 	fine := newLevel(fineNormal(g))
 	upload := entry{middle: middle}
 	var aligned []candidate
-	for _, c := range x.shortlist(upload.look(turned(0, 1, 1, 0, 0))) {
+	for _, c := range x.shortlist(upload.roughVector(newWarp(0, 1, 1, 0, 0))) {
 		if !c.align(middle, x.known[c.wine].middle) {
 			continue
 		}
 
-		if c.score > certain {
-			if m := x.exactly(fine, c); m.Score > certain {
+		if c.score > certainScore {
+			if m := x.refineAtFullSize(fine, c); m.Score > certainScore {
 				return m, nil
 			}
 		}
@@ -212,8 +206,8 @@ func (x *Index) Recognize(small Thumbnail) (Match, error) {
 	}
 
 	var best Match
-	for _, c := range first(aligned, exactly) {
-		if m := x.exactly(fine, c); m.Score > best.Score {
+	for _, c := range topCandidates(aligned, fullSizeCandidates) {
+		if m := x.refineAtFullSize(fine, c); m.Score > best.Score {
 			best = m
 		}
 	}
@@ -221,8 +215,8 @@ func (x *Index) Recognize(small Thumbnail) (Match, error) {
 	return best, nil
 }
 
-// exactly refines a candidate at full size.
-func (x *Index) exactly(upload level, c candidate) Match {
+// refineAtFullSize refines a candidate at full size.
+func (x *Index) refineAtFullSize(upload level, c candidate) Match {
 	known := x.known[c.wine].fine
 	w, ok := refine(upload, known, c.warp, 5)
 	if !ok {
@@ -233,22 +227,22 @@ func (x *Index) exactly(upload level, c candidate) Match {
 	return Match{Wine: x.wines[c.wine], Score: s, Known: s >= Threshold}
 }
 
-// candidate is a known wine, how the upload may map onto it, and how well it does.
+// candidate is a known wine, with the warp that maps the upload onto it and the score of that match.
 type candidate struct {
 	wine  int
-	views [starts]view // the most alike, best first
+	views [maxStartViews]view // the most similar views, best first
 	warp  warp
 	score float64
 }
 
-// view is the number of one of views, and how much the upload looks like it.
+// view is an index into views, with the upload's similarity to that view.
 type view struct {
 	number int
 	score  float32
 }
 
-// see keeps v if it is among the best so far.
-func (c *candidate) see(v view) {
+// offerView keeps v if it is among the best so far.
+func (c *candidate) offerView(v view) {
 	for i := range c.views {
 		if v.score > c.views[i].score {
 			c.views[i], v = v, c.views[i]
@@ -271,7 +265,7 @@ func (c *candidate) align(upload, known level) bool {
 			c.score = s
 		}
 
-		if c.score > certain {
+		if c.score > certainScore {
 			break
 		}
 	}
@@ -279,15 +273,15 @@ func (c *candidate) align(upload, known level) bool {
 	return c.score > 0
 }
 
-// first returns the n candidates with the highest scores, best first.
-func first(all []candidate, n int) []candidate {
+// topCandidates returns the n candidates with the highest scores, best first.
+func topCandidates(all []candidate, n int) []candidate {
 	slices.SortFunc(all, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(a.wine, b.wine))
 	})
 	return all[:min(n, len(all))]
 }
 
-// shortlist returns the wines that look most alike.
+// shortlist returns the wines that are most similar to the upload in the rough comparison.
 func (x *Index) shortlist(upload []float32) []candidate {
 	all := make([]candidate, len(x.known))
 	for i := range x.known {
@@ -297,14 +291,14 @@ func (x *Index) shortlist(upload []float32) []candidate {
 		}
 
 		for number, v := range x.known[i].rough {
-			c.see(view{number, dot(upload, v)})
+			c.offerView(view{number, dot(upload, v)})
 		}
 
 		c.score = float64(c.views[0].score)
 		all[i] = c
 	}
 
-	return first(all, roughly)
+	return topCandidates(all, halfSizeCandidates)
 }
 
 func dot(a, b []float32) float32 {

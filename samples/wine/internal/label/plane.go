@@ -2,7 +2,7 @@ package label
 
 import "math"
 
-// A plane is a picture of one channel, in rows.
+// A plane is a single-channel picture, in row-major order.
 type plane struct {
 	w, h int
 	v    []float32
@@ -10,7 +10,7 @@ type plane struct {
 
 func newPlane(w, h int) plane { return plane{w, h, make([]float32, w*h)} }
 
-// half averages squares of two by two.
+// half halves the width and the height by averaging 2 x 2 squares.
 func (p plane) half() plane {
 	q := newPlane(p.w/2, p.h/2)
 	for y := range q.h {
@@ -23,14 +23,14 @@ func (p plane) half() plane {
 	return q
 }
 
-// flatness is the contrast, in grey values, below which surroundings count as
-// plain: it keeps noise on empty paper from looking like structure.
-const flatness = 10
+// minContrast is the contrast, in grey values, below which an area counts as flat. It keeps noise on blank paper from looking
+// like structure.
+const minContrast = 10
 
 // normalized replaces each value by its distance from the mean of the square of
 // side 2·radius+1 around it, in units of the standard deviation there.
 func (p plane) normalized(radius int) plane {
-	// Sums over [0,x) x [0,y), one row and column more than the picture.
+	// These are summed-area tables over [0,x) x [0,y), with one more row and column than the picture.
 	w1 := p.w + 1
 	sum := make([]float64, w1*(p.h+1))
 	squares := make([]float64, w1*(p.h+1))
@@ -54,14 +54,14 @@ func (p plane) normalized(radius int) plane {
 			mean := (sum[y1+x1] - sum[y0+x1] - sum[y1+x0] + sum[y0+x0]) / n
 			meanSquare := (squares[y1+x1] - squares[y0+x1] - squares[y1+x0] + squares[y0+x0]) / n
 			variance := max(0, meanSquare-mean*mean)
-			q.v[y*p.w+x] = float32((float64(p.v[y*p.w+x]) - mean) / math.Sqrt(variance+flatness*flatness))
+			q.v[y*p.w+x] = float32((float64(p.v[y*p.w+x]) - mean) / math.Sqrt(variance+minContrast*minContrast))
 		}
 	}
 
 	return q
 }
 
-// at interpolates; points outside take the value at the border.
+// at interpolates the value at a point. Points outside the picture take the value at the border.
 func (p plane) at(x, y float32) float32 {
 	x = min(max(x, 0), float32(p.w-1))
 	y = min(max(y, 0), float32(p.h-1))
@@ -74,7 +74,7 @@ func (p plane) at(x, y float32) float32 {
 	return top + fy*(bottom-top)
 }
 
-// smoothed is the picture under the kernel (1 2 1)/4 in both directions.
+// smoothed returns the picture convolved with the kernel (1 2 1)/4 in both directions.
 func (p plane) smoothed() plane {
 	t, q := newPlane(p.w, p.h), newPlane(p.w, p.h)
 	for y := range p.h {

@@ -11,15 +11,14 @@ import (
 // in rows, one byte each. It is a string so that it is comparable.
 type Thumbnail string
 
-// Reduce makes the thumbnail of a JPEG. The error is a [*NotJPEGError] or a
-// [*SizeError].
+// Reduce returns the thumbnail of a JPEG. The error is a [*NotJPEGError] or a [*SizeError].
 func Reduce(jpeg []byte) (Thumbnail, error) {
 	img, err := decode(jpeg)
 	if err != nil {
 		return "", err
 	}
 
-	if c, ok := img.(*image.YCbCr); ok { // its brightness is there already
+	if c, ok := img.(*image.YCbCr); ok { // the Y channel is already the brightness
 		img = &image.Gray{Pix: c.Y, Stride: c.YStride, Rect: c.Rect}
 	}
 

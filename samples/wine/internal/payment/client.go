@@ -9,10 +9,10 @@ import (
 	"net/http"
 )
 
-// ErrDeclined is the one error after which the card was surely not charged.
+// ErrDeclined is the only error after which the card was certainly not charged.
 var ErrDeclined = errors.New("the payment service has declined the card")
 
-// Client sends requests to the service. Its caller repeats those that fail.
+// Client sends requests to the service. Its caller retries those that fail.
 type Client struct {
 	URL  string // without a path
 	HTTP *http.Client

@@ -29,7 +29,7 @@ const (
 	keyHeader  = "Idempotency-Key"
 	maxKey     = 255
 	maxRequest = 4 << 10
-	// stall is how long a request that hangs does so at most.
+	// stall is the longest time for which a request hangs.
 	stall = time.Second
 )
 
@@ -47,44 +47,44 @@ type fault int
 const (
 	refused    fault = iota // it gets 503, without an effect
 	unanswered              // it takes effect, and hangs
-	late                    // it hangs, and takes effect when its sender has given up
+	late                    // it hangs, and takes effect after its sender has given up
 	none
 )
 
-// Server is the service. It keeps its books in memory.
+// Server is the service. It keeps its records in memory.
 type Server struct {
-	mu      sync.Mutex
-	chance  *rand.Rand
-	faulty  float64
-	faults  int
-	charges map[string]Charge // by key
-	void    map[string]bool   // keys that were refunded
+	mu           sync.Mutex
+	rng          *rand.Rand
+	faultRate    float64
+	faults       int
+	charges      map[string]Charge // by key
+	refundedKeys map[string]bool   // keys that were refunded
 }
 
-// NewServer returns a service that mishandles that share of its requests, from 0 to 1.
+// NewServer returns a service that mishandles the fraction faulty of its requests, from 0 to 1.
 func NewServer(seed uint64, faulty float64) *Server {
-	return &Server{chance: rand.New(rand.NewPCG(seed, 0x706179)), faulty: faulty, charges: map[string]Charge{}, void: map[string]bool{}}
+	return &Server{rng: rand.New(rand.NewPCG(seed, 0x706179)), faultRate: faulty, charges: map[string]Charge{}, refundedKeys: map[string]bool{}}
 }
 
 // ServeHTTP serves both paths.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var c Charge
 	key := r.Header.Get(keyHeader)
-	charges := r.URL.Path == "/charges"
+	isCharge := r.URL.Path == "/charges"
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 	switch {
-	case r.Method != http.MethodPost || !charges && r.URL.Path != "/refunds":
+	case r.Method != http.MethodPost || !isCharge && r.URL.Path != "/refunds":
 		http.Error(w, "there are POST /charges and POST /refunds", http.StatusNotFound)
 		return
 	case key == "" || len(key) > maxKey:
 		http.Error(w, "give an "+keyHeader+" of 1 to 255 bytes", http.StatusBadRequest)
 		return
-	case err != nil || charges && (json.Unmarshal(body, &c) != nil || c.Cents <= 0):
+	case err != nil || isCharge && (json.Unmarshal(body, &c) != nil || c.Cents <= 0):
 		http.Error(w, "a charge is JSON of up to 4 KiB, with order, card and positive cents", http.StatusBadRequest)
 		return
 	}
 
-	f := s.draw(c.Card)
+	f := s.pickFault(c.Card)
 	if f == refused {
 		http.Error(w, "try again later", http.StatusServiceUnavailable)
 		return
@@ -95,7 +95,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	status := http.StatusOK
-	if charges {
+	if isCharge {
 		status = s.charge(key, c)
 	} else {
 		s.refund(key)
@@ -112,16 +112,16 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(status)
 }
 
-func (s *Server) draw(card string) fault {
+func (s *Server) pickFault(card string) fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	f := unanswered
 	if card != Silent {
-		if s.chance.Float64() >= s.faulty {
+		if s.rng.Float64() >= s.faultRate {
 			return none
 		}
-		f = fault(s.chance.IntN(int(none)))
+		f = fault(s.rng.IntN(int(none)))
 	}
 
 	s.faults++
@@ -133,7 +133,7 @@ func (s *Server) charge(key string, c Charge) (status int) {
 	defer s.mu.Unlock()
 
 	switch _, charged := s.charges[key]; {
-	case s.void[key]:
+	case s.refundedKeys[key]:
 		return http.StatusConflict
 	case c.Card == Declined:
 		return http.StatusPaymentRequired
@@ -148,7 +148,7 @@ func (s *Server) refund(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.void[key] = true
+	s.refundedKeys[key] = true
 	if c, charged := s.charges[key]; charged {
 		c.Refunded = true
 		s.charges[key] = c

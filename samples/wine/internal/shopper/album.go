@@ -11,14 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
-// stage is how far a photograph has come. It is the first byte of its record.
+// stage is the upload status of a photograph. It is the first byte of the photograph's record.
 type stage byte
 
 const (
 	waiting  stage = 'w' // only this device has it
-	sent     stage = 's' // the shop has taken it, and the node has not heard of that yet
+	sent     stage = 's' // the shop has accepted it, but it has not appeared in the node's wine.Photos yet
 	listed   stage = 'l' // it is a copy of one that wine.Photos lists
-	rejected stage = 'r' // the shop does not take it; the record has the reason in place of the bytes
+	rejected stage = 'r' // the shop has rejected it; the record holds the reason instead of the bytes
 )
 
 type entry struct {
@@ -26,10 +26,10 @@ type entry struct {
 	data  []byte
 }
 
-// album keeps photographs on the device. They are no variables, because only a call of a grain can upload them.
+// album keeps photographs on the device. They are not variables, because only a grain call can upload them.
 type album struct {
 	store   store.Store
-	writing sync.Mutex // taken before mu
+	writeMu sync.Mutex // taken before mu
 
 	mu      sync.Mutex
 	entries map[wine.PhotoID]entry
@@ -55,17 +55,17 @@ func openAlbum(ctx context.Context, dir string) (*album, error) {
 	return a, nil
 }
 
-// all returns a copy of the entries. Nobody changes their bytes.
+// all returns a copy of the entries. Their bytes are shared, and must not be changed.
 func (a *album) all() map[wine.PhotoID]entry {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.entries)
 }
 
-// move replaces the entry of a photograph durably, unless that has left the stage from. Stage zero stands for no entry.
+// move durably replaces the entry of a photograph, but only if it is still in the stage from. Stage zero stands for no entry.
 func (a *album) move(ctx context.Context, id wine.PhotoID, from stage, to entry) error {
-	a.writing.Lock()
-	defer a.writing.Unlock()
+	a.writeMu.Lock()
+	defer a.writeMu.Unlock()
 
 	if a.all()[id].stage != from {
 		return nil

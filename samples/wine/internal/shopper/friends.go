@@ -19,7 +19,7 @@ type List struct {
 	Toasts int64
 }
 
-// followList shares the list that the customer has joined, and another when that changes.
+// followList shares the list that the customer has joined, and switches lists when the customer joins another one.
 func (s *Shopper) followList(ctx context.Context) {
 	joined := make(chan struct{}, 1)
 	s.running.Go(func() { watch(ctx, wine.Joined.At(s.node, s.user).Watch, joined) })
@@ -40,7 +40,7 @@ func (s *Shopper) followList(ctx context.Context) {
 	}
 }
 
-// share exchanges a list with friends, until leave is called. State shows it once that works offline.
+// share exchanges a list with friends, until leave is called. State shows the list as soon as sharing works offline.
 func (s *Shopper) share(ctx context.Context, list wine.ListID) (leave func()) {
 	if list == "" {
 		return func() {}
@@ -57,7 +57,7 @@ func (s *Shopper) share(ctx context.Context, list wine.ListID) (leave func()) {
 		defer close(shared)
 
 		for s.node.Share(ctx, wines, toasts) != nil {
-			if !pause(ctx) {
+			if !waitToRetry(ctx) {
 				return
 			}
 		}
@@ -75,7 +75,7 @@ func (s *Shopper) share(ctx context.Context, list wine.ListID) (leave func()) {
 	}
 }
 
-// sharedList returns nil if the device shares none.
+// sharedList returns the list that the device shares, or nil if there is none.
 func (s *Shopper) sharedList(ctx context.Context) *List {
 	id := s.list.Load()
 	if id == nil {
@@ -84,7 +84,7 @@ func (s *Shopper) sharedList(ctx context.Context) *List {
 
 	list := &List{ID: *id, Wines: slices.Sorted(elements(ctx, s.node, wine.Lists.At(s.node, *id)))}
 	if toasts := wine.Toasts.At(s.node, *id); holds(s.node, toasts) {
-		list.Toasts, _ = toasts.Value(ctx) // the page shows none then
+		list.Toasts, _ = toasts.Value(ctx) // after an error, the page shows no toasts
 	}
 
 	return list

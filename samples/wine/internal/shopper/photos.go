@@ -9,13 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
-// This file keeps the device's photographs in step with the shop. A new one waits in the album until the device is online.
-// runErrands then calls exchangePhotos, which uploads it, and downloads those of the customer's other devices. album.go
-// lists the stages of a photograph.
+// This file keeps the device's photographs in sync with the shop. A new one waits in the album until the device is online.
+// runSync then calls syncPhotos, which uploads it, and downloads those of the customer's other devices. album.go lists the stages
+// of a photograph.
 
 // AddPhoto returns when the photograph is on the device's disk. It is uploaded as soon as there is a connection.
 func (s *Shopper) AddPhoto(ctx context.Context, jpeg []byte) error {
-	defer signal(s.changed, s.errands)
+	defer signal(s.changed, s.syncNeeded)
 	return s.album.move(ctx, wine.PhotoIDOf(jpeg), 0, entry{waiting, slices.Clone(jpeg)})
 }
 
@@ -27,13 +27,13 @@ func (s *Shopper) JPEG(id wine.PhotoID) []byte {
 	return nil
 }
 
-// RemovePhoto removes a photograph. If the shop has it, that needs a connection: the error is an edge.ErrOffline without one.
+// RemovePhoto removes a photograph. If the shop has it, this needs a connection, and fails with an edge.ErrOffline without one.
 func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 	defer signal(s.changed)
 
-	at := s.album.all()[id].stage
-	if at == rejected || at == waiting && !s.arrived(ctx, id) {
-		return s.album.move(ctx, id, at, entry{})
+	current := s.album.all()[id].stage
+	if current == rejected || current == waiting && !s.shopHasPhoto(ctx, id) {
+		return s.album.move(ctx, id, current, entry{})
 	}
 
 	err := s.call(ctx, func(ctx context.Context, u wine.User) error { return u.RemovePhoto(ctx, id) })
@@ -41,8 +41,8 @@ func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 		return err
 	}
 
-	for _, at := range []stage{waiting, sent, listed} { // the upload's answer may move it on meanwhile
-		if err := s.album.move(ctx, id, at, entry{}); err != nil {
+	for _, current := range []stage{waiting, sent, listed} { // the upload's response may advance the stage in the meantime
+		if err := s.album.move(ctx, id, current, entry{}); err != nil {
 			return err
 		}
 	}
@@ -50,8 +50,9 @@ func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 	return nil
 }
 
-// arrived says whether the device has heard that the shop has a photograph. It may hear that before the upload is answered.
-func (s *Shopper) arrived(ctx context.Context, id wine.PhotoID) bool {
+// shopHasPhoto reports whether the device knows that the shop has a photograph. The device may learn this before the upload
+// returns.
+func (s *Shopper) shopHasPhoto(ctx context.Context, id wine.PhotoID) bool {
 	if verdicts := wine.Verdicts.At(s.node, s.user); holds(s.node, verdicts) {
 		if _, has, err := verdicts.Get(ctx, id); err == nil && has {
 			return true
@@ -61,8 +62,8 @@ func (s *Shopper) arrived(ctx context.Context, id wine.PhotoID) bool {
 	return slices.Contains(slices.Collect(elements(ctx, s.node, wine.Photos.At(s.node, s.user))), id)
 }
 
-// exchangePhotos uploads what waits, and makes the device's copies follow wine.Photos.
-func (s *Shopper) exchangePhotos(ctx context.Context) error {
+// syncPhotos uploads the waiting photographs, and brings the device's copies in line with wine.Photos.
+func (s *Shopper) syncPhotos(ctx context.Context) error {
 	defer signal(s.changed)
 
 	all, err := wine.Photos.At(s.node, s.user).All(ctx)
@@ -71,8 +72,8 @@ func (s *Shopper) exchangePhotos(ctx context.Context) error {
 	}
 
 	atShop := slices.Collect(all)
-	here := s.album.all()
-	for id, e := range here {
+	local := s.album.all()
+	for id, e := range local {
 		switch has := slices.Contains(atShop, id); {
 		case has && (e.stage == waiting || e.stage == sent):
 			err = errors.Join(err, s.album.move(ctx, id, e.stage, entry{listed, e.data}))
@@ -84,7 +85,7 @@ func (s *Shopper) exchangePhotos(ctx context.Context) error {
 	}
 
 	for _, id := range atShop {
-		if here[id].stage == 0 {
+		if local[id].stage == 0 {
 			err = errors.Join(err, s.download(ctx, id))
 		}
 	}
@@ -92,18 +93,18 @@ func (s *Shopper) exchangePhotos(ctx context.Context) error {
 	return err
 }
 
-// upload is repeated if its answer is lost. The shop names a photograph by its hash, and so keeps it once.
+// upload is retried if its response is lost. The shop identifies a photograph by its hash, so it stores it only once.
 func (s *Shopper) upload(ctx context.Context, id wine.PhotoID, jpeg []byte) error {
 	err := s.call(ctx, func(ctx context.Context, u wine.User) error {
-		_, err := u.Upload(ctx, jpeg) // the verdict comes by wine.Verdicts
+		_, err := u.Upload(ctx, jpeg) // the verdict arrives through wine.Verdicts
 		return err
 	})
 
-	_, noJPEG := errors.AsType[*wine.NotJPEG](err)
+	_, notJPEG := errors.AsType[*wine.NotJPEG](err)
 	switch {
 	case err == nil:
 		return s.album.move(ctx, id, waiting, entry{sent, jpeg})
-	case noJPEG || errors.Is(err, wine.ErrPhotoSize) || errors.Is(err, grains.ErrTooLarge) || errors.Is(err, grains.ErrDenied):
+	case notJPEG || errors.Is(err, wine.ErrPhotoSize) || errors.Is(err, grains.ErrTooLarge) || errors.Is(err, grains.ErrDenied):
 		return s.album.move(ctx, id, waiting, entry{rejected, []byte(err.Error())})
 	}
 

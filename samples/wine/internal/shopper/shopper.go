@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// callWithin bounds one try of a call.
-	callWithin = 15 * time.Second
-	// againAfter is the pause before something that has failed is tried again.
-	againAfter = time.Second
+	// callTimeout is the time limit for one attempt of a call.
+	callTimeout = 15 * time.Second
+	// retryDelay is the delay before a failed operation is retried.
+	retryDelay = time.Second
 )
 
 // A Shopper is one customer on one device. Any goroutine may call its methods.
@@ -28,12 +28,12 @@ type Shopper struct {
 	node  *edge.Node
 	album *album
 	log   edge.Logger                 // or nil
-	list  atomic.Pointer[wine.ListID] // that the node shares, or nil
+	list  atomic.Pointer[wine.ListID] // the list that the node shares, or nil
 
-	// Each has room for one: that there is something to do is enough.
-	changed, errands chan struct{}
-	end              context.CancelFunc
-	running          sync.WaitGroup
+	// Both channels have capacity one, because one pending signal is enough.
+	changed, syncNeeded chan struct{}
+	cancel              context.CancelFunc
+	running             sync.WaitGroup
 
 	mu       sync.Mutex
 	wallet   *wine.Wallet // as last read; nil before that
@@ -55,19 +55,19 @@ func Open(ctx context.Context, user wine.UserID, c edge.Config) (*Shopper, error
 		return nil, errors.Join(err, photos.store.Close())
 	}
 
-	s := &Shopper{user: user, node: n, album: photos, log: c.Logger, changed: make(chan struct{}, 1), errands: make(chan struct{}, 1)}
-	ctx, s.end = context.WithCancel(context.Background())
+	s := &Shopper{user: user, node: n, album: photos, log: c.Logger, changed: make(chan struct{}, 1), syncNeeded: make(chan struct{}, 1)}
+	ctx, s.cancel = context.WithCancel(context.Background())
 	s.running.Go(func() { s.followStatus(ctx) })
-	s.running.Go(func() { s.runErrands(ctx) })
+	s.running.Go(func() { s.runSync(ctx) })
 	s.running.Go(func() { s.followVariables(ctx) })
 	s.running.Go(func() { s.followList(ctx) })
 
 	return s, nil
 }
 
-// Close ends the shopper. What waits for the silos stays on the device.
+// Close stops the shopper. Changes that have not reached the silos stay on the device.
 func (s *Shopper) Close() error {
-	s.end()
+	s.cancel()
 	s.running.Wait()
 	return errors.Join(s.node.Close(), s.album.store.Close())
 }
@@ -84,10 +84,10 @@ func signal(all ...chan struct{}) {
 	}
 }
 
-// pause waits before another try. It returns false if ctx has ended.
-func pause(ctx context.Context) bool {
+// waitToRetry waits before another attempt. It returns false if ctx has ended.
+func waitToRetry(ctx context.Context) bool {
 	select {
-	case <-time.After(againAfter):
+	case <-time.After(retryDelay):
 		return true
 	case <-ctx.Done():
 		return false
@@ -98,22 +98,22 @@ func (s *Shopper) followStatus(ctx context.Context) {
 	online := false
 	for status := range s.node.Watch(ctx) {
 		if status.Online() && !online {
-			signal(s.errands)
+			signal(s.syncNeeded)
 		}
 		online = status.Online()
 		signal(s.changed)
 	}
 }
 
-// followVariables has the node hold all that it needs offline, and watches what State shows.
+// followVariables makes the node hold everything that it needs offline, and watches the variables that State shows.
 func (s *Shopper) followVariables(ctx context.Context) {
 	n := s.node
 	u := s.user
 	s.running.Go(func() { watch(ctx, wine.Favorites.At(n, u).Watch, s.changed) })
 	s.running.Go(func() { watch(ctx, wine.Recs.At(n, u).Watch, s.changed) })
 	s.running.Go(func() { watch(ctx, wine.Verdicts.At(n, u).Watch, s.changed) })
-	s.running.Go(func() { watch(ctx, wine.Orders.At(n, u).Watch, s.changed, s.errands) })
-	s.running.Go(func() { watch(ctx, wine.Photos.At(n, u).Watch, s.changed, s.errands) })
+	s.running.Go(func() { watch(ctx, wine.Orders.At(n, u).Watch, s.changed, s.syncNeeded) })
+	s.running.Go(func() { watch(ctx, wine.Photos.At(n, u).Watch, s.changed, s.syncNeeded) })
 
 	var all []edge.Holdable
 	for _, h := range wine.Visible(n, u) {
@@ -121,7 +121,7 @@ func (s *Shopper) followVariables(ctx context.Context) {
 	}
 
 	for n.Hold(ctx, all...) != nil {
-		if !pause(ctx) {
+		if !waitToRetry(ctx) {
 			return
 		}
 	}
@@ -134,26 +134,26 @@ func (s *Shopper) followVariables(ctx context.Context) {
 }
 
 // watch signals each change of a variable. A watch fails while the node does not hold the variable.
-func watch[C, E any](ctx context.Context, changes func(context.Context, *C) iter.Seq2[E, error], to ...chan struct{}) {
+func watch[C, E any](ctx context.Context, changes func(context.Context, *C) iter.Seq2[E, error], listeners ...chan struct{}) {
 	for {
 		for _, err := range changes(ctx, nil) {
 			if err != nil {
 				break
 			}
-			signal(to...)
+			signal(listeners...)
 		}
 
-		if !pause(ctx) {
+		if !waitToRetry(ctx) {
 			return
 		}
 	}
 }
 
-// runErrands does what needs a connection and no customer: it exchanges photographs, and reads the wallet.
-func (s *Shopper) runErrands(ctx context.Context) {
+// runSync does the background work that needs a connection: it syncs photographs, and reads the wallet.
+func (s *Shopper) runSync(ctx context.Context) {
 	for {
 		select {
-		case <-s.errands:
+		case <-s.syncNeeded:
 		case <-ctx.Done():
 			return
 		}
@@ -162,19 +162,19 @@ func (s *Shopper) runErrands(ctx context.Context) {
 			continue
 		}
 
-		err := errors.Join(s.readWallet(ctx), s.exchangePhotos(ctx))
-		if err != nil && pause(ctx) {
+		err := errors.Join(s.readWallet(ctx), s.syncPhotos(ctx))
+		if err != nil && waitToRetry(ctx) {
 			if s.log != nil {
 				s.log.Warn("a call has failed, and is made again", "error", err)
 			}
-			signal(s.errands)
+			signal(s.syncNeeded)
 		}
 	}
 }
 
-// call makes one call of the customer's account. Without a silo the error is an edge.ErrOffline.
+// call makes one call to the customer's User grain. If no silo is reachable, the error is an edge.ErrOffline.
 func (s *Shopper) call(ctx context.Context, f func(context.Context, wine.User) error) error {
-	ctx, cancel := context.WithTimeout(ctx, callWithin)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
 	session, err := s.node.Online(ctx)
@@ -209,8 +209,9 @@ func (s *Shopper) RemoveFavorite(ctx context.Context, id wine.WineID) error {
 	return wine.RemoveFavorite(ctx, s.node, s.user, id)
 }
 
-// Buy buys one bottle. Without a silo the error is an edge.ErrOffline, and nothing was bought. If the answer is lost,
-// Buy asks again until ctx ends, and buys no second bottle; the error is then a grains.ErrUnknown.
+// Buy buys one bottle. If no silo is reachable, the error is an edge.ErrOffline, and nothing was bought. If the response is lost,
+// Buy retries under the same transaction id, so it never buys a second bottle. If ctx ends first, the error is a
+// grains.ErrUnknown.
 func (s *Shopper) Buy(ctx context.Context, id wine.WineID) (order wine.Order, err error) {
 	buy := func(ctx context.Context, u wine.User) (err error) {
 		order, err = u.Purchase(ctx, id)
@@ -218,14 +219,14 @@ func (s *Shopper) Buy(ctx context.Context, id wine.WineID) (order wine.Order, er
 	}
 
 	err = s.call(ctx, buy)
-	block, unknown := txn.IDOf(err)
-	for lost := err; unknown; {
-		if !pause(ctx) {
-			return order, lost
+	txID, inDoubt := txn.IDOf(err)
+	for inDoubtErr := err; inDoubt; {
+		if !waitToRetry(ctx) {
+			return order, inDoubtErr
 		}
 
-		err = s.call(ctx, func(ctx context.Context, u wine.User) error { return buy(txn.Retry(ctx, block), u) })
-		unknown = errors.Is(err, grains.ErrUnknown) || errors.Is(err, grains.ErrNotExecuted) &&
+		err = s.call(ctx, func(ctx context.Context, u wine.User) error { return buy(txn.Retry(ctx, txID), u) })
+		inDoubt = errors.Is(err, grains.ErrUnknown) || errors.Is(err, grains.ErrNotExecuted) &&
 			!errors.Is(err, txn.ErrAborted) || ctx.Err() != nil && err != nil
 	}
 
@@ -235,8 +236,10 @@ func (s *Shopper) Buy(ctx context.Context, id wine.WineID) (order wine.Order, er
 // DismissRefused forgets the refused changes.
 func (s *Shopper) DismissRefused() { s.node.Dismiss(s.node.Refused()...) }
 
-// HandBack gives silos that have gone back in time the changes of this device that they have lost; see edge.Mismatch.Earlier.
+// HandBack resubmits the changes of this device that the silos have lost by returning to an earlier state; see
+// edge.Mismatch.Earlier.
 func (s *Shopper) HandBack(ctx context.Context) error { return s.node.HandBack(ctx) }
 
-// StartOver sets the device's copies aside. Call it if the silos are not those that it knew; see edge.Mismatch.
+// StartOver sets the device's copies aside. Call it if the silos are not the ones that the device synced with before; see
+// edge.Mismatch.
 func (s *Shopper) StartOver(ctx context.Context) error { return s.node.StartOver(ctx) }

@@ -75,7 +75,7 @@ func (s *shop) serve() {
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 }
 
-// restart opens the device's store anew, with a connection or without.
+// restart reopens the device's store, with or without a connection.
 func (s *shop) restart(online bool) {
 	if s.Shopper != nil {
 		require.NoError(s.t, s.Close())

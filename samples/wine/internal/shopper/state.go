@@ -14,12 +14,12 @@ import (
 // State is all that a page shows.
 type State struct {
 	edge.Status
-	// Complete says that the device has all that it needs to work offline. Before that, lists may be missing.
+	// Complete reports whether the device has everything that it needs to work offline. Before that, lists may be missing.
 	Complete        bool
 	Favorites, Recs []wine.WineID // sorted
 	Photos          []Photo       // sorted by id
 	Orders          []wine.Order  // newest first
-	// Wallet is as it was last read, or nil. It is transactional, so the device keeps no copy over a restart.
+	// Wallet is as it was last read, or nil. It is transactional, so the device keeps no copy across a restart.
 	Wallet   *wine.Wallet
 	Refusals []Refusal
 	List     *List    // nil if the customer shares none
@@ -29,9 +29,9 @@ type State struct {
 // Photo is a photograph of the customer.
 type Photo struct {
 	ID       wine.PhotoID
-	Here     bool          // Shopper.JPEG has it
-	Waiting  bool          // for its upload
-	Rejected string        // why the shop does not take it
+	Here     bool          // whether Shopper.JPEG can return it
+	Waiting  bool          // whether it is waiting to be uploaded
+	Rejected string        // why the shop has rejected it
 	Verdict  *wine.Verdict // nil until there is one
 }
 
@@ -102,10 +102,11 @@ func (s *Shopper) photos(ctx context.Context) (all []Photo) {
 	return all
 }
 
-// holds says whether a variable can be read at once. Reading any other waits for a silo.
+// holds reports whether the node holds a variable, so that it can be read immediately. Reading any other variable waits for a
+// silo.
 func holds(n *edge.Node, h edge.Holdable) bool { return slices.Contains(n.Held(), h.ID()) }
 
-// elements returns those of a set, or none if the node does not hold it.
+// elements returns the elements of a set, or none if the node does not hold it.
 func elements[E any](ctx context.Context, n *edge.Node, set interface {
 	edge.Holdable
 	All(context.Context) (iter.Seq[E], error)

@@ -1,5 +1,5 @@
-// Package site makes and serves the files of the wine shop's page: the HTML, style and scripts of the directory static,
-// the programs cmd/page and cmd/codes, and the catalogue. It also has the page's login.
+// Package site builds and serves the files of the wine shop's page: the HTML, style and scripts of the directory static, the
+// programs cmd/page and cmd/codes, and the catalogue. It also has the page's login.
 package site
 
 import (
@@ -38,7 +38,8 @@ type Wine struct {
 	Price   wine.Money  `json:"price"`
 }
 
-// Build compiles the page's programs into dir, and calls Write. It runs the go command, which must be within this module.
+// Build compiles the page's programs into dir, and calls Write. It runs the go command, so the working directory must be within
+// this module.
 func Build(ctx context.Context, dir string, wines []Wine) error {
 	if err := wasm.Build(ctx, codes, dir); err != nil {
 		return err
@@ -62,7 +63,7 @@ func Write(dir string, wines []Wine) error {
 	}
 
 	files := map[string][]byte{"catalogue.json": catalogue}
-	embedded, _ := static.ReadDir("static") // it is embedded
+	embedded, _ := static.ReadDir("static") // reading embedded files cannot fail
 	for _, f := range embedded {
 		files[f.Name()], _ = static.ReadFile("static/" + f.Name())
 	}
@@ -121,10 +122,10 @@ func Handler(dir string, edges http.Handler) http.Handler {
 	return mux
 }
 
-// customerID is the pattern of the login form, too.
+// customerID matches valid customer ids. The login form uses the same pattern.
 var customerID = regexp.MustCompile(`^[A-Za-z0-9]{1,32}$`)
 
-// Who is a login for demonstrations only: it believes the cookie that the page's form sets. A real shop checks a session here.
+// Who is a login for demonstrations only: it trusts the cookie that the page's form sets. A real shop checks a session here.
 func Who(r *http.Request) (customer string, err error) {
 	cookie, err := r.Cookie("wine-customer")
 	if err != nil || !customerID.MatchString(cookie.Value) {

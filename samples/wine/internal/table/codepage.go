@@ -10,23 +10,23 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 )
 
-// This file guesses the code page of a file that is not Unicode, for decode. It decodes the cells with accents in each
-// candidate, and counts the characters that are implausible where they stand. The page with the lowest share wins. If none
-// fits well, or a page other than Windows-1252 wins only narrowly, there is no answer.
+// This file guesses the code page of a file that is not Unicode, for decode. It decodes the cells with accents with each
+// candidate, and counts the characters that are implausible in their context. The page with the lowest share wins. If none fits
+// well, or a page other than Windows-1252 wins only narrowly, it makes no guess.
 
-// A page is an encoding from the time before Unicode.
-type page struct {
+// A codePage is a legacy encoding that predates Unicode.
+type codePage struct {
 	encoding.Encoding
 	name string
-	// cost is how much better the page must fit than the first, and foreign has letters that are rare in the languages
-	// that it is for.
+	// cost is a penalty: how much better this page must fit than the first one. foreign holds letters that are rare in the page's
+	// languages.
 	cost    float64
 	foreign string
 }
 
-// latin has the pages that spreadsheets save Latin letters in: CSV, CSV (Macintosh) and CSV (MS-DOS), in the west and
-// the middle of Europe, and in Turkey.
-var latin = []page{
+// latinPages lists the code pages in which spreadsheets save Latin letters: CSV, CSV (Macintosh) and CSV (MS-DOS), for Western
+// and Central Europe, and for Turkey.
+var latinPages = []codePage{
 	{charmap.Windows1252, "Windows-1252", 0, "šžŠŽþðÞÐýÝ"},
 	{charmap.Windows1250, "Windows-1250", .01, "ŕĺŔĹçÇ"},
 	{charmap.Windows1254, "Windows-1254", .02, "šžŠŽ"},
@@ -35,35 +35,35 @@ var latin = []page{
 	{charmap.CodePage852, "IBM 852", .1, "ŕĺŔĹçÇ"},
 }
 
-// unix has the pages of old Unix systems, which are those of Windows but for a few letters.
-var unix = map[encoding.Encoding]page{
+// unixPages maps Windows code pages to their counterparts on old Unix systems, which differ in only a few letters.
+var unixPages = map[encoding.Encoding]codePage{
 	charmap.Windows1252: {Encoding: charmap.ISO8859_15, name: "ISO 8859-15"},
 	charmap.Windows1250: {Encoding: charmap.ISO8859_2, name: "ISO 8859-2"},
 }
 
-// findPage returns the page in which words, all with bytes outside of ASCII, are words. The detector is good at
-// scripts, and takes nearly all Latin letters for Windows-1252. So those are judged here: read in the wrong page,
-// Château is Ch‰teau, Chƒteau or Châteŕu, which no language spells like that.
-func findPage(words string) (page, bool) {
+// findPage returns the code page in which words, which all contain non-ASCII bytes, decode to plausible words. Package chardet is
+// good at telling scripts apart, but reports nearly all Latin text as Windows-1252. So Latin text is scored here: in the wrong
+// page, Château becomes Ch‰teau, Chƒteau or Châteŕu, which is implausible in any language.
+func findPage(words string) (codePage, bool) {
 	found := chardet.Detect([]byte(words))
 	if enc, err := htmlindex.Get(found.Charset); err == nil && found.Confidence > .5 {
 		text, _ := enc.NewDecoder().String(words)
-		odd, all := oddities(text, "")
+		implausible, total := countImplausible(text, "")
 		if letters := count(text, func(r rune) bool {
 			return unicode.IsLetter(r) && !unicode.Is(unicode.Latin, r)
-		}); letters >= 6 && 2*letters > all && 20*odd <= all {
-			return page{Encoding: enc, name: found.Charset}, true
+		}); letters >= 6 && 2*letters > total && 20*implausible <= total {
+			return codePage{Encoding: enc, name: found.Charset}, true
 		}
 	}
 
-	texts := make([]string, len(latin))
-	costs := make([]float64, len(latin))
+	texts := make([]string, len(latinPages))
+	costs := make([]float64, len(latinPages))
 	best, letters := 0, 0
-	for i, p := range latin {
+	for i, p := range latinPages {
 		texts[i], _ = p.NewDecoder().String(words)
-		odd, all := oddities(texts[i], p.foreign)
-		costs[i] = float64(odd)/float64(max(all, 1)) + p.cost
-		letters = all
+		implausible, total := countImplausible(texts[i], p.foreign)
+		costs[i] = float64(implausible)/float64(max(total, 1)) + p.cost
+		letters = total
 
 		if costs[i] < costs[best] {
 			best = i
@@ -71,25 +71,25 @@ func findPage(words string) (page, bool) {
 	}
 
 	if costs[best] > .25 {
-		return page{}, false
+		return codePage{}, false
 	}
 
-	for i := range latin {
-		clear := letters >= 3 && costs[i] >= 1.5*costs[best]+.05
-		if best > 0 && texts[i] != texts[best] && !clear {
-			return page{}, false
+	for i := range latinPages {
+		isClearWin := letters >= 3 && costs[i] >= 1.5*costs[best]+.05
+		if best > 0 && texts[i] != texts[best] && !isClearWin {
+			return codePage{}, false
 		}
 	}
 
-	if old, ok := unix[latin[best].Encoding]; ok {
-		text, _ := old.NewDecoder().String(words)
-		odd, _ := oddities(texts[best], "")
-		if less, _ := oddities(text, ""); less < odd {
-			return old, true
+	if unixPage, ok := unixPages[latinPages[best].Encoding]; ok {
+		text, _ := unixPage.NewDecoder().String(words)
+		implausible, _ := countImplausible(texts[best], "")
+		if unixImplausible, _ := countImplausible(text, ""); unixImplausible < implausible {
+			return unixPage, true
 		}
 	}
 
-	return latin[best], true
+	return latinPages[best], true
 }
 
 func count(text string, is func(rune) bool) (n int) {
@@ -102,29 +102,30 @@ func count(text string, is func(rune) bool) (n int) {
 	return n
 }
 
-// oddities counts the characters outside of ASCII, and those of them that words hardly have in their place.
-func oddities(text, foreign string) (odd, all int) {
-	before, here := ' ', ' '
+// countImplausible returns the number of non-ASCII characters that are implausible in their context, and the total number of
+// non-ASCII characters.
+func countImplausible(text, foreign string) (implausible, total int) {
+	before, current := ' ', ' '
 	for _, after := range text + "\n" {
-		if here >= 0x80 {
-			all++
-			if isOdd(before, here, after, foreign) {
-				odd++
+		if current >= 0x80 {
+			total++
+			if isImplausible(before, current, after, foreign) {
+				implausible++
 			}
 		}
 
-		before = here
-		here = after
+		before = current
+		current = after
 	}
 
-	return odd, all
+	return implausible, total
 }
 
-func isOdd(before, r, after rune, foreign string) bool {
-	inner := unicode.IsLetter(before)
-	more := unicode.IsLetter(after)
+func isImplausible(before, r, after rune, foreign string) bool {
+	letterBefore := unicode.IsLetter(before)
+	letterAfter := unicode.IsLetter(after)
 	switch {
-	case unreadable(r):
+	case isUnreadable(r):
 		return true
 	case r >= 0x3000: // Chinese and the like may stand beside Latin letters, but not inside of a word
 		return unicode.Is(unicode.Latin, before) && unicode.Is(unicode.Latin, after)
@@ -137,23 +138,23 @@ func isOdd(before, r, after rune, foreign string) bool {
 		case '’':
 			return before == 'i' || before == 'u' // Garc’a was García on a Mac
 		case '‘', '“', '«', '„':
-			return inner
+			return letterBefore
 		case '”', '»', '…', '™', '®', '°', '´':
-			return more
+			return letterAfter
 		}
 
-		return inner || more
+		return letterBefore || letterAfter
 	case unicode.In(r, unicode.Cyrillic, unicode.Greek, unicode.Hebrew, unicode.Arabic):
 		return unicode.Is(unicode.Latin, before) || unicode.Is(unicode.Latin, after)
-	case !unicode.Is(unicode.Latin, r): // such as ˆ, which Unicode takes for a letter
+	case !unicode.Is(unicode.Latin, r): // such as ˆ, which Unicode classifies as a letter
 		return true
-	case unicode.IsUpper(r) && unicode.IsLower(before), inner && more && before >= 0x80 && after >= 0x80, strings.ContainsRune(foreign, r):
+	case unicode.IsUpper(r) && unicode.IsLower(before), letterBefore && letterAfter && before >= 0x80 && after >= 0x80, strings.ContainsRune(foreign, r):
 		return true
 	}
 
 	switch r {
 	case 'ª', 'º':
-		return more
+		return letterAfter
 	case 'ƒ', 'ÿ', 'Ÿ', 'ħ':
 		return true
 	case 'œ', 'Œ': // cœur, œil
@@ -161,26 +162,26 @@ func isOdd(before, r, after rune, foreign string) bool {
 	case 'õ': // Camões
 		return after != 'e'
 	case 'ã': // Dão, Magalhães
-		return more && !strings.ContainsRune("oes", after)
+		return letterAfter && !strings.ContainsRune("oes", after)
 	case 'ă': // the same, read as Romanian
 		return after == 'o' || after == 'e'
-	case 'ì', 'ù': // Niccolò and the like end with them
-		return more
+	case 'ì', 'ù': // these usually end a word
+		return letterAfter
 	case 'ń': // España, read as Polish
-		return vowel(after)
+		return isVowel(after)
 	case 'č', 'ć': // Crème, read as Czech
-		return inner && !vowel(before) && more && !vowel(after)
+		return letterBefore && !isVowel(before) && letterAfter && !isVowel(after)
 	case 'è', 'È':
-		return !inner || before == 'a' || before == 'e'
+		return !letterBefore || before == 'a' || before == 'e'
 	case 'ï': // Moïse
-		return !vowel(before)
+		return !isVowel(before)
 	case 'ď':
-		return vowel(before) && !vowel(after)
+		return isVowel(before) && !isVowel(after)
 	}
 
 	return false
 }
 
-func vowel(r rune) bool {
+func isVowel(r rune) bool {
 	return strings.ContainsRune("aeiouyáéíóúýàèìòùâêîôûäëïöüãõåæøąęěăőűů", unicode.ToLower(r))
 }

@@ -7,13 +7,13 @@
 //		…
 //	}
 //
-// The file is NAME.csv or NAME.csv.gz, in any usual encoding, with any line ends, and with commas, semicolons, tabs or
-// bars between the columns. Names of columns may differ in case, spaces and punctuation, and their order does not
-// matter. Lines above the header, blank rows and a row of totals at the end are passed over. How numbers and dates are
-// written is decided for a column as a whole.
+// The file is NAME.csv or NAME.csv.gz, in any usual encoding, with any line endings, and with commas, semicolons, tabs or
+// vertical bars between the columns. Names of columns may differ in case, spaces and punctuation, and their order does not
+// matter. Lines above the header, blank rows and a row of totals at the end are skipped. How numbers and dates are written is
+// decided for a column as a whole.
 //
-// What can be read in two ways is refused, with an [Error] that says where it is and what to do.
+// Ambiguous input is rejected with an [Error] that says where the problem is and what to do.
 //
-// [Open] reads and unpacks the file (file.go), decodes it (encoding.go, codepage.go), and finds the header (table.go).
+// [Open] reads and decompresses the file (file.go), decodes it (encoding.go, codepage.go), and finds the header (table.go).
 // value.go reads the cells.
 package table

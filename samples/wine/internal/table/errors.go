@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// What an [Error] wraps.
+// Errors that an [Error] wraps.
 var (
 	ErrTorn          = errors.New("the file is cut short")
 	ErrColumns       = errors.New("wrong number of columns")
@@ -24,13 +24,13 @@ var (
 
 const fetchAgain = "fetch or export the file again"
 
-// An Error says what is wrong in a file, and what to do.
+// An Error describes what is wrong in a file, and what to do.
 type Error struct {
 	File   string
 	Line   int    // from 1; 0 when it is about the whole file
 	Column string // as the header names it; may be empty
 	What   string // the text in question; may be empty
-	Err    error  // one of the Err… above, or of the caller
+	Err    error  // one of the Err… variables above, or an error of the caller
 	Next   string // what to do; may be empty
 }
 
@@ -56,7 +56,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// A GzipError says that a compressed file is damaged: no gzip at all, cut short, or with a wrong checksum.
+// A GzipError reports that a compressed file is damaged: it is not in gzip format, is truncated, or has a wrong checksum.
 type GzipError struct {
 	File string
 	Err  error
@@ -71,14 +71,14 @@ func (e *GzipError) Unwrap() error { return e.Err }
 // maxShown is how much of a cell an error quotes.
 const maxShown = 40
 
-func quoted(text string) string { return fmt.Sprintf("%q", shown(text, maxShown)) }
+func quoted(text string) string { return fmt.Sprintf("%q", truncate(text, maxShown)) }
 
-// shown is the beginning of a text.
-func shown(text string, most int) string {
+// truncate shortens text to maxRunes characters, and adds an ellipsis if it was longer.
+func truncate(text string, maxRunes int) string {
 	n := 0
 	for i := range text {
 		n++
-		if n > most {
+		if n > maxRunes {
 			return text[:i] + "…"
 		}
 	}
@@ -92,7 +92,7 @@ func (r Row) fault(err error, what, next string) *Error {
 
 // Fault returns an [Error] about the cell of that column.
 func (r Row) Fault(column string, err error, next string) error {
-	if r.last && errors.Is(err, ErrValue) {
+	if r.unterminated && errors.Is(err, ErrValue) {
 		next += "; or " + fetchAgain + ", which ends here without a line break"
 	}
 	return &Error{File: r.t.file, Line: r.Line, Column: column, What: quoted(r.cell(column)), Err: err, Next: next}

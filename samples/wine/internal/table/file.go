@@ -16,14 +16,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/charset"
 )
 
-// Max is how many bytes a table may have, after decompression: a small gzip file can unfold to anything.
+// Max is the maximum size of a table in bytes, after decompression. A small gzip file can expand to any size.
 const Max = 256 << 20
 
 // Open reads the table NAME.csv or NAME.csv.gz of a directory. If both are there, they must hold the same
 // bytes. The header must have the columns that are needed.
 // Errors: [*Error], [*GzipError], and [*fs.PathError], which wraps [fs.ErrNotExist] if there is neither.
 //
-// Time and memory grow with the size of the file, unpacked.
+// Time and memory grow with the uncompressed size of the file.
 func Open(dir, name string, need ...string) (*Table, error) {
 	files, err := find(dir, name)
 	if err != nil {
@@ -31,30 +31,30 @@ func Open(dir, name string, need ...string) (*Table, error) {
 	}
 
 	file := files[0]
-	saved, err := read(file)
+	raw, err := read(file)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, other := range files[1:] {
-		again, err := read(other)
+		otherRaw, err := read(other)
 		if err != nil {
 			return nil, err
 		}
-		if again != saved {
+		if otherRaw != raw {
 			return nil, &Error{File: file, What: "beside " + filepath.Base(other), Err: ErrTwoFiles, Next: "remove the one that is out of date"}
 		}
 	}
 
-	text, unclear, err := decode(file, saved)
+	text, encodingHint, err := decode(file, raw)
 	if err != nil {
 		return nil, err
 	}
 
-	return parse(file, charset.Newlines(text), unclear, need)
+	return parse(file, charset.Newlines(text), encodingHint, need)
 }
 
-// find lists the files of that name, in whatever case it is written.
+// find lists the files with that name, ignoring case.
 func find(dir, name string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -76,7 +76,7 @@ func find(dir, name string) ([]string, error) {
 	return files, nil
 }
 
-// read returns the bytes of a file, unpacked.
+// read returns the contents of a file, decompressed.
 func read(file string) (string, error) {
 	tooLong := &Error{File: file, Err: ErrTooLong, Next: fmt.Sprintf("keep it under %d MiB", Max>>20)}
 	f, err := os.Open(file)

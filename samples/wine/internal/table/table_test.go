@@ -103,7 +103,7 @@ func dates(layout string) string {
 	})
 }
 
-func page(p *charmap.Charmap) string {
+func codePage(p *charmap.Charmap) string {
 	text, err := p.NewEncoder().String(clean)
 	if err != nil {
 		panic(err)
@@ -122,11 +122,11 @@ func TestVariants(t *testing.T) {
 		"UTF-16LE with a mark": charset.Encoding{UTF16: binary.LittleEndian, Mark: true}.Encode(clean),
 		"UTF-16BE":             charset.Encoding{UTF16: binary.BigEndian}.Encode(clean),
 		"UTF-16BE with a mark": charset.Encoding{UTF16: binary.BigEndian, Mark: true}.Encode(clean),
-		"Windows-1252":         page(charmap.Windows1252),
-		"ISO 8859-1":           page(charmap.ISO8859_1),
-		"ISO 8859-15":          page(charmap.ISO8859_15),
-		"Macintosh":            page(charmap.Macintosh),
-		"MS-DOS":               page(charmap.CodePage850),
+		"Windows-1252":         codePage(charmap.Windows1252),
+		"ISO 8859-1":           codePage(charmap.ISO8859_1),
+		"ISO 8859-15":          codePage(charmap.ISO8859_15),
+		"Macintosh":            codePage(charmap.Macintosh),
+		"MS-DOS":               codePage(charmap.CodePage850),
 		"letters and accents":  norm.NFD.String(clean),
 
 		"Windows line ends": strings.ReplaceAll(clean, "\n", "\r\n"),
@@ -221,7 +221,7 @@ func TestWhatIsNotClear(t *testing.T) {
 			table.ErrByte,
 		},
 		"a stray byte in a page": {
-			strings.Replace(page(charmap.Windows1252), "Moscatel", "Mosc\x81tel", 1),
+			strings.Replace(codePage(charmap.Windows1252), "Moscatel", "Mosc\x81tel", 1),
 			`:4: WineName "Mosc�tel São João": a byte that cannot be read: the encoding is Windows-1252, which has no such byte`,
 			table.ErrByte,
 		},
@@ -339,7 +339,7 @@ func TestTooLong(t *testing.T) {
 func FuzzOpen(f *testing.F) {
 	f.Add([]byte(clean))
 	f.Add([]byte(separated(";")))
-	f.Add([]byte(page(charmap.Windows1252)))
+	f.Add([]byte(codePage(charmap.Windows1252)))
 	f.Add([]byte("sep=;\nTotal\n" + clean + "Total,,,,,\n"))
 
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -15,30 +15,30 @@ import (
 
 // cell returns what the row has in that column, or "" if the table has no such column.
 func (r Row) cell(column string) string {
-	i, known := r.t.at[column]
+	i, known := r.t.columnIndex[column]
 	if !known {
-		i, _ = place(r.t.header, column)
-		r.t.at[column] = i
+		i, _ = findColumn(r.t.header, column)
+		r.t.columnIndex[column] = i
 	}
 
 	if i < 0 {
 		return ""
 	}
 
-	return strings.TrimFunc(r.cells[i], blank)
+	return strings.TrimFunc(r.cells[i], isBlank)
 }
 
-// Text returns the cell without spaces around it. Accents are part of their letters, and spaces are plain ones,
-// however they were typed.
+// Text returns the cell without surrounding spaces. It composes accented letters (NFC), and replaces non-breaking spaces with
+// plain ones.
 func (r Row) Text(column string) string {
 	text := r.cell(column)
-	if ascii(text) {
+	if isASCII(text) {
 		return text
 	}
 	return norm.NFC.String(strings.ReplaceAll(text, "\u00a0", " "))
 }
 
-func ascii(text string) bool {
+func isASCII(text string) bool {
 	for i := range len(text) {
 		if text[i] >= 0x80 {
 			return false
@@ -48,8 +48,8 @@ func ascii(text string) bool {
 	return true
 }
 
-// Key returns the cell of a column of ids. Some programs take ids for numbers and write 7 as 7.0. If all ids of the column
-// are like that, they are returned without the .0.
+// Key returns the cell of a column of ids. Some programs treat ids as numbers and write 7 as 7.0. If all ids of the column are
+// like that, they are returned without the .0.
 func (r Row) Key(column string) string {
 	key := r.Text(column)
 	if whole, ok := strings.CutSuffix(key, ".0"); ok && r.t.keysAreFloats(column) {
@@ -59,7 +59,7 @@ func (r Row) Key(column string) string {
 }
 
 func (t *Table) keysAreFloats(column string) bool {
-	all, known := t.floats[column]
+	all, known := t.floatKeys[column]
 	if known {
 		return all
 	}
@@ -67,7 +67,7 @@ func (t *Table) keysAreFloats(column string) bool {
 	all = true
 	for row, err := range t.Rows() {
 		if err != nil {
-			break // the caller comes to it
+			break // the caller gets this error when it reaches the row
 		}
 
 		if key := row.cell(column); key != "" {
@@ -80,19 +80,19 @@ func (t *Table) keysAreFloats(column string) bool {
 		}
 	}
 
-	t.floats[column] = all
+	t.floatKeys[column] = all
 	return all
 }
 
-// Number returns the cell as a number. It may have a decimal comma, and marks between thousands. Errors: [*Error],
-// which wraps [ErrValue] for an empty cell too, and [ErrAmbiguous].
+// Number returns the cell as a number. It may have a decimal comma, and thousands separators. Errors: [*Error], which wraps
+// [ErrValue] for an empty cell too, and [ErrAmbiguous].
 func (r Row) Number(column string) (float64, error) {
-	n, err := settle(r.t, column, r.t.numbers, numbers)
+	n, err := detectNotation(r.t, column, r.t.numbers, numberNotations)
 	if err != nil {
 		return 0, err
 	}
 
-	v, ok := n.read(r.cell(column))
+	v, ok := n.parse(r.cell(column))
 	if !ok {
 		return 0, r.Fault(column, ErrValue, "write a number, such as 4.5")
 	}
@@ -100,16 +100,16 @@ func (r Row) Number(column string) (float64, error) {
 	return v, nil
 }
 
-// Time returns the cell as a date in UTC, with the time of day if it has one. All cells of the column must be written
-// alike. Errors: as of [Row.Number].
+// Time returns the cell as a date in UTC, with the time of day if it has one. All cells of the column must be in the same format.
+// Errors: the same as for [Row.Number].
 func (r Row) Time(column string) (time.Time, error) {
-	n, err := settle(r.t, column, r.t.times, times)
+	n, err := detectNotation(r.t, column, r.t.times, timeNotations)
 	if err != nil {
 		return time.Time{}, err
 	}
 
 	cell := r.cell(column)
-	v, ok := n.read(cell)
+	v, ok := n.parse(cell)
 	if ok {
 		return v, nil
 	}
@@ -117,8 +117,8 @@ func (r Row) Time(column string) (time.Time, error) {
 	next := "write a date like 2021-03-31, or 2021-03-31 17:45:00"
 	if days, err := strconv.ParseFloat(cell, 64); err == nil && days > 10_000 && days < 100_000 {
 		next = "a spreadsheet wrote its own number of the day: format the column as a date, and save the file again"
-	} else if n.like != "" {
-		next = "write it like the first of the column, " + n.like
+	} else if n.example != "" {
+		next = "write it like the first of the column, " + n.example
 	}
 
 	return time.Time{}, r.Fault(column, ErrValue, next)
@@ -126,18 +126,19 @@ func (r Row) Time(column string) (time.Time, error) {
 
 // A notation is a way to write values.
 type notation[T comparable] struct {
-	read func(string) (T, bool)
-	show func(T) string // in the way that is never ambiguous
-	like string         // the first value of the column
+	parse   func(string) (T, bool)
+	format  func(T) string // formats a value unambiguously
+	example string         // the first value of the column
 }
 
-// settle finds the notation of a column: the one of all that fits its values. If several do, they must say the same.
-func settle[T comparable](t *Table, column string, known map[string]notation[T], all []notation[T]) (notation[T], error) {
-	if n, ok := known[column]; ok {
+// detectNotation finds the notation in all that fits every value of a column. If several fit, they must parse each value to the
+// same result.
+func detectNotation[T comparable](t *Table, column string, cache map[string]notation[T], all []notation[T]) (notation[T], error) {
+	if n, ok := cache[column]; ok {
 		return n, nil
 	}
 
-	like := ""
+	example := ""
 	for row, err := range t.Rows() {
 		cell := row.cellOr(column, err)
 		if cell == "" {
@@ -146,19 +147,19 @@ func settle[T comparable](t *Table, column string, known map[string]notation[T],
 
 		var fit []notation[T]
 		for _, n := range all {
-			if _, ok := n.read(cell); ok {
+			if _, ok := n.parse(cell); ok {
 				fit = append(fit, n)
 			}
 		}
 
 		if len(fit) == 0 {
-			all = all[:1] // the caller comes to this row, and refuses it
+			all = all[:1] // the caller rejects this row when it reaches it
 			break
 		}
 
 		all = fit
-		if like == "" {
-			like = cell
+		if example == "" {
+			example = cell
 		}
 
 		if len(all) == 1 {
@@ -169,23 +170,23 @@ func settle[T comparable](t *Table, column string, known map[string]notation[T],
 	if len(all) > 1 {
 		for row, err := range t.Rows() {
 			cell := row.cellOr(column, err)
-			first, _ := all[0].read(cell)
+			first, _ := all[0].parse(cell)
 			for _, n := range all[1:] {
-				if v, _ := n.read(cell); v != first {
-					return n, row.Fault(column, ErrAmbiguous, fmt.Sprintf("write %s or %s", n.show(first), n.show(v)))
+				if v, _ := n.parse(cell); v != first {
+					return n, row.Fault(column, ErrAmbiguous, fmt.Sprintf("write %s or %s", n.format(first), n.format(v)))
 				}
 			}
 		}
 	}
 
 	n := all[0]
-	n.like = like
-	known[column] = n
+	n.example = example
+	cache[column] = n
 
 	return n, nil
 }
 
-// cellOr returns the cell, or "" for a row that could not be read: the caller comes to it.
+// cellOr returns the cell, or "" for a row that could not be read. The caller gets that error when it reaches the row.
 func (r Row) cellOr(column string, err error) string {
 	if err != nil {
 		return ""
@@ -193,27 +194,27 @@ func (r Row) cellOr(column string, err error) string {
 	return r.cell(column)
 }
 
-var numbers = []notation[float64]{
-	{read: func(s string) (float64, bool) { return number(s, ".", ",") }, show: showNumber},
-	{read: func(s string) (float64, bool) { return number(s, ",", ".") }, show: showNumber},
+var numberNotations = []notation[float64]{
+	{parse: func(s string) (float64, bool) { return parseNumber(s, ".", ",") }, format: showNumber},
+	{parse: func(s string) (float64, bool) { return parseNumber(s, ",", ".") }, format: showNumber},
 }
 
 func showNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
-// number reads a number with that decimal mark. Thousands may be set apart by the other mark, spaces or apostrophes.
-func number(s, mark, other string) (float64, bool) {
-	if !ascii(s) {
+// parseNumber parses a number with the given decimal mark. Thousands may be separated by the other mark, spaces or apostrophes.
+func parseNumber(s, mark, other string) (float64, bool) {
+	if !isASCII(s) {
 		s = width.Narrow.String(s)
 	}
 
 	whole, fraction, _ := strings.Cut(s, mark)
 	digits := whole
-	for _, apart := range []string{other, " ", "\u00a0", "\u202f", "'", "’"} {
-		if !strings.Contains(whole, apart) {
+	for _, separator := range []string{other, " ", "\u00a0", "\u202f", "'", "’"} {
+		if !strings.Contains(whole, separator) {
 			continue
 		}
 
-		groups := strings.Split(whole, apart)
+		groups := strings.Split(whole, separator)
 		if n := len(strings.TrimLeft(groups[0], "+-")); n == 0 || n > 3 {
 			return 0, false
 		}
@@ -240,14 +241,14 @@ func number(s, mark, other string) (float64, bool) {
 	return v, err == nil
 }
 
-// times are the usual ways to write a date and, after it, a time of day.
-var times = func() (all []notation[time.Time]) {
+// timeNotations are the usual ways to write a date and, after it, a time of day.
+var timeNotations = func() (all []notation[time.Time]) {
 	for _, date := range []string{
 		"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "2/1/2006", "1/2/2006", "2-1-2006", "1-2-2006",
 		"2 Jan 2006", "2-Jan-2006", "Jan 2, 2006", "2 January 2006", "January 2, 2006",
 	} {
 		for _, clock := range []string{"", " 15:04:05", " 15:04", " 15:04:05Z07:00", " 3:04:05 PM", " 3:04 PM"} {
-			all = append(all, notation[time.Time]{read: timeReader(date + clock), show: showTime})
+			all = append(all, notation[time.Time]{parse: timeReader(date + clock), format: showTime})
 		}
 	}
 

@@ -19,11 +19,9 @@
 //
 //	x ← (1−ω)·x + ω·(f − μ·P·x)
 //
-// each of which mixes the restart at the favourites with what comes back over
-// the edges; the scores are S·x. The sign is what makes it differ from the
-// usual walk: mass that comes back from a crowd of mutually similar favourites
-// is taken off, so that ten bottles of one style do not count as ten
-// independent opinions. In the limit x solves (I + μP)x = f, which is kernel
+// each of which mixes the restart at the favourites with the mass that flows back over the edges; the scores are S·x. The sign is
+// what makes it differ from the usual walk: mass that comes back from a group of mutually similar favourites is subtracted, so
+// that ten bottles of one style do not count as ten independent opinions. In the limit x solves (I + μP)x = f, which is kernel
 // ridge regression with the kernel P; the steps are Richardson's iteration for it.
 //
 // # Determinism

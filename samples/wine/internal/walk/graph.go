@@ -9,8 +9,7 @@ import (
 	"sync"
 )
 
-// A Pair says that Count users like both A and B. The order of A and B carries
-// no meaning.
+// A Pair records that Count users like both A and B. The order of A and B carries no meaning.
 type Pair struct {
 	A, B  string
 	Count int64
@@ -27,10 +26,10 @@ type Graph struct {
 	// whom nothing is known.
 	byLikes []int32
 
-	// The neighbours of wine w are near[row[w]:row[w+1]], ascending.
-	row  []int32
-	near []neighbour
-	norm float64 // the largest row sum of weights; 0 without edges
+	// The neighbours of wine w are neighbours[rowStart[w]:rowStart[w+1]], in ascending order.
+	rowStart   []int32
+	neighbours []neighbour
+	norm       float64 // the largest row sum of weights; 0 without edges
 
 	scratch sync.Pool // of *vectors
 }
@@ -49,12 +48,13 @@ type edge struct {
 // NewGraph builds the graph. likes says how many users like each wine; together
 // yields the pairs that are liked together, each in either order or in both.
 //
-// The two views may be of slightly different age, so nothing is refused: a pair
-// that names a wine missing from likes adds the wine, a wine has at least as
-// many likes as the largest count of its pairs (so that no weight exceeds 1), of
-// two different counts for one pair the larger is taken, and counts below 1 and
-// pairs of a wine with itself are ignored. It is enough to deliver the hundred
-// largest pairs of each wine (see [Top]); the rest does not change the hit rate.
+// The two views may be slightly out of sync, so inconsistent input is tolerated:
+//   - A pair that names a wine missing from likes adds that wine.
+//   - A wine has at least as many likes as the largest count of its pairs, so that no weight exceeds 1.
+//   - If a pair has two different counts, the larger is used.
+//   - Counts below 1, and pairs of a wine with itself, are ignored.
+//
+// It is enough to pass the hundred largest pairs of each wine (see [Top]). The rest does not change the hit rate.
 //
 // Cost: a sort of the pairs, some tens of milliseconds for 100,000 of them.
 func NewGraph(likes map[string]int64, together iter.Seq[Pair]) *Graph {
@@ -65,7 +65,7 @@ func NewGraph(likes map[string]int64, together iter.Seq[Pair]) *Graph {
 	return g
 }
 
-// collect leaves out what cannot be an edge.
+// collect returns the pairs that are valid edges.
 func collect(together iter.Seq[Pair]) []Pair {
 	var pairs []Pair
 	for p := range together {
@@ -77,7 +77,7 @@ func collect(together iter.Seq[Pair]) []Pair {
 	return pairs
 }
 
-// number gives every wine its place in the order of ids.
+// number numbers the wines in the order of their ids, and records their likes.
 func (g *Graph) number(likes map[string]int64, pairs []Pair) {
 	for w := range likes {
 		g.index[w] = 0
@@ -109,7 +109,7 @@ func (g *Graph) number(likes map[string]int64, pairs []Pair) {
 	slices.SortFunc(g.byLikes, g.morePopular)
 }
 
-// connect fills the rows.
+// connect builds the sparse rows from the pairs.
 func (g *Graph) connect(pairs []Pair) {
 	edges := make([]edge, 0, 2*len(pairs))
 	for _, p := range pairs {
@@ -121,21 +121,21 @@ func (g *Graph) connect(pairs []Pair) {
 		return cmp.Or(cmp.Compare(x.from, y.from), cmp.Compare(x.to, y.to), cmp.Compare(y.count, x.count))
 	})
 
-	// Sorted with the larger count first, so that of equals the first stays.
+	// Duplicates are sorted with the larger count first, and CompactFunc keeps the first.
 	edges = slices.CompactFunc(edges, func(x, y edge) bool { return x.from == y.from && x.to == y.to })
 
-	g.row = make([]int32, len(g.wines)+1)
-	g.near = make([]neighbour, len(edges))
+	g.rowStart = make([]int32, len(g.wines)+1)
+	g.neighbours = make([]neighbour, len(edges))
 	for i, e := range edges {
-		g.row[e.from+1]++
+		g.rowStart[e.from+1]++
 		cosine := float64(e.count) / math.Sqrt(float64(g.likes[e.from])*float64(g.likes[e.to]))
-		g.near[i] = neighbour{e.to, float32(cosine)}
+		g.neighbours[i] = neighbour{e.to, float32(cosine)}
 	}
 
 	for w := range g.wines {
-		g.row[w+1] += g.row[w]
+		g.rowStart[w+1] += g.rowStart[w]
 		var sum float64
-		for _, n := range g.near[g.row[w]:g.row[w+1]] {
+		for _, n := range g.neighbours[g.rowStart[w]:g.rowStart[w+1]] {
 			sum += float64(n.weight)
 		}
 
@@ -143,7 +143,7 @@ func (g *Graph) connect(pairs []Pair) {
 	}
 }
 
-// morePopular orders wines by falling likes, then by id.
+// morePopular orders wines by descending likes, then by id.
 func (g *Graph) morePopular(a, b int32) int {
 	return cmp.Or(cmp.Compare(g.likes[b], g.likes[a]), cmp.Compare(a, b))
 }
@@ -152,4 +152,4 @@ func (g *Graph) morePopular(a, b int32) int {
 func (g *Graph) Wines() int { return len(g.wines) }
 
 // Edges returns the number of pairs of wines that are joined.
-func (g *Graph) Edges() int { return len(g.near) / 2 }
+func (g *Graph) Edges() int { return len(g.neighbours) / 2 }

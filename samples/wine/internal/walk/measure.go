@@ -10,11 +10,9 @@ import (
 // MinFavorites is how many favourites a user must have to be measured.
 const MinFavorites = 5
 
-// HoldOut splits the favourites of every user for a measurement: from users with
-// at least [MinFavorites] of them, max(1, n/10) chosen by seed go to held, the
-// rest to kept; of other users everything is kept. Both are sorted and without
-// duplicates. A user's split depends on the seed, the user's id and the user's
-// favourites alone.
+// HoldOut splits each user's favourites for a measurement. For a user with n ≥ [MinFavorites] favourites, max(1, n/10) of them,
+// chosen by seed, go to held, and the rest to kept. For other users, everything is kept. Both lists are sorted and have no
+// duplicates. A user's split depends only on the seed, the user's id and the user's favourites.
 func HoldOut(favorites map[string][]string, seed uint64) (kept, held map[string][]string) {
 	kept = make(map[string][]string, len(favorites))
 	held = make(map[string][]string)
@@ -54,17 +52,16 @@ func (r Rate) Value() float64 {
 	return float64(r.Hits) / float64(r.Held)
 }
 
-// HitRate asks recommend for every user in held and counts the held-out wines
-// among what it names. recommend gets the user and the favourites that were kept;
-// it is called from one goroutine, users in the order of their ids.
+// HitRate calls recommend for every user in held, and counts the held-out wines among the recommendations. recommend receives the
+// user and the kept favourites. It is called from one goroutine, in the order of the user ids.
 func HitRate(kept, held map[string][]string, recommend func(user string, favorites []string) []string) Rate {
 	var r Rate
 	for _, user := range slices.Sorted(maps.Keys(held)) {
-		named := recommend(user, kept[user])
+		recommended := recommend(user, kept[user])
 		r.Held += len(held[user])
 
 		for _, wine := range held[user] {
-			if slices.Contains(named, wine) {
+			if slices.Contains(recommended, wine) {
 				r.Hits++
 			}
 		}

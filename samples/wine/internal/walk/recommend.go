@@ -6,11 +6,11 @@ import (
 )
 
 const (
-	// steps of the iteration. The hit rate on the real ratings is within 0.001
-	// of the limit after two, and each costs one pass over the edges.
+	// steps is the number of iterations. The hit rate on the real ratings is within 0.001 of the limit after two, and each costs
+	// one pass over the edges.
 	steps = 2
-	// redundancy is μ: how much of what comes back from similar favourites is
-	// taken off. Hit rates are flat between 1 and 4.
+	// redundancy is μ: how much of the mass that flows back from similar favourites is subtracted. Hit rates are flat between 1
+	// and 4.
 	redundancy = 2.0
 	// relaxation is ω. The eigenvalues of I + μP lie in [1−μ, 1+μ], and for a
 	// cosine kernel nearly all of them in [1, 1+μ], whose middle is 1 + μ/2.
@@ -25,13 +25,11 @@ type vectors struct {
 	ranked   []int32
 }
 
-// Recommend returns up to n wines for a user, best first: never one of the
-// user's favorites, never one that was bought. Ids that the graph does not know
-// and ids given twice do no harm. Wines that the walk does not reach follow by
-// popularity, so that fewer than n come back only when no more are left.
+// Recommend returns up to n wines for a user, best first. It never returns one of the user's favorites or a wine that was bought.
+// Unknown and duplicate ids are ignored. Wines that the walk does not reach follow in order of popularity, so the result has
+// fewer than n wines only if no more are left.
 //
-// Safe for concurrent use. Cost: two passes
-// over the edges and a bit, 0.2 to 0.4 ms for 1,000 wines and 95,000 pairs; the
+// Safe for concurrent use. Cost: a little over two passes over the edges, 0.2 to 0.4 ms for 1,000 wines and 95,000 pairs; the
 // result is the only allocation once the pool is warm.
 func (g *Graph) Recommend(favorites, bought []string, n int) []string {
 	v := g.acquire()
@@ -49,7 +47,7 @@ func (g *Graph) Recommend(favorites, bought []string, n int) []string {
 	out := make([]string, 0, max(0, min(n, len(g.wines))))
 	for _, w := range v.ranked {
 		out = append(out, g.wines[w])
-		v.excluded[w] = true // the fallback must not name it again
+		v.excluded[w] = true // the fallback must not return it again
 	}
 
 	return g.fill(out, v, n)
@@ -58,7 +56,7 @@ func (g *Graph) Recommend(favorites, bought []string, n int) []string {
 // best returns the up to n wines with the highest positive scores, best first.
 // It inserts into a short sorted list: most wines fail the first comparison.
 func (g *Graph) best(v *vectors, scores []float64, n int) []int32 {
-	before := func(a, b int32) int {
+	compare := func(a, b int32) int {
 		return cmp.Or(cmp.Compare(scores[b], scores[a]), g.morePopular(a, b))
 	}
 	ranked := v.ranked[:0]
@@ -69,21 +67,21 @@ func (g *Graph) best(v *vectors, scores []float64, n int) []int32 {
 
 		wine := int32(w)
 		if len(ranked) >= n {
-			if s < scores[ranked[n-1]] || before(wine, ranked[n-1]) > 0 {
+			if s < scores[ranked[n-1]] || compare(wine, ranked[n-1]) > 0 {
 				continue
 			}
 			ranked = ranked[:n-1]
 		}
 
-		at, _ := slices.BinarySearchFunc(ranked, wine, before)
+		at, _ := slices.BinarySearchFunc(ranked, wine, compare)
 		ranked = slices.Insert(ranked, at, wine)
 	}
 
 	return ranked
 }
 
-// Popular returns up to n wines by falling number of likes, without the user's
-// favorites and what was bought. It is what [Graph.Recommend] must beat.
+// Popular returns up to n wines by descending number of likes, without the user's favorites and purchases. It is the baseline
+// that [Graph.Recommend] must beat.
 func (g *Graph) Popular(favorites, bought []string, n int) []string {
 	v := g.acquire()
 	defer g.scratch.Put(v)
@@ -103,11 +101,11 @@ func (g *Graph) iterate(v *vectors) {
 		v.x[w] = 1
 	}
 
-	back := redundancy / g.norm
+	feedback := redundancy / g.norm
 	for range steps {
 		g.spread(v.y, v.x)
-		for i, come := range v.y {
-			v.x[i] -= float64(relaxation * (v.x[i] + float64(back*come)))
+		for i, inflow := range v.y {
+			v.x[i] -= float64(relaxation * (v.x[i] + float64(feedback*inflow)))
 		}
 
 		for _, w := range v.favorite {
@@ -127,7 +125,7 @@ func (g *Graph) spread(y, x []float64) {
 			continue
 		}
 
-		for _, n := range g.near[g.row[w]:g.row[w+1]] {
+		for _, n := range g.neighbours[g.rowStart[w]:g.rowStart[w+1]] {
 			// The conversion forbids a fused multiply-add: every machine rounds
 			// alike.
 			y[n.wine] += float64(mass * float64(n.weight))

@@ -5,19 +5,18 @@ import (
 	"slices"
 )
 
-// Top keeps of together the pairs that are among the n largest of either of
-// their wines (ties by id), sorted by A, then B. It is what a view that stores n
-// neighbours a wine delivers; with n = 100 recommendations are as good as with
-// all pairs. Pairs must be distinct, each in one order.
+// Top returns the pairs that are among the n largest of either of their wines (ties are broken by id), sorted by A, then B. This
+// is what a view that stores n neighbours per wine would deliver. With n = 100, recommendations are as good as with all pairs.
+// Each pair must occur only once, in one order.
 func Top(together []Pair, n int) []Pair {
-	around := make(map[string][]int) // by wine: the places of its pairs
+	pairsOf := make(map[string][]int) // for each wine, the indexes of its pairs
 	for i, p := range together {
-		around[p.A] = append(around[p.A], i)
-		around[p.B] = append(around[p.B], i)
+		pairsOf[p.A] = append(pairsOf[p.A], i)
+		pairsOf[p.B] = append(pairsOf[p.B], i)
 	}
 
 	keep := make([]bool, len(together))
-	for wine, places := range around {
+	for wine, indexes := range pairsOf {
 		other := func(i int) string {
 			if together[i].A == wine {
 				return together[i].B
@@ -25,11 +24,11 @@ func Top(together []Pair, n int) []Pair {
 			return together[i].A
 		}
 
-		slices.SortFunc(places, func(i, j int) int {
+		slices.SortFunc(indexes, func(i, j int) int {
 			return cmp.Or(cmp.Compare(together[j].Count, together[i].Count), cmp.Compare(other(i), other(j)))
 		})
 
-		for _, i := range places[:min(n, len(places))] {
+		for _, i := range indexes[:min(n, len(indexes))] {
 			keep[i] = true
 		}
 	}

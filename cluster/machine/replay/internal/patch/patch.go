@@ -1,5 +1,5 @@
-// Package patch makes a deterministic copy of Go's runtime from the installed source. It adds the file replay.go.txt, and
-// edits single lines of other files so that they call it.
+// Package patch creates a deterministic copy of Go's runtime from the installed source. It adds the file replay.go.txt, and edits
+// single lines of other files so that they call it.
 //
 // The patch must leave the runtime's export data unchanged, because all other packages stay compiled against the original.
 // Those data include line numbers and the indexes of symbols. So an edit adds no line, and each new function or variable
@@ -95,8 +95,8 @@ var edits = []edit{
 	insert("select.go", "nsends, nrecvs int, block bool) (int, bool) {", "replayStep()"),
 }
 
-// Write reads the runtime of a toolchain, such as "go1.27.1", from the directory source. It writes the files that differ
-// into the new directory target, and returns a digest of the patch. It fails if the patch does not fit.
+// Write reads the runtime of a toolchain, such as "go1.27.1", from the directory source. It writes the files that differ into the
+// new directory target, and returns a digest of the patch. It fails if the patch does not apply.
 func Write(toolchain, source, target string) (digest string, err error) {
 	if release, _, _ := strings.Cut(toolchain, " "); version.Lang(release) != goVersion {
 		return "", fmt.Errorf("the runtime patch is for %s, and this is %s", goVersion, toolchain)

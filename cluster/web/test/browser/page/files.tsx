@@ -1,4 +1,4 @@
-// The components of files.test.ts. The stores are those of integration/internal/albums.
+// The components of files.test.ts. The stores are those of integration/suites/filestorage.
 import { download, remove, save, upload } from "@martinelli/client/files";
 import { useFile, useFileAddress, useRefusedUploads } from "@martinelli/client/files/react";
 import { useLive, useOfflineStatus } from "@martinelli/client/react";

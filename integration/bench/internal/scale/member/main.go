@@ -12,7 +12,7 @@ import (
 	"os"
 
 	"github.com/martinelli-go/martinelli/cluster/overlay"
-	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+	overlayhost "github.com/martinelli-go/martinelli/cluster/overlay/host"
 )
 
 func main() {
@@ -23,7 +23,7 @@ func main() {
 }
 
 func serve() error {
-	node, err := host.Start(host.Config{Name: "benchscale", Listen: "127.0.0.1:0", Join: os.Args[1:]})
+	node, err := overlayhost.Start(overlayhost.Config{Name: "benchscale", Listen: "127.0.0.1:0", Join: os.Args[1:]})
 	if err != nil {
 		return err
 	}

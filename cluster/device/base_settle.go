@@ -1,0 +1,271 @@
+package device
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// bases advances the bases of the variables, and removes from the logs the changes that the bases then contain.
+//
+// A delta from the silo may contain a change that is still in a log, and that change would then be shown twice. So deltas are
+// staged first. Settling a variable joins the staged deltas into its base, as soon as the device knows which changes they
+// contain.
+type bases struct {
+	*env
+	openings  *openings
+	logs      *changeLogs
+	refused   *refusals
+	acked     *acknowledged
+	fetcher   *fetcher
+	cuts      *cuts
+	display   *display
+	leftovers *leftoverList
+	peers     *peerSet
+
+	// readInbox processes what peers sent for a variable while it could not settle. It is nil unless PeersLinked is true.
+	readInbox func(*variable)
+}
+
+// maxStaged is how many deltas are staged before they are joined into one.
+const maxStaged = 256
+
+// stage keeps a delta from the silo until it may be shown. While the first copy of a variable is still arriving, the device shows
+// nothing of the variable. In that case the delta is joined into the base at once, so that an interrupted transfer can resume.
+func (b *bases) stage(v *variable, delta []byte) {
+	if !v.complete && !v.arrived {
+		b.join(v, delta)
+		v.invalidate()
+		return
+	}
+
+	v.staged = v.compactDeltas(append(v.staged, delta))
+}
+
+// compactDeltas joins staged deltas into one if there are more than maxStaged and no fetch is in flight.
+func (v *variable) compactDeltas(deltas [][]byte) [][]byte {
+	if len(deltas) <= maxStaged || v.fetch != 0 {
+		return deltas
+	}
+
+	sum, err := v.sum(deltas)
+	v.decodeErr = cmp.Or(err, v.decodeErr)
+	return [][]byte{sum}
+}
+
+// unsettled reports whether the silo has sent data for v that the device does not show yet: staged deltas, or part of a first
+// copy.
+func (v *variable) unsettled() bool {
+	return len(v.early)+len(v.staged) > 0 || !v.complete && !isEmpty(v)
+}
+
+// settle joins the staged deltas into the base, and removes from the log the changes that the ledger has answered. It does
+// nothing while the staged deltas may contain an unanswered change, while a shared variable waits for its statement, or while the
+// deltas may contain part of a group (base_cut.go). It is called after each event that may end such a wait.
+func (b *bases) settle(v *variable) {
+	defer b.vars.forgetIfUnused(v)
+
+	// Wait while a fetch is due or in flight, while the first copy is missing, and while an exposed change has no answer.
+	if v.asked && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
+		return
+	}
+	if b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+		return
+	}
+
+	v.early = append(v.early, v.staged...)
+	v.staged = nil
+	b.settleEarly(v)
+
+	if PeersLinked {
+		b.readInbox(v)
+	}
+}
+
+// settlePart settles only variable.early, although later changes in the log have no answer yet. It lets a base advance in the
+// middle of a long log.
+//
+// The pusher calls it after a push in which the ledger counted a change of this store for the first time. Copies of the store and
+// peers push the changes of a store in order. So at that moment the ledger had none of the later changes, and the deltas that the
+// silo had sent before cannot contain them. early contains exactly those deltas and the deltas in the answer, and earlyComplete
+// means that none is missing. This argument does not hold for changes from peers, so none of those may be in doubt.
+func (b *bases) settlePart(v *variable) {
+	if !v.earlyComplete || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
+		return
+	}
+
+	if b.config.faults.lateDeltas.On() {
+		v.early = append(v.early, v.staged...)
+		v.staged = nil
+	}
+
+	b.settleEarly(v)
+}
+
+// settleEarly settles the deltas in variable.early.
+func (b *bases) settleEarly(v *variable) {
+	deltas := v.early
+	receipts := v.answered
+	complete := v.arrived
+	v.early = nil
+	v.answered = nil
+	v.arrived = false
+	v.earlyComplete = false
+	b.vars.deletePieces(v)
+	b.absorb(v, nil, deltas, receipts, complete, func(e *entry) bool { return e.done })
+	b.fetcher.compare(v)
+
+	if complete {
+		b.leftovers.discardEqual(v)
+	}
+}
+
+// absorb joins deltas and their receipts into the base. It removes from the log each entry for which contained returns true, and
+// each entry of a forked sequence. All of that goes into one write to the store. It then updates the display and notifies the
+// peers.
+//
+// complete means that the base is complete afterwards. from is the peer that sent the deltas, or nil.
+func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Receipt, complete bool, contained func(*entry) bool) {
+	var novelty []byte
+
+	// newReceipts are the receipts that are sent to peers. For a variable that is not held, the device keeps neither base nor
+	// receipts, and only forwards the receipts.
+	newReceipts := receipts
+	if v.asked {
+		novelty = b.join(v, deltas...)
+		newReceipts = nil
+		for _, r := range receipts {
+			if mergeReceipt(&v.receipts, r) {
+				newReceipts = append(newReceipts, *findReceipt(v.receipts, r.Opening))
+			}
+		}
+	}
+
+	var removed []*entry
+	v.log = slices.DeleteFunc(v.log, func(e *entry) bool {
+		if !e.done && b.openings.forked[e.Sequence()] {
+			e.Refusal = commit.CauseForked
+		} else if !contained(e) {
+			return false
+		}
+
+		removed = append(removed, e)
+		b.logs.remove(v, e)
+		if b.friends != nil {
+			b.friends.removals.unlogged(v, e)
+		}
+
+		b.refused.refuse(e, "")
+		return true
+	})
+
+	if v.asked {
+		receipts = v.receipts
+	}
+
+	b.acked.keep(v, removed, receipts)
+	if !slices.ContainsFunc(v.log, func(e *entry) bool { return e.own }) { // a change of this store may need any of the receipts
+		v.receipts = v.receipts[max(0, len(v.receipts)-maxReceipts):]
+	}
+
+	completed := complete && v.asked && !v.complete
+	if len(novelty)+len(newReceipts)+len(removed) == 0 && !completed {
+		return
+	}
+
+	v.complete = v.complete || completed
+	if completed || v.asked && len(newReceipts) > 0 {
+		b.vars.storeHeader(v)
+	}
+
+	if v.complete {
+		b.display.advance(v, novelty, removed, len(newReceipts) > 0)
+	} else {
+		v.invalidate()
+	}
+
+	b.out.changed(v)
+	b.peers.shareBase(v, from, novelty, newReceipts, removed)
+}
+
+// join joins deltas into the base, and stores and returns the novelty.
+func (b *bases) join(v *variable, deltas ...[]byte) []byte {
+	sum, err := v.sum(deltas)
+	var novelty []byte
+	if len(sum) > 0 {
+		novelty, err = v.baseState().Join(sum)
+	}
+
+	if err != nil {
+		v.decodeErr = err
+		b.out.changed(v)
+	}
+
+	if len(novelty) > 0 {
+		b.vars.storeBase(v, novelty)
+		if b.friends != nil {
+			b.friends.bases.baseMoved(v, sum)
+		}
+	}
+
+	return novelty
+}
+
+// drop discards everything that silos and peers have sent for a variable.
+func (b *bases) drop(v *variable) {
+	if b.friends != nil {
+		b.friends.bases.baseDropped(v)
+	}
+
+	b.vars.deleteBase(v)
+	b.vars.dropPieces(v)
+	v.base = nil
+	v.receipts = nil
+	v.overlay = nil
+	v.answered = nil
+
+	if v.complete {
+		b.out.changed(v)
+	}
+
+	v.complete = false
+	v.created = false
+	v.newKey = false
+	v.arrived = false
+	v.earlyComplete = false
+	v.confirmed = 0
+
+	for i := range v.inbox {
+		v.inbox[i].hasBase = false
+	}
+
+	b.peers.baseDropped(v.id)
+	v.invalidate()
+}
+
+// followCut advances all bases to the silo's cut, if that is possible.
+func (b *bases) followCut() {
+	if b.cuts.canFollow() {
+		b.moveTo(b.cuts.siloCut)
+	}
+}
+
+// moveTo records that the bases are at a later cut when this step ends, and settles the variables that were waiting for that cut.
+func (b *bases) moveTo(cut uint64) {
+	b.cuts.noteBases(cut)
+	if b.friends != nil {
+		b.friends.bases.moved()
+	}
+
+	for _, v := range b.vars.matching((*variable).unsettled) {
+		b.settle(v)
+	}
+}
+
+// noteGrouped records the grouped kinds that a silo or a peer has reported.
+func (b *bases) noteGrouped(kinds Kinds) {
+	if b.cuts.noteGrouped(kinds) {
+		b.peers.announceKeys() // mustAnnounceKey is true for more keys now
+	}
+}

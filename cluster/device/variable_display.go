@@ -1,0 +1,353 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The host reads variables through this file: Read returns a state, and Pull serves a watcher. holds.logChange calls showNext for
+// each new change, and bases.absorb calls advance when a base advances. Both update the cached state with a delta, and append the
+// novelty to the variable's trail, a buffer from which watchers catch up. If no delta can express the update, invalidate drops
+// the cache, and watchers get the whole state.
+
+// display decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
+// the log, of the changes from friends, and of the overlay. It caches the result in variable.shown, and keeps the cache up to
+// date with deltas.
+type display struct {
+	*env
+	cuts *cuts
+
+	// See Ages.
+	ages   uint64
+	agedAt int64 // when ages was last incremented
+	oldest int64 // the earliest confirmation time of the variables pulled since then
+}
+
+// Read returns the state that the device shows for a variable. The state is valid until the next call to the machine. The error
+// is an ErrNotHeld, a wire.ErrDenied if a silo has refused the variable, ErrDropped, or wire.ErrDeleted.
+func (m *Machine) Read(id wire.ID) (wire.Object, error) {
+	v := m.vars.byID[id]
+	if err := m.display.unreadable(v); err != nil {
+		return nil, err
+	}
+	return m.display.view(v), nil
+}
+
+// Held returns the readable variables of a kind, sorted. If kind is "", it returns those of all kinds.
+func (m *Machine) Held(kind string) (ids []wire.ID) {
+	for id, v := range m.vars.byID {
+		if (kind == "" || id.Kind() == kind) && m.display.unreadable(v) == nil {
+			ids = append(ids, id)
+		}
+	}
+
+	sort.Slice(ids, func(i, j int) bool { return compareIDs(ids[i], ids[j]) < 0 }) // smaller in WebAssembly than slices.SortFunc
+	return ids
+}
+
+// Pull advances a watcher's cursor to the present. If the variable's trail reaches back to the cursor, Pull puts the missed
+// novelties into the cursor and returns nil. Otherwise it returns the whole state, as Read does.
+func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
+	state, err := m.Read(id)
+	if err != nil {
+		return nil, err
+	}
+
+	v := m.vars.byID[id]
+	if !m.silo.follows(v) && !v.onlyLocal() {
+		m.display.oldest = min(m.display.oldest, v.confirmed)
+	}
+	if v.trail == nil {
+		v.trail = &trail{id: m.config.Random() | 1}
+	}
+
+	t := v.trail
+	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
+	next.Reset = cursor.Trail != t.id || cursor.Number < t.first || cursor.Number > next.Number
+	if !next.Reset {
+		next.Novelties = slices.Clone(t.novelties[cursor.Number-t.first:])
+		state = nil
+	}
+
+	*cursor = next
+	return state, nil
+}
+
+// Ages returns a counter that increases when a pulled variable may have become older than Config.Keep, and when the clock has
+// gone back. Effects.Changed reports neither event. So a watcher of many variables must pull them all again when the counter
+// changes.
+func (m *Machine) Ages() uint64 {
+	d := &m.display
+	if now := m.clock.now(); now < d.agedAt || m.clock.tooOld(d.oldest) {
+		d.ages++
+		d.agedAt = now
+		d.oldest = now
+	}
+
+	return d.ages
+}
+
+// Overlay applies an operation to a local layer on top of a variable. The layer is not stored, and never leaves the device.
+func (m *Machine) Overlay(id wire.ID, op []byte) error {
+	return m.display.addToOverlay(m.vars.byID[id], op)
+}
+
+// DropOverlay discards the layer that Overlay has written to.
+func (m *Machine) DropOverlay(id wire.ID) {
+	if v := m.vars.byID[id]; v != nil && v.overlay != nil {
+		v.overlay = nil
+		v.invalidate()
+		m.out.changed(v)
+	}
+}
+
+// overlay contains what dataflow processes have written to a variable on this device.
+type overlay struct {
+	actor crdt.Actor
+	own   []byte
+	state wire.Object
+}
+
+// addToOverlay implements [Machine.Overlay].
+func (d *display) addToOverlay(v *variable, op []byte) error {
+	if err := d.unreadable(v); err != nil {
+		return err
+	}
+
+	o := v.overlay
+	if o == nil {
+		o = &overlay{actor: crdt.FirstOverlay | crdt.Actor(d.config.Random()>>3), state: v.lattice.New()}
+	}
+
+	_, delta, own, err := v.tryOperation(d.view(v), d.clock.now(), op, o.actor, o.own, &crdt.Naming{})
+	if err != nil || len(delta) == 0 {
+		return err
+	}
+	if _, err := o.state.Join(delta); err != nil {
+		return err
+	}
+
+	d.cached(v)
+	o.own = own
+	v.overlay = o
+
+	if novelty := v.join(delta); len(novelty) > 0 {
+		v.trail.add(novelty)
+		d.out.changed(v)
+	}
+
+	return nil
+}
+
+// unreadable returns the error of [Machine.Read]. v may be nil.
+func (d *display) unreadable(v *variable) error {
+	switch {
+	case v == nil:
+		return ErrNotHeld
+	case v.denied == ErrDropped.Error():
+		return ErrDropped
+	case v.denied == wire.ErrDeleted.Error():
+		return wire.ErrDeleted
+	case v.denied != "":
+		return wrapReason(v.denied, wire.ErrDenied)
+	case v.decodeErr != nil:
+		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.decodeErr})
+	case !v.complete && d.cuts.whyMissing(v) != "":
+		return wrapReason(d.cuts.whyMissing(v), ErrNotHeld)
+	case !v.complete:
+		return ErrNotHeld
+	case !d.silo.follows(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // an onlyLocal variable has no data that a silo could confirm
+		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(d.clock.now()-v.confirmed).Round(time.Second), ErrNotHeld)
+	}
+
+	return nil
+}
+
+// view returns the state that the device shows for v. The result may be the base itself.
+func (d *display) view(v *variable) wire.Copyable {
+	if v.shown == nil && len(v.log)+v.friendChanges == 0 && v.overlay == nil {
+		return v.baseState()
+	}
+	return d.cached(v)
+}
+
+// cached returns the state that the device shows for v, in an object that is separate from the base.
+func (d *display) cached(v *variable) wire.Copyable {
+	if v.shown != nil {
+		return v.shown
+	}
+
+	v.shown = v.baseState().Clone()
+	v.rows = map[crdt.Actor][]byte{}
+
+	// A change of this store may have been renewed (push_renewal.go), and then refers to the dots of answered changes by their ledger
+	// names. Those dots are still shown under their openings until the base contains them, so the change must observe both names.
+	shownAs := openingNames(v.answered)
+	for _, e := range v.log {
+		observingBoth := *e
+		if e.own && len(shownAs) > 0 {
+			observingBoth.Op = v.observingAlso(e.Op, shownAs)
+		}
+
+		v.join(d.nextEffect(v, &observingBoth))
+		e.findings = observingBoth.findings
+	}
+
+	if v.friendChanges > 0 {
+		d.friends.shared.layer(v)
+	}
+	if v.overlay != nil {
+		v.join(v.overlay.state.State())
+	}
+
+	return v.shown
+}
+
+// showNext shows an entry that is about to be appended to the log.
+func (d *display) showNext(v *variable, e *entry) {
+	if v.lattice != nil && (v.shown != nil || v.trail != nil) {
+		d.cached(v)
+		v.trail.add(v.join(d.nextEffect(v, e)))
+	}
+}
+
+// join joins a delta into the shown state, and returns the novelty.
+func (v *variable) join(delta []byte) []byte {
+	if len(delta) == 0 {
+		return nil
+	}
+	novelty, _ := v.shown.Join(delta) // cannot fail: the variable's own type has just encoded the delta
+	return novelty
+}
+
+// nextEffect returns the delta of e, which must be the next entry after those that are already shown.
+func (d *display) nextEffect(v *variable, e *entry) []byte {
+	delta, own := d.effect(v, e, v.rows[e.Opening.Name], false)
+	v.rows[e.Opening.Name] = own
+	return delta
+}
+
+// effect returns the delta that shows e, or, if withdraw is set, the delta that undoes e. own is the private state of e's
+// opening: see variable.rows. An entry that this build cannot apply shows nothing, and the ledger decides whether it is valid.
+//
+// The delta already names the ledger as the writer, so that a write equals the one that the ledger will make.
+func (d *display) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
+	if e.hidden {
+		return nil, own
+	}
+
+	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
+		each(r)
+		if d.friends != nil {
+			d.friends.shared.otherName(v, r, each)
+		}
+		if receipt := findReceipt(v.receipts, r.Actor); receipt != nil && !d.config.faults.untranslated.On() {
+			_ = receipt.Became(r, commit.Actor, each) // the other dots are still in the log
+		}
+
+		return nil
+	}}
+
+	delta, newOwn, err := v.lattice.EffectAs(e.Opening.Name, own, e.Op, naming)
+	e.findings = naming.Found
+	if err != nil || e.findings.Online != "" {
+		return nil, own
+	}
+
+	return delta, newOwn
+}
+
+// invalidate drops the cached state of v and its trail. The next read recomputes the state. This is needed when something must
+// disappear that no delta can undo.
+func (v *variable) invalidate() {
+	v.shown = nil
+	v.rows = nil
+	v.trail = nil
+}
+
+// advance updates the shown state after the base has received a novelty and has absorbed some entries of the log. renamed means
+// that the base has new receipts. The cost is proportional to the change, unless an entry was refused, has added to a counter, or
+// was given another timestamp. In those cases the state is recomputed from scratch.
+func (d *display) advance(v *variable, novelty []byte, removed []*entry, renamed bool) {
+	if v.friendChanges > 0 { // the changes from friends may have observed dots that have other names now
+		v.invalidate()
+		return
+	}
+
+	if v.shown == nil {
+		if len(removed)+len(v.log) > 0 || v.overlay != nil {
+			v.invalidate()
+		}
+		v.trail.add(novelty)
+		return
+	}
+
+	deltas := [][]byte{novelty}
+
+	// Undo the effects of the entries that were removed from the log. The base contains them now, under the ledger's names.
+	for _, e := range removed {
+		withdrawn, _ := d.effect(v, e, nil, true)
+		hasDots := e.Last > e.After || e.findings.Observed
+
+		// No delta can undo a refused change, or an amount in a counter (Rows). The ledger may have given a write another
+		// timestamp (Stamps). An effect without dots cannot be withdrawn, so the base must contain it exactly as it was shown.
+		if e.Refusal != 0 || e.findings.Rows || hasDots && e.findings.Stamps || !hasDots && len(withdrawn) > 0 && !v.baseState().Covers(withdrawn) {
+			v.invalidate()
+			return
+		}
+
+		deltas = append(deltas, withdrawn)
+	}
+
+	for _, e := range v.log {
+		if !renamed {
+			break
+		}
+		if !e.findings.Observed {
+			continue
+		}
+
+		if e.findings.Rows {
+			v.invalidate()
+			return
+		}
+
+		// Apply the entry again, so that it also removes the dots that it has observed under their new names.
+		reapplied, _ := d.effect(v, e, nil, false)
+		deltas = append(deltas, reapplied)
+	}
+
+	// Publish everything as one delta, so that no watcher sees an element disappear under one name and reappear under another.
+	sum, _ := v.sum(deltas)
+	v.trail.add(v.join(sum))
+}
+
+// trail buffers the latest novelties of a variable's shown state for its watchers. id is random, so that a cursor into a dropped
+// trail is not mistaken for a cursor into this one. first is the number of novelties[0].
+type trail struct {
+	id, first uint64
+	novelties [][]byte
+	bytes     int
+}
+
+// trailBytes limits the size of a trail. A watcher that is further behind reads the whole state.
+const trailBytes = 256 << 10
+
+func (t *trail) add(novelty []byte) {
+	if t == nil || len(novelty) == 0 {
+		return
+	}
+
+	t.novelties = append(t.novelties, novelty)
+	for t.bytes += len(novelty); t.bytes > trailBytes; t.first++ {
+		t.bytes -= len(t.novelties[0])
+		t.novelties[0] = nil
+		t.novelties = t.novelties[1:]
+	}
+}

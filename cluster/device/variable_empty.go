@@ -1,0 +1,18 @@
+package device
+
+import (
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// KeepsRemovals returns [crdt.KeepsRemovals] for a variable's type. A range of such a type includes the keys that have become
+// empty. Other ranges omit those keys, and so grow only with their contents.
+func KeepsRemovals(state wire.Object) bool {
+	typed, ok := state.(interface{ Typed() any })
+	return !ok || crdt.KeepsRemovals(typed.Typed())
+}
+
+// isVacant reports whether a state is equivalent to the state of a new key, for both readers and writers.
+func isVacant(state wire.Object) bool {
+	return state.Empty() && (state.Hash() == 0 || !KeepsRemovals(state))
+}

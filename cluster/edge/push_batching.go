@@ -1,0 +1,127 @@
+package edge
+
+import (
+	"runtime"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+)
+
+// This file batches the pushes of a node in a browser. It runs on the writer's goroutine. A page has one thread, so a push and
+// its answer delay the writes that they coincide with.
+//
+// A write loop is a sequence of writes without pauses. The writer delays pushes during a loop (Machine.GiveWay), for at most
+// maxPushDelay. It needs no timer for that, which matters because browsers throttle the timers of hidden tabs. The last write of
+// a loop, or a single write, is pushed immediately.
+//
+// A stream of writes has short pauses between them, as when the user drags something. Pushes are delayed during a stream too.
+// They are sent right after a write, so that the answer is processed and stored in the following pause. Only a timer can detect
+// the end of a stream.
+
+const (
+	// maxPushDelay is how long a loop or a stream may delay pushes. The answer to a larger push would delay a write for longer.
+	maxPushDelay = device.TickTime
+	// streamGap is the shortest pause between two writes that ends a stream.
+	streamGap = 50 * time.Millisecond
+	// streamPauses is the number of consecutive pauses, each shorter than streamGap, after which writes count as a stream.
+	streamPauses = 4
+)
+
+// writeLoop is the writer's state for detecting loops and streams of writes. Only the writer's goroutine uses it.
+type writeLoop struct {
+	enabled      bool        // never changes, so other goroutines may read it
+	delayedSince time.Time   // when the first delayed change was stored; zero outside a loop
+	lastStored   time.Time   // when the last change was stored
+	shortPauses  int         // number of consecutive short pauses
+	timer        *time.Timer // wakes the writer when a stream may have ended
+}
+
+// onStored is called in the step that reports stored changes to the machine, before the callers of the writes are notified. Any
+// write may begin a loop, so the first case delays pushes until endLoop can tell. The second case pushes the accumulated changes
+// once every maxPushDelay.
+func (l *writeLoop) onStored(m *device.Machine) {
+	if !l.enabled {
+		return
+	}
+
+	now := time.Now()
+	switch {
+	case l.delayedSince.IsZero():
+		l.shortPauses++
+		if now.Sub(l.lastStored) >= streamGap {
+			l.shortPauses = 0
+		}
+
+		l.delayedSince = now
+		m.GiveWay(true)
+	case now.Sub(l.delayedSince) >= maxPushDelay:
+		l.delayedSince = now
+		m.Hurry()
+	}
+
+	l.lastStored = now
+}
+
+// onFailed is called instead of onStored if the changes were not stored. It resumes pushes, because their answers may free space
+// in the store.
+func (l *writeLoop) onFailed(m *device.Machine) {
+	if !l.delayedSince.IsZero() {
+		l.delayedSince = time.Time{}
+		l.shortPauses = 0
+		m.GiveWay(false)
+	}
+}
+
+// endLoop is called after each write of the store. It yields, so that the callers of the last writes can run. If none of them
+// writes again and no stream is in progress, the loop has ended, and pushes resume.
+func (w *writer) endLoop() {
+	l := &w.loop
+	if l.delayedSince.IsZero() {
+		return
+	}
+
+	for range 4 { // yield several times: the scheduler sometimes resumes the yielding goroutine before it runs the others
+		runtime.Gosched()
+		if w.hasChanges() {
+			return
+		}
+	}
+
+	isStream := l.shortPauses >= streamPauses
+	if remaining := streamGap - time.Since(l.lastStored); isStream && remaining > 0 {
+		w.scheduleStreamEnd(remaining)
+		return
+	}
+
+	l.delayedSince = time.Time{}
+	w.node.step(func(m *device.Machine) {
+		m.GiveWay(false)
+		if isStream {
+			m.Hurry()
+		}
+	})
+}
+
+// scheduleStreamEnd wakes the writer after delay. The stream ends then, unless another write has arrived.
+func (w *writer) scheduleStreamEnd(delay time.Duration) {
+	l := &w.loop
+	if l.timer == nil {
+		l.timer = time.AfterFunc(delay, w.kick)
+	} else {
+		l.timer.Reset(delay)
+	}
+}
+
+// onPushAnswered is called after the answer to a push has arrived. In a browser, the writer stores the records of the answer
+// immediately, because the next write would otherwise have to wait for them.
+func (w *writer) onPushAnswered() {
+	if w.loop.enabled {
+		w.kick()
+	}
+}
+
+func (w *writer) hasChanges() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.changes) > 0
+}

@@ -1,0 +1,111 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file asks the rules before the silo spends work on a request. Weighing a request may decode it, so a request of more
+// than maxLightBody bytes is weighed only after a rule has admitted its sender. And a request causes an entry of the ledger
+// only if it is allowed.
+//
+// An early check (wire.Asked.Early) considers only the sender, without the body. Its refusal counts only if no rule tried to read
+// the body. A request that passes is authorized again as a whole.
+
+// mayAccess asks the rules and hooks of this silo. It returns nil, a refusal, or an error that means that they could not decide.
+func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.Asked) error {
+	if g.Authorize == nil {
+		return nil
+	}
+
+	access.Principal = g.Principal
+	err := g.Authorize(g.hookContext(wire.Asking(ctx, asked), access.Variable), access)
+	if asked.Early && (asked.Looked.Load() || rules.Undecided(err)) { // the whole request will be checked later
+		return nil
+	}
+
+	// Without a method, the access is to a variable. The refusal of a call is a *wire.CallError.
+	if err == nil || access.Method == "" {
+		return wire.Denied(access, err)
+	}
+
+	refusal := &wire.CallError{To: access.Grain, Method: access.Method, Cause: wire.ErrDenied, Detail: wire.Denied(access, err).Error()}
+	refusal.Detail = reasonOf(errors.New(refusal.Detail))
+	if rules.Undecided(err) {
+		refusal.Cause = wire.ErrNotExecuted
+	}
+
+	return refusal
+}
+
+// mayCall asks the rules about a call, early or with its arguments. The grain's silo asks again. If this build lacks the method,
+// only the grain's silo asks.
+func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) error {
+	kind := c.silo.Kinds[r.To.Kind()]
+	if kind.Grain() == nil || kind.Grain().Method(r.Method.Number) == nil {
+		return nil
+	}
+
+	called := kind.Grain().Method(r.Method.Number)
+	name, err := kind.Grain().Subject(called, r.Body)
+	if err != nil {
+		return nil
+	}
+
+	return c.guest.mayAccess(ctx, wire.Access{Grain: r.To, Method: name}, &wire.Asked{Early: early, Kind: kind, Method: called, Args: r.Body})
+}
+
+// MayBegin returns an error if the rules refuse the visitor a grain's method or a variable, whatever the body is. A retry with an
+// idempotency key passes, because it gets the stored answer.
+//
+// A request that passes counts against the quotas later. A refused request counts here. After a refusal, the next request goes
+// through the quotas before the rules are asked.
+func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) error {
+	check := func(ctx context.Context, _ *protocol.Request) (reply protocol.Reply) {
+		defer v.recoverPanic(session.ServiceCalls, &reply.Error)
+		reply.Error = v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
+		return reply
+	}
+
+	// The usual case costs no quota here. Otherwise v.serveWithQuota counts the request, so that refused requests cannot run
+	// rules for free.
+	if !v.lastRefused.Load() && check(ctx, nil).Error == nil {
+		return nil
+	}
+
+	r := &protocol.Request{Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: true}}} // read-only, so that a silo that shuts down does not wait for it
+	err := v.serveWithQuota(ctx, session.ServiceCalls, r, func(ctx context.Context, r *protocol.Request) protocol.Reply {
+		reply := check(ctx, r)
+		if reply.Error != nil && key != "" && v.host.Keys.MayHave(ctx, v.guest.Principal, key) {
+			reply.Error = nil
+		}
+		return reply
+	}).Error
+
+	v.lastRefused.Store(err != nil)
+	return err
+}
+
+// lazyWeighing weighs an operation at most once: when a rule first looks at the operation, or else when result is called.
+type lazyWeighing struct {
+	once  sync.Once
+	weigh func() error
+	err   error
+}
+
+func (l *lazyWeighing) result() error {
+	l.once.Do(func() { l.err = l.weigh() })
+	return l.err
+}
+
+// errIfWeighed returns the error of the weighing, if the operation was weighed. It prevents any later weighing.
+func (l *lazyWeighing) errIfWeighed() error {
+	l.once.Do(func() {})
+	return l.err
+}

@@ -1,0 +1,158 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A device, the carrier, may push signed changes that a friend, the author, has made. For such changes, friend.Notary calls Vet,
+// Renamed and Apply of friend.Silo. Apply runs the ordinary push (push.go) as the author. But the ledger records no refusal of
+// a carried change: the author may have made an earlier change that allows it, and should receive the verdict directly.
+
+// Vet refuses a unit that would decode to too much memory, has a variable that cannot be shared, or builds on changes that the
+// cluster has lost.
+func (o *friendRequest) Vet(p *friend.Opened) error {
+	config := &o.holds.config
+	for _, c := range p.Changes {
+		if err := o.checkShareable(c.Variable); err != nil {
+			return asFinal(err)
+		}
+		if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
+			return friend.Refusal{Why: err}
+		}
+	}
+
+	// Past is the marks that the author had seen. Units with the same marks need only one verdict.
+	if bytes.Equal(p.Past, o.acceptedPast) {
+		return nil
+	}
+
+	past, err := device.DecodePast(p.Past)
+	if err != nil {
+		return friend.Refusal{Why: err}
+	}
+
+	past.Cluster = o.config.Cluster
+	switch verdict, err := o.holds.checkMarks(o.ctx, &past); {
+	case err != nil:
+		return err
+	case verdict > device.Same: // the dots that the unit removes may now belong to other elements
+		return friend.Refusal{Why: errors.New("its author has seen changes that the cluster has lost")}
+	}
+
+	o.acceptedPast = p.Past
+	return nil
+}
+
+// Renamed renames the dots that an operation has observed. It returns the operation unchanged if the variable's lattice has no
+// method Renamed.
+func (o *friendRequest) Renamed(id wire.ID, op []byte, renaming crdt.Renaming) ([]byte, error) {
+	type renamer interface {
+		Renamed(op []byte, renaming crdt.Renaming) ([]byte, error)
+	}
+
+	if l, ok := o.holds.config.Kinds[id.Kind()].Variable().Lattice.(renamer); ok {
+		return l.Renamed(op, renaming)
+	}
+
+	return op, nil
+}
+
+// stoppedSequences records why sequences were stopped in a push that a friend carries.
+type stoppedSequences map[commit.Sequence]error
+
+// stop stops the sequences of the given changes. A sequence that is already stopped keeps its reason.
+func (s stoppedSequences) stop(changes []commit.Change, reason error) stoppedSequences {
+	for _, c := range changes {
+		s[c.Sequence()] = cmp.Or(s[c.Sequence()], reason)
+	}
+	return s
+}
+
+// withoutRefusals removes each refused change, together with the rest of its group and of its sequence.
+func (s stoppedSequences) withoutRefusals(changes []commit.Change) (rest []commit.Change) {
+	for unit := range commit.Units(changes) {
+		if i := slices.IndexFunc(unit, func(c commit.Change) bool { return c.Refusal != 0 || s[c.Sequence()] != nil }); i >= 0 {
+			s.stop(unit, errAuthorOnly)
+		} else {
+			rest = append(rest, unit...)
+		}
+	}
+
+	return rest
+}
+
+// These errors are generic, because a carrier must not learn a hook's verdict on another principal.
+var (
+	errAuthorOnly      = friend.Refusal{Why: errors.New("the silos take it only from its author, if at all")}
+	errAuthorPostponed = errors.New("the silos cannot take changes of its author now")
+)
+
+// Apply performs the push that the author's device would perform, with the author's permissions, claims and quotas.
+func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
+	carrier := o.guest
+	stoppedSeqs := stoppedSequences{}
+	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
+	if carrier.sessionQuota != nil {
+		carrier.sessionQuota.chargeAndWait(o.ctx, sessionWork) // not charged to the author: a carrier can repeat a denied unit at will
+		var over *wire.OverQuota
+		g.sessionQuota, over = carrier.sessionQuota.quotas.openUnpaced(author)
+		if over != nil {
+			return stoppedSeqs.stop(changes, errAuthorPostponed), nil
+		}
+		defer g.sessionQuota.close()
+	}
+
+	claims, err := o.claimsOfAuthor(author)
+	if err != nil {
+		o.config.Logger.Debug("a change that a friend pushed waits for its author", "error", err)
+		return stoppedSeqs.stop(changes, errAuthorPostponed), nil
+	}
+
+	g.claims.Store(claims)
+	defer func() {
+		if p := recover(); p != nil { // otherwise a friend could make all requests of the carrier fail
+			o.config.Logger.Error("a hook or a type panicked on a change that a friend pushed", "author", author, "panic", fmt.Sprint(p))
+			stopped = stoppedSeqs.stop(changes, errAuthorOnly)
+			err = nil
+		}
+	}()
+
+	// Shared tells the ledger that other devices may have built on these changes. Open stays zero: only the author knows which
+	// receipts it no longer needs.
+	push := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
+
+	// This holder stands for the author, and holds nothing. With stoppedSequences set, holder.append leaves refused changes out
+	// of the entry, and records their sequences in stoppedSeqs.
+	authorHolder := &holder{holds: o.holds, guest: g, stoppedSequences: stoppedSeqs}
+	propose := authorHolder.propose
+	if push.HasGroup() {
+		propose = authorHolder.proposeInOrder
+	}
+
+	result, err := propose(o.ctx, push)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, a := range result.Sequences {
+		carrier.written.add(a.Variable)
+		if a.Stop == commit.CauseLater {
+			stoppedSeqs[a.Sequence] = cmp.Or(stoppedSeqs[a.Sequence], errAuthorPostponed)
+		} else if a.Stop != 0 {
+			stoppedSeqs[a.Sequence] = errAuthorOnly
+		}
+	}
+
+	return stoppedSeqs, o.config.Applied(o.ctx, result.Pos)
+}

@@ -1,0 +1,140 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A cluster can go back in time, for instance when it is restored from a backup. A device that has seen the lost changes must not
+// continue as if nothing had happened. So messages to a device carry marks (device.Mark), which identify states of the ledger and
+// of the silos' variables. The device sends the marks that it has seen (device.Past) in each hello. The silo's verdict tells the
+// device whether the cluster still has all those states. A verdict above device.Same means that it does not: the cluster went
+// back, was restored, or is a different cluster.
+//
+// Writes outside of transactions do not go through the ledger, so each silo has marks of its own. "Store" here means the
+// variables in one silo's data directory. In the mark of a store, the epoch (Era) is an incarnation of the silo, and the position
+// counts its syncs to disk. config.Mark(0) is the ledger's current mark.
+
+// checkMarksTimeout is how long a verdict may take. It requires a majority if the silo's replica of the ledger is behind the device.
+const checkMarksTimeout = 5 * time.Second
+
+var errLostChanges = errors.New("a peer of this device has seen changes that the cluster has lost")
+
+// welcome returns session.Welcome.Past: the verdict on the marks in a device's hello, and the ledger's current mark. Devices of
+// earlier releases send no marks, and get nothing.
+func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, error) {
+	if hello == "" || h.config.Judge == nil {
+		return "", nil
+	}
+
+	past, err := device.DecodePast([]byte(hello))
+	if err != nil {
+		return "", err
+	}
+
+	verdict, err := h.checkMarks(ctx, &past)
+	mark := h.config.Mark(0)
+	g.keepsMarks = true
+	g.restoreEpoch = mark.Era
+
+	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict, Can: device.Can}).Append(nil)), err
+}
+
+// servePast is the handler of ServicePast. It returns the cluster's current marks, which the client sends in its next hello.
+func (h *Holds) servePast(context.Context, []byte) ([]byte, error) {
+	if h.config.Mark == nil {
+		return nil, nil
+	}
+	return (&device.Past{Marks: []device.Mark{h.config.Mark(0), MarkOf(h.config.Variables.Progress())}, Verdict: device.Same}).Append(nil), nil
+}
+
+// MarkOf returns the mark of a state of a store.
+func MarkOf(p variablehost.Progress) device.Mark {
+	return device.Mark{Era: p.Run, Position: p.Position, Store: p.Store}
+}
+
+// checkMarks returns the verdict on a device's marks. It is 0 for a device that has never connected to a cluster.
+func (h *Holds) checkMarks(ctx context.Context, past *device.Past) (device.Verdict, error) {
+	if past.Cluster == "" || len(past.Marks) == 0 || h.config.Judge == nil {
+		return 0, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, checkMarksTimeout)
+	defer cancel()
+
+	verdict, err := h.config.Judge(ctx, past)
+	if err != nil {
+		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
+	}
+
+	return verdict, nil
+}
+
+// checkPeerMarks checks marks that a device has received from a peer during its session. An error ends the session, and the next
+// hello gets the verdict.
+func (d *holder) checkPeerMarks(past *device.Past) error {
+	if past == nil {
+		return nil
+	}
+
+	verdict, err := d.holds.checkMarks(d.guest.Session.Context(), past)
+	if verdict > device.Same {
+		return errLostChanges
+	}
+
+	return err
+}
+
+// addMarks adds marks to a message that was just created, if it needs any: the mark of the ledger, and the marks of the stores
+// that its deltas came from.
+func (d *holder) addMarks(class session.Class, m *device.Message) error {
+	m.Past = nil
+	if !d.guest.keepsMarks || len(m.Deltas) == 0 && m.Handed == nil && m.Cut == nil {
+		return nil
+	}
+
+	var pos uint64
+	if m.Handed != nil {
+		pos = m.Handed.Pos
+	}
+
+	mark := d.holds.config.Mark(pos)
+	// The device interprets 0 as the restore epoch that it received in its welcome.
+	if mark.Era == d.guest.restoreEpoch {
+		mark.Era = 0
+	}
+
+	m.Past = &device.Past{Marks: []device.Mark{mark}}
+	if len(m.Deltas) == 0 {
+		return nil
+	}
+
+	sources, err := d.holds.interests.Progress(d.guest.Session.Context(), func(yield func(wire.ID) bool) {
+		for _, delta := range m.Deltas {
+			if !yield(delta.Variable) {
+				return
+			}
+		}
+	})
+
+	// A flush leaves out the marks in d.flushedMarks, which an earlier flush has sent.
+	for _, p := range sources {
+		if class != session.Changes || !slices.Contains(d.flushedMarks, MarkOf(p)) { // flushes arrive in order
+			m.Past.Marks = append(m.Past.Marks, MarkOf(p))
+		}
+	}
+
+	if class == session.Changes && len(m.Past.Marks) > 1 {
+		d.flushedMarks = m.Past.Marks[1:]
+	}
+
+	return err
+}

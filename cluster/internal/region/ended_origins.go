@@ -1,0 +1,93 @@
+package region
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file finds entries that will never arrive, so that a read whose session token includes such an entry fails instead of
+// waiting.
+//
+// A region's sources are its own origin, and the origins of the clusters that it receives entries from. For a region, an origin
+// has ended if the region knows that origin and it is not a source: its cluster was restored, replaced or removed. Each region
+// reports its sources and its ended origins to the others, together with its vector. An entry is lost if every linked region has
+// reported that the entry's origin has ended, that it lacks the entry, and that it has no source outside those regions. None of
+// them can get the entry later, because the first to get it would have to receive it from one that already has it.
+//
+// Reports may be old. But a report from before an origin began cannot name that origin, so the writes of a cluster that this
+// region has not met yet never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.
+
+// A report travels at the end of Import.Purged, as serials with the number 0 and one of these marks in the field Era. Such a
+// serial covers no entry, so all releases store it in commit.LinkedRegion, with the vector, and are not affected by it.
+const markSource, markEnded = 1, 2
+
+// sourcesOf returns the sources of a region. For a linked region that has not been met yet, it returns a placeholder origin.
+func sourcesOf(r *commit.Region) []crdt.Actor {
+	all := []crdt.Actor{r.ID.Origin()}
+	for _, other := range linkedRegions(r) {
+		all = append(all, other.ID.Origin())
+	}
+	return all
+}
+
+// markedOrigins returns the origins that a region has reported with a mark.
+func markedOrigins(other commit.LinkedRegion, mark uint64) (all []crdt.Actor) {
+	for _, s := range other.Purged {
+		if s.Number == 0 && s.Era == mark {
+			all = append(all, s.Origin)
+		}
+	}
+
+	return all
+}
+
+// reportEnded adds the report of a region to a batch, if any origin has ended. It also replaces the sender's vector, which must
+// be from the same moment. A ledger that is joining states reports nothing, because its vector does not include them yet.
+func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
+	sources, ended := sourcesOf(r), slices.Clone(rec.Met)
+	for _, o := range r.Origins {
+		ended = append(ended, o.ID)
+	}
+
+	for _, other := range r.Others {
+		ended = append(ended, markedOrigins(other, markEnded)...)
+	}
+
+	ended = slices.DeleteFunc(ended, func(origin crdt.Actor) bool { return slices.Contains(sources, origin) })
+	slices.Sort(ended)
+	ended = slices.Compact(ended)
+	capacity := commit.MaxOrigins - len(r.Purged) - len(sources)
+	if len(ended) == 0 || capacity <= 0 || !r.Serves() {
+		return
+	}
+
+	batch.Has, batch.Purged = r.Has(), slices.Clone(r.Purged)
+	for _, origin := range sources {
+		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: markSource})
+	}
+
+	for _, origin := range ended[:min(capacity, len(ended))] {
+		batch.Purged = append(batch.Purged, commit.Serial{Origin: origin, Era: markEnded})
+	}
+}
+
+// NeverGets reports whether a region lacks an entry of a vector, and no linked region will ever send it.
+func NeverGets(r *commit.Region, wanted commit.Vector) bool {
+	has := r.Has()
+	if !r.Serves() || has.Covers(wanted) {
+		return false
+	}
+
+	sources := sourcesOf(r)
+	others := linkedRegions(r)
+	isUnknown := func(origin crdt.Actor) bool { return !slices.Contains(sources, origin) }
+	return slices.ContainsFunc(wanted, func(s commit.Serial) bool {
+		maySend := func(other commit.LinkedRegion) bool {
+			return other.Has.Of(s.Origin) >= s.Number || !slices.Contains(markedOrigins(other, markEnded), s.Origin) ||
+				slices.ContainsFunc(markedOrigins(other, markSource), isUnknown)
+		}
+		return has.Of(s.Origin) < s.Number && isUnknown(s.Origin) && !slices.ContainsFunc(others, maySend)
+	})
+}

@@ -1,6 +1,0 @@
-package link
-
-import "github.com/martinelli-go/martinelli/actor"
-
-// ServicePages reads a stored page of an index at one replica of a ledger. It is for silos alone.
-const ServicePages = actor.OnBulk | 48

@@ -1,0 +1,7 @@
+package link
+
+import "github.com/martinelli-go/martinelli/actor"
+
+// ServiceFiles takes the names under which the contents of some files are stored, and answers with the names that the silo uses.
+// Both lists are separated by spaces.
+const ServiceFiles = actor.OnCalls | 58

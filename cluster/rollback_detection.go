@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/idle"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+// If all silos start from copies of their directories, the cluster is rolled back to an earlier state, but keeps its id. A client
+// detects that with the protocol of package device. A mark identifies one state of the ledger, or of one silo's variables.
+//
+//  1. The client sends the marks that it has seen (encodeQuery).
+//  2. The silo answers with a verdict and marks of the current state. device.Same means that the cluster has all states that were
+//     named. Each greater verdict means that it was rolled back, was restored, or is another cluster.
+//  3. After Same, the client drops the marks that the new ones supersede (Confirm), and keeps the new ones (Note). Otherwise it
+//     keeps its marks, and refuses all calls until a silo answers Same.
+//
+// watchViews (membership.go) runs this check with checkForRollback. A WebSocket client runs it when it connects, and then in
+// history.follow.
+
+var errRolledBack = fmt.Errorf("the silos have gone back in time, and lack what this client has seen: %w", ErrOtherCluster)
+
+// history has the marks that the client has seen, and the silos' last verdict on them. Its methods may be called from any
+// goroutine.
+type history struct {
+	mu          sync.Mutex
+	seen        device.Past
+	rollbackErr error // errRolledBack, until a silo has everything that the client has seen
+}
+
+// encodeQuery encodes the marks that were seen. Without any, it sends one zero mark, so that the query is never empty.
+func (p *history) encodeQuery(cluster string) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	marks := p.seen.Marks
+	if len(marks) == 0 {
+		marks = []device.Mark{{}}
+	}
+
+	return (&device.Past{Marks: marks, Cluster: cluster}).Append(nil)
+}
+
+// applyAnswer applies a silo's answer. Silos of earlier releases send none.
+func (p *history) applyAnswer(b []byte) {
+	answer, err := device.DecodePast(b)
+	if err != nil || len(answer.Marks) == 0 {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if answer.Verdict > device.Same {
+		p.rollbackErr = errRolledBack
+		return
+	}
+
+	p.rollbackErr = nil
+	p.seen.Confirm()
+
+	for _, mark := range answer.Marks {
+		p.seen.Note(mark)
+	}
+}
+
+func (p *history) err() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rollbackErr
+}
+
+// follow polls the silo of a session until the session ends.
+func (p *history) follow(s *session.Session, idleClock *idle.Clock) {
+	ctx := s.Context()
+	tick := time.NewTicker(viewPollInterval)
+	defer tick.Stop()
+
+	for {
+		idleClock.Await(ctx.Done())
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+
+		if b, err := s.Request(ctx, session.ServicePast, session.Control, nil); err == nil {
+			p.applyAnswer(b)
+		}
+	}
+}
+
+// checkForRollback queries one of the silos at addrs. It returns errRolledBack if the latest verdict reports a rollback.
+func (c *clientState) checkForRollback(addrs ...string) error {
+	ctx, cancel := context.WithTimeout(c.lifetime, time.Second)
+	defer cancel()
+
+	question := c.history.encodeQuery("")
+	first := new(sync.Once)
+	askAny(ctx, addrs, func(ctx context.Context, addr string) error { // failures are ignored, because the next poll tries again
+		b, err := c.node.Request(ctx, addr, link.ServicePast, question)
+		if err == nil {
+			first.Do(func() { c.history.applyAnswer(b) })
+		}
+		return err
+	})
+
+	return c.history.err()
+}

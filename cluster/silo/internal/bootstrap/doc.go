@@ -1,0 +1,39 @@
+// Package bootstrap makes a store a member of the cluster's logs. The [Joiner] bootstraps a cluster, or joins one. [Admission]
+// admits other stores, and tells the leaders where a silo has moved.
+//
+// Package silo calls the Joiner at startup, before it opens the logs, in this order:
+//
+//  1. CheckForOldCopy asks known silos whether the data directory is an old copy (seeds.go).
+//  2. RestoreAlone refuses to restore a backup beside another cluster (rivals.go).
+//  3. Belong bootstraps the cluster, or has the store added to the membership log (join.go, invite.go).
+//  4. BelongToLedger does the same for ledger 0.
+//
+// Package consensus implements the protocols for bootstrapping and joining. This package finds the addresses, sends the messages
+// and retries.
+//
+// # States of a store
+//
+// A store reports its progress in its consensus.Answer, which link.ServiceFounding serves. Each step is durable before it is
+// reported.
+//
+//   - A bootstrapping store first has a Promise: the list of initial members, once all of them have answered with the same list.
+//     A promise is never withdrawn. When all have promised, the store has a ClusterID and the Founders.
+//   - A store that joins is first Joining: it has committed itself to one cluster. When the leader has added it, it has a
+//     ClusterID, and no Founders.
+//
+// Store.Founded is true in both cases once there is a ClusterID. Self.Cluster is the ClusterID, or else Joining.
+//
+// # Terms
+//
+// The [glossary] defines the common terms. This package also uses these:
+//   - A group is a Raft group: that of the membership log, or that of ledger 0. A part of a store is its identity in the group of
+//     ledger 0.
+//   - A seed is an address that silo.Config.Join yields.
+//   - The initial members (Founders in exported names) are the silos that bootstrap a cluster together. Each first promises,
+//     durably, to bootstrap with exactly that list.
+//   - An invitation is an administrator's command to bootstrap with a list (siloctl init).
+//   - A foreign silo belongs to another cluster, or has a different secret or TLS: see actor.Foreign.
+//   - A rival is a silo of Config.Join that restores a backup too, or that belongs to an unrelated cluster.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
+package bootstrap

@@ -1,0 +1,168 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+)
+
+// This file computes which member should hold each slot of a pool. Registry.arrange calls place on every silo whenever the
+// members change, so the result must be deterministic. It works in three steps: spareCapacities compares each member's slots with
+// its quota, shedSurplus takes slots from members over their quota, and assignFree gives the free slots to members under their
+// quota.
+
+// candidate is a member that slots of a pool may be given to.
+type candidate struct {
+	seat seat
+	seed uint64 // the hash of its store id, so that a restarted silo has the same weights as before
+}
+
+// place sets the target of every row. The result is a function of the candidates and of the previous targets.
+//
+// Each candidate gets ⌊Slots/n⌋ slots or one more. A slot moves only if it has to: because its target is gone, or because its
+// target has too many slots. Each such slot goes to the candidate with the highest weight for it among those with spare capacity.
+// This is rendezvous hashing (Thaler and Ravishankar 1998) with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018), with the
+// lowest possible bound. Because the previous targets are known, the low bound causes no cascades of moves, as it would if the
+// placement were computed from the members alone.
+//
+// It costs O(Slots × candidates with spare capacity), and fewer than O(Slots) allocations.
+func place(rows *[Slots]row, hosts []candidate) {
+	if len(hosts) == 0 {
+		for i := range rows {
+			rows[i].target = 0
+		}
+		return
+	}
+
+	seats := make([]seat, len(hosts)) // In a cluster of the usual size, scanning this slice is faster than a map lookup.
+	for i, c := range hosts {
+		seats[i] = c.seat
+	}
+
+	load := make([]int, len(hosts))
+	var free []int
+	for slot := range rows {
+		if i := slices.Index(seats, rows[slot].target); i >= 0 {
+			load[i]++
+		} else {
+			free = append(free, slot)
+		}
+	}
+
+	spare := spareCapacities(load, hosts)
+	if slices.Min(spare) < 0 {
+		free = append(free, shedSurplus(rows, hosts, seats, spare)...)
+	}
+	if len(free) > 0 {
+		assignFree(rows, hosts, free, spare)
+	}
+}
+
+// spareCapacities returns how many slots each candidate should gain or, if negative, give away. load is the number of slots that
+// each candidate is currently the target of. If the slots do not divide evenly, the candidates that currently have the most keep
+// one more.
+func spareCapacities(load []int, hosts []candidate) []int {
+	n := len(hosts)
+	order := make([]int, n)
+	for i := range order {
+		order[i] = i
+	}
+
+	slices.SortFunc(order, func(a, b int) int {
+		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(hosts[a].seed, hosts[b].seed), cmp.Compare(hosts[a].seat, hosts[b].seat))
+	})
+
+	spare := make([]int, n)
+	for rank, i := range order {
+		spare[i] = Slots/n - load[i]
+		if rank < Slots%n {
+			spare[i]++
+		}
+	}
+
+	return spare
+}
+
+// shedSurplus picks the slots that overloaded candidates give away: those with the highest weight for a candidate with spare
+// capacity.
+func shedSurplus(rows *[Slots]row, hosts []candidate, seats []seat, spare []int) (free []int) {
+	type weightedSlot struct {
+		slot   int
+		weight uint64
+	}
+
+	surplus := make([][]weightedSlot, len(hosts))
+	for slot := range rows {
+		i := slices.Index(seats, rows[slot].target)
+		if i < 0 || spare[i] >= 0 {
+			continue
+		}
+
+		w := weightedSlot{slot: slot}
+		for j, c := range hosts {
+			if spare[j] > 0 {
+				w.weight = max(w.weight, mix(c.seed, uint64(slot)))
+			}
+		}
+
+		surplus[i] = append(surplus[i], w)
+	}
+
+	for i, slots := range surplus {
+		slices.SortFunc(slots, func(a, b weightedSlot) int {
+			if a.weight != b.weight {
+				return cmp.Compare(b.weight, a.weight)
+			}
+			return cmp.Compare(a.slot, b.slot)
+		})
+
+		for _, w := range slots[:min(len(slots), -min(spare[i], 0))] {
+			free = append(free, w.slot)
+		}
+	}
+
+	return free
+}
+
+// assignFree gives each free slot to the candidate with the highest weight for it among those with spare capacity. The positive
+// values in spare add up to the number of free slots, so each slot finds a candidate.
+func assignFree(rows *[Slots]row, hosts []candidate, free []int, spare []int) {
+	var isFree [Slots]bool
+	for _, slot := range free {
+		isFree[slot] = true
+	}
+
+	for _, slot := range assignOrder() {
+		if !isFree[slot] {
+			continue
+		}
+
+		best := -1
+		weight := uint64(0)
+		for i, c := range hosts {
+			if w := mix(c.seed, uint64(slot)); spare[i] > 0 && (best < 0 || w > weight) {
+				best = i
+				weight = w
+			}
+		}
+
+		rows[slot].target = hosts[best].seat
+		spare[best]--
+	}
+}
+
+// assignOrder returns all slots in the order in which they are assigned. The order is shuffled, so that adjacent slots are not
+// assigned together.
+var assignOrder = sync.OnceValue(func() []int {
+	order := make([]int, Slots)
+	for i := range order {
+		order[i] = i
+	}
+
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(mix(uint64(a), 1), mix(uint64(b), 1)) }) // mix is injective, so there are no ties
+	return order
+})
+
+func seedOf(id SiloID) uint64 { return xxh3.HashString(string(id)) }

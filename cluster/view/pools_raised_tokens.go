@@ -1,0 +1,87 @@
+package view
+
+// raisedTokens holds, by kind and slot, the fencing token that a slot had before a merge of pools raised it, or 0 if no merge
+// did. It is immutable. The Keeper and each Fence replace theirs on every new view, by calling advance.
+//
+// A merge (pools.go) changes a slot's token without changing its holder, which had no chance to seal the slot first. So the
+// holder seals it afterwards. Its activations finish under the former token, as when a slot moves, and none begins under the
+// raised token. The release then gives the slot back to the same holder. The Registry cannot avoid this, because it must compute
+// the same tables as earlier releases.
+type raisedTokens map[string]*[Slots]uint64
+
+// formerToken returns the token that a slot had before it was raised, or 0.
+func (r raisedTokens) formerToken(kind string, slot int) uint64 {
+	if tokens := r[kind]; tokens != nil {
+		return tokens[slot]
+	}
+	return 0
+}
+
+// advance returns the raised slots of the view next, given that r holds those of the view old. A slot stays raised while its
+// holder and token stay the same.
+func (r raisedTokens) advance(old, next *Table) (result raisedTokens) {
+	cache := map[poolStep]*[Slots]uint64{} // Most kinds share their pool, and so their result.
+
+	for kind, p := range next.kinds {
+		oldPool := old.kinds[kind]
+		if oldPool == nil {
+			continue
+		}
+
+		// Only consecutive views prove a merge: in a skipped view, the slot may have had another holder.
+		step := poolStep{from: oldPool, to: p, former: r[kind], repooled: oldPool.id != p.id && next.Number == old.Number+1}
+		if !step.repooled && step.former == nil {
+			continue
+		}
+
+		tokens, ok := cache[step]
+		if !ok {
+			tokens = step.formerTokens()
+			cache[step] = tokens
+		}
+		if tokens == nil {
+			continue
+		}
+
+		if result == nil {
+			result = raisedTokens{}
+		}
+		result[kind] = tokens
+	}
+
+	return result
+}
+
+// poolStep describes how the pool of a kind changes from one view to the next.
+type poolStep struct {
+	from, to *pool
+	former   *[Slots]uint64 // the kind's entry in raisedTokens before the step; nil if it has none
+	repooled bool
+}
+
+// formerTokens returns the kind's entry in raisedTokens after the step, or nil if no slot is raised.
+func (s poolStep) formerTokens() *[Slots]uint64 {
+	var tokens [Slots]uint64
+	for slot := range s.to.rows {
+		row := s.to.rows[slot]
+		before := s.from.rows[slot]
+
+		var former uint64
+		if s.former != nil {
+			former = s.former[slot]
+		}
+
+		switch {
+		case row.holder == 0 || row.holder != before.holder: // the slot has moved, and is no longer raised
+		case row.token == before.token, s.repooled && former != 0: // unchanged, or merged again: the first former token stays
+			tokens[slot] = former
+		case s.repooled: // raised in this view. In the same pool, a new token comes from a release instead
+			tokens[slot] = before.token
+		}
+	}
+
+	if tokens == ([Slots]uint64{}) {
+		return nil
+	}
+	return &tokens
+}

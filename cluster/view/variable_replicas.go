@@ -1,0 +1,176 @@
+package view
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file chooses the silos that store a variable, by rendezvous hashing. The candidates are called keepers: see
+// Member.Keeps. They have nothing to do with the type Keeper. Each keeper has a weight for the variable, and the highest
+// weights win. With zones the choice goes in rounds, and each round takes one keeper from every zone. rank gives one
+// member's position in the same order without building the list.
+
+// keeperEntry is a member that stores variables.
+type keeperEntry struct {
+	seed  uint64 // the hash of its store id; index is its position in Table.Members
+	index int
+}
+
+// Keeps reports whether a member stores variables. It does if it serves, or if it is expected back because its store still votes.
+func (m *Member) Keeps() bool { return m.State == Active || m.State == Leaving || m.Voter }
+
+// Keepers lists the members that store variables, sorted by ID.
+func (t *Table) Keepers() []Member {
+	return slices.DeleteFunc(slices.Clone(t.Members), func(m Member) bool { return !m.Keeps() })
+}
+
+// Replicas returns the n members that store a variable, highest weight first. It uses rendezvous hashing over Keepers, some of
+// which may be down. If n is wire.Everywhere or exceeds the number of keepers, it returns all of them. It examines each keeper
+// once, and sorts only n of them.
+//
+// With zones, the best keeper of each zone comes first, then the second best of each, and so on. The first
+// replica is the same as without zones. Adding a keeper never makes another keeper a replica.
+func (t *Table) Replicas(variable wire.ID, n int) []Member {
+	h := hash(variable)
+	n = t.replicaCount(n)
+	if t.zoned {
+		return t.zonedReplicas(h, n)
+	}
+
+	best := make([]rankedKeeper, 0, n+1)
+	for _, k := range t.keeperEntries {
+		r := rankedKeeper{mix(k.seed, h), k.index}
+		if len(best) == n && (n == 0 || compareRanked(best[n-1], r) < 0) {
+			continue
+		}
+
+		i, _ := slices.BinarySearchFunc(best, r, compareRanked)
+		best = slices.Insert(best, i, r)
+		if len(best) > n {
+			best = best[:n]
+		}
+	}
+
+	replicas := make([]Member, n)
+	for i, r := range best {
+		replicas[i] = t.Members[r.index]
+	}
+
+	return replicas
+}
+
+// rankedKeeper is a keeper with its weight for a variable.
+type rankedKeeper struct {
+	weight uint64
+	index  int
+}
+
+// compareRanked orders keepers, best first. Members are sorted by ID.
+func compareRanked(a, b rankedKeeper) int {
+	return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.index, b.index))
+}
+
+// zonedReplicas implements Replicas for a zoned view, given the hash of a variable. In each round, every zone offers its best
+// keeper after the one that it supplied last (taken), and the offers are taken in order of weight. n is at most the number of
+// keepers, so the loop ends.
+func (t *Table) zonedReplicas(h uint64, n int) []Member {
+	replicas := make([]Member, 0, n)
+	var takenBuf [8]rankedKeeper
+	taken := takenBuf[:0] // the last keeper taken from each zone; initially a sentinel that ranks before all keepers
+	for range t.zoneKeepers {
+		taken = append(taken, rankedKeeper{math.MaxUint64, -1})
+	}
+
+	for len(replicas) < n {
+		var roundBuf [8]rankedKeeper
+		round := roundBuf[:0]
+		for zone, keepers := range t.zoneKeepers {
+			best := rankedKeeper{index: -1}
+			for _, k := range keepers {
+				if r := (rankedKeeper{mix(k.seed, h), k.index}); taken[zone].beats(r) && (best.index < 0 || r.beats(best)) {
+					best = r
+				}
+			}
+
+			if best.index >= 0 {
+				taken[zone], round = best, append(round, best)
+			}
+		}
+
+		slices.SortFunc(round, compareRanked)
+		for _, r := range round[:min(len(round), n-len(replicas))] {
+			replicas = append(replicas, t.Members[r.index])
+		}
+	}
+
+	return replicas
+}
+
+// beats reports whether r ranks before o.
+func (r rankedKeeper) beats(o rankedKeeper) bool {
+	return r.weight > o.weight || r.weight == o.weight && r.index < o.index
+}
+
+// IsReplica reports whether the result of Replicas includes the member id. It allocates nothing.
+func (t *Table) IsReplica(variable wire.ID, n int, id SiloID) bool {
+	index, ok := t.find(id)
+	if !ok || !t.Members[index].Keeps() {
+		return false
+	}
+
+	n = t.replicaCount(n)
+	return n == len(t.keeperEntries) || t.rank(variable, index) < n
+}
+
+// WouldBeReplica reports whether the result of Replicas would include the member id if that member were among the Keepers.
+func (t *Table) WouldBeReplica(variable wire.ID, n int, id SiloID) bool {
+	index, ok := t.find(id)
+	return ok && (n < 0 || t.rank(variable, index) < cmp.Or(n, DefaultReplicas))
+}
+
+// rank returns how many keepers rank before the member at an index, for a variable.
+func (t *Table) rank(variable wire.ID, index int) (better int) {
+	h := hash(variable)
+	own := rankedKeeper{mix(seedOf(t.Members[index].ID), h), index}
+	if !t.zoned {
+		return own.beatenBy(t.keeperEntries, h)
+	}
+
+	// The member is taken in the round that equals its position in its own zone. Before it come the keepers of all earlier
+	// rounds, and the better ones of that round.
+	round := own.beatenBy(t.zoneKeepersOf[index], h)
+	for _, keepers := range t.zoneKeepers {
+		better += min(len(keepers), round)
+		if own.beatenBy(keepers, h) > round { // the zone's keeper of that round is better
+			better++
+		}
+	}
+
+	return better
+}
+
+// beatenBy counts the keepers that come before r, for the hash of a variable.
+func (r rankedKeeper) beatenBy(keepers []keeperEntry, h uint64) (n int) {
+	for _, k := range keepers {
+		if (rankedKeeper{mix(k.seed, h), k.index}).beats(r) {
+			n++
+		}
+	}
+
+	return n
+}
+
+// replicaCount returns the number of members that store a variable that is declared with n replicas.
+func (t *Table) replicaCount(n int) int {
+	if n == 0 {
+		n = DefaultReplicas
+	}
+	if n < 0 || n > len(t.keeperEntries) {
+		n = len(t.keeperEntries)
+	}
+
+	return n
+}

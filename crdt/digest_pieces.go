@@ -1,0 +1,320 @@
+package crdt
+
+import (
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
+)
+
+// Pieces computes the answer of Since once, and then splits it. It cannot know the size of an encoding in advance. So each type's
+// divide method splits by a number of dots, rows or entries, and encodePieces adapts that number to the resulting sizes.
+
+// Pieces returns the part of l that a replica with the given digest lacks, as Since does, but in pieces. It is for transports and
+// logs that limit the size of a message. Each piece is the encoding of a delta, and has at most limit bytes, unless it is a
+// single dot, row or entry that is larger. An empty digest stands for the least state.
+//
+// If the pieces together have at most limit bytes, there is only one, so that no reader sees a partial change.
+//
+// Any number of the pieces can be joined, in any order. A replica that has joined some of them, and asks again with a
+// new digest, gets the rest. Additions come before removals. So if the pieces are joined in order, a reader of the
+// replica never misses an element of a set, or a key of an [ORMap], that is there both before and after.
+//
+// Pieces reads l, but the returned iterator does not. The iterator can be used once, even after l has changed. It encodes an
+// answer that exceeds the limit once. A lattice from another package is divided by its Parts, which are all created when the
+// first piece is requested.
+func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.Seq[[]byte], error) {
+	if len(digest) == 0 {
+		digest = EmptyState(codec).Digest()
+	}
+
+	var added, removed L
+	var err error
+	if a, ok := any(l).(sinceSplitter[L]); ok {
+		added, removed, err = a.splitSince(digest)
+	} else {
+		added, err = l.Since(digest)
+		if err == nil && !added.IsEmpty() {
+			added = added.Clone() // it may be l itself
+		}
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	return func(yield func([]byte) bool) {
+		buffer := &pieceBuffer{remaining: limit, yield: yield}
+		if !encodePieces(added, codec, limit, firstPieceSize, buffer.add) || !encodePieces(removed, codec, limit, firstPieceSize, buffer.add) {
+			return
+		}
+
+		if len(buffer.pieces) > 1 {
+			if added.IsEmpty() {
+				added = removed
+			} else if !removed.IsEmpty() {
+				added.Join(removed)
+			}
+
+			if whole := codec.Append(nil, added); len(whole) <= limit {
+				buffer.pieces = [][]byte{whole}
+			}
+		}
+
+		buffer.flush()
+	}, nil
+}
+
+// pieceBuffer buffers the first pieces until their total size exceeds the limit. If it never does, the answer need not be
+// divided.
+type pieceBuffer struct {
+	pieces    [][]byte
+	remaining int
+	yield     func([]byte) bool
+}
+
+func (h *pieceBuffer) add(piece []byte) bool {
+	h.pieces = append(h.pieces, piece)
+	h.remaining = max(h.remaining-len(piece), -1)
+	return h.remaining >= 0 || h.flush()
+}
+
+func (h *pieceBuffer) flush() bool {
+	for _, piece := range h.pieces {
+		if !h.yield(piece) {
+			return false
+		}
+	}
+
+	h.pieces = nil
+	return true
+}
+
+// firstPieceSize is the number of dots, rows or entries in the first piece. It is small enough that the piece cannot take much
+// memory, whatever they contain.
+const firstPieceSize = 8
+
+// sinceSplitter is implemented by lattices that can split the answer of Since into additions and removals.
+type sinceSplitter[L any] interface {
+	splitSince(digest []byte) (added, removed L, err error)
+}
+
+// divisible is implemented by lattices that can be divided without their Parts.
+type divisible[L any] interface {
+	// divide yields states whose join is the receiver. It calls n for each state to learn how many dots, rows or entries to put
+	// in it, with a minimum of one. The receiver must not change meanwhile.
+	divide(n func() int) iter.Seq[L]
+}
+
+// encodePieces yields encodings of at most limit bytes whose join is l. The first piece has n dots, rows or entries. It adapts n
+// to the sizes that it sees, and divides a piece again if it is too large. It returns false if yield returned false.
+func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]byte) bool) bool {
+	if l.IsEmpty() {
+		return true
+	}
+
+	for piece := range divideAny(l, func() int { return n }) {
+		b := codec.Append(nil, piece)
+		if len(b) > limit && n > 1 {
+			n = max(1, n/4)
+			if !encodePieces(piece, codec, limit, n, yield) {
+				return false
+			}
+			continue
+		}
+
+		if large, ok := any(piece).(splittable[L]); ok && len(b) > limit {
+			for part := range large.split() {
+				if !yield(codec.Append(nil, part)) {
+					return false
+				}
+			}
+		} else if !yield(b) {
+			return false
+		}
+
+		// Aim for half the limit, which leaves a margin for entries that are larger than the previous ones.
+		n = max(1, min(4*n, n*(limit/2)/len(b)))
+	}
+
+	return true
+}
+
+// divideAny divides l with its divide method, or else by joining n of its Parts at a time. Parts that only remove come last.
+func divideAny[L Lattice[L]](l L, n func() int) iter.Seq[L] {
+	if d, ok := any(l).(divisible[L]); ok {
+		return d.divide(n)
+	}
+
+	return func(yield func(L) bool) {
+		parts := l.Parts()
+		order.StableBy(parts, func(a, b L) int { return boolInt(a.Size() == 0) - boolInt(b.Size() == 0) })
+
+		for len(parts) > 0 {
+			group := parts[:min(len(parts), max(1, n()))]
+			piece := group[0].Clone()
+			for _, p := range group[1:] {
+				piece.Join(p)
+			}
+
+			if !yield(piece) {
+				return
+			}
+
+			parts = parts[len(group):]
+		}
+	}
+}
+
+// divide implements divisible. A piece has a range of the context with all live dots in it, because a dot in the context of a
+// piece that lacks its element would count as removed. So a run is cut just before a live dot. Each live dot, and each run
+// without live dots, uses up one unit of remaining.
+func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
+	return func(yield func(*Set[E]) bool) {
+		if s.IsEmpty() {
+			return
+		}
+
+		live := s.live.pairs()
+		piece, remaining, start, end := &Set[E]{}, n(), 0, 0 // live[start:end] belongs to the piece
+		flush := func() bool {
+			piece.live.setFlat(live[start:end:end])
+			ok := yield(piece.inheritRaw(s))
+			piece, remaining, start = &Set[E]{}, n(), end
+			return ok
+		}
+
+		for _, r := range s.ctx.runs {
+			if remaining <= 0 && !flush() {
+				return
+			}
+
+			runStart := end
+			for end < len(live) && live[end].dot.Actor == r.Actor && live[end].dot.Counter <= r.To {
+				if d := live[end].dot; remaining <= 0 {
+					if d.Counter > r.From {
+						piece.ctx.push(Run{r.Actor, r.From, d.Counter - 1})
+						r.From = d.Counter
+					}
+
+					if !flush() {
+						return
+					}
+				}
+
+				end++
+				remaining--
+			}
+
+			if end == runStart { // the run has only dead dots
+				remaining--
+			}
+
+			piece.ctx.push(r)
+		}
+
+		if !piece.IsEmpty() {
+			flush()
+		}
+	}
+}
+
+// divide implements divisible.
+func (s *RWSet[E]) divide(n func() int) iter.Seq[*RWSet[E]] {
+	return convertSeq(s.marks().divide(n), func(p *Set[rwMark[E]]) *RWSet[E] { return (*RWSet[E])(p) })
+}
+
+func (s *RWSet[E]) splitSince(digest []byte) (added, removed *RWSet[E], err error) {
+	a, r, err := s.marks().splitSince(digest)
+	return (*RWSet[E])(a), (*RWSet[E])(r), err
+}
+
+// divide implements divisible.
+func (g *Graph[V]) divide(n func() int) iter.Seq[*Graph[V]] {
+	return convertSeq(g.items().divide(n), graphOf)
+}
+
+func (g *Graph[V]) splitSince(digest []byte) (added, removed *Graph[V], err error) {
+	a, r, err := g.items().splitSince(digest)
+	return graphOf(a), graphOf(r), err
+}
+
+// divide implements divisible.
+func (m *ORMap[K, S]) divide(n func() int) iter.Seq[*ORMap[K, S]] {
+	return convertSeq(m.keys().divide(n), m.withValues)
+}
+
+func (m *ORMap[K, S]) splitSince(digest []byte) (added, removed *ORMap[K, S], err error) {
+	a, r, err := m.keys().splitSince(digest)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	if a != nil {
+		added = m.withValues(a)
+	}
+	if r != nil {
+		removed = m.withValues(r)
+	}
+
+	return added, removed, nil
+}
+
+// divide implements divisible: values that are larger than a piece are divided themselves.
+func (m *GMap[K, L]) divide(n func() int) iter.Seq[*GMap[K, L]] {
+	return func(yield func(*GMap[K, L]) bool) {
+		piece := m.emptyLike()
+		remaining := n()
+		for _, k := range keysByBucket(m.entryMap(), piece.keys) {
+			v, _ := m.entries.get(k)
+			for part := range divideAny(v, func() int { return max(1, remaining) }) {
+				remaining -= max(1, part.Size())
+				if existing, ok := piece.entries.get(k); ok {
+					existing.Join(part)
+				} else {
+					piece.put(k, part)
+				}
+
+				if remaining > 0 {
+					continue
+				}
+				if !yield(piece) {
+					return
+				}
+
+				piece = m.emptyLike()
+				remaining = n()
+			}
+		}
+
+		if !piece.IsEmpty() {
+			yield(piece)
+		}
+	}
+}
+
+// divide implements divisible. It yields the pieces of the first part, and then those of the second.
+func (p *Pair[A, B]) divide(n func() int) iter.Seq[*Pair[A, B]] {
+	return func(yield func(*Pair[A, B]) bool) {
+		for a := range divideAny(p.First(), n) {
+			if !yield(&Pair[A, B]{a: a}) {
+				return
+			}
+		}
+
+		for b := range divideAny(p.Second(), n) {
+			if !yield(&Pair[A, B]{b: b}) {
+				return
+			}
+		}
+	}
+}
+
+func convertSeq[A, B any](seq iter.Seq[A], f func(A) B) iter.Seq[B] {
+	return func(yield func(B) bool) {
+		for a := range seq {
+			if !yield(f(a)) {
+				return
+			}
+		}
+	}
+}

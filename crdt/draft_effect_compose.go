@@ -1,0 +1,200 @@
+package crdt
+
+// This file has the Effect and Observe methods of compositions, which pass each part of a draft on to that part's type; see
+// draft.go. Effect is all or nothing. effectPart calls Effect with a copy of a part of own, and leaves that copy in its last
+// argument. The copies are stored in own only after every part has succeeded.
+
+// Observe implements Observer.
+func (p *Pair[A, B]) Observe(draft *Pair[A, B], now int64) *Pair[A, B] {
+	return &Pair[A, B]{Observe(p.First(), draft.First(), now), Observe(p.Second(), draft.Second(), now)}
+}
+
+// Effect implements Operation.
+func (p *Pair[A, B]) Effect(m *Minter, own *Pair[A, B]) (*Pair[A, B], error) {
+	ownA := own.a
+	ownB := own.b
+	a, err := effectPart(p.First(), m, &ownA)
+	if err != nil {
+		return nil, err
+	}
+
+	b, err := effectPart(p.Second(), m, &ownB)
+	if err != nil {
+		return nil, err
+	}
+
+	own.a, own.b = ownA, ownB
+	return pairOrNil(a, b), nil
+}
+
+// Observe implements Observer.
+func (p *LexPair[A, B]) Observe(draft *LexPair[A, B], now int64) *LexPair[A, B] {
+	out := draft.Clone()
+	out.a, out.b = Observe(p.First(), draft.a, now), Observe(p.Second(), draft.b, now)
+	return out
+}
+
+// Effect implements Operation. The second part of own is valid only for the first part with which it was written. Deltas repeat
+// the first part in full. So Effect assumes that the draft has only observed the changes of other actors in the first part.
+// CheckDraft can verify this assumption.
+func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], error) {
+	if admitOnly(p, own, m) || m.requiresSilo("a change of a LexPair carries its first part as it is") {
+		return nil, nil
+	}
+
+	ownA := own.a
+	ownB := own.b
+	observing := *m
+	observing.rules.inLexFirst = true
+	a, err := effectPart(p.First(), &observing, &ownA)
+	if err != nil {
+		return nil, err
+	}
+
+	m.Next = observing.Next
+	m.clipped = observing.clipped
+	if m.rules.checkOnly {
+		_, err = effectPart(p.Second(), m, &ownB)
+		return nil, err
+	}
+
+	joinPart(&ownA, a)
+
+	// Compare the delta's first part with the first part of own:
+	//
+	//   - If they are equal, the second part continues from own.
+	//   - If the delta's has something new, the second part starts empty.
+	//   - If the delta's is less (isStale), every join will ignore the delta's second part, so own keeps its second part.
+	//
+	// dotRecord records the dots that a dropped second part has used, so that other parts can close their gaps.
+	isStale := false
+	if !a.LessOrEqual(own.a) {
+		ownB = own.emptySecond.Clone()
+		joinPart(&ownB, dotRecord(own.b, m))
+	} else {
+		isStale = !own.a.LessOrEqual(a)
+		if isStale {
+			ownB = own.emptySecond.Clone()
+		}
+	}
+
+	b, err := effectPart(p.Second(), m, &ownB)
+	if err != nil {
+		return nil, err
+	}
+
+	own.a = ownA
+	if !isStale {
+		own.b = ownB
+	} else {
+		joinPart(&own.b, dotRecord(ownB, m))
+	}
+
+	return &LexPair[A, B]{a: a, b: orNil(b)}, nil
+}
+
+// Observe implements Observer.
+func (m *GMap[K, L]) Observe(draft *GMap[K, L], now int64) *GMap[K, L] {
+	out := draft.emptyLike()
+	for k, v := range draft.entryMap().all {
+		current, _ := m.entryMap().get(k)
+		out.put(k, Observe(current, v, now))
+	}
+
+	return out
+}
+
+// Effect implements Operation. own has a value for each key under which the replica stores something. If the values are counters,
+// these are all keys under which the replica has ever added something. If they are sets, they are the keys that changed last, at
+// most 256; gaps under other keys stay until [CloseGaps].
+func (m *GMap[K, L]) Effect(minter *Minter, own *GMap[K, L]) (*GMap[K, L], error) {
+	out := m.emptyLike()
+	stored := keyMap[K, L]{}
+	for _, e := range m.entryMap().sorted(out.keys) { // sorted, so that all replicas assign the same dots
+		k := e.key
+		v := e.value
+		ownValue, _ := own.entryMap().get(k)
+		if isNil(ownValue) && own.least != nil {
+			ownValue = own.least()
+		}
+
+		delta, err := effectPart(v, minter, &ownValue)
+		if err != nil {
+			return nil, err
+		}
+
+		if !delta.IsEmpty() {
+			out.put(k, delta)
+		}
+		if !ownValue.IsEmpty() {
+			stored.put(k, ownValue)
+		}
+	}
+
+	addsDotOnlyKey := false // own gets a new key for which it stores only dots
+	for k, ownValue := range stored.all {
+		if _, existed := own.entryMap().get(k); !existed && minter != nil && minter.rules.mintedDots != nil && !addsDotOnlyKey {
+			_, addsDotOnlyKey = onlyDots(ownValue)
+		}
+		own.put(k, ownValue)
+	}
+
+	// Such keys serve only to close gaps, so own may forget the oldest.
+	if addsDotOnlyKey && own.entryMap().size() > maxTrackedKeys {
+		own.prune(minter)
+	}
+
+	return orNil(out), nil
+}
+
+// Observe implements [Observer] for the struct.
+func (l *Layout[S]) Observe(s, draft *S, now int64) *S {
+	out := new(S)
+	for _, f := range l.fields {
+		f.observe(s, draft, now, out)
+	}
+
+	l.sideTable.add(out, l.sideTable.get(draft)) // the fields that this build lacks, for Effect to refuse
+	return l.Delta(out)
+}
+
+// Effect implements [Operation] for the struct.
+func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
+	if m != nil && m.rules.walk != nil {
+		return l.closeGaps(draft, m.rules.walk), nil
+	}
+
+	if m != nil && m.rules.admit != nil {
+		l.admit(draft, own, m.rules.admit)
+		return nil, nil
+	}
+
+	if parts := l.sideTable.get(draft); len(parts) > 0 { // the draft changes fields that this build lacks
+		first := opaqueField // all silos must report the same field
+		for _, p := range parts {
+			first = min(first, p.field)
+		}
+		return nil, &UnknownField{l.name, int(first)}
+	}
+
+	out := new(S)
+	var commits []func() // each stores one field's copy in own
+	for _, f := range l.fields {
+		commit, err := f.effect(draft, m, own, out)
+		if err != nil {
+			return nil, err
+		}
+		commits = append(commits, commit)
+	}
+
+	for _, commit := range commits {
+		commit()
+	}
+
+	out = l.Delta(out)
+	if n := m.naming(); n != nil {
+		n.layoutDelta = out // tells checkNaming that a Layout has created the delta
+	}
+
+	return out, nil
+}

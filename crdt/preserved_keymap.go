@@ -1,0 +1,250 @@
+package crdt
+
+import (
+	"bytes"
+	"iter"
+	"maps"
+	"slices"
+	"unsafe"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
+// keyMap is the map inside RegisterMap, GMap, MapStore and phases. It distinguishes keys by their bytes, so that all builds agree
+// on the entries; see preserved.go. Another build may write keys that differ only in fields which this build lacks. Such keys decode
+// to the same K, and are the variants of that K. The zero keyMap is empty.
+type keyMap[K comparable, V any] struct {
+	plain   map[K]V            // the keys that this build re-encodes to the same bytes
+	foreign *foreignKeys[K, V] // nil while all keys are plain
+}
+
+// foreignKeys holds the entries whose keys have preserved raw bytes.
+type foreignKeys[K comparable, V any] struct {
+	entries  map[string]foreignEntry[K, V] // by the bytes of the key
+	variants map[K][]string                // the bytes of each K's variants, sorted; without hidden keys
+}
+
+type foreignEntry[K comparable, V any] struct {
+	key   preserved[K]
+	value V
+}
+
+// size returns the number of entries.
+func (m keyMap[K, V]) size() int {
+	if m.foreign == nil {
+		return len(m.plain)
+	}
+	return len(m.plain) + len(m.foreign.entries)
+}
+
+func (m keyMap[K, V]) get(k preserved[K]) (v V, ok bool) {
+	switch {
+	case k.raw == nil:
+		v, ok = m.plain[k.v]
+	case m.foreign != nil:
+		var e foreignEntry[K, V]
+		e, ok = m.foreign.entries[k.raw.bytes]
+		v = e.value
+	}
+
+	return v, ok
+}
+
+// meterEntry reports to package meter the memory of the entry that the decoder of b is about to insert.
+func (m keyMap[K, V]) meterEntry(b []byte, k preserved[K]) {
+	var v V
+	if k.raw == nil {
+		meter.Entry(b, len(m.plain), unsafe.Sizeof(k.v), unsafe.Sizeof(v))
+		return
+	}
+
+	others := m.size() - len(m.plain)
+	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(foreignEntry[K, V]{}))
+	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
+}
+
+// manyKeys is the size from which a map is preallocated. Growing it incrementally moves each entry twice on average.
+const manyKeys = 1 << 10
+
+// preallocate reserves capacity for n keys if the map is still empty and n is large.
+func (m *keyMap[K, V]) preallocate(n int) {
+	if n >= manyKeys && len(m.plain) == 0 {
+		m.plain = make(map[K]V, n)
+	}
+}
+
+func (m *keyMap[K, V]) put(k preserved[K], v V) {
+	if k.raw == nil {
+		if m.plain == nil {
+			m.plain = make(map[K]V)
+		}
+		m.plain[k.v] = v
+		return
+	}
+
+	if m.foreign == nil {
+		m.foreign = &foreignKeys[K, V]{map[string]foreignEntry[K, V]{}, map[K][]string{}}
+	}
+
+	f := m.foreign
+	f.entries[k.raw.bytes] = foreignEntry[K, V]{k, v}
+	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); !found && !k.raw.hidden {
+		f.variants[k.v] = slices.Insert(f.variants[k.v], index, k.raw.bytes)
+	}
+}
+
+func (m *keyMap[K, V]) delete(k preserved[K]) {
+	f := m.foreign
+	if k.raw == nil {
+		delete(m.plain, k.v)
+	}
+
+	if k.raw == nil || f == nil {
+		return
+	}
+
+	delete(f.entries, k.raw.bytes)
+	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); found {
+		f.variants[k.v] = slices.Delete(f.variants[k.v], index, index+1)
+		if len(f.variants[k.v]) == 0 {
+			delete(f.variants, k.v)
+		}
+	}
+
+	if len(f.entries) == 0 {
+		m.foreign = nil
+	}
+}
+
+// all yields every entry, hidden ones too, in unspecified order.
+func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
+	for k, v := range m.plain {
+		if !yield(plain(k), v) {
+			return
+		}
+	}
+
+	if m.foreign != nil {
+		for _, e := range m.foreign.entries {
+			if !yield(e.key, e.value) {
+				return
+			}
+		}
+	}
+}
+
+// variants yields the entries whose keys this build reads as k: the plain one first, then by their bytes.
+func (m keyMap[K, V]) variants(k K) iter.Seq2[preserved[K], V] {
+	return func(yield func(preserved[K], V) bool) {
+		if v, ok := m.plain[k]; ok && !yield(plain(k), v) || m.foreign == nil {
+			return
+		}
+
+		for _, b := range m.foreign.variants[k] {
+			if e := m.foreign.entries[b]; !yield(e.key, e.value) {
+				return
+			}
+		}
+	}
+}
+
+// first returns the first variant of k, or the plain key if there is none.
+func (m keyMap[K, V]) first(k K) (key preserved[K], v V, ok bool) {
+	v, ok = m.plain[k]
+	if ok || m.foreign == nil || len(m.foreign.variants[k]) == 0 {
+		return plain(k), v, ok
+	}
+
+	e := m.foreign.entries[m.foreign.variants[k][0]]
+	return e.key, e.value, true
+}
+
+// isFirstVariant reports whether an entry's key is the first of its variants. A reader that skips all other variants sees each K
+// once.
+func (m keyMap[K, V]) isFirstVariant(k preserved[K]) bool {
+	if k.raw == nil || k.raw.hidden {
+		return k.raw == nil
+	}
+	first, _, _ := m.first(k.v)
+	return first.raw.equal(k.raw)
+}
+
+// keysWithVariants yields each K that has a variant that is not plain.
+func (m keyMap[K, V]) keysWithVariants(yield func(K) bool) {
+	if m.foreign != nil {
+		maps.Keys(m.foreign.variants)(yield)
+	}
+}
+
+// len returns the number of distinct K. It costs O(keys that are not plain).
+func (m keyMap[K, V]) len() int {
+	n := len(m.plain)
+	for k := range m.keysWithVariants {
+		_, alsoPlain := m.plain[k]
+		n += boolInt(!alsoPlain)
+	}
+
+	return n
+}
+
+// clone returns a copy that shares the values.
+func (m keyMap[K, V]) clone() keyMap[K, V] {
+	c := keyMap[K, V]{plain: maps.Clone(m.plain)}
+	if m.foreign != nil {
+		for _, e := range m.foreign.entries {
+			c.put(e.key, e.value)
+		}
+	}
+
+	return c
+}
+
+// sortedEntry is a map's entry with its key's bytes.
+type sortedEntry[K comparable, V any] struct {
+	key   preserved[K]
+	bytes []byte
+	value V
+}
+
+// sorted returns all entries, sorted by the bytes of their keys.
+func (m keyMap[K, V]) sorted(keys Codec[K]) []sortedEntry[K, V] {
+	out := make([]sortedEntry[K, V], 0, m.size())
+	for k, v := range m.all {
+		mustHaveCodec(keys)
+		out = append(out, sortedEntry[K, V]{k, k.append(nil, keys), v})
+	}
+
+	order.By(out, func(a, b sortedEntry[K, V]) int { return bytes.Compare(a.bytes, b.bytes) })
+	return out
+}
+
+// matching yields the entries whose keys this build cannot distinguish from one of the encoded keys, or all entries if no key is
+// given.
+func (m keyMap[K, V]) matching(keys Codec[K], encoded []string) iter.Seq2[preserved[K], V] {
+	if len(encoded) == 0 {
+		return m.all
+	}
+
+	return func(yield func(preserved[K], V) bool) {
+		for _, b := range encoded {
+			k, err := decodePreserved(keys, []byte(b))
+			if err != nil {
+				continue
+			}
+
+			if k.raw.hides() {
+				if v, ok := m.get(k); ok && !yield(k, v) {
+					return
+				}
+				continue
+			}
+
+			for k, v := range m.variants(k.v) {
+				if !yield(k, v) {
+					return
+				}
+			}
+		}
+	}
+}

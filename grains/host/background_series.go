@@ -1,0 +1,70 @@
+package host
+
+import (
+	"context"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// runSeries replaces activation.run for a delivery with a wire.Series, which has several events of one key in one call. Each
+// event has a turn of its own, so other calls, interceptors, timeouts and fencing treat it as if it had arrived alone. The
+// results are those of the last event that has run.
+func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) {
+	series := r.background.Series
+	start := time.Now()
+	first, _ := r.runner.(*encodedCall)
+	local, _ := r.runner.(wire.Invocation)
+	if local != nil {
+		first = &encodedCall{method: r.method, args: local.AppendArgs(nil)}
+		r.runner = first
+	}
+
+	v, err := a.run(wire.WithSeriesValues(ctx, first.args), &r)
+	for _, args := range series.Args {
+		if v != ran || err != nil {
+			break
+		}
+
+		// The method of a series returns a bool, and the next event runs only after true. first has the result of the last
+		// event that has run, and series.Passed counts the events before that one.
+		if taken, _ := wire.TakeBool[bool](first.result); !taken || !a.continuesSeries(ctx, start) {
+			break
+		}
+
+		next := &encodedCall{method: r.method, args: args}
+		r.runner = next
+		series.Passed.Add(1) // before the call: a caller on this silo may give up on it
+		v, err = a.run(wire.WithSeriesValues(ctx, args), &r)
+		if v == notRun {
+			series.Passed.Add(-1)
+			v = ran
+			err = nil
+			break
+		}
+
+		first.result = next.result
+		first.badArguments = next.badArguments
+	}
+
+	if local != nil && v == ran {
+		if f, ok := err.(*encodedError); ok {
+			err = wire.MethodError(f.error, r.method.ErrorTable())
+		} else if err == nil {
+			err = local.DecodeResult(first.result)
+		}
+	}
+
+	return v, err
+}
+
+// continuesSeries reports whether the next event of a series may begin. It may not after a deletion, because only the sender
+// knows which events were deleted.
+func (a *activation) continuesSeries(ctx context.Context, start time.Time) bool {
+	if time.Since(start) >= tuning.Get().SeriesTime || ctx.Err() != nil || a.host.draining.Load() {
+		return false
+	}
+	log, ok := a.Events().(interface{ DeletedLately(key string) bool })
+	return ok && !log.DeletedLately(a.id().Key())
+}

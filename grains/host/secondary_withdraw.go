@@ -1,0 +1,54 @@
+package host
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// While a delivery asks the ledger whether its work is still wanted, the secondary activation can withdraw that work and answer
+// its caller. The ledger's answer is then out of date when it arrives, by seconds if this silo's replica lags.
+
+var errBeingWithdrawn = errors.New("a transaction is withdrawing it")
+
+// isWorkKept is Work.Kept, except that it also sees the changes that the secondary activation makes while the query runs.
+func isWorkKept(ctx context.Context, a *activation, b wire.Background) (bool, error) {
+	kept, err := a.host.Work.Kept(ctx, b)
+	if !kept || err != nil || b.Keeper != a.id() {
+		return kept, err
+	}
+
+	a.gate.lock()
+	secondaryAct := a.gate.secondary
+	a.gate.unlock()
+
+	switch {
+	case secondaryAct == nil || !lacksReminder(secondaryAct, b.ID):
+		return true, nil
+	case !secondaryAct.isIdle():
+		return false, errBeingWithdrawn
+	}
+
+	// The secondary activation's copy may also be older than the work, so ask again.
+	return a.host.Work.Kept(ctx, b)
+}
+
+// lacksReminder reports whether the secondary activation has a copy or a draft of the reminders that lacks the reminder with this
+// id.
+func lacksReminder(s *secondary, id uint64) bool {
+	s.gate.lock()
+	defer s.gate.unlock()
+
+	reminders := s.states.find(wire.ReminderState)
+	if reminders == nil {
+		return false
+	}
+
+	_, loaded := reminders.versions.Current()
+	if !loaded {
+		return reminders.versions.Tentative()
+	}
+
+	return !wire.Reminds(reminders.Cell, id)
+}

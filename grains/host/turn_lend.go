@@ -1,0 +1,56 @@
+package host
+
+import (
+	"context"
+	"strings"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A method that is listed in wire.KindOptions.OneTransaction gives up its turn like a pipelined method (turn_single_transaction.go), but only
+// lends it. This file has the two differences: the method takes the turn back before its transaction returns, and it lends the
+// turn only if no other turn would have to wait for that.
+
+// mayLendTurn reports whether the method of a call may lend its turn, provided that the other conditions of runsSingleTxn hold.
+//
+// The method keeps the turn if another turn waits for the call. A method that took the turn meanwhile could call that waiting
+// grain, and then neither could continue. No chain of calls would show that cycle.
+func mayLendTurn(kind *wire.GrainKind, r *request) bool {
+	if r.callerTurn != nil || len(r.chain) > 0 || r.callerGrant.Kind != "" { // A grain's call with another context has no chain.
+		return false
+	}
+	if r.internal || r.traits.Stream || wire.IsAboutReminders(r.method) || !tuning.Get().LendTurn {
+		return false
+	}
+
+	method := r.method.Info().Name
+	for name := range strings.SplitSeq(kind.OneTransaction, " ") {
+		if name == method {
+			return true
+		}
+	}
+
+	return false
+}
+
+// isPipelined reports whether the turn's method has the directive //grain:pipelined.
+func (t *turn) isPipelined() bool { return t.activation.kind.IsPipelined(t.method.Info().Number) }
+
+// runTransaction runs a transaction that t opens. A lent turn is taken back before it returns or panics.
+func (t *turn) runTransaction(ctx context.Context, c wire.Closure) error {
+	defer t.reclaim()
+
+	return t.activation.host.Blocks.Atomic(ctx, c, t)
+}
+
+// reclaim takes a lent turn back. The method needs it only to return, so it waits for the running turn, but not for the queue.
+func (t *turn) reclaim() {
+	if !t.flags.has(isSingleTxn) || !t.flags.has(givenUpEarly) || t.isPipelined() || mutations.Is(mutations.TakeBack) {
+		return
+	}
+
+	t.flags.set(reclaimsTurn)
+	t.activation.gate.takeBack(t)
+}

@@ -1,0 +1,270 @@
+package natsstream
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file prevents an event from being stored twice. The server drops an event whose name it has seen, but it remembers names
+// only for a short window, and ignores keys. So names include the key, and Append calls findDuplicate when the server may have
+// forgotten a name. findDuplicate reads the names of the key's recent events into a scan, which later calls share.
+//
+// An event has two names. The keyed name consists of its ID and its key. The plain name is the ID alone, which other events can
+// have too. Releases before 0.3 store events under the plain name, and so does 0.3 until it has replaced them on all silos.
+
+const (
+	// clockSlack is how far the clocks of silos may differ. The age of a transaction's event may have been measured with two
+	// clocks.
+	clockSlack = 5 * time.Minute
+	// scanTTL is how long scans are kept after their last use. It is longer than the server's window.
+	scanTTL = 5 * time.Minute
+	// switchDelay is how much later than this silo another silo may learn that plain names are no longer used.
+	switchDelay = 5 * time.Second
+	// keyedHeader carries the keyed name when the plain name is ambiguous, because another ID may have the same encoding.
+	keyedHeader = "Martinelli-Name"
+	// fewEvents is how many events a scan fetches one by one, before it creates a consumer.
+	fewEvents = 4
+)
+
+// plainName is the ID as earlier releases write it in a header. "a b" and "a%20b" have the same plain name.
+func plainName(e wire.Event) string {
+	if strings.ContainsFunc(e.ID, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return stream.KeyToken(e.ID)
+	}
+	return e.ID
+}
+
+// keyedName returns a name that is unique for each ID and key. It contains a space, which no plain name does.
+func keyedName(e wire.Event) string { return stream.KeyToken(e.ID) + " " + stream.KeyToken(e.Key) }
+
+func plainHeader(e wire.Event) nats.Header {
+	name := plainName(e)
+	h := nats.Header{nats.MsgIdHdr: {name}}
+	if strings.Contains(name, "%") {
+		h.Set(keyedHeader, keyedName(e))
+	}
+
+	return h
+}
+
+// nameIn returns the most exact name that a stored event has.
+func nameIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
+
+// plainUntil returns the time after which no silo has stored an application's event under its plain name. A silo serves only once
+// no silo of the cluster runs a release that uses plain names. So that time is switchDelay after this silo was first seen
+// serving. Until then, it keeps advancing.
+func (l *log) plainUntil() time.Time {
+	isServing := true
+	if l.site.Upgraded != nil {
+		isServing, _ = l.site.Upgraded()
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.sweep()
+	if !isServing || l.servingSince.IsZero() {
+		l.servingSince = time.Now()
+	}
+
+	return l.servingSince.Add(switchDelay)
+}
+
+// sweep drops the scans that have not been used for scanTTL. l.mu must be held.
+func (l *log) sweep() {
+	if len(l.scans) == 0 || time.Since(l.lastSweep) < time.Minute {
+		return
+	}
+	l.lastSweep = time.Now()
+	maps.DeleteFunc(l.scans, func(_ string, s *scan) bool { return time.Since(s.lastUsed) > scanTTL })
+}
+
+// subject returns the subject under which the server stores the events of a key.
+func (l *log) subject(name, key string) string {
+	return l.Prefix + "." + name + "." + strconv.Itoa(stream.Part(key)-1) + "." + stream.KeyToken(key)
+}
+
+// scan caches the names of a key's recent events. After an outage, all events of the key that have waited look for their
+// names in one scan.
+type scan struct {
+	lastUsed time.Time     // guarded by log.mu
+	lock     chan struct{} // capacity one: guards the fields below. Unlike a mutex, it can be awaited with a context
+
+	startedAt   time.Time // a scan periodically starts from scratch, which drops old names
+	from, to    time.Time // the scan has all events stored between these times, by this silo's clock
+	upTo        uint64    // the last sequence that was read
+	names       map[string]scanEntry
+	clockOffset *time.Duration // how far the server's clock is ahead of this silo's; nil until it is needed
+}
+
+// scanEntry describes the last event with a given name.
+type scanEntry struct {
+	sequence uint64    // in the stream
+	storedAt time.Time // by this silo's clock
+}
+
+// findDuplicate returns the sequence of a copy of e, under either name, that was stored at the time from or later, or 0 if there
+// is none. It may miss a copy that was stored after until, but only one so recent that the server still remembers its name.
+func (l *log) findDuplicate(ctx context.Context, streamName string, e wire.Event, from, until time.Time, window time.Duration) (uint64, error) {
+	subject := l.subject(streamName, e.Key)
+	l.mu.Lock()
+	l.sweep()
+	s := l.scans[subject]
+	if s == nil {
+		s = &scan{lock: make(chan struct{}, 1)}
+		l.scans[subject] = s
+	}
+	s.lastUsed = time.Now()
+	l.mu.Unlock()
+
+	select {
+	case s.lock <- struct{}{}:
+		defer func() { <-s.lock }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+
+	// Start the scan from scratch if it does not reach back to the time from, or is too old.
+	if s.names == nil || from.Before(s.from) || time.Since(s.startedAt) > 2*scanTTL {
+		s.startedAt = time.Now()
+		s.from, s.to, s.upTo, s.names, s.clockOffset = from.Add(-time.Minute), time.Time{}, 0, map[string]scanEntry{}, nil
+	}
+
+	// Extend the scan until it reaches the time until, and ends so recently that the server still remembers all later names.
+	for maxAge := window / 4; s.to.Before(until) || time.Since(s.to) > maxAge; maxAge = max(maxAge, ackTimeout) { // repeat if extending took long
+		if err := l.extend(ctx, s, streamName, e.Key); err != nil {
+			return 0, fmt.Errorf("look for an earlier copy of the event: %w", err)
+		}
+	}
+
+	for _, name := range []string{keyedName(e), plainName(e)} {
+		if n, ok := s.names[name]; ok && !n.storedAt.Before(from) {
+			return n.sequence, nil
+		}
+	}
+
+	return 0, nil
+}
+
+// extend reads the names that a scan lacks.
+func (l *log) extend(ctx context.Context, s *scan, name, key string) error {
+	start := time.Now()
+	last, err := l.getMessage(ctx, name, getRequest{LastFor: l.subject(name, key)})
+	if err == nil && last != nil && last.Seq > s.upTo {
+		err = l.readNames(ctx, s, name, key, last)
+	}
+	if err == nil {
+		s.to = start
+	}
+
+	return err
+}
+
+// readNames adds the names up to the last event of a key to its scan.
+func (l *log) readNames(ctx context.Context, s *scan, name, key string, last *storedMessage) error {
+	if s.clockOffset == nil {
+		info, err := l.streamInfo(ctx, name)
+		if err != nil {
+			return err
+		}
+		s.clockOffset = new(time.Until(info.TimeStamp))
+	}
+
+	from := s.from.Add(*s.clockOffset)
+	// All events of the key are older than the scan's beginning.
+	if last.Time.Before(from) {
+		s.upTo = last.Seq
+		return nil
+	}
+
+	add := func(e wire.Event, _ error) (more bool) {
+		s.upTo = e.Position
+		if e.ID != "" {
+			s.names[e.ID] = scanEntry{e.Position, e.Time.Add(-*s.clockOffset)}
+		}
+		return s.upTo < last.Seq
+	}
+
+	for n := 0; n < fewEvents && s.upTo != 0; n++ {
+		m, err := l.getMessage(ctx, name, getRequest{Seq: s.upTo + 1, NextFor: l.subject(name, key)})
+		if m == nil {
+			return err
+		}
+
+		h, _ := nats.DecodeHeadersMsg(m.Header) // an event without headers has no name
+		if !add(wire.Event{Position: m.Seq, ID: nameIn(h), Time: m.Time}, nil) {
+			return nil
+		}
+	}
+
+	// The consumer may be on a lagging server, so it must read until it reaches the last event that the leader has reported.
+	r := &reader{log: l, EventQuery: wire.EventQuery{Stream: name, Key: key, After: s.upTo, Marks: true}, namesSince: from, yield: add}
+	if err := r.run(ctx); err != errStopped {
+		return err
+	}
+
+	return nil
+}
+
+// getRequest asks for a message by its sequence, for the first message of a subject from that sequence on, or for the last
+// message of a subject.
+type getRequest struct {
+	Seq     uint64 `json:"seq,omitempty"`
+	NextFor string `json:"next_by_subj,omitempty"`
+	LastFor string `json:"last_by_subj,omitempty"`
+}
+
+type storedMessage struct {
+	Subject string    `json:"subject"`
+	Header  []byte    `json:"hdrs"`
+	Seq     uint64    `json:"seq"`
+	Time    time.Time `json:"time"`
+}
+
+// getMessage asks the leader of a stream for a message, and returns nil if there is none. The NATS client would ask any server
+// that has the stream.
+func (l *log) getMessage(ctx context.Context, name string, r getRequest) (*storedMessage, error) {
+	var resp struct {
+		Error   *jetstream.APIError `json:"error"`
+		Message *storedMessage      `json:"message"`
+	}
+
+	if err := l.callAPI(ctx, "STREAM.MSG.GET."+l.name(name), r, &resp); err != nil {
+		return nil, err
+	}
+	if resp.Error != nil && resp.Error.ErrorCode != jetstream.JSErrCodeMessageNotFound {
+		return nil, resp.Error
+	}
+
+	return resp.Message, nil
+}
+
+// callAPI sends a request to the JetStream API, and decodes the reply into response.
+func (l *log) callAPI(ctx context.Context, subject string, r, response any) error {
+	b, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
+	defer cancel()
+
+	reply, err := l.conn().RequestWithContext(ctx, jetstream.DefaultAPIPrefix+subject, b)
+	if err != nil {
+		return l.explain(err)
+	}
+
+	return json.Unmarshal(reply.Data, response)
+}

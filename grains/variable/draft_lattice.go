@@ -1,0 +1,201 @@
+package variable
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This is the replica's side of variables whose operations are drafts: deltas that a caller has created under a placeholder
+// identity (draft_engine.go). It serves [Of] and most types that have no operations of their own. crdt.Observe prepares a draft.
+// crdt.Effect applies it, by replacing the placeholders with the actor's id and dots. For a type that is not a crdt.Operation,
+// the draft already is the delta.
+
+// drafts is the lattice of a type whose operations are drafts, and so have the type of its states.
+type drafts[L crdt.Lattice[L]] = typedLattice[L, L]
+
+//go:noinline
+func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
+	operations := &typedOperations[L, L, L]{
+		ops: codec, deltas: codec, prepare: crdt.Observe[L], admit: crdt.Admit[L],
+		effect: func(draft L, actor crdt.Actor, own []byte, source origin) (delta L, newOwn []byte, err error) {
+			if !isOperation[L]() {
+				return draft, own, nil
+			}
+
+			record, err := decodeOwnRecord(codec, actor, own)
+			if err != nil {
+				return delta, nil, err
+			}
+
+			// The minter has to translate the provisional dots of the draft's transaction or device.
+			defer source.prepareMinter(&record.minter, func(own []byte) (crdt.Minter, error) {
+				before, err := decodeOwnRecord(codec, actor, own)
+				return before.minter, err
+			})()
+
+			// crdt.Effect closes the gaps in the actor's dots with each change, unless it is told to leave them. Devices leave
+			// them. Replicas close them later, from the state (closeGaps). A ledger with silos of release 0.1 passes no past, and
+			// must produce the same deltas as those silos do.
+			if source.past == nil && source.naming == nil || actor.OnDevice() {
+				record.minter.LeaveGaps()
+			}
+
+			// Without exact, overflows are handled as in earlier releases, because a ledger's log must have the same result in
+			// all releases.
+			if !source.exact {
+				record.minter.Replay()
+			}
+
+			// UnknownField means that the draft changes a field of a struct that this build lacks.
+			delta, err = crdt.Effect(draft, &record.minter, record.part)
+			if errors.As(err, new(*crdt.UnknownField)) {
+				return delta, nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
+			} else if errors.Is(err, crdt.ErrOverflow) {
+				return delta, nil, errRowFull
+			} else if err != nil {
+				return delta, nil, err
+			}
+
+			if source.exact && record.minter.Clipped() {
+				return delta, nil, errRowFull
+			}
+
+			return delta, record.append(codec), nil
+		},
+		observeLate: lateDraft[L],
+		rename:      func(draft *L, renaming crdt.Renaming) { crdt.Rename(*draft, renaming) },
+	}
+
+	l := &drafts[L]{
+		states: codec, ops: codec, hasContent: hasContent[L], operations: operations,
+		closeGaps: func(state L, actor crdt.Actor, own []byte) (zero L, err error) {
+			record, err := decodeOwnRecord(codec, actor, own)
+			if err != nil {
+				return zero, err
+			}
+			return crdt.CloseGaps(state, &record.minter), nil
+		},
+	}
+
+	l.drafting = &drafter[L]{lattice: l}
+	return l
+}
+
+// newOf returns the lattice for [Of]. Only its codec is known, so it assumes that the type contains dots, texts and lists.
+func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
+	l := newDrafts(codec).withChecksum(true)
+	l.hasSequences = true
+	l.fields = crdt.Fields[L]()
+
+	l.changedFields = func(op []byte) []string {
+		draft, err := codec.Decode(op)
+		if err != nil {
+			return nil
+		}
+		return crdt.ChangedFields(draft)
+	}
+
+	return l
+}
+
+// withChecksum sets needsChecksum, and returns t. mayHaveFields means that the type may store structs under dots. Two replicas
+// may then have the same dots, and so the same hash, but different bytes. So hosts also compare a checksum.
+func (t *typedLattice[L, O]) withChecksum(mayHaveFields bool) *typedLattice[L, O] {
+	t.needsChecksum = mayHaveFields
+	return t
+}
+
+// lateDraft updates the draft of a transaction with the changes that earlier transactions made after it was prepared. A draft
+// that is empty, or that removes or overrides what it has observed (crdt.Dependent), might have turned out differently on a later
+// state. Such a draft cannot be updated, and fails with wire.ErrMissed if the variable has changed.
+func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
+	if err := requireUnchanged(past, draft.IsEmpty() || crdt.Dependent(draft)); err != nil {
+		return draft, err
+	}
+	if _, observes := any(draft).(crdt.Observer[L]); !observes {
+		return draft, nil
+	}
+
+	states, err := past.States()
+	for _, s := range states {
+		// The minimum time stands for "no clock", because all silos that apply the ledger must produce the same delta.
+		draft = crdt.Observe(s.(interface{ state() L }).state(), draft, math.MinInt64)
+	}
+
+	return draft, err
+}
+
+// requireUnchanged returns wire.ErrMissed if an operation depends on the state, and another transaction has changed the variable
+// since the operation was prepared.
+func requireUnchanged(past wire.Past, dependsOnState bool) error {
+	if !dependsOnState {
+		return nil
+	}
+
+	changed, err := past.Changed()
+	if err == nil && changed {
+		err = wire.ErrMissed
+	}
+
+	return err
+}
+
+// isOperation reports whether L is a crdt.Operation: that is, whether a replica can put its own identity into a draft of L.
+func isOperation[L crdt.Lattice[L]]() bool {
+	var zero L
+	_, ok := any(zero).(crdt.Operation[L])
+	return ok
+}
+
+// hasContent reports whether a reader would see anything in the state, as far as the type can tell.
+func hasContent[L crdt.Lattice[L]](l L) bool {
+	if counted, ok := any(l).(interface{ Len() int }); ok {
+		return counted.Len() > 0
+	}
+	return !l.IsEmpty()
+}
+
+// ownRecord is an actor's own record for a type with drafts: its minter, and its part of the state.
+type ownRecord[L crdt.Lattice[L]] struct {
+	minter crdt.Minter
+	part   L
+}
+
+// keptRecord is the stored form of an ownRecord, with both fields encoded.
+type keptRecord struct {
+	minter []byte `pb:"1"`
+	part   []byte `pb:"2"`
+}
+
+func decodeOwnRecord[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (record ownRecord[L], err error) {
+	var stored keptRecord
+	err = takeKeptRecord(b, &stored)
+	if err == nil {
+		record.minter, err = decodeMinter(actor, stored.minter)
+	}
+
+	if err == nil && stored.part != nil {
+		record.part, err = codec.Decode(stored.part)
+	} else if err == nil {
+		record.part = crdt.EmptyState(codec)
+	}
+
+	return record, err
+}
+
+// append encodes the record. The result is nil if the actor has minted nothing and has no part.
+func (k ownRecord[L]) append(codec wire.Codec[L]) []byte {
+	var stored keptRecord
+	if k.minter.Next > 0 {
+		stored.minter = k.minter.Append(nil)
+	}
+	if !k.part.IsEmpty() {
+		stored.part = codec.Append(nil, k.part)
+	}
+
+	return putKeptRecord(nil, &stored)
+}

@@ -1,0 +1,169 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// After a change of the keepers, each silo asks every store for the hashes of the variables of which the requester is a replica
+// (catchup.go, level_collector.go). With opShared, that takes one request per pair of silos, and the reply lists only the requester's
+// variables.
+//
+// The request has the views and the ledger position, as for opAll. Its items are the kinds: key is the name, and hash is the
+// number of replicas in the requester's build. The reply lists the variables kind by kind in that order, and the first item of
+// each kind has the kind's name as its digest. If there is another page, the next request omits the completed kinds, and sets
+// resumed and key for the first remaining kind.
+//
+// A silo whose format is below view.CausalFormat is asked with opAll instead, which lists all variables of one kind.
+
+// listHashes calls each with a silo's hashes of the variables of which this silo is a replica after a change. It may list other
+// variables too.
+func (cu *catchUp) listHashes(ctx context.Context, kc *keeperChange, silo view.SiloID, each func(*wire.VariableKind, wire.ID, uint64)) error {
+	// This silo may have omitted deltas of the ledger up to its position, from the time when it was not a replica.
+	r := request{before: kc.from.Number, after: kc.to.Number, applied: cu.position.upTo.Load()}
+
+	var kinds []item
+	for _, name := range slices.Sorted(maps.Keys(cu.cfg.Kinds)) {
+		if k, err := kindOf(cu.cfg.Kinds, name); err == nil {
+			kinds = append(kinds, item{key: name, hash: uint64(k.Replicas)})
+		}
+	}
+
+	found := func(kind string, i item) { each(cu.cfg.Kinds[kind].Variable(), wire.NewID(kind, i.key), i.hash) }
+
+	member, _ := memberOf(cu.placement.Load().view, silo)
+	if member.Format() >= view.CausalFormat {
+		r.op = opShared
+		r.items = kinds
+		return cu.listShared(ctx, kc, silo, r, found)
+	}
+
+	r.op = opAll
+	for _, kind := range kinds {
+		r.kind = kind.key
+		err := cu.bulk.listPages(ctx, silo, r, func(i item) { found(kind.key, i) })
+
+		undeclared := isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind) // then the silo has no such variables
+		if err != nil && !undeclared {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// listShared sends an opShared, page by page, and calls each with every item and its kind.
+func (cu *catchUp) listShared(ctx context.Context, kc *keeperChange, silo view.SiloID, r request, each func(kind string, i item)) error {
+	for more := len(r.items) > 0; more; {
+		answer, err := cu.bulk.ask(ctx, silo, r.append(nil))
+		if err == nil {
+			r, err = readSharedPage(r, answer, each)
+		}
+		if err != nil {
+			return fmt.Errorf("silo %s: %w", silo, err)
+		}
+
+		kc.noteSkippedViews(silo, answer.view)
+		more = answer.more
+	}
+
+	return nil
+}
+
+// readSharedPage calls each with the items of a reply to r, and returns the request for the next page.
+func readSharedPage(r request, answer reply, each func(kind string, i item)) (next request, _ error) {
+	next = r
+	advanced := false
+	valid := true
+
+	err := answer.items.each(func(i item) {
+		if len(i.digest) > 0 && string(i.digest) != next.items[0].key {
+			index := slices.IndexFunc(next.items, func(kind item) bool { return kind.key == string(i.digest) })
+			valid = valid && index >= 0
+			next.items = next.items[max(index, 0):]
+			next.resumed = false
+		}
+
+		valid = valid && (!next.resumed || i.key > next.key)
+		if !valid {
+			return
+		}
+
+		each(next.items[0].key, i)
+		next.key = i.key
+		next.resumed = true
+		advanced = true
+	})
+	if err != nil {
+		return next, err
+	}
+	if !valid || answer.more && !advanced {
+		return next, &wire.DecodeFailure{Err: errors.New("a page of hashes is out of order")}
+	}
+
+	return next, nil
+}
+
+// serveShared answers opShared. Like serveAll, it also lists variables that this silo no longer holds.
+func (cu *catchUp) serveShared(ctx context.Context, from view.SiloID, r request) (reply, error) {
+	err := cu.checkReached(ctx, r, func(at *placement) bool { return at.caughtUpBefore(r.before) })
+	if err != nil {
+		return reply{}, err
+	}
+
+	at := cu.placement.Load()
+	keepers := at.history.keepersAt(r.after)
+
+	answer := reply{view: at.consecutiveFrom}
+	size := messageOverhead
+	for n, kind := range r.items {
+		shared := hashListing
+		if keepers != nil { // otherwise the requester's variables are unknown here, and all variables are listed
+			shared.include = func(id wire.ID) bool { return keepers.IsReplica(id, int(kind.hash), from) }
+		}
+
+		start := request{kind: kind.key}
+		if n == 0 && r.resumed {
+			start.key = r.key
+			start.resumed = true
+		}
+
+		name := []byte(kind.key)
+		for i := range shared.items(shared.find(cu.table, start, cu.cfg.Limit)) {
+			i.digest = name
+			name = nil
+
+			size += i.size()
+			if size > cu.cfg.Limit && len(answer.items) > 0 {
+				answer.more = true
+				return answer, nil
+			}
+			answer.items = answer.items.with(i)
+		}
+	}
+
+	return answer, nil
+}
+
+// caughtUpBefore reports whether this silo has caught up with all changes of the keepers that began before a view.
+func (p *placement) caughtUpBefore(number uint64) bool {
+	return !slices.ContainsFunc(p.keeperChanges, func(kc *keeperChange) bool { return kc.from.Number < number })
+}
+
+// keepersAt returns a view with the same keepers as the view with the given number, or nil if the history does not include that
+// view.
+func (h *history) keepersAt(number uint64) *view.Table {
+	for _, e := range h.epochs {
+		if e.first <= number && number <= e.last.Number {
+			return e.last
+		}
+	}
+
+	return nil
+}

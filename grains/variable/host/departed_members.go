@@ -1,0 +1,54 @@
+package host
+
+import (
+	"maps"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// A silo may outlive any number of other silos, so no part may keep state for every silo that it has ever seen. The replicator
+// drops a peer as soon as the peer is down. Records that still matter if a store returns are kept as long as the membership lists
+// that store. The membership lists only a limited number of dead members.
+
+// rememberedNodes returns a function that reports whether a store is the local one or is listed in the newest view. Before the
+// first view, the function returns true for all stores.
+func (c *Config) rememberedNodes() func(machine.NodeID) bool {
+	v := c.Views.Current()
+	if v == nil {
+		return func(machine.NodeID) bool { return true }
+	}
+
+	listed := map[machine.NodeID]bool{nodeOf(c.Self): true}
+	for i := range v.Members {
+		listed[nodeOf(v.Members[i].ID)] = true
+	}
+
+	return func(node machine.NodeID) bool { return listed[node] }
+}
+
+// forgetDeparted drops the vouching state of the stores that the membership no longer lists. The caller holds mu.
+func (ss *sessions) forgetDeparted() {
+	remembered := ss.cfg.rememberedNodes()
+	maps.DeleteFunc(ss.pendingByPeer, func(silo view.SiloID, _ *unvouched) bool { return !remembered(nodeOf(silo)) })
+	maps.DeleteFunc(ss.vouchedByPeer, func(node machine.NodeID, _ []vouched) bool { return !remembered(node) })
+}
+
+// forgetFollowers drops the follow lists of the stores that are in the view before, but not in this placement's view. A store
+// that is in neither view is kept, because it may have joined since, and it announces what it follows only once.
+func (p *placement) forgetFollowers(before *view.Table) {
+	maps.DeleteFunc(p.peerFollows, func(silo view.SiloID, _ following) bool {
+		_, wasListed := memberOf(before, silo)
+		_, isListed := memberOf(p.view, silo)
+		return wasListed && !isListed
+	})
+}
+
+// onlyKeepers returns a reduced copy of v that has the same number, and the same replicas for every variable. It omits the slots
+// and all other members, which account for nearly all of a view's memory. Use it for views that are retained after they were
+// replaced.
+func onlyKeepers(v *view.Table) *view.Table {
+	number, keepers, _ := decodeKeepers(appendKeepers(nil, v)) // its own encoding always decodes
+
+	return view.Frozen(number, nil, keepers...)
+}

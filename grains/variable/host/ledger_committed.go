@@ -1,0 +1,162 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A replica's ledger position does not prove that a variable includes all commits up to that position. The silo has omitted the
+// deltas from before it became a replica, and it serves the level One even if all earlier replicas are down (catchup_newcomer.go). Every
+// operation that relies on the position therefore calls fetchCommitted first. Those are validated reads, a transaction's writes
+// that replace or remove something, and accesses to a global variable with a session or a level.
+//
+// Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to consult one replica of each
+// epoch in the history. Usually this silo is such a replica, or its collector has fetched from one, and then no other silo is
+// asked. The exception is a replica that has left gracefully: see hasCommitsOf.
+
+// fetchCommitted ensures that the local state includes all commits that this silo has applied. The error is a
+// wire.ErrNotExecuted.
+//
+// It uses the current placement, not the target's. While the caller waited for a position, the silo may have ceased to be a
+// replica, and omitted exactly the delta that the caller needs.
+func (h *Host) fetchCommitted(ctx context.Context, t target) error {
+	for {
+		t.at = h.placement.Load()
+		if t.isSettled() || h.cfg.hooks.ignoreDemands.On() {
+			return nil
+		}
+
+		x := *h.exchange
+		x.applied = h.position.upTo.Load()
+		timeoutCtx, cancel := context.WithTimeout(ctx, consultTimeout)
+		err := x.fetchEarlierWrites(timeoutCtx, t, nil, func(consulted []view.SiloID, base uint64) bool {
+			return t.hasCommits(consulted, base, h.cfg.storesWithData(t.at.view))
+		})
+		cancel()
+
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, errOtherEpoch) {
+			return fmt.Errorf("variable %v: silo %s may lack committed writes: %v: %w", t.id, h.cfg.Self, err, wire.ErrNotExecuted)
+		}
+	}
+}
+
+// hasCommits is the earlierCheck for commits. stores lists all members that may have data.
+func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.Member) bool {
+	h := t.at.history
+	base = max(base, h.upgradedAt) // An earlier release kept no record of the commits that it could not fetch.
+	for i := range len(h.epochs) - 1 {
+		if h.epochs[i+1].first > base && !t.hasCommitsOf(i, consulted) {
+			return false
+		}
+	}
+
+	isConsulted := func(m view.Member) bool { return slices.Contains(consulted, m.ID) }
+	if present := t.replicas(); len(present) > 0 && !slices.ContainsFunc(present, isConsulted) {
+		return false
+	}
+
+	if h.isBase(base) || t.hasBase() {
+		return true
+	}
+	// Some epochs are unknown. If the cluster had data before those epochs, the stores that were not consulted must be too few to
+	// be all replicas in one of them. Otherwise the cluster may have had only one silo at that time, so all stores are needed.
+	unconsulted := t.countUnconsulted(stores, consulted, h.epochs[0].first)
+	return unconsulted == 0 || max(base, h.epochs[0].first) > 0 && unconsulted < len(t.replicas())
+}
+
+// hasCommitsOf reports whether this silo has fetched from a store that has all commits to a variable of an earlier epoch, which
+// is given by its index in the history. If the replicas that it has fetched from may have been released, it must also have
+// fetched from the first active silo of that time (ledger_marks.go). That silo can be any keeper.
+func (t target) hasCommitsOf(index int, consulted []view.SiloID) bool {
+	h := t.at.history
+	last := h.epochs[index].last
+	end := h.epochs[index+1].first
+
+	replicas := last.Replicas(t.id, t.kind.Replicas)
+	if len(replicas) == 0 || t.countUnconsulted(last.Keepers(), consulted, end) == 0 {
+		return true
+	}
+
+	replicas = slices.DeleteFunc(replicas, func(m view.Member) bool { return h.mayBeReleased(m, index) })
+
+	return t.countUnconsulted(replicas, consulted, end) < len(replicas)
+}
+
+// mayBeReleased reports whether a keeper of an earlier epoch may never receive some commits of that epoch. The ledger releases a
+// store, and stops retaining deltas for it, once the store has handed over and is no longer a keeper. If such a store returns, a
+// snapshot may make it skip the commits from the time in which it was leaving or down.
+func (h *history) mayBeReleased(keeper view.Member, index int) bool {
+	lacksKeeper := func(e epoch) bool {
+		m, _ := e.last.Member(keeper.ID)
+		return !m.Keeps()
+	}
+
+	return keeper.State != view.Active && slices.ContainsFunc(h.epochs[index+1:], lacksKeeper)
+}
+
+// mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
+// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet.
+func (ls *lister) mayLackCommits(kind string) bool {
+	at := ls.placement.Load()
+	k := ls.cfg.Kinds[kind].Variable()
+	past := at.history
+	if k == nil || past.isSettled() {
+		return false
+	}
+	if at.view == nil {
+		return true
+	}
+
+	mayHoldAll := func(v *view.Table, silos []view.Member, index int) bool {
+		var uncollected, released []view.SiloID
+		for _, m := range silos {
+			collected, ok := past.collected[m.ID]
+			if m.ID != at.self && !(ok && at.inEpoch(collected)) {
+				uncollected = append(uncollected, m.ID)
+			} else if past.mayBeReleased(m, index) {
+				released = append(released, m.ID)
+			}
+		}
+
+		return len(uncollected) > 0 && mayHoldAllReplicas(v, k, append(uncollected, released...))
+	}
+
+	for i, e := range past.epochs[:len(past.epochs)-1] {
+		if past.epochs[i+1].first > past.upgradedAt && mayHoldAll(e.last, e.last.Keepers(), i) {
+			return true
+		}
+	}
+
+	// The replicas of epochs before the history are unknown, so any store may have been one.
+	knowsAllEpochs := past.complete && past.epochs[0].first == 0
+
+	return !knowsAllEpochs && mayHoldAll(at.view, ls.cfg.storesWithData(at.view), len(past.epochs)-1)
+}
+
+// observesPast reports whether the effect of a transaction's operation depends on earlier commits. The effect of an addition to a
+// counter or a set does not, so additions keep working while all earlier replicas are down.
+func observesPast(l wire.Lattice, op []byte) bool {
+	late, ok := l.(wire.LateLattice)
+	if !ok {
+		return false
+	}
+
+	_, _, err := late.EffectAfter(dryRunActor, nil, op, unknownPast{})
+	return errors.Is(err, wire.ErrMissed)
+}
+
+// unknownPast is a wire.Past that fails every operation which consults it.
+type unknownPast struct{}
+
+func (unknownPast) States() ([]wire.Object, error) { return nil, wire.ErrMissed }
+func (unknownPast) Changed() (bool, error)         { return false, wire.ErrMissed }
+func (unknownPast) Change() uint64                 { return 0 }
+func (unknownPast) Before(uint64) ([]byte, bool)   { return nil, false }

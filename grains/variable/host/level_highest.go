@@ -1,0 +1,31 @@
+package host
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// HighestLevel returns the highest level at which a read of a variable can currently be expected to succeed. That is All, unless
+// a silo that the level All needs is down: a replica, or an earlier replica that may still have writes. In that case it is
+// Majority, and a write that has reached only such a silo is not visible.
+func (h *Host) HighestLevel(id wire.ID) wire.Level {
+	at := h.placement.Load()
+	k := h.cfg.Kinds[id.Kind()].Variable()
+	if at.view == nil || k == nil {
+		return wire.All
+	}
+
+	for _, m := range at.view.Members {
+		if m.Alive() {
+			continue
+		}
+
+		wasReplica := func(e epoch) bool { return isReplica(e.last, k, id, m.ID) }
+		if isReplica(at.view, k, id, m.ID) || h.cfg.hasData(m) && (!at.history.complete || slices.ContainsFunc(at.history.epochs, wasReplica)) {
+			return wire.Majority
+		}
+	}
+
+	return wire.All
+}

@@ -1,0 +1,40 @@
+package host
+
+import (
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The parts of a composed CRDT draw their dots from one counter of this store. Each part's context therefore has a gap for every
+// dot that went to another part, and the gaps take up space. Only this store knows that no dot will ever fill them. It publishes
+// that fact in an ordinary delta, which the committer queues before it rewrites a variable's log or unloads an empty variable.
+
+// gapCloser is an object that may have such gaps.
+type gapCloser interface {
+	CloseGaps(actor crdt.Actor, own []byte) ([]byte, error)
+}
+
+// closeGaps queues the delta that closes the gaps between this store's dots in a variable, and reports whether it has queued one.
+// If so, the caller postpones its rewrite. The next call returns false immediately, so that the rewrite takes place. Only the
+// committer calls it.
+func (v *variable) closeGaps(cfg *Config, q *queue) bool {
+	v.closing = !v.closing
+	if !v.closing {
+		return false
+	}
+
+	var delta []byte
+	var err error
+	v.use(func(o wire.Object) {
+		if g, ok := o.(gapCloser); ok {
+			delta, err = g.CloseGaps(cfg.Actor, v.joinedOwn)
+		}
+	})
+
+	if err != nil {
+		cfg.Logger.Error("variable: gaps are left in its state", "variable", v.id.String(), "error", err)
+	}
+
+	v.closing = err == nil && len(delta) > 0 && q.put(&entry{variable: v, delta: delta}, false) == nil
+	return v.closing
+}

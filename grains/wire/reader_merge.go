@@ -1,0 +1,114 @@
+package wire
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
+// A message may hold the same field several times. Protobuf merges the parts of a submessage, and for a number or a string the
+// last occurrence wins. Generated decoders decode each later part into the result of the earlier ones. The functions here do the
+// same for values that are not structs.
+
+// ReadPart reads a message that has a single value in field 1, as Put… writes it. v is the result of earlier parts, and is
+// returned if this part lacks the field.
+func ReadPart[T any](r *Reader, v T, decode func([]byte) (T, error)) T {
+	m := r.Message()
+	if r.err != nil {
+		return v
+	}
+
+	next, err := decode(m)
+	if err != nil {
+		r.Fail(err)
+		return v
+	}
+
+	if !hasFirst(m) {
+		return v
+	}
+
+	return next
+}
+
+// hasFirst reports whether a well-formed message has field 1.
+func hasFirst(m []byte) bool {
+	for len(m) > 0 {
+		if m[0] < 0x80 && m[0]>>3 == 1 {
+			return true
+		}
+
+		number, _, n := protowire.ConsumeField(m)
+		if n < 0 || number == 1 {
+			return n >= 0
+		}
+
+		m = m[n:]
+	}
+
+	return false
+}
+
+// TimePart is like Time, for a field that may occur repeatedly. v is the result of the earlier parts.
+func (r *Reader) TimePart(v time.Time) time.Time {
+	m := r.Message()
+	if r.err != nil {
+		return v
+	}
+
+	t, err := decodeTimestamp(m, v)
+	r.Fail(err)
+	return t
+}
+
+// ReadTime is ReadPart for a time.
+func ReadTime(r *Reader, v time.Time) time.Time {
+	return ReadPart(r, v, func(m []byte) (time.Time, error) { return takeTime(m, v) })
+}
+
+func takeTime(b []byte, v time.Time) (time.Time, error) {
+	for r := NewReader(b, bytesFirst); ; {
+		switch r.Next() {
+		case 0:
+			if r.err != nil {
+				return time.Time{}, r.err
+			}
+			return v, nil
+		case bytesFirst[0].Tag:
+			v = r.TimePart(v)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+// maxJoined limits the size of a map's key or value that is concatenated from several parts. The parts of a nested map are
+// concatenated again at each level, which must not cost much more than a single level does.
+const maxJoined = 64 << 10
+
+// entryPart is the key or the value of a map's entry, which may come in parts.
+type entryPart struct {
+	b     []byte
+	parts int
+}
+
+// add appends one more part. In protobuf, concatenating encodings merges their values.
+func (h *entryPart) add(r *Reader) {
+	m := r.Message()
+	h.parts++
+	switch {
+	case h.parts == 1:
+		h.b = m
+		return
+	case len(h.b)+len(m) > maxJoined:
+		r.Refuse("the parts of a key or a value are too large to be joined")
+		return
+	case h.parts == 2: // h.b still aliases the message, so it is copied
+		meter.Refuse(m) // a dry run could not measure what is decoded from the copy, so it fails
+		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
+	}
+
+	h.b = append(h.b, m...)
+}

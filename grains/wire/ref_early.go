@@ -1,0 +1,23 @@
+package wire
+
+// earlyEngine is the engine of a reference that was created in a grain's constructor, before the grain had an engine.
+type earlyEngine struct {
+	unboundEngine
+	grain *Grain
+}
+
+// early returns the engine for references that are created from g before a silo has attached it.
+func (g *Grain) early() Engine { return earlyEngine{grain: g} }
+
+// referenceEngine is like Of, but returns the engine for a new reference. That may be an earlyEngine, which Ref.resolveEngine
+// resolves later.
+func referenceEngine(c Caller) Engine {
+	if e := c.place(); e != nil {
+		return e
+	}
+	if g, ok := c.(interface{ early() Engine }); ok {
+		return g.early()
+	}
+
+	return unboundEngine{}
+}

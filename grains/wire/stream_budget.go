@@ -1,0 +1,110 @@
+package wire
+
+import "sync"
+
+// StreamRoom is the memory budget that the open iterators of one silo share. Streams (stream_registry.go) reserves a full batch and the
+// arguments for each iterator, and refuses a new iterator that does not fit. Its methods may be called from any goroutine. A nil
+// StreamRoom has no limit.
+type StreamRoom struct {
+	// Bytes is the limit. A principal that would hold at most a 64th of it may exceed it by a quarter, so that heavy readers do
+	// not lock others out. Bytes must not change once the StreamRoom is in use.
+	Bytes int64
+
+	mu            sync.Mutex
+	taken         int64
+	takenByReader *map[readerID]int64 // a pointer, so that a StreamRoom can be compared
+}
+
+// readerID identifies who opened a stream: a principal, or the silos.
+type readerID struct {
+	principal string
+	client    bool
+}
+
+// Readers returns the principals that have a stream.
+func (r *StreamRoom) Readers() (principals []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.takenByReader == nil {
+		return nil
+	}
+
+	for reader := range *r.takenByReader {
+		if reader.client {
+			principals = append(principals, reader.principal)
+		}
+	}
+
+	return principals
+}
+
+// IsRead reports whether a principal has a stream.
+//
+// Deprecated: Silos no longer use it.
+func (r *StreamRoom) IsRead(principal string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.takenByReader == nil {
+		return false
+	}
+
+	_, has := (*r.takenByReader)[readerID{principal, true}]
+	return has
+}
+
+// reserve reserves n bytes for a reader until release frees them. It returns false if they do not fit.
+func (r *StreamRoom) reserve(reader readerID, n int64) bool {
+	if r == nil {
+		return true
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.takenByReader == nil {
+		r.takenByReader = &map[readerID]int64{}
+	}
+
+	limit := r.Bytes
+	takenByReader := *r.takenByReader
+	if takenByReader[reader]+n <= r.Bytes/64 {
+		limit += r.Bytes / 4
+	}
+
+	if r.taken+n > limit {
+		return false
+	}
+
+	r.taken += n
+	takenByReader[reader] += n
+	return true
+}
+
+func (r *StreamRoom) release(reader readerID, n int64) {
+	if r == nil {
+		return
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.taken -= n
+	takenByReader := *r.takenByReader
+	takenByReader[reader] -= n
+
+	if takenByReader[reader] == 0 {
+		delete(takenByReader, reader)
+	}
+}
+
+// isHalfFree reports whether at least half of the budget is free.
+func (r *StreamRoom) isHalfFree() bool { return r == nil || r.Taken() <= r.Bytes/2 }
+
+// Taken returns the number of reserved bytes.
+func (r *StreamRoom) Taken() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.taken
+}

@@ -1,0 +1,257 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/samples/wine"
+)
+
+// This file has the story "friends" of "wine edge". While all silos are stopped, the browsers of Alice and Bob connect directly
+// and edit their shared list. Carol connects too, and must not receive any of the list. Then Bob pushes the changes of both, and
+// none may count twice when Alice comes online. Each scene returns a note for the progress output.
+
+// Alice and Bob have joined a list. Carol is a customer too, and has not.
+const (
+	alice, bob, carol             = "Alice", "Bob", "Carol"
+	theirList         wine.ListID = "Friday tasting"
+)
+
+// addFriends creates the three customers, each with a few favourites copied from another user.
+func addFriends(in *input) error {
+	const favoritesEach = 3
+	names := []string{alice, bob, carol}
+	for _, user := range in.users {
+		if len(in.favorites[user]) < favoritesEach {
+			continue
+		}
+
+		name := names[0]
+		in.favorites[name] = slices.Clone(in.favorites[user][:favoritesEach])
+
+		for _, id := range in.favorites[name] {
+			in.first[name] = append(in.first[name], wine.Rating{Wine: wine.WineID(id), Stars: 5})
+		}
+
+		names = names[1:]
+		if len(names) == 0 {
+			in.users = slices.Sorted(slices.Values(append(in.users, alice, bob, carol)))
+			return nil
+		}
+	}
+
+	return errors.New("fewer than three users have three favourites: give more --users, or other --data")
+}
+
+// friendsStory is the story of three customers who meet while all silos are stopped.
+type friendsStory struct {
+	*stage
+	alice, bob, carol *device
+
+	shared []string // the expected contents of the list
+	toasts int
+}
+
+// playFriends plays the friendsStory. It changes nobody's own favourites, and leaves the silos running.
+func playFriends(ctx context.Context, w *webShop, shots string) error {
+	s := &stage{webShop: w}
+	p := &friendsStory{stage: s, alice: s.newDevice(alice), bob: s.newDevice(bob), carol: s.newDevice(carol)}
+	return s.play(ctx, shots, []scene{
+		{"three sign in", p.signIn},
+		{"Alice invites offline", p.invite},
+		{"Alice and Bob share a list", p.shareList},
+		{"Alice reloads", p.reload},
+		{"Carol sees nothing", p.meetCarol},
+		{"only Bob comes online", p.bobOnline},
+		{"Alice comes online", p.aliceOnline},
+	})
+}
+
+// recommended returns what a device should recommend, best first.
+func (p *friendsStory) recommended(d *device) []string {
+	favorites := p.in.favorites[d.name]
+	if d != p.carol {
+		favorites = slices.Concat(favorites, p.shared)
+	}
+	return p.graph.Recommend(favorites, nil, wine.Recommended)
+}
+
+// awaitList waits until devices show the list, and the recommendations that follow from it.
+func (p *friendsStory) awaitList(ctx context.Context, all ...*device) {
+	for _, d := range all {
+		d.awaitText(ctx, "#list-name", string(theirList))
+		d.awaitRows(ctx, "shared", p.shared)
+		d.await(ctx, `$("toasts").textContent == count(%d, "toast", "toasts")`, p.toasts)
+		d.awaitRows(ctx, "recs", p.recommended(d))
+		d.awaitRows(ctx, "refused", nil)
+	}
+}
+
+// share has a customer put the best recommendation on the list, and raise a glass.
+func (p *friendsStory) share(ctx context.Context, d *device) {
+	best := p.recommended(d)
+	p.check(len(best) > 0, "too few wines are recommended: give more --users")
+	if p.err != nil {
+		return
+	}
+
+	d.press(ctx, "recs", best[0], "addShared")
+	p.shared = append(p.shared, best[0])
+	p.awaitList(ctx, d)
+	d.click(ctx, "#toast")
+	p.toasts++
+}
+
+// signIn signs in all three customers. Bob uses a silo of his own, so that he can come online alone.
+func (p *friendsStory) signIn(ctx context.Context) string {
+	for d, silo := range map[*device]int{p.alice: 0, p.bob: 1, p.carol: 0} {
+		d.open(ctx, p.dir, p.url(silo, wine.UserID(d.name)), 1280, 800)
+		d.await(ctx, "navigator.serviceWorker.controller")
+		d.click(ctx, "#login button")
+	}
+
+	p.forEachDevice(func(d *device) {
+		d.awaitText(ctx, "#connection", "Online")
+		d.awaitRows(ctx, "recs", p.recommended(d))
+		d.eval(ctx, keepReceived, nil)
+	})
+
+	p.awaitList(ctx, p.alice, p.bob)
+	return "Alice and Bob have joined a list, and Carol has not"
+}
+
+// keepReceived is a script that records all data that a page receives from other devices.
+const keepReceived = `globalThis.received = "";
+void (RTCPeerConnection = class extends RTCPeerConnection {
+	createDataChannel(...options) {
+		const channel = super.createDataChannel(...options);
+		channel.addEventListener("message", ({data}) => received += data.byteLength ? new TextDecoder("latin1").decode(data) : "");
+		return channel;
+	}
+})`
+
+func (p *friendsStory) invite(ctx context.Context) string {
+	p.do(p.fleet.stop)
+	p.forEachDevice(func(d *device) { d.awaitText(ctx, "#connection", "Offline") })
+	p.alice.click(ctx, "#invite")
+	byCamera(ctx, p.alice, p.bob)
+	p.bob.await(ctx, `$("code").naturalWidth`)
+
+	return "all silos are stopped; Bob has scanned her QR code, and shows his reply"
+}
+
+func (p *friendsStory) shareList(ctx context.Context) string {
+	byCamera(ctx, p.bob, p.alice)
+	awaitConnected(ctx, p.alice, p.bob)
+	p.alice.awaitRows(ctx, "friends", []string{bob})
+	p.bob.awaitRows(ctx, "friends", []string{alice})
+
+	for _, d := range []*device{p.alice, p.bob, p.alice} {
+		p.share(ctx, d)
+		p.awaitList(ctx, p.alice, p.bob)
+	}
+
+	if p.err != nil {
+		return ""
+	}
+
+	// If the silos applied Alice's addition twice, this wine would be back.
+	p.bob.press(ctx, "shared", p.shared[0], "removeShared")
+	p.shared = p.shared[1:]
+	p.awaitList(ctx, p.alice, p.bob)
+
+	return "both add wines, Bob removes one of hers, and the recommendations of both follow"
+}
+
+func (p *friendsStory) reload(ctx context.Context) string {
+	p.alice.reload(ctx)
+	p.awaitList(ctx, p.alice)
+	p.share(ctx, p.alice)
+	meet(ctx, p.bob, p.alice, byMessage)
+	p.awaitList(ctx, p.alice, p.bob)
+
+	return "she still has Bob's changes; they meet again by a pasted text, and he gets what she has done since"
+}
+
+func (p *friendsStory) meetCarol(ctx context.Context) string {
+	meet(ctx, p.alice, p.carol, byMessage)
+	p.carol.awaitRows(ctx, "friends", []string{alice})
+	p.share(ctx, p.alice)
+	p.awaitList(ctx, p.alice, p.bob)
+	p.carolHasNothing(ctx)
+
+	return "she is connected to Alice, and no wine of the list has reached her browser"
+}
+
+func (p *friendsStory) carolHasNothing(ctx context.Context) {
+	p.carol.awaitText(ctx, "#list-hint", "You share no list")
+	p.carol.awaitText(ctx, "#pending", "No changes wait")
+	p.carol.awaitRows(ctx, "recs", p.recommended(p.carol))
+
+	for d, want := range map[*device]bool{p.bob: true, p.carol: false} {
+		var got bool
+		d.eval(ctx, fmt.Sprintf("%s.some(wine => received.includes(wine))", quoted(p.shared)), &got)
+		p.check(got == want, "that %s has received wines of the list is %v, and should be %v", d.name, got, want)
+	}
+}
+
+func (p *friendsStory) bobOnline(ctx context.Context) string {
+	p.do(func() error {
+		var g errgroup.Group
+		for i := 1; i < silos; i++ {
+			g.Go(func() error { return p.fleet.start(ctx, i) })
+		}
+		return g.Wait()
+	})
+
+	p.awaitPush(ctx, p.bob)
+	p.alice.awaitText(ctx, "#connection", "Offline")
+	return fmt.Sprintf("her silo is still stopped; he has handed in her changes: %d wines and %d toasts", len(p.shared), p.toasts)
+}
+
+func (p *friendsStory) aliceOnline(ctx context.Context) string {
+	p.do(func() error { return p.fleet.start(ctx, 0) })
+	p.awaitPush(ctx, p.alice)
+	p.carol.awaitText(ctx, "#connection", "Online")
+	p.carolHasNothing(ctx)
+	return fmt.Sprintf("nothing counts twice: still %d wines and %d toasts", len(p.shared), p.toasts)
+}
+
+// awaitPush waits until a device has pushed all its changes, and then checks the list on the silos and on both devices.
+func (p *friendsStory) awaitPush(ctx context.Context, d *device) {
+	d.awaitText(ctx, "#connection", "Online")
+	d.awaitText(ctx, "#pending", "No changes wait")
+
+	p.do(func() error {
+		disconnect, err := p.connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer disconnect()
+
+		return pollUntilSettled(ctx, "the list", p.compareList)
+	})
+
+	p.awaitList(ctx, p.alice, p.bob)
+}
+
+// compareList describes how the list on the silos differs from the expected one.
+func (p *friendsStory) compareList(ctx context.Context) (string, error) {
+	wines, err := wine.Lists.At(p.client, theirList).All(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	toasts, err := wine.Toasts.At(p.client, theirList).Value(ctx)
+	actual := fmt.Sprint(slices.Sorted(wines), toasts)
+	expected := fmt.Sprint(slices.Sorted(slices.Values(p.shared)), p.toasts)
+	if err != nil || actual == expected {
+		return "", err
+	}
+
+	return fmt.Sprintf("wines and toasts: %s, should be %s", actual, expected), nil
+}

@@ -1,0 +1,335 @@
+package commit
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file applies a push (HandIn): the changes that devices have made. Ledger.Apply calls it with the lock held. Devices repeat
+// pushes, and also push on behalf of each other, so the rule is that each change is counted once, in the order of its sequence:
+//
+//  1. apply expires inactive devices, and replaces the names of deleted variables with hashes (Hide), which refuses their
+//     changes.
+//  2. applyChange compares each change with the Receipt of its Sequence. A change that is already counted is skipped. The next
+//     change of the sequence is applied or refused. Any other change stops the sequence. Groups are handled in devices_push_group.go.
+//  3. effectOf calls the variable's type to create the delta under the ledger's Actor. The device dots that the change has
+//     observed are translated using the folds in receipts (translateDots). The change's own dots get a new fold.
+//  4. finish publishes one delta for each variable, and stores the receipts and the devices.
+//
+// A refusal is counted, so it is final, and later changes of the sequence proceed. A Stop counts nothing.
+
+// pushes applies the changes that devices push. It decides whether each change takes effect, uses variables to create the deltas,
+// and uses devices to store the receipts. The state of a single command is kept in a pendingPush.
+type pushes struct {
+	config    *Config
+	faults    *deviceFaults
+	storeErr  func() error
+	progress  *progress
+	variables *variables
+	deleted   deletedVariables
+	usage     *usages
+	devices   *devices
+	groups    *groups
+}
+
+// deviceFaults turns off safety checks of pushes, for the tests that prove that the checkers detect the resulting bugs.
+type deviceFaults struct {
+	anyWriter     mutations.Switch // a device may edit a text under the names of another principal
+	acceptOrphans mutations.Switch // an edit takes effect although the edit that it builds on has failed
+}
+
+// pendingPush is the state of one push while it is being applied.
+type pendingPush struct {
+	HandIn
+	*pushes
+	deviceCopies map[uint64]*device // copies of the devices that the push names; stored at the end
+	answers      map[Sequence]*pendingAnswer
+	order        []*pendingAnswer
+	observed     receiptRecord // caches the last receipt that translateDots has read
+	deltas       map[wire.ID][][]byte
+	changed      []wire.ID // in the order of their first deltas
+	failed       map[wire.ID]*failures
+}
+
+// pendingAnswer is the result for one sequence so far.
+type pendingAnswer struct {
+	Answered
+	first *Change // the first change of the sequence in this push
+}
+
+func (s *pushes) apply(c HandIn) Result {
+	if s.config.EffectAs == nil {
+		return invalid("this ledger takes no changes of devices")
+	}
+
+	s.sweep(c.Now)
+	s.devices.purgeSome()
+	hidden := c.Hide(func(v wire.ID) bool { return s.deleted.at(v) != 0 }) // the sending silo's replica may have been lagging
+
+	h := &pendingPush{HandIn: c, pushes: s, deviceCopies: map[uint64]*device{}, answers: map[Sequence]*pendingAnswer{}, deltas: map[wire.ID][][]byte{}}
+	for unit := range Units(c.Changes) {
+		if unit[0].Grouped() {
+			h.applyGroup(unit)
+		} else {
+			h.applyChange(&unit[0])
+		}
+
+		if s.progress.halted != nil || s.storeErr() != nil { // a receipt may have been unreadable
+			return Result{}
+		}
+
+		h.noteFailures(unit)
+	}
+
+	answer := h.finish()
+	hidden.Reveal(&answer)
+	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
+}
+
+// sweep expires inactive devices and old groups, at most once per sweepInterval.
+func (s *pushes) sweep(now int64) {
+	if !s.devices.sweepIsDue(now) {
+		return
+	}
+
+	owners := s.usage.owners() // before the sweep, in which some owners lose their last device
+	s.devices.sweep(now)
+
+	for _, o := range owners { // the order makes no difference
+		s.groups.expire(o, s.devices.times.adjusted(now), s.usage.hasDevices(o))
+	}
+}
+
+// finish publishes the deltas, and stores the receipts and the devices.
+func (h *pendingPush) finish() Handed {
+	answer := Handed{Pos: h.progress.pos, Deltas: h.joinDeltas()}
+	for _, d := range answer.Deltas {
+		h.variables.publish(d)
+	}
+
+	for _, a := range h.order {
+		// Before is the count before this push. If it is 0, the receipt is new.
+		if a.Receipt.Count > a.Before {
+			h.devices.putReceipt(receiptRecord{receiptKey{h.Owner, a.Sequence}, a.first.Opening.Device, a.Receipt.compact()}, a.Before == 0)
+		}
+		a.Receipt = a.Receipt.since(a.first)
+		answer.Sequences = append(answer.Sequences, a.Answered)
+	}
+
+	for id, d := range h.deviceCopies { // the order does not matter: each update affects only that device's receipts
+		// answerOf has added an opening for each change. An opening that got no receipt was charged no bytes, and is not kept.
+		d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 })
+		if len(d.openings) == 0 {
+			continue
+		}
+
+		if id == h.Device {
+			answer.Newest = d.openings[len(d.openings)-1].born
+		}
+
+		h.devices.update(&h.HandIn, id, d)
+	}
+
+	return answer
+}
+
+// receipt returns the stored receipt of a sequence. If the receipt belongs to an expired device, it purges that device and
+// returns false.
+func (h *pendingPush) receipt(s Sequence) (_ receiptRecord, ok bool) {
+	k := receiptKey{h.Owner, s}
+	if r, has := h.devices.receipt(k); has && !h.devices.purge(r.deviceKey()) {
+		return r, true
+	}
+	return receiptRecord{receiptKey: k}, false
+}
+
+// applyChange applies one change if it is the next in its sequence.
+func (h *pendingPush) applyChange(c *Change) {
+	switch a := h.answerOf(c); {
+	case a.Stop != 0, a.Receipt.hasCounted(c): // stopped, or already counted
+	case !a.Receipt.isNext(c):
+		a.Stop = CauseForked
+	case c.Refusal != 0: // the silo has refused it
+		h.count(c, a, effect{cause: c.Refusal, reason: c.Reason})
+	default:
+		h.count(c, a, h.effectOf(c, h.variables.ownOf(c.Variable)))
+	}
+}
+
+// count applies the next change of a sequence, or records its refusal.
+func (h *pendingPush) count(c *Change, a *pendingAnswer, e effect) {
+	r := &a.Receipt
+	cause := e.cause
+	reason := e.reason
+
+	// A refusal at the start of a sequence creates a new receipt. Such receipts have a quota, because a device can name any
+	// number of variables that it is not allowed to write.
+	if cause != 0 && r.Count == 0 && !h.usage.hasQuotaForRefusal(h.Owner) {
+		a.Stop, a.Reason = cause, reason
+		return
+	}
+
+	if cause != 0 {
+		r.refuse(cause, reason)
+	} else {
+		h.applyEffect(c, r, e)
+	}
+
+	if r.Count == 0 {
+		d := h.device(c.Opening.Device)
+		h.devices.chargeReceipt(h.Owner, &d.openings[d.find(c.Opening.Name)], c.Variable, cause != 0)
+	}
+
+	r.advance(c)
+}
+
+// answerOf returns the answer for the sequence of a change, initialized from the stored receipt. It stops the sequence if the
+// opening's name was seen with a different device, or with a different start time in this push, or if the opening may have been
+// forgotten. It adds a new opening to its device.
+func (h *pendingPush) answerOf(c *Change) *pendingAnswer {
+	a := h.answers[c.Sequence()]
+	if a != nil {
+		if a.first.Opening != c.Opening {
+			a.Stop = CauseForked
+		}
+		return a
+	}
+
+	stored, found := h.receipt(c.Sequence())
+	a = &pendingAnswer{Answered{Sequence: c.Sequence(), Receipt: stored.receipt, Before: stored.receipt.Count}, c}
+	h.answers[c.Sequence()], h.order = a, append(h.order, a)
+	d := h.device(c.Opening.Device)
+	index := d.find(c.Opening.Name)
+	switch {
+	case found && stored.device != c.Opening.Device:
+		a.Stop = CauseForked
+		return a
+	case index < 0 && c.Opening.Born <= d.horizon:
+		a.Stop = CauseForgotten
+		return a
+	case index < 0:
+		index, _ = slices.BinarySearchFunc(d.openings, c.Opening.Born, func(o opening, born int64) int { return cmp.Compare(o.born, born) })
+		d.openings = slices.Insert(d.openings, index, opening{name: c.Opening.Name, born: c.Opening.Born})
+	}
+
+	o := &d.openings[index]
+	o.touched, o.shared = h.devices.times.adjusted(h.Now), o.shared || h.Shared
+	return a
+}
+
+// device returns this push's copy of a device.
+func (h *pendingPush) device(id uint64) *device {
+	if h.deviceCopies[id] == nil {
+		h.deviceCopies[id] = h.devices.copyOf(deviceKey{h.Owner, id})
+	}
+	return h.deviceCopies[id]
+}
+
+// effect is the result of applying a change under the ledger's actor. If cause is set, the change is refused instead.
+type effect struct {
+	delta, own []byte
+	fold       Fold
+	cause      Cause
+	reason     string
+}
+
+// effectOf computes the effect of a change. own is the ledger's own state of the variable.
+func (h *pendingPush) effectOf(c *Change, own []byte) effect {
+	if h.variables.actorOf(c.Variable) != Actor { // a device expects its dots to become those of Actor
+		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
+	}
+
+	// The variable's type calls Became for each run of observed dots, and clamps timestamps to Latest. It reports in Found what
+	// the change does: the range of the ledger's dots that it has used (First+1 to Last), and its edits of texts and lists.
+	naming := &crdt.Naming{Latest: h.devices.times.nextMaxTimestamp(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
+		return h.translateDots(c.Variable, run, each)
+	}}
+	delta, newOwn, err := h.effectAs(c.Variable, own, bytes.Clone(c.Op), naming)
+	found := naming.Found
+	switch {
+	case h.progress.haltOn(err): // apply then drops the answer
+		return effect{cause: CauseLater}
+	case errors.Is(err, ErrNameLost):
+		return effect{cause: CauseTooOld, reason: err.Error()}
+	case err != nil:
+		return effect{cause: CauseInvalid, reason: err.Error()}
+	case found.Online != "": // such a change cannot be prepared under one actor and applied under another
+		return effect{cause: CauseInvalid, reason: found.Online}
+	case !found.OwnedBy(h.Owner, true) && !h.faults.anyWriter.On(): // true: an edit may also be signed without an owner
+		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
+	case h.isOrphan(c.Variable, found.Sequences) && !h.faults.acceptOrphans.On():
+		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
+	case found.Last-found.First != c.Last-c.After: // a fold maps dots one to one
+		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
+	}
+
+	return effect{delta: delta, own: newOwn, fold: Fold{c.After, c.Last, found.First}}
+}
+
+// effectAs calls the appropriate function in Config for a change of a device.
+func (s *pushes) effectAs(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+	exact, err := s.variables.exactLattice(variable, op, Actor)
+	if err != nil {
+		return nil, nil, err
+	}
+	if exact != nil {
+		return exact.EffectExactly(Actor, own, op, nil, n)
+	}
+
+	return s.config.EffectAs(variable, own, op, n)
+}
+
+// applyEffect applies a change that is not refused. Its delta is published at the end of the push.
+func (h *pendingPush) applyEffect(c *Change, r *Receipt, e effect) {
+	h.variables.putOwn(c.Variable, e.own)
+	r.addFold(e.fold)
+	if len(e.delta) > 0 {
+		if h.deltas[c.Variable] == nil {
+			h.changed = append(h.changed, c.Variable)
+		}
+		h.deltas[c.Variable] = append(h.deltas[c.Variable], e.delta)
+	}
+}
+
+// translateDots translates dots that a change has observed on its device into the ledger's dots. It skips dots whose actor is not
+// an opening, such as those of an overlay, because they are not part of any state in this cluster.
+func (h *pendingPush) translateDots(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
+	if !run.Actor.IsOpening() {
+		return nil
+	}
+
+	s := Sequence{run.Actor, variable}
+	if a := h.answers[s]; a != nil {
+		return a.Receipt.Became(run, Actor, each)
+	}
+
+	if h.observed.Sequence != s {
+		h.observed, _ = h.receipt(s)
+	}
+
+	return h.observed.receipt.Became(run, Actor, each)
+}
+
+// joinDeltas returns one joined delta for each changed variable.
+func (h *pendingPush) joinDeltas() (deltas []Delta) {
+	for _, v := range h.changed {
+		all := h.deltas[v]
+		if len(all) > 1 {
+			joined := h.config.Object(v)
+			for _, d := range all {
+				_, _ = joined.Join(d) // cannot fail: the same type has just encoded the delta
+			}
+			all[0] = joined.State()
+		}
+
+		deltas = append(deltas, Delta{Pos: h.progress.pos, Variable: v, Bytes: all[0]})
+	}
+
+	return deltas
+}

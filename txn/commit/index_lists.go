@@ -1,0 +1,185 @@
+package commit
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Lists are sorted secondary indexes that the ledger updates with each write, under its lock (states.updateLists). A Lister
+// determines which lists a value belongs to. Each entry in a list, a Mark, is stored as one row. index_lists_query.go reads the lists
+// page by page.
+
+// Lister determines which lists the application's states belong to. A ledger updates its lists with each write, so that silos can
+// find certain states without reading all of them. Lists are included in checkpoints, but not in snapshot streams or the ledger's
+// hash.
+type Lister struct {
+	// Version identifies the behavior of Of. A ledger rebuilds the lists of a checkpoint if they were built by another version.
+	Version string
+	// Of returns the function that computes the marks of a state, or nil if no value of that state is in a list. The marks must
+	// depend only on the value, and must not alias it.
+	Of func(StateKey) (marks func(value []byte) []Mark)
+}
+
+// Mark is a state's entry in a list. No two marks of one state have the same List and Order.
+type Mark struct {
+	// List names a list among the states of one kind and number. There must be few lists, because their lengths are kept in
+	// memory.
+	List  string
+	Order int64
+	Brief string // the summary of the state that a ListPage shows
+}
+
+// Compare sorts by list, order and brief.
+func (m Mark) Compare(o Mark) int {
+	return cmp.Or(m.comparePosition(o), strings.Compare(m.Brief, o.Brief))
+}
+
+func (m Mark) comparePosition(o Mark) int {
+	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order))
+}
+
+// The first byte of a row's key. Each comment gives the rest of the key, and then the value. A family is a kind and a state
+// number. Kinds and list names are length-prefixed.
+const (
+	lengthRow  = "c" // family, list: its length in decimal
+	markRow    = "m" // family, list, order, the grain's key: the brief
+	versionRow = "v" // Lister.Version
+)
+
+func familyOf(kind string, state uint32) string {
+	return string(binary.BigEndian.AppendUint32(protowire.AppendString(make([]byte, 0, 64), kind), state))
+}
+
+func listKey(family, list string) string { return string(protowire.AppendString([]byte(family), list)) }
+
+// positionKey sorts by order, and then by key. Flipping the sign bit puts negative orders first.
+func positionKey(order int64, key string) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(order)^1<<63)) + key
+}
+
+// lists keeps the marks of all states in order, and the length of each list. On each write it computes the state's marks from the
+// old and the new value, and changes the rows that differ. A ledger without a Lister has the zero value.
+type lists struct {
+	markFunc func(StateKey) (marks func(value []byte) []Mark) // Lister.Of
+	rows     Rows
+	lengths  map[string]map[string]int // by family and list; empty lists are omitted
+}
+
+// open loads the lists of a store, which may be nil. If the store cannot be read, the ledger halts.
+func (ls *lists) open(lister Lister, store Store) {
+	if lister.Of == nil {
+		return
+	}
+
+	*ls = lists{markFunc: lister.Of, rows: store, lengths: map[string]map[string]int{}}
+	if store == nil {
+		ls.rows = newMemoryRows()
+		return
+	}
+
+	rows := store.CaptureRows()
+	isCurrent := false
+	defer rows.Release()
+
+	_ = rows.Scan(versionRow, "", func(_, version string) bool {
+		isCurrent = version == lister.Version
+		return false
+	})
+
+	if isCurrent {
+		_ = rows.Scan(lengthRow, "", ls.readLength)
+		return
+	}
+
+	// The lists were built by another Lister, or not at all. Drop all rows that can be rebuilt from the states, including those
+	// of a Derived. Receipts and the log of a region are kept.
+	_ = rows.Scan("", "", func(key, _ string) bool {
+		if !strings.HasPrefix(key, replicatedRows) {
+			store.RemoveRow(key)
+		}
+		return true
+	})
+
+	ls.addAll(store)
+	store.PutRow(versionRow, lister.Version)
+}
+
+// addAll adds all states of a store to the lists, which must be empty.
+func (ls *lists) addAll(store Store) {
+	all := store.Capture(Range{})
+	defer all.Release()
+
+	_ = all.Scan(func(k StateKey, v Value) bool {
+		if marks := ls.markFunc(k); marks != nil && len(v.Bytes) > 0 {
+			ls.replaceMarks(k, nil, marks(v.Bytes))
+		}
+		return true
+	})
+}
+
+// marksOf returns the function that computes the marks of a state, or nil if no value of that state is in a list.
+func (ls *lists) marksOf(k StateKey) func(value []byte) []Mark {
+	if ls.rows == nil || !OfApplication(k.State) {
+		return nil
+	}
+	return ls.markFunc(k)
+}
+
+// readLength loads one lengthRow. In its key, the kind is followed by the 4 bytes of the state number, and then by the list.
+func (ls *lists) readLength(key, value string) bool {
+	b := []byte(key[len(lengthRow):])
+	_, kindLen := protowire.ConsumeString(b)
+	list, _ := protowire.ConsumeString(b[kindLen+4:])
+	ls.lengthsOf(string(b[:kindLen+4]))[list], _ = strconv.Atoi(value)
+	return true
+}
+
+func (ls *lists) lengthsOf(family string) map[string]int {
+	if ls.lengths[family] == nil {
+		ls.lengths[family] = map[string]int{}
+	}
+	return ls.lengths[family]
+}
+
+// replaceMarks replaces the marks of a state.
+func (ls *lists) replaceMarks(k StateKey, oldMarks, newMarks []Mark) {
+	family := familyOf(k.Grain.Kind(), k.State)
+	key := func(m Mark) string { return markRow + listKey(family, m.List) + positionKey(m.Order, k.Grain.Key()) }
+	slices.SortFunc(oldMarks, Mark.Compare)
+	slices.SortFunc(newMarks, Mark.Compare)
+
+	for _, m := range oldMarks {
+		if _, stays := slices.BinarySearchFunc(newMarks, m, Mark.comparePosition); !stays {
+			ls.rows.RemoveRow(key(m))
+			ls.addToLength(family, m.List, -1)
+		}
+	}
+
+	for _, m := range newMarks {
+		if i, existed := slices.BinarySearchFunc(oldMarks, m, Mark.comparePosition); !existed {
+			ls.rows.AddRow(key(m), m.Brief)
+			ls.addToLength(family, m.List, +1)
+		} else if oldMarks[i].Brief != m.Brief {
+			ls.rows.PutRow(key(m), m.Brief)
+		}
+	}
+}
+
+func (ls *lists) addToLength(family, list string, increment int) {
+	lengths := ls.lengthsOf(family)
+	key := lengthRow + listKey(family, list)
+	lengths[list] += increment
+
+	if lengths[list] > 0 {
+		ls.rows.PutRow(key, strconv.Itoa(lengths[list]))
+		return
+	}
+
+	delete(lengths, list)
+	ls.rows.RemoveRow(key)
+}

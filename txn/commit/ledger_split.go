@@ -1,0 +1,90 @@
+package commit
+
+import (
+	"errors"
+	"fmt"
+)
+
+// These functions turn one ledger into several, and back. A restore splits the ledger of a backup (Part, Shed), and a backup
+// merges all ledgers into one (Absorb). They are only for ledgers that are not yet applying a log. If a store fails during one of
+// them, its ledger halts.
+
+// Part returns the initial contents of a ledger other than ledger 0, at position 0. The new ledger has the states for which
+// ledgerOf returns number, and all outcomes, so that no attempt that has ended can commit there.
+func (l *Ledger) Part(number int, ledgerOf func(StateKey) int) *Ledger {
+	s := l.Snapshot()
+	defer s.Release()
+
+	part := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes, NewStore: l.config.NewStore})
+	part.outcomes.copyFrom(&s.outcomes)
+
+	_ = s.eachState(func(key StateKey, st state) {
+		if ledgerOf(key) == number {
+			part.states.put(key, st)
+		}
+	})
+
+	return part
+}
+
+// Shed drops the states for which ledgerOf returns a number other than 0. Call it after [Ledger.Part] has copied them.
+func (l *Ledger) Shed(ledgerOf func(StateKey) int) {
+	s := l.Snapshot()
+	defer s.Release()
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	_ = s.eachState(func(key StateKey, _ state) {
+		if ledgerOf(key) != 0 {
+			l.states.remove(key)
+		}
+	})
+}
+
+// Absorb merges all other ledgers into ledger 0. parts are ledgers 1 and up, in order. All ledgers must be as of the same moment.
+// A prepare takes effect if its home had committed it by then.
+func (l *Ledger) Absorb(parts []*Ledger) error {
+	if l.config.Number != 0 {
+		return errors.New("commit: only ledger 0 absorbs others")
+	}
+
+	snapshots := []*Snapshot{l.Snapshot()}
+	snapshots[0].Release() // only its spans are needed, and they are a copy; snapshots is indexed by ledger number
+
+	for _, part := range parts {
+		s := part.Snapshot()
+		defer s.Release()
+		snapshots = append(snapshots, s)
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for i, s := range snapshots[1:] {
+		if err := s.eachState(l.states.put); err != nil {
+			return err
+		}
+
+		for a, p := range s.spans.prepared {
+			if p.Home >= len(snapshots) {
+				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(parts))
+			}
+
+			if hasCommitted(snapshots[p.Home].spans.decided, a, p.Sum) {
+				l.decider.write(a, p.Share.Writes)
+			}
+		}
+
+		l.outcomes.absorb(&s.outcomes)
+	}
+
+	l.decider.spans.forgetCommits()
+
+	// No prepares, commits or tallies are left, so the snapshot needs none of the later formats, unless the ledger is a region.
+	if !l.regions.exists() {
+		l.progress.setFormat(min(l.progress.format, formatV4))
+	}
+
+	return nil
+}

@@ -1,0 +1,54 @@
+package commit
+
+import (
+	"encoding/binary"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// MarkView records a membership view in the log of ledger 0. Silos use the last mark before a delta to decide which of them keep
+// the delta. Marks only increase, so a delayed mark changes nothing. Its result is Done, and it requires [MarkFormat].
+//
+//pb:options append=body decode=decodeMarkView 1=Number
+type MarkView struct {
+	// Number is the number of the view.
+	Number uint64
+}
+
+// MarkFormat is the first format with [MarkView].
+const MarkFormat = formatV8
+
+const tagMarkView = 22
+
+func (MarkView) tag() protowire.Number { return tagMarkView }
+
+// markKey returns the key of the record that holds the highest mark. Backups omit that record, because a restored cluster has its
+// own membership.
+func markKey() StateKey {
+	return StateKey{Grain: wire.NewID("martinelli.marks", ""), State: wire.PlaceState}
+}
+
+// markedView returns the highest mark, or 0.
+func (r ownRecords) markedView() uint64 {
+	number, _ := binary.Uvarint(r.get(markKey()))
+	return number
+}
+
+// markView applies a MarkView.
+func (r ownRecords) markView(c MarkView) Result {
+	if c.Number > r.markedView() {
+		r.put(markKey(), binary.AppendUvarint(nil, c.Number))
+	}
+
+	return Result{Code: Done}
+}
+
+// MarkedView returns the highest number of any [MarkView], or 0 if there has been none.
+func (l *Ledger) MarkedView() uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+
+	return l.states.ownRecords().markedView()
+}

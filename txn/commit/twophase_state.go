@@ -1,0 +1,211 @@
+package commit
+
+import (
+	"context"
+	"maps"
+	"slices"
+)
+
+// This file holds one ledger's state for two-phase commit, and twophase_decider.go contains the rules that change it. A prepare holds
+// the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating ledger
+// (the home), so readers call the Await methods first.
+
+// spans is what a ledger knows about transactions that span several ledgers: its votes as a participant, and its commits as the
+// home. The zero value is empty.
+type spans struct {
+	prepared map[Attempt]*prepared
+	holds    map[StateKey]hold
+	decided  map[Attempt]decided // committed here, with the participants that may still ask
+	tallies  map[int]Tally       // keyed by the other ledger; only the counts and the hashes are set
+}
+
+// prepared is a vote to commit. Its Prepare never changes.
+type prepared struct {
+	Prepare
+	finished chan struct{} // closed when the prepare has released its states
+}
+
+// decided is a commit that is not settled yet.
+type decided struct {
+	sum          Sum
+	participants []int
+	counted      bool
+	hashed       bool
+}
+
+// hasCommitted reports whether a home has committed the transaction with the given attempt and sum.
+func hasCommitted(home map[Attempt]decided, a Attempt, sum Sum) bool {
+	d, ok := home[a]
+	return ok && d.sum == sum
+}
+
+// hold records which prepares keep a state from changing: either one writer, or any number of readers.
+type hold struct {
+	writer *prepared
+	reads  int // the number of prepares that have read the state, including the writer
+}
+
+// hold records a prepare. The caller has checked that it conflicts with no other prepare, so a writer is the only holder of its
+// state. Each write has a read of the same state, so release can find all holds through the reads.
+func (s *spans) hold(c Prepare) {
+	if s.prepared == nil {
+		s.prepared = map[Attempt]*prepared{}
+		s.holds = map[StateKey]hold{}
+	}
+
+	p := &prepared{Prepare: c, finished: make(chan struct{})}
+	s.prepared[c.Share.Attempt] = p
+
+	for _, r := range c.Share.Reads {
+		s.holds[r.Key] = hold{reads: s.holds[r.Key].reads + 1}
+	}
+
+	for _, w := range c.Share.Writes {
+		s.holds[w.Key] = hold{writer: p, reads: 1}
+	}
+}
+
+func (s *spans) release(p *prepared) {
+	for _, r := range p.Share.Reads {
+		if n := s.holds[r.Key].reads; n > 1 {
+			s.holds[r.Key] = hold{reads: n - 1}
+		} else {
+			delete(s.holds, r.Key)
+		}
+	}
+
+	delete(s.prepared, p.Share.Attempt)
+	close(p.finished)
+}
+
+func (s *spans) decide(c Conclude) {
+	if s.decided == nil {
+		s.decided = map[Attempt]decided{}
+	}
+	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants, c.Counted, c.Hashed}
+}
+
+func (s *spans) settle(a Attempt) { delete(s.decided, a) }
+
+// forgetCommits drops the commits and the tallies, when no other ledger is left to ask for them.
+func (s *spans) forgetCommits() {
+	s.decided = nil
+	s.tallies = nil
+}
+
+// Await waits until the prepares that currently write any of the given states have finished. Their homes may already have
+// committed them, so call Await before [Ledger.Load]. If ctx ends first, it returns the cause.
+func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
+	for _, k := range keys {
+		l.mu.RLock()
+		p := l.decider.spans.holds[k].writer
+		l.mu.RUnlock()
+
+		if p == nil {
+			continue
+		}
+
+		select {
+		case <-p.finished:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+
+	return nil
+}
+
+// AwaitState is like Await, for one state number across all grains.
+func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
+	var keys []StateKey
+	l.mu.RLock()
+	for k := range l.decider.spans.holds {
+		if k.State == state {
+			keys = append(keys, k)
+		}
+	}
+	l.mu.RUnlock()
+
+	return l.Await(ctx, keys...)
+}
+
+// AwaitReads is like Await, for use before [Ledger.Validate], which reports a state as stale while a prepare writes it.
+func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
+	if l.config.Number == 0 { // ledger 0 is always the home, and has no prepares
+		return nil
+	}
+
+	for _, r := range reads {
+		if err := l.Await(ctx, r.Key); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// AwaitPrepared waits until all current prepares have finished. If ctx ends first, it returns the cause.
+func (l *Ledger) AwaitPrepared(ctx context.Context) error {
+	l.mu.RLock()
+	all := slices.Collect(maps.Values(l.decider.spans.prepared))
+	l.mu.RUnlock()
+
+	for _, p := range all {
+		select {
+		case <-p.finished:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+
+	return nil
+}
+
+// Pending counts the prepares that wait for their outcome, and the commits that are not settled.
+func (l *Ledger) Pending() (prepares, decisions int) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.decider.spans.prepared), len(l.decider.spans.decided)
+}
+
+// capturedSpans is a copy of spans at one moment.
+type capturedSpans struct {
+	prepared map[Attempt]*prepared
+	decided  map[Attempt]decided
+	tallies  map[int]Tally
+}
+
+func (s *spans) capture() capturedSpans {
+	return capturedSpans{maps.Clone(s.prepared), maps.Clone(s.decided), maps.Clone(s.tallies)}
+}
+
+func sortedAttempts[V any](m map[Attempt]V) []Attempt {
+	return slices.SortedFunc(maps.Keys(m), Attempt.Compare)
+}
+
+func (s capturedSpans) write(e *recordWriter) {
+	for _, a := range sortedAttempts(s.prepared) {
+		e.record(recPrepared, s.prepared[a].body)
+	}
+
+	for _, a := range sortedAttempts(s.decided) {
+		d := s.decided[a]
+		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: d.participants, Sum: d.sum, Counted: d.counted, Hashed: d.hashed}.body)
+	}
+
+	for _, other := range slices.Sorted(maps.Keys(s.tallies)) {
+		e.record(recTally, s.tallies[other].body)
+	}
+}
+
+// inheritWaiters is called when s, which comes from a snapshot, replaces old. Callers of Await keep waiting if s also has their
+// prepare. All other callers are woken.
+func (s *spans) inheritWaiters(old *spans) {
+	for a, p := range old.prepared {
+		if same := s.prepared[a]; same != nil {
+			same.finished = p.finished
+		} else {
+			close(p.finished)
+		}
+	}
+}

@@ -1,0 +1,186 @@
+package commit
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file turns a decision's operations on variables into deltas, by calling the functions in Config. decider.decide calls
+// effectsOf before it changes anything, so an error refuses the whole transaction. variables.commit then installs the result. The
+// own state of a variable is what the ledger's actor must remember to create its next delta.
+
+// effects are the results of a decision's operations, computed before anything is changed.
+type effects struct {
+	own    map[wire.ID][]byte
+	deltas []Delta
+	global []GlobalChange // the deltas of global variables, for other regions
+
+	// Most decisions have one operation. In that case single is set, and delta and newOwn replace deltas and own, to save
+	// allocations.
+	single bool
+	delta  Delta
+	newOwn []byte
+}
+
+// effectsOf computes the effects of a decision's operations. It changes no variable: see commit.
+func (v *variables) effectsOf(d Decision) (e effects, err error) {
+	if len(d.Ops) == 0 {
+		return e, nil
+	}
+	if v.config.Effect == nil {
+		return e, errors.New("this ledger takes no operations on variables")
+	}
+
+	for _, o := range d.Ops {
+		if v.closedAt(o.Variable) != 0 {
+			return e, wire.ErrMissed // the transaction is retried, and a replica then refuses the write
+		}
+	}
+
+	if len(d.Ops) == 1 {
+		o := d.Ops[0]
+		e.single = true
+		e.delta = Delta{Pos: v.progress.pos, Variable: o.Variable}
+		e.delta.Bytes, e.newOwn, err = v.effect(v.ownOf(o.Variable), d.Late, operationPast{op: o})
+		if err == nil {
+			e.global, err = v.globalChanges(e.delta)
+		}
+
+		return e, err
+	}
+
+	e.own = make(map[wire.ID][]byte, len(d.Ops))
+
+	// In a late decision, each operation also observes the earlier operations of the same transaction. ownDeltas collects their
+	// deltas. ownHistory holds, for each variable, the own state before each of those operations, under a name that the
+	// variable's type can look up (wire.ChangeNames).
+	ownDeltas := &deltaSegment{}
+	ownHistory := map[wire.ID]*ownBefore{}
+	for _, o := range d.Ops {
+		own, ok := e.own[o.Variable]
+		if !ok {
+			own = v.ownOf(o.Variable)
+		}
+
+		past := operationPast{op: o, earlierOps: ownDeltas}
+		if d.Late {
+			if ownHistory[o.Variable] == nil {
+				ownHistory[o.Variable] = &ownBefore{own: map[uint64][]byte{}}
+			}
+			past.before = ownHistory[o.Variable]
+			past.change = past.before.names.Next(o.Op)
+		}
+
+		delta, newOwn, err := v.effect(own, d.Late, past)
+		if err != nil {
+			return effects{}, err
+		}
+
+		if past.change != 0 {
+			past.before.own[past.change] = own
+		}
+		if v.keepsOwn(o.Variable, delta) {
+			e.own[o.Variable] = newOwn
+		}
+
+		if len(delta) > 0 {
+			e.deltas = append(e.deltas, Delta{Pos: v.progress.pos, Variable: o.Variable, Bytes: delta})
+			if d.Late {
+				ownDeltas.add(e.deltas[len(e.deltas)-1])
+			}
+		}
+	}
+
+	e.global, err = v.globalChanges(e.deltas...)
+	return e, err
+}
+
+// keepsOwn reports whether the ledger stores the own state that an operation has returned. For a global variable it does so only
+// if there is a delta. A region learns the key of such a variable only from a delta, and without the key, a deletion from another
+// region could not find the own state.
+func (v *variables) keepsOwn(variable wire.ID, delta []byte) bool {
+	return len(delta) > 0 || v.actorOf(variable) == Actor
+}
+
+// globalChanges returns those of a transaction's deltas that belong to global variables. It fails if they exceed what other
+// regions can accept at once.
+func (v *variables) globalChanges(deltas ...Delta) (global []GlobalChange, _ error) {
+	for _, d := range deltas {
+		if v.actorOf(d.Variable) != Actor && len(d.Bytes) > 0 {
+			global = append(global, GlobalChange{Variable: d.Variable, Delta: d.Bytes})
+		}
+	}
+
+	if size := sizeOfChanges(global); size > MaxGlobalBytes {
+		return nil, fmt.Errorf("the changes of global variables have %d bytes, and those of one block may have %d. Split the block: %w",
+			size, MaxGlobalBytes, wire.ErrTooLarge)
+	}
+
+	return global, nil
+}
+
+// effect calls the appropriate function in Config for one operation: the lattice from Exact if it applies, otherwise EffectAfter
+// in a late decision, and otherwise Effect. That function only borrows own and past. It gets a copy of the operation, which it
+// may retain.
+func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
+	variable := past.op.Variable
+	op := v.copier.clone(past.op.Op, transientChunk)
+	var borrowedPast wire.Past
+	if late && v.config.EffectAfter != nil {
+		past.segments = v.recent.segments
+		past.object = v.config.Object
+		past.ignoreRecentDeltas = v.faults.ignoreRecentDeltas
+		v.borrowedPast, borrowedPast = past, &v.borrowedPast
+	}
+
+	actor := v.actorOf(variable)
+	exact, err := v.exactLattice(variable, op, actor)
+	switch {
+	case err != nil:
+	case exact != nil:
+		delta, newOwn, err = exact.EffectExactly(actor, own, op, borrowedPast, nil)
+	case actor != Actor:
+		err = errors.New("its type cannot be global")
+	case borrowedPast != nil:
+		delta, newOwn, err = v.config.EffectAfter(variable, own, op, borrowedPast)
+	default:
+		delta, newOwn, err = v.config.Effect(variable, own, op)
+	}
+
+	v.borrowedPast = operationPast{}
+	if err != nil {
+		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
+	}
+
+	return delta, newOwn, nil
+}
+
+// ExactFormat is the first format in which the ledger refuses an amount that its row of a counter cannot hold. In entries of
+// earlier formats, such an amount is partially applied, as it is in the releases that wrote those entries.
+const ExactFormat = formatV6
+
+// Exactly returns entry with its format raised to at least ExactFormat. It does not modify its argument. Once the cluster has
+// that format, the leader of ledger 0 passes each proposal through Exactly, because the replica that admitted an amount may be
+// lagging.
+func Exactly(entry []byte) []byte {
+	if len(entry) == 0 || entry[0] == 0 || entry[0] >= ExactFormat {
+		return entry
+	}
+
+	entry = bytes.Clone(entry)
+	entry[0] = ExactFormat
+	return entry
+}
+
+// exactLattice returns nil unless [Config.Exact] applies to an operation. It applies in entries of ExactFormat or later, and
+// always to global variables, which are those whose actor is not Actor.
+func (v *variables) exactLattice(variable wire.ID, op []byte, actor crdt.Actor) (wire.ExactLattice, error) {
+	if !v.progress.exact && actor == Actor || v.config.Exact == nil {
+		return nil, nil
+	}
+	return v.config.Exact(variable, op)
+}

@@ -1,0 +1,107 @@
+package txn
+
+import (
+	"math"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file is the silos' side of the lists of runs; saga_list.go is the callers' side. A ledger calls ListOfRun with the
+// record of a run, to learn in which ordered list the run belongs. Whether a run is stuck depends on the build, so the
+// ledger cannot keep one list of stuck runs. It keeps a list for each class of runs instead, named by the encoded class.
+// AnswerRuns decides for each class whether this build selects it, and reads only those lists.
+
+// ListOfRun is for silos. For the encoded record of a run, it returns the ledger's list that contains the run, the run's sort key
+// in that list, and the shortened record that the list keeps. The list is "" if the run belongs in none.
+func ListOfRun(record []byte) (list string, order int64, trimmedRecord string) {
+	r, err := decodeStoredRun(record)
+	if err != nil || r.Phase == 0 {
+		return "", 0, ""
+	}
+
+	b := appendSagaRecord(make([]byte, 0, len(record)-len(r.Data)), r.class())
+	list = string(b)
+	return list, r.sortKey(), string(appendSagaRecord(b[:0], r.trimmed()))
+}
+
+// class returns a record with only the fields that decide whether a run is finished, unfinished or stuck, in any build. These are
+// the fields that planOf reads, and whether the failed attempts have reached stuckAfterAttempts. All finished runs have one
+// class. So a new build finds its stuck runs without reading the record of any run.
+func (r *sagaRecord) class() sagaRecord {
+	if !r.isUnfinished() {
+		return sagaRecord{Phase: Completed}
+	}
+
+	class := sagaRecord{Phase: Running, Version: r.Version, Plan: r.Plan, Undo: r.Undo}
+	if r.hasStepInFlight() {
+		class.Step = r.Step
+		class.Begun = true
+	}
+
+	if r.Past {
+		class.Past = true
+		class.Pivots = r.Pivots
+	}
+
+	if r.hasLostPivotNames() {
+		class.Done = r.Done
+	}
+	if r.Tries >= stuckAfterAttempts || r.Paused {
+		class.Tries = stuckAfterAttempts
+	}
+
+	return class
+}
+
+// readLists reads the ledgers' lists for which wanted returns true, merged. It calls the callback each for every run of one page,
+// beginning at order and id. It returns the length of those lists together, and whether more runs follow.
+type readLists = func(wanted func(list string) bool, order int64, id string, each func(id, trimmedRecord string)) (total int, more bool, err error)
+
+// RunsView returns the name of the view that List queries. No dataflow graph has that view: silos pass its queries to
+// AnswerRuns.
+func (m startMethod) RunsView() string { return m.program.viewName() }
+
+// AnswerRuns answers a query of RunsView from the lists of the ledger, in about maxBytes bytes. The key of q.From is the
+// Selection. If q.After is set, its value is the last row of the previous page.
+func (m startMethod) AnswerRuns(q *wire.Query, maxBytes int, read readLists) error {
+	_, entries := sagaRowCodecs()
+	from, err := entries.Decode(q.From)
+	if err != nil {
+		return err
+	}
+
+	rowOf := func(id, encoded string) sagaRow {
+		r, _ := decodeSagaRecord([]byte(encoded)) // ListOfRun has encoded it
+		return m.program.row(id, r)
+	}
+
+	wanted := func(list string) bool {
+		selection := rowOf("", list).In // the name of a list is an encoded class, which is a record too
+		return selection == from.Key || selection == Stuck && from.Key == Unfinished
+	}
+
+	order := int64(math.MinInt64)
+	id := ""
+	if q.After {
+		// That is the first possible position after the row.
+		order = from.Value.Order
+		id = from.Value.ID + "\x00"
+	}
+
+	full := false
+	total, more, err := read(wanted, order, id, func(id, trimmedRecord string) {
+		row := rowOf(id, trimmedRecord)
+		row.In = from.Key
+		entry := entries.Append(nil, flow.Entry[Selection, sagaRow]{Key: from.Key, Value: row})
+		maxBytes -= len(entry)
+		full = maxBytes < 0 && len(q.Entries) > 0
+		if !full {
+			q.Entries = append(q.Entries, entry)
+		}
+	})
+
+	q.Total = total
+	q.More = more || full
+	return err
+}
